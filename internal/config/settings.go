@@ -26,12 +26,19 @@ type Settings struct {
 	S3RDMANetworks     string // ParseNetworks reads it
 	S3RDMALocal        string // "deny" or "allow"
 	S3RDMADCKey        string // ParseDCKey reads it
-	S3RDMATrafficClass int    // DSCP<<2 | ECN
+	S3RDMATrafficClass int    // DSCP<<2 | ECN, or Auto
 	S3RDMAHopLimit     int
 	S3RDMATimeout      int           // code: an answer takes at most 4.096 µs × 2^code
 	S3RDMABufferBytes  int64         // staging memory, registered at start
 	S3RDMADirect       bool          // nodes that hold a body place it themselves
 	IdleTimeout        time.Duration // how long a body may make no progress
+
+	// RDMA clients.
+	S3RDMAServiceLevel  int           // 0 to 15, or Auto
+	S3RDMAInfiniBand    string        // "off" or "trusted"
+	S3RDMAPKey          uint16        // 0 is auto
+	S3RDMAClientTimeout time.Duration // shortest request timeout of any client
+	S3RDMAProxies       string        // "possible" or "none"
 
 	// Memory.
 	PutBufferBytes   int64 // stripe buffers of puts in flight
@@ -59,6 +66,8 @@ type Settings struct {
 	RDMAFallback      string // allow, require
 	RDMAInflightBytes int64  // read into one device at one time
 	RDMATrafficClass  string // auto or 0 to 255
+	RDMAServiceLevel  int    // 0 to 15, or Auto
+	RDMAPKey          uint16 // 0 is auto
 	RDMAPlaintext     string // warn, refuse
 	RDMAPoolBytes     int64  // registered memory: all shard buffers of the node
 

@@ -5,7 +5,7 @@ import (
 )
 
 // MaxSettings bounds the table. A store with a thousand settings has none that anybody understands.
-const MaxSettings = 60
+const MaxSettings = 70
 
 const (
 	kib = int64(1) << 10
@@ -38,7 +38,12 @@ func edgeTable(s *Settings) []entry {
 		textEntry("OBJ_S3_RDMA_NETWORKS", &s.S3RDMANetworks, "", checkNetworks, "networks of clients whose HTTP connection comes from elsewhere (proxies, several rails), CIDR,…; with OBJ_S3_RDMA_PEER=network"),
 		choiceEntry("OBJ_S3_RDMA_LOCAL", &s.S3RDMALocal, "deny", "may nodes of the cluster be clients: deny refuses tokens that name memory at a node", "deny", "allow"),
 		textEntry("OBJ_S3_RDMA_DC_KEY", &s.S3RDMADCKey, "0xffeeddcc", checkDCKey, "DC access key, which clients and servers have to share and tokens do not carry"),
-		intEntry("OBJ_S3_RDMA_TRAFFIC_CLASS", &s.S3RDMATrafficClass, 0, 0, 255, "traffic class of S3 over RDMA, DSCP×4; the fabric's lossless class"),
+		autoIntEntry("OBJ_S3_RDMA_TRAFFIC_CLASS", &s.S3RDMATrafficClass, 255, "traffic class of S3 over RDMA, DSCP×4; auto is the host's lossless class, or 0 with a warning if it has none"),
+		autoIntEntry("OBJ_S3_RDMA_SERVICE_LEVEL", &s.S3RDMAServiceLevel, 15, "service level of S3 over RDMA; auto is the priority of the traffic class on Ethernet and 0 on InfiniBand"),
+		choiceEntry("OBJ_S3_RDMA_INFINIBAND", &s.S3RDMAInfiniBand, "off", "trusted serves clients on native InfiniBand, where a node cannot check that a token names the requester's own memory", "off", "trusted"),
+		pkeyEntry("OBJ_S3_RDMA_PKEY", &s.S3RDMAPKey, "InfiniBand partition of S3 clients; auto is the port's first full membership"),
+		durationEntry("OBJ_S3_RDMA_CLIENT_TIMEOUT", &s.S3RDMAClientTimeout, 10*time.Second, 10*time.Second, 24*time.Hour, "shortest request timeout of any RDMA client; a longer value than the clients' own lets a transfer touch a buffer that its client has reused"),
+		choiceEntry("OBJ_S3_RDMA_PROXIES", &s.S3RDMAProxies, "possible", "none states that no TCP proxy stands between RDMA clients and this node, so long transfers can rely on probes of connections from a front-end network", "possible", "none"),
 		intEntry("OBJ_S3_RDMA_HOP_LIMIT", &s.S3RDMAHopLimit, 64, 1, 255, "hop limit of S3 over RDMA"),
 		intEntry("OBJ_S3_RDMA_TIMEOUT", &s.S3RDMATimeout, 14, 8, 18, "how long an adapter waits for an answer before each of its six retries, as a code: 4.096 µs × 2^code"),
 		bytesEntry("OBJ_S3_RDMA_BUFFER_BYTES", &s.S3RDMABufferBytes, 64*mib, 16*mib, 64*gib, "staging memory of S3 over RDMA, pinned at start where there is a device"),
@@ -86,6 +91,8 @@ func rdmaTable(s *Settings) []entry {
 		choiceEntry("OBJ_RDMA_FALLBACK", &s.RDMAFallback, "allow", "shards that RDMA does not carry: allow sends them by TCP and counts why, require fails them", "allow", "require"),
 		bytesEntry("OBJ_RDMA_INFLIGHT_BYTES", &s.RDMAInflightBytes, 16*mib, mib, gib, "bytes that are being read into one device at one time"),
 		textEntry("OBJ_RDMA_TRAFFIC_CLASS", &s.RDMATrafficClass, "auto", checkClass, "traffic class of RDMA packets (DSCP times 4), 0 to 255; auto reads the lossless class from the host"),
+		autoIntEntry("OBJ_RDMA_SERVICE_LEVEL", &s.RDMAServiceLevel, 15, "service level between nodes; auto is the priority of the traffic class on Ethernet and 0 on InfiniBand"),
+		pkeyEntry("OBJ_RDMA_PKEY", &s.RDMAPKey, "InfiniBand partition between nodes; auto is the port's first full membership"),
 		choiceEntry("OBJ_RDMA_PLAINTEXT", &s.RDMAPlaintext, "warn", "RDMA is not encrypted: with OBJ_SHARD_TLS=on, warn says so at start, refuse does not start", "warn", "refuse"),
 		bytesEntry("OBJ_RDMA_POOL_BYTES", &s.RDMAPoolBytes, 512*mib, 64*mib, 256*gib, "registered memory for all shard buffers of the node; their own settings shrink to fit it"),
 	}

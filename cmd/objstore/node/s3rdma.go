@@ -114,7 +114,7 @@ func clientRDMAConfig(s *config.Settings) (dc.Config, mover.Rule, error) {
 	ports, err1 := config.ParseRDMAPorts(s.S3RDMADevices)
 	networks, err2 := config.ParseNetworks(s.S3RDMANetworks)
 	key, err3 := config.ParseDCKey(s.S3RDMADCKey)
-	cfg := dc.Config{Key: key, TrafficClass: uint8(s.S3RDMATrafficClass), HopLimit: uint8(s.S3RDMAHopLimit), Timeout: uint8(s.S3RDMATimeout),
+	cfg := dc.Config{Key: key, TrafficClass: uint8(max(0, s.S3RDMATrafficClass)), HopLimit: uint8(s.S3RDMAHopLimit), Timeout: uint8(s.S3RDMATimeout),
 		StagingBytes: s.S3RDMABufferBytes}
 	for _, p := range ports {
 		cfg.Ports = append(cfg.Ports, dc.Port{Device: p.Device, Number: p.Port, Addr: p.Addr})
