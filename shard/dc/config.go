@@ -109,6 +109,7 @@ var (
 	ErrStaging     = errors.New("the staging memory is in use")
 	ErrUnreachable = errors.New("the network has no way to the client's RDMA address")
 	ErrDown        = errors.New("no RDMA port is active")
+	ErrSelfTest    = errors.New("the RDMA port failed its self-test") // always wrapped together with ErrDown
 )
 
 // How an order fails, besides verbs.Status of a work request.
