@@ -22,9 +22,9 @@
 //	arena.go       memory for structures that C sees
 //	memory.go      Memory: regions that devices reach; numa.go, memlock.go: where it lies, how much may be pinned
 //	list.go        DeviceInfo; sysfs.go: the files that it comes from; counters.go: port and hardware counters
-//	device.go      Device and its limits; port.go: Port, P_Keys; gid.go: GID, the GID table
+//	device.go      Device and its limits; port.go: Port; pkey.go: partitions; gid.go: GID, the GID table
 //	event.go       asynchronous events; notify.go: parking on the library's descriptors
-//	cq.go          CQ, Poll, Wait; completion.go: Completion, Status
+//	cq.go          CQ, Poll, Wait; completion.go: Completion, Status; vector.go: interrupt vectors
 //	pd.go          PD; mr.go: MR, keys, scatter entries
 //	qp.go          QP: create, query, close; qpstate.go: INIT, RTR, RTS, ERR, RESET; post.go: work requests
 //	direct.go        libmlx5's direct verbs: the DC transport; dclayout.go: their layout

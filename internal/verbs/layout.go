@@ -36,7 +36,7 @@ const (
 	devPorts           = 227
 
 	// struct ibv_port_attr (the library's exported call fills it up to and with flags)
-	sizePortAttr  = 52
+	sizePortAttr  = 52 // through port_cap_flags2; newer headers append fields
 	portState     = 0
 	portMaxMTU    = 4
 	portActiveMTU = 8
@@ -50,6 +50,8 @@ const (
 	portWidth     = 43
 	portSpeed     = 44
 	portLinkLayer = 46
+	portFlags     = 47
+	portNeedsGRH  = 1
 	portActive    = 4
 
 	// struct ibv_gid_entry

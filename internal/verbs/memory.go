@@ -19,8 +19,10 @@ const MemoryAlign = 2 << 20
 // MemoryConfig says what a Memory should be like.
 type MemoryConfig struct {
 	Size     int  // bytes, rounded up to MemoryAlign
-	NUMANode int  // bound there before it is touched; −1 is wherever
-	HugeTLB  bool // try pages of the reserved pool (vm.nr_hugepages) first; fall back to ordinary ones
+	NUMANode int  // preferred node; −1 is wherever
+	HugeTLB  bool // try reserved 2 MiB pages first; fall back to ordinary ones
+
+	near nodeMask // further preferred nodes, from MemoryNear
 }
 
 // Backing says which pages a Memory has.
@@ -63,12 +65,13 @@ func NewMemory(cfg MemoryConfig) (*Memory, error) {
 		return nil, oerr.Errorf(op, oerr.InvalidArgument, "%d bytes, expected 1 to %d", cfg.Size, int64(most))
 	}
 	size := (cfg.Size + MemoryAlign - 1) &^ (MemoryAlign - 1)
+	nodes := cfg.near | maskOf(cfg.NUMANode)
 	var first error
 	if cfg.HugeTLB {
 		m, err := newMapping(size, unix.MAP_HUGETLB|unix.MAP_HUGE_2MB, 0)
 		if err == nil {
 			m.backing = BackingHugeTLB
-			if err = m.prepare(cfg.NUMANode); err == nil {
+			if err = m.prepare(nodes); err == nil {
 				return m, nil
 			}
 			_ = unix.Munmap(m.mapping)
@@ -77,7 +80,7 @@ func NewMemory(cfg MemoryConfig) (*Memory, error) {
 	}
 	m, err := newMapping(size, 0, MemoryAlign)
 	if err == nil {
-		if err = m.prepare(cfg.NUMANode); err == nil {
+		if err = m.prepare(nodes); err == nil {
 			return m, nil
 		}
 		_ = unix.Munmap(m.mapping)
@@ -97,11 +100,11 @@ func newMapping(size, flags, slack int) (*Memory, error) {
 }
 
 // prepare gives the pages their place and their kind before the first touch makes them.
-func (m *Memory) prepare(numaNode int) error {
+func (m *Memory) prepare(nodes nodeMask) error {
 	if err := unix.Madvise(m.bytes, unix.MADV_DONTFORK); err != nil {
 		return fmt.Errorf("keeping the region from children: %w", err)
 	}
-	m.bound = numaNode >= 0 && bindToNode(m.bytes, numaNode) == nil
+	m.bound = nodes != 0 && preferNodes(m.bytes, nodes) == nil
 	if m.backing == BackingBase && unix.Madvise(m.bytes, unix.MADV_HUGEPAGE) == nil && transparentEnabled("/sys") {
 		m.backing = BackingTransparent
 	}
@@ -110,13 +113,6 @@ func (m *Memory) prepare(numaNode int) error {
 		return nil
 	case !errors.Is(err, unix.EINVAL):
 		return fmt.Errorf("prefaulting: %w", err)
-	}
-	if m.backing == BackingHugeTLB {
-		// A reserved page that is missing at the touch is SIGBUS; the mapping has reserved all of them (no MAP_NORESERVE),
-		// on any node, so only a bound region may fall short.
-		if m.bound {
-			return errors.New("this kernel cannot check reserved huge pages of one NUMA node before they are used (Linux 5.14)")
-		}
 	}
 	for off := 0; off < len(m.bytes); off += os.Getpagesize() { // Linux before 5.14
 		m.bytes[off] = 0
@@ -140,7 +136,7 @@ func (m *Memory) Len() int { return len(m.bytes) }
 // Backing says which pages the region has.
 func (m *Memory) Backing() Backing { return m.backing }
 
-// Bound says whether the region lies on the NUMA node that was asked for.
+// Bound says whether the kernel accepted the NUMA preference.
 func (m *Memory) Bound() bool { return m.bound }
 
 // Close unmaps the region. Its memory regions are closed before, and nobody uses Bytes any more.

@@ -71,8 +71,8 @@ func TestMemoryBindsToItsNode(t *testing.T) {
 	}
 	maps := string(must(os.ReadFile("/proc/self/numa_maps"))(t))
 	_, rest, found := strings.Cut(maps, fmt.Sprintf("%x ", m.base))
-	if !found || !strings.HasPrefix(rest, "bind:0") {
-		t.Errorf("the policy at %#x is %.20q, expected bind:0", m.base, rest)
+	if !found || !strings.HasPrefix(rest, "prefer:0") {
+		t.Errorf("the policy at %#x is %.20q, expected prefer:0", m.base, rest)
 	}
 	if other := must(NewMemory(MemoryConfig{Size: 1, NUMANode: maxNodes}))(t); other.Bound() {
 		t.Errorf("bound to a node that cannot be named")

@@ -7,6 +7,8 @@ import (
 	"net"
 	"strings"
 
+	"golang.org/x/sys/unix"
+
 	"objstore/internal/oerr"
 )
 
@@ -78,6 +80,9 @@ type Port struct {
 	LMC       uint8  // InfiniBand: the port answers 2^LMC LIDs
 	SMSL      uint8  // InfiniBand: service level to the subnet manager
 	Mbps      int    // nominal rate in Mbit/s; 0 is unknown
+
+	// GRHRequired is set if every path from and to the port needs a global route header, as on InfiniBand virtual functions.
+	GRHRequired bool
 }
 
 // Port reads the state of a port, numbered from 1.
@@ -103,6 +108,7 @@ func (d *Device) Port(number int) (Port, error) {
 		MaxMTU: MTU(b.u32(portMaxMTU)), ActiveMTU: MTU(b.u32(portActiveMTU)), MaxMsg: b.u32(portMaxMsg),
 		GIDs: b.int(portGIDLen), PKeys: int(b.u16(portPKeyLen)), LID: b.u16(portLID), SMLID: b.u16(portSMLID),
 		LMC: b.u8(portLMC), SMSL: b.u8(portSMSL), Mbps: rate(b.u8(portWidth), b.u8(portSpeed)),
+		GRHRequired: b.u8(portFlags)&portNeedsGRH != 0,
 	}
 	if p.LinkLayer == linkUnspecified {
 		p.LinkLayer = LinkInfiniBand // drivers older than Ethernet
@@ -127,8 +133,11 @@ func (d *Device) GIDs(port int) ([]GIDEntry, error) {
 	var out []GIDEntry
 	if d.lib.sym.queryGIDTable != 0 {
 		out, err = d.gidTable(p)
-	} else if out, err = d.lib.sys.gids(d.info.Name, port); err != nil {
-		err = oerr.E(op, oerr.Unavailable, err)
+	}
+	if d.lib.sym.queryGIDTable == 0 || errors.Is(err, unix.EINVAL) { // EINVAL: more entries are in use than one query returns
+		if out, err = d.lib.sys.gids(d.info.Name, port); err != nil {
+			err = oerr.E(op, oerr.Unavailable, err)
+		}
 	}
 	for i := range out {
 		if p.LinkLayer == LinkInfiniBand {
@@ -138,6 +147,9 @@ func (d *Device) GIDs(port int) ([]GIDEntry, error) {
 	return out, err
 }
 
+// maxGIDQuery is the most entries that one query may ask for: the length of an ioctl attribute has 16 bits.
+const maxGIDQuery = (1<<16 - 1) / sizeGIDEntry
+
 // gidTable asks the library, which takes one system call for the whole table.
 func (d *Device) gidTable(p Port) ([]GIDEntry, error) {
 	const op = "verbs.GIDs"
@@ -145,7 +157,7 @@ func (d *Device) gidTable(p Port) ([]GIDEntry, error) {
 		return nil, err
 	}
 	defer d.node.leave(nounCall)
-	room := max(p.GIDs, 1) * max(d.limits.Ports, 1) // the table of every port
+	room := min(max(p.GIDs, 1)*max(d.limits.Ports, 1), maxGIDQuery) // the table of every port
 	b, err := d.lib.arena.get(room * sizeGIDEntry)
 	if err != nil {
 		return nil, oerr.E(op, oerr.Unavailable, err)

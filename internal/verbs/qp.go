@@ -139,7 +139,8 @@ func (q *QP) create(op string, lib *Library) error {
 	b.put32(initCap+capSendWR, uint32(q.cfg.SendWR))
 	b.put32(initCap+capRecvWR, uint32(q.cfg.RecvWR))
 	b.put32(initCap+capSendSGE, uint32(q.cfg.SendSGE))
-	b.put32(initCap+capRecvSGE, uint32(q.cfg.RecvSGE))
+	// bnxt_re writes one scatter entry even for an empty receive, so the queue needs room for it.
+	b.put32(initCap+capRecvSGE, uint32(max(q.cfg.RecvSGE, min(q.cfg.RecvWR, 1))))
 	b.put32(initQPType, qpTypeRC)
 	ptr, e := lib.create(lib.sym.createQP, q.pd.ptr, b.addr)
 	if e != 0 {

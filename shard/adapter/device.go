@@ -76,7 +76,7 @@ func (l Library) Open(name string) (Device, error) {
 type verbsDevice struct{ *verbs.Device }
 
 func (d verbsDevice) CreateQueue(depth int) (Queue, error) {
-	q, err := d.CreateCQ(depth, 0)
+	q, err := d.CreateCQ(depth, d.NextVector())
 	if err != nil {
 		return nil, err
 	}
