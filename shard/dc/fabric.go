@@ -20,6 +20,8 @@ type Peer struct {
 	LID    uint16 // InfiniBand
 	Global bool   // GID is meant
 	Target uint32 // number of its DC target
+
+	selfTest bool // the target is the port's own
 }
 
 // Window is the part of a client's memory that a transfer may touch.
@@ -72,6 +74,14 @@ type Fabric struct {
 type counts struct {
 	mended, handles, unreachable, busy, read, written, requests, stuck, leases atomic.Int64
 	probeRight, probeWrong, probeRefused                                       atomic.Int64
+}
+
+// countsFor returns the counters for traffic to a peer. Self-test traffic is counted nowhere.
+func (f *Fabric) countsFor(p Peer) *counts {
+	if p.selfTest {
+		return new(counts)
+	}
+	return &f.count
 }
 
 // Open opens the ports. onEvent may be nil; it must not block. Errors wrap verbs.ErrLibraryAbsent and its like, or

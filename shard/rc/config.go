@@ -65,6 +65,10 @@ type Side struct {
 	PSN      uint32 // 24 bits, of what this end sends
 	MTU      verbs.MTU
 	RdAtomic uint8 // READs answered at once (the client's), or outstanding (this node's)
+	Global   bool  // InfiniBand: the client asks for a GRH, or this node's end uses one
+
+	// How this node's end marks its packets. Both are ignored in a client's Side.
+	TrafficClass, ServiceLevel uint8
 }
 
 // How connections end, besides verbs.Status of a work request and dc's errors.

@@ -22,6 +22,7 @@ type Conn struct {
 	mtu   verbs.MTU // of both sides the smaller
 	chunk int       // bytes of one work request
 	ended chan struct{}
+	count *counts // the fabric's, except in a self-test
 
 	mu struct {
 		sync.Mutex
@@ -93,7 +94,7 @@ func (r *rail) connect(p Side) (*Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &Conn{f: r.f, r: r, o: o, ended: make(chan struct{}), mtu: min(port.ActiveMTU, p.MTU), chunk: int(min(dc.SlotSize, port.MaxMsg))}
+	c := &Conn{f: r.f, r: r, o: o, count: &r.f.count, ended: make(chan struct{}), mtu: min(port.ActiveMTU, p.MTU), chunk: int(min(dc.SlotSize, port.MaxMsg))}
 	if err := c.build(p, port, gid); err != nil {
 		c.discard()
 		return nil, fmt.Errorf("%w: %w", dc.ErrUnreachable, err)
