@@ -3,9 +3,11 @@
 # make test-softroce   what needs RDMA verbs, in emulated machines (scripts/softroce): ten minutes
 # make check  builds for every way of building, vet, gofmt
 # make test-fabric  pfc-check in emulated machines; its first part, fabric-short, is in make test
-# make test-s3rdma          S3 over RDMA over a double of DC hardware, with all that it needs
-# make double DEST=folder   that double's two libraries, for any program started with LD_LIBRARY_PATH
-# make bench-s3rdma  what serving S3 over RDMA costs beside HTTP, over the double, into bench-s3rdma.md
+# make lint   golangci-lint on the Go files added since the release (scripts/lint)
+# make demo-rdma            four nodes store files over RDMA, lose a node, and return the files
+# make test-s3rdma          S3 over RDMA with the genuine libibverbs and libmlx5 over an emulated device
+# make double DEST=folder   the emulated RDMA device, and with-device to run any program on it
+# make bench-s3rdma  what serving S3 over RDMA costs beside HTTP, over the emulated device, into bench-s3rdma.md
 # make bench  measure this machine into bench.json and bench.md (README, "Measuring")
 # make build  bin/objstore; dynamic where it can load RDMA libraries, static with GOFLAGS=-tags=nordma
 
@@ -21,12 +23,13 @@ export GOFLAGS += -buildvcs=false
 DEV_DIR ?= dev-data
 DEV_ARGS ?=
 BENCH_ARGS ?=
+DEMO_ARGS ?=
 TEST_TIMEOUT ?= 40m # of a package: against hangs only. Tests that wait have limits of their own, and one that hangs is named by them
 
 # Packages whose concurrency is worth the race detector's slowness; metadata itself and internal/lint have none.
-RACE := ./admin/... ./cluster/... ./cmd/... $(addprefix ./internal/,fabric/... loadgen verbs/... wire/...) ./metadata/host/... ./metadata/router ./object/... ./repair/... ./s3/... ./shard/...
+RACE := ./admin/... ./client/... ./cluster/... ./cmd/... $(addprefix ./internal/,fabric/... loadgen verbs/... wire/...) ./metadata/host/... ./metadata/router ./object/... ./repair/... ./s3/... ./shard/...
 
-.PHONY: build dev test tools vet unit race e2e test-softroce test-s3rdma double check bench bench-s3rdma clean
+.PHONY: build dev test tools vet lint unit race e2e demo-rdma test-softroce test-s3rdma double check bench bench-s3rdma clean
 
 build:
 	CGO_ENABLED=0 $(BUILD) -o bin/objstore ./cmd/objstore
@@ -34,7 +37,7 @@ build:
 dev: build
 	exec bin/objstore dev --dir $(DEV_DIR) $(DEV_ARGS)
 
-test: tools vet unit race e2e test-softroce fabric-short
+test: tools vet lint unit race e2e demo-rdma test-softroce fabric-short
 
 tools:
 	scripts/test-tools
@@ -42,8 +45,11 @@ tools:
 vet:
 	$(GO) vet ./...
 
+lint:
+	GO=$(GO) scripts/lint
+
 unit:
-	$(GO) test -timeout $(TEST_TIMEOUT) $$($(GO) list ./... | grep -v /e2e)
+	packages=$$($(GO) list ./...) && $(GO) test -timeout $(TEST_TIMEOUT) $$(grep -v /e2e <<<"$$packages")
 
 race:
 	$(GO) test -race -short -timeout $(TEST_TIMEOUT) $(RACE)
@@ -51,6 +57,9 @@ race:
 # One package, one test at a time: each has a cluster of its own on this machine's cores.
 e2e:
 	$(GO) test -count=1 -p 1 -timeout $(TEST_TIMEOUT) -v ./e2e ./e2e/s3rdma
+
+demo-rdma: build
+	scripts/demo-rdma $(DEMO_ARGS)
 
 # Real RDMA verbs in emulated machines. Says why and skips where no such machine can run.
 test-softroce:
@@ -66,7 +75,7 @@ double:
 	sh internal/verbs/double/src/build.sh "$(DEST)"
 
 check: vet
-	test -z "$$(gofmt -l $$(git ls-files -co --exclude-standard '*.go'))" || { gofmt -l . ; exit 1; }
+	files=$$(git ls-files -co --exclude-standard '*.go') && unformatted=$$(gofmt -l $$files) && test -z "$$unformatted" || { gofmt -l . ; exit 1; }
 	CGO_ENABLED=0 $(GO) build ./...
 	CGO_ENABLED=0 GOARCH=arm64 $(GO) build ./...
 	CGO_ENABLED=0 $(GO) build -tags nordma ./...

@@ -1,0 +1,32 @@
+# Run with scripts/lint. The project's own rules (imports, sizes, gofmt) are in internal/lint.
+version: "2"
+linters:
+  default: standard # errcheck, govet, ineffassign, staticcheck, unused
+  enable:
+    - copyloopvar
+    - durationcheck
+    - errorlint
+    - makezero
+    - misspell
+    - nolintlint
+    - unconvert
+    - usestdlibvars
+  settings:
+    nolintlint:
+      require-explanation: true
+      require-specific: true
+    errcheck:
+      exclude-functions:
+        - fmt.Fprint
+        - fmt.Fprintf
+        - fmt.Fprintln
+        - (io.ReadCloser).Close
+  exclusions:
+    rules:
+      # Tests may ignore the result of Close. The product may not: Close can report a lost write.
+      - path: _test\.go$
+        linters: [errcheck]
+        text: "[.`]Close` is not checked"
+issues:
+  max-issues-per-linter: 0
+  max-same-issues: 0
