@@ -47,9 +47,10 @@ type Side struct {
 
 // Answer is what the server says of a connection that it made.
 type Answer struct {
-	Node ident.Node // that has it
-	Conn ident.ID   // random
-	Side Side       // the server's
+	Node ident.Node  // that has it
+	Conn ident.ID    // random
+	Side Side        // the server's
+	Path PathOptions // sent in headers, not in the body
 }
 
 // ConnectRequest asks for a connection. The signature has been verified.
@@ -58,6 +59,7 @@ type ConnectRequest struct {
 	Remote    string // address and port of the HTTP connection's other end: the client's GID must be there too
 	Proxied   bool   // the headers say that a proxy is at that end
 	AccessKey string // who signed
+	GRH       bool   // the client's InfiniBand port requires a global route header
 }
 
 // Connector makes connections. An error is a *Refusal.
@@ -137,7 +139,7 @@ func (f *fields) side() (Side, error) {
 // Connect judges a request for a connection and has it made. Its verdict is Served with the answer; or Malformed, Declined or
 // Denied. It counts all of them.
 func (g *Gate) Connect(ctx context.Context, h http.Header, body, remote, accessKey string) (Answer, Verdict) {
-	a, v := g.connect(ctx, body, ConnectRequest{Remote: remote, Proxied: proxied(h), AccessKey: accessKey})
+	a, v := g.connect(ctx, body, ConnectRequest{Remote: remote, Proxied: proxied(h), AccessKey: accessKey, GRH: ParsePathOptions(h).GRH})
 	g.observe(OpConnect, v.Outcome, v.Reason)
 	return a, v
 }

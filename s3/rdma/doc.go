@@ -13,6 +13,7 @@
 //	token.go    the token of NVIDIA's cuObject and its variants; ours for connections (objrc1)
 //	foreign.go  headers and tokens of other protocols
 //	connect.go  bodies of the request for a connection and its answer; the verdict on it
+//	path.go     traffic class, service level and GRH in the headers of that exchange
 //	gate.go     the verdict on a request
 //	server.go   what a serving side implements
 package rdma

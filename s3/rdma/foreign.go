@@ -4,6 +4,7 @@ import (
 	"encoding/base64"
 	"net/http"
 	"strings"
+	"time"
 )
 
 // Headers of the protocol that is spoken.
@@ -13,6 +14,20 @@ const (
 	HeaderBytes = "X-Amz-Rdma-Bytes-Transferred"
 	headerAgent = "X-Amz-Rdma-Agent" // NooBaa's clients name their library: cuobj
 	agentCuObj  = "cuobj"
+
+	// HeaderInfo carries the token for NIXL's Dell ObjectScale engine. It is served only when the signature covers it.
+	HeaderInfo = "X-Rdma-Info"
+	// HeaderReason, in a response, is the reason of a decline.
+	HeaderReason = "X-Amz-Rdma-Reason"
+	// HeaderTimeout is a client's promise, in whole seconds from MinTimeout to MaxTimeout: for that long after sending the
+	// request it does not reuse the buffer, unless a response has arrived or it has revoked access to the memory.
+	HeaderTimeout = "X-Amz-Rdma-Timeout"
+)
+
+// Bounds of HeaderTimeout.
+const (
+	MinTimeout = 10 * time.Second
+	MaxTimeout = 24 * time.Hour
 )
 
 // Headers of protocols that are recognised and declined.
@@ -20,11 +35,23 @@ const (
 	HeaderProtocol  = "X-Amz-Rdma-Protocol" // AMD hipObject; it expects HeaderStatus in the answer
 	HeaderStatus    = "X-Amz-Rdma-Protocol-Status"
 	StatusUnsupport = "unsupported"
-	headerInfo      = "X-Rdma-Info"           // Dell ObjectScale: a bare descriptor
 	headerMetaToken = "X-Amz-Meta-Rdma-Token" // Dell's performance tool: the same token as user metadata
 	prefixCuObj     = "X-Cuobj-"              // versitygw's client before it took the token
 	prefixRDMA      = "X-Amz-Rdma-"
 )
+
+// Requested reports whether request headers ask for RDMA, by any protocol.
+func Requested(h http.Header) bool { return h[HeaderToken] != nil || ForeignRequest(h) }
+
+// ForeignRequest reports whether request headers ask for RDMA by a protocol whose clients may not read HeaderReply. That
+// includes HeaderInfo. Such a client takes any 2xx status for a completed transfer.
+func ForeignRequest(h http.Header) bool {
+	if _, foreign := foreignHeader(h, true); foreign || h[HeaderInfo] != nil {
+		return true
+	}
+	_, err := one(h[HeaderToken])
+	return IsForeign(err)
+}
 
 // foreignHeader finds a header that asks for RDMA in a way that is not spoken here. empty says that the request's body is
 // empty: only then is a token in user metadata more than metadata.
@@ -32,11 +59,12 @@ func foreignHeader(h http.Header, empty bool) (string, bool) {
 	for name, values := range h {
 		switch {
 		case name == HeaderToken:
+		case name == HeaderTimeout && (h[HeaderToken] != nil || h[HeaderInfo] != nil):
 		case name == headerAgent:
 			if len(values) != 1 || values[0] != agentCuObj {
 				return name, true
 			}
-		case name == headerInfo, strings.HasPrefix(name, prefixCuObj), strings.HasPrefix(name, prefixRDMA):
+		case name == HeaderInfo && h[HeaderToken] != nil, strings.HasPrefix(name, prefixCuObj), strings.HasPrefix(name, prefixRDMA):
 			return name, true
 		case name == headerMetaToken && empty && len(values) == 1:
 			if _, err := ParseToken(values[0]); err == nil || IsForeign(err) {

@@ -28,7 +28,10 @@ const (
 	ReasonBody           = "body"      // the request brings a body of its own as well
 	ReasonWindow         = "window"    // more bytes than the client's memory has room for
 	ReasonToken          = "token"
-	ReasonSize           = "size" // a PUT of no bytes
+	ReasonSize           = "size"     // a PUT of no bytes
+	ReasonUnsigned       = "unsigned" // the signature does not cover HeaderInfo
+	ReasonRequests       = "requests" // overload: the node's request limit is reached
+	ReasonBuffers        = "buffers"  // overload: the object engine has no capacity
 )
 
 // Config is what an operator sets.
@@ -67,7 +70,19 @@ type Request struct {
 	Remote    string
 	AccessKey string
 	Began     time.Time
+
+	InfoSigned bool // the signature covers HeaderInfo
 }
+
+// TokenHeader returns the lower-case name of the header that carries the request's token.
+func (r *Request) TokenHeader() string {
+	if r.usesInfo() {
+		return "x-rdma-info"
+	}
+	return "x-amz-rdma-token"
+}
+
+func (r *Request) usesInfo() bool { return r.Header[HeaderInfo] != nil && r.Header[HeaderToken] == nil }
 
 // Verdict is the gate's answer. The zero Verdict is for a request that does not ask for RDMA.
 type Verdict struct {
@@ -95,6 +110,12 @@ func (g *Gate) DeclineOK() bool { return g.cfg.DeclineOK }
 
 func (g *Gate) judge(ctx context.Context, r *Request) Verdict {
 	tokens, has := r.Header[HeaderToken]
+	if r.usesInfo() && !r.Ignore {
+		if !r.InfoSigned {
+			return refused(&Refusal{Reason: ReasonUnsigned, Advice: "x-rdma-info must be among the signed headers"})
+		}
+		tokens, has = r.Header[HeaderInfo], true
+	}
 	foreign, isForeign := foreignHeader(r.Header, r.EmptyBody && r.Direction == Put)
 	if !has && !isForeign || r.Ignore {
 		return Verdict{}
@@ -103,10 +124,10 @@ func (g *Gate) judge(ctx context.Context, r *Request) Verdict {
 	var err error
 	if has {
 		if t, err = one(tokens); err != nil && !IsForeign(err) {
-			return Verdict{Outcome: Malformed, Reason: ReasonToken, Err: fmt.Errorf("x-amz-rdma-token: %w", err)}
+			return Verdict{Outcome: Malformed, Reason: ReasonToken, Err: fmt.Errorf("%s: %w", r.TokenHeader(), err)}
 		}
 		if err == nil && t.Size == 0 && r.Direction == Put {
-			return Verdict{Outcome: Malformed, Reason: ReasonSize, Err: errors.New("x-amz-rdma-token: read a size of 0, expected at least one byte; an empty object is put without RDMA")}
+			return Verdict{Outcome: Malformed, Reason: ReasonSize, Err: fmt.Errorf("%s: read a size of 0, expected at least one byte; an empty object is put without RDMA", r.TokenHeader())}
 		}
 	}
 	switch {
@@ -119,7 +140,7 @@ func (g *Gate) judge(ctx context.Context, r *Request) Verdict {
 	case r.Direction == 0:
 		return decline(ReasonOperation, nil)
 	case !r.EmptyBody:
-		return decline(ReasonBody, nil)
+		return refused(&Refusal{Reason: ReasonBody, Advice: "the HTTP body must be empty and not aws-chunked; in NIXL, set req_checksum=required"})
 	case g.server == nil:
 		return decline(ReasonNoDevice, nil)
 	}

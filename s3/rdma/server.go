@@ -49,6 +49,9 @@ type Refusal struct {
 	Reason string // label of a metric: lower-case words with underscores, from the code only
 	Denied bool   // the requester's address is not the memory's
 	Err    error  // for the log
+
+	Overload bool   // the node lacks capacity for now: 503 SlowDown, whatever Config.DeclineOK says
+	Advice   string // cause and fix, shown to the client; may be empty
 }
 
 func (r *Refusal) Error() string {

@@ -84,7 +84,7 @@ func TestForeignHeadersAreRecognised(t *testing.T) {
 	}{
 		{"X-CuObj-RDMA-Descr", vector, false, true},
 		{"X-CuObj-Remote-Buf-Start", "1", false, true},
-		{"x-rdma-info", vector, true, true},
+		{"x-rdma-info", vector, true, false},
 		{"x-amz-rdma-protocol", "hipobj-rc-v2", true, true},
 		{"x-amz-rdma-mr-rkey", "1", true, true},
 		{"x-amz-rdma-agent", "other", true, true},

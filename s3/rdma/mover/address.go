@@ -1,9 +1,9 @@
 package mover
 
 import (
-	"errors"
 	"fmt"
 	"net/netip"
+	"strings"
 
 	"objstore/s3/rdma"
 )
@@ -16,14 +16,15 @@ const (
 	ReasonOtherNode   = "other_node"   // the connection in the token is with another node
 	ReasonOwner       = "owner"        // it is another access key's, or another address's: 403
 	ReasonLimit       = "limit"        // there are too many connections
-	ReasonLID         = "lid"          // memory at a LID, or named without a GID: whose it is cannot be judged
+	ReasonLID         = "lid"          // the memory is on InfiniBand, which this node does not serve
 	ReasonProxy       = "proxy"        // the request came through a proxy, whose address says nothing of the requester
-	ReasonPenalty     = "penalty"      // the access key named memory that refused it, three times in a minute
+	ReasonPenalty     = "penalty"      // this access key and address caused repeated remote access errors
 	ReasonBusy        = "busy"         // no initiator was free in time
 	ReasonStaging     = "staging"      // no staging memory was free in time
 	ReasonUnreachable = "unreachable"  // no way to the client's RDMA address
 	ReasonPortDown    = "port_down"    // no port of this node is active
 	ReasonLate        = "late"         // too late to begin
+	ReasonSelfTest    = "self_test"    // the port failed its start-up self-test
 )
 
 // Rule says whose memory a token may name. The requester is the other end of the HTTP connection, never what a header
@@ -32,6 +33,9 @@ type Rule struct {
 	Network  bool           // OBJ_S3_RDMA_PEER=network: besides the requester's own address, those in Networks
 	Networks []netip.Prefix // OBJ_S3_RDMA_NETWORKS
 	Local    bool           // OBJ_S3_RDMA_LOCAL=allow: nodes of the cluster may be clients
+
+	// InfiniBand (OBJ_S3_RDMA_INFINIBAND=trusted) serves any unicast LID on InfiniBand ports. It has no effect on Ethernet ports.
+	InfiniBand bool
 }
 
 // judgeProxy declines what came through a proxy, except for memory in a listed network: the proxy's own would be anybody's who
@@ -40,30 +44,53 @@ func (r *Rule) judgeProxy(gid [16]byte, proxied bool) *rdma.Refusal {
 	if !proxied || r.Network && r.listed(netip.AddrFrom16(gid).Unmap()) {
 		return nil
 	}
-	return &rdma.Refusal{Reason: ReasonProxy, Err: errors.New("the headers name a proxy; send the request straight to the node, or list the clients' networks in OBJ_S3_RDMA_NETWORKS with OBJ_S3_RDMA_PEER=network")}
+	return declined(ReasonProxy, "the headers name a proxy; send the request straight to the node, or list the clients' networks in OBJ_S3_RDMA_NETWORKS with OBJ_S3_RDMA_PEER=network")
 }
 
 // judge returns nil, or why the memory of a token may not be touched for a requester. node tells addresses of cluster
 // nodes. infiniBand says that a port of this node is on InfiniBand; on Ethernet a LID means nothing.
 func (r *Rule) judge(t *rdma.Token, remote string, infiniBand bool, node func(netip.Addr) bool) *rdma.Refusal {
-	if !t.GRH {
-		return &rdma.Refusal{Reason: ReasonLID, Err: errors.New("the token names memory by LID alone, expected a GID")}
+	switch {
+	case t.LID != 0 && infiniBand:
+		return r.judgeLID(t.LID)
+	case !t.GRH:
+		return noInfiniBandPath(t.LID)
 	}
-	if infiniBand {
-		if no := judgeLID(t.LID); no != nil {
-			return no
-		}
+	no := r.judgeGID(t.GID, remote, node)
+	if no != nil && t.LID != 0 && !netip.AddrFrom16(t.GID).Is4In6() {
+		return noInfiniBandPath(t.LID) // an InfiniBand client at an Ethernet node: its GID is no IP address
 	}
-	return r.judgeGID(t.GID, remote, node)
+	return no
 }
 
-// judgeLID refuses what would go to a port of InfiniBand. The fabric delivers by LID, and nothing that this node can look up
-// says whose LID it is: a requester could show its own GID beside somebody else's LID.
-func judgeLID(lid uint16) *rdma.Refusal {
-	if lid == 0 {
-		return nil
+// firstMulticastLID ends the range of unicast LIDs (IBTA volume 1, 4.1.3).
+const firstMulticastLID = 0xc000
+
+// judgeLID judges a peer that only InfiniBand ports will serve. The fabric delivers by LID, and a node cannot look up whose
+// LID it is: a requester could show its own GID beside somebody else's LID. So the operator has to trust the fabric.
+func (r *Rule) judgeLID(lid uint16) *rdma.Refusal {
+	switch {
+	case !r.InfiniBand:
+		return declined(ReasonLID, "the memory is at InfiniBand LID %d, which cannot be tied to the requester; if all clients are trusted, set OBJ_S3_RDMA_INFINIBAND=trusted", lid)
+	case lid >= firstMulticastLID:
+		return declined(ReasonLID, "LID %#x is not a unicast address", lid)
 	}
-	return &rdma.Refusal{Reason: ReasonLID, Err: fmt.Errorf("the memory is at LID %d, which cannot be tied to the requester, expected an adapter with RoCE v2", lid)}
+	return nil
+}
+
+// noDevice declines a request for a transport that has no open port. InfiniBand ports stay closed unless the fabric is trusted.
+func (r *Rule) noDevice(lid uint16) *rdma.Refusal {
+	if lid != 0 && !r.InfiniBand {
+		return noInfiniBandPath(lid)
+	}
+	return &rdma.Refusal{Reason: rdma.ReasonNoDevice}
+}
+
+func noInfiniBandPath(lid uint16) *rdma.Refusal {
+	if lid == 0 {
+		return declined(ReasonLID, "the token has neither a LID nor a GID")
+	}
+	return declined(ReasonLID, "the memory is at InfiniBand LID %d; the node needs an active InfiniBand port and OBJ_S3_RDMA_INFINIBAND=trusted", lid)
 }
 
 // judgeGID is judge for an adapter's address, in a token or in a request for a connection.
@@ -75,18 +102,36 @@ func (r *Rule) judgeGID(gid [16]byte, remote string, node func(netip.Addr) bool)
 	memory := netip.AddrFrom16(gid).Unmap()
 	switch {
 	case memory.IsUnspecified() || memory.IsLoopback() || memory.IsMulticast() || memory == broadcast():
-		return denied(ReasonAddress, "the token names memory at %s, which is no client's address", memory)
+		return denied(ReasonAddress, "the token names memory at %s, which is no client's address; the request came from %s", memory, requester)
 	case memory.IsLinkLocalUnicast(): // it means another host on each link, and tokens name none
-		return denied(ReasonAddress, "the token names memory at the link-local address %s, which another host may have on the link of the adapter; give the client an address that is routed", memory)
+		return denied(ReasonAddress, "the token names memory at the link-local address %s, which another host may have on the link of the adapter; give the client at %s an RDMA address that is routed", memory, requester)
 	case !r.Local && node(memory):
-		return denied(ReasonNodeAddress, "the token names memory at %s, a node of the cluster; OBJ_S3_RDMA_LOCAL=allow lets jobs on storage nodes be clients", memory)
-	case r.Network && r.listed(memory):
-		return nil
-	case memory == requester:
+		return denied(ReasonNodeAddress, "the memory is at %s, a node of the cluster, and the request came from %s; to let jobs on storage nodes be clients, set on every node: %s",
+			memory, requester, strings.TrimSpace("OBJ_S3_RDMA_LOCAL=allow "+r.settingsFor(memory, requester)))
+	case r.permits(memory, requester):
 		return nil
 	}
-	return denied(ReasonAddress, "the token names memory at %s, and the request came from %s; OBJ_S3_RDMA_PEER=network with OBJ_S3_RDMA_NETWORKS is for proxies and clients with several networks",
-		memory, requester)
+	return denied(ReasonAddress, "the memory is at %s, and the request came from %s; to allow this address (or, with a shorter prefix, its subnet), set on every node: %s",
+		memory, requester, r.settingsFor(memory, requester))
+}
+
+func (r *Rule) permits(memory, requester netip.Addr) bool {
+	return memory == requester || r.Network && r.listed(memory)
+}
+
+// settingsFor returns the settings that let requester name memory and keep the listed networks, or "" if none are needed.
+func (r *Rule) settingsFor(memory, requester netip.Addr) string {
+	if r.permits(memory, requester) {
+		return ""
+	}
+	var networks []string
+	for _, p := range r.Networks {
+		networks = append(networks, p.String())
+	}
+	if !r.listed(memory) {
+		networks = append(networks, netip.PrefixFrom(memory, memory.BitLen()).String())
+	}
+	return "OBJ_S3_RDMA_PEER=network OBJ_S3_RDMA_NETWORKS=" + strings.Join(networks, ",")
 }
 
 // requesterOf is the address of an HTTP connection's other end.
@@ -109,6 +154,14 @@ func (r *Rule) listed(a netip.Addr) bool {
 
 func broadcast() netip.Addr { return netip.AddrFrom4([4]byte{255, 255, 255, 255}) }
 
+// declined is a refusal whose text goes to both the log and the client.
+func declined(reason, format string, args ...any) *rdma.Refusal {
+	err := fmt.Errorf(format, args...)
+	return &rdma.Refusal{Reason: reason, Err: err, Advice: err.Error()}
+}
+
 func denied(reason, format string, args ...any) *rdma.Refusal {
-	return &rdma.Refusal{Reason: reason, Denied: true, Err: fmt.Errorf(format, args...)}
+	no := declined(reason, format, args...)
+	no.Denied = true
+	return no
 }

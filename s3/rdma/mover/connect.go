@@ -36,24 +36,17 @@ func (k kept) Lease(ctx context.Context, node ident.Node, id ident.ID, o rc.Owne
 // Connect implements rdma.Connector. Whose memory a connection leads to is judged here, once: its requester's, as for a token.
 func (s *Server) Connect(ctx context.Context, r *rdma.ConnectRequest) (rdma.Answer, error) {
 	if s.keeper == nil {
-		return rdma.Answer{}, &rdma.Refusal{Reason: rdma.ReasonNoDevice}
+		return rdma.Answer{}, s.rule.noDevice(r.Side.LID)
 	}
 	t := &rdma.Transfer{Remote: r.Remote, AccessKey: r.AccessKey, Token: rdma.Token{GID: r.Side.GID}}
-	no := judgeLID(r.Side.LID)
-	if no == nil {
-		no = s.rule.judgeProxy(r.Side.GID, r.Proxied)
-	}
-	if no == nil {
-		no = s.rule.judgeGID(r.Side.GID, r.Remote, s.deps.Node)
-	}
-	if no != nil {
+	if no := s.judgeConnect(r); no != nil {
 		if no.Denied {
 			s.deps.Event(s.event(EventDenied, t, no))
 		}
 		return rdma.Answer{}, no
 	}
-	if s.penalties.declined(r.AccessKey, s.deps.Now()) {
-		return rdma.Answer{}, &rdma.Refusal{Reason: ReasonPenalty}
+	if no := s.checkPenalty(t); no != nil {
+		return rdma.Answer{}, no
 	}
 	owner, err := ownerOf(r.AccessKey, r.Remote)
 	if err != nil {
@@ -61,12 +54,32 @@ func (s *Server) Connect(ctx context.Context, r *rdma.ConnectRequest) (rdma.Answ
 	}
 	p := r.Side
 	node, id, side, err := s.keeper.Connect(ctx, owner, shardrc.Side{GID: verbs.GID(p.GID), LID: p.LID, QPN: p.QPN, PSN: p.PSN,
-		MTU: verbs.MTUOf(p.MTU), RdAtomic: uint8(p.RdAtomic)})
+		MTU: verbs.MTUOf(p.MTU), RdAtomic: uint8(p.RdAtomic), Global: r.GRH})
 	if err != nil {
-		return rdma.Answer{}, &rdma.Refusal{Reason: connectionReason(err), Err: err}
+		return rdma.Answer{}, s.connectRefusal(p.LID, err)
 	}
 	return rdma.Answer{Node: node, Conn: id, Side: rdma.Side{GID: side.GID, LID: side.LID, QPN: side.QPN, PSN: side.PSN, MTU: side.MTU.Bytes(),
-		RdAtomic: int(side.RdAtomic)}}, nil
+		RdAtomic: int(side.RdAtomic)}, Path: rdma.PathOptions{TrafficClass: side.TrafficClass, ServiceLevel: side.ServiceLevel, GRH: side.Global}}, nil
+}
+
+// judgeConnect applies the address guard. Only InfiniBand ports connect to a peer with a LID.
+func (s *Server) judgeConnect(r *rdma.ConnectRequest) *rdma.Refusal {
+	if no := s.rule.judgeProxy(r.Side.GID, r.Proxied); no != nil {
+		return no
+	}
+	if r.Side.LID != 0 {
+		return s.rule.judgeLID(r.Side.LID)
+	}
+	return s.rule.judgeGID(r.Side.GID, r.Remote, s.deps.Node)
+}
+
+// connectRefusal explains why no connection was made. The transport reports a missing InfiniBand port as one that is down.
+func (s *Server) connectRefusal(lid uint16, err error) *rdma.Refusal {
+	reason := connectionReason(err)
+	if reason == ReasonPortDown && lid != 0 && (s.deps.Fabric == nil || !s.deps.Fabric.InfiniBand()) {
+		return noInfiniBandPath(lid)
+	}
+	return refusal(reason, err)
 }
 
 // acceptConnection is Accept for a token that names a connection.
@@ -74,8 +87,8 @@ func (s *Server) acceptConnection(ctx context.Context, t *rdma.Transfer) (rdma.M
 	if s.keeper == nil {
 		return nil, &rdma.Refusal{Reason: rdma.ReasonNoDevice}
 	}
-	if s.penalties.declined(t.AccessKey, s.deps.Now()) {
-		return nil, &rdma.Refusal{Reason: ReasonPenalty}
+	if no := s.checkPenalty(t); no != nil {
+		return nil, no
 	}
 	owner, err := ownerOf(t.AccessKey, t.Remote)
 	if err != nil {
@@ -84,7 +97,7 @@ func (s *Server) acceptConnection(ctx context.Context, t *rdma.Transfer) (rdma.M
 	w := dc.Window{Addr: t.Token.Addr, Size: uint64(t.Token.Size), Key: verbs.RKey(t.Token.RKey)}
 	lease, gid, err := s.keeper.Lease(ctx, t.Token.Node, t.Token.Conn, owner, w, t.Began)
 	if err != nil {
-		no := &rdma.Refusal{Reason: connectionReason(err), Denied: errors.Is(err, rc.ErrOwner), Err: err}
+		no := refusal(connectionReason(err), err)
 		if no.Denied {
 			s.deps.Event(s.event(EventDenied, t, no))
 		}
@@ -96,7 +109,7 @@ func (s *Server) acceptConnection(ctx context.Context, t *rdma.Transfer) (rdma.M
 	}
 	named := *t
 	named.Token.GID = gid // for events
-	return &transfer{s: s, o: lease, t: named}, nil
+	return &transfer{s: s, o: lease, t: named, hungUp: ctx.Done()}, nil
 }
 
 func ownerOf(accessKey, remote string) (rc.Owner, error) {

@@ -144,6 +144,8 @@ func TestWhatConnectionsAreRefusedForHasAReason(t *testing.T) {
 func TestKeysThatNameMemoryOverConnectionsThatRefusesAreKeptAway(t *testing.T) {
 	k := &fakeKeeper{order: brokenOrder{verbs.StatusRemoteAccess}}
 	s, events := connectionServer(k)
+	now := time.Now()
+	s.deps.Now = func() time.Time { return now }
 	for range penaltyErrors {
 		m, err := s.Accept(t.Context(), connectionTransfer())
 		if err != nil {

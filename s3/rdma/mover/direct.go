@@ -43,7 +43,9 @@ func (s *Server) DirectStats() (DirectStats, bool) {
 // another node sends, which has judged by its own rule already.
 func (s *Server) Allow(peer dc.Peer, requester netip.Addr) error {
 	t := tokenOf(peer)
-	if no := s.rule.judge(&t, netip.AddrPortFrom(requester, 0).String(), s.deps.Fabric.InfiniBand(), s.deps.Node); no != nil {
+	rule := s.rule
+	rule.InfiniBand = false // the gateway's LID may name another host in this node's subnet
+	if no := rule.judge(&t, netip.AddrPortFrom(requester, 0).String(), s.deps.Fabric.InfiniBand(), s.deps.Node); no != nil {
 		return no
 	}
 	return nil

@@ -4,7 +4,7 @@
 // and no objects. Safe for concurrent use; one transfer belongs to one goroutine.
 //
 //	address.go   whose memory a token may name
-//	penalty.go   access keys that named memory which refused them
+//	penalty.go   back-off for clients that cause remote access errors
 //	server.go    Server: accepting a request
 //	connect.go   connections: making them, and tokens that name them
 //	transfer.go  one transfer, and what its failure means

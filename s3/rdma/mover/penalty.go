@@ -1,75 +1,113 @@
 package mover
 
 import (
+	"fmt"
+	"slices"
 	"sync"
 	"time"
+
+	"objstore/s3/rdma"
+	"objstore/s3/rdma/rc"
 )
 
 const (
-	penaltyErrors = 3                // remote-access errors of one access key …
-	penaltyWindow = 60 * time.Second // … within this
-	penaltyTime   = 10 * time.Minute // its requests are declined for
-	maxOffenders  = 4096             // access keys that are remembered
+	penaltyErrors = 3 // remote access errors within penaltyWindow that start a penalty
+	penaltyWindow = time.Minute
+	firstPenalty  = 2 * time.Second // each further penalty is twice as long
+	maxPenalty    = 10 * time.Minute
+	penaltyReset  = 10 * time.Minute // after this long without a penalty, the next one is firstPenalty again
+	maxOffenders  = 4096
 )
 
-// penalties remember which access keys named memory that refused them. An honest client does so when it dies or gives
-// up in the middle; one that guesses keys does it again and again.
+// penalties backs off clients whose tokens cause remote access errors. A client is an access key at one HTTP source address.
+// An honest client causes one burst of errors when it frees its buffers. One that guesses memory keys keeps causing them.
 type penalties struct {
 	mu struct {
 		sync.Mutex
-		by map[string]*offender
+		by map[rc.Owner]*offender
 	}
 }
 
 type offender struct {
-	errors []time.Time // within the window
-	until  time.Time
+	errors    []time.Time   // counted towards the next penalty
+	lastError time.Time     // the latest that was counted
+	penalty   time.Duration // length of the latest penalty
+	until     time.Time     // its end
 }
 
 func newPenalties() *penalties {
 	p := &penalties{}
-	p.mu.by = map[string]*offender{}
+	p.mu.by = map[rc.Owner]*offender{}
 	return p
 }
 
-// declined reports whether a key is being kept away.
-func (p *penalties) declined(key string, now time.Time) bool {
+// remaining returns how much longer a client is declined, or 0.
+func (p *penalties) remaining(client rc.Owner, now time.Time) time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	o := p.mu.by[key]
-	return o != nil && now.Before(o.until)
+	if o := p.mu.by[client]; o != nil && now.Before(o.until) {
+		return o.until.Sub(now)
+	}
+	return 0
 }
 
-// record counts a remote-access error; true when it was the one too many.
-func (p *penalties) record(key string, now time.Time) bool {
+// record counts a remote access error and returns the penalty that it starts, or 0. A request that began before the
+// previous error belongs to the same burst and is not counted.
+func (p *penalties) record(client rc.Owner, began, now time.Time) time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	o := p.mu.by[key]
+	o := p.mu.by[client]
 	if o == nil {
 		if len(p.mu.by) >= maxOffenders {
-			p.sweepLocked(now)
+			p.evictLocked()
 		}
 		o = &offender{}
-		p.mu.by[key] = o
+		p.mu.by[client] = o
 	}
-	recent := o.errors[:0]
-	for _, at := range o.errors {
-		if now.Sub(at) < penaltyWindow {
-			recent = append(recent, at)
-		}
+	if began.Before(o.lastError) {
+		return 0
 	}
-	if o.errors = append(recent, now); len(o.errors) < penaltyErrors {
-		return false
+	o.lastError = now
+	o.errors = append(slices.DeleteFunc(o.errors, func(at time.Time) bool { return now.Sub(at) >= penaltyWindow }), now)
+	if len(o.errors) < penaltyErrors {
+		return 0
 	}
-	o.errors, o.until = nil, now.Add(penaltyTime)
-	return true
+	if now.Sub(o.until) >= penaltyReset {
+		o.penalty = 0
+	}
+	o.penalty = min(max(2*o.penalty, firstPenalty), maxPenalty)
+	o.errors, o.until = nil, now.Add(o.penalty)
+	return o.penalty
 }
 
-// sweepLocked forgets who has been quiet. Access keys exist in the cluster, so the map is bounded by them anyway.
-func (p *penalties) sweepLocked(now time.Time) {
-	for key, o := range p.mu.by {
-		if now.After(o.until) && (len(o.errors) == 0 || now.Sub(o.errors[len(o.errors)-1]) >= penaltyWindow) {
-			delete(p.mu.by, key)
+// evictLocked forgets the client that has been quiet for longest. Running penalties go last.
+func (p *penalties) evictLocked() {
+	var victim rc.Owner
+	var oldest time.Time
+	for client, o := range p.mu.by {
+		active := o.lastError
+		if o.until.After(active) {
+			active = o.until
+		}
+		if oldest.IsZero() || active.Before(oldest) {
+			victim, oldest = client, active
 		}
 	}
+	delete(p.mu.by, victim)
+}
+
+// clientOf identifies the sender of a request. Senders without an IP address share the zero address.
+func clientOf(t *rdma.Transfer) rc.Owner {
+	client, _ := ownerOf(t.AccessKey, t.Remote)
+	return client
+}
+
+// checkPenalty declines a request whose sender is being backed off.
+func (s *Server) checkPenalty(t *rdma.Transfer) *rdma.Refusal {
+	left := s.penalties.remaining(clientOf(t), s.deps.Now())
+	if left == 0 {
+		return nil
+	}
+	return &rdma.Refusal{Reason: ReasonPenalty, Advice: fmt.Sprintf(
+		"tokens from this access key and address repeatedly named unregistered memory; RDMA resumes in %s", max(left.Round(time.Second), time.Second))}
 }

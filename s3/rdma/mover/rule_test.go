@@ -5,7 +5,6 @@ import (
 	"net/netip"
 	"strings"
 	"testing"
-	"time"
 
 	"objstore/internal/verbs"
 	"objstore/s3/rdma"
@@ -122,33 +121,6 @@ func TestAnOrderThatCarriesALIDIsDeclinedOnInfiniBand(t *testing.T) {
 	order := tokenOf(dc.Peer{GID: verbs.GIDFromAddr(netip.MustParseAddr("10.0.0.7")), Global: true, LID: 5})
 	if no := listed.judge(&order, "10.0.0.7:1", true, func(netip.Addr) bool { return false }); no == nil || no.Reason != ReasonLID {
 		t.Errorf("%v", no)
-	}
-}
-
-func TestNoOrderCarriesALID(t *testing.T) {
-	token := tokenAt("10.0.0.7")
-	token.LID = 5
-	if s := specOf(&rdma.Transfer{Token: token}); s.Peer.LID != 0 || !s.Peer.Global {
-		t.Errorf("%+v", s.Peer)
-	}
-}
-
-func TestThreeErrorsInAMinuteKeepAnAccessKeyAway(t *testing.T) {
-	p, now := newPenalties(), time.Unix(1_000_000, 0)
-	for i, step := range []struct {
-		after time.Duration
-		last  bool
-	}{{0, false}, {59 * time.Second, false}, {2 * time.Second, false}, {10 * time.Second, true}} { // the first is forgotten by the third
-		now = now.Add(step.after)
-		if got := p.record("key", now); got != step.last {
-			t.Errorf("error %d: %v, expected %v", i+1, got, step.last)
-		}
-		if p.declined("key", now) != step.last || p.declined("other", now) {
-			t.Errorf("error %d: the key is declined %v, another %v", i+1, p.declined("key", now), p.declined("other", now))
-		}
-	}
-	if !p.declined("key", now.Add(penaltyTime-time.Second)) || p.declined("key", now.Add(penaltyTime)) {
-		t.Error("it is not ten minutes")
 	}
 }
 

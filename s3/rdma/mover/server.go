@@ -19,7 +19,7 @@ type EventKind uint8
 // The kinds.
 const (
 	EventFailed  EventKind = iota + 1 // a transfer failed; Cause says why
-	EventPenalty                      // an access key is declined from now on
+	EventPenalty                      // an access key is declined at one address for Event.Penalty
 	EventDenied                       // a token named memory that is not the requester's
 )
 
@@ -31,6 +31,7 @@ type Event struct {
 	Remote    string     // the HTTP connection's other end
 	AccessKey string
 	Err       error
+	Penalty   time.Duration // of EventPenalty
 }
 
 // Deps is what a Server works with.
@@ -75,21 +76,28 @@ func (s *Server) Accept(ctx context.Context, t *rdma.Transfer) (rdma.Mover, erro
 		return s.acceptConnection(ctx, t)
 	}
 	if s.deps.Fabric == nil {
-		return nil, &rdma.Refusal{Reason: rdma.ReasonNoDevice}
+		return nil, s.rule.noDevice(t.Token.LID)
 	}
-	if no := s.judge(t, s.deps.Fabric.InfiniBand()); no != nil {
+	infiniBand := s.deps.Fabric.InfiniBand()
+	if no := s.judge(t, infiniBand); no != nil {
 		if no.Denied {
 			s.deps.Event(s.event(EventDenied, t, no))
 		}
 		return nil, no
 	}
-	if s.penalties.declined(t.AccessKey, s.deps.Now()) {
-		return nil, &rdma.Refusal{Reason: ReasonPenalty}
+	if no := s.checkPenalty(t); no != nil {
+		return nil, no
 	}
 	if t.Token.Size == 0 {
 		return empty{}, nil // a GET of an empty object moves nothing, and one of more bytes does not fit
 	}
-	if s.deps.Direct != nil && t.Direction == rdma.Get && t.Token.Kind == rdma.DC {
+	if !infiniBand && t.Token.LID != 0 { // the GID has passed the address guard, and a LID means nothing on Ethernet
+		routed := *t
+		routed.Token.LID = 0
+		t = &routed
+	}
+	// A LID is valid in one subnet only, and an order for direct placement names neither subnet nor partition.
+	if s.deps.Direct != nil && t.Direction == rdma.Get && t.Token.LID == 0 {
 		return s.direct(ctx, t), nil
 	}
 	return s.lease(ctx, t)
@@ -107,20 +115,36 @@ func (s *Server) judge(t *rdma.Transfer, infiniBand bool) *rdma.Refusal {
 func (s *Server) lease(ctx context.Context, t *rdma.Transfer) (*transfer, error) {
 	o, err := s.deps.Fabric.Lease(ctx, specOf(t))
 	if err != nil {
-		return nil, &rdma.Refusal{Reason: leaseReason(err), Err: err}
+		return nil, refusal(leaseReason(err), err)
 	}
-	return &transfer{s: s, o: o, dc: o, t: *t}, nil
+	return &transfer{s: s, o: o, dc: o, t: *t, hungUp: ctx.Done()}, nil
 }
 
-// specOf leaves the token's LID away: it means nothing on Ethernet, no other port is used, and other nodes get this too.
+// specOf describes an accepted transfer. Only InfiniBand ports serve a peer with a LID.
 func specOf(t *rdma.Transfer) dc.Spec {
 	return dc.Spec{Began: t.Began,
-		Peer:   dc.Peer{GID: verbs.GID(t.Token.GID), Global: true, Target: t.Token.DCT},
+		Peer:   dc.Peer{GID: verbs.GID(t.Token.GID), LID: t.Token.LID, Global: t.Token.GRH, Target: t.Token.DCT},
 		Window: dc.Window{Addr: t.Token.Addr, Size: uint64(t.Token.Size), Key: verbs.RKey(t.Token.RKey)}}
+}
+
+// refusal classifies a transport's refusal by its reason.
+func refusal(reason string, err error) *rdma.Refusal {
+	no := &rdma.Refusal{Reason: reason, Err: err}
+	switch reason {
+	case ReasonBusy, ReasonStaging, ReasonLate, ReasonLimit:
+		no.Overload = true
+	case ReasonOwner:
+		no.Denied, no.Advice = true, rc.ErrOwner.Error()
+	case ReasonSelfTest:
+		no.Advice = "the node's RDMA port failed its self-test; objstore admin info shows why"
+	}
+	return no
 }
 
 func leaseReason(err error) string {
 	switch {
+	case errors.Is(err, dc.ErrSelfTest): // comes together with ErrDown
+		return ReasonSelfTest
 	case errors.Is(err, dc.ErrBusy):
 		return ReasonBusy
 	case errors.Is(err, dc.ErrStaging):

@@ -76,6 +76,7 @@ type transfer struct {
 	o      order
 	dc     *dc.Order // the same, when it is one
 	t      rdma.Transfer
+	hungUp <-chan struct{} // closed when the client has left
 	closed bool
 }
 
@@ -111,7 +112,15 @@ func (m *transfer) ended(err error) {
 	e := m.s.event(EventFailed, &m.t, err)
 	e.Cause = causeOf(err)
 	m.s.deps.Event(e)
-	if e.Cause == CauseAccess && m.s.penalties.record(m.t.AccessKey, m.s.deps.Now()) {
+	if e.Cause != CauseAccess {
+		return
+	}
+	select {
+	case <-m.hungUp:
+		return // a client that gives up is right to deregister its memory
+	default:
+	}
+	if e.Penalty = m.s.penalties.record(clientOf(&m.t), m.t.Began, m.s.deps.Now()); e.Penalty > 0 {
 		e.Kind = EventPenalty
 		m.s.deps.Event(e)
 	}
