@@ -96,8 +96,10 @@ func (q *request) checkHeader(name, value string) error {
 			return apierr.Errorf(apierr.InvalidArgument, "x-amz-checksum-mode must be ENABLED.")
 		}
 		return nil
-	case rdma.HeaderToken, "X-Amz-Rdma-Agent":
+	case rdma.HeaderToken, rdma.HeaderTimeout, "X-Amz-Rdma-Agent":
 		return nil // the gate has seen them
+	case "X-Amz-Api-Version":
+		return onlyDefault(name, value, "2006-03-01") // the AWS SDK for C++ sends it
 	case "X-Amz-Acl":
 		return onlyDefault(name, value, "private", "bucket-owner-full-control")
 	case "X-Amz-Storage-Class":

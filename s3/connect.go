@@ -34,12 +34,13 @@ func (q *request) connectRDMA(path, raw string) error {
 	case rdma.Malformed:
 		return apierr.Errorf(apierr.InvalidRequest, "The body of a request for a connection: %s.", v.Err)
 	case rdma.Denied:
-		return &apierr.Error{Code: apierr.AccessDenied, Err: v.Err}
+		return rdmaDenied(v)
 	case rdma.Declined:
-		q.rdma.declined = true
-		e := apierr.Errorf(apierr.NotImplemented, "No connection was made (%s); send requests without RDMA headers.", v.Reason).With("Reason", v.Reason)
-		e.Err = v.Err
-		return e
+		q.rdma.declined, q.rdma.reason = true, v.Reason
+		return rdmaDeclined("No connection was made", v.Reason, v.Err)
+	}
+	for name, value := range answer.Path.Headers() {
+		setRDMAHeader(q.w.Header(), name, value)
 	}
 	q.send(http.StatusOK, "text/plain", []byte(answer.String()))
 	return nil

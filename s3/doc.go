@@ -12,6 +12,7 @@
 //	table.go match.go admit.go       operations; choosing one; refusing parameters and headers nobody enforces
 //	path.go                          bucket and key: the one parser for paths and copy sources
 //	rdma.go, connect.go              bodies that travel over RDMA, judged by s3/rdma; connections for that
+//	rdmarefusal.go                   responses to RDMA requests that are denied, declined or meet overload
 //	body.go checksum.go crc.go       bodies: modes, digests, verdicts; x-amz-checksum-*; combining CRCs
 //	etag.go                          ETags: MD5, or opaque
 //	meta.go condition.go httprange.go  stored headers; If-*; Range and partNumber

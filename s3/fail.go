@@ -88,7 +88,7 @@ func clearEntityHeaders(h http.Header, code apierr.Code) {
 	for name := range h {
 		switch name {
 		case "X-Amz-Request-Id", "X-Amz-Id-2", "Server", "X-Amz-Bucket-Region":
-		case "Etag", "Last-Modified", "Cache-Control", "Expires":
+		case "ETag", "Last-Modified", "Cache-Control", "Expires":
 			if code != apierr.NotModified {
 				delete(h, name)
 			}

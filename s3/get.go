@@ -28,7 +28,7 @@ func (q *request) read(body bool) error {
 	}
 	defer obj.Close()
 	v := &obj.Version
-	q.w.set("Etag", `"`+v.ETag+`"`)
+	q.w.set("ETag", `"`+v.ETag+`"`)
 	q.w.set("Last-Modified", seconds(v.ModTime).UTC().Format(http.TimeFormat))
 	q.w.set("Accept-Ranges", "bytes")
 	cond := readConditions(q.r.Header)

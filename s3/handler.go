@@ -106,7 +106,7 @@ func (h *Handler) serve(w http.ResponseWriter, r *http.Request) {
 	select {
 	case h.slots <- struct{}{}:
 	default:
-		q.fail(apierr.New(apierr.SlowDown))
+		q.fail(q.tooManyRequests(own, raw))
 		return
 	}
 	run := q.run
@@ -118,7 +118,7 @@ func (h *Handler) serve(w http.ResponseWriter, r *http.Request) {
 		return run(path, raw)
 	}()
 	if err != nil { // without the slot: a refusal may take as long as its client likes, who may be anybody
-		q.fail(err)
+		q.fail(q.declineOverload(err))
 	}
 }
 

@@ -76,6 +76,9 @@ func (r *router) checkParams(row *route, q auth.Query) error {
 }
 
 func isOwnParam(name string) bool {
+	if strings.EqualFold(name, "x-rdma-info") {
+		return false // ignoring a token would store an empty object
+	}
 	return len(name) > 2 && (name[:2] == "x-" || name[:2] == "X-") && !isAmzName(name)
 }
 

@@ -30,7 +30,7 @@ func putObject(q *request) error {
 			return err
 		}
 	}
-	q.w.set("Etag", `"`+res.Version.ETag+`"`)
+	q.w.set("ETag", `"`+res.Version.ETag+`"`)
 	setChecksums(q.w, res.Version.Checksums, 0)
 	return q.sendEmpty(http.StatusOK)
 }

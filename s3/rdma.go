@@ -2,8 +2,6 @@ package s3
 
 import (
 	"crypto/sha256"
-	"net/http"
-	"strings"
 
 	"objstore/s3/apierr"
 	"objstore/s3/auth"
@@ -14,7 +12,7 @@ import (
 type overRDMA struct {
 	verdict  rdma.Verdict
 	declined bool   // the answer says so in x-amz-rdma-reply
-	reason   string // of declining a request that had been accepted
+	reason   string // of the decline
 	asOK     bool   // and is HTTP 200 although it is an error: the form from which some clients go on over HTTP
 }
 
@@ -23,7 +21,7 @@ type overRDMA struct {
 // OBJ_S3_RDMA_DECLINE=ok goes on over HTTP.
 func (q *request) askRDMA() error {
 	r := rdma.Request{Op: q.opName(), Header: q.r.Header, EmptyBody: q.r.ContentLength == 0 && !q.grant.Mode.Streaming(),
-		Remote: q.r.RemoteAddr, AccessKey: q.grant.AccessKey, Began: q.start}
+		Remote: q.r.RemoteAddr, AccessKey: q.grant.AccessKey, Began: q.start, InfoSigned: q.grant.Signed(rdma.HeaderInfo)}
 	switch r.Op {
 	case "GetObject":
 		r.Direction = rdma.Get
@@ -36,32 +34,13 @@ func (q *request) askRDMA() error {
 	q.rdma.verdict = v
 	switch v.Outcome {
 	case rdma.Malformed:
-		return apierr.Errorf(apierr.InvalidArgument, "%s", v.Err).With("ArgumentName", "x-amz-rdma-token")
+		return apierr.Errorf(apierr.InvalidArgument, "%s", v.Err).With("ArgumentName", r.TokenHeader())
 	case rdma.Denied:
-		return &apierr.Error{Code: apierr.AccessDenied, Err: v.Err}
+		return rdmaDenied(v)
 	case rdma.Declined:
 		return q.declineRDMA(v.Reason, v.Err, r.Direction)
 	}
 	return nil
-}
-
-// declineRDMA says 501 in the reply header. It returns nil when the request goes on over HTTP.
-func (q *request) declineRDMA(reason string, cause error, d rdma.Direction) error {
-	q.rdma.declined = true
-	if q.r.Header[rdma.HeaderProtocol] != nil {
-		q.w.set(rdma.HeaderStatus, rdma.StatusUnsupport)
-	}
-	if q.h.rdma.DeclineOK() {
-		if d == rdma.Get {
-			q.w.set(rdma.HeaderReply, "501")
-			return nil
-		}
-		q.rdma.asOK = d == rdma.Put
-	}
-	e := apierr.Errorf(apierr.NotImplemented, "The body was not moved over RDMA (%s); send the request without RDMA headers.", reason).
-		With("Header", strings.ToLower(rdma.HeaderToken)).With("Reason", reason)
-	e.Err = cause
-	return e
 }
 
 // closeRDMA ends a transfer, if there is one: nothing is posted any more when it returns.
@@ -91,8 +70,8 @@ func (q *request) sentRDMA(status int, n int64) error {
 	if err := q.closeRDMA(); err != nil {
 		return &apierr.Error{Code: apierr.InternalError, Err: err}
 	}
-	q.w.set(rdma.HeaderReply, itoa(int64(status)))
-	q.w.set(rdma.HeaderBytes, itoa(n))
+	setRDMAHeader(q.w.Header(), rdma.HeaderReply, itoa(int64(status)))
+	setRDMAHeader(q.w.Header(), rdma.HeaderBytes, itoa(n))
 	return nil
 }
 
@@ -136,7 +115,6 @@ func (q *request) fitsRDMA(n int64) error {
 		return nil
 	}
 	_ = q.closeRDMA() // nothing was posted; a body over HTTP may take long, and others wait for what this one holds
-	q.rdma.reason = rdma.ReasonWindow
 	return q.declineRDMA(rdma.ReasonWindow, nil, rdma.Get)
 }
 
@@ -145,22 +123,5 @@ func (q *request) declineLate(no *rdma.Refusal) error {
 	if err := q.closeRDMA(); err != nil {
 		return &apierr.Error{Code: apierr.InternalError, Err: err}
 	}
-	q.rdma.reason = no.Reason
 	return q.declineRDMA(no.Reason, no, rdma.Get)
-}
-
-// replyRDMA sets the headers that say how the body was not moved, after an error has cleared the others; it returns the
-// status to answer with.
-func (q *request) replyRDMA(h http.Header, status int) int {
-	if !q.rdma.declined {
-		return status
-	}
-	h[rdma.HeaderReply] = []string{"501"}
-	if q.r.Header[rdma.HeaderProtocol] != nil {
-		h[rdma.HeaderStatus] = []string{rdma.StatusUnsupport}
-	}
-	if q.rdma.asOK {
-		return http.StatusOK
-	}
-	return status
 }

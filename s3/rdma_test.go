@@ -147,7 +147,7 @@ func (ts *testServer) absent(t *testing.T, key string) {
 func TestAPutThatAsksForRDMAStoresNothingWithoutADevice(t *testing.T) {
 	foreign := [][]string{
 		{"X-CuObj-RDMA-Descr", rdmaToken, "X-CuObj-Content-Length", "4194304"},
-		{"X-Rdma-Info", rdmaToken},
+		{"X-Rdma-Info", rdmaToken, "X-Amz-Rdma-Token", rdmaToken},
 		{"X-Amz-Rdma-Protocol", "hipobj-rc-v2", "X-Amz-Rdma-Op", "put"},
 		{"X-Amz-Meta-Rdma-Token", rdmaToken},
 		{"X-Amz-Rdma-Token", "rc:000102030405060708090a0b0c0d0e0f:7f12:4096:77"},
@@ -160,13 +160,13 @@ func TestAPutThatAsksForRDMAStoresNothingWithoutADevice(t *testing.T) {
 	}
 	for _, ok := range []bool{false, true} {
 		ts, v := startRDMA(t, rdma.Config{DeclineOK: ok}, nil)
-		want := 501
-		if ok {
-			want = 200
-		}
 		up := startUpload(t, ts, "parts")
 		for _, target := range []string{"/bucket/key", "/bucket/parts?partNumber=1&uploadId=" + up} {
 			for i, h := range append(own, foreign...) {
+				want := 501
+				if ok && i < len(own) {
+					want = 200
+				}
 				a := ts.rdmaDo(t, "PUT", target, h...)
 				if r := a.rdma(); r.status != want || r.reply != "501" || r.etag != "" || r.xml != "NotImplemented" {
 					t.Errorf("decline ok %v: PUT %s with %v: %+v, expected %d, reply 501, no ETag, NotImplemented", ok, target, h, r, want)
@@ -390,7 +390,7 @@ func TestRDMAFailuresAreNeverSuccess(t *testing.T) {
 	}{
 		{"the object does not fit", "GET", "/bucket/there", tokenOf(9), &memory{b: make([]byte, 9)}, 501, "501", "GetObject declined window"},
 		{"somebody else's memory", "PUT", "/bucket/key", tokenOf(10), &memory{refuse: &rdma.Refusal{Reason: "address", Denied: true}}, 403, "", "PutObject denied address"},
-		{"no initiator free", "PUT", "/bucket/key", tokenOf(10), &memory{refuse: &rdma.Refusal{Reason: "busy"}}, 501, "501", "PutObject declined busy"},
+		{"no route", "PUT", "/bucket/key", tokenOf(10), &memory{refuse: &rdma.Refusal{Reason: "unreachable"}}, 501, "501", "PutObject declined unreachable"},
 		{"the client's memory ends early", "PUT", "/bucket/key", tokenOf(10), &memory{b: body[:5]}, 500, "", "PutObject failed "},
 		{"a write was not delivered", "GET", "/bucket/there", tokenOf(10), &memory{b: make([]byte, 10), fail: true}, 500, "", "GetObject failed "},
 		{"a write past the window", "GET", "/bucket/there", tokenOf(10), &memory{b: make([]byte, 5)}, 500, "", "GetObject failed "},
@@ -411,14 +411,14 @@ func TestRDMAFailuresAreNeverSuccess(t *testing.T) {
 // A server that lets the nodes that hold a body place it takes what it needs to write itself only when it has to.
 func TestAServerThatCannotBeginToWriteDeclines(t *testing.T) {
 	body := []byte("0123456789")
-	mem := &memory{b: make([]byte, 10), late: fmt.Errorf("object: %w", &rdma.Refusal{Reason: "busy"})}
+	mem := &memory{b: make([]byte, 10), late: fmt.Errorf("object: %w", &rdma.Refusal{Reason: "unreachable"})}
 	ts, v := startRDMA(t, rdma.Config{}, mem)
 	ts.do(t, "PUT", "/bucket/there", body)
 	a := ts.rdmaDo(t, "GET", "/bucket/there", "X-Amz-Rdma-Token", tokenOf(10))
 	if r := a.rdma(); r.status != 501 || r.reply != "501" || r.etag != "" || r.count != "" {
 		t.Errorf("%+v, expected a decline", r)
 	}
-	if got := v.take(); got != "GetObject declined busy" || mem.closed == 0 {
+	if got := v.take(); got != "GetObject declined unreachable" || mem.closed == 0 {
 		t.Errorf("counted %q, closed %d times", got, mem.closed)
 	}
 	ts, v = startRDMA(t, rdma.Config{DeclineOK: true}, mem)
@@ -427,7 +427,7 @@ func TestAServerThatCannotBeginToWriteDeclines(t *testing.T) {
 	if r := a.rdma(); r.status != 200 || r.reply != "501" || !bytes.Equal(a.body, body) {
 		t.Errorf("%+v with %q, expected the body over HTTP", r, a.body)
 	}
-	if got := v.take(); got != "GetObject declined busy" {
+	if got := v.take(); got != "GetObject declined unreachable" {
 		t.Errorf("counted %q", got)
 	}
 }

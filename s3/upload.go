@@ -118,7 +118,7 @@ func uploadPart(q *request) error {
 			return err
 		}
 	}
-	q.w.set("Etag", `"`+part.ETag+`"`)
+	q.w.set("ETag", `"`+part.ETag+`"`)
 	if c := part.Checksum; c != nil {
 		if a := algorithmByID(c.Algorithm); a != nil {
 			q.w.set(a.header, checksumText(c, 0))

@@ -7,6 +7,7 @@ import (
 	"encoding/hex"
 	"errors"
 	"net/http"
+	"slices"
 	"strings"
 	"time"
 
@@ -57,6 +58,12 @@ type Grant struct {
 	iso       string
 	scope     string
 	signature [64]byte // seed of the chunk signatures
+	claim     *claim
+}
+
+// Signed reports whether the signature covers a header. Verify guarantees this only for Host and the x-amz-* headers.
+func (g *Grant) Signed(header string) bool {
+	return g.claim != nil && slices.ContainsFunc(g.claim.signed, func(name string) bool { return strings.EqualFold(name, header) })
 }
 
 // Verify checks a request. path is the path as it is on the wire, q its parsed query. Every error is an *apierr.Error.
@@ -65,7 +72,7 @@ func (v *Verifier) Verify(ctx context.Context, r *http.Request, path string, q Q
 	if err != nil {
 		return nil, err
 	}
-	g := &Grant{AccessKey: c.accessKey, Presigned: c.presigned, iso: c.iso, scope: c.scope}
+	g := &Grant{AccessKey: c.accessKey, Presigned: c.presigned, iso: c.iso, scope: c.scope, claim: c}
 	if g.Mode, g.SHA256, err = ParseMode(payload); err != nil {
 		return nil, err
 	}

@@ -1,0 +1,100 @@
+package s3
+
+import (
+	"errors"
+	"net/http"
+	"strings"
+
+	"objstore/s3/apierr"
+	"objstore/s3/rdma"
+)
+
+// setRDMAHeader writes a response header in lower case. elbencho's DDN plugin compares header names by case.
+func setRDMAHeader(h http.Header, name, value string) { h[strings.ToLower(name)] = []string{value} }
+
+// refusalIn returns the refusal that err wraps, or an empty one.
+func refusalIn(err error) *rdma.Refusal {
+	var refusal *rdma.Refusal
+	if errors.As(err, &refusal) {
+		return refusal
+	}
+	return &rdma.Refusal{}
+}
+
+// rdmaDenied is the 403 for memory that the requester may not name.
+func rdmaDenied(v rdma.Verdict) *apierr.Error {
+	e := &apierr.Error{Code: apierr.AccessDenied, Err: v.Err}
+	if advice := refusalIn(v.Err).Advice; advice != "" {
+		e.Detail = "RDMA access denied: " + advice
+	}
+	return e.With("Reason", v.Reason)
+}
+
+// rdmaDeclined is 503 SlowDown for overload and 501 NotImplemented for any other cause. summary says what was not done.
+func rdmaDeclined(summary, reason string, cause error) *apierr.Error {
+	refusal := refusalIn(cause)
+	e := apierr.Errorf(apierr.NotImplemented, "%s (%s); send the request without RDMA headers.", summary, reason)
+	if refusal.Overload {
+		e = apierr.Errorf(apierr.SlowDown, "%s (%s): the node is overloaded; retry later.", summary, reason)
+	}
+	if refusal.Advice != "" {
+		e.Detail += " Cause: " + refusal.Advice
+	}
+	e.Err = cause
+	return e.With("Reason", reason)
+}
+
+// declineRDMA marks the request as declined. It returns nil when a GET continues over HTTP. Overload and foreign protocols
+// never get the "ok" form: their clients would report data that never moved.
+func (q *request) declineRDMA(reason string, cause error, d rdma.Direction) error {
+	q.rdma.declined, q.rdma.reason = true, reason
+	if q.h.rdma.DeclineOK() && !refusalIn(cause).Overload && !rdma.ForeignRequest(q.r.Header) {
+		if d == rdma.Get {
+			q.replyRDMA(q.w.Header(), http.StatusOK)
+			return nil
+		}
+		q.rdma.asOK = d == rdma.Put
+	}
+	return rdmaDeclined("The body was not moved over RDMA", reason, cause).With("Header", strings.ToLower(rdma.HeaderToken))
+}
+
+// declineOverload turns the overload error of an accepted transfer into a decline. It returns other errors unchanged.
+func (q *request) declineOverload(err error) error {
+	if !q.servesRDMA() {
+		return err
+	}
+	if refusal := refusalIn(err); refusal.Overload {
+		return q.declineRDMA(refusal.Reason, err, 0)
+	}
+	if apierr.From(err).Code == apierr.SlowDown {
+		return q.declineRDMA(rdma.ReasonBuffers, &rdma.Refusal{Reason: rdma.ReasonBuffers, Overload: true, Err: err}, 0)
+	}
+	return err
+}
+
+// tooManyRequests is the error for a request beyond Config.MaxRequests, which has been neither parsed nor authenticated.
+func (q *request) tooManyRequests(connect bool, rawQuery string) error {
+	presigned := strings.Contains(strings.ToLower(rawQuery), "x-amz-rdma-token=")
+	if !connect && !presigned && !rdma.Requested(q.r.Header) {
+		return apierr.New(apierr.SlowDown)
+	}
+	q.h.rdma.Done(q.opName(), rdma.Declined, rdma.ReasonRequests)
+	return q.declineRDMA(rdma.ReasonRequests, &rdma.Refusal{Reason: rdma.ReasonRequests, Overload: true}, 0)
+}
+
+// replyRDMA sets the headers of a decline and returns the HTTP status to send. The reply header is 501 for overload too,
+// because clients that do not retry fall back to HTTP on that value.
+func (q *request) replyRDMA(h http.Header, status int) int {
+	if !q.rdma.declined {
+		return status
+	}
+	setRDMAHeader(h, rdma.HeaderReply, "501")
+	setRDMAHeader(h, rdma.HeaderReason, q.rdma.reason)
+	if q.r.Header[rdma.HeaderProtocol] != nil {
+		setRDMAHeader(h, rdma.HeaderStatus, rdma.StatusUnsupport)
+	}
+	if q.rdma.asOK {
+		return http.StatusOK
+	}
+	return status
+}
