@@ -23,6 +23,8 @@ type S3RDMAPort struct {
 	DeviceFailures int64 `json:"device_failures"` // times that the device reported a fatal error, or was lost, and was closed
 	Reopened       int64 `json:"reopened"`        // times that it was opened again
 	Unclosed       int   `json:"unclosed"`        // devices that failed and could not be closed yet
+
+	Link *S3RDMALink `json:"link,omitempty"` // nil from a node of an older version
 }
 
 // S3RDMAInfo is what one node does with S3 requests that ask for RDMA.
@@ -64,6 +66,9 @@ func (e emitter) s3RDMA(s *S3RDMAStats) {
 		e.counter("s3_rdma_device_failures_total", "Times that the port's device failed and was closed; for DC and for connections it is opened apart, and each counts.", float64(p.DeviceFailures), l...)
 		e.counter("s3_rdma_device_reopened_total", "Times that the port's device was opened again after it failed.", float64(p.Reopened), l...)
 		e.gauge("s3_rdma_devices_unclosed", "Devices that failed and could not be closed yet; with five the port stays down until the node is restarted.", float64(p.Unclosed), l...)
+		if p.Link != nil {
+			e.s3RDMASelfTests(p.Name, p.Link.SelfTests)
+		}
 	}
 	e.gauge("s3_rdma_staging_bytes", "Staging memory.", float64(s.StagingBytes))
 	e.gauge("s3_rdma_staging_free_bytes", "Staging memory that is in no transfer.", float64(s.StagingFree))
@@ -106,7 +111,9 @@ func writeS3RDMA(w io.Writer, list []S3RDMAInfo) {
 		}
 		for _, p := range i.Ports {
 			state := i.State
-			if !p.Up {
+			if !p.Up && p.FailedSelfTest() {
+				state = S3RDMADeclining // the reason is in the table of self-tests
+			} else if !p.Up {
 				state = strings.TrimSpace("down " + p.Reason)
 			}
 			name := p.Name
@@ -116,5 +123,6 @@ func writeS3RDMA(w io.Writer, list []S3RDMAInfo) {
 			fmt.Fprintf(w, "%s\t%d\t%s\t%s\t%d\t%d of %d\t%d\t%d\t%d\n", state, i.Node, name, p.Address, p.MTUBytes, p.Free, p.Initiators, p.Connections, p.DeviceFailures, p.Reopened)
 		}
 	}
+	writeS3RDMALinks(w, list)
 	writeS3RDMADirect(w, list)
 }

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"net/netip"
 	"time"
+
+	"objstore/shard/internal/clientport"
 )
 
 // Defaults of what an operator may set.
@@ -47,7 +49,7 @@ const (
 type Port struct {
 	Device string     // of the kernel, such as mlx5_0
 	Number int        // from 1; 0 is every active port
-	Addr   netip.Addr // picks the GID; the zero Addr picks the first RoCE v2 one that is not link-local
+	Addr   netip.Addr // picks the GID; with the zero Addr the route to each client does
 }
 
 // Config says what a Fabric uses. Zero values are the defaults above.
@@ -60,9 +62,16 @@ type Config struct {
 	Retry        uint8 // 1–6
 	Initiators   int   // for each rail
 	StagingBytes int64
+
+	Classes      Classifier // nil: TrafficClass and service level 0 for every address
+	PKey         uint16     // InfiniBand partition; 0 is the port's first full membership
+	EthernetOnly bool       // do not open InfiniBand ports
 }
 
 func (c *Config) fill() {
+	if c.Classes == nil {
+		c.Classes = Class{TrafficClass: c.TrafficClass}
+	}
 	set := func(p *uint8, v uint8) {
 		if *p == 0 {
 			*p = v
@@ -109,7 +118,7 @@ var (
 	ErrStaging     = errors.New("the staging memory is in use")
 	ErrUnreachable = errors.New("the network has no way to the client's RDMA address")
 	ErrDown        = errors.New("no RDMA port is active")
-	ErrSelfTest    = errors.New("the RDMA port failed its self-test") // always wrapped together with ErrDown
+	ErrSelfTest    = clientport.ErrSelfTest // always wrapped together with ErrDown
 )
 
 // How an order fails, besides verbs.Status of a work request.

@@ -31,7 +31,7 @@ type device struct {
 }
 
 // openDevice opens the rail's device, registers the staging memory and fills the pool, unless the port is not up (reason):
-// then the initiators are made when it is.
+// then both happen when it is.
 func (r *rail) openDevice() (d *device, reason, err error) {
 	f := r.fabric
 	dev, err := f.lib.Open(r.cfg.Device)
@@ -43,8 +43,7 @@ func (r *rail) openDevice() (d *device, reason, err error) {
 	d.handles = newHandles(d)
 	d.ctx, d.cancel = context.WithCancelCause(f.run)
 	if d.pd, err = dev.AllocPD(); err == nil {
-		mem := f.staging.mem
-		d.mr, err = d.pd.Register(mem, 0, mem.Len(), verbs.AccessLocalWrite|verbs.AccessRelaxedOrdering)
+		err = d.registerIfActive()
 	}
 	if err == nil {
 		reason = r.refresh(d)
@@ -54,6 +53,24 @@ func (r *rail) openDevice() (d *device, reason, err error) {
 		return nil, nil, errors.Join(err, r.abandon(d))
 	}
 	return d, reason, nil
+}
+
+// registerIfActive lets an unplugged port use none of the memlock limit.
+func (d *device) registerIfActive() error {
+	port, err := d.dev.Port(d.rail.cfg.Number)
+	if err != nil || port.State != verbs.PortActive {
+		return err
+	}
+	return d.register()
+}
+
+// register registers the staging memory, once.
+func (d *device) register() (err error) {
+	if d.mr == nil {
+		mem := d.rail.fabric.staging.mem
+		d.mr, err = d.pd.Register(mem, 0, mem.Len(), verbs.AccessLocalWrite|verbs.AccessRelaxedOrdering)
+	}
+	return err
 }
 
 // fill makes the initiators, or with !up leaves that to the mender.
@@ -88,7 +105,7 @@ func (d *device) mend() {
 		case <-d.ctx.Done():
 			return
 		case in := <-d.broken:
-			if r.isUp() {
+			if r.linkUp() {
 				err := in.mend()
 				if err == nil {
 					r.fabric.count.mended.Add(1)

@@ -12,6 +12,8 @@
 //
 //	config.go     settings and limits
 //	fabric.go     Fabric: opening, leasing, closing, Stats
+//	ports.go      which ports are opened
+//	selftest.go   a port moves bytes to itself before it serves
 //	rail.go       one port: its state and address, and the device in use
 //	device.go     an open device: domain, memory, pool, mending
 //	watch.go      what happens to a rail: events, a device that fails and is opened again

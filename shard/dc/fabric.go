@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"net/netip"
 	"sync"
 	"sync/atomic"
@@ -12,6 +11,8 @@ import (
 
 	"objstore/internal/oerr"
 	"objstore/internal/verbs"
+	"objstore/shard/adapter"
+	"objstore/shard/internal/clientport"
 )
 
 // Peer is where a client's memory is reached.
@@ -36,7 +37,7 @@ type EventKind uint8
 
 // The kinds.
 const (
-	EventRail  EventKind = iota + 1 // a port went up or down
+	EventRail  EventKind = iota + 1 // a port went up or down, or failed its self-test
 	EventMend                       // an initiator could not be made serviceable again; it is tried on
 	EventStuck                      // an initiator could not even be destroyed: its memory is not used until it is destroyed with its device
 )
@@ -63,7 +64,10 @@ type Fabric struct {
 	cancel  context.CancelFunc
 	wg      sync.WaitGroup
 	orders  sync.WaitGroup
-	next    atomic.Uint32
+	router  clientport.Router
+
+	selfTests     context.Context // ends when Close begins, so that Close does not wait for a test's deadline
+	stopSelfTests context.CancelFunc
 
 	mu struct {
 		sync.Mutex
@@ -86,6 +90,7 @@ func (f *Fabric) countsFor(p Peer) *counts {
 
 // Open opens the ports. onEvent may be nil; it must not block. Errors wrap verbs.ErrLibraryAbsent and its like, or
 // verbs.ErrNoDevice where no port is fit: every port that was named in cfg has to be, unless its adapter has no DC. One that is down is.
+// Open waits for the first self-test of each active port. A port that fails it does not fail Open; it is tested again later.
 func Open(ctx context.Context, cfg Config, onEvent func(Event)) (*Fabric, error) {
 	const op = "dc.Open"
 	if err := cfg.Validate(); err != nil {
@@ -104,12 +109,19 @@ func Open(ctx context.Context, cfg Config, onEvent func(Event)) (*Fabric, error)
 		return nil, oerr.Wrap(op, err)
 	}
 	f.run, f.cancel = context.WithCancel(context.WithoutCancel(ctx))
+	f.selfTests, f.stopSelfTests = context.WithCancel(f.run)
 	if err := f.open(); err != nil {
 		return nil, oerr.Wrap(op, errors.Join(err, f.Close()))
 	}
+	var tests sync.WaitGroup
 	for _, r := range f.rails {
 		d := r.current()
 		d.mender.Go(d.mend)
+		tests.Go(func() { r.testIfDue(d) })
+	}
+	tests.Wait()
+	for _, r := range f.rails {
+		r.report(nil)
 		f.wg.Go(func() { r.watch(f.run) })
 		f.wg.Go(func() { r.closer(f.run) })
 	}
@@ -118,7 +130,11 @@ func Open(ctx context.Context, cfg Config, onEvent func(Event)) (*Fabric, error)
 
 // open finds the ports and opens a rail on each.
 func (f *Fabric) open() error {
-	ports, named, err := f.ports()
+	found, err := findPorts(f.lib, f.cfg)
+	if err != nil {
+		return err
+	}
+	ports, err := f.withDC(found)
 	if err != nil {
 		return err
 	}
@@ -136,108 +152,39 @@ func (f *Fabric) open() error {
 			continue
 		}
 		f.rails = append(f.rails, r)
-		if reason := r.reason(); reason != nil {
-			down = append(down, Event{Kind: EventRail, Rail: name, Err: reason})
-		}
 	}
-	if len(errs) > 0 && (named || len(errs) == len(ports)) {
+	if len(errs) > 0 && (len(f.cfg.Ports) > 0 || len(errs) == len(ports)) {
 		return oerr.E("dc.open", oerr.Unavailable, fmt.Errorf("%w: %w", verbs.ErrNoDevice, errors.Join(errs...)))
 	}
-	for _, e := range down { // it serves when it comes up, unless it could not be opened at all
+	for _, e := range down {
 		f.event(e)
 	}
 	return nil
 }
 
-// ports lists the ports to use; named says that the operator chose them.
-func (f *Fabric) ports() (out []Port, named bool, err error) {
-	known, err := f.lib.Devices()
-	if err != nil {
-		return nil, false, err
-	}
-	want := f.cfg.Ports
-	if named = len(want) > 0; !named {
-		for _, d := range known {
-			want = append(want, Port{Device: d.Name})
-		}
-	}
-	for _, w := range want {
-		dev, err := f.lib.Open(w.Device)
-		if err != nil {
-			if named {
-				return nil, named, err
-			}
-			continue
-		}
-		able, most := f.direct.Supported(dev), dev.Limits().Ports
-		if err := dev.Close(); err != nil {
-			return nil, named, err
-		}
-		if !able { // connections may serve it (shard/rc)
-			continue
-		}
-		for number := 1; number <= most; number++ {
-			if w.Number == 0 || w.Number == number {
-				out = append(out, Port{Device: w.Device, Number: number, Addr: w.Addr})
-			}
-		}
-	}
-	if len(out) == 0 {
-		return nil, named, oerr.E("dc.open", oerr.Unavailable, fmt.Errorf("%w: %w", verbs.ErrNoDevice, ErrNoDC))
-	}
-	return out, named, nil
-}
-
-// railFor picks a rail of the peer's kind: the one whose address the kernel would send from, else the next one that is up. A
-// peer with a LID is on InfiniBand; one without cannot be reached there.
+// railFor picks the rail that serves a peer. A peer with a LID is on InfiniBand, any other on Ethernet.
 func (f *Fabric) railFor(p Peer) (*rail, error) {
-	up := make([]*rail, 0, len(f.rails))
-	for _, r := range f.rails {
-		if r.fits(p) {
-			up = append(up, r)
-		}
+	ports := make([]clientport.Candidate, len(f.rails))
+	for i, r := range f.rails {
+		ports[i] = r.candidate()
 	}
-	if len(up) == 0 {
-		var why []error
-		for _, r := range f.rails {
-			why = append(why, r.reason())
-		}
-		return nil, downBecause(errors.Join(why...))
+	i, err := f.router.Pick(ports, p.dest())
+	if err != nil {
+		return nil, downBecause(err)
 	}
-	if len(up) > 1 && p.Global {
-		if from := sourceFor(p.GID.Addr()); from.IsValid() {
-			for _, r := range up {
-				if r.address() == from {
-					return r, nil
-				}
-			}
-		}
-	}
-	return up[int(f.next.Add(1))%len(up)], nil
+	return f.rails[i], nil
 }
 
-func (r *rail) address() netip.Addr {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.mu.gid.GID.Addr()
+func (p Peer) dest() clientport.Dest {
+	return clientport.Dest{GID: p.GID, LID: p.LID, Global: p.Global}
 }
 
 // sourceFor asks the kernel's routes for the address that a packet to a peer would come from. Nothing is sent.
-func sourceFor(peer netip.Addr) netip.Addr {
-	const rocePort = 4791
-	c, err := net.DialUDP("udp", nil, net.UDPAddrFromAddrPort(netip.AddrPortFrom(peer, rocePort)))
-	if err != nil {
-		return netip.Addr{}
-	}
-	defer c.Close()
-	if a, ok := c.LocalAddr().(*net.UDPAddr); ok {
-		return a.AddrPort().Addr().Unmap()
-	}
-	return netip.Addr{}
-}
+func sourceFor(peer netip.Addr) netip.Addr { return adapter.RouteTo(verbs.GIDFromAddr(peer)).From }
 
 // Close waits for open orders, which end by their deadlines, and gives everything back.
 func (f *Fabric) Close() error {
+	f.stopSelfTests()
 	f.mu.Lock()
 	again := f.mu.closed
 	f.mu.closed = true
@@ -291,6 +238,8 @@ type RailStats struct {
 	DeviceFailures int64 // times that the device failed and was closed
 	Reopened       int64 // times that it was opened again
 	Unclosed       int   // devices that failed and could not be closed yet
+	Link           *Link
+	SelfTest       SelfTest
 }
 
 // Stats counts since Open.
@@ -324,14 +273,15 @@ func (f *Fabric) Stats() Stats {
 func (r *rail) stats() RailStats {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	d := r.mu.open
-	s := RailStats{Name: r.name(), Address: r.mu.gid.GID.Addr().String(), MTU: r.mu.port.ActiveMTU.Bytes(), Up: d != nil && r.mu.why == nil,
+	d, why := r.mu.open, r.reasonLocked()
+	s := RailStats{Name: r.name(), Address: r.mu.state.Address(), MTU: r.mu.state.Port.ActiveMTU.Bytes(), Up: why == nil,
+		Link: r.mu.state.Link(), SelfTest: r.gate.Result(),
 		Initiators: r.fabric.cfg.Initiators, DeviceFailures: r.failed.Load(), Reopened: r.reopened.Load(), Unclosed: r.left.Len()}
 	if d != nil {
 		s.Firmware, s.Initiators, s.Free = d.dev.Limits().Firmware, len(d.all), len(d.free)
 	}
-	if r.mu.why != nil {
-		s.Why = r.mu.why.Error()
+	if why != nil {
+		s.Why = why.Error()
 	}
 	return s
 }
@@ -351,7 +301,7 @@ func (f *Fabric) MTU() int {
 func (f *Fabric) InfiniBand() bool {
 	for _, r := range f.rails {
 		r.mu.Lock()
-		ib := r.mu.port.LinkLayer == verbs.LinkInfiniBand
+		ib := r.mu.state.Port.LinkLayer == verbs.LinkInfiniBand
 		r.mu.Unlock()
 		if ib {
 			return true

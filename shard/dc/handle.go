@@ -57,12 +57,20 @@ func newHandles(d *device) *handles {
 
 func wayOf(p Peer) way { return way{p.GID, p.LID, p.Global} }
 
-// acquire returns a handle for the peer. Call release.
+// acquire returns a handle for the peer. A new peer waits in line for a worker until ctx ends (ErrBusy). Call release.
 func (h *handles) acquire(ctx context.Context, p Peer) (*handle, error) {
-	for {
-		got, ready, err := h.look(p)
+	for hasWorker := false; ; {
+		got, ready, err := h.look(p, hasWorker)
 		if got != nil || err != nil {
 			return got, err
+		}
+		if hasWorker = ready == nil; hasWorker {
+			select {
+			case h.workers <- struct{}{}:
+				continue
+			case <-ctx.Done():
+				return nil, fmt.Errorf("%w: %d addresses are being resolved", ErrBusy, handleWorkers)
+			}
 		}
 		select {
 		case <-ready:
@@ -72,8 +80,14 @@ func (h *handles) acquire(ctx context.Context, p Peer) (*handle, error) {
 	}
 }
 
-// look returns a handle, a refusal, or what to wait for.
-func (h *handles) look(p Peer) (*handle, <-chan struct{}, error) {
+// look returns a handle, a refusal, or what to wait for; none of them if it needs a worker. With hasWorker the caller has
+// reserved one, which look uses or frees.
+func (h *handles) look(p Peer, hasWorker bool) (*handle, <-chan struct{}, error) {
+	defer func() {
+		if hasWorker {
+			<-h.workers
+		}
+	}()
 	w, now := wayOf(p), time.Now()
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -95,13 +109,14 @@ func (h *handles) look(p Peer) (*handle, <-chan struct{}, error) {
 	if s.err != nil {
 		return nil, nil, s.err
 	}
-	if len(s.list) < handlesOfPeer && !s.making {
+	if len(s.list) < handlesOfPeer && !s.making && (hasWorker || h.tryWorker()) {
+		hasWorker = false
 		h.makeLocked(s, p)
 	}
 	if len(s.list) == 0 {
 		if !s.making {
 			delete(h.mu.peers, w)
-			return nil, nil, fmt.Errorf("%w: %d addresses are being resolved", ErrBusy, handleWorkers)
+			return nil, nil, nil
 		}
 		return nil, s.ready, nil
 	}
@@ -111,17 +126,26 @@ func (h *handles) look(p Peer) (*handle, <-chan struct{}, error) {
 	return got, nil, nil
 }
 
-// makeLocked makes one more handle on a goroutine, if one is free.
-func (h *handles) makeLocked(s *peerHandles, p Peer) {
+// tryWorker reserves a worker if one is free.
+func (h *handles) tryWorker() bool {
 	select {
 	case h.workers <- struct{}{}:
+		return true
 	default:
-		return
+		return false
 	}
+}
+
+// makeLocked makes one more handle on a reserved worker.
+func (h *handles) makeLocked(s *peerHandles, p Peer) {
 	s.making = true
 	h.wg.Go(func() {
 		defer func() { <-h.workers }()
-		ah, err := h.on.rail.fabric.direct.CreateAH(h.on.pd, h.on.rail.path(p))
+		var ah *verbs.AH
+		path, err := h.on.rail.path(p)
+		if err == nil {
+			ah, err = h.on.rail.fabric.direct.CreateAH(h.on.pd, path)
+		}
 		h.made(s, p, ah, err)
 	})
 }
@@ -134,10 +158,10 @@ func (h *handles) made(s *peerHandles, p Peer, ah *verbs.AH, err error) {
 		_ = ah.Close() // dropped while it was made
 	} else if err == nil {
 		s.list = append(s.list, &handle{ah: ah})
-		h.on.rail.fabric.count.handles.Add(1)
+		h.on.rail.fabric.countsFor(p).handles.Add(1)
 	} else if len(s.list) == 0 {
 		s.err, s.until = fmt.Errorf("%w: %w", ErrUnreachable, err), time.Now().Add(handleRefusal)
-		h.on.rail.fabric.count.unreachable.Add(1)
+		h.on.rail.fabric.countsFor(p).unreachable.Add(1)
 	}
 	select {
 	case <-s.ready:

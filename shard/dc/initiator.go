@@ -26,7 +26,7 @@ type initiator struct {
 
 func (in *initiator) build() error {
 	var err error
-	if in.cq, err = in.on.dev.CreateCQ(sendDepth, 0); err != nil {
+	if in.cq, err = in.on.dev.CreateCQ(sendDepth, in.on.dev.NextVector()); err != nil {
 		return err
 	}
 	if in.dci, err = in.on.rail.fabric.direct.CreateDCI(in.on.pd, verbs.DCIConfig{CQ: in.cq, SendWR: sendDepth, SendSGE: 1}); err != nil {

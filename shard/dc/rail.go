@@ -6,9 +6,9 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"objstore/internal/oerr"
 	"objstore/internal/verbs"
 	"objstore/shard/adapter"
+	"objstore/shard/internal/clientport"
 )
 
 // rail is one port of one adapter.
@@ -19,14 +19,15 @@ type rail struct {
 	left       *adapter.Unclosed[*device]
 	failed     atomic.Int64 // times that the device was given up
 	reopened   atomic.Int64 // and opened again
+	gate       clientport.Gate
+	loopback   clientport.Loopback
 
 	mu struct {
 		sync.Mutex
-		open  *device // nil while the device is closed
-		port  verbs.Port
-		gid   verbs.GIDEntry
-		why   error  // of not being up; nil when it is
-		epoch uint64 // grows when initiators have to be started anew
+		open  *device          // nil while the device is closed
+		state clientport.State // when the link was last up
+		why   error            // of the link or the device not being up; nil when both are
+		epoch uint64           // grows when initiators have to be started anew
 	}
 }
 
@@ -36,9 +37,6 @@ func (f *Fabric) openRail(cfg Port, firstProbe int) (*rail, error) {
 	d, reason, err := r.openDevice()
 	if err != nil {
 		return nil, err
-	}
-	if reason != nil && !adapter.IsInactive(reason) {
-		return nil, errors.Join(reason, d.Close())
 	}
 	r.install(d, reason)
 	return r, nil
@@ -62,8 +60,8 @@ func (r *rail) current() *device {
 func (r *rail) enter() (*device, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.mu.open == nil || r.mu.why != nil {
-		return nil, downBecause(r.mu.why)
+	if why := r.reasonLocked(); why != nil {
+		return nil, downBecause(why)
 	}
 	r.mu.open.users++
 	return r.mu.open, nil
@@ -80,48 +78,34 @@ func (d *device) leave() {
 
 func (r *rail) name() string { return fmt.Sprintf("%s:%d", r.cfg.Device, r.cfg.Number) }
 
-// refresh looks at the port: state, MTU, and where in the table its address is now.
+// refresh looks at the port and returns why its link cannot be used, or nil.
 func (r *rail) refresh(d *device) error {
-	port, err := d.dev.Port(r.cfg.Number)
-	var gid verbs.GIDEntry
-	if err == nil && port.State != verbs.PortActive {
-		err = oerr.E("dc.rail", oerr.Unavailable, adapter.Inactive(r.name(), port.State))
-	}
+	cfg := &r.fabric.cfg
+	state, err := clientport.Read(d.dev, clientport.Name(r.cfg), cfg.PKey, cfg.Classes)
 	if err == nil {
-		gid, err = d.pickGID(port)
+		err = d.register()
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.mu.open == d {
 		r.mu.why = err
 	}
+	old := r.mu.state
+	if err == nil || len(old.GIDs) == 0 {
+		r.mu.state = state
+	}
 	if err != nil {
+		r.gate.Reset()
 		return err
 	}
-	if port.ActiveMTU != r.mu.port.ActiveMTU || gid.Index != r.mu.gid.Index || gid.GID != r.mu.gid.GID {
-		r.mu.epoch++
+	if !state.Equal(old) {
 		d.handles.forget()
 		r.fabric.probed.forget()
 	}
-	r.mu.port, r.mu.gid = port, gid
+	if len(old.GIDs) == 0 || state.Self() != old.Self() || d.attributesFor(state) != d.attributesFor(old) {
+		r.mu.epoch++
+	}
 	return nil
-}
-
-// pickGID resolves the rail's address to an entry. Indexes move when addresses come and go.
-func (d *device) pickGID(port verbs.Port) (verbs.GIDEntry, error) {
-	cfg, kind := d.rail.cfg, adapter.KindOf(port)
-	if cfg.Addr.IsValid() {
-		return d.dev.FindGID(cfg.Number, verbs.GIDFromAddr(cfg.Addr), kind)
-	}
-	table, err := d.dev.GIDs(cfg.Number)
-	if err != nil {
-		return verbs.GIDEntry{}, err
-	}
-	usable, err := adapter.Usable(d.rail.name(), table, kind)
-	if err != nil {
-		return verbs.GIDEntry{}, err
-	}
-	return usable[0], nil
 }
 
 // attributes are those that an initiator is started with now.
@@ -129,39 +113,57 @@ func (d *device) attributes() (verbs.DCIAttr, uint64) {
 	r := d.rail
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	c := &r.fabric.cfg
-	return verbs.DCIAttr{Port: r.cfg.Number, GIDIndex: r.mu.gid.Index, Global: r.global(), HopLimit: c.HopLimit, TrafficClass: c.TrafficClass,
-		MTU: r.mu.port.ActiveMTU, Timeout: c.Timeout, RetryCount: c.Retry, RNRRetry: c.Retry,
-		MaxRdAtomic: uint8(min(d.dev.Limits().MaxQPInitRdAtom, 16))}, r.mu.epoch
+	return d.attributesFor(r.mu.state), r.mu.epoch
 }
 
-// global is called with r.mu held.
-func (r *rail) global() bool { return r.mu.port.LinkLayer == verbs.LinkEthernet }
+// readDepth is the number of READs that an initiator has outstanding. Firmware limits it separately for DC, possibly below
+// the RC limit that the device reports. Four is also the default of UCX.
+const readDepth = 4
+
+// attributesFor uses the port's first GID. Each work request's address handle names the source GID and class for its client.
+func (d *device) attributesFor(state clientport.State) verbs.DCIAttr {
+	c := &d.rail.fabric.cfg
+	p := state.Path(state.GIDs[0], clientport.Dest{}, c.HopLimit)
+	return verbs.DCIAttr{Port: p.Port, PKeyIndex: state.PKeyIndex, GIDIndex: p.GIDIndex, Global: p.Global, HopLimit: p.HopLimit,
+		TrafficClass: p.TrafficClass, SL: p.SL, MTU: state.Port.ActiveMTU, Timeout: c.Timeout, RetryCount: c.Retry, RNRRetry: c.Retry,
+		MaxRdAtomic: uint8(min(d.dev.Limits().MaxQPInitRdAtom, readDepth))}
+}
 
 // path is the way to a peer.
-func (r *rail) path(p Peer) verbs.Path {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	c := &r.fabric.cfg
-	return verbs.Path{Port: r.cfg.Number, GIDIndex: r.mu.gid.Index, DGID: p.GID, Global: p.Global || r.global(), DLID: p.LID,
-		HopLimit: c.HopLimit, TrafficClass: c.TrafficClass}
+func (r *rail) path(p Peer) (verbs.Path, error) {
+	state := r.candidate().State
+	source, err := r.fabric.router.Source(state, p.dest())
+	if err != nil {
+		return verbs.Path{}, err
+	}
+	return state.Path(source, p.dest(), r.fabric.cfg.HopLimit), nil
 }
 
-// reason is why the rail is not up.
-func (r *rail) reason() error {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.mu.why
+// reason is why the rail is out of service, or nil.
+func (r *rail) reason() error { return r.candidate().Err }
+
+func (r *rail) reasonLocked() error {
+	if r.mu.why != nil {
+		return r.mu.why
+	}
+	return r.gate.Err()
 }
 
-// fits reports whether a peer of this kind can be reached from here now.
-func (r *rail) fits(p Peer) bool {
+func (r *rail) candidate() clientport.Candidate {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.mu.open != nil && r.mu.why == nil && (p.LID != 0) == (r.mu.port.LinkLayer == verbs.LinkInfiniBand)
+	return clientport.Candidate{State: r.mu.state, Err: r.reasonLocked()}
 }
 
-func (r *rail) isUp() bool {
+// report emits an event if the rail's condition has changed since reason returned before.
+func (r *rail) report(before error) {
+	if now := r.reason(); clientport.Changed(before, now) {
+		r.fabric.event(Event{Kind: EventRail, Rail: r.name(), Up: now == nil, Err: now})
+	}
+}
+
+// linkUp reports whether initiators can be started, whatever the self-test says.
+func (r *rail) linkUp() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.mu.open != nil && r.mu.why == nil
@@ -175,7 +177,7 @@ func (r *rail) currentEpoch() uint64 {
 
 // close closes the device, and what is left of those before it. No order is open.
 func (r *rail) close() error {
-	err := r.left.Close()
+	err := errors.Join(r.loopback.Close(), r.left.Close())
 	if d := r.current(); d != nil {
 		err = errors.Join(err, d.Close())
 	}

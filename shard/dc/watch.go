@@ -60,11 +60,10 @@ func (r *rail) follow(ctx context.Context, d *device) error {
 		case err != nil && !over:
 			return err
 		}
-		was := r.isUp()
-		reason := r.refresh(d)
-		if now := r.isUp(); now != was {
-			r.fabric.event(Event{Kind: EventRail, Rail: r.name(), Up: now, Err: reason})
-		}
+		before := r.reason()
+		_ = r.refresh(d) // it is in the rail's state
+		r.testIfDue(d)
+		r.report(before)
 	}
 	return ctx.Err()
 }
@@ -74,6 +73,7 @@ func (r *rail) follow(ctx context.Context, d *device) error {
 func (r *rail) giveUp(ctx context.Context, d *device, why error) {
 	r.mu.Lock()
 	r.mu.open, r.mu.why = nil, why
+	r.gate.Reset()
 	r.left.Add(d)
 	if d.users == 0 {
 		close(d.unused)
@@ -118,12 +118,12 @@ func (r *rail) reopen() bool {
 		r.mu.Unlock()
 		return false
 	}
+	before := r.reason()
 	r.install(d, reason)
 	d.mender.Go(d.mend)
+	r.testIfDue(d)
 	r.reopened.Add(1)
-	if reason == nil {
-		r.fabric.event(Event{Kind: EventRail, Rail: r.name(), Up: true})
-	}
+	r.report(before)
 	return true
 }
 

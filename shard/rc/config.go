@@ -31,9 +31,16 @@ type Config struct {
 	HopLimit     uint8
 	Timeout      uint8 // code: 4.096 µs × 2^Timeout, 8 to 20
 	Retry        uint8 // 1–6
+
+	Classes      dc.Classifier // nil: TrafficClass and service level 0 for every address
+	PKey         uint16        // InfiniBand partition; 0 is the port's first full membership
+	EthernetOnly bool          // do not open InfiniBand ports
 }
 
 func (c *Config) fill() {
+	if c.Classes == nil {
+		c.Classes = dc.Class{TrafficClass: c.TrafficClass}
+	}
 	for _, d := range []struct {
 		p *uint8
 		v uint8

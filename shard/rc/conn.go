@@ -9,6 +9,7 @@ import (
 
 	"objstore/internal/verbs"
 	"objstore/shard/dc"
+	"objstore/shard/internal/clientport"
 )
 
 // Conn is one connection: a queue pair with a completion queue of its own.
@@ -19,8 +20,9 @@ type Conn struct {
 	cq    queue
 	qp    pair
 	local Side
-	mtu   verbs.MTU // of both sides the smaller
-	chunk int       // bytes of one work request
+	port  clientport.State // when the connection was made
+	mtu   verbs.MTU        // of both sides the smaller
+	chunk int              // bytes of one work request
 	ended chan struct{}
 	count *counts // the fabric's, except in a self-test
 
@@ -52,10 +54,10 @@ func (f *Fabric) connect(ctx context.Context, p Side) (*Conn, error) {
 	if err := f.enter(); err != nil {
 		return nil, err
 	}
-	r := f.railFor(p)
-	if r == nil {
+	r, err := f.railFor(p)
+	if err != nil {
 		f.leave()
-		return nil, dc.ErrDown
+		return nil, err
 	}
 	select {
 	case f.build <- struct{}{}:
@@ -70,7 +72,7 @@ func (f *Fabric) connect(ctx context.Context, p Side) (*Conn, error) {
 	done := make(chan made)
 	go func() { // the kernel may take its time over a silent address
 		defer f.leave()
-		c, err := r.connect(p)
+		c, err := r.connect(p, &f.count)
 		<-f.build
 		select {
 		case done <- made{c, err}:
@@ -89,21 +91,22 @@ func (f *Fabric) connect(ctx context.Context, p Side) (*Conn, error) {
 }
 
 // connect makes the queue pair and brings it into service.
-func (r *rail) connect(p Side) (*Conn, error) {
-	o, port, gid, err := r.hold(p)
+func (r *rail) connect(p Side, count *counts) (*Conn, error) {
+	o, state, err := r.hold()
 	if err != nil {
 		return nil, err
 	}
-	c := &Conn{f: r.f, r: r, o: o, count: &r.f.count, ended: make(chan struct{}), mtu: min(port.ActiveMTU, p.MTU), chunk: int(min(dc.SlotSize, port.MaxMsg))}
-	if err := c.build(p, port, gid); err != nil {
+	c := &Conn{f: r.f, r: r, o: o, port: state, count: count, ended: make(chan struct{}),
+		mtu: min(state.Port.ActiveMTU, p.MTU), chunk: int(min(dc.SlotSize, state.Port.MaxMsg))}
+	if err := c.build(p); err != nil {
 		c.discard()
 		return nil, fmt.Errorf("%w: %w", dc.ErrUnreachable, err)
 	}
 	r.mu.Lock()
-	fit := r.mu.open == o && r.mu.why == nil && has(r.mu.gids, c.local.GID) && c.mtu <= r.mu.port.ActiveMTU
+	fit := r.mu.open == o && r.mu.why == nil && c.fits(r.mu.state) && (c.isSelfTest() || r.gate.Err() == nil)
 	if fit {
 		r.mu.conns[c] = struct{}{}
-		r.f.count.open.Add(1)
+		c.count.open.Add(1)
 	}
 	r.mu.Unlock()
 	if !fit { // the port changed while it was made
@@ -113,24 +116,35 @@ func (r *rail) connect(p Side) (*Conn, error) {
 	return c, nil
 }
 
-func (c *Conn) build(p Side, port verbs.Port, gid verbs.GIDEntry) (err error) {
+func (c *Conn) isSelfTest() bool { return c.count != &c.f.count }
+
+// fits reports whether the port still has the address, partition and MTU that the connection uses.
+func (c *Conn) fits(now clientport.State) bool {
+	return has(now.GIDs, c.local.GID) && c.mtu <= now.Port.ActiveMTU &&
+		now.Port.LID == c.port.Port.LID && now.PKey == c.port.PKey && now.PKeyIndex == c.port.PKeyIndex
+}
+
+func (c *Conn) build(p Side) error {
 	cfg := &c.f.cfg
+	gid, err := c.f.router.Source(c.port, p.dest())
+	if err != nil {
+		return err
+	}
+	path := c.port.Path(gid, p.dest(), cfg.HopLimit)
 	if c.cq, err = c.o.dev.CreateQueue(sendDepth); err != nil {
 		return err
 	}
 	if c.qp, err = c.o.pd.CreatePair(c.cq, sendDepth); err != nil {
 		return err
 	}
-	if err = c.qp.Init(verbs.InitAttr{Port: c.r.cfg.Number, Access: 0}); err != nil { // the client has no right to anything here
+	if err = c.qp.Init(verbs.InitAttr{Port: c.r.cfg.Number, PKeyIndex: c.port.PKeyIndex, Access: 0}); err != nil { // the client has no right to anything here
 		return err
 	}
-	c.local = Side{GID: gid.GID, QPN: c.qp.Num(), PSN: rand.Uint32() & (1<<24 - 1), MTU: c.mtu,
+	c.local = Side{GID: gid.GID, QPN: c.qp.Num(), PSN: rand.Uint32() & (1<<24 - 1), MTU: c.mtu, TrafficClass: path.TrafficClass, ServiceLevel: path.SL,
 		RdAtomic: uint8(min(max(c.o.limits.MaxQPInitRdAtom, 1), int(p.RdAtomic), maxRdAtomic))}
-	if port.LinkLayer == verbs.LinkInfiniBand {
-		c.local.LID = port.LID
+	if c.port.InfiniBand() {
+		c.local.LID, c.local.Global = c.port.Port.LID, path.Global
 	}
-	path := verbs.Path{Port: c.r.cfg.Number, GIDIndex: gid.Index, DGID: p.GID, Global: !p.InfiniBand(), HopLimit: cfg.HopLimit,
-		TrafficClass: cfg.TrafficClass, DLID: p.LID}
 	if err = c.qp.RTR(verbs.RTRAttr{Path: path, MTU: c.mtu, DestQPN: p.QPN, RecvPSN: p.PSN, MinRNRTimer: minRNRTimer}); err != nil {
 		return err
 	}
@@ -152,7 +166,7 @@ func (c *Conn) Retire(why error) {
 	busy := c.mu.busy
 	c.mu.Unlock()
 	close(c.ended)
-	c.f.count.ended.Add(1)
+	c.count.ended.Add(1)
 	if busy {
 		_ = c.qp.Fail() // one that cannot be stopped is destroyed when the transfer is closed
 		return
@@ -225,7 +239,7 @@ func (c *Conn) bury() {
 	c.r.mu.Lock()
 	delete(c.r.mu.conns, c)
 	c.r.mu.Unlock()
-	c.f.count.open.Add(-1)
+	c.count.open.Add(-1)
 	c.r.unhold(c.o)
 }
 

@@ -18,6 +18,7 @@
 //	device.go    what is used of internal/verbs, as interfaces
 //	fabric.go    Fabric: opening, connecting, closing, Stats
 //	rail.go      one port: device, memory, state and addresses; watch.go what happens to it
+//	selftest.go  a port moves bytes to itself before it serves
 //	conn.go      one connection: made, used, ended
 //	transfer.go  Transfer: posting, waiting, the two deadlines
 //	stream.go    Transfer as a reader and a writer of the window

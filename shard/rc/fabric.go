@@ -12,6 +12,7 @@ import (
 	"objstore/internal/verbs"
 	"objstore/shard/adapter"
 	"objstore/shard/dc"
+	"objstore/shard/internal/clientport"
 )
 
 // EventKind says what an Event is about.
@@ -19,7 +20,7 @@ type EventKind uint8
 
 // The kinds.
 const (
-	EventRail  EventKind = iota + 1 // a port went up or down
+	EventRail  EventKind = iota + 1 // a port went up or down, or failed its self-test
 	EventStuck                      // a queue pair could not be destroyed; its memory is not used until it could
 )
 
@@ -43,7 +44,11 @@ type Fabric struct {
 	cancel  context.CancelFunc
 	run     context.Context // of everything in the background
 	wg      sync.WaitGroup
-	next    atomic.Uint32
+	router  clientport.Router
+
+	selfTest      selfTestFunc
+	selfTests     context.Context // ends when Close begins, so that Close does not wait for a test's deadline
+	stopSelfTests context.CancelFunc
 
 	mu struct {
 		sync.Mutex
@@ -60,15 +65,16 @@ type counts struct {
 // Open opens the ports and registers the staging memory with each. onEvent may be nil; it must not block. Errors wrap
 // verbs.ErrLibraryAbsent and its like, or verbs.ErrNoDevice where no port is fit: every port that was named in cfg has to be. One
 // that is down is.
+// Open waits for the first self-test of each active port. A port that fails it does not fail Open; it is tested again later.
 func Open(ctx context.Context, cfg Config, staging *dc.Staging, onEvent func(Event)) (*Fabric, error) {
 	lib, err := verbs.Load()
 	if err != nil {
 		return nil, oerr.Wrap("rc.Open", err)
 	}
-	return open(ctx, adapter.Library{Library: lib}, cfg, staging, onEvent)
+	return open(ctx, adapter.Library{Library: lib}, loopbackTest(lib), cfg, staging, onEvent)
 }
 
-func open(ctx context.Context, lib opener, cfg Config, staging *dc.Staging, onEvent func(Event)) (*Fabric, error) {
+func open(ctx context.Context, lib opener, test selfTestFunc, cfg Config, staging *dc.Staging, onEvent func(Event)) (*Fabric, error) {
 	const op = "rc.Open"
 	if err := cfg.Validate(); err != nil {
 		return nil, oerr.E(op, oerr.InvalidArgument, err)
@@ -77,13 +83,20 @@ func open(ctx context.Context, lib opener, cfg Config, staging *dc.Staging, onEv
 	if onEvent == nil {
 		onEvent = func(Event) {}
 	}
-	f := &Fabric{cfg: cfg, lib: lib, staging: staging, event: onEvent, build: make(chan struct{}, builders)}
+	f := &Fabric{cfg: cfg, lib: lib, selfTest: test, staging: staging, event: onEvent, build: make(chan struct{}, builders)}
 	f.mu.quiet = make(chan struct{})
 	f.run, f.cancel = context.WithCancel(context.WithoutCancel(ctx))
+	f.selfTests, f.stopSelfTests = context.WithCancel(f.run)
 	if err := f.openRails(); err != nil {
 		return nil, oerr.Wrap(op, errors.Join(err, f.Close()))
 	}
+	var tests sync.WaitGroup
 	for _, r := range f.rails {
+		tests.Go(r.testIfDue)
+	}
+	tests.Wait()
+	for _, r := range f.rails {
+		r.report(nil)
 		f.wg.Go(func() { r.watch(f.run) })
 		f.wg.Go(func() { r.closer(f.run) })
 	}
@@ -91,16 +104,20 @@ func open(ctx context.Context, lib opener, cfg Config, staging *dc.Staging, onEv
 }
 
 func (f *Fabric) openRails() error {
-	ports, err := f.ports()
+	var want []clientport.Name
+	for _, p := range f.cfg.Ports {
+		want = append(want, clientport.Name(p))
+	}
+	found, err := clientport.Find(f.lib, want, f.cfg.EthernetOnly)
+	if err == nil {
+		err = found.Err()
+	}
 	if err != nil {
 		return err
 	}
-	if len(ports) == 0 {
-		return oerr.E("rc.open", oerr.Unavailable, fmt.Errorf("%w: no adapter with RoCE or InfiniBand", verbs.ErrNoDevice))
-	}
 	var errs []error
-	for _, p := range ports {
-		r := newRail(f, p)
+	for _, p := range found.Ports {
+		r := newRail(f, dc.Port(p))
 		if err := r.open(); err != nil {
 			errs = append(errs, fmt.Errorf("%s: %w", r.name(), err))
 			continue
@@ -111,43 +128,6 @@ func (f *Fabric) openRails() error {
 		return oerr.E("rc.open", oerr.Unavailable, fmt.Errorf("%w: no port fits: %w", verbs.ErrNoDevice, errors.Join(errs...)))
 	}
 	return nil
-}
-
-// ports lists the ports to use. A number of 0 is every port of the device.
-func (f *Fabric) ports() ([]dc.Port, error) {
-	want := f.cfg.Ports
-	if len(want) == 0 {
-		known, err := f.lib.Devices()
-		if err != nil {
-			return nil, err
-		}
-		for _, d := range known {
-			if d.Transport == verbs.TransportIB {
-				want = append(want, dc.Port{Device: d.Name})
-			}
-		}
-	}
-	var out []dc.Port
-	for _, w := range want {
-		if w.Number != 0 {
-			out = append(out, w)
-			continue
-		}
-		dev, err := f.lib.Open(w.Device)
-		if err != nil {
-			if len(f.cfg.Ports) > 0 {
-				return nil, err
-			}
-			continue
-		}
-		for n := 1; n <= dev.Limits().Ports; n++ {
-			out = append(out, dc.Port{Device: w.Device, Number: n, Addr: w.Addr})
-		}
-		if err := dev.Close(); err != nil {
-			return nil, err
-		}
-	}
-	return out, nil
 }
 
 // enter counts a user; leave ends that.
@@ -169,31 +149,26 @@ func (f *Fabric) leave() {
 	}
 }
 
-// railFor picks a rail of the peer's kind: the one whose address the kernel would send from, else the next that is up.
-func (f *Fabric) railFor(p Side) *rail {
-	var fit []*rail
-	for _, r := range f.rails {
-		if r.fits(p) {
-			fit = append(fit, r)
-		}
+// railFor picks the rail that serves a peer. A peer with a LID is on InfiniBand, any other on Ethernet.
+func (f *Fabric) railFor(p Side) (*rail, error) {
+	ports := make([]clientport.Candidate, len(f.rails))
+	for i, r := range f.rails {
+		ports[i] = r.candidate()
 	}
-	if len(fit) == 0 {
-		return nil
+	i, err := f.router.Pick(ports, p.dest())
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", dc.ErrDown, err)
 	}
-	if len(fit) > 1 && p.LID == 0 {
-		if from := dc.SourceFor(p.GID.Addr()); from.IsValid() {
-			for _, r := range fit {
-				if r.address() == from {
-					return r
-				}
-			}
-		}
-	}
-	return fit[int(f.next.Add(1))%len(fit)]
+	return f.rails[i], nil
+}
+
+func (s Side) dest() clientport.Dest {
+	return clientport.Dest{GID: s.GID, LID: s.LID, Global: s.Global}
 }
 
 // Close ends all connections, waits for open transfers, which end by their deadlines, and gives everything back.
 func (f *Fabric) Close() error {
+	f.stopSelfTests()
 	f.mu.Lock()
 	again := f.mu.closed
 	f.mu.closed = true
@@ -238,6 +213,8 @@ type RailStats struct {
 	DeviceFailures int64 // times that the device failed and was closed
 	Reopened       int64 // times that it was opened again
 	Unclosed       int   // devices that failed and could not be closed yet
+	Link           *dc.Link
+	SelfTest       dc.SelfTest
 }
 
 // Stats counts since Open.

@@ -3,14 +3,13 @@ package rc
 import (
 	"errors"
 	"fmt"
-	"net/netip"
 	"sync"
 	"sync/atomic"
 
-	"objstore/internal/oerr"
 	"objstore/internal/verbs"
 	"objstore/shard/adapter"
 	"objstore/shard/dc"
+	"objstore/shard/internal/clientport"
 )
 
 // rail is one port of one adapter, with what is needed to connect from it. A device that failed is closed and opened again.
@@ -20,18 +19,19 @@ type rail struct {
 	left     *adapter.Unclosed[*opened]
 	failed   atomic.Int64 // times that the device was given up
 	reopened atomic.Int64 // and opened again
+	gate     clientport.Gate
+	loopback clientport.Loopback
 
 	mu struct {
 		sync.Mutex
-		open  *opened // nil while the device is closed
-		port  verbs.Port
-		gids  []verbs.GIDEntry // that fit, the first being the rail's address
-		why   error            // of not being up; nil when it is
+		open  *opened          // nil while the device is closed
+		state clientport.State // when the link was last up
+		why   error            // of the link or the device not being up; nil when both are
 		conns map[*Conn]struct{}
 	}
 }
 
-// opened is an open device with the memory registered.
+// opened is an open device with the memory registered once its port has been up.
 type opened struct {
 	dev    device
 	pd     domain
@@ -61,13 +61,7 @@ func (r *rail) open() error {
 	r.mu.Lock()
 	r.mu.open = o
 	r.mu.Unlock()
-	err = r.refresh(o, false)
-	switch {
-	case adapter.IsInactive(err):
-		r.f.event(Event{Kind: EventRail, Rail: r.name(), Err: err}) // it serves when it comes up
-	case err != nil:
-		return errors.Join(err, r.close())
-	}
+	r.refresh(o)
 	return nil
 }
 
@@ -77,17 +71,31 @@ func (r *rail) openDevice() (*opened, error) {
 		return nil, err
 	}
 	o := &opened{dev: dev, limits: dev.Limits(), unused: make(chan struct{})}
-	if t := dev.Info().Transport; t != verbs.TransportIB {
-		return nil, errors.Join(oerr.Errorf("rc.open", oerr.InvalidArgument, "%s speaks iWARP, expected RoCE or InfiniBand", r.cfg.Device), r.abandon(o))
-	}
 	if o.pd, err = dev.AllocDomain(); err == nil {
-		mem := r.f.staging.Memory()
-		o.mr, err = o.pd.Register(mem, 0, mem.Len(), verbs.AccessLocalWrite|verbs.AccessRelaxedOrdering)
+		err = r.registerIfActive(o)
 	}
 	if err != nil {
 		return nil, errors.Join(err, r.abandon(o))
 	}
 	return o, nil
+}
+
+// registerIfActive lets an unplugged port use none of the memlock limit.
+func (r *rail) registerIfActive(o *opened) error {
+	port, err := o.dev.Port(r.cfg.Number)
+	if err != nil || port.State != verbs.PortActive {
+		return err
+	}
+	return r.register(o)
+}
+
+// register registers the staging memory, once.
+func (r *rail) register(o *opened) (err error) {
+	if o.mr == nil {
+		mem := r.f.staging.Memory()
+		o.mr, err = o.pd.Register(mem, 0, mem.Len(), verbs.AccessLocalWrite|verbs.AccessRelaxedOrdering)
+	}
+	return err
 }
 
 // Unused is closed when the device has been given up and nothing uses it.
@@ -105,32 +113,28 @@ func (o *opened) Close() error {
 	return errors.Join(append(errs, o.dev.Close())...)
 }
 
-// refresh looks at the port: state, MTU and addresses. Connections that no longer fit are ended; with tell, a change of state
-// is an event.
-func (r *rail) refresh(o *opened, tell bool) error {
-	port, err := o.dev.Port(r.cfg.Number)
-	var gids []verbs.GIDEntry
-	if err == nil && port.State != verbs.PortActive {
-		err = oerr.E("rc.rail", oerr.Unavailable, adapter.Inactive(r.name(), port.State))
-	}
+// refresh looks at the port: state, MTU and addresses. Connections that no longer fit are ended.
+func (r *rail) refresh(o *opened) {
+	state, err := clientport.Read(o.dev, clientport.Name(r.cfg), r.f.cfg.PKey, r.f.cfg.Classes)
 	if err == nil {
-		gids, err = r.usable(o, port)
+		err = r.register(o)
 	}
 	r.mu.Lock()
 	if r.mu.open != o {
 		r.mu.Unlock()
-		return err
+		return
 	}
-	was := r.mu.why
-	r.mu.why = err
+	if r.mu.why = err; err != nil {
+		r.gate.Reset()
+	}
+	if err == nil || len(r.mu.state.GIDs) == 0 {
+		r.mu.state = state
+	}
 	unfit := map[*Conn]error{}
-	if err == nil {
-		r.mu.port, r.mu.gids = port, gids
-	}
 	for c := range r.mu.conns {
 		if err != nil {
 			unfit[c] = errPortDown
-		} else if c.mtu > port.ActiveMTU || !has(gids, c.local.GID) {
+		} else if !c.fits(state) {
 			unfit[c] = errMoved
 		}
 	}
@@ -138,10 +142,6 @@ func (r *rail) refresh(o *opened, tell bool) error {
 	for c, why := range unfit {
 		c.Retire(why)
 	}
-	if tell && (was == nil) != (err == nil) {
-		r.f.event(Event{Kind: EventRail, Rail: r.name(), Up: err == nil, Err: err})
-	}
-	return err
 }
 
 func has(gids []verbs.GIDEntry, gid verbs.GID) bool {
@@ -153,57 +153,38 @@ func has(gids []verbs.GIDEntry, gid verbs.GID) bool {
 	return false
 }
 
-// usable lists the GIDs that clients can reach, IPv4 first; just the one that was configured, where one was.
-func (r *rail) usable(o *opened, port verbs.Port) ([]verbs.GIDEntry, error) {
-	kind := adapter.KindOf(port)
-	if r.cfg.Addr.IsValid() {
-		e, err := o.dev.FindGID(r.cfg.Number, verbs.GIDFromAddr(r.cfg.Addr), kind)
-		return []verbs.GIDEntry{e}, err
+// reason is why the rail is out of service, or nil.
+func (r *rail) reason() error { return r.candidate().Err }
+
+func (r *rail) reasonLocked() error {
+	if r.mu.why != nil {
+		return r.mu.why
 	}
-	table, err := o.dev.GIDs(r.cfg.Number)
-	if err != nil {
-		return nil, err
-	}
-	return adapter.Usable(r.name(), table, kind)
+	return r.gate.Err()
 }
 
-// fits reports whether a peer of this kind can be connected to from here now.
-func (r *rail) fits(p Side) bool {
+func (r *rail) candidate() clientport.Candidate {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	_, ok := r.gidForLocked(p)
-	return ok && r.mu.why == nil && r.mu.open != nil && p.InfiniBand() == (r.mu.port.LinkLayer == verbs.LinkInfiniBand)
+	return clientport.Candidate{State: r.mu.state, Err: r.reasonLocked()}
 }
 
-// gidForLocked is this side's address towards a peer: of the same family.
-func (r *rail) gidForLocked(p Side) (verbs.GIDEntry, bool) {
-	for _, e := range r.mu.gids {
-		if p.InfiniBand() || e.GID.Addr().Is4() == p.GID.Addr().Is4() {
-			return e, true
-		}
+// report emits an event if the rail's condition has changed since reason returned before.
+func (r *rail) report(before error) {
+	if now := r.reason(); clientport.Changed(before, now) {
+		r.f.event(Event{Kind: EventRail, Rail: r.name(), Up: now == nil, Err: now})
 	}
-	return verbs.GIDEntry{}, false
 }
 
-func (r *rail) address() netip.Addr {
+// hold keeps the device open for a queue pair; unhold ends that.
+func (r *rail) hold() (*opened, clientport.State, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if len(r.mu.gids) == 0 {
-		return netip.Addr{}
-	}
-	return r.mu.gids[0].GID.Addr()
-}
-
-// hold keeps the device open for a queue pair and says from where it is connected; unhold ends that.
-func (r *rail) hold(p Side) (*opened, verbs.Port, verbs.GIDEntry, error) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	gid, ok := r.gidForLocked(p)
-	if r.mu.open == nil || r.mu.why != nil || !ok {
-		return nil, verbs.Port{}, gid, dc.ErrDown
+	if r.mu.open == nil || r.mu.why != nil {
+		return nil, clientport.State{}, dc.ErrDown
 	}
 	r.mu.open.users++
-	return r.mu.open, r.mu.port, gid, nil
+	return r.mu.open, r.mu.state, nil
 }
 
 func (r *rail) unhold(o *opened) {
@@ -234,7 +215,7 @@ func (r *rail) close() error {
 		r.giveUpLocked(o)
 	}
 	r.mu.Unlock()
-	return r.left.Close()
+	return errors.Join(r.loopback.Close(), r.left.Close())
 }
 
 // giveUpLocked takes a device out of use. It is closed when nothing uses it any more.
@@ -247,19 +228,22 @@ func (r *rail) giveUpLocked(o *opened) {
 }
 
 func (r *rail) stats() RailStats {
-	address := r.address()
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	s := RailStats{Name: r.name(), MTU: r.mu.port.ActiveMTU.Bytes(), Up: r.mu.why == nil, Connections: len(r.mu.conns),
+	why := r.reasonLocked()
+	s := RailStats{Name: r.name(), Address: r.mu.state.Address(), MTU: r.mu.state.Port.ActiveMTU.Bytes(), Up: why == nil,
+		Link: r.mu.state.Link(), SelfTest: r.gate.Result(),
 		DeviceFailures: r.failed.Load(), Reopened: r.reopened.Load(), Unclosed: r.left.Len()}
-	if address.IsValid() {
-		s.Address = address.String()
+	for c := range r.mu.conns {
+		if !c.isSelfTest() {
+			s.Connections++
+		}
 	}
 	if r.mu.open != nil {
 		s.Firmware, s.Soft = r.mu.open.limits.Firmware, r.mu.open.dev.Info().Soft
 	}
-	if r.mu.why != nil {
-		s.Why = r.mu.why.Error()
+	if why != nil {
+		s.Why = why.Error()
 	}
 	return s
 }

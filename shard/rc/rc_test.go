@@ -36,7 +36,7 @@ func newWorld(t *testing.T) *world {
 func newWorldOf(t *testing.T, a *fakeAdapter, cfg Config) *world {
 	t.Helper()
 	w := &world{a: a, t: t}
-	f, err := open(context.Background(), w.a, cfg, w.a.staging, func(e Event) {
+	f, err := open(context.Background(), w.a, func(context.Context, *rail) error { return nil }, cfg, w.a.staging, func(e Event) {
 		w.mu.Lock()
 		defer w.mu.Unlock()
 		w.events = append(w.events, e)

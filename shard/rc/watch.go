@@ -41,8 +41,16 @@ func (r *rail) follow(ctx context.Context, o *opened) error {
 		case err != nil && !over:
 			return err
 		}
-		_ = r.refresh(o, true) // it is in the rail's state
+		r.check(o)
 	}
+}
+
+// check looks at the port, tests it if that is due, and reports a change.
+func (r *rail) check(o *opened) {
+	before := r.reason()
+	r.refresh(o)
+	r.testIfDue()
+	r.report(before)
 }
 
 // down takes a device that failed away from everybody and closes it; nil is the end of the fabric, which does that itself.
@@ -52,6 +60,7 @@ func (r *rail) down(ctx context.Context, o *opened, why error) {
 	}
 	r.mu.Lock()
 	r.mu.why = why
+	r.gate.Reset()
 	r.giveUpLocked(o)
 	r.mu.Unlock()
 	r.failed.Add(1)
@@ -98,8 +107,8 @@ func (r *rail) reopen(ctx context.Context, pace *adapter.Pace) {
 		r.mu.Unlock()
 		if err == nil {
 			pace.Opened(time.Now())
+			r.check(o) // a port that is not active yet is looked at again
 			r.reopened.Add(1)
-			_ = r.refresh(o, true) // a port that is not active yet is looked at again
 			return
 		}
 		timer.Reset(pace.Next(time.Now()))

@@ -1,10 +1,13 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"net"
 	"net/netip"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -50,6 +53,9 @@ type loggedFailure struct {
 // not started.
 func (n *node) startClientRDMA(ctx context.Context) (rdma.Server, error) {
 	s := n.cfg.Settings
+	if s.S3RDMADecline == "ok" {
+		n.cfg.Log.Warn("OBJ_S3_RDMA_DECLINE=ok: clients that ignore x-amz-rdma-reply take a declined request for success although no data moved; use it only for Cloudian's SDK")
+	}
 	if s.S3RDMA == "off" {
 		return nil, nil
 	}
@@ -60,7 +66,22 @@ func (n *node) startClientRDMA(ctx context.Context) (rdma.Server, error) {
 	c := &clientRDMA{said: map[ident.Node][]string{}}
 	c.mu.logged = map[loggedFailure]time.Time{}
 	c.nodes.Store(&map[netip.Addr]bool{})
-	connections, err := n.openClientRDMA(ctx, c, cfg)
+	found, err := dc.FindPorts(cfg)
+	if err != nil && len(cfg.Ports) > 0 {
+		return nil, Refused{fmt.Errorf("OBJ_S3_RDMA_DEVICES: %w", err)}
+	}
+	if err = cmp.Or(err, found.Err()); err != nil {
+		n.sayNoRDMA(err)
+		if errors.Is(err, dc.ErrInfiniBandOff) { // the mover's decline names the setting
+			return mover.New(rule, mover.Deps{Node: c.isNode, Event: n.moverEvent}), nil
+		}
+		return nil, nil
+	}
+	for _, why := range found.Skipped {
+		n.cfg.Log.Info("S3 over RDMA skips a port", "reason", why)
+	}
+	cfg.Classes = newClientClasses(ctx, s, n.cfg.Log)
+	connections, err := n.openClientRDMA(ctx, c, cfg, found.Active)
 	if err != nil {
 		return nil, err
 	}
@@ -91,7 +112,7 @@ func (n *node) startClientRDMA(ctx context.Context) (rdma.Server, error) {
 		}
 	})
 	for _, p := range c.ports() {
-		n.cfg.Log.Info("S3 over RDMA", "port", p.Name, "address", p.Address, "rdma_mtu", p.MTUBytes, "firmware", p.Firmware, "initiators", p.Initiators, "soft", p.Soft)
+		n.cfg.Log.Info("S3 over RDMA", "port", p.Name, "address", p.Address, "rdma_mtu", p.MTUBytes, "firmware", p.Firmware, "initiators", p.Initiators, "soft", p.Soft, "up", p.Up)
 	}
 	return c.server, nil
 }
@@ -114,8 +135,8 @@ func clientRDMAConfig(s *config.Settings) (dc.Config, mover.Rule, error) {
 	ports, err1 := config.ParseRDMAPorts(s.S3RDMADevices)
 	networks, err2 := config.ParseNetworks(s.S3RDMANetworks)
 	key, err3 := config.ParseDCKey(s.S3RDMADCKey)
-	cfg := dc.Config{Key: key, TrafficClass: uint8(max(0, s.S3RDMATrafficClass)), HopLimit: uint8(s.S3RDMAHopLimit), Timeout: uint8(s.S3RDMATimeout),
-		StagingBytes: s.S3RDMABufferBytes}
+	cfg := dc.Config{Key: key, HopLimit: uint8(s.S3RDMAHopLimit), Timeout: uint8(s.S3RDMATimeout),
+		StagingBytes: s.S3RDMABufferBytes, PKey: s.S3RDMAPKey, EthernetOnly: s.S3RDMAInfiniBand != "trusted"}
 	for _, p := range ports {
 		cfg.Ports = append(cfg.Ports, dc.Port{Device: p.Device, Number: p.Port, Addr: p.Addr})
 	}
@@ -174,10 +195,19 @@ func interfaceAddresses() []string {
 	return out
 }
 
+// logPortChange logs that a port entered service (a nil reason) or left it.
+func (n *node) logPortChange(message, transport, port string, reason error) {
+	if errors.Is(reason, dc.ErrSelfTest) {
+		n.cfg.Log.Error("RDMA self-test failed; the port declines this transport until a retry passes", "port", port, "transport", transport, "reason", reason)
+		return
+	}
+	n.cfg.Log.Warn(message, "port", port, "up", reason == nil, "reason", reason)
+}
+
 func (n *node) connectionEvent(e rc.Event) {
 	switch e.Kind {
 	case rc.EventRail:
-		n.cfg.Log.Warn("RDMA port changed for connections", "port", e.Rail, "up", e.Up, "reason", e.Err)
+		n.logPortChange("RDMA port changed for connections", "rc", e.Rail, e.Err)
 	case rc.EventStuck:
 		n.cfg.Log.Error("queue pair could not be destroyed; its memory is not used until it can", "port", e.Rail, "err", e.Err)
 	}
@@ -186,7 +216,7 @@ func (n *node) connectionEvent(e rc.Event) {
 func (n *node) fabricEvent(e dc.Event) {
 	switch e.Kind {
 	case dc.EventRail:
-		n.cfg.Log.Warn("RDMA port changed", "port", e.Rail, "up", e.Up, "reason", e.Err)
+		n.logPortChange("RDMA port changed", "dc", e.Rail, e.Err)
 	case dc.EventMend:
 		n.cfg.Log.Warn("DC initiator could not be restarted; trying on", "port", e.Rail, "err", e.Err)
 	case dc.EventStuck:
@@ -229,6 +259,10 @@ func (n *node) s3RDMAInfo() admin.S3RDMAInfo {
 	info := admin.S3RDMAInfo{Node: uint32(n.self), State: admin.S3RDMADeclining}
 	if c := n.s3rdma.Load(); c != nil {
 		info.State, info.Ports, info.Direct = admin.S3RDMAServing, c.ports(), c.directInfo()
+		serving := slices.ContainsFunc(info.Ports, func(p admin.S3RDMAPort) bool { return p.Up })
+		if !serving && slices.ContainsFunc(info.Ports, admin.S3RDMAPort.FailedSelfTest) {
+			info.State, info.Reason = admin.S3RDMADeclining, "no port has passed its self-test"
+		}
 	} else if n.cfg.Settings.S3RDMA == "off" {
 		info.State = admin.S3RDMAOff
 	} else if why := n.noRDMA.Load(); why != nil {
