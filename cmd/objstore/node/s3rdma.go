@@ -140,7 +140,7 @@ func clientRDMAConfig(s *config.Settings) (dc.Config, mover.Rule, error) {
 	for _, p := range ports {
 		cfg.Ports = append(cfg.Ports, dc.Port{Device: p.Device, Number: p.Port, Addr: p.Addr})
 	}
-	rule := mover.Rule{Network: s.S3RDMAPeer == "network", Networks: networks, Local: s.S3RDMALocal == "allow"}
+	rule := mover.Rule{Network: s.S3RDMAPeer == "network", Networks: networks, Local: s.S3RDMALocal == "allow", InfiniBand: !cfg.EthernetOnly}
 	return cfg, rule, errors.Join(err1, err2, err3)
 }
 
@@ -227,8 +227,8 @@ func (n *node) fabricEvent(e dc.Event) {
 func (n *node) moverEvent(e mover.Event) {
 	switch e.Kind {
 	case mover.EventPenalty:
-		n.cfg.Log.Warn("access key named memory that refused it three times in a minute; its RDMA requests are declined for 10 minutes",
-			"audit", true, "access_key", e.AccessKey, "remote", e.Remote, "memory", e.Memory)
+		n.cfg.Log.Warn("RDMA requests of this access key and address are declined after repeated remote access errors",
+			"audit", true, "duration", e.Penalty, "access_key", e.AccessKey, "remote", e.Remote, "memory", e.Memory)
 	case mover.EventDenied:
 		n.cfg.Log.Warn("RDMA request denied", "audit", true, "access_key", e.AccessKey, "remote", e.Remote, "memory", e.Memory, "reason", e.Err)
 	case mover.EventFailed:
