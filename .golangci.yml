@@ -28,5 +28,6 @@ linters:
         linters: [errcheck]
         text: "[.`]Close` is not checked"
 issues:
+  uniq-by-line: false
   max-issues-per-linter: 0
   max-same-issues: 0
