@@ -19,7 +19,7 @@ type pebbleStore struct {
 }
 
 func newPebbleStore(tb testing.TB) *pebbleStore {
-	opts := &pebble.Options{FS: vfs.NewMem(), DisableWAL: true, Logger: quiet{}, FormatMajorVersion: pebble.FormatNewest, MemTableSize: 16 << 20}
+	opts := &pebble.Options{FS: vfs.NewMem(), DisableWAL: true, Logger: quiet{}, FormatMajorVersion: pebble.FormatValueSeparation, MemTableSize: 16 << 20}
 	for i := range opts.Levels {
 		opts.Levels[i].FilterPolicy = bloom.FilterPolicy(10) // apply looks for many rows that are not there
 	}

@@ -20,6 +20,9 @@ const (
 	stageFolder = "staging"
 
 	storeFormat = 1
+
+	// pebbleFormat is pinned: Pebble upgrades a store irreversibly when it is opened with a newer format.
+	pebbleFormat = pebble.FormatValueSeparation
 )
 
 // stores is both Pebbles of a drive.
@@ -84,7 +87,7 @@ func openStores(cfg *Config, hooks storeHooks) (s *stores, err error) {
 
 func pebbleOptions(cfg *Config, cache *pebble.Cache, hooks storeHooks) *pebble.Options {
 	o := &pebble.Options{
-		FS: cfg.FS, Cache: cache, FormatMajorVersion: pebble.FormatNewest, Logger: pebbleLogger{hooks.fatal},
+		FS: cfg.FS, Cache: cache, FormatMajorVersion: pebbleFormat, Logger: pebbleLogger{hooks.fatal},
 		MemTableStopWritesThreshold: 4, L0CompactionThreshold: 8, L0StopWritesThreshold: 64, MaxOpenFiles: 512,
 		LBaseMaxBytes:              64 << 20,
 		CompactionConcurrencyRange: func() (int, int) { return 1, 2 },

@@ -130,7 +130,7 @@ func (x *index) open(o owner) (fresh bool, err error) {
 		MemTableStopWritesThreshold: 4,
 		MaxOpenFiles:                64,
 		DisableWAL:                  true,
-		FormatMajorVersion:          pebble.FormatNewest,
+		FormatMajorVersion:          pebble.FormatValueSeparation, // pinned: a format upgrade is irreversible
 		CompactionConcurrencyRange:  func() (int, int) { return 1, 1 },
 		Logger:                      indexLogger{x},
 		EventListener:               &pebble.EventListener{BackgroundError: x.background},
