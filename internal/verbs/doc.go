@@ -21,6 +21,7 @@
 //	tree.go        the order of teardown
 //	arena.go       memory for structures that C sees
 //	memory.go      Memory: regions that devices reach; numa.go, memlock.go: where it lies, how much may be pinned
+//	hugepages.go   the pages that a Memory really has
 //	list.go        DeviceInfo; sysfs.go: the files that it comes from; counters.go: port and hardware counters
 //	device.go      Device and its limits; port.go: Port; pkey.go: partitions; gid.go: GID, the GID table
 //	event.go       asynchronous events; notify.go: parking on the library's descriptors

@@ -55,6 +55,7 @@ func structLayout() []layoutEntry {
 		{"portWidth", int64(portWidth), "offsetof(struct ibv_port_attr, active_width)"},
 		{"portSpeed", int64(portSpeed), "offsetof(struct ibv_port_attr, active_speed)"},
 		{"portLinkLayer", int64(portLinkLayer), "offsetof(struct ibv_port_attr, link_layer)"},
+		{"PortDown", int64(PortDown), "IBV_PORT_DOWN"},
 		{"portActive", int64(portActive), "IBV_PORT_ACTIVE"},
 		{"sizeGIDEntry", int64(sizeGIDEntry), "sizeof(struct ibv_gid_entry)"},
 		{"gidValue", int64(gidValue), "offsetof(struct ibv_gid_entry, gid)"},

@@ -133,7 +133,7 @@ func (m *Memory) Bytes() []byte { return m.bytes }
 // Len is the length in bytes.
 func (m *Memory) Len() int { return len(m.bytes) }
 
-// Backing says which pages the region has.
+// Backing says which pages the kernel was asked for; Pages tells the result.
 func (m *Memory) Backing() Backing { return m.backing }
 
 // Bound says whether the kernel accepted the NUMA preference.

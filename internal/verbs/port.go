@@ -39,6 +39,9 @@ type PortState int32
 // PortActive is the one state in which a port carries data.
 const PortActive PortState = portActive
 
+// PortDown is the state of a port without a link.
+const PortDown PortState = 1
+
 func (s PortState) String() string {
 	names := [...]string{"no change", "down", "init", "armed", "active", "active, deferred"}
 	if s >= 0 && int(s) < len(names) {
