@@ -48,6 +48,8 @@ const (
 	MethodSpeedGrant    Method = 23 // grant or end a scratch shard in the called node's memory (shard/speed)
 	MethodDirectPlace   Method = 24 // write pieces of a shard into a client's memory (shard/dc/direct)
 	MethodDirectCancel  Method = 25 // one-way: stop what a transfer ordered by the method before (shard/dc/direct)
+	MethodRDMARails     Method = 26 // list the called node's rails, for pairing (shard/rdma)
+	MethodRDMAClosed    Method = 27 // one-way: an offer named a connection that the sender has closed (shard/rdma)
 	MethodFabric        Method = 30 // a question of pfc-check to the called node (internal/fabric)
 )
 

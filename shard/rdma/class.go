@@ -13,23 +13,35 @@ type Class struct {
 	Service uint8 // service level of the address: PCP where packets are tagged
 }
 
-// classOf returns how a rail marks its packets. On InfiniBand the fabric's own service levels count.
-func (f *Fabric) classOf(info verbs.DeviceInfo, port verbs.Port, gid verbs.GIDEntry) (Class, error) {
+// classOf returns how packets from a GID are marked.
+func (c *Config) classOf(info verbs.DeviceInfo, port verbs.Port, gid verbs.GIDEntry) (Class, error) {
+	class, err := c.hostClass(info, port, gid)
+	if c.ServiceLevel != nil {
+		class.Service = *c.ServiceLevel
+	}
+	return class, err
+}
+
+// hostClass returns the traffic class and the service level that the host maps it to. InfiniBand has no such mapping.
+func (c *Config) hostClass(info verbs.DeviceInfo, port verbs.Port, gid verbs.GIDEntry) (Class, error) {
 	const op = "rdma.class"
 	const fix = "or set OBJ_RDMA_TRAFFIC_CLASS to the DSCP of the lossless class times 4"
 	switch {
 	case port.LinkLayer == verbs.LinkInfiniBand:
 		return Class{}, nil
-	case f.cfg.Class != ClassAuto:
-		return Class{Traffic: uint8(f.cfg.Class)}, nil
+	case c.Class != ClassAuto && c.Priority != nil:
+		level, err := c.Priority(context.Background(), gid.NetDev, uint8(c.Class))
+		return Class{Traffic: uint8(c.Class), Service: level}, err
+	case c.Class != ClassAuto:
+		return Class{Traffic: uint8(c.Class)}, nil
 	case info.Soft:
 		return Class{}, nil // emulated: there is no class to be in
-	case f.cfg.Lossless == nil:
+	case c.Lossless == nil:
 		return Class{}, oerr.Errorf(op, oerr.InvalidArgument, "device %s: the traffic class cannot be read from this host, %s", info.Name, fix)
 	}
-	c, err := f.cfg.Lossless(context.Background(), gid.NetDev) // it has a time limit of its own
+	class, err := c.Lossless(context.Background(), gid.NetDev) // it has a time limit of its own
 	if err != nil {
 		return Class{}, oerr.Errorf(op, oerr.InvalidArgument, "device %s: the lossless class of %s: %w; mend that, %s", info.Name, gid.NetDev, err, fix)
 	}
-	return c, nil
+	return class, nil
 }

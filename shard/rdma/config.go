@@ -63,7 +63,7 @@ const MinInflight = 1 << 20
 type RailConfig struct {
 	Device  string
 	Port    int        // from 1
-	Address netip.Addr // picks the GID; invalid: the port's only one
+	Address netip.Addr // picks the GID; invalid: Config.Prefer, or by route
 }
 
 func (r RailConfig) String() string {
@@ -110,7 +110,7 @@ func ParseRails(s string) ([]RailConfig, error) {
 type Config struct {
 	Start    ident.ID       // random for each process start
 	Library  *verbs.Library // loaded
-	Rails    []RailConfig   // empty: port 1 of every device, one GID each
+	Rails    []RailConfig   // empty: every port that is in use
 	Memory   *verbs.Memory  // what may be offered from and pulled into; it outlives the Fabric
 	Inflight int64          // bytes in flight into one device, at least MinInflight
 	Class    int            // traffic class 0–255; ClassAuto
@@ -120,9 +120,18 @@ type Config struct {
 	// cannot be found out.
 	Lossless func(ctx context.Context, netdev string) (Class, error)
 
+	// Priority returns the service level that goes with a numeric Class on a network interface. nil: 0.
+	Priority func(ctx context.Context, netdev string, class uint8) (uint8, error)
+
+	ServiceLevel *uint8 // 0 to 15; nil: that of the class on Ethernet, 0 on InfiniBand
+	PKey         uint16 // InfiniBand partition; 0: the port's first full membership
+	Require      bool   // failed pulls are not repeated over TCP, so the backup rail is tried however late
+	Plan         *Plan  // from NewPlan with this Config; nil: New makes it
+
 	OnEvent func(Event) // must not block; nil: nobody listens
 
-	depth int // work requests of one queue pair, at least minDepth; 0: queueDepth
+	depth   int            // work requests of one queue pair, at least minDepth; 0: queueDepth
+	subnets []netip.Prefix // stand in for the kernel's addresses and routes; nil: ask the kernel
 }
 
 // work is how many work requests an endpoint may have posted: its credits, and the depth of its completion queue.
@@ -160,6 +169,9 @@ func (c *Config) Validate() error {
 	}
 	if c.Class < ClassAuto || c.Class > 255 {
 		bad("traffic class %d, expected auto or 0 to 255", c.Class)
+	}
+	if c.ServiceLevel != nil && *c.ServiceLevel > 15 {
+		bad("service level %d, expected 0 to 15", *c.ServiceLevel)
 	}
 	if c.Caller == nil {
 		bad("no caller")

@@ -22,8 +22,10 @@
 //
 //	config.go    Config, limits; class.go the traffic class
 //	device.go    what is used of internal/verbs, as interfaces; memory.go addresses and keys of the transfer memory
+//	plan.go      which ports become rails; address.go their GIDs and P_Keys; pairing.go which rail of a peer each connects to
 //	rail.go      a device port: open, register, health
-//	fabric.go    Fabric: peers, choice of a rail, the Mover; offer.go offers and descriptors
+//	fabric.go    Fabric: peers, the Mover; offer.go offers and descriptors
+//	peer.go      the choice of a rail; failover.go the backup rail of an offer
 //	path.go      when a connection is made; handshake.go how; hello.go the byte layout
 //	endpoint.go  queue pairs and their work; retire.go their end; pull.go one transfer
 //	stats.go     counters and the state that is shown

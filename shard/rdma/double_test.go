@@ -3,6 +3,7 @@ package rdma
 import (
 	"context"
 	"errors"
+	"net/netip"
 	"reflect"
 	"sync"
 	"time"
@@ -79,7 +80,10 @@ type doubleDevice struct {
 	more    []verbs.GIDEntry // of its table, beside the first
 	hard    bool             // not emulated: it has a traffic class
 	iwarp   bool
-	refuses error // of every registration
+	lid     uint16   // not 0: InfiniBand
+	pkeys   []uint16 // InfiniBand
+	grh     bool     // InfiniBand: the port requires a GRH
+	refuses error    // of every registration
 	events  chan verbs.AsyncEvent
 	objects int           // of all handles
 	open    *doubleHandle // the last
@@ -146,6 +150,9 @@ func (v *doubleDevice) Port(int) (verbs.Port, error) {
 	v.d.mu.Lock()
 	defer v.d.mu.Unlock()
 	p := verbs.Port{Number: 1, LinkLayer: verbs.LinkEthernet, MaxMTU: 5, ActiveMTU: v.mtu, MaxMsg: 8 << 20, State: verbs.PortActive}
+	if v.lid != 0 {
+		p.LinkLayer, p.LID, p.GRHRequired = verbs.LinkInfiniBand, v.lid, v.grh
+	}
 	if !v.active {
 		p.State = 1
 	}
@@ -155,10 +162,33 @@ func (v *doubleDevice) Port(int) (verbs.Port, error) {
 func (v *doubleDevice) GIDs(int) ([]verbs.GIDEntry, error) {
 	v.d.mu.Lock()
 	defer v.d.mu.Unlock()
+	return v.tableLocked(), nil
+}
+
+func (v *doubleDevice) tableLocked() []verbs.GIDEntry {
 	if v.noGID {
-		return nil, nil
+		return nil
 	}
-	return append([]verbs.GIDEntry{{Index: 3, GID: v.gid, Type: verbs.GIDTypeRoCEv2, NetDev: "eth0"}}, v.more...), nil
+	if v.lid != 0 {
+		return []verbs.GIDEntry{{GID: v.gid, Type: verbs.GIDTypeIB}}
+	}
+	return append([]verbs.GIDEntry{{Index: 3, GID: v.gid, Type: verbs.GIDTypeRoCEv2, NetDev: "eth0"}}, v.more...)
+}
+
+// gidLocked returns the GID at an index, or zero.
+func (v *doubleDevice) gidLocked(index int) verbs.GID {
+	for _, e := range v.tableLocked() {
+		if e.Index == index {
+			return e.GID
+		}
+	}
+	return verbs.GID{}
+}
+
+func (v *doubleDevice) FindPKey(_ int, want uint16) (int, uint16, error) {
+	v.d.mu.Lock()
+	defer v.d.mu.Unlock()
+	return verbs.SearchPKeys(len(v.pkeys), want, func(i int) (uint16, error) { return v.pkeys[i], nil })
 }
 
 func (v *doubleDevice) FindGID(port int, g verbs.GID, _ verbs.GIDType) (verbs.GIDEntry, error) {
@@ -307,6 +337,7 @@ type doublePair struct {
 	state  verbs.State
 	access verbs.Access
 	rtr    verbs.RTRAttr
+	pkey   int // index
 	closed bool
 }
 
@@ -338,16 +369,16 @@ func (q *doublePair) move(from []verbs.State, to verbs.State, f func()) error {
 }
 
 func (q *doublePair) Init(a verbs.InitAttr) error {
-	return q.move([]verbs.State{verbs.StateReset}, verbs.StateInit, func() { q.access = a.Access })
+	return q.move([]verbs.State{verbs.StateReset}, verbs.StateInit, func() { q.access, q.pkey = a.Access, a.PKeyIndex })
 }
 
 func (q *doublePair) RTR(a verbs.RTRAttr) error {
-	if a.Path.GIDIndex != 3 {
+	q.p.v.d.mu.Lock()
+	before, source := q.p.v.d.rtr, q.p.v.gidLocked(a.Path.GIDIndex)
+	q.p.v.d.mu.Unlock()
+	if source.IsZero() {
 		return errors.New("wrong GID index")
 	}
-	q.p.v.d.mu.Lock()
-	before := q.p.v.d.rtr
-	q.p.v.d.mu.Unlock()
 	if before != nil {
 		before(q.p.v.name)
 	}
@@ -425,6 +456,22 @@ func (q *doublePair) get() (verbs.State, verbs.RTRAttr, verbs.Access) {
 	return q.state, q.rtr, q.access
 }
 
+// reaches reports whether q's packets arrive at peer. Each IPv4 /24 is a network of its own, without routers.
+func (q *doublePair) reaches(peer *doublePair) bool {
+	_, out, _ := q.get()
+	_, back, _ := peer.get()
+	from, to, path := q.p.v, peer.p.v, out.Path
+	from.d.mu.Lock()
+	defer from.d.mu.Unlock()
+	if !from.active || path.Global && path.DGID != to.gidLocked(back.Path.GIDIndex) {
+		return false
+	}
+	if from.lid == 0 {
+		return netip.PrefixFrom(from.gidLocked(path.GIDIndex).Addr(), 24).Contains(path.DGID.Addr())
+	}
+	return path.DLID == to.lid && (path.Global || !from.grh && !to.grh) && verbs.PKeysMatch(from.pkeys[q.pkey], to.pkeys[peer.pkey])
+}
+
 // run executes work in order, as a device does: after an error everything is flushed.
 func (q *doublePair) run() {
 	defer close(q.ended)
@@ -463,12 +510,12 @@ func (q *doublePair) execute(w verbs.SendWR) (st verbs.Status, drop bool) {
 			return st, false
 		}
 	}
-	if peer == nil || peer.p.v.gid != rtr.Path.DGID {
+	if peer == nil {
 		<-time.After(silent)
 		return verbs.StatusRetryExceeded, false
 	}
 	pstate, prtr, access := peer.get()
-	if (pstate != verbs.StateRTR && pstate != verbs.StateRTS) || prtr.DestQPN != q.num {
+	if (pstate != verbs.StateRTR && pstate != verbs.StateRTS) || prtr.DestQPN != q.num || !q.reaches(peer) || !peer.reaches(q) {
 		<-time.After(silent)
 		return verbs.StatusRetryExceeded, false
 	}

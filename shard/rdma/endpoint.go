@@ -23,7 +23,9 @@ type endpoint struct {
 	o       *opened
 	gen     uint64
 	mtu     verbs.MTU
-	chunk   int // bytes of the largest READ both sides make
+	chunk   int         // bytes of the largest READ both sides make
+	addr    portAddress // of the rail when the endpoint was made
+	source  source
 	peer    hello
 	mine    hello
 	cq      queue
@@ -63,7 +65,7 @@ type slot struct {
 }
 
 // newEndpoint makes the queue pairs of one side. The device is held until the endpoint is gone, and Close waits for its burial.
-func newEndpoint(p *path, gen uint64) (*endpoint, error) {
+func newEndpoint(p *path, gen uint64, remote remoteRail) (*endpoint, error) {
 	r := p.r
 	if err := r.f.enter(); err != nil {
 		return nil, err
@@ -81,15 +83,26 @@ func newEndpoint(p *path, gen uint64) (*endpoint, error) {
 	for i := range e.mu.slots {
 		e.mu.free = append(e.mu.free, int32(i))
 	}
-	if err := e.make(port); err != nil {
+	if err := e.make(port, remote); err != nil {
 		e.retire(shard.ReasonConnecting)
 		return nil, err
 	}
 	return e, nil
 }
 
-func (e *endpoint) make(port verbs.Port) error {
+func (e *endpoint) make(port verbs.Port, remote remoteRail) error {
 	f, r := e.r.f, e.r
+	grh := port.GRHRequired && port.LinkLayer == verbs.LinkInfiniBand
+	if grh && !remote.extended {
+		return oerr.Errorf("rdma.connect", oerr.NotImplemented, "%s of node %d requires a global route header: upgrade node %d and enable RDMA on it",
+			r.cfg, f.self.Load(), e.p.node)
+	}
+	e.addr = r.address()
+	e.source = e.addr.sourceFor(&f.cfg, remote.gids)
+	pkey, pkeyIndex := e.addr.pkey, e.addr.pkeyIndex
+	if !remote.extended && f.cfg.PKey == 0 { // such a peer always uses index 0
+		pkey, pkeyIndex = 0, 0
+	}
 	var err error
 	// As many entries as there are credits, and as many credits as all send queues have room: nothing can overrun.
 	if e.cq, err = e.o.dev.CreateQueue(f.cfg.work()); err != nil {
@@ -97,9 +110,10 @@ func (e *endpoint) make(port verbs.Port) error {
 	}
 	var psn [4 * queuePairs]byte
 	rand.Read(psn[:])
-	e.mine = hello{rail: uint8(r.index), link: port.LinkLayer, mtu: port.ActiveMTU, class: r.class.Traffic,
+	e.mine = hello{rail: remote.number, extended: remote.extended, grh: grh, link: port.LinkLayer, mtu: port.ActiveMTU,
+		class: e.source.class.Traffic, sl: e.source.class.Service, pkey: pkey,
 		initiator: uint8(max(1, min(e.o.limits.MaxQPInitRdAtom, maxRdAtomic))), responder: uint8(max(1, min(e.o.limits.MaxQPRdAtom, maxRdAtomic))),
-		lid: port.LID, start: f.cfg.Start, gen: e.gen, gid: r.gid, chunk: uint32(min(chunkSize, int(port.MaxMsg))),
+		lid: e.addr.lid, start: f.cfg.Start, gen: e.gen, gid: e.source.gid, chunk: uint32(min(chunkSize, int(port.MaxMsg))),
 		probeKey: e.o.reg.slabs[0].RKey(), probeAddr: e.o.reg.slabs[0].Addr(0)}
 	for i := range queuePairs {
 		qp, err := e.o.pd.CreatePair(e.cq, f.cfg.work()/queuePairs)
@@ -108,7 +122,7 @@ func (e *endpoint) make(port verbs.Port) error {
 		}
 		e.qps = append(e.qps, qp)
 		r.n.qps.Add(1)
-		if err := qp.Init(verbs.InitAttr{Port: r.cfg.Port, Access: verbs.AccessRemoteRead}); err != nil {
+		if err := qp.Init(verbs.InitAttr{Port: r.cfg.Port, PKeyIndex: pkeyIndex, Access: verbs.AccessRemoteRead}); err != nil {
 			return err
 		}
 		e.mine.qps[i] = qpHello{qp.Num(), binary.LittleEndian.Uint32(psn[4*i:]) & psnMask}
@@ -122,16 +136,18 @@ func (e *endpoint) connect(peer hello) error {
 	if peer.link != e.mine.link {
 		return oerr.Errorf("rdma.connect", oerr.InvalidArgument, "node %d has link layer %s, expected %s", e.p.node, peer.link, e.mine.link)
 	}
+	if peer.pkey != 0 && e.mine.pkey != 0 && !verbs.PKeysMatch(peer.pkey, e.mine.pkey) {
+		return oerr.Errorf("rdma.connect", oerr.InvalidArgument,
+			"node %d has P_Key 0x%04x and node %d has 0x%04x: set OBJ_RDMA_PKEY to a partition in which all nodes are full members",
+			e.p.node, peer.pkey, e.r.f.self.Load(), e.mine.pkey)
+	}
 	e.peer, e.mtu, e.chunk = peer, min(peer.mtu, e.mine.mtu), int(min(peer.chunk, e.mine.chunk))
-	gid, err := e.o.dev.FindGID(e.r.cfg.Port, e.r.gid, e.r.kind)
+	gid, err := e.o.dev.FindGID(e.r.cfg.Port, e.source.gid, e.r.kind)
 	if err != nil {
 		return err
 	}
-	path := verbs.Path{Port: e.r.cfg.Port, GIDIndex: gid.Index, DGID: peer.gid, Global: peer.link != verbs.LinkInfiniBand, HopLimit: hopLimit,
-		TrafficClass: e.r.class.Traffic, DLID: peer.lid, SL: peer.sl}
-	if path.Global {
-		path.SL = e.r.class.Service // of what this side sends
-	}
+	path := verbs.Path{Port: e.r.cfg.Port, GIDIndex: gid.Index, DGID: peer.gid, DLID: peer.lid, HopLimit: hopLimit,
+		Global: peer.link != verbs.LinkInfiniBand || peer.grh || e.mine.grh, TrafficClass: e.mine.class, SL: e.mine.sl}
 	for i, qp := range e.qps {
 		if err := qp.RTR(verbs.RTRAttr{Path: path, MTU: e.mtu, DestQPN: peer.qps[i].num, RecvPSN: peer.qps[i].psn,
 			MaxDestRdAtomic: min(e.mine.responder, peer.initiator), MinRNRTimer: minRNRTimer}); err != nil {

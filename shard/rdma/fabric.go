@@ -24,7 +24,6 @@ type Fabric struct {
 	pages  chan int // free pages for probes, by offset
 	self   atomic.Uint32
 	gen    atomic.Uint64
-	turn   atomic.Uint64 // of the rails
 	n      fabricCounters
 	ctx    context.Context
 	cancel context.CancelFunc
@@ -92,26 +91,14 @@ func (f *Fabric) openRails() (err error) {
 			}
 		}
 	}()
-	devices, err := f.lib.Devices()
-	if err != nil {
-		return err
-	}
-	cfgs := f.cfg.Rails
-	if len(cfgs) == 0 {
-		for _, d := range devices {
-			if d.Transport == verbs.TransportIB {
-				cfgs = append(cfgs, RailConfig{Device: d.Name, Port: 1})
-			}
+	plan := f.cfg.Plan
+	if plan == nil {
+		if plan, err = newPlan(&f.cfg, f.lib); err != nil {
+			return err
 		}
 	}
-	if len(cfgs) == 0 {
-		return oerr.Errorf("rdma.new", oerr.Unavailable, "this host has no RDMA device that speaks RoCE or InfiniBand: load the driver of its adapter, or set OBJ_RDMA_INTERNODE=off")
-	}
-	for i, c := range cfgs {
-		if !slices.ContainsFunc(devices, func(d verbs.DeviceInfo) bool { return d.Name == c.Device }) {
-			return oerr.Errorf("rdma.new", oerr.InvalidArgument, "OBJ_RDMA_DEVICES: this host has no device %q; it has: %s", c.Device, names(devices))
-		}
-		r, err := openRail(f, i, c)
+	for _, planned := range plan.rails {
+		r, err := openRail(f, planned)
 		if err != nil {
 			return err
 		}
@@ -159,8 +146,9 @@ func (f *Fabric) SetPeers(nodes []ident.Node) {
 
 func (f *Fabric) startPaths(n ident.Node) []*path {
 	var paths []*path
+	peer := new(peerState)
 	for _, r := range f.rails {
-		p := newPath(f, r, n)
+		p := newPath(f, r, n, peer)
 		r.mu.Lock()
 		r.mu.paths[p] = struct{}{}
 		r.mu.Unlock()
@@ -181,13 +169,15 @@ func (f *Fabric) paths(n ident.Node) []*path {
 // path returns the path to a node over a rail.
 func (f *Fabric) path(n ident.Node, rail int) (*path, error) {
 	paths := f.paths(n)
-	switch {
-	case len(paths) == 0:
+	if len(paths) == 0 {
 		return nil, oerr.Errorf("rdma.path", oerr.Unavailable, "node %d is not known yet", n)
-	case rail >= len(paths):
-		return nil, oerr.Errorf("rdma.path", oerr.NotImplemented, "this node has %d RDMA rails, number %d was asked for", len(paths), rail)
 	}
-	return paths[rail], nil
+	for _, p := range paths {
+		if int(p.r.number) == rail {
+			return p, nil
+		}
+	}
+	return nil, oerr.Errorf("rdma.path", oerr.NotImplemented, "node %d has no RDMA rail number %d", f.self.Load(), rail)
 }
 
 // Usable implements shard.Mover.
@@ -204,81 +194,6 @@ func (f *Fabric) Usable(node ident.Node) error {
 		}
 	}
 	return shard.Unmoved(op, reason, "no path to node %d", node)
-}
-
-// pick returns an endpoint to node, of the rails in turn; a path that was never there before is waited for.
-func (f *Fabric) pick(ctx context.Context, node ident.Node) (*endpoint, error) {
-	const op = "rdma.pick"
-	var limit <-chan time.Time
-	for {
-		paths := f.paths(node)
-		turn := int(f.turn.Add(1) % uint64(max(len(paths), 1)))
-		var changed <-chan struct{}
-		for i := range paths {
-			p := paths[(i+turn)%len(paths)]
-			p.mu.Lock()
-			e := p.mu.ready
-			if changed == nil {
-				changed = p.mu.changed
-			}
-			p.mu.Unlock()
-			if e != nil && p.r.up() == nil {
-				return e, nil
-			}
-		}
-		if err := f.Usable(node); err != nil {
-			return nil, err
-		}
-		if limit == nil {
-			timer := time.NewTimer(connectWait)
-			defer timer.Stop()
-			limit = timer.C
-		}
-		select {
-		case <-changed:
-		case <-limit:
-			return nil, shard.Unmoved(op, shard.ReasonConnecting, "node %d is not connected yet", node)
-		case <-ctx.Done():
-			return nil, shard.Unmoved(op, shard.ReasonConnecting, "node %d is not connected yet: %w", node, ctx.Err())
-		}
-	}
-}
-
-// of returns the endpoint to node that has this generation; one that is just being made is waited for.
-func (f *Fabric) of(ctx context.Context, node ident.Node, gen uint64) (*endpoint, error) {
-	const op = "rdma.of"
-	var limit <-chan time.Time
-	for {
-		var changed <-chan struct{}
-		reason := shard.ReasonGeneration
-		for _, p := range f.paths(node) {
-			e, building, ch := p.of(gen)
-			if e != nil {
-				return e, nil
-			}
-			if building {
-				changed = ch
-			}
-			if why := p.why(gen); why != shard.ReasonGeneration {
-				reason = why
-			}
-		}
-		if changed == nil {
-			return nil, shard.Unmoved(op, reason, "node %d names a connection that is gone", node)
-		}
-		if limit == nil {
-			timer := time.NewTimer(connectWait)
-			defer timer.Stop()
-			limit = timer.C
-		}
-		select {
-		case <-changed:
-		case <-limit:
-			return nil, shard.Unmoved(op, shard.ReasonConnecting, "node %d: the connection is not ready", node)
-		case <-ctx.Done():
-			return nil, shard.Unmoved(op, shard.ReasonConnecting, "node %d: the connection is not ready: %w", node, ctx.Err())
-		}
-	}
 }
 
 // watch follows the network interfaces: MTU, links and addresses change without a word from some devices.

@@ -59,6 +59,7 @@ type testOptions struct {
 	events   func(ident.Node, Event)
 	prefer   netip.Addr
 	depth    int
+	config   func(ident.Node, *Config) // last changes; may be nil
 }
 
 func newTestCluster(t testing.TB) *testCluster {
@@ -96,9 +97,13 @@ func (c *testCluster) start(t testing.TB, id ident.Node, ep shard.Endpoint, o te
 	if o.inflight == 0 {
 		o.inflight = 16 << 20
 	}
-	fc := Config{Start: ident.New(), Rails: o.rails, Memory: n.mem, Inflight: o.inflight, Class: ClassAuto, Caller: n.rpc, Prefer: o.prefer, depth: o.depth}
+	fc := Config{Start: ident.New(), Rails: o.rails, Memory: n.mem, Inflight: o.inflight, Class: ClassAuto, Caller: n.rpc, Prefer: o.prefer, depth: o.depth,
+		Require: o.require}
 	if o.events != nil {
 		fc.OnEvent = func(e Event) { o.events(id, e) }
+	}
+	if o.config != nil {
+		o.config(id, &fc)
 	}
 	n.fabric, err = newFabric(fc, o.lib(id))
 	check(t, err)

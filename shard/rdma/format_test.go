@@ -103,7 +103,7 @@ func TestTheTrafficClassIsTheLosslessOneOrRefused(t *testing.T) {
 		{"nobody to ask", nil, Class{}, "cannot be read"},
 	} {
 		f := &Fabric{cfg: Config{Class: ClassAuto, Lossless: c.lossless}}
-		got, err := f.classOf(verbs.DeviceInfo{Name: "mlx5_0"}, verbs.Port{LinkLayer: verbs.LinkEthernet}, verbs.GIDEntry{NetDev: "eth0"})
+		got, err := f.cfg.classOf(verbs.DeviceInfo{Name: "mlx5_0"}, verbs.Port{LinkLayer: verbs.LinkEthernet}, verbs.GIDEntry{NetDev: "eth0"})
 		switch {
 		case c.err == "" && (err != nil || got != c.want):
 			t.Errorf("%s: class %d, %v, expected %d", c.name, got, err, c.want)
@@ -112,11 +112,11 @@ func TestTheTrafficClassIsTheLosslessOneOrRefused(t *testing.T) {
 		}
 	}
 	f := &Fabric{cfg: Config{Class: ClassAuto}}
-	if got, err := f.classOf(verbs.DeviceInfo{Soft: true}, verbs.Port{LinkLayer: verbs.LinkEthernet}, verbs.GIDEntry{}); got != (Class{}) || err != nil {
+	if got, err := f.cfg.classOf(verbs.DeviceInfo{Soft: true}, verbs.Port{LinkLayer: verbs.LinkEthernet}, verbs.GIDEntry{}); got != (Class{}) || err != nil {
 		t.Errorf("soft: %d, %v", got, err)
 	}
 	f.cfg.Class = 106
-	if got, err := f.classOf(verbs.DeviceInfo{}, verbs.Port{LinkLayer: verbs.LinkEthernet}, verbs.GIDEntry{}); got.Traffic != 106 || err != nil {
+	if got, err := f.cfg.classOf(verbs.DeviceInfo{}, verbs.Port{LinkLayer: verbs.LinkEthernet}, verbs.GIDEntry{}); got.Traffic != 106 || err != nil {
 		t.Errorf("set to 106: %d, %v", got, err)
 	}
 }

@@ -7,6 +7,7 @@ import (
 
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
+	"objstore/internal/verbs"
 	"objstore/internal/wire"
 	"objstore/shard"
 )
@@ -24,6 +25,7 @@ func (p *path) dial(ctx context.Context) {
 	p.mu.Unlock()
 	e, err := p.sayHello(ctx, gen)
 	p.mu.Lock()
+	var reason shard.Reason
 	up, crossed := false, p.mu.dialing != gen
 	if p.mu.dialing == gen {
 		p.mu.dialing = 0
@@ -36,11 +38,14 @@ func (p *path) dial(ctx context.Context) {
 	case err == nil || crossed || oerr.Is(err, oerr.InProgress) || (oerr.Is(err, oerr.Canceled) && ctx.Err() == nil): // the other side's hello goes on, or the rail went down under it
 		p.mu.until = time.Now().Add(crossedWait)
 	default:
-		reason := shard.ReasonConnecting
+		reason = shard.ReasonConnecting
 		if oerr.Is(err, oerr.NotImplemented) || oerr.Is(err, oerr.PermissionDenied) || oerr.Is(err, oerr.InvalidArgument) {
 			reason = shard.ReasonPeer
 		}
 		p.failedLocked(reason, err)
+		if reason != shard.ReasonPeer && p.mu.fails >= circuitAfter {
+			reason = shard.ReasonCircuit
+		}
 	}
 	p.mu.Unlock()
 	switch {
@@ -53,13 +58,23 @@ func (p *path) dial(ctx context.Context) {
 	}
 	if err != nil && ctx.Err() == nil {
 		p.r.n.dialFailed.Add(1)
-		p.f.event(Event{Kind: "path_failed", Rail: p.r.cfg.String(), Peer: p.node, Err: err})
+		p.f.event(Event{Kind: "path_failed", Rail: p.r.cfg.String(), Peer: p.node, Reason: reason, Err: err})
 	}
 }
 
 // sayHello returns an endpoint that is in service on both sides; with an error one to retire, or none.
 func (p *path) sayHello(ctx context.Context, gen uint64) (*endpoint, error) {
-	e, err := newEndpoint(p, gen)
+	remote, err := p.findRemote(ctx)
+	if err != nil {
+		return nil, err
+	}
+	p.mu.Lock()
+	crossed := p.mu.dialing != gen
+	p.mu.Unlock()
+	if crossed { // a hello now would replace the connection that the peer has just made
+		return nil, oerr.Errorf("rdma.hello", oerr.InProgress, "node %d said hello first", p.node)
+	}
+	e, err := newEndpoint(p, gen, remote)
 	if err != nil {
 		return nil, err
 	}
@@ -145,6 +160,8 @@ func probePage(start ident.ID) []byte { return bytes.Repeat(start[:], probeSize/
 func (f *Fabric) Handle(handle func(m wire.Method, role wire.Role, h wire.Handler)) {
 	handle(wire.MethodRDMAHello, wire.RoleNode, f.handleHello)
 	handle(wire.MethodRDMAReady, wire.RoleNode, f.handleReady)
+	handle(wire.MethodRDMARails, wire.RoleNode, f.handleRails)
+	handle(wire.MethodRDMAClosed, wire.RoleNode, f.handleClosed)
 }
 
 func (f *Fabric) handleHello(ctx context.Context, from wire.Peer, req []byte) ([]byte, error) {
@@ -188,7 +205,7 @@ func (p *path) hello(h hello) ([]byte, error) {
 			e.retire(shard.ReasonGeneration)
 		}
 	}
-	e, err := newEndpoint(p, h.gen)
+	e, err := newEndpoint(p, h.gen, remoteRail{number: h.rail, gids: []verbs.GID{h.gid}, extended: h.extended})
 	if err != nil {
 		return nil, err
 	}

@@ -87,28 +87,37 @@ func (f *Fabric) Offer(ctx context.Context, node ident.Node, buf *shard.Buf, dat
 	if !ok {
 		return nil, shard.Unmoved(op, shard.ReasonUnregistered, "%d bytes outside the transfer memory", len(data))
 	}
-	e, err := f.pick(ctx, node)
+	if at%slabSize+len(data) > maxPieces*slabSize {
+		return nil, shard.Unmoved(op, shard.ReasonDescriptor, "%d bytes touch more than %d slabs", len(data), maxPieces)
+	}
+	e, backup, err := f.pick(ctx, node)
 	if err != nil {
 		return nil, err
 	}
+	e.r.n.offers.Add(1)
+	o := e.offer(buf, at, len(data))
+	if backup == nil {
+		return o, nil
+	}
+	return failoverOffer{o, backup.offer(buf, at, len(data))}, nil
+}
+
+// offer lets the peer read size bytes of buf, which lie at offset at of the transfer memory.
+func (e *endpoint) offer(buf *shard.Buf, at, size int) *offer {
 	d := descriptor{gen: e.gen}
-	for left := len(data); left > 0; {
+	for left := size; left > 0; {
 		slab, in := at/slabSize, at%slabSize
 		n := min(left, slabSize-in)
-		if d.count == maxPieces {
-			return nil, shard.Unmoved(op, shard.ReasonDescriptor, "%d bytes touch more than %d slabs", len(data), maxPieces)
-		}
 		reg := e.o.reg.slabs[slab]
 		d.pieces[d.count] = piece{reg.Addr(in), uint32(n), reg.RKey()}
 		d.count++
 		left -= n
 		at += n
 	}
-	o := &offer{e: e, buf: buf, n: len(data), desc: d.append(make([]byte, 0, descriptorHead+d.count*pieceSize))}
+	o := &offer{e: e, buf: buf, n: size, desc: d.append(make([]byte, 0, descriptorHead+d.count*pieceSize))}
 	buf.Retain()
-	e.r.n.offers.Add(1)
 	e.r.n.offered.Add(int64(o.n))
-	return o, nil
+	return o
 }
 
 // Descriptor implements shard.Offer.

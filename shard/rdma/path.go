@@ -17,6 +17,7 @@ type path struct {
 	f    *Fabric
 	r    *rail
 	node ident.Node
+	peer *peerState
 	kick chan struct{} // capacity 1: look again
 	done chan struct{} // closed when the goroutine has ended
 	stop context.CancelFunc
@@ -24,11 +25,10 @@ type path struct {
 	mu   struct {
 		sync.Mutex
 		ready    *endpoint
-		building *endpoint     // replied to a hello, or said ready: not known to be in service on the other side
-		dialing  uint64        // generation of this side's hello under way; 0: none
-		answers  int           // hellos of the other side that are being answered: this side says none meanwhile
-		changed  chan struct{} // closed and replaced when ready or building change
-		start    ident.ID      // process of the hello seen last, and its generation: no hello is taken twice
+		building *endpoint // replied to a hello, or said ready: not known to be in service on the other side
+		dialing  uint64    // generation of this side's hello under way; 0: none
+		answers  int       // hellos of the other side that are being answered: this side says none meanwhile
+		start    ident.ID  // process of the hello seen last, and its generation: no hello is taken twice
 		seen     uint64
 		fails    int // in a row
 		until    time.Time
@@ -41,9 +41,8 @@ type path struct {
 	}
 }
 
-func newPath(f *Fabric, r *rail, node ident.Node) *path {
-	p := &path{f: f, r: r, node: node, kick: make(chan struct{}, 1), done: make(chan struct{}), born: time.Now()}
-	p.mu.changed = make(chan struct{})
+func newPath(f *Fabric, r *rail, node ident.Node, peer *peerState) *path {
+	p := &path{f: f, r: r, node: node, peer: peer, kick: make(chan struct{}, 1), done: make(chan struct{}), born: time.Now()}
 	if node < ident.Node(f.self.Load()) {
 		p.mu.until = p.born.Add(higherWaits)
 	}
@@ -108,8 +107,7 @@ func (p *path) wake() {
 }
 
 func (p *path) changedLocked() {
-	close(p.mu.changed)
-	p.mu.changed = make(chan struct{})
+	p.peer.notify()
 	p.wake()
 }
 
@@ -162,13 +160,10 @@ func (p *path) drop(reason shard.Reason, why error) {
 	p.mu.Unlock()
 }
 
-// dropUnfit gives up a connection whose packets are larger than the port can carry now, or that was being made on a device
-// before o when that was given up.
-func (p *path) dropUnfit(o *opened, mtu verbs.MTU) {
-	p.mu.Lock()
-	e := p.mu.ready
-	p.mu.Unlock()
-	if e != nil && (e.mtu > mtu || e.o != o) {
+// dropUnfit gives up a connection whose packets are larger than the port can carry now, whose address has changed, or that
+// was being made on a device before o when that was given up.
+func (p *path) dropUnfit(o *opened, mtu verbs.MTU, addr portAddress) {
+	if e := p.current(); e != nil && (e.mtu > mtu || e.o != o || !e.validAt(addr)) {
 		e.retire(shard.ReasonTransport)
 	}
 }
@@ -193,21 +188,22 @@ func (p *path) usable() (ready bool, young bool, reason shard.Reason) {
 	return false, false, shard.ReasonConnecting
 }
 
-// of returns the endpoint of a generation, waiting a little for one that is being made.
-func (p *path) of(gen uint64) (e *endpoint, building bool, changed <-chan struct{}) {
+// current returns the endpoint in service, or nil.
+func (p *path) current() *endpoint {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	switch {
-	case p.mu.ready != nil && p.mu.ready.gen == gen:
+	return p.mu.ready
+}
+
+// of returns the endpoint of a generation, or reports that it is being made.
+func (p *path) of(gen uint64) (e *endpoint, building bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.mu.ready != nil && p.mu.ready.gen == gen {
 		p.mu.strange = time.Time{}
-		return p.mu.ready, false, nil
-	case p.mu.building != nil && p.mu.building.gen == gen:
-		return nil, true, p.mu.changed
+		return p.mu.ready, false
 	}
-	if p.mu.ready != nil {
-		p.strangeLocked()
-	}
-	return nil, false, nil
+	return nil, p.mu.building != nil && p.mu.building.gen == gen
 }
 
 // why is why there is no endpoint of a generation: what a transfer on it ran into, if it was the last.

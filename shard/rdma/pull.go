@@ -27,7 +27,7 @@ type read struct {
 // Pull implements shard.Mover.
 func (f *Fabric) Pull(ctx context.Context, node ident.Node, descriptor []byte, dst []byte) error {
 	const op = "rdma.pull"
-	d, err := parseDescriptor(descriptor)
+	d, backup, err := parseDescriptors(descriptor)
 	if err != nil {
 		return err
 	}
@@ -38,8 +38,14 @@ func (f *Fabric) Pull(ctx context.Context, node ident.Node, descriptor []byte, d
 	if !ok {
 		return shard.Unmoved(op, shard.ReasonUnregistered, "the destination is not registered")
 	}
+	if backup.count > 0 {
+		return f.pullWithBackup(ctx, node, &d, &backup, at)
+	}
 	e, err := f.of(ctx, node, d.gen)
 	if err != nil {
+		if !f.hasGeneration(node, d.gen) {
+			f.noteUnknown(node)
+		}
 		return err
 	}
 	return e.pull(ctx, e.reads(&d, at))

@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/netip"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -21,19 +19,16 @@ import (
 // rail is one device port. It stays in rotation while it is up; a device that fails fatally is given up as a whole and opened
 // again, beside what cannot be closed of it.
 type rail struct {
-	f     *Fabric
-	index int
-	cfg   RailConfig
-	gid   verbs.GID // chosen once by value; its index is looked up for every queue pair
-	kind  verbs.GIDType
-	class Class
-	left  *adapter.Unclosed[*opened]
-	n     railCounters
-	mu    struct {
+	railPlan
+	f    *Fabric
+	left *adapter.Unclosed[*opened]
+	n    railCounters
+	mu   struct {
 		sync.Mutex
 		open  *opened // nil while the device is closed
 		why   error   // why it is down; nil while it is up
 		port  verbs.Port
+		addr  portAddress // as last read while the rail was up
 		paths map[*path]struct{}
 		stuck error // why something could not be destroyed, the last time that it happened
 	}
@@ -81,15 +76,13 @@ func errorsJoin(a, b error) error {
 }
 
 // openRail opens a rail for the first time: whatever is wrong with it is the operator's to know now.
-func openRail(f *Fabric, index int, cfg RailConfig) (*rail, error) {
-	r := &rail{f: f, index: index, cfg: cfg, left: adapter.NewUnclosed[*opened]()}
+func openRail(f *Fabric, plan railPlan) (*rail, error) {
+	r := &rail{f: f, railPlan: plan, left: adapter.NewUnclosed[*opened]()}
 	r.mu.paths = map[*path]struct{}{}
+	r.mu.addr.sources = plan.sources
 	o, err := r.openDevice()
 	if err != nil {
 		return nil, err
-	}
-	if err := r.choose(o); err != nil {
-		return nil, errorsJoin(err, r.abandon(o))
 	}
 	r.mu.open = o
 	r.check(o)
@@ -103,9 +96,6 @@ func (r *rail) openDevice() (*opened, error) {
 	}
 	o := &opened{dev: dev, limits: dev.Limits(), info: dev.Info(), unused: make(chan struct{}),
 		bytes: semaphore.NewWeighted(r.f.cfg.Inflight), slots: semaphore.NewWeighted(maxSlots)}
-	if o.info.Transport != verbs.TransportIB {
-		return nil, errorsJoin(oerr.Errorf("rdma.open", oerr.InvalidArgument, "device %s speaks iWARP, which has no RoCE addresses: name another in OBJ_RDMA_DEVICES", r.cfg.Device), r.abandon(o))
-	}
 	if o.pd, err = dev.AllocDomain(); err == nil {
 		o.reg, err = register(o.pd, r.f.cfg.Memory)
 	}
@@ -121,76 +111,15 @@ func (r *rail) abandon(o *opened) error {
 	return r.left.Abandon(o)
 }
 
-// choose settles the rail's GID and traffic class.
-func (r *rail) choose(o *opened) error {
-	const op = "rdma.open"
-	port, err := o.dev.Port(r.cfg.Port)
-	if err != nil {
-		return err
-	}
-	r.kind = verbs.GIDTypeRoCEv2
-	if port.LinkLayer == verbs.LinkInfiniBand {
-		r.kind = verbs.GIDTypeIB
-	}
-	entries, err := o.dev.GIDs(r.cfg.Port)
-	if err != nil {
-		return err
-	}
-	want := r.cfg.Address
-	var fit []verbs.GIDEntry
-	for _, e := range entries {
-		switch {
-		case e.Type != r.kind:
-		case want.IsValid() && e.GID.Addr() == want:
-			fit = []verbs.GIDEntry{e}
-			want = netip.Addr{}
-		case r.cfg.Address.IsValid():
-		case r.kind == verbs.GIDTypeRoCEv2 && e.GID.LinkLocal(): // reaches nobody beyond the link
-		default:
-			fit = append(fit, e)
-		}
-	}
-	if len(fit) > 1 && r.kind == verbs.GIDTypeRoCEv2 {
-		fit = preferred(fit, r.f.cfg.Prefer)
-	}
-	if len(fit) == 0 || (len(fit) > 1 && r.kind != verbs.GIDTypeIB) {
-		var table []string
-		for _, e := range entries {
-			table = append(table, e.String())
-		}
-		return oerr.Errorf(op, oerr.InvalidArgument, "device %s: %d addresses fit, expected one: name it in OBJ_RDMA_DEVICES as device[:port]@address; its table is: %s",
-			r.cfg, len(fit), strings.Join(table, "; "))
-	}
-	r.gid = fit[0].GID
-	r.class, err = r.f.classOf(o.info, port, fit[0])
-	return err
-}
-
-// preferred narrows several addresses down: the one that was preferred, else the only IPv4 one.
-func preferred(fit []verbs.GIDEntry, prefer netip.Addr) []verbs.GIDEntry {
-	var v4 []verbs.GIDEntry
-	for _, e := range fit {
-		if e.GID.Addr() == prefer {
-			return []verbs.GIDEntry{e}
-		}
-		if e.GID.Addr().Is4() {
-			v4 = append(v4, e)
-		}
-	}
-	if len(v4) == 1 {
-		return v4
-	}
-	return fit
-}
-
 // check looks at the port and the address, and takes the rail out of rotation or back.
 func (r *rail) check(o *opened) {
 	port, err := o.dev.Port(r.cfg.Port)
 	if err == nil && port.State != verbs.PortActive {
 		err = oerr.Errorf("rdma.port", oerr.Unavailable, "the port is %s", port.State)
 	}
+	var addr portAddress
 	if err == nil {
-		_, err = o.dev.FindGID(r.cfg.Port, r.gid, r.kind)
+		addr, err = r.readAddress(o.dev, port, r.f.cfg.PKey)
 	}
 	r.mu.Lock()
 	if r.mu.open != o {
@@ -199,6 +128,9 @@ func (r *rail) check(o *opened) {
 	}
 	was := r.mu.why
 	r.mu.port, r.mu.why = port, err
+	if err == nil {
+		r.mu.addr = addr
+	}
 	paths := r.pathsLocked()
 	r.mu.Unlock()
 	switch {
@@ -213,8 +145,8 @@ func (r *rail) check(o *opened) {
 			p.wake() // a pause after failures goes on: a port that flaps is taken back more and more slowly
 		}
 	case err == nil:
-		for _, p := range paths { // the MTU may have fallen below what was agreed
-			p.dropUnfit(o, port.ActiveMTU)
+		for _, p := range paths { // the MTU may have fallen below what was agreed, or an address changed
+			p.dropUnfit(o, port.ActiveMTU, addr)
 		}
 	}
 }
@@ -235,6 +167,12 @@ func (r *rail) up() error {
 		return errors.New("the device is closed")
 	}
 	return r.mu.why
+}
+
+func (r *rail) address() portAddress {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.mu.addr
 }
 
 // hold keeps the device open for an endpoint; unhold ends that.

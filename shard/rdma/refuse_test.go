@@ -26,9 +26,6 @@ func (nobody) Send(ident.Node, wire.Method, []byte) bool { return false }
 // Every refusal names what is wrong by the operator's words, what there is instead, and what to set or do.
 func TestWhatKeepsANodeFromStartingNamesItsFix(t *testing.T) {
 	addr := netip.MustParseAddr("10.0.0.1")
-	entry := func(index int, a string) verbs.GIDEntry {
-		return verbs.GIDEntry{Index: index, GID: verbs.GIDFromAddr(netip.MustParseAddr(a)), Type: verbs.GIDTypeRoCEv2, NetDev: "eth0"}
-	}
 	ambiguous := func(context.Context, string) (Class, error) {
 		return Class{}, oerr.Errorf("fabric.LosslessClass", oerr.InvalidArgument, "eth0: PFC is on for the priorities 3 and 4, expected one")
 	}
@@ -47,10 +44,8 @@ func TestWhatKeepsANodeFromStartingNamesItsFix(t *testing.T) {
 		{name: "an address that the device does not have", change: func(c *Config) {
 			c.Rails = []RailConfig{{Device: "d1", Port: 1, Address: netip.MustParseAddr("192.0.2.1")}}
 		}, says: []string{"d1:1@192.0.2.1", "0 addresses fit", "OBJ_RDMA_DEVICES", "device[:port]@address", "10.0.0.1"}},
-		{name: "several addresses", device: func(v *doubleDevice) { v.more = []verbs.GIDEntry{entry(5, "10.0.1.1")} },
-			says: []string{"2 addresses fit", "OBJ_RDMA_DEVICES", "10.0.0.1", "10.0.1.1"}},
-		{name: "several addresses, none of them preferred", device: func(v *doubleDevice) { v.more = []verbs.GIDEntry{entry(5, "10.0.1.1")} },
-			change: func(c *Config) { c.Prefer = netip.MustParseAddr("10.0.2.1") }, says: []string{"2 addresses fit", "OBJ_RDMA_DEVICES"}},
+		{name: "a partition that the port is not in", device: func(v *doubleDevice) { v.lid, v.pkeys = 1, []uint16{0xffff} },
+			change: func(c *Config) { c.PKey = 0x8012 }, is: verbs.ErrNoPKey, says: []string{"0x8012", "0xffff", "OBJ_RDMA_PKEY"}},
 		{name: "no address", device: func(v *doubleDevice) { v.noGID = true }, says: []string{"0 addresses fit", "OBJ_RDMA_DEVICES"}},
 		{name: "an ambiguous traffic class", device: func(v *doubleDevice) { v.hard = true }, change: func(c *Config) { c.Lossless = ambiguous },
 			says: []string{"lossless class of eth0", "priorities 3 and 4", "OBJ_RDMA_TRAFFIC_CLASS", "times 4"}},
@@ -119,7 +114,7 @@ func TestAnAddressOrAClassThatWasNamedSettlesIt(t *testing.T) {
 		c.change(&cfg)
 		f, err := newFabric(cfg, d.only("d1"))
 		check(t, err)
-		if r := f.rails[0]; r.gid != verbs.GIDFromAddr(other) || r.class.Traffic != c.class {
+		if r := f.rails[0].sources[0]; r.gid != verbs.GIDFromAddr(other) || r.class.Traffic != c.class {
 			t.Errorf("took %v with class %d, expected %v with %d", r.gid, r.class.Traffic, other, c.class)
 		}
 		check(t, f.Close())

@@ -61,6 +61,9 @@ type RailStats struct {
 	Up                           bool
 	MTU                          int // bytes
 	Class                        int // traffic class, −1 where there is none
+	ServiceLevel                 uint8
+	PKey                         uint16 // 0 on Ethernet
+	Addresses                    int    // that routes choose from; GID and Class describe the first
 	Regions, QueuePairs          int64
 	PinnedBytes                  int64
 	InflightBytes, InflightMost  int64 // pulled into this device now, and at most so far
@@ -106,8 +109,10 @@ func (f *Fabric) Rails() []RailStats {
 func (f *Fabric) RefusedHellos() uint64 { return f.n.refused.Load() }
 
 func (r *rail) stats() RailStats {
-	n := &r.n
-	s := RailStats{Rail: r.cfg.String(), Device: r.cfg.Device, Port: r.cfg.Port, GID: r.gid.String(), Class: int(r.class.Traffic),
+	n, addr := &r.n, r.address()
+	first := addr.sources[0]
+	s := RailStats{Rail: r.cfg.String(), Device: r.cfg.Device, Port: r.cfg.Port, GID: first.gid.String(), Class: int(first.class.Traffic),
+		ServiceLevel: first.class.Service, PKey: addr.pkey, Addresses: len(addr.sources),
 		QueuePairs: n.qps.Load(), Unclosed: r.left.Len(), InflightMost: n.most.Load(), InflightLimit: r.f.cfg.Inflight,
 		OfferedBytes: n.offered.Load(), QuarantinedBytes: n.quarantined.Load(), Offers: n.offers.Load(), Reads: n.reads.Load(),
 		PulledBytes: n.pulled.Load(), Failed: n.failed.Load(), Connected: n.made.Load(), ConnectFailed: n.dialFailed.Load(),

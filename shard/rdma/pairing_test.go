@@ -1,0 +1,166 @@
+package rdma
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"math/rand/v2"
+	"net/netip"
+	"strings"
+	"testing"
+
+	"objstore/internal/ident"
+	"objstore/internal/oerr"
+	"objstore/internal/verbs"
+	"objstore/internal/wire"
+	"objstore/shard"
+)
+
+func TestNodesWithDifferentPortsPairTheirRails(t *testing.T) {
+	for _, c := range []struct{ name, a, b, want string }{
+		{"an unused second port", "10.0.0.1 -", "10.0.0.2 -", "n1d0-n2d0"},
+		{"different ports are cabled", "10.0.0.1 -", "- 10.0.0.2", "n1d0-n2d1"},
+		{"one node lacks the first rail", "10.0.0.1 10.0.1.1", "- 10.0.1.2", "n1d1-n2d1"},
+		{"one node lacks the first adapter", "10.0.0.1 10.0.1.1", "10.0.1.2", "n1d1-n2d0"},
+		{"crossed cables", "10.0.0.1 10.0.1.1", "10.0.1.2 10.0.0.2", "n1d0-n2d1 n1d1-n2d0"},
+		{"two rails in one subnet", "10.0.0.1 10.0.0.3", "10.0.0.2 10.0.0.4", bothRails},
+		{"the shared VLAN is not the first", "10.0.0.1+10.0.9.1", "10.0.1.2+10.0.9.2", "n1d0-n2d0"},
+		{"dual stack and IPv6 only", "10.0.0.1+fd00::1", "fd00::2", "n1d0-n2d0"},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			a, b := newTestHosts(c.a, c.b).start(t, testOptions{require: true})
+			waitConnections(t, a, b, c.want)
+			check(t, roundTrip(t, a, 2<<20))
+		})
+	}
+}
+
+func TestBothNodesComputeTheSamePairs(t *testing.T) {
+	for seed := range uint64(2000) {
+		rng := rand.New(rand.NewPCG(seed, 0))
+		var hosts [2][]railEntry
+		for i := range hosts {
+			for number := range uint8(6) {
+				e := railEntry{Number: number, Link: verbs.LinkLayer(1 + rng.IntN(2))}
+				for range rng.IntN(3) {
+					e.Addresses = append(e.Addresses, netip.PrefixFrom(netip.AddrFrom4([4]byte{10, 0, byte(rng.IntN(6)), 1}), 23+rng.IntN(2)))
+				}
+				if len(e.Addresses) > 0 {
+					hosts[i] = append(hosts[i], e)
+				}
+			}
+		}
+		there, back := pairRails(hosts[0], hosts[1]), pairRails(hosts[1], hosts[0])
+		for number, partner := range there {
+			if own, ok := back[partner.Number]; !ok || own.Number != number || own.Link != partner.Link || len(there) != len(back) {
+				t.Fatalf("seed %d: one node pairs %v, the other %v", seed, there, back)
+			}
+		}
+	}
+}
+
+// withoutRailsCall makes every peer look like a node that does not know RDMARails and refuses hello flags.
+type withoutRailsCall struct{ wire.Caller }
+
+func (c withoutRailsCall) Call(ctx context.Context, node ident.Node, m wire.Method, req []byte) ([]byte, error) {
+	if m == wire.MethodRDMARails {
+		return nil, oerr.Errorf("test", oerr.NotImplemented, "method %d is not known here", m)
+	}
+	reply, err := c.Caller.Call(ctx, node, m, req)
+	if err == nil && m == wire.MethodRDMAHello && req[68]|reply[68] != 0 {
+		return nil, errors.New("reserved bytes are not zero")
+	}
+	return reply, err
+}
+
+func olderPeers(_ ident.Node, cfg *Config) { cfg.Caller = withoutRailsCall{cfg.Caller} }
+
+func TestOlderPeersArePairedByNumberAndGetPlainDescriptors(t *testing.T) {
+	a, b := newTestHosts("- 10.0.1.1 10.0.2.1", "10.0.0.2 10.0.1.2 10.0.2.2").start(t, testOptions{config: olderPeers})
+	waitConnections(t, a, b, "n1d1-n2d1 n1d2-n2d2")
+	for from, to := range map[*testNode]ident.Node{a: b.id, b: a.id} {
+		src := testBuffer(t, from)
+		o, err := from.fabric.Offer(within(t, patience), to, src, src.B)
+		check(t, err)
+		_, err = parseDescriptor(o.Descriptor())
+		o.Withdraw()
+		check(t, err)
+	}
+}
+
+func TestOffersOnALostRailDoNotCountAgainstAnother(t *testing.T) {
+	h, a, b := twoRails(t, testOptions{config: olderPeers})
+	src := testBuffer(t, a)
+	o := a.fabric.paths(b.id)[1].current().offer(src, Reserved, shard.BlockSize)
+	defer o.Withdraw()
+	h.change("n2d1", verbs.EventPortError, func(d *doubleDevice) { d.active = false })
+	eventually(t, "the connection is lost", func() bool { return len(b.fabric.Rails()[1].Lost) > 0 })
+	if err := b.fabric.Pull(within(t, patience), a.id, o.Descriptor(), testBuffer(t, b).B); shard.ReasonOf(err) != shard.ReasonNoRail {
+		t.Errorf("the pull ended with %v, expected no_rail", err)
+	}
+	healthy := b.fabric.paths(a.id)[0]
+	healthy.mu.Lock()
+	defer healthy.mu.Unlock()
+	if !healthy.mu.strange.IsZero() {
+		t.Error("the healthy connection is about to be retired")
+	}
+}
+
+func TestOnlyUnusedPortsAreSkipped(t *testing.T) {
+	for _, c := range []struct {
+		name   string
+		change func(first, second *doubleDevice)
+		says   string // why the second port is skipped; "" if it is used
+	}{
+		{"no address", func(_, d *doubleDevice) { d.noGID = true }, "0 addresses fit"},
+		{"no lossless class", func(_, d *doubleDevice) { d.hard = true }, "OBJ_RDMA_TRAFFIC_CLASS"},
+		{"an address but no link", func(_, d *doubleDevice) { d.active = false }, ""},
+		{"uncabled InfiniBand", func(a, b *doubleDevice) { a.lid, a.pkeys, b.lid, b.active = 1, []uint16{0xffff}, 2, false }, "no link"},
+		{"the InfiniBand switch is off", func(a, b *doubleDevice) { a.lid, a.active, b.lid, b.active = 1, false, 2, false }, ""},
+	} {
+		h := newTestHosts("10.0.0.1 10.0.1.1")
+		c.change(h.devices["n1d0"], h.devices["n1d1"])
+		p, err := newPlan(&Config{Class: ClassAuto}, h.only(h.names[1]...))
+		check(t, err)
+		why := oerr.Message(errors.Join(p.Skipped...))
+		if (why == "") != (c.says == "") || !strings.Contains(why, c.says) || len(p.Devices())+len(p.Skipped) != 2 {
+			t.Errorf("%s: %d rails, skipped: %q, expected %q", c.name, len(p.Devices()), why, c.says)
+		}
+	}
+}
+
+func TestRailListAndHelloFlagsAreAsDocumented(t *testing.T) {
+	list, err := json.Marshal([]railEntry{{1, verbs.LinkEthernet, []netip.Prefix{netip.MustParsePrefix("10.2.0.1/24")}}})
+	if err != nil || string(list) != `[{"number":1,"link":2,"addresses":["10.2.0.1/24"]}]` {
+		t.Errorf("%s, %v", list, err)
+	}
+	for want, h := range []hello{{}, {extended: true}, {grh: true}} {
+		if got := h.append(nil)[68]; int(got) != want {
+			t.Errorf("flags %d, expected %d", got, want)
+		}
+	}
+}
+
+func FuzzRailEntries(f *testing.F) {
+	f.Add([]byte(`[{"number":0,"link":2,"addresses":["10.0.0.1/24"]},{"number":3,"link":1,"addresses":["fe80::1/64"]}]`))
+	f.Add([]byte(`[{"addresses":["10.0.0.1/24"]},{"addresses":["10.0.0.1/24"]}]`))
+	f.Fuzz(func(t *testing.T, in []byte) {
+		if entries, err := parseRailEntries(in); err == nil && len(pairRails(entries, entries)) != len(entries) {
+			t.Fatalf("%v does not pair with itself", entries)
+		}
+	})
+}
+
+func FuzzBackupDescriptor(f *testing.F) {
+	short := descriptor{gen: 5, count: 1, pieces: [maxPieces]piece{{0x1000, 4096, 7}}}
+	long := descriptor{gen: 6, count: 1, pieces: [maxPieces]piece{{0x1000, 8192, 8}}}
+	f.Add(short.append(short.append(nil)))
+	f.Add(long.append(short.append(nil)))
+	f.Fuzz(func(t *testing.T, in []byte) {
+		primary, backup, err := parseDescriptors(in)
+		if err == nil && backup.count > 0 && (backup.length() != primary.length() || !bytes.Equal(backup.append(primary.append(nil)), in)) {
+			t.Fatalf("accepted % x as %+v and %+v", in, primary, backup)
+		}
+	})
+}
