@@ -3,10 +3,12 @@ package node
 import (
 	"context"
 	"fmt"
+	"maps"
 	"net"
 	"net/netip"
 	"strconv"
 	"sync/atomic"
+	"time"
 
 	"objstore/cluster"
 	"objstore/internal/config"
@@ -46,6 +48,9 @@ type rdmaNode struct {
 	parts  map[string]int64 // of mem, by pool
 	next   int              // in mem
 
+	pages     string // what kind of pages mem got
+	hugePages bool
+
 	fallbacks map[shard.Reason]*atomic.Uint64 // counted here as the metrics have them
 }
 
@@ -78,31 +83,58 @@ func losslessClass(ctx context.Context, netdev string) (rdma.Class, error) {
 	return rdma.Class{Traffic: uint8(c.TrafficClass), Service: uint8(c.ServiceLevel)}, err
 }
 
+// classPriority returns the priority that the host maps a traffic class to.
+func classPriority(ctx context.Context, netdev string, class uint8) (uint8, error) {
+	c, err := fabric.ResolveClass(ctx, netdev, int(class), fabric.Auto)
+	return uint8(c.ServiceLevel), err
+}
+
+// planRDMA reads the settings and chooses the rails. The result lacks only its memory.
+func (n *node) planRDMA(s *config.Settings) (cfg rdma.Config, err error) {
+	warnings := new(pathWarnings)
+	cfg = rdma.Config{Start: n.start, Inflight: s.RDMAInflightBytes, Class: rdma.ClassAuto, PKey: s.RDMAPKey, Require: s.RDMAFallback == "require",
+		Caller: lateCaller{n}, Prefer: hostOf(n.me.Internode), Lossless: losslessClass, Priority: classPriority,
+		OnEvent: func(e rdma.Event) { n.rdmaEvent(e, warnings) }}
+	if cfg.Library, err = verbs.Load(); err != nil {
+		return cfg, err
+	}
+	if cfg.Rails, err = rdma.ParseRails(s.RDMADevices); err != nil {
+		return cfg, fmt.Errorf("OBJ_RDMA_DEVICES: %w", err)
+	}
+	if s.RDMATrafficClass != "auto" {
+		if cfg.Class, err = strconv.Atoi(s.RDMATrafficClass); err != nil {
+			return cfg, err
+		}
+	}
+	if s.RDMAServiceLevel != config.Auto {
+		cfg.ServiceLevel = new(uint8(s.RDMAServiceLevel))
+	}
+	cfg.Plan, err = rdma.NewPlan(cfg)
+	return cfg, err
+}
+
 func (n *node) openRDMA(s *config.Settings) (*rdmaNode, error) {
-	lib, err := verbs.Load()
+	cfg, err := n.planRDMA(s)
 	if err != nil {
 		return nil, err
 	}
-	rails, err := rdma.ParseRails(s.RDMADevices)
-	if err != nil {
-		return nil, fmt.Errorf("OBJ_RDMA_DEVICES: %w", err)
+	for _, why := range cfg.Plan.Skipped {
+		fmt.Fprintf(n.cfg.Out, "RDMA: port skipped: %s\n", oerr.Message(why))
 	}
-	if err := verbs.CheckPinnable(s.RDMAPoolBytes * int64(max(1, len(rails)))); err != nil {
-		return nil, fmt.Errorf("OBJ_RDMA_POOL_BYTES=%s for each device: %w", config.FormatSize(s.RDMAPoolBytes), err)
+	devices := cfg.Plan.Devices()
+	if err := verbs.CheckPinnable(s.RDMAPoolBytes * int64(len(devices))); err != nil {
+		return nil, fmt.Errorf("OBJ_RDMA_POOL_BYTES=%s for each rail (%d in use): %w", config.FormatSize(s.RDMAPoolBytes), len(devices), err)
 	}
-	mem, err := verbs.NewMemory(verbs.MemoryConfig{Size: int(s.RDMAPoolBytes), NUMANode: -1, HugeTLB: true})
+	placement := verbs.MemoryNear(int(s.RDMAPoolBytes), devices...)
+	placement.HugeTLB = true
+	mem, err := verbs.NewMemory(placement)
 	if err != nil {
 		return nil, fmt.Errorf("OBJ_RDMA_POOL_BYTES=%s: %w", config.FormatSize(s.RDMAPoolBytes), err)
 	}
 	n.closing(func() error { return n.closeMemory(mem) })
-	cfg := rdma.Config{Start: n.start, Library: lib, Rails: rails, Memory: mem, Inflight: s.RDMAInflightBytes, Class: rdma.ClassAuto,
-		Caller: lateCaller{n}, Prefer: hostOf(n.me.Internode), Lossless: losslessClass, OnEvent: n.rdmaEvent}
-	if s.RDMATrafficClass != "auto" {
-		if cfg.Class, err = strconv.Atoi(s.RDMATrafficClass); err != nil {
-			return nil, err
-		}
-	}
+	cfg.Memory = mem
 	r := &rdmaNode{mem: mem, parts: map[string]int64{}, next: rdma.Reserved, fallbacks: map[shard.Reason]*atomic.Uint64{}}
+	r.pages, r.hugePages = mem.Pages()
 	for _, reason := range shard.Reasons() {
 		r.fallbacks[reason] = new(atomic.Uint64)
 		n.metrics.Fallback(reason.String(), 0)
@@ -127,22 +159,30 @@ func (n *node) closeMemory(mem *verbs.Memory) error {
 	return mem.Close()
 }
 
-// divide gives each pool its part of the memory, in proportion to what it would have without RDMA.
+// divide hands all of the memory to the pools, because all of it is pinned. If it is less than they want, each gets its minimum
+// and a share of the rest. A surplus is shared in proportion, except with repair, which never uses more than it asks for.
 func (r *rdmaNode) divide(total int64, want map[string]int64) {
-	least := map[string]int64{poolObject: leastObject, poolShards: leastShards, poolOffers: leastOffers, poolRepair: leastRepair}
-	var sum, spare int64
-	spare = total
-	for name, w := range want {
-		sum += w
-		spare -= least[name]
+	base := map[string]int64{poolObject: leastObject, poolShards: leastShards, poolOffers: leastOffers, poolRepair: leastRepair}
+	full, weight := map[string]int64{}, map[string]int64{}
+	for name, least := range base {
+		full[name] = max(want[name], least)
+		weight[name] = full[name] - least
 	}
-	for name, w := range want {
-		extra := max(0, w-least[name])
-		if spare < sum { // more than fits: what is left over the least is shared out
-			extra = min(extra, int64(float64(max(0, spare))*float64(w)/float64(sum)))
-		}
-		r.parts[name] = (least[name] + extra) / poolUnit * poolUnit
+	if total >= sumOf(full) {
+		base, weight = full, maps.Clone(full)
+		delete(weight, poolRepair)
 	}
+	scale := float64(max(0, total-sumOf(base))) / float64(max(1, sumOf(weight)))
+	for name, size := range base {
+		r.parts[name] = (size + int64(scale*float64(weight[name]))) / poolUnit * poolUnit
+	}
+}
+
+func sumOf(sizes map[string]int64) (sum int64) {
+	for _, size := range sizes {
+		sum += size
+	}
+	return sum
 }
 
 // pool makes a pool of the transfer memory; without RDMA an ordinary one.
@@ -200,7 +240,7 @@ func (r *rdmaNode) configure(n *node, srv *tcp.ServerConfig, cli *tcp.Config) {
 }
 
 // rdmaEvent hears what the rails and paths report.
-func (n *node) rdmaEvent(e rdma.Event) {
+func (n *node) rdmaEvent(e rdma.Event, warnings *pathWarnings) {
 	n.metrics.Event("rdma_" + e.Kind)
 	args := []any{"rail", e.Rail}
 	if e.Peer != 0 {
@@ -211,6 +251,10 @@ func (n *node) rdmaEvent(e rdma.Event) {
 	}
 	if e.Err != nil {
 		args = append(args, "error", e.Err)
+	}
+	if warnings.due(e, time.Now()) {
+		n.cfg.Log.Warn(e.Kind, args...)
+		return
 	}
 	switch e.Kind {
 	case "rail_down", "rail_up":
@@ -233,14 +277,18 @@ func (n *node) showRDMA(r *rdmaNode, s *config.Settings) {
 		}
 		class := fmt.Sprintf("traffic class %d", rail.Class)
 		if rail.Class < 0 {
-			class = "InfiniBand"
+			class = fmt.Sprintf("InfiniBand, P_Key 0x%04x", rail.PKey)
 		}
-		fmt.Fprintf(n.cfg.Out, "RDMA: %s (%s) %s, MTU %d, %s%s\n", rail.Rail, rail.Driver, rail.GID, rail.MTU, class, soft)
+		fmt.Fprintf(n.cfg.Out, "RDMA: %s (%s) %s, MTU %d, %s, service level %d%s\n", rail.Rail, rail.Driver, rail.GID, rail.MTU, class, rail.ServiceLevel, soft)
+		if rail.Addresses > 1 {
+			fmt.Fprintf(n.cfg.Out, "RDMA: warning: %s has %d addresses and chooses by route; to keep shards on one network, name it in OBJ_RDMA_DEVICES as %s@address\n",
+				rail.Rail, rail.Addresses, rail.Rail)
+		}
 	}
-	fmt.Fprintf(n.cfg.Out, "RDMA: %s registered (%s); shards of %s and more, fallback to TCP: %s\n", config.FormatSize(int64(r.mem.Len())), r.mem.Backing(),
+	fmt.Fprintf(n.cfg.Out, "RDMA: %s registered (%s); shards of %s and more, fallback to TCP: %s\n", config.FormatSize(int64(r.mem.Len())), r.pages,
 		config.FormatSize(s.RDMAMinSize), s.RDMAFallback)
-	if r.mem.Backing() == verbs.BackingBase {
-		fmt.Fprintln(n.cfg.Out, "RDMA: no huge pages: 512 times the translation entries in the adapter")
+	if !r.hugePages {
+		fmt.Fprintln(n.cfg.Out, "RDMA: no huge pages: the adapter needs more translation entries; reserve pages in /sys/kernel/mm/hugepages/hugepages-2048kB/nr_hugepages")
 	}
 	if s.ShardTLS && s.RDMAPlaintext == "warn" {
 		fmt.Fprintln(n.cfg.Out, "RDMA: warning: shards that go by RDMA are neither encrypted nor authenticated, whatever OBJ_SHARD_TLS says; its network must be isolated")

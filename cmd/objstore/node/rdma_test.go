@@ -16,11 +16,11 @@ func TestTheTransferMemoryIsDividedInProportionAndNeverOverdrawn(t *testing.T) {
 		var sum int64
 		for name, n := range r.parts {
 			sum += n
-			if n < least[name] || n > want[name] || n%poolUnit != 0 {
+			if n < least[name] || (mib <= 560 || name == poolRepair) && n > want[name] || mib >= 560 && n < want[name] || n%poolUnit != 0 {
 				t.Errorf("%d MiB: %s has %d bytes, expected %d to %d", mib, name, n, least[name], want[name])
 			}
 		}
-		if sum > mib<<20 || (mib > 600 && sum != 560<<20) {
+		if sum > mib<<20 || sum < (mib-4)<<20 {
 			t.Errorf("%d MiB: %d bytes are given out", mib, sum)
 		}
 	}

@@ -16,7 +16,7 @@ func (n *node) rdmaInfo() (admin.RDMAInfo, bool) {
 		return admin.RDMAInfo{}, false
 	}
 	info := admin.RDMAInfo{Node: uint32(n.self), On: true, MinSize: s.RDMAMinSize, Fallback: s.RDMAFallback, Plaintext: s.ShardTLS,
-		PoolBytes: int64(r.mem.Len()), Pages: r.mem.Backing().String(), Fallbacks: map[string]uint64{}, Fabric: n.fabricDoubts(), Check: n.keptCheck()}
+		PoolBytes: int64(r.mem.Len()), Pages: r.pages, Fallbacks: map[string]uint64{}, Fabric: n.fabricDoubts(), Check: n.keptCheck()}
 	for reason, c := range r.fallbacks {
 		if v := c.Load(); v > 0 {
 			info.Fallbacks[reason.String()] = v
