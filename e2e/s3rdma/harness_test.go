@@ -189,7 +189,7 @@ func (c *cluster) run(nd *node, args, env []string) {
 		c.t.Fatal(err)
 	}
 	defer log.Close() // the process has its own
-	// LD_LIBRARY_PATH has to reach objstore through nsenter, which is not set-user-id.
+	// LD_PRELOAD has to reach objstore through nsenter, which is not set-user-id.
 	nd.cmd.Env = append(double.Env(cleanEnv(), double.Lib(), c.fabric, "mlx5_0@"+nd.addr), append([]string{double.EnvFaults + "=" + nd.faults(), "OBJ_DRIVE_BALLAST_BYTES=4MiB", "OBJ_META_GROUPS=2",
 		"OBJ_DRIVE_RESERVE_BYTES=16MiB"}, env...)...)
 	nd.cmd.Stdout, nd.cmd.Stderr = log, log

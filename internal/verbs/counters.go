@@ -14,13 +14,13 @@ import (
 // rcvd_seq_err, … on rxe): names and meaning are the driver's. A driver without any has an empty map.
 // https://www.kernel.org/doc/Documentation/ABI/stable/sysfs-class-infiniband
 func HWCounters(device string, port int) (map[string]uint64, error) {
-	return sysfs("/sys").counters(device, port, "hw_counters")
+	return sysfs(SysfsRoot()).counters(device, port, "hw_counters")
 }
 
 // PortCounters reads the InfiniBand port counters (port_xmit_data in 4-byte words, symbol_error, …) where the port has
 // them; rxe has none, which is an empty map.
 func PortCounters(device string, port int) (map[string]uint64, error) {
-	return sysfs("/sys").counters(device, port, "counters")
+	return sysfs(SysfsRoot()).counters(device, port, "counters")
 }
 
 func (s sysfs) counters(device string, port int, kind string) (map[string]uint64, error) {

@@ -71,7 +71,7 @@ func (s *symbols) names() []symbolName {
 // Load opens the library and looks for a device. An error wraps exactly one of ErrBuiltWithout, ErrLibraryAbsent,
 // ErrLibraryTooOld and ErrNoDevice; it names what to install or to do. A device that appears later is found by a later
 // Load.
-func Load() (*Library, error) { return load(Soname, "/sys") }
+func Load() (*Library, error) { return load(Soname, SysfsRoot()) }
 
 func load(soname, sys string) (*Library, error) {
 	const op = "verbs.Load"

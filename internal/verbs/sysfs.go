@@ -1,6 +1,7 @@
 package verbs
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -15,6 +16,9 @@ import (
 
 // sysfs is the folder where sysfs is mounted; tests have one of their own.
 type sysfs string
+
+// SysfsRoot is where libibverbs looks for devices: $SYSFS_PATH, or /sys.
+func SysfsRoot() string { return cmp.Or(os.Getenv("SYSFS_PATH"), "/sys") }
 
 func (s sysfs) device(name string) string {
 	return filepath.Join(string(s), "class", "infiniband", name)

@@ -79,7 +79,7 @@ func clientMemory(t *testing.T, device string, size int, region verbs.Access) *m
 	m.mr = must(pd.Register(m.mem, 0, size, region))(t)
 	port := must(dev.Port(1))(t)
 	for _, e := range must(dev.GIDs(1))(t) {
-		if e.Type == verbs.GIDTypeRoCEv2 {
+		if e.Type == verbs.GIDTypeRoCEv2 && !e.GID.LinkLocal() {
 			m.peer.GID, m.peer.Global = e.GID, true
 			dct := must(direct.CreateDCT(pd, verbs.DCTConfig{CQ: cq, Access: everything, Key: DefaultKey, MTU: port.ActiveMTU,
 				Path: verbs.Path{Port: 1, GIDIndex: e.Index, Global: true}}))(t)

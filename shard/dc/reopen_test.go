@@ -41,8 +41,8 @@ func TestADeviceThatFailsIsOpenedAgain(t *testing.T) {
 	if got := f.lib.Stats(); got != (verbs.Stats{}) || before.Devices != 1 || before.QPs != 2 || before.MRs != 1 {
 		t.Errorf("%+v after %+v, expected nothing to be left of the device", got, before)
 	}
-	await(t, "a try to open the device", func() bool { return strings.Contains(f.Stats().Rails[0].Why, "no such device") })
-	if err := f.write(t, m, 5000); !errors.Is(err, ErrDown) || !strings.Contains(err.Error(), "no such device") {
+	await(t, "a try to open the device", func() bool { return strings.Contains(f.Stats().Rails[0].Why, "opening mlx5_0") })
+	if err := f.write(t, m, 5000); !errors.Is(err, ErrDown) || !strings.Contains(err.Error(), "opening mlx5_0") {
 		t.Errorf("%v, expected that no port is active, and why", err)
 	}
 	faults(t)

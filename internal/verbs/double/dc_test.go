@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"net/netip"
 	"os"
 	"testing"
 	"time"
@@ -14,7 +15,7 @@ import (
 const testKey = 0xffeeddcc
 
 func TestMain(m *testing.M) {
-	os.Exit(Main(m, "mlx5_0@10.77.0.1,mlx5_1@10.77.0.2,mlx5_2@10.77.0.3/1024,rocep@10.77.0.4"))
+	os.Exit(Main(m, "mlx5_0@10.77.0.1,mlx5_1@10.77.0.2,mlx5_2@10.77.0.3/1024,rxe0@10.77.0.4"))
 }
 
 func must[T any](v T, err error) func(testing.TB) T {
@@ -286,7 +287,9 @@ func TestTheReportNamesEveryAccess(t *testing.T) {
 	}
 	server.wait(t, 1)
 	all := must(Accesses(dir))(t)
-	want := Access{Op: "read", By: os.Getpid(), Of: os.Getpid(), Target: dct.Num(), RKey: uint32(remote.Key), Addr: remote.Addr, Bytes: 512}
+	want := Access{Op: "read", By: os.Getpid(), Of: os.Getpid(), Target: dct.Num(), RKey: uint32(remote.Key), Addr: remote.Addr, Bytes: 512, Transport: "dc",
+		Requester: Endpoint{Device: "mlx5_0", Port: 1, QP: dci.Num(), GID: netip.MustParseAddr("10.77.0.1"), PKey: 0xffff, GRH: true, Reads: 16},
+		Responder: Endpoint{Device: "mlx5_1", Port: 1, QP: dct.Num(), GID: netip.MustParseAddr("10.77.0.2"), PKey: 0xffff, GRH: true}}
 	got := all[len(all)-1]
 	if got.Copy <= 0 || got.CPU < got.Copy {
 		t.Errorf("moving took %s of the thread's %s", got.Copy, got.CPU)
@@ -301,7 +304,9 @@ func TestOnlyTheVendorsDevicesHaveDC(t *testing.T) {
 	if !s.direct.Supported(s.dev) {
 		t.Error("mlx5_0 is not supported")
 	}
-	if other := open(t, "rocep", verbs.AccessLocalWrite); other.direct.Supported(other.dev) {
-		t.Error("rocep is supported")
+	other := must(s.lib.Open("rxe0"))(t)
+	later(t, other)
+	if s.direct.Supported(other) {
+		t.Error("rxe0 is supported")
 	}
 }

@@ -1,21 +1,16 @@
-// Package double stands in for DC hardware in tests. Its C sources make a libibverbs.so.1 and a libmlx5.so.1 with the
-// symbols and versions of the genuine ones, compiled against the genuine headers; a process that is started with
-// LD_LIBRARY_PATH in front of them finds adapters that move memory between processes with process_vm_readv and
-// process_vm_writev. States, keys, bounds, rights and MTUs are enforced as the hardware does, with its completion codes.
-// The product knows nothing of it, and no speed measured on it says anything about RDMA. It imports nothing of
-// objstore.
+// Package double gives tests an emulated mlx5 adapter below the genuine libibverbs and libmlx5. A preloaded C library
+// plays the kernel driver and the hardware, and copies memory between the processes that share a folder, the fabric.
+// docs/testing.md describes the device syntax, the faults and the limits of the model. No speed measured on it says
+// anything about RDMA. The package imports nothing of objstore.
 //
-// One folder (RDMA_DOUBLE_DIR) is the fabric: `registry` (targets and regions of all processes), `accesses` (a line for
-// each work request executed) and `faults` (see src/fault.c). RDMA_DOUBLE_DEVICES names a process's adapters:
-// name@address[/mtu],…
-//
-//	double.go  Build, Env, and what a test reads and writes in the folder
-//	main.go    Main: runs a package's tests in a process that has the double, in a network namespace of its own
-//	src/       the sources, and build.sh
+//	double.go  Build, Env and fault injection
+//	report.go  what the device executed
+//	main.go    Main: runs a package's tests on the device, in a network namespace of their own
+//	src/       the device (start at device.h), build.sh and with-device
 package double
 
 import (
-	"bufio"
+	"crypto/sha256"
 	"embed"
 	"errors"
 	"fmt"
@@ -24,7 +19,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
-	"time"
 )
 
 //go:embed src
@@ -35,12 +29,14 @@ const (
 	EnvDir     = "RDMA_DOUBLE_DIR"
 	EnvDevices = "RDMA_DOUBLE_DEVICES"
 	EnvFaults  = "RDMA_DOUBLE_FAULTS" // a file's name: faults of one process instead of everybody's, once it is there
+
+	EnvRDMACore = "RDMA_CORE_LIB" // absolute path of another rdma-core's library folder
 )
 
 // ErrNoCompiler: a C compiler or the headers (Debian: gcc, libibverbs-dev) are missing.
 var ErrNoCompiler = errors.New("the double cannot be built")
 
-// Build compiles both libraries into dir.
+// Build compiles the device into dir, next to its wrapper with-device.
 func Build(dir string) error {
 	src, err := os.MkdirTemp("", "rdma-double-src-")
 	if err != nil {
@@ -60,19 +56,23 @@ func Build(dir string) error {
 	return nil
 }
 
-// Env is base with what makes a process use the libraries in lib, the fabric in dir, and these devices.
+// Env is base with what makes a process use the device built in lib, the fabric in dir, and these devices.
 func Env(base []string, lib, dir, devices string) []string {
 	var out []string
 	for _, kv := range base {
 		name, _, _ := strings.Cut(kv, "=")
-		if name != EnvDir && name != EnvDevices && name != EnvFaults && name != "LD_LIBRARY_PATH" {
+		if name != EnvDir && name != EnvDevices && name != EnvFaults && name != "LD_PRELOAD" && name != "SYSFS_PATH" {
 			out = append(out, kv)
 		}
 	}
-	return append(out, "LD_LIBRARY_PATH="+lib, EnvDir+"="+dir, EnvDevices+"="+devices)
+	if core := os.Getenv(EnvRDMACore); core != "" {
+		out = append(out, "LD_LIBRARY_PATH="+core)
+	}
+	sysfs := filepath.Join(dir, fmt.Sprintf("sys-%.6x", sha256.Sum256([]byte(devices)))) // the device fills it
+	return append(out, "LD_PRELOAD="+filepath.Join(lib, "mlx5-device.so"), "SYSFS_PATH="+sysfs, EnvDir+"="+dir, EnvDevices+"="+devices)
 }
 
-// SetFaults replaces the faults of the fabric in dir. Lines: "KIND OP VALUE COUNT".
+// SetFaults replaces the faults of the fabric in dir. Lines: "KIND OP VALUE COUNT [DEVICE[:PORT]]".
 func SetFaults(dir string, lines ...string) error { return SetFaultsOf(dir, "faults", lines...) }
 
 // SetFaultsOf replaces the faults in one file, which EnvFaults names to a process.
@@ -82,39 +82,4 @@ func SetFaultsOf(dir, name string, lines ...string) error {
 		return err
 	}
 	return os.Rename(next, filepath.Join(dir, name))
-}
-
-// Access is one executed work request.
-type Access struct {
-	Op     string // read or write
-	By, Of int    // processes: the initiator's, the target's (0: none was found)
-	Target uint32
-	RKey   uint32
-	Addr   uint64
-	Bytes  uint64        // moved
-	Status int           // of the completion
-	Copy   time.Duration // CPU time of moving the bytes
-	CPU    time.Duration // of the thread that stands for the adapter, since its work request before; Copy included
-}
-
-// Accesses reads the report of the fabric in dir.
-func Accesses(dir string) ([]Access, error) {
-	f, err := os.Open(filepath.Join(dir, "accesses"))
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil, nil
-	}
-	if err != nil {
-		return nil, err
-	}
-	defer f.Close()
-	var out []Access
-	for s := bufio.NewScanner(f); s.Scan(); {
-		var a Access
-		if _, err := fmt.Sscanf(s.Text(), "%s by %d of %d dct %x rkey %x addr %x bytes %d status %d copy %d cpu %d",
-			&a.Op, &a.By, &a.Of, &a.Target, &a.RKey, &a.Addr, &a.Bytes, &a.Status, &a.Copy, &a.CPU); err != nil {
-			return nil, fmt.Errorf("accesses: read %q: %w", s.Text(), err)
-		}
-		out = append(out, a)
-	}
-	return out, nil
 }

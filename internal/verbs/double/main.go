@@ -16,8 +16,9 @@ import (
 const envSkip = "RDMA_DOUBLE_ABSENT"
 
 // Main runs m in a process that has the double loaded with the given devices, in a network namespace of its own whose
-// loopback interface has the addresses besides its own. The libraries are built first. It returns the exit code.
+// loopback interface has the addresses besides its own. The device is built first. It returns the exit code.
 // Where the double or the namespace cannot be had, the tests run without, and Need skips them with the reason.
+// With CI=true they fail instead.
 func Main(m *testing.M, devices string, addresses ...string) int {
 	if os.Getenv(EnvDir) != "" {
 		if err := addAddresses(addresses); err != nil {
@@ -38,6 +39,10 @@ func Main(m *testing.M, devices string, addresses ...string) int {
 		err = os.MkdirAll(filepath.Join(root, "fabric"), 0o700)
 	}
 	if err != nil {
+		if os.Getenv("CI") == "true" {
+			fmt.Fprintln(os.Stderr, "double: CI requires the emulated device:", err)
+			return 1
+		}
 		if os.Setenv(envSkip, err.Error()) != nil {
 			return 1
 		}
@@ -106,5 +111,5 @@ func Need(t testing.TB) string {
 	return dir
 }
 
-// Lib is the folder of the libraries that this process uses.
-func Lib() string { return os.Getenv("LD_LIBRARY_PATH") }
+// Lib is the folder of the device that this process uses.
+func Lib() string { return filepath.Dir(os.Getenv("LD_PRELOAD")) }

@@ -1,10 +1,12 @@
 #!/bin/sh
-# Builds the two libraries from the sources beside this script into a folder: build.sh FOLDER
+# build.sh FOLDER: builds the emulated device (mlx5-device.so) and its wrapper (with-device) into FOLDER.
 set -eu
 src=$(dirname "$0")
-out=$1
-flags="-std=gnu11 -O2 -g -Wall -Wextra -Werror -Wno-cast-function-type -fPIC -shared -pthread"
+out=${1:?usage: build.sh FOLDER}
 mkdir -p "$out"
-${CC:-cc} $flags -Wl,-soname,libibverbs.so.1 -Wl,--version-script="$src/ibverbs.map" -o "$out/libibverbs.so.1" \
-	"$src/registry.c" "$src/fault.c" "$src/device.c" "$src/memory.c" "$src/queue.c" "$src/qp.c" "$src/exec.c"
-${CC:-cc} $flags -Wl,-soname,libmlx5.so.1 -Wl,--version-script="$src/mlx5.map" -o "$out/libmlx5.so.1" "$src/direct.c" "$out/libibverbs.so.1"
+# Every test binary builds the device. One translation unit parses the system headers only once.
+for file in "$src"/*.c; do
+	printf '#include "%s"\n' "${file##*/}"
+done | ${CC:-cc} -std=gnu11 -D_GNU_SOURCE -U_FORTIFY_SOURCE -Og -g -Wall -Wextra -Werror -fno-strict-aliasing -fvisibility=hidden \
+	-fPIC -shared -pthread -iquote "$src" -o "$out/mlx5-device.so" -x c -
+install -m 755 "$src/with-device" "$out/with-device"

@@ -1,122 +1,154 @@
-/* Faults on request: lines "KIND OP VALUE COUNT" in the file `faults` of the shared folder.
- * KIND: delay (VALUE milliseconds before the memory moves), drop (no completion), lose (success, and nothing moves), linger (a request
- * that is stopped while it is delayed moves once more, VALUE milliseconds later, before it is flushed), error (VALUE is the completion's
- * status), down (the port carries nothing), noroute (address handles: refused after VALUE milliseconds), fatal (a device reports a fatal
- * error at the next look at its port, and is of no use any more), gone (no device can be opened), held (no queue pair can be
- * destroyed). OP: read, write or any. COUNT: how often for each process, -1 always.
- * A process reads the file anew when it has been replaced. Where RDMA_DOUBLE_FAULTS names another file of the folder and that exists,
- * the process reads it instead: faults of that process alone. */
-#include "double.h"
-#include <stdio.h>
-#include <stdlib.h>
-#include <string.h>
+/* Fault injection: lines "KIND OP VALUE COUNT [DEVICE[:PORT]]", which docs/testing.md explains. They come from the file
+ * that RDMA_DOUBLE_FAULTS names if it exists, otherwise from `faults`. Each process counts for itself. */
+#include "device.h"
 #include <sys/stat.h>
 
-#define MAX_FAULTS 16
-struct line { char kind[8], op[8]; int value, count; };
+static struct fault {
+	char kind[16], operation[16], device[32];
+	uint64_t value;
+	int count; /* negative: unlimited */
+	int port;  /* 0: all ports */
+} faults[32];
+static size_t fault_count;
 
-static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
-static struct line lines[MAX_FAULTS];
-static int count;
-static ino_t known_inode;
-static struct timespec known_time;
-
-static void reload(void)
+static bool applies(const struct fault *fault, const char *kind, const struct port *port)
 {
-	char path[4096];
-	struct stat st;
-	const char *dir = dbl_folder(), *own = getenv("RDMA_DOUBLE_FAULTS");
-	int found = dir && own && snprintf(path, sizeof path, "%s/%s", dir, own) < (int)sizeof path && stat(path, &st) == 0;
-	if (!found && (!dir || snprintf(path, sizeof path, "%s/faults", dir) >= (int)sizeof path || stat(path, &st) != 0)) {
-		count = 0;
-		known_inode = 0;
-		return;
-	}
-	if (st.st_ino == known_inode && st.st_mtim.tv_sec == known_time.tv_sec && st.st_mtim.tv_nsec == known_time.tv_nsec)
-		return;
-	FILE *f = fopen(path, "re");
-	count = 0;
-	if (!f)
-		return;
-	known_inode = st.st_ino;
-	known_time = st.st_mtim;
-	while (count < MAX_FAULTS && fscanf(f, "%7s %7s %d %d", lines[count].kind, lines[count].op, &lines[count].value, &lines[count].count) == 4)
-		count++;
-	fclose(f);
+	if (!fault->count || strcmp(fault->kind, kind))
+		return false;
+	return (!fault->device[0] || !strcmp(fault->device, port->device_name)) && (!fault->port || fault->port == port->number);
 }
 
-struct fault dbl_fault(int opcode)
+static bool selects(const struct fault *fault, const struct request *request)
 {
-	struct fault f = {0};
-	const char *op = opcode == IBV_WC_RDMA_READ ? "read" : "write";
-	pthread_mutex_lock(&lock);
-	reload();
-	for (int i = 0; i < count; i++) {
-		struct line *l = &lines[i];
-		if (l->count == 0 || !strcmp(l->kind, "noroute") || !strcmp(l->kind, "fatal") || !strcmp(l->kind, "gone") || !strcmp(l->kind, "held") || (strcmp(l->op, "any") && strcmp(l->op, op)))
+	if (request->loopback)
+		return !strcmp(fault->operation, "loopback");
+	return !strcmp(fault->operation, "any") || !strcmp(fault->operation, operation_names[request->operation]);
+}
+
+/* Finds the first matching fault and stores its value. Request and value may be NULL. */
+static struct fault *find(const char *kind, const struct port *port, const struct request *request, uint64_t *value)
+{
+	for (struct fault *fault = faults; fault < faults + fault_count; fault++) {
+		if (!applies(fault, kind, port) || (request && !selects(fault, request)))
 			continue;
-		if (l->count > 0)
-			l->count--;
-		if (!strcmp(l->kind, "delay"))
-			f.delay_ms = l->value;
-		else if (!strcmp(l->kind, "drop"))
-			f.drop = 1;
-		else if (!strcmp(l->kind, "linger"))
-			f.linger_ms = l->value;
-		else if (!strcmp(l->kind, "lose"))
-			f.lose = 1;
-		else if (!strcmp(l->kind, "error"))
-			f.status = l->value;
-		else if (!strcmp(l->kind, "down"))
-			f.down = 1;
+		if (value)
+			*value = fault->value;
+		return fault;
 	}
-	pthread_mutex_unlock(&lock);
-	return f;
+	return NULL;
 }
 
-/* Looks without using a count up. */
-static int holds(const char *kind)
+static bool count_down(struct fault *fault)
 {
-	int found = 0;
-	pthread_mutex_lock(&lock);
-	reload();
-	for (int i = 0; i < count; i++)
-		found |= !strcmp(lines[i].kind, kind) && lines[i].count != 0;
-	pthread_mutex_unlock(&lock);
-	return found;
+	if (fault && fault->count > 0)
+		fault->count--;
+	return fault != NULL;
 }
 
-int dbl_port_down(void) { return holds("down"); }
-int dbl_gone(void) { return holds("gone"); }
-int dbl_held(void) { return holds("held"); }
-
-/* 1 as often as a line `fatal` counts. */
-int dbl_fatal(void)
+/* For faults that are states: they last as long as their line. */
+bool fault_active(const char *kind, const struct port *port, uint64_t *value)
 {
-	int fatal = 0;
-	pthread_mutex_lock(&lock);
-	reload();
-	for (int i = 0; i < count && !fatal; i++)
-		if (!strcmp(lines[i].kind, "fatal") && lines[i].count > 0) {
-			lines[i].count--;
-			fatal = 1;
-		}
-	pthread_mutex_unlock(&lock);
-	return fatal;
+	return find(kind, port, NULL, value) != NULL;
 }
 
-/* Milliseconds until an address handle is refused; -1 when it is not. */
-int dbl_no_route(void)
+/* For faults that are events: each call uses up one of COUNT. */
+bool fault_take(const char *kind, const struct port *port, uint64_t *value)
 {
-	int ms = -1;
-	pthread_mutex_lock(&lock);
-	reload();
-	for (int i = 0; i < count; i++)
-		if (!strcmp(lines[i].kind, "noroute") && lines[i].count != 0) {
-			ms = lines[i].value;
-			if (lines[i].count > 0)
-				lines[i].count--;
-		}
-	pthread_mutex_unlock(&lock);
-	return ms;
+	return count_down(find(kind, port, NULL, value));
+}
+
+struct request_faults faults_for_request(const struct port *port, const struct request *request)
+{
+	struct request_faults out = {0};
+	uint64_t status = IBV_WC_SUCCESS;
+	count_down(find("delay", port, request, &out.delay_ms));
+	count_down(find("linger", port, request, &out.linger_ms));
+	count_down(find("error", port, request, &status));
+	out.status = MIN(status, IBV_WC_GENERAL_ERR);
+	out.drop = count_down(find("drop", port, request, NULL));
+	out.lose = count_down(find("lose", port, request, NULL));
+	return out;
+}
+
+/* Applies the faults to a port, then raises an event for each change. */
+static void update_port(struct port *port, const struct port *configured, bool first_time)
+{
+	const struct port before = *port;
+	uint64_t lid = configured->lid;
+	uint64_t prefix = be64toh(configured->gids[0].global.subnet_prefix);
+	if (port->infiniband) {
+		fault_active("lid", port, &lid);
+		fault_active("prefix", port, &prefix);
+	}
+	port->lid = lid;
+	port->gids[0].global.subnet_prefix = htobe64(prefix);
+	port->down = configured->down || fault_active("down", port, NULL);
+	port->blackhole = fault_active("blackhole", port, NULL);
+
+	bool new_prefix = htobe64(prefix) != before.gids[0].global.subnet_prefix;
+	if (first_time || new_prefix || port->down != before.down) /* an earlier process may have left its state in sysfs */
+		sysfs_update(port);
+	if (port->down != before.down)
+		raise_port_event(port, port->down ? IBV_EVENT_PORT_ERR : IBV_EVENT_PORT_ACTIVE);
+	if (port->lid != before.lid)
+		raise_port_event(port, IBV_EVENT_LID_CHANGE);
+	if (new_prefix)
+		raise_port_event(port, IBV_EVENT_GID_CHANGE);
+}
+
+static bool known_kind(const char *kind)
+{
+	static const char *const kinds[] = {"delay", "linger", "error", "drop", "lose", "noroute", "fatal",
+					    "gone",  "held",   "pause", "down", "lid",  "prefix",  "blackhole"};
+	for (size_t i = 0; i < LENGTH(kinds); i++)
+		if (!strcmp(kind, kinds[i]))
+			return true;
+	return false;
+}
+
+/* A mistyped fault ends the process. Ignoring it would let a test pass without its fault. */
+static void parse_fault(const char *line)
+{
+	struct fault fault = {0};
+	char value[32];
+	int fields = sscanf(line, "%15s %15s %31s %d %31[^: \n]:%d", fault.kind, fault.operation, value, &fault.count, fault.device, &fault.port);
+	if (fields == EOF)
+		return;
+	if (fields < 4 || !known_kind(fault.kind) || fault_count == LENGTH(faults))
+		die("expected up to %zu faults of the form KIND OP VALUE COUNT [DEVICE[:PORT]], found: %s", LENGTH(faults), line);
+	fault.value = strtoull(value, NULL, 0);
+	faults[fault_count++] = fault;
+}
+
+/* Reloads the faults if their file has changed. */
+void faults_refresh(void)
+{
+	static FILE *file; /* kept open, so that a replacement cannot get the same inode number */
+	static struct stat loaded;
+	static const char *own_name;
+	static bool initialized;
+	if (!initialized)
+		own_name = getenv("RDMA_DOUBLE_FAULTS");
+
+	struct stat current = {0};
+	const char *name = own_name;
+	if (!name || fstatat(fabric_dir, name, &current, 0)) {
+		name = "faults";
+		fstatat(fabric_dir, name, &current, 0); /* no file means no faults */
+	}
+	if (initialized && current.st_ino == loaded.st_ino && current.st_size == loaded.st_size &&
+	    !memcmp(&current.st_mtim, &loaded.st_mtim, sizeof current.st_mtim))
+		return;
+
+	if (file)
+		fclose(file);
+	file = fdopen(openat(fabric_dir, name, O_RDONLY | O_CLOEXEC), "r");
+	if (!file || fstat(fileno(file), &loaded))
+		loaded = (struct stat){0};
+	fault_count = 0;
+	for (char line[256]; file && fgets(line, sizeof line, file);)
+		parse_fault(line);
+	for (int i = 0; i < port_count; i++)
+		update_port(&self->ports[i], &configured_ports[i], !initialized);
+	initialized = true;
 }

@@ -1,0 +1,135 @@
+/* The C library calls that the device intercepts. A uverbs node is really /dev/null: fstat finds a character device,
+ * and ioctl fails with ENOTTY, after which libibverbs sends its commands with write. */
+#include "device.h"
+#include <linux/netlink.h>
+#include <stdarg.h>
+#include <sys/mman.h>
+#include <sys/stat.h>
+
+#define EXPORT __attribute__((visibility("default")))
+#define NODE_PREFIX "/dev/infiniband/uverbs"
+
+static struct object *_Atomic files[1 << 20]; /* contexts and completion channels, by descriptor */
+
+__attribute__((constructor)) static void configure(void)
+{
+	const char *description = getenv("RDMA_DOUBLE_DEVICES");
+	if (!description)
+		return;
+	parse_ports(description);
+	sysfs_create();
+}
+
+/* A forked child inherits the descriptors but does not own the objects. */
+struct object *object_of_fd(int fd)
+{
+	struct object *object = (size_t)fd < LENGTH(files) ? files[fd] : NULL;
+	return object && self->pid == getpid() ? object : NULL;
+}
+
+void bind_fd(int fd, struct object *object)
+{
+	if ((size_t)fd >= LENGTH(files))
+		die("file descriptor %d is too large", fd);
+	if (object)
+		object->file.fd = fd;
+	files[fd] = object;
+}
+
+static int fail_with(int error)
+{
+	errno = error;
+	return -1;
+}
+
+static bool is_node(const char *path)
+{
+	return !strncmp(path, NODE_PREFIX, strlen(NODE_PREFIX));
+}
+
+static const char *redirect(const char *path)
+{
+	return is_node(path) ? "/dev/null" : path;
+}
+
+EXPORT int open(const char *path, int flags, ...)
+{
+	va_list arguments;
+	va_start(arguments, flags);
+	mode_t mode = flags & O_CREAT || (flags & O_TMPFILE) == O_TMPFILE ? va_arg(arguments, mode_t) : 0;
+	va_end(arguments);
+	int fd = openat(AT_FDCWD, redirect(path), flags, mode);
+	if (fd < 0 || !is_node(path))
+		return fd;
+
+	device_lock();
+	int error = context_open(fd, atoi(path + strlen(NODE_PREFIX)));
+	device_unlock();
+	if (!error)
+		return fd;
+	close(fd);
+	return fail_with(error);
+}
+EXPORT int open64(const char *, int, ...) __attribute__((alias("open")));
+
+EXPORT int stat(const char *path, struct stat *out)
+{
+	return fstatat(AT_FDCWD, redirect(path), out, 0);
+}
+
+EXPORT int stat64(const char *path, struct stat64 *out)
+{
+	return fstatat64(AT_FDCWD, redirect(path), out, 0);
+}
+
+/* Libraries built against glibc before 2.33 call this instead of stat. */
+EXPORT int __xstat(int version, const char *path, struct stat *out)
+{
+	(void)version;
+	return stat(path, out);
+}
+EXPORT int __xstat64(int, const char *, struct stat *) __attribute__((alias("__xstat")));
+
+/* Without RDMA netlink, libibverbs reads SYSFS_PATH and sees none of the host's adapters. */
+EXPORT int socket(int domain, int type, int protocol)
+{
+	if (domain == AF_NETLINK && protocol == NETLINK_RDMA)
+		return fail_with(EPROTONOSUPPORT);
+	return syscall(SYS_socket, domain, type, protocol);
+}
+
+/* The adapter's register pages become plain memory. The engine polls the doorbell records instead. */
+EXPORT void *mmap(void *address, size_t bytes, int protection, int flags, int fd, off_t offset)
+{
+	if (!(flags & MAP_ANONYMOUS) && object_of_fd(fd)) {
+		flags = MAP_PRIVATE | MAP_ANONYMOUS;
+		fd = -1;
+		offset = 0;
+	}
+	return (void *)syscall(SYS_mmap, address, bytes, protection, flags, fd, offset);
+}
+EXPORT void *mmap64(void *, size_t, int, int, int, off64_t) __attribute__((alias("mmap")));
+
+EXPORT ssize_t write(int fd, const void *buffer, size_t bytes)
+{
+	struct object *context = object_of_fd(fd);
+	if (!context || context->kind != CONTEXT)
+		return syscall(SYS_write, fd, buffer, bytes);
+	int saved_errno = errno;
+	device_lock();
+	int error = run_command(context, buffer, bytes);
+	device_unlock();
+	errno = saved_errno;
+	return error ? fail_with(error) : (ssize_t)bytes;
+}
+
+EXPORT int close(int fd)
+{
+	struct object *file = object_of_fd(fd);
+	if (file) {
+		device_lock();
+		file_close(file);
+		device_unlock();
+	}
+	return syscall(SYS_close, fd);
+}
