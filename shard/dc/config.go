@@ -6,7 +6,9 @@ import (
 	"net/netip"
 	"time"
 
+	"objstore/internal/clientwait"
 	"objstore/shard/internal/clientport"
+	"objstore/shard/internal/staged"
 )
 
 // Defaults of what an operator may set.
@@ -20,7 +22,7 @@ const (
 )
 
 // Deadlines, counted from when the request's headers had been read. Known clients give up after 10 s and reuse memory
-// and keys: a write that lands later corrupts their next request.
+// and keys: a write that lands later corrupts their next request. These are the defaults; internal/clientwait extends them.
 const (
 	PostWindow = 5 * time.Second // nothing is posted later
 	KillAfter  = 8 * time.Second // the initiator goes to ERR, and what was posted stops
@@ -28,11 +30,9 @@ const (
 
 const (
 	slotSize     = 1 << 20                    // bytes of one work request, and of a piece of staging memory
-	orderSlots   = 4                          // of one order at most: 4 MiB in flight
 	probeSize    = 4096                       // bytes read back at most
 	probeEvery   = 60 * time.Second           // for a (GID, target)
 	maxProbed    = 16384                      // pairs that are remembered; others are probed each time
-	leaseWait    = time.Second                // for an initiator, staging memory and an address handle together
 	drainTimeout = time.Second                // for flushed completions of an initiator in ERR
 	mendPause    = time.Second                // before an initiator that could not be made again is tried once more
 	closeWait    = KillAfter + 2*drainTimeout // for open orders, when the fabric is closed
@@ -114,8 +114,8 @@ var ErrNoDC = errors.New("no adapter with DC (ConnectX-5 or later)")
 
 // What Lease refuses with.
 var (
-	ErrBusy        = errors.New("every DC initiator is in use")
-	ErrStaging     = errors.New("the staging memory is in use")
+	ErrBusy        = staged.ErrBusy
+	ErrStaging     = staged.ErrStaging
 	ErrUnreachable = errors.New("the network has no way to the client's RDMA address")
 	ErrDown        = errors.New("no RDMA port is active")
 	ErrSelfTest    = clientport.ErrSelfTest // always wrapped together with ErrDown
@@ -123,8 +123,8 @@ var (
 
 // How an order fails, besides verbs.Status of a work request.
 var (
-	ErrLate         = errors.New("too late to post: the client may have given up soon")
-	ErrStopped      = errors.New("the transfer was stopped: its time was up or the client had gone")
+	ErrLate         = clientwait.ErrLate
+	ErrStopped      = clientwait.ErrStopped
 	ErrNotDelivered = errors.New("the client's memory does not hold what was written and acknowledged: the RDMA MTUs of both sides differ")
-	ErrWindow       = errors.New("past the end of the client's window")
+	ErrWindow       = staged.ErrWindow
 )

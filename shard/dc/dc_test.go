@@ -336,8 +336,9 @@ func TestPostedWorkIsStoppedWhileItsOwnerIsElsewhere(t *testing.T) {
 	if _, err := o.Write(pattern(slotSize, 1)); err != nil { // a whole slot is sent at once
 		t.Fatal(err)
 	}
+	await(t, "the write to be posted", func() bool { return f.Stats().Requests == 1 })
 	cancel()
-	await(t, "its initiator to be stopped", func() bool { return must(o.in.dci.State())(t) == verbs.StateErr })
+	await(t, "its initiator to be stopped and restarted", func() bool { return f.Stats().Mended == 1 })
 	if len(bytes.TrimLeft(m.mem.Bytes(), "\x00")) > 0 {
 		t.Error("a write landed after the client had gone")
 	}
@@ -397,28 +398,22 @@ func TestALostCompletionCostsItsOrderAndNothingElse(t *testing.T) {
 	}
 }
 
-func TestWhatIsTakenIsRefusedToOthers(t *testing.T) {
-	m := clientMemory(t, "mlx5_1", 16<<20, everything)
-	f := openFabric(t, Config{Initiators: 1})
-	o := must(f.leased(context.Background(), m.spec(0, 1)))(t)
-	if _, err := f.Lease(context.Background(), m.spec(0, 1)); !errors.Is(err, ErrBusy) {
-		t.Errorf("a second lease of one initiator: %v", err)
-	}
-	if err := o.Close(); err != nil {
-		t.Error(err)
-	}
-	small := openFabric(t, Config{Initiators: 8, StagingBytes: 4 << 20})
+func TestManyOrdersShareOneInitiatorAndFewSlots(t *testing.T) {
+	const orders, size = 16, 2*slotSize + 5
+	m := clientMemory(t, "mlx5_1", orders*size, everything)
+	f := openFabric(t, Config{Initiators: 1, StagingBytes: 4 << 20})
 	var open []*Order
-	for range 4 { // an order of many bytes leaves a slot to each that has none
-		open = append(open, must(small.leased(context.Background(), m.spec(0, 1)))(t))
+	for i := range orders { // each stays open with a partly filled slot
+		open = append(open, must(f.leased(context.Background(), m.spec(i*size, size)))(t))
+		must(open[i].Write(pattern(size, byte(i))))(t)
 	}
-	if _, err := small.Lease(context.Background(), m.spec(0, 1)); !errors.Is(err, ErrStaging) {
-		t.Errorf("a lease without staging memory: %v", err)
-	}
-	for _, o := range open {
-		if err := o.Close(); err != nil {
-			t.Error(err)
+	for i, o := range open {
+		if err := o.Close(); err != nil || !bytes.Equal(m.mem.Bytes()[i*size:][:size], pattern(size, byte(i))) {
+			t.Errorf("order %d: %v, or wrong bytes", i, err)
 		}
+	}
+	if s := f.Stats(); s.Busy != 0 || s.StagedFree != s.StagingBytes || !f.pooled() {
+		t.Errorf("%+v, expected no refusal and everything returned", s)
 	}
 }
 

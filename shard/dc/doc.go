@@ -3,15 +3,15 @@
 // initiators on each, the staging memory, and the address handles of peers. It knows no token text, no HTTP and no
 // keys of objects; it must not import s3.
 //
-// An Order is one leased initiator with some staging memory, owned by one goroutine. What is posted completes, or is
-// stopped, before its Close returns: nothing is posted later than PostWindow after the request began, and at KillAfter,
-// or when the context ends, the initiator goes to ERR, which is the only way to stop posted work. A success of Close
+// An Order is one transfer, owned by one goroutine. It borrows staging memory for each work request and an initiator for
+// each batch. What is posted completes, or is stopped, before its Close returns: when the permit of internal/clientwait or
+// the context ends, the initiator goes to ERR, which is the only way to stop posted work. A success of Close
 // means that every byte has been acknowledged, and that what the client has in memory was read back where that was due.
 //
 // Fabric is safe for concurrent use.
 //
 //	config.go     settings and limits
-//	fabric.go     Fabric: opening, leasing, closing, Stats
+//	fabric.go     Fabric: opening, closing, Stats
 //	ports.go      which ports are opened
 //	selftest.go   a port moves bytes to itself before it serves
 //	rail.go       one port: its state and address, and the device in use
@@ -20,8 +20,9 @@
 //	initiator.go  one DC initiator with its completion queue: start, drain, mend
 //	staging.go    memory that is registered once and lent in slots; share.go: the same for shard/rc
 //	handle.go     address handles, cached for each peer
-//	order.go      Order: posting, waiting, the two deadlines
-//	transfer.go   Order as a reader and a writer of the window
+//	lease.go      starting an Order
+//	order.go      Order as a reader and a writer of the window
+//	batch.go      one batch of work requests on a borrowed initiator
 //	place.go      Place: pieces of a shard to their places in the window, for another node's GET
 //	probe.go      reading back what was written
 package dc

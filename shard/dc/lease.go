@@ -15,24 +15,20 @@ type Spec struct {
 	Budget time.Duration
 }
 
-// limits are when nothing is posted any more, and when what was posted is stopped.
-func (s *Spec) limits() (post, kill time.Time) {
-	if s.Budget > 0 {
-		end := s.Began.Add(s.Budget)
-		return end, end
-	}
-	return s.Began.Add(PostWindow), s.Began.Add(KillAfter)
-}
+// resolveWait bounds the wait for an address handle. The kernel gives up on a silent address after about a second.
+const resolveWait = 3 * time.Second
 
-// Lease takes an initiator, staging memory and an address handle for one transfer, waiting for them shortly. It refuses
-// with ErrLate, ErrDown, ErrBusy, ErrStaging or ErrUnreachable, having taken nothing. When ctx ends, the order stops.
+// Lease picks a port and resolves the peer's address for one transfer. It refuses with ErrLate, ErrDown, ErrBusy or
+// ErrUnreachable, having taken nothing. When ctx ends, the order stops.
 func (f *Fabric) Lease(ctx context.Context, s Spec) (*Order, error) {
-	post, _ := s.limits()
-	left := time.Until(post)
-	if left <= 0 {
+	guard, limit := s.guard(ctx), resolveWait
+	if guard.Expired() {
 		return nil, ErrLate
 	}
-	wait, cancel := context.WithTimeout(ctx, min(leaseWait, left))
+	if !guard.Extensible() {
+		limit = min(limit, time.Until(guard.Deadline()))
+	}
+	wait, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	f.mu.Lock()
 	if f.mu.closed {
@@ -44,7 +40,7 @@ func (f *Fabric) Lease(ctx context.Context, s Spec) (*Order, error) {
 	o, err := f.lease(ctx, wait, s)
 	if err != nil {
 		f.orders.Done()
-		if errors.Is(err, ErrBusy) || errors.Is(err, ErrStaging) {
+		if errors.Is(err, ErrBusy) {
 			f.count.busy.Add(1)
 		}
 		return nil, err
@@ -70,22 +66,9 @@ func (f *Fabric) lease(ctx, wait context.Context, s Spec) (*Order, error) {
 }
 
 func (d *device) lease(ctx, wait context.Context, s Spec) (*Order, error) {
-	f := d.rail.fabric
 	h, err := d.handles.acquire(wait, s.Peer)
 	if err != nil {
 		return nil, err
 	}
-	most := int(min((s.Window.Size+slotSize-1)/slotSize, orderSlots))
-	slots, err := f.staging.take(wait, max(most, 1))
-	if err != nil {
-		d.handles.release(h)
-		return nil, err
-	}
-	in, err := d.takeInitiator(wait)
-	if err != nil {
-		f.staging.put(slots)
-		d.handles.release(h)
-		return nil, err
-	}
-	return newOrder(ctx, f, in, h, slots, s), nil
+	return newOrder(ctx, d, h, s), nil
 }

@@ -2,9 +2,13 @@ package dc
 
 import (
 	"context"
+	"errors"
+	"slices"
 
+	"objstore/internal/clientwait"
 	"objstore/internal/verbs"
 	"objstore/shard"
+	"objstore/shard/internal/staged"
 )
 
 // placeDepth is how many pieces of a placement are in flight at one time: with a probe and a mark they fit sendDepth.
@@ -39,24 +43,19 @@ func (e Ending) String() string {
 // more, unless it says Unknown. The error is nil exactly when it says Completed. ctx stops it at any time.
 func (f *Fabric) Place(ctx context.Context, s Spec, n int, pieces []shard.Piece, fill func(ctx context.Context, dst []byte) error) (Ending, error) {
 	s.Window.Size = min(s.Window.Size, 1<<32-1)
-	one := s
-	one.Window.Size = min(s.Window.Size, slotSize) // one slot, however large the window is
 	if n <= 0 || n > slotSize {
 		return NonePosted, ErrWindow
 	}
-	o, err := f.Lease(ctx, one)
+	o, err := f.Lease(ctx, s)
 	if err != nil {
 		return NonePosted, err
 	}
-	o.spec = s
-	if err = fill(o.ctx, f.staging.slot(o.slots[0])[:n]); err == nil {
-		o.place(n, pieces)
-	} else {
-		_ = o.fail(err)
+	err = errors.Join(o.place(n, pieces, fill), o.Close())
+	if staged.Overloaded(err) {
+		f.count.busy.Add(1)
 	}
-	err = o.Close()
 	switch {
-	case o.stuck:
+	case errors.Is(err, staged.ErrStuck):
 		return Unknown, err
 	case err == nil:
 		return Completed, nil
@@ -66,37 +65,37 @@ func (f *Fabric) Place(ctx context.Context, s Spec, n int, pieces []shard.Piece,
 	return NonePosted, err
 }
 
-// place posts the pieces of what lies in the first slot and waits for all of them.
-func (o *Order) place(n int, pieces []shard.Piece) {
-	for id, p := range pieces {
-		for len(o.flight) >= placeDepth {
-			if o.await() != nil {
-				return
-			}
+// place fills one slot, posts its pieces and waits for all of them, under a single permit.
+func (o *Order) place(n int, pieces []shard.Piece, fill func(ctx context.Context, dst []byte) error) (err error) {
+	permit, err := o.spec.guard(o.ctx).Permit(o.ctx, clientwait.Write)
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithDeadline(o.ctx, permit.StopAt)
+	defer cancel()
+	slots, err := o.f.staging.take(ctx, 1)
+	if err != nil {
+		return err
+	}
+	defer func() {
+		if !errors.Is(err, staged.ErrStuck) {
+			o.f.staging.put(slots)
 		}
+	}()
+	if err := fill(ctx, o.f.staging.slot(slots[0])[:n]); err != nil {
+		return err
+	}
+	requests := make([]staged.Request, len(pieces))
+	for i, p := range pieces {
 		if uint64(p.At)+uint64(p.Len) > uint64(n) {
-			_ = o.fail(ErrWindow)
-			return
+			return ErrWindow
 		}
-		if o.postAt(id, o.slots[0]*slotSize+int(p.At), verbs.OpWrite, uint64(p.Window), uint64(p.Len)) != nil {
-			return
-		}
+		requests[i] = staged.Request{Op: verbs.OpWrite, Slot: slots[0], Start: int(p.At), Length: int(p.Len), Offset: uint64(p.Window)}
 	}
-	for len(o.flight) > 0 {
-		if o.await() != nil {
-			return
+	for batch := range slices.Chunk(requests, placeDepth) {
+		if err := o.execute(ctx, permit.PostBy, batch); err != nil {
+			return err
 		}
 	}
-	longest := pieces[0]
-	for _, p := range pieces {
-		if p.Len > longest.Len {
-			longest = p
-		}
-	}
-	k, end := min(longest.Len, probeSize), longest.At+longest.Len
-	if o.f.probed.due(o.spec.Peer, int(k)) {
-		o.write.sample = o.f.staging.slot(o.slots[0])[end-k : end]
-		o.write.sampled = uint64(longest.Window) + uint64(longest.Len-k)
-		o.probe()
-	}
+	return nil
 }

@@ -36,7 +36,7 @@ func TestPiecesOfARunGoToTheirPlaces(t *testing.T) {
 		t.Errorf("%+v", s)
 	}
 	pieces[3].Window = 3<<20 - 10
-	if ending, err := f.Place(context.Background(), m.spec(100, 3<<20), len(body), pieces, filling(body)); ending != Reset || !errors.Is(err, ErrWindow) {
+	if ending, err := f.Place(context.Background(), m.spec(100, 3<<20), len(body), pieces, filling(body)); ending != NonePosted || !errors.Is(err, ErrWindow) {
 		t.Errorf("a piece past the window: %v, %v", ending, err)
 	}
 }

@@ -2,12 +2,15 @@ package dc
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
 	"objstore/internal/verbs"
+	"objstore/shard/internal/staged"
 )
 
 // probed remembers which targets have lately been seen to receive what is written to them. DC does not negotiate the
@@ -77,65 +80,50 @@ func (p *probed) wrong(peer Peer) {
 	delete(p.mu.seen, targetOf(peer))
 }
 
-// probe reads back the end of the longest piece that was written and compares: it went in packets as long as any. What
+// errUnprovable means that the client's access rights refused the read-back. The WRITEs stand, but the initiator is in ERR.
+var errUnprovable = errors.New("the client's memory may not be read back")
+
+// probe reads back the end of a batch's longest WRITE, if that is due, and compares: it went in packets as long as any. What
 // the client's rights do not let us read is not provable, which is counted; anything else that keeps the bytes from
 // coming back fails the order.
-func (o *Order) probe() {
-	if o.mayPost() != nil {
-		return
+func (o *Order) probe(ctx context.Context, in *initiator, batch []staged.Request) error {
+	longest := slices.MaxFunc(batch, func(a, b staged.Request) int { return a.Length - b.Length })
+	n := min(longest.Length, probeSize)
+	if longest.Op == verbs.OpRead || !o.f.probed.due(o.spec.Peer, n) {
+		return nil
 	}
-	sent := o.write.sample
-	n := len(sent)
-	at := o.f.staging.probeOffset(o.in.index)
-	sge, err := o.in.on.mr.SGE(at, n)
+	sent := o.f.staging.slot(longest.Slot)[longest.Start+longest.Length-n:][:n]
+	at := o.f.staging.probeOffset(in.index)
+	sge, err := o.on.mr.SGE(at, n)
 	if err != nil {
-		_ = o.fail(err)
-		return
+		return err
 	}
 	back := o.f.staging.mem.Bytes()[at : at+n]
 	for i := range back { // what was left here by another probe must not pass for this one's
 		back[i] = ^sent[i]
 	}
-	if err := o.in.dci.Post(o.request(probeID, verbs.OpRead, sge, o.write.sampled)); err != nil {
-		_ = o.fail(err)
-		return
-	}
-	o.f.count.requests.Add(1)
-	o.judge(o.awaitProbe(), sent, back)
+	err = o.run(ctx, in, o.request(probeID, verbs.OpRead, sge, longest.Offset+uint64(longest.Length-n)))
+	return o.judge(err, sent, back)
 }
 
-func (o *Order) awaitProbe() error {
-	for {
-		var buf [1]verbs.Completion
-		n, err := o.in.cq.Wait(o.ctx, buf[:])
-		switch {
-		case err != nil && o.ctx.Err() != nil:
-			return o.stopCause()
-		case err != nil:
-			return err
-		case n > 0 && buf[0].ID == probeID:
-			return buf[0].Err()
-		}
-	}
-}
-
-func (o *Order) judge(err error, sent, back []byte) {
-	p, c := o.f.probed, &o.f.count
+func (o *Order) judge(err error, sent, back []byte) error {
+	p, c := o.f.probed, o.count
 	switch {
 	case err == nil && bytes.Equal(sent, back):
 		c.probeRight.Add(1)
 		p.right(o.spec.Peer, len(sent))
+		return nil
 	case err == nil:
 		c.probeWrong.Add(1)
 		p.wrong(o.spec.Peer)
-		_ = o.fail(ErrNotDelivered)
+		return ErrNotDelivered
 	case errors.Is(err, verbs.StatusRemoteAccess):
 		c.probeRefused.Add(1)
 		p.right(o.spec.Peer, probeSize) // asking again soon would only break another initiator
-		o.unprovable = true
+		return errUnprovable
 	default:
 		c.probeWrong.Add(1)
 		p.wrong(o.spec.Peer)
-		_ = o.fail(fmt.Errorf("reading back what was written: %w", err))
+		return fmt.Errorf("reading back what was written: %w", err)
 	}
 }

@@ -5,21 +5,25 @@ import (
 	"net/netip"
 
 	"objstore/internal/verbs"
+	"objstore/shard/internal/staged"
 )
 
 // SlotSize is the bytes of one slot of staging memory, which is one work request at most.
 const SlotSize = slotSize
 
 // OrderSlots is how many slots one transfer gets at most.
-const OrderSlots = orderSlots
+const OrderSlots = staged.Depth
 
 // Staging is a node's staging memory: mapped once, lent in slots of SlotSize, one budget for all that moves bodies to and
 // from clients' memory. Whoever lends from it registers Memory with an adapter of its own. Safe for concurrent use.
 type Staging struct{ s *staging }
 
 // NewStaging maps memory for a node without a Fabric. The caller closes it, after all regions of it.
-func NewStaging(bytes int64) (*Staging, error) {
-	s, err := newStaging(bytes, 0)
+func NewStaging(bytes int64) (*Staging, error) { return NewStagingNear(bytes) }
+
+// NewStagingNear is NewStaging on the NUMA nodes of the given adapters.
+func NewStagingNear(bytes int64, near ...verbs.DeviceInfo) (*Staging, error) {
+	s, err := newStaging(bytes, 0, near...)
 	if err != nil {
 		return nil, err
 	}
@@ -31,6 +35,12 @@ func (f *Fabric) Staging() *Staging { return &Staging{f.staging} }
 
 // Take gets one slot, waiting until ctx ends (ErrStaging), and up to most in all while nobody has to wait for them.
 func (s *Staging) Take(ctx context.Context, most int) ([]int, error) { return s.s.take(ctx, most) }
+
+// TakeSpare gets a slot without waiting, and only while more than a quarter of them are free.
+func (s *Staging) TakeSpare() (slot int, ok bool) { return s.s.takeSpare() }
+
+// Contended reports whether a Take is waiting for a slot.
+func (s *Staging) Contended() bool { return len(s.s.free) == 0 && s.s.waiting.Load() > 0 }
 
 // Put gives slots back: no adapter touches them any more.
 func (s *Staging) Put(slots []int) { s.s.put(slots) }

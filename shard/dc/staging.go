@@ -2,6 +2,7 @@ package dc
 
 import (
 	"context"
+	"sync/atomic"
 
 	"objstore/internal/verbs"
 )
@@ -12,11 +13,13 @@ type staging struct {
 	mem   *verbs.Memory
 	slots int
 	free  chan int // numbers of free slots
+
+	waiting atomic.Int64 // calls of take that found no spare slot
 }
 
-func newStaging(bytes int64, probes int) (*staging, error) {
+func newStaging(bytes int64, probes int, near ...verbs.DeviceInfo) (*staging, error) {
 	n := int(bytes / slotSize)
-	mem, err := verbs.NewMemory(verbs.MemoryConfig{Size: n*slotSize + probes*probeSize, NUMANode: -1})
+	mem, err := verbs.NewMemory(verbs.MemoryNear(n*slotSize+probes*probeSize, near...))
 	if err != nil {
 		return nil, err
 	}
@@ -29,22 +32,37 @@ func newStaging(bytes int64, probes int) (*staging, error) {
 
 // take gets one slot, waiting until ctx ends, and up to most in all while nobody has to wait for them.
 func (s *staging) take(ctx context.Context, most int) ([]int, error) {
-	var got []int
-	select {
-	case i := <-s.free:
-		got = append(got, i)
-	case <-ctx.Done():
-		return nil, ErrStaging
-	}
-	for len(got) < most && len(s.free) > s.slots/4 { // the last quarter is for orders that have none
+	first, ok := s.takeSpare()
+	if !ok {
+		s.waiting.Add(1)
+		defer s.waiting.Add(-1)
 		select {
-		case i := <-s.free:
-			got = append(got, i)
-		default:
-			return got, nil
+		case first = <-s.free: // a channel serves its receivers in arrival order
+		case <-ctx.Done():
+			return nil, ErrStaging
 		}
 	}
+	got := []int{first}
+	for len(got) < most {
+		i, ok := s.takeSpare()
+		if !ok {
+			break
+		}
+		got = append(got, i)
+	}
 	return got, nil
+}
+
+// takeSpare gets a slot without waiting. It leaves the last quarter to transfers that have none.
+func (s *staging) takeSpare() (slot int, ok bool) {
+	if len(s.free) > s.slots/4 {
+		select {
+		case slot = <-s.free:
+			return slot, true
+		default:
+		}
+	}
+	return 0, false
 }
 
 func (s *staging) put(slots []int) {

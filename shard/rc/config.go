@@ -15,7 +15,6 @@ const (
 	minRNRTimer  = 12              // 0.64 ms; nothing is received here, the attribute has to have a value
 	builders     = 8               // connections being made at once: a silent address blocks the kernel for a second
 	connectLimit = 3 * time.Second // for making one; the kernel's own end may come later, off the request's path
-	leaseWait    = time.Second     // for staging memory
 	drainLimit   = time.Second     // for flushed completions of a queue pair in ERR
 	portCheck    = 2 * time.Second // between looks at a port's state, MTU and addresses
 	destroyPause = time.Second     // before a queue pair that could not be destroyed is tried again

@@ -8,7 +8,7 @@
 // put the queue pair into ERR, and that ends the connection. A transfer that fails, a port that goes down and a device that
 // reports a fatal error end connections; the client makes a new one.
 //
-// Nothing is posted later than dc.PostWindow after the request began; at dc.KillAfter, or when the context ends, the queue
+// Nothing is posted without a permit of internal/clientwait; when the permit or the context ends with work posted, the queue
 // pair goes to ERR. When Transfer.Close has returned, nothing is posted any more. The last WRITE of a transfer carries the
 // number of bytes as immediate data, so that the client learns from its own adapter that all of them are there.
 //
@@ -20,6 +20,6 @@
 //	rail.go      one port: device, memory, state and addresses; watch.go what happens to it
 //	selftest.go  a port moves bytes to itself before it serves
 //	conn.go      one connection: made, used, ended
-//	transfer.go  Transfer: posting, waiting, the two deadlines
-//	stream.go    Transfer as a reader and a writer of the window
+//	transfer.go  Transfer as a reader and a writer of the window
+//	batch.go     one batch of work requests: posting, waiting, stopping
 package rc

@@ -16,6 +16,7 @@ import (
 	"objstore/internal/verbs"
 	"objstore/shard/adapter"
 	"objstore/shard/dc"
+	"objstore/shard/internal/staged"
 )
 
 // world is a fabric over one adapter.
@@ -190,7 +191,7 @@ func TestNothingIsPostedPastTheWindow(t *testing.T) {
 		t.Errorf("closed with %v", err)
 	}
 	tr = w.begin(w.connect(), 10)
-	if err := tr.post(0, verbs.OpWrite, 5, 6, 0); !errors.Is(err, dc.ErrWindow) {
+	if err := tr.execute(t.Context(), time.Now().Add(time.Hour), []staged.Request{{Op: verbs.OpWrite, Offset: 5, Length: 6}}); !errors.Is(err, dc.ErrWindow) {
 		t.Errorf("6 bytes at 5 of 10: %v", err)
 	}
 	_ = tr.Close()

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"objstore/internal/clientwait"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/internal/wire"
@@ -28,6 +29,7 @@ type Transfer struct {
 	g      *Gateway
 	t      Target
 	id     ident.ID
+	postBy time.Time // other nodes cannot probe the client, so later bytes go through this node
 	unhook func() bool
 	wg     sync.WaitGroup // orders of which it is not known that nothing is posted any more
 	placed atomic.Int64
@@ -42,7 +44,7 @@ type Transfer struct {
 
 // Begin starts the orders of a GET. When ctx ends, the nodes are told to stop. Close it.
 func (g *Gateway) Begin(ctx context.Context, t Target) *Transfer {
-	tr := &Transfer{g: g, t: t, id: ident.New()}
+	tr := &Transfer{g: g, t: t, id: ident.New(), postBy: clientwait.FromContext(ctx, t.Began).Deadline()}
 	tr.mu.open = map[ident.Node]int{}
 	tr.unhook = context.AfterFunc(ctx, tr.Stop)
 	return tr
@@ -162,7 +164,7 @@ func (tr *Transfer) order(node ident.Node, r *remote, p *shard.Placement, known 
 // send makes one call. over is when nothing is posted any more: the zero time where the node has said so.
 func (tr *Transfer) send(node ident.Node, r *remote, p *shard.Placement) (a answer, over time.Time, err error) {
 	g, sent := tr.g, time.Now()
-	budget := min(Budget, tr.t.Began.Add(dc.PostWindow).Sub(sent)).Truncate(time.Millisecond)
+	budget := min(Budget, tr.postBy.Sub(sent)).Truncate(time.Millisecond)
 	if budget < leastBudget {
 		return a, over, notPlaced(ReasonLate, "")
 	}

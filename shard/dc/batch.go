@@ -1,0 +1,149 @@
+package dc
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"objstore/internal/clientwait"
+	"objstore/internal/verbs"
+	"objstore/shard/internal/staged"
+)
+
+// IDs of work requests outside a batch, whose requests are numbered by their index.
+const (
+	probeID = 1 << 32
+	markID  = 1<<32 + 1
+)
+
+// execute implements staged.Link. The batch has an initiator to itself, because the only way to stop posted work is to
+// fail the whole queue.
+func (o *Order) execute(ctx context.Context, postBy time.Time, batch []staged.Request) error {
+	wrs, err := o.workRequests(batch)
+	if err != nil {
+		return err
+	}
+	in, err := o.borrowInitiator(ctx, postBy)
+	if err != nil {
+		return err
+	}
+	o.posted = true
+	if err = o.run(ctx, in, wrs...); err == nil {
+		o.countBytes(batch)
+		err = o.probe(ctx, in, batch)
+	}
+	if err == nil {
+		o.on.free <- in
+		return nil
+	}
+	if !o.abort(in) {
+		return o.quarantine(in, batch, err)
+	}
+	o.on.broken <- in
+	if errors.Is(err, errUnprovable) {
+		return nil
+	}
+	if status, ok := errors.AsType[verbs.Status](err); ok && status != verbs.StatusFlushed && status != verbs.StatusRemoteAccess {
+		o.on.handles.drop(o.spec.Peer) // the route may have changed
+	}
+	return err
+}
+
+func (o *Order) workRequests(batch []staged.Request) ([]verbs.DCWR, error) {
+	wrs := make([]verbs.DCWR, len(batch))
+	for i, r := range batch {
+		if !r.Within(o.spec.Window.Size) {
+			return nil, ErrWindow
+		}
+		sge, err := o.on.mr.SGE(r.Slot*slotSize+r.Start, r.Length)
+		if err != nil {
+			return nil, err
+		}
+		wrs[i] = o.request(uint64(i), r.Op, sge, r.Offset)
+	}
+	return wrs, nil
+}
+
+func (o *Order) request(id uint64, op verbs.Opcode, local verbs.SGE, off uint64) verbs.DCWR {
+	return verbs.DCWR{ID: id, Op: op, Local: local, Remote: verbs.Remote{Addr: o.spec.Window.Addr + off, Key: o.spec.Window.Key}, AH: o.h.ah,
+		Target: o.spec.Peer.Target, Key: o.f.cfg.Key}
+}
+
+// borrowInitiator waits in arrival order for an initiator, and returns it only if posting is still permitted.
+func (o *Order) borrowInitiator(ctx context.Context, postBy time.Time) (*initiator, error) {
+	if err := staged.MayPost(ctx, postBy); err != nil {
+		return nil, err
+	}
+	wait, cancel := context.WithDeadline(ctx, postBy)
+	defer cancel()
+	in, err := o.on.takeInitiator(wait)
+	if err != nil {
+		if why := o.on.rail.reason(); why != nil { // a port that is down restarts no initiator
+			return nil, downBecause(why)
+		}
+		return nil, err
+	}
+	if err := staged.MayPost(ctx, postBy); err != nil {
+		o.on.free <- in
+		return nil, err
+	}
+	return in, nil
+}
+
+// run posts work requests and waits for all their completions. After an error some may be outstanding.
+func (o *Order) run(ctx context.Context, in *initiator, wrs ...verbs.DCWR) error {
+	if err := in.dci.Post(wrs...); err != nil {
+		return err
+	}
+	o.count.requests.Add(int64(len(wrs)))
+	var buf [sendDepth]verbs.Completion
+	for left := len(wrs); left > 0; {
+		n, err := in.cq.Wait(ctx, buf[:])
+		if err != nil && ctx.Err() != nil {
+			return clientwait.Stopped(ctx)
+		} else if err != nil {
+			return err
+		}
+		for _, c := range buf[:n] {
+			if err := c.Err(); err != nil {
+				return err
+			}
+		}
+		left -= n
+	}
+	return nil
+}
+
+func (o *Order) countBytes(batch []staged.Request) {
+	for _, r := range batch {
+		if r.Op == verbs.OpRead {
+			o.count.read.Add(int64(r.Length))
+		} else {
+			o.count.written.Add(int64(r.Length))
+		}
+	}
+}
+
+// abort stops what is posted and reports whether the adapter has let go of the memory.
+func (o *Order) abort(in *initiator) bool {
+	err := in.dci.Fail()
+	if err == nil {
+		err = in.drain(o.request(markID, verbs.OpWrite, verbs.SGE{}, 0))
+	}
+	return err == nil || in.destroy() == nil
+}
+
+// quarantine keeps the slots of an initiator that could not be stopped out of use until it is destroyed with its device.
+func (o *Order) quarantine(in *initiator, batch []staged.Request, cause error) error {
+	in.stuck = true
+	for _, r := range batch {
+		if !slices.Contains(in.kept, r.Slot) {
+			in.kept = append(in.kept, r.Slot)
+		}
+	}
+	o.f.count.stuck.Add(1)
+	o.f.event(Event{Kind: EventStuck, Rail: o.on.rail.name(), Err: cause})
+	return fmt.Errorf("%w; %w", cause, staged.ErrStuck)
+}
