@@ -44,6 +44,7 @@ type MR struct {
 	mem    *Memory
 	offset int
 	length int
+	shift  uint64 // from virtual addresses to those in work requests
 	lkey   LKey
 	rkey   RKey
 	node   node
@@ -54,7 +55,17 @@ type MR struct {
 // Errors: InvalidArgument for bounds and rights; Unavailable wrapping ENOMEM where too little may be pinned, naming the
 // limit, its value, and what to set.
 func (p *PD) Register(mem *Memory, offset, length int, access Access) (*MR, error) {
+	return p.RegisterShifted(mem, offset, length, access, 0)
+}
+
+// RegisterShifted is Register for a region that work requests address at its virtual address plus shift, a multiple of the page
+// size. mlx5 may give a new region the key of one just closed; with another shift the old addresses no longer fit it.
+// A shift is NotImplemented if the library lacks ibv_reg_mr_iova2.
+func (p *PD) RegisterShifted(mem *Memory, offset, length int, access Access, shift uint64) (*MR, error) {
 	const op = "verbs.Register"
+	if shift != 0 && p.dev.lib.sym.regMRIOVA2 == 0 {
+		return nil, oerr.Errorf(op, oerr.NotImplemented, "the library has no ibv_reg_mr_iova2; install rdma-core 29 or later")
+	}
 	if offset < 0 || length < 1 || offset > mem.Len()-length {
 		return nil, oerr.Errorf(op, oerr.InvalidArgument, "%d bytes at %d of a region of %d", length, offset, mem.Len())
 	}
@@ -70,7 +81,7 @@ func (p *PD) Register(mem *Memory, offset, length int, access Access) (*MR, erro
 	}
 	lib := p.dev.lib
 	addr := mem.base + uintptr(offset)
-	ptr, e := lib.register(p.ptr, addr, length, access)
+	ptr, e := lib.register(p.ptr, addr, length, access, shift)
 	if e != 0 {
 		p.node.leave(nounMR)
 		mem.node.leave(nounMR)
@@ -79,16 +90,19 @@ func (p *PD) Register(mem *Memory, offset, length int, access Access) (*MR, erro
 	}
 	lib.live.mrs.Add(1)
 	lib.live.pinned.Add(int64(length))
-	return &MR{pd: p, ptr: ptr, mem: mem, offset: offset, length: length, lkey: LKey(peek32(ptr + mrLKey)), rkey: RKey(peek32(ptr + mrRKey))}, nil
+	return &MR{pd: p, ptr: ptr, mem: mem, offset: offset, length: length, shift: shift, lkey: LKey(peek32(ptr + mrLKey)), rkey: RKey(peek32(ptr + mrRKey))}, nil
 }
 
 // register uses the call that masks optional rights which the kernel does not take; the older one would be refused, so
 // it does not get them.
-func (l *Library) register(pd, addr uintptr, length int, access Access) (uintptr, errno) {
+func (l *Library) register(pd, addr uintptr, length int, access Access, shift uint64) (uintptr, errno) {
 	if l.sym.regMRIOVA2 != 0 {
-		ptr, e := l.create(l.sym.regMRIOVA2, pd, addr, uintptr(length), addr, uintptr(access))
+		ptr, e := l.create(l.sym.regMRIOVA2, pd, addr, uintptr(length), addr+uintptr(shift), uintptr(access))
 		if ptr != 0 || access&AccessRelaxedOrdering == 0 || kindOf(e) == oerr.Unavailable {
 			return ptr, e
+		}
+		if shift != 0 {
+			return l.register(pd, addr, length, access&^AccessRelaxedOrdering, shift)
 		}
 	}
 	return l.create(l.sym.regMR, pd, addr, uintptr(length), uintptr(access&^AccessRelaxedOrdering))
@@ -109,7 +123,9 @@ func (m *MR) Bytes() []byte {
 }
 
 // Addr is the address of byte offset, as work requests have it.
-func (m *MR) Addr(offset int) uint64 { return uint64(m.mem.base) + uint64(m.offset) + uint64(offset) }
+func (m *MR) Addr(offset int) uint64 {
+	return uint64(m.mem.base) + m.shift + uint64(m.offset) + uint64(offset)
+}
 
 // SGE is length bytes at offset.
 func (m *MR) SGE(offset, length int) (SGE, error) {
