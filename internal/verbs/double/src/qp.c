@@ -232,7 +232,7 @@ int destroy_qp(const struct command *command)
 	struct object *object = object_find(command->context, QP, in->qp_handle);
 	if (!object)
 		return EINVAL;
-	if (fault_active("held", port_of(object), NULL))
+	if (command->context->file.failed && fault_active("held", port_of(object), NULL))
 		return EIO;
 	struct ib_uverbs_destroy_qp_resp *out = command->out;
 	out->events_reported = settle_async_events(object);
