@@ -14,6 +14,8 @@ const (
 	minGoodput    = 0.9 // of the receiver's line rate
 )
 
+const ambiguousGrowth = "these counters also grow without RoCE loss, for example during pauses or when lossy TCP traffic is dropped"
+
 // activeChecks are layers 6 and 7. They are judged by Phase.Judge, L7 with the same names.
 func activeChecks() []Check {
 	return []Check{
@@ -24,8 +26,8 @@ func activeChecks() []Check {
 			Why: "bytes arrived that were not sent: memory, PCIe or adapter damage them", Fix: "take the adapter out of service; look at dmesg for MCE and AER, and test memory"},
 		{ID: "active.carried", Layer: L7, Reads: "bytes by transport, and shards that RDMA did not carry, by reason", Rule: "PASS when RDMA carried every byte; FAIL when some went by TCP; UNKNOWN for a node with RDMA off",
 			Why: "objstore gave up on RDMA for these shards and sent them by TCP: slower, never wrong", Fix: "objstore admin info names the path and why; docs/operations/rdma.md has what each reason means"},
-		{ID: "active.loss", Layer: L6, Reads: "growth of loss counters on every host", Rule: "PASS when none grew; FAIL when one did; UNKNOWN when none can be read",
-			Why: "packets were lost under this load: the fabric is not lossless",
+		{ID: "active.loss", Layer: L6, Reads: "growth of loss counters on every host", Rule: "PASS when none grew; FAIL when one did; WARN when only ambiguous ones did; UNKNOWN when none can be read",
+			Why: "packets were lost under this load: the fabric is not lossless", WhyWarn: ambiguousGrowth,
 			Fix: "compare PFC of both hosts and of every switch port between them (discards there name the hop), then cable lengths and headroom"},
 		{ID: "active.link", Layer: L6, Reads: "growth of link counters, port state before and after", Rule: "PASS when links stayed up; FAIL otherwise",
 			Why: "a link went down during the test", Fix: "clean or replace cable and optics; look at the switch port's log"},
@@ -255,12 +257,16 @@ func (e *End) whyNot() string {
 
 func (j *judge) end(e *End) {
 	loss := e.hw(e.profile.allLoss())
-	dropped := e.eth(e.profile.EthLoss)
+	dropped := e.eth(slices.Concat(e.profile.discards(), e.profile.StormError))
 	const still = "no growth"
 	switch {
-	case plus(loss.sum(), dropped.sum()) > 0:
+	case e.hw(e.profile.Loss).sum() > 0, e.eth(e.profile.EthLoss).sum() > 0, e.eth(e.profile.StormError).sum() > 0:
 		read := loss.and(dropped)
 		j.say("active.loss", e.Host, Fail, e.Device+": "+read, still)
+	case plus(loss.sum(), dropped.sum()) > 0 && len(e.hw(e.profile.Loss).found) == 0:
+		j.say("active.loss", e.Host, Unknown, e.Device+": "+loss.and(dropped)+"; no counter of RoCE loss can be read"+e.whyNot(), still)
+	case plus(loss.sum(), dropped.sum()) > 0:
+		j.say("active.loss", e.Host, Warn, e.Device+": "+loss.and(dropped), still)
 	case !j.p.sends(e) && !j.p.receives(e):
 		if !e.Before.HW.OK() || !e.After.HW.OK() {
 			j.say("active.loss", e.Host, Unknown, e.Device+", which only looks on: no counter of loss can be read"+e.whyNot(), still)

@@ -27,12 +27,15 @@ type Check struct {
 	Reads string // where the facts come from
 	Rule  string // when it passes, warns, fails
 	Why   string // what it means when it does not pass
-	Fix   string // for drivers whose profile has no other; may hold {dev} {rdma} {port} {pci} {prio} {dscp} {bitmap} {pages}
+	Fix   string // for drivers whose profile has no other; may hold {dev} {rdma} {port} {pci} {prio} {dscp} {class} {pages}
+
+	WhyWarn string // replaces Why in a WARN; may be empty
 
 	host  func(*subject) answer // one of these, by what it is about; none: decided elsewhere (L4, L6, L7)
 	port  func(*subject) answer
 	iface func(*subject) answer // the interface that a port's GIDs belong to
 	phys  func(*subject) answer // each interface that frames leave by
+	s3    func(*subject) answer // each interface that serves S3 over RDMA
 }
 
 // answer is what a check says; the zero value is "does not apply".
@@ -127,12 +130,15 @@ type subject struct {
 }
 
 // named are the ports that objstore is to use, as device[:port][@address]: those that the operator names, or that a running
-// node does use. None is every active one.
+// node does use, or those of its settings. None is every active one.
 func (h *Host) named(o Options) []string {
-	if len(o.Devices) == 0 && h.Node != nil {
+	switch {
+	case len(o.Devices) > 0:
+		return o.Devices
+	case h.Node != nil && len(h.Node.Rails) > 0:
 		return h.Node.Rails
 	}
-	return o.Devices
+	return h.Settings.orDefault().Devices
 }
 
 // uses reports whether a port is one of those that objstore is to use.
@@ -190,7 +196,7 @@ func (h *Host) activePorts() int {
 
 // Checks is the whole table, in the order of the layers.
 func Checks() []Check {
-	return slices.Concat(deviceChecks(), limitChecks(), qosChecks(), counterChecks(), clusterChecks(), peerChecks(), activeChecks(), watchChecks())
+	return slices.Concat(deviceChecks(), limitChecks(), qosChecks(), markingChecks(), counterChecks(), clusterChecks(), peerChecks(), activeChecks(), watchChecks())
 }
 
 // Find returns the check of a name.
@@ -199,6 +205,9 @@ func Find(id string) (Check, error) {
 		if c.ID == id {
 			return c, nil
 		}
+	}
+	if similar := similarCheck(id); similar != "" {
+		return Check{}, oerr.Errorf("fabric.Find", oerr.InvalidArgument, "no check is called %q; did you mean %s? (pfc-check explain lists them)", id, similar)
 	}
 	return Check{}, oerr.Errorf("fabric.Find", oerr.InvalidArgument, "no check is called %q: pfc-check explain lists them", id)
 }
@@ -224,8 +233,9 @@ func Judge(h *Host, opt Options) []Result {
 			if !h.uses(opt, d, p) {
 				continue
 			}
+			p := h.inUse(opt, d, p)
 			s := subject{opt: opt, host: h, dev: d, port: p, profile: profileOf(d.Driver.Value)}
-			s.class, s.noClass = p.class(opt)
+			s.class, s.noClass = h.class(opt, p)
 			s.spare = spare && !p.active()
 			name := portName(d, p)
 			out = s.run(out, table, name, func(c *Check) func(*subject) answer {
@@ -238,8 +248,8 @@ func Judge(h *Host, opt Options) []Result {
 				continue
 			}
 			for _, n := range p.Netdev {
-				s.iface = n
-				s.class, s.noClass = n.classWith(opt)
+				s.iface, s.phys = n, nil
+				s.class, s.noClass = h.classOn(opt, p, n)
 				if !seen[n.Name] {
 					out = s.run(out, table, n.Name, func(c *Check) func(*subject) answer { return c.iface })
 				}
@@ -253,13 +263,13 @@ func Judge(h *Host, opt Options) []Result {
 			}
 		}
 	}
-	return out
+	return judgeS3(out, table, h, opt)
 }
 
-// class is that of the first interface that has one.
-func (p *Port) class(opt Options) (c Class, err error) {
+// class is that of the port's first interface that has one.
+func (h *Host) class(opt Options, p *Port) (c Class, err error) {
 	for _, n := range p.Netdev {
-		if c, err = n.classWith(opt); err == nil {
+		if c, err = h.classOn(opt, p, n); err == nil {
 			return c, nil
 		}
 	}
@@ -296,89 +306,4 @@ func (s *subject) result(c *Check, name string, a answer) Result {
 	}
 	r.Fix = s.fill(r.Fix)
 	return r
-}
-
-// fill puts this subject's names into a fix.
-func (s *subject) fill(fix string) string {
-	prio, dscp := s.wanted()
-	bitmap := make([]string, priorities)
-	for i := range bitmap {
-		bitmap[i] = "0"
-		if i == prio {
-			bitmap[i] = "1"
-		}
-	}
-	dev, iface, rdma, port, pci := "DEV", "DEV", "DEVICE", "1", "PCI"
-	if s.iface != nil {
-		iface, dev = s.iface.Name, s.iface.culprit().Name
-	} else if s.port != nil && len(s.port.Netdev) > 0 {
-		iface, dev = s.port.Netdev[0].Name, s.port.Netdev[0].culprit().Name
-	}
-	if s.phys != nil {
-		dev = s.phys.Name
-	}
-	if s.dev != nil {
-		rdma = s.dev.Name
-		if s.dev.PCI.Address.OK() {
-			pci = s.dev.PCI.Address.Value
-		}
-	}
-	if s.port != nil {
-		port = strconv.Itoa(s.port.Number)
-	}
-	return strings.NewReplacer("{dev}", dev, "{iface}", iface, "{rdma}", rdma, "{port}", port, "{pci}", pci, "{prio}", strconv.Itoa(prio),
-		"{dscp}", strconv.Itoa(dscp), "{bitmap}", strings.Join(bitmap, ","), "{pages}", strconv.FormatUint(s.hugePages(), 10)).Replace(fix)
-}
-
-const rocePriority = 3 // what adapters and switches are configured for where nobody chose otherwise
-
-// wanted are the priority and DSCP that a fix should set: what is asked for, what this host has, what the switch or one
-// half of this host has, or the usual.
-func (s *subject) wanted() (prio, dscp int) {
-	prio, dscp = rocePriority, roceDSCP
-	switch {
-	case s.noClass == nil && s.class.Priority > 0:
-		prio = s.class.Priority
-		if s.class.DSCP >= 0 {
-			dscp = s.class.DSCP
-		}
-	case s.phys != nil:
-		prio = s.phys.half()
-	case s.iface != nil:
-		prio = s.iface.culprit().half()
-	}
-	if s.opt.Priority > 0 {
-		prio = s.opt.Priority
-	}
-	if s.opt.DSCP >= 0 {
-		dscp = s.opt.DSCP
-	}
-	return prio, dscp
-}
-
-// half is the priority of an interface without a class: the one that its switch has PFC on, or that it has itself.
-func (n *Netdev) half() int {
-	only := func(prios []int) bool { return len(prios) == 1 && prios[0] != 0 }
-	if n.Switch.OK() && n.Switch.Value.PFC != nil {
-		if p := bitsOf(*n.Switch.Value.PFC); only(p) {
-			return p[0]
-		}
-	}
-	if n.DCB.OK() && n.DCB.Value.PFC != nil {
-		if p := n.DCB.Value.PFC.Priorities(); only(p) {
-			return p[0]
-		}
-	}
-	return rocePriority
-}
-
-// culprit is the interface below that has no class, or the last one.
-func (n *Netdev) culprit() *Netdev {
-	phys := n.Physical()
-	for _, p := range phys {
-		if _, err := p.classOf(n.Tag()); err != nil {
-			return p
-		}
-	}
-	return phys[len(phys)-1]
 }

@@ -24,24 +24,19 @@ type Class struct {
 }
 
 // LosslessClass finds the lossless class of a network interface of this machine, its VLAN's or bond's lower interfaces
-// included. It needs no privilege, except for a VLAN whose host trusts PCP. Errors: NotImplemented where the driver does
+// included. It needs no privilege. Errors: NotImplemented where the driver does
 // not serve dcbnl, so that the operator has to name a class; InvalidArgument where the host has no lossless class or it is
-// ambiguous, with the command that fixes it; Unavailable where it could not be read.
+// ambiguous; Unavailable where it could not be read.
 func LosslessClass(ctx context.Context, iface string) (Class, error) {
 	return Live().LosslessClass(ctx, iface)
 }
 
 // LosslessClass is the same for a machine that is described otherwise.
 func (s System) LosslessClass(ctx context.Context, iface string) (Class, error) {
-	const op = "fabric.LosslessClass"
-	ctx, cancel := context.WithTimeout(ctx, kernelTimeout)
-	defer cancel()
-	s.LLDP = nil // the switch is not asked here
-	n, err := s.netdev(ctx, iface)
-	if err != nil {
-		return Class{}, oerr.E(op, oerr.Unavailable, err)
+	if iface == "" {
+		return Class{}, oerr.Errorf("fabric.LosslessClass", oerr.Unavailable, "read an empty name, expected that of a network interface")
 	}
-	return n.class()
+	return s.ResolveClass(ctx, iface, Auto, Auto)
 }
 
 // class is the class of an interface. Slaves of a bond have to agree, since any of them may carry a packet.
@@ -65,25 +60,6 @@ func (n *Netdev) class() (Class, error) {
 	return first, nil
 }
 
-// classWith is the class of an interface where the operator may have named the DSCP: that one's, where it leads to a lossless
-// priority.
-func (n *Netdev) classWith(opt Options) (Class, error) {
-	if opt.DSCP < 0 {
-		return n.class()
-	}
-	prio := 0
-	for i, p := range n.Physical() {
-		mapped, _ := p.DCB.Value.DSCPs()
-		to := int(mapped[uint8(opt.DSCP)])
-		if !p.DCB.OK() || p.DCB.Value.PFC == nil || p.trust() != trustDSCP || to == 0 || i > 0 && to != prio ||
-			opt.Priority > 0 && to != opt.Priority || !slices.Contains(p.DCB.Value.PFC.Priorities(), to) {
-			return n.class()
-		}
-		prio = to
-	}
-	return Class{Priority: prio, DSCP: opt.DSCP, TrafficClass: opt.DSCP<<2 | ectBit, ServiceLevel: prio}, nil
-}
-
 // classOf is the class of one physical interface, for traffic with this tag (nil: untagged).
 func (n *Netdev) classOf(tag *VLAN) (Class, error) {
 	const op = "dcb"
@@ -93,23 +69,23 @@ func (n *Netdev) classOf(tag *VLAN) (Class, error) {
 	switch {
 	case n.DCB.State == Unsupported || n.DCB.State == Absent:
 		return Class{}, oerr.Errorf(op, oerr.NotImplemented,
-			"%s: the driver does not show DCB state (%s): name the traffic class yourself, OBJ_RDMA_TRAFFIC_CLASS=106 for DSCP 26", n.Name, n.DCB.Reason())
+			"%s: the driver does not show DCB state (%s): set the traffic class explicitly, such as 106 for DSCP 26", n.Name, n.DCB.Reason())
 	case !n.DCB.OK():
 		return Class{}, oerr.Errorf(op, oerr.Unavailable, "%s: DCB state could not be read: %s", n.Name, n.DCB.Reason())
 	}
 	d := n.DCB.Value
 	if d.PFC == nil {
 		return Class{}, oerr.Errorf(op, oerr.NotImplemented,
-			"%s: the driver's DCB state has no PFC: name the traffic class yourself, OBJ_RDMA_TRAFFIC_CLASS=106 for DSCP 26", n.Name)
+			"%s: the driver's DCB state has no PFC: set the traffic class explicitly, such as 106 for DSCP 26", n.Name)
 	}
 	prios := d.PFC.Priorities()
 	switch {
 	case len(prios) == 0:
-		return bad("PFC is off on every priority, so RoCE is lossy: dcb pfc set dev %s prio-pfc all:off 3:on", n.Name)
+		return bad("PFC is off on every priority, so RoCE is lossy")
 	case len(prios) == priorities:
-		return bad("PFC is on for all 8 priorities, expected one: dcb pfc set dev %s prio-pfc all:off 3:on", n.Name)
+		return bad("PFC is on for all 8 priorities, expected one")
 	case len(prios) == 1 && prios[0] == 0:
-		return bad("PFC is on priority 0, where all unmarked traffic goes: dcb pfc set dev %s prio-pfc all:off 3:on", n.Name)
+		return bad("PFC is on priority 0, where all unmarked traffic goes")
 	}
 	if n.trust() == trustPCP {
 		return n.taggedClass(prios, tag)
@@ -148,7 +124,8 @@ func (n *Netdev) trust() string {
 	return trustPCP
 }
 
-// priority picks the RoCE priority of several with PFC: the one that the APP table gives RoCE, or the only one with a DSCP.
+// priority picks the RoCE priority of several with PFC: the one that the APP table gives RoCE, that of DSCP 26,
+// or the only one with a DSCP.
 func (n *Netdev) priority(prios []int) (int, error) {
 	if len(prios) == 1 {
 		return prios[0], nil
@@ -159,6 +136,9 @@ func (n *Netdev) priority(prios []int) (int, error) {
 		}
 	}
 	mapped, _ := n.DCB.Value.DSCPs()
+	if p := int(mapped[roceDSCP]); p != 0 && slices.Contains(prios, p) {
+		return p, nil
+	}
 	var reached []int
 	for _, p := range prios {
 		for _, to := range mapped {
@@ -172,12 +152,11 @@ func (n *Netdev) priority(prios []int) (int, error) {
 		return reached[0], nil
 	}
 	return 0, oerr.Errorf("dcb", oerr.InvalidArgument,
-		"%s: PFC is on priorities %s, so the class of RoCE is ambiguous: leave one (dcb pfc set dev %s prio-pfc all:off 3:on), or say which is RoCE's (dcb app replace dev %s dgram-port-prio 4791:3)",
-		n.Name, join(prios), n.Name, n.Name)
+		"%s: PFC is on priorities %s and DSCP %d maps to none of them, so the class is ambiguous", n.Name, join(prios), roceDSCP)
 }
 
-// dscp picks the DSCP that leads to a priority: 26 where it does, or the only one.
-func (n *Netdev) dscp(prio int) (int, error) {
+// dscpsOf returns the DSCPs that map to a priority, sorted.
+func (n *Netdev) dscpsOf(prio int) []int {
 	mapped, _ := n.DCB.Value.DSCPs()
 	var to []int
 	for d, p := range mapped {
@@ -186,6 +165,12 @@ func (n *Netdev) dscp(prio int) (int, error) {
 		}
 	}
 	slices.Sort(to)
+	return to
+}
+
+// dscp picks the DSCP that leads to a priority: 26 where it does, or the only one.
+func (n *Netdev) dscp(prio int) (int, error) {
+	to := n.dscpsOf(prio)
 	switch {
 	case slices.Contains(to, roceDSCP):
 		return roceDSCP, nil
@@ -193,25 +178,30 @@ func (n *Netdev) dscp(prio int) (int, error) {
 		return to[0], nil
 	case len(to) == 0:
 		return 0, oerr.Errorf("dcb", oerr.InvalidArgument,
-			"%s: no DSCP leads to priority %d, the one with PFC: dcb app replace dev %s dscp-prio %d:%d", n.Name, prio, n.Name, roceDSCP, prio)
+			"%s: no DSCP leads to priority %d, the one with PFC", n.Name, prio)
 	}
 	return 0, oerr.Errorf("dcb", oerr.InvalidArgument,
-		"%s: DSCPs %s all lead to priority %d and none is %d, so the class is ambiguous: name the one that the switches trust, OBJ_RDMA_TRAFFIC_CLASS=%d for DSCP %d",
-		n.Name, join(to), prio, roceDSCP, to[0]<<2|ectBit, to[0])
+		"%s: DSCPs %s all lead to priority %d and none is %d, so the class is ambiguous", n.Name, join(to), prio, roceDSCP)
 }
 
 // taggedClass is the class where PCP decides: only tagged packets have one.
 func (n *Netdev) taggedClass(prios []int, tag *VLAN) (Class, error) {
-	if tag == nil {
-		return Class{}, oerr.Errorf("dcb", oerr.InvalidArgument,
-			"%s trusts PCP, and untagged packets have none, so RoCE rides on priority 0 without PFC: trust DSCP (dcb app replace dev %s dscp-prio %d:%d, or mlnx_qos -i %s --trust dscp)",
-			n.Name, n.Name, roceDSCP, prios[0], n.Name)
+	prio, problem := prios[0], ""
+	switch {
+	case n.profile().PriorityFromToS:
+		// No ToS is safe to choose: only root can read the VLAN's egress map, and only newer kernels apply it.
+		problem = "irdma ignores the service level, so it needs DSCP mode or an explicit traffic class"
+	case tag == nil:
+		problem = "untagged packets have none, so RoCE rides on priority 0 without PFC"
+	case slices.Contains(prios, rocePriority):
+		prio = rocePriority
+	case len(prios) > 1:
+		problem = "PFC is on priorities " + join(prios) + ", so the class is ambiguous"
 	}
-	if len(prios) > 1 {
-		return Class{}, oerr.Errorf("dcb", oerr.InvalidArgument,
-			"%s trusts PCP and has PFC on priorities %s, so the class is ambiguous: leave one (dcb pfc set dev %s prio-pfc all:off %d:on)", n.Name, join(prios), n.Name, prios[0])
+	if problem != "" {
+		return Class{}, oerr.Errorf("dcb", oerr.InvalidArgument, "%s trusts PCP, and %s", n.Name, problem)
 	}
-	return Class{Priority: prios[0], DSCP: -1, ServiceLevel: prios[0], Tagged: true}, nil
+	return Class{Priority: prio, DSCP: -1, ServiceLevel: prio, Tagged: true}, nil
 }
 
 // join writes numbers as a reader counts them: "24–31" for a row, "3, 4" otherwise.

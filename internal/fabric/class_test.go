@@ -31,7 +31,8 @@ func TestTheLosslessClassFollowsFromPFCTrustAndTheDSCPMap(t *testing.T) {
 		{"trust inferred from the map", "", noTrustFile, Class{Priority: 3, DSCP: 26, TrafficClass: 106, ServiceLevel: 3}},
 		{"the only DSCP of the priority", "ens1f0np0 pfc cap=8 en=5\nens1f0np0 dscp 26=3 46=5", "", Class{Priority: 5, DSCP: 46, TrafficClass: 186, ServiceLevel: 5}},
 		{"of two priorities, the one of UDP 4791", "ens1f0np0 pfc cap=8 en=3,4\nens1f0np0 dscp 26=3 34=4\nens1f0np0 app 3 4791 4", "", Class{Priority: 4, DSCP: 34, TrafficClass: 138, ServiceLevel: 4}},
-		{"of two priorities, the one with a DSCP", "ens1f0np0 pfc cap=8 en=3,4\nens1f0np0 dscp 26=3", "", Class{Priority: 3, DSCP: 26, TrafficClass: 106, ServiceLevel: 3}},
+		{"of two priorities, that of DSCP 26", "ens1f0np0 pfc cap=8 en=3,4", "", Class{Priority: 3, DSCP: 26, TrafficClass: 106, ServiceLevel: 3}},
+		{"of two priorities, the one with a DSCP", "ens1f0np0 pfc cap=8 en=3,4\nens1f0np0 dscp 24=3", "", Class{Priority: 3, DSCP: 24, TrafficClass: 98, ServiceLevel: 3}},
 	} {
 		got, err := edited(t, "mlx5", c.kernel, c.tree).system().LosslessClass(t.Context(), "ens1f0np0")
 		if err != nil || got != c.want {
@@ -46,15 +47,15 @@ func TestAClassThatIsAmbiguousOrMissingIsRefusedWithItsFix(t *testing.T) {
 		kind                      oerr.Kind
 		want                      string
 	}{
-		{"no PFC", "", "ens1f0np0 pfc cap=8 en=", "", oerr.InvalidArgument, "prio-pfc all:off 3:on"},
+		{"no PFC", "", "ens1f0np0 pfc cap=8 en=", "", oerr.InvalidArgument, "lossy (objstore pfc-check host prints the fix)"},
 		{"PFC everywhere", "", "ens1f0np0 pfc cap=8 en=0,1,2,3,4,5,6,7", "", oerr.InvalidArgument, "all 8 priorities"},
 		{"PFC on 0", "", "ens1f0np0 pfc cap=8 en=0", "", oerr.InvalidArgument, "unmarked traffic"},
-		{"two priorities", "", "ens1f0np0 pfc cap=8 en=3,6", "", oerr.InvalidArgument, "priorities 3, 6"},
-		{"no DSCP", "", "ens1f0np0 pfc cap=8 en=2", "", oerr.InvalidArgument, "dscp-prio 26:2"},
-		{"eight DSCPs without 26", "", "ens1f0np0 pfc cap=8 en=4\nens1f0np0 dscp 32=4 33=4 34=4", "", oerr.InvalidArgument, "OBJ_RDMA_TRAFFIC_CLASS=130 for DSCP 32"},
-		{"PCP without a tag", "", "", "sys/class/net/ens1f0np0/qos/trust = pcp", oerr.InvalidArgument, "trust DSCP"},
-		{"no dcbnl", "", "ens1f0np0 dcb ! EOPNOTSUPP", "", oerr.NotImplemented, "OBJ_RDMA_TRAFFIC_CLASS=106"},
-		{"no PFC attribute", "", "ens1f0np0 pfc none", "", oerr.NotImplemented, "OBJ_RDMA_TRAFFIC_CLASS=106"},
+		{"two priorities", "", "ens1f0np0 pfc cap=8 en=4,6", "", oerr.InvalidArgument, "priorities 4, 6"},
+		{"no DSCP", "", "ens1f0np0 pfc cap=8 en=2\nens1f0np0 dscp 26=3", "", oerr.InvalidArgument, "no DSCP leads to priority 2"},
+		{"eight DSCPs without 26", "", "ens1f0np0 pfc cap=8 en=4\nens1f0np0 dscp 32=4 33=4 34=4", "", oerr.InvalidArgument, "DSCPs 32–34"},
+		{"PCP without a tag", "", "", "sys/class/net/ens1f0np0/qos/trust = pcp", oerr.InvalidArgument, "trusts PCP"},
+		{"no dcbnl", "", "ens1f0np0 dcb ! EOPNOTSUPP", "", oerr.NotImplemented, "106 for DSCP 26"},
+		{"no PFC attribute", "", "ens1f0np0 pfc none", "", oerr.NotImplemented, "106 for DSCP 26"},
 		{"dcbnl fails", "", "ens1f0np0 dcb ! EAGAIN", "", oerr.Unavailable, "could not be read"},
 		{"no such interface", "eth9", "", "", oerr.Unavailable, "eth9"},
 		{"no name of an interface", "../lo", "", "", oerr.Unavailable, "expected the name"},

@@ -19,9 +19,9 @@ func clusterChecks() []Check {
 		{ID: "cluster.link-layer", Layer: L4, Reads: "link layer of each port", Rule: "PASS when the same everywhere; FAIL otherwise",
 			Why: "InfiniBand and Ethernet ports cannot talk to each other", Fix: "name the ports of one fabric in OBJ_RDMA_DEVICES"},
 		{ID: "cluster.priority", Layer: L4, Reads: "lossless class of each interface", Rule: "PASS when the same everywhere; FAIL otherwise",
-			Why: "a priority is paused hop by hop: where a host uses another one, its packets are dropped", Fix: "dcb pfc set dev DEV prio-pfc all:off {value}:on on these hosts"},
+			Why: "a priority is paused hop by hop: where a host uses another one, its packets are dropped", Fix: "pfc-check host --priority {value} on these hosts prints the commands"},
 		{ID: "cluster.dscp", Layer: L4, Reads: "lossless class of each interface", Rule: "PASS when the same everywhere; FAIL otherwise",
-			Why: "switches sort by DSCP: packets that are marked otherwise land in a lossy queue", Fix: "dcb app replace dev DEV dscp-prio {value}:PRIORITY on these hosts"},
+			Why: "switches sort by DSCP: packets that are marked otherwise land in a lossy queue", Fix: "pfc-check host --dscp {value} on these hosts prints the commands"},
 		{ID: "cluster.mtu", Layer: L4, Reads: "MTU of each interface", Rule: "PASS when the same everywhere; FAIL otherwise",
 			Why: "packets of a larger MTU are dropped by the receiver or a switch", Fix: "ip link set DEV mtu {value} on these hosts"},
 		{ID: "cluster.gid-family", Layer: L4, Reads: "addresses of RoCE v2 GIDs", Rule: "PASS when all hosts have IPv4, or all IPv6; FAIL otherwise",
@@ -140,8 +140,9 @@ func (h *Host) tells(id string, opt Options) told {
 		if id == "cluster.gid-family" {
 			t.add(who, p.family())
 		}
-		for _, n := range p.Netdev {
-			if r, applies := n.tells(id, opt); applies {
+		for _, n := range h.inUse(opt, d, p).Netdev {
+			class, err := h.classOn(opt, p, n)
+			if r, applies := n.tells(id, class, err); applies {
 				t.add(n.Name, r)
 			}
 		}
@@ -171,7 +172,7 @@ func (p *Port) family() Reading[string] {
 }
 
 // tells is what an interface has for a check of the cluster; false where the check is not about interfaces.
-func (n *Netdev) tells(id string, opt Options) (Reading[string], bool) {
+func (n *Netdev) tells(id string, c Class, err error) (Reading[string], bool) {
 	switch id {
 	case "cluster.mtu":
 		return then(n.MTU, func(mtu int64) Reading[string] { return measured(fmt.Sprint(mtu)) }), true
@@ -179,7 +180,6 @@ func (n *Netdev) tells(id string, opt Options) (Reading[string], bool) {
 	default:
 		return Reading[string]{}, false
 	}
-	c, err := n.classWith(opt)
 	switch {
 	case err != nil:
 		return failed[string]("%s", oerr.Message(err)), true

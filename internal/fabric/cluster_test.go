@@ -60,7 +60,7 @@ func TestAHostThatDoesNotAnswerIsUNKNOWN(t *testing.T) {
 	}
 }
 
-func TestAFAILCannotBeAccepted(t *testing.T) {
+func TestTheNameOfACheckDoesNotAcceptAFAIL(t *testing.T) {
 	opt := DefaultOptions()
 	opt.Accept = []string{"qos.pause"}
 	r := JudgeHost(edited(t, "mlx5", "ens1f0np0 pause rx=on tx=on", "").host(t.Context()), opt)

@@ -19,12 +19,12 @@ func counterChecks() []Check {
 		{ID: "counters.discards", Layer: L3, Reads: "ethtool -S", Rule: "PASS when all are 0; WARN otherwise; UNKNOWN when none can be read",
 			Why: "this host dropped frames for want of buffers since the driver was loaded",
 			Fix: "pfc-check watch; when they grow, PFC does not reach the switch in time: check its headroom and the cable length set here", phys: checkDiscards},
-		{ID: "counters.pause-sent", Layer: L3, Reads: "ethtool -S", Rule: "PASS when 0; WARN otherwise",
+		{ID: "counters.pause-sent", Layer: L3, Reads: "ethtool -S", Rule: "PASS below 30 frames per second of uptime; WARN otherwise",
 			Why: "this host paused the switch: it cannot take what the wire brings (PCIe, memory, page size)",
 			Fix: "check PCIe width and speed, huge pages, IOMMU and NUMA above; pfc-check watch shows whether it goes on", phys: checkPauseSent},
-		{ID: "counters.storm", Layer: L3, Reads: "ethtool -S", Rule: "PASS when 0; WARN after a warning; FAIL after the adapter gave up pausing; UNKNOWN when not counted",
-			Why: "the adapter paused the switch for so long that it was stopped, and dropped packets from then on",
-			Fix: "find what stalls this host; the switch's PFC watchdog should be on", phys: checkStorm},
+		{ID: "counters.storm", Layer: L3, Reads: "ethtool -S", Rule: "PASS when 0; WARN otherwise (watch.storm judges growth); UNKNOWN when not counted",
+			Why: "at some time since the driver was loaded, the adapter paused the switch for too long and may have dropped packets",
+			Fix: "pfc-check watch shows whether it recurs; if so, find what stalls this host (PCIe, memory); the switch's PFC watchdog should be on", phys: checkStorm},
 		{ID: "counters.link", Layer: L3, Reads: "ethtool -S", Rule: "PASS when all are 0; WARN otherwise",
 			Why: "cable or connector damage frames, or the link went down: loss that PFC cannot prevent",
 			Fix: "clean or replace cable and optics of {dev}; ethtool -m {dev}", phys: checkLink},
@@ -86,16 +86,34 @@ func (s *subject) since(names []string, must bool) answer {
 	return pass(fmt.Sprintf("%d counters are 0", len(t.found)))
 }
 
-func checkDiscards(s *subject) answer  { return s.since(s.profile.EthLoss, true) }
-func checkPauseSent(s *subject) answer { return s.since(s.profile.PauseTX, false) }
-func checkLink(s *subject) answer      { return s.since(s.profile.Link, false) }
+func checkDiscards(s *subject) answer { return s.since(s.profile.discards(), true) }
+func checkLink(s *subject) answer     { return s.since(s.profile.Link, false) }
+
+// maxPauseRate is the average number of PFC frames per second that passes. One frame pauses a 100 Gb/s link for at most
+// 335 µs, so this is at most 1 % of the time.
+const maxPauseRate = 30
+
+// checkPauseSent tolerates occasional PFC frames, which are how a lossless link works.
+func checkPauseSent(s *subject) answer {
+	a := s.since(s.profile.PauseTX, false)
+	prio, ok := s.lossless()
+	uptime := s.host.Limits.Uptime.Value
+	if a.verdict != Warn || !ok || uptime <= 0 {
+		return a
+	}
+	read := fmt.Sprintf("%s in %d s of uptime", a.read, uptime)
+	if take(s.phys.Stats, expand(s.profile.PauseTX, prio)).sum()/uint64(uptime) < maxPauseRate {
+		return pass(read)
+	}
+	return say(Warn, read, fmt.Sprintf("fewer than %d per second", maxPauseRate))
+}
 
 func checkStorm(s *subject) answer {
 	const want = "no storm since the driver was loaded"
 	stopped, warned := take(s.phys.Stats, s.profile.StormError), take(s.phys.Stats, s.profile.StormWarn)
 	switch {
 	case stopped.nonzero() != "":
-		return say(Fail, stopped.nonzero(), want)
+		return say(Warn, stopped.nonzero(), want)
 	case warned.nonzero() != "":
 		return say(Warn, warned.nonzero(), want)
 	case len(stopped.found) == 0:

@@ -5,7 +5,9 @@ import (
 	"encoding/binary"
 	"encoding/hex"
 	"fmt"
+	"maps"
 	"net"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -175,12 +177,27 @@ func (k fakeKernel) apps(iface string) []byte {
 		add(byte(list(w[0])[0]), byte(list(w[2])[0]), list(w[1])[0])
 	}
 	if text, there, _ := k.line(iface + " dscp"); there {
-		for _, w := range strings.Fields(text) {
-			d, p, _ := strings.Cut(w, "=")
-			add(selectorDSCP, byte(list(p)[0]), list(d)[0])
+		entries := dscpEntries(text)
+		for _, dscp := range slices.Sorted(maps.Keys(entries)) {
+			add(selectorDSCP, byte(entries[dscp]), dscp)
 		}
 	}
 	return b
+}
+
+// dscpEntries reads "26=3 48=6". The word "default" stands for the 64 entries of mlnx_qos --trust dscp.
+func dscpEntries(text string) map[int]int {
+	entries := map[int]int{}
+	for word := range strings.FieldsSeq(text) {
+		if dscp, prio, ok := strings.Cut(word, "="); ok {
+			entries[list(dscp)[0]] = list(prio)[0]
+		} else if word == "default" {
+			for dscp := range dscpCount {
+				entries[dscp] = dscp / 8
+			}
+		}
+	}
+	return entries
 }
 
 func (k fakeKernel) Driver(iface string) (DriverInfo, error) {

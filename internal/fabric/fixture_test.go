@@ -17,6 +17,8 @@ import (
 	"time"
 
 	"golang.org/x/tools/txtar"
+
+	"objstore/internal/config"
 )
 
 // fixture is one host of testdata (testdata/README.md).
@@ -28,6 +30,7 @@ type fixture struct {
 	said    map[string]string // "IFACE WORD" or "IFACE stat NAME" to the rest of the line
 	expect  []string          // "CHECK VERDICT"
 	opt     Options
+	environ []string // objstore's settings
 	golden  string
 	archive *txtar.Archive
 	name    string
@@ -59,6 +62,8 @@ func (f *fixture) load(name string) error {
 			}
 		case "expect":
 			f.expect = append(f.expect, words[1]+" "+words[2])
+		case "env":
+			f.environ = append(f.environ, words[1:]...)
 		case "options":
 			if err := f.options(words[1:]); err != nil {
 				return err
@@ -133,7 +138,7 @@ func (f *fixture) tree(text string) error {
 			dir = words[1]
 			continue
 		}
-		name := dir + words[0]
+		name := dir + strings.ReplaceAll(words[0], `\s`, " ")
 		if strings.HasPrefix(words[0], "/") {
 			name = words[0][1:]
 		}
@@ -232,6 +237,11 @@ func (f *fixture) kernel(text string) error {
 func (f *fixture) system() System {
 	s := System{Root: NewRoot(faultFS{f}), Kernel: fakeKernel{f}, LLDP: fakeKernel{f}, Name: "host1",
 		Now: func() time.Time { return time.Date(2026, 3, 4, 5, 6, 7, 0, time.UTC) }}
+	settings, err := config.Load(f.environ)
+	if err != nil {
+		panic(err)
+	}
+	s.Settings = SettingsOf(settings)
 	for n := range f.files {
 		if strings.HasPrefix(n, "active_mtu/") {
 			s.Verbs = fakeVerbs{s.Root}

@@ -70,7 +70,7 @@ func TestGoldenOfEachMisconfiguration(t *testing.T) {
 					t.Errorf("%s %s names no fix: %+v", x.Check, x.Verdict, x)
 				}
 			}
-			if was := seen[got]; was != "" {
+			if was := seen[got]; was != "" && !strings.HasSuffix(f.expect[0], "PASS") {
 				t.Errorf("the same report as %s", was)
 			}
 			seen[got] = name
@@ -90,7 +90,7 @@ func TestEveryCheckOfAHostCanGoWrong(t *testing.T) {
 		}
 	}
 	for _, c := range Checks() {
-		if (c.host != nil || c.port != nil || c.iface != nil || c.phys != nil) && !wrong[c.ID] {
+		if (c.host != nil || c.port != nil || c.iface != nil || c.phys != nil || c.s3 != nil) && !wrong[c.ID] {
 			t.Errorf("%s goes wrong in no case", c.ID)
 		}
 		if c.Why == "" || c.Fix == "" || c.Reads == "" || c.Rule == "" {

@@ -20,6 +20,8 @@ type Host struct {
 	Limits  Limits            `json:"limits"`
 	Skipped []Skipped         `json:"skipped"`        // what was not read for want of root
 	Node    *NodeFacts        `json:"node,omitempty"` // of a running node
+
+	Settings *Settings `json:"settings,omitempty"` // nil from older agents and nodes
 }
 
 // own is the host's own name, or where an older agent did not say, that of reports.
@@ -55,7 +57,9 @@ type Limits struct {
 	Memlock   Reading[uint64] `json:"memlock"`  // bytes, soft limit; unlimitedBytes is no limit
 	LockAny   Reading[bool]   `json:"lock_any"` // CAP_IPC_LOCK: memlock does not count
 	Nofile    Reading[uint64] `json:"nofile"`
-	HugeFree  Reading[int64]  `json:"huge_free"` // free huge pages of 2 MiB
+	HugeFree  Reading[int64]  `json:"huge_free"`  // free huge pages of 2 MiB
+	HugeTotal Reading[int64]  `json:"huge_total"` // reserved huge pages of 2 MiB
+	Uptime    Reading[int64]  `json:"uptime_s"`
 	NUMANodes Reading[int64]  `json:"numa_nodes"`
 	LLDPAD    Reading[bool]   `json:"lldpad"` // lldpad runs and may overwrite DCB settings
 }

@@ -1,6 +1,7 @@
 package fabric
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -199,13 +200,16 @@ func (k Kept) Start(override bool) (warnings []string, err error) {
 	date := k.Report.Taken.UTC().Format("2006-01-02 15:04 UTC")
 	switch k.Report.Verdict {
 	case Fail:
-		text := fmt.Sprintf("pfc-check of %s says FAIL: %s", date, k.failures())
+		text := fmt.Sprintf("pfc-check of %s says FAIL: %s", date, cmp.Or(k.failures(false), "no finding is in it"))
 		if !override {
-			return nil, oerr.Errorf("fabric.Start", oerr.InvalidArgument, "%s; fix it and run pfc-check again, or override it by name", text)
+			return nil, oerr.Errorf("fabric.Start", oerr.InvalidArgument, "%s; fix it and run pfc-check again, or name a finding that does not apply in its --accept", text)
 		}
 		warnings = append(warnings, text+"; overridden")
 	case Inconclusive, Unknown:
 		warnings = append(warnings, fmt.Sprintf("pfc-check of %s says %s: that the fabric is lossless is not proved", date, k.Report.Verdict))
+	}
+	if accepted := k.failures(true); accepted != "" {
+		warnings = append(warnings, fmt.Sprintf("pfc-check of %s has an accepted FAIL: %s", date, accepted))
 	}
 	if len(k.Drift) > 0 {
 		list := k.Drift[:min(len(k.Drift), maxDrifts)]
@@ -224,12 +228,12 @@ func (k Kept) Start(override bool) (warnings []string, err error) {
 	return warnings, nil
 }
 
-// failures names the worst findings in a line.
-func (k Kept) failures() string {
+// failures names the accepted FAILs, or the others, in a line.
+func (k Kept) failures(accepted bool) string {
 	var words []string
 	n := 0
 	for _, x := range k.Report.Results {
-		if x.Verdict != Fail {
+		if x.Verdict != Fail || x.Accepted != accepted {
 			continue
 		}
 		if n++; n <= maxBannered {
@@ -238,9 +242,6 @@ func (k Kept) failures() string {
 	}
 	if n > maxBannered {
 		words = append(words, fmt.Sprintf("and %d more", n-maxBannered))
-	}
-	if n == 0 {
-		return "no finding is in it"
 	}
 	return strings.Join(words, "; ")
 }

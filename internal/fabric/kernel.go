@@ -56,6 +56,7 @@ type System struct {
 	Name   string           // of the host in reports
 
 	LLDPWait time.Duration // to listen for; 0 is lldpWait
+	Settings *Settings     // nil stands for the defaults
 
 	Node      func() *NodeFacts        // nil where no node runs
 	Fallbacks func() map[string]uint64 // of the node: shards that RDMA did not carry, by reason, since it started; may be nil

@@ -25,7 +25,7 @@ func limitChecks() []Check {
 			Fix: "LimitNOFILE=1048576 in the service's unit, or ulimit -n 65536", host: checkNofile},
 		{ID: "memory.huge-pages", Layer: L2, Reads: "/sys/kernel/mm/hugepages/hugepages-2048kB/free_hugepages", Rule: "PASS when the pool fits in free huge pages; WARN otherwise",
 			Why: "with pages of 4 KiB the adapter needs 512 times the translation entries, and a cache miss pauses the switch",
-			Fix: "sysctl vm.nr_hugepages={pages}, kept in /etc/sysctl.d", host: checkHuge},
+			Fix: "echo {pages} > /" + hugePagesDir + "/nr_hugepages   # before the node starts; at boot: hugepagesz=2M hugepages={pages}", host: checkHuge},
 		{ID: "pcie.width", Layer: L2, Reads: "current_link_width and max_link_width", Rule: "PASS at full width; WARN below",
 			Why: "a slot that is too narrow cannot take what the wire brings, and the adapter pauses the switch",
 			Fix: "put the adapter in a slot with all its lanes, reseat it, and look at: lspci -vv -s {pci} | grep LnkSta", port: inSlot(checkWidth)},
@@ -34,7 +34,7 @@ func limitChecks() []Check {
 			Fix: "set the slot's speed in the firmware setup, reseat the adapter, and look at: lspci -vv -s {pci} | grep LnkSta", port: inSlot(checkSpeed)},
 		{ID: "pcie.read-request", Layer: L2, Reads: "configuration space, Device Control (root)", Rule: "PASS from 512 bytes; WARN below",
 			Why: "small read requests starve the adapter of data to send",
-			Fix: "setpci -s {pci} CAP_EXP+8.w=5000:7000   (4096 bytes)", port: inSlot(checkReadReq)},
+			Fix: "setpci -s {pci} CAP_EXP+8.w=5000:7000   # 4096 bytes", port: inSlot(checkReadReq)},
 		{ID: "pcie.acs", Layer: L2, Reads: "configuration space of the bridges above (root)", Rule: "PASS without redirect; WARN with it",
 			Why: "transfers straight between a GPU and the adapter take the way through the root complex; shards do not need them",
 			Fix: "turn ACS off in the firmware setup, or after each start: setpci -s BRIDGE ECAP_ACS+6.w=0000", port: inSlot(checkACS)},
@@ -127,7 +127,7 @@ func times(a, b uint64) uint64 {
 	return low
 }
 
-// hugePages is how many pages of 2 MiB hold the pools of all rails.
+// hugePages is how many pages of 2 MiB hold the pool. All rails register the same memory.
 func (s *subject) hugePages() uint64 {
 	const page = 2 << 20
 	pool := uint64(max(s.host.pool(s.opt), 0))
@@ -135,7 +135,13 @@ func (s *subject) hugePages() uint64 {
 	if pool%page > 0 {
 		pages++
 	}
-	return times(pages, uint64(s.host.rails(s.opt)))
+	return pages
+}
+
+// hugePagesToReserve is the value of nr_hugepages that makes room for the pool beside the pages already in use.
+func (s *subject) hugePagesToReserve() uint64 {
+	total, free := max(s.host.Limits.HugeTotal.Value, 0), max(s.host.Limits.HugeFree.Value, 0)
+	return max(uint64(total), plus(uint64(max(total-free, 0)), s.hugePages()))
 }
 
 func checkHuge(s *subject) answer {

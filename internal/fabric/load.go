@@ -25,10 +25,11 @@ type LoadSpec struct {
 	Address      string `json:"address"` // picks the GID; empty: the port's first usable one
 	TrafficClass int    `json:"traffic_class"`
 	ServiceLevel int    `json:"service_level"`
-	Bytes        int    `json:"bytes"` // of memory
-	Chunk        int    `json:"chunk"` // bytes of one READ
-	Seed         uint64 `json:"seed"`  // of the pattern that is read
-	Reads        bool   `json:"reads"` // this end pulls; the other one is read from
+	PKey         uint16 `json:"pkey,omitempty"` // InfiniBand partition; 0 is the first full membership
+	Bytes        int    `json:"bytes"`          // of memory
+	Chunk        int    `json:"chunk"`          // bytes of one READ
+	Seed         uint64 `json:"seed"`           // of the pattern that is read
+	Reads        bool   `json:"reads"`          // this end pulls; the other one is read from
 }
 
 // LoadEnd is one end of a flow.

@@ -21,7 +21,7 @@ func Kinds() []Kind {
 		{"loss_total", "Packets lost, repeated or damaged, by the driver's counters of it.", 1,
 			(*Profile).allLoss, true},
 		{"discards_total", "Frames dropped for want of buffers on the lossless priority, or on a port that does not tell priorities apart.", 1,
-			func(p *Profile) []string { return p.EthLoss }, false},
+			(*Profile).discards, false},
 		{"pauses_received_total", "PFC frames from the switch on the lossless priority: it stops this host.", 1,
 			func(p *Profile) []string { return p.PauseRX }, false},
 		{"pauses_sent_total", "PFC frames to the switch on the lossless priority: this host cannot keep up.", 1,

@@ -78,7 +78,10 @@ func newRail(host int, h *Host, d *Device, p *Port, opt Options) (r rail, ok boo
 	r = rail{host: host, device: d.Name, port: p.Number, lifespan: sample.Lifespan,
 		spec: LoadSpec{Device: d.Name, Port: p.Number},
 		end:  End{Host: h.Name, Device: sample.Port, Driver: d.Driver.Value, Priority: sample.Priority, LineMbps: sample.LineMbps, IB: sample.IB}}
+	settings := h.Settings.orDefault()
+	r.spec.ServiceLevel = max(settings.Internode.ServiceLevel, 0)
 	if p.IsInfiniBand() {
+		r.spec.PKey = settings.PKey
 		return r, true, nil
 	}
 	g, err := h.gid(opt, d, p)
@@ -86,7 +89,8 @@ func newRail(host int, h *Host, d *Device, p *Port, opt Options) (r rail, ok boo
 		return rail{}, false, err
 	}
 	r.spec.Address = g.Addr.String()
-	if c, err := p.class(opt); err == nil {
+	r.spec.TrafficClass = max(settings.Internode.TrafficClass, 0) // for a host that shows no class
+	if c, err := h.class(opt, h.inUse(opt, d, p)); err == nil {
 		r.spec.TrafficClass, r.spec.ServiceLevel, r.end.Priority = c.TrafficClass, c.ServiceLevel, c.Priority
 	} else if opt.DSCP >= 0 { // the host does not show a class, and the operator knows it
 		r.spec.TrafficClass = opt.DSCP<<2 | ectBit

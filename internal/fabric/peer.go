@@ -14,7 +14,7 @@ func peerChecks() []Check {
 		{ID: "switch.app", Layer: L5, Reads: "LLDP, APP TLV (root)", Rule: "PASS when the switch gives RoCE (UDP 4791) the same priority; FAIL when another; not judged without an entry",
 			Why: "the switch advertises another priority for RoCE than this host uses",
 			Fix: "on the switch: RoCE v2 (UDP port 4791) to priority {prio}", phys: checkSwitchApp},
-		{ID: "switch.mtu", Layer: L5, Reads: "LLDP, maximum frame size TLV (root)", Rule: "PASS when frames of this host fit; FAIL otherwise; not judged without the TLV",
+		{ID: "switch.mtu", Layer: L5, Reads: "LLDP, maximum frame size TLV (root)", Rule: "PASS when frames of this host fit; WARN when only those of RoCE do; FAIL otherwise; not judged without the TLV",
 			Why: "the switch drops frames that are larger than it takes",
 			Fix: "raise the MTU of the switch port to 9216", phys: checkSwitchMTU},
 	}
@@ -63,17 +63,27 @@ func checkSwitchApp(s *subject) answer {
 	return answer{}
 }
 
-// ethernetHeader is what a frame has beside an interface's MTU: header, VLAN tag, checksum.
-const ethernetHeader = 22
+// Bytes of a frame beyond the MTU.
+const (
+	ethernetOverhead = 18 // header and checksum
+	vlanTagBytes     = 4
+)
 
 func checkSwitchMTU(s *subject) answer {
 	if !s.phys.Switch.OK() || s.phys.Switch.Value.MaxFrame == 0 || !s.phys.MTU.OK() {
 		return answer{}
 	}
-	need, has := s.phys.MTU.Value+ethernetHeader, int64(s.phys.Switch.Value.MaxFrame)
-	read := fmt.Sprintf("frames of up to %d bytes", has)
-	if has < need {
-		return say(Fail, read, fmt.Sprintf("at least %d for MTU %d", need, s.phys.MTU.Value))
+	overhead := int64(ethernetOverhead)
+	if s.iface.Tag() != nil || s.class.Tagged {
+		overhead += vlanTagBytes
+	}
+	mtu, has := s.phys.MTU.Value, int64(s.phys.Switch.Value.MaxFrame)
+	read, want := fmt.Sprintf("frames of up to %d bytes", has), fmt.Sprintf("at least %d for MTU %d", mtu+overhead, mtu)
+	switch {
+	case has < payload(mtu)+roceOverhead+overhead:
+		return say(Fail, read, want)
+	case has < mtu+overhead:
+		return say(Warn, read+": RoCE fits, full-sized TCP frames may not", want)
 	}
 	return pass(read)
 }

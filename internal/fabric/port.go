@@ -45,7 +45,7 @@ func deviceChecks() []Check {
 			Fix: "ip link set {dev} mtu 9000, on every host and on the switch", port: checkMTU},
 		{ID: "port.class-override", Layer: L1, Reads: "/sys/class/infiniband/*/tc/P/traffic_class", Rule: "PASS without an override or with one that leads to the lossless priority; FAIL otherwise",
 			Why: "a global traffic class overrides what queue pairs ask for, and this one is not the lossless class",
-			Fix: "echo 0 > /sys/class/infiniband/{rdma}/tc/{port}/traffic_class, or write the class of the lossless DSCP", port: checkOverride},
+			Fix: "echo -1 > /sys/class/infiniband/{rdma}/tc/{port}/traffic_class   # or {class}, if other programs rely on an override", port: checkOverride},
 	}
 }
 
@@ -170,6 +170,7 @@ func checkGID(s *subject) answer {
 const (
 	roceOverhead = 80
 	fullMTU      = 4096
+	jumboMTU     = 9000
 	minMTU       = 1024
 )
 
@@ -192,6 +193,7 @@ func checkMTU(s *subject) answer {
 	for _, n := range s.port.Netdev {
 		for _, x := range append([]*Netdev{n}, n.Physical()...) {
 			a := mtuOf(x, want)
+			a.fix = strings.Join(n.raiseMTU(jumboMTU), "; ") + "   # on every host, after the switches"
 			if a.verdict > worst.verdict || worst.read == "" {
 				worst = a
 			}
@@ -219,7 +221,6 @@ func mtuOf(n *Netdev, want string) answer {
 	case p < fullMTU:
 		a = say(Warn, read, want)
 	}
-	a.fix = "ip link set " + n.Name + " mtu 9000, on every host and on the switch"
 	return a
 }
 
@@ -233,38 +234,6 @@ func activeMTU(m Reading[int64]) answer {
 		a := say(Warn, read, want)
 		a.fix = "raise the MTU of the subnet or the interface, on every host and on the switch"
 		return a
-	}
-	return pass(read)
-}
-
-// checkOverride reads "Global tclass=106", which vendor drivers write.
-func checkOverride(s *subject) answer {
-	const form = "Global tclass=NUMBER"
-	switch c := s.port.Class; {
-	case s.port.IsInfiniBand(), c.State == Absent, c.State == NotMeasured:
-		return answer{} // other drivers have no such file
-	case !c.OK():
-		return unread(c, form+", or no override")
-	case c.Value == "":
-		return pass("no override")
-	}
-	_, text, found := strings.Cut(s.port.Class.Value, "tclass=")
-	if !found {
-		return say(Unknown, s.port.Class.Value, form)
-	}
-	text, _, _ = strings.Cut(text, "\n")
-	n := 0
-	if _, err := fmt.Sscan(text, &n); err != nil || n < 0 || n > 255 {
-		return say(Unknown, s.port.Class.Value, form)
-	}
-	read := fmt.Sprintf("every queue pair is sent with traffic class %d, DSCP %d", n, n>>2)
-	switch {
-	case n == 0:
-		return pass("no override")
-	case s.noClass != nil:
-		return say(Unknown, read, "a lossless class to compare it with")
-	case n>>2 != s.class.DSCP:
-		return say(Fail, read, fmt.Sprintf("DSCP %d, which leads to priority %d", s.class.DSCP, s.class.Priority))
 	}
 	return pass(read)
 }

@@ -14,9 +14,14 @@ type Profile struct {
 	Drivers []string // kernel drivers of the RDMA device's PCI function
 	Soft    bool     // emulated: right, not fast, and without PFC
 
+	// PriorityFromToS is set if the driver ignores the service level. It derives a priority from the ToS byte and
+	// passes that through the VLAN's egress map (irdma_modify_qp_roce).
+	PriorityFromToS bool
+
 	Loss     []string // hw_counters that grow when packets are lost or damaged
 	LossSide []string // hw_counters that grow with it, and for other reasons too
-	EthLoss  []string // ethtool: frames dropped on the lossless priority or for want of buffers
+	EthLoss  []string // ethtool: frames dropped on the lossless priority
+	PortLoss []string // ethtool: frames dropped on any priority, lossy TCP included
 	PauseRX  []string // ethtool: PFC frames received from the switch
 	PauseTX  []string // ethtool: PFC frames sent to the switch: this host cannot keep up
 	PauseUS  []string // ethtool: microseconds in pause, received
@@ -46,13 +51,13 @@ func profileOf(driver string) *Profile {
 // allLoss are the counters that grow when packets are lost, for other reasons too.
 func (p *Profile) allLoss() []string { return slices.Concat(p.Loss, p.LossSide) }
 
-// storms are the counters of pauses that were too long.
-func (p *Profile) storms() []string { return slices.Concat(p.StormWarn, p.StormError) }
+// discards are all counters of dropped frames.
+func (p *Profile) discards() []string { return slices.Concat(p.EthLoss, p.PortLoss) }
 
 // counts are the names of all counters of interfaces, with every priority in place of {prio}.
 func (p *Profile) counts() map[string]bool {
 	out := map[string]bool{}
-	for _, names := range [][]string{p.EthLoss, p.PauseRX, p.PauseTX, p.PauseUS, p.Bytes, p.StormWarn, p.StormError, p.Link} {
+	for _, names := range [][]string{p.EthLoss, p.PortLoss, p.PauseRX, p.PauseTX, p.PauseUS, p.Bytes, p.StormWarn, p.StormError, p.Link} {
 		for prio := range priorities {
 			for _, n := range expand(names, prio) {
 				out[n] = true

@@ -13,36 +13,36 @@ func qosChecks() []Check {
 	return []Check{
 		{ID: "qos.dcb", Layer: L3, Reads: "dcbnl, DCB_CMD_IEEE_GET", Rule: "PASS when the driver answers; UNKNOWN otherwise",
 			Why: "the driver does not show its priorities to the kernel, so nothing here can tell whether they are lossless",
-			Fix: "look with the vendor's tool, and set OBJ_RDMA_TRAFFIC_CLASS yourself", phys: checkDCB},
+			Fix: "look with the vendor's tool, and set OBJ_RDMA_TRAFFIC_CLASS and OBJ_S3_RDMA_TRAFFIC_CLASS yourself", phys: checkDCB},
 		{ID: "qos.pfc", Layer: L3, Reads: "dcbnl, struct ieee_pfc", Rule: "PASS with PFC on one priority other than 0; WARN with several; FAIL with none, all, or 0 alone",
 			Why: "without PFC on the priority of RoCE a full buffer drops packets; with PFC on everything one slow receiver stops all traffic",
-			Fix: "dcb pfc set dev {dev} prio-pfc all:off {prio}:on", phys: withDCB(checkPFC)},
+			Fix: "dcb pfc set dev {dev} prio-pfc all:off {prio}:on", phys: planned(withDCB(checkPFC))},
 		{ID: "qos.class", Layer: L3, Reads: "PFC, trust, APP table", Rule: "PASS when one class follows; WARN when --dscp names another than objstore chooses by itself; FAIL otherwise",
 			Why: "objstore does not find out by itself how its packets have to be marked to travel without loss",
-			Fix: "leave PFC on one priority and lead one DSCP to it: dcb pfc set dev {dev} prio-pfc all:off {prio}:on; dcb app replace dev {dev} dscp-prio {dscp}:{prio}", iface: checkClass},
+			Fix: nameTheClass, iface: planned(checkClass)},
 		{ID: "qos.trust", Layer: L3, Reads: "qos/trust, APP trust table, or what the APP table implies", Rule: "PASS for DSCP, or PCP on a VLAN; FAIL for PCP on untagged traffic",
 			Why: "untagged packets have no PCP, so RoCE rides on priority 0, without PFC",
-			Fix: "dcb app replace dev {dev} dscp-prio {dscp}:{prio}", phys: withDCB(checkTrust)},
+			Fix: "dcb app add dev {dev} dscp-prio {dscp}:{prio}", phys: planned(withDCB(checkTrust))},
 		{ID: "qos.dscp", Layer: L3, Reads: "dcbnl, APP table", Rule: "PASS when the DSCP of RoCE leads to the priority with PFC; FAIL otherwise",
 			Why: "packets marked for RoCE land on a priority without PFC",
-			Fix: "dcb app replace dev {dev} dscp-prio {dscp}:{prio}", phys: withDCB(checkDSCP)},
+			Fix: "dcb app add dev {dev} dscp-prio {dscp}:{prio}", phys: planned(withDCB(checkDSCP))},
 		{ID: "qos.buffer", Layer: L3, Reads: "dcbnl, struct dcbnl_buffer", Rule: "PASS when the lossless priority has a receive buffer of its own; FAIL when it has none or shares it with a priority without PFC",
 			Why: "in a lossy buffer packets are dropped before PFC can pause the switch",
-			Fix: "dcb buffer set dev {dev} prio-buffer all:0 {prio}:1", phys: ofPriority(checkBuffer)},
+			Fix: "dcb buffer set dev {dev} prio-buffer all:0 {prio}:1", phys: planned(ofPriority(checkBuffer))},
 		{ID: "qos.ets", Layer: L3, Reads: "dcbnl, struct ieee_ets", Rule: "PASS when the lossless priority has a traffic class of its own with bandwidth; WARN when shared; FAIL with 0 %",
 			Why: "a class that is shared with other traffic stops it too when paused; one without bandwidth starves",
-			Fix: "dcb ets set dev {dev} prio-tc all:0 {prio}:{prio} tc-tsa all:ets tc-bw all:0 0:50 {prio}:50", phys: ofPriority(checkETS)},
+			Fix: "dcb ets set dev {dev} prio-tc all:0 {prio}:1 tc-tsa all:strict 0:ets 1:ets tc-bw all:0 0:50 1:50", phys: planned(ofPriority(checkETS))},
 		{ID: "qos.maxrate", Layer: L3, Reads: "dcbnl, struct ieee_maxrate", Rule: "PASS without a rate limit; WARN with one; UNKNOWN where one may be that of the lossless priority",
 			Why: "RoCE is held below the speed of the link", Fix: "dcb maxrate set dev {dev} tc-maxrate all:0", phys: ofPriority(checkMaxrate)},
 		{ID: "qos.pause", Layer: L3, Reads: "ethtool -a", Rule: "PASS when global pause is off; FAIL when on",
 			Why: "802.3x pause stops every priority, and most adapters turn PFC off while it is on",
-			Fix: "ethtool -A {dev} autoneg off rx off tx off", phys: checkPause},
+			Fix: "ethtool -A {dev} autoneg off rx off tx off", phys: planned(checkPause)},
 		{ID: "qos.dcbx", Layer: L3, Reads: "dcbnl, DCB_CMD_GDCBX", Rule: "PASS when the host owns the settings; WARN when firmware does",
 			Why: "the adapter's firmware negotiates with the switch and may overwrite what the host sets",
-			Fix: "turn the firmware's DCBX off with the vendor's tool", phys: withDCB(checkDCBX)},
+			Fix: "turn the firmware's DCBX off with the vendor's tool", phys: planned(withDCB(checkDCBX))},
 		{ID: "qos.lldp-agent", Layer: L3, Reads: "ethtool --show-priv-flags", Rule: "PASS when the firmware's LLDP agent is off; WARN when on",
 			Why: "the firmware's agent takes LLDP frames before the host sees them, refuses settings of the host, and may apply the switch's",
-			Fix: "ethtool --set-priv-flags {dev} fw-lldp-agent off", phys: checkAgent},
+			Fix: "ethtool --set-priv-flags {dev} fw-lldp-agent off", phys: planned(checkAgent)},
 		{ID: "qos.lldpad", Layer: L3, Reads: "/run/lldpad.pid", Rule: "PASS when lldpad does not run; WARN when it does",
 			Why: "lldpad may overwrite DCB settings with what the switch offers",
 			Fix: "systemctl disable --now lldpad, or configure PFC in it: lldptool -T -i {dev} -V PFC enabled={prio}", host: checkLLDPAD},
@@ -54,9 +54,9 @@ func qosChecks() []Check {
 			Fix: "ethtool --set-tunable {dev} pfc-prevention-tout auto", phys: checkStormPrevention},
 		{ID: "qos.bond", Layer: L3, Reads: "bonding/slaves and DCB of each", Rule: "PASS when all slaves are up and lossless in the same class; FAIL when one differs; WARN when one is down",
 			Why: "packets leave by any slave, and one that is set otherwise loses them",
-			Fix: "set all slaves of {iface} the same: PFC on {prio}, DSCP {dscp} to {prio}, MTU", iface: checkBond},
-		{ID: "qos.vlan", Layer: L3, Reads: "/proc/net/vlan (root)", Rule: "where PCP decides: PASS with an egress map to the lossless priority; WARN without",
-			Why: "connections that the kernel makes (rdma_cm) are tagged by the egress map, and land on priority 0 without it",
+			Fix: "set all slaves of {iface} the same: PFC on {prio}, DSCP {dscp} to {prio}, MTU", iface: planned(checkBond)},
+		{ID: "qos.vlan", Layer: L3, Reads: "/proc/net/vlan (root)", Rule: "where PCP decides: PASS with an egress map to the lossless priority; WARN without; on irdma in DSCP mode, FAIL without",
+			Why: "connections that the kernel makes (rdma_cm), and all on irdma, are tagged by the egress map, and land on priority 0 without it",
 			Fix: "ip link set {iface} type vlan egress {prio}:{prio}", iface: checkVLAN},
 	}
 }
@@ -91,7 +91,10 @@ func checkPFC(s *subject, d *DCB) answer {
 	case p.Cap > 0 && len(prios) > int(p.Cap):
 		return say(Fail, fmt.Sprintf("%s, and the adapter can have it on %d", read, p.Cap), want)
 	case len(prios) > 1:
-		return say(Warn, read, want)
+		a, plan := say(Warn, read, want), s.plan()
+		plan.onlyPrio = true
+		a.fix = plan.fix(s.iface) + "   # if other traffic needs PFC too, use --accept qos.pfc instead; --dscp selects another class than that of priority {prio}"
+		return a
 	}
 	return pass(read)
 }
@@ -112,9 +115,13 @@ func checkClass(s *subject) answer {
 	if s.opt.DSCP >= 0 && c.DSCP != s.opt.DSCP {
 		return say(Fail, fmt.Sprintf("DSCP %d leads to priority %d", c.DSCP, c.Priority), fmt.Sprintf("DSCP %d", s.opt.DSCP))
 	}
-	if auto, err := s.iface.class(); err == nil && auto != c {
-		a := say(Warn, fmt.Sprintf("objstore chooses DSCP %d by itself", auto.DSCP), fmt.Sprintf("DSCP %d, which leads to priority %d too", c.DSCP, c.Priority))
-		a.fix = fmt.Sprintf("OBJ_RDMA_TRAFFIC_CLASS=%d on every node, then --accept qos.class", c.TrafficClass)
+	m := s.host.Settings.orDefault().Internode
+	_, forced := s.port.forcedClass()
+	if used, err := s.iface.resolve(m.TrafficClass, m.ServiceLevel); err != nil || s.opt.DSCP >= 0 && used.DSCP != c.DSCP && !forced {
+		a := say(Warn, fmt.Sprintf("objstore's settings select DSCP %d", used.DSCP), fmt.Sprintf("DSCP %d, which leads to priority %d", c.DSCP, c.Priority))
+		if a.fix = nameTheClass; err != nil {
+			a.read = oerr.Message(err)
+		}
 		return a
 	}
 	return pass(fmt.Sprintf("priority %d, DSCP %d, traffic class %d", c.Priority, c.DSCP, c.TrafficClass))
@@ -131,7 +138,7 @@ func checkTrust(s *subject, d *DCB) answer {
 	if trust == trustDSCP {
 		return pass("trusts DSCP, " + from)
 	}
-	if s.iface.Tag() != nil {
+	if s.iface.Tag() != nil || s.class.Tagged {
 		return pass("trusts PCP, " + from + ", and the traffic is tagged")
 	}
 	return say(Fail, "trusts "+strings.ToUpper(trust)+", "+from+", and the traffic is not tagged", "trust in DSCP")
@@ -164,7 +171,7 @@ func orNone(s string) string {
 
 // lossless is the priority that settings of one have to fit, or false where there is none.
 func (s *subject) lossless() (int, bool) {
-	if s.noClass == nil && s.phys.DCB.OK() && len(s.iface.Physical()) == 1 {
+	if s.noClass == nil && s.phys.DCB.OK() {
 		return s.class.Priority, true
 	}
 	if c, err := s.phys.classOf(s.iface.Tag()); err == nil {
@@ -225,6 +232,9 @@ func checkETS(d *DCB, prio int) answer {
 	if e.Algorithm[class] == algorithmStrict {
 		return pass(fmt.Sprintf("traffic class %d, strict", class))
 	}
+	if e.Algorithm[class] != algorithmETS {
+		return pass(fmt.Sprintf("traffic class %d, scheduled by the adapter", class))
+	}
 	return pass(fmt.Sprintf("traffic class %d, %d %%", class, e.Bandwidth[class]))
 }
 
@@ -271,8 +281,12 @@ func checkDCBX(s *subject, d *DCB) answer {
 	switch {
 	case !owner.OK():
 		return unread(owner, want)
-	case owner.Value&DCBXManaged != 0:
-		return say(Warn, fmt.Sprintf("the adapter's firmware (mode %#02x)", owner.Value), want)
+	case s.phys.firmwareOwnsDCB():
+		a := say(Warn, fmt.Sprintf("the adapter's firmware (mode %#02x)", owner.Value), want)
+		if s.profile.Name == profileBNXT { // the mode is stored in NVRAM
+			a.fix = s.profile.Fix["qos.dcbx"]
+		}
+		return a
 	case d.ETS != nil && d.ETS.Willing:
 		return say(Warn, "the host, willing to take over what the switch offers", "the host, not willing")
 	}
@@ -377,13 +391,15 @@ func checkBond(s *subject) answer {
 		if !p.DCB.OK() || !p.MTU.OK() || !p.State.OK() {
 			dark = append(dark, p.Name)
 		}
-		if p.DCB.OK() {
+		if p.DCB.OK() && s.noClass != nil {
 			if _, err := p.classOf(s.iface.Tag()); err != nil {
 				return say(Fail, oerr.Message(err), want)
 			}
 		}
 		if p.MTU.OK() && phys[0].MTU.OK() && p.MTU.Value != phys[0].MTU.Value {
-			return say(Fail, fmt.Sprintf("%s has MTU %d, %s has %d", phys[0].Name, phys[0].MTU.Value, p.Name, p.MTU.Value), want)
+			a := say(Fail, fmt.Sprintf("%s has MTU %d, %s has %d", phys[0].Name, phys[0].MTU.Value, p.Name, p.MTU.Value), want)
+			a.fix = strings.Join(s.iface.raiseMTU(max(p.MTU.Value, phys[0].MTU.Value)), "; ")
+			return a
 		}
 	}
 	if s.noClass != nil && !slices.ContainsFunc(phys, func(p *Netdev) bool { return !p.DCB.OK() }) {
@@ -404,15 +420,27 @@ func checkBond(s *subject) answer {
 
 func checkVLAN(s *subject) answer {
 	v := s.iface.Tag()
-	if v == nil || s.noClass != nil || !s.class.Tagged {
+	severity := Warn
+	switch fromToS := s.profile.PriorityFromToS; {
+	case v == nil, s.noClass != nil, !fromToS && !s.class.Tagged:
 		return answer{}
+	case fromToS && s.class.Tagged && socketPriority(s.class.TrafficClass) == s.class.Priority:
+		return pass("the ToS selects the lossless priority with or without the egress map")
+	case fromToS && s.class.Tagged:
+		a := say(Warn, "the priority comes from the egress map, which older irdma drivers ignore", "DSCP mode")
+		plan := s.plan()
+		plan.dscp, plan.keepPCP = s.class.TrafficClass>>2, false
+		a.fix = plan.fix(s.iface)
+		return a
+	case fromToS:
+		severity = Fail // irdma passes the DSCP's priority through the map too
 	}
 	want := fmt.Sprintf("an egress map with %d:%d", s.class.Priority, s.class.Priority)
 	if !v.Egress.OK() {
 		return unread(v.Egress, want)
 	}
 	if v.Egress.Value[s.class.Priority] != s.class.Priority {
-		return say(Warn, fmt.Sprintf("VLAN %d sends priority %d with PCP %d", v.ID, s.class.Priority, v.Egress.Value[s.class.Priority]), want)
+		return say(severity, fmt.Sprintf("VLAN %d sends priority %d with PCP %d", v.ID, s.class.Priority, v.Egress.Value[s.class.Priority]), want)
 	}
 	return pass(fmt.Sprintf("VLAN %d, priority %d with PCP %d", v.ID, s.class.Priority, s.class.Priority))
 }

@@ -36,6 +36,7 @@ func (s System) ReadHost(ctx context.Context, process int) *Host {
 // GIDs than gap unused entries in a row: each entry is two files, and devices have up to 1024.
 func (s System) readDevices(ctx context.Context, gap int) *Host {
 	h := &Host{Name: s.Name, Own: s.Name, Taken: s.Now().UTC(), Devices: s.Root.Names(classRDMA), Skipped: []Skipped{}}
+	h.Settings = s.Settings.orDefault()
 	if s.Node != nil {
 		h.Node = s.Node()
 	}
@@ -222,6 +223,9 @@ func (h *Host) Facts() map[string]string {
 		for _, p := range d.Port {
 			port := portName(d, p) + " "
 			out[port+"rate"] = fact(p.Rate)
+			if class, forced := p.forcedClass(); forced {
+				out[port+"class override"] = strconv.Itoa(class)
+			}
 			var gids []string
 			for _, g := range p.GIDs {
 				if g.Usable() {

@@ -8,13 +8,21 @@ import (
 
 const capIPCLock = 14 // bit of CapEff
 
+// hugePagesDir names the page size. vm.nr_hugepages counts pages of the default size, which is 512 MiB on arm64 with
+// 64 KiB base pages.
+const hugePagesDir = "sys/kernel/mm/hugepages/hugepages-2048kB"
+
 // limits reads what bounds a process (0: this one) and the machine's huge pages.
 func (s System) limits(process int) Limits {
 	name := "self"
 	if process > 0 {
 		name = strconv.Itoa(process)
 	}
-	l := Limits{Process: name, HugeFree: s.Root.Int("sys/kernel/mm/hugepages/hugepages-2048kB/free_hugepages")}
+	l := Limits{Process: name, HugeFree: s.Root.Int(hugePagesDir + "/free_hugepages"), HugeTotal: s.Root.Int(hugePagesDir + "/nr_hugepages")}
+	l.Uptime = then(s.Root.Text("proc/uptime"), func(t string) Reading[int64] {
+		seconds, _, _ := strings.Cut(t, ".")
+		return ask("/proc/uptime", func() (int64, error) { return strconv.ParseInt(seconds, 10, 64) })
+	})
 	text := s.Root.Text("proc/" + name + "/limits")
 	l.Memlock, l.Nofile = limit(text, "Max locked memory"), limit(text, "Max open files")
 	l.LockAny = then(s.Root.Text("proc/"+name+"/status"), func(t string) Reading[bool] {

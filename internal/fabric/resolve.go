@@ -42,7 +42,11 @@ func (s System) ResolveClass(ctx context.Context, netdev string, trafficClass, s
 	n, err := s.netdev(ctx, netdev)
 	switch {
 	case err == nil:
-		return n.resolve(trafficClass, serviceLevel)
+		c, err := n.resolve(trafficClass, serviceLevel)
+		if oerr.Is(err, oerr.InvalidArgument) {
+			err = oerr.Errorf(op, oerr.InvalidArgument, "%s (objstore pfc-check host prints the fix)", oerr.Message(err))
+		}
+		return c, err
 	case trafficClass == Auto:
 		return explicitClass(trafficClass, serviceLevel), oerr.E(op, oerr.Unavailable, err)
 	}

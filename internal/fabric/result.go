@@ -32,7 +32,7 @@ type Report struct {
 	Taken    time.Time         `json:"taken"`
 	Mode     string            `json:"mode"` // host, cluster or active
 	Hosts    []string          `json:"hosts"`
-	Accepted []string          `json:"accepted"` // checks whose outcome does not count, as given
+	Accepted []string          `json:"accepted"` // checks and findings whose outcome does not count, as given
 	Results  []Result          `json:"results"`  // worst first
 	Skipped  []SkippedOn       `json:"skipped"`
 	Facts    map[string]string `json:"facts"` // the configuration that was judged: what a later run is compared with
@@ -50,7 +50,7 @@ type Options struct {
 	DSCP     int      // the only DSCP that passes; -1 is any
 	Pool     int64    // bytes of registered memory for each rail
 	Devices  []string // device[:port][@address] that objstore is to use, as in its settings; empty: every active port
-	Accept   []string // checks whose WARN, INCONCLUSIVE or UNKNOWN does not count; FAIL always does
+	Accept   []string // checks and findings that do not count, from ParseAccept
 }
 
 // MaxPool is the largest registered memory of a rail that can be asked about, in bytes: 64 TiB, more than a machine has.
@@ -97,11 +97,6 @@ func (r *Report) settle() {
 	})
 }
 
-// accepts reports a finding that does not count.
-func (r *Report) accepts(x Result) bool {
-	return x.Verdict != Fail && x.Verdict != Pass && slices.Contains(r.Accepted, x.Check)
-}
-
 // worst is the verdict that follows from the findings: the worst that counts, and FAIL of nothing at all.
 func (r *Report) worst() Verdict {
 	v := Verdict(0)
@@ -131,6 +126,9 @@ func (r *Result) mean(c Check) {
 		return
 	}
 	r.Meaning, r.Fix = c.Why, c.Fix
+	if r.Verdict == Warn {
+		r.Meaning = cmp.Or(c.WhyWarn, c.Why)
+	}
 	if r.Verdict == Unknown {
 		r.Meaning = "it cannot be seen from here. If it is not as expected: " + c.Why
 	}

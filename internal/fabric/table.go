@@ -16,6 +16,7 @@ const (
 type group struct {
 	Result
 	where []string
+	names []string // of the first FAILs, for --accept
 }
 
 // WriteTable writes a report for people: the verdict, then what is wrong, worst first and equal findings of many hosts as
@@ -71,7 +72,7 @@ func groups(results []Result) []*group {
 	var out []*group
 	at := map[string]*group{}
 	for _, x := range results {
-		key := strings.Join([]string{x.Check, x.Layer, x.Verdict.String(), fmt.Sprint(x.Accepted), x.Read, x.Expected}, "\x00")
+		key := strings.Join([]string{x.Check, x.Layer, x.Verdict.String(), fmt.Sprint(x.Accepted), x.Read, x.Expected, x.Fix}, "\x00")
 		g := at[key]
 		if g == nil {
 			g = &group{Result: x}
@@ -79,6 +80,9 @@ func groups(results []Result) []*group {
 			out = append(out, g)
 		}
 		g.where = append(g.where, strings.TrimSpace(x.Host+" "+x.Subject))
+		if x.Verdict == Fail && len(g.names) < maxNamed {
+			g.names = append(g.names, x.Name())
+		}
 	}
 	return out
 }
@@ -102,7 +106,7 @@ func (g *group) write(b *strings.Builder) {
 		return
 	}
 	fmt.Fprintf(b, "\n%s  %s %s  %s\n", verdict, g.Layer, g.Check, where)
-	for _, line := range []struct{ name, text string }{{"read", g.Read}, {"expected", g.Expected}, {"means", g.Meaning}, {"fix", g.Fix}} {
+	for _, line := range []struct{ name, text string }{{"read", g.Read}, {"expected", g.Expected}, {"means", g.Meaning}, {"fix", g.Fix}, {"name", strings.Join(g.names, ",")}} {
 		if line.text != "" {
 			fmt.Fprintf(b, "      %-9s %s\n", line.name, line.text)
 		}

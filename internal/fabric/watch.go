@@ -18,16 +18,16 @@ const (
 // watchChecks are what watch says about growth between two samples.
 func watchChecks() []Check {
 	return []Check{
-		{ID: "watch.loss", Layer: L3, Reads: "growth of hw_counters", Rule: "PASS without growth; FAIL with; UNKNOWN when none can be read",
-			Why: "RoCE packets are being lost: the fabric is not lossless now", Fix: "find the lossy hop: the discards of each switch port on the way"},
-		{ID: "watch.discards", Layer: L3, Reads: "growth of ethtool counters", Rule: "PASS without growth; FAIL with",
-			Why: "this host drops frames for want of buffers", Fix: "check PFC of the switch port, its headroom, and the cable length set here"},
+		{ID: "watch.loss", Layer: L3, Reads: "growth of hw_counters", Rule: "PASS without growth; FAIL with; WARN when only ambiguous counters grow; UNKNOWN when none can be read",
+			Why: "RoCE packets are being lost: the fabric is not lossless now", WhyWarn: ambiguousGrowth, Fix: "find the lossy hop: the discards of each switch port on the way"},
+		{ID: "watch.discards", Layer: L3, Reads: "growth of ethtool counters", Rule: "PASS without growth; FAIL on the lossless priority; WARN for counters of the whole port",
+			Why: "this host drops frames for want of buffers", WhyWarn: ambiguousGrowth, Fix: "check PFC of the switch port, its headroom, and the cable length set here"},
 		{ID: "watch.paused", Layer: L3, Reads: "growth of pause time or frames received", Rule: "PASS below 1 % of the time; WARN from there; FAIL from 5 %; UNKNOWN when not measured",
 			Why: "the switch stops this host: some receiver cannot keep up", Fix: "look for the host that sends pauses (watch.pausing) and for congestion on the switch; check that ECN is on"},
 		{ID: "watch.pausing", Layer: L3, Reads: "growth of pause frames sent", Rule: "PASS without growth; WARN with",
 			Why: "this host stops the switch, and everybody who sends to it", Fix: "check PCIe, huge pages, IOMMU and NUMA of this host"},
-		{ID: "watch.storm", Layer: L3, Reads: "growth of storm counters", Rule: "PASS without growth; FAIL with",
-			Why: "the adapter paused for so long that it was stopped, and drops", Fix: "find what stalls this host"},
+		{ID: "watch.storm", Layer: L3, Reads: "growth of storm counters", Rule: "PASS without growth; WARN for a warning; FAIL when the adapter gave up pausing",
+			Why: "the adapter paused for so long that it was stopped, and drops", WhyWarn: "the adapter paused the switch for a long time", Fix: "find what stalls this host"},
 		{ID: "watch.link", Layer: L3, Reads: "port state, growth of link counters", Rule: "PASS while the link is up and clean; FAIL otherwise",
 			Why: "the link is down, or damages frames", Fix: "clean or replace cable and optics"},
 		{ID: "watch.drift", Layer: L3, Reads: "the configuration, compared with that at the start of watch", Rule: "PASS while it is the same; WARN otherwise",
@@ -93,7 +93,7 @@ func portSample(h *Host, d *Device, p *Port, now time.Time, opt Options) PortSam
 	ps := PortSample{Port: portName(d, p), Driver: d.Driver.Value, Priority: rocePriority,
 		Lifespan: p.Lifespan.Value, IB: p.IsInfiniBand(), Used: h.Node != nil && d.is(p, h.Node.Rails...),
 		Sample: Sample{Taken: now, Active: p.active(), HW: p.Counters}}
-	if c, err := p.class(opt); err == nil {
+	if c, err := h.class(opt, h.inUse(opt, d, p)); err == nil {
 		ps.Priority = c.Priority
 	}
 	if opt.Priority > 0 {
@@ -120,15 +120,23 @@ func Watch(host string, before, after PortSample) []Result {
 		profile: profileOf(after.Driver)}
 	w := &watcher{end: &e, checks: byID(watchChecks()), seconds: after.Sample.Taken.Sub(before.Sample.Taken).Seconds()}
 	w.link()
-	w.growth("watch.loss", e.hw(e.profile.allLoss()), Fail, true)
+	w.growth("watch.loss", e.hw(e.profile.allLoss()), failIfGrown(e.hw(e.profile.Loss)), true)
 	if after.IB {
 		return w.out // pauses are Ethernet's
 	}
-	w.growth("watch.discards", e.eth(e.profile.EthLoss), Fail, len(e.profile.EthLoss) > 0)
+	w.growth("watch.discards", e.eth(e.profile.discards()), failIfGrown(e.eth(e.profile.EthLoss)), len(e.profile.discards()) > 0)
 	w.growth("watch.pausing", e.eth(e.profile.PauseTX), Warn, false)
-	w.growth("watch.storm", e.eth(e.profile.storms()), Fail, false)
+	w.growth("watch.storm", e.eth(slices.Concat(e.profile.StormWarn, e.profile.StormError)), failIfGrown(e.eth(e.profile.StormError)), false)
 	w.paused()
 	return w.out
+}
+
+// failIfGrown returns Fail if a counter that proves loss has grown, and Warn otherwise.
+func failIfGrown(proof taken) Verdict {
+	if proof.sum() > 0 {
+		return Fail
+	}
+	return Warn
 }
 
 type watcher struct {

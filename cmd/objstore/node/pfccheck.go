@@ -75,6 +75,7 @@ func (n *node) startQuestions() {
 func (n *node) fabricSystem() fabric.System {
 	sys := fabric.Live()
 	sys.Node, sys.Fallbacks = n.fabricFacts, n.fallbackCounts
+	sys.Settings = fabric.SettingsOf(n.cfg.Settings)
 	return sys
 }
 

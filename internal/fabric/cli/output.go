@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"objstore/internal/fabric"
+	"objstore/internal/oerr"
 )
 
 // judging are the flags that say what is expected and where the report goes.
@@ -39,7 +40,7 @@ func (j *judging) flags(c *cobra.Command) {
 	f.IntVar(&j.priority, "priority", 0, "the only lossless `priority` that passes, 1 to 7; 0: any, as long as it is consistent")
 	f.IntVar(&j.dscp, "dscp", -1, "the only `DSCP` of RoCE that passes, 0 to 63; -1: any that leads to the lossless priority")
 	f.StringSliceVar(&j.devices, "devices", nil, "`devices` that objstore is to use, as in OBJ_RDMA_DEVICES; empty: every active port")
-	f.StringSliceVar(&j.accept, "accept", nil, "`checks` whose WARN, INCONCLUSIVE or UNKNOWN does not count; it is recorded")
+	f.StringSliceVar(&j.accept, "accept", nil, "`names` that do not count: CHECK covers all but FAIL, CHECK@HOST[/SUBJECT] covers one finding, FAIL included")
 }
 
 // hostFlags are those of the commands that judge whole hosts.
@@ -60,10 +61,12 @@ func (j *judging) options() (fabric.Options, error) {
 	if j.pool < 1 || j.pool > fabric.MaxPool {
 		problems = append(problems, fmt.Errorf("--pool: read %d, expected 1 to %d", j.pool, int64(fabric.MaxPool)))
 	}
-	for _, id := range j.accept {
-		if _, err := fabric.Find(id); err != nil {
-			problems = append(problems, fmt.Errorf("--accept: no check is called %q (pfc-check explain)", id))
+	for i, value := range j.accept {
+		name, err := fabric.ParseAccept(value)
+		if err != nil {
+			problems = append(problems, fmt.Errorf("--accept: %s", oerr.Message(err)))
 		}
+		j.accept[i] = name
 	}
 	devices := make([]string, len(j.devices))
 	for i, d := range j.devices {
@@ -105,6 +108,9 @@ func (j *judging) report(e Env, r *fabric.Report) error {
 		err = writeJSON(e.Out, r)
 	} else {
 		err = r.WriteTable(e.Out, j.all)
+	}
+	for _, problem := range r.AcceptErrors() {
+		fmt.Fprintln(e.Err, "--accept:", problem)
 	}
 	if j.prometheus != "" {
 		err = errors.Join(err, fabric.ReplaceFile(j.prometheus, r.WritePrometheus))

@@ -51,6 +51,8 @@ type description struct {
 	GID      string   `json:"gid"`
 	LID      uint16   `json:"lid"`
 	InfBand  bool     `json:"infiniband"`
+	GRH      bool     `json:"grh,omitempty"`  // the port requires a global route header
+	PKey     uint16   `json:"pkey,omitempty"` // 0 from older versions
 	MTU      uint8    `json:"mtu"`
 	RdAtomic int      `json:"rd_atomic"`
 	QPN      []uint32 `json:"qpn"`
@@ -113,7 +115,11 @@ func (e *end) queues() error {
 	if err != nil {
 		return err
 	}
-	d.GID = g.GID.String()
+	pkeyIndex, pkey, err := e.dev.FindPKey(e.spec.Port, e.spec.PKey)
+	if err != nil {
+		return err
+	}
+	d.GID, d.GRH, d.PKey = g.GID.String(), p.GRHRequired, pkey
 	access := verbs.Access(0)
 	if !e.spec.Reads {
 		access = verbs.AccessRemoteRead
@@ -129,7 +135,7 @@ func (e *end) queues() error {
 			return err
 		}
 		e.qps = append(e.qps, q)
-		if err := q.Init(verbs.InitAttr{Port: e.spec.Port, Access: access}); err != nil {
+		if err := q.Init(verbs.InitAttr{Port: e.spec.Port, PKeyIndex: pkeyIndex, Access: access}); err != nil {
 			return err
 		}
 		d.QPN, d.PSN = append(d.QPN, q.Num()), append(d.PSN, rand.Uint32()&psnMask)
@@ -176,6 +182,9 @@ func parse(b []byte, e *end) (description, error) {
 		return p, fmt.Errorf("the other end has %d queue pairs, %d bytes, %d READs (InfiniBand: %t), expected %d, %d, 1 to %d (%t)",
 			len(p.QPN), p.Bytes, p.RdAtomic, p.InfBand, len(e.qps), e.spec.Bytes, maxRdAtomic, e.self.InfBand)
 	}
+	if p.InfBand && p.PKey != 0 && !verbs.PKeysMatch(p.PKey, e.self.PKey) {
+		return p, fmt.Errorf("the ends have P_Keys %#04x and %#04x, expected one partition with a full member: set OBJ_RDMA_PKEY on both hosts", e.self.PKey, p.PKey)
+	}
 	return p, nil
 }
 
@@ -195,7 +204,7 @@ func (e *end) Connect(_ context.Context, peer []byte) error {
 		return oerr.Wrap(op, err)
 	}
 	e.peer = p
-	path := verbs.Path{Port: e.spec.Port, GIDIndex: mine.Index, DGID: gid, Global: !p.InfBand, TrafficClass: uint8(e.spec.TrafficClass),
+	path := verbs.Path{Port: e.spec.Port, GIDIndex: mine.Index, DGID: gid, Global: !p.InfBand || p.GRH || e.self.GRH, TrafficClass: uint8(e.spec.TrafficClass),
 		DLID: p.LID, SL: uint8(e.spec.ServiceLevel)}
 	reads := uint8(min(p.RdAtomic, e.self.RdAtomic))
 	for i, q := range e.qps {
