@@ -12,6 +12,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -98,7 +99,7 @@ func start(t *testing.T, n int, env ...string) *cluster {
 	return startEach(t, n, func(int) []string { return env })
 }
 
-// startEach is start with an environment for each node.
+// startEach is start with an environment for each node. It may set the node's double.EnvDevices and envBinary.
 func startEach(t *testing.T, n int, env func(i int) []string) *cluster {
 	t.Helper()
 	c := &cluster{t: t, fabric: double.Need(t), dir: t.TempDir()}
@@ -160,7 +161,7 @@ func (c *cluster) startNode(i, n int, env []string) {
 	if err := os.MkdirAll(nd.dir, 0o700); err != nil {
 		c.t.Fatal(err)
 	}
-	args := []string{c.bin, "server", "--name", fmt.Sprintf("n%d", i+1), "--s3", nd.addr + ":9000", "--admin", nd.addr + ":9001", "--internode", nd.addr + ":9002",
+	args := []string{lookup(env, envBinary, c.bin), "server", "--name", fmt.Sprintf("n%d", i+1), "--s3", nd.addr + ":9000", "--admin", nd.addr + ":9001", "--internode", nd.addr + ":9002",
 		"--gossip", nd.addr + ":7946"}
 	switch {
 	case n > 1 && i == 0:
@@ -190,7 +191,7 @@ func (c *cluster) run(nd *node, args, env []string) {
 	}
 	defer log.Close() // the process has its own
 	// LD_PRELOAD has to reach objstore through nsenter, which is not set-user-id.
-	nd.cmd.Env = append(double.Env(cleanEnv(), double.Lib(), c.fabric, "mlx5_0@"+nd.addr), append([]string{double.EnvFaults + "=" + nd.faults(), "OBJ_DRIVE_BALLAST_BYTES=4MiB", "OBJ_META_GROUPS=2",
+	nd.cmd.Env = append(double.Env(cleanEnv(), double.Lib(), c.fabric, lookup(env, double.EnvDevices, "mlx5_0@"+nd.addr)), append([]string{double.EnvFaults + "=" + nd.faults(), "OBJ_DRIVE_BALLAST_BYTES=4MiB", "OBJ_META_GROUPS=2",
 		"OBJ_DRIVE_RESERVE_BYTES=16MiB"}, env...)...)
 	nd.cmd.Stdout, nd.cmd.Stderr = log, log
 	nd.cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
@@ -201,6 +202,19 @@ func (c *cluster) run(nd *node, args, env []string) {
 		defer close(nd.done)
 		nd.cmd.Wait()
 	}()
+}
+
+// envBinary names another objstore binary for a node.
+const envBinary = "E2E_BINARY"
+
+// lookup returns the last value of a variable in env, or fallback.
+func lookup(env []string, name, fallback string) string {
+	for _, kv := range slices.Backward(env) {
+		if value, ok := strings.CutPrefix(kv, name+"="); ok {
+			return value
+		}
+	}
+	return fallback
 }
 
 func cleanEnv() []string {
