@@ -7,15 +7,17 @@ import (
 	"net/netip"
 	"os"
 	"testing"
-	"time"
 
+	"objstore/internal/patience"
 	"objstore/internal/verbs"
 )
 
 const testKey = 0xffeeddcc
 
 func TestMain(m *testing.M) {
-	os.Exit(Main(m, "mlx5_0@10.77.0.1,mlx5_1@10.77.0.2,mlx5_2@10.77.0.3/1024,rxe0@10.77.0.4"))
+	os.Exit(Main(m, "mlx5_0@10.77.0.1,mlx5_1@10.77.0.2,mlx5_2@10.77.0.3/1024,rxe0@10.77.0.4,"+
+		"dual@10.1.0.1%lo+fd00::1/numa=1/rate=400,dual:2@10.2.0.1,bare@/down/nodc,"+
+		"ib0@/lid=5/pkeys=0x7fff+0x8012,ib1@/lid=6/pkeys=0x7fff+0x0012+0xffff,ib2@/lid=7/grh"))
 }
 
 func must[T any](v T, err error) func(testing.TB) T {
@@ -107,7 +109,7 @@ func (s *side) handle(t *testing.T, to *side) *verbs.AH {
 
 func (s *side) wait(t *testing.T, n int) []verbs.Completion {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), patience.Limit)
 	defer cancel()
 	var out []verbs.Completion
 	for len(out) < n {
