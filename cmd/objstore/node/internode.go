@@ -30,6 +30,7 @@ func (n *node) startInternode(context.Context) error {
 	creds := n.folders.creds
 	var err error
 	n.server, err = wire.NewServer(wire.ServerConfig{Self: n.self, TLS: creds.ServerConfig(n.allow), PeerOf: creds.PeerOf,
+		MaxConns: inboundConnLimit(n.cfg.Settings),
 		Refused: func(reason string, remote net.Addr, err error) {
 			n.metrics.ConnectionRefused(reason)
 			n.cfg.Log.Debug("internode connection refused", "reason", reason, "remote", remote, "error", err)
@@ -84,7 +85,8 @@ func (n *node) startShards(client *wire.Client) error {
 	creds := n.folders.creds
 	tickets := tcp.NewTickets()
 	srvCfg := tcp.ServerConfig{}
-	cliCfg := tcp.Config{Resolve: n.resolve, PeerOf: creds.PeerOf, Caller: client, DialTimeout: n.cfg.Settings.DialTimeout}
+	cliCfg := tcp.Config{Resolve: n.resolve, PeerOf: creds.PeerOf, Caller: client, DialTimeout: n.cfg.Settings.DialTimeout,
+		MaxConns: peerConnLimit(n.cfg.Settings)}
 	n.rdma.configure(n, &srvCfg, &cliCfg)
 	if n.cfg.Settings.ShardTLS {
 		cliCfg.TLS = func(id ident.Node) *tls.Config { return creds.ClientConfig(id, pki.ProtoShard) }
