@@ -142,9 +142,13 @@ func validPort(s string) bool {
 }
 
 func runServer(ctx context.Context, e env, o *serverOptions) error {
-	settings, err := config.Load(e.environ)
+	settings, err := nodeSettings(e, len(o.dirs))
 	if err != nil {
-		return usage(err)
+		return err
+	}
+	log := newLogger(e, settings)
+	for _, warning := range settings.Warnings() {
+		log.Warn(warning)
 	}
 	limitMemory(e, settings)
 	var forsake []ident.Drive
@@ -154,7 +158,7 @@ func runServer(ctx context.Context, e env, o *serverOptions) error {
 	err = node.Run(ctx, node.Config{
 		Settings: settings, Name: o.name, Dirs: o.dirs, S3: o.s3, Admin: o.admin, Internode: o.internode, Gossip: o.gossip,
 		BootstrapExpect: o.expect, Join: o.join, TokenFile: o.tokenFile, AllowSharedDevice: o.sharedDevice, Existing: o.existing, TLSCert: o.tlsCert, TLSKey: o.tlsKey,
-		Forsake: forsake, Version: version, Out: e.out, Log: newLogger(e, settings),
+		Forsake: forsake, Version: version, Out: e.out, Log: log,
 	})
 	if refused := (node.Refused{}); errors.As(err, &refused) {
 		return usage(err)

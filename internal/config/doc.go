@@ -2,6 +2,7 @@
 // not in the table does not exist: an unknown OBJ_ variable is refused by name, and so is a value out of bounds.
 //
 // settings.go has the typed result, table.go the table, load.go reads the environment, show.go prints the effective
-// values. The package imports only the standard library. A *Settings is plain data: read it from anywhere, change it
+// values, derive.go sizes a node for its machine.
+// The package imports only the standard library. A *Settings is plain data: read it from anywhere, change it
 // nowhere after Load.
 package config

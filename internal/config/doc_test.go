@@ -9,15 +9,24 @@ import (
 	"testing"
 )
 
-const (
-	docBegin = "<!-- settings: begin (written by go test ./internal/config -update) -->\n"
-	docEnd   = "<!-- settings: end -->\n"
-)
-
 var update = flag.Bool("update", false, "rewrite the table in the docs")
 
 // TestTheTableInTheDocsIsCurrent compares docs/configuration.md with the table; -update rewrites it.
 func TestTheTableInTheDocsIsCurrent(t *testing.T) {
+	var table strings.Builder
+	table.WriteString("| setting | kind | default | accepted | what it does |\n|---|---|---|---|---|\n")
+	for _, r := range Default().Rows() {
+		bounds := strings.ReplaceAll(r.Bounds, "|", ", ")
+		fmt.Fprintf(&table, "| `%s` | %s | %s | %s | %s |\n", r.Name, r.Kind, dash(r.Default), dash(bounds), r.Help)
+	}
+	checkDocTable(t, "settings", table.String())
+}
+
+// checkDocTable compares the generated section of docs/configuration.md that has this name with table.
+func checkDocTable(t *testing.T, name, table string) {
+	t.Helper()
+	docBegin := "<!-- " + name + ": begin (written by go test ./internal/config -update) -->\n"
+	docEnd := "<!-- " + name + ": end -->\n"
 	path := filepath.Join("..", "..", "docs", "configuration.md")
 	b, err := os.ReadFile(path)
 	if err != nil {
@@ -28,13 +37,7 @@ func TestTheTableInTheDocsIsCurrent(t *testing.T) {
 	if !ok || !ok2 {
 		t.Fatalf("%s: the markers around the table are missing", path)
 	}
-	var table strings.Builder
-	table.WriteString("| setting | kind | default | accepted | what it does |\n|---|---|---|---|---|\n")
-	for _, r := range Default().Rows() {
-		bounds := strings.ReplaceAll(r.Bounds, "|", ", ")
-		fmt.Fprintf(&table, "| `%s` | %s | %s | %s | %s |\n", r.Name, r.Kind, dash(r.Default), dash(bounds), r.Help)
-	}
-	want := head + docBegin + table.String() + docEnd + tail
+	want := head + docBegin + table + docEnd + tail
 	if want == string(b) {
 		return
 	}

@@ -13,6 +13,7 @@ import (
 type entry struct {
 	name, kind, def, bounds, help string
 	secret                        bool
+	derived                       bool // the value comes from the machine
 	set                           func(string) error
 	show                          func() string
 }

@@ -24,7 +24,7 @@ func Default() *Settings {
 }
 
 // Load reads the settings from an environment in the form of os.Environ. The error names every problem at once, with
-// what was read and what was expected; variables without the prefix are not looked at.
+// what was read and what was expected; of the variables without the prefix, only GOMEMLIMIT is read.
 func Load(environ []string) (*Settings, error) {
 	s := Default()
 	rows := table(s)
@@ -35,6 +35,9 @@ func Load(environ []string) (*Settings, error) {
 	var problems []error
 	for _, kv := range environ {
 		name, value, _ := strings.Cut(kv, "=")
+		if name == "GOMEMLIMIT" {
+			s.goMemLimit = parseGoMemLimit(value)
+		}
 		if !strings.HasPrefix(name, Prefix) {
 			continue
 		}

@@ -7,6 +7,8 @@ import (
 
 // Settings are the effective values of one process. Sizes are bytes unless the name says otherwise.
 type Settings struct {
+	sizing
+
 	// Logging.
 	LogLevel  slog.Level
 	LogFormat string // "text" or "json"

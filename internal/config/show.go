@@ -16,6 +16,7 @@ type Row struct {
 	Kind    string `json:"kind"`   // switch, choice, text, secret, number, size or duration
 	Bounds  string `json:"bounds"` // what is accepted
 	Help    string `json:"help"`
+	Derived bool   `json:"derived"` // Value was derived from the machine
 }
 
 // Rows returns the effective table in its order. A secret's value is not shown, only whether there is one.
@@ -27,7 +28,7 @@ func (s *Settings) Rows() []Row {
 		if e.secret && v != "" {
 			v = "**redacted**"
 		}
-		rows = append(rows, Row{e.name, v, e.def, e.kind, e.bounds, e.help})
+		rows = append(rows, Row{e.name, v, e.def, e.kind, e.bounds, e.help, e.derived})
 	}
 	return rows
 }
@@ -38,7 +39,9 @@ func (s *Settings) WriteTable(w io.Writer) error {
 	fmt.Fprintln(tw, "SETTING\tVALUE\tDEFAULT\tACCEPTED")
 	for _, r := range s.Rows() {
 		star := ""
-		if r.Value != r.Default {
+		if r.Derived {
+			star = " (derived)"
+		} else if r.Value != r.Default {
 			star = " *"
 		}
 		bounds := r.Bounds
@@ -47,20 +50,28 @@ func (s *Settings) WriteTable(w io.Writer) error {
 		}
 		fmt.Fprintf(tw, "%s\t%s%s\t%s\t%s\n", r.Name, dash(r.Value), star, dash(r.Default), bounds)
 	}
+	if s.machine != nil {
+		fmt.Fprintf(tw, "derived from: %s\n", s.machine)
+	}
 	return tw.Flush()
 }
 
-// WriteChanged prints, in one line, the settings that differ from their defaults.
+// WriteChanged prints, in one line, the settings that differ from their defaults, and in another those that were derived.
 func (s *Settings) WriteChanged(w io.Writer) error {
-	var changed []string
+	var changed, derived []string
 	for _, r := range s.Rows() {
-		if r.Value != r.Default {
+		if r.Derived {
+			derived = append(derived, r.Name+"="+r.Value)
+		} else if r.Value != r.Default {
 			changed = append(changed, r.Name+"="+r.Value)
 		}
 	}
 	line := "settings: " + strings.Join(changed, " ") + ", all others as by default (objstore config)"
 	if len(changed) == 0 {
 		line = "settings: all as by default (objstore config)"
+	}
+	if len(derived) > 0 {
+		line += fmt.Sprintf("\nderived from %s: %s", s.machine, strings.Join(derived, " "))
 	}
 	_, err := fmt.Fprintln(w, line)
 	return err

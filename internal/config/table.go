@@ -32,7 +32,7 @@ func edgeTable(s *Settings) []entry {
 		textEntry("OBJ_S3_DOMAIN", &s.S3Domain, "", checkDomain, "domain for virtual-host style requests (bucket.DOMAIN); empty serves path style only"),
 		choiceEntry("OBJ_S3_ETAG", &s.S3ETag, "md5", "ETags: md5 as S3 has them; fast spares the MD5 of bodies above 8 KiB unless the request brings a Content-MD5, and gives 32 random digits and -1", "md5", "fast"),
 		choiceEntry("OBJ_S3_RDMA", &s.S3RDMA, "auto", "S3 requests that ask for RDMA: auto serves them where there is a device and declines them where there is none, off declines them all", "auto", "off"),
-		choiceEntry("OBJ_S3_RDMA_DECLINE", &s.S3RDMADecline, "error", "form of a decline: error is HTTP 501; ok is HTTP 200, for clients that go on over HTTP only then", "error", "ok"),
+		choiceEntry("OBJ_S3_RDMA_DECLINE", &s.S3RDMADecline, "error", "form of a decline: error is HTTP 501; ok is HTTP 200, only for Cloudian's SDK: clients that ignore x-amz-rdma-reply take it for success although no data moved", "error", "ok"),
 		textEntry("OBJ_S3_RDMA_DEVICES", &s.S3RDMADevices, "", checkRDMAPorts, "adapter ports that serve S3 over RDMA, DEVICE[:PORT][@ADDRESS],…; the address picks the GID; empty is every active port that can"),
 		choiceEntry("OBJ_S3_RDMA_PEER", &s.S3RDMAPeer, "address", "whose memory a token may name: address is the requester's own, network adds OBJ_S3_RDMA_NETWORKS", "address", "network"),
 		textEntry("OBJ_S3_RDMA_NETWORKS", &s.S3RDMANetworks, "", checkNetworks, "networks of clients whose HTTP connection comes from elsewhere (proxies, several rails), CIDR,…; with OBJ_S3_RDMA_PEER=network"),
@@ -46,19 +46,19 @@ func edgeTable(s *Settings) []entry {
 		choiceEntry("OBJ_S3_RDMA_PROXIES", &s.S3RDMAProxies, "possible", "none states that no TCP proxy stands between RDMA clients and this node, so long transfers can rely on probes of connections from a front-end network", "possible", "none"),
 		intEntry("OBJ_S3_RDMA_HOP_LIMIT", &s.S3RDMAHopLimit, 64, 1, 255, "hop limit of S3 over RDMA"),
 		intEntry("OBJ_S3_RDMA_TIMEOUT", &s.S3RDMATimeout, 14, 8, 18, "how long an adapter waits for an answer before each of its six retries, as a code: 4.096 µs × 2^code"),
-		bytesEntry("OBJ_S3_RDMA_BUFFER_BYTES", &s.S3RDMABufferBytes, 64*mib, 16*mib, 64*gib, "staging memory of S3 over RDMA, pinned at start where there is a device"),
+		s.derivable(&s.auto.staging, bytesEntry("OBJ_S3_RDMA_BUFFER_BYTES", &s.S3RDMABufferBytes, baseStagingBytes, 16*mib, maxBufferBytes, "staging memory of S3 over RDMA, pinned at start where there is a device")),
 		switchEntry("OBJ_S3_RDMA_DIRECT", &s.S3RDMADirect, "off", "the nodes that hold a body write it into the client's memory themselves for a GET over RDMA; the same on every node"),
 		textEntry("OBJ_ROOT_ACCESS_KEY", &s.RootAccessKey, "", checkAccessKey, "root access key of a cluster that is being made; empty generates one; ignored afterwards"),
 		secretEntry("OBJ_ROOT_SECRET_KEY", &s.RootSecretKey, checkSecretKey, "secret of OBJ_ROOT_ACCESS_KEY; both are given or none"),
-		intEntry("OBJ_MAX_REQUESTS", &s.MaxRequests, 512, 1, 100_000, "S3 requests served at once; more are answered 503 SlowDown"),
+		s.derivable(&s.auto.requests, intEntry("OBJ_MAX_REQUESTS", &s.MaxRequests, baseRequests, 1, 100_000, "S3 requests served at once; more are answered 503 SlowDown")),
 		durationEntry("OBJ_IDLE_TIMEOUT", &s.IdleTimeout, 60*time.Second, time.Second, time.Hour, "how long a request or response body may make no progress; after that long it has to have moved at 4 KiB/s on average"),
 		durationEntry("OBJ_SHUTDOWN_TIMEOUT", &s.ShutdownTimeout, 5*time.Second, 0, 10*time.Minute, "how long requests in flight may take to end when the server stops"),
 
-		bytesEntry("OBJ_PUT_BUFFER_BYTES", &s.PutBufferBytes, 192*mib, 16*mib, 64*gib, "stripe buffers of all puts in flight"),
-		bytesEntry("OBJ_GET_BUFFER_BYTES", &s.GetBufferBytes, 128*mib, 16*mib, 64*gib, "stripe buffers of all gets in flight"),
-		bytesEntry("OBJ_SHARD_BUFFER_BYTES", &s.ShardBufferBytes, 96*mib, 16*mib, 64*gib, "buffers of shards that other nodes write and read here"),
-		bytesEntry("OBJ_META_CACHE_BYTES", &s.MetaCacheBytes, 64*mib, 8*mib, 256*gib, "metadata caches of one node, divided among its drives; each takes at least 60 MiB for metadata, whatever this says"),
-		bytesEntry("OBJ_MEMORY_LIMIT_BYTES", &s.MemoryLimitBytes, 448*mib, 0, 16*tib, "soft limit of Go's memory, enough for two drives: add 96 MiB for each further one; 0 leaves it to GOMEMLIMIT"),
+		s.derivable(&s.auto.put, bytesEntry("OBJ_PUT_BUFFER_BYTES", &s.PutBufferBytes, basePutBytes, 16*mib, maxBufferBytes, "stripe buffers of all puts in flight")),
+		s.derivable(&s.auto.get, bytesEntry("OBJ_GET_BUFFER_BYTES", &s.GetBufferBytes, baseGetBytes, 16*mib, maxBufferBytes, "stripe buffers of all gets in flight")),
+		s.derivable(&s.auto.shard, bytesEntry("OBJ_SHARD_BUFFER_BYTES", &s.ShardBufferBytes, baseShardBytes, 16*mib, maxBufferBytes, "buffers of shards that other nodes write and read here")),
+		s.derivable(&s.auto.metaCache, bytesEntry("OBJ_META_CACHE_BYTES", &s.MetaCacheBytes, baseMetaCacheBytes, 8*mib, maxMetaCacheBytes, "metadata caches of one node, divided among its drives; each takes at least 60 MiB for metadata, whatever this says")),
+		s.derivable(&s.auto.memoryLimit, bytesEntry("OBJ_MEMORY_LIMIT_BYTES", &s.MemoryLimitBytes, 448*mib, 0, 16*tib, "soft limit of Go's memory; 0 leaves it to GOMEMLIMIT")),
 		intEntry("OBJ_GC_PERCENT", &s.GCPercent, 200, 10, 10_000, "heap growth in per cent that starts a garbage collection"),
 	}
 }
@@ -87,14 +87,14 @@ func rdmaTable(s *Settings) []entry {
 	return []entry{
 		internodeEntry("OBJ_RDMA_INTERNODE", s),
 		bytesEntry("OBJ_RDMA_MIN_SIZE", &s.RDMAMinSize, mib, 64*kib, gib, "shards of at least this length go by RDMA, smaller ones by TCP"),
-		textEntry("OBJ_RDMA_DEVICES", &s.RDMADevices, "", checkDevices, "devices to use, in the same order on every node: device[:port][@address],…; empty uses all"),
+		textEntry("OBJ_RDMA_DEVICES", &s.RDMADevices, "", checkDevices, "devices to use, in the same order on every node: device[:port][@address],…; empty is every port in use"),
 		choiceEntry("OBJ_RDMA_FALLBACK", &s.RDMAFallback, "allow", "shards that RDMA does not carry: allow sends them by TCP and counts why, require fails them", "allow", "require"),
-		bytesEntry("OBJ_RDMA_INFLIGHT_BYTES", &s.RDMAInflightBytes, 16*mib, mib, gib, "bytes that are being read into one device at one time"),
+		s.derivable(&s.auto.inflight, bytesEntry("OBJ_RDMA_INFLIGHT_BYTES", &s.RDMAInflightBytes, baseInflightBytes, mib, maxInflightBytes, "bytes that are being read into one device at one time")),
 		textEntry("OBJ_RDMA_TRAFFIC_CLASS", &s.RDMATrafficClass, "auto", checkClass, "traffic class of RDMA packets (DSCP times 4), 0 to 255; auto reads the lossless class from the host"),
 		autoIntEntry("OBJ_RDMA_SERVICE_LEVEL", &s.RDMAServiceLevel, 15, "service level between nodes; auto is the priority of the traffic class on Ethernet and 0 on InfiniBand"),
 		pkeyEntry("OBJ_RDMA_PKEY", &s.RDMAPKey, "InfiniBand partition between nodes; auto is the port's first full membership"),
 		choiceEntry("OBJ_RDMA_PLAINTEXT", &s.RDMAPlaintext, "warn", "RDMA is not encrypted: with OBJ_SHARD_TLS=on, warn says so at start, refuse does not start", "warn", "refuse"),
-		bytesEntry("OBJ_RDMA_POOL_BYTES", &s.RDMAPoolBytes, 512*mib, 64*mib, 256*gib, "registered memory for all shard buffers of the node; their own settings shrink to fit it"),
+		s.derivable(&s.auto.pool, bytesEntry("OBJ_RDMA_POOL_BYTES", &s.RDMAPoolBytes, 512*mib, 64*mib, maxPoolBytes, "registered memory for all shard buffers of the node; their own settings shrink or grow to fit it")),
 	}
 }
 

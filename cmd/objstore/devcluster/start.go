@@ -144,19 +144,6 @@ func (c *Cluster) adminEndpoints() []string {
 	return e
 }
 
-// rdmaPool is what each node of a cluster on one machine registers unless it is told otherwise: memory that is pinned is
-// there for nobody else.
-const rdmaPool = "OBJ_RDMA_POOL_BYTES=64MiB"
-
-func smallPool(env []string) []string {
-	for _, kv := range env {
-		if strings.HasPrefix(kv, "OBJ_RDMA_POOL_BYTES=") {
-			return env
-		}
-	}
-	return append(env, rdmaPool)
-}
-
 // launch starts a node's process. The founder alone gets the root credential.
 func (c *Cluster) launch(ch *child, flags []string) error {
 	if err := os.MkdirAll(ch.home, 0o700); err != nil {
@@ -177,7 +164,7 @@ func (c *Cluster) launch(ch *child, flags []string) error {
 	if c.founds(ch) {
 		env = append(env, "OBJ_ROOT_ACCESS_KEY="+c.cred.AccessKey, "OBJ_ROOT_SECRET_KEY="+c.cred.SecretKey)
 	}
-	return ch.start(c.spawner, c.cfg.Exec, ch.arguments(flags), smallPool(env))
+	return ch.start(c.spawner, c.cfg.Exec, ch.arguments(flags), withSmallSizes(env, c.cfg.Drives))
 }
 
 // cpuShare returns how many threads of Go code each node runs at a time: its share of this machine, rounded up, unless

@@ -5,13 +5,14 @@ import (
 	"time"
 
 	"objstore/cluster"
+	"objstore/internal/config"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/object"
 	"objstore/repair"
 )
 
-const repairPoolBytes = 48 << 20
+const repairPoolBytes = config.RepairBufferBytes
 
 // buckets runs the bucket protocol for the engine.
 type buckets struct{ deps cluster.BucketDeps }

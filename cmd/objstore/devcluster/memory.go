@@ -1,0 +1,30 @@
+package devcluster
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// withSmallSizes adds the sizes that keep a node with one drive under 512 MiB. Without them, each node would size itself
+// for the whole machine. Settings in env win.
+func withSmallSizes(env []string, drives int) []string {
+	sizes := []string{
+		"OBJ_MAX_REQUESTS=512",
+		"OBJ_META_CACHE_BYTES=64MiB",
+		"OBJ_S3_RDMA_BUFFER_BYTES=32MiB",
+		"OBJ_RDMA_POOL_BYTES=64MiB",
+		fmt.Sprintf("OBJ_MEMORY_LIMIT_BYTES=%dMiB", 112+96*drives),
+	}
+	// With RDMA between nodes, the node derives the buffers from the pool.
+	if !slices.Contains(env, "OBJ_RDMA_INTERNODE=on") && !slices.Contains(env, "OBJ_RDMA_INTERNODE=unchecked") {
+		sizes = append(sizes, "OBJ_PUT_BUFFER_BYTES=96MiB", "OBJ_GET_BUFFER_BYTES=64MiB", "OBJ_SHARD_BUFFER_BYTES=32MiB")
+	}
+	for _, size := range sizes {
+		name, _, _ := strings.Cut(size, "=")
+		if !slices.ContainsFunc(env, func(kv string) bool { return strings.HasPrefix(kv, name+"=") }) {
+			env = append(env, size)
+		}
+	}
+	return env
+}

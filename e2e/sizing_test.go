@@ -1,0 +1,112 @@
+package e2e
+
+import (
+	"bytes"
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/aws/aws-sdk-go-v2/aws"
+	"github.com/aws/aws-sdk-go-v2/service/s3"
+	"golang.org/x/sync/errgroup"
+
+	"objstore/internal/patience"
+)
+
+// pausedReader blocks until it is closed, and then is empty.
+type pausedReader chan struct{}
+
+func (p pausedReader) Read([]byte) (int, error) {
+	<-p
+	return 0, io.EOF
+}
+
+// Large put buffers admit more streamed uploads than the transport's default of 64 connections to a peer.
+func TestOpenUploadsLeaveConnectionsForReads(t *testing.T) {
+	const uploads, slabBytes, sentBytes = 80, 4 << 20, 5 << 19 // an upload connects after its first 2 MiB
+	c := startCluster(t, options{env: []string{"OBJ_PUT_BUFFER_BYTES=2GiB", "OBJ_IDLE_TIMEOUT=10m", "OBJ_SHARD_TLS=off", "OBJ_DIAL_TIMEOUT=30s"}})
+	gateway := c.Nodes[0]
+	cl, body := c.sdk(gateway, 3), randomBytes(1, 1, 3<<20)
+	createBucket(t, cl, "sizing")
+	if err := putObject(t, cl, "sizing", "stored", body); err != nil {
+		t.Fatal(err)
+	}
+	resume := make(pausedReader)
+	var puts errgroup.Group
+	for i := range uploads {
+		puts.Go(func() error {
+			paused := io.MultiReader(bytes.NewReader(body[:sentBytes]), resume, bytes.NewReader(body[sentBytes:]))
+			return putStream(t, cl, fmt.Sprint("open", i), paused, len(body))
+		})
+	}
+	poll(t, time.Now().Add(patience.Limit), "all uploads to be admitted", func() error {
+		used, err := nodeMetric(gateway, `objstore_shard_buffer_in_use_bytes{pool="object"}`)
+		if err == nil && used < uploads*slabBytes {
+			err = fmt.Errorf("%.0f bytes of buffers are in use", used)
+		}
+		return err
+	})
+	if err := readBack(t, cl, "sizing", "stored", digestBytes(body)); err != nil {
+		t.Errorf("GET beside %d open uploads: %v", uploads, err)
+	}
+	close(resume)
+	if err := puts.Wait(); err != nil {
+		t.Error(err)
+	}
+}
+
+// putStream uploads a body that cannot be rewound, in one attempt.
+func putStream(t *testing.T, cl *s3.Client, key string, body io.Reader, length int) error {
+	signed, err := s3.NewPresignClient(cl).PresignPutObject(t.Context(), &s3.PutObjectInput{Bucket: aws.String("sizing"), Key: &key})
+	if err != nil {
+		return err
+	}
+	req, err := http.NewRequestWithContext(t.Context(), http.MethodPut, signed.URL, body)
+	if err != nil {
+		return err
+	}
+	req.ContentLength = int64(length)
+	resp, err := http.DefaultClient.Do(req)
+	if err != nil {
+		return err
+	}
+	defer resp.Body.Close()
+	if resp.StatusCode != http.StatusOK {
+		return fmt.Errorf("PUT %s: %s", key, resp.Status)
+	}
+	return nil
+}
+
+func TestADevNodeStaysUnder512MiB(t *testing.T) {
+	if os.Getenv("OBJ_E2E_RACE") != "" {
+		t.Skip("the race detector multiplies memory use")
+	}
+	c := startCluster(t, options{})
+	cl, body := c.sdk(c.Nodes[0], 10), randomBytes(1, 2, 8<<20)
+	createBucket(t, cl, "sizing")
+	want := digestBytes(body)
+	var clients errgroup.Group
+	for i := range 48 {
+		clients.Go(func() error {
+			if err := putObject(t, cl, "sizing", fmt.Sprint(i), body); err != nil {
+				return err
+			}
+			return readBack(t, cl, "sizing", fmt.Sprint(i), want)
+		})
+	}
+	if err := clients.Wait(); err != nil {
+		t.Fatal(err)
+	}
+	for _, n := range c.Nodes {
+		_, peak, _ := strings.Cut(string(readLog(fmt.Sprintf("/proc/%d/status", n.PID))), "VmHWM:")
+		var peakKiB int
+		if _, err := fmt.Sscan(peak, &peakKiB); err != nil || peakKiB >= 512<<10 {
+			t.Errorf("%s: peak resident memory of %d MiB: %v", n.Name, peakKiB>>10, err)
+		}
+		t.Logf("%s: peak resident memory of %d MiB", n.Name, peakKiB>>10)
+	}
+}

@@ -1,0 +1,32 @@
+package machine
+
+import (
+	"io/fs"
+	"path"
+	"strconv"
+	"strings"
+
+	"objstore/internal/config"
+)
+
+const maxGbps = 100_000 // a higher rate counts as unknown
+
+// links lists the RDMA ports. Ports that are down are included, because a node registers memory with them too.
+func links(sysfs fs.FS) []config.Link {
+	dirs, _ := fs.Glob(sysfs, "class/infiniband/*/ports/*") // fails only on a bad pattern
+	var out []config.Link
+	for _, dir := range dirs {
+		port, err := strconv.Atoi(path.Base(dir))
+		if err != nil {
+			continue
+		}
+		link := config.Link{Device: path.Base(path.Join(dir, "../..")), Port: port}
+		rate, _, _ := strings.Cut(readText(sysfs, dir+"/rate"), " ") // "100 Gb/sec (4X EDR)"
+		gbps, err := strconv.ParseFloat(rate, 64)
+		if err == nil && gbps > 0 && gbps <= maxGbps && readText(sysfs, dir+"/state") == "4: ACTIVE" {
+			link.Mbps = int64(gbps * 1000)
+		}
+		out = append(out, link)
+	}
+	return out
+}
