@@ -4,6 +4,7 @@ import (
 	"context"
 	"hash"
 	"io"
+	"time"
 
 	"objstore/internal/ident"
 	"objstore/metadata"
@@ -27,6 +28,11 @@ type Body struct {
 	// Interrupt makes a blocked Read fail, soon; another goroutine calls it, at most once, to give up a client that holds
 	// memory, sends nothing and has others waiting. nil: no Read blocks for long.
 	Interrupt func()
+	// AdmitTimeout replaces Config.AdmitTimeout for this body, unless it is zero.
+	AdmitTimeout time.Duration
+	// Pulled says that this node fetches the body itself, by RDMA. Its client cannot stall it, so it is neither read before
+	// it has memory nor given up as slow.
+	Pulled bool
 
 	lazy bool // reading takes memory of its own, so it must not begin before the put has its
 }

@@ -1,6 +1,7 @@
 package object
 
 import (
+	"cmp"
 	"io"
 	"sync"
 	"time"
@@ -31,6 +32,9 @@ type intake struct {
 	slow   bool
 	// slowed is told, while a slab is filled, that the body comes slowly; it may be nil.
 	slowed func()
+	// admitTimeout bounds the wait for memory.
+	admitTimeout time.Duration
+	pulled       bool // Body.Pulled
 
 	// While a Read of r runs, look has lease, began, proven, slow and slowed, under mu; the put's goroutine has them otherwise.
 	mu struct {
@@ -42,7 +46,8 @@ type intake struct {
 }
 
 func (e *Engine) newIntake(body *Body) *intake {
-	in := &intake{e: e, r: body.Reader, cut: body.Interrupt, lazy: body.lazy, left: body.Length}
+	in := &intake{e: e, r: body.Reader, cut: body.Interrupt, lazy: body.lazy, left: body.Length,
+		pulled: body.Pulled, admitTimeout: cmp.Or(body.AdmitTimeout, e.cfg.AdmitTimeout)}
 	if b, ok := e.heads.Get().(*[headBytes]byte); ok {
 		in.buf = b
 	} else {
@@ -161,7 +166,7 @@ func (in *intake) pace(quiet time.Duration) error {
 		}
 		return nil
 	}
-	if in.lease == nil || !in.lease.wanted() || !in.late(quiet) {
+	if in.pulled || in.lease == nil || !in.lease.wanted() || !in.late(quiet) {
 		return nil
 	}
 	if in.lease == in.trial || !in.e.admit.put.slowDown(in.lease) {

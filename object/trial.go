@@ -22,8 +22,8 @@ func divide(size int64) (trial *gate, put *splitGate) {
 // is kept waiting, other than by reading on; so a crowd of stalled ones is found out by the dozen, and never stands in front
 // of bodies that come.
 func (e *Engine) admitPut(ctx context.Context, weight int64, in *intake) (*lease, error) {
-	put, timeout := e.admit.put, e.cfg.AdmitTimeout
-	if !in.slow && !in.lazy && !put.isSmall(weight) {
+	put, timeout := e.admit.put, in.admitTimeout
+	if !in.slow && !in.lazy && !in.pulled && !put.isSmall(weight) {
 		if l := put.bulk.try(weight); l != nil {
 			return l, nil
 		}

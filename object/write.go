@@ -30,7 +30,7 @@ type written struct {
 func (e *Engine) writeBlob(ctx context.Context, spec blobSpec, body *Body) (*written, error) {
 	in := e.newIntake(body)
 	defer in.done()
-	if !body.lazy {
+	if !body.lazy && !body.Pulled {
 		in.first()
 	}
 	a, err := e.newAttempt(ctx, spec, body.Length, in)

@@ -92,6 +92,8 @@ type payload struct {
 	md5, sha, sum hash.Hash
 	wantMD5       []byte
 	wantSHA       [32]byte
+
+	admitWait time.Duration // over RDMA, how long the body may wait for buffers; otherwise 0
 }
 
 // openBody checks everything that can be known of a body before it is read. etag says that the body gets one, which may
@@ -204,7 +206,7 @@ func (p *payload) digests() []hash.Hash {
 
 // engineBody is the payload as the engine takes it.
 func (p *payload) engineBody() object.Body {
-	return object.Body{Reader: p.r, Length: p.length, Digests: p.digests(), Seal: p.seal, Interrupt: p.cut}
+	return object.Body{Reader: p.r, Length: p.length, Digests: p.digests(), Seal: p.seal, Interrupt: p.cut, AdmitTimeout: p.admitWait, Pulled: p.admitWait > 0}
 }
 
 // verify compares every promise with what came, after the last byte.

@@ -30,6 +30,8 @@ type Handler struct {
 	slots  chan struct{} // one for each request being served
 	now    func() time.Time
 	told   atomic.Int64 // when a failed check was last logged, Unix nanoseconds
+
+	rdmaQueue chan struct{} // one for each RDMA transfer that runs or waits
 }
 
 // New makes the handler of the S3 port.
@@ -50,7 +52,7 @@ func New(cfg Config, deps Deps) (http.Handler, error) {
 	}
 	h := &Handler{cfg: cfg, deps: deps, auth: v, routes: newRouter(operations()), now: deps.Now,
 		rdma:  rdma.NewGate(cfg.RDMA, deps.RDMA, deps.ObserveRDMA),
-		slots: make(chan struct{}, cfg.MaxRequests)}
+		slots: make(chan struct{}, cfg.MaxRequests), rdmaQueue: make(chan struct{}, rdmaQueueLimit(cfg.MaxRequests))}
 	// One catch-all. Without SkipClean and UseEncodedPath keys with "//", ".." or "%2F" would be redirected or changed.
 	m := mux.NewRouter().SkipClean(true).UseEncodedPath()
 	m.PathPrefix("/").HandlerFunc(h.serve)

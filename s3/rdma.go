@@ -3,6 +3,7 @@ package s3
 import (
 	"crypto/sha256"
 
+	"objstore/internal/clientwait"
 	"objstore/s3/apierr"
 	"objstore/s3/auth"
 	"objstore/s3/rdma"
@@ -14,6 +15,8 @@ type overRDMA struct {
 	declined bool   // the answer says so in x-amz-rdma-reply
 	reason   string // of the decline
 	asOK     bool   // and is HTTP 200 although it is an error: the form from which some clients go on over HTTP
+	queued   bool   // it has a place in Handler.rdmaQueue
+	guard    *clientwait.Guard
 }
 
 // askRDMA lets the gate judge a request whose signature has been verified. A request that asks for RDMA either moves its
@@ -30,7 +33,12 @@ func (q *request) askRDMA() error {
 	case "HeadObject", "HeadBucket":
 		r.Ignore = true // moves no body either way
 	}
-	v := q.h.rdma.Check(q.ctx(), &r)
+	ctx, err := q.guardRDMA()
+	if err != nil {
+		q.h.rdma.Done(r.Op, rdma.Malformed, rdma.ReasonTimeout)
+		return err
+	}
+	v := q.h.rdma.Check(ctx, &r)
 	q.rdma.verdict = v
 	switch v.Outcome {
 	case rdma.Malformed:
@@ -39,6 +47,8 @@ func (q *request) askRDMA() error {
 		return rdmaDenied(v)
 	case rdma.Declined:
 		return q.declineRDMA(v.Reason, v.Err, r.Direction)
+	case rdma.Served:
+		return q.queueRDMA()
 	}
 	return nil
 }
@@ -48,7 +58,12 @@ func (q *request) closeRDMA() error {
 	if q.rdma.verdict.Mover == nil {
 		return nil
 	}
-	return q.rdma.verdict.Mover.Close()
+	err := q.rdma.verdict.Mover.Close()
+	if q.rdma.queued {
+		q.rdma.queued = false
+		<-q.h.rdmaQueue
+	}
+	return err
 }
 
 // countRDMA tells the gate how an accepted request ended.
@@ -84,7 +99,7 @@ func (q *request) attachRDMA(p *payload) error {
 	if p.trailer != "" {
 		return apierr.Errorf(apierr.InvalidRequest, "x-amz-trailer cannot be used with x-amz-rdma-token.")
 	}
-	p.r = q.rdma.verdict.Mover
+	p.r, p.admitWait = q.rdma.verdict.Mover, admitWait(q.rdma.guard)
 	return nil
 }
 
@@ -120,7 +135,7 @@ func (q *request) fitsRDMA(n int64) error {
 
 // declineLate declines a GET whose mover could not begin to write. It returns nil when the request goes on over HTTP.
 func (q *request) declineLate(no *rdma.Refusal) error {
-	if err := q.closeRDMA(); err != nil {
+	if err := q.closeRDMA(); err != nil && !no.Overload {
 		return &apierr.Error{Code: apierr.InternalError, Err: err}
 	}
 	return q.declineRDMA(no.Reason, no, rdma.Get)

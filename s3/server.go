@@ -1,6 +1,8 @@
 package s3
 
 import (
+	"context"
+	"net"
 	"net/http"
 	"time"
 )
@@ -13,4 +15,11 @@ func ConfigureServer(srv *http.Server) {
 	srv.IdleTimeout = 3 * time.Minute
 	srv.ReadTimeout = 0
 	srv.WriteTimeout = 0
+	outer := srv.ConnContext
+	srv.ConnContext = func(ctx context.Context, c net.Conn) context.Context {
+		if outer != nil {
+			ctx = outer(ctx, c)
+		}
+		return context.WithValue(ctx, connKey{}, c) // for probes of RDMA clients
+	}
 }

@@ -4,7 +4,8 @@ import (
 	"encoding/base64"
 	"net/http"
 	"strings"
-	"time"
+
+	"objstore/internal/clientwait"
 )
 
 // Headers of the protocol that is spoken.
@@ -26,8 +27,8 @@ const (
 
 // Bounds of HeaderTimeout.
 const (
-	MinTimeout = 10 * time.Second
-	MaxTimeout = 24 * time.Hour
+	MinTimeout = clientwait.MinTimeout
+	MaxTimeout = clientwait.MaxTimeout
 )
 
 // Headers of protocols that are recognised and declined.

@@ -32,12 +32,16 @@ const (
 	ReasonUnsigned       = "unsigned" // the signature does not cover HeaderInfo
 	ReasonRequests       = "requests" // overload: the node's request limit is reached
 	ReasonBuffers        = "buffers"  // overload: the object engine has no capacity
+	ReasonQueue          = "queue"    // overload: the limit of RDMA transfers is reached
+	ReasonTimeout        = "timeout"  // HeaderTimeout is malformed
 )
 
 // Config is what an operator sets.
 type Config struct {
 	Off       bool // decline everything (OBJ_S3_RDMA=off)
 	DeclineOK bool // OBJ_S3_RDMA_DECLINE=ok: a decline looks like success to HTTP
+
+	ClientTimeout time.Duration // every client waits at least this long (OBJ_S3_RDMA_CLIENT_TIMEOUT); 0 is MinTimeout
 }
 
 // Observe hears of each verdict.

@@ -28,7 +28,7 @@ type Transfer struct {
 
 // Server moves bodies between this node and clients' memory: whatever drives a NIC.
 type Server interface {
-	// Accept judges the requester and leases what the transfer needs, waiting for a second at most. An error is a *Refusal:
+	// Accept judges the requester and resolves its address, waiting for a few seconds at most. An error is a *Refusal:
 	// with Denied it is answered 403, otherwise the request is declined with its reason. ctx is the request's; when it
 	// ends, the mover has to stop posting.
 	Accept(ctx context.Context, t *Transfer) (Mover, error)

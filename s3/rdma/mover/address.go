@@ -36,6 +36,7 @@ type Rule struct {
 
 	// InfiniBand (OBJ_S3_RDMA_INFINIBAND=trusted) serves any unicast LID on InfiniBand ports. It has no effect on Ethernet ports.
 	InfiniBand bool
+	NoProxies  bool // OBJ_S3_RDMA_PROXIES=none: every HTTP connection ends at its client
 }
 
 // judgeProxy declines what came through a proxy, except for memory in a listed network: the proxy's own would be anybody's who

@@ -109,6 +109,7 @@ func (s *Server) acceptConnection(ctx context.Context, t *rdma.Transfer) (rdma.M
 	}
 	named := *t
 	named.Token.GID = gid // for events
+	s.markDirect(ctx, &named)
 	return &transfer{s: s, o: lease, t: named, hungUp: ctx.Done()}, nil
 }
 

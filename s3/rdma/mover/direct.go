@@ -6,7 +6,6 @@ import (
 	"io"
 	"net/netip"
 	"sync/atomic"
-	"time"
 
 	"objstore/internal/ident"
 	"objstore/s3/rdma"
@@ -113,20 +112,12 @@ func (d *directGet) Write(p []byte) (int, error) {
 	return n, err
 }
 
-// begin leases. Where nodes have placed a part already, a decline would be a pity: what is missing is waited for as long
-// as something may be posted.
-func (d *directGet) begin() error {
-	for {
-		through, err := d.s.lease(d.ctx, &d.t)
-		if err == nil {
-			d.through = through
-			return failed(through.dc.At(d.at))
-		}
-		busy := errors.Is(err, dc.ErrBusy) || errors.Is(err, dc.ErrStaging)
-		if !busy || d.orders.Placed() == 0 || d.ctx.Err() != nil || time.Since(d.t.Began) >= dc.PostWindow {
-			return err
-		}
+// begin starts the transfer through this node.
+func (d *directGet) begin() (err error) {
+	if d.through, err = d.s.lease(d.ctx, &d.t); err != nil {
+		return err
 	}
+	return failed(d.through.dc.At(d.at))
 }
 
 // Close implements rdma.Mover.

@@ -95,29 +95,11 @@ func TestAGetThatNodesMayPlaceTakesNothingOfItsOwnBeforeItWrites(t *testing.T) {
 
 func TestAGetThatCannotBeginToWriteIsRefused(t *testing.T) {
 	r := need(t)
-	token, err := rdma.ParseToken(r.token)
-	if err != nil {
-		t.Fatal(err)
-	}
-	var all []*dc.Order
-	defer func() {
-		for _, o := range all {
-			o.Close()
-		}
-	}()
-	deadline := time.Now().Add(20 * time.Second)
-	for len(all) < 4 { // some may still be mended
-		o, err := r.fabric.Lease(t.Context(), specOf(&rdma.Transfer{Token: token, Began: time.Now()}))
-		if err == nil {
-			all = append(all, o)
-		} else if time.Now().After(deadline) {
-			t.Fatal(err)
-		}
-	}
 	d := r.get(t, directServer(r))
-	_, err = d.Write([]byte("x"))
+	d.t.Began = time.Now().Add(-dc.PostWindow)
+	_, err := d.Write([]byte("x"))
 	var no *rdma.Refusal
-	if !errors.As(err, &no) || no.Reason != ReasonBusy && no.Reason != ReasonStaging {
+	if !errors.As(err, &no) || no.Reason != ReasonLate || !no.Overload {
 		t.Errorf("%v, expected a refusal", err)
 	}
 	if err := d.Close(); err != nil {

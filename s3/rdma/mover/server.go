@@ -88,6 +88,7 @@ func (s *Server) Accept(ctx context.Context, t *rdma.Transfer) (rdma.Mover, erro
 	if no := s.checkPenalty(t); no != nil {
 		return nil, no
 	}
+	s.markDirect(ctx, t)
 	if t.Token.Size == 0 {
 		return empty{}, nil // a GET of an empty object moves nothing, and one of more bytes does not fit
 	}
@@ -131,8 +132,10 @@ func specOf(t *rdma.Transfer) dc.Spec {
 func refusal(reason string, err error) *rdma.Refusal {
 	no := &rdma.Refusal{Reason: reason, Err: err}
 	switch reason {
-	case ReasonBusy, ReasonStaging, ReasonLate, ReasonLimit:
+	case ReasonBusy, ReasonStaging, ReasonLimit:
 		no.Overload = true
+	case ReasonLate:
+		no.Overload, no.Advice = true, lateAdvice
 	case ReasonOwner:
 		no.Denied, no.Advice = true, rc.ErrOwner.Error()
 	case ReasonSelfTest:

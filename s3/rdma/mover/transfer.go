@@ -37,8 +37,10 @@ func (c Cause) Hint(mtu int) string {
 		return "the client's memory was not, or no longer, registered for what its token says"
 	case CauseReceive:
 		return "a client that gets over a connection has to post a receive before each GET (docs/formats/rc-token.md)"
-	case CauseLate, CauseStopped:
-		return "the transfer did not fit into the ten seconds that clients wait: look at drives and load, or use smaller parts"
+	case CauseLate:
+		return lateAdvice
+	case CauseStopped:
+		return "the client hung up or did not acknowledge a probe, or a work request did not complete in time"
 	}
 	return ""
 }
@@ -55,7 +57,7 @@ func causeOf(err error) Cause {
 		return CauseReceive
 	case errors.Is(err, dc.ErrStopped):
 		return CauseStopped
-	case errors.Is(err, dc.ErrLate):
+	case outOfTime(err):
 		return CauseLate
 	case errors.Is(err, dc.ErrWindow):
 		return CauseWindow
@@ -130,6 +132,9 @@ func (m *transfer) ended(err error) {
 func failed(err error) error {
 	if err == nil {
 		return nil
+	}
+	if outOfTime(err) { // answered 503: a retry, or HTTP, may succeed
+		return refusal(leaseReason(err), err)
 	}
 	return oerr.E("rdma.transfer", oerr.Internal, err)
 }

@@ -1,0 +1,95 @@
+package s3
+
+import (
+	"context"
+	"errors"
+	"io"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"objstore/internal/patience"
+)
+
+func TestAWaitingClientAcknowledgesProbesAndGetsItsResponse(t *testing.T) {
+	for _, start := range []func(*httptest.Server){(*httptest.Server).Start, (*httptest.Server).StartTLS} {
+		srv := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			for range 7 {
+				if err := clientConnection(r).Probe(r.Context()); err != nil {
+					t.Error(err)
+				}
+			}
+			w.WriteHeader(http.StatusTeapot)
+		}))
+		ConfigureServer(srv.Config)
+		start(srv)
+		t.Cleanup(srv.Close)
+		req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, srv.URL, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		resp, err := srv.Client().Do(req)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := resp.Body.Close(); err != nil || resp.StatusCode != http.StatusTeapot {
+			t.Errorf("status %d, %v", resp.StatusCode, err)
+		}
+	}
+}
+
+// dropIncoming makes the kernel discard every packet for a socket, as a partition does.
+func dropIncoming(conn *net.TCPConn) error {
+	socket, err := conn.SyscallConn()
+	if err != nil {
+		return err
+	}
+	var attachErr error
+	err = socket.Control(func(fd uintptr) {
+		attachErr = unix.SetsockoptSockFprog(int(fd), unix.SOL_SOCKET, unix.SO_ATTACH_FILTER,
+			&unix.SockFprog{Len: 1, Filter: &unix.SockFilter{Code: unix.BPF_RET | unix.BPF_K}})
+	})
+	return errors.Join(err, attachErr)
+}
+
+func TestAProbeFailsWhenTheClientIsGone(t *testing.T) {
+	for name, c := range map[string]struct {
+		leave func(*net.TCPConn) error
+		wait  time.Duration
+	}{
+		"closed":      {(*net.TCPConn).Close, patience.Limit},
+		"half closed": {(*net.TCPConn).CloseWrite, patience.Limit},
+		"partitioned": {dropIncoming, 200 * time.Millisecond},
+	} {
+		t.Run(name, func(t *testing.T) {
+			left, probed := make(chan struct{}), make(chan error, 1)
+			srv := httptest.NewUnstartedServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+				<-left
+				ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), c.wait)
+				defer cancel()
+				probed <- clientConnection(r).Probe(ctx)
+			}))
+			ConfigureServer(srv.Config)
+			srv.Start()
+			defer srv.Close()
+			addr, _ := srv.Listener.Addr().(*net.TCPAddr)
+			conn, err := net.DialTCP("tcp", nil, addr)
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer func() { _ = conn.Close() }()
+			_, err = io.WriteString(conn, "GET / HTTP/1.1\r\nHost: node\r\n\r\n")
+			err = errors.Join(err, c.leave(conn))
+			if close(left); err != nil {
+				t.Fatal(err)
+			}
+			if <-probed == nil {
+				t.Error("the probe succeeded")
+			}
+		})
+	}
+}

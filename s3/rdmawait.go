@@ -1,0 +1,53 @@
+package s3
+
+import (
+	"context"
+	"time"
+
+	"objstore/internal/clientwait"
+	"objstore/s3/apierr"
+	"objstore/s3/rdma"
+)
+
+// maxRDMAAdmitWait bounds how long an RDMA PUT queues for the engine's buffers.
+const maxRDMAAdmitWait = 5 * time.Minute
+
+// rdmaQueueLimit is how many RDMA transfers may run or wait at once. A quarter of the requests stay free for HTTP.
+func rdmaQueueLimit(maxRequests int) int { return maxRequests - maxRequests/4 }
+
+// guardRDMA returns the context for an RDMA transfer, which tells the transport how long the client waits.
+func (q *request) guardRDMA() (context.Context, error) {
+	h := q.r.Header
+	if h[rdma.HeaderToken] == nil && h[rdma.HeaderInfo] == nil {
+		return q.ctx(), nil
+	}
+	cfg := clientwait.Config{Began: q.start, Timeout: q.h.cfg.RDMA.ClientTimeout, Connection: clientConnection(q.r)}
+	if values := h[rdma.HeaderTimeout]; values != nil {
+		timeout, err := rdma.ParseTimeout(values)
+		if err != nil {
+			return nil, apierr.Errorf(apierr.InvalidArgument, "%s", err).With("ArgumentName", "x-amz-rdma-timeout")
+		}
+		cfg.Timeout, cfg.Stated = timeout, true
+	}
+	q.rdma.guard = clientwait.New(cfg)
+	return clientwait.NewContext(q.ctx(), q.rdma.guard), nil
+}
+
+// queueRDMA takes a place in the queue for an accepted transfer; closeRDMA gives it back.
+func (q *request) queueRDMA() error {
+	select {
+	case q.h.rdmaQueue <- struct{}{}:
+		q.rdma.queued = true
+		return nil
+	default:
+		return q.declineRDMA(rdma.ReasonQueue, &rdma.Refusal{Reason: rdma.ReasonQueue, Overload: true}, 0)
+	}
+}
+
+// admitWait is how long a PUT may wait for the engine's buffers: for as long as its body could still be read.
+func admitWait(g *clientwait.Guard) time.Duration {
+	if g.Extensible() {
+		return maxRDMAAdmitWait
+	}
+	return min(max(time.Until(g.Deadline()), time.Millisecond), maxRDMAAdmitWait)
+}
