@@ -15,6 +15,7 @@ import (
 // newPFCCheck is pfc-check (scripts/pfc-check) as a command of this binary.
 func newPFCCheck(e env) *cobra.Command {
 	at := cli.Live(e.out, e.err)
+	at.Environ = e.environ
 	at.Nodes = func(ctx context.Context, endpoint, dir string) ([]string, fabric.Dialer, error) {
 		c, err := (&access{endpoint: endpoint, dir: dir, port: adminPort}).client(e)
 		if err != nil {

@@ -56,15 +56,21 @@ groups:
   - name: objstore-fabric
     rules:
       - alert: ObjstoreRDMAPacketsLost
-        expr: sum by (instance, port) (increase(objstore_pfc_loss_total[10m])) > 0
+        expr: sum by (instance, port) (increase(objstore_pfc_loss_total{counter!~"roce_adp_retrans|roce_adp_retrans_to|duplicate_request|roce_slow_restart|req_rnr_retries_exceeded|rnr_nak_retry_err|dup_req|rnr_naks_rcvd|cnpIgnored|Rcvd Out of order packets"}[10m])) > 0
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.port }} of {{ $labels.instance }} loses RDMA packets: the fabric is not lossless"
       - alert: ObjstoreRDMALosslessPriorityDiscards
-        expr: sum by (instance, interface, priority) (increase(objstore_pfc_discards_total[10m])) > 0
+        expr: sum by (instance, interface, priority) (increase(objstore_pfc_discards_total{priority!=""}[10m])) > 0
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.interface }} of {{ $labels.instance }} drops frames of the lossless priority"
+      # These counters also grow without RoCE loss.
+      - alert: ObjstoreRDMAPossibleLoss
+        expr: sum by (instance, port, counter) (increase(objstore_pfc_loss_total{counter=~"roce_adp_retrans|roce_adp_retrans_to|duplicate_request|roce_slow_restart|req_rnr_retries_exceeded|rnr_nak_retry_err|dup_req|rnr_naks_rcvd|cnpIgnored|Rcvd Out of order packets"}[10m]) or increase(objstore_pfc_discards_total{priority=""}[10m])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.counter }} grows on {{ $labels.port }} of {{ $labels.instance }}"
       - alert: ObjstoreRDMAPauseStorm
         expr: sum by (instance, interface) (increase(objstore_pfc_storms_total[10m]) or increase(objstore_pfc_storm_warnings_total[10m])) > 0
         labels: {severity: critical}

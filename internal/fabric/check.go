@@ -126,7 +126,7 @@ type subject struct {
 	profile *Profile
 	class   Class
 	noClass error
-	spare   bool // the port is not active, and others are: objstore does not use it
+	spare   bool // the port has no link or no address, and others do: objstore does not use it
 }
 
 // named are the ports that objstore is to use, as device[:port][@address]: those that the operator names, or that a running
@@ -184,14 +184,19 @@ func (h *Host) portless(o Options) []string {
 
 func (p *Port) active() bool { return p.State.OK() && strings.HasSuffix(p.State.Value, "ACTIVE") }
 
-func (h *Host) activePorts() int {
-	n := 0
-	for _, p := range h.ports() {
-		if p.active() {
-			n++
+// ready reports whether a port has a link and, on Ethernet, an address.
+func (p *Port) ready() bool {
+	return p.active() && (p.IsInfiniBand() || slices.ContainsFunc(p.GIDs, GID.Usable))
+}
+
+// spare reports a port that a node skips: no port is named, and another one is in a better state.
+func (h *Host) spare(o Options, p *Port) bool {
+	for _, other := range h.ports() {
+		if other.ready() && !p.ready() || other.active() && !p.active() {
+			return len(h.named(o)) == 0
 		}
 	}
-	return n
+	return false
 }
 
 // Checks is the whole table, in the order of the layers.
@@ -227,7 +232,6 @@ func Judge(h *Host, opt Options) []Result {
 	table := Checks()
 	out = s.run(out, table, "", func(c *Check) func(*subject) answer { return c.host })
 	seen := map[string]bool{}
-	spare := len(h.named(opt)) == 0 && h.activePorts() > 0
 	for _, d := range h.Device {
 		for _, p := range d.Port {
 			if !h.uses(opt, d, p) {
@@ -236,10 +240,10 @@ func Judge(h *Host, opt Options) []Result {
 			p := h.inUse(opt, d, p)
 			s := subject{opt: opt, host: h, dev: d, port: p, profile: profileOf(d.Driver.Value)}
 			s.class, s.noClass = h.class(opt, p)
-			s.spare = spare && !p.active()
+			s.spare = h.spare(opt, p)
 			name := portName(d, p)
 			out = s.run(out, table, name, func(c *Check) func(*subject) answer {
-				if s.spare && c.ID != checkOfState {
+				if s.spare && c.ID != checkOfState && (c.ID != "port.gid" || !p.active()) {
 					return nil
 				}
 				return c.port

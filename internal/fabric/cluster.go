@@ -118,7 +118,7 @@ func (t told) String() string { return strings.Join(t.values, ", ") }
 func (h *Host) tells(id string, opt Options) told {
 	var t told
 	for d, p := range h.ports() {
-		if !h.uses(opt, d, p) || len(h.named(opt)) == 0 && !p.active() {
+		if !h.uses(opt, d, p) || len(h.named(opt)) == 0 && !p.active() || h.spare(opt, p) {
 			continue
 		}
 		who := portName(d, p)

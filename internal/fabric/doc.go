@@ -12,7 +12,11 @@
 //	root.go      Root: /sys, /proc, /etc, or a tree that stands for them
 //	kernel.go    Kernel and System: what answers besides files; live.go the kernel that runs; netlink.go its dcbnl socket
 //	dcb.go       the messages of dcbnl
-//	class.go     LosslessClass: priority, DSCP and traffic class of the lossless priority
+//	class.go     LosslessClass: priority, DSCP and traffic class of the lossless priority; resolve.go ResolveClass
+//	settings.go  objstore's settings on a host; marking.go judges their classes, override.go the driver's override
+//	egress.go    the interface and priority on which packets leave
+//	fix.go       the values in a fix; dcbplan.go the ordered commands that make an interface lossless
+//	accept.go    names of findings, and --accept
 //	host.go      Host, Device, Port, Netdev: what was read; readdevice.go, readnetdev.go, readpci.go, readlimits.go fill it
 //	pci.go       PCI configuration space: read request size, ACS
 //	lldp.go      LLDP frames; listen.go on all interfaces, lldpsocket.go one from the wire

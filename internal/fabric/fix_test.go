@@ -99,18 +99,17 @@ func applyFixes(t *testing.T, name string, load func() *fixture) (manual []strin
 		}
 	}
 	for line, findings := range byFix {
-		t.Logf("%s: %v: %s", name, findings, line)
 		f := load()
 		if err := f.shell(line); err != nil {
 			t.Errorf("%s: the fix is refused: %v", name, err)
 			continue
 		}
 		if err := f.lossless(t); err != nil {
-			t.Errorf("%s: lossy after the fix: %v", name, err)
+			t.Errorf("%s: lossy after %q: %v", name, line, err)
 		}
 		for _, x := range Judge(f.host(t.Context()), f.opt) {
 			if x.Verdict == Fail || x.Verdict != Pass && slices.Contains(findings, x.Name()) {
-				t.Errorf("%s: after the fix, %s is %s: %s", name, x.Name(), x.Verdict, x.Read)
+				t.Errorf("%s: after %q, %s is %s: %s", name, line, x.Name(), x.Verdict, x.Read)
 			}
 		}
 	}

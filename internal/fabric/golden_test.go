@@ -58,7 +58,10 @@ func TestGoldenOfEachMisconfiguration(t *testing.T) {
 			got := table(t, r, false)
 			f.compare(t, got)
 			if len(f.expect) == 0 {
-				t.Error("expects nothing")
+				t.Fatal("expects nothing")
+			}
+			if strings.HasSuffix(f.expect[0], "PASS") && r.Verdict == Fail {
+				t.Error("a correct set-up FAILs")
 			}
 			for _, want := range f.expect {
 				if !slices.ContainsFunc(r.Results, func(x Result) bool { return x.Check+" "+x.Verdict.String() == want }) {

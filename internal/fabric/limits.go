@@ -64,7 +64,7 @@ func bytesText(n uint64) string {
 func (h *Host) rails(opt Options) int {
 	n := 0
 	for d, p := range h.ports() {
-		if h.uses(opt, d, p) && (p.active() || len(h.named(opt)) > 0) {
+		if h.uses(opt, d, p) && !h.spare(opt, p) && (p.active() || len(h.named(opt)) > 0) {
 			n++
 		}
 	}

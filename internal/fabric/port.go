@@ -37,7 +37,7 @@ func deviceChecks() []Check {
 			Fix: "ip link set {dev} up; check cable and switch port; on InfiniBand a subnet manager must run", port: checkActive},
 		{ID: checkOfLayer, Layer: L1, Reads: "ports/P/link_layer", Rule: "PASS for Ethernet and InfiniBand",
 			Why: "it cannot be told whether PFC matters here", Fix: "look at: ibv_devinfo -d {rdma}", port: checkLinkLayer},
-		{ID: "port.gid", Layer: L1, Reads: "ports/P/gids and gid_attrs", Rule: "PASS with a RoCE v2 GID of an address beyond the link; FAIL otherwise",
+		{ID: "port.gid", Layer: L1, Reads: "ports/P/gids and gid_attrs", Rule: "PASS with a RoCE v2 GID of an address beyond the link; WARN without, where other ports have one and none was named; FAIL otherwise",
 			Why: "without a RoCE v2 GID of a routable address no queue pair can be addressed by the address that peers know",
 			Fix: "ip addr add ADDRESS/PREFIX dev {dev}; RoCE v1 only: the adapter or cma_roce_mode is set to v1", port: checkGID},
 		{ID: "port.mtu", Layer: L1, Reads: "the interface's mtu; the port's active MTU where verbs are there", Rule: "PASS when packets of 4096 bytes fit; WARN below; FAIL below 1024",
@@ -162,6 +162,9 @@ func checkGID(s *subject) answer {
 		read = "only " + strings.Join(rest, ", ")
 	}
 	a := say(Fail, read, want)
+	if s.spare {
+		a = say(Warn, read+"; objstore uses the other ports", want)
+	}
 	a.fix = strings.ReplaceAll("ip addr add ADDRESS/PREFIX dev {dev}; where only RoCE v1 is listed, allow v2 in the adapter's settings", "{dev}", dev)
 	return a
 }

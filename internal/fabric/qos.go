@@ -17,7 +17,7 @@ func qosChecks() []Check {
 		{ID: "qos.pfc", Layer: L3, Reads: "dcbnl, struct ieee_pfc", Rule: "PASS with PFC on one priority other than 0; WARN with several; FAIL with none, all, or 0 alone",
 			Why: "without PFC on the priority of RoCE a full buffer drops packets; with PFC on everything one slow receiver stops all traffic",
 			Fix: "dcb pfc set dev {dev} prio-pfc all:off {prio}:on", phys: planned(withDCB(checkPFC))},
-		{ID: "qos.class", Layer: L3, Reads: "PFC, trust, APP table", Rule: "PASS when one class follows; WARN when --dscp names another than objstore chooses by itself; FAIL otherwise",
+		{ID: "qos.class", Layer: L3, Reads: "PFC, trust, APP table", Rule: "PASS when one class follows; WARN when the settings do not select it; FAIL otherwise",
 			Why: "objstore does not find out by itself how its packets have to be marked to travel without loss",
 			Fix: nameTheClass, iface: planned(checkClass)},
 		{ID: "qos.trust", Layer: L3, Reads: "qos/trust, APP trust table, or what the APP table implies", Rule: "PASS for DSCP, or PCP on a VLAN; FAIL for PCP on untagged traffic",
@@ -105,24 +105,25 @@ func checkClass(s *subject) answer {
 			return answer{}
 		}
 	}
-	if s.noClass != nil {
-		return say(Fail, oerr.Message(s.noClass), "one lossless class")
-	}
-	c := s.class
-	if c.Tagged {
-		return pass(fmt.Sprintf("priority %d by PCP of the VLAN tag, service level %d", c.Priority, c.ServiceLevel))
-	}
-	if s.opt.DSCP >= 0 && c.DSCP != s.opt.DSCP {
-		return say(Fail, fmt.Sprintf("DSCP %d leads to priority %d", c.DSCP, c.Priority), fmt.Sprintf("DSCP %d", s.opt.DSCP))
-	}
-	m := s.host.Settings.orDefault().Internode
+	const want = "one lossless class"
+	c, m := s.class, s.host.Settings.orDefault().Internode
+	used, err := s.iface.resolve(m.TrafficClass, m.ServiceLevel)
+	_, verdict := s.iface.egress(used)
 	_, forced := s.port.forcedClass()
-	if used, err := s.iface.resolve(m.TrafficClass, m.ServiceLevel); err != nil || s.opt.DSCP >= 0 && used.DSCP != c.DSCP && !forced {
-		a := say(Warn, fmt.Sprintf("objstore's settings select DSCP %d", used.DSCP), fmt.Sprintf("DSCP %d, which leads to priority %d", c.DSCP, c.Priority))
-		if a.fix = nameTheClass; err != nil {
-			a.read = oerr.Message(err)
-		}
-		return a
+	otherDSCP := func(c Class) bool { return s.opt.DSCP >= 0 && c.DSCP != s.opt.DSCP }
+	switch {
+	case s.noClass != nil && err == nil && verdict == Unknown:
+		return answer{Unknown, fmt.Sprintf("the priority of traffic class %d cannot be read", used.TrafficClass), want, "run as root, or look with the vendor's tool"}
+	case s.noClass != nil:
+		return say(Fail, oerr.Message(s.noClass), want)
+	case err != nil:
+		return answer{Warn, oerr.Message(err), want, nameTheClass}
+	case c.Tagged:
+		return pass(fmt.Sprintf("priority %d by PCP of the VLAN tag, service level %d", c.Priority, c.ServiceLevel))
+	case otherDSCP(c):
+		return say(Fail, fmt.Sprintf("DSCP %d leads to priority %d", c.DSCP, c.Priority), fmt.Sprintf("DSCP %d", s.opt.DSCP))
+	case otherDSCP(used) && !forced:
+		return answer{Warn, fmt.Sprintf("objstore's settings select DSCP %d", used.DSCP), fmt.Sprintf("DSCP %d", c.DSCP), nameTheClass}
 	}
 	return pass(fmt.Sprintf("priority %d, DSCP %d, traffic class %d", c.Priority, c.DSCP, c.TrafficClass))
 }

@@ -24,7 +24,7 @@ import (
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	at := cli.Live(os.Stdout, os.Stderr)
-	at.Nodes = nodes
+	at.Environ, at.Nodes = os.Environ(), nodes
 	c := cli.New(at)
 	err := c.ExecuteContext(ctx)
 	stop()

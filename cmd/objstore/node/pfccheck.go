@@ -86,7 +86,7 @@ func (n *node) fabricFacts() *fabric.NodeFacts {
 		return f
 	}
 	backing := n.rdma.mem.Backing()
-	f.PoolBytes, f.Pages, f.HugePages = int64(n.rdma.mem.Len()), backing.String(), backing == verbs.BackingHugeTLB
+	f.PoolBytes, f.Pages, f.HugePages = int64(n.rdma.mem.Len()), n.rdma.pages, backing == verbs.BackingHugeTLB
 	for _, r := range n.rdma.fabric.Rails() {
 		f.Rails = append(f.Rails, fmt.Sprintf("%s:%d@%s", r.Device, r.Port, r.GID))
 	}

@@ -49,7 +49,10 @@ func runAgent(ctx context.Context, e Env, o *agentOptions) error {
 	if err != nil {
 		return usage(err)
 	}
-	sys, load := e.System()
+	sys, load, err := e.configuredSystem()
+	if err != nil {
+		return err
+	}
 	a, err := fabric.NewAgent(sys, key, load)
 	if err != nil {
 		return usage(err)

@@ -22,6 +22,7 @@ const (
 // Env is what the commands have of their surroundings.
 type Env struct {
 	Out, Err io.Writer
+	Environ  []string                            // as os.Environ; the OBJ_ settings in it are judged
 	System   func() (fabric.System, fabric.Load) // made when a command runs; Load may be nil: active tests are refused
 
 	// Nodes names the nodes of a running cluster, and reaches them: through admin ports at these URLs, one or several with

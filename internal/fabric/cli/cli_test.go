@@ -54,7 +54,11 @@ func machine(device bool) func() (fabric.System, fabric.Load) {
 func run(t *testing.T, ctx context.Context, device bool, args ...string) (status int, out, errs string) {
 	t.Helper()
 	var o, e bytes.Buffer
-	c := New(Env{Out: &o, Err: &e, System: machine(device)})
+	var environ []string
+	for len(args) > 0 && strings.HasPrefix(args[0], "OBJ_") {
+		environ, args = append(environ, args[0]), args[1:]
+	}
+	c := New(Env{Out: &o, Err: &e, Environ: environ, System: machine(device)})
 	c.SetArgs(args)
 	c.SetOut(&o)
 	c.SetErr(&e)
@@ -81,6 +85,12 @@ func TestTheExitStatusIsThatOfTheWorstFinding(t *testing.T) {
 		{true, "host --lldp 0 --accept qos.dcb,qos.ecn,qos.pause,counters.storm", 1, "4 accepted"},
 		{true, "host --lldp 0 --accept qos.dcb,qos.ecn,qos.pause,counters.storm,device.driver", 0, "PASS"},
 		{true, "host --priority 8", StatusUsage, "--priority: read 8"},
+		{false, "host --accept device.present@host1", 0, "accepted FAIL"},
+		{false, "host --accept device.present@hots1", 2, "did you mean device.present@host1?"},
+		{true, "host --accept qos.puase@host1/eth0", StatusUsage, "did you mean qos.pause?"},
+		{true, "OBJ_RDMA_DEVICES=mlx5_7 host", 2, "mlx5_7, as named"},
+		{true, "OBJ_S3_RDMA_TRAFFIC_CLASS=300 host", StatusUsage, "OBJ_S3_RDMA_TRAFFIC_CLASS"},
+		{true, "OBJ_UNRELATED=1 host", 4, "UNKNOWN"},
 		{true, "host --accept nothing", StatusUsage, `no check is called "nothing"`},
 		{true, "host --lldp 0 --devices rxe0:1@10.77.0.1", 4, "UNKNOWN"},
 		{true, "host --lldp 0 --devices rxe1", 2, "rxe1, as named"},
@@ -88,7 +98,7 @@ func TestTheExitStatusIsThatOfTheWorstFinding(t *testing.T) {
 		{true, "host --devices rxe0@eth0", StatusUsage, "--devices"},
 		{true, "host extra", StatusUsage, "expected none"},
 		{true, "host --no-such-flag", StatusUsage, "unknown flag"},
-		{true, "explain qos.pfc", 0, "mlnx_qos -i {dev} --pfc"},
+		{true, "explain qos.dcbx", 0, "mlnx_qos -i {dev} -d os"},
 		{true, "explain", 0, "watch.drift"},
 		{true, "explain nothing", StatusUsage, "no check is called"},
 		{true, "watch --interval 1ms", StatusUsage, "at least 1s"},

@@ -26,7 +26,9 @@ func newHost(e Env) *cobra.Command {
 		Short: "check this host: devices, limits, PCIe, quality of service, and what the switch says of itself",
 		Long: help(`
 Check this host, layers L0 to L3 and L5. Without root everything is checked that needs none, and the rest is listed: LLDP
-frames of the switch, PCIe configuration, priorities of VLANs.`),
+frames of the switch, PCIe configuration, priorities of VLANs.
+
+The OBJ_RDMA_ and OBJ_S3_RDMA settings in the environment are judged too: run it with those of the node.`),
 		Args: noArguments,
 		RunE: func(c *cobra.Command, _ []string) error { return runHost(c.Context(), e, o) },
 	}
@@ -48,7 +50,10 @@ func runHost(ctx context.Context, e Env, o *hostOptions) error {
 	if err := o.writable(); err != nil {
 		return err
 	}
-	sys, _ := e.System()
+	sys, _, err := e.configuredSystem()
+	if err != nil {
+		return err
+	}
 	if o.lldp == 0 {
 		sys.LLDP = nil
 	} else {

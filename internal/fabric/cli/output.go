@@ -39,7 +39,7 @@ func (j *judging) flags(c *cobra.Command) {
 	f.StringVar(&j.prometheus, "prometheus", "", "write the result into this `file` for a textfile collector as well")
 	f.IntVar(&j.priority, "priority", 0, "the only lossless `priority` that passes, 1 to 7; 0: any, as long as it is consistent")
 	f.IntVar(&j.dscp, "dscp", -1, "the only `DSCP` of RoCE that passes, 0 to 63; -1: any that leads to the lossless priority")
-	f.StringSliceVar(&j.devices, "devices", nil, "`devices` that objstore is to use, as in OBJ_RDMA_DEVICES; empty: every active port")
+	f.StringSliceVar(&j.devices, "devices", nil, "`devices` that objstore is to use, as in OBJ_RDMA_DEVICES; empty: that setting, or every active port")
 	f.StringSliceVar(&j.accept, "accept", nil, "`names` that do not count: CHECK covers all but FAIL, CHECK@HOST[/SUBJECT] covers one finding, FAIL included")
 }
 
@@ -109,9 +109,7 @@ func (j *judging) report(e Env, r *fabric.Report) error {
 	} else {
 		err = r.WriteTable(e.Out, j.all)
 	}
-	for _, problem := range r.AcceptErrors() {
-		fmt.Fprintln(e.Err, "--accept:", problem)
-	}
+	printAcceptErrors(e, r)
 	if j.prometheus != "" {
 		err = errors.Join(err, fabric.ReplaceFile(j.prometheus, r.WritePrometheus))
 	}
@@ -125,6 +123,12 @@ func (j *judging) report(e Env, r *fabric.Report) error {
 		return &Status{Code: r.Exit}
 	}
 	return nil
+}
+
+func printAcceptErrors(e Env, r *fabric.Report) {
+	for _, problem := range r.AcceptErrors() {
+		fmt.Fprintln(e.Err, "--accept:", problem)
+	}
 }
 
 func writeJSON(w io.Writer, v any) error {

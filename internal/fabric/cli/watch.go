@@ -44,7 +44,10 @@ func runWatch(ctx context.Context, e Env, o *watchOptions) error {
 	if o.interval < fabric.MinInterval || o.count < 0 {
 		return usage(fmt.Errorf("--interval, --count: read %s and %d, expected at least %s and 0", o.interval, o.count, fabric.MinInterval))
 	}
-	sys, _ := e.System()
+	sys, _, err := e.configuredSystem()
+	if err != nil {
+		return err
+	}
 	if err := o.writable(); err != nil {
 		return err
 	}
@@ -106,6 +109,7 @@ func (o *watchOptions) sample(e Env, r *fabric.Report) error {
 	if err := write(); err != nil {
 		return err
 	}
+	printAcceptErrors(e, r)
 	if o.prometheus != "" {
 		return fabric.ReplaceFile(o.prometheus, r.WritePrometheus)
 	}
