@@ -1,0 +1,89 @@
+package clientport
+
+import (
+	"errors"
+	"maps"
+	"net/netip"
+	"slices"
+	"strings"
+	"testing"
+
+	"objstore/internal/verbs"
+	"objstore/shard/adapter"
+)
+
+func gid(text string) verbs.GID { return verbs.GIDFromAddr(netip.MustParseAddr(text)) }
+
+// hostWith builds Ethernet ports, each from a list of addresses with prefix lengths.
+func hostWith(specs []string) (ports []Candidate, subnets []netip.Prefix) {
+	for _, spec := range specs {
+		c := Candidate{State: State{Port: verbs.Port{LinkLayer: verbs.LinkEthernet}}}
+		for word := range strings.FieldsSeq(spec) {
+			if word == "failed" {
+				c.Err = ErrSelfTest
+				continue
+			}
+			p := netip.MustParsePrefix(word)
+			subnets = append(subnets, p)
+			c.State.GIDs = append(c.State.GIDs, verbs.GIDEntry{GID: verbs.GIDFromAddr(p.Addr()), Type: verbs.GIDTypeRoCEv2})
+		}
+		ports = append(ports, c)
+	}
+	return ports, subnets
+}
+
+func TestPickFollowsTheRoute(t *testing.T) {
+	for _, c := range []struct {
+		name         string
+		ports        []string
+		client, from string
+		want         []int
+	}{
+		{"second address of the second port", []string{"10.1.0.1/24", "10.2.0.1/24 10.3.0.1/24"}, "10.9.0.9", "10.3.0.1", []int{1}},
+		{"two ports in the client's subnet", []string{"10.1.0.1/24", "10.2.0.1/24", "10.1.0.2/24"}, "10.1.0.9", "10.1.0.1", []int{0, 2}},
+		{"only one port is known to have a gateway", []string{"10.1.0.1/24", "10.1.0.2/24"}, "10.9.0.9", "10.1.0.2", []int{1}},
+		{"a wider subnet is another subnet", []string{"10.1.0.2/8", "10.1.0.1/24"}, "10.1.0.9", "10.1.0.1", []int{1}},
+		{"the route's port has failed", []string{"10.1.0.1/24 failed", "10.2.0.1/24", "10.1.0.2/24"}, "10.1.0.9", "10.1.0.1", []int{2}},
+		{"the route uses a front-end interface", []string{"10.1.0.1/24", "fd00::1/64", "10.2.0.1/24"}, "10.9.0.9", "192.0.2.1", []int{0, 2}},
+		{"no address of the family", []string{"10.1.0.1/24"}, "fd00::9", "fd00::1", nil},
+	} {
+		ports, subnets := hostWith(c.ports)
+		route := adapter.Route{Dest: netip.MustParseAddr(c.client), From: netip.MustParseAddr(c.from), Subnets: subnets}
+		picked := map[int]bool{}
+		for range 100 {
+			if i, err := pick(ports, Dest{GID: gid(c.client)}, route); err == nil {
+				picked[i] = true
+			}
+		}
+		if got := slices.Sorted(maps.Keys(picked)); !slices.Equal(got, c.want) {
+			t.Errorf("%s: picked ports %v, expected %v", c.name, got, c.want)
+		}
+	}
+}
+
+// The address guard does not apply to a client with a LID, so its GID may be anybody's IP address.
+func TestAClientWithALIDNeverGetsAnEthernetPort(t *testing.T) {
+	ports, _ := hostWith([]string{"10.1.0.1/24", "10.1.0.2/24 failed"})
+	var r Router
+	to := Dest{GID: gid("10.1.0.9"), LID: 7, Global: true}
+	if i, err := r.Pick(ports, to); err == nil || errors.Is(err, ErrSelfTest) {
+		t.Errorf("Pick = %d, %v; expected an error that is not about the Ethernet ports", i, err)
+	}
+	if source, err := r.Source(ports[0].State, to); err == nil {
+		t.Errorf("Source = %v", source)
+	}
+}
+
+func TestAnInfiniBandPortRefusesWhatItCannotAddress(t *testing.T) {
+	ports := []Candidate{{State: State{Port: verbs.Port{LinkLayer: verbs.LinkInfiniBand, LID: 1, GRHRequired: true},
+		GIDs: []verbs.GIDEntry{{GID: gid("fec0:0:0:1::1"), Type: verbs.GIDTypeIB}}}}}
+	for want, to := range map[string]Dest{
+		"requires a GRH":               {LID: 7},
+		"not in the InfiniBand subnet": {LID: 7, GID: gid("fec0:0:0:2::7")},
+		"no Ethernet port":             {GID: gid("fec0:0:0:1::7")},
+	} {
+		if _, err := new(Router).Pick(ports, to); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%+v: %v, expected %q", to, err, want)
+		}
+	}
+}
