@@ -3,6 +3,9 @@ package admin
 import (
 	"fmt"
 	"io"
+	"maps"
+	"slices"
+	"strconv"
 	"strings"
 )
 
@@ -123,6 +126,20 @@ func writeS3RDMA(w io.Writer, list []S3RDMAInfo) {
 			fmt.Fprintf(w, "%s\t%d\t%s\t%s\t%d\t%d of %d\t%d\t%d\t%d\n", state, i.Node, name, p.Address, p.MTUBytes, p.Free, p.Initiators, p.Connections, p.DeviceFailures, p.Reopened)
 		}
 	}
+	writeS3RDMAReasons(w, list)
 	writeS3RDMALinks(w, list)
 	writeS3RDMADirect(w, list)
+}
+
+// writeS3RDMAReasons says why nodes decline. Nodes with the same reason share a line.
+func writeS3RDMAReasons(w io.Writer, list []S3RDMAInfo) {
+	nodes := map[string][]string{}
+	for _, i := range list {
+		if i.Reason != "" {
+			nodes[i.Reason] = append(nodes[i.Reason], strconv.Itoa(int(i.Node)))
+		}
+	}
+	for _, reason := range slices.Sorted(maps.Keys(nodes)) {
+		fmt.Fprintf(w, "declining on node %s: %s\n", strings.Join(nodes[reason], ", "), tableCell(reason))
+	}
 }
