@@ -138,7 +138,7 @@ func (f *Fabric) open() error {
 	if err != nil {
 		return err
 	}
-	if f.staging, err = newStaging(f.cfg.StagingBytes, len(ports)*f.cfg.Initiators); err != nil {
+	if f.staging, err = newStaging(f.cfg.StagingBytes, len(ports)*f.cfg.Initiators, found.Active...); err != nil {
 		return err
 	}
 	var errs []error

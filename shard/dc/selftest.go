@@ -2,6 +2,7 @@ package dc
 
 import (
 	"context"
+	"errors"
 	"io"
 	"time"
 
@@ -31,9 +32,13 @@ func (d *device) selfTest(ctx context.Context) error {
 		peer := Peer{GID: self.GID, LID: self.LID, Global: self.Global, Target: target.Num(), selfTest: true}
 		defer d.handles.drop(peer) // a cached failure must not decide the next test
 		window := Window{Addr: client.MR.Addr(0), Size: clientport.TestBytes, Key: client.MR.RKey()}
-		return client.Exchange(func() (io.ReadWriteCloser, error) {
+		err = client.Exchange(func() (io.ReadWriteCloser, error) {
 			return d.leaseUntested(ctx, Spec{Peer: peer, Window: window, Began: time.Now()})
 		})
+		if errors.Is(err, ErrDown) { // it quotes the previous test's result, so the text would grow with each retry
+			return errors.New("no DC initiator became ready in time")
+		}
+		return err
 	})
 }
 

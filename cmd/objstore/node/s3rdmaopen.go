@@ -63,7 +63,7 @@ func (n *node) stagingFor(f *dc.Fabric, bytes int64, near []verbs.DeviceInfo) (*
 	if f != nil {
 		return f.Staging(), nil
 	}
-	s, err := dc.NewStaging(bytes)
+	s, err := dc.NewStagingNear(bytes, near...)
 	if err == nil {
 		n.closing(s.Close)
 	}
