@@ -100,7 +100,7 @@ struct request {
 	unsigned first_data_segment, segment_count;
 	uint8_t opcode;
 	enum operation operation;
-	bool fetched, started, malformed, consumes_receive, loopback;
+	bool dc, fetched, started, malformed, consumes_receive, loopback;
 	struct ib_uverbs_qp_dest path;
 	uint32_t target, rkey;
 	uint64_t dc_key, remote_address;

@@ -21,7 +21,7 @@ static bool applies(const struct fault *fault, const char *kind, const struct po
 static bool selects(const struct fault *fault, const struct request *request)
 {
 	if (request->loopback)
-		return !strcmp(fault->operation, "loopback");
+		return !strcmp(fault->operation, "loopback") || (request->dc && !strcmp(fault->operation, "dc-loopback"));
 	return !strcmp(fault->operation, "any") || !strcmp(fault->operation, operation_names[request->operation]);
 }
 

@@ -70,6 +70,7 @@ static void fetch(struct object *object)
 
 	unsigned next = 1;
 	if (qp->transport == DCI) {
+		request->dc = true;
 		decode_dc_address(request, port_of(object), (const void *)&request->wqe.segments[next]);
 		next += sizeof(struct mlx5_wqe_av) / SEGMENT_BYTES;
 		request->malformed |= request->consumes_receive; /* not emulated */
