@@ -32,6 +32,8 @@ type CQ struct {
 		wc       block // completions as the library writes them
 		args     [3]uintptr
 		reserved int // work requests that the QPs may have outstanding
+
+		initiators sendQueues
 	}
 }
 
@@ -134,7 +136,7 @@ func (q *CQ) Poll(buf []Completion) (int, error) {
 			return n, oerr.Errorf(op, oerr.Unavailable, "the completion queue failed (%d): it was overrun, or the device is gone", got)
 		}
 		for i := range got {
-			buf[n+i] = decodeCompletion(q.mu.wc, i*sizeWC)
+			buf[n+i] = q.mu.initiators.retire(decodeCompletion(q.mu.wc, i*sizeWC))
 		}
 		n += got
 		if got < want {
