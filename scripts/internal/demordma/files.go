@@ -1,0 +1,161 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"objstore/client"
+)
+
+const (
+	partBytes      = 16 << 20 // a larger file is a multipart upload
+	maxParts       = 10_000
+	largeBodyBytes = 2 << 20 // at 2+2, the smallest body whose shards reach the default OBJ_RDMA_MIN_SIZE
+)
+
+type file struct {
+	path, key string
+	size      int64
+}
+
+type fileSet struct {
+	list       []file
+	bytes      int64
+	largeBytes int64 // in bodies whose shards go by RDMA
+	skipped    int   // symbolic links and special files
+}
+
+func (s fileSet) String() string {
+	text := fmt.Sprintf("%d file(s), %s bytes,", len(s.list), grouped(s.bytes))
+	if s.skipped > 0 {
+		text += fmt.Sprintf(" skipping %d link(s) and special file(s),", s.skipped)
+	}
+	return text
+}
+
+// listFiles finds the regular files at or below paths, except for those in the demo's own folder.
+func listFiles(paths []string, ownDir string) (fileSet, error) {
+	var set fileSet
+	for _, path := range paths {
+		root, err := filepath.EvalSymlinks(path)
+		if err != nil {
+			return set, err
+		}
+		if err := filepath.Walk(root, func(path string, info fs.FileInfo, err error) error {
+			switch {
+			case err != nil:
+				return err
+			case info.Mode().IsRegular():
+				return set.add(path, info.Size())
+			case !info.IsDir():
+				set.skipped++
+			case info.Name() == filepath.Base(ownDir):
+				return fs.SkipDir
+			}
+			return nil
+		}); err != nil {
+			return set, err
+		}
+	}
+	if set.bytes == 0 {
+		return set, fmt.Errorf("found no data in %q; name a folder with at least one file that is not empty", paths)
+	}
+	return set, nil
+}
+
+func (s *fileSet) add(path string, size int64) error {
+	if size > maxParts*partBytes {
+		return fmt.Errorf("%q is larger than the demo's limit of %d GiB per file", path, maxParts*partBytes>>30)
+	}
+	// S3 keys are UTF-8 of at most 1024 bytes; paths need not be. The number keeps the keys distinct.
+	f := file{path: path, size: size, key: fmt.Sprintf("%d/%s", len(s.list), strings.ToValidUTF8(filepath.Base(path), "_"))}
+	s.list = append(s.list, f)
+	s.bytes += size
+	s.largeBytes += size
+	if tail := size % partBytes; tail < largeBodyBytes {
+		s.largeBytes -= tail
+	}
+	return f.readAt(nil, 0) // report an unreadable file before the nodes start
+}
+
+func (f file) readAt(p []byte, offset int64) error {
+	source, err := os.Open(f.path)
+	if err != nil {
+		return err
+	}
+	_, err = source.ReadAt(p, offset)
+	return errors.Join(err, source.Close())
+}
+
+// eachPart reads the file part by part into buffer. An empty file has one empty part.
+func (f file) eachPart(buffer []byte, use func(offset int64, part []byte) error) error {
+	for offset := int64(0); offset == 0 || offset < f.size; offset += partBytes {
+		part := buffer[:min(partBytes, f.size-offset)]
+		if err := f.readAt(part, offset); err != nil {
+			return fmt.Errorf("read the original: %w", err)
+		}
+		if err := use(offset, part); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// session is a client of one node with a registered buffer of partBytes.
+type session struct {
+	client *client.Client
+	buffer *client.Buffer
+}
+
+func (s session) upload(ctx context.Context, f file) error {
+	if f.size <= partBytes {
+		return f.eachPart(s.buffer.Bytes(), func(_ int64, body []byte) error {
+			return requireRDMA(s.client.Put(ctx, bucket, f.key, s.buffer, len(body)))
+		})
+	}
+	id, err := s.client.StartUpload(ctx, bucket, f.key)
+	if err != nil {
+		return err
+	}
+	var parts []client.Part
+	if err := f.eachPart(s.buffer.Bytes(), func(_ int64, body []byte) error {
+		part, result, err := s.client.PutPart(ctx, bucket, f.key, id, len(parts)+1, s.buffer, len(body))
+		parts = append(parts, part)
+		return requireRDMA(result, err)
+	}); err != nil {
+		return err
+	}
+	_, err = s.client.Complete(ctx, bucket, f.key, id, parts)
+	return err
+}
+
+func (s session) verify(ctx context.Context, f file) error {
+	return f.eachPart(make([]byte, min(f.size, partBytes)), func(offset int64, want []byte) error {
+		got := s.buffer.Bytes()
+		for i, b := range want {
+			got[i] = ^b // a byte that the node does not write must not match
+		}
+		var length int64 // the last part is read to the object's end, so that extra bytes show
+		if offset+partBytes < f.size {
+			length = partBytes
+		}
+		result, err := s.client.Get(ctx, bucket, f.key, s.buffer, offset, length)
+		if err == nil && !bytes.Equal(got[:result.Bytes], want) {
+			return fmt.Errorf("the object differs from the file in the part at offset %d", offset)
+		}
+		return requireRDMA(result, err)
+	})
+}
+
+func requireRDMA(result client.Result, err error) error {
+	if err == nil && result.Bytes > 0 && !result.RDMA {
+		return fmt.Errorf("the body went over HTTP: the node declined RDMA (%s)", result.Declined)
+	}
+	return err
+}

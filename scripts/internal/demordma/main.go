@@ -1,0 +1,97 @@
+// Demordma is the program behind scripts/demo-rdma. It stores files on four nodes over an emulated RDMA device, kills a
+// node, reads the files back and reports the bytes by transport.
+//
+//	sandbox.go  namespaces and cleanup
+//	cluster.go  the nodes
+//	files.go    listing, uploading and comparing files
+//	traffic.go  byte counts of the nodes and of the device
+package main
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"os"
+	"os/exec"
+	"strings"
+)
+
+func main() {
+	binary := flag.String("objstore", "bin/objstore", "the objstore `program` to run")
+	flag.Usage = func() {
+		fmt.Fprintln(os.Stderr, "usage: scripts/demo-rdma [FOLDER|FILE…]\n\n"+
+			"Stores the files on four nodes over an emulated RDMA device, kills a node and reads them back.\n"+
+			"The default is files of the Go toolchain. The nodes' data goes to TMPDIR and is removed at the end.")
+		flag.PrintDefaults()
+	}
+	flag.Parse()
+
+	var err error
+	if dir := os.Getenv(sandboxVariable); dir != "" && os.Getpid() == 1 {
+		err = run(context.Background(), dir, *binary, flag.Args())
+	} else if err = runInSandbox(); errors.Is(err, errReported) {
+		os.Exit(1)
+	}
+	if err != nil {
+		fmt.Fprintln(os.Stderr, "demo-rdma:", err)
+		os.Exit(1)
+	}
+}
+
+// run is the sandbox's first process. It closes nothing: when it exits, the kernel ends the nodes and their network.
+func run(ctx context.Context, dir, binary string, paths []string) error {
+	if _, err := exec.LookPath(binary); err != nil {
+		return fmt.Errorf("%w; run make build", err)
+	}
+	files, err := listFiles(paths, dir)
+	if err != nil {
+		return err
+	}
+	if err := checkSpace(dir, files.bytes); err != nil {
+		return err
+	}
+	c := &cluster{dir: dir, binary: binary}
+	if c.enter, err = prepareSandbox(); err != nil {
+		return err
+	}
+	fmt.Println("The RDMA device is emulated, below the genuine libibverbs and libmlx5. This shows correctness, not speed.")
+	fmt.Println("\n1. Start 4 nodes with OBJ_RDMA_INTERNODE=on (2 data + 2 parity shards)")
+	if err = c.start(ctx); err == nil {
+		fmt.Printf("2. PUT %s through n1, from %s\n", files, strings.Join(paths, ", "))
+		err = demonstrate(ctx, c, files)
+	}
+	if err != nil {
+		c.printLogs(os.Stderr)
+		return fmt.Errorf("FAIL: %w", err)
+	}
+	return nil
+}
+
+func demonstrate(ctx context.Context, c *cluster, files fileSet) error {
+	put, err := c.measure(ctx, c.nodes[0], "put", files.list, session.upload)
+	if err != nil {
+		return err
+	}
+	fmt.Println("3. Kill n1 with SIGKILL")
+	if err := c.nodes[0].kill(); err != nil {
+		return err
+	}
+	fmt.Println("4. GET every file through n2 and compare it with the original")
+	get, err := c.measure(ctx, c.nodes[1], "get", files.list, session.verify)
+	if err != nil {
+		return err
+	}
+	printTable(os.Stdout, put, get)
+
+	// A shard is half of a body. A PUT sends three shards to other nodes, and a GET fetches at least one.
+	shardBytes := files.largeBytes / 2
+	if err := errors.Join(put.check("PUT", files.bytes, 3*shardBytes), get.check("GET", files.bytes, shardBytes)); err != nil {
+		return err
+	}
+	if files.largeBytes == 0 {
+		fmt.Println("To see shards go by RDMA, include a file of 2 MiB or more.")
+	}
+	fmt.Println("PASS: every file is identical after the loss of a node, and RDMA carried every body.")
+	return nil
+}

@@ -1,0 +1,164 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"strconv"
+	"strings"
+
+	"objstore/internal/verbs/double"
+)
+
+// traffic counts the bytes of the PUTs or of the GETs.
+type traffic struct {
+	clientRDMA, clientHTTP, shardRDMA, shardTCP, shardLocal int64 // from the nodes' metrics
+	deviceClient, deviceShard                               int64 // from the device's log
+
+	// uncounted bounds the bytes that the device moves but the nodes do not count: shard reads that failed midway.
+	uncounted int64
+}
+
+// snapshot is the counters of an idle cluster.
+type snapshot struct {
+	metrics  metrics
+	accesses []double.Access
+}
+
+// measure transfers every file through a gateway and returns the resulting traffic. op is "put" or "get".
+func (c *cluster) measure(ctx context.Context, gateway *node, op string, files []file, transfer func(session, context.Context, file) error) (traffic, error) {
+	s, err := c.connect(ctx, gateway)
+	if err != nil {
+		return traffic{}, err
+	}
+	before, err := c.snapshot(ctx)
+	if err != nil {
+		return traffic{}, err
+	}
+	for _, f := range files {
+		if err := transfer(s, ctx, f); err != nil {
+			return traffic{}, fmt.Errorf("%s %q: %w", op, f.path, err)
+		}
+	}
+	after, err := c.snapshot(ctx)
+	if err != nil {
+		return traffic{}, err
+	}
+	return trafficBetween(before, after, op), nil
+}
+
+// snapshot waits until no transfer is in flight. A PUT's last shard may land after its response.
+func (c *cluster) snapshot(ctx context.Context) (s snapshot, err error) {
+	previous := -1
+	err = c.waitFor(ctx, "the nodes to become idle", func(ctx context.Context) (err error) {
+		if s.metrics, err = c.metrics(ctx); err != nil {
+			return err
+		}
+		if s.accesses, err = double.Accesses(c.dir); err != nil {
+			return err
+		}
+		if len(s.accesses) != previous || s.metrics.sum("shard_buffer_in_use_bytes", "") > 0 || s.metrics.sum("s3_requests_in_flight", "") > 0 {
+			previous = len(s.accesses)
+			return errors.New("transfers are in flight")
+		}
+		return nil
+	})
+	return s, err
+}
+
+func trafficBetween(before, after snapshot, op string) traffic {
+	const maxPullBytes = 1 << 20
+	delta := func(name, label string) int64 {
+		return after.metrics.sum(name, label) - before.metrics.sum(name, label)
+	}
+	t := traffic{
+		clientRDMA: delta("s3_rdma_bytes_total", `direction="`+op+`"`),
+		clientHTTP: delta("s3_sent_bytes_total", `op="GetObject"`) + delta("s3_received_bytes_total", `op="PutObject"`) + delta("s3_received_bytes_total", `op="UploadPart"`),
+		shardRDMA:  delta("rdma_pulled_bytes_total", ""),
+		shardTCP:   delta("shard_bytes_total", `transport="tcp"`),
+		shardLocal: delta("shard_bytes_total", `transport="local"`),
+		uncounted:  maxPullBytes * delta("rdma_failed_pulls_total", ""),
+	}
+	bodyVerb := map[string]string{"put": "read", "get": "write"}[op] // a READ during a GET is the node's path probe
+	for _, a := range after.accesses[len(before.accesses):] {
+		switch {
+		case a.Transport == "dc" && a.Op == bodyVerb:
+			t.deviceClient += int64(a.Bytes)
+		case a.Transport == "rc" && a.Op == "read":
+			t.deviceShard += int64(a.Bytes)
+		}
+	}
+	return t
+}
+
+// check fails unless RDMA carried the bodies and the large shards, and the device confirms it. Two thirds of shardBytes
+// suffice, because a PUT may leave one of its three remote shards to repair when the machine is busy.
+func (t traffic) check(op string, bodyBytes, shardBytes int64) error {
+	switch {
+	case t.clientRDMA != bodyBytes || t.clientHTTP != 0:
+		return fmt.Errorf("%s: of %d body bytes, RDMA carried %d and HTTP %d", op, bodyBytes, t.clientRDMA, t.clientHTTP)
+	case t.shardRDMA < shardBytes*2/3:
+		return fmt.Errorf("%s: RDMA carried only %d of %d bytes of large shards", op, t.shardRDMA, shardBytes)
+	case t.deviceClient != t.clientRDMA:
+		return fmt.Errorf("%s: the nodes counted %d body bytes, the device %d", op, t.clientRDMA, t.deviceClient)
+	case t.deviceShard < t.shardRDMA || t.deviceShard > t.shardRDMA+t.uncounted:
+		return fmt.Errorf("%s: the nodes counted %d shard bytes, the device %d", op, t.shardRDMA, t.deviceShard)
+	}
+	return nil
+}
+
+func printTable(w io.Writer, put, get traffic) {
+	fmt.Fprintf(w, "\n%-16s%16s%16s%16s%16s\n", "bytes", "PUT", "GET", "total", "device's count")
+	row := func(name string, put, get int64, device string) {
+		fmt.Fprintf(w, "%-16s%16s%16s%16s%16s\n", name, grouped(put), grouped(get), grouped(put+get), device)
+	}
+	row("client, RDMA", put.clientRDMA, get.clientRDMA, grouped(put.deviceClient+get.deviceClient))
+	row("client, HTTP", put.clientHTTP, get.clientHTTP, "-")
+	row("shards, RDMA", put.shardRDMA, get.shardRDMA, grouped(put.deviceShard+get.deviceShard))
+	row("shards, TCP", put.shardTCP, get.shardTCP, "-")
+	row("shards, local", put.shardLocal, get.shardLocal, "-")
+	fmt.Fprintln(w, "\nShards under 1 MiB go by TCP (OBJ_RDMA_MIN_SIZE).")
+	if put.deviceShard+get.deviceShard > put.shardRDMA+get.shardRDMA {
+		fmt.Fprintln(w, "The device also counts shard reads that failed midway.")
+	}
+}
+
+// grouped formats a count with thousands separators.
+func grouped(n int64) string {
+	if n < 1000 {
+		return strconv.FormatInt(n, 10)
+	}
+	return fmt.Sprintf("%s,%03d", grouped(n/1000), n%1000)
+}
+
+// metrics is the concatenated /metrics pages of the running nodes.
+type metrics string
+
+func (c *cluster) metrics(ctx context.Context) (all metrics, err error) {
+	for _, n := range c.nodes {
+		if n.killed {
+			continue
+		}
+		page, err := fetch(ctx, "http://"+n.address+":9001/metrics")
+		if err != nil {
+			return "", err
+		}
+		all += metrics(page)
+	}
+	return all, nil
+}
+
+// sum adds up the series of the metric objstore_NAME that have a label; "" selects all.
+func (m metrics) sum(name, label string) (total int64) {
+	for line := range strings.SplitSeq(string(m), "\n") {
+		rest, ok := strings.CutPrefix(line, "objstore_"+name)
+		if !ok || strings.IndexAny(rest, "{ ") != 0 || !strings.Contains(rest, label) {
+			continue
+		}
+		if value, err := strconv.ParseFloat(rest[strings.LastIndexByte(rest, ' ')+1:], 64); err == nil {
+			total += int64(value)
+		}
+	}
+	return total
+}
