@@ -35,3 +35,32 @@ func (m sendQueues) retire(c Completion) Completion {
 	}
 	return c
 }
+
+// withQueue runs f under the mutex that guards the initiator's send queue.
+func (d *DCI) withQueue(f func()) {
+	cq := d.qp.cfg.SendCQ
+	cq.mu.Lock()
+	defer cq.mu.Unlock()
+	f()
+}
+
+// track makes the CQ retire the initiator's completions.
+func (d *DCI) track() {
+	cq := d.qp.cfg.SendCQ
+	d.withQueue(func() {
+		if cq.mu.initiators == nil {
+			cq.mu.initiators = sendQueues{}
+		}
+		cq.mu.initiators[d.qp.num] = &d.sq
+	})
+}
+
+// untrack undoes track for a destroyed initiator, whose number a new one may already have.
+func (d *DCI) untrack() {
+	cq := d.qp.cfg.SendCQ
+	d.withQueue(func() {
+		if cq.mu.initiators[d.qp.num] == &d.sq {
+			delete(cq.mu.initiators, d.qp.num)
+		}
+	})
+}

@@ -14,7 +14,6 @@ const (
 	exSetSGE    = 304
 	exStart     = 320
 	exComplete  = 328
-	exAbort     = 336
 
 	// struct mlx5dv_qp_ex
 	dvSetDCAddr = 8

@@ -19,7 +19,6 @@ func directLayout() []layoutEntry {
 		{"exSetSGE", exSetSGE, "offsetof(struct ibv_qp_ex, wr_set_sge)"},
 		{"exStart", exStart, "offsetof(struct ibv_qp_ex, wr_start)"},
 		{"exComplete", exComplete, "offsetof(struct ibv_qp_ex, wr_complete)"},
-		{"exAbort", exAbort, "offsetof(struct ibv_qp_ex, wr_abort)"},
 		{"dvSetDCAddr", dvSetDCAddr, "offsetof(struct mlx5dv_qp_ex, wr_set_dc_addr)"},
 		{"sizeQPInitAttrEx", sizeQPInitAttrEx, "sizeof(" + ex + ")"},
 		{"exInitSendCQ", exInitSendCQ, "offsetof(" + ex + ", send_cq)"},
