@@ -1,12 +1,17 @@
 package client
 
 import (
+	"context"
 	"errors"
 	"fmt"
-	"net/netip"
+	"net/url"
+	"slices"
+	"sync/atomic"
 
+	"objstore/internal/fabric"
 	"objstore/internal/oerr"
 	"objstore/internal/verbs"
+	"objstore/s3/rdma"
 )
 
 // access is what the server may do with a buffer: read for PUT, write for GET, and read back what it wrote.
@@ -15,20 +20,17 @@ const access = verbs.AccessLocalWrite | verbs.AccessRemoteWrite | verbs.AccessRe
 // adapter is an open adapter. With DC it has one target, which serves all buffers and any number of servers; without, a
 // server is connected to before bodies can be moved (connection.go).
 type adapter struct {
-	direct *verbs.Direct // nil: without DC
-	dev    *verbs.Device
-	pd     *verbs.PD
-	cq     *verbs.CQ
-	dct    *verbs.DCT // nil: without DC
-	gid    verbs.GIDEntry
-	port   verbs.Port
-	device string
-	num    int // of the port
+	candidate
+	dev         *verbs.Device
+	pd          *verbs.PD
+	cq          *verbs.CQ
+	dct         *verbs.DCT // nil: without DC
+	class       class
+	revocations atomic.Uint64 // how often a buffer's tokens have been revoked
 }
 
-// openAdapter opens the first adapter that fits, one with DC before others where either will do; source is the address that
-// requests come from, where that is known.
-func openAdapter(cfg Config, source netip.Addr) (*adapter, error) {
+// openAdapter opens the port that fits the route to the endpoint best.
+func openAdapter(ctx context.Context, cfg Config, endpoint *url.URL) (*adapter, error) {
 	lib, err := verbs.Load()
 	if err != nil {
 		return nil, err
@@ -37,90 +39,66 @@ func openAdapter(cfg Config, source netip.Addr) (*adapter, error) {
 	if err != nil {
 		return nil, err
 	}
-	reasons := []error{verbs.ErrNoDevice}
-	for _, t := range cfg.Transport.ways() {
-		var direct *verbs.Direct
-		if t == TransportDC {
-			if direct, err = lib.Direct(); err != nil {
-				reasons = append(reasons, err)
-				continue
-			}
+	reasons, route := []error{verbs.ErrNoDevice}, routeTo(ctx, endpoint)
+	var candidates []candidate
+	for _, d := range devices {
+		if cfg.Device != "" && d.Name != cfg.Device {
+			continue
 		}
-		for _, d := range devices {
-			if cfg.Device != "" && d.Name != cfg.Device {
-				continue
-			}
-			a := &adapter{direct: direct}
-			if err := a.open(lib, d, cfg, source); err != nil {
-				reasons = append(reasons, fmt.Errorf("%s by %s: %w", d.Name, t, err), a.close())
-				continue
-			}
+		found, err := candidatesOf(lib, d, cfg, route)
+		if err != nil {
+			reasons = append(reasons, fmt.Errorf("%s: %w", d.Name, err))
+		}
+		candidates = append(candidates, found...)
+	}
+	slices.SortStableFunc(candidates, compareCandidates)
+	for _, c := range candidates {
+		a := &adapter{candidate: c, class: resolveClass(ctx, fabric.ResolveClass, cfg, c.gid)}
+		if err = a.open(lib, cfg); err == nil {
 			return a, nil
 		}
+		reasons = append(reasons, fmt.Errorf("%s port %d: %w", c.device.Name, c.port.Number, err), a.close())
 	}
 	return nil, oerr.E("client.adapter", oerr.Unavailable, errors.Join(reasons...))
 }
 
-func (a *adapter) open(lib *verbs.Library, d verbs.DeviceInfo, cfg Config, source netip.Addr) (err error) {
-	if a.direct == nil && d.Transport != verbs.TransportIB {
-		return errors.New("the adapter speaks iWARP, expected RoCE or InfiniBand")
-	}
-	if a.dev, err = lib.Open(d.Name); err != nil {
+func (a *adapter) open(lib *verbs.Library, cfg Config) (err error) {
+	if a.dev, err = lib.Open(a.device.Name); err != nil {
 		return err
 	}
-	if a.direct != nil && !a.direct.Supported(a.dev) {
-		return errors.New("the adapter has no DC (ConnectX-5 or later has)")
-	}
-	a.device, a.num = d.Name, cfg.Port
-	if a.port, err = a.dev.Port(cfg.Port); err != nil {
-		return err
-	}
-	if a.port.State != verbs.PortActive {
-		return fmt.Errorf("port %d is %s", cfg.Port, a.port.State)
-	}
-	if err := a.pickGID(cfg, source); err != nil {
+	pkeyIndex, _, err := a.dev.FindPKey(a.port.Number, cfg.PKey)
+	if err != nil {
 		return err
 	}
 	if a.pd, err = a.dev.AllocPD(); err != nil || a.direct == nil {
 		return err
 	}
-	if a.cq, err = a.dev.CreateCQ(1, 0); err != nil {
+	if a.cq, err = a.dev.CreateCQ(1, a.dev.NextVector()); err != nil {
 		return err
 	}
-	a.dct, err = a.direct.CreateDCT(a.pd, verbs.DCTConfig{CQ: a.cq, Access: access, Key: cfg.DCKey, MTU: a.port.ActiveMTU,
-		Path: verbs.Path{Port: cfg.Port, GIDIndex: a.gid.Index, Global: a.port.LinkLayer == verbs.LinkEthernet}})
+	path := a.class.mark(verbs.Path{Port: a.port.Number, GIDIndex: a.gid.Index, Global: a.needsGRH()}, rdma.PathOptions{})
+	a.dct, err = a.direct.CreateDCT(a.pd, verbs.DCTConfig{CQ: a.cq, Access: access, Key: cfg.DCKey, MTU: a.port.ActiveMTU, Path: path, PKey: pkeyIndex})
 	return err
 }
 
-// pickGID takes the address that the caller named, else the one that requests come from, else the first that fits.
-func (a *adapter) pickGID(cfg Config, source netip.Addr) error {
-	kind := verbs.GIDTypeRoCEv2
-	if a.port.LinkLayer == verbs.LinkInfiniBand {
-		kind = verbs.GIDTypeIB
-	}
-	table, err := a.dev.GIDs(cfg.Port)
-	if err != nil {
-		return err
-	}
-	found := false
-	for _, e := range table {
-		fits := e.Type == kind && (kind == verbs.GIDTypeIB || !e.GID.LinkLocal())
-		if cfg.Address.IsValid() {
-			fits = e.Type == kind && e.GID == verbs.GIDFromAddr(cfg.Address)
-		}
-		if fits && (!found || e.GID.Addr() == source) {
-			a.gid, found = e, true
-		}
-	}
-	if !found {
-		return fmt.Errorf("port %d has no %s address that fits", cfg.Port, kind)
-	}
-	return nil
+func (a *adapter) needsGRH() bool {
+	return a.port.LinkLayer == verbs.LinkEthernet || a.port.GRHRequired
 }
 
 // token names n bytes of a region at offset: the descriptor of NVIDIA's cuObject, 81 bytes.
 func (a *adapter) token(mr *verbs.MR, offset, n int) string {
-	return fmt.Sprintf("%016x:%08x:%08x:%04x:%06x:1:%x", mr.Addr(offset), uint32(n), uint32(mr.RKey()), a.port.LID, a.dct.Num(), [16]byte(a.gid.GID))
+	return rdma.Token{Kind: rdma.DC, Addr: mr.Addr(offset), Size: uint32(n), RKey: uint32(mr.RKey()), LID: a.port.LID, DCT: a.dct.Num(),
+		GRH: a.needsGRH(), GID: a.gid.GID}.String()
+}
+
+// addressBits is the width of the addresses that Linux gives a process which does not ask for more.
+const addressBits = 48
+
+// register registers the first n bytes of mem at I/O addresses that no revoked token names. A new registration alone does
+// not revoke a token: mlx5 hands out the memory key that was freed last, unchanged (Linux, drivers/infiniband/hw/mlx5/mr.c).
+// So the upper 16 address bits count revocations, and an address repeats only after 65,536 of them.
+func (a *adapter) register(mem *verbs.Memory, n int) (*verbs.MR, error) {
+	return a.pd.RegisterShifted(mem, 0, n, access, a.revocations.Load()<<addressBits)
 }
 
 func (a *adapter) close() error {

@@ -27,13 +27,17 @@ func (c *Client) Alloc(n int) (*Buffer, error) {
 	if n < 1 || n > MaxBuffer {
 		return nil, oerr.Errorf(op, oerr.InvalidArgument, "%d bytes, expected 1 to %d", n, MaxBuffer)
 	}
-	mem, err := verbs.NewMemory(verbs.MemoryConfig{Size: n, NUMANode: -1})
+	var near []verbs.DeviceInfo
+	if c.adapter != nil {
+		near = append(near, c.adapter.device)
+	}
+	mem, err := verbs.NewMemory(verbs.MemoryNear(n, near...))
 	if err != nil {
 		return nil, oerr.Wrap(op, err)
 	}
 	b := &Buffer{c: c, mem: mem, n: n}
 	if c.adapter != nil {
-		if b.mr, err = c.adapter.pd.Register(mem, 0, n, access); err != nil {
+		if b.mr, err = c.adapter.register(mem, n); err != nil {
 			return nil, oerr.Wrap(op, errors.Join(err, mem.Close()))
 		}
 	}
@@ -60,17 +64,18 @@ func (b *Buffer) Token(offset, n int) (string, error) {
 	return b.c.adapter.token(b.mr, offset, n), nil
 }
 
-// renew takes the key away from whoever still has it: after a request that ended without an answer the server may be
+// renew revokes all tokens of the Buffer: after a request that ended without an answer the server may be
 // reading or writing yet.
 func (b *Buffer) renew() error {
 	if b.mr == nil {
 		return nil
 	}
+	b.c.adapter.revocations.Add(1)
 	if err := b.mr.Close(); err != nil {
 		b.mr, b.old = nil, b.mr // a key that somebody may still use is never given out again: what follows goes over HTTP
 		return err
 	}
-	mr, err := b.c.adapter.pd.Register(b.mem, 0, b.n, access)
+	mr, err := b.c.adapter.register(b.mem, b.n)
 	if err != nil {
 		b.mr = nil // what follows goes over HTTP
 		return err

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -14,17 +15,21 @@ import (
 	"objstore/internal/oerr"
 	"objstore/internal/sigv4"
 	"objstore/internal/verbs"
+	"objstore/s3/rdma"
 )
 
 const (
 	defaultKey     = 0xffeeddcc       // DC access key of every known server
 	defaultRegion  = "us-east-1"      //
-	requestTimeout = 10 * time.Second // of a request with a token, as every known client; servers end within it
-	httpTimeout    = 5 * time.Minute  // of a request whose body goes over HTTP
+	requestTimeout = 10 * time.Second // of a request for a connection
+	httpTimeout    = 5 * time.Minute  // of a request that moves no object data
 	connectTimeout = 5 * time.Second
 	maxErrorBody   = 64 << 10 // bytes of an error's XML that are read
-	idleConns      = 64
+	idleConns      = 256
 )
+
+// DefaultTimeout is the default of Config.Timeout.
+const DefaultTimeout = 10 * time.Minute
 
 var errSwitchedOff = errors.New("switched off")
 
@@ -37,11 +42,21 @@ type Config struct {
 
 	HTTPOnly    bool       // never ask for RDMA
 	SignPayload bool       // sign bodies that go over HTTP with their SHA-256, as SDKs do without TLS
-	Transport   Transport  // of RDMA; 0 is DC where an adapter has it, connections otherwise
-	Device      string     // adapter, such as mlx5_0; "" is the first that fits and has an active port
-	Port        int        // of the adapter; 0 is 1
-	Address     netip.Addr // picks the GID, and the source of HTTP connections; the zero Addr is the first that fits
+	Transport   Transport  // of RDMA; 0 is DC where both sides have it, connections otherwise
+	Device      string     // adapter, such as mlx5_0; "" picks by the route to Endpoint
+	Port        int        // of the adapter; 0 picks by the route
+	Address     netip.Addr // picks the GID, and the source of HTTP connections; the zero Addr picks by the route
 	DCKey       uint64     // DC access key, which servers have to share; 0 is 0xffeeddcc
+
+	TrafficClass *uint8 // DSCP×4; nil is the host's lossless class (see Client.ClassWarning)
+	ServiceLevel *uint8 // 0 to 15; nil is the priority of the traffic class
+	PKey         uint16 // InfiniBand partition; 0 is the port's first full membership
+
+	// Timeout limits one request of Put, Get or UploadPart, including its time in the server's queue: 10 s to 24 h. 0 is
+	// DefaultTimeout. Use the context for a shorter limit.
+	Timeout time.Duration
+	// Retries is how often a transfer is repeated after 503 SlowDown, first over RDMA and then over HTTP. 0 is 8; negative is never.
+	Retries int
 }
 
 // Transport is the way that servers reach a client's memory.
@@ -56,14 +71,6 @@ const (
 
 func (t Transport) String() string { return [...]string{"any", "DC", "RC"}[min(t, TransportRC)] }
 
-// ways are the transports to try, in order.
-func (t Transport) ways() []Transport {
-	if t == TransportAny {
-		return []Transport{TransportDC, TransportRC}
-	}
-	return []Transport{t}
-}
-
 // Client speaks to one server.
 type Client struct {
 	cfg     Config
@@ -72,7 +79,8 @@ type Client struct {
 	http    *http.Client
 	adapter *adapter     // nil: HTTP only
 	noRDMA  error        // why
-	conns   *connections // nil: by DC
+	conns   *connections // for RC
+	server  *serverLimits
 }
 
 // New makes a client. That RDMA cannot be used is no error: NoRDMA tells.
@@ -84,8 +92,12 @@ func New(cfg Config) (*Client, error) {
 	if cfg.DCKey == 0 {
 		cfg.DCKey = defaultKey
 	}
-	if cfg.Port == 0 {
-		cfg.Port = 1
+	cfg.Timeout, cfg.Retries = cmp.Or(cfg.Timeout, DefaultTimeout), cmp.Or(cfg.Retries, defaultRetries)
+	if cfg.Timeout < rdma.MinTimeout || cfg.Timeout > rdma.MaxTimeout {
+		return nil, oerr.Errorf(op, oerr.InvalidArgument, "timeout %s, expected 10s to 24h", cfg.Timeout)
+	}
+	if level := orAuto(cfg.ServiceLevel); level > maxServiceLevel {
+		return nil, oerr.Errorf(op, oerr.InvalidArgument, "service level %d, expected 0 to %d", level, maxServiceLevel)
 	}
 	base, err := url.Parse(cfg.Endpoint)
 	if err != nil || base.Host == "" || base.Scheme != "http" && base.Scheme != "https" || strings.Trim(base.Path, "/") != "" {
@@ -97,23 +109,18 @@ func New(cfg Config) (*Client, error) {
 	if cfg.AccessKey == "" || cfg.SecretKey == "" {
 		return nil, oerr.Errorf(op, oerr.InvalidArgument, "access key and secret key, expected both")
 	}
-	c := &Client{cfg: cfg, base: base, signer: sigv4.New(cfg.AccessKey, cfg.SecretKey, cfg.Region, "s3")}
+	c := &Client{cfg: cfg, base: base, server: &serverLimits{}, signer: sigv4.New(cfg.AccessKey, cfg.SecretKey, cfg.Region, "s3")}
 	if cfg.HTTPOnly {
 		c.noRDMA = errSwitchedOff
-	} else if c.adapter, err = openAdapter(cfg, sourceFor(base)); err != nil {
+	} else if c.adapter, err = openAdapter(context.Background(), cfg, base); err != nil {
 		c.noRDMA = err
 	}
-	if c.adapter != nil && c.adapter.direct == nil {
-		c.conns = newConnections(c)
+	c.conns = newConnections(c)
+	d := &dialer{}
+	if c.adapter != nil && c.adapter.port.LinkLayer == verbs.LinkEthernet {
+		d.rdmaSource = &net.TCPAddr{IP: c.adapter.gid.GID.Addr().AsSlice()}
 	}
-	dialer := &net.Dialer{Timeout: connectTimeout}
-	if c.adapter != nil && c.adapter.port.LinkLayer == verbs.LinkEthernet { // servers check that the memory is where the request comes from
-		dialer.LocalAddr = &net.TCPAddr{IP: c.adapter.gid.GID.Addr().AsSlice()}
-	}
-	c.http = &http.Client{Transport: &http.Transport{DisableCompression: true, MaxIdleConnsPerHost: idleConns,
-		DialContext: func(ctx context.Context, network, addr string) (net.Conn, error) {
-			return dialer.DialContext(ctx, network, addr)
-		}}}
+	c.http = &http.Client{Transport: &http.Transport{DisableCompression: true, MaxIdleConnsPerHost: idleConns, DialContext: d.dial}}
 	return c, nil
 }
 
@@ -122,7 +129,7 @@ func (c *Client) Transport() Transport {
 	switch {
 	case c.adapter == nil:
 		return TransportAny
-	case c.conns != nil:
+	case c.adapter.dct == nil || c.server.noDC.isSet():
 		return TransportRC
 	}
 	return TransportDC
@@ -144,7 +151,7 @@ func (c *Client) Adapter() string {
 		return ""
 	}
 	a := c.adapter
-	return fmt.Sprintf("%s port %d, %s, RDMA MTU %d", a.device, a.num, a.gid.GID.Addr(), a.port.ActiveMTU.Bytes())
+	return fmt.Sprintf("%s port %d, %s, RDMA MTU %d", a.device.Name, a.port.Number, a.gid.GID.Addr(), a.port.ActiveMTU.Bytes())
 }
 
 // Close closes the adapter. All buffers are closed before.
@@ -153,29 +160,8 @@ func (c *Client) Close() error {
 	if c.adapter == nil {
 		return nil
 	}
-	var first error
-	if c.conns != nil {
-		first = c.conns.close()
-	}
-	if err := errors.Join(first, c.adapter.close()); err != nil {
+	if err := errors.Join(c.conns.close(), c.adapter.close()); err != nil {
 		return fmt.Errorf("client.Close: %w", err)
 	}
 	return nil
-}
-
-// sourceFor asks the kernel's routes where packets to the endpoint come from. Nothing is sent.
-func sourceFor(base *url.URL) netip.Addr {
-	port := base.Port()
-	if port == "" {
-		port = "80"
-	}
-	conn, err := net.DialTimeout("udp", net.JoinHostPort(base.Hostname(), port), connectTimeout)
-	if err != nil {
-		return netip.Addr{}
-	}
-	defer conn.Close()
-	if a, ok := conn.LocalAddr().(*net.UDPAddr); ok {
-		return a.AddrPort().Addr().Unmap()
-	}
-	return netip.Addr{}
 }

@@ -66,13 +66,17 @@ func (k *Connection) make(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if k.cq, err = a.dev.CreateCQ(2, 0); err != nil {
+	pkeyIndex, _, err := a.dev.FindPKey(a.port.Number, k.c.cfg.PKey)
+	if err != nil {
+		return err
+	}
+	if k.cq, err = a.dev.CreateCQ(2, a.dev.NextVector()); err != nil {
 		return err
 	}
 	if k.qp, err = a.pd.CreateQP(verbs.QPConfig{SendCQ: k.cq, RecvCQ: k.cq, SendWR: 1, RecvWR: 1, SendSGE: 1}); err != nil {
 		return err
 	}
-	if err := k.qp.Init(verbs.InitAttr{Port: a.port.Number, Access: verbs.AccessRemoteRead | verbs.AccessRemoteWrite}); err != nil {
+	if err := k.qp.Init(verbs.InitAttr{Port: a.port.Number, PKeyIndex: pkeyIndex, Access: verbs.AccessRemoteRead | verbs.AccessRemoteWrite}); err != nil {
 		return err
 	}
 	mine := rdma.Side{GID: a.gid.GID, QPN: k.qp.Num(), PSN: rand.Uint32() & (1<<24 - 1), MTU: port.ActiveMTU.Bytes(),
@@ -80,11 +84,11 @@ func (k *Connection) make(ctx context.Context) error {
 	if port.LinkLayer == verbs.LinkInfiniBand {
 		mine.LID = port.LID
 	}
-	answer, err := k.c.askConnection(ctx, mine.Offer())
+	answer, err := k.c.askConnection(ctx, mine.Offer(), rdma.PathOptions{GRH: mine.LID != 0 && port.GRHRequired})
 	if err != nil {
 		return err
 	}
-	if err := k.enter(port, gid.Index, mine, answer.Side); err != nil {
+	if err := k.enter(port, gid.Index, mine, answer.Side, answer.Path); err != nil {
 		return oerr.E("client.connection", oerr.Unavailable, err)
 	}
 	k.node, k.id = answer.Node, answer.Conn
@@ -92,11 +96,12 @@ func (k *Connection) make(ctx context.Context) error {
 }
 
 // enter brings the queue pair into service towards the server's.
-func (k *Connection) enter(port verbs.Port, gidIndex int, mine, peer rdma.Side) error {
+func (k *Connection) enter(port verbs.Port, gidIndex int, mine, peer rdma.Side, server rdma.PathOptions) error {
 	if peer.MTU > mine.MTU || peer.RdAtomic > mine.RdAtomic {
 		return fmt.Errorf("the server wants packets of %d bytes and %d READs, expected at most %d and %d", peer.MTU, peer.RdAtomic, mine.MTU, mine.RdAtomic)
 	}
-	path := verbs.Path{Port: port.Number, GIDIndex: gidIndex, DGID: peer.GID, Global: peer.LID == 0, DLID: peer.LID}
+	path := verbs.Path{Port: port.Number, GIDIndex: gidIndex, DGID: peer.GID, Global: k.c.adapter.needsGRH() || server.GRH, DLID: peer.LID}
+	path = k.c.adapter.class.mark(path, server)
 	if err := k.qp.RTR(verbs.RTRAttr{Path: path, MTU: verbs.MTUOf(peer.MTU), DestQPN: peer.QPN, RecvPSN: peer.PSN,
 		MaxDestRdAtomic: uint8(mine.RdAtomic), MinRNRTimer: minRNRTimer}); err != nil {
 		return err
@@ -105,12 +110,16 @@ func (k *Connection) enter(port verbs.Port, gidIndex int, mine, peer rdma.Side) 
 }
 
 // askConnection asks the server, with a signature that covers the body.
-func (c *Client) askConnection(ctx context.Context, offer string) (rdma.Answer, error) {
+func (c *Client) askConnection(ctx context.Context, offer string, path rdma.PathOptions) (rdma.Answer, error) {
 	const op = "client.connection"
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	sum := sha256.Sum256([]byte(offer))
-	r, err := c.send(ctx, call{method: http.MethodPost, path: rdma.ConnectPath, body: []byte(offer), hash: hex.EncodeToString(sum[:])})
+	q := call{method: http.MethodPost, path: rdma.ConnectPath, body: []byte(offer), hash: hex.EncodeToString(sum[:])}
+	for name, value := range path.Headers() {
+		q = q.with(name, value)
+	}
+	r, err := c.send(ctx, q)
 	if err != nil {
 		return rdma.Answer{}, oerr.E(op, oerr.Unavailable, err)
 	}
@@ -130,6 +139,7 @@ func (c *Client) askConnection(ctx context.Context, offer string) (rdma.Answer, 
 	if err != nil {
 		return rdma.Answer{}, oerr.E(op, oerr.Unavailable, fmt.Errorf("%w: its answer cannot be read: %w", ErrDeclined, err))
 	}
+	answer.Path = rdma.ParsePathOptions(r.Header)
 	return answer, nil
 }
 

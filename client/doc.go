@@ -5,11 +5,16 @@
 // which way it went.
 //
 // A Client is safe for concurrent use; a Buffer belongs to one request at a time. A request that ended without an
-// answer may still be running at the server, so the Buffer gets another key, or the connection is closed, before the call
+// answer may still be running at the server, so the Buffer's tokens are revoked, or the connection is closed, before the call
 // returns: what lands late lands nowhere.
 //
 //	config.go      Config and New
 //	adapter.go     the adapter: DC target, address, tokens
+//	port.go        choosing the port and GID by route
+//	class.go       traffic class and service level
+//	dial.go        the source address of HTTP connections
+//	fallback.go    from DC to RC, and older servers
+//	retry.go       retrying 503 SlowDown
 //	connection.go  a reliable connection: making it, its tokens
 //	pool.go        those that a Client keeps, and requests over them
 //	buffer.go      registered memory

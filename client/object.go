@@ -44,21 +44,18 @@ func (c *Client) put(ctx context.Context, op string, q call, b *Buffer, n int) (
 		}
 		declined = out.reason
 	}
-	ctx, cancel := context.WithTimeout(ctx, httpTimeout)
+	ctx, cancel := context.WithTimeout(ctx, c.cfg.Timeout)
 	defer cancel()
 	q.body = b.Bytes()[:n]
 	if c.cfg.SignPayload {
 		sum := sha256.Sum256(q.body)
 		q.hash = hex.EncodeToString(sum[:])
 	}
-	r, err := c.send(ctx, q)
+	r, err := c.sendBody(ctx, op, q, oerr.OutcomeUnknown)
 	if err != nil {
-		return Result{}, oerr.E(op, oerr.OutcomeUnknown, err)
+		return Result{}, err
 	}
 	defer r.Body.Close()
-	if r.StatusCode != http.StatusOK {
-		return Result{}, fmt.Errorf("%s: %w", op, failure(r))
-	}
 	res := resultOf(r)
 	res.Bytes, res.Declined = int64(n), declined
 	return res, nil
@@ -93,16 +90,13 @@ func (c *Client) Get(ctx context.Context, bucket, key string, b *Buffer, offset,
 		}
 		declined = out.reason
 	}
-	ctx, cancel := context.WithTimeout(ctx, httpTimeout)
+	ctx, cancel := context.WithTimeout(ctx, c.cfg.Timeout)
 	defer cancel()
-	r, err := c.send(ctx, q)
+	r, err := c.sendBody(ctx, op, q, oerr.Unavailable)
 	if err != nil {
-		return Result{}, oerr.E(op, oerr.Unavailable, err)
+		return Result{}, err
 	}
 	defer r.Body.Close()
-	if r.StatusCode != http.StatusOK && r.StatusCode != http.StatusPartialContent {
-		return Result{}, fmt.Errorf("%s: %w", op, failure(r))
-	}
 	res := resultOf(r)
 	res.Declined = declined
 	return readInto(op, b, r.Body, res)

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -18,7 +19,7 @@ const (
 	declineWait    = 10 * time.Second                     // after a server declined to connect, requests go over HTTP for so long
 )
 
-// connections are those of a Client without DC: made when a request needs one, and kept for the next.
+// connections are the RC connections of a Client: made when a request needs one, and kept for the next.
 type connections struct {
 	c     *Client
 	slots chan struct{} // one for each connection in a request
@@ -28,6 +29,7 @@ type connections struct {
 		closed   bool
 		free     []*Connection // the last used at the end
 		declined time.Time
+		decline  error // what the server said then
 	}
 }
 
@@ -35,36 +37,29 @@ func newConnections(c *Client) *connections {
 	return &connections{c: c, slots: make(chan struct{}, maxConnections)}
 }
 
-// take returns a connection for one request; nil without an error when the server makes none for now. Call put.
+// take returns a connection for one request; the error wraps ErrDeclined when the server makes none for now. Call put.
 func (p *connections) take(ctx context.Context) (*Connection, error) {
 	select {
 	case p.slots <- struct{}{}:
 	case <-ctx.Done():
 		return nil, oerr.E("client.connection", oerr.KindOf(ctx.Err()), ctx.Err())
 	}
-	k, wait := p.look()
-	if k != nil {
-		return k, nil
+	k, err := p.look()
+	if k == nil && err == nil {
+		if k, err = p.c.Connect(ctx); errors.Is(err, ErrDeclined) && slowDownIn(err) == nil {
+			p.mu.Lock()
+			p.mu.declined, p.mu.decline = time.Now(), err
+			p.mu.Unlock()
+		}
 	}
-	var err error
-	if !wait {
-		k, err = p.c.Connect(ctx)
+	if err != nil {
+		<-p.slots
 	}
-	if k != nil {
-		return k, nil
-	}
-	<-p.slots
-	if errors.Is(err, ErrDeclined) {
-		p.mu.Lock()
-		p.mu.declined = time.Now()
-		p.mu.Unlock()
-		err = nil
-	}
-	return nil, err
+	return k, err
 }
 
-// look returns a connection that is there; wait says that it is too early to ask for one.
-func (p *connections) look() (k *Connection, wait bool) {
+// look returns a free connection. Without one, it returns the server's last decline if it is too early to ask again.
+func (p *connections) look() (k *Connection, decline error) {
 	p.mu.Lock()
 	var old []*Connection
 	for n := len(p.mu.free); n > 0 && k == nil; n-- {
@@ -76,12 +71,14 @@ func (p *connections) look() (k *Connection, wait bool) {
 			old = append(old, last)
 		}
 	}
-	wait = time.Since(p.mu.declined) < declineWait
+	if k == nil && time.Since(p.mu.declined) < declineWait {
+		decline = p.mu.decline
+	}
 	p.mu.Unlock()
 	for _, o := range old {
 		_ = o.Close() // nothing is posted on it
 	}
-	return k, wait
+	return k, decline
 }
 
 // put gives a connection back after a request; good says that the server still has it.
@@ -115,15 +112,26 @@ func (p *connections) close() error {
 	return errors.Join(errs...)
 }
 
-// overConnection is overRDMA over a connection. A connection over which something went wrong is closed before it returns,
+// overConnection is overDC over a connection. A connection over which something went wrong is closed before it returns,
 // so that nothing is written late; the next request makes another.
 func (c *Client) overConnection(ctx context.Context, q call, b *Buffer, n int) (outcome, error) {
 	k, err := c.conns.take(ctx)
-	if err != nil || k == nil {
-		return outcome{declined: err == nil}, err
+	if errors.Is(err, ErrDeclined) {
+		out := outcome{declined: true, unsent: true, reason: noReason, slowDown: slowDownIn(err)}
+		if e, ok := errors.AsType[*Error](err); ok {
+			out.reason = cmp.Or(e.Reason, e.Code, noReason)
+		}
+		return out, nil
+	}
+	if err != nil {
+		return outcome{unsent: true}, err
 	}
 	out, good, err := k.request(ctx, q, b, n)
-	return out, errors.Join(err, c.conns.put(k, good))
+	if closeErr := c.conns.put(k, good); closeErr != nil { // the queue pair may still lead to the buffer
+		out.discardBody()
+		return outcome{}, errors.Join(err, closeErr, b.renew())
+	}
+	return out, err
 }
 
 // request sends one request with a token of the connection; good says that the connection can be used again.
@@ -162,7 +170,7 @@ func (k *Connection) request(ctx context.Context, q call, b *Buffer, n int) (out
 // keeps reports whether a decline leaves the connection as it was.
 func keeps(reason string) bool {
 	switch reason {
-	case "window", "staging", "penalty", "operation", "body":
+	case "window", "requests", "penalty", "operation", "body":
 		return true
 	}
 	return false

@@ -10,12 +10,14 @@ import (
 	"io"
 	"net/http"
 	"net/url"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
 
 	"objstore/internal/oerr"
 	"objstore/internal/sigv4"
+	"objstore/s3/rdma"
 )
 
 // Headers of the protocol (NVIDIA cuObject).
@@ -23,6 +25,8 @@ const (
 	tokenHeader = "x-amz-rdma-token"
 	replyHeader = "x-amz-rdma-reply"
 	bytesHeader = "x-amz-rdma-bytes-transferred"
+
+	timeoutHeader = "x-amz-rdma-timeout" // rdma.HeaderTimeout, as it is signed
 )
 
 // noReason is the reason of a decline that came without any.
@@ -34,6 +38,8 @@ type Error struct {
 	Code    string
 	Message string
 	Reason  string // of a server that moved nothing over RDMA; "" when it did not say
+
+	retryAfter time.Duration
 }
 
 func (e *Error) Error() string { return fmt.Sprintf("%d %s: %s", e.Status, e.Code, e.Message) }
@@ -48,6 +54,14 @@ type call struct {
 	path                string // "" is the bucket's and key's; escaped
 	once                bool   // it names memory: what the server may still do for one sending, another must not be answered for
 }
+
+// with returns a copy of the call with one more signed header. name is in lower case.
+func (q call) with(name, value string) call {
+	q.headers = append(slices.Clip(q.headers), sigv4.Header{Name: name, Value: value})
+	return q
+}
+
+func wholeSeconds(d time.Duration) string { return strconv.FormatInt(int64(d/time.Second), 10) }
 
 // send signs and sends. The caller closes the answer's body.
 func (c *Client) send(ctx context.Context, q call) (*http.Response, error) {
@@ -87,7 +101,7 @@ func (c *Client) send(ctx context.Context, q call) (*http.Response, error) {
 
 // failure reads an S3 error.
 func failure(r *http.Response) *Error {
-	e := &Error{Status: r.StatusCode}
+	e := &Error{Status: r.StatusCode, retryAfter: parseRetryAfter(r.Header.Get("Retry-After"))}
 	text, _ := io.ReadAll(io.LimitReader(r.Body, maxErrorBody)) // what is missing shows in an empty code
 	var x struct{ Code, Message, Reason string }
 	if xml.Unmarshal(text, &x) == nil {
@@ -102,13 +116,18 @@ type outcome struct {
 	declined bool
 	reason   string        // of declining; "" when the server did not say
 	body     io.ReadCloser // a GET that was declined and answered over HTTP all the same
+	slowDown *Error        // the decline was for overload
+	unsent   bool          // no RC connection could be made, so the request was not sent
 }
 
-// overRDMA sends a request with a token for n bytes of b at its start.
-func (c *Client) overRDMA(ctx context.Context, q call, b *Buffer, n int) (outcome, error) {
-	if c.conns != nil {
-		return c.overConnection(ctx, q, b, n)
+func (o outcome) discardBody() {
+	if o.body != nil {
+		_ = o.body.Close() // nothing of it is needed
 	}
+}
+
+// overDC sends a request with a DC token for n bytes of b at its start.
+func (c *Client) overDC(ctx context.Context, q call, b *Buffer, n int) (outcome, error) {
 	for again := q.method == http.MethodGet; ; again = false {
 		out, known, err := c.withToken(ctx, q, c.adapter.token(b.mr, 0, n), n)
 		if known {
@@ -122,12 +141,10 @@ func (c *Client) overRDMA(ctx context.Context, q call, b *Buffer, n int) (outcom
 	}
 }
 
-// withToken sends a request with a token for n bytes; known says that the server answered, which it does
-// when nothing is posted any more.
-func (c *Client) withToken(ctx context.Context, q call, token string, n int) (out outcome, known bool, err error) {
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+// sendToken sends a request that has a token for n bytes, once. Its results are those of withToken.
+func (c *Client) sendToken(ctx context.Context, q call, n int) (out outcome, known bool, err error) {
+	ctx, cancel := context.WithTimeout(ctx, c.cfg.Timeout)
 	q.once = true
-	q.headers = append(q.headers[:len(q.headers):len(q.headers)], sigv4.Header{Name: tokenHeader, Value: token})
 	r, err := c.send(ctx, q)
 	if err != nil {
 		cancel()
@@ -166,10 +183,10 @@ func judge(r *http.Response, get bool, n int) (outcome, error) {
 	ok := r.StatusCode == http.StatusOK || r.StatusCode == http.StatusPartialContent
 	switch {
 	case reply == "501" && get && ok:
-		return outcome{declined: true, reason: noReason, body: r.Body, result: resultOf(r)}, nil
+		return outcome{declined: true, reason: cmp.Or(r.Header.Get(rdma.HeaderReason), noReason), body: r.Body, result: resultOf(r)}, nil
 	case reply == "501":
 		e := failure(r)
-		return outcome{declined: true, reason: cmp.Or(e.Reason, e.Code, noReason)}, nil
+		return outcome{declined: true, reason: cmp.Or(e.Reason, e.Code, noReason), slowDown: slowDownIn(e)}, nil
 	case !ok:
 		return outcome{}, failure(r)
 	case reply != strconv.Itoa(r.StatusCode):

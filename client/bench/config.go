@@ -24,12 +24,13 @@ const (
 	MaxRounds      = 100
 	maxSizes       = 32
 	maxCount       = 100_000_000
-	keysOfWorker   = 4       // that its puts write over again and again
-	getObjects     = 16      // prepared of each size, at most
-	getBytes       = 1 << 30 // bytes of them, at most, unless it is one
-	opTimeout      = 30 * time.Second
-	errorPause     = 20 * time.Millisecond // after a failed operation, so that a dead server is not hammered
-	maxReasons     = 32                    // of declines that are told apart
+	keysOfWorker   = 4                      // that its puts write over again and again
+	getObjects     = 16                     // prepared of each size, at most
+	getBytes       = 1 << 30                // bytes of them, at most, unless it is one
+	opTimeout      = 30 * time.Second       // of set-up and clean-up; transfers have Client.Timeout
+	deleteTimeout  = 250 * time.Millisecond // added for each object to remove
+	errorPause     = 20 * time.Millisecond  // after a failed operation, so that a dead server is not hammered
+	maxReasons     = 32                     // of declines that are told apart
 )
 
 // Config is one run.

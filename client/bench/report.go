@@ -11,6 +11,8 @@ type Report struct {
 	Rounds      int    `json:"rounds"`
 	Verified    bool   `json:"verified"` // every byte was compared
 	Rows        []Row  `json:"rows"`
+
+	ClassWarning string `json:"class_warning,omitempty"` // see client.Client.ClassWarning
 }
 
 // Row is one size and way. Rates are over the time of its slices.

@@ -30,6 +30,9 @@ func Run(ctx context.Context, cfg Config) (rep Report, err error) {
 		return rep, oerr.Wrap(op, err)
 	}
 	rep = Report{Adapter: b.clients[0].Adapter(), Endpoints: len(cfg.Endpoints), Op: cfg.Op, Concurrency: cfg.Concurrency, Rounds: cfg.Rounds, Verified: cfg.Verify}
+	if warning := b.clients[0].ClassWarning(); warning != nil {
+		rep.ClassWarning = warning.Error()
+	}
 	for _, size := range cfg.Sizes {
 		cells, err := b.size(ctx, size)
 		for _, c := range cells {
@@ -178,8 +181,6 @@ func (b *bencher) prepare(ctx context.Context, size int64) error {
 }
 
 func (b *bencher) prepareOne(ctx context.Context, w *worker, key string, n int) error {
-	ctx, cancel := context.WithTimeout(ctx, opTimeout)
-	defer cancel()
 	cl := w.c.OverHTTP()
 	if _, err := cl.Put(ctx, b.cfg.Bucket, key, w.buf, n); err != nil {
 		return err
@@ -202,7 +203,7 @@ func (b *bencher) clean(ctx context.Context, size int64) error {
 			}
 		}
 	}
-	ctx, cancel := context.WithTimeout(ctx, opTimeout)
+	ctx, cancel := context.WithTimeout(ctx, opTimeout+time.Duration(len(keys))*deleteTimeout)
 	defer cancel()
 	var errs []error
 	for _, k := range keys {

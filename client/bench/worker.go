@@ -78,8 +78,6 @@ func (w *worker) putKey(size int64, n int) string {
 func (w *worker) bodyID() uint64 { return uint64(w.id)<<32 | uint64(uint32(w.n)) }
 
 func (w *worker) put(ctx context.Context, cl *client.Client, size int64) (client.Result, time.Duration, error) {
-	ctx, cancel := context.WithTimeout(ctx, opTimeout)
-	defer cancel()
 	key := w.putKey(size, w.n)
 	stamp(w.buf.Bytes()[:size], w.bodyID())
 	began := time.Now()
@@ -99,8 +97,6 @@ func (w *worker) put(ctx context.Context, cl *client.Client, size int64) (client
 }
 
 func (w *worker) get(ctx context.Context, cl *client.Client, size int64) (client.Result, time.Duration, error) {
-	ctx, cancel := context.WithTimeout(ctx, opTimeout)
-	defer cancel()
 	i := (w.id + w.turn) % w.b.cfg.objects(size)
 	key := w.b.getKey(size, i)
 	if w.b.cfg.Verify {

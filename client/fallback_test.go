@@ -1,0 +1,82 @@
+package client
+
+import (
+	"cmp"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"sync"
+	"testing"
+
+	"objstore/s3/rdma"
+)
+
+// scriptedServer refuses requests with the given reasons in turn, then accepts all. It records what was asked.
+type scriptedServer struct {
+	mu            sync.Mutex
+	reasons, seen []string
+}
+
+func (s *scriptedServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	kind := "http"
+	if r.URL.Path == rdma.ConnectPath {
+		kind = "connect"
+	} else if r.Header.Get(rdma.HeaderToken) != "" {
+		kind = "token/" + cmp.Or(r.Header.Get(rdma.HeaderTimeout), "none")
+	}
+	s.seen = append(s.seen, kind)
+	if len(s.reasons) == 0 {
+		w.Header().Set(replyHeader, "200")
+		w.Header().Set(bytesHeader, "1")
+		return
+	}
+	status, code := http.StatusNotImplemented, "NotImplemented"
+	if s.reasons[0] == "busy" {
+		status, code = http.StatusServiceUnavailable, "SlowDown"
+	}
+	w.Header().Set(replyHeader, "501")
+	w.WriteHeader(status)
+	fmt.Fprintf(w, "<Error><Code>%s</Code><Reason>%s</Reason></Error>", code, s.reasons[0])
+	s.reasons = s.reasons[1:]
+}
+
+func TestRetriesComeBeforeFallback(t *testing.T) {
+	for _, c := range []struct {
+		transport                   Transport
+		puts                        int
+		reasons, requests, declined string
+	}{
+		{TransportAny, 1, "busy", "token/600 token/600", ""},
+		{TransportAny, 1, "busy busy busy", "token/600 token/600 http http", "busy"},
+		{TransportRC, 1, "busy busy", "connect connect http", "busy"},
+		{TransportRC, 2, "off", "connect http http", "off"},
+		{TransportAny, 2, "foreign_headers", "token/600 token/none token/none", ""},
+		{TransportAny, 1, "self_test no_device", "token/600 connect http", "self_test"},
+		{TransportAny, 1, "NotImplemented", "token/600 token/none", ""},
+		{TransportDC, 1, "self_test", "token/600 http", "self_test"},
+	} {
+		script := &scriptedServer{reasons: strings.Fields(c.reasons)}
+		server := httptest.NewServer(script)
+		t.Cleanup(server.Close)
+		client := newTestClient(t, Config{Endpoint: server.URL, Transport: c.transport, Retries: 1})
+		b, err := client.Alloc(1)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for range c.puts {
+			if res, err := client.Put(t.Context(), "bucket", "key", b, 1); err != nil || res.Declined != c.declined || res.RDMA != (c.declined == "") {
+				t.Errorf("%+v: %+v, %v", c, res, err)
+			}
+		}
+		server.Close()
+		if got := strings.Join(script.seen, " "); got != c.requests {
+			t.Errorf("%+v: requests %q", c, got)
+		}
+		if err := b.Close(); err != nil {
+			t.Error(err)
+		}
+	}
+}

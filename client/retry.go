@@ -1,0 +1,77 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"net/http"
+	"strconv"
+	"time"
+
+	"objstore/internal/oerr"
+)
+
+const (
+	defaultRetries = 8
+	firstBackoff   = 100 * time.Millisecond // doubles with each retry
+	maxBackoff     = 10 * time.Second
+	maxRetryAfter  = time.Minute // a server that asks for a longer pause is not retried
+)
+
+// slowDownIn returns the 503 SlowDown that err wraps, or nil. The server has stored nothing for such a request.
+func slowDownIn(err error) *Error {
+	var e *Error
+	if errors.As(err, &e) && e.Status == http.StatusServiceUnavailable && e.Code == "SlowDown" {
+		return e
+	}
+	return nil
+}
+
+// parseRetryAfter reads seconds or an HTTP date (RFC 9110, 10.2.3). Anything else is 0.
+func parseRetryAfter(value string) time.Duration {
+	if seconds, err := strconv.ParseUint(value, 10, 32); err == nil {
+		return time.Duration(seconds) * time.Second
+	}
+	if at, err := http.ParseTime(value); err == nil {
+		return max(0, time.Until(at))
+	}
+	return 0
+}
+
+// retrySlowDown calls attempt until it reports no SlowDown or the retries are used up. It fails only if ctx ends in a pause.
+func retrySlowDown(ctx context.Context, retries int, attempt func() *Error) error {
+	for backoff := firstBackoff; ; backoff, retries = min(2*backoff, maxBackoff), retries-1 {
+		slowDown := attempt()
+		if slowDown == nil || retries <= 0 || slowDown.retryAfter > maxRetryAfter {
+			return nil
+		}
+		pause := max(backoff, slowDown.retryAfter)
+		select {
+		case <-time.After(pause + rand.N(pause/2)): // the jitter spreads a burst that was refused together
+		case <-ctx.Done():
+			return oerr.E("client.retry", oerr.KindOf(ctx.Err()), fmt.Errorf("%w after %w", ctx.Err(), slowDown))
+		}
+	}
+}
+
+// sendBody sends a PUT or GET whose body travels over HTTP, and retries SlowDown. lost is the kind of a transport error.
+// The caller closes the response's body.
+func (c *Client) sendBody(ctx context.Context, op string, q call, lost oerr.Kind) (r *http.Response, err error) {
+	stopped := retrySlowDown(ctx, c.cfg.Retries, func() *Error {
+		if r, err = c.send(ctx, q); err != nil {
+			err = oerr.E(op, lost, err)
+			return nil
+		}
+		if r.StatusCode == http.StatusOK || r.StatusCode == http.StatusPartialContent && q.method == http.MethodGet {
+			return nil
+		}
+		err = fmt.Errorf("%s: %w", op, failure(r))
+		_ = r.Body.Close() // it has been read
+		return slowDownIn(err)
+	})
+	if stopped != nil {
+		return nil, stopped
+	}
+	return r, err
+}
