@@ -24,12 +24,12 @@ type rdmaBenchOptions struct {
 	sizes, via, memory string
 	adapter, dcKey     string
 	json, unsigned     bool
+	path               rdmaBenchPath
 	cfg                bench.Config
 }
 
 const (
 	rdmaBenchDuration = 10 * time.Second
-	rdmaBenchMemory   = "1GiB"
 	rdmaBenchSizes    = "1MiB,8MiB,64MiB"
 )
 
@@ -41,8 +41,8 @@ func newRDMABench(e env) *cobra.Command {
 		Long: help(`
 Put or get objects from and into host memory over RDMA and over HTTP, in short slices that take turns (--rounds), so that both
 meet the same machine. CARRIED BY is what really carried the bytes, as the server's replies say; a server that declines is
-asked again over HTTP, as programs do, and the reasons are counted. RDMA needs an adapter with the DC transport on this
-host, and the same RDMA MTU and DC access key as the servers.
+asked again over HTTP, as programs do, and the reasons are counted. 503 SlowDown is retried first. RDMA needs a RoCE v2 or
+InfiniBand adapter on this host; DC also needs the same RDMA MTU and DC access key as the servers.
 
 Bodies over HTTP are signed with their SHA-256 unless --unsigned; over RDMA there is no body to sign. All puts carry a
 CRC64NVME. --verify compares every byte: what was got, and what was put by getting it over HTTP, which takes its time of the
@@ -53,6 +53,7 @@ measurement. Objects that gets need are made first and read once. Puts write ove
 		RunE: func(c *cobra.Command, _ []string) error { return runRDMABench(c.Context(), e, o) },
 	}
 	o.flags(c, "S3")
+	o.path.flags(c)
 	f := c.Flags()
 	f.StringVar(&o.cfg.Op, "op", "", "put or get")
 	f.StringVar(&o.sizes, "sizes", rdmaBenchSizes, "`sizes` of the objects, with commas")
@@ -61,9 +62,9 @@ measurement. Objects that gets need are made first and read once. Puts write ove
 	f.DurationVar(&o.cfg.Duration, "duration", 0, "how `long` to measure each size and way (default 10s, unless --count)")
 	f.Int64Var(&o.cfg.Count, "count", 0, "operations of each size and way instead of --duration")
 	f.IntVar(&o.cfg.Rounds, "rounds", 4, "slices that each size and way is measured in")
-	f.StringVar(&o.adapter, "adapter", "", "`DEVICE[:PORT][@ADDRESS]` of this host, such as mlx5_0:1@10.0.0.7; the address picks the GID (default the first that fits)")
+	f.StringVar(&o.adapter, "adapter", "", "`DEVICE[:PORT][@ADDRESS]` of this host, such as mlx5_0:1@10.0.0.7; the address picks the GID (default by the route to the endpoint)")
 	f.StringVar(&o.dcKey, "dc-key", "0xffeeddcc", "DC access `key`, the servers' OBJ_S3_RDMA_DC_KEY")
-	f.StringVar(&o.memory, "memory", rdmaBenchMemory, "`size` that buffers may take; registered memory is pinned")
+	f.StringVar(&o.memory, "memory", "auto", "`size` that buffers may take; auto is half of RAM, at least 1GiB; registered memory is pinned")
 	f.StringVar(&o.cfg.Bucket, "bucket", "objstore-bench", "bucket to use; made when it is not there")
 	f.StringVar(&o.cfg.Prefix, "prefix", "", "prefix of all keys (default one for each run)")
 	f.BoolVar(&o.unsigned, "unsigned", false, "send UNSIGNED-PAYLOAD over HTTP instead of the body's SHA-256")
@@ -86,7 +87,7 @@ func (o *rdmaBenchOptions) config(r reached) (bench.Config, error) {
 		cfg.Sizes = append(cfg.Sizes, n)
 	}
 	var err error
-	if cfg.Memory, err = config.ParseSize(o.memory); err != nil {
+	if cfg.Memory, err = rdmaBenchMemory(o.memory); err != nil {
 		return cfg, fmt.Errorf("--memory: %w", err)
 	}
 	if cfg.Client.DCKey, err = config.ParseDCKey(o.dcKey); err != nil {
@@ -99,6 +100,9 @@ func (o *rdmaBenchOptions) config(r reached) (bench.Config, error) {
 	cfg.Client.Address = netip.Addr{}
 	for _, p := range ports {
 		cfg.Client.Device, cfg.Client.Port, cfg.Client.Address = p.Device, p.Port, p.Addr
+	}
+	if err := o.path.apply(&cfg.Client); err != nil {
+		return cfg, err
 	}
 	if cfg.Duration == 0 && cfg.Count == 0 {
 		cfg.Duration = rdmaBenchDuration
@@ -167,6 +171,9 @@ func declines(r *bench.Row) string {
 func writeRDMABench(e env, r *bench.Report) error {
 	adapter := first(r.Adapter, "none")
 	fmt.Fprintf(e.out, "%s, %d at once, %d rounds, adapter: %s\n", r.Op, r.Concurrency, r.Rounds, adapter)
+	if r.ClassWarning != "" {
+		fmt.Fprintf(e.out, "warning: %s; configure PFC on this host or pass --traffic-class\n", r.ClassWarning)
+	}
 	w := tabwriter.NewWriter(e.out, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(w, "SIZE\tASKED\tCARRIED BY\tOPS\tERRORS\tOPS/S\tMIB/S\tP50 MS\tP99 MS\tCLIENT CPU S/GIB")
 	for i := range r.Rows {
