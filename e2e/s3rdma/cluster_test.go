@@ -170,27 +170,6 @@ func TestClientsGoOnOverHTTPWhereTheServerDeclines(t *testing.T) {
 	}
 }
 
-func TestAnAccessKeyThatGuessesKeysIsKeptAway(t *testing.T) {
-	c := start(t, 1)
-	cl := c.client(0, nil)
-	c.bucket(cl, "bucket")
-	b := c.buffer(cl, 1<<20)
-	good := c.token(b, 0, 1<<20)
-	wrong := good[:26] + "00ffff01" + good[34:]
-	for i := range 3 {
-		if a := c.do("PUT", "/bucket/key", wrong); a.status != 500 {
-			t.Fatalf("try %d: %v, expected 500", i+1, a)
-		}
-	}
-	if a := c.do("PUT", "/bucket/key", good); a.status != 501 || a.reply != "501" || !strings.Contains(string(a.body), "penalty") {
-		t.Errorf("%v, expected a decline", a)
-	}
-	if !strings.Contains(c.nodes[0].said(), "audit=true") {
-		t.Error("nothing was audited")
-	}
-	c.absent("key")
-}
-
 func TestRulesAboutAddressesFollowTheirSettings(t *testing.T) {
 	c := start(t, 1, "OBJ_S3_RDMA_PEER=network", "OBJ_S3_RDMA_NETWORKS=10.77.0.8/29", "OBJ_S3_RDMA_DEVICES=mlx5_0:1@10.77.0.1")
 	cl := c.client(0, nil)

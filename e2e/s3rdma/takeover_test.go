@@ -201,7 +201,7 @@ func (c *placedCluster) takeOver(t *testing.T, r *rand.ChaCha8) {
 			}
 			g = <-c.begin(gateway, "there", n)
 			p.Signal(syscall.SIGCONT)
-			if g.status != 501 || g.reply != "501" || g.count != "" || declined == 4 {
+			if g.status != 503 || g.reply != "501" || g.count != "" || declined == 4 {
 				break
 			}
 			t.Logf("it led the object's metadata group, whose election took too long: %v", g.answer)
