@@ -27,7 +27,7 @@ DEMO_ARGS ?=
 TEST_TIMEOUT ?= 40m # of a package: against hangs only. Tests that wait have limits of their own, and one that hangs is named by them
 
 # Packages whose concurrency is worth the race detector's slowness; metadata itself and internal/lint have none.
-RACE := ./admin/... ./client/... ./cluster/... ./cmd/... $(addprefix ./internal/,fabric/... loadgen verbs/... wire/...) ./metadata/host/... ./metadata/router ./object/... ./repair/... ./s3/... ./shard/...
+RACE := ./admin/... ./client/... ./cluster/... ./cmd/... $(addprefix ./internal/,clientwait fabric/... loadgen verbs/... wire/...) ./metadata/host/... ./metadata/router ./object/... ./repair/... ./s3/... ./shard/...
 
 .PHONY: build dev test tools vet lint unit race e2e demo-rdma test-softroce test-s3rdma double check bench bench-s3rdma clean
 
@@ -56,7 +56,7 @@ race:
 
 # One package, one test at a time: each has a cluster of its own on this machine's cores.
 e2e:
-	$(GO) test -count=1 -p 1 -timeout $(TEST_TIMEOUT) -v ./e2e ./e2e/s3rdma
+	$(GO) test -count=1 -p 1 -timeout $(TEST_TIMEOUT) -v ./e2e ./e2e/compat ./e2e/s3rdma
 
 demo-rdma: build
 	scripts/demo-rdma $(DEMO_ARGS)

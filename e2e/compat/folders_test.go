@@ -1,0 +1,125 @@
+package compat
+
+import (
+	"crypto/ecdsa"
+	"crypto/elliptic"
+	"crypto/rand"
+	"crypto/x509"
+	"encoding/json"
+	"fmt"
+	"os"
+	"path/filepath"
+	"syscall"
+	"testing"
+	"time"
+
+	"objstore/admin"
+	"objstore/cluster/pki"
+	"objstore/metadata"
+)
+
+const manifestFile = "manifest.json"
+
+func archivePath(name string) string { return fmt.Sprintf("testdata/%s-%s.tar.gz", release, name) }
+
+// unpack returns a stopped cluster on a copy of frozen folders.
+func unpack(t *testing.T, name string) (*testCluster, manifest) {
+	c := newCluster(t)
+	check(t, run(".", "tar", "--no-same-owner", "-xzf", archivePath(name), "-C", c.dir))
+	data, err := os.ReadFile(filepath.Join(c.dir, manifestFile))
+	check(t, err)
+	var m manifest
+	check(t, json.Unmarshal(data, &m))
+	c.renewCertificates()
+	return c, m
+}
+
+// renewCertificates signs the frozen certificates again with today's dates, under a new CA key, so that the folders never
+// expire. Group 0 keeps the original CA, so no new node can join this cluster.
+func (c *testCluster) renewCertificates() {
+	caKey, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	check(c.t, err)
+	renewed := func(der []byte) *x509.Certificate {
+		cert, err := x509.ParseCertificate(der)
+		check(c.t, err)
+		cert.NotBefore, cert.NotAfter = time.Now().Add(-time.Hour), time.Now().AddDate(1, 0, 0)
+		return cert
+	}
+	for _, n := range c.nodes {
+		creds, err := pki.ReadCredentials(n.dir)
+		check(c.t, err)
+		ca, leaf := renewed(creds.CACert), renewed(creds.Cert)
+		ca.PublicKey = caKey.Public()
+		creds.CACert, err = x509.CreateCertificate(rand.Reader, ca, ca, ca.PublicKey, caKey)
+		check(c.t, err)
+		creds.Cert, err = x509.CreateCertificate(rand.Reader, leaf, ca, leaf.PublicKey, caKey)
+		check(c.t, err)
+		check(c.t, creds.Write(n.dir))
+	}
+}
+
+func TestFoldersOfTheReleaseOpen(t *testing.T) {
+	for _, name := range []string{"stopped", "killed"} {
+		t.Run(name, func(t *testing.T) {
+			c, m := unpack(t, name)
+			n1, n4 := c.nodes[0], c.nodes[3]
+			c.restart(current, c.nodes[:3]...)
+			c.awaitInfo("the release's repair queue", func(_ *node, info admin.Info) bool { return info.Repair.Pending > 0 && info.Repair.Lost > 0 })
+			m.verify(t, n1)
+
+			c.restart(current, n4)
+			c.awaitHealthy()
+			for bucket := range m {
+				m.writer(t, n4, bucket).finishUploads()
+			}
+			c.awaitHealthy()
+			c.verifyShards(m)
+
+			w := m.writer(t, n4, bucketName(0))
+			w.copy("old/multipart", "old/inline")
+			w.delete("old/multipart")
+			m.writer(t, n4, bucketName(1)).put("lost", fileSize)
+			m.writer(t, n4, "deleted").writeAll("new/")
+			m.deleteBucket(t, n4, "empty")
+			c.compareReplicas()
+
+			c.stop(syscall.SIGKILL, c.nodes...)
+			c.checkPebbleFormat()
+			c.restart(current, c.nodes[1:]...) // without n1, so that reads also decode parity
+			m.verify(t, n4)
+		})
+	}
+}
+
+func TestFoldersKilledSoonAfterFormationOpen(t *testing.T) {
+	c, m := unpack(t, "killed-early")
+	c.restart(current, c.nodes...)
+	c.awaitInfo("the release's fence", func(_ *node, info admin.Info) bool {
+		return len(info.Drives) == nodeCount && info.Drives[3].State == "fenced"
+	})
+	m.writer(t, c.nodes[0], bucketName(0)).writeBasic("new/")
+	m.verify(t, c.nodes[1])
+}
+
+// Four commands are replayed only by internal/applylog. The release had already flushed init, add_drive and form in both
+// archives, and it never proposes set_setting.
+func TestKilledFoldersHaveEntriesToReplay(t *testing.T) {
+	kinds := map[string]int{}
+	for _, name := range []string{"killed", "killed-early"} {
+		c, _ := unpack(t, name)
+		for _, n := range c.nodes {
+			n.unappliedEntries(t, kinds)
+		}
+	}
+	want := []string{"no-op", "membership change", "hash check", "hash verification", "add_node", "update_node",
+		"drive_state", "set_replicas", "create_bucket", "bucket_state", "remove_bucket", "add_token"}
+	for op := metadata.OpCreateSpan; op <= metadata.OpAbandon; op++ {
+		want = append(want, fmt.Sprintf("op %d", op))
+	}
+	for _, kind := range want {
+		if kinds[kind] == 0 {
+			t.Errorf("no node has %q to replay", kind)
+		}
+	}
+	t.Log(kinds)
+}

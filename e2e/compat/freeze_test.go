@@ -1,0 +1,108 @@
+package compat
+
+import (
+	"encoding/json"
+	"flag"
+	"os"
+	"path/filepath"
+	"slices"
+	"syscall"
+	"testing"
+
+	"objstore/admin"
+)
+
+var freeze = flag.Bool("freeze", false, "regenerate the archives in testdata with the release's binary")
+
+func TestFreeze(t *testing.T) {
+	if !*freeze {
+		t.Skip("scripts/freeze-release runs this")
+	}
+	t.Run("stopped", func(t *testing.T) { freezeUsed(t, "stopped", syscall.SIGTERM) })
+	t.Run("killed", func(t *testing.T) { freezeUsed(t, "killed", syscall.SIGKILL) })
+	t.Run("killed-early", freezeEarly)
+}
+
+// freezeUsed archives a cluster with a long history. It ends with n4 down, so that shards are missing and garbage is pending.
+func freezeUsed(t *testing.T, name string, signal syscall.Signal) {
+	c, m := newCluster(t), manifest{}
+	n1, n2, n3, n4 := c.nodes[0], c.nodes[1], c.nodes[2], c.nodes[3]
+	n2.env = append(n2.env, "OBJ_S3_ETAG=fast")
+	c.bootstrap(release, release, release, release)
+	m.writer(t, n1, bucketName(0)).writeAll("old/")
+	for i := 1; i < groupCount; i++ {
+		m.writer(t, c.nodes[i], bucketName(i)).writeBasic("old/")
+	}
+	m.writer(t, n1, "deleted").put("object", segmentSize)
+	m.deleteBucket(t, n1, "deleted")
+	m.writer(t, n1, "empty")
+
+	// A clean restart moves n3's log from the write-ahead log into tables.
+	c.awaitHealthy()
+	c.stop(syscall.SIGTERM, n3)
+	c.restart(release, n3)
+	c.awaitHealthy()
+	c.replaceNode(n4)
+	c.loseObject(m.writer(t, n1, bucketName(1)), "lost")
+
+	c.stop(signal, n4)
+	m.writer(t, n1, bucketName(2)).writeAll("degraded/")
+	c.compareReplicas()
+	m.verify(t, n3)
+	m.writer(t, n2, bucketName(3)).put("last", segmentSize)
+	c.stop(signal, n1, n2, n3)
+	c.archive(name, m)
+}
+
+// freezeEarly kills a new cluster, so that the creation and removal of buckets and a fence are left to replay.
+func freezeEarly(t *testing.T) {
+	c, m := newCluster(t), manifest{}
+	c.bootstrap(release, release, release, release)
+	for i := range groupCount {
+		m.writer(t, c.nodes[0], bucketName(i)).put("object", segmentSize)
+	}
+	c.awaitHealthy()
+	m.deleteBucket(t, c.nodes[0], "deleted")
+	c.fence(c.nodes[3])
+	c.stop(syscall.SIGKILL, c.nodes...)
+	c.archive("killed-early", m)
+}
+
+func (c *testCluster) archive(name string, m manifest) {
+	data, err := json.MarshalIndent(m, "", " ")
+	check(c.t, err)
+	check(c.t, os.WriteFile(filepath.Join(c.dir, manifestFile), data, 0o600))
+	check(c.t, run(".", "tar", "--sort=name", "--owner=0", "--group=0", "-I", "gzip -9", "-cf", archivePath(name), "-C", c.dir, "."))
+}
+
+func (c *testCluster) fence(n *node) {
+	c.poll("the fence", func() error {
+		_, err := c.nodes[0].admin.Drive(c.t.Context(), admin.DriveRequest{Op: admin.DriveFence, Drive: uint32(1 + slices.Index(c.nodes, n))})
+		return err
+	})
+}
+
+// replaceNode loses a node for good, fences its drive and joins an empty node in its place.
+func (c *testCluster) replaceNode(n *node) {
+	c.stop(syscall.SIGKILL, n)
+	check(c.t, os.RemoveAll(n.dir))
+	c.fence(n)
+	c.join(n, n.version, n.name)
+	c.awaitReady()
+	c.awaitHealthy()
+}
+
+// loseObject stores an object, removes three of its four shards and waits until repair gives up.
+func (c *testCluster) loseObject(w writer, key string) {
+	w.put(key, fileSize)
+	c.awaitHealthy()
+	report, err := c.nodes[0].admin.Object(c.t.Context(), *w.bucket, key)
+	check(c.t, err)
+	for _, s := range report.Shards[1:] {
+		check(c.t, os.Remove(s.Path))
+	}
+	_, err = c.nodes[0].admin.Object(c.t.Context(), *w.bucket, key) // reports the damage
+	check(c.t, err)
+	c.awaitInfo("lost shards", func(_ *node, info admin.Info) bool { return info.Repair.Lost == 3 })
+	w.Objects[key] = object{Headers: w.Objects[key].Headers, Lost: true}
+}

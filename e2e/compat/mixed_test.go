@@ -1,0 +1,112 @@
+package compat
+
+import (
+	"fmt"
+	"slices"
+	"syscall"
+	"testing"
+
+	"objstore/admin"
+	"objstore/internal/verbs/double"
+)
+
+func TestMixedClusterOverTCP(t *testing.T) {
+	c := newCluster(t)
+	c.bootstrap(release, current, release, current)
+	c.rollingUpgrade(c.exerciseMixed())
+}
+
+func TestMixedClusterOverRDMA(t *testing.T) {
+	lib, fabric := t.TempDir(), t.TempDir()
+	check(t, double.Build(lib))
+	c := newCluster(t)
+	for i, n := range c.nodes {
+		address := fmt.Sprintf("10.77.0.%d", i+1)
+		check(t, run(".", "ip", "address", "replace", address+"/24", "dev", "lo"))
+		n.env = append(double.Env(n.env, lib, fabric, "mlx5_0@"+address),
+			"OBJ_RDMA_INTERNODE=on", "OBJ_RDMA_POOL_BYTES=64MiB", "OBJ_RDMA_TRAFFIC_CLASS=0")
+	}
+	c.bootstrap(current, release, current, release)
+	m := c.exerciseMixed()
+	c.awaitRDMA(m, fabric)
+	c.rollingUpgrade(m)
+	c.awaitRDMA(m, fabric)
+}
+
+// awaitRDMA writes and reads through every node until the device has seen each process read shard data from each other one.
+func (c *testCluster) awaitRDMA(m manifest, fabric string) {
+	c.poll("RDMA between all nodes", func() error {
+		for i, n := range c.nodes {
+			w := m.writer(c.t, n, bucketName(i))
+			w.put("rdma", fileSize)
+			check(c.t, w.Objects["rdma"].verify(c.t, n, bucketName(i), "rdma"))
+		}
+		accesses, err := double.Accesses(fabric)
+		check(c.t, err)
+		moved := map[[2]int]uint64{}
+		for _, a := range accesses {
+			if a.Op == "read" && a.Status == 0 {
+				moved[[2]int{a.By, a.Of}] += a.Bytes
+			}
+		}
+		for _, by := range c.nodes {
+			for _, of := range c.nodes {
+				if bytes := moved[[2]int{by.cmd.Process.Pid, of.cmd.Process.Pid}]; by != of && bytes < fileSize/2 {
+					return fmt.Errorf("%s (%s) has read %d bytes from %s (%s)", by.name, by.version, bytes, of.name, of.version)
+				}
+			}
+		}
+		return nil
+	})
+}
+
+// exerciseMixed writes to every group through both versions while both lead groups. Versions must alternate by node.
+func (c *testCluster) exerciseMixed() manifest {
+	t, m := c.t, manifest{}
+	c.awaitHealthy()
+	c.awaitInfo("leaders of both versions", func(_ *node, info admin.Info) bool {
+		leads := map[version]bool{}
+		for _, g := range info.Groups {
+			if g.ID != 0 && g.Leader != 0 {
+				leads[c.nodes[g.Leader-1].version] = true
+			}
+		}
+		return leads[release] && leads[current]
+	})
+	for i := range groupCount {
+		m.writer(t, c.nodes[i], bucketName(i)).writeAll("first/")
+		other := m.writer(t, c.nodes[1-i%2], bucketName(i))
+		other.finishUploads()
+		other.writeBasic("second/")
+	}
+	for i, n := range c.nodes[:2] {
+		m.writer(t, n, "deleted").put("object", segmentSize)
+		m.deleteBucket(t, c.nodes[1-i], "deleted")
+		m.verify(t, n)
+	}
+	c.compareReplicas()
+	return m
+}
+
+// rollingUpgrade replaces the release one node at a time, with writes while each is down. First it rolls one node back, so
+// the release also has to open a folder that the current version wrote, and catch up.
+func (c *testCluster) rollingUpgrade(m manifest) {
+	swap := func(i int, to version) {
+		n, peer := c.nodes[i], c.nodes[(i+1)%nodeCount]
+		c.stop(syscall.SIGTERM, n)
+		m.writer(c.t, peer, bucketName(i)).writeBasic(fmt.Sprintf("to-%s/", to))
+		c.restart(to, n)
+		c.awaitHealthy()
+		c.compareReplicas()
+	}
+	c.awaitHealthy()
+	swap(slices.IndexFunc(c.nodes, func(n *node) bool { return n.version == current }), release)
+	c.verifyShards(m)
+	for i, n := range c.nodes {
+		if n.version == release {
+			swap(i, current)
+		}
+	}
+	c.verifyShards(m)
+	m.verify(c.t, c.nodes[0])
+}
