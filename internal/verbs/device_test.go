@@ -545,7 +545,4 @@ func TestDeviceErrorsKeepTheirNumbers(t *testing.T) {
 			t.Errorf("%+v: %v, expected a refusal before the kernel's", bad, err)
 		}
 	}
-	if _, err := qp.QueryECE(); err != nil {
-		t.Logf("ECE: %v", err)
-	}
 }

@@ -161,10 +161,6 @@ const (
 	maskSQPSN       = 1 << 16
 	maskMaxDestRd   = 1 << 17
 	maskDestQPN     = 1 << 20
-	sizeECE         = 12
-	eceVendor       = 0
-	eceOptions      = 4
-	eceMask         = 8
 	flagFence       = 1 << 0
 	flagSignaled    = 1 << 1
 	flagSolicited   = 1 << 2

@@ -28,6 +28,8 @@ type Library struct {
 	sys   sysfs
 	arena arena
 	live  counters
+
+	vectors vectorTurns
 }
 
 // symbols are addresses of exported functions. Those marked optional below may be 0.
@@ -37,7 +39,7 @@ type symbols struct {
 	getAsyncEvent, ackAsyncEvent, allocPD, deallocPD, regMR, deregMR           uintptr
 	createChannel, destroyChannel, createCQ, destroyCQ, getCQEvent, ackCQ      uintptr
 	createQP, modifyQP, queryQP, destroyQP                                     uintptr
-	regMRIOVA2, queryGIDTable, queryECE, setECE                                uintptr
+	regMRIOVA2, queryGIDTable                                                  uintptr
 }
 
 type symbolName struct {
@@ -62,9 +64,8 @@ func (s *symbols) names() []symbolName {
 		{&s.getCQEvent, "ibv_get_cq_event", false}, {&s.ackCQ, "ibv_ack_cq_events", false},
 		{&s.createQP, "ibv_create_qp", false}, {&s.modifyQP, "ibv_modify_qp", false},
 		{&s.queryQP, "ibv_query_qp", false}, {&s.destroyQP, "ibv_destroy_qp", false},
-		{&s.regMRIOVA2, "ibv_reg_mr_iova2", true},                              // rdma-core 29: masks relaxed ordering where the kernel lacks it
-		{&s.queryGIDTable, "_ibv_query_gid_table", true},                       // rdma-core 33
-		{&s.queryECE, "ibv_query_ece", true}, {&s.setECE, "ibv_set_ece", true}, // rdma-core 31
+		{&s.regMRIOVA2, "ibv_reg_mr_iova2", true},        // rdma-core 29: masks relaxed ordering where the kernel lacks it
+		{&s.queryGIDTable, "_ibv_query_gid_table", true}, // rdma-core 33
 	}
 }
 

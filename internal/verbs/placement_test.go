@@ -16,9 +16,9 @@ func TestVectorsRotateOverLocalCPUsAcrossOpens(t *testing.T) {
 		dir := filepath.Join(sys.device("rotation"), "device")
 		check(t, os.MkdirAll(dir, 0o700))
 		check(t, os.WriteFile(filepath.Join(dir, "local_cpus"), []byte(mask), 0o600))
-		queues := map[int]int{}
+		lib, queues := &Library{sys: sys}, map[int]int{}
 		for range 2 * want {
-			d := &Device{lib: &Library{sys: sys}, info: DeviceInfo{Name: "rotation"}, limits: Limits{Vectors: 6}}
+			d := &Device{lib: lib, info: DeviceInfo{Name: "rotation"}, limits: Limits{Vectors: 6}}
 			queues[d.NextVector()]++
 		}
 		for vector := range want {

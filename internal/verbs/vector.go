@@ -2,19 +2,20 @@ package verbs
 
 import (
 	"math/bits"
+	"math/rand/v2"
 	"strconv"
 	"strings"
 	"sync"
 )
 
-// vectorTurns counts completion queues by device name. It is shared by the process because each transport loads the library
-// and opens the device separately.
-var vectorTurns = struct {
+// vectorTurns holds the next completion vector by device name.
+type vectorTurns struct {
 	sync.Mutex
 	next map[string]int
-}{next: map[string]int{}}
+}
 
-// NextVector returns the completion vector for a new queue, round robin over all opens of the device in this process.
+// NextVector returns the completion vector for a new queue, round robin over all opens of the device through one Library.
+// Each Library starts at a random vector, so that transports and processes with few queues do not all use the first ones.
 //
 // mlx5 assigns its first vectors to the CPUs of the adapter's NUMA node, so only that many are used. If the local CPUs are
 // unknown, all vectors are used.
@@ -23,11 +24,18 @@ func (d *Device) NextVector() int {
 	if local := d.lib.sys.localCPUs(d.info.Name); local > 0 {
 		count = min(count, local)
 	}
-	vectorTurns.Lock()
-	defer vectorTurns.Unlock()
-	vector := vectorTurns.next[d.info.Name] % count
-	vectorTurns.next[d.info.Name] = vector + 1
-	return vector
+	turns := &d.lib.vectors
+	turns.Lock()
+	defer turns.Unlock()
+	if turns.next == nil {
+		turns.next = map[string]int{}
+	}
+	next, started := turns.next[d.info.Name]
+	if !started {
+		next = rand.IntN(count)
+	}
+	turns.next[d.info.Name] = next + 1
+	return next % count
 }
 
 // localCPUs counts the CPUs on a device's NUMA node; 0 means unknown.
