@@ -3,6 +3,7 @@ package rdma
 import (
 	"bytes"
 	"context"
+	"errors"
 	"time"
 
 	"objstore/internal/ident"
@@ -43,7 +44,7 @@ func (p *path) dial(ctx context.Context) {
 			reason = shard.ReasonPeer
 		}
 		p.failedLocked(reason, err)
-		if reason != shard.ReasonPeer && p.mu.fails >= circuitAfter {
+		if reason != shard.ReasonPeer && p.mu.fails >= circuitAfter && !errors.Is(err, errPeerNotReady) {
 			reason = shard.ReasonCircuit
 		}
 	}

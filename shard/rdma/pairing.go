@@ -3,6 +3,8 @@ package rdma
 import (
 	"context"
 	"encoding/json"
+	"errors"
+	"fmt"
 	"net/netip"
 	"slices"
 
@@ -10,6 +12,9 @@ import (
 	"objstore/internal/verbs"
 	"objstore/internal/wire"
 )
+
+// errPeerNotReady marks a failure that says nothing about the fabric: the peer is down or still starting.
+var errPeerNotReady = errors.New("the peer is not ready")
 
 // railEntry describes a rail to other nodes, in the reply to RDMARails.
 type railEntry struct {
@@ -42,7 +47,10 @@ func (f *Fabric) railEntries() []railEntry {
 	return entries
 }
 
-func (f *Fabric) handleRails(context.Context, wire.Peer, []byte) ([]byte, error) {
+func (f *Fabric) handleRails(_ context.Context, from wire.Peer, _ []byte) ([]byte, error) {
+	if len(f.paths(from.Node)) == 0 {
+		return nil, oerr.Errorf("rdma.rails", oerr.Unavailable, "node %d is not known yet", from.Node)
+	}
 	return json.Marshal(f.railEntries())
 }
 
@@ -73,7 +81,7 @@ func (p *path) findRemote(ctx context.Context) (remoteRail, error) {
 		return remoteRail{number: p.r.number}, nil
 	}
 	if err != nil {
-		return remoteRail{}, err
+		return remoteRail{}, fmt.Errorf("%w: %w", errPeerNotReady, err)
 	}
 	theirs, err := parseRailEntries(reply)
 	if err != nil {

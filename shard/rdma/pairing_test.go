@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	"net/netip"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"objstore/internal/ident"
@@ -15,6 +16,7 @@ import (
 	"objstore/internal/verbs"
 	"objstore/internal/wire"
 	"objstore/shard"
+	"objstore/shard/shardtest"
 )
 
 func TestNodesWithDifferentPortsPairTheirRails(t *testing.T) {
@@ -105,6 +107,28 @@ func TestOffersOnALostRailDoNotCountAgainstAnother(t *testing.T) {
 	if !healthy.mu.strange.IsZero() {
 		t.Error("the healthy connection is about to be retired")
 	}
+}
+
+func TestOnlyFailuresOfTheFabricAreReportedAsLasting(t *testing.T) {
+	d := newDouble()
+	d.setFault(func(string, string, uint32) (verbs.Status, bool) { return verbs.StatusRetryExceeded, true })
+	var failures, lasting atomic.Int64
+	o := doubleOptions(d)
+	o.events = func(_ ident.Node, e Event) {
+		if e.Kind == "path_failed" && e.Reason == shard.ReasonCircuit {
+			lasting.Add(1)
+		}
+		failures.Add(1)
+	}
+	c := newTestCluster(t)
+	a, b := c.start(t, 1, shardtest.NewMem(1), o), c.start(t, 2, shardtest.NewMem(2), o)
+	a.fabric.SetPeers([]ident.Node{b.id})
+	eventually(t, "several attempts fail", func() bool { return failures.Load() >= circuitAfter })
+	if lasting.Load() != 0 {
+		t.Error("a peer that is still starting was reported as a failure of the fabric")
+	}
+	b.fabric.SetPeers([]ident.Node{a.id})
+	eventually(t, "the failed probe is reported", func() bool { return lasting.Load() > 0 })
 }
 
 func TestOnlyUnusedPortsAreSkipped(t *testing.T) {
