@@ -11,7 +11,7 @@ func TestPFCCheckIsTheSameProgramWithItsOwnStatuses(t *testing.T) {
 		status int
 		want   string
 	}{
-		{"pfc-check explain qos.pfc", 0, "mlnx_qos"},
+		{"pfc-check explain qos.dcbx", 0, "mlnx_qos"},
 		{"pfc-check explain nothing", 64, "no check is called"},
 		{"pfc-check host --no-such-flag", 64, "unknown flag"},
 		{"pfc-check host extra", 64, "expected none"},

@@ -151,7 +151,7 @@ func TestAHostThatCannotTellOfARailIsUNKNOWNAndNoMeasureForOthers(t *testing.T) 
 			h := twoRails(t, fmt.Sprintf("n%d", i+1), c)
 			members = append(members, Member{Name: h.Name, Host: h})
 		}
-		r := JudgeCluster(members, time.Now(), DefaultOptions())
+		r := JudgeCluster(members, time.Now(), Options{DSCP: -1, Devices: []string{"mlx5_0", "mlx5_1"}})
 		for _, x := range r.Results {
 			if x.Check == check && (x.Host == "n1" || x.Host == "all" || x.Verdict != Unknown) {
 				t.Errorf("%s: %s is %s: read %q, expected %q", check, x.Host, x.Verdict, x.Read, x.Expected)

@@ -1,6 +1,7 @@
 package fabric
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"math/bits"
@@ -17,7 +18,7 @@ const (
 // limitChecks are layer 2.
 func limitChecks() []Check {
 	return []Check{
-		{ID: "limit.memlock", Layer: L2, Reads: "/proc/PID/limits and CapEff", Rule: "PASS when unlimited or with CAP_IPC_LOCK; WARN when only the pool fits; FAIL when it does not",
+		{ID: "limit.memlock", Layer: L2, Reads: "/proc/PID/limits and CapEff", Rule: "PASS when unlimited or with CAP_IPC_LOCK; WARN when the smallest pool fits; FAIL when it does not",
 			Why: "registered memory is locked, counted once for each rail; above the limit even making a completion queue fails",
 			Fix: "LimitMEMLOCK=infinity in the service's unit (systemctl edit objstore), or ulimit -l unlimited; check the running server with --pid", host: checkMemlock},
 		{ID: "limit.nofile", Layer: L2, Reads: "/proc/PID/limits", Rule: "PASS with at least 65536 descriptors; WARN below",
@@ -71,17 +72,22 @@ func (h *Host) rails(opt Options) int {
 	return max(n, 1)
 }
 
-// pool is the registered memory of each rail: a running node's own, or what the operator expects.
-func (h *Host) pool(opt Options) int64 {
+// pool returns the bytes that each rail registers, and the fewest that a node can start with. A running node's pool comes
+// first, then --pool, then the host's settings.
+func (h *Host) pool(opt Options) (size, least uint64) {
+	fixed := cmp.Or(opt.Pool, DefaultPool)
 	if h.Node != nil && h.Node.PoolBytes > 0 {
-		return h.Node.PoolBytes
+		fixed = h.Node.PoolBytes
+	} else if s := h.Settings; opt.Pool == 0 && s != nil && s.PoolBytes > 0 {
+		return uint64(s.PoolBytes), uint64(max(s.MinPoolBytes, 0))
 	}
-	return opt.Pool
+	size = uint64(max(fixed, 0))
+	return size, size
 }
 
 func checkMemlock(s *subject) answer {
 	l, rails := s.host.Limits, s.host.rails(s.opt)
-	pool := uint64(max(s.host.pool(s.opt), 0))
+	pool, least := s.host.pool(s.opt)
 	need := times(pool, uint64(rails))
 	want := fmt.Sprintf("unlimited, or at least %s: a pool of %s for each of %d rails", bytesText(need), bytesText(pool), rails)
 	if l.LockAny.OK() && l.LockAny.Value {
@@ -96,8 +102,10 @@ func checkMemlock(s *subject) answer {
 		return pass(read)
 	case l.Memlock.Value < need && !l.LockAny.OK():
 		return say(Unknown, read+"; whether it counts cannot be told: "+l.LockAny.Reason(), want)
-	case l.Memlock.Value < need:
+	case l.Memlock.Value < times(least, uint64(rails)):
 		return say(Fail, read, want)
+	case l.Memlock.Value < need:
+		return say(Warn, read+": a node would shrink its pool", want)
 	}
 	return say(Warn, read, want)
 }
@@ -130,7 +138,7 @@ func times(a, b uint64) uint64 {
 // hugePages is how many pages of 2 MiB hold the pool. All rails register the same memory.
 func (s *subject) hugePages() uint64 {
 	const page = 2 << 20
-	pool := uint64(max(s.host.pool(s.opt), 0))
+	pool, _ := s.host.pool(s.opt)
 	pages := pool / page
 	if pool%page > 0 {
 		pages++

@@ -28,3 +28,13 @@ func TestALimitThatMayNotCountIsUNKNOWN(t *testing.T) {
 		t.Errorf("\n%s", table(t, r, true))
 	}
 }
+
+func TestOnlyAnExplicitPoolMustFitTheMemlockLimit(t *testing.T) {
+	for size, want := range map[string]Verdict{"auto": Warn, "512MiB": Fail} {
+		f := edited(t, "mlx5", "", "proc/self/limits = Max locked memory 268435456 268435456 bytes")
+		f.environ = []string{"OBJ_RDMA_POOL_BYTES=" + size}
+		if r := JudgeHost(f.host(t.Context()), f.opt); !has(r, "limit.memlock", want) {
+			t.Errorf("%s: want %s:\n%s", size, want, table(t, r, false))
+		}
+	}
+}

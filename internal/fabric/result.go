@@ -48,7 +48,7 @@ type SkippedOn struct {
 type Options struct {
 	Priority int      // the only lossless priority that passes; 0 is any but 0
 	DSCP     int      // the only DSCP that passes; -1 is any
-	Pool     int64    // bytes of registered memory for each rail
+	Pool     int64    // bytes of registered memory for each rail; 0 is the size in the host's settings
 	Devices  []string // device[:port][@address] that objstore is to use, as in its settings; empty: every active port
 	Accept   []string // checks and findings that do not count, from ParseAccept
 }
@@ -60,7 +60,7 @@ const MaxPool = 64 << 40
 const DefaultPool = 512 << 20
 
 // DefaultOptions expect any consistent class.
-func DefaultOptions() Options { return Options{DSCP: -1, Pool: DefaultPool} }
+func DefaultOptions() Options { return Options{DSCP: -1} }
 
 // newReport puts results in order and finds the verdict: the worst that counts, and FAIL of nothing at all.
 func newReport(mode string, taken time.Time, hosts []*Host, results []Result, opt Options) *Report {

@@ -22,6 +22,9 @@ type Settings struct {
 	Devices   []string `json:"devices,omitempty"` // OBJ_RDMA_DEVICES
 	PKey      uint16   `json:"pkey"`              // 0 is the port's first full membership
 
+	PoolBytes    int64 `json:"pool_bytes"`
+	MinPoolBytes int64 `json:"min_pool_bytes"` // a derived pool shrinks to this under a memlock limit
+
 	S3        Marking  `json:"s3"`
 	S3Off     bool     `json:"s3_off"`
 	S3Devices []string `json:"s3_devices,omitempty"` // OBJ_S3_RDMA_DEVICES
@@ -33,7 +36,10 @@ func SettingsOf(s *config.Settings) *Settings {
 	if err != nil {
 		class = Auto // config.Load allows no other word
 	}
+	internode := *s
+	internode.RDMAInternode = true
 	return &Settings{
+		PoolBytes: s.RDMAPoolBytes, MinPoolBytes: internode.Derive(config.Machine{}).RDMAPoolBytes,
 		Internode: Marking{class, s.RDMAServiceLevel}, Devices: splitList(s.RDMADevices), PKey: s.RDMAPKey,
 		S3: Marking{s.S3RDMATrafficClass, s.S3RDMAServiceLevel}, S3Off: s.S3RDMA == "off", S3Devices: splitList(s.S3RDMADevices),
 	}

@@ -8,8 +8,10 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"objstore/internal/config"
 	"objstore/internal/fabric"
 	"objstore/internal/fabric/load"
+	"objstore/internal/machine"
 	"objstore/internal/oerr"
 )
 
@@ -25,6 +27,9 @@ type Env struct {
 	Environ  []string                            // as os.Environ; the OBJ_ settings in it are judged
 	System   func() (fabric.System, fabric.Load) // made when a command runs; Load may be nil: active tests are refused
 
+	// Machine reads the resources from which a node derives its pool size. If nil, fixed defaults apply.
+	Machine func(drives int) (config.Machine, error)
+
 	// Nodes names the nodes of a running cluster, and reaches them: through admin ports at these URLs, one or several with
 	// commas, or as a folder of a running server says. One of the two is empty.
 	Nodes func(ctx context.Context, endpoint, dir string) ([]string, fabric.Dialer, error)
@@ -32,7 +37,7 @@ type Env struct {
 
 // Live are the surroundings of this machine, with libibverbs where it can be loaded; Nodes is the caller's to fill in.
 func Live(out, errs io.Writer) Env {
-	return Env{Out: out, Err: errs, System: func() (fabric.System, fabric.Load) {
+	return Env{Out: out, Err: errs, Machine: machine.Read, System: func() (fabric.System, fabric.Load) {
 		sys, l := fabric.Live(), load.New()
 		if l.Err() == nil {
 			sys.Verbs = l

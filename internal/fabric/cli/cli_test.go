@@ -29,8 +29,8 @@ func (deaf) Pause(string) (fabric.Pause, error)                 { return fabric.
 func (deaf) StormTimeout(string) (uint16, error)                { return 0, syscall.EOPNOTSUPP }
 func (deaf) PrivFlags(string) (map[string]bool, error)          { return nil, syscall.EOPNOTSUPP }
 
-// machine is one with a Soft-RoCE device, or without any.
-func machine(device bool) func() (fabric.System, fabric.Load) {
+// testSystem is a machine with a Soft-RoCE device, or without any.
+func testSystem(device bool) func() (fabric.System, fabric.Load) {
 	files := map[string]string{"etc/ld.so.cache": "libibverbs.so.1\x00", "proc/self/limits": "Max locked memory unlimited unlimited bytes\nMax open files 1048576 1048576 files\n",
 		"proc/self/status": "CapEff:\t0\n", "sys/kernel/mm/hugepages/hugepages-2048kB/free_hugepages": "512\n"}
 	if device {
@@ -58,7 +58,7 @@ func run(t *testing.T, ctx context.Context, device bool, args ...string) (status
 	for len(args) > 0 && strings.HasPrefix(args[0], "OBJ_") {
 		environ, args = append(environ, args[0]), args[1:]
 	}
-	c := New(Env{Out: &o, Err: &e, Environ: environ, System: machine(device)})
+	c := New(Env{Out: &o, Err: &e, Environ: environ, System: testSystem(device)})
 	c.SetArgs(args)
 	c.SetOut(&o)
 	c.SetErr(&e)
@@ -195,7 +195,7 @@ func TestClusterAsksAgentsAndSaysWhoDidNotAnswer(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	var o bytes.Buffer
 	started := &lineWriter{to: &o, line: make(chan string, 1)}
-	c := New(Env{Out: started, Err: started, System: machine(true)})
+	c := New(Env{Out: started, Err: started, System: testSystem(true)})
 	c.SetArgs([]string{"agent", "--listen", "127.0.0.1:0", "--key-file", key})
 	done := make(chan error, 1)
 	go func() { done <- c.ExecuteContext(ctx) }()
@@ -229,7 +229,7 @@ func (w *lineWriter) Write(b []byte) (int, error) {
 func TestFlagsAreRefusedBeforeAnybodyIsAsked(t *testing.T) {
 	for _, args := range []string{"--active --duration 6m", "--active --chunk 3", "--chunk 4096", "--active --state /no/such"} {
 		asked := false
-		c := New(Env{Out: io.Discard, Err: io.Discard, System: machine(true), Nodes: func(context.Context, string, string) ([]string, fabric.Dialer, error) {
+		c := New(Env{Out: io.Discard, Err: io.Discard, System: testSystem(true), Nodes: func(context.Context, string, string) ([]string, fabric.Dialer, error) {
 			asked = true
 			return nil, nil, errors.New("asked")
 		}})

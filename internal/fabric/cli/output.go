@@ -32,7 +32,6 @@ type judging struct {
 
 // flags are those of every command that judges.
 func (j *judging) flags(c *cobra.Command) {
-	j.pool = fabric.DefaultPool
 	f := c.Flags()
 	f.BoolVar(&j.json, "json", false, "print JSON (docs/formats/pfc-check.schema.json)")
 	f.BoolVar(&j.all, "all", false, "list what passed too")
@@ -47,7 +46,7 @@ func (j *judging) flags(c *cobra.Command) {
 func (j *judging) hostFlags(c *cobra.Command) {
 	f := c.Flags()
 	f.StringVar(&j.state, "state", "", "keep the result in this `folder`, as pfc-check.json")
-	f.Int64Var(&j.pool, "pool", j.pool, "`bytes` of registered memory for each rail, which the limits have to hold")
+	f.Int64Var(&j.pool, "pool", 0, "`bytes` of registered memory for each rail, which the limits have to hold; 0: what a node on each host would choose")
 }
 
 func (j *judging) options() (fabric.Options, error) {
@@ -58,8 +57,8 @@ func (j *judging) options() (fabric.Options, error) {
 	if j.dscp < -1 || j.dscp > 63 {
 		problems = append(problems, fmt.Errorf("--dscp: read %d, expected -1 to 63", j.dscp))
 	}
-	if j.pool < 1 || j.pool > fabric.MaxPool {
-		problems = append(problems, fmt.Errorf("--pool: read %d, expected 1 to %d", j.pool, int64(fabric.MaxPool)))
+	if j.pool < 0 || j.pool > fabric.MaxPool {
+		problems = append(problems, fmt.Errorf("--pool: read %d, expected 0 to %d", j.pool, int64(fabric.MaxPool)))
 	}
 	for i, value := range j.accept {
 		name, err := fabric.ParseAccept(value)
