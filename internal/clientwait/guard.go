@@ -70,6 +70,8 @@ type Connection interface {
 type Permit struct {
 	PostBy time.Time // nothing may be posted from this time on
 	StopAt time.Time // work still outstanding at this time must be stopped
+	// Brief says that StopAt is too soon to call the work stalled. Work stopped then may be repeated under a new permit.
+	Brief bool
 }
 
 // Config describes one request.
@@ -140,6 +142,7 @@ func (g *Guard) Permit(ctx context.Context, access Access) (Permit, error) {
 		p := Permit{PostBy: earlier(g.Deadline(), now.Add(postMargin)), StopAt: now.Add(stallLimit)}
 		if access == Write || !g.Extensible() {
 			p.StopAt = earlier(p.StopAt, stop)
+			p.Brief = g.Extensible() && p.StopAt.Sub(now) < stallLimit*3/4
 		}
 		return p, nil
 	case !g.Extensible():
@@ -169,6 +172,7 @@ func (g *Guard) permitLateWrite(ctx context.Context) (Permit, error) {
 	return Permit{
 		PostBy: earlier(sent.Add(writeEvidence), timeout.Add(-pauseMargin)),
 		StopAt: earlier(sent.Add(writeEvidence+probeTimeout), timeout.Add(-stopMargin)),
+		Brief:  true,
 	}, nil
 }
 

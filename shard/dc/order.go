@@ -39,7 +39,7 @@ func newOrder(ctx context.Context, d *device, h *handle, s Spec) *Order {
 		end(nil)
 		unlimit()
 	}
-	o.stream = staged.New(ctx, staged.Config{Link: o.execute, Pool: o.f.Staging(), Guard: guard, Window: s.Window.Size, Chunk: slotSize})
+	o.stream = staged.New(ctx, staged.Config{Link: o.execute, Pool: o.f.Staging(), Guard: guard, Window: s.Window.Size, Chunk: slotSize, Repeatable: true})
 	return o
 }
 

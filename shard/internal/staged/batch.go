@@ -56,6 +56,9 @@ func (s *Stream) execute(batch []Request) error {
 			// The process was suspended, perhaps before it posted: the bytes may be those of the client's next request.
 			return fmt.Errorf("%w: a READ completed after its deadline", clientwait.ErrStopped)
 		}
+		if p.Brief && s.cfg.Repeatable && errors.Is(err, clientwait.ErrStopped) && !errors.Is(err, ErrStuck) {
+			return clientwait.ErrLate // the same bytes go to the same place again
+		}
 		return err
 	})
 }

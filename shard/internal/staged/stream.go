@@ -70,12 +70,13 @@ type Pool interface {
 
 // Config describes a stream.
 type Config struct {
-	Link      Link
-	Pool      Pool
-	Guard     *clientwait.Guard
-	Window    uint64 // bytes
-	Chunk     int    // most bytes of one work request; at most one slot
-	Immediate bool   // the last WRITE carries immediate data
+	Link       Link
+	Pool       Pool
+	Guard      *clientwait.Guard
+	Window     uint64 // bytes
+	Chunk      int    // most bytes of one work request; at most one slot
+	Immediate  bool   // the last WRITE carries immediate data
+	Repeatable bool   // the link still works after it has stopped a batch
 }
 
 // piece is a Request on its way through the worker.

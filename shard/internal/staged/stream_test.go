@@ -181,3 +181,29 @@ func TestABodyThatMayBeTornIsNeverComplete(t *testing.T) {
 		})
 	}
 }
+
+type openConnection struct{}
+
+func (openConnection) Check() error                { return nil }
+func (openConnection) Probe(context.Context) error { return nil }
+
+func TestAWriteStoppedByThePauseIsRepeatedAfterIt(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r, began := &remote{pool: newPool(t), memory: []byte{0}}, time.Now()
+		guard := clientwait.New(clientwait.Config{Began: began, Connection: openConnection{}})
+		guard.MarkDirect()
+		congested := func(ctx context.Context, postBy time.Time, batch []staged.Request) error {
+			if time.Since(began) < dc.KillAfter {
+				<-ctx.Done()
+				return clientwait.Stopped(ctx)
+			}
+			return r.link(ctx, postBy, batch)
+		}
+		s := staged.New(t.Context(), staged.Config{Link: congested, Pool: r.pool, Guard: guard, Window: 1, Chunk: chunk, Repeatable: true})
+		<-time.After(6900 * time.Millisecond)
+		_, err := s.Write([]byte{7})
+		if err = errors.Join(err, s.Close()); err != nil || r.memory[0] != 7 || time.Since(began) != 11*time.Second {
+			t.Errorf("%v after %v, memory %v", err, time.Since(began), r.memory)
+		}
+	})
+}
