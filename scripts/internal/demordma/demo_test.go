@@ -26,7 +26,7 @@ func must(t *testing.T, errs ...error) {
 func TestEveryRegularFileGetsADistinctValidKey(t *testing.T) {
 	t.Chdir(t.TempDir())
 	must(t, os.MkdirAll("in/own", 0o700), os.Symlink("in", "link"), os.Symlink(".", "in/loop"), syscall.Mkfifo("in/pipe", 0o600))
-	for name, size := range map[string]int64{"empty": 0, "a\xff": 1, "a\xfe": 1, "b\n%20?#": partBytes + 1, "own/log": 9} {
+	for name, size := range map[string]int64{"empty": 0, "a\xff": 1, "a\xfe": 1, "b\x01\n%20?#": partBytes + 1, "own/log": 9} {
 		must(t, os.WriteFile("in/"+name, nil, 0o600), os.Truncate("in/"+name, size))
 	}
 	set, err := listFiles([]string{"link"}, "in/own")
@@ -36,7 +36,7 @@ func TestEveryRegularFileGetsADistinctValidKey(t *testing.T) {
 	}
 	seen := map[string]bool{}
 	for _, f := range set.list {
-		if seen[f.key] || !utf8.ValidString(f.key) {
+		if seen[f.key] || !utf8.ValidString(f.key) || strings.Contains(f.key, "\x01") {
 			t.Errorf("%q has the key %q", f.path, f.key)
 		}
 		seen[f.key] = true

@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"unicode"
 
 	"objstore/client"
 )
@@ -73,8 +74,7 @@ func (s *fileSet) add(path string, size int64) error {
 	if size > maxParts*partBytes {
 		return fmt.Errorf("%q is larger than the demo's limit of %d GiB per file", path, maxParts*partBytes>>30)
 	}
-	// S3 keys are UTF-8 of at most 1024 bytes; paths need not be. The number keeps the keys distinct.
-	f := file{path: path, size: size, key: fmt.Sprintf("%d/%s", len(s.list), strings.ToValidUTF8(filepath.Base(path), "_"))}
+	f := file{path: path, size: size, key: objectKey(len(s.list), path)}
 	s.list = append(s.list, f)
 	s.bytes += size
 	s.largeBytes += size
@@ -82,6 +82,17 @@ func (s *fileSet) add(path string, size int64) error {
 		s.largeBytes -= tail
 	}
 	return f.readAt(nil, 0) // report an unreadable file before the nodes start
+}
+
+// objectKey names a file's object. Unlike a path, a key must be at most 1024 bytes of UTF-8 that XML can carry. The
+// number keeps the keys distinct.
+func objectKey(number int, path string) string {
+	return fmt.Sprintf("%d/%s", number, strings.Map(func(r rune) rune {
+		if !unicode.IsPrint(r) {
+			return '_'
+		}
+		return r
+	}, filepath.Base(path)))
 }
 
 func (f file) readAt(p []byte, offset int64) error {
