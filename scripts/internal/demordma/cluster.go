@@ -113,7 +113,9 @@ func (n *node) kill() error {
 	if err := n.cmd.Process.Kill(); err != nil {
 		return fmt.Errorf("kill %s: %w", n.name, err)
 	}
-	<-n.exited
+	if err := <-n.exited; err == nil {
+		return fmt.Errorf("%s stopped before it was killed", n.name)
+	}
 	n.killed = true
 	return nil
 }
