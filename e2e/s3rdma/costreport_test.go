@@ -76,8 +76,8 @@ func (k *coster) report(sizes []int64) string {
 	fmt.Fprintf(&b, "# What serving costs, %s\n\n%d nodes and the client on one machine: %d cores, Linux %s, %s, load %.14s. Medians of %d slices of %s (GETs: %d times as much), %d requests at once; ratios are medians of each round's.\n",
 		time.Now().UTC().Format(time.DateTime), costNodes, runtime.NumCPU(), kernel, runtime.Version(), load, *costRounds, *costVolume, costGetVolume, costWorkers)
 	fmt.Fprintf(&b, "Plaintext between the nodes, HTTP with signed payloads, direct placement %s. Without requests the servers use %.3f CPU seconds a second.\n\n", placement, k.idle)
-	b.WriteString("Seconds are CPU time of all servers for each GiB of bodies. RDMA is the double of DC hardware: its copies are made by the CPU and\n" +
-		"charged to the servers; *copies* is their part of it, *threads* that of all that stands for the adapter, copies included. *idle* is what\n" +
+	b.WriteString("Seconds are CPU time of all servers for each GiB of bodies. RDMA is an emulated device: its copies are made by the CPU and\n" +
+		"charged to the servers; *copies* is their part of it, *threads* that of executing work requests, with copies but without polling. *idle* is what\n" +
 		"the servers would have used in the time of the slices without requests, for HTTP and RDMA.\n\n")
 	b.WriteString("| op | ETag | size | HTTP s/GiB | RDMA s/GiB | ratio | copies | ratio without | threads | idle | ratio without both | spread HTTP, RDMA | |\n" +
 		"|---|---|---|---|---|---|---|---|---|---|---|---|---|\n")
