@@ -91,18 +91,18 @@ func TestRDMAInfoIsServedOnlyWhenSigned(t *testing.T) {
 		ts.rdmaDo(t, "GET", "/bucket/key", "x-rdma-info", tokenOf(10)),
 		ts.rdmaDo(t, "PUT", "/bucket/key?x-rdma-info="+authtest.Escape(tokenOf(10))),
 	} {
-		if a.StatusCode != 501 || !bytes.Contains(a.body, []byte("x-rdma-info")) || mem.seen.Direction != 0 {
+		if a.StatusCode != http.StatusNotImplemented || !bytes.Contains(a.body, []byte("x-rdma-info")) || mem.seen.Direction != 0 {
 			t.Errorf("not a signed header: %d %s", a.StatusCode, a.body)
 		}
 	}
-	if a := ts.infoDo(t, "PUT", "junk"); a.StatusCode != 400 || !bytes.Contains(a.body, []byte("x-rdma-info")) {
+	if a := ts.infoDo(t, "PUT", "junk"); a.StatusCode != http.StatusBadRequest || !bytes.Contains(a.body, []byte("x-rdma-info")) {
 		t.Errorf("malformed: %d %s", a.StatusCode, a.body)
 	}
 	ts.absent(t, "key")
-	if a := ts.infoDo(t, "PUT", tokenOf(10)); a.StatusCode != 200 || a.rdma().bytes() != 10 {
+	if a := ts.infoDo(t, "PUT", tokenOf(10)); a.StatusCode != http.StatusOK || a.rdma().bytes() != 10 {
 		t.Fatalf("PUT: %d %s", a.StatusCode, a.body)
 	}
-	if a := ts.infoDo(t, "GET", tokenOf(4), "Range", "bytes=6-9"); a.StatusCode != 206 || len(a.body) != 0 || string(mem.b) != "6789456789" {
+	if a := ts.infoDo(t, "GET", tokenOf(4), "Range", "bytes=6-9"); a.StatusCode != http.StatusPartialContent || len(a.body) != 0 || string(mem.b) != "6789456789" {
 		t.Errorf("GET: %d %s, memory %q", a.StatusCode, a.body, mem.b)
 	}
 }
@@ -130,7 +130,7 @@ func TestADenialShowsItsAdviceButNotItsCause(t *testing.T) {
 	tokens, _ := startRDMA(t, rdma.Config{}, &memory{refuse: no})
 	connections, _ := startRDMA(t, rdma.Config{}, &connecting{refuse: no})
 	for _, a := range []answer{tokens.rdmaDo(t, "PUT", "/bucket/key", rdma.HeaderToken, rdmaToken), connections.do(t, "POST", rdma.ConnectPath, []byte(rdmaOffer))} {
-		if a.StatusCode != 403 || !bytes.Contains(a.body, []byte("set X=&lt;y&gt;")) || bytes.Contains(a.body, []byte("pipe")) {
+		if a.StatusCode != http.StatusForbidden || !bytes.Contains(a.body, []byte("set X=&lt;y&gt;")) || bytes.Contains(a.body, []byte("pipe")) {
 			t.Errorf("%d %s", a.StatusCode, a.body)
 		}
 	}

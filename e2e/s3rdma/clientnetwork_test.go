@@ -140,3 +140,10 @@ func TestAClientUsesHTTPAtANodeThatFailedItsSelfTest(t *testing.T) {
 		t.Error(out)
 	}
 }
+
+func TestAClientUsesRCAtANodeThatFailedOnlyItsDCSelfTest(t *testing.T) {
+	if err := double.SetFaults(double.Need(t), "lose dc-loopback 0 -1"); err != nil {
+		t.Fatal(err)
+	}
+	start(t, 1).expectBodies("mlx5_0@"+clientAddr, "rc", nil)
+}
