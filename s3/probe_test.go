@@ -10,8 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"golang.org/x/sys/unix"
-
+	"objstore/internal/partition"
 	"objstore/internal/patience"
 )
 
@@ -42,20 +41,6 @@ func TestAWaitingClientAcknowledgesProbesAndGetsItsResponse(t *testing.T) {
 	}
 }
 
-// dropIncoming makes the kernel discard every packet for a socket, as a partition does.
-func dropIncoming(conn *net.TCPConn) error {
-	socket, err := conn.SyscallConn()
-	if err != nil {
-		return err
-	}
-	var attachErr error
-	err = socket.Control(func(fd uintptr) {
-		attachErr = unix.SetsockoptSockFprog(int(fd), unix.SOL_SOCKET, unix.SO_ATTACH_FILTER,
-			&unix.SockFprog{Len: 1, Filter: &unix.SockFilter{Code: unix.BPF_RET | unix.BPF_K}})
-	})
-	return errors.Join(err, attachErr)
-}
-
 func TestAProbeFailsWhenTheClientIsGone(t *testing.T) {
 	for name, c := range map[string]struct {
 		leave func(*net.TCPConn) error
@@ -63,7 +48,7 @@ func TestAProbeFailsWhenTheClientIsGone(t *testing.T) {
 	}{
 		"closed":      {(*net.TCPConn).Close, patience.Limit},
 		"half closed": {(*net.TCPConn).CloseWrite, patience.Limit},
-		"partitioned": {dropIncoming, 200 * time.Millisecond},
+		"partitioned": {partition.DropIncoming, 200 * time.Millisecond},
 	} {
 		t.Run(name, func(t *testing.T) {
 			left, probed := make(chan struct{}), make(chan error, 1)

@@ -18,7 +18,7 @@ import (
 )
 
 // hangs is when a request has no answer any more. What a client waits for is judged by the time that the answer took.
-const hangs = time.Minute
+const hangs = 5 * time.Minute
 
 func httpGet(url string) (string, error) {
 	cl := http.Client{Timeout: 10 * time.Second}

@@ -1,0 +1,23 @@
+// Package partition cuts a test's own TCP connection off without closing it. It needs no privileges.
+package partition
+
+import (
+	"errors"
+	"net"
+
+	"golang.org/x/sys/unix"
+)
+
+// DropIncoming makes the kernel discard every packet for a socket.
+func DropIncoming(conn *net.TCPConn) error {
+	socket, err := conn.SyscallConn()
+	if err != nil {
+		return err
+	}
+	var attachErr error
+	err = socket.Control(func(fd uintptr) {
+		attachErr = unix.SetsockoptSockFprog(int(fd), unix.SOL_SOCKET, unix.SO_ATTACH_FILTER,
+			&unix.SockFprog{Len: 1, Filter: &unix.SockFilter{Code: unix.BPF_RET | unix.BPF_K}})
+	})
+	return errors.Join(err, attachErr)
+}
