@@ -32,14 +32,34 @@ func (d *dialer) dial(ctx context.Context, network, address string) (net.Conn, e
 	if chosen := d.chosen.Load(); chosen != nil {
 		return chosen.DialContext(ctx, network, address)
 	}
-	trying := dialerFrom(d.rdmaSource)
-	conn, err := trying.DialContext(ctx, network, address)
+	return d.choose(ctx, func(ctx context.Context, from *net.Dialer) (net.Conn, error) {
+		return from.DialContext(ctx, network, address)
+	})
+}
+
+// recheckTimeout bounds the second try from the RDMA address, when the endpoint is known to be up.
+const recheckTimeout = 500 * time.Millisecond
+
+// choose makes the first connection and remembers its source.
+func (d *dialer) choose(ctx context.Context, connect func(context.Context, *net.Dialer) (net.Conn, error)) (net.Conn, error) {
+	bound, unbound := dialerFrom(d.rdmaSource), dialerFrom(nil)
+	conn, err := connect(ctx, bound)
 	if err != nil && d.rdmaSource != nil && !errors.Is(err, syscall.ECONNREFUSED) { // a refusal shows that the route works
-		trying = dialerFrom(nil)
-		conn, err = trying.DialContext(ctx, network, address)
+		var fallback net.Conn
+		if fallback, err = connect(ctx, unbound); err != nil {
+			return nil, err
+		}
+		// The endpoint may have come up between the two tries.
+		recheck, cancel := context.WithTimeout(ctx, recheckTimeout)
+		defer cancel()
+		if conn, err = connect(recheck, bound); err != nil {
+			d.chosen.CompareAndSwap(nil, unbound)
+			return fallback, nil
+		}
+		_ = fallback.Close() // nothing was sent on it
 	}
 	if err == nil {
-		d.chosen.CompareAndSwap(nil, trying)
+		d.chosen.CompareAndSwap(nil, bound)
 	}
 	return conn, err
 }

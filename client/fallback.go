@@ -38,9 +38,18 @@ func (c *Client) overRDMA(ctx context.Context, q call, b *Buffer, n int) (out ou
 		if b.mr == nil { // it could not be registered again
 			return nil
 		}
-		return cmp.Or(out.slowDown, slowDownIn(err))
+		if slowDown := cmp.Or(out.slowDown, slowDownIn(err)); worthRetrying(slowDown) {
+			return slowDown
+		}
+		return nil
 	})
 	return out, cmp.Or(stopped, err)
+}
+
+// worthRetrying reports whether a SlowDown is likely to pass. Other clients keep their connections for minutes, and a body
+// that was too slow for the timeout will be so again.
+func worthRetrying(slowDown *Error) bool {
+	return slowDown != nil && slowDown.Reason != "limit" && slowDown.Reason != "late"
 }
 
 // overBestTransport uses DC if both sides have it, and RC otherwise.

@@ -34,7 +34,7 @@ func (s *scriptedServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	status, code := http.StatusNotImplemented, "NotImplemented"
-	if s.reasons[0] == "busy" {
+	if reason := s.reasons[0]; reason == "busy" || reason == "limit" || reason == "late" {
 		status, code = http.StatusServiceUnavailable, "SlowDown"
 	}
 	w.Header().Set(replyHeader, "501")
@@ -52,6 +52,8 @@ func TestRetriesComeBeforeFallback(t *testing.T) {
 		{TransportAny, 1, "busy", "token/600 token/600", ""},
 		{TransportAny, 1, "busy busy busy", "token/600 token/600 http http", "busy"},
 		{TransportRC, 1, "busy busy", "connect connect http", "busy"},
+		{TransportRC, 2, "limit", "connect http http", "limit"},
+		{TransportAny, 1, "late", "token/600 http", "late"},
 		{TransportRC, 2, "off", "connect http http", "off"},
 		{TransportAny, 2, "foreign_headers", "token/600 token/none token/none", ""},
 		{TransportAny, 1, "self_test no_device", "token/600 connect http", "self_test"},

@@ -46,7 +46,7 @@ func (p *connections) take(ctx context.Context) (*Connection, error) {
 	}
 	k, err := p.look()
 	if k == nil && err == nil {
-		if k, err = p.c.Connect(ctx); errors.Is(err, ErrDeclined) && slowDownIn(err) == nil {
+		if k, err = p.c.Connect(ctx); errors.Is(err, ErrDeclined) && !worthRetrying(slowDownIn(err)) {
 			p.mu.Lock()
 			p.mu.declined, p.mu.decline = time.Now(), err
 			p.mu.Unlock()
@@ -170,7 +170,7 @@ func (k *Connection) request(ctx context.Context, q call, b *Buffer, n int) (out
 // keeps reports whether a decline leaves the connection as it was.
 func keeps(reason string) bool {
 	switch reason {
-	case "window", "requests", "penalty", "operation", "body":
+	case "window", "requests", "queue", "staging", "penalty", "operation", "body":
 		return true
 	}
 	return false
