@@ -2,6 +2,7 @@ package object
 
 import (
 	"bytes"
+	"sync"
 	"testing"
 	"time"
 
@@ -24,5 +25,24 @@ func TestAPulledBodyQueuesUnreadForItsOwnTimeout(t *testing.T) {
 		if _, err := h.e.Put(t.Context(), req); err != nil {
 			t.Error(err)
 		}
+	})
+}
+
+func TestGetsThatTheNodePausesAreNotGivenUpAsSlow(t *testing.T) {
+	inBubble(t, "scarce memory", func(t *testing.T) {
+		h := newHarness(t, erasure.Profile{K: 2, M: 2}, 0, func(c *Config) { c.WindowTime, c.AdmitTimeout = 5*time.Second, time.Hour })
+		h.e.admit.read = newSplitGate(16 << 20)
+		const size = 4 << 20
+		h.put("key", randomBody(1, size))
+		var wg sync.WaitGroup
+		for range 60 {
+			o, pause := h.open("key"), sync.OnceFunc(func() { <-time.After(8 * time.Second) })
+			wg.Go(func() {
+				if err := o.WriteRange(t.Context(), writerFunc(func(b []byte) (int, error) { pause(); return len(b), nil }), 0, size); err != nil {
+					t.Error(err)
+				}
+			})
+		}
+		wg.Wait()
 	})
 }

@@ -209,7 +209,11 @@ func (r *reading) look() {
 		r.mu.slow = true
 		r.dropAheadLocked()
 		// One look later, so that what slow clients just gave back is handed out first.
-		if took >= limit+limit/4 && gate.wanted() && !gate.slowDown(r.mu.main) {
+		giveUp := limit + limit/4
+		if _, ok := r.w.(Interrupter); !ok { // an RDMA transfer also waits for this node: for its turn, and through pauses
+			giveUp = 3 * limit
+		}
+		if took >= giveUp && gate.wanted() && !gate.slowDown(r.mu.main) {
 			r.mu.given = oerr.Errorf("object.read", oerr.Busy, "the client takes too little (no window of %d bytes of memory within %s) while other reads wait for memory",
 				r.mu.main.weight, limit)
 			if w, ok := r.w.(Interrupter); ok {

@@ -22,10 +22,11 @@ const (
 // Distances from the client's timeout. The client's timer starts before the node has read the request, so posted work
 // must end well before the timeout as the node computes it.
 const (
-	postMargin  = 5 * time.Second // before it: last post without a probe
-	pauseMargin = 3 * time.Second // before it: last WRITE with a probe
-	stopMargin  = 2 * time.Second // before it: posted work is stopped
-	resumeDelay = time.Second     // after it: WRITEs resume if the client is still connected
+	postMargin  = 5 * time.Second         // before it: last post without a probe
+	stageMargin = 3500 * time.Millisecond // before it: last staging of a WRITE with a probe
+	pauseMargin = 3 * time.Second         // before it: last WRITE with a probe
+	stopMargin  = 2 * time.Second         // before it: posted work is stopped
+	resumeDelay = time.Second             // after it: WRITEs resume if the client is still connected
 )
 
 // timeoutStep divides the usual longer timeouts: elbencho's DDN plugin waits 30 s, botocore 60 s.
@@ -56,6 +57,8 @@ type Access uint8
 const (
 	Read Access = iota
 	Write
+	// Stage is filling staging memory for a WRITE. It pauses earlier than Write, so that a paused GET holds none.
+	Stage
 )
 
 // Connection is the TCP connection on which the client waits for its response.
@@ -140,7 +143,7 @@ func (g *Guard) Permit(ctx context.Context, access Access) (Permit, error) {
 			now = g.cfg.Began
 		}
 		p := Permit{PostBy: earlier(g.Deadline(), now.Add(postMargin)), StopAt: now.Add(stallLimit)}
-		if access == Write || !g.Extensible() {
+		if access != Read || !g.Extensible() {
 			p.StopAt = earlier(p.StopAt, stop)
 			p.Brief = g.Extensible() && p.StopAt.Sub(now) < stallLimit*3/4
 		}
@@ -150,15 +153,17 @@ func (g *Guard) Permit(ctx context.Context, access Access) (Permit, error) {
 	case access == Read:
 		sent, err := g.probeAfter(ctx, now.Add(-readEvidence))
 		return Permit{PostBy: sent.Add(readEvidence), StopAt: time.Now().Add(stallLimit)}, err
+	case access == Stage:
+		return g.permitLateWrite(ctx, stageMargin)
 	}
-	return g.permitLateWrite(ctx)
+	return g.permitLateWrite(ctx, pauseMargin)
 }
 
 // permitLateWrite permits WRITEs past Deadline. A probe shows that the client waits now, not that it will still wait when
 // a WRITE lands. So no WRITE is in flight around the moments at which clients are known to give up.
-func (g *Guard) permitLateWrite(ctx context.Context) (Permit, error) {
+func (g *Guard) permitLateWrite(ctx context.Context, margin time.Duration) (Permit, error) {
 	timeout := g.nextTimeout()
-	for ; time.Until(timeout) <= pauseMargin; timeout = g.nextTimeout() {
+	for ; time.Until(timeout) <= margin; timeout = g.nextTimeout() {
 		select {
 		case <-time.After(time.Until(timeout) + resumeDelay):
 		case <-ctx.Done():
@@ -170,7 +175,7 @@ func (g *Guard) permitLateWrite(ctx context.Context) (Permit, error) {
 		return Permit{}, err
 	}
 	return Permit{
-		PostBy: earlier(sent.Add(writeEvidence), timeout.Add(-pauseMargin)),
+		PostBy: earlier(sent.Add(writeEvidence), timeout.Add(-margin)),
 		StopAt: earlier(sent.Add(writeEvidence+probeTimeout), timeout.Add(-stopMargin)),
 		Brief:  true,
 	}, nil

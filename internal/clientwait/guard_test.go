@@ -70,10 +70,9 @@ func TestWithoutEvidenceWorkEndsBeforeTheTimeout(t *testing.T) {
 }
 
 func TestNoWriteIsInFlightWhenAClientTimesOut(t *testing.T) {
-	for _, seconds := range []time.Duration{10, 30, 60, 300} {
+	for _, timeout := range []time.Duration{10 * time.Second, 30 * time.Second, time.Minute, 5 * time.Minute} {
 		for _, skew := range []time.Duration{-1900 * time.Millisecond, 0, 900 * time.Millisecond} {
 			synctest.Test(t, func(t *testing.T) {
-				timeout := seconds * time.Second
 				g, _ := directGuard(timeout+skew, Config{})
 				post, stop, err := lastPermit(t.Context(), g, Write)
 				if post != timeout-pauseMargin || stop >= timeout+skew || !errors.Is(err, ErrStopped) {

@@ -64,19 +64,18 @@ func (t *Transfer) Read(p []byte) (int, error) {
 }
 
 // Close ends the transfer. A writer's last bytes are sent first. When it returns nothing is posted any more and, with a nil
-// error, every byte that was written has been acknowledged. An error ends the connection. Close may be called again, and
-// then returns the same.
+// error, every byte that was written has been acknowledged. An error other than dc.ErrStaging ends the connection. Close may
+// be called again, and then returns the same.
 func (t *Transfer) Close() error {
 	err := t.stream.Close()
 	if t.closed {
 		return err
 	}
 	t.closed = true
-	if err != nil {
-		t.c.Retire(err)
-	}
-	if staged.Overloaded(err) {
+	if staged.Overloaded(err) { // clients keep the connection after this decline
 		t.c.count.busy.Add(1)
+	} else if err != nil {
+		t.c.Retire(err)
 	}
 	t.c.release()
 	t.c.f.leave()

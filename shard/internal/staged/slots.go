@@ -67,8 +67,14 @@ func (s *Stream) reclaim() {
 		return
 	}
 	defer s.mu.Unlock()
-	if s.active || !s.cfg.Pool.Contended() {
+	if s.active {
 		s.active = false
+		return
+	}
+	if time.Now().After(s.cfg.Guard.Deadline()) { // a pause may be near
+		s.flush()
+	}
+	if !s.cfg.Pool.Contended() {
 		return
 	}
 	s.flush()

@@ -207,3 +207,27 @@ func TestAWriteStoppedByThePauseIsRepeatedAfterIt(t *testing.T) {
 		}
 	})
 }
+
+func TestPausedGetsHoldNoSlot(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		pool := newPool(t)
+		var wg sync.WaitGroup
+		for range 2 {
+			r := &remote{pool: pool, memory: make([]byte, 1000*chunk), delay: 30 * time.Millisecond}
+			guard := clientwait.New(clientwait.Config{Began: time.Now(), Connection: openConnection{}})
+			guard.MarkDirect()
+			s := staged.New(t.Context(), staged.Config{Link: r.link, Pool: pool, Guard: guard, Window: 1000 * chunk, Chunk: chunk})
+			wg.Go(func() {
+				_, err := s.Write(make([]byte, 1000*chunk))
+				if err = errors.Join(err, s.Close()); err != nil {
+					t.Error(err)
+				}
+			})
+		}
+		<-time.After(9 * time.Second)
+		if all, free := pool.Bytes(); free != all {
+			t.Errorf("%d of %d bytes are free during the pause", free, all)
+		}
+		wg.Wait()
+	})
+}

@@ -43,7 +43,7 @@ func (s *Stream) makeRoom() error {
 	if len(s.pieces) == Depth {
 		s.dropOldest()
 	}
-	slot, err := s.borrow(clientwait.Write)
+	slot, err := s.borrow(clientwait.Stage)
 	if err == nil {
 		s.filling = &Request{Op: verbs.OpWrite, Slot: slot, Offset: s.offset}
 	}
