@@ -115,7 +115,7 @@ func (q *request) setReadChecksums(v *metadata.Version, part int, partial bool) 
 // is aborted (fail sees that).
 func (q *request) sendBody(obj *object.Object, s span, status int, body bool) error {
 	if body && q.servesRDMA() {
-		err := q.writeRDMA(func(m rdma.Mover) error { return obj.WriteRange(q.ctx(), m, s.off, s.n) }, s.n, status)
+		err := q.writeRDMA(func(m rdma.Mover) error { return q.writeRangeInTime(obj, m, s) }, s.n, status)
 		var no *rdma.Refusal
 		if !errors.As(err, &no) {
 			return err

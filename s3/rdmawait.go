@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"objstore/internal/clientwait"
+	"objstore/internal/oerr"
+	"objstore/object"
 	"objstore/s3/apierr"
 	"objstore/s3/rdma"
 )
@@ -50,4 +52,20 @@ func admitWait(g *clientwait.Guard) time.Duration {
 		return maxRDMAAdmitWait
 	}
 	return min(max(time.Until(g.Deadline()), time.Millisecond), maxRDMAAdmitWait)
+}
+
+// writeRangeInTime writes a GET's body to the mover. It stops waiting for the engine once nothing may be posted any more,
+// so that the client gets its decline before it times out.
+func (q *request) writeRangeInTime(obj *object.Object, m rdma.Mover, s span) error {
+	ctx, cancel := context.WithCancel(q.ctx()) // not a deadline, which the engine would hold against a drive
+	defer cancel()
+	guard := q.rdma.guard
+	if !guard.Extensible() {
+		defer time.AfterFunc(guard.Deadline().Sub(q.h.now()), cancel).Stop()
+	}
+	err := obj.WriteRange(ctx, m, s.off, s.n)
+	if oerr.Is(err, oerr.Canceled) && q.ctx().Err() == nil && ctx.Err() != nil {
+		return rdma.Late(err)
+	}
+	return err
 }

@@ -23,8 +23,8 @@ const (
 	slowBody = 80 << 20
 )
 
-// slowCluster has three nodes that accept a front-end network: with default timing, without proxies, and with a long
-// client timeout. It holds one object of slowBody bytes.
+// slowCluster has four nodes that accept a front-end network: with default timing, without proxies, with a long
+// client timeout, and without probes. It holds one object of slowBody bytes.
 type slowCluster struct {
 	*cluster
 	body []byte
@@ -39,9 +39,9 @@ type slowRequest struct {
 }
 
 func TestOnlyEvidenceThatTheClientWaitsExtendsATransfer(t *testing.T) {
-	c := slowCluster{body: random(seed(t), slowBody), cluster: startEach(t, 3, func(i int) []string {
+	c := slowCluster{body: random(seed(t), slowBody), cluster: startEach(t, 4, func(i int) []string {
 		return []string{"OBJ_S3_RDMA_PEER=network", "OBJ_S3_RDMA_NETWORKS=" + clientAddr + "/32",
-			[]string{"OBJ_S3_RDMA_PROXIES=possible", "OBJ_S3_RDMA_PROXIES=none", "OBJ_S3_RDMA_CLIENT_TIMEOUT=5m"}[i]}
+			[]string{"OBJ_S3_RDMA_PROXIES=possible", "OBJ_S3_RDMA_PROXIES=none", "OBJ_S3_RDMA_CLIENT_TIMEOUT=5m", "OBJ_S3_RDMA_PROXIES=always"}[i]}
 	})}
 	cl := c.client(0, nil)
 	c.bucket(cl, "bucket")
@@ -59,6 +59,7 @@ func TestOnlyEvidenceThatTheClientWaitsExtendsATransfer(t *testing.T) {
 		"short-timeout":   {2, clientAddr, []string{"x-amz-rdma-timeout", "10"}, false},
 		"no-proxies":      {1, mismatched, nil, true},
 		"announced-proxy": {1, clientAddr, []string{"via", "1.1 proxy"}, false},
+		"probes-off":      {3, clientAddr, nil, false},
 		"timeout-setting": {2, mismatched, nil, true},
 	} {
 		run(name, func(t *testing.T, b *client.Buffer) { c.putAndGet(t, name, r, b) })

@@ -40,7 +40,7 @@ type Settings struct {
 	S3RDMAInfiniBand    string        // "off" or "trusted"
 	S3RDMAPKey          uint16        // 0 is auto
 	S3RDMAClientTimeout time.Duration // shortest request timeout of any client
-	S3RDMAProxies       string        // "possible" or "none"
+	S3RDMAProxies       string        // "possible", "none" or "always"
 
 	// Memory.
 	PutBufferBytes   int64 // stripe buffers of puts in flight

@@ -43,7 +43,7 @@ func edgeTable(s *Settings) []entry {
 		choiceEntry("OBJ_S3_RDMA_INFINIBAND", &s.S3RDMAInfiniBand, "off", "trusted serves clients on native InfiniBand, where a node cannot check that a token names the requester's own memory", "off", "trusted"),
 		pkeyEntry("OBJ_S3_RDMA_PKEY", &s.S3RDMAPKey, "InfiniBand partition of S3 clients; auto is the port's first full membership"),
 		durationEntry("OBJ_S3_RDMA_CLIENT_TIMEOUT", &s.S3RDMAClientTimeout, 10*time.Second, 10*time.Second, 24*time.Hour, "shortest request timeout of any RDMA client; a longer value than the clients' own lets a transfer touch a buffer that its client has reused"),
-		choiceEntry("OBJ_S3_RDMA_PROXIES", &s.S3RDMAProxies, "possible", "none states that no TCP proxy stands between RDMA clients and this node, so long transfers can rely on probes of connections from a front-end network", "possible", "none"),
+		choiceEntry("OBJ_S3_RDMA_PROXIES", &s.S3RDMAProxies, "possible", "none states that no TCP proxy stands between RDMA clients and this node, so long transfers can rely on probes of connections from a front-end network; always turns probes off", "possible", "none", "always"),
 		intEntry("OBJ_S3_RDMA_HOP_LIMIT", &s.S3RDMAHopLimit, 64, 1, 255, "hop limit of S3 over RDMA"),
 		intEntry("OBJ_S3_RDMA_TIMEOUT", &s.S3RDMATimeout, 14, 8, 18, "how long an adapter waits for an answer before each of its six retries, as a code: 4.096 µs × 2^code"),
 		s.derivable(&s.auto.staging, bytesEntry("OBJ_S3_RDMA_BUFFER_BYTES", &s.S3RDMABufferBytes, baseStagingBytes, 16*mib, maxBufferBytes, "staging memory of S3 over RDMA, pinned at start where there is a device")),

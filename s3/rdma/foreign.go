@@ -21,7 +21,8 @@ const (
 	// HeaderReason, in a response, is the reason of a decline.
 	HeaderReason = "X-Amz-Rdma-Reason"
 	// HeaderTimeout is a client's promise, in whole seconds from MinTimeout to MaxTimeout: for that long after sending the
-	// request it does not reuse the buffer, unless a response has arrived or it has revoked access to the memory.
+	// request it does not reuse the buffer, unless the node's own response has arrived or it has revoked access to the
+	// memory. A proxy's error does not release the buffer.
 	HeaderTimeout = "X-Amz-Rdma-Timeout"
 )
 

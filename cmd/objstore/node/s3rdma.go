@@ -140,7 +140,8 @@ func clientRDMAConfig(s *config.Settings) (dc.Config, mover.Rule, error) {
 	for _, p := range ports {
 		cfg.Ports = append(cfg.Ports, dc.Port{Device: p.Device, Number: p.Port, Addr: p.Addr})
 	}
-	rule := mover.Rule{NoProxies: s.S3RDMAProxies == "none", Network: s.S3RDMAPeer == "network", Networks: networks, Local: s.S3RDMALocal == "allow", InfiniBand: !cfg.EthernetOnly}
+	rule := mover.Rule{NoProxies: s.S3RDMAProxies == "none", NoProbes: s.S3RDMAProxies == "always",
+		Network: s.S3RDMAPeer == "network", Networks: networks, Local: s.S3RDMALocal == "allow", InfiniBand: !cfg.EthernetOnly}
 	return cfg, rule, errors.Join(err1, err2, err3)
 }
 

@@ -37,6 +37,7 @@ type Rule struct {
 	// InfiniBand (OBJ_S3_RDMA_INFINIBAND=trusted) serves any unicast LID on InfiniBand ports. It has no effect on Ethernet ports.
 	InfiniBand bool
 	NoProxies  bool // OBJ_S3_RDMA_PROXIES=none: every HTTP connection ends at its client
+	NoProbes   bool // OBJ_S3_RDMA_PROXIES=always: no HTTP connection counts as direct
 }
 
 // judgeProxy declines what came through a proxy, except for memory in a listed network: the proxy's own would be anybody's who

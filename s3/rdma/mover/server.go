@@ -135,7 +135,7 @@ func refusal(reason string, err error) *rdma.Refusal {
 	case ReasonBusy, ReasonStaging, ReasonLimit:
 		no.Overload = true
 	case ReasonLate:
-		no.Overload, no.Advice = true, lateAdvice
+		return rdma.Late(err)
 	case ReasonOwner:
 		no.Denied, no.Advice = true, rc.ErrOwner.Error()
 	case ReasonSelfTest:

@@ -38,7 +38,7 @@ func (c Cause) Hint(mtu int) string {
 	case CauseReceive:
 		return "a client that gets over a connection has to post a receive before each GET (docs/formats/rc-token.md)"
 	case CauseLate:
-		return lateAdvice
+		return rdma.Late(nil).Advice
 	case CauseStopped:
 		return "the client hung up or did not acknowledge a probe, or a work request did not complete in time"
 	}

@@ -10,16 +10,12 @@ import (
 	"objstore/shard/dc"
 )
 
-// lateAdvice tells a client, and the log, how a transfer gets more time.
-const lateAdvice = "the transfer was too slow for the time that the client is known to wait; use smaller parts, sign a longer " +
-	"x-amz-rdma-timeout, or set OBJ_S3_RDMA_PROXIES=none or OBJ_S3_RDMA_CLIENT_TIMEOUT on the nodes"
-
 // markDirect lets probes extend a transfer whose HTTP connection is known to end at the client: it comes from the address
 // of the memory, or the operator has ruled proxies out.
 func (s *Server) markDirect(ctx context.Context, t *rdma.Transfer) {
 	requester, err := requesterOf(t.Remote)
 	ownAddress := err == nil && requester == netip.AddrFrom16(t.Token.GID).Unmap()
-	if !t.Proxied && (ownAddress || s.rule.NoProxies) {
+	if !t.Proxied && !s.rule.NoProbes && (ownAddress || s.rule.NoProxies) {
 		clientwait.FromContext(ctx, t.Began).MarkDirect()
 	}
 }
