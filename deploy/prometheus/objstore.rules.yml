@@ -54,6 +54,12 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} stopped its replica of metadata group {{ $labels.group }}: its rows differ from the majority's"
+      - alert: ObjstoreS3RDMASelfTestFailed
+        expr: objstore_s3_rdma_self_test_failed == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "port {{ $labels.port }} of {{ $labels.instance }} fails its self-test and serves no S3 over {{ $labels.transport }}: objstore admin info has the cause"
       # The first event makes the series, which increase() does not count.
       - alert: ObjstoreClockOff
         expr: increase(objstore_cluster_events_total{event="raft_clock"}[10m]) > 0 or (objstore_cluster_events_total{event="raft_clock"} unless objstore_cluster_events_total{event="raft_clock"} offset 10m)
