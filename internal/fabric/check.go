@@ -144,7 +144,7 @@ func (h *Host) named(o Options) []string {
 // uses reports whether a port is one of those that objstore is to use.
 func (h *Host) uses(o Options, d *Device, p *Port) bool {
 	named := h.named(o)
-	return len(named) == 0 || d.is(p, named...)
+	return len(named) == 0 && h.classless(o, d, p) == nil || d.is(p, named...)
 }
 
 // is reports whether a port is one of those that are named, with whatever address.
@@ -234,6 +234,9 @@ func Judge(h *Host, opt Options) []Result {
 	seen := map[string]bool{}
 	for _, d := range h.Device {
 		for _, p := range d.Port {
+			if why := h.classless(opt, d, p); why != nil {
+				out = append(out, h.classlessResult(d, p, why))
+			}
 			if !h.uses(opt, d, p) {
 				continue
 			}

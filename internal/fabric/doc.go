@@ -14,6 +14,7 @@
 //	dcb.go       the messages of dcbnl
 //	class.go     LosslessClass: priority, DSCP and traffic class of the lossless priority; resolve.go ResolveClass
 //	settings.go  objstore's settings on a host; marking.go judges their classes, override.go the driver's override
+//	classless.go ports that a node skips for lack of a lossless class
 //	egress.go    the interface and priority on which packets leave
 //	fix.go       the values in a fix; dcbplan.go the ordered commands that make an interface lossless
 //	accept.go    names of findings, and --accept

@@ -211,6 +211,14 @@ func (k Kept) Start(override bool) (warnings []string, err error) {
 	if accepted := k.failures(true); accepted != "" {
 		warnings = append(warnings, fmt.Sprintf("pfc-check of %s has an accepted FAIL: %s", date, accepted))
 	}
+	if ports := k.Report.classlessPorts(); len(ports) > 0 {
+		list := strings.Join(ports[:min(len(ports), maxBannered)], ", ")
+		if n := len(ports) - maxBannered; n > 0 {
+			list += fmt.Sprintf(" and %d more", n)
+		}
+		warnings = append(warnings, fmt.Sprintf("pfc-check of %s found no lossless class on %s: configure PFC there, "+
+			"or name only the storage ports in OBJ_RDMA_DEVICES, and run it again", date, list))
+	}
 	if len(k.Drift) > 0 {
 		list := k.Drift[:min(len(k.Drift), maxDrifts)]
 		text := "the fabric's configuration changed since pfc-check of " + date + ": " + strings.Join(list, "; ")
