@@ -44,7 +44,7 @@ const (
 	paceWeight   = 8                     // of the gaps before the last one
 	postBatch    = 8                     // READs posted in one go
 	pollBatch    = 64                    // completions taken at one time
-	connectWait  = 2 * time.Second       // that an offer waits for a path that was never there before
+	connectWait  = 2 * time.Second       // that an offer waits for a path that is connecting
 	youngFor     = 5 * time.Second       // a path that has not failed yet is worth waiting for
 	circuitAfter = 3                     // failures in a row
 	minCooldown  = 100 * time.Millisecond
@@ -125,7 +125,7 @@ type Config struct {
 
 	ServiceLevel *uint8 // 0 to 15; nil: that of the class on Ethernet, 0 on InfiniBand
 	PKey         uint16 // InfiniBand partition; 0: the port's first full membership
-	Require      bool   // failed pulls are not repeated over TCP, so the backup rail is tried however late
+	Require      bool   // failed pulls are not repeated over TCP: the backup rail is tried however late, and offers wait for a reconnect
 	Plan         *Plan  // from NewPlan with this Config; nil: New makes it
 
 	OnEvent func(Event) // must not block; nil: nobody listens

@@ -212,3 +212,31 @@ func TestAnAbandonedOfferCannotBeReadOnAnyRail(t *testing.T) {
 		t.Error("the peer read memory that was given back")
 	}
 }
+
+func TestAGenerationMismatchHealsWhileAnotherRailIsDown(t *testing.T) {
+	t.Parallel()
+	h, a, b := twoRails(t, testOptions{})
+	h.change("n2d1", verbs.EventPortError, func(d *doubleDevice) { d.active = false })
+	waitConnections(t, a, b, "n1d0-n2d0")
+	dst, gen := testBuffer(t, b), b.fabric.Paths()[0].Generation
+	unknown := descriptor{gen: gen + 1000, count: 1, pieces: [maxPieces]piece{{length: shard.BlockSize}}}
+	eventually(t, "the remaining connection is replaced", func() bool {
+		return b.fabric.Pull(t.Context(), a.id, unknown.append(nil), dst.B) != nil && b.fabric.Paths()[0].Generation != gen
+	})
+	waitConnections(t, a, b, "n1d0-n2d0")
+}
+
+func TestWithoutTCPAWriteWaitsForTheReconnect(t *testing.T) {
+	t.Parallel()
+	_, a, b := twoRails(t, testOptions{require: true})
+	ctx, src := within(t, patience), testBuffer(t, a)
+	s, data, crcs := testShard(1, 1<<20)
+	o, err := a.fabric.Offer(ctx, b.id, src, src.B)
+	check(t, err)
+	began := time.Now()
+	o.Abandon()
+	// An overloaded machine may use up the wait. Failing sooner is the defect.
+	if err := put(ctx, a, a.shards.Moved(2), s, data, crcs); err != nil && time.Since(began) < connectWait {
+		t.Error(err)
+	}
+}

@@ -36,6 +36,7 @@ type path struct {
 		why      error
 		lost     uint64 // generation that was ready last, and why it went
 		lostWhy  shard.Reason
+		lostAt   time.Time
 		strange  time.Time // since when the other side names connections that are not this one; zero: it does not
 		closed   bool
 	}
@@ -125,6 +126,7 @@ func (p *path) lost(e *endpoint, reason shard.Reason) {
 	was := p.mu.ready == e
 	if was {
 		p.mu.ready, p.mu.lost, p.mu.lostWhy = nil, e.gen, reason
+		p.mu.lostAt = time.Now()
 		if time.Since(e.born) > provenAfter {
 			p.mu.fails = 0
 		}
@@ -168,7 +170,7 @@ func (p *path) dropUnfit(o *opened, mtu verbs.MTU, addr portAddress) {
 	}
 }
 
-// usable returns nil when the path is ready, or was never there and may be in a moment.
+// usable reports whether the path is ready, or else young: likely to connect soon, and worth waiting for.
 func (p *path) usable() (ready bool, young bool, reason shard.Reason) {
 	if p.r.up() != nil {
 		return false, false, shard.ReasonNoRail
@@ -184,6 +186,8 @@ func (p *path) usable() (ready bool, young bool, reason shard.Reason) {
 		return false, false, shard.ReasonPeer
 	case p.mu.fails >= circuitAfter:
 		return false, false, shard.ReasonCircuit
+	case p.f.cfg.Require && time.Since(p.mu.lostAt) < connectWait: // without TCP, the alternative to waiting is to fail
+		return false, true, shard.ReasonConnecting
 	}
 	return false, false, shard.ReasonConnecting
 }

@@ -65,7 +65,7 @@ func (f *Fabric) waitPaths(ctx context.Context, node ident.Node, check func([]*p
 }
 
 // pick returns the endpoint for the next offer, and a backup on another rail if there is one that the peer can use.
-// It waits for a node's first connection.
+// It waits for a node's first connection and, with Config.Require, for a reconnect.
 func (f *Fabric) pick(ctx context.Context, node ident.Node) (primary, backup *endpoint, err error) {
 	err = f.waitPaths(ctx, node, func(paths []*path) (bool, error) {
 		ready := make([]*endpoint, 0, 8)
@@ -105,13 +105,13 @@ func (f *Fabric) of(ctx context.Context, node ident.Node, gen uint64) (e *endpoi
 	return e, err
 }
 
-// noteUnknown counts an offer on an unknown generation against the connections to a node. If a path has lost its
-// connection, the offer is taken to be meant for that one, and the healthy rails are left alone.
-func (f *Fabric) noteUnknown(node ident.Node) {
+// noteUnknown counts an offer on an unknown generation against the connections to a node. An offer on the connection
+// that a broken path has lost says nothing about the healthy rails, so it is not counted.
+func (f *Fabric) noteUnknown(node ident.Node, gen uint64) {
 	paths := f.paths(node)
 	for _, p := range paths {
 		p.mu.Lock()
-		broken := p.mu.ready == nil && p.mu.lost != 0
+		broken := p.mu.ready == nil && p.mu.lost == gen
 		p.mu.Unlock()
 		if broken {
 			return

@@ -44,7 +44,7 @@ func (f *Fabric) Pull(ctx context.Context, node ident.Node, descriptor []byte, d
 	e, err := f.of(ctx, node, d.gen)
 	if err != nil {
 		if !f.hasGeneration(node, d.gen) {
-			f.noteUnknown(node)
+			f.noteUnknown(node, d.gen)
 		}
 		return err
 	}
