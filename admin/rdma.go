@@ -24,6 +24,14 @@ type RDMAInfo struct {
 	Fallbacks map[string]uint64 `json:"fallbacks"`        // shards, by reason; since the start of the process
 	Fabric    []string          `json:"fabric,omitempty"` // what the kept result of pfc-check, or its absence, leaves in doubt
 	Check     *KeptCheck        `json:"check,omitempty"`  // the kept result; absent when there is none, or it cannot be read
+
+	Skipped []RDMASkippedPort `json:"skipped,omitempty"`
+}
+
+// RDMASkippedPort is a port that carries no shards between nodes. S3 over RDMA may still use it.
+type RDMASkippedPort struct {
+	Port string `json:"port"` // device:port
+	Why  string `json:"why"`
 }
 
 // KeptCheck is the result that pfc-check keeps on a node's host, and whether the host is still what was checked.
@@ -60,6 +68,9 @@ type RDMARail struct {
 	Counters         map[string]uint64 `json:"counters"`          // events of the transport, by name
 	Lost             map[string]uint64 `json:"lost"`              // connections, by reason
 	HW               map[string]uint64 `json:"hw_counters"`       // of the driver, by its names
+
+	ServiceLevel *uint8 `json:"service_level,omitempty"` // nil from older nodes
+	PKey         uint16 `json:"pkey,omitempty"`          // 0 on Ethernet and from older nodes
 }
 
 // RDMAPeer is another node over one rail.
@@ -80,7 +91,7 @@ func writeRDMA(w io.Writer, nodes []RDMAInfo) error {
 	if len(nodes) == 0 {
 		return nil
 	}
-	fmt.Fprintln(tw, "\nRDMA NODE\tRAIL\tSTATE\tGID\tMTU\tCLASS\tQPS\tIN FLIGHT\tQUARANTINED")
+	fmt.Fprintln(tw, "\nRDMA NODE\tRAIL\tSTATE\tGID\tMTU\tCLASS\tQPS\tIN FLIGHT\tQUARANTINED\tSL\tP_KEY")
 	for _, n := range nodes {
 		for _, r := range n.Rails {
 			name := r.Rail
@@ -91,8 +102,15 @@ func writeRDMA(w io.Writer, nodes []RDMAInfo) error {
 			if r.TrafficClass < 0 {
 				class = "-"
 			}
-			fmt.Fprintf(tw, "%d\t%s\t%s\t%s\t%d\t%s\t%d\t%s of %s\t%s\n", n.Node, name, r.State, r.GID, r.MTU, class, r.QueuePairs,
-				human(uint64(max(r.InflightBytes, 0))), human(uint64(r.InflightLimit)), human(uint64(max(r.QuarantinedBytes, 0))))
+			level, pkey := "-", "-"
+			if r.ServiceLevel != nil {
+				level = fmt.Sprint(*r.ServiceLevel)
+			}
+			if r.PKey != 0 {
+				pkey = fmt.Sprintf("0x%04x", r.PKey)
+			}
+			fmt.Fprintf(tw, "%d\t%s\t%s\t%s\t%d\t%s\t%d\t%s of %s\t%s\t%s\t%s\n", n.Node, name, r.State, r.GID, r.MTU, class, r.QueuePairs,
+				human(uint64(max(r.InflightBytes, 0))), human(uint64(r.InflightLimit)), human(uint64(max(r.QuarantinedBytes, 0))), level, pkey)
 		}
 	}
 	fmt.Fprintln(tw, "\nRDMA NODE\tPEER\tRAIL\tTRANSPORT\tSTATE\tFAILURES\tWHY")
@@ -107,6 +125,9 @@ func writeRDMA(w io.Writer, nodes []RDMAInfo) error {
 	plain := false
 	for _, n := range nodes {
 		plain = plain || n.Plaintext
+		for _, port := range n.Skipped {
+			fmt.Fprintf(w, "\nnode %d: port %s carries no shards: %s\n", n.Node, port.Port, port.Why)
+		}
 		var words []string
 		for _, reason := range slices.Sorted(maps.Keys(n.Fallbacks)) {
 			if c := n.Fallbacks[reason]; c > 0 {

@@ -188,6 +188,7 @@ func TestLosingARailLosesNoRequest(t *testing.T) {
 func TestInfiniBandCarriesShards(t *testing.T) {
 	c := startRails(t, "mlx5_0@/lid=N/pkeys=0x7fff+0x8011+0x8012/grh,mlx5_1@/lid=1N/down", 1,
 		"OBJ_RDMA_FALLBACK=require", "OBJ_RDMA_PKEY=0x12", "OBJ_RDMA_SERVICE_LEVEL=5")
+	c.portReport("5 0x8012", "port mlx5_1:1 carries no shards: device mlx5_1:1 has no link")
 	c.burst()
 	for _, change := range []string{"lid any 9 -1 mlx5_0", "prefix any 0xfec0000000000002 -1"} {
 		before := c.metric(0, "objstore_rdma_connections_total")

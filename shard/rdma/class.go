@@ -36,12 +36,15 @@ func (c *Config) hostClass(info verbs.DeviceInfo, port verbs.Port, gid verbs.GID
 		return Class{Traffic: uint8(c.Class)}, nil
 	case info.Soft:
 		return Class{}, nil // emulated: there is no class to be in
+	case gid.NetDev == "":
+		return Class{}, oerr.Errorf(op, oerr.InvalidArgument, "device %s: address %s has no network interface that this process can see, "+
+			"so its lossless class cannot be read; run the node in the interface's network namespace, %s", info.Name, gid.GID.Addr(), fix)
 	case c.Lossless == nil:
 		return Class{}, oerr.Errorf(op, oerr.InvalidArgument, "device %s: the traffic class cannot be read from this host, %s", info.Name, fix)
 	}
 	class, err := c.Lossless(context.Background(), gid.NetDev) // it has a time limit of its own
 	if err != nil {
-		return Class{}, oerr.Errorf(op, oerr.InvalidArgument, "device %s: the lossless class of %s: %w; mend that, %s", info.Name, gid.NetDev, err, fix)
+		return Class{}, oerr.Errorf(op, oerr.InvalidArgument, "device %s: the lossless class of %s: %w; fix that, %s", info.Name, gid.NetDev, err, fix)
 	}
 	return class, nil
 }

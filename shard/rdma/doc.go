@@ -23,6 +23,7 @@
 //	config.go    Config, limits; class.go the traffic class
 //	device.go    what is used of internal/verbs, as interfaces; memory.go addresses and keys of the transfer memory
 //	plan.go      which ports become rails; address.go their GIDs and P_Keys; pairing.go which rail of a peer each connects to
+//	skipped.go   ports that become rails after the start
 //	rail.go      a device port: open, register, health
 //	fabric.go    Fabric: peers, the Mover; offer.go offers and descriptors
 //	peer.go      the choice of a rail; failover.go the backup rail of an offer

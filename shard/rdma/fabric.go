@@ -20,7 +20,6 @@ type Fabric struct {
 	cfg    Config
 	lib    opener
 	mem    memory
-	rails  []*rail
 	pages  chan int // free pages for probes, by offset
 	self   atomic.Uint32
 	gen    atomic.Uint64
@@ -31,8 +30,10 @@ type Fabric struct {
 	links  *verbs.LinkWatch
 	mu     struct {
 		sync.Mutex
-		peers  map[ident.Node][]*path // one for each rail
-		closed bool
+		rails   []*rail // by number
+		skipped []SkippedPort
+		peers   map[ident.Node][]*path // one for each rail
+		closed  bool
 	}
 }
 
@@ -74,19 +75,32 @@ func newFabric(cfg Config, lib opener) (*Fabric, error) {
 		f.cancel()
 		return nil, err
 	}
-	for _, r := range f.rails {
-		f.wg.Go(func() { r.run(f.ctx) })
-		f.wg.Go(func() { r.closer(f.ctx) })
+	for _, r := range f.rails() {
+		f.startRail(r)
+	}
+	for _, port := range f.Skipped() {
+		f.wg.Go(func() { f.retrySkipped(port) })
 	}
 	f.wg.Go(f.watch)
 	return f, nil
+}
+
+func (f *Fabric) startRail(r *rail) {
+	f.wg.Go(func() { r.run(f.ctx) })
+	f.wg.Go(func() { r.closer(f.ctx) })
+}
+
+func (f *Fabric) rails() []*rail {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.mu.rails
 }
 
 // openRails opens what was named, or every port that is fit for it.
 func (f *Fabric) openRails() (err error) {
 	defer func() {
 		if err != nil {
-			for _, r := range f.rails {
+			for _, r := range f.rails() {
 				err = errorsJoin(err, r.close())
 			}
 		}
@@ -102,8 +116,9 @@ func (f *Fabric) openRails() (err error) {
 		if err != nil {
 			return err
 		}
-		f.rails = append(f.rails, r)
+		f.mu.rails = append(f.mu.rails, r)
 	}
+	f.mu.skipped = slices.Clone(plan.Skipped)
 	return nil
 }
 
@@ -139,25 +154,29 @@ func (f *Fabric) SetPeers(nodes []ident.Node) {
 	}
 	for _, n := range nodes {
 		if n != ident.Node(f.self.Load()) && f.mu.peers[n] == nil {
-			f.mu.peers[n] = f.startPaths(n)
+			f.mu.peers[n] = f.startPathsLocked(n)
 		}
 	}
 }
 
-func (f *Fabric) startPaths(n ident.Node) []*path {
+func (f *Fabric) startPathsLocked(n ident.Node) []*path {
 	var paths []*path
 	peer := new(peerState)
-	for _, r := range f.rails {
-		p := newPath(f, r, n, peer)
-		r.mu.Lock()
-		r.mu.paths[p] = struct{}{}
-		r.mu.Unlock()
-		ctx, cancel := context.WithCancel(f.ctx)
-		p.stop = cancel
-		f.wg.Go(func() { p.run(ctx) })
-		paths = append(paths, p)
+	for _, r := range f.mu.rails {
+		paths = append(paths, f.startPath(r, n, peer))
 	}
 	return paths
+}
+
+func (f *Fabric) startPath(r *rail, n ident.Node, peer *peerState) *path {
+	p := newPath(f, r, n, peer)
+	r.mu.Lock()
+	r.mu.paths[p] = struct{}{}
+	r.mu.Unlock()
+	ctx, cancel := context.WithCancel(f.ctx)
+	p.stop = cancel
+	f.wg.Go(func() { p.run(ctx) })
+	return p
 }
 
 func (f *Fabric) paths(n ident.Node) []*path {
@@ -230,7 +249,7 @@ func (f *Fabric) watch() {
 		case <-changes:
 		case <-tick.C:
 		}
-		for _, r := range f.rails {
+		for _, r := range f.rails() {
 			r.recheck()
 		}
 	}
@@ -276,7 +295,7 @@ func (f *Fabric) Close() error {
 		return nil
 	}
 	var err error
-	for _, r := range f.rails {
+	for _, r := range f.rails() {
 		err = errorsJoin(err, r.close())
 	}
 	return err

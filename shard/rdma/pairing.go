@@ -33,7 +33,7 @@ type remoteRail struct {
 // railEntries lists all rails, including those that are down: a link failure must not change how the others are paired.
 func (f *Fabric) railEntries() []railEntry {
 	var entries []railEntry
-	for _, r := range f.rails {
+	for _, r := range f.rails() {
 		entry := railEntry{Number: r.number, Link: r.atStart.LinkLayer}
 		sources := r.sources
 		if r.kind == verbs.GIDTypeIB {

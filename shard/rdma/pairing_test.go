@@ -147,7 +147,10 @@ func TestOnlyUnusedPortsAreSkipped(t *testing.T) {
 		c.change(h.devices["n1d0"], h.devices["n1d1"])
 		p, err := newPlan(&Config{Class: ClassAuto}, h.only(h.names[1]...))
 		check(t, err)
-		why := oerr.Message(errors.Join(p.Skipped...))
+		var why string
+		if len(p.Skipped) > 0 {
+			why = oerr.Message(p.Skipped[0].Why)
+		}
 		if (why == "") != (c.says == "") || !strings.Contains(why, c.says) || len(p.Devices())+len(p.Skipped) != 2 {
 			t.Errorf("%s: %d rails, skipped: %q, expected %q", c.name, len(p.Devices()), why, c.says)
 		}

@@ -2,7 +2,6 @@ package rdma
 
 import (
 	"errors"
-	"fmt"
 	"slices"
 
 	"objstore/internal/oerr"
@@ -15,7 +14,7 @@ const maxRails = 256
 
 // Plan lists the ports that a Fabric will use. It needs no memory, so the caller can size and place the memory by it.
 type Plan struct {
-	Skipped []error // why each of the other ports is not used
+	Skipped []SkippedPort // the Fabric keeps inspecting these
 	rails   []railPlan
 }
 
@@ -86,6 +85,7 @@ func discover(cfg *Config, lib opener, devices []verbs.DeviceInfo) (*Plan, error
 			"this host has no RDMA device that speaks RoCE or InfiniBand: load the driver of its adapter, or set OBJ_RDMA_INTERNODE=off")
 	}
 	p := &Plan{}
+	var reasons []error
 	for i := 0; i < min(len(ports), maxRails); i++ {
 		r := railPlan{number: uint8(i), cfg: ports[i]}
 		count, err := r.inspect(cfg, lib)
@@ -93,19 +93,20 @@ func discover(cfg *Config, lib opener, devices []verbs.DeviceInfo) (*Plan, error
 			ports = append(ports, RailConfig{Device: r.cfg.Device, Port: r.cfg.Port + 1})
 		}
 		if err != nil {
-			p.Skipped = append(p.Skipped, err)
+			p.Skipped = append(p.Skipped, SkippedPort{r.cfg, err, r.number})
+			reasons = append(reasons, err)
 			continue
 		}
 		p.rails = append(p.rails, r)
 	}
 	if len(p.rails) == 0 {
-		return nil, errors.Join(p.Skipped...)
+		return nil, errors.Join(reasons...)
 	}
 	p.skipUncabled()
 	return p, nil
 }
 
-// skipUncabled drops InfiniBand ports without a link, unless none has one: a switch may start later than its hosts. An Ethernet
+// skipUncabled skips InfiniBand ports without a link, unless none has one: a switch may start later than its hosts. An Ethernet
 // port without a link stays, because its address shows that it is meant to be used.
 func (p *Plan) skipUncabled() {
 	linked := func(r railPlan) bool { return r.kind == verbs.GIDTypeIB && r.atStart.State != verbs.PortDown }
@@ -115,7 +116,7 @@ func (p *Plan) skipUncabled() {
 	var used []railPlan
 	for _, r := range p.rails {
 		if r.kind == verbs.GIDTypeIB && !linked(r) {
-			p.Skipped = append(p.Skipped, fmt.Errorf("device %s has no link; name it in OBJ_RDMA_DEVICES to wait for one", r.cfg))
+			p.Skipped = append(p.Skipped, SkippedPort{r.cfg, noLinkError(r.cfg), r.number})
 			continue
 		}
 		used = append(used, r)

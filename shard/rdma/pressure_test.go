@@ -69,9 +69,9 @@ func TestCreditsLimitWhatIsPosted(t *testing.T) {
 // TestDeviceRefusesQueuePairsThatCouldOverrunTheQueue: the last guard is the device's.
 func TestDeviceRefusesQueuePairsThatCouldOverrunTheQueue(t *testing.T) {
 	a, _, _ := deviceNodes(t, testOptions{})
-	o, _, err := a.fabric.rails[0].hold()
+	o, _, err := a.fabric.rails()[0].hold()
 	check(t, err)
-	defer a.fabric.rails[0].unhold(o)
+	defer a.fabric.rails()[0].unhold(o)
 	q, err := o.dev.CreateQueue(queuePairs)
 	check(t, err)
 	defer func() { check(t, q.Close()) }()

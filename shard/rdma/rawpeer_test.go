@@ -74,7 +74,7 @@ func newRawPeer(t *testing.T, c *testCluster, lib *verbs.Library, id, to ident.N
 	closing(h.dev)
 	h.port, err = h.dev.Port(1)
 	check(t, err)
-	gid, err := h.dev.FindGID(1, c.nodes[to].fabric.rails[0].sources[0].gid, c.nodes[to].fabric.rails[0].kind)
+	gid, err := h.dev.FindGID(1, c.nodes[to].fabric.rails()[0].sources[0].gid, c.nodes[to].fabric.rails()[0].kind)
 	check(t, err)
 	h.gid = gid
 	h.pd, err = h.dev.AllocPD()

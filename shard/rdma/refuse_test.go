@@ -114,7 +114,7 @@ func TestAnAddressOrAClassThatWasNamedSettlesIt(t *testing.T) {
 		c.change(&cfg)
 		f, err := newFabric(cfg, d.only("d1"))
 		check(t, err)
-		if r := f.rails[0].sources[0]; r.gid != verbs.GIDFromAddr(other) || r.class.Traffic != c.class {
+		if r := f.rails()[0].sources[0]; r.gid != verbs.GIDFromAddr(other) || r.class.Traffic != c.class {
 			t.Errorf("took %v with class %d, expected %v with %d", r.gid, r.class.Traffic, other, c.class)
 		}
 		check(t, f.Close())

@@ -99,7 +99,7 @@ type PathStats struct {
 // Rails returns the state of every rail.
 func (f *Fabric) Rails() []RailStats {
 	var out []RailStats
-	for _, r := range f.rails {
+	for _, r := range f.rails() {
 		out = append(out, r.stats())
 	}
 	return out

@@ -118,8 +118,8 @@ func (n *node) openRDMA(s *config.Settings) (*rdmaNode, error) {
 	if err != nil {
 		return nil, err
 	}
-	for _, why := range cfg.Plan.Skipped {
-		fmt.Fprintf(n.cfg.Out, "RDMA: port skipped: %s\n", oerr.Message(why))
+	for _, port := range cfg.Plan.Skipped {
+		fmt.Fprintf(n.cfg.Out, "RDMA: port skipped: %s\n", oerr.Message(port.Why))
 	}
 	devices := cfg.Plan.Devices()
 	if err := verbs.CheckPinnable(s.RDMAPoolBytes * int64(len(devices))); err != nil {

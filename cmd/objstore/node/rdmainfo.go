@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"objstore/admin"
+	"objstore/internal/oerr"
 	"objstore/internal/verbs"
 	"objstore/shard/rdma"
 )
@@ -25,6 +26,9 @@ func (n *node) rdmaInfo() (admin.RDMAInfo, bool) {
 	for _, rail := range r.fabric.Rails() {
 		info.Rails = append(info.Rails, railInfo(rail, r.fabric.RefusedHellos()))
 	}
+	for _, port := range r.fabric.Skipped() {
+		info.Skipped = append(info.Skipped, admin.RDMASkippedPort{Port: port.Port.String(), Why: oerr.Message(port.Why)})
+	}
 	paths := r.fabric.Paths()
 	slices.SortFunc(paths, func(a, b rdma.PathStats) int { return cmp.Or(cmp.Compare(a.Node, b.Node), cmp.Compare(a.Rail, b.Rail)) })
 	for _, p := range paths {
@@ -42,7 +46,7 @@ func railInfo(r rdma.RailStats, refused uint64) admin.RDMARail {
 	a := admin.RDMARail{Rail: r.Rail, Driver: r.Driver, NetDev: r.NetDev, Soft: r.Soft, Up: r.Up, State: r.State, LinkLayer: r.LinkLayer,
 		GID: r.GID, MTU: r.MTU, TrafficClass: r.Class, QueuePairs: r.QueuePairs, Regions: r.Regions, PinnedBytes: r.PinnedBytes,
 		InflightBytes: r.InflightBytes, InflightMost: r.InflightMost, InflightLimit: r.InflightLimit, OfferedBytes: r.OfferedBytes,
-		QuarantinedBytes: r.QuarantinedBytes, Unclosed: r.Unclosed, Lost: r.Lost,
+		QuarantinedBytes: r.QuarantinedBytes, Unclosed: r.Unclosed, Lost: r.Lost, ServiceLevel: new(r.ServiceLevel), PKey: r.PKey,
 		Counters: map[string]uint64{"offers": r.Offers, "reads": r.Reads, "pulled_bytes": r.PulledBytes, "failed_pulls": r.Failed,
 			"connections": r.Connected, "failed_connections": r.ConnectFailed, "abandoned_offers": r.Abandoned, "stalls": r.Stalled,
 			"undrained": r.Undrained, "unknown_completions": r.UnknownCompletion, "refused_access": r.Stopped, "async_events": r.AsyncEvents, "reopened": r.Reopened,
