@@ -12,6 +12,10 @@ import (
 	"objstore/internal/oerr"
 )
 
+// maxDials limits concurrent dials to one peer. The peer evicts handshakes beyond wire.DefaultMaxPending, which holds
+// the dials of 16 nodes.
+const maxDials = 8
+
 // peer is one remote node: its connections, and its endpoint (endpoint.go, writer.go). A slot is the right to have a
 // connection open for an operation; idle connections hold none, but never outnumber the slots.
 type peer struct {
@@ -19,6 +23,7 @@ type peer struct {
 	node   ident.Node
 	who    string
 	slots  chan struct{}
+	dials  chan struct{} // one element per running dial
 	wallet *wallet
 	mu     struct {
 		sync.Mutex
@@ -34,6 +39,7 @@ type peer struct {
 
 func newPeer(c *Client, node ident.Node) *peer {
 	p := &peer{c: c, node: node, who: fmt.Sprintf("node %d", node), slots: make(chan struct{}, c.cfg.MaxConns), wallet: newWallet()}
+	p.dials = make(chan struct{}, maxDials)
 	p.mu.busy = map[*link]struct{}{}
 	return p
 }
@@ -53,23 +59,50 @@ func (p *peer) checkout(ctx context.Context, fresh bool) (*link, error) {
 			return nil, oerr.Errorf(op, oerr.Closed, "the client was closed")
 		}
 	}
-	for !fresh {
-		l, old := p.popIdle()
-		if l == nil {
-			break
-		}
-		if !old || l.alive() {
-			l.reused = true
+	if !fresh {
+		if l := p.reuse(); l != nil {
 			return l, nil
 		}
-		p.drop(l)
 	}
-	l, err := p.dial(ctx)
+	l, err := p.queueDial(ctx, fresh)
 	if err != nil {
 		<-p.slots
 		return nil, err
 	}
 	return l, nil
+}
+
+// reuse returns a live idle connection, or nil.
+func (p *peer) reuse() *link {
+	for {
+		l, old := p.popIdle()
+		if l == nil {
+			return nil
+		}
+		if !old || l.alive() {
+			l.reused = true
+			return l
+		}
+		p.drop(l)
+	}
+}
+
+// queueDial dials once fewer than maxDials are running. Unless fresh is set, it prefers a connection that became idle
+// meanwhile. Closing the client cancels the running dials, which drains the queue.
+func (p *peer) queueDial(ctx context.Context, fresh bool) (*link, error) {
+	queued := time.Now()
+	select {
+	case p.dials <- struct{}{}:
+		defer func() { <-p.dials }()
+	case <-ctx.Done():
+		return nil, oerr.Errorf("shard.tcp.dial", oerr.KindOf(ctx.Err()), "%s: waiting to dial: %w", p.who, ctx.Err())
+	}
+	if !fresh {
+		if l := p.reuse(); l != nil {
+			return l, nil
+		}
+	}
+	return p.dial(ctx, queued)
 }
 
 // popIdle takes the most recently used idle connection; old says that it should be looked at.
@@ -87,10 +120,12 @@ func (p *peer) popIdle() (l *link, old bool) {
 	return l, time.Since(l.idleSince) > probeAfter
 }
 
-func (p *peer) dial(ctx context.Context) (*link, error) {
+// dial opens a connection. It compares the backoff with the time when the caller queued, so one failed dial fails all
+// callers that were waiting behind it.
+func (p *peer) dial(ctx context.Context, queued time.Time) (*link, error) {
 	const op = "shard.tcp.dial"
 	p.mu.Lock()
-	wait, why, closed := time.Now().Before(p.mu.notUntil), p.mu.why, p.mu.closed
+	wait, why, closed := queued.Before(p.mu.notUntil), p.mu.why, p.mu.closed
 	p.mu.Unlock()
 	switch {
 	case closed:
