@@ -47,6 +47,10 @@ type Config struct {
 	SlabTime time.Duration // so does one that takes longer to fill a slab while other puts wait; 5 s
 
 	WindowTime time.Duration // a client that takes longer to take a window in is slow, and shares memory with its like; 5 s
+
+	// MaxStreams limits concurrent puts of more than one slab. Each keeps its shards open, and so a connection to each of
+	// their nodes, for as long as its client sends. Zero or less leaves the limit to buffer memory.
+	MaxStreams int
 }
 
 const (

@@ -134,6 +134,10 @@ func (e *Engine) newAttempt(ctx context.Context, spec blobSpec, length int64, in
 		return nil, oerr.Errorf("object.admit", oerr.Unavailable, "profile %s needs %d bytes of buffers for a put, this node has %d",
 			g.Profile, weight, e.admit.put.bulk.size)
 	}
+	if e.cfg.MaxStreams > 0 && slabCount(g) > 1 {
+		// Charging each stream an equal share of the gate limits their number, under the same rules for slow clients.
+		weight = max(weight, e.admit.put.bulk.size/int64(e.cfg.MaxStreams))
+	}
 	lease, err := e.admitPut(ctx, weight, in)
 	if err != nil {
 		return nil, err

@@ -40,7 +40,7 @@ type ServerConfig struct {
 	MaxConcurrent    int           // calls running for each connection
 	MaxFrame         int           // bytes of payload
 	MaxInFlight      int           // bytes of requests being handled, and of replies queued, for each connection
-	MaxConns         int           // open connections
+	MaxConns         int           // open connections; shard connections cannot take the last eighth
 	MaxPending       int           // connections that have not authenticated yet; more take the place of others (internal/newcomers)
 	HandshakeTimeout time.Duration // from accept to the end of the handshake
 	IdleTimeout      time.Duration // an rpc connection on which nothing is read
@@ -235,6 +235,13 @@ func (s *Server) accept(c net.Conn) {
 	}()
 }
 
+// nearlyFull reports whether connections reach into the last eighth of MaxConns, which is reserved for Raft and other RPCs.
+func (s *Server) nearlyFull() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return len(s.mu.conns) > s.cfg.MaxConns-s.cfg.MaxConns/8
+}
+
 // refuse counts and reports the end of a connection.
 func (s *Server) refuse(c net.Conn, reason string, err error) {
 	if s.ctx.Err() != nil {
@@ -289,6 +296,8 @@ func (s *Server) serveConn(c net.Conn) {
 	case alpn == ALPNJoin: // stays pending: nobody is authenticated
 		c.SetDeadline(time.Now().Add(joinTimeout))
 		s.refuse(c, s.serveRPC(t, peer), nil)
+	case handler != nil && s.nearlyFull():
+		s.refuse(c, ReasonTooMany, nil)
 	case handler != nil:
 		authenticated()
 		handler(s.ctx, t, peer)
@@ -314,6 +323,10 @@ func (s *Server) servePlain(c net.Conn, first byte, authenticated func()) {
 	rest := make([]byte, len(magic)-1)
 	if _, err := io.ReadFull(c, rest); err != nil || string(rest) != magic[1:] {
 		s.refuse(c, ReasonGarbage, errGarbage)
+		return
+	}
+	if s.nearlyFull() {
+		s.refuse(c, ReasonTooMany, nil)
 		return
 	}
 	c.SetDeadline(time.Time{})

@@ -28,9 +28,12 @@ func (n *node) pool(name string, budget int64) *shard.Pool {
 // startInternode opens the internode port and the clients for others'.
 func (n *node) startInternode(context.Context) error {
 	creds := n.folders.creds
-	var err error
+	files, err := maxFiles()
+	if err != nil {
+		return err
+	}
 	n.server, err = wire.NewServer(wire.ServerConfig{Self: n.self, TLS: creds.ServerConfig(n.allow), PeerOf: creds.PeerOf,
-		MaxConns: inboundConnLimit(n.cfg.Settings),
+		MaxConns: files / internodeFileShare,
 		Refused: func(reason string, remote net.Addr, err error) {
 			n.metrics.ConnectionRefused(reason)
 			n.cfg.Log.Debug("internode connection refused", "reason", reason, "remote", remote, "error", err)
