@@ -56,6 +56,7 @@ const (
 	queueBytes        = 16 * mib                  // pinned queues, per port and use
 	poolOverheadBytes = RepairBufferBytes + 2*mib // repair, and the RDMA transport's probe buffers
 
+	basePinnedBytes     = basePutBytes + baseGetBytes + 2*baseShardBytes + poolOverheadBytes + baseStagingBytes
 	minDerivedPoolBytes = (basePutBytes+baseGetBytes+2*baseShardBytes)*int64(minScale)/int64(scaleOne) + poolOverheadBytes
 )
 
@@ -63,11 +64,12 @@ const (
 // If even the smallest sizes do not fit, it returns them, and Warnings says so. docs/configuration.md has the rules.
 func (s *Settings) Derive(m Machine) *Settings {
 	out := *s
-	m.MemoryBytes -= m.MemoryBytes % (2 * mib) // whole steps of the request limit keep the result monotonic
+	m.MemoryBytes -= m.MemoryBytes % (2 * mib)                                                  // whole steps of the request limit keep the result monotonic
+	m.AvailableBytes = max(m.AvailableBytes-m.AvailableBytes%(2*mib), min(m.AvailableBytes, 1)) // 0 would mean unknown
 	out.machine = &m
 	p := newPlan(&out)
 
-	budget := m.MemoryBytes / 4 * 3 // the rest is for the kernel: sockets and page cache
+	budget := m.usableBytes() / 4 * 3 // the rest is for the kernel: sockets and page cache
 	inMemory := largestScale(p.targetScale(), func(c scale) bool {
 		p.sizeHeap(c)
 		p.sizeBuffers(c)
@@ -76,14 +78,19 @@ func (s *Settings) Derive(m Machine) *Settings {
 	})
 	p.sizeHeap(inMemory)
 
-	pinnable := largestScale(inMemory, func(c scale) bool {
+	inShare := largestScale(inMemory, func(c scale) bool {
+		p.sizeBuffers(c)
+		p.sizePinned(c)
+		return p.overPinnedShareBytes() <= 0
+	})
+	pinnable := largestScale(inShare, func(c scale) bool {
 		p.sizeBuffers(c)
 		p.sizePinned(c)
 		return p.pinnedBytes() <= m.MemlockBytes
 	})
 	p.sizeBuffers(pinnable)
 	p.sizePinned(pinnable)
-	out.memlockBound = pinnable < inMemory
+	out.memlockBound = pinnable < inShare
 
 	switch {
 	case !s.RDMAInternode: // the buffers are not pinned
@@ -115,7 +122,11 @@ func newPlan(s *Settings) plan {
 		}
 	}
 	if s.S3RDMA != "off" {
-		p.clientPorts = s.machine.selectLinks(s.S3RDMADevices)
+		for _, link := range s.machine.selectLinks(s.S3RDMADevices) {
+			if !link.InfiniBand || s.S3RDMAInfiniBand == "trusted" {
+				p.clientPorts = append(p.clientPorts, link)
+			}
+		}
 	}
 	return p
 }
@@ -158,7 +169,7 @@ func (p plan) sizeHeap(limit scale) {
 			p.MetaCacheBytes = min(c.times(baseMetaCacheBytes)*int64(max(p.machine.Drives, 1)), maxMetaCacheBytes)
 		}
 		if p.auto.requests {
-			p.MaxRequests = int(max(c.times(baseRequests), min(p.machine.MemoryBytes, gib)*baseRequests/gib))
+			p.MaxRequests = int(max(c.times(baseRequests), min(p.machine.usableBytes(), gib)*baseRequests/gib))
 		}
 		return p.heapDemandBytes() <= p.explicitHeapLimit()
 	}
@@ -175,7 +186,7 @@ func (p plan) sizeHeap(limit scale) {
 func (p plan) trimPool(budget int64) {
 	rails := int64(len(p.rails))
 	overMemlock := max(p.pinnedBytes()-p.machine.MemlockBytes, 0)
-	excess := max(p.totalBytes()-budget, roundUp(overMemlock, rails)/rails)
+	excess := max(p.totalBytes()-budget, p.overPinnedShareBytes(), roundUp(overMemlock, rails)/rails)
 	p.RDMAPoolBytes = max(p.RDMAPoolBytes-roundUp(excess, 2*mib), min(p.RDMAPoolBytes, minDerivedPoolBytes))
 }
 
@@ -217,6 +228,23 @@ func (p plan) totalBytes() int64 {
 		return total + p.RDMAPoolBytes
 	}
 	return total + p.PutBufferBytes + p.GetBufferBytes + p.ShardBufferBytes + RepairBufferBytes
+}
+
+// overPinnedShareBytes is by how much the derived pool and staging memory exceed their share of the machine. The share is
+// small because a node allocates both at start, the kernel cannot reclaim them, and other nodes may be starting on this host.
+func (p plan) overPinnedShareBytes() int64 {
+	share := max(p.machine.MemoryBytes/16, basePinnedBytes)
+	if p.machine.AvailableBytes > 0 {
+		share = min(share, p.machine.AvailableBytes/4)
+	}
+	var derived int64
+	if p.auto.pool && p.RDMAInternode {
+		derived += p.RDMAPoolBytes
+	}
+	if p.auto.staging && len(p.clientPorts) > 0 {
+		derived += p.S3RDMABufferBytes
+	}
+	return derived - share
 }
 
 // pinnedBytes is what the kernel charges to RLIMIT_MEMLOCK. It charges each registration: the pool once per rail, and

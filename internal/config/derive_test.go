@@ -26,6 +26,11 @@ func withMemlock(m Machine, bytes int64) Machine {
 	return m
 }
 
+func withAvailable(m Machine, bytes int64) Machine {
+	m.AvailableBytes = bytes
+	return m
+}
+
 func derive(t *testing.T, m Machine, env ...string) *Settings {
 	t.Helper()
 	s, err := Load(env)
@@ -42,6 +47,8 @@ func rowOf(s *Settings, name string) Row {
 
 func TestDerivedSizes(t *testing.T) {
 	large := server(512*gib, 64, 12, 200, 200)
+	mixed := server(512*gib, 64, 12, 25, 400)
+	mixed.Links[1].InfiniBand = true
 	for _, c := range []struct {
 		name               string
 		machine            Machine
@@ -51,6 +58,15 @@ func TestDerivedSizes(t *testing.T) {
 			"OBJ_PUT_BUFFER_BYTES=192MiB OBJ_GET_BUFFER_BYTES=128MiB OBJ_SHARD_BUFFER_BYTES=96MiB OBJ_MAX_REQUESTS=512 OBJ_MEMORY_LIMIT_BYTES=464MiB", ""},
 		{"one core pins little", server(3*gib, 1, 1, 10), internodeOn, "OBJ_RDMA_POOL_BYTES=306MiB OBJ_S3_RDMA_BUFFER_BYTES=32MiB OBJ_MAX_REQUESTS=512", ""},
 		{"large server", large, internodeOn, "OBJ_PUT_BUFFER_BYTES=6GiB OBJ_RDMA_POOL_BYTES=16434MiB OBJ_RDMA_INFLIGHT_BYTES=32MiB OBJ_MAX_REQUESTS=16384", ""},
+		{"a sixteenth of the memory is pinned", server(32*gib, 32, 4, 200), internodeOn, "OBJ_RDMA_POOL_BYTES=1810MiB OBJ_S3_RDMA_BUFFER_BYTES=220MiB", ""},
+		{"a small machine still pins the base sizes", server(4*gib, 8, 1, 100), internodeOn, "OBJ_RDMA_POOL_BYTES=562MiB OBJ_S3_RDMA_BUFFER_BYTES=64MiB", ""},
+		{"a busy host pins a quarter of what is available", withAvailable(server(512*gib, 64, 4, 400), 8*gib), internodeOn, "OBJ_RDMA_POOL_BYTES=1810MiB OBJ_S3_RDMA_BUFFER_BYTES=220MiB", ""},
+		{"a full host gets the smallest sizes", withAvailable(large, 1), internodeOn, "OBJ_RDMA_POOL_BYTES=178MiB OBJ_META_CACHE_BYTES=192MiB", ""},
+		{"explicit buffers do not push the pool past its share", server(32*gib, 2, 1), internodeOn + " OBJ_PUT_BUFFER_BYTES=8GiB", "OBJ_RDMA_POOL_BYTES=2GiB", "shrink to fit"},
+		{"an explicit pool leaves the share to staging", large, internodeOn + " OBJ_RDMA_POOL_BYTES=64GiB", "OBJ_S3_RDMA_BUFFER_BYTES=2GiB", ""},
+		{"unused InfiniBand adds no rate and pins nothing", withMemlock(mixed, 272*mib), "", "OBJ_PUT_BUFFER_BYTES=384MiB OBJ_S3_RDMA_BUFFER_BYTES=128MiB", ""},
+		{"trusted InfiniBand counts", mixed, "OBJ_S3_RDMA_INFINIBAND=trusted", "OBJ_PUT_BUFFER_BYTES=6GiB", ""},
+		{"InfiniBand counts between nodes", mixed, internodeOn, "OBJ_PUT_BUFFER_BYTES=6GiB", ""},
 		{"drives are scarcest", server(512*gib, 64, 1, 400), "", "OBJ_PUT_BUFFER_BYTES=768MiB", ""},
 		{"a port that is down adds no rate", server(512*gib, 64, 12, 25, 0), internodeOn, "OBJ_PUT_BUFFER_BYTES=384MiB OBJ_RDMA_INFLIGHT_BYTES=16MiB", ""},
 		{"only named devices count", large, "OBJ_S3_RDMA_DEVICES=mlx5_1:1@10.0.0.1", "OBJ_PUT_BUFFER_BYTES=3GiB", ""},
@@ -59,7 +75,7 @@ func TestDerivedSizes(t *testing.T) {
 		{"the pool is pinned once per rail", withMemlock(large, 1156*mib), internodeOn + " OBJ_S3_RDMA=off", "OBJ_RDMA_POOL_BYTES=562MiB OBJ_PUT_BUFFER_BYTES=192MiB", "RLIMIT_MEMLOCK"},
 		{"memlock does not matter without RDMA", withMemlock(server(24*gib, 2, 1), 64*kib), "", "OBJ_PUT_BUFFER_BYTES=192MiB", ""},
 		{"buffers fill an explicit pool", server(24*gib, 2, 1), internodeOn + " OBJ_RDMA_POOL_BYTES=2098MiB", "OBJ_PUT_BUFFER_BYTES=768MiB", ""},
-		{"the pool holds explicit buffers", server(24*gib, 2, 1), internodeOn + " OBJ_PUT_BUFFER_BYTES=1192MiB", "OBJ_RDMA_POOL_BYTES=1562MiB", ""},
+		{"the pool holds explicit buffers", server(32*gib, 2, 1), internodeOn + " OBJ_PUT_BUFFER_BYTES=1192MiB", "OBJ_RDMA_POOL_BYTES=1562MiB", ""},
 		{"explicit buffers do not push the pool past memlock", withMemlock(server(24*gib, 2, 1), gib), internodeOn + " OBJ_PUT_BUFFER_BYTES=4GiB", "OBJ_RDMA_POOL_BYTES=1008MiB", "shrink to fit"},
 		{"the heap holds an explicit cache", server(24*gib, 2, 1), "OBJ_META_CACHE_BYTES=4000MiB", "OBJ_MEMORY_LIMIT_BYTES=3416MiB", ""},
 		{"the cache fits an explicit heap", large, "OBJ_MEMORY_LIMIT_BYTES=2GiB", "OBJ_META_CACHE_BYTES=768MiB OBJ_MAX_REQUESTS=512 OBJ_PUT_BUFFER_BYTES=6GiB", ""},
@@ -96,6 +112,7 @@ func randomMachine(r *rand.Rand) Machine {
 	if r.IntN(2) == 0 {
 		m.MemlockBytes = randomSize(r, 8*mib, 14)
 	}
+	m.AvailableBytes = 1 + r.Int64N(2*m.MemoryBytes) // can exceed a cgroup's limit
 	return m
 }
 
@@ -141,10 +158,10 @@ func TestDerivedSizesFitTheMachineAndTheirBounds(t *testing.T) {
 		smallest.Cores, smallest.MemlockBytes = 0, 0
 		leastTotal, leastPinned := usage(derive(t, smallest, env...), m)
 		total, pinned := usage(s, m)
-		check(total <= max(m.MemoryBytes/4*3, leastTotal), "exceeds 3/4 of the memory")
+		check(total <= max(min(m.MemoryBytes, m.AvailableBytes)/4*3, leastTotal), "exceeds 3/4 of the memory")
 		check(pinned <= max(m.MemlockBytes, leastPinned), "exceeds memlock")
 		check(total <= m.MemoryBytes && pinned <= m.MemlockBytes || len(s.Warnings()) > 0, "no warning")
-		check(m.MemoryBytes < gib || s.MaxRequests >= 512, "too few requests")
+		check(min(m.MemoryBytes, m.AvailableBytes) < gib || s.MaxRequests >= 512, "too few requests")
 
 		var shown []string
 		for _, row := range s.Rows() {
@@ -169,13 +186,15 @@ func TestALargerMachineNeverGetsSmallerSizes(t *testing.T) {
 		r := rand.New(rand.NewPCG(seed, 2))
 		m, env := randomMachine(r), randomTransports(r)
 		before := sizes(derive(t, m, env...))
-		switch r.IntN(4) {
+		switch r.IntN(5) {
 		case 0:
 			m.MemoryBytes += randomSize(r, mib, 16)
 		case 1:
 			m.MemlockBytes += min(randomSize(r, mib, 16), Unlimited-m.MemlockBytes)
 		case 2:
 			m.Cores += 1 + r.IntN(16)
+		case 3:
+			m.AvailableBytes += randomSize(r, mib, 16)
 		default:
 			for i := range m.Links {
 				m.Links[i].Mbps *= 2

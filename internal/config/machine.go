@@ -16,18 +16,28 @@ const assumedMbps = 100_000
 
 // Machine describes the resources that one node may use.
 type Machine struct {
-	MemoryBytes  int64 // RAM or the lowest cgroup limit
-	MemlockBytes int64 // how much memory the process may pin, or Unlimited
-	Cores        int
-	Drives       int
-	Links        []Link
+	MemoryBytes    int64 // RAM or the lowest cgroup limit
+	AvailableBytes int64 // the host's MemAvailable, which excludes reserved huge pages; 0 if unknown
+	MemlockBytes   int64 // how much memory the process may pin, or Unlimited
+	Cores          int
+	Drives         int
+	Links          []Link
 }
 
 // Link is one port of an RDMA adapter.
 type Link struct {
-	Device string
-	Port   int
-	Mbps   int64 // 0 if the port is down or its rate is unknown
+	Device     string
+	Port       int
+	Mbps       int64 // 0 if the port is down or its rate is unknown
+	InfiniBand bool
+}
+
+// usableBytes is the memory that the node may use and that other processes have left.
+func (m Machine) usableBytes() int64 {
+	if m.AvailableBytes == 0 {
+		return m.MemoryBytes
+	}
+	return min(m.MemoryBytes, m.AvailableBytes)
 }
 
 // String describes the machine in one line.
@@ -40,8 +50,8 @@ func (m Machine) String() string {
 	for _, l := range m.Links {
 		mbps += l.Mbps
 	}
-	return fmt.Sprintf("memory %s, memlock %s, cores %d, drives %d, RDMA ports %d (%g Gb/s)",
-		FormatSize(m.MemoryBytes/mib*mib), memlock, m.Cores, m.Drives, len(m.Links), float64(mbps)/1000)
+	return fmt.Sprintf("memory %s (%s available), memlock %s, cores %d, drives %d, RDMA ports %d (%g Gb/s)",
+		FormatSize(m.MemoryBytes/mib*mib), FormatSize(m.usableBytes()/mib*mib), memlock, m.Cores, m.Drives, len(m.Links), float64(mbps)/1000)
 }
 
 // selectLinks returns the links that a DEVICE[:PORT][@ADDRESS] list selects; an empty list selects all. An entry that

@@ -85,6 +85,9 @@ func TestMemoryIsRAMOrTheCgroupLimit(t *testing.T) {
 	if want := min(ramKiB<<10, cgroupMemory(root)); err != nil || m.MemoryBytes != want {
 		t.Errorf("got %s, %v; want %d bytes", m, err, want)
 	}
+	if m.AvailableBytes <= 0 || m.AvailableBytes >= ramKiB<<10 {
+		t.Errorf("%d bytes are available of %d KiB", m.AvailableBytes, ramKiB)
+	}
 }
 
 func TestTheQuotaOfAParentCgroupLimitsTheCores(t *testing.T) {

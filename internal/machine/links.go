@@ -20,7 +20,7 @@ func links(sysfs fs.FS) []config.Link {
 		if err != nil {
 			continue
 		}
-		link := config.Link{Device: path.Base(path.Join(dir, "../..")), Port: port}
+		link := config.Link{Device: path.Base(path.Join(dir, "../..")), Port: port, InfiniBand: readText(sysfs, dir+"/link_layer") == "InfiniBand"}
 		rate, _, _ := strings.Cut(readText(sysfs, dir+"/rate"), " ") // "100 Gb/sec (4X EDR)"
 		gbps, err := strconv.ParseFloat(rate, 64)
 		if err == nil && gbps > 0 && gbps <= maxGbps && readText(sysfs, dir+"/state") == "4: ACTIVE" {

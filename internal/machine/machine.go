@@ -24,17 +24,28 @@ func Read(drives int) (config.Machine, error) {
 	}
 	root := os.DirFS("/")
 	m := config.Machine{
-		MemoryBytes:  min(int64(info.Totalram)*int64(info.Unit), cgroupMemory(root)),
-		MemlockBytes: config.Unlimited,
-		Cores:        int(min(int64(runtime.GOMAXPROCS(0)), int64(runtime.NumCPU()), cgroupCores(root))),
-		Drives:       drives,
-		Links:        links(os.DirFS(verbs.SysfsRoot())),
+		MemoryBytes:    min(int64(info.Totalram)*int64(info.Unit), cgroupMemory(root)),
+		AvailableBytes: availableMemory(root),
+		MemlockBytes:   config.Unlimited,
+		Cores:          int(min(int64(runtime.GOMAXPROCS(0)), int64(runtime.NumCPU()), cgroupCores(root))),
+		Drives:         drives,
+		Links:          links(os.DirFS(verbs.SysfsRoot())),
 	}
 	// ReadMemlock fails without /proc. A node that needs the limit reports that when it pins memory.
 	if lock, err := verbs.ReadMemlock(); err == nil && lock.Limit >= 0 && (!lock.Exempt || inUserNamespace(root)) {
 		m.MemlockBytes = lock.Limit
 	}
 	return m, nil
+}
+
+// availableMemory returns MemAvailable in bytes and at least 1, or 0 if the kernel does not report it.
+func availableMemory(root fs.FS) int64 {
+	_, value, _ := strings.Cut(readText(root, "proc/meminfo"), "MemAvailable:")
+	var kib int64
+	if _, err := fmt.Sscan(value, &kib); err != nil {
+		return 0
+	}
+	return max(kib<<10, 1)
 }
 
 // inUserNamespace reports whether the process is outside the initial user namespace. CAP_IPC_LOCK lifts RLIMIT_MEMLOCK

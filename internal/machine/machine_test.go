@@ -55,9 +55,10 @@ func TestOnlyActiveLinksHaveARate(t *testing.T) {
 	got := links(files{
 		class + "mlx5_0/ports/1/rate": "400 Gb/sec (4X NDR)", class + "mlx5_0/ports/1/state": "4: ACTIVE",
 		class + "mlx5_0/ports/2/rate": "40 Gb/sec (4X QDR)", class + "mlx5_0/ports/2/state": "1: DOWN",
+		class + "mlx5_0/ports/1/link_layer": "InfiniBand", class + "mlx5_0/ports/2/link_layer": "Ethernet",
 		class + "rxe0/ports/1/rate": "2.5 Gb/sec (1X SDR)", class + "rxe0/ports/1/state": "4: ACTIVE",
 	}.fs())
-	want := []config.Link{{Device: "mlx5_0", Port: 1, Mbps: 400_000}, {Device: "mlx5_0", Port: 2}, {Device: "rxe0", Port: 1, Mbps: 2500}}
+	want := []config.Link{{Device: "mlx5_0", Port: 1, Mbps: 400_000, InfiniBand: true}, {Device: "mlx5_0", Port: 2}, {Device: "rxe0", Port: 1, Mbps: 2500}}
 	if !slices.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)
 	}
@@ -69,7 +70,11 @@ func FuzzKernelFiles(f *testing.F) {
 	f.Add("0::", mountV2, "NaN Gb/sec")
 	f.Fuzz(func(t *testing.T, cgroup, mounts, value string) {
 		root := files{"proc/self/cgroup": cgroup, "proc/self/mountinfo": mounts, "cg/cpu.max": value, "cg/memory.max": value,
+			"proc/meminfo":             "MemAvailable: " + value,
 			"v1/my memory/memory.stat": value, "class/infiniband/a/ports/1/rate": value, "class/infiniband/a/ports/1/state": "4: ACTIVE"}.fs()
+		if available := availableMemory(root); available < 0 {
+			t.Errorf("%d bytes available", available)
+		}
 		if memory, cores, mbps := cgroupMemory(root), cgroupCores(root), links(root)[0].Mbps; memory < 1 || cores < 1 || mbps < 0 {
 			t.Errorf("memory %d, cores %d, %d Mb/s", memory, cores, mbps)
 		}

@@ -28,11 +28,21 @@ static void parse_rate(struct port *port, const char *text)
 	static const struct {
 		const char *gbps;
 		uint8_t width, speed;
-	} rates[] = {{"10", 1, 4}, {"25", 1, 32}, {"40", 2, 4}, {"50", 1, 64}, {"100", 2, 32}, {"200", 2, 64}, {"400", 2, 128}};
+		const char *sysfs;
+	} rates[] = {
+		{"10", 1, 4, "10 Gb/sec (1X QDR)"},
+		{"25", 1, 32, "25 Gb/sec (1X EDR)"},
+		{"40", 2, 4, "40 Gb/sec (4X QDR)"},
+		{"50", 1, 64, "50 Gb/sec (1X HDR)"},
+		{"100", 2, 32, "100 Gb/sec (4X EDR)"},
+		{"200", 2, 64, "200 Gb/sec (4X HDR)"},
+		{"400", 2, 128, "400 Gb/sec (4X NDR)"},
+	};
 	for (size_t i = 0; i < LENGTH(rates); i++) {
 		if (!strcmp(text, rates[i].gbps)) {
 			port->width = rates[i].width;
 			port->speed = rates[i].speed;
+			port->rate = rates[i].sysfs;
 			return;
 		}
 	}

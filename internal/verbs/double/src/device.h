@@ -58,6 +58,7 @@ struct port {
 	int numa_node;
 	bool no_dc, infiniband, grh_required;
 	bool down, blackhole;
+	const char *rate;          /* as sysfs shows it */
 	uint8_t mtu, width, speed; /* encoded as in struct ibv_port_attr */
 	uint16_t lid;
 	int gid_count, pkey_count;

@@ -65,6 +65,7 @@ static void put_port(const struct port *port)
 	char dir[64], text[16];
 	snprintf(dir, sizeof dir, "infiniband/%s/ports/%d", port->device_name, port->number);
 	put(port->infiniband ? "InfiniBand" : "Ethernet", "%s/link_layer", dir);
+	put(port->rate, "%s/rate", dir);
 	for (int i = 0; i < MAX_GIDS; i++) {
 		put(hex_groups(port->gids[i].raw, 16), "%s/gids/%d", dir, i);
 		put(i % 2 && !port->infiniband ? "RoCE v2" : "IB/RoCE v1", "%s/gid_attrs/types/%d", dir, i);
