@@ -74,7 +74,7 @@ func (o *devOptions) config(e env) (devcluster.Config, error) {
 	if err != nil {
 		return devcluster.Config{}, err
 	}
-	c := devcluster.Config{Dir: o.dir, Nodes: o.nodes, Drives: o.drives, Host: o.host, BasePort: o.basePort, Region: settings.S3Region, Exec: exe,
+	c := devcluster.Config{Dir: o.dir, Nodes: o.nodes, Drives: o.drives, Host: o.host, BasePort: o.basePort, Region: settings.Region(), Exec: exe,
 		Env: e.environ, Out: e.out, AccessKey: settings.RootAccessKey, SecretKey: settings.RootSecretKey}
 	if err := devcluster.Remember(o.dir, &c); err != nil {
 		return c, err

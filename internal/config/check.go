@@ -40,7 +40,7 @@ func checkClass(v string) error {
 }
 
 func checkRegion(v string) error {
-	if !within(v, 1, maxRegion, lowerDigits+"-") {
+	if !within(v, 0, maxRegion, lowerDigits+"-") {
 		return expected(v, "1 to 64 lower-case letters, digits and hyphens")
 	}
 	return nil

@@ -15,7 +15,8 @@ type Settings struct {
 	AccessLog bool   // one line for each S3 request
 
 	// S3 edge.
-	S3Region           string
+	S3Region           string // "" accepts any signing region
+	S3SigV2            bool
 	S3Domain           string // for virtual-host style requests; "" is path style only
 	S3ETag             string // "md5" or "fast"
 	RootAccessKey      string // "" generates one; used only when a cluster is made
@@ -94,4 +95,12 @@ type Settings struct {
 	TokenTTL          time.Duration // life of a join token unless asked otherwise
 	ShutdownTimeout   time.Duration // how long requests in flight may take to end at a stop
 	AdminRuntime      bool          // the Go runtime on the admin port: its metrics, and profiling for the root credential
+}
+
+// Region returns the region that the cluster reports to clients.
+func (s *Settings) Region() string {
+	if s.S3Region == "" {
+		return "us-east-1"
+	}
+	return s.S3Region
 }

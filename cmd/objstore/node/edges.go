@@ -38,14 +38,14 @@ func (n *node) startEdges(ctx context.Context) error {
 	if s.AccessLog {
 		access = n.cfg.Log
 	}
-	h, err := s3.New(s3.Config{Region: s.S3Region, Domain: s.S3Domain, HostID: n.cfg.Name, MaxRequests: s.MaxRequests, IdleTimeout: s.IdleTimeout, FastETag: s.S3ETag == "fast",
+	h, err := s3.New(s3.Config{Region: s.Region(), Domain: s.S3Domain, HostID: n.cfg.Name, MaxRequests: s.MaxRequests, IdleTimeout: s.IdleTimeout, FastETag: s.S3ETag == "fast",
 		RDMA: rdma.Config{Off: s.S3RDMA == "off", DeclineOK: s.S3RDMADecline == "ok", ClientTimeout: s.S3RDMAClientTimeout}},
 		s3.Deps{Buckets: n.engine, Objects: n.engine, Uploads: n.engine, Parts: n.engine, Credentials: n.credential, Health: n,
 			Logger: access, Metrics: s3Metrics{n.metrics}, RDMA: overRDMA, ObserveRDMA: n.metrics.S3RDMA})
 	if err != nil {
 		return err
 	}
-	verifier, err := auth.New(auth.Config{Region: s.S3Region, Lookup: n.credential})
+	verifier, err := auth.New(auth.Config{Region: s.Region(), Lookup: n.credential})
 	if err != nil {
 		return err
 	}

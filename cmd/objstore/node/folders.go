@@ -279,7 +279,7 @@ func (f *folders) makeCluster(cfg *Config, self cluster.Node) error {
 	if err != nil {
 		return err
 	}
-	root := rootCredential{AccessKey: cfg.Settings.RootAccessKey, SecretKey: cfg.Settings.RootSecretKey, Region: cfg.Settings.S3Region}
+	root := rootCredential{AccessKey: cfg.Settings.RootAccessKey, SecretKey: cfg.Settings.RootSecretKey, Region: cfg.Settings.Region()}
 	if root.AccessKey == "" {
 		root.AccessKey, root.SecretKey = "OBJ"+rand.Text()[:17], rand.Text()+rand.Text()[:14]
 	}
