@@ -1,15 +1,19 @@
-# make dev    build, run a four-node cluster on this machine, and print what to paste next
-# make test   install what the tests need and run all of them
-# make test-softroce   what needs RDMA verbs, in emulated machines (scripts/softroce): ten minutes
-# make check  builds for every way of building, vet, gofmt
-# make test-fabric  pfc-check in emulated machines; its first part, fabric-short, is in make test
-# make lint   golangci-lint on the Go files added since the release (scripts/lint)
-# make demo-rdma            four nodes store files over RDMA, lose a node, and return the files
-# make test-s3rdma          S3 over RDMA with the genuine libibverbs and libmlx5 over an emulated device
-# make double DEST=folder   the emulated RDMA device, and with-device to run any program on it
-# make bench-s3rdma  what serving S3 over RDMA costs beside HTTP, over the emulated device, into bench-s3rdma.md
-# make bench  measure this machine into bench.json and bench.md (README, "Measuring")
-# make build  bin/objstore; dynamic where it can load RDMA libraries, static with GOFLAGS=-tags=nordma
+# make build           build bin/objstore; GOFLAGS=-tags=nordma makes it static, without RDMA
+# make dev             run a four-node cluster on this machine
+# make demo-rdma       store files over emulated RDMA, kill a node, and read them back
+# make double DEST=DIR build the emulated RDMA device
+#
+# Tests (docs/testing.md):
+# make test            the quick tests: under ten minutes, no root needed
+# make test-slow       the remaining tests; needs root
+# make lint            go vet, and golangci-lint on the Go files added since the first release
+# make check           every build variant, go vet and gofmt
+# make unit, race, e2e, test-s3rdma, test-softroce, test-fabric   one layer each
+#
+# Benchmarks (docs/performance.md):
+# make bench           S3 over HTTP, into bench.json and bench.md
+# make bench-s3rdma    CPU cost of S3 over emulated RDMA and over HTTP, into bench-s3rdma.md
+# make bench-softroce  shard transport compared with ib_read_bw, on Soft-RoCE
 
 SHELL   := bash
 GO      ?= go
@@ -24,12 +28,13 @@ DEV_DIR ?= dev-data
 DEV_ARGS ?=
 BENCH_ARGS ?=
 DEMO_ARGS ?=
-TEST_TIMEOUT ?= 40m # of a package: against hangs only. Tests that wait have limits of their own, and one that hangs is named by them
+# Per package. It only ends a run that hangs.
+TEST_TIMEOUT ?= 40m
 
 # Packages whose concurrency is worth the race detector's slowness; metadata itself and internal/lint have none.
 RACE := ./admin/... ./client/... ./cluster/... ./cmd/... $(addprefix ./internal/,clientwait fabric/... loadgen verbs/... wire/...) ./metadata/host/... ./metadata/router ./object/... ./repair/... ./s3/... ./shard/...
 
-.PHONY: build dev test tools vet lint unit race e2e demo-rdma test-softroce test-s3rdma double check bench bench-s3rdma clean
+.PHONY: build dev test test-slow tools vet lint unit race e2e demo-rdma test-softroce test-s3rdma double check bench bench-s3rdma bench-softroce clean
 
 build:
 	CGO_ENABLED=0 $(BUILD) -o bin/objstore ./cmd/objstore
@@ -37,15 +42,24 @@ build:
 dev: build
 	exec bin/objstore dev --dir $(DEV_DIR) $(DEV_ARGS)
 
-test: tools vet lint unit race e2e demo-rdma test-softroce fabric-short
+# Status 77: packages are missing and this user cannot install them. The tests that need them skip.
+test:
+	@scripts/test-tools quick || [ $$? -eq 77 ]
+	@GO=$(GO) TEST_TIMEOUT=$(TEST_TIMEOUT) scripts/test quick
+
+test-slow:
+	@[ "$$(id -u)" -eq 0 ] || { echo "make test-slow mounts file systems and needs root. make test does not." >&2; exit 1; }
+	$(MAKE) -j1 tools demo-rdma fabric-short
+	@GO=$(GO) TEST_TIMEOUT=$(TEST_TIMEOUT) RACE='$(RACE)' scripts/test slow
 
 tools:
 	scripts/test-tools
+	scripts/test-apps-tools
 
 vet:
 	$(GO) vet ./...
 
-lint:
+lint: vet
 	GO=$(GO) scripts/lint
 
 unit:
@@ -56,7 +70,7 @@ race:
 
 # One package, one test at a time: each has a cluster of its own on this machine's cores.
 e2e:
-	$(GO) test -count=1 -p 1 -timeout $(TEST_TIMEOUT) -v ./e2e ./e2e/compat ./e2e/s3rdma
+	$(GO) test -count=1 -p 1 -timeout $(TEST_TIMEOUT) -v ./e2e ./e2e/apps ./e2e/compat ./e2e/s3rdma
 
 demo-rdma: build
 	scripts/demo-rdma $(DEMO_ARGS)
@@ -65,8 +79,9 @@ demo-rdma: build
 test-softroce:
 	$(GO) test -count=1 -timeout $(TEST_TIMEOUT) -v ./e2e/softroce/...
 
-# Needs root for network namespaces of its own.
-test-s3rdma: tools
+# Needs root or user namespaces.
+test-s3rdma:
+	scripts/test-tools quick
 	$(GO) test -count=1 -timeout $(TEST_TIMEOUT) ./internal/verbs/double ./shard/dc ./shard/rc ./s3/rdma/... ./client
 	$(GO) test -count=1 -timeout $(TEST_TIMEOUT) -v ./e2e/s3rdma
 
@@ -84,9 +99,13 @@ check: vet
 bench: build
 	$(GO) run ./scripts/bench -binary bin/objstore $(BENCH_ARGS)
 
-# Needs root for network namespaces of its own, and a machine with nothing else to do (docs/operations/s3-rdma.md).
+# Needs root for network namespaces of its own, and a machine with nothing else to do (docs/performance.md).
 bench-s3rdma:
 	$(GO) test -count=1 -timeout $(TEST_TIMEOUT) -v ./e2e/s3rdma -run TestWhatServingCosts -args -cost $(abspath bench-s3rdma.md) $(BENCH_ARGS)
+
+# Needs a machine with nothing else to do.
+bench-softroce:
+	$(GO) test -count=1 -timeout $(TEST_TIMEOUT) -v ./e2e/softroce -run TestShardsKeepUpWithPerftest -args -pace
 
 clean:
 	rm -rf bin bench-data

@@ -70,12 +70,12 @@ var prepared = sync.OnceValues(func() ([]byte, error) {
 	return harness(ctx, dir, "-k").CombinedOutput()
 })
 
-// needMachines skips the test when no machine can run here, with the harness's reason.
+// needMachines skips the test when no machine can run here, with the harness's reason. With CI=true it fails instead.
 func needMachines(t *testing.T) {
 	t.Helper()
 	out, err := prepared()
 	var exit *exec.ExitError
-	if errors.As(err, &exit) && exit.ExitCode() == cannotRun {
+	if errors.As(err, &exit) && exit.ExitCode() == cannotRun && os.Getenv("CI") != "true" {
 		lines := strings.Split(strings.TrimSpace(string(out)), "\n")
 		t.Skip(lines[len(lines)-1])
 	}

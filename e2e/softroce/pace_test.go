@@ -2,15 +2,21 @@ package softroce
 
 import (
 	"context"
+	"flag"
 	"fmt"
 	"path/filepath"
 	"testing"
 )
 
+var measurePace = flag.Bool("pace", false, "compare the shard transport with ib_read_bw")
+
 // TestShardsKeepUpWithPerftest runs the measurement of package pace: whole shards between two machines, and ib_read_bw in
 // turn. Only the ratio of the two is judged: no figure of an emulated machine says what hardware would do. It has the processors to
 // itself: nothing else here may run beside what counts rates.
 func TestShardsKeepUpWithPerftest(t *testing.T) {
+	if !*measurePace {
+		t.Skip("a benchmark; make bench-softroce runs it")
+	}
 	dir := root(t)
 	needMachines(t)
 	folder := t.TempDir()

@@ -56,7 +56,7 @@ func TestTheOtherMachine(t *testing.T) {
 func needMachine(t *testing.T) {
 	t.Helper()
 	if os.Getenv(folderEnv) == "" {
-		t.Skip("runs inside emulated machines only: make test-softroce")
+		t.Skip("runs inside emulated machines only: make bench-softroce")
 	}
 }
 

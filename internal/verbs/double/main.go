@@ -1,7 +1,6 @@
 package double
 
 import (
-	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -32,8 +31,8 @@ func Main(m *testing.M, devices string, addresses ...string) int {
 		defer os.RemoveAll(root)
 		err = Build(filepath.Join(root, "lib"))
 	}
-	if err == nil && os.Getuid() != 0 {
-		err = errors.New("a network namespace of its own needs root")
+	if err == nil {
+		err = probeNamespace()
 	}
 	if err == nil {
 		err = os.MkdirAll(filepath.Join(root, "fabric"), 0o700)
@@ -56,7 +55,7 @@ func again(root, devices string) int {
 	cmd := exec.Command("/proc/self/exe", os.Args[1:]...)
 	cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
 	cmd.Env = Env(os.Environ(), filepath.Join(root, "lib"), filepath.Join(root, "fabric"), devices)
-	cmd.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNET, Pdeathsig: syscall.SIGKILL}
+	cmd.SysProcAttr = Namespace()
 	interrupts := make(chan os.Signal, 1)
 	signal.Notify(interrupts, os.Interrupt, syscall.SIGTERM, syscall.SIGQUIT)
 	defer signal.Stop(interrupts)
