@@ -10,11 +10,13 @@ import (
 	"io"
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 	"time"
 
 	"objstore/internal/config"
 	"objstore/internal/oerr"
+	"objstore/internal/parse"
 	"objstore/internal/sigv4"
 )
 
@@ -33,13 +35,14 @@ type Client struct {
 	http      *http.Client
 }
 
-// NewClient returns a client for endpoints of the form http://HOST:PORT.
+// NewClient returns a client for endpoints of the form [http[s]://]HOST:PORT.
 func NewClient(endpoints []string, accessKey, secretKey, region string) (*Client, error) {
 	var p []error
-	for _, e := range endpoints {
-		u, err := url.Parse(e)
-		if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" || strings.Trim(u.Path, "/") != "" {
-			p = append(p, fmt.Errorf("endpoint: read %q, expected http://HOST:PORT", e))
+	endpoints = slices.Clone(endpoints)
+	for i, e := range endpoints {
+		var err error
+		if endpoints[i], err = parse.Endpoint("9001")(e); err != nil {
+			p = append(p, fmt.Errorf("endpoint: %w", err))
 		}
 	}
 	if len(endpoints) == 0 {

@@ -2,12 +2,14 @@ package main
 
 import (
 	"errors"
+	"fmt"
 	"strings"
 
 	"github.com/spf13/cobra"
 
 	"objstore/admin"
 	"objstore/cmd/objstore/devcluster"
+	"objstore/internal/parse"
 )
 
 // access says how a command reaches a cluster and as whom.
@@ -34,17 +36,19 @@ const (
 
 func (a *access) flags(c *cobra.Command, port string) {
 	a.port = port
-	where := ""
+	where, endpoint := "", parse.Endpoint("9000")
 	if port == adminPort {
+		endpoint = parse.Endpoint("9001")
 		where = " (default " + devDir + " when a dev cluster runs there)"
 	}
-	c.Flags().StringVar(&a.endpoint, "endpoint", "", "`URL` of the "+port+" port, several with commas; credentials from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY")
-	c.Flags().StringVar(&a.dir, "dir", "", "`folder` of a running dev cluster, or one with a credentials.json"+where)
+	parse.Var(c.Flags(), &a.endpoint, "endpoint", "", parse.Joined(endpoint), "`URL` of the "+port+" port, or a comma-separated list; credentials come from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY")
+	parse.Var(c.Flags(), &a.dir, "dir", "", parse.Path, "`folder` of a running dev cluster, or a data folder that contains credentials.json"+where)
 }
 
 // resolve looks at the flags first, then at the folder, then at the environment.
 func (a *access) resolve(e env) (reached, error) {
-	r := reached{accessKey: e.get("AWS_ACCESS_KEY_ID"), secretKey: e.get("AWS_SECRET_ACCESS_KEY"), region: first(e.get("AWS_REGION"), e.get("AWS_DEFAULT_REGION"), defaultRegion)}
+	get := func(name string) string { return parse.Trim(e.get(name)) }
+	r := reached{accessKey: get("AWS_ACCESS_KEY_ID"), secretKey: e.get("AWS_SECRET_ACCESS_KEY"), region: first(get("AWS_REGION"), get("AWS_DEFAULT_REGION"), defaultRegion)}
 	if a.dir == "" && a.endpoint == "" && a.port == adminPort && a.devRuns(&r) {
 		a.dir = devDir
 	}
@@ -52,19 +56,28 @@ func (a *access) resolve(e env) (reached, error) {
 		if err := a.fromDir(&r); err != nil {
 			return r, usage(err)
 		}
+	} else if _, err := parse.Secret(r.secretKey); err != nil {
+		return r, usage(fmt.Errorf("AWS_SECRET_ACCESS_KEY: %w", err))
 	}
 	if a.endpoint != "" {
 		list := strings.Split(a.endpoint, ",")
 		r.s3, r.admin = list, list
 	}
-	if len(r.s3) == 0 {
-		r.s3 = strings.Split(first(e.get("AWS_ENDPOINT_URL_S3"), e.get("AWS_ENDPOINT_URL"), defaultS3), ",")
+	if len(r.s3) == 0 && a.port != adminPort {
+		name := "AWS_ENDPOINT_URL_S3"
+		if get(name) == "" {
+			name = "AWS_ENDPOINT_URL"
+		}
+		var err error
+		if r.s3, err = parse.List(parse.Endpoint("9000"))(first(get(name), defaultS3)); err != nil {
+			return r, usage(fmt.Errorf("%s: %w", name, err))
+		}
 	}
 	if len(r.admin) == 0 {
 		r.admin = []string{defaultAdmin}
 	}
 	if r.accessKey == "" || r.secretKey == "" {
-		return r, usage(errors.New("credentials: AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY are not both set, no --dir was given, and no dev cluster runs in " + devDir))
+		return r, usage(errors.New("no credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, pass --dir with a data folder, or start a dev cluster in " + devDir))
 	}
 	return r, nil
 }

@@ -11,12 +11,12 @@ import (
 
 	"objstore/internal/config"
 	"objstore/internal/loadgen"
+	"objstore/internal/parse"
 )
 
 // benchOptions are the flags of objstore bench.
 type benchOptions struct {
 	access
-	size string
 	json bool
 	cfg  loadgen.Config
 }
@@ -37,19 +37,19 @@ the time each ran; percentiles are of the time from the first byte sent to the l
 	}
 	o.flags(c, "S3")
 	f := c.Flags()
-	f.StringVar(&o.cfg.Op, "op", "", "put, get, head, list, delete or mixed")
-	f.StringVar(&o.size, "size", "1MiB", "`size` of each object, such as 4KiB")
-	f.IntVar(&o.cfg.Concurrency, "concurrency", 8, "number of connections")
-	f.DurationVar(&o.cfg.Duration, "duration", 10*time.Second, "how `long` to measure")
-	f.StringVar(&o.cfg.Bucket, "bucket", "objstore-bench", "bucket to use; made when it is not there")
-	f.StringVar(&o.cfg.Prefix, "prefix", "", "prefix of all keys (default one for each run)")
-	f.IntVar(&o.cfg.Objects, "objects", 0, "objects to prepare; for put: keys to write over again and again (default by operation)")
-	f.BoolVar(&o.cfg.Unsigned, "unsigned", false, "send UNSIGNED-PAYLOAD instead of the body's SHA-256")
-	f.BoolVar(&o.cfg.Verify, "verify", false, "compare every byte that is read")
-	f.BoolVar(&o.cfg.NoPrepare, "no-prepare", false, "the objects are there already (from a run with --keep and the same --prefix)")
-	f.BoolVar(&o.cfg.Warm, "warm", false, "read every object once before a get is measured")
-	f.BoolVar(&o.cfg.Keep, "keep", false, "leave the objects in place")
-	f.BoolVar(&o.json, "json", false, "print JSON")
+	parse.Var(f, &o.cfg.Op, "op", "", parse.Choice("put", "get", "head", "list", "delete", "mixed"), "put, get, head, list, delete or mixed")
+	parse.Var(f, &o.cfg.Size, "size", "1MiB", parse.Size, "`size` of each object, such as 4KiB")
+	parse.IntVar(f, &o.cfg.Concurrency, "concurrency", 8, "number of connections")
+	parse.DurationVar(f, &o.cfg.Duration, "duration", 10*time.Second, "how `long` to measure")
+	parse.Var(f, &o.cfg.Bucket, "bucket", "objstore-bench", parse.Name, "bucket to use; made when it is not there")
+	parse.Var(f, &o.cfg.Prefix, "prefix", "", parse.Verbatim, "prefix of all keys (default one for each run)")
+	parse.IntVar(f, &o.cfg.Objects, "objects", 0, "objects to prepare; for put: keys to write over again and again (default by operation)")
+	parse.BoolVar(f, &o.cfg.Unsigned, "unsigned", false, "send UNSIGNED-PAYLOAD instead of the body's SHA-256")
+	parse.BoolVar(f, &o.cfg.Verify, "verify", false, "compare every byte that is read")
+	parse.BoolVar(f, &o.cfg.NoPrepare, "no-prepare", false, "the objects are there already (from a run with --keep and the same --prefix)")
+	parse.BoolVar(f, &o.cfg.Warm, "warm", false, "read every object once before a get is measured")
+	parse.BoolVar(f, &o.cfg.Keep, "keep", false, "leave the objects in place")
+	parse.BoolVar(f, &o.json, "json", false, "print JSON")
 	return c
 }
 
@@ -60,9 +60,6 @@ func runBench(ctx context.Context, e env, o *benchOptions) error {
 	}
 	cfg := o.cfg
 	cfg.Endpoints, cfg.AccessKey, cfg.SecretKey, cfg.Region = r.s3, r.accessKey, r.secretKey, r.region
-	if cfg.Size, err = config.ParseSize(o.size); err != nil {
-		return usage(fmt.Errorf("--size: %w", err))
-	}
 	if cfg.Prefix == "" {
 		cfg.Prefix = fmt.Sprintf("bench-%d/", time.Now().UnixNano())
 	}

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+
+	"objstore/internal/parse"
 )
 
 func newCluster(e env) *cobra.Command {
@@ -44,8 +46,8 @@ everything that was on those is rebuilt. The lost node must be down; it can neve
 		RunE: func(c *cobra.Command, _ []string) error { return runClusterToken(c.Context(), e, o) },
 	}
 	o.register(c)
-	c.Flags().DurationVar(&o.ttl, "ttl", 0, "`time` until it expires (default the server's OBJ_TOKEN_TTL)")
-	c.Flags().StringVar(&o.replaces, "replace", "", "`name` of a lost node whose place the new one takes")
+	parse.DurationVar(c.Flags(), &o.ttl, "ttl", 0, "`time` until it expires (default the server's OBJ_TOKEN_TTL)")
+	parse.Var(c.Flags(), &o.replaces, "replace", "", parse.Name, "`name` of a lost node whose place the new one takes")
 	return c
 }
 

@@ -8,6 +8,7 @@ import (
 
 	"objstore/internal/config"
 	"objstore/internal/machine"
+	"objstore/internal/parse"
 )
 
 // configOptions are the flags of objstore config.
@@ -20,19 +21,19 @@ func newConfig(e env) *cobra.Command {
 	o := &configOptions{}
 	c := &cobra.Command{
 		Use:   "config",
-		Short: "show every setting with its value here",
+		Short: "show all settings and their current values",
 		Long: help(`
-Show every setting with the value that the present environment gives it, its default and what is accepted; a star marks
-what differs from the default. Secrets are not shown.
+Show each setting's value in the current environment, its default and the accepted values. A star marks values that
+differ from the default. Values are shown as objstore understood them: 1MB is 1000000. Secrets are hidden.
 
 Values marked (derived) come from this machine and this shell's limits, for a node with --drives data folders. A service
 may have other limits: a running node shows its own values in its start-up output and at /v1/config.`,
-			"0  shown", "2  a setting is unknown or its value is refused; all of them are named"),
+			"0  success", "2  a setting is unknown or invalid; every such setting is listed"),
 		Args: noArguments,
 		RunE: func(c *cobra.Command, _ []string) error { return runConfig(c.Context(), e, o) },
 	}
-	c.Flags().BoolVar(&o.json, "json", false, "print JSON")
-	c.Flags().IntVar(&o.drives, "drives", 1, "derive sizes for a node with `N` data folders")
+	parse.BoolVar(c.Flags(), &o.json, "json", false, "print JSON")
+	parse.IntVar(c.Flags(), &o.drives, "drives", 1, "derive sizes for a node with `N` data folders")
 	return c
 }
 

@@ -2,13 +2,16 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
+	"strings"
 
 	"github.com/spf13/cobra"
 
 	"objstore/cmd/objstore/devcluster"
 	"objstore/internal/config"
+	"objstore/internal/parse"
 )
 
 // devOptions are the flags of objstore dev.
@@ -47,21 +50,37 @@ Unless given, nodes, drives, host and base-port are those that DIR was made with
 			"0  stopped in order", "1  a node failed or was not ready in time; its log is quoted", "2  flags or settings were refused"),
 		Args: noArguments,
 		RunE: func(c *cobra.Command, _ []string) error {
-			for _, name := range []string{"nodes", "drives", "base-port"} { // 0 is "not given" from here on
-				if f := c.Flags().Lookup(name); f.Changed && f.Value.String() == "0" {
+			for name, value := range map[string]int{"nodes": o.nodes, "drives": o.drives, "base-port": o.basePort} { // 0 is "not given" from here on
+				if c.Flags().Changed(name) && value == 0 {
 					return usage(fmt.Errorf("--%s: read 0, expected at least 1", name))
 				}
 			}
 			return runDev(c.Context(), e, o)
 		},
 	}
-	c.Flags().StringVar(&o.dir, "dir", devDir, "`folder` for everything")
-	c.Flags().IntVar(&o.nodes, "nodes", 0, "number of nodes")
-	c.Flags().IntVar(&o.drives, "drives", 0, "number of data folders for each node")
-	c.Flags().StringVar(&o.host, "host", "", "local IP `address` to listen on")
-	c.Flags().IntVar(&o.basePort, "base-port", 0, "first `port`")
+	parse.Var(c.Flags(), &o.dir, "dir", devDir, parse.Path, "`folder` for everything")
+	parse.IntVar(c.Flags(), &o.nodes, "nodes", 0, "number of nodes")
+	parse.IntVar(c.Flags(), &o.drives, "drives", 0, "number of data folders for each node")
+	parse.Var(c.Flags(), &o.host, "host", "", devHostAddress, "local IP `address` to listen on")
+	parse.IntVar(c.Flags(), &o.basePort, "base-port", 0, "first `port`")
 	c.AddCommand(newDevNode(e, "kill", "kill one node (SIGKILL)", devcluster.Kill), newDevNode(e, "start", "start one node again and wait until it is ready", devcluster.Start))
 	return c
+}
+
+// devHostAddress reads --host.
+func devHostAddress(text string) (string, error) {
+	a, err := parse.Address(text)
+	switch {
+	case err != nil:
+		return "", err
+	case a.Port != "":
+		return "", fmt.Errorf("%q has a port; give it with --base-port", text)
+	case a.Scheme == "https":
+		return "", errors.New("a dev cluster does not serve HTTPS; remove https://")
+	case strings.EqualFold(a.Host, "localhost"):
+		return devHost, nil
+	}
+	return parse.IP(a.Host)
 }
 
 // config makes the cluster's configuration out of flags, memory and defaults.
@@ -140,7 +159,7 @@ func newDevNode(e env, op, short string, do func(ctx context.Context, dir, node 
 			"0  done", "1  it could not be done: no cluster runs there, no such node, or it is in that state already", "2  flags or arguments were refused"),
 		Args: oneArgument("a node's name, such as n2"),
 		RunE: func(c *cobra.Command, args []string) error {
-			pid, err := do(c.Context(), dir, args[0])
+			pid, err := do(c.Context(), dir, parse.Trim(args[0]))
 			if err != nil {
 				return err
 			}
@@ -148,6 +167,6 @@ func newDevNode(e env, op, short string, do func(ctx context.Context, dir, node 
 			return nil
 		},
 	}
-	c.Flags().StringVar(&dir, "dir", devDir, "`folder` of the running dev cluster")
+	parse.Var(c.Flags(), &dir, "dir", devDir, parse.Path, "`folder` of the running dev cluster")
 	return c
 }

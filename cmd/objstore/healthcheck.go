@@ -7,11 +7,12 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"net/url"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
+
+	"objstore/internal/parse"
 )
 
 // healthOptions are the flags of objstore healthcheck.
@@ -35,25 +36,19 @@ can serve requests; this tries the write path) and cluster (enough nodes and dri
 		Args: noArguments,
 		RunE: func(c *cobra.Command, _ []string) error { return runHealthcheck(c.Context(), e, o) },
 	}
-	c.Flags().StringVar(&o.endpoint, "endpoint", defaultS3, "`URL` of the S3 port")
-	c.Flags().StringVar(&o.check, "check", "ready", "what to ask: live, ready or cluster")
-	c.Flags().DurationVar(&o.timeout, "timeout", 10*time.Second, "`time` to wait for the answer")
+	parse.Var(c.Flags(), &o.endpoint, "endpoint", defaultS3, parse.Endpoint("9000"), "`URL` of the S3 port")
+	parse.Var(c.Flags(), &o.check, "check", "ready", parse.Choice("live", "ready", "cluster"), "what to ask: live, ready or cluster")
+	parse.DurationVar(c.Flags(), &o.timeout, "timeout", 10*time.Second, "`time` to wait for the answer")
 	return c
 }
 
 func runHealthcheck(ctx context.Context, e env, o *healthOptions) error {
-	if o.check != "live" && o.check != "ready" && o.check != "cluster" {
-		return usage(fmt.Errorf("--check: read %q, expected live, ready or cluster", o.check))
-	}
 	if o.timeout <= 0 {
 		return usage(fmt.Errorf("--timeout: read %s, expected more than 0", o.timeout))
 	}
-	if u, err := url.Parse(o.endpoint); err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" || strings.Trim(u.Path, "/") != "" {
-		return usage(fmt.Errorf("--endpoint: read %q, expected http://HOST:PORT", o.endpoint))
-	}
 	ctx, cancel := context.WithTimeout(ctx, o.timeout)
 	defer cancel()
-	r, err := http.NewRequestWithContext(ctx, http.MethodGet, strings.TrimRight(o.endpoint, "/")+"/-/"+o.check, nil)
+	r, err := http.NewRequestWithContext(ctx, http.MethodGet, o.endpoint+"/-/"+o.check, nil)
 	if err != nil {
 		return usage(fmt.Errorf("--endpoint: %w", err))
 	}

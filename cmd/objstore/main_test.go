@@ -124,8 +124,8 @@ func TestWrongUseIsStatusTwoAndSaysWhatWasRead(t *testing.T) {
 		{args: []string{"config"}, env: []string{"OBJ_SHARD_TSL=off"}, want: "OBJ_SHARD_TLS?"},
 		{args: []string{"server"}, want: "read 0 data folders"},
 		{args: []string{"server", dir, dir + "/"}, want: "given twice"},
-		{args: []string{"server", dir, "--s3", "9000"}, want: `--s3: read "9000"`},
-		{args: []string{"server", dir, "--gossip", "h:70000"}, want: `--gossip: read "h:70000"`},
+		{args: []string{"server", dir, "--s3", "127.0.0.1:0"}, want: `--s3: the port must be`},
+		{args: []string{"server", dir, "--gossip", "h:70000"}, want: `--gossip: invalid address "h:70000"`},
 		{args: []string{"server", dir, "--join", "h"}, want: "--token-file"},
 		{args: []string{"server", dir, "--join", "h", "--token-file", "f", "--bootstrap-expect", "4"}, want: "founds a cluster or joins one"},
 		{args: []string{"server", dir, "--bootstrap-expect", "99"}, want: "read 99"},
@@ -141,7 +141,7 @@ func TestWrongUseIsStatusTwoAndSaysWhatWasRead(t *testing.T) {
 		{args: []string{"admin", "object", "bucketonly"}, want: `"bucketonly"`},
 		{args: []string{"healthcheck", "--check", "mood"}, want: `"mood"`},
 		{args: []string{"bench", "--op", "steal"}, env: []string{"AWS_ACCESS_KEY_ID=a", "AWS_SECRET_ACCESS_KEY=b"}, want: `"steal"`},
-		{args: []string{"bench", "--op", "put", "--size", "64M"}, env: []string{"AWS_ACCESS_KEY_ID=a", "AWS_SECRET_ACCESS_KEY=b"}, want: `"64M"`},
+		{args: []string{"bench", "--op", "put", "--size", "64X"}, env: []string{"AWS_ACCESS_KEY_ID=a", "AWS_SECRET_ACCESS_KEY=b"}, want: `"64X"`},
 		{args: []string{"rdma-bench", "--op", "steal"}, env: []string{"AWS_ACCESS_KEY_ID=a", "AWS_SECRET_ACCESS_KEY=b"}, want: `"steal"`},
 		{args: []string{"rdma-bench", "--op", "put", "--via", "http,tcp"}, env: []string{"AWS_ACCESS_KEY_ID=a", "AWS_SECRET_ACCESS_KEY=b"}, want: `"tcp"`},
 		{args: []string{"rdma-bench", "--op", "put", "--sizes", "1MiB,0"}, env: []string{"AWS_ACCESS_KEY_ID=a", "AWS_SECRET_ACCESS_KEY=b"}, want: "read 0"},
@@ -230,7 +230,7 @@ func TestErrorsNameNoCodeAndNoProgramTwice(t *testing.T) {
 		{[]string{"nonsense"}, `objstore: unknown command "nonsense" (objstore --help)`},
 		{[]string{"admin", "nonsense"}, `objstore: unknown command "admin nonsense" (objstore admin --help)`},
 		{[]string{"version", "x"}, `objstore: version: read the argument "x", expected none (objstore version --help)`},
-		{[]string{"healthcheck", "--endpoint", "127.0.0.1:9000"}, `objstore: --endpoint: read "127.0.0.1:9000", expected http://HOST:PORT`},
+		{[]string{"healthcheck", "--endpoint", "127.0.0.1:1/b"}, `objstore: --endpoint: invalid address "127.0.0.1:1/b": it has a path`},
 		{[]string{"admin", "object", "b/k", "--dir", dir}, ": no object k in bucket b"},
 	} {
 		_, _, errs := run(t, nil, c.args...)

@@ -7,7 +7,6 @@ import (
 	"maps"
 	"net/netip"
 	"slices"
-	"strings"
 	"text/tabwriter"
 	"time"
 
@@ -16,16 +15,17 @@ import (
 	"objstore/client"
 	"objstore/client/bench"
 	"objstore/internal/config"
+	"objstore/internal/parse"
 )
 
 // rdmaBenchOptions are the flags of objstore rdma-bench.
 type rdmaBenchOptions struct {
 	access
-	sizes, via, memory string
-	adapter, dcKey     string
-	json, unsigned     bool
-	path               rdmaBenchPath
-	cfg                bench.Config
+	adapter        []config.RDMAPort
+	dcKey          uint64
+	json, unsigned bool
+	path           rdmaBenchPath
+	cfg            bench.Config
 }
 
 const (
@@ -55,55 +55,42 @@ measurement. Objects that gets need are made first and read once. Puts write ove
 	o.flags(c, "S3")
 	o.path.flags(c)
 	f := c.Flags()
-	f.StringVar(&o.cfg.Op, "op", "", "put or get")
-	f.StringVar(&o.sizes, "sizes", rdmaBenchSizes, "`sizes` of the objects, with commas")
-	f.StringVar(&o.via, "via", "http,rdma", "http, rdma or both")
-	f.IntVar(&o.cfg.Concurrency, "concurrency", 4, "requests at once, each with a buffer of its own")
-	f.DurationVar(&o.cfg.Duration, "duration", 0, "how `long` to measure each size and way (default 10s, unless --count)")
-	f.Int64Var(&o.cfg.Count, "count", 0, "operations of each size and way instead of --duration")
-	f.IntVar(&o.cfg.Rounds, "rounds", 4, "slices that each size and way is measured in")
-	f.StringVar(&o.adapter, "adapter", "", "`DEVICE[:PORT][@ADDRESS]` of this host, such as mlx5_0:1@10.0.0.7; the address picks the GID (default by the route to the endpoint)")
-	f.StringVar(&o.dcKey, "dc-key", "0xffeeddcc", "DC access `key`, the servers' OBJ_S3_RDMA_DC_KEY")
-	f.StringVar(&o.memory, "memory", "auto", "`size` that buffers may take; auto is half of RAM, at least 1GiB; registered memory is pinned")
-	f.StringVar(&o.cfg.Bucket, "bucket", "objstore-bench", "bucket to use; made when it is not there")
-	f.StringVar(&o.cfg.Prefix, "prefix", "", "prefix of all keys (default one for each run)")
-	f.BoolVar(&o.unsigned, "unsigned", false, "send UNSIGNED-PAYLOAD over HTTP instead of the body's SHA-256")
-	f.BoolVar(&o.cfg.Verify, "verify", false, "compare every byte")
-	f.BoolVar(&o.cfg.Keep, "keep", false, "leave the objects in place")
-	f.BoolVar(&o.json, "json", false, "print JSON")
+	parse.Var(f, &o.cfg.Op, "op", "", parse.Choice("put", "get"), "put or get")
+	parse.Var(f, &o.cfg.Sizes, "sizes", rdmaBenchSizes, parse.List(parse.Size), "`sizes` of the objects, with commas")
+	parse.Var(f, &o.cfg.Via, "via", "http,rdma", rdmaBenchVia, "http, rdma or both")
+	parse.IntVar(f, &o.cfg.Concurrency, "concurrency", 4, "requests at once, each with a buffer of its own")
+	parse.DurationVar(f, &o.cfg.Duration, "duration", 0, "how `long` to measure each size and way (default 10s, unless --count)")
+	parse.IntVar(f, &o.cfg.Count, "count", 0, "operations of each size and way instead of --duration")
+	parse.IntVar(f, &o.cfg.Rounds, "rounds", 4, "slices that each size and way is measured in")
+	parse.Var(f, &o.adapter, "adapter", "", config.ParseRDMAPorts, "`DEVICE[:PORT][@ADDRESS]` of this host, such as mlx5_0:1@10.0.0.7; the address picks the GID (default by the route to the endpoint)")
+	parse.Var(f, &o.dcKey, "dc-key", "0xffeeddcc", config.ParseDCKey, "DC access `key`, the servers' OBJ_S3_RDMA_DC_KEY")
+	parse.Var(f, &o.cfg.Memory, "memory", "auto", parse.OrAuto(config.Auto, parse.Size), "`size` that buffers may take; auto is half of RAM, at least 1GiB; registered memory is pinned")
+	parse.Var(f, &o.cfg.Bucket, "bucket", "objstore-bench", parse.Name, "bucket to use; made when it is not there")
+	parse.Var(f, &o.cfg.Prefix, "prefix", "", parse.Verbatim, "prefix of all keys (default one for each run)")
+	parse.BoolVar(f, &o.unsigned, "unsigned", false, "send UNSIGNED-PAYLOAD over HTTP instead of the body's SHA-256")
+	parse.BoolVar(f, &o.cfg.Verify, "verify", false, "compare every byte")
+	parse.BoolVar(f, &o.cfg.Keep, "keep", false, "leave the objects in place")
+	parse.BoolVar(f, &o.json, "json", false, "print JSON")
 	return c
 }
 
 // config reads the flags.
 func (o *rdmaBenchOptions) config(r reached) (bench.Config, error) {
 	cfg := o.cfg
-	cfg.Endpoints, cfg.Via = r.s3, strings.Split(o.via, ",")
-	cfg.Client = client.Config{AccessKey: r.accessKey, SecretKey: r.secretKey, Region: r.region, SignPayload: !o.unsigned}
-	for s := range strings.SplitSeq(o.sizes, ",") {
-		n, err := config.ParseSize(s)
-		if err != nil {
-			return cfg, fmt.Errorf("--sizes: %w", err)
-		}
-		cfg.Sizes = append(cfg.Sizes, n)
-	}
+	cfg.Endpoints = r.s3
+	cfg.Client = client.Config{AccessKey: r.accessKey, SecretKey: r.secretKey, Region: r.region, SignPayload: !o.unsigned, DCKey: o.dcKey}
 	var err error
-	if cfg.Memory, err = rdmaBenchMemory(o.memory); err != nil {
+	if cfg.Memory, err = rdmaBenchMemory(cfg.Memory); err != nil {
 		return cfg, fmt.Errorf("--memory: %w", err)
 	}
-	if cfg.Client.DCKey, err = config.ParseDCKey(o.dcKey); err != nil {
-		return cfg, fmt.Errorf("--dc-key: %w", err)
-	}
-	ports, err := config.ParseRDMAPorts(o.adapter)
-	if err != nil || len(ports) > 1 {
-		return cfg, errors.Join(err, fmt.Errorf("--adapter: read %q, expected one DEVICE[:PORT][@ADDRESS]", o.adapter))
+	if len(o.adapter) > 1 {
+		return cfg, fmt.Errorf("--adapter: %d adapters were given; use one DEVICE[:PORT][@ADDRESS]", len(o.adapter))
 	}
 	cfg.Client.Address = netip.Addr{}
-	for _, p := range ports {
+	for _, p := range o.adapter {
 		cfg.Client.Device, cfg.Client.Port, cfg.Client.Address = p.Device, p.Port, p.Addr
 	}
-	if err := o.path.apply(&cfg.Client); err != nil {
-		return cfg, err
-	}
+	o.path.apply(&cfg.Client)
 	if cfg.Duration == 0 && cfg.Count == 0 {
 		cfg.Duration = rdmaBenchDuration
 	}

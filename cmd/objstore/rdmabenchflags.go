@@ -1,10 +1,8 @@
 package main
 
 import (
-	"fmt"
 	"math"
-	"strconv"
-	"strings"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -12,61 +10,53 @@ import (
 	"objstore/client"
 	"objstore/internal/config"
 	"objstore/internal/machine"
+	"objstore/internal/parse"
 	"objstore/s3/rdma"
 )
 
 // rdmaBenchPath holds the flags of rdma-bench that describe the RDMA path to the servers.
 type rdmaBenchPath struct {
-	transport, trafficClass, serviceLevel, pkey string
-	timeout                                     time.Duration
+	transport                  string
+	trafficClass, serviceLevel int // or config.Auto
+	pkey                       uint16
+	timeout                    time.Duration
 }
 
 func (p *rdmaBenchPath) flags(c *cobra.Command) {
-	f := c.Flags()
-	f.StringVar(&p.transport, "transport", "auto", "dc, rc, or auto for DC where both sides have it")
-	f.StringVar(&p.trafficClass, "traffic-class", "auto", "traffic `class`, DSCP×4, 0 to 255; auto is this host's lossless class")
-	f.StringVar(&p.serviceLevel, "service-level", "auto", "service `level`, 0 to 15; auto is the priority of the traffic class")
-	f.StringVar(&p.pkey, "pkey", "auto", "InfiniBand partition `key`, such as 0x8001; auto is the port's first full membership")
-	f.DurationVar(&p.timeout, "request-timeout", client.DefaultTimeout, "how `long` one request may take, 10s to 24h")
-}
-
-func (p *rdmaBenchPath) apply(cfg *client.Config) (err error) {
 	const maxServiceLevel = 15
+	f := c.Flags()
+	parse.Var(f, &p.transport, "transport", "auto", parse.Choice("auto", "dc", "rc"), "dc, rc, or auto for DC where both sides have it")
+	parse.Var(f, &p.trafficClass, "traffic-class", "auto", parse.OrAuto(config.Auto, parse.IntIn(0, math.MaxUint8)), "traffic `class`, DSCP×4, 0 to 255; auto is this host's lossless class")
+	parse.Var(f, &p.serviceLevel, "service-level", "auto", parse.OrAuto(config.Auto, parse.IntIn(0, maxServiceLevel)), "service `level`, 0 to 15; auto is the priority of the traffic class")
+	parse.Var(f, &p.pkey, "pkey", "auto", config.ParsePKey, "InfiniBand partition `key`, such as 0x8001; auto is the port's first full membership")
+	parse.Var(f, &p.timeout, "request-timeout", parse.FormatDuration(client.DefaultTimeout), parse.DurationIn(rdma.MinTimeout, rdma.MaxTimeout),
+		"how `long` one request may take, 10s to 24h")
+}
+
+func (p *rdmaBenchPath) apply(cfg *client.Config) {
 	transports := map[string]client.Transport{"auto": client.TransportAny, "dc": client.TransportDC, "rc": client.TransportRC}
-	transport, ok := transports[strings.ToLower(p.transport)]
-	if !ok {
-		return fmt.Errorf("--transport: read %q, expected auto, dc or rc", p.transport)
+	cfg.Transport, cfg.Timeout, cfg.PKey = transports[p.transport], p.timeout, p.pkey
+	if p.trafficClass != config.Auto {
+		cfg.TrafficClass = new(uint8(p.trafficClass))
 	}
-	if p.timeout < rdma.MinTimeout || p.timeout > rdma.MaxTimeout {
-		return fmt.Errorf("--request-timeout: read %s, expected 10s to 24h", p.timeout)
+	if p.serviceLevel != config.Auto {
+		cfg.ServiceLevel = new(uint8(p.serviceLevel))
 	}
-	cfg.Transport, cfg.Timeout = transport, p.timeout
-	if cfg.PKey, err = config.ParsePKey(p.pkey); err != nil {
-		return fmt.Errorf("--pkey: %w", err)
-	}
-	if cfg.TrafficClass, err = autoOrNumber("--traffic-class", p.trafficClass, math.MaxUint8); err != nil {
-		return err
-	}
-	cfg.ServiceLevel, err = autoOrNumber("--service-level", p.serviceLevel, maxServiceLevel)
-	return err
 }
 
-// autoOrNumber reads a flag's value; auto is nil.
-func autoOrNumber(flag, text string, limit uint8) (*uint8, error) {
-	if strings.EqualFold(text, "auto") {
-		return nil, nil
+// rdmaBenchVia reads --via.
+func rdmaBenchVia(text string) ([]string, error) {
+	via, err := parse.List(parse.Choice("http", "rdma", "both"))(text)
+	if slices.Contains(via, "both") {
+		via = []string{"http", "rdma"}
 	}
-	n, err := strconv.ParseUint(text, 10, 8)
-	if err != nil || uint8(n) > limit {
-		return nil, fmt.Errorf("%s: read %q, expected auto or a whole number from 0 to %d", flag, text, limit)
-	}
-	return new(uint8(n)), nil
+	return via, err
 }
 
-// rdmaBenchMemory reads --memory, in bytes.
-func rdmaBenchMemory(text string) (int64, error) {
-	if !strings.EqualFold(text, "auto") {
-		return config.ParseSize(text)
+// rdmaBenchMemory resolves --memory, in bytes.
+func rdmaBenchMemory(given int64) (int64, error) {
+	if given != config.Auto {
+		return given, nil
 	}
 	m, err := machine.Read(0)
 	return max(m.MemoryBytes/2, 1<<30), err

@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"objstore/internal/oerr"
+	"objstore/internal/parse"
 )
 
 // Exit statuses that every command shares; each help text lists the ones that it has.
@@ -81,7 +82,7 @@ func newRoot(e env) *cobra.Command {
 		Args:          noArguments,
 		RunE:          func(c *cobra.Command, _ []string) error { return c.Help() },
 	}
-	root.SetFlagErrorFunc(func(_ *cobra.Command, err error) error { return usage(err) })
+	root.SetFlagErrorFunc(func(_ *cobra.Command, err error) error { return usage(parse.FlagError(err)) })
 	root.CompletionOptions.DisableDefaultCmd = true
 	root.AddCommand(newServer(e), newDev(e), newAdmin(e), newCluster(e), newConfig(e), newVersion(e), newHealthcheck(e), newBench(e), newRDMABench(e), newPFCCheck(e))
 	return root

@@ -6,16 +6,15 @@ import (
 	"fmt"
 	"log/slog"
 	"math"
-	"net"
 	"path/filepath"
 	"runtime/debug"
-	"strconv"
 
 	"github.com/spf13/cobra"
 
 	"objstore/cmd/objstore/node"
 	"objstore/internal/config"
 	"objstore/internal/ident"
+	"objstore/internal/parse"
 )
 
 const (
@@ -26,7 +25,7 @@ const (
 // serverOptions are the flags of objstore server.
 type serverOptions struct {
 	name                         string
-	s3, admin, internode, gossip string
+	s3, admin, internode, gossip parse.Addr
 	expect                       int
 	join, tokenFile              string
 	tlsCert, tlsKey              string
@@ -73,19 +72,19 @@ SIGTERM and SIGINT stop the node in order.`,
 		RunE: func(c *cobra.Command, _ []string) error { return runServer(c.Context(), e, o) },
 	}
 	f := c.Flags()
-	f.StringVar(&o.name, "name", "", "`name` of the node (default the name it has, or the host's)")
-	f.StringVar(&o.s3, "s3", ":9000", "`ADDR:PORT` for S3 clients")
-	f.StringVar(&o.admin, "admin", ":9001", "`ADDR:PORT` for the admin API and metrics")
-	f.StringVar(&o.internode, "internode", ":9002", "`ADDR:PORT` for the other nodes")
-	f.StringVar(&o.gossip, "gossip", ":7946", "`ADDR:PORT` for liveness gossip, TCP and UDP")
-	f.IntVar(&o.expect, "bootstrap-expect", 0, "found a cluster of `N` nodes")
-	f.StringVar(&o.join, "join", "", "`HOST[:PORT]` of a member's internode port: join its cluster")
-	f.StringVar(&o.tokenFile, "token-file", "", "`file` with the one-time token for --join")
-	f.StringVar(&o.tlsCert, "tls-cert", "", "PEM `file` with the certificate for clients, its chain behind it (default plain HTTP)")
-	f.StringVar(&o.tlsKey, "tls-key", "", "PEM `file` with the key of --tls-cert")
-	f.BoolVar(&o.sharedDevice, "allow-shared-device", false, "accept two data folders on one device")
-	f.BoolVar(&o.existing, "existing", false, "refuse empty data folders: their drives may not be mounted")
-	f.IntSliceVar(&o.forsake, "forsake", nil, "go on without drive `N`, which is lost for good, where metadata had two copies")
+	parse.Var(f, &o.name, "name", "", parse.Name, "`name` of the node (default the name it has, or the host's)")
+	parse.Var(f, &o.s3, "s3", ":9000", parse.Listen("9000"), "`ADDR:PORT` for S3 clients")
+	parse.Var(f, &o.admin, "admin", ":9001", parse.Listen("9001"), "`ADDR:PORT` for the admin API and metrics")
+	parse.Var(f, &o.internode, "internode", ":9002", parse.Listen("9002"), "`ADDR:PORT` for the other nodes")
+	parse.Var(f, &o.gossip, "gossip", ":7946", parse.Listen("7946"), "`ADDR:PORT` for liveness gossip, TCP and UDP")
+	parse.IntVar(f, &o.expect, "bootstrap-expect", 0, "found a cluster of `N` nodes")
+	parse.Var(f, &o.join, "join", "", parse.Peer, "`HOST[:PORT]` of a member's internode port: join its cluster")
+	parse.Var(f, &o.tokenFile, "token-file", "", parse.Path, "`file` with the one-time token for --join")
+	parse.Var(f, &o.tlsCert, "tls-cert", "", parse.Path, "PEM `file` with the certificate for clients, its chain behind it (default plain HTTP)")
+	parse.Var(f, &o.tlsKey, "tls-key", "", parse.Path, "PEM `file` with the key of --tls-cert")
+	parse.BoolVar(f, &o.sharedDevice, "allow-shared-device", false, "accept two data folders on one device")
+	parse.BoolVar(f, &o.existing, "existing", false, "refuse empty data folders: their drives may not be mounted")
+	parse.RepeatedVar(f, &o.forsake, "forsake", parse.Int[int], "go on without drive `N`, which is lost for good, where metadata had two copies")
 	return c
 }
 
@@ -100,9 +99,9 @@ func (o *serverOptions) validate() error {
 	}
 	seen := map[string]bool{}
 	for i, d := range o.dirs {
-		abs, err := filepath.Abs(d)
-		if err != nil || d == "" {
-			p = append(p, fmt.Errorf("data folder %q: no such path: %w", d, err))
+		abs, err := dataFolder(d)
+		if err != nil {
+			p = append(p, fmt.Errorf("data folder: %w", err))
 			continue
 		}
 		if seen[abs] {
@@ -111,11 +110,7 @@ func (o *serverOptions) validate() error {
 		seen[abs] = true
 		o.dirs[i] = abs
 	}
-	for _, a := range []struct{ flag, addr string }{{"s3", o.s3}, {"admin", o.admin}, {"internode", o.internode}, {"gossip", o.gossip}} {
-		if _, port, err := net.SplitHostPort(a.addr); err != nil || !validPort(port) {
-			p = append(p, fmt.Errorf("--%s: read %q, expected ADDR:PORT", a.flag, a.addr))
-		}
-	}
+	p = append(p, o.checkListeners()...)
 	if o.expect < 0 || o.expect > maxExpect {
 		p = append(p, fmt.Errorf("--bootstrap-expect: read %d, expected 1 to %d", max(o.expect, 0), maxExpect))
 	}
@@ -136,9 +131,39 @@ func (o *serverOptions) validate() error {
 	return errors.Join(p...)
 }
 
-func validPort(s string) bool {
-	n, err := strconv.ParseUint(s, 10, 16)
-	return err == nil && n > 0
+// dataFolder reads a DIR argument and returns its absolute path.
+func dataFolder(text string) (string, error) {
+	if text == "" {
+		return "", errors.New("the path is empty")
+	}
+	dir, err := parse.Path(text)
+	if err != nil {
+		return "", err
+	}
+	return filepath.Abs(dir)
+}
+
+// checkListeners refuses port 0 and schemes that contradict what a port serves.
+func (o *serverOptions) checkListeners() []error {
+	var p []error
+	for _, l := range []struct {
+		flag string
+		addr parse.Addr
+		http bool
+	}{{"s3", o.s3, true}, {"admin", o.admin, true}, {"internode", o.internode, false}, {"gossip", o.gossip, false}} {
+		switch {
+		case l.addr.Port == "0":
+			p = append(p, fmt.Errorf("--%s: the port must be a number from 1 to 65535", l.flag))
+		case l.http && l.addr.Scheme == "https" && o.tlsCert == "":
+			p = append(p, fmt.Errorf("--%s: https:// needs a certificate; add --tls-cert and --tls-key, or remove https://", l.flag))
+		case l.http && l.addr.Scheme == "http" && o.tlsCert != "":
+			p = append(p, fmt.Errorf("--%s: with --tls-cert this port serves only HTTPS; remove http://", l.flag))
+		}
+	}
+	if o.gossip.Scheme == "https" {
+		p = append(p, errors.New("--gossip: gossip does not use TLS; remove https://"))
+	}
+	return p
 }
 
 func runServer(ctx context.Context, e env, o *serverOptions) error {
@@ -156,7 +181,8 @@ func runServer(ctx context.Context, e env, o *serverOptions) error {
 		forsake = append(forsake, ident.Drive(id))
 	}
 	err = node.Run(ctx, node.Config{
-		Settings: settings, Name: o.name, Dirs: o.dirs, S3: o.s3, Admin: o.admin, Internode: o.internode, Gossip: o.gossip,
+		Settings: settings, Name: o.name, Dirs: o.dirs,
+		S3: o.s3.HostPort(), Admin: o.admin.HostPort(), Internode: o.internode.HostPort(), Gossip: o.gossip.HostPort(),
 		BootstrapExpect: o.expect, Join: o.join, TokenFile: o.tokenFile, AllowSharedDevice: o.sharedDevice, Existing: o.existing, TLSCert: o.tlsCert, TLSKey: o.tlsKey,
 		Forsake: forsake, Version: version, Out: e.out, Log: log,
 	})

@@ -2,14 +2,13 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"objstore/admin"
-	"objstore/internal/config"
+	"objstore/internal/parse"
 )
 
 // What a measurement has unless it is told otherwise.
@@ -36,9 +35,9 @@ func newAdminSpeedtest(e env) *cobra.Command {
 // speedOptions are the flags of objstore admin speedtest net.
 type speedOptions struct {
 	adminOptions
-	transport, size string
-	duration        time.Duration
-	bytes           int64
+	transport string
+	duration  time.Duration
+	bytes     int64
 }
 
 func newSpeedtestNet(e env) *cobra.Command {
@@ -53,26 +52,14 @@ carried the bytes. Without --transport that is what a real shard of this size go
 that had to go by another are shown beside it and the exit status says so. Where RDMA begins to pay is the smallest
 --size at which rdma is faster than tcp. Other traffic of the cluster shares the links while it runs.`,
 			"0  every pair measured", "1  no node answered", "2  flags or credentials were refused", "3  a pair could not be measured, or not by the transport that was asked for"),
-		Args: func(c *cobra.Command, args []string) error {
-			return errors.Join(noArguments(c, args), usage(o.validate()))
-		},
+		Args: noArguments,
 		RunE: func(c *cobra.Command, _ []string) error { return runSpeedtestNet(c.Context(), e, o) },
 	}
 	o.register(c)
-	c.Flags().StringVar(&o.transport, "transport", "", "tcp or rdma (default what a shard of this size goes by)")
-	c.Flags().StringVar(&o.size, "size", speedSize, "`size` of each shard, 4KiB to 64MiB in steps of 4KiB")
-	c.Flags().DurationVar(&o.duration, "duration", speedDuration, "how `long` to measure each pair in each direction, 100ms to 15s")
+	parse.Var(c.Flags(), &o.transport, "transport", "", parse.Choice("tcp", "rdma"), "tcp or rdma (default what a shard of this size goes by)")
+	parse.Var(c.Flags(), &o.bytes, "size", speedSize, parse.SizeIn(4<<10, 64<<20, 4<<10), "`size` of each shard, 4KiB to 64MiB in steps of 4KiB")
+	parse.DurationVar(c.Flags(), &o.duration, "duration", speedDuration, "how `long` to measure each pair in each direction, 100ms to 15s")
 	return c
-}
-
-func (o *speedOptions) validate() (err error) {
-	if o.transport != "" && o.transport != "tcp" && o.transport != "rdma" {
-		return fmt.Errorf("--transport: read %q, expected tcp or rdma", o.transport)
-	}
-	if o.bytes, err = config.ParseSize(o.size); err != nil {
-		return fmt.Errorf("--size: %w", err)
-	}
-	return nil
 }
 
 func runSpeedtestNet(ctx context.Context, e env, o *speedOptions) error {

@@ -6,6 +6,8 @@ import (
 	"runtime"
 
 	"github.com/spf13/cobra"
+
+	"objstore/internal/parse"
 )
 
 // version is set at link time (-ldflags "-X main.version=…", Makefile); a plain go build has none.
@@ -33,7 +35,7 @@ func newVersion(e env) *cobra.Command {
 		Args:  noArguments,
 		RunE:  func(c *cobra.Command, _ []string) error { return runVersion(c.Context(), e, o) },
 	}
-	c.Flags().BoolVar(&o.json, "json", false, "print JSON")
+	parse.BoolVar(c.Flags(), &o.json, "json", false, "print JSON")
 	return c
 }
 

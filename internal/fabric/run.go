@@ -47,6 +47,12 @@ func (o ActiveOptions) Validate() error {
 	return nil
 }
 
+// Bounds of ActiveOptions.Chunk, in bytes.
+const (
+	MinChunk = minChunk
+	MaxChunk = flowMemory
+)
+
 // Active loads the fabric between all hosts that answered, with own queue pairs for each rail (L6), and where they are
 // running nodes with RDMA on through objstore's transport too (L7): one to one around the ring of hosts, all to each
 // receiver, all to all. Errors are about the tests themselves; what goes wrong on the fabric is in the phases.

@@ -33,7 +33,7 @@ func TestProcFilesAreRead(t *testing.T) {
 }
 
 func TestTheReportHasTheMedianOfEachCell(t *testing.T) {
-	o, err := parse([]string{"-sizes", "4KiB", "-concurrency", "8", "-tls", "off"})
+	o, err := parseFlags([]string{"-sizes", "4KiB", "-concurrency", "8", "-tls", "off"})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -65,7 +65,7 @@ func TestTheReportHasTheMedianOfEachCell(t *testing.T) {
 
 func TestBadFlagsAreRefused(t *testing.T) {
 	for _, args := range [][]string{{"-sizes", "4k"}, {"-concurrency", "0"}, {"-runs", "0"}, {"-nope"}} {
-		if _, err := parse(args); err == nil {
+		if _, err := parseFlags(args); err == nil {
 			t.Errorf("%q: accepted", args)
 		}
 	}

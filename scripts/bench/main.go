@@ -9,17 +9,19 @@ package main
 
 import (
 	"context"
+	"errors"
 	"flag"
 	"fmt"
+	"math"
 	"os"
 	"os/signal"
 	"path/filepath"
-	"strconv"
-	"strings"
 	"syscall"
 	"time"
 
-	"objstore/internal/config"
+	"github.com/spf13/pflag"
+
+	"objstore/internal/parse"
 )
 
 // options are the flags.
@@ -40,7 +42,7 @@ type options struct {
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	o, err := parse(os.Args[1:])
+	o, err := parseFlags(os.Args[1:])
 	if err == nil {
 		err = run(ctx, o)
 	}
@@ -50,38 +52,28 @@ func main() {
 	}
 }
 
-func parse(args []string) (*options, error) {
+func parseFlags(args []string) (*options, error) {
 	o := &options{}
-	fs := flag.NewFlagSet("bench", flag.ContinueOnError)
-	fs.StringVar(&o.binary, "binary", "bin/objstore", "the objstore binary to measure")
-	fs.StringVar(&o.dir, "dir", "bench-data", "folder for the clusters; each is removed when it was measured")
-	fs.StringVar(&o.out, "out", ".", "folder for bench.json and bench.md")
-	fs.IntVar(&o.basePort, "base-port", 9400, "first port of the clusters")
-	sizes := fs.String("sizes", "4KiB,128KiB,1MiB,10MiB,64MiB", "object sizes")
-	conc := fs.String("concurrency", "1,8,32", "numbers of connections")
-	ops := fs.String("ops", "put,get,head,delete,list", "operations")
-	tls := fs.String("tls", "off,on", "values of OBJ_SHARD_TLS")
-	fs.IntVar(&o.runs, "runs", 3, "runs of each cell, interleaved; the median is reported")
-	fs.DurationVar(&o.duration, "duration", 4*time.Second, "length of a run")
-	fs.IntVar(&o.listKeys, "list-keys", 100_000, "keys of the bucket that is listed")
-	if err := fs.Parse(args); err != nil {
+	fs := pflag.NewFlagSet("bench", pflag.ContinueOnError)
+	parse.Var(fs, &o.binary, "binary", "bin/objstore", parse.Path, "the objstore binary to measure")
+	parse.Var(fs, &o.dir, "dir", "bench-data", parse.Path, "folder for the clusters; each is removed when it was measured")
+	parse.Var(fs, &o.out, "out", ".", parse.Path, "folder for bench.json and bench.md")
+	parse.IntVar(fs, &o.basePort, "base-port", 9400, "first port of the clusters")
+	parse.Var(fs, &o.sizes, "sizes", "4KiB,128KiB,1MiB,10MiB,64MiB", parse.List(parse.Size), "object sizes")
+	parse.Var(fs, &o.conc, "concurrency", "1,8,32", parse.List(parse.IntIn(1, math.MaxInt32)), "numbers of connections")
+	parse.Var(fs, &o.ops, "ops", "put,get,head,delete,list", parse.List(parse.Choice("put", "get", "head", "delete", "list")), "operations")
+	parse.Var(fs, &o.tls, "tls", "off,on", parse.List(parse.Choice("on", "off")), "values of OBJ_SHARD_TLS")
+	parse.IntVar(fs, &o.runs, "runs", 3, "runs of each cell, interleaved; the median is reported")
+	parse.DurationVar(fs, &o.duration, "duration", 4*time.Second, "length of a run")
+	parse.IntVar(fs, &o.listKeys, "list-keys", 100_000, "keys of the bucket that is listed")
+	goFlags := flag.NewFlagSet("bench", flag.ContinueOnError) // accepts -name as well as --name
+	fs.VisitAll(func(f *pflag.Flag) { goFlags.Var(f.Value, f.Name, f.Usage) })
+	if err := goFlags.Parse(args); err != nil {
 		return nil, err
 	}
-	for _, s := range strings.Split(*sizes, ",") {
-		n, err := config.ParseSize(s)
-		if err != nil {
-			return nil, err
-		}
-		o.sizes = append(o.sizes, n)
+	if len(o.sizes) == 0 || len(o.conc) == 0 || len(o.tls) == 0 {
+		return nil, errors.New("-sizes, -concurrency and -tls each need at least one value")
 	}
-	for _, s := range strings.Split(*conc, ",") {
-		n, err := strconv.Atoi(s)
-		if err != nil || n < 1 {
-			return nil, fmt.Errorf("concurrency: read %q, expected a number", s)
-		}
-		o.conc = append(o.conc, n)
-	}
-	o.ops, o.tls = strings.Split(*ops, ","), strings.Split(*tls, ",")
 	if o.runs < 1 || o.duration <= 0 || o.listKeys < 1 {
 		return nil, fmt.Errorf("runs %d, duration %s, list-keys %d: expected more than 0", o.runs, o.duration, o.listKeys)
 	}

@@ -19,6 +19,7 @@ import (
 	"objstore/internal/fabric"
 	"objstore/internal/fabric/cli"
 	"objstore/internal/oerr"
+	"objstore/internal/parse"
 )
 
 func main() {
@@ -34,16 +35,20 @@ func main() {
 // nodes reaches the nodes of a running cluster.
 func nodes(ctx context.Context, endpoint, dir string) ([]string, fabric.Dialer, error) {
 	const op = "pfc-check"
-	w := &devcluster.Where{Credentials: devcluster.Credentials{AccessKey: os.Getenv("AWS_ACCESS_KEY_ID"), SecretKey: os.Getenv("AWS_SECRET_ACCESS_KEY"), Region: os.Getenv("AWS_REGION")}}
+	get := func(name string) string { return parse.Trim(os.Getenv(name)) }
+	w := &devcluster.Where{Credentials: devcluster.Credentials{AccessKey: get("AWS_ACCESS_KEY_ID"), SecretKey: os.Getenv("AWS_SECRET_ACCESS_KEY"), Region: get("AWS_REGION")}}
 	if dir != "" {
 		var err error
 		if w, err = devcluster.ReadWhere(dir); err != nil {
 			return nil, nil, oerr.E(op, oerr.InvalidArgument, err)
 		}
 	} else {
+		if _, err := parse.Secret(w.SecretKey); err != nil {
+			return nil, nil, oerr.Errorf(op, oerr.InvalidArgument, "AWS_SECRET_ACCESS_KEY: %w", err)
+		}
 		w.Admin = strings.Split(endpoint, ",")
 	}
-	c, err := admin.NewClient(w.Admin, w.AccessKey, w.SecretKey, cmp.Or(w.Region, config.Default().S3Region))
+	c, err := admin.NewClient(w.Admin, w.AccessKey, w.SecretKey, cmp.Or(w.Region, config.Default().Region()))
 	if err != nil {
 		return nil, nil, oerr.E(op, oerr.InvalidArgument, err)
 	}

@@ -9,11 +9,12 @@ import (
 	"github.com/spf13/cobra"
 
 	"objstore/internal/fabric"
+	"objstore/internal/parse"
 )
 
 // agentOptions are the flags of pfc-check agent.
 type agentOptions struct {
-	listen  string
+	listen  parse.Addr
 	keyFile string
 	newKey  string
 }
@@ -29,9 +30,9 @@ Only those who have the same key file are answered, over TLS. --new-key makes a 
 		Args: noArguments,
 		RunE: func(c *cobra.Command, _ []string) error { return runAgent(c.Context(), e, o) },
 	}
-	c.Flags().StringVar(&o.listen, "listen", ":"+strconv.Itoa(fabric.DefaultAgentPort), "`address` to listen on")
-	c.Flags().StringVar(&o.keyFile, "key-file", "", "`file` with the key")
-	c.Flags().StringVar(&o.newKey, "new-key", "", "write a new key into this `file`, which must not exist, and end")
+	parse.Var(c.Flags(), &o.listen, "listen", ":"+strconv.Itoa(fabric.DefaultAgentPort), parse.Listen(strconv.Itoa(fabric.DefaultAgentPort)), "`address` to listen on")
+	parse.Var(c.Flags(), &o.keyFile, "key-file", "", parse.Path, "`file` with the key")
+	parse.Var(c.Flags(), &o.newKey, "new-key", "", parse.Path, "write a new key into this `file`, which must not exist, and end")
 	return c
 }
 
@@ -57,7 +58,7 @@ func runAgent(ctx context.Context, e Env, o *agentOptions) error {
 	if err != nil {
 		return usage(err)
 	}
-	l, err := (&net.ListenConfig{}).Listen(ctx, "tcp", o.listen)
+	l, err := (&net.ListenConfig{}).Listen(ctx, "tcp", o.listen.HostPort())
 	if err != nil {
 		return usage(fmt.Errorf("--listen: %w", err))
 	}

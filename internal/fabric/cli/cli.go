@@ -13,6 +13,7 @@ import (
 	"objstore/internal/fabric/load"
 	"objstore/internal/machine"
 	"objstore/internal/oerr"
+	"objstore/internal/parse"
 )
 
 // Exit statuses beside those of verdicts (0 PASS, 1 WARN, 2 FAIL, 3 INCONCLUSIVE, 4 UNKNOWN).
@@ -94,7 +95,7 @@ is INCONCLUSIVE.`),
 		Args:          noArguments,
 		RunE:          func(c *cobra.Command, _ []string) error { return c.Help() },
 	}
-	c.SetFlagErrorFunc(func(_ *cobra.Command, err error) error { return usage(err) })
+	c.SetFlagErrorFunc(func(_ *cobra.Command, err error) error { return usage(parse.FlagError(err)) })
 	c.AddCommand(newHost(e), newCluster(e), newAgent(e), newWatch(e), newExplain(e))
 	return c
 }

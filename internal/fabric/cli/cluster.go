@@ -12,6 +12,7 @@ import (
 
 	"objstore/internal/fabric"
 	"objstore/internal/oerr"
+	"objstore/internal/parse"
 )
 
 // clusterOptions are the flags of pfc-check cluster.
@@ -24,7 +25,7 @@ type clusterOptions struct {
 	timeout  time.Duration
 	active   bool
 	duration time.Duration
-	chunk    int
+	chunk    int64
 	loads    bool // the load is described
 }
 
@@ -52,14 +53,15 @@ credential) or with the credential in --dir.`),
 	o.flags(c)
 	o.hostFlags(c)
 	f := c.Flags()
-	f.StringVar(&o.keyFile, "key-file", "", "`file` with the key of the agents")
-	f.StringVar(&o.endpoint, "endpoint", "", "`URL` of a running node's admin port, several with commas: ask nodes, not agents")
-	f.StringVar(&o.dir, "dir", "", "`folder` of a running server or dev cluster, which has the same and the credential")
-	f.DurationVar(&o.lldp, "lldp", defaultLLDP, "`time` that hosts listen for their switch; 0: not at all")
-	f.DurationVar(&o.timeout, "timeout", time.Minute, "`time` to wait for facts of the hosts")
-	f.BoolVar(&o.active, "active", false, "load the fabric: do not use it for anything else meanwhile")
-	f.DurationVar(&o.duration, "duration", 10*time.Second, "`time` of each phase of the load")
-	f.IntVar(&o.chunk, "chunk", fabric.DefaultChunk, "`bytes` of one transfer")
+	parse.Var(f, &o.keyFile, "key-file", "", parse.Path, "`file` with the key of the agents")
+	parse.Var(f, &o.endpoint, "endpoint", "", parse.Joined(parse.Endpoint("9001")), "`URL` of a running node's admin port, several with commas: ask nodes, not agents")
+	parse.Var(f, &o.dir, "dir", "", parse.Path, "`folder` of a running server or dev cluster, which has the same and the credential")
+	parse.DurationVar(f, &o.lldp, "lldp", defaultLLDP, "`time` that hosts listen for their switch; 0: not at all")
+	parse.DurationVar(f, &o.timeout, "timeout", time.Minute, "`time` to wait for facts of the hosts")
+	parse.BoolVar(f, &o.active, "active", false, "load the fabric: do not use it for anything else meanwhile")
+	parse.DurationVar(f, &o.duration, "duration", 10*time.Second, "`time` of each phase of the load")
+	parse.Var(f, &o.chunk, "chunk", parse.FormatSize(fabric.DefaultChunk), parse.OrGoLiteral(parse.SizeIn(fabric.MinChunk, fabric.MaxChunk, fabric.MinChunk)),
+		"`size` of one transfer, a power of two")
 	return c
 }
 
@@ -67,6 +69,13 @@ func runCluster(ctx context.Context, e Env, o *clusterOptions, hosts []string) e
 	opt, err := o.options()
 	if err != nil {
 		return err
+	}
+	readHost := parse.Name
+	if o.keyFile != "" {
+		readHost = parse.Peer
+	}
+	if hosts, err = parse.List(readHost)(strings.Join(hosts, ",")); err != nil {
+		return usage(fmt.Errorf("cluster: %w", err))
 	}
 	if err := o.validate(hosts); err != nil {
 		return usage(err)
@@ -107,7 +116,7 @@ func runCluster(ctx context.Context, e Env, o *clusterOptions, hosts []string) e
 
 // load is how the fabric is to be loaded.
 func (o *clusterOptions) load() fabric.ActiveOptions {
-	return fabric.ActiveOptions{Time: o.duration, Chunk: o.chunk}
+	return fabric.ActiveOptions{Time: o.duration, Chunk: int(o.chunk)}
 }
 
 // validate returns every problem of the flags and arguments at once.

@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"objstore/internal/fabric"
+	"objstore/internal/parse"
 )
 
 func newExplain(e Env) *cobra.Command {
@@ -21,7 +22,7 @@ func newExplain(e Env) *cobra.Command {
 			if len(args) == 0 {
 				return failed(listChecks(e))
 			}
-			check, err := fabric.Find(args[0])
+			check, err := fabric.Find(parse.Trim(args[0]))
 			if err != nil {
 				return usage(err)
 			}

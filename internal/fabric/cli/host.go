@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"objstore/internal/fabric"
+	"objstore/internal/parse"
 )
 
 // hostOptions are the flags of pfc-check host.
@@ -34,8 +35,8 @@ The OBJ_RDMA_ and OBJ_S3_RDMA settings in the environment are judged too: run it
 	}
 	o.flags(c)
 	o.hostFlags(c)
-	c.Flags().IntVar(&o.pid, "pid", 0, "judge the limits of this `process` (a running server) instead of this one's")
-	c.Flags().DurationVar(&o.lldp, "lldp", defaultLLDP, "`time` to listen for the switch's LLDP frames; 0: not at all")
+	parse.IntVar(c.Flags(), &o.pid, "pid", 0, "judge the limits of this `process` (a running server) instead of this one's")
+	parse.DurationVar(c.Flags(), &o.lldp, "lldp", defaultLLDP, "`time` to listen for the switch's LLDP frames; 0: not at all")
 	return c
 }
 

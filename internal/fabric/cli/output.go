@@ -15,6 +15,7 @@ import (
 
 	"objstore/internal/fabric"
 	"objstore/internal/oerr"
+	"objstore/internal/parse"
 )
 
 // judging are the flags that say what is expected and where the report goes.
@@ -33,20 +34,20 @@ type judging struct {
 // flags are those of every command that judges.
 func (j *judging) flags(c *cobra.Command) {
 	f := c.Flags()
-	f.BoolVar(&j.json, "json", false, "print JSON (docs/formats/pfc-check.schema.json)")
-	f.BoolVar(&j.all, "all", false, "list what passed too")
-	f.StringVar(&j.prometheus, "prometheus", "", "write the result into this `file` for a textfile collector as well")
-	f.IntVar(&j.priority, "priority", 0, "the only lossless `priority` that passes, 1 to 7; 0: any, as long as it is consistent")
-	f.IntVar(&j.dscp, "dscp", -1, "the only `DSCP` of RoCE that passes, 0 to 63; -1: any that leads to the lossless priority")
-	f.StringSliceVar(&j.devices, "devices", nil, "`devices` that objstore is to use, as in OBJ_RDMA_DEVICES; empty: that setting, or every active port")
-	f.StringSliceVar(&j.accept, "accept", nil, "`names` that do not count: CHECK covers all but FAIL, CHECK@HOST[/SUBJECT] covers one finding, FAIL included")
+	parse.BoolVar(f, &j.json, "json", false, "print JSON (docs/formats/pfc-check.schema.json)")
+	parse.BoolVar(f, &j.all, "all", false, "list what passed too")
+	parse.Var(f, &j.prometheus, "prometheus", "", parse.Path, "write the result into this `file` for a textfile collector as well")
+	parse.IntVar(f, &j.priority, "priority", 0, "the only lossless `priority` that passes, 1 to 7; 0: any, as long as it is consistent")
+	parse.IntVar(f, &j.dscp, "dscp", -1, "the only `DSCP` of RoCE that passes, 0 to 63; -1: any that leads to the lossless priority")
+	parse.RepeatedVar(f, &j.devices, "devices", parse.Name, "`devices` that objstore is to use, as in OBJ_RDMA_DEVICES; empty: that setting, or every active port")
+	parse.RepeatedVar(f, &j.accept, "accept", parse.Name, "`names` that do not count: CHECK covers all but FAIL, CHECK@HOST[/SUBJECT] covers one finding, FAIL included")
 }
 
 // hostFlags are those of the commands that judge whole hosts.
 func (j *judging) hostFlags(c *cobra.Command) {
 	f := c.Flags()
-	f.StringVar(&j.state, "state", "", "keep the result in this `folder`, as pfc-check.json")
-	f.Int64Var(&j.pool, "pool", 0, "`bytes` of registered memory for each rail, which the limits have to hold; 0: what a node on each host would choose")
+	parse.Var(f, &j.state, "state", "", parse.Path, "keep the result in this `folder`, as pfc-check.json")
+	parse.Var(f, &j.pool, "pool", "0", parse.OrAuto(0, parse.OrGoLiteral(parse.Size)), "`size` of registered memory for each rail, which the limits have to hold; 0: what a node on each host would choose")
 }
 
 func (j *judging) options() (fabric.Options, error) {
@@ -67,16 +68,14 @@ func (j *judging) options() (fabric.Options, error) {
 		}
 		j.accept[i] = name
 	}
-	devices := make([]string, len(j.devices))
-	for i, d := range j.devices {
-		devices[i] = strings.TrimSpace(d)
-		name, address, at := strings.Cut(devices[i], "@")
+	for _, d := range j.devices {
+		name, address, at := strings.Cut(d, "@")
 		if _, err := netip.ParseAddr(address); name == "" || at && err != nil {
 			problems = append(problems, fmt.Errorf("--devices: read %q, expected device[:port][@address]", d))
 		}
 	}
 	slices.Sort(j.accept)
-	return fabric.Options{Priority: j.priority, DSCP: j.dscp, Pool: j.pool, Devices: devices, Accept: slices.Compact(j.accept)}, usage(errors.Join(problems...))
+	return fabric.Options{Priority: j.priority, DSCP: j.dscp, Pool: j.pool, Devices: j.devices, Accept: slices.Compact(j.accept)}, usage(errors.Join(problems...))
 }
 
 // writable looks, before a test that may take long, whether the folders are there that the result is to go to.

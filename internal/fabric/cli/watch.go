@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"objstore/internal/fabric"
+	"objstore/internal/parse"
 )
 
 // watchOptions are the flags of pfc-check watch.
@@ -31,8 +32,8 @@ worst sample.`),
 		RunE: func(c *cobra.Command, _ []string) error { return runWatch(c.Context(), e, o) },
 	}
 	o.flags(c)
-	c.Flags().DurationVar(&o.interval, "interval", 10*time.Second, "`time` between samples, at least 1s")
-	c.Flags().IntVar(&o.count, "count", 0, "`number` of samples to judge; 0: until stopped")
+	parse.DurationVar(c.Flags(), &o.interval, "interval", 10*time.Second, "`time` between samples, at least 1s")
+	parse.IntVar(c.Flags(), &o.count, "count", 0, "`number` of samples to judge; 0: until stopped")
 	return c
 }
 
