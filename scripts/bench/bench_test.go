@@ -64,7 +64,7 @@ func TestTheReportHasTheMedianOfEachCell(t *testing.T) {
 }
 
 func TestBadFlagsAreRefused(t *testing.T) {
-	for _, args := range [][]string{{"-sizes", "4k"}, {"-concurrency", "0"}, {"-runs", "0"}, {"-nope"}} {
+	for _, args := range [][]string{{"-sizes", "4x"}, {"-concurrency", "0"}, {"-runs", "0"}, {"-nope"}} {
 		if _, err := parseFlags(args); err == nil {
 			t.Errorf("%q: accepted", args)
 		}

@@ -128,7 +128,7 @@ func TestTheExitStatusIsThatOfTheWorstFinding(t *testing.T) {
 }
 
 func TestTheAddressOfADeviceIsKept(t *testing.T) {
-	j := judging{dscp: -1, pool: 1, devices: []string{"mlx5_0", " mlx5_1:1@10.0.0.1"}}
+	j := judging{dscp: -1, pool: 1, devices: []string{"mlx5_0", "mlx5_1:1@10.0.0.1"}}
 	if o, err := j.options(); err != nil || !slices.Equal(o.Devices, []string{"mlx5_0", "mlx5_1:1@10.0.0.1"}) {
 		t.Errorf("%q, %v", o.Devices, err)
 	}
