@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"objstore/internal/oerr"
 	"objstore/object"
 	"objstore/s3/apierr"
 )
@@ -33,7 +34,7 @@ func listBuckets(q *request) error {
 	slices.SortFunc(all, func(a, b object.BucketInfo) int { return strings.Compare(a.Name, b.Name) })
 	next := ""
 	for _, b := range all {
-		if !strings.HasPrefix(b.Name, prefix) || b.Name <= after && after != "" || region != "" && region != q.h.cfg.Region {
+		if !strings.HasPrefix(b.Name, prefix) || b.Name <= after && after != "" || region != "" && !strings.EqualFold(region, q.h.cfg.Region) {
 			continue
 		}
 		if len(page) == limit {
@@ -76,10 +77,16 @@ func createBucket(q *request) error {
 	for _, o := range in.Other {
 		return apierr.Errorf(apierr.NotImplemented, "%s in CreateBucketConfiguration is not implemented.", printable(o.XMLName.Local))
 	}
-	if in.Location != "" && in.Location != q.h.cfg.Region {
-		return apierr.Errorf(apierr.IllegalLocationConstraint, "The %s location constraint is incompatible for the region specific endpoint this request was sent to.", printable(in.Location))
+	otherRegion := in.Location != "" && !strings.EqualFold(in.Location, q.h.cfg.Region)
+	if otherRegion && !q.h.cfg.AnyRegion {
+		return apierr.Errorf(apierr.IllegalLocationConstraint, "The %s location constraint is incompatible for the region specific endpoint this request was sent to.", printable(in.Location)).
+			With("Region", q.h.cfg.Region)
 	}
-	if err := q.h.deps.Buckets.CreateBucket(q.ctx(), q.bucket, q.h.cfg.OwnerID); err != nil {
+	err := q.h.deps.Buckets.CreateBucket(q.ctx(), q.bucket, q.h.cfg.OwnerID)
+	if oerr.Is(err, oerr.BucketExists) && q.h.cfg.Region == DefaultRegion && !otherRegion {
+		err = nil // S3 lets the owner create a bucket again in us-east-1 only, and one account owns all buckets
+	}
+	if err != nil {
 		return err
 	}
 	q.w.set("Location", "/"+q.bucket)

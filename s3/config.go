@@ -50,6 +50,10 @@ type Config struct {
 	// A client that moves no byte for this long is dropped, and one whose body has moved slower than 4 KiB/s on average
 	// after this long. 0 is DefaultIdleTimeout.
 	IdleTimeout time.Duration
+
+	AnyRegion bool // accept every signing region and location constraint; Region is still the one reported
+	SigV2     bool // accept Signature Version 2, except for RDMA
+	RelaxedV4 bool // see auth.Config.RelaxedV4
 }
 
 // Validate names every problem at once.

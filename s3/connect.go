@@ -22,8 +22,11 @@ func (q *request) connectRDMA(path, raw string) error {
 	if q.query, err = auth.ParseQuery(raw); err != nil {
 		return err
 	}
-	if q.grant, err = q.h.auth.Verify(q.ctx(), q.r, path, q.query); err != nil {
+	if err := q.authenticate(path); err != nil {
 		return err
+	}
+	if q.grant.SigV2 {
+		return apierr.Errorf(apierr.InvalidRequest, "RDMA requires Signature Version 4 (AWS4-HMAC-SHA256).")
 	}
 	body, err := q.connectBody()
 	if err != nil {

@@ -51,6 +51,9 @@ func (q *request) fail(err error) {
 	}
 	for _, f := range e.Fields {
 		x.elem(f.Name, f.Value)
+		if f.Name == "Region" { // SDKs sign again for this region, and the answer to a HEAD has no body
+			q.w.set("X-Amz-Bucket-Region", f.Value)
+		}
 	}
 	path, _ := wirePath(q.r)
 	x.elem("Resource", path)

@@ -31,7 +31,8 @@ type Handler struct {
 	now    func() time.Time
 	told   atomic.Int64 // when a failed check was last logged, Unix nanoseconds
 
-	rdmaQueue chan struct{} // one for each RDMA transfer that runs or waits
+	rdmaQueue      chan struct{} // one for each RDMA transfer that runs or waits
+	bufferedBodies chan struct{} // one for each request whose body hashBody holds
 }
 
 // New makes the handler of the S3 port.
@@ -46,13 +47,15 @@ func New(cfg Config, deps Deps) (http.Handler, error) {
 	if deps.Now == nil {
 		deps.Now = time.Now
 	}
-	v, err := auth.New(auth.Config{Region: cfg.Region, Lookup: deps.Credentials, Now: deps.Now})
+	v, err := auth.New(auth.Config{Region: cfg.Region, Lookup: deps.Credentials, Now: deps.Now,
+		AnyRegion: cfg.AnyRegion, SigV2: cfg.SigV2, RelaxedV4: cfg.RelaxedV4})
 	if err != nil {
 		return nil, err
 	}
 	h := &Handler{cfg: cfg, deps: deps, auth: v, routes: newRouter(operations()), now: deps.Now,
 		rdma:  rdma.NewGate(cfg.RDMA, deps.RDMA, deps.ObserveRDMA),
-		slots: make(chan struct{}, cfg.MaxRequests), rdmaQueue: make(chan struct{}, rdmaQueueLimit(cfg.MaxRequests))}
+		slots: make(chan struct{}, cfg.MaxRequests), rdmaQueue: make(chan struct{}, rdmaQueueLimit(cfg.MaxRequests)),
+		bufferedBodies: make(chan struct{}, bufferedBodyLimit(cfg.MaxRequests))}
 	// One catch-all. Without SkipClean and UseEncodedPath keys with "//", ".." or "%2F" would be redirected or changed.
 	m := mux.NewRouter().SkipClean(true).UseEncodedPath()
 	m.PathPrefix("/").HandlerFunc(h.serve)
@@ -74,6 +77,8 @@ type request struct {
 	body  *bodyReader // nil until a handler opens the body
 	rdma  overRDMA
 	err   error // what went wrong, for the log
+
+	buffered bool // it has a place in Handler.bufferedBodies
 }
 
 func (q *request) ctx() context.Context { return q.r.Context() }
@@ -98,6 +103,9 @@ func (h *Handler) serve(w http.ResponseWriter, r *http.Request) {
 		h.serveHealth(w, r, path)
 		return
 	}
+	if h.serveMinIOHealth(w, r, path, raw) {
+		return
+	}
 	q := &request{h: h, r: r, id: requestID(), start: h.now()}
 	q.w = newResponseWriter(w, h.cfg.IdleTimeout)
 	header := w.Header()
@@ -105,6 +113,7 @@ func (h *Handler) serve(w http.ResponseWriter, r *http.Request) {
 	header["X-Amz-Id-2"] = []string{h.cfg.HostID}
 	header["Server"] = serverHeader
 	defer q.finish()
+	defer q.releaseBody()
 	select {
 	case h.slots <- struct{}{}:
 	default:
@@ -148,7 +157,7 @@ func (q *request) run(path, raw string) error {
 	if q.op != nil && q.op.name == "PostObject" && q.r.Header["Authorization"] == nil {
 		return q.notBuilt() // its credential is in the form, which is not read
 	}
-	if q.grant, err = q.h.auth.Verify(q.ctx(), q.r, path, q.query); err != nil {
+	if err := q.authenticate(path); err != nil {
 		return err
 	}
 	if q.grant.Presigned {
@@ -173,6 +182,9 @@ func (q *request) run(path, raw string) error {
 		return err
 	}
 	if err := q.checkHeaders(); err != nil {
+		return err
+	}
+	if err := q.checkV2Operation(); err != nil {
 		return err
 	}
 	if !q.op.body {

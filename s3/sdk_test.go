@@ -135,7 +135,7 @@ func TestAWSSDKBucketLife(t *testing.T) {
 	if _, err := c.CreateBucket(ctx, &awss3.CreateBucketInput{Bucket: aws.String("second")}); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := c.CreateBucket(ctx, &awss3.CreateBucketInput{Bucket: aws.String("second")}); apiCode(err) != "BucketAlreadyOwnedByYou" {
+	if _, err := c.CreateBucket(ctx, &awss3.CreateBucketInput{Bucket: aws.String("second")}); err != nil {
 		t.Errorf("a second CreateBucket: %v", err)
 	}
 	if _, err := c.CreateBucket(ctx, &awss3.CreateBucketInput{Bucket: aws.String("third"), CreateBucketConfiguration: &types.CreateBucketConfiguration{LocationConstraint: "eu-west-1"}}); apiCode(err) != "IllegalLocationConstraintException" {

@@ -174,6 +174,11 @@ func (c *claim) canonical(p []byte, r *http.Request, path string, q Query, paylo
 	p = appendPath(p, path, normal)
 	p = append(p, '\n')
 	p = appendQuery(p, q, c.presigned)
+	return c.appendSigned(p, r, payload)
+}
+
+// appendSigned appends the part of the canonical request that follows the query.
+func (c *claim) appendSigned(p []byte, r *http.Request, payload string) ([]byte, int) {
 	p = append(p, '\n')
 	p, found := appendHeaders(p, r, c.signed)
 	p = append(p, '\n')

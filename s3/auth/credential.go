@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"objstore/s3/apierr"
+	"objstore/s3/internal/httpdate"
 )
 
 const (
@@ -14,6 +15,7 @@ const (
 	isoFormat   = "20060102T150405Z"
 	service     = "s3"
 	terminator  = "aws4_request"
+	maxRegion   = 64 // bytes
 
 	// MaxExpires is the longest life of a presigned request.
 	MaxExpires = 7 * 24 * time.Hour
@@ -24,10 +26,12 @@ const (
 // claim is what a request says about itself, not yet believed.
 type claim struct {
 	presigned bool
+	relaxed   bool // Config.RelaxedV4 applies
 	accessKey string
-	day       string   // of the credential's scope
+	day       string // of the credential's scope
+	region    string
 	scope     string   // day/region/service/aws4_request
-	signed    []string // strictly ascending lower-case names
+	signed    []string // distinct lower-case names
 	signedRaw string
 	signature string
 	iso       string // the request's time as it was signed
@@ -35,7 +39,7 @@ type claim struct {
 	expires   time.Duration // presigned only
 }
 
-// scopeOf splits AK/day/region/service/aws4_request from the right.
+// scopeOf splits AK/day/region/service/aws4_request from the right. An empty region accepts any.
 func (c *claim) setCredential(cred, region string, code apierr.Code) error {
 	rest := cred
 	var part [4]string
@@ -51,14 +55,16 @@ func (c *claim) setCredential(cred, region string, code apierr.Code) error {
 		return apierr.Errorf(code, "the Credential has no usable access key")
 	case len(part[0]) != 8:
 		return apierr.Errorf(code, "incorrect date format in the Credential; expecting \"yyyyMMdd\"")
-	case part[1] != region:
+	case region == "" && len(part[1]) > maxRegion:
+		return apierr.Errorf(code, "the region in the Credential is longer than %d bytes", maxRegion)
+	case region != "" && part[1] != region:
 		return apierr.Errorf(code, "the region '%s' is wrong; expecting '%s'", part[1], region).With("Region", region)
 	case part[2] != service:
 		return apierr.Errorf(code, "incorrect service in the Credential; expecting \"s3\"")
 	case part[3] != terminator:
 		return apierr.Errorf(code, "incorrect terminal in the Credential; expecting \"aws4_request\"")
 	}
-	c.accessKey, c.day, c.scope = rest, part[0], cred[len(rest)+1:]
+	c.accessKey, c.day, c.region, c.scope = rest, part[0], part[1], cred[len(rest)+1:]
 	return nil
 }
 
@@ -67,8 +73,11 @@ func (c *claim) setSigned(raw string, code apierr.Code) error {
 	c.signedRaw = raw
 	c.signed = make([]string, 0, strings.Count(raw, ";")+1)
 	host, last := false, ""
+	byName, byLine := true, true // curl 7.88 sorts "name:value" lines, which puts "a-b" before "a"
 	for name := range strings.SplitSeq(raw, ";") {
-		if name <= last || !isLowerToken(name) {
+		byName = byName && name > last
+		byLine = byLine && (last == "" || name+":" > last+":")
+		if !byName && !byLine || !isLowerToken(name) {
 			return apierr.Errorf(code, "SignedHeaders must be lower-case names in ascending order, each once")
 		}
 		last = name
@@ -95,7 +104,11 @@ func isLowerToken(s string) bool {
 func (c *claim) setTime(iso string, code apierr.Code) error {
 	at, err := time.Parse(isoFormat, iso)
 	if err != nil {
-		return apierr.Errorf(code, "the date must be in ISO 8601 basic format, for example 20130524T000000Z")
+		var ok bool
+		if at, ok = httpdate.Parse(iso); !ok {
+			return apierr.Errorf(code, "the date must be in ISO 8601 basic format, for example 20130524T000000Z")
+		}
+		iso = at.Format(isoFormat) // the string to sign has this format, whatever the header has
 	}
 	c.iso, c.at = iso, at
 	if c.day != iso[:8] {
@@ -115,8 +128,6 @@ func parseHeader(v, region string) (*claim, error) {
 	case algorithm:
 	case algorithm4A:
 		return nil, apierr.Errorf(apierr.NotImplemented, "%s (Signature Version 4A) is not implemented", algorithm4A)
-	case "AWS": // Signature Version 2
-		return nil, apierr.Errorf(apierr.InvalidRequest, "The authorization mechanism you have provided (Signature Version 2) is not supported. Please use AWS4-HMAC-SHA256.")
 	default:
 		return nil, apierr.Errorf(apierr.InvalidArgument, "Unsupported Authorization Type")
 	}

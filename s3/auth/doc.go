@@ -1,6 +1,6 @@
 // Package auth verifies AWS Signature Version 4: in the Authorization header, in a presigned query, and in every
 // streaming form of a signed body. One gate stands before all handlers: a request that Verify does not grant reaches
-// none of them, and what Verify does not know it refuses.
+// none of them, and what Verify does not know it refuses. Signature Version 2 is optional.
 //
 // It must not import the engine or the handlers; it knows requests, keys and clocks. A Verifier is safe for concurrent
 // use; a Grant and a ChunkReader belong to one request.
@@ -13,5 +13,8 @@
 //	canonical.go  the canonical request
 //	key.go        derived signing keys and their bounded cache
 //	verify.go     the gate
+//	scheme.go     which signature version a request uses
+//	payload.go    requests without x-amz-content-sha256
+//	sigv2.go      Signature Version 2; sigv2_canonical.go builds its string to sign
 //	chunk.go      aws-chunked bodies
 package auth

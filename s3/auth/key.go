@@ -11,38 +11,41 @@ import (
 // maxKeys bounds the cache of signing keys; when it is full it starts anew (a key costs four HMACs to derive).
 const maxKeys = 1024
 
-type keyID struct{ accessKey, day string }
+type keyID struct{ accessKey, day, region string }
 
 type derived struct {
 	secret string
 	key    [32]byte
 }
 
-// keyCache remembers derived signing keys by access key and day; region and service are fixed. It is only asked
+// keyCache remembers derived signing keys by access key, day and region. It is only asked
 // with a secret that was looked up for this request, so a revoked or changed secret is never served from it.
 type keyCache struct {
-	region string
-	mu     struct {
+	mu struct {
 		sync.Mutex
 		keys map[keyID]derived
 	}
 }
 
-func (k *keyCache) get(accessKey, secret, day string) [32]byte {
+// get returns the signing key and whether it came from the cache. It stores nothing.
+func (k *keyCache) get(id keyID, secret string) ([32]byte, bool) {
 	k.mu.Lock()
-	d, ok := k.mu.keys[keyID{accessKey, day}]
+	d, ok := k.mu.keys[id]
 	k.mu.Unlock()
 	if ok && d.secret == secret {
-		return d.key
+		return d.key, true
 	}
-	key := SigningKey(secret, day, k.region)
+	return SigningKey(secret, id.day, id.region), false
+}
+
+// put stores a key. Call it only after a signature matched, or anyone could evict keys by inventing regions.
+func (k *keyCache) put(id keyID, secret string, key [32]byte) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if k.mu.keys == nil || len(k.mu.keys) >= maxKeys {
 		k.mu.keys = make(map[keyID]derived)
 	}
-	k.mu.keys[keyID{strings.Clone(accessKey), strings.Clone(day)}] = derived{secret, key}
-	return key
+	k.mu.keys[keyID{strings.Clone(id.accessKey), strings.Clone(id.day), strings.Clone(id.region)}] = derived{secret, key}
 }
 
 // SigningKey derives the key that signs requests of one day in one region.

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"objstore/s3/apierr"
+	"objstore/s3/internal/httpdate"
 )
 
 // MaxSkew is how far a request's time may be from the server's, either way.
@@ -26,14 +27,20 @@ type Config struct {
 	Region string
 	Lookup Lookup
 	Now    func() time.Time // the clock; nil is time.Now
+
+	AnyRegion bool // accept signatures for every region, not only Region
+	SigV2     bool // accept Signature Version 2; see Grant.SigV2
+	RelaxedV4 bool // accept what curl 7.88 signs: no x-amz-content-sha256, and the query as sent instead of sorted
 }
 
 // Verifier checks signatures. It is safe for concurrent use.
 type Verifier struct {
-	region string
+	region string // "" accepts any
 	lookup Lookup
 	now    func() time.Time
 	keys   keyCache
+
+	sigV2, relaxedV4 bool
 }
 
 // New makes a Verifier.
@@ -44,7 +51,10 @@ func New(cfg Config) (*Verifier, error) {
 	if cfg.Now == nil {
 		cfg.Now = time.Now
 	}
-	return &Verifier{region: cfg.Region, lookup: cfg.Lookup, now: cfg.Now, keys: keyCache{region: cfg.Region}}, nil
+	if cfg.AnyRegion {
+		cfg.Region = ""
+	}
+	return &Verifier{region: cfg.Region, lookup: cfg.Lookup, now: cfg.Now, sigV2: cfg.SigV2, relaxedV4: cfg.RelaxedV4}, nil
 }
 
 // Grant says that a request is authentic, and how its body is protected.
@@ -53,28 +63,67 @@ type Grant struct {
 	Presigned bool
 	Mode      Mode
 	SHA256    [32]byte // of the body, when Mode is Literal
+	// SigV2 is set for Signature Version 2. Of the query, it covers only the x-amz-* parameters and those that
+	// IsV2Subresource lists. It does not cover Host.
+	SigV2 bool
 
 	key       [32]byte
 	iso       string
 	scope     string
 	signature [64]byte // seed of the chunk signatures
 	claim     *claim
+	v2        *v2Signed
 }
 
-// Signed reports whether the signature covers a header. Verify guarantees this only for Host and the x-amz-* headers.
+// Signed reports whether the signature covers a header. Verify guarantees this only for the x-amz-* headers and, in V4, Host.
 func (g *Grant) Signed(header string) bool {
+	if g.v2 != nil {
+		_, ok := g.v2.headers[strings.ToLower(header)]
+		return ok
+	}
 	return g.claim != nil && slices.ContainsFunc(g.claim.signed, func(name string) bool { return strings.EqualFold(name, header) })
 }
 
 // Verify checks a request. path is the path as it is on the wire, q its parsed query. Every error is an *apierr.Error.
 func (v *Verifier) Verify(ctx context.Context, r *http.Request, path string, q Query) (*Grant, error) {
-	c, payload, err := v.claim(r, q)
+	return v.VerifyRequest(ctx, &Request{HTTP: r, Path: path, Query: q})
+}
+
+// Request is the input of VerifyRequest.
+type Request struct {
+	HTTP          *http.Request
+	Path          string // as on the wire
+	Query         Query
+	VirtualBucket string // the bucket that Host names; "" in path style
+	// HashBody returns the SHA-256 of a body of 1 to MaxHashedBody bytes that came without x-amz-content-sha256. It is
+	// called at most once, before the sender is authenticated. If it is nil, such a request is refused.
+	HashBody func() ([sha256.Size]byte, error)
+}
+
+// VerifyRequest is Verify with the further input that Config.SigV2 and Config.RelaxedV4 need.
+func (v *Verifier) VerifyRequest(ctx context.Context, r *Request) (*Grant, error) {
+	s, err := schemeOf(r.HTTP.Header, r.Query)
+	switch {
+	case err != nil:
+		return nil, err
+	case s == v4Header || s == v4Query:
+		return v.verifyV4(ctx, r, s == v4Query)
+	case !v.sigV2:
+		return nil, v2Disabled()
+	}
+	return v.verifyV2(ctx, r, s == v2Query)
+}
+
+func (v *Verifier) verifyV4(ctx context.Context, r *Request, presigned bool) (*Grant, error) {
+	c, payload, err := v.claim(r.HTTP, r.Query, presigned)
 	if err != nil {
 		return nil, err
 	}
 	g := &Grant{AccessKey: c.accessKey, Presigned: c.presigned, iso: c.iso, scope: c.scope, claim: c}
-	if g.Mode, g.SHA256, err = ParseMode(payload); err != nil {
-		return nil, err
+	if payload != "" {
+		if g.Mode, g.SHA256, err = ParseMode(payload); err != nil {
+			return nil, err
+		}
 	}
 	if c.presigned && g.Mode.Streaming() {
 		return nil, apierr.Errorf(apierr.InvalidRequest, "a presigned request cannot have x-amz-content-sha256 %s", payload)
@@ -82,29 +131,38 @@ func (v *Verifier) Verify(ctx context.Context, r *http.Request, path string, q Q
 	if err := c.fresh(v.now()); err != nil {
 		return nil, err
 	}
-	secret, ok, err := v.lookup(ctx, c.accessKey)
+	secret, err := v.secret(ctx, c.accessKey)
+	if err != nil {
+		return nil, err
+	}
+	id := keyID{c.accessKey, c.day, c.region}
+	var cached bool
+	g.key, cached = v.keys.get(id, secret)
+	if payload != "" {
+		err = c.check(g, r, payload)
+	} else if payload, err = c.inferPayload(g, r); err == nil {
+		g.Mode, g.SHA256, err = ParseMode(payload)
+	}
+	if err == nil && !cached {
+		v.keys.put(id, secret, g.key)
+	}
+	return g, err
+}
+
+func (v *Verifier) secret(ctx context.Context, accessKey string) (string, error) {
+	secret, ok, err := v.lookup(ctx, accessKey)
 	switch {
 	case err != nil:
-		return nil, &apierr.Error{Code: apierr.ServiceUnavailable, Err: err}
+		return "", &apierr.Error{Code: apierr.ServiceUnavailable, Err: err}
 	case !ok || secret == "":
-		return nil, apierr.New(apierr.InvalidAccessKeyID).With("AWSAccessKeyId", c.accessKey)
+		return "", apierr.New(apierr.InvalidAccessKeyID).With("AWSAccessKeyId", accessKey)
 	}
-	g.key = v.keys.get(c.accessKey, secret, c.day)
-	return g, c.check(g, r, path, q, payload)
+	return secret, nil
 }
 
 // claim reads what the request says of itself, from the header or from the query, never from both.
-func (v *Verifier) claim(r *http.Request, q Query) (*claim, string, error) {
-	header := r.Header["Authorization"]
-	query := q.Has("X-Amz-Algorithm") || q.Has("X-Amz-Credential") || q.Has("X-Amz-Signature")
-	v2 := q.Has("Signature") || q.Has("AWSAccessKeyId")
+func (v *Verifier) claim(r *http.Request, q Query, query bool) (*claim, string, error) {
 	switch {
-	case len(header) > 1 || len(header) == 1 && (query || v2) || query && v2:
-		return nil, "", apierr.Errorf(apierr.InvalidArgument, "Only one auth mechanism allowed; only the X-Amz-Algorithm query parameter, Signature query string parameter or the Authorization header should be specified")
-	case v2:
-		return nil, "", apierr.Errorf(apierr.InvalidRequest, "The authorization mechanism you have provided (Signature Version 2) is not supported. Please use AWS4-HMAC-SHA256.")
-	case len(header) == 0 && !query:
-		return nil, "", apierr.New(apierr.AccessDenied)
 	case r.Header["X-Amz-Security-Token"] != nil || q.Has("X-Amz-Security-Token"):
 		return nil, "", apierr.New(apierr.InvalidToken)
 	case len(r.Header["X-Amz-Content-Sha256"]) > 1 || len(r.Header["X-Amz-Date"]) > 1:
@@ -113,12 +171,13 @@ func (v *Verifier) claim(r *http.Request, q Query) (*claim, string, error) {
 		c, err := parseQuery(q, v.region)
 		return c, presignedPayload(r, q), err
 	}
-	c, err := parseHeader(header[0], v.region)
+	c, err := parseHeader(r.Header.Get("Authorization"), v.region)
 	if err != nil {
 		return nil, "", err
 	}
 	payload := r.Header.Get("X-Amz-Content-Sha256")
-	if payload == "" {
+	c.relaxed = v.relaxedV4
+	if payload == "" && !c.relaxed {
 		return nil, "", apierr.Errorf(apierr.InvalidRequest, "Missing required header for this request: x-amz-content-sha256")
 	}
 	iso, err := headerTime(r.Header)
@@ -147,9 +206,9 @@ func headerTime(h http.Header) (string, error) {
 	if v := h.Get("X-Amz-Date"); v != "" {
 		return v, nil
 	}
-	at, err := http.ParseTime(h.Get("Date"))
-	if err != nil {
-		return "", apierr.Errorf(apierr.AccessDenied, "AWS authentication requires a valid Date or x-amz-date header")
+	at, ok := httpdate.Parse(h.Get("Date"))
+	if !ok {
+		return "", missingDate()
 	}
 	return at.UTC().Format(isoFormat), nil
 }
@@ -162,14 +221,26 @@ func (c *claim) fresh(now time.Time) error {
 			return apierr.Errorf(apierr.AccessDenied, "Request is not valid yet").
 				With("X-Amz-Date", c.iso).With("ServerTime", now.UTC().Format(time.RFC3339))
 		case now.After(c.at.Add(c.expires)):
-			return apierr.Errorf(apierr.AccessDenied, "Request has expired").
-				With("Expires", c.at.Add(c.expires).Format(time.RFC3339)).With("ServerTime", now.UTC().Format(time.RFC3339))
+			return expired(c.at.Add(c.expires), now)
 		}
 		return nil
 	}
-	if d := now.Sub(c.at); d > MaxSkew || d < -MaxSkew {
+	return checkSkew(c.at, now)
+}
+
+func missingDate() error {
+	return apierr.Errorf(apierr.AccessDenied, "AWS authentication requires a valid Date or x-amz-date header")
+}
+
+func expired(at, now time.Time) error {
+	return apierr.Errorf(apierr.AccessDenied, "Request has expired").
+		With("Expires", at.UTC().Format(time.RFC3339)).With("ServerTime", now.UTC().Format(time.RFC3339))
+}
+
+func checkSkew(at, now time.Time) error {
+	if d := now.Sub(at); d > MaxSkew || d < -MaxSkew {
 		return apierr.New(apierr.RequestTimeTooSkewed).
-			With("RequestTime", c.iso).With("ServerTime", now.UTC().Format(time.RFC3339)).
+			With("RequestTime", at.Format(isoFormat)).With("ServerTime", now.UTC().Format(time.RFC3339)).
 			With("MaxAllowedSkewMilliseconds", "900000")
 	}
 	return nil
@@ -177,7 +248,8 @@ func (c *claim) fresh(now time.Time) error {
 
 // check compares the signature, over the path as it came and, if that differs, over its normal form. Both name the
 // same key, so trying two grants nothing that one would not.
-func (c *claim) check(g *Grant, r *http.Request, path string, q Query, payload string) error {
+func (c *claim) check(g *Grant, req *Request, payload string) error {
+	r, path, q := req.HTTP, req.Path, req.Query
 	buf := scratch.Get().(*[]byte)
 	defer func() {
 		if cap(*buf) <= maxScratch {
@@ -198,8 +270,18 @@ func (c *claim) check(g *Grant, r *http.Request, path string, q Query, payload s
 			return nil
 		}
 	}
-	return apierr.New(apierr.SignatureDoesNotMatch).With("AWSAccessKeyId", c.accessKey).
-		With("SignatureProvided", c.signature)
+	// The raw query determines the parsed one, so a signature over it covers every parameter.
+	if c.relaxed && len(q) > 0 {
+		raw, _ := c.appendSigned(append((*buf)[:0], r.Method+"\n"+path+"\n"+r.URL.RawQuery...), r, payload)
+		if g.matches(raw, c.signature) {
+			return nil
+		}
+	}
+	return signatureMismatch(c.accessKey, c.signature)
+}
+
+func signatureMismatch(accessKey, signature string) *apierr.Error {
+	return apierr.New(apierr.SignatureDoesNotMatch).With("AWSAccessKeyId", accessKey).With("SignatureProvided", signature)
 }
 
 func (g *Grant) matches(canonical []byte, signature string) bool {
@@ -218,7 +300,7 @@ func (g *Grant) matches(canonical []byte, signature string) bool {
 // IsAuthParam reports whether a query parameter belongs to the presigned credential, so that no handler sees it.
 func IsAuthParam(name string) bool {
 	if !strings.HasPrefix(name, "X-Amz-") {
-		return false
+		return slices.Contains(v2Params[:], name)
 	}
 	switch name {
 	case "X-Amz-Security-Token", "X-Amz-Content-Sha256":

@@ -303,9 +303,9 @@ func TestAChangedSecretIsNotServedFromTheKeyCache(t *testing.T) {
 }
 
 func TestTheKeyCacheIsBounded(t *testing.T) {
-	k := keyCache{region: "r"}
+	var k keyCache
 	for i := range 3 * maxKeys {
-		k.get(fmt.Sprint(i), "s", "20130524")
+		k.put(keyID{"key", "20130524", fmt.Sprint(i)}, "s", [32]byte{})
 	}
 	if n := len(k.mu.keys); n > maxKeys {
 		t.Errorf("the cache holds %d keys, the limit is %d", n, maxKeys)

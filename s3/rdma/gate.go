@@ -30,6 +30,7 @@ const (
 	ReasonToken          = "token"
 	ReasonSize           = "size"     // a PUT of no bytes
 	ReasonUnsigned       = "unsigned" // the signature does not cover HeaderInfo
+	ReasonSigV2          = "sigv2"    // the request has a Version 2 signature
 	ReasonRequests       = "requests" // overload: the node's request limit is reached
 	ReasonBuffers        = "buffers"  // overload: the object engine has no capacity
 	ReasonQueue          = "queue"    // overload: the limit of RDMA transfers is reached
@@ -76,6 +77,7 @@ type Request struct {
 	Began     time.Time
 
 	InfoSigned bool // the signature covers HeaderInfo
+	SigV2      bool // the request has a Version 2 signature, which is declined
 }
 
 // TokenHeader returns the lower-case name of the header that carries the request's token.
@@ -115,7 +117,7 @@ func (g *Gate) DeclineOK() bool { return g.cfg.DeclineOK }
 func (g *Gate) judge(ctx context.Context, r *Request) Verdict {
 	tokens, has := r.Header[HeaderToken]
 	if r.usesInfo() && !r.Ignore {
-		if !r.InfoSigned {
+		if !r.InfoSigned && !r.SigV2 {
 			return refused(&Refusal{Reason: ReasonUnsigned, Advice: "x-rdma-info must be among the signed headers"})
 		}
 		tokens, has = r.Header[HeaderInfo], true
@@ -123,6 +125,9 @@ func (g *Gate) judge(ctx context.Context, r *Request) Verdict {
 	foreign, isForeign := foreignHeader(r.Header, r.EmptyBody && r.Direction == Put)
 	if !has && !isForeign || r.Ignore {
 		return Verdict{}
+	}
+	if r.SigV2 {
+		return refused(&Refusal{Reason: ReasonSigV2, Advice: "RDMA requires Signature Version 4 (AWS4-HMAC-SHA256)"})
 	}
 	var t Token
 	var err error

@@ -39,13 +39,14 @@ func (n *node) startEdges(ctx context.Context) error {
 		access = n.cfg.Log
 	}
 	h, err := s3.New(s3.Config{Region: s.Region(), Domain: s.S3Domain, HostID: n.cfg.Name, MaxRequests: s.MaxRequests, IdleTimeout: s.IdleTimeout, FastETag: s.S3ETag == "fast",
+		AnyRegion: s.S3Region == "", SigV2: s.S3SigV2, RelaxedV4: true,
 		RDMA: rdma.Config{Off: s.S3RDMA == "off", DeclineOK: s.S3RDMADecline == "ok", ClientTimeout: s.S3RDMAClientTimeout}},
 		s3.Deps{Buckets: n.engine, Objects: n.engine, Uploads: n.engine, Parts: n.engine, Credentials: n.credential, Health: n,
 			Logger: access, Metrics: s3Metrics{n.metrics}, RDMA: overRDMA, ObserveRDMA: n.metrics.S3RDMA})
 	if err != nil {
 		return err
 	}
-	verifier, err := auth.New(auth.Config{Region: s.Region(), Lookup: n.credential})
+	verifier, err := auth.New(auth.Config{Region: s.Region(), AnyRegion: s.S3Region == "", RelaxedV4: true, Lookup: n.credential})
 	if err != nil {
 		return err
 	}
@@ -89,7 +90,7 @@ func maxFiles() (int, error) {
 func (n *node) serveHTTP(listener string, h http.Handler, connections int, limits func(*http.Server)) *http.Server {
 	srv := &http.Server{Handler: h, MaxHeaderBytes: s3.MaxHeaderBytes, ErrorLog: slog.NewLogLogger(n.cfg.Log.Handler(), slog.LevelDebug)}
 	limits(srv)
-	l := n.certificate.wrap(limitListener(n.listeners[listener], connections))
+	l := n.certificate.wrap(limitListener(newLingerListener(n.listeners[listener]), connections))
 	n.wg.Go(func() {
 		if err := srv.Serve(l); !errors.Is(err, http.ErrServerClosed) {
 			n.fatal(err)

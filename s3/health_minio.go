@@ -1,0 +1,40 @@
+package s3
+
+import (
+	"net/http"
+	"strings"
+
+	"objstore/s3/auth"
+)
+
+// serveMinIOHealth answers MinIO's health checks and reports whether the request was one. Only anonymous path-style reads
+// qualify. S3 would deny those, so no object in a bucket named "minio" is hidden.
+func (h *Handler) serveMinIOHealth(w http.ResponseWriter, r *http.Request, path, rawQuery string) bool {
+	var check string
+	switch strings.TrimSuffix(path, "/") {
+	case "/minio/health/live":
+		check = "/-/live"
+	case "/minio/health/ready":
+		check = "/-/ready"
+	case "/minio/health/cluster", "/minio/health/cluster/read":
+		check = "/-/cluster"
+	default:
+		return false
+	}
+	if r.Method != http.MethodGet && r.Method != http.MethodHead || virtualBucket(r.Host, h.cfg.Domain) != "" {
+		return false
+	}
+	query, err := auth.ParseQuery(rawQuery)
+	if err != nil || !auth.Anonymous(r.Header, query) {
+		return false
+	}
+	if check == "/-/cluster" && query.Has("maintenance") && !strings.EqualFold(query.Get("maintenance"), "false") {
+		// 200 would promise that stopping this node costs no quorum, which no check establishes. 412 is MinIO's "do not stop".
+		hurry(w)
+		w.Header().Set("Cache-Control", "no-store")
+		http.Error(w, "objstore does not check whether this node is safe to stop; see `objstore admin info`", http.StatusPreconditionFailed)
+		return true
+	}
+	h.serveHealth(w, r, check)
+	return true
+}
