@@ -47,12 +47,21 @@ type DriveTask struct {
 	// Repair is of the whole cluster: a task finds what is to be rebuilt, and is done before that is. Only with DriveStatus,
 	// while no task runs.
 	Repair *RepairInfo `json:"repair,omitempty"`
+
+	AwaitsRestart bool `json:"awaits_restart,omitempty"` // as in DriveInfo
 }
 
 // WriteTable prints the task for people.
 func (t *DriveTask) WriteTable(w io.Writer) error {
 	tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-	fmt.Fprintf(tw, "drive\t%d of node %d, %s\n", t.Drive, t.Node, t.State)
+	driveState, uncounted := t.State, ""
+	if t.AwaitsRestart {
+		driveState = awaitsRestart
+	}
+	if t.AwaitsRestart || t.State == StateMissing {
+		uncounted = uncountedShards
+	}
+	fmt.Fprintf(tw, "drive\t%d of node %d, %s\n", t.Drive, t.Node, driveState)
 	if t.Op != "" {
 		state := "done"
 		switch {
@@ -61,10 +70,13 @@ func (t *DriveTask) WriteTable(w io.Writer) error {
 		case t.Error != "":
 			state = "failed: " + t.Error
 		}
-		fmt.Fprintf(tw, "%s\t%s\nshards\t%d checked, %d bad, %d unknown\n", t.Op, state, t.Checked, t.Bad, t.Unknown)
+		fmt.Fprintf(tw, "%s\t%s\n", t.Op, state)
+		if t.Op != DriveReplace { // formatting checks no shards
+			fmt.Fprintf(tw, "shards\t%d checked, %d missing or corrupt, %d unknown (shards already queued for repair are skipped)\n", t.Checked, t.Bad, t.Unknown)
+		}
 	}
 	if t.Repair != nil {
-		fmt.Fprintf(tw, "repair\t%s, of all drives\n", *t.Repair)
+		fmt.Fprintf(tw, "repair\t%s in the whole cluster%s\n", *t.Repair, uncounted)
 	}
 	if t.Note != "" {
 		fmt.Fprintf(tw, "next\t%s\n", t.Note)

@@ -110,7 +110,7 @@ func writeRDMA(w io.Writer, nodes []RDMAInfo) error {
 				pkey = fmt.Sprintf("0x%04x", r.PKey)
 			}
 			fmt.Fprintf(tw, "%d\t%s\t%s\t%s\t%d\t%s\t%d\t%s of %s\t%s\t%s\t%s\n", n.Node, name, r.State, r.GID, r.MTU, class, r.QueuePairs,
-				human(uint64(max(r.InflightBytes, 0))), human(uint64(r.InflightLimit)), human(uint64(max(r.QuarantinedBytes, 0))), level, pkey)
+				measured(r.InflightBytes), human(uint64(r.InflightLimit)), measured(r.QuarantinedBytes), level, pkey)
 		}
 	}
 	fmt.Fprintln(tw, "\nRDMA NODE\tPEER\tRAIL\tTRANSPORT\tSTATE\tFAILURES\tWHY")
@@ -142,17 +142,25 @@ func writeRDMA(w io.Writer, nodes []RDMAInfo) error {
 			if len(c.Drift) > 0 {
 				drift = plural(len(c.Drift), "change") + " since"
 			}
-			fmt.Fprintf(w, "\nnode %d: pfc-check (%s) said %s on %s, %s ago; %s\n", n.Node, c.Mode, c.Verdict, c.Taken.UTC().Format("2006-01-02 15:04 UTC"),
+			fmt.Fprintf(w, "\nnode %d: pfc-check (%s) reported %s on %s, %s ago; %s\n", n.Node, c.Mode, c.Verdict, c.Taken.UTC().Format("2006-01-02 15:04 UTC"),
 				ago(time.Duration(c.AgeSeconds)*time.Second), drift)
 		}
 		for _, doubt := range n.Fabric {
-			fmt.Fprintf(w, "\nnode %d: %s\n", n.Node, doubt)
+			fmt.Fprintf(w, "\nwarning: node %d: %s\n", n.Node, doubt)
 		}
 	}
 	if plain {
-		fmt.Fprintln(w, "\nRDMA carries shards unencrypted although shard TLS is on: its network must be isolated")
+		fmt.Fprintln(w, "\nRDMA carries shards unencrypted although shard TLS is on: the RDMA network must be isolated")
 	}
 	return nil
+}
+
+// measured formats a size for which 0 means none, not unknown.
+func measured(bytes int64) string {
+	if bytes <= 0 {
+		return "0 B"
+	}
+	return human(uint64(bytes))
 }
 
 // ago writes an age in the unit that fits.
@@ -178,16 +186,16 @@ func (e emitter) rdma(n RDMAInfo) {
 		e.gauge("rdma_regions", "Memory regions.", float64(r.Regions), l...)
 		e.gauge("rdma_pinned_bytes", "Memory pinned for this rail.", float64(r.PinnedBytes), l...)
 		e.gauge("rdma_inflight_bytes", "Bytes being read into this device.", float64(r.InflightBytes), l...)
-		e.gauge("rdma_inflight_most_bytes", "The most that were so far.", float64(r.InflightMost), l...)
-		e.gauge("rdma_inflight_limit_bytes", "The most that may be.", float64(r.InflightLimit), l...)
+		e.gauge("rdma_inflight_most_bytes", "Peak bytes in flight into this device.", float64(r.InflightMost), l...)
+		e.gauge("rdma_inflight_limit_bytes", "Limit on bytes in flight into this device.", float64(r.InflightLimit), l...)
 		e.gauge("rdma_offered_bytes", "Bytes that other nodes may read now.", float64(r.OfferedBytes), l...)
-		e.gauge("rdma_quarantined_bytes", "Of those, bytes that wait for the end of the connection they were offered on.", float64(r.QuarantinedBytes), l...)
+		e.gauge("rdma_quarantined_bytes", "Offered bytes that cannot be reused until their connection is closed.", float64(r.QuarantinedBytes), l...)
 		e.gauge("rdma_devices_unclosed", "Devices that failed and could not be closed yet; with five the rail stays down until the node is restarted.", float64(r.Unclosed), l...)
 		for _, name := range slices.Sorted(maps.Keys(r.Counters)) {
 			e.counter("rdma_"+name+"_total", "Events of the RDMA transport (docs/operations/rdma.md).", float64(r.Counters[name]), l...)
 		}
 		for _, reason := range slices.Sorted(maps.Keys(r.Lost)) {
-			e.counter("rdma_connections_lost_total", "Connections given up, by reason.", float64(r.Lost[reason]), append(l, "reason", reason)...)
+			e.counter("rdma_connections_lost_total", "Connections lost, by reason.", float64(r.Lost[reason]), append(l, "reason", reason)...)
 		}
 		for _, name := range slices.Sorted(maps.Keys(r.HW)) {
 			e.counter("rdma_hw_counter", "Counters of the driver, by its own names.", float64(r.HW[name]), append(l, "counter", name)...)

@@ -31,23 +31,23 @@ func (d *S3RDMADirect) Share() float64 {
 }
 
 func (e emitter) s3RDMADirect(d *S3RDMADirect) {
-	const gets = "Successful GETs over RDMA that this node was asked, by how much of the body the nodes that hold it placed themselves."
+	const gets = "Successful GETs over RDMA with this node as gateway, by how much of the body the storage nodes placed directly."
 	e.counter("s3_rdma_direct_gets_total", gets, float64(d.All), "placed", "all")
 	e.counter("s3_rdma_direct_gets_total", gets, float64(d.Partly), "placed", "some")
 	e.counter("s3_rdma_direct_gets_total", gets, float64(d.None), "placed", "none")
-	const bytes = "Body bytes of these GETs, by who wrote them: the nodes that hold them (direct), or this node because it was asked (gateway)."
+	const bytes = "Body bytes of GETs over RDMA, by sender: the storage nodes (direct) or this node (gateway)."
 	e.counter("s3_rdma_direct_bytes_total", bytes, float64(d.PlacedBytes), "path", "direct")
 	e.counter("s3_rdma_direct_bytes_total", bytes, float64(d.GatewayBytes), "path", "gateway")
-	e.counter("s3_rdma_direct_orders_total", "Orders that nodes completed for this one.", float64(d.Orders))
+	e.counter("s3_rdma_direct_orders_total", "Direct transfers that storage nodes completed for this gateway.", float64(d.Orders))
 	for _, r := range slices.Sorted(maps.Keys(d.NotPlaced)) {
-		e.counter("s3_rdma_direct_not_placed_total", "Orders that nodes did not complete for this one, which then wrote the same bytes itself.", float64(d.NotPlaced[r]), "reason", r)
+		e.counter("s3_rdma_direct_not_placed_total", "Direct transfers that storage nodes did not complete, so this gateway sent the bytes itself.", float64(d.NotPlaced[r]), "reason", r)
 	}
-	e.counter("s3_rdma_direct_served_bytes_total", "Body bytes that this node placed for nodes that were asked.", float64(d.ServedBytes))
+	e.counter("s3_rdma_direct_served_bytes_total", "Body bytes that this node placed directly for gateways.", float64(d.ServedBytes))
 	for _, r := range slices.Sorted(maps.Keys(d.Served)) {
-		e.counter("s3_rdma_direct_served_total", "Orders that this node carried out for nodes that were asked, by ending.", float64(d.Served[r]), "ending", r)
+		e.counter("s3_rdma_direct_served_total", "Direct transfers that this node ran for gateways, by outcome.", float64(d.Served[r]), "ending", r)
 	}
 	for _, r := range slices.Sorted(maps.Keys(d.ServedRefused)) {
-		e.counter("s3_rdma_direct_served_not_placed_total", "Orders that this node did not complete, by reason.", float64(d.ServedRefused[r]), "reason", r)
+		e.counter("s3_rdma_direct_served_not_placed_total", "Direct transfers that this node did not complete, by reason.", float64(d.ServedRefused[r]), "reason", r)
 	}
 }
 
@@ -71,6 +71,6 @@ func writeS3RDMADirect(w io.Writer, list []S3RDMAInfo) {
 		if d.PlacedBytes+d.GatewayBytes > 0 {
 			share = fmt.Sprintf("%.1f %%", 100*d.Share())
 		}
-		fmt.Fprintf(w, "%s\t%d\t%d\t%d\t%d\t%d orders\n", share, i.Node, d.PlacedBytes, d.GatewayBytes, d.ServedBytes, not)
+		fmt.Fprintf(w, "%s\t%d\t%d\t%d\t%d\t%d transfers\n", share, i.Node, d.PlacedBytes, d.GatewayBytes, d.ServedBytes, not)
 	}
 }

@@ -16,7 +16,7 @@ func TestTheShareOfDirectPlacementIsShownWhereItIsOn(t *testing.T) {
 	if err := i.WriteTable(&b); err != nil {
 		t.Fatal(err)
 	}
-	for _, want := range []string{"DIRECT PLACEMENT", "90.0 %", "3 orders"} {
+	for _, want := range []string{"DIRECT PLACEMENT", "90.0 %", "3 transfers"} {
 		if !strings.Contains(b.String(), want) {
 			t.Errorf("the table lacks %q:\n%s", want, b.String())
 		}

@@ -9,19 +9,30 @@ import (
 	"text/tabwriter"
 )
 
+const (
+	uncountedShards = "; shards already stored on unavailable drives are not counted"
+	awaitsRestart   = "replaced, waiting for a node restart"
+)
+
 // WriteTable prints the cluster for people.
 func (i *Info) WriteTable(w io.Writer) error {
 	tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
+	health := cmp.Or(i.Health, i.Assess())
+	fmt.Fprintf(w, "%s: %s\nNext: %s\n\n", strings.ToUpper(string(health.Status)), health.Summary, health.NextAction)
 	formed := "formed"
 	if !i.Formed {
 		formed = fmt.Sprintf("forming: %d of %s joined", len(i.Nodes), plural(i.Expect, "node"))
 	}
 	profile := fmt.Sprintf("%s, map epoch %d, %s", i.Profile, i.MapEpoch, plural(i.PGs, "placement group"))
 	if !i.Formed {
-		profile = "not fixed yet: the cluster fixes it when it forms"
+		profile = "not fixed yet: it is chosen when the cluster forms"
 	}
 	fmt.Fprintf(tw, "cluster\t%s (%s)\nprofile\t%s\nbuckets\t%d\n", i.ClusterID, formed, profile, i.Buckets)
-	fmt.Fprintf(tw, "repair\t%s\n", i.Repair)
+	uncounted := ""
+	if slices.ContainsFunc(i.Drives, DriveInfo.offline) {
+		uncounted = uncountedShards
+	}
+	fmt.Fprintf(tw, "repair\t%s%s\nreported by\tnode %s\n", i.Repair, uncounted, i.nodeName(i.AnsweredBy))
 	fmt.Fprintln(tw, "\nNODE\tNAME\tSTATE\tLEADS\tS3\tADMIN\tINTERNODE")
 	for _, n := range i.Nodes {
 		fmt.Fprintf(tw, "%d\t%s\t%s\t%d\t%s\t%s\t%s\n", n.ID, n.Name, n.State, n.Leaders, n.S3, n.Admin, n.Internode)
@@ -29,7 +40,9 @@ func (i *Info) WriteTable(w io.Writer) error {
 	fmt.Fprintln(tw, "\nDRIVE\tNODE\tSTATE\tCAPACITY\tFREE\tSHARDS\tPATH")
 	for _, d := range i.Drives {
 		state := d.State
-		if d.Cause != "" {
+		if d.AwaitsRestart {
+			state = awaitsRestart
+		} else if d.Cause != "" {
 			state += " (" + d.Cause + ")"
 		}
 		shards := fmt.Sprint(d.Shards)
@@ -45,8 +58,10 @@ func (i *Info) WriteTable(w io.Writer) error {
 	if err := writeRDMA(w, i.RDMA); err != nil {
 		return err
 	}
-	for _, s := range i.Survives {
-		fmt.Fprintf(w, "\n%s", s)
+	if health.Status == HealthHealthy { // the sentences assume that nothing has failed yet
+		for _, s := range i.Survives {
+			fmt.Fprintf(w, "\n%s", s)
+		}
 	}
 	for _, s := range i.Warnings {
 		fmt.Fprintf(w, "\nwarning: %s", s)
@@ -59,7 +74,7 @@ func (i *Info) WriteTable(w io.Writer) error {
 func (r RepairInfo) String() string {
 	known := ""
 	if !r.Known {
-		known = " at least (a group did not answer)"
+		known = " (incomplete: a metadata group did not answer)"
 	}
 	return fmt.Sprintf("%d pending, %d lost%s", r.Pending, r.Lost, known)
 }
@@ -69,7 +84,7 @@ func (o *ObjectReport) WriteTable(w io.Writer) error {
 	tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	fmt.Fprintf(tw, "object\t%s/%s\nversion\t%s\nsize\t%d bytes\netag\t%s\nprofile\t%s\n", o.Bucket, o.Key, o.Version, o.Size, o.ETag, o.Profile)
 	if o.Inline {
-		fmt.Fprintln(tw, "body\tin its metadata row")
+		fmt.Fprintln(tw, "body\tstored inline with the metadata (no shards)")
 	}
 	if len(o.Shards) > 0 {
 		fmt.Fprintln(tw, "\nPART\tBLOB\tINDEX\tNODE\tDRIVE\tSTATE\tPATH\tOFFSET\tLENGTH")

@@ -33,6 +33,9 @@ type Info struct {
 	RDMA       []RDMAInfo       `json:"rdma,omitempty"`            // of the nodes that answered and have it on
 	S3RDMA     []S3RDMAInfo     `json:"s3_rdma,omitempty"`         // of the nodes that answered
 	Warnings   []string         `json:"warnings,omitempty"`        // what could not be found out, and what needs a hand
+
+	Health          Health           `json:"health,omitzero"` // zero from older nodes; Assess computes it
+	StoppedReplicas []StoppedReplica `json:"stopped_replicas,omitempty"`
 }
 
 // NodeInfo is one node.
@@ -60,6 +63,8 @@ type DriveInfo struct {
 	DirectIO      bool   `json:"direct_io"`
 	Refilling     bool   `json:"refilling,omitempty"` // it took another's place, and not all that it lacks is known yet
 	Cause         string `json:"cause,omitempty"`     // of a fence
+
+	AwaitsRestart bool `json:"awaits_restart,omitempty"` // replaced, but its node has not restarted with the new folder
 }
 
 // GroupInfo is one Raft group.

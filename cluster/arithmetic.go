@@ -85,33 +85,33 @@ func Describe(a Arithmetic) []string {
 	lines := []string{
 		fmt.Sprintf("Profile %s on %s: each object is %d data and %d parity shards on %d different %ss.", p, count(a.Domains, u), p.K, p.M, p.N(), u),
 		fmt.Sprintf("Data: the shards of a fully written object survive the loss of any %s; a write needs %d of its %d shards, so %s.",
-			count(a.ReadDown(), u), p.WriteQuorum(), p.N(), downs(a.WriteDown(), p.N(), u, "of a placement group may be down while it takes writes")),
+			count(a.ReadDown(), u), p.WriteQuorum(), p.N(), downs(a.WriteDown(), p.N(), u, "of a placement group may be down during writes")),
 	}
 	if a.WriteDown() > 0 {
 		lines = append(lines, fmt.Sprintf("Before repair, an object acknowledged with only %d shards survives the loss of any %s.",
 			p.WriteQuorum(), count(a.EarlyLoss(), u)))
 	}
-	lines = append(lines, fmt.Sprintf("Metadata, small objects included: %s per group, a majority of %d must be up to serve its buckets, so %s.",
+	lines = append(lines, fmt.Sprintf("Metadata, small objects included: %s per group; %d must be up to serve its buckets, so %s.",
 		count(a.RF, "replica"), a.RF/2+1, downs(a.MetaDown(), a.RF, u, "of a group may be down or lost")))
 	return append(lines, together(a))
 }
 
 // together is the sentence about the whole: what is served needs shards and metadata.
 func together(a Arithmetic) string {
-	const more = "; with more, buckets may stop until enough are back, and more lost for ever than a group bears lose its metadata"
+	more := fmt.Sprintf(". With more down, buckets may be unavailable. Permanently losing %d of a group's %d replicas loses its metadata", a.MetaDown()+1, a.RF)
 	r, w, u := a.ServeReads(), a.ServeWrites(), a.Unit
 	switch {
 	case r == 0 && a.ReadDown() == 0:
-		return fmt.Sprintf("Together: with any %s down there are objects that can be neither read nor written until it is back.", u)
+		return fmt.Sprintf("Overall, from a healthy state: with any %s down, some objects can be neither read nor written until it returns.", u)
 	case r == 0:
-		return fmt.Sprintf("Together: with any %s down there are objects that can be neither read nor written until it is back. Lost for ever, it takes nothing along: "+
-			"the other %s has everything and goes on when it is started with --forsake (objstore server --help).", u, u)
+		return fmt.Sprintf("Overall, from a healthy state: with any %s down, some objects can be neither read nor written until it returns. Losing it permanently loses no data: "+
+			"the other %s has a full copy and resumes when restarted with --forsake (objstore server --help).", u, u)
 	case w == 0:
-		return fmt.Sprintf("Together: with any %s down everything is read, but there are placement groups that take no writes%s.", count(r, u), more)
+		return fmt.Sprintf("Overall, from a healthy state: with any %s down, all reads work, but some placement groups accept no writes%s.", count(r, u), more)
 	case r == w:
-		return fmt.Sprintf("Together: with any %s down everything is read and written%s.", count(r, u), more)
+		return fmt.Sprintf("Overall, from a healthy state: with any %s down, all reads and writes work%s.", count(r, u), more)
 	default:
-		return fmt.Sprintf("Together: with any %s down everything is read, with any %s down everything is written%s.", count(r, u), count(w, u), more)
+		return fmt.Sprintf("Overall, from a healthy state: with any %s down, all reads work; with any %s down, all writes work%s.", count(r, u), count(w, u), more)
 	}
 }
 

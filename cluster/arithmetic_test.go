@@ -99,14 +99,14 @@ func TestTheSentencesSayWhatHoldsAndWhatDoesNot(t *testing.T) {
 		want []string
 	}{
 		{Arithmetic{unitNode, 1, erasure.Profile{K: 1}, 1, 1}, []string{"NO REDUNDANCY", "the node must be up"}},
-		{Arithmetic{unitNode, 2, erasure.Profile{K: 1, M: 1}, 2, 2}, []string{"both nodes must be up", "can be neither read nor written", "the other node has everything and goes on when it is started with --forsake"}},
-		{Arithmetic{unitNode, 3, erasure.Profile{K: 2, M: 1}, 3, 3}, []string{"all 3 nodes must be up", "with any 1 node down everything is read, but there are placement groups that take no writes"}},
+		{Arithmetic{unitNode, 2, erasure.Profile{K: 1, M: 1}, 2, 2}, []string{"both nodes must be up", "can be neither read nor written", "the other node has a full copy and resumes when restarted with --forsake"}},
+		{Arithmetic{unitNode, 3, erasure.Profile{K: 2, M: 1}, 3, 3}, []string{"all 3 nodes must be up", "with any 1 node down, all reads work, but some placement groups accept no writes"}},
 		{Arithmetic{unitNode, 4, erasure.Profile{K: 2, M: 2}, 3, 3}, []string{
 			"Profile 2+2 on 4 nodes: each object is 2 data and 2 parity shards on 4 different nodes.",
 			"survive the loss of any 2 nodes", "a write needs 3 of its 4 shards, so any 1 node of a placement group may be down",
-			"acknowledged with only 3 shards survives the loss of any 1 node", "a majority of 2", "with any 1 node down everything is read and written",
+			"acknowledged with only 3 shards survives the loss of any 1 node", "2 must be up", "Permanently losing 2 of a group's 3 replicas", "with any 1 node down, all reads and writes work",
 		}},
-		{Arithmetic{unitDrive, 4, erasure.Profile{K: 2, M: 2}, 3, 3}, []string{"on 4 drives", "with any 1 drive down everything is read and written"}},
+		{Arithmetic{unitDrive, 4, erasure.Profile{K: 2, M: 2}, 3, 3}, []string{"on 4 drives", "with any 1 drive down, all reads and writes work"}},
 		{Arithmetic{unitNode, 12, erasure.Profile{K: 8, M: 4}, 5, 5}, []string{"a write needs 10 of its 12 shards", "any 2 nodes", "survive the loss of any 4 nodes"}},
 	} {
 		text := strings.Join(Describe(c.a), "\n")

@@ -74,14 +74,20 @@ func TestAnyDriveOfANodeMayBeLost(t *testing.T) {
 			}
 			read("without the drive")
 			c.saysMissing(t, dir, id)
+			c.waitHealth(t, dir, fmt.Sprintf("DEGRADED: drive %d is missing", id))
 			fresh := lost.Data[0]
 			if err := os.Mkdir(fresh, 0o700); err != nil {
 				t.Fatal(err)
 			}
 			poll(t, time.Now().Add(limit), "the drive to be replaced", func() error {
-				_, err := c.try("admin", "drive", "replace", fmt.Sprint(id), "--path", fresh, "--dir", dir)
+				_, err := c.try("admin", "drive", "replace", fmt.Sprint(id), "--path", fresh+"/", "--dir", dir)
 				return err
 			})
+			c.waitHealth(t, dir, fmt.Sprintf("DEGRADED: drive %d is replaced but not in use yet.*\nNext: Restart node %s with the new folder", id, tc.lost))
+			if out := string(c.run("admin", "drive", "status", fmt.Sprint(id), "--dir", dir)); !strings.Contains(out, "waiting for a node restart") ||
+				strings.Contains(out, "admin drive replace") || strings.Contains(out, "0 checked") {
+				t.Errorf("drive status after a replacement should ask only for a restart:\n%s", out)
+			}
 			stop()
 			defer c.serve(t, lost, lost.Data)()
 			read("with a new drive")

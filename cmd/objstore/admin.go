@@ -1,22 +1,28 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 
+	"objstore/admin"
+	"objstore/cmd/objstore/devcluster"
 	"objstore/internal/oerr"
+	"objstore/internal/parse"
+	"objstore/internal/shellword"
 )
 
 func newAdmin(e env) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "admin",
-		Short: "look at a cluster, its objects and its drives",
-		Long:  help("Look at a cluster and its objects, and see to its drives, through the admin port of any node.", "see the commands"),
+		Short: "inspect a cluster and manage its drives",
+		Long:  help("Inspect a cluster and its objects, and manage its drives, through the admin port of any node.", "see the help of each subcommand"),
 		Args:  noArguments,
 		RunE:  func(c *cobra.Command, _ []string) error { return c.Help() },
 	}
@@ -32,18 +38,27 @@ type adminOptions struct {
 
 func (o *adminOptions) register(c *cobra.Command) {
 	o.flags(c, adminPort)
-	c.Flags().BoolVar(&o.json, "json", false, "print JSON")
+	parse.BoolVar(c.Flags(), &o.json, "json", false, "print JSON")
 }
 
 func newAdminInfo(e env) *cobra.Command {
 	o := &adminOptions{}
 	c := &cobra.Command{
 		Use:   "info",
-		Short: "show nodes, drives, groups and repair",
+		Short: "show cluster health, the next action, nodes and drives",
 		Long: help(`
-Show the cluster as the first node that answers sees it: nodes and drives with their state, capacity and leaders, the
-map epoch, and how many shards wait for repair. A node that cannot be asked is unknown or dead, never absent.`,
-			"0  shown", "1  no node answered", "2  flags or credentials were refused"),
+Show the cluster as seen by the first node that answers. The first line gives its health, and the second the next action.
+
+  HEALTHY   every node and metadata group answered, and none reported a fault
+  DEGRADED  a node, drive, metadata replica or RDMA port has a fault, or repairs are pending
+  CRITICAL  data is lost, or some reads or writes may fail
+  UNKNOWN   no fault was reported, but some state could not be read
+  FORMING   the cluster is waiting for its first nodes
+
+The rest shows the map epoch, the repair queue, and each node and drive with its state, capacity and the number of groups
+it leads. An unreachable node is listed as unknown or dead. This command reads no shards, so it shows damage only after a
+read or a check has found it. In scripts, use --json and test health.status.`,
+			"0  the report was printed, whatever the health", "1  no node answered, or the request was refused", "2  invalid flags or missing credentials"),
 		Args: noArguments,
 		RunE: func(c *cobra.Command, _ []string) error { return runAdminInfo(c.Context(), e, o) },
 	}
@@ -60,7 +75,27 @@ func runAdminInfo(ctx context.Context, e env, o *adminOptions) error {
 	if err != nil {
 		return err
 	}
+	info.Health = cmp.Or(info.Health, info.Assess()) // older nodes report none
+	if command := o.devStartCommand(info.Nodes); command != "" {
+		info.Health.NextAction = "Run: " + command
+	}
 	return show(e.out, o.json, &info)
+}
+
+// devStartCommand returns the command that starts a stopped node of a dev cluster, or "" if there is none.
+func (o *adminOptions) devStartCommand(nodes []admin.NodeInfo) string {
+	down := slices.IndexFunc(nodes, func(n admin.NodeInfo) bool { return n.State != admin.StateAlive })
+	if down < 0 || o.dir == "" || o.endpoint != "" {
+		return ""
+	}
+	if _, err := devcluster.ReadState(o.dir); err != nil {
+		return ""
+	}
+	command := "objstore dev start " + shellword.Quote(nodes[down].Name)
+	if o.dir != devDir {
+		command += " --dir " + shellword.Quote(o.dir)
+	}
+	return command
 }
 
 func newAdminObject(e env) *cobra.Command {
@@ -69,9 +104,9 @@ func newAdminObject(e env) *cobra.Command {
 		Use:   "object BUCKET/KEY",
 		Short: "show and check every shard of an object",
 		Long: help(`
-Read every shard of the object's current version and show where it lies and in which state it is: ok, missing, corrupt,
-or unknown when its node could not be asked. Repair of what is bad is queued.`,
-			"0  shown, whatever the states are", "1  no node could answer", "2  flags, arguments or credentials were refused", "3  no such bucket or key"),
+Read every shard of the object's current version and show its location and state: ok, missing, corrupt, or unknown if its
+node is unreachable. Missing and corrupt shards are queued for repair.`,
+			"0  the report was printed, even if shards are damaged", "1  no node answered, or the request was refused", "2  invalid flags or arguments, or missing credentials", "3  no such bucket or key"),
 		Args: oneArgument("BUCKET/KEY"),
 		RunE: func(c *cobra.Command, args []string) error { return runAdminObject(c.Context(), e, o, args[0]) },
 	}
@@ -80,7 +115,8 @@ or unknown when its node could not be asked. Repair of what is bad is queued.`,
 }
 
 func runAdminObject(ctx context.Context, e env, o *adminOptions, name string) error {
-	bucket, key, ok := strings.Cut(name, "/")
+	bucket, key, ok := strings.Cut(strings.TrimPrefix(name, "s3://"), "/")
+	bucket = parse.Trim(bucket) // whitespace in a key is significant
 	if !ok || bucket == "" || key == "" {
 		return usage(fmt.Errorf("object: read %q, expected BUCKET/KEY", name))
 	}

@@ -3,13 +3,14 @@ package main
 import (
 	"context"
 	"fmt"
-	"strconv"
+	"math"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"objstore/admin"
 	"objstore/internal/oerr"
+	"objstore/internal/parse"
 )
 
 const drivePoll = time.Second // between two questions how far a task came
@@ -24,31 +25,38 @@ type driveOptions struct {
 func newAdminDrive(e env) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "drive",
-		Short: "check a drive, fence it, lift its fence, replace it",
-		Long:  help("Check a drive, move metadata away from one, lift the fence of one that is well again, or put a new one in its place.", "see the commands"),
+		Short: "check, fence, unfence or replace a drive",
+		Long:  help("Check a drive, fence it, lift its fence or replace it. DRIVE is a drive number from objstore admin info.", "see the help of each subcommand"),
 		Args:  noArguments,
 		RunE:  func(c *cobra.Command, _ []string) error { return c.Help() },
 	}
 	c.AddCommand(
-		newDriveCommand(e, admin.DriveStatus, "show how far the last task on a drive came", `
-Show the state of the drive and how far the last task on it came since its node started.`),
-		newDriveCommand(e, admin.DriveCheck, "check every shard that a drive ought to have", `
-Read every shard that the drive ought to have, no faster than OBJ_VERIFY_RATE_BYTES, and have what is missing or corrupt
-repaired.`),
-		newDriveCommand(e, admin.DriveLift, "check a fenced drive and let it write again", `
-Check the drive as admin drive check does; when every shard's state was found out, end its fence. What was bad is then
-rebuilt onto it. A drive that failed while its node ran needs a start of the node first; a drive that failed a write or
-sync of metadata is never trusted again and has to be replaced. The drive gets no metadata replica afterwards.`),
-		newDriveCommand(e, admin.DriveFence, "move metadata away from a drive that is gone or failing", `
-Have the cluster write nothing more to the drive, and give its metadata groups replicas on other drives. Its shards are still
-read. Do this for each drive of a node that will not be back soon: until then its groups have a replica less, and those
-that lose another are lost for ever. The drive is let in again by admin drive lift, or replaced.`),
-		newDriveCommand(e, admin.DriveReplace, "format a new folder in place of a drive", `
-Format the empty folder --path, on the drive's own node, as the next incarnation of the drive. The folder must be there:
-mount the new drive first. What the drive held is given up and rebuilt from the others, so the command is refused while that
-is impossible: when too few other shards are there, or a metadata group would lose its majority. The node must run, without
-the drive if that is broken or gone. Start it again with the new folder in the place of the old one; it then has everything
-rebuilt that the drive held.`))
+		newDriveCommand(e, admin.DriveStatus, "show a drive's state and the progress of its last task", `
+Show the drive's state and the progress of its last task since its node started.`),
+		newDriveCommand(e, admin.DriveCheck, "verify every shard that belongs on a drive", `
+Read every shard that belongs on the drive, at up to OBJ_VERIFY_RATE_BYTES per second. Missing and corrupt shards are
+queued for repair.`),
+		newDriveCommand(e, admin.DriveLift, "verify a fenced drive and allow writes to it again", `
+Verify the drive as admin drive check does, then lift its fence if the state of every shard is known. Missing and corrupt
+shards are then rebuilt on it. The drive receives no new metadata replicas until it is replaced.
+
+If the drive failed while its node was running, restart the node first. A drive that failed a metadata write or sync
+cannot be unfenced and must be replaced.`),
+		newDriveCommand(e, admin.DriveFence, "stop writes to a drive and move its metadata replicas", `
+Stop all writes to the drive and move its metadata replicas to other drives. Its shards can still be read; they are not moved.
+
+Fence each drive of a node that will not return soon. Until you do, its metadata groups are one replica short, and a group
+that permanently loses a majority of its replicas is lost. To use the drive again, run admin drive lift or admin drive replace.`),
+		newDriveCommand(e, admin.DriveReplace, "replace a drive with an empty folder on the same node", `
+Format the empty folder --path, on the drive's own node, as the drive's replacement.
+
+  1. Mount the new drive. The folder must exist.
+  2. Make sure the node is running. If the old drive is broken or gone, start the node without its folder.
+  3. Run this command.
+  4. Restart the node with --existing and the new folder in place of the old one. The rebuild then starts.
+
+The old drive's contents are abandoned and rebuilt from the other drives. The command is therefore refused if too few other
+shards are available, or if a metadata group would lose its majority.`))
 	return c
 }
 
@@ -57,27 +65,27 @@ func newDriveCommand(e env, op, short, text string) *cobra.Command {
 	c := &cobra.Command{
 		Use:   op + " DRIVE",
 		Short: short,
-		Long:  help(text, "0  done", "1  it failed, or no node answered", "2  flags, arguments or credentials were refused"),
-		Args:  oneArgument("a drive's number as admin info shows it"),
+		Long:  help(text, "0  done", "1  the task failed, or no node answered", "2  invalid flags or arguments, or missing credentials"),
+		Args:  oneArgument("a drive number from objstore admin info"),
 		RunE:  func(c *cobra.Command, args []string) error { return runDrive(c.Context(), e, o, op, args[0]) },
 	}
 	o.register(c)
 	switch op {
 	case admin.DriveReplace:
-		c.Flags().StringVar(&o.path, "path", "", "empty `folder` on the drive's node, as an absolute path")
+		parse.Var(c.Flags(), &o.path, "path", "", parse.RemotePath, "empty `folder` on the drive's node, as an absolute path")
 	case admin.DriveCheck, admin.DriveLift:
-		c.Flags().BoolVar(&o.wait, "wait", true, "wait until it is done")
+		parse.BoolVar(c.Flags(), &o.wait, "wait", true, "wait for the task to finish")
 	}
 	return c
 }
 
 func runDrive(ctx context.Context, e env, o *driveOptions, op, name string) error {
-	id, err := strconv.ParseUint(name, 10, 32)
-	if err != nil || id == 0 {
-		return usage(fmt.Errorf("admin drive %s: read %q, expected a drive's number as admin info shows it", op, name))
+	id, err := parse.Int[int64](name)
+	if err != nil || id < 1 || id > math.MaxUint32 {
+		return usage(fmt.Errorf("admin drive %s: read %q, expected a drive number from objstore admin info", op, name))
 	}
 	if op == admin.DriveReplace && o.path == "" {
-		return usage(fmt.Errorf("--path: not given, expected an empty folder on the drive's node"))
+		return usage(fmt.Errorf("--path is required: give an empty folder on the drive's node"))
 	}
 	c, err := o.client(e)
 	if err != nil {

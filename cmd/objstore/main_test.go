@@ -355,10 +355,10 @@ func TestATaskOnADriveThatFailedIsStatusOne(t *testing.T) {
 		{[]string{"lift", "3"}, exitOK, "fenced"},
 		{[]string{"lift", "9"}, exitFailed, "drive 9: lift failed: it broke"},
 		{[]string{"status", "9"}, exitOK, "failed: it broke"},
-		{[]string{"replace", "3"}, exitUsage, "--path: not given"},
+		{[]string{"replace", "3"}, exitUsage, "--path is required"},
 		{[]string{"replace", "3", "--path", "/mnt/x"}, exitOK, "replace"},
-		{[]string{"check", "x"}, exitUsage, "expected a drive's number"},
-		{[]string{"check", "0"}, exitUsage, "expected a drive's number"},
+		{[]string{"check", "x"}, exitUsage, "expected a drive number"},
+		{[]string{"check", "0"}, exitUsage, "expected a drive number"},
 		{[]string{"check"}, exitUsage, "read 0 arguments"},
 		{[]string{"eject", "3"}, exitUsage, "unknown command"},
 	} {

@@ -14,24 +14,24 @@ groups:
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $value }} nodes are not heard of: everything on them has a shard less"
+          summary: "{{ $value }} nodes are down, so their shards are unavailable: run objstore admin info"
       - alert: ObjstoreDriveFenced
         expr: objstore_drive_fenced == 1
         labels: {severity: critical}
         annotations:
-          summary: "drive {{ $labels.drive }} ({{ $labels.path }}) of {{ $labels.instance }} takes no writes: objstore admin info has the cause"
+          summary: "drive {{ $labels.drive }} ({{ $labels.path }}) of {{ $labels.instance }} is fenced and accepts no writes: objstore admin info shows the cause"
       - alert: ObjstoreDriveStuck
         expr: objstore_drive_stuck_operations > 0
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: "drive {{ $labels.drive }} ({{ $labels.path }}) of {{ $labels.instance }} does not answer in time"
+          summary: "drive {{ $labels.drive }} ({{ $labels.path }}) of {{ $labels.instance }} has I/O operations past their deadline"
       - alert: ObjstoreDriveNearlyFull
         expr: objstore_drive_free_bytes / objstore_drive_capacity_bytes < 0.15
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "drive {{ $labels.drive }} ({{ $labels.path }}) of {{ $labels.instance }} has {{ $value | humanizePercentage }} free; below 5 % (10 % of a small one) it takes no more shards"
+          summary: "drive {{ $labels.drive }} ({{ $labels.path }}) of {{ $labels.instance }} has {{ $value | humanizePercentage }} free; below 5 % (10 % on a small drive) it accepts no more shards"
       - alert: ObjstoreShardsLost
         expr: sum by (job) (objstore_repair_lost) > 0
         labels: {severity: critical}
@@ -42,7 +42,7 @@ groups:
         for: 6h
         labels: {severity: warning}
         annotations:
-          summary: "shards have been missing for 6 hours, {{ $value }} now: a drive or a node may be away"
+          summary: "repairs have been pending for 6 hours ({{ $value }} shards now): a drive or node may be down"
       - alert: ObjstoreGroupWithoutLeader
         expr: max by (job, group) (objstore_meta_has_leader) == 0
         for: 1m
@@ -53,13 +53,13 @@ groups:
         expr: objstore_meta_stopped == 1
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} stopped its replica of metadata group {{ $labels.group }}: its rows differ from the majority's"
+          summary: "{{ $labels.instance }} stopped its replica of metadata group {{ $labels.group }}: objstore admin info shows the cause and the next action"
       - alert: ObjstoreS3RDMASelfTestFailed
         expr: objstore_s3_rdma_self_test_failed == 1
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "port {{ $labels.port }} of {{ $labels.instance }} fails its self-test and serves no S3 over {{ $labels.transport }}: objstore admin info has the cause"
+          summary: "port {{ $labels.port }} of {{ $labels.instance }} fails its self-test and serves no S3 over {{ $labels.transport }}: objstore admin info shows the cause"
       # The first event makes the series, which increase() does not count.
       - alert: ObjstoreClockOff
         expr: increase(objstore_cluster_events_total{event="raft_clock"}[10m]) > 0 or (objstore_cluster_events_total{event="raft_clock"} unless objstore_cluster_events_total{event="raft_clock"} offset 10m)

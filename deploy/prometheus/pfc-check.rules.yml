@@ -17,7 +17,7 @@ groups:
         expr: objstore_pfc_check_result{check=~"watch.storm|counters.storm",verdict="FAIL"} == 1
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.subject }} of {{ $labels.host }} paused the switch until it was stopped"
+          summary: "{{ $labels.subject }} of {{ $labels.host }} paused the switch until pause storm protection intervened"
       - alert: RDMAPaused
         expr: objstore_pfc_check_result{check="watch.paused",verdict=~"WARN|FAIL"} == 1
         for: 5m
@@ -29,22 +29,22 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.subject }} of {{ $labels.host }} cannot take what the wire brings"
+          summary: "{{ $labels.subject }} of {{ $labels.host }} cannot keep up with incoming traffic and is pausing the switch"
       - alert: RDMALinkTrouble
         expr: objstore_pfc_check_result{check="watch.link",verdict="FAIL"} == 1
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.subject }} of {{ $labels.host }} is down or damages frames"
+          summary: "{{ $labels.subject }} of {{ $labels.host }} is down or has corrupted frames"
       - alert: RDMAConfigurationDrift
         expr: objstore_pfc_check_result{check="watch.drift",verdict="WARN"} == 1
         labels: {severity: warning}
         annotations:
-          summary: "the fabric's configuration of {{ $labels.host }} is no longer what it was"
+          summary: "the fabric configuration of {{ $labels.host }} has changed"
       - alert: RDMACheckFailed
         expr: objstore_pfc_check_status == 2
         labels: {severity: critical}
         annotations:
-          summary: "pfc-check of {{ $labels.instance }} says FAIL"
+          summary: "pfc-check of {{ $labels.instance }} reports FAIL"
       - alert: RDMACheckOld
         expr: time() - objstore_pfc_check_taken_seconds > 3600
         labels: {severity: warning}
@@ -70,7 +70,7 @@ groups:
         expr: sum by (instance, port, counter) (increase(objstore_pfc_loss_total{counter=~"roce_adp_retrans|roce_adp_retrans_to|duplicate_request|roce_slow_restart|req_rnr_retries_exceeded|rnr_nak_retry_err|dup_req|rnr_naks_rcvd|cnpIgnored|Rcvd Out of order packets"}[10m]) or increase(objstore_pfc_discards_total{priority=""}[10m])) > 0
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.counter }} grows on {{ $labels.port }} of {{ $labels.instance }}"
+          summary: "{{ $labels.counter }} is increasing on {{ $labels.port }} of {{ $labels.instance }}"
       - alert: ObjstoreRDMAPauseStorm
         expr: sum by (instance, interface) (increase(objstore_pfc_storms_total[10m]) or increase(objstore_pfc_storm_warnings_total[10m])) > 0
         labels: {severity: critical}
@@ -93,23 +93,23 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.interface }} of {{ $labels.instance }} is paused by its switch; its driver does not say for how long"
+          summary: "{{ $labels.interface }} of {{ $labels.instance }} is paused by its switch; its driver does not report the duration"
       - alert: ObjstoreRDMAHostPausesSwitch
         expr: sum by (instance, interface) (rate(objstore_pfc_pauses_sent_total[5m])) > 0
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.interface }} of {{ $labels.instance }} cannot take what the wire brings"
+          summary: "{{ $labels.interface }} of {{ $labels.instance }} cannot keep up with incoming traffic and is pausing the switch"
       - alert: ObjstoreRDMALinkTrouble
         expr: sum by (instance, port) (increase(objstore_pfc_link_faults_total[10m]) or increase(objstore_pfc_port_faults_total[10m])) > 0
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.port }} of {{ $labels.instance }} went down or damages frames"
+          summary: "{{ $labels.port }} of {{ $labels.instance }} went down or has corrupted frames"
       - alert: ObjstoreRDMAFabricDrift
         expr: objstore_pfc_kept_drift > 0
         labels: {severity: warning}
         annotations:
-          summary: "the fabric's configuration of {{ $labels.instance }} is no longer what pfc-check judged: objstore admin info names the changes"
+          summary: "the fabric configuration of {{ $labels.instance }} has changed since the last pfc-check: objstore admin info names the changes"
       - alert: ObjstoreRDMAFabricNotProved
         expr: objstore_pfc_kept_status >= 2
         labels: {severity: warning}
@@ -119,7 +119,7 @@ groups:
         expr: time() - objstore_pfc_kept_taken_seconds > 90 * 86400
         labels: {severity: warning}
         annotations:
-          summary: "the last pfc-check on {{ $labels.instance }} was 90 days ago"
+          summary: "the last pfc-check on {{ $labels.instance }} was more than 90 days ago"
       - alert: ObjstoreRDMACountersStale
         expr: time() - objstore_pfc_sampled_seconds > 120
         labels: {severity: warning}

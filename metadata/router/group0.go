@@ -172,7 +172,7 @@ func (g *Group0) call(ctx context.Context, m wire.Method, req func(asked bool) [
 		select {
 		case <-ctx.Done():
 			timer.Stop()
-			return nil, asked, oerr.Errorf("cluster.call", oerr.Unavailable, "no leader of the configuration group (group 0) answered: a majority of the nodes that vote in it has to be up; the last attempt: %w", last)
+			return nil, asked, oerr.Errorf("cluster.call", oerr.Unavailable, "no leader of the configuration group (group 0) answered: a majority of its voters must be running and reachable at the addresses in objstore admin info; last attempt: %w", last)
 		case <-timer.C:
 		}
 		backoff = min(2*backoff, backoffMax)

@@ -72,7 +72,7 @@ func (c *certificate) get(*tls.ClientHelloInfo) (*tls.Certificate, error) {
 				err = c.loadLocked()
 			}
 			if err != nil { // perhaps half of it is written: the next look will tell
-				c.log.Warn("the certificate for clients changed and cannot be used; the one before is shown until it can", "error", err)
+				c.log.Warn("the new TLS certificate cannot be used; still serving the previous one", "error", err)
 			}
 		}
 	}
@@ -104,7 +104,7 @@ func (c *certificate) loadLocked() error {
 		return fmt.Errorf("%s: expired at %s", c.certFile, pair.Leaf.NotAfter.Format(time.RFC3339))
 	}
 	c.pair, c.stamps, c.looked = &pair, s, time.Now()
-	c.log.Info("certificate for clients", "file", c.certFile, "names", pair.Leaf.DNSNames, "addresses", pair.Leaf.IPAddresses, "expires", pair.Leaf.NotAfter)
+	c.log.Info("loaded TLS certificate", "file", c.certFile, "names", pair.Leaf.DNSNames, "addresses", pair.Leaf.IPAddresses, "expires", pair.Leaf.NotAfter)
 	return nil
 }
 

@@ -69,7 +69,7 @@ func (n *node) startDrives(ctx context.Context) error {
 // driveFenced tells group 0 that a drive takes no more writes: placement and metadata replicas avoid it from now on. A
 // drive may be fenced as early as it is opened, when this node has no group 0 to tell yet.
 func (n *node) driveFenced(ctx context.Context, id ident.Drive, cause error) {
-	n.cfg.Log.Error("drive is fenced: it takes no more writes until its fence is lifted or it is replaced (objstore admin drive)", "drive", id, "cause", cause)
+	n.cfg.Log.Error("drive is fenced: it accepts no writes until you lift the fence or replace it (objstore admin drive --help)", "drive", id, "cause", cause)
 	n.metrics.Event("drive_fenced")
 	n.background(ctx, func(ctx context.Context) {
 		for !n.registered.Load() {
@@ -84,7 +84,7 @@ func (n *node) driveFenced(ctx context.Context, id ident.Drive, cause error) {
 			return // it was replaced: its successor is well
 		}
 		if err := n.tellFenced(ctx, id); err != nil && ctx.Err() == nil {
-			n.cfg.Log.Warn("group 0 could not be told of the fenced drive", "drive", id, "error", err)
+			n.cfg.Log.Warn("could not report the fenced drive to group 0", "drive", id, "error", err)
 		}
 	})
 }
@@ -108,11 +108,11 @@ const fenceWrite = 2 * time.Second // for writing it down
 // drive is never trusted again; it is remembered wherever this node can still write.
 func (n *node) metadataFailed(d drive, cause error) {
 	if errors.Is(cause, unix.ENOSPC) { // full, not broken: nothing that was acknowledged is in doubt
-		n.fatal(fmt.Errorf("drive %d at %s is full and its metadata cannot be written: make room, then start the node again: %w", d.Drive, d.dir, cause))
+		n.fatal(fmt.Errorf("drive %d at %s is full and its metadata cannot be written: free some space, then restart the node: %w", d.Drive, d.dir, cause))
 		return
 	}
 	if oerr.Exhausted(cause) { // nor was it the drive
-		n.fatal(fmt.Errorf("the process ran out of files or memory, and the metadata of drive %d at %s could not be written: raise its limits, then start the node again: %w", d.Drive, d.dir, cause))
+		n.fatal(fmt.Errorf("the process ran out of files or memory while writing the metadata of drive %d at %s: raise its limits, then restart the node: %w", d.Drive, d.dir, cause))
 		return
 	}
 	fenced := n.folders.fenced()
@@ -122,7 +122,7 @@ func (n *node) metadataFailed(d drive, cause error) {
 		defer close(written)
 		for _, o := range n.folders.drives {
 			if err := writeState(o.dir, fencedFile, fenced); err != nil {
-				n.cfg.Log.Error("the fence could not be written down here", "folder", o.dir, "error", err)
+				n.cfg.Log.Error("could not save the fence in this folder", "folder", o.dir, "error", err)
 			}
 		}
 	}()
@@ -132,8 +132,8 @@ func (n *node) metadataFailed(d drive, cause error) {
 	case <-written:
 	case <-limit.C:
 	}
-	n.fatal(fmt.Errorf("drive %d at %s failed a metadata write or sync and is fenced from now on; start the node again without repairing it, "+
-		"the others take over its metadata: %w", d.Drive, d.dir, cause))
+	n.fatal(fmt.Errorf("drive %d at %s had a metadata failure and is fenced from now on. Restart the node; if that fails, restart it without this folder. "+
+		"Then replace the drive (objstore admin drive replace --help), or the node if it cannot start. Cause: %w", d.Drive, d.dir, cause))
 }
 
 // fenced reads what metadataFailed wrote, from any folder.

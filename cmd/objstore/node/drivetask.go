@@ -5,6 +5,8 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"path/filepath"
+	"slices"
 	"sync"
 	"time"
 
@@ -12,6 +14,7 @@ import (
 	"objstore/cluster"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
+	"objstore/internal/shellword"
 	"objstore/internal/wire"
 	"objstore/repair"
 )
@@ -27,6 +30,22 @@ const (
 type driveTasks struct {
 	mu   sync.Mutex
 	last map[ident.Drive]admin.DriveTask
+
+	replaced []ident.Drive // their new folders are used from the next start
+}
+
+func (t *driveTasks) markReplaced(d ident.Drive) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if !slices.Contains(t.replaced, d) {
+		t.replaced = append(t.replaced, d)
+	}
+}
+
+func (t *driveTasks) replacedDrives() []ident.Drive {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return slices.Clone(t.replaced)
 }
 
 func (t *driveTasks) get(d ident.Drive) admin.DriveTask {
@@ -95,11 +114,11 @@ func (n *node) Drive(ctx context.Context, req admin.DriveRequest) (admin.DriveTa
 	defer cancel()
 	reply, err := n.client.Call(ctx, d.Node, wire.MethodAdmin, raw)
 	if err != nil {
-		return admin.DriveTask{}, oerr.Errorf(op, oerr.KindOf(err), "node %d, which has drive %d: %w", d.Node, req.Drive, err)
+		return admin.DriveTask{}, n.driveCallError(ctx, v, d, err)
 	}
 	var t admin.DriveTask
 	if err := json.Unmarshal(reply, &t); err != nil || t.Drive != req.Drive {
-		return t, oerr.Errorf(op, oerr.NotImplemented, "node %d does not know this call: it runs an older objstore", d.Node)
+		return t, oerr.Errorf(op, oerr.NotImplemented, "node %d runs an older objstore that does not support this command", d.Node)
 	}
 	return t, nil
 }
@@ -107,13 +126,13 @@ func (n *node) Drive(ctx context.Context, req admin.DriveRequest) (admin.DriveTa
 // fenceDrive has a drive of any node fenced in group 0. If its node is there, it follows.
 func (n *node) fenceDrive(ctx context.Context, d *cluster.Drive) (admin.DriveTask, error) {
 	if d.State == cluster.DriveRemoved {
-		return admin.DriveTask{}, oerr.Errorf("admin.drive", oerr.InvalidArgument, "drive %d was removed for ever", d.ID)
+		return admin.DriveTask{}, oerr.Errorf("admin.drive", oerr.InvalidArgument, "drive %d was permanently removed", d.ID)
 	}
 	if err := n.tellFenced(ctx, d.ID); err != nil {
 		return admin.DriveTask{}, err
 	}
 	return admin.DriveTask{Drive: uint32(d.ID), Node: uint32(d.Node), State: cluster.DriveFenced.String(),
-		Note: "its metadata goes to other drives within seconds; admin drive lift or replace brings the drive back"}, nil
+		Note: "metadata replicas move to other drives within seconds, if any are available; to use the drive again, run objstore admin drive lift or replace"}, nil
 }
 
 // handleDrive answers another node's Drive.
@@ -128,7 +147,7 @@ func (n *node) handleDrive(ctx context.Context, raw []byte) ([]byte, error) {
 	}
 	d := v.Drives[ident.Drive(req.Drive)]
 	if d == nil || d.Node != n.self {
-		return nil, oerr.Errorf("admin.drive", oerr.Unavailable, "drive %d is not of this node", req.Drive)
+		return nil, oerr.Errorf("admin.drive", oerr.Unavailable, "drive %d does not belong to this node", req.Drive)
 	}
 	t, err := n.ownDrive(ctx, d, req)
 	if err != nil {
@@ -150,10 +169,10 @@ func (n *node) ownDrive(ctx context.Context, d *cluster.Drive, req admin.DriveRe
 		}
 	case admin.DriveReplace:
 		if err = n.replaceDrive(ctx, d, req.Path); err == nil {
-			note = "start node " + n.cfg.Name + " again with " + req.Path + " in the place of " + d.Path
+			note = "restart node " + n.cfg.Name + " with --existing and " + filepath.Clean(req.Path) + " in place of " + d.Path
 		}
 	default:
-		err = oerr.Errorf("admin.drive", oerr.NotImplemented, "this node knows no task %q on a drive", req.Op)
+		err = oerr.Errorf("admin.drive", oerr.NotImplemented, "this node does not support the drive task %q", req.Op)
 	}
 	if err != nil {
 		return admin.DriveTask{}, err
@@ -164,6 +183,7 @@ func (n *node) ownDrive(ctx context.Context, d *cluster.Drive, req admin.DriveRe
 	if now := v.Drives[d.ID]; now != nil {
 		t.State = now.State.String()
 	}
+	t.AwaitsRestart = slices.Contains(n.tasks.replacedDrives(), d.ID)
 	if req.Op != admin.DriveStatus {
 		return t, nil
 	}
@@ -173,6 +193,9 @@ func (n *node) ownDrive(ctx context.Context, d *cluster.Drive, req admin.DriveRe
 	if d.State != cluster.DriveRemoved && n.folders.drive(d.ID) == nil {
 		t.State, t.Note = admin.StateMissing, bringBack(v, d)
 	}
+	if t.AwaitsRestart {
+		t.Note = restartAdvice(v, d)
+	}
 	if !t.Running {
 		r := n.countRepairs(ctx, v)
 		t.Repair = &r
@@ -180,15 +203,36 @@ func (n *node) ownDrive(ctx context.Context, d *cluster.Drive, req admin.DriveRe
 	return t, nil
 }
 
+func nodeName(v *cluster.View, id ident.Node) string {
+	if nd := v.Nodes[id]; nd != nil {
+		return nd.Name
+	}
+	return fmt.Sprint(id)
+}
+
+// restartAdvice is the step that follows a successful drive replacement.
+func restartAdvice(v *cluster.View, d *cluster.Drive) string {
+	return fmt.Sprintf("restart node %s with --existing and the new folder %s in place of the old one", nodeName(v, d.Node), d.Path)
+}
+
+// driveCallError explains a failed call to the node of d. A refusal and a failed dial can have the same kind, so it pings the node.
+func (n *node) driveCallError(ctx context.Context, v *cluster.View, d *cluster.Drive, err error) error {
+	const op = "admin.drive"
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), statusTimeout)
+	defer cancel()
+	name := nodeName(v, d.Node)
+	if _, pingErr := n.client.Call(ctx, d.Node, wire.MethodPing, nil); pingErr == nil {
+		return oerr.Errorf(op, oerr.KindOf(err), "node %s: %w", name, err)
+	}
+	return oerr.Errorf(op, oerr.KindOf(err), "drive %d is on node %s, which is not responding. Start the node (without %s if that drive is broken) and try again. "+
+		"If the node has no working drive, replace it: objstore cluster token --replace %s\ncause: %w", d.ID, name, d.Path, shellword.Quote(name), err)
+}
+
 // bringBack says what to do about a drive without which its node was started.
 func bringBack(v *cluster.View, d *cluster.Drive) string {
-	name := fmt.Sprint(d.Node)
-	if nd := v.Nodes[d.Node]; nd != nil {
-		name = nd.Name
-	}
-	text := fmt.Sprintf("start node %s again with %s, or put a new drive in its place (objstore admin drive replace %d)", name, d.Path, d.ID)
+	text := fmt.Sprintf("restart node %s with %s, or replace the drive (objstore admin drive replace %d --path NEW_FOLDER)", nodeName(v, d.Node), d.Path, d.ID)
 	if g := v.Groups[0]; g != nil && len(g.Replicas) == 2 { // neither is a majority without the other
-		text += fmt.Sprintf("; if it is lost for good, first start what is left with --forsake %d", d.ID)
+		text += fmt.Sprintf("; if it is permanently lost, first restart the surviving node with --forsake %d", d.ID)
 	}
 	return text
 }
@@ -204,7 +248,7 @@ func (n *node) beginTask(d ident.Drive, op string, f func(context.Context) error
 	n.background(n.life, func(ctx context.Context) {
 		err := f(ctx)
 		n.tasks.end(d, err)
-		n.cfg.Log.Info("task on a drive ended", "drive", d, "task", op, "error", err)
+		n.cfg.Log.Info("drive task finished", "drive", d, "task", op, "error", err)
 	})
 	return nil
 }
@@ -217,7 +261,7 @@ func (n *node) checkDrive(ctx context.Context, d ident.Drive) error {
 
 func allKnown(sum repair.Tally, err error) error {
 	if err == nil && sum.Unknown > 0 {
-		err = oerr.Errorf("node.check_drive", oerr.Unavailable, "the state of %d shards could not be found out", sum.Unknown)
+		err = oerr.Errorf("node.check_drive", oerr.Unavailable, "could not determine the state of %d shards", sum.Unknown)
 	}
 	return err
 }
@@ -229,7 +273,7 @@ func (n *node) mayLift(d *cluster.Drive) error {
 		return oerr.Errorf(op, oerr.InvalidArgument, "drive %d is %s, not fenced", d.ID, d.State)
 	}
 	if cause, ok := n.folders.fenced()[d.ID]; ok {
-		return oerr.Errorf(op, oerr.InvalidArgument, "drive %d failed a write or sync of metadata (%s) and is never trusted again: replace it (objstore admin drive replace)", d.ID, cause)
+		return oerr.Errorf(op, oerr.InvalidArgument, "drive %d had a metadata failure (%s), so its fence cannot be lifted: replace it (objstore admin drive replace)", d.ID, cause)
 	}
 	if st := n.store.Liftable(d.ID); st != nil {
 		return oerr.E(op, oerr.InvalidArgument, st)
@@ -286,7 +330,7 @@ func (n *node) refill(ctx context.Context) {
 					n.repair.Kick()
 					return
 				}
-				n.cfg.Log.Warn("the inventory of a replaced drive is made again", "drive", d.Drive, "error", err)
+				n.cfg.Log.Warn("inventory of a replaced drive failed; retrying", "drive", d.Drive, "error", err)
 				if !pause(ctx, refillRetry) {
 					return
 				}

@@ -64,12 +64,12 @@ func (n *node) reconcile(ctx context.Context) {
 					continue
 				}
 				if err := n.replicas.ensure(ctx, g, r.ID, r.Drive, v.Groups[g].Founders); err != nil && ctx.Err() == nil {
-					n.cfg.Log.Error("a metadata replica cannot be made", "group", g, "drive", r.Drive, "error", err)
+					n.cfg.Log.Error("could not create a metadata replica", "group", g, "drive", r.Drive, "error", err)
 				}
 			}
 		}
 		if err := n.replicas.drop(ctx, v, changer{n}.Status); err != nil && ctx.Err() == nil {
-			n.cfg.Log.Warn("a metadata replica that has left its group is still there; it is tried again", "error", err)
+			n.cfg.Log.Warn("could not delete a metadata replica that left its group; retrying", "error", err)
 		}
 		n.followDrives(v)
 		if v.Formed && !shown {
@@ -103,10 +103,10 @@ func (n *node) followDrives(v *cluster.View) {
 		}
 		err := n.store.SetMinEpoch(d.Drive, epoch)
 		if err == nil && fencedIn(v, &d) {
-			err = n.store.Fence(d.Drive, errors.New("group 0 has it as fenced"))
+			err = n.store.Fence(d.Drive, errors.New("marked as fenced in the cluster map"))
 		}
 		if err != nil {
-			n.cfg.Log.Error("a drive does not follow the map", "drive", d.Drive, "error", err)
+			n.cfg.Log.Error("could not apply the cluster map to a drive", "drive", d.Drive, "error", err)
 		}
 	}
 }
@@ -221,10 +221,10 @@ func (n *node) trimPools(ctx context.Context) {
 func (n *node) clusterEvent(e cluster.Event) {
 	n.metrics.Event("controller_" + e.Duty)
 	if e.Err != nil {
-		n.cfg.Log.Debug("cluster duty failed, it is tried again", "duty", e.Duty, "detail", e.Detail, "error", e.Err)
+		n.cfg.Log.Debug("cluster maintenance task failed; retrying", "duty", e.Duty, "detail", e.Detail, "error", e.Err)
 		return
 	}
-	n.cfg.Log.Info("cluster duty done", "duty", e.Duty, "detail", e.Detail)
+	n.cfg.Log.Info("cluster maintenance task finished", "duty", e.Duty, "detail", e.Detail)
 }
 
 // showSettings prints the table when the node begins, and later what is not as it is by default: a start that was refused
@@ -239,7 +239,7 @@ func (n *node) showSettings() error {
 // showRoot prints the root credential of a cluster that was just made, once.
 func (n *node) showRoot() {
 	r := n.folders.root
-	fmt.Fprintf(n.cfg.Out, "root access key: %s\nroot secret key: %s\nkept in %s/%s (0600); they are not shown again\n",
+	fmt.Fprintf(n.cfg.Out, "root access key: %s\nroot secret key: %s\nsaved in %s/%s (mode 0600); they are not shown again\n",
 		r.AccessKey, r.Secret, n.folders.drives[0].dir, credentialsFile)
 }
 

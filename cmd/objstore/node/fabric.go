@@ -66,7 +66,7 @@ func (n *node) watchFabric(ctx context.Context) {
 func readKept(ctx context.Context, folder string, unchecked bool) *keptResult {
 	kept, err := fabric.LastResult(ctx, folder)
 	if err != nil {
-		return &keptResult{doubts: []string{"whether the fabric is lossless is not known: " + oerr.Message(err)}}
+		return &keptResult{doubts: []string{"cannot tell whether the fabric is lossless: " + oerr.Message(err)}}
 	}
 	r := &keptResult{kept: kept}
 	r.doubts, r.refused = kept.Start(unchecked)
@@ -91,7 +91,7 @@ func (n *node) fabricDoubts() []string {
 	case r == nil:
 		return nil
 	case r.refused != nil:
-		return []string{oerr.Message(r.refused) + "; this node will not start again so"}
+		return []string{oerr.Message(r.refused) + "; this node will refuse to restart until that is fixed"}
 	}
 	return r.doubts
 }

@@ -27,7 +27,7 @@ func TestAKeptCheckThatFailedForbidsRDMAUnlessOverridden(t *testing.T) {
 		{name: "failed and overridden", keep: report(fabric.Fail), over: true, want: "overridden"},
 		{name: "inconclusive", keep: report(fabric.Inconclusive), want: "not proved"},
 		{name: "unknown", keep: report(fabric.Unknown), want: "not proved"},
-		{name: "unreadable", junk: true, want: "not known"},
+		{name: "unreadable", junk: true, want: "cannot tell"},
 	} {
 		dir := t.TempDir()
 		if c.keep != nil {

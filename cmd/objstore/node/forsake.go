@@ -21,7 +21,7 @@ func (n *node) forsake(ctx context.Context) error {
 		return nil
 	}
 	if n.folders.fresh {
-		return Refused{errors.New("--forsake: these folders are new, there is nothing to go on with")}
+		return Refused{errors.New("--forsake: these folders are new and contain no data to recover")}
 	}
 	var hosts []host.Config
 	for _, d := range n.folders.drives {
@@ -42,7 +42,7 @@ func (n *node) forsake(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	n.cfg.Log.Warn("drives are forsaken: they are fenced, and metadata groups go on without them; replace them soon",
+	n.cfg.Log.Warn("--forsake: the lost drives are fenced and the metadata groups continue without them; replace them soon",
 		"drives", n.cfg.Forsake, "groups", len(groups))
 	return nil
 }
@@ -70,10 +70,10 @@ func (n *node) mayForsake(ctx context.Context, v *cluster.View) error {
 	for _, id := range n.cfg.Forsake {
 		d := v.Drives[id]
 		if d == nil || d.State == cluster.DriveRemoved {
-			return fmt.Errorf("drive %d is not known here", id)
+			return fmt.Errorf("this node does not know drive %d", id)
 		}
 		if own := n.folders.drive(id); own != nil {
-			return fmt.Errorf("drive %d is given as %s: leave out the folder if the drive is lost, or --forsake if it was replaced", id, own.dir)
+			return fmt.Errorf("drive %d is present at %s: omit that folder if the drive is lost, or omit --forsake if it was replaced", id, own.dir)
 		}
 		nd := v.Nodes[d.Node]
 		if d.Node == n.self || nd == nil || nd.Removed {
@@ -81,13 +81,13 @@ func (n *node) mayForsake(ctx context.Context, v *cluster.View) error {
 		}
 		for _, o := range v.Drives {
 			if o.Node == d.Node && o.State != cluster.DriveRemoved && !slices.Contains(n.cfg.Forsake, o.ID) {
-				return fmt.Errorf("drive %d is of node %s, which has drive %d, too: a node is forsaken with all its drives", id, nd.Name, o.ID)
+				return fmt.Errorf("drive %d belongs to node %s, which also has drive %d: list all drives of a lost node", id, nd.Name, o.ID)
 			}
 		}
 		dialer := net.Dialer{Timeout: n.cfg.Settings.DialTimeout}
 		if c, err := dialer.DialContext(ctx, "tcp", nd.Internode); err == nil {
 			_ = c.Close() // nothing was said
-			return fmt.Errorf("drive %d is of node %s, which answers at %s: stop it if it is to be given up", id, nd.Name, nd.Internode)
+			return fmt.Errorf("drive %d belongs to node %s, which still answers at %s: stop that node first", id, nd.Name, nd.Internode)
 		}
 	}
 	return nil

@@ -40,11 +40,11 @@ func TestOnlyDrivesThatAreLostAreForsaken(t *testing.T) {
 		wants string // in the refusal
 	}{
 		{"one of this node", []ident.Drive{4}, ""},
-		{"one in use", []ident.Drive{1}, "drive 1 is given as /one"},
-		{"an unknown one", []ident.Drive{9}, "drive 9 is not known"},
+		{"one in use", []ident.Drive{1}, "drive 1 is present at /one"},
+		{"an unknown one", []ident.Drive{9}, "does not know drive 9"},
 		{"a node that is down", []ident.Drive{2, 5}, ""},
-		{"half of it", []ident.Drive{2}, "which has drive 5, too"},
-		{"a node that is up", []ident.Drive{3}, "which answers at " + up},
+		{"half of it", []ident.Drive{2}, "which also has drive 5"},
+		{"a node that is up", []ident.Drive{3}, "which still answers at " + up},
 	} {
 		n.cfg.Forsake = c.lost
 		err := n.mayForsake(t.Context(), v)

@@ -46,7 +46,7 @@ func (n *node) gossipSeeds() []string {
 
 // livenessChanged hears that a node went or came. A node that came back gets its repairs now, over new connections.
 func (n *node) livenessChanged(id ident.Node, alive bool) {
-	n.cfg.Log.Info("node seems", "node", id, "alive", alive)
+	n.cfg.Log.Info("node liveness changed", "node", id, "alive", alive)
 	if !alive || id == n.self {
 		return
 	}

@@ -58,7 +58,7 @@ func (p *probed) ask(ctx, life context.Context, limit time.Duration, check func(
 		select {
 		case <-running:
 		case <-ctx.Done():
-			return because("the check has not ended yet", ctx.Err())
+			return because("the check is still running", ctx.Err())
 		}
 	}
 }
@@ -117,7 +117,7 @@ func (n *node) probe(ctx context.Context) error {
 	v := n.group0.View()
 	switch {
 	case !n.registered.Load():
-		return &s3.Unwell{Reason: "this node is starting: it has not reached the cluster's configuration yet"}
+		return &s3.Unwell{Reason: "this node is starting: it has not registered with the cluster yet"}
 	case !v.Formed:
 		return forming(v)
 	}
@@ -222,5 +222,5 @@ func (n *node) writable(v *cluster.View) error {
 			return nil
 		}
 	}
-	return &s3.Unwell{Reason: "no placement group has enough drives up to take a write"}
+	return &s3.Unwell{Reason: "no placement group has enough drives up to accept a write"}
 }

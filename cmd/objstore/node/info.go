@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -30,10 +31,11 @@ type nodeStatus struct {
 	// Addresses of its interfaces: memory there is no client's (OBJ_S3_RDMA_LOCAL).
 	Addresses []string         `json:"addresses,omitempty"`
 	S3RDMA    admin.S3RDMAInfo `json:"s3_rdma"`
+	Replaced  []ident.Drive    `json:"replaced,omitempty"` // since this process started
 }
 
 func (n *node) ownStatus() nodeStatus {
-	st := nodeStatus{Drives: n.ownDrives(), Addresses: interfaceAddresses(), S3RDMA: n.s3RDMAInfo()}
+	st := nodeStatus{Drives: n.ownDrives(), Addresses: interfaceAddresses(), S3RDMA: n.s3RDMAInfo(), Replaced: n.tasks.replacedDrives()}
 	if r, on := n.rdmaInfo(); on {
 		st.RDMA = &r
 	}
@@ -84,7 +86,8 @@ func (n *node) Info(ctx context.Context) (admin.Info, error) {
 	groups := map[uint32]admin.GroupInfo{}
 	drives := map[uint32]admin.DriveInfo{}
 	leaders := map[uint32]int{}
-	for id, st := range states {
+	for _, id := range sortedKeys(states) {
+		st := states[id]
 		for _, d := range st.Drives {
 			drives[d.ID] = d
 		}
@@ -93,7 +96,7 @@ func (n *node) Info(ctx context.Context) (admin.Info, error) {
 				groups[g.ID] = g
 			}
 			if g.Stopped != "" {
-				info.Warnings = append(info.Warnings, fmt.Sprintf("node %d stopped its replica of group %d: %s", id, g.ID, g.Stopped))
+				info.StoppedReplicas = append(info.StoppedReplicas, admin.StoppedReplica{Node: uint32(id), Drive: g.Drive, Group: g.ID, Reason: g.Stopped})
 			}
 		}
 	}
@@ -119,29 +122,12 @@ func (n *node) Info(ctx context.Context) (admin.Info, error) {
 			if alive, known := n.liveness(id); known && !alive {
 				state = admin.StateDead
 			}
-			info.Warnings = append(info.Warnings, fmt.Sprintf("node %s did not answer: %v", nd.Name, err))
+			info.Warnings = append(info.Warnings, fmt.Sprintf("node %s did not answer: %s", nd.Name, oerr.Message(err)))
 		}
 		info.Nodes = append(info.Nodes, admin.NodeInfo{ID: uint32(id), Name: nd.Name, State: state, S3: nd.S3, Admin: nd.Admin,
 			Internode: nd.Internode, Leaders: leaders[uint32(id)]})
 	}
-	for _, id := range sortedKeys(v.Drives) {
-		d := v.Drives[id]
-		di, ok := drives[uint32(id)]
-		_, answered := states[d.Node]
-		switch {
-		case !ok && answered && d.State != cluster.DriveRemoved:
-			di = admin.DriveInfo{State: admin.StateMissing, CapacityBytes: d.Capacity}
-			info.Warnings = append(info.Warnings, fmt.Sprintf("drive %d is missing, what it held has a shard less: %s", id, bringBack(v, d)))
-		case !ok:
-			di = admin.DriveInfo{State: admin.StateUnknown, CapacityBytes: d.Capacity}
-		case d.State != cluster.DriveActive:
-			di.State = d.State.String()
-		case di.Refilling:
-			info.Warnings = append(info.Warnings, fmt.Sprintf("drive %d took another's place, and what it lacks is still being found out: repair will count up", id))
-		}
-		di.ID, di.Node, di.Incarnation, di.Path = uint32(id), uint32(d.Node), uint32(d.Incarnation), d.Path
-		info.Drives = append(info.Drives, di)
-	}
+	addDrives(&info, v, states, drives)
 	for _, id := range sortedKeys(v.Groups) {
 		gi, ok := groups[uint32(id)]
 		if !ok {
@@ -153,7 +139,35 @@ func (n *node) Info(ctx context.Context) (admin.Info, error) {
 		info.Groups = append(info.Groups, gi)
 	}
 	info.Repair = n.countRepairs(ctx, v)
+	info.Warnings = append(info.Warnings, info.ReplicaWarnings()...)
+	info.Health = info.Assess()
 	return info, nil
+}
+
+// addDrives adds every drive in the cluster map to info, using the report of its node where there is one.
+func addDrives(info *admin.Info, v *cluster.View, states map[ident.Node]nodeStatus, drives map[uint32]admin.DriveInfo) {
+	for _, id := range sortedKeys(v.Drives) {
+		d := v.Drives[id]
+		di, ok := drives[uint32(id)]
+		_, answered := states[d.Node]
+		switch {
+		case slices.Contains(states[d.Node].Replaced, id):
+			di.State, di.AwaitsRestart = cmp.Or(di.State, admin.StateMissing), true
+			di.CapacityBytes = d.Capacity
+			info.Warnings = append(info.Warnings, fmt.Sprintf("drive %d was replaced and is still empty: %s", id, restartAdvice(v, d)))
+		case !ok && answered && d.State != cluster.DriveRemoved:
+			di = admin.DriveInfo{State: admin.StateMissing, CapacityBytes: d.Capacity}
+			info.Warnings = append(info.Warnings, fmt.Sprintf("drive %d is missing, so its shards are unavailable: %s", id, bringBack(v, d)))
+		case !ok:
+			di = admin.DriveInfo{State: admin.StateUnknown, CapacityBytes: d.Capacity}
+		case d.State != cluster.DriveActive:
+			di.State = d.State.String()
+		case di.Refilling:
+			info.Warnings = append(info.Warnings, fmt.Sprintf("drive %d was replaced and its inventory is still running: the pending repair count may rise", id))
+		}
+		di.ID, di.Node, di.Incarnation, di.Path = uint32(id), uint32(d.Node), uint32(d.Incarnation), d.Path
+		info.Drives = append(info.Drives, di)
+	}
 }
 
 // idleNodes names the nodes of a formed cluster whose drives have no placement group: they joined later, and nothing moves
@@ -170,7 +184,7 @@ func idleNodes(v *cluster.View) []string {
 	var out []string
 	for _, id := range sortedKeys(v.Nodes) {
 		if nd := v.Nodes[id]; !nd.Removed && !used[id] {
-			out = append(out, fmt.Sprintf("node %s joined after the cluster was formed: it serves clients, and its drives hold no shards", nd.Name))
+			out = append(out, fmt.Sprintf("node %s joined after the cluster was formed: it serves clients, but its drives hold no shards", nd.Name))
 		}
 	}
 	return out

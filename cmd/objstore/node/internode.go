@@ -128,15 +128,15 @@ func (n *node) handleJoin(ctx context.Context, _ wire.Peer, raw []byte) ([]byte,
 	}
 	now := time.Now()
 	if !n.group0.View().HasToken(pki.HashSecret(req.Secret), now) && !n.strangers.allow(now) {
-		return nil, oerr.Errorf("node.join", oerr.Busy, "more than %d joins with tokens that node %d does not know, one each %s is looked at; try again later",
+		return nil, oerr.Errorf("node.join", oerr.Busy, "more than %d joins with tokens that node %d does not know; it checks one every %s, so try again later",
 			strangerBurst, n.self, strangerEvery)
 	}
 	reply, err := cluster.Admit(ctx, n.group0, n.folders.creds, time.Now(), req, func(v *cluster.View, id ident.Node) error { return n.canReplace(ctx, v, id) })
 	if err != nil {
-		n.cfg.Log.Warn("a node was not let in", "request", req.String(), "error", err)
+		n.cfg.Log.Warn("join request refused", "request", req.String(), "error", err)
 		return nil, err
 	}
-	n.cfg.Log.Info("a node was let in", "name", req.Name, "node", reply.Node)
+	n.cfg.Log.Info("join request accepted", "name", req.Name, "node", reply.Node)
 	return reply.Encode()
 }
 

@@ -24,7 +24,7 @@ func unmounted(dir string) error {
 		dir = real
 	}
 	if at := missingMount(dir, string(fstab), string(mounts)); at != "" {
-		return fmt.Errorf("data folder %s is empty, and the drive that /etc/fstab has for %s is not mounted: mount it, then start again", dir, at)
+		return fmt.Errorf("data folder %s is empty, and the drive that /etc/fstab lists for %s is not mounted: mount it, then try again", dir, at)
 	}
 	return nil
 }

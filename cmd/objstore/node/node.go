@@ -94,6 +94,8 @@ type node struct {
 	tasks     driveTasks
 	refilling sync.Map       // drives (ident.Drive) that took another's place, and whose inventory has not come to its end
 	close     []func() error // in reverse order of the start
+
+	stage atomic.Pointer[string] // what is starting or stopping, for the message of a shutdown timeout
 }
 
 // Run runs a node until ctx ends (nil) or it fails.
@@ -105,16 +107,22 @@ func Run(ctx context.Context, cfg Config) error {
 	n.ready.changed = make(chan struct{}, 1)
 	n.me = cluster.Node{Name: cfg.Name, StartID: n.start, S3: advertise(cfg.S3, cfg.Join), Admin: advertise(cfg.Admin, cfg.Join),
 		Internode: advertise(cfg.Internode, cfg.Join), Gossip: advertise(cfg.Gossip, cfg.Join)}
-	err := n.run(ctx)
+	return n.finish(n.run(ctx))
+}
+
+// finish shuts the node down within a time limit. err is why the node stops; it comes last, so that it is the last line printed.
+func (n *node) finish(err error) error {
+	n.setStage("client requests")
 	down := make(chan error, 1)
 	go func() { down <- n.shutdown() }()
-	limit := time.NewTimer(cfg.Settings.ShutdownTimeout + shutdownExtra)
+	timeout := n.cfg.Settings.ShutdownTimeout + shutdownExtra
+	limit := time.NewTimer(timeout)
 	defer limit.Stop()
 	select {
 	case derr := <-down:
-		return errors.Join(err, derr)
+		return errors.Join(derr, err)
 	case <-limit.C: // a store that failed cannot be closed; the process ends now and takes it along
-		return errors.Join(err, errors.New("something did not stop in time"))
+		return errors.Join(fmt.Errorf("shutdown timed out after %s waiting for %s", timeout, *n.stage.Load()), err)
 	}
 }
 
@@ -130,7 +138,7 @@ func (cfg *Config) findName() (err error) {
 	}
 	if cfg.Name == "" {
 		if cfg.Name, err = os.Hostname(); err != nil {
-			return fmt.Errorf("--name: not given, and the host has none: %w", err)
+			return fmt.Errorf("--name is required because the host name cannot be read: %w", err)
 		}
 	}
 	return nil
@@ -178,6 +186,7 @@ const slowStep = 5 * time.Second // after which the log says what a start is wai
 
 // step runs one step of the start. A store that finds its drive damaged calls fatal and never comes back.
 func (n *node) step(ctx context.Context, name string, f func(context.Context) error) error {
+	n.setStage("the " + name + " component")
 	done := make(chan error, 1)
 	go func() { done <- f(ctx) }()
 	began, slow := time.Now(), time.NewTicker(slowStep)
@@ -213,7 +222,15 @@ func (n *node) fatal(err error) {
 func (n *node) background(ctx context.Context, f func(context.Context)) { n.wg.Go(func() { f(ctx) }) }
 
 // closing registers what shutdown does, last registered first.
-func (n *node) closing(f func() error) { n.close = append(n.close, f) }
+func (n *node) closing(f func() error) {
+	stage := n.stage.Load()
+	n.close = append(n.close, func() error {
+		n.stage.Store(stage)
+		return f()
+	})
+}
+
+func (n *node) setStage(name string) { n.stage.Store(&name) }
 
 // shutdown takes everything down: edges first, so that nothing new comes in, then duties, then what they stood on.
 func (n *node) shutdown() error {
@@ -229,6 +246,7 @@ func (n *node) shutdown() error {
 	if n.broken.Load() {
 		return errors.Join(errs...)
 	}
+	n.setStage("background tasks")
 	n.wg.Wait()
 	for i := len(n.close) - 1; i >= 0; i-- {
 		errs = append(errs, n.close[i]())

@@ -165,7 +165,7 @@ func (r *replicas) ensure(ctx context.Context, g ident.Group, id uint64, d ident
 		}
 	}
 	if r.made[d][fmt.Sprint(g)] >= id {
-		return oerr.Errorf("node.replica", oerr.DriveFenced, "drive %d at %s has lost its replica %#x of group %d: give the drive a new incarnation", d, r.dirs[d], id, g)
+		return oerr.Errorf("node.replica", oerr.DriveFenced, "drive %d at %s has lost its replica %#x of group %d: replace the drive (objstore admin drive replace --help)", d, r.dirs[d], id, g)
 	}
 	ctx, cancel := context.WithTimeout(ctx, replicaTimeout)
 	defer cancel()

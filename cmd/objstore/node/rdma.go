@@ -63,7 +63,7 @@ func (n *node) startRDMA(ctx context.Context) error {
 	}
 	kept := readKept(ctx, fabricState, s.RDMAUnchecked)
 	if kept.refused != nil {
-		return Refused{fmt.Errorf("OBJ_RDMA_INTERNODE=on: %s (OBJ_RDMA_INTERNODE=unchecked starts all the same)", oerr.Message(kept.refused))}
+		return Refused{fmt.Errorf("OBJ_RDMA_INTERNODE=on: %s (set OBJ_RDMA_INTERNODE=unchecked to start anyway)", oerr.Message(kept.refused))}
 	}
 	r, err := n.openRDMA(s)
 	if err != nil {
@@ -233,7 +233,7 @@ func (r *rdmaNode) configure(n *node, srv *tcp.ServerConfig, cli *tcp.Config) {
 			c.Add(1)
 		}
 		if seen.first(fmt.Sprintf("%d %s", peer, reason)) {
-			n.cfg.Log.Warn("a shard that was to go by RDMA did not; further ones for this reason are only counted", "peer", peer, "reason", reason.String(),
+			n.cfg.Log.Warn("a shard could not be sent over RDMA; further cases with this reason are counted but not logged", "peer", peer, "reason", reason.String(),
 				"fallback", n.cfg.Settings.RDMAFallback)
 		}
 	}
@@ -260,7 +260,7 @@ func (n *node) rdmaEvent(e rdma.Event, warnings *pathWarnings) {
 	case "rail_down", "rail_up":
 		n.cfg.Log.Warn(e.Kind, args...)
 	case "stuck":
-		n.cfg.Log.Error("a queue pair or device could not be destroyed; the memory that it may touch is not used until it is", args...)
+		n.cfg.Log.Error("a queue pair or device could not be destroyed; its memory is quarantined until that succeeds", args...)
 	case "path_up", "path_down", "hello_refused":
 		n.cfg.Log.Info(e.Kind, args...)
 	default:
@@ -273,7 +273,7 @@ func (n *node) showRDMA(r *rdmaNode, s *config.Settings) {
 	for _, rail := range r.fabric.Rails() {
 		soft := ""
 		if rail.Soft {
-			soft = ", soft: emulated, right but not fast"
+			soft = ", soft: emulated, for testing only"
 		}
 		class := fmt.Sprintf("traffic class %d", rail.Class)
 		if rail.Class < 0 {
@@ -291,7 +291,7 @@ func (n *node) showRDMA(r *rdmaNode, s *config.Settings) {
 		fmt.Fprintln(n.cfg.Out, "RDMA: no huge pages: the adapter needs more translation entries; reserve pages in /sys/kernel/mm/hugepages/hugepages-2048kB/nr_hugepages")
 	}
 	if s.ShardTLS && s.RDMAPlaintext == "warn" {
-		fmt.Fprintln(n.cfg.Out, "RDMA: warning: shards that go by RDMA are neither encrypted nor authenticated, whatever OBJ_SHARD_TLS says; its network must be isolated")
+		fmt.Fprintln(n.cfg.Out, "RDMA: warning: shards sent over RDMA are neither encrypted nor authenticated, regardless of OBJ_SHARD_TLS; the RDMA network must be isolated")
 	}
 }
 

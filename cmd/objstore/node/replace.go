@@ -41,14 +41,15 @@ func (f *folders) drive(id ident.Drive) *drive {
 // on the folder before group 0 gives the old incarnation up, and the identity comes last.
 func (n *node) replaceDrive(ctx context.Context, d *cluster.Drive, dir string) error {
 	const op = "node.replace"
-	if !filepath.IsAbs(dir) || filepath.Clean(dir) != dir {
-		return oerr.Errorf(op, oerr.InvalidArgument, "folder: read %q, expected a clean absolute path", dir)
+	if !filepath.IsAbs(dir) {
+		return oerr.Errorf(op, oerr.InvalidArgument, "folder %q is not an absolute path: give its full path on the drive's node", dir)
 	}
+	dir = filepath.Clean(dir)
 	if d.State == cluster.DriveRemoved {
-		return oerr.Errorf(op, oerr.InvalidArgument, "drive %d was removed for ever", d.ID)
+		return oerr.Errorf(op, oerr.InvalidArgument, "drive %d was permanently removed", d.ID)
 	}
 	if n.folders.drive(d.ID) != nil && d.State != cluster.DriveFenced {
-		return oerr.Errorf(op, oerr.InvalidArgument, "drive %d is %s and in use at %s: start the node without this folder first", d.ID, d.State, d.Path)
+		return oerr.Errorf(op, oerr.InvalidArgument, "drive %d is %s and in use at %s: first restart the node without this folder", d.ID, d.State, d.Path)
 	}
 	if err := n.canSpare(ctx, n.group0.View(), fmt.Sprintf("drive %d", d.ID), map[ident.Drive]bool{d.ID: true}); err != nil {
 		return err
@@ -87,8 +88,9 @@ func (n *node) takePlace(ctx context.Context, d *cluster.Drive, dir string) erro
 	if err := cluster.WriteIdentity(dir, into.Identity); err != nil {
 		return oerr.Wrap(op, err)
 	}
+	n.tasks.markReplaced(d.ID)
 	n.metrics.Event("drive_replaced")
-	n.cfg.Log.Warn("a drive was replaced: what it held is given up and will be rebuilt", "drive", d.ID, "incarnation", next.Incarnation, "folder", dir)
+	n.cfg.Log.Warn("a drive was replaced: its shards will be rebuilt after the node restarts with the new folder", "drive", d.ID, "incarnation", next.Incarnation, "folder", dir)
 	return nil
 }
 
@@ -96,7 +98,7 @@ func (n *node) takePlace(ctx context.Context, d *cluster.Drive, dir string) erro
 func (n *node) emptyFolder(d *cluster.Drive, dir string) (refillNote, error) {
 	next := refillNote{Drive: d.ID, UUID: ident.New(), Incarnation: d.Incarnation + 1}
 	if _, err := os.Stat(dir); errors.Is(err, fs.ErrNotExist) { // a slip of the pen, or a drive that is not mounted
-		return next, fmt.Errorf("data folder %s does not exist on node %s: mount the new drive, or make the folder, then try again", dir, n.cfg.Name)
+		return next, fmt.Errorf("data folder %s does not exist on node %s: mount the new drive or create the folder, then try again", dir, n.cfg.Name)
 	}
 	state, id, err := cluster.CheckFolder(dir, formatted()...)
 	if err != nil {
@@ -124,7 +126,7 @@ func (n *node) emptyFolder(d *cluster.Drive, dir string) (refillNote, error) {
 	case err != nil:
 		return next, err
 	case begun.Drive != d.ID || begun.UUID != d.UUID && begun.Incarnation != next.Incarnation:
-		return next, fmt.Errorf("data folder %s was begun as incarnation %d of drive %d, expected incarnation %d of drive %d: empty it", dir, begun.Incarnation, begun.Drive, next.Incarnation, d.ID)
+		return next, fmt.Errorf("data folder %s was partly formatted as incarnation %d of drive %d, expected incarnation %d of drive %d: empty it", dir, begun.Incarnation, begun.Drive, next.Incarnation, d.ID)
 	}
 	return begun, nil
 }
@@ -154,12 +156,12 @@ func (n *node) canReplace(ctx context.Context, v *cluster.View, id ident.Node) e
 	const op = "node.replace"
 	nd := v.Nodes[id]
 	if nd == nil || nd.Removed {
-		return oerr.Errorf(op, oerr.InvalidArgument, "node %d cannot be replaced: it is no member", id)
+		return oerr.Errorf(op, oerr.InvalidArgument, "node %d cannot be replaced: it is not a cluster member", id)
 	}
 	pctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
 	if _, err := n.client.Call(pctx, id, wire.MethodPing, nil); id == n.self || err == nil {
-		return oerr.Errorf(op, oerr.InvalidArgument, "node %s answers: it can only be replaced when it is down", nd.Name)
+		return oerr.Errorf(op, oerr.InvalidArgument, "node %s still answers: it can only be replaced when it is down", nd.Name)
 	}
 	lost := map[ident.Drive]bool{}
 	for _, d := range v.Drives {

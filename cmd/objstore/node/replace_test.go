@@ -47,10 +47,10 @@ func TestADriveIsSparedOnlyWhenOthersMakeUpForIt(t *testing.T) {
 		{"a drive without a replica, one node dead", 2, 2, 4, 1, nil, "", nil},
 		{"a replica's drive, another replica dead", 2, 2, 1, 2, nil, "metadata group 1 has 3 voters, and 1 would be left", nil},
 		{"a replica's drive, a node without one dead", 2, 2, 1, 4, nil, "", nil},
-		{"two others fenced", 2, 2, 4, 0, func(v *cluster.View) { v.Drives[1].State, v.Drives[2].State = cluster.DriveFenced, cluster.DriveFenced }, "placement group 0 only 1 shard of other drives", nil},
+		{"two others fenced", 2, 2, 4, 0, func(v *cluster.View) { v.Drives[1].State, v.Drives[2].State = cluster.DriveFenced, cluster.DriveFenced }, "placement group 0 has only 1 shard available on other drives", nil},
 		{"no redundancy", 1, 0, 1, 0, nil, "only 0 shards", nil},
 		{"a mirror of two", 1, 1, 1, 0, nil, "metadata group 1 has 2 voters, and 1 would be left", nil},
-		{"two others are being refilled", 2, 2, 4, 0, nil, "placement group 0 only 1 shard of other drives", []ident.Drive{1, 2}},
+		{"two others are being refilled", 2, 2, 4, 0, nil, "placement group 0 has only 1 shard available on other drives", []ident.Drive{1, 2}},
 		{"another was replaced, and its replicas are not back", 2, 2, 1, 0, func(v *cluster.View) { v.Drives[2].Incarnation = 2 }, "metadata group 1 has 3 voters, and 1 would be left", nil},
 		{"a learner is no loss", 2, 2, 3, 0, func(v *cluster.View) { v.Groups[1].Replicas[2].Learner = true }, "", nil},
 	} {

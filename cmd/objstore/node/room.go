@@ -64,7 +64,7 @@ func (n *node) watchRoom(ctx context.Context) {
 			given[s.Drive] = true
 			err := n.store.ReleaseBallast(s.Drive)
 			n.metrics.Event("ballast_released")
-			n.cfg.Log.Warn("a drive is full to the last: its ballast was given up so that deletes go on", "drive", s.Drive, "free", s.Free, "error", err)
+			n.cfg.Log.Warn("a drive is completely full: its ballast file was released so that deletes can continue", "drive", s.Drive, "free", s.Free, "error", err)
 		}
 		if !pause(ctx, roomEvery) {
 			return

@@ -31,7 +31,7 @@ func (n *node) serveDirect(c *clientRDMA) error {
 func (n *node) directFailed(c *clientRDMA, f direct.Failure) {
 	memory := f.Peer.GID.Addr().Unmap()
 	if f.Reason == direct.ReasonDenied {
-		n.cfg.Log.Warn("direct placement denied, although the node that was asked let the request pass", "audit", true, "gateway", f.Gateway,
+		n.cfg.Log.Warn("direct placement denied, although the gateway node allowed the request", "audit", true, "gateway", f.Gateway,
 			"access_key", f.AccessKey, "remote", f.Requester, "memory", memory, "reason", f.Err)
 		return
 	}
@@ -43,7 +43,7 @@ func (n *node) directFailed(c *clientRDMA, f direct.Failure) {
 		cause = mover.CauseAccess
 	}
 	if c.firstOf(loggedFailure{memory, cause}, time.Now()) {
-		n.cfg.Log.Error("direct placement failed; the node that was asked writes what was to be placed", "cause", cause, "client", memory, "gateway", f.Gateway,
+		n.cfg.Log.Error("direct placement failed; the gateway node sends the data instead", "cause", cause, "client", memory, "gateway", f.Gateway,
 			"err", f.Err, "hint", cause.Hint(c.fabric.MTU()))
 	}
 }

@@ -54,7 +54,8 @@ type loggedFailure struct {
 func (n *node) startClientRDMA(ctx context.Context) (rdma.Server, error) {
 	s := n.cfg.Settings
 	if s.S3RDMADecline == "ok" {
-		n.cfg.Log.Warn("OBJ_S3_RDMA_DECLINE=ok: clients that ignore x-amz-rdma-reply take a declined request for success although no data moved; use it only for Cloudian's SDK")
+		n.cfg.Log.Warn("OBJ_S3_RDMA_DECLINE=ok: clients that ignore x-amz-rdma-reply treat a declined request as successful although " +
+			"no data moved; use it only for Cloudian's SDK")
 	}
 	if s.S3RDMA == "off" {
 		return nil, nil
@@ -208,9 +209,9 @@ func (n *node) logPortChange(message, transport, port string, reason error) {
 func (n *node) connectionEvent(e rc.Event) {
 	switch e.Kind {
 	case rc.EventRail:
-		n.logPortChange("RDMA port changed for connections", "rc", e.Rail, e.Err)
+		n.logPortChange("RDMA port changed (RC transport)", "rc", e.Rail, e.Err)
 	case rc.EventStuck:
-		n.cfg.Log.Error("queue pair could not be destroyed; its memory is not used until it can", "port", e.Rail, "err", e.Err)
+		n.cfg.Log.Error("queue pair could not be destroyed; its memory is quarantined until that succeeds", "port", e.Rail, "err", e.Err)
 	}
 }
 
@@ -219,9 +220,9 @@ func (n *node) fabricEvent(e dc.Event) {
 	case dc.EventRail:
 		n.logPortChange("RDMA port changed", "dc", e.Rail, e.Err)
 	case dc.EventMend:
-		n.cfg.Log.Warn("DC initiator could not be restarted; trying on", "port", e.Rail, "err", e.Err)
+		n.cfg.Log.Warn("DC initiator could not be restarted; retrying", "port", e.Rail, "err", e.Err)
 	case dc.EventStuck:
-		n.cfg.Log.Error("DC initiator could not be destroyed; its memory is not used until it can be, with its device", "port", e.Rail, "err", e.Err)
+		n.cfg.Log.Error("DC initiator could not be destroyed; its memory is quarantined until it is destroyed with its device", "port", e.Rail, "err", e.Err)
 	}
 }
 

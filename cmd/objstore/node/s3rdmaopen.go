@@ -36,11 +36,11 @@ func (n *node) openClientRDMA(ctx context.Context, c *clientRDMA, cfg dc.Config,
 		n.sayNoRDMA(errors.Join(dcErr, err))
 		return nil, nil
 	default:
-		n.cfg.Log.Warn("S3 over RDMA by DC only: no connections can be made", "reason", err)
+		n.cfg.Log.Warn("S3 over RDMA uses DC only: RC connections are unavailable", "reason", err)
 		return nil, nil
 	}
 	if dcErr != nil && !lacksDC(dcErr) {
-		n.cfg.Log.Warn("S3 over RDMA by connections only: DC does not work", "reason", dcErr)
+		n.cfg.Log.Warn("S3 over RDMA uses RC connections only: DC is unavailable", "reason", dcErr)
 	}
 	n.closing(c.conns.Close)
 	connections := s3rc.New(ctx, n.self, c.conns)

@@ -78,14 +78,15 @@ func (n *node) sparesRebuilds(ctx context.Context, v *cluster.View, g ident.Grou
 	for after := ""; ; {
 		a, err := n.router.GroupQuery(ctx, g, &metadata.Query{Op: metadata.QueryRepair, After: after, Max: sparePage})
 		if err != nil {
-			return oerr.Errorf(op, oerr.Unavailable, "%s cannot be given up yet: what metadata group %d has to rebuild could not be looked at: %w", what, g, err)
+			return oerr.Errorf(op, oerr.Unavailable, "%s cannot be replaced yet: could not read the repair queue of metadata group %d: %w", what, g, err)
 		}
 		for i := range a.Repairs {
 			if row := &a.Repairs[i]; row.Lost || int(row.Priority) >= most { // more is left of it, and of all that come after, than is away
 				return nil
 			}
 			if b := &a.Repairs[i].Blob; endangered(v, b, lost, has) {
-				return oerr.Errorf(op, oerr.Unavailable, "%s cannot be given up yet: objects are being rebuilt that need it (blob %s in placement group %d is one); wait until `repair` in admin info is lower",
+				return oerr.Errorf(op, oerr.Unavailable, "%s cannot be replaced yet: objects under repair still need it (for example, blob %s in placement group %d); "+
+					"wait for the pending repair count in objstore admin info to fall",
 					what, b.ID, b.PG)
 			}
 		}
@@ -141,7 +142,7 @@ func canSpare(v *cluster.View, what string, lost map[ident.Drive]bool, has map[i
 			}
 		}
 		if concerned && up < int(p.Profile.K) {
-			return oerr.Errorf(op, oerr.Unavailable, "%s cannot be given up: of placement group %d only %s of other drives are up, %d are needed to rebuild from",
+			return oerr.Errorf(op, oerr.Unavailable, "%s cannot be replaced: placement group %d has only %s available on other drives, and a rebuild needs %d",
 				what, p.ID, plural(up, "shard"), p.Profile.K)
 		}
 	}
@@ -157,11 +158,11 @@ func canSpare(v *cluster.View, what string, lost map[ident.Drive]bool, has map[i
 			}
 		}
 		if voters == 2 && left == 1 {
-			return oerr.Errorf(op, oerr.Unavailable, "%s cannot be given up yet: metadata group %d has 2 voters, and 1 would be left; "+
-				"start the node that is left without it and with --forsake (objstore server --help), then replace it", what, g)
+			return oerr.Errorf(op, oerr.Unavailable, "%s cannot be replaced yet: metadata group %d has 2 voters, and 1 would be left; "+
+				"first restart the surviving node with --forsake and without the lost drive (objstore server --help)", what, g)
 		}
 		if voters != left && left <= voters/2 {
-			return oerr.Errorf(op, oerr.Unavailable, "%s cannot be given up: metadata group %d has %s, and %d would be left", what, g, plural(voters, "voter"), left)
+			return oerr.Errorf(op, oerr.Unavailable, "%s cannot be replaced: metadata group %d has %s, and %d would be left, which is not a majority", what, g, plural(voters, "voter"), left)
 		}
 	}
 	return nil

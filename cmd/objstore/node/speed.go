@@ -64,7 +64,7 @@ func (n *node) Speed(ctx context.Context, req admin.SpeedRequest) (admin.SpeedRe
 		}
 	}
 	if req.From == req.To {
-		return admin.SpeedResult{}, oerr.Errorf(op, oerr.InvalidArgument, "from and to: read node %d twice, expected two nodes", req.From)
+		return admin.SpeedResult{}, oerr.Errorf(op, oerr.InvalidArgument, "from and to are both node %d, expected two nodes", req.From)
 	}
 	if ident.Node(req.From) == n.self {
 		return n.measure(ctx, req, speed.Streams)
@@ -140,7 +140,7 @@ func (d *dialer) via(node ident.Node, length uint64, transport string) (shard.En
 		return d.tcp(node), transport, nil
 	case "rdma":
 		if d.rdma == nil {
-			return nil, "", oerr.Errorf("node.speed", oerr.InvalidArgument, "transport: read rdma, expected tcp: node %d runs with OBJ_RDMA_INTERNODE=off", d.self)
+			return nil, "", oerr.Errorf("node.speed", oerr.InvalidArgument, "cannot measure RDMA: node %d runs with OBJ_RDMA_INTERNODE=off", d.self)
 		}
 		return d.rdma(node), transport, nil
 	}

@@ -1,0 +1,204 @@
+package admin
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"objstore/internal/shellword"
+)
+
+// Values of DriveInfo.State, besides StateMissing and StateUnknown.
+const (
+	driveActive  = "active"
+	driveFenced  = "fenced"
+	driveFailed  = "failed"
+	driveFull    = "full"
+	driveRemoved = "removed"
+)
+
+// Conditions that take precedence over a drive's state when choosing an action.
+const (
+	driveReplaced  = "replaced but not in use yet"
+	driveRefilling = "being rebuilt"
+)
+
+// fault is one clause of the health line and the action that resolves it.
+type fault struct{ summary, action string }
+
+func (i *Info) nodeFaults() []fault {
+	var names, drives []string
+	state := "down"
+	for _, n := range i.Nodes {
+		if n.State == StateAlive {
+			continue
+		}
+		names = append(names, n.Name)
+		if n.State != StateDead {
+			state = "not responding"
+		}
+		for _, d := range i.Drives {
+			if d.Node == n.ID {
+				drives = append(drives, fmt.Sprint(d.ID))
+			}
+		}
+	}
+	if len(names) == 0 {
+		return nil
+	}
+	action := "Start " + enumerate("node", names) + ", or check the network."
+	switch {
+	case len(names) > 1: // replacement is likely to be refused until some are back
+	case i.groupsWithoutQuorum() == 0:
+		action += " If the node is permanently lost, replace it: objstore cluster token --replace " + shellword.Quote(names[0])
+	case i.hasTwoVoters():
+		action += " If the node is permanently lost, restart the other node with --forsake " + strings.Join(drives, ",")
+	}
+	return []fault{{describe("node", names, state), action}}
+}
+
+// hasTwoVoters reports whether the cluster is the kind that --forsake can recover.
+func (i *Info) hasTwoVoters() bool {
+	return slices.ContainsFunc(i.Groups, func(g GroupInfo) bool { return g.ID == 0 && len(g.Members) == 2 })
+}
+
+func (i *Info) lostShardFaults() []fault {
+	if i.Repair.Lost == 0 {
+		return nil
+	}
+	return []fault{{plural(int(i.Repair.Lost), "shard") + " cannot be rebuilt, so some objects are unreadable",
+		"Do not replace or wipe any drive yet. Search the node logs for shard_lost, then inspect each object: objstore admin object BUCKET/KEY"}}
+}
+
+func (i *Info) driveFaults() []fault {
+	var faults []fault
+	for _, condition := range []string{driveReplaced, StateMissing, driveFailed, driveFenced, driveFull, driveRefilling} {
+		drives := i.drivesIn(condition)
+		if len(drives) == 0 {
+			continue
+		}
+		var ids []string
+		for _, d := range drives {
+			ids = append(ids, fmt.Sprint(d.ID))
+		}
+		state := condition
+		if condition == driveFailed {
+			state = "unusable"
+		}
+		faults = append(faults, fault{describe("drive", ids, state), i.driveAction(drives[0])})
+	}
+	return faults
+}
+
+func (i *Info) driveAction(d DriveInfo) string {
+	node := i.nodeName(d.Node)
+	replace := fmt.Sprintf("objstore admin drive replace %d --path NEW_FOLDER", d.ID)
+	switch d.condition() {
+	case driveReplaced:
+		return fmt.Sprintf("Restart node %s with the new folder %s in place of the old one.", node, d.Path)
+	case StateMissing:
+		restart := fmt.Sprintf("Restart node %s with %s.", node, d.Path)
+		if i.groupsWithoutQuorum() == 0 {
+			return restart + " If the drive is permanently lost, replace it: " + replace
+		}
+		if i.hasTwoVoters() {
+			return fmt.Sprintf("%s If the drive is permanently lost, restart with --forsake %d, then run: %s", restart, d.ID, replace)
+		}
+		return restart
+	case driveFailed:
+		return fmt.Sprintf("Fix %s and restart node %s, or restart the node without that folder and run: %s", d.Path, node, replace)
+	case driveFenced:
+		return fmt.Sprintf("If the drive works, run objstore admin drive lift %d. Otherwise replace it: %s", d.ID, replace)
+	case driveFull:
+		return fmt.Sprintf("Free space in the file system of %s on node %s, or delete objects. Their space is released after OBJ_GARBAGE_GRACE.", d.Path, node)
+	default:
+		return fmt.Sprintf("Wait for the rebuild. To see its progress: objstore admin drive status %d", d.ID)
+	}
+}
+
+func (i *Info) repairFaults() []fault {
+	if i.Repair.Pending == 0 {
+		return nil
+	}
+	return []fault{{"repair is pending for " + plural(int(i.Repair.Pending), "shard"),
+		"Wait; repair runs automatically. If the count does not fall, check the node logs."}}
+}
+
+// rdmaFaults reports only the first fault, because the RDMA tables list them all.
+func (i *Info) rdmaFaults() []fault {
+	on := func(id uint32, what string) []fault {
+		node := i.nodeName(id)
+		return []fault{{what + " on node " + node, "See the RDMA tables below, then run on node " + node + ": objstore pfc-check"}}
+	}
+	for _, n := range i.RDMA {
+		for _, r := range n.Rails {
+			if !r.Up {
+				return on(n.Node, "RDMA rail "+r.Rail+" is down")
+			}
+		}
+		for _, p := range n.Peers {
+			peerUp := slices.ContainsFunc(i.Nodes, func(o NodeInfo) bool { return o.ID == p.Node && o.State == StateAlive })
+			if p.State == "circuit_open" && peerUp {
+				return on(n.Node, "RDMA to node "+i.nodeName(p.Node)+" is failing")
+			}
+		}
+		if n.Check != nil && n.Check.Verdict == "FAIL" {
+			return on(n.Node, "the last pfc-check failed")
+		}
+	}
+	for _, n := range i.S3RDMA {
+		for _, p := range n.Ports {
+			if p.FailedSelfTest() {
+				return on(n.Node, "RDMA port "+p.Name+" failed its self-test")
+			}
+		}
+	}
+	return nil
+}
+
+// offline reports whether the drive's shards cannot be read. A fenced drive still serves reads.
+func (d DriveInfo) offline() bool {
+	return d.AwaitsRestart || d.State == StateMissing || d.State == StateUnknown || d.State == driveFailed
+}
+
+func (d DriveInfo) condition() string {
+	switch {
+	case d.AwaitsRestart:
+		return driveReplaced
+	case d.Refilling && d.State == driveActive:
+		return driveRefilling
+	}
+	return d.State
+}
+
+func (i *Info) drivesIn(condition string) []DriveInfo {
+	return slices.DeleteFunc(slices.Clone(i.Drives), func(d DriveInfo) bool { return d.condition() != condition })
+}
+
+func (i *Info) nodeName(id uint32) string {
+	for _, n := range i.Nodes {
+		if n.ID == id {
+			return n.Name
+		}
+	}
+	return fmt.Sprint(id)
+}
+
+// enumerate returns, for example, "node a", "nodes a and b" or "nodes a, b, c and 5 more". names must not be empty.
+func enumerate(noun string, names []string) string {
+	const shown = 3
+	switch last := len(names) - 1; {
+	case last == 0:
+		return noun + " " + names[0]
+	case last <= shown:
+		return noun + "s " + strings.Join(names[:last], ", ") + " and " + names[last]
+	}
+	return fmt.Sprintf("%ss %s and %d more", noun, strings.Join(names[:shown], ", "), len(names)-shown)
+}
+
+func describe(noun string, names []string, state string) string {
+	if len(names) == 1 {
+		return enumerate(noun, names) + " is " + state
+	}
+	return enumerate(noun, names) + " are " + state
+}

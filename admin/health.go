@@ -1,0 +1,182 @@
+package admin
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"objstore/erasure"
+)
+
+// HealthStatus is the overall condition of a cluster.
+type HealthStatus string
+
+// The values of HealthStatus.
+const (
+	HealthHealthy  HealthStatus = "healthy"  // every node and group answered, and none reported a fault
+	HealthForming  HealthStatus = "forming"  // the cluster waits for its first nodes
+	HealthUnknown  HealthStatus = "unknown"  // no fault was reported, but some state could not be read
+	HealthDegraded HealthStatus = "degraded" // redundancy, capacity or RDMA is impaired
+	HealthCritical HealthStatus = "critical" // data is lost, or some requests may fail
+)
+
+// Health summarises an Info. Programs should use only Status; the wording of the other fields may change.
+type Health struct {
+	Status     HealthStatus `json:"status"`
+	Summary    string       `json:"summary"`
+	NextAction string       `json:"next_action"`
+}
+
+// Assess derives the cluster's health from the other fields of i. It also accepts the answer of an older node.
+// It cannot see damage that no read or background check has found yet.
+func (i *Info) Assess() Health {
+	if !i.Formed {
+		return i.formingHealth()
+	}
+	// The first fault supplies the next action. Nodes come first because their return can resolve everything else.
+	faults := slices.Concat(i.nodeFaults(), i.lostShardFaults(), i.replicaFaults(), i.driveFaults(), i.repairFaults(), i.rdmaFaults())
+	outage, unknown := i.outage(), i.unknownState()
+	h := Health{Status: HealthDegraded, NextAction: "Run objstore admin info again in a few seconds. If nothing changes, check the node logs."}
+	switch {
+	case outage != "" || i.Repair.Lost > 0:
+		h.Status = HealthCritical
+	case len(faults) == 0 && unknown == "":
+		return i.healthy()
+	case len(faults) == 0:
+		h.Status = HealthUnknown
+	}
+	var parts []string
+	for _, f := range faults {
+		parts = append(parts, f.summary)
+	}
+	if outage != "" {
+		parts = append(parts, outage)
+	} else if unknown != "" {
+		parts = append(parts, unknown)
+	}
+	h.Summary = strings.Join(parts, "; ")
+	if len(faults) > 0 {
+		h.NextAction = faults[0].action
+	}
+	return h
+}
+
+func (i *Info) healthy() Health {
+	drives := len(i.Drives) - len(i.drivesIn(driveRemoved))
+	h := Health{Status: HealthHealthy, NextAction: "No action needed.",
+		Summary: fmt.Sprintf("%s and %s are up; no repairs are pending", plural(len(i.Nodes), "node"), plural(drives, "drive"))}
+	if p, _ := i.erasureProfile(); p.M == 0 {
+		h.Summary += "; profile " + i.Profile + " has no redundancy"
+	}
+	if len(i.Warnings) > 0 || slices.ContainsFunc(i.RDMA, func(r RDMAInfo) bool { return len(r.Fabric) > 0 }) {
+		h.NextAction = "Read the warnings below."
+	}
+	return h
+}
+
+func (i *Info) formingHealth() Health {
+	if i.Expect == 0 {
+		return Health{HealthUnknown, "this node has not loaded the cluster configuration", "Check this node's log, or ask another node with --endpoint."}
+	}
+	h := Health{HealthForming, fmt.Sprintf("%d of %s joined; S3 requests are not served yet", len(i.Nodes), plural(i.Expect, "node")),
+		"Wait for the cluster to form. If it takes more than a minute, check the node logs."}
+	if len(i.Nodes) < i.Expect {
+		h.NextAction = "Start each remaining node with --join and --token-file. Create a token for each: objstore cluster token"
+	}
+	if down := i.nodeFaults(); len(down) > 0 {
+		h.Summary += "; " + down[0].summary
+		h.NextAction = "Start the nodes that are not responding, or restore their network."
+	}
+	return h
+}
+
+// outage describes the requests that may fail, or returns "". Info has no placement map, so the result assumes the worst
+// case: that all impaired failure domains share a placement group.
+func (i *Info) outage() string {
+	if n := i.groupsWithoutQuorum(); n > 0 {
+		return fmt.Sprintf("no quorum in %d of %s, so reads and writes may fail", n, plural(len(i.Groups), "metadata group"))
+	}
+	p, ok := i.erasureProfile()
+	if !ok {
+		return ""
+	}
+	unreadable, unwritable := map[uint32]bool{}, map[uint32]bool{}
+	for _, d := range i.Drives {
+		domain := d.Node
+		if i.Expect == 1 {
+			domain = d.ID
+		}
+		if d.offline() || d.Refilling {
+			unreadable[domain] = true
+		}
+		if d.offline() || d.State != driveActive && d.State != driveRemoved {
+			unwritable[domain] = true
+		}
+	}
+	switch {
+	case len(unreadable) > int(p.M):
+		return "too few drives are available, so reads and writes may fail"
+	case len(unwritable) > p.N()-p.WriteQuorum():
+		return "too few drives accept shards, so writes may fail"
+	case len(i.drivesIn(driveFull)) > 0: // a small object needs space on every replica of its metadata group
+		return "writes of small objects may fail"
+	}
+	return ""
+}
+
+func (i *Info) groupsWithoutQuorum() int {
+	unreachable := map[uint32]bool{}
+	for _, d := range i.Drives {
+		unreachable[d.ID] = d.State == StateUnknown || d.State == StateMissing
+	}
+	stopped, count := i.stoppedReplicas(), 0
+	for _, g := range i.Groups {
+		voters, up := 0, 0
+		for _, m := range g.Members {
+			if m.Learner {
+				continue
+			}
+			voters++
+			if !unreachable[m.Drive] && !slices.ContainsFunc(stopped, func(s StoppedReplica) bool { return s.Group == g.ID && s.Drive == m.Drive }) {
+				up++
+			}
+		}
+		if voters > 0 && up <= voters/2 {
+			count++
+		}
+	}
+	return count
+}
+
+// unknownState describes what the answering node could not determine, or returns "".
+func (i *Info) unknownState() string {
+	leaderless := 0
+	for _, g := range i.Groups {
+		if g.Leader == 0 {
+			leaderless++
+		}
+	}
+	if leaderless > 0 {
+		return fmt.Sprintf("no leader is known for %d of %s", leaderless, plural(len(i.Groups), "metadata group"))
+	}
+	if !i.Repair.Known {
+		return "a metadata group did not report its repair count"
+	}
+	if _, ok := i.erasureProfile(); !ok {
+		return fmt.Sprintf("profile %q is not recognised", i.Profile)
+	}
+	for _, d := range i.Drives {
+		known := slices.Contains([]string{driveActive, driveFenced, driveFailed, driveFull, driveRemoved, StateMissing}, d.State)
+		nodeDown := slices.ContainsFunc(i.Nodes, func(n NodeInfo) bool { return n.ID == d.Node && n.State != StateAlive })
+		if !known && !nodeDown {
+			return fmt.Sprintf("the state of drive %d is %s", d.ID, d.State)
+		}
+	}
+	return ""
+}
+
+func (i *Info) erasureProfile() (erasure.Profile, bool) {
+	var p erasure.Profile
+	_, err := fmt.Sscanf(i.Profile, "%d+%d", &p.K, &p.M)
+	return p, err == nil
+}

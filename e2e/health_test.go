@@ -1,0 +1,72 @@
+package e2e
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"objstore/admin"
+	"objstore/internal/patience"
+)
+
+// waitHealth waits until the output of admin info starts with a match of pattern, and returns the output.
+func (c *cluster) waitHealth(t *testing.T, dir, pattern string) string {
+	t.Helper()
+	start := regexp.MustCompile("^" + pattern)
+	var out []byte
+	poll(t, time.Now().Add(patience.Limit), "admin info to start with "+pattern, func() (err error) {
+		if out, err = c.try("admin", "info", "--dir", dir); err == nil && !start.Match(out) {
+			err = fmt.Errorf("it printed:\n%s", out)
+		}
+		return err
+	})
+	t.Logf("admin info:\n%s", out)
+	return string(out)
+}
+
+func TestAdminInfoOpensWithHealthAndNextAction(t *testing.T) {
+	const healthy = "HEALTHY: 4 nodes and 4 drives are up; no repairs are pending\nNext: No action needed"
+	const promise = "all reads and writes work"
+	c := startCluster(t, options{env: []string{"OBJ_REPAIR_AGE=1s"}})
+	rc := newRawClient(c, 30*time.Second)
+	defer rc.close()
+	makeRawBucket(t, rc, c.Nodes[0].S3, "health")
+	if !strings.Contains(c.waitHealth(t, c.dir, healthy), promise) {
+		t.Error("a healthy cluster does not state its fault tolerance")
+	}
+	_, id, err := c.driveState(c.node("n3").Data[0])
+	if err != nil {
+		t.Fatal(err)
+	}
+	drive := fmt.Sprint(id)
+
+	c.kill("n3")
+	c.waitHealth(t, c.dir, "DEGRADED: node n3 is (down|not responding)\nNext: Run: objstore dev start n3 --dir ")
+	if a := rc.settled(t, c.Nodes[0].S3, "PUT", "health", "key", rawBody("key", 100<<10)); a.status != http.StatusOK {
+		t.Fatalf("PUT: %d: %s", a.status, a.body)
+	}
+	c.waitHealth(t, c.dir, "DEGRADED: node n3 .*; repair is pending for ")
+	_, err = c.try("admin", "drive", "replace", drive, "--path", t.TempDir(), "--dir", c.dir)
+	if err == nil || !strings.Contains(err.Error(), "objstore cluster token --replace n3") {
+		t.Errorf("replacing a drive of a dead node does not give the next step: %v", err)
+	}
+
+	c.startNode("n3")
+	c.waitHealth(t, c.dir, healthy)
+	c.run("admin", "drive", "fence", drive, "--dir", c.dir)
+	c.waitHealth(t, c.dir, "DEGRADED: drive "+drive+" is fenced\nNext: .*objstore admin drive lift "+drive)
+
+	c.kill("n2")
+	c.kill("n4")
+	if strings.Contains(c.waitHealth(t, c.dir, "CRITICAL: nodes n[24] and n[24] are .*no quorum"), promise) {
+		t.Error("a cluster with two dead nodes promises to survive a failure")
+	}
+	var info admin.Info
+	if err := json.Unmarshal(c.run("admin", "info", "--json", "--dir", c.dir), &info); err != nil || info.Health.Status != admin.HealthCritical {
+		t.Errorf("health in JSON: %+v, %v", info.Health, err)
+	}
+}
