@@ -116,6 +116,9 @@ type PutPartRequest struct {
 	UploadID    ident.ID
 	Number      int
 	Body        Body
+	// ExtraDigests, if set, is called with the open upload before the body is read. The hashes that it returns see every
+	// byte, like Body.Digests.
+	ExtraDigests func(upload *metadata.Upload) []hash.Hash
 }
 
 // CompleteRequest stitches parts together.

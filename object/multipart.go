@@ -2,6 +2,7 @@ package object
 
 import (
 	"context"
+	"slices"
 
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
@@ -44,8 +45,14 @@ func (e *Engine) PutPart(ctx context.Context, req *PutPartRequest) (metadata.Par
 		return metadata.Part{}, err
 	}
 	// The commit checks the upload again; this spares the writing of a part that has no place.
-	if _, err := e.upload(ctx, req.Bucket, req.Key, req.UploadID); err != nil {
+	upload, err := e.upload(ctx, req.Bucket, req.Key, req.UploadID)
+	if err != nil {
 		return metadata.Part{}, err
+	}
+	if req.ExtraDigests != nil {
+		extended := *req
+		extended.Body.Digests = slices.Concat(req.Body.Digests, req.ExtraDigests(upload))
+		req = &extended
 	}
 	part := metadata.Part{Number: uint16(req.Number), Size: req.Body.Length}
 	cmd := &metadata.Command{Op: metadata.OpPutPart, Key: req.Key, UploadID: req.UploadID, Part: &part}

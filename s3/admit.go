@@ -2,6 +2,7 @@ package s3
 
 import (
 	"net/http"
+	"slices"
 	"strings"
 
 	"objstore/s3/apierr"
@@ -12,118 +13,132 @@ import (
 // hoist treats the x-amz-* parameters of a presigned request as the headers they stand for, as AWS does (SDKs move
 // headers into the query when they presign). The query is signed as a whole. It returns the query without them.
 func hoist(h http.Header, q auth.Query) (auth.Query, error) {
-	var rest auth.Query
-	for i, p := range q {
+	rest, hoisted := make(auth.Query, 0, len(q)), http.Header{}
+	for _, p := range q {
 		if !isAmzName(p.Name) || auth.IsAuthParam(p.Name) {
-			if rest != nil {
-				rest = append(rest, p)
-			}
-			continue
+			rest = append(rest, p)
+		} else if !slices.Contains(hoisted.Values(p.Name), p.Value) {
+			hoisted.Add(p.Name, p.Value)
 		}
-		if rest == nil {
-			rest = append(make(auth.Query, 0, len(q)), q[:i]...)
-		}
-		name := http.CanonicalHeaderKey(p.Name)
-		if old := h[name]; old != nil && (len(old) != 1 || old[0] != p.Value) {
-			return nil, apierr.Errorf(apierr.InvalidArgument, "%s is given in the query and as a header, with different values.", printable(p.Name))
-		}
-		h[name] = []string{p.Value}
 	}
-	if rest == nil {
-		return q, nil
+	dropPlaceholderChecksum(hoisted)
+	for name, values := range hoisted {
+		if old := h[name]; old != nil && !slices.Equal(old, values) {
+			return nil, apierr.Errorf(apierr.InvalidArgument, "%s is given in the query and as a header, with different values.", printable(strings.ToLower(name)))
+		}
+		h[name] = values
 	}
 	return rest, nil
 }
 
-// checkHeaders refuses every x-amz-* header that asks for what is not built, and every one it does not know: what is
-// accepted is enforced. Asking for the default is accepted.
+// dropPlaceholderChecksum removes the CRC32 of an empty body from the parameters of a presigned URL. The AWS SDK for
+// JavaScript v3 adds it to every upload URL, before the body is known.
+func dropPlaceholderChecksum(params http.Header) {
+	if !slices.Equal(params["X-Amz-Checksum-Crc32"], []string{"AAAAAA=="}) {
+		return
+	}
+	params.Del("X-Amz-Checksum-Crc32")
+	if strings.EqualFold(params.Get("X-Amz-Sdk-Checksum-Algorithm"), "CRC32") {
+		params.Del("X-Amz-Sdk-Checksum-Algorithm")
+	}
+}
+
+// usedHeaders lists the headers that change what an operation does. A request may neither repeat them, unless they are
+// lists, nor put them where the handler does not look.
+var usedHeaders = []struct {
+	scope scope
+	names patterns
+}{
+	{allRequests, patterns{"x-amz-expected-bucket-owner"}},
+	{bodyRequests, patterns{"x-amz-decoded-content-length", "x-amz-trailer", "x-amz-sdk-checksum-algorithm", "x-amz-checksum-crc32",
+		"x-amz-checksum-crc32c", "x-amz-checksum-crc64nvme", "x-amz-checksum-sha1", "x-amz-checksum-sha256"}},
+	{only("PutObject", "CopyObject", "CreateMultipartUpload"), patterns{"x-amz-meta-*"}},
+	{only("PutObject", "CopyObject", "CompleteMultipartUpload"), patterns{"if-match", "if-none-match"}},
+	{only("DeleteObject"), patterns{"if-match"}},
+	{only("PutObject", "CopyObject", "UploadPart", "UploadPartCopy"), patterns{"x-amz-copy-source"}},
+	{copyRequests, patterns{"x-amz-copy-source-if-match", "x-amz-copy-source-if-none-match", "x-amz-copy-source-if-modified-since",
+		"x-amz-copy-source-if-unmodified-since", "x-amz-source-expected-bucket-owner"}},
+	{only("CopyObject"), patterns{"x-amz-metadata-directive", "x-amz-checksum-algorithm"}},
+	{only("UploadPartCopy"), patterns{"x-amz-copy-source-range"}},
+	{only("CreateMultipartUpload"), patterns{"x-amz-checksum-algorithm", "x-amz-checksum-type"}},
+	{only("CompleteMultipartUpload"), patterns{"x-amz-mp-object-size", "x-amz-checksum-type"}},
+	{only("GetObject", "HeadObject"), patterns{"x-amz-checksum-mode"}},
+	{only("GetObjectAttributes"), patterns{"x-amz-object-attributes", "x-amz-max-parts", "x-amz-part-number-marker"}},
+}
+
+var listHeaders = patterns{"x-amz-meta-*", "x-amz-object-attributes", "if-match", "if-none-match"}
+
+func (op *operation) usesHeader(name string) bool {
+	for _, row := range usedHeaders {
+		if row.scope.includes(op) && row.names.match(name) {
+			return true
+		}
+	}
+	return false
+}
+
+// checkHeaders refuses the headers that request an unsupported feature. Unknown and irrelevant headers are ignored.
 func (q *request) checkHeaders() error {
 	for name, values := range q.r.Header {
-		if !isAmzName(name) {
-			continue
-		}
-		if len(values) != 1 && !strings.HasPrefix(name, "X-Amz-Meta-") {
-			return apierr.Errorf(apierr.InvalidArgument, "The header %s is given %d times.", strings.ToLower(name), len(values))
-		}
-		if err := q.checkHeader(name, values[0]); err != nil {
+		if err := q.checkHeader(name, values); err != nil {
 			return err
 		}
 	}
-	for _, name := range [...]string{"If-Modified-Since", "If-Unmodified-Since"} {
-		if q.r.Method != http.MethodGet && q.r.Method != http.MethodHead && q.r.Header[name] != nil {
-			return notImplemented(name)
-		}
-	}
-	for _, name := range [...]string{"If-Match", "If-None-Match"} {
-		// A read without an ETag has nothing to compare; a write that went ahead in spite of a condition would be a lie.
-		if q.r.Method != http.MethodGet && q.r.Method != http.MethodHead && !q.op.ifs && q.r.Header[name] != nil {
-			return notImplemented(name)
+	// A header that is still in the query was not hoisted, so no handler would see it.
+	for _, p := range q.query {
+		if !q.op.usesHeader(p.Name) {
+			if err := q.checkUnusedHeader(p.Name, p.Value); err != nil {
+				return err
+			}
+		} else if q.r.Header.Get(p.Name) != p.Value {
+			return apierr.Errorf(apierr.NotImplemented, "%s is not implemented as a query parameter of this request. Send it as a header.", printable(p.Name))
 		}
 	}
 	return nil
 }
 
-func notImplemented(header string) error {
-	return apierr.Errorf(apierr.NotImplemented, "The header %s is not implemented for this request.", strings.ToLower(header)).With("Header", strings.ToLower(header))
+func (q *request) checkHeader(name string, values []string) error {
+	if !q.op.usesHeader(name) {
+		for _, value := range values {
+			if err := q.checkUnusedHeader(name, value); err != nil {
+				return err
+			}
+		}
+		return nil
+	}
+	if len(values) != 1 && !listHeaders.match(name) {
+		return apierr.Errorf(apierr.InvalidArgument, "The header %s is given %d times.", strings.ToLower(name), len(values))
+	}
+	if (name == "X-Amz-Expected-Bucket-Owner" || name == "X-Amz-Source-Expected-Bucket-Owner") && values[0] != q.h.cfg.OwnerID {
+		return apierr.New(apierr.AccessDenied)
+	}
+	return nil
 }
 
-// onlyDefault accepts a header that asks for what happens anyway.
-func onlyDefault(name, value string, defaults ...string) error {
-	for _, d := range defaults {
-		if value == d {
-			return nil
-		}
+func (q *request) checkUnusedHeader(name, value string) error {
+	if q.isUnknownRDMAUpload(name) {
+		return q.declineRDMA(rdma.ReasonForeignHeaders, nil, 0)
 	}
-	return apierr.Errorf(apierr.NotImplemented, "The value %q of the header %s is not implemented.", printable(value), strings.ToLower(name)).
-		With("Header", strings.ToLower(name))
+	if value == "" || checksumOptions.match(name) {
+		return nil
+	}
+	feature := requestedFeature(unsupportedHeaders, &q.op.operation, name, value)
+	if feature == "" {
+		return nil
+	}
+	name = printable(strings.ToLower(name)) // the value is not quoted: it may be an encryption key
+	return apierr.Errorf(apierr.NotImplemented, "The header %s is not implemented: %s does not support %s.", name, q.op.name, feature).With("Header", name)
 }
 
-func (q *request) checkHeader(name, value string) error {
-	switch name {
-	case "X-Amz-Date", "X-Amz-Content-Sha256", "X-Amz-Decoded-Content-Length", "X-Amz-Trailer", "X-Amz-User-Agent",
-		"X-Amz-Sdk-Checksum-Algorithm", "X-Amz-Checksum-Crc32", "X-Amz-Checksum-Crc32c", "X-Amz-Checksum-Crc64nvme",
-		"X-Amz-Checksum-Sha1", "X-Amz-Checksum-Sha256", "X-Amz-Checksum-Algorithm", "X-Amz-Checksum-Type",
-		"X-Amz-Mp-Object-Size":
-		return nil // read by auth, the body and the handlers
-	case "X-Amz-Copy-Source", "X-Amz-Copy-Source-Range", "X-Amz-Copy-Source-If-Match", "X-Amz-Copy-Source-If-None-Match",
-		"X-Amz-Copy-Source-If-Modified-Since", "X-Amz-Copy-Source-If-Unmodified-Since", "X-Amz-Metadata-Directive":
-		if q.op.header != "X-Amz-Copy-Source" {
-			return notImplemented(name)
-		}
-		return nil
-	case "X-Amz-Checksum-Mode":
-		if value != "ENABLED" {
-			return apierr.Errorf(apierr.InvalidArgument, "x-amz-checksum-mode must be ENABLED.")
-		}
-		return nil
-	case rdma.HeaderToken, rdma.HeaderTimeout, "X-Amz-Rdma-Agent":
-		return nil // the gate has seen them
-	case "X-Amz-Api-Version":
-		return onlyDefault(name, value, "2006-03-01") // the AWS SDK for C++ sends it
-	case "X-Amz-Acl":
-		return onlyDefault(name, value, "private", "bucket-owner-full-control")
-	case "X-Amz-Storage-Class":
-		return onlyDefault(name, value, "STANDARD")
-	case "X-Amz-Object-Ownership":
-		return onlyDefault(name, value, "BucketOwnerEnforced")
-	case "X-Amz-Bucket-Object-Lock-Enabled", "X-Amz-Bypass-Governance-Retention":
-		return onlyDefault(name, strings.ToLower(value), "false")
-	case "X-Amz-Tagging":
-		return onlyDefault(name, value, "")
-	case "X-Amz-Tagging-Directive":
-		return onlyDefault(name, value, "COPY", "REPLACE") // there are no tags to copy, and new ones are refused above
-	case "X-Amz-Request-Payer":
-		return onlyDefault(name, value, "requester")
-	case "X-Amz-Optional-Object-Attributes":
-		return onlyDefault(name, value, "RestoreStatus") // no object is ever archived, so there is none to show
-	case "X-Amz-Expected-Bucket-Owner", "X-Amz-Source-Expected-Bucket-Owner":
-		if value != q.h.cfg.OwnerID {
-			return apierr.New(apierr.AccessDenied)
-		}
-		return nil
+// isUnknownRDMAUpload reports whether an upload without a body has a header of an RDMA protocol that the gate does not
+// know. Ignoring that header would store an empty object. x-amz-rdma-agent only names the client's library.
+func (q *request) isUnknownRDMAUpload(header string) bool {
+	if q.op.name != "PutObject" && q.op.name != "UploadPart" || q.servesRDMA() {
+		return false
 	}
-	if strings.HasPrefix(name, "X-Amz-Meta-") {
-		return nil
+	if length, err := q.bodyLength(); err == nil && length > 0 {
+		return false
 	}
-	return notImplemented(name)
+	header = strings.ToLower(header)
+	return header != "x-amz-rdma-agent" && (strings.Contains(header, "rdma") || strings.Contains(header, "cuobj"))
 }

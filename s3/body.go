@@ -93,6 +93,10 @@ type payload struct {
 	wantMD5       []byte
 	wantSHA       [32]byte
 
+	// The checksum that a part's upload needs, if the request does not bring it.
+	uploadSum       hash.Hash
+	uploadAlgorithm uint8
+
 	admitWait time.Duration // over RDMA, how long the body may wait for buffers; otherwise 0
 }
 
@@ -101,8 +105,10 @@ type payload struct {
 func (q *request) openBody(limit int64, over apierr.Code, etag bool) (*payload, error) {
 	p := &payload{}
 	var err error
-	if p.promise, err = readPromise(q.r.Header); err != nil {
-		return nil, err
+	if q.op.body || q.r.ContentLength != 0 { // otherwise checksum headers are irrelevant
+		if p.promise, err = readPromise(q.r.Header); err != nil {
+			return nil, err
+		}
 	}
 	if err := p.readMD5(q.r.Header); err != nil {
 		return nil, err
@@ -169,7 +175,9 @@ func (q *request) bodyLength() (int64, error) {
 		}
 		return int64(n), nil
 	}
-	if q.r.ContentLength < 0 || q.op.body && q.r.ContentLength == 0 && q.r.ProtoMajor == 1 && q.r.Header["Content-Length"] == nil {
+	// Without Content-Length the body is empty (RFC 9112 §6.3). S3 requires the header only for object data.
+	storesData := q.op.body && q.op.method == http.MethodPut && q.op.level == onObject
+	if q.r.ContentLength < 0 || storesData && q.r.ContentLength == 0 && q.r.ProtoMajor == 1 && q.r.Header["Content-Length"] == nil {
 		return 0, apierr.New(apierr.MissingContentLength)
 	}
 	return q.r.ContentLength, nil
@@ -202,6 +210,17 @@ func (p *payload) digests() []hash.Hash {
 		}
 	}
 	return d
+}
+
+// uploadDigests computes the checksum that a part's upload was created for, unless the request already brings it.
+// CompleteMultipartUpload derives the object's checksum from those of the parts.
+func (p *payload) uploadDigests(upload *metadata.Upload) []hash.Hash {
+	a := algorithmByID(upload.Algorithm)
+	if a == nil || a == p.algorithm {
+		return nil
+	}
+	p.uploadSum, p.uploadAlgorithm = a.create(), a.id
+	return []hash.Hash{p.uploadSum}
 }
 
 // engineBody is the payload as the engine takes it.
@@ -266,7 +285,9 @@ func (p *payload) seal() (object.Sealed, error) {
 		return object.Sealed{}, err
 	}
 	s := object.Sealed{ETag: etagOf(p.md5)}
-	if p.sum != nil {
+	if p.uploadSum != nil {
+		s.Checksums = []metadata.Checksum{{Algorithm: p.uploadAlgorithm, Value: p.uploadSum.Sum(nil)}}
+	} else if p.sum != nil {
 		s.Checksums = []metadata.Checksum{{Algorithm: p.algorithm.id, Value: p.sum.Sum(nil)}}
 	}
 	return s, nil

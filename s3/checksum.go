@@ -150,7 +150,7 @@ func readPromise(h http.Header) (promise, error) {
 		a := algorithmByName(v)
 		switch {
 		case a == nil:
-			return p, apierr.Errorf(apierr.InvalidRequest, "Checksum algorithm provided is unsupported. Please try again with any of the valid types: [CRC32, CRC32C, CRC64NVME, SHA1, SHA256]")
+			return p, unknownAlgorithm(v)
 		case p.algorithm == nil && h["Content-Md5"] == nil:
 			return p, apierr.Errorf(apierr.InvalidRequest, "x-amz-sdk-checksum-algorithm specified, but no corresponding x-amz-checksum-* or x-amz-trailer headers were found.")
 		case p.algorithm != nil && p.algorithm != a:
@@ -174,6 +174,9 @@ func (p *promise) readTrailer(h http.Header) error {
 			if algorithms[i].id != 0 && strings.EqualFold(algorithms[i].header, name) {
 				a = &algorithms[i]
 			}
+		}
+		if suffix := strings.TrimPrefix(name, "x-amz-checksum-"); unsupportedChecksums.match(suffix) {
+			return unknownAlgorithm(suffix)
 		}
 		if a == nil {
 			return apierr.Errorf(apierr.InvalidRequest, "The value specified in the x-amz-trailer header is not supported")

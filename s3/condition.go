@@ -7,6 +7,7 @@ import (
 
 	"objstore/metadata"
 	"objstore/s3/apierr"
+	"objstore/s3/internal/httpdate"
 )
 
 // maxETags bounds the list in one If-Match or If-None-Match.
@@ -74,7 +75,7 @@ func copyConditions(h http.Header) conditions {
 }
 
 // check judges a version: If-Match before If-Unmodified-Since, If-None-Match before If-Modified-Since (RFC 9110 §13.2.2,
-// and AWS's "considerations" on GetObject). For a copy, what would be 304 is 412.
+// and AWS's "considerations" on GetObject). For a copy, what would be 304 is 412. An invalid date is ignored (§13.1.3).
 func (c *conditions) check(v *metadata.Version, isCopy bool) error {
 	if c.match != nil {
 		ok, err := anyMatches("If-Match", c.match, v.ETag, false)
@@ -84,7 +85,7 @@ func (c *conditions) check(v *metadata.Version, isCopy bool) error {
 		if !ok {
 			return apierr.New(apierr.PreconditionFailed).With("Condition", "If-Match")
 		}
-	} else if t, ok := parseDate(c.unmodified); ok && seconds(v.ModTime).After(t) {
+	} else if t, ok := httpdate.Parse(c.unmodified); ok && seconds(v.ModTime).After(t) {
 		return apierr.New(apierr.PreconditionFailed).With("Condition", "If-Unmodified-Since")
 	}
 	unchanged := apierr.NotModified
@@ -99,19 +100,10 @@ func (c *conditions) check(v *metadata.Version, isCopy bool) error {
 		if hit {
 			return apierr.New(unchanged).With("Condition", "If-None-Match")
 		}
-	} else if t, ok := parseDate(c.modifiedSince); ok && !seconds(v.ModTime).After(t) {
+	} else if t, ok := httpdate.Parse(c.modifiedSince); ok && !seconds(v.ModTime).After(t) {
 		return apierr.New(unchanged).With("Condition", "If-Modified-Since")
 	}
 	return nil
-}
-
-// parseDate reads an HTTP date; what is none is ignored, as RFC 9110 §13.1.3 has it.
-func parseDate(s string) (time.Time, bool) {
-	if s == "" {
-		return time.Time{}, false
-	}
-	t, err := http.ParseTime(s)
-	return t, err == nil
 }
 
 func anyMatches(name string, values []string, etag string, weak bool) (bool, error) {
@@ -139,7 +131,7 @@ func rangeStillValid(h http.Header, v *metadata.Version) bool {
 	if s == "" {
 		return true
 	}
-	if t, err := http.ParseTime(s); err == nil {
+	if t, ok := httpdate.Parse(s); ok {
 		return seconds(v.ModTime).Equal(t)
 	}
 	return s == `"`+v.ETag+`"` || s == v.ETag

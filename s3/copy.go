@@ -10,9 +10,10 @@ import (
 	"objstore/object"
 	"objstore/s3/apierr"
 	"objstore/s3/auth"
+	"objstore/s3/internal/httpdate"
 )
 
-// copySource reads x-amz-copy-source: [/]bucket/key[?versionId=…], escaped. It goes through the parser of paths.
+// copySource reads x-amz-copy-source: [/]bucket/key[?versionId=…], escaped. Unlike in a path, + is a space.
 func (q *request) copySource() (target, error) {
 	v := q.r.Header.Get("X-Amz-Copy-Source")
 	if strings.HasPrefix(v, "arn:") {
@@ -32,7 +33,7 @@ func (q *request) copySource() (target, error) {
 	if !strings.Contains(strings.TrimPrefix(v, "/"), "/") {
 		v = strings.Replace(strings.Replace(v, "%2f", "/", 2), "%2F", "/", 2)
 	}
-	t, err := splitName(strings.TrimPrefix(v, "/"))
+	t, err := splitName(strings.ReplaceAll(strings.TrimPrefix(v, "/"), "+", " "))
 	if err != nil {
 		return target{}, err
 	}
@@ -49,6 +50,11 @@ func (q *request) copyRequest() (*object.CopyRequest, error) {
 		return nil, err
 	}
 	cond := copyConditions(q.r.Header)
+	for _, date := range [...]string{cond.modifiedSince, cond.unmodified} {
+		if _, ok := httpdate.Parse(date); !ok && date != "" { // a read may skip such a condition, a write may not
+			return nil, apierr.Errorf(apierr.InvalidArgument, "The copy source condition %q is not a date. Use the form %q.", printable(date), http.TimeFormat)
+		}
+	}
 	return &object.CopyRequest{SrcBucket: src.bucket, SrcKey: src.key, DstBucket: q.bucket, DstKey: q.key,
 		SrcCondition: func(v *metadata.Version) error { return cond.check(v, true) }}, nil
 }
@@ -66,15 +72,12 @@ func copyObject(q *request) error {
 		return err
 	}
 	replace := false
-	switch d := q.r.Header.Get("X-Amz-Metadata-Directive"); d {
+	switch strings.ToUpper(q.r.Header.Get("X-Amz-Metadata-Directive")) {
 	case "", "COPY":
 	case "REPLACE":
 		replace = true
 	default:
 		return apierr.Errorf(apierr.InvalidArgument, "Unknown metadata directive.").With("ArgumentName", "x-amz-metadata-directive")
-	}
-	if q.r.Header["X-Amz-Copy-Source-Range"] != nil {
-		return notImplemented("X-Amz-Copy-Source-Range")
 	}
 	if replace {
 		if req.Headers, err = storedHeaders(q.r.Header); err != nil {
@@ -86,7 +89,7 @@ func copyObject(q *request) error {
 	var alg *algorithm
 	if v := q.r.Header.Get("X-Amz-Checksum-Algorithm"); v != "" {
 		if alg = algorithmByName(v); alg == nil {
-			return unknownAlgorithm()
+			return unknownAlgorithm(v)
 		}
 	}
 	cond := req.SrcCondition
@@ -119,7 +122,10 @@ func copyObject(q *request) error {
 	return q.sendXML(http.StatusOK, x)
 }
 
-func unknownAlgorithm() error {
+func unknownAlgorithm(name string) error {
+	if unsupportedChecksums.match(name) {
+		return apierr.Errorf(apierr.NotImplemented, "The checksum algorithm %s is not implemented. Use CRC32, CRC32C, CRC64NVME, SHA1 or SHA256.", strings.ToUpper(name))
+	}
 	return apierr.Errorf(apierr.InvalidRequest, "Checksum algorithm provided is unsupported. Please try again with any of the valid types: [CRC32, CRC32C, CRC64NVME, SHA1, SHA256]")
 }
 
@@ -168,9 +174,6 @@ func uploadPartCopy(q *request) error {
 	if err != nil {
 		return err
 	}
-	if q.r.Header["X-Amz-Metadata-Directive"] != nil {
-		return notImplemented("X-Amz-Metadata-Directive")
-	}
 	if req.Range, err = copyRange(q.r.Header.Get("X-Amz-Copy-Source-Range")); err != nil {
 		return err
 	}
@@ -211,7 +214,7 @@ func copyRange(h string) (func(size int64) (off, n int64, err error), error) {
 			return 0, size, nil
 		}, nil
 	}
-	spec, ok := strings.CutPrefix(h, "bytes=")
+	spec, ok := strings.CutPrefix(strings.ToLower(h), "bytes=")
 	first, last, dash := strings.Cut(spec, "-")
 	from, ok1 := parseOffset(first)
 	to, ok2 := parseOffset(last)

@@ -77,7 +77,7 @@ func (q *request) checkVersion() error {
 
 func checkVersionID(v string) error {
 	switch v {
-	case "null":
+	case nullVersion:
 		return nil
 	case "":
 		return apierr.Errorf(apierr.InvalidArgument, "Version id cannot be the empty string").With("ArgumentName", "versionId")

@@ -18,10 +18,7 @@ func deleteObject(q *request) error {
 	if err != nil {
 		return err
 	}
-	if pre.IfNoneMatchAny || pre.IfNoneMatch != nil {
-		return notImplemented("If-None-Match")
-	}
-	if err := q.h.deps.Objects.Delete(q.ctx(), q.bucket, q.key, pre); err != nil {
+	if err := q.h.deps.Objects.Delete(q.ctx(), q.bucket, q.key, metadata.Precondition{IfMatch: pre.IfMatch}); err != nil {
 		return err
 	}
 	return q.sendEmpty(http.StatusNoContent)
@@ -60,6 +57,9 @@ func deleteObjects(q *request) error {
 			if !in.Quiet {
 				x.raw("<Deleted>")
 				x.elem("Key", o.Key)
+				if o.VersionID != nil {
+					x.elem("VersionId", *o.VersionID)
+				}
 				x.raw("</Deleted>")
 			}
 			continue

@@ -9,7 +9,8 @@
 // requests, path and query, operation, signature (s3/auth), names, parameters, headers, handler.
 //
 //	config.go handler.go server.go   what a Handler needs; the way of a request; settings for http.Server
-//	table.go match.go admit.go       operations; choosing one; refusing parameters and headers nobody enforces
+//	table.go match.go admit.go       operations; choosing one; checking its parameters and headers
+//	unsupported.go                   the headers and parameters that get 501
 //	path.go                          bucket and key: the one parser for paths and copy sources
 //	rdma.go, connect.go              bodies that travel over RDMA, judged by s3/rdma; connections for that
 //	rdmarefusal.go                   responses to RDMA requests that are denied, declined or meet overload
@@ -18,6 +19,6 @@
 //	meta.go condition.go httprange.go  stored headers; If-*; Range and partNumber
 //	response.go fail.go              writing with deadlines; errors as XML
 //	xmlout.go xmlin.go               XML written by hand; XML bodies read
-//	bucket.go list.go get.go put.go delete.go copy.go upload.go uploads.go courtesy.go   the operations
+//	bucket.go list.go get.go put.go delete.go copy.go upload.go uploads.go versions.go attributes.go courtesy.go   the operations
 //	health.go                        /-/live, /-/ready, /-/cluster
 package s3

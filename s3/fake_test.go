@@ -371,6 +371,11 @@ func (f *fakeEngine) storePart(bucket, key string, id ident.ID, n int, body []by
 }
 
 func (f *fakeEngine) PutPart(_ context.Context, r *object.PutPartRequest) (metadata.Part, error) {
+	f.set(func() {
+		if u, err := f.upload(r.Bucket, r.Key, r.UploadID); err == nil && r.ExtraDigests != nil {
+			r.Body.Digests = append(r.Body.Digests, r.ExtraDigests(&u.up)...)
+		}
+	})
 	body, s, err := f.readBody(&r.Body)
 	if err != nil {
 		return metadata.Part{}, err

@@ -3,6 +3,7 @@ package s3
 import (
 	"errors"
 	"net/http"
+	"strings"
 
 	"objstore/metadata"
 	"objstore/object"
@@ -17,6 +18,9 @@ func headObject(q *request) error { return q.read(false) }
 func (q *request) read(body bool) error {
 	if err := q.checkVersion(); err != nil {
 		return err
+	}
+	if mode := q.r.Header.Get("X-Amz-Checksum-Mode"); mode != "" && !strings.EqualFold(mode, "ENABLED") {
+		return apierr.Errorf(apierr.InvalidArgument, "x-amz-checksum-mode must be ENABLED.")
 	}
 	part, err := q.partParam()
 	if err != nil {
@@ -97,7 +101,7 @@ func (q *request) selectBytes(v *metadata.Version, part int) (span, bool, error)
 // setReadChecksums adds the checksums if they were asked for and describe what is sent: the whole object, or a part
 // that has one of its own.
 func (q *request) setReadChecksums(v *metadata.Version, part int, partial bool) {
-	if q.r.Header["X-Amz-Checksum-Mode"] == nil {
+	if q.r.Header.Get("X-Amz-Checksum-Mode") == "" {
 		return
 	}
 	switch {

@@ -14,7 +14,7 @@ type span struct{ off, n int64 }
 // parseRange reads a Range header for a body of this size. ok is false when the header is to be ignored, as AWS ignores
 // what is malformed and a list of several ranges; an error is 416.
 func parseRange(h string, size int64) (s span, ok bool, err error) {
-	spec, found := strings.CutPrefix(h, "bytes=")
+	spec, found := strings.CutPrefix(strings.ToLower(h), "bytes=")
 	first, last, dash := strings.Cut(strings.TrimSpace(spec), "-")
 	if !found || !dash || strings.IndexByte(spec, ',') >= 0 {
 		return span{}, false, nil

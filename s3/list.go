@@ -6,6 +6,7 @@ import (
 	"hash/crc32"
 	"net/http"
 	"strconv"
+	"strings"
 
 	"objstore/metadata"
 	"objstore/object"
@@ -20,7 +21,10 @@ type listing struct {
 
 // intParam reads a number; above the limit it is the limit, as AWS has it.
 func (q *request) intParam(name string, low, high int) (int, error) {
-	v := q.query.Get(name)
+	return intArgument(name, q.query.Get(name), low, high)
+}
+
+func intArgument(name, v string, low, high int) (int, error) {
 	n, err := strconv.ParseInt(v, 10, 32)
 	if err != nil || n < int64(low) {
 		return 0, apierr.Errorf(apierr.InvalidArgument, "Argument %s must be an integer between %d and 2147483647", name, low).
@@ -29,7 +33,9 @@ func (q *request) intParam(name string, low, high int) (int, error) {
 	return min(int(n), high), nil
 }
 
-func (q *request) readListing() (l listing, err error) {
+// readListing reads the parameters of a listing. marker names the one that holds the key to start after.
+func (q *request) readListing(marker string) (l listing, err error) {
+	l.After = q.query.Get(marker)
 	l.Bucket, l.Prefix, l.Delimiter, l.Max = q.bucket, q.query.Get("prefix"), q.query.Get("delimiter"), metadata.MaxListKeys
 	if q.query.Get("max-keys") != "" {
 		if l.Max, err = q.intParam("max-keys", 0, metadata.MaxListKeys); err != nil {
@@ -39,11 +45,11 @@ func (q *request) readListing() (l listing, err error) {
 	if l.url, err = q.encodingType(); err != nil {
 		return l, err
 	}
-	return l, q.checkListNames("prefix", "delimiter", "marker", "start-after")
+	return l, q.checkListNames("prefix", "delimiter", marker)
 }
 
 func (q *request) encodingType() (url bool, err error) {
-	switch q.query.Get("encoding-type") {
+	switch strings.ToLower(q.query.Get("encoding-type")) {
 	case "":
 		return false, nil
 	case "url":
@@ -74,15 +80,14 @@ func listObjectsV2(q *request) error {
 	if q.query.Get("list-type") != "2" {
 		return apierr.Errorf(apierr.InvalidArgument, "Invalid List Type specified in Request").With("ArgumentName", "list-type")
 	}
-	l, err := q.readListing()
+	l, err := q.readListing("start-after")
 	if err != nil {
 		return err
 	}
 	startAfter, token := q.query.Get("start-after"), q.query.Get("continuation-token")
-	l.After = startAfter
-	if q.query.Has("continuation-token") {
-		if l.After, err = readToken(token); err != nil || token == "" {
-			return badToken()
+	if token != "" {
+		if l.After, err = readToken(token); err != nil {
+			return err
 		}
 	}
 	owner, err := q.boolParam("fetch-owner")
@@ -101,7 +106,9 @@ func listObjectsV2(q *request) error {
 	if startAfter != "" {
 		x.name("StartAfter", startAfter)
 	}
-	x.opt("ContinuationToken", token)
+	if q.query.Has("continuation-token") {
+		x.elem("ContinuationToken", token)
+	}
 	if res.Truncated {
 		x.elem("NextContinuationToken", makeToken(res.Next))
 	}
@@ -111,11 +118,10 @@ func listObjectsV2(q *request) error {
 }
 
 func listObjectsV1(q *request) error {
-	l, err := q.readListing()
+	l, err := q.readListing("marker")
 	if err != nil {
 		return err
 	}
-	l.After = q.query.Get("marker")
 	res, err := q.page(&l)
 	if err != nil {
 		return err
@@ -135,14 +141,7 @@ func listObjectsV1(q *request) error {
 
 // listBody writes what both list operations share, up to the end.
 func (q *request) listBody(x *xmlBuf, l *listing, res *object.ListResult, owner bool) {
-	x.int("MaxKeys", int64(l.Max))
-	if l.Delimiter != "" {
-		x.name("Delimiter", l.Delimiter)
-	}
-	if l.url {
-		x.elem("EncodingType", "url")
-	}
-	x.bool("IsTruncated", res.Truncated)
+	x.pageFields(l, res.Truncated)
 	for i := range res.Entries {
 		q.entry(x, &res.Entries[i], owner)
 	}
@@ -150,6 +149,17 @@ func (q *request) listBody(x *xmlBuf, l *listing, res *object.ListResult, owner 
 		x.commonPrefix(p)
 	}
 	x.raw("</ListBucketResult>")
+}
+
+func (x *xmlBuf) pageFields(l *listing, truncated bool) {
+	x.int("MaxKeys", int64(l.Max))
+	if l.Delimiter != "" {
+		x.name("Delimiter", l.Delimiter)
+	}
+	if l.url {
+		x.elem("EncodingType", "url")
+	}
+	x.bool("IsTruncated", truncated)
 }
 
 func (x *xmlBuf) commonPrefix(p string) {
@@ -162,6 +172,12 @@ func (q *request) entry(x *xmlBuf, e *metadata.Entry, owner bool) {
 	x.raw("<Contents><Key>")
 	x.key(e.Key)
 	x.raw("</Key>")
+	q.entryFields(x, e, owner)
+	x.raw("</Contents>")
+}
+
+// entryFields writes the elements that object listings and version listings share.
+func (q *request) entryFields(x *xmlBuf, e *metadata.Entry, owner bool) {
 	x.time("LastModified", e.ModTime)
 	x.etag(e.ETag)
 	if a := algorithmByID(e.Algorithm); a != nil {
@@ -174,11 +190,11 @@ func (q *request) entry(x *xmlBuf, e *metadata.Entry, owner bool) {
 	if owner {
 		q.owner(x, "Owner")
 	}
-	x.raw("<StorageClass>STANDARD</StorageClass></Contents>")
+	x.raw("<StorageClass>STANDARD</StorageClass>")
 }
 
 func (q *request) boolParam(name string) (bool, error) {
-	switch q.query.Get(name) {
+	switch strings.ToLower(q.query.Get(name)) {
 	case "", "false":
 		return false, nil
 	case "true":

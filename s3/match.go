@@ -2,6 +2,7 @@ package s3
 
 import (
 	"net/http"
+	"slices"
 	"strings"
 
 	"objstore/s3/apierr"
@@ -17,54 +18,71 @@ type route struct {
 
 // router chooses the operation of a request. It is read-only once made.
 type router struct {
-	rows [numLevels]map[string][]*route
-	subs map[string]bool // every sub-resource of the table
+	rows        [numLevels]map[string][]*route
+	unsupported []unsupportedFeature // unsupportedParams and every sub-resource of the table
 }
 
 func newRouter(ops []operation) *router {
-	r := &router{subs: map[string]bool{}}
+	r := &router{unsupported: append(slices.Clone(unsupportedParams), subresources(ops))}
 	for i := range r.rows {
 		r.rows[i] = map[string][]*route{}
 	}
 	for _, op := range ops {
 		row := &route{operation: op, need: strings.Fields(op.query)}
 		row.known = append(strings.Fields(op.params), row.need...)
-		for _, s := range row.need {
-			r.subs[s] = true
-		}
 		r.rows[op.level][op.method] = append(r.rows[op.level][op.method], row)
 	}
 	return r
 }
 
-// match returns the operation, or nil when the table has none.
+// subresources collects the query parameters that select an operation. id and x-id select none on their own.
+func subresources(ops []operation) unsupportedFeature {
+	var names patterns
+	for _, op := range ops {
+		for name := range strings.FieldsSeq(op.query) {
+			if name != "id" && !strings.HasPrefix(name, "x-id=") {
+				names = append(names, name)
+			}
+		}
+	}
+	slices.Sort(names)
+	return unsupportedFeature{"the sub-resource of another operation", allRequests, slices.Compact(names), nil}
+}
+
+// match returns the operation, or nil when the table has none. If such a request has an unsupported parameter, as in
+// POST ?append, it gets a route that refuses the parameter by name.
 func (r *router) match(lv level, method string, q auth.Query, h http.Header) *route {
 	for _, row := range r.rows[lv][method] {
 		if row.matches(q, h) {
 			return row
 		}
 	}
+	unknown := &route{operation: operation{name: "unknown", method: method, level: lv}}
+	if err := r.checkParams(unknown, q); err != nil {
+		unknown.handle = func(*request) error { return err }
+		return unknown
+	}
 	return nil
 }
 
 func (row *route) matches(q auth.Query, h http.Header) bool {
 	for _, s := range row.need {
-		if !q.Has(s) {
+		if name, value, exact := strings.Cut(s, "="); !q.Has(name) || exact && q.Get(name) != value {
 			return false
 		}
 	}
 	return row.header == "" || h[row.header] != nil
 }
 
-// checkParams refuses a parameter that the operation does not understand: what is accepted is enforced. Parameters of
-// the credential were dealt with, x-id names the operation, and "x-…" (but not x-amz-…) is the client's own, as on AWS.
+// checkParams refuses the parameters that request an unsupported feature. Unknown and irrelevant ones are ignored.
 func (r *router) checkParams(row *route, q auth.Query) error {
 	for i, p := range q {
-		switch {
-		case auth.IsAuthParam(p.Name), isOwnParam(p.Name):
+		if !contains(row.known, p.Name) {
+			name, _, _ := strings.Cut(p.Name, "=") // a client may have escaped the = too
+			if feature := requestedFeature(r.unsupported, &row.operation, strings.Trim(name, " ?/"), p.Value); feature != "" {
+				return apierr.Errorf(apierr.NotImplemented, "The query parameter %q is not implemented: this request does not support %s.", printable(p.Name), feature)
+			}
 			continue
-		case !contains(row.known, p.Name):
-			return apierr.Errorf(apierr.NotImplemented, "The query parameter %q is not implemented for %s.", printable(p.Name), row.name)
 		}
 		for _, earlier := range q[:i] {
 			if earlier.Name == p.Name {
@@ -73,13 +91,6 @@ func (r *router) checkParams(row *route, q auth.Query) error {
 		}
 	}
 	return nil
-}
-
-func isOwnParam(name string) bool {
-	if strings.EqualFold(name, "x-rdma-info") {
-		return false // ignoring a token would store an empty object
-	}
-	return len(name) > 2 && (name[:2] == "x-" || name[:2] == "X-") && !isAmzName(name)
 }
 
 func isAmzName(name string) bool { return len(name) > 6 && strings.EqualFold(name[:6], "x-amz-") }

@@ -1,12 +1,15 @@
 package s3
 
 import (
+	"mime"
 	"net/http"
 	"slices"
 	"strings"
+	"unicode/utf8"
 
 	"objstore/metadata"
 	"objstore/s3/apierr"
+	"objstore/s3/internal/httpdate"
 )
 
 const (
@@ -14,7 +17,7 @@ const (
 	defaultContentType = "binary/octet-stream"
 )
 
-// systemHeaders are stored with an object and returned unchanged.
+// systemHeaders are stored with an object and returned with it.
 var systemHeaders = [...]string{"Cache-Control", "Content-Disposition", "Content-Encoding", "Content-Language", "Content-Type", "Expires"}
 
 // storedHeaders collects what a request wants kept with its object. It is never nil: nil means something else to Copy.
@@ -29,6 +32,9 @@ func storedHeaders(h http.Header) ([]metadata.Pair, error) {
 		value := strings.Join(v, ", ")
 		if name == "Content-Encoding" {
 			value = dropAWSChunked(value)
+		}
+		if name == "Expires" {
+			value = normalizeExpires(value)
 		}
 		if value == "" || name == "Content-Type" && value == defaultContentType {
 			continue
@@ -54,12 +60,38 @@ func userMeta(pairs []metadata.Pair, h http.Header) ([]metadata.Pair, int) {
 		if len(name) <= len(metaPrefix) || !strings.HasPrefix(name, metaPrefix) {
 			continue
 		}
-		p := metadata.Pair{Name: strings.ToLower(name), Value: strings.Join(values, ",")}
+		p := metadata.Pair{Name: strings.ToLower(name), Value: decodeMetaValue(strings.Join(values, ","))}
 		size += len(name) - len(metaPrefix) + len(p.Value)
 		pairs = append(pairs, p)
 	}
 	slices.SortFunc(pairs[first:], func(a, b metadata.Pair) int { return strings.Compare(a.Name, b.Name) })
 	return pairs, size
+}
+
+// encodeMetaValue turns UTF-8 text that is not printable ASCII into RFC 2047 encoded words, as S3 does. Other bytes
+// have no known character set and stay as they are.
+func encodeMetaValue(value string) string {
+	if !utf8.ValidString(value) {
+		return value
+	}
+	return mime.BEncoding.Encode("UTF-8", value)
+}
+
+// decodeMetaValue reverses encodeMetaValue, so that metadata which a client read and writes back still fits the size
+// limit. Any other encoded word is stored, and returned, as it was sent.
+func decodeMetaValue(value string) string {
+	if text, err := new(mime.WordDecoder).DecodeHeader(value); err == nil && encodeMetaValue(text) == value {
+		return text
+	}
+	return value
+}
+
+// normalizeExpires rewrites a date in the form that caches read. Other values, such as "0", stay as they are.
+func normalizeExpires(value string) string {
+	if t, ok := httpdate.Parse(value); ok {
+		return t.Format(http.TimeFormat)
+	}
+	return value
 }
 
 // dropAWSChunked removes the transfer form from a Content-Encoding: it says how the body came, not what it is.
@@ -81,6 +113,9 @@ func setStored(w *responseWriter, pairs []metadata.Pair) {
 	h := w.Header()
 	h["Content-Type"] = contentTypeDefault
 	for _, p := range pairs {
+		if isAmzName(p.Name) {
+			p.Value = encodeMetaValue(p.Value)
+		}
 		h[p.Name] = []string{p.Value}
 	}
 }
@@ -102,6 +137,9 @@ func (q *request) override() error {
 			if v[i] < ' ' && v[i] != '\t' || v[i] == 0x7f {
 				return apierr.Errorf(apierr.InvalidArgument, "%s holds a control character.", o[0]).With("ArgumentName", o[0])
 			}
+		}
+		if o[1] == "Expires" {
+			v = normalizeExpires(v)
 		}
 		q.w.set(o[1], v)
 	}

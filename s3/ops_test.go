@@ -60,7 +60,7 @@ func unescapeForTest(s string) string {
 func TestCopySourcesGoThroughTheParserOfPaths(t *testing.T) {
 	ts := start(t, Config{})
 	for source, key := range map[string]string{
-		"/bucket/a": "a", "bucket/a": "a", "bucket%2Fa": "a", "/bucket/a+b": "a+b", "bucket/a%2Bb": "a+b", "bucket/a%20b": "a b", "bucket//x": "/x", "bucket/../y": "../y",
+		"/bucket/a": "a", "bucket/a": "a", "bucket%2Fa": "a", "/bucket/a+b": "a b", "bucket/a%2Bb": "a+b", "bucket/a%20b": "a b", "bucket//x": "/x", "bucket/../y": "../y",
 		"bucket/a%2Fb": "a/b", "bucket/q%3Fx": "q?x", "bucket/v?versionId=null": "v", "/bucket/a%3FversionId=1": "a?versionId=1",
 	} {
 		if a := ts.do(t, "PUT", "/bucket/"+awsEscape(key), []byte(source), "x-amz-meta-a", "1", "Content-Type", "x/y"); a.StatusCode != 200 {
@@ -119,7 +119,7 @@ func TestClientsOwnParametersAndNamesOfOperationsAreLetThrough(t *testing.T) {
 	if a := ts.do(t, "PUT", "/bucket/k?x-id=PutObject&x-trace=7", []byte("x")); a.StatusCode != 200 {
 		t.Errorf("%d %s", a.StatusCode, a.body)
 	}
-	if a := ts.do(t, "PUT", "/bucket/k?x-amz-acl=private", []byte("x")); a.StatusCode != 501 {
+	if a := ts.do(t, "PUT", "/bucket/k?x-amz-acl=public-read", []byte("x")); a.StatusCode != 501 {
 		t.Errorf("an x-amz parameter of a request that is not presigned: %d %s", a.StatusCode, a.body)
 	}
 }
@@ -148,7 +148,7 @@ func TestPresignedParametersStandForHeaders(t *testing.T) {
 	}
 	for query, want := range map[string]string{
 		"x-amz-acl=private&x-amz-meta-a=1": "(200)", "x-amz-acl=public-read": "NotImplemented", "x-amz-server-side-encryption=AES256": "NotImplemented",
-		"x-amz-checksum-crc32=AAAAAA%3D%3D": "BadDigest", "x-amz-copy-source=/bucket/none": "NoSuchKey",
+		"x-amz-checksum-crc32=AAAAAQ%3D%3D": "BadDigest", "x-amz-copy-source=/bucket/none": "NoSuchKey",
 		"x-amz-content-sha256=" + authtest.Hash([]byte("x")): "SignatureDoesNotMatch", "X-Amz-Content-Sha256=" + authtest.Hash([]byte("x")): "SignatureDoesNotMatch",
 	} {
 		if a := send(query, nil); a.code() != want {

@@ -1,10 +1,12 @@
 package s3
 
 import (
+	"errors"
 	"net"
 	"strings"
 	"unicode/utf8"
 
+	"objstore/cluster"
 	"objstore/metadata"
 	"objstore/s3/apierr"
 	"objstore/s3/auth"
@@ -66,8 +68,10 @@ func virtualBucket(host, domain string) string {
 
 // checkNames judges a target's names.
 func (t target) checkNames() error {
-	if t.bucket != "" && !validBucket(t.bucket) {
-		return apierr.New(apierr.InvalidBucketName)
+	if t.bucket != "" {
+		if err := cluster.ValidateBucketName(t.bucket); err != nil {
+			return apierr.Errorf(apierr.InvalidBucketName, "Invalid %v.", errors.Unwrap(err))
+		}
 	}
 	return checkKey(t.key)
 }
@@ -80,31 +84,4 @@ func checkKey(key string) error {
 		return apierr.Errorf(apierr.InvalidURI, "The key is not valid UTF-8.")
 	}
 	return nil
-}
-
-// validBucket follows https://docs.aws.amazon.com/AmazonS3/latest/userguide/bucketnamingrules.html
-func validBucket(name string) bool {
-	if len(name) < 3 || len(name) > 63 {
-		return false
-	}
-	for i := 0; i < len(name); i++ {
-		switch c := name[i]; {
-		case 'a' <= c && c <= 'z', '0' <= c && c <= '9':
-		case c == '-' && i > 0 && i < len(name)-1:
-		case c == '.' && i > 0 && i < len(name)-1 && name[i-1] != '.':
-		default:
-			return false
-		}
-	}
-	for _, p := range [...]string{"xn--", "sthree-", "amzn-s3-demo-"} {
-		if strings.HasPrefix(name, p) {
-			return false
-		}
-	}
-	for _, s := range [...]string{"-s3alias", "--ol-s3", ".mrap", "--x-s3", "--table-s3"} {
-		if strings.HasSuffix(name, s) {
-			return false
-		}
-	}
-	return net.ParseIP(name) == nil
 }

@@ -180,7 +180,7 @@ func TestAWSSDKBucketLife(t *testing.T) {
 	if _, err := c.DeleteBucket(ctx, &awss3.DeleteBucketInput{Bucket: aws.String("second")}); err != nil {
 		t.Error(err)
 	}
-	if _, err := c.ListObjectVersions(ctx, &awss3.ListObjectVersionsInput{Bucket: aws.String("bucket")}); apiCode(err) != "NotImplemented" || !strings.Contains(err.Error(), "ListObjectVersions") {
+	if _, err := c.GetBucketWebsite(ctx, &awss3.GetBucketWebsiteInput{Bucket: aws.String("bucket")}); apiCode(err) != "NotImplemented" || !strings.Contains(err.Error(), "GetBucketWebsite") {
 		t.Errorf("an operation that is not built: %v", err)
 	}
 }

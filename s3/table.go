@@ -19,7 +19,7 @@ type operation struct {
 	name   string
 	method string
 	level  level
-	query  string // sub-resources that must be there, separated by spaces
+	query  string // sub-resources that must be there, as name or name=value, separated by spaces
 	header string // header that must be there
 	params string // further query parameters it understands, separated by spaces
 	action string // IAM action
@@ -31,7 +31,7 @@ type operation struct {
 
 const (
 	listParams     = "prefix delimiter max-keys encoding-type"
-	fastNote       = "ETag: MD5; with `OBJ_S3_ETAG=fast` mostly opaque"
+	fastNote       = "The ETag is the MD5. With `OBJ_S3_ETAG=fast` it is usually opaque."
 	responseParams = "response-content-type response-content-language response-expires response-cache-control response-content-disposition response-content-encoding"
 )
 
@@ -40,14 +40,15 @@ const (
 func operations() []operation {
 	const get, head, put, post, del = http.MethodGet, http.MethodHead, http.MethodPut, http.MethodPost, http.MethodDelete
 	return []operation{
+		{name: "ListDirectoryBuckets", method: get, level: onService, query: "x-id=ListDirectoryBuckets", action: "s3express:ListAllMyDirectoryBuckets"},
 		{name: "ListBuckets", method: get, level: onService, params: "max-buckets continuation-token prefix bucket-region", action: "s3:ListAllMyBuckets", handle: listBuckets},
 
 		{name: "GetBucketLocation", method: get, level: onBucket, query: "location", action: "s3:GetBucketLocation", handle: getBucketLocation},
-		{name: "GetBucketVersioning", method: get, level: onBucket, query: "versioning", action: "s3:GetBucketVersioning", handle: getBucketVersioning, note: "always: never enabled"},
-		{name: "GetBucketAcl", method: get, level: onBucket, query: "acl", action: "s3:GetBucketAcl", handle: getBucketACL, note: "always: the owner has FULL_CONTROL"},
+		{name: "GetBucketVersioning", method: get, level: onBucket, query: "versioning", action: "s3:GetBucketVersioning", handle: getBucketVersioning, note: "Reports that versioning was never enabled."},
+		{name: "GetBucketAcl", method: get, level: onBucket, query: "acl", action: "s3:GetBucketAcl", handle: getBucketACL, note: "Reports that the owner has FULL_CONTROL."},
 		{name: "ListMultipartUploads", method: get, level: onBucket, query: "uploads", params: "prefix delimiter encoding-type key-marker upload-id-marker max-uploads", action: "s3:ListBucketMultipartUploads", handle: listMultipartUploads},
 		{name: "ListObjectsV2", method: get, level: onBucket, query: "list-type", params: listParams + " start-after continuation-token fetch-owner", action: "s3:ListBucket", handle: listObjectsV2},
-		{name: "ListObjectVersions", method: get, level: onBucket, query: "versions", action: "s3:ListBucketVersions"},
+		{name: "ListObjectVersions", method: get, level: onBucket, query: "versions", params: listParams + " key-marker version-id-marker", action: "s3:ListBucketVersions", handle: listObjectVersions, note: "Each object has one version, `null`."},
 		{name: "GetBucketAbac", method: get, level: onBucket, query: "abac", action: "s3:GetBucketAbac"},
 		{name: "GetBucketAccelerateConfiguration", method: get, level: onBucket, query: "accelerate", action: "s3:GetAccelerateConfiguration"},
 		{name: "GetBucketAnalyticsConfiguration", method: get, level: onBucket, query: "analytics id", action: "s3:GetAnalyticsConfiguration"},
@@ -89,6 +90,7 @@ func operations() []operation {
 		{name: "PutBucketInventoryConfiguration", method: put, level: onBucket, query: "inventory", action: "s3:PutInventoryConfiguration"},
 		{name: "PutBucketLifecycleConfiguration", method: put, level: onBucket, query: "lifecycle", action: "s3:PutLifecycleConfiguration"},
 		{name: "PutBucketLogging", method: put, level: onBucket, query: "logging", action: "s3:PutBucketLogging"},
+		{name: "UpdateBucketMetadataAnnotationTableConfiguration", method: put, level: onBucket, query: "metadataAnnotationTable", action: "s3:UpdateBucketMetadataAnnotationTableConfiguration"},
 		{name: "UpdateBucketMetadataInventoryTableConfiguration", method: put, level: onBucket, query: "metadataInventoryTable", action: "s3:UpdateBucketMetadataInventoryTableConfiguration"},
 		{name: "UpdateBucketMetadataJournalTableConfiguration", method: put, level: onBucket, query: "metadataJournalTable", action: "s3:UpdateBucketMetadataJournalTableConfiguration"},
 		{name: "PutBucketMetricsConfiguration", method: put, level: onBucket, query: "metrics", action: "s3:PutMetricsConfiguration"},
@@ -107,7 +109,8 @@ func operations() []operation {
 		{name: "DeleteObjects", method: post, level: onBucket, query: "delete", action: "s3:DeleteObject", body: true, handle: deleteObjects},
 		{name: "CreateBucketMetadataConfiguration", method: post, level: onBucket, query: "metadataConfiguration", action: "s3:CreateBucketMetadataTableConfiguration"},
 		{name: "CreateBucketMetadataTableConfiguration", method: post, level: onBucket, query: "metadataTable", action: "s3:CreateBucketMetadataTableConfiguration"},
-		{name: "PostObject", method: post, level: onBucket, action: "s3:PutObject", note: "browser form upload"},
+		{name: "WriteGetObjectResponse", method: post, level: onBucket, header: "X-Amz-Request-Route", action: "s3-object-lambda:WriteGetObjectResponse"},
+		{name: "PostObject", method: post, level: onBucket, action: "s3:PutObject", note: "Upload from a browser form."},
 
 		{name: "DeleteBucketAnalyticsConfiguration", method: del, level: onBucket, query: "analytics", action: "s3:PutAnalyticsConfiguration"},
 		{name: "DeleteBucketCors", method: del, level: onBucket, query: "cors", action: "s3:PutBucketCORS"},
@@ -126,10 +129,12 @@ func operations() []operation {
 		{name: "DeletePublicAccessBlock", method: del, level: onBucket, query: "publicAccessBlock", action: "s3:PutBucketPublicAccessBlock"},
 		{name: "DeleteBucket", method: del, level: onBucket, action: "s3:DeleteBucket", handle: deleteBucket},
 
-		{name: "GetObjectAcl", method: get, level: onObject, query: "acl", params: "versionId", action: "s3:GetObjectAcl", handle: getObjectACL, note: "always: the owner has FULL_CONTROL"},
-		{name: "GetObjectTagging", method: get, level: onObject, query: "tagging", params: "versionId", action: "s3:GetObjectTagging", handle: getObjectTagging, note: "always: no tags"},
+		{name: "GetObjectAcl", method: get, level: onObject, query: "acl", params: "versionId", action: "s3:GetObjectAcl", handle: getObjectACL, note: "Reports that the owner has FULL_CONTROL."},
+		{name: "GetObjectTagging", method: get, level: onObject, query: "tagging", params: "versionId", action: "s3:GetObjectTagging", handle: getObjectTagging, note: "Reports no tags."},
 		{name: "ListParts", method: get, level: onObject, query: "uploadId", params: "max-parts part-number-marker", action: "s3:ListMultipartUploadParts", handle: listParts},
-		{name: "GetObjectAttributes", method: get, level: onObject, query: "attributes", action: "s3:GetObjectAttributes"},
+		{name: "GetObjectAttributes", method: get, level: onObject, query: "attributes", params: "versionId", action: "s3:GetObjectAttributes", handle: getObjectAttributes, note: "Parts are numbered from 1 without gaps, as in GetObject."},
+		{name: "GetObjectAnnotation", method: get, level: onObject, query: "annotation annotationName", action: "s3:GetObjectAnnotation"},
+		{name: "ListObjectAnnotations", method: get, level: onObject, query: "annotation", action: "s3:ListObjectAnnotations"},
 		{name: "GetObjectLegalHold", method: get, level: onObject, query: "legal-hold", action: "s3:GetObjectLegalHold"},
 		{name: "GetObjectRetention", method: get, level: onObject, query: "retention", action: "s3:GetObjectRetention"},
 		{name: "GetObjectTorrent", method: get, level: onObject, query: "torrent", action: "s3:GetObjectTorrent"},
@@ -140,6 +145,7 @@ func operations() []operation {
 		{name: "UploadPartCopy", method: put, level: onObject, query: "uploadId", header: "X-Amz-Copy-Source", params: "partNumber", action: "s3:PutObject", handle: uploadPartCopy},
 		{name: "UploadPart", method: put, level: onObject, query: "uploadId", params: "partNumber", action: "s3:PutObject", body: true, handle: uploadPart, note: fastNote},
 		{name: "PutObjectAcl", method: put, level: onObject, query: "acl", action: "s3:PutObjectAcl"},
+		{name: "PutObjectAnnotation", method: put, level: onObject, query: "annotation", action: "s3:PutObjectAnnotation"},
 		{name: "UpdateObjectEncryption", method: put, level: onObject, query: "encryption", action: "s3:UpdateObjectEncryption"},
 		{name: "PutObjectLegalHold", method: put, level: onObject, query: "legal-hold", action: "s3:PutObjectLegalHold"},
 		{name: "PutObjectRetention", method: put, level: onObject, query: "retention", action: "s3:PutObjectRetention"},
@@ -152,9 +158,9 @@ func operations() []operation {
 		{name: "CompleteMultipartUpload", method: post, level: onObject, query: "uploadId", action: "s3:PutObject", body: true, ifs: true, handle: completeMultipartUpload},
 		{name: "SelectObjectContent", method: post, level: onObject, query: "select", action: "s3:GetObject"},
 		{name: "RestoreObject", method: post, level: onObject, query: "restore", action: "s3:RestoreObject"},
-		{name: "WriteGetObjectResponse", method: post, level: onObject, header: "X-Amz-Request-Route", action: "s3-object-lambda:WriteGetObjectResponse"},
 
 		{name: "AbortMultipartUpload", method: del, level: onObject, query: "uploadId", action: "s3:AbortMultipartUpload", handle: abortMultipartUpload},
+		{name: "DeleteObjectAnnotation", method: del, level: onObject, query: "annotation", action: "s3:DeleteObjectAnnotation"},
 		{name: "DeleteObjectTagging", method: del, level: onObject, query: "tagging", action: "s3:DeleteObjectTagging"},
 		{name: "DeleteObject", method: del, level: onObject, params: "versionId", action: "s3:DeleteObject", ifs: true, handle: deleteObject},
 	}

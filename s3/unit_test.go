@@ -14,6 +14,7 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"objstore/cluster"
 	"objstore/metadata"
 	"objstore/object"
 	"objstore/s3/auth"
@@ -94,18 +95,19 @@ func TestEveryRowOfTheTableCanBeReached(t *testing.T) {
 
 func queryOf(names ...string) (q auth.Query) {
 	for _, n := range names {
-		q = append(q, auth.Param{Name: n})
+		name, value, _ := strings.Cut(n, "=")
+		q = append(q, auth.Param{Name: name, Value: value})
 	}
 	return q
 }
 
 func TestBucketNames(t *testing.T) {
 	for name, want := range map[string]bool{
-		"abc": true, "a-b": true, "a.b.c": true, "0ab": true, "a--b": true, strings.Repeat("a", 63): true, "a.-b": true,
+		"abc": true, "a-b": true, "a.b.c": true, "0ab": true, "a--b": true, strings.Repeat("a", 63): true, "a.-b": false,
 		"ab": false, strings.Repeat("a", 64): false, "Abc": false, "a_b": false, "-ab": false, "ab-": false, ".ab": false, "ab.": false, "a..b": false,
 		"1.2.3.4": false, "xn--a": false, "sthree-a": false, "a-s3alias": false, "a--x-s3": false, "a/b": false, "ä-b": false, "": false, "-": false, "a b": false,
 	} {
-		if validBucket(name) != want {
+		if (name != "" && target{bucket: name}.checkNames() == nil) != want {
 			t.Errorf("%q: valid %v", name, !want)
 		}
 	}
@@ -272,7 +274,7 @@ func FuzzNames(f *testing.F) {
 		if err != nil || tg.checkNames() != nil {
 			return
 		}
-		if tg.bucket != "" && !validBucket(tg.bucket) || len(tg.key) > metadata.MaxKeyLen || !utf8.ValidString(tg.key) {
+		if tg.bucket != "" && cluster.ValidateBucketName(tg.bucket) != nil || len(tg.key) > metadata.MaxKeyLen || !utf8.ValidString(tg.key) {
 			t.Fatalf("%q at %q gives %+v", path, host, tg)
 		}
 		if tg.bucket != "" && tg.key != "" {

@@ -48,7 +48,7 @@ func createMultipartUpload(q *request) error {
 // uploadChecksum reads which checksum the upload will have
 // (https://docs.aws.amazon.com/AmazonS3/latest/userguide/checking-object-integrity.html).
 func uploadChecksum(h http.Header) (*algorithm, bool, error) {
-	name, kind := h.Get("X-Amz-Checksum-Algorithm"), h.Get("X-Amz-Checksum-Type")
+	name, kind := h.Get("X-Amz-Checksum-Algorithm"), strings.ToUpper(h.Get("X-Amz-Checksum-Type"))
 	if name == "" {
 		if kind != "" {
 			return nil, false, apierr.Errorf(apierr.InvalidRequest, "The x-amz-checksum-type header can only be used with the x-amz-checksum-algorithm header.")
@@ -57,7 +57,7 @@ func uploadChecksum(h http.Header) (*algorithm, bool, error) {
 	}
 	a := algorithmByName(name)
 	if a == nil {
-		return nil, false, unknownAlgorithm()
+		return nil, false, unknownAlgorithm(name)
 	}
 	composite := a.compositeByDefault()
 	switch kind {
@@ -109,7 +109,8 @@ func uploadPart(q *request) error {
 		return err
 	}
 	defer p.close()
-	part, err := q.h.deps.Parts.PutPart(q.ctx(), &object.PutPartRequest{Bucket: q.bucket, Key: q.key, UploadID: id, Number: number, Body: p.engineBody()})
+	part, err := q.h.deps.Parts.PutPart(q.ctx(), &object.PutPartRequest{Bucket: q.bucket, Key: q.key, UploadID: id, Number: number, Body: p.engineBody(),
+		ExtraDigests: p.uploadDigests})
 	if err != nil {
 		return err
 	}
@@ -210,7 +211,7 @@ type stitch struct {
 }
 
 func (s *stitch) readHeaders(h http.Header) error {
-	s.size, s.kind = -1, h.Get("X-Amz-Checksum-Type")
+	s.size, s.kind = -1, strings.ToUpper(h.Get("X-Amz-Checksum-Type"))
 	if s.kind != "" && s.kind != "COMPOSITE" && s.kind != "FULL_OBJECT" {
 		return apierr.Errorf(apierr.InvalidRequest, "Value for x-amz-checksum-type header is invalid.")
 	}

@@ -2,9 +2,12 @@ package s3
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/xml"
 	"errors"
 	"io"
+	"strconv"
+	"strings"
 
 	"objstore/s3/apierr"
 )
@@ -111,20 +114,46 @@ type deleteObjectXML struct {
 	Size         *string `xml:"Size"`
 }
 
+// xmlBool is a boolean in any letter case. An empty element is false.
+type xmlBool bool
+
+// UnmarshalText implements encoding.TextUnmarshaler.
+func (b *xmlBool) UnmarshalText(text []byte) error {
+	value, err := strconv.ParseBool(cmp.Or(strings.ToLower(strings.TrimSpace(string(text))), "false"))
+	*b = xmlBool(value)
+	return err
+}
+
 type deleteXML struct {
 	XMLName xml.Name          `xml:"Delete"`
-	Quiet   bool              `xml:"Quiet"`
+	Quiet   xmlBool           `xml:"Quiet"`
 	Objects []deleteObjectXML `xml:"Object"`
 }
 
 type completePartXML struct {
-	Number            int    `xml:"PartNumber"`
-	ETag              string `xml:"ETag"`
-	ChecksumCRC32     string `xml:"ChecksumCRC32"`
-	ChecksumCRC32C    string `xml:"ChecksumCRC32C"`
-	ChecksumCRC64NVME string `xml:"ChecksumCRC64NVME"`
-	ChecksumSHA1      string `xml:"ChecksumSHA1"`
-	ChecksumSHA256    string `xml:"ChecksumSHA256"`
+	Number            int          `xml:"PartNumber"`
+	ETag              string       `xml:"ETag"`
+	ChecksumCRC32     string       `xml:"ChecksumCRC32"`
+	ChecksumCRC32C    string       `xml:"ChecksumCRC32C"`
+	ChecksumCRC64NVME string       `xml:"ChecksumCRC64NVME"`
+	ChecksumSHA1      string       `xml:"ChecksumSHA1"`
+	ChecksumSHA256    string       `xml:"ChecksumSHA256"`
+	Other             otherPartXML `xml:",any"`
+}
+
+// otherPartXML skips the unknown elements of a part, but refuses a checksum that cannot be verified.
+type otherPartXML struct{}
+
+// UnmarshalXML implements xml.Unmarshaler.
+func (*otherPartXML) UnmarshalXML(d *xml.Decoder, start xml.StartElement) error {
+	var value string
+	if err := d.DecodeElement(&value, &start); err != nil {
+		return err
+	}
+	if name, ok := strings.CutPrefix(start.Name.Local, "Checksum"); ok && value != "" && unsupportedChecksums.match(name) {
+		return unknownAlgorithm(name)
+	}
+	return nil
 }
 
 type completeXML struct {
