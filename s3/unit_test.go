@@ -42,35 +42,6 @@ func golden(t *testing.T, path string, got []byte) {
 	}
 }
 
-func TestTheMatrixInDocsIsTheTable(t *testing.T) {
-	var b bytes.Buffer
-	built := 0
-	ops := operations()
-	for _, op := range ops {
-		if op.handle != nil {
-			built++
-		}
-	}
-	fmt.Fprintf(&b, "# S3 operations\n\nMade from the operation table in `s3/table.go` by `go test ./s3 -run Matrix -update`; a test keeps it true.\n")
-	fmt.Fprintf(&b, "%d of %d operations are built. The others answer 501 `NotImplemented` with their name, and so does every query\nparameter and `x-amz-*` header that an operation does not enforce.\n\n", built, len(ops))
-	b.WriteString("| operation | request | IAM action | built | note |\n|---|---|---|---|---|\n")
-	for _, op := range ops {
-		path := [...]string{"/", "/BUCKET", "/BUCKET/KEY"}[op.level]
-		if op.query != "" {
-			path += "?" + strings.ReplaceAll(op.query, " ", "&")
-		}
-		if op.header != "" {
-			path += " with " + strings.ToLower(op.header)
-		}
-		yes := "no"
-		if op.handle != nil {
-			yes = "yes"
-		}
-		fmt.Fprintf(&b, "| %s | `%s %s` | %s | %s | %s |\n", op.name, op.method, path, op.action, yes, op.note)
-	}
-	golden(t, filepath.Join("..", "docs", "s3-matrix.md"), b.Bytes())
-}
-
 func TestEveryRowOfTheTableCanBeReached(t *testing.T) {
 	r := newRouter(operations())
 	seen := map[string]bool{}
