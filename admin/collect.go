@@ -132,26 +132,26 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 		e.gauge("cluster_formed", "1 when the cluster is formed.", flag(v.Formed))
 		e.gauge("cluster_map_epoch", "Epoch of the placement-group map that this node follows.", float64(v.MapEpoch))
 		e.gauge("cluster_nodes", "Nodes of the cluster.", float64(v.Nodes))
-		e.gauge("cluster_nodes_alive", "Nodes that gossip has heard of lately.", float64(v.NodesAlive))
+		e.gauge("cluster_nodes_alive", "Nodes that gossip considers alive.", float64(v.NodesAlive))
 		e.gauge("cluster_buckets", "Buckets.", float64(v.Buckets))
 	}
 	if c.s.Repair != nil {
 		v := c.s.Repair()
-		e.gauge("repair_pending", "Repair rows of the groups that this node leads.", float64(v.Pending))
-		e.gauge("repair_lost", "Shards that cannot be rebuilt, in those groups.", float64(v.Lost))
+		e.gauge("repair_pending", "Shards queued for repair in the groups that this node leads.", float64(v.Pending))
+		e.gauge("repair_lost", "Shards that cannot be rebuilt, in the groups that this node leads.", float64(v.Lost))
 		for _, o := range []struct {
 			outcome string
 			n       uint64
 		}{{"landed", v.Landed}, {"rebuilt", v.Rebuilt}, {"superseded", v.Superseded}, {"lost", v.GivenUp}, {"failed", v.Failed}} {
-			e.counter("repair_done_total", "Repair rows worked off, by outcome; a failed one is tried again.", float64(o.n), "outcome", o.outcome)
+			e.counter("repair_done_total", "Repairs attempted, by outcome; failed repairs are retried.", float64(o.n), "outcome", o.outcome)
 		}
 		e.counter("repair_garbage_blobs_total", "Deleted blobs whose shards were removed.", float64(v.GarbageBlobs))
 		e.counter("repair_orphan_blobs_total", "Blobs without a reference that were abandoned.", float64(v.Orphans))
 		e.counter("repair_verified_shards_total", "Shards that the background check read.", float64(v.Verified))
 		e.counter("repair_bad_shards_total", "Shards that the background check found missing or corrupt.", float64(v.Bad))
-		e.counter("repair_unknown_shards_total", "Shards whose state the background check could not find out: their drive did not answer.", float64(v.Unknown))
-		e.gauge("repair_verify_pass_seconds", "How long the last whole check of a group took that this node leads: that of the slowest, 0 when there was none yet.", v.PassSeconds)
-		e.gauge("repair_verify_oldest_seconds", "For how long some shard of the groups that this node leads may not have been read by the check, at most.", v.OldestSeconds)
+		e.counter("repair_unknown_shards_total", "Shards that the background check could not verify because their drive did not answer.", float64(v.Unknown))
+		e.gauge("repair_verify_pass_seconds", "Duration of the last full check of the slowest group that this node leads; 0 before the first.", v.PassSeconds)
+		e.gauge("repair_verify_oldest_seconds", "Upper bound on the time since any shard was last checked, in the groups that this node leads.", v.OldestSeconds)
 	}
 	if c.s.RDMA != nil {
 		if v, on := c.s.RDMA(); on {
@@ -199,7 +199,7 @@ func (e emitter) drive(d DriveStats) {
 	e.gauge("drive_free_bytes", "Free space of the drive's file system.", float64(d.FreeBytes), l...)
 	e.gauge("drive_shards", "Sealed shards on the drive.", float64(d.Shards), l...)
 	e.gauge("drive_shard_bytes", "Bytes of sealed shards on the drive.", float64(d.ShardBytes), l...)
-	e.gauge("drive_fenced", "1 when the drive failed a write or sync and takes no part.", flag(d.Fenced), l...)
+	e.gauge("drive_fenced", "1 when the drive is fenced and accepts no writes.", flag(d.Fenced), l...)
 	e.gauge("drive_stuck_operations", "Operations that are past their deadline.", float64(d.Stuck), l...)
 	e.counter("drive_reads_total", "Reads.", float64(d.Reads), l...)
 	e.counter("drive_read_bytes_total", "Bytes read.", float64(d.ReadBytes), l...)

@@ -17,8 +17,8 @@ type FabricStats struct {
 // fabric emits the counters. A counter that a driver does not have has no series: it is not measured, and not zero.
 func (e emitter) fabric(s FabricStats) {
 	if s.Kept != nil {
-		e.gauge("pfc_kept_status", "Exit status of the result that pfc-check keeps on this host: 0 PASS, 1 WARN, 2 FAIL, 3 INCONCLUSIVE, 4 UNKNOWN.", float64(s.Kept.ExitStatus))
-		e.gauge("pfc_kept_taken_seconds", "When that was, in seconds since 1970.", float64(s.Kept.Taken.Unix()))
+		e.gauge("pfc_kept_status", "Exit status of the saved pfc-check result on this host: 0 PASS, 1 WARN, 2 FAIL, 3 INCONCLUSIVE, 4 UNKNOWN.", float64(s.Kept.ExitStatus))
+		e.gauge("pfc_kept_taken_seconds", "Time of the saved pfc-check result, in seconds since 1970.", float64(s.Kept.Taken.Unix()))
 		e.gauge("pfc_kept_drift", "Parts of the fabric's configuration that differ from what was checked.", float64(len(s.Kept.Drift)))
 	}
 	if s.SampledUnix == 0 {

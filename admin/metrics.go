@@ -66,17 +66,17 @@ func NewMetrics(reg prometheus.Registerer, runtime bool) (*Metrics, error) {
 	}
 	m := &Metrics{
 		s3Requests:  counter("s3_requests_total", "S3 requests answered, by operation and HTTP status.", "op", "code"),
-		s3Seconds:   prometheus.NewHistogramVec(prometheus.HistogramOpts{Namespace: "objstore", Name: "s3_request_seconds", Help: "Time from the request's head to the end of the answer.", Buckets: latencyBuckets()}, []string{"op"}),
+		s3Seconds:   prometheus.NewHistogramVec(prometheus.HistogramOpts{Namespace: "objstore", Name: "s3_request_seconds", Help: "Time from receiving the request headers to the end of the response.", Buckets: latencyBuckets()}, []string{"op"}),
 		s3In:        counter("s3_received_bytes_total", "Body bytes received from S3 clients.", "op"),
 		s3Out:       counter("s3_sent_bytes_total", "Body bytes sent to S3 clients.", "op"),
 		inFlight:    prometheus.NewGauge(prometheus.GaugeOpts{Namespace: "objstore", Name: "s3_requests_in_flight", Help: "S3 requests being served."}),
-		s3RDMAFail:  counter("s3_rdma_failures_total", "Transfers over RDMA that failed, by what that most likely means (docs/operations/s3-rdma.md).", "cause"),
-		s3RDMA:      counter("s3_rdma_requests_total", "S3 requests that asked for RDMA, by what became of them and why.", "op", "outcome", "reason"),
+		s3RDMAFail:  counter("s3_rdma_failures_total", "Failed RDMA transfers, by likely cause (docs/operations/s3-rdma.md).", "cause"),
+		s3RDMA:      counter("s3_rdma_requests_total", "S3 requests that asked for RDMA, by outcome and reason.", "op", "outcome", "reason"),
 		shardBytes:  counter("shard_bytes_total", "Shard bytes moved, each counted once, at the gateway.", "transport", "op"),
 		shardOps:    counter("shard_ops_total", "Shard transfers, counted at the gateway.", "transport", "op"),
-		shardTime:   counter("shard_seconds_total", "Time of those transfers, added up.", "transport", "op"),
-		fallbacks:   counter("shard_fallback_total", "Shards that were to go by RDMA and went, wholly or in part, by TCP; each counted once, at the gateway.", "reason"),
-		wireRefused: counter("cluster_connections_refused_total", "Internode connections closed for what they sent or who they were.", "reason"),
+		shardTime:   counter("shard_seconds_total", "Total duration of shard transfers.", "transport", "op"),
+		fallbacks:   counter("shard_fallback_total", "Shards that fell back from RDMA to TCP, wholly or in part; each counted once, at the gateway.", "reason"),
+		wireRefused: counter("cluster_connections_refused_total", "Internode connections refused, by reason.", "reason"),
 		events:      counter("cluster_events_total", "Events of the engines, by name.", "event"),
 	}
 	all := []prometheus.Collector{m.s3Requests, m.s3Seconds, m.s3In, m.s3Out, m.inFlight, m.s3RDMA, m.s3RDMAFail, m.shardBytes, m.shardOps, m.shardTime, m.fallbacks,

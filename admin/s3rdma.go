@@ -65,8 +65,8 @@ func (e emitter) s3RDMA(s *S3RDMAStats) {
 		l := []string{"port", p.Name}
 		e.gauge("s3_rdma_port_up", "1 when the port serves S3 over RDMA.", flag(p.Up), l...)
 		e.gauge("s3_rdma_initiators", "DC initiators of the port.", float64(p.Initiators), l...)
-		e.gauge("s3_rdma_initiators_free", "DC initiators of the port that are in no transfer and need no mending.", float64(p.Free), l...)
-		e.counter("s3_rdma_device_failures_total", "Times that the port's device failed and was closed; for DC and for connections it is opened apart, and each counts.", float64(p.DeviceFailures), l...)
+		e.gauge("s3_rdma_initiators_free", "DC initiators of the port that are idle and usable.", float64(p.Free), l...)
+		e.counter("s3_rdma_device_failures_total", "Times that the port's device failed and was closed; DC and RC count separately.", float64(p.DeviceFailures), l...)
 		e.counter("s3_rdma_device_reopened_total", "Times that the port's device was opened again after it failed.", float64(p.Reopened), l...)
 		e.gauge("s3_rdma_devices_unclosed", "Devices that failed and could not be closed yet; with five the port stays down until the node is restarted.", float64(p.Unclosed), l...)
 		if p.Link != nil {
@@ -74,13 +74,13 @@ func (e emitter) s3RDMA(s *S3RDMAStats) {
 		}
 	}
 	e.gauge("s3_rdma_staging_bytes", "Staging memory.", float64(s.StagingBytes))
-	e.gauge("s3_rdma_staging_free_bytes", "Staging memory that is in no transfer.", float64(s.StagingFree))
+	e.gauge("s3_rdma_staging_free_bytes", "Staging memory that is not in use.", float64(s.StagingFree))
 	e.counter("s3_rdma_bytes_total", "Body bytes moved over RDMA, completed.", float64(s.ReadBytes), "direction", "put")
 	e.counter("s3_rdma_bytes_total", "Body bytes moved over RDMA, completed.", float64(s.WrittenBytes), "direction", "get")
 	e.counter("s3_rdma_transfers_total", "Transfers that got an initiator or a connection, and staging memory.", float64(s.Transfers))
-	e.counter("s3_rdma_busy_total", "Transfers refused for want of an initiator or staging memory, or because the connection was in use.", float64(s.Busy))
+	e.counter("s3_rdma_busy_total", "Transfers refused because no initiator or staging memory was free, or the connection was in use.", float64(s.Busy))
 	e.counter("s3_rdma_work_requests_total", "Work requests posted.", float64(s.Requests))
-	e.counter("s3_rdma_initiators_mended_total", "Initiators made serviceable again after an error.", float64(s.Mended))
+	e.counter("s3_rdma_initiators_mended_total", "Initiators recovered after an error.", float64(s.Mended))
 	e.counter("s3_rdma_initiators_stuck_total", "Times that an initiator or a connection could not be destroyed.", float64(s.Stuck))
 	e.counter("s3_rdma_address_handles_total", "Address handles made.", float64(s.Handles))
 	e.counter("s3_rdma_unreachable_total", "Clients whose RDMA address was not resolved.", float64(s.Unreachable))
@@ -89,7 +89,7 @@ func (e emitter) s3RDMA(s *S3RDMAStats) {
 		what string
 		n    int64
 	}{{"made", s.ConnectionsMade}, {"failed", s.ConnectionsFailed}, {"ended", s.ConnectionsEnded}} {
-		e.counter("s3_rdma_connection_events_total", "Connections made, not made, and ended.", float64(c.n), "event", c.what)
+		e.counter("s3_rdma_connection_events_total", "Connections established, failed and closed.", float64(c.n), "event", c.what)
 	}
 	for _, p := range []struct {
 		result string

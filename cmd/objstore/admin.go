@@ -59,6 +59,8 @@ The rest shows the map epoch, the repair queue, and each node and drive with its
 it leads. An unreachable node is listed as unknown or dead. This command reads no shards, so it shows damage only after a
 read or a check has found it. In scripts, use --json and test health.status.`,
 			"0  the report was printed, whatever the health", "1  no node answered, or the request was refused", "2  invalid flags or missing credentials"),
+		Example: `  objstore admin info --dir /mnt/drive1
+  objstore admin info --endpoint http://10.0.0.1:9001 --json`,
 		Args: noArguments,
 		RunE: func(c *cobra.Command, _ []string) error { return runAdminInfo(c.Context(), e, o) },
 	}
@@ -107,8 +109,9 @@ func newAdminObject(e env) *cobra.Command {
 Read every shard of the object's current version and show its location and state: ok, missing, corrupt, or unknown if its
 node is unreachable. Missing and corrupt shards are queued for repair.`,
 			"0  the report was printed, even if shards are damaged", "1  no node answered, or the request was refused", "2  invalid flags or arguments, or missing credentials", "3  no such bucket or key"),
-		Args: oneArgument("BUCKET/KEY"),
-		RunE: func(c *cobra.Command, args []string) error { return runAdminObject(c.Context(), e, o, args[0]) },
+		Example: `  objstore admin object photos/2026/cat.jpg --dir /mnt/drive1`,
+		Args:    oneArgument("BUCKET/KEY"),
+		RunE:    func(c *cobra.Command, args []string) error { return runAdminObject(c.Context(), e, o, args[0]) },
 	}
 	o.register(c)
 	return c

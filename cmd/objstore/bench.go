@@ -25,30 +25,34 @@ func newBench(e env) *cobra.Command {
 	o := &benchOptions{}
 	c := &cobra.Command{
 		Use:   "bench",
-		Short: "measure an S3 endpoint",
+		Short: "benchmark an S3 endpoint over HTTP",
 		Long: help(`
-Measure one operation against any S3 endpoint with a number of connections that each issue one request after another.
-Objects that get, head, list, delete and mixed need are made first, and every object made is removed afterwards; the bucket stays (--keep
-leaves it). mixed is 45 % get, 30 % head, 15 % put and 10 % delete. Rates are sums over the connections of operations by
-the time each ran; percentiles are of the time from the first byte sent to the last byte read.`,
-			"0  measured, no operation failed", "1  nothing could be measured", "2  flags or credentials were refused", "3  measured, but some operations failed"),
-		Args: noArguments,
-		RunE: func(c *cobra.Command, _ []string) error { return runBench(c.Context(), e, o) },
+Benchmark one operation against any S3 endpoint. Each connection sends one request at a time.
+
+The objects that get, head, list, delete and mixed need are created first. All objects created are deleted afterwards unless
+--keep is given; the bucket is never deleted. mixed is 45 % get, 30 % head, 15 % put and 10 % delete.
+
+The reported rate is the sum of each connection's operations divided by its running time. Latency is measured from the
+first byte sent to the last byte read.`,
+			"0  all operations succeeded", "1  nothing could be measured", "2  invalid flags or missing credentials", "3  results were printed, but some operations failed"),
+		Example: `  objstore bench --endpoint http://10.0.0.1:9000 --op get --size 1MiB --duration 30s`,
+		Args:    noArguments,
+		RunE:    func(c *cobra.Command, _ []string) error { return runBench(c.Context(), e, o) },
 	}
 	o.flags(c, "S3")
 	f := c.Flags()
 	parse.Var(f, &o.cfg.Op, "op", "", parse.Choice("put", "get", "head", "list", "delete", "mixed"), "put, get, head, list, delete or mixed")
 	parse.Var(f, &o.cfg.Size, "size", "1MiB", parse.Size, "`size` of each object, such as 4KiB")
 	parse.IntVar(f, &o.cfg.Concurrency, "concurrency", 8, "number of connections")
-	parse.DurationVar(f, &o.cfg.Duration, "duration", 10*time.Second, "how `long` to measure")
-	parse.Var(f, &o.cfg.Bucket, "bucket", "objstore-bench", parse.Name, "bucket to use; made when it is not there")
-	parse.Var(f, &o.cfg.Prefix, "prefix", "", parse.Verbatim, "prefix of all keys (default one for each run)")
-	parse.IntVar(f, &o.cfg.Objects, "objects", 0, "objects to prepare; for put: keys to write over again and again (default by operation)")
+	parse.DurationVar(f, &o.cfg.Duration, "duration", 10*time.Second, "`time` to measure for")
+	parse.Var(f, &o.cfg.Bucket, "bucket", "objstore-bench", parse.Name, "bucket to use; created if it does not exist")
+	parse.Var(f, &o.cfg.Prefix, "prefix", "", parse.Verbatim, "prefix of all keys (default: unique to this run)")
+	parse.IntVar(f, &o.cfg.Objects, "objects", 0, "number of objects to prepare; for put, the number of keys to overwrite (default: depends on --op)")
 	parse.BoolVar(f, &o.cfg.Unsigned, "unsigned", false, "send UNSIGNED-PAYLOAD instead of the body's SHA-256")
-	parse.BoolVar(f, &o.cfg.Verify, "verify", false, "compare every byte that is read")
-	parse.BoolVar(f, &o.cfg.NoPrepare, "no-prepare", false, "the objects are there already (from a run with --keep and the same --prefix)")
+	parse.BoolVar(f, &o.cfg.Verify, "verify", false, "verify every byte read")
+	parse.BoolVar(f, &o.cfg.NoPrepare, "no-prepare", false, "reuse the objects of an earlier run with --keep and the same --prefix")
 	parse.BoolVar(f, &o.cfg.Warm, "warm", false, "read every object once before a get is measured")
-	parse.BoolVar(f, &o.cfg.Keep, "keep", false, "leave the objects in place")
+	parse.BoolVar(f, &o.cfg.Keep, "keep", false, "do not delete the objects afterwards")
 	parse.BoolVar(f, &o.json, "json", false, "print JSON")
 	return c
 }
@@ -80,7 +84,7 @@ func runBench(ctx context.Context, e env, o *benchOptions) error {
 		err = writeBench(e, &res)
 	}
 	if err == nil && res.Errors > 0 {
-		return &exitError{exitAbsent, fmt.Errorf("%d operations failed, the first with: %s", res.Errors, res.FirstError)}
+		return &exitError{exitAbsent, fmt.Errorf("%d operations failed; first error: %s", res.Errors, res.FirstError)}
 	}
 	return err
 }

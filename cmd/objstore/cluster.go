@@ -13,8 +13,8 @@ import (
 func newCluster(e env) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "cluster",
-		Short: "manage membership",
-		Long:  help("Manage a cluster's membership.", "see the commands"),
+		Short: "manage cluster membership",
+		Long:  help("Manage a cluster's membership.", "see the help of each subcommand"),
 		Args:  noArguments,
 		RunE:  func(c *cobra.Command, _ []string) error { return c.Help() },
 	}
@@ -33,21 +33,23 @@ func newClusterToken(e env) *cobra.Command {
 	o := &tokenOptions{}
 	c := &cobra.Command{
 		Use:   "token",
-		Short: "make a one-time token for a node that joins",
+		Short: "create a one-time join token for a new node",
 		Long: help(`
-Make a token with which one node may join the cluster, once, before it expires. It also names the cluster's certificate
-authority, so that the joining node knows whom it talks to. Write it to a file and give the file to
+Create a token that lets one node join the cluster, once, before it expires. The token also identifies the cluster's
+certificate authority, so the new node can authenticate the cluster. Save it to a file and start the new node with
 objstore server --join HOST --token-file FILE.
 
-With --replace the node that uses it takes the place of one that is lost: it needs as many empty data folders as that had, and
-everything that was on those is rebuilt. The lost node must be down; it can never come back.`,
-			"0  the token is on standard output", "1  no node could make one", "2  flags or credentials were refused"),
+With --replace, the new node replaces a lost one. It needs as many empty data folders as the lost node had, and their
+contents are rebuilt. The lost node must be down and can never rejoin.`,
+			"0  the token was printed to standard output", "1  no node could create a token", "2  invalid flags or missing credentials"),
+		Example: `  objstore cluster token --dir /mnt/drive1 > token
+  objstore cluster token --replace n3 --endpoint http://10.0.0.1:9001 > token`,
 		Args: noArguments,
 		RunE: func(c *cobra.Command, _ []string) error { return runClusterToken(c.Context(), e, o) },
 	}
 	o.register(c)
-	parse.DurationVar(c.Flags(), &o.ttl, "ttl", 0, "`time` until it expires (default the server's OBJ_TOKEN_TTL)")
-	parse.Var(c.Flags(), &o.replaces, "replace", "", parse.Name, "`name` of a lost node whose place the new one takes")
+	parse.DurationVar(c.Flags(), &o.ttl, "ttl", 0, "`time` until the token expires (default: the server's OBJ_TOKEN_TTL)")
+	parse.Var(c.Flags(), &o.replaces, "replace", "", parse.Name, "`name` of the lost node to replace")
 	return c
 }
 

@@ -36,18 +36,27 @@ func newDev(e env) *cobra.Command {
 	o := &devOptions{}
 	c := &cobra.Command{
 		Use:   "dev",
-		Short: "run a whole cluster on this machine",
+		Short: "run a test cluster on this machine",
 		Long: help(fmt.Sprintf(`
-Run a cluster of several nodes on this machine, each a process of its own, until SIGTERM or SIGINT. It is for trying
-objstore out and for tests: all drives share this machine's device and fate.
+Run a cluster on this machine, one process per node, until SIGTERM or SIGINT. Use it only for evaluation and tests: all
+its drives share one device, so they fail together.
 
-Node ni listens on base-port + 10·(i-1): S3, admin, internode and gossip on this port and the three after it. Everything
-lies in DIR: DIR/ni/d1… are the data folders, DIR/ni/log is the node's log. When every node is ready, after some seconds and
-at most 5 minutes, DIR/dev.json says where they are and with which credentials; it is removed at the stop. Started again on
-the same DIR, the cluster continues with the data that is there. A node that dies is not started again by itself.
+Node n1 listens on four ports from --base-port: S3, admin, internode and gossip. Each further node adds 10 to these ports.
+All files are in the folder --dir:
 
-Unless given, nodes, drives, host and base-port are those that DIR was made with, at first %d, %d, %s and %d.`, devNodes, devDrives, devHost, devBasePort),
-			"0  stopped in order", "1  a node failed or was not ready in time; its log is quoted", "2  flags or settings were refused"),
+  n1/d1, n1/d2, ...  data folders of node n1
+  n1/log             log of node n1
+  dev.json           addresses and credentials; written when all nodes are ready, removed on shutdown
+
+Start-up usually takes seconds and times out after 5 minutes. Restarting on the same folder keeps the data. A node that dies
+is not restarted automatically.
+
+--nodes, --drives, --host and --base-port default to the values the folder was created with. For a new folder they are
+%d, %d, %s and %d.`, devNodes, devDrives, devHost, devBasePort),
+			"0  clean shutdown", "1  a node failed or was not ready in time; the end of its log is printed", "2  invalid flags or settings"),
+		Example: `  objstore dev --nodes 6 --drives 2
+  objstore dev kill n3
+  objstore dev start n3`,
 		Args: noArguments,
 		RunE: func(c *cobra.Command, _ []string) error {
 			for name, value := range map[string]int{"nodes": o.nodes, "drives": o.drives, "base-port": o.basePort} { // 0 is "not given" from here on
@@ -58,12 +67,12 @@ Unless given, nodes, drives, host and base-port are those that DIR was made with
 			return runDev(c.Context(), e, o)
 		},
 	}
-	parse.Var(c.Flags(), &o.dir, "dir", devDir, parse.Path, "`folder` for everything")
+	parse.Var(c.Flags(), &o.dir, "dir", devDir, parse.Path, "`folder` for data, logs and credentials")
 	parse.IntVar(c.Flags(), &o.nodes, "nodes", 0, "number of nodes")
 	parse.IntVar(c.Flags(), &o.drives, "drives", 0, "number of data folders for each node")
 	parse.Var(c.Flags(), &o.host, "host", "", devHostAddress, "local IP `address` to listen on")
 	parse.IntVar(c.Flags(), &o.basePort, "base-port", 0, "first `port`")
-	c.AddCommand(newDevNode(e, "kill", "kill one node (SIGKILL)", devcluster.Kill), newDevNode(e, "start", "start one node again and wait until it is ready", devcluster.Start))
+	c.AddCommand(newDevNode(e, "kill", "kill one node (SIGKILL)", devcluster.Kill), newDevNode(e, "start", "restart a stopped node and wait until it is ready", devcluster.Start))
 	return c
 }
 
@@ -155,8 +164,8 @@ func newDevNode(e env, op, short string, do func(ctx context.Context, dir, node 
 	c := &cobra.Command{
 		Use:   op + " NAME",
 		Short: short,
-		Long: help(short+`. NAME is n1, n2, … of the dev cluster that runs in DIR.`,
-			"0  done", "1  it could not be done: no cluster runs there, no such node, or it is in that state already", "2  flags or arguments were refused"),
+		Long: help(short+`. NAME is a node (n1, n2, ...) of the dev cluster running in --dir.`,
+			"0  success", "1  no cluster is running there, the node does not exist or is already in that state, or the operation failed", "2  invalid flags or arguments"),
 		Args: oneArgument("a node's name, such as n2"),
 		RunE: func(c *cobra.Command, args []string) error {
 			pid, err := do(c.Context(), dir, parse.Trim(args[0]))

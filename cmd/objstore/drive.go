@@ -27,8 +27,10 @@ func newAdminDrive(e env) *cobra.Command {
 		Use:   "drive",
 		Short: "check, fence, unfence or replace a drive",
 		Long:  help("Check a drive, fence it, lift its fence or replace it. DRIVE is a drive number from objstore admin info.", "see the help of each subcommand"),
-		Args:  noArguments,
-		RunE:  func(c *cobra.Command, _ []string) error { return c.Help() },
+		Example: `  objstore admin drive status 4 --dir /mnt/drive1
+  objstore admin drive replace 4 --path /mnt/new --endpoint http://10.0.0.1:9001`,
+		Args: noArguments,
+		RunE: func(c *cobra.Command, _ []string) error { return c.Help() },
 	}
 	c.AddCommand(
 		newDriveCommand(e, admin.DriveStatus, "show a drive's state and the progress of its last task", `
@@ -65,7 +67,7 @@ func newDriveCommand(e env, op, short, text string) *cobra.Command {
 	c := &cobra.Command{
 		Use:   op + " DRIVE",
 		Short: short,
-		Long:  help(text, "0  done", "1  the task failed, or no node answered", "2  invalid flags or arguments, or missing credentials"),
+		Long:  help(text, "0  success", "1  the task failed, or no node answered", "2  invalid flags or arguments, or missing credentials"),
 		Args:  oneArgument("a drive number from objstore admin info"),
 		RunE:  func(c *cobra.Command, args []string) error { return runDrive(c.Context(), e, o, op, args[0]) },
 	}

@@ -28,16 +28,22 @@ func newHealthcheck(e env) *cobra.Command {
 	o := &healthOptions{}
 	c := &cobra.Command{
 		Use:   "healthcheck",
-		Short: "ask one node whether it is well",
+		Short: "check the health of one node",
 		Long: help(`
-Ask one node's S3 port whether it is well; no credentials are needed, and no certificate is verified. The checks: live (the process answers), ready (it
-can serve requests; this tries the write path) and cluster (enough nodes and drives are there to read and write).`,
-			"0  it is", "1  it is not, or did not answer in time", "2  flags were refused"),
-		Args: noArguments,
-		RunE: func(c *cobra.Command, _ []string) error { return runHealthcheck(c.Context(), e, o) },
+Run a health check against one node's S3 port. It needs no credentials and does not verify the TLS certificate.
+
+  live     the process responds
+  ready    the node can serve requests; this tests the write path
+  cluster  enough nodes and drives are up to read and write
+
+A degraded cluster can pass all three. Use objstore admin info to see whether it needs attention.`,
+			"0  the check passed", "1  the check failed or timed out", "2  invalid flags"),
+		Example: `  objstore healthcheck --endpoint http://10.0.0.1:9000 --check cluster`,
+		Args:    noArguments,
+		RunE:    func(c *cobra.Command, _ []string) error { return runHealthcheck(c.Context(), e, o) },
 	}
 	parse.Var(c.Flags(), &o.endpoint, "endpoint", defaultS3, parse.Endpoint("9000"), "`URL` of the S3 port")
-	parse.Var(c.Flags(), &o.check, "check", "ready", parse.Choice("live", "ready", "cluster"), "what to ask: live, ready or cluster")
+	parse.Var(c.Flags(), &o.check, "check", "ready", parse.Choice("live", "ready", "cluster"), "check to run: live, ready or cluster")
 	parse.DurationVar(c.Flags(), &o.timeout, "timeout", 10*time.Second, "`time` to wait for the answer")
 	return c
 }
@@ -67,7 +73,7 @@ func runHealthcheck(ctx context.Context, e env, o *healthOptions) error {
 		if json.Unmarshal(text, &answer) != nil || answer.Reason == "" {
 			answer.Reason = strings.TrimSpace(string(text))
 		}
-		return fmt.Errorf("%s: not %s (status %d): %s", o.endpoint, o.check, resp.StatusCode, answer.Reason)
+		return fmt.Errorf("%s: %s check failed (status %d): %s", o.endpoint, o.check, resp.StatusCode, answer.Reason)
 	}
 	_, err = fmt.Fprintf(e.out, "%s: %s\n", o.endpoint, o.check)
 	return err

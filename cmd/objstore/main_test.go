@@ -127,7 +127,7 @@ func TestWrongUseIsStatusTwoAndSaysWhatWasRead(t *testing.T) {
 		{args: []string{"server", dir, "--s3", "127.0.0.1:0"}, want: `--s3: the port must be`},
 		{args: []string{"server", dir, "--gossip", "h:70000"}, want: `--gossip: invalid address "h:70000"`},
 		{args: []string{"server", dir, "--join", "h"}, want: "--token-file"},
-		{args: []string{"server", dir, "--join", "h", "--token-file", "f", "--bootstrap-expect", "4"}, want: "founds a cluster or joins one"},
+		{args: []string{"server", dir, "--join", "h", "--token-file", "f", "--bootstrap-expect", "4"}, want: "creates a cluster or joins one"},
 		{args: []string{"server", dir, "--bootstrap-expect", "99"}, want: "read 99"},
 		{args: []string{"server", dir, "--bootstrap-expect", "0"}, want: "read 0"},
 		{args: []string{"server", dir, "--existing", "--bootstrap-expect", "4"}, want: "for the first start"},
@@ -216,7 +216,7 @@ func TestHealthIsAsked(t *testing.T) {
 	if code, out, errs := run(t, nil, "healthcheck", "--endpoint", s.URL+"/", "--check", "live"); code != 0 || !strings.Contains(out, "live") {
 		t.Errorf("live: %d %q %q", code, out, errs)
 	}
-	if code, _, errs := run(t, nil, "healthcheck", "--endpoint", s.URL); code != exitFailed || !strings.Contains(errs, "not ready (status 503): no leader\n") {
+	if code, _, errs := run(t, nil, "healthcheck", "--endpoint", s.URL); code != exitFailed || !strings.Contains(errs, "ready check failed (status 503): no leader\n") {
 		t.Errorf("ready: %d %q", code, errs)
 	}
 }

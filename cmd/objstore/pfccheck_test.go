@@ -15,7 +15,7 @@ func TestPFCCheckIsTheSameProgramWithItsOwnStatuses(t *testing.T) {
 		{"pfc-check explain nothing", 64, "no check is called"},
 		{"pfc-check host --no-such-flag", 64, "unknown flag"},
 		{"pfc-check host extra", 64, "expected none"},
-		{"pfc-check cluster", 64, "read 0 hosts"},
+		{"pfc-check cluster", 64, "no hosts given"},
 	} {
 		code, out, errs := run(t, nil, strings.Fields(c.args)...)
 		if code != c.status || !strings.Contains(out+errs, c.want) {
@@ -43,7 +43,7 @@ func TestPFCCheckAsksTheNodesOfARunningCluster(t *testing.T) {
 		{"--endpoint http://127.0.0.1:1", root, 70, "connection refused"},
 		{"--dir " + t.TempDir(), nil, 64, "no dev cluster is running"},
 		{"--key-file k --endpoint " + url, root, 64, "--key-file is for agents"},
-		{"--dir d --endpoint " + url, root, 64, "expected one"},
+		{"--dir d --endpoint " + url, root, 64, "cannot be combined"},
 	} {
 		code, out, errs := run(t, c.environ, strings.Fields("pfc-check cluster --lldp 0 "+c.args)...)
 		if code != c.status || !strings.Contains(out+errs, c.want) {

@@ -37,39 +37,44 @@ func newRDMABench(e env) *cobra.Command {
 	o := &rdmaBenchOptions{}
 	c := &cobra.Command{
 		Use:   "rdma-bench",
-		Short: "measure S3 over RDMA beside HTTP",
+		Short: "compare S3 performance over RDMA and HTTP",
 		Long: help(`
-Put or get objects from and into host memory over RDMA and over HTTP, in short slices that take turns (--rounds), so that both
-meet the same machine. CARRIED BY is what really carried the bytes, as the server's replies say; a server that declines is
-asked again over HTTP, as programs do, and the reasons are counted. 503 SlowDown is retried first. RDMA needs a RoCE v2 or
-InfiniBand adapter on this host; DC also needs the same RDMA MTU and DC access key as the servers.
+Benchmark PUT or GET from host memory over RDMA and over HTTP. The transports alternate in short rounds (--rounds), so both
+see the same machine load. RDMA needs a RoCE v2 or InfiniBand adapter on this host. DC also needs the same RDMA MTU and DC
+access key as the servers.
 
-Bodies over HTTP are signed with their SHA-256 unless --unsigned; over RDMA there is no body to sign. All puts carry a
-CRC64NVME. --verify compares every byte: what was got, and what was put by getting it over HTTP, which takes its time of the
-measurement. Objects that gets need are made first and read once. Puts write over a few keys of each connection; everything is removed afterwards (--keep leaves it).`,
-			"0  measured, all as asked", "1  nothing could be measured: the message says why", "2  flags or credentials were refused",
-			"3  measured, but operations failed or went another way than was asked"),
-		Args: noArguments,
-		RunE: func(c *cobra.Command, _ []string) error { return runRDMABench(c.Context(), e, o) },
+CARRIED BY shows the transport actually used, according to the server's replies. If a server declines RDMA, the request is
+repeated over HTTP, as an application would do, and the reason is counted. 503 SlowDown is retried first.
+
+HTTP bodies are signed with their SHA-256 unless --unsigned is given; RDMA requests have no body to sign. Every PUT carries
+a CRC64NVME. --verify checks every byte. It reads each PUT back over HTTP, which counts towards the measured time.
+
+Objects for GETs are created and read once beforehand. PUTs overwrite a few keys per connection. All objects are deleted
+afterwards unless --keep is given.`,
+			"0  all operations succeeded over the requested transport", "1  nothing could be measured: the message says why", "2  invalid flags or missing credentials",
+			"3  results were printed, but some operations failed or used another transport"),
+		Example: `  objstore rdma-bench --endpoint http://10.0.0.1:9000 --op get --verify`,
+		Args:    noArguments,
+		RunE:    func(c *cobra.Command, _ []string) error { return runRDMABench(c.Context(), e, o) },
 	}
 	o.flags(c, "S3")
 	o.path.flags(c)
 	f := c.Flags()
 	parse.Var(f, &o.cfg.Op, "op", "", parse.Choice("put", "get"), "put or get")
-	parse.Var(f, &o.cfg.Sizes, "sizes", rdmaBenchSizes, parse.List(parse.Size), "`sizes` of the objects, with commas")
+	parse.Var(f, &o.cfg.Sizes, "sizes", rdmaBenchSizes, parse.List(parse.Size), "comma-separated object `sizes`")
 	parse.Var(f, &o.cfg.Via, "via", "http,rdma", rdmaBenchVia, "http, rdma or both")
-	parse.IntVar(f, &o.cfg.Concurrency, "concurrency", 4, "requests at once, each with a buffer of its own")
-	parse.DurationVar(f, &o.cfg.Duration, "duration", 0, "how `long` to measure each size and way (default 10s, unless --count)")
-	parse.IntVar(f, &o.cfg.Count, "count", 0, "operations of each size and way instead of --duration")
-	parse.IntVar(f, &o.cfg.Rounds, "rounds", 4, "slices that each size and way is measured in")
-	parse.Var(f, &o.adapter, "adapter", "", config.ParseRDMAPorts, "`DEVICE[:PORT][@ADDRESS]` of this host, such as mlx5_0:1@10.0.0.7; the address picks the GID (default by the route to the endpoint)")
-	parse.Var(f, &o.dcKey, "dc-key", "0xffeeddcc", config.ParseDCKey, "DC access `key`, the servers' OBJ_S3_RDMA_DC_KEY")
-	parse.Var(f, &o.cfg.Memory, "memory", "auto", parse.OrAuto(config.Auto, parse.Size), "`size` that buffers may take; auto is half of RAM, at least 1GiB; registered memory is pinned")
-	parse.Var(f, &o.cfg.Bucket, "bucket", "objstore-bench", parse.Name, "bucket to use; made when it is not there")
-	parse.Var(f, &o.cfg.Prefix, "prefix", "", parse.Verbatim, "prefix of all keys (default one for each run)")
+	parse.IntVar(f, &o.cfg.Concurrency, "concurrency", 4, "number of concurrent requests, each with its own buffer")
+	parse.DurationVar(f, &o.cfg.Duration, "duration", 0, "`time` to measure each size and transport (default 10s, unless --count is given)")
+	parse.IntVar(f, &o.cfg.Count, "count", 0, "number of operations per size and transport, instead of --duration")
+	parse.IntVar(f, &o.cfg.Rounds, "rounds", 4, "number of rounds per size and transport")
+	parse.Var(f, &o.adapter, "adapter", "", config.ParseRDMAPorts, "local `DEVICE[:PORT][@ADDRESS]`, such as mlx5_0:1@10.0.0.7; the address selects the GID (default: from the route to the endpoint)")
+	parse.Var(f, &o.dcKey, "dc-key", "0xffeeddcc", config.ParseDCKey, "DC access `key`; must match the servers' OBJ_S3_RDMA_DC_KEY")
+	parse.Var(f, &o.cfg.Memory, "memory", "auto", parse.OrAuto(config.Auto, parse.Size), "maximum total `size` of buffers; auto is half of RAM, at least 1GiB; registered memory is pinned")
+	parse.Var(f, &o.cfg.Bucket, "bucket", "objstore-bench", parse.Name, "bucket to use; created if it does not exist")
+	parse.Var(f, &o.cfg.Prefix, "prefix", "", parse.Verbatim, "prefix of all keys (default: unique to this run)")
 	parse.BoolVar(f, &o.unsigned, "unsigned", false, "send UNSIGNED-PAYLOAD over HTTP instead of the body's SHA-256")
-	parse.BoolVar(f, &o.cfg.Verify, "verify", false, "compare every byte")
-	parse.BoolVar(f, &o.cfg.Keep, "keep", false, "leave the objects in place")
+	parse.BoolVar(f, &o.cfg.Verify, "verify", false, "verify every byte")
+	parse.BoolVar(f, &o.cfg.Keep, "keep", false, "do not delete the objects afterwards")
 	parse.BoolVar(f, &o.json, "json", false, "print JSON")
 	return c
 }
@@ -132,7 +137,7 @@ func judgeRDMABench(r *bench.Report) error {
 		ops += x.Ops
 		switch {
 		case x.Errors > 0:
-			errs = append(errs, fmt.Errorf("%s over %s: %d operations failed, the first with: %s", config.FormatSize(x.Size), x.Via, x.Errors, x.FirstError))
+			errs = append(errs, fmt.Errorf("%s over %s: %d operations failed; first error: %s", config.FormatSize(x.Size), x.Via, x.Errors, x.FirstError))
 		case !x.AsAsked():
 			errs = append(errs, fmt.Errorf("%s over %s: %d bytes went over RDMA and %d over HTTP%s", config.FormatSize(x.Size), x.Via, x.RDMABytes, x.HTTPBytes, declines(x)))
 		}
@@ -157,7 +162,7 @@ func declines(r *bench.Row) string {
 
 func writeRDMABench(e env, r *bench.Report) error {
 	adapter := first(r.Adapter, "none")
-	fmt.Fprintf(e.out, "%s, %d at once, %d rounds, adapter: %s\n", r.Op, r.Concurrency, r.Rounds, adapter)
+	fmt.Fprintf(e.out, "%s, concurrency %d, %d rounds, adapter: %s\n", r.Op, r.Concurrency, r.Rounds, adapter)
 	if r.ClassWarning != "" {
 		fmt.Fprintf(e.out, "warning: %s; configure PFC on this host or pass --traffic-class\n", r.ClassWarning)
 	}

@@ -76,7 +76,7 @@ func execute(ctx context.Context, args []string, e env) int {
 func newRoot(e env) *cobra.Command {
 	root := &cobra.Command{
 		Use:           "objstore",
-		Short:         "an S3 object store over erasure-coded shards with Raft metadata",
+		Short:         "objstore is an erasure-coded S3 object store for RDMA networks, with metadata replicated by Raft.",
 		SilenceErrors: true,
 		SilenceUsage:  true,
 		Args:          noArguments,

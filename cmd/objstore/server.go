@@ -38,30 +38,37 @@ func newServer(e env) *cobra.Command {
 	o := &serverOptions{}
 	c := &cobra.Command{
 		Use:   "server DIR…",
-		Short: "run one node on these data folders",
+		Short: "run a storage node",
 		Long: help(`
-Run one node. Each DIR is a data folder on a drive of its own; two folders on one device are refused unless
---allow-shared-device is given, because such a pair survives nothing that one folder would not.
+Run one node. Each DIR is a data folder on its own drive. Two folders on one device add no redundancy and are refused unless
+--allow-shared-device is given.
 
-On empty folders, without other flags, the server makes a cluster of one node, generates credentials, shows them once
-and keeps them in DIR/credentials.json of each DIR, readable by the owner only. For a cluster of several nodes start
-the first with --bootstrap-expect N, get a token for each of the others from it (objstore cluster token) and start them
-with --join HOST[:9002] --token-file FILE. When the N nodes are there the cluster forms by itself and fixes its erasure
-coding. On folders that belong to a node already, these flags are ignored.
+FIRST START
+With empty folders and no other flags, the server creates a single-node cluster. It generates credentials, prints them once
+and saves them in each DIR/credentials.json, readable only by the owner.
 
-A drive that is not mounted leaves an empty folder, too. From the second start on, --existing has such a start refused.
+For several nodes, start the first with --bootstrap-expect N. Create a token for each other node (objstore cluster token)
+and start it with --join HOST[:9002] --token-file FILE. When N nodes have joined, the cluster forms and chooses its permanent
+erasure coding profile. These flags are ignored if the folders already belong to a node.
 
-Metadata needs a majority of its copies. Where there are two, on two drives or two nodes, there is none when one is lost
-for good: start the node that is left without the lost drive and with --forsake and its number, of a lost node with the
-numbers of all its drives. The copy that is left has all that was acknowledged, and everything is read again; then replace
-what was lost (docs/operations/failures.md). Where the copy that is left may lack something, as one of three may, the start
-is refused and nothing is changed. The flag may be given again, until the drive is replaced.
+LATER STARTS
+Pass --existing. An unmounted drive looks like an empty folder, and --existing refuses to start on one.
 
-With --tls-cert and --tls-key the S3 and the admin port speak HTTPS. Both files are read again when they change.
+LOSING ONE OF TWO DRIVES OR NODES
+Metadata needs a majority of its replicas, so a cluster with two replicas stops when one is lost. If the loss is permanent,
+start the surviving node with --forsake DRIVE and without the lost folder. For a lost node, list all its drives. The surviving
+replica has every acknowledged write, so all objects become readable again. Then replace the drive or node
+(docs/operations/failures.md). You may keep the flag until then. If the surviving replica could be incomplete, as one of
+three could, the server refuses to start and changes nothing.
 
-Settings are OBJ_ environment variables; objstore config lists them. An unknown or bad one is refused by name.
-SIGTERM and SIGINT stop the node in order.`,
-			"0  stopped in order", "1  the node failed; the last line says why", "2  flags, folders or settings were refused"),
+TLS, SETTINGS AND SIGNALS
+With --tls-cert and --tls-key, the S3 and admin ports serve HTTPS. Both files are reloaded when they change.
+Settings are OBJ_ environment variables; objstore config lists them. An unknown or invalid setting is reported and stops the start.
+SIGTERM and SIGINT shut the node down cleanly.`,
+			"0  clean shutdown", "1  the node failed; the last message gives the cause", "2  invalid flags, folders or settings"),
+		Example: `  objstore server --bootstrap-expect 4 /mnt/drive1 /mnt/drive2
+  objstore server --join 10.0.0.1 --token-file token /mnt/drive1 /mnt/drive2
+  objstore server --existing /mnt/drive1 /mnt/drive2`,
 		Args: func(c *cobra.Command, args []string) error {
 			o.dirs = args
 			if o.expect == 0 && c.Flags().Changed("bootstrap-expect") {
@@ -72,19 +79,19 @@ SIGTERM and SIGINT stop the node in order.`,
 		RunE: func(c *cobra.Command, _ []string) error { return runServer(c.Context(), e, o) },
 	}
 	f := c.Flags()
-	parse.Var(f, &o.name, "name", "", parse.Name, "`name` of the node (default the name it has, or the host's)")
+	parse.Var(f, &o.name, "name", "", parse.Name, "`name` of the node (default: its saved name, or the host name)")
 	parse.Var(f, &o.s3, "s3", ":9000", parse.Listen("9000"), "`ADDR:PORT` for S3 clients")
 	parse.Var(f, &o.admin, "admin", ":9001", parse.Listen("9001"), "`ADDR:PORT` for the admin API and metrics")
 	parse.Var(f, &o.internode, "internode", ":9002", parse.Listen("9002"), "`ADDR:PORT` for the other nodes")
 	parse.Var(f, &o.gossip, "gossip", ":7946", parse.Listen("7946"), "`ADDR:PORT` for liveness gossip, TCP and UDP")
-	parse.IntVar(f, &o.expect, "bootstrap-expect", 0, "found a cluster of `N` nodes")
-	parse.Var(f, &o.join, "join", "", parse.Peer, "`HOST[:PORT]` of a member's internode port: join its cluster")
+	parse.IntVar(f, &o.expect, "bootstrap-expect", 0, "create a cluster of `N` nodes")
+	parse.Var(f, &o.join, "join", "", parse.Peer, "join the cluster of the node with this internode `HOST[:PORT]`")
 	parse.Var(f, &o.tokenFile, "token-file", "", parse.Path, "`file` with the one-time token for --join")
-	parse.Var(f, &o.tlsCert, "tls-cert", "", parse.Path, "PEM `file` with the certificate for clients, its chain behind it (default plain HTTP)")
+	parse.Var(f, &o.tlsCert, "tls-cert", "", parse.Path, "PEM `file` with the server certificate followed by its chain (default: plain HTTP)")
 	parse.Var(f, &o.tlsKey, "tls-key", "", parse.Path, "PEM `file` with the key of --tls-cert")
 	parse.BoolVar(f, &o.sharedDevice, "allow-shared-device", false, "accept two data folders on one device")
 	parse.BoolVar(f, &o.existing, "existing", false, "refuse empty data folders: their drives may not be mounted")
-	parse.RepeatedVar(f, &o.forsake, "forsake", parse.Int[int], "go on without drive `N`, which is lost for good, where metadata had two copies")
+	parse.RepeatedVar(f, &o.forsake, "forsake", parse.Int[int], "continue without permanently lost drive `N`; only for metadata with two replicas")
 	return c
 }
 
@@ -95,7 +102,7 @@ func (o *serverOptions) validate() error {
 		p = append(p, fmt.Errorf("read %d data folders, expected 1 to %d (objstore server --help)", len(o.dirs), maxFolders))
 	}
 	if (o.tlsCert == "") != (o.tlsKey == "") {
-		p = append(p, errors.New("--tls-cert and --tls-key: read one of them, expected both or none"))
+		p = append(p, errors.New("--tls-cert and --tls-key must be given together"))
 	}
 	seen := map[string]bool{}
 	for i, d := range o.dirs {
@@ -115,7 +122,7 @@ func (o *serverOptions) validate() error {
 		p = append(p, fmt.Errorf("--bootstrap-expect: read %d, expected 1 to %d", max(o.expect, 0), maxExpect))
 	}
 	if o.expect > 0 && o.join != "" {
-		p = append(p, errors.New("--bootstrap-expect and --join: read both, expected one: a node founds a cluster or joins one"))
+		p = append(p, errors.New("--bootstrap-expect and --join cannot be combined: a node either creates a cluster or joins one"))
 	}
 	for _, id := range o.forsake {
 		if id < 1 || id > math.MaxInt32 {
@@ -123,10 +130,10 @@ func (o *serverOptions) validate() error {
 		}
 	}
 	if o.existing && (o.expect > 0 || o.join != "") {
-		p = append(p, errors.New("--existing: read it with --bootstrap-expect or --join, which are for the first start"))
+		p = append(p, errors.New("--existing cannot be combined with --bootstrap-expect or --join, which are for the first start"))
 	}
 	if (o.join != "") != (o.tokenFile != "") {
-		p = append(p, errors.New("--join and --token-file: read one of them, expected both or none"))
+		p = append(p, errors.New("--join and --token-file must be given together"))
 	}
 	return errors.Join(p...)
 }

@@ -23,8 +23,8 @@ const exitNotAsAsked = 3
 func newAdminSpeedtest(e env) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "speedtest",
-		Short: "measure the cluster's own parts",
-		Long:  help("Measure the cluster's own parts with its nodes running.", "see the commands"),
+		Short: "measure the speed of cluster components",
+		Long:  help("Measure the speed of components of a running cluster.", "see the help of each subcommand"),
 		Args:  noArguments,
 		RunE:  func(c *cobra.Command, _ []string) error { return c.Help() },
 	}
@@ -46,19 +46,21 @@ func newSpeedtestNet(e env) *cobra.Command {
 		Use:   "net",
 		Short: "measure shard transport between every pair of nodes",
 		Long: help(`
-Write and read shards between every pair of nodes, one pair after the other and in both directions, over the connections
-that carry real shards and from memory to memory: no drive is touched and nothing is stored. CARRIED BY is what really
-carried the bytes. Without --transport that is what a real shard of this size goes by (OBJ_RDMA_MIN_SIZE); with it, bytes
-that had to go by another are shown beside it and the exit status says so. Where RDMA begins to pay is the smallest
---size at which rdma is faster than tcp. Other traffic of the cluster shares the links while it runs.`,
-			"0  every pair measured", "1  no node answered", "2  flags or credentials were refused", "3  a pair could not be measured, or not by the transport that was asked for"),
-		Args: noArguments,
-		RunE: func(c *cobra.Command, _ []string) error { return runSpeedtestNet(c.Context(), e, o) },
+Write and read shards between every pair of nodes, one pair at a time and in both directions. The test uses the same
+connections as real shards and shares the links with other cluster traffic. It copies from memory to memory and stores nothing.
+
+CARRIED BY shows the transport actually used. Without --transport, it is chosen as for a real shard of this size
+(OBJ_RDMA_MIN_SIZE). With --transport, any bytes that fell back to another transport are shown and the exit status is 3.
+To choose OBJ_RDMA_MIN_SIZE, find the smallest --size at which rdma is faster than tcp.`,
+			"0  every pair was measured", "1  no node answered", "2  invalid flags or missing credentials", "3  a pair could not be measured, or did not use the requested transport"),
+		Example: `  objstore admin speedtest net --dir /mnt/drive1 --transport rdma --size 1MiB`,
+		Args:    noArguments,
+		RunE:    func(c *cobra.Command, _ []string) error { return runSpeedtestNet(c.Context(), e, o) },
 	}
 	o.register(c)
-	parse.Var(c.Flags(), &o.transport, "transport", "", parse.Choice("tcp", "rdma"), "tcp or rdma (default what a shard of this size goes by)")
+	parse.Var(c.Flags(), &o.transport, "transport", "", parse.Choice("tcp", "rdma"), "tcp or rdma (default: as for a real shard of this size)")
 	parse.Var(c.Flags(), &o.bytes, "size", speedSize, parse.SizeIn(4<<10, 64<<20, 4<<10), "`size` of each shard, 4KiB to 64MiB in steps of 4KiB")
-	parse.DurationVar(c.Flags(), &o.duration, "duration", speedDuration, "how `long` to measure each pair in each direction, 100ms to 15s")
+	parse.DurationVar(c.Flags(), &o.duration, "duration", speedDuration, "`time` to measure each pair in each direction, 100ms to 15s")
 	return c
 }
 
@@ -108,7 +110,7 @@ func (o *speedOptions) judge(r *admin.SpeedReport) error {
 		}
 	}
 	if failed+other > 0 {
-		return &exitError{exitNotAsAsked, fmt.Errorf("of %d measurements %d failed and %d were not carried by %s alone", len(r.Results), failed, other, first(o.transport, "what was expected"))}
+		return &exitError{exitNotAsAsked, fmt.Errorf("of %d measurements, %d failed and %d did not use only %s", len(r.Results), failed, other, first(o.transport, "the expected transport"))}
 	}
 	return nil
 }

@@ -31,7 +31,7 @@ func newVersion(e env) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "version",
 		Short: "show the version of this binary",
-		Long:  help("Show the version of this binary.", "0  shown"),
+		Long:  help("Show the version of this binary.", "0  success"),
 		Args:  noArguments,
 		RunE:  func(c *cobra.Command, _ []string) error { return runVersion(c.Context(), e, o) },
 	}

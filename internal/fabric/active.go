@@ -19,13 +19,13 @@ const ambiguousGrowth = "these counters also grow without RoCE loss, for example
 // activeChecks are layers 6 and 7. They are judged by Phase.Judge, L7 with the same names.
 func activeChecks() []Check {
 	return []Check{
-		{ID: "active.transfer", Layer: L6, Reads: "completions of the test's own queue pairs; in L7, shards", Rule: "PASS when every transfer ends; FAIL otherwise",
-			Why: "a transfer failed or did not end in time: the path drops more than retransmission makes good, or is down",
+		{ID: "active.transfer", Layer: L6, Reads: "completions of the test's own queue pairs; in L7, shards", Rule: "PASS when every transfer completes; FAIL otherwise",
+			Why: "a transfer failed or timed out: the path is down, or drops more than retransmission can recover",
 			Fix: "look at the counters of the same phase, and at the link of both hosts: ip -s link; dmesg"},
-		{ID: "active.payload", Layer: L6, Reads: "checksums of what arrived", Rule: "PASS when all are right; FAIL otherwise",
-			Why: "bytes arrived that were not sent: memory, PCIe or adapter damage them", Fix: "take the adapter out of service; look at dmesg for MCE and AER, and test memory"},
+		{ID: "active.payload", Layer: L6, Reads: "checksums of received data", Rule: "PASS when all match; FAIL otherwise",
+			Why: "received data differs from sent data: memory, PCIe or the adapter corrupts it", Fix: "take the adapter out of service; look at dmesg for MCE and AER, and test memory"},
 		{ID: "active.carried", Layer: L7, Reads: "bytes by transport, and shards that RDMA did not carry, by reason", Rule: "PASS when RDMA carried every byte; FAIL when some went by TCP; UNKNOWN for a node with RDMA off",
-			Why: "objstore gave up on RDMA for these shards and sent them by TCP: slower, never wrong", Fix: "objstore admin info names the path and why; docs/operations/rdma.md has what each reason means"},
+			Why: "these shards fell back from RDMA to TCP, which is slower but does not affect correctness", Fix: "objstore admin info shows the path and the reason; docs/operations/rdma.md explains each reason"},
 		{ID: "active.loss", Layer: L6, Reads: "growth of loss counters on every host", Rule: "PASS when none grew; FAIL when one did; WARN when only ambiguous ones did; UNKNOWN when none can be read",
 			Why: "packets were lost under this load: the fabric is not lossless", WhyWarn: ambiguousGrowth,
 			Fix: "compare PFC of both hosts and of every switch port between them (discards there name the hop), then cable lengths and headroom"},
@@ -35,10 +35,10 @@ func activeChecks() []Check {
 			Why: "the traffic did not travel on the lossless priority", Fix: "check trust and DSCP map of the sender: mlnx_qos -i DEV, dcb app show dev DEV"},
 		{ID: "active.congestion", Layer: L6, Reads: "growth of pause frames from the switch, and of ECN notifications", Rule: "PASS when incast provoked congestion; INCONCLUSIVE when it did not",
 			Why: "no congestion was provoked, so nothing shows that the fabric stays lossless under it", Fix: "more senders, more queue pairs or more time: pfc-check cluster --active --duration 60s, with all hosts"},
-		{ID: "active.pause", Layer: L6, Reads: "growth of pause frames with one sender", Rule: "PASS without pauses; WARN with",
+		{ID: "active.pause", Layer: L6, Reads: "growth of pause frames with one sender", Rule: "PASS without pauses; WARN otherwise",
 			Why: "one sender alone made the receiver pause: the host is the bottleneck, not the fabric", Fix: "check PCIe, huge pages, IOMMU and NUMA of the receiver"},
-		{ID: "active.goodput", Layer: L6, Reads: "bytes received in the time", Rule: "PASS from 90 % of the receiver's line rate; WARN below; not judged on emulated devices, nor in L7",
-			Why: "the receiver got less than its link carries", Fix: "more queue pairs; check PCIe width, MTU and pauses of the receiver"},
+		{ID: "active.goodput", Layer: L6, Reads: "receive throughput", Rule: "PASS at 90 % of the receiver's line rate or more; WARN below; not checked on emulated devices or in L7",
+			Why: "the receiver's throughput was below its line rate", Fix: "more queue pairs; check PCIe width, MTU and pauses of the receiver"},
 	}
 }
 
@@ -180,7 +180,7 @@ func (j *judge) flows() {
 		pair := f.From + " to " + f.To
 		switch {
 		case f.Err != "":
-			j.say("active.transfer", f.To, Fail, pair+": "+f.Err, "every transfer ends")
+			j.say("active.transfer", f.To, Fail, pair+": "+f.Err, "every transfer completes")
 		case f.Bytes == 0 && bytes > 0:
 			j.say("active.transfer", f.To, Inconclusive, pair+": nothing was sent, while others sent", "traffic on every path")
 		default:
@@ -269,11 +269,11 @@ func (j *judge) end(e *End) {
 		j.say("active.loss", e.Host, Warn, e.Device+": "+loss.and(dropped), still)
 	case !j.p.sends(e) && !j.p.receives(e):
 		if !e.Before.HW.OK() || !e.After.HW.OK() {
-			j.say("active.loss", e.Host, Unknown, e.Device+", which only looks on: no counter of loss can be read"+e.whyNot(), still)
+			j.say("active.loss", e.Host, Unknown, e.Device+", which only observes: no loss counter can be read"+e.whyNot(), still)
 		}
 		return // nothing else is expected of who only looks on
 	case len(e.hw(e.profile.Loss).found) == 0:
-		j.say("active.loss", e.Host, Unknown, e.Device+": no counter of loss can be read"+e.whyNot(), still)
+		j.say("active.loss", e.Host, Unknown, e.Device+": no loss counter can be read"+e.whyNot(), still)
 	default:
 		j.say("active.loss", e.Host, Pass, fmt.Sprintf("%s: %d counters did not grow", e.Device, len(loss.found)+len(dropped.found)), "")
 	}
@@ -281,7 +281,7 @@ func (j *judge) end(e *End) {
 	flap := e.hw(e.profile.LinkHW)
 	switch {
 	case e.Before.Taken.IsZero() || e.After.Taken.IsZero():
-		j.say("active.link", e.Host, Unknown, e.Device+": the host did not say: "+e.After.HW.Reason(), "a link that stays up")
+		j.say("active.link", e.Host, Unknown, e.Device+": the host did not report: "+e.After.HW.Reason(), "a link that stays up")
 	case !e.Before.Active || !e.After.Active:
 		j.say("active.link", e.Host, Fail, e.Device+": the port is not active", "a link that stays up")
 	case plus(link.sum(), flap.sum()) > 0:
@@ -389,7 +389,7 @@ func (j *judge) congestion() {
 	switch {
 	case len(j.p.Ends) > 0 && !slices.ContainsFunc(j.p.Ends, func(e End) bool { return !e.IB }):
 		if j.p.Kind != OneToOne {
-			j.say("active.congestion", "all", Pass, "InfiniBand: its links are lossless by credits, so pauses do not apply", "")
+			j.say("active.congestion", "all", Pass, "InfiniBand: credit-based flow control makes its links lossless, so pauses do not apply", "")
 		}
 	case j.p.Kind == OneToOne && total > 0:
 		j.say("active.pause", "all", Warn, read, "no pauses with one sender")

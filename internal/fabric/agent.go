@@ -262,7 +262,7 @@ func proveKey(ctx context.Context, c *tls.Conn, key []byte, limit time.Duration,
 			return fmt.Errorf("the other side did not prove that it has the key: %w", err)
 		}
 		if subtle.ConstantTimeCompare(got[:], proof(role)) != 1 {
-			return errors.New("the other side has another key")
+			return errors.New("the other side has a different key")
 		}
 		return nil
 	}

@@ -178,10 +178,10 @@ func (n *Netdev) dscp(prio int) (int, error) {
 		return to[0], nil
 	case len(to) == 0:
 		return 0, oerr.Errorf("dcb", oerr.InvalidArgument,
-			"%s: no DSCP leads to priority %d, the one with PFC", n.Name, prio)
+			"%s: no DSCP maps to priority %d, the one with PFC", n.Name, prio)
 	}
 	return 0, oerr.Errorf("dcb", oerr.InvalidArgument,
-		"%s: DSCPs %s all lead to priority %d and none is %d, so the class is ambiguous", n.Name, join(to), prio, roceDSCP)
+		"%s: DSCPs %s all map to priority %d and none is %d, so the class is ambiguous", n.Name, join(to), prio, roceDSCP)
 }
 
 // taggedClass is the class where PCP decides: only tagged packets have one.
@@ -192,7 +192,7 @@ func (n *Netdev) taggedClass(prios []int, tag *VLAN) (Class, error) {
 		// No ToS is safe to choose: only root can read the VLAN's egress map, and only newer kernels apply it.
 		problem = "irdma ignores the service level, so it needs DSCP mode or an explicit traffic class"
 	case tag == nil:
-		problem = "untagged packets have none, so RoCE rides on priority 0 without PFC"
+		problem = "untagged packets have none, so RoCE uses priority 0 without PFC"
 	case slices.Contains(prios, rocePriority):
 		prio = rocePriority
 	case len(prios) > 1:

@@ -51,7 +51,7 @@ func TestAClassThatIsAmbiguousOrMissingIsRefusedWithItsFix(t *testing.T) {
 		{"PFC everywhere", "", "ens1f0np0 pfc cap=8 en=0,1,2,3,4,5,6,7", "", oerr.InvalidArgument, "all 8 priorities"},
 		{"PFC on 0", "", "ens1f0np0 pfc cap=8 en=0", "", oerr.InvalidArgument, "unmarked traffic"},
 		{"two priorities", "", "ens1f0np0 pfc cap=8 en=4,6", "", oerr.InvalidArgument, "priorities 4, 6"},
-		{"no DSCP", "", "ens1f0np0 pfc cap=8 en=2\nens1f0np0 dscp 26=3", "", oerr.InvalidArgument, "no DSCP leads to priority 2"},
+		{"no DSCP", "", "ens1f0np0 pfc cap=8 en=2\nens1f0np0 dscp 26=3", "", oerr.InvalidArgument, "no DSCP maps to priority 2"},
 		{"eight DSCPs without 26", "", "ens1f0np0 pfc cap=8 en=4\nens1f0np0 dscp 32=4 33=4 34=4", "", oerr.InvalidArgument, "DSCPs 32–34"},
 		{"PCP without a tag", "", "", "sys/class/net/ens1f0np0/qos/trust = pcp", oerr.InvalidArgument, "trusts PCP"},
 		{"no dcbnl", "", "ens1f0np0 dcb ! EOPNOTSUPP", "", oerr.NotImplemented, "106 for DSCP 26"},

@@ -15,13 +15,13 @@ import (
 func clusterChecks() []Check {
 	return []Check{
 		{ID: "cluster.reached", Layer: L4, Reads: "each host's agent", Rule: "PASS when all answer; UNKNOWN for one that does not",
-			Why: "nothing is known of a host that did not answer", Fix: "start pfc-check agent there, with the same key file, and open its port"},
+			Why: "a host that did not answer could not be checked", Fix: "start pfc-check agent there, with the same key file, and open its port"},
 		{ID: "cluster.link-layer", Layer: L4, Reads: "link layer of each port", Rule: "PASS when the same everywhere; FAIL otherwise",
 			Why: "InfiniBand and Ethernet ports cannot talk to each other", Fix: "name the ports of one fabric in OBJ_RDMA_DEVICES"},
 		{ID: "cluster.priority", Layer: L4, Reads: "lossless class of each interface", Rule: "PASS when the same everywhere; FAIL otherwise",
-			Why: "a priority is paused hop by hop: where a host uses another one, its packets are dropped", Fix: "pfc-check host --priority {value} on these hosts prints the commands"},
+			Why: "PFC pauses one priority at each hop, so packets of a host that uses a different priority are dropped", Fix: "pfc-check host --priority {value} on these hosts prints the commands"},
 		{ID: "cluster.dscp", Layer: L4, Reads: "lossless class of each interface", Rule: "PASS when the same everywhere; FAIL otherwise",
-			Why: "switches sort by DSCP: packets that are marked otherwise land in a lossy queue", Fix: "pfc-check host --dscp {value} on these hosts prints the commands"},
+			Why: "switches classify by DSCP, so packets with a different DSCP go to a lossy queue", Fix: "pfc-check host --dscp {value} on these hosts prints the commands"},
 		{ID: "cluster.mtu", Layer: L4, Reads: "MTU of each interface", Rule: "PASS when the same everywhere; FAIL otherwise",
 			Why: "packets of a larger MTU are dropped by the receiver or a switch", Fix: "ip link set DEV mtu {value} on these hosts"},
 		{ID: "cluster.gid-family", Layer: L4, Reads: "addresses of RoCE v2 GIDs", Rule: "PASS when all hosts have IPv4, or all IPv6; FAIL otherwise",
@@ -33,7 +33,7 @@ func clusterChecks() []Check {
 		{ID: "cluster.firmware", Layer: L4, Reads: "firmware of each device", Rule: "PASS when the same everywhere; WARN otherwise",
 			Why: "firmware versions differ in defaults of congestion control", Fix: "update the firmware of these hosts to {value}"},
 		{ID: "cluster.ecn", Layer: L4, Reads: "DCQCN of each interface", Rule: "PASS when the same everywhere; WARN otherwise",
-			Why: "senders that react to congestion yield to those that do not", Fix: "turn DCQCN {value} for the lossless priority on these hosts"},
+			Why: "senders that react to congestion lose bandwidth to those that do not", Fix: "turn DCQCN {value} for the lossless priority on these hosts"},
 	}
 }
 
@@ -265,17 +265,17 @@ func (t told) result(c Check, host string, most told, want string) Result {
 		r.Verdict = Warn
 	}
 	if len(t.silent) > 0 || len(t.values) == 0 {
-		missing := "cannot be told on this host"
+		missing := "unknown on this host"
 		if len(t.silent) > 0 {
-			missing = "cannot be told of " + strings.Join(t.silent, ", ")
+			missing = "unknown for " + strings.Join(t.silent, ", ")
 		}
 		if fits := !slices.ContainsFunc(t.values, func(v string) bool { return !slices.Contains(most.values, v) }); fits || most.values == nil {
 			r.Verdict, r.Read = Unknown, missing
 			if len(t.values) > 0 {
-				r.Read = t.String() + "; it " + missing
+				r.Read = t.String() + "; " + missing
 			}
 		} else {
-			r.Read += "; it " + missing
+			r.Read += "; " + missing
 		}
 	}
 	r.mean(c)

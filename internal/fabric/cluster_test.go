@@ -25,7 +25,7 @@ func TestHostsThatDifferAreNamedWithWhatMostHave(t *testing.T) {
 		{"cluster.firmware", Warn, "", "sys/class/infiniband/mlx5_0/fw_ver = 22.31.1014", "22.31.1014"},
 		{"cluster.driver", Warn, "", "sys/devices/pci0000:16/0000:16:02.0/0000:17:00.0/driver -> ../../../../bus/pci/drivers/ice", "ice"},
 		{"cluster.ecn", Warn, "", "sys/class/net/ens1f0np0/ecn/roce_np/enable/3 = 0", "off"},
-		{"cluster.priority", Unknown, "ens1f0np0 pfc cap=8 en=", "", "cannot be told"},
+		{"cluster.priority", Unknown, "ens1f0np0 pfc cap=8 en=", "", "unknown"},
 	} {
 		var members []Member
 		for i := range 3 {
@@ -158,7 +158,7 @@ func TestAHostThatCannotTellOfARailIsUNKNOWNAndNoMeasureForOthers(t *testing.T) 
 			}
 		}
 		for _, host := range []string{"n2", "n3"} {
-			if !has(r, check, Unknown, host, "cannot be told of") {
+			if !has(r, check, Unknown, host, "unknown for") {
 				t.Errorf("%s: %s is not UNKNOWN:\n%s", check, host, table(t, r, false))
 			}
 		}
@@ -169,7 +169,7 @@ func TestWhatAHostTellsBesideWhatItCannotTellHasToFit(t *testing.T) {
 	odd := twoRails(t, "n3", func(d *Device) { d.Port[0].Netdev[0].MTU = Reading[int64]{State: Failed, Why: "it makes no sense"} })
 	odd.Device[0].Port[0].Netdev[0].MTU = measured[int64](4200)
 	r := JudgeCluster([]Member{{Name: "n1", Host: twoRails(t, "n1", nil)}, {Name: "n2", Host: twoRails(t, "n2", nil)}, {Name: "n3", Host: odd}}, time.Now(), DefaultOptions())
-	if !has(r, "cluster.mtu", Fail, "n3", "4200; it cannot be told of ens2f0np0") {
+	if !has(r, "cluster.mtu", Fail, "n3", "4200; unknown for ens2f0np0") {
 		t.Errorf("\n%s", table(t, r, false))
 	}
 }

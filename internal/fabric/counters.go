@@ -10,29 +10,29 @@ import (
 // active tests; here it is only a reason to look.
 func counterChecks() []Check {
 	return []Check{
-		{ID: "counters.known", Layer: L3, Reads: "ports/P/hw_counters", Rule: "PASS when at least one counter of loss is there; UNKNOWN otherwise",
-			Why: "no counter of loss can be read, so a loss would not be seen",
+		{ID: "counters.known", Layer: L3, Reads: "ports/P/hw_counters", Rule: "PASS when at least one loss counter exists; UNKNOWN otherwise",
+			Why: "no loss counter can be read, so packet loss would go unnoticed",
 			Fix: "look with the vendor's tool; a newer kernel may have the counters: rdma statistic show link {rdma}/{port}", port: checkKnown},
 		{ID: "counters.loss", Layer: L3, Reads: "ports/P/hw_counters", Rule: "PASS when all are 0; WARN otherwise",
-			Why: "RoCE packets were lost, reordered or damaged since the driver was loaded: maybe before the fabric was set up, so watch whether they grow",
-			Fix: "pfc-check watch; then find the lossy hop: the discards of each switch port on the way", port: checkLoss},
+			Why: "RoCE packets were lost, reordered or corrupted since the driver was loaded; this may predate the fabric's setup, so watch whether the counters grow",
+			Fix: "pfc-check watch; then find the lossy hop from the discard counters of each switch port on the path", port: checkLoss},
 		{ID: "counters.discards", Layer: L3, Reads: "ethtool -S", Rule: "PASS when all are 0; WARN otherwise; UNKNOWN when none can be read",
-			Why: "this host dropped frames for want of buffers since the driver was loaded",
+			Why: "this host has run out of buffers and dropped frames since the driver was loaded",
 			Fix: "pfc-check watch; when they grow, PFC does not reach the switch in time: check its headroom and the cable length set here", phys: checkDiscards},
 		{ID: "counters.pause-sent", Layer: L3, Reads: "ethtool -S", Rule: "PASS below 30 frames per second of uptime; WARN otherwise",
-			Why: "this host paused the switch: it cannot take what the wire brings (PCIe, memory, page size)",
-			Fix: "check PCIe width and speed, huge pages, IOMMU and NUMA above; pfc-check watch shows whether it goes on", phys: checkPauseSent},
+			Why: "this host paused the switch because it cannot keep up with incoming traffic (PCIe, memory, page size)",
+			Fix: "check PCIe width and speed, huge pages, IOMMU and NUMA above; pfc-check watch shows whether it continues", phys: checkPauseSent},
 		{ID: "counters.storm", Layer: L3, Reads: "ethtool -S", Rule: "PASS when 0; WARN otherwise (watch.storm judges growth); UNKNOWN when not counted",
 			Why: "at some time since the driver was loaded, the adapter paused the switch for too long and may have dropped packets",
 			Fix: "pfc-check watch shows whether it recurs; if so, find what stalls this host (PCIe, memory); the switch's PFC watchdog should be on", phys: checkStorm},
 		{ID: "counters.link", Layer: L3, Reads: "ethtool -S", Rule: "PASS when all are 0; WARN otherwise",
-			Why: "cable or connector damage frames, or the link went down: loss that PFC cannot prevent",
+			Why: "a cable or connector corrupts frames, or the link went down; PFC cannot prevent this loss",
 			Fix: "clean or replace cable and optics of {dev}; ethtool -m {dev}", phys: checkLink},
 	}
 }
 
 func checkKnown(s *subject) answer {
-	const want = "counters of loss"
+	const want = "loss counters"
 	if !s.port.Counters.OK() {
 		return unread(s.port.Counters, want)
 	}

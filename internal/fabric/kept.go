@@ -53,7 +53,7 @@ func ReplaceFile(name string, write func(io.Writer) error) error {
 	case err != nil:
 		return err
 	case !st.Mode().IsRegular():
-		return oerr.Errorf("fabric.ReplaceFile", oerr.InvalidArgument, "%s is no regular file (%s): name one that may be replaced", name, st.Mode())
+		return oerr.Errorf("fabric.ReplaceFile", oerr.InvalidArgument, "%s is not a regular file (%s): name a file that may be overwritten", name, st.Mode())
 	}
 	f, err := os.CreateTemp(filepath.Dir(name), filepath.Base(name)+".*")
 	if err != nil {
@@ -95,7 +95,7 @@ func (s System) LastResult(ctx context.Context, dir string) (Kept, error) {
 	case err != nil:
 		return Kept{}, oerr.E(op, oerr.Unavailable, err)
 	case !st.Mode().IsRegular():
-		return Kept{}, oerr.Errorf(op, oerr.Corrupt, "%s is no regular file (%s)", name, st.Mode())
+		return Kept{}, oerr.Errorf(op, oerr.Corrupt, "%s is not a regular file (%s)", name, st.Mode())
 	case st.Size() > maxKept:
 		return Kept{}, oerr.Errorf(op, oerr.Corrupt, "%s has %d bytes, expected at most %d", name, st.Size(), maxKept)
 	}
@@ -150,7 +150,7 @@ func notJSON(err error) error {
 	var kind *json.UnmarshalTypeError
 	switch {
 	case errors.As(err, &syntax):
-		return fmt.Errorf("it is no whole JSON: byte %d", syntax.Offset)
+		return fmt.Errorf("invalid or truncated JSON at byte %d", syntax.Offset)
 	case errors.As(err, &kind):
 		return fmt.Errorf("read %s as %q, which has another type in this version", kind.Value, kind.Field)
 	}
@@ -170,14 +170,14 @@ func drift(was map[string]string, host string, now map[string]string) []string {
 		known = true
 		switch v, there := now[name]; {
 		case !there:
-			out = append(out, fmt.Sprintf("%s was %s, is not there", word(name), quoted(old)))
+			out = append(out, fmt.Sprintf("%s was %s, is now absent", word(name), quoted(old)))
 		case v != old:
 			out = append(out, fmt.Sprintf("%s was %s, is %s", word(name), quoted(old), quoted(v)))
 		}
 	}
 	for name, v := range now {
 		if _, ok := was[host+" "+name]; !ok && known {
-			out = append(out, fmt.Sprintf("%s is %s, was not there", word(name), quoted(v)))
+			out = append(out, fmt.Sprintf("%s is %s, was absent", word(name), quoted(v)))
 		}
 	}
 	if !known {
@@ -195,18 +195,18 @@ func quoted(s string) string { return fmt.Sprintf("%q", word(s)) }
 // warnings for its banner. override is the operator's answer by name to a FAIL.
 func (k Kept) Start(override bool) (warnings []string, err error) {
 	if !k.Found {
-		return []string{"the fabric was never checked: run pfc-check host --state DIR, and pfc-check cluster HOST… before relying on RDMA"}, nil
+		return []string{"the fabric was never checked: run objstore pfc-check host --state /var/lib/objstore, then pfc-check cluster, before relying on RDMA"}, nil
 	}
 	date := k.Report.Taken.UTC().Format("2006-01-02 15:04 UTC")
 	switch k.Report.Verdict {
 	case Fail:
-		text := fmt.Sprintf("pfc-check of %s says FAIL: %s", date, cmp.Or(k.failures(false), "no finding is in it"))
+		text := fmt.Sprintf("pfc-check of %s says FAIL: %s", date, cmp.Or(k.failures(false), "the report has no findings"))
 		if !override {
-			return nil, oerr.Errorf("fabric.Start", oerr.InvalidArgument, "%s; fix it and run pfc-check again, or name a finding that does not apply in its --accept", text)
+			return nil, oerr.Errorf("fabric.Start", oerr.InvalidArgument, "%s; fix it and run pfc-check again, using --accept for any finding that does not apply", text)
 		}
 		warnings = append(warnings, text+"; overridden")
 	case Inconclusive, Unknown:
-		warnings = append(warnings, fmt.Sprintf("pfc-check of %s says %s: that the fabric is lossless is not proved", date, k.Report.Verdict))
+		warnings = append(warnings, fmt.Sprintf("pfc-check of %s says %s: the fabric is not proven lossless", date, k.Report.Verdict))
 	}
 	if accepted := k.failures(true); accepted != "" {
 		warnings = append(warnings, fmt.Sprintf("pfc-check of %s has an accepted FAIL: %s", date, accepted))
@@ -228,7 +228,7 @@ func (k Kept) Start(override bool) (warnings []string, err error) {
 		warnings = append(warnings, text+"; run it again")
 	}
 	if k.Age < -keptAhead {
-		warnings = append(warnings, fmt.Sprintf("pfc-check ran on %s by the clock of its host, which is ahead of this one's: how old the result is cannot be told; set the clocks and run it again", date))
+		warnings = append(warnings, fmt.Sprintf("the pfc-check result is dated %s, which is ahead of this host's clock, so its age is unknown; set the clocks and run it again", date))
 	}
 	if k.Age > keptOldAge {
 		warnings = append(warnings, fmt.Sprintf("pfc-check last ran on %s, %d days ago; run it again", date, int(k.Age.Hours()/24)))

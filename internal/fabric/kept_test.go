@@ -27,7 +27,7 @@ func TestTheKeptResultDecidesWhatAServerDoes(t *testing.T) {
 		{name: "WARN", tree: "sys/kernel/iommu_groups/31/type = DMA"},
 		{name: "FAIL refuses", kernel: "ens1f0np0 pause rx=on tx=on", now: "ens1f0np0 pause rx=on tx=on", refused: "qos.pause on host1 ens1f0np0"},
 		{name: "FAIL, overridden", kernel: "ens1f0np0 pause rx=on tx=on", override: true, warned: []string{"overridden"}},
-		{name: "UNKNOWN", kernel: "ens1f0np0 lldp none", warned: []string{"UNKNOWN: that the fabric is lossless is not proved"}},
+		{name: "UNKNOWN", kernel: "ens1f0np0 lldp none", warned: []string{"UNKNOWN: the fabric is not proven lossless"}},
 		{name: "drift", now: "ens1f0np0 pfc cap=8 en=4\nens1f0np0 dscp 26=4", warned: []string{`ens1f0np0 pfc was "3", is "4"`}},
 		{name: "old", later: 100 * 24 * time.Hour, warned: []string{"100 days ago"}},
 	} {
@@ -197,7 +197,7 @@ func TestAHostWithoutDevicesThatWasCheckedIsNotDrift(t *testing.T) {
 			t.Errorf("%s: %q, %v", tree, k.Drift, err)
 		}
 		k, err := edited(t, "mlx5", "", "").system().LastResult(t.Context(), dir)
-		if said := strings.Join(k.Drift, "\n"); err != nil || !strings.Contains(said, `devices was "none", is not there`) || !strings.Contains(said, "mlx5_0 firmware is") {
+		if said := strings.Join(k.Drift, "\n"); err != nil || !strings.Contains(said, `devices was "none", is now absent`) || !strings.Contains(said, "mlx5_0 firmware is") {
 			t.Errorf("a device came: %q, %v", k.Drift, err)
 		}
 		w := none.system().Sample(t.Context(), DefaultOptions())
@@ -215,7 +215,7 @@ func TestWhatCouldNotBeReadIsNoValueOfAFact(t *testing.T) {
 }
 
 func TestABrokenResultIsNamedWithoutThisProgramsTypes(t *testing.T) {
-	for text, want := range map[string]string{`{"schema":1,"hosts":"a"}`: `read string as "hosts"`, `{"schema":`: "no whole JSON", `{"schema":1,"results":[{"read":7}]}`: "results"} {
+	for text, want := range map[string]string{`{"schema":1,"hosts":"a"}`: `read string as "hosts"`, `{"schema":`: "invalid or truncated JSON", `{"schema":1,"results":[{"read":7}]}`: "results"} {
 		if _, err := ParseReport([]byte(text)); err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "Go ") || strings.Contains(err.Error(), "fabric.") {
 			t.Errorf("%s: %v", text, err)
 		}

@@ -28,24 +28,24 @@ func limitChecks() []Check {
 			Why: "with pages of 4 KiB the adapter needs 512 times the translation entries, and a cache miss pauses the switch",
 			Fix: "echo {pages} > /" + hugePagesDir + "/nr_hugepages   # before the node starts; at boot: hugepagesz=2M hugepages={pages}", host: checkHuge},
 		{ID: "pcie.width", Layer: L2, Reads: "current_link_width and max_link_width", Rule: "PASS at full width; WARN below",
-			Why: "a slot that is too narrow cannot take what the wire brings, and the adapter pauses the switch",
+			Why: "a slot with too few lanes cannot keep up with incoming traffic, so the adapter pauses the switch",
 			Fix: "put the adapter in a slot with all its lanes, reseat it, and look at: lspci -vv -s {pci} | grep LnkSta", port: inSlot(checkWidth)},
 		{ID: "pcie.speed", Layer: L2, Reads: "current_link_speed and max_link_speed", Rule: "PASS at full speed; WARN below",
 			Why: "a slow link to memory makes the adapter pause the switch",
 			Fix: "set the slot's speed in the firmware setup, reseat the adapter, and look at: lspci -vv -s {pci} | grep LnkSta", port: inSlot(checkSpeed)},
-		{ID: "pcie.read-request", Layer: L2, Reads: "configuration space, Device Control (root)", Rule: "PASS from 512 bytes; WARN below",
+		{ID: "pcie.read-request", Layer: L2, Reads: "configuration space, Device Control (root)", Rule: "PASS at 512 bytes or more; WARN below",
 			Why: "small read requests starve the adapter of data to send",
 			Fix: "setpci -s {pci} CAP_EXP+8.w=5000:7000   # 4096 bytes", port: inSlot(checkReadReq)},
 		{ID: "pcie.acs", Layer: L2, Reads: "configuration space of the bridges above (root)", Rule: "PASS without redirect; WARN with it",
-			Why: "transfers straight between a GPU and the adapter take the way through the root complex; shards do not need them",
-			Fix: "turn ACS off in the firmware setup, or after each start: setpci -s BRIDGE ECAP_ACS+6.w=0000", port: inSlot(checkACS)},
-		{ID: "pcie.errors", Layer: L2, Reads: "aer_dev_fatal and aer_dev_nonfatal", Rule: "PASS without uncorrectable errors; WARN with",
+			Why: "peer-to-peer transfers between a GPU and the adapter detour through the root complex; shards are not affected",
+			Fix: "turn ACS off in the firmware setup, or after each boot: setpci -s BRIDGE ECAP_ACS+6.w=0000", port: inSlot(checkACS)},
+		{ID: "pcie.errors", Layer: L2, Reads: "aer_dev_fatal and aer_dev_nonfatal", Rule: "PASS without uncorrectable errors; WARN otherwise",
 			Why: "the slot loses transactions: transfers stall and the adapter pauses the switch",
 			Fix: "reseat or replace adapter or riser; dmesg | grep AER", port: inSlot(checkAER)},
-		{ID: "memory.numa", Layer: L2, Reads: "numa_node and /sys/devices/system/node", Rule: "PASS when known; WARN when a machine with several nodes does not say",
+		{ID: "memory.numa", Layer: L2, Reads: "numa_node and /sys/devices/system/node", Rule: "PASS when known; WARN when a machine with several NUMA nodes does not report it",
 			Why: "buffers cannot be placed near the adapter",
 			Fix: "turn on ACPI SRAT / NUMA (not node interleaving) in the firmware setup", port: inSlot(checkNUMA)},
-		{ID: "pcie.iommu", Layer: L2, Reads: "/sys/kernel/iommu_groups/N/type", Rule: "PASS without translation; WARN with",
+		{ID: "pcie.iommu", Layer: L2, Reads: "/sys/kernel/iommu_groups/N/type", Rule: "PASS without translation; WARN otherwise",
 			Why: "every access of the adapter is translated, which costs speed and can make it pause the switch",
 			Fix: "iommu=pt on the kernel's command line", port: inSlot(checkIOMMU)},
 	}
@@ -101,7 +101,7 @@ func checkMemlock(s *subject) answer {
 	case l.Memlock.Value == unlimitedBytes:
 		return pass(read)
 	case l.Memlock.Value < need && !l.LockAny.OK():
-		return say(Unknown, read+"; whether it counts cannot be told: "+l.LockAny.Reason(), want)
+		return say(Unknown, read+"; cannot tell whether it applies: "+l.LockAny.Reason(), want)
 	case l.Memlock.Value < times(least, uint64(rails)):
 		return say(Fail, read, want)
 	case l.Memlock.Value < need:
@@ -158,7 +158,7 @@ func checkHuge(s *subject) answer {
 		if n.HugePages {
 			return pass(read)
 		}
-		return say(Warn, read, "huge pages of 2 MiB, which are there when the node starts")
+		return say(Warn, read, "huge pages of 2 MiB, reserved before the node starts")
 	}
 	need := s.hugePages()
 	want := fmt.Sprintf("%d free huge pages of 2 MiB", need)
@@ -204,7 +204,7 @@ func checkACS(_ *subject, p *PCI) answer {
 	}
 	if len(r.Value) > 0 {
 		a := say(Warn, "redirect on "+strings.Join(r.Value, ", "), want)
-		a.fix = "turn ACS off in the firmware setup, or after each start: setpci -s " + r.Value[0] + " ECAP_ACS+6.w=0000"
+		a.fix = "turn ACS off in the firmware setup, or after each boot: setpci -s " + r.Value[0] + " ECAP_ACS+6.w=0000"
 		return a
 	}
 	return pass("no redirect")
@@ -215,7 +215,7 @@ func checkAER(_ *subject, p *PCI) answer {
 	if r.State == Absent {
 		return answer{}
 	}
-	const want = "no uncorrectable error since the start"
+	const want = "no uncorrectable error since boot"
 	if !r.OK() {
 		return unread(r, want)
 	}

@@ -55,7 +55,7 @@ func (s System) neighbour(ctx context.Context, name string) Reading[Neighbour] {
 	if err != nil {
 		r := missing[Neighbour]("LLDP on "+name, err)
 		if errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) {
-			r = Reading[Neighbour]{State: Absent, Why: "LLDP on " + name + ": no frame of the switch while it was listened for"}
+			r = Reading[Neighbour]{State: Absent, Why: "LLDP on " + name + ": no frame arrived from the switch in the listening time"}
 		}
 		return r
 	}

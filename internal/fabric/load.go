@@ -166,7 +166,7 @@ func (s *session) answer(ctx context.Context, q request) (json.RawMessage, error
 		}
 		return s.use(ctx, q.Op, b)
 	}
-	return nil, fmt.Errorf("read the question %q, which this version does not know: use the same version on all hosts", printable(q.Op, maxName))
+	return nil, fmt.Errorf("this version does not support the request %q: use the same version on all hosts", printable(q.Op, maxName))
 }
 
 func decode(body json.RawMessage, v any) error {
@@ -241,7 +241,7 @@ func (s *session) run(ctx context.Context, b runBody) (json.RawMessage, error) {
 // move lets objstore's transport carry shards to other nodes, all at the same time, and answers in order.
 func (s *session) move(ctx context.Context, b moveBody) (json.RawMessage, error) {
 	if s.about.shards == nil {
-		return nil, oerr.Errorf("fabric.Move", oerr.NotImplemented, "an agent has no shard transport: a running node has")
+		return nil, oerr.Errorf("fabric.Move", oerr.NotImplemented, "an agent has no shard transport; only a running node does")
 	}
 	if b.Time <= 0 || b.Time > MaxPhase || len(b.To) == 0 || len(b.To) > MaxHosts {
 		return nil, fmt.Errorf("read a move to %d nodes for %s, expected 1 to %d and at most %s", len(b.To), b.Time, MaxHosts, MaxPhase)

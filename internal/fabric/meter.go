@@ -18,9 +18,9 @@ type Kind struct {
 // Kinds are all of them.
 func Kinds() []Kind {
 	return []Kind{
-		{"loss_total", "Packets lost, repeated or damaged, by the driver's counters of it.", 1,
+		{"loss_total", "Packets lost, retransmitted or corrupted, according to the driver's counters.", 1,
 			(*Profile).allLoss, true},
-		{"discards_total", "Frames dropped for want of buffers on the lossless priority, or on a port that does not tell priorities apart.", 1,
+		{"discards_total", "Frames dropped for lack of buffers on the lossless priority, or on a port without per-priority counters.", 1,
 			(*Profile).discards, false},
 		{"pauses_received_total", "PFC frames from the switch on the lossless priority: it stops this host.", 1,
 			func(p *Profile) []string { return p.PauseRX }, false},
@@ -32,9 +32,9 @@ func Kinds() []Kind {
 			func(p *Profile) []string { return p.Bytes }, false},
 		{"ecn_total", "ECN marks seen, and notifications of congestion sent and handled.", 1,
 			func(p *Profile) []string { return p.Marks }, true},
-		{"storm_warnings_total", "Times that the adapter paused the switch for long.", 1,
+		{"storm_warnings_total", "Pause storm warnings: the adapter paused the switch for a long time.", 1,
 			func(p *Profile) []string { return p.StormWarn }, false},
-		{"storms_total", "Times that the adapter paused the switch for so long that it gave up, and dropped packets from then on.", 1,
+		{"storms_total", "Pause storms: the adapter paused the switch for so long that it stopped pausing and dropped packets.", 1,
 			func(p *Profile) []string { return p.StormError }, false},
 		{"link_faults_total", "Damaged frames and links that went down, by the interface's counters.", 1,
 			func(p *Profile) []string { return p.Link }, false},

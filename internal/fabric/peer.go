@@ -9,13 +9,13 @@ import (
 func peerChecks() []Check {
 	return []Check{
 		{ID: "switch.pfc", Layer: L5, Reads: "LLDP, PFC TLV of 802.1Q (root)", Rule: "PASS when the switch port has PFC on the same priority; FAIL when not; UNKNOWN without the TLV",
-			Why: "the switch neither pauses for this host nor is paused by it on the priority of RoCE: its port drops",
+			Why: "the switch port has no PFC on the RoCE priority, so it drops packets when congested",
 			Fix: "on the switch port: PFC and a lossless buffer profile for priority {prio}, trust in DSCP, DSCP {dscp} to priority {prio}, and LLDP with DCBX TLVs so that it can be seen", phys: checkSwitchPFC},
 		{ID: "switch.app", Layer: L5, Reads: "LLDP, APP TLV (root)", Rule: "PASS when the switch gives RoCE (UDP 4791) the same priority; FAIL when another; not judged without an entry",
 			Why: "the switch advertises another priority for RoCE than this host uses",
 			Fix: "on the switch: RoCE v2 (UDP port 4791) to priority {prio}", phys: checkSwitchApp},
 		{ID: "switch.mtu", Layer: L5, Reads: "LLDP, maximum frame size TLV (root)", Rule: "PASS when frames of this host fit; WARN when only those of RoCE do; FAIL otherwise; not judged without the TLV",
-			Why: "the switch drops frames that are larger than it takes",
+			Why: "the switch drops frames larger than its maximum frame size",
 			Fix: "raise the MTU of the switch port to 9216", phys: checkSwitchMTU},
 	}
 }

@@ -30,20 +30,20 @@ func deviceChecks() []Check {
 			Why: "the server loads libibverbs at run time and refuses to use RDMA without it",
 			Fix: "apt-get install libibverbs1 ibverbs-providers   (dnf install libibverbs)", host: checkLibrary},
 		{ID: "device.driver", Layer: L0, Reads: "/sys/class/infiniband/*/device/driver", Rule: "PASS for a known adapter; WARN for an emulated device; UNKNOWN for other drivers",
-			Why: "what this device shows of PFC and loss is not known, or it is emulated and has neither",
+			Why: "this device's PFC and loss reporting is unknown, or it is emulated and has neither",
 			Fix: "use an adapter with RoCE v2 in hardware (mlx5, bnxt_re, irdma, ionic)", port: checkDriver},
-		{ID: checkOfState, Layer: L1, Reads: "ports/P/state and phys_state", Rule: "PASS when ACTIVE and LinkUp; WARN when not, where other ports are and none was named; FAIL otherwise",
+		{ID: checkOfState, Layer: L1, Reads: "ports/P/state and phys_state", Rule: "PASS when ACTIVE and LinkUp; WARN when down, if another port is active and no port was named; FAIL otherwise",
 			Why: "a port that is not active carries nothing",
 			Fix: "ip link set {dev} up; check cable and switch port; on InfiniBand a subnet manager must run", port: checkActive},
 		{ID: checkOfLayer, Layer: L1, Reads: "ports/P/link_layer", Rule: "PASS for Ethernet and InfiniBand",
-			Why: "it cannot be told whether PFC matters here", Fix: "look at: ibv_devinfo -d {rdma}", port: checkLinkLayer},
-		{ID: "port.gid", Layer: L1, Reads: "ports/P/gids and gid_attrs", Rule: "PASS with a RoCE v2 GID of an address beyond the link; WARN without, where other ports have one and none was named; FAIL otherwise",
-			Why: "without a RoCE v2 GID of a routable address no queue pair can be addressed by the address that peers know",
+			Why: "the link layer is unknown, so PFC may or may not be needed", Fix: "look at: ibv_devinfo -d {rdma}", port: checkLinkLayer},
+		{ID: "port.gid", Layer: L1, Reads: "ports/P/gids and gid_attrs", Rule: "PASS with a RoCE v2 GID that is not link-local; WARN without one, if another port has one and no port was named; FAIL otherwise",
+			Why: "peers cannot reach this port's queue pairs without a RoCE v2 GID for a routable address",
 			Fix: "ip addr add ADDRESS/PREFIX dev {dev}; RoCE v1 only: the adapter or cma_roce_mode is set to v1", port: checkGID},
-		{ID: "port.mtu", Layer: L1, Reads: "the interface's mtu; the port's active MTU where verbs are there", Rule: "PASS when packets of 4096 bytes fit; WARN below; FAIL below 1024",
+		{ID: "port.mtu", Layer: L1, Reads: "the interface's MTU, and the port's active MTU if libibverbs is available", Rule: "PASS when packets of 4096 bytes fit; WARN below; FAIL below 1024",
 			Why: "smaller packets cost speed, and hosts that differ cannot talk: remote invalid request on the first large transfer",
 			Fix: "ip link set {dev} mtu 9000, on every host and on the switch", port: checkMTU},
-		{ID: "port.class-override", Layer: L1, Reads: "/sys/class/infiniband/*/tc/P/traffic_class", Rule: "PASS without an override or with one that leads to the lossless priority; FAIL otherwise",
+		{ID: "port.class-override", Layer: L1, Reads: "/sys/class/infiniband/*/tc/P/traffic_class", Rule: "PASS without an override or with one that maps to the lossless priority; FAIL otherwise",
 			Why: "a global traffic class overrides what queue pairs ask for, and this one is not the lossless class",
 			Fix: "echo -1 > /sys/class/infiniband/{rdma}/tc/{port}/traffic_class   # or {class}, if other programs rely on an override", port: checkOverride},
 	}
@@ -64,7 +64,7 @@ func checkPresent(s *subject) answer {
 	}
 	if gone := s.host.missing(s.opt); len(gone) > 0 {
 		a := say(Fail, strings.Join(s.host.Devices.Value, ", "), strings.Join(gone, ", ")+", as named")
-		a.fix = "name devices that are there (rdma link show), as device or device:port"
+		a.fix = "name existing devices (rdma link show), as device or device:port"
 		return a
 	}
 	return pass(strings.Join(s.host.Devices.Value, ", "))
@@ -109,7 +109,7 @@ func checkActive(s *subject) answer {
 	if !strings.HasSuffix(s.port.State.Value, "ACTIVE") || s.port.Phys.OK() && !strings.HasSuffix(s.port.Phys.Value, "LinkUp") {
 		a := say(Fail, read, want)
 		if s.spare {
-			a = say(Warn, read+"; objstore uses the other ports, and nothing else of this one was checked", want)
+			a = say(Warn, read+"; objstore uses the other ports, so this one was not checked further", want)
 		}
 		if len(s.port.Netdev) > 0 {
 			a.fix = strings.ReplaceAll("ip link set {dev} up; check cable and switch port", "{dev}", s.port.Netdev[0].Name)
@@ -124,7 +124,7 @@ func checkLinkLayer(s *subject) answer {
 	case !l.OK():
 		return unread(l, "Ethernet or InfiniBand")
 	case l.Value == infiniBand:
-		return pass(infiniBand + ": its links are lossless by credits, so the PFC layers (L3, L5) do not apply and were not checked")
+		return pass(infiniBand + ": credit-based flow control makes its links lossless, so the PFC layers (L3, L5) do not apply and were not checked")
 	case l.Value == "Ethernet":
 		return pass("Ethernet")
 	default:

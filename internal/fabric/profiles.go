@@ -99,7 +99,7 @@ func ionic() Profile {
 		Link:     []string{"frames_rx_bad_fcs"},
 		Hides: map[string]string{
 			"qos.dcb":        "the driver has no dcbnl: nicctl show qos tells what the firmware does; set OBJ_RDMA_TRAFFIC_CLASS and OBJ_S3_RDMA_TRAFFIC_CLASS to match",
-			"qos.ecn":        "nicctl show dcqcn tells",
+			"qos.ecn":        "check with: nicctl show dcqcn",
 			"counters.storm": "the driver counts no pause storms: the switch's PFC watchdog does",
 			"counters.known": "the names of its RDMA counters come from the firmware and are not known here",
 		},
@@ -122,8 +122,8 @@ func rxe() Profile {
 
 func unknownDriver() Profile {
 	return Profile{Name: "unknown", Hides: map[string]string{
-		"counters.known": "which of this driver's counters mean loss is not known here",
-		"counters.storm": "whether this driver counts pause storms is not known here",
-		"qos.ecn":        "how this driver shows DCQCN is not known here",
+		"counters.known": "pfc-check does not know this driver's loss counters",
+		"counters.storm": "pfc-check does not know whether this driver counts pause storms",
+		"qos.ecn":        "pfc-check does not know how this driver reports DCQCN",
 	}}
 }

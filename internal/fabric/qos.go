@@ -12,29 +12,29 @@ import (
 func qosChecks() []Check {
 	return []Check{
 		{ID: "qos.dcb", Layer: L3, Reads: "dcbnl, DCB_CMD_IEEE_GET", Rule: "PASS when the driver answers; UNKNOWN otherwise",
-			Why: "the driver does not show its priorities to the kernel, so nothing here can tell whether they are lossless",
+			Why: "the driver does not report its priorities to the kernel, so pfc-check cannot tell whether they are lossless",
 			Fix: "look with the vendor's tool, and set OBJ_RDMA_TRAFFIC_CLASS and OBJ_S3_RDMA_TRAFFIC_CLASS yourself", phys: checkDCB},
 		{ID: "qos.pfc", Layer: L3, Reads: "dcbnl, struct ieee_pfc", Rule: "PASS with PFC on one priority other than 0; WARN with several; FAIL with none, all, or 0 alone",
 			Why: "without PFC on the priority of RoCE a full buffer drops packets; with PFC on everything one slow receiver stops all traffic",
 			Fix: "dcb pfc set dev {dev} prio-pfc all:off {prio}:on", phys: planned(withDCB(checkPFC))},
 		{ID: checkOfClass, Layer: L3, Reads: "PFC, trust, APP table",
-			Rule: "PASS when one class follows; WARN when the settings do not select it, or the node skips the port; FAIL otherwise",
-			Why:  "objstore does not find out by itself how its packets have to be marked to travel without loss",
+			Rule: "PASS when exactly one lossless class is found; WARN when the settings do not select it, or the node skips the port; FAIL otherwise",
+			Why:  "objstore cannot determine which traffic class is lossless",
 			Fix:  nameTheClass, iface: planned(checkClass)},
 		{ID: "qos.trust", Layer: L3, Reads: "qos/trust, APP trust table, or what the APP table implies", Rule: "PASS for DSCP, or PCP on a VLAN; FAIL for PCP on untagged traffic",
-			Why: "untagged packets have no PCP, so RoCE rides on priority 0, without PFC",
+			Why: "untagged packets have no PCP, so RoCE uses priority 0, without PFC",
 			Fix: "dcb app add dev {dev} dscp-prio {dscp}:{prio}", phys: planned(withDCB(checkTrust))},
-		{ID: "qos.dscp", Layer: L3, Reads: "dcbnl, APP table", Rule: "PASS when the DSCP of RoCE leads to the priority with PFC; FAIL otherwise",
+		{ID: "qos.dscp", Layer: L3, Reads: "dcbnl, APP table", Rule: "PASS when the RoCE DSCP maps to the priority with PFC; FAIL otherwise",
 			Why: "packets marked for RoCE land on a priority without PFC",
 			Fix: "dcb app add dev {dev} dscp-prio {dscp}:{prio}", phys: planned(withDCB(checkDSCP))},
 		{ID: "qos.buffer", Layer: L3, Reads: "dcbnl, struct dcbnl_buffer", Rule: "PASS when the lossless priority has a receive buffer of its own; FAIL when it has none or shares it with a priority without PFC",
 			Why: "in a lossy buffer packets are dropped before PFC can pause the switch",
 			Fix: "dcb buffer set dev {dev} prio-buffer all:0 {prio}:1", phys: planned(ofPriority(checkBuffer))},
 		{ID: "qos.ets", Layer: L3, Reads: "dcbnl, struct ieee_ets", Rule: "PASS when the lossless priority has a traffic class of its own with bandwidth; WARN when shared; FAIL with 0 %",
-			Why: "a class that is shared with other traffic stops it too when paused; one without bandwidth starves",
+			Why: "pausing a shared class also stops its other traffic; a class without bandwidth is starved",
 			Fix: "dcb ets set dev {dev} prio-tc all:0 {prio}:1 tc-tsa all:strict 0:ets 1:ets tc-bw all:0 0:50 1:50", phys: planned(ofPriority(checkETS))},
 		{ID: "qos.maxrate", Layer: L3, Reads: "dcbnl, struct ieee_maxrate", Rule: "PASS without a rate limit; WARN with one; UNKNOWN where one may be that of the lossless priority",
-			Why: "RoCE is held below the speed of the link", Fix: "dcb maxrate set dev {dev} tc-maxrate all:0", phys: ofPriority(checkMaxrate)},
+			Why: "RoCE is limited to less than the link speed", Fix: "dcb maxrate set dev {dev} tc-maxrate all:0", phys: ofPriority(checkMaxrate)},
 		{ID: "qos.pause", Layer: L3, Reads: "ethtool -a", Rule: "PASS when global pause is off; FAIL when on",
 			Why: "802.3x pause stops every priority, and most adapters turn PFC off while it is on",
 			Fix: "ethtool -A {dev} autoneg off rx off tx off", phys: planned(checkPause)},
@@ -42,19 +42,19 @@ func qosChecks() []Check {
 			Why: "the adapter's firmware negotiates with the switch and may overwrite what the host sets",
 			Fix: "turn the firmware's DCBX off with the vendor's tool", phys: planned(withDCB(checkDCBX))},
 		{ID: "qos.lldp-agent", Layer: L3, Reads: "ethtool --show-priv-flags", Rule: "PASS when the firmware's LLDP agent is off; WARN when on",
-			Why: "the firmware's agent takes LLDP frames before the host sees them, refuses settings of the host, and may apply the switch's",
+			Why: "the firmware's agent intercepts LLDP frames, rejects the host's settings, and may apply the switch's",
 			Fix: "ethtool --set-priv-flags {dev} fw-lldp-agent off", phys: planned(checkAgent)},
 		{ID: "qos.lldpad", Layer: L3, Reads: "/run/lldpad.pid", Rule: "PASS when lldpad does not run; WARN when it does",
 			Why: "lldpad may overwrite DCB settings with what the switch offers",
 			Fix: "systemctl disable --now lldpad, or configure PFC in it: lldptool -T -i {dev} -V PFC enabled={prio}", host: checkLLDPAD},
 		{ID: "qos.ecn", Layer: L3, Reads: "ecn/roce_np and roce_rp", Rule: "PASS when DCQCN is on for the lossless priority in both roles; WARN otherwise; UNKNOWN where the driver does not show it",
-			Why: "without ECN, PFC is the only brake, and pauses spread through the fabric",
-			Fix: "look with the vendor's tool whether DCQCN is on for priority {prio}", phys: checkECN},
+			Why: "without ECN, PFC is the only congestion control, and pauses spread through the fabric",
+			Fix: "use the vendor's tool to check that DCQCN is on for priority {prio}", phys: checkECN},
 		{ID: "qos.storm-prevention", Layer: L3, Reads: "ethtool --get-tunable DEV pfc-prevention-tout", Rule: "PASS when the adapter stops pausing by itself; WARN when it never does; not judged where the driver has no such setting",
-			Why: "a host that hangs pauses its switch for as long as it hangs, and with it everybody who sends through that switch",
+			Why: "a hung host pauses its switch indefinitely, which blocks every sender that uses the switch",
 			Fix: "ethtool --set-tunable {dev} pfc-prevention-tout auto", phys: checkStormPrevention},
 		{ID: "qos.bond", Layer: L3, Reads: "bonding/slaves and DCB of each", Rule: "PASS when all slaves are up and lossless in the same class; FAIL when one differs; WARN when one is down",
-			Why: "packets leave by any slave, and one that is set otherwise loses them",
+			Why: "packets may leave through any slave, and a slave that is configured differently drops them",
 			Fix: "set all slaves of {iface} the same: PFC on {prio}, DSCP {dscp} to {prio}, MTU", iface: planned(checkBond)},
 		{ID: "qos.vlan", Layer: L3, Reads: "/proc/net/vlan (root)", Rule: "where PCP decides: PASS with an egress map to the lossless priority; WARN without; on irdma in DSCP mode, FAIL without",
 			Why: "connections that the kernel makes (rdma_cm), and all on irdma, are tagged by the egress map, and land on priority 0 without it",
@@ -64,7 +64,7 @@ func qosChecks() []Check {
 
 func checkDCB(s *subject) answer {
 	if d := s.phys.DCB; !d.OK() {
-		return unread(d, "an answer of dcbnl")
+		return unread(d, "a reply from dcbnl")
 	}
 	return pass("answered")
 }
@@ -122,7 +122,7 @@ func checkClass(s *subject) answer {
 	case c.Tagged:
 		return pass(fmt.Sprintf("priority %d by PCP of the VLAN tag, service level %d", c.Priority, c.ServiceLevel))
 	case otherDSCP(c):
-		return say(Fail, fmt.Sprintf("DSCP %d leads to priority %d", c.DSCP, c.Priority), fmt.Sprintf("DSCP %d", s.opt.DSCP))
+		return say(Fail, fmt.Sprintf("DSCP %d maps to priority %d", c.DSCP, c.Priority), fmt.Sprintf("DSCP %d", s.opt.DSCP))
 	case otherDSCP(used) && !forced:
 		return answer{Warn, fmt.Sprintf("objstore's settings select DSCP %d", used.DSCP), fmt.Sprintf("DSCP %d", c.DSCP), nameTheClass}
 	}
@@ -154,14 +154,14 @@ func checkDSCP(s *subject, d *DCB) answer {
 	mapped, _ := d.DSCPs()
 	_, dscp := s.wanted()
 	prio, found := mapped[uint8(dscp)]
-	want := "a DSCP that leads to a priority with PFC (" + join(prios) + ")"
+	want := "a DSCP that maps to a priority with PFC (" + join(prios) + ")"
 	switch {
 	case found && slices.Contains(prios, int(prio)):
-		return pass(fmt.Sprintf("DSCP %d leads to priority %d", dscp, prio))
+		return pass(fmt.Sprintf("DSCP %d maps to priority %d", dscp, prio))
 	case found:
-		return say(Fail, fmt.Sprintf("DSCP %d leads to priority %d, PFC is on %s", dscp, prio, orNone(join(prios))), want)
+		return say(Fail, fmt.Sprintf("DSCP %d maps to priority %d, PFC is on %s", dscp, prio, orNone(join(prios))), want)
 	}
-	return say(Fail, fmt.Sprintf("DSCP %d leads nowhere, so to priority 0", dscp), want)
+	return say(Fail, fmt.Sprintf("DSCP %d is unmapped, so it uses priority 0", dscp), want)
 }
 
 func orNone(s string) string {
@@ -249,11 +249,11 @@ func checkMaxrate(d *DCB, prio int) answer {
 		return pass(want)
 	}
 	if d.ETS == nil || d.ETS.Class[prio] >= priorities {
-		return say(Unknown, fmt.Sprintf("some traffic class is held back, and which one priority %d has cannot be told", prio), want)
+		return say(Unknown, fmt.Sprintf("a traffic class is rate-limited, and the class of priority %d is unknown", prio), want)
 	}
 	class := d.ETS.Class[prio]
 	if rate := d.Maxrate[class]; rate > 0 {
-		return say(Warn, fmt.Sprintf("traffic class %d is held to %d kbit/s", class, rate), want)
+		return say(Warn, fmt.Sprintf("traffic class %d is limited to %d kbit/s", class, rate), want)
 	}
 	return pass(want)
 }

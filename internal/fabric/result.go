@@ -130,6 +130,6 @@ func (r *Result) mean(c Check) {
 		r.Meaning = cmp.Or(c.WhyWarn, c.Why)
 	}
 	if r.Verdict == Unknown {
-		r.Meaning = "it cannot be seen from here. If it is not as expected: " + c.Why
+		r.Meaning = "pfc-check cannot read this. If it is not as expected: " + c.Why
 	}
 }

@@ -73,7 +73,7 @@ func Active(ctx context.Context, members []Member, remotes []Remote, opt ActiveO
 	}
 	byRail := abreast(all)
 	if len(byRail) == 0 {
-		return nil, oerr.Errorf(op, oerr.Unavailable, "fewer than two hosts have an active port with a usable address: fix what pfc-check host says first")
+		return nil, oerr.Errorf(op, oerr.Unavailable, "fewer than two hosts have an active port with a usable address: first fix the findings of pfc-check host")
 	}
 	a := &active{ctx: ctx, remotes: remotes, opt: opt, all: all}
 	for _, r := range all {
@@ -177,7 +177,7 @@ func (a *active) sample(p *Phase, before bool) {
 					s.HW.State, s.HW.Why = Absent, "the device is gone"
 				}
 				if r := a.all[i]; s.HW.OK() && r.stale() {
-					s.HW = failed[map[string]uint64]("the adapter caches its counters for %d ms, longer than the %s that are waited for: write less into hw_counters/lifespan", r.lifespan, maxSettle)
+					s.HW = failed[map[string]uint64]("the adapter caches its counters for %d ms, longer than the %s that the test waits: lower hw_counters/lifespan", r.lifespan, maxSettle)
 				}
 				if before {
 					e.Before = s

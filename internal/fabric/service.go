@@ -162,7 +162,7 @@ func (s *Service) find(q Question) (*held, error) {
 		h.idle.Reset(sessionIdle)
 		return h, nil
 	case q.Number != 1 || q.Session == "":
-		return nil, oerr.Errorf(op, oerr.InvalidArgument, "session %q is not known: the node was started anew, or heard nothing for %s", q.Session, sessionIdle)
+		return nil, oerr.Errorf(op, oerr.InvalidArgument, "session %q is not known: the node restarted, or the session was idle for %s", q.Session, sessionIdle)
 	case len(s.mu.held) >= maxSessions:
 		return nil, oerr.Errorf(op, oerr.Busy, "%d checks of the fabric are under way at this node", maxSessions)
 	}

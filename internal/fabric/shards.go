@@ -102,7 +102,7 @@ func (j *judge) carried() {
 			j.say("active.carried", host, Unknown, "OBJ_RDMA_INTERNODE is off there", want)
 		}
 		if len(j.p.Off) == 0 {
-			j.say("active.carried", "all", Unknown, "one node alone has RDMA on", want)
+			j.say("active.carried", "all", Unknown, "only one node has RDMA on", want)
 		}
 		return
 	}
@@ -127,7 +127,7 @@ func (j *judge) carried() {
 	case other > 0:
 		j.say("active.carried", "all", Fail, fmt.Sprintf("%d MiB by RDMA and %d bytes by TCP; %s", total[byRDMA]>>20, other, orNone(reasons.nonzero())), want)
 	case unsaid > 0:
-		j.say("active.carried", "all", Unknown, fmt.Sprintf("%d MiB by RDMA, and of %d bytes the nodes do not say what carried them", total[byRDMA]>>20, unsaid), want)
+		j.say("active.carried", "all", Unknown, fmt.Sprintf("%d MiB by RDMA, and %d bytes by an unreported transport", total[byRDMA]>>20, unsaid), want)
 	case total[byRDMA] > 0:
 		j.say("active.carried", "all", Pass, fmt.Sprintf("%d MiB by RDMA%s", total[byRDMA]>>20, j.p.rate()), "")
 	}

@@ -59,7 +59,7 @@ func (r *Report) WriteTable(w io.Writer, all bool) error {
 	}
 	for i, s := range r.Skipped {
 		if i == 0 {
-			b.WriteString("\nSkipped for want of root:\n")
+			b.WriteString("\nSkipped because they need root:\n")
 		}
 		fmt.Fprintf(&b, "  %s: %s: %s\n", s.Host, s.What, s.Why)
 	}

@@ -18,20 +18,20 @@ const (
 // watchChecks are what watch says about growth between two samples.
 func watchChecks() []Check {
 	return []Check{
-		{ID: "watch.loss", Layer: L3, Reads: "growth of hw_counters", Rule: "PASS without growth; FAIL with; WARN when only ambiguous counters grow; UNKNOWN when none can be read",
-			Why: "RoCE packets are being lost: the fabric is not lossless now", WhyWarn: ambiguousGrowth, Fix: "find the lossy hop: the discards of each switch port on the way"},
+		{ID: "watch.loss", Layer: L3, Reads: "growth of hw_counters", Rule: "PASS without growth; FAIL with growth; WARN when only ambiguous counters grow; UNKNOWN when none can be read",
+			Why: "RoCE packets are being lost: the fabric is not lossless now", WhyWarn: ambiguousGrowth, Fix: "find the lossy hop from the discard counters of each switch port on the path"},
 		{ID: "watch.discards", Layer: L3, Reads: "growth of ethtool counters", Rule: "PASS without growth; FAIL on the lossless priority; WARN for counters of the whole port",
-			Why: "this host drops frames for want of buffers", WhyWarn: ambiguousGrowth, Fix: "check PFC of the switch port, its headroom, and the cable length set here"},
-		{ID: "watch.paused", Layer: L3, Reads: "growth of pause time or frames received", Rule: "PASS below 1 % of the time; WARN from there; FAIL from 5 %; UNKNOWN when not measured",
-			Why: "the switch stops this host: some receiver cannot keep up", Fix: "look for the host that sends pauses (watch.pausing) and for congestion on the switch; check that ECN is on"},
-		{ID: "watch.pausing", Layer: L3, Reads: "growth of pause frames sent", Rule: "PASS without growth; WARN with",
-			Why: "this host stops the switch, and everybody who sends to it", Fix: "check PCIe, huge pages, IOMMU and NUMA of this host"},
+			Why: "this host is running out of buffers and dropping frames", WhyWarn: ambiguousGrowth, Fix: "check PFC of the switch port, its headroom, and the cable length set here"},
+		{ID: "watch.paused", Layer: L3, Reads: "growth of pause time or frames received", Rule: "PASS below 1 % of the time; WARN from 1 %; FAIL from 5 %; UNKNOWN when not measured",
+			Why: "the switch is pausing this host because a receiver cannot keep up", Fix: "look for the host that sends pauses (watch.pausing) and for congestion on the switch; check that ECN is on"},
+		{ID: "watch.pausing", Layer: L3, Reads: "growth of pause frames sent", Rule: "PASS without growth; WARN otherwise",
+			Why: "this host is pausing the switch, which blocks its senders", Fix: "check PCIe, huge pages, IOMMU and NUMA of this host"},
 		{ID: "watch.storm", Layer: L3, Reads: "growth of storm counters", Rule: "PASS without growth; WARN for a warning; FAIL when the adapter gave up pausing",
-			Why: "the adapter paused for so long that it was stopped, and drops", WhyWarn: "the adapter paused the switch for a long time", Fix: "find what stalls this host"},
+			Why: "the adapter paused for so long that storm protection intervened, and it now drops packets", WhyWarn: "the adapter paused the switch for a long time", Fix: "find what stalls this host"},
 		{ID: "watch.link", Layer: L3, Reads: "port state, growth of link counters", Rule: "PASS while the link is up and clean; FAIL otherwise",
-			Why: "the link is down, or damages frames", Fix: "clean or replace cable and optics"},
+			Why: "the link is down or corrupts frames", Fix: "clean or replace cable and optics"},
 		{ID: "watch.drift", Layer: L3, Reads: "the configuration, compared with that at the start of watch", Rule: "PASS while it is the same; WARN otherwise",
-			Why: "somebody or something changed what was checked", Fix: "pfc-check host; when the change was meant, start watch anew"},
+			Why: "the configuration changed after it was checked", Fix: "pfc-check host; if the change was intended, restart watch"},
 	}
 }
 
@@ -254,7 +254,7 @@ func driftResult(host string, was, now map[string]string) Result {
 	for k, v := range was {
 		named[host+" "+k] = v
 	}
-	r := Result{Check: "watch.drift", Layer: L3, Host: host, Verdict: Pass, Read: fmt.Sprintf("%d facts are as at the start", len(now))}
+	r := Result{Check: "watch.drift", Layer: L3, Host: host, Verdict: Pass, Read: fmt.Sprintf("%d settings are unchanged", len(now))}
 	if changes := drift(named, host, now); len(changes) > 0 {
 		r.Verdict, r.Read, r.Expected = Warn, strings.Join(changes, "; "), "the configuration at the start"
 	}

@@ -25,8 +25,8 @@ func TestAKeptCheckThatFailedForbidsRDMAUnlessOverridden(t *testing.T) {
 		{name: "never checked", want: "never checked"},
 		{name: "failed", keep: report(fabric.Fail), refused: true, want: "pfc.bitmap on h"},
 		{name: "failed and overridden", keep: report(fabric.Fail), over: true, want: "overridden"},
-		{name: "inconclusive", keep: report(fabric.Inconclusive), want: "not proved"},
-		{name: "unknown", keep: report(fabric.Unknown), want: "not proved"},
+		{name: "inconclusive", keep: report(fabric.Inconclusive), want: "not proven"},
+		{name: "unknown", keep: report(fabric.Unknown), want: "not proven"},
 		{name: "unreadable", junk: true, want: "cannot tell"},
 	} {
 		dir := t.TempDir()

@@ -151,10 +151,10 @@ func addDrives(info *admin.Info, v *cluster.View, states map[ident.Node]nodeStat
 		di, ok := drives[uint32(id)]
 		_, answered := states[d.Node]
 		switch {
-		case slices.Contains(states[d.Node].Replaced, id):
+		case slices.Contains(states[d.Node].Replaced, id), ok && di.Incarnation < uint32(d.Incarnation):
 			di.State, di.AwaitsRestart = cmp.Or(di.State, admin.StateMissing), true
 			di.CapacityBytes = d.Capacity
-			info.Warnings = append(info.Warnings, fmt.Sprintf("drive %d was replaced and is still empty: %s", id, restartAdvice(v, d)))
+			info.Warnings = append(info.Warnings, fmt.Sprintf("drive %d was replaced, but its new folder is not in use: %s", id, restartAdvice(v, d)))
 		case !ok && answered && d.State != cluster.DriveRemoved:
 			di = admin.DriveInfo{State: admin.StateMissing, CapacityBytes: d.Capacity}
 			info.Warnings = append(info.Warnings, fmt.Sprintf("drive %d is missing, so its shards are unavailable: %s", id, bringBack(v, d)))

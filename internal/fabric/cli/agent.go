@@ -23,28 +23,28 @@ func newAgent(e Env) *cobra.Command {
 	o := &agentOptions{}
 	c := &cobra.Command{
 		Use:   "agent",
-		Short: "let another host check this one, and load the fabric with it",
+		Short: "serve checks and load tests for pfc-check cluster",
 		Long: help(`
-Answer pfc-check cluster of another host until stopped: facts of this host, counters, and its end of the active tests.
-Only those who have the same key file are answered, over TLS. --new-key makes a key file; copy it to every host.`),
+Serve requests from pfc-check cluster until stopped: report this host's configuration and counters, and take part in active
+tests. Connections use TLS and must have the same key file. Create one with --new-key and copy it to every host.`),
 		Args: noArguments,
 		RunE: func(c *cobra.Command, _ []string) error { return runAgent(c.Context(), e, o) },
 	}
 	parse.Var(c.Flags(), &o.listen, "listen", ":"+strconv.Itoa(fabric.DefaultAgentPort), parse.Listen(strconv.Itoa(fabric.DefaultAgentPort)), "`address` to listen on")
-	parse.Var(c.Flags(), &o.keyFile, "key-file", "", parse.Path, "`file` with the key")
-	parse.Var(c.Flags(), &o.newKey, "new-key", "", parse.Path, "write a new key into this `file`, which must not exist, and end")
+	parse.Var(c.Flags(), &o.keyFile, "key-file", "", parse.Path, "`file` with the shared key")
+	parse.Var(c.Flags(), &o.newKey, "new-key", "", parse.Path, "write a new key to this `file`, which must not exist, and exit")
 	return c
 }
 
 func runAgent(ctx context.Context, e Env, o *agentOptions) error {
 	if o.newKey != "" && o.keyFile != "" {
-		return usage(fmt.Errorf("agent: --new-key makes a key and ends: give it without --key-file"))
+		return usage(fmt.Errorf("agent: --new-key only creates a key: use it without --key-file"))
 	}
 	if o.newKey != "" {
 		return usage(fabric.NewKey(o.newKey))
 	}
 	if o.keyFile == "" {
-		return usage(fmt.Errorf("agent: --key-file is missing; pfc-check agent --new-key FILE makes one"))
+		return usage(fmt.Errorf("agent: --key-file is missing; create one with pfc-check agent --new-key FILE"))
 	}
 	key, err := fabric.ReadKey(o.keyFile)
 	if err != nil {

@@ -81,15 +81,15 @@ func failed(err error) error {
 func New(e Env) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "pfc-check",
-		Short: "check that the RDMA fabric is lossless before it is used",
+		Short: "check that the RDMA fabric is lossless",
 		Long: help(`
-Check that the fabric between the nodes is lossless, before OBJ_RDMA_INTERNODE=on. Start with "host" on each host, then
-"agent" on all of them and "cluster" on one; where objstore runs, "cluster --endpoint" asks its nodes, and no agent is
-needed. Nothing on any host is changed.
+Check that the fabric between the nodes is lossless before you set OBJ_RDMA_INTERNODE=on. No host's configuration is changed.
 
-Every finding has a verdict, what was read, what was expected, what it means and the command that fixes it for the driver
-at hand. PASS is only said of what was read: what cannot be seen is UNKNOWN, and a load under which nothing was congested
-is INCONCLUSIVE.`),
+  1. Run "host" on each host.
+  2. Run "agent" on every host and "cluster" on one. If objstore is running, use "cluster --endpoint", which needs no agents.
+
+Each finding shows a verdict, the observed and expected values, the consequence, and the fix for the driver in use. PASS requires
+evidence: a value that cannot be read is UNKNOWN, and a load test that caused no congestion is INCONCLUSIVE.`),
 		SilenceErrors: true,
 		SilenceUsage:  true,
 		Args:          noArguments,
@@ -104,14 +104,14 @@ is INCONCLUSIVE.`),
 func help(text string) string {
 	return strings.TrimSpace(text) + `
 
-EXIT STATUS (of the worst finding that is not accepted)
+EXIT STATUS (from the worst finding not covered by --accept)
   0  PASS
   1  WARN
   2  FAIL, or no RDMA device
   3  INCONCLUSIVE
   4  UNKNOWN
-  64 flags or arguments were refused
-  70 nothing could be judged, or the result could not be written`
+  64 invalid flags or arguments
+  70 no check could run, or the result could not be written`
 }
 
 func noArguments(c *cobra.Command, args []string) error {

@@ -102,7 +102,7 @@ func TestTheExitStatusIsThatOfTheWorstFinding(t *testing.T) {
 		{true, "explain", 0, "watch.drift"},
 		{true, "explain nothing", StatusUsage, "no check is called"},
 		{true, "watch --interval 1ms", StatusUsage, "at least 1s"},
-		{true, "cluster", StatusUsage, "read 0 hosts"},
+		{true, "cluster", StatusUsage, "no hosts given"},
 		{true, "cluster a", StatusUsage, "--key-file is missing"},
 		{true, "cluster a a --key-file x", StatusUsage, "named twice"},
 		{true, "cluster a --key-file /no/such/file", StatusUsage, "no such file"},
@@ -118,7 +118,7 @@ func TestTheExitStatusIsThatOfTheWorstFinding(t *testing.T) {
 		{true, "cluster 127.0.0.1:1 --key-file x --active --chunk 5000", StatusUsage, "chunk of 5000"},
 		{true, "cluster 127.0.0.1:1 --key-file x --chunk 4096", StatusUsage, "give --active too"},
 		{true, "cluster 127.0.0.1:1 --key-file x --timeout 2562047h", StatusUsage, "--timeout"},
-		{true, "host --lldp 0 --prometheus /no/such/file", StatusError, "make the folder first"},
+		{true, "host --lldp 0 --prometheus /no/such/file", StatusError, "create the folder first"},
 	} {
 		status, out, errs := run(t, t.Context(), c.device, strings.Fields(c.args)...)
 		if status != c.status || !strings.Contains(out+errs, c.want) {

@@ -35,16 +35,18 @@ func newCluster(e Env) *cobra.Command {
 	o := &clusterOptions{}
 	c := &cobra.Command{
 		Use:   "cluster HOST[:PORT]... | cluster --endpoint URL [NODE]...",
-		Short: "check several hosts, that they agree, and with --active the fabric under load",
+		Short: "check and compare several hosts; with --active, test the fabric under load",
 		Long: help(`
-Ask the agents of all hosts (pfc-check agent, --key-file), or with --endpoint or --dir the nodes of a running cluster (all,
-or those that are named): judge each by itself, and all of them together: the same priority, DSCP, MTU, GID family, firmware.
-With --active they also load the fabric with objstore's own queue pairs (L6): one to one, all to each receiver, and all to
-all, with checksums and the growth of every counter of loss on every host. Nodes that have RDMA on then do the same through
-objstore's transport (L7), from memory to memory: no drive is touched and nothing is stored.
+Check each host, then check that all use the same priority, DSCP, MTU, GID family and firmware. There are two ways to reach them:
 
-Nodes are asked through the admin port of any of them, signed with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY (the root
-credential) or with the credential in --dir.`),
+  --key-file         contact pfc-check agent on each HOST
+  --endpoint, --dir  contact the nodes of a running cluster (all, or the named ones) through one node's admin port
+
+The admin port needs the root credential, from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY or from --dir.
+
+--active also runs a load test with objstore's own queue pairs (L6): one to one, all to each receiver, and all to all. It
+verifies checksums and watches every loss counter on every host. Nodes with RDMA on then repeat the test through objstore's
+shard transport (L7). It copies from memory to memory and stores nothing.`),
 		RunE: func(c *cobra.Command, args []string) error {
 			o.loads = c.Flags().Changed("duration") || c.Flags().Changed("chunk")
 			return runCluster(c.Context(), e, o, args)
@@ -53,13 +55,13 @@ credential) or with the credential in --dir.`),
 	o.flags(c)
 	o.hostFlags(c)
 	f := c.Flags()
-	parse.Var(f, &o.keyFile, "key-file", "", parse.Path, "`file` with the key of the agents")
-	parse.Var(f, &o.endpoint, "endpoint", "", parse.Joined(parse.Endpoint("9001")), "`URL` of a running node's admin port, several with commas: ask nodes, not agents")
-	parse.Var(f, &o.dir, "dir", "", parse.Path, "`folder` of a running server or dev cluster, which has the same and the credential")
-	parse.DurationVar(f, &o.lldp, "lldp", defaultLLDP, "`time` that hosts listen for their switch; 0: not at all")
-	parse.DurationVar(f, &o.timeout, "timeout", time.Minute, "`time` to wait for facts of the hosts")
-	parse.BoolVar(f, &o.active, "active", false, "load the fabric: do not use it for anything else meanwhile")
-	parse.DurationVar(f, &o.duration, "duration", 10*time.Second, "`time` of each phase of the load")
+	parse.Var(f, &o.keyFile, "key-file", "", parse.Path, "`file` with the agents' shared key")
+	parse.Var(f, &o.endpoint, "endpoint", "", parse.Joined(parse.Endpoint("9001")), "`URL` of a running node's admin port, or a comma-separated list; replaces agents")
+	parse.Var(f, &o.dir, "dir", "", parse.Path, "`folder` of a running server or dev cluster; supplies the endpoint and the credential")
+	parse.DurationVar(f, &o.lldp, "lldp", defaultLLDP, "`time` to listen for the switch's LLDP frames; 0 skips LLDP")
+	parse.DurationVar(f, &o.timeout, "timeout", time.Minute, "`time` to wait for the hosts' reports")
+	parse.BoolVar(f, &o.active, "active", false, "run a load test; keep other traffic off the fabric while it runs")
+	parse.DurationVar(f, &o.duration, "duration", 10*time.Second, "`time` for each phase of the load test")
 	parse.Var(f, &o.chunk, "chunk", parse.FormatSize(fabric.DefaultChunk), parse.OrGoLiteral(parse.SizeIn(fabric.MinChunk, fabric.MaxChunk, fabric.MinChunk)),
 		"`size` of one transfer, a power of two")
 	return c
@@ -127,12 +129,12 @@ func (o *clusterOptions) validate(hosts []string) error {
 	case nodes && o.keyFile != "":
 		p = append(p, errors.New("--key-file is for agents, --endpoint and --dir for running nodes: give one of them"))
 	case o.endpoint != "" && o.dir != "":
-		p = append(p, errors.New("--endpoint and --dir: read both, expected one"))
+		p = append(p, errors.New("--endpoint and --dir cannot be combined"))
 	case nodes:
 	case len(hosts) == 0:
-		p = append(p, errors.New("cluster: read 0 hosts, expected hosts with agents, or --endpoint or --dir of a running cluster"))
+		p = append(p, errors.New("cluster: no hosts given: name hosts that run agents, or pass --endpoint or --dir of a running cluster"))
 	case o.keyFile == "":
-		p = append(p, errors.New("cluster: --key-file is missing; it is the one of the agents"))
+		p = append(p, errors.New("cluster: --key-file is missing; use the same key file as the agents"))
 	}
 	if len(hosts) > fabric.MaxHosts {
 		p = append(p, fmt.Errorf("cluster: read %d hosts, expected at most %d", len(hosts), fabric.MaxHosts))
@@ -147,7 +149,7 @@ func (o *clusterOptions) validate(hosts []string) error {
 		p = append(p, fmt.Errorf("--duration, --chunk: %s", oerr.Message(err)))
 	}
 	if o.loads && !o.active {
-		p = append(p, errors.New("--duration and --chunk are about the load: give --active too"))
+		p = append(p, errors.New("--duration and --chunk apply to the load test: give --active too"))
 	}
 	for i, h := range hosts {
 		if slices.Contains(hosts[:i], h) {

@@ -13,8 +13,8 @@ import (
 func newExplain(e Env) *cobra.Command {
 	return &cobra.Command{
 		Use:   "explain [CHECK]",
-		Short: "list the checks, or explain one: what it reads, its rule, what it means, its fix for each driver",
-		Long:  help("List the checks, or explain one: what it reads, its rule, what it means, and its fix for each family of drivers."),
+		Short: "list the checks, or explain one",
+		Long:  help("List the checks, or show one check's data source, rule, meaning and fix for each driver family."),
 		RunE: func(c *cobra.Command, args []string) error {
 			if len(args) > 1 {
 				return usage(fmt.Errorf("explain: read %d arguments, expected the name of one check", len(args)))

@@ -24,19 +24,19 @@ func newHost(e Env) *cobra.Command {
 	o := &hostOptions{}
 	c := &cobra.Command{
 		Use:   "host",
-		Short: "check this host: devices, limits, PCIe, quality of service, and what the switch says of itself",
+		Short: "check this host's devices, limits, PCIe, QoS and switch advertisements",
 		Long: help(`
-Check this host, layers L0 to L3 and L5. Without root everything is checked that needs none, and the rest is listed: LLDP
-frames of the switch, PCIe configuration, priorities of VLANs.
+Check this host (layers L0 to L3 and L5). Without root, these checks are skipped and listed: the switch's LLDP frames,
+PCIe configuration and VLAN priorities.
 
-The OBJ_RDMA_ and OBJ_S3_RDMA settings in the environment are judged too: run it with those of the node.`),
+The OBJ_RDMA_ and OBJ_S3_RDMA settings in the environment are checked too, so run this with the node's settings.`),
 		Args: noArguments,
 		RunE: func(c *cobra.Command, _ []string) error { return runHost(c.Context(), e, o) },
 	}
 	o.flags(c)
 	o.hostFlags(c)
-	parse.IntVar(c.Flags(), &o.pid, "pid", 0, "judge the limits of this `process` (a running server) instead of this one's")
-	parse.DurationVar(c.Flags(), &o.lldp, "lldp", defaultLLDP, "`time` to listen for the switch's LLDP frames; 0: not at all")
+	parse.IntVar(c.Flags(), &o.pid, "pid", 0, "check the limits of the running server with this `PID` instead of this process's")
+	parse.DurationVar(c.Flags(), &o.lldp, "lldp", defaultLLDP, "`time` to listen for the switch's LLDP frames; 0 skips LLDP")
 	return c
 }
 
@@ -46,7 +46,7 @@ func runHost(ctx context.Context, e Env, o *hostOptions) error {
 		return err
 	}
 	if o.pid < 0 || o.lldp < 0 || o.lldp > fabric.MaxListen {
-		return usage(fmt.Errorf("--pid, --lldp: read %d and %s, expected no less than 0, and at most %s", o.pid, o.lldp, fabric.MaxListen))
+		return usage(fmt.Errorf("--pid, --lldp: read %d and %s; neither may be negative, and --lldp may be at most %s", o.pid, o.lldp, fabric.MaxListen))
 	}
 	if err := o.writable(); err != nil {
 		return err

@@ -35,19 +35,19 @@ type judging struct {
 func (j *judging) flags(c *cobra.Command) {
 	f := c.Flags()
 	parse.BoolVar(f, &j.json, "json", false, "print JSON (docs/formats/pfc-check.schema.json)")
-	parse.BoolVar(f, &j.all, "all", false, "list what passed too")
-	parse.Var(f, &j.prometheus, "prometheus", "", parse.Path, "write the result into this `file` for a textfile collector as well")
-	parse.IntVar(f, &j.priority, "priority", 0, "the only lossless `priority` that passes, 1 to 7; 0: any, as long as it is consistent")
-	parse.IntVar(f, &j.dscp, "dscp", -1, "the only `DSCP` of RoCE that passes, 0 to 63; -1: any that leads to the lossless priority")
-	parse.RepeatedVar(f, &j.devices, "devices", parse.Name, "`devices` that objstore is to use, as in OBJ_RDMA_DEVICES; empty: that setting, or every active port")
-	parse.RepeatedVar(f, &j.accept, "accept", parse.Name, "`names` that do not count: CHECK covers all but FAIL, CHECK@HOST[/SUBJECT] covers one finding, FAIL included")
+	parse.BoolVar(f, &j.all, "all", false, "also list the checks that passed")
+	parse.Var(f, &j.prometheus, "prometheus", "", parse.Path, "also write the result to this `file` for a Prometheus textfile collector")
+	parse.IntVar(f, &j.priority, "priority", 0, "required lossless `priority`, 1 to 7; 0 accepts any consistent priority")
+	parse.IntVar(f, &j.dscp, "dscp", -1, "required RoCE `DSCP`, 0 to 63; -1 accepts any that maps to the lossless priority")
+	parse.RepeatedVar(f, &j.devices, "devices", parse.Name, "`devices` to check, as in OBJ_RDMA_DEVICES (default: that setting, or every active port)")
+	parse.RepeatedVar(f, &j.accept, "accept", parse.Name, "`names` to exclude from the verdict: CHECK covers all but FAIL; CHECK@HOST[/SUBJECT] covers one finding, even a FAIL")
 }
 
 // hostFlags are those of the commands that judge whole hosts.
 func (j *judging) hostFlags(c *cobra.Command) {
 	f := c.Flags()
-	parse.Var(f, &j.state, "state", "", parse.Path, "keep the result in this `folder`, as pfc-check.json")
-	parse.Var(f, &j.pool, "pool", "0", parse.OrAuto(0, parse.OrGoLiteral(parse.Size)), "`size` of registered memory for each rail, which the limits have to hold; 0: what a node on each host would choose")
+	parse.Var(f, &j.state, "state", "", parse.Path, "save the result as pfc-check.json in this `folder`; nodes read it from /var/lib/objstore")
+	parse.Var(f, &j.pool, "pool", "0", parse.OrAuto(0, parse.OrGoLiteral(parse.Size)), "`size` of registered memory per rail that the limits must allow; 0 uses each host's default")
 }
 
 func (j *judging) options() (fabric.Options, error) {
@@ -84,10 +84,10 @@ func (j *judging) writable() error {
 	look := func(flag, dir string) {
 		st, err := os.Stat(dir)
 		if err == nil && !st.IsDir() {
-			err = fmt.Errorf("%s is no folder", dir)
+			err = fmt.Errorf("%s is not a folder", dir)
 		}
 		if err != nil {
-			problems = append(problems, fmt.Errorf("%s: %w: make the folder first", flag, err))
+			problems = append(problems, fmt.Errorf("%s: %w: create the folder first", flag, err))
 		}
 	}
 	if j.state != "" {

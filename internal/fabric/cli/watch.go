@@ -23,17 +23,16 @@ func newWatch(e Env) *cobra.Command {
 	o := &watchOptions{}
 	c := &cobra.Command{
 		Use:   "watch",
-		Short: "judge the growth of this host's counters, again and again",
+		Short: "monitor this host's loss and pause counters",
 		Long: help(`
-Judge by how much counters of loss, discards, pauses and storms grow from sample to sample, until stopped or --count is
-reached. One line for each sample, findings below it; with --json one object for each line. The exit status is that of the
-worst sample.`),
+Sample the loss, discard, pause and storm counters and check their increase, until stopped or --count is reached. Each sample
+prints one line followed by its findings, or one JSON object per line with --json. The worst sample sets the exit status.`),
 		Args: noArguments,
 		RunE: func(c *cobra.Command, _ []string) error { return runWatch(c.Context(), e, o) },
 	}
 	o.flags(c)
 	parse.DurationVar(c.Flags(), &o.interval, "interval", 10*time.Second, "`time` between samples, at least 1s")
-	parse.IntVar(c.Flags(), &o.count, "count", 0, "`number` of samples to judge; 0: until stopped")
+	parse.IntVar(c.Flags(), &o.count, "count", 0, "`number` of samples; 0 runs until stopped")
 	return c
 }
 
@@ -84,7 +83,7 @@ func runWatch(ctx context.Context, e Env, o *watchOptions) error {
 func (o *watchOptions) longEnough(ports []fabric.PortSample) error {
 	for _, p := range ports {
 		if p.Lifespan > o.interval.Milliseconds() {
-			return usage(fmt.Errorf("--interval: read %s, and %s caches its counters for %d ms: expected at least that, or less in its hw_counters/lifespan", o.interval, p.Port, p.Lifespan))
+			return usage(fmt.Errorf("--interval: read %s, but %s caches its counters for %d ms: use at least that interval, or lower its hw_counters/lifespan", o.interval, p.Port, p.Lifespan))
 		}
 	}
 	return nil
