@@ -1,0 +1,28 @@
+package apps
+
+import "testing"
+
+func TestApplicationsWorkWithDefaultSettings(t *testing.T) {
+	cluster := startCluster(t)
+	for _, app := range []struct {
+		name string // also names the test's bucket
+		test func(*fixture)
+	}{
+		{"pyarrow", testPyArrow},
+		{"fsspec", testFsspec},
+		{"boto3-regions", testBoto3Regions},
+		{"boto3-presigned", testBoto3Presigned},
+		{"js-v2-presigned", func(f *fixture) { testJavaScriptPresigned(f, "v2") }},
+		{"js-v3-presigned", func(f *fixture) { testJavaScriptPresigned(f, "v3") }},
+		{"s3fs-fuse", testS3fsFuse},
+		{"s5cmd", testS5cmd},
+		{"restic", testRestic},
+		{"minio-mc", testMinioClient},
+		{"curl", testCurl},
+	} {
+		t.Run(app.name, func(t *testing.T) {
+			t.Parallel()
+			app.test(newFixture(t, cluster, app.name))
+		})
+	}
+}

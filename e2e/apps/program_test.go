@@ -1,0 +1,103 @@
+package apps
+
+import (
+	"bytes"
+	"context"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"syscall"
+	"testing"
+	"time"
+
+	"objstore/internal/patience"
+)
+
+// systemProgram returns the path of a program that scripts/test-tools installs.
+func (f *fixture) systemProgram(name string) string {
+	f.Helper()
+	path, err := exec.LookPath(name)
+	f.requireInstalled(err, "scripts/test-tools")
+	return path
+}
+
+// cachedTool returns the path of a file that scripts/test-apps-tools installs.
+func (f *fixture) cachedTool(name string) string {
+	f.Helper()
+	cache, err := os.UserCacheDir()
+	path := filepath.Join(cache, "objstore-e2e", "apps", name)
+	if err == nil {
+		_, err = os.Stat(path)
+	}
+	f.requireInstalled(err, "scripts/test-apps-tools")
+	return path
+}
+
+func (f *fixture) requireInstalled(err error, installer string) {
+	f.Helper()
+	if err == nil {
+		return
+	}
+	if os.Getenv("CI") == "true" {
+		f.Fatalf("%v; run %s", err, installer)
+	}
+	f.Skipf("%v; run %s", err, installer)
+}
+
+// script returns the absolute path of a file in testdata.
+func (f *fixture) script(name string) string {
+	path, err := filepath.Abs(filepath.Join("testdata", name))
+	f.check(err)
+	return path
+}
+
+// run runs a program in the fixture's directory, requires success and returns the standard output.
+func (f *fixture) run(program string, args ...string) []byte {
+	f.Helper()
+	ctx, cancel := context.WithTimeout(f.Context(), patience.Limit)
+	defer cancel()
+	var stderr bytes.Buffer
+	cmd := exec.CommandContext(ctx, program, args...)
+	cmd.Dir, cmd.Env, cmd.Stderr = f.dir, f.env, &stderr
+	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	out, err := cmd.Output()
+	if err != nil {
+		f.Fatalf("%q: %v\n%.2000s\n%s", cmd.Args, err, out, &stderr)
+	}
+	return out
+}
+
+// startDaemon starts cmd, polls ready until it succeeds, and stops the process when the test ends.
+func startDaemon(t *testing.T, cmd *exec.Cmd, ready func() error) {
+	t.Helper()
+	var output bytes.Buffer
+	cmd.Stdout, cmd.Stderr = &output, &output
+	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGTERM}
+	if err := cmd.Start(); err != nil {
+		t.Fatal(err)
+	}
+	var exitErr error
+	exited := make(chan struct{})
+	go func() {
+		exitErr = cmd.Wait()
+		close(exited)
+	}()
+	t.Cleanup(func() {
+		_ = cmd.Process.Signal(syscall.SIGTERM) // it may have exited already
+		defer time.AfterFunc(patience.Limit, func() { _ = cmd.Process.Kill() }).Stop()
+		<-exited
+		if t.Failed() {
+			t.Logf("output of %q:\n%s", cmd.Args, &output)
+		}
+	})
+	deadline := time.After(patience.Limit)
+	for err := ready(); err != nil; err = ready() {
+		select {
+		case <-exited:
+			t.Fatalf("%q exited before it was ready: %v", cmd.Args, exitErr)
+		case <-deadline:
+			t.Fatalf("%q is not ready after %s: %v", cmd.Args, patience.Limit, err)
+		case <-time.After(100 * time.Millisecond):
+		}
+	}
+}

@@ -1,0 +1,41 @@
+package apps
+
+import (
+	"net/http"
+	"strings"
+)
+
+// python runs a script from testdata. Its first two arguments are the endpoint and the bucket.
+func (f *fixture) python(script string, args ...string) []byte {
+	f.Helper()
+	return f.run(f.cachedTool("conda/bin/python"), append([]string{f.script(script), f.endpoint, f.bucket}, args...)...)
+}
+
+func testPyArrow(f *fixture) {
+	f.createBucket()
+	f.python("pyarrow_dataset.py")
+	f.requireTree(f.readObjects("dataset/"), f.readTree("downloaded"))
+}
+
+func testFsspec(f *fixture) {
+	files := sampleTree(6)
+	f.writeTree("source", files)
+	url := strings.TrimSpace(string(f.python("fsspec_files.py", escapedKey)))
+	f.requireTree(f.readTree("downloaded"), files)
+	files.rename("a b", "moved")
+	files["large"] = append(files["large"], "appended"...)
+	delete(files, "empty")
+	f.requireTree(f.readObjects("tree/"), files)
+	f.requireMultipart("tree/large")
+	body, _ := f.request(http.MethodGet, url, nil)
+	f.requireBytes("url()", body, files[escapedKey])
+}
+
+func testBoto3Regions(f *fixture) {
+	files := tree{"eu-west-1": randomBytes("multipart", 9<<20), "auto": randomBytes("single", 1000)}
+	f.writeTree("source", files)
+	f.python("boto3_regions.py")
+	f.requireTree(f.readTree("downloaded"), files)
+	f.requireTree(f.readObjects(""), files)
+	f.requireMultipart("eu-west-1")
+}
