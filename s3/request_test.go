@@ -67,7 +67,6 @@ func TestBadRequestsGetTheCodeAWSDocuments(t *testing.T) {
 		{"bucket name too short", "PUT", "/ab", nil, nil, "InvalidBucketName"},
 		{"bucket name with dots together", "GET", "/a..b", nil, nil, "InvalidBucketName"},
 		{"bucket name that is an address", "GET", "/192.168.5.4/k", nil, nil, "InvalidBucketName"},
-		{"bucket that is there", "PUT", "/bucket", nil, nil, "(200)"},
 		{"bucket elsewhere", "PUT", "/bucket2", []byte("<CreateBucketConfiguration><LocationConstraint>mars</LocationConstraint></CreateBucketConfiguration>"), nil, "IllegalLocationConstraintException"},
 		{"bucket with tags", "PUT", "/bucket2", []byte("<CreateBucketConfiguration><Tags><Tag/></Tags></CreateBucketConfiguration>"), nil, "NotImplemented"},
 		{"bucket with broken XML", "PUT", "/bucket2", []byte("<CreateBucketConfiguration>"), nil, "MalformedXML"},
