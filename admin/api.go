@@ -15,6 +15,7 @@ import (
 	"objstore/internal/config"
 	"objstore/internal/fabric"
 	"objstore/internal/oerr"
+	"objstore/internal/parse"
 )
 
 const (
@@ -144,7 +145,7 @@ func (a *api) object(ctx context.Context, r *http.Request) (any, error) {
 func (a *api) token(ctx context.Context, r *http.Request) (any, error) {
 	ttl := a.cfg.Settings.TokenTTL
 	if s := r.URL.Query().Get("ttl"); s != "" {
-		d, err := time.ParseDuration(s)
+		d, err := parse.Duration(s)
 		if err != nil || d < minTokenTTL || d > maxTokenTTL {
 			return nil, oerr.Errorf("admin.token", oerr.InvalidArgument, "ttl: read %q, expected a duration from %s to %s", s, minTokenTTL, maxTokenTTL)
 		}
@@ -170,7 +171,7 @@ func (a *api) speed(ctx context.Context, r *http.Request) (any, error) {
 		f.set(v)
 	}
 	var err error
-	if req.Duration, err = time.ParseDuration(q.Get("duration")); err != nil || req.Duration <= 0 || req.Duration > maxSpeedTime {
+	if req.Duration, err = parse.Duration(q.Get("duration")); err != nil || req.Duration <= 0 || req.Duration > maxSpeedTime {
 		p = append(p, oerr.Errorf(op, oerr.InvalidArgument, "duration: read %q, expected one of at most %s", q.Get("duration"), maxSpeedTime))
 	}
 	if len(p) > 0 {

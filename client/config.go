@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"objstore/internal/oerr"
+	"objstore/internal/parse"
 	"objstore/internal/sigv4"
 	"objstore/internal/verbs"
 	"objstore/s3/rdma"
@@ -35,7 +36,7 @@ var errSwitchedOff = errors.New("switched off")
 
 // Config says where the server is and which adapter to use.
 type Config struct {
-	Endpoint  string // http://HOST:PORT
+	Endpoint  string // [http[s]://]HOST:PORT
 	Region    string // "" is us-east-1
 	AccessKey string
 	SecretKey string
@@ -98,6 +99,9 @@ func New(cfg Config) (*Client, error) {
 	}
 	if level := orAuto(cfg.ServiceLevel); level > maxServiceLevel {
 		return nil, oerr.Errorf(op, oerr.InvalidArgument, "service level %d, expected 0 to %d", level, maxServiceLevel)
+	}
+	if endpoint, err := parse.Endpoint("9000")(cfg.Endpoint); err == nil { // otherwise it must be a URL as it stands
+		cfg.Endpoint = endpoint
 	}
 	base, err := url.Parse(cfg.Endpoint)
 	if err != nil || base.Host == "" || base.Scheme != "http" && base.Scheme != "https" || strings.Trim(base.Path, "/") != "" {

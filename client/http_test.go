@@ -28,7 +28,7 @@ func TestABodyOfUnsaidLengthIsReadToItsEndOrNotAtAll(t *testing.T) {
 				panic(http.ErrAbortHandler)
 			}
 		}))
-		cl, err := New(Config{Endpoint: s.URL, AccessKey: "a", SecretKey: "b", HTTPOnly: true})
+		cl, err := New(Config{Endpoint: s.Listener.Addr().String(), AccessKey: "a", SecretKey: "b", HTTPOnly: true})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -56,7 +56,7 @@ func TestTheChecksumIsCRC64NVME(t *testing.T) {
 }
 
 func TestConfigIsChecked(t *testing.T) {
-	for _, cfg := range []Config{{}, {Endpoint: "localhost:9000", AccessKey: "a", SecretKey: "b"}, {Endpoint: "http://h:1/path", AccessKey: "a", SecretKey: "b"}, {Endpoint: "http://h:1"}} {
+	for _, cfg := range []Config{{}, {Endpoint: "ftp://localhost:9000", AccessKey: "a", SecretKey: "b"}, {Endpoint: "http://h:1/path", AccessKey: "a", SecretKey: "b"}, {Endpoint: "http://h:1"}} {
 		if c, err := New(cfg); err == nil {
 			t.Errorf("%+v was taken: %+v", cfg, c)
 		}

@@ -62,7 +62,7 @@ func (c *Client) Abort(ctx context.Context, bucket, key, upload string) error {
 	return c.plain(ctx, "client.Abort", call{method: http.MethodDelete, bucket: bucket, key: key, query: "uploadId=" + sigv4.EscapeQuery(upload)}, nil)
 }
 
-// CreateBucket makes a bucket.
+// CreateBucket makes a bucket. In us-east-1 it also succeeds if the caller owns the bucket already.
 func (c *Client) CreateBucket(ctx context.Context, bucket string) error {
 	return c.plain(ctx, "client.CreateBucket", call{method: http.MethodPut, bucket: bucket}, nil)
 }
