@@ -300,7 +300,7 @@ func (g *Grant) matches(canonical []byte, signature string) bool {
 // IsAuthParam reports whether a query parameter belongs to the presigned credential, so that no handler sees it.
 func IsAuthParam(name string) bool {
 	if !strings.HasPrefix(name, "X-Amz-") {
-		return slices.Contains(v2Params[:], name)
+		return false
 	}
 	switch name {
 	case "X-Amz-Security-Token", "X-Amz-Content-Sha256":
