@@ -283,7 +283,7 @@ func TestFullDrivesRefuseWritesAndServeReads(t *testing.T) {
 			}
 		})
 	}
-	c := startCluster(t, options{dir: dir, env: []string{"OBJ_GARBAGE_GRACE=1s"}})
+	c := startCluster(t, options{dir: dir, env: []string{"OBJ_GARBAGE_GRACE=1s", "OBJ_DRIVE_BALLAST_BYTES=auto", "OBJ_DRIVE_SEGMENT_BYTES=auto"}})
 	s, cl := seed(t), c.sdk(c.node("n1"), 1)
 	createBucket(t, cl, "full")
 	want := map[string]digest{}

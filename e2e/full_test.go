@@ -25,7 +25,7 @@ func TestSmallObjectsFillADriveAndNothingBreaks(t *testing.T) {
 		missing(t, "a mounted tmpfs ("+err.Error()+")", "run the test as root with CAP_SYS_ADMIN")
 	}
 	t.Cleanup(func() { syscall.Unmount(drive, syscall.MNT_DETACH) }) // after the cluster, whose cleanup is newer
-	c := startCluster(t, options{dir: dir, args: []string{"--nodes", "1", "--drives", "1"}, env: []string{"OBJ_GARBAGE_GRACE=1s"}})
+	c := startCluster(t, options{dir: dir, args: []string{"--nodes", "1", "--drives", "1"}, env: []string{"OBJ_GARBAGE_GRACE=1s", "OBJ_DRIVE_BALLAST_BYTES=auto", "OBJ_DRIVE_SEGMENT_BYTES=auto"}})
 	rc := newRawClient(c, 30*time.Second)
 	defer rc.close()
 	url := c.Nodes[0].S3

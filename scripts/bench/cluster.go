@@ -52,7 +52,8 @@ func measureCluster(ctx context.Context, o *options, tls string, cells []*cell, 
 func start(ctx context.Context, o *options, dir, tls string) (*devcluster.State, func() error, error) {
 	cmd := exec.Command(o.binary, "dev", "--dir", dir, "--nodes", strconv.Itoa(benchNodes), "--base-port", strconv.Itoa(o.basePort))
 	// Deleted shards are removed soon, because put runs write more than the drive holds.
-	cmd.Env = append(os.Environ(), "OBJ_SHARD_TLS="+tls, "OBJ_GARBAGE_GRACE=5s")
+	cmd.Env = append([]string{"OBJ_DRIVE_SEGMENT_BYTES=auto"}, os.Environ()...) // measure a server's segments, not dev's small ones
+	cmd.Env = append(cmd.Env, "OBJ_SHARD_TLS="+tls, "OBJ_GARBAGE_GRACE=5s")
 	cmd.Stderr = os.Stderr
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGTERM, Setpgid: true}
 	if err := cmd.Start(); err != nil {

@@ -13,6 +13,7 @@ func TestDevSizesIgnoreTheMachineButNotTheUser(t *testing.T) {
 		"":                          96,
 		"OBJ_PUT_BUFFER_BYTES=1GiB": 1024,
 		"OBJ_PUT_BUFFER_BYTES=auto": 768,
+		"OBJ_RDMA_INTERNODE=TRUE":   48,
 		"OBJ_RDMA_INTERNODE=on":     48,
 		"OBJ_RDMA_INTERNODE=on OBJ_RDMA_POOL_BYTES=562MiB": 192,
 	} {

@@ -152,6 +152,13 @@ func (c *Cluster) launch(ch *child, flags []string) error {
 	if err := ch.checkPorts(); err != nil {
 		return err
 	}
+	if !isSet(c.cfg.Env, "OBJ_DRIVE_BALLAST_BYTES") && !isSet(c.cfg.Env, "OBJ_DRIVE_SEGMENT_BYTES") {
+		for _, dir := range ch.dirs {
+			if err := shrinkDrive(dir); err != nil {
+				fmt.Fprintf(c.cfg.Out, "warning: cannot free the unused space in %s: %v\n", dir, err)
+			}
+		}
+	}
 	env := make([]string, 0, len(c.cfg.Env)+2)
 	for _, kv := range c.cfg.Env {
 		if !strings.HasPrefix(kv, "OBJ_ROOT_ACCESS_KEY=") && !strings.HasPrefix(kv, "OBJ_ROOT_SECRET_KEY=") {
