@@ -123,7 +123,7 @@ func (c *Client) call(ctx context.Context, method, path, query string, out any) 
 func (c *Client) one(ctx context.Context, endpoint, method, path, query string, out any) error {
 	ctx, cancel := context.WithTimeout(ctx, clientTimeout)
 	defer cancel()
-	target := strings.TrimRight(endpoint, "/") + path
+	target := endpoint + path
 	if query != "" {
 		target += "?" + query
 	}
@@ -136,6 +136,9 @@ func (c *Client) one(ctx context.Context, endpoint, method, path, query string, 
 	r.Header.Set("X-Amz-Content-Sha256", sigv4.EmptyPayload)
 	r.Header.Set("Authorization", auth)
 	resp, err := c.http.Do(r)
+	if errors.Is(err, http.ErrSchemeMismatch) {
+		err = fmt.Errorf("%w; this port has no TLS, so use http://%s", err, r.URL.Host)
+	}
 	if err != nil {
 		return oerr.E("admin.client", oerr.Unavailable, err)
 	}
@@ -159,8 +162,11 @@ func (c *Client) one(ctx context.Context, endpoint, method, path, query string, 
 // answerError makes an error of the kind that the server named; something that is no objstore gives Internal.
 func answerError(endpoint string, status int, body []byte) error {
 	var e Error
+	if bytes.HasPrefix(body, []byte("Client sent an HTTP request to an HTTPS server")) { // net/http's reply
+		return oerr.Errorf("admin.client", oerr.InvalidArgument, "%s requires TLS; start the endpoint with https://", endpoint)
+	}
 	if bytes.Contains(body, []byte("<Error><Code>")) {
-		return oerr.Errorf("admin.client", oerr.InvalidArgument, "%s answers as an S3 port, expected an admin port (9001 unless --admin says otherwise)", endpoint)
+		return oerr.Errorf("admin.client", oerr.InvalidArgument, "%s answers as an S3 port; use the admin port (9001 unless the server has --admin)", endpoint)
 	}
 	if json.Unmarshal(body, &e) != nil || e.Kind == "" {
 		return oerr.Errorf("admin.client", oerr.Internal, "%s: status %d: %.200q", endpoint, status, body)

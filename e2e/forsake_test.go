@@ -104,7 +104,7 @@ func TestEitherOfTwoNodesMayBeLost(t *testing.T) {
 				}
 				return os.WriteFile(token, out, 0o600)
 			})
-			c.serve(t, lost, lost.Data, "--join", left.Internode, "--token-file", token)
+			c.serve(t, lost, lost.Data, "--join", "http://"+left.Internode+"/", "--token-file", token)
 			c.waitVoters(t, 2, dir)
 			c.waitRefilled(t, lost.Data[0], dir)
 			s.put("after")

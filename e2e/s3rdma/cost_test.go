@@ -19,6 +19,7 @@ import (
 	"objstore/client"
 	"objstore/client/bench"
 	"objstore/internal/config"
+	"objstore/internal/parse"
 	"objstore/internal/sigv4"
 	"objstore/internal/verbs/double"
 )
@@ -89,13 +90,13 @@ func TestWhatServingCosts(t *testing.T) {
 	k := &coster{cluster: c, cells: map[costCell][]costSample{}, failed: map[costCell]int{}}
 	c.bucket(c.client(0, nil), "bucket")
 	k.idle = k.idleRate()
-	volume, err := config.ParseSize(*costVolume)
+	volume, err := parse.Size(*costVolume)
 	if err != nil {
 		t.Fatal(err)
 	}
 	var sizes []int64
 	for s := range strings.SplitSeq(*costSizes, ",") {
-		n, err := config.ParseSize(s)
+		n, err := parse.Size(s)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -1,8 +1,13 @@
 package config
 
 import (
+	"errors"
+	"math"
+	"slices"
 	"strconv"
 	"strings"
+
+	"objstore/internal/parse"
 )
 
 const (
@@ -24,50 +29,73 @@ func within(v string, lo, hi int, set string) bool {
 
 const lowerDigits = "abcdefghijklmnopqrstuvwxyz0123456789"
 
-// checkDevices looks at the form only: which devices there are is seen at start.
-func checkDevices(v string) error {
-	if !within(v, 1, maxDevices, lowerDigits+strings.ToUpper(lowerDigits)+"-_.:@,") {
-		return expected(v, "device[:port][@address], several separated by commas")
+// readDevices looks at the form only: which devices there are is seen at start.
+func readDevices(v string) (string, error) {
+	list, err := parse.Joined(parse.Name)(strings.Trim(v, ","))
+	if err != nil || !within(list, 0, maxDevices, lowerDigits+strings.ToUpper(lowerDigits)+"-_.:@,") {
+		return "", expected(v, "a comma-separated list of device[:port][@address]")
 	}
-	return nil
+	return list, nil
 }
 
-func checkClass(v string) error {
-	if n, err := strconv.ParseUint(v, 10, 8); v != "auto" && (err != nil || n > 255) {
-		return expected(v, "auto or a number from 0 to 255")
+// readList checks a list with read and returns it without spaces and empty items.
+func readList[T any](read parse.Func[[]T]) parse.Func[string] {
+	return func(v string) (string, error) {
+		if _, err := read(v); err != nil {
+			return "", err
+		}
+		return parse.Joined(parse.Name)(v)
 	}
-	return nil
 }
 
-func checkRegion(v string) error {
-	if !within(v, 0, maxRegion, lowerDigits+"-") {
-		return expected(v, "1 to 64 lower-case letters, digits and hyphens")
+func readClass(v string) (string, error) {
+	n, err := parse.OrAuto(Auto, parse.IntIn(0, math.MaxUint8))(v)
+	if n == Auto {
+		return "auto", err
 	}
-	return nil
+	return strconv.Itoa(n), err
 }
 
-func checkDomain(v string) error {
-	if !within(v, 1, maxDomain, lowerDigits+"-.") || strings.Contains(v, "..") || v[0] == '.' || v[len(v)-1] == '.' {
-		return expected(v, "a domain name in lower case, such as s3.example.net")
+func readRegion(v string) (string, error) {
+	region := strings.ToLower(v)
+	if !within(region, 1, maxRegion, lowerDigits+"-") {
+		return "", expected(v, "1 to 64 letters, digits and hyphens, such as us-east-1")
 	}
-	return nil
+	return region, nil
 }
 
-// checkAccessKey keeps out what SigV4's credential scope cannot carry: "/" separates its fields.
-func checkAccessKey(v string) error {
+// readDomain also takes the URL that clients use: its scheme and port play no part in finding the bucket.
+func readDomain(v string) (string, error) {
+	domain := strings.ToLower(v)
+	if strings.ContainsAny(domain, ":/") {
+		a, err := parse.Address(domain)
+		if err != nil {
+			return "", err
+		}
+		domain = a.Host
+	}
+	domain = strings.TrimSuffix(domain, ".")
+	if !within(domain, 1, maxDomain, lowerDigits+"-.") || slices.Contains(strings.Split(domain, "."), "") {
+		return "", expected(v, "a domain name, such as s3.example.net")
+	}
+	return domain, nil
+}
+
+// readAccessKey keeps out what SigV4's credential scope cannot carry: "/" separates its fields. The error omits the value,
+// which may be the secret key given by mistake.
+func readAccessKey(v string) (string, error) {
 	if !within(v, minAccessKey, maxAccessKey, lowerDigits+strings.ToUpper(lowerDigits)+"-_.") {
-		return expected(v, "3 to 128 letters, digits, hyphens, dots and underscores")
+		return "", errors.New("invalid access key: use 3 to 128 letters, digits, hyphens, dots and underscores")
 	}
-	return nil
+	return v, nil
 }
 
-func checkSecretKey(v string) error {
-	ok := len(v) >= minSecretKey && len(v) <= maxSecretKey
-	for i := range len(v) {
-		ok = ok && v[i] > ' ' && v[i] < 0x7f
+func readSecretKey(v string) (string, error) {
+	if _, err := parse.Secret(v); err != nil || v == "" {
+		return "", err
 	}
-	if !ok {
-		return expected("a secret", "8 to 128 printable characters without blanks")
+	if len(v) < minSecretKey || len(v) > maxSecretKey || strings.ContainsFunc(v, func(r rune) bool { return r <= ' ' || r > '~' }) {
+		return "", errors.New("invalid secret: use 8 to 128 printable ASCII characters without spaces")
 	}
-	return nil
+	return v, nil
 }

@@ -17,7 +17,7 @@ func TestAnEmptyEnvironmentGivesTheDefaults(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if !s.ShardTLS || s.PutBufferBytes != 192<<20 || s.S3Region != "us-east-1" || s.VerifyInterval != 24*time.Hour {
+	if !s.ShardTLS || s.PutBufferBytes != 192<<20 || s.S3Region != "" || s.Region() != "us-east-1" || s.VerifyInterval != 24*time.Hour {
 		t.Errorf("defaults: %+v", *s)
 	}
 }
@@ -57,25 +57,24 @@ func TestProblemsAreNamed(t *testing.T) {
 		{"OBJ_SHARD_TSL=off", []string{"OBJ_SHARD_TSL", "no such setting", "OBJ_SHARD_TLS?"}},
 		{"OBJ_COMPLETELY_DIFFERENT=1", []string{"OBJ_COMPLETELY_DIFFERENT", "objstore config"}},
 		{"OBJ_=1", []string{"OBJ_:", "no such setting"}},
-		{"OBJ_SHARD_TLS=yes", []string{"OBJ_SHARD_TLS", `"yes"`, "on or off"}},
+		{"OBJ_SHARD_TLS=maybe", []string{"OBJ_SHARD_TLS", `"maybe"`, "on or off"}},
 		{"OBJ_SHARD_TLS=", []string{"OBJ_SHARD_TLS", `""`, "on or off"}},
 		{"OBJ_LOG_FORMAT=xml", []string{`"xml"`, "text, json"}},
-		{"OBJ_LOG_LEVEL=trace", []string{`"trace"`, "debug, info, warn or error"}},
+		{"OBJ_LOG_LEVEL=trace", []string{`"trace"`, "debug, info, warn, error"}},
 		{"OBJ_PUT_BUFFER_BYTES=1KiB", []string{`"1KiB"`, "16MiB to 64GiB"}},
-		{"OBJ_PUT_BUFFER_BYTES=200M", []string{`"200M"`, "such as 64MiB"}},
-		{"OBJ_MAX_REQUESTS=0", []string{`"0"`, "from 1 to 100000"}},
+		{"OBJ_PUT_BUFFER_BYTES=200X", []string{`"200X"`, "unknown unit"}},
+		{"OBJ_MAX_REQUESTS=0", []string{`"0"`, "use 1 to 100000"}},
 		{"OBJ_MAX_REQUESTS=ten", []string{`"ten"`}},
-		{"OBJ_VERIFY_INTERVAL=1 day", []string{`"1 day"`, "such as 30s"}},
-		{"OBJ_VERIFY_INTERVAL=-1h", []string{`"-1h"`, "from 0s"}},
+		{"OBJ_VERIFY_INTERVAL=1", []string{`"1"`, "no unit"}},
+		{"OBJ_VERIFY_INTERVAL=-1h", []string{`"-1h"`, "use 0s"}},
 		{"OBJ_INLINE_BYTES=16KiB", []string{`"16KiB"`, "0 to 8KiB"}},
-		{"OBJ_PUT_GRACE=0s", []string{`"0s"`, "from 1ms"}},
-		{"OBJ_DRIVE_STUCK_TIMEOUT=1s", []string{`"1s"`, "from 5s"}},
-		{"OBJ_DRIVE_SEGMENT_BYTES=2MiB", []string{`"2MiB"`, "auto or a multiple of 4KiB from 4MiB to 4GiB"}},
+		{"OBJ_PUT_GRACE=0s", []string{`"0s"`, "use 1ms"}},
+		{"OBJ_DRIVE_STUCK_TIMEOUT=1s", []string{`"1s"`, "use 5s"}},
+		{"OBJ_DRIVE_SEGMENT_BYTES=2MiB", []string{`"2MiB"`, "4MiB to 4GiB, or auto"}},
 		{"OBJ_DRIVE_SEGMENT_BYTES=4194305", []string{`"4194305"`, "a multiple of 4KiB"}},
-		{"OBJ_DRIVE_RESERVE_BYTES=none", []string{`"none"`, "auto or a size"}},
-		{"OBJ_S3_REGION=", []string{`""`, "us-east-1"}},
+		{"OBJ_DRIVE_RESERVE_BYTES=none", []string{`"none"`, "or auto"}},
 		{"OBJ_S3_REGION=Us East", []string{`"Us East"`}},
-		{"OBJ_ROOT_ACCESS_KEY=a/b/c", []string{`"a/b/c"`}},
+		{"OBJ_ROOT_ACCESS_KEY=a/b/c", []string{"invalid access key"}},
 		{"OBJ_ROOT_ACCESS_KEY=abcdef", []string{"OBJ_ROOT_SECRET_KEY", "both or none"}},
 		{"OBJ_RDMA_PLAINTEXT=never", []string{`"never"`, "warn, refuse"}},
 		{"OBJ_RDMA_TRAFFIC_CLASS=256", []string{`"256"`, "0 to 255"}},
@@ -145,37 +144,6 @@ func TestEverySettingIsDocumented(t *testing.T) {
 	}
 }
 
-func TestSizes(t *testing.T) {
-	for in, want := range map[string]int64{"0": 0, "1": 1, "10B": 10, "4KiB": 4096, "64MiB": 64 << 20, "3GiB": 3 << 30, "2TiB": 2 << 40} {
-		if got, err := ParseSize(in); err != nil || got != want {
-			t.Errorf("ParseSize(%q) = %d, %v; want %d", in, got, err, want)
-		}
-	}
-	for _, in := range []string{"", "B", "KiB", "-1", "+1", "1.5MiB", "64M", "64MB", "64 MiB", "9223372036854775808", "8388608TiB", "0x10"} {
-		if got, err := ParseSize(in); err == nil {
-			t.Errorf("ParseSize(%q) = %d, expected an error", in, got)
-		}
-	}
-}
-
-func FuzzParseSize(f *testing.F) {
-	for _, s := range []string{"0", "64MiB", "1.5", "9223372036854775807", "8388607TiB", "KiB", "-4B"} {
-		f.Add(s)
-	}
-	f.Fuzz(func(t *testing.T, s string) {
-		n, err := ParseSize(s)
-		if err != nil {
-			return
-		}
-		if n < 0 {
-			t.Fatalf("ParseSize(%q) = %d", s, n)
-		}
-		if again, err := ParseSize(FormatSize(n)); err != nil || again != n {
-			t.Fatalf("%d is written %q and read %d, %v", n, FormatSize(n), again, err)
-		}
-	})
-}
-
 func TestASizeThatTheDriveDecidesIsShownAsAuto(t *testing.T) {
 	for _, v := range []string{"auto", "0", "7MiB"} {
 		s, err := Load([]string{"OBJ_DRIVE_BALLAST_BYTES=" + v})
@@ -186,9 +154,9 @@ func TestASizeThatTheDriveDecidesIsShownAsAuto(t *testing.T) {
 		if err := errors.Join(s.WriteTable(&table), s.WriteChanged(&line)); err != nil {
 			t.Fatal(err)
 		}
-		want, changed := "auto", "settings: all as by default (objstore config)\n"
+		want, changed := "auto", "settings: all at their defaults (objstore config)\n"
 		if v == "7MiB" {
-			want, changed = v+" *", "settings: OBJ_DRIVE_BALLAST_BYTES=7MiB, all others as by default (objstore config)\n"
+			want, changed = v+" *", "settings: OBJ_DRIVE_BALLAST_BYTES=7MiB, all others at their defaults (objstore config)\n"
 		}
 		if !regexp.MustCompile(`OBJ_DRIVE_BALLAST_BYTES +`+regexp.QuoteMeta(want)).MatchString(table.String()) || line.String() != changed {
 			t.Errorf("%s is shown as\n%s\n%s", v, table.String(), line.String())

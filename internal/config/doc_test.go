@@ -13,13 +13,17 @@ var update = flag.Bool("update", false, "rewrite the table in the docs")
 
 // TestTheTableInTheDocsIsCurrent compares docs/configuration.md with the table; -update rewrites it.
 func TestTheTableInTheDocsIsCurrent(t *testing.T) {
-	var table strings.Builder
-	table.WriteString("| setting | kind | default | accepted | what it does |\n|---|---|---|---|---|\n")
-	for _, r := range Default().Rows() {
-		bounds := strings.ReplaceAll(r.Bounds, "|", ", ")
-		fmt.Fprintf(&table, "| `%s` | %s | %s | %s | %s |\n", r.Name, r.Kind, dash(r.Default), dash(bounds), r.Help)
+	var page strings.Builder
+	heading := ""
+	for _, e := range table(Default()) {
+		if e.topic != heading {
+			heading = e.topic
+			fmt.Fprintf(&page, "\n### %s\n\n| setting | kind | default | accepted | description |\n|---|---|---|---|---|\n", heading)
+		}
+		bounds := strings.NewReplacer("|", ", ", "..", " to ").Replace(e.bounds)
+		fmt.Fprintf(&page, "| `%s` | %s | %s | %s | %s |\n", e.name, e.kind, dash(e.def), dash(bounds), e.help)
 	}
-	checkDocTable(t, "settings", table.String())
+	checkDocTable(t, "settings", page.String())
 }
 
 // checkDocTable compares the generated section of docs/configuration.md that has this name with table.

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
+
+	"objstore/internal/parse"
 )
 
 // Auto is the value of a numeric setting that the node reads from the host.
@@ -11,32 +13,13 @@ const Auto = -1
 
 // autoIntEntry is a number from 0 to hi whose default is Auto.
 func autoIntEntry(name string, p *int, hi int, help string) entry {
-	return entry{name: name, kind: "number", def: "auto", bounds: fmt.Sprintf("auto|0..%d", hi), help: help,
-		show: func() string {
-			if *p == Auto {
-				return "auto"
-			}
-			return strconv.Itoa(*p)
-		},
-		set: func(v string) error {
-			text := strings.TrimSpace(v)
-			if strings.EqualFold(text, "auto") {
-				*p = Auto
-				return nil
-			}
-			n, err := strconv.Atoi(text)
-			if err != nil || n < 0 || n > hi {
-				return expected(v, fmt.Sprintf("auto or a whole number from 0 to %d", hi))
-			}
-			*p = n
-			return nil
-		}}
+	return bindAuto(intEntry(name, p, 0, 0, hi, help), p, Auto, parse.IntIn(0, hi), strconv.Itoa)
 }
 
 // ParsePKey reads an InfiniBand partition key, with or without the membership bit; "auto" is 0. The key is hexadecimal.
 // Several decimal digits without 0x are refused: tools differ on whether 8001 means 0x8001.
 func ParsePKey(v string) (uint16, error) {
-	text := strings.ToLower(strings.TrimSpace(v))
+	text := strings.ToLower(parse.Trim(v))
 	if text == "auto" {
 		return 0, nil
 	}

@@ -24,9 +24,9 @@ func TestAutoNumbers(t *testing.T) {
 			t.Errorf("%q is not read as %d: %v", in, want, err)
 		}
 	}
-	for _, in := range []string{"", "-1", "16", "3.0", "three"} {
-		if _, err := Load([]string{"OBJ_RDMA_SERVICE_LEVEL=" + in}); err == nil || !strings.Contains(err.Error(), "from 0 to 15") {
-			t.Errorf("%q: got %v, want an error with the range", in, err)
+	for in, want := range map[string]string{"": "unset the variable", "-1": "0 to 15", "16": "0 to 15", "3.0": "whole number", "three": "whole number"} {
+		if _, err := Load([]string{"OBJ_RDMA_SERVICE_LEVEL=" + in}); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%q: got %v, want an error with %q", in, err, want)
 		}
 	}
 }

@@ -4,6 +4,8 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+
+	"objstore/internal/parse"
 )
 
 // Prefix starts the name of every setting.
@@ -33,11 +35,13 @@ func Load(environ []string) (*Settings, error) {
 		byName[e.name] = e
 	}
 	var problems []error
+	refused := map[string]bool{}
 	for _, kv := range environ {
 		name, value, _ := strings.Cut(kv, "=")
 		if name == "GOMEMLIMIT" {
 			s.goMemLimit = parseGoMemLimit(value)
 		}
+		name = parse.Trim(name) // an environment file can start with a byte order mark
 		if !strings.HasPrefix(name, Prefix) {
 			continue
 		}
@@ -47,28 +51,32 @@ func Load(environ []string) (*Settings, error) {
 			continue
 		}
 		if err := e.set(value); err != nil {
+			if parse.Trim(value) == "" {
+				err = fmt.Errorf("%w; unset the variable to get the default", err)
+			}
+			refused[name] = true
 			problems = append(problems, fmt.Errorf("%s: %w", name, err))
 		}
 	}
-	problems = append(problems, s.check()...)
+	problems = append(problems, s.check(refused)...)
 	if len(problems) > 0 {
 		return nil, errors.Join(problems...)
 	}
 	return s, nil
 }
 
-// check finds what no single row can see.
-func (s *Settings) check() []error {
+// check finds what no single row can see. A setting whose value was refused is not also reported as missing.
+func (s *Settings) check(refused map[string]bool) []error {
 	var problems []error
-	if (s.RootAccessKey == "") != (s.RootSecretKey == "") {
-		problems = append(problems, errors.New("OBJ_ROOT_ACCESS_KEY and OBJ_ROOT_SECRET_KEY: read one of them, expected both or none"))
+	if (s.RootAccessKey == "") != (s.RootSecretKey == "") && !refused["OBJ_ROOT_ACCESS_KEY"] && !refused["OBJ_ROOT_SECRET_KEY"] {
+		problems = append(problems, errors.New("OBJ_ROOT_ACCESS_KEY and OBJ_ROOT_SECRET_KEY: only one is set; set both or none"))
 	}
 	if s.RDMAInternode && s.ShardTLS && s.RDMAPlaintext == "refuse" {
-		problems = append(problems, errors.New("OBJ_RDMA_INTERNODE: read \"on\" with OBJ_SHARD_TLS=on and OBJ_RDMA_PLAINTEXT=refuse: "+
-			"RDMA carries shards in the clear; set OBJ_RDMA_PLAINTEXT=warn where the RDMA network is isolated, or OBJ_RDMA_INTERNODE=off"))
+		problems = append(problems, errors.New("OBJ_RDMA_INTERNODE: RDMA conflicts with OBJ_SHARD_TLS=on and OBJ_RDMA_PLAINTEXT=refuse: "+
+			"RDMA does not encrypt shards; set OBJ_RDMA_PLAINTEXT=warn if the RDMA network is isolated, or OBJ_RDMA_INTERNODE=off"))
 	}
-	if (s.S3RDMAPeer == "network") != (s.S3RDMANetworks != "") {
-		problems = append(problems, errors.New("OBJ_S3_RDMA_PEER and OBJ_S3_RDMA_NETWORKS: expected network and a list of networks together, or neither"))
+	if (s.S3RDMAPeer == "network") != (s.S3RDMANetworks != "") && !refused["OBJ_S3_RDMA_PEER"] && !refused["OBJ_S3_RDMA_NETWORKS"] {
+		problems = append(problems, errors.New("OBJ_S3_RDMA_PEER and OBJ_S3_RDMA_NETWORKS: set OBJ_S3_RDMA_PEER=network together with a list of networks, or set neither"))
 	}
 	return problems
 }

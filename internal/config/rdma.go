@@ -1,9 +1,12 @@
 package config
 
 import (
+	"fmt"
 	"net/netip"
 	"strconv"
 	"strings"
+
+	"objstore/internal/parse"
 )
 
 const (
@@ -21,12 +24,13 @@ type RDMAPort struct {
 
 // ParseRDMAPorts reads DEVICE[:PORT][@ADDRESS],…; "" is none.
 func ParseRDMAPorts(v string) ([]RDMAPort, error) {
-	if v == "" {
-		return nil, nil
+	items, err := parse.List(parse.Name)(v)
+	if err != nil {
+		return nil, err
 	}
-	const want = "DEVICE[:PORT][@ADDRESS],… such as mlx5_0:1@10.0.0.1"
+	const want = "a comma-separated list of DEVICE[:PORT][@ADDRESS], such as mlx5_0:1@10.0.0.1"
 	var out []RDMAPort
-	for item := range strings.SplitSeq(v, ",") {
+	for _, item := range items {
 		name, addr, hasAddr := strings.Cut(item, "@")
 		device, port, hasPort := strings.Cut(name, ":")
 		p := RDMAPort{Device: device}
@@ -54,21 +58,22 @@ func ParseRDMAPorts(v string) ([]RDMAPort, error) {
 	return out, nil
 }
 
-func checkRDMAPorts(v string) error {
-	_, err := ParseRDMAPorts(v)
-	return err
-}
-
 // ParseNetworks reads CIDR,…; "" is none. A network that holds everything is refused: it would be no rule.
 func ParseNetworks(v string) ([]netip.Prefix, error) {
-	if v == "" {
-		return nil, nil
+	items, err := parse.List(parse.Name)(v)
+	if err != nil {
+		return nil, err
 	}
 	var out []netip.Prefix
-	for item := range strings.SplitSeq(v, ",") {
+	for _, item := range items {
 		p, err := netip.ParsePrefix(item)
-		if err != nil || p.Bits() == 0 || p != p.Masked() || p.Addr().Is4In6() {
-			return nil, expected(v, "networks such as 10.1.0.0/16,fd00:1::/64 with no bits set behind the prefix")
+		switch {
+		case err != nil || p.Addr().Is4In6():
+			return nil, expected(item, "an IPv4 or IPv6 network with its prefix length, such as 10.1.0.0/16 or fd00:1::/64")
+		case p.Bits() == 0:
+			return nil, fmt.Errorf("%q allows every address: list only the clients' networks", item)
+		case p != p.Masked():
+			return nil, fmt.Errorf("%q has host bits set: use %s for the network or %s/%d for the host", item, p.Masked(), p.Addr(), p.Addr().BitLen())
 		}
 		if out = append(out, p); len(out) > maxNetworks {
 			return nil, expected(v, "at most 64 networks")
@@ -77,21 +82,16 @@ func ParseNetworks(v string) ([]netip.Prefix, error) {
 	return out, nil
 }
 
-func checkNetworks(v string) error {
-	_, err := ParseNetworks(v)
-	return err
-}
-
 // ParseDCKey reads a DC access key: 64 bits, in hexadecimal with 0x or in decimal, not zero.
 func ParseDCKey(v string) (uint64, error) {
-	n, err := strconv.ParseUint(v, 0, 64)
+	n, err := strconv.ParseUint(parse.Trim(v), 0, 64)
 	if err != nil || n == 0 {
-		return 0, expected(v, "a number of 64 bits that is not zero, such as 0xffeeddcc")
+		return 0, expected(v, "a nonzero 64-bit number, such as 0xffeeddcc")
 	}
 	return n, nil
 }
 
-func checkDCKey(v string) error {
-	_, err := ParseDCKey(v)
-	return err
+func readDCKey(v string) (string, error) {
+	key, err := ParseDCKey(v)
+	return fmt.Sprintf("%#x", key), err
 }

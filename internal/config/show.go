@@ -6,6 +6,8 @@ import (
 	"io"
 	"strings"
 	"text/tabwriter"
+
+	"objstore/internal/parse"
 )
 
 // Row is one setting as it is shown.
@@ -66,9 +68,9 @@ func (s *Settings) WriteChanged(w io.Writer) error {
 			changed = append(changed, r.Name+"="+r.Value)
 		}
 	}
-	line := "settings: " + strings.Join(changed, " ") + ", all others as by default (objstore config)"
+	line := "settings: " + strings.Join(changed, " ") + ", all others at their defaults (objstore config)"
 	if len(changed) == 0 {
-		line = "settings: all as by default (objstore config)"
+		line = "settings: all at their defaults (objstore config)"
 	}
 	if len(derived) > 0 {
 		line += fmt.Sprintf("\nderived from %s: %s", s.machine, strings.Join(derived, " "))
@@ -83,6 +85,9 @@ func (s *Settings) WriteJSON(w io.Writer) error {
 	enc.SetIndent("", "  ")
 	return enc.Encode(s.Rows())
 }
+
+// FormatSize writes a number of bytes as settings are shown.
+func FormatSize(n int64) string { return parse.FormatSize(n) }
 
 func dash(s string) string {
 	if s == "" {

@@ -2,7 +2,8 @@ package config
 
 import (
 	"fmt"
-	"strings"
+
+	"objstore/internal/parse"
 )
 
 // sizing records which settings are derived, and from what.
@@ -27,7 +28,7 @@ func (z *sizing) derivable(auto *bool, e entry) entry {
 		return fixed.show()
 	}
 	e.set = func(v string) error {
-		if *auto = strings.EqualFold(strings.TrimSpace(v), "auto"); *auto {
+		if *auto = parse.IsAuto(v); *auto {
 			v = fixed.def
 		}
 		if err := fixed.set(v); err != nil {
@@ -43,7 +44,7 @@ func parseGoMemLimit(v string) int64 {
 	if v == "" {
 		return 0
 	}
-	n, err := ParseSize(v)
+	n, err := parse.Size(v)
 	if err != nil {
 		return Unlimited
 	}

@@ -20,12 +20,12 @@ import (
 	"math/big"
 	"net"
 	"os"
-	"strings"
 	"sync"
 	"time"
 
 	"objstore/internal/newcomers"
 	"objstore/internal/oerr"
+	"objstore/internal/parse"
 )
 
 const (
@@ -78,11 +78,11 @@ func ReadKey(path string) ([]byte, error) {
 	if st.Mode().Perm()&0o077 != 0 {
 		return nil, oerr.Errorf(op, oerr.InvalidArgument, "%s has mode %04o, expected 0600: chmod 600 %s", path, st.Mode().Perm(), path)
 	}
-	text, err := io.ReadAll(io.LimitReader(f, maxKeyFile))
+	text, err := parse.Text(io.LimitReader(f, maxKeyFile))
 	if err != nil {
-		return nil, oerr.E(op, oerr.Unavailable, err)
+		return nil, oerr.Errorf(op, oerr.InvalidArgument, "%s: %w", path, err)
 	}
-	key, err := hex.DecodeString(strings.TrimSpace(string(text)))
+	key, err := hex.DecodeString(parse.Trim(string(text)))
 	if err != nil || len(key) != keyBytes {
 		return nil, oerr.Errorf(op, oerr.InvalidArgument, "%s does not hold a key of %d bytes in hexadecimal: pfc-check agent --new-key makes one", path, keyBytes)
 	}

@@ -3,6 +3,7 @@ package parse
 import (
 	"bytes"
 	"cmp"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -60,6 +61,34 @@ func TextFile(name string) ([]byte, error) {
 		err = fmt.Errorf("%s: %w", name, err)
 	}
 	return text, err
+}
+
+// JSONFile decodes the first JSON value in the named text file into v. Its errors name the file and never quote its content.
+func JSONFile[T any](name string, v *T) error {
+	text, err := TextFile(name)
+	if err != nil {
+		return err
+	}
+	err = json.NewDecoder(bytes.NewReader(text)).Decode(v)
+	if syntax, ok := errors.AsType[*json.SyntaxError](err); ok {
+		line := 1 + bytes.Count(text[:min(max(int(syntax.Offset)-1, 0), len(text))], []byte("\n"))
+		return fmt.Errorf("%s: invalid JSON on line %d; check for comments, stray commas, curly quotes and non-breaking spaces", name, line)
+	}
+	if wrong, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
+		if wrong.Field == "" {
+			return fmt.Errorf("%s: the file must contain a JSON object", name)
+		}
+		return fmt.Errorf("%s: %s must be of type %s", name, wrong.Field, wrong.Type.Kind())
+	}
+	switch {
+	case errors.Is(err, io.EOF):
+		return fmt.Errorf("%s: the file is empty", name)
+	case errors.Is(err, io.ErrUnexpectedEOF):
+		return fmt.Errorf("%s: the JSON is incomplete; the file may be truncated", name)
+	case err != nil:
+		return fmt.Errorf("%s: %w", name, err)
+	}
+	return nil
 }
 
 // Text reads at most 4 MiB of UTF-8 or UTF-16 and returns UTF-8 with LF line endings and no byte order marks.

@@ -10,6 +10,8 @@ import (
 	"path/filepath"
 
 	"golang.org/x/sys/unix"
+
+	"objstore/internal/parse"
 )
 
 // layout is layout.json: what the folder was made with.
@@ -24,7 +26,7 @@ type layout struct {
 // there or is empty remembers nothing.
 func Remember(dir string, c *Config) error {
 	var l layout
-	if err := readJSON(filepath.Join(dir, layoutFile), &l); errors.Is(err, fs.ErrNotExist) {
+	if err := parse.JSONFile(filepath.Join(dir, layoutFile), &l); errors.Is(err, fs.ErrNotExist) {
 		return nil
 	} else if err != nil {
 		return err

@@ -7,6 +7,8 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+
+	"objstore/internal/parse"
 )
 
 // State is dev.json: what a running dev cluster is and how to reach it. It exists only while every node was ready.
@@ -41,13 +43,12 @@ const (
 	lockFile       = "lock"
 	socketFile     = "dev.sock"
 	identityFile   = "objstore.json" // on each drive; written by the server
-	maxStateFile   = 1 << 20         // bytes
 )
 
 // ReadState reads the dev.json of a running dev cluster in dir.
 func ReadState(dir string) (*State, error) {
 	s := new(State)
-	err := readJSON(filepath.Join(dir, stateFile), s)
+	err := parse.JSONFile(filepath.Join(dir, stateFile), s)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("no dev cluster is running in %s: %w", dir, err)
 	}
@@ -66,18 +67,27 @@ type Endpoints struct {
 // ReadEndpoints reads dir/endpoints.json.
 func ReadEndpoints(dir string) (*Endpoints, error) {
 	e := new(Endpoints)
-	return e, readJSON(filepath.Join(dir, "endpoints.json"), e)
+	return e, parse.JSONFile(filepath.Join(dir, "endpoints.json"), e)
 }
 
 // ReadCredentials reads dir/credentials.json.
 func ReadCredentials(dir string) (*Credentials, error) {
 	c := new(Credentials)
 	path := filepath.Join(dir, credentialFile)
-	err := readJSON(path, c)
-	if err == nil && (c.AccessKey == "" || c.SecretKey == "") {
-		err = fmt.Errorf("%s: read no access_key or secret_key, expected both", path)
+	if err := parse.JSONFile(path, c); err != nil {
+		return c, err
 	}
-	return c, err
+	c.AccessKey, c.Region = parse.Trim(c.AccessKey), parse.Trim(c.Region)
+	if c.AccessKey == "" {
+		return c, fmt.Errorf("%s: access_key is missing or empty", path)
+	}
+	if c.SecretKey == "" {
+		return c, fmt.Errorf("%s: secret_key is missing or empty", path)
+	}
+	if _, err := parse.Secret(c.SecretKey); err != nil {
+		return c, fmt.Errorf("%s: secret_key: %w", path, err)
+	}
+	return c, nil
 }
 
 // Where is how a running dev cluster, or the server of a data folder, is reached, and as whom.
@@ -100,9 +110,12 @@ func ReadWhere(dir string) (*Where, error) {
 	if !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
-	c, credErr := ReadCredentials(dir)
-	if credErr != nil {
-		return nil, fmt.Errorf("%w; nor can credentials be read: %w", err, credErr)
+	c, err := ReadCredentials(dir)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, fmt.Errorf("%s has no %s, and no dev cluster is running there; use a data folder of the cluster's first node: %w", dir, credentialFile, fs.ErrNotExist)
+	}
+	if err != nil {
+		return nil, err
 	}
 	w := &Where{Credentials: *c}
 	ep, err := ReadEndpoints(dir)
@@ -113,21 +126,6 @@ func ReadWhere(dir string) (*Where, error) {
 		w.S3, w.Admin = []string{ep.S3}, []string{ep.Admin}
 	}
 	return w, err
-}
-
-func readJSON(path string, v any) error {
-	f, err := os.Open(path)
-	if err != nil {
-		return err
-	}
-	defer f.Close()
-	if st, err := f.Stat(); err != nil || st.Size() > maxStateFile {
-		return fmt.Errorf("%s: read %d bytes, expected at most %d: %w", path, st.Size(), maxStateFile, err)
-	}
-	if err := json.NewDecoder(f).Decode(v); err != nil {
-		return fmt.Errorf("%s: %w", path, err)
-	}
-	return nil
 }
 
 // writeJSON replaces path in one step, readable by the owner only.

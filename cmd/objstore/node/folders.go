@@ -15,6 +15,7 @@ import (
 	"objstore/cluster/pki"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
+	"objstore/internal/parse"
 	"objstore/internal/wire"
 )
 
@@ -141,7 +142,7 @@ func openFolders(ctx context.Context, cfg *Config, self cluster.Node) (f *folder
 func (f *folders) spreadRoot() {
 	var root rootCredential
 	for _, from := range f.drives {
-		if readState(from.dir, credentialsFile, &root) != nil {
+		if parse.JSONFile(filepath.Join(from.dir, credentialsFile), &root) != nil {
 			continue
 		}
 		for _, to := range f.drives {
@@ -330,13 +331,9 @@ func (f *folders) format(cfg *Config) error {
 
 // join asks a member to let this node in, and keeps asking while no member can.
 func (f *folders) join(ctx context.Context, cfg *Config, self cluster.Node) error {
-	raw, err := os.ReadFile(cfg.TokenFile)
+	token, err := readToken(cfg.TokenFile)
 	if err != nil {
 		return fmt.Errorf("--token-file: %w", err)
-	}
-	token, err := pki.ParseToken(string(raw))
-	if err != nil {
-		return fmt.Errorf("--token-file %s: %w", cfg.TokenFile, err)
 	}
 	key, csr, err := pki.NewKey()
 	if err != nil {
