@@ -161,7 +161,7 @@ func (f *fakeEngine) snapshot() string {
 	for name, b := range f.buckets {
 		state[name] = fmt.Sprint(b.created, len(b.uploads))
 		for key, o := range b.objects {
-			state[name+"/"+key] = fmt.Sprint(o.v, o.body)
+			state[name+"/"+key] = fmt.Sprint(o.v, string(o.body))
 		}
 	}
 	return fmt.Sprint(state)

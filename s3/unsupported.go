@@ -24,7 +24,7 @@ var (
 		return op.method == http.MethodPut || op.method == http.MethodPost && op.level == onObject
 	}}
 	unconditionalWrites = scope{"writes that are not marked conditional", func(op *operation) bool { return op.writes() && !op.ifs }}
-	copyRequests        = only("CopyObject", "UploadPartCopy")
+	copyRequests        = scope{"copies", func(op *operation) bool { return op.header == "X-Amz-Copy-Source" }}
 )
 
 func only(names ...string) scope {
