@@ -164,7 +164,7 @@ func newDevNode(e env, op, short string, do func(ctx context.Context, dir, node 
 	c := &cobra.Command{
 		Use:   op + " NAME",
 		Short: short,
-		Long: help(short+`. NAME is a node (n1, n2, ...) of the dev cluster running in --dir.`,
+		Long: help(strings.ToUpper(short[:1])+short[1:]+`. NAME is a node (n1, n2, ...) of the dev cluster running in --dir.`,
 			"0  success", "1  no cluster is running there, the node does not exist or is already in that state, or the operation failed", "2  invalid flags or arguments"),
 		Args: oneArgument("a node's name, such as n2"),
 		RunE: func(c *cobra.Command, args []string) error {

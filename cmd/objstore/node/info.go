@@ -315,7 +315,7 @@ func (n *node) checkShard(ctx context.Context, ref *metadata.BlobRef, index int)
 	s.State = n.repair.Judge(ref, uint8(index), info, err).String()
 	switch {
 	case err != nil:
-		s.Detail = err.Error()
+		s.Detail = oerr.Message(err)
 	case info.Detail != "":
 		s.Detail = info.Detail
 	}

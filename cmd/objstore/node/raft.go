@@ -87,12 +87,12 @@ func (r *replicas) open(n *node) error {
 			Limits:  host.Limits{LogKeepEntries: uint64(s.MetaLogEntries), BlockCache: max(cache/4, 8<<20), EntryCache: max(cache/8, 4<<20)},
 		})
 		if err != nil {
-			return fmt.Errorf("drive %d at %s: %w", d.Drive, d.dir, err)
+			return fmt.Errorf("drive %d at %s: cannot open its metadata (if the drive is damaged, start without this folder): %w", d.Drive, d.dir, err)
 		}
 		all := append(slices.Clone(r.hosts()), h)
 		r.opened.Store(&all)
 		if err := zero.start(h); err != nil {
-			return fmt.Errorf("drive %d at %s: group 0 cannot be read: %w", d.Drive, d.dir, err)
+			return fmt.Errorf("drive %d at %s: group 0 cannot be read (if the drive is damaged, start without this folder): %w", d.Drive, d.dir, err)
 		}
 		r.apis = append(r.apis, h)
 		r.byID[d.Drive], r.dirs[d.Drive], r.inc[d.Drive], r.made[d.Drive] = h, d.dir, d.Incarnation, made
