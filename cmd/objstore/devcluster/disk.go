@@ -33,7 +33,7 @@ func shrinkDrive(dir string) error {
 	if err != nil {
 		return err
 	}
-	defer lock.Close()
+	defer func() { _ = lock.Close() }() // no data is written
 	segments, err := fs.Glob(os.DirFS(dir), "segments/*.seg") // sorted, oldest first
 	if err == nil && len(segments) > 0 {
 		err = freeTrailingZeros(filepath.Join(dir, segments[len(segments)-1]))
@@ -63,7 +63,7 @@ func freeTrailingZeros(path string) error {
 	if err != nil {
 		return err
 	}
-	defer f.Close()
+	defer func() { _ = f.Close() }() // no data is written
 	info, err := f.Stat()
 	if err != nil {
 		return err
