@@ -12,7 +12,7 @@ func (c *clientRDMA) ports() []admin.S3RDMAPort {
 	if c.fabric != nil {
 		for _, r := range c.fabric.Stats().Rails {
 			at[r.Name] = len(out)
-			out = append(out, admin.S3RDMAPort{Name: r.Name, Address: r.Address, MTUBytes: r.MTU, Firmware: r.Firmware, Up: r.Up, Reason: r.Why,
+			out = append(out, admin.S3RDMAPort{Name: r.Name, Address: r.Address, MTUBytes: r.MTU, Firmware: r.Firmware, Up: r.Up, Reason: portReason(r.Why),
 				Initiators: r.Initiators, Free: r.Free, DeviceFailures: r.DeviceFailures, Reopened: r.Reopened,
 				Unclosed: r.Unclosed, Link: linkInfo(r.Link, selfTestInfo("dc", r.SelfTest))})
 		}
@@ -30,7 +30,7 @@ func (c *clientRDMA) ports() []admin.S3RDMAPort {
 				out[i].Unclosed += r.Unclosed
 				continue
 			}
-			out = append(out, admin.S3RDMAPort{Name: r.Name, Address: r.Address, MTUBytes: r.MTU, Firmware: r.Firmware, Up: r.Up, Reason: r.Why,
+			out = append(out, admin.S3RDMAPort{Name: r.Name, Address: r.Address, MTUBytes: r.MTU, Firmware: r.Firmware, Up: r.Up, Reason: portReason(r.Why),
 				Soft: r.Soft, Connections: r.Connections,
 				DeviceFailures: r.DeviceFailures, Reopened: r.Reopened, Unclosed: r.Unclosed, Link: linkInfo(r.Link, selfTestInfo("rc", r.SelfTest))})
 		}
