@@ -152,7 +152,7 @@ func (c *Cluster) kill(ch *child) (int, error) {
 	}
 	ch.signal(syscall.SIGKILL)
 	if !ch.wait(killWait) {
-		return pid, fmt.Errorf("%s (pid %d) is still there %s after SIGKILL", ch.name, pid, killWait)
+		return pid, fmt.Errorf("%s (pid %d) is still running %s after SIGKILL", ch.name, pid, killWait)
 	}
 	return pid, nil
 }

@@ -44,7 +44,7 @@ func Remember(dir string, c *Config) error {
 		c.BasePort = l.BasePort
 	}
 	if c.Nodes != l.Nodes || c.Drives != l.Drives {
-		return fmt.Errorf("%s holds a cluster of %d nodes with %d drives each; read %d nodes and %d drives", dir, l.Nodes, l.Drives, c.Nodes, c.Drives)
+		return fmt.Errorf("%s holds a cluster of %d nodes with %d drives each, not %d nodes and %d drives: omit these flags or use another --dir", dir, l.Nodes, l.Drives, c.Nodes, c.Drives)
 	}
 	return nil
 }

@@ -153,7 +153,7 @@ func (c *child) ended() error {
 	if err != nil {
 		how = err.Error()
 	}
-	return fmt.Errorf("%s ended (%s); its log %s ends:\n%s", c.name, how, c.logPath(), c.logTail())
+	return fmt.Errorf("%s exited (%s); end of its log %s:\n%s", c.name, how, c.logPath(), c.logTail())
 }
 
 // logTail returns the last lines of the log, indented.

@@ -108,7 +108,7 @@ func (c *Cluster) watch(ctx context.Context, ch *child) {
 			}
 		}
 		if pid != told {
-			fmt.Fprintf(c.cfg.Out, "%s (pid %d) ended; objstore dev start %s --dir %s starts it again\n", ch.name, pid, ch.name, c.cfg.Dir)
+			fmt.Fprintf(c.cfg.Out, "%s (pid %d) exited; to restart it: objstore dev start %s --dir %s\n", ch.name, pid, ch.name, c.cfg.Dir)
 			told = pid
 		}
 		if !pause(ctx, pollInterval) {
@@ -159,7 +159,7 @@ func (c *Cluster) stop() {
 	}
 	for _, ch := range c.children {
 		if !ch.wait(time.Until(deadline.Add(2 * time.Second))) {
-			fmt.Fprintf(c.cfg.Out, "%s is still there after SIGKILL\n", ch.name)
+			fmt.Fprintf(c.cfg.Out, "%s is still running after SIGKILL\n", ch.name)
 		}
 	}
 }

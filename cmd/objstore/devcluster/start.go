@@ -62,7 +62,7 @@ func (c *Cluster) awaitMember(ctx context.Context, ch *child) error {
 			return ch.ended()
 		}
 		if !pause(ctx, pollInterval) {
-			return fmt.Errorf("%s did not join: %w; its log %s ends:\n%s", ch.name, context.Cause(ctx), ch.logPath(), ch.logTail())
+			return fmt.Errorf("%s did not join: %w; end of its log %s:\n%s", ch.name, context.Cause(ctx), ch.logPath(), ch.logTail())
 		}
 	}
 	return nil
@@ -89,7 +89,7 @@ func (c *Cluster) joinFlags(ctx context.Context, ch *child) ([]string, error) {
 	}
 	member := slices.IndexFunc(c.children, func(o *child) bool { return o != ch && o.alive() })
 	if member < 0 {
-		return nil, fmt.Errorf("%s has nobody to join: no other node runs", ch.name)
+		return nil, fmt.Errorf("%s cannot join: no other node is running", ch.name)
 	}
 	if err := os.MkdirAll(ch.home, 0o700); err != nil {
 		return nil, err
@@ -203,7 +203,7 @@ func (c *Cluster) awaitReady(ctx context.Context, ch *child) error {
 		default:
 		}
 		if !pause(ctx, pollInterval) {
-			return fmt.Errorf("%s: %w: %w; its log %s ends:\n%s", ch.name, context.Cause(ctx), last, ch.logPath(), ch.logTail())
+			return fmt.Errorf("%s: %w: %w; end of its log %s:\n%s", ch.name, context.Cause(ctx), last, ch.logPath(), ch.logTail())
 		}
 	}
 }

@@ -104,10 +104,10 @@ func openFolders(ctx context.Context, cfg *Config, self cluster.Node) (f *folder
 	}
 	if len(found) == 0 {
 		if len(cfg.Forsake) > 0 {
-			return nil, fmt.Errorf("--forsake: data folder %s is empty, expected what is left of the node: mount its drive", empty[0])
+			return nil, fmt.Errorf("--forsake: data folder %s is empty, but must hold the surviving node's data: mount its drive", empty[0])
 		}
 		if cfg.Existing {
-			return nil, fmt.Errorf("--existing: data folder %s is empty, expected one of objstore's: mount its drive, or leave the flag out at the first start", empty[0])
+			return nil, fmt.Errorf("--existing: data folder %s is empty: mount its drive, or omit the flag if this is the first start", empty[0])
 		}
 		for _, dir := range empty {
 			if err := unmounted(dir); err != nil {
@@ -123,7 +123,7 @@ func openFolders(ctx context.Context, cfg *Config, self cluster.Node) (f *folder
 		} else if entries, err := os.ReadDir(empty[0]); err == nil && len(entries) > 1 { // more than the lock
 			is = "has no " + cluster.IdentityFile
 		}
-		return nil, fmt.Errorf("data folder %s %s, but %s belongs to a node: an empty folder is never formatted by itself on a node with an identity; "+
+		return nil, fmt.Errorf("data folder %s %s, but %s belongs to a node, and an existing node never formats a folder automatically: "+
 			"mount the missing drive, or start without this folder and give it to objstore admin drive replace", empty[0], is, firstKey(found))
 	case len(found) > 0:
 		err = f.member(cfg, found)
@@ -168,7 +168,7 @@ func (f *folders) lock(cfg *Config) error {
 	for _, dir := range cfg.Dirs {
 		if _, err := os.Stat(dir); errors.Is(err, fs.ErrNotExist) {
 			if err := os.Mkdir(dir, 0o700); err != nil {
-				return fmt.Errorf("data folder %s does not exist and cannot be made: %w", dir, err)
+				return fmt.Errorf("data folder %s does not exist and cannot be created: %w", dir, err)
 			}
 			f.made = append(f.made, dir)
 		}
@@ -384,7 +384,7 @@ func askToJoin(ctx context.Context, cfg *Config, token pki.Token, body []byte, d
 		}
 		if err.Error() != said {
 			said = err.Error()
-			cfg.Log.Warn("join is tried again until it succeeds", "member", cfg.Join, "error", err)
+			cfg.Log.Warn("join failed; retrying until it succeeds", "member", cfg.Join, "error", err)
 		}
 		if !pause(ctx, wait) {
 			return nil, context.Cause(ctx)

@@ -37,7 +37,7 @@ func (n *node) startMember(ctx context.Context) error {
 	if n.folders.found != nil {
 		for _, cmd := range n.folders.found.Commands {
 			if err := n.tell(ctx, cmd); err != nil {
-				return fmt.Errorf("founding the cluster: %s: %w", cmd.Op, err)
+				return fmt.Errorf("creating the cluster: %s: %w", cmd.Op, err)
 			}
 		}
 		if err := removeState(first.dir, foundingFile); err != nil {
@@ -66,7 +66,7 @@ func (n *node) tell(ctx context.Context, cmd *cluster.Command) error {
 		}
 		if took := time.Since(began); took > quiet {
 			quiet = 2 * took
-			n.cfg.Log.Warn("the cluster's configuration group does not answer this node; it is asked until it does",
+			n.cfg.Log.Warn("cannot reach the cluster's configuration group; retrying",
 				"command", cmd.Op, "for", took.Round(time.Second), "error", err)
 		}
 		if !pause(ctx, 200*time.Millisecond) {
@@ -103,7 +103,7 @@ func (n *node) register(ctx context.Context) {
 		}
 		if took := time.Since(began); took > quiet {
 			quiet = 2 * took
-			n.cfg.Log.Warn("this node is not registered yet; it goes on trying", "for", took.Round(time.Second), "error", err)
+			n.cfg.Log.Warn("this node is not registered yet; retrying", "for", took.Round(time.Second), "error", err)
 		}
 		if !pause(ctx, 200*time.Millisecond) {
 			return

@@ -1,10 +1,9 @@
 package node
 
 import (
-	"strings"
-
 	"cmp"
 	"slices"
+	"strings"
 
 	"objstore/admin"
 	"objstore/internal/oerr"
