@@ -33,7 +33,7 @@ func shrinkDrive(dir string) error {
 	if err != nil {
 		return err
 	}
-	defer func() { _ = lock.Close() }() // no data is written
+	defer func() { _ = lock.Close() }()                       // no data is written
 	segments, err := fs.Glob(os.DirFS(dir), "segments/*.seg") // sorted, oldest first
 	if err == nil && len(segments) > 0 {
 		err = freeTrailingZeros(filepath.Join(dir, segments[len(segments)-1]))
