@@ -35,9 +35,20 @@ func (e *Engine) sync(ctx context.Context) (*cluster.View, error) {
 	return v, nil
 }
 
-// CreateBucket makes a bucket. BucketExists when there is one of this name.
+// CreateBucket makes a bucket. BucketExists when there is one of this name, Unavailable while that one is being deleted.
 func (e *Engine) CreateBucket(ctx context.Context, name, owner string) error {
-	return oerr.Wrap("object.create_bucket", e.d.Buckets.Create(ctx, name, owner))
+	const op = "object.create_bucket"
+	err := e.d.Buckets.Create(ctx, name, owner)
+	if oerr.Is(err, oerr.BucketExists) { // callers take this to mean that they can use the bucket
+		v, syncErr := e.sync(ctx)
+		if syncErr != nil {
+			return syncErr
+		}
+		if b := v.Buckets[name]; b == nil || b.State != cluster.BucketActive {
+			return oerr.Errorf(op, oerr.Unavailable, "bucket %q is being deleted; try again", name)
+		}
+	}
+	return oerr.Wrap(op, err)
 }
 
 // DeleteBucket removes an empty bucket.

@@ -50,7 +50,7 @@ var usedHeaders = []struct {
 	names patterns
 }{
 	{allRequests, patterns{"x-amz-expected-bucket-owner"}},
-	{bodyRequests, patterns{"x-amz-decoded-content-length", "x-amz-trailer", "x-amz-sdk-checksum-algorithm", "x-amz-checksum-crc32",
+	{bodyRequests, patterns{"content-md5", "x-amz-decoded-content-length", "x-amz-trailer", "x-amz-sdk-checksum-algorithm", "x-amz-checksum-crc32",
 		"x-amz-checksum-crc32c", "x-amz-checksum-crc64nvme", "x-amz-checksum-sha1", "x-amz-checksum-sha256"}},
 	{only("PutObject", "CopyObject", "CreateMultipartUpload"), patterns{"x-amz-meta-*"}},
 	{only("PutObject", "CopyObject", "CompleteMultipartUpload"), patterns{"if-match", "if-none-match"}},
@@ -105,6 +105,10 @@ func (q *request) checkHeader(name string, values []string) error {
 			}
 		}
 		return nil
+	}
+	// The gate takes every aws-chunked body for data, even an empty one.
+	if name == "X-Amz-Meta-Rdma-Token" && rdma.ForeignRequest(q.r.Header) && q.isUnknownRDMAUpload(name) {
+		return q.declineRDMA(rdma.ReasonForeignHeaders, nil, 0)
 	}
 	if len(values) != 1 && !listHeaders.match(name) {
 		return apierr.Errorf(apierr.InvalidArgument, "The header %s is given %d times.", strings.ToLower(name), len(values))

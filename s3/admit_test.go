@@ -45,7 +45,8 @@ func TestUnsupportedGuaranteesAreRefusedInHeaderAndQuery(t *testing.T) {
 		"PUT /bucket/key": {"x-amz-server-side-encryption=aws:kms", "x-amz-server-side-encryption-customer-key=secret", "x-amz-object-lock-legal-hold=on",
 			"x-amz-object-lock-retain-until-date=2099-01-01T00:00:00Z", "x-amz-write-offset-bytes=0", "content-range=bytes 4-6/7", "x-amz-grant-write=id",
 			"x-amz-tagging=a=b", "x-amz-checksum-sha512=AA", "x-amz-checksum-future=AA", "x-amz-sdk-checksum-algorithm=xxhash3",
-			"x-amz-trailer=x-amz-checksum-md5", "x-amz-rename-source=/bucket/a", "x-goog-if-generation-match=0", "x-oss-forbid-overwrite=true"},
+			"x-amz-trailer=x-amz-checksum-md5", "x-amz-rename-source=/bucket/a", "x-goog-if-generation-match=0", "x-oss-forbid-overwrite=true",
+			"x-amz-move-source=bucket/a", "x-goog-copy-source=bucket/a", "x-oss-copy-source=bucket/a"},
 		"POST /bucket/key?uploads":      {"x-amz-checksum-algorithm=SHA512", "x-amz-server-side-encryption=AES256", "if-none-match=*"},
 		"GET /bucket/key":               {"x-amz-server-side-encryption-customer-key=secret"},
 		"DELETE /bucket/key":            {"x-amz-if-match-size=1", "x-amz-if-match-last-modified-time=x", "if-unmodified-since=x", "if-none-match=*"},
@@ -73,7 +74,7 @@ func TestQueriesThatChangeTheMeaningOfAWriteAreRefused(t *testing.T) {
 	ts := start(t, Config{})
 	ts.expectOK(t, "PUT", "/bucket/key", "data")
 	for _, query := range []string{"append&position=4", "symlink", "metadata", "truncate&length=1", "ifGenerationMatch=0", "partNumber=1",
-		"uploadid=1", "versionid=3", "tagging%3D", "?acl", "acl/", "If-None-Match=x"} {
+		"uploadid=1", "upload-id=1", "version_id=3", "versionid=3", "tagging%3D", "?acl", "acl/", "If-None-Match=x"} {
 		for _, method := range []string{"PUT", "DELETE"} {
 			ts.expectCode(t, "NotImplemented", method, "/bucket/key?"+query, "")
 		}
@@ -114,4 +115,23 @@ func TestIgnoredAmzHeadersMustStillBeSigned(t *testing.T) {
 	if a := ts.send(t, r); a.code() != "AccessDenied" {
 		t.Errorf("%d %s", a.StatusCode, a.body)
 	}
+}
+
+func TestUploadsThatWouldStoreTheWrongBytesAreRefused(t *testing.T) {
+	ts := start(t, Config{})
+	ts.expectOK(t, "PUT", "/bucket/key", "data", "Content-Range", "bytes 0-3/4", "x-amz-decoded-content-length", "4")
+	for _, partial := range []string{"bytes 0-1/8", "bytes 0-1/*", "bytes 0-7/8"} {
+		ts.expectCode(t, "NotImplemented", "PUT", "/bucket/key", "da", "Content-Range", partial)
+	}
+	ts.expectCode(t, "InvalidRequest", "PUT", "/bucket/key", "1\r\nx\r\n0\r\n\r\n", "Content-Encoding", "aws-chunked", "x-amz-decoded-content-length", "1")
+	if a := ts.doPresigned(t, "PUT", "/bucket/key?Content-MD5="+url.QueryEscape(md5B64(nil)), "x"); a.code() != "NotImplemented" {
+		t.Errorf("Content-MD5 in the query: %d %s", a.StatusCode, a.body)
+	}
+	r := ts.request(t, "PUT", "/bucket/key", []byte("0\r\nx-amz-checksum-crc32:AAAAAA==\r\n\r\n"), "x-amz-meta-rdma-token", tokenOf(10),
+		"x-amz-decoded-content-length", "0", "x-amz-trailer", "x-amz-checksum-crc32")
+	signer().Sign(r, "STREAMING-UNSIGNED-PAYLOAD-TRAILER")
+	if a := ts.send(t, r); a.code() != "NotImplemented" {
+		t.Errorf("RDMA token with an empty aws-chunked body: %d %s", a.StatusCode, a.body)
+	}
+	ts.expectContent(t, "/bucket/key", "data")
 }

@@ -1,10 +1,14 @@
 package s3
 
 import (
+	"crypto/hmac"
+	"crypto/sha1"
 	"net/http"
+	"net/url"
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 
 	awss3 "github.com/aws/aws-sdk-go-v2/service/s3"
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
@@ -72,4 +76,17 @@ func FuzzAttributesRequest(f *testing.F) {
 			t.Errorf("%+v: %s", req, x.b)
 		}
 	})
+}
+
+func TestV2AttributesURLCannotDownloadTheObject(t *testing.T) {
+	ts := start(t, Config{SigV2: true})
+	ts.expectOK(t, "PUT", "/bucket/key", "data")
+	expires, mac := itoa(time.Now().Add(time.Hour).Unix()), hmac.New(sha1.New, []byte(testSecret))
+	mac.Write([]byte("GET\n\n\n" + expires + "\nx-amz-object-attributes:ETag\n/bucket/key"))
+	query := url.Values{"AWSAccessKeyId": {testKey}, "Expires": {expires}, "Signature": {b64(mac.Sum(nil))}, "x-amz-object-attributes": {"ETag"}}
+	for suffix, want := range map[string]string{"&attributes": "(200)", "": "AccessDenied"} {
+		if a := ts.send(t, ts.request(t, "GET", "/bucket/key?"+query.Encode()+suffix, nil)); a.code() != want {
+			t.Errorf("%q: %d %s, expected %s", suffix, a.StatusCode, a.body, want)
+		}
+	}
 }

@@ -62,6 +62,9 @@ func (q *request) checkV2Operation() error {
 	if !q.grant.SigV2 {
 		return nil
 	}
+	if q.r.Header["X-Amz-Object-Attributes"] != nil && q.op.name != "GetObjectAttributes" { // the holder may have removed ?attributes
+		return apierr.Errorf(apierr.AccessDenied, "This Signature Version 2 request was signed for GetObjectAttributes, not for %s.", q.op.name)
+	}
 	covered := slices.DeleteFunc(slices.Clone(q.query), func(p auth.Param) bool {
 		switch p.Name {
 		case "list-type": // only changes the format of a listing

@@ -139,6 +139,9 @@ func (q *request) attach(p *payload) error {
 	q.body = &bodyReader{body: q.r.Body, w: q.w, idle: q.h.cfg.IdleTimeout}
 	p.r, p.cut = q.body, q.body.Interrupt
 	mode := q.grant.Mode
+	if v := q.r.Header.Get("X-Amz-Decoded-Content-Length"); v != "" && q.op.body && !mode.Streaming() && v != itoa(p.length) {
+		return apierr.Errorf(apierr.InvalidRequest, "x-amz-decoded-content-length differs from Content-Length. An aws-chunked body needs Signature Version 4 and an x-amz-content-sha256 that starts with STREAMING-.")
+	}
 	if p.trailer != "" && !mode.Trailing() {
 		return apierr.Errorf(apierr.InvalidRequest, "x-amz-trailer needs an x-amz-content-sha256 that ends in -TRAILER")
 	}

@@ -84,6 +84,10 @@ func TestPartChecksumOfAnotherAlgorithmIsStillVerified(t *testing.T) {
 		return "<CompleteMultipartUpload><Part><PartNumber>1</PartNumber><ETag>" + etag + "</ETag>" + extra + "</Part></CompleteMultipartUpload>"
 	}
 	ts.expectCode(t, "NotImplemented", "POST", upload, list("<ChecksumSHA512>AA==</ChecksumSHA512>"))
+	a := ts.expectCode(t, "InvalidPart", "POST", upload, list("<ChecksumCRC32>"+crcB64([]byte("data"))+"</ChecksumCRC32>"))
+	if !strings.Contains(a.element("Message"), "CRC64NVME") {
+		t.Errorf("the error does not name the algorithm: %s", a.body)
+	}
 	ts.expectCode(t, "BadDigest", "POST", upload, list(""), "x-amz-checksum-crc64nvme", crc64B64(nil))
 	ts.expectOK(t, "POST", upload, list("<Size>4</Size><ChecksumMD5/>"), "x-amz-checksum-crc64nvme", crc64B64([]byte("data")), "x-amz-checksum-type", "Full_Object")
 }
@@ -124,6 +128,9 @@ func FuzzMetaValue(f *testing.F) {
 	}
 	unprintable := func(r rune) bool { return r > '~' || r < ' ' && r != '\t' }
 	f.Fuzz(func(t *testing.T, sent string) {
+		if stored := decodeMetaValue(sent); stored != sent && strings.ContainsAny(stored, "\x00\r\n") {
+			t.Errorf("%q is stored as %q", sent, stored)
+		}
 		got := encodeMetaValue(decodeMetaValue(sent))
 		if !strings.ContainsFunc(sent, unprintable) && got != sent || utf8.ValidString(sent) && strings.ContainsFunc(got, unprintable) {
 			t.Errorf("%q came back as %q", sent, got)

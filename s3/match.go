@@ -24,6 +24,13 @@ type router struct {
 
 func newRouter(ops []operation) *router {
 	r := &router{unsupported: append(slices.Clone(unsupportedParams), subresources(ops))}
+	for i := range r.unsupported {
+		row := &r.unsupported[i]
+		row.names = slices.Clone(row.names)
+		for j, name := range row.names {
+			row.names[j] = withoutSeparators(name)
+		}
+	}
 	for i := range r.rows {
 		r.rows[i] = map[string][]*route{}
 	}
@@ -79,7 +86,7 @@ func (r *router) checkParams(row *route, q auth.Query) error {
 	for i, p := range q {
 		if !contains(row.known, p.Name) {
 			name, _, _ := strings.Cut(p.Name, "=") // a client may have escaped the = too
-			if feature := requestedFeature(r.unsupported, &row.operation, strings.Trim(name, " ?/"), p.Value); feature != "" {
+			if feature := requestedFeature(r.unsupported, &row.operation, withoutSeparators(name), p.Value); feature != "" {
 				return apierr.Errorf(apierr.NotImplemented, "The query parameter %q is not implemented: this request does not support %s.", printable(p.Name), feature)
 			}
 			continue
@@ -91,6 +98,16 @@ func (r *router) checkParams(row *route, q auth.Query) error {
 		}
 	}
 	return nil
+}
+
+// withoutSeparators lets a misspelled parameter, such as upload-id or ?acl, match the one that was meant.
+func withoutSeparators(name string) string {
+	return strings.Map(func(r rune) rune {
+		if strings.ContainsRune("-_ ?/", r) {
+			return -1
+		}
+		return r
+	}, name)
 }
 
 func isAmzName(name string) bool { return len(name) > 6 && strings.EqualFold(name[:6], "x-amz-") }

@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"unicode"
 	"unicode/utf8"
 
 	"objstore/metadata"
@@ -78,9 +79,10 @@ func encodeMetaValue(value string) string {
 }
 
 // decodeMetaValue reverses encodeMetaValue, so that metadata which a client read and writes back still fits the size
-// limit. Any other encoded word is stored, and returned, as it was sent.
+// limit. Any other encoded word is stored, and returned, as it was sent. So is one with control characters, which
+// nodes of earlier releases would put into a header unencoded.
 func decodeMetaValue(value string) string {
-	if text, err := new(mime.WordDecoder).DecodeHeader(value); err == nil && encodeMetaValue(text) == value {
+	if text, err := new(mime.WordDecoder).DecodeHeader(value); err == nil && encodeMetaValue(text) == value && !strings.ContainsFunc(text, unicode.IsControl) {
 		return text
 	}
 	return value

@@ -2,6 +2,7 @@ package s3
 
 import (
 	"net/http"
+	"strings"
 
 	"objstore/object"
 	"objstore/s3/apierr"
@@ -21,6 +22,9 @@ func putObject(q *request) error {
 		return err
 	}
 	defer p.close()
+	if v := q.r.Header.Get("Content-Range"); v != "" && !strings.EqualFold(v, span{0, p.length}.contentRange(p.length)) {
+		return apierr.Errorf(apierr.NotImplemented, "Content-Range must cover the whole object. Use a multipart upload to send it in pieces.").With("Header", "content-range")
+	}
 	res, err := q.h.deps.Objects.Put(q.ctx(), &object.PutRequest{Bucket: q.bucket, Key: q.key, Body: p.engineBody(), Headers: headers, Precondition: pre})
 	if err != nil {
 		return err

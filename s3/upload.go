@@ -304,6 +304,12 @@ func (s *stitch) match(have []metadata.Part) ([]*metadata.Part, error) {
 		if j == len(have) || have[j].Number != want.Number || have[j].ETag != want.ETag {
 			return nil, apierr.New(apierr.InvalidPart).With("PartNumber", itoa(int64(want.Number)))
 		}
+		if c := have[j].Checksum; want.Checksum != nil && c != nil {
+			if stored := algorithmByID(c.Algorithm); stored != nil && stored != s.algs[i] {
+				return nil, apierr.Errorf(apierr.InvalidPart, "Part %d is listed with a %s checksum but was stored with %s. Use the same algorithm to create the upload and to list its parts.",
+					want.Number, s.algs[i].name, stored.name).With("PartNumber", itoa(int64(want.Number)))
+			}
+		}
 		if c := have[j].Checksum; want.Checksum != nil && (c == nil || c.Algorithm != s.algs[i].id || !bytes.Equal(c.Value, want.Checksum)) {
 			return nil, apierr.New(apierr.InvalidPart).With("PartNumber", itoa(int64(want.Number)))
 		}
