@@ -19,6 +19,7 @@ import (
 
 // TestClientsSpeakHTTPS has awscli, the admin commands and a health check use a node that was given a certificate.
 func TestClientsSpeakHTTPS(t *testing.T) {
+	need(t, "aws", "awscli")
 	dir := t.TempDir()
 	cert, key, data := filepath.Join(dir, "cert.pem"), filepath.Join(dir, "key.pem"), filepath.Join(dir, "data")
 	selfSigned(t, cert, key)

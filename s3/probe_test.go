@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"os"
 	"testing"
 	"time"
 
@@ -69,7 +70,9 @@ func TestAProbeFailsWhenTheClientIsGone(t *testing.T) {
 			defer func() { _ = conn.Close() }()
 			_, err = io.WriteString(conn, "GET / HTTP/1.1\r\nHost: node\r\n\r\n")
 			err = errors.Join(err, c.leave(conn))
-			if close(left); err != nil {
+			if close(left); errors.Is(err, os.ErrPermission) && os.Geteuid() != 0 {
+				t.Skip("this kernel lets only root filter a TCP socket")
+			} else if err != nil {
 				t.Fatal(err)
 			}
 			if <-probed == nil {

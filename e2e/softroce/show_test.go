@@ -53,7 +53,7 @@ func results(out []byte) []result {
 		found = append(found, result{m[1], m[2], m[3], nil})
 	}
 	for i := range found {
-		if found[i].verdict == "FAIL" {
+		if found[i].verdict != "PASS" {
 			found[i].said = said[found[i].name]
 		}
 	}
@@ -82,7 +82,7 @@ func show(t *testing.T, out []byte) int {
 			case "FAIL":
 				t.Errorf("failed in the machine after %s s, having printed:\n%s", r.seconds, strings.Join(r.said, "\n"))
 			case "SKIP":
-				t.Skipf("skipped after %s s", r.seconds)
+				t.Skipf("in the virtual machine: %s", strings.TrimSpace(strings.Join(r.said, "\n")))
 			default:
 				t.Logf("passed after %s s", r.seconds)
 			}

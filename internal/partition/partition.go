@@ -1,4 +1,4 @@
-// Package partition cuts a test's own TCP connection off without closing it. It needs no privileges.
+// Package partition cuts a test's own TCP connection off without closing it. Some kernels require CAP_NET_ADMIN for that.
 package partition
 
 import (

@@ -1,0 +1,19 @@
+// Package sample produces the events that the report is tested with.
+package sample
+
+import "testing"
+
+func TestPasses(t *testing.T) { t.Log("not a reason") }
+
+func TestSilent(t *testing.T) { t.SkipNow() }
+
+func TestMount(t *testing.T) {
+	t.Log("seed 1")
+	t.Skip("needs root")
+}
+
+func TestFileSystems(t *testing.T) {
+	for _, name := range []string{"ext4", "xfs"} {
+		t.Run(name, func(t *testing.T) { t.Skip("needs root") })
+	}
+}
