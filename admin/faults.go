@@ -28,12 +28,13 @@ type fault struct{ summary, action string }
 
 func (i *Info) nodeFaults() []fault {
 	var names, drives []string
+	var lost driveSet
 	state := "down"
 	for _, n := range i.Nodes {
 		if n.State == StateAlive {
 			continue
 		}
-		names = append(names, n.Name)
+		names, lost = append(names, n.Name), drivesOfNode(n.ID)
 		if n.State != StateDead {
 			state = "not responding"
 		}
@@ -46,28 +47,28 @@ func (i *Info) nodeFaults() []fault {
 	if len(names) == 0 {
 		return nil
 	}
+	slices.Sort(names)
 	action := "Start " + enumerate("node", names) + ", or check the network."
 	switch {
+	case i.Repair.Lost > 0:
+		action += " " + lostShardAction
 	case len(names) > 1: // replacement is likely to be refused until some are back
-	case i.groupsWithoutQuorum() == 0:
+	case i.canReplace(lost):
 		action += " If the node is permanently lost, replace it: objstore cluster token --replace " + shellword.Quote(names[0])
-	case i.hasTwoVoters():
-		action += " If the node is permanently lost, restart the other node with --forsake " + strings.Join(drives, ",")
+	case i.survivor(lost) != "":
+		action += fmt.Sprintf(" If node %s is permanently lost, power it off first, then restart node %s with --forsake %s. Never use --forsake on both nodes.",
+			names[0], i.survivor(lost), strings.Join(drives, ","))
 	}
 	return []fault{{describe("node", names, state), action}}
 }
 
-// hasTwoVoters reports whether the cluster is the kind that --forsake can recover.
-func (i *Info) hasTwoVoters() bool {
-	return slices.ContainsFunc(i.Groups, func(g GroupInfo) bool { return g.ID == 0 && len(g.Members) == 2 })
-}
+const lostShardAction = "Do not replace or wipe any drive yet. Search the node logs for shard_lost, then inspect each object: objstore admin object BUCKET/KEY"
 
 func (i *Info) lostShardFaults() []fault {
 	if i.Repair.Lost == 0 {
 		return nil
 	}
-	return []fault{{plural(int(i.Repair.Lost), "shard") + " cannot be rebuilt, so some objects are unreadable",
-		"Do not replace or wipe any drive yet. Search the node logs for shard_lost, then inspect each object: objstore admin object BUCKET/KEY"}}
+	return []fault{{plural(int(i.Repair.Lost), "shard") + " cannot be rebuilt, so some objects are unreadable", lostShardAction}}
 }
 
 func (i *Info) driveFaults() []fault {
@@ -93,22 +94,26 @@ func (i *Info) driveFaults() []fault {
 func (i *Info) driveAction(d DriveInfo) string {
 	node := i.nodeName(d.Node)
 	replace := fmt.Sprintf("objstore admin drive replace %d --path NEW_FOLDER", d.ID)
+	lost := oneDrive(d.ID)
+	orReplace := func(intro string) string {
+		if !i.canReplace(lost) {
+			return " Keep the drive's contents: the cluster may still need them."
+		}
+		return intro + replace
+	}
 	switch d.condition() {
 	case driveReplaced:
 		return fmt.Sprintf("Restart node %s with the new folder %s in place of the old one.", node, d.Path)
 	case StateMissing:
 		restart := fmt.Sprintf("Restart node %s with %s.", node, d.Path)
-		if i.groupsWithoutQuorum() == 0 {
-			return restart + " If the drive is permanently lost, replace it: " + replace
+		if survivor := i.survivor(lost); survivor != "" {
+			return fmt.Sprintf("%s If the drive is permanently lost, restart only node %s with --forsake %d, then run: %s", restart, survivor, d.ID, replace)
 		}
-		if i.hasTwoVoters() {
-			return fmt.Sprintf("%s If the drive is permanently lost, restart with --forsake %d, then run: %s", restart, d.ID, replace)
-		}
-		return restart
+		return restart + orReplace(" If the drive is permanently lost, replace it: ")
 	case driveFailed:
-		return fmt.Sprintf("Fix %s and restart node %s, or restart the node without that folder and run: %s", d.Path, node, replace)
+		return fmt.Sprintf("Fix %s and restart node %s.", d.Path, node) + orReplace(" Or restart the node without that folder and run: ")
 	case driveFenced:
-		return fmt.Sprintf("If the drive works, run objstore admin drive lift %d. Otherwise replace it: %s", d.ID, replace)
+		return fmt.Sprintf("If the drive works, run objstore admin drive lift %d.", d.ID) + orReplace(" Otherwise replace it: ")
 	case driveFull:
 		return fmt.Sprintf("Free space in the file system of %s on node %s, or delete objects. Their space is released after OBJ_GARBAGE_GRACE.", d.Path, node)
 	default:
@@ -159,6 +164,10 @@ func (i *Info) rdmaFaults() []fault {
 // offline reports whether the drive's shards cannot be read. A fenced drive still serves reads.
 func (d DriveInfo) offline() bool {
 	return d.AwaitsRestart || d.State == StateMissing || d.State == StateUnknown || d.State == driveFailed
+}
+
+func (d DriveInfo) unwritable() bool {
+	return d.offline() || d.State != driveActive && d.State != driveRemoved
 }
 
 func (d DriveInfo) condition() string {

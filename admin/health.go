@@ -34,7 +34,11 @@ func (i *Info) Assess() Health {
 		return i.formingHealth()
 	}
 	// The first fault supplies the next action. Nodes come first because their return can resolve everything else.
-	faults := slices.Concat(i.nodeFaults(), i.lostShardFaults(), i.replicaFaults(), i.driveFaults(), i.repairFaults(), i.rdmaFaults())
+	faults := slices.Concat(i.nodeFaults(), i.lostShardFaults(), i.replicaFaults(), i.driveFaults())
+	if len(faults) == 0 { // otherwise those faults explain the missing voters
+		faults = i.voterFaults()
+	}
+	faults = slices.Concat(faults, i.repairFaults(), i.rdmaFaults())
 	outage, unknown := i.outage(), i.unknownState()
 	h := Health{Status: HealthDegraded, NextAction: "Run objstore admin info again in a few seconds. If nothing changes, check the node logs."}
 	switch {
@@ -100,23 +104,10 @@ func (i *Info) outage() string {
 	if !ok {
 		return ""
 	}
-	unreadable, unwritable := map[uint32]bool{}, map[uint32]bool{}
-	for _, d := range i.Drives {
-		domain := d.Node
-		if i.Expect == 1 {
-			domain = d.ID
-		}
-		if d.offline() || d.Refilling {
-			unreadable[domain] = true
-		}
-		if d.offline() || d.State != driveActive && d.State != driveRemoved {
-			unwritable[domain] = true
-		}
-	}
 	switch {
-	case len(unreadable) > int(p.M):
+	case i.countDomains(func(d DriveInfo) bool { return d.offline() || d.Refilling }) > int(p.M):
 		return "too few drives are available, so reads and writes may fail"
-	case len(unwritable) > p.N()-p.WriteQuorum():
+	case i.countDomains(DriveInfo.unwritable) > p.N()-p.WriteQuorum():
 		return "too few drives accept shards, so writes may fail"
 	case len(i.drivesIn(driveFull)) > 0: // a small object needs space on every replica of its metadata group
 		return "writes of small objects may fail"
@@ -131,17 +122,13 @@ func (i *Info) groupsWithoutQuorum() int {
 	}
 	stopped, count := i.stoppedReplicas(), 0
 	for _, g := range i.Groups {
-		voters, up := 0, 0
-		for _, m := range g.Members {
-			if m.Learner {
-				continue
-			}
-			voters++
-			if !unreachable[m.Drive] && !slices.ContainsFunc(stopped, func(s StoppedReplica) bool { return s.Group == g.ID && s.Drive == m.Drive }) {
+		voters, up := g.voters(), 0
+		for _, m := range voters {
+			if !unreachable[m.Drive] && !slices.ContainsFunc(stopped, func(s StoppedReplica) bool { return s.Group == g.ID && s.isOn(m.Node, m.Drive) }) {
 				up++
 			}
 		}
-		if voters > 0 && up <= voters/2 {
+		if len(voters) > 0 && up <= len(voters)/2 {
 			count++
 		}
 	}

@@ -24,6 +24,11 @@ func (s StoppedReplica) rolledBack() bool {
 	return strings.Contains(s.Reason, "tocommit(") && strings.Contains(s.Reason, "is out of range")
 }
 
+// isOn reports whether the replica may be on the drive. Older nodes do not name the drive.
+func (s StoppedReplica) isOn(node, drive uint32) bool {
+	return s.Drive == drive || s.Drive == 0 && s.Node == node
+}
+
 // ReplicaWarnings explains i.StoppedReplicas, with one warning per drive and cause.
 func (i *Info) ReplicaWarnings() []string {
 	var causes []StoppedReplica
@@ -51,11 +56,16 @@ func (i *Info) ReplicaWarnings() []string {
 
 func (i *Info) replicaAction(s StoppedReplica) string {
 	node := i.nodeName(s.Node)
+	const keepRunning = "Keep the node running: the cluster cannot spare it now. Resolve any other faults, then check again. If there are none, back up the objects."
 	switch {
 	case s.retired():
 		return "No action needed."
+	case s.rolledBack() && !i.canTakeOffline(drivesOfNode(s.Node)):
+		return fmt.Sprintf("Node %s lost writes or was restored from an old copy. %s", node, keepRunning)
 	case s.rolledBack():
 		return fmt.Sprintf("Node %s lost writes or was restored from an old copy. Stop it, then replace it: objstore cluster token --replace %s", node, shellword.Quote(node))
+	case !i.canTakeOffline(func(d DriveInfo) bool { return s.isOn(d.Node, d.ID) }):
+		return fmt.Sprintf("Check the log, the drives and the memory of node %s. %s", node, keepRunning)
 	case s.Drive == 0:
 		return fmt.Sprintf("Find the drive in the log of node %s, then move its replicas: objstore admin drive fence DRIVE", node)
 	}
@@ -83,4 +93,28 @@ func (i *Info) replicaFaults() []fault {
 		return nil
 	}
 	return []fault{{plural(len(stopped), "metadata replica") + " stopped", i.replicaAction(stopped[0])}}
+}
+
+func (g GroupInfo) voters() []MemberInfo {
+	return slices.DeleteFunc(slices.Clone(g.Members), func(m MemberInfo) bool { return m.Learner })
+}
+
+// voterFaults reports groups with fewer voters than cluster.ReplicationFactor gives them. It derives that number from the
+// profile, so that it also works with the answer of an older node.
+func (i *Info) voterFaults() []fault {
+	p, _ := i.erasureProfile()
+	want, short := min(3, p.N()), 0
+	if p.M >= 3 && p.N() >= 5 {
+		want = 5
+	}
+	for _, g := range i.Groups {
+		if len(g.voters()) < want {
+			short++
+		}
+	}
+	if short == 0 {
+		return nil
+	}
+	return []fault{{fmt.Sprintf("fewer than %d voters in %d of %s", want, short, plural(len(i.Groups), "metadata group")),
+		"Keep all nodes running; voters are added automatically. If nothing changes in a few minutes, check the node logs."}}
 }

@@ -65,6 +65,7 @@ type DriveInfo struct {
 	Cause         string `json:"cause,omitempty"`     // of a fence
 
 	AwaitsRestart bool `json:"awaits_restart,omitempty"` // replaced, but its node has not restarted with the new folder
+	Unplaced      bool `json:"unplaced,omitempty"`       // in no placement group, so it holds no shards
 }
 
 // GroupInfo is one Raft group.

@@ -62,7 +62,7 @@ func TestAdminInfoOpensWithHealthAndNextAction(t *testing.T) {
 
 	c.kill("n2")
 	c.kill("n4")
-	if strings.Contains(c.waitHealth(t, c.dir, "CRITICAL: nodes n[24] and n[24] are .*no quorum"), promise) {
+	if strings.Contains(c.waitHealth(t, c.dir, "CRITICAL: nodes n2 and n4 are .*no quorum"), promise) {
 		t.Error("a cluster with two dead nodes promises to survive a failure")
 	}
 	var info admin.Info

@@ -146,6 +146,12 @@ func (n *node) Info(ctx context.Context) (admin.Info, error) {
 
 // addDrives adds every drive in the cluster map to info, using the report of its node where there is one.
 func addDrives(info *admin.Info, v *cluster.View, states map[ident.Node]nodeStatus, drives map[uint32]admin.DriveInfo) {
+	placed := map[ident.Drive]bool{}
+	for i := range v.PGs {
+		for _, id := range v.PGs[i].Drives {
+			placed[id] = true
+		}
+	}
 	for _, id := range sortedKeys(v.Drives) {
 		d := v.Drives[id]
 		di, ok := drives[uint32(id)]
@@ -166,6 +172,7 @@ func addDrives(info *admin.Info, v *cluster.View, states map[ident.Node]nodeStat
 			info.Warnings = append(info.Warnings, fmt.Sprintf("drive %d was replaced and its inventory is still running: the pending repair count may rise", id))
 		}
 		di.ID, di.Node, di.Incarnation, di.Path = uint32(id), uint32(d.Node), uint32(d.Incarnation), d.Path
+		di.Unplaced = !placed[id]
 		info.Drives = append(info.Drives, di)
 	}
 }
