@@ -227,6 +227,9 @@ func TestSettingsAndFoldersThatAreWrongAreRefusedByName(t *testing.T) {
 			t.Fatalf("a server on a fresh folder: %v\n%s", err, out)
 		}
 	}
+	if out, err := server(t, nil, up, "--join", "127.0.0.1:1,127.0.0.1:2", "--token-file", at("unused"), at("b")); err != nil {
+		t.Errorf("a member did not ignore a malformed --join: %v\n%s", err, out)
+	}
 	if err := os.Mkdir(at("foreign"), 0o700); err != nil {
 		t.Fatal(err)
 	}

@@ -78,7 +78,7 @@ func runAdminInfo(ctx context.Context, e env, o *adminOptions) error {
 		return err
 	}
 	info.Health = cmp.Or(info.Health, info.Assess()) // older nodes report none
-	if command := o.devStartCommand(info.Nodes); command != "" {
+	if command := o.devStartCommand(info.Nodes); command != "" && info.Repair.Lost == 0 {
 		info.Health.NextAction = "Run: " + command
 	}
 	return show(e.out, o.json, &info)
@@ -121,7 +121,7 @@ func runAdminObject(ctx context.Context, e env, o *adminOptions, name string) er
 	bucket, key, ok := strings.Cut(strings.TrimPrefix(name, "s3://"), "/")
 	bucket = parse.Trim(bucket) // whitespace in a key is significant
 	if !ok || bucket == "" || key == "" {
-		return usage(fmt.Errorf("object: read %q, expected BUCKET/KEY", name))
+		return usage(fmt.Errorf("invalid object %q: use BUCKET/KEY", name))
 	}
 	c, err := o.client(e)
 	if err != nil {

@@ -39,7 +39,7 @@ may have other limits: a running node shows its own values in its start-up outpu
 
 func runConfig(_ context.Context, e env, o *configOptions) error {
 	if o.drives < 1 || o.drives > maxFolders {
-		return usage(fmt.Errorf("--drives: read %d, expected 1 to %d", o.drives, maxFolders))
+		return usage(fmt.Errorf("--drives: %d is out of range: use 1 to %d", o.drives, maxFolders))
 	}
 	s, err := nodeSettings(e, o.drives)
 	if err != nil {

@@ -61,7 +61,7 @@ is not restarted automatically.
 		RunE: func(c *cobra.Command, _ []string) error {
 			for name, value := range map[string]int{"nodes": o.nodes, "drives": o.drives, "base-port": o.basePort} { // 0 is "not given" from here on
 				if c.Flags().Changed(name) && value == 0 {
-					return usage(fmt.Errorf("--%s: read 0, expected at least 1", name))
+					return usage(fmt.Errorf("--%s must be at least 1", name))
 				}
 			}
 			return runDev(c.Context(), e, o)

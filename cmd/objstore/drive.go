@@ -2,8 +2,12 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math"
+	"regexp"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -84,7 +88,7 @@ func newDriveCommand(e env, op, short, text string) *cobra.Command {
 func runDrive(ctx context.Context, e env, o *driveOptions, op, name string) error {
 	id, err := parse.Int[int64](name)
 	if err != nil || id < 1 || id > math.MaxUint32 {
-		return usage(fmt.Errorf("admin drive %s: read %q, expected a drive number from objstore admin info", op, name))
+		return usage(fmt.Errorf("admin drive %s: invalid drive %q: use a drive number from objstore admin info", op, name))
 	}
 	if op == admin.DriveReplace && o.path == "" {
 		return usage(fmt.Errorf("--path is required: give an empty folder on the drive's node"))
@@ -100,12 +104,14 @@ func runDrive(ctx context.Context, e env, o *driveOptions, op, name string) erro
 			t, err = c.Drive(ctx, admin.DriveRequest{Op: admin.DriveStatus, Drive: req.Drive})
 		}
 	}
-	if oerr.Is(err, oerr.InvalidArgument) {
-		return usage(err)
-	}
 	if err != nil {
-		return err
+		plain := errors.New(withoutOperations(oerr.Message(err)))
+		if oerr.Is(err, oerr.InvalidArgument) {
+			return usage(plain)
+		}
+		return plain
 	}
+	t.Error = withoutOperations(t.Error)
 	if err := show(e.out, o.json, &t); err != nil {
 		return err
 	}
@@ -113,6 +119,14 @@ func runDrive(ctx context.Context, e env, o *driveOptions, op, name string) erro
 		return fmt.Errorf("drive %d: %s failed: %s", id, op, t.Error)
 	}
 	return nil
+}
+
+var operationName = regexp.MustCompile(`^(admin|cluster|host|metadata|node|pki|repair|router|shard|store|wire)\.[a-z0-9_.]+$`)
+
+// withoutOperations removes internal operation names from an error that passed between nodes as text, where oerr.Message
+// cannot find them.
+func withoutOperations(message string) string {
+	return strings.Join(slices.DeleteFunc(strings.Split(message, ": "), operationName.MatchString), ": ")
 }
 
 // sleep waits, or returns why ctx ended.

@@ -50,7 +50,7 @@ A degraded cluster can pass all three. Use objstore admin info to see whether it
 
 func runHealthcheck(ctx context.Context, e env, o *healthOptions) error {
 	if o.timeout <= 0 {
-		return usage(fmt.Errorf("--timeout: read %s, expected more than 0", o.timeout))
+		return usage(fmt.Errorf("--timeout must be greater than 0, not %s", o.timeout))
 	}
 	ctx, cancel := context.WithTimeout(ctx, o.timeout)
 	defer cancel()

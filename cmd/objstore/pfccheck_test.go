@@ -14,7 +14,7 @@ func TestPFCCheckIsTheSameProgramWithItsOwnStatuses(t *testing.T) {
 		{"pfc-check explain qos.dcbx", 0, "mlnx_qos"},
 		{"pfc-check explain nothing", 64, "no check is called"},
 		{"pfc-check host --no-such-flag", 64, "unknown flag"},
-		{"pfc-check host extra", 64, "expected none"},
+		{"pfc-check host extra", 64, "takes no arguments"},
 		{"pfc-check cluster", 64, "no hosts given"},
 	} {
 		code, out, errs := run(t, nil, strings.Fields(c.args)...)

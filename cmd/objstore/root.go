@@ -94,7 +94,7 @@ func noArguments(c *cobra.Command, args []string) error {
 		if c.HasSubCommands() {
 			return usage(fmt.Errorf("unknown command %q (%s --help)", shortPath(c, args[0]), c.CommandPath()))
 		}
-		return usage(fmt.Errorf("%s: read the argument %q, expected none (%s --help)", shortPath(c), args[0], c.CommandPath()))
+		return usage(fmt.Errorf("%s takes no arguments: remove %q (%s --help)", shortPath(c), args[0], c.CommandPath()))
 	}
 	return nil
 }
@@ -102,7 +102,7 @@ func noArguments(c *cobra.Command, args []string) error {
 func oneArgument(what string) cobra.PositionalArgs {
 	return func(c *cobra.Command, args []string) error {
 		if len(args) != 1 {
-			return usage(fmt.Errorf("%s: read %d arguments, expected %s (%s --help)", shortPath(c), len(args), what, c.CommandPath()))
+			return usage(fmt.Errorf("%s takes exactly one argument: %s (%s --help)", shortPath(c), what, c.CommandPath()))
 		}
 		return nil
 	}

@@ -85,7 +85,7 @@ SIGTERM and SIGINT shut the node down cleanly.`,
 	parse.Var(f, &o.internode, "internode", ":9002", parse.Listen("9002"), "`ADDR:PORT` for the other nodes")
 	parse.Var(f, &o.gossip, "gossip", ":7946", parse.Listen("7946"), "`ADDR:PORT` for liveness gossip, TCP and UDP")
 	parse.IntVar(f, &o.expect, "bootstrap-expect", 0, "create a cluster of `N` nodes")
-	parse.Var(f, &o.join, "join", "", parse.Peer, "join the cluster of the node with this internode `HOST[:PORT]`")
+	parse.Var(f, &o.join, "join", "", joinAddress, "join the cluster of the node with this internode `HOST[:PORT]`")
 	parse.Var(f, &o.tokenFile, "token-file", "", parse.Path, "`file` with the one-time token for --join")
 	parse.Var(f, &o.tlsCert, "tls-cert", "", parse.Path, "PEM `file` with the server certificate followed by its chain (default: plain HTTP)")
 	parse.Var(f, &o.tlsKey, "tls-key", "", parse.Path, "PEM `file` with the key of --tls-cert")
@@ -99,7 +99,7 @@ SIGTERM and SIGINT shut the node down cleanly.`,
 func (o *serverOptions) validate() error {
 	var p []error
 	if len(o.dirs) == 0 || len(o.dirs) > maxFolders {
-		p = append(p, fmt.Errorf("read %d data folders, expected 1 to %d (objstore server --help)", len(o.dirs), maxFolders))
+		p = append(p, fmt.Errorf("give 1 to %d data folders, not %d (objstore server --help)", maxFolders, len(o.dirs)))
 	}
 	if (o.tlsCert == "") != (o.tlsKey == "") {
 		p = append(p, errors.New("--tls-cert and --tls-key must be given together"))
@@ -119,14 +119,14 @@ func (o *serverOptions) validate() error {
 	}
 	p = append(p, o.checkListeners()...)
 	if o.expect < 0 || o.expect > maxExpect {
-		p = append(p, fmt.Errorf("--bootstrap-expect: read %d, expected 1 to %d", max(o.expect, 0), maxExpect))
+		p = append(p, fmt.Errorf("--bootstrap-expect: use a number of nodes from 1 to %d", maxExpect))
 	}
 	if o.expect > 0 && o.join != "" {
 		p = append(p, errors.New("--bootstrap-expect and --join cannot be combined: a node either creates a cluster or joins one"))
 	}
 	for _, id := range o.forsake {
 		if id < 1 || id > math.MaxInt32 {
-			p = append(p, fmt.Errorf("--forsake: read drive %d, expected a number from objstore admin info", id))
+			p = append(p, fmt.Errorf("--forsake: invalid drive %d: use a drive number from objstore admin info", id))
 		}
 	}
 	if o.existing && (o.expect > 0 || o.join != "") {
@@ -136,6 +136,15 @@ func (o *serverOptions) validate() error {
 		p = append(p, errors.New("--join and --token-file must be given together"))
 	}
 	return errors.Join(p...)
+}
+
+// joinAddress normalises --join. It passes a malformed address on, because a node that has already joined ignores the flag.
+// The node refuses the address if it has to join.
+func joinAddress(text string) (string, error) {
+	if addr, err := parse.Peer(text); err == nil {
+		return addr, nil
+	}
+	return text, nil
 }
 
 // dataFolder reads a DIR argument and returns its absolute path.

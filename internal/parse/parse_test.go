@@ -29,7 +29,11 @@ func TestWords(t *testing.T) {
 	check(t, Switch, map[string]bool{"ON": true, "true": true, "1": true, "yes": true, "T": true, "Off": false, "0": false, "no": false, "F": false},
 		map[string]string{"": "on or off", "2": "on or off"})
 	check(t, Choice("info", "warn", "off"), map[string]string{"INFO": "info", "Warning": "warn", "false": "off"}, map[string]string{"true": "info, warn, off"})
-	check(t, Joined(Name), map[string]string{"": "", "a, B ,": "a,B", "a\r\nb": "a,b", `"a", "b"`: "a,b"}, map[string]string{",": "no items", `"a`: "invalid list"})
+	check(t, Name, map[string]string{" n1 ": "n1"}, map[string]string{" ": "only whitespace", "\u200b": "only whitespace"})
+	check(t, Joined(Name), map[string]string{"a, B ,": "a,B", "a\r\nb": "a,b", `"a", "b"`: "a,b"}, map[string]string{",": "no items", " ": "no items", `"a`: "invalid list"})
+	if got, err := Joined(Name)(""); got != "" || err != nil {
+		t.Errorf("empty list: %q, %v", got, err)
+	}
 	check(t, Secret, nil, map[string]string{"hush\r": "line ending", " hush": "whitespace"})
 }
 

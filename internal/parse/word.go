@@ -18,7 +18,13 @@ func Trim(text string) string {
 }
 
 // Name reads an identifier, such as a bucket name. It keeps the letter case.
-func Name(text string) (string, error) { return Trim(text), nil }
+func Name(text string) (string, error) {
+	name := Trim(text)
+	if name == "" && text != "" {
+		return "", fmt.Errorf("invalid name %q: it contains only whitespace", text)
+	}
+	return name, nil
+}
 
 // Verbatim reads text in which every character counts, such as a key prefix.
 func Verbatim(text string) (string, error) { return text, nil }
@@ -104,8 +110,8 @@ func List[T any](read Func[T]) Func[[]T] {
 			}
 			items = append(items, item)
 		}
-		if len(items) == 0 && Trim(text) != "" {
-			return nil, fmt.Errorf("invalid list %q: it has separators but no items", text)
+		if len(items) == 0 && text != "" {
+			return nil, fmt.Errorf("invalid list %q: it has no items", text)
 		}
 		return items, nil
 	}

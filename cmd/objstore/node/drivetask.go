@@ -14,6 +14,7 @@ import (
 	"objstore/cluster"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
+	"objstore/internal/parse"
 	"objstore/internal/shellword"
 	"objstore/internal/wire"
 	"objstore/repair"
@@ -169,7 +170,7 @@ func (n *node) ownDrive(ctx context.Context, d *cluster.Drive, req admin.DriveRe
 		}
 	case admin.DriveReplace:
 		if err = n.replaceDrive(ctx, d, req.Path); err == nil {
-			note = "restart node " + n.cfg.Name + " with --existing and " + filepath.Clean(req.Path) + " in place of " + d.Path
+			note = "restart node " + n.cfg.Name + " with --existing and " + filepath.Clean(parse.Trim(req.Path)) + " in place of " + d.Path
 		}
 	default:
 		err = oerr.Errorf("admin.drive", oerr.NotImplemented, "this node does not support the drive task %q", req.Op)
@@ -232,7 +233,7 @@ func (n *node) driveCallError(ctx context.Context, v *cluster.View, d *cluster.D
 func bringBack(v *cluster.View, d *cluster.Drive) string {
 	text := fmt.Sprintf("restart node %s with %s, or replace the drive (objstore admin drive replace %d --path NEW_FOLDER)", nodeName(v, d.Node), d.Path, d.ID)
 	if g := v.Groups[0]; g != nil && len(g.Replicas) == 2 { // neither is a majority without the other
-		text += fmt.Sprintf("; if it is permanently lost, first restart the surviving node with --forsake %d", d.ID)
+		text += fmt.Sprintf("; if it is permanently lost, first restart only the surviving node with --forsake %d", d.ID)
 	}
 	return text
 }

@@ -331,6 +331,9 @@ func (f *folders) format(cfg *Config) error {
 
 // join asks a member to let this node in, and keeps asking while no member can.
 func (f *folders) join(ctx context.Context, cfg *Config, self cluster.Node) error {
+	if _, err := parse.Peer(cfg.Join); err != nil {
+		return fmt.Errorf("--join: %w", err)
+	}
 	token, err := readToken(cfg.TokenFile)
 	if err != nil {
 		return fmt.Errorf("--token-file: %w", err)

@@ -6,11 +6,11 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
-	"path/filepath"
 
 	"objstore/cluster"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
+	"objstore/internal/parse"
 	"objstore/internal/wire"
 	"objstore/repair"
 )
@@ -41,10 +41,10 @@ func (f *folders) drive(id ident.Drive) *drive {
 // on the folder before group 0 gives the old incarnation up, and the identity comes last.
 func (n *node) replaceDrive(ctx context.Context, d *cluster.Drive, dir string) error {
 	const op = "node.replace"
-	if !filepath.IsAbs(dir) {
-		return oerr.Errorf(op, oerr.InvalidArgument, "folder %q is not an absolute path: give its full path on the drive's node", dir)
+	dir, err := parse.RemotePath(dir)
+	if err != nil {
+		return oerr.E(op, oerr.InvalidArgument, err)
 	}
-	dir = filepath.Clean(dir)
 	if d.State == cluster.DriveRemoved {
 		return oerr.Errorf(op, oerr.InvalidArgument, "drive %d was permanently removed", d.ID)
 	}
@@ -57,7 +57,7 @@ func (n *node) replaceDrive(ctx context.Context, d *cluster.Drive, dir string) e
 	if !n.tasks.begin(d.ID, "replace") {
 		return oerr.Errorf(op, oerr.Busy, "a task on drive %d is running", d.ID)
 	}
-	err := n.takePlace(ctx, d, dir)
+	err = n.takePlace(ctx, d, dir)
 	n.tasks.end(d.ID, err)
 	return err
 }

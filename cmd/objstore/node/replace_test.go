@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"objstore/admin"
 	"objstore/cluster"
 	"objstore/erasure"
 	"objstore/internal/ident"
@@ -149,5 +150,22 @@ func TestANodeThatJoinedAFormedClusterIsNamedAsIdle(t *testing.T) {
 	v.Drives[5] = &cluster.Drive{ID: 5, Node: 5}
 	if got := idleNodes(v); len(got) != 1 || !strings.Contains(got[0], "node n5 joined after") {
 		t.Errorf("%q, expected n5", got)
+	}
+}
+
+func TestAReplacementPathWithDotDotIsRefused(t *testing.T) {
+	err := new(node).replaceDrive(t.Context(), &cluster.Drive{State: cluster.DriveRemoved}, "/mnt/link/../new")
+	if !oerr.Is(err, oerr.InvalidArgument) || !strings.Contains(err.Error(), "symbolic links") {
+		t.Errorf("got %v", err)
+	}
+}
+
+func TestInfoMarksDrivesOutsideAllPlacementGroups(t *testing.T) {
+	v := viewOf(1, 1)
+	v.Drives[3] = &cluster.Drive{ID: 3, Node: 3}
+	var info admin.Info
+	addDrives(&info, v, nil, nil)
+	if info.Drives[0].Unplaced || info.Drives[1].Unplaced || !info.Drives[2].Unplaced {
+		t.Errorf("drives: %+v", info.Drives)
 	}
 }

@@ -116,7 +116,7 @@ EXIT STATUS (from the worst finding not covered by --accept)
 
 func noArguments(c *cobra.Command, args []string) error {
 	if len(args) > 0 {
-		return usage(fmt.Errorf("%s: read the argument %q, expected none (%s --help)", c.CommandPath(), args[0], c.CommandPath()))
+		return usage(fmt.Errorf("%s takes no arguments: remove %q (%s --help)", c.CommandPath(), args[0], c.CommandPath()))
 	}
 	return nil
 }

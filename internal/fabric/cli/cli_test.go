@@ -96,7 +96,7 @@ func TestTheExitStatusIsThatOfTheWorstFinding(t *testing.T) {
 		{true, "host --lldp 0 --devices rxe1", 2, "rxe1, as named"},
 		{true, "host --devices @10.0.0.1", StatusUsage, "--devices"},
 		{true, "host --devices rxe0@eth0", StatusUsage, "--devices"},
-		{true, "host extra", StatusUsage, "expected none"},
+		{true, "host extra", StatusUsage, "takes no arguments"},
 		{true, "host --no-such-flag", StatusUsage, "unknown flag"},
 		{true, "explain qos.dcbx", 0, "mlnx_qos -i {dev} -d os"},
 		{true, "explain", 0, "watch.drift"},
