@@ -2,18 +2,26 @@
 
 package verbs
 
-import "github.com/ebitengine/purego"
+import (
+	"runtime"
+
+	"github.com/ebitengine/purego"
+)
 
 // built says whether this binary can load the verbs library at all.
 const built = true
 
 // openLibrary loads a shared library for the rest of the process's life; providers keep state, so it is never unloaded.
 func openLibrary(soname string) (uintptr, error) {
+	runtime.LockOSThread() // dlerror reports the calling thread's last error
+	defer runtime.UnlockOSThread()
 	return purego.Dlopen(soname, purego.RTLD_NOW|purego.RTLD_GLOBAL)
 }
 
 // symbol returns the address of a function, 0 where the library has none of that name.
 func symbol(handle uintptr, name string) uintptr {
+	runtime.LockOSThread() // as in openLibrary
+	defer runtime.UnlockOSThread()
 	addr, err := purego.Dlsym(handle, name)
 	if err != nil {
 		return 0
