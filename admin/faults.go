@@ -129,36 +129,41 @@ func (i *Info) repairFaults() []fault {
 		"Wait; repair runs automatically. If the count does not fall, check the node logs."}}
 }
 
-// rdmaFaults reports only the first fault, because the RDMA tables list them all.
+// rdmaFaults names the first fault and counts the rest, because the RDMA tables list them all.
 func (i *Info) rdmaFaults() []fault {
-	on := func(id uint32, what string) []fault {
+	var faults []fault
+	add := func(id uint32, what string) {
 		node := i.nodeName(id)
-		return []fault{{what + " on node " + node, "See the RDMA tables below, then run on node " + node + ": objstore pfc-check"}}
+		faults = append(faults, fault{what + " on node " + node, "See the RDMA tables below, then run on node " + node + ": objstore pfc-check host"})
 	}
 	for _, n := range i.RDMA {
 		for _, r := range n.Rails {
 			if !r.Up {
-				return on(n.Node, "RDMA rail "+r.Rail+" is down")
+				add(n.Node, "RDMA rail "+r.Rail+" is down")
 			}
 		}
 		for _, p := range n.Peers {
 			peerUp := slices.ContainsFunc(i.Nodes, func(o NodeInfo) bool { return o.ID == p.Node && o.State == StateAlive })
 			if p.State == "circuit_open" && peerUp {
-				return on(n.Node, "RDMA to node "+i.nodeName(p.Node)+" is failing")
+				add(n.Node, "RDMA to node "+i.nodeName(p.Node)+" is failing")
 			}
 		}
 		if n.Check != nil && n.Check.Verdict == "FAIL" {
-			return on(n.Node, "the last pfc-check failed")
+			add(n.Node, "the last pfc-check failed")
 		}
 	}
 	for _, n := range i.S3RDMA {
 		for _, p := range n.Ports {
 			if p.FailedSelfTest() {
-				return on(n.Node, "RDMA port "+p.Name+" failed its self-test")
+				add(n.Node, "RDMA port "+p.Name+" failed its self-test")
 			}
 		}
 	}
-	return nil
+	if len(faults) <= 1 {
+		return faults
+	}
+	faults[0].summary += ", and " + plural(len(faults)-1, "more RDMA fault")
+	return faults[:1]
 }
 
 // offline reports whether the drive's shards cannot be read. A fenced drive still serves reads.

@@ -75,7 +75,11 @@ var healthCases = []struct {
 	{func(i *Info) { i.StoppedReplicas = []StoppedReplica{{2, 2, 0, "hash mismatch"}}; killNodes(i, 3) },
 		"CRITICAL: node n3 is down; 1 metadata replica stopped; no quorum in 1 of 1 metadata group, so reads and writes may fail", "Start node n3"},
 	{func(i *Info) { i.Warnings = []string{"node 2 stopped its replica of group 0: " + rolledBackLog} }, "DEGRADED: 1 metadata replica stopped", "--replace n2"},
-	{func(i *Info) { i.RDMA = []RDMAInfo{{Node: 1, Rails: []RDMARail{{Rail: "mlx5_0:1"}}}} }, "DEGRADED: RDMA rail mlx5_0:1 is down on node n1", "objstore pfc-check"},
+	{func(i *Info) { i.RDMA = []RDMAInfo{{Node: 1, Rails: []RDMARail{{Rail: "mlx5_0:1"}}}} }, "DEGRADED: RDMA rail mlx5_0:1 is down on node n1", "objstore pfc-check host"},
+	{func(i *Info) {
+		rails := []RDMARail{{Rail: "mlx5_0:1"}}
+		i.RDMA = []RDMAInfo{{Node: 1, Rails: rails}, {Node: 2, Rails: rails}, {Node: 3, Rails: rails}}
+	}, "DEGRADED: RDMA rail mlx5_0:1 is down on node n1, and 2 more RDMA faults", "objstore pfc-check host"},
 	{func(i *Info) { i.RDMA = []RDMAInfo{{Node: 1, Peers: []RDMAPeer{{Node: 2, State: "circuit_open"}}}} }, "DEGRADED: RDMA to node n2 is failing on node n1", "objstore pfc-check"},
 	{func(i *Info) { i.RDMA = []RDMAInfo{{Node: 1, Check: &KeptCheck{Verdict: "FAIL"}}} }, "DEGRADED: the last pfc-check failed on node n1", "objstore pfc-check"},
 	{func(i *Info) {

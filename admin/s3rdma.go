@@ -107,6 +107,12 @@ func writeS3RDMA(w io.Writer, list []S3RDMAInfo) {
 	if len(list) == 0 {
 		return
 	}
+	if !slices.ContainsFunc(list, func(i S3RDMAInfo) bool { return len(i.Ports) > 0 }) {
+		fmt.Fprintln(w, "\nNo node reports a port for S3 over RDMA. Ordinary S3 requests are not affected.")
+		writeS3RDMAReasons(w, list)
+		writeS3RDMADirect(w, list)
+		return
+	}
 	fmt.Fprintln(w, "\nS3 OVER RDMA\tNODE\tPORT\tADDRESS\tRDMA MTU\tFREE INITIATORS\tCONNECTIONS\tDEVICE FAILED\tREOPENED")
 	for _, i := range list {
 		if len(i.Ports) == 0 {
@@ -117,7 +123,7 @@ func writeS3RDMA(w io.Writer, list []S3RDMAInfo) {
 			if !p.Up && p.FailedSelfTest() {
 				state = S3RDMADeclining // the reason is in the table of self-tests
 			} else if !p.Up {
-				state = strings.TrimSpace("down " + p.Reason)
+				state = strings.TrimSuffix("down: "+p.Reason, ": ")
 			}
 			name := p.Name
 			if p.Soft {

@@ -147,9 +147,9 @@ Paste into another shell:
   export AWS_SECRET_ACCESS_KEY=%s
   export AWS_DEFAULT_REGION=%s
   export AWS_ENDPOINT_URL=%s
-  aws s3 mb s3://demo
-  aws s3 cp /etc/services s3://demo/
-  aws s3 ls s3://demo
+  aws --endpoint-url %[4]s s3 mb s3://demo
+  aws --endpoint-url %[4]s s3 cp /etc/services s3://demo/
+  aws --endpoint-url %[4]s s3 ls s3://demo
   %[5]s admin info --dir %[6]s
   %[5]s dev kill %[7]s --dir %[6]s
   %[5]s dev start %[7]s --dir %[6]s

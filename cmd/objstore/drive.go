@@ -5,9 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"regexp"
-	"slices"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -105,13 +102,13 @@ func runDrive(ctx context.Context, e env, o *driveOptions, op, name string) erro
 		}
 	}
 	if err != nil {
-		plain := errors.New(withoutOperations(oerr.Message(err)))
+		plain := errors.New(oerr.StripOps(oerr.Message(err)))
 		if oerr.Is(err, oerr.InvalidArgument) {
 			return usage(plain)
 		}
 		return plain
 	}
-	t.Error = withoutOperations(t.Error)
+	t.Error = oerr.StripOps(t.Error)
 	if err := show(e.out, o.json, &t); err != nil {
 		return err
 	}
@@ -119,14 +116,6 @@ func runDrive(ctx context.Context, e env, o *driveOptions, op, name string) erro
 		return fmt.Errorf("drive %d: %s failed: %s", id, op, t.Error)
 	}
 	return nil
-}
-
-var operationName = regexp.MustCompile(`^(admin|cluster|host|metadata|node|pki|repair|router|shard|store|wire)\.[a-z0-9_.]+$`)
-
-// withoutOperations removes internal operation names from an error that passed between nodes as text, where oerr.Message
-// cannot find them.
-func withoutOperations(message string) string {
-	return strings.Join(slices.DeleteFunc(strings.Split(message, ": "), operationName.MatchString), ": ")
 }
 
 // sleep waits, or returns why ctx ended.

@@ -162,7 +162,7 @@ func rdmaTable(s *Settings) []entry {
 		bytesEntry("OBJ_RDMA_MIN_SIZE", &s.RDMAMinSize, mib, 64*kib, gib,
 			"Shards of at least this size use RDMA. Smaller ones use TCP."),
 		textEntry("OBJ_RDMA_DEVICES", &s.RDMADevices, "", readDevices,
-			"Ports to use, as a list of `DEVICE[:PORT][@ADDRESS]` in the same order on every node. If empty, every port in use is selected."),
+			"Ports to use, as a list of `DEVICE[:PORT][@ADDRESS]` in the same order on every node. If empty, every usable port is selected."),
 		choiceEntry("OBJ_RDMA_FALLBACK", &s.RDMAFallback, "allow",
 			"What happens when RDMA cannot carry a shard. `allow` uses TCP and counts the reason. `require` fails the transfer.", "allow", "require"),
 		s.derivable(&s.auto.inflight, bytesEntry("OBJ_RDMA_INFLIGHT_BYTES", &s.RDMAInflightBytes, baseInflightBytes, mib, maxInflightBytes,

@@ -56,8 +56,10 @@ func (n *node) startEdges(ctx context.Context) error {
 		return err
 	}
 	// For commands that are given only the folder.
-	if err := writeState(n.folders.drives[0].dir, endpointsFile, endpoints{S3: n.scheme() + n.me.S3, Admin: n.scheme() + n.me.Admin}); err != nil {
-		return err
+	for _, d := range n.folders.drives {
+		if err := writeState(d.dir, endpointsFile, endpoints{S3: n.scheme() + n.me.S3, Admin: n.scheme() + n.me.Admin}); err != nil {
+			n.cfg.Log.Warn("cannot save the node's addresses; commands that use this folder need --endpoint", "folder", d.dir, "error", err)
+		}
 	}
 	files, err := maxFiles()
 	if err != nil {

@@ -23,7 +23,7 @@ import (
 const (
 	credentialsFile = "credentials.json" // each folder: the root credential of a cluster founded here
 	foundingFile    = "founding.json"    // first folder, until group 0 has what it says
-	endpointsFile   = "endpoints.json"   // first folder: where this node serves, for commands that are given the folder
+	endpointsFile   = "endpoints.json"   // every folder: where this node serves, for commands that are given the folder
 	seedsFile       = "seeds.json"       // each folder: where members are until group 0 says so
 	replicasFile    = "replicas.json"    // each folder: replicas ever made here
 	metaDir         = "meta"             // each folder: the Raft host's stores
@@ -383,7 +383,11 @@ func askToJoin(ctx context.Context, cfg *Config, token pki.Token, body []byte, d
 			return pki.DecodeJoinReply(raw, token, drives)
 		}
 		if !worthAnotherTry(err) || refusedByPeer(err) {
-			return nil, fmt.Errorf("join %s: %w", cfg.Join, err)
+			cause := oerr.StripOps(oerr.Message(err))
+			if oerr.Is(err, oerr.Exists) {
+				cause += "; each node needs its own --name and --internode address"
+			}
+			return nil, oerr.Errorf("node.join", oerr.KindOf(err), "join %s: %s", cfg.Join, cause)
 		}
 		if err.Error() != said {
 			said = err.Error()

@@ -3,7 +3,6 @@ package node
 import (
 	"cmp"
 	"slices"
-	"strings"
 
 	"objstore/admin"
 	"objstore/internal/oerr"
@@ -38,13 +37,13 @@ func (n *node) rdmaInfo() (admin.RDMAInfo, bool) {
 			transport = "rdma"
 		}
 		info.Peers = append(info.Peers, admin.RDMAPeer{Node: uint32(p.Node), Rail: p.Rail, Transport: transport, State: p.State,
-			Generation: p.Generation, MTU: p.MTU, Failures: p.Failures, Why: portReason(p.Why)})
+			Generation: p.Generation, MTU: p.MTU, Failures: p.Failures, Why: oerr.StripOps(p.Why)})
 	}
 	return info, true
 }
 
 func railInfo(r rdma.RailStats, refused uint64) admin.RDMARail {
-	a := admin.RDMARail{Rail: r.Rail, Driver: r.Driver, NetDev: r.NetDev, Soft: r.Soft, Up: r.Up, State: portReason(r.State), LinkLayer: r.LinkLayer,
+	a := admin.RDMARail{Rail: r.Rail, Driver: r.Driver, NetDev: r.NetDev, Soft: r.Soft, Up: r.Up, State: oerr.StripOps(r.State), LinkLayer: r.LinkLayer,
 		GID: r.GID, MTU: r.MTU, TrafficClass: r.Class, QueuePairs: r.QueuePairs, Regions: r.Regions, PinnedBytes: r.PinnedBytes,
 		InflightBytes: r.InflightBytes, InflightMost: r.InflightMost, InflightLimit: r.InflightLimit, OfferedBytes: r.OfferedBytes,
 		QuarantinedBytes: r.QuarantinedBytes, Unclosed: r.Unclosed, Lost: r.Lost, ServiceLevel: new(r.ServiceLevel), PKey: r.PKey,
@@ -57,10 +56,4 @@ func railInfo(r rdma.RailStats, refused uint64) admin.RDMARail {
 		a.HW = hw
 	}
 	return a
-}
-
-// portReason removes internal operation names from messages about a port's state. Other operation names stay, because
-// they identify the verbs call that failed.
-func portReason(why string) string {
-	return strings.NewReplacer("rdma.port: ", "", "clientport.Read: ", "").Replace(why)
 }

@@ -15,6 +15,7 @@ import (
 	"objstore/admin"
 	"objstore/internal/config"
 	"objstore/internal/ident"
+	"objstore/internal/oerr"
 	"objstore/internal/verbs"
 	"objstore/s3/rdma"
 	"objstore/s3/rdma/mover"
@@ -121,7 +122,7 @@ func (n *node) startClientRDMA(ctx context.Context) (rdma.Server, error) {
 // sayNoRDMA logs why requests that ask for RDMA will be declined: nothing to worry about where there is no adapter. One whose
 // memory could not be pinned is there, though no port of it is fit.
 func (n *node) sayNoRDMA(err error) {
-	why := err.Error()
+	why := oerr.Message(err)
 	n.noRDMA.Store(&why)
 	for _, expected := range []error{verbs.ErrBuiltWithout, verbs.ErrLibraryAbsent, verbs.ErrNoDevice} {
 		if errors.Is(err, expected) && !errors.Is(err, verbs.ErrMemlock) {

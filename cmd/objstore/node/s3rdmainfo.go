@@ -2,6 +2,7 @@ package node
 
 import (
 	"objstore/admin"
+	"objstore/internal/oerr"
 	"objstore/shard/dc"
 )
 
@@ -12,7 +13,7 @@ func (c *clientRDMA) ports() []admin.S3RDMAPort {
 	if c.fabric != nil {
 		for _, r := range c.fabric.Stats().Rails {
 			at[r.Name] = len(out)
-			out = append(out, admin.S3RDMAPort{Name: r.Name, Address: r.Address, MTUBytes: r.MTU, Firmware: r.Firmware, Up: r.Up, Reason: portReason(r.Why),
+			out = append(out, admin.S3RDMAPort{Name: r.Name, Address: r.Address, MTUBytes: r.MTU, Firmware: r.Firmware, Up: r.Up, Reason: oerr.StripOps(r.Why),
 				Initiators: r.Initiators, Free: r.Free, DeviceFailures: r.DeviceFailures, Reopened: r.Reopened,
 				Unclosed: r.Unclosed, Link: linkInfo(r.Link, selfTestInfo("dc", r.SelfTest))})
 		}
@@ -30,7 +31,7 @@ func (c *clientRDMA) ports() []admin.S3RDMAPort {
 				out[i].Unclosed += r.Unclosed
 				continue
 			}
-			out = append(out, admin.S3RDMAPort{Name: r.Name, Address: r.Address, MTUBytes: r.MTU, Firmware: r.Firmware, Up: r.Up, Reason: portReason(r.Why),
+			out = append(out, admin.S3RDMAPort{Name: r.Name, Address: r.Address, MTUBytes: r.MTU, Firmware: r.Firmware, Up: r.Up, Reason: oerr.StripOps(r.Why),
 				Soft: r.Soft, Connections: r.Connections,
 				DeviceFailures: r.DeviceFailures, Reopened: r.Reopened, Unclosed: r.Unclosed, Link: linkInfo(r.Link, selfTestInfo("rc", r.SelfTest))})
 		}

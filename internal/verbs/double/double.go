@@ -34,7 +34,7 @@ const (
 )
 
 // ErrNoCompiler: a C compiler or the headers (Debian: gcc, libibverbs-dev) are missing.
-var ErrNoCompiler = errors.New("the double cannot be built")
+var ErrNoCompiler = errors.New("the emulated RDMA device cannot be built (it needs gcc and libibverbs-dev)")
 
 // Build compiles the device into dir, next to its wrapper with-device.
 func Build(dir string) error {
