@@ -196,13 +196,20 @@ func (c *placedCluster) takeOver(t *testing.T, r *rand.ChaCha8) {
 		var g got
 		for declined := 0; ; declined++ {
 			c.healthy(t, gateway, "there", body, 0, n)
+			unanswered := c.notPlaced(gateway, "silent")
 			if err := p.Signal(syscall.SIGSTOP); err != nil {
 				t.Fatal(err)
 			}
 			g = <-c.begin(gateway, "there", n)
 			p.Signal(syscall.SIGCONT)
-			if g.status != 503 || g.reply != "501" || g.count != "" || declined == 4 {
+			// After an election, the gateway either declines or serves the body without sending the stopped node an order.
+			refused := g.status == 503 && g.reply == "501" && g.count == ""
+			bypassed := g.status == 200 && c.notPlaced(gateway, "silent") == unanswered
+			if !refused && !bypassed || declined == 4 {
 				break
+			}
+			if bypassed {
+				c.whole(t, g, body)
 			}
 			t.Logf("it led the object's metadata group, whose election took too long: %v", g.answer)
 		}
