@@ -67,6 +67,7 @@ func TestARemovedReplicaOfAnIdleGroupHearsOfIt(t *testing.T) {
 	c := newCluster(t, 3, nil)
 	c.bootstrap(1, 2, 3)
 	c.set(1, 7, "x")
+	c.settled("x", 7, 1, 2, 3) // Raft sends no new entries to a follower that has not answered the first one
 	removed := ident.Node(1)
 	if c.leader().cfg.Node == removed {
 		removed = 2
