@@ -297,7 +297,7 @@ func cleanEnv() []string {
 // freeBasePort finds a base port whose next 40 ports are free on loopback, and keeps one behind them until the test ends:
 // another run of these tests would find them free, too, before they are used, or while a node is dead.
 func freeBasePort(t *testing.T) int {
-	for base := 21000 + os.Getpid()%200*50; base < 60000; base += 50 {
+	for base := 21000 + os.Getpid()%200*50; base+40 < 32768; base += 50 { // below the ephemeral range
 		mark, err := net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", base+40))
 		if err != nil {
 			continue

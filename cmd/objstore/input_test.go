@@ -71,10 +71,7 @@ func TestServerRefusesBadAddressesBeforeItStarts(t *testing.T) {
 		"--join 127.0.0.1:1/x": "it has a path", "--join 127.0.0.1:99999": "65535", "--join http://u:hush@127.0.0.1": "password",
 		"--s3 https://127.0.0.1": "needs a certificate", "--admin http://127.0.0.1 --tls-cert c": "only HTTPS", "--gossip https://127.0.0.1": "remove https://",
 	} {
-		line := []string{"server", t.TempDir(), "--token-file", "unused"}
-		for _, port := range []string{"--s3", "--admin", "--internode", "--gossip"} {
-			line = append(line, port, "127.0.0.1:"+freePort(t))
-		}
+		line := append(serverCommand(t), t.TempDir(), "--token-file", "unused")
 		code, _, errs := run(t, nil, append(line, strings.Fields(args)...)...)
 		if code != exitUsage || !strings.Contains(errs, want) || strings.Contains(errs, "hush") {
 			t.Errorf("%s: status %d, %q; want %q", args, code, errs, want)

@@ -5,7 +5,6 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"net"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -23,6 +22,7 @@ import (
 	"objstore/internal/config"
 	"objstore/internal/fabric"
 	"objstore/internal/oerr"
+	"objstore/internal/testport"
 )
 
 // run executes a command line and returns what it printed.
@@ -400,10 +400,7 @@ func TestRDMAThatCannotBeIsRefusedAtStartAndNothingIsWritten(t *testing.T) {
 		t.Skip("this host has an RDMA device")
 	}
 	dir := t.TempDir()
-	args := []string{"server", "--s3", "127.0.0.1:0", "--admin", "127.0.0.1:0", "--internode", "127.0.0.1:0", "--gossip", "127.0.0.1:1", dir}
-	for i := range args {
-		args[i] = strings.Replace(args[i], "127.0.0.1:0", "127.0.0.1:"+freePort(t), 1)
-	}
+	args := append(serverCommand(t), dir)
 	code, _, errs := run(t, []string{"OBJ_RDMA_INTERNODE=on"}, args...)
 	if code != 2 || !strings.Contains(errs, "OBJ_RDMA_INTERNODE=on") || (!strings.Contains(errs, "load the module") && !strings.Contains(errs, "install") && !strings.Contains(errs, "nordma")) {
 		t.Errorf("status %d: %s: expected 2 and what to do", code, errs)
@@ -416,26 +413,19 @@ func TestRDMAThatCannotBeIsRefusedAtStartAndNothingIsWritten(t *testing.T) {
 // A drive that is not mounted leaves an empty folder: no cluster begins there when one is expected.
 func TestAnEmptyFolderIsNoExistingOne(t *testing.T) {
 	dir := t.TempDir()
-	args := []string{"server", "--existing"}
-	for _, port := range []string{"--s3", "--admin", "--internode", "--gossip"} {
-		args = append(args, port, "127.0.0.1:"+freePort(t))
-	}
+	args := append(serverCommand(t), "--existing")
 	code, _, errs := run(t, nil, append(args, dir)...)
 	if left, err := os.ReadDir(dir); code != 2 || !strings.Contains(errs, dir+" is empty") || err != nil || len(left) > 1 {
 		t.Errorf("status %d: %s; the folder has %v, %v", code, errs, left, err)
 	}
 }
 
-func freePort(t *testing.T) string {
+// serverCommand returns the server command with a reserved address for each listener.
+func serverCommand(t *testing.T) []string {
 	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
+	args := []string{"server"}
+	for _, flag := range []string{"--s3", "--admin", "--internode", "--gossip"} {
+		args = append(args, flag, testport.Reserve(t))
 	}
-	defer l.Close()
-	_, port, err := net.SplitHostPort(l.Addr().String())
-	if err != nil {
-		t.Fatal(err)
-	}
-	return port
+	return args
 }

@@ -20,6 +20,7 @@ import (
 
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
+	"objstore/internal/testport"
 	"objstore/internal/wire"
 	"objstore/internal/wire/wiretest"
 )
@@ -68,7 +69,7 @@ func newPair(t testing.TB, sc wire.ServerConfig, cc wire.ClientConfig) *pair {
 
 func listen(t testing.TB, s *wire.Server) string {
 	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+	l, err := net.Listen("tcp", testport.Reserve(t))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -289,7 +290,7 @@ func TestABrokenConnectionFailsItsCallsAndIsDialledAgain(t *testing.T) {
 		t.Fatal(err)
 	}
 	s2.Handle(wire.MethodPing, wire.RoleNode, func(context.Context, wire.Peer, []byte) ([]byte, error) { return nil, nil })
-	p.addr = listen(t, s2) // another port: somebody else may have been given the old one
+	p.addr = listen(t, s2)
 	eventually(t, "a call to the restarted node", func() bool {
 		_, err := p.client.Call(within(t, patience), 2, wire.MethodPing, nil)
 		return err == nil

@@ -14,6 +14,7 @@ import (
 
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
+	"objstore/internal/testport"
 	"objstore/internal/verbs"
 	"objstore/internal/wire"
 	"objstore/internal/wire/wiretest"
@@ -122,7 +123,7 @@ func (c *testCluster) start(t testing.TB, id ident.Node, ep shard.Endpoint, o te
 	n.shards, err = tcp.NewClient(tcp.Config{Resolve: resolve, TLS: tlsOf, PeerOf: wiretest.PeerOf, MaxBackoff: 50 * time.Millisecond,
 		DialTimeout: patience, TLSTimeout: patience, Mover: n.fabric, Require: o.require, Fallback: o.fallback})
 	check(t, err)
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+	l, err := net.Listen("tcp", testport.Reserve(t))
 	check(t, err)
 	n.addr = l.Addr().String()
 	served := make(chan error, 1)

@@ -10,6 +10,7 @@ import (
 	"go.uber.org/goleak"
 
 	"objstore/internal/ident"
+	"objstore/internal/testport"
 	"objstore/internal/wire"
 	"objstore/internal/wire/wiretest"
 	"objstore/shard"
@@ -72,7 +73,7 @@ func start(t testing.TB, ep shard.Endpoint, o options) *node {
 	n.wire.Handle(wire.MethodShardTicket, wire.RoleNode, n.tickets.Handler())
 	n.wire.HandleConn(wire.ALPNShard, n.server.ServeConn)
 	n.wire.HandlePlain(tcp.PlainMagic, n.server.ServePlain)
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+	l, err := net.Listen("tcp", testport.Reserve(t))
 	check(err)
 	n.addr = l.Addr().String()
 	served := make(chan error, 1)

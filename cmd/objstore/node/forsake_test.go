@@ -9,6 +9,7 @@ import (
 	"objstore/cluster"
 	"objstore/internal/config"
 	"objstore/internal/ident"
+	"objstore/internal/testport"
 )
 
 func TestOnlyDrivesThatAreLostAreForsaken(t *testing.T) {
@@ -18,14 +19,7 @@ func TestOnlyDrivesThatAreLostAreForsaken(t *testing.T) {
 	}
 	up := l.Addr().String()
 	defer l.Close()
-	gone, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	down := gone.Addr().String()
-	if err := gone.Close(); err != nil {
-		t.Fatal(err)
-	}
+	down := testport.Reserve(t)
 	v := viewOf(1, 1)
 	v.Nodes[2].Name, v.Nodes[2].Internode = "n2", down
 	v.Nodes[3] = &cluster.Node{ID: 3, Name: "n3", Internode: up}
