@@ -13,7 +13,7 @@
 # Benchmarks (docs/performance.md):
 # make bench           S3 over HTTP, into bench.json and bench.md
 # make bench-s3rdma    CPU cost of S3 over emulated RDMA and over HTTP, into bench-s3rdma.md
-# make bench-softroce  shard transport compared with ib_read_bw, on Soft-RoCE
+# make bench-softroce  shard transport compared with ib_read_bw, and the cost of incast control, on Soft-RoCE
 
 SHELL   := bash
 GO      ?= go
@@ -106,6 +106,8 @@ bench-s3rdma:
 # Needs a machine with nothing else to do.
 bench-softroce:
 	$(GO) test -count=1 -timeout $(TEST_TIMEOUT) -v ./e2e/softroce -run TestShardsKeepUpWithPerftest -args -pace
+	CGO_ENABLED=0 $(GO) test -c -o bin/rdma.test ./shard/rdma
+	scripts/softroce/vm -- '$(abspath bin/rdma.test) -test.run NONE -test.bench DeviceIncast -test.benchtime 21x'
 
 clean:
 	rm -rf bin bench-data
