@@ -147,7 +147,7 @@ func (a *api) token(ctx context.Context, r *http.Request) (any, error) {
 	if s := r.URL.Query().Get("ttl"); s != "" {
 		d, err := parse.Duration(s)
 		if err != nil || d < minTokenTTL || d > maxTokenTTL {
-			return nil, oerr.Errorf("admin.token", oerr.InvalidArgument, "ttl: read %q, expected a duration from %s to %s", s, minTokenTTL, maxTokenTTL)
+			return nil, oerr.Errorf("admin.token", oerr.InvalidArgument, "ttl: invalid value %q; use a duration from %s to %s", s, minTokenTTL, maxTokenTTL)
 		}
 		ttl = d
 	}
@@ -166,13 +166,13 @@ func (a *api) speed(ctx context.Context, r *http.Request) (any, error) {
 	}{{"from", 32, func(v uint64) { req.From = uint32(v) }}, {"to", 32, func(v uint64) { req.To = uint32(v) }}, {"size", 64, func(v uint64) { req.Size = v }}} {
 		v, err := strconv.ParseUint(q.Get(f.name), 10, f.bits)
 		if err != nil {
-			p = append(p, oerr.Errorf(op, oerr.InvalidArgument, "%s: read %q, expected a number", f.name, q.Get(f.name)))
+			p = append(p, oerr.Errorf(op, oerr.InvalidArgument, "%s: invalid value %q; use a number", f.name, q.Get(f.name)))
 		}
 		f.set(v)
 	}
 	var err error
 	if req.Duration, err = parse.Duration(q.Get("duration")); err != nil || req.Duration <= 0 || req.Duration > maxSpeedTime {
-		p = append(p, oerr.Errorf(op, oerr.InvalidArgument, "duration: read %q, expected one of at most %s", q.Get("duration"), maxSpeedTime))
+		p = append(p, oerr.Errorf(op, oerr.InvalidArgument, "duration: invalid value %q; use a duration of at most %s", q.Get("duration"), maxSpeedTime))
 	}
 	if len(p) > 0 {
 		return nil, oerr.E(op, oerr.InvalidArgument, errors.Join(p...))
@@ -193,7 +193,7 @@ func (a *api) profiles(mux *http.ServeMux) {
 			}
 			if s := r.URL.Query().Get("seconds"); s != "" {
 				if n, err := strconv.Atoi(s); err != nil || n < 0 || time.Duration(n)*time.Second > maxProfileTime {
-					writeError(w, oerr.Errorf("admin.pprof", oerr.InvalidArgument, "seconds: read %q, expected 0 to %d", s, int(maxProfileTime.Seconds())))
+					writeError(w, oerr.Errorf("admin.pprof", oerr.InvalidArgument, "seconds: invalid value %q; use 0 to %d", s, int(maxProfileTime.Seconds())))
 					return
 				}
 			}

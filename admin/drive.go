@@ -88,14 +88,14 @@ func (a *api) drive(ctx context.Context, r *http.Request) (any, error) {
 	q := r.URL.Query()
 	id, err := strconv.ParseUint(q.Get("drive"), 10, 32)
 	if err != nil || id == 0 {
-		return nil, oerr.Errorf("admin.drive", oerr.InvalidArgument, "drive: read %q, expected the number of a drive", q.Get("drive"))
+		return nil, oerr.Errorf("admin.drive", oerr.InvalidArgument, "drive: invalid value %q; use the number of a drive", q.Get("drive"))
 	}
 	req := DriveRequest{Op: q.Get("op"), Drive: uint32(id), Path: q.Get("path")}
 	switch {
 	case r.Method == http.MethodGet:
 		req.Op, req.Path = DriveStatus, ""
 	case req.Op != DriveCheck && req.Op != DriveLift && req.Op != DriveReplace && req.Op != DriveFence:
-		return nil, oerr.Errorf("admin.drive", oerr.InvalidArgument, "op: read %q, expected %s, %s, %s or %s", req.Op, DriveCheck, DriveLift, DriveReplace, DriveFence)
+		return nil, oerr.Errorf("admin.drive", oerr.InvalidArgument, "op: invalid value %q; use %s, %s, %s or %s", req.Op, DriveCheck, DriveLift, DriveReplace, DriveFence)
 	}
 	return a.node.Drive(ctx, req)
 }

@@ -20,15 +20,15 @@ func (a *api) pfcCheck(ctx context.Context, r *http.Request) (any, error) {
 	q := r.URL.Query()
 	node, err := strconv.ParseUint(q.Get("node"), 10, 32)
 	if err != nil || node == 0 {
-		return nil, oerr.Errorf(op, oerr.InvalidArgument, "node: read %q, expected the number of a node", q.Get("node"))
+		return nil, oerr.Errorf(op, oerr.InvalidArgument, "node: invalid value %q; use the number of a node", q.Get("node"))
 	}
 	number, err := strconv.ParseUint(q.Get("number"), 10, 64)
 	if err != nil {
-		return nil, oerr.Errorf(op, oerr.InvalidArgument, "number: read %q, expected a number", q.Get("number"))
+		return nil, oerr.Errorf(op, oerr.InvalidArgument, "number: invalid value %q; use a number", q.Get("number"))
 	}
 	body := q.Get("body")
 	if len(body) > maxQuestion || body != "" && !json.Valid([]byte(body)) {
-		return nil, oerr.Errorf(op, oerr.InvalidArgument, "body: read %d bytes, expected JSON of at most %d", len(body), maxQuestion)
+		return nil, oerr.Errorf(op, oerr.InvalidArgument, "body: received %d bytes; send valid JSON of at most %d bytes", len(body), maxQuestion)
 	}
 	return a.node.Check(ctx, uint32(node), fabric.Question{Session: q.Get("session"), Number: number, Op: q.Get("op"), Body: json.RawMessage(body)})
 }

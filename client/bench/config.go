@@ -69,17 +69,17 @@ func (c *Config) Validate() error {
 		bad("endpoint: none given")
 	}
 	if c.Op != Put && c.Op != Get {
-		bad("op: read %q, expected put or get", c.Op)
+		bad("op: invalid value %q; use put or get", c.Op)
 	}
 	if c.Bucket == "" || strings.ContainsAny(c.Bucket, "/?# ") {
-		bad("bucket: read %q, expected a bucket name", c.Bucket)
+		bad("bucket: invalid value %q; use a bucket name", c.Bucket)
 	}
 	if n := len(c.Sizes); n < 1 || n > maxSizes {
-		bad("sizes: read %d of them, expected 1 to %d", n, maxSizes)
+		bad("sizes: %d sizes given; give 1 to %d", n, maxSizes)
 	}
 	for _, s := range c.Sizes {
 		if s < 1 || s > client.MaxBuffer {
-			bad("sizes: read %d, expected 1 to %d bytes", s, client.MaxBuffer)
+			bad("sizes: invalid value %d; use 1 to %d bytes", s, client.MaxBuffer)
 		}
 	}
 	if len(c.Via) == 0 {
@@ -87,14 +87,14 @@ func (c *Config) Validate() error {
 	}
 	for i, v := range c.Via {
 		if v != RDMA && v != HTTP || slices.Contains(c.Via[:i], v) {
-			bad("via: read %q, expected rdma and http, each once", v)
+			bad("via: invalid value %q; use rdma, http or both, each at most once", v)
 		}
 	}
 	if c.Concurrency < 1 || c.Concurrency > MaxConcurrency {
-		bad("concurrency: read %d, expected 1 to %d", c.Concurrency, MaxConcurrency)
+		bad("concurrency: invalid value %d; use 1 to %d", c.Concurrency, MaxConcurrency)
 	}
 	if c.Rounds < 1 || c.Rounds > MaxRounds {
-		bad("rounds: read %d, expected 1 to %d", c.Rounds, MaxRounds)
+		bad("rounds: invalid value %d; use 1 to %d", c.Rounds, MaxRounds)
 	}
 	if (c.Duration > 0) == (c.Count > 0) || c.Duration < 0 || c.Count < 0 || c.Count > maxCount {
 		bad("duration %s and count %d: expected one of them, the count at most %d", c.Duration, c.Count, maxCount)

@@ -88,7 +88,7 @@ func (c *Config) Validate() error {
 	for _, e := range c.Endpoints {
 		u, err := url.Parse(e)
 		if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" || strings.Trim(u.Path, "/") != "" || u.RawQuery != "" || u.User != nil {
-			bad("endpoint: read %q, expected http://HOST:PORT or https://HOST[:PORT]", e)
+			bad("endpoint: invalid value %q; use http://HOST:PORT or https://HOST[:PORT]", e)
 		}
 	}
 	if c.AccessKey == "" || c.SecretKey == "" {
@@ -99,22 +99,22 @@ func (c *Config) Validate() error {
 		known = known || c.Op == op
 	}
 	if !known {
-		bad("op: read %q, expected one of %s", c.Op, strings.Join(Ops(), ", "))
+		bad("op: invalid value %q; use one of %s", c.Op, strings.Join(Ops(), ", "))
 	}
 	if c.Bucket == "" || strings.ContainsAny(c.Bucket, "/?# ") {
-		bad("bucket: read %q, expected a bucket name", c.Bucket)
+		bad("bucket: invalid value %q; use a bucket name", c.Bucket)
 	}
 	if c.Size < 0 || c.Size > maxSize {
-		bad("size: read %d, expected 0 to %d bytes", c.Size, int64(maxSize))
+		bad("size: invalid value %d; use 0 to %d bytes", c.Size, int64(maxSize))
 	}
 	if c.Concurrency < 1 || c.Concurrency > maxConcurrency {
-		bad("concurrency: read %d, expected 1 to %d", c.Concurrency, maxConcurrency)
+		bad("concurrency: invalid value %d; use 1 to %d", c.Concurrency, maxConcurrency)
 	}
 	if c.Duration <= 0 {
-		bad("duration: read %s, expected more than 0", c.Duration)
+		bad("duration: invalid value %s; use more than 0", c.Duration)
 	}
 	if c.Objects < 0 || c.Objects > maxObjects {
-		bad("objects: read %d, expected 0 to %d", c.Objects, maxObjects)
+		bad("objects: invalid value %d; use 0 to %d", c.Objects, maxObjects)
 	}
 	return errors.Join(p...)
 }

@@ -210,7 +210,7 @@ func TestADeadEndpointIsAnError(t *testing.T) {
 
 func TestEveryProblemOfAConfigurationIsNamed(t *testing.T) {
 	err := (&Config{Endpoints: []string{"ftp://x", "http://h/path"}, Op: "steal", Bucket: "a/b", Size: -1, Objects: -1}).Validate()
-	for _, w := range []string{`"ftp://x"`, `"http://h/path"`, `"steal"`, `"a/b"`, "size: read -1", "concurrency: read 0", "duration", "objects", "AWS_ACCESS_KEY_ID"} {
+	for _, w := range []string{`"ftp://x"`, `"http://h/path"`, `"steal"`, `"a/b"`, "size: invalid value -1", "concurrency: invalid value 0", "duration", "objects", "AWS_ACCESS_KEY_ID"} {
 		if err == nil || !strings.Contains(err.Error(), w) {
 			t.Errorf("error %v does not say %s", err, w)
 		}

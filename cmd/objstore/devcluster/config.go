@@ -44,16 +44,16 @@ func (c *Config) Validate() error {
 		p = append(p, errors.New("dir: none given"))
 	}
 	if c.Nodes < 1 || c.Nodes > MaxNodes {
-		p = append(p, fmt.Errorf("nodes: read %d, expected 1 to %d", c.Nodes, MaxNodes))
+		p = append(p, fmt.Errorf("nodes: invalid value %d; use 1 to %d", c.Nodes, MaxNodes))
 	}
 	if c.Drives < 1 || c.Drives > MaxDrives {
-		p = append(p, fmt.Errorf("drives: read %d, expected 1 to %d", c.Drives, MaxDrives))
+		p = append(p, fmt.Errorf("drives: invalid value %d; use 1 to %d", c.Drives, MaxDrives))
 	}
 	if net.ParseIP(c.Host) == nil {
-		p = append(p, fmt.Errorf("host: read %q, expected an IP address of this machine", c.Host))
+		p = append(p, fmt.Errorf("host: invalid value %q; use an IP address of this machine", c.Host))
 	}
 	if last := c.BasePort + portsPerNode*(max(c.Nodes, 1)-1) + 3; c.BasePort < 1 || last > 65535 {
-		p = append(p, fmt.Errorf("base-port: read %d, expected 1 to %d for %d nodes", c.BasePort, 65535-portsPerNode*(max(c.Nodes, 1)-1)-3, c.Nodes))
+		p = append(p, fmt.Errorf("base-port: invalid value %d; use 1 to %d for %d nodes", c.BasePort, 65535-portsPerNode*(max(c.Nodes, 1)-1)-3, c.Nodes))
 	}
 	return errors.Join(p...)
 }

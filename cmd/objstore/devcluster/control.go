@@ -140,9 +140,9 @@ func (c *Cluster) do(ctx context.Context, q request) (int, error) {
 		case "start":
 			return c.restart(ctx, ch)
 		}
-		return 0, fmt.Errorf("operation: read %q, expected kill or start", q.Op)
+		return 0, fmt.Errorf("operation: invalid value %q; use kill or start", q.Op)
 	}
-	return 0, fmt.Errorf("node: read %q, expected n1 to n%d", q.Node, len(c.children))
+	return 0, fmt.Errorf("node: invalid value %q; use n1 to n%d", q.Node, len(c.children))
 }
 
 func (c *Cluster) kill(ch *child) (int, error) {

@@ -331,7 +331,7 @@ func TestTheSocketAnswersGarbageWithAnError(t *testing.T) {
 
 func TestEveryProblemOfAConfigurationIsNamed(t *testing.T) {
 	err := (&Config{Nodes: 99, Host: "localhost", BasePort: 65530}).Validate()
-	for _, w := range []string{"dir:", "nodes: read 99", "drives: read 0", `"localhost"`, "base-port: read 65530"} {
+	for _, w := range []string{"dir:", "nodes: invalid value 99", "drives: invalid value 0", `"localhost"`, "base-port: invalid value 65530"} {
 		if err == nil || !strings.Contains(err.Error(), w) {
 			t.Errorf("error %v does not say %s", err, w)
 		}

@@ -144,5 +144,5 @@ func (d *dialer) via(node ident.Node, length uint64, transport string) (shard.En
 		}
 		return d.rdma(node), transport, nil
 	}
-	return nil, "", oerr.Errorf("node.speed", oerr.InvalidArgument, "transport: read %q, expected tcp or rdma", transport)
+	return nil, "", oerr.Errorf("node.speed", oerr.InvalidArgument, "transport: invalid value %q; use tcp or rdma", transport)
 }

@@ -137,13 +137,13 @@ func (o *clusterOptions) validate(hosts []string) error {
 		p = append(p, errors.New("cluster: --key-file is missing; use the same key file as the agents"))
 	}
 	if len(hosts) > fabric.MaxHosts {
-		p = append(p, fmt.Errorf("cluster: read %d hosts, expected at most %d", len(hosts), fabric.MaxHosts))
+		p = append(p, fmt.Errorf("cluster: %d hosts given; give at most %d", len(hosts), fabric.MaxHosts))
 	}
 	if o.timeout <= 0 || o.timeout > maxTimeout {
-		p = append(p, fmt.Errorf("--timeout: read %s, expected more than 0 and at most %s", o.timeout, maxTimeout))
+		p = append(p, fmt.Errorf("--timeout: invalid value %s; use more than 0 and at most %s", o.timeout, maxTimeout))
 	}
 	if o.lldp < 0 || o.lldp > fabric.MaxListen {
-		p = append(p, fmt.Errorf("--lldp: read %s, expected 0 to %s", o.lldp, fabric.MaxListen))
+		p = append(p, fmt.Errorf("--lldp: invalid value %s; use 0 to %s", o.lldp, fabric.MaxListen))
 	}
 	if err := o.load().Validate(); err != nil {
 		p = append(p, fmt.Errorf("--duration, --chunk: %s", oerr.Message(err)))

@@ -17,7 +17,7 @@ func newExplain(e Env) *cobra.Command {
 		Long:  help("List the checks, or show one check's data source, rule, meaning and fix for each driver family."),
 		RunE: func(c *cobra.Command, args []string) error {
 			if len(args) > 1 {
-				return usage(fmt.Errorf("explain: read %d arguments, expected the name of one check", len(args)))
+				return usage(fmt.Errorf("explain: %d arguments given; give the name of one check", len(args)))
 			}
 			if len(args) == 0 {
 				return failed(listChecks(e))

@@ -46,7 +46,7 @@ func runHost(ctx context.Context, e Env, o *hostOptions) error {
 		return err
 	}
 	if o.pid < 0 || o.lldp < 0 || o.lldp > fabric.MaxListen {
-		return usage(fmt.Errorf("--pid, --lldp: read %d and %s; neither may be negative, and --lldp may be at most %s", o.pid, o.lldp, fabric.MaxListen))
+		return usage(fmt.Errorf("--pid is %d and --lldp is %s; neither may be negative, and --lldp may be at most %s", o.pid, o.lldp, fabric.MaxListen))
 	}
 	if err := o.writable(); err != nil {
 		return err

@@ -53,13 +53,13 @@ func (j *judging) hostFlags(c *cobra.Command) {
 func (j *judging) options() (fabric.Options, error) {
 	var problems []error
 	if j.priority < 0 || j.priority > 7 {
-		problems = append(problems, fmt.Errorf("--priority: read %d, expected 0 to 7", j.priority))
+		problems = append(problems, fmt.Errorf("--priority: invalid value %d; use 0 to 7", j.priority))
 	}
 	if j.dscp < -1 || j.dscp > 63 {
-		problems = append(problems, fmt.Errorf("--dscp: read %d, expected -1 to 63", j.dscp))
+		problems = append(problems, fmt.Errorf("--dscp: invalid value %d; use -1 to 63", j.dscp))
 	}
 	if j.pool < 0 || j.pool > fabric.MaxPool {
-		problems = append(problems, fmt.Errorf("--pool: read %d, expected 0 to %d", j.pool, int64(fabric.MaxPool)))
+		problems = append(problems, fmt.Errorf("--pool: invalid value %d; use 0 to %d", j.pool, int64(fabric.MaxPool)))
 	}
 	for i, value := range j.accept {
 		name, err := fabric.ParseAccept(value)
@@ -71,7 +71,7 @@ func (j *judging) options() (fabric.Options, error) {
 	for _, d := range j.devices {
 		name, address, at := strings.Cut(d, "@")
 		if _, err := netip.ParseAddr(address); name == "" || at && err != nil {
-			problems = append(problems, fmt.Errorf("--devices: read %q, expected device[:port][@address]", d))
+			problems = append(problems, fmt.Errorf("--devices: invalid value %q; use device[:port][@address]", d))
 		}
 	}
 	slices.Sort(j.accept)

@@ -42,7 +42,7 @@ func runWatch(ctx context.Context, e Env, o *watchOptions) error {
 		return err
 	}
 	if o.interval < fabric.MinInterval || o.count < 0 {
-		return usage(fmt.Errorf("--interval, --count: read %s and %d, expected at least %s and 0", o.interval, o.count, fabric.MinInterval))
+		return usage(fmt.Errorf("--interval is %s and --count is %d; use an interval of at least %s and a count of 0 or more", o.interval, o.count, fabric.MinInterval))
 	}
 	sys, _, err := e.configuredSystem()
 	if err != nil {
@@ -83,7 +83,7 @@ func runWatch(ctx context.Context, e Env, o *watchOptions) error {
 func (o *watchOptions) longEnough(ports []fabric.PortSample) error {
 	for _, p := range ports {
 		if p.Lifespan > o.interval.Milliseconds() {
-			return usage(fmt.Errorf("--interval: read %s, but %s caches its counters for %d ms: use at least that interval, or lower its hw_counters/lifespan", o.interval, p.Port, p.Lifespan))
+			return usage(fmt.Errorf("--interval is %s, but %s caches its counters for %d ms: use at least that interval, or lower its hw_counters/lifespan", o.interval, p.Port, p.Lifespan))
 		}
 	}
 	return nil
