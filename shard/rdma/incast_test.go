@@ -107,13 +107,13 @@ func (c *testCluster) stream(t testing.TB, r reader, sender ident.Node, seed byt
 	}
 }
 
-// saturate runs rounds until both readers had enough READs outstanding at once to test the budget.
+// saturate runs at least six rounds, until both readers had enough READs outstanding at once to test the budget.
 // How many rounds that takes depends on the scheduler.
 func (c *testCluster) saturate(t *testing.T, bounded, free reader) {
-	for range 30 {
+	for rounds := 1; rounds <= 30; rounds++ {
 		c.round(t, bounded)
 		c.round(t, free)
-		if t.Failed() || bounded.w.peek() >= small/2 && free.w.peek() > small {
+		if t.Failed() || rounds >= 6 && bounded.w.peek() >= small/2 && free.w.peek() > small {
 			return
 		}
 	}
@@ -154,7 +154,11 @@ func BenchmarkDeviceIncast(b *testing.B) {
 		ratios = append(ratios, c.round(b, bounded)/c.round(b, free))
 	}
 	slices.Sort(ratios)
-	b.ReportMetric(ratios[len(ratios)/2], "throughput-ratio")
+	median := ratios[len(ratios)/2]
+	if median < 0.9 {
+		b.Errorf("throughput ratio is %.3f; want at least 0.9", median)
+	}
+	b.ReportMetric(median, "throughput-ratio")
 	b.ReportMetric(float64(bounded.w.peek())/(1<<20), "peak-MiB-limited")
 	b.ReportMetric(float64(free.w.peek())/(1<<20), "peak-MiB-unlimited")
 }
