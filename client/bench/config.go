@@ -87,7 +87,7 @@ func (c *Config) Validate() error {
 	}
 	for i, v := range c.Via {
 		if v != RDMA && v != HTTP || slices.Contains(c.Via[:i], v) {
-			bad("via: invalid value %q; use rdma, http or both, each at most once", v)
+			bad("via: invalid value %q; use rdma or http, and list each at most once", v)
 		}
 	}
 	if c.Concurrency < 1 || c.Concurrency > MaxConcurrency {
