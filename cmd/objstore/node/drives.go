@@ -47,6 +47,7 @@ func (n *node) startDrives(ctx context.Context) error {
 	cfg := store.Config{Cluster: n.folders.creds.Cluster,
 		OnFence: func(id ident.Drive, cause error) { n.driveFenced(ctx, id, cause) }}
 	fenced := n.folders.fenced()
+	n.mapFences.permanent, n.mapFences.mu.applied = fenced, map[ident.Drive]bool{}
 	for _, d := range n.folders.drives {
 		if _, err := os.Stat(filepath.Join(d.dir, refillFile)); !errors.Is(err, fs.ErrNotExist) {
 			n.refilling.Store(d.Drive, true)
@@ -71,6 +72,9 @@ func (n *node) startDrives(ctx context.Context) error {
 func (n *node) driveFenced(ctx context.Context, id ident.Drive, cause error) {
 	n.cfg.Log.Error("drive is fenced: it accepts no writes until you lift the fence or replace it (objstore admin drive --help)", "drive", id, "cause", cause)
 	n.metrics.Event("drive_fenced")
+	if errors.Is(cause, errMapFence) {
+		return
+	}
 	n.background(ctx, func(ctx context.Context) {
 		for !n.registered.Load() {
 			if !pause(ctx, 200*time.Millisecond) {

@@ -296,7 +296,10 @@ func (n *node) liftFence(ctx context.Context, d *cluster.Drive) error {
 	if err != nil {
 		return err
 	}
-	if err := n.store.Unfence(d.ID); err != nil { // it failed in this moment: fenced again, for everybody to know
+	if err = n.followFence(ctx, n.folders.drive(d.ID)); err == nil {
+		err = n.store.Liftable(d.ID)
+	}
+	if err != nil { // it failed in this moment: fenced again, for everybody to know
 		return errors.Join(err, n.tellFenced(ctx, d.ID))
 	}
 	n.metrics.Event("drive_fence_lifted")

@@ -2,7 +2,6 @@ package node
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -71,7 +70,7 @@ func (n *node) reconcile(ctx context.Context) {
 		if err := n.replicas.drop(ctx, v, changer{n}.Status); err != nil && ctx.Err() == nil {
 			n.cfg.Log.Warn("could not delete a metadata replica that left its group; retrying", "error", err)
 		}
-		n.followDrives(v)
+		n.followDrives(ctx, v)
 		if v.Formed && !shown {
 			shown = true
 			n.showFormed(v)
@@ -92,8 +91,8 @@ func (n *node) reconcile(ctx context.Context) {
 }
 
 // followDrives tells the store what group 0 says of this node's drives: the oldest map that still places shards right,
-// and fences that an earlier process had to be told of.
-func (n *node) followDrives(v *cluster.View) {
+// and which drives are fenced.
+func (n *node) followDrives(ctx context.Context, v *cluster.View) {
 	for _, d := range n.folders.drives {
 		var epoch uint64
 		for i := range v.PGs {
@@ -102,8 +101,8 @@ func (n *node) followDrives(v *cluster.View) {
 			}
 		}
 		err := n.store.SetMinEpoch(d.Drive, epoch)
-		if err == nil && fencedIn(v, &d) {
-			err = n.store.Fence(d.Drive, errors.New("marked as fenced in the cluster map"))
+		if err == nil {
+			err = n.followFence(ctx, &d)
 		}
 		if err != nil {
 			n.cfg.Log.Error("could not apply the cluster map to a drive", "drive", d.Drive, "error", err)

@@ -92,6 +92,7 @@ type node struct {
 	stop      context.CancelFunc
 	life      context.Context // of everything in the background; stop ends it
 	tasks     driveTasks
+	mapFences mapFences
 	refilling sync.Map       // drives (ident.Drive) that took another's place, and whose inventory has not come to its end
 	close     []func() error // in reverse order of the start
 
