@@ -61,11 +61,13 @@ func isTold(cause error) bool { return errors.As(cause, new(told)) }
 
 // fence ends writing for good. The first cause stays, unless it was told and this one was seen.
 func (d *drive) fence(cause error) {
-	was := d.fenced.Load()
-	if was != nil && (!isTold(*was) || isTold(cause)) {
-		return
+	var was *error
+	for !d.fenced.CompareAndSwap(was, &cause) { // a concurrent Fence or Unfence must not hide a failure
+		if was = d.fenced.Load(); was != nil && (!isTold(*was) || isTold(cause)) {
+			return
+		}
 	}
-	if d.fenced.CompareAndSwap(was, &cause) && was == nil && d.onFence != nil {
+	if was == nil && d.onFence != nil {
 		d.jobs.Add(1)
 		go func() {
 			defer d.jobs.Add(-1)
