@@ -327,11 +327,11 @@ func (r *rebuild) read(ctx context.Context, i int, off int64, piece []byte) erro
 func (r *rebuild) bad(ctx context.Context, i int, err error) {
 	state := sourceAway
 	switch {
-	case oerr.Is(err, oerr.ShardMissing), oerr.Is(err, oerr.WrongIncarnation):
+	case oerr.Is(err, oerr.ShardMissing):
 		state = sourceGone
 	case oerr.IsCorrupt(err):
 		state = sourceCorrupt
-	case oerr.Is(err, oerr.StaleEpoch):
+	case oerr.Is(err, oerr.StaleEpoch), oerr.Is(err, oerr.WrongIncarnation): // the map is old; the drive may have the shard
 		r.w.refresh(ctx)
 	}
 	known := r.states[i] == sourceCorrupt || state == sourceAway || r.j.row.Blob.Missing&(1<<i) != 0

@@ -256,6 +256,10 @@ func TestUnreachableNeverCountsAsGone(t *testing.T) {
 			h.dead.Store(n, true)
 			return func() { h.dead.Delete(n) }
 		},
+		"newer than this node's map": func(h *harness, n ident.Node) func() {
+			h.nodes.Node(n).SetFault(shardtest.Fail(oerr.WrongIncarnation, shardtest.OpRead))
+			return func() { h.nodes.Node(n).SetFault(nil) }
+		},
 		"fenced": func(h *harness, n ident.Node) func() {
 			h.nodes.Node(n).SetFault(shardtest.Fail(oerr.DriveFenced, shardtest.OpRead))
 			return func() { h.nodes.Node(n).SetFault(nil) }
