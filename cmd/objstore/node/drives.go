@@ -84,18 +84,16 @@ func (n *node) driveFenced(ctx context.Context, id ident.Drive, cause error) {
 		if r := n.replicas.rooms[id]; r != nil && errors.Is(cause, store.ErrVanished) {
 			r.gone.Store(true)
 		}
-		if own, d := n.folders.drive(id), n.group0.View().Drives[id]; own != nil && d != nil && own.Incarnation != d.Incarnation {
-			return // it was replaced: its successor is well
-		}
-		if err := n.tellFenced(ctx, id); err != nil && ctx.Err() == nil {
+		if err := n.tellFenced(ctx, id, n.folders.drive(id).Incarnation); err != nil && ctx.Err() == nil {
 			n.cfg.Log.Warn("could not report the fenced drive to group 0", "drive", id, "error", err)
 		}
 	})
 }
 
-func (n *node) tellFenced(ctx context.Context, id ident.Drive) error {
+// tellFenced fences one incarnation of a drive in group 0. It does nothing if that incarnation was replaced.
+func (n *node) tellFenced(ctx context.Context, id ident.Drive, incarnation ident.Incarnation) error {
 	d := n.group0.View().Drives[id]
-	if d == nil || d.State != cluster.DriveActive {
+	if d == nil || d.State != cluster.DriveActive || d.Incarnation != incarnation {
 		return nil
 	}
 	return n.tell(ctx, &cluster.Command{Op: cluster.OpDriveState, RequestID: ident.New(),

@@ -129,7 +129,7 @@ func (n *node) fenceDrive(ctx context.Context, d *cluster.Drive) (admin.DriveTas
 	if d.State == cluster.DriveRemoved {
 		return admin.DriveTask{}, oerr.Errorf("admin.drive", oerr.InvalidArgument, "drive %d was permanently removed", d.ID)
 	}
-	if err := n.tellFenced(ctx, d.ID); err != nil {
+	if err := n.tellFenced(ctx, d.ID, d.Incarnation); err != nil {
 		return admin.DriveTask{}, err
 	}
 	return admin.DriveTask{Drive: uint32(d.ID), Node: uint32(d.Node), State: cluster.DriveFenced.String(),
@@ -300,7 +300,7 @@ func (n *node) liftFence(ctx context.Context, d *cluster.Drive) error {
 		err = n.store.Liftable(d.ID)
 	}
 	if err != nil { // it failed in this moment: fenced again, for everybody to know
-		return errors.Join(err, n.tellFenced(ctx, d.ID))
+		return errors.Join(err, n.tellFenced(ctx, d.ID, d.Incarnation))
 	}
 	n.metrics.Event("drive_fence_lifted")
 	n.repair.Kick()

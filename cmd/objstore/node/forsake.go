@@ -104,7 +104,11 @@ func (n *node) fenceForsaken(ctx context.Context) error {
 		return err
 	}
 	for _, id := range n.cfg.Forsake {
-		if err := n.tellFenced(ctx, id); err != nil {
+		d := n.group0.View().Drives[id]
+		if d == nil {
+			continue
+		}
+		if err := n.tellFenced(ctx, id, d.Incarnation); err != nil {
 			return err
 		}
 	}

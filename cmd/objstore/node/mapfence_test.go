@@ -23,15 +23,16 @@ type fenceRig struct {
 	*node
 	wire.Caller // only Call is used
 
-	t       *testing.T
-	reports atomic.Int32
+	t         *testing.T
+	reports   atomic.Int32
+	onCommand func() // optional
 }
 
 func newFenceRig(t *testing.T) *fenceRig {
 	t.Helper()
-	d := drive{t.TempDir(), cluster.Identity{Drive: 1, Incarnation: 1, DriveUUID: ident.New()}}
+	d := drive{t.TempDir(), cluster.Identity{ClusterID: ident.New(), Node: 1, Drive: 1, Incarnation: 1, DriveUUID: ident.New()}}
 	r := &fenceRig{t: t, node: &node{cfg: Config{Settings: config.Default(), Log: slog.New(slog.DiscardHandler)}, replicas: &replicas{},
-		folders: &folders{drives: []drive{d}, creds: &pki.Credentials{Cluster: ident.New()}}}}
+		folders: &folders{drives: []drive{d}, creds: &pki.Credentials{Cluster: d.ClusterID}}, self: 1, fail: make(chan error, 1)}}
 	r.cfg.Settings.DriveBallastBytes, r.cfg.Settings.DriveSegmentBytes, r.cfg.Settings.DriveReserveBytes = 1<<20, 16<<20, 1<<20
 	r.group0 = router.NewGroup0(router.Group0Deps{Self: 1, Replicas: func(ident.Group) []host.API { return nil }, Caller: r}, viewOf(2, 2))
 	r.must(r.startMetrics(t.Context()))
@@ -48,6 +49,9 @@ func (r *fenceRig) must(err error) {
 
 func (r *fenceRig) Call(context.Context, ident.Node, wire.Method, []byte) ([]byte, error) {
 	r.reports.Add(1)
+	if r.onCommand != nil {
+		r.onCommand()
+	}
 	return nil, oerr.Errorf("test", oerr.Exists, "already applied")
 }
 
@@ -59,7 +63,8 @@ func (r *fenceRig) open() {
 // follow publishes a new cluster map and applies it to the store.
 func (r *fenceRig) follow(state cluster.DriveState, incarnation ident.Incarnation) *cluster.View {
 	v := viewOf(2, 2)
-	v.Index = r.group0.View().Index + 1
+	v.Index, v.ClusterID = r.group0.View().Index+1, r.folders.creds.Cluster
+	v.Drives[1].UUID = r.folders.drives[0].DriveUUID
 	v.Drives[1].State, v.Drives[1].Incarnation = state, incarnation
 	r.group0.Publish(v)
 	r.followDrives(r.t.Context(), v)
@@ -117,6 +122,12 @@ func TestTheStoreFollowsFencesInTheClusterMap(t *testing.T) {
 			r.follow(cluster.DriveActive, 1)
 			r.expect("fenced", 0)
 		},
+		"a failure is not reported against the replacement": func(r *fenceRig) {
+			r.must(os.Truncate(filepath.Join(r.folders.drives[0].dir, "shardstore"), 0))
+			r.open()
+			r.follow(cluster.DriveActive, 2)
+			r.expect("failed", 0)
+		},
 		"a failed drive is reported again after a lift": func(r *fenceRig) {
 			r.must(os.Truncate(filepath.Join(r.folders.drives[0].dir, "shardstore"), 0))
 			r.open()
@@ -127,5 +138,20 @@ func TestTheStoreFollowsFencesInTheClusterMap(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) { scenario(newFenceRig(t)) })
+	}
+}
+
+// After a crash, the first map that a node sees may predate the replacement of its drive.
+func TestANodeRefusesAReplacedFolderOnceItHasCaughtUp(t *testing.T) {
+	r := newFenceRig(t)
+	r.open()
+	r.follow(cluster.DriveActive, 1)
+	r.onCommand = func() { r.follow(cluster.DriveActive, 2) }
+	r.register(t.Context())
+	if r.registered.Load() {
+		t.Fatal("the node registered with a replaced folder")
+	}
+	if err := <-r.fail; !oerr.Is(err, oerr.WrongIncarnation) {
+		t.Errorf("the node stopped with %v, want a wrong incarnation", err)
 	}
 }

@@ -85,9 +85,12 @@ func (n *node) register(ctx context.Context) {
 		if err == nil {
 			err = n.tell(ctx, cmd)
 		}
+		if err == nil {
+			err = n.checkIdentity() // only now is the map known to be current
+		}
 		for id, cause := range n.folders.fenced() {
 			if d := n.group0.View().Drives[id]; err == nil && d != nil && concerns(cause, d.Incarnation) { // this node may have been started without it
-				err = n.tellFenced(ctx, id)
+				err = n.tellFenced(ctx, id, d.Incarnation)
 			}
 		}
 		switch {
