@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"encoding/xml"
 	"errors"
 	"fmt"
 	"io"
@@ -104,7 +103,7 @@ func failure(r *http.Response) *Error {
 	e := &Error{Status: r.StatusCode, retryAfter: parseRetryAfter(r.Header.Get("Retry-After"))}
 	text, _ := io.ReadAll(io.LimitReader(r.Body, maxErrorBody)) // what is missing shows in an empty code
 	var x struct{ Code, Message, Reason string }
-	if xml.Unmarshal(text, &x) == nil {
+	if unmarshalResponse(text, &x) == nil {
 		e.Code, e.Message, e.Reason = x.Code, x.Message, x.Reason
 	}
 	return e

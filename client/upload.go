@@ -85,7 +85,7 @@ func (c *Client) plain(ctx context.Context, op string, q call, x any) error {
 	}
 	text, err := io.ReadAll(io.LimitReader(r.Body, maxAnswer))
 	if err == nil {
-		err = xml.Unmarshal(text, x)
+		err = unmarshalResponse(text, x)
 	}
 	if err != nil {
 		return oerr.E(op, oerr.OutcomeUnknown, fmt.Errorf("the answer cannot be read: %w", err))
