@@ -6,7 +6,6 @@ import (
 	"os/exec"
 	"os/signal"
 	"path/filepath"
-	"strings"
 	"syscall"
 	"testing"
 )
@@ -81,7 +80,7 @@ func again(root, devices string) int {
 
 func addAddresses(addresses []string) error {
 	run := func(args ...string) error {
-		if out, err := exec.Command("ip", args...).CombinedOutput(); err != nil && !strings.Contains(string(out), "File exists") {
+		if out, err := exec.Command("ip", args...).CombinedOutput(); err != nil {
 			return fmt.Errorf("ip %v: %w: %s", args, err, out)
 		}
 		return nil
@@ -90,7 +89,7 @@ func addAddresses(addresses []string) error {
 		return err
 	}
 	for _, a := range addresses {
-		if err := run("addr", "add", a, "dev", "lo"); err != nil {
+		if err := run("addr", "replace", a, "dev", "lo"); err != nil { // a fuzzing worker finds it there already
 			return err
 		}
 	}
