@@ -1,7 +1,6 @@
 package oerr
 
 import (
-	"errors"
 	"strings"
 )
 
@@ -10,16 +9,22 @@ func Message(err error) string {
 	if err == nil {
 		return ""
 	}
-	text := err.Error()
-	var e *Error
-	for rest := err; errors.As(rest, &e); rest = e.Err {
-		inner := strings.ReplaceAll(e.Kind.String(), "_", " ")
-		if e.Err != nil {
-			inner = e.Err.Error()
-		}
-		text = strings.Replace(text, e.Error(), inner, 1)
+	var causes []error
+	switch e := err.(type) {
+	case *Error:
 		if e.Err == nil {
-			break
+			return strings.ReplaceAll(e.Kind.String(), "_", " ")
+		}
+		return Message(e.Err)
+	case interface{ Unwrap() error }:
+		causes = []error{e.Unwrap()}
+	case interface{ Unwrap() []error }:
+		causes = e.Unwrap()
+	}
+	text := err.Error()
+	for _, cause := range causes {
+		if cause != nil {
+			text = strings.Replace(text, cause.Error(), Message(cause), 1)
 		}
 	}
 	return text
