@@ -124,7 +124,7 @@ func CheckFolder(dir string, also ...string) (FolderState, Identity, error) {
 	}
 	if len(foreign) > 0 {
 		return 0, Identity{}, oerr.Errorf(op, oerr.InvalidArgument,
-			"data folder %s: read %s but no %s, expected an empty folder or one of objstore's: give another folder, or empty this one",
+			"data folder %s contains %s but no %s, so it does not belong to objstore: use another folder, or empty this one",
 			dir, firstOf(foreign), IdentityFile)
 	}
 	return FolderEmpty, Identity{}, nil
@@ -187,7 +187,7 @@ func CheckAgainstView(dir string, id Identity, v *View) error {
 		return oerr.Errorf(op, oerr.Unavailable, "data folder %s: it is incarnation %d of drive %d, at group-0 index %d that is at %d: this node has not caught up",
 			dir, id.Incarnation, id.Drive, v.Index, d.Incarnation)
 	case d.Incarnation != id.Incarnation || d.UUID != id.DriveUUID:
-		return oerr.Errorf(op, oerr.WrongIncarnation, "data folder %s: read incarnation %d with uuid %s of drive %d, expected incarnation %d with uuid %s: an older copy of the drive",
+		return oerr.Errorf(op, oerr.WrongIncarnation, "data folder %s holds incarnation %d (UUID %s) of drive %d, but the cluster uses incarnation %d (UUID %s): this is an old copy of the drive",
 			dir, id.Incarnation, id.DriveUUID, id.Drive, d.Incarnation, d.UUID)
 	}
 	return nil

@@ -15,6 +15,7 @@ import (
 	"objstore/internal/config"
 	"objstore/internal/ident"
 	"objstore/internal/parse"
+	"objstore/metadata/host"
 )
 
 const (
@@ -84,7 +85,7 @@ SIGTERM and SIGINT shut the node down cleanly.`,
 	parse.Var(f, &o.admin, "admin", ":9001", parse.Listen("9001"), "`ADDR:PORT` for the admin API and metrics")
 	parse.Var(f, &o.internode, "internode", ":9002", parse.Listen("9002"), "`ADDR:PORT` for the other nodes")
 	parse.Var(f, &o.gossip, "gossip", ":7946", parse.Listen("7946"), "`ADDR:PORT` for liveness gossip, TCP and UDP")
-	parse.IntVar(f, &o.expect, "bootstrap-expect", 0, "create a cluster of `N` nodes")
+	parse.IntVar(f, &o.expect, "bootstrap-expect", 0, fmt.Sprintf("create a cluster of `N` nodes, 1 to %d", host.MaxMembers))
 	parse.Var(f, &o.join, "join", "", joinAddress, "join the cluster of the node with this internode `HOST[:PORT]`")
 	parse.Var(f, &o.tokenFile, "token-file", "", parse.Path, "`file` with the one-time token for --join")
 	parse.Var(f, &o.tlsCert, "tls-cert", "", parse.Path, "PEM `file` with the server certificate followed by its chain (default: plain HTTP)")
@@ -118,8 +119,8 @@ func (o *serverOptions) validate() error {
 		o.dirs[i] = abs
 	}
 	p = append(p, o.checkListeners()...)
-	if o.expect < 0 || o.expect > maxExpect {
-		p = append(p, fmt.Errorf("--bootstrap-expect: use a number of nodes from 1 to %d", maxExpect))
+	if o.expect < 0 || o.expect > maxExpect { // a node that already has a cluster ignores values above host.MaxMembers
+		p = append(p, fmt.Errorf("--bootstrap-expect: use a number of nodes from 1 to %d", host.MaxMembers))
 	}
 	if o.expect > 0 && o.join != "" {
 		p = append(p, errors.New("--bootstrap-expect and --join cannot be combined: a node either creates a cluster or joins one"))

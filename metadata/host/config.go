@@ -205,3 +205,6 @@ type Event struct {
 	Index   uint64
 	Text    string
 }
+
+// MaxMembers is the largest number of replicas in one group, learners included.
+const MaxMembers = maxReplicas

@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
 	"objstore/cluster"
@@ -17,6 +18,7 @@ import (
 	"objstore/internal/oerr"
 	"objstore/internal/parse"
 	"objstore/internal/wire"
+	"objstore/metadata/host"
 )
 
 // Files of a node beside the identity (docs/formats/identity.md).
@@ -126,10 +128,15 @@ func openFolders(ctx context.Context, cfg *Config, self cluster.Node) (f *folder
 		return nil, fmt.Errorf("data folder %s %s, but %s belongs to a node, and an existing node never formats a folder automatically: "+
 			"mount the missing drive, or start without this folder and give it to objstore admin drive replace", empty[0], is, firstKey(found))
 	case len(found) > 0:
+		if cfg.BootstrapExpect > 0 || cfg.Join != "" {
+			cfg.Log.Warn("--bootstrap-expect and --join are ignored because the data folders already belong to a cluster; they apply only to empty folders")
+		}
 		err = f.member(cfg, found)
 	case cfg.Join != "":
 		f.fresh = true
 		err = f.join(ctx, cfg, self)
+	case cfg.BootstrapExpect > host.MaxMembers: // every node is a member of group 0
+		return nil, fmt.Errorf("--bootstrap-expect: a cluster of %d nodes cannot form; use a number of nodes from 1 to %d", cfg.BootstrapExpect, host.MaxMembers)
 	default:
 		f.fresh = true
 		err = f.makeCluster(cfg, self)
@@ -177,6 +184,9 @@ func (f *folders) lock(cfg *Config) error {
 		return err
 	}
 	for _, dir := range cfg.Dirs {
+		if _, _, err := cluster.CheckFolder(dir, formatted()...); oerr.Is(err, oerr.InvalidArgument) {
+			return err // before the lock file is created among somebody's files
+		}
 		l, err := cluster.LockFolder(dir)
 		if err != nil {
 			return err
@@ -382,10 +392,15 @@ func askToJoin(ctx context.Context, cfg *Config, token pki.Token, body []byte, d
 		if err == nil {
 			return pki.DecodeJoinReply(raw, token, drives)
 		}
+		if isOtherService(err) {
+			return nil, fmt.Errorf("--join: %s answers with another protocol; use the member's internode port (%s unless it has --internode)", cfg.Join, defaultInternodePort)
+		}
 		if !worthAnotherTry(err) || refusedByPeer(err) {
 			cause := oerr.StripOps(oerr.Message(err))
 			if oerr.Is(err, oerr.Exists) {
 				cause += "; each node needs its own --name and --internode address"
+			} else if oerr.Is(err, oerr.PermissionDenied) && strings.Contains(cause, "join token") {
+				cause += "; each node needs its own token from objstore cluster token"
 			}
 			return nil, oerr.Errorf("node.join", oerr.KindOf(err), "join %s: %s", cfg.Join, cause)
 		}

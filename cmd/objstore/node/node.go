@@ -155,7 +155,9 @@ func (n *node) run(ctx context.Context) error {
 		{"self-test", func(context.Context) error { return erasure.SelfTest() }},
 		{"metrics", n.startMetrics},
 		{"listen", n.listen}, // before anything is written: a port in use costs nothing
+		{"gossip address", n.checkGossipAddress},
 		{"certificate", n.startCertificate},
+		{"S3 RDMA ports", n.checkClientPorts},
 		{"rdma", n.startRDMA}, // whether it can be is known before anything is written, too
 		{"folders", n.startFolders},
 		{"drives", n.startDrives},

@@ -204,7 +204,11 @@ func (n *node) logPortChange(message, transport, port string, reason error) {
 		n.cfg.Log.Error("RDMA self-test failed; the port declines this transport until a retry passes", "port", port, "transport", transport, "reason", reason)
 		return
 	}
-	n.cfg.Log.Warn(message, "port", port, "up", reason == nil, "reason", reason)
+	if reason == nil {
+		n.cfg.Log.Warn(message, "port", port, "up", true)
+		return
+	}
+	n.cfg.Log.Warn(message, "port", port, "up", false, "reason", reason)
 }
 
 func (n *node) connectionEvent(e rc.Event) {

@@ -50,7 +50,7 @@ func readKeyPair(certFile, keyFile string) (tls.Certificate, error) {
 func readPEM(path string) ([]byte, error) {
 	text, err := parse.TextFile(path)
 	if err != nil {
-		return nil, fmt.Errorf("expected a PEM file: %w", err)
+		return nil, fmt.Errorf("cannot read the PEM file: %w", err)
 	}
 	var pem []byte
 	for line := range strings.Lines(string(text)) {

@@ -65,7 +65,11 @@ func (f Found) Err() error {
 	case len(f.Skipped) == 0:
 		return oerr.Errorf(op, oerr.Unavailable, "%w: no adapter with RoCE or InfiniBand", verbs.ErrNoDevice)
 	}
-	return oerr.Errorf(op, oerr.Unavailable, "%w: %w", verbs.ErrNoDevice, errors.Join(f.Skipped...))
+	reasons := errors.Join(f.Skipped...)
+	if errors.Is(reasons, verbs.ErrNoDevice) {
+		return oerr.E(op, oerr.Unavailable, reasons)
+	}
+	return oerr.Errorf(op, oerr.Unavailable, "%w: %w", verbs.ErrNoDevice, reasons)
 }
 
 // add appends the usable ports that want names, and returns why the others are skipped.

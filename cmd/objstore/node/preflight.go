@@ -1,0 +1,69 @@
+package node
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"net"
+	"net/netip"
+
+	"objstore/shard/dc"
+)
+
+// The checks in this file run before the data folders are written. A first start that failed later would leave a
+// cluster behind, whose size cannot be changed.
+
+// checkGossipAddress verifies that gossip can bind its address, and replaces a host name in it with an IP address.
+func (n *node) checkGossipAddress(context.Context) error {
+	bound, err := probeTCPAndUDP(n.cfg.Gossip)
+	if err != nil {
+		return Refused{fmt.Errorf("--gossip: %w", err)}
+	}
+	if _, err := netip.ParseAddrPort(n.cfg.Gossip); err != nil && hasHost(n.cfg.Gossip) {
+		n.cfg.Gossip, n.me.Gossip = bound, advertise(bound, n.cfg.Join)
+	}
+	return nil
+}
+
+func hasHost(addr string) bool {
+	host, _, err := net.SplitHostPort(addr)
+	return err == nil && host != ""
+}
+
+// probeTCPAndUDP binds addr for both protocols, releases it and returns it as IP:PORT.
+func probeTCPAndUDP(addr string) (string, error) {
+	tcp, err := net.Listen("tcp", addr)
+	if err != nil {
+		return "", err
+	}
+	bound := tcp.Addr().String()
+	udp, err := net.ListenPacket("udp", bound)
+	if err == nil {
+		err = udp.Close()
+	}
+	return bound, errors.Join(err, tcp.Close())
+}
+
+// checkClientPorts verifies that the ports in OBJ_S3_RDMA_DEVICES exist and have an address.
+func (n *node) checkClientPorts(context.Context) error {
+	s := n.cfg.Settings
+	if s.S3RDMA == "off" || s.S3RDMADevices == "" {
+		return nil
+	}
+	cfg, _, err := clientRDMAConfig(s)
+	if err != nil {
+		return Refused{err}
+	}
+	if _, err := dc.FindPorts(cfg); err != nil {
+		return Refused{fmt.Errorf("OBJ_S3_RDMA_DEVICES: %w", err)}
+	}
+	return nil
+}
+
+// isOtherService reports whether a failed join reached a server that does not speak the internode protocol.
+func isOtherService(err error) bool {
+	var notTLS tls.RecordHeaderError
+	var alert *net.OpError // crypto/tls does not export the type of a received alert
+	return errors.As(err, &notTLS) || errors.As(err, &alert) && alert.Err.Error() == "tls: no application protocol"
+}
