@@ -137,7 +137,7 @@ func (a *api) info(ctx context.Context, _ *http.Request) (any, error) { return a
 func (a *api) object(ctx context.Context, r *http.Request) (any, error) {
 	bucket, key := r.URL.Query().Get("bucket"), r.URL.Query().Get("key")
 	if bucket == "" || key == "" {
-		return nil, oerr.Errorf("admin.object", oerr.InvalidArgument, "read bucket %q and key %q, expected both", bucket, key)
+		return nil, oerr.Errorf("admin.object", oerr.InvalidArgument, "both bucket and key are required, but bucket is %q and key is %q", bucket, key)
 	}
 	return a.node.Object(ctx, bucket, key)
 }

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"crypto/x509"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -136,8 +137,13 @@ func (c *Client) one(ctx context.Context, endpoint, method, path, query string, 
 	r.Header.Set("X-Amz-Content-Sha256", sigv4.EmptyPayload)
 	r.Header.Set("Authorization", auth)
 	resp, err := c.http.Do(r)
-	if errors.Is(err, http.ErrSchemeMismatch) {
+	switch {
+	case errors.Is(err, http.ErrSchemeMismatch):
 		err = fmt.Errorf("%w; this port has no TLS, so use http://%s", err, r.URL.Host)
+	case errors.As(err, new(x509.UnknownAuthorityError)):
+		err = fmt.Errorf("%w; for a private CA, set SSL_CERT_FILE to its certificate", err)
+	case errors.As(err, new(x509.HostnameError)):
+		err = fmt.Errorf("%w; pass --endpoint with a name that the certificate lists", err)
 	}
 	if err != nil {
 		return oerr.E("admin.client", oerr.Unavailable, err)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/url"
 	"slices"
+	"strings"
 	"sync/atomic"
 
 	"objstore/internal/fabric"
@@ -38,6 +39,13 @@ func openAdapter(ctx context.Context, cfg Config, endpoint *url.URL) (*adapter, 
 	devices, err := lib.Devices()
 	if err != nil {
 		return nil, err
+	}
+	var names []string
+	for _, d := range devices {
+		names = append(names, d.Name)
+	}
+	if cfg.Device != "" && !slices.Contains(names, cfg.Device) {
+		return nil, oerr.Errorf("client.adapter", oerr.Unavailable, "%w: there is no device %q, only %s", verbs.ErrNoDevice, cfg.Device, strings.Join(names, ", "))
 	}
 	reasons, route := []error{verbs.ErrNoDevice}, routeTo(ctx, endpoint)
 	var candidates []candidate

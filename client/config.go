@@ -111,7 +111,7 @@ func New(cfg Config) (*Client, error) {
 		return nil, oerr.Errorf(op, oerr.InvalidArgument, "transport %d, expected any, DC or RC", cfg.Transport)
 	}
 	if cfg.AccessKey == "" || cfg.SecretKey == "" {
-		return nil, oerr.Errorf(op, oerr.InvalidArgument, "access key and secret key, expected both")
+		return nil, oerr.Errorf(op, oerr.InvalidArgument, "an access key and a secret key are required")
 	}
 	c := &Client{cfg: cfg, base: base, server: &serverLimits{}, signer: sigv4.New(cfg.AccessKey, cfg.SecretKey, cfg.Region, "s3")}
 	if cfg.HTTPOnly {

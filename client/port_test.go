@@ -1,11 +1,13 @@
 package client
 
 import (
+	"errors"
 	"net/netip"
 	"os"
 	"strings"
 	"testing"
 
+	"objstore/internal/verbs"
 	"objstore/internal/verbs/double"
 )
 
@@ -29,6 +31,13 @@ func newTestClient(t *testing.T, cfg Config) *Client {
 		}
 	})
 	return c
+}
+
+func TestAnUnknownDeviceIsNamedWithTheKnownOnes(t *testing.T) {
+	err := newTestClient(t, Config{Endpoint: "http://10.1.0.9", Device: "mlx5_9"}).NoRDMA()
+	if !errors.Is(err, verbs.ErrNoDevice) || !strings.Contains(err.Error(), `"mlx5_9"`) || !strings.Contains(err.Error(), "mlx5_3") {
+		t.Errorf("got %v", err)
+	}
 }
 
 func TestThePortFollowsTheRouteToTheEndpoint(t *testing.T) {

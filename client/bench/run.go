@@ -64,7 +64,7 @@ func (b *bencher) open() error {
 		}
 		b.clients = append(b.clients, c)
 		if !cfg.HTTPOnly && c.NoRDMA() != nil {
-			return fmt.Errorf("RDMA cannot be used here, and via http alone can be measured: %w", c.NoRDMA())
+			return fmt.Errorf("RDMA is unavailable (--via http measures HTTP alone): %w", c.NoRDMA())
 		}
 	}
 	n := int(slices.Max(b.cfg.Sizes))

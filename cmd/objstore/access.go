@@ -3,6 +3,8 @@ package main
 import (
 	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -36,7 +38,7 @@ const (
 
 func (a *access) flags(c *cobra.Command, port string) {
 	a.port = port
-	where, endpoint := "", parse.Endpoint("9000")
+	where, endpoint := " (default "+devDir+" when a dev cluster runs there and the environment has no AWS endpoint or key)", parse.Endpoint("9000")
 	if port == adminPort {
 		endpoint = parse.Endpoint("9001")
 		where = " (default " + devDir + " when a dev cluster runs there)"
@@ -49,7 +51,8 @@ func (a *access) flags(c *cobra.Command, port string) {
 func (a *access) resolve(e env) (reached, error) {
 	get := func(name string) string { return parse.Trim(e.get(name)) }
 	r := reached{accessKey: get("AWS_ACCESS_KEY_ID"), secretKey: e.get("AWS_SECRET_ACCESS_KEY"), region: first(get("AWS_REGION"), get("AWS_DEFAULT_REGION"), defaultRegion)}
-	if a.dir == "" && a.endpoint == "" && a.port == adminPort && a.devRuns(&r) {
+	s3Configured := a.port != adminPort && first(r.accessKey, get("AWS_ENDPOINT_URL_S3"), get("AWS_ENDPOINT_URL")) != ""
+	if a.dir == "" && a.endpoint == "" && !s3Configured && a.devRuns(&r) {
 		a.dir = devDir
 	}
 	if a.dir != "" {
@@ -77,7 +80,7 @@ func (a *access) resolve(e env) (reached, error) {
 		r.admin = []string{defaultAdmin}
 	}
 	if r.accessKey == "" || r.secretKey == "" {
-		return r, usage(errors.New("no credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, pass --dir with a data folder, or start a dev cluster in " + devDir))
+		return r, usage(errors.New("no credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or pass --dir with a data folder or the folder of a running dev cluster"))
 	}
 	return r, nil
 }
@@ -89,6 +92,9 @@ func (a *access) devRuns(r *reached) bool {
 }
 
 func (a *access) fromDir(r *reached) error {
+	if info, err := os.Stat(a.dir); err == nil && !info.IsDir() {
+		return fmt.Errorf("--dir: %s is a file; use its folder, %s", a.dir, filepath.Dir(a.dir))
+	}
 	w, err := devcluster.ReadWhere(a.dir)
 	if err != nil {
 		return err

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"os"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -41,7 +42,7 @@ first byte sent to the last byte read.`,
 	}
 	o.flags(c, "S3")
 	f := c.Flags()
-	parse.Var(f, &o.cfg.Op, "op", "", parse.Choice("put", "get", "head", "list", "delete", "mixed"), "put, get, head, list, delete or mixed")
+	parse.Var(f, &o.cfg.Op, "op", "", parse.Choice("put", "get", "head", "list", "delete", "mixed"), "put, get, head, list, delete or mixed (required)")
 	parse.Var(f, &o.cfg.Size, "size", "1MiB", parse.Size, "`size` of each object, such as 4KiB")
 	parse.IntVar(f, &o.cfg.Concurrency, "concurrency", 8, "number of connections")
 	parse.DurationVar(f, &o.cfg.Duration, "duration", 10*time.Second, "`time` to measure for")
@@ -58,6 +59,9 @@ first byte sent to the last byte read.`,
 }
 
 func runBench(ctx context.Context, e env, o *benchOptions) error {
+	if o.cfg.Op == "" {
+		return usage(fmt.Errorf("--op is required: use one of %s", strings.Join(loadgen.Ops(), ", ")))
+	}
 	r, err := o.resolve(e)
 	if err != nil {
 		return err

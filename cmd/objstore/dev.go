@@ -125,7 +125,7 @@ func runDev(ctx context.Context, e env, o *devOptions) error {
 	if err != nil {
 		return usage(err)
 	}
-	fmt.Fprintf(e.out, "starting %d nodes with %d drive(s) each in %s …\n", c.Nodes, c.Drives, c.Dir)
+	fmt.Fprintf(e.out, "starting a %d-node, %d-drive cluster in %s …\n", c.Nodes, c.Nodes*c.Drives, c.Dir)
 	if err := devcluster.Run(ctx, c, func(s *devcluster.State) { greet(e, o.dir, s) }); err != nil {
 		return err
 	}
@@ -135,7 +135,11 @@ func runDev(ctx context.Context, e env, o *devOptions) error {
 
 // greet prints what to paste next.
 func greet(e env, dir string, s *devcluster.State) {
-	fmt.Fprintf(e.out, "%d nodes are ready:\n", len(s.Nodes))
+	if len(s.Nodes) == 1 {
+		fmt.Fprintln(e.out, "1 node is ready:")
+	} else {
+		fmt.Fprintf(e.out, "%d nodes are ready:\n", len(s.Nodes))
+	}
 	for _, n := range s.Nodes {
 		fmt.Fprintf(e.out, "  %s  S3 %s  admin %s  pid %d\n", n.Name, n.S3, n.Admin, n.PID)
 	}

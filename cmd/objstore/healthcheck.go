@@ -12,6 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"objstore/internal/oerr"
 	"objstore/internal/parse"
 )
 
@@ -69,12 +70,19 @@ func runHealthcheck(ctx context.Context, e env, o *healthOptions) error {
 		return err
 	}
 	if resp.StatusCode != http.StatusOK {
-		var answer struct{ Reason string }
+		var answer struct{ Reason, Kind string }
 		if json.Unmarshal(text, &answer) != nil || answer.Reason == "" {
 			answer.Reason = strings.TrimSpace(string(text))
 		}
+		if answer.Kind == oerr.NotImplemented.String() {
+			return fmt.Errorf("%s answers as an admin port; use the S3 port (9000 unless the server has --s3)", o.endpoint)
+		}
 		return fmt.Errorf("%s: %s check failed (status %d): %s", o.endpoint, o.check, resp.StatusCode, answer.Reason)
 	}
-	_, err = fmt.Fprintf(e.out, "%s: %s\n", o.endpoint, o.check)
+	result := o.check
+	if o.check == "cluster" {
+		result = "cluster can read and write"
+	}
+	_, err = fmt.Fprintf(e.out, "%s: %s\n", o.endpoint, result)
 	return err
 }

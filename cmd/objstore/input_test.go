@@ -1,15 +1,18 @@
 package main
 
 import (
+	"errors"
 	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"objstore/internal/oerr"
 	"objstore/internal/parse"
 )
 
@@ -34,7 +37,7 @@ func TestConfigShowsWhatItUnderstood(t *testing.T) {
 	for typed, want := range map[string]string{
 		"OBJ_ACCESS_LOG=ON": "on", "\ufeffOBJ_ACCESS_LOG=yes\r": "on", "OBJ_LOG_LEVEL=INFO ": "info", "OBJ_TOKEN_TTL=7d": "168h",
 		"OBJ_RDMA_MIN_SIZE=1MB": "1000000", "OBJ_RDMA_MIN_SIZE=1M": "1000000", "OBJ_RDMA_MIN_SIZE=1Mi": "1MiB", "OBJ_RDMA_MIN_SIZE=1 MiB": "1MiB",
-		"OBJ_PUT_BUFFER_BYTES=1.5GiB": "1536MiB",
+		"OBJ_PUT_BUFFER_BYTES=1.5GiB": "1536MiB", "OBJ_S3_RDMA=ON": "auto", "OBJ_S3_RDMA=true": "auto",
 	} {
 		name, _, _ := strings.Cut(parse.Trim(typed), "=")
 		_, out, errs := run(t, []string{typed}, "config", "--json=no")
@@ -99,6 +102,54 @@ func TestCredentialFilesAreReadOrTheCauseIsNamed(t *testing.T) {
 			}
 		} else if err == nil || !strings.HasPrefix(err.Error(), path) || !strings.Contains(err.Error(), c.cause) || strings.Contains(err.Error(), "hush") {
 			t.Errorf("%q: got %v, want the path and %q", c.text, err, c.cause)
+		}
+	}
+}
+
+func TestCommonMistakesGetTheFix(t *testing.T) {
+	url, dir := adminServer(t, nil)
+	_, failing := adminServer(t, errors.Join(oerr.Errorf("node.info", oerr.Internal, "one"), oerr.Errorf("node.info", oerr.Internal, "two")))
+	secure := httptest.NewTLSServer(nil)
+	defer secure.Close()
+	for _, tc := range []struct{ line, want string }{
+		{"healthcheck --endpoint " + url, "use the S3 port"},
+		{"admin info --dir " + dir + "/dev.json", "is a file; use its folder, " + dir},
+		{"admin info --dir " + dir + " --endpoint " + secure.URL, "SSL_CERT_FILE"},
+		{"admin info --dir " + dir + " --endpoint " + strings.Replace(secure.URL, "127.0.0.1", "localhost", 1), "a name that the certificate lists"},
+		{"admin info --dir " + failing, ": one\nobjstore: two\n"},
+		{"bench --dir " + dir, "--op is required"},
+		{"rdma-bench --dir " + dir, "--op is required"},
+	} {
+		if code, _, errs := run(t, nil, strings.Fields(tc.line)...); code == exitOK || !strings.Contains(errs, tc.want) {
+			t.Errorf("%s: status %d, %q; want %q", tc.line, code, errs, tc.want)
+		}
+	}
+}
+
+func TestBenchmarksUseTheDevClusterOnlyIfNothingElseIsConfigured(t *testing.T) {
+	url, dir := adminServer(t, nil)
+	t.Chdir(t.TempDir())
+	if err := os.Symlink(dir, devDir); err != nil {
+		t.Fatal(err)
+	}
+	for environ, want := range map[string]bool{
+		"": true, "AWS_ENDPOINT_URL=http://127.0.0.1:1": false, "AWS_ENDPOINT_URL_S3=http://127.0.0.1:1": false,
+		"AWS_ACCESS_KEY_ID=root AWS_SECRET_ACCESS_KEY=secret": false,
+	} {
+		r, err := (&access{port: "S3"}).resolve(env{environ: strings.Fields(environ)})
+		if got := err == nil && slices.Contains(r.s3, url); got != want {
+			t.Errorf("%q: endpoints %v, error %v", environ, r.s3, err)
+		}
+	}
+}
+
+func TestConfigChecksTheDevicesThatANodeWouldOpen(t *testing.T) {
+	for _, devices := range []string{"mlx5_0:x", "mlx5_0:0", "mlx5_0,mlx5_1@10.1.0", "@10.1.0.1"} {
+		// A node without RDMA ignores the setting, and must keep starting.
+		for internode, want := range map[string]int{"on": exitUsage, "unchecked": exitUsage, "off": exitOK} {
+			if code, _, errs := run(t, []string{"OBJ_RDMA_INTERNODE=" + internode, "OBJ_RDMA_DEVICES=" + devices}, "config"); code != want {
+				t.Errorf("%s with RDMA %s: status %d, want %d: %s", devices, internode, code, want, errs)
+			}
 		}
 	}
 }

@@ -60,7 +60,7 @@ afterwards unless --keep is given.`,
 	o.flags(c, "S3")
 	o.path.flags(c)
 	f := c.Flags()
-	parse.Var(f, &o.cfg.Op, "op", "", parse.Choice("put", "get"), "put or get")
+	parse.Var(f, &o.cfg.Op, "op", "", parse.Choice("put", "get"), "put or get (required)")
 	parse.Var(f, &o.cfg.Sizes, "sizes", rdmaBenchSizes, parse.List(parse.Size), "comma-separated object `sizes`")
 	parse.Var(f, &o.cfg.Via, "via", "http,rdma", rdmaBenchVia, "http, rdma or both")
 	parse.IntVar(f, &o.cfg.Concurrency, "concurrency", 4, "number of concurrent requests, each with its own buffer")
@@ -106,6 +106,9 @@ func (o *rdmaBenchOptions) config(r reached) (bench.Config, error) {
 }
 
 func runRDMABench(ctx context.Context, e env, o *rdmaBenchOptions) error {
+	if o.cfg.Op == "" {
+		return usage(errors.New("--op is required: use put or get"))
+	}
 	r, err := o.resolve(e)
 	if err != nil {
 		return err

@@ -75,7 +75,7 @@ func TestRDMABenchFindsABodyThatWasNotStored(t *testing.T) {
 func TestRDMABenchSaysWhyRDMACannotBeUsed(t *testing.T) {
 	aws := keep(t, func(string) bool { return false })
 	code, out, errs := run(t, aws, "rdma-bench", "--op", "put", "--adapter", "nosuch0")
-	if code != exitFailed || out != "" || !strings.Contains(errs, "RDMA cannot be used here") || !strings.Contains(errs, "via http") {
+	if code != exitFailed || out != "" || !strings.Contains(errs, "RDMA is unavailable") || !strings.Contains(errs, "via http") {
 		t.Errorf("status %d, %q, %q", code, out, errs)
 	}
 }

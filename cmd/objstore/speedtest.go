@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"objstore/admin"
+	"objstore/internal/oerr"
 	"objstore/internal/parse"
 )
 
@@ -86,7 +87,7 @@ func runSpeedtestNet(ctx context.Context, e env, o *speedOptions) error {
 					return ctx.Err()
 				}
 				if err != nil {
-					res = admin.SpeedResult{SpeedRequest: req, Carried: map[string]uint64{}, Error: err.Error()}
+					res = admin.SpeedResult{SpeedRequest: req, Carried: map[string]uint64{}, Error: oerr.StripOps(oerr.Message(err))}
 				}
 				report.Results = append(report.Results, res)
 			}

@@ -75,6 +75,13 @@ func (s *Settings) check(refused map[string]bool) []error {
 		problems = append(problems, errors.New("OBJ_RDMA_INTERNODE: RDMA conflicts with OBJ_SHARD_TLS=on and OBJ_RDMA_PLAINTEXT=refuse: "+
 			"RDMA does not encrypt shards; set OBJ_RDMA_PLAINTEXT=warn if the RDMA network is isolated, or OBJ_RDMA_INTERNODE=off"))
 	}
+	if s.RDMAInternode {
+		for device := range strings.SplitSeq(s.RDMADevices, ",") {
+			if _, err := ParseRDMAPorts(device); err != nil {
+				problems = append(problems, fmt.Errorf("OBJ_RDMA_DEVICES: %w", err))
+			}
+		}
+	}
 	if (s.S3RDMAPeer == "network") != (s.S3RDMANetworks != "") && !refused["OBJ_S3_RDMA_PEER"] && !refused["OBJ_S3_RDMA_NETWORKS"] {
 		problems = append(problems, errors.New("OBJ_S3_RDMA_PEER and OBJ_S3_RDMA_NETWORKS: set OBJ_S3_RDMA_PEER=network together with a list of networks, or set neither"))
 	}

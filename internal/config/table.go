@@ -183,7 +183,7 @@ func rdmaTable(s *Settings) []entry {
 func s3RDMATable(s *Settings) []entry {
 	return []entry{
 		choiceEntry("OBJ_S3_RDMA", &s.S3RDMA, "auto",
-			"`auto` serves RDMA requests if the node has an adapter, and declines them otherwise. `off` declines them all.", "auto", "off"),
+			"`auto` (or `on`) serves RDMA requests if the node has an adapter, and declines them otherwise. `off` declines them all.", "auto", "off"),
 		choiceEntry("OBJ_S3_RDMA_DECLINE", &s.S3RDMADecline, "error",
 			"Status of a declined request: `error` is 501 and `ok` is 200. Use `ok` only for Cloudian's SDK: clients that ignore x-amz-rdma-reply see success although no data moved.", "error", "ok"),
 		textEntry("OBJ_S3_RDMA_DEVICES", &s.S3RDMADevices, "", readList(ParseRDMAPorts),

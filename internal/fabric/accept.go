@@ -32,7 +32,7 @@ func ParseAccept(value string) (string, error) {
 		return check, err
 	}
 	if place == "" {
-		return "", fmt.Errorf("read %q, expected CHECK or a finding's name from the report, CHECK@HOST[/SUBJECT]", value)
+		return "", fmt.Errorf("invalid value %q: use CHECK, or a finding's name from the report, CHECK@HOST[/SUBJECT]", value)
 	}
 	return shellWord(check + "@" + place), nil
 }

@@ -458,12 +458,12 @@ func TestTheLoadTakesTheAddressThatObjstoreUses(t *testing.T) {
 	}{
 		{name: "the only one", want: v4},
 		{name: "the only one of IPv4", more: six, want: v4},
-		{name: "two", more: two, want: "expected one: name that of each host"},
-		{name: "two, and a device without an address", more: two, devices: []string{"mlx5_0"}, want: "expected one"},
+		{name: "two", more: two, want: "choose one for each host"},
+		{name: "two, and a device without an address", more: two, devices: []string{"mlx5_0"}, want: "choose one"},
 		{name: "named", more: two, devices: []string{"mlx5_0:1@" + v4}, want: v4},
 		{name: "named of IPv6", more: six, devices: []string{"mlx5_0@" + v6}, want: v6},
 		{name: "named for several hosts", more: two, devices: []string{"mlx5_0@10.0.0.1", "mlx5_0@" + other}, want: other},
-		{name: "named for other hosts alone", more: two, devices: []string{"mlx5_0@10.0.0.1"}, want: "expected one that is named"},
+		{name: "named for other hosts alone", more: two, devices: []string{"mlx5_0@10.0.0.1"}, want: "give one of them"},
 		{name: "a node's own", more: two, node: &NodeFacts{Rails: []string{"mlx5_0:1@::ffff:" + v4}, Internode: netip.MustParseAddr(other)}, want: v4},
 		{name: "a node's without RDMA", more: two, node: &NodeFacts{Internode: netip.MustParseAddr(v4)}, want: v4},
 	} {
@@ -490,7 +490,7 @@ func TestWithoutAnAddressToTakeThereIsNoLoad(t *testing.T) {
 		defer p.Close()
 	}
 	_, err := Active(t.Context(), members, peers, ActiveOptions{Options: DefaultOptions(), Time: time.Millisecond, Chunk: DefaultChunk})
-	if !oerr.Is(err, oerr.InvalidArgument) || !strings.Contains(err.Error(), l.names[1]+" rxe0/1: read the addresses 10.77.0.1, 10.77.1.1") {
+	if !oerr.Is(err, oerr.InvalidArgument) || !strings.Contains(err.Error(), l.names[1]+" rxe0/1: the port has the addresses 10.77.0.1, 10.77.1.1") {
 		t.Errorf("%v", err)
 	}
 }

@@ -130,13 +130,13 @@ func (h *Host) gid(opt Options, d *Device, p *Port) (GID, error) {
 	case len(fit) == 0:
 		return GID{}, nil
 	case len(named) > 0:
-		return GID{}, fmt.Errorf("read the addresses %s, expected one that is named with the device", strings.Join(table, ", "))
+		return GID{}, fmt.Errorf("the port has the addresses %s: give one of them after the @ in the device's name", strings.Join(table, ", "))
 	case len(fit) == 1:
 		return fit[0], nil
 	case len(v4) == 1:
 		return v4[0], nil
 	}
-	return GID{}, fmt.Errorf("read the addresses %s, expected one: name that of each host, --devices %s@ADDRESS,%s@ADDRESS", strings.Join(table, ", "), d.Name, d.Name)
+	return GID{}, fmt.Errorf("the port has the addresses %s: choose one for each host with --devices %s@ADDRESS,%s@ADDRESS", strings.Join(table, ", "), d.Name, d.Name)
 }
 
 // flow is a flow with its two ends at their hosts.

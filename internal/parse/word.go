@@ -74,7 +74,7 @@ func FormatSwitch(on bool) string {
 }
 
 // Choice reads one of the given lower-case words in any letter case. The words "on" and "off" have the synonyms of
-// Switch, and "warn" may be written "warning".
+// Switch, and "warn" may be written "warning". In a choice between only "auto" and "off", "on" means "auto".
 func Choice(words ...string) Func[string] {
 	return func(text string) (string, error) {
 		word := strings.ToLower(Trim(text))
@@ -82,6 +82,9 @@ func Choice(words ...string) Func[string] {
 			word = FormatSwitch(on)
 		} else if word == "warning" {
 			word = "warn"
+		}
+		if word == "on" && slices.Equal(words, []string{"auto", "off"}) {
+			word = "auto"
 		}
 		if !slices.Contains(words, word) {
 			return "", fmt.Errorf("invalid value %q: use one of %s", text, strings.Join(words, ", "))

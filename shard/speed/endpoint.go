@@ -65,7 +65,7 @@ func noise() []byte {
 // checkSize refuses sizes that no scratch shard has.
 func checkSize(op string, size uint64) error {
 	if size < MinSize || size > MaxSize || size%shard.Align != 0 {
-		return oerr.Errorf(op, oerr.InvalidArgument, "size: read %d bytes, expected %d to %d in steps of %d", size, MinSize, MaxSize, shard.Align)
+		return oerr.Errorf(op, oerr.InvalidArgument, "size: invalid value %d; use %d to %d bytes in steps of %d", size, MinSize, MaxSize, shard.Align)
 	}
 	return nil
 }

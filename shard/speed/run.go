@@ -46,13 +46,13 @@ func (c *Config) Validate() error {
 	const op = "shard.speed.run"
 	p := []error{checkSize(op, c.Size)}
 	if c.Op != Write && c.Op != Read {
-		p = append(p, oerr.Errorf(op, oerr.InvalidArgument, "operation: read %q, expected %s or %s", c.Op, Write, Read))
+		p = append(p, oerr.Errorf(op, oerr.InvalidArgument, "operation: invalid value %q; use %s or %s", c.Op, Write, Read))
 	}
 	if c.Duration < MinDuration || c.Duration > MaxDuration {
-		p = append(p, oerr.Errorf(op, oerr.InvalidArgument, "duration: read %s, expected %s to %s", c.Duration, MinDuration, MaxDuration))
+		p = append(p, oerr.Errorf(op, oerr.InvalidArgument, "duration: invalid value %s; use %s to %s", c.Duration, MinDuration, MaxDuration))
 	}
 	if c.Streams < 0 || c.Streams > Streams {
-		p = append(p, oerr.Errorf(op, oerr.InvalidArgument, "streams: read %d, expected 1 to %d", c.Streams, Streams))
+		p = append(p, oerr.Errorf(op, oerr.InvalidArgument, "streams: invalid value %d; use 1 to %d", c.Streams, Streams))
 	}
 	if err := errors.Join(p...); err != nil {
 		return oerr.E(op, oerr.InvalidArgument, err)
