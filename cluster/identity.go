@@ -124,7 +124,7 @@ func CheckFolder(dir string, also ...string) (FolderState, Identity, error) {
 	}
 	if len(foreign) > 0 {
 		return 0, Identity{}, oerr.Errorf(op, oerr.InvalidArgument,
-			"data folder %s contains %s but no %s, so it does not belong to objstore: use another folder, or empty this one",
+			"data folder %s contains %s but no %s: use an empty folder, or empty this one if its files are not needed",
 			dir, firstOf(foreign), IdentityFile)
 	}
 	return FolderEmpty, Identity{}, nil

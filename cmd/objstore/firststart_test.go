@@ -55,6 +55,17 @@ func TestARefusedFirstStartCreatesNoCluster(t *testing.T) {
 	}
 }
 
+func TestDevRefusesTooManyNodesBeforeItRecordsThem(t *testing.T) {
+	o := &devOptions{dir: t.TempDir(), nodes: 16}
+	if _, err := o.config(env{}); err != nil {
+		t.Errorf("16 nodes: %v", err)
+	}
+	o.nodes++
+	if _, err := o.config(env{}); err == nil || !strings.Contains(err.Error(), "use 1 to 16") {
+		t.Errorf("17 nodes: %v", err)
+	}
+}
+
 func TestAForeignFolderIsLeftUnchanged(t *testing.T) {
 	dir := t.TempDir()
 	writeFile(t, filepath.Join(dir, "photo.jpg"), "")

@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/tls"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -61,6 +62,9 @@ func runHealthcheck(ctx context.Context, e env, o *healthOptions) error {
 	}
 	// Nothing secret is sent, and whoever asks on the node itself uses a name that its certificate lacks.
 	resp, err := (&http.Client{Transport: &http.Transport{DisableKeepAlives: true, TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}}).Do(r)
+	if errors.Is(err, http.ErrSchemeMismatch) {
+		return fmt.Errorf("%s has no TLS; pass --endpoint http://%[1]s", r.URL.Host)
+	}
 	if err != nil {
 		return err
 	}
@@ -73,6 +77,9 @@ func runHealthcheck(ctx context.Context, e env, o *healthOptions) error {
 		var answer struct{ Reason, Kind string }
 		if json.Unmarshal(text, &answer) != nil || answer.Reason == "" {
 			answer.Reason = strings.TrimSpace(string(text))
+		}
+		if strings.HasPrefix(answer.Reason, "Client sent an HTTP request to an HTTPS server") { // net/http's reply
+			return fmt.Errorf("%s requires TLS; pass --endpoint https://%[1]s", r.URL.Host)
 		}
 		if answer.Kind == oerr.NotImplemented.String() {
 			return fmt.Errorf("%s answers as an admin port; use the S3 port (9000 unless the server has --s3)", o.endpoint)

@@ -7,10 +7,13 @@ import (
 	"net"
 	"path/filepath"
 	"time"
+
+	"objstore/metadata/host"
 )
 
 // Limits.
 const (
+	// Deprecated: Validate allows at most host.MaxMembers nodes, because a larger cluster cannot form.
 	MaxNodes     = 32
 	MaxDrives    = 16 // for each node
 	portsPerNode = 10 // node i uses BasePort + 10*(i-1) and the three ports after it
@@ -43,8 +46,8 @@ func (c *Config) Validate() error {
 	if c.Dir == "" {
 		p = append(p, errors.New("dir: none given"))
 	}
-	if c.Nodes < 1 || c.Nodes > MaxNodes {
-		p = append(p, fmt.Errorf("nodes: invalid value %d; use 1 to %d", c.Nodes, MaxNodes))
+	if c.Nodes < 1 || c.Nodes > host.MaxMembers {
+		p = append(p, fmt.Errorf("nodes: invalid value %d; use 1 to %d", c.Nodes, host.MaxMembers))
 	}
 	if c.Drives < 1 || c.Drives > MaxDrives {
 		p = append(p, fmt.Errorf("drives: invalid value %d; use 1 to %d", c.Drives, MaxDrives))
