@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"net/url"
 	"slices"
-	"strings"
 	"sync/atomic"
 
 	"objstore/internal/fabric"
@@ -40,12 +39,8 @@ func openAdapter(ctx context.Context, cfg Config, endpoint *url.URL) (*adapter, 
 	if err != nil {
 		return nil, err
 	}
-	var names []string
-	for _, d := range devices {
-		names = append(names, d.Name)
-	}
-	if cfg.Device != "" && !slices.Contains(names, cfg.Device) {
-		return nil, oerr.Errorf("client.adapter", oerr.Unavailable, "%w: there is no device %q, only %s", verbs.ErrNoDevice, cfg.Device, strings.Join(names, ", "))
+	if cfg.Device != "" && !slices.ContainsFunc(devices, func(d verbs.DeviceInfo) bool { return d.Name == cfg.Device }) {
+		return nil, oerr.E("client.adapter", oerr.Unavailable, verbs.NoSuchDevice(cfg.Device, devices))
 	}
 	reasons, route := []error{verbs.ErrNoDevice}, routeTo(ctx, endpoint)
 	var candidates []candidate

@@ -1,8 +1,6 @@
 package oerr
 
-import (
-	"strings"
-)
+import "strings"
 
 // Message is err's text for people: without the operations, which are names of code.
 func Message(err error) string {

@@ -83,7 +83,7 @@ func (l *Library) Open(name string) (*Device, error) {
 		return nil, openErr
 	}
 	if d.ptr == 0 {
-		return nil, oerr.E(op, oerr.Unavailable, noSuchDevice(name, known))
+		return nil, oerr.E(op, oerr.Unavailable, NoSuchDevice(name, known))
 	}
 	if now := l.sys.folder(name); now == nil || d.folder == nil || !os.SameFile(now, d.folder) {
 		d.folder = nil // another has come in its place: nobody knows which one is open
@@ -156,7 +156,8 @@ func openHint(e errno) string {
 	return ""
 }
 
-func noSuchDevice(name string, known []DeviceInfo) error {
+// NoSuchDevice returns the error for a name that is not among the known devices. It wraps ErrNoDevice.
+func NoSuchDevice(name string, known []DeviceInfo) error {
 	var names []string
 	for _, k := range known {
 		names = append(names, k.Name)

@@ -30,6 +30,9 @@ const (
 	maxHold            = 64       // times what is kept of a log for followers that lag: for one that is sent a snapshot
 )
 
+// MaxMembers is the largest number of replicas in one group, learners included.
+const MaxMembers = maxReplicas
+
 // Limits are the settings that bound a host; zero fields get the defaults.
 type Limits struct {
 	MaxEntry          int    // largest proposal (1 MiB + 4 KiB)
@@ -205,6 +208,3 @@ type Event struct {
 	Index   uint64
 	Text    string
 }
-
-// MaxMembers is the largest number of replicas in one group, learners included.
-const MaxMembers = maxReplicas

@@ -3,9 +3,11 @@ package node
 import (
 	"context"
 	"crypto/rand"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"io/fs"
+	"net"
 	"os"
 	"path/filepath"
 	"slices"
@@ -413,6 +415,13 @@ func askToJoin(ctx context.Context, cfg *Config, token pki.Token, body []byte, d
 		}
 		wait = min(2*wait, joinBackoff)
 	}
+}
+
+// isOtherService reports whether a failed join reached a server that does not speak the internode protocol.
+func isOtherService(err error) bool {
+	var notTLS tls.RecordHeaderError
+	var alert *net.OpError // crypto/tls does not export the type of a received alert
+	return errors.As(err, &notTLS) || errors.As(err, &alert) && alert.Err.Error() == "tls: no application protocol"
 }
 
 // refusedByPeer says whether somebody refused for good, however deep that is wrapped: another cluster at that address.

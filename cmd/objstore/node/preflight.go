@@ -2,11 +2,9 @@ package node
 
 import (
 	"context"
-	"crypto/tls"
 	"errors"
 	"fmt"
 	"net"
-	"net/netip"
 
 	"objstore/shard/dc"
 )
@@ -20,15 +18,10 @@ func (n *node) checkGossipAddress(context.Context) error {
 	if err != nil {
 		return Refused{fmt.Errorf("--gossip: %w", err)}
 	}
-	if _, err := netip.ParseAddrPort(n.cfg.Gossip); err != nil && hasHost(n.cfg.Gossip) {
+	if host, _, _ := net.SplitHostPort(n.cfg.Gossip); host != "" && !hostOf(n.cfg.Gossip).IsValid() {
 		n.cfg.Gossip, n.me.Gossip = bound, advertise(bound, n.cfg.Join)
 	}
 	return nil
-}
-
-func hasHost(addr string) bool {
-	host, _, err := net.SplitHostPort(addr)
-	return err == nil && host != ""
 }
 
 // probeTCPAndUDP binds addr for both protocols, releases it and returns it as IP:PORT.
@@ -59,11 +52,4 @@ func (n *node) checkClientPorts(context.Context) error {
 		return Refused{fmt.Errorf("OBJ_S3_RDMA_DEVICES: %w", err)}
 	}
 	return nil
-}
-
-// isOtherService reports whether a failed join reached a server that does not speak the internode protocol.
-func isOtherService(err error) bool {
-	var notTLS tls.RecordHeaderError
-	var alert *net.OpError // crypto/tls does not export the type of a received alert
-	return errors.As(err, &notTLS) || errors.As(err, &alert) && alert.Err.Error() == "tls: no application protocol"
 }
