@@ -15,6 +15,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"objstore/internal/md5sha256"
 	"objstore/metadata"
 	"objstore/object"
 	"objstore/s3/apierr"
@@ -92,6 +93,7 @@ type payload struct {
 	md5, sha, sum hash.Hash
 	wantMD5       []byte
 	wantSHA       [32]byte
+	fused         bool // md5 and sha share one state: writing to md5 feeds both
 
 	// The checksum that a part's upload needs, if the request does not bring it.
 	uploadSum       hash.Hash
@@ -147,7 +149,12 @@ func (q *request) attach(p *payload) error {
 	}
 	switch mode {
 	case auth.Literal:
-		p.sha, p.wantSHA = sha256.New(), q.grant.SHA256
+		p.wantSHA = q.grant.SHA256
+		if p.fused = p.md5 != nil && md5sha256.Supported(); p.fused {
+			p.md5, p.sha = md5sha256.New()
+		} else {
+			p.sha = sha256.New()
+		}
 		return nil
 	case auth.Unsigned:
 		return nil
@@ -208,7 +215,7 @@ func (p *payload) close() {
 func (p *payload) digests() []hash.Hash {
 	d := make([]hash.Hash, 0, 3)
 	for _, h := range [...]hash.Hash{p.md5, p.sha, p.sum} {
-		if h != nil {
+		if h != nil && !(p.fused && h == p.sha) {
 			d = append(d, h)
 		}
 	}
