@@ -55,24 +55,14 @@ func onDevice[T any](ctx context.Context, d *drive, pool *ioPool, f func() (T, e
 func (d *drive) read(ctx context.Context, req *shard.ReadRequest, dst []byte) ([]uint32, error) {
 	const op = "store.read"
 	start := time.Now()
-	if uint64(len(dst)) != req.Length || req.Length == 0 || req.Offset%shard.BlockSize != 0 {
+	if uint64(len(dst)) != req.Length {
 		return nil, oerr.Errorf(op, oerr.InvalidArgument, "read of %d bytes at %d into %d", req.Length, req.Offset, len(dst))
 	}
 	e := d.gate.enter()
 	defer d.gate.leave(e)
-	key := keyOf(req.Blob, req.Index)
-	r, ok, err := d.find(ctx, key)
-	switch {
-	case err != nil:
+	key, r, err := d.locate(ctx, req)
+	if err != nil {
 		return nil, err
-	case !ok:
-		return nil, oerr.Errorf(op, oerr.ShardMissing, "no shard %s.%d on drive %d", req.Blob, req.Index, req.Drive)
-	case r.Torn:
-		return nil, oerr.Errorf(op, oerr.Corrupt, "shard %s.%d on drive %d has no end mark", req.Blob, req.Index, req.Drive)
-	case req.Digest != 0 && req.Digest != r.Digest:
-		return nil, oerr.Errorf(op, oerr.Corrupt, "shard %s.%d on drive %d has digest %016x, the commit says %016x", req.Blob, req.Index, req.Drive, r.Digest, req.Digest)
-	case req.Offset >= r.Length || req.Length > r.Length-req.Offset || (req.Length%shard.BlockSize != 0 && req.Offset+req.Length != r.Length):
-		return nil, oerr.Errorf(op, oerr.InvalidArgument, "read of %d bytes at %d from a shard of %d", req.Length, req.Offset, r.Length)
 	}
 	table, err := d.readAt(ctx, key, &r, headerSize+int64(req.Offset), dst)
 	if err != nil {
@@ -81,12 +71,38 @@ func (d *drive) read(ctx context.Context, req *shard.ReadRequest, dst []byte) ([
 	if r.Kind == rowRecord {
 		table = r.table()
 	}
-	first := int(req.Offset / shard.BlockSize)
-	crcs := append([]uint32(nil), table[first:first+shard.Blocks(req.Length)]...)
+	return d.finishRead(req, table, start), nil
+}
+
+// locate returns the row of the shard that req names, and checks req against it. The caller has entered d.gate.
+func (d *drive) locate(ctx context.Context, req *shard.ReadRequest) (rowKey, row, error) {
+	const op = "store.read"
+	key := keyOf(req.Blob, req.Index)
+	if req.Length == 0 || req.Offset%shard.BlockSize != 0 {
+		return key, row{}, oerr.Errorf(op, oerr.InvalidArgument, "read of %d bytes at %d", req.Length, req.Offset)
+	}
+	r, ok, err := d.find(ctx, key)
+	switch {
+	case err != nil:
+	case !ok:
+		err = oerr.Errorf(op, oerr.ShardMissing, "no shard %s.%d on drive %d", req.Blob, req.Index, req.Drive)
+	case r.Torn:
+		err = oerr.Errorf(op, oerr.Corrupt, "shard %s.%d on drive %d has no end mark", req.Blob, req.Index, req.Drive)
+	case req.Digest != 0 && req.Digest != r.Digest:
+		err = oerr.Errorf(op, oerr.Corrupt, "shard %s.%d on drive %d has digest %016x, the commit says %016x", req.Blob, req.Index, req.Drive, r.Digest, req.Digest)
+	case req.Offset >= r.Length || req.Length > r.Length-req.Offset || (req.Length%shard.BlockSize != 0 && req.Offset+req.Length != r.Length):
+		err = oerr.Errorf(op, oerr.InvalidArgument, "read of %d bytes at %d from a shard of %d", req.Length, req.Offset, r.Length)
+	}
+	return key, r, err
+}
+
+// finishRead counts a successful read, and returns a copy of its part of the shard's checksum table.
+func (d *drive) finishRead(req *shard.ReadRequest, table []uint32, start time.Time) []uint32 {
 	d.met.reads.Add(1)
-	d.met.readBytes.Add(int64(len(dst)))
+	d.met.readBytes.Add(int64(req.Length))
 	d.met.readLatency.observe(time.Since(start))
-	return crcs, nil
+	first := int(req.Offset / shard.BlockSize)
+	return append([]uint32(nil), table[first:first+shard.Blocks(req.Length)]...)
 }
 
 // readAt fills dst from off bytes after the beginning of the shard's header: from the page cache right here, from the
@@ -145,12 +161,9 @@ func (d *drive) readDevice(ctx context.Context, fk fdKey, key rowKey, r *row, po
 
 // readInto runs on a job's goroutine: it opens the file if need be and reads.
 func (d *drive) readInto(fk fdKey, key rowKey, r *row, pos int64, b []byte) ([]uint32, error) {
-	e := d.fds.get(fk)
-	if e == nil {
-		var err error
-		if e, err = d.openForRead(fk, key, r); err != nil {
-			return nil, err
-		}
+	e, err := d.fileForRead(fk, key, r)
+	if err != nil {
+		return nil, err
 	}
 	defer d.fds.release(e)
 	n, err := e.f.Pread(b, pos)
@@ -162,6 +175,14 @@ func (d *drive) readInto(fk fdKey, key rowKey, r *row, pos int64, b []byte) ([]u
 		return nil, corrupt("shard %s.%d: read %d bytes at %d, expected %d: truncated", key.blob(), key.index(), n, pos, len(b))
 	}
 	return e.crcs, nil
+}
+
+// fileForRead returns the open file from the cache, or opens it. The caller releases it.
+func (d *drive) fileForRead(fk fdKey, key rowKey, r *row) (*fdEntry, error) {
+	if e := d.fds.get(fk); e != nil {
+		return e, nil
+	}
+	return d.openForRead(fk, key, r)
 }
 
 // openForRead opens a segment, or a shard file whose footer it checks and keeps.

@@ -103,7 +103,7 @@ type Metrics struct {
 	Drive           ident.Drive
 	Reads           int64 // shard reads answered
 	ReadBytes       int64
-	DeviceReads     int64 // pieces that did not come from the page cache
+	DeviceReads     int64 // pieces that Read did not find in the page cache; Splice cannot tell
 	ReadErrors      int64 // opens and reads that failed
 	ShardsWritten   int64 // acknowledged
 	WrittenBytes    int64 // headers and footers included

@@ -19,6 +19,7 @@ type Store struct {
 	drives map[ident.Drive]*drive // never changes
 	order  []*drive
 	calls  atomic.Int64
+	pipes  atomic.Int32 // in use by Splice
 	closed atomic.Bool
 }
 

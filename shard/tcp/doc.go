@@ -22,7 +22,7 @@
 //	link.go     one connection: framing, gathered writes, deadlines
 //	client.go   Client and its configuration; peer.go connections to one node
 //	endpoint.go Read, Stat, Delete, List; writer.go Create
-//	server.go   Server; serve.go one connection's operations
+//	server.go   Server; serve.go one connection's operations; serve_read.go its reads
 //	ticket.go   tickets for plaintext connections
 //	offer.go    offers on the wire; moved.go an endpoint whose cells travel beside the connection (shard.Mover)
 //	moving.go   a writer's offers; moved_read.go a read's

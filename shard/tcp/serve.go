@@ -150,32 +150,6 @@ func (c *serverConn) context(parent context.Context, h header) (context.Context,
 	return context.WithTimeout(parent, time.Duration(h.deadline)*time.Millisecond)
 }
 
-// cells answers a read with frames of at most 1 MiB, or with an error in place of any of them.
-func (c *serverConn) cells(ctx context.Context, req shard.ReadRequest) error {
-	buf, err := c.s.pool.Get(ctx, int(min(req.Length, maxData)))
-	if err != nil {
-		return c.fail(err)
-	}
-	defer buf.Release()
-	for left := req.Length; left > 0; {
-		n := min(left, maxData)
-		crcs, err := c.s.ep.Read(ctx, shard.ReadRequest{Ref: req.Ref, Offset: req.Offset, Length: n, Digest: req.Digest}, buf.B[:n])
-		if err != nil {
-			return c.fail(err)
-		}
-		c.writeDeadline()
-		c.l.open()
-		c.l.out = appendCRCs(c.l.out, crcs)
-		if err := c.l.send(kindCells, 0, buf.B[:n]); err != nil {
-			return err
-		}
-		c.s.n.bytesRead.Add(n)
-		req.Offset += n
-		left -= n
-	}
-	return nil
-}
-
 func (c *serverConn) stat(ctx context.Context) error {
 	verify := false
 	ref, err := parseMeta(c.l.meta, func(d *dec) shard.Ref {
