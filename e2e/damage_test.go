@@ -102,7 +102,7 @@ func flip(path string, at int64) error {
 type victim struct {
 	key   string
 	size  int
-	index int // of the shard: 0 is data and read by every GET, 3 parity and read by none
+	index int // of the shard: 0 is data, 3 is parity
 	damage
 	digest
 }

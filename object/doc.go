@@ -23,6 +23,7 @@
 //	get.go        Open, ranges
 //	reading.go    one body on its way to its client: windows, read-ahead, slow clients
 //	fetch.go      one window of a blob: what is read when
+//	localparity.go  this node's parity shard in place of a remote data shard
 //	rebuild.go    what could not be read, out of what could
 //	place.go      placement groups and drives as a view has them
 //	drives.go     what was seen of each drive: latency, trouble

@@ -53,6 +53,7 @@ type fetch struct {
 	regions int    // needed shards
 	main    *lease // a region of hi-lo bytes for each needed shard, in order
 	rebuild *lease // n regions of hi-lo bytes: other shards' blocks, and rebuilt ones; nil in a healthy fetch
+	parity  *lease // one region for this node's parity shard, when that replaces a remote data shard; usually nil
 	results chan readResult
 	ctx     context.Context
 	cancel  context.CancelFunc
@@ -91,10 +92,14 @@ func (f *fetch) fill(ctx context.Context, l *lease) error {
 	f.results = make(chan readResult, 2*f.src.g.N()) // a shard is asked at most twice
 	f.start()
 	err = f.run(ctx)
+	if err == nil && f.parity != nil && f.open > 0 {
+		err = f.takeRebuild() // finish cannot decode into a region that an open read may still write to
+	}
 	f.cancel() // ends reads that are not needed any more
 	if err == nil {
 		err = f.finish()
 	}
+	f.dropParity()
 	if err != nil {
 		f.release()
 	}
@@ -142,6 +147,9 @@ func (f *fetch) start() {
 		if f.reads[i].needed && f.rank(i, now) > rankGood {
 			whole = false
 		}
+	}
+	if whole && f.startWithLocalParity(now) {
+		return
 	}
 	region := 0
 	for i := range f.reads {

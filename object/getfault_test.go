@@ -62,6 +62,11 @@ func TestEachShardMayAilInEachWay(t *testing.T) {
 					if got, err := h.read("large", 100<<10, 3<<10); err != nil || !bytes.Equal(got, large[100<<10:103<<10]) {
 						t.Fatalf("range: %d bytes, %v", len(got), err)
 					}
+					if i < int(p.K) { // a read of whole stripes may use local parity instead of this shard
+						if _, err := h.read("large", int64(i)*shard.BlockSize, 1); err != nil {
+							t.Fatal(err)
+						}
+					}
 					if !a.reported {
 						if n := h.events.count(EventShardBad); n != 0 {
 							t.Errorf("%d reports: unreachable is not bad", n)

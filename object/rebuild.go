@@ -77,9 +77,6 @@ func (f *fetch) finish() error {
 		f.dropRebuild()
 		return nil
 	}
-	if err := f.takeRebuild(); err != nil {
-		return err
-	}
 	cells := make([][]byte, n)
 	hold := false
 	for i := range f.reads {
@@ -104,7 +101,9 @@ func (f *fetch) finish() error {
 	if !hold {
 		f.dropRebuild()
 	}
-	f.e.d.OnEvent(Event{Kind: EventDegraded, Blob: f.src.blob.ID})
+	if f.degraded {
+		f.e.d.OnEvent(Event{Kind: EventDegraded, Blob: f.src.blob.ID})
+	}
 	return nil
 }
 
