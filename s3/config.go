@@ -34,7 +34,7 @@ const (
 	maxDrain     = 16 << 20               // of a refused body that is read all the same, so that its sender gets to see the answer
 
 	deleteWorkers = 16        // keys of one DeleteObjects in flight
-	writePiece    = 128 << 10 // a body is written in pieces of this size, each under its own deadline
+	writePiece    = 128 << 10 // a body is written in pieces of at least this size, each under its own deadline
 	minRate       = 4 << 10   // bytes per second that a body has to move at on average, in either direction, after the idle time
 )
 

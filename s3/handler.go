@@ -107,7 +107,7 @@ func (h *Handler) serve(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	q := &request{h: h, r: r, id: requestID(), start: h.now()}
-	q.w = newResponseWriter(w, h.cfg.IdleTimeout)
+	q.w = newResponseWriter(w, r, h.cfg.IdleTimeout)
 	header := w.Header()
 	header["X-Amz-Request-Id"] = []string{q.id}
 	header["X-Amz-Id-2"] = []string{h.cfg.HostID}

@@ -12,6 +12,7 @@ import (
 type responseWriter struct {
 	http.ResponseWriter
 	rc     *http.ResponseController
+	r      *http.Request
 	idle   time.Duration
 	armed  time.Time
 	spent  time.Duration // in writing the body
@@ -20,8 +21,8 @@ type responseWriter struct {
 	cut    atomic.Bool // Interrupt was called
 }
 
-func newResponseWriter(w http.ResponseWriter, idle time.Duration) *responseWriter {
-	rw := &responseWriter{ResponseWriter: w, rc: http.NewResponseController(w), idle: idle}
+func newResponseWriter(w http.ResponseWriter, r *http.Request, idle time.Duration) *responseWriter {
+	rw := &responseWriter{ResponseWriter: w, rc: http.NewResponseController(w), r: r, idle: idle}
 	rw.arm(time.Now()) // an older request on this connection may have left a deadline that has passed
 	return rw
 }
@@ -55,10 +56,13 @@ func (w *responseWriter) Write(p []byte) (int, error) {
 	if w.status == 0 {
 		w.status = http.StatusOK
 	}
-	total := 0
+	total, piece := 0, writePiece
+	if len(p) > piece {
+		piece = writeSize(w.r)
+	}
 	for began := time.Now(); ; {
 		w.arm(began)
-		n, err := w.ResponseWriter.Write(p[:min(len(p), writePiece)])
+		n, err := w.ResponseWriter.Write(p[:min(len(p), piece)])
 		now := time.Now()
 		w.spent, began = w.spent+now.Sub(began), now
 		total += n

@@ -2,6 +2,7 @@ package s3
 
 import (
 	"errors"
+	"net/http"
 	"net/http/httptest"
 	"os"
 	"testing"
@@ -36,7 +37,7 @@ func TestAResponseHasToMoveAtTheLeastRate(t *testing.T) {
 	}{{minRate / 3, false}, {minRate * 3 / 4, false}, {minRate * 5 / 4, true}, {1 << 30, true}} {
 		synctest.Test(t, func(t *testing.T) {
 			p := &pacedWriter{rate: tc.rate}
-			w := newResponseWriter(p, idle)
+			w := newResponseWriter(p, httptest.NewRequest(http.MethodGet, "/", nil), idle)
 			began := time.Now()
 			_, err := w.Write(make([]byte, size))
 			switch took := time.Since(began); {
@@ -51,7 +52,7 @@ func TestAResponseHasToMoveAtTheLeastRate(t *testing.T) {
 
 func TestTheTimeInWhichAnAnswerIsMadeIsNotItsClients(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newResponseWriter(&pacedWriter{rate: 1 << 20}, time.Minute)
+		w := newResponseWriter(&pacedWriter{rate: 1 << 20}, httptest.NewRequest(http.MethodGet, "/", nil), time.Minute)
 		for range 10 {
 			<-time.After(time.Hour)
 			if _, err := w.Write(make([]byte, 100)); err != nil {
