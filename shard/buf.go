@@ -14,6 +14,9 @@ import (
 // bufClasses are the capacities, in bytes, that a Pool hands out.
 var bufClasses = [...]int{16 << 10, 80 << 10, 288 << 10, 544 << 10, 1 << 20, 2 << 20, 4 << 20, 8 << 20, 16 << 20}
 
+// hugePage is the size of a transparent huge page on x86-64, in bytes.
+const hugePage = 2 << 20
+
 // Pool hands out buffers outside the Go heap, aligned for O_DIRECT and registrable with a NIC. Its memory is bounded:
 // the bytes handed out never exceed the budget, Get waits for a release until its context ends. Waiters are served in
 // order of arrival. Nothing that holds a buffer of one pool may wait for another of the same pool (deadlock): take all
@@ -134,6 +137,9 @@ func (p *Pool) Get(ctx context.Context, n int) (*Buf, error) {
 			p.grantLocked()
 			p.mu.Unlock()
 			return nil, oerr.Errorf("shard.pool", oerr.Busy, "mmap of %d bytes: %w", bufClasses[class], err)
+		}
+		if len(mem) >= hugePage {
+			unix.Madvise(mem, unix.MADV_HUGEPAGE) // fewer faults, and fewer pages to pin for O_DIRECT; only a hint
 		}
 		b = &Buf{mem: mem, pool: p, class: class, at: -1}
 	}
