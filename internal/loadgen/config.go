@@ -39,6 +39,7 @@ type Config struct {
 	Verify      bool // compare every body that is read with the one that was written
 	NoPrepare   bool // the objects are there already, from a run with Keep
 	Warm        bool // read every object once before a get is measured
+	Once        bool // get: read each object once, in order, and end early after the last one
 	Keep        bool // leave the objects in place
 
 	// Progress is called about once a second from one goroutine; nil is none.
@@ -100,6 +101,9 @@ func (c *Config) Validate() error {
 	}
 	if !known {
 		bad("op: invalid value %q; use one of %s", c.Op, strings.Join(Ops(), ", "))
+	}
+	if c.Once && c.Op != "get" {
+		bad("once: applies only to get, not to %q", c.Op)
 	}
 	if c.Bucket == "" || strings.ContainsAny(c.Bucket, "/?# ") {
 		bad("bucket: invalid value %q; use a bucket name", c.Bucket)

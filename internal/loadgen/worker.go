@@ -127,7 +127,14 @@ func (w *worker) put(ctx context.Context) (int64, error) {
 }
 
 func (w *worker) get(ctx context.Context) (int64, error) {
-	return w.getKey(ctx, w.key(w.rng.Int64N(int64(w.objects))))
+	if !w.cfg.Once {
+		return w.getKey(ctx, w.key(w.rng.Int64N(int64(w.objects))))
+	}
+	i := w.next.Add(1) - 1
+	if i >= int64(w.objects) {
+		return 0, errDone
+	}
+	return w.getKey(ctx, w.key(i))
 }
 
 func (w *worker) getKey(ctx context.Context, key string) (int64, error) {
