@@ -12,6 +12,7 @@
 #
 # Benchmarks (docs/performance.md):
 # make bench           S3 over HTTP, into bench.json and bench.md
+# make bench-peer      large objects compared with MinIO (PEER=path of its binary), into bench.json, bench.md and bench.svg
 # make bench-s3rdma    CPU cost of S3 over emulated RDMA and over HTTP, into bench-s3rdma.md
 # make bench-softroce  shard transport compared with ib_read_bw, and the cost of incast control, on Soft-RoCE
 
@@ -34,7 +35,7 @@ TEST_TIMEOUT ?= 40m
 # Packages whose concurrency is worth the race detector's slowness; metadata itself and internal/lint have none.
 RACE := ./admin/... ./client/... ./cluster/... ./cmd/... $(addprefix ./internal/,clientwait fabric/... loadgen verbs/... wire/...) ./metadata/host/... ./metadata/router ./object/... ./repair/... ./s3/... ./shard/...
 
-.PHONY: build dev test test-slow tools vet lint unit race e2e demo-rdma test-softroce test-s3rdma double check bench bench-s3rdma bench-softroce clean
+.PHONY: build dev test test-slow tools vet lint unit race e2e demo-rdma test-softroce test-s3rdma double check bench bench-peer bench-s3rdma bench-softroce clean
 
 build:
 	CGO_ENABLED=0 $(BUILD) -o bin/objstore ./cmd/objstore
@@ -98,6 +99,9 @@ check: vet
 
 bench: build
 	$(GO) run ./scripts/bench -binary bin/objstore $(BENCH_ARGS)
+
+bench-peer: build
+	$(GO) run ./scripts/bench -binary bin/objstore -preset large -peer '$(or $(PEER),$(error set PEER to the path of a MinIO server binary))' $(BENCH_ARGS)
 
 # Needs root for network namespaces of its own, and a machine with nothing else to do (docs/performance.md).
 bench-s3rdma:

@@ -4,10 +4,9 @@ import (
 	"encoding/json"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
-
-	"objstore/internal/loadgen"
 )
 
 func TestProcFilesAreRead(t *testing.T) {
@@ -37,15 +36,16 @@ func TestTheReportHasTheMedianOfEachCell(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	cells := o.cells("off")
-	if len(cells) != 5 {
-		t.Fatalf("%d cells", len(cells))
+	if n := len(slices.Concat(o.groups()...)); n != 5 {
+		t.Fatalf("%d cells", n)
 	}
+	plan := o.plan()[:1]
+	cells := plan[0][0].cells
 	r := newReport(o)
 	for i, ops := range []int64{100, 300, 200} {
-		cells[0].runs = append(cells[0].runs, sample{Result: loadgen.Result{Ops: ops, Bytes: ops << 12, OpsPerS: float64(ops)}, ServerCPU: 0.1, PeakNode: int64(i+1) << 20})
+		cells[0].runs = append(cells[0].runs, sample{Ops: ops, Bytes: ops << 12, Seconds: 1, ServerCPU: 0.1, PeakNode: int64(i+1) << 20})
 	}
-	r.add(cells[0])
+	r.summarize(plan, []driveSpeed{{1, 1}})
 	if c := r.Cells[0]; c.OpsPerS != 200 || c.CPUMSPerOp != 0.5 || c.PeakNodeByte != 3<<20 || c.SpreadPct != 100 {
 		t.Errorf("row %+v", c)
 	}

@@ -1,150 +1,186 @@
 package main
 
 import (
-	"context"
 	"fmt"
-	"os"
 	"slices"
-	"time"
+	"strings"
 
-	"objstore/cmd/objstore/devcluster"
+	"objstore/internal/config"
 	"objstore/internal/loadgen"
+	"objstore/internal/parse"
 )
 
-// cell is one combination and what its runs gave.
+// The stores that a run can measure.
+const (
+	storeOurs     = "objstore"
+	storeBaseline = "baseline"
+	storePeer     = "MinIO"
+)
+
+const (
+	smallSize   = 4 << 10   // bytes; of head, delete
+	readSet     = 512 << 20 // bytes of the objects that gets read
+	deleteKeys  = 20_000    // enough for 4 s
+	bucket      = "bench"
+	opColdGet   = "get-cold"
+	presetLarge = "large"
+)
+
+// layout is the shape of a cluster. Four drives in total use 2+2 erasure coding, and one drive uses none.
+type layout struct {
+	Nodes  int `json:"nodes"`
+	Drives int `json:"drives_per_node"`
+}
+
+func parseLayout(s string) (layout, error) {
+	s, err := parse.Choice("4x1", "1x4", "1x1")(s)
+	if err != nil {
+		return layout{}, err
+	}
+	var l layout
+	_, err = fmt.Sscanf(s, "%dx%d", &l.Nodes, &l.Drives)
+	return l, err
+}
+
+// workload is the load of one table row.
+type workload struct {
+	Op          string `json:"op"`
+	Size        int64  `json:"size"`
+	Concurrency int    `json:"concurrency"`
+	layout
+}
+
+func (w workload) isGet() bool   { return w.Op == "get" || w.Op == opColdGet }
+func (w workload) hasBody() bool { return w.Op == "put" || w.isGet() }
+
+// title returns a name such as "GET 64 MiB × 8, cold".
+func (w workload) title() string {
+	s := strings.ToUpper(strings.TrimSuffix(w.Op, "-cold"))
+	if w.hasBody() {
+		size := config.FormatSize(w.Size)
+		unit := strings.TrimLeft(size, "0123456789")
+		s += strings.TrimRight(" "+strings.TrimSuffix(size, unit)+" "+unit, " ")
+	}
+	s += fmt.Sprintf(" × %d", w.Concurrency)
+	switch w.Op {
+	case "get":
+		s += ", warm"
+	case opColdGet:
+		s += ", cold"
+	}
+	switch w.layout {
+	case layout{1, 4}:
+		s += ", one node with 4 drives"
+	case layout{1, 1}:
+		s += ", one node with 1 drive"
+	}
+	return s
+}
+
+// cell is one workload on one store, with the results of its runs.
 type cell struct {
-	tls  string
-	op   string
-	size int64
-	conc int
+	workload
 	runs []sample
 }
 
-// sample is one run.
-type sample struct {
-	loadgen.Result
-	ServerCPU float64 // seconds of all servers
-	ClientCPU float64 // seconds
-	PeakNode  int64   // bytes, largest of the servers
-	PeakSum   int64   // bytes, all servers
+// session is the cells that run on one cluster. Each round starts the cluster anew and removes it afterwards, so that
+// the background work of one store never runs while another is measured.
+type session struct {
+	store string
+	tls   string // OBJ_SHARD_TLS; "off" for the peer
+	cells []*cell
 }
 
-const (
-	smallSize      = 4 << 10   // bytes; of head, delete
-	readSet        = 512 << 20 // bytes of the objects that gets read
-	deleteKeys     = 20_000    // enough for 4 s
-	settleFree     = 12 << 30  // bytes; wait for deleted shards to be gone below it
-	settleTimeout  = 90 * time.Second
-	settleInterval = time.Second
-	bucket         = "bench"
-)
-
-// cells lists what one cluster is measured with.
-func (o *options) cells(tls string) []*cell {
-	var cells []*cell
-	has := func(op string) bool { return slices.Contains(o.ops, op) }
-	for _, op := range []string{"put", "get"} {
+// groups returns the workloads, grouped by the cluster and the objects that they share.
+func (o *options) groups() [][]workload {
+	if o.preset == presetLarge {
+		four := layout{benchNodes, 1}
+		return [][]workload{
+			combine(four, 64<<20, []string{"put"}, []int{8, 1}),
+			combine(four, 64<<20, []string{"get", opColdGet}, []int{8, 1}),
+			combine(four, 1<<20, []string{"put"}, []int{8}),
+			combine(layout{1, 1}, 64<<20, []string{"get", opColdGet}, []int{8}),
+		}
+	}
+	var groups [][]workload
+	add := func(l layout, size int64, conc []int, ops ...string) {
+		ops = slices.DeleteFunc(ops, func(op string) bool { return !slices.Contains(o.ops, op) })
+		if len(ops) > 0 {
+			groups = append(groups, combine(l, size, ops, conc))
+		}
+	}
+	for _, l := range o.layouts {
 		for _, size := range o.sizes {
-			for _, conc := range o.conc {
-				if has(op) {
-					cells = append(cells, &cell{tls: tls, op: op, size: size, conc: conc})
-				}
+			add(l, size, o.conc, "put")
+		}
+		for _, size := range o.sizes {
+			add(l, size, o.conc, "get", opColdGet) // warm first: a cold run empties the page cache
+		}
+		add(l, smallSize, []int{8}, "head", "delete")
+		add(l, 0, []int{8}, "list")
+	}
+	return groups
+}
+
+func combine(l layout, size int64, ops []string, conc []int) []workload {
+	var group []workload
+	for _, op := range ops {
+		for _, n := range conc {
+			group = append(group, workload{Op: op, Size: size, Concurrency: n, layout: l})
+		}
+	}
+	return group
+}
+
+// plan returns, for each group of workloads, the sessions that are compared with each other.
+func (o *options) plan() [][]*session {
+	var plan [][]*session
+	for _, group := range o.groups() {
+		var sessions []*session
+		add := func(store, tls string) {
+			s := &session{store: store, tls: tls}
+			for _, w := range group {
+				s.cells = append(s.cells, &cell{workload: w})
+			}
+			sessions = append(sessions, s)
+		}
+		modes := o.tls
+		if group[0].Nodes == 1 {
+			modes = []string{"off"} // a single node sends no shards
+		}
+		for _, tls := range modes {
+			add(storeOurs, tls)
+			if o.baseline != "" {
+				add(storeBaseline, tls)
 			}
 		}
-	}
-	for _, op := range []string{"head", "delete"} {
-		if has(op) {
-			cells = append(cells, &cell{tls: tls, op: op, size: smallSize, conc: 8})
+		if o.peer != "" {
+			add(storePeer, "off")
 		}
+		plan = append(plan, sessions)
 	}
-	if has("list") {
-		cells = append(cells, &cell{tls: tls, op: "list", conc: 8})
-	}
-	return cells
+	return plan
 }
 
-// load returns the configuration of one run of the cell.
-func (c *cell) load(o *options, s *devcluster.State) loadgen.Config {
-	l := loadgen.Config{AccessKey: s.AccessKey, SecretKey: s.SecretKey, Region: s.Region, Bucket: bucket, Op: c.op, Size: c.size,
-		Concurrency: c.conc, Duration: o.duration, Prefix: fmt.Sprintf("%s-%d/", c.op, c.size)}
-	for _, n := range s.Nodes {
+// load returns the configuration of one run. It keeps its objects, because removing them would leave garbage to collect
+// during the next run.
+func (w workload) load(o *options, c *cluster) loadgen.Config {
+	l := loadgen.Config{AccessKey: c.AccessKey, SecretKey: c.SecretKey, Region: c.Region, Bucket: bucket, Op: w.Op, Size: w.Size,
+		Concurrency: w.Concurrency, Duration: o.duration, Prefix: fmt.Sprintf("%s-%d/", w.Op, w.Concurrency), Keep: true}
+	for _, n := range c.Nodes {
 		l.Endpoints = append(l.Endpoints, n.S3)
 	}
-	switch c.op {
-	case "get", "head":
-		l.Prefix = fmt.Sprintf("read-%d/", c.size)
-		l.Objects = int(max(16, min(1000, readSet/c.size)))
-		l.NoPrepare, l.Keep = true, true
+	switch w.Op {
+	case "get", opColdGet, "head":
+		l.Prefix, l.NoPrepare = "read/", true
+		l.Objects = int(max(16, min(1000, readSet/max(1, w.Size))))
+		if w.Op == opColdGet {
+			l.Op, l.Once = "get", true
+		}
 	case "list":
-		l.Prefix, l.Objects = "list/", o.listKeys
-		l.NoPrepare, l.Keep = true, true
+		l.Prefix, l.Objects, l.NoPrepare = "list/", o.listKeys, true
 	case "delete":
 		l.Objects = deleteKeys
 	}
 	return l
-}
-
-// prepare makes the objects that get, head and list cells read, and reads the former once.
-func prepare(ctx context.Context, o *options, s *devcluster.State, cells []*cell) error {
-	done := map[string]bool{}
-	for _, c := range cells {
-		l := c.load(o, s)
-		if !l.NoPrepare || done[l.Prefix] {
-			continue
-		}
-		done[l.Prefix] = true
-		fmt.Printf("  preparing %s (%d objects)\n", l.Prefix, l.Objects)
-		l.NoPrepare, l.Warm, l.Duration, l.Concurrency = false, true, 10*time.Millisecond, 8
-		if _, err := loadgen.Run(ctx, l); err != nil {
-			return fmt.Errorf("prepare %s: %w", l.Prefix, err)
-		}
-	}
-	return nil
-}
-
-// measure makes one run of the cell.
-func (c *cell) measure(ctx context.Context, o *options, s *devcluster.State) error {
-	settle(ctx, o.dir)
-	var before, after usage
-	var errs [2]error
-	l := c.load(o, s)
-	l.Measuring = func(begins bool) {
-		if begins {
-			errs[0] = resetPeaks(s)
-			before, errs[1] = readUsage(s)
-			return
-		}
-		var err error
-		if after, err = readUsage(s); err != nil {
-			errs[1] = err
-		}
-	}
-	res, err := loadgen.Run(ctx, l)
-	for _, e := range append(errs[:], err) {
-		if e != nil {
-			return fmt.Errorf("%s %d × %d: %w", c.op, c.size, c.conc, e)
-		}
-	}
-	c.runs = append(c.runs, sample{Result: res, ServerCPU: after.servers - before.servers, ClientCPU: after.client - before.client,
-		PeakNode: after.peakNode, PeakSum: after.peakSum})
-	fmt.Printf("  tls %-3s %-6s %8d × %-2d  %9.1f/s  %8.1f MiB/s  %6.2f ms CPU/op  %d errors\n", c.tls, c.op, c.size, c.conc, res.OpsPerS, res.MiBPerS,
-		1000*(after.servers-before.servers)/float64(max(1, res.Ops)), res.Errors)
-	return nil
-}
-
-// settle waits while the drive is short of space, for the shards of deleted objects to be removed.
-func settle(ctx context.Context, dir string) {
-	deadline := time.Now().Add(settleTimeout)
-	t := time.NewTicker(settleInterval)
-	defer t.Stop()
-	for time.Now().Before(deadline) && freeBytes(dir) < settleFree {
-		select {
-		case <-ctx.Done():
-			return
-		case <-t.C:
-		}
-	}
-	if freeBytes(dir) < settleFree {
-		fmt.Fprintf(os.Stderr, "  less than %d bytes are free in %s; the next run may fail\n", int64(settleFree), dir)
-	}
 }

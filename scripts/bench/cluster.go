@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"strconv"
 	"syscall"
 	"time"
@@ -20,44 +19,21 @@ const (
 	benchNodes  = 4
 )
 
-// measureCluster runs one cluster and measures its cells in interleaved runs.
-func measureCluster(ctx context.Context, o *options, tls string, cells []*cell, rep *report) (err error) {
-	dir := filepath.Join(o.dir, "tls-"+tls)
-	if err := os.RemoveAll(dir); err != nil {
-		return err
-	}
-	fmt.Printf("cluster with OBJ_SHARD_TLS=%s\n", tls)
-	s, stop, err := start(ctx, o, dir, tls)
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, stop(), os.RemoveAll(dir)) }()
-	if err := prepare(ctx, o, s, cells); err != nil {
-		return err
-	}
-	for range o.runs {
-		for _, c := range cells {
-			if err := c.measure(ctx, o, s); err != nil {
-				return err
-			}
-		}
-	}
-	for _, c := range cells {
-		rep.add(c)
-	}
-	return nil
+// cluster is a running store.
+type cluster struct {
+	*devcluster.State
+	stop func() error
 }
 
-// start runs objstore dev and waits for its dev.json.
-func start(ctx context.Context, o *options, dir, tls string) (*devcluster.State, func() error, error) {
-	cmd := exec.Command(o.binary, "dev", "--dir", dir, "--nodes", strconv.Itoa(benchNodes), "--base-port", strconv.Itoa(o.basePort))
-	// Deleted shards are removed soon, because put runs write more than the drive holds.
+// startObjstore runs objstore dev and waits for its dev.json.
+func startObjstore(ctx context.Context, binary, dir string, basePort int, l layout, tls string) (*cluster, error) {
+	cmd := exec.Command(binary, "dev", "--dir", dir, "--nodes", strconv.Itoa(l.Nodes), "--drives", strconv.Itoa(l.Drives), "--base-port", strconv.Itoa(basePort))
 	cmd.Env = append([]string{"OBJ_DRIVE_SEGMENT_BYTES=auto"}, os.Environ()...) // measure a server's segments, not dev's small ones
-	cmd.Env = append(cmd.Env, "OBJ_SHARD_TLS="+tls, "OBJ_GARBAGE_GRACE=5s")
+	cmd.Env = append(cmd.Env, "OBJ_SHARD_TLS="+tls)
 	cmd.Stderr = os.Stderr
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGTERM, Setpgid: true}
 	if err := cmd.Start(); err != nil {
-		return nil, nil, err
+		return nil, err
 	}
 	exited := make(chan error, 1)
 	go func() { exited <- cmd.Wait() }()
@@ -75,17 +51,17 @@ func start(ctx context.Context, o *options, dir, tls string) (*devcluster.State,
 	for {
 		s, err := devcluster.ReadState(dir)
 		if err == nil {
-			return s, stop, nil
+			return &cluster{State: s, stop: stop}, nil
 		}
 		select {
 		case e := <-exited:
-			return nil, nil, fmt.Errorf("objstore dev ended: %w", e)
+			return nil, fmt.Errorf("objstore dev ended: %w", e)
 		case <-ctx.Done():
-			return nil, nil, errors.Join(ctx.Err(), stop())
+			return nil, errors.Join(ctx.Err(), stop())
 		case <-time.After(100 * time.Millisecond):
 		}
 		if time.Now().After(deadline) {
-			return nil, nil, errors.Join(err, stop())
+			return nil, errors.Join(err, stop())
 		}
 	}
 }

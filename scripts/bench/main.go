@@ -1,10 +1,11 @@
-// Command bench measures objstore on this machine: a dev cluster of four nodes, plaintext and TLS between the nodes,
-// PUT and GET of several sizes, HEAD, DELETE and LIST, with the servers' CPU and memory beside the rates. It writes
-// bench.json and bench.md; `make bench` runs it. All servers and the client share this machine's cores, so the CPU
-// figures are the steadier ones.
+// Command bench measures objstore on this machine: PUT and GET of several sizes, HEAD, DELETE and LIST, with the servers'
+// CPU time and memory. It can compare objstore with another objstore binary (the baseline) and with MinIO (the peer).
+// It writes bench.json, bench.md and, for a comparison, bench.svg. `make bench` runs it, and docs/performance.md
+// describes the method.
 //
-// main.go has the flags, cells.go what is measured, cluster.go runs the servers, proc.go reads their CPU and memory,
-// report.go writes the files.
+// main.go has the flags and the order of runs, cells.go the workloads, and measure.go one run. cluster.go and minio.go
+// start the servers, proc.go reads their resource use, and profile.go saves CPU profiles. drive.go measures the raw
+// drive and evicts files from the page cache. report.go, compare.go and chart.go write the results.
 package main
 
 import (
@@ -16,6 +17,7 @@ import (
 	"os"
 	"os/signal"
 	"path/filepath"
+	"slices"
 	"syscall"
 	"time"
 
@@ -37,6 +39,11 @@ type options struct {
 	runs     int
 	duration time.Duration
 	listKeys int
+	layouts  []layout
+	preset   string
+	peer     string
+	baseline string
+	profile  string
 }
 
 func main() {
@@ -57,42 +64,85 @@ func parseFlags(args []string) (*options, error) {
 	fs := pflag.NewFlagSet("bench", pflag.ContinueOnError)
 	parse.Var(fs, &o.binary, "binary", "bin/objstore", parse.Path, "the objstore binary to measure")
 	parse.Var(fs, &o.dir, "dir", "bench-data", parse.Path, "folder for the clusters; each is removed when it was measured")
-	parse.Var(fs, &o.out, "out", ".", parse.Path, "folder for bench.json and bench.md")
+	parse.Var(fs, &o.out, "out", ".", parse.Path, "folder for bench.json, bench.md and bench.svg")
 	parse.IntVar(fs, &o.basePort, "base-port", 9400, "first port of the clusters")
 	parse.Var(fs, &o.sizes, "sizes", "4KiB,128KiB,1MiB,10MiB,64MiB", parse.List(parse.Size), "object sizes")
 	parse.Var(fs, &o.conc, "concurrency", "1,8,32", parse.List(parse.IntIn(1, math.MaxInt32)), "numbers of connections")
-	parse.Var(fs, &o.ops, "ops", "put,get,head,delete,list", parse.List(parse.Choice("put", "get", "head", "delete", "list")), "operations")
+	parse.Var(fs, &o.ops, "ops", "put,get,head,delete,list", parse.List(parse.Choice("put", "get", opColdGet, "head", "delete", "list")), "operations; get-cold reads objects that are not in the page cache")
 	parse.Var(fs, &o.tls, "tls", "off,on", parse.List(parse.Choice("on", "off")), "values of OBJ_SHARD_TLS")
 	parse.IntVar(fs, &o.runs, "runs", 3, "runs of each cell, interleaved; the median is reported")
 	parse.DurationVar(fs, &o.duration, "duration", 4*time.Second, "length of a run")
 	parse.IntVar(fs, &o.listKeys, "list-keys", 100_000, "keys of the bucket that is listed")
+	parse.Var(fs, &o.layouts, "layouts", "4x1", parse.List(parseLayout), "clusters, as nodes x drives per node: 4x1, 1x4 or 1x1")
+	parse.Var(fs, &o.preset, "preset", "", parse.Choice(presetLarge), "large: the large-object workloads, instead of -sizes, -concurrency, -ops and -layouts")
+	parse.Var(fs, &o.peer, "peer", "", parse.Path, "a MinIO server binary to compare with")
+	parse.Var(fs, &o.baseline, "baseline", "", parse.Path, "another objstore binary to compare with")
+	parse.Var(fs, &o.profile, "profile", "", parse.Path, "folder for a CPU profile of each node in each run of -binary")
 	goFlags := flag.NewFlagSet("bench", flag.ContinueOnError) // accepts -name as well as --name
 	fs.VisitAll(func(f *pflag.Flag) { goFlags.Var(f.Value, f.Name, f.Usage) })
 	if err := goFlags.Parse(args); err != nil {
 		return nil, err
 	}
-	if len(o.sizes) == 0 || len(o.conc) == 0 || len(o.tls) == 0 {
-		return nil, errors.New("-sizes, -concurrency and -tls each need at least one value")
+	if goFlags.NArg() > 0 {
+		return nil, fmt.Errorf("unexpected argument %q", goFlags.Arg(0))
+	}
+	if len(o.sizes) == 0 || len(o.conc) == 0 || len(o.tls) == 0 || len(o.ops) == 0 || len(o.layouts) == 0 {
+		return nil, errors.New("-sizes, -concurrency, -ops, -layouts and -tls each need at least one value")
+	}
+	var conflict error
+	goFlags.Visit(func(f *flag.Flag) {
+		if o.preset != "" && slices.Contains([]string{"sizes", "concurrency", "ops", "layouts"}, f.Name) {
+			conflict = fmt.Errorf("-preset selects the workloads; remove it or -%s", f.Name)
+		}
+	})
+	if conflict != nil {
+		return nil, conflict
 	}
 	if o.runs < 1 || o.duration <= 0 || o.listKeys < 1 {
 		return nil, fmt.Errorf("runs %d, duration %s, list-keys %d: expected more than 0", o.runs, o.duration, o.listKeys)
 	}
-	var err error
-	o.binary, err = filepath.Abs(o.binary)
-	return o, err
+	for _, path := range []*string{&o.binary, &o.peer, &o.baseline, &o.dir} {
+		if *path == "" {
+			continue
+		}
+		var err error
+		if *path, err = filepath.Abs(*path); err != nil {
+			return nil, err
+		}
+	}
+	return o, nil
 }
 
 func run(ctx context.Context, o *options) error {
 	rep := newReport(o)
-	for _, tls := range o.tls {
-		cells := o.cells(tls)
-		if err := measureCluster(ctx, o, tls, cells, rep); err != nil {
-			return err
+	if err := rep.readVersions(ctx, o); err != nil {
+		return err
+	}
+	if err := os.MkdirAll(o.dir, 0o755); err != nil {
+		return err
+	}
+	plan := o.plan()
+	var drive []driveSpeed
+	for round := range o.runs {
+		speed, err := measureDrive(o.dir, rawFileBytes)
+		if err != nil {
+			return fmt.Errorf("measure the drive: %w", err)
 		}
-		if err := rep.write(o.out); err != nil { // after each cluster: hours of measuring are not lost to a later failure
+		drive = append(drive, speed)
+		fmt.Printf("round %d of %d: the drive writes %.0f MiB/s and reads %.0f MiB/s\n", round+1, o.runs, speed.WriteMiBPerS, speed.ReadMiBPerS)
+		for _, sessions := range plan {
+			for i := range sessions {
+				// Rotate the order, so that no store always runs first.
+				if err := sessions[(i+round)%len(sessions)].run(ctx, o); err != nil {
+					return err
+				}
+			}
+		}
+		rep.summarize(plan, drive)
+		if err := rep.write(o.out); err != nil { // after each round, so that a later failure does not lose the results
 			return err
 		}
 	}
-	fmt.Printf("written: %s and %s\n", filepath.Join(o.out, "bench.json"), filepath.Join(o.out, "bench.md"))
+	fmt.Printf("%s\nwritten: %s\n", rep.comparisons(), filepath.Join(o.out, "bench.*"))
 	return nil
 }

@@ -19,6 +19,7 @@ const ticksPerSecond = 100
 type usage struct {
 	servers, client   float64 // CPU seconds, user and system
 	peakNode, peakSum int64   // bytes
+	read, written     int64   // bytes that the servers moved from and to the drive
 }
 
 func readUsage(s *devcluster.State) (usage, error) {
@@ -32,6 +33,12 @@ func readUsage(s *devcluster.State) (usage, error) {
 		if err != nil {
 			return u, err
 		}
+		read, written, err := driveBytes(n.PID)
+		if err != nil {
+			return u, err
+		}
+		u.read += read
+		u.written += written
 		u.servers += cpu
 		u.peakSum += peak
 		u.peakNode = max(u.peakNode, peak)
@@ -85,6 +92,20 @@ func parseStatus(s string) (int64, error) {
 		}
 	}
 	return 0, fmt.Errorf("proc status: no VmHWM")
+}
+
+// driveBytes returns the bytes that a process has read from and written to storage (proc_pid_io(5)). Reads from the page
+// cache do not count.
+func driveBytes(pid int) (read, written int64, err error) {
+	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/io", pid))
+	if err != nil {
+		return 0, 0, err
+	}
+	_, rest, _ := strings.Cut(string(b), "\nread_bytes:")
+	if _, err := fmt.Sscanf(rest, "%d\nwrite_bytes: %d", &read, &written); err != nil {
+		return 0, 0, fmt.Errorf("proc io: %w", err)
+	}
+	return read, written, nil
 }
 
 // resetPeaks sets VmHWM to the present size (clear_refs, value 5).

@@ -1,10 +1,14 @@
 package main
 
 import (
+	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
+	"io/fs"
 	"math"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"runtime"
 	"slices"
@@ -27,14 +31,19 @@ type report struct {
 	Runs      int       `json:"runs"`
 	DurationS float64   `json:"duration_s"`
 	Cells     []row     `json:"cells"`
+
+	Command       string            `json:"command"`
+	Versions      map[string]string `json:"versions"` // by store
+	Drive         driveSpeed        `json:"raw_drive"`
+	PeerCells     []row             `json:"peer_cells,omitempty"`
+	BaselineCells []row             `json:"baseline_cells,omitempty"`
+	Ratios        []ratio           `json:"ratios,omitempty"`
 }
 
 // row is one cell's median over its runs. CPU is of all servers together, user and system.
 type row struct {
-	TLS          string  `json:"shard_tls"`
-	Op           string  `json:"op"`
-	Size         int64   `json:"size"`
-	Concurrency  int     `json:"concurrency"`
+	TLS string `json:"shard_tls"`
+	workload
 	OpsPerS      float64 `json:"ops_per_s"`
 	MiBPerS      float64 `json:"mib_per_s"`
 	KeysPerS     float64 `json:"keys_per_s,omitempty"`
@@ -47,16 +56,34 @@ type row struct {
 	PeakSumByte  int64   `json:"peak_memory_bytes_all_nodes"`
 	Errors       int64   `json:"errors"`         // sum over the runs
 	SpreadPct    float64 `json:"spread_percent"` // of ops/s: (largest - smallest) / median
+	DriveRead    float64 `json:"drive_read_mib_per_s"`
+	DriveWrite   float64 `json:"drive_write_mib_per_s"`
 }
 
 func newReport(o *options) *report {
 	r := &report{Date: time.Now().UTC().Truncate(time.Second), CPUs: runtime.NumCPU(), CPU: cpuModel(), Go: runtime.Version(), Nodes: benchNodes,
-		Runs: o.runs, DurationS: o.duration.Seconds()}
+		Runs: o.runs, DurationS: o.duration.Seconds(), Command: strings.Join(append([]string{"bench"}, os.Args[1:]...), " ")}
 	var u unix.Utsname
 	if unix.Uname(&u) == nil {
 		r.Kernel = unix.ByteSliceToString(u.Release[:])
 	}
 	return r
+}
+
+// readVersions records the version of each binary. It also finds a wrong path before anything is measured.
+func (r *report) readVersions(ctx context.Context, o *options) error {
+	r.Versions = map[string]string{}
+	for store, args := range map[string][]string{storeOurs: {o.binary, "version"}, storeBaseline: {o.baseline, "version"}, storePeer: {o.peer, "--version"}} {
+		if args[0] == "" {
+			continue
+		}
+		out, err := exec.CommandContext(ctx, args[0], args[1]).Output()
+		if err != nil {
+			return fmt.Errorf("%s: %w", strings.Join(args, " "), err)
+		}
+		r.Versions[store], _, _ = strings.Cut(string(out), "\n")
+	}
+	return nil
 }
 
 func cpuModel() string {
@@ -72,8 +99,25 @@ func cpuModel() string {
 	return "unknown"
 }
 
-func (r *report) add(c *cell) {
-	out := row{TLS: c.tls, Op: c.op, Size: c.size, Concurrency: c.conc}
+// summarize replaces the results with the medians of the rounds so far. drive has one entry per round.
+func (r *report) summarize(plan [][]*session, drive []driveSpeed) {
+	rows := map[string][]row{}
+	for _, s := range slices.Concat(plan...) {
+		for _, c := range s.cells {
+			rows[s.store] = append(rows[s.store], c.row(s.tls))
+		}
+	}
+	r.Cells, r.PeerCells, r.BaselineCells = rows[storeOurs], rows[storePeer], rows[storeBaseline]
+	r.Ratios = append(ratios(r.Cells, r.PeerCells, storePeer), ratios(r.Cells, r.BaselineCells, storeBaseline)...)
+	var write, read []float64
+	for _, d := range drive {
+		write, read = append(write, d.WriteMiBPerS), append(read, d.ReadMiBPerS)
+	}
+	r.Runs, r.Drive = len(drive), driveSpeed{WriteMiBPerS: median(write), ReadMiBPerS: median(read)}
+}
+
+func (c *cell) row(tls string) row {
+	out := row{TLS: tls, workload: c.workload}
 	mid := func(f func(s *sample) float64) float64 {
 		var v []float64
 		for i := range c.runs {
@@ -82,14 +126,16 @@ func (r *report) add(c *cell) {
 		return median(v)
 	}
 	perOp := func(cpu float64, s *sample) float64 { return 1000 * cpu / float64(max(1, s.Ops)) }
-	out.OpsPerS = mid(func(s *sample) float64 { return s.OpsPerS })
-	out.MiBPerS = mid(func(s *sample) float64 { return s.MiBPerS })
-	out.KeysPerS = mid(func(s *sample) float64 { return s.KeysPerS })
+	out.OpsPerS = mid(func(s *sample) float64 { return s.rate(s.Ops) })
+	out.MiBPerS = mid(func(s *sample) float64 { return s.rate(s.Bytes) / (1 << 20) })
+	out.KeysPerS = mid(func(s *sample) float64 { return s.rate(s.Keys) })
 	out.P50MS = mid(func(s *sample) float64 { return s.P50MS })
 	out.P99MS = mid(func(s *sample) float64 { return s.P99MS })
 	out.CPUMSPerOp = mid(func(s *sample) float64 { return perOp(s.ServerCPU, s) })
 	out.ClientMSOp = mid(func(s *sample) float64 { return perOp(s.ClientCPU, s) })
-	if c.op == "put" || c.op == "get" {
+	out.DriveRead = mid(func(s *sample) float64 { return s.rate(s.DriveRead) / (1 << 20) })
+	out.DriveWrite = mid(func(s *sample) float64 { return s.rate(s.DriveWritten) / (1 << 20) })
+	if c.hasBody() {
 		out.CPUSPerGiB = mid(func(s *sample) float64 { return s.ServerCPU / (float64(max(1, s.Bytes)) / (1 << 30)) })
 	}
 	lo, hi := math.Inf(1), 0.0
@@ -97,12 +143,12 @@ func (r *report) add(c *cell) {
 		out.PeakNodeByte = max(out.PeakNodeByte, s.PeakNode)
 		out.PeakSumByte = max(out.PeakSumByte, s.PeakSum)
 		out.Errors += s.Errors
-		lo, hi = min(lo, s.OpsPerS), max(hi, s.OpsPerS)
+		lo, hi = min(lo, s.rate(s.Ops)), max(hi, s.rate(s.Ops))
 	}
 	if out.OpsPerS > 0 {
 		out.SpreadPct = 100 * (hi - lo) / out.OpsPerS
 	}
-	r.Cells = append(r.Cells, out)
+	return out
 }
 
 func median(v []float64) float64 {
@@ -127,17 +173,42 @@ func (r *report) write(dir string) error {
 	if err := os.WriteFile(filepath.Join(dir, "bench.json"), append(b, '\n'), 0o644); err != nil {
 		return err
 	}
-	return os.WriteFile(filepath.Join(dir, "bench.md"), []byte(r.markdown()), 0o644)
+	if err := os.WriteFile(filepath.Join(dir, "bench.md"), []byte(r.markdown()), 0o644); err != nil {
+		return err
+	}
+	svg := filepath.Join(dir, "bench.svg")
+	if all := r.compared(); len(all) > 0 {
+		return os.WriteFile(svg, []byte(all[0].chart()), 0o644)
+	}
+	if err := os.Remove(svg); !errors.Is(err, fs.ErrNotExist) { // an earlier chart would not match these results
+		return err
+	}
+	return nil
 }
 
 func (r *report) markdown() string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "# Measured %s\n\n%d nodes and the client on one machine: %d cores (%s), Linux %s, %s. Medians of %d interleaved runs of %.0f s.\n",
-		r.Date.Format(time.RFC3339), r.Nodes, r.CPUs, r.CPU, r.Kernel, r.Go, r.Runs, r.DurationS)
+	fmt.Fprintf(&b, "# Measured %s\n\nServers and client on one machine: %d cores (%s), Linux %s, %s. Medians of %d interleaved runs of %g s.\n",
+		r.Date.Format(time.RFC3339), r.CPUs, r.CPU, r.Kernel, r.Go, r.Runs, r.DurationS)
 	b.WriteString("CPU is user and system time of all servers together. Peak memory is the largest resident set during the runs.\n\n")
-	b.WriteString("| shard TLS | op | size | conns | ops/s | MiB/s | p50 ms | p99 ms | CPU ms/op | CPU s/GiB | client ms/op | peak MiB, one node | all | spread | errors |\n")
-	b.WriteString("|---|---|---|---|---|---|---|---|---|---|---|---|---|---|---|\n")
-	for _, c := range r.Cells {
+	fmt.Fprintf(&b, "Command: `%s`\n\n", r.Command)
+	fmt.Fprintf(&b, "The raw drive writes %.0f MiB/s with sync, and reads %.0f MiB/s without the page cache.\n", r.Drive.WriteMiBPerS, r.Drive.ReadMiBPerS)
+	b.WriteString(r.comparisons())
+	r.writeRows(&b, storeOurs, r.Cells)
+	r.writeRows(&b, storePeer, r.PeerCells)
+	r.writeRows(&b, storeBaseline, r.BaselineCells)
+	return b.String()
+}
+
+func (r *report) writeRows(b *strings.Builder, store string, rows []row) {
+	if len(rows) == 0 {
+		return
+	}
+	fmt.Fprintf(b, "\n## %s\n\n%s\n\n", store, r.Versions[store])
+	b.WriteString("| shard TLS | op | size | conns | ops/s | MiB/s | p50 ms | p99 ms | CPU ms/op | CPU s/GiB | client ms/op | peak MiB, one node | all | spread | errors " +
+		"| nodes × drives | drive read MiB/s | drive write MiB/s |\n")
+	b.WriteString(strings.Repeat("|---", 18) + "|\n")
+	for _, c := range rows {
 		perGiB, size := "", config.FormatSize(c.Size)
 		if c.CPUSPerGiB > 0 {
 			perGiB = fmt.Sprintf("%.2f", c.CPUSPerGiB)
@@ -146,8 +217,8 @@ func (r *report) markdown() string {
 		if c.Op == "list" {
 			rate, size = fmt.Sprintf("%.0f (%.0f keys/s)", c.OpsPerS, c.KeysPerS), "-"
 		}
-		fmt.Fprintf(&b, "| %s | %s | %s | %d | %s | %.1f | %.2f | %.2f | %.3f | %s | %.3f | %d | %d | %.0f %% | %d |\n", c.TLS, c.Op, size, c.Concurrency, rate,
-			c.MiBPerS, c.P50MS, c.P99MS, c.CPUMSPerOp, perGiB, c.ClientMSOp, c.PeakNodeByte>>20, c.PeakSumByte>>20, c.SpreadPct, c.Errors)
+		fmt.Fprintf(b, "| %s | %s | %s | %d | %s | %.1f | %.2f | %.2f | %.3f | %s | %.3f | %d | %d | %.0f %% | %d | %d × %d | %.0f | %.0f |\n", c.TLS, c.Op, size, c.Concurrency, rate,
+			c.MiBPerS, c.P50MS, c.P99MS, c.CPUMSPerOp, perGiB, c.ClientMSOp, c.PeakNodeByte>>20, c.PeakSumByte>>20, c.SpreadPct, c.Errors,
+			c.Nodes, c.Drives, c.DriveRead, c.DriveWrite)
 	}
-	return b.String()
 }

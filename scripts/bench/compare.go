@@ -1,0 +1,110 @@
+package main
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// ratio is objstore's median divided by another store's median for the same workload.
+type ratio struct {
+	Against string `json:"against"`
+	TLS     string `json:"shard_tls"` // objstore's setting
+	workload
+	Throughput float64 `json:"throughput"`
+	CPU        float64 `json:"server_cpu"` // per request, and so also per byte
+	Valid      bool    `json:"valid"`      // false if a request failed or the other store's median is 0
+}
+
+// ratios pairs each of our rows with the other store's row. The peer always uses plaintext, so both TLS settings are
+// compared with the same row. The baseline is compared at the same setting.
+func ratios(ours, others []row, against string) []ratio {
+	var out []ratio
+	for _, a := range ours {
+		i := slices.IndexFunc(others, func(b row) bool { return b.workload == a.workload && (against == storePeer || b.TLS == a.TLS) })
+		if i < 0 {
+			continue
+		}
+		b := others[i]
+		r := ratio{Against: against, TLS: a.TLS, workload: a.workload}
+		if a.Errors+b.Errors == 0 && b.OpsPerS > 0 && b.CPUMSPerOp > 0 {
+			r.Throughput, r.CPU, r.Valid = a.OpsPerS/b.OpsPerS, a.CPUMSPerOp/b.CPUMSPerOp, true
+		}
+		out = append(out, r)
+	}
+	return out
+}
+
+// comparison is the ratios against one store.
+type comparison struct {
+	against string
+	ratios  []ratio
+}
+
+// compared returns the comparisons of this report, the peer's first.
+func (r *report) compared() []comparison {
+	var all []comparison
+	for _, store := range []string{storePeer, storeBaseline} {
+		if rs := slices.DeleteFunc(slices.Clone(r.Ratios), func(x ratio) bool { return x.Against != store }); len(rs) > 0 {
+			all = append(all, comparison{store, rs})
+		}
+	}
+	return all
+}
+
+// workloads returns each workload once, in the order of the plan.
+func (c comparison) workloads() []workload {
+	var ws []workload
+	for _, r := range c.ratios {
+		if !slices.Contains(ws, r.workload) {
+			ws = append(ws, r.workload)
+		}
+	}
+	return ws
+}
+
+func (c comparison) find(w workload, tls string) (ratio, bool) {
+	i := slices.IndexFunc(c.ratios, func(r ratio) bool { return r.workload == w && r.TLS == tls })
+	if i < 0 {
+		return ratio{}, false
+	}
+	return c.ratios[i], true
+}
+
+// comparisons returns a Markdown section for each comparison.
+func (r *report) comparisons() string {
+	var b strings.Builder
+	for _, c := range r.compared() {
+		fmt.Fprintf(&b, "\n## objstore ÷ %s\n\n", c.against)
+		b.WriteString("| Workload | Plaintext: throughput | Plaintext: CPU | TLS: throughput | TLS: CPU | Drive load | Peak MiB per node |\n")
+		b.WriteString("|---|---|---|---|---|---|---|\n")
+		for _, w := range c.workloads() {
+			fmt.Fprintf(&b, "| %s |", w.title())
+			for _, tls := range []string{"off", "on"} {
+				switch x, ok := c.find(w, tls); {
+				case !ok:
+					b.WriteString(" | |")
+				case !x.Valid:
+					b.WriteString(" invalid | invalid |")
+				default:
+					fmt.Fprintf(&b, " %.2f | %.2f |", x.Throughput, x.CPU)
+				}
+			}
+			load, peak := r.limits(w)
+			fmt.Fprintf(&b, " %.0f %% | %d |\n", 100*load, peak>>20)
+		}
+	}
+	return b.String()
+}
+
+// limits returns objstore's drive traffic as a share of the raw drive's throughput, and the peak memory of one node.
+// Each is the larger value of the two TLS settings.
+func (r *report) limits(w workload) (driveLoad float64, peakBytes int64) {
+	for _, c := range r.Cells {
+		if c.workload == w {
+			driveLoad = max(driveLoad, c.DriveRead/r.Drive.ReadMiBPerS+c.DriveWrite/r.Drive.WriteMiBPerS)
+			peakBytes = max(peakBytes, c.PeakNodeByte)
+		}
+	}
+	return driveLoad, peakBytes
+}

@@ -1,0 +1,110 @@
+package main
+
+import (
+	"crypto/rand"
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strconv"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+	"golang.org/x/sys/unix"
+)
+
+const (
+	rawStreams    = 8
+	rawFileBytes  = 256 << 20
+	rawBlockBytes = 4 << 20
+)
+
+// driveSpeed is the throughput of the file system under the clusters, without any store.
+type driveSpeed struct {
+	WriteMiBPerS float64 `json:"write_mib_per_s"`
+	ReadMiBPerS  float64 `json:"read_mib_per_s"`
+}
+
+// measureDrive writes and syncs rawStreams new files in parallel, then reads them. Both directions use O_DIRECT.
+// fileBytes is a multiple of rawBlockBytes.
+func measureDrive(parent string, fileBytes int) (speed driveSpeed, err error) {
+	dir, err := os.MkdirTemp(parent, "raw-")
+	if err != nil {
+		return speed, err
+	}
+	defer func() { err = errors.Join(err, os.RemoveAll(dir), syncFilesystem(parent)) }()
+	// O_DIRECT needs aligned memory, which mmap provides.
+	buf, err := unix.Mmap(-1, 0, rawStreams*rawBlockBytes, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_ANON|unix.MAP_PRIVATE)
+	if err != nil {
+		return speed, err
+	}
+	defer func() { err = errors.Join(err, unix.Munmap(buf)) }()
+	rand.Read(buf)
+
+	pass := func(flags int, transfer func(*os.File, []byte) (int, error)) (float64, error) {
+		var g errgroup.Group
+		start := time.Now()
+		for i := range rawStreams {
+			g.Go(func() error {
+				f, err := os.OpenFile(filepath.Join(dir, strconv.Itoa(i)), flags|unix.O_DIRECT, 0o600)
+				if err != nil {
+					return err
+				}
+				defer f.Close()
+				for range fileBytes / rawBlockBytes {
+					if _, err := transfer(f, buf[i*rawBlockBytes:][:rawBlockBytes]); err != nil {
+						return err
+					}
+				}
+				return f.Sync()
+			})
+		}
+		err := g.Wait()
+		return float64(rawStreams*fileBytes>>20) / time.Since(start).Seconds(), err
+	}
+	if speed.WriteMiBPerS, err = pass(os.O_WRONLY|os.O_CREATE, (*os.File).Write); err != nil {
+		return speed, err
+	}
+	speed.ReadMiBPerS, err = pass(os.O_RDONLY, (*os.File).Read)
+	return speed, err
+}
+
+// syncFilesystem completes the pending writes of dir's file system, so that the next run does not pay for them.
+func syncFilesystem(dir string) error {
+	f, err := os.Open(dir)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	return os.NewSyscallError("syncfs", unix.Syncfs(int(f.Fd())))
+}
+
+// evict removes the cluster's files from the page cache. Dirty pages stay, so call syncFilesystem first.
+func (c *cluster) evict() error {
+	visit := func(path string, d fs.DirEntry, err error) error {
+		if err == nil && d.Type().IsRegular() {
+			err = evictFile(path)
+		}
+		if errors.Is(err, fs.ErrNotExist) { // the running store removed it
+			return nil
+		}
+		return err
+	}
+	for _, n := range c.Nodes {
+		for _, dir := range n.Data {
+			if err := filepath.WalkDir(dir, visit); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+func evictFile(path string) error {
+	f, err := os.Open(path)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	return os.NewSyscallError("fadvise", unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED))
+}

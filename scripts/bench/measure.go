@@ -1,0 +1,167 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"time"
+
+	"objstore/internal/config"
+	"objstore/internal/loadgen"
+)
+
+const (
+	minFreeBytes = 12 << 30 // a session keeps everything that it writes
+	warmUp       = 500 * time.Millisecond
+)
+
+// sample is one run. It ends when the last request in flight has completed, so its time, bytes and CPU time all cover
+// the same requests.
+type sample struct {
+	Ops, Bytes, Keys, Errors int64
+	Seconds                  float64
+	P50MS, P99MS             float64
+	ServerCPU, ClientCPU     float64 // seconds; all servers together
+	PeakNode, PeakSum        int64   // bytes; the largest server, and all together
+	DriveRead, DriveWritten  int64   // bytes
+}
+
+// rate divides n by the duration of the run. The load generator's own rates add up its connections, which overstates
+// the throughput when each completes only a few requests.
+func (s *sample) rate(n int64) float64 {
+	if s.Seconds == 0 {
+		return 0
+	}
+	return float64(n) / s.Seconds
+}
+
+// add adds one pass of the load generator. The latencies are those of the last pass.
+func (s *sample) add(res loadgen.Result, before, after usage) {
+	s.Ops += res.Ops
+	s.Bytes += res.Bytes
+	s.Keys += res.Keys
+	s.Errors += res.Errors
+	s.Seconds += res.DurationS
+	s.P50MS, s.P99MS = res.P50MS, res.P99MS
+	s.ServerCPU += after.servers - before.servers
+	s.ClientCPU += after.client - before.client
+	s.PeakNode, s.PeakSum = max(s.PeakNode, after.peakNode), max(s.PeakSum, after.peakSum)
+	s.DriveRead += after.read - before.read
+	s.DriveWritten += after.written - before.written
+}
+
+// run starts the session's cluster, measures each cell once, and removes the cluster.
+func (s *session) run(ctx context.Context, o *options) (err error) {
+	if free := freeBytes(o.dir); free < minFreeBytes {
+		return fmt.Errorf("%s has %d MiB free, and needs %s; use -dir", o.dir, free>>20, config.FormatSize(minFreeBytes))
+	}
+	dir, err := os.MkdirTemp(o.dir, s.store+"-")
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, os.RemoveAll(dir), syncFilesystem(o.dir)) }()
+	c, err := s.start(ctx, o, dir)
+	if err != nil {
+		return fmt.Errorf("start %s: %w", s.store, err)
+	}
+	defer func() { err = errors.Join(err, c.stop()) }()
+	if err := prepare(ctx, s.cells[0].load(o, c)); err != nil {
+		return fmt.Errorf("%s: prepare %s: %w", s.store, s.cells[0].title(), err)
+	}
+	for _, cell := range s.cells {
+		if err := s.measure(ctx, o, c, cell); err != nil {
+			return fmt.Errorf("%s: %s: %w", s.store, cell.title(), err)
+		}
+	}
+	return nil
+}
+
+func (s *session) start(ctx context.Context, o *options, dir string) (*cluster, error) {
+	l := s.cells[0].layout
+	switch s.store {
+	case storePeer:
+		return startMinIO(ctx, o.peer, dir, o.basePort, l)
+	case storeBaseline:
+		return startObjstore(ctx, o.baseline, dir, o.basePort, l, s.tls)
+	}
+	return startObjstore(ctx, o.binary, dir, o.basePort, l, s.tls)
+}
+
+// prepare creates the objects that l reads, and runs l briefly so that the nodes allocate their buffers and connect.
+func prepare(ctx context.Context, l loadgen.Config) error {
+	if l.Op == "delete" {
+		return nil // the run creates its own objects
+	}
+	if l.Op == "put" {
+		l.Prefix = "warm-up/"
+	}
+	l.NoPrepare, l.Duration, l.Concurrency = false, warmUp, 8
+	if err := runChecked(ctx, l); err != nil || l.Op != "get" || l.Once {
+		return err
+	}
+	// Nodes may read different shards of one object, so each node reads every object into the page cache.
+	l.NoPrepare, l.Once, l.Duration = true, true, time.Hour
+	for _, endpoint := range l.Endpoints {
+		l.Endpoints = []string{endpoint}
+		if err := runChecked(ctx, l); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func runChecked(ctx context.Context, l loadgen.Config) error {
+	res, err := loadgen.Run(ctx, l)
+	if err == nil && res.Errors > 0 {
+		err = fmt.Errorf("%d requests failed, the first with: %s", res.Errors, res.FirstError)
+	}
+	return err
+}
+
+// measure adds one run to the cell. A cold run repeats eviction and one pass over the objects until its time is used.
+func (s *session) measure(ctx context.Context, o *options, c *cluster, cell *cell) (err error) {
+	var got sample
+	var before, after usage
+	var hookErr error
+	waitProfiles := func() error { return nil }
+	defer func() { err = errors.Join(err, waitProfiles()) }()
+	l := cell.load(o, c)
+	l.Measuring = func(begins bool) {
+		var err error
+		if !begins {
+			after, err = readUsage(c.State)
+			hookErr = errors.Join(hookErr, err)
+			return
+		}
+		hookErr = errors.Join(syncFilesystem(o.dir), resetPeaks(c.State))
+		if l.Once {
+			hookErr = errors.Join(hookErr, c.evict())
+		}
+		if o.profile != "" && s.store == storeOurs && got.Seconds == 0 {
+			name := fmt.Sprintf("%s-%s-c%d-%dx%d-tls-%s-run%d", cell.Op, config.FormatSize(cell.Size), cell.Concurrency, cell.Nodes, cell.Drives, s.tls, len(cell.runs)+1)
+			waitProfiles = c.startProfiles(ctx, filepath.Join(o.profile, name), o.duration)
+		}
+		before, err = readUsage(c.State)
+		hookErr = errors.Join(hookErr, err)
+	}
+	for more := true; more; more = l.Once && got.Seconds < o.duration.Seconds() {
+		res, err := loadgen.Run(ctx, l)
+		if err := errors.Join(err, hookErr); err != nil {
+			return err
+		}
+		if res.Errors > 0 {
+			fmt.Fprintln(os.Stderr, "  first error:", res.FirstError)
+		}
+		got.add(res, before, after)
+	}
+	cell.runs = append(cell.runs, got)
+	cpu := fmt.Sprintf("%7.3f ms CPU/op", 1000*got.ServerCPU/float64(max(1, got.Ops)))
+	if cell.hasBody() && cell.Size >= 1<<20 {
+		cpu = fmt.Sprintf("%7.3f s CPU/GiB", got.ServerCPU*(1<<30)/float64(max(1, got.Bytes)))
+	}
+	fmt.Printf("  %-8s tls %-3s %-24s %8.1f/s %7.1f MiB/s %s %4d MiB peak  %d errors\n", s.store, s.tls, cell.title(),
+		got.rate(got.Ops), got.rate(got.Bytes)/(1<<20), cpu, got.PeakNode>>20, got.Errors)
+	return nil
+}

@@ -1,0 +1,118 @@
+package main
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"time"
+
+	"objstore/cmd/objstore/devcluster"
+)
+
+// startMinIO runs one MinIO process per node on loopback, and waits until all drives are online.
+func startMinIO(ctx context.Context, binary, dir string, basePort int, l layout) (*cluster, error) {
+	state := &devcluster.State{AccessKey: "bench", SecretKey: rand.Text(), Region: "us-east-1"}
+	var drives []string
+	for i := range l.Nodes {
+		n := devcluster.NodeState{Name: fmt.Sprintf("n%d", i+1), S3: fmt.Sprintf("http://127.0.0.1:%d", basePort+10*i)}
+		for j := range l.Drives {
+			path := filepath.Join(dir, n.Name, fmt.Sprintf("d%d", j+1))
+			if err := os.MkdirAll(path, 0o700); err != nil {
+				return nil, err
+			}
+			n.Data = append(n.Data, path)
+			if l.Nodes > 1 {
+				path = n.S3 + path
+			}
+			drives = append(drives, path)
+		}
+		state.Nodes = append(state.Nodes, n)
+	}
+	log, err := os.Create(filepath.Join(dir, "log"))
+	if err != nil {
+		return nil, err
+	}
+	defer log.Close()
+
+	// The data is discarded, so cancelling ctx simply kills the processes.
+	ctx, cancel := context.WithCancelCause(ctx)
+	var exits []chan struct{}
+	c := &cluster{State: state, stop: func() error {
+		cancel(nil)
+		for _, exited := range exits {
+			<-exited
+		}
+		return nil
+	}}
+	for i, n := range state.Nodes {
+		addr := strings.TrimPrefix(n.S3, "http://")
+		args := []string{"server", "--quiet", "--address", addr, "--certs-dir", filepath.Join(dir, "certs")}
+		cmd := exec.CommandContext(ctx, binary, append(args, drives...)...)
+		cmd.Env = minioEnv(state, dir, addr)
+		cmd.Stdout, cmd.Stderr = log, log
+		cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL, Setpgid: true}
+		if err := cmd.Start(); err != nil {
+			return nil, errors.Join(err, c.stop())
+		}
+		state.Nodes[i].PID = cmd.Process.Pid
+		exited := make(chan struct{})
+		exits = append(exits, exited)
+		go func() {
+			defer close(exited)
+			err := cmd.Wait()
+			cancel(errors.Join(fmt.Errorf("node %s exited", n.Name), err))
+		}()
+	}
+	if err := awaitMinIO(ctx, state); err != nil {
+		text, _ := os.ReadFile(log.Name())
+		return nil, errors.Join(fmt.Errorf("%w; its log ends with:\n%s", err, text[max(0, len(text)-2000):]), c.stop())
+	}
+	return c, nil
+}
+
+// minioEnv keeps MinIO's defaults, except for features that contact other hosts. It inherits only GOMAXPROCS.
+func minioEnv(s *devcluster.State, home, addr string) []string {
+	return []string{
+		"HOME=" + home,
+		"GOMAXPROCS=" + os.Getenv("GOMAXPROCS"),
+		"MINIO_ROOT_USER=" + s.AccessKey,
+		"MINIO_ROOT_PASSWORD=" + s.SecretKey,
+		"MINIO_UPDATE=off",
+		"MINIO_CALLHOME_ENABLE=off",
+		"MINIO_BROWSER=off",
+		// Allow drives on the root file system. MINIO_CI_CD would too, but it also shrinks the buffer pool.
+		"MINIO_ROOTDRIVE_THRESHOLD_SIZE=1",
+		// In a container, MinIO does not recognize a loopback address as its own unless it is told.
+		"_MINIO_SERVER_LOCAL=" + addr,
+	}
+}
+
+func awaitMinIO(ctx context.Context, s *devcluster.State) error {
+	ctx, cancel := context.WithTimeout(ctx, upTimeout)
+	defer cancel()
+	path := "/minio/health/cluster"
+	if len(s.Nodes) > 1 {
+		path += "?maintenance=true" // asks for a write quorum without this node, which needs all the others
+	}
+	for _, n := range s.Nodes {
+		for {
+			_, err := httpGet(ctx, n.S3+path, http.Header{})
+			if err == nil {
+				break
+			}
+			select {
+			case <-ctx.Done():
+				return fmt.Errorf("%w (%w)", context.Cause(ctx), err)
+			case <-time.After(100 * time.Millisecond):
+			}
+		}
+	}
+	return nil
+}
