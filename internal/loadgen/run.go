@@ -30,7 +30,9 @@ func Run(ctx context.Context, cfg Config) (Result, error) {
 		}
 		g.targets = append(g.targets, to)
 	}
-	g.body = make([]byte, cfg.Size)
+	if !cfg.NoPrepare || cfg.Op != "get" || cfg.Verify { // reading existing objects needs no payload
+		g.body = make([]byte, cfg.Size)
+	}
 	rand.Read(g.body)
 	sum := sha256.Sum256(g.body)
 	g.hash = hex.EncodeToString(sum[:])
