@@ -2,6 +2,7 @@ package main
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -26,20 +27,36 @@ const (
 	presetLarge = "large"
 )
 
-// layout is the shape of a cluster. Four drives in total use 2+2 erasure coding, and one drive uses none.
+// layout is the shape of a cluster and how clients reach it. Four drives in total use 2+2 erasure coding, and one drive uses none.
 type layout struct {
 	Nodes  int `json:"nodes"`
 	Drives int `json:"drives_per_node"`
+	// Gateways is the number of nodes that clients connect to. Each connection stays with one of them.
+	Gateways int `json:"gateways"`
+}
+
+// layouts returns the values of -layouts.
+func layouts() map[string]layout {
+	return map[string]layout{
+		"4x1":             {benchNodes, 1, benchNodes},
+		"4x1-one-gateway": {benchNodes, 1, 1},
+		"1x4":             {1, 4, 1},
+		"1x1":             {1, 1, 1},
+	}
 }
 
 func parseLayout(s string) (layout, error) {
-	s, err := parse.Choice("4x1", "1x4", "1x1")(s)
-	if err != nil {
-		return layout{}, err
+	name, err := parse.Choice(slices.Sorted(maps.Keys(layouts()))...)(s)
+	return layouts()[name], err
+}
+
+func (l layout) name() string {
+	for name, known := range layouts() {
+		if known == l {
+			return name
+		}
 	}
-	var l layout
-	_, err = fmt.Sscanf(s, "%dx%d", &l.Nodes, &l.Drives)
-	return l, err
+	return ""
 }
 
 // workload is the load of one table row.
@@ -68,10 +85,12 @@ func (w workload) title() string {
 	case opColdGet:
 		s += ", cold"
 	}
-	switch w.layout {
-	case layout{1, 4}:
+	switch w.name() {
+	case "4x1-one-gateway":
+		s += ", one gateway"
+	case "1x4":
 		s += ", one node with 4 drives"
-	case layout{1, 1}:
+	case "1x1":
 		s += ", one node with 1 drive"
 	}
 	return s
@@ -94,12 +113,16 @@ type session struct {
 // groups returns the workloads, grouped by the cluster and the objects that they share.
 func (o *options) groups() [][]workload {
 	if o.preset == presetLarge {
-		four := layout{benchNodes, 1}
+		four := layouts()["4x1"]
 		return [][]workload{
 			combine(four, 64<<20, []string{"put"}, []int{8, 1}),
-			combine(four, 64<<20, []string{"get", opColdGet}, []int{8, 1}),
+			slices.Concat(
+				combine(four, 64<<20, []string{"get"}, []int{8, 1}),
+				combine(layouts()["4x1-one-gateway"], 64<<20, []string{"get"}, []int{8}),
+				combine(four, 64<<20, []string{opColdGet}, []int{8, 1}),
+			),
 			combine(four, 1<<20, []string{"put"}, []int{8}),
-			combine(layout{1, 1}, 64<<20, []string{"get", opColdGet}, []int{8}),
+			combine(layouts()["1x1"], 64<<20, []string{"get", opColdGet}, []int{8}),
 		}
 	}
 	var groups [][]workload
@@ -167,7 +190,7 @@ func (o *options) plan() [][]*session {
 func (w workload) load(o *options, c *cluster) loadgen.Config {
 	l := loadgen.Config{AccessKey: c.AccessKey, SecretKey: c.SecretKey, Region: c.Region, Bucket: bucket, Op: w.Op, Size: w.Size,
 		Concurrency: w.Concurrency, Duration: o.duration, Prefix: fmt.Sprintf("%s-%d/", w.Op, w.Concurrency), Keep: true}
-	for _, n := range c.Nodes {
+	for _, n := range c.Nodes[:w.Gateways] {
 		l.Endpoints = append(l.Endpoints, n.S3)
 	}
 	switch w.Op {

@@ -15,7 +15,7 @@ import (
 
 const (
 	rawStreams    = 8
-	rawFileBytes  = 256 << 20
+	rawFileBytes  = 128 << 20
 	rawBlockBytes = 4 << 20
 )
 
@@ -40,6 +40,9 @@ func measureDrive(parent string, fileBytes int) (speed driveSpeed, err error) {
 	}
 	defer func() { err = errors.Join(err, unix.Munmap(buf)) }()
 	rand.Read(buf)
+	if err := syncFilesystem(dir); err != nil {
+		return speed, err
+	}
 
 	pass := func(flags int, transfer func(*os.File, []byte) (int, error)) (float64, error) {
 		var g errgroup.Group

@@ -73,7 +73,7 @@ func parseFlags(args []string) (*options, error) {
 	parse.IntVar(fs, &o.runs, "runs", 3, "runs of each cell, interleaved; the median is reported")
 	parse.DurationVar(fs, &o.duration, "duration", 4*time.Second, "length of a run")
 	parse.IntVar(fs, &o.listKeys, "list-keys", 100_000, "keys of the bucket that is listed")
-	parse.Var(fs, &o.layouts, "layouts", "4x1", parse.List(parseLayout), "clusters, as nodes x drives per node: 4x1, 1x4 or 1x1")
+	parse.Var(fs, &o.layouts, "layouts", "4x1", parse.List(parseLayout), "clusters, as nodes x drives per node: 4x1, 4x1-one-gateway, 1x4 or 1x1")
 	parse.Var(fs, &o.preset, "preset", "", parse.Choice(presetLarge), "large: the large-object workloads, instead of -sizes, -concurrency, -ops and -layouts")
 	parse.Var(fs, &o.peer, "peer", "", parse.Path, "a MinIO server binary to compare with")
 	parse.Var(fs, &o.baseline, "baseline", "", parse.Path, "another objstore binary to compare with")

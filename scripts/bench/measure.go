@@ -140,7 +140,7 @@ func (s *session) measure(ctx context.Context, o *options, c *cluster, cell *cel
 			hookErr = errors.Join(hookErr, c.evict())
 		}
 		if o.profile != "" && s.store == storeOurs && got.Seconds == 0 {
-			name := fmt.Sprintf("%s-%s-c%d-%dx%d-tls-%s-run%d", cell.Op, config.FormatSize(cell.Size), cell.Concurrency, cell.Nodes, cell.Drives, s.tls, len(cell.runs)+1)
+			name := fmt.Sprintf("%s-%s-c%d-%s-tls-%s-run%d", cell.Op, config.FormatSize(cell.Size), cell.Concurrency, cell.name(), s.tls, len(cell.runs)+1)
 			waitProfiles = c.startProfiles(ctx, filepath.Join(o.profile, name), o.duration)
 		}
 		before, err = readUsage(c.State)

@@ -206,7 +206,7 @@ func (r *report) writeRows(b *strings.Builder, store string, rows []row) {
 	}
 	fmt.Fprintf(b, "\n## %s\n\n%s\n\n", store, r.Versions[store])
 	b.WriteString("| shard TLS | op | size | conns | ops/s | MiB/s | p50 ms | p99 ms | CPU ms/op | CPU s/GiB | client ms/op | peak MiB, one node | all | spread | errors " +
-		"| nodes × drives | drive read MiB/s | drive write MiB/s |\n")
+		"| layout | drive read MiB/s | drive write MiB/s |\n")
 	b.WriteString(strings.Repeat("|---", 18) + "|\n")
 	for _, c := range rows {
 		perGiB, size := "", config.FormatSize(c.Size)
@@ -217,8 +217,8 @@ func (r *report) writeRows(b *strings.Builder, store string, rows []row) {
 		if c.Op == "list" {
 			rate, size = fmt.Sprintf("%.0f (%.0f keys/s)", c.OpsPerS, c.KeysPerS), "-"
 		}
-		fmt.Fprintf(b, "| %s | %s | %s | %d | %s | %.1f | %.2f | %.2f | %.3f | %s | %.3f | %d | %d | %.0f %% | %d | %d × %d | %.0f | %.0f |\n", c.TLS, c.Op, size, c.Concurrency, rate,
+		fmt.Fprintf(b, "| %s | %s | %s | %d | %s | %.1f | %.2f | %.2f | %.3f | %s | %.3f | %d | %d | %.0f %% | %d | %s | %.0f | %.0f |\n", c.TLS, c.Op, size, c.Concurrency, rate,
 			c.MiBPerS, c.P50MS, c.P99MS, c.CPUMSPerOp, perGiB, c.ClientMSOp, c.PeakNodeByte>>20, c.PeakSumByte>>20, c.SpreadPct, c.Errors,
-			c.Nodes, c.Drives, c.DriveRead, c.DriveWrite)
+			c.name(), c.DriveRead, c.DriveWrite)
 	}
 }
