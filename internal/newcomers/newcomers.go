@@ -13,15 +13,26 @@ const net6 = 64 // bits of an IPv6 address that one newcomer may have many of
 
 // List has the connections. It is safe for concurrent use.
 type List struct {
-	max int
-	mu  struct {
+	mu struct {
 		sync.Mutex
+		max  int
 		open []newcomer // oldest first
 	}
 }
 
 // New returns an empty list with room for max connections.
-func New(max int) *List { return &List{max: max} }
+func New(max int) *List {
+	l := &List{}
+	l.SetMax(max)
+	return l
+}
+
+// SetMax changes the capacity. Lowering it closes nothing: the list shrinks as connections are removed.
+func (l *List) SetMax(max int) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.mu.max = max
+}
 
 type newcomer struct {
 	conn net.Conn
@@ -32,7 +43,7 @@ type newcomer struct {
 func (l *List) Add(c net.Conn) (out net.Conn) {
 	l.mu.Lock()
 	l.mu.open = append(l.mu.open, newcomer{c, origin(c.RemoteAddr())})
-	if len(l.mu.open) > l.max {
+	if len(l.mu.open) > l.mu.max {
 		at := l.crowderLocked()
 		out = l.mu.open[at].conn
 		l.mu.open = append(l.mu.open[:at], l.mu.open[at+1:]...)

@@ -24,7 +24,7 @@ func TestShardConnectionsLeaveRoomForRPC(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			p := newPair(t, wire.ServerConfig{MaxConns: maxConns}, wire.ClientConfig{})
+			p := newPair(t, wire.ServerConfig{MaxConns: maxConns, MaxPending: 2}, wire.ClientConfig{})
 			hold := func(ctx context.Context, c net.Conn) {
 				if _, err := c.Write([]byte{1}); err == nil {
 					<-ctx.Done()

@@ -40,10 +40,13 @@ type ServerConfig struct {
 	MaxConcurrent    int           // calls running for each connection
 	MaxFrame         int           // bytes of payload
 	MaxInFlight      int           // bytes of requests being handled, and of replies queued, for each connection
-	MaxConns         int           // open connections; shard connections cannot take the last eighth
+	MaxConns         int           // open connections; shard connections cannot take those reserved for RPCs (limits.go)
 	MaxPending       int           // connections that have not authenticated yet; more take the place of others (internal/newcomers)
 	HandshakeTimeout time.Duration // from accept to the end of the handshake
 	IdleTimeout      time.Duration // an rpc connection on which nothing is read
+	// Members returns the number of nodes in the cluster, which raises MaxPending and the reserve for RPCs. It may be nil,
+	// and must not block.
+	Members func() int
 	// Refused is told, when set, of each connection refused or ended because of what the peer did.
 	Refused func(reason string, remote net.Addr, err error)
 }
@@ -220,6 +223,7 @@ func (s *Server) accept(c net.Conn) {
 		c.Close()
 		return
 	}
+	s.unproved.SetMax(s.pendingLimit())
 	if out := s.unproved.Add(c); out != nil {
 		s.refuse(out, ReasonTooManyNew, nil)
 	}
@@ -233,13 +237,6 @@ func (s *Server) accept(c net.Conn) {
 		}()
 		s.serveConn(c)
 	}()
-}
-
-// nearlyFull reports whether connections reach into the last eighth of MaxConns, which is reserved for Raft and other RPCs.
-func (s *Server) nearlyFull() bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return len(s.mu.conns) > s.cfg.MaxConns-s.cfg.MaxConns/8
 }
 
 // refuse counts and reports the end of a connection.

@@ -12,6 +12,7 @@
 //	batch.go    BatchConn: many TLS records in one system call
 //	outbox.go   the coalescing writer of a connection
 //	server.go   listeners, handshakes, refusals; rpc.go serves calls on one connection
+//	limits.go   how many connections may be pending, and how many are reserved for RPCs
 //	client.go   Client; link.go one connection to one peer; once.go a call without a Client (join)
 //	unsent.go   calls that are known not to have reached anybody
 //	metrics.go  counters of both sides

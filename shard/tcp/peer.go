@@ -10,11 +10,8 @@ import (
 
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
+	"objstore/internal/wire"
 )
-
-// maxDials limits concurrent dials to one peer. The peer evicts handshakes beyond wire.DefaultMaxPending, which holds
-// the dials of 16 nodes.
-const maxDials = 8
 
 // peer is one remote node: its connections, and its endpoint (endpoint.go, writer.go). A slot is the right to have a
 // connection open for an operation; idle connections hold none, but never outnumber the slots.
@@ -39,7 +36,7 @@ type peer struct {
 
 func newPeer(c *Client, node ident.Node) *peer {
 	p := &peer{c: c, node: node, who: fmt.Sprintf("node %d", node), slots: make(chan struct{}, c.cfg.MaxConns), wallet: newWallet()}
-	p.dials = make(chan struct{}, maxDials)
+	p.dials = make(chan struct{}, wire.MaxShardDials)
 	p.mu.busy = map[*link]struct{}{}
 	return p
 }
@@ -87,7 +84,7 @@ func (p *peer) reuse() *link {
 	}
 }
 
-// queueDial dials once fewer than maxDials are running. Unless fresh is set, it prefers a connection that became idle
+// queueDial dials once fewer than wire.MaxShardDials are running. Unless fresh is set, it prefers a connection that became idle
 // meanwhile. Closing the client cancels the running dials, which drains the queue.
 func (p *peer) queueDial(ctx context.Context, fresh bool) (*link, error) {
 	queued := time.Now()

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"objstore/cluster"
 	"objstore/internal/config"
 	"objstore/shard/tcp"
 )
@@ -12,6 +13,10 @@ const maxStreamedUploads = 192
 // The internode port accepts connections up to 1/internodeFileShare of RLIMIT_NOFILE. The node's memory plays no part,
 // because its peers decide how many connections they need.
 const internodeFileShare = 4
+
+// memberCount returns the number of nodes that the internode port must have room for. It includes nodes that are
+// expected but have not joined, since they may all join at once. Counting removed nodes too only adds room.
+func memberCount(v *cluster.View) int { return max(len(v.Nodes), v.Expect) }
 
 // peerConnLimit returns how many shard connections a node may open to each peer.
 //

@@ -33,7 +33,7 @@ func (n *node) startInternode(context.Context) error {
 		return err
 	}
 	n.server, err = wire.NewServer(wire.ServerConfig{Self: n.self, TLS: creds.ServerConfig(n.allow), PeerOf: creds.PeerOf,
-		MaxConns: files / internodeFileShare,
+		MaxConns: files / internodeFileShare, Members: func() int { return memberCount(n.group0.View()) },
 		Refused: func(reason string, remote net.Addr, err error) {
 			n.metrics.ConnectionRefused(reason)
 			n.cfg.Log.Debug("internode connection refused", "reason", reason, "remote", remote, "error", err)
