@@ -8,7 +8,7 @@ import (
 
 // Dimensions of the chart, in pixels.
 const (
-	labelWidth = 290
+	labelWidth = 310
 	panelWidth = 290
 	valueWidth = 50 // of the panel, reserved for the value after the longest bar
 	headHeight = 76

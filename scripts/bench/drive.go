@@ -25,7 +25,8 @@ type driveSpeed struct {
 	ReadMiBPerS  float64 `json:"read_mib_per_s"`
 }
 
-// measureDrive writes and syncs rawStreams new files in parallel, then reads them. Both directions use O_DIRECT.
+// measureDrive writes and syncs rawStreams new files in parallel, with O_DIRECT. It then reads them with O_DIRECT and
+// through the empty page cache, and reports the faster rate, because either method can win.
 // fileBytes is a multiple of rawBlockBytes.
 func measureDrive(parent string, fileBytes int) (speed driveSpeed, err error) {
 	dir, err := os.MkdirTemp(parent, "raw-")
@@ -39,6 +40,7 @@ func measureDrive(parent string, fileBytes int) (speed driveSpeed, err error) {
 		return speed, err
 	}
 	defer func() { err = errors.Join(err, unix.Munmap(buf)) }()
+	_ = unix.Madvise(buf, unix.MADV_HUGEPAGE) // optional: contiguous memory allows larger requests to the drive
 	rand.Read(buf)
 	if err := syncFilesystem(dir); err != nil {
 		return speed, err
@@ -49,11 +51,11 @@ func measureDrive(parent string, fileBytes int) (speed driveSpeed, err error) {
 		start := time.Now()
 		for i := range rawStreams {
 			g.Go(func() error {
-				f, err := os.OpenFile(filepath.Join(dir, strconv.Itoa(i)), flags|unix.O_DIRECT, 0o600)
+				f, err := os.OpenFile(filepath.Join(dir, strconv.Itoa(i)), flags, 0o600)
 				if err != nil {
 					return err
 				}
-				defer f.Close()
+				defer func() { _ = f.Close() }()
 				for range fileBytes / rawBlockBytes {
 					if _, err := transfer(f, buf[i*rawBlockBytes:][:rawBlockBytes]); err != nil {
 						return err
@@ -65,11 +67,17 @@ func measureDrive(parent string, fileBytes int) (speed driveSpeed, err error) {
 		err := g.Wait()
 		return float64(rawStreams*fileBytes>>20) / time.Since(start).Seconds(), err
 	}
-	if speed.WriteMiBPerS, err = pass(os.O_WRONLY|os.O_CREATE, (*os.File).Write); err != nil {
+	if speed.WriteMiBPerS, err = pass(os.O_WRONLY|os.O_CREATE|unix.O_DIRECT, (*os.File).Write); err != nil {
 		return speed, err
 	}
-	speed.ReadMiBPerS, err = pass(os.O_RDONLY, (*os.File).Read)
-	return speed, err
+	for _, flags := range []int{os.O_RDONLY | unix.O_DIRECT, os.O_RDONLY} {
+		rate, err := pass(flags, (*os.File).Read)
+		if err != nil {
+			return speed, err
+		}
+		speed.ReadMiBPerS = max(speed.ReadMiBPerS, rate)
+	}
+	return speed, nil
 }
 
 // syncFilesystem completes the pending writes of dir's file system, so that the next run does not pay for them.
@@ -78,7 +86,7 @@ func syncFilesystem(dir string) error {
 	if err != nil {
 		return err
 	}
-	defer f.Close()
+	defer func() { _ = f.Close() }()
 	return os.NewSyscallError("syncfs", unix.Syncfs(int(f.Fd())))
 }
 
@@ -108,6 +116,6 @@ func evictFile(path string) error {
 	if err != nil {
 		return err
 	}
-	defer f.Close()
+	defer func() { _ = f.Close() }()
 	return os.NewSyscallError("fadvise", unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED))
 }

@@ -39,7 +39,7 @@ func startMinIO(ctx context.Context, binary, dir string, basePort int, l layout)
 	if err != nil {
 		return nil, err
 	}
-	defer log.Close()
+	defer func() { _ = log.Close() }()
 
 	// The data is discarded, so cancelling ctx simply kills the processes.
 	ctx, cancel := context.WithCancelCause(ctx)

@@ -192,7 +192,7 @@ func (r *report) markdown() string {
 		r.Date.Format(time.RFC3339), r.CPUs, r.CPU, r.Kernel, r.Go, r.Runs, r.DurationS)
 	b.WriteString("CPU is user and system time of all servers together. Peak memory is the largest resident set during the runs.\n\n")
 	fmt.Fprintf(&b, "Command: `%s`\n\n", r.Command)
-	fmt.Fprintf(&b, "The raw drive writes %.0f MiB/s with sync, and reads %.0f MiB/s without the page cache.\n", r.Drive.WriteMiBPerS, r.Drive.ReadMiBPerS)
+	fmt.Fprintf(&b, "The raw drive writes %.0f MiB/s with sync, and reads %.0f MiB/s of uncached data.\n", r.Drive.WriteMiBPerS, r.Drive.ReadMiBPerS)
 	b.WriteString(r.comparisons())
 	r.writeRows(&b, storeOurs, r.Cells)
 	r.writeRows(&b, storePeer, r.PeerCells)
