@@ -117,6 +117,7 @@ type record struct {
 	msg   *pb.Message // nil: report
 	hint  uint64
 	hash  hashReport
+	size  int // encoded, in bytes
 }
 
 // batchReader takes a batch apart. Entries and contexts alias the batch, which must not change afterwards.
@@ -191,6 +192,7 @@ func (r *batchReader) next() (record, error) {
 	if !ok {
 		return record{}, corrupt("message record", start[:min(len(start), 32)], "a group, a known type and a whole body")
 	}
+	rec.size = len(start) - len(r.b)
 	return rec, nil
 }
 

@@ -222,18 +222,10 @@ func (c *core) guard(r *replica, f func()) {
 	c.mark(r)
 }
 
-// stepBatch takes a batch of messages that came from a node. Entries alias it.
-func (c *core) stepBatch(b []byte) error {
-	br, err := readBatch(b)
-	if err != nil {
-		return err
-	}
-	c.clock.sample(br.from, br.nowMS-c.nowMS, c.nowMS)
-	for br.more() {
-		rec, err := br.next()
-		if err != nil {
-			return err
-		}
+// stepBatch takes messages that came from a node.
+func (c *core) stepBatch(b inBatch) {
+	c.clock.sample(b.from, b.nowMS-c.nowMS, c.nowMS)
+	for _, rec := range b.records {
 		r := c.replicas[rec.group]
 		if r == nil || r.stopped {
 			continue
@@ -247,9 +239,8 @@ func (c *core) stepBatch(b []byte) error {
 		if rec.msg.GetTo() != r.id {
 			continue
 		}
-		c.step(r, br.from, rec.msg, rec.hint)
+		c.step(r, b.from, rec.msg, rec.hint)
 	}
-	return nil
 }
 
 func (c *core) step(r *replica, from ident.Node, m *pb.Message, hint uint64) {

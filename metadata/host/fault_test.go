@@ -77,7 +77,7 @@ func TestFullQueuesRefuse(t *testing.T) {
 	cfg := Config{Limits: Limits{QueueBytes: 100, QueueProposals: 2}}
 	var in inputs
 	in.init()
-	if !in.batch(&cfg, make([]byte, 90)) || in.batch(&cfg, make([]byte, 20)) {
+	if !in.batch(&cfg, inBatch{wireBytes: 90}) || in.batch(&cfg, inBatch{wireBytes: 20}) {
 		t.Fatal("messages are not bounded in bytes")
 	}
 	for range 2 {

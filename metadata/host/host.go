@@ -295,24 +295,8 @@ func (h *Host) Status() []GroupStatus {
 	return out
 }
 
-// HandleRaft takes a batch of messages from a node. The batch may be reused afterwards. On a node with several hosts
-// every host gets every batch and keeps what is for its replicas.
-func (h *Host) HandleRaft(batch []byte) error {
-	br, err := readBatch(batch)
-	if err != nil {
-		h.metrics.badBatches.Add(1)
-		return err
-	}
-	if br.from == 0 || !br.more() {
-		return nil
-	}
-	if !h.in.batch(&h.cfg, slices.Clone(batch)) {
-		h.metrics.rejected.Add(1)
-		return oerr.Errorf("host.raft", oerr.Busy, "%d bytes of messages wait already", h.cfg.Limits.QueueBytes)
-	}
-	signal(h.wake)
-	return nil
-}
+// HandleRaft is Deliver for a node with one host.
+func (h *Host) HandleRaft(batch []byte) error { return Deliver([]*Host{h}, batch) }
 
 // HandleSnapshot takes a chunk of a snapshot, and after the last one waits until it is installed. The chunk may be
 // reused afterwards.

@@ -19,7 +19,7 @@ type inputs struct {
 
 // inputSet is swapped out whole, so that the loop works without the lock and the memory is used again.
 type inputSet struct {
-	batches    [][]byte
+	batches    []inBatch
 	batchBytes int
 	proposals  map[ident.Group][]proposal
 	propCount  int
@@ -37,14 +37,14 @@ type readRequest struct {
 
 func (in *inputs) init() { in.mu.proposals = make(map[ident.Group][]proposal) }
 
-func (in *inputs) batch(cfg *Config, b []byte) bool {
+func (in *inputs) batch(cfg *Config, b inBatch) bool {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	if in.mu.closed != nil || (in.mu.batchBytes > 0 && in.mu.batchBytes+len(b) > cfg.Limits.QueueBytes) {
+	if in.mu.closed != nil || (in.mu.batchBytes > 0 && in.mu.batchBytes+b.memory() > cfg.Limits.QueueBytes) {
 		return false
 	}
 	in.mu.batches = append(in.mu.batches, b)
-	in.mu.batchBytes += len(b)
+	in.mu.batchBytes += b.memory()
 	return true
 }
 
@@ -193,10 +193,8 @@ func (h *Host) round(in *inputSet, tick bool) {
 	}
 	for _, b := range in.batches {
 		h.metrics.batchesIn.Add(1)
-		h.metrics.bytesIn.Add(uint64(len(b)))
-		if err := c.stepBatch(b); err != nil {
-			h.metrics.badBatches.Add(1)
-		}
+		h.metrics.bytesIn.Add(uint64(b.wireBytes))
+		c.stepBatch(b)
 	}
 	for _, f := range in.control {
 		f()

@@ -199,9 +199,11 @@ func (w *world) deliver(network bool) {
 		return
 	}
 	to := w.nodes[m.to-1]
-	if err := to.core.stepBatch(slices.Clone(m.batch)); err != nil {
+	b, err := decodeBatch(m.batch)
+	if err != nil {
 		w.failf("node %d: %v", m.to, err)
 	}
+	to.core.stepBatch(b)
 	to.drain()
 }
 

@@ -301,11 +301,9 @@ func (n *node) SendRaft(to ident.Node, batch []byte) bool {
 	return lateCaller{n}.Send(to, wire.MethodRaft, batch)
 }
 
-// deliver gives a batch to every host; each keeps what is for its replicas.
+// deliver routes a batch of Raft messages to the hosts of their replicas.
 func (n *node) deliver(batch []byte) {
-	for _, h := range n.replicas.hosts() {
-		_ = h.HandleRaft(batch) // a full queue is lost messages, which Raft lives with; bad batches are counted there
-	}
+	_ = host.Deliver(n.replicas.hosts(), batch) // a full queue is lost messages, which Raft lives with; bad batches are counted there
 }
 
 func (n *node) handleRaft(_ context.Context, _ wire.Peer, req []byte) ([]byte, error) {
