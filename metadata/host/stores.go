@@ -58,6 +58,7 @@ func openStores(cfg *Config, hooks storeHooks) (s *stores, err error) {
 	for i := range logOpts.Levels {
 		// Entries are mostly inline bodies and live for seconds: compressing them is wasted.
 		logOpts.Levels[i].Compression = func() *sstable.CompressionProfile { return sstable.NoCompression }
+		logOpts.Levels[i].BlockSize = 64 << 10 // entries are read in runs
 	}
 	db, err := pebble.Open(join(cfg.Dir, logFolder), logOpts)
 	if err != nil {
@@ -87,7 +88,7 @@ func openStores(cfg *Config, hooks storeHooks) (s *stores, err error) {
 
 func pebbleOptions(cfg *Config, cache *pebble.Cache, hooks storeHooks) *pebble.Options {
 	o := &pebble.Options{
-		FS: cfg.FS, Cache: cache, FormatMajorVersion: pebbleFormat, Logger: pebbleLogger{hooks.fatal},
+		FS: tableFS{cfg.FS}, Cache: cache, FormatMajorVersion: pebbleFormat, Logger: pebbleLogger{hooks.fatal},
 		MemTableStopWritesThreshold: 4, L0CompactionThreshold: 8, L0StopWritesThreshold: 64, MaxOpenFiles: 512,
 		LBaseMaxBytes:              64 << 20,
 		CompactionConcurrencyRange: func() (int, int) { return 1, 2 },
