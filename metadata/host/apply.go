@@ -133,7 +133,7 @@ func (a *applier) commit(units []unit) error {
 		b := &applyBatch{b: a.state.db.NewIndexedBatch()}
 		failed, err := b.add(units)
 		if failed == nil && err == nil {
-			err = b.commit()
+			err = b.commit(a.state)
 		}
 		if failed == nil && err == nil {
 			a.finish(b)
@@ -268,11 +268,11 @@ func (b *applyBatch) entry(p *applyPart, w *writer, e *pb.Entry) error {
 }
 
 // commit makes the batch visible. It is not synced: the log has it all.
-func (b *applyBatch) commit() error {
+func (b *applyBatch) commit(state *stateStore) error {
 	if len(b.parts) == 0 {
 		return nil
 	}
-	return b.b.Commit(pebble.NoSync)
+	return state.commit(b.b)
 }
 
 // finish tells everybody who waits for the batch.

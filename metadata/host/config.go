@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"objstore/internal/ident"
@@ -23,11 +24,11 @@ const (
 	maxReadWaiters     = 16384 // reads of one group without an outcome
 	maxControlQueue    = 1024  // membership and control calls waiting for the loop
 	maxApplyBatchBytes = 4 << 20
-	maxHashesKept      = 4        // own hashes and open comparisons remembered for each group
-	entryOverhead      = 64       // what an entry costs beside its data, for accounting
-	scanPageBytes      = 1 << 20  // of log entries read from the store at a time
-	maxStageFileBytes  = 64 << 20 // one staged table of a received snapshot
-	maxHold            = 64       // times what is kept of a log for followers that lag: for one that is sent a snapshot
+	maxHashesKept      = 4       // own hashes and open comparisons remembered for each group
+	entryOverhead      = 64      // what an entry costs beside its data, for accounting
+	scanPageBytes      = 1 << 20 // of log entries read from the store at a time
+	stateTableBytes    = 8 << 20 // one table of the state store; a lookup may read its whole filter, about 1 % of it
+	maxHold            = 64      // times what is kept of a log for followers that lag: for one that is sent a snapshot
 )
 
 // MaxMembers is the largest number of replicas in one group, learners included.
@@ -45,8 +46,9 @@ type Limits struct {
 	QueueProposals    int    // proposals waiting for the loop (8192)
 	EntryCache        int64  // recent log entries kept in memory, all groups (8 MiB)
 	BlockCache        int64  // Pebble's block cache beside its memtables, shared by both stores (8 MiB)
-	LogMemTable       uint64 // (16 MiB; Pebble keeps at most two)
-	StateMemTable     uint64 // (8 MiB; Pebble keeps at most two)
+	OpenTables        int    // table files that the state store keeps open (512)
+	LogMemTable       uint64 // (16 MiB; see NewCache for how many there are)
+	StateMemTable     uint64 // (8 MiB)
 	LogKeepEntries    uint64 // entries of one group kept for followers that lag, below the flushed state (10,000)
 	LogKeepBytes      uint64 // the same in bytes (16 MiB)
 	SnapshotChunk     int    // (512 KiB, at most 1 MiB)
@@ -82,6 +84,9 @@ type Config struct {
 	// Fatal is called when the log store failed a write or sync. It is expected to end the process; when it returns,
 	// the host does nothing any more.
 	Fatal func(error)
+
+	// Cache, from NewCache, lets the hosts of a node share one block cache; nil: the host makes its own.
+	Cache *pebble.Cache
 
 	Limits Limits
 }
@@ -119,7 +124,10 @@ func (c *Config) setDefaults() {
 	if c.Fatal == nil {
 		c.Fatal = func(err error) { panic(fmt.Sprintf("host: %v", err)) }
 	}
-	l := &c.Limits
+	c.Limits.setDefaults()
+}
+
+func (l *Limits) setDefaults() {
 	def(&l.MaxEntry, 1<<20+4<<10)
 	def(&l.MaxSizePerMsg, 512<<10)
 	def(&l.MaxInflightMsgs, 256)
@@ -130,6 +138,7 @@ func (c *Config) setDefaults() {
 	def(&l.QueueProposals, 8192)
 	def(&l.EntryCache, 8<<20)
 	def(&l.BlockCache, 8<<20)
+	def(&l.OpenTables, 512)
 	def(&l.LogMemTable, 16<<20)
 	def(&l.StateMemTable, 8<<20)
 	def(&l.LogKeepEntries, 10000)

@@ -260,10 +260,10 @@ func (h *Host) View(g ident.Group, f func(Reader) error) error {
 		return oerr.Errorf("host.view", oerr.Closed, "the host was closed")
 	default:
 	}
-	snap := h.stores.state.db.NewSnapshot()
-	rd := newReader(snap, g)
+	v := h.stores.state.views.acquire(h.stores.state.db)
+	rd := newReader(v.snapshot, g)
 	err := f(&rd)
-	return errors.Join(err, rd.release(), snap.Close())
+	return errors.Join(err, rd.release(), v.release())
 }
 
 // Leader implements API.

@@ -316,7 +316,7 @@ func nextRow(b []byte) (k, v, rest []byte, err error) {
 }
 
 func (r *receiver) writeLocked(cur *incoming, key, value []byte) error {
-	if cur.w != nil && cur.size > maxStageFileBytes {
+	if cur.w != nil && cur.size > stateTableBytes {
 		if err := cur.closeFile(); err != nil {
 			return err
 		}
@@ -329,7 +329,7 @@ func (r *receiver) writeLocked(cur *incoming, key, value []byte) error {
 			return fmt.Errorf("host.snapshot: stage: %w", err)
 		}
 		cur.paths = append(cur.paths, path)
-		cur.w = sstable.NewWriter(objstorageprovider.NewFileWritable(f), sstable.WriterOptions{TableFormat: r.state.db.TableFormat()})
+		cur.w = sstable.NewWriter(objstorageprovider.NewFileWritable(f), r.state.tableOptions)
 		cur.size = 0
 	}
 	cur.size += len(key) + len(value)

@@ -10,13 +10,17 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 	"github.com/cockroachdb/pebble/v2"
+	"github.com/cockroachdb/pebble/v2/sstable"
 
 	"objstore/internal/ident"
 )
 
 // stateStore is the Pebble without a WAL that holds the applied rows of all groups of a drive.
 type stateStore struct {
-	db *pebble.DB
+	db    *pebble.DB
+	views viewCache
+	// tableOptions are those of the last level, where the tables of a received snapshot end up.
+	tableOptions sstable.WriterOptions
 }
 
 // meta reads how far a group is applied. Absent is the zero value: an empty replica.
@@ -65,10 +69,16 @@ func (s *stateStore) put(g ident.Group, m *appliedMeta) error {
 			return err
 		}
 	}
-	if err := b.Commit(pebble.NoSync); err != nil {
+	if err := s.commit(b); err != nil {
 		return fmt.Errorf("state store: commit: %w", err)
 	}
 	return s.flush()
+}
+
+// commit makes a batch visible, also to queries. It is not synced.
+func (s *stateStore) commit(b *pebble.Batch) error {
+	err := b.Commit(pebble.NoSync)
+	return errors.Join(err, s.views.invalidate())
 }
 
 func (s *stateStore) flush() error {
@@ -81,7 +91,7 @@ func (s *stateStore) flush() error {
 // install replaces everything of the group by the staged tables, atomically and durably.
 func (s *stateStore) install(g ident.Group, paths []string) error {
 	_, err := s.db.IngestAndExcise(context.Background(), paths, nil, nil, pebble.KeyRange{Start: prefix(g, 0)[:4], End: groupEnd(g)})
-	if err != nil {
+	if err = errors.Join(err, s.views.invalidate()); err != nil {
 		return fmt.Errorf("state store: install: %w", err)
 	}
 	return nil
@@ -216,22 +226,64 @@ func (i *iterator) Close() error { return errors.Join(i.err, i.it.Close()) }
 // writer implements ReadWriter on an indexed batch.
 type writer struct {
 	reader
-	b *pebble.Batch
+	b      *pebble.Batch
+	lookup *pebble.Iterator // serves Get; nil until the first call
+	stale  bool             // lookup does not see the batch's latest writes yet
+	values []byte           // copies of what Get has returned since the last write
 }
 
+// Get implements Reader. Most lookups of apply are for rows that do not exist. It uses an iterator, because Pebble's
+// Get ignores the Bloom filters of the last level and so reads a block for each of them.
+func (w *writer) Get(key []byte) (value []byte, ok bool, err error) {
+	opts := pebble.IterOptions{UseL6Filters: true}
+	if w.lookup == nil {
+		if w.lookup, err = w.b.NewIter(&opts); err != nil {
+			return nil, false, fmt.Errorf("state store: %w", err)
+		}
+	} else if w.stale {
+		w.lookup.SetOptions(&opts)
+	}
+	w.stale = false
+	w.key = append(w.key[:prefixLen], key...)
+	if ok = w.lookup.SeekPrefixGE(w.key); ok { // with the default comparer, the prefix is the whole key
+		value, err = w.lookup.ValueAndErr()
+	} else {
+		err = w.lookup.Error()
+	}
+	if err != nil {
+		return nil, false, fmt.Errorf("state store: %w", err)
+	}
+	if !ok {
+		return nil, false, nil
+	}
+	start := len(w.values)
+	w.values = append(w.values, value...)
+	return slices.Clip(w.values[start:]), true, nil
+}
+
+// release closes the iterator of Get.
+func (w *writer) release() error {
+	if w.lookup == nil {
+		return nil
+	}
+	return w.lookup.Close()
+}
+
+// write returns the full key for a write.
 func (w *writer) write(key []byte) []byte {
+	w.stale, w.values = true, w.values[:0]
 	w.key = append(w.key[:prefixLen], key...)
 	return w.key
 }
 
 // Set implements ReadWriter.
 func (w *writer) Set(key, value []byte) error {
-	return errors.Join(w.b.Set(w.write(key), value, nil), w.release())
+	return w.b.Set(w.write(key), value, nil)
 }
 
 // Delete implements ReadWriter.
 func (w *writer) Delete(key []byte) error {
-	return errors.Join(w.b.Delete(w.write(key), nil), w.release())
+	return w.b.Delete(w.write(key), nil)
 }
 
 // DeleteRange implements ReadWriter.
@@ -240,5 +292,5 @@ func (w *writer) DeleteRange(lower, upper []byte) error {
 	if upper != nil {
 		end = slices.Concat(w.key[:prefixLen], upper)
 	}
-	return errors.Join(w.b.DeleteRange(w.write(lower), end, nil), w.release())
+	return w.b.DeleteRange(w.write(lower), end, nil)
 }

@@ -21,6 +21,9 @@ const (
 
 	storeFormat = 1
 
+	// fileCacheShards replaces Pebble's default of one shard per core, which leaves few open files to each on a large machine.
+	fileCacheShards = 4
+
 	// pebbleFormat is pinned: Pebble upgrades a store irreversibly when it is opened with a newer format.
 	pebbleFormat = pebble.FormatValueSeparation
 )
@@ -39,10 +42,22 @@ type storeHooks struct {
 	flushed func() // the state store has flushed; must not block
 }
 
+// NewCache returns a block cache for a number of hosts with these limits. The caller calls Unref when it has opened them.
+//
+// Pebble charges memtables to the cache, so the cache has room for the two that each store always holds: the active one
+// and the one kept for reuse. A store whose flushes lag holds up to two more, which displace blocks until it catches up.
+func NewCache(l Limits, hosts int) *pebble.Cache {
+	l.setDefaults()
+	return pebble.NewCache(int64(hosts) * (l.BlockCache + 2*int64(l.LogMemTable+l.StateMemTable)))
+}
+
 func openStores(cfg *Config, hooks storeHooks) (s *stores, err error) {
-	// Pebble takes the memtables out of the cache's budget: without room for them nothing would be cached at all.
-	l := &cfg.Limits
-	s = &stores{cache: pebble.NewCache(l.BlockCache + 2*int64(l.LogMemTable+l.StateMemTable))}
+	s = &stores{cache: cfg.Cache}
+	if s.cache == nil {
+		s.cache = NewCache(cfg.Limits, 1)
+	} else {
+		s.cache.Ref()
+	}
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, s.close())
@@ -68,7 +83,11 @@ func openStores(cfg *Config, hooks storeHooks) (s *stores, err error) {
 	stateOpts := pebbleOptions(cfg, s.cache, hooks)
 	stateOpts.MemTableSize = cfg.Limits.StateMemTable
 	stateOpts.DisableWAL = true
+	stateOpts.MaxOpenFiles = cfg.Limits.OpenTables
 	for i := range stateOpts.Levels {
+		if i > 0 {
+			stateOpts.TargetFileSizes[i] = stateTableBytes
+		}
 		stateOpts.Levels[i].FilterPolicy = bloom.FilterPolicy(10) // most lookups of apply are for rows that are not there
 		if i < len(stateOpts.Levels)-1 {
 			stateOpts.Levels[i].Compression = func() *sstable.CompressionProfile { return sstable.NoCompression }
@@ -82,7 +101,8 @@ func openStores(cfg *Config, hooks storeHooks) (s *stores, err error) {
 	if db, err = pebble.Open(join(cfg.Dir, stateFolder), stateOpts); err != nil {
 		return s, fmt.Errorf("host: open state store: %w", err)
 	}
-	s.state = &stateStore{db: db}
+	stateOpts.EnsureDefaults()
+	s.state = &stateStore{db: db, tableOptions: stateOpts.MakeWriterOptions(len(stateOpts.Levels)-1, db.TableFormat())}
 	return s, s.checkFormat()
 }
 
@@ -96,6 +116,7 @@ func pebbleOptions(cfg *Config, cache *pebble.Cache, hooks storeHooks) *pebble.O
 			BackgroundError: func(err error) { cfg.OnEvent(Event{Kind: EventStore, Text: err.Error()}) },
 		},
 	}
+	o.Experimental.FileCacheShards = fileCacheShards
 	o.Experimental.DisableIngestAsFlushable = func() bool { return true } // the state store has no WAL to put it in
 	return o
 }
@@ -220,7 +241,7 @@ func (s *stores) destroy(g ident.Group, id uint64) error {
 func (s *stores) close() error {
 	var err error
 	if s.state != nil {
-		err = errors.Join(err, s.state.flush(), s.state.db.Close())
+		err = errors.Join(err, s.state.flush(), s.state.views.invalidate(), s.state.db.Close())
 	}
 	if s.log != nil {
 		err = errors.Join(err, s.log.db.Close())
