@@ -19,6 +19,7 @@ type Limits struct {
 	MaxQueue        int           // commits and deletes waiting for the group commit; more are Busy
 	BounceBytes     int64         // buffers for device reads and unaligned appends
 	OpenFiles       int           // cached descriptors
+	IndexCacheBytes int64         // block cache of the index, beside its memtables
 	CheckpointBytes int64         // stored since the last index flush, so recovery scans no more than about this
 	StuckAfter      time.Duration // an I/O this old counts as stuck
 	FenceAfter      time.Duration // a write this old fences the drive
@@ -34,6 +35,7 @@ const (
 	defaultMaxQueue        = 4096
 	defaultBounceBytes     = 24 << 20
 	defaultOpenFiles       = 256
+	defaultIndexCacheBytes = 8 << 20
 	defaultCheckpointBytes = 512 << 20
 	defaultStuckAfter      = 5 * time.Second
 	defaultFenceAfter      = 30 * time.Second
@@ -60,7 +62,6 @@ const (
 	copyBytes       = 32 << 20  // bytes of appended data that had to be copied
 	segmentFraction = 64        // a segment is at most 1/64 of its drive
 	readPiece       = 1 << 20   // bytes in one device read
-	indexCacheBytes = 8 << 20
 	indexTableBytes = 4 << 20
 	statfsEvery     = time.Second
 	reclaimEvery    = 200 * time.Millisecond
@@ -157,6 +158,7 @@ func (l Limits) withDefaults() Limits {
 		MaxQueue:        orDefault(l.MaxQueue, defaultMaxQueue),
 		BounceBytes:     max(orDefault(l.BounceBytes, defaultBounceBytes), 2*readPiece),
 		OpenFiles:       orDefault(l.OpenFiles, defaultOpenFiles),
+		IndexCacheBytes: orDefault(l.IndexCacheBytes, defaultIndexCacheBytes),
 		CheckpointBytes: orDefault(l.CheckpointBytes, defaultCheckpointBytes),
 		StuckAfter:      orDefault(l.StuckAfter, defaultStuckAfter),
 		FenceAfter:      orDefault(l.FenceAfter, defaultFenceAfter),

@@ -11,6 +11,7 @@ import (
 	"syscall"
 
 	"github.com/cockroachdb/pebble/v2"
+	"github.com/cockroachdb/pebble/v2/bloom"
 
 	"objstore/internal/oerr"
 )
@@ -54,7 +55,7 @@ const rebuildMark = "index.rebuild"
 
 // openIndex opens the index of a drive, or makes an empty one. fresh says that it is new (or of another incarnation,
 // or damaged) and everything has to be found by scanning. onBroken is told when an index that was opened gives up.
-func openIndex(drivePath string, o owner, onBroken func(error)) (x *index, fresh bool, err error) {
+func openIndex(drivePath string, o owner, cacheBytes int64, onBroken func(error)) (x *index, fresh bool, err error) {
 	x = &index{dir: filepath.Join(drivePath, "index"), onBroken: onBroken, fs: newIndexFS(), gaveUp: make(chan struct{}),
 		noRoom: make(chan error, 1)}
 	x.mu.segments = map[uint64]*segmentRow{}
@@ -67,7 +68,7 @@ func openIndex(drivePath string, o owner, onBroken func(error)) (x *index, fresh
 	mark := filepath.Join(drivePath, rebuildMark)
 	_, serr := os.Stat(mark)
 	if errors.Is(serr, os.ErrNotExist) {
-		if fresh, err = x.open(o); err == nil {
+		if fresh, err = x.open(o, cacheBytes); err == nil {
 			if err = x.load(); err == nil {
 				x.use()
 				return x, fresh, nil
@@ -87,7 +88,7 @@ func openIndex(drivePath string, o owner, onBroken func(error)) (x *index, fresh
 	x.broken.Store(nil)
 	x.gaveUp = make(chan struct{})
 	x.mu.segments, x.mu.counts = map[uint64]*segmentRow{}, counts{}
-	if _, err = x.open(o); err != nil {
+	if _, err = x.open(o, cacheBytes); err != nil {
 		x.lock.Close()
 		return nil, false, err
 	}
@@ -121,20 +122,27 @@ func (x *index) wipe() error {
 	return nil
 }
 
-func (x *index) open(o owner) (fresh bool, err error) {
+func (x *index) open(o owner, cacheBytes int64) (fresh bool, err error) {
 	opts := &pebble.Options{
 		FS:                          x.fs,
 		Lock:                        x.lock,
-		CacheSize:                   indexCacheBytes,
+		CacheSize:                   cacheBytes + 2*indexTableBytes, // Pebble charges the active and the recycled memtable to it
 		MemTableSize:                indexTableBytes,
 		MemTableStopWritesThreshold: 4,
-		MaxOpenFiles:                64,
+		MaxOpenFiles:                256,
 		DisableWAL:                  true,
 		FormatMajorVersion:          pebble.FormatValueSeparation, // pinned: a format upgrade is irreversible
 		CompactionConcurrencyRange:  func() (int, int) { return 1, 1 },
 		Logger:                      indexLogger{x},
 		EventListener:               &pebble.EventListener{BackgroundError: x.background},
 	}
+	opts.Experimental.FileCacheShards = 4 // the default, one per core, would leave few open files to each
+	// A shard is in one level at most, so filters save a block read in each of the others. The last level has none:
+	// Get would not use them, and they would take nine tenths of the cache that filters need.
+	for i := range opts.Levels {
+		opts.Levels[i].FilterPolicy = bloom.FilterPolicy(10)
+	}
+	opts.Levels[len(opts.Levels)-1].FilterPolicy = pebble.NoFilterPolicy
 	if x.db, err = pebble.Open(x.dir, opts); err != nil {
 		return false, fmt.Errorf("index: %w", err)
 	}

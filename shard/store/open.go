@@ -88,7 +88,7 @@ func (d *drive) tryOpen() error {
 		return err
 	}
 	var fresh bool
-	if d.index, fresh, err = openIndex(d.cfg.Path, d.owner, d.fence); err != nil {
+	if d.index, fresh, err = openIndex(d.cfg.Path, d.owner, d.limits.IndexCacheBytes, d.fence); err != nil {
 		return err
 	}
 	if err := d.recover(fresh); err != nil {
