@@ -47,7 +47,7 @@ type Settings struct {
 	PutBufferBytes   int64 // stripe buffers of puts in flight
 	GetBufferBytes   int64 // stripe buffers of gets in flight
 	ShardBufferBytes int64 // buffers of shards that other nodes write and read here
-	MetaCacheBytes   int64 // block caches and log entries of the metadata stores, all drives
+	MetaCacheBytes   int64 // block caches and log entries of the metadata stores, and shard index caches, all drives
 	MemoryLimitBytes int64 // soft limit of the Go heap; 0 leaves it to GOMEMLIMIT
 	GCPercent        int   // heap growth between collections, per cent
 

@@ -57,7 +57,8 @@ func (n *node) startDrives(ctx context.Context) error {
 		cfg.Drives = append(cfg.Drives, dc)
 	}
 	s := n.cfg.Settings
-	cfg.Limits = store.Limits{ReadWorkers: s.DriveWorkers, WriteWorkers: (s.DriveWorkers + 1) / 2, FenceAfter: s.DriveStuckTimeout}
+	cfg.Limits = store.Limits{ReadWorkers: s.DriveWorkers, WriteWorkers: (s.DriveWorkers + 1) / 2, FenceAfter: s.DriveStuckTimeout,
+		IndexCacheBytes: indexCacheBytes(s, len(n.folders.drives))}
 	st, err := store.Open(cfg)
 	if err != nil {
 		return err

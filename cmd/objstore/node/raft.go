@@ -56,7 +56,13 @@ func (r *replicas) hosts() []*host.Host {
 func (r *replicas) open(n *node) error {
 	meta := metadata.NewMachine()
 	s := n.cfg.Settings
-	cache := s.MetaCacheBytes / int64(len(n.folders.drives))
+	files, err := maxFiles()
+	if err != nil {
+		return err
+	}
+	limits := hostLimits(s, len(n.folders.drives), files)
+	cache := host.NewCache(limits, len(n.folders.drives))
+	defer cache.Unref()
 	tick := 100 * time.Millisecond
 	hash := int(s.MetaHashInterval / tick)
 	if hash == 0 {
@@ -84,7 +90,8 @@ func (r *replicas) open(n *node) error {
 			Admit:   room.admit,
 			OnEvent: func(e host.Event) { n.raftEvent(d.Drive, e) },
 			Fatal:   func(err error) { n.metadataFailed(d, err) },
-			Limits:  host.Limits{LogKeepEntries: uint64(s.MetaLogEntries), BlockCache: max(cache/4, 8<<20), EntryCache: max(cache/8, 4<<20)},
+			Cache:   cache,
+			Limits:  limits,
 		})
 		if err != nil {
 			return fmt.Errorf("drive %d at %s: cannot open its metadata (if the drive is damaged, start without this folder): %w", d.Drive, d.dir, err)
