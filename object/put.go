@@ -16,7 +16,7 @@ func (e *Engine) Put(ctx context.Context, req *PutRequest) (PutResult, error) {
 	if req.Body.Length < 0 || req.Body.Reader == nil {
 		return PutResult{}, oerr.Errorf(op, oerr.InvalidArgument, "body of %d bytes: the length must be known", req.Body.Length)
 	}
-	v := metadata.Version{ID: e.d.NewID(), Key: req.Key, Size: req.Body.Length, Headers: req.Headers}
+	v := metadata.Version{ID: e.d.NewID().WithTime(e.nowMS()), Key: req.Key, Size: req.Body.Length, Headers: req.Headers}
 	cmd := &metadata.Command{Op: metadata.OpPut, Key: req.Key, Version: &v, Precondition: req.Precondition}
 	if req.Body.Length <= e.cfg.MaxInline {
 		return e.putInline(ctx, req, cmd)

@@ -7,6 +7,7 @@ package ident
 import (
 	"bytes"
 	"crypto/rand"
+	"encoding/binary"
 	"encoding/hex"
 	"fmt"
 )
@@ -19,6 +20,16 @@ type ID [16]byte
 func New() ID {
 	var id ID
 	rand.Read(id[:]) // never fails: crypto/rand aborts the process instead (Go 1.24)
+	return id
+}
+
+// WithTime returns id with its first 48 bits replaced by a time in Unix milliseconds, as in a UUIDv7 (RFC 9562). Rows
+// keyed by such IDs are written in key order, so compaction seldom has to merge them with older rows. The other 80 bits
+// keep the ID unique; nothing may depend on the time being right.
+func (id ID) WithTime(unixMS int64) ID {
+	var t [8]byte
+	binary.BigEndian.PutUint64(t[:], uint64(unixMS))
+	copy(id[:], t[2:])
 	return id
 }
 

@@ -2,6 +2,7 @@ package router
 
 import (
 	"context"
+	"time"
 
 	"objstore/cluster"
 	"objstore/internal/ident"
@@ -66,11 +67,15 @@ func (r *Router) withSpan(ctx context.Context, find func(*cluster.View) *cluster
 	}
 }
 
+// newRequestID returns an ID that sorts after those of earlier requests. Apply then looks for a duplicate only in the
+// newest part of the dedup window.
+func newRequestID() ident.ID { return ident.New().WithTime(time.Now().UnixMilli()) }
+
 func (r *Router) commandIn(ctx context.Context, find func(*cluster.View) *cluster.Bucket, cmd *metadata.Command) (metadata.Result, error) {
 	var res metadata.Result
 	err := r.withSpan(ctx, find, cmd.Key, func(b *cluster.Bucket, s *cluster.SpanRef) error {
 		// A refused try has its own request id: its refusal is final, the next try is another request.
-		cmd.RequestID, cmd.Bucket, cmd.Generation = ident.New(), b.ID, s.Generation
+		cmd.RequestID, cmd.Bucket, cmd.Generation = newRequestID(), b.ID, s.Generation
 		var err error
 		res, err = r.command(ctx, s.Group, cmd)
 		return err
@@ -120,14 +125,14 @@ func (r *Router) GroupQuery(ctx context.Context, g ident.Group, q *metadata.Quer
 
 // GroupCommand implements API.
 func (r *Router) GroupCommand(ctx context.Context, g ident.Group, cmd *metadata.Command) (metadata.Result, error) {
-	cmd.RequestID = ident.New()
+	cmd.RequestID = newRequestID()
 	return r.command(ctx, g, cmd)
 }
 
 // SpanCommand proposes a command whose bucket and generation the caller has set (bucket life cycle).
 func (r *Router) SpanCommand(ctx context.Context, g ident.Group, cmd *metadata.Command) (metadata.Result, error) {
 	if cmd.RequestID.IsZero() {
-		cmd.RequestID = ident.New()
+		cmd.RequestID = newRequestID()
 	}
 	return r.command(ctx, g, cmd)
 }
