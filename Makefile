@@ -13,6 +13,7 @@
 # Benchmarks (docs/performance.md):
 # make bench           S3 over HTTP, into bench.json and bench.md
 # make bench-peer      large objects compared with MinIO (PEER=path of its binary), into bench.json, bench.md and bench.svg
+# make bench-scale     CPU per request at 200,000 and at 2 million objects
 # make bench-s3rdma    CPU cost of S3 over emulated RDMA and over HTTP, into bench-s3rdma.md
 # make bench-softroce  shard transport compared with ib_read_bw, and the cost of incast control, on Soft-RoCE
 
@@ -102,6 +103,10 @@ bench: build
 
 bench-peer: build
 	$(GO) run ./scripts/bench -binary bin/objstore -preset large -peer '$(or $(PEER),$(error set PEER to the path of a MinIO server binary))' $(BENCH_ARGS)
+.PHONY: bench-scale
+bench-scale: build
+	$(GO) run ./scripts/bench-scale -binary bin/objstore $(BENCH_ARGS)
+	CGO_ENABLED=0 $(GO) test -run '^$$' -bench IndexScale -benchtime 5x ./shard/store
 
 # Needs root for network namespaces of its own, and a machine with nothing else to do (docs/performance.md).
 bench-s3rdma:
