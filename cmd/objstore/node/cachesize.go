@@ -5,7 +5,7 @@ import (
 	"objstore/metadata/host"
 )
 
-// The metadata stores keep tables open up to 1/tableFileShare of RLIMIT_NOFILE. Each open table also takes a few KiB of
+// The metadata stores keep tables open up to 1/tableFileShare of RLIMIT_NOFILE. Each open table also takes some
 // memory, which maxOpenTables bounds for one drive.
 const (
 	tableFileShare = 16
