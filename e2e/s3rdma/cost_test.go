@@ -1,13 +1,12 @@
 package s3rdma
 
 import (
-	"bytes"
 	"context"
+	"errors"
 	"flag"
 	"fmt"
 	"io"
 	"net/http"
-	"net/netip"
 	"os"
 	"path/filepath"
 	"slices"
@@ -16,208 +15,294 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+	"golang.org/x/sys/unix"
+
 	"objstore/client"
-	"objstore/client/bench"
 	"objstore/internal/config"
 	"objstore/internal/parse"
 	"objstore/internal/sigv4"
-	"objstore/internal/verbs/double"
 )
 
 // Flags of the measurement; make bench-s3rdma gives them.
 var (
 	costOut     = flag.String("cost", "", "measure what serving costs and write the table into this `file`")
-	costDirect  = flag.Bool("cost-direct", false, "with OBJ_S3_RDMA_DIRECT=on")
 	costRounds  = flag.Int("cost-rounds", 3, "rounds, of which the median is reported")
 	costSizes   = flag.String("cost-sizes", "1MiB,8MiB,64MiB", "object sizes")
-	costVolume  = flag.String("cost-volume", "192MiB", "bytes of each slice")
+	costOps     = flag.String("cost-ops", "get,put-fast,put-md5", "operations; a PUT names its kind of ETag")
+	costVolume  = flag.String("cost-volume", "512MiB", "bytes of each PUT slice")
 	costProfile = flag.String("cost-profile", "", "leave each node's CPU profiles of the first round in this `folder`")
 )
 
 const (
 	costWorkers   = 2
-	costGetVolume = 3 // times that of puts: gets take less
+	costGetVolume = 4 // times that of PUTs, which take longer
+	costObjects   = 4 // that GETs read
 	costNodes     = 4
-	costIdle      = 5 * time.Second  // in which nobody asks for anything
-	costSettle    = 20 * time.Second // at most, until the servers are done with what came before
-	costWindow    = 500 * time.Millisecond
+	costIdle      = 2 * time.Second // in which the idle rate is measured
+	costSettle    = 5 * time.Second // at most, until the servers are done with the previous slice
+	costWindow    = 100 * time.Millisecond
 )
 
-// costCell is one operation, kind of ETag, size and way.
-type costCell struct {
-	op, etag, via string
-	size          int64
-}
+// costGateways lists the nodes that serve each operation. Every object is read through all nodes, so the share of local
+// shards does not depend on its placement. The nodes differ only in their kind of ETag.
+var costGateways = map[string][]int{"get": {0, 1, 2, 3}, "put-md5": {0, 2}, "put-fast": {1, 3}}
 
-// costSample is what one slice took, in seconds for each GiB of bodies.
-type costSample struct {
-	round                         int
-	server, copies, threads, idle float64
-}
-
-// coster measures.
-type coster struct {
+// costPath is one combination of transports.
+type costPath struct {
 	*cluster
-	cells  map[costCell][]costSample
-	failed map[costCell]int // slices in which an operation failed, or went another way
-	before costState
-	prof   sync.WaitGroup
-	idle   float64 // seconds that all servers use a second when nobody asks for anything
+	edge   string // http, rdma, or direct (RDMA with direct placement)
+	shards string // tcp or rdma
+
+	clients [costNodes]*client.Client
+	buffers [costNodes][costWorkers]*client.Buffer
+	idle    float64 // CPU seconds per second that the servers use without requests
 }
 
-// costState is what had been used at one moment.
-type costState struct {
-	server          float64
-	copies, threads time.Duration
+func (p *costPath) String() string { return p.edge + "-" + p.shards }
+
+// costCell is one row of the report.
+type costCell struct {
+	op   string
+	size int64
+	path *costPath
 }
 
-// etagOf says which kind of ETag node i makes: gateways differ in that alone, so that both are measured in one cluster.
-func costETag(i int) string { return []string{"md5", "fast"}[i%2] }
+// costSample is the CPU time of one slice, in seconds per GiB of bodies.
+type costSample struct {
+	server float64 // all threads except the emulated device's
+	device float64
+	idle   float64 // the part of server that the same time without requests would have cost
+}
 
-// TestWhatServingCosts measures the servers' CPU time for bodies over RDMA and over HTTP in turns. It is no test of
-// speed: it fails only where nothing could be measured. Slices in which an operation failed do not count.
+// TestWhatServingCosts measures the servers' CPU time on each path in turn. It does not judge the figures. It fails if a
+// request fails or its bytes take another path.
 func TestWhatServingCosts(t *testing.T) {
 	if *costOut == "" {
 		t.Skip("a measurement; make bench-s3rdma runs it")
 	}
-	c := startEach(t, costNodes, func(i int) []string {
-		env := []string{"OBJ_SHARD_TLS=off", "OBJ_GARBAGE_GRACE=1h", "OBJ_S3_ETAG=" + costETag(i)} // nothing is removed while others are measured
-		if *costDirect {
-			env = append(env, "OBJ_S3_RDMA_DIRECT=on")
+	volume := parseSizes(t, *costVolume)[0]
+	sizes := parseSizes(t, *costSizes)
+	paths := startCostPaths(t, int(slices.Max(sizes)))
+	var cells []costCell
+	for op := range strings.SplitSeq(*costOps, ",") {
+		if costGateways[op] == nil {
+			t.Fatalf("-cost-ops has %q, expected get, put-fast or put-md5", op)
 		}
-		return env
-	})
-	k := &coster{cluster: c, cells: map[costCell][]costSample{}, failed: map[costCell]int{}}
-	c.bucket(c.client(0, nil), "bucket")
-	k.idle = k.idleRate()
-	volume, err := parse.Size(*costVolume)
-	if err != nil {
-		t.Fatal(err)
-	}
-	var sizes []int64
-	for s := range strings.SplitSeq(*costSizes, ",") {
-		n, err := parse.Size(s)
-		if err != nil {
-			t.Fatal(err)
-		}
-		sizes = append(sizes, n)
-	}
-	for round := range *costRounds {
 		for _, size := range sizes {
-			for i := range 2 {
-				k.measure(round, i, bench.Put, size, volume)
+			for _, p := range paths {
+				if op == "get" || p.edge != "direct" {
+					cells = append(cells, costCell{op, size, p})
+				}
 			}
-			k.measure(round, round%2, bench.Get, size, costGetVolume*volume)
 		}
+	}
+	for _, c := range cells {
+		c.prepare()
+	}
+	samples := map[costCell][]costSample{}
+	order := slices.Clone(cells)
+	for round := range *costRounds {
+		for _, c := range order {
+			samples[c] = append(samples[c], c.measure(volume, round == 0 && *costProfile != ""))
+		}
+		slices.Reverse(order)
 		t.Logf("round %d of %d is done", round+1, *costRounds)
 	}
-	text := k.report(sizes)
+	text := costReport(cells, samples, paths[0])
 	t.Logf("\n%s", text)
 	if err := os.WriteFile(*costOut, []byte(text), 0o644); err != nil {
 		t.Fatal(err)
 	}
 }
 
-// measure runs one operation of one size through node i, over both ways in turns.
-func (k *coster) measure(round, i int, op string, size, volume int64) {
-	k.t.Helper()
-	via := []string{bench.HTTP, bench.RDMA}
-	if round%2 == 1 {
-		slices.Reverse(via)
-	}
-	etag := costETag(i)
-	if op == bench.Get {
-		etag = "any"
-	}
-	cfg := bench.Config{Endpoints: []string{k.nodes[i].url()}, Bucket: "bucket", Prefix: "cost/", Op: op, Sizes: []int64{size}, Via: via, Concurrency: costWorkers,
-		Count: max(costWorkers, volume/size), Rounds: 1, Memory: 1 << 30,
-		Client: client.Config{AccessKey: k.accessKey, SecretKey: k.secretKey, SignPayload: true, Device: "mlx5_0", Address: netip.MustParseAddr(clientAddr)}}
-	var used []costState
-	cfg.Slice = func(s bench.Slice, begins bool) {
-		if begins {
-			k.settle()
-			if *costProfile != "" && round == 0 {
-				k.profile(fmt.Sprintf("%s-%s-%s-%s", op, etag, config.FormatSize(size), s.Via))
-			}
-			k.before = k.state()
-			return
-		}
-		now := k.state()
-		used = append(used, costState{now.server - k.before.server, now.copies - k.before.copies, now.threads - k.before.threads})
-		k.prof.Wait()
-	}
-	rep, err := bench.Run(context.Background(), cfg)
-	if err != nil {
-		k.t.Fatal(err)
-	}
-	for j := range rep.Rows {
-		r := &rep.Rows[j]
-		cell := costCell{op, etag, r.Via, size}
-		if !r.AsAsked() {
-			k.failed[cell]++
-			k.t.Logf("%+v does not count: %+v", cell, *r)
-			continue
-		}
-		gib := float64(r.Bytes) / (1 << 30)
-		k.cells[cell] = append(k.cells[cell], costSample{round, used[j].server / gib, used[j].copies.Seconds() / gib, used[j].threads.Seconds() / gib, k.idle * r.DurationS / gib})
-	}
-}
-
-// state reads what the servers have used so far.
-func (k *coster) state() costState {
-	k.t.Helper()
-	var s costState
-	ours := map[int]bool{}
-	for _, nd := range k.nodes {
-		cpu, err := cpuSeconds(nd.cmd.Process.Pid)
+func parseSizes(t *testing.T, list string) (sizes []int64) {
+	for s := range strings.SplitSeq(list, ",") {
+		n, err := parse.Size(s)
 		if err != nil {
-			k.t.Fatal(err)
+			t.Fatal(err)
 		}
-		s.server += cpu
-		ours[nd.cmd.Process.Pid] = true
+		sizes = append(sizes, n)
 	}
-	all, err := double.Accesses(k.fabric)
-	if err != nil {
-		k.t.Fatal(err)
-	}
-	for _, a := range all {
-		if ours[a.By] {
-			s.copies += a.Copy
-			s.threads += a.CPU
-		}
-	}
-	return s
+	return sizes
 }
 
-// idleRate is what all servers use for each second in which nobody asks for anything.
-func (k *coster) idleRate() float64 {
-	before, began := k.state(), time.Now()
-	timer := time.NewTimer(costIdle)
-	<-timer.C
-	return (k.state().server - before.server) / time.Since(began).Seconds()
+// startCostPaths starts one cluster for each set of node settings. The first path is the baseline.
+func startCostPaths(t *testing.T, bufferBytes int) []*costPath {
+	env := func(more ...string) func(int) []string {
+		return func(i int) []string {
+			// The long grace period keeps garbage collection out of later slices.
+			return append([]string{"OBJ_SHARD_TLS=off", "OBJ_GARBAGE_GRACE=1h", "OBJ_RDMA_TRAFFIC_CLASS=104", "OBJ_S3_ETAG=" + []string{"md5", "fast"}[i%2]}, more...)
+		}
+	}
+	tcp := startEach(t, costNodes, env())
+	rdma := tcp.startAnother(20, env("OBJ_RDMA_INTERNODE=on"))
+	direct := tcp.startAnother(30, env("OBJ_RDMA_INTERNODE=on", "OBJ_S3_RDMA_DIRECT=on"))
+	for _, c := range []*cluster{tcp, rdma, direct} {
+		c.bucket(c.client(0, nil), "bucket")
+		if c != tcp {
+			(&railCluster{cluster: c}).waitRails(1)
+		}
+	}
+	paths := []*costPath{{cluster: tcp, edge: "http", shards: "tcp"}, {cluster: tcp, edge: "rdma", shards: "tcp"},
+		{cluster: rdma, edge: "rdma", shards: "rdma"}, {cluster: direct, edge: "direct", shards: "rdma"}}
+	body := random(seed(t), bufferBytes)
+	for _, p := range paths {
+		for i := range p.clients {
+			p.clients[i] = p.client(i, func(cfg *client.Config) { cfg.SignPayload, cfg.HTTPOnly = true, p.edge == "http" })
+			for w := range costWorkers {
+				p.buffers[i][w] = p.buffer(p.clients[i], bufferBytes)
+				copy(p.buffers[i][w].Bytes(), body)
+			}
+		}
+	}
+	var wg sync.WaitGroup
+	for _, p := range paths {
+		wg.Go(func() { p.idle = p.cpuRate(costIdle) })
+	}
+	wg.Wait()
+	return paths
 }
 
-// settle waits until the servers use about what they use when nobody asks for anything.
-func (k *coster) settle() {
-	tick := time.NewTicker(costWindow)
-	defer tick.Stop()
-	before, began := k.state().server, time.Now()
-	for end := began.Add(costSettle); began.Before(end); {
-		<-tick.C
-		now, at := k.state().server, time.Now()
-		if (now-before)/at.Sub(began).Seconds() <= 1.5*k.idle+0.02 {
+// prepare stores the objects that GETs read. It then runs a short slice, which opens connections and fills the page cache.
+func (c costCell) prepare() {
+	if c.op == "get" {
+		for i := range costObjects {
+			if _, err := c.path.clients[0].Put(context.Background(), "bucket", c.key(i), c.path.buffers[0][0], int(c.size)); err != nil {
+				c.path.t.Fatal(err)
+			}
+		}
+		c.run(costObjects * costNodes)
+		return
+	}
+	c.run(costWorkers)
+}
+
+func (c costCell) key(i int) string { return fmt.Sprintf("%s-%d-%d", c.op, c.size, i%costObjects) }
+
+// run sends count requests, spread evenly over the gateways.
+func (c costCell) run(count int) {
+	var g errgroup.Group
+	for w := range costWorkers {
+		g.Go(func() (err error) {
+			for i := w; i < count && err == nil; i += costWorkers {
+				err = c.request(i, w)
+			}
+			return err
+		})
+	}
+	if err := g.Wait(); err != nil {
+		c.path.t.Fatalf("%s of %d bytes over %s: %v", c.op, c.size, c.path, err)
+	}
+}
+
+func (c costCell) request(i, worker int) (err error) {
+	gateways := costGateways[c.op]
+	node, key := gateways[i%len(gateways)], c.key(i/len(gateways))
+	cl, buf := c.path.clients[node], c.path.buffers[node][worker]
+	var res client.Result
+	if c.op == "get" {
+		res, err = cl.Get(context.Background(), "bucket", key, buf, 0, 0)
+	} else {
+		res, err = cl.Put(context.Background(), "bucket", key, buf, int(c.size))
+	}
+	if err == nil && (res.Bytes != c.size || res.RDMA == (c.path.edge == "http")) {
+		err = fmt.Errorf("unexpected result %+v", res)
+	}
+	return err
+}
+
+// measure runs one slice.
+func (c costCell) measure(volume int64, profile bool) costSample {
+	p := c.path
+	if c.op == "get" {
+		volume *= costGetVolume
+	}
+	count := max(costNodes, volume/c.size)
+	carried := p.carried()
+	p.settle()
+	var profiles sync.WaitGroup
+	if profile {
+		p.profile(&profiles, fmt.Sprintf("%s-%s-%s", c.op, config.FormatSize(c.size), p))
+	}
+	server, device := p.cpu()
+	began := time.Now()
+	c.run(int(count))
+	took := time.Since(began)
+	serverAfter, deviceAfter := p.cpu()
+	profiles.Wait()
+	c.checkTransport(carried, p.carried(), float64(count*c.size))
+	gib := float64(count*c.size) / (1 << 30)
+	return costSample{(serverAfter - server) / gib, (deviceAfter - device) / gib, p.idle * took.Seconds() / gib}
+}
+
+// carriedBytes counts the bytes that crossed between nodes, or went from their holders to the client.
+type carriedBytes struct{ tcp, rdma, direct float64 }
+
+func (p *costPath) carried() (b carriedBytes) {
+	for i := range p.nodes {
+		for _, op := range []string{"get", "put"} {
+			b.tcp += p.metric(i, `objstore_shard_bytes_total{op="`+op+`",transport="tcp"}`)
+			b.rdma += p.metric(i, `objstore_shard_bytes_total{op="`+op+`",transport="rdma"}`)
+		}
+		b.direct += p.metric(i, `objstore_s3_rdma_direct_bytes_total{path="direct"}`)
+	}
+	return b
+}
+
+// checkTransport fails unless the nodes' metrics show that the path's transport carried the slice.
+func (c costCell) checkTransport(before, after carriedBytes, bodies float64) {
+	const rdmaFrom = 2 << 20 // object bytes: the default OBJ_RDMA_MIN_SIZE for each of two data shards
+	got := carriedBytes{after.tcp - before.tcp, after.rdma - before.rdma, after.direct - before.direct}
+	expected := got.tcp
+	if c.path.edge == "direct" {
+		expected = got.direct
+	} else if c.path.shards == "rdma" && c.size >= rdmaFrom {
+		expected = got.rdma
+	}
+	if expected < bodies/4 || expected < 0.99*(got.tcp+got.rdma+got.direct) {
+		c.path.t.Errorf("%s of %d bytes over %s: %.0f bytes of bodies were carried as %+v", c.op, c.size, c.path, bodies, got)
+	}
+}
+
+// cpu returns the CPU seconds that the nodes have used, apart from their emulated devices, and those of the devices.
+func (p *costPath) cpu() (server, device float64) {
+	for _, nd := range p.nodes {
+		all, err := processSeconds(nd.cmd.Process.Pid)
+		emulation, err2 := deviceSeconds(nd.cmd.Process.Pid)
+		if err := errors.Join(err, err2); err != nil {
+			p.t.Error(err)
+		}
+		server += all - emulation
+		device += emulation
+	}
+	return server, device
+}
+
+// cpuRate returns the servers' CPU seconds per second over the next d.
+func (p *costPath) cpuRate(d time.Duration) float64 {
+	before, _ := p.cpu()
+	began := time.Now()
+	<-time.After(d)
+	after, _ := p.cpu()
+	return (after - before) / time.Since(began).Seconds()
+}
+
+// settle waits until the servers are close to their idle rate.
+func (p *costPath) settle() {
+	for range costSettle / costWindow {
+		if p.cpuRate(costWindow) <= 1.5*p.idle+0.02 {
 			return
 		}
-		before, began = now, at
 	}
 }
 
 // profile begins to collect every node's CPU profile.
-func (k *coster) profile(name string) {
-	for i, nd := range k.nodes {
-		k.prof.Go(func() {
-			if err := k.profileNode(nd, filepath.Join(*costProfile, fmt.Sprintf("%s-n%d.pprof", name, i+1))); err != nil {
-				k.t.Logf("profile of %s: %v", nd.addr, err)
+func (p *costPath) profile(wg *sync.WaitGroup, name string) {
+	for i, nd := range p.nodes {
+		wg.Go(func() {
+			if err := p.profileNode(nd, filepath.Join(*costProfile, fmt.Sprintf("%s-n%d.pprof", name, i+1))); err != nil {
+				p.t.Logf("profile of %s: %v", nd.addr, err)
 			}
 		})
 	}
@@ -226,12 +311,12 @@ func (k *coster) profile(name string) {
 // profileSeconds is enough for most of a slice and short enough to wait for.
 const profileSeconds = "6"
 
-func (k *coster) profileNode(nd *node, path string) error {
+func (p *costPath) profileNode(nd *node, path string) error {
 	r, err := http.NewRequest(http.MethodGet, nd.admin()+"/debug/pprof/profile?seconds="+profileSeconds, nil)
 	if err != nil {
 		return err
 	}
-	date, auth := sigv4.New(k.accessKey, k.secretKey, "us-east-1", "s3").Sign(time.Now(), sigv4.Request{Method: r.Method, Host: r.URL.Host, Path: r.URL.Path,
+	date, auth := sigv4.New(p.accessKey, p.secretKey, "us-east-1", "s3").Sign(time.Now(), sigv4.Request{Method: r.Method, Host: r.URL.Host, Path: r.URL.Path,
 		Query: "seconds=" + profileSeconds, Hash: sigv4.UnsignedPayload})
 	r.Header.Set("X-Amz-Date", date)
 	r.Header.Set("X-Amz-Content-Sha256", sigv4.UnsignedPayload)
@@ -249,19 +334,30 @@ func (k *coster) profileNode(nd *node, path string) error {
 	return os.WriteFile(path, body, 0o644)
 }
 
-// cpuSeconds reads utime and stime of /proc/PID/stat (proc_pid_stat(5)), fields 14 and 15, in ticks of 10 ms.
-func cpuSeconds(pid int) (float64, error) {
-	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
+// processSeconds reads the CPU clock of a process. The clock's ID is built as in clock_getcpuclockid(3).
+func processSeconds(pid int) (float64, error) {
+	var ts unix.Timespec
+	err := unix.ClockGettime(int32(^pid<<3|2), &ts)
+	return time.Duration(ts.Nano()).Seconds(), err
+}
+
+// deviceSeconds returns the CPU time of the thread that emulates a process's adapters.
+func deviceSeconds(pid int) (float64, error) {
+	threads, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*", pid))
 	if err != nil {
 		return 0, err
 	}
-	f := strings.Fields(string(b[bytes.LastIndexByte(b, ')')+1:]))
-	var user, system float64
-	if len(f) < 13 {
-		return 0, fmt.Errorf("/proc/%d/stat: read %d fields", pid, len(f))
+	for _, thread := range threads {
+		if name, _ := os.ReadFile(thread + "/comm"); string(name) != "mlx5-engine\n" { // other threads may have ended
+			continue
+		}
+		stat, err := os.ReadFile(thread + "/schedstat")
+		if err != nil {
+			return 0, err
+		}
+		var onCPU time.Duration
+		_, err = fmt.Sscan(string(stat), &onCPU)
+		return onCPU.Seconds(), err
 	}
-	if _, err := fmt.Sscan(f[11]+" "+f[12], &user, &system); err != nil {
-		return 0, err
-	}
-	return (user + system) / 100, nil
+	return 0, fmt.Errorf("process %d has no emulated device", pid)
 }

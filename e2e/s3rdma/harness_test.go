@@ -67,6 +67,7 @@ type cluster struct {
 	dir                  string
 	bin                  string
 	nodes                []*node
+	offset               int // node i has the address 10.77.0.(offset+i+1)
 	accessKey, secretKey string
 }
 
@@ -108,7 +109,29 @@ func startEach(t *testing.T, n int, env func(i int) []string) *cluster {
 		t.Fatal(err)
 	}
 	c.network(n)
-	t.Cleanup(c.stop)
+	c.startNodes(n, env)
+	return c
+}
+
+// startAnother starts a second, independent cluster of the same size in c's network namespace.
+func (c *cluster) startAnother(offset int, env func(i int) []string) *cluster {
+	c.t.Helper()
+	other := &cluster{t: c.t, fabric: c.fabric, space: c.space, dir: c.t.TempDir(), bin: c.bin, offset: offset}
+	for i := range c.nodes {
+		cmd := c.inside("ip", "addr", "add", other.address(i)+"/24", "dev", "servers")
+		if out, err := exec.Command(cmd[0], cmd[1:]...).CombinedOutput(); err != nil {
+			c.t.Fatalf("%v: %v: %s", cmd, err, out)
+		}
+	}
+	other.startNodes(len(c.nodes), env)
+	return other
+}
+
+func (c *cluster) address(i int) string { return fmt.Sprintf("10.77.0.%d", c.offset+i+1) }
+
+func (c *cluster) startNodes(n int, env func(i int) []string) {
+	c.t.Helper()
+	c.t.Cleanup(c.stop)
 	for i := range n {
 		c.startNode(i, n, env(i))
 	}
@@ -116,7 +139,6 @@ func startEach(t *testing.T, n int, env func(i int) []string) *cluster {
 	for _, nd := range c.nodes {
 		c.ready(nd)
 	}
-	return c
 }
 
 // network makes the servers' namespace, held by a process that waits for its input to end.
@@ -157,7 +179,7 @@ func (c *cluster) inside(args ...string) []string {
 
 func (c *cluster) startNode(i, n int, env []string) {
 	c.t.Helper()
-	nd := &node{addr: fmt.Sprintf("10.77.0.%d", i+1), dir: filepath.Join(c.dir, fmt.Sprintf("n%d", i+1))}
+	nd := &node{addr: c.address(i), dir: filepath.Join(c.dir, fmt.Sprintf("n%d", i+1))}
 	if err := os.MkdirAll(nd.dir, 0o700); err != nil {
 		c.t.Fatal(err)
 	}
@@ -176,7 +198,7 @@ func (c *cluster) startNode(i, n int, env []string) {
 			}
 			return err
 		})
-		args = append(args, "--join", "10.77.0.1", "--token-file", file)
+		args = append(args, "--join", c.address(0), "--token-file", file)
 	}
 	c.nodes = append(c.nodes, nd)
 	c.run(nd, append(args, nd.dir), env)
