@@ -223,11 +223,7 @@ func (f *fetch) read(i int, l *lease, lo int64, dst []byte, began time.Time) {
 
 func (f *fetch) readOnce(t *target, lo int64, dst []byte) error {
 	ep := f.e.endpoint(t.node, f.src.g.ShardLen(), "get")
-	crcs, err := ep.Read(f.ctx, shard.ReadRequest{Ref: t.ref, Offset: uint64(lo), Length: uint64(len(dst)), Digest: f.src.blob.Digests[t.ref.Index]}, dst)
-	if err != nil {
-		return err
-	}
-	return shard.CheckBlocks(t.ref.Blob, t.ref.Index, uint64(lo)/shard.BlockSize, dst, crcs)
+	return shard.ReadChecked(f.ctx, ep, shard.ReadRequest{Ref: t.ref, Offset: uint64(lo), Length: uint64(len(dst)), Digest: f.src.blob.Digests[t.ref.Index]}, dst)
 }
 
 // run takes results in until the window can be had, or cannot.

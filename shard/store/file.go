@@ -53,7 +53,16 @@ func (w *fileWriter) initLocked(old *row) {
 
 // Append implements shard.Writer.
 func (w *fileWriter) Append(ctx context.Context, buf *shard.Buf, data []byte, crcs []uint32) error {
-	b, held, _, end, err := w.admit(ctx, buf, data, crcs)
+	return w.append(ctx, buf, data, crcs, false)
+}
+
+// AppendChecked implements shard.CheckedAppender.
+func (w *fileWriter) AppendChecked(ctx context.Context, buf *shard.Buf, data []byte, crcs []uint32) error {
+	return w.append(ctx, buf, data, crcs, true)
+}
+
+func (w *fileWriter) append(ctx context.Context, buf *shard.Buf, data []byte, crcs []uint32, checked bool) error {
+	b, held, _, end, err := w.admit(ctx, buf, data, crcs, checked)
 	if err != nil {
 		if end {
 			w.cancel(err)

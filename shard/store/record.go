@@ -18,7 +18,7 @@ type recordWriter struct {
 
 // Append implements shard.Writer.
 func (w *recordWriter) Append(ctx context.Context, buf *shard.Buf, data []byte, crcs []uint32) error {
-	b, held, have, end, err := w.admit(ctx, buf, data, crcs)
+	b, held, have, end, err := w.admit(ctx, buf, data, crcs, false)
 	if err != nil {
 		if end {
 			w.cancel(err)

@@ -38,7 +38,7 @@ type writer struct {
 func (w *writer) about() *shard.Spec { return &w.spec }
 
 // admit checks an append and holds its data for a write after Append returned. end says that the writer ends by err.
-func (w *writer) admit(ctx context.Context, buf *shard.Buf, data []byte, crcs []uint32) (b *shard.Buf, held []byte, have uint64, end bool, err error) {
+func (w *writer) admit(ctx context.Context, buf *shard.Buf, data []byte, crcs []uint32, checked bool) (b *shard.Buf, held []byte, have uint64, end bool, err error) {
 	const op = "store.append"
 	w.mu.Lock()
 	have, err = w.have, w.err
@@ -53,8 +53,10 @@ func (w *writer) admit(ctx context.Context, buf *shard.Buf, data []byte, crcs []
 	if n == 0 || n > w.spec.Length-have || n%shard.Align != 0 || (n%shard.BlockSize != 0 && have+n != w.spec.Length) {
 		return nil, nil, have, true, oerr.Errorf(op, oerr.InvalidArgument, "append of %d bytes at %d to a shard of %d", n, have, w.spec.Length)
 	}
-	if err := shard.CheckBlocks(w.spec.Blob, w.spec.Index, have/shard.BlockSize, data, crcs); err != nil {
-		return nil, nil, have, true, oerr.Wrap(op, err)
+	if !checked {
+		if err := shard.CheckBlocks(w.spec.Blob, w.spec.Index, have/shard.BlockSize, data, crcs); err != nil {
+			return nil, nil, have, true, oerr.Wrap(op, err)
+		}
 	}
 	b, held, err = w.d.hold(ctx, buf, data)
 	return b, held, have, err != nil, err
