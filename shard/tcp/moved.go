@@ -51,22 +51,38 @@ func (m *moved) Create(ctx context.Context, spec shard.Spec) (shard.Writer, erro
 }
 
 // Read implements shard.Endpoint.
-func (m *moved) Read(ctx context.Context, req shard.ReadRequest, dst []byte) (crcs []uint32, err error) {
+func (m *moved) Read(ctx context.Context, req shard.ReadRequest, dst []byte) ([]uint32, error) {
+	crcs, _, err := m.read(ctx, req, dst)
+	return crcs, err
+}
+
+// ReadChecked implements shard.CheckedReader.
+func (m *moved) ReadChecked(ctx context.Context, req shard.ReadRequest, dst []byte) error {
+	crcs, checked, err := m.read(ctx, req, dst)
+	if err != nil || checked {
+		return err
+	}
+	return shard.CheckBlocks(req.Blob, req.Index, req.Offset/shard.BlockSize, dst, crcs)
+}
+
+// read also reports whether every block has been verified. Pulled blocks are, and those sent over TCP are not.
+func (m *moved) read(ctx context.Context, req shard.ReadRequest, dst []byte) (crcs []uint32, checked bool, err error) {
 	const op = "shard.tcp.read"
 	m.c.n.reads.Add(1)
 	defer func() { m.c.n.count(err) }()
 	if uint64(len(dst)) != req.Length || req.Length == 0 || req.Offset%shard.BlockSize != 0 {
-		return nil, oerr.Errorf(op, oerr.InvalidArgument, "read of %d bytes at %d into %d", req.Length, req.Offset, len(dst))
+		return nil, false, oerr.Errorf(op, oerr.InvalidArgument, "read of %d bytes at %d into %d", req.Length, req.Offset, len(dst))
 	}
 	if err := m.c.cfg.Mover.Usable(m.node); err != nil {
-		return m.readInline(ctx, req, dst, shard.ReasonOf(err))
+		crcs, err = m.readInline(ctx, req, dst, shard.ReasonOf(err))
+		return crcs, false, err
 	}
 	r := movedRead{m: m, req: req, dst: dst}
 	if err := m.exchange(ctx, op, (*link).beginReading, func(l *link) error { return r.run(ctx, l) }); err != nil {
-		return nil, err
+		return nil, false, err
 	}
 	m.c.n.bytesRead.Add(req.Length)
-	return r.crcs, nil
+	return r.crcs, r.mu.reason == shard.ReasonNone, nil
 }
 
 // readInline reads on the connection what cannot be moved.

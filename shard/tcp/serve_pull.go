@@ -124,7 +124,7 @@ func (p *pulling) answer(x *pull) {
 	in, c := p.in, p.in.c
 	if p.reason == shard.ReasonNone && x.reason == shard.ReasonNone && !in.failed.Load() {
 		ctx, cancel := c.context(p.ctx, x.h)
-		err := in.w.Append(ctx, x.buf, x.buf.B, x.o.crcs)
+		err := shard.AppendChecked(ctx, in.w, x.buf, x.buf.B, x.o.crcs)
 		cancel()
 		if err == nil {
 			n := uint64(x.o.n)
