@@ -11,8 +11,8 @@ import (
 	"objstore/shard"
 )
 
-// movedRead is one read whose cells are pulled. The goroutine that runs it reads the connection; each pull has a
-// goroutine of its own, which reports its outcome to the server. What a pull could not fetch the server sends.
+// movedRead is one read whose cells are pulled. The goroutine that runs it reads the connection; each pull but the last
+// has a goroutine of its own. Pulls report their outcome to the server. What a pull could not fetch the server sends.
 type movedRead struct {
 	m     *moved
 	req   shard.ReadRequest
@@ -24,6 +24,7 @@ type movedRead struct {
 		sync.Mutex
 		reason shard.Reason // why the connection carries a part of it; ReasonNone while nothing fell back
 		open   int
+		last   bool   // the last offer has arrived, so the server is not waiting to reuse memory
 		failed []span // the server sends them, in this order
 		err    error  // a report could not be sent
 	}
@@ -35,12 +36,13 @@ type span struct{ at, end int }
 // run is one try. When it returns nothing writes to dst any more.
 func (r *movedRead) run(ctx context.Context, l *link) error {
 	r.crcs, r.seen = make([]uint32, shard.Blocks(r.req.Length)), 0
-	r.mu.open, r.mu.failed, r.mu.err = 0, nil, nil
+	r.mu.open, r.mu.last, r.mu.failed, r.mu.err = 0, false, nil, nil
 	l.open()
 	l.out = appendRead(l.out, &r.req)
 	if err := l.send(kindReadMoved, remaining(ctx, r.m.c.cfg.OpTimeout), nil); err != nil {
 		return err
 	}
+	l.out = l.out[:0] // from here on it holds the reports that have not been sent
 	err := r.receive(ctx, l)
 	r.pulls.Wait()
 	var far *farError
@@ -113,9 +115,14 @@ func (r *movedRead) offered(ctx context.Context, l *link, next int) (int, error)
 	r.mu.Lock()
 	r.mu.open++
 	open := r.mu.open
+	r.mu.last = s.end == len(r.dst)
 	r.mu.Unlock()
 	if open > maxOffers {
 		return next, fmt.Errorf("%w: %d offers are open, expected at most %d", errFrame, open, maxOffers)
+	}
+	if s.end == len(r.dst) { // no further offer can arrive, so this goroutine is free
+		r.pull(ctx, l, o, s)
+		return s.end, nil
 	}
 	o.descriptor = slices.Clone(o.descriptor)
 	r.pulls.Go(func() { r.pull(ctx, l, o, s) })
@@ -148,10 +155,14 @@ func (r *movedRead) pull(ctx context.Context, l *link, o offer, s span) {
 	} else {
 		copy(r.crcs[s.at/shard.BlockSize:], o.crcs)
 	}
-	if r.mu.err == nil {
-		l.openReport(rep)
-		r.mu.err = l.send(kind, 0, nil)
+	l.out = appendReport(l.out, kind, rep)
+	if err == nil && r.mu.last && r.mu.open > 0 {
+		return // the pull that ends last sends all reports in one write
 	}
+	if r.mu.err == nil {
+		_, r.mu.err = l.conn.Write(l.out)
+	}
+	l.out = l.out[:0]
 }
 
 // block is the number of the shard's block that s begins with.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -55,40 +56,57 @@ type tail struct {
 	crcs []uint32
 }
 
-// offerAll offers data piece by piece, but for the shard's last, and returns what could not be offered.
+// offerAll offers data, except for the shard's last piece, and returns what could not be offered.
 func (w *writer) offerAll(ctx context.Context, op string, buf *shard.Buf, data []byte, crcs []uint32) ([]byte, []uint32, error) {
 	for len(data) > 0 {
-		n := min(len(data), maxData)
-		if n == len(data) && w.done == w.spec.Length && buf != nil && !w.mv.refused() {
-			buf.Retain()
-			w.mv.tail = &tail{buf, data, crcs}
-			return nil, nil, nil
+		end := len(data)
+		if w.done == w.spec.Length && buf != nil && !w.mv.refused() {
+			if end = (end - 1) / maxData * maxData; end == 0 {
+				buf.Retain()
+				w.mv.tail = &tail{buf, data, crcs}
+				return nil, nil, nil
+			}
 		}
-		blocks := shard.Blocks(uint64(n))
-		offered, err := w.offerNext(ctx, op, buf, data[:n], crcs[:blocks], false)
+		n, err := w.offerNext(ctx, op, buf, data[:end], crcs, false)
 		if err != nil {
 			return nil, nil, err
 		}
-		if !offered {
+		if n == 0 {
 			return data, crcs, w.goInline(ctx, op)
 		}
-		data, crcs = data[n:], crcs[blocks:]
+		data, crcs = data[n:], crcs[shard.Blocks(uint64(n)):]
 	}
 	return nil, nil, nil
 }
 
-// offerNext offers one piece, the last one together with the commit; false when it cannot be offered.
-func (w *writer) offerNext(ctx context.Context, op string, buf *shard.Buf, data []byte, crcs []uint32, commit bool) (bool, error) {
+// offerNext offers as many pieces of data as the limit on open offers allows, in one write, and returns their bytes. Zero
+// means that nothing can be offered.
+func (w *writer) offerNext(ctx context.Context, op string, buf *shard.Buf, data []byte, crcs []uint32, commit bool) (n int, err error) {
 	mv := w.mv
 	if err := w.waitOffers(ctx, op, maxOffers-1); err != nil || mv.refused() {
-		return false, err
+		return 0, err
 	}
-	o, err := mv.offer(ctx, buf, data)
-	if err != nil {
-		mv.fellBack(shard.ReasonOf(err))
-		return false, nil
+	var batch []*offered
+	for piece := range slices.Chunk(data[:min(len(data), mv.room()*maxData)], maxData) {
+		o, err := mv.offer(ctx, buf, piece)
+		if err != nil && n == 0 {
+			mv.fellBack(shard.ReasonOf(err))
+			return 0, nil
+		} else if err != nil {
+			break // the next call tries this piece again
+		}
+		mv.number++
+		batch = append(batch, &offered{mv.number, o, buf, piece, crcs[n/shard.BlockSize:][:shard.Blocks(uint64(len(piece)))], time.Now()})
+		n += len(piece)
 	}
-	return true, w.sendOffer(ctx, op, o, buf, data, crcs, commit)
+	return n, w.sendOffers(ctx, op, batch, commit)
+}
+
+// room returns how many more offers may be open.
+func (mv *moving) room() int {
+	mv.mu.Lock()
+	defer mv.mu.Unlock()
+	return maxOffers - len(mv.mu.open)
 }
 
 func (mv *moving) offer(ctx context.Context, buf *shard.Buf, data []byte) (shard.Offer, error) {
@@ -98,21 +116,20 @@ func (mv *moving) offer(ctx context.Context, buf *shard.Buf, data []byte) (shard
 	return mv.m.c.cfg.Mover.Offer(ctx, mv.m.node, buf, data)
 }
 
-// sendOffer sends one offer, with the create frame in front the first time and the commit behind the last.
-func (w *writer) sendOffer(ctx context.Context, op string, o shard.Offer, buf *shard.Buf, data []byte, crcs []uint32, commit bool) error {
+// sendOffers sends offers, with the create frame in front the first time and the commit behind the last.
+func (w *writer) sendOffers(ctx context.Context, op string, batch []*offered, commit bool) error {
 	mv := w.mv
 	first, err := w.connect(ctx)
-	if err != nil {
-		o.Withdraw()
-		return err
-	}
-	l := w.l
-	mv.number++
-	x := &offered{mv.number, o, buf, data, crcs, time.Now()}
-	if !mv.add(x) {
-		o.Withdraw()
+	if err != nil || !mv.add(batch) {
+		for _, x := range batch {
+			x.offer.Withdraw()
+		}
+		if err != nil {
+			return err
+		}
 		return w.overtaken(ctx, op)
 	}
+	l := w.l
 	mv.send.Lock()
 	l.conn.SetWriteDeadline(time.Now().Add(min(w.p.c.cfg.OpTimeout, time.Duration(remaining(ctx, w.p.c.cfg.OpTimeout))*time.Millisecond) + farewellLimit))
 	l.out = l.out[:0]
@@ -120,11 +137,13 @@ func (w *writer) sendOffer(ctx context.Context, op string, o shard.Offer, buf *s
 		l.out = appendSpec(openFrame(l.out), &w.spec)
 		sealFrame(l.out, 0, kindCreate, remaining(w.ctx, maxDeadline), 0)
 	}
-	at := len(l.out)
-	l.out = appendOffer(openFrame(l.out), &offer{x.transfer, uint32(len(data)), crcs, o.Descriptor()})
-	sealFrame(l.out, at, kindOffer, remaining(ctx, w.p.c.cfg.OpTimeout), 0)
+	for _, x := range batch {
+		at := len(l.out)
+		l.out = appendOffer(openFrame(l.out), &offer{x.transfer, uint32(len(x.data)), x.crcs, x.offer.Descriptor()})
+		sealFrame(l.out, at, kindOffer, remaining(ctx, w.p.c.cfg.OpTimeout), 0)
+	}
 	if commit {
-		at = len(l.out)
+		at := len(l.out)
 		l.out = openFrame(l.out)
 		sealFrame(l.out, at, kindCommit, remaining(ctx, w.p.c.cfg.OpTimeout), 0)
 	}
@@ -217,15 +236,17 @@ func (w *writer) goInline(ctx context.Context, op string) error {
 	return nil
 }
 
-// add makes x open; false when nothing may be offered any more.
-func (mv *moving) add(x *offered) bool {
+// add makes the offers open; false when nothing may be offered any more.
+func (mv *moving) add(batch []*offered) bool {
 	mv.mu.Lock()
 	defer mv.mu.Unlock()
 	if mv.mu.ended {
 		return false
 	}
-	x.buf.Retain()
-	mv.mu.open = append(mv.mu.open, x)
+	for _, x := range batch {
+		x.buf.Retain()
+	}
+	mv.mu.open = append(mv.mu.open, batch...)
 	return true
 }
 

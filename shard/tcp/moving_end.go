@@ -115,8 +115,8 @@ func (w *writer) offerTail(ctx context.Context, op string) (said bool, err error
 	}
 	w.mv.tail = nil
 	defer t.buf.Release()
-	if said, err = w.offerNext(ctx, op, t.buf, t.data, t.crcs, true); said || err != nil {
-		return said, err
+	if n, err := w.offerNext(ctx, op, t.buf, t.data, t.crcs, true); n > 0 || err != nil {
+		return n > 0, err
 	}
 	began := time.Now()
 	if err := w.goInline(ctx, op); err != nil {

@@ -59,13 +59,15 @@ func (d *dec) failed() report {
 	return r
 }
 
-// answerFailed begins a frame about a failed transfer in l.out.
-func (l *link) openReport(r report) {
-	l.open()
-	l.out = le.AppendUint64(l.out, r.transfer)
+// appendReport appends a whole frame about one transfer.
+func appendReport(b []byte, kind byte, r report) []byte {
+	at := len(b)
+	b = le.AppendUint64(openFrame(b), r.transfer)
 	if r.reason != shard.ReasonNone {
-		l.out = append(l.out, byte(r.reason))
+		b = append(b, byte(r.reason))
 	}
+	sealFrame(b, at, kind, 0, 0)
+	return b
 }
 
 // nextIs fails unless transfer is the one expected.

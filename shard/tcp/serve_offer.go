@@ -3,13 +3,14 @@ package tcp
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"objstore/shard"
 )
 
 const (
-	offerWindow = 2                // offers of one read that are open at one time: one is pulled while the next is read
+	offerWindow = 2                // open offers of one read if the pool is too small for maxOffers
 	reportLimit = 15 * time.Second // from an offer to the client's word about it; then it is abandoned
 	offerWait   = time.Second      // for memory to offer; then the cells go by the connection, which has its own
 )
@@ -46,8 +47,12 @@ func (c *serverConn) offerCells(ctx context.Context, req shard.ReadRequest) erro
 		}
 		return c.cells(ctx, req)
 	}
+	window := uint64(maxOffers * maxData)
+	if c.s.cfg.Offers.Budget() < 2*int64(window) {
+		window = offerWindow * maxData
+	}
 	wait, cancel := context.WithTimeout(ctx, offerWait)
-	buf, err := c.s.cfg.Offers.Get(wait, int(min(req.Length, offerWindow*maxData)))
+	buf, err := c.s.cfg.Offers.Get(wait, int(min(req.Length, window)))
 	cancel()
 	if err != nil { // clients that do not report hold what there is
 		if err := c.refuseAll(shard.ReasonPermit); err != nil {
@@ -69,8 +74,9 @@ func (c *serverConn) offerCells(ctx context.Context, req shard.ReadRequest) erro
 
 // refuseAll says that the rest of a read comes on the connection.
 func (c *serverConn) refuseAll(reason shard.Reason) error {
-	c.l.openReport(report{0, reason})
-	return c.answer(kindRefused)
+	c.writeDeadline()
+	_, err := c.l.conn.Write(appendReport(nil, kindRefused, report{0, reason}))
+	return err
 }
 
 func (o *outgoing) run() error {
@@ -95,33 +101,44 @@ func (o *outgoing) run() error {
 	}
 }
 
-// offer reads the next cells and offers them.
+// offer reads the next cells and sends their offers in one write. A read that fits the buffer is offered whole. A longer
+// one is offered part by part, so that the client pulls one part while the next is read.
 func (o *outgoing) offer() error {
-	n := min(o.req.Length, maxData)
-	at := o.free[0]
-	part := o.buf.B[at : at+int(n)]
-	req := o.req
-	req.Length = n
-	crcs, err := o.c.s.ep.Read(o.ctx, req, part)
+	req, at := o.req, o.free[0]
+	if req.Length > maxData && (o.number > 0 || req.Length > uint64(len(o.buf.B))) {
+		req.Length = maxData
+	}
+	cells := o.buf.B[at : at+int(req.Length)]
+	crcs, err := o.c.s.ep.Read(o.ctx, req, cells)
 	if err != nil {
 		o.failed = true
 		return o.c.fail(err)
 	}
-	x, err := o.c.s.cfg.Mover.Offer(o.ctx, o.c.node, o.buf, part)
-	if err != nil {
-		o.inline, o.reason = true, shard.ReasonOf(err)
+	l := o.c.l
+	l.out = l.out[:0]
+	for part := range slices.Chunk(cells, maxData) {
+		x, err := o.c.s.cfg.Mover.Offer(o.ctx, o.c.node, o.buf, part)
+		if err != nil {
+			o.inline, o.reason = true, shard.ReasonOf(err)
+			break
+		}
+		n := uint64(len(part))
+		blocks := shard.Blocks(n)
+		o.number++
+		o.open = append(o.open, opened{o.number, x, o.free[0], crcs[:blocks], len(part)})
+		frame := len(l.out)
+		l.out = appendOffer(openFrame(l.out), &offer{o.number, uint32(n), crcs[:blocks], x.Descriptor()})
+		sealFrame(l.out, frame, kindOffered, 0, 0)
+		o.free, crcs = o.free[1:], crcs[blocks:]
+		o.req.Offset += n
+		o.req.Length -= n
+	}
+	if len(l.out) == 0 {
 		return nil
 	}
-	o.number++
-	o.open = append(o.open, opened{o.number, x, at, crcs, int(n)})
-	o.free = o.free[1:]
-	o.req.Offset += n
-	o.req.Length -= n
-	l := o.c.l
 	o.c.writeDeadline()
-	l.open()
-	l.out = appendOffer(l.out, &offer{o.number, uint32(n), crcs, x.Descriptor()})
-	return l.send(kindOffered, 0, nil)
+	_, err = l.conn.Write(l.out)
+	return err
 }
 
 // report takes the client's word about one offer; cells that it could not pull are sent.

@@ -24,6 +24,9 @@ type pulling struct {
 	open   int           // the reader's: answers awaited
 	closed chan struct{} // the goroutine has ended
 	reason shard.Reason  // the goroutine's: why nothing more is taken
+
+	answers []byte // the goroutine's: frames that have not been sent
+	unsent  int    // how many; less than maxOffers between offers
 }
 
 // pull is one offer being fetched.
@@ -33,6 +36,7 @@ type pull struct {
 	first  uint64 // block
 	buf    *shard.Buf
 	reason shard.Reason
+	more   bool          // further frames arrived together with this offer
 	done   chan struct{} // closed when nothing writes to buf any more
 }
 
@@ -66,7 +70,7 @@ func (in *incoming) offered(h header) error {
 	if n > in.spec.Length-in.claimed || in.claimed%shard.BlockSize != 0 {
 		return fmt.Errorf("%w: offer of %d bytes at %d of a shard of %d", errFrame, n, in.claimed, in.spec.Length)
 	}
-	x := &pull{h: h, o: o, first: in.claimed / shard.BlockSize, done: make(chan struct{})}
+	x := &pull{h: h, o: o, first: in.claimed / shard.BlockSize, more: in.c.l.br.Buffered() > 0, done: make(chan struct{})}
 	in.claimed += n
 	p.open++
 	p.start(x)
@@ -116,6 +120,10 @@ func (p *pulling) run() {
 		if x.buf != nil {
 			x.buf.Release()
 		}
+		// Offers that arrived together are answered together. Holding an answer for a later offer would stall the client.
+		if !x.more || len(p.queue) == 0 || p.unsent == maxOffers {
+			p.flush()
+		}
 		p.idle <- struct{}{}
 	}
 }
@@ -130,18 +138,34 @@ func (p *pulling) answer(x *pull) {
 			n := uint64(x.o.n)
 			in.done += n
 			c.s.n.bytesWritten.Add(n)
-			c.l.openReport(report{transfer: x.o.transfer})
-			p.broke(c.answer(kindPulled))
+			p.add(kindPulled, report{transfer: x.o.transfer})
 			return
 		}
+		p.flush()
 		p.broke(in.refuse(err)) // the one answer of this write; what it says about the offer follows
 		x.reason = shard.ReasonEnded
 	}
 	if p.reason == shard.ReasonNone {
 		p.reason = max(x.reason, shard.ReasonOther)
 	}
-	c.l.openReport(report{x.o.transfer, p.reason})
-	p.broke(c.answer(kindRefused))
+	p.add(kindRefused, report{x.o.transfer, p.reason})
+}
+
+// add queues an answer for flush.
+func (p *pulling) add(kind byte, r report) {
+	p.answers = appendReport(p.answers, kind, r)
+	p.unsent++
+}
+
+// flush sends the queued answers in one write.
+func (p *pulling) flush() {
+	if p.unsent == 0 {
+		return
+	}
+	p.in.c.writeDeadline()
+	_, err := p.in.c.l.conn.Write(p.answers)
+	p.answers, p.unsent = p.answers[:0], 0
+	p.broke(err)
 }
 
 // broke ends the connection when an answer could not be written; the reader sees that.
