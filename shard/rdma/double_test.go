@@ -477,7 +477,7 @@ func (q *doublePair) run() {
 	defer close(q.ended)
 	for w := range q.work {
 		st, drop := q.execute(w)
-		if drop {
+		if drop || w.Unsignaled && st == verbs.StatusSuccess {
 			continue
 		}
 		c := verbs.Completion{ID: w.ID, Status: st, QPN: q.num, Op: verbs.CompletedRead}

@@ -62,6 +62,9 @@ type slot struct {
 	qp  int
 	n   uint32
 	seq uint32
+	// Only the last READ of a post is signaled. The others end with the completion of a later one.
+	follows bool   // it is not the first of its post
+	before  uint64 // id of the READ before it
 }
 
 // newEndpoint makes the queue pairs of one side. The device is held until the endpoint is gone, and Close waits for its burial.
@@ -231,7 +234,7 @@ func (e *endpoint) take(cs []verbs.Completion) (busy bool) {
 // takeLocked notes one completion and returns why the endpoint has failed, if it has.
 func (e *endpoint) takeLocked(c *verbs.Completion) shard.Reason {
 	id := uint32(c.ID)
-	if int(id) >= len(e.mu.slots) || e.mu.slots[id].tr == nil || e.mu.slots[id].seq != uint32(c.ID>>32) {
+	if !e.postedLocked(c.ID) {
 		e.r.n.unknown.Add(1)
 		return shard.ReasonNone
 	}
@@ -252,8 +255,18 @@ func (e *endpoint) takeLocked(c *verbs.Completion) shard.Reason {
 			reason = shard.ReasonTransport
 		}
 	}
+	// A queue pair completes in order, so earlier READs without a completion of their own have succeeded.
+	for ; s.follows && e.postedLocked(s.before); s = &e.mu.slots[uint32(s.before)] {
+		e.freeLocked(uint32(s.before), shard.ReasonNone, nil)
+	}
 	e.freeLocked(id, reason, err)
 	return reason
+}
+
+// postedLocked reports whether the work request with this id is outstanding.
+func (e *endpoint) postedLocked(id uint64) bool {
+	i := uint32(id)
+	return int(i) < len(e.mu.slots) && e.mu.slots[i].tr != nil && e.mu.slots[i].seq == uint32(id>>32)
 }
 
 // freeLocked ends a slot's work request.
@@ -330,12 +343,16 @@ func (e *endpoint) postLocked(tr *transfer, qp int, reads []read) (int, error) {
 	ids := e.mu.free[first:]
 	for i, rd := range reads {
 		e.mu.sges[i] = rd.local
-		e.mu.wrs[i] = verbs.SendWR{ID: uint64(e.mu.slots[ids[i]].seq)<<32 | uint64(ids[i]), Op: verbs.OpRead, Local: e.mu.sges[i : i+1], Remote: rd.remote}
+		e.mu.wrs[i] = verbs.SendWR{ID: uint64(e.mu.slots[ids[i]].seq)<<32 | uint64(ids[i]), Op: verbs.OpRead, Local: e.mu.sges[i : i+1], Remote: rd.remote,
+			Unsignaled: i < len(reads)-1}
 	}
 	n, err := e.qps[qp].Post(e.mu.wrs[:len(reads)]...)
 	for i, id := range ids[:n] {
 		s := &e.mu.slots[id]
 		s.tr, s.qp, s.n = tr, qp, reads[i].local.Length
+		if s.follows = i > 0; s.follows {
+			s.before = e.mu.wrs[i-1].ID
+		}
 	}
 	copy(ids, ids[n:])
 	e.mu.free = e.mu.free[:first+len(reads)-n]

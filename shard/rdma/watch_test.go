@@ -61,7 +61,7 @@ func (d *watchedDevice) CreateQueue(depth int) (queue, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &watchedQueue{q, d.w, depth, map[uint64]uint32{}}, nil
+	return &watchedQueue{q, d.w, depth, map[uint64]uint32{}, map[uint64]uint64{}}, nil
 }
 
 func (d *watchedDevice) AllocDomain() (domain, error) {
@@ -92,6 +92,7 @@ type watchedQueue struct {
 	w     *watched
 	depth int
 	out   map[uint64]uint32 // id → bytes
+	after map[uint64]uint64 // id → the unsignaled request before it, which ends with it at the latest
 }
 
 type watchedPair struct {
@@ -102,7 +103,10 @@ type watchedPair struct {
 func (p *watchedPair) Post(wrs ...verbs.SendWR) (int, error) {
 	q, w := p.q, p.q.w
 	w.mu.Lock()
-	for _, x := range wrs {
+	for i, x := range wrs {
+		if i > 0 && wrs[i-1].Unsignaled {
+			q.after[x.ID] = wrs[i-1].ID
+		}
 		if _, twice := q.out[x.ID]; twice {
 			w.errors = append(w.errors, fmt.Sprintf("work request %x was posted while it was outstanding", x.ID))
 		}
@@ -117,6 +121,9 @@ func (p *watchedPair) Post(wrs ...verbs.SendWR) (int, error) {
 	w.mu.Unlock()
 	n, err := p.pair.Post(wrs...)
 	for _, x := range wrs[n:] {
+		w.mu.Lock()
+		delete(q.after, x.ID)
+		w.mu.Unlock()
 		q.ended(x.ID)
 	}
 	return n, err
@@ -130,8 +137,17 @@ func (q *watchedQueue) ended(id uint64) {
 	if !there {
 		w.errors = append(w.errors, fmt.Sprintf("work request %x completed and was not outstanding", id))
 	}
-	delete(q.out, id)
-	w.bytes -= int64(n)
+	for there {
+		delete(q.out, id)
+		w.bytes -= int64(n)
+		before, follows := q.after[id]
+		delete(q.after, id)
+		if !follows {
+			return
+		}
+		id = before
+		n, there = q.out[id]
+	}
 }
 
 func (q *watchedQueue) took(buf []verbs.Completion, n int) {
