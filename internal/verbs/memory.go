@@ -130,6 +130,15 @@ func transparentEnabled(sys string) bool {
 // recovered.
 func (m *Memory) Bytes() []byte { return m.bytes }
 
+// OffsetIn returns where part begins in whole. It reports false if part is empty or not entirely inside whole.
+func OffsetIn(whole, part []byte) (int, bool) {
+	at := uintptr(unsafe.Pointer(unsafe.SliceData(part))) - uintptr(unsafe.Pointer(unsafe.SliceData(whole)))
+	if len(part) == 0 || len(part) > len(whole) || at > uintptr(len(whole)-len(part)) {
+		return 0, false
+	}
+	return int(at), true
+}
+
 // Len is the length in bytes.
 func (m *Memory) Len() int { return len(m.bytes) }
 

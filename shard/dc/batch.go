@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"objstore/internal/clientwait"
@@ -57,11 +56,12 @@ func (o *Order) workRequests(batch []staged.Request) ([]verbs.DCWR, error) {
 		if !r.Within(o.spec.Window.Size) {
 			return nil, ErrWindow
 		}
-		sge, err := o.on.mr.SGE(r.Slot*slotSize+r.Start, r.Length)
+		_, sge, err := o.local(r)
 		if err != nil {
 			return nil, err
 		}
 		wrs[i] = o.request(uint64(i), r.Op, sge, r.Offset)
+		wrs[i].Unsignaled = i < len(batch)-1
 	}
 	return wrs, nil
 }
@@ -92,14 +92,14 @@ func (o *Order) borrowInitiator(ctx context.Context, postBy time.Time) (*initiat
 	return in, nil
 }
 
-// run posts work requests and waits for all their completions. After an error some may be outstanding.
+// run posts work requests and waits for the completion of the last, which follows all others. After an error some may be outstanding.
 func (o *Order) run(ctx context.Context, in *initiator, wrs ...verbs.DCWR) error {
 	if err := in.dci.Post(wrs...); err != nil {
 		return err
 	}
 	o.count.requests.Add(int64(len(wrs)))
 	var buf [sendDepth]verbs.Completion
-	for left := len(wrs); left > 0; {
+	for {
 		n, err := in.cq.Wait(ctx, buf[:])
 		if err != nil && ctx.Err() != nil {
 			return clientwait.Stopped(ctx)
@@ -110,14 +110,18 @@ func (o *Order) run(ctx context.Context, in *initiator, wrs ...verbs.DCWR) error
 			if err := c.Err(); err != nil {
 				return err
 			}
+			if c.ID == wrs[len(wrs)-1].ID {
+				return nil
+			}
 		}
-		left -= n
 	}
-	return nil
 }
 
 func (o *Order) countBytes(batch []staged.Request) {
 	for _, r := range batch {
+		if r.Buf != nil {
+			o.count.unstaged.Add(int64(r.Length))
+		}
 		if r.Op == verbs.OpRead {
 			o.count.read.Add(int64(r.Length))
 		} else {
@@ -135,14 +139,10 @@ func (o *Order) abort(in *initiator) bool {
 	return err == nil || in.destroy() == nil
 }
 
-// quarantine keeps the slots of an initiator that could not be stopped out of use until it is destroyed with its device.
+// quarantine keeps the memory of an initiator that could not be stopped out of use until it is destroyed with its device.
 func (o *Order) quarantine(in *initiator, batch []staged.Request, cause error) error {
 	in.stuck = true
-	for _, r := range batch {
-		if !slices.Contains(in.kept, r.Slot) {
-			in.kept = append(in.kept, r.Slot)
-		}
-	}
+	in.keep(batch)
 	o.f.count.stuck.Add(1)
 	o.f.event(Event{Kind: EventStuck, Rail: o.on.rail.name(), Err: cause})
 	return fmt.Errorf("%w; %w", cause, staged.ErrStuck)

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"objstore/internal/clientwait"
+	"objstore/internal/verbs"
 	"objstore/shard/internal/clientport"
 	"objstore/shard/internal/staged"
 )
@@ -66,6 +67,10 @@ type Config struct {
 	Classes      Classifier // nil: TrafficClass and service level 0 for every address
 	PKey         uint16     // InfiniBand partition; 0 is the port's first full membership
 	EthernetOnly bool       // do not open InfiniBand ports
+
+	// Buffers, if not nil, holds the pool buffers that transfers may use without staging (shard.DMA). Every port pins it
+	// once more. It outlives the Fabric.
+	Buffers *verbs.Memory
 }
 
 func (c *Config) fill() {

@@ -16,6 +16,7 @@ type device struct {
 	dev     *verbs.Device
 	pd      *verbs.PD
 	mr      *verbs.MR
+	buffers *verbs.MR // of Config.Buffers; nil: every transfer is staged
 	all     []*initiator
 	free    chan *initiator // ready
 	broken  chan *initiator // to be mended
@@ -69,6 +70,9 @@ func (d *device) register() (err error) {
 	if d.mr == nil {
 		mem := d.rail.fabric.staging.mem
 		d.mr, err = d.pd.Register(mem, 0, mem.Len(), verbs.AccessLocalWrite|verbs.AccessRelaxedOrdering)
+		if err == nil {
+			d.registerBuffers()
+		}
 	}
 	return err
 }
@@ -159,8 +163,7 @@ func (d *device) Close() error {
 	for _, in := range d.all {
 		err := in.destroy()
 		if err == nil {
-			d.rail.fabric.staging.put(in.kept)
-			in.kept = nil
+			in.releaseKept()
 			d.rail.mu.Lock()
 			in.stuck = false
 			d.rail.mu.Unlock()
@@ -173,6 +176,9 @@ func (d *device) Close() error {
 	errs = []error{d.handles.close()}
 	if d.mr != nil {
 		errs = append(errs, d.mr.Close())
+	}
+	if d.buffers != nil {
+		errs = append(errs, d.buffers.Close())
 	}
 	if d.pd != nil {
 		errs = append(errs, d.pd.Close())

@@ -23,6 +23,7 @@
 //	lease.go      starting an Order
 //	order.go      Order as a reader and a writer of the window
 //	batch.go      one batch of work requests on a borrowed initiator
+//	dma.go        transfers to and from registered pool buffers, without staging
 //	place.go      Place: pieces of a shard to their places in the window, for another node's GET
 //	probe.go      reading back what was written
 package dc

@@ -37,9 +37,10 @@ type EventKind uint8
 
 // The kinds.
 const (
-	EventRail  EventKind = iota + 1 // a port went up or down, or failed its self-test
-	EventMend                       // an initiator could not be made serviceable again; it is tried on
-	EventStuck                      // an initiator could not even be destroyed: its memory is not used until it is destroyed with its device
+	EventRail    EventKind = iota + 1 // a port went up or down, or failed its self-test
+	EventMend                         // an initiator could not be made serviceable again; it is tried on
+	EventStuck                        // an initiator could not even be destroyed: its memory is not used until it is destroyed with its device
+	EventBuffers                      // Config.Buffers could not be registered, so the port stages every transfer
 )
 
 // Event is something an operator should hear of.
@@ -77,7 +78,7 @@ type Fabric struct {
 
 type counts struct {
 	mended, handles, unreachable, busy, read, written, requests, stuck, leases atomic.Int64
-	probeRight, probeWrong, probeRefused                                       atomic.Int64
+	probeRight, probeWrong, probeRefused, unstaged                             atomic.Int64
 }
 
 // countsFor returns the counters for traffic to a peer. Self-test traffic is counted nowhere.
@@ -250,6 +251,7 @@ type Stats struct {
 	Busy                     int64 // leases refused for want of an initiator or staging memory
 	Requests                 int64 // work requests posted
 	ReadBytes, WrittenBytes  int64 // of clients' memory, completed
+	UnstagedBytes            int64 // of those, transferred without staging memory
 	Mended                   int64 // initiators made serviceable again after an error
 	Stuck                    int64 // initiators that could not be destroyed
 	Handles, Unreachable     int64 // address handles made, peers that were not resolved
@@ -263,7 +265,7 @@ func (f *Fabric) Stats() Stats {
 	s := Stats{StagingBytes: int64(f.staging.slots) * slotSize, StagedFree: int64(len(f.staging.free)) * slotSize, Leases: c.leases.Load(),
 		Busy: c.busy.Load(), Requests: c.requests.Load(), ReadBytes: c.read.Load(), WrittenBytes: c.written.Load(), Mended: c.mended.Load(),
 		Stuck: c.stuck.Load(), Handles: c.handles.Load(), Unreachable: c.unreachable.Load(), ProbeRight: c.probeRight.Load(),
-		ProbeWrong: c.probeWrong.Load(), ProbeRefused: c.probeRefused.Load()}
+		ProbeWrong: c.probeWrong.Load(), ProbeRefused: c.probeRefused.Load(), UnstagedBytes: c.unstaged.Load()}
 	for _, r := range f.rails {
 		s.Rails = append(s.Rails, r.stats())
 	}

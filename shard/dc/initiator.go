@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 
 	"objstore/internal/verbs"
+	"objstore/shard"
 )
 
 // sendDepth is the work requests of one initiator: an order's slots, or the pieces of a placement, a probe, a mark, and
@@ -22,6 +23,8 @@ type initiator struct {
 	epoch uint64 // of the rail, when it was started
 	stuck bool   // it could not be stopped: until it is destroyed it may touch memory
 	kept  []int  // slots of staging memory that it may touch until then
+
+	keptBuffers []*shard.Buf // likewise, retained
 }
 
 func (in *initiator) build() error {

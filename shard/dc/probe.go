@@ -92,7 +92,11 @@ func (o *Order) probe(ctx context.Context, in *initiator, batch []staged.Request
 	if longest.Op == verbs.OpRead || !o.f.probed.due(o.spec.Peer, n) {
 		return nil
 	}
-	sent := o.f.staging.slot(longest.Slot)[longest.Start+longest.Length-n:][:n]
+	sent, _, err := o.local(longest)
+	if err != nil {
+		return err
+	}
+	sent = sent[len(sent)-n:]
 	at := o.f.staging.probeOffset(in.index)
 	sge, err := o.on.mr.SGE(at, n)
 	if err != nil {

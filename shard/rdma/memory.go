@@ -1,8 +1,6 @@
 package rdma
 
 import (
-	"reflect"
-
 	"objstore/internal/oerr"
 	"objstore/internal/verbs"
 )
@@ -10,22 +8,16 @@ import (
 // span finds slices of the transfer memory. It compares addresses only: the memory lies outside the Go heap and never
 // moves.
 type memory struct {
-	base uintptr
-	size int
-	mem  *verbs.Memory
+	mem *verbs.Memory
 }
 
 func newMemory(mem *verbs.Memory) memory {
-	return memory{reflect.ValueOf(mem.Bytes()).Pointer(), mem.Len(), mem}
+	return memory{mem}
 }
 
 // offset returns where b lies; false when not all of it is in the memory.
 func (m *memory) offset(b []byte) (int, bool) {
-	p := reflect.ValueOf(b).Pointer()
-	if len(b) == 0 || p < m.base || p-m.base > uintptr(m.size) || int(p-m.base)+len(b) > m.size {
-		return 0, false
-	}
-	return int(p - m.base), true
+	return verbs.OffsetIn(m.mem.Bytes(), b)
 }
 
 // registration is the memory as one device knows it: one region for each slab.

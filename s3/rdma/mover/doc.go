@@ -8,5 +8,6 @@
 //	server.go    Server: accepting a request
 //	connect.go   connections: making them, and tokens that name them
 //	transfer.go  one transfer, and what its failure means
+//	dma.go       the same without staging
 //	direct.go    a GET whose body the nodes that hold it place themselves (shard/dc/direct)
 package mover

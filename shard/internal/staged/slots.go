@@ -13,6 +13,11 @@ const idleCheck = 100 * time.Millisecond
 
 // borrow waits for a slot. It waits only while the slot could be used, so a paused GET takes none.
 func (s *Stream) borrow(access clientwait.Access) (slot int, err error) {
+	if !s.started {
+		s.started = true
+		s.worker.Go(s.work)
+		s.worker.Go(s.watchIdle)
+	}
 	err = s.withPermit(access, func(p clientwait.Permit) error {
 		ctx, cancel := context.WithDeadline(s.ctx, p.PostBy)
 		defer cancel()

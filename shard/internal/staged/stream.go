@@ -11,6 +11,7 @@
 //	slots.go   borrowing and reclaiming slots
 //	read.go    PUT
 //	write.go   GET
+//	dma.go     transfers to and from the caller's registered buffers, without slots
 package staged
 
 import (
@@ -22,6 +23,7 @@ import (
 
 	"objstore/internal/clientwait"
 	"objstore/internal/verbs"
+	"objstore/shard"
 )
 
 // Depth is the most work requests, and so slots, that one stream has at a time.
@@ -44,6 +46,9 @@ type Request struct {
 	Start  int    // of the bytes in the slot
 	Length int    // bytes
 	Offset uint64 // in the client's window
+
+	Buf  *shard.Buf // if not nil, the request has no slot
+	Data []byte     // its Length bytes, inside Buf
 }
 
 // Within reports whether the request stays inside a window of size bytes.
@@ -52,7 +57,8 @@ func (r Request) Within(size uint64) bool {
 }
 
 // Link posts a batch before postBy and waits for its completions. When ctx ends, it stops what it posted. After it
-// returns, the adapter no longer touches either memory, unless the error wraps ErrStuck: the link then owns the slots.
+// returns, the adapter no longer touches either memory, unless the error wraps ErrStuck: the link then owns the slots
+// and has retained the buffers.
 // ErrBusy and clientwait.ErrLate mean that nothing was posted and the batch may be tried again.
 type Link func(ctx context.Context, postBy time.Time, batch []Request) error
 
@@ -102,6 +108,7 @@ type Stream struct {
 	filling *Request // the WRITE being filled, or nil
 	offset  uint64   // in the window, of the owner's next byte
 	last    []byte   // the last byte written, if any
+	started bool     // the goroutines run; a stream that borrows no slot needs none
 	active  bool     // the owner has called since reclaim last looked
 	closed  bool
 	result  error
@@ -111,8 +118,6 @@ type Stream struct {
 func New(ctx context.Context, cfg Config) *Stream {
 	s := &Stream{cfg: cfg, queue: make(chan *piece, Depth), closing: make(chan struct{})}
 	s.ctx, s.cancel = context.WithCancel(ctx)
-	s.worker.Go(s.work)
-	s.worker.Go(s.watchIdle)
 	return s
 }
 

@@ -1,0 +1,81 @@
+package dc
+
+import (
+	"errors"
+	"slices"
+
+	"objstore/internal/verbs"
+	"objstore/shard"
+	"objstore/shard/internal/staged"
+)
+
+var errOutsideBuffer = errors.New("a piece lies outside its buffer or the registered memory")
+
+var _ shard.DMA = (*Order)(nil)
+
+// registerBuffers registers Config.Buffers for local access only. After a failure the device stages every transfer.
+func (d *device) registerBuffers() {
+	f := d.rail.fabric
+	if f.cfg.Buffers == nil {
+		return
+	}
+	var err error
+	if d.buffers, err = d.pd.Register(f.cfg.Buffers, 0, f.cfg.Buffers.Len(), verbs.AccessLocalWrite|verbs.AccessRelaxedOrdering); err != nil {
+		f.event(Event{Kind: EventBuffers, Rail: d.rail.name(), Err: err})
+	}
+}
+
+// Reaches implements shard.DMA.
+func (o *Order) Reaches(buf *shard.Buf) bool {
+	if o.on.buffers == nil {
+		return false
+	}
+	_, ok := verbs.OffsetIn(o.on.buffers.Bytes(), buf.B)
+	return ok
+}
+
+// ReadInto implements shard.DMA.
+func (o *Order) ReadInto(buf *shard.Buf, pieces [][]byte) error {
+	return o.stream.ReadInto(buf, pieces)
+}
+
+// WriteFrom implements shard.DMA.
+func (o *Order) WriteFrom(buf *shard.Buf, pieces [][]byte) error {
+	return o.stream.WriteFrom(buf, pieces)
+}
+
+// local returns this node's memory for a request.
+func (o *Order) local(r staged.Request) ([]byte, verbs.SGE, error) {
+	if r.Buf == nil {
+		sge, err := o.on.mr.SGE(r.Slot*slotSize+r.Start, r.Length)
+		return o.f.staging.slot(r.Slot)[r.Start:][:r.Length], sge, err
+	}
+	// Only Buf is retained if the initiator gets stuck, so the bytes must be inside it.
+	if _, inside := verbs.OffsetIn(r.Buf.B, r.Data); !inside || !o.Reaches(r.Buf) {
+		return nil, verbs.SGE{}, errOutsideBuffer
+	}
+	at, _ := verbs.OffsetIn(o.on.buffers.Bytes(), r.Data)
+	sge, err := o.on.buffers.SGE(at, r.Length)
+	return r.Data, sge, err
+}
+
+// keep holds the memory of a batch for as long as a stuck initiator may access it.
+func (in *initiator) keep(batch []staged.Request) {
+	for _, r := range batch {
+		if r.Buf != nil {
+			r.Buf.Retain()
+			in.keptBuffers = append(in.keptBuffers, r.Buf)
+		} else if !slices.Contains(in.kept, r.Slot) {
+			in.kept = append(in.kept, r.Slot)
+		}
+	}
+}
+
+// releaseKept returns that memory after the initiator has been destroyed.
+func (in *initiator) releaseKept() {
+	in.on.rail.fabric.staging.put(in.kept)
+	for _, buf := range in.keptBuffers {
+		buf.Release()
+	}
+	in.kept, in.keptBuffers = nil, nil
+}

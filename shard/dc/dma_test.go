@@ -1,0 +1,108 @@
+package dc
+
+import (
+	"bytes"
+	"errors"
+	"io"
+	"slices"
+	"testing"
+
+	"objstore/internal/verbs"
+	"objstore/shard"
+)
+
+// openWithBuffers returns a fabric, and a pool in memory that the fabric has registered.
+func openWithBuffers(t *testing.T) (*Fabric, *shard.Pool) {
+	t.Helper()
+	mem := must(verbs.NewMemory(verbs.MemoryConfig{Size: 16 << 20, NUMANode: -1}))(t)
+	t.Cleanup(func() {
+		if err := mem.Close(); err != nil {
+			t.Error(err)
+		}
+	})
+	return openFabric(t, Config{Buffers: mem}), shard.NewPoolIn(mem.Bytes(), int64(mem.Len()))
+}
+
+func TestRegisteredBuffersAreTransferredWithoutStaging(t *testing.T) {
+	const head, n = 10, 6<<20 + 5
+	m := clientMemory(t, "mlx5_1", 8<<20, everything)
+	f, pool := openWithBuffers(t)
+	buf := must(pool.Get(t.Context(), n))(t)
+	defer buf.Release()
+	body := pattern(head+n, 1)
+	for _, size := range []int{70_001, n} { // several batches by count, then by bytes
+		pieces := slices.Collect(slices.Chunk(buf.B, size))
+		copy(buf.B, body[head:])
+		clear(m.mem.Bytes())
+		o := must(f.leased(t.Context(), m.spec(0, len(body))))(t)
+		must(o.Write(body[:head]))(t)
+		if err := errors.Join(o.WriteFrom(buf, pieces), o.Close()); err != nil || !bytes.Equal(m.mem.Bytes()[:len(body)], body) {
+			t.Fatalf("writing pieces of %d bytes: %v, or wrong bytes", size, err)
+		}
+		clear(buf.B)
+		o = must(f.leased(t.Context(), m.spec(0, len(body))))(t)
+		must(o.Read(make([]byte, head)))(t)
+		err := o.ReadInto(buf, pieces)
+		if _, end := o.Read(make([]byte, 1)); err != nil || !errors.Is(end, io.EOF) || !bytes.Equal(buf.B, body[head:]) {
+			t.Fatalf("reading pieces of %d bytes: %v, then %v, or wrong bytes", size, err, end)
+		}
+	}
+	if s := f.Stats(); s.UnstagedBytes != 4*n || s.ProbeRight != 2 || s.StagedFree != s.StagingBytes {
+		t.Errorf("%+v, expected %d unstaged bytes, two read-backs and all staging memory free", s, 4*n)
+	}
+}
+
+func TestAnUnstagedTransferStaysInsideItsWindowAndItsBuffer(t *testing.T) {
+	m := clientMemory(t, "mlx5_1", 1<<20, everything)
+	f, pool := openWithBuffers(t)
+	unregistered := shard.NewPool(1 << 20)
+	defer unregistered.Close()
+	buf, other, outside := must(pool.Get(t.Context(), 5000))(t), must(pool.Get(t.Context(), 100))(t), must(unregistered.Get(t.Context(), 100))(t)
+	defer outside.Release()
+	for name, c := range map[string]struct {
+		buf   *shard.Buf
+		piece []byte
+		want  error
+	}{
+		"past the window":     {buf, buf.B, ErrWindow},
+		"another buffer":      {buf, other.B, errOutsideBuffer},
+		"unregistered memory": {outside, outside.B, errOutsideBuffer},
+	} {
+		o := must(f.leased(t.Context(), m.spec(0, 4999)))(t)
+		if err := o.WriteFrom(c.buf, [][]byte{c.piece}); !errors.Is(err, c.want) {
+			t.Errorf("%s: %v, expected %v", name, err, c.want)
+		}
+		if o.Close() == nil || f.Stats().Requests != 0 {
+			t.Errorf("%s: the transfer went on", name)
+		}
+	}
+}
+
+func TestAnErrorInAnUnsignaledRequestFailsTheTransfer(t *testing.T) {
+	m := clientMemory(t, "mlx5_1", 1<<20, everything)
+	f, pool := openWithBuffers(t)
+	buf := must(pool.Get(t.Context(), 5000))(t)
+	faults(t, "error read 12 1")
+	o := must(f.leased(t.Context(), m.spec(0, 5000)))(t)
+	if err := o.ReadInto(buf, [][]byte{buf.B[:100], buf.B[100:]}); !errors.Is(err, verbs.StatusRetryExceeded) || o.Close() == nil {
+		t.Errorf("%v, expected the first request's error", err)
+	}
+	await(t, "mending", f.pooled)
+}
+
+func TestAStuckInitiatorKeepsItsBufferUntilItIsDestroyed(t *testing.T) {
+	m := clientMemory(t, "mlx5_1", 1<<20, everything)
+	f, pool := openWithBuffers(t)
+	buf := must(pool.Get(t.Context(), 5000))(t)
+	faults(t, "drop read 0 1", "held any 0 -1", "fatal any 0 1")
+	o := must(f.leased(t.Context(), m.spec(0, 5000)))(t)
+	if err := errors.Join(o.ReadInto(buf, [][]byte{buf.B}), o.Close()); !errors.Is(err, ErrStopped) {
+		t.Errorf("%v, expected that the device's failure stopped it", err)
+	}
+	buf.Release()
+	if pool.InUse() == 0 {
+		t.Error("the buffer is free while the adapter may write to it")
+	}
+	faults(t)
+	await(t, "the buffer's release", func() bool { return pool.InUse() == 0 })
+}
