@@ -35,6 +35,7 @@ type intake struct {
 	// admitTimeout bounds the wait for memory.
 	admitTimeout time.Duration
 	pulled       bool // Body.Pulled
+	dma          bool // the last slab was within reach of the body's adapter, so nothing is prefetched
 
 	// While a Read of r runs, look has lease, began, proven, slow and slowed, under mu; the put's goroutine has them otherwise.
 	mu struct {
@@ -70,7 +71,7 @@ func (in *intake) done() {
 
 // prefetch reads the body's next bytes as far as the head goes, or to its end. An error is kept for Read.
 func (in *intake) prefetch() {
-	if len(in.rest) > 0 || in.err != nil || in.left == 0 {
+	if len(in.rest) > 0 || in.err != nil || in.left == 0 || in.dma {
 		return
 	}
 	in.rest = in.head[:in.fill(in.head[:min(int64(len(in.head)), in.left)])]

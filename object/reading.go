@@ -163,7 +163,7 @@ func (r *reading) write(f *fetch) error {
 	}
 	r.mu.Unlock()
 
-	err := f.writeTo(r)
+	err := r.send(f)
 	r.taken += f.win.n
 
 	r.mu.Lock()

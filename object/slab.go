@@ -87,8 +87,8 @@ func (s *slab) pieces() iter.Seq[[]byte] {
 	}
 }
 
-// fill reads the slab's body bytes from r and zero-fills the last stripe.
-func (s *slab) fill(r io.Reader) error {
+// read copies the slab's body bytes from r.
+func (s *slab) read(r io.Reader) error {
 	got := s.bodyOff
 	for p := range s.pieces() {
 		n, err := io.ReadFull(r, p)
@@ -99,6 +99,18 @@ func (s *slab) fill(r io.Reader) error {
 		if err != nil {
 			return err
 		}
+	}
+	return nil
+}
+
+// fill reads the slab's body bytes and zero-fills the last stripe.
+func (s *slab) fill(in *intake) error {
+	done, err := in.readByDMA(s)
+	if !done {
+		err = s.read(in)
+	}
+	if err != nil {
+		return err
 	}
 	last := s.g.Stripes() - 1
 	at := int((last - s.first) * int64(s.g.CellSize))
