@@ -54,6 +54,7 @@ type S3RDMAStats struct {
 	Requests, ReadBytes, WrittenBytes    int64
 	Mended, Stuck, Handles, Unreachable  int64
 	ProbeRight, ProbeWrong, ProbeRefused int64
+	UnstagedBytes                        int64
 
 	Connections                                          int64 // now
 	ConnectionsMade, ConnectionsFailed, ConnectionsEnded int64
@@ -77,6 +78,7 @@ func (e emitter) s3RDMA(s *S3RDMAStats) {
 	e.gauge("s3_rdma_staging_free_bytes", "Staging memory that is not in use.", float64(s.StagingFree))
 	e.counter("s3_rdma_bytes_total", "Body bytes moved over RDMA, completed.", float64(s.ReadBytes), "direction", "put")
 	e.counter("s3_rdma_bytes_total", "Body bytes moved over RDMA, completed.", float64(s.WrittenBytes), "direction", "get")
+	e.counter("s3_rdma_unstaged_bytes_total", "Body bytes moved over RDMA without a copy through staging memory.", float64(s.UnstagedBytes))
 	e.counter("s3_rdma_transfers_total", "Transfers that got an initiator or a connection, and staging memory.", float64(s.Transfers))
 	e.counter("s3_rdma_busy_total", "Transfers refused because no initiator or staging memory was free, or the connection was in use.", float64(s.Busy))
 	e.counter("s3_rdma_work_requests_total", "Work requests posted.", float64(s.Requests))

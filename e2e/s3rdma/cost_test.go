@@ -236,8 +236,9 @@ func (c costCell) measure(volume int64, profile bool) costSample {
 	return costSample{(serverAfter - server) / gib, (deviceAfter - device) / gib, p.idle * took.Seconds() / gib}
 }
 
-// carriedBytes counts the bytes that crossed between nodes, or went from their holders to the client.
-type carriedBytes struct{ tcp, rdma, direct float64 }
+// carriedBytes counts the bytes that crossed between nodes, or went from their holders to the client. unstaged counts the
+// body bytes that gateways did not copy.
+type carriedBytes struct{ tcp, rdma, direct, unstaged float64 }
 
 func (p *costPath) carried() (b carriedBytes) {
 	for i := range p.nodes {
@@ -246,6 +247,7 @@ func (p *costPath) carried() (b carriedBytes) {
 			b.rdma += p.metric(i, `objstore_shard_bytes_total{op="`+op+`",transport="rdma"}`)
 		}
 		b.direct += p.metric(i, `objstore_s3_rdma_direct_bytes_total{path="direct"}`)
+		b.unstaged += p.metric(i, unstagedBytes)
 	}
 	return b
 }
@@ -253,7 +255,7 @@ func (p *costPath) carried() (b carriedBytes) {
 // checkTransport fails unless the nodes' metrics show that the path's transport carried the slice.
 func (c costCell) checkTransport(before, after carriedBytes, bodies float64) {
 	const rdmaFrom = 2 << 20 // object bytes: the default OBJ_RDMA_MIN_SIZE for each of two data shards
-	got := carriedBytes{after.tcp - before.tcp, after.rdma - before.rdma, after.direct - before.direct}
+	got := carriedBytes{after.tcp - before.tcp, after.rdma - before.rdma, after.direct - before.direct, after.unstaged - before.unstaged}
 	expected := got.tcp
 	if c.path.edge == "direct" {
 		expected = got.direct
@@ -262,6 +264,9 @@ func (c costCell) checkTransport(before, after carriedBytes, bodies float64) {
 	}
 	if expected < bodies/4 || expected < 0.99*(got.tcp+got.rdma+got.direct) {
 		c.path.t.Errorf("%s of %d bytes over %s: %.0f bytes of bodies were carried as %+v", c.op, c.size, c.path, bodies, got)
+	}
+	if c.path.edge == "rdma" && c.path.shards == "rdma" && got.unstaged < 0.9*bodies {
+		c.path.t.Logf("%s of %d bytes over %s: only %.0f of %.0f bytes avoided staging; is memlock limited?", c.op, c.size, c.path, got.unstaged, bodies)
 	}
 }
 

@@ -26,16 +26,21 @@ func Read(drives int) (config.Machine, error) {
 	m := config.Machine{
 		MemoryBytes:    min(int64(info.Totalram)*int64(info.Unit), cgroupMemory(root)),
 		AvailableBytes: availableMemory(root),
-		MemlockBytes:   config.Unlimited,
+		MemlockBytes:   MemlockBytes(),
 		Cores:          int(min(int64(runtime.GOMAXPROCS(0)), int64(runtime.NumCPU()), cgroupCores(root))),
 		Drives:         drives,
 		Links:          links(os.DirFS(verbs.SysfsRoot())),
 	}
-	// ReadMemlock fails without /proc. A node that needs the limit reports that when it pins memory.
-	if lock, err := verbs.ReadMemlock(); err == nil && lock.Limit >= 0 && (!lock.Exempt || inUserNamespace(root)) {
-		m.MemlockBytes = lock.Limit
-	}
 	return m, nil
+}
+
+// MemlockBytes returns how much memory the process may pin, or config.Unlimited.
+func MemlockBytes() int64 {
+	// ReadMemlock fails without /proc. A node that needs the limit reports that when it pins memory.
+	if lock, err := verbs.ReadMemlock(); err == nil && lock.Limit >= 0 && (!lock.Exempt || inUserNamespace(os.DirFS("/"))) {
+		return lock.Limit
+	}
+	return config.Unlimited
 }
 
 // availableMemory returns MemAvailable in bytes and at least 1, or 0 if the kernel does not report it.

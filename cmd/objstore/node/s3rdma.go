@@ -15,6 +15,7 @@ import (
 	"objstore/admin"
 	"objstore/internal/config"
 	"objstore/internal/ident"
+	"objstore/internal/machine"
 	"objstore/internal/oerr"
 	"objstore/internal/verbs"
 	"objstore/s3/rdma"
@@ -83,6 +84,10 @@ func (n *node) startClientRDMA(ctx context.Context) (rdma.Server, error) {
 		n.cfg.Log.Info("S3 over RDMA skips a port", "reason", why)
 	}
 	cfg.Classes = newClientClasses(ctx, s, n.cfg.Log)
+	// The derived sizes do not allow for pinning the pool again, so under a memlock limit transfers are staged.
+	if n.rdma != nil && machine.MemlockBytes() == config.Unlimited {
+		cfg.Buffers = n.rdma.mem
+	}
 	connections, err := n.openClientRDMA(ctx, c, cfg, found.Active)
 	if err != nil {
 		return nil, err
@@ -226,6 +231,8 @@ func (n *node) fabricEvent(e dc.Event) {
 		n.logPortChange("RDMA port changed", "dc", e.Rail, e.Err)
 	case dc.EventMend:
 		n.cfg.Log.Warn("DC initiator could not be restarted; retrying", "port", e.Rail, "err", e.Err)
+	case dc.EventBuffers:
+		n.cfg.Log.Warn("shard buffers could not be registered; S3 over RDMA copies through staging memory", "port", e.Rail, "err", e.Err)
 	case dc.EventStuck:
 		n.cfg.Log.Error("DC initiator could not be destroyed; its memory is quarantined until it is destroyed with its device", "port", e.Rail, "err", e.Err)
 	}

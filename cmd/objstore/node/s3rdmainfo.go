@@ -79,7 +79,7 @@ func (n *node) s3RDMAStats() *admin.S3RDMAStats {
 		s := c.fabric.Stats()
 		*out = admin.S3RDMAStats{Ports: out.Ports, Direct: out.Direct, StagingBytes: s.StagingBytes, StagingFree: s.StagedFree, Transfers: s.Leases, Busy: s.Busy,
 			Requests: s.Requests, ReadBytes: s.ReadBytes, WrittenBytes: s.WrittenBytes, Mended: s.Mended, Stuck: s.Stuck, Handles: s.Handles,
-			Unreachable: s.Unreachable, ProbeRight: s.ProbeRight, ProbeWrong: s.ProbeWrong, ProbeRefused: s.ProbeRefused}
+			Unreachable: s.Unreachable, ProbeRight: s.ProbeRight, ProbeWrong: s.ProbeWrong, ProbeRefused: s.ProbeRefused, UnstagedBytes: s.UnstagedBytes}
 	}
 	if c.conns != nil {
 		s := c.conns.Stats()

@@ -1,0 +1,38 @@
+package s3rdma
+
+import (
+	"bytes"
+	"testing"
+
+	"objstore/internal/config"
+	"objstore/internal/machine"
+)
+
+const unstagedBytes = "objstore_s3_rdma_unstaged_bytes_total"
+
+func TestWithRDMABetweenNodesBodiesAreNotStaged(t *testing.T) {
+	c := startRails(t, "mlx5_0@10.77.0.N", 1, "OBJ_S3_RDMA=on")
+	r := seed(t)
+	total := 0
+	for _, n := range []int{100_001, 5<<20 + 1, 19<<20 + 11} {
+		body := random(r, n)
+		writer, reader := c.client(0, nil), c.client(1, nil)
+		src, dst := c.buffer(writer, n), c.buffer(reader, n)
+		copy(src.Bytes(), body)
+		if res, err := writer.Put(t.Context(), "bucket", "key", src, n); err != nil || !res.RDMA {
+			t.Fatalf("PUT of %d bytes: %+v, %v", n, res, err)
+		}
+		if res, err := reader.Get(t.Context(), "bucket", "key", dst, 7, int64(n-7)); err != nil || !res.RDMA || !bytes.Equal(dst.Bytes()[:n-7], body[7:]) {
+			t.Fatalf("GET of %d bytes: %+v, %v, or wrong bytes", n, res, err)
+		}
+		total += n
+	}
+	// A window that is rebuilt after a slow read may be staged, so only the PUTs are counted exactly.
+	put, get := c.metric(0, unstagedBytes), c.metric(1, unstagedBytes)
+	if machine.MemlockBytes() != config.Unlimited {
+		total = 0
+	}
+	if put != float64(total) || (get > 0) != (total > 0) {
+		t.Errorf("%v bytes of PUTs and %v of GETs were not staged, expected %d of each", put, get, total)
+	}
+}
