@@ -26,6 +26,7 @@ type attempt struct {
 	targets []target
 	lease   *lease // one reference for the attempt, for each running shard goroutine, and for each buffer of it that is out
 	slots   int    // slabs that may exist at one time, at most: all but one are taken as memory is free
+	width   int64  // of each slab, in ordinary slabs
 	in      *intake
 
 	ctx     context.Context // of the shard goroutines; nil before they start
@@ -59,7 +60,7 @@ type outcome struct {
 func (a *attempt) fillSingle(ctx context.Context, body *Body) (*slab, error) {
 	wait, cancel := context.WithTimeout(ctx, a.e.cfg.AdmitTimeout)
 	defer cancel()
-	s, err := newSlab(wait, a.e.d.Pool, a.g, 0)
+	s, err := newSlab(wait, a.e.d.Pool, a.g, 0, 1)
 	if err != nil {
 		return nil, err
 	}

@@ -20,6 +20,7 @@
 //	trial.go      large bodies that wait for memory show first that they come
 //	settle.go     after the commit: late shards, abandoned blobs
 //	slab.go       slabs and digests
+//	dma.go        bodies that an adapter moves to and from slabs; wide.go: their larger slabs
 //	get.go        Open, ranges
 //	reading.go    one body on its way to its client: windows, read-ahead, slow clients
 //	fetch.go      one window of a blob: what is read when

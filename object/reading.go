@@ -75,6 +75,9 @@ func halvings(g erasure.Geometry) (n int) {
 // halvings leave.
 func windowAt(g erasure.Geometry, off, end int64, level int) window {
 	size, stripe := slabBody(g), g.StripeSize()
+	if level == wideLevel {
+		size *= wideFactor
+	}
 	for range level {
 		size = halve(g, size)
 	}
@@ -132,7 +135,7 @@ func (r *reading) next(ctx context.Context, src *source, off, end int64) (*fetch
 func (r *reading) admit(ctx context.Context, src *source, off, end int64) (*fetch, *lease, error) {
 	gate, slow, least := r.e.admit.read, r.isSlow(), halvings(src.g)
 	sparing := gate.scarce()
-	for level := r.level; level < least && !slow; level++ {
+	for level := r.firstLevel(src.g); level < least && !slow; level++ {
 		f := r.e.newFetch(src, windowAt(src.g, off, end, level))
 		if all := f.win.n == end-off && f.weight() <= smallSlab; sparing && !all && f.win.n > r.taken/earned {
 			continue
@@ -244,7 +247,7 @@ func (r *reading) readAhead(ctx context.Context, src *source, off, end int64) {
 	if r.isSlow() || r.e.admit.read.scarce() {
 		return
 	}
-	f := r.e.newFetch(src, windowAt(src.g, off, end, r.level))
+	f := r.e.newFetch(src, windowAt(src.g, off, end, r.firstLevel(src.g)))
 	l := r.e.admit.read.bulk.try(f.weight())
 	if l == nil {
 		return

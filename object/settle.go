@@ -30,7 +30,7 @@ func (a *attempt) leave(announce bool) {
 		a.cancel()
 		return
 	}
-	size := int64(a.slots) * poolClass(slabSize(a.g))
+	size := int64(a.slots) * a.slabWeight()
 	if !a.e.late.take(a.open, size) {
 		a.cancel()
 		return

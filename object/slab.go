@@ -44,13 +44,14 @@ func slabSize(g erasure.Geometry) int {
 	return g.N() * int(min(slabStripes(g)*int64(g.CellSize), g.ShardLen()))
 }
 
-// newSlab gets the buffer for slab number num. It has one reference.
-func newSlab(ctx context.Context, pool *shard.Pool, g erasure.Geometry, num int64) (*slab, error) {
-	s := &slab{g: g, first: num * slabStripes(g)}
+// newSlab gets the buffer for slab number num, where each slab is as large as width ordinary ones. It has one reference.
+func newSlab(ctx context.Context, pool *shard.Pool, g erasure.Geometry, num, width int64) (*slab, error) {
+	stripes := width * slabStripes(g)
+	s := &slab{g: g, first: num * stripes}
 	shardOff := s.first * int64(g.CellSize)
-	s.per = int(min(slabStripes(g)*int64(g.CellSize), g.ShardLen()-shardOff))
+	s.per = int(min(stripes*int64(g.CellSize), g.ShardLen()-shardOff))
 	s.bodyOff = s.first * g.StripeSize()
-	s.body = min(slabStripes(g)*g.StripeSize(), g.BodyLen-s.bodyOff)
+	s.body = min(stripes*g.StripeSize(), g.BodyLen-s.bodyOff)
 	var err error
 	if s.buf, err = pool.Get(ctx, s.per*g.N()); err != nil {
 		return nil, err

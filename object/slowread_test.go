@@ -203,7 +203,7 @@ func TestWindowsOfEverySizeCoverABody(t *testing.T) {
 				t.Fatal(err)
 			}
 			src, last := &source{g: g}, int64(0)
-			for level := 0; level <= halvings(g)+1; level++ {
+			for level := wideLevel; level <= halvings(g)+1; level++ {
 				var count, most int64
 				for off := size / 3; off < size; {
 					w := windowAt(g, off, size, level)

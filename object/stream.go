@@ -71,7 +71,7 @@ func (a *attempt) endStreams() {
 
 // pump reads, encodes and hands out all slabs.
 func (a *attempt) pump(ctx context.Context, d *digester) error {
-	count := slabCount(a.g)
+	count := (slabCount(a.g) + a.width - 1) / a.width
 	for num := range count {
 		extra, err := a.slot(ctx, num)
 		if err != nil {
@@ -100,7 +100,7 @@ func (a *attempt) pump(ctx context.Context, d *digester) error {
 func (a *attempt) nextSlab(ctx context.Context, num int64, extra *lease) (*slab, error) {
 	wait, cancel := context.WithTimeout(ctx, a.e.cfg.WriteIdle)
 	defer cancel()
-	s, err := newSlab(wait, a.e.d.Pool, a.g, num)
+	s, err := newSlab(wait, a.e.d.Pool, a.g, num, a.width)
 	if err != nil {
 		a.out.Add(-1)
 		a.giveUp(extra)
@@ -185,7 +185,7 @@ func (a *attempt) room() (extra *lease, ok bool) {
 	case a.in.slow || int(a.out.Load()) >= a.slots:
 		return nil, false
 	default:
-		if extra = a.e.admit.put.bulk.try(poolClass(slabSize(a.g))); extra == nil {
+		if extra = a.e.admit.put.bulk.try(a.slabWeight()); extra == nil {
 			return nil, false
 		}
 	}

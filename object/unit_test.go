@@ -136,7 +136,7 @@ func TestSlabsCoverTheBodyAndTheShards(t *testing.T) {
 			}
 			var body, per int64
 			for num := range slabCount(g) {
-				s, err := newSlab(t.Context(), pool, g, num)
+				s, err := newSlab(t.Context(), pool, g, num, 1)
 				if err != nil {
 					t.Fatal(err)
 				}

@@ -129,7 +129,8 @@ func (e *Engine) newAttempt(ctx context.Context, spec blobSpec, length int64, in
 	if err != nil {
 		return nil, oerr.E("object.write", oerr.Internal, err)
 	}
-	weight := poolClass(slabSize(g))
+	width := e.slabWidth(g, in)
+	weight := poolClass(int(width) * slabSize(g))
 	if weight > e.admit.put.bulk.size {
 		return nil, oerr.Errorf("object.admit", oerr.Unavailable, "profile %s needs %d bytes of buffers for a put, this node has %d",
 			g.Profile, weight, e.admit.put.bulk.size)
@@ -147,7 +148,7 @@ func (e *Engine) newAttempt(ctx context.Context, spec blobSpec, length int64, in
 		lease.release()
 		return nil, err
 	}
-	in.lease = lease
+	in.lease, a.width = lease, width
 	return a, nil
 }
 
@@ -167,7 +168,7 @@ func (e *Engine) place(spec blobSpec, g erasure.Geometry, codec *erasure.Codec, 
 	if err != nil {
 		return nil, err
 	}
-	a := &attempt{e: e, spec: spec, g: g, codec: codec, targets: ts, lease: l, slots: slots}
+	a := &attempt{e: e, spec: spec, g: g, codec: codec, targets: ts, lease: l, slots: slots, width: 1}
 	a.blob = metadata.Blob{ID: id, PG: pg.ID, Epoch: v.Epoch, K: g.K, M: g.M, CellSize: uint32(g.CellSize), Size: g.BodyLen,
 		WriterNode: e.cfg.Node, WriterStart: e.cfg.StartID, WriterPut: e.put.Add(1)}
 	a.results = make(chan outcome, g.N())
