@@ -7,6 +7,7 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
+	"objstore/internal/crc32c"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 )
@@ -27,7 +28,7 @@ func Seed(blob ident.ID, index uint8, block uint64) uint32 {
 
 // BlockCRC returns the checksum of one block.
 func BlockCRC(blob ident.ID, index uint8, block uint64, data []byte) uint32 {
-	return crc32.Update(Seed(blob, index, block), castagnoli, data)
+	return crc32c.Update(Seed(blob, index, block), data)
 }
 
 // Blocks returns the number of blocks in length bytes.
