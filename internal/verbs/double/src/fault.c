@@ -65,7 +65,8 @@ struct request_faults faults_for_request(const struct port *port, const struct r
 	count_down(find("linger", port, request, &out.linger_ms));
 	count_down(find("error", port, request, &status));
 	out.status = MIN(status, IBV_WC_GENERAL_ERR);
-	out.drop = count_down(find("drop", port, request, NULL));
+	if (request->wqe.control.fm_ce_se & MLX5_WQE_CTRL_CQ_UPDATE) /* others have no completion to lose */
+		out.drop = count_down(find("drop", port, request, NULL));
 	out.lose = count_down(find("lose", port, request, NULL));
 	return out;
 }
