@@ -36,7 +36,7 @@ TEST_TIMEOUT ?= 40m
 # Packages whose concurrency is worth the race detector's slowness; metadata itself and internal/lint have none.
 RACE := ./admin/... ./client/... ./cluster/... ./cmd/... $(addprefix ./internal/,clientwait fabric/... loadgen verbs/... wire/...) ./metadata/host/... ./metadata/router ./object/... ./repair/... ./s3/... ./shard/...
 
-.PHONY: build dev test test-slow tools vet lint unit race e2e demo-rdma test-softroce test-s3rdma double check bench bench-peer bench-s3rdma bench-softroce clean
+.PHONY: build dev test test-slow tools vet lint unit race e2e demo-rdma test-softroce test-s3rdma double check bench bench-peer bench-scale bench-s3rdma bench-softroce clean
 
 build:
 	CGO_ENABLED=0 $(BUILD) -o bin/objstore ./cmd/objstore
@@ -103,7 +103,7 @@ bench: build
 
 bench-peer: build
 	$(GO) run ./scripts/bench -binary bin/objstore -preset large -peer '$(or $(PEER),$(error set PEER to the path of a MinIO server binary))' $(BENCH_ARGS)
-.PHONY: bench-scale
+
 bench-scale: build
 	$(GO) run ./scripts/bench-scale -binary bin/objstore $(BENCH_ARGS)
 	CGO_ENABLED=0 $(GO) test -run '^$$' -bench IndexScale -benchtime 5x ./shard/store
