@@ -92,8 +92,10 @@ func (f *fetch) fill(ctx context.Context, l *lease) error {
 	f.results = make(chan readResult, 2*f.src.g.N()) // a shard is asked at most twice
 	f.start()
 	err = f.run(ctx)
-	if err == nil && f.parity != nil && f.open > 0 {
-		err = f.takeRebuild() // finish cannot decode into a region that an open read may still write to
+	if err == nil && f.beingRead(f.main) {
+		if _, missing := f.missing(); missing {
+			err = f.takeRebuild() // finish cannot decode into a region that an open read may still write to
+		}
 	}
 	f.cancel() // ends reads that are not needed any more
 	if err == nil {

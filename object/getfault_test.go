@@ -248,6 +248,9 @@ func TestABadShardIsReportedOnce(t *testing.T) {
 			if err := o.WriteRange(t.Context(), &got, 0, oneSlab); err != nil || !bytes.Equal(got.Bytes(), body) {
 				t.Fatal("wrong bytes", err)
 			}
+			if err := o.WriteRange(t.Context(), &got, oneSlab-1, 1); err != nil { // needs shard 1 even where there is local parity
+				t.Fatal(err)
+			}
 		}
 		r := <-reports
 		if r.Blob != b.ID || r.Index != 1 || r.Key != "key" || r.Version != o.ID {
@@ -279,6 +282,9 @@ func TestAFormattedDriveIsMissingItsShards(t *testing.T) {
 		}
 		h.source.SetNext(v) // this node has not heard of it yet
 		h.expect("key", body)
+		if _, err := h.read("key", 0, 1); err != nil { // needs shard 0 even where there is local parity
+			t.Fatal(err)
+		}
 		h.eventually("the lost shard has a repair row", func() bool { return h.pending() == 1 })
 	})
 }

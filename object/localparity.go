@@ -45,8 +45,10 @@ func (f *fetch) localParity(now time.Time) int {
 // The choice is the same for all windows of a blob, so that drives read sequentially, and it differs between parity shards.
 func (f *fetch) remoteDataShard(parity int) int {
 	k := int(f.src.g.K)
+	id := f.src.blob.ID
+	first := int(id[len(id)-1]) + parity // the first bytes have chosen the placement group
 	for n := range k {
-		i := (int(f.src.blob.ID[0]) + parity + n) % k
+		i := (first + n) % k
 		if _, transport := f.e.d.Dialer.Endpoint(f.src.targets[i].node, uint64(f.src.g.ShardLen())); transport == "tcp" {
 			return i
 		}

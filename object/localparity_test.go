@@ -134,7 +134,7 @@ func TestDecodingAvoidsTheMemoryOfAHedgeThatDoesNotEnd(t *testing.T) {
 		body := randomBody(1, oneSlab)
 		key, b := putWithLocalParity(h, body)
 		local := slices.IndexFunc([]int{0, 1, 2, 3}, func(i int) bool { return h.mem(b, i) == h.nodes.Node(1) })
-		skipped := (int(b.ID[0]) + local) % 2
+		skipped := (int(b.ID[len(b.ID)-1]) + local) % 2
 		release := make(chan struct{})
 		defer close(release)
 		h.mem(b, local).SetFault(shardtest.Delay(40*time.Millisecond, shardtest.OpRead)) // late after 30 ms
@@ -146,5 +146,16 @@ func TestDecodingAvoidsTheMemoryOfAHedgeThatDoesNotEnd(t *testing.T) {
 		if n := h.events.count(EventHedged); n != 1 {
 			t.Errorf("%d hedged reads, want 1", n)
 		}
+	})
+}
+
+func TestAHedgeForLocalParityNeedsNoRebuildMemory(t *testing.T) {
+	inBubble(t, "2+2", func(t *testing.T) {
+		h := newHarness(t, erasure.Profile{K: 2, M: 2}, 0, impatient)
+		body := randomBody(1, oneSlab)
+		key, _ := putWithLocalParity(h, body)
+		defer h.e.admit.rebuild.try(h.e.admit.rebuild.size).release()
+		h.nodes.Node(1).SetFault(shardtest.Hang(shardtest.OpRead))
+		h.expect(key, body)
 	})
 }
