@@ -346,6 +346,7 @@ func (e *endpoint) postLocked(tr *transfer, qp int, reads []read) (int, error) {
 		e.mu.wrs[i] = verbs.SendWR{ID: uint64(e.mu.slots[ids[i]].seq)<<32 | uint64(ids[i]), Op: verbs.OpRead, Local: e.mu.sges[i : i+1], Remote: rd.remote,
 			Unsignaled: i < len(reads)-1}
 	}
+	// If only some are posted, none of them is signaled. The caller retires the endpoint, which frees them after drainLimit.
 	n, err := e.qps[qp].Post(e.mu.wrs[:len(reads)]...)
 	for i, id := range ids[:n] {
 		s := &e.mu.slots[id]
