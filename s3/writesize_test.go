@@ -2,10 +2,13 @@ package s3
 
 import (
 	"context"
+	"errors"
 	"net"
 	"net/http"
 	"net/http/httptest"
 	"testing"
+
+	"golang.org/x/sys/unix"
 )
 
 func TestWritesGrowOnlyWithTheSendBuffer(t *testing.T) {
@@ -18,9 +21,18 @@ func TestWritesGrowOnlyWithTheSendBuffer(t *testing.T) {
 	defer func() { _ = conn.Close() }()
 	r := httptest.NewRequestWithContext(context.WithValue(t.Context(), connKey{}, conn), http.MethodGet, "/", nil)
 
-	// Linux gives a new loopback connection a large buffer, because its segments are large.
-	if got := writeSize(r); got <= writePiece {
-		t.Errorf("with a large send buffer: %d bytes, want more than %d", got, writePiece)
+	// Linux gives a new loopback connection a buffer of megabytes, unless net.ipv4.tcp_wmem forbids it.
+	socket, err := conn.SyscallConn()
+	if err != nil {
+		t.Fatal(err)
+	}
+	var buffer int
+	controlErr := socket.Control(func(fd uintptr) { buffer, err = unix.GetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_SNDBUF) })
+	if err := errors.Join(err, controlErr); err != nil {
+		t.Fatal(err)
+	}
+	if got := writeSize(r); buffer > 1<<20 && (got <= writePiece || got > buffer/3) {
+		t.Errorf("with a send buffer of %d bytes: %d bytes, want more than %d and at most a third", buffer, got, writePiece)
 	}
 	if got := writeSize(r.WithContext(t.Context())); got != writePiece {
 		t.Errorf("without a socket: %d bytes, want %d", got, writePiece)

@@ -1,4 +1,4 @@
-package splice
+package splice_test
 
 import (
 	"bytes"
@@ -11,6 +11,9 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"objstore/internal/splice"
+	"objstore/internal/splice/splicetest"
 )
 
 func must(t *testing.T, err error) {
@@ -23,6 +26,7 @@ func must(t *testing.T, err error) {
 // randomFile returns the descriptor and the contents of a new file.
 func randomFile(t *testing.T, size int) (int, []byte) {
 	t.Helper()
+	splicetest.NeedPipes(t, 1)
 	data := make([]byte, size)
 	_, _ = rand.NewChaCha8([32]byte{}).Read(data) // never fails
 	path := filepath.Join(t.TempDir(), "file")
@@ -49,10 +53,10 @@ func connect(t *testing.T) (sender, receiver *net.TCPConn) {
 }
 
 func TestHeaderAndRangeArriveThroughAFullSocket(t *testing.T) {
-	fd, data := randomFile(t, 2*MaxSize)
-	for _, r := range []struct{ header, off, n int }{{0, 0, 1}, {88, os.Getpagesize(), MaxSize}, {MaxSize, 12345, 54321}} {
+	fd, data := randomFile(t, 2*splice.MaxSize)
+	for _, r := range []struct{ header, off, n int }{{0, 0, 1}, {88, os.Getpagesize(), splice.MaxSize}, {splice.MaxSize, 12345, 54321}} {
 		sender, receiver := connect(t)
-		p, err := Read(fd, int64(r.off), r.n)
+		p, err := splice.Read(fd, int64(r.off), r.n)
 		must(t, err)
 		sent := make(chan error, 1)
 		go func() { sent <- errors.Join(p.Send(sender, data[:r.header]), sender.Close()) }()
@@ -66,7 +70,7 @@ func TestHeaderAndRangeArriveThroughAFullSocket(t *testing.T) {
 }
 
 func TestReadErrorsAreToldApartAndLeakNothing(t *testing.T) {
-	fd, _ := randomFile(t, 2*MaxSize)
+	fd, _ := randomFile(t, 2*splice.MaxSize)
 	openFiles := func() int {
 		entries, err := os.ReadDir("/proc/self/fd")
 		must(t, err)
@@ -77,12 +81,12 @@ func TestReadErrorsAreToldApartAndLeakNothing(t *testing.T) {
 		fd, off, n int
 		want       error
 	}{
-		{fd, 1, MaxSize, ErrUnavailable},
-		{fd, 0, MaxSize + 1, ErrUnavailable},
-		{fd, 2*MaxSize - 10, 11, io.ErrUnexpectedEOF},
+		{fd, 1, splice.MaxSize, splice.ErrUnavailable},
+		{fd, 0, splice.MaxSize + 1, splice.ErrUnavailable},
+		{fd, 2*splice.MaxSize - 10, 11, io.ErrUnexpectedEOF},
 		{-1, 0, 1, syscall.EBADF},
 	} {
-		if _, err := Read(c.fd, int64(c.off), c.n); !errors.Is(err, c.want) {
+		if _, err := splice.Read(c.fd, int64(c.off), c.n); !errors.Is(err, c.want) {
 			t.Errorf("%d bytes at %d: got %v, want %v", c.n, c.off, err, c.want)
 		}
 	}
@@ -92,7 +96,7 @@ func TestReadErrorsAreToldApartAndLeakNothing(t *testing.T) {
 }
 
 func TestSendEndsWhenThePeerStallsOrCloses(t *testing.T) {
-	fd, _ := randomFile(t, MaxSize)
+	fd, _ := randomFile(t, splice.MaxSize)
 	for _, stalls := range []bool{true, false} {
 		sender, receiver := connect(t)
 		if stalls {
@@ -100,7 +104,7 @@ func TestSendEndsWhenThePeerStallsOrCloses(t *testing.T) {
 		} else {
 			must(t, receiver.Close())
 		}
-		p, err := Read(fd, 0, MaxSize)
+		p, err := splice.Read(fd, 0, splice.MaxSize)
 		must(t, err)
 		err = p.Send(sender, []byte("header"))
 		p.Close()

@@ -8,6 +8,7 @@ import (
 
 	"objstore/internal/oerr"
 	"objstore/internal/splice"
+	"objstore/internal/splice/splicetest"
 	"objstore/shard"
 )
 
@@ -21,6 +22,7 @@ func (f *faultFile) splice(off int64, n int) (*splice.Pipe, error) {
 // spliceRig returns a store with one shard in a file, and a request for its last two blocks.
 func spliceRig(t *testing.T, limits Limits) (*rig, *faultFS, shard.ReadRequest) {
 	t.Helper()
+	splicetest.NeedPipes(t, 1)
 	fs := newFaultFS()
 	r := newRig(t, 1, func(c *Config) { c.FS, c.Limits = fs, limits })
 	spec := specOf(1, shard.SegmentLimit)
@@ -31,7 +33,11 @@ func spliceRig(t *testing.T, limits Limits) (*rig, *faultFS, shard.ReadRequest) 
 
 func (r *rig) mustDecline(req shard.ReadRequest) {
 	r.t.Helper()
-	if cells, _, err := r.Splice(testCtx(r.t), req); cells != nil || err != nil {
+	cells, _, err := r.Splice(testCtx(r.t), req)
+	if cells != nil {
+		cells.Close()
+	}
+	if cells != nil || err != nil {
 		r.t.Fatalf("got %v and error %v, want the request declined", cells, err)
 	}
 }
@@ -46,14 +52,12 @@ func TestSpliceDeclinesRecordsAndFileSystemsWithoutIt(t *testing.T) {
 }
 
 func TestPipesAreBounded(t *testing.T) {
+	splicetest.NeedPipes(t, maxPipes+1)
 	r, _, req := spliceRig(t, Limits{})
 	for range maxPipes {
 		cells, _, err := r.Splice(testCtx(t), req)
-		if err != nil {
-			t.Fatal(err)
-		}
 		if cells == nil {
-			t.Skip("other processes of this user have used up fs.pipe-user-pages-soft")
+			t.Fatalf("no pipe within the limit; error %v", err)
 		}
 		t.Cleanup(cells.Close)
 	}

@@ -8,6 +8,7 @@ import (
 
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
+	"objstore/internal/splice/splicetest"
 	"objstore/shard"
 	"objstore/shard/speed"
 	"objstore/shard/store"
@@ -42,6 +43,7 @@ func TestPlaintextReadsOfAFileNeedNoBuffer(t *testing.T) {
 	if os.Getpagesize() != shard.Align {
 		t.Skip("with larger pages, a frame of 1 MiB does not fit in a pipe")
 	}
+	splicetest.NeedPipes(t, 1)
 	data := make([]byte, 2<<20+300<<10)
 	_, _ = rand.NewChaCha8([32]byte{}).Read(data) // never fails
 	s, ref := storedShard(t, data)
