@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net"
 	"net/http"
 	"os"
@@ -21,7 +22,6 @@ import (
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/service/s3"
-	"github.com/aws/aws-sdk-go-v2/service/s3/types"
 
 	"objstore/internal/patience"
 )
@@ -289,57 +289,37 @@ func TestFullDrivesRefuseWritesAndServeReads(t *testing.T) {
 	c := startCluster(t, options{dir: dir, env: []string{"OBJ_GARBAGE_GRACE=1s", "OBJ_DRIVE_BALLAST_BYTES=auto", "OBJ_DRIVE_SEGMENT_BYTES=auto"}})
 	s, cl := seed(t), c.sdk(c.node("n1"), 1)
 	createBucket(t, cl, "full")
-	want := map[string]digest{}
-	const size, most = 4 << 20, 130 // 2 MiB for each drive and object: 256 MiB hold fewer
-	var refused error
-	failed := ""
-	for i := 0; refused == nil; i++ {
-		if i == most {
-			t.Fatalf("%d objects of %d bytes went onto drives of 256 MiB", i, size)
+	const size = 4 << 20 // 2 MiB for each drive and object
+	want, refused, unknown := fillDrives(t, cl, s, size)
+	stored := slices.Sorted(maps.Keys(want))
+	if len(stored) < 40 {
+		t.Fatalf("only %d objects fit", len(stored))
+	}
+	for _, key := range refused {
+		_, err := cl.HeadObject(within(t, time.Minute), &s3.HeadObjectInput{Bucket: strp("full"), Key: &key})
+		if a, ok := answered(err); !ok || a.status != 404 {
+			t.Errorf("%s was refused; then HEAD: %v, expected 404", key, err)
 		}
-		failed = fmt.Sprintf("o%03d", i)
-		body := randomBytes(s, uint64(i), size)
-		poll(t, time.Now().Add(patience.Limit), "an answer to the put of "+failed, func() error {
-			refused = putObject(t, cl, "full", failed, body)
-			if a, ok := answered(refused); refused != nil && (!ok || a.status == http.StatusServiceUnavailable) {
-				return refused // of a busy machine
-			}
-			return nil
-		})
-		if refused == nil {
-			want[failed] = digestBytes(body)
-		}
-	}
-	t.Logf("%d objects fit; then: %v", len(want), refused)
-	if a, ok := answered(refused); !ok || a.code != "StorageFull" || a.status != http.StatusInsufficientStorage {
-		t.Errorf("a full drive: answer %+v (%v), expected 507 StorageFull", a, refused)
-	}
-	if len(want) < 40 {
-		t.Errorf("only %d objects fit", len(want))
-	}
-	if _, err := cl.HeadObject(within(t, time.Minute), &s3.HeadObjectInput{Bucket: strp("full"), Key: &failed}); err == nil {
-		t.Errorf("%s was refused and is there", failed)
-	} else if a, ok := answered(err); !ok || a.status != 404 {
-		t.Errorf("%s was refused; then HEAD: %v, expected 404", failed, err)
-	}
-	if err := putObject(t, cl, "full", failed, randomBytes(s, 1000, size)); err == nil {
-		t.Errorf("a second write of %s went in", failed)
 	}
 	l, err := cl.ListObjectsV2(within(t, time.Minute), &s3.ListObjectsV2Input{Bucket: strp("full")})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if len(l.Contents) != len(want) || slices.ContainsFunc(l.Contents, func(o types.Object) bool { return *o.Key == failed }) {
-		t.Errorf("%d objects are listed, expected %d without %s", len(l.Contents), len(want), failed)
+	var listed []string
+	for _, o := range l.Contents {
+		if !slices.Contains(unknown, *o.Key) {
+			listed = append(listed, *o.Key)
+		}
 	}
-	for i, n := 0, 0; n < 12 && i < len(want); i, n = i+len(want)/12+1, n+1 { // reads go on, from the full nodes too
-		key := fmt.Sprintf("o%03d", i)
-		if err := readBack(t, c.sdk(c.Nodes[n%4], 3), "full", key, want[key]); err != nil {
+	if !slices.Equal(listed, stored) {
+		t.Errorf("listed %v, expected %v", listed, stored)
+	}
+	for i, n := 0, 0; n < 12 && i < len(stored); i, n = i+len(stored)/12+1, n+1 { // reads go on, from the full nodes too
+		if err := readBack(t, c.sdk(c.Nodes[n%4], 3), "full", stored[i], want[stored[i]]); err != nil {
 			t.Error(err)
 		}
 	}
-	for i := range 30 { // deleting goes on as well, and makes room
-		key := fmt.Sprintf("o%03d", i)
+	for _, key := range stored[:30] { // deleting goes on as well, and makes room
 		if _, err := c.sdk(c.node("n1"), 3).DeleteObject(within(t, time.Minute), &s3.DeleteObjectInput{Bucket: strp("full"), Key: &key}); err != nil {
 			t.Errorf("delete on full drives: %v", err)
 		}
@@ -347,6 +327,39 @@ func TestFullDrivesRefuseWritesAndServeReads(t *testing.T) {
 	poll(t, time.Now().Add(patience.Limit), "a write after deletes", func() error {
 		return putObject(t, cl, "full", "again", randomBytes(s, 2000, size))
 	})
+}
+
+// fillDrives writes new keys to the bucket "full" until three writes in a row are refused. One refusal is not final: a drive
+// that missed a shard of an acknowledged object still has room, and the write quorum needs only one of the two small drives.
+// unknown lists the keys whose writes may still take effect.
+func fillDrives(t *testing.T, cl *s3.Client, s uint64, size int) (stored map[string]digest, refused, unknown []string) {
+	t.Helper()
+	const most = 130 // 256 MiB hold fewer shards of 2 MiB
+	stored = map[string]digest{}
+	for i, inARow := 0, 0; inARow < 3; {
+		if len(stored) == most {
+			t.Fatalf("%d objects of %d bytes went onto drives of 256 MiB", most, size)
+		}
+		poll(t, time.Now().Add(patience.Limit), "a definite answer to a put", func() error {
+			key, body := fmt.Sprintf("o%03d", i), randomBytes(s, uint64(i), size)
+			i++
+			err := putObject(t, cl, "full", key, body)
+			switch a, ok := answered(err); {
+			case err == nil:
+				stored[key], inARow = digestBytes(body), 0
+			case !ok || a.status == http.StatusServiceUnavailable: // a busy machine
+				unknown = append(unknown, key)
+				return err
+			case a.code == "StorageFull" && a.status == http.StatusInsufficientStorage:
+				refused, inARow = append(refused, key), inARow+1
+			default:
+				t.Fatalf("a full drive: answer %+v (%v), expected 507 StorageFull", a, err)
+			}
+			return nil
+		})
+	}
+	t.Logf("%d objects fit, %d were refused", len(stored), len(refused))
+	return stored, refused, unknown
 }
 
 func strp(s string) *string { return &s }
