@@ -6,16 +6,11 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"golang.org/x/sys/unix"
-
 	"objstore/internal/oerr"
 )
 
 // bufClasses are the capacities, in bytes, that a Pool hands out.
 var bufClasses = [...]int{16 << 10, 80 << 10, 288 << 10, 544 << 10, 1 << 20, 2 << 20, 4 << 20, 8 << 20, 16 << 20}
-
-// hugePage is the size of a transparent huge page on x86-64, in bytes.
-const hugePage = 2 << 20
 
 // Pool hands out buffers outside the Go heap, aligned for O_DIRECT and registrable with a NIC. Its memory is bounded:
 // the bytes handed out never exceed the budget, Get waits for a release until its context ends. Waiters are served in
@@ -24,6 +19,7 @@ const hugePage = 2 << 20
 type Pool struct {
 	budget int64
 	region []byte // what buffers are cut from; nil: each is mapped
+	arena  arena  // provides the buffers outside region
 	mu     struct {
 		sync.Mutex
 		extents *extents // of region
@@ -64,13 +60,14 @@ type Buf struct {
 }
 
 // NewPool returns a pool that never has more than budget bytes handed out.
-func NewPool(budget int64) *Pool { return &Pool{budget: budget} }
+func NewPool(budget int64) *Pool { return &Pool{budget: budget, arena: arena{limit: int(budget)}} }
 
 // NewPoolIn returns a pool that cuts its buffers from region, which is page-aligned, outside the Go heap, and outlives
 // the pool. When no run of free bytes in it is long enough for a buffer that the budget allows, that buffer is mapped
 // elsewhere (Outside counts it): a pool never waits for memory because of how it is divided.
 func NewPoolIn(region []byte, budget int64) *Pool {
-	p := &Pool{budget: budget, region: region}
+	p := NewPool(budget)
+	p.region = region
 	p.mu.extents = newExtents(len(region))
 	return p
 }
@@ -130,16 +127,13 @@ func (p *Pool) Get(ctx context.Context, n int) (*Buf, error) {
 		b = &Buf{mem: p.region[g.at:end:end], pool: p, class: class, at: g.at}
 	}
 	if b == nil {
-		mem, err := unix.Mmap(-1, 0, bufClasses[class], unix.PROT_READ|unix.PROT_WRITE, unix.MAP_PRIVATE|unix.MAP_ANONYMOUS)
+		mem, err := p.arena.alloc(bufClasses[class])
 		if err != nil {
 			p.mu.Lock()
 			p.backLocked(class, -1)
 			p.grantLocked()
 			p.mu.Unlock()
 			return nil, oerr.Errorf("shard.pool", oerr.Busy, "mmap of %d bytes: %w", bufClasses[class], err)
-		}
-		if len(mem) >= hugePage {
-			unix.Madvise(mem, unix.MADV_HUGEPAGE) // fewer faults, and fewer pages to pin for O_DIRECT; only a hint
 		}
 		b = &Buf{mem: mem, pool: p, class: class, at: -1}
 	}
@@ -262,7 +256,7 @@ func (p *Pool) Trim() {
 
 func unmap(bufs []*Buf) {
 	for _, b := range bufs {
-		unix.Munmap(b.mem)
+		b.pool.arena.free(b.mem)
 	}
 }
 
@@ -310,7 +304,7 @@ func (b *Buf) Release() {
 	p.grantLocked()
 	p.mu.Unlock()
 	if closed && b.at < 0 {
-		unix.Munmap(b.mem)
+		p.arena.free(b.mem)
 	}
 	if freed != nil {
 		freed()
