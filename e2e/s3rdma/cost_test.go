@@ -304,10 +304,13 @@ func (p *costPath) settle() {
 
 // profile begins to collect every node's CPU profile.
 func (p *costPath) profile(wg *sync.WaitGroup, name string) {
+	if err := os.MkdirAll(*costProfile, 0o755); err != nil {
+		p.t.Fatal(err)
+	}
 	for i, nd := range p.nodes {
 		wg.Go(func() {
 			if err := p.profileNode(nd, filepath.Join(*costProfile, fmt.Sprintf("%s-n%d.pprof", name, i+1))); err != nil {
-				p.t.Logf("profile of %s: %v", nd.addr, err)
+				p.t.Errorf("profile of %s: %v", nd.addr, err)
 			}
 		})
 	}
