@@ -165,7 +165,7 @@ func TestAShardThatItsDriveCannotReadIsReadElsewhereAndRebuiltInAnotherPlace(t *
 			for key := range bodies {
 				index, _ := h.onFirst(key)
 				b := h.blob(key)
-				if byCheck || index >= int(b.K) { // parity is not read: only a check finds it
+				if byCheck || index >= int(b.K) { // a GET may not read parity: only a check is sure to find it
 					ref := metadata.BlobRef{Blob: *b, Bucket: h.bucket(), Key: key, Version: h.version(key).ID}
 					if s := h.w.Check(t.Context(), &ref, uint8(index)); s != shard.StateCorrupt {
 						t.Fatalf("a check finds %s %v", key, s)

@@ -32,6 +32,10 @@ type arena struct {
 	}
 }
 
+// arenaLimit returns the bytes of shared huge pages for a pool. The unused parts of these pages do not count against the
+// pool's budget, so this is also the most by which its resident memory can exceed the budget.
+func arenaLimit(budget int64) int { return int(min(budget, max(budget/4, 32<<20))) }
+
 // alloc returns n bytes of page-aligned memory with undefined contents.
 func (a *arena) alloc(n int) ([]byte, error) {
 	if n >= minArenaBuffer && n < hugePage {

@@ -47,6 +47,17 @@ func TestTwoBuffersOf1MiBShareAHugePage(t *testing.T) {
 	}
 }
 
+func TestALargePoolPutsAQuarterOfItsBudgetInSharedPages(t *testing.T) {
+	p := NewPool(256 << 20)
+	defer p.Close()
+	for range 256 {
+		defer get(t, p, 1<<20).Release()
+	}
+	if shared := p.arena.mu.buffers; shared != 64 {
+		t.Errorf("%d of 256 buffers are in shared pages, want 64", shared)
+	}
+}
+
 func TestAHugePageReturnsToTheSystemWithItsLastBuffer(t *testing.T) {
 	a := &arena{limit: 2 * hugePage}
 	var bufs [3][]byte

@@ -60,7 +60,9 @@ type Buf struct {
 }
 
 // NewPool returns a pool that never has more than budget bytes handed out.
-func NewPool(budget int64) *Pool { return &Pool{budget: budget, arena: arena{limit: int(budget)}} }
+func NewPool(budget int64) *Pool {
+	return &Pool{budget: budget, arena: arena{limit: arenaLimit(budget)}}
+}
 
 // NewPoolIn returns a pool that cuts its buffers from region, which is page-aligned, outside the Go heap, and outlives
 // the pool. When no run of free bytes in it is long enough for a buffer that the budget allows, that buffer is mapped

@@ -93,7 +93,7 @@ func memoryTable(s *Settings) []entry {
 		s.derivable(&s.auto.shard, bytesEntry("OBJ_SHARD_BUFFER_BYTES", &s.ShardBufferBytes, baseShardBytes, 16*mib, maxBufferBytes,
 			"Buffer memory for shards that other nodes read and write on this node.")),
 		s.derivable(&s.auto.metaCache, bytesEntry("OBJ_META_CACHE_BYTES", &s.MetaCacheBytes, baseMetaCacheBytes, 8*mib, maxMetaCacheBytes,
-			"Metadata cache of the node, divided among its drives. Each drive uses at least 60 MiB for metadata regardless.")),
+			"Memory for the metadata and shard index caches of all drives. Each drive uses at least 60 MiB for metadata regardless.")),
 		s.derivable(&s.auto.memoryLimit, bytesEntry("OBJ_MEMORY_LIMIT_BYTES", &s.MemoryLimitBytes, 448*mib, 0, 16*tib,
 			"Soft memory limit of the Go runtime. With 0, only GOMEMLIMIT applies.")),
 		intEntry("OBJ_GC_PERCENT", &s.GCPercent, 200, 10, 10_000,

@@ -12,14 +12,15 @@ const recordOverhead = 384
 
 // inBatch is a decoded batch of messages, or the part of it that is addressed to one host.
 type inBatch struct {
-	from      ident.Node
-	nowMS     int64 // the sender's clock
-	records   []record
-	wireBytes int // encoded size of the header and the records
+	from        ident.Node
+	nowMS       int64 // the sender's clock
+	records     []record
+	wireBytes   int // encoded size of the header and the records
+	sharedBytes int // encoded size of other hosts' records, which stay in memory because all records point into one buffer
 }
 
 // memory returns what the batch counts against Limits.QueueBytes.
-func (b *inBatch) memory() int { return b.wireBytes + len(b.records)*recordOverhead }
+func (b *inBatch) memory() int { return b.wireBytes + b.sharedBytes + len(b.records)*recordOverhead }
 
 // decodeBatch decodes a copy of data. A batch with a malformed record is rejected as a whole.
 func decodeBatch(data []byte) (inBatch, error) {
@@ -73,6 +74,9 @@ func (b *inBatch) addressedTo(h *Host) inBatch {
 			part.records = append(part.records, rec)
 			part.wireBytes += rec.size
 		}
+	}
+	if len(part.records) > 0 {
+		part.sharedBytes = b.wireBytes - part.wireBytes
 	}
 	return part
 }

@@ -65,6 +65,19 @@ func TestAFullQueueLosesOnlyItsOwnMessages(t *testing.T) {
 	}
 }
 
+func TestAQueueIsChargedForTheWholeBatchThatItKeepsInMemory(t *testing.T) {
+	hosts := idleHosts(3)
+	data := heartbeats(7, 1, 2, 2, 2)
+	if err := Deliver(hosts, data); err != nil {
+		t.Fatal(err)
+	}
+	for i, want := range []int{len(data) + recordOverhead, len(data) + 3*recordOverhead, batchHeader} {
+		if got := hosts[i].in.mu.batches[0].memory(); got != want {
+			t.Errorf("host %d is charged %d bytes, want %d", i, got, want)
+		}
+	}
+}
+
 func TestAMalformedBatchIsCountedAndDropped(t *testing.T) {
 	h := idleHosts(1)[0]
 	data := heartbeats(7, 1, 1)

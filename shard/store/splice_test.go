@@ -57,6 +57,7 @@ func TestPipesAreBounded(t *testing.T) {
 	for range maxPipes {
 		cells, _, err := r.Splice(testCtx(t), req)
 		if cells == nil {
+			splicetest.NeedPipes(t, 1) // another process of this user may have used up the quota
 			t.Fatalf("no pipe within the limit; error %v", err)
 		}
 		t.Cleanup(cells.Close)
