@@ -67,18 +67,7 @@ func (s *session) run(ctx context.Context, o *options) (err error) {
 		return fmt.Errorf("start %s: %w", s.store, err)
 	}
 	defer func() { err = errors.Join(err, c.stop()) }()
-	err = prepare(ctx, s.cells[0].load(o, c))
-	// MinIO can report a write quorum while it still refuses writes. Our own nodes get no second attempt.
-	for retry := 0; err != nil && s.store == storePeer && retry < peerRetries; retry++ {
-		fmt.Printf("  %s is not ready, trying again: %v\n", s.store, err)
-		select {
-		case <-ctx.Done():
-			return ctx.Err()
-		case <-time.After(time.Second):
-		}
-		err = prepare(ctx, s.cells[0].load(o, c))
-	}
-	if err != nil {
+	if err := prepare(ctx, s.cells[0].load(o, c)); err != nil {
 		return fmt.Errorf("%s: prepare %s: %w", s.store, s.cells[0].title(), err)
 	}
 	for _, cell := range s.cells {
@@ -99,9 +88,6 @@ func (s *session) start(ctx context.Context, o *options, dir string) (*cluster, 
 	}
 	return startObjstore(ctx, o.binary, dir, o.basePort, l, s.tls)
 }
-
-// peerRetries limits how often the peer's preparation is repeated.
-const peerRetries = 10
 
 // prepare creates the objects that l reads, and runs l briefly so that the nodes allocate their buffers and connect.
 func prepare(ctx context.Context, l loadgen.Config) error {

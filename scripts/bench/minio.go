@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"objstore/cmd/objstore/devcluster"
+	"objstore/internal/loadgen"
 )
 
 // startMinIO runs one MinIO process per node on loopback, and waits until all drives are online.
@@ -94,16 +95,14 @@ func minioEnv(s *devcluster.State, home, addr string) []string {
 	}
 }
 
+// awaitMinIO waits until every node writes to every drive. MinIO reports that it is healthy before all of its nodes are
+// connected, and a run that started then would include refusals and the healing of missing shards.
 func awaitMinIO(ctx context.Context, s *devcluster.State) error {
 	ctx, cancel := context.WithTimeout(ctx, upTimeout)
 	defer cancel()
-	path := "/minio/health/cluster"
-	if len(s.Nodes) > 1 {
-		path += "?maintenance=true" // asks for a write quorum without this node, which needs all the others
-	}
 	for _, n := range s.Nodes {
 		for {
-			_, err := httpGet(ctx, n.S3+path, http.Header{})
+			err := probeMinIO(ctx, s, n.S3)
 			if err == nil {
 				break
 			}
@@ -111,6 +110,26 @@ func awaitMinIO(ctx context.Context, s *devcluster.State) error {
 			case <-ctx.Done():
 				return fmt.Errorf("%w (%w)", context.Cause(ctx), err)
 			case <-time.After(100 * time.Millisecond):
+			}
+		}
+	}
+	return nil
+}
+
+// probeMinIO writes through one node, and checks that each drive has a folder for the new keys.
+func probeMinIO(ctx context.Context, s *devcluster.State, endpoint string) error {
+	if _, err := httpGet(ctx, endpoint+"/minio/health/cluster", http.Header{}); err != nil {
+		return err
+	}
+	l := loadgen.Config{Endpoints: []string{endpoint}, AccessKey: s.AccessKey, SecretKey: s.SecretKey, Region: s.Region,
+		Bucket: "probe", Prefix: rand.Text() + "/", Op: "put", Size: 1, Concurrency: 1, Duration: 10 * time.Millisecond, Keep: true}
+	if err := runChecked(ctx, l); err != nil {
+		return err
+	}
+	for _, n := range s.Nodes {
+		for _, drive := range n.Data {
+			if _, err := os.Stat(filepath.Join(drive, l.Bucket, l.Prefix)); err != nil {
+				return fmt.Errorf("a write through %s missed a drive: %w", endpoint, err)
 			}
 		}
 	}
