@@ -290,16 +290,10 @@ func TestFullDrivesRefuseWritesAndServeReads(t *testing.T) {
 	s, cl := seed(t), c.sdk(c.node("n1"), 1)
 	createBucket(t, cl, "full")
 	const size = 4 << 20 // 2 MiB for each drive and object
-	want, refused, unknown := fillDrives(t, cl, s, size)
+	want, unknown := fillDrives(t, cl, s, size)
 	stored := slices.Sorted(maps.Keys(want))
 	if len(stored) < 40 {
 		t.Fatalf("only %d objects fit", len(stored))
-	}
-	for _, key := range refused {
-		_, err := cl.HeadObject(within(t, time.Minute), &s3.HeadObjectInput{Bucket: strp("full"), Key: &key})
-		if a, ok := answered(err); !ok || a.status != 404 {
-			t.Errorf("%s was refused; then HEAD: %v, expected 404", key, err)
-		}
 	}
 	l, err := cl.ListObjectsV2(within(t, time.Minute), &s3.ListObjectsV2Input{Bucket: strp("full")})
 	if err != nil {
@@ -329,10 +323,10 @@ func TestFullDrivesRefuseWritesAndServeReads(t *testing.T) {
 	})
 }
 
-// fillDrives writes new keys to the bucket "full" until three writes in a row are refused. One refusal is not final: a drive
+// fillDrives writes to the bucket "full" until one key is refused three times in a row. One refusal is not final: a drive
 // that missed a shard of an acknowledged object still has room, and the write quorum needs only one of the two small drives.
 // unknown lists the keys whose writes may still take effect.
-func fillDrives(t *testing.T, cl *s3.Client, s uint64, size int) (stored map[string]digest, refused, unknown []string) {
+func fillDrives(t *testing.T, cl *s3.Client, s uint64, size int) (stored map[string]digest, unknown []string) {
 	t.Helper()
 	const most = 130 // 256 MiB hold fewer shards of 2 MiB
 	stored = map[string]digest{}
@@ -342,24 +336,27 @@ func fillDrives(t *testing.T, cl *s3.Client, s uint64, size int) (stored map[str
 		}
 		poll(t, time.Now().Add(patience.Limit), "a definite answer to a put", func() error {
 			key, body := fmt.Sprintf("o%03d", i), randomBytes(s, uint64(i), size)
-			i++
 			err := putObject(t, cl, "full", key, body)
 			switch a, ok := answered(err); {
 			case err == nil:
-				stored[key], inARow = digestBytes(body), 0
+				stored[key], i, inARow = digestBytes(body), i+1, 0
 			case !ok || a.status == http.StatusServiceUnavailable: // a busy machine
-				unknown = append(unknown, key)
+				unknown, i, inARow = append(unknown, key), i+1, 0
 				return err
 			case a.code == "StorageFull" && a.status == http.StatusInsufficientStorage:
-				refused, inARow = append(refused, key), inARow+1
+				inARow++
+				_, err := cl.HeadObject(within(t, time.Minute), &s3.HeadObjectInput{Bucket: strp("full"), Key: &key})
+				if a, ok := answered(err); !ok || a.status != http.StatusNotFound {
+					t.Errorf("%s was refused; then HEAD: %v, expected 404", key, err)
+				}
 			default:
 				t.Fatalf("a full drive: answer %+v (%v), expected 507 StorageFull", a, err)
 			}
 			return nil
 		})
 	}
-	t.Logf("%d objects fit, %d were refused", len(stored), len(refused))
-	return stored, refused, unknown
+	t.Logf("%d objects fit", len(stored))
+	return stored, unknown
 }
 
 func strp(s string) *string { return &s }
