@@ -440,10 +440,10 @@ func TestDeviceWaitParksUntilACompletionComes(t *testing.T) {
 	r := newRig(t)
 	local := r.register(t, 0, 4096, AccessLocalWrite|AccessRemoteRead)
 	a, _ := r.pair(t, AccessRemoteRead)
-	ctx, cancel := context.WithTimeout(context.Background(), 50*time.Millisecond)
+	start := time.Now()
+	ctx, cancel := context.WithDeadline(context.Background(), start.Add(50*time.Millisecond))
 	defer cancel()
 	buf := make([]Completion, 4)
-	start := time.Now()
 	if n, err := r.cq.Wait(ctx, buf); n != 0 || !errors.Is(err, context.DeadlineExceeded) {
 		t.Fatalf("waiting for nothing gave %d completions, %v", n, err)
 	}
