@@ -55,7 +55,7 @@ func TestADevClusterCarriesLargeShardsByRDMA(t *testing.T) {
 	if transport() != "rdma" {
 		t.Skipf("a rehearsal over %s", transport())
 	}
-	t.Parallel()
+	// Four idle nodes use most of one emulated processor. The machine therefore gets two, and runs beside no other.
 	dir := root(t)
 	needMachines(t)
 	folder := t.TempDir()
@@ -63,7 +63,7 @@ func TestADevClusterCarriesLargeShardsByRDMA(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), sideLimit+extraLimit)
 	defer cancel()
 	script := fmt.Sprintf(devScript, objstore(), devObjects)
-	out, err := machines(ctx, t, dir, "-d", fmt.Sprint(devDiskMiB), "-t", fmt.Sprint(int(sideLimit.Seconds())), "-o", filepath.Join(folder, "out"), "--", script)
+	out, err := machines(ctx, t, dir, "-c", "2", "-d", fmt.Sprint(devDiskMiB), "-t", fmt.Sprint(int(sideLimit.Seconds())), "-o", filepath.Join(folder, "out"), "--", script)
 	if err != nil {
 		t.Fatalf("%v:\n%s", err, out)
 	}
