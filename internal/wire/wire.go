@@ -52,6 +52,16 @@ const (
 	MethodRDMARails     Method = 26 // list the called node's rails, for pairing (shard/rdma)
 	MethodRDMAClosed    Method = 27 // one-way: an offer named a connection that the sender has closed (shard/rdma)
 	MethodFabric        Method = 30 // a question of pfc-check to the called node (internal/fabric)
+
+	MethodReplicaReport Method = 34 // report damaged metadata replicas to group 0 through another node
+
+	MethodVersion Method = 36 // the called node's version and supported format levels
+
+	MethodAddresses Method = 38 // exchange the addresses at which nodes currently listen
+
+	MethodRenewCertificate Method = 40 // sign a new certificate for the calling node
+
+	MethodReadLeases Method = 44 // the blobs that the called gateway is still reading
 )
 
 // Role says what a peer's certificate allows.

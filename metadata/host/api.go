@@ -96,6 +96,7 @@ type GroupStatus struct {
 	Silent   []uint64          // leader only: replicas that have not answered lately; for a moment also some that do
 	Settled  bool              // leader only: what is committed from now on has the majority that Members say (Forsake)
 	Stopped  string            // why the replica was stopped (hash mismatch), empty when running
+	Cause    StopCause         // the kind of reason in Stopped
 }
 
 // API is what the rest of objstore uses of a host; *Host implements it. Errors: oerr.NotLeader and oerr.DriveFull (nothing was
