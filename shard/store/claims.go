@@ -52,7 +52,7 @@ func (c *claims) take(key rowKey, w abortable) error {
 }
 
 // takeOver claims the shard for a delete: it cancels an open writer and waits until that is gone.
-func (c *claims) takeOver(ctx context.Context, key rowKey) error {
+func (c *claims) takeOver(ctx context.Context, key rowKey, abandoned revocation) error {
 	for {
 		c.mu.Lock()
 		held := c.mu.held[key]
@@ -75,6 +75,8 @@ func (c *claims) takeOver(ctx context.Context, key rowKey) error {
 		}
 		select {
 		case <-gone:
+		case <-abandoned:
+			return errRevoked
 		case <-ctx.Done():
 			return oerr.E("store.claim", oerr.KindOf(ctx.Err()), ctx.Err())
 		}

@@ -46,6 +46,16 @@ func (x *deletion) finish(err error) {
 	x.done <- err
 }
 
+// result is the outcome of a deletion on an abandoned drive.
+func (x *deletion) result() error {
+	select {
+	case err := <-x.done:
+		return err
+	default:
+		return x.d.stopped("store.delete")
+	}
+}
+
 func newCommitter(d *drive) *committer { return &committer{d: d, wake: make(chan struct{}, 1)} }
 
 // push queues an operation; Busy when the queue is full, Closed when the committer has stopped.
@@ -58,7 +68,7 @@ func (c *committer) push(op logOp) error {
 	c.mu.Unlock()
 	switch {
 	case stop:
-		return oerr.Errorf("store.commit", oerr.Closed, "store is closed")
+		return c.d.stopped("store.commit")
 	case n >= c.d.limits.MaxQueue:
 		return oerr.Errorf("store.commit", oerr.Busy, "drive %d: %d commits are queued", c.d.cfg.ID, n)
 	}

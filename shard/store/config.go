@@ -22,8 +22,8 @@ type Limits struct {
 	IndexCacheBytes int64         // block cache of the index, beside its memtables
 	CheckpointBytes int64         // stored since the last index flush, so recovery scans no more than about this
 	StuckAfter      time.Duration // an I/O this old counts as stuck
-	FenceAfter      time.Duration // a write this old fences the drive
-	CloseWithin     time.Duration // how long Close waits for the device
+	FenceAfter      time.Duration // a write this old fences the drive; Add fails after this long without progress
+	CloseWithin     time.Duration // how long Close and Remove wait for the device
 }
 
 // Defaults of Limits, and limits that are not settings.
@@ -65,7 +65,8 @@ const (
 	indexTableBytes = 4 << 20
 	statfsEvery     = time.Second
 	reclaimEvery    = 200 * time.Millisecond
-	lookEvery       = time.Second // for the folder, while nothing is written
+	indexRetryAfter = 100 * time.Millisecond // pause before Pebble retries a failed flush or compaction
+	lookEvery       = time.Second            // for the folder, while nothing is written
 	gateWait        = 5 * time.Second
 	slowAfter       = 50 * time.Millisecond // an I/O this old has lookups leave their callers' goroutines
 	maxCachedCRCs   = 1 << 20               // checksums of open files kept in memory: 4 MiB
@@ -95,6 +96,7 @@ type Config struct {
 	Drives  []DriveConfig
 	Limits  Limits
 	// OnFence is called once for each drive that gets fenced, during Open or after, on a goroutine of its own.
+	// It is not called for a drive that Add failed to open or that was removed.
 	OnFence func(drive ident.Drive, cause error)
 	// FS is the file system; nil is the operating system's. The index does not go through it.
 	FS FS
@@ -105,9 +107,6 @@ func (c *Config) Validate() error {
 	var errs []error
 	if c.Cluster.IsZero() {
 		errs = append(errs, errors.New("no cluster id"))
-	}
-	if len(c.Drives) == 0 {
-		errs = append(errs, errors.New("no drives"))
 	}
 	ids, paths := map[ident.Drive]bool{}, map[string]bool{}
 	for i := range c.Drives {

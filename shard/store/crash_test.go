@@ -103,7 +103,7 @@ func TestAFailedRepairLeavesTheOldShard(t *testing.T) {
 			t.Fatal(err)
 		}
 		w.Abort(nil)
-		eventually(t, "the claim is gone", func() bool { return r.order[0].claims.len() == 0 })
+		eventually(t, "the claim is gone", func() bool { return r.all()[0].claims.len() == 0 })
 		r.mustCheck(&spec)
 		r.crash()
 		r.open()

@@ -42,14 +42,22 @@ type drive struct {
 	met     meters
 
 	minEpoch  atomic.Uint64
-	closed    atomic.Bool
-	closing   chan struct{} // closed by close
 	fenced    atomic.Pointer[error]
 	failed    atomic.Pointer[error] // could not be opened: nothing here can be read or said to be absent
 	onFence   func(cause error)
 	wg        sync.WaitGroup // committer, filer, reclaimer
-	jobs      atomic.Int64   // other goroutines: device reads, file writers, fence callbacks
+	jobs      atomic.Int64   // other goroutines: device reads, file writers, the load of Add
 	unflushed atomic.Int64   // bytes stored since the last checkpoint
+	calls     atomic.Int64   // calls of Store's methods in flight
+	steps     atomic.Int64   // progress of load
+
+	started     bool // recovery is complete and the goroutines run
+	reason      atomic.Pointer[stopReason]
+	closing     chan struct{} // closed by stop
+	closed      chan struct{} // closed when shutdown has returned closeErr
+	closeErr    error
+	abandoned   chan struct{} // closed by abandon
+	abandonOnce sync.Once
 }
 
 // told is the cause of a fence that somebody else decided. It can be lifted; what this process saw fail cannot.
@@ -68,11 +76,7 @@ func (d *drive) fence(cause error) {
 		}
 	}
 	if was == nil && d.onFence != nil {
-		d.jobs.Add(1)
-		go func() {
-			defer d.jobs.Add(-1)
-			d.onFence(cause)
-		}()
+		d.onFence(cause)
 	}
 }
 
@@ -85,8 +89,8 @@ func (d *drive) fenceCause() error {
 
 // admitWrite refuses what must not be begun: on a closed, fenced or hanging drive.
 func (d *drive) admitWrite(op string) error {
-	if d.closed.Load() {
-		return oerr.E(op, oerr.Closed, errors.New("store is closed"))
+	if err := d.stopped(op); err != nil {
+		return err
 	}
 	if cause := d.fenceCause(); cause != nil {
 		return oerr.Errorf(op, oerr.DriveFenced, "drive %d is fenced: %w", d.cfg.ID, cause)

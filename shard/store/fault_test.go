@@ -88,7 +88,7 @@ func TestNoSpaceAtAWriteIsAFullDriveAndNoMore(t *testing.T) {
 			_, err := r.put(testCtx(t), spec, 1<<20)
 			wantKind(t, err, oerr.DriveFull)
 			fs.set(nil)
-			eventually(t, "the claim is gone", func() bool { return r.order[0].claims.len() == 0 })
+			eventually(t, "the claim is gone", func() bool { return r.all()[0].claims.len() == 0 })
 			if info := r.state(&spec, true); info.State != shard.StateMissing {
 				t.Fatalf("state %v, expected missing", info.State)
 			}
@@ -158,7 +158,7 @@ func TestAnUnreadablePlaceIsOneCorruptShardUntilARepairReplacesIt(t *testing.T) 
 				case "end":
 					off += int64(info.Size) - headerSize
 				}
-				r.order[0].fds.closeAll()
+				r.all()[0].fds.closeAll()
 				fs.ruin(t, info.Path, off, headerSize)
 				bad := r.state(&spec, true)
 				if bad.State != shard.StateCorrupt || !strings.Contains(bad.Detail, "unreadable") || bad.Blob != spec.Blob {
@@ -193,7 +193,7 @@ func TestAnUnreadablePlaceIsOneCorruptShardUntilARepairReplacesIt(t *testing.T) 
 // A crash leaves files whose rows are lost. One that cannot be read may have been acknowledged: it is kept, and bad.
 func TestAnUnreadableFileWithoutARowIsKeptAsCorrupt(t *testing.T) {
 	r, fs, _ := faultRig(t, nil)
-	if err := r.order[0].index.flush(); err != nil { // there is an index, and it lacks what comes now
+	if err := r.all()[0].index.flush(); err != nil { // there is an index, and it lacks what comes now
 		t.Fatal(err)
 	}
 	whole, broken := specOf(1, 1<<20), specOf(1, 1<<20)
@@ -228,7 +228,7 @@ func TestAScanStepsOverUnreadableRecords(t *testing.T) {
 		t.Run(where, func(t *testing.T) {
 			r, fs, _ := faultRig(t, nil)
 			r.mustPut(specOf(1, 64<<10))
-			if err := r.order[0].index.flush(); err != nil { // it knows the segment, and lacks what comes now
+			if err := r.all()[0].index.flush(); err != nil { // it knows the segment, and lacks what comes now
 				t.Fatal(err)
 			}
 			var specs [3]shard.Spec
@@ -266,7 +266,7 @@ func TestAScanStepsOverUnreadableRecords(t *testing.T) {
 		for range 8 {
 			r.mustPut(specOf(1, 64<<10))
 		}
-		path := r.order[0].segmentPath(r.order[0].log.activeNumber())
+		path := r.all()[0].segmentPath(r.all()[0].log.activeNumber())
 		r.crash()
 		fs.ruin(t, path, headerSize, minSegment)
 		r.open()
@@ -296,7 +296,7 @@ func TestARemovedFileIsMissingButAnUnmountedDriveIsUnknown(t *testing.T) {
 	if err := os.Remove(r.state(&spec, false).Path); err != nil {
 		t.Fatal(err)
 	}
-	r.order[0].fds.closeAll()
+	r.all()[0].fds.closeAll()
 	wantKind(t, r.check(&spec), oerr.ShardMissing)
 	if info := r.state(&spec, true); info.State != shard.StateMissing {
 		t.Fatalf("state %v, expected missing", info.State)
@@ -366,7 +366,7 @@ func TestNothingOutlivesItsDeadlineOnAHangingDrive(t *testing.T) {
 		r.put(short(), specOf(1, 64<<10), 1<<20)
 		return false
 	})
-	r.order[0].limits.FenceAfter = time.Millisecond // not before, or a slow disk would be fenced while it works
+	r.all()[0].limits.FenceAfter = time.Millisecond // not before, or a slow disk would be fenced while it works
 	eventually(t, "the drive fences itself", func() bool {
 		_, err := r.put(short(), specOf(1, 4096), 1<<20)
 		return oerr.Is(err, oerr.DriveFenced)
@@ -378,7 +378,7 @@ func TestNothingOutlivesItsDeadlineOnAHangingDrive(t *testing.T) {
 			t.Fatal("a read that was given up wrote into the caller's buffer later")
 		}
 	}
-	eventually(t, "every buffer is back", func() bool { return r.pool.InUse() == 0 && r.order[0].bounce.InUse() == 0 })
+	eventually(t, "every buffer is back", func() bool { return r.pool.InUse() == 0 && r.all()[0].bounce.InUse() == 0 })
 }
 
 func TestAWriterThatWasGivenUpReleasesWhatAHangingDriveHasNotTaken(t *testing.T) {
@@ -413,7 +413,7 @@ func TestAShardThatIsBeingDeletedIsNotSaidToBeThere(t *testing.T) {
 	ctx, cancel := context.WithCancel(testCtx(t))
 	deleted := make(chan error, 1)
 	go func() { deleted <- r.Delete(ctx, []shard.Ref{spec.Ref})[0] }()
-	eventually(t, "the delete is under way", func() bool { return r.order[0].claims.len() > 0 })
+	eventually(t, "the delete is under way", func() bool { return r.all()[0].claims.len() > 0 })
 	cancel()
 	if err := <-deleted; !oerr.Is(err, oerr.Canceled) {
 		t.Errorf("the delete: %v", err)
@@ -433,7 +433,7 @@ func TestADriveWhoseIndexIsDamagedIsNotFenced(t *testing.T) {
 	r, _, _ := faultRig(t, nil)
 	spec := specOf(1, 64<<10)
 	r.mustPut(spec)
-	if err := r.order[0].index.flush(); err != nil {
+	if err := r.all()[0].index.flush(); err != nil {
 		t.Fatal(err)
 	}
 	r.crash()
@@ -553,7 +553,7 @@ func TestOnlyAFenceThatWasToldCanBeLifted(t *testing.T) {
 	if err := r.Fence(1, errors.New("told first")); err != nil { // a failure that comes after is not hidden by it
 		t.Fatal(err)
 	}
-	r.drives[1].fence(errors.New("seen later"))
+	r.byID(1).fence(errors.New("seen later"))
 	wantKind(t, r.Unfence(1), oerr.DriveFenced)
 	r.close()
 	r.cfg.Drives[0].Fenced = false

@@ -12,7 +12,8 @@ import (
 
 func TestAFailureIsNotLostToAConcurrentFenceOrLift(t *testing.T) {
 	d := &drive{}
-	s := &Store{drives: map[ident.Drive]*drive{1: d}}
+	s := &Store{}
+	s.table.Store(&table{byID: map[ident.Drive]*drive{1: d}})
 	var stop atomic.Bool
 	var wg sync.WaitGroup
 	defer wg.Wait()

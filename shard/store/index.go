@@ -55,16 +55,22 @@ const rebuildMark = "index.rebuild"
 
 // openIndex opens the index of a drive, or makes an empty one. fresh says that it is new (or of another incarnation,
 // or damaged) and everything has to be found by scanning. onBroken is told when an index that was opened gives up.
-func openIndex(drivePath string, o owner, cacheBytes int64, onBroken func(error)) (x *index, fresh bool, err error) {
-	x = &index{dir: filepath.Join(drivePath, "index"), onBroken: onBroken, fs: newIndexFS(), gaveUp: make(chan struct{}),
+func openIndex(drivePath string, o owner, cacheBytes int64, revoked revocation, onBroken func(error)) (x *index, fresh bool, err error) {
+	x = &index{dir: filepath.Join(drivePath, "index"), onBroken: onBroken, fs: newIndexFS(revoked), gaveUp: make(chan struct{}),
 		noRoom: make(chan error, 1)}
 	x.mu.segments = map[uint64]*segmentRow{}
 	if err := os.MkdirAll(x.dir, 0o700); err != nil {
 		return nil, false, fmt.Errorf("index: %w", err)
 	}
 	if x.lock, err = pebble.LockDirectory(x.dir, x.fs); err != nil {
-		return nil, false, oerr.E("store.index", oerr.InvalidArgument, fmt.Errorf("index %s is in use by another process: %w", x.dir, err))
+		return nil, false, fmt.Errorf("index: %w", err)
 	}
+	defer func(x *index) {
+		if err != nil {
+			x.lock.Close()
+			x.fs.closeRest()
+		}
+	}(x)
 	mark := filepath.Join(drivePath, rebuildMark)
 	_, serr := os.Stat(mark)
 	if errors.Is(serr, os.ErrNotExist) {
@@ -76,12 +82,10 @@ func openIndex(drivePath string, o owner, cacheBytes int64, onBroken func(error)
 			x.db.Close()
 		}
 		if errors.Is(err, syscall.EIO) {
-			x.lock.Close()
 			return nil, false, err
 		}
 	}
 	if err := x.wipe(); err != nil {
-		x.lock.Close()
 		return nil, false, err
 	}
 	os.Remove(mark)
@@ -89,7 +93,6 @@ func openIndex(drivePath string, o owner, cacheBytes int64, onBroken func(error)
 	x.gaveUp = make(chan struct{})
 	x.mu.segments, x.mu.counts = map[uint64]*segmentRow{}, counts{}
 	if _, err = x.open(o, cacheBytes); err != nil {
-		x.lock.Close()
 		return nil, false, err
 	}
 	x.use()
@@ -115,7 +118,7 @@ func (x *index) wipe() error {
 		if n.Name() == "LOCK" {
 			continue
 		}
-		if err := os.RemoveAll(filepath.Join(x.dir, n.Name())); err != nil {
+		if err := x.fs.RemoveAll(filepath.Join(x.dir, n.Name())); err != nil {
 			return fmt.Errorf("index: %w", err)
 		}
 	}
@@ -194,6 +197,7 @@ func (indexLogger) Errorf(string, ...any)          {}
 func (l indexLogger) Fatalf(f string, args ...any) { l.x.breakIt(fmt.Errorf(f, args...)) }
 
 func (x *index) background(err error) {
+	x.fs.failed.Store(true)
 	if isNoSpace(err) {
 		select {
 		case x.noRoom <- err:
@@ -210,7 +214,9 @@ func (x *index) breakIt(err error) {
 	if x.broken.CompareAndSwap(nil, &err) {
 		close(x.gaveUp)
 		// Best effort: without the mark the next start finds the damage itself or scans from the last flush.
-		os.WriteFile(filepath.Join(filepath.Dir(x.dir), rebuildMark), nil, 0o600)
+		if x.fs.revoked.check() == nil {
+			os.WriteFile(filepath.Join(filepath.Dir(x.dir), rebuildMark), nil, 0o600)
+		}
 		if x.inUse.Load() {
 			x.onBroken(fmt.Errorf("index: %w", err))
 		}

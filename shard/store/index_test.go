@@ -25,7 +25,7 @@ type paddedStore struct {
 
 func newPaddedStore(tb testing.TB) *paddedStore {
 	r := newRig(tb, 1, func(c *Config) { c.Drives[0].SegmentSize = 8 * minSegment })
-	return &paddedStore{rig: r, index: r.order[0].index}
+	return &paddedStore{rig: r, index: r.all()[0].index}
 }
 
 func padding(i int) (rowKey, *row) {

@@ -37,6 +37,7 @@ type ioPool struct {
 	busy       []stopwatch // for each slot
 	waiting    atomic.Int64
 	maxWaiting int64
+	abandoned  revocation // ends the wait for a slot; may be nil
 }
 
 func newIOPool(slots, maxWaiting int) *ioPool {
@@ -64,6 +65,8 @@ func (p *ioPool) acquire(ctx context.Context) (int, error) {
 	case slot := <-p.slots:
 		p.busy[slot].start()
 		return slot, nil
+	case <-p.abandoned:
+		return 0, errRevoked
 	case <-ctx.Done():
 		return 0, oerr.E("store.io", oerr.KindOf(ctx.Err()), ctx.Err())
 	}

@@ -48,12 +48,12 @@ func TestLookupsEndAtTheirDeadlineWhileTheIndexHangs(t *testing.T) {
 	r.mustPut(spec)
 	gate := make(chan struct{})
 	fs.gate.Store(&gate) // before the row is in a table: Pebble looks at new ones by itself, and what it has read is in the cache
-	if err := r.order[0].index.flush(); err != nil {
+	if err := r.all()[0].index.flush(); err != nil {
 		t.Fatal(err)
 	}
 	first := make(chan error, 1)
 	go func() { first <- r.check(&spec) }()
-	eventually(t, "the drive is seen to be slow", r.order[0].slow)
+	eventually(t, "the drive is seen to be slow", r.all()[0].slow)
 
 	for name, call := range map[string]func(ctx context.Context) error{
 		"read": func(ctx context.Context) error {

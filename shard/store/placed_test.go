@@ -68,7 +68,7 @@ func TestAFolderThatCannotBeLookedAtIsNotGone(t *testing.T) {
 		fs.set(failOn("stat", "", err))
 		r.mustPut(specOf(1, 64<<10))
 		r.mustPut(specOf(1, 1<<20))
-		r.order[0].look()
+		r.all()[0].look()
 		if fences.Load() != 0 || r.Metrics()[0].Fenced {
 			t.Errorf("%v: the drive is fenced", err)
 		}

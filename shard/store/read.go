@@ -43,12 +43,15 @@ func onDevice[T any](ctx context.Context, d *drive, pool *ioPool, f func() (T, e
 	case r := <-answer:
 		return r.v, r.err
 	case <-ctx.Done():
-		if settled.CompareAndSwap(false, true) {
-			return none, oerr.E("store.io", oerr.KindOf(ctx.Err()), ctx.Err())
-		}
-		r := <-answer
-		return r.v, r.err
+		err = oerr.E("store.io", oerr.KindOf(ctx.Err()), ctx.Err())
+	case <-d.abandoned:
+		err = d.stopped("store.io")
 	}
+	if settled.CompareAndSwap(false, true) {
+		return none, err
+	}
+	r := <-answer
+	return r.v, r.err
 }
 
 // read implements Store.Read for one drive.

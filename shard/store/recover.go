@@ -31,6 +31,9 @@ func (d *drive) recover(fresh bool) error {
 	var tail *segmentHeader // of the highest segment
 	end := int64(headerSize)
 	for _, n := range numbers {
+		if err := d.step(); err != nil {
+			return err
+		}
 		last = max(last, n)
 		tail = nil
 		if n < mark.Segment {
@@ -205,6 +208,9 @@ func (d *drive) scanSegment(h *segmentHeader, from int64) (end int64, err error)
 		return isUnreadable(err) && unreadable <= maxUnreadable && d.answers() == nil
 	}
 	for pos := from; pos+headerSize <= h.Size; {
+		if err := d.step(); err != nil {
+			return 0, err
+		}
 		n, err := f.Pread(b[:headerSize], pos)
 		if err != nil {
 			if !over(err) {
@@ -304,6 +310,9 @@ func (d *drive) replay(f File, h *segmentHeader, b []byte, pos int64) (int64, er
 // reconcile compares the 256 folders of files with their rows.
 func (d *drive) reconcile(fresh bool) error {
 	for i := range 256 {
+		if err := d.step(); err != nil {
+			return err
+		}
 		if err := d.reconcileDir(byte(i), fresh); err != nil {
 			return err
 		}
@@ -323,6 +332,9 @@ func (d *drive) reconcileDir(first byte, fresh bool) error {
 	}
 	dirty := false
 	for _, name := range names {
+		if err := d.step(); err != nil {
+			return err
+		}
 		key, ok := parseShardName(name)
 		if !ok || key[0] != first {
 			if strings.HasSuffix(name, repairSuffix) {
@@ -364,6 +376,7 @@ func (d *drive) fileRows(first byte) (map[rowKey]row, error) {
 		upper = []byte{'c'}
 	}
 	err := d.index.scan([]byte{'b', first}, upper, func(k, v []byte) (bool, error) {
+		d.steps.Add(1)
 		r, err := decodeRow(v)
 		if err == nil && len(k) != 1+keySize {
 			err = corrupt("index row: read a key of %d bytes, expected %d", len(k), 1+keySize)

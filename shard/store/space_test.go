@@ -134,7 +134,7 @@ func fillUp(t *testing.T, r *rig) {
 		}
 	}
 	eventually(t, "the space is back", func() bool {
-		r.order[0].space.refresh()
+		r.all()[0].space.refresh()
 		return r.Status()[0].Free > st.Free+int64(len(specs))*(200<<10)
 	})
 	spec := specOf(1, 4<<20)
@@ -146,7 +146,7 @@ func TestADeleteOnADriveWithoutAnyRoomForASegmentStillWorks(t *testing.T) {
 	r := newRig(t, 1, nil)
 	spec := specOf(1, 512<<10)
 	r.mustPut(spec)
-	d := r.order[0]
+	d := r.all()[0]
 	for d.log.room() >= headerSize { // fill the segment to its last page
 		n := min(d.log.room()-headerSize, 512<<10)
 		if n < headerSize {
@@ -173,7 +173,7 @@ func TestADeleteOnADriveWithoutAnyRoomForASegmentStillWorks(t *testing.T) {
 
 func TestHolesArePunchedAndDeadSegmentsUnlinked(t *testing.T) {
 	r := newRig(t, 1, onDisk(t))
-	d := r.order[0]
+	d := r.all()[0]
 	var specs []shard.Spec
 	for range 20 { // about three segments
 		spec := specOf(1, 512<<10)
@@ -218,7 +218,7 @@ func TestHolesArePunchedAndDeadSegmentsUnlinked(t *testing.T) {
 
 func TestAReadThatMayUseARecordKeepsItFromBeingPunched(t *testing.T) {
 	r := newRig(t, 1, nil)
-	d := r.order[0]
+	d := r.all()[0]
 	spec := specOf(1, 512<<10)
 	r.mustPut(spec)
 	info := r.state(&spec, false)
@@ -253,12 +253,12 @@ func TestHolesThatACrashLeftArePunchedLater(t *testing.T) {
 	r.mustPut(spec)
 	r.mustPut(keep)
 	info := r.state(&spec, false)
-	e := r.order[0].gate.enter() // a read that does not end keeps the reclaimer from punching
+	e := r.all()[0].gate.enter() // a read that does not end keeps the reclaimer from punching
 	if err := r.Delete(testCtx(t), []shard.Ref{spec.Ref})[0]; err != nil {
 		t.Fatal(err)
 	}
 	r.crash()
-	r.order[0].gate.leave(e)
+	r.all()[0].gate.leave(e)
 	r.open()
 	eventually(t, "the hole is punched", func() bool {
 		b := make([]byte, headerSize)
@@ -308,7 +308,7 @@ func TestConcurrentDeletesNeverGiveWrongBytes(t *testing.T) {
 		}
 	}
 	eventually(t, "the reclaimer is through", func() bool {
-		h, err := r.order[0].index.holes(1)
+		h, err := r.all()[0].index.holes(1)
 		return err == nil && len(h) == 0
 	})
 	close(stop)
@@ -390,7 +390,7 @@ func TestADriveWithoutOneFreeByteIsOpenedAndRead(t *testing.T) {
 		}
 	}
 	fill()
-	r.order[0].fenceQuietly(errors.New("crash"))
+	r.all()[0].fenceQuietly(errors.New("crash"))
 	if err := r.Store.Close(); err != nil {
 		t.Logf("close: %v", err) // what it could not write down is found at the next start
 	}

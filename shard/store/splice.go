@@ -43,7 +43,7 @@ func (s *Store) Splice(ctx context.Context, req shard.ReadRequest) (shard.Splice
 	if err != nil {
 		return nil, nil, err
 	}
-	defer s.leave()
+	defer d.leave()
 	if s.pipes.Add(1) > maxPipes {
 		s.pipes.Add(-1)
 		return nil, nil, nil

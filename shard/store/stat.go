@@ -192,6 +192,7 @@ func (d *drive) verifyCells(ctx context.Context, f File, b []byte, blob ident.ID
 		if err := ctx.Err(); err != nil {
 			return oerr.E("store.verify", oerr.KindOf(err), err)
 		}
+		d.steps.Add(1) // recovery verifies files
 		p := b[:min(readPiece, length-off)]
 		if err := d.readExactly(f, p, headerSize+int64(off), keyOf(blob, index)); err != nil {
 			return err

@@ -26,10 +26,10 @@ type Status struct {
 	MinEpoch    uint64            `json:"min_epoch"`
 }
 
-// Status returns every drive's, in the order of the configuration.
+// Status returns every drive's, in the order in which they were configured or added.
 func (s *Store) Status() []Status {
-	out := make([]Status, 0, len(s.order))
-	for _, d := range s.order {
+	out := make([]Status, 0, len(s.all()))
+	for _, d := range s.all() {
 		out = append(out, d.status())
 	}
 	return out
@@ -130,10 +130,10 @@ type meters struct {
 	readLatency, writeLatency, commitLatency          latency
 }
 
-// Metrics returns every drive's counters, in the order of the configuration.
+// Metrics returns every drive's counters, in the order in which they were configured or added.
 func (s *Store) Metrics() []Metrics {
-	out := make([]Metrics, 0, len(s.order))
-	for _, d := range s.order {
+	out := make([]Metrics, 0, len(s.all()))
+	for _, d := range s.all() {
 		m := &d.met
 		out = append(out, Metrics{Drive: d.cfg.ID, Reads: m.reads.Load(), ReadBytes: m.readBytes.Load(),
 			DeviceReads: m.deviceReads.Load(), ReadErrors: m.readErrors.Load(), ShardsWritten: m.shardsWritten.Load(),

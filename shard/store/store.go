@@ -2,6 +2,8 @@ package store
 
 import (
 	"context"
+	"errors"
+	"sync"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -15,19 +17,22 @@ import (
 
 // Store is the drives of this node.
 type Store struct {
-	cfg    Config
-	drives map[ident.Drive]*drive // never changes
-	order  []*drive
-	calls  atomic.Int64
-	pipes  atomic.Int32 // in use by Splice
-	closed atomic.Bool
+	cfg     Config
+	table   atomic.Pointer[table] // replaced under mu
+	notices atomic.Int64          // calls of OnFence in flight
+	pipes   atomic.Int32          // in use by Splice
+	closed  atomic.Bool
+	mu      struct {
+		sync.Mutex
+		reserved map[*drive]bool // the table's drives, and those that are being added or removed
+	}
 }
 
 var _ shard.Endpoint = (*Store)(nil)
 
 // Open opens every drive and brings it to order: it scans what the index may have lost and removes what was never
 // finished. A drive that cannot be read is opened as fenced, with the cause in Status, so that it does not take the
-// others along; one that belongs to somebody else, or is in use, is an error.
+// others along; one that belongs to somebody else, or is in use, is an error. There may be no drives: see Add.
 func Open(cfg Config) (*Store, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, err
@@ -35,14 +40,17 @@ func Open(cfg Config) (*Store, error) {
 	if cfg.FS == nil {
 		cfg.FS = OS()
 	}
-	s := &Store{cfg: cfg, drives: map[ident.Drive]*drive{}}
+	s := &Store{cfg: cfg}
+	s.mu.reserved = map[*drive]bool{}
+	var drives []*drive
 	for _, dc := range cfg.Drives {
-		d := newDrive(&s.cfg, dc)
-		s.drives[dc.ID] = d
-		s.order = append(s.order, d)
+		d := s.newDrive(dc)
+		s.mu.reserved[d] = true
+		drives = append(drives, d)
 	}
+	s.table.Store(newTable(drives))
 	var g errgroup.Group
-	for _, d := range s.order {
+	for _, d := range s.all() {
 		g.Go(d.open)
 	}
 	if err := g.Wait(); err != nil {
@@ -55,22 +63,25 @@ func Open(cfg Config) (*Store, error) {
 // Close refuses new work, cancels open writers, ends what is in flight and leaves the indexes so that the next Open has
 // nothing to scan. A device that hangs is waited for a limited time only. It may be called again.
 func (s *Store) Close() error {
-	if !s.closed.CompareAndSwap(false, true) {
+	drives, first := s.seal()
+	if !first {
 		return nil
 	}
-	for _, d := range s.order {
-		d.closed.Store(true)
-	}
+	timeout := time.After(s.cfg.Limits.withDefaults().CloseWithin)
 	var g errgroup.Group
-	for _, d := range s.order {
-		g.Go(func() error { return d.close(&s.calls) })
+	for _, d := range drives {
+		g.Go(d.wait)
 	}
-	return oerr.Wrap("store.close", g.Wait())
+	err := g.Wait()
+	if !waitZero(&s.notices, timeout) && err == nil {
+		err = errors.New("a call of OnFence has not returned")
+	}
+	return oerr.Wrap("store.close", err)
 }
 
 // Trim gives the system the memory that no drive has used since the Trim before (shard.Pool.Trim).
 func (s *Store) Trim() {
-	for _, d := range s.order {
+	for _, d := range s.all() {
 		d.bounce.Trim()
 		d.copies.Trim()
 	}
@@ -78,23 +89,24 @@ func (s *Store) Trim() {
 
 // drive finds a drive and counts the call, which ends with leave.
 func (s *Store) drive(op string, id ident.Drive) (*drive, error) {
-	s.calls.Add(1)
-	d := s.drives[id]
+	d := s.byID(id)
 	switch {
 	case s.closed.Load():
-		s.calls.Add(-1)
 		return nil, oerr.Errorf(op, oerr.Closed, "store is closed")
 	case d == nil:
-		s.calls.Add(-1)
 		return nil, oerr.Errorf(op, oerr.Unavailable, "drive %d is not on this node", id)
 	case d.failed.Load() != nil:
-		s.calls.Add(-1)
 		return nil, oerr.Errorf(op, oerr.Unavailable, "drive %d could not be opened: %w", id, *d.failed.Load())
+	}
+	d.calls.Add(1) // before the check: either shutdown sees the call, or the call sees the stop
+	if err := d.stopped(op); err != nil {
+		d.leave()
+		return nil, err
 	}
 	return d, nil
 }
 
-func (s *Store) leave() { s.calls.Add(-1) }
+func (d *drive) leave() { d.calls.Add(-1) }
 
 // lookup is drive for a request that says what its map knows.
 func (s *Store) lookup(ctx context.Context, op string, ref *shard.Ref) (*drive, error) {
@@ -115,7 +127,7 @@ func (s *Store) lookup(ctx context.Context, op string, ref *shard.Ref) (*drive, 
 		err = oerr.Errorf(op, oerr.StaleEpoch, "drive %d: request with map epoch %d, drive knows %d", ref.Drive, ref.Epoch, min)
 	}
 	if err != nil {
-		s.leave()
+		d.leave()
 		return nil, err
 	}
 	return d, nil
@@ -131,7 +143,7 @@ func (s *Store) Create(ctx context.Context, spec shard.Spec) (shard.Writer, erro
 	if err != nil {
 		return nil, err
 	}
-	defer s.leave()
+	defer d.leave()
 	if err := d.admitWrite(op); err != nil {
 		return nil, err
 	}
@@ -229,7 +241,7 @@ func (s *Store) Read(ctx context.Context, req shard.ReadRequest, dst []byte) ([]
 	if err != nil {
 		return nil, err
 	}
-	defer s.leave()
+	defer d.leave()
 	return d.read(ctx, &req, dst)
 }
 
@@ -239,7 +251,7 @@ func (s *Store) Stat(ctx context.Context, ref shard.Ref, verify bool) (shard.Inf
 	if err != nil {
 		return shard.Info{}, err
 	}
-	defer s.leave()
+	defer d.leave()
 	return d.stat(ctx, ref, verify)
 }
 
@@ -256,7 +268,7 @@ func (s *Store) List(ctx context.Context, drive ident.Drive, after ident.ID, aft
 	if err != nil {
 		return nil, err
 	}
-	defer s.leave()
+	defer d.leave()
 	var from *rowKey
 	if !after.IsZero() {
 		k := keyOf(after, afterIndex)
@@ -276,16 +288,18 @@ func (s *Store) List(ctx context.Context, drive ident.Drive, after ident.ID, aft
 // Delete implements shard.Endpoint. All refs go into as few group commits as the queue allows.
 func (s *Store) Delete(ctx context.Context, refs []shard.Ref) []error {
 	errs := make([]error, len(refs))
-	waits := make([]chan error, len(refs))
+	waits := make([]*deletion, len(refs))
 	for i := range refs {
 		waits[i], errs[i] = s.startDelete(ctx, &refs[i])
 	}
-	for i, done := range waits {
-		if done == nil {
+	for i, x := range waits {
+		if x == nil {
 			continue
 		}
 		select {
-		case errs[i] = <-done:
+		case errs[i] = <-x.done:
+		case <-x.d.abandoned:
+			errs[i] = x.result()
 		case <-ctx.Done():
 			errs[i] = oerr.E("store.delete", oerr.KindOf(ctx.Err()), ctx.Err())
 		}
@@ -293,19 +307,19 @@ func (s *Store) Delete(ctx context.Context, refs []shard.Ref) []error {
 	return errs
 }
 
-// startDelete queues the delete of one shard; a nil channel means that it is decided already.
-func (s *Store) startDelete(ctx context.Context, ref *shard.Ref) (chan error, error) {
+// startDelete queues the delete of one shard; a nil deletion means that it is decided already.
+func (s *Store) startDelete(ctx context.Context, ref *shard.Ref) (*deletion, error) {
 	const op = "store.delete"
 	d, err := s.lookup(ctx, op, ref)
 	if err != nil {
 		return nil, err
 	}
-	defer s.leave()
+	defer d.leave()
 	if err := d.admitWrite(op); err != nil {
 		return nil, err
 	}
 	key := keyOf(ref.Blob, ref.Index)
-	if err := d.claims.takeOver(ctx, key); err != nil {
+	if err := d.claims.takeOver(ctx, key, d.abandoned); err != nil {
 		return nil, err
 	}
 	r, ok, err := d.find(ctx, key)
@@ -319,12 +333,12 @@ func (s *Store) startDelete(ctx context.Context, ref *shard.Ref) (chan error, er
 		return nil, err
 	}
 	d.met.deletes.Add(1)
-	return x.done, nil
+	return x, nil
 }
 
 // SetMinEpoch makes a drive refuse requests from maps older than epoch with StaleEpoch. It never goes back.
 func (s *Store) SetMinEpoch(drive ident.Drive, epoch uint64) error {
-	d := s.drives[drive]
+	d := s.byID(drive)
 	if d == nil {
 		return oerr.Errorf("store.epoch", oerr.InvalidArgument, "drive %d is not on this node", drive)
 	}
@@ -338,7 +352,7 @@ func (s *Store) SetMinEpoch(drive ident.Drive, epoch uint64) error {
 
 // Fence ends writing to a drive: the cluster decided so.
 func (s *Store) Fence(drive ident.Drive, cause error) error {
-	d := s.drives[drive]
+	d := s.byID(drive)
 	if d == nil {
 		return oerr.Errorf("store.fence", oerr.InvalidArgument, "drive %d is not on this node", drive)
 	}
@@ -349,7 +363,7 @@ func (s *Store) Fence(drive ident.Drive, cause error) error {
 // Liftable says why a drive's fence cannot be lifted; nil when it can be, or when there is none.
 func (s *Store) Liftable(drive ident.Drive) error {
 	const op = "store.unfence"
-	d := s.drives[drive]
+	d := s.byID(drive)
 	switch {
 	case d == nil:
 		return oerr.Errorf(op, oerr.InvalidArgument, "drive %d is not in use on this node", drive)
@@ -368,7 +382,7 @@ func (s *Store) Unfence(drive ident.Drive) error {
 	if err := s.Liftable(drive); err != nil {
 		return err
 	}
-	d := s.drives[drive]
+	d := s.byID(drive)
 	if was := d.fenced.Load(); was != nil && (!isTold(*was) || !d.fenced.CompareAndSwap(was, nil)) {
 		return s.Liftable(drive)
 	}
@@ -383,7 +397,7 @@ func (s *Store) ReleaseBallast(drive ident.Drive) error {
 	if err != nil {
 		return err
 	}
-	defer s.leave()
+	defer d.leave()
 	if err := d.fs.Remove(ballastPath(d.cfg.Path)); err != nil && !isNotExist(err) {
 		return oerr.E(op, oerr.Unavailable, err)
 	}

@@ -103,7 +103,7 @@ func (r *rig) close() {
 // crash closes the store without what Close does to the index: rows that were not flushed are lost.
 func (r *rig) crash() {
 	r.t.Helper()
-	for _, d := range r.order {
+	for _, d := range r.all() {
 		d.fenceQuietly(errors.New("crash")) // Close leaves no clean mark on a fenced drive
 	}
 	r.close()
@@ -401,7 +401,7 @@ func TestConcurrentCommitsShareSyncs(t *testing.T) {
 	const n = 200
 	r.mustPut(specOf(1, 16<<10)) // makes the segment
 	before := r.Metrics()[0]
-	d := r.order[0]
+	d := r.all()[0]
 	fs.set(func(op, _ string) error { // a sync takes until all are there, however fast the disk and slow the machine
 		there := func() bool { return d.met.batchOps.Load()-before.BatchOps+int64(d.commit.waiting()) >= n }
 		for end := time.Now().Add(patience); op == "fdatasync" && !there() && time.Now().Before(end); {
@@ -483,7 +483,7 @@ func TestAWriterDiesWithItsContext(t *testing.T) {
 		}
 		cancel()
 		eventually(t, "the claim is gone and the buffers are back", func() bool {
-			return r.order[0].claims.len() == 0 && r.pool.InUse() == 0
+			return r.all()[0].claims.len() == 0 && r.pool.InUse() == 0
 		})
 		if info := r.state(&spec, false); info.State != shard.StateMissing {
 			t.Fatalf("state %v, expected missing", info.State)
@@ -533,7 +533,7 @@ func TestWhatIsWrongWithAnAppendIsSaid(t *testing.T) {
 		_, err = w.Commit(testCtx(t))
 		wantKind(t, err, oerr.InvalidArgument)
 	}
-	eventually(t, "all claims are gone", func() bool { return r.order[0].claims.len() == 0 })
+	eventually(t, "all claims are gone", func() bool { return r.all()[0].claims.len() == 0 })
 }
 
 func TestUnalignedAndOwnedDataIsCopied(t *testing.T) {

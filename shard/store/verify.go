@@ -35,7 +35,7 @@ func (s *Store) Verify(ctx context.Context, drive ident.Drive, rate int64, fn fu
 	if err != nil {
 		return err
 	}
-	defer s.leave()
+	defer d.leave()
 	var after *rowKey
 	for {
 		rows, err := d.page(ctx, after, verifyPage)
@@ -56,8 +56,8 @@ func (s *Store) Verify(ctx context.Context, drive ident.Drive, rate int64, fn fu
 					return oerr.E(op, oerr.KindOf(err), err)
 				}
 			}
-			if d.closed.Load() {
-				return oerr.Errorf(op, oerr.Closed, "store is closed")
+			if err := d.stopped(op); err != nil {
+				return err
 			}
 		}
 		after = &rows[len(rows)-1].key
@@ -98,7 +98,7 @@ func (d *drive) pause(ctx context.Context, t time.Duration) error {
 	case <-timer.C:
 		return nil
 	case <-d.closing:
-		return oerr.Errorf("store.pause", oerr.Closed, "store is closed")
+		return d.stopped("store.pause")
 	case <-ctx.Done():
 		return ctx.Err()
 	}

@@ -97,6 +97,8 @@ func (w *writer) committableLocked() (end bool, err error) {
 func (w *writer) outcome(ctx context.Context) (ack shard.Ack, end bool, err error) {
 	select {
 	case <-w.done:
+	case <-w.d.abandoned:
+		return shard.Ack{}, true, w.d.stopped("store.commit")
 	case <-ctx.Done():
 		return shard.Ack{}, true, oerr.E("store.commit", oerr.KindOf(ctx.Err()), ctx.Err())
 	}
