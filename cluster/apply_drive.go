@@ -4,9 +4,9 @@ import (
 	"path"
 	"slices"
 
+	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
-	"objstore/metadata/host"
 )
 
 // applyAddDrive hands out a drive number. Adding a drive again, by its UUID, answers with the number it has.
@@ -21,7 +21,7 @@ func (s *State) applyAddDrive(cmd *Command) CommandResult {
 	if d.UUID.IsZero() || !drivePath(d.Path) {
 		return refuse(oerr.InvalidArgument, "add drive: uuid %s, path %s: expected a random uuid and a clean absolute path", d.UUID, quoteShort(d.Path))
 	}
-	if d.ID != 0 || d.State != DriveActive || d.Incarnation > 1 || d.NoMeta {
+	if d.ID != 0 || d.State != DriveActive || d.Incarnation > 1 || d.NoMeta || d.Generation != 0 {
 		return refuse(oerr.InvalidArgument, "add drive %s: number, state and incarnation are handed out, not asked for", d.Path)
 	}
 	if id, ok := s.uuids[d.UUID]; ok {
@@ -57,7 +57,7 @@ func (s *State) applyAddDrive(cmd *Command) CommandResult {
 
 // foundGroup0 records the replica that this log began on: by convention it is the first drive's first incarnation.
 func (s *State) foundGroup0(d *Drive) {
-	r := []Replica{{ID: host.ReplicaID(d.ID, d.Incarnation), Node: d.Node, Drive: d.ID}}
+	r := []Replica{replicaOn(d)}
 	s.putGroup(&Group{ID: 0, Replicas: r, Founders: r})
 }
 
@@ -90,7 +90,7 @@ func (s *State) applyDriveState(cmd *Command) CommandResult {
 	if old.State != d.State {
 		next := *old
 		next.State = d.State
-		next.NoMeta = next.NoMeta || d.State == DriveFenced
+		next.NoMeta = next.NoMeta || d.State == DriveFenced && s.head.Format < format.FreshReplicaIDs
 		s.putDrive(&next)
 	}
 	return CommandResult{Drive: d.ID}
@@ -123,6 +123,7 @@ func (s *State) checkIncarnation(old, d *Drive) CommandResult {
 func (s *State) incarnate(old, d *Drive, node ident.Node) {
 	next := *old
 	next.Node, next.Incarnation, next.UUID, next.State, next.NoMeta = node, d.Incarnation, d.UUID, DriveActive, false
+	next.Generation = 0
 	if d.Path != "" {
 		next.Path = d.Path
 	}

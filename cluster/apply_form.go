@@ -2,8 +2,8 @@ package cluster
 
 import (
 	"objstore/erasure"
+	"objstore/internal/format"
 	"objstore/internal/oerr"
-	"objstore/metadata/host"
 )
 
 // applyForm fixes the default profile, the placement groups and the metadata groups, once. It computes them by Plan,
@@ -55,11 +55,11 @@ func (s *State) applySetReplicas(cmd *Command) CommandResult {
 		if d == nil {
 			return refuse(oerr.InvalidArgument, "set replicas: group %d: drive %d is not known", cmd.Group, r.Drive)
 		}
-		lowest, newest := host.ReplicaID(d.ID, 1), host.ReplicaID(d.ID, d.Incarnation)
-		if d.Node != r.Node && (r.ID == newest || s.view.Nodes[r.Node] == nil) { // older ones may have been on a lost node
+		issued := d.issued(r.ID, s.head.Format)
+		if d.Node != r.Node && (issued && d.created(r.ID) || s.view.Nodes[r.Node] == nil) { // older ones may have been on a lost node
 			return refuse(oerr.InvalidArgument, "set replicas: group %d: node %d has no drive %d", cmd.Group, r.Node, r.Drive)
 		}
-		if r.ID < lowest || r.ID > newest {
+		if !issued {
 			return refuse(oerr.InvalidArgument, "set replicas: group %d: replica %#x is none of drive %d at incarnation %d", cmd.Group, r.ID, d.ID, d.Incarnation)
 		}
 		if seen[r.ID] {
@@ -75,6 +75,9 @@ func (s *State) applySetReplicas(cmd *Command) CommandResult {
 	}
 	next := *old
 	next.Replicas = cmd.Replicas
+	if s.head.Format >= format.FreshReplicaIDs {
+		next.Replicas = s.replaceReplicas(old.Replicas, cmd.Replicas)
+	}
 	s.putGroup(&next)
 	return CommandResult{}
 }

@@ -12,7 +12,7 @@ import (
 
 // Limits of group 0. It is held in memory by every node, so everything in it is bounded.
 const (
-	FormatVersion     = 1 // of the rows and entries of group 0
+	FormatVersion     = 1 // the level of OpInit; OpRaiseFormat raises it
 	MaxCommandSize    = 256 << 10
 	MaxNodes          = 512
 	MaxDrivesPerNode  = 64

@@ -21,6 +21,9 @@ const (
 	OpRemoveBucket Op = "remove_bucket" // deleting → gone
 	OpAddToken     Op = "add_token"     // hash and expiry of a one-time join token
 	OpSetSetting   Op = "set_setting"
+
+	OpRaiseFormat    Op = "raise_format"    // raises the cluster's format level to Format
+	OpRetireReplicas Op = "retire_replicas" // the replicas in Retire, on Drive{ID, Incarnation}, are lost
 )
 
 // Command is one group-0 entry. Only the fields that Op names are set. Now is stamped by the leader.
@@ -57,6 +60,7 @@ type Command struct {
 	State      uint8             `json:"state,omitempty"`
 	Attempt    uint64            `json:"attempt,omitempty"` // OpBucketState deleting → active: the Attempt it undoes
 	Settings   map[string]string `json:"settings,omitempty"`
+	Retire     []RetiredReplica  `json:"retire,omitempty"`
 }
 
 // CommandResult is what apply answers. Code 0 is success, else 1 + oerr.Kind.

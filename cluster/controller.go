@@ -4,9 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
+	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/metadata"
@@ -20,7 +22,9 @@ type ReplicaChanger interface {
 	Status(ctx context.Context, g ident.Group) (host.GroupStatus, error)
 	// Held returns the status of the replica of the group that a node has, as that node sees it.
 	Held(ctx context.Context, n ident.Node, g ident.Group) (host.GroupStatus, error)
-	// AddLearner makes an empty replica on its node and adds it to the group.
+	// AddLearner makes an empty replica on its node and adds it to the group. The node first destroys a replica of the
+	// group with an older generation on the same drive: that one has left the group or never joined it. If the node has
+	// had this ID and lost it, the error is oerr.DriveFenced.
 	AddLearner(ctx context.Context, g ident.Group, m host.Member) error
 	// Promote makes a learner that has caught up a voter.
 	Promote(ctx context.Context, g ident.Group, replica uint64) error
@@ -42,10 +46,11 @@ const (
 	blindCheckInterval = 5 * time.Second  // one node at a time
 	maxBucketsPass     = 16
 	maxGroupsPass      = 8
-	refusedFor         = time.Minute // that a drive which could not get a replica comes after all others
-	refusedLoad        = 1 << 20     // replicas that it is taken to have meanwhile
-	maxRefused         = 4096        // of them remembered
-	maxDroppedSpans    = 4096        // remembered, so that each is dropped once for each leadership
+	refusedFor         = time.Minute      // that a drive which could not get a replica comes after all others
+	refusedLoad        = 1 << 20          // replicas that it is taken to have meanwhile
+	vacatedFor         = 10 * time.Minute // that the drive of a retired replica comes before all others
+	maxRefused         = 4096             // of them remembered
+	maxDroppedSpans    = 4096             // remembered, so that each is dropped once for each leadership
 )
 
 // ControllerConfig says what the controller works with.
@@ -112,8 +117,9 @@ type Controller struct {
 	nextSpan  ident.Group
 	spanAt    time.Time
 	refused   map[refusal]time.Time
-	blindAt   time.Time // when a node was last asked whether it follows group 0
-	lastBlind uint64    // the replica that it was asked for
+	vacated   map[refusal]time.Time // drives on which a retired replica was last seen
+	blindAt   time.Time             // when a node was last asked whether it follows group 0
+	lastBlind uint64                // the replica that it was asked for
 }
 
 // sighting is a bucket seen half-done, and since when.
@@ -149,6 +155,7 @@ func (c *Controller) forget() {
 	c.halfDone, c.dropped, c.raised = map[ident.ID]sighting{}, map[ident.ID]bool{}, map[spanID]uint64{}
 	c.next, c.nextSpan, c.lastRaise, c.spanAt = 0, 0, 0, time.Time{}
 	c.blindAt, c.lastBlind, c.refused = time.Time{}, 0, map[refusal]time.Time{}
+	c.vacated = map[refusal]time.Time{}
 }
 
 // Run makes a pass every Interval until ctx ends. It is called once.
@@ -280,7 +287,7 @@ func needsStep(v *View, g *Group) bool {
 		return true
 	}
 	for _, r := range g.Replicas {
-		if r.Learner || !fit(v, r) {
+		if r.Learner || !v.Fit(r) {
 			return true
 		}
 	}
@@ -295,6 +302,11 @@ func (c *Controller) stepGroup(ctx context.Context, v *View, g *Group) {
 		c.report("replica", err, "status of group %d", g.ID)
 		return
 	}
+	for _, r := range g.Replicas {
+		if r.Retired && len(c.vacated) < maxRefused {
+			c.vacated[refusal{g.ID, r.Drive}] = c.cfg.Now()
+		}
+	}
 	s := planGroup(v, g, st, c.choice(g.ID))
 	if s.kind == stepNone && g.ID == 0 {
 		s = c.blindNode(ctx, v, st)
@@ -305,10 +317,9 @@ func (c *Controller) stepGroup(ctx context.Context, v *View, g *Group) {
 	case stepRecord:
 		_, err = exec(ctx, c.cfg.Source, &Command{Op: OpSetReplicas, Group: g.ID, Replicas: s.members})
 	case stepAdd:
-		err = c.cfg.Replicas.AddLearner(ctx, g.ID, host.Member{Replica: s.replica.ID, Node: s.replica.Node, Learner: true})
-		if err != nil && len(c.refused) < maxRefused {
-			c.refused[refusal{g.ID, s.replica.Drive}] = c.cfg.Now()
-		}
+		err = c.addLearner(ctx, v, g.ID, s.replica)
+	case stepRetire:
+		err = c.retire(ctx, g.ID, s.replica)
 	case stepPromote:
 		err = c.cfg.Replicas.Promote(ctx, g.ID, s.replica.ID)
 	case stepRemove:
@@ -317,23 +328,44 @@ func (c *Controller) stepGroup(ctx context.Context, v *View, g *Group) {
 	c.report("replica", err, "group %d: %s %#x", g.ID, s.kind, s.replica.ID)
 }
 
+// addLearner adds r and remembers a refusal. If the node has lost a replica with this ID before it was recorded, the ID
+// is retired so that the next attempt has a fresh one. That happens at most once in refusedFor.
+func (c *Controller) addLearner(ctx context.Context, v *View, g ident.Group, r Replica) error {
+	err := c.cfg.Replicas.AddLearner(ctx, g, host.Member{Replica: r.ID, Node: r.Node, Learner: true})
+	key := refusal{g, r.Drive}
+	if _, again := c.refused[key]; err == nil || again || len(c.refused) >= maxRefused {
+		return err
+	}
+	c.refused[key] = c.cfg.Now()
+	if v.Format >= format.FreshReplicaIDs && oerr.Is(err, oerr.DriveFenced) {
+		return errors.Join(err, c.retire(ctx, g, r))
+	}
+	return err
+}
+
+func (c *Controller) retire(ctx context.Context, g ident.Group, r Replica) error {
+	_, err := exec(ctx, c.cfg.Source, &Command{Op: OpRetireReplicas,
+		Drive: &Drive{ID: r.Drive, Incarnation: host.ReplicaIncarnation(r.ID)}, Retire: []RetiredReplica{{Group: g, ID: r.ID}}})
+	return err
+}
+
 // refusal is a drive that could not be given a replica of a group: it may have had one, which never comes back.
 type refusal struct {
 	group ident.Group
 	drive ident.Drive
 }
 
-// choice prefers drives of nodes that seem to be there and that have not refused the group lately.
+// choice prefers drives of nodes that seem to be there and that have not refused the group lately. Among those, the
+// drive of a retired replica comes first, so that the layout stays as it was.
 func (c *Controller) choice(g ident.Group) choice {
 	now := c.cfg.Now()
-	for r, at := range c.refused {
-		if now.Sub(at) > refusedFor {
-			delete(c.refused, r)
-		}
-	}
+	maps.DeleteFunc(c.refused, func(_ refusal, at time.Time) bool { return now.Sub(at) > refusedFor })
+	maps.DeleteFunc(c.vacated, func(_ refusal, at time.Time) bool { return now.Sub(at) > vacatedFor })
 	return func(d *Drive) (more int, ok bool) {
 		if _, refused := c.refused[refusal{g, d.ID}]; refused {
 			more = refusedLoad
+		} else if _, vacated := c.vacated[refusal{g, d.ID}]; vacated {
+			more = -refusedLoad
 		}
 		return more, c.cfg.Alive(d.Node)
 	}
@@ -342,6 +374,9 @@ func (c *Controller) choice(g ident.Group) choice {
 // blindNode finds a node that has lost its replica of group 0 with a drive and was started without that: it has begun an
 // empty one on another drive, which it asks nobody to fill, because it does not know the cluster without it. The lost replica
 // stays a member until its drive is fenced or replaced, for which the node has to follow group 0.
+//
+// The node cannot know the drive's generation, so the ID that it chose may have been in the group before. Only the drive is
+// taken from it: the learner gets that drive's next ID. If the empty replica is on the member's own drive, the member is gone.
 func (c *Controller) blindNode(ctx context.Context, v *View, st host.GroupStatus) step {
 	now := c.cfg.Now()
 	if len(st.Silent) == 0 || !c.blindAt.IsZero() && now.Sub(c.blindAt) < blindCheckInterval {
@@ -361,11 +396,14 @@ func (c *Controller) blindNode(ctx context.Context, v *View, st host.GroupStatus
 	if err != nil || held.Applied != 0 {
 		return step{} // a node that is down, or one that follows
 	}
-	d := v.Drives[ident.Drive(held.Replica>>32)]
-	if d == nil || d.Node != st.Members[i].Node || d.NoMeta || d.State != DriveActive || replicaOn(d).ID != held.Replica {
+	d := v.Drives[host.ReplicaDrive(held.Replica)]
+	if d == nil || d.Node != st.Members[i].Node || d.NoMeta || d.State != DriveActive || !d.created(held.Replica) {
 		return step{}
 	}
-	if slices.ContainsFunc(st.Members, func(m host.Member) bool { return m.Replica == held.Replica }) {
+	if v.Format >= format.FreshReplicaIDs && held.Replica != c.lastBlind && d.created(c.lastBlind) {
+		return step{kind: stepRetire, replica: Replica{ID: c.lastBlind, Node: d.Node, Drive: d.ID}}
+	}
+	if slices.ContainsFunc(st.Members, func(m host.Member) bool { return d.created(m.Replica) }) {
 		return step{} // it is being filled
 	}
 	return step{kind: stepAdd, replica: replicaOn(d)}

@@ -32,6 +32,7 @@ type fakeRaft struct {
 	gone    map[ident.Group]map[uint64]bool
 	empty   map[ident.Node]uint64 // replicas of group 0 begun on nodes that were started without the one they had
 	refuses map[ident.Node]bool   // to make a replica
+	lost    map[uint64]bool       // IDs that their node created and then lost
 	bad     error
 }
 
@@ -108,7 +109,7 @@ func (f *fakeRaft) change(g ident.Group, do func() error) error {
 	for _, m := range f.groups[g] {
 		if !m.Learner {
 			voters++
-			if d := v.Drives[ident.Drive(m.Replica>>32)]; d.State == DriveActive && host.ReplicaID(d.ID, d.Incarnation) == m.Replica {
+			if d := v.Drives[ident.Drive(m.Replica>>32)]; d.State == DriveActive && d.created(m.Replica) {
 				fit++
 			}
 		}
@@ -126,6 +127,12 @@ func (f *fakeRaft) AddLearner(_ context.Context, g ident.Group, m host.Member) e
 	if f.refuses[m.Node] {
 		return errors.New("it has lost its replica")
 	}
+	if f.lost[m.Replica] {
+		return oerr.Errorf("fake", oerr.DriveFenced, "it has lost this replica")
+	}
+	if g == 0 && host.ReplicaDrive(f.empty[m.Node]) == host.ReplicaDrive(m.Replica) {
+		f.empty[m.Node] = m.Replica // the node replaces its empty replica
+	}
 	return f.change(g, func() error {
 		if f.gone[g][m.Replica] {
 			return fmt.Errorf("group %d: replica %#x comes back after it left", g, m.Replica)
@@ -133,6 +140,9 @@ func (f *fakeRaft) AddLearner(_ context.Context, g ident.Group, m host.Member) e
 		for _, have := range f.groups[g] {
 			if have.Replica == m.Replica {
 				return fmt.Errorf("group %d: replica %#x added twice", g, m.Replica)
+			}
+			if d := f.s.View().Drives[host.ReplicaDrive(m.Replica)]; d.created(have.Replica) {
+				return fmt.Errorf("group %d: replica %#x added to the drive of %#x", g, m.Replica, have.Replica)
 			}
 			if have.Learner && g != 0 { // learners of group 0 stay, and one that never starts must not keep others out
 				return fmt.Errorf("group %d: a second learner %#x beside %#x: one at a time", g, m.Replica, have.Replica)
@@ -235,7 +245,7 @@ func checkMembership(v *View, f *fakeRaft) error {
 			return fmt.Errorf("group %d: recorded %+v, Raft has %+v", id, g.Replicas, f.groups[id])
 		}
 		for _, r := range g.Replicas {
-			if !fit(v, r) && (id != 0 || !fitGroup0(v, r)) {
+			if !v.Fit(r) && (id != 0 || !fitGroup0(v, r)) {
 				return fmt.Errorf("group %d: replica %+v is on a drive that is %s", id, r, v.Drives[r.Drive].State)
 			}
 			if where[r.Node]++; where[r.Node] > 1 && domainUnit(v) == unitNode {

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"objstore/cluster/internal/durable"
+	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 )
@@ -17,14 +18,11 @@ import (
 // IdentityFile is the name of the identity on each data folder.
 const IdentityFile = "objstore.json"
 
-const (
-	identityFormat   = 1
-	maxIdentityBytes = 16 << 10
-)
+const maxIdentityBytes = 16 << 10
 
 // Identity says whose data folder a folder is. Every data folder of a node carries one; docs/formats/identity.md.
 type Identity struct {
-	Format      uint32            `json:"format"`
+	Format      uint32            `json:"format"` // the format level that a binary must support to open the folder
 	ClusterID   ident.ID          `json:"cluster_id"`
 	Node        ident.Node        `json:"node"`
 	NodeName    string            `json:"node_name"`
@@ -45,9 +43,9 @@ const (
 // a folder is formatted. The identity is written last of all that a start needs.
 var tolerated = [...]string{"lost+found", LockFile, IdentityFile + durable.TempSuffix}
 
-// EncodeIdentity returns the content of the identity file.
+// EncodeIdentity returns the content of the identity file. Format 0 is written as 1.
 func EncodeIdentity(id Identity) ([]byte, error) {
-	id.Format = identityFormat
+	id.Format = max(id.Format, format.Oldest)
 	if err := id.validate(); err != nil {
 		return nil, err
 	}
@@ -58,8 +56,12 @@ func EncodeIdentity(id Identity) ([]byte, error) {
 	return append(b, '\n'), nil
 }
 
-// DecodeIdentity reads the content of an identity file. Anything but a complete identity of a known format is Corrupt.
+// DecodeIdentity reads the content of an identity file. A newer format is NotImplemented; anything else but a complete
+// identity is Corrupt.
 func DecodeIdentity(data []byte) (Identity, error) {
+	if level := formatOf(data); level > format.Newest { // it may have fields that are unknown here
+		return Identity{}, newerFormat("cluster.identity", "the data folder", level)
+	}
 	var id Identity
 	if err := decodeStrict(data, maxIdentityBytes, &id); err != nil {
 		return Identity{}, oerr.Errorf("cluster.identity", oerr.Corrupt, "damaged identity: %w", err)
@@ -72,8 +74,10 @@ func DecodeIdentity(data []byte) (Identity, error) {
 
 func (id Identity) validate() error {
 	switch {
-	case id.Format != identityFormat:
-		return oerr.Errorf("cluster.identity", oerr.Corrupt, "identity: read format %d, expected %d", id.Format, identityFormat)
+	case id.Format > format.Newest:
+		return newerFormat("cluster.identity", "the data folder", id.Format)
+	case id.Format < format.Oldest:
+		return oerr.Errorf("cluster.identity", oerr.Corrupt, "identity: read format %d, expected %d to %d", id.Format, format.Oldest, format.Newest)
 	case id.ClusterID.IsZero() || id.DriveUUID.IsZero():
 		return oerr.Errorf("cluster.identity", oerr.Corrupt, "identity: cluster id %s and drive uuid %s, expected random ones", id.ClusterID, id.DriveUUID)
 	case id.Node == 0 || id.Drive == 0 || id.Incarnation == 0:
@@ -105,6 +109,9 @@ func CheckFolder(dir string, also ...string) (FolderState, Identity, error) {
 	switch {
 	case err == nil:
 		id, err := DecodeIdentity(data)
+		if oerr.Is(err, oerr.NotImplemented) {
+			return 0, Identity{}, oerr.Errorf(op, oerr.NotImplemented, "%s: %w", path, err)
+		}
 		if err != nil {
 			return 0, Identity{}, oerr.Errorf(op, oerr.KindOf(err), "%s: %w: restore this file from a copy, or empty the folder and replace the drive", path, err)
 		}

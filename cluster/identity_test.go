@@ -11,7 +11,7 @@ import (
 )
 
 func testIdentity() Identity {
-	return Identity{Format: identityFormat, ClusterID: testID(1), Node: 2, NodeName: "n2", Drive: 3, DriveUUID: testID(4), Incarnation: 1}
+	return Identity{Format: 1, ClusterID: testID(1), Node: 2, NodeName: "n2", Drive: 3, DriveUUID: testID(4), Incarnation: 1}
 }
 
 func TestAFolderIsEmptyOursOrRefusedByName(t *testing.T) {
@@ -34,7 +34,8 @@ func TestAFolderIsEmptyOursOrRefusedByName(t *testing.T) {
 		{"somebody's files", write("thesis.tex", "x"), 0, oerr.InvalidArgument, `"thesis.tex" but no objstore.json`},
 		{"damaged", write(IdentityFile, `{"format":1`), 0, oerr.Corrupt, "damaged identity"},
 		{"empty identity", write(IdentityFile, ""), 0, oerr.Corrupt, "damaged identity"},
-		{"later format", write(IdentityFile, `{"format":2}`), 0, oerr.Corrupt, "read format 2, expected 1"},
+		{"later format", write(IdentityFile, `{"format":99,"new":1}`), 0, oerr.NotImplemented, "run the newer objstore"},
+		{"no format", write(IdentityFile, `{}`), 0, oerr.Corrupt, "read format 0"},
 		{"without numbers", write(IdentityFile, `{"format":1,"cluster_id":"00000000000000000000000000000001","drive_uuid":"00000000000000000000000000000001","node_name":"a"}`), 0, oerr.Corrupt, "node 0, drive 0"},
 		{"huge identity", write(IdentityFile, strings.Repeat(" ", maxIdentityBytes+1)), 0, oerr.Internal, "more than"},
 	} {
@@ -179,7 +180,7 @@ func FuzzDecodeIdentity(f *testing.F) {
 	f.Fuzz(func(t *testing.T, data []byte) {
 		id, err := DecodeIdentity(data)
 		if err != nil {
-			if !oerr.IsCorrupt(err) {
+			if !oerr.IsCorrupt(err) && !oerr.Is(err, oerr.NotImplemented) {
 				t.Fatalf("a damaged identity is reported as %v", err)
 			}
 			return

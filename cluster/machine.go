@@ -61,7 +61,8 @@ func (m *Machine) Load(r host.Reader) (*View, error) {
 	return m.publishLocked(0), nil
 }
 
-// Apply applies one committed entry. What cannot be decoded is refused, not an error: it must not stop the replicas.
+// Apply applies one committed entry. A malformed entry is refused. An entry with an unknown op, field or format level
+// is an oerr.NotImplemented error, which stops the replica: a newer replica applies it, so skipping it would diverge.
 func (m *Machine) Apply(rw host.ReadWriter, group ident.Group, index uint64, data []byte) ([]byte, error) {
 	if group != 0 {
 		return nil, oerr.Errorf("cluster.apply", oerr.Internal, "entry of group %d, expected group 0", group)
@@ -76,11 +77,14 @@ func (m *Machine) Apply(rw host.ReadWriter, group ident.Group, index uint64, dat
 	}
 	s := m.mu.state
 	var res CommandResult
-	if cmd, err := DecodeCommand(data); err != nil {
+	switch cmd, err := decodeEntry(data); {
+	case oerr.Is(err, oerr.NotImplemented):
+		return nil, oerr.Wrap("cluster.apply", err)
+	case err != nil:
 		s.view.Index = index
 		res = refuse(oerr.InvalidArgument, "%v", err)
 		res.Index = index
-	} else {
+	default:
 		res = s.applyAt(index, cmd)
 	}
 	next := mark{index: index, chain: chainHash(m.mu.mark.chain, data)}

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"objstore/internal/format"
 	"objstore/internal/oerr"
 	"objstore/metadata/host"
 	"objstore/metadata/host/hosttest"
@@ -81,7 +82,7 @@ func TestStampPutsTheLeadersClockIn(t *testing.T) {
 func TestARefusedEntryDoesNotStopTheReplica(t *testing.T) {
 	rows, last := formedRows(t)
 	m := NewMachine(MachineConfig{})
-	for i, data := range []string{"", "{", `{"op":"form"}{}`, `{"op":"form","color":"red"}`, strings.Repeat("x", MaxCommandSize+1)} {
+	for i, data := range []string{"", "{", `{"op":"form"}{}`, `{"op":7}`, strings.Repeat("x", MaxCommandSize+1)} {
 		res, err := m.Apply(rows, 0, last+1+uint64(i), []byte(data))
 		if err != nil {
 			t.Fatalf("entry %d: %v", i, err)
@@ -231,6 +232,9 @@ func FuzzDecodeCommand(f *testing.F) {
 		}
 		m, into := NewMachine(MachineConfig{}), rows.Clone()
 		res, err := m.Apply(into, 0, last+1, data)
+		if oerr.Is(err, oerr.NotImplemented) && (&View{Format: format.Newest}).CheckEntry(data) != nil {
+			return // no leader proposes it
+		}
 		if err != nil {
 			t.Fatalf("apply stopped the replica: %v", err)
 		}
@@ -255,7 +259,7 @@ func FuzzLoadRow(f *testing.F) {
 	f.Add([]byte{rowNode}, []byte("null"))
 	f.Fuzz(func(t *testing.T, key, value []byte) {
 		s := NewState()
-		if err := s.loadRow(key, value); err != nil && !oerr.IsCorrupt(err) {
+		if err := s.loadRow(key, value); err != nil && !oerr.IsCorrupt(err) && !oerr.Is(err, oerr.NotImplemented) {
 			t.Fatalf("a damaged row is reported as %v", err)
 		}
 	})

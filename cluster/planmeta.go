@@ -5,7 +5,6 @@ import (
 
 	"objstore/erasure"
 	"objstore/internal/ident"
-	"objstore/metadata/host"
 )
 
 // ReplicationFactor returns how many replicas a metadata group has: 3, or 5 where data would survive more than metadata
@@ -42,9 +41,9 @@ func planGroups(domains []domain, count int, p erasure.Profile, r rng) []Group {
 	return groups
 }
 
-// replicaOn is a voter on the drive's present incarnation.
+// replicaOn is a new voter on the drive.
 func replicaOn(d *Drive) Replica {
-	return Replica{ID: host.ReplicaID(d.ID, d.Incarnation), Node: d.Node, Drive: d.ID}
+	return Replica{ID: d.nextReplicaID(), Node: d.Node, Drive: d.ID}
 }
 
 // Group0Voters returns how many voters group 0 has with this many nodes; all further nodes are learners.

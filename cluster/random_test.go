@@ -12,7 +12,6 @@ import (
 	"testing"
 
 	"objstore/internal/ident"
-	"objstore/metadata/host"
 	"objstore/metadata/host/hosttest"
 )
 
@@ -25,7 +24,7 @@ func randomCommand(r *rand.Rand, n int, v *View) Command {
 		c.RequestID = testID(r.IntN(n))
 	}
 	node, drive := ident.Node(r.IntN(9)), ident.Drive(r.IntN(20))
-	switch r.IntN(14) {
+	switch r.IntN(15) {
 	case 0:
 		c.Op, c.Node, c.Token = OpAddNode, testNode(r.IntN(12)), testToken(r.IntN(10))
 		for i := range r.IntN(4) { // of use where the token is for a lost node's place
@@ -51,7 +50,7 @@ func randomCommand(r *rand.Rand, n int, v *View) Command {
 		for range 1 + r.IntN(3) {
 			id := ident.Drive(r.IntN(20))
 			if d := v.Drives[id]; d != nil {
-				c.Replicas = append(c.Replicas, Replica{ID: host.ReplicaID(id, d.Incarnation), Node: d.Node, Drive: id, Learner: r.IntN(3) == 0})
+				c.Replicas = append(c.Replicas, Replica{ID: d.nextReplicaID(), Node: d.Node, Drive: id, Learner: r.IntN(3) == 0})
 			}
 		}
 	case 8, 9:
@@ -65,6 +64,12 @@ func randomCommand(r *rand.Rand, n int, v *View) Command {
 		c.Op, c.Bucket = OpRemoveBucket, bucketName(r.IntN(6))
 		if b := v.Buckets[c.Bucket]; b != nil {
 			c.BucketID = b.ID
+		}
+	case 14:
+		c.Op, c.Format = OpRaiseFormat, uint32(r.IntN(3))
+		if g := v.Groups[ident.Group(r.IntN(4))]; g != nil && len(g.Replicas) > 0 && r.IntN(3) > 0 {
+			lost := retireCommand(g.ID, g.Replicas[r.IntN(len(g.Replicas))].ID)
+			c.Op, c.Format, c.Drive, c.Retire = lost.Op, 0, lost.Drive, lost.Retire
 		}
 	case 13:
 		if r.IntN(2) == 0 {
@@ -81,7 +86,7 @@ func randomCommand(r *rand.Rand, n int, v *View) Command {
 
 // checkStep holds for every pair of consecutive views.
 func checkStep(before, after *View) error {
-	if after.Epoch < before.Epoch || after.SpanEpoch < before.SpanEpoch || after.Index <= before.Index || before.Formed && !after.Formed {
+	if after.Format < before.Format || after.Epoch < before.Epoch || after.SpanEpoch < before.SpanEpoch || after.Index <= before.Index || before.Formed && !after.Formed {
 		return fmt.Errorf("went back: %s, then %s", before, after)
 	}
 	for id, d := range before.Drives {
@@ -91,6 +96,8 @@ func checkStep(before, after *View) error {
 			return fmt.Errorf("drive %d changed its node: %+v, then %+v", id, d, n)
 		case n.Incarnation < d.Incarnation || n.Incarnation == d.Incarnation && n.UUID != d.UUID:
 			return fmt.Errorf("drive %d: incarnation went back or kept with another uuid: %+v, then %+v", id, d, n)
+		case n.Incarnation == d.Incarnation && n.Generation < d.Generation:
+			return fmt.Errorf("drive %d: generation went back: %+v, then %+v", id, d, n)
 		case d.State == DriveRemoved && n.State != DriveRemoved:
 			return fmt.Errorf("drive %d came back", id)
 		}

@@ -17,15 +17,16 @@ const (
 	stepAdd              // create an empty replica and add it as a learner
 	stepPromote          // a learner that has caught up becomes a voter
 	stepRemove           // a replica leaves
+	stepRetire           // a replica that its node has lost is marked as retired
 )
 
-var stepNames = [...]string{"none", "record", "add learner", "promote", "remove"}
+var stepNames = [...]string{"none", "record", "add learner", "promote", "remove", "retire"}
 
 func (k stepKind) String() string { return stepNames[k] }
 
 type step struct {
 	kind    stepKind
-	replica Replica   // for add, promote and remove
+	replica Replica   // for add, promote, remove and retire
 	members []Replica // for record
 }
 
@@ -43,6 +44,9 @@ func planGroup(v *View, g *Group, st host.GroupStatus, may choice) step {
 	}
 	if !slices.Equal(actual, g.Replicas) {
 		return step{kind: stepRecord, members: actual}
+	}
+	if r, ok := removableRetired(actual); ok {
+		return step{kind: stepRemove, replica: r}
 	}
 	if g.ID == 0 {
 		return planGroup0(v, actual, st, may)
@@ -66,16 +70,36 @@ func actualReplicas(v *View, g *Group, st host.GroupStatus) []Replica {
 	}
 	for _, id := range sortedKeys(byID) {
 		m := byID[id]
-		out = append(out, Replica{ID: id, Node: m.Node, Drive: ident.Drive(id >> 32), Learner: m.Learner})
+		out = append(out, Replica{ID: id, Node: m.Node, Drive: host.ReplicaDrive(id), Learner: m.Learner})
 	}
 	return out
 }
 
-// fit reports whether a replica may stay: its drive is active and still the incarnation it was made on.
-func fit(v *View, r Replica) bool {
-	d := v.Drives[r.Drive]
-	n := v.Nodes[r.Node]
-	return d != nil && n != nil && !n.Removed && d.State == DriveActive && host.ReplicaID(d.ID, d.Incarnation) == r.ID
+// removableRetired returns a retired replica that is not the last voter. It leaves before its replacement is added: it
+// no longer votes, its drive can hold only one replica of the group, and the commit of the removal proves that the
+// other voters are a working majority.
+func removableRetired(actual []Replica) (Replica, bool) {
+	for _, r := range actual {
+		if r.Retired && (r.Learner || countVoters(actual) > 1) {
+			return r, true
+		}
+	}
+	return Replica{}, false
+}
+
+func countVoters(replicas []Replica) int {
+	n := 0
+	for _, r := range replicas {
+		if !r.Learner {
+			n++
+		}
+	}
+	return n
+}
+
+// holds reports whether one of the replicas is on the drive's current incarnation.
+func holds(replicas []Replica, d *Drive) bool {
+	return slices.ContainsFunc(replicas, func(r Replica) bool { return d.created(r.ID) })
 }
 
 func caughtUp(st host.GroupStatus, id uint64) bool {
@@ -90,16 +114,16 @@ func planMetaGroup(v *View, g *Group, actual []Replica, st host.GroupStatus, may
 
 // planVoters keeps as many fit voters as wanted: a replica on a drive that is fenced, removed or formatted again is
 // replaced on another, its voter leaving only after the new one votes. A learner that is not needed any more stays as a
-// spare: were it removed, its id could not come back.
+// spare.
 func planVoters(v *View, actual []Replica, st host.GroupStatus, want int, may choice) step {
 	var good int
 	var bad, learner *Replica
 	for i := range actual {
 		r := &actual[i]
 		switch {
-		case fit(v, *r) && !r.Learner:
+		case v.Fit(*r) && !r.Learner:
 			good++
-		case fit(v, *r):
+		case v.Fit(*r):
 			learner = r
 		case bad == nil || r.Learner: // a learner that is of no use goes first
 			bad = r
@@ -134,7 +158,7 @@ func replacement(v *View, actual []Replica, may choice) (Replica, bool) {
 	for _, id := range sortedKeys(v.Drives) {
 		d := v.Drives[id]
 		more, ok := may(d)
-		if load[id] += more; d.NoMeta || !ok || !fit(v, replicaOn(d)) || best != nil && load[id] >= load[best.ID] {
+		if load[id] += more; d.NoMeta || !ok || !v.Fit(replicaOn(d)) || best != nil && load[id] >= load[best.ID] {
 			continue
 		}
 		taken := slices.ContainsFunc(actual, func(r Replica) bool {
@@ -142,9 +166,9 @@ func replacement(v *View, actual []Replica, may choice) (Replica, bool) {
 			if unit == unitNode {
 				same = r.Node == d.Node
 			}
-			return same && (fit(v, r) || r.ID == replicaOn(d).ID)
+			return same && v.Fit(r)
 		})
-		if !taken {
+		if !taken && !holds(actual, d) {
 			best = d
 		}
 	}
@@ -186,8 +210,10 @@ func planGroup0(v *View, actual []Replica, st host.GroupStatus, may choice) step
 		return step{kind: stepPromote, replica: *promote}
 	}
 	for _, n := range sortedKeys(v.Nodes) {
-		r, ok := Group0Replica(v, n)
-		if ok && !slices.ContainsFunc(actual, func(a Replica) bool { return a.Node == n && fitGroup0(v, a) }) {
+		if slices.ContainsFunc(actual, func(a Replica) bool { return a.Node == n && fitGroup0(v, a) }) {
+			continue
+		}
+		if r, ok := group0Replica(v, n, actual, may); ok {
 			r.Learner = true
 			return step{kind: stepAdd, replica: r}
 		}
@@ -195,13 +221,12 @@ func planGroup0(v *View, actual []Replica, st host.GroupStatus, may choice) step
 	return step{}
 }
 
-// fitGroup0 is fit, but a replica on a fenced drive may stay as long as its node has no drive to move it to.
+// fitGroup0 is View.Fit, but a replica on a fenced drive may stay as long as its node has no drive to move it to.
 func fitGroup0(v *View, r Replica) bool {
-	if fit(v, r) {
+	if v.Fit(r) {
 		return true
 	}
-	d, n := v.Drives[r.Drive], v.Nodes[r.Node]
-	if d == nil || n == nil || n.Removed || d.State != DriveFenced || host.ReplicaID(d.ID, d.Incarnation) != r.ID {
+	if d := v.driveOf(r); d == nil || d.State != DriveFenced {
 		return false
 	}
 	_, other := Group0Replica(v, r.Node)
@@ -210,15 +235,28 @@ func fitGroup0(v *View, r Replica) bool {
 
 // Group0Replica returns the replica of group 0 that a node is to get: on its first drive that may have one.
 func Group0Replica(v *View, n ident.Node) (Replica, bool) {
+	return group0Replica(v, n, nil, func(*Drive) (int, bool) { return 0, true })
+}
+
+// group0Replica is Group0Replica on the drive that may prefers, among those that hold none of actual.
+func group0Replica(v *View, n ident.Node, actual []Replica, may choice) (Replica, bool) {
 	if node := v.Nodes[n]; node == nil || node.Removed {
 		return Replica{}, false
 	}
-	for _, id := range sortedKeys(v.Drives) {
-		if d := v.Drives[id]; d.Node == n && d.State == DriveActive && !d.NoMeta {
-			return replicaOn(d), true
+	var best *Drive
+	least := 0
+	for _, d := range v.Drives {
+		if d.Node != n || d.State != DriveActive || d.NoMeta || holds(actual, d) {
+			continue
+		}
+		if more, _ := may(d); best == nil || more < least || more == least && d.ID < best.ID {
+			best, least = d, more
 		}
 	}
-	return Replica{}, false
+	if best == nil {
+		return Replica{}, false
+	}
+	return replicaOn(best), true
 }
 
 // memberNodes counts the members that have a drive, fenced ones included.
@@ -238,12 +276,12 @@ func readyToForm(v *View, st host.GroupStatus) bool {
 	if v.Formed || v.Expect == 0 {
 		return false
 	}
-	following := 0
-	for _, id := range sortedKeys(v.Nodes) {
-		r, ok := Group0Replica(v, id)
-		if ok && (r.ID == st.Leader || caughtUp(st, r.ID)) {
-			following++
+	following := map[ident.Node]bool{}
+	for _, id := range append(sortedKeys(st.Progress), st.Leader) {
+		d := v.Drives[host.ReplicaDrive(id)]
+		if d != nil && v.Fit(Replica{ID: id, Node: d.Node, Drive: d.ID}) && (id == st.Leader || caughtUp(st, id)) {
+			following[d.Node] = true
 		}
 	}
-	return following >= v.Expect
+	return len(following) >= v.Expect
 }

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 
+	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/metadata/host"
@@ -107,6 +108,9 @@ func loadState(r host.Reader) (*State, mark, error) {
 	if err != nil {
 		return nil, mark{}, err
 	}
+	if err := checkRowFormat(r); err != nil {
+		return nil, mark{}, err
+	}
 	s := NewState()
 	it, err := r.Iter(nil, nil)
 	if err != nil {
@@ -129,6 +133,29 @@ func loadState(r host.Reader) (*State, mark, error) {
 	s.view.Index = m.index
 	s.changes = nil
 	return s, m, nil
+}
+
+// checkRowFormat refuses rows of a newer format level, before any of them can be mistaken for damage.
+func checkRowFormat(r host.Reader) error {
+	value, _, err := r.Get([]byte(keyHeader))
+	if err != nil {
+		return err
+	}
+	if level := formatOf(value); level > format.Newest {
+		return newerFormat("cluster.load", "the cluster", level)
+	}
+	return nil
+}
+
+// formatOf returns the format field of a JSON object, whatever else it holds; 0 if there is none.
+func formatOf(data []byte) uint32 {
+	var v struct {
+		Format uint32 `json:"format"`
+	}
+	if json.Unmarshal(data, &v) != nil {
+		return 0
+	}
+	return v.Format
 }
 
 // loadRow puts one row into the state through the same functions that apply uses; what they record is dropped.
@@ -169,6 +196,9 @@ func (s *State) loadRow(key, value []byte) error {
 	default:
 		err = fmt.Errorf("unknown kind of row")
 	}
+	if oerr.Is(err, oerr.NotImplemented) {
+		return oerr.Errorf("cluster.load", oerr.NotImplemented, "row %q: %w", key, err)
+	}
 	if err != nil {
 		return oerr.Errorf("cluster.load", oerr.Corrupt, "row %q: %w", key, err)
 	}
@@ -186,9 +216,13 @@ func (s *State) loadWindowRow(key, value []byte) error {
 	return loadInto(value, func(id *ident.ID) { s.retired.add(seq, *id) })
 }
 
+// loadInto decodes a row strictly: an unknown field would be dropped when the row is next written.
 func loadInto[T any](value []byte, use func(*T)) error {
 	v := new(T)
-	if err := json.Unmarshal(value, v); err != nil {
+	if err := decodeStrict(value, len(value), v); err != nil {
+		if json.Unmarshal(value, new(T)) == nil {
+			return oerr.Errorf("cluster.decode", oerr.NotImplemented, "%w: run the newer objstore", err)
+		}
 		return err
 	}
 	use(v)

@@ -138,6 +138,10 @@ func (s *State) dispatch(cmd *Command) CommandResult {
 		return s.applyAddToken(cmd)
 	case OpSetSetting:
 		return s.applySetSetting(cmd)
+	case OpRaiseFormat:
+		return s.applyRaiseFormat(cmd)
+	case OpRetireReplicas:
+		return s.applyRetireReplicas(cmd)
 	}
 	return refuse(oerr.InvalidArgument, "unknown group-0 command %s", quoteShort(string(cmd.Op)))
 }

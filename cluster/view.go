@@ -6,6 +6,7 @@
 // The files: view.go and command.go are the contract; state.go and apply_*.go the model; rows.go and machine.go keep it
 // in group 0's rows; plan.go and planmeta.go lay out placement groups and metadata groups; arithmetic.go says what a
 // layout survives; buckets.go and controller.go drive the protocols that span two groups; admit.go lets a node in;
+// format.go guards the format level; retire.go keeps replica IDs unique; replica.go plans membership changes;
 // identity.go, lock.go and device.go (the only ones that touch a disk) say whose data folder a folder is.
 //
 // A View is immutable and shared. A State belongs to one goroutine. Machine and Controller are safe for concurrent use.
@@ -22,7 +23,7 @@ import (
 type View struct {
 	Index     uint64 // group-0 log index it reflects
 	ClusterID ident.ID
-	Format    uint32 // format version of the cluster
+	Format    uint32 // format level of the cluster (internal/format)
 	Expect    int    // nodes that formation waits for
 	Formed    bool   // default profile, placement groups and metadata groups are fixed
 	Profile   erasure.Profile
@@ -80,9 +81,11 @@ type Drive struct {
 	State       DriveState        `json:"state"`
 	Path        string            `json:"path"`     // on its node
 	Capacity    uint64            `json:"capacity"` // bytes
-	// NoMeta: this incarnation was fenced once. It gets no new metadata replica, whatever its state is now: a replica id
-	// (drive and incarnation) that left a group must never come back to it, it may have forgotten its vote.
+	// NoMeta means that this incarnation has no unused replica ID, so it gets no new metadata replica. At format level 1
+	// a fence sets it. From level 2 on, only running out of generations does.
 	NoMeta bool `json:"no_meta,omitempty"`
+	// Generation is part of the ID of each new replica on the drive (retire.go). It is 0 for a new incarnation.
+	Generation uint16 `json:"generation,omitempty"`
 }
 
 // PG is a placement group: shard i of its blobs is on Drives[i].
@@ -104,10 +107,12 @@ type Group struct {
 
 // Replica of a group.
 type Replica struct {
-	ID      uint64 // host.ReplicaID
+	ID      uint64 // host.ReplicaIDAt
 	Node    ident.Node
 	Drive   ident.Drive
 	Learner bool
+	// Retired means that the replica's state is lost or cannot be trusted. The controller removes it from the group.
+	Retired bool `json:",omitempty"`
 }
 
 // BucketState follows PROTOCOLS B.

@@ -26,7 +26,7 @@ func TestMixedClusterOverRDMA(t *testing.T) {
 		n.env = append(double.Env(n.env, lib, fabric, "mlx5_0@"+address),
 			"OBJ_RDMA_INTERNODE=on", "OBJ_RDMA_POOL_BYTES=64MiB", "OBJ_RDMA_TRAFFIC_CLASS=0")
 	}
-	c.bootstrap(current, release, current, release)
+	c.bootstrap(release, current, release, current)
 	m := c.exerciseMixed()
 	c.awaitRDMA(m, fabric)
 	c.rollingUpgrade(m)

@@ -60,6 +60,9 @@ func TestLogsHoldEveryCommand(t *testing.T) {
 			return true
 		}
 		name, value := spec.Names[0].Name, types.ExprString(spec.Values[0])
+		if name == "OpRaiseFormat" || name == "OpRetireReplicas" { // newer than the release
+			return false
+		}
 		if !accepted[value] && name != "OpDeleteVersion" { // reserved: the release refuses it
 			t.Errorf("no frozen log has a successful %s", name)
 		}

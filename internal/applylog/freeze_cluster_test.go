@@ -19,6 +19,8 @@ func clusterScripts() []script[clusterLog] {
 		{"settings", clusterLog.settings}, {"node-limits", clusterLog.nodeLimits}, {"bucket-limits", clusterLog.bucketLimits},
 		{"2-nodes", func(l clusterLog) { l.form(2, 2) }}, {"7-nodes", func(l clusterLog) { l.form(7, 3) }},
 		{"16-nodes", func(l clusterLog) { l.form(16, 2) }},
+		{"unknown-field", func(l clusterLog) { l.record([]byte(`{"future":1}`), 1, false) }},
+		{"unknown-op", func(l clusterLog) { l.ok(initCluster(1)); l.refused(cluster.Command{Op: "unknown"}) }},
 	}
 }
 
@@ -100,7 +102,7 @@ func (l clusterLog) form(nodes, drives int) {
 }
 
 func (l clusterLog) initialization() {
-	for _, raw := range []string{`{"op":"init"}`, `{} {}`, `{"future":1}`, long(cluster.MaxCommandSize + 1)} {
+	for _, raw := range []string{`{"op":"init"}`, `{} {}`, long(cluster.MaxCommandSize + 1)} {
 		l.record([]byte(raw), 1, false)
 	}
 	l.refused(addNode(1))
@@ -117,7 +119,7 @@ func (l clusterLog) initialization() {
 	retried.RequestID = hexID(9999)
 	l.ok(retried, retried)
 	form := cluster.Command{Op: cluster.OpForm}
-	l.refused(initCluster(1), cluster.Command{Op: "unknown"}, form, bucketOp(cluster.OpCreateBucket, "early", 1, 0))
+	l.refused(initCluster(1), form, bucketOp(cluster.OpCreateBucket, "early", 1, 0))
 	l.join(1, 4)
 	l.refused(edited(func() cluster.Command { return form },
 		func(c *cluster.Command) { c.Profile = erasure.Profile{M: 1} },

@@ -11,6 +11,7 @@ import (
 
 	"objstore/cluster"
 	"objstore/internal/ident"
+	"objstore/internal/oerr"
 	"objstore/metadata"
 	"objstore/metadata/host"
 	"objstore/metadata/host/hosttest"
@@ -102,12 +103,22 @@ func check(t *testing.T, err error) {
 	}
 }
 
+// nowStops names the logs whose last entry the release refused and this version stops at. No released proposer can
+// produce these entries, so no real log holds one.
+var nowStops = map[string]bool{"cluster/unknown-field": true, "cluster/unknown-op": true}
+
 func TestApplyMatchesTheRelease(t *testing.T) {
 	const advice = "a released command must keep its effect; see docs/compatibility.md"
 	for _, log := range frozenLogs(t) {
 		t.Run(log.Name, func(t *testing.T) {
 			r := newReplica(log.Group)
-			for _, e := range log.Entries {
+			for i, e := range log.Entries {
+				if nowStops[log.Name] && i == len(log.Entries)-1 {
+					if _, err := r.machine.Apply(r.rows, r.group, e.Index, e.Command); !oerr.Is(err, oerr.NotImplemented) {
+						t.Fatalf("entry %d must stop the replica: %v", e.Index, err)
+					}
+					return
+				}
 				result, state := r.apply(t, e)
 				if !bytes.Equal(result, e.Result) {
 					t.Fatalf("entry %d: the result differs\ncurrent: %q\nrelease: %q\n%s", e.Index, result, e.Result, advice)

@@ -226,6 +226,12 @@ func (g *Group0) Serve(handle func(wire.Method, wire.Role, wire.Handler)) {
 
 func (g *Group0) handleExec(ctx context.Context, _ wire.Peer, req []byte) ([]byte, error) {
 	replicas := g.deps.Replicas(0)
+	if err := g.View().CheckEntry(req); err != nil { // once committed, an unknown entry stops every replica
+		if leaderAmong(replicas, 0) != g.deps.Self { // this view may be behind the cluster's format level
+			return notLeaderReply(replicas, 0), nil
+		}
+		return nil, err
+	}
 	a, err := propose(ctx, replicas, 0, append([]byte(nil), req...))
 	if oerr.Is(err, oerr.NotLeader) {
 		return notLeaderReply(replicas, 0), nil

@@ -99,3 +99,29 @@ func TestACommandToGroup0SaysItsFirstIndexOnceATryMayHaveBeenProposed(t *testing
 		})
 	}
 }
+
+// leading is a replica that leads group 0 on node 1 and counts its proposals.
+type leading struct {
+	host.API
+	proposed *int
+}
+
+func (leading) Leader(ident.Group) ident.Node { return 1 }
+func (l leading) Propose(context.Context, ident.Group, []byte) (host.Applied, error) {
+	*l.proposed++
+	return host.Applied{}, nil
+}
+
+func TestTheLeaderDoesNotProposeWhatWouldStopGroup0(t *testing.T) {
+	for req, want := range map[string]int{
+		`{"op":"form"}`: 1, `{"op":"drain"}`: 0, `{"op":"form","color":1}`: 0, `{"op":"raise_format","format":99}`: 0, `{"op":"retire_replicas"}`: 0,
+	} {
+		proposed := 0
+		replicas := func(ident.Group) []host.API { return []host.API{leading{proposed: &proposed}} }
+		g := NewGroup0(Group0Deps{Self: 1, Replicas: replicas}, &cluster.View{Format: 1})
+		_, err := g.handleExec(t.Context(), wire.Peer{}, []byte(req))
+		if proposed != want || (err == nil) != (want == 1) {
+			t.Errorf("%s: %d proposals, %v", req, proposed, err)
+		}
+	}
+}

@@ -16,6 +16,7 @@ import (
 
 	"objstore/cluster"
 	"objstore/cluster/pki"
+	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/internal/parse"
@@ -299,9 +300,10 @@ func (f *folders) makeCluster(cfg *Config, self cluster.Node) error {
 	f.root = &cluster.Command{Op: cluster.OpInit, RequestID: ident.New(), ClusterID: id, Format: cluster.FormatVersion,
 		Expect: max(cfg.BootstrapExpect, 1), AccessKey: root.AccessKey, Secret: root.SecretKey, CACert: ca.Cert.Raw, CAKey: sealed, GossipKey: gossip}
 	node := self
-	f.found = &founding{Commands: []*cluster.Command{f.root, {Op: cluster.OpAddNode, RequestID: ident.New(), Node: &node}}}
+	f.found = &founding{Commands: []*cluster.Command{f.root, {Op: cluster.OpRaiseFormat, RequestID: ident.New(), Format: format.Newest},
+		{Op: cluster.OpAddNode, RequestID: ident.New(), Node: &node}}}
 	for i, dir := range cfg.Dirs {
-		d := drive{dir, cluster.Identity{ClusterID: id, Node: 1, NodeName: cfg.Name, Drive: ident.Drive(i + 1), DriveUUID: ident.New(), Incarnation: 1}}
+		d := drive{dir, cluster.Identity{Format: format.Newest, ClusterID: id, Node: 1, NodeName: cfg.Name, Drive: ident.Drive(i + 1), DriveUUID: ident.New(), Incarnation: 1}}
 		f.drives = append(f.drives, d)
 		f.found.Commands = append(f.found.Commands, &cluster.Command{Op: cluster.OpAddDrive, RequestID: ident.New(),
 			Drive: &cluster.Drive{Node: 1, UUID: d.DriveUUID, Path: dir, Capacity: capacity(dir)}})

@@ -1,0 +1,93 @@
+package cluster
+
+import (
+	"encoding/json"
+	"slices"
+
+	"objstore/internal/format"
+	"objstore/internal/oerr"
+)
+
+// opLevels has every op that this binary knows, with the lowest cluster format level at which it may be proposed.
+var opLevels = map[Op]uint32{
+	OpInit: 1, OpAddNode: 1, OpUpdateNode: 1, OpAddDrive: 1, OpDriveState: 1, OpForm: 1, OpSetReplicas: 1,
+	OpCreateBucket: 1, OpBucketState: 1, OpRemoveBucket: 1, OpAddToken: 1, OpSetSetting: 1,
+	OpRaiseFormat:    1, // its proposer first makes sure that no member can run an older binary
+	OpRetireReplicas: format.FreshReplicaIDs,
+}
+
+// level returns the lowest cluster format level at which every member understands the command.
+func (c *Command) level() uint32 {
+	hasGeneration := func(d Drive) bool { return d.Generation != 0 }
+	if len(c.Retire) > 0 || c.Drive != nil && hasGeneration(*c.Drive) || slices.ContainsFunc(c.Drives, hasGeneration) ||
+		slices.ContainsFunc(c.Replicas, func(r Replica) bool { return r.Retired }) {
+		return max(opLevels[c.Op], format.FreshReplicaIDs)
+	}
+	return opLevels[c.Op]
+}
+
+// decodeEntry is DecodeCommand, except that an entry which only a newer binary understands is oerr.NotImplemented.
+// Malformed entries stay oerr.InvalidArgument: every version refuses them alike.
+func decodeEntry(data []byte) (*Command, error) {
+	const op = "cluster.decode"
+	cmd, err := DecodeCommand(data)
+	switch {
+	case err != nil && len(data) <= MaxCommandSize && json.Unmarshal(data, new(Command)) == nil:
+		return nil, oerr.Errorf(op, oerr.NotImplemented, "%s: run the newer objstore", oerr.StripOps(oerr.Message(err)))
+	case err != nil:
+		return nil, err
+	case opLevels[cmd.Op] == 0:
+		return nil, oerr.Errorf(op, oerr.NotImplemented, "unknown group-0 command %s: run the newer objstore", quoteShort(string(cmd.Op)))
+	case cmd.Format > format.Newest:
+		return nil, newerFormat(op, "the command", cmd.Format)
+	}
+	return cmd, nil
+}
+
+func newerFormat(op, what string, level uint32) error {
+	return oerr.Errorf(op, oerr.NotImplemented, "%s has format level %d, but this objstore supports only %d to %d: run the newer objstore",
+		what, level, format.Oldest, format.Newest)
+}
+
+// CheckEntry reports whether the leader may propose an encoded command. It refuses what would stop a replica and what
+// a member at the cluster's format level may not understand.
+func (v *View) CheckEntry(data []byte) error {
+	cmd, err := decodeEntry(data)
+	if err != nil {
+		return err
+	}
+	return v.Require(cmd.level(), "group-0 command "+string(cmd.Op))
+}
+
+// Require returns an oerr.NotImplemented error that names the feature and the fix if the cluster is below a format level.
+func (v *View) Require(level uint32, feature string) error {
+	if have := max(v.Format, format.Oldest); have < level {
+		return oerr.Errorf("cluster.format", oerr.NotImplemented,
+			"%s needs cluster format level %d, but the cluster is at level %d: upgrade every node, then run objstore admin upgrade finalize",
+			feature, level, have)
+	}
+	return nil
+}
+
+// applyRaiseFormat raises the cluster's format level. A level that is already reached is a success.
+func (s *State) applyRaiseFormat(cmd *Command) CommandResult {
+	if cmd.Format < format.Oldest || cmd.Format > format.Newest {
+		return refuse(oerr.InvalidArgument, "raise format: invalid level %d", cmd.Format)
+	}
+	h := s.head
+	if cmd.Format <= h.Format {
+		return CommandResult{}
+	}
+	if h.Format < format.FreshReplicaIDs && cmd.Format >= format.FreshReplicaIDs {
+		// NoMeta marks the drives whose replica IDs may have left a group. A new generation makes them usable again.
+		for _, id := range sortedKeys(s.view.Drives) {
+			if d := *s.view.Drives[id]; d.NoMeta {
+				d.NoMeta = false
+				s.nextGeneration(d)
+			}
+		}
+	}
+	h.Format = cmd.Format
+	s.setHead(h)
+	return CommandResult{}
+}
