@@ -302,10 +302,9 @@ func TestAWriterThatIsStillOpenIsNoOrphan(t *testing.T) {
 
 func TestShardsOfABucketThatIsGoneAreRemovedAfterTheGrace(t *testing.T) {
 	inBubble(t, options{config: func(c *Config) { c.VerifyInterval = time.Minute }}, func(h *harness) {
-		commit := h.orphaned("key")
-		if _, err := h.router.CommandByID(context.Background(), commit.Bucket, &metadata.Command{Op: metadata.OpSealSpan}); err != nil {
-			t.Fatal(err)
-		}
+		h.orphaned("key")
+		h.seal()
+		h.source.Edit(withoutBuckets)
 		h.disown = func(context.Context, ident.Node, shard.WriterID, ident.ID) (bool, error) {
 			return false, oerr.E("test", oerr.Unavailable, nil)
 		}

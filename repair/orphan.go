@@ -151,6 +151,7 @@ func (p *orphanPass) span(ctx context.Context, s span, list []shard.Info) (first
 	if err != nil {
 		return err
 	}
+	delete(p.gone, s.bucket)
 	if len(a.Referenced) != len(blobs) {
 		return oerr.Errorf("repair.orphan", oerr.Internal, "asked for %d blobs, got answers for %d", len(blobs), len(a.Referenced))
 	}
@@ -167,7 +168,18 @@ func (p *orphanPass) span(ctx context.Context, s span, list []shard.Info) (first
 
 // bucketless removes shards of a bucket that is gone. Its id is never used again, so no commit can come; what its g/
 // rows are there for is removed by them, after their grace, and so is this.
+//
+// NoSuchBucket alone proves nothing: a metadata group also gives that answer for a span that is sealed or that it does
+// not hold. Only a linearizable read of group 0 shows that the bucket is gone.
 func (p *orphanPass) bucketless(ctx context.Context, bucket ident.ID, list []shard.Info) error {
+	v, err := p.w.syncView(ctx)
+	if err != nil {
+		return err
+	}
+	if v.ByID[bucket] != nil {
+		delete(p.gone, bucket)
+		return nil
+	}
 	since, known := p.gone[bucket]
 	if !known {
 		if len(p.gone) >= maxGone {

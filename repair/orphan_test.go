@@ -1,0 +1,79 @@
+package repair
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"objstore/cluster"
+	"objstore/internal/ident"
+	"objstore/internal/oerr"
+	"objstore/metadata"
+	"objstore/metadata/router"
+)
+
+// seal seals the span of the test's bucket, which must be empty. Its group answers NoSuchBucket from then on.
+func (h *harness) seal() {
+	h.t.Helper()
+	if _, err := h.router.CommandByID(context.Background(), h.bucket(), &metadata.Command{Op: metadata.OpSealSpan}); err != nil {
+		h.t.Fatal(err)
+	}
+}
+
+func withoutBuckets(v *cluster.View) { v.Buckets, v.ByID = nil, nil }
+
+// misrouted sends queries by bucket ID to a group that does not hold the bucket's span.
+type misrouted struct{ router.API }
+
+func (r misrouted) QueryByID(ctx context.Context, _ ident.ID, q *metadata.Query) (*metadata.Answer, error) {
+	return r.API.QueryByID(ctx, ident.New(), q)
+}
+
+func everyMinute(c *Config) { c.VerifyInterval = time.Minute }
+
+func TestNoSuchBucketDeletesNothingUnlessGroupZeroConfirmsIt(t *testing.T) {
+	for name, prepare := range map[string]func(h *harness){
+		"group 0 has the bucket": func(*harness) {},
+		"only the local view lacks the bucket": func(h *harness) {
+			current := h.source.View()
+			h.source.Edit(withoutBuckets)
+			h.source.SetNext(current)
+		},
+		"group 0 has no quorum": func(h *harness) {
+			h.source.Edit(withoutBuckets)
+			h.source.FailSync(oerr.E("test", oerr.Unavailable, nil))
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inBubble(t, options{config: everyMinute}, func(h *harness) {
+				h.put("key", 20<<10)
+				h.w.deps.Router = misrouted{h.router}
+				prepare(h)
+				h.run()
+				pass(time.Hour)
+				if n := h.nodes.Shards(); n != 4 {
+					t.Errorf("%d of a live object's 4 shards are left", n)
+				}
+			})
+		})
+	}
+}
+
+func TestTheGraceOfAMissingBucketRestartsWhenItIsSeenAgain(t *testing.T) {
+	inBubble(t, options{config: everyMinute}, func(h *harness) {
+		h.orphaned("key")
+		h.seal()
+		present := h.source.View()
+		h.source.Edit(withoutBuckets)
+		h.run()
+		pass(10 * time.Minute)
+		h.source.Set(present)
+		pass(10 * time.Minute)
+		h.source.Edit(withoutBuckets)
+		pass(14 * time.Minute)
+		if h.nodes.Node(1).Shards() != 1 {
+			t.Fatal("the shard was removed before a whole grace period had passed")
+		}
+		h.within(6*time.Minute, "the shard is gone", func() bool { return h.nodes.Node(1).Shards() == 0 })
+	})
+}
