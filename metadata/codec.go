@@ -149,7 +149,9 @@ func (d *dec) count(size int) int {
 }
 
 func (d *dec) version(expected byte) {
-	if v := d.u8(); v != expected {
+	if v := d.u8(); v > expected {
+		d.unknownf("read format version %d, expected %d", v, expected)
+	} else if v != expected {
 		d.failf("read format version %d, expected %d", v, expected)
 	}
 }

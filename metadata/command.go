@@ -16,14 +16,20 @@ const commandVersion = 1
 // already to its g/ row.
 const secondVersion = 2
 
-func hasSecond(op Op) bool {
-	return op == OpCompleteUpload || op == OpLanded || op == OpAbandon
+// newestVersion declares the command versions of each op: this binary applies 1 up to the result. An op that is not
+// listed has none, so a replica stops at it.
+func newestVersion(op Op) byte {
+	switch op {
+	case OpCreateSpan, OpSealSpan, OpDropSpan, OpSetMinEpoch, OpPut, OpDelete, OpCreateUpload, OpPutPart, OpAbortUpload,
+		OpReportBad, OpRepairDone, OpGarbageDone:
+		return commandVersion
+	case OpCompleteUpload, OpLanded, OpAbandon:
+		return secondVersion
+	}
+	return 0
 }
 
-// knownVersion reports whether this binary can apply a command of this version and op.
-func knownVersion(version byte, op Op) bool {
-	return version == commandVersion || version == secondVersion && hasSecond(op)
-}
+func hasSecond(op Op) bool { return newestVersion(op) >= secondVersion }
 
 func (c *Command) version() byte {
 	if hasSecond(c.Op) && !c.first {
@@ -136,14 +142,14 @@ func orZero[T any](p *T) *T {
 // DecodeCommand reads what Append wrote. Body is part of b itself; everything else is a copy. The error is
 // InvalidArgument.
 func DecodeCommand(b []byte) (*Command, error) {
+	if err := checkHeader(b); err != nil {
+		return nil, oerr.E(commandOp, oerr.InvalidArgument, err)
+	}
 	if len(b) > MaxCommandSize {
 		return nil, oerr.Errorf(commandOp, oerr.InvalidArgument, "read a command of %d bytes, expected at most %d", len(b), MaxCommandSize)
 	}
 	if len(b) < minHeader {
 		return nil, oerr.Errorf(commandOp, oerr.InvalidArgument, "read a command of %d bytes, expected at least %d", len(b), minHeader)
-	}
-	if !knownVersion(b[0], Op(b[1])) {
-		return nil, oerr.Errorf(commandOp, oerr.InvalidArgument, "read command version %d, expected %d", b[0], commandVersion)
 	}
 	c := &Command{Op: Op(b[1]), first: b[0] == commandVersion && hasSecond(Op(b[1])), Now: int64(binary.BigEndian.Uint64(b[nowOffset:]))}
 	// The body comes before all strings, so that their one copy does not hold it a second time.
@@ -215,6 +221,6 @@ func (c *Command) readOp(d *dec) {
 		c.Blobs = list(d, minID, readID)
 		c.Abandoned = list(d, minBlob, readBlob)
 	default:
-		d.failf("read op %d, expected one of version %d", c.Op, commandVersion)
+		d.unknownf("read op %d, expected one of version %d", c.Op, commandVersion)
 	}
 }

@@ -32,7 +32,7 @@ func NewMachine() *Machine { return &Machine{} }
 // Stamp puts the leader's clock into a command, in place. What this binary cannot apply is replaced by an entry that
 // every binary refuses, so that a command from a newer binary never stops the replicas of an older one.
 func (m *Machine) Stamp(data []byte, nowMS int64) []byte {
-	if len(data) < minHeader || !knownVersion(data[0], Op(data[1])) {
+	if len(data) < minHeader || CheckSupported(data) != nil {
 		return []byte{commandVersion}
 	}
 	binary.BigEndian.PutUint64(data[nowOffset:], uint64(nowMS))
@@ -58,14 +58,14 @@ func refuse(kind oerr.Kind, format string, args ...any) error {
 	return &refused{kind, fmt.Sprintf(format, args...)}
 }
 
-// Apply applies one entry and returns an encoded Result. An error means that the store failed, that a row is corrupt,
-// or that the entry is newer than this binary: the replica must stop.
+// Apply applies one entry and returns an encoded Result. After an error the replica must stop without skipping the
+// entry. NotImplemented means that the entry, or a row that it needs, has a format that this binary does not know. Any
+// other error means that the store failed or a row is corrupt.
 func (m *Machine) Apply(rw host.ReadWriter, _ ident.Group, index uint64, data []byte) ([]byte, error) {
-	if len(data) > 0 && data[0] != commandVersion && (len(data) < minHeader || !knownVersion(data[0], Op(data[1]))) {
-		return nil, oerr.Errorf("metadata.apply", oerr.Internal,
-			"entry %d: read command version %d, this binary knows up to %d: it is too old for this log", index, data[0], secondVersion)
-	}
 	c, err := DecodeCommand(data)
+	if unknown := needsUpgrade(err); unknown != nil {
+		return nil, oerr.Errorf("metadata.apply", oerr.NotImplemented, "entry %d: %w", index, unknown)
+	}
 	if err == nil {
 		err = c.Validate()
 	}
@@ -81,6 +81,9 @@ func (m *Machine) Apply(rw host.ReadWriter, _ ident.Group, index uint64, data []
 	defer m.txns.Put(t)
 	out, err := t.apply()
 	t.reset(nil, 0, nil)
+	if unknown := needsUpgrade(err); unknown != nil {
+		return nil, oerr.Errorf("metadata.apply", oerr.NotImplemented, "entry %d needs a stored row: %w", index, unknown)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("metadata: apply entry %d, op %d: %w", index, c.Op, err)
 	}

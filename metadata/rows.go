@@ -67,7 +67,7 @@ func readCurrent(d *dec) (r currentRow) {
 	d.version(rowVersion)
 	flags := d.u8()
 	if flags&^currentFlags != 0 {
-		d.failf("read flags %#x, expected none but %#x", flags, currentFlags)
+		d.unknownf("read flags %#x, expected none but %#x", flags, currentFlags)
 	}
 	r.Algorithm = flags & currentAlgorithm
 	r.Composite = flags&currentComposite != 0
@@ -248,8 +248,8 @@ func decodeGarbageRow(b []byte) (GarbageRow, error) {
 }
 
 func decodeDedup(b []byte) (result []byte, err error) {
-	if len(b) == 0 || b[0] != rowVersion {
-		return nil, oerr.Errorf(rowOp, oerr.Corrupt, "dedup row of %d bytes, expected version %d", len(b), rowVersion)
+	if d := rowDec(b); d.err != nil {
+		return nil, d.err
 	}
 	return append([]byte(nil), b[1:]...), nil
 }

@@ -97,7 +97,7 @@ func appendPart(b []byte, p *Part) []byte {
 func readPart(d *dec) (p Part) {
 	flags := d.u8()
 	if flags&^partFlags != 0 {
-		d.failf("read part flags %#x, expected none but %#x", flags, partFlags)
+		d.unknownf("read part flags %#x, expected none but %#x", flags, partFlags)
 	}
 	p.Number = d.u16()
 	p.Size = d.int()
@@ -143,7 +143,7 @@ func appendVersionHead(b []byte, v *Version, flags byte) []byte {
 func readVersionHead(d *dec) (v Version, flags byte) {
 	flags = d.u8()
 	if flags&^versionFlags != 0 {
-		d.failf("read version flags %#x, expected none but %#x", flags, versionFlags)
+		d.unknownf("read version flags %#x, expected none but %#x", flags, versionFlags)
 	}
 	v.DeleteMarker = flags&versionDeleteMarker != 0
 	v.Inline = flags&versionInline != 0
@@ -227,7 +227,7 @@ func readUpload(d *dec) (u Upload) {
 func readDone(d *dec, done *UploadDone) {
 	flags := d.u8()
 	if flags&^(doneChecksum|doneList) != 0 {
-		d.failf("read flags %#x of a completed upload, expected none but %#x", flags, doneChecksum|doneList)
+		d.unknownf("read flags %#x of a completed upload, expected none but %#x", flags, doneChecksum|doneList)
 	}
 	if flags&doneChecksum != 0 {
 		c := readChecksum(d)

@@ -106,7 +106,8 @@ func applyTexts(t *testing.T) []string {
 func TestLogsHoldEveryRefusal(t *testing.T) {
 	unreachable := map[string]string{
 		"metadata: apply entry %d, op %d: %w":                 "stops the replica",
-		"read command version %d, expected %d":                "an unknown version stops the replica first",
+		"entry %d: %w":                                        "stops the replica",
+		"entry %d needs a stored row: %w":                     "stops the replica",
 		"read format version %d, expected %d":                 "concerns rows, not commands",
 		"op %d is none that apply knows":                      "decoding refuses the op first",
 		"read op %d, expected 1 to %d":                        "decoding refuses the op first",

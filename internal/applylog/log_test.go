@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"os"
+	"strings"
 	"testing"
 
 	"objstore/cluster"
@@ -107,6 +108,18 @@ func check(t *testing.T, err error) {
 // produce these entries, so no real log holds one.
 var nowStops = map[string]bool{"cluster/unknown-field": true, "cluster/unknown-op": true}
 
+// mustStop reports whether the release refused e for an unknown op or flag. Such an entry now stops the replica, because
+// a newer binary may apply it. No real log has such an entry: the released router
+// validates the op, and its encoder sets only known flags. The fixtures made them by hand.
+func mustStop(t *testing.T, log raftLog, e entry) bool {
+	t.Helper()
+	if log.Name != "metadata/malformed" && log.Name != "metadata/invalid-commands" || len(e.Command) < 2 {
+		return false
+	}
+	op := metadata.Op(e.Command[1])
+	return op < metadata.OpCreateSpan || op > metadata.OpAbandon || strings.Contains(refusal(t, log.Group, e.Result), " flags 0x")
+}
+
 func TestApplyMatchesTheRelease(t *testing.T) {
 	const advice = "a released command must keep its effect; see docs/compatibility.md"
 	for _, log := range frozenLogs(t) {
@@ -118,6 +131,12 @@ func TestApplyMatchesTheRelease(t *testing.T) {
 						t.Fatalf("entry %d must stop the replica: %v", e.Index, err)
 					}
 					return
+				}
+				if mustStop(t, log, e) {
+					if _, err := r.machine.Apply(r.rows, r.group, e.Index, e.Command); !oerr.Is(err, oerr.NotImplemented) {
+						t.Fatalf("entry %d: got %v, want NotImplemented", e.Index, err)
+					}
+					continue
 				}
 				result, state := r.apply(t, e)
 				if !bytes.Equal(result, e.Result) {

@@ -99,6 +99,9 @@ func (r *Router) handlePropose(ctx context.Context, _ wire.Peer, req []byte) ([]
 	if g == 0 {
 		return nil, oerr.Errorf("router.serve", oerr.InvalidArgument, "group 0 takes cluster commands, not metadata commands")
 	}
+	if err := metadata.CheckSupported(body); err != nil {
+		return nil, err
+	}
 	// The request buffer dies with this call, but an entry outlives it when the deadline cuts the wait short.
 	data := append([]byte(nil), body...)
 	replicas := r.deps.Replicas(g)

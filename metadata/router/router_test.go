@@ -284,3 +284,14 @@ func TestAMalformedReplyIsAnErrorNotAPanic(t *testing.T) {
 		}
 	}
 }
+
+func TestAnUnknownCommandIsRefusedBeforeItReachesAReplica(t *testing.T) {
+	r := New(Deps{Self: 1, Replicas: func(ident.Group) []host.API {
+		t.Error("the command was passed on")
+		return nil
+	}})
+	request := (&metadata.Command{Op: 99}).Append(binary.LittleEndian.AppendUint32(nil, 7))
+	if _, err := r.handlePropose(t.Context(), wire.Peer{}, request); !oerr.Is(err, oerr.NotImplemented) {
+		t.Errorf("got %v, want NotImplemented", err)
+	}
+}
