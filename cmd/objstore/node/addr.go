@@ -2,6 +2,7 @@ package node
 
 import (
 	"net"
+	"net/netip"
 	"strings"
 )
 
@@ -45,4 +46,17 @@ func withPort(addr string) string {
 		return addr
 	}
 	return net.JoinHostPort(strings.Trim(addr, "[]"), defaultInternodePort)
+}
+
+// hostOf returns the address in host:port, the zero one when it is a name.
+func hostOf(addr string) netip.Addr {
+	host, _, err := net.SplitHostPort(addr)
+	if err != nil {
+		return netip.Addr{}
+	}
+	a, err := netip.ParseAddr(host)
+	if err != nil {
+		return netip.Addr{}
+	}
+	return a.Unmap()
 }

@@ -2,8 +2,8 @@
 // ports, background duties; and takes it apart again in order. It is the only place that knows all of objstore.
 //
 // Run does everything. folders.go finds out whose folders these are and founds or joins a cluster; raft.go owns the
-// hosts; serve.go the listeners; duties.go what runs in the background, fabric.go looks at the fabric there; info.go answers the
-// admin API, pfccheck.go the questions of pfc-check.
+// hosts; duties.go what runs in the background; info.go answers the admin API. The ports and RDMA are components under
+// cmd/objstore/internal.
 package node
 
 import (

@@ -19,7 +19,6 @@ const (
 	quitEvery      = time.Second            // between two looks whether a drive leads that should not
 	dutyInterval   = 250 * time.Millisecond // of the group-0 leader: one membership change each
 	countEvery     = 10 * time.Second       // of repair rows, for the metrics
-	trimEvery      = 5 * time.Second        // memory that was not used for so long, or up to twice that, goes back to the system
 )
 
 // startDuties starts what runs in the background for as long as the node does.
@@ -45,9 +44,8 @@ func (n *node) startDuties(ctx context.Context) error {
 	n.background(ctx, n.repair.Run)
 	n.background(ctx, n.balance)
 	n.background(ctx, n.countRows)
-	n.background(ctx, n.trimPools)
 	n.background(ctx, n.watchRoom)
-	n.background(ctx, n.watchFabric)
+	n.background(ctx, n.fabric.Run)
 	n.refill(ctx)
 	return nil
 }
@@ -204,16 +202,6 @@ func (n *node) countRows(ctx context.Context) {
 		}
 		n.pending.Store(pending)
 		n.lost.Store(lost)
-	}
-}
-
-// trimPools gives back transfer memory that a load no longer needs.
-func (n *node) trimPools(ctx context.Context) {
-	for pause(ctx, trimEvery) {
-		for _, p := range n.pools {
-			p.Trim()
-		}
-		n.store.Trim()
 	}
 }
 

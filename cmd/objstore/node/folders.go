@@ -16,6 +16,7 @@ import (
 
 	"objstore/cluster"
 	"objstore/cluster/pki"
+	"objstore/cmd/objstore/internal/secretfile"
 	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
@@ -348,7 +349,7 @@ func (f *folders) join(ctx context.Context, cfg *Config, self cluster.Node) erro
 	if _, err := parse.Peer(cfg.Join); err != nil {
 		return fmt.Errorf("--join: %w", err)
 	}
-	token, err := readToken(cfg.TokenFile)
+	token, err := secretfile.ReadToken(cfg.TokenFile)
 	if err != nil {
 		return fmt.Errorf("--token-file: %w", err)
 	}

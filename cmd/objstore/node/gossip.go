@@ -50,8 +50,7 @@ func (n *node) livenessChanged(id ident.Node, alive bool) {
 	if !alive || id == n.self {
 		return
 	}
-	n.client.Reset(id)
-	n.shards.Reset(id)
+	n.transport.Reset(id)
 	if r := n.repairs.Load(); r != nil {
 		r.Kick()
 	}

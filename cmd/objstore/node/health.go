@@ -145,7 +145,7 @@ func (n *node) probeShard(ctx context.Context, v *cluster.View) error {
 }
 
 func (n *node) probeDrive(ctx context.Context, d *cluster.Drive, epoch uint64) error {
-	buf, err := n.pools["repair"].Get(ctx, probeBytes)
+	buf, err := n.transport.RepairPool().Get(ctx, probeBytes)
 	if err != nil {
 		return err
 	}

@@ -11,6 +11,7 @@ import (
 
 	"objstore/admin"
 	"objstore/cluster"
+	"objstore/cmd/objstore/internal/s3rdma"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/internal/wire"
@@ -35,8 +36,8 @@ type nodeStatus struct {
 }
 
 func (n *node) ownStatus() nodeStatus {
-	st := nodeStatus{Drives: n.ownDrives(), Addresses: interfaceAddresses(), S3RDMA: n.s3RDMAInfo(), Replaced: n.tasks.replacedDrives()}
-	if r, on := n.rdmaInfo(); on {
+	st := nodeStatus{Drives: n.ownDrives(), Addresses: s3rdma.InterfaceAddresses(), S3RDMA: n.s3rdma.Info(), Replaced: n.tasks.replacedDrives()}
+	if r, on := n.rdma.Info(); on {
 		st.RDMA = &r
 	}
 	for _, s := range n.replicas.status() {

@@ -25,7 +25,7 @@ func (n *node) startMetrics(context.Context) error {
 // exportSources adds what the components count themselves. It is called when all of them run.
 func (n *node) exportSources() error {
 	return admin.Sources{Node: n.cfg.Name, Version: n.cfg.Version, Drives: n.driveStats, Groups: n.groupStats, Hosts: n.hostStats,
-		Cluster: n.clusterStats, Repair: n.repairStats, Memory: n.poolStats, RDMA: n.rdmaInfo, S3RDMA: n.s3RDMAStats, Fabric: n.fabricStats}.Register(n.registry)
+		Cluster: n.clusterStats, Repair: n.repairStats, Memory: n.transport.PoolStats, RDMA: n.rdma.Info, S3RDMA: n.s3rdma.Stats, Fabric: n.fabric.Stats}.Register(n.registry)
 }
 
 func (n *node) driveStats() []admin.DriveStats {
@@ -92,14 +92,6 @@ func (n *node) repairStats() admin.RepairStats {
 	took, oldest := w.VerifyLag()
 	st.PassSeconds, st.OldestSeconds = took.Seconds(), oldest.Seconds()
 	return st
-}
-
-func (n *node) poolStats() []admin.PoolStats {
-	var out []admin.PoolStats
-	for name, p := range n.pools {
-		out = append(out, admin.PoolStats{Pool: name, BudgetBytes: p.Budget(), InUseBytes: p.InUse()})
-	}
-	return out
 }
 
 // raftEvent logs what an operator may have to look at, and counts everything.

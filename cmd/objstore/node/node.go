@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"net/http"
 	"os"
 	"sync"
 	"sync/atomic"
@@ -16,18 +15,19 @@ import (
 	"objstore/admin"
 	"objstore/cluster"
 	"objstore/cluster/gossip"
+	"objstore/cmd/objstore/internal/fabricwatch"
+	"objstore/cmd/objstore/internal/httpserver"
+	"objstore/cmd/objstore/internal/rdmasetup"
+	"objstore/cmd/objstore/internal/s3rdma"
+	"objstore/cmd/objstore/internal/transport"
 	"objstore/erasure"
-	"objstore/internal/fabric"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/internal/wire"
 	"objstore/metadata/router"
 	"objstore/object"
 	"objstore/repair"
-	"objstore/shard"
-	"objstore/shard/speed"
 	"objstore/shard/store"
-	"objstore/shard/tcp"
 )
 
 // shutdownExtra is how long everything but the requests in flight may take to stop.
@@ -47,36 +47,25 @@ type node struct {
 	me      cluster.Node
 	folders *folders
 
-	certificate *certificate // nil: clients speak in the clear
-
 	group0    *router.Group0
 	showing   sync.Mutex // one view of group 0 after the other
 	replicas  *replicas
 	router    *router.Router
-	server    *wire.Server
-	client    *wire.Client                // for who runs after startInternode
-	clients   atomic.Pointer[wire.Client] // client, for Raft, which runs before
+	transport *transport.Transport
+	client    *wire.Client
 	store     *store.Store
-	shards    *tcp.Client
-	shardSrv  *tcp.Server
-	scratch   *speed.Endpoint
-	questions *fabric.Service // of pfc-check
-	dialer    *dialer
-	engine    *object.Engine                // for who runs after startEngine
-	engines   atomic.Pointer[object.Engine] // engine, for other nodes' calls
+	engine    *object.Engine
 	repair    *repair.Worker
 	gossip    atomic.Pointer[gossip.Gossip]
 	repairs   atomic.Pointer[repair.Worker] // repair, for who runs before it is there
-	pools     map[string]*shard.Pool
-	rdma      *rdmaNode // nil: off
-	fabric    fabricWatch
+	rdma      *rdmasetup.RDMA               // nil: off
+	fabric    *fabricwatch.Watcher
 	registry  *prometheus.Registry
 	metrics   *admin.Metrics
-	s3rdma    atomic.Pointer[clientRDMA] // nil: S3 over RDMA is declined
-	noRDMA    atomic.Pointer[string]     // why
+	s3rdma    *s3rdma.Service
 
-	s3Server, adminServer *http.Server
-	listeners             map[string]net.Listener
+	http      *httpserver.Server
+	internode net.Listener
 
 	broken     atomic.Bool // a step of the start will never return: nothing that it stands on may be closed
 	registered atomic.Bool // group 0 knows this process's start id
@@ -84,8 +73,6 @@ type node struct {
 	strangers  allowance    // joins with tokens that are not known here
 	pending    atomic.Int64 // repair rows of the groups led here, as last counted
 	lost       atomic.Int64
-
-	keyMisses atomic.Int64 // access keys being looked up in group 0
 
 	wg        sync.WaitGroup
 	fail      chan error // what ends the process
@@ -104,7 +91,7 @@ func Run(ctx context.Context, cfg Config) error {
 	if err := cfg.findName(); err != nil {
 		return Refused{err}
 	}
-	n := &node{cfg: cfg, start: ident.New(), fail: make(chan error, 4), pools: map[string]*shard.Pool{}, listeners: map[string]net.Listener{}}
+	n := &node{cfg: cfg, start: ident.New(), fail: make(chan error, 4)}
 	n.ready.changed = make(chan struct{}, 1)
 	n.me = cluster.Node{Name: cfg.Name, StartID: n.start, S3: advertise(cfg.S3, cfg.Join), Admin: advertise(cfg.Admin, cfg.Join),
 		Internode: advertise(cfg.Internode, cfg.Join), Gossip: advertise(cfg.Gossip, cfg.Join)}
@@ -156,11 +143,11 @@ func (n *node) run(ctx context.Context) error {
 		{"metrics", n.startMetrics},
 		{"listen", n.listen}, // before anything is written: a port in use costs nothing
 		{"gossip address", n.checkGossipAddress},
-		{"certificate", n.startCertificate},
 		{"S3 RDMA ports", n.checkClientPorts},
 		{"rdma", n.startRDMA}, // whether it can be is known before anything is written, too
 		{"folders", n.startFolders},
 		{"drives", n.startDrives},
+		{"transport", n.startTransport},
 		{"metadata", n.startMetadata},
 		{"internode", n.startInternode},
 		{"founding", n.startMember},
@@ -240,10 +227,8 @@ func (n *node) shutdown() error {
 	var errs []error
 	grace, cancel := context.WithTimeout(context.Background(), n.cfg.Settings.ShutdownTimeout)
 	defer cancel()
-	for _, s := range []*http.Server{n.s3Server, n.adminServer} {
-		if s != nil && s.Shutdown(grace) != nil {
-			errs = append(errs, s.Close())
-		}
+	if n.http != nil {
+		errs = append(errs, n.http.Shutdown(grace))
 	}
 	n.stop()
 	if n.broken.Load() {
@@ -254,19 +239,19 @@ func (n *node) shutdown() error {
 	for i := len(n.close) - 1; i >= 0; i-- {
 		errs = append(errs, n.close[i]())
 	}
-	for _, l := range n.listeners {
-		_ = l.Close() // closed by its server already, unless the start failed before
+	if n.internode != nil {
+		_ = n.internode.Close() // closed by its server already, unless the start failed before
 	}
 	return errors.Join(errs...)
 }
 
-func (n *node) listen(context.Context) error {
-	for name, addr := range map[string]string{"s3": n.cfg.S3, "admin": n.cfg.Admin, "internode": n.cfg.Internode} {
-		l, err := net.Listen("tcp", addr)
-		if err != nil {
-			return Refused{fmt.Errorf("--%s: %w", name, err)}
-		}
-		n.listeners[name] = l
+func (n *node) listen(context.Context) (err error) {
+	if n.internode, err = net.Listen("tcp", n.cfg.Internode); err != nil {
+		return Refused{fmt.Errorf("--internode: %w", err)}
+	}
+	n.http, err = httpserver.Listen(httpserver.Config{S3Addr: n.cfg.S3, AdminAddr: n.cfg.Admin, TLSCert: n.cfg.TLSCert, TLSKey: n.cfg.TLSKey, Log: n.cfg.Log})
+	if err != nil {
+		return Refused{err}
 	}
 	return nil
 }
@@ -278,7 +263,6 @@ func (n *node) startFolders(ctx context.Context) error {
 	}
 	n.folders, n.self = f, f.creds.Node
 	n.me.ID = n.self
-	n.rdma.setSelf(n.self)
 	n.closing(func() error { f.close(); return nil })
 	f.spreadRoot()
 	if err := n.showSettings(); err != nil {
@@ -297,34 +281,19 @@ func (n *node) startMetadata(ctx context.Context) error {
 		return err
 	}
 	n.replicas = newReplicas() // they show what they have applied in group0
-	n.group0 = router.NewGroup0(router.Group0Deps{Self: n.self, Caller: lateCaller{n}, Replicas: n.replicas.of}, cluster.NewState().View())
+	n.group0 = router.NewGroup0(router.Group0Deps{Self: n.self, Caller: n.client, Replicas: n.replicas.of}, cluster.NewState().View())
 	r := n.replicas
 	n.closing(r.close)
 	if err := r.open(n); err != nil {
 		return err
 	}
-	n.router = router.New(router.Deps{Self: n.self, Source: n.group0, Replicas: r.of, Caller: lateCaller{n}, Window: n.cfg.Settings.RetryDeadline})
+	n.router = router.New(router.Deps{Self: n.self, Source: n.group0, Replicas: r.of, Caller: n.client, Window: n.cfg.Settings.RetryDeadline})
 	return nil
-}
-
-// lateCaller lets components be made before the client is.
-type lateCaller struct{ n *node }
-
-func (c lateCaller) Call(ctx context.Context, to ident.Node, m wire.Method, req []byte) ([]byte, error) {
-	if client := c.n.clients.Load(); client != nil {
-		return client.Call(ctx, to, m, req)
-	}
-	return nil, oerr.Errorf("node.call", oerr.Unavailable, "the node is starting")
-}
-
-func (c lateCaller) Send(to ident.Node, m wire.Method, msg []byte) bool {
-	client := c.n.clients.Load()
-	return client != nil && client.Send(to, m, msg)
 }
 
 // viewChanged hears of every new view. It must not block.
 func (n *node) viewChanged(v *cluster.View) {
-	n.rdma.follow(v)
+	n.rdma.Follow(v)
 	select {
 	case n.ready.changed <- struct{}{}:
 	default:

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"net"
 
-	"objstore/shard/dc"
+	"objstore/cmd/objstore/internal/s3rdma"
 )
 
 // The checks in this file run before the data folders are written. A first start that failed later would leave a
@@ -38,18 +38,10 @@ func probeTCPAndUDP(addr string) (string, error) {
 	return bound, errors.Join(err, tcp.Close())
 }
 
-// checkClientPorts verifies that the ports in OBJ_S3_RDMA_DEVICES exist and have an address.
+// checkClientPorts verifies the ports in OBJ_S3_RDMA_DEVICES.
 func (n *node) checkClientPorts(context.Context) error {
-	s := n.cfg.Settings
-	if s.S3RDMA == "off" || s.S3RDMADevices == "" {
-		return nil
-	}
-	cfg, _, err := clientRDMAConfig(s)
-	if err != nil {
+	if err := s3rdma.CheckPorts(n.cfg.Settings); err != nil {
 		return Refused{err}
-	}
-	if _, err := dc.FindPorts(cfg); err != nil {
-		return Refused{fmt.Errorf("OBJ_S3_RDMA_DEVICES: %w", err)}
 	}
 	return nil
 }

@@ -305,7 +305,7 @@ func (n *node) SendRaft(to ident.Node, batch []byte) bool {
 		n.deliver(batch)
 		return true
 	}
-	return lateCaller{n}.Send(to, wire.MethodRaft, batch)
+	return n.client.Send(to, wire.MethodRaft, batch)
 }
 
 // deliver routes a batch of Raft messages to the hosts of their replicas.
@@ -332,7 +332,7 @@ func (n *node) SendSnapshot(ctx context.Context, to ident.Node, chunks func() ([
 		if to == n.self {
 			_, err = n.handleSnapshot(cctx, wire.Peer{Node: n.self, Role: wire.RoleNode}, chunk)
 		} else {
-			_, err = lateCaller{n}.Call(cctx, to, wire.MethodSnapshot, chunk)
+			_, err = n.client.Call(cctx, to, wire.MethodSnapshot, chunk)
 		}
 		cancel()
 		if err != nil {

@@ -1,0 +1,8 @@
+// Package httpserver runs a node's S3 and admin ports.
+//
+// Listen binds the ports before the node writes anything, Start serves them, and Shutdown drains them. Call these from one
+// goroutine.
+//
+// server.go builds the handlers, auth.go looks up access keys, certificate.go reloads the TLS certificate, and listener.go
+// and linger.go wrap the listeners.
+package httpserver

@@ -1,0 +1,60 @@
+package s3rdma
+
+import (
+	"time"
+
+	"objstore/admin"
+	"objstore/s3/rdma/mover"
+	"objstore/shard/dc/direct"
+)
+
+// Staging memory that is lent to gateways' orders; the rest is for the requests that this node is asked.
+const (
+	stagingShare = 2       // one part in so many
+	orderBytes   = 1 << 20 // what one order holds
+)
+
+// serveDirect lets other members order this node to place what it holds.
+func (s *Service) serveDirect(c *clientRDMA) error {
+	orders := int(c.fabric.Stats().StagingBytes / orderBytes / stagingShare)
+	d, err := direct.NewServer(direct.ServerConfig{Start: s.deps.StartID, Fabric: c.fabric, Shards: s.deps.Store, Orders: orders, Judge: c.server.Allow,
+		Failed: func(f direct.Failure) { s.directFailed(c, f) }})
+	if err != nil {
+		return err
+	}
+	c.direct = d
+	d.Handle(s.deps.Handle)
+	return nil
+}
+
+// directFailed logs what goes wrong between this node's adapter and a client that another node was asked by.
+func (s *Service) directFailed(c *clientRDMA, f direct.Failure) {
+	memory := f.Peer.GID.Addr().Unmap()
+	if f.Reason == direct.ReasonDenied {
+		s.deps.Log.Warn("direct placement denied, although the gateway node allowed the request", "audit", true, "gateway", f.Gateway,
+			"access_key", f.AccessKey, "remote", f.Requester, "memory", memory, "reason", f.Err)
+		return
+	}
+	cause := mover.CauseNoAnswer
+	switch f.Reason {
+	case direct.ReasonDelivery:
+		cause = mover.CauseMTU
+	case direct.ReasonAccess:
+		cause = mover.CauseAccess
+	}
+	if c.firstOf(loggedFailure{memory, cause}, time.Now()) {
+		s.deps.Log.Error("direct placement failed; the gateway node sends the data instead", "cause", cause, "client", memory, "gateway", f.Gateway,
+			"err", f.Err, "hint", cause.Hint(c.fabric.MTU()))
+	}
+}
+
+// directInfo is what was counted of direct placement; nil when it is off.
+func (c *clientRDMA) directInfo() *admin.S3RDMADirect {
+	g, on := c.server.DirectStats()
+	if !on || c.direct == nil {
+		return nil
+	}
+	s := c.direct.Stats()
+	return &admin.S3RDMADirect{All: g.All, Partly: g.Partly, None: g.None, PlacedBytes: g.PlacedBytes, GatewayBytes: g.MovedBytes, Orders: g.Orders.Orders,
+		NotPlaced: g.Orders.Failures, ServedBytes: s.Bytes, Served: s.Endings, ServedRefused: s.Reasons}
+}

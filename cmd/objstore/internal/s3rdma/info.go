@@ -1,0 +1,116 @@
+package s3rdma
+
+import (
+	"slices"
+
+	"objstore/admin"
+	"objstore/internal/oerr"
+	"objstore/shard/dc"
+)
+
+// ports lists each port once, with what it serves.
+func (c *clientRDMA) ports() []admin.S3RDMAPort {
+	var out []admin.S3RDMAPort
+	at := map[string]int{}
+	if c.fabric != nil {
+		for _, r := range c.fabric.Stats().Rails {
+			at[r.Name] = len(out)
+			out = append(out, admin.S3RDMAPort{Name: r.Name, Address: r.Address, MTUBytes: r.MTU, Firmware: r.Firmware, Up: r.Up, Reason: oerr.StripOps(r.Why),
+				Initiators: r.Initiators, Free: r.Free, DeviceFailures: r.DeviceFailures, Reopened: r.Reopened,
+				Unclosed: r.Unclosed, Link: linkInfo(r.Link, selfTestInfo("dc", r.SelfTest))})
+		}
+	}
+	if c.conns != nil {
+		for _, r := range c.conns.Stats().Rails {
+			if i, ok := at[r.Name]; ok {
+				if r.Up && out[i].FailedSelfTest() { // only DC failed
+					out[i].Up, out[i].Reason = true, ""
+				}
+				out[i].Link.SelfTests = append(out[i].Link.SelfTests, selfTestInfo("rc", r.SelfTest))
+				out[i].Connections = r.Connections
+				out[i].DeviceFailures += r.DeviceFailures
+				out[i].Reopened += r.Reopened
+				out[i].Unclosed += r.Unclosed
+				continue
+			}
+			out = append(out, admin.S3RDMAPort{Name: r.Name, Address: r.Address, MTUBytes: r.MTU, Firmware: r.Firmware, Up: r.Up, Reason: oerr.StripOps(r.Why),
+				Soft: r.Soft, Connections: r.Connections,
+				DeviceFailures: r.DeviceFailures, Reopened: r.Reopened, Unclosed: r.Unclosed, Link: linkInfo(r.Link, selfTestInfo("rc", r.SelfTest))})
+		}
+	}
+	return out
+}
+
+func linkInfo(l *dc.Link, test admin.S3RDMASelfTest) *admin.S3RDMALink {
+	out := &admin.S3RDMALink{Layer: l.Layer, LID: l.LID, PKey: l.PKey, SelfTests: []admin.S3RDMASelfTest{test}}
+	for _, s := range l.Sources {
+		out.Sources = append(out.Sources, admin.S3RDMASource{Address: s.Address, Interface: s.NetDev,
+			TrafficClass: s.TrafficClass, ServiceLevel: s.ServiceLevel, Warning: s.Warning})
+	}
+	return out
+}
+
+func selfTestInfo(transport string, t dc.SelfTest) admin.S3RDMASelfTest {
+	out := admin.S3RDMASelfTest{Transport: transport, Result: admin.SelfTestPending, Failures: t.Failures}
+	if t.Passed {
+		out.Result = admin.SelfTestPassed
+	} else if t.Err != nil {
+		out.Result, out.Reason = admin.SelfTestFailed, t.Err.Error()
+	}
+	return out
+}
+
+// mtu is the smallest RDMA MTU of the ports in bytes.
+func (c *clientRDMA) mtu() int {
+	least := 0
+	for _, p := range c.ports() {
+		if p.MTUBytes > 0 && (least == 0 || p.MTUBytes < least) {
+			least = p.MTUBytes
+		}
+	}
+	return least
+}
+
+// Stats returns the counters for the metrics, or nil while S3 over RDMA is declined.
+func (s *Service) Stats() *admin.S3RDMAStats {
+	c := s.active.Load()
+	if c == nil {
+		return nil
+	}
+	out := &admin.S3RDMAStats{Ports: c.ports(), Direct: c.directInfo()}
+	if c.fabric != nil {
+		st := c.fabric.Stats()
+		*out = admin.S3RDMAStats{Ports: out.Ports, Direct: out.Direct, StagingBytes: st.StagingBytes, StagingFree: st.StagedFree, Transfers: st.Leases, Busy: st.Busy,
+			Requests: st.Requests, ReadBytes: st.ReadBytes, WrittenBytes: st.WrittenBytes, Mended: st.Mended, Stuck: st.Stuck, Handles: st.Handles,
+			Unreachable: st.Unreachable, ProbeRight: st.ProbeRight, ProbeWrong: st.ProbeWrong, ProbeRefused: st.ProbeRefused, UnstagedBytes: st.UnstagedBytes}
+	}
+	if c.conns != nil {
+		st := c.conns.Stats()
+		out.StagingBytes, out.StagingFree = st.StagingBytes, st.StagingFree
+		out.Transfers += st.Transfers
+		out.Busy += st.Busy
+		out.Requests += st.Requests
+		out.ReadBytes += st.ReadBytes
+		out.WrittenBytes += st.WrittenBytes
+		out.Stuck += st.Stuck
+		out.Connections, out.ConnectionsMade, out.ConnectionsFailed, out.ConnectionsEnded = st.Open, st.Made, st.Failed, st.Ended
+	}
+	return out
+}
+
+// Info returns this node's part of admin info.
+func (s *Service) Info() admin.S3RDMAInfo {
+	info := admin.S3RDMAInfo{Node: uint32(s.deps.Self), State: admin.S3RDMADeclining}
+	if c := s.active.Load(); c != nil {
+		info.State, info.Ports, info.Direct = admin.S3RDMAServing, c.ports(), c.directInfo()
+		serving := slices.ContainsFunc(info.Ports, func(p admin.S3RDMAPort) bool { return p.Up })
+		if !serving && slices.ContainsFunc(info.Ports, admin.S3RDMAPort.FailedSelfTest) {
+			info.State, info.Reason = admin.S3RDMADeclining, "no port has passed its self-test"
+		}
+	} else if s.deps.Settings.S3RDMA == "off" {
+		info.State = admin.S3RDMAOff
+	} else if why := s.declined.Load(); why != nil {
+		info.Reason = *why
+	}
+	return info
+}
