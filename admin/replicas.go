@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"objstore/internal/format"
 	"objstore/internal/shellword"
 )
 
@@ -99,12 +100,12 @@ func (g GroupInfo) voters() []MemberInfo {
 	return slices.DeleteFunc(slices.Clone(g.Members), func(m MemberInfo) bool { return m.Learner })
 }
 
-// voterFaults reports groups with fewer voters than cluster.ReplicationFactor gives them. It derives that number from the
+// voterFaults reports groups with fewer voters than cluster.ReplicationFactorAt gives them. It derives that number from the
 // profile, so that it also works with the answer of an older node.
 func (i *Info) voterFaults() []fault {
 	p, _ := i.erasureProfile()
 	want, short := min(3, p.N()), 0
-	if p.M >= 3 && p.N() >= 5 {
+	if p.N() >= 5 && (p.M >= 3 || p.M == 2 && i.Format >= format.FiveReplicas) {
 		want = 5
 	}
 	for _, g := range i.Groups {

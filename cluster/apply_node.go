@@ -17,6 +17,9 @@ func (s *State) applyAddNode(cmd *Command) CommandResult {
 	if n.ID != 0 || n.Removed {
 		return refuse(oerr.InvalidArgument, "add node: numbers and states are handed out, not asked for")
 	}
+	if res := s.checkJoinFormat(cmd); res.Code != 0 {
+		return res
+	}
 	if s.head.Formed && s.domainUnit() == unitDrive {
 		return refuse(oerr.NotImplemented, "add node %s: this is a formed one-node cluster, whose failure domains are its drives; it cannot grow yet", quoteShort(n.Name))
 	}

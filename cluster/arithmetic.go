@@ -16,19 +16,25 @@ type Arithmetic struct {
 }
 
 // ArithmeticOf returns the arithmetic of a view: of what is fixed once it is formed, of what would be fixed now before.
+// While groups are growing after an upgrade, the smallest group counts.
 func ArithmeticOf(v *View) Arithmetic {
 	domains, unit := planDomains(v)
 	a := Arithmetic{Unit: unit, Domains: len(domains), Profile: erasure.DefaultProfile(len(domains))}
 	if v.Formed {
 		a.Unit, a.Domains, a.Profile = domainUnit(v), formedDomains(v), v.Profile
 	}
-	a.RF = ReplicationFactor(a.Domains, a.Profile)
-	if g := v.Groups[1]; v.Formed && g != nil {
-		a.RF = len(g.Founders)
+	want := ReplicationFactorAt(v.Format, a.Domains, a.Profile)
+	a.RF, a.Voters = want, want
+	if !v.Formed {
+		return a
 	}
-	a.Voters = ReplicationFactor(a.Domains, a.Profile)
-	if a.Unit == unitNode {
-		a.Voters = Group0Voters(a.Domains, a.Profile)
+	least := ReplicationFactor(a.Domains, a.Profile) // a group with fewer voters has a fault, which is reported elsewhere
+	for id, g := range v.Groups {
+		if voters := max(countVoters(g.Replicas), least); id == 0 {
+			a.Voters = min(a.Voters, voters)
+		} else {
+			a.RF = min(a.RF, voters)
+		}
 	}
 	return a
 }

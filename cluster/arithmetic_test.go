@@ -80,9 +80,11 @@ func checkTruth(t *testing.T, v *View, a Arithmetic, domains int, domainOf func(
 		for id, g := range v.Groups {
 			have := 0
 			for _, r := range g.Replicas {
-				have += up(v.Drives[r.Drive])
+				if !r.Learner {
+					have += up(v.Drives[r.Drive])
+				}
 			}
-			if id != 0 && have <= len(g.Replicas)/2 {
+			if id != 0 && have <= countVoters(g.Replicas)/2 {
 				meta = min(meta, n-1)
 			}
 		}

@@ -36,7 +36,7 @@ type Command struct {
 	FirstIndex uint64 `json:"first_index,omitempty"`
 
 	ClusterID  ident.ID          `json:"cluster_id,omitzero"`
-	Format     uint32            `json:"format,omitempty"`
+	Format     uint32            `json:"format,omitempty"` // OpAddNode: the newest level that the node supports; 0 skips the check
 	Expect     int               `json:"expect,omitempty"`
 	AccessKey  string            `json:"access_key,omitempty"`
 	Secret     string            `json:"secret,omitempty"`
@@ -61,6 +61,9 @@ type Command struct {
 	Attempt    uint64            `json:"attempt,omitempty"` // OpBucketState deleting → active: the Attempt it undoes
 	Settings   map[string]string `json:"settings,omitempty"`
 	Retire     []RetiredReplica  `json:"retire,omitempty"`
+	// LastNode, for OpRaiseFormat, is the highest node number in the view whose members were checked. If a node has
+	// joined since, the command is refused. 0 skips the check.
+	LastNode ident.Node `json:"last_node,omitempty"`
 }
 
 // CommandResult is what apply answers. Code 0 is success, else 1 + oerr.Kind.

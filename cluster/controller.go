@@ -45,6 +45,8 @@ const (
 	spanCheckInterval  = time.Minute      // one group at a time
 	blindCheckInterval = 5 * time.Second  // one node at a time
 	maxBucketsPass     = 16
+	maxBurst           = 64 // passes without a pause, while group 0 gains members
+	maxLevel1Members   = 16 // of a group below format.LargeClusters
 	maxGroupsPass      = 8
 	refusedFor         = time.Minute      // that a drive which could not get a replica comes after all others
 	refusedLoad        = 1 << 20          // replicas that it is taken to have meanwhile
@@ -119,6 +121,8 @@ type Controller struct {
 	refused   map[refusal]time.Time
 	vacated   map[refusal]time.Time // drives on which a retired replica was last seen
 	blindAt   time.Time             // when a node was last asked whether it follows group 0
+	lastAdd   ident.Node            // that was last offered a replica of group 0
+	growing   bool                  // the last pass added or recorded a member of group 0
 	lastBlind uint64                // the replica that it was asked for
 }
 
@@ -158,12 +162,16 @@ func (c *Controller) forget() {
 	c.vacated = map[refusal]time.Time{}
 }
 
-// Run makes a pass every Interval until ctx ends. It is called once.
+// Run makes a pass every Interval until ctx ends. Nodes that wait for a replica of group 0 are added without that pause.
+// It is called once.
 func (c *Controller) Run(ctx context.Context) error {
 	t := time.NewTicker(c.cfg.Interval)
 	defer t.Stop()
 	for {
 		c.Pass(ctx)
+		for i := 1; i < maxBurst && c.growing && ctx.Err() == nil; i++ {
+			c.Pass(ctx)
+		}
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
@@ -174,6 +182,7 @@ func (c *Controller) Run(ctx context.Context) error {
 
 // Pass does a bounded amount of what is to be done now. It is called from one goroutine.
 func (c *Controller) Pass(ctx context.Context) {
+	c.growing = false
 	if !c.cfg.Leading() {
 		c.forget()
 		return
@@ -197,7 +206,7 @@ func (c *Controller) report(duty string, err error, format string, args ...any) 
 
 // form fixes the layout once the expected nodes have joined and follow group 0.
 func (c *Controller) form(ctx context.Context, v *View) {
-	if v.Formed {
+	if v.Formed || len(v.Groups[0].Replicas) < v.Expect {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, controllerStep)
@@ -266,10 +275,10 @@ func (c *Controller) delete(ctx context.Context, b *Bucket) error {
 // replicas takes one step for each of a few groups.
 func (c *Controller) replicas(ctx context.Context, v *View) {
 	ids := sortedKeys(v.Groups)
-	done := 0
+	done, want := 0, metaVoters(v)
 	for i := range ids {
 		g := v.Groups[ids[(int(c.next)+i)%len(ids)]]
-		if g.ID != 0 && !needsStep(v, g) {
+		if g.ID != 0 && !needsStep(v, g, want) {
 			continue
 		}
 		if done++; done > maxGroupsPass {
@@ -282,8 +291,8 @@ func (c *Controller) replicas(ctx context.Context, v *View) {
 }
 
 // needsStep reports, from the view alone, whether a metadata group may need a change.
-func needsStep(v *View, g *Group) bool {
-	if len(g.Replicas) != len(g.Founders) {
+func needsStep(v *View, g *Group, want int) bool {
+	if len(g.Replicas) != max(len(g.Founders), want) {
 		return true
 	}
 	for _, r := range g.Replicas {
@@ -311,6 +320,10 @@ func (c *Controller) stepGroup(ctx context.Context, v *View, g *Group) {
 	if s.kind == stepNone && g.ID == 0 {
 		s = c.blindNode(ctx, v, st)
 	}
+	if s.kind == stepAdd && len(st.Members) >= maxLevel1Members && v.Format < format.LargeClusters {
+		c.report("replica", v.Require(format.LargeClusters, "a 17th member of group 0"), "group %d: %s %#x", g.ID, s.kind, s.replica.ID)
+		return
+	}
 	switch s.kind {
 	case stepNone:
 		return
@@ -325,6 +338,9 @@ func (c *Controller) stepGroup(ctx context.Context, v *View, g *Group) {
 	case stepRemove:
 		err = c.cfg.Replicas.Remove(ctx, g.ID, s.replica.ID)
 	}
+	if g.ID == 0 && err == nil && (s.kind == stepAdd || s.kind == stepRecord) {
+		c.growing = true
+	}
 	c.report("replica", err, "group %d: %s %#x", g.ID, s.kind, s.replica.ID)
 }
 
@@ -332,6 +348,12 @@ func (c *Controller) stepGroup(ctx context.Context, v *View, g *Group) {
 // is retired so that the next attempt has a fresh one. That happens at most once in refusedFor.
 func (c *Controller) addLearner(ctx context.Context, v *View, g ident.Group, r Replica) error {
 	err := c.cfg.Replicas.AddLearner(ctx, g, host.Member{Replica: r.ID, Node: r.Node, Learner: true})
+	if g == 0 {
+		c.lastAdd = r.Node
+		if transient(err) { // a node that is still starting expects its replica on its first drive
+			return err
+		}
+	}
 	key := refusal{g, r.Drive}
 	if _, again := c.refused[key]; err == nil || again || len(c.refused) >= maxRefused {
 		return err
@@ -341,6 +363,11 @@ func (c *Controller) addLearner(ctx context.Context, v *View, g ident.Group, r R
 		return errors.Join(err, c.retire(ctx, g, r))
 	}
 	return err
+}
+
+// transient reports whether an error is about a node or a leader that is not ready, rather than about a drive.
+func transient(err error) bool {
+	return slices.Contains([]oerr.Kind{oerr.Unavailable, oerr.DeadlineExceeded, oerr.OutcomeUnknown, oerr.NotLeader, oerr.Busy, oerr.Closed}, oerr.KindOf(err))
 }
 
 func (c *Controller) retire(ctx context.Context, g ident.Group, r Replica) error {
@@ -366,6 +393,9 @@ func (c *Controller) choice(g ident.Group) choice {
 			more = refusedLoad
 		} else if _, vacated := c.vacated[refusal{g, d.ID}]; vacated {
 			more = -refusedLoad
+		}
+		if g == 0 && d.Node <= c.lastAdd {
+			more++ // nodes take turns, so that one that is down does not hold up the rest
 		}
 		return more, c.cfg.Alive(d.Node)
 	}

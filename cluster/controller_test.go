@@ -33,6 +33,7 @@ type fakeRaft struct {
 	empty   map[ident.Node]uint64 // replicas of group 0 begun on nodes that were started without the one they had
 	refuses map[ident.Node]bool   // to make a replica
 	lost    map[uint64]bool       // IDs that their node created and then lost
+	down    map[ident.Node]bool
 	bad     error
 }
 
@@ -126,6 +127,9 @@ func (f *fakeRaft) change(g ident.Group, do func() error) error {
 func (f *fakeRaft) AddLearner(_ context.Context, g ident.Group, m host.Member) error {
 	if f.refuses[m.Node] {
 		return errors.New("it has lost its replica")
+	}
+	if f.down[m.Node] {
+		return oerr.Errorf("fake", oerr.Unavailable, "connection refused")
 	}
 	if f.lost[m.Replica] {
 		return oerr.Errorf("fake", oerr.DriveFenced, "it has lost this replica")
@@ -241,7 +245,7 @@ func pass(t *testing.T, c *Controller, f *fakeRaft, n int) {
 func checkMembership(v *View, f *fakeRaft) error {
 	for id, g := range v.Groups {
 		voters, where := 0, map[ident.Node]int{}
-		if len(g.Replicas) != len(f.groups[id]) || len(g.Replicas) > len(g.Founders)+1 && id != 0 {
+		if len(g.Replicas) != len(f.groups[id]) {
 			return fmt.Errorf("group %d: recorded %+v, Raft has %+v", id, g.Replicas, f.groups[id])
 		}
 		for _, r := range g.Replicas {
@@ -255,10 +259,12 @@ func checkMembership(v *View, f *fakeRaft) error {
 				voters++
 			}
 		}
-		want := len(g.Founders)
+		a := ArithmeticOf(v)
+		want := ReplicationFactorAt(v.Format, a.Domains, a.Profile)
+		if len(g.Replicas) > want+1 && id != 0 {
+			return fmt.Errorf("group %d has replicas %+v, expected %d", id, g.Replicas, want)
+		}
 		if id == 0 {
-			a := ArithmeticOf(v)
-			want = a.Voters
 			if a.Unit == unitNode && len(g.Replicas) != memberNodes(v) {
 				return fmt.Errorf("group 0 has %d replicas on %d nodes", len(g.Replicas), memberNodes(v))
 			}

@@ -19,7 +19,8 @@ var opLevels = map[Op]uint32{
 // level returns the lowest cluster format level at which every member understands the command.
 func (c *Command) level() uint32 {
 	hasGeneration := func(d Drive) bool { return d.Generation != 0 }
-	if len(c.Retire) > 0 || c.Drive != nil && hasGeneration(*c.Drive) || slices.ContainsFunc(c.Drives, hasGeneration) ||
+	if len(c.Retire) > 0 || c.LastNode != 0 && c.Op != OpRaiseFormat ||
+		c.Drive != nil && hasGeneration(*c.Drive) || slices.ContainsFunc(c.Drives, hasGeneration) ||
 		slices.ContainsFunc(c.Replicas, func(r Replica) bool { return r.Retired }) {
 		return max(opLevels[c.Op], format.FreshReplicaIDs)
 	}
@@ -78,6 +79,9 @@ func (s *State) applyRaiseFormat(cmd *Command) CommandResult {
 	if cmd.Format <= h.Format {
 		return CommandResult{}
 	}
+	if cmd.LastNode != 0 && cmd.LastNode != h.LastNode {
+		return refuse(oerr.PreconditionFailed, "raise format: node %d joined after the members were checked", h.LastNode)
+	}
 	if h.Format < format.FreshReplicaIDs && cmd.Format >= format.FreshReplicaIDs {
 		// NoMeta marks the drives whose replica IDs may have left a group. A new generation makes them usable again.
 		for _, id := range sortedKeys(s.view.Drives) {
@@ -89,5 +93,14 @@ func (s *State) applyRaiseFormat(cmd *Command) CommandResult {
 	}
 	h.Format = cmd.Format
 	s.setHead(h)
+	return CommandResult{}
+}
+
+// checkJoinFormat refuses a node whose binary is too old. The member that admits it has checked too, but the level may
+// have risen since.
+func (s *State) checkJoinFormat(cmd *Command) CommandResult {
+	if cmd.Format != 0 && cmd.Format < s.head.Format {
+		return refuse(oerr.NotImplemented, "add node: the cluster is at format level %d, but the node supports only up to %d: run the newer objstore", s.head.Format, cmd.Format)
+	}
 	return CommandResult{}
 }

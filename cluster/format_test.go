@@ -38,6 +38,7 @@ func TestAnEntryOfANewerBinaryStopsTheReplicaAndIsNeverProposed(t *testing.T) {
 func TestLevelTwoCommandsAreNotProposedAtLevelOne(t *testing.T) {
 	for _, c := range []Command{
 		{Op: OpRetireReplicas},
+		{Op: OpForm, LastNode: 1},
 		{Op: OpForm, Retire: []RetiredReplica{{}}},
 		{Op: OpDriveState, Drive: &Drive{Generation: 1}},
 		{Op: OpAddNode, Drives: []Drive{{Generation: 1}}},
@@ -83,6 +84,22 @@ func TestTheFormatLevelOnlyRises(t *testing.T) {
 	for _, level := range []uint32{0, format.Newest + 1} {
 		if d.apply(raiseTo(level)).Code == 0 {
 			t.Errorf("level %d was accepted", level)
+		}
+	}
+}
+
+func TestAJoinAndAFinalizeThatRaceCannotBothWin(t *testing.T) {
+	checked := Command{Op: OpRaiseFormat, Format: 2, LastNode: 4}
+	join := Command{Op: OpAddNode, Node: testNode(5), Token: testToken(5), Format: 1}
+	for _, order := range [][2]Command{{checked, join}, {join, checked}} {
+		d := formed(t, 4, 1)
+		d.ok(Command{Op: OpAddToken, Token: join.Token, Expires: 1 << 50})
+		if d.ok(order[0]); d.apply(order[1]).Code == 0 {
+			t.Fatalf("%s was accepted after %s", order[1].Op, order[0].Op)
+		}
+		if order[1].Op == OpAddNode { // the token is still good for a newer binary
+			order[1].Format = 2
+			d.ok(order[1])
 		}
 	}
 }

@@ -131,7 +131,8 @@ func Plan(v *View, pgCount, groupCount int, p erasure.Profile) ([]PG, []Group, e
 		return nil, nil, oerr.Errorf("cluster.plan", oerr.InvalidArgument, "%d placement groups and %d metadata groups, need 1 to %d and 1 to %d", pgCount, groupCount, MaxPGs, MaxGroups)
 	}
 	seed := binary.BigEndian.Uint64(v.ClusterID[:8])
-	return planPGs(domains, pgCount, p, rng{seed ^ 'P'}), planGroups(domains, groupCount, p, rng{seed ^ 'G'}), nil
+	rf := ReplicationFactorAt(v.Format, len(domains), p)
+	return planPGs(domains, pgCount, p, rng{seed ^ 'P'}), planGroups(domains, groupCount, rf, rng{seed ^ 'G'}), nil
 }
 
 func planPGs(domains []domain, count int, p erasure.Profile, r rng) []PG {

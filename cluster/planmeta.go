@@ -4,22 +4,45 @@ import (
 	"slices"
 
 	"objstore/erasure"
+	"objstore/internal/format"
 	"objstore/internal/ident"
 )
 
-// ReplicationFactor returns how many replicas a metadata group has: 3, or 5 where data would survive more than metadata
-// (m ≥ 3) and there are 5 failure domains; never more than there are domains.
+// ReplicationFactor is ReplicationFactorAt for format level 1.
 func ReplicationFactor(domains int, p erasure.Profile) int {
-	if p.M >= 3 && domains >= 5 {
+	return ReplicationFactorAt(format.Oldest, domains, p)
+}
+
+// ReplicationFactorAt returns how many voters a Raft group has at a cluster format level. With five or more failure
+// domains and m ≥ 2 (m ≥ 3 at level 1) that is 5. Otherwise it is 3, but never more than there are domains.
+func ReplicationFactorAt(level uint32, domains int, p erasure.Profile) int {
+	if domains >= 5 && (p.M >= 3 || p.M == 2 && level >= format.FiveReplicas) {
 		return 5
 	}
 	return min(3, domains)
 }
 
+// metaVoters returns how many voters the metadata groups of a formed cluster should have.
+func metaVoters(v *View) int {
+	domains := v.Profile.N() // a lower bound, which saves a scan of the placement groups in large clusters
+	if domains < 5 {
+		domains = formedDomains(v)
+	}
+	return ReplicationFactorAt(v.Format, domains, v.Profile)
+}
+
+// nodeVoters returns how many voters group 0 should have when the failure domains are nodes.
+func nodeVoters(v *View) int {
+	nodes, p := memberNodes(v), v.Profile
+	if !v.Formed && v.Format >= format.FiveReplicas {
+		p = erasure.DefaultProfile(nodes)
+	}
+	return ReplicationFactorAt(v.Format, nodes, p)
+}
+
 // planGroups lays out metadata groups 1..count: replicas on distinct domains, spread evenly over domains and, within
 // one, over drives; first leaders (Replicas[0]) spread evenly, too.
-func planGroups(domains []domain, count int, p erasure.Profile, r rng) []Group {
-	rf := ReplicationFactor(len(domains), p)
+func planGroups(domains []domain, count, rf int, r rng) []Group {
 	quota := quotas(ones(len(domains)), count*rf, count)
 	inner := make([][]int, len(domains))
 	for i, d := range domains {
@@ -46,12 +69,10 @@ func replicaOn(d *Drive) Replica {
 	return Replica{ID: d.nextReplicaID(), Node: d.Node, Drive: d.ID}
 }
 
-// Group0Voters returns how many voters group 0 has with this many nodes; all further nodes are learners.
+// Group0Voters returns how many voters group 0 has with this many nodes at format level 1; all further nodes are
+// learners. For other levels, use ReplicationFactorAt.
 func Group0Voters(nodes int, p erasure.Profile) int {
-	if p.M >= 3 && nodes >= 5 {
-		return 5
-	}
-	return min(3, nodes)
+	return ReplicationFactor(nodes, p)
 }
 
 func ones(n int) []uint64 {

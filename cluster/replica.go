@@ -3,6 +3,7 @@ package cluster
 import (
 	"slices"
 
+	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/metadata/host"
 )
@@ -107,9 +108,9 @@ func caughtUp(st host.GroupStatus, id uint64) bool {
 	return ok && match+caughtUpEntries >= st.Commit
 }
 
-// planMetaGroup keeps as many fit voters as the group was formed with.
+// planMetaGroup keeps as many fit voters as the group was formed with, or more if the format level asks for more.
 func planMetaGroup(v *View, g *Group, actual []Replica, st host.GroupStatus, may choice) step {
-	return planVoters(v, actual, st, max(len(g.Founders), 1), may)
+	return planVoters(v, actual, st, max(len(g.Founders), metaVoters(v)), may)
 }
 
 // planVoters keeps as many fit voters as wanted: a replica on a drive that is fenced, removed or formatted again is
@@ -185,9 +186,9 @@ func replacement(v *View, actual []Replica, may choice) (Replica, bool) {
 // are what may be lost, so the voters are on different ones, as those of the other groups are.
 func planGroup0(v *View, actual []Replica, st host.GroupStatus, may choice) step {
 	if v.Formed && domainUnit(v) == unitDrive {
-		return planVoters(v, actual, st, ReplicationFactor(formedDomains(v), v.Profile), may)
+		return planVoters(v, actual, st, metaVoters(v), may)
 	}
-	want := Group0Voters(memberNodes(v), v.Profile)
+	want := nodeVoters(v)
 	good := 0
 	var bad, promote *Replica
 	for i := range actual {
@@ -209,16 +210,16 @@ func planGroup0(v *View, actual []Replica, st host.GroupStatus, may choice) step
 	case good < want && promote != nil:
 		return step{kind: stepPromote, replica: *promote}
 	}
-	for _, n := range sortedKeys(v.Nodes) {
-		if slices.ContainsFunc(actual, func(a Replica) bool { return a.Node == n && fitGroup0(v, a) }) {
-			continue
-		}
-		if r, ok := group0Replica(v, n, actual, may); ok {
-			r.Learner = true
-			return step{kind: stepAdd, replica: r}
-		}
+	served := map[ident.Node]bool{}
+	for _, r := range actual {
+		served[r.Node] = served[r.Node] || fitGroup0(v, r)
 	}
-	return step{}
+	r, ok := group0Replica(v, may, func(d *Drive) bool { return !served[d.Node] && !holds(actual, d) })
+	if !ok {
+		return step{}
+	}
+	r.Learner = true
+	return step{kind: stepAdd, replica: r}
 }
 
 // fitGroup0 is View.Fit, but a replica on a fenced drive may stay as long as its node has no drive to move it to.
@@ -235,18 +236,15 @@ func fitGroup0(v *View, r Replica) bool {
 
 // Group0Replica returns the replica of group 0 that a node is to get: on its first drive that may have one.
 func Group0Replica(v *View, n ident.Node) (Replica, bool) {
-	return group0Replica(v, n, nil, func(*Drive) (int, bool) { return 0, true })
+	return group0Replica(v, func(*Drive) (int, bool) { return 0, true }, func(d *Drive) bool { return d.Node == n })
 }
 
-// group0Replica is Group0Replica on the drive that may prefers, among those that hold none of actual.
-func group0Replica(v *View, n ident.Node, actual []Replica, may choice) (Replica, bool) {
-	if node := v.Nodes[n]; node == nil || node.Removed {
-		return Replica{}, false
-	}
+// group0Replica returns a new replica on the eligible drive that may prefers, and on the first of equals.
+func group0Replica(v *View, may choice, eligible func(*Drive) bool) (Replica, bool) {
 	var best *Drive
 	least := 0
 	for _, d := range v.Drives {
-		if d.Node != n || d.State != DriveActive || d.NoMeta || holds(actual, d) {
+		if d.NoMeta || !eligible(d) || !v.Fit(replicaOn(d)) {
 			continue
 		}
 		if more, _ := may(d); best == nil || more < least || more == least && d.ID < best.ID {
@@ -275,6 +273,9 @@ func memberNodes(v *View) int {
 func readyToForm(v *View, st host.GroupStatus) bool {
 	if v.Formed || v.Expect == 0 {
 		return false
+	}
+	if v.Format >= format.FiveReplicas && countVoters(v.Groups[0].Replicas) < nodeVoters(v) {
+		return false // group 0 must be as safe as the other groups from the first write on
 	}
 	following := map[ident.Node]bool{}
 	for _, id := range append(sortedKeys(st.Progress), st.Leader) {
