@@ -13,6 +13,7 @@ import (
 	"log/slog"
 	"net"
 	"net/netip"
+	"slices"
 	"strconv"
 	"sync"
 	"time"
@@ -95,6 +96,7 @@ type Gossip struct {
 	list   *memberlist.Memberlist
 	cancel context.CancelFunc
 	done   chan struct{} // closed when the joining goroutine has ended
+	rejoin chan struct{} // holds one pending Rejoin
 	once   sync.Once
 	err    error
 	mu     struct {
@@ -115,7 +117,7 @@ func Start(cfg Config) (*Gossip, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, err
 	}
-	g := &Gossip{cfg: cfg, done: make(chan struct{})}
+	g := &Gossip{cfg: cfg, done: make(chan struct{}), rejoin: make(chan struct{}, 1)}
 	g.mu.nodes = map[ident.Node]peer{}
 	conf, err := g.memberlistConfig()
 	if err != nil {
@@ -194,17 +196,39 @@ func (g *Gossip) join(ctx context.Context) {
 	defer close(g.done)
 	wait := firstJoin
 	for {
-		if missing := g.missingSeeds(); len(missing) > 0 {
-			_, _ = g.list.Join(missing) // memberlist logs why; the next round tries again
-		}
+		g.joinMissing(ctx)
 		t := time.NewTimer(wait)
 		select {
 		case <-ctx.Done():
 			t.Stop()
 			return
+		case <-g.rejoin:
+			t.Stop()
+			wait = firstJoin
 		case <-t.C:
+			wait = min(2*wait, rejoinEvery)
 		}
-		wait = min(2*wait, rejoinEvery)
+	}
+}
+
+// joinMissing contacts the missing seeds one at a time. memberlist's Join cannot be cancelled and waits tcpTimeout for
+// each silent seed, so Close and Rejoin take effect between seeds.
+func (g *Gossip) joinMissing(ctx context.Context) {
+	for _, seed := range g.missingSeeds() {
+		if ctx.Err() != nil || len(g.rejoin) > 0 {
+			return
+		}
+		if slices.Contains(g.missingSeeds(), seed) { // an earlier seed may have introduced it
+			_, _ = g.list.Join([]string{seed}) // memberlist logs why; the next round tries again
+		}
+	}
+}
+
+// Rejoin reads Config.Seeds again without delay. Call it when a member's address has changed. It does not block.
+func (g *Gossip) Rejoin() {
+	select {
+	case g.rejoin <- struct{}{}:
+	default:
 	}
 }
 
