@@ -15,7 +15,7 @@ import (
 	"objstore/internal/oerr"
 )
 
-// Lifetimes of certificates. There is no rotation yet, so they outlive the hardware.
+// Lifetimes of certificates. Nodes renew theirs (renew.go). The CA cannot be renewed.
 const (
 	caLifetime   = 30 * 365 * 24 * time.Hour
 	nodeLifetime = 10 * 365 * 24 * time.Hour

@@ -75,19 +75,23 @@ func IssueNode(ca *CA, node ident.Node, csrDER []byte, now time.Time) ([]byte, e
 	if err != nil {
 		return nil, oerr.Wrap(op, err)
 	}
+	return ca.signNode(node, key, now.Add(-clockSlack), now.Add(nodeLifetime))
+}
+
+func (ca *CA) signNode(node ident.Node, key any, notBefore, notAfter time.Time) ([]byte, error) {
 	tmpl := &x509.Certificate{
 		SerialNumber:          serial(),
 		Subject:               pkix.Name{CommonName: fmt.Sprintf("objstore node %d", node)},
 		URIs:                  []*url.URL{nodeURI(ca.Cluster, node)},
-		NotBefore:             now.Add(-clockSlack),
-		NotAfter:              now.Add(nodeLifetime),
+		NotBefore:             notBefore,
+		NotAfter:              notAfter,
 		BasicConstraintsValid: true,
 		KeyUsage:              x509.KeyUsageDigitalSignature,
 		ExtKeyUsage:           []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth, x509.ExtKeyUsageServerAuth},
 	}
 	der, err := x509.CreateCertificate(rand.Reader, tmpl, ca.Cert, key, ca.key)
 	if err != nil {
-		return nil, oerr.E(op, oerr.Internal, err)
+		return nil, oerr.E("pki.issue_node", oerr.Internal, err)
 	}
 	return der, nil
 }

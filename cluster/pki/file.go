@@ -29,12 +29,21 @@ type credentialsFile struct {
 	GossipKey []byte     `json:"gossip_key"`
 }
 
+// Encode returns the content of the credentials file, with the current certificate. It holds the private key.
+func (c *Credentials) Encode() ([]byte, error) {
+	return json.MarshalIndent(credentialsFile{
+		Format: fileFormat, ClusterID: c.Cluster, Node: c.Node, CACert: c.CACert, Cert: c.pair.Load().Leaf.Raw, Key: c.key,
+		SealKey: c.SealKey, GossipKey: c.Gossip,
+	}, "", "  ")
+}
+
+// DecodeCredentials reads what Encode returned.
+func DecodeCredentials(data []byte) (*Credentials, error) { return decodeCredentials(data) }
+
 // Write puts the credentials into a data folder, durably.
 func (c *Credentials) Write(dir string) error {
 	const op = "pki.write_credentials"
-	b, err := json.MarshalIndent(credentialsFile{
-		Format: fileFormat, ClusterID: c.Cluster, Node: c.Node, CACert: c.CACert, Cert: c.Cert, Key: c.key, SealKey: c.SealKey, GossipKey: c.Gossip,
-	}, "", "  ")
+	b, err := c.Encode()
 	if err != nil {
 		return oerr.E(op, oerr.Internal, err)
 	}

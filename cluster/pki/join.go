@@ -36,6 +36,14 @@ type JoinRequest struct {
 	Gossip    string      `json:"gossip"`
 	StartID   ident.ID    `json:"start_id"`
 	Drives    []JoinDrive `json:"drives"`
+	// Levels is sent only with wire.MethodJoinWithLevels. A joiner that omits it supports level 1.
+	Levels *JoinLevels `json:"levels,omitempty"`
+}
+
+// JoinLevels is the range of cluster format levels that a joiner supports.
+type JoinLevels struct {
+	Oldest uint32 `json:"oldest"`
+	Newest uint32 `json:"newest"`
 }
 
 // JoinDrive is a data folder of the joiner.
@@ -59,6 +67,8 @@ type JoinReply struct {
 	GossipKey    []byte              `json:"gossip_key"`
 	Members      []JoinMember        `json:"members"` // of group 0, to start its learner with
 	Nodes        []JoinNode          `json:"nodes"`   // where to reach the members
+	// Format is the cluster's format level. It is sent only if the request has Levels; 0 means level 1.
+	Format uint32 `json:"format,omitempty"`
 }
 
 // JoinMember is a replica of group 0.
@@ -117,6 +127,8 @@ func (r *JoinRequest) validate() error {
 		return oerr.Errorf(op, oerr.InvalidArgument, "join request: secret of %d bytes, expected %d", len(r.Secret), len(Token{}.Secret))
 	case len(r.Drives) == 0 || len(r.Drives) > maxJoinDrives:
 		return oerr.Errorf(op, oerr.InvalidArgument, "join request: %d drives, need 1 to %d", len(r.Drives), maxJoinDrives)
+	case r.Levels != nil && (r.Levels.Oldest == 0 || r.Levels.Oldest > r.Levels.Newest):
+		return oerr.Errorf(op, oerr.InvalidArgument, "join request: format levels %d to %d are not a range", r.Levels.Oldest, r.Levels.Newest)
 	}
 	return nil
 }
@@ -134,6 +146,22 @@ func (r *JoinRequest) StepID(step int) ident.ID {
 	var id ident.ID
 	copy(id[:], h.Sum(nil))
 	return id
+}
+
+// ResumeID is the start ID of a request that can be resumed. The cluster map holds it until the node first registers.
+// It is a hash of the token's secret, the request ID, the key, the name and the drives, so only the holder of the
+// request can match it. Addresses are left out because they may change between attempts.
+func (r *JoinRequest) ResumeID() ident.ID {
+	parts := [][]byte{[]byte("objstore join resume"), r.RequestID[:], r.Secret, r.CSR, []byte(r.Name)}
+	for i := range r.Drives {
+		parts = append(parts, r.Drives[i].UUID[:])
+	}
+	h := sha256.New()
+	for _, p := range parts {
+		h.Write(binary.BigEndian.AppendUint64(nil, uint64(len(p))))
+		h.Write(p)
+	}
+	return ident.ID(h.Sum(nil))
 }
 
 // Encode returns the reply to MethodJoin.

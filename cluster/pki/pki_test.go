@@ -166,7 +166,7 @@ func withCert(t *testing.T, ca *CA, name *url.URL, base *Credentials) *tls.Confi
 	if err != nil {
 		t.Fatal(err)
 	}
-	tmpl := *base.pair.Leaf
+	tmpl := *base.pair.Load().Leaf
 	tmpl.URIs = []*url.URL{name}
 	der, err := x509.CreateCertificate(rand.Reader, &tmpl, ca.Cert, key.Public(), ca.key)
 	if err != nil {
@@ -180,7 +180,7 @@ func TestAJoinerShowsItsTokenToNobodyElse(t *testing.T) {
 	ca := newCA(t, ident.New())
 	// An impostor has the CA certificate, which is public, but no key under it.
 	impostor := credentials(t, newCA(t, ident.New()), 1, time.Now())
-	pair := impostor.pair
+	pair := *impostor.pair.Load()
 	pair.Certificate = [][]byte{impostor.Cert, ca.Cert.Raw}
 	conf := impostor.ServerConfig(nil)
 	conf.Certificates = []tls.Certificate{pair}

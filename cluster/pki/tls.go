@@ -3,6 +3,7 @@ package pki
 import (
 	"crypto/tls"
 	"crypto/x509"
+	"sync/atomic"
 	"time"
 
 	"objstore/internal/ident"
@@ -23,13 +24,13 @@ type Credentials struct {
 	Cluster ident.ID
 	Node    ident.Node
 	CACert  []byte // DER
-	Cert    []byte // DER
+	Cert    []byte // DER, as given to NewCredentials; Renew does not change it
 	SealKey []byte // unseals the CA key in group 0
 	Gossip  []byte // memberlist's primary key at the time of the join
 
 	key  []byte // PKCS #8
 	ca   *x509.Certificate
-	pair tls.Certificate
+	pair *atomic.Pointer[tls.Certificate] // the current certificate
 	now  func() time.Time
 }
 
@@ -61,11 +62,13 @@ func NewCredentials(cluster ident.ID, node ident.Node, caCert, cert, key, sealKe
 	if len(sealKey) != SealKeySize {
 		return nil, oerr.Errorf(op, oerr.Corrupt, "seal key of %d bytes, expected %d", len(sealKey), SealKeySize)
 	}
-	return &Credentials{
+	c := &Credentials{
 		Cluster: cluster, Node: node, CACert: caCert, Cert: cert, SealKey: sealKey, Gossip: gossip, key: key, ca: ca, now: time.Now,
-		// The CA goes along: a joiner has only its fingerprint.
-		pair: tls.Certificate{Certificate: [][]byte{cert, caCert}, PrivateKey: priv, Leaf: leaf},
-	}, nil
+		pair: new(atomic.Pointer[tls.Certificate]),
+	}
+	// The CA goes along: a joiner has only its fingerprint.
+	c.pair.Store(&tls.Certificate{Certificate: [][]byte{cert, caCert}, PrivateKey: priv, Leaf: leaf})
+	return c, nil
 }
 
 // String keeps the keys out of logs.
@@ -81,7 +84,7 @@ func (c *Credentials) GoString() string { return c.String() }
 func (c *Credentials) ServerConfig(allow func(ident.Node) bool) *tls.Config {
 	return &tls.Config{
 		MinVersion:             tls.VersionTLS13,
-		Certificates:           []tls.Certificate{c.pair},
+		GetCertificate:         func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return c.pair.Load(), nil },
 		NextProtos:             []string{ProtoRPC, ProtoShard, ProtoJoin},
 		ClientAuth:             tls.RequestClientCert, // VerifyConnection decides: it knows the protocol
 		SessionTicketsDisabled: true,                  // connections are long-lived, and each is to be verified anew
@@ -104,21 +107,33 @@ func (c *Credentials) ServerConfig(allow func(ident.Node) bool) *tls.Config {
 // ClientConfig is for a connection to one node by one protocol (ProtoRPC or ProtoShard). The far end must prove to be
 // exactly that node: addresses come from gossip and group 0, and prove nothing.
 func (c *Credentials) ClientConfig(node ident.Node, proto string) *tls.Config {
+	return c.MemberConfig(proto, func(peer ident.Node) error {
+		if peer != node {
+			return oerr.Errorf("pki.client", oerr.PermissionDenied, "the peer is node %d, expected node %d", peer, node)
+		}
+		return nil
+	})
+}
+
+// MemberConfig is for a connection to an address whose node is not known in advance. The far end must have a node
+// certificate of this cluster. accept receives its number during the handshake and may refuse it.
+// The configuration holds the current certificate, so make a new one for each connection.
+func (c *Credentials) MemberConfig(proto string, accept func(ident.Node) error) *tls.Config {
 	return &tls.Config{
 		MinVersion:             tls.VersionTLS13,
-		Certificates:           []tls.Certificate{c.pair},
+		Certificates:           []tls.Certificate{*c.pair.Load()},
 		NextProtos:             []string{proto},
 		SessionTicketsDisabled: true,
 		InsecureSkipVerify:     true, // there are no host names in it: VerifyConnection checks chain, cluster and node
 		VerifyConnection: func(cs tls.ConnectionState) error {
 			if cs.NegotiatedProtocol != proto {
-				return oerr.Errorf("pki.client", oerr.PermissionDenied, "node %d speaks protocol %.60q, expected %q", node, cs.NegotiatedProtocol, proto)
+				return oerr.Errorf("pki.client", oerr.PermissionDenied, "the peer speaks protocol %.60q, expected %q", cs.NegotiatedProtocol, proto)
 			}
 			peer, err := c.verify(cs, x509.ExtKeyUsageServerAuth)
-			if err == nil && peer.Node != node {
-				err = oerr.Errorf("pki.client", oerr.PermissionDenied, "the peer is node %d, expected node %d", peer.Node, node)
+			if err != nil {
+				return err
 			}
-			return err
+			return accept(peer.Node)
 		},
 	}
 }

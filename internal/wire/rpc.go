@@ -238,7 +238,7 @@ func (s *Server) invoke(ctx context.Context, peer Peer, m Method, req []byte) (r
 	}
 	switch {
 	case h == nil:
-		return nil, false, oerr.Errorf("wire.serve", oerr.NotImplemented, "method %d is not known here", m)
+		return nil, false, oerr.Errorf("wire.serve", oerr.NotImplemented, "method %d "+unknownMethodText, m)
 	case peer.Role < h.min:
 		s.denied.Add(1)
 		return nil, false, oerr.Errorf("wire.serve", oerr.PermissionDenied, "method %d needs a member's certificate", m)

@@ -15,6 +15,7 @@
 //	limits.go   how many connections may be pending, and how many are reserved for RPCs
 //	client.go   Client; link.go one connection to one peer; once.go a call without a Client (join)
 //	unsent.go   calls that are known not to have reached anybody
+//	unknown.go  calls of a method that the called node does not have
 //	metrics.go  counters of both sides
 package wire
 
@@ -35,7 +36,7 @@ const (
 	MethodQuery         Method = 5  // a linearizable read at a metadata group's leader (metadata/router)
 	MethodClusterExec   Method = 6  // propose a group-0 command at its leader (cluster)
 	MethodClusterSync   Method = 7  // a group-0 ReadIndex: reply is the applied index to wait for (cluster)
-	MethodJoin          Method = 8  // the only method open to a peer without a certificate (cluster/pki)
+	MethodJoin          Method = 8  // admit a node; open to a peer without a certificate (cluster/pki)
 	MethodShardTicket   Method = 9  // one-time ticket for a plaintext shard connection (shard/tcp, OBJ_SHARD_TLS=off)
 	MethodDisown        Method = 10 // ask a gateway process whether it still holds a blob in flight (repair)
 	MethodAdmin         Method = 11 // admin API fan-out between nodes (admin)
@@ -59,7 +60,7 @@ const (
 
 	MethodAddresses Method = 38 // exchange the addresses at which nodes currently listen
 
-	MethodRenewCertificate Method = 40 // sign a new certificate for the calling node
+	MethodJoinWithLevels Method = 40 // as MethodJoin, with the format levels that the joiner supports (cluster/pki)
 
 	MethodReadLeases Method = 44 // the blobs that the called gateway is still reading
 )
