@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"objstore/cluster/pki"
@@ -42,64 +43,92 @@ func NewJoinToken(ctx context.Context, src Source, now time.Time, ttl time.Durat
 	return t, nil
 }
 
-// Admit lets a node in: group 0 checks and uses up its token and hands out numbers, then its certificate is made. Asked
-// again with the same request it gives the same numbers. Before a node is given up for its successor, spare is asked.
-func Admit(ctx context.Context, src Source, creds *pki.Credentials, now time.Time, req *pki.JoinRequest, spare func(*View, ident.Node) error) (*pki.JoinReply, error) {
-	const op = "cluster.admit"
-	if err := pki.CheckCSR(req.CSR); err != nil { // before the token is used up
-		return nil, oerr.Wrap(op, err)
-	}
-	v, err := src.Sync(ctx)
-	if err != nil {
-		return nil, oerr.Wrap(op, err)
-	}
+// OpenCA returns the cluster's CA with its key. The error is Unavailable until the node has read group 0.
+func OpenCA(v *View, creds *pki.Credentials) (*pki.CA, error) {
+	const op = "cluster.open_ca"
 	sec := v.Secrets()
-	token, ok := sec.tokens[pki.HashSecret(req.Secret)]
-	if !ok && !joined(v, req) { // a stranger writes nothing to the log
-		return nil, oerr.Errorf(op, oerr.PermissionDenied, "%s: the join token is unknown or used up", req)
+	if len(sec.CAKey) == 0 {
+		return nil, oerr.Errorf(op, oerr.Unavailable, "this node has not read group 0 yet")
 	}
-	caKey, err := pki.Unseal(creds.SealKey, v.ClusterID, sec.CAKey)
+	key, err := pki.Unseal(creds.SealKey, v.ClusterID, sec.CAKey)
 	if err != nil {
 		return nil, oerr.Wrap(op, err)
 	}
-	ca, err := pki.ParseCA(v.ClusterID, sec.CACert, caKey)
+	ca, err := pki.ParseCA(v.ClusterID, sec.CACert, key)
+	return ca, oerr.Wrap(op, err)
+}
+
+// Admit is Admitter.Admit with spare as CanReplace.
+func Admit(ctx context.Context, src Source, creds *pki.Credentials, now time.Time, req *pki.JoinRequest, spare func(*View, ident.Node) error) (*pki.JoinReply, error) {
+	return Admitter{Source: src, Credentials: creds, CanReplace: spare}.Admit(ctx, now, req)
+}
+
+// Admitter answers join requests. It is safe for concurrent use.
+type Admitter struct {
+	Source      Source
+	Credentials *pki.Credentials
+	// CanReplace is asked before a node is removed in favor of its replacement.
+	CanReplace func(*View, ident.Node) error
+	// Running reports whether a process listens at a member's address. If nil, every member counts as running.
+	Running func(*Node) bool
+}
+
+// Admit adds a node: group 0 consumes its token and assigns node and drive numbers, then its certificate is signed.
+// A repeated request gets the same numbers. A request whose start ID is its ResumeID can be repeated at any time until
+// the node first registers. Any other request can be repeated only within the dedup window.
+func (a Admitter) Admit(ctx context.Context, now time.Time, req *pki.JoinRequest) (*pki.JoinReply, error) {
+	reply, err := a.admit(ctx, now, req)
+	return reply, oerr.Wrap("cluster.admit", err)
+}
+
+func (a Admitter) admit(ctx context.Context, now time.Time, req *pki.JoinRequest) (*pki.JoinReply, error) {
+	if err := pki.CheckCSR(req.CSR); err != nil { // before the token is used up
+		return nil, err
+	}
+	v, err := a.Source.Sync(ctx)
 	if err != nil {
-		return nil, oerr.Wrap(op, err)
+		return nil, err
 	}
-	add := &Command{Op: OpAddNode, RequestID: req.StepID(0), Token: pki.HashSecret(req.Secret),
-		Node: &Node{Name: req.Name, S3: req.S3, Admin: req.Admin, Internode: req.Internode, Gossip: req.Gossip, StartID: req.StartID}}
-	if token.Replaces != 0 {
-		if err := spare(v, token.Replaces); err != nil {
-			return nil, oerr.Wrap(op, err)
-		}
-		for _, d := range req.Drives {
-			add.Drives = append(add.Drives, Drive{UUID: d.UUID, Path: d.Path, Capacity: d.Capacity})
-		}
+	node := resumedNode(v, req)
+	if _, ok := v.Secrets().tokens[pki.HashSecret(req.Secret)]; !ok && node == 0 && !joined(v, req) { // writes nothing to the log
+		return nil, oerr.Errorf("cluster.join", oerr.PermissionDenied, "%s: the join token is unknown or used up", req)
 	}
-	reply := &pki.JoinReply{ClusterID: v.ClusterID, CACert: sec.CACert, SealKey: creds.SealKey, GossipKey: sec.GossipKey}
-	res, err := exec(ctx, src, add)
+	ca, err := OpenCA(v, a.Credentials)
 	if err != nil {
-		return nil, oerr.Wrap(op, err)
+		return nil, err
 	}
-	reply.Node = res.Node
-	for _, p := range res.Places {
-		reply.Drives, reply.Incarnations = append(reply.Drives, p.Drive), append(reply.Incarnations, p.Incarnation)
-	}
-	for i, d := range req.Drives[len(res.Places):] { // none of a successor's
-		res, err := exec(ctx, src, &Command{
-			Op: OpAddDrive, RequestID: req.StepID(i + 1),
-			Drive: &Drive{Node: reply.Node, UUID: d.UUID, Path: d.Path, Capacity: d.Capacity},
-		})
-		if err != nil {
-			return nil, oerr.Wrap(op, err)
+	if node == 0 {
+		if node, err = a.addNode(ctx, v, now, req); err != nil {
+			return nil, err
 		}
-		reply.Drives = append(reply.Drives, res.Drive)
 	}
-	if reply.Cert, err = pki.IssueNode(ca, reply.Node, req.CSR, now); err != nil {
-		return nil, oerr.Wrap(op, err)
+	v = a.Source.View()
+	if err := a.recheck(ctx, v, req, node); err != nil {
+		return nil, err
 	}
-	fillMembers(reply, src.View())
+	reply := &pki.JoinReply{ClusterID: v.ClusterID, Node: node, CACert: ca.Cert.Raw, SealKey: a.Credentials.SealKey, GossipKey: v.Secrets().GossipKey}
+	if req.Levels != nil {
+		reply.Format = v.Format
+	}
+	if err := a.addDrives(ctx, v, req, reply); err != nil {
+		return nil, err
+	}
+	if reply.Cert, err = pki.IssueNode(ca, node, req.CSR, now); err != nil {
+		return nil, err
+	}
+	fillMembers(reply, a.Source.View())
 	return reply, nil
+}
+
+// resumedNode returns the member that an earlier attempt of req added, or 0.
+func resumedNode(v *View, req *pki.JoinRequest) ident.Node {
+	id := req.ResumeID()
+	for _, n := range v.Nodes {
+		if !n.Removed && n.StartID == id {
+			return n.ID
+		}
+	}
+	return 0
 }
 
 // joined reports whether req was let in before, and perhaps has not heard of it: then group 0 remembers the answer.
@@ -110,6 +139,92 @@ func joined(v *View, req *pki.JoinRequest) bool {
 		}
 	}
 	return false
+}
+
+// addNode consumes the token and returns the new node's number.
+func (a Admitter) addNode(ctx context.Context, v *View, now time.Time, req *pki.JoinRequest) (ident.Node, error) {
+	add := &Command{Op: OpAddNode, RequestID: req.StepID(0), Token: pki.HashSecret(req.Secret),
+		Node: &Node{Name: req.Name, S3: req.S3, Admin: req.Admin, Internode: req.Internode, Gossip: req.Gossip, StartID: req.StartID}}
+	if err := checkJoinLevels(v, req); err != nil {
+		return 0, err
+	}
+	token, unused := v.Secrets().tokens[add.Token]
+	switch {
+	case token.Replaces != 0:
+		if err := a.CanReplace(v, token.Replaces); err != nil {
+			return 0, err
+		}
+		for _, d := range req.Drives {
+			add.Drives = append(add.Drives, Drive{UUID: d.UUID, Path: d.Path, Capacity: d.Capacity})
+		}
+	case unused:
+		if v.HasToken(add.Token, now) {
+			if err := a.removeAbandoned(ctx, v, req); err != nil {
+				return 0, err
+			}
+		}
+		if err := checkJoinRoom(a.Source.View(), req, 0); err != nil {
+			return 0, err
+		}
+	}
+	res, err := exec(ctx, a.Source, add)
+	return res.Node, err
+}
+
+// recheck repeats the level and size checks for a node that was added. Apply makes neither, so a concurrent join or
+// upgrade may have changed the answer. A node that fails them is removed again, unless it has taken over data.
+func (a Admitter) recheck(ctx context.Context, v *View, req *pki.JoinRequest, node ident.Node) error {
+	refusal := checkJoinLevels(v, req)
+	if storesData(v, node) {
+		return refusal
+	}
+	if refusal == nil {
+		refusal = checkJoinRoom(v, req, node)
+	}
+	if refusal == nil {
+		return nil
+	}
+	if err := a.remove(ctx, node); err != nil {
+		return err
+	}
+	return refusal
+}
+
+func (a Admitter) remove(ctx context.Context, node ident.Node) error {
+	_, err := exec(ctx, a.Source, &Command{Op: OpUpdateNode, Node: &Node{ID: node, Removed: true}})
+	if n := a.Source.View().Nodes[node]; n != nil && n.Removed {
+		return nil // perhaps by a concurrent join
+	}
+	return err
+}
+
+// addDrives adds the drives that the map does not have yet, and puts all their numbers into the reply.
+func (a Admitter) addDrives(ctx context.Context, v *View, req *pki.JoinRequest, reply *pki.JoinReply) error {
+	known := map[ident.ID]*Drive{}
+	for _, d := range v.Drives {
+		if d.Node == reply.Node {
+			known[d.UUID] = d
+		}
+	}
+	var incarnations []ident.Incarnation
+	for i, d := range req.Drives {
+		if have := known[d.UUID]; have != nil {
+			reply.Drives, incarnations = append(reply.Drives, have.ID), append(incarnations, have.Incarnation)
+			continue
+		}
+		res, err := exec(ctx, a.Source, &Command{
+			Op: OpAddDrive, RequestID: req.StepID(i + 1),
+			Drive: &Drive{Node: reply.Node, UUID: d.UUID, Path: d.Path, Capacity: d.Capacity},
+		})
+		if err != nil {
+			return err
+		}
+		reply.Drives, incarnations = append(reply.Drives, res.Drive), append(incarnations, 1)
+	}
+	if slices.ContainsFunc(incarnations, func(i ident.Incarnation) bool { return i > 1 }) {
+		reply.Incarnations = incarnations
+	}
+	return nil
 }
 
 // fillMembers tells the joiner who runs group 0 and where.
