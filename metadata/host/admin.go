@@ -53,6 +53,10 @@ func (h *Host) CreateReplica(ctx context.Context, g ident.Group, replica uint64)
 }
 
 func (h *Host) create(ctx context.Context, op string, g ident.Group, replica uint64, meta *appliedMeta) error {
+	return h.onDrive(op, func() error { return h.createOnDrive(ctx, op, g, replica, meta) })
+}
+
+func (h *Host) createOnDrive(ctx context.Context, op string, g ident.Group, replica uint64, meta *appliedMeta) error {
 	h.admin.Lock()
 	defer h.admin.Unlock()
 	if d := h.destroying[g]; d != nil {
@@ -68,7 +72,7 @@ func (h *Host) create(ctx context.Context, op string, g ident.Group, replica uin
 		return oerr.Errorf(op, oerr.InvalidArgument, "group %d: at most %d groups on a drive", g, maxGroupsPerHost)
 	}
 	if h.ctx.Err() != nil {
-		return oerr.Errorf(op, oerr.Closed, "the host was closed")
+		return h.refusal(op, oerr.Unavailable)
 	}
 	known, err := h.stores.groups()
 	if err != nil {
@@ -143,6 +147,9 @@ func (h *Host) CheckHashes(ctx context.Context, g ident.Group) error {
 
 // call runs f on the loop and waits for the outcome.
 func (h *Host) call(ctx context.Context, f func(w *waiter)) error {
+	if err := h.refusal("host", oerr.NotLeader); err != nil {
+		return err
+	}
 	w := newWaiter()
 	if err := h.in.control(func() { f(w) }); err != nil {
 		return err
@@ -154,6 +161,6 @@ func (h *Host) call(ctx context.Context, f func(w *waiter)) error {
 	case <-ctx.Done():
 		return oerr.E("host", oerr.OutcomeUnknown, ctx.Err())
 	case <-h.ctx.Done():
-		return oerr.Errorf("host", oerr.Closed, "the host was closed")
+		return w.outcomeOr(h.refusal("host", oerr.OutcomeUnknown)).err
 	}
 }

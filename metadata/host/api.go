@@ -39,7 +39,8 @@ type ReadWriter interface {
 }
 
 // StateMachine is a group's state machine. Apply must be a pure function of the group's rows and the entry. An error
-// from Apply stops the replica (it means a broken store, never a bad request: those are results).
+// from Apply stops the replica (it means a broken store, never a bad request: those are results). For an entry that it
+// does not understand, Apply returns oerr.NotImplemented: the replica stops before that entry, and resumes there after a restart.
 type StateMachine interface {
 	// Apply applies one committed entry and returns the result for its proposer. data is valid during the call.
 	Apply(rw ReadWriter, group ident.Group, index uint64, data []byte) (result []byte, err error)

@@ -65,7 +65,9 @@ func (a *applier) run(tasks []*applyTask) error {
 			if err := flush(); err != nil {
 				return err
 			}
-			a.install(t)
+			if err := a.install(t); err != nil {
+				return err
+			}
 			continue
 		}
 		lo := 0
@@ -110,8 +112,11 @@ func (a *applier) hashCheck(r *replica, index uint64) error {
 	return err
 }
 
-func (a *applier) install(t *applyTask) {
+func (a *applier) install(t *applyTask) error {
 	r := t.r
+	if r.ap.failed != nil {
+		return nil // a snapshot must not take it past the entry at which it stopped
+	}
 	r.shared.view.Lock()
 	err := t.install.ingest(a.state)
 	if err == nil {
@@ -120,10 +125,10 @@ func (a *applier) install(t *applyTask) {
 	}
 	r.shared.view.Unlock()
 	if err != nil {
-		r.ap.failed = err
-		return
+		return err
 	}
 	r.sm.Applied(r.group, r.ap.meta.index) // it may read the new state through View
+	return nil
 }
 
 // commit applies the units in one batch. A replica whose state machine fails is left out and the rest done again: the
@@ -132,6 +137,7 @@ func (a *applier) commit(units []unit) error {
 	for len(units) > 0 {
 		b := &applyBatch{b: a.state.db.NewIndexedBatch()}
 		failed, err := b.add(units)
+		err = a.state.fs.check(err)
 		if failed == nil && err == nil {
 			err = b.commit(a.state)
 		}
@@ -197,7 +203,7 @@ func (b *applyBatch) add(units []unit) (failed *replica, err error) {
 			}
 		}
 		err := b.addPart(&p, u.entries)
-		if oerr.Exhausted(err) { // of which the replica is innocent: a restart goes on
+		if oerr.Exhausted(err) || pebble.IsCorruptionError(err) { // the store's failure, not the replica's
 			return nil, err
 		}
 		if r.ap.failed = err; err != nil {

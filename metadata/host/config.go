@@ -81,8 +81,12 @@ type Config struct {
 	// Admit is asked for each proposal that this replica leads; its error refuses it, and nothing was proposed then. full is the
 	// most that another member's drive said of itself within the last election timeout. It must not block; nil: all are admitted.
 	Admit func(g ident.Group, data []byte, full uint8) error
-	// Fatal is called when the log store failed a write or sync. It is expected to end the process; when it returns,
-	// the host does nothing any more.
+	// Fatal is called once, in a goroutine of its own, when the host fails: a write, sync or read fails, a store is
+	// corrupt (oerr.Corrupt), or flushes or compactions fail repeatedly. errors.Is finds the errno. nil: nobody is told.
+	//
+	// A failed host no longer uses its drive. All calls return at once, with errors on which the router tries other
+	// replicas, and Status shows every replica stopped with StopStoreFailed. The caller still has to call Close, and may
+	// do so in Fatal.
 	Fatal func(error)
 
 	// Cache, from NewCache, lets the hosts of a node share one block cache; nil: the host makes its own.
@@ -122,7 +126,7 @@ func (c *Config) setDefaults() {
 		c.OnEvent = func(Event) {}
 	}
 	if c.Fatal == nil {
-		c.Fatal = func(err error) { panic(fmt.Sprintf("host: %v", err)) }
+		c.Fatal = func(error) {}
 	}
 	c.Limits.setDefaults()
 }

@@ -113,7 +113,7 @@ func (c *core) start(g ident.Group, id uint64, log *groupLog, meta appliedMeta) 
 	if why != "" {
 		r.hs = log.hs
 		c.add(r)
-		c.stop(r, why)
+		c.stop(r, reconcileCause(why), why)
 		return r, nil
 	}
 	r.hs = log.hs
@@ -167,7 +167,7 @@ func reconcile(l *groupLog, applied entryID) (reset bool, why string) {
 	}
 	l.hs.commit = max(l.hs.commit, applied.index)
 	if l.hs.commit > l.last.index {
-		return false, "log ends before the commit index: entries were lost"
+		return false, logEndsEarly
 	}
 	return reset, ""
 }
@@ -196,11 +196,11 @@ func (c *core) event(k EventKind, r *replica, index uint64, text string) {
 }
 
 // stop ends a replica for good: no vote, no acknowledgement, no read any more.
-func (c *core) stop(r *replica, why string) {
+func (c *core) stop(r *replica, cause StopCause, why string) {
 	if r.stopped {
 		return
 	}
-	r.stopped = true
+	r.stopped, r.cause = true, cause
 	r.shared.stopped.Store(&why)
 	err := r.stoppedError("host")
 	r.failReads(err)
@@ -215,7 +215,7 @@ func (c *core) stop(r *replica, why string) {
 func (c *core) guard(r *replica, f func()) {
 	defer func() {
 		if p := recover(); p != nil {
-			c.stop(r, recovered(p))
+			c.stopAfterPanic(r, p)
 		}
 	}()
 	f()

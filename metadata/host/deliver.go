@@ -39,7 +39,7 @@ func decodeBatch(data []byte) (inBatch, error) {
 
 // Deliver decodes a batch of messages once, and queues each message at the host that runs its replica. Messages for
 // other replicas are dropped. The caller may reuse data afterwards. If a host's queue is full, that host loses its
-// messages, the others still get theirs, and the error is oerr.Busy.
+// messages, the others still get theirs, and the error is oerr.Busy. Failed hosts are left out.
 func Deliver(hosts []*Host, data []byte) error {
 	b, err := decodeBatch(data)
 	if err != nil {
@@ -49,6 +49,9 @@ func Deliver(hosts []*Host, data []byte) error {
 		return err
 	}
 	for _, h := range hosts {
+		if h.failure() != nil {
+			continue
+		}
 		// A host without messages still gets the header, because the clock rule needs the clocks of all peers. That can
 		// wait for its next tick.
 		part := b.addressedTo(h)

@@ -13,7 +13,7 @@ import (
 func idleHosts(n int) []*Host {
 	hosts := make([]*Host, n)
 	for i := range hosts {
-		h := &Host{wake: make(chan struct{}, 1)}
+		h := &Host{wake: make(chan struct{}, 1), stores: &stores{fs: newGuardFS(nil)}}
 		h.cfg.setDefaults()
 		h.replicas.Store(&map[ident.Group]*replica{7: {id: uint64(i + 1)}})
 		hosts[i] = h

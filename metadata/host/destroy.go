@@ -20,6 +20,10 @@ type destruction struct {
 // the background, unless the host is closed before; asking again waits for that.
 func (h *Host) DestroyReplica(ctx context.Context, g ident.Group, replica uint64) error {
 	const op = "host.destroy_replica"
+	return h.onDrive(op, func() error { return h.awaitDestroy(ctx, op, g, replica) })
+}
+
+func (h *Host) awaitDestroy(ctx context.Context, op string, g ident.Group, replica uint64) error {
 	d, err := h.destroy(op, g, replica)
 	if err != nil || d == nil {
 		return err
@@ -44,8 +48,8 @@ func (h *Host) destroy(op string, g ident.Group, replica uint64) (*destruction, 
 		return nil, oerr.Errorf(op, oerr.InvalidArgument, "group %d: the drive holds replica %#x, asked for %#x", g, r.id, replica)
 	case h.destroying[g] != nil:
 		return h.destroying[g], nil
-	case h.ctx.Err() != nil: // Close waits for no more goroutines after it held admin
-		return nil, oerr.Errorf(op, oerr.Closed, "the host was closed")
+	case h.ctx.Err() != nil:
+		return nil, h.refusal(op, oerr.Unavailable)
 	}
 	d := &destruction{r: r, done: make(chan struct{})}
 	h.destroying[g] = d
@@ -59,7 +63,7 @@ func (h *Host) finishDestroy(g ident.Group, d *destruction) {
 	const op = "host.destroy_replica"
 	idle := make(chan struct{})
 	err := h.call(h.ctx, func(w *waiter) {
-		h.core.stop(d.r, "destroyed")
+		h.core.stop(d.r, StopRemoved, "destroyed")
 		h.core.remove(d.r)
 		for _, t := range d.r.held {
 			t.finishInstall(d.r.stoppedError(op))
@@ -82,7 +86,7 @@ func (h *Host) finishDestroy(g ident.Group, d *destruction) {
 	defer h.admin.Unlock()
 	delete(h.destroying, g)
 	if h.ctx.Err() != nil {
-		d.err = oerr.Errorf(op, oerr.Closed, "the host was closed")
+		d.err = h.refusal(op, oerr.Unavailable)
 		return
 	}
 	if err != nil {

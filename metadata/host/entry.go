@@ -7,6 +7,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"objstore/internal/ident"
+	"objstore/internal/oerr"
 )
 
 // The first byte of an entry's data tells the state machine's entries from the host's own. An empty entry is raft's
@@ -15,6 +16,7 @@ const (
 	entryCommand    = 1 // nonce (8), the state machine's data
 	entryHashCheck  = 2 // nonce (8): each replica hashes its rows as of this entry
 	entryHashVerify = 3 // nonce (8), index (8), hash (8): a majority had this hash at this index
+	lastEntryKind   = entryHashVerify
 
 	entryHeader     = 9
 	hashVerifyLen   = entryHeader + 16
@@ -47,6 +49,9 @@ func parseEntry(b []byte) (parsedEntry, error) {
 	if len(b) == 0 {
 		return parsedEntry{}, nil
 	}
+	if b[0] > lastEntryKind {
+		return parsedEntry{}, unknownEntry("entry kind", int(b[0]))
+	}
 	if len(b) < entryHeader {
 		return parsedEntry{}, corrupt("entry data", b, "kind and nonce")
 	}
@@ -60,6 +65,11 @@ func parseEntry(b []byte) (parsedEntry, error) {
 		return parsedEntry{}, corrupt("entry data", b[:min(len(b), 32)], "a known kind of the right length")
 	}
 	return p, nil
+}
+
+// unknownEntry is the error for an entry that a newer binary wrote.
+func unknownEntry(what string, value int) error {
+	return oerr.Errorf("host.decode", oerr.NotImplemented, "unknown %s %d: upgrade objstore on this node", what, value)
 }
 
 // confContext rides in a configuration change: who proposed it and where the replica is.
@@ -80,13 +90,16 @@ func parseConfChange(data []byte) (*pb.ConfChange, confContext, error) {
 		return nil, confContext{}, corrupt("configuration change", data[:min(len(data), 32)], "a raftpb.ConfChange")
 	}
 	b := cc.GetContext()
+	if len(b) > 0 && b[0] > confContextVers {
+		return nil, confContext{}, unknownEntry("configuration change version", int(b[0]))
+	}
 	if len(b) != confContextLen || b[0] != confContextVers || cc.GetNodeId() == 0 {
 		return nil, confContext{}, corrupt("configuration change context", b, "version 1, nonce and node")
 	}
 	switch cc.GetType() {
 	case pb.ConfChangeAddNode, pb.ConfChangeAddLearnerNode, pb.ConfChangeRemoveNode:
 	default:
-		return nil, confContext{}, corrupt("configuration change", data[:min(len(data), 32)], "add, learner or remove")
+		return nil, confContext{}, unknownEntry("configuration change type", int(cc.GetType()))
 	}
 	return cc, confContext{nonce: binary.LittleEndian.Uint64(b[1:]), node: ident.Node(binary.LittleEndian.Uint32(b[9:]))}, nil
 }

@@ -39,7 +39,7 @@ func TestAFailedLogSyncIsFatalAndAcknowledgesNothing(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// The host is not closed: by design the process would end here, and Pebble's writer never returns.
+	defer h.Close()
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()
 	if err := h.Bootstrap(ctx, 1, 9, []Member{{Replica: 9, Node: 1}}); err != nil {

@@ -35,7 +35,7 @@ func Forsake(cfgs []Config, lost []ident.Drive) (done []ident.Group, err error) 
 			return nil, err
 		}
 		cfg.setDefaults()
-		s, err := openStores(&cfg, storeHooks{fatal: cfg.Fatal})
+		s, err := openStores(&cfg, storeHooks{})
 		if err != nil {
 			return nil, err
 		}
@@ -72,13 +72,14 @@ func ReadApplied(cfg Config, g ident.Group, f func(Reader) error) (err error) {
 		return err
 	}
 	cfg.setDefaults()
-	s, err := openStores(&cfg, storeHooks{fatal: cfg.Fatal})
+	s, err := openStores(&cfg, storeHooks{})
 	if err != nil {
 		return err
 	}
 	r := newReader(s.state.db, g)
 	err = f(&r)
-	return errors.Join(err, r.release(), s.close())
+	err = errors.Join(err, r.release())
+	return errors.Join(s.close(), err) // the store's failure decides the kind
 }
 
 // forsaker looks at one drive's replicas.
@@ -89,7 +90,7 @@ type forsaker struct {
 }
 
 func (f *forsaker) gone(replica uint64) bool {
-	return slices.Contains(f.lost, ident.Drive(replica>>32))
+	return slices.Contains(f.lost, ReplicaDrive(replica))
 }
 
 func (f *forsaker) judgeAll(saved map[ident.Group]bool, refused map[ident.Group]string) error {

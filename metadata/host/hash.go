@@ -101,7 +101,7 @@ func (c *core) hashVerify(r *replica, v hashAt) {
 		c.metrics.hashMismatches.Add(1)
 		c.out.appends = append(c.out.appends, &appendTask{r: r, condemns: true, sync: true})
 	}
-	c.stop(r, condemned)
+	c.stop(r, StopDamaged, condemned)
 }
 
 // condemned is why a replica is stopped for good, over restarts too: its log is as it should be, so that it could lead.

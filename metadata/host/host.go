@@ -18,7 +18,7 @@ import (
 // Host drives all replicas of one metadata drive. Its methods may be called concurrently.
 //
 // Goroutines, all ended by Close: the loop (owns the core), the log writer, the applier, the hasher, the maintainer,
-// and one for each snapshot being sent.
+// the supervisor, and one for each snapshot being sent.
 type Host struct {
 	cfg      Config
 	metrics  metrics
@@ -27,7 +27,6 @@ type Host struct {
 	applier  *applier
 	receiver *receiver
 	replicas atomic.Pointer[map[ident.Group]*replica]
-	failed   atomic.Bool
 
 	in      inputs
 	wake    chan struct{} // has room for one
@@ -52,8 +51,12 @@ type Host struct {
 	cancel context.CancelFunc
 	wg     sync.WaitGroup
 	once   sync.Once
-	closed chan struct{}
-	err    error // of Close
+	closed chan struct{} // Close was called
+	done   chan struct{} // the stores are closed
+	err    error         // of closing the stores; set before done is closed
+
+	closeErr error      // what Close returns
+	starting sync.Mutex // held by background while it adds to wg
 
 	admin      sync.Mutex                   // creating and destroying replicas, one at a time
 	destroying map[ident.Group]*destruction // under admin
@@ -61,7 +64,8 @@ type Host struct {
 
 var _ API = (*Host)(nil)
 
-// Open opens the stores of a drive and starts every replica that they hold.
+// Open opens the stores of a drive and starts every replica that they hold. Damage to the stores is oerr.Corrupt. After
+// an error, Config.Fatal is not called and no file lock is held.
 func Open(cfg Config) (*Host, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, err
@@ -69,7 +73,7 @@ func Open(cfg Config) (*Host, error) {
 	cfg.setDefaults()
 	h := &Host{
 		cfg: cfg, wake: make(chan struct{}, 1), writeCh: make(chan []*appendTask, 1), applyCh: make(chan []*applyTask, 1),
-		hashCh: make(chan hashJob, 1), flushed: make(chan struct{}, 1), closed: make(chan struct{}),
+		hashCh: make(chan hashJob, 1), flushed: make(chan struct{}, 1), closed: make(chan struct{}), done: make(chan struct{}),
 		encode: make(map[ident.Node]*nodeBuffer), destroying: make(map[ident.Group]*destruction),
 	}
 	h.in.init()
@@ -78,22 +82,24 @@ func Open(cfg Config) (*Host, error) {
 	h.core.nowMS = cfg.Now()
 	h.replicas.Store(&map[ident.Group]*replica{})
 	var err error
-	h.stores, err = openStores(&h.cfg, storeHooks{fatal: h.fail, flushed: func() { signal(h.flushed) }})
+	h.stores, err = openStores(&h.cfg, storeHooks{flushed: func() { signal(h.flushed) }})
 	if err != nil {
 		h.cancel()
 		return nil, err
 	}
 	h.applier = &applier{state: h.stores.state, metrics: &h.metrics, hash: h.enqueueHash}
-	h.receiver = &receiver{fs: cfg.FS, dir: h.stores.stageDir, state: h.stores.state, now: cfg.Now}
-	if err := h.startAll(); err != nil {
+	h.receiver = &receiver{fs: h.stores.fs, dir: h.stores.stageDir, state: h.stores.state, now: cfg.Now}
+	if err := h.stores.fs.check(h.startAll()); err != nil {
 		h.cancel()
-		return nil, errors.Join(err, h.stores.close())
+		h.stores.abandon(err)
+		return nil, err
 	}
 	h.wg.Go(h.loop)
 	h.wg.Go(h.runWriter)
 	h.wg.Go(h.runApplier)
 	h.wg.Go(h.runHasher)
 	h.wg.Go(h.maintain)
+	go h.supervise()
 	return h, nil
 }
 
@@ -120,7 +126,7 @@ func (h *Host) startAll() error {
 		}
 		r.ap.meta = meta
 		if id.condemned {
-			h.core.stop(r, condemned)
+			h.core.stop(r, StopDamaged, condemned)
 		}
 		h.publish(g, r)
 	}
@@ -143,38 +149,6 @@ func (h *Host) publish(g ident.Group, r *replica) {
 }
 
 func (h *Host) replica(g ident.Group) *replica { return (*h.replicas.Load())[g] }
-
-// fail is called when a store cannot write any more.
-func (h *Host) fail(err error) {
-	if h.failed.Swap(true) {
-		return
-	}
-	h.cancel()
-	h.cfg.Fatal(fmt.Errorf("host: drive %s: %w", h.cfg.Dir, err))
-}
-
-// Close stops everything, flushes the state and closes the stores. Calls under way get oerr.Closed.
-func (h *Host) Close() error {
-	h.once.Do(func() {
-		close(h.closed)
-		h.cancel()
-		h.admin.Lock()   // from here on nobody begins a destruction
-		h.admin.Unlock() //nolint:staticcheck // waiting is all that is wanted
-		h.wg.Wait()
-		select {
-		case j := <-h.hashCh: // handed over while the hasher ended
-			_ = j.it.Close() // nothing was read
-		default:
-		}
-		for _, r := range *h.replicas.Load() { // views end before the stores do
-			r.shared.view.Lock()
-			r.shared.view.Unlock() //nolint:staticcheck // waiting is all that is wanted
-		}
-		h.receiver.close()
-		h.err = h.stores.close()
-	})
-	return h.err
-}
 
 // Propose implements API. data is handed over.
 func (h *Host) Propose(ctx context.Context, g ident.Group, data []byte) (Applied, error) {
@@ -203,6 +177,9 @@ func (h *Host) Propose(ctx context.Context, g ident.Group, data []byte) (Applied
 		return o.applied, o.err
 	case <-ctx.Done():
 		return Applied{}, oerr.Errorf(op, oerr.OutcomeUnknown, "group %d: %w before the outcome was known", g, ctx.Err())
+	case <-h.ctx.Done():
+		o := w.outcomeOr(oerr.E(op, oerr.OutcomeUnknown, h.refusal("host", oerr.Unavailable)))
+		return o.applied, o.err
 	}
 }
 
@@ -223,13 +200,15 @@ func (h *Host) ReadIndex(ctx context.Context, g ident.Group) (uint64, error) {
 		return o.applied.Index, o.err
 	case <-ctx.Done():
 		return 0, oerr.Wrap(op, ctx.Err())
+	case <-h.ctx.Done():
+		return 0, h.refusal(op, oerr.NotLeader)
 	}
 }
 
 // leads returns the replica that leads here, or answers at once what the loop would answer: it does not.
 func (h *Host) leads(op string, g ident.Group) (*replica, error) {
-	if h.failed.Load() {
-		return nil, oerr.Errorf(op, oerr.Unavailable, "the drive's log store failed")
+	if h.failure() != nil { // as for a stopped replica
+		return nil, h.refusal(op, oerr.NotLeader)
 	}
 	r := h.replica(g)
 	if r == nil {
@@ -244,31 +223,41 @@ func (h *Host) leads(op string, g ident.Group) (*replica, error) {
 	return r, nil
 }
 
-// View implements API.
+// View implements API. If the host fails meanwhile, the error is oerr.Unavailable, whatever f returned. f runs in the
+// caller's goroutine, so a View that waits for a system call on a hanging drive returns only after that call.
 func (h *Host) View(g ident.Group, f func(Reader) error) error {
+	const op = "host.view"
 	r := h.replica(g)
 	if r == nil {
-		return oerr.Errorf("host.view", oerr.Unavailable, "group %d has no replica here", g)
+		return oerr.Errorf(op, oerr.Unavailable, "group %d has no replica here", g)
+	}
+	if h.failure() != nil {
+		return h.refusal(op, oerr.Unavailable)
 	}
 	if r.shared.stopped.Load() != nil {
-		return r.stoppedError("host.view")
+		return r.stoppedError(op)
 	}
 	r.shared.view.RLock()
 	defer r.shared.view.RUnlock()
-	select {
-	case <-h.closed:
-		return oerr.Errorf("host.view", oerr.Closed, "the host was closed")
-	default:
+	if err := h.refusal(op, oerr.Unavailable); err != nil {
+		return err
+	}
+	if r.shared.stopped.Load() != nil { // it may have been destroyed while we waited for the lock
+		return r.stoppedError(op)
 	}
 	v := h.stores.state.views.acquire(h.stores.state.db)
 	rd := newReader(v.snapshot, g)
 	err := f(&rd)
-	return errors.Join(err, rd.release(), v.release())
+	err = errors.Join(err, rd.release(), v.release())
+	if h.failure() != nil {
+		return h.refusal(op, oerr.Unavailable)
+	}
+	return err
 }
 
 // Leader implements API.
 func (h *Host) Leader(g ident.Group) ident.Node {
-	if r := h.replica(g); r != nil {
+	if r := h.replica(g); r != nil && h.failure() == nil {
 		return ident.Node(r.shared.leadOn.Load())
 	}
 	return 0
@@ -289,6 +278,10 @@ func (h *Host) Status() []GroupStatus {
 	for _, r := range m {
 		s := *r.shared.status.Load()
 		s.Applied = r.shared.applied.Load()
+		if err := h.failure(); err != nil {
+			s.Leader, s.LeaderOn, s.Progress, s.Silent, s.Settled = 0, 0, nil, nil, false
+			s.Stopped, s.Cause = storeFailed(err), StopStoreFailed
+		}
 		out = append(out, s)
 	}
 	slices.SortFunc(out, func(a, b GroupStatus) int { return cmp.Compare(a.Group, b.Group) })
@@ -301,6 +294,11 @@ func (h *Host) HandleRaft(batch []byte) error { return Deliver([]*Host{h}, batch
 // HandleSnapshot takes a chunk of a snapshot, and after the last one waits until it is installed. The chunk may be
 // reused afterwards.
 func (h *Host) HandleSnapshot(ctx context.Context, chunk []byte) error {
+	chunk = slices.Clone(chunk) // a hanging drive can keep it beyond this call
+	return h.onDrive("host.snapshot", func() error { return h.receiveChunk(ctx, chunk) })
+}
+
+func (h *Host) receiveChunk(ctx context.Context, chunk []byte) error {
 	st, err := h.receiver.take(chunk)
 	if err != nil || st == nil {
 		return err
@@ -317,7 +315,7 @@ func (h *Host) HandleSnapshot(ctx context.Context, chunk []byte) error {
 	case <-ctx.Done():
 		return oerr.Wrap("host.snapshot", ctx.Err())
 	case <-h.ctx.Done():
-		return oerr.Errorf("host.snapshot", oerr.Closed, "the host was closed")
+		return h.refusal("host.snapshot", oerr.Unavailable)
 	}
 }
 
@@ -352,7 +350,10 @@ func (h *Host) runHasher() {
 		case j := <-h.hashCh:
 			sum, err := hashRows(j.it, h.ctx.Done())
 			if err != nil {
-				continue // unknown: a replica that cannot read its rows finds out when it needs them
+				if !errors.Is(err, context.Canceled) && !oerr.Exhausted(err) {
+					h.fail(err)
+				}
+				continue
 			}
 			if h.in.control(func() { h.core.hashComputed(j.r, hashAt{j.index, sum}) }) == nil {
 				signal(h.wake)

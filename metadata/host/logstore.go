@@ -16,6 +16,7 @@ import (
 // logStore is the synced Pebble that holds the logs of all groups of a drive.
 type logStore struct {
 	db      *pebble.DB
+	fs      *guardFS
 	cacheSz int64 // bytes of entries in all groups' caches
 	cacheLm int64
 	keyBuf  []byte
@@ -82,7 +83,7 @@ func (s *logStore) get(key []byte) ([]byte, error) {
 		return nil, nil
 	}
 	if err != nil {
-		return nil, fmt.Errorf("log store: %w", err)
+		return nil, fmt.Errorf("log store: %w", s.fs.check(err))
 	}
 	out := slices.Clone(v)
 	return out, c.Close()
@@ -98,7 +99,8 @@ func (s *logStore) scan(g ident.Group, lo, hi uint64, f func(*pb.Entry) (bool, e
 	if err != nil {
 		return fmt.Errorf("log store: %w", err)
 	}
-	defer func() { err = errors.Join(err, it.Close()) }()
+	// Raft cannot go on after a failed read, whatever its cause. That is the store's failure, not damage to the replica.
+	defer func() { err = errors.Join(s.fs.check(it.Close()), err) }()
 	for ok := it.First(); ok; ok = it.Next() {
 		k := it.Key()
 		if len(k) != prefixLen+8 {
@@ -316,7 +318,7 @@ func (s *logStore) write(tasks []*appendTask) (bytes int, synced bool, err error
 		opt = pebble.Sync
 	}
 	bytes = b.Len()
-	if err := b.Commit(opt); err != nil {
+	if err := s.fs.check(b.Commit(opt)); err != nil {
 		return 0, false, fmt.Errorf("log store: commit: %w", err)
 	}
 	return bytes, synced, nil

@@ -318,11 +318,7 @@ func (h *Host) runApplier() {
 
 // loopEnded answers everybody who still waits.
 func (h *Host) loopEnded() {
-	err := oerr.Errorf("host", oerr.Closed, "the host was closed")
-	if h.failed.Load() {
-		err = oerr.Errorf("host", oerr.Unavailable, "the drive's store failed")
-	}
-	h.in.close(err)
+	err := h.refusal("host", oerr.NotLeader)
 	for _, r := range h.core.order {
 		r.failReads(err)
 		r.failWaiters(oerr.E("host", oerr.OutcomeUnknown, err))
@@ -386,6 +382,7 @@ func (h *Host) checkBarriers() {
 	rest := h.barriers[:0]
 	for _, b := range h.barriers {
 		if b.r.pending == 0 && len(b.r.held) == 0 {
+			b.r.log.dropCache() // its share of the entry cache is free again
 			close(b.ch)
 		} else {
 			rest = append(rest, b)

@@ -127,7 +127,7 @@ func (c *core) confApplied(r *replica, a confApplied) {
 	}
 	r.setMembers(a.members)
 	if err := cs.Equivalent(confState(a.members)); err != nil {
-		c.stop(r, fmt.Sprintf("members after entry %d: %v", a.index, err))
+		c.stop(r, StopDamaged, fmt.Sprintf("members after entry %d: %v", a.index, err))
 		return
 	}
 	r.settled = false
@@ -143,7 +143,7 @@ func (c *core) confApplied(r *replica, a confApplied) {
 	}
 	c.event(EventConfChange, r, a.index, fmt.Sprintf("%s %#x", a.cc.GetType(), a.cc.GetNodeId()))
 	if r.member(r.id) == nil {
-		c.stop(r, Removed)
+		c.stop(r, StopRemoved, Removed)
 		return
 	}
 	r.publish()

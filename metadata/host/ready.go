@@ -30,7 +30,7 @@ func (c *core) ready() output {
 func (c *core) guardReady(r *replica) {
 	defer func() {
 		if p := recover(); p != nil {
-			c.stop(r, recovered(p))
+			c.stopAfterPanic(r, p)
 		}
 	}()
 	c.startRead(r)
@@ -254,7 +254,7 @@ func (c *core) applyDone(tasks []*applyTask) {
 	for _, t := range tasks {
 		r := t.r
 		if t.err != nil {
-			c.stop(r, t.err.Error())
+			c.stop(r, applyCause(t.err), t.err.Error())
 		}
 		if r.stopped {
 			if t.install != nil {

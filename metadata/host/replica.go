@@ -61,6 +61,7 @@ type replica struct {
 
 	dirty   bool
 	stopped bool
+	cause   StopCause
 
 	pending int // writes and applies under way or waiting, counted by the driver
 
@@ -116,6 +117,16 @@ func (w *waiter) done(a Applied, err error) {
 	select {
 	case w.ch <- outcome{a, err}:
 	default: // it has one already
+	}
+}
+
+// outcomeOr returns the outcome if there is one already, and else err.
+func (w *waiter) outcomeOr(err error) outcome {
+	select {
+	case o := <-w.ch:
+		return o
+	default:
+		return outcome{err: err}
 	}
 }
 
@@ -222,7 +233,7 @@ func (r *replica) publish() {
 		Applied: r.applied.index, Commit: r.hs.commit, Last: r.log.last.index, Members: r.members,
 	}
 	if p := r.shared.stopped.Load(); p != nil {
-		s.Stopped = *p
+		s.Stopped, s.Cause = *p, r.cause
 	} else if r.leader {
 		s.Settled = r.settled
 		s.Progress = make(map[uint64]uint64, len(r.members))

@@ -215,7 +215,7 @@ func (x *simNode) open() error {
 		}
 	}
 	var err error
-	x.stores, err = openStores(cfg, storeHooks{fatal: cfg.Fatal})
+	x.stores, err = openStores(cfg, storeHooks{})
 	if err != nil {
 		return err
 	}

@@ -18,6 +18,7 @@ import (
 // stateStore is the Pebble without a WAL that holds the applied rows of all groups of a drive.
 type stateStore struct {
 	db    *pebble.DB
+	fs    *guardFS
 	views viewCache
 	// tableOptions are those of the last level, where the tables of a received snapshot end up.
 	tableOptions sstable.WriterOptions
@@ -78,11 +79,14 @@ func (s *stateStore) put(g ident.Group, m *appliedMeta) error {
 // commit makes a batch visible, also to queries. It is not synced.
 func (s *stateStore) commit(b *pebble.Batch) error {
 	err := b.Commit(pebble.NoSync)
-	return errors.Join(err, s.views.invalidate())
+	return s.fs.check(errors.Join(err, s.views.invalidate()))
 }
 
 func (s *stateStore) flush() error {
-	if err := s.db.Flush(); err != nil {
+	if s.fs.err() == nil {
+		s.fs.fail(s.db.Flush())
+	}
+	if err := s.fs.err(); err != nil {
 		return fmt.Errorf("state store: flush: %w", err)
 	}
 	return nil
@@ -91,7 +95,7 @@ func (s *stateStore) flush() error {
 // install replaces everything of the group by the staged tables, atomically and durably.
 func (s *stateStore) install(g ident.Group, paths []string) error {
 	_, err := s.db.IngestAndExcise(context.Background(), paths, nil, nil, pebble.KeyRange{Start: prefix(g, 0)[:4], End: groupEnd(g)})
-	if err = errors.Join(err, s.views.invalidate()); err != nil {
+	if err = s.fs.check(errors.Join(err, s.views.invalidate())); err != nil {
 		return fmt.Errorf("state store: install: %w", err)
 	}
 	return nil

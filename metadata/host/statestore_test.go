@@ -31,7 +31,7 @@ func mustSucceed(t *testing.T, err error) {
 func emptyStores(t *testing.T, fs vfs.FS) *stores {
 	cfg := &Config{Dir: "/drive", FS: fs}
 	cfg.setDefaults()
-	s, err := openStores(cfg, storeHooks{fatal: cfg.Fatal})
+	s, err := openStores(cfg, storeHooks{})
 	mustSucceed(t, err)
 	t.Cleanup(func() { mustSucceed(t, s.close()) })
 	return s

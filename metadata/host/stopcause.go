@@ -1,5 +1,12 @@
 package host
 
+import (
+	"fmt"
+	"strings"
+
+	"objstore/internal/oerr"
+)
+
 // StopCause classifies why a replica stopped. Values pass between nodes: append, never reorder.
 type StopCause uint8
 
@@ -12,3 +19,35 @@ const (
 	StopUnknownEntry                  // it met an entry that needs a newer binary; its data is sound
 	StopStoreFailed                   // the drive's log or state store failed
 )
+
+// Reasons for StopRolledBack.
+const (
+	logEndsEarly = "log ends before the commit index: entries were lost"
+	rolledBack   = "its log lacks entries that it had acknowledged: the drive lost writes or was restored from an old copy"
+)
+
+// reconcileCause classifies a reason that reconcile returned.
+func reconcileCause(why string) StopCause {
+	if why == logEndsEarly {
+		return StopRolledBack
+	}
+	return StopDamaged
+}
+
+// applyCause classifies an error from applying an entry.
+func applyCause(err error) StopCause {
+	if oerr.Is(err, oerr.NotImplemented) {
+		return StopUnknownEntry
+	}
+	return StopDamaged
+}
+
+// stopAfterPanic stops a replica for which raft found an invariant broken.
+func (c *core) stopAfterPanic(r *replica, p any) {
+	// A leader announces a commit index only up to what the follower has acknowledged.
+	if strings.HasPrefix(fmt.Sprint(p), "tocommit(") {
+		c.stop(r, StopRolledBack, rolledBack)
+		return
+	}
+	c.stop(r, StopDamaged, recovered(p))
+}

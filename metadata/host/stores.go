@@ -3,7 +3,6 @@ package host
 import (
 	"errors"
 	"fmt"
-	"strings"
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/bloom"
@@ -30,6 +29,7 @@ const (
 
 // stores is both Pebbles of a drive.
 type stores struct {
+	fs       *guardFS
 	log      *logStore
 	state    *stateStore
 	stageDir string
@@ -38,7 +38,6 @@ type stores struct {
 
 // storeHooks is what the stores tell the host.
 type storeHooks struct {
-	fatal   func(error)
 	flushed func() // the state store has flushed; must not block
 }
 
@@ -52,7 +51,7 @@ func NewCache(l Limits, hosts int) *pebble.Cache {
 }
 
 func openStores(cfg *Config, hooks storeHooks) (s *stores, err error) {
-	s = &stores{cache: cfg.Cache}
+	s = &stores{fs: newGuardFS(cfg.FS), cache: cfg.Cache}
 	if s.cache == nil {
 		s.cache = NewCache(cfg.Limits, 1)
 	} else {
@@ -60,7 +59,7 @@ func openStores(cfg *Config, hooks storeHooks) (s *stores, err error) {
 	}
 	defer func() {
 		if err != nil {
-			err = errors.Join(err, s.close())
+			s.abandon(err)
 		}
 	}()
 	join := cfg.FS.PathJoin
@@ -68,19 +67,22 @@ func openStores(cfg *Config, hooks storeHooks) (s *stores, err error) {
 	if err := makeFolders(cfg, s.stageDir); err != nil {
 		return s, err
 	}
-	logOpts := pebbleOptions(cfg, s.cache, hooks)
+	logOpts := pebbleOptions(s.cache)
 	logOpts.MemTableSize = cfg.Limits.LogMemTable
 	for i := range logOpts.Levels {
 		// Entries are mostly inline bodies and live for seconds: compressing them is wasted.
 		logOpts.Levels[i].Compression = func() *sstable.CompressionProfile { return sstable.NoCompression }
 		logOpts.Levels[i].BlockSize = 64 << 10 // entries are read in runs
 	}
-	db, err := pebble.Open(join(cfg.Dir, logFolder), logOpts)
+	db, err := openPebble(join(cfg.Dir, logFolder), logOpts, s.fs, cfg.OnEvent)
 	if err != nil {
 		return s, fmt.Errorf("host: open log store: %w", err)
 	}
-	s.log = &logStore{db: db, cacheLm: cfg.Limits.EntryCache}
-	stateOpts := pebbleOptions(cfg, s.cache, hooks)
+	s.log = &logStore{db: db, fs: s.fs, cacheLm: cfg.Limits.EntryCache}
+	if err := s.checkFormat(); err != nil { // first: a newer format may have a state store that looks damaged
+		return s, err
+	}
+	stateOpts := pebbleOptions(s.cache)
 	stateOpts.MemTableSize = cfg.Limits.StateMemTable
 	stateOpts.DisableWAL = true
 	stateOpts.MaxOpenFiles = cfg.Limits.OpenTables
@@ -98,27 +100,12 @@ func openStores(cfg *Config, hooks storeHooks) (s *stores, err error) {
 			hooks.flushed()
 		}
 	}
-	if db, err = pebble.Open(join(cfg.Dir, stateFolder), stateOpts); err != nil {
+	if db, err = openPebble(join(cfg.Dir, stateFolder), stateOpts, s.fs, cfg.OnEvent); err != nil {
 		return s, fmt.Errorf("host: open state store: %w", err)
 	}
 	stateOpts.EnsureDefaults()
-	s.state = &stateStore{db: db, tableOptions: stateOpts.MakeWriterOptions(len(stateOpts.Levels)-1, db.TableFormat())}
-	return s, s.checkFormat()
-}
-
-func pebbleOptions(cfg *Config, cache *pebble.Cache, hooks storeHooks) *pebble.Options {
-	o := &pebble.Options{
-		FS: tableFS{cfg.FS}, Cache: cache, FormatMajorVersion: pebbleFormat, Logger: pebbleLogger{hooks.fatal},
-		MemTableStopWritesThreshold: 4, L0CompactionThreshold: 8, L0StopWritesThreshold: 64, MaxOpenFiles: 512,
-		LBaseMaxBytes:              64 << 20,
-		CompactionConcurrencyRange: func() (int, int) { return 1, 2 },
-		EventListener: &pebble.EventListener{
-			BackgroundError: func(err error) { cfg.OnEvent(Event{Kind: EventStore, Text: err.Error()}) },
-		},
-	}
-	o.Experimental.FileCacheShards = fileCacheShards
-	o.Experimental.DisableIngestAsFlushable = func() bool { return true } // the state store has no WAL to put it in
-	return o
+	s.state = &stateStore{db: db, fs: s.fs, tableOptions: stateOpts.MakeWriterOptions(len(stateOpts.Levels)-1, db.TableFormat())}
+	return s, s.fs.err()
 }
 
 // makeFolders makes all folders durable (Pebble syncs what is in its folder, not the folder's own name) and empties
@@ -162,7 +149,7 @@ func (s *stores) checkFormat() error {
 		return err
 	}
 	if v == nil {
-		if err := s.log.db.Set(key, []byte{storeFormat}, pebble.Sync); err != nil {
+		if err := s.fs.check(s.log.db.Set(key, []byte{storeFormat}, pebble.Sync)); err != nil {
 			return fmt.Errorf("host: log store: %w", err)
 		}
 		return nil
@@ -195,7 +182,7 @@ func (s *stores) groups() (map[ident.Group]identity, error) {
 		}
 		ok = it.SeekGE(groupEnd(g))
 	}
-	return out, it.Close()
+	return out, s.fs.check(it.Close())
 }
 
 // create makes an empty or bootstrapped replica. The state comes first: what has no identity row does not exist yet.
@@ -213,7 +200,7 @@ func (s *stores) create(g ident.Group, id uint64, meta *appliedMeta) error {
 		err = errors.Join(err, b.Set(prefix(g, logHard), hs.encode(nil), nil), b.Set(prefix(g, logTrunc), meta.entryID.encode(nil), nil))
 	}
 	if err == nil {
-		err = b.Commit(pebble.Sync)
+		err = s.fs.check(b.Commit(pebble.Sync))
 	}
 	if err != nil {
 		return fmt.Errorf("host: log store: %w", err)
@@ -229,7 +216,7 @@ func (s *stores) destroy(g ident.Group, id uint64) error {
 		b.DeleteRange(prefix(g, 0), groupEnd(g), nil),
 		b.Set(prefix(g, logIdentity), identity{replica: id, destroyed: true}.encode(), nil))
 	if err == nil {
-		err = b.Commit(pebble.Sync)
+		err = s.fs.check(b.Commit(pebble.Sync))
 	}
 	if err != nil {
 		return fmt.Errorf("host: log store: %w", err)
@@ -237,7 +224,7 @@ func (s *stores) destroy(g ident.Group, id uint64) error {
 	return s.state.put(g, nil)
 }
 
-// close flushes the state, so that the next start has little to replay.
+// close flushes the state, so that the next start has little to replay. It returns the stores' failure, if they have one.
 func (s *stores) close() error {
 	var err error
 	if s.state != nil {
@@ -247,25 +234,19 @@ func (s *stores) close() error {
 		err = errors.Join(err, s.log.db.Close())
 	}
 	s.cache.Unref()
-	return err
+	s.fs.unlock()
+	return s.fs.check(err)
 }
 
-// pebbleLogger passes on what ends a store and drops the rest.
-type pebbleLogger struct{ fatal func(error) }
-
-func (pebbleLogger) Infof(string, ...any)  {}
-func (pebbleLogger) Errorf(string, ...any) {}
-
-// Fatalf is called when the WAL or the manifest could not be written. Pebble expects it not to return.
-func (l pebbleLogger) Fatalf(format string, args ...any) {
-	// Pebble asks for stack traces; who reads this wants the cause, and errors.Is wants it wrapped.
-	for _, a := range args {
-		if err, ok := a.(error); ok {
-			l.fatal(fmt.Errorf("pebble: %w", err))
-			select {}
-		}
+// abandon closes stores that could not be opened, without writing to them any more. It gives up on a Pebble that hangs.
+func (s *stores) abandon(cause error) {
+	s.fs.fail(cause)
+	closed := make(chan struct{})
+	go func() {
+		defer close(closed)
+		_ = s.close() // the cause
+	}()
+	if !within(closeFlushTimeout, closed) {
+		s.fs.unlock()
 	}
-	text, _, _ := strings.Cut(fmt.Sprintf(format, args...), "\n") // the rest is a stack trace
-	l.fatal(fmt.Errorf("pebble: %s", text))
-	select {} // nothing may go on as if it had been written
 }

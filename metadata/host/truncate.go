@@ -29,7 +29,7 @@ func (c *core) truncate(durable map[ident.Group]uint64) {
 		}
 		term, err := r.log.Term(to)
 		if err != nil {
-			c.stop(r, "log: "+err.Error())
+			c.stop(r, StopDamaged, "log: "+err.Error())
 			continue
 		}
 		c.cut(r, entryID{to, term})

@@ -1,0 +1,120 @@
+package host
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"strings"
+	"sync"
+	"syscall"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2"
+
+	"objstore/internal/oerr"
+)
+
+// The stores fail after maxBackgroundErrors flush or compaction errors, each within backgroundErrorGap of the one before.
+const (
+	maxBackgroundErrors = 20
+	backgroundErrorGap  = time.Minute
+)
+
+// pebbleMonitor turns what one Pebble reports into failures. It is also that Pebble's logger, and drops all messages.
+type pebbleMonitor struct {
+	fs      *guardFS
+	onEvent func(Event)
+	parked  chan struct{} // has room for one; signalled when Fatalf has stopped a goroutine
+	mu      struct {
+		sync.Mutex
+		errors int
+		last   time.Time
+	}
+}
+
+// pebbleOptions returns what both stores have in common.
+func pebbleOptions(cache *pebble.Cache) *pebble.Options {
+	o := &pebble.Options{
+		Cache: cache, FormatMajorVersion: pebbleFormat, EventListener: &pebble.EventListener{},
+		MemTableStopWritesThreshold: 4, L0CompactionThreshold: 8, L0StopWritesThreshold: 64, MaxOpenFiles: 512,
+		LBaseMaxBytes:              64 << 20,
+		CompactionConcurrencyRange: func() (int, int) { return 1, 2 },
+	}
+	o.Experimental.FileCacheShards = fileCacheShards
+	o.Experimental.DisableIngestAsFlushable = func() bool { return true } // the state store has no WAL to put it in
+	return o
+}
+
+// openPebble opens a store on fs. Damage is oerr.Corrupt. If it returns a store, fs may have failed nevertheless.
+func openPebble(dir string, opts *pebble.Options, fs *guardFS, onEvent func(Event)) (*pebble.DB, error) {
+	m := &pebbleMonitor{fs: fs, onEvent: onEvent, parked: make(chan struct{}, 1)}
+	opts.FS, opts.Logger = tableFS{fs}, m
+	opts.EventListener.BackgroundError = m.backgroundError
+	opts.EventListener.DataCorruption = func(i pebble.DataCorruptionInfo) { fs.fail(fmt.Errorf("%s: %w", i.Path, i.Details)) }
+	opened := make(chan *pebble.DB, 1)
+	go func() {
+		var db *pebble.DB
+		defer func() {
+			if p := recover(); p != nil {
+				fs.fail(oerr.Errorf("host.open", oerr.Corrupt, "pebble: %v", p))
+			}
+			opened <- db
+		}()
+		db, err := pebble.Open(dir, opts)
+		fs.fail(classifyOpenError(err))
+	}()
+	select {
+	case db := <-opened:
+		if db != nil {
+			return db, nil
+		}
+	case <-m.parked:
+	}
+	return nil, fs.err()
+}
+
+// classifyOpenError marks what the files' contents caused as corruption. Pebble marks only some of that: not a missing
+// table, for example, or a garbled options file.
+func classifyOpenError(err error) error {
+	switch {
+	case err == nil:
+		return nil
+	case strings.Contains(err.Error(), "unknown format major version"):
+		return oerr.Errorf("host.open", oerr.InvalidArgument, "written by a newer version of objstore: %w", err)
+	case errors.As(err, new(syscall.Errno)) && !errors.Is(err, os.ErrNotExist):
+		return err
+	}
+	return oerr.E("host.open", oerr.Corrupt, err)
+}
+
+// backgroundError counts an error after which Pebble tries again.
+func (m *pebbleMonitor) backgroundError(err error) {
+	if m.fs.err() != nil || errors.Is(err, pebble.ErrCancelledCompaction) {
+		return
+	}
+	if pebble.IsCorruptionError(err) {
+		m.fs.fail(err)
+		return
+	}
+	m.onEvent(Event{Kind: EventStore, Text: err.Error()})
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if time.Since(m.mu.last) > backgroundErrorGap {
+		m.mu.errors = 0
+	}
+	m.mu.last = time.Now()
+	if m.mu.errors++; m.mu.errors >= maxBackgroundErrors {
+		m.fs.fail(fmt.Errorf("%d flushes or compactions failed: %w", m.mu.errors, err))
+	}
+}
+
+func (*pebbleMonitor) Infof(string, ...any)  {}
+func (*pebbleMonitor) Errorf(string, ...any) {}
+
+// Fatalf is called when Pebble finds an invariant broken; guardFS keeps I/O errors from getting here. It must not return.
+func (m *pebbleMonitor) Fatalf(format string, args ...any) {
+	text, _, _ := strings.Cut(fmt.Sprintf(format, args...), "\n") // the rest is a stack trace
+	m.fs.fail(oerr.Errorf("host.store", oerr.Corrupt, "pebble: %s", text))
+	signal(m.parked)
+	select {}
+}
