@@ -65,10 +65,7 @@ func (h *Host) finishDestroy(g ident.Group, d *destruction) {
 	err := h.call(h.ctx, func(w *waiter) {
 		h.core.stop(d.r, StopRemoved, "destroyed")
 		h.core.remove(d.r)
-		for _, t := range d.r.held {
-			t.finishInstall(d.r.stoppedError(op))
-		}
-		d.r.held = nil
+		d.r.held = nil // an install may still read its staged tables; applyDone finishes it
 		h.barriers = append(h.barriers, barrier{d.r, idle})
 		w.done(Applied{}, nil)
 	})

@@ -323,21 +323,12 @@ func (h *Host) loopEnded() {
 		r.failReads(err)
 		r.failWaiters(oerr.E("host", oerr.OutcomeUnknown, err))
 		r.shared.isLeader.Store(false)
-		for _, t := range r.held {
-			t.finishInstall(err)
-		}
 		if r.staged != nil {
 			r.staged.finish(err)
 		}
 	}
 	for _, b := range h.barriers {
 		close(b.ch)
-	}
-}
-
-func (t *appendTask) finishInstall(err error) {
-	if t.install != nil {
-		t.install.finish(err)
 	}
 }
 

@@ -1,11 +1,13 @@
 package host
 
 import (
+	"strings"
 	"sync/atomic"
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
@@ -132,5 +134,37 @@ func TestAnUnknownKindOfEntryIsNeverSkipped(t *testing.T) {
 			c.close(1)
 			c.open(1)
 		}
+	}
+}
+
+func TestDestroyingAReplicaDuringAnInstallDoesNotFailItsHost(t *testing.T) {
+	installing, release := make(chan struct{}, 1), make(chan struct{})
+	c := newCluster(t, 2, func(_ ident.Node, cfg *Config) {
+		cfg.FS = errorfs.Wrap(cfg.FS, errorfs.InjectorFunc(func(op errorfs.Op) error {
+			if op.Kind == errorfs.OpOpen && strings.Contains(op.Path, stageFolder) {
+				signal(installing)
+				<-release
+			}
+			return nil
+		}))
+	})
+	c.bootstrap(1)
+	h := c.hosts[2]
+	if err := h.CreateReplica(c.ctx(), c.group, replicaOf(2)); err != nil {
+		t.Fatal(err)
+	}
+	c.until("a learner", func() bool {
+		return c.leader().AddLearner(c.ctx(), c.group, Member{Replica: replicaOf(2), Node: 2}) == nil
+	})
+	<-installing
+	destroyed := make(chan error)
+	go func() { destroyed <- h.DestroyReplica(c.ctx(), c.group, replicaOf(2)) }()
+	c.until("the stop", func() bool { return h.Status()[0].Cause == StopRemoved })
+	if err := h.Campaign(c.ctx(), c.group); err == nil { // the loop has finished the stop when it answers
+		t.Error("a destroyed replica campaigns")
+	}
+	close(release)
+	if err := <-destroyed; err != nil {
+		t.Fatal(err)
 	}
 }
