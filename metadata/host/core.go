@@ -125,6 +125,9 @@ func (c *core) start(g ident.Group, id uint64, log *groupLog, meta appliedMeta) 
 		MaxUncommittedEntriesSize: l.MaxUncommitted, MaxInflightMsgs: l.MaxInflightMsgs, MaxInflightBytes: l.MaxInflightBytes,
 		CheckQuorum: true, PreVote: true, ReadOnlyOption: raft.ReadOnlySafe, Logger: raftLogger{},
 		DisableProposalForwarding: true, StepDownOnRemoval: true,
+		// changeMember allows one change at a time. Raft's own check also counts a change that it dropped, and then
+		// silently replaces the next one by an empty entry.
+		DisableConfChangeValidation: true,
 	})
 	if err != nil {
 		return nil, err

@@ -1,0 +1,44 @@
+package host
+
+import (
+	"context"
+	"strings"
+	"testing"
+
+	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
+	pb "go.etcd.io/raft/v3/raftpb"
+
+	"objstore/internal/ident"
+	"objstore/internal/oerr"
+)
+
+func TestAMembershipChangeThatWasRefusedUnderLoadCanBeRetried(t *testing.T) {
+	drive := &hangingSyncs{folder: "/log/"}
+	c := newCluster(t, 1, func(_ ident.Node, cfg *Config) {
+		cfg.FS, cfg.Limits.MaxUncommitted = errorfs.Wrap(cfg.FS, drive), 1<<10
+	})
+	c.bootstrap(1)
+	c.set(1, 1, "a")
+	h, learner := c.leader(), Member{Replica: replicaOf(2), Node: 2}
+	c.until("a settled leader", func() bool { s := h.Status()[0]; return s.Settled && s.Applied == s.Last })
+	release := make(chan struct{})
+	drive.armed.Store(&release)
+	large := newWaiter()
+	err := h.call(c.ctx(), func(w *waiter) {
+		h.core.propose(c.group, []proposal{{command(opSet, 2, 0, 2, strings.Repeat("x", 2<<10)), large}})
+		h.core.changeMember(c.group, pb.ConfChangeAddLearnerNode, learner, w)
+	})
+	close(release)
+	if !oerr.Is(err, oerr.Busy) {
+		t.Fatalf("with a full log: %v", err)
+	}
+	if o := <-large.ch; o.err != nil {
+		t.Fatal(o.err)
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), patience/4)
+	defer cancel()
+	c.until("an outcome", func() bool { err = h.AddLearner(ctx, c.group, learner); return !oerr.Is(err, oerr.Busy) })
+	if err != nil {
+		t.Fatal(err)
+	}
+}
