@@ -103,7 +103,7 @@ func (t *Transport) Measure(ctx context.Context, req admin.SpeedRequest, streams
 		return admin.SpeedResult{}, oerr.Errorf("node.speed", oerr.Internal, "node %d gave a grant of %d bytes, expected %d", to, len(raw), len(cfg.Grant))
 	}
 	cfg.Grant = ident.ID(raw)
-	defer t.speedCall(context.WithoutCancel(ctx), to, speedGrant{ID: cfg.Grant}) // it ends by itself when this fails
+	defer func() { _, _ = t.speedCall(context.WithoutCancel(ctx), to, speedGrant{ID: cfg.Grant}) }() // the grant expires if this fails
 	res, err := speed.Run(ctx, cfg)
 	if err != nil {
 		return admin.SpeedResult{}, err
