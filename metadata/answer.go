@@ -53,7 +53,11 @@ func (q *Query) Append(b []byte) []byte {
 	b = binary.AppendUvarint(b, uint64(q.AfterPart))
 	b = append(b, q.UploadID[:]...)
 	b = binary.AppendUvarint(b, uint64(q.Max))
-	return appendList(b, q.Blobs, appendID)
+	b = appendList(b, q.Blobs, appendID)
+	if q.Op == QueryGetSelected {
+		b = q.Select.append(b)
+	}
+	return b
 }
 
 // DecodeQuery reads what Append wrote and validates it.
@@ -63,6 +67,9 @@ func DecodeQuery(b []byte) (*Query, error) {
 	q := &Query{Op: QueryOp(d.u8()), Bucket: d.id(), Generation: d.uv(), Key: d.str(), WithBody: d.bool(), Prefix: d.str(),
 		Delimiter: d.str(), After: d.str(), AfterUpload: d.id(), AfterPart: d.u16(), UploadID: d.id(),
 		Max: int(d.num(MaxListKeys)), Blobs: list(d, minID, readID)}
+	if q.Op == QueryGetSelected {
+		q.Select = readSelection(d)
+	}
 	if err := d.end(); err != nil {
 		return nil, err
 	}
@@ -73,7 +80,8 @@ const (
 	answerHasVersion = 1 << iota
 	answerTruncated
 	answerHasUpload
-	answerFlags = answerHasVersion | answerTruncated | answerHasUpload
+	answerOmitsParts // only in answers to QueryGetSelected
+	answerFlags      = answerHasVersion | answerTruncated | answerHasUpload | answerOmitsParts
 )
 
 // countsSize is the fixed place of the two counts that a listing fills in after its scan.
@@ -112,6 +120,9 @@ func (a *Answer) appendRest(b []byte) []byte {
 	var flags byte
 	if a.Version != nil {
 		flags |= answerHasVersion
+		if a.Version.Omitted != (OmittedParts{}) {
+			flags |= answerOmitsParts
+		}
 	}
 	if a.Truncated {
 		flags |= answerTruncated
@@ -123,6 +134,9 @@ func (a *Answer) appendRest(b []byte) []byte {
 	b = appendStr(b, a.Next)
 	if a.Version != nil {
 		b = appendVersion(b, a.Version)
+	}
+	if flags&answerOmitsParts != 0 {
+		b = a.Version.Omitted.append(b)
 	}
 	if a.Upload != nil {
 		b = appendUpload(b, a.Upload)
@@ -162,6 +176,9 @@ func DecodeAnswer(b []byte) (*Answer, error) {
 	a.Next = d.str()
 	if flags&answerHasVersion != 0 {
 		v := readVersion(d)
+		if flags&answerOmitsParts != 0 {
+			v.Omitted = readOmitted(d)
+		}
 		a.Version = &v
 	}
 	if flags&answerHasUpload != 0 {

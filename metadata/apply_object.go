@@ -65,7 +65,11 @@ func (t *txn) writeVersion(v *Version, replaces bool, prev int64) error {
 	t.sp.Seq++
 	t.dirty = true
 	v.Key, v.Seq, v.ModTime = t.c.Key, t.sp.Seq, t.modTime(replaces, prev)
-	t.buf = appendVersionRow(t.buf[:0], v)
+	if t.c.IndexParts && len(v.Parts) > chunkParts {
+		t.buf = appendChunkedRow(t.buf[:0], v, chunkIndex{len(v.Parts), chunkSizes(v.Parts)})
+	} else {
+		t.buf = appendVersionRow(t.buf[:0], v)
+	}
 	if err := t.rw.Set(t.k.version(v.Key, v.Seq), t.buf); err != nil {
 		return err
 	}

@@ -129,6 +129,7 @@ func oneOfEach() []*Command {
 		{Op: OpCompleteUpload, Key: "k", UploadID: testID('U', 1), Version: &Version{ID: testID('V', 9)}, Complete: complete, ETag: "e-2", first: true},
 		{Op: OpLanded, Landings: []Landing{{Key: "k", Blob: testID('B', 1), Index: 2, Drive: 300, Incarnation: 4, Digest: 1 << 60}}, first: true},
 		{Op: OpAbandon, Blobs: []ident.ID{testID('B', 1)}, Abandoned: []Blob{*sampleBlob()}, first: true},
+		{Op: OpCompleteUpload, Key: "k", UploadID: testID('U', 1), Version: &Version{ID: testID('V', 9)}, Complete: complete, ETag: "e-2", IndexParts: true},
 	}
 	for i, c := range out {
 		c.RequestID, c.Bucket, c.Generation, c.Epoch = testID('R', i), testID('b', 1), 7, 300
@@ -158,6 +159,20 @@ func bigQuery() *Query {
 		AfterUpload: testID('U', 1), AfterPart: 5, UploadID: testID('U', 2), Max: 1000, Blobs: []ident.ID{testID('B', 1)}}
 }
 
+func selectedQuery() *Query {
+	return &Query{Op: QueryGetSelected, Bucket: testID('b', 1), Generation: 3, Key: "k", Select: PartSelection{SelectBytes, 1 << 40, 4096}}
+}
+
+func selectedAnswer() *Answer {
+	v := bigAnswer().Version
+	v.Omitted = OmittedParts{Before: 300, After: 2, BytesBefore: 1 << 40}
+	return &Answer{Version: v}
+}
+
+func indexedRow() []byte {
+	return appendChunkedRow(nil, &Version{ID: testID('V', 1), Seq: 2, Size: 307, ETag: "e-33"}, chunkIndex{33, []int64{300, 7}})
+}
+
 func bigResult() *Result {
 	return &Result{Code: 4, Detail: "why", Version: testID('V', 1), Seq: 5, ModTime: 6, ETag: "e", Live: []bool{true, false}, Index: 7}
 }
@@ -170,6 +185,9 @@ func TestResultQueryAndAnswerComeBackFromTheirEncodings(t *testing.T) {
 	q, err := DecodeQuery(bigQuery().Append(nil))
 	if err != nil || !reflect.DeepEqual(q, bigQuery()) {
 		t.Errorf("query %+v, %v, expected %+v", q, err, bigQuery())
+	}
+	if q, err := DecodeQuery(selectedQuery().Append(nil)); err != nil || !reflect.DeepEqual(q, selectedQuery()) {
+		t.Errorf("query %+v, %v, expected %+v", q, err, selectedQuery())
 	}
 	b := bigAnswer().Append(nil)
 	a, err := DecodeAnswer(b)
@@ -202,6 +220,7 @@ func TestEncodingsAreAsTheGoldenFileSays(t *testing.T) {
 	k := keys{prefix: spanPrefix(testID('b', 1), "\x00s")}
 	fmt.Fprintf(&out, "key-l %x\nkey-v %x\n", k.current("k\x00"), bytes.Clone(k.version("k\x00", 2)))
 	fmt.Fprintf(&out, "key-r %x\nkey-m %x\n", bytes.Clone(k.repair(1, testID('B', 1), 2)), bytes.Clone(k.numbered(tagParts, testID('V', 1), 3)))
+	fmt.Fprintf(&out, "v-indexed %x\nquery-selected %x\nanswer-selected %x\n", indexedRow(), selectedQuery().Append(nil), selectedAnswer().Append(nil))
 	path := filepath.Join("testdata", "encodings.golden")
 	if *update {
 		if err := os.MkdirAll("testdata", 0o755); err != nil {

@@ -16,6 +16,10 @@ const commandVersion = 1
 // already to its g/ row.
 const secondVersion = 2
 
+// indexedVersion is version 3 of OpCompleteUpload, again with the same encoding. It stores the size of each chunk of the
+// part list, and records a refusal without its text.
+const indexedVersion = 3
+
 // newestVersion declares the command versions of each op: this binary applies 1 up to the result. An op that is not
 // listed has none, so a replica stops at it.
 func newestVersion(op Op) byte {
@@ -23,8 +27,10 @@ func newestVersion(op Op) byte {
 	case OpCreateSpan, OpSealSpan, OpDropSpan, OpSetMinEpoch, OpPut, OpDelete, OpCreateUpload, OpPutPart, OpAbortUpload,
 		OpReportBad, OpRepairDone, OpGarbageDone:
 		return commandVersion
-	case OpCompleteUpload, OpLanded, OpAbandon:
+	case OpLanded, OpAbandon:
 		return secondVersion
+	case OpCompleteUpload:
+		return indexedVersion
 	}
 	return 0
 }
@@ -32,6 +38,9 @@ func newestVersion(op Op) byte {
 func hasSecond(op Op) bool { return newestVersion(op) >= secondVersion }
 
 func (c *Command) version() byte {
+	if c.Op == OpCompleteUpload && c.IndexParts {
+		return indexedVersion
+	}
 	if hasSecond(c.Op) && !c.first {
 		return secondVersion
 	}
@@ -152,6 +161,7 @@ func DecodeCommand(b []byte) (*Command, error) {
 		return nil, oerr.Errorf(commandOp, oerr.InvalidArgument, "read a command of %d bytes, expected at least %d", len(b), minHeader)
 	}
 	c := &Command{Op: Op(b[1]), first: b[0] == commandVersion && hasSecond(Op(b[1])), Now: int64(binary.BigEndian.Uint64(b[nowOffset:]))}
+	c.IndexParts = c.Op == OpCompleteUpload && b[0] == indexedVersion
 	// The body comes before all strings, so that their one copy does not hold it a second time.
 	head := dec{op: commandOp, kind: oerr.InvalidArgument, b: b, pos: minHeader}
 	n := head.num(uint64(head.left()))

@@ -51,6 +51,10 @@ func compareObjects(t *testing.T, w *world, r host.Reader, s *modelSpan) {
 		if !reflect.DeepEqual(a.Version, &o.v) || !bytes.Equal(a.Body, o.body) {
 			t.Fatalf("get %q: %+v, expected %+v", key, a.Version, &o.v)
 		}
+		selections := rand.New(rand.NewPCG(w.index, 0))
+		for range min(len(o.v.Parts)+1, 8) {
+			compareSelection(t, r, &s.span, &o.v, randomSelection(selections, &o.v))
+		}
 	}
 	held := s.holders()
 	q := &Query{Op: QueryReferenced, Bucket: s.span.Bucket, Generation: 7}

@@ -2,6 +2,7 @@ package metadata
 
 import (
 	"bytes"
+	"reflect"
 	"testing"
 
 	"objstore/metadata/host/hosttest"
@@ -40,6 +41,7 @@ func FuzzDecodeResult(f *testing.F) {
 
 func FuzzDecodeQuery(f *testing.F) {
 	f.Add(bigQuery().Append(nil))
+	f.Add(selectedQuery().Append(nil))
 	f.Add((&Query{Op: QuerySpans}).Append(nil))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		q, err := DecodeQuery(b)
@@ -64,6 +66,7 @@ func FuzzDecodeQuery(f *testing.F) {
 
 func FuzzDecodeAnswer(f *testing.F) {
 	f.Add(bigAnswer().Append(nil))
+	f.Add(selectedAnswer().Append(nil))
 	f.Add((&Answer{}).Append(nil))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		a, err := DecodeAnswer(b)
@@ -83,6 +86,7 @@ func FuzzDecodeRows(f *testing.F) {
 	cur := currentOf(a.Version)
 	f.Add(cur.append(nil))
 	f.Add(appendVersionRow(nil, a.Version))
+	f.Add(indexedRow())
 	f.Add(appendPartsRow(nil, a.Parts))
 	f.Add(appendPartRow(nil, &a.Parts[0]))
 	f.Add(appendUploadRow(nil, a.Upload))
@@ -102,8 +106,14 @@ func FuzzDecodeRows(f *testing.F) {
 		}
 		cur, err := decodeCurrent(b)
 		same("l", err, func() []byte { return cur.append(nil) })
-		v, chunked, err := decodeVersionRow(b, "")
-		if chunked == 0 && len(v.Parts) <= chunkParts && v.Key == "" {
+		v, index, err := decodeVersionRow(b, "")
+		if index.parts > 0 && err == nil {
+			v2, index2, err := decodeVersionRow(appendChunkedRow(nil, &v, index), "")
+			if err != nil || !reflect.DeepEqual(v2, v) || !reflect.DeepEqual(index2, index) {
+				t.Fatalf("v row %x decodes, but not after it is encoded again: %v", b, err)
+			}
+		}
+		if index.parts == 0 && len(v.Parts) <= chunkParts && v.Key == "" {
 			same("v", err, func() []byte { return appendVersionRow(nil, &v) })
 		}
 		parts, err := decodePartsRow(b)

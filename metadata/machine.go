@@ -134,11 +134,22 @@ func (t *txn) apply() ([]byte, error) {
 	}
 	out := t.res.Append(nil)
 	if t.c.recorded() && t.sp != nil && !retried(t.res.Code) {
-		if err := t.record(epoch, out); err != nil {
+		if err := t.record(epoch, t.storedResult(out)); err != nil {
 			return nil, err
 		}
 	}
 	return out, t.flushSpan()
+}
+
+// storedResult returns the result as the dedup window keeps it. Replicas compare these rows, so a stored text can never be
+// reworded. Commands from version 3 on store only the code, which is then all that a retry gets.
+func (t *txn) storedResult(encoded []byte) []byte {
+	if t.res.Detail == "" || t.c.version() < indexedVersion {
+		return encoded
+	}
+	res := t.res
+	res.Detail = ""
+	return res.Append(nil)
 }
 
 // earlier returns the first result of this request, if it was applied before, or the answer to a retry from before the

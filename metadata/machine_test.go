@@ -103,7 +103,7 @@ func TestAnEntryOfANewerFormatStopsTheReplicaAndIsNeverProposed(t *testing.T) {
 		t.Error("applied an entry of a newer format")
 	}
 	complete := (&Command{Op: OpCompleteUpload}).Append(nil)
-	complete[0] = secondVersion + 1
+	complete[0] = indexedVersion + 1
 	if _, err := m.Apply(hosttest.NewRows(), 1, 1, complete); err == nil {
 		t.Error("applied a Complete of a newer format")
 	}
@@ -453,7 +453,7 @@ func TestAStoreThatFailsIsNeverTakenForAnAbsentRow(t *testing.T) {
 		mustApply(t, m, store, w.index, c.Append(nil))
 		w.m.apply(c, w.index)
 	}
-	for op := QueryGet; op <= QueryRepairCount; op++ {
+	for op := QueryGet; op <= QueryGetSelected; op++ {
 		for n := 1; ; n++ {
 			f := &failing{Rows: store, left: n}
 			_, err := Ask(f, &Query{Op: op, Bucket: w.buckets[0], Generation: 7, Key: "a", Max: 10, Blobs: []ident.ID{{1}}})

@@ -53,7 +53,7 @@ func ask(r host.Reader, q *Query, a *Answer) error {
 		return err
 	}
 	switch q.Op {
-	case QueryGet:
+	case QueryGet, QueryGetSelected:
 		return x.get(q, a)
 	case QueryUploads:
 		return x.uploads(q, a)
@@ -97,7 +97,12 @@ func (x *reader) get(q *Query, a *Answer) error {
 	if !ok {
 		return oerr.Errorf(askOp, oerr.NoSuchKey, "key %q has no current version", q.Key)
 	}
-	if a.Version, err = x.version(q.Key, cur.Seq); err != nil {
+	if q.Op == QueryGetSelected {
+		a.Version, err = x.selectedVersion(q.Key, cur.Seq, q.Select)
+	} else {
+		a.Version, err = x.version(q.Key, cur.Seq)
+	}
+	if err != nil {
 		return err
 	}
 	if !q.WithBody || !cur.Inline {

@@ -324,7 +324,7 @@ func (w *world) part(b ident.ID) *Part {
 func (w *world) completeOp(b ident.ID) Command {
 	key, id, parts := w.someUpload(b)
 	c := Command{Op: OpCompleteUpload, Key: key, UploadID: id, Version: &Version{ID: w.id('V')}, ETag: w.etag() + "-2",
-		Checksums: w.checksums(), Precondition: w.precondition()}
+		Checksums: w.checksums(), Precondition: w.precondition(), IndexParts: w.ids%2 == 0}
 	if w.chance(20) {
 		c.MinPartSize = 1 << 18
 	}

@@ -85,20 +85,21 @@ func (x *reader) current(key string) (cur currentRow, ok bool, err error) {
 }
 
 // head reads a v/ row; of a chunked version the parts are left out and counted.
-func (x *reader) head(key string, seq uint64) (v Version, chunked int, err error) {
+func (x *reader) head(key string, seq uint64) (v Version, index chunkIndex, err error) {
 	b, ok, err := x.r.Get(x.k.version(key, seq))
 	if err != nil {
-		return v, 0, err
+		return v, index, err
 	}
 	if !ok {
-		return v, 0, oerr.Errorf("metadata.version", oerr.Corrupt, "version %d of key %q: no row, expected one", seq, key)
+		return v, index, oerr.Errorf("metadata.version", oerr.Corrupt, "version %d of key %q: no row, expected one", seq, key)
 	}
 	return decodeVersionRow(b, key)
 }
 
 // version reads a version with all its parts.
 func (x *reader) version(key string, seq uint64) (*Version, error) {
-	v, chunked, err := x.head(key, seq)
+	v, index, err := x.head(key, seq)
+	chunked := index.parts
 	if err != nil || chunked == 0 {
 		return &v, err
 	}
@@ -186,11 +187,11 @@ func (x *reader) find(blob ident.ID, ref refRow) (*place, error) {
 		}
 		pos = 0
 	} else {
-		v, chunked, err := x.head(ref.Key, ref.Seq)
+		v, index, err := x.head(ref.Key, ref.Seq)
 		if err != nil {
 			return nil, err
 		}
-		at.version, at.parts, at.chunked = v, v.Parts, chunked > 0
+		at.version, at.parts, at.chunked = v, v.Parts, index.parts > 0
 		if at.chunked {
 			at.chunk, pos = ref.Pos/chunkParts, pos%chunkParts
 			b, ok, err := x.r.Get(x.k.numbered(tagParts, v.ID, at.chunk))

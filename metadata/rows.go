@@ -109,27 +109,25 @@ const chunkParts = 32
 
 // appendVersionRow writes a v/ row. The key stands in the row's key and is left out.
 func appendVersionRow(b []byte, v *Version) []byte {
-	b = append(b, rowVersion)
+	if len(v.Parts) > chunkParts {
+		return appendChunkedRow(b, v, chunkIndex{parts: len(v.Parts)})
+	}
 	bare := *v
 	bare.Key = ""
-	if len(v.Parts) <= chunkParts {
-		return appendVersion(b, &bare)
-	}
-	b = appendVersionHead(b, &bare, versionChunked)
-	return binary.AppendUvarint(b, uint64(len(v.Parts)))
+	return appendVersion(append(b, rowVersion), &bare)
 }
 
-// decodeVersionRow reads a v/ row. chunked is the number of parts that are in m/ rows, 0 when v has them all.
-func decodeVersionRow(b []byte, key string) (v Version, chunked int, err error) {
+// decodeVersionRow reads a v/ row. index describes the parts that are in m/ rows; it is zero when v has them all.
+func decodeVersionRow(b []byte, key string) (v Version, index chunkIndex, err error) {
 	d := rowDec(b)
-	v, flags := readVersionHead(d)
-	if flags&versionChunked != 0 {
-		chunked = int(d.num(MaxParts))
+	v, flags := readVersionHead(d, versionFlags|versionIndexed)
+	if flags&(versionChunked|versionIndexed) != 0 {
+		index = readChunkIndex(d, flags, v.Size)
 	} else {
 		v.Parts = list(d, minPart, readPart)
 	}
 	v.Key = key
-	return v, chunked, d.end()
+	return v, index, d.end()
 }
 
 func appendPartsRow(b []byte, parts []Part) []byte {

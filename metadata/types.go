@@ -69,10 +69,14 @@ type Version struct {
 	Checksums    []Checksum
 	Parts        []Part
 	Inline       bool // the body is in the d/ row
+	// Omitted is set only in answers to QueryGetSelected. Use PartCount and PartAt where it may be.
+	Omitted OmittedParts
 }
 
 // Multipart reports whether the object was made by CompleteMultipartUpload.
-func (v *Version) Multipart() bool { return len(v.Parts) > 0 && v.Parts[0].Number != 0 }
+func (v *Version) Multipart() bool {
+	return v.Omitted != OmittedParts{} || len(v.Parts) > 0 && v.Parts[0].Number != 0
+}
 
 // Precondition is checked against the key's current version in apply.
 type Precondition struct {
@@ -139,6 +143,8 @@ type Command struct {
 	Blobs        []ident.ID
 	// Abandoned may give the placement of some of Blobs (OpAbandon), so that their garbage rows know it.
 	Abandoned []Blob
+	// IndexParts selects version 3 of OpCompleteUpload. Set it only in a cluster at format.PartIndex or higher.
+	IndexParts bool
 
 	first bool // version 1 of an op that has a second one: it has the effect of that time
 }
@@ -278,6 +284,7 @@ const (
 	QueryReferenced  QueryOp = 9 // Key, Blobs: which of them are referenced, in open uploads included, or were and are garbage now
 	QuerySpans       QueryOp = 10
 	QueryRepairCount QueryOp = 11 // group-wide: pending and lost rows
+	QueryGetSelected QueryOp = 12 // QueryGet with only the parts that Select names; needs format.PartIndex, see GetQuery
 )
 
 // Query is a question to one metadata group.
@@ -295,6 +302,7 @@ type Query struct {
 	UploadID    ident.ID
 	Max         int // ≤ MaxListKeys
 	Blobs       []ident.ID
+	Select      PartSelection
 }
 
 // Answer holds what the query asked for; the rest is zero.

@@ -317,8 +317,8 @@ func (c *Command) validateBatch() error {
 // Validate checks limits and that Op has what it names. The error is InvalidArgument.
 func (q *Query) Validate() error {
 	switch {
-	case q.Op < QueryGet || q.Op > QueryRepairCount:
-		return invalid("read query %d, expected %d to %d", q.Op, QueryGet, QueryRepairCount)
+	case q.Op < QueryGet || q.Op > QueryGetSelected:
+		return invalid("read query %d, expected %d to %d", q.Op, QueryGet, QueryGetSelected)
 	case q.Max < 0 || q.Max > MaxListKeys:
 		return invalid("query %d: at most %d rows asked for, expected 0 to %d", q.Op, q.Max, MaxListKeys)
 	case len(q.Key) > MaxKeyLen:
@@ -329,8 +329,11 @@ func (q *Query) Validate() error {
 	case len(q.Blobs) > MaxBatch:
 		return invalid("query %d: %d blobs, expected at most %d", q.Op, len(q.Blobs), MaxBatch)
 	}
+	if err := q.Select.validate(); err != nil {
+		return err
+	}
 	switch q.Op {
-	case QueryGet, QueryUpload, QueryParts:
+	case QueryGet, QueryGetSelected, QueryUpload, QueryParts:
 		return validKey(q.Key)
 	}
 	return nil

@@ -105,14 +105,17 @@ func TestValidateRefusesWhatBreaksALimit(t *testing.T) {
 
 func TestValidateRefusesBadQueries(t *testing.T) {
 	for name, q := range map[string]*Query{
-		"op 0":     {},
-		"op 12":    {Op: 12},
-		"max":      {Op: QueryList, Max: MaxListKeys + 1},
-		"negative": {Op: QueryList, Max: -1},
-		"no key":   {Op: QueryGet},
-		"long key": {Op: QueryGet, Key: strings.Repeat("k", MaxKeyLen+1)},
-		"prefix":   {Op: QueryList, Prefix: strings.Repeat("k", MaxQueryText+1)},
-		"blobs":    {Op: QueryReferenced, Blobs: make([]ident.ID, MaxBatch+1)},
+		"op 0":      {},
+		"op 13":     {Op: 13, Key: "k"},
+		"selection": {Op: QueryGetSelected, Key: "k", Select: PartSelection{By: SelectPositions + 1}},
+		"start":     {Op: QueryGetSelected, Key: "k", Select: PartSelection{By: SelectBytes, Start: -1}},
+		"count":     {Op: QueryGetSelected, Key: "k", Select: PartSelection{By: SelectSuffix, Count: -1}},
+		"max":       {Op: QueryList, Max: MaxListKeys + 1},
+		"negative":  {Op: QueryList, Max: -1},
+		"no key":    {Op: QueryGet},
+		"long key":  {Op: QueryGet, Key: strings.Repeat("k", MaxKeyLen+1)},
+		"prefix":    {Op: QueryList, Prefix: strings.Repeat("k", MaxQueryText+1)},
+		"blobs":     {Op: QueryReferenced, Blobs: make([]ident.ID, MaxBatch+1)},
 	} {
 		if err := q.Validate(); !oerr.Is(err, oerr.InvalidArgument) {
 			t.Errorf("%s: %v, expected InvalidArgument", name, err)

@@ -118,6 +118,7 @@ const (
 	versionDeleteMarker = 1 << iota
 	versionInline
 	versionChunked // rows only: the parts are in m/ rows
+	versionIndexed // rows only: the size of each m/ row's parts follows
 	versionFlags   = versionDeleteMarker | versionInline | versionChunked
 )
 
@@ -140,10 +141,10 @@ func appendVersionHead(b []byte, v *Version, flags byte) []byte {
 	return appendList(b, v.Checksums, appendChecksum)
 }
 
-func readVersionHead(d *dec) (v Version, flags byte) {
+func readVersionHead(d *dec, known byte) (v Version, flags byte) {
 	flags = d.u8()
-	if flags&^versionFlags != 0 {
-		d.unknownf("read version flags %#x, expected none but %#x", flags, versionFlags)
+	if flags&^known != 0 {
+		d.unknownf("read version flags %#x, expected none but %#x", flags, known)
 	}
 	v.DeleteMarker = flags&versionDeleteMarker != 0
 	v.Inline = flags&versionInline != 0
@@ -163,7 +164,7 @@ func appendVersion(b []byte, v *Version) []byte {
 }
 
 func readVersion(d *dec) Version {
-	v, flags := readVersionHead(d)
+	v, flags := readVersionHead(d, versionFlags)
 	if flags&versionChunked != 0 {
 		d.failf("read a version without its part list, expected a whole one")
 	}

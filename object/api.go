@@ -93,6 +93,7 @@ type CopyRequest struct {
 	UploadID   ident.ID
 	PartNumber int
 	Range      func(size int64) (off, n int64, err error) // nil is the whole source
+	SrcParts   metadata.PartSelection                     // the source's parts to look up; it must cover Range
 }
 
 // CopyResult is the new version or part.
@@ -166,6 +167,7 @@ type ListPartsResult struct {
 //
 //	Put(ctx, *PutRequest) (PutResult, error)
 //	Open(ctx, bucket, key string, withBody bool) (*Object, error)  // one metadata read; withBody false for HEAD
+//	OpenParts(ctx, bucket, key string, withBody bool, metadata.PartSelection) (*Object, error)
 //	Delete(ctx, bucket, key string, metadata.Precondition) error    // absent is success
 //	Copy(ctx, *CopyRequest) (CopyResult, error)
 //	List(ctx, *ListRequest) (ListResult, error)

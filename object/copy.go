@@ -44,7 +44,7 @@ func (e *Engine) CopyPart(ctx context.Context, req *CopyRequest) (CopyResult, er
 }
 
 func (e *Engine) openCopy(ctx context.Context, req *CopyRequest) (*Object, *copyReader, error) {
-	src, err := e.Open(ctx, req.SrcBucket, req.SrcKey, true)
+	src, err := e.OpenParts(ctx, req.SrcBucket, req.SrcKey, true, req.SrcParts)
 	if err != nil {
 		return nil, nil, err
 	}

@@ -12,8 +12,14 @@ import (
 
 // Open looks an object up: one metadata read. withBody false is for HEAD; WriteRange of an inline body fails then.
 func (e *Engine) Open(ctx context.Context, bucket, key string, withBody bool) (*Object, error) {
+	return e.OpenParts(ctx, bucket, key, withBody, metadata.PartSelection{})
+}
+
+// OpenParts is Open for a reader that needs only some parts of a multipart object. The object has at least the selected
+// parts, all from one version. WriteRange fails for bytes in an omitted part.
+func (e *Engine) OpenParts(ctx context.Context, bucket, key string, withBody bool, parts metadata.PartSelection) (*Object, error) {
 	const op = "object.open"
-	ans, err := e.query(ctx, bucket, &metadata.Query{Op: metadata.QueryGet, Key: key, WithBody: withBody})
+	ans, err := e.query(ctx, bucket, metadata.GetQuery(e.d.Cluster.View().Format, key, withBody, parts))
 	if err != nil {
 		return nil, oerr.Wrap(op, err)
 	}
@@ -32,6 +38,8 @@ func (e *Engine) Open(ctx context.Context, bucket, key string, withBody bool) (*
 		switch {
 		case n == 0:
 			return nil
+		case !v.HasPartsFor(off, n):
+			return oerr.Errorf("object.read", oerr.Internal, "object %q was opened without the parts for bytes %d+%d", key, off, n)
 		case v.Inline && !withBody:
 			return oerr.Errorf("object.read", oerr.InvalidArgument, "object %q was opened without its body", key)
 		case v.Inline:
@@ -57,7 +65,7 @@ func (e *Engine) writeParts(ctx context.Context, w io.Writer, bucket string, v *
 // eachPart calls f for each blob that bytes [off, off+n) of an object lie in: for bytes [from, from+n) of the blob, which
 // begin at at of the range.
 func (e *Engine) eachPart(ctx context.Context, bucket string, v *metadata.Version, off, n int64, f func(src *source, from, n, at int64) error) error {
-	var at int64 // of the part in the body
+	at := v.Omitted.BytesBefore // of the part in the body
 	for i := range v.Parts {
 		p := &v.Parts[i]
 		begin := at

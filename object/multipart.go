@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 
+	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/metadata"
@@ -135,9 +136,10 @@ func (e *Engine) Complete(ctx context.Context, req *CompleteRequest) (metadata.V
 		}
 		v.ETag, v.Checksums = sealed.ETag, sealed.Checksums
 	}
+	view := e.d.Cluster.View()
 	res, err := e.command(ctx, req.Bucket, &metadata.Command{Op: metadata.OpCompleteUpload, Key: req.Key, UploadID: req.UploadID,
 		Complete: req.Parts, MinPartSize: req.MinPartSize, Precondition: req.Precondition, Version: &metadata.Version{ID: v.ID},
-		Checksums: v.Checksums, ETag: v.ETag, Epoch: e.d.Cluster.View().Epoch})
+		Checksums: v.Checksums, ETag: v.ETag, Epoch: view.Epoch, IndexParts: view.Format >= format.PartIndex})
 	if err != nil {
 		return metadata.Version{}, oerr.Wrap(op, err)
 	}

@@ -55,7 +55,11 @@ func getObjectAttributes(q *request) error {
 	if err != nil {
 		return err
 	}
-	obj, err := q.h.deps.Objects.Open(q.ctx(), q.bucket, q.key, false)
+	parts := metadata.PartSelection{By: metadata.SelectNone}
+	if req.parts {
+		parts = metadata.PartSelection{By: metadata.SelectPositions, Start: int64(req.partMarker), Count: int64(req.maxParts)}
+	}
+	obj, err := q.open(false, parts)
 	if err != nil {
 		return err
 	}
@@ -78,7 +82,7 @@ func getObjectAttributes(q *request) error {
 		x.close("Checksum")
 	}
 	if req.parts && v.Multipart() {
-		x.objectParts(v.Parts, req.partMarker, req.maxParts)
+		x.objectParts(v, req.partMarker, req.maxParts)
 	}
 	if req.storageClass {
 		x.elem("StorageClass", "STANDARD")
@@ -92,19 +96,19 @@ func getObjectAttributes(q *request) error {
 
 // objectParts writes up to limit parts after marker. Parts are numbered by position, as in GetObject's partNumber,
 // even if the upload skipped numbers.
-func (x *xmlBuf) objectParts(parts []metadata.Part, marker, limit int) {
-	end := min(marker+limit, len(parts))
+func (x *xmlBuf) objectParts(v *metadata.Version, marker, limit int) {
+	end := min(marker+limit, v.PartCount())
 	x.open("ObjectParts")
-	x.int("PartsCount", int64(len(parts)))
+	x.int("PartsCount", int64(v.PartCount()))
 	x.int("PartNumberMarker", int64(marker))
 	x.int("NextPartNumberMarker", int64(end))
 	x.int("MaxParts", int64(limit))
-	x.bool("IsTruncated", limit > 0 && end < len(parts))
+	x.bool("IsTruncated", limit > 0 && end < v.PartCount())
 	for i := marker; i < end; i++ {
 		x.open("Part")
 		x.int("PartNumber", int64(i+1))
-		x.int("Size", parts[i].Size)
-		if sum := parts[i].Checksum; sum != nil {
+		x.int("Size", v.PartAt(i).Size)
+		if sum := v.PartAt(i).Checksum; sum != nil {
 			x.checksumValue(sum)
 		}
 		x.close("Part")

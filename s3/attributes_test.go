@@ -71,7 +71,7 @@ func FuzzAttributesRequest(f *testing.F) {
 			return
 		}
 		var x xmlBuf
-		x.objectParts(make([]metadata.Part, 3), req.partMarker, req.maxParts)
+		x.objectParts(&metadata.Version{Parts: make([]metadata.Part, 3)}, req.partMarker, req.maxParts)
 		if strings.Count(string(x.b), "<Part>") != min(req.maxParts, max(0, 3-req.partMarker)) {
 			t.Errorf("%+v: %s", req, x.b)
 		}

@@ -177,6 +177,7 @@ func uploadPartCopy(q *request) error {
 	if req.Range, err = copyRange(q.r.Header.Get("X-Amz-Copy-Source-Range")); err != nil {
 		return err
 	}
+	req.SrcParts = rangeSelection(q.r.Header.Get("X-Amz-Copy-Source-Range")) // copyRange accepts a subset of Range's forms
 	// The part gets the checksum that the upload was opened for.
 	up, err := q.h.deps.Uploads.ListParts(q.ctx(), q.bucket, q.key, id, 0, 1)
 	if err != nil {

@@ -3,6 +3,7 @@ package s3
 import (
 	"net/http"
 
+	"objstore/metadata"
 	"objstore/s3/apierr"
 )
 
@@ -59,7 +60,7 @@ func (q *request) needObject() error {
 	if err := q.checkVersion(); err != nil {
 		return err
 	}
-	obj, err := q.h.deps.Objects.Open(q.ctx(), q.bucket, q.key, false)
+	obj, err := q.open(false, metadata.PartSelection{By: metadata.SelectNone})
 	if err != nil {
 		return err
 	}

@@ -27,24 +27,37 @@ func (fixedBuckets) Delete(context.Context, string) error         { return error
 func startEngine(t *testing.T) *testServer {
 	t.Helper()
 	profile := erasure.Profile{K: 2, M: 1}
-	source, pool := objecttest.NewSource(profile, profile.N()), shard.NewPool(192<<20)
+	source := objecttest.NewSource(profile, profile.N())
+	engine := newEngine(t, source, objecttest.NewRouter(source))
+	return serveEngine(t, Deps{Buckets: engine, Objects: engine, Uploads: engine, Parts: engine})
+}
+
+func newEngine(t *testing.T, source *objecttest.Source, router *objecttest.Router) *object.Engine {
+	t.Helper()
+	pool := shard.NewPool(192 << 20)
 	const wait = time.Minute // no healthy shard times out on an overloaded machine
 	engine, err := object.New(object.Config{Node: 1, StartID: ident.New(), GraceMin: wait, GraceCold: wait, GraceMax: wait, Laggard: wait,
 		WriteIdle: 2 * wait, LateMax: wait, HedgeMin: wait, HedgeCold: wait, HedgeMax: wait, ReadTimeout: 2 * wait, MetadataTimeout: wait, AdmitTimeout: 2 * wait},
-		object.Deps{Router: objecttest.NewRouter(source), Cluster: source, Dialer: shardtest.NewCluster(profile.N()), Pool: pool, Buckets: fixedBuckets{}})
+		object.Deps{Router: router, Cluster: source, Dialer: shardtest.NewCluster(len(source.View().Nodes)), Pool: pool, Buckets: fixedBuckets{}})
 	if err != nil {
 		t.Fatal(err)
 	}
-	handler, err := New(Config{}, Deps{Buckets: engine, Objects: engine, Uploads: engine, Parts: engine, Credentials: lookup, Health: &fakeHealth{}})
+	t.Cleanup(func() {
+		engine.Close()
+		pool.Close()
+	})
+	return engine
+}
+
+func serveEngine(t *testing.T, deps Deps) *testServer {
+	t.Helper()
+	deps.Credentials, deps.Health = lookup, &fakeHealth{}
+	handler, err := New(Config{}, deps)
 	if err != nil {
 		t.Fatal(err)
 	}
 	ts := &testServer{Server: httptest.NewServer(handler)}
-	t.Cleanup(func() {
-		ts.Close()
-		engine.Close()
-		pool.Close()
-	})
+	t.Cleanup(ts.Close)
 	return ts
 }
 

@@ -26,7 +26,7 @@ func (q *request) read(body bool) error {
 	if err != nil {
 		return err
 	}
-	obj, err := q.h.deps.Objects.Open(q.ctx(), q.bucket, q.key, body)
+	obj, err := q.openForRead(body, part)
 	if err != nil {
 		return err
 	}
@@ -83,7 +83,7 @@ func (q *request) selectBytes(v *metadata.Version, part int) (span, bool, error)
 	if part > 0 {
 		s, err := partSpan(v, part)
 		if err == nil && v.Multipart() {
-			q.w.set("X-Amz-Mp-Parts-Count", itoa(int64(len(v.Parts))))
+			q.w.set("X-Amz-Mp-Parts-Count", itoa(int64(v.PartCount())))
 		}
 		return s, err == nil && s.n > 0, err
 	}
@@ -106,12 +106,12 @@ func (q *request) setReadChecksums(v *metadata.Version, part int, partial bool) 
 	}
 	switch {
 	case part > 0 && v.Multipart():
-		if c := v.Parts[part-1].Checksum; c != nil {
+		if c := v.PartAt(part - 1).Checksum; c != nil {
 			setChecksums(q.w, []metadata.Checksum{*c}, 1)
 			q.w.set("X-Amz-Checksum-Type", typeName(len(v.Checksums) > 0 && v.Checksums[0].Composite))
 		}
 	case !partial || part > 0:
-		setChecksums(q.w, v.Checksums, len(v.Parts))
+		setChecksums(q.w, v.Checksums, v.PartCount())
 	}
 }
 

@@ -14,37 +14,44 @@ type span struct{ off, n int64 }
 // parseRange reads a Range header for a body of this size. ok is false when the header is to be ignored, as AWS ignores
 // what is malformed and a list of several ranges; an error is 416.
 func parseRange(h string, size int64) (s span, ok bool, err error) {
+	switch r := rangeSelection(h); {
+	case r.By == metadata.SelectAll:
+		return span{}, false, nil
+	case r.Count == 0 || r.Start >= size:
+		return span{}, false, unsatisfiable(h, size)
+	case r.By == metadata.SelectSuffix:
+		n := min(r.Count, size)
+		return span{size - n, n}, true, nil
+	default:
+		return span{r.Start, min(r.Count, size-r.Start)}, true, nil
+	}
+}
+
+// rangeSelection reads a Range header before the body's size is known. A header that is to be ignored selects all.
+func rangeSelection(h string) (all metadata.PartSelection) {
 	spec, found := strings.CutPrefix(strings.ToLower(h), "bytes=")
 	first, last, dash := strings.Cut(strings.TrimSpace(spec), "-")
 	if !found || !dash || strings.IndexByte(spec, ',') >= 0 {
-		return span{}, false, nil
+		return all
 	}
 	if first == "" {
 		n, ok := parseOffset(last)
 		if !ok {
-			return span{}, false, nil
+			return all
 		}
-		if n == 0 || size == 0 {
-			return span{}, false, unsatisfiable(h, size)
-		}
-		n = min(n, size)
-		return span{size - n, n}, true, nil
+		return metadata.PartSelection{By: metadata.SelectSuffix, Count: n}
 	}
 	from, ok := parseOffset(first)
 	if !ok {
-		return span{}, false, nil
+		return all
 	}
 	to := int64(1<<63 - 2)
 	if last != "" {
 		if to, ok = parseOffset(last); !ok || to < from {
-			return span{}, false, nil
+			return all
 		}
 	}
-	if from >= size {
-		return span{}, false, unsatisfiable(h, size)
-	}
-	to = min(to, size-1)
-	return span{from, to - from + 1}, true, nil
+	return metadata.PartSelection{By: metadata.SelectBytes, Start: from, Count: to - from + 1}
 }
 
 // parseOffset reads a decimal without a sign; one too large for int64 is as large as can be.
@@ -77,7 +84,7 @@ func (s span) contentRange(size int64) string {
 func partSpan(v *metadata.Version, n int) (span, error) {
 	count := 1
 	if v.Multipart() {
-		count = len(v.Parts)
+		count = v.PartCount()
 	}
 	if n > count {
 		return span{}, apierr.New(apierr.InvalidPartNumber).With("PartNumberRequested", itoa(int64(n))).With("ActualPartCount", itoa(int64(count)))
@@ -85,9 +92,5 @@ func partSpan(v *metadata.Version, n int) (span, error) {
 	if !v.Multipart() {
 		return span{0, v.Size}, nil
 	}
-	var off int64
-	for i := range n - 1 {
-		off += v.Parts[i].Size
-	}
-	return span{off, v.Parts[n-1].Size}, nil
+	return span{v.PartOffset(n - 1), v.PartAt(n - 1).Size}, nil
 }

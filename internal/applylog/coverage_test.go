@@ -77,6 +77,13 @@ func TestLogsHoldEveryCommand(t *testing.T) {
 			t.Errorf("op %d is not frozen in both of its versions", op)
 		}
 	}
+	newerThanRelease := map[[2]byte]bool{{3, byte(metadata.OpCompleteUpload)}: true} // by version and op
+	for header := range 1 << 16 {
+		command := [2]byte{byte(header >> 8), byte(header)}
+		if known := metadata.CheckSupported(command[:]) == nil; known != (versions[command] || newerThanRelease[command]) {
+			t.Errorf("op %d, version %d: known is %t, which the frozen logs and the exemptions contradict", command[1], command[0], known)
+		}
+	}
 }
 
 // applyTexts returns the messages in the code that apply runs: every string literal with a space.

@@ -1,6 +1,7 @@
 package router
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -304,7 +305,8 @@ func (r *Router) command(ctx context.Context, g ident.Group, cmd *metadata.Comma
 	res.Index = index
 	r.heard(g, index)
 	if res.Code != 0 {
-		return *res, oerr.E("router.command", oerr.Kind(res.Code-1), errors.New(res.Detail))
+		kind := oerr.Kind(res.Code - 1)
+		return *res, oerr.E("router.command", kind, errors.New(cmp.Or(res.Detail, kind.String()))) // a retry may get no text
 	}
 	return *res, nil
 }

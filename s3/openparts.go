@@ -1,0 +1,45 @@
+package s3
+
+import (
+	"context"
+
+	"objstore/metadata"
+	"objstore/object"
+)
+
+// PartOpener is an optional extension of Objects. With it, the cost of a read does not grow with the object's part count.
+type PartOpener interface {
+	// OpenParts is Open for a reader that needs only the selected parts. The object may have more.
+	OpenParts(ctx context.Context, bucket, key string, withBody bool, parts metadata.PartSelection) (*object.Object, error)
+}
+
+var _ PartOpener = (*object.Engine)(nil)
+
+// open opens the request's object with at least the selected parts.
+func (q *request) open(withBody bool, parts metadata.PartSelection) (*object.Object, error) {
+	if opener, ok := q.h.deps.Objects.(PartOpener); ok {
+		return opener.OpenParts(q.ctx(), q.bucket, q.key, withBody, parts)
+	}
+	return q.h.deps.Objects.Open(q.ctx(), q.bucket, q.key, withBody)
+}
+
+// openForRead opens the object with the parts that a GET or HEAD needs. part is the partNumber, or 0.
+func (q *request) openForRead(body bool, part int) (*object.Object, error) {
+	ranges := q.r.Header["Range"]
+	switch {
+	case part > 0:
+		return q.open(body, metadata.PartSelection{By: metadata.SelectPositions, Start: int64(part - 1), Count: 1})
+	case !body:
+		return q.open(false, metadata.PartSelection{By: metadata.SelectNone})
+	case len(ranges) != 1:
+		return q.open(true, metadata.PartSelection{})
+	}
+	obj, err := q.open(true, rangeSelection(ranges[0]))
+	if err != nil || rangeStillValid(q.r.Header, &obj.Version) || obj.HasPartsFor(0, obj.Size) {
+		return obj, err
+	}
+	// If-Range failed, so the response is the whole object. Start again and use nothing from the first answer, because
+	// the key may have been overwritten in between.
+	obj.Close()
+	return q.open(true, metadata.PartSelection{})
+}
