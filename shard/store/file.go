@@ -237,7 +237,9 @@ func (w *fileWriter) create() error {
 	flags := d.openFlags(syscall.O_CREAT | syscall.O_EXCL | syscall.O_RDWR)
 	f, err := d.fs.Open(w.path, flags)
 	if errors.Is(err, syscall.EEXIST) { // no row and no writer: what a failed attempt left
-		if err = d.fs.Remove(w.path); err == nil {
+		if err = d.removeUnfinished(w.path); isNewer(err) {
+			return err
+		} else if err == nil {
 			f, err = d.fs.Open(w.path, flags)
 		}
 	}

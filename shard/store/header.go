@@ -84,6 +84,9 @@ func openBlock(what string, b []byte, kinds ...uint8) (owner, error) {
 	if got, want := le.Uint32(b[len(b)-4:]), crc32.Checksum(b[:len(b)-4], castagnoli()); got != want {
 		return owner{}, corrupt("%s: read checksum %08x, expected %08x", what, got, want)
 	}
+	if err := checkPrefixKnown(what, b); err != nil {
+		return owner{}, err
+	}
 	if v := le.Uint16(b[8:]); v != formatVersion {
 		return owner{}, corrupt("%s: read format version %d, expected %d", what, v, formatVersion)
 	}

@@ -1,14 +1,16 @@
 package store
 
 import (
+	"bytes"
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"sync"
 	"sync/atomic"
-	"syscall"
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/bloom"
@@ -31,7 +33,7 @@ type index struct {
 	}
 	broken   atomic.Pointer[error] // the Pebble gave up: nothing can be trusted to be stored
 	gaveUp   chan struct{}         // closed then
-	noRoom   chan error            // holds one: the drive was too full for a table
+	noRoom   chan error            // holds one: there was no room or no descriptor for a table
 	onBroken func(error)
 	inUse    atomic.Bool // openIndex has succeeded: onBroken is called from here on
 }
@@ -72,8 +74,11 @@ func openIndex(drivePath string, o owner, cacheBytes int64, revoked revocation, 
 		}
 	}(x)
 	mark := filepath.Join(drivePath, rebuildMark)
-	_, serr := os.Stat(mark)
-	if errors.Is(serr, os.ErrNotExist) {
+	if err := x.checkPebbleFormat(); err != nil && !isIndexDamage(err) {
+		return nil, false, err
+	}
+	switch _, err := os.Stat(mark); {
+	case errors.Is(err, os.ErrNotExist):
 		if fresh, err = x.open(o, cacheBytes); err == nil {
 			if err = x.load(); err == nil {
 				x.use()
@@ -81,9 +86,11 @@ func openIndex(drivePath string, o owner, cacheBytes int64, revoked revocation, 
 			}
 			x.db.Close()
 		}
-		if errors.Is(err, syscall.EIO) {
+		if !isIndexDamage(err) {
 			return nil, false, err
 		}
+	case err != nil:
+		return nil, false, fmt.Errorf("index: %w", err)
 	}
 	if err := x.wipe(); err != nil {
 		return nil, false, err
@@ -155,10 +162,12 @@ func (x *index) open(o owner, cacheBytes int64) (fresh bool, err error) {
 	case err != nil:
 	case got == nil:
 		return true, x.db.Set([]byte(keyOwner), want, pebble.NoSync)
-	case string(got) != string(want):
-		err = fmt.Errorf("index: belongs to drive uuid %x, expected %x", got, want)
+	case bytes.HasPrefix(got, want):
+		if err = checkRowLength("index owner", got, len(want)); err == nil {
+			return false, nil
+		}
 	default:
-		return false, nil
+		err = fmt.Errorf("index: belongs to drive uuid %x, expected %x", got, want)
 	}
 	x.db.Close()
 	return false, err
@@ -166,6 +175,9 @@ func (x *index) open(o owner, cacheBytes int64) (fresh bool, err error) {
 
 // load reads what is kept in memory.
 func (x *index) load() error {
+	if err := x.checkKeysKnown(); err != nil {
+		return err
+	}
 	b, err := x.raw(keyCounts)
 	if err != nil {
 		return err
@@ -192,13 +204,23 @@ func (x *index) load() error {
 // indexLogger swallows Pebble's messages; what it calls fatal breaks the index instead of ending the process.
 type indexLogger struct{ x *index }
 
-func (indexLogger) Infof(string, ...any)           {}
-func (indexLogger) Errorf(string, ...any)          {}
-func (l indexLogger) Fatalf(f string, args ...any) { l.x.breakIt(fmt.Errorf(f, args...)) }
+func (indexLogger) Infof(string, ...any)  {}
+func (indexLogger) Errorf(string, ...any) {}
+
+// Fatalf keeps the cause, which Pebble passes as an argument.
+func (l indexLogger) Fatalf(f string, args ...any) {
+	for _, arg := range args {
+		if cause, ok := arg.(error); ok {
+			l.x.breakIt(fmt.Errorf("%s: %w", strings.TrimSuffix(fmt.Sprintf(f, args...), ": "+cause.Error()), cause))
+			return
+		}
+	}
+	l.x.breakIt(fmt.Errorf(f, args...))
+}
 
 func (x *index) background(err error) {
 	x.fs.failed.Store(true)
-	if isNoSpace(err) {
+	if isNoSpace(err) || oerr.Exhausted(err) { // Pebble tries again
 		select {
 		case x.noRoom <- err:
 		default:
@@ -214,7 +236,7 @@ func (x *index) breakIt(err error) {
 	if x.broken.CompareAndSwap(nil, &err) {
 		close(x.gaveUp)
 		// Best effort: without the mark the next start finds the damage itself or scans from the last flush.
-		if x.fs.revoked.check() == nil {
+		if x.fs.revoked.check() == nil && (isIndexDamage(err) || isUnreadable(err)) {
 			os.WriteFile(filepath.Join(filepath.Dir(x.dir), rebuildMark), nil, 0o600)
 		}
 		if x.inUse.Load() {
@@ -243,6 +265,14 @@ func (x *index) readError(err error) error {
 	return oerr.E("store.index", oerr.Unavailable, err)
 }
 
+// decodeError classifies a row that could not be decoded.
+func (x *index) decodeError(err error) error {
+	if isNewer(err) {
+		return err
+	}
+	return x.readError(fmt.Errorf("%w: %w", pebble.ErrCorruption, err))
+}
+
 // get returns a shard's row.
 func (x *index) get(key rowKey) (row, bool, error) {
 	var k [1 + keySize]byte
@@ -258,7 +288,7 @@ func (x *index) get(key rowKey) (row, bool, error) {
 	r, err := decodeRow(v)
 	closer.Close()
 	if err != nil {
-		return row{}, false, x.readError(fmt.Errorf("%w: %w", pebble.ErrCorruption, err))
+		return row{}, false, x.decodeError(err)
 	}
 	return r, true, nil
 }
@@ -408,8 +438,8 @@ func (x *index) dropHoles(holes []hole) error {
 // holes returns up to n holes that are still to be punched.
 func (x *index) holes(n int) (holes []hole, err error) {
 	err = x.scan([]byte{'p'}, []byte{'q'}, func(k, v []byte) (bool, error) {
-		if len(k) != 17 || len(v) != 8 {
-			return false, corrupt("hole row: read %d and %d bytes, expected 17 and 8", len(k), len(v))
+		if err := cmp.Or(checkRowLength("hole key", k, 17), checkRowLength("hole row", v, 8)); err != nil {
+			return false, err
 		}
 		holes = append(holes, hole{binary.BigEndian.Uint64(k[1:]), binary.BigEndian.Uint64(k[9:]), le.Uint64(v)})
 		return len(holes) < n, nil
@@ -431,7 +461,7 @@ func (x *index) scan(lower, upper []byte, f func(k, v []byte) (bool, error)) err
 		}
 		more, err := f(it.Key(), v)
 		if err != nil {
-			return x.readError(fmt.Errorf("%w: %w", pebble.ErrCorruption, err))
+			return x.decodeError(err)
 		}
 		if !more {
 			break

@@ -48,7 +48,7 @@ func (d *drive) open() error {
 	d.headers.release()
 	err = d.openError(err)
 	d.failed.Store(&err)
-	if oerr.Is(err, oerr.InvalidArgument) {
+	if oerr.Is(err, oerr.InvalidArgument) || isNewer(err) {
 		return err
 	}
 	d.fence(err)

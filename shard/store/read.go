@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"path/filepath"
@@ -204,6 +205,9 @@ func (d *drive) openForRead(fk fdKey, key rowKey, r *row) (*fdEntry, error) {
 		return nil, d.readFailed(err)
 	}
 	ft, err := d.readFooter(f, key, r)
+	if oerr.IsCorrupt(err) { // a newer format may have its footer elsewhere
+		err = cmp.Or(newerHeader(f), err)
+	}
 	if err != nil {
 		f.Close()
 		return nil, err

@@ -117,7 +117,7 @@ func (r *reclaimer) round() bool {
 		// The queue overflowed: the index knows all of them, in no order, so nothing is unlinked in this round.
 		var err error
 		if holes, err = d.index.holes(maxHoles); err != nil {
-			d.fence(err)
+			r.failed(err)
 			return true
 		}
 	}
@@ -168,7 +168,7 @@ func (r *reclaimer) round() bool {
 
 // failed fences, but for a full drive: then what was to be done is found again at the next open.
 func (r *reclaimer) failed(err error) {
-	if !isNoSpace(err) && !oerr.Exhausted(err) {
+	if !isNoSpace(err) && !oerr.Exhausted(err) && !isNewer(err) {
 		r.d.fence(err)
 	}
 }

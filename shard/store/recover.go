@@ -1,8 +1,10 @@
 package store
 
 import (
+	"bytes"
 	"context"
 	"errors"
+	"fmt"
 	"path/filepath"
 	"strconv"
 	"strings"
@@ -155,6 +157,9 @@ func (d *drive) openTail(number uint64) (*segmentHeader, error) {
 		n = 0 // the index knows what the header would say
 	}
 	h, err := decodeSegmentHeader(b[:n])
+	if isNewer(err) {
+		return nil, fmt.Errorf("%s: %w", path, err)
+	}
 	if err == nil && (h.owner != d.owner || h.Number != number) {
 		err = corrupt("%s: read the header of segment %d on drive %s", path, h.Number, h.UUID)
 	}
@@ -273,6 +278,10 @@ func (d *drive) replay(f File, h *segmentHeader, b []byte, pos int64) (int64, er
 		return headerSize, nil
 	}
 	rec, err := decodeHeader(b[:headerSize])
+	// A block without the generation is client data inside a torn record.
+	if isNewer(err) && bytes.Contains(b[:headerSize], h.Generation[:]) {
+		return 0, fmt.Errorf("%s at %d: %w", d.segmentPath(h.Number), pos, err)
+	}
 	if err != nil || rec.Kind != kindRecord || rec.owner != d.owner || rec.Generation != h.Generation || rec.Segment != h.Number || int64(rec.Offset) != pos {
 		return 0, nil
 	}
@@ -338,7 +347,7 @@ func (d *drive) reconcileDir(first byte, fresh bool) error {
 		key, ok := parseShardName(name)
 		if !ok || key[0] != first {
 			if strings.HasSuffix(name, repairSuffix) {
-				if err := d.fs.Remove(filepath.Join(dir, name)); err != nil {
+				if err := d.removeUnfinished(filepath.Join(dir, name)); err != nil {
 					return err
 				}
 				dirty = true
@@ -425,7 +434,7 @@ func (d *drive) adopt(key rowKey, fresh bool) error {
 			return err
 		}
 	case !oerr.IsCorrupt(err):
-		return err
+		return fmt.Errorf("%s: %w", path, err)
 	case r.Length == 0 && isUnreadable(err): // without a row it is missing, and repair writes over it
 		return nil
 	case !isUnreadable(err) && (!fresh || r.Length == 0):

@@ -65,6 +65,9 @@ func (r *row) appendTo(b []byte) []byte {
 }
 
 func decodeRow(b []byte) (row, error) {
+	if err := checkRowKnown(b); err != nil {
+		return row{}, err
+	}
 	if len(b) < rowFixed || b[0] != rowVersion {
 		return row{}, corrupt("index row: read %d bytes, expected at least %d of version %d", len(b), rowFixed, rowVersion)
 	}
@@ -112,8 +115,8 @@ func segmentKey(seg uint64) []byte { return binary.BigEndian.AppendUint64([]byte
 func pair(a, b uint64) []byte { return le.AppendUint64(le.AppendUint64(nil, a), b) }
 
 func unpair(b []byte) (uint64, uint64, error) {
-	if len(b) != 16 {
-		return 0, 0, corrupt("index row: read %d bytes, expected 16", len(b))
+	if err := checkRowLength("index row", b, 16); err != nil {
+		return 0, 0, err
 	}
 	return le.Uint64(b), le.Uint64(b[8:]), nil
 }
@@ -130,8 +133,8 @@ func (s *segmentRow) encode() []byte {
 }
 
 func decodeSegmentRow(b []byte) (segmentRow, error) {
-	if len(b) != 32 {
-		return segmentRow{}, corrupt("segment row: read %d bytes, expected 32", len(b))
+	if err := checkRowLength("segment row", b, 32); err != nil {
+		return segmentRow{}, err
 	}
 	s := segmentRow{Records: int64(le.Uint64(b)), Bytes: int64(le.Uint64(b[8:]))}
 	copy(s.Generation[:], b[16:])

@@ -32,7 +32,8 @@ var _ shard.Endpoint = (*Store)(nil)
 
 // Open opens every drive and brings it to order: it scans what the index may have lost and removes what was never
 // finished. A drive that cannot be read is opened as fenced, with the cause in Status, so that it does not take the
-// others along; one that belongs to somebody else, or is in use, is an error. There may be no drives: see Add.
+// others along; one that belongs to somebody else, is in use or has a newer format (NotImplemented) is an error.
+// There may be no drives: see Add.
 func Open(cfg Config) (*Store, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, err
@@ -218,6 +219,9 @@ func (d *drive) replaces(ctx context.Context, op string, spec *shard.Spec) (*row
 		return nil, oerr.Errorf(op, oerr.InvalidArgument, "shard %s.%d of %d bytes, expected the %d bytes that the drive has of it", spec.Blob, spec.Index, spec.Length, r.Length)
 	}
 	if spec.Repair {
+		if _, err := d.readHeader(ctx, key, &r); isNewer(err) {
+			return nil, err
+		}
 		return &r, nil
 	}
 	if r.Kind == rowFile && !r.Torn {
