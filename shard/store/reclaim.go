@@ -1,6 +1,8 @@
 package store
 
 import (
+	"maps"
+	"slices"
 	"sync"
 	"syscall"
 	"time"
@@ -86,12 +88,29 @@ func (r *reclaimer) run() {
 		if !r.round() { // readers in the way, or more to do than one round takes
 			r.signal()
 		}
+		r.checkpoint()
 		select {
 		case <-time.After(reclaimEvery): // collects what comes meanwhile: one sync for many holes
 		case <-r.quit:
 			return
 		}
 	}
+}
+
+// checkpoint flushes the index if that was asked for. It follows round, which may free the space that the flush needs.
+func (r *reclaimer) checkpoint() {
+	r.mu.Lock()
+	asked := r.mu.checkpoint
+	r.mu.checkpoint = false
+	r.mu.Unlock()
+	if !asked || r.d.fenceCause() != nil {
+		return
+	}
+	if err := r.d.index.flush(); err != nil {
+		r.failed(err) // Pebble retries the flush by itself
+		return
+	}
+	r.d.met.checkpoints.Add(1)
 }
 
 // round does what is queued; false when some of it is left.
@@ -103,21 +122,15 @@ func (r *reclaimer) round() bool {
 	// Before the queue is looked at: a segment that is full now has queued the holes of its tombstones.
 	active := d.log.activeNumber()
 	r.mu.Lock()
-	holes, dead, more, checkpoint := r.mu.holes, r.mu.dead, r.mu.more, r.mu.checkpoint
-	r.mu.holes, r.mu.dead, r.mu.more, r.mu.checkpoint = nil, nil, false, false
+	holes, dead, more := r.mu.holes, r.mu.dead, r.mu.more
+	r.mu.holes, r.mu.dead, r.mu.more = nil, nil, false
 	r.mu.Unlock()
-	if checkpoint {
-		if err := d.index.flush(); err != nil {
-			r.failed(err)
-			return true
-		}
-		d.met.checkpoints.Add(1)
-	}
 	if more {
 		// The queue overflowed: the index knows all of them, in no order, so nothing is unlinked in this round.
 		var err error
 		if holes, err = d.index.holes(maxHoles); err != nil {
 			r.failed(err)
+			r.putBack(nil, dead, true)
 			return true
 		}
 	}
@@ -145,6 +158,7 @@ func (r *reclaimer) round() bool {
 		}
 		if err := r.punchSegment(n, hs); err != nil {
 			r.failed(err)
+			r.putBack(holes, dead, more)
 			return true
 		}
 	}
@@ -158,7 +172,7 @@ func (r *reclaimer) round() bool {
 	if len(gone) > 0 {
 		if err := r.unlink(gone, bySegment); err != nil {
 			r.failed(err)
-			r.putBack(nil, dead, true)
+			r.putBack(nil, slices.Collect(maps.Keys(gone)), true) // the next round punches their holes, which needs no flush
 			return true
 		}
 	}
@@ -166,7 +180,7 @@ func (r *reclaimer) round() bool {
 	return true
 }
 
-// failed fences, but for a full drive: then what was to be done is found again at the next open.
+// failed fences if the drive is to blame. Otherwise the caller queues the work again, for the next tick.
 func (r *reclaimer) failed(err error) {
 	if !isNoSpace(err) && !oerr.Exhausted(err) && !isNewer(err) {
 		r.d.fence(err)

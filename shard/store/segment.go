@@ -67,20 +67,30 @@ func (l *segmentLog) room() int64 {
 	return l.mu.room
 }
 
-// roll begins a new segment. Its header and name are durable before a record goes in. For deletes alone it makes a small
-// one out of the reserve when the drive is full.
-func (d *drive) roll(deletesOnly bool) error {
-	l := &d.log
-	size := d.super.SegmentSize
-	err := d.space.take(size)
-	switch {
-	case err == nil:
-		defer d.space.allocated(size)
-	case deletesOnly && oerr.Is(err, oerr.DriveFull):
-		size = deleteSegment
-	default:
+// roll begins a new segment, a small one when the drive is nearly full. Deletes must work on a full drive, or it stays
+// full: for them alone, roll uses the reserve, and the ballast if the file system has no space at all.
+func (d *drive) roll(deletesOnly bool) (err error) {
+	for _, size := range []int64{d.super.SegmentSize, minSegment} {
+		if err = d.space.take(size); err == nil {
+			err = d.newSegment(size)
+			d.space.allocated(size)
+		}
+		if !oerr.Is(err, oerr.DriveFull) {
+			return err
+		}
+	}
+	if !deletesOnly {
 		return err
 	}
+	if err = d.newSegment(deleteSegment); oerr.Is(err, oerr.DriveFull) && d.fs.Remove(ballastPath(d.cfg.Path)) == nil {
+		err = d.newSegment(deleteSegment)
+	}
+	return err
+}
+
+// newSegment creates the next segment and makes it the active one. Its header and name are durable before a record goes in.
+func (d *drive) newSegment(size int64) error {
+	l := &d.log
 	h := segmentHeader{owner: d.owner, Generation: ident.New(), Number: l.number + 1, Size: size}
 	path := d.segmentPath(h.Number)
 	f, err := d.fs.Open(path, d.openFlags(syscall.O_CREAT|syscall.O_EXCL|syscall.O_RDWR))

@@ -9,8 +9,8 @@ import (
 	"objstore/internal/oerr"
 )
 
-// space decides whether a drive takes more bytes. statfs is asked at most once a second; between, what was let in is
-// subtracted.
+// space decides whether a drive takes more bytes. While it does, statfs is asked at most once a second, and what was let in
+// since is subtracted. A refusal is always based on a new statfs, so freed space is usable at once.
 type space struct {
 	fs      FS
 	path    string
@@ -66,6 +66,9 @@ func (s *space) check(n int64) error {
 }
 
 func (s *space) checkLocked(n int64) error {
+	if s.mu.free-n < s.reserveOf(s.mu.total) {
+		s.mu.at = time.Time{}
+	}
 	if err := s.lookLocked(); err != nil {
 		return err
 	}

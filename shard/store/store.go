@@ -163,7 +163,7 @@ func (d *drive) create(ctx context.Context, op string, spec shard.Spec) (shard.W
 		}
 		old, err := d.replaces(ctx, op, &spec)
 		if err == nil && d.log.room() < headerSize+int64(spec.Length) {
-			err = d.space.check(d.super.SegmentSize) // the committer takes it, once for a whole batch
+			err = d.space.check(minSegment) // the committer takes it, once for a whole batch
 		}
 		w.old = old
 		return opened(ctx, w, &w.writer, err)
