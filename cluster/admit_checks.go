@@ -8,10 +8,11 @@ import (
 	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
+	"objstore/metadata/host"
 )
 
 // smallClusterNodes is the most nodes that a cluster below format.LargeClusters can have.
-const smallClusterNodes = 16
+const smallClusterNodes = host.MaxLevel1Members
 
 // checkJoinLevels refuses a joiner that does not support the cluster's format level.
 func checkJoinLevels(v *View, req *pki.JoinRequest) error {
@@ -38,6 +39,9 @@ func checkJoinRoom(v *View, req *pki.JoinRequest, node ident.Node) error {
 		if !n.Removed && (node == 0 || n.ID < node) {
 			older++
 		}
+	}
+	if older >= host.MaxMembers { // every node is a member of group 0
+		return oerr.Errorf("cluster.join", oerr.InvalidArgument, "node %.64q cannot join: a cluster has at most %d nodes", req.Name, host.MaxMembers)
 	}
 	if v.Format >= format.LargeClusters || older < smallClusterNodes {
 		return nil

@@ -12,6 +12,7 @@ import (
 	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
+	"objstore/metadata/host"
 )
 
 // joinCluster is a cluster with real keys whose node 1 admits others.
@@ -232,6 +233,19 @@ func TestTheSeventeenthNodeNeedsTheNewLevel(t *testing.T) {
 	c.mustAdmit(c.request(3, 3)) // a replacement does not add to the count
 	c.ok(Command{Op: OpRaiseFormat, Format: format.LargeClusters})
 	c.mustAdmit(req)
+}
+
+func TestANodeThatGroup0HasNoRoomForIsRefused(t *testing.T) {
+	v := &View{Format: format.LargeClusters, Nodes: map[ident.Node]*Node{}}
+	for id := ident.Node(1); id <= host.MaxMembers; id++ {
+		if err := checkJoinRoom(v, &pki.JoinRequest{}, 0); err != nil {
+			t.Fatalf("node %d: %v", id, err)
+		}
+		v.Nodes[id] = &Node{ID: id}
+	}
+	if err := checkJoinRoom(v, &pki.JoinRequest{}, 0); !oerr.Is(err, oerr.InvalidArgument) {
+		t.Fatalf("one too many: %v", err)
+	}
 }
 
 func TestAnAbandonedMemberYieldsToANewJoiner(t *testing.T) {

@@ -46,7 +46,6 @@ const (
 	blindCheckInterval = 5 * time.Second  // one node at a time
 	maxBucketsPass     = 16
 	maxBurst           = 64 // passes without a pause, while group 0 gains members
-	maxLevel1Members   = 16 // of a group below format.LargeClusters
 	maxGroupsPass      = 8
 	refusedFor         = time.Minute      // that a drive which could not get a replica comes after all others
 	refusedLoad        = 1 << 20          // replicas that it is taken to have meanwhile
@@ -320,7 +319,7 @@ func (c *Controller) stepGroup(ctx context.Context, v *View, g *Group) {
 	if s.kind == stepNone && g.ID == 0 {
 		s = c.blindNode(ctx, v, st)
 	}
-	if s.kind == stepAdd && len(st.Members) >= maxLevel1Members && v.Format < format.LargeClusters {
+	if s.kind == stepAdd && len(st.Members) >= host.MaxLevel1Members && v.Format < format.LargeClusters {
 		c.report("replica", v.Require(format.LargeClusters, "a 17th member of group 0"), "group %d: %s %#x", g.ID, s.kind, s.replica.ID)
 		return
 	}

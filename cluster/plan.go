@@ -34,17 +34,18 @@ type domain struct {
 
 // planDomains returns the failure domains in number order, and what one is called.
 func planDomains(v *View) ([]domain, string) {
+	active := map[ident.Node][]*Drive{}
+	for _, id := range sortedKeys(v.Drives) {
+		if dr := v.Drives[id]; dr.State == DriveActive {
+			active[dr.Node] = append(active[dr.Node], dr)
+		}
+	}
 	var nodes []domain
 	for _, id := range sortedKeys(v.Nodes) {
 		if v.Nodes[id].Removed {
 			continue
 		}
-		d := domain{node: id}
-		for _, did := range sortedKeys(v.Drives) {
-			if dr := v.Drives[did]; dr.Node == id && dr.State == DriveActive {
-				d.drives = append(d.drives, dr)
-			}
-		}
+		d := domain{node: id, drives: active[id]}
 		if len(d.drives) > 0 {
 			nodes = append(nodes, d)
 		}

@@ -34,7 +34,7 @@ func TestARefusedFirstStartCreatesNoCluster(t *testing.T) {
 		env, args []string
 		want      string
 	}{
-		"too many nodes":        {args: []string{"--bootstrap-expect", "17"}, want: "from 1 to 16"},
+		"too many nodes":        {args: []string{"--bootstrap-expect", "256"}, want: "from 1 to 255"},
 		"gossip TCP port taken": {args: []string{"--gossip", plain.Listener.Addr().String()}, want: "--gossip: listen tcp"},
 		"gossip UDP port taken": {args: []string{"--gossip", udp.LocalAddr().String()}, want: "--gossip: listen udp"},
 		"no such adapter":       {env: []string{"OBJ_S3_RDMA_DEVICES=absent0"}, want: "OBJ_S3_RDMA_DEVICES: "},
@@ -56,13 +56,13 @@ func TestARefusedFirstStartCreatesNoCluster(t *testing.T) {
 }
 
 func TestDevRefusesTooManyNodesBeforeItRecordsThem(t *testing.T) {
-	o := &devOptions{dir: t.TempDir(), nodes: 16}
+	o := &devOptions{dir: t.TempDir(), nodes: 255}
 	if _, err := o.config(env{}); err != nil {
-		t.Errorf("16 nodes: %v", err)
+		t.Errorf("255 nodes: %v", err)
 	}
 	o.nodes++
-	if _, err := o.config(env{}); err == nil || !strings.Contains(err.Error(), "use 1 to 16") {
-		t.Errorf("17 nodes: %v", err)
+	if _, err := o.config(env{}); err == nil || !strings.Contains(err.Error(), "use 1 to 255") {
+		t.Errorf("256 nodes: %v", err)
 	}
 }
 

@@ -18,10 +18,7 @@ import (
 	"objstore/metadata/host"
 )
 
-const (
-	maxFolders = 64
-	maxExpect  = 32
-)
+const maxFolders = 64
 
 // serverOptions are the flags of objstore server.
 type serverOptions struct {
@@ -119,7 +116,7 @@ func (o *serverOptions) validate() error {
 		o.dirs[i] = abs
 	}
 	p = append(p, o.checkListeners()...)
-	if o.expect < 0 || o.expect > maxExpect { // a node that already has a cluster ignores values above host.MaxMembers
+	if o.expect < 0 || o.expect > host.MaxMembers {
 		p = append(p, fmt.Errorf("--bootstrap-expect: use a number of nodes from 1 to %d", host.MaxMembers))
 	}
 	if o.expect > 0 && o.join != "" {

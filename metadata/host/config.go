@@ -17,7 +17,7 @@ const (
 	maxWireBatchBytes  = 16 << 20 // what a received batch may have: entries larger than maxBatchBytes travel alone
 	maxContextBytes    = 256      // context of a message or a configuration change
 	maxMsgEntries      = 1 << 17  // entries in one message
-	maxReplicas        = 16       // members of one group, learners included
+	maxReplicas        = 255      // members of one group, learners included; the applied row counts them in one byte
 	maxGroupsPerHost   = 4096     // replicas on one drive
 	maxProposalBatch   = 256 << 10
 	maxWaiters         = 16384 // proposals of one group without an outcome
@@ -33,6 +33,10 @@ const (
 
 // MaxMembers is the largest number of replicas in one group, learners included.
 const MaxMembers = maxReplicas
+
+// MaxLevel1Members is the limit below format.LargeClusters: the first release cannot read a group with more members.
+// The host does not know the cluster's level, so whoever adds members has to check this.
+const MaxLevel1Members = 16
 
 // Limits are the settings that bound a host; zero fields get the defaults.
 type Limits struct {

@@ -282,6 +282,7 @@ func (c *core) tick(nowMS int64) {
 			continue
 		}
 		c.guard(r, func() {
+			r.ticked = true
 			r.rn.Tick()
 			if !r.leader && r.electionDue() {
 				r.resetElection(c)

@@ -1,8 +1,11 @@
 package host
 
 import (
+	"errors"
 	"fmt"
 	"math/rand/v2"
+
+	pb "go.etcd.io/raft/v3/raftpb"
 
 	"objstore/internal/ident"
 )
@@ -100,4 +103,27 @@ func (w *world) View(n ident.Node, g ident.Group, f func(Reader) error) error {
 		err = fmt.Errorf("view: %w", e)
 	}
 	return err
+}
+
+// Status is a node's status of a group.
+func (w *world) Status(n ident.Node, g ident.Group) GroupStatus {
+	r := w.nodes[n-1].replica(g)
+	r.publish()
+	return *r.shared.status.Load()
+}
+
+// Join adds a learner to a group, or promotes one, and waits for the outcome.
+func (w *world) Join(g ident.Group, m Member) error {
+	typ := pb.ConfChangeAddNode
+	if m.Learner {
+		typ = pb.ConfChangeAddLearnerNode
+	}
+	wt := newWaiter()
+	w.leader(g).core.changeMember(g, typ, m, wt)
+	w.settle(1)
+	for _, x := range w.nodes {
+		x.crashAfterInstall = false
+	}
+	w.quiet()
+	return errors.Join(w.err, wt.outcomeOr(errors.New("no outcome")).err)
 }

@@ -42,3 +42,25 @@ func TestAMembershipChangeThatWasRefusedUnderLoadCanBeRetried(t *testing.T) {
 		t.Fatal(err)
 	}
 }
+
+func TestAGroupHasAtMostMaxMembers(t *testing.T) {
+	c := newCluster(t, 1, nil)
+	members := []Member{{Replica: replicaOf(1), Node: 1}}
+	for n := ident.Node(2); n < MaxMembers; n++ {
+		members = append(members, Member{Replica: replicaOf(n), Node: n, Learner: true})
+	}
+	if err := c.hosts[1].Bootstrap(c.ctx(), c.group, replicaOf(1), members); err != nil {
+		t.Fatal(err)
+	}
+	add := func(n ident.Node) error {
+		return c.ask("a learner", func(l *testHost) error { return l.AddLearner(c.ctx(), c.group, Member{Replica: replicaOf(n), Node: n}) })
+	}
+	if err := add(MaxMembers); err != nil {
+		t.Fatal(err)
+	}
+	c.close(1)
+	c.open(1)
+	if err := add(MaxMembers + 1); !oerr.Is(err, oerr.InvalidArgument) || len(c.hosts[1].Status()[0].Members) != MaxMembers {
+		t.Fatalf("one too many: %v", err)
+	}
+}

@@ -161,24 +161,32 @@ type objects struct {
 	did  objectStats
 }
 
-func runObjects(seed uint64, schedules int) (l *objects, err error) {
+// newObjects returns a world with n gateways and their drives; 3 to 5 if n is 0.
+func newObjects(seed uint64, n int) (l *objects, closed func()) {
 	l = &objects{hist: newHistory(), seen: newFacts()}
-	w, closed := host.NewSimWorld(seed, l)
-	defer closed()
-	l.w, l.rng = w, w.Rand()
-	n := 3 + l.rng.IntN(3)
+	l.w, closed = host.NewSimWorld(seed, l)
+	l.rng = l.w.Rand()
+	if n == 0 {
+		n = 3 + l.rng.IntN(3)
+	}
 	for i := range n {
 		l.gateways = append(l.gateways, &gateway{id: ident.Node(i + 1), inflight: map[ident.ID]bool{}, index: map[ident.Group]uint64{}})
 	}
 	for i := range n * simDrives {
 		l.disks = append(l.disks, &disk{id: ident.Drive(i + 1), node: ident.Node(i%n + 1), inc: 1, shards: map[shardAt]*simShard{}})
 	}
-	if err := l.form(n); err != nil {
+	return l, closed
+}
+
+func runObjects(seed uint64, schedules int) (*objects, error) {
+	l, closed := newObjects(seed, 0)
+	defer closed()
+	if err := l.form(len(l.gateways)); err != nil {
 		return l, fmt.Errorf("forming: %w", err)
 	}
 	for l.round = range schedules {
 		l.heal = healing{passes: l.rng.IntN(3) == 0, held: l.rng.IntN(3) == 0}
-		if err := w.Schedule(); err != nil {
+		if err := l.w.Schedule(); err != nil {
 			return l, fmt.Errorf("schedule %d: %w", l.round, err)
 		}
 	}
@@ -194,6 +202,17 @@ func (l *objects) form(n int) error {
 	if err := errors.Join(l.w.AddNodes(n), l.w.Found(0, members), l.w.Settle(30)); err != nil {
 		return err
 	}
+	if err := l.admit(n); err != nil {
+		return err
+	}
+	if err := l.execAll(&cluster.Command{Op: cluster.OpForm, PGCount: simPGs, GroupCount: 1}); err != nil {
+		return err
+	}
+	return l.startServing()
+}
+
+// admit records the cluster, its nodes and their drives in group 0.
+func (l *objects) admit(n int) error {
 	cmds := []*cluster.Command{{Op: cluster.OpInit, ClusterID: l.id(), Format: cluster.FormatVersion, Expect: n, AccessKey: "root-access",
 		Secret: "root-secret-value", CACert: []byte("ca"), CAKey: []byte("key"), GossipKey: make([]byte, 32)}}
 	for i := range n {
@@ -209,7 +228,10 @@ func (l *objects) form(n int) error {
 		cmds = append(cmds, &cluster.Command{Op: cluster.OpAddDrive, Drive: &cluster.Drive{Node: d.node, UUID: l.id(), Path: fmt.Sprintf("/d%d", d.id),
 			Capacity: 1<<40 + uint64(l.rng.IntN(1<<40))}})
 	}
-	cmds = append(cmds, &cluster.Command{Op: cluster.OpForm, PGCount: simPGs, GroupCount: 1})
+	return l.execAll(cmds...)
+}
+
+func (l *objects) execAll(cmds ...*cluster.Command) error {
 	lead := l.w.Leader(0)
 	if lead == 0 {
 		return errors.New("group 0 has no leader")
@@ -227,6 +249,11 @@ func (l *objects) form(n int) error {
 		})
 		l.w.Quiet()
 	}
+	return nil
+}
+
+// startServing makes the metadata group and the first bucket of a cluster that has just formed.
+func (l *objects) startServing() error {
 	if err := l.w.Settle(10); err != nil {
 		return err
 	}
@@ -273,6 +300,9 @@ func (l *objects) sawView(gw *gateway, v *cluster.View) {
 	gw.view = v
 	if l.newest == nil || v.Index > l.newest.Index {
 		l.newest = v
+	}
+	if gw.id > 5 { // the check reads all placement groups: too slow for every node of a large cluster
+		return
 	}
 	if err := l.seen.view(v); err != nil {
 		l.w.Failf("invariant 10: node %d: %v", gw.id, err)

@@ -42,7 +42,7 @@ func (c *core) guardReady(r *replica) {
 		r.staged = nil
 		st.finish(nil)
 	}
-	r.dirty = false
+	r.dirty, r.ticked = false, false
 }
 
 func (c *core) handle(r *replica, rd raft.Ready) {
@@ -107,6 +107,11 @@ func (c *core) send(r *replica, m *pb.Message) {
 	o := outMsg{node: node, group: r.group, r: r, m: m}
 	switch m.GetType() {
 	case pb.MsgHeartbeat:
+		// Raft sends a heartbeat to every member for each read, but counts only the voters' answers. Every node reads group 0
+		// and has a replica of it, so the messages would grow with the square of the cluster's size.
+		if to := r.member(m.GetTo()); !r.ticked && to != nil && to.Learner {
+			return
+		}
 		o.hint = r.minMatch
 	case pb.MsgHeartbeatResp:
 		o.hint = uint64(c.cfg.Full())

@@ -1,7 +1,9 @@
 package host
 
 import (
+	"cmp"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -60,6 +62,7 @@ type replica struct {
 	commits map[uint64]outMsg
 
 	dirty   bool
+	ticked  bool // there was a tick since raft's messages were last collected
 	stopped bool
 	cause   StopCause
 
@@ -202,12 +205,11 @@ func (r *replica) voters() int {
 }
 
 func (r *replica) member(id uint64) *Member {
-	for i := range r.members {
-		if r.members[i].Replica == id {
-			return &r.members[i]
-		}
+	i, ok := slices.BinarySearchFunc(r.members, id, func(m Member, id uint64) int { return cmp.Compare(m.Replica, id) })
+	if !ok {
+		return nil
 	}
-	return nil
+	return &r.members[i]
 }
 
 // setMembers adopts the members as of an applied entry.

@@ -159,13 +159,13 @@ func (m *appliedMeta) encode() []byte {
 }
 
 func decodeAppliedMeta(b []byte) (appliedMeta, error) {
-	const want = "version 1, index, term and up to 16 members in ascending order"
+	const want = "version 1, index, term and members in ascending order"
 	if len(b) < 18 {
 		return appliedMeta{}, corrupt("applied row", b, want)
 	}
 	id, err := decodeEntryID(b[:17])
 	n := int(b[17])
-	if err != nil || n > maxReplicas || len(b) != 18+13*n {
+	if err != nil || len(b) != 18+13*n {
 		return appliedMeta{}, corrupt("applied row", b, want)
 	}
 	m := appliedMeta{entryID: id}

@@ -255,7 +255,7 @@ func (w *world) partition() {
 		clear(w.cut)
 		return
 	}
-	side := w.rng.IntN(1 << len(w.nodes))
+	side := w.rng.IntN(1 << min(len(w.nodes), 30))
 	for _, a := range w.nodes {
 		for _, b := range w.nodes {
 			if side>>a.id&1 != side>>b.id&1 {

@@ -56,7 +56,7 @@ func TestSimulatedSchedulesKeepTheInvariants(t *testing.T) {
 
 // SimStats counts what happened.
 type SimStats struct {
-	Events, Proposed, Acked, Unknown, CAS, Reads, Crashes, TornCrashes, Snapshots, Members, Truncations, Leaders, HashChecks int
+	Events, Proposed, Acked, Unknown, CAS, Reads, Crashes, TornCrashes, Snapshots, Members, Truncations, Leaders, HashChecks, Messages int
 }
 
 // Add adds up.
@@ -74,6 +74,7 @@ func (s *SimStats) Add(o SimStats) {
 	s.Truncations += o.Truncations
 	s.Leaders += o.Leaders
 	s.HashChecks += o.HashChecks
+	s.Messages += o.Messages
 }
 
 // seededReader stands in for the system's randomness, which the engine draws election timeouts from.

@@ -136,7 +136,7 @@ const (
 	clockSkew = 300
 )
 
-func (w *world) nowMS(x *simNode) int64 { return w.ticks*tickMS + int64(x.id)*clockSkew }
+func (w *world) nowMS(x *simNode) int64 { return w.ticks*tickMS + int64(x.id%8)*clockSkew }
 
 func (w *world) tick(nodes ...*simNode) {
 	w.ticks++
@@ -346,6 +346,7 @@ func (x *simNode) drain() {
 			} else {
 				b = appendMessage(b, m.group, m.m, m.hint)
 			}
+			x.w.stats.Messages++
 			x.w.net = append(x.w.net, simMsg{x.id, m.node, b})
 		}
 	}

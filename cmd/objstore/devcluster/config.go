@@ -13,7 +13,7 @@ import (
 
 // Limits.
 const (
-	// Deprecated: Validate allows at most host.MaxMembers nodes, because a larger cluster cannot form.
+	// Deprecated: Validate allows host.MaxMembers nodes.
 	MaxNodes     = 32
 	MaxDrives    = 16 // for each node
 	portsPerNode = 10 // node i uses BasePort + 10*(i-1) and the three ports after it
