@@ -14,6 +14,7 @@ import (
 
 	"objstore/internal/config"
 	"objstore/internal/fabric"
+	"objstore/internal/format"
 	"objstore/internal/oerr"
 	"objstore/internal/parse"
 )
@@ -56,6 +57,7 @@ type Config struct {
 	Metrics      prometheus.Gatherer
 	Settings     *config.Settings
 	Pprof        bool
+	Upgrader     Upgrader // optional; without it the upgrade routes answer NotImplemented
 }
 
 // Validate returns every problem at once.
@@ -97,6 +99,9 @@ func New(cfg Config, node Node) (http.Handler, error) {
 	mux.Handle("POST /v1/speedtest/net", a.root(a.speed))
 	mux.Handle("POST /v1/pfc-check", a.root(a.pfcCheck))
 	mux.Handle("GET /v1/config", a.root(a.config))
+	if cfg.Upgrader != nil {
+		a.upgradeRoutes(mux, cfg.Upgrader)
+	}
 	if cfg.Pprof {
 		a.profiles(mux)
 	}
@@ -132,7 +137,11 @@ func (a *api) root(f func(context.Context, *http.Request) (any, error)) http.Han
 	})
 }
 
-func (a *api) info(ctx context.Context, _ *http.Request) (any, error) { return a.node.Info(ctx) }
+func (a *api) info(ctx context.Context, _ *http.Request) (any, error) {
+	info, err := a.node.Info(ctx)
+	info.NewestFormat = format.Newest
+	return info, err
+}
 
 func (a *api) object(ctx context.Context, r *http.Request) (any, error) {
 	bucket, key := r.URL.Query().Get("bucket"), r.URL.Query().Get("key")
@@ -236,6 +245,8 @@ func statusOf(k oerr.Kind) int {
 		return http.StatusForbidden
 	case oerr.NoSuchBucket, oerr.NoSuchKey, oerr.NoSuchVersion, oerr.NoSuchUpload:
 		return http.StatusNotFound
+	case oerr.PreconditionFailed:
+		return http.StatusPreconditionFailed
 	case oerr.NotImplemented:
 		return http.StatusNotImplemented
 	case oerr.Unavailable, oerr.Busy, oerr.DeadlineExceeded, oerr.OutcomeUnknown, oerr.NotLeader, oerr.StaleEpoch, oerr.Closed, oerr.Canceled:

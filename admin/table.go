@@ -28,6 +28,9 @@ func (i *Info) WriteTable(w io.Writer) error {
 		profile = "not fixed yet: it is chosen when the cluster forms"
 	}
 	fmt.Fprintf(tw, "cluster\t%s (%s)\nprofile\t%s\nbuckets\t%d\n", i.ClusterID, formed, profile, i.Buckets)
+	if i.Format != 0 && i.Format < i.NewestFormat {
+		fmt.Fprintf(tw, "upgrade\tnot finalized, format level %d of %d; see objstore admin upgrade status\n", i.Format, i.NewestFormat)
+	}
 	uncounted := ""
 	if slices.ContainsFunc(i.Drives, DriveInfo.offline) {
 		uncounted = uncountedShards

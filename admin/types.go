@@ -36,6 +36,7 @@ type Info struct {
 
 	Health          Health           `json:"health,omitzero"` // zero from older nodes; Assess computes it
 	StoppedReplicas []StoppedReplica `json:"stopped_replicas,omitempty"`
+	NewestFormat    uint32           `json:"newest_format,omitempty"` // that the answering node supports; above Format until the upgrade is finalized
 }
 
 // NodeInfo is one node.

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"objstore/cluster/pki"
+	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 )
@@ -148,6 +149,10 @@ func (a Admitter) addNode(ctx context.Context, v *View, now time.Time, req *pki.
 	if err := checkJoinLevels(v, req); err != nil {
 		return 0, err
 	}
+	add.Format = format.Oldest
+	if req.Levels != nil {
+		add.Format = min(req.Levels.Newest, format.Newest) // a higher level in an entry would stop group 0
+	}
 	token, unused := v.Secrets().tokens[add.Token]
 	switch {
 	case token.Replaces != 0:
@@ -171,7 +176,7 @@ func (a Admitter) addNode(ctx context.Context, v *View, now time.Time, req *pki.
 	return res.Node, err
 }
 
-// recheck repeats the level and size checks for a node that was added. Apply makes neither, so a concurrent join or
+// recheck repeats the level and size checks for a node that was added, because a concurrent join or a later
 // upgrade may have changed the answer. A node that fails them is removed again, unless it has taken over data.
 func (a Admitter) recheck(ctx context.Context, v *View, req *pki.JoinRequest, node ident.Node) error {
 	refusal := checkJoinLevels(v, req)

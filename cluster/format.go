@@ -100,7 +100,7 @@ func (s *State) applyRaiseFormat(cmd *Command) CommandResult {
 // have risen since.
 func (s *State) checkJoinFormat(cmd *Command) CommandResult {
 	if cmd.Format != 0 && cmd.Format < s.head.Format {
-		return refuse(oerr.NotImplemented, "add node: the cluster is at format level %d, but the node supports only up to %d: run the newer objstore", s.head.Format, cmd.Format)
+		return refuse(oerr.InvalidArgument, "add node: the cluster is at format level %d, but the node supports only up to %d: run the newer objstore", s.head.Format, cmd.Format)
 	}
 	return CommandResult{}
 }

@@ -41,7 +41,7 @@ Read every shard that belongs on the drive, at up to OBJ_VERIFY_RATE_BYTES per s
 queued for repair.`),
 		newDriveCommand(e, admin.DriveLift, "verify a fenced drive and allow writes to it again", `
 Verify the drive as admin drive check does, then lift its fence if the state of every shard is known. Missing and corrupt
-shards are then rebuilt on it. The drive receives no new metadata replicas until it is replaced.
+shards are then rebuilt on it. It can receive metadata replicas again, unless the cluster is still at format level 1.
 
 If the drive failed while its node was running, restart the node first. A drive that failed a metadata write or sync
 cannot be unfenced and must be replaced.`),

@@ -10,12 +10,6 @@ import (
 	"objstore/internal/verbs/double"
 )
 
-func TestMixedClusterOverTCP(t *testing.T) {
-	c := newCluster(t)
-	c.bootstrap(release, current, release, current)
-	c.rollingUpgrade(c.exerciseMixed())
-}
-
 func TestMixedClusterOverRDMA(t *testing.T) {
 	lib, fabric := t.TempDir(), t.TempDir()
 	check(t, double.Build(lib))
@@ -27,7 +21,8 @@ func TestMixedClusterOverRDMA(t *testing.T) {
 			"OBJ_RDMA_INTERNODE=on", "OBJ_RDMA_POOL_BYTES=64MiB", "OBJ_RDMA_TRAFFIC_CLASS=0")
 	}
 	c.bootstrap(release, current, release, current)
-	m := c.exerciseMixed()
+	m := manifest{}
+	c.exerciseMixed(m)
 	c.awaitRDMA(m, fabric)
 	c.rollingUpgrade(m)
 	c.awaitRDMA(m, fabric)
@@ -61,8 +56,8 @@ func (c *testCluster) awaitRDMA(m manifest, fabric string) {
 }
 
 // exerciseMixed writes to every group through both versions while both lead groups. Versions must alternate by node.
-func (c *testCluster) exerciseMixed() manifest {
-	t, m := c.t, manifest{}
+func (c *testCluster) exerciseMixed(m manifest) {
+	t := c.t
 	c.awaitHealthy()
 	c.awaitInfo("leaders of both versions", func(_ *node, info admin.Info) bool {
 		leads := map[version]bool{}
@@ -85,7 +80,6 @@ func (c *testCluster) exerciseMixed() manifest {
 		m.verify(t, n)
 	}
 	c.compareReplicas()
-	return m
 }
 
 // rollingUpgrade replaces the release one node at a time, with writes while each is down. First it rolls one node back, so

@@ -56,7 +56,8 @@ const (
 
 	MethodReplicaReport Method = 34 // report damaged metadata replicas to group 0 through another node
 
-	MethodVersion Method = 36 // the called node's version and supported format levels
+	MethodVersion      Method = 36 // the called node's version and supported format levels
+	MethodRaiseFolders Method = 37 // raise the format of the called node's data folders, to finalize an upgrade
 
 	MethodAddresses Method = 38 // exchange the addresses at which nodes currently listen
 

@@ -37,7 +37,7 @@ func (n *node) startEdges(ctx context.Context) error {
 		return err
 	}
 	return n.http.Start(httpserver.Deps{Settings: n.cfg.Settings, NodeName: n.cfg.Name, MaxFiles: files, Cluster: n.group0, Engine: n.engine,
-		Health: n, Admin: n, RDMA: overRDMA, Metrics: n.metrics, Registry: n.registry, Fatal: n.fatal})
+		Health: n, Admin: n, Upgrader: n.newUpgrade(), RDMA: overRDMA, Metrics: n.metrics, Registry: n.registry, Fatal: n.fatal})
 }
 
 // maxFiles is how many files this process may have open. Go has raised it to the hard limit.

@@ -56,6 +56,7 @@ func (n *node) startInternode(context.Context) error {
 		}})
 	n.router.Serve(h)
 	n.group0.Serve(h)
+	n.newUpgrade().Serve(h)
 	h(wire.MethodRaft, wire.RoleNode, n.handleRaft)
 	h(wire.MethodSnapshot, wire.RoleNode, n.handleSnapshot)
 	h(wire.MethodJoin, wire.RoleNone, n.handleJoin)

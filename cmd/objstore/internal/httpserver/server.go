@@ -44,6 +44,7 @@ type Deps struct {
 	Engine   *object.Engine
 	Health   s3.Health
 	Admin    admin.Node
+	Upgrader admin.Upgrader
 	RDMA     rdma.Server // nil declines S3 over RDMA
 	Metrics  *admin.Metrics
 	Registry prometheus.Gatherer
@@ -106,7 +107,7 @@ func (s *Server) Start(d Deps) error {
 		return err
 	}
 	a, err := admin.New(admin.Config{Authenticate: func(r *http.Request) error { return keys.authenticate(verifier, r) },
-		Metrics: d.Registry, Settings: set, Pprof: set.AdminRuntime}, d.Admin)
+		Metrics: d.Registry, Settings: set, Pprof: set.AdminRuntime, Upgrader: d.Upgrader}, d.Admin)
 	if err != nil {
 		return err
 	}

@@ -1,0 +1,132 @@
+// Package upgrade reports which versions the nodes run and raises the cluster's format level (docs/compatibility.md).
+//
+// Finalizing has three steps, and the node that runs it stores nothing:
+//
+//  1. Every member must answer and support the level.
+//  2. Every member raises the format of its data folders, so that an older binary refuses them.
+//  3. Group 0 raises the level, unless a node has joined since step 1.
+//
+// Each step can be repeated, so an interrupted finalize is simply run again. A Service is safe for concurrent use.
+package upgrade
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"objstore/admin"
+	"objstore/cluster"
+	"objstore/internal/format"
+	"objstore/internal/ident"
+	"objstore/internal/oerr"
+	"objstore/internal/wire"
+)
+
+const (
+	askTimeout   = 5 * time.Second  // for all members to report their versions
+	raiseTimeout = 15 * time.Second // for all members to rewrite their folders' identities
+)
+
+// Config is what a Service needs. Every field is required.
+type Config struct {
+	Version string // of this binary
+	Source  cluster.Source
+	Caller  wire.Caller // must reach this node too
+	// RaiseFolders durably raises the format of this node's data folders to at least level.
+	RaiseFolders func(level uint32) error
+	// FolderFormat returns the highest format among this node's data folders.
+	FolderFormat func() uint32
+}
+
+// Service implements admin.Upgrader and answers the other nodes' calls.
+type Service struct{ cfg Config }
+
+// New returns a Service. Register its handlers with Serve.
+func New(cfg Config) *Service { return &Service{cfg} }
+
+// UpgradeStatus implements admin.Upgrader. It needs no quorum.
+func (s *Service) UpgradeStatus(ctx context.Context) (admin.Upgrade, error) {
+	v := s.cfg.Source.View()
+	if v.ClusterID.IsZero() {
+		return admin.Upgrade{}, oerr.Errorf("upgrade.status", oerr.Unavailable, "this node has not read the cluster's configuration yet")
+	}
+	return s.status(ctx, v), nil
+}
+
+func (s *Service) status(ctx context.Context, v *cluster.View) admin.Upgrade {
+	nodes := callAll(ctx, v, askTimeout, func(ctx context.Context, id ident.Node) (report, error) {
+		return decodeReport(s.cfg.Caller.Call(ctx, id, wire.MethodVersion, nil))
+	})
+	u := admin.Upgrade{Format: v.Format, Target: format.Newest, Nodes: nodes}
+	for _, n := range nodes {
+		u.Target = max(u.Target, n.NewestFormat)
+	}
+	return u
+}
+
+// FinalizeUpgrade implements admin.Upgrader.
+func (s *Service) FinalizeUpgrade(ctx context.Context) (admin.Upgrade, error) {
+	const op = "upgrade.finalize"
+	v, err := s.cfg.Source.Sync(ctx)
+	if err != nil {
+		return admin.Upgrade{}, oerr.Wrap(op, err)
+	}
+	u := s.status(ctx, v)
+	if u.Format >= u.Target {
+		return u, nil
+	}
+	if blockers := u.Blockers(); len(blockers) > 0 {
+		return admin.Upgrade{}, oerr.Errorf(op, oerr.PreconditionFailed,
+			"cannot finalize format level %d: %s. Every node must be running the newer objstore", u.Target, strings.Join(blockers, "; "))
+	}
+	u.Nodes = callAll(ctx, v, raiseTimeout, func(ctx context.Context, id ident.Node) (report, error) {
+		return decodeReport(s.cfg.Caller.Call(ctx, id, wire.MethodRaiseFolders, encodeLevel(u.Target)))
+	})
+	if blockers := u.Blockers(); len(blockers) > 0 { // for example a node that was rolled back since the check
+		return admin.Upgrade{}, incomplete(oerr.PreconditionFailed, strings.Join(blockers, "; "))
+	}
+	raise := &cluster.Command{Op: cluster.OpRaiseFormat, RequestID: ident.New(), Format: u.Target,
+		LastNode: slices.Max(slices.Collect(maps.Keys(v.Nodes)))}
+	res, err := s.cfg.Source.Exec(ctx, raise)
+	if err == nil {
+		err = res.Err()
+	}
+	if err != nil {
+		return admin.Upgrade{}, incomplete(oerr.KindOf(err), oerr.Message(err))
+	}
+	u.Format = u.Target
+	return u, nil
+}
+
+func incomplete(kind oerr.Kind, cause string) error {
+	return oerr.Errorf("upgrade.finalize", kind,
+		"finalizing is incomplete: %s. Some nodes can no longer be rolled back. Fix the cause and run objstore admin upgrade finalize again", cause)
+}
+
+// callAll calls every member at once and returns their reports in the order of their numbers.
+func callAll(ctx context.Context, v *cluster.View, timeout time.Duration, call func(context.Context, ident.Node) (report, error)) []admin.NodeVersion {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	var nodes []admin.NodeVersion
+	for _, id := range slices.Sorted(maps.Keys(v.Nodes)) {
+		if n := v.Nodes[id]; !n.Removed {
+			nodes = append(nodes, admin.NodeVersion{ID: uint32(id), Name: n.Name})
+		}
+	}
+	var calls sync.WaitGroup
+	for i := range nodes {
+		calls.Go(func() {
+			n := &nodes[i]
+			r, err := call(ctx, ident.Node(n.ID))
+			if err != nil {
+				n.Error = oerr.Message(err)
+			}
+			n.Version, n.OldestFormat, n.NewestFormat, n.FolderFormat = r.Version, r.Oldest, r.Newest, r.Folders
+		})
+	}
+	calls.Wait()
+	return nodes
+}

@@ -1,0 +1,116 @@
+package compat
+
+import (
+	"context"
+	"encoding/json"
+	"os"
+	"os/exec"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"objstore/admin"
+	"objstore/internal/format"
+	"objstore/internal/patience"
+)
+
+func TestRollingUpgradeRollbackAndFinalizeUnderLoad(t *testing.T) {
+	c := newCluster(t)
+	n1, n2, n3, n4 := c.nodes[0], c.nodes[1], c.nodes[2], c.nodes[3]
+	c.bootstrap(release, release, release, release)
+	c.awaitHealthy()
+	m := manifest{}
+	for i := range groupCount {
+		m.writer(t, n1, bucketName(i))
+	}
+	c.roll(m, current, n2, n4)
+	c.exerciseMixed(m)
+	n1.expectFailure(t, "older objstore", "upgrade", "status")
+	n2.expectFailure(t, "node n1 supports only level 1; node n3 supports only level 1", "upgrade", "finalize")
+	c.roll(m, current, n1, n3)
+	n1.expectOutput(t, "Every node can be rolled back", "upgrade", "status")
+	n1.expectOutput(t, "not finalized", "info")
+
+	c.roll(m, release, c.nodes...)
+	c.verifyShards(m)
+	m.verify(t, n1)
+
+	c.roll(m, current, c.nodes...)
+	c.underLoad(m, func(l *load) {
+		l.awaitProgress()
+		n3.expectOutput(t, "FINALIZED: the cluster is at format level 2", "upgrade", "finalize")
+	})
+	var u admin.Upgrade
+	check(t, json.Unmarshal([]byte(n4.expectOutput(t, "", "upgrade", "finalize", "--json")), &u))
+	if u.Format != format.Newest || len(u.Nodes) != nodeCount {
+		t.Fatalf("a repeated finalize reports %+v", u)
+	}
+	c.compareReplicas()
+	c.verifyShards(m)
+
+	c.stop(syscall.SIGTERM, c.running()...)
+	for _, n := range c.nodes {
+		c.expectRefusal(n, "read format 2, expected 1")
+	}
+	c.restart(current, c.nodes...)
+	m.verify(t, n2)
+}
+
+// roll restarts the nodes with another binary, one at a time and under load, and then compares the replicas.
+func (c *testCluster) roll(m manifest, to version, nodes ...*node) {
+	c.underLoad(m, func(l *load) {
+		for _, n := range nodes {
+			l.awaitProgress()
+			c.stop(syscall.SIGTERM, n)
+			l.awaitProgress()
+			c.restart(to, n)
+			c.awaitHealthy()
+		}
+	})
+	c.compareReplicas()
+}
+
+// expectRefusal starts the release and waits for it to fail with a message.
+func (c *testCluster) expectRefusal(n *node, message string) {
+	c.t.Helper()
+	c.start(n, release, "--existing")
+	select {
+	case <-n.exited:
+	case <-time.After(patience.Limit):
+		c.t.Fatalf("the release runs as %s", n.name)
+	}
+	log, err := os.ReadFile(n.log)
+	check(c.t, err)
+	if n.cmd.ProcessState.Success() || !strings.Contains(string(log), message) {
+		c.t.Errorf("the release ended as %s with %s and without %q:\n%s", n.name, n.cmd.ProcessState, message, log[max(0, len(log)-500):])
+	}
+	n.cmd = nil
+}
+
+// runAdmin runs an admin command of the current version against the node.
+func (n *node) runAdmin(t *testing.T, args ...string) (string, error) {
+	ctx, cancel := context.WithTimeout(t.Context(), patience.Limit)
+	defer cancel()
+	cmd := exec.CommandContext(ctx, current.binary(), slices.Concat([]string{"admin"}, args, []string{"--endpoint", n.ip})...)
+	cmd.Env = []string{"AWS_ACCESS_KEY_ID=" + accessKey, "AWS_SECRET_ACCESS_KEY=" + secretKey}
+	out, err := cmd.CombinedOutput()
+	return string(out), err
+}
+
+func (n *node) expectOutput(t *testing.T, text string, args ...string) string {
+	t.Helper()
+	out, err := n.runAdmin(t, args...)
+	if err != nil || !strings.Contains(out, text) {
+		t.Fatalf("admin %v at %s: %v, expected success and %q in:\n%s", args, n.name, err, text, out)
+	}
+	return out
+}
+
+func (n *node) expectFailure(t *testing.T, text string, args ...string) {
+	t.Helper()
+	if out, err := n.runAdmin(t, args...); err == nil || !strings.Contains(out, text) {
+		t.Fatalf("admin %v at %s: %v, expected a failure and %q in:\n%s", args, n.name, err, text, out)
+	}
+}

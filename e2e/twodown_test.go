@@ -1,0 +1,40 @@
+package e2e
+
+import (
+	"fmt"
+	"testing"
+)
+
+// With three replicas, any two of six nodes hold the majority of some metadata group.
+func TestSixNodesServeEveryByteWithTwoDown(t *testing.T) {
+	if testing.Short() {
+		t.Skip("starts six nodes")
+	}
+	const buckets = 32 // two in each metadata group
+	s := seed(t)
+	c := startCluster(t, options{args: []string{"--nodes", "6"}})
+	writer := c.sdk(c.node("n3"), 5)
+	want := map[[2]string]digest{}
+	for i := range buckets {
+		bucket := fmt.Sprint("bucket-", i)
+		createBucket(t, writer, bucket)
+		for key, size := range map[string]int{"inline": 1000 + i, "coded": 200_000 + i} {
+			body := randomBytes(s, uint64(size), size)
+			if err := putObject(t, writer, bucket, key, body); err != nil {
+				t.Fatal(err)
+			}
+			want[[2]string{bucket, key}] = digestBytes(body)
+		}
+	}
+	c.waitRepaired()
+
+	c.kill("n1") // the first two voters of group 0
+	c.kill("n2")
+	reader := c.sdk(c.node("n6"), 5)
+	for name, sum := range want {
+		if err := readBack(t, reader, name[0], name[1], sum); err != nil {
+			t.Fatal(err)
+		}
+	}
+	createBucket(t, reader, "group-0-has-a-quorum")
+}
