@@ -362,11 +362,8 @@ func (f *folders) join(ctx context.Context, cfg *Config, self cluster.Node) erro
 	for _, dir := range cfg.Dirs {
 		req.Drives = append(req.Drives, pki.JoinDrive{UUID: ident.New(), Path: dir, Capacity: capacity(dir)})
 	}
-	body, err := req.Encode()
-	if err != nil {
-		return err
-	}
-	reply, err := askToJoin(ctx, cfg, token, body, len(cfg.Dirs))
+	req.Levels = &pki.JoinLevels{Oldest: format.Oldest, Newest: format.Newest}
+	reply, err := askToJoin(ctx, cfg, token, req)
 	if err != nil {
 		return err
 	}
@@ -377,7 +374,7 @@ func (f *folders) join(ctx context.Context, cfg *Config, self cluster.Node) erro
 		f.seeds[n.Node] = n.Internode
 	}
 	for i, dir := range cfg.Dirs {
-		d := drive{dir, cluster.Identity{ClusterID: reply.ClusterID, Node: reply.Node, NodeName: cfg.Name,
+		d := drive{dir, cluster.Identity{Format: reply.Format, ClusterID: reply.ClusterID, Node: reply.Node, NodeName: cfg.Name,
 			Drive: reply.Drives[i], DriveUUID: req.Drives[i].UUID, Incarnation: 1}}
 		if len(reply.Incarnations) > 0 {
 			d.Incarnation = reply.Incarnations[i]
@@ -388,14 +385,22 @@ func (f *folders) join(ctx context.Context, cfg *Config, self cluster.Node) erro
 	return f.format(cfg)
 }
 
-func askToJoin(ctx context.Context, cfg *Config, token pki.Token, body []byte, drives int) (*pki.JoinReply, error) {
-	said, wait := "", time.Second
+func askToJoin(ctx context.Context, cfg *Config, token pki.Token, req *pki.JoinRequest) (*pki.JoinReply, error) {
+	said, wait, method := "", time.Second, wire.MethodJoinWithLevels
 	for {
+		body, err := req.Encode()
+		if err != nil {
+			return nil, err
+		}
 		tctx, cancel := context.WithTimeout(ctx, joinTimeout)
-		raw, err := wire.CallOnce(tctx, withPort(cfg.Join), pki.JoinConfig(token), pki.ProtoJoin, wire.MethodJoin, body)
+		raw, err := wire.CallOnce(tctx, withPort(cfg.Join), pki.JoinConfig(token), pki.ProtoJoin, method, body)
 		cancel()
+		if req.Levels != nil && wire.UnknownMethod(err) { // the member runs the first release
+			req.Levels, method = nil, wire.MethodJoin
+			continue
+		}
 		if err == nil {
-			return pki.DecodeJoinReply(raw, token, drives)
+			return pki.DecodeJoinReply(raw, token, len(req.Drives))
 		}
 		if isOtherService(err) {
 			return nil, fmt.Errorf("--join: %s answers with another protocol; use the member's internode port (%s unless it has --internode)", cfg.Join, defaultInternodePort)

@@ -60,6 +60,7 @@ func (n *node) startInternode(context.Context) error {
 	h(wire.MethodRaft, wire.RoleNode, n.handleRaft)
 	h(wire.MethodSnapshot, wire.RoleNode, n.handleSnapshot)
 	h(wire.MethodJoin, wire.RoleNone, n.handleJoin)
+	h(wire.MethodJoinWithLevels, wire.RoleNone, n.handleJoin)
 	h(wire.MethodAdmin, wire.RoleNode, n.handleStatus)
 	h(wire.MethodReplicaStatus, wire.RoleNode, n.handleReplicaStatus)
 	h(wire.MethodReplicaChange, wire.RoleNode, n.handleReplicaChange)
