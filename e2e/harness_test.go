@@ -294,11 +294,11 @@ func cleanEnv() []string {
 	return out
 }
 
-// freeBasePort finds a base port whose next 40 ports are free on loopback, and keeps one behind them until the test ends:
+// freeBasePort finds a base port whose next 60 ports (six nodes) are free on loopback, and keeps one behind them until the test ends:
 // another run of these tests would find them free, too, before they are used, or while a node is dead.
 func freeBasePort(t *testing.T) int {
-	for base := 21000 + os.Getpid()%200*50; base+40 < 32768; base += 50 { // below the ephemeral range
-		mark, err := net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", base+40))
+	for base := 21000 + os.Getpid()%140*70; base+60 < 32768; base += 70 { // below the ephemeral range
+		mark, err := net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", base+60))
 		if err != nil {
 			continue
 		}
@@ -313,7 +313,7 @@ func freeBasePort(t *testing.T) int {
 }
 
 func portsFree(base int) bool {
-	for p := base; p < base+40; p++ {
+	for p := base; p < base+60; p++ {
 		l, err := net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", p))
 		if err != nil {
 			return false
