@@ -91,6 +91,8 @@ type RepairStats struct {
 	// Of the group led here that is worst off: how long the last whole check took, 0 for none yet, and for how long some
 	// shard may not have been read.
 	PassSeconds, OldestSeconds float64
+	// Deleted blobs whose shards are not all removed yet, and their size without parity.
+	GarbageWaiting, GarbageWaitingBytes int64
 }
 
 // PoolStats are one buffer pool's.
@@ -146,6 +148,8 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 			e.counter("repair_done_total", "Repairs attempted, by outcome; failed repairs are retried.", float64(o.n), "outcome", o.outcome)
 		}
 		e.counter("repair_garbage_blobs_total", "Deleted blobs whose shards were removed.", float64(v.GarbageBlobs))
+		e.gauge("repair_garbage_waiting_blobs", "Deleted blobs whose shards are not all removed yet, in the groups that this node leads.", float64(v.GarbageWaiting))
+		e.gauge("repair_garbage_waiting_bytes", "Size of those blobs, without parity.", float64(v.GarbageWaitingBytes))
 		e.counter("repair_orphan_blobs_total", "Blobs without a reference that were abandoned.", float64(v.Orphans))
 		e.counter("repair_verified_shards_total", "Shards that the background check read.", float64(v.Verified))
 		e.counter("repair_bad_shards_total", "Shards that the background check found missing or corrupt.", float64(v.Bad))

@@ -115,7 +115,7 @@ func (i *Info) driveAction(d DriveInfo) string {
 	case driveFenced:
 		return fmt.Sprintf("If the drive works, run objstore admin drive lift %d.", d.ID) + orReplace(" Otherwise replace it: ")
 	case driveFull:
-		return fmt.Sprintf("Free space in the file system of %s on node %s, or delete objects. Their space is released after OBJ_GARBAGE_GRACE.", d.Path, node)
+		return fmt.Sprintf("Free space in the file system of %s on node %s, or delete objects. Their space is released within a minute, or after OBJ_GARBAGE_GRACE if a running node cannot report its reads.", d.Path, node)
 	default:
 		return fmt.Sprintf("Wait for the rebuild. To see its progress: objstore admin drive status %d", d.ID)
 	}

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"objstore/internal/ident"
+	"objstore/internal/oerr"
 	"objstore/metadata"
 )
 
@@ -66,6 +67,7 @@ func (e *Engine) sameSpan(bucket ident.ID, a, b string) bool {
 type badShard struct {
 	bucket string
 	metadata.Report
+	missing *Event // of a missing shard: emitted only once its version is known to be current
 }
 
 type badKey struct {
@@ -81,12 +83,16 @@ type badShards struct {
 
 // reportBad makes a repair row for a shard, once in a while.
 func (e *Engine) reportBad(src *source, i int, err error) {
-	e.d.OnEvent(Event{Kind: EventShardBad, Blob: src.blob.ID, Index: uint8(i), Drive: src.targets[i].ref.Drive, Err: err})
+	event := &Event{Kind: EventShardBad, Blob: src.blob.ID, Index: uint8(i), Drive: src.targets[i].ref.Drive, Err: err}
+	if !oerr.Is(err, oerr.ShardMissing) {
+		e.d.OnEvent(*event)
+		event = nil
+	}
 	if !e.bad.seen.first(badKey{src.blob.ID, uint8(i)}, time.Now()) {
 		return
 	}
 	select {
-	case e.bad.queue <- badShard{src.bucket, metadata.Report{Key: src.key, Version: src.version, Blob: src.blob.ID, Index: uint8(i)}}:
+	case e.bad.queue <- badShard{src.bucket, metadata.Report{Key: src.key, Version: src.version, Blob: src.blob.ID, Index: uint8(i)}, event}:
 	default:
 	}
 }
@@ -95,6 +101,7 @@ func (e *Engine) reportBad(src *source, i int, err error) {
 func (e *Engine) reportLoop() {
 	defer e.wg.Done()
 	batches(e.ctx.Done(), e.bad.queue, func(batch []badShard) {
+		batch = e.confirmMissing(batch)
 		for len(batch) > 0 {
 			cmd := &metadata.Command{Op: metadata.OpReportBad, Key: batch[0].Key}
 			bucket := batch[0].bucket

@@ -43,11 +43,16 @@ func (e *Engine) CopyPart(ctx context.Context, req *CopyRequest) (CopyResult, er
 	return CopyResult{Source: src.Version, Part: part}, nil
 }
 
-func (e *Engine) openCopy(ctx context.Context, req *CopyRequest) (*Object, *copyReader, error) {
+func (e *Engine) openCopy(ctx context.Context, req *CopyRequest) (_ *Object, _ *copyReader, err error) {
 	src, err := e.OpenParts(ctx, req.SrcBucket, req.SrcKey, true, req.SrcParts)
 	if err != nil {
 		return nil, nil, err
 	}
+	defer func() {
+		if err != nil {
+			src.Close()
+		}
+	}()
 	if req.SrcCondition != nil {
 		if err := req.SrcCondition(&src.Version); err != nil {
 			return nil, nil, err

@@ -12,6 +12,7 @@ import (
 	"objstore/erasure"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
+	"objstore/internal/readlease"
 	"objstore/metadata"
 	"objstore/metadata/router"
 	"objstore/shard"
@@ -152,6 +153,7 @@ type Engine struct {
 	codecs erasure.Codecs
 	drives driveStats
 	flight registry
+	leases readlease.Table
 	admit  struct {
 		put, read *splitGate
 		rebuild   *gate

@@ -19,7 +19,7 @@ func (e *Engine) Open(ctx context.Context, bucket, key string, withBody bool) (*
 // parts, all from one version. WriteRange fails for bytes in an omitted part.
 func (e *Engine) OpenParts(ctx context.Context, bucket, key string, withBody bool, parts metadata.PartSelection) (*Object, error) {
 	const op = "object.open"
-	ans, err := e.query(ctx, bucket, metadata.GetQuery(e.d.Cluster.View().Format, key, withBody, parts))
+	ans, release, err := e.lookup(ctx, bucket, metadata.GetQuery(e.d.Cluster.View().Format, key, withBody, parts))
 	if err != nil {
 		return nil, oerr.Wrap(op, err)
 	}
@@ -30,7 +30,7 @@ func (e *Engine) OpenParts(ctx context.Context, bucket, key string, withBody boo
 	if v.Inline && withBody && int64(len(ans.Body)) != v.Size {
 		return nil, oerr.Errorf(op, oerr.Corrupt, "object %q has an inline body of %d bytes, its row says %d", key, len(ans.Body), v.Size)
 	}
-	o := &Object{Version: *v, Close: func() {}}
+	o := &Object{Version: *v, Close: release}
 	o.WriteRange = func(ctx context.Context, w io.Writer, off, n int64) error {
 		if off < 0 || n < 0 || off > v.Size || n > v.Size-off {
 			return oerr.Errorf("object.read", oerr.InvalidRange, "bytes %d+%d of a body of %d", off, n, v.Size)

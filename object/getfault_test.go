@@ -73,6 +73,7 @@ func TestEachShardMayAilInEachWay(t *testing.T) {
 						}
 						return
 					}
+					<-time.After(time.Second) // a missing shard is reported after its version was checked
 					if h.events.count(EventShardBad) > 0 {
 						h.eventually("the bad shards have repair rows", func() bool { return h.pending() > 0 })
 					} else if i < int(p.K) && p.K > 1 {

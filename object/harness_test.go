@@ -166,7 +166,9 @@ func (h *harness) expectNoKey(key string) {
 // blob returns the blob of a single-part object, as the group has it now.
 func (h *harness) blob(key string) *metadata.Blob {
 	h.t.Helper()
-	return h.open(key).Parts[0].Blob
+	o := h.open(key)
+	defer o.Close()
+	return o.Parts[0].Blob
 }
 
 // ref names one shard of a blob.

@@ -2,229 +2,207 @@ package repair
 
 import (
 	"context"
-	"slices"
-	"sync"
+	"fmt"
+	"sync/atomic"
 	"time"
 
-	"objstore/cluster"
 	"objstore/internal/ident"
-	"objstore/internal/oerr"
+	"objstore/internal/readlease"
 	"objstore/metadata"
-	"objstore/shard"
 )
 
 const (
-	deleteTimeout = 30 * time.Second // for one batch on one drive
-	deleteBatch   = 1024             // shards
-	graceParts    = 16               // rounds in one grace
-	maxSights     = 400000           // g/ rows whose first sight is kept in memory; for those beyond, the time of the row counts
-	clockError    = time.Hour        // that the clock which stamped a row may be ahead or behind
-	sweepEvery    = time.Hour        // between two turns of rows that are not remembered
+	garbagePoll = 10 * time.Second // at most, between two checks whether a group has garbage
+	graceParts  = 16               // passes in one grace period, unless space is short
+	shortGrace  = 5 * time.Second  // replaces the grace period when space is short and all readers are known
+	clockStep   = 5 * time.Second  // a larger jump of the wall clock restarts the grace period
+	stampLag    = time.Minute      // bounds the difference between a row's stamp and the time it appears
+
+	// A batch ends with the page that reaches one of these limits.
+	batchPages  = 16
+	batchBlobs  = readlease.MaxBlobs - metadata.MaxListKeys
+	batchShards = 64 << 10
 )
 
-// sight is what is remembered of a g/ row.
-type sight struct {
-	first    time.Time // monotonic
-	group    ident.Group
-	round    uint32 // in which it was last seen
-	answered uint32 // bitmap of shards whose drives have answered
-	epoch    uint64 // of the placement group when they did
+// collector removes the shards of one metadata group's garbage rows. It keeps no state for each row: a row's age comes
+// from its stamp.
+type collector struct {
+	w     *Worker
+	group ident.Group
+	clock steadyClock
+	kicks int64         // Worker.kicked at the last round
+	took  time.Duration // spent reading rows in the last pass
+	rest  time.Time     // a group that answers slowly is not asked again before this
+	pass  garbagePass
+
+	// swept has, for each drive, the stamp up to which the drive has deleted the shards of all rows. It saves repeating
+	// those deletes while the rows wait for another drive. It is a hint: a row ends only when all its drives confirm.
+	swept map[ident.Drive]int64
+
+	waitingBlobs, waitingBytes atomic.Int64 // left by the last pass
 }
 
-type sights struct {
-	most  int // maxSights, but in tests
-	m     map[ident.ID]sight
-	swept time.Time // when rows that are not in m had their turn last
-	sweep bool      // they have it in this round
-	round uint32
+// garbagePass is the state of the running pass.
+type garbagePass struct {
+	fromStart    bool                 // false for a pass that another collector began
+	swept        int64                // every row up to this stamp went to all its drives except those in missed
+	missed       map[ident.Drive]bool // drives that were unavailable or failed a delete
+	blobs, bytes int64                // rows seen and not ended
+	took         time.Duration
 }
 
-// garbageRound removes the shards of garbage blobs from all their drives, those listed missing included. A row goes when
-// every drive has answered: unreachable is no answer, a newer incarnation means absent.
+// steadyClock measures how long this node has led a group without a jump of the wall clock. The leader stamps garbage
+// rows, so the stamps of that period can be compared with the present, and all other rows are older.
+type steadyClock struct {
+	since  time.Time // monotonic
+	wallMS int64     // at since
+}
+
+func (c *steadyClock) steadyFor(now time.Time, wallMS int64) time.Duration {
+	if step := time.Duration(wallMS-c.wallMS)*time.Millisecond - now.Sub(c.since); step.Abs() > clockStep {
+		c.since, c.wallMS = now, wallMS
+	}
+	return now.Sub(c.since)
+}
+
+// garbageRound starts a round for each group that this node leads.
 func (w *Worker) garbageRound(ctx context.Context) time.Duration {
-	var took time.Duration
-	w.garbage.round++
-	if w.garbage.sweep = time.Since(w.garbage.swept) >= sweepEvery; w.garbage.sweep {
-		w.garbage.swept = time.Now()
-	}
-	whole := map[ident.Group]bool{} // groups whose rows were all seen
-	leads := w.deps.Leads()
-	for _, g := range leads {
-		after := ""
-		for ctx.Err() == nil {
-			a, err := w.query(ctx, g, &metadata.Query{Op: metadata.QueryGarbage, After: after, Max: pageRows}, &took)
-			if err != nil {
-				break
-			}
-			w.garbagePage(ctx, g, a.Garbage)
-			if !a.Truncated {
-				whole[g] = true
-				break
-			}
-			after = a.Next
-		}
-	}
-	for id, s := range w.garbage.m {
-		if s.round != w.garbage.round && (whole[s.group] || !slices.Contains(leads, s.group)) {
-			delete(w.garbage.m, id)
-		}
-	}
-	return pause(min(max(w.cfg.GarbageGrace/graceParts, roundInterval), roundMax), took)
+	w.collectors.update(ctx, w.deps.Leads(), func(g ident.Group) *collector {
+		now := time.Now()
+		return &collector{w: w, group: g, clock: steadyClock{now, now.UnixMilli()}, swept: map[ident.Drive]int64{},
+			pass: garbagePass{missed: map[ident.Drive]bool{}}}
+	})
+	return min(w.garbageInterval(), garbagePoll)
 }
 
-// removal is one shard of one row to remove.
-type removal struct {
-	row   int
-	index uint8
-	ref   shard.Ref
+func (w *Worker) garbageInterval() time.Duration {
+	return min(max(w.cfg.GarbageGrace/graceParts, roundInterval), roundMax)
 }
 
-func (w *Worker) garbagePage(ctx context.Context, g ident.Group, rows []metadata.GarbageRow) {
-	v := w.deps.Source.View()
-	byDrive := map[*cluster.Drive][]removal{}
-	open := make([]int, len(rows)) // answers still needed
-	for i := range rows {
-		b := &rows[i].Blob
-		s, ripe := w.see(g, v, &rows[i])
-		if !ripe {
-			open[i] = -1
-			continue
-		}
-		for _, p := range places(v, b) {
-			switch d := p.drive; {
-			case b.K > 0 && s.answered&(1<<p.index) != 0, d != nil && d.State == cluster.DriveRemoved:
-			case d == nil || !w.deps.Alive(d.Node):
-				open[i]++
-			default:
-				open[i]++
-				byDrive[d] = append(byDrive[d], removal{i, p.index,
-					shard.Ref{Drive: d.ID, Incarnation: d.Incarnation, Epoch: v.Epoch, Blob: b.ID, Index: p.index}})
-			}
+// GarbageWaiting returns the number of deleted blobs whose shards are not all removed yet, and the sum of their sizes
+// without parity. It covers the groups that this node leads, as of their last passes.
+func (w *Worker) GarbageWaiting() (blobs, bytes int64) {
+	w.collectors.each(func(c *collector) {
+		blobs += c.waitingBlobs.Load()
+		bytes += c.waitingBytes.Load()
+	})
+	return blobs, bytes
+}
+
+// round runs a pass if one is due. A group without garbage costs one query.
+func (c *collector) round(ctx context.Context) {
+	w, now := c.w, time.Now()
+	c.clock.steadyFor(now, now.UnixMilli())
+	if now.Before(c.rest) {
+		return
+	}
+	a, err := w.groupQuery(ctx, c.group, &metadata.Query{Op: metadata.QueryGarbage, Max: 1})
+	c.rest = now.Add(pause(0, 2*time.Since(now))) // half of the scan share is left for passes
+	if err != nil {
+		return
+	}
+	if len(a.Garbage) == 0 {
+		c.waitingBlobs.Store(0)
+		c.waitingBytes.Store(0)
+		return
+	}
+	interval := w.garbageInterval()
+	if interval <= garbagePoll || c.grace(ctx) < w.cfg.GarbageGrace {
+		interval = 0 // every round
+	}
+	interval = pause(interval, c.took)
+	if kicks := w.kicked.Load(); kicks != c.kicks {
+		c.kicks, interval = kicks, 0
+	}
+	if !w.scan(ctx, fmt.Sprint("garbage/", c.group), interval, func(after []byte) ([]byte, bool) { return c.step(ctx, after) }) || !c.pass.fromStart {
+		return
+	}
+	c.took = c.pass.took
+	c.waitingBlobs.Store(c.pass.blobs)
+	c.waitingBytes.Store(c.pass.bytes)
+	for id := range w.deps.Source.View().Drives {
+		if !c.pass.missed[id] {
+			c.swept[id] = max(c.swept[id], c.pass.swept)
 		}
 	}
-	var mu sync.Mutex
-	var wg sync.WaitGroup
-	for d, list := range byDrive {
-		if !w.removals.admit(d.ID) {
-			continue
-		}
-		wg.Go(func() {
-			for part := range slices.Chunk(list, deleteBatch) {
-				if !w.remove(ctx, d, part, func(r *removal) {
-					mu.Lock()
-					defer mu.Unlock()
-					open[r.row]--
-					if s, ok := w.garbage.m[r.ref.Blob]; ok && rows[r.row].Blob.K > 0 {
-						s.answered |= 1 << r.index
-						w.garbage.m[r.ref.Blob] = s
-					}
-				}) {
-					return
-				}
-			}
-		})
+}
+
+// grace returns the age at which a row is due, provided that all readers are known.
+func (c *collector) grace(ctx context.Context) time.Duration {
+	if c.w.cfg.GarbageGrace > shortGrace && c.w.clusterStatus(ctx).spaceShort {
+		return shortGrace
 	}
-	wg.Wait()
-	done := map[ident.ID][]ident.ID{}
-	for i := range rows {
-		if open[i] == 0 {
-			done[rows[i].Bucket] = append(done[rows[i].Bucket], rows[i].Blob.ID)
-		}
+	return c.w.cfg.GarbageGrace
+}
+
+// step reads one batch of due rows and removes those that nobody is reading.
+func (c *collector) step(ctx context.Context, after []byte) (next []byte, ok bool) {
+	grace, now := c.grace(ctx), time.Now()
+	if len(after) == 0 {
+		c.pass = garbagePass{fromStart: true, swept: now.Add(-stampLag).UnixMilli(), missed: map[ident.Drive]bool{}}
 	}
-	for bucket, blobs := range done {
-		pctx, cancel := context.WithTimeout(ctx, proposeTimeout)
-		_, err := w.deps.Router.GroupCommand(pctx, g, &metadata.Command{Op: metadata.OpGarbageDone, Bucket: bucket, Blobs: blobs})
-		cancel()
+	c.pass.swept = min(c.pass.swept, now.Add(-grace).UnixMilli())
+	b := c.newBatch()
+	var blobs, bytes int64
+	next = after
+	for range batchPages {
+		a, err := c.w.query(ctx, c.group, &metadata.Query{Op: metadata.QueryGarbage, After: string(next), Max: metadata.MaxListKeys}, &c.pass.took)
 		if err != nil {
-			w.failed(ctx, "garbage_done", err)
-			continue
+			return nil, false
 		}
-		w.Metrics.GarbageBlobs.Add(int64(len(blobs)))
-		for _, b := range blobs {
-			delete(w.garbage.m, b)
+		for i := range a.Garbage {
+			row := &a.Garbage[i]
+			blobs, bytes = blobs+1, bytes+row.Blob.Size
+			if olderThan(row.Created, now, grace) {
+				b.add(row)
+			}
+		}
+		if next = nextPage(a); len(next) == 0 || len(b.rows) >= batchBlobs || b.shards >= batchShards {
+			break
 		}
 	}
+	if len(b.rows) > 0 && !c.dropLeased(ctx, b) {
+		return nil, false
+	}
+	c.pass.blobs, c.pass.bytes = c.pass.blobs+blobs, c.pass.bytes+bytes
+	b.collect(ctx)
+	return next, true
 }
 
-// remove deletes shards on one drive and calls answered for each that is gone; false when the drive does not answer.
-func (w *Worker) remove(ctx context.Context, d *cluster.Drive, list []removal, answered func(*removal)) bool {
-	refs := make([]shard.Ref, len(list))
-	for i := range list {
-		refs[i] = list[i].ref
+// dropLeased takes the rows that may have readers out of a batch. It returns false if the batch must wait.
+func (c *collector) dropLeased(ctx context.Context, b *garbageBatch) bool {
+	blobs := make([]readlease.Blob, len(b.rows))
+	for i := range b.rows {
+		blobs[i] = b.rows[i].Blob
 	}
-	ep, _ := w.deps.Dialer.Endpoint(d.Node, 0)
-	dctx, cancel := context.WithTimeout(ctx, deleteTimeout)
-	errs := ep.Delete(dctx, refs)
-	cancel()
-	var bad error
-	for i, err := range errs {
-		switch {
-		case err == nil, oerr.Is(err, oerr.ShardMissing), oerr.Is(err, oerr.WrongIncarnation):
-			answered(&list[i])
-		case bad == nil || unfit(err):
-			bad = err
-		}
-	}
-	if ctx.Err() != nil {
+	leased, cover := c.w.leased(ctx, blobs)
+	if cover == coverageNone {
 		return false
 	}
-	w.removals.note(d.ID, bad)
-	switch {
-	case oerr.Is(bad, oerr.StaleEpoch):
-		w.refresh(ctx)
-	case bad != nil && !expected(bad):
-		w.failed(ctx, "garbage", bad)
-	}
-	return !unfit(bad)
-}
-
-// place is where a shard of a garbage blob may be.
-type place struct {
-	drive *cluster.Drive
-	index uint8
-}
-
-// places lists them. Of an abandoned blob only the id may be known (K is 0): then any drive may have any of its shards.
-func places(v *cluster.View, b *metadata.Blob) []place {
-	var out []place
-	if b.K > 0 {
-		for index := range b.K + b.M {
-			p := place{index: index}
-			if int(b.PG) < len(v.PGs) && int(index) < len(v.PGs[b.PG].Drives) {
-				p.drive = v.Drives[v.PGs[b.PG].Drives[index]]
-			}
-			out = append(out, p)
-		}
-		return out
-	}
-	n := v.Profile.N()
-	for i := range v.PGs {
-		n = max(n, v.PGs[i].Profile.N())
-	}
-	for _, d := range v.Drives {
-		for index := range uint8(n) {
-			out = append(out, place{d, index})
+	now, grace := time.Now(), c.w.cfg.GarbageGrace
+	steady := c.clock.steadyFor(now, now.UnixMilli()) >= grace
+	free := b.rows[:0]
+	for i, row := range b.rows {
+		if !leased[i] && (cover == coverageAll || steady && olderThan(row.stamp, now, grace)) {
+			free = append(free, row)
+		} else {
+			c.pass.swept = min(c.pass.swept, row.stamp-1)
 		}
 	}
-	return out
+	b.rows = free
+	return true
 }
 
-// see remembers a g/ row and says whether the grace has passed since this leader first saw it, in monotonic time:
-// running GETs finish. Where there is no room to remember it, the row has to be older by its own time. As long as a drive is away no
-// row ends, and what the others have is removed all the same: again in each sweep, as nobody knows that it was.
-func (w *Worker) see(g ident.Group, v *cluster.View, row *metadata.GarbageRow) (sight, bool) {
-	b := &row.Blob
-	s, known := w.garbage.m[b.ID]
-	if !known {
-		if len(w.garbage.m) >= w.garbage.most {
-			return s, w.garbage.sweep && time.Since(time.UnixMilli(row.Created)) >= w.cfg.GarbageGrace+clockError
-		}
-		s.first = time.Now()
+// olderThan judges a stamp, in Unix milliseconds. A stamp in the future is from a clock that was wrong. It counts as
+// old, or its row could wait for years.
+func olderThan(stamp int64, now time.Time, age time.Duration) bool {
+	return stamp <= now.Add(-age).UnixMilli() || stamp > now.Add(stampLag).UnixMilli()
+}
+
+// nextPage returns the position after a group-wide query's answer. It is empty after the last page.
+func nextPage(a *metadata.Answer) []byte {
+	if !a.Truncated {
+		return nil
 	}
-	s.group, s.round = g, w.garbage.round
-	if int(b.PG) < len(v.PGs) && s.epoch != v.PGs[b.PG].Epoch { // its shards may be elsewhere now
-		s.epoch, s.answered = v.PGs[b.PG].Epoch, 0
-	}
-	w.garbage.m[b.ID] = s
-	return s, time.Since(s.first) >= w.cfg.GarbageGrace
+	return []byte(a.Next)
 }

@@ -75,14 +75,12 @@ func TestAGarbageRowStaysUntilEveryDriveHasAnswered(t *testing.T) {
 	}
 }
 
-// More is deleted while a node is away than is remembered.
-func TestGarbageThatIsNotRememberedGoesFromTheDrivesThatAreThere(t *testing.T) {
+func TestGarbageGoesFromTheDrivesThatAreThere(t *testing.T) {
 	inBubble(t, options{}, func(h *harness) {
 		const n = 30
 		for i := range n {
 			h.put(fmt.Sprint("key", i), 9<<10)
 		}
-		h.w.garbage.most = n / 3
 		h.nodes.Node(2).SetDown(true)
 		h.dead.Store(ident.Node(2), true)
 		h.run()
@@ -93,13 +91,13 @@ func TestGarbageThatIsNotRememberedGoesFromTheDrivesThatAreThere(t *testing.T) {
 		if left := h.nodes.Node(1).Shards(); left != n {
 			t.Errorf("%d shards are there before the grace has passed, expected %d", left, n)
 		}
-		pass(clockError + 2*sweepEvery)
+		pass(4 * time.Minute)
 		if left := h.nodes.Node(1).Shards() + h.nodes.Node(3).Shards() + h.nodes.Node(4).Shards(); left != 0 {
 			t.Errorf("%d shards of deleted objects are on the nodes that are there", left)
 		}
 		h.nodes.Node(2).SetDown(false)
 		h.dead.Delete(ident.Node(2))
-		h.within(3*sweepEvery, "the rows are gone", func() bool { return h.garbage() == 0 })
+		h.within(3*time.Minute, "the rows are gone", func() bool { return h.garbage() == 0 })
 	})
 }
 

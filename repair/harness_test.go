@@ -9,6 +9,7 @@ import (
 	"math/rand/v2"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -34,19 +35,20 @@ var profile22 = erasure.Profile{K: 2, M: 2}
 // harness is a worker and an engine over shards in memory and the real state machine of a metadata group, in a bubble
 // of fake time.
 type harness struct {
-	t        *testing.T
-	e        *object.Engine
-	w        *Worker
-	nodes    *shardtest.Cluster
-	pool     *shard.Pool // repair's
-	puts     *shard.Pool
-	router   *objecttest.Router
-	source   *objecttest.Source
-	events   eventLog
-	start    ident.ID
-	dead     sync.Map // ident.Node → bool: the liveness hint
-	stopped  func()
-	patience time.Duration // that Run may take to end: none in fake time
+	t         *testing.T
+	e         *object.Engine
+	w         *Worker
+	nodes     *shardtest.Cluster
+	pool      *shard.Pool // repair's
+	puts      *shard.Pool
+	router    *objecttest.Router
+	source    *objecttest.Source
+	events    eventLog
+	start     ident.ID
+	dead      sync.Map    // ident.Node → bool: the liveness hint
+	elsewhere atomic.Bool // another node leads the group
+	stopped   func()
+	patience  time.Duration // that Run may take to end: none in fake time
 	// disown answers for the writers; nil asks the engine.
 	disown func(ctx context.Context, node ident.Node, w shard.WriterID, blob ident.ID) (bool, error)
 }
@@ -112,7 +114,7 @@ func newHarness(t *testing.T, o options) *harness {
 	if o.dialer != nil {
 		dialer = o.dialer(dialer)
 	}
-	h.w = New(cfg, Deps{Router: h.router, Source: h.source, Dialer: dialer, Pool: h.pool, Leads: func() []ident.Group { return []ident.Group{1} },
+	h.w = New(cfg, Deps{Router: h.router, Source: h.source, Dialer: dialer, Pool: h.pool, Leads: h.leads,
 		Alive: alive, Count: func(string, string, int, time.Duration) {}, Event: h.events.add,
 		Disowned: func(ctx context.Context, node ident.Node, by shard.WriterID, blob ident.ID) (bool, error) {
 			if h.disown != nil {
@@ -121,6 +123,13 @@ func newHarness(t *testing.T, o options) *harness {
 			return h.e.Disowned(by.StartID, by.Put, blob), nil
 		}})
 	return h
+}
+
+func (h *harness) leads() []ident.Group {
+	if h.elsewhere.Load() {
+		return nil
+	}
+	return []ident.Group{1}
 }
 
 // run starts the worker; stop, or the end of the test, ends it.

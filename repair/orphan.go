@@ -2,10 +2,13 @@ package repair
 
 import (
 	"context"
+	"fmt"
 	"time"
 
+	"objstore/cluster"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
+	"objstore/internal/readlease"
 	"objstore/metadata"
 	"objstore/shard"
 )
@@ -18,28 +21,23 @@ const (
 	maxGone       = 10000            // buckets remembered as gone
 )
 
-// orphanLoop looks, once in each verify interval or day, at every shard on this node's drives: has it a reference?
+// orphanLoop checks that every shard on this node's drives has a reference, once in each verify interval or day. The
+// drives are checked in parallel.
 func (w *Worker) orphanLoop(ctx context.Context) {
-	gone := map[ident.ID]time.Time{}
 	every := w.cfg.VerifyInterval
 	if every == 0 {
 		every = orphansEvery
 	}
-	timer := time.NewTimer(min(every, firstOrphans))
-	defer timer.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-timer.C:
-		}
-		p := &orphanPass{w: w, gone: gone, verdicts: map[writer]bool{}}
+	for sleep(ctx, min(every, firstOrphans)) {
+		var drives []ident.Drive
 		for _, d := range w.deps.Source.View().Drives {
-			if d.Node == w.cfg.Self {
-				p.drive(ctx, d.ID)
+			if d.Node == w.cfg.Self && d.State == cluster.DriveActive { // other drives refuse deletes
+				drives = append(drives, d.ID)
 			}
 		}
-		timer.Reset(every)
+		w.orphans.update(ctx, drives, func(d ident.Drive) *orphanPass {
+			return &orphanPass{w: w, drive: d, every: every, gone: map[ident.ID]time.Time{}}
+		})
 	}
 }
 
@@ -49,35 +47,42 @@ type writer struct {
 	start ident.ID
 }
 
-// orphanPass is one pass over this node's drives.
+// orphanPass scans one of this node's drives.
 type orphanPass struct {
-	w  *Worker
-	ep shard.Endpoint
-	// verdicts has the processes that can no longer be asked: true when they are known to be gone.
+	w     *Worker
+	drive ident.Drive
+	every time.Duration
+	ep    shard.Endpoint
+	// verdicts has the processes that can no longer be asked: true when they are known to be gone. It lasts for one page.
 	verdicts map[writer]bool
 	gone     map[ident.ID]time.Time // buckets that are gone: monotonic first sight. It outlives the pass
 }
 
-func (p *orphanPass) drive(ctx context.Context, drive ident.Drive) {
+// round continues the drive's pass, or starts one if it is due. A position is a blob ID and a shard index.
+func (p *orphanPass) round(ctx context.Context) {
 	p.ep, _ = p.w.deps.Dialer.Endpoint(p.w.cfg.Self, 0)
-	var after ident.ID
-	var index uint8
-	for ctx.Err() == nil {
+	p.w.scan(ctx, fmt.Sprint("orphans/", p.drive), p.every, func(after []byte) ([]byte, bool) {
+		var blob ident.ID
+		var index uint8
+		if len(after) == len(blob)+1 {
+			blob, index = ident.ID(after), after[len(blob)]
+		}
 		lctx, cancel := context.WithTimeout(ctx, callTimeout)
-		infos, err := p.ep.List(lctx, drive, after, index, listPage)
+		infos, err := p.ep.List(lctx, p.drive, blob, index, listPage)
 		cancel()
 		if err != nil && !expected(err) {
 			p.w.failed(ctx, "orphans", err)
 		}
 		if err != nil || len(infos) == 0 {
-			return
+			return nil, err == nil
 		}
-		if err := p.page(ctx, drive, infos); err != nil && !expected(err) {
+		p.verdicts = map[writer]bool{}
+		if err := p.page(ctx, p.drive, infos); err != nil && !expected(err) {
 			p.w.failed(ctx, "orphans", err)
 		}
 		last := infos[len(infos)-1]
-		after, index = last.Blob, last.Index
-	}
+		return append(last.Blob[:], last.Index), true
+	})
 }
 
 // span is where a blob's reference would be.
@@ -191,7 +196,19 @@ func (p *orphanPass) bucketless(ctx context.Context, bucket ident.ID, list []sha
 	if time.Since(since) < p.w.cfg.GarbageGrace {
 		return nil
 	}
-	return p.remove(ctx, list)
+	// A GET can outlive its bucket.
+	blobs := make([]readlease.Blob, len(list))
+	for i := range list {
+		blobs[i] = readlease.Blob{ID: list[i].Blob, KeyHash: readlease.HashKey(list[i].Key)}
+	}
+	leased, cover := p.w.leased(ctx, blobs)
+	var free []shard.Info
+	for i := range list {
+		if !leased[i] && cover != coverageNone {
+			free = append(free, list[i])
+		}
+	}
+	return p.remove(ctx, free)
 }
 
 // unreferenced abandons the blob of a shard that nothing references and whose writer disowns it, and then removes the
@@ -208,11 +225,39 @@ func (p *orphanPass) unreferenced(ctx context.Context, info *shard.Info) error {
 	}
 	actx, cancel := context.WithTimeout(ctx, proposeTimeout)
 	defer cancel()
-	res, err := p.w.deps.Router.CommandByID(actx, info.Bucket, &metadata.Command{Op: metadata.OpAbandon, Key: info.Key, Blobs: []ident.ID{info.Blob}})
+	res, err := p.w.deps.Router.CommandByID(actx, info.Bucket, &metadata.Command{Op: metadata.OpAbandon, Key: info.Key, Blobs: []ident.ID{info.Blob},
+		Abandoned: placementOf(p.w.deps.Source.View(), info)})
 	if err != nil || len(res.Live) != 1 || res.Live[0] {
 		return err
 	}
 	return p.remove(ctx, []shard.Info{*info})
+}
+
+// placementOf infers an orphan's placement group, which its header lacks. Without one, garbage collection would send
+// every shard index to every drive. It returns the blob in the group that a gateway would have preferred, among those
+// that have this shard on this drive, or nil if there is none. After a wrong guess, the other shards are found by the
+// orphan passes of their own drives.
+func placementOf(v *cluster.View, info *shard.Info) []metadata.Blob {
+	n := int(info.K) + int(info.M)
+	fits := func(pg *cluster.PG) bool {
+		return len(pg.Drives) == n && int(info.Index) < n && pg.Drives[info.Index] == info.Ref.Drive
+	}
+	pg, err := v.ChoosePG(info.Blob, func(pg *cluster.PG) int {
+		if fits(pg) {
+			return 0
+		}
+		return 1
+	})
+	for i := 0; err != nil || !fits(pg); i++ {
+		if i == len(v.PGs) {
+			return nil
+		}
+		pg, err = &v.PGs[i], nil
+	}
+	if info.K == 0 || info.BodyLen == 0 {
+		return nil
+	}
+	return []metadata.Blob{{ID: info.Blob, PG: pg.ID, K: info.K, M: info.M, CellSize: info.CellSize, Size: int64(info.BodyLen), Digests: make([]uint64, n)}}
 }
 
 func (p *orphanPass) remove(ctx context.Context, list []shard.Info) (first error) {

@@ -59,9 +59,15 @@ func sleep(ctx context.Context, t time.Duration) bool {
 // whole is the share of who alone reads a drive.
 const whole = 1.0
 
-// share is this node's part of each drive's rate: as many of its shards as this node leads groups are checked from here, and
-// the rest by the leaders of the others.
-func (w *Worker) share() float64 {
+// share is this node's part of each drive's rate. The nodes that are scrubbing divide the rate equally, so a single busy
+// group gets all of it. If it is not known who is scrubbing, every group has an equal part.
+func (w *Worker) share(ctx context.Context) float64 {
+	if w.cfg.VerifyRate <= 0 {
+		return whole
+	}
+	if st := w.clusterStatus(ctx); !st.incomplete {
+		return whole / float64(1+st.scrubbers)
+	}
 	all := len(w.deps.Source.View().Groups) - 1 // group 0 has no shards
 	led := len(w.deps.Leads())
 	if all <= 0 || led >= all {

@@ -65,7 +65,8 @@ func (w *Worker) tryRow(ctx context.Context, j *job, o *outcome) error {
 	case err == nil:
 		w.Metrics.Rebuilt.Add(1)
 		o.landing = land
-	case rb.lost && !row.Lost:
+	case rb.lost && !row.Lost && !w.superseded(ctx, &metadata.BlobRef{Blob: row.Blob, Bucket: row.Bucket, Key: row.Key,
+		Version: row.Version, UploadID: row.UploadID}):
 		w.Metrics.Lost.Add(1)
 		w.deps.Event("shard_lost", err.Error())
 		o.ended = &metadata.RepairOutcome{Blob: row.Blob.ID, Index: row.Index, State: metadata.RepairLost}

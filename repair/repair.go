@@ -2,10 +2,11 @@
 // nothing references (garbage.go), verifies that every reference has its shards (verify.go) and that every shard has
 // a reference (orphan.go). inventory.go compares one drive with what it ought to have, pace.go keeps checks within the rate of
 // each drive. queue.go chooses the rows that are due, propose.go writes what came of them in batches, and
-// health.go remembers the drives that do not answer.
+// health.go remembers the drives that do not answer. scan.go runs the scrub, orphan and garbage passes and resumes them
+// from cursors (cursorfile.go). readers.go asks the gateways for their read leases, and peers.go for their status.
 //
-// For each metadata group the node that leads it does the work, driven by rows in the group itself: nothing is
-// remembered elsewhere, so a change of leader loses nothing. Every loop is bounded and every call has a deadline. It
+// For each metadata group the node that leads it does the work, driven by rows in the group itself, so a change of
+// leader loses nothing. Every loop is bounded and every call has a deadline. It
 // imports erasure, shard, metadata and cluster, and knows no HTTP.
 package repair
 
@@ -15,9 +16,12 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/sync/semaphore"
+
 	"objstore/cluster"
 	"objstore/erasure"
 	"objstore/internal/ident"
+	"objstore/internal/wire"
 	"objstore/metadata"
 	"objstore/metadata/router"
 	"objstore/shard"
@@ -49,7 +53,7 @@ type Config struct {
 	Self           ident.Node
 	Concurrency    int           // shards rebuilt at a time
 	CommitAge      time.Duration // a row that came from a commit is left alone for this long (PROTOCOLS D: 30 s)
-	GarbageGrace   time.Duration // between first sight of a g/ row and removal of its shards (PROTOCOLS D: 15 min)
+	GarbageGrace   time.Duration // between a delete and the removal of its shards, unless space is short (PROTOCOLS D: 15 min)
 	VerifyInterval time.Duration // between two verify passes over a group, and two looks for orphans; 0 is never, and orphansEvery
 	VerifyRate     int64         // bytes per second of shards that the background check has read from each drive; 0 is no limit
 }
@@ -69,6 +73,14 @@ type Deps struct {
 	// Count counts shard bytes that repair moved, each as it travelled.
 	Count func(transport, op string, bytes int, took time.Duration)
 	Event func(kind, detail string)
+
+	// Peers calls every node, including this one, for its read leases and status. If it is nil, only the grace period
+	// protects reads.
+	Peers wire.Caller
+	// SpaceShort reports whether this node knows of a drive that is full or nearly full. It may be nil.
+	SpaceShort func() bool
+	// Cursors lets passes resume after a restart. If it is nil, cursors are kept in memory.
+	Cursors CursorStore
 }
 
 // Metrics count since the start of the process.
@@ -91,14 +103,24 @@ type Worker struct {
 	sources  health // of drives that shards are read from
 	removals health // of drives that garbage is removed from
 	paces    pacer  // of drives that are checked
-	garbage  sights // belongs to the goroutine of garbageRound
-	Metrics  Metrics
-	mu       struct {
+
+	collectors scanners[ident.Group, *collector]
+	scrubbers  scanners[ident.Group, *scrubber]
+	orphans    scanners[ident.Drive, *orphanPass]
+	kicked     atomic.Int64        // calls of Kick
+	scrubbing  atomic.Int32        // scrubbers that are reading shards
+	scrubSlots *semaphore.Weighted // shared by all scrubbers
+	status     chan clusterStatus  // holds the latest poll, except while a caller uses or renews it
+
+	Metrics Metrics
+	mu      struct {
 		sync.Mutex
-		retry  map[rowID]retry         // repair rows that were tried
-		flight map[rowID]struct{}      // rows being worked on: at most Concurrency and what waits to be proposed
-		pass   map[ident.Group]passPos // verify pass of each group
-		synced time.Time               // when group 0 was last asked for a newer map
+		retry  map[rowID]retry        // repair rows that were tried
+		flight map[rowID]struct{}     // rows being worked on: at most Concurrency and what waits to be proposed
+		silent map[ident.Node]silence // nodes that do not answer for their read leases
+		synced time.Time              // when group 0 was last asked for a newer map
+
+		shortUntil time.Time // this node reports a shortage of space until then
 	}
 }
 
@@ -123,17 +145,22 @@ type retry struct {
 // New returns a worker.
 func New(cfg Config, deps Deps) *Worker {
 	cfg.Concurrency = max(cfg.Concurrency, 1)
+	if deps.Cursors == nil {
+		deps.Cursors = NewFileCursors(func() []string { return nil })
+	}
 	w := &Worker{cfg: cfg, deps: deps, room: newRoomier(deps.Pool), outcomes: make(chan outcome, batchRows)}
 	w.kicks.repair, w.kicks.garbage = make(chan struct{}, 1), make(chan struct{}, 1)
-	w.garbage.m, w.garbage.most = map[ident.ID]sight{}, maxSights
+	w.scrubSlots, w.status = semaphore.NewWeighted(maxScrubParallel), make(chan clusterStatus, 1)
+	w.status <- clusterStatus{}
 	w.mu.retry = map[rowID]retry{}
 	w.mu.flight = map[rowID]struct{}{}
-	w.mu.pass = map[ident.Group]passPos{}
+	w.mu.silent = map[ident.Node]silence{}
 	return w
 }
 
 // Kick starts a round now and forgets back-offs: a node came back.
 func (w *Worker) Kick() {
+	w.kicked.Add(1)
 	w.mu.Lock()
 	clear(w.mu.retry)
 	w.mu.Unlock()
@@ -150,6 +177,9 @@ func (w *Worker) Kick() {
 
 // Run works until ctx ends.
 func (w *Worker) Run(ctx context.Context) {
+	defer w.collectors.wait()
+	defer w.scrubbers.wait()
+	defer w.orphans.wait()
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	jobs := make(chan *job)

@@ -2,6 +2,7 @@ package repair
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"sync"
 	"time"
@@ -13,93 +14,91 @@ import (
 	"objstore/shard"
 )
 
-// verifyParallel is how many shards a node has checked, or waits to check, at a time.
-const verifyParallel = 8
+const (
+	// A node checks, or waits to check, two shards for each drive of the cluster at a time, within these limits.
+	verifyParallel   = 8
+	maxScrubParallel = 256
 
-// passPos is how far the verify pass of a group has come.
-type passPos struct {
-	after string
-	next  time.Time // monotonic: when the next pass may begin; zero while one is running
-	// What lag tells of. All are monotonic, and zero when not known.
-	since time.Time     // when this node began to check the group, or to check it again
-	began time.Time     // when the pass that is running began
-	whole time.Time     // when the last pass that came to its end began
-	took  time.Duration // how long that one was
+	// The cursor advances once for each page, so the page size adapts until a page takes about scrubPageTime.
+	firstScrubPage = 16 // blobs
+	scrubPageTime  = 30 * time.Second
+)
+
+// scrubber checks that every blob of one metadata group has its shards, and that they are intact.
+//
+// Each node keeps its own cursor for a group and continues from it whenever it leads. A change of leader can repeat
+// work, but every cursor only advances, so the end of the group is always reached.
+type scrubber struct {
+	w        *Worker
+	group    ident.Group
+	pageSize int
+	mu       struct {
+		sync.Mutex
+		since time.Time     // start of the last complete pass, or of the first
+		took  time.Duration // by the last complete pass; 0 before it
+	}
 }
 
-// verifyRound goes over each group whose pass is due: does every reference have its shards, and are they whole? A pass
-// that is cut short goes on where it was.
+// verifyRound starts a round for each group that this node leads.
 func (w *Worker) verifyRound(ctx context.Context) time.Duration {
-	var took time.Duration
-	leads := w.deps.Leads()
-	w.handedOver(leads)
-	for _, g := range leads {
-		pos := w.passOf(g)
-		if !pos.next.IsZero() && time.Now().Before(pos.next) {
-			continue
+	w.scrubbers.update(ctx, w.deps.Leads(), func(g ident.Group) *scrubber {
+		s := &scrubber{w: w, group: g, pageSize: firstScrubPage}
+		s.mu.since = time.Now()
+		if c := w.deps.Cursors.Load(s.name()); !c.Began.IsZero() && (len(c.After) > 0 || time.Since(c.Ended) < w.cfg.VerifyInterval) {
+			s.mu.since = c.Began
 		}
-		if pos.next = (time.Time{}); pos.began.IsZero() {
-			pos.began = time.Now()
-		}
-		if pos.since.IsZero() {
-			pos.since = pos.began
-		}
-		w.setPass(g, pos)
-		for pos.next.IsZero() && slices.Contains(w.deps.Leads(), g) {
-			a, err := w.query(ctx, g, &metadata.Query{Op: metadata.QueryBlobs, After: pos.after, Max: pageRows}, &took)
-			if err != nil || !w.verifyPage(ctx, g, a.Blobs) {
-				break
-			}
-			if pos.after = a.Next; !a.Truncated {
-				pos.after, pos.next = "", time.Now().Add(w.cfg.VerifyInterval)
-				pos.whole, pos.took, pos.began = pos.began, time.Since(pos.began), time.Time{}
-			}
-			w.setPass(g, pos)
-		}
-	}
+		return s
+	})
 	return min(max(w.cfg.VerifyInterval, roundInterval), idleInterval)
 }
 
-func (w *Worker) passOf(g ident.Group) passPos {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return w.mu.pass[g]
-}
+func (s *scrubber) name() string { return fmt.Sprint("scrub/", s.group) }
 
-func (w *Worker) setPass(g ident.Group, pos passPos) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.mu.pass[g] = pos
-}
-
-// handedOver forgets when groups were checked that are led elsewhere now: that is for their leaders to tell. A pass that
-// was cut short by it goes on when the group comes back.
-func (w *Worker) handedOver(leads []ident.Group) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	for g, pos := range w.mu.pass {
-		if !slices.Contains(leads, g) {
-			w.mu.pass[g] = passPos{after: pos.after}
+// round continues the group's pass, or starts one if it is due.
+func (s *scrubber) round(ctx context.Context) {
+	w, started := s.w, false
+	ended := w.scan(ctx, s.name(), w.cfg.VerifyInterval, func(after []byte) ([]byte, bool) {
+		if !started {
+			started = true
+			w.scrubbing.Add(1)
 		}
+		return s.step(ctx, after)
+	})
+	if started {
+		w.scrubbing.Add(-1)
 	}
+	if ended {
+		c := w.deps.Cursors.Load(s.name())
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.mu.since, s.mu.took = c.Began, c.Ended.Sub(c.Began)
+	}
+}
+
+func (s *scrubber) step(ctx context.Context, after []byte) ([]byte, bool) {
+	began := time.Now()
+	a, err := s.w.groupQuery(ctx, s.group, &metadata.Query{Op: metadata.QueryBlobs, After: string(after), Max: s.pageSize})
+	if err != nil || !s.w.verifyPage(ctx, s.group, a.Blobs) {
+		return nil, false
+	}
+	switch took := time.Since(began); {
+	case took < scrubPageTime/2 && a.Truncated:
+		s.pageSize = min(2*s.pageSize, metadata.MaxListKeys)
+	case took > 2*scrubPageTime:
+		s.pageSize = max(int(time.Duration(s.pageSize)*scrubPageTime/took), 1)
+	}
+	return nextPage(a), true
 }
 
 // VerifyLag says how far behind the check of the groups led here is, in both cases that of the group which is worst off:
 // how long its last pass took, 0 when none came to its end yet, and how long ago that pass began, or without one since when
 // this node checks the group. No shard of these groups has gone unread for longer.
 func (w *Worker) VerifyLag() (took, oldest time.Duration) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	for _, pos := range w.mu.pass {
-		since := pos.whole
-		if since.IsZero() {
-			since = pos.since
-		}
-		if !since.IsZero() {
-			oldest = max(oldest, time.Since(since))
-		}
-		took = max(took, pos.took)
-	}
+	w.scrubbers.each(func(s *scrubber) {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		took, oldest = max(took, s.mu.took), max(oldest, time.Since(s.mu.since))
+	})
 	return took, oldest
 }
 
@@ -107,8 +106,7 @@ func (w *Worker) VerifyLag() (took, oldest time.Duration) {
 func (w *Worker) verifyPage(ctx context.Context, g ident.Group, blobs []metadata.BlobRef) bool {
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	slots := make(chan struct{}, verifyParallel)
-	share := w.share()
+	slot := int64(maxScrubParallel / min(max(2*len(w.deps.Source.View().Drives), verifyParallel), maxScrubParallel))
 	for i := range blobs {
 		b := &blobs[i]
 		geo, err := geometry(&b.Blob)
@@ -116,21 +114,20 @@ func (w *Worker) verifyPage(ctx context.Context, g ident.Group, blobs []metadata
 			w.failed(ctx, "verify", err)
 			continue
 		}
+		share := w.share(ctx)
 		for index := range geo.N() {
 			if b.Blob.Missing&(1<<index) != 0 {
 				continue // there is a repair row already
 			}
-			select {
-			case slots <- struct{}{}:
-			case <-ctx.Done():
+			if w.scrubSlots.Acquire(ctx, slot) != nil {
 				return false
 			}
 			wg.Go(func() {
-				defer func() { <-slots }()
+				defer w.scrubSlots.Release(slot)
 				if d := w.drive(&b.Blob, uint8(index)); d != nil && w.deps.Alive(d.Node) && !w.pace(ctx, d.ID, geo.ShardLen(), share) {
 					return
 				}
-				if s := w.Check(ctx, b, uint8(index)); s == shard.StateMissing || s == shard.StateCorrupt {
+				if s := w.Check(ctx, b, uint8(index)); s == shard.StateCorrupt || s == shard.StateMissing && !w.superseded(ctx, b) {
 					w.Metrics.BadShards.Add(1)
 					w.send(ctx, outcome{group: g, bucket: b.Bucket,
 						report: &metadata.Report{Key: b.Key, Version: b.Version, Blob: b.Blob.ID, Index: uint8(index)}})
@@ -139,6 +136,26 @@ func (w *Worker) verifyPage(ctx context.Context, g ident.Group, blobs []metadata
 		}
 	}
 	return ctx.Err() == nil
+}
+
+// superseded reports whether a blob is known to have been deleted since its row was read. Its shards may then be missing
+// because they were collected.
+func (w *Worker) superseded(ctx context.Context, b *metadata.BlobRef) bool {
+	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
+	defer cancel()
+	// QueryReferenced also counts a blob whose garbage row remains, so it serves only for parts of open uploads.
+	q := metadata.GetQuery(w.deps.Source.View().Format, b.Key, false, metadata.PartSelection{By: metadata.SelectNone})
+	if !b.UploadID.IsZero() {
+		q = &metadata.Query{Op: metadata.QueryReferenced, Key: b.Key, Blobs: []ident.ID{b.Blob.ID}}
+	}
+	a, err := w.deps.Router.QueryByID(ctx, b.Bucket, q)
+	switch {
+	case err != nil:
+		return oerr.Is(err, oerr.NoSuchKey) || oerr.Is(err, oerr.NoSuchBucket) && w.deps.Source.View().ByID[b.Bucket] == nil
+	case b.UploadID.IsZero():
+		return a.Version != nil && a.Version.ID != b.Version
+	}
+	return len(a.Referenced) == 1 && !a.Referenced[0]
 }
 
 // Check reads one shard of a blob from its drive and says what state it is in; unknown when the drive did not answer.

@@ -152,7 +152,7 @@ func backgroundTable(s *Settings) []entry {
 		durationEntry("OBJ_REPAIR_AGE", &s.RepairAge, 30*time.Second, 0, 24*time.Hour,
 			"Minimum delay before repair rebuilds the shards that an upload left missing."),
 		durationEntry("OBJ_GARBAGE_GRACE", &s.GarbageGrace, 15*time.Minute, 0, 7*24*time.Hour,
-			"How long the shards of a deleted object are kept, so that reads in progress can finish."),
+			"How long the shards of a deleted object are kept while drives have space. Reads in progress keep them longer."),
 	}
 }
 

@@ -64,6 +64,8 @@ const (
 	MethodJoinWithLevels Method = 40 // as MethodJoin, with the format levels that the joiner supports (cluster/pki)
 
 	MethodReadLeases Method = 44 // the blobs that the called gateway is still reading
+
+	MethodRepairStatus Method = 45 // whether the called node is short of space, and whether it is scrubbing (repair)
 )
 
 // Role says what a peer's certificate allows.

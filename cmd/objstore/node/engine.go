@@ -8,6 +8,7 @@ import (
 	"objstore/cmd/objstore/internal/transport"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
+	"objstore/internal/wire"
 	"objstore/object"
 	"objstore/repair"
 )
@@ -28,7 +29,7 @@ func (n *node) bucketDeps() cluster.BucketDeps {
 	return cluster.BucketDeps{Source: n.group0, Spans: n.router}
 }
 
-func (n *node) startEngine(context.Context) error {
+func (n *node) startEngine(ctx context.Context) error {
 	s := n.cfg.Settings
 	inline := s.InlineBytes
 	if inline == 0 {
@@ -44,15 +45,20 @@ func (n *node) startEngine(context.Context) error {
 	n.engine = e
 	n.transport.ServeDisown(e.Disowned)
 	n.closing(func() error { e.Close(); return nil })
+	cursors := repair.NewFileCursors(func() []string { return repair.WritableFolders(n.store.Status()) })
+	n.background(ctx, cursors.Run)
 	n.repair = repair.New(repair.Config{Self: n.self, Concurrency: s.RepairConcurrency, CommitAge: s.RepairAge, GarbageGrace: s.GarbageGrace,
 		VerifyInterval: s.VerifyInterval, VerifyRate: s.VerifyRateBytes},
 		repair.Deps{Router: n.router, Source: n.group0, Dialer: n.transport.Dialer(), Pool: n.transport.RepairPool(), Alive: n.alive,
 			Leads: func() []ident.Group { return n.replicas.leads(n.self) }, Disowned: n.transport.Disowned, Count: n.metrics.CountShard,
+			Peers: n.client, Cursors: cursors, SpaceShort: func() bool { return e.SawFullDrive() || repair.LowOnSpace(n.store.Status()) },
 			Event: func(kind, detail string) {
 				n.metrics.Event(kind)
 				n.cfg.Log.Warn(kind, "detail", detail)
 			}})
 	n.repairs.Store(n.repair)
+	n.transport.Handle(wire.MethodReadLeases, wire.RoleNode, e.ServeReadLeases)
+	n.transport.Handle(wire.MethodRepairStatus, wire.RoleNode, n.repair.ServeStatus)
 	return nil
 }
 

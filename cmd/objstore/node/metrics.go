@@ -89,6 +89,7 @@ func (n *node) repairStats() admin.RepairStats {
 	st.GivenUp, st.Failed = count(&m.Lost), count(&m.Failed)
 	st.GarbageBlobs, st.Orphans = count(&m.GarbageBlobs), count(&m.Orphans)
 	st.Verified, st.Bad, st.Unknown = count(&m.VerifiedShards), count(&m.BadShards), count(&m.UnknownShards)
+	st.GarbageWaiting, st.GarbageWaitingBytes = w.GarbageWaiting()
 	took, oldest := w.VerifyLag()
 	st.PassSeconds, st.OldestSeconds = took.Seconds(), oldest.Seconds()
 	return st

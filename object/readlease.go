@@ -1,0 +1,84 @@
+package object
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"objstore/internal/ident"
+	"objstore/internal/oerr"
+	"objstore/internal/wire"
+	"objstore/metadata"
+)
+
+// fullMemory is how long SawFullDrive remembers a refusal after the drive is tried again.
+const fullMemory = time.Minute
+
+// lookup finds an object's current version. If the body will be read, its blobs are protected from garbage collection
+// until release is called. After an error there is nothing to release.
+func (e *Engine) lookup(ctx context.Context, bucket string, q *metadata.Query) (ans *metadata.Answer, release func(), err error) {
+	if !q.WithBody {
+		ans, err = e.query(ctx, bucket, q)
+		return ans, func() {}, err
+	}
+	lease := e.leases.Acquire(q.Key)
+	ans, err = e.query(ctx, bucket, q)
+	if err != nil || ans.Version == nil || ans.Version.DeleteMarker || ans.Version.Inline {
+		lease.Release()
+		return ans, func() {}, err
+	}
+	blobs := make([]ident.ID, 0, len(ans.Version.Parts))
+	for i := range ans.Version.Parts {
+		if b := ans.Version.Parts[i].Blob; b != nil {
+			blobs = append(blobs, b.ID)
+		}
+	}
+	lease.Hold(blobs)
+	return ans, lease.Release, nil
+}
+
+// ServeReadLeases is the handler of wire.MethodReadLeases. It tells a garbage collector which blobs are being read here.
+func (e *Engine) ServeReadLeases(ctx context.Context, peer wire.Peer, req []byte) ([]byte, error) {
+	return e.leases.Serve(ctx, peer, req)
+}
+
+// SawFullDrive reports whether a drive recently refused one of this gateway's shards for lack of space.
+func (e *Engine) SawFullDrive() bool {
+	since := time.Now().Add(-fullMemory)
+	e.drives.mu.RLock()
+	defer e.drives.mu.RUnlock()
+	for _, s := range e.drives.m {
+		if s.isFull(since) {
+			return true
+		}
+	}
+	return false
+}
+
+// superseded reports whether a version is known to be deleted or overwritten. Its shards may then be missing because
+// they were collected, which is no fault of their drives.
+func (e *Engine) superseded(b *badShard) bool {
+	ans, err := e.query(e.ctx, b.bucket, metadata.GetQuery(e.d.Cluster.View().Format, b.Key, false, metadata.PartSelection{By: metadata.SelectNone}))
+	if err != nil {
+		return oerr.Is(err, oerr.NoSuchKey) || oerr.Is(err, oerr.NoSuchBucket)
+	}
+	return ans.Version == nil || ans.Version.ID != b.Version
+}
+
+// confirmMissing drops the missing shards of superseded versions from a batch, and emits the events of the other
+// missing shards.
+func (e *Engine) confirmMissing(batch []badShard) []badShard {
+	superseded := map[ident.ID]bool{}
+	return slices.DeleteFunc(batch, func(b badShard) bool {
+		if b.missing == nil {
+			return false
+		}
+		if _, asked := superseded[b.Version]; !asked {
+			superseded[b.Version] = e.superseded(&b)
+		}
+		if !superseded[b.Version] {
+			e.d.OnEvent(*b.missing)
+		}
+		return superseded[b.Version]
+	})
+}

@@ -1,0 +1,59 @@
+package object
+
+import (
+	"context"
+	"errors"
+	"io"
+	"testing"
+	"time"
+
+	"objstore/erasure"
+	"objstore/internal/readlease"
+	"objstore/metadata"
+)
+
+func TestACopyHoldsItsSourceOnlyWhileItRuns(t *testing.T) {
+	inBubble(t, "copy", func(t *testing.T) {
+		h := newHarness(t, erasure.Profile{K: 2, M: 2}, 0)
+		h.put("src", randomBody(1, 100<<10))
+		blobs := []readlease.Blob{{ID: h.blob("src").ID, KeyHash: readlease.HashKey("src")}}
+		leased := func() bool { return h.e.leases.InUse(context.Background(), blobs)[0] }
+		for _, refusal := range []error{nil, errors.New("precondition failed")} {
+			_, err := h.e.Copy(context.Background(), &CopyRequest{SrcBucket: testBucket, SrcKey: "src", DstBucket: testBucket, DstKey: "dst",
+				SrcCondition: func(*metadata.Version) error {
+					if !leased() {
+						t.Error("the source has no lease during the copy")
+					}
+					return refusal
+				}})
+			if !errors.Is(err, refusal) || leased() {
+				t.Errorf("the copy returned %v, expected %v; its source is still leased: %t", err, refusal, leased())
+			}
+		}
+	})
+}
+
+func TestAMissingShardOfASupersededVersionIsNotBad(t *testing.T) {
+	for name, supersede := range map[string]func(h *harness){
+		"overwritten": func(h *harness) { h.put("key", randomBody(2, 100<<10)) },
+		"deleted":     func(h *harness) { _ = h.e.Delete(context.Background(), testBucket, "key", metadata.Precondition{}) },
+	} {
+		inBubble(t, name, func(t *testing.T) {
+			h := newHarness(t, erasure.Profile{K: 2, M: 2}, 0)
+			h.put("key", randomBody(1, 100<<10))
+			o, b := h.open("key"), h.blob("key")
+			defer o.Close()
+			supersede(h)
+			for i := range 4 {
+				h.mem(b, i).Drop(h.ref(b, i))
+			}
+			if err := o.WriteRange(context.Background(), io.Discard, 0, o.Size); err == nil {
+				t.Error("a version without shards was read")
+			}
+			<-time.After(time.Second)
+			if n := h.events.count(EventShardBad); n != 0 {
+				t.Errorf("%d shard_bad events", n)
+			}
+		})
+	}
+}

@@ -1,0 +1,239 @@
+package repair
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"objstore/cluster"
+	"objstore/internal/ident"
+	"objstore/internal/oerr"
+	"objstore/internal/readlease"
+	"objstore/metadata"
+	"objstore/shard"
+)
+
+const (
+	deleteTimeout = 30 * time.Second // for one call to one drive
+	probeTimeout  = 5 * time.Second  // for the first delete on a drive that failed earlier
+	deleteBatch   = 1024             // shards in one call
+)
+
+// garbageBatch removes the shards of some due rows from all their drives, including shards that are marked missing.
+// A row ends when every drive has answered. An unreachable drive has not, and a newer incarnation counts as absent.
+type garbageBatch struct {
+	c        *collector
+	view     *cluster.View
+	rows     []dueRow
+	shards   int                  // of rows
+	usable   map[ident.Drive]bool // decided once for each batch
+	anywhere []place              // the places of a blob whose placement is unknown; made on first use
+}
+
+// dueRow is what a batch needs of a garbage row.
+type dueRow struct {
+	readlease.Blob
+	bucket  ident.ID
+	stamp   int64
+	size    int64
+	places  []place
+	blocked bool // a drive is unavailable or failed, so the row cannot end in this batch
+}
+
+// place is where a shard of a garbage blob may be.
+type place struct {
+	drive *cluster.Drive // nil if the map does not have it
+	index uint8
+}
+
+func (c *collector) newBatch() *garbageBatch {
+	return &garbageBatch{c: c, view: c.w.deps.Source.View(), usable: map[ident.Drive]bool{}}
+}
+
+// add takes a due row, unless all that is left of it is on unavailable drives.
+func (b *garbageBatch) add(row *metadata.GarbageRow) {
+	r := dueRow{Blob: readlease.Blob{ID: row.Blob.ID, KeyHash: readlease.HashKey(row.Key)}, bucket: row.Bucket, stamp: row.Created,
+		size: row.Blob.Size, places: b.places(&row.Blob)}
+	unswept := false
+	for _, p := range r.places {
+		switch {
+		case p.drive != nil && p.drive.State == cluster.DriveRemoved:
+		case !b.canUse(p.drive):
+			r.blocked = true
+		case r.stamp > b.c.swept[p.drive.ID]:
+			unswept = true
+		}
+	}
+	if unswept || !r.blocked {
+		b.rows = append(b.rows, r)
+		b.shards += len(r.places)
+	}
+}
+
+func (b *garbageBatch) canUse(d *cluster.Drive) bool {
+	if d == nil {
+		return false
+	}
+	usable, decided := b.usable[d.ID]
+	if !decided {
+		usable = d.State == cluster.DriveActive && b.c.w.deps.Alive(d.Node) && b.c.w.removals.admit(d.ID)
+		if b.usable[d.ID] = usable; !usable {
+			b.c.pass.missed[d.ID] = true
+		}
+	}
+	return usable
+}
+
+// places lists where a blob's shards may be. If only its ID is known (K is 0), any drive may have any shard.
+func (b *garbageBatch) places(blob *metadata.Blob) []place {
+	v := b.view
+	if blob.K > 0 {
+		out := make([]place, blob.K+blob.M)
+		for i := range out {
+			out[i].index = uint8(i)
+			if int(blob.PG) < len(v.PGs) && i < len(v.PGs[blob.PG].Drives) {
+				out[i].drive = v.Drives[v.PGs[blob.PG].Drives[i]]
+			}
+		}
+		return out
+	}
+	if b.anywhere == nil {
+		n := v.Profile.N()
+		for i := range v.PGs {
+			n = max(n, v.PGs[i].Profile.N())
+		}
+		for _, d := range v.Drives {
+			for index := range uint8(n) {
+				b.anywhere = append(b.anywhere, place{d, index})
+			}
+		}
+	}
+	return b.anywhere
+}
+
+// collect deletes the shards and ends the rows. Drives that already swept a row are asked again only when all its other
+// drives have answered, so a failing drive causes no repeated work on the rest.
+func (b *garbageBatch) collect(ctx context.Context) {
+	b.delete(ctx, func(r *dueRow, d ident.Drive) bool { return r.stamp > b.c.swept[d] })
+	b.delete(ctx, func(r *dueRow, d ident.Drive) bool { return r.stamp <= b.c.swept[d] && !r.blocked })
+	if ctx.Err() == nil {
+		b.endRows(ctx)
+	}
+}
+
+// removal is one shard to delete.
+type removal struct {
+	row   *dueRow
+	index uint8
+}
+
+// delete removes the selected shards from usable drives, in parallel. It blocks each row for which that fails.
+func (b *garbageBatch) delete(ctx context.Context, selected func(*dueRow, ident.Drive) bool) {
+	for rows := b.rows; len(rows) > 0; {
+		byDrive := map[*cluster.Drive][]removal{}
+		for n := 0; len(rows) > 0 && n < batchShards; rows = rows[1:] {
+			r := &rows[0]
+			for _, p := range r.places {
+				if p.drive != nil && b.usable[p.drive.ID] && selected(r, p.drive.ID) {
+					byDrive[p.drive] = append(byDrive[p.drive], removal{r, p.index})
+					n++
+				}
+			}
+		}
+		var mu sync.Mutex
+		var wg sync.WaitGroup
+		for d, list := range byDrive {
+			wg.Go(func() {
+				failed := b.deleteOn(ctx, d, list)
+				mu.Lock()
+				defer mu.Unlock()
+				for _, f := range failed {
+					f.row.blocked, b.c.pass.missed[d.ID] = true, true
+				}
+			})
+		}
+		wg.Wait()
+	}
+}
+
+// deleteOn deletes shards on one drive and returns those that may remain. It stops when the drive itself fails.
+func (b *garbageBatch) deleteOn(ctx context.Context, d *cluster.Drive, list []removal) (failed []removal) {
+	w := b.c.w
+	ep, _ := w.deps.Dialer.Endpoint(d.Node, 0)
+	for len(list) > 0 {
+		n, timeout := min(len(list), deleteBatch), deleteTimeout
+		if !w.removals.well(d.ID) {
+			n, timeout = 1, probeTimeout
+		}
+		refs := make([]shard.Ref, n)
+		for i, r := range list[:n] {
+			refs[i] = shard.Ref{Drive: d.ID, Incarnation: d.Incarnation, Epoch: b.view.Epoch, Blob: r.row.ID, Index: r.index}
+		}
+		dctx, cancel := context.WithTimeout(ctx, timeout)
+		errs := ep.Delete(dctx, refs)
+		cancel()
+		var bad error
+		for i, err := range errs {
+			if err == nil || oerr.Is(err, oerr.ShardMissing) || oerr.Is(err, oerr.WrongIncarnation) {
+				continue
+			}
+			failed = append(failed, list[i])
+			if bad == nil || unfit(err) {
+				bad = err
+			}
+		}
+		if list = list[n:]; ctx.Err() != nil {
+			break
+		}
+		w.removals.note(d.ID, bad)
+		switch {
+		case oerr.Is(bad, oerr.StaleEpoch):
+			w.refresh(ctx)
+		case bad != nil && !expected(bad):
+			w.failed(ctx, "garbage", bad)
+		}
+		if unfit(bad) {
+			break
+		}
+	}
+	return append(failed, list...)
+}
+
+// endRows removes the rows whose drives have all answered.
+func (b *garbageBatch) endRows(ctx context.Context) {
+	w := b.c.w
+	byBucket := map[ident.ID][]*dueRow{}
+	for i := range b.rows {
+		if r := &b.rows[i]; !r.blocked {
+			byBucket[r.bucket] = append(byBucket[r.bucket], r)
+		}
+	}
+	var mu sync.Mutex
+	var g errgroup.Group
+	g.SetLimit(proposeParallel)
+	for bucket, all := range byBucket {
+		for rows := range slices.Chunk(all, metadata.MaxBatch) {
+			g.Go(func() error {
+				cmd, bytes := &metadata.Command{Op: metadata.OpGarbageDone, Bucket: bucket}, int64(0)
+				for _, r := range rows {
+					cmd.Blobs, bytes = append(cmd.Blobs, r.ID), bytes+r.size
+				}
+				pctx, cancel := context.WithTimeout(ctx, proposeTimeout)
+				defer cancel()
+				if _, err := w.deps.Router.GroupCommand(pctx, b.c.group, cmd); err != nil {
+					return err
+				}
+				w.Metrics.GarbageBlobs.Add(int64(len(rows)))
+				mu.Lock()
+				defer mu.Unlock()
+				b.c.pass.blobs -= int64(len(rows))
+				b.c.pass.bytes -= bytes
+				return nil
+			})
+		}
+	}
+	w.failed(ctx, "garbage_done", g.Wait())
+}
