@@ -67,6 +67,10 @@ type DriveInfo struct {
 
 	AwaitsRestart bool `json:"awaits_restart,omitempty"` // replaced, but its node has not restarted with the new folder
 	Unplaced      bool `json:"unplaced,omitempty"`       // in no placement group, so it holds no shards
+
+	Unreadable    bool   `json:"unreadable,omitempty"`     // its shard store is not open
+	MetadataFault string `json:"metadata_fault,omitempty"` // why its metadata store is not open, or is being recreated
+	ReserveBytes  uint64 `json:"reserve_bytes,omitempty"`  // the part of FreeBytes that takes no new objects
 }
 
 // GroupInfo is one Raft group.

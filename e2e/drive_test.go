@@ -140,6 +140,8 @@ func TestAFencedDriveIsLiftedOrReplaced(t *testing.T) {
 	s.put("fenced")
 	c.kill("n2")
 	restore()
+	c.startNode("n2")
+	c.waitInventory(t, data) // the drive missed a run
 	files, err := filepath.Glob(filepath.Join(data, "shards", "*", "*"))
 	if err != nil || len(files) == 0 {
 		t.Fatalf("no shard in a file on %s: %v", data, err)
@@ -147,7 +149,6 @@ func TestAFencedDriveIsLiftedOrReplaced(t *testing.T) {
 	if err := os.Remove(files[0]); err != nil {
 		t.Fatal(err)
 	}
-	c.startNode("n2")
 	var task struct{ Checked, Bad, Unknown int }
 	if err := json.Unmarshal(c.run("admin", "drive", "lift", id, "--json", "--dir", c.dir), &task); err != nil || task.Bad < 1 || task.Unknown != 0 || task.Checked < 4 {
 		t.Errorf("lift: %+v, %v; expected at least 4 shards checked and the removed one found", task, err)
@@ -176,15 +177,20 @@ func TestAFencedDriveIsLiftedOrReplaced(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.startNode("n1")
-	poll(t, time.Now().Add(patience.Limit), "the inventory of the new drive", func() error {
-		_, err := os.Stat(filepath.Join(data, "refill.json"))
-		if err == nil {
-			return fmt.Errorf("refill.json is still there")
-		}
-		return nil
-	})
+	c.waitInventory(t, data)
 	s.put("replaced")
 	s.whole()
 	c.kill("n3") // what n1 has is needed now
 	s.read(c.Nodes[3])
+}
+
+// waitInventory waits until the drive at dir needs no inventory.
+func (c *cluster) waitInventory(t *testing.T, dir string) {
+	t.Helper()
+	poll(t, time.Now().Add(patience.Limit), "the inventory of "+dir, func() error {
+		if _, err := os.Stat(filepath.Join(dir, "refill.json")); err == nil {
+			return fmt.Errorf("refill.json is still there")
+		}
+		return nil
+	})
 }

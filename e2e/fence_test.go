@@ -111,7 +111,7 @@ func TestNothingIsAcknowledgedOnTheOnlyDriveWhenItIsGone(t *testing.T) {
 	if err := os.Rename(n.Data[0], n.Data[0]+"-away"); err != nil {
 		t.Fatal(err)
 	}
-	c.waitDrive(t, n.Data[0], "fenced")
+	c.waitDrive(t, n.Data[0], "failed") // group 0 was on it, so nothing can record a fence
 	for _, size := range []int{100, 100 << 10} {
 		poll(t, time.Now().Add(patience.Limit), "a put to be refused", func() error {
 			a, err := rc.do(t.Context(), n.S3, "PUT", bucket, "key", "", rawBody("key", size))

@@ -83,13 +83,6 @@ func TestAnyDriveOfANodeMayBeLost(t *testing.T) {
 				_, err := c.try("admin", "drive", "replace", fmt.Sprint(id), "--path", fresh+"/", "--dir", dir)
 				return err
 			})
-			c.waitHealth(t, dir, fmt.Sprintf("DEGRADED: drive %d is replaced but not in use yet.*\nNext: Restart node %s with the new folder", id, tc.lost))
-			if out := string(c.run("admin", "drive", "status", fmt.Sprint(id), "--dir", dir)); !strings.Contains(out, "waiting for a node restart") ||
-				strings.Contains(out, "admin drive replace") || strings.Contains(out, "0 checked") {
-				t.Errorf("drive status after a replacement should ask only for a restart:\n%s", out)
-			}
-			stop()
-			defer c.serve(t, lost, lost.Data)()
 			read("with a new drive")
 			c.waitRefilled(t, fresh, dir)
 			var task struct {
@@ -100,6 +93,10 @@ func TestAnyDriveOfANodeMayBeLost(t *testing.T) {
 				task.State != "active" || task.Op != "inventory" || task.Repair == nil {
 				t.Errorf("the status of the new drive: %v %s, expected its inventory and what is to be repaired", err, out)
 			}
+			stop()
+			defer c.serve(t, lost, lost.Data[1:])() // the node remembers the new folder
+			read("after a restart")
+			c.waitHealth(t, dir, "HEALTHY")
 		})
 	}
 }

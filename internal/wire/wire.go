@@ -54,7 +54,7 @@ const (
 	MethodRDMAClosed    Method = 27 // one-way: an offer named a connection that the sender has closed (shard/rdma)
 	MethodFabric        Method = 30 // a question of pfc-check to the called node (internal/fabric)
 
-	MethodReplicaReport Method = 34 // report damaged metadata replicas to group 0 through another node
+	MethodClusterRows Method = 34 // a copy of group 0's rows, for a node without a working replica
 
 	MethodVersion      Method = 36 // the called node's version and supported format levels
 	MethodRaiseFolders Method = 37 // raise the format of the called node's data folders, to finalize an upgrade

@@ -1,9 +1,7 @@
-// Package node puts one node together: folders and identity, Raft hosts, internode port, drives, engine, S3 and admin
-// ports, background duties; and takes it apart again in order. It is the only place that knows all of objstore.
+// Package node wires the components in cmd/objstore/internal into one running node, and stops them in reverse order.
 //
-// Run does everything. folders.go finds out whose folders these are and founds or joins a cluster; raft.go owns the
-// hosts; duties.go what runs in the background; info.go answers the admin API. The ports and RDMA are components under
-// cmd/objstore/internal.
+// Run builds four layers, each from the one before: the ports (ports.go), the identity, the storage (storage.go) and the services
+// (services.go). node.go has the process's life cycle.
 package node
 
 import (

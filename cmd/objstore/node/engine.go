@@ -8,10 +8,13 @@ import (
 	"objstore/cmd/objstore/internal/transport"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
-	"objstore/internal/wire"
+	"objstore/metadata"
+	"objstore/metadata/router"
 	"objstore/object"
 	"objstore/repair"
 )
+
+const controllerInterval = 250 * time.Millisecond // each pass makes one membership change per group
 
 // buckets runs the bucket protocol for the engine.
 type buckets struct{ deps cluster.BucketDeps }
@@ -25,51 +28,62 @@ func (b buckets) Delete(ctx context.Context, name string) error {
 	return cluster.DeleteBucket(ctx, b.deps, name)
 }
 
-func (n *node) bucketDeps() cluster.BucketDeps {
-	return cluster.BucketDeps{Source: n.group0, Spans: n.router}
+// spanLister implements cluster.SpanLister.
+type spanLister struct{ router *router.Router }
+
+func (l spanLister) Spans(ctx context.Context, g ident.Group) ([]metadata.Span, error) {
+	a, err := l.router.GroupQuery(ctx, g, &metadata.Query{Op: metadata.QuerySpans, Max: metadata.MaxListKeys})
+	if err != nil {
+		return nil, err
+	}
+	return a.Spans, nil
 }
 
-func (n *node) startEngine(ctx context.Context) error {
-	s := n.cfg.Settings
-	inline := s.InlineBytes
+func (s *storage) bucketDeps() cluster.BucketDeps {
+	return cluster.BucketDeps{Source: s.group0, Spans: s.router}
+}
+
+func newEngine(cfg Config, ports *ports, s *storage) (*object.Engine, error) {
+	set := cfg.Settings
+	inline := set.InlineBytes
 	if inline == 0 {
 		inline = -1
 	}
-	e, err := object.New(object.Config{Node: n.self, StartID: n.start, MaxInline: inline, GraceMin: s.PutGrace, HedgeMin: s.HedgeAfter, MetadataTimeout: s.RetryDeadline + 2*time.Second,
-		MaxStreams: transport.MaxStreamedUploads},
-		object.Deps{Router: n.router, Cluster: n.group0, Dialer: n.transport.Dialer(), Buckets: buckets{n.bucketDeps()},
-			Pool: n.transport.ObjectPool(), Alive: n.alive, CountShard: n.metrics.CountShard, OnEvent: n.objectEvent})
-	if err != nil {
-		return err
+	onEvent := func(e object.Event) {
+		ports.metrics.Event(e.Kind.String())
+		notable := e.Kind == object.EventShardBad || e.Kind == object.EventShardFailed || e.Kind == object.EventLeftOrphan
+		if notable && !oerr.Is(e.Err, oerr.Unavailable) && !oerr.Is(e.Err, oerr.Canceled) {
+			cfg.Log.Warn("object", "event", e.Kind.String(), "blob", e.Blob, "shard", e.Index, "drive", e.Drive, "error", e.Err)
+		}
 	}
-	n.engine = e
-	n.transport.ServeDisown(e.Disowned)
-	n.closing(func() error { e.Close(); return nil })
-	cursors := repair.NewFileCursors(func() []string { return repair.WritableFolders(n.store.Status()) })
-	n.background(ctx, cursors.Run)
-	n.repair = repair.New(repair.Config{Self: n.self, Concurrency: s.RepairConcurrency, CommitAge: s.RepairAge, GarbageGrace: s.GarbageGrace,
-		VerifyInterval: s.VerifyInterval, VerifyRate: s.VerifyRateBytes},
-		repair.Deps{Router: n.router, Source: n.group0, Dialer: n.transport.Dialer(), Pool: n.transport.RepairPool(), Alive: n.alive,
-			Leads: func() []ident.Group { return n.replicas.leads(n.self) }, Disowned: n.transport.Disowned, Count: n.metrics.CountShard,
-			Peers: n.client, Cursors: cursors, SpaceShort: func() bool { return e.SawFullDrive() || repair.LowOnSpace(n.store.Status()) },
-			Event: func(kind, detail string) {
-				n.metrics.Event(kind)
-				n.cfg.Log.Warn(kind, "detail", detail)
-			}})
-	n.repairs.Store(n.repair)
-	n.transport.Handle(wire.MethodReadLeases, wire.RoleNode, e.ServeReadLeases)
-	n.transport.Handle(wire.MethodRepairStatus, wire.RoleNode, n.repair.ServeStatus)
-	return nil
+	return object.New(object.Config{Node: s.id.Node.ID, StartID: s.id.Node.StartID, MaxInline: inline, GraceMin: set.PutGrace, HedgeMin: set.HedgeAfter,
+		MetadataTimeout: set.RetryDeadline + 2*time.Second, MaxStreams: transport.MaxStreamedUploads},
+		object.Deps{Router: s.router, Cluster: s.group0, Dialer: s.transport.Dialer(), Buckets: buckets{s.bucketDeps()},
+			Pool: s.transport.ObjectPool(), Alive: s.member.Alive, CountShard: ports.metrics.CountShard, OnEvent: onEvent})
 }
 
-// objectEvent counts what the engine reports; what an operator should see once in a while is logged.
-func (n *node) objectEvent(e object.Event) {
-	n.metrics.Event(e.Kind.String())
-	switch e.Kind {
-	case object.EventShardBad, object.EventShardFailed, object.EventLeftOrphan:
-		if oerr.Is(e.Err, oerr.Unavailable) || oerr.Is(e.Err, oerr.Canceled) {
-			return
-		}
-		n.cfg.Log.Warn("object", "event", e.Kind.String(), "blob", e.Blob, "shard", e.Index, "drive", e.Drive, "error", e.Err)
-	}
+func newRepair(cfg Config, ports *ports, s *storage, engine *object.Engine, cursors *repair.FileCursors) *repair.Worker {
+	set := cfg.Settings
+	return repair.New(repair.Config{Self: s.id.Node.ID, Concurrency: set.RepairConcurrency, CommitAge: set.RepairAge, GarbageGrace: set.GarbageGrace,
+		VerifyInterval: set.VerifyInterval, VerifyRate: set.VerifyRateBytes},
+		repair.Deps{Router: s.router, Source: s.group0, Dialer: s.transport.Dialer(), Pool: s.transport.RepairPool(), Alive: s.member.Alive,
+			Leads: s.hosts.Leads, Disowned: s.transport.Disowned, Count: ports.metrics.CountShard, Peers: s.transport.Client(), Cursors: cursors,
+			SpaceShort: func() bool { return engine.SawFullDrive() || repair.LowOnSpace(s.shards.Status()) },
+			Event: func(kind, detail string) {
+				ports.metrics.Event(kind)
+				cfg.Log.Warn(kind, "detail", detail)
+			}})
+}
+
+func newController(cfg Config, ports *ports, s *storage) (*cluster.Controller, error) {
+	return cluster.NewController(cluster.ControllerConfig{BucketDeps: s.bucketDeps(), Replicas: s.changer, Lister: spanLister{s.router},
+		Leading: s.hosts.LeadsConfig, Alive: s.member.Alive, GroupCount: cfg.Settings.MetaGroups, Interval: controllerInterval,
+		OnEvent: func(e cluster.Event) {
+			ports.metrics.Event("controller_" + e.Duty)
+			if e.Err != nil {
+				cfg.Log.Debug("cluster maintenance task failed; retrying", "duty", e.Duty, "detail", e.Detail, "error", e.Err)
+				return
+			}
+			cfg.Log.Info("cluster maintenance task finished", "duty", e.Duty, "detail", e.Detail)
+		}})
 }

@@ -1,7 +1,6 @@
 package node
 
 import (
-	"context"
 	"errors"
 	"testing"
 	"testing/synctest"
@@ -11,7 +10,7 @@ import (
 
 func TestAShutdownTimeoutNamesTheComponentAndEndsWithTheCause(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := &node{cfg: Config{Settings: config.Default()}, stop: func() {}}
+		p := &process{cfg: Config{Settings: config.Default()}, cancel: func() {}}
 		stuck := make(chan struct{})
 		defer close(stuck)
 		for _, name := range []string{"drives", "metadata", "gossip"} {
@@ -21,12 +20,12 @@ func TestAShutdownTimeoutNamesTheComponentAndEndsWithTheCause(t *testing.T) {
 				}
 				return nil
 			}
-			if err := n.step(t.Context(), name, func(context.Context) error { n.closing(stop); return nil }); err != nil {
+			if _, err := step(p, name, func() (int, error) { p.onClose(stop); return 0, nil }); err != nil {
 				t.Fatal(err)
 			}
 		}
 		const want = "shutdown timed out after 8s waiting for the metadata component\ndrive 2 failed"
-		if err := n.finish(errors.New("drive 2 failed")); err == nil || err.Error() != want {
+		if err := p.finish(errors.New("drive 2 failed")); err == nil || err.Error() != want {
 			t.Errorf("got %v, want %s", err, want)
 		}
 	})

@@ -2,7 +2,6 @@ package node
 
 import (
 	"bytes"
-	"context"
 	"log/slog"
 	"strings"
 	"testing"
@@ -13,8 +12,8 @@ import (
 func TestASlowStartSaysWhatItWaitsFor(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var log bytes.Buffer
-		n := &node{cfg: Config{Log: slog.New(slog.NewTextHandler(&log, nil))}, fail: make(chan error, 1)}
-		err := n.step(t.Context(), "metadata", func(context.Context) error { time.Sleep(2*slowStep + slowStep/2); return nil })
+		p := &process{cfg: Config{Log: slog.New(slog.NewTextHandler(&log, nil))}}
+		_, err := step(p, "metadata", func() (int, error) { time.Sleep(2*slowStep + slowStep/2); return 0, nil })
 		if got := log.String(); err != nil || strings.Count(got, "\n") != 2 || !strings.Contains(got, "step=metadata for=10s") {
 			t.Errorf("%v; logged:\n%s", err, got)
 		}

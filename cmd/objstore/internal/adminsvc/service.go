@@ -1,0 +1,99 @@
+// Package adminsvc answers the admin API from the node's components and from the reports of the other nodes. It also supplies
+// the cluster-wide metrics. Exported methods are safe for concurrent use.
+package adminsvc
+
+import (
+	"context"
+	"log/slog"
+	"sync/atomic"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"objstore/admin"
+	"objstore/cluster"
+	"objstore/cmd/objstore/internal/drives"
+	"objstore/internal/ident"
+	"objstore/internal/oerr"
+	"objstore/internal/wire"
+	"objstore/metadata/host"
+	"objstore/metadata/router"
+	"objstore/repair"
+)
+
+// Members reports which nodes seem to be up.
+type Members interface {
+	Alive(ident.Node) bool
+	Liveness(ident.Node) (alive, known bool)
+}
+
+// Replicas describes the node's metadata replicas.
+type Replicas interface {
+	Status() []host.GroupStatus
+	Leads() []ident.Group
+	LeadsConfig() bool
+}
+
+// Deps is what a Service needs.
+type Deps struct {
+	Self     ident.Node
+	Version  string
+	TokenTTL time.Duration // the default
+	Source   cluster.Source
+	Caller   wire.Caller
+	Router   *router.Router
+	Members  Members
+	Replicas Replicas
+	Drives   *drives.Manager
+	Tasks    *drives.Tasks
+	Repair   *repair.Worker
+	RDMA     func() (info admin.RDMAInfo, on bool)
+	S3RDMA   func() admin.S3RDMAInfo
+	Metrics  prometheus.Gatherer
+	Log      *slog.Logger
+}
+
+// Service implements Info, Object, Drive and Token of admin.Node.
+type Service struct {
+	deps          Deps
+	pending, lost atomic.Int64 // the repair rows of the groups that this node leads, as last counted
+}
+
+// New returns a service. Run keeps its metrics current.
+func New(deps Deps) *Service { return &Service{deps: deps} }
+
+// Serve registers the handler for the services of other nodes.
+func (s *Service) Serve(handle func(wire.Method, wire.Role, wire.Handler)) {
+	handle(wire.MethodAdmin, wire.RoleNode, s.handleAdmin)
+}
+
+// Token implements admin.Node.
+func (s *Service) Token(ctx context.Context, ttl time.Duration, replaces string) (admin.Token, error) {
+	var old ident.Node
+	if replaces != "" {
+		v, err := s.deps.Source.Sync(ctx)
+		if err != nil {
+			return admin.Token{}, err
+		}
+		for id, n := range v.Nodes {
+			if n.Name == replaces && !n.Removed {
+				old = id
+			}
+		}
+		if old == 0 {
+			return admin.Token{}, oerr.Errorf("admin.token", oerr.InvalidArgument, "replace: no node is called %q (admin info lists them)", replaces)
+		}
+		if err := s.CanReplace(ctx, v, old); err != nil {
+			return admin.Token{}, err
+		}
+	}
+	if ttl <= 0 {
+		ttl = s.deps.TokenTTL
+	}
+	now := time.Now()
+	t, err := cluster.NewJoinToken(ctx, s.deps.Source, now, ttl, old)
+	if err != nil {
+		return admin.Token{}, err
+	}
+	return admin.Token{Token: t.Text(), Expires: now.Add(ttl)}, nil
+}

@@ -1,0 +1,164 @@
+package drives
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"slices"
+
+	"objstore/cluster"
+	"objstore/cmd/objstore/internal/folder"
+	"objstore/cmd/objstore/internal/retry"
+	"objstore/internal/ident"
+	"objstore/internal/oerr"
+	"objstore/internal/parse"
+)
+
+const opReplace = "drives.replace"
+
+// Replace formats the empty folder at path as the next incarnation of a drive, and puts it to use. canSpare must confirm that
+// the cluster can rebuild the drive's contents. added reports that the node's command line does not name the folder.
+//
+// An interrupted call can be repeated: the folder is complete before group 0 gives up the old incarnation, except for its
+// identity, which is written last.
+func (t *Tasks) Replace(ctx context.Context, mapped *cluster.Drive, path string, canSpare func() error) (added bool, err error) {
+	dir, err := parse.RemotePath(path)
+	if err != nil {
+		return false, oerr.E(opReplace, oerr.InvalidArgument, err)
+	}
+	if mapped.State == cluster.DriveRemoved {
+		return false, oerr.Errorf(opReplace, oerr.InvalidArgument, "drive %d was permanently removed", mapped.ID)
+	}
+	if !t.replacing.TryLock() {
+		return false, oerr.Errorf(opReplace, oerr.Busy, "another drive of node %s is being replaced; try again in a moment", t.name)
+	}
+	defer t.replacing.Unlock()
+	m := t.m
+	if d := m.find(mapped.ID); d != nil && mapped.State != cluster.DriveFenced && d.snapshot().fault() == nil {
+		return false, oerr.Errorf(opReplace, oerr.InvalidArgument, "drive %d is working and in use at %s: to replace it anyway, first run objstore admin drive fence %d",
+			mapped.ID, d.dir, mapped.ID)
+	}
+	next, err := t.checkEmpty(mapped, dir)
+	if err != nil {
+		return false, oerr.E(opReplace, oerr.InvalidArgument, err)
+	}
+	if err := canSpare(); err != nil {
+		return false, err
+	}
+	v := m.cfg.Source.View()
+	e := folder.Entry{Folder: folder.Folder{Dir: dir, Identity: cluster.Identity{Format: max(v.Format, m.level.Load()), ClusterID: m.cfg.Cluster,
+		Node: m.cfg.Self, NodeName: t.name, Drive: mapped.ID, DriveUUID: next.UUID, Incarnation: next.Incarnation}}}
+	e.Added = !slices.ContainsFunc(m.all(), func(d *drive) bool { return d.dir == dir && !d.snapshot().Added })
+	if e.Lock, err = cluster.LockFolder(dir); err != nil {
+		return false, oerr.E(opReplace, oerr.InvalidArgument, err)
+	}
+	if err := t.format(ctx, mapped, e); err != nil {
+		e.Release()
+		return false, err
+	}
+	t.stop(ctx, mapped.ID)
+	m.cfg.Event("drive_replaced")
+	m.cfg.Log.Warn("a drive was replaced, and its contents are being rebuilt", "drive", mapped.ID, "incarnation", e.Incarnation, "folder", dir)
+	return e.Added, m.swap(ctx, e)
+}
+
+// checkEmpty checks the folder and returns its incarnation: the next one, or the one that an interrupted call began.
+func (t *Tasks) checkEmpty(mapped *cluster.Drive, dir string) (folder.Refill, error) {
+	next := folder.Refill{Drive: mapped.ID, UUID: ident.New(), Incarnation: mapped.Incarnation + 1}
+	if _, err := os.Stat(dir); errors.Is(err, fs.ErrNotExist) {
+		return next, fmt.Errorf("data folder %s does not exist on node %s: mount the new drive or create the folder, then try again", dir, t.name)
+	}
+	state, id, err := folder.Check(dir)
+	if err != nil {
+		return next, err
+	}
+	if state == cluster.FolderOurs {
+		return next, fmt.Errorf("data folder %s belongs to drive %d of node %d (incarnation %d): empty it, or give another folder", dir, id.Drive, id.Node, id.Incarnation)
+	}
+	if err := folder.CheckMounted(dir); err != nil {
+		return next, err
+	}
+	dirs := []string{dir}
+	for _, d := range t.m.all() {
+		if s := d.snapshot(); s.Drive != mapped.ID && s.Lock != nil && s.broken() == nil {
+			dirs = append(dirs, s.Dir)
+		}
+	}
+	if err := cluster.CheckDevices(dirs, t.m.cfg.AllowSharedDevice); err != nil {
+		return next, err
+	}
+	var begun folder.Refill
+	switch err := folder.ReadState(dir, folder.RefillFile, &begun); {
+	case errors.Is(err, fs.ErrNotExist):
+		return next, nil
+	case err != nil:
+		return next, err
+	case begun.Drive != mapped.ID || begun.UUID != mapped.UUID && begun.Incarnation != next.Incarnation:
+		return next, fmt.Errorf("data folder %s was partly formatted as incarnation %d of drive %d, expected incarnation %d of drive %d: empty it",
+			dir, begun.Incarnation, begun.Drive, next.Incarnation, mapped.ID)
+	}
+	return begun, nil
+}
+
+// format writes the folder and makes it the drive's incarnation in group 0.
+func (t *Tasks) format(ctx context.Context, mapped *cluster.Drive, e folder.Entry) error {
+	m := t.m
+	if err := e.Prepare(m.cfg.Settings, t.credentials(), folder.SeedsOf(m.cfg.Source.View(), m.cfg.Self)); err != nil {
+		return oerr.E(opReplace, oerr.Internal, err)
+	}
+	list := slices.DeleteFunc(m.replacements(), func(r folder.Replacement) bool { return r.Drive == e.Drive || r.Path == e.Dir })
+	if e.Added {
+		list = append(list, folder.Replacement{Drive: e.Drive, Incarnation: e.Incarnation, Path: e.Dir})
+	}
+	if err := m.Share(ctx, folder.ReplacementsFile, list); err != nil {
+		m.cfg.Log.Warn("could not record the new folder in every data folder", "error", err)
+	}
+	if mapped.UUID != e.DriveUUID {
+		err := retry.Propose(ctx, m.cfg.Source, m.cfg.Log, &cluster.Command{Op: cluster.OpDriveState, Drive: &cluster.Drive{ID: e.Drive,
+			Incarnation: e.Incarnation, UUID: e.DriveUUID, State: cluster.DriveActive, Path: e.Dir, Capacity: folder.Capacity(e.Dir)}})
+		if err != nil {
+			return err
+		}
+	}
+	var dirs []string
+	for _, f := range m.Open() {
+		dirs = append(dirs, f.Dir)
+	}
+	folder.CopyRootCredential(dirs, []string{e.Dir})
+	return oerr.Wrap(opReplace, cluster.WriteIdentity(e.Dir, e.Identity))
+}
+
+// swap closes the folders that held e's drive or path, and opens e. It waits for that until ctx ends.
+func (m *Manager) swap(ctx context.Context, e folder.Entry) error {
+	next := newDrive(m, e)
+	var old []*drive
+	m.mu.Lock()
+	if m.ctx.Err() != nil {
+		m.mu.Unlock()
+		e.Release()
+		return oerr.Errorf(opReplace, oerr.Unavailable, "the node is stopping; start it with %s", e.Dir)
+	}
+	m.mu.drives = append(slices.DeleteFunc(m.mu.drives, func(d *drive) bool {
+		replaced := d.dir == e.Dir || d.snapshot().Drive == e.Drive
+		if replaced {
+			old = append(old, d)
+		}
+		return replaced
+	}), next)
+	m.wg.Go(func() {
+		for _, d := range old {
+			d.cancel()
+			<-d.done // closing gives up on a drive that hangs
+		}
+		next.run()
+	})
+	m.mu.Unlock()
+	select {
+	case <-next.tried:
+		return oerr.Wrap(opReplace, next.snapshot().fault())
+	case <-ctx.Done():
+		return nil // the drive's status shows how the opening ends
+	}
+}

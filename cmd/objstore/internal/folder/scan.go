@@ -1,0 +1,285 @@
+package folder
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"objstore/cluster"
+	"objstore/cluster/pki"
+	"objstore/internal/ident"
+	"objstore/internal/oerr"
+)
+
+// probeTimeout is how long a start waits for a folder's identity and lock.
+const probeTimeout = 15 * time.Second
+
+// ErrUnformatted is the fault of a folder that is missing or has no identity. Usually its drive is not mounted.
+var ErrUnformatted = errors.New("an existing node never formats a folder automatically")
+
+// Entry is one data folder as it was found. Its Drive is 0 if the identity could not be read.
+type Entry struct {
+	Folder
+	Lock  *cluster.FolderLock // nil if Err is set
+	Err   error               // why the folder cannot be used
+	Added bool                // it replaced a drive, and the command line does not name it
+}
+
+// Replacement is an element of ReplacementsFile.
+type Replacement struct {
+	Drive       ident.Drive       `json:"drive"`
+	Incarnation ident.Incarnation `json:"incarnation"`
+	Path        string            `json:"path"`
+}
+
+// Options are the command line's choices for Scan.
+type Options struct {
+	Dirs              []string // absolute
+	Existing          bool     // the node has been started before
+	AllowSharedDevice bool
+}
+
+// Set is a node's data folders at start. Either all are empty and locked (Fresh), or at least one has an identity.
+type Set struct {
+	Entries []Entry // by drive number; entries without one come last
+	Fresh   bool
+	created []string
+}
+
+// Probe reads the identity of dir and locks it.
+func Probe(dir string) Entry {
+	e := Entry{Folder: Folder{Dir: dir}}
+	if _, err := os.Stat(dir); errors.Is(err, fs.ErrNotExist) {
+		e.Err = fmt.Errorf("data folder %s does not exist, and %w", dir, ErrUnformatted)
+		return e
+	}
+	state, id, err := Check(dir)
+	switch {
+	case err != nil:
+		e.Err = err
+	case state == cluster.FolderEmpty:
+		e.Err = fmt.Errorf("data folder %s has no %s, and %w", dir, cluster.IdentityFile, ErrUnformatted)
+	default:
+		e.Identity = id
+		e.Lock, e.Err = cluster.LockFolder(dir)
+	}
+	return e
+}
+
+// Release drops the entry's lock, if it has one.
+func (e *Entry) Release() {
+	if e.Lock != nil {
+		_ = e.Lock.Close() // the kernel drops the lock with the descriptor, whatever Close returns
+		e.Lock = nil
+	}
+}
+
+// probeAll probes the folders in parallel, so that a drive that hangs delays the start only by probeTimeout.
+func probeAll(dirs []string) []Entry {
+	results := make([]chan Entry, len(dirs))
+	expired := make(chan struct{})
+	timer := time.AfterFunc(probeTimeout, func() { close(expired) })
+	defer timer.Stop()
+	for i, dir := range dirs {
+		results[i] = make(chan Entry, 1)
+		go func() { results[i] <- Probe(dir) }()
+	}
+	entries := make([]Entry, len(dirs))
+	for i, dir := range dirs {
+		select {
+		case entries[i] = <-results[i]:
+			continue
+		case <-expired:
+		}
+		select {
+		case entries[i] = <-results[i]:
+		default:
+			entries[i] = Entry{Folder: Folder{Dir: dir}, Err: oerr.Errorf("folder.probe", oerr.DeadlineExceeded, "data folder %s did not respond within %s", dir, probeTimeout)}
+			go func() { late := <-results[i]; late.Release() }()
+		}
+	}
+	return entries
+}
+
+// Scan finds out whose folders these are and locks them. It returns an error for mistakes on the command line. A faulty
+// drive is an Entry with Err set, as long as another folder has a readable identity.
+func Scan(o Options) (*Set, error) {
+	s := &Set{Entries: probeAll(o.Dirs)}
+	s.Fresh = len(s.Members()) == 0
+	check := s.checkMembers
+	if s.Fresh {
+		check = s.lockEmpty
+	}
+	if err := check(o); err != nil {
+		s.Close()
+		return nil, err
+	}
+	return s, nil
+}
+
+// Members returns the folders whose identity is known, usable ones first.
+func (s *Set) Members() []Folder {
+	return append(s.Usable(), s.filter(func(e Entry) bool { return e.Drive != 0 && e.Err != nil })...)
+}
+
+// Usable returns the folders that have an identity and are locked.
+func (s *Set) Usable() []Folder {
+	return s.filter(func(e Entry) bool { return e.Drive != 0 && e.Err == nil })
+}
+
+func (s *Set) filter(keep func(Entry) bool) []Folder {
+	var folders []Folder
+	for _, e := range s.Entries {
+		if keep(e) {
+			folders = append(folders, e.Folder)
+		}
+	}
+	return folders
+}
+
+// Sort orders the entries by drive number. Call it after giving fresh folders their identities.
+func (s *Set) Sort() {
+	slices.SortStableFunc(s.Entries, func(a, b Entry) int { return cmp.Compare(a.Drive-1, b.Drive-1) }) // 0 wraps around
+}
+
+// lockEmpty prepares the folders for a first start.
+func (s *Set) lockEmpty(o Options) error {
+	for _, e := range s.Entries {
+		if !errors.Is(e.Err, ErrUnformatted) {
+			return e.Err // it may belong to a node, so this is not known to be a first start
+		}
+	}
+	if o.Existing {
+		return fmt.Errorf("--existing: data folder %s is empty: mount its drive, or omit the flag if this is the first start", o.Dirs[0])
+	}
+	for _, dir := range o.Dirs {
+		if _, err := os.Stat(dir); errors.Is(err, fs.ErrNotExist) {
+			if err := os.Mkdir(dir, 0o700); err != nil {
+				return fmt.Errorf("data folder %s does not exist and cannot be created: %w", dir, err)
+			}
+			s.created = append(s.created, dir)
+		}
+		if err := CheckMounted(dir); err != nil {
+			return err
+		}
+	}
+	if err := cluster.CheckDevices(o.Dirs, o.AllowSharedDevice); err != nil {
+		return err
+	}
+	for i := range s.Entries {
+		e := &s.Entries[i]
+		if e.Lock, e.Err = cluster.LockFolder(e.Dir); e.Err != nil {
+			return e.Err
+		}
+		if state, _, err := Check(e.Dir); err != nil || state != cluster.FolderEmpty {
+			return errors.Join(fmt.Errorf("data folder %s changed while this node was starting: start it again", e.Dir), err)
+		}
+	}
+	return nil
+}
+
+func (s *Set) checkMembers(o Options) error {
+	s.addReplacements()
+	s.markReplaced()
+	found := map[string]cluster.Identity{}
+	var dirs []string
+	for _, e := range s.Entries {
+		if e.Drive != 0 && !oerr.Is(e.Err, oerr.WrongIncarnation) {
+			found[e.Dir], dirs = e.Identity, append(dirs, e.Dir)
+		}
+	}
+	if err := cluster.CheckDevices(dirs, o.AllowSharedDevice); err != nil {
+		return err
+	}
+	for _, e := range s.Entries {
+		switch {
+		case oerr.Is(e.Err, oerr.Busy), oerr.Is(e.Err, oerr.NotImplemented), oerr.Exhausted(e.Err):
+			return e.Err
+		case o.Existing || e.Added:
+		case errors.Is(e.Err, ErrUnformatted):
+			return fmt.Errorf("%w: %s belongs to a node, so mount the missing drive, or pass --existing to start without it", e.Err, dirs[0])
+		case oerr.Is(e.Err, oerr.InvalidArgument): // it holds other files
+			return e.Err
+		}
+	}
+	s.Sort()
+	return cluster.CheckIdentities(found)
+}
+
+// addReplacements adds the folders that replaced a drive while the node ran, unless the command line has them by now.
+func (s *Set) addReplacements() {
+	var dirs []string
+	for _, f := range s.Members() {
+		var list []Replacement
+		if ReadState(f.Dir, ReplacementsFile, &list) != nil {
+			continue // the other folders have it too
+		}
+		for _, r := range list {
+			named := slices.ContainsFunc(s.Entries, func(e Entry) bool {
+				return e.Dir == r.Path || r.Drive != 0 && e.Drive == r.Drive && e.Incarnation >= r.Incarnation
+			})
+			if !named && !slices.Contains(dirs, r.Path) {
+				dirs = append(dirs, r.Path)
+			}
+		}
+	}
+	own := s.Members()[0]
+	for _, e := range probeAll(dirs) {
+		if e.Drive != 0 && (e.ClusterID != own.ClusterID || e.Node != own.Node) {
+			e.Release() // the path has been reused
+			continue
+		}
+		e.Added = true
+		s.Entries = append(s.Entries, e)
+	}
+}
+
+// markReplaced rejects each folder whose drive has a later incarnation in another folder.
+func (s *Set) markReplaced() {
+	for i := range s.Entries {
+		e := &s.Entries[i]
+		for _, next := range s.Entries {
+			if e.Drive != 0 && next.ClusterID == e.ClusterID && next.Node == e.Node && next.Drive == e.Drive && next.Incarnation > e.Incarnation {
+				e.Release()
+				e.Err = oerr.Errorf("folder.scan", oerr.WrongIncarnation, "data folder %s is an old copy of drive %d, which %s has replaced", e.Dir, e.Drive, next.Dir)
+			}
+		}
+	}
+}
+
+// Credentials reads the node's credentials from the first folder that has a valid copy.
+func (s *Set) Credentials() (*pki.Credentials, error) {
+	var errs []error
+	for _, f := range s.Members() {
+		c, err := pki.ReadCredentials(f.Dir)
+		if err == nil && (c.Cluster != f.ClusterID || c.Node != f.Node) {
+			err = fmt.Errorf("%s: credentials of node %d in cluster %s, expected node %d in %s", f.Dir, c.Node, c.Cluster, f.Node, f.ClusterID)
+		}
+		if err == nil {
+			return c, nil
+		}
+		errs = append(errs, err)
+	}
+	return nil, errors.Join(errs...)
+}
+
+// Close drops the locks. It removes the folders that Scan created if they are still empty, so that a later start cannot
+// mistake them for drives.
+func (s *Set) Close() {
+	for _, dir := range slices.Backward(s.created) {
+		entries, err := os.ReadDir(dir)
+		if err != nil || slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return e.Name() != cluster.LockFile }) {
+			continue
+		}
+		_ = os.Remove(filepath.Join(dir, cluster.LockFile))
+		_ = os.Remove(dir) // an empty folder that stays does no harm
+	}
+	for i := range s.Entries {
+		s.Entries[i].Release()
+	}
+}

@@ -1,0 +1,52 @@
+package membership
+
+import (
+	"context"
+	"time"
+
+	"objstore/cluster"
+	"objstore/cluster/pki"
+	"objstore/internal/ident"
+	"objstore/internal/oerr"
+	"objstore/internal/wire"
+)
+
+// Admitter answers join requests.
+type Admitter struct {
+	member     *Member
+	source     cluster.Source
+	canReplace func(context.Context, *cluster.View, ident.Node) error
+	unknown    allowance // for tokens that the local view does not have
+}
+
+// NewAdmitter returns an admitter. It asks canReplace before a new node takes the place of an old one.
+func NewAdmitter(m *Member, source cluster.Source, canReplace func(context.Context, *cluster.View, ident.Node) error) *Admitter {
+	return &Admitter{member: m, source: source, canReplace: canReplace}
+}
+
+// Serve registers the join handler, which is open to peers without a certificate.
+func (a *Admitter) Serve(handle func(wire.Method, wire.Role, wire.Handler)) {
+	handle(wire.MethodJoin, wire.RoleNone, a.handleJoin)
+	handle(wire.MethodJoinWithLevels, wire.RoleNone, a.handleJoin)
+}
+
+// handleJoin admits a node with a valid token. A token that the local view lacks may be new. Checking it costs a read at group 0's
+// leader, so such requests are rate limited.
+func (a *Admitter) handleJoin(ctx context.Context, _ wire.Peer, raw []byte) ([]byte, error) {
+	req, err := pki.DecodeJoinRequest(raw)
+	if err != nil {
+		return nil, err
+	}
+	m, now := a.member, time.Now()
+	if !a.source.View().HasToken(pki.HashSecret(req.Secret), now) && !a.unknown.allow(now) {
+		return nil, oerr.Errorf("node.join", oerr.Busy, "more than %d joins with tokens that node %d does not know; it checks one every %s, so try again later",
+			strangerBurst, m.id.Node.ID, strangerEvery)
+	}
+	reply, err := cluster.Admit(ctx, a.source, m.id.Credentials, now, req, func(v *cluster.View, id ident.Node) error { return a.canReplace(ctx, v, id) })
+	if err != nil {
+		m.log.Warn("join request refused", "request", req.String(), "error", err)
+		return nil, err
+	}
+	m.log.Info("join request accepted", "name", req.Name, "node", reply.Node)
+	return reply.Encode()
+}

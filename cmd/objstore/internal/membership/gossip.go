@@ -1,0 +1,63 @@
+package membership
+
+import (
+	"maps"
+	"net"
+	"slices"
+
+	"objstore/cluster/gossip"
+	"objstore/internal/ident"
+)
+
+// StartGossip starts to hear which nodes seem to be up. That is only a hint, and decides no outcome. onReturn is called when
+// another node comes up, and onRefused for each refused packet. The caller closes the result.
+func (m *Member) StartGossip(bind string, onReturn func(ident.Node), onRefused func()) (*gossip.Gossip, error) {
+	if host, port, err := net.SplitHostPort(bind); err == nil && host == "" {
+		bind = net.JoinHostPort("0.0.0.0", port)
+	}
+	self := m.id.Node
+	key := m.view().Secrets().GossipKey
+	if len(key) == 0 { // group 0 has not been read yet
+		key = m.id.Credentials.Gossip
+	}
+	g, err := gossip.Start(gossip.Config{Cluster: m.id.Credentials.Cluster, Node: self.ID, StartID: self.StartID, Bind: bind, Advertise: self.Gossip,
+		Keys: [][]byte{key}, Seeds: m.gossipSeeds, Log: m.log, Refused: onRefused,
+		OnChange: func(id ident.Node, alive bool) {
+			m.log.Info("node liveness changed", "node", id, "alive", alive)
+			if alive && id != self.ID {
+				onReturn(id)
+			}
+		}})
+	if err == nil {
+		m.gossip.Store(g)
+	}
+	return g, err
+}
+
+func (m *Member) gossipSeeds() []string {
+	var seeds []string
+	v := m.view()
+	for _, id := range slices.Sorted(maps.Keys(v.Nodes)) {
+		if n := v.Nodes[id]; id != m.id.Node.ID && !n.Removed {
+			seeds = append(seeds, n.Gossip)
+		}
+	}
+	return seeds
+}
+
+// Liveness returns what gossip last heard of a node.
+func (m *Member) Liveness(id ident.Node) (alive, known bool) {
+	if id == m.id.Node.ID {
+		return true, true
+	}
+	if g := m.gossip.Load(); g != nil {
+		return g.Alive(id)
+	}
+	return false, false
+}
+
+// Alive is false only when gossip says that the node is down.
+func (m *Member) Alive(id ident.Node) bool {
+	alive, known := m.Liveness(id)
+	return alive || !known
+}

@@ -1,0 +1,135 @@
+// Package membership makes a node a member of its cluster and tracks the other members.
+//
+// Establish reads the node's identity, or creates or joins a cluster (identity.go, join.go). Member registers each start in
+// group 0 and resolves the other nodes' addresses (member.go), and hears which nodes are up (gossip.go). Admitter answers
+// the join requests of new nodes (admit.go). Exported methods are safe for concurrent use.
+package membership
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"maps"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"objstore/cluster"
+	"objstore/cluster/gossip"
+	"objstore/cmd/objstore/internal/folder"
+	"objstore/cmd/objstore/internal/retry"
+	"objstore/internal/ident"
+	"objstore/internal/oerr"
+)
+
+// Drives is the part of the drive manager that membership uses.
+type Drives interface {
+	SetPreviousStart(ident.ID)
+	SetRegistered()
+	Share(ctx context.Context, name string, value any) error
+}
+
+// Member is a running node's membership.
+type Member struct {
+	id         *Identity
+	view       func() *cluster.View
+	log        *slog.Logger
+	changed    chan struct{}
+	registered atomic.Bool
+	gossip     atomic.Pointer[gossip.Gossip]
+}
+
+// New returns the membership of id. view returns the newest cluster map, and is not called yet.
+func New(id *Identity, view func() *cluster.View, log *slog.Logger) *Member {
+	return &Member{id: id, view: view, log: log, changed: make(chan struct{}, 1)}
+}
+
+// Resolve returns a node's internode address from the cluster map, or else from the saved seeds.
+func (m *Member) Resolve(id ident.Node) (string, bool) {
+	if n := m.view().Nodes[id]; n != nil && !n.Removed {
+		return n.Internode, true
+	}
+	addr, ok := m.id.Seeds[id]
+	return addr, ok
+}
+
+// Peers lists the other nodes whose addresses are known.
+func (m *Member) Peers() []ident.Node {
+	peers := folder.SeedsOf(m.view(), m.id.Node.ID)
+	if len(peers) == 0 {
+		peers = m.id.Seeds
+	}
+	return slices.Sorted(maps.Keys(peers))
+}
+
+// Allow reports whether a node may connect, which it may until group 0 removes it.
+func (m *Member) Allow(id ident.Node) bool {
+	n := m.view().Nodes[id]
+	return n == nil || !n.Removed
+}
+
+// Registered reports whether group 0 knows this start. Until then, the node must not write shards.
+func (m *Member) Registered() bool { return m.registered.Load() }
+
+// ViewChanged tells the member that the cluster map has changed. It does not block.
+func (m *Member) ViewChanged() { retry.Signal(m.changed) }
+
+// Found applies the first commands of a new cluster. The node must have the first replica of group 0.
+func (m *Member) Found(ctx context.Context, source cluster.Source) error {
+	for _, cmd := range m.id.founding {
+		if err := retry.Propose(ctx, source, m.log, cmd); err != nil {
+			return fmt.Errorf("creating the cluster: %s: %w", cmd.Op, err)
+		}
+	}
+	return folder.RemoveState(m.id.foundingDir, folder.FoundingFile)
+}
+
+// Run registers this start in group 0, and then keeps the saved seeds current until ctx ends. It first fences the drives in
+// forsaken, so that nothing new is placed on them. An error means that the cluster refuses this node.
+func (m *Member) Run(ctx context.Context, source cluster.Source, drives Drives, forsaken []ident.Drive) error {
+	if err := m.register(ctx, source, drives, forsaken); err != nil {
+		if ctx.Err() != nil {
+			return nil
+		}
+		return err
+	}
+	m.registered.Store(true)
+	drives.SetRegistered()
+	m.log.Info("registered in group 0", "index", m.view().Index)
+	var saved folder.Seeds
+	for {
+		if seeds := folder.SeedsOf(m.view(), m.id.Node.ID); saved == nil || !maps.Equal(seeds, saved) {
+			if err := drives.Share(ctx, folder.SeedsFile, seeds); err != nil && ctx.Err() == nil {
+				m.log.Warn("could not save the members' addresses in every data folder", "error", err)
+			}
+			saved = seeds
+		}
+		if !retry.Wait(ctx, m.changed, time.Hour) {
+			return nil
+		}
+	}
+}
+
+func (m *Member) register(ctx context.Context, source cluster.Source, drives Drives, forsaken []ident.Drive) error {
+	self := m.id.Node
+	var v *cluster.View
+	err := retry.Until(ctx, m.log, "this node is not registered yet; retrying", func(ctx context.Context) (err error) {
+		if v, err = source.Sync(ctx); err == nil && v.Nodes[self.ID] == nil {
+			err = oerr.Errorf("membership.register", oerr.Unavailable, "group 0 does not list node %d", self.ID)
+		}
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	drives.SetPreviousStart(v.Nodes[self.ID].StartID)
+	for _, id := range forsaken {
+		if d := v.Drives[id]; d != nil && d.State == cluster.DriveActive {
+			fence := &cluster.Drive{ID: id, Incarnation: d.Incarnation, State: cluster.DriveFenced}
+			if err := retry.Propose(ctx, source, m.log, &cluster.Command{Op: cluster.OpDriveState, Drive: fence}); err != nil {
+				return err
+			}
+		}
+	}
+	return retry.Propose(ctx, source, m.log, &cluster.Command{Op: cluster.OpUpdateNode, Node: &self})
+}

@@ -1,0 +1,301 @@
+// Package replicas runs a node's metadata replicas: one Raft host for each drive that the drive manager opens.
+//
+// Hosts is the table of open hosts (hosts.go), their messages (send.go) and the creation of replicas (create.go). Keeper makes
+// the replicas follow the cluster map (keeper.go, balance.go). Changer carries out the controller's membership changes. Mirror
+// supplies the cluster map while no local replica can. Exported methods are safe for concurrent use.
+package replicas
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2"
+
+	"objstore/admin"
+	"objstore/cluster"
+	"objstore/cmd/objstore/internal/folder"
+	"objstore/internal/config"
+	"objstore/internal/ident"
+	"objstore/internal/oerr"
+	"objstore/internal/wire"
+	"objstore/metadata"
+	"objstore/metadata/host"
+)
+
+const tickInterval = 100 * time.Millisecond
+
+// Config is what Hosts needs.
+type Config struct {
+	Self      ident.Node
+	Settings  *config.Settings
+	Drives    int // the number of drives that share the caches
+	OpenFiles int // the process's limit
+	Caller    wire.Caller
+	OnView    func(*cluster.View) // receives each view that a local replica of group 0 applies; must not block
+	OnStopped func()              // called when a replica stops; must not block
+	Event     func(name string)   // counts an event
+	Log       *slog.Logger
+}
+
+// Hosts is the node's open Raft hosts.
+type Hosts struct {
+	cfg     Config
+	limits  host.Limits
+	cache   *pebble.Cache
+	machine *metadata.Machine
+	table   atomic.Pointer[table]
+	tableMu sync.Mutex // serializes changes of table
+}
+
+// table is an immutable list of the open hosts, by drive number, in the three forms that callers need.
+type table struct {
+	drives []*driveHost
+	hosts  []*host.Host
+	apis   []host.API
+}
+
+// driveHost is the host of one drive.
+type driveHost struct {
+	*host.Host
+	folder  folder.Folder
+	damaged bool
+	room    *metadataRoom
+	mu      struct {
+		sync.Mutex                        // held while a replica is created
+		created    map[ident.Group]uint64 // the content of folder.ReplicasFile
+	}
+}
+
+// New returns an empty table.
+func New(cfg Config) *Hosts {
+	h := &Hosts{cfg: cfg, limits: hostLimits(cfg.Settings, cfg.Drives, cfg.OpenFiles), machine: metadata.NewMachine()}
+	h.cache = host.NewCache(h.limits, cfg.Drives)
+	h.table.Store(&table{})
+	return h
+}
+
+// Release frees the shared cache. Call it after the last CloseDrive.
+func (h *Hosts) Release() { h.cache.Unref() }
+
+// OpenDrive opens the metadata store in f and starts its replicas. failed is called once if the store fails later, and must not
+// block. The error is oerr.Corrupt if the store is damaged. A store that is known to be damaged accepts no new replicas.
+func (h *Hosts) OpenDrive(f folder.Folder, damaged bool, failed func(error)) error {
+	d := &driveHost{folder: f, damaged: damaged, room: &metadataRoom{}}
+	d.room.takes.Store(int32(metadata.GrowsBody))
+	d.mu.created = map[ident.Group]uint64{}
+	if err := folder.ReadState(f.Dir, folder.ReplicasFile, &d.mu.created); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	s := h.cfg.Settings
+	hashTicks := int(s.MetaHashInterval / tickInterval)
+	if hashTicks == 0 {
+		hashTicks = -1
+	}
+	zero := newConfigMachine(h.cfg.OnView)
+	var err error
+	d.Host, err = host.Open(host.Config{
+		Dir: filepath.Join(f.Dir, folder.MetaDir), Node: h.cfg.Self, TickInterval: tickInterval, HashTicks: hashTicks,
+		ElectionTicks: max(int(s.MetaElectionTimeout/tickInterval), 6),
+		StateMachines: func(g ident.Group) host.StateMachine {
+			if g == 0 {
+				return zero
+			}
+			return h.machine
+		},
+		Sender: sender{h}, Full: d.room.full, Admit: d.room.admit, Fatal: failed, Cache: h.cache, Limits: h.limits,
+		OnEvent: func(e host.Event) { h.logEvent(f.Drive, e) },
+	})
+	if err != nil {
+		return err
+	}
+	if err := zero.start(d.Host); err != nil {
+		return errors.Join(err, d.Close())
+	}
+	h.update(func(all []*driveHost) []*driveHost { return append(all, d) })
+	return nil
+}
+
+// CloseDrive stops a drive's replicas. With a cause, the drive has failed and nothing more is written to it.
+func (h *Hosts) CloseDrive(id ident.Drive, cause error) error {
+	d := h.drive(id)
+	if d == nil {
+		return nil
+	}
+	h.update(func(all []*driveHost) []*driveHost {
+		return slices.DeleteFunc(all, func(o *driveHost) bool { return o == d })
+	})
+	if cause != nil {
+		d.Abort(cause)
+	}
+	return d.Close()
+}
+
+// Erase deletes the closed metadata store in f. Call it only when no group lists a replica on the drive.
+func Erase(f folder.Folder) error {
+	// The rename is atomic, so a crash cannot leave a log without its state.
+	meta := filepath.Join(f.Dir, folder.MetaDir)
+	erased := meta + ".erased"
+	if err := os.RemoveAll(erased); err != nil {
+		return err
+	}
+	if err := os.Rename(meta, erased); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	if err := folder.ReadState(f.Dir, folder.ReplicasFile, new(map[ident.Group]uint64)); oerr.IsCorrupt(err) {
+		if err := folder.RemoveState(f.Dir, folder.ReplicasFile); err != nil {
+			return err
+		}
+	}
+	return os.RemoveAll(erased)
+}
+
+func (h *Hosts) update(change func([]*driveHost) []*driveHost) {
+	h.tableMu.Lock()
+	defer h.tableMu.Unlock()
+	next := &table{drives: change(slices.Clone(h.table.Load().drives))}
+	slices.SortFunc(next.drives, func(a, b *driveHost) int { return int(a.folder.Drive) - int(b.folder.Drive) })
+	for _, d := range next.drives {
+		next.hosts, next.apis = append(next.hosts, d.Host), append(next.apis, d.Host)
+	}
+	h.table.Store(next)
+}
+
+func (h *Hosts) drives() []*driveHost { return h.table.Load().drives }
+
+func (h *Hosts) drive(id ident.Drive) *driveHost {
+	for _, d := range h.drives() {
+		if d.folder.Drive == id {
+			return d
+		}
+	}
+	return nil
+}
+
+// Of implements router.Replicas. It returns every host, because a host without a replica of the group says so at once.
+func (h *Hosts) Of(ident.Group) []host.API { return h.table.Load().apis }
+
+// Status returns the status of every replica on the node.
+func (h *Hosts) Status() []host.GroupStatus {
+	var all []host.GroupStatus
+	for _, d := range h.drives() {
+		all = append(all, d.Status()...)
+	}
+	return all
+}
+
+// find returns the first replica that matches, and its host.
+func (h *Hosts) find(match func(*host.GroupStatus) bool) (*driveHost, host.GroupStatus) {
+	for _, d := range h.drives() {
+		for _, s := range d.Status() {
+			if match(&s) {
+				return d, s
+			}
+		}
+	}
+	return nil, host.GroupStatus{}
+}
+
+func leading(s *host.GroupStatus) bool { return s.Leader == s.Replica && s.Stopped == "" }
+
+// LeadsConfig reports whether this node leads group 0.
+func (h *Hosts) LeadsConfig() bool {
+	d, _ := h.find(func(s *host.GroupStatus) bool { return s.Group == 0 && leading(s) })
+	return d != nil
+}
+
+// Leads lists the metadata groups that this node leads, without group 0.
+func (h *Hosts) Leads() []ident.Group {
+	var groups []ident.Group
+	for _, s := range h.Status() {
+		if s.Group != 0 && leading(&s) {
+			groups = append(groups, s.Group)
+		}
+	}
+	return groups
+}
+
+// GroupStats returns the metrics of each replica.
+func (h *Hosts) GroupStats() []admin.GroupStats {
+	var out []admin.GroupStats
+	for _, s := range h.Status() {
+		out = append(out, admin.GroupStats{Group: uint32(s.Group), Leader: s.Leader == s.Replica, Known: s.Leader != 0, Applied: s.Applied,
+			Commit: s.Commit, Stopped: s.Stopped != "" && s.Cause != host.StopRemoved})
+	}
+	return out
+}
+
+// HostStats returns the metrics of each host.
+func (h *Hosts) HostStats() []admin.HostStats {
+	var out []admin.HostStats
+	for _, d := range h.drives() {
+		m := d.Metrics()
+		out = append(out, admin.HostStats{Drive: uint32(d.folder.Drive), Proposals: m.Proposals, Entries: m.Applied, EntryBytes: m.LogBytes,
+			Syncs: m.Syncs, SyncSeconds: m.SyncTime.Seconds(), Elections: m.Elections, SnapshotsSent: m.SnapshotsOut,
+			SnapshotsReceived: m.SnapshotsIn, Rejected: m.Rejected})
+	}
+	return out
+}
+
+// logEvent counts every event and logs those that an operator may need.
+func (h *Hosts) logEvent(d ident.Drive, e host.Event) {
+	h.cfg.Event("raft_" + e.Kind.String())
+	log := h.cfg.Log
+	switch e.Kind {
+	case host.EventStopped:
+		h.cfg.OnStopped()
+		if e.Text == host.Removed || e.Text == "destroyed" {
+			log.Info("a metadata replica has left its group", "drive", d, "group", e.Group)
+			return
+		}
+		log.Error("a metadata replica was stopped", "drive", d, "group", e.Group, "why", e.Text)
+	case host.EventSnapshotFailed, host.EventClock, host.EventHung:
+		log.Warn("raft", "event", e.Kind.String(), "drive", d, "group", e.Group, "detail", e.Text)
+	case host.EventLeader, host.EventLeaderLost, host.EventSnapshotSent, host.EventSnapshotReceived:
+		log.Debug("raft", "event", e.Kind.String(), "drive", d, "group", e.Group, "term", e.Term)
+	default:
+	}
+}
+
+// configMachine is group 0's state machine on one host.
+type configMachine struct {
+	*cluster.Machine
+	host atomic.Pointer[host.Host] // nil until the host is open
+}
+
+func newConfigMachine(onView func(*cluster.View)) *configMachine {
+	m := &configMachine{}
+	m.Machine = cluster.NewMachine(cluster.MachineConfig{OnView: onView, Read: func(f func(host.Reader) error) error {
+		if h := m.host.Load(); h != nil {
+			return h.View(0, f)
+		}
+		return oerr.Errorf("replicas.group0", oerr.Unavailable, "the host is opening") // start reads the rows afterwards
+	}})
+	return m
+}
+
+// start publishes the view that the host had applied before it was opened.
+func (m *configMachine) start(h *host.Host) error {
+	m.host.Store(h)
+	for _, s := range h.Status() {
+		if s.Group != 0 || s.Stopped != "" {
+			continue
+		}
+		err := h.View(0, func(r host.Reader) error { _, err := m.Load(r); return err })
+		if oerr.Is(err, oerr.Unavailable) { // the replica has stopped in the meantime
+			return nil
+		}
+		if err != nil {
+			return fmt.Errorf("group 0 cannot be read: %w", err)
+		}
+		m.Applied(0, s.Applied)
+	}
+	return nil
+}

@@ -1,0 +1,47 @@
+package node
+
+import (
+	"fmt"
+	"io"
+	"strings"
+
+	"github.com/dustin/go-humanize/english"
+
+	"objstore/cluster"
+	"objstore/cmd/objstore/internal/adminsvc"
+	"objstore/cmd/objstore/internal/folder"
+	"objstore/cmd/objstore/internal/membership"
+)
+
+// showStart prints all settings at the first start, and the changed ones later. It prints a new root credential once.
+func showStart(cfg Config, id *membership.Identity, set *folder.Set) error {
+	if !set.Fresh {
+		return cfg.Settings.WriteChanged(cfg.Out)
+	}
+	if err := cfg.Settings.WriteTable(cfg.Out); err != nil || id.Root == nil {
+		return err
+	}
+	fmt.Fprintf(cfg.Out, "root access key: %s\nroot secret key: %s\nsaved in %s/%s (mode 0600); they are not shown again\n",
+		id.Root.AccessKey, id.Root.SecretKey, set.Entries[0].Dir, folder.RootCredentialFile)
+	return nil
+}
+
+// showFormed prints the cluster's size and what it survives.
+func showFormed(out io.Writer, v *cluster.View, self cluster.Node) {
+	nodes, drives := 0, 0
+	for _, n := range v.Nodes {
+		if !n.Removed {
+			nodes++
+		}
+	}
+	for _, d := range v.Drives {
+		if d.State != cluster.DriveRemoved {
+			drives++
+		}
+	}
+	fmt.Fprintf(out, "cluster %s: %s, %s, profile %s\n%s\nS3 on %s, admin on %s, internode on %s\n", v.ClusterID, english.Plural(nodes, "node", ""),
+		english.Plural(drives, "drive", ""), v.Profile, strings.Join(cluster.Describe(cluster.ArithmeticOf(v)), "\n"), self.S3, self.Admin, self.Internode)
+	for _, line := range adminsvc.IdleNodes(v) {
+		fmt.Fprintln(out, "note: "+line)
+	}
+}

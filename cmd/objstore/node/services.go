@@ -1,0 +1,156 @@
+package node
+
+import (
+	"context"
+	"errors"
+
+	"objstore/admin"
+	"objstore/cluster"
+	"objstore/cluster/pki"
+	"objstore/cmd/objstore/internal/adminsvc"
+	"objstore/cmd/objstore/internal/drives"
+	"objstore/cmd/objstore/internal/fabricwatch"
+	"objstore/cmd/objstore/internal/folder"
+	"objstore/cmd/objstore/internal/health"
+	"objstore/cmd/objstore/internal/httpserver"
+	"objstore/cmd/objstore/internal/membership"
+	"objstore/cmd/objstore/internal/replicas"
+	"objstore/cmd/objstore/internal/s3rdma"
+	"objstore/cmd/objstore/internal/upgrade"
+	"objstore/internal/fabric"
+	"objstore/internal/ident"
+	"objstore/internal/wire"
+	"objstore/object"
+	"objstore/repair"
+)
+
+// services are the components that serve clients and maintain the cluster.
+type services struct {
+	engine     *object.Engine
+	repair     *repair.Worker
+	cursors    *repair.FileCursors
+	controller *cluster.Controller
+	mirror     *replicas.Mirror
+	tasks      *drives.Tasks
+	fabric     *fabricwatch.Watcher
+	s3rdma     *s3rdma.Service
+	admin      *adminsvc.Service
+	upgrade    *upgrade.Service
+}
+
+// adminAPI implements admin.Node.
+type adminAPI struct {
+	*adminsvc.Service
+	speedTester
+	fabricChecker
+}
+
+type speedTester interface {
+	Speed(context.Context, admin.SpeedRequest) (admin.SpeedResult, error)
+}
+
+type fabricChecker interface {
+	Check(ctx context.Context, node uint32, q fabric.Question) (fabric.Answer, error)
+}
+
+// newServices constructs the services and registers their internode handlers. It starts nothing.
+func (p *process) newServices(ports *ports, s *storage) (*services, error) {
+	cfg, self, caller, handle := p.cfg, s.id.Node, s.transport.Client(), s.transport.Handle
+	v := &services{mirror: replicas.NewMirror(s.hosts, s.group0, s.member.Peers)}
+	var err error
+	if v.controller, err = newController(cfg, ports, s); err != nil {
+		return nil, err
+	}
+	if v.engine, err = newEngine(cfg, ports, s); err != nil {
+		return nil, err
+	}
+	p.onClose(func() error { v.engine.Close(); return nil })
+	v.cursors = repair.NewFileCursors(func() []string { return repair.WritableFolders(s.shards.Status()) })
+	v.repair = newRepair(cfg, ports, s, v.engine, v.cursors)
+	v.tasks = drives.NewTasks(s.drives, v.repair, self.Name, func() *pki.Credentials { return s.id.Credentials })
+	v.fabric = fabricwatch.New(fabricwatch.Deps{Self: self.ID, Host: membership.HostOf(self.Internode), Settings: cfg.Settings, View: s.group0.View,
+		Transport: s.transport, RDMA: ports.rdma})
+	p.onClose(v.fabric.Close)
+	v.s3rdma = s3rdma.New(s3rdma.Deps{Self: self.ID, StartID: self.StartID, Settings: cfg.Settings, View: s.group0.View,
+		Caller: caller, Handle: handle, Store: s.shards.Store, Buffers: ports.rdma.Memory(), Metrics: ports.metrics, Log: cfg.Log,
+		Addresses: func(ctx context.Context, id ident.Node) ([]string, error) { return adminsvc.Addresses(ctx, caller, id) }})
+	p.onClose(v.s3rdma.Close)
+	v.admin = adminsvc.New(adminsvc.Deps{Self: self.ID, Version: cfg.Version, TokenTTL: cfg.Settings.TokenTTL, Source: s.group0, Caller: caller,
+		Router: s.router, Members: s.member, Replicas: s.hosts, Drives: s.drives, Tasks: v.tasks, Repair: v.repair,
+		RDMA: ports.rdma.Info, S3RDMA: v.s3rdma.Info, Metrics: ports.registry, Log: cfg.Log})
+	v.upgrade = upgrade.New(upgrade.Config{Version: cfg.Version, Source: s.group0, Caller: caller, RaiseFolders: s.drives.RaiseFormat, FolderFormat: s.drives.Format})
+
+	s.router.Serve(handle)
+	s.group0.Serve(handle)
+	s.hosts.Serve(handle)
+	s.changer.Serve(handle)
+	s.transport.ServeDisown(v.engine.Disowned)
+	handle(wire.MethodReadLeases, wire.RoleNode, v.engine.ServeReadLeases)
+	handle(wire.MethodRepairStatus, wire.RoleNode, v.repair.ServeStatus)
+	v.mirror.Serve(handle)
+	v.admin.Serve(handle)
+	v.upgrade.Serve(handle)
+	membership.NewAdmitter(s.member, s.group0, v.admin.CanReplace).Serve(handle)
+
+	return v, admin.Sources{Node: self.Name, Version: cfg.Version, Drives: s.drives.Stats, Groups: s.hosts.GroupStats, Hosts: s.hosts.HostStats,
+		Cluster: v.admin.ClusterStats, Repair: v.admin.RepairStats, Memory: s.transport.PoolStats, RDMA: ports.rdma.Info, S3RDMA: v.s3rdma.Stats,
+		Fabric: v.fabric.Stats}.Register(ports.registry)
+}
+
+// startServices serves the other nodes, starts the background tasks, and then serves clients.
+func (p *process) startServices(ctx context.Context, ports *ports, s *storage) error {
+	v, err := p.newServices(ports, s)
+	if err != nil {
+		return err
+	}
+	s.transport.Start(ports.internode, p.fatal)
+	if s.id.Founding() {
+		if err := s.hosts.FoundConfig(ctx); err != nil {
+			return err
+		}
+		if err := s.member.Found(ctx, s.group0); err != nil {
+			return err
+		}
+	}
+	gossip, err := s.member.StartGossip(ports.gossipBind, func(id ident.Node) { // repair a returning node now, over new connections
+		s.transport.Reset(id)
+		v.repair.Kick()
+	}, func() { ports.metrics.Event("gossip_refused") })
+	if err != nil {
+		return err
+	}
+	p.onClose(gossip.Close)
+	p.essential(ctx, func(ctx context.Context) error { return s.member.Run(ctx, s.group0, s.drives, p.cfg.Forsake) })
+	p.essential(ctx, v.controller.Run)
+	p.background(ctx, s.keeper.Run, v.mirror.Run, v.tasks.Run, v.repair.Run, v.cursors.Run, v.admin.Run, v.fabric.Run,
+		func(ctx context.Context) { s.hosts.Balance(ctx, s.group0, s.member.Alive) })
+	if err := p.serveClients(ctx, ports, s, v); err != nil {
+		return err
+	}
+	p.background(ctx, func(ctx context.Context) {
+		select {
+		case <-s.formed:
+			showFormed(p.cfg.Out, s.group0.View(), s.id.Node)
+		case <-ctx.Done():
+		}
+	})
+	return nil
+}
+
+func (p *process) serveClients(ctx context.Context, ports *ports, s *storage, v *services) error {
+	self, scheme := s.id.Node, ports.http.Scheme()
+	overRDMA, err := v.s3rdma.Start(ctx)
+	if errors.As(err, new(s3rdma.ConfigError)) {
+		return Refused{err}
+	} else if err != nil {
+		return err
+	}
+	if err := s.drives.Share(ctx, folder.EndpointsFile, folder.Endpoints{S3: scheme + self.S3, Admin: scheme + self.Admin}); err != nil {
+		p.cfg.Log.Warn("cannot save the node's addresses; commands that use this folder need --endpoint", "error", err)
+	}
+	checker := health.New(ctx, health.Deps{Self: self.ID, StartID: self.StartID, Source: s.group0, Router: s.router, Store: s.shards.Store,
+		Pool: s.transport.RepairPool(), Drives: s.drives.Open, Registered: s.member.Registered, Alive: s.member.Alive})
+	return ports.http.Start(httpserver.Deps{Settings: p.cfg.Settings, NodeName: self.Name, MaxFiles: ports.openFiles, Cluster: s.group0, Engine: v.engine,
+		Health: checker, Admin: adminAPI{v.admin, s.transport, v.fabric}, Upgrader: v.upgrade, RDMA: overRDMA,
+		Metrics: ports.metrics, Registry: ports.registry, Fatal: p.fatal})
+}

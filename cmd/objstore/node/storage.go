@@ -1,0 +1,131 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"objstore/cluster"
+	"objstore/cmd/objstore/internal/drives"
+	"objstore/cmd/objstore/internal/folder"
+	"objstore/cmd/objstore/internal/membership"
+	"objstore/cmd/objstore/internal/replicas"
+	"objstore/cmd/objstore/internal/transport"
+	"objstore/internal/oerr"
+	"objstore/metadata/router"
+)
+
+// driveWait is how long the start waits for slow drives. They join the running node when they are ready.
+const driveWait = 20 * time.Second
+
+// owner is the node's identity and its locked data folders.
+type owner struct {
+	*membership.Identity
+	folders *folder.Set
+}
+
+// claimFolders locks the data folders. If they are empty, it joins or creates a cluster.
+func (p *process) claimFolders(ctx context.Context, ports *ports) (*owner, error) {
+	cfg := p.cfg
+	set, err := folder.Scan(folder.Options{Dirs: cfg.Dirs, Existing: cfg.Existing, AllowSharedDevice: cfg.AllowSharedDevice})
+	if err != nil {
+		return nil, Refused{err}
+	}
+	p.onClose(func() error { set.Close(); return nil })
+	if set.Fresh && len(cfg.Forsake) > 0 {
+		return nil, Refused{fmt.Errorf("--forsake: data folder %s is empty, but must hold the surviving node's data: mount its drive", cfg.Dirs[0])}
+	}
+	id, err := membership.Establish(ctx, membership.Options{Node: ports.addresses, BootstrapExpect: cfg.BootstrapExpect, Join: cfg.Join,
+		TokenFile: cfg.TokenFile, Settings: cfg.Settings, Log: cfg.Log}, set)
+	if err != nil {
+		return nil, Refused{err}
+	}
+	var dirs []string
+	for _, f := range set.Usable() {
+		dirs = append(dirs, f.Dir)
+	}
+	folder.CopyRootCredential(dirs, dirs)
+	cfg.Log.Info("node", "id", id.Node.ID, "cluster", id.Credentials.Cluster, "drives", len(set.Members()))
+	return &owner{id, set}, showStart(cfg, id, set)
+}
+
+// storage is the node's drives and metadata, and its connections to those of the other nodes.
+type storage struct {
+	id        *membership.Identity
+	member    *membership.Member
+	shards    drives.Shards
+	transport *transport.Transport
+	hosts     *replicas.Hosts
+	group0    *router.Group0
+	router    *router.Router
+	changer   *replicas.Changer
+	keeper    *replicas.Keeper
+	drives    *drives.Manager
+
+	formed     chan struct{} // closed when the view first shows a formed cluster
+	publishing sync.Mutex    // several replicas of group 0 may publish views
+}
+
+func (p *process) openStorage(ctx context.Context, ports *ports, o *owner) (*storage, error) {
+	cfg, self, count := p.cfg, o.Node.ID, len(o.folders.Entries)
+	s := &storage{id: o.Identity, formed: make(chan struct{})}
+	// The cluster map says where the other nodes are, and it comes from them. No constructor calls view.
+	view := func() *cluster.View { return s.group0.View() }
+	s.member = membership.New(o.Identity, view, cfg.Log)
+	var err error
+	if s.shards, err = drives.OpenShards(o.Credentials.Cluster, cfg.Settings, count); err != nil {
+		return nil, err
+	}
+	p.onClose(s.shards.Close)
+	s.transport, err = transport.New(transport.Config{Self: self, Credentials: o.Credentials, Settings: cfg.Settings, MaxFiles: ports.openFiles,
+		Resolve: s.member.Resolve, Allow: s.member.Allow, View: view, Store: s.shards.Store, RDMA: ports.rdma, Metrics: ports.metrics, Log: cfg.Log})
+	if err != nil {
+		return nil, err
+	}
+	caller := s.transport.Client()
+	s.hosts = replicas.New(replicas.Config{Self: self, Settings: cfg.Settings, Drives: count, OpenFiles: ports.openFiles, Caller: caller,
+		OnView: func(v *cluster.View) { s.publish(ports, v) }, OnStopped: func() { s.drives.Wake() }, Event: ports.metrics.Event, Log: cfg.Log})
+	s.group0 = router.NewGroup0(router.Group0Deps{Self: self, Caller: caller, Replicas: s.hosts.Of}, cluster.NewState().View())
+	s.router = router.New(router.Deps{Self: self, Source: s.group0, Replicas: s.hosts.Of, Caller: caller, Window: cfg.Settings.RetryDeadline})
+	s.changer = replicas.NewChanger(s.hosts, s.group0)
+	s.keeper = replicas.NewKeeper(s.hosts, s.group0, s.changer)
+	s.drives = drives.New(drives.Config{Cluster: o.Credentials.Cluster, Self: self, StartID: o.Node.StartID, AllowSharedDevice: cfg.AllowSharedDevice,
+		Settings: cfg.Settings, Shards: s.shards, Metadata: s.hosts, Source: s.group0, OnOpen: s.keeper.Wake, Event: ports.metrics.Event, Log: cfg.Log},
+		o.folders.Entries)
+	p.onClose(func() error { // the handlers end before the stores close
+		defer s.hosts.Release()
+		return errors.Join(s.transport.Close(), s.drives.Close())
+	})
+	if len(cfg.Forsake) > 0 {
+		if err := s.hosts.ForceRemove(ctx, o.folders.Usable(), cfg.Forsake); oerr.Is(err, oerr.InvalidArgument) {
+			return nil, Refused{fmt.Errorf("--forsake: %w", err)}
+		} else if err != nil {
+			return nil, err
+		}
+	}
+	if !o.Founding() {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, driveWait)
+		defer cancel()
+	}
+	return s, s.drives.Start(ctx)
+}
+
+// publish passes a view on to the components, if it is the newest. It does not block.
+func (s *storage) publish(ports *ports, v *cluster.View) {
+	s.publishing.Lock()
+	defer s.publishing.Unlock()
+	wasFormed := s.group0.View().Formed
+	if !s.group0.Publish(v) {
+		return
+	}
+	ports.rdma.Follow(v)
+	s.keeper.Wake()
+	s.drives.Wake()
+	s.member.ViewChanged()
+	if v.Formed && !wasFormed {
+		close(s.formed)
+	}
+}
