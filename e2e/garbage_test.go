@@ -164,7 +164,7 @@ func TestAFullClusterTakesWritesWithinAMinuteOfDeletes(t *testing.T) {
 	for i := kept; i < full; i++ {
 		mustAnswer(t, rc.settled(t, url, "DELETE", bucket, fmt.Sprint("k", i), nil), http.StatusNoContent)
 	}
-	clock, next := patience.Start(), kept
+	clock, deleted, next := patience.Start(), time.Now(), kept
 	poll(t, time.Now().Add(2*patience.Limit), "space from the deletes", func() error {
 		get.read(t, 16<<10)
 		for ; next < kept+refill; next++ {
@@ -174,7 +174,7 @@ func TestAFullClusterTakesWritesWithinAMinuteOfDeletes(t *testing.T) {
 		}
 		return nil
 	})
-	t.Logf("full after %d objects; %d more were stored %s after the deletes", full, refill, clock.Elapsed().Round(time.Second))
+	t.Logf("full after %d objects; %d more were stored %s after the deletes", full, refill, time.Since(deleted).Round(time.Second))
 	if d := clock.Elapsed(); d > time.Minute {
 		t.Errorf("the space was usable after %s", d.Round(time.Second))
 	}

@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"objstore/cluster"
 	"objstore/metadata"
 	"objstore/shard/store"
 )
@@ -127,7 +128,11 @@ func (f *FileCursors) write() {
 	}
 	copies := 0
 	for _, dir := range f.folders() {
-		if copies < cursorCopies && replaceFile(filepath.Join(dir, cursorFileName), data) == nil {
+		if copies == cursorCopies {
+			return
+		}
+		// Without its identity the folder is an emptied or unmounted drive, and a file there would block its replacement.
+		if _, err := os.Stat(filepath.Join(dir, cluster.IdentityFile)); err == nil && replaceFile(filepath.Join(dir, cursorFileName), data) == nil {
 			copies++
 		}
 	}

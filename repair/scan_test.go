@@ -180,7 +180,12 @@ func TestTheGarbageRowOfAnOrphanNamesItsDrives(t *testing.T) {
 }
 
 func TestCursorsSurviveARestartAndOneDamagedCopy(t *testing.T) {
-	dirs := []string{filepath.Join(t.TempDir(), "unmounted"), t.TempDir(), t.TempDir()}
+	dirs := []string{t.TempDir(), t.TempDir(), t.TempDir()} // the first is an empty mount point
+	for _, dir := range dirs[1:] {
+		if err := os.WriteFile(filepath.Join(dir, cluster.IdentityFile), nil, 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
 	open := func() *FileCursors { return NewFileCursors(func() []string { return dirs }) }
 	stopped, cancel := context.WithCancel(context.Background())
 	cancel()
@@ -196,6 +201,9 @@ func TestCursorsSurviveARestartAndOneDamagedCopy(t *testing.T) {
 		t.Fatal(err)
 	}
 	save("new\xff")
+	if files, err := os.ReadDir(dirs[0]); err != nil || len(files) != 0 {
+		t.Errorf("the empty mount point has %v: %v", files, err)
+	}
 	for _, content := range [][]byte{stale, stale[:len(stale)/2]} {
 		if err := os.WriteFile(path, content, 0o600); err != nil {
 			t.Fatal(err)
