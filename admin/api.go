@@ -102,6 +102,7 @@ func New(cfg Config, node Node) (http.Handler, error) {
 	if cfg.Upgrader != nil {
 		a.upgradeRoutes(mux, cfg.Upgrader)
 	}
+	a.lostRoute(mux)
 	if cfg.Pprof {
 		a.profiles(mux)
 	}

@@ -62,7 +62,7 @@ func (i *Info) nodeFaults() []fault {
 	return []fault{{describe("node", names, state), action}}
 }
 
-const lostShardAction = "Do not replace or wipe any drive yet. Search the node logs for shard_lost, then inspect each object: objstore admin object BUCKET/KEY"
+const lostShardAction = "Do not replace or wipe any drive yet. List the objects with objstore admin lost, then inspect each: objstore admin object BUCKET/KEY"
 
 func (i *Info) lostShardFaults() []fault {
 	if i.Repair.Lost == 0 {

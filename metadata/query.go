@@ -303,6 +303,10 @@ func (x *reader) addRow(a *Answer, tag byte, key, value []byte) error {
 	return nil
 }
 
+// LostRepairsCursor is the Query.After at which QueryRepair skips the pending rows and returns only lost ones. Every
+// later cursor starts with it.
+const LostRepairsCursor = "\xff" // lostPriority
+
 // askRepair pages through all r/ rows of the group, the most urgent priority of all spans first, lost rows last. The
 // cursor is the priority and the last row's key.
 func askRepair(r host.Reader, q *Query, a *Answer) error {

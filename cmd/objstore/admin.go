@@ -26,7 +26,7 @@ func newAdmin(e env) *cobra.Command {
 		Args:  noArguments,
 		RunE:  func(c *cobra.Command, _ []string) error { return c.Help() },
 	}
-	c.AddCommand(newAdminInfo(e), newAdminObject(e), newAdminDrive(e), newAdminSpeedtest(e), newAdminUpgrade(e))
+	c.AddCommand(newAdminInfo(e), newAdminObject(e), newAdminLost(e), newAdminDrive(e), newAdminSpeedtest(e), newAdminUpgrade(e))
 	return c
 }
 

@@ -36,7 +36,7 @@ groups:
         expr: sum by (job) (objstore_repair_lost) > 0
         labels: {severity: critical}
         annotations:
-          summary: "{{ $value }} shards cannot be rebuilt: their objects cannot be read; the log event shard_lost names them"
+          summary: "{{ $value }} shards cannot be rebuilt: their objects cannot be read; objstore admin lost lists them"
       - alert: ObjstoreRepairDoesNotEnd
         expr: sum by (job) (objstore_repair_pending) > 0
         for: 6h

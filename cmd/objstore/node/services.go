@@ -13,6 +13,7 @@ import (
 	"objstore/cmd/objstore/internal/folder"
 	"objstore/cmd/objstore/internal/health"
 	"objstore/cmd/objstore/internal/httpserver"
+	"objstore/cmd/objstore/internal/lost"
 	"objstore/cmd/objstore/internal/membership"
 	"objstore/cmd/objstore/internal/replicas"
 	"objstore/cmd/objstore/internal/s3rdma"
@@ -43,6 +44,7 @@ type adminAPI struct {
 	*adminsvc.Service
 	speedTester
 	fabricChecker
+	admin.LostLister
 }
 
 type speedTester interface {
@@ -151,6 +153,6 @@ func (p *process) serveClients(ctx context.Context, ports *ports, s *storage, v 
 	checker := health.New(ctx, health.Deps{Self: self.ID, StartID: self.StartID, Source: s.group0, Router: s.router, Store: s.shards.Store,
 		Pool: s.transport.RepairPool(), Drives: s.drives.Open, Registered: s.member.Registered, Alive: s.member.Alive})
 	return ports.http.Start(httpserver.Deps{Settings: p.cfg.Settings, NodeName: self.Name, MaxFiles: ports.openFiles, Cluster: s.group0, Engine: v.engine,
-		Health: checker, Admin: adminAPI{v.admin, s.transport, v.fabric}, Upgrader: v.upgrade, RDMA: overRDMA,
+		Health: checker, Admin: adminAPI{v.admin, s.transport, v.fabric, lost.New(s.router, s.group0)}, Upgrader: v.upgrade, RDMA: overRDMA,
 		Metrics: ports.metrics, Registry: ports.registry, Fatal: p.fatal})
 }

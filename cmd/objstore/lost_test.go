@@ -1,0 +1,56 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"objstore/admin"
+	"objstore/internal/config"
+)
+
+// lostNode has three pages of one object each. The cursor grows by one byte with each.
+type lostNode struct{ fakeNode }
+
+func (lostNode) Lost(_ context.Context, after string) (admin.LostReport, error) {
+	page := admin.LostReport{Objects: []admin.LostObject{{Bucket: "b", Key: "key" + after}}}
+	if len(after) < 2 {
+		page.Next = after + "+"
+	}
+	return page, nil
+}
+
+func TestAdminLostFollowsPagesUpToTheLimit(t *testing.T) {
+	handler, err := admin.New(admin.Config{Metrics: prometheus.NewRegistry(), Settings: config.Default(), Authenticate: func(*http.Request) error { return nil }}, lostNode{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	server := httptest.NewServer(handler)
+	defer server.Close()
+	oldNode, dir := adminServer(t, nil)
+	for flag, want := range map[string]string{"--limit=9": "key key+ key++ ", "--limit=2": "key key+ ++", "--after=++": "key++ "} {
+		code, out, errs := run(t, nil, "admin", "lost", "--json", "--dir", dir, "--endpoint", server.URL, flag)
+		var report admin.LostReport
+		if err := json.Unmarshal([]byte(out), &report); code != 0 || err != nil {
+			t.Fatalf("%s: status %d, %v: %s", flag, code, err, errs)
+		}
+		var got string
+		for _, o := range report.Objects {
+			got += o.Key + " "
+		}
+		if got += report.Next; got != want {
+			t.Errorf("%s: got keys and cursor %q, want %q", flag, got, want)
+		}
+	}
+	if code, _, _ := run(t, nil, "admin", "lost", "--dir", dir, "--limit=0"); code != exitUsage {
+		t.Errorf("--limit=0: status %d", code)
+	}
+	if code, _, errs := run(t, nil, "admin", "lost", "--dir", dir, "--endpoint", oldNode); code != 1 || !strings.Contains(errs, "upgraded") {
+		t.Errorf("a node without the route: status %d: %s", code, errs)
+	}
+}
