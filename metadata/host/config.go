@@ -28,7 +28,7 @@ const (
 	entryOverhead      = 64      // what an entry costs beside its data, for accounting
 	scanPageBytes      = 1 << 20 // of log entries read from the store at a time
 	stateTableBytes    = 8 << 20 // one table of the state store; a lookup may read its whole filter, about 1 % of it
-	maxHold            = 64      // times what is kept of a log for followers that lag: for one that is sent a snapshot
+	maintainTicks      = 100     // between two looks at the drive's free space
 )
 
 // MaxMembers is the largest number of replicas in one group, learners included.
@@ -53,8 +53,8 @@ type Limits struct {
 	OpenTables        int    // table files that the state store keeps open (512)
 	LogMemTable       uint64 // (16 MiB; see NewCache for how many there are)
 	StateMemTable     uint64 // (8 MiB)
-	LogKeepEntries    uint64 // entries of one group kept for followers that lag, below the flushed state (10,000)
-	LogKeepBytes      uint64 // the same in bytes (16 MiB)
+	LogKeepEntries    uint64 // entries of one group kept for followers that lag, below the flushed state (1,000,000)
+	LogKeepBytes      uint64 // the same in bytes (1 GiB); less on a drive with little free space
 	SnapshotChunk     int    // (512 KiB, at most 1 MiB)
 	SnapshotsOut      int    // sent at a time (1)
 	PromoteLag        uint64 // entries a learner may lag behind the commit index when it is promoted (128)
@@ -149,8 +149,8 @@ func (l *Limits) setDefaults() {
 	def(&l.OpenTables, 512)
 	def(&l.LogMemTable, 16<<20)
 	def(&l.StateMemTable, 8<<20)
-	def(&l.LogKeepEntries, 10000)
-	def(&l.LogKeepBytes, 16<<20)
+	def(&l.LogKeepEntries, 1_000_000)
+	def(&l.LogKeepBytes, 1<<30)
 	def(&l.SnapshotChunk, 512<<10)
 	def(&l.SnapshotsOut, 1)
 	def(&l.PromoteLag, 128)

@@ -19,17 +19,18 @@ type progress = tracker.Progress
 // core is the deterministic part of a host: inputs go in as method calls, what is to be done about them comes out of
 // ready. It has no goroutine, no clock and no network, and it waits for nothing. It reads the log store, through raft.
 type core struct {
-	cfg      *Config
-	rng      *rand.Rand
-	replicas map[ident.Group]*replica
-	order    []*replica // by group, so that no outcome depends on map order
-	dirty    []*replica
-	nonce    uint64
-	nowMS    int64
-	clock    clockRule
-	hung     int // ticks for which a write or an apply has not ended, past the limit; the driver counts
-	metrics  *metrics
-	onEvent  func(Event)
+	cfg       *Config
+	rng       *rand.Rand
+	replicas  map[ident.Group]*replica
+	order     []*replica // by group, so that no outcome depends on map order
+	dirty     []*replica
+	nonce     uint64
+	nowMS     int64
+	clock     clockRule
+	hung      int    // ticks for which a write or an apply has not ended, past the limit; the driver counts
+	logBudget uint64 // bytes that all logs may keep for members that lag
+	metrics   *metrics
+	onEvent   func(Event)
 
 	out   output
 	arena []byte // proposals being wrapped; raft copies them
@@ -79,7 +80,7 @@ func newCore(cfg *Config, m *metrics) *core {
 	rng := rand.New(rand.NewPCG(seed, uint64(cfg.Node)))
 	return &core{
 		cfg: cfg, rng: rng, replicas: make(map[ident.Group]*replica), nonce: rng.Uint64(), metrics: m, onEvent: cfg.OnEvent,
-		clock: clockRule{peers: make(map[ident.Node]clockSample)},
+		clock: clockRule{peers: make(map[ident.Node]clockSample)}, logBudget: defaultLogBudget,
 	}
 }
 
@@ -95,7 +96,8 @@ func (c *core) nextNonce() uint64 {
 func (c *core) start(g ident.Group, id uint64, log *groupLog, meta appliedMeta) (*replica, error) {
 	r := &replica{
 		group: g, id: id, log: log, sm: c.cfg.StateMachines(g), nodes: make(map[uint64]ident.Node),
-		reports: make(map[uint64]map[uint64]uint64), sending: make(map[uint64]bool), holds: make(map[uint64]uint64),
+		reports: make(map[uint64]map[uint64]uint64), sending: make(map[uint64]bool), holds: make(map[uint64]hold),
+		matches: make(map[uint64]uint64),
 		commits: make(map[uint64]outMsg), full: make(map[uint64]fullness),
 	}
 	r.shared.mu.waiters = make(map[uint64]*waiter)
@@ -327,16 +329,10 @@ func (c *core) tickLeader(r *replica) {
 	r.rn.WithProgress(func(id uint64, _ raft.ProgressType, pr progress) {
 		if id != r.id {
 			r.minMatch = min(r.minMatch, pr.Match)
-		}
-		if _, held := r.holds[id]; held && pr.Match+c.cfg.Limits.LogKeepEntries/2 >= r.log.last.index {
-			delete(r.holds, id) // it has caught up
+			c.trackProgress(r, id, pr.Match)
 		}
 	})
-	for id, from := range r.holds {
-		if r.member(id) == nil || c.tooMuch(r, from, maxHold) {
-			delete(r.holds, id)
-		}
-	}
+	c.limitHolds(r)
 	c.tickHash(r)
 	c.settle(r)
 }

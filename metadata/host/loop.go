@@ -334,10 +334,13 @@ func (h *Host) loopEnded() {
 
 // maintain cuts logs after the state store has flushed, and has it flush when a log grows too long before that.
 func (h *Host) maintain() {
+	ticker := time.NewTicker(maintainTicks * h.cfg.TickInterval)
+	defer ticker.Stop()
 	for {
 		select {
 		case <-h.ctx.Done():
 			return
+		case <-ticker.C:
 		case <-h.flushed:
 		}
 		if h.press.Load() {
@@ -353,11 +356,21 @@ func (h *Host) maintain() {
 			groups = append(groups, g)
 		}
 		durable, err := h.stores.state.durable(groups)
+		if oerr.Exhausted(err) {
+			continue
+		}
 		if err != nil {
 			h.fail(err)
 			return
 		}
-		if h.in.control(func() { h.core.truncate(durable) }) == nil {
+		usage, usageErr := h.stores.fs.GetDiskUsage(h.cfg.Dir)
+		err = h.in.control(func() {
+			if usageErr == nil { // else the budget stays as it is
+				h.core.setFreeSpace(usage.AvailBytes)
+			}
+			h.core.truncate(durable)
+		})
+		if err == nil {
 			signal(h.wake)
 		}
 	}

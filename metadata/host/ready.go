@@ -83,6 +83,7 @@ func (c *core) roleChanged(r *replica, s *raft.SoftState) {
 		r.failWaiters(oerr.Errorf("host.propose", oerr.OutcomeUnknown, "group %d: leadership was lost before the outcome was known", r.group))
 		r.confNonce = 0
 		clear(r.holds)
+		clear(r.matches)
 		clear(r.commits)
 		clear(r.full)
 		r.shared.full.Store(0)
@@ -166,7 +167,7 @@ func (c *core) wantSnapshot(r *replica, m *pb.Message) {
 	if r.sending[to] {
 		return // its end is reported to raft, which then goes on
 	}
-	r.sending[to], r.holds[to] = true, r.applied.index
+	r.sending[to], r.holds[to] = true, hold{after: r.applied.index}
 	c.out.snapshots = append(c.out.snapshots, snapshotOrder{r: r, to: to, node: r.nodes[to], term: r.term})
 }
 

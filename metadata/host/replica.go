@@ -3,6 +3,7 @@ package host
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -54,10 +55,10 @@ type replica struct {
 	// Leader: when the next comparison is due.
 	hashTicks   int
 	hashApplied uint64
-	sending     map[uint64]bool // snapshots under way, by receiver
-	// Leader: what the log begins after for the sake of receivers of snapshots, until they have caught up.
-	holds map[uint64]uint64
-	full  map[uint64]fullness // leader: members whose drives are full, as they said themselves
+	sending     map[uint64]bool     // snapshots under way, by receiver
+	holds       map[uint64]hold     // leader: by member
+	matches     map[uint64]uint64   // leader: each member's match index at the last tick
+	full        map[uint64]fullness // leader: members whose drives are full, as they said themselves
 	// Leader: messages without entries that wait for the next tick or for entries to go with, by receiver.
 	commits map[uint64]outMsg
 
@@ -223,6 +224,8 @@ func (r *replica) setMembers(ms []Member) {
 		nodes[r.lead] = r.nodes[r.lead]
 	}
 	r.nodes = nodes
+	maps.DeleteFunc(r.holds, func(id uint64, _ hold) bool { return r.member(id) == nil })
+	maps.DeleteFunc(r.matches, func(id, _ uint64) bool { return r.member(id) == nil })
 }
 
 // publish makes the replica's state visible to other goroutines.
