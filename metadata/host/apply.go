@@ -2,6 +2,7 @@ package host
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/cockroachdb/pebble/v2"
 	pb "go.etcd.io/raft/v3/raftpb"
@@ -41,8 +42,7 @@ type applyState struct {
 type applier struct {
 	state   *stateStore
 	metrics *metrics
-	// hash takes the rows as of a hash check; it closes the iterator.
-	hash func(r *replica, index uint64, it *pebble.Iterator)
+	hash    func(*hashJob) // takes over the job of a hash check
 }
 
 // unit is a run of entries that is committed in one batch.
@@ -73,7 +73,7 @@ func (a *applier) run(tasks []*applyTask) error {
 		lo := 0
 		for i, e := range t.entries {
 			size += len(e.Data) + entryOverhead
-			check := len(e.Data) > 0 && e.GetType() == pb.EntryNormal && e.Data[0] == entryHashCheck
+			check := len(e.Data) > 0 && e.GetType() == pb.EntryNormal && (e.Data[0] == entryHashCheck || e.Data[0] == entryRangeCheck)
 			if size < maxApplyBatchBytes && !check {
 				continue
 			}
@@ -83,7 +83,7 @@ func (a *applier) run(tasks []*applyTask) error {
 				return err
 			}
 			if check && t.r.ap.failed == nil {
-				if err := a.hashCheck(t.r, e.GetIndex()); err != nil {
+				if err := a.hashCheck(t.r, e); err != nil {
 					return err
 				}
 			}
@@ -104,10 +104,14 @@ func (a *applier) run(tasks []*applyTask) error {
 	return nil
 }
 
-func (a *applier) hashCheck(r *replica, index uint64) error {
-	it, err := a.state.rows(r.group, false)
+// hashCheck starts the job for a check entry that was just applied.
+func (a *applier) hashCheck(r *replica, e *pb.Entry) error {
+	if r.ap.meta.index != e.GetIndex() {
+		return nil // it was applied before, and the rows have moved on
+	}
+	pe, err := parseEntry(e.Data)
 	if err == nil {
-		a.hash(r, index, it)
+		a.hash(&hashJob{r: r, index: e.GetIndex(), from: slices.Clone(pe.data), limit: pe.limit, rows: a.state.scan(r.group, pe.data)})
 	}
 	return err
 }
@@ -267,6 +271,8 @@ func (b *applyBatch) entry(p *applyPart, w *writer, e *pb.Entry) error {
 			return err
 		}
 		b.results = append(b.results, applyResult{r, pe.nonce, Applied{Index: e.GetIndex(), Data: res}})
+	case entryRangeCheck:
+		return b.b.Set(hashCursorKey(r.group), pe.data, nil)
 	case entryHashVerify:
 		p.verifies = append(p.verifies, hashAt{pe.index, pe.hash})
 	}

@@ -58,6 +58,9 @@ type Limits struct {
 	SnapshotChunk     int    // (512 KiB, at most 1 MiB)
 	SnapshotsOut      int    // sent at a time (1)
 	PromoteLag        uint64 // entries a learner may lag behind the commit index when it is promoted (128)
+
+	HashRangeBytes     uint64 // rows that one range check covers (512 MiB)
+	HashBytesPerSecond uint64 // rows read for hash checks, all groups (32 MiB)
 }
 
 // Config makes a host. Dir, Node, StateMachines and Sender are required.
@@ -71,8 +74,11 @@ type Config struct {
 	HeartbeatTick int           // 2
 
 	// HashTicks is how many ticks a leader lets pass between two comparisons of its replicas' hashes (6000 = 10 min);
-	// negative: none. Nothing is compared while nothing was applied since the last comparison.
+	// negative: none. Nothing is compared once all rows were compared and nothing was written since.
 	HashTicks int
+	// RangeHashes reports whether a comparison may cover one range of keys instead of all rows. That needs every member to
+	// know the entry (format.RangeHashes). It must not block; nil: never.
+	RangeHashes func() bool
 
 	StateMachines func(ident.Group) StateMachine
 	Sender        Sender
@@ -126,6 +132,9 @@ func (c *Config) setDefaults() {
 	if c.Full == nil {
 		c.Full = func() uint8 { return 0 }
 	}
+	if c.RangeHashes == nil {
+		c.RangeHashes = func() bool { return false }
+	}
 	if c.OnEvent == nil {
 		c.OnEvent = func(Event) {}
 	}
@@ -154,6 +163,8 @@ func (l *Limits) setDefaults() {
 	def(&l.SnapshotChunk, 512<<10)
 	def(&l.SnapshotsOut, 1)
 	def(&l.PromoteLag, 128)
+	def(&l.HashRangeBytes, 512<<20)
+	def(&l.HashBytesPerSecond, 32<<20)
 }
 
 func def[T comparable](p *T, v T) {

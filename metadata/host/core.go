@@ -457,9 +457,10 @@ func (c *core) proposeBatch(r *replica, ps []proposal) {
 	}
 }
 
-// proposeOwn proposes an entry of the host's own.
-func (c *core) proposeOwn(r *replica, data []byte) {
-	c.guard(r, func() { _ = r.rn.Propose(data) })
+// proposeOwn proposes an entry of the host's own, and reports whether raft took it.
+func (c *core) proposeOwn(r *replica, data []byte) (ok bool) {
+	c.guard(r, func() { ok = r.rn.Propose(data) == nil })
+	return ok
 }
 
 // readIndex asks for a read; w gets the applied index.

@@ -16,11 +16,13 @@ const (
 	entryCommand    = 1 // nonce (8), the state machine's data
 	entryHashCheck  = 2 // nonce (8): each replica hashes its rows as of this entry
 	entryHashVerify = 3 // nonce (8), index (8), hash (8): a majority had this hash at this index
-	lastEntryKind   = entryHashVerify
+	entryRangeCheck = 4 // nonce (8), byte limit (8), first key: a hash check of one range; needs format.RangeHashes
+	lastEntryKind   = entryRangeCheck
 
 	entryHeader     = 9
 	hashVerifyLen   = entryHeader + 16
-	confContextLen  = 13 // version, nonce (8), node (4)
+	rangeCheckLen   = entryHeader + 8 // without the key
+	confContextLen  = 13              // version, nonce (8), node (4)
 	confContextVers = 1
 )
 
@@ -37,11 +39,16 @@ func hashVerifyData(nonce, index, hash uint64) []byte {
 	return binary.LittleEndian.AppendUint64(b, hash)
 }
 
+func rangeCheckData(nonce, limit uint64, from []byte) []byte {
+	return append(binary.LittleEndian.AppendUint64(appendEntryData(nil, entryRangeCheck, nonce, nil), limit), from...)
+}
+
 // parsedEntry is a normal entry's data taken apart; data aliases the entry.
 type parsedEntry struct {
 	kind        byte // 0: no-op
 	nonce       uint64
-	data        []byte
+	data        []byte // the command, or the first key of a range check
+	limit       uint64 // entryRangeCheck
 	index, hash uint64 // entryHashVerify
 }
 
@@ -59,6 +66,8 @@ func parseEntry(b []byte) (parsedEntry, error) {
 	switch {
 	case p.kind == entryCommand:
 	case p.kind == entryHashCheck && len(b) == entryHeader:
+	case p.kind == entryRangeCheck && len(b) >= rangeCheckLen:
+		p.limit, p.data = binary.LittleEndian.Uint64(b[entryHeader:]), b[rangeCheckLen:]
 	case p.kind == entryHashVerify && len(b) == hashVerifyLen:
 		p.index, p.hash = binary.LittleEndian.Uint64(b[9:]), binary.LittleEndian.Uint64(b[17:])
 	default:

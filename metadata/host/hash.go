@@ -1,39 +1,68 @@
 package host
 
-import "slices"
+import (
+	"bytes"
+	"slices"
+)
 
 // Replicas at equal applied index are byte-identical. The leader has them compared from time to time: it proposes a
 // hash check, every replica hashes its rows as of that very entry and reports, and when a majority of the voters had
 // the same hash the leader proposes it for verification. A replica that had another one stops.
+//
+// With Config.RangeHashes, a check covers one range of keys, and a pass over all rows takes as many checks as it needs.
+// The next range begins when a majority has reported. Each replica stores where the last check began, so a restart or a
+// new leader repeats at most one range.
 
-// tickHash proposes the next hash check when it is due.
+// tickHash proposes the next hash check when it is due. The interval starts when this replica has finished the last one.
 func (c *core) tickHash(r *replica) {
-	if c.cfg.HashTicks < 0 || !r.isReady() {
+	if c.cfg.HashTicks < 0 || !r.isReady() || (r.hashAfter != 0 && r.shared.hashed.Load() <= r.hashAfter) {
 		return
 	}
 	if r.hashTicks--; r.hashTicks > 0 {
 		return
 	}
 	r.hashTicks = c.cfg.HashTicks
-	if r.applied.index <= r.hashApplied {
+	if r.applied.index <= r.hashApplied && len(r.hashFrom) == 0 {
 		return
 	}
 	c.checkHashes(r)
 }
 
 func (c *core) checkHashes(r *replica) {
-	// Two entries follow for each comparison: the check and the verification.
-	r.hashApplied = r.applied.index + 2
+	data := appendEntryData(nil, entryHashCheck, c.nextNonce(), nil)
+	if c.cfg.RangeHashes() {
+		data = rangeCheckData(c.nextNonce(), c.cfg.Limits.HashRangeBytes, r.hashFrom)
+	}
+	if !c.proposeOwn(r, data) {
+		return
+	}
+	if data[0] == entryHashCheck || len(r.hashFrom) == 0 {
+		r.hashApplied = r.applied.index
+	}
+	r.hashApplied += 2 // the check and the verification are no writes
+	r.hashAfter = r.applied.index
 	c.metrics.hashChecks.Add(1)
-	c.proposeOwn(r, appendEntryData(nil, entryHashCheck, c.nextNonce(), nil))
+}
+
+// rangeCompared moves on to the next range, if the check at index covered the current one. It need not be the newest
+// check: members with a busy hasher report late.
+func (r *replica) rangeCompared(index uint64) {
+	if r.rangeSince != 0 && r.rangeSince <= index && index <= r.lastHash.index {
+		r.hashFrom = r.lastHash.next
+	}
 }
 
 // hashComputed takes this replica's own hash.
-func (c *core) hashComputed(r *replica, h hashAt) {
+func (c *core) hashComputed(r *replica, res hashResult) {
 	if r.stopped {
 		return
 	}
+	h := res.hashAt
 	r.hashes = keepLast(append(r.hashes, h))
+	if r.rangeSince == 0 || !bytes.Equal(res.from, r.lastHash.from) {
+		r.rangeSince = res.index
+	}
+	r.lastHash, r.hashFrom = res, res.from
 	for _, v := range slices.Clone(r.verify) {
 		c.hashVerify(r, v)
 	}
@@ -75,6 +104,9 @@ func (c *core) hashReported(r *replica, rep hashReport) {
 		return
 	}
 	at[rep.from] = rep.hash
+	if len(at) > r.voters()/2 { // also if they disagree: the other ranges still need their turn
+		r.rangeCompared(rep.index)
+	}
 	same := 0
 	for _, h := range at {
 		if h == rep.hash {
@@ -95,6 +127,7 @@ func (c *core) hashVerify(r *replica, v hashAt) {
 		return
 	}
 	if r.hashes[own].hash == v.hash {
+		r.rangeCompared(v.index)
 		return
 	}
 	if !r.stopped { // a batch may hold several comparisons

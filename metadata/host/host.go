@@ -9,8 +9,6 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/cockroachdb/pebble/v2"
-
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 )
@@ -32,7 +30,7 @@ type Host struct {
 	wake    chan struct{} // has room for one
 	writeCh chan []*appendTask
 	applyCh chan []*applyTask
-	hashCh  chan hashJob
+	hashes  hashQueue
 	flushed chan struct{} // has room for one
 	press   atomic.Bool
 
@@ -73,7 +71,7 @@ func Open(cfg Config) (*Host, error) {
 	cfg.setDefaults()
 	h := &Host{
 		cfg: cfg, wake: make(chan struct{}, 1), writeCh: make(chan []*appendTask, 1), applyCh: make(chan []*applyTask, 1),
-		hashCh: make(chan hashJob, 1), flushed: make(chan struct{}, 1), closed: make(chan struct{}), done: make(chan struct{}),
+		hashes: hashQueue{ready: make(chan struct{}, 1)}, flushed: make(chan struct{}, 1), closed: make(chan struct{}), done: make(chan struct{}),
 		encode: make(map[ident.Node]*nodeBuffer), destroying: make(map[ident.Group]*destruction),
 	}
 	h.in.init()
@@ -87,7 +85,7 @@ func Open(cfg Config) (*Host, error) {
 		h.cancel()
 		return nil, err
 	}
-	h.applier = &applier{state: h.stores.state, metrics: &h.metrics, hash: h.enqueueHash}
+	h.applier = &applier{state: h.stores.state, metrics: &h.metrics, hash: h.hashes.push}
 	h.receiver = &receiver{fs: h.stores.fs, dir: h.stores.stageDir, state: h.stores.state, now: cfg.Now}
 	if err := h.stores.fs.check(h.startAll()); err != nil {
 		h.cancel()
@@ -125,6 +123,9 @@ func (h *Host) startAll() error {
 			return fmt.Errorf("host: group %d: %w", g, err)
 		}
 		r.ap.meta = meta
+		if r.hashFrom, err = h.stores.state.hashCursor(g); err != nil {
+			return fmt.Errorf("host: group %d: %w", g, err)
+		}
 		if id.condemned {
 			h.core.stop(r, StopDamaged, condemned)
 		}
@@ -323,41 +324,5 @@ func signal(ch chan struct{}) {
 	select {
 	case ch <- struct{}{}:
 	default: // one is there already
-	}
-}
-
-// hashJob is rows to hash as of an index.
-type hashJob struct {
-	r     *replica
-	index uint64
-	it    *pebble.Iterator
-}
-
-// enqueueHash hands rows to the hasher. When it is busy, this replica says nothing about this index.
-func (h *Host) enqueueHash(r *replica, index uint64, it *pebble.Iterator) {
-	select {
-	case h.hashCh <- hashJob{r, index, it}:
-	default:
-		_ = it.Close() // nothing was read
-	}
-}
-
-func (h *Host) runHasher() {
-	for {
-		select {
-		case <-h.ctx.Done():
-			return
-		case j := <-h.hashCh:
-			sum, err := hashRows(j.it, h.ctx.Done())
-			if err != nil {
-				if !errors.Is(err, context.Canceled) && !oerr.Exhausted(err) {
-					h.fail(err)
-				}
-				continue
-			}
-			if h.in.control(func() { h.core.hashComputed(j.r, hashAt{j.index, sum}) }) == nil {
-				signal(h.wake)
-			}
-		}
 	}
 }

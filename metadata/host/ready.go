@@ -93,7 +93,7 @@ func (c *core) roleChanged(r *replica, s *raft.SoftState) {
 		c.metrics.elections.Add(1)
 		clear(r.reports)
 		clear(r.sending)
-		r.hashTicks = c.cfg.HashTicks
+		r.hashTicks, r.hashAfter = c.cfg.HashTicks, 0
 		c.event(EventLeader, r, 0, "")
 	}
 	r.publish()

@@ -46,15 +46,19 @@ type replica struct {
 	readNonce uint64
 	ready     []pendingRead // confirmed, waiting for apply
 
-	held    []*appendTask // writes that wait for a snapshot's install
-	resets  int           // log resets on their way to the store, which the log in memory does not show yet
-	staged  *stagedSnapshot
-	hashes  []hashAt // own, newest last
-	verify  []hashAt // what a majority had, waiting for our own
-	reports map[uint64]map[uint64]uint64
+	held       []*appendTask // writes that wait for a snapshot's install
+	resets     int           // log resets on their way to the store, which the log in memory does not show yet
+	staged     *stagedSnapshot
+	hashes     []hashAt   // own, newest last
+	verify     []hashAt   // what a majority had, waiting for our own
+	lastHash   hashResult // own, newest
+	rangeSince uint64     // the first of the checks in a row that began where lastHash did; 0: none yet
+	hashFrom   []byte     // where the next range check begins; empty: a new pass
+	reports    map[uint64]map[uint64]uint64
 	// Leader: when the next comparison is due.
 	hashTicks   int
-	hashApplied uint64
+	hashApplied uint64              // the applied index at which nothing was written since the pass began
+	hashAfter   uint64              // the check that this leader proposed last has a higher index; 0: none
 	sending     map[uint64]bool     // snapshots under way, by receiver
 	holds       map[uint64]hold     // leader: by member
 	matches     map[uint64]uint64   // leader: each member's match index at the last tick
@@ -77,6 +81,7 @@ type replica struct {
 // replicaShared is read or written by other goroutines than the core's.
 type replicaShared struct {
 	applied  atomic.Uint64 // visible in the state store
+	hashed   atomic.Uint64 // index of the last check that the hasher has finished or given up
 	leadOn   atomic.Uint32 // ident.Node
 	leadID   atomic.Uint64
 	isLeader atomic.Bool

@@ -35,6 +35,9 @@ func prefix(g ident.Group, kind byte) []byte { return putPrefix(make([]byte, 0, 
 // groupEnd is the first key after everything of the group.
 func groupEnd(g ident.Group) []byte { return binary.BigEndian.AppendUint32(nil, uint32(g)+1) }
 
+// hashCursorKey lies between the applied row and the state machine's rows, so it is in no hash and no snapshot.
+func hashCursorKey(g ident.Group) []byte { return append(prefix(g, stateMeta), 1) }
+
 func entryKey(dst []byte, g ident.Group, index uint64) []byte {
 	return binary.BigEndian.AppendUint64(putPrefix(dst, g, logEntry), index)
 }

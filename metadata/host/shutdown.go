@@ -68,10 +68,8 @@ func (h *Host) supervise() {
 	h.starting.Lock()   // from here on, background starts nothing
 	h.starting.Unlock() //nolint:staticcheck // waiting is all that is wanted
 	h.wg.Wait()
-	select {
-	case j := <-h.hashCh: // handed over while the hasher ended
-		_ = j.it.Close() // nothing was read
-	default:
+	for j := h.hashes.pop(); j != nil; j = h.hashes.pop() {
+		_ = j.rows.close() // nothing was read
 	}
 	for _, r := range *h.replicas.Load() { // views end before the stores do
 		r.shared.view.Lock()

@@ -405,14 +405,11 @@ func (w *world) check() error {
 		members := w.leader(g).replica(g).members
 		for i, m := range members {
 			x := w.nodes[nodeOf(m.Replica)-1]
-			it, err := x.stores.state.rows(g, false)
+			res, err := (&hashJob{rows: x.stores.state.scan(g, nil)}).run(nil)
 			if err != nil {
 				return err
 			}
-			sum, err := hashRows(it, nil)
-			if err != nil {
-				return err
-			}
+			sum := res.hash
 			if i == 0 {
 				first = sum
 			} else if sum != first {

@@ -8,7 +8,6 @@ import (
 	"io"
 	"math/rand/v2"
 
-	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	pb "go.etcd.io/raft/v3/raftpb"
@@ -125,7 +124,7 @@ func simLimits() Limits {
 	return Limits{
 		LogMemTable: 64 << 10, StateMemTable: 64 << 10, EntryCache: 2 << 10, BlockCache: 64 << 10, MaxSizePerMsg: 256,
 		MaxInflightMsgs: 4, MaxInflightBytes: 1 << 10, MaxCommittedBatch: 512, MaxUncommitted: 16 << 10, LogKeepEntries: 4, LogKeepBytes: 1 << 10,
-		SnapshotChunk: 1 << 10, QueueBytes: 1 << 20,
+		SnapshotChunk: 1 << 10, QueueBytes: 1 << 20, HashRangeBytes: 1 << 10,
 	}
 }
 
@@ -192,7 +191,7 @@ func (x *simNode) open() error {
 	cfg := &Config{
 		Dir: "/d", FS: x.fs, Node: x.id, ElectionTicks: 6, HeartbeatTick: 1, HashTicks: -1, Sender: nopSender{}, Seed: x.w.rng.Uint64() | 1,
 		StateMachines: func(g ident.Group) StateMachine { return &watched{x.w.load.Machine(x.id, g), x.w} },
-		Fatal:         func(err error) { panic(err) },
+		RangeHashes:   func() bool { return x.w.seed%2 == 1 },
 		Limits:        x.w.limits,
 	}
 	cfg.setDefaults()
@@ -220,12 +219,12 @@ func (x *simNode) open() error {
 		return err
 	}
 	x.core = newCore(cfg, &x.metrics)
-	x.applier = &applier{state: x.stores.state, metrics: &x.metrics, hash: func(r *replica, index uint64, it *pebble.Iterator) {
-		sum, err := hashRows(it, nil)
+	x.applier = &applier{state: x.stores.state, metrics: &x.metrics, hash: func(j *hashJob) {
+		res, err := j.run(nil)
 		if err != nil {
 			x.w.failf("hash: %v", err)
 		}
-		x.core.hashComputed(r, hashAt{index, sum})
+		x.core.hashComputed(j.r, res)
 	}}
 	x.recv = &receiver{fs: x.fs, dir: x.stores.stageDir, state: x.stores.state, now: func() int64 { return x.w.nowMS(x) }}
 	x.up = true

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"sync"
 	"time"
 
@@ -21,7 +22,7 @@ import (
 // A snapshot travels as chunks. Each has a header: version (1), stream id (16), group (4), receiving replica (8),
 // sending replica (8), its node (4), its term (8), sequence number (4), flags (1). The first chunk goes on with the
 // length of the applied row (2) and the row; then follow rows: key length, value length (uvarints), key, value. The
-// last chunk ends with the hash (8) over all rows, as hashRows computes it.
+// last chunk ends with the hash (8) over all rows, as a hash check computes it.
 const (
 	chunkVersion = 1
 	chunkHeader  = 54
@@ -79,33 +80,32 @@ func SnapshotTarget(chunk []byte) (ident.Group, uint64, error) {
 
 // snapshotSource turns a consistent view of a group into chunks.
 type snapshotSource struct {
-	it   *pebble.Iterator
+	rows *rowScan
 	info chunkInfo
 	size int // of a chunk
 	hash *xxhash.Digest
 	meta []byte
 	buf  []byte
-	ok   bool // the iterator is on a row
+	ok   bool // the scan is on a row
 	done bool
 	n    [8]byte
 }
 
 // newSnapshotSource reads the group's state as it is now.
 func newSnapshotSource(s *stateStore, info chunkInfo, size int) (*snapshotSource, error) {
-	it, err := s.rows(info.group, true)
+	rows := s.scan(info.group, nil)
+	meta, c, err := rows.snapshot.Get(prefix(info.group, stateMeta))
+	if errors.Is(err, pebble.ErrNotFound) {
+		err = oerr.Errorf("host.snapshot", oerr.Unavailable, "group %d has no applied row", info.group)
+	}
 	if err != nil {
-		return nil, err
+		return nil, errors.Join(err, rows.close())
 	}
-	src := &snapshotSource{it: it, info: info, size: size, hash: xxhash.New()}
-	if !it.First() || len(it.Key()) != prefixLen || it.Key()[prefixLen-1] != stateMeta {
-		return nil, errors.Join(oerr.Errorf("host.snapshot", oerr.Unavailable, "group %d has no applied row", info.group), it.Close())
+	src := &snapshotSource{rows: rows, info: info, size: size, hash: xxhash.New(), meta: slices.Clone(meta)}
+	if err := c.Close(); err != nil {
+		return nil, errors.Join(err, rows.close())
 	}
-	v, err := it.ValueAndErr()
-	if err != nil {
-		return nil, errors.Join(err, it.Close())
-	}
-	src.meta = append(src.meta, v...)
-	src.ok = it.Next()
+	src.ok = rows.next()
 	return src, nil
 }
 
@@ -124,11 +124,7 @@ func (s *snapshotSource) next() ([]byte, error) {
 		s.buf = append(s.buf, s.meta...)
 	}
 	for rows := 0; s.ok; rows++ {
-		k := s.it.Key()[prefixLen:]
-		v, err := s.it.ValueAndErr()
-		if err != nil {
-			return nil, err
-		}
+		k, v := s.rows.key, s.rows.value
 		if rows > 0 && len(s.buf)+len(k)+len(v)+20 > s.size {
 			break
 		}
@@ -136,10 +132,10 @@ func (s *snapshotSource) next() ([]byte, error) {
 		s.buf = binary.AppendUvarint(s.buf, uint64(len(v)))
 		s.buf = append(append(s.buf, k...), v...)
 		hashRow(s.hash, &s.n, k, v)
-		s.ok = s.it.Next()
+		s.ok = s.rows.next()
 	}
 	if !s.ok {
-		if err := s.it.Error(); err != nil {
+		if err := s.rows.err; err != nil {
 			return nil, err
 		}
 		s.done = true
@@ -150,7 +146,7 @@ func (s *snapshotSource) next() ([]byte, error) {
 	return s.buf, nil
 }
 
-func (s *snapshotSource) close() error { return s.it.Close() }
+func (s *snapshotSource) close() error { return s.rows.close() }
 
 func hashRow(h *xxhash.Digest, n *[8]byte, k, v []byte) {
 	for _, b := range [2][]byte{k, v} {

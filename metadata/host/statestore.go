@@ -7,8 +7,8 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"sync"
 
-	"github.com/cespare/xxhash/v2"
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/sstable"
 
@@ -17,9 +17,10 @@ import (
 
 // stateStore is the Pebble without a WAL that holds the applied rows of all groups of a drive.
 type stateStore struct {
-	db    *pebble.DB
-	fs    *guardFS
-	views viewCache
+	db       *pebble.DB
+	fs       *guardFS
+	views    viewCache
+	installs sync.Map // by group; see installCount
 	// tableOptions are those of the last level, where the tables of a received snapshot end up.
 	tableOptions sstable.WriterOptions
 }
@@ -94,6 +95,8 @@ func (s *stateStore) flush() error {
 
 // install replaces everything of the group by the staged tables, atomically and durably.
 func (s *stateStore) install(g ident.Group, paths []string) error {
+	s.installCount(g).Add(1)
+	defer s.installCount(g).Add(1)
 	_, err := s.db.IngestAndExcise(context.Background(), paths, nil, nil, pebble.KeyRange{Start: prefix(g, 0)[:4], End: groupEnd(g)})
 	if err = s.fs.check(errors.Join(err, s.views.invalidate())); err != nil {
 		return fmt.Errorf("state store: install: %w", err)
@@ -101,39 +104,17 @@ func (s *stateStore) install(g ident.Group, paths []string) error {
 	return nil
 }
 
-// rows iterates over the group's rows as they are now; meta too when withMeta.
-func (s *stateStore) rows(g ident.Group, withMeta bool) (*pebble.Iterator, error) {
-	kind := byte(stateRow)
-	if withMeta {
-		kind = stateMeta
+// hashCursor returns where the group's last range check began, or nil.
+func (s *stateStore) hashCursor(g ident.Group) ([]byte, error) {
+	v, c, err := s.db.Get(hashCursorKey(g))
+	if errors.Is(err, pebble.ErrNotFound) {
+		return nil, nil
 	}
-	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: prefix(g, kind), UpperBound: groupEnd(g)})
 	if err != nil {
 		return nil, fmt.Errorf("state store: %w", err)
 	}
-	return it, nil
-}
-
-// hashRows hashes the rows that it iterates over, and closes it.
-func hashRows(it *pebble.Iterator, stop <-chan struct{}) (uint64, error) {
-	h := xxhash.New()
-	var n [8]byte
-	rows := 0
-	for ok := it.First(); ok; ok = it.Next() {
-		v, err := it.ValueAndErr()
-		if err != nil {
-			return 0, errors.Join(err, it.Close())
-		}
-		hashRow(h, &n, it.Key()[prefixLen:], v)
-		if rows++; rows%1024 == 0 {
-			select {
-			case <-stop:
-				return 0, errors.Join(context.Canceled, it.Close())
-			default:
-			}
-		}
-	}
-	return h.Sum64(), it.Close()
+	from := slices.Clone(v)
+	return from, c.Close()
 }
 
 // source is what a view or an apply reads from: a snapshot or an indexed batch.
