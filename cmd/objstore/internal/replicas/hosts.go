@@ -23,6 +23,7 @@ import (
 	"objstore/cluster"
 	"objstore/cmd/objstore/internal/folder"
 	"objstore/internal/config"
+	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/internal/wire"
@@ -53,6 +54,8 @@ type Hosts struct {
 	machine *metadata.Machine
 	table   atomic.Pointer[table]
 	tableMu sync.Mutex // serializes changes of table
+
+	rangeHashes atomic.Bool // the cluster has reached format.RangeHashes
 }
 
 // table is an immutable list of the open hosts, by drive number, in the three forms that callers need.
@@ -99,10 +102,16 @@ func (h *Hosts) OpenDrive(f folder.Folder, damaged bool, failed func(error)) err
 	if hashTicks == 0 {
 		hashTicks = -1
 	}
-	zero := newConfigMachine(h.cfg.OnView)
+	zero := newConfigMachine(func(v *cluster.View) {
+		if v.Format >= format.RangeHashes {
+			h.rangeHashes.Store(true)
+		}
+		h.cfg.OnView(v)
+	})
 	var err error
 	d.Host, err = host.Open(host.Config{
 		Dir: filepath.Join(f.Dir, folder.MetaDir), Node: h.cfg.Self, TickInterval: tickInterval, HashTicks: hashTicks,
+		RangeHashes:   h.rangeHashes.Load,
 		ElectionTicks: max(int(s.MetaElectionTimeout/tickInterval), 6),
 		StateMachines: func(g ident.Group) host.StateMachine {
 			if g == 0 {
