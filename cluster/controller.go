@@ -349,7 +349,7 @@ func (c *Controller) addLearner(ctx context.Context, v *View, g ident.Group, r R
 	err := c.cfg.Replicas.AddLearner(ctx, g, host.Member{Replica: r.ID, Node: r.Node, Learner: true})
 	if g == 0 {
 		c.lastAdd = r.Node
-		if transient(err) { // a node that is still starting expects its replica on its first drive
+		if transient(err) && !c.holdsElsewhere(ctx, r) { // a node that is still starting expects its replica on its first drive
 			return err
 		}
 	}
@@ -367,6 +367,15 @@ func (c *Controller) addLearner(ctx context.Context, v *View, g ident.Group, r R
 // transient reports whether an error is about a node or a leader that is not ready, rather than about a drive.
 func transient(err error) bool {
 	return slices.Contains([]oerr.Kind{oerr.Unavailable, oerr.DeadlineExceeded, oerr.OutcomeUnknown, oerr.NotLeader, oerr.Busy, oerr.Closed}, oerr.KindOf(err))
+}
+
+// holdsElsewhere reports whether r's node is running with a replica of group 0 on another drive than r's.
+func (c *Controller) holdsElsewhere(ctx context.Context, r Replica) bool {
+	if !c.cfg.Alive(r.Node) {
+		return false
+	}
+	held, err := c.cfg.Replicas.Held(ctx, r.Node, 0)
+	return err == nil && held.Replica != 0 && host.ReplicaDrive(held.Replica) != r.Drive
 }
 
 func (c *Controller) retire(ctx context.Context, g ident.Group, r Replica) error {

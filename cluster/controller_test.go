@@ -34,6 +34,7 @@ type fakeRaft struct {
 	refuses map[ident.Node]bool   // to make a replica
 	lost    map[uint64]bool       // IDs that their node created and then lost
 	down    map[ident.Node]bool
+	missing ident.Drive // that its node was started without
 	bad     error
 }
 
@@ -128,7 +129,7 @@ func (f *fakeRaft) AddLearner(_ context.Context, g ident.Group, m host.Member) e
 	if f.refuses[m.Node] {
 		return errors.New("it has lost its replica")
 	}
-	if f.down[m.Node] {
+	if f.down[m.Node] || host.ReplicaDrive(m.Replica) == f.missing {
 		return oerr.Errorf("fake", oerr.Unavailable, "connection refused")
 	}
 	if f.lost[m.Replica] {

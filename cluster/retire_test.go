@@ -134,6 +134,7 @@ func TestADriveWithoutUnusedGenerationsTakesNoReplicas(t *testing.T) {
 func TestRetiredReplicasReturnToTheirDrive(t *testing.T) {
 	for _, size := range [][2]int{{1, 4}, {3, 1}, {4, 2}, {6, 2}} {
 		s := simulate(t, 1, size[0], size[1])
+		s.ok(Command{Op: OpAddDrive, Drive: &Drive{Node: 1, UUID: testID(9), Path: "/least-loaded"}})
 		before := fmt.Sprint(layout(s.s.View()))
 		for _, drive := range sortedKeys(s.s.View().Drives) {
 			s.loseStore(drive)
@@ -240,4 +241,11 @@ func TestABlindNodeGetsAReplicaWithAnUnusedID(t *testing.T) {
 			t.Errorf("%s: node 2 holds %#x; group 0 has %+v", name, st.Replica, s.raft.groups[0])
 		}
 	}
+}
+
+func TestGroupZeroDoesNotWaitForAMissingDrive(t *testing.T) {
+	s := simulate(t, 1, 4, 2)
+	s.raft.missing, s.raft.empty = 3, map[ident.Node]uint64{2: host.ReplicaID(4, 1)}
+	s.ok(retireCommand(0, host.ReplicaID(3, 1)))
+	s.settle("node 2 was started without drive 3")
 }
