@@ -68,7 +68,7 @@ func readCursorFile(dir string) (cursorFile, error) {
 	if err != nil {
 		return cursorFile{}, err
 	}
-	defer r.Close()
+	defer func() { _ = r.Close() }()
 	return decodeCursorFile(r)
 }
 
