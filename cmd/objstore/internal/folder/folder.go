@@ -24,6 +24,8 @@ import (
 const (
 	RootCredentialFile = "credentials.json"  // the root credential of a cluster that this node founded
 	FoundingFile       = "founding.json"     // the first commands of group 0, until they are applied
+	JoinFile           = "join.json"         // the join request, until its answer is in PlanFile
+	PlanFile           = "plan.json"         // what a first start writes to the folders, until all have their identity
 	EndpointsFile      = "endpoints.json"    // the node's URLs, for commands that are given the folder
 	SeedsFile          = "seeds.json"        // the members' addresses, for a node that cannot read group 0
 	ReplicasFile       = "replicas.json"     // the metadata replicas that were ever created on the drive
@@ -77,8 +79,11 @@ func SeedsOf(v *cluster.View, self ident.Node) Seeds {
 
 // Check is cluster.CheckFolder. A folder whose formatting was interrupted counts as empty.
 func Check(dir string) (cluster.FolderState, cluster.Identity, error) {
-	return cluster.CheckFolder(dir, "shardstore", "segments", "shards", "index", "ballast", MetaDir, pki.CredentialsFile, RootCredentialFile,
-		FoundingFile, SeedsFile, ReplicasFile, RefillFile, RefillFile+".tmp", FoundingFile+".tmp", SeedsFile+".tmp", RootCredentialFile+".tmp")
+	names := []string{"segments", "shards", "index", "ballast", MetaDir, ReplicasFile}
+	for _, name := range []string{"shardstore", pki.CredentialsFile, RootCredentialFile, FoundingFile, JoinFile, PlanFile, SeedsFile, RefillFile} {
+		names = append(names, name, name+".tmp")
+	}
+	return cluster.CheckFolder(dir, names...)
 }
 
 // Capacity returns the size in bytes of the file system under dir, or 0 if it is unknown.

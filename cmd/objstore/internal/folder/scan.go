@@ -22,12 +22,17 @@ const probeTimeout = 15 * time.Second
 // ErrUnformatted is the fault of a folder that is missing or has no identity. Usually its drive is not mounted.
 var ErrUnformatted = errors.New("an existing node never formats a folder automatically")
 
+// ErrInterrupted is Scan's error for the folders of a first start that saved PlanFile and did not finish.
+var ErrInterrupted = errors.New("the first start was interrupted")
+
 // Entry is one data folder as it was found. Its Drive is 0 if the identity could not be read.
 type Entry struct {
 	Folder
 	Lock  *cluster.FolderLock // nil if Err is set
 	Err   error               // why the folder cannot be used
 	Added bool                // it replaced a drive, and the command line does not name it
+
+	planned, used bool // it has PlanFile; a node has run on it
 }
 
 // Replacement is an element of ReplacementsFile.
@@ -58,6 +63,7 @@ func Probe(dir string) Entry {
 		e.Err = fmt.Errorf("data folder %s does not exist, and %w", dir, ErrUnformatted)
 		return e
 	}
+	e.planned, e.used = Has(dir, PlanFile), Has(dir, MetaDir)
 	state, id, err := Check(dir)
 	switch {
 	case err != nil:
@@ -110,6 +116,10 @@ func probeAll(dirs []string) []Entry {
 // drive is an Entry with Err set, as long as another folder has a readable identity.
 func Scan(o Options) (*Set, error) {
 	s := &Set{Entries: probeAll(o.Dirs)}
+	if slices.ContainsFunc(s.Entries, func(e Entry) bool { return e.planned }) && !slices.ContainsFunc(s.Entries, func(e Entry) bool { return e.used }) {
+		s.Close()
+		return nil, ErrInterrupted
+	}
 	s.Fresh = len(s.Members()) == 0
 	check := s.checkMembers
 	if s.Fresh {

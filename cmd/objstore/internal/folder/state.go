@@ -54,6 +54,12 @@ func ReadState(dir, name string, v any) error {
 	return nil
 }
 
+// Has reports whether dir/name is known to exist.
+func Has(dir, name string) bool {
+	_, err := os.Lstat(filepath.Join(dir, name))
+	return err == nil
+}
+
 // RemoveState removes dir/name, durably.
 func RemoveState(dir, name string) error {
 	if err := os.Remove(filepath.Join(dir, name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
