@@ -109,7 +109,7 @@ func TestGossipTakesAHostName(t *testing.T) {
 }
 
 func TestALaterStartSaysThatItIgnoresFirstStartFlags(t *testing.T) {
-	const warning = "--bootstrap-expect and --join are ignored"
+	const warning = "--bootstrap-expect and --token-file are ignored"
 	args := append(serverCommand(t)[1:], t.TempDir())
 	if log := serveUntilRegistered(t, append(args, "--bootstrap-expect", "1")...); strings.Contains(log, warning) {
 		t.Errorf("the first start warns: %s", log)

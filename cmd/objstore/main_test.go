@@ -128,6 +128,7 @@ func TestWrongUseIsStatusTwoAndSaysWhatWasRead(t *testing.T) {
 		{args: []string{"server", dir, "--s3", "127.0.0.1:0"}, want: `--s3: the port must be`},
 		{args: []string{"server", dir, "--gossip", "h:70000"}, want: `--gossip: invalid address "h:70000"`},
 		{args: []string{"server", dir, "--join", "h"}, want: "--token-file"},
+		{args: []string{"server", dir, "--existing", "--join", "127.0.0.1:99999"}, want: "65535"},
 		{args: []string{"server", dir, "--join", "h", "--token-file", "f", "--bootstrap-expect", "4"}, want: "creates a cluster or joins one"},
 		{args: []string{"server", dir, "--bootstrap-expect", "99"}, want: "nodes from 1 to"},
 		{args: []string{"server", dir, "--bootstrap-expect", "0"}, want: "nodes from 1 to"},

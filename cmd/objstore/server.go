@@ -47,10 +47,15 @@ and saves them in each DIR/credentials.json, readable only by the owner.
 
 For several nodes, start the first with --bootstrap-expect N. Create a token for each other node (objstore cluster token)
 and start it with --join HOST[:9002] --token-file FILE. When N nodes have joined, the cluster forms and chooses its permanent
-erasure coding profile. These flags are ignored if the folders already belong to a node.
+erasure coding profile. If a first start is interrupted, repeat the command: it continues with the same token.
+--bootstrap-expect and --token-file are ignored if the folders already belong to a node.
 
 LATER STARTS
 Pass --existing. An unmounted drive looks like an empty folder, and --existing refuses to start on one.
+
+CHANGED ADDRESSES
+A node may start with new addresses. If every node's address has changed, start each with --existing --join HOST[:9002], the
+new internode address of any one node. No token is needed. That node may name itself or omit --join.
 
 LOSING ONE OF TWO DRIVES OR NODES
 Metadata needs a majority of its replicas, so a cluster with two replicas stops when one is lost. If the loss is permanent,
@@ -83,7 +88,7 @@ SIGTERM and SIGINT shut the node down cleanly.`,
 	parse.Var(f, &o.internode, "internode", ":9002", parse.Listen("9002"), "`ADDR:PORT` for the other nodes")
 	parse.Var(f, &o.gossip, "gossip", ":7946", parse.Listen("7946"), "`ADDR:PORT` for liveness gossip, TCP and UDP")
 	parse.IntVar(f, &o.expect, "bootstrap-expect", 0, fmt.Sprintf("create a cluster of `N` nodes, 1 to %d", host.MaxMembers))
-	parse.Var(f, &o.join, "join", "", joinAddress, "join the cluster of the node with this internode `HOST[:PORT]`")
+	parse.Var(f, &o.join, "join", "", joinAddress, "internode `HOST[:PORT]` of a member: to join its cluster, or with --existing to find it after addresses changed")
 	parse.Var(f, &o.tokenFile, "token-file", "", parse.Path, "`file` with the one-time token for --join")
 	parse.Var(f, &o.tlsCert, "tls-cert", "", parse.Path, "PEM `file` with the server certificate followed by its chain (default: plain HTTP)")
 	parse.Var(f, &o.tlsKey, "tls-key", "", parse.Path, "PEM `file` with the key of --tls-cert")
@@ -127,16 +132,20 @@ func (o *serverOptions) validate() error {
 			p = append(p, fmt.Errorf("--forsake: invalid drive %d: use a drive number from objstore admin info", id))
 		}
 	}
-	if o.existing && (o.expect > 0 || o.join != "") {
-		p = append(p, errors.New("--existing cannot be combined with --bootstrap-expect or --join, which are for the first start"))
+	if o.existing && o.expect > 0 {
+		p = append(p, errors.New("--existing cannot be combined with --bootstrap-expect, which is for the first start"))
 	}
-	if (o.join != "") != (o.tokenFile != "") {
-		p = append(p, errors.New("--join and --token-file must be given together"))
+	if o.existing && o.join != "" {
+		if _, err := parse.Peer(o.join); err != nil {
+			p = append(p, fmt.Errorf("--join: %w", err))
+		}
+	} else if (o.join != "") != (o.tokenFile != "") {
+		p = append(p, errors.New("--join and --token-file must be given together; a node that has already joined needs --existing instead of a token"))
 	}
 	return errors.Join(p...)
 }
 
-// joinAddress normalises --join. It passes a malformed address on, because a node that has already joined ignores the flag.
+// joinAddress normalises --join. It passes a malformed address on, because a member that still has its first-start flags ignores it.
 // The node refuses the address if it has to join.
 func joinAddress(text string) (string, error) {
 	if addr, err := parse.Peer(text); err == nil {

@@ -66,3 +66,9 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "the clock of {{ $labels.instance }} is more than 5 s off the other nodes' median"
+      - alert: ObjstoreCertificateExpiring
+        expr: objstore_cluster_certificate_expiry_timestamp_seconds - time() < 365 * 86400
+        for: 2h
+        labels: {severity: warning}
+        annotations:
+          summary: "the {{ $labels.certificate }} certificate of {{ $labels.instance }} expires within a year: see the node's log and docs/operations/running.md"

@@ -15,7 +15,7 @@ import (
 
 // showStart prints all settings at the first start, and the changed ones later. It prints a new root credential once.
 func showStart(cfg Config, id *membership.Identity, set *folder.Set) error {
-	if !set.Fresh {
+	if !id.First {
 		return cfg.Settings.WriteChanged(cfg.Out)
 	}
 	if err := cfg.Settings.WriteTable(cfg.Out); err != nil || id.Root == nil {

@@ -2,12 +2,14 @@ package node
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 
 	"objstore/admin"
 	"objstore/cluster"
 	"objstore/cluster/pki"
 	"objstore/cmd/objstore/internal/adminsvc"
+	"objstore/cmd/objstore/internal/certrenew"
 	"objstore/cmd/objstore/internal/drives"
 	"objstore/cmd/objstore/internal/fabricwatch"
 	"objstore/cmd/objstore/internal/folder"
@@ -37,6 +39,7 @@ type services struct {
 	s3rdma     *s3rdma.Service
 	admin      *adminsvc.Service
 	upgrade    *upgrade.Service
+	renewer    *certrenew.Renewer
 }
 
 // adminAPI implements admin.Node.
@@ -81,6 +84,11 @@ func (p *process) newServices(ports *ports, s *storage) (*services, error) {
 		Router: s.router, Members: s.member, Replicas: s.hosts, Drives: s.drives, Tasks: v.tasks, Repair: v.repair,
 		RDMA: ports.rdma.Info, S3RDMA: v.s3rdma.Info, Metrics: ports.registry, Log: cfg.Log})
 	v.upgrade = upgrade.New(upgrade.Config{Version: cfg.Version, Source: s.group0, Caller: caller, RaiseFolders: s.drives.RaiseFormat, FolderFormat: s.drives.Format})
+	v.renewer = certrenew.New(certrenew.Config{Credentials: s.id.Credentials, View: s.group0.View, Log: cfg.Log,
+		Save: func(ctx context.Context, file json.RawMessage) error {
+			return s.drives.Share(ctx, pki.CredentialsFile, file)
+		}})
+	ports.registry.MustRegister(v.renewer.Collectors()...)
 
 	s.router.Serve(handle)
 	s.group0.Serve(handle)
@@ -89,6 +97,7 @@ func (p *process) newServices(ports *ports, s *storage) (*services, error) {
 	s.transport.ServeDisown(v.engine.Disowned)
 	handle(wire.MethodReadLeases, wire.RoleNode, v.engine.ServeReadLeases)
 	handle(wire.MethodRepairStatus, wire.RoleNode, v.repair.ServeStatus)
+	s.member.Serve(handle)
 	v.mirror.Serve(handle)
 	v.admin.Serve(handle)
 	v.upgrade.Serve(handle)
@@ -124,7 +133,7 @@ func (p *process) startServices(ctx context.Context, ports *ports, s *storage) e
 	p.onClose(gossip.Close)
 	p.essential(ctx, func(ctx context.Context) error { return s.member.Run(ctx, s.group0, s.drives, p.cfg.Forsake) })
 	p.essential(ctx, v.controller.Run)
-	p.background(ctx, s.keeper.Run, v.mirror.Run, v.tasks.Run, v.repair.Run, v.cursors.Run, v.admin.Run, v.fabric.Run,
+	p.background(ctx, s.keeper.Run, v.mirror.Run, v.tasks.Run, v.repair.Run, v.cursors.Run, v.admin.Run, v.fabric.Run, v.renewer.Run,
 		func(ctx context.Context) { s.hosts.Balance(ctx, s.group0, s.member.Alive) })
 	if err := p.serveClients(ctx, ports, s, v); err != nil {
 		return err

@@ -13,6 +13,7 @@ import (
 	"objstore/cmd/objstore/internal/membership"
 	"objstore/cmd/objstore/internal/replicas"
 	"objstore/cmd/objstore/internal/transport"
+	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/metadata/router"
 )
@@ -29,19 +30,13 @@ type owner struct {
 // claimFolders locks the data folders. If they are empty, it joins or creates a cluster.
 func (p *process) claimFolders(ctx context.Context, ports *ports) (*owner, error) {
 	cfg := p.cfg
-	set, err := folder.Scan(folder.Options{Dirs: cfg.Dirs, Existing: cfg.Existing, AllowSharedDevice: cfg.AllowSharedDevice})
+	id, set, err := membership.Establish(ctx, membership.Options{Node: ports.addresses,
+		Folders: folder.Options{Dirs: cfg.Dirs, Existing: cfg.Existing, AllowSharedDevice: cfg.AllowSharedDevice}, Forsake: len(cfg.Forsake) > 0,
+		BootstrapExpect: cfg.BootstrapExpect, Join: cfg.Join, TokenFile: cfg.TokenFile, Settings: cfg.Settings, Log: cfg.Log})
 	if err != nil {
 		return nil, Refused{err}
 	}
 	p.onClose(func() error { set.Close(); return nil })
-	if set.Fresh && len(cfg.Forsake) > 0 {
-		return nil, Refused{fmt.Errorf("--forsake: data folder %s is empty, but must hold the surviving node's data: mount its drive", cfg.Dirs[0])}
-	}
-	id, err := membership.Establish(ctx, membership.Options{Node: ports.addresses, BootstrapExpect: cfg.BootstrapExpect, Join: cfg.Join,
-		TokenFile: cfg.TokenFile, Settings: cfg.Settings, Log: cfg.Log}, set)
-	if err != nil {
-		return nil, Refused{err}
-	}
 	var dirs []string
 	for _, f := range set.Usable() {
 		dirs = append(dirs, f.Dir)
@@ -73,7 +68,7 @@ func (p *process) openStorage(ctx context.Context, ports *ports, o *owner) (*sto
 	s := &storage{id: o.Identity, formed: make(chan struct{})}
 	// The cluster map says where the other nodes are, and it comes from them. No constructor calls view.
 	view := func() *cluster.View { return s.group0.View() }
-	s.member = membership.New(o.Identity, view, cfg.Log)
+	s.member = membership.New(o.Identity, view, func(moved ident.Node) { s.transport.Reset(moved) }, cfg.Log)
 	var err error
 	if s.shards, err = drives.OpenShards(o.Credentials.Cluster, cfg.Settings, count); err != nil {
 		return nil, err

@@ -28,7 +28,7 @@ import (
 type Config struct {
 	Self        cluster.Node // this process: number, name, start ID and advertised addresses
 	Credentials *pki.Credentials
-	Source      cluster.Source
+	View        func() *cluster.View  // the newest cluster map; New does not call it
 	Seeds       map[ident.Node]string // internode addresses of nodes that are not in the map yet
 	Member      string                // HOST:PORT of any member, from --join
 	// OnChange is called when a hint changes a node's addresses. It must not block.
@@ -62,7 +62,7 @@ func New(cfg Config) *Book {
 
 // Resolve returns a node's internode address. It does not block.
 func (b *Book) Resolve(id ident.Node) (addr string, ok bool) {
-	at, _ := b.locate(b.cfg.Source.View(), id)
+	at, _ := b.locate(b.cfg.View(), id)
 	return at.Internode, at.Internode != ""
 }
 
@@ -85,6 +85,9 @@ func (b *Book) locate(v *cluster.View, id ident.Node) (at location, hinted bool)
 	return locationOf(n), false
 }
 
+// Peers lists the other nodes in ascending order.
+func (b *Book) Peers() []ident.Node { return b.peers(b.cfg.View()) }
+
 // peers lists the other nodes that the map, the seeds or a hint names, except removed ones.
 func (b *Book) peers(v *cluster.View) []ident.Node {
 	ids := slices.AppendSeq(slices.Collect(maps.Keys(v.Nodes)), maps.Keys(b.cfg.Seeds))
@@ -98,7 +101,7 @@ func (b *Book) peers(v *cluster.View) []ident.Node {
 // GossipSeeds returns the gossip addresses of the other nodes. Hinted ones come first because they answered recently.
 func (b *Book) GossipSeeds() []string {
 	var fresh, rest []string
-	v := b.cfg.Source.View()
+	v := b.cfg.View()
 	for _, id := range b.peers(v) {
 		if at, hinted := b.locate(v, id); hinted {
 			fresh = append(fresh, at.Gossip)
@@ -111,7 +114,7 @@ func (b *Book) GossipSeeds() []string {
 
 // record stores what a node said about itself over an authenticated connection.
 func (b *Book) record(id ident.Node, at location) {
-	v := b.cfg.Source.View()
+	v := b.cfg.View()
 	if id == b.cfg.Self.ID || id > cluster.MaxNodes || removed(v, id) {
 		return
 	}
@@ -133,7 +136,7 @@ func (b *Book) record(id ident.Node, at location) {
 
 // ViewChanged must be called after the cluster map has changed. It does not block.
 func (b *Book) ViewChanged() {
-	v := b.cfg.Source.View()
+	v := b.cfg.View()
 	b.mu.Lock()
 	for id, h := range b.mu.hints {
 		if n := v.Nodes[id]; n != nil && locationOf(n) == h.location {

@@ -25,7 +25,7 @@ func TestOneMembersAddressReconnectsAClusterThatMoved(t *testing.T) {
 		if seeds := n.GossipSeeds(); n.addr != member && !slices.Contains(seeds, member) || len(seeds) != 4 || n.changes.Load() < 4 {
 			t.Errorf("node %d: gossip seeds %v after %d changes", n.cfg.Self.ID, seeds, n.changes.Load())
 		}
-		must(t, n.Register(t.Context()))
+		must(t, n.Register(t.Context(), n))
 	}
 	for _, n := range nodes {
 		n.catchUp()
@@ -40,11 +40,11 @@ func TestTwoNodesExchangeTheirAddresses(t *testing.T) {
 	one, two := c.address(1), c.address(2)
 	a, b := c.listen(1, two, "").run(), c.listen(2, one, "").run()
 	waitConnected(t, a, b)
-	must(t, a.Register(t.Context()))
+	must(t, a.Register(t.Context(), a))
 	if addr, _ := a.Resolve(2); addr != one {
 		t.Errorf("while the map has %s, node 2 resolves to %s", c.address(2), addr)
 	}
-	must(t, b.Register(t.Context()))
+	must(t, b.Register(t.Context(), b))
 	if c.address(1) != two || c.address(2) != one {
 		t.Errorf("the map has %s and %s", c.address(1), c.address(2))
 	}
@@ -55,16 +55,16 @@ func TestAnAddressIsTakenOverOnlyByTheNodeThatListensThere(t *testing.T) {
 	taken := c.address(2)
 	wrong := c.listen(1, testport.Reserve(t), "")
 	wrong.cfg.Self.Internode = taken
-	if err := wrong.Register(t.Context()); !oerr.Is(err, oerr.Unavailable) || c.address(2) != taken {
+	if err := wrong.Register(t.Context(), wrong); !oerr.Is(err, oerr.Unavailable) || c.address(2) != taken {
 		t.Errorf("nobody listens: %v; the map has %s", err, c.address(2))
 	}
 	owner := c.listen(2, taken, "")
-	if err := wrong.Register(t.Context()); !oerr.Is(err, oerr.InvalidArgument) || c.address(2) != taken {
+	if err := wrong.Register(t.Context(), wrong); !oerr.Is(err, oerr.InvalidArgument) || c.address(2) != taken {
 		t.Errorf("its owner listens: %v; the map has %s", err, c.address(2))
 	}
 	owner.stop()
 	moved := c.listen(1, taken, "")
-	must(t, moved.Register(t.Context()))
+	must(t, moved.Register(t.Context(), moved))
 	if addr, ok := moved.Resolve(2); ok {
 		t.Errorf("node 2 is down and has lost its address, but resolves to %s", addr)
 	}
@@ -75,7 +75,7 @@ func TestANodeRestoresItsAddressAfterALatePlaceholder(t *testing.T) {
 	peer := c.listen(2, c.address(2), "")
 	n := c.listen(1, testport.Reserve(t), "")
 	n.round(t.Context(), n.targets())
-	must(t, n.Register(t.Context()))
+	must(t, n.Register(t.Context(), n))
 	peer.catchUp()
 	c.apply(cluster.Command{Op: cluster.OpUpdateNode, Node: &cluster.Node{ID: 1, Internode: placeholder(1)}})
 	peer.catchUp()
@@ -87,7 +87,7 @@ func TestANodeRestoresItsAddressAfterALatePlaceholder(t *testing.T) {
 func TestHintsYieldToTheMap(t *testing.T) {
 	c := newCluster(t, 2)
 	n := c.listen(1, c.address(1), "")
-	must(t, n.Register(t.Context()))
+	must(t, n.Register(t.Context(), n))
 	expect := func(when, want string) {
 		t.Helper()
 		if got, _ := n.Resolve(2); got != want {
@@ -113,7 +113,7 @@ func TestHintsYieldToTheMap(t *testing.T) {
 func TestAHintThatNeverReachedTheMapIsCorrected(t *testing.T) {
 	c := newCluster(t, 2)
 	n := c.listen(1, c.address(1), "")
-	must(t, n.Register(t.Context()))
+	must(t, n.Register(t.Context(), n))
 	gone := describe(2, testport.Reserve(t))
 	n.record(2, locationOf(&gone))
 	back := c.listen(2, c.address(2), "") // it does not announce itself
@@ -124,7 +124,7 @@ func TestANodeThatMissedTheMoveIsToldWhenItComesBack(t *testing.T) {
 	c := newCluster(t, 2)
 	stale := c.listen(2, c.address(2), "")
 	moved := c.listen(1, testport.Reserve(t), "")
-	must(t, moved.Register(t.Context()))
+	must(t, moved.Register(t.Context(), moved))
 	moved.run().LivenessChanged(2, true)
 	waitConnected(t, stale, moved)
 	eventually(t, "the greeting to end", func() bool {

@@ -117,7 +117,7 @@ func (c *testCluster) listen(id ident.Node, addr, member string) *testNode {
 	must(t, err)
 	n := &testNode{c: c, addr: addr}
 	n.view.Store(c.view())
-	n.Book = New(Config{Self: describe(id, addr), Credentials: creds, Source: n, Member: member, Log: slog.New(slog.NewTextHandler(n, nil)),
+	n.Book = New(Config{Self: describe(id, addr), Credentials: creds, View: n.View, Member: member, Log: slog.New(slog.NewTextHandler(n, nil)),
 		OnChange: func(ident.Node) { n.changes.Add(1) }})
 	n.server, err = wire.NewServer(wire.ServerConfig{Self: id, PeerOf: creds.PeerOf,
 		TLS: creds.ServerConfig(func(id ident.Node) bool { return !removed(n.View(), id) })})
@@ -142,7 +142,7 @@ func (c *testCluster) listen(id ident.Node, addr, member string) *testNode {
 
 func (n *testNode) run() *testNode {
 	var wg sync.WaitGroup
-	wg.Go(func() { n.Run(n.c.t.Context()) })
+	wg.Go(func() { n.Run(n.c.t.Context(), n) })
 	n.c.t.Cleanup(wg.Wait)
 	return n
 }

@@ -30,10 +30,10 @@ const (
 
 // Run exchanges addresses with other nodes until ctx ends. It makes no calls while this node is registered, the map
 // agrees with every hint, and no node has just come back.
-func (b *Book) Run(ctx context.Context) {
+func (b *Book) Run(ctx context.Context, src cluster.Source) {
 	pause, lastAnswer, warnAfter := minPause, time.Now(), firstWarning
 	for ctx.Err() == nil {
-		b.restoreAddress(ctx)
+		b.restoreAddress(ctx, src)
 		targets := b.targets()
 		if len(targets) == 0 {
 			select {
@@ -44,7 +44,7 @@ func (b *Book) Run(ctx context.Context) {
 			continue
 		}
 		r := b.round(ctx, targets)
-		v := b.cfg.Source.View()
+		v := b.cfg.View()
 		if r.answered || b.registered(v) || len(b.peers(v)) == 0 {
 			lastAnswer, warnAfter = time.Now(), firstWarning
 		} else if time.Since(lastAnswer) >= warnAfter && ctx.Err() == nil {
@@ -62,7 +62,7 @@ func (b *Book) Run(ctx context.Context) {
 // targets returns the addresses to call now. It may contain duplicates.
 func (b *Book) targets() []string {
 	var addrs []string
-	v := b.cfg.Source.View()
+	v := b.cfg.View()
 	all := !b.registered(v)
 	if all {
 		addrs = append(addrs, b.cfg.Member)
@@ -129,7 +129,7 @@ func (b *Book) round(ctx context.Context, addrs []string) roundResult {
 
 // appendLeads appends the addresses in a reply that differ from the ones this node uses.
 func (b *Book) appendLeads(leads []string, reply message) []string {
-	v := b.cfg.Source.View()
+	v := b.cfg.View()
 	for id, addr := range reply.Others {
 		if have, _ := b.locate(v, id); have.Internode != addr && !removed(v, id) && !slices.Contains(leads, addr) {
 			leads = append(leads, addr)
@@ -147,7 +147,7 @@ func (b *Book) exchange(ctx context.Context, addr string) (ident.Node, message, 
 	}
 	var peer ident.Node
 	conf := b.cfg.Credentials.MemberConfig(pki.ProtoRPC, func(id ident.Node) error {
-		if removed(b.cfg.Source.View(), id) {
+		if removed(b.cfg.View(), id) {
 			return oerr.Errorf("addressbook.exchange", oerr.PermissionDenied, "node %d at %s was removed from the cluster", id, addr)
 		}
 		peer = id

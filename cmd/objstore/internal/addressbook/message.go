@@ -64,7 +64,7 @@ func (b *Book) Handle(_ context.Context, from wire.Peer, req []byte) ([]byte, er
 	}
 	b.record(from.Node, m.Self)
 	reply := message{Self: locationOf(&b.cfg.Self), Others: map[ident.Node]string{}}
-	for _, id := range b.peers(b.cfg.Source.View()) {
+	for _, id := range b.peers(b.cfg.View()) {
 		if addr, ok := b.Resolve(id); ok && id != from.Node {
 			reply.Others[id] = addr
 		}

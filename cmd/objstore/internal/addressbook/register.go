@@ -28,10 +28,10 @@ func (b *Book) registered(v *cluster.View) bool {
 //
 // No two members may have the same internode address in the map. If another node still has this one, Register first
 // replaces that entry's address with a placeholder. The other node sets its new address when it registers.
-func (b *Book) Register(ctx context.Context) error {
+func (b *Book) Register(ctx context.Context, src cluster.Source) error {
 	const op = "addressbook.register"
 	self := b.cfg.Self
-	err := b.update(ctx, self)
+	err := update(ctx, src, self)
 	if !oerr.Is(err, oerr.Exists) {
 		return err
 	}
@@ -43,24 +43,24 @@ func (b *Book) Register(ctx context.Context) error {
 	if id != self.ID || reply.Self.StartID != self.StartID {
 		return oerr.Errorf(op, oerr.InvalidArgument, "node %d answers at this node's internode address %s: give --internode an address of this machine", id, self.Internode)
 	}
-	for _, n := range b.cfg.Source.View().Nodes {
+	for _, n := range b.cfg.View().Nodes {
 		if n.Removed || n.ID == self.ID || n.Internode != self.Internode {
 			continue
 		}
-		if err := b.update(ctx, cluster.Node{ID: n.ID, Internode: placeholder(n.ID)}); err != nil {
+		if err := update(ctx, src, cluster.Node{ID: n.ID, Internode: placeholder(n.ID)}); err != nil {
 			return err
 		}
 		b.cfg.Log.Info("took over the old address of another node", "node", n.ID, "address", self.Internode)
 	}
-	if err = b.update(ctx, self); oerr.Is(err, oerr.Exists) {
+	if err = update(ctx, src, self); oerr.Is(err, oerr.Exists) {
 		return oerr.E(op, oerr.Unavailable, err) // the map changed meanwhile
 	}
 	return err
 }
 
 // update uses a new request ID each time, because group 0 would answer a repeated ID with the earlier refusal.
-func (b *Book) update(ctx context.Context, n cluster.Node) error {
-	res, err := b.cfg.Source.Exec(ctx, &cluster.Command{Op: cluster.OpUpdateNode, RequestID: ident.New(), Node: &n})
+func update(ctx context.Context, src cluster.Source, n cluster.Node) error {
+	res, err := src.Exec(ctx, &cluster.Command{Op: cluster.OpUpdateNode, RequestID: ident.New(), Node: &n})
 	if err != nil {
 		return err
 	}
@@ -69,13 +69,13 @@ func (b *Book) update(ctx context.Context, n cluster.Node) error {
 
 // restoreAddress registers again if a placeholder has overwritten this process's entry. update_node has no precondition,
 // so that happens when this node registers while another takes over its old address.
-func (b *Book) restoreAddress(ctx context.Context) {
-	if n := b.cfg.Source.View().Nodes[b.cfg.Self.ID]; n == nil || n.StartID != b.cfg.Self.StartID || !displaced(n) {
+func (b *Book) restoreAddress(ctx context.Context, src cluster.Source) {
+	if n := b.cfg.View().Nodes[b.cfg.Self.ID]; n == nil || n.StartID != b.cfg.Self.StartID || !displaced(n) {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, restoreTimeout)
 	defer cancel()
-	if err := b.update(ctx, b.cfg.Self); err != nil {
+	if err := update(ctx, src, b.cfg.Self); err != nil {
 		b.cfg.Log.Warn("could not record this node's address in the cluster map; retrying", "error", err)
 	}
 }

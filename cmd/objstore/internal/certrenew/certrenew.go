@@ -6,6 +6,7 @@ package certrenew
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"log/slog"
 	"time"
@@ -25,8 +26,8 @@ const (
 type Config struct {
 	Credentials *pki.Credentials
 	View        func() *cluster.View
-	// Save writes the credentials durably to all of the node's data folders.
-	Save func(*pki.Credentials) error
+	// Save durably replaces pki.CredentialsFile in all of the node's data folders.
+	Save func(ctx context.Context, file json.RawMessage) error
 	Now  func() time.Time // nil means time.Now
 	Log  *slog.Logger
 }
@@ -50,7 +51,7 @@ func (r *Renewer) Run(ctx context.Context) {
 	retry := firstRetry
 	for {
 		wait := checkInterval
-		if err := r.Check(); err != nil {
+		if err := r.Check(ctx); err != nil {
 			r.cfg.Log.Warn("could not renew the node certificate; retrying", "expires", r.cfg.Credentials.Expiry(), "error", err)
 			wait, retry = retry, min(2*retry, checkInterval)
 		} else {
@@ -66,7 +67,7 @@ func (r *Renewer) Run(ctx context.Context) {
 
 // Check renews and saves the certificate if that is due. The node uses the new certificate even if saving fails:
 // after a restart it would renew the old one again.
-func (r *Renewer) Check() error {
+func (r *Renewer) Check(ctx context.Context) error {
 	creds, now := r.cfg.Credentials, r.cfg.Now()
 	if now.After(creds.CAExpiry()) {
 		return fmt.Errorf("the cluster CA expired on %s and cannot be renewed: check this machine's clock", creds.CAExpiry().Format(time.DateOnly))
@@ -87,7 +88,11 @@ func (r *Renewer) Check() error {
 		r.cfg.Log.Info("renewed the node certificate", "expires", creds.Expiry())
 	}
 	if r.unsaved {
-		if err := r.cfg.Save(creds); err != nil {
+		file, err := creds.Encode()
+		if err != nil {
+			return err
+		}
+		if err := r.cfg.Save(ctx, file); err != nil {
 			return fmt.Errorf("the new certificate is in use but not saved: %w", err)
 		}
 		r.unsaved = false

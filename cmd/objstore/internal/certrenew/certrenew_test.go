@@ -2,6 +2,7 @@ package certrenew
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"log/slog"
 	"strings"
@@ -13,6 +14,7 @@ import (
 
 	"objstore/cluster"
 	"objstore/cluster/pki"
+	"objstore/cmd/objstore/internal/folder"
 	"objstore/internal/ident"
 )
 
@@ -42,7 +44,10 @@ func newConfig(t *testing.T) (Config, string) {
 	res := state.Apply(cmd)
 	must(t, res.Err())
 	must(t, creds.Write(dir))
-	return Config{Credentials: creds, View: state.View, Save: func(c *pki.Credentials) error { return c.Write(dir) }, Log: slog.New(slog.DiscardHandler)}, dir
+	save := func(_ context.Context, file json.RawMessage) error {
+		return folder.WriteState(dir, pki.CredentialsFile, file)
+	}
+	return Config{Credentials: creds, View: state.View, Save: save, Log: slog.New(slog.DiscardHandler)}, dir
 }
 
 func savedExpiry(t *testing.T, dir string) time.Time {
@@ -58,7 +63,7 @@ func TestTheCertificateStaysValidForTheLifeOfTheCA(t *testing.T) {
 	cfg.Now = func() time.Time { return now }
 	r, expiries := New(cfg), map[int64]bool{}
 	for ; now.Before(cfg.Credentials.CAExpiry()); now = now.Add(year / 4) {
-		must(t, r.Check())
+		must(t, r.Check(t.Context()))
 		saved := savedExpiry(t, dir)
 		expiries[saved.Unix()] = true
 		if saved.Sub(now) < 4*year && !saved.Equal(cfg.Credentials.CAExpiry()) {
@@ -68,7 +73,7 @@ func TestTheCertificateStaysValidForTheLifeOfTheCA(t *testing.T) {
 	if len(expiries) != 5 {
 		t.Errorf("%d certificates in 30 years, expected 5", len(expiries))
 	}
-	if err := r.Check(); err == nil || !strings.Contains(err.Error(), "CA expired") {
+	if err := r.Check(t.Context()); err == nil || !strings.Contains(err.Error(), "CA expired") {
 		t.Errorf("after the CA's expiry: %v", err)
 	}
 }
@@ -85,15 +90,15 @@ func TestRunRetriesUntilTheKeyIsThereAndTheCertificateIsSaved(t *testing.T) {
 			}
 			return view()
 		}
-		cfg.Save = func(c *pki.Credentials) error {
+		cfg.Save = func(ctx context.Context, file json.RawMessage) error {
 			if failures--; failures >= 0 {
 				return errors.New("the drive is full")
 			}
 			defer close(saved)
-			return save(c)
+			return save(ctx, file)
 		}
 		r := New(cfg)
-		if err := r.Check(); err == nil || !strings.Contains(err.Error(), "--replace") {
+		if err := r.Check(t.Context()); err == nil || !strings.Contains(err.Error(), "--replace") {
 			t.Errorf("expired without group 0: %v", err)
 		}
 		ctx, cancel := context.WithCancel(t.Context())
@@ -115,7 +120,7 @@ func TestTheMetricFollowsARenewal(t *testing.T) {
 	cfg.Now = func() time.Time { return time.Now().Add(6 * year) }
 	r, registry := New(cfg), prometheus.NewRegistry()
 	registry.MustRegister(r.Collectors()...)
-	must(t, r.Check())
+	must(t, r.Check(t.Context()))
 	families, err := registry.Gather()
 	must(t, err)
 	years := map[string]time.Duration{}

@@ -11,6 +11,8 @@ import (
 	"objstore/internal/wire"
 )
 
+const probeTimeout = 3 * time.Second
+
 // Admitter answers join requests.
 type Admitter struct {
 	member     *Member
@@ -42,11 +44,27 @@ func (a *Admitter) handleJoin(ctx context.Context, _ wire.Peer, raw []byte) ([]b
 		return nil, oerr.Errorf("node.join", oerr.Busy, "more than %d joins with tokens that node %d does not know; it checks one every %s, so try again later",
 			strangerBurst, m.id.Node.ID, strangerEvery)
 	}
-	reply, err := cluster.Admit(ctx, a.source, m.id.Credentials, now, req, func(v *cluster.View, id ident.Node) error { return a.canReplace(ctx, v, id) })
+	reply, err := cluster.Admitter{Source: a.source, Credentials: m.id.Credentials,
+		CanReplace: func(v *cluster.View, id ident.Node) error { return a.canReplace(ctx, v, id) },
+		Running:    func(n *cluster.Node) bool { return a.running(ctx, n.ID) }}.Admit(ctx, now, req)
 	if err != nil {
 		m.log.Warn("join request refused", "request", req.String(), "error", err)
 		return nil, err
 	}
 	m.log.Info("join request accepted", "name", req.Name, "node", reply.Node)
 	return reply.Encode()
+}
+
+// running reports whether a node's internode port is open. A node opens it before it joins, and answers calls only later.
+func (a *Admitter) running(ctx context.Context, id ident.Node) bool {
+	addr, ok := a.member.Resolve(id)
+	if !ok {
+		return false
+	}
+	conn, err := wire.DialTCP(ctx, addr, probeTimeout)
+	if err != nil {
+		return ctx.Err() != nil // an attempt that was cut short proves nothing
+	}
+	_ = conn.Close() // nothing was sent
+	return true
 }

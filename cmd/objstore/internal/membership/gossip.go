@@ -1,9 +1,7 @@
 package membership
 
 import (
-	"maps"
 	"net"
-	"slices"
 
 	"objstore/cluster/gossip"
 	"objstore/internal/ident"
@@ -21,9 +19,10 @@ func (m *Member) StartGossip(bind string, onReturn func(ident.Node), onRefused f
 		key = m.id.Credentials.Gossip
 	}
 	g, err := gossip.Start(gossip.Config{Cluster: m.id.Credentials.Cluster, Node: self.ID, StartID: self.StartID, Bind: bind, Advertise: self.Gossip,
-		Keys: [][]byte{key}, Seeds: m.gossipSeeds, Log: m.log, Refused: onRefused,
+		Keys: [][]byte{key}, Seeds: m.book.GossipSeeds, Log: m.log, Refused: onRefused,
 		OnChange: func(id ident.Node, alive bool) {
 			m.log.Info("node liveness changed", "node", id, "alive", alive)
+			m.book.LivenessChanged(id, alive)
 			if alive && id != self.ID {
 				onReturn(id)
 			}
@@ -32,17 +31,6 @@ func (m *Member) StartGossip(bind string, onReturn func(ident.Node), onRefused f
 		m.gossip.Store(g)
 	}
 	return g, err
-}
-
-func (m *Member) gossipSeeds() []string {
-	var seeds []string
-	v := m.view()
-	for _, id := range slices.Sorted(maps.Keys(v.Nodes)) {
-		if n := v.Nodes[id]; id != m.id.Node.ID && !n.Removed {
-			seeds = append(seeds, n.Gossip)
-		}
-	}
-	return seeds
 }
 
 // Liveness returns what gossip last heard of a node.

@@ -2,27 +2,27 @@ package membership
 
 import (
 	"context"
-	"crypto/rand"
 	"errors"
 	"fmt"
 	"io/fs"
 	"log/slog"
 	"maps"
 	"os"
-	"time"
 
 	"objstore/cluster"
 	"objstore/cluster/pki"
+	"objstore/cmd/objstore/internal/firststart"
 	"objstore/cmd/objstore/internal/folder"
 	"objstore/internal/config"
-	"objstore/internal/format"
-	"objstore/internal/ident"
+	"objstore/internal/parse"
 	"objstore/metadata/host"
 )
 
-// Options say how a node with empty folders becomes a member.
+// Options say which folders a node has, and how it becomes a member if they are empty.
 type Options struct {
 	Node            cluster.Node // addresses and start ID; an empty Name means the saved name, or else the host name
+	Folders         folder.Options
+	Forsake         bool // the folders must not be empty
 	BootstrapExpect int
 	Join            string
 	TokenFile       string
@@ -35,50 +35,87 @@ type Identity struct {
 	Node        cluster.Node
 	Credentials *pki.Credentials
 	Seeds       folder.Seeds           // the members' addresses at the last run, or at the join
+	First       bool                   // this start formatted the folders
 	Root        *folder.RootCredential // set only by the start that creates the cluster
 
+	member      string             // the address in --join, if it is valid
 	founding    []*cluster.Command // the first commands of group 0, if they may not have been applied
 	foundingDir string
-}
-
-// founding is the content of folder.FoundingFile.
-type founding struct {
-	Commands []*cluster.Command `json:"commands"`
 }
 
 // Founding reports whether this node still has to create the cluster.
 func (id *Identity) Founding() bool { return id.founding != nil }
 
-// Establish reads the node's identity from its folders. If they are empty, it joins or creates a cluster and formats them.
-func Establish(ctx context.Context, o Options, set *folder.Set) (*Identity, error) {
-	if !set.Fresh {
-		return load(&o, set)
+// Establish locks the data folders and reads the node's identity. If they are empty, it first joins or creates a cluster.
+// The caller closes the set.
+func Establish(ctx context.Context, o Options) (*Identity, *folder.Set, error) {
+	var first *firststart.Result
+	set, err := folder.Scan(o.Folders)
+	switch {
+	case errors.Is(err, folder.ErrInterrupted):
+		first, err = firststart.Resume(firststart.Config{Dirs: o.Folders.Dirs, Settings: o.Settings, Log: o.Log})
+	case err == nil && set.Fresh:
+		first, err = formatEmpty(ctx, &o)
+		set.Close()
+	case err == nil && (o.BootstrapExpect > 0 || o.TokenFile != ""):
+		o.Log.Warn("--bootstrap-expect and --token-file are ignored because the data folders already belong to a cluster; they apply only to empty folders")
 	}
-	if o.Node.Name == "" {
-		var err error
-		if o.Node.Name, err = os.Hostname(); err != nil {
+	if first != nil {
+		set, err = folder.Scan(o.Folders)
+	}
+	if err != nil {
+		return nil, nil, err
+	}
+	id, err := load(&o, set)
+	if err != nil {
+		set.Close()
+		return nil, nil, err
+	}
+	if first != nil {
+		id.First, id.Root = true, first.Root
+	}
+	return id, set, nil
+}
+
+// formatEmpty joins or creates a cluster.
+func formatEmpty(ctx context.Context, o *Options) (_ *firststart.Result, err error) {
+	cfg := firststart.Config{Self: o.Node, Dirs: o.Folders.Dirs, Settings: o.Settings, Expect: o.BootstrapExpect, TokenFile: o.TokenFile, Log: o.Log}
+	if cfg.Self.Name == "" {
+		if cfg.Self.Name, err = os.Hostname(); err != nil {
 			return nil, fmt.Errorf("--name is required because the host name cannot be read: %w", err)
 		}
 	}
 	switch {
+	case o.Forsake:
+		return nil, fmt.Errorf("--forsake: data folder %s is empty, but must hold the surviving node's data: mount its drive", cfg.Dirs[0])
 	case o.Join != "":
-		return join(ctx, &o, set)
+		if cfg.Member, err = memberAddress(o.Join); err != nil {
+			return nil, fmt.Errorf("--join: %w", err)
+		}
+		return firststart.Join(ctx, cfg)
 	case o.BootstrapExpect > host.MaxMembers: // every node is a member of group 0
 		return nil, fmt.Errorf("--bootstrap-expect: a cluster of %d nodes cannot form; use a number of nodes from 1 to %d", o.BootstrapExpect, host.MaxMembers)
 	}
-	return create(&o, set)
+	return firststart.Found(cfg)
+}
+
+// memberAddress turns the value of --join into HOST:PORT.
+func memberAddress(join string) (string, error) {
+	addr, err := parse.Peer(join)
+	if err != nil {
+		return "", err
+	}
+	return withPort(addr), nil
 }
 
 func load(o *Options, set *folder.Set) (*Identity, error) {
-	if o.BootstrapExpect > 0 || o.Join != "" {
-		o.Log.Warn("--bootstrap-expect and --join are ignored because the data folders already belong to a cluster; they apply only to empty folders")
-	}
 	creds, err := set.Credentials()
 	if err != nil {
 		return nil, err
 	}
 	id := &Identity{Node: o.Node, Credentials: creds, Seeds: folder.Seeds{}}
 	id.Node.ID = creds.Node
+	id.member, _ = memberAddress(o.Join) // a member ignores a malformed address
 	for _, f := range set.Members() {
 		if id.Node.Name == "" {
 			id.Node.Name = f.NodeName
@@ -91,7 +128,7 @@ func load(o *Options, set *folder.Set) (*Identity, error) {
 		if f.Drive != 1 || f.Incarnation != 1 {
 			continue
 		}
-		var pending founding
+		var pending firststart.Founding
 		if err := folder.ReadState(f.Dir, folder.FoundingFile, &pending); err == nil {
 			id.founding, id.foundingDir = pending.Commands, f.Dir
 		} else if !errors.Is(err, fs.ErrNotExist) {
@@ -99,68 +136,4 @@ func load(o *Options, set *folder.Set) (*Identity, error) {
 		}
 	}
 	return id, nil
-}
-
-// create makes this node the first of a new cluster.
-func create(o *Options, set *folder.Set) (*Identity, error) {
-	clusterID := ident.New()
-	ca, err := pki.NewCA(clusterID, time.Now())
-	if err != nil {
-		return nil, err
-	}
-	key, csr, err := pki.NewKey()
-	if err != nil {
-		return nil, err
-	}
-	cert, err := pki.IssueNode(ca, 1, csr, time.Now())
-	if err != nil {
-		return nil, err
-	}
-	sealKey, gossipKey := pki.NewSealKey(), make([]byte, 32)
-	_, _ = rand.Read(gossipKey) // it never fails
-	s := o.Settings
-	id := &Identity{Node: o.Node, Seeds: folder.Seeds{}, foundingDir: set.Entries[0].Dir,
-		Root: &folder.RootCredential{AccessKey: s.RootAccessKey, SecretKey: s.RootSecretKey, Region: s.Region()}}
-	id.Node.ID = 1
-	if id.Root.AccessKey == "" {
-		id.Root.AccessKey, id.Root.SecretKey = "OBJ"+rand.Text()[:17], rand.Text()+rand.Text()[:14]
-	}
-	if id.Credentials, err = pki.NewCredentials(clusterID, 1, ca.Cert.Raw, cert, key, sealKey, gossipKey); err != nil {
-		return nil, err
-	}
-	first, err := cluster.Init(ca, sealKey, gossipKey, max(o.BootstrapExpect, 1), id.Root.AccessKey, id.Root.SecretKey)
-	if err != nil {
-		return nil, err
-	}
-	id.founding = []*cluster.Command{first, {Op: cluster.OpRaiseFormat, RequestID: ident.New(), Format: format.Newest},
-		{Op: cluster.OpAddNode, RequestID: ident.New(), Node: &o.Node}}
-	for i := range set.Entries {
-		e := &set.Entries[i]
-		e.Identity = cluster.Identity{Format: format.Newest, ClusterID: clusterID, Node: 1, NodeName: o.Node.Name, Drive: ident.Drive(i + 1),
-			DriveUUID: ident.New(), Incarnation: 1}
-		id.founding = append(id.founding, &cluster.Command{Op: cluster.OpAddDrive, RequestID: ident.New(),
-			Drive: &cluster.Drive{Node: 1, UUID: e.DriveUUID, Path: e.Dir, Capacity: folder.Capacity(e.Dir)}})
-	}
-	if err := folder.WriteState(id.foundingDir, folder.RootCredentialFile, id.Root); err != nil {
-		return nil, err
-	}
-	if err := folder.WriteState(id.foundingDir, folder.FoundingFile, founding{id.founding}); err != nil {
-		return nil, err
-	}
-	return id, formatFolders(o, set, id)
-}
-
-// formatFolders writes the identities last, because they mark the folders as complete.
-func formatFolders(o *Options, set *folder.Set, id *Identity) error {
-	for _, e := range set.Entries {
-		if err := e.Prepare(o.Settings, id.Credentials, id.Seeds); err != nil {
-			return err
-		}
-	}
-	for i := len(set.Entries) - 1; i >= 0; i-- { // the first folder holds a founder's pending commands
-		if err := cluster.WriteIdentity(set.Entries[i].Dir, set.Entries[i].Identity); err != nil {
-			return err
-		}
-	}
-	return nil
 }

@@ -1,6 +1,6 @@
 // Package membership makes a node a member of its cluster and tracks the other members.
 //
-// Establish reads the node's identity, or creates or joins a cluster (identity.go, join.go). Member registers each start in
+// Establish reads the node's identity, or creates or joins a cluster (identity.go). Member registers each start in
 // group 0 and resolves the other nodes' addresses (member.go), and hears which nodes are up (gossip.go). Admitter answers
 // the join requests of new nodes (admit.go). Exported methods are safe for concurrent use.
 package membership
@@ -10,16 +10,18 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
-	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
 	"objstore/cluster"
 	"objstore/cluster/gossip"
+	"objstore/cmd/objstore/internal/addressbook"
 	"objstore/cmd/objstore/internal/folder"
 	"objstore/cmd/objstore/internal/retry"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
+	"objstore/internal/wire"
 )
 
 // Drives is the part of the drive manager that membership uses.
@@ -33,34 +35,37 @@ type Drives interface {
 type Member struct {
 	id         *Identity
 	view       func() *cluster.View
+	book       *addressbook.Book
 	log        *slog.Logger
 	changed    chan struct{}
 	registered atomic.Bool
 	gossip     atomic.Pointer[gossip.Gossip]
 }
 
-// New returns the membership of id. view returns the newest cluster map, and is not called yet.
-func New(id *Identity, view func() *cluster.View, log *slog.Logger) *Member {
-	return &Member{id: id, view: view, log: log, changed: make(chan struct{}, 1)}
+// New returns the membership of id. view returns the newest cluster map, and is not called yet. onMoved is called when
+// another node announces a new address, and must not block.
+func New(id *Identity, view func() *cluster.View, onMoved func(ident.Node), log *slog.Logger) *Member {
+	m := &Member{id: id, view: view, log: log, changed: make(chan struct{}, 1)}
+	m.book = addressbook.New(addressbook.Config{Self: id.Node, Credentials: id.Credentials, View: view, Seeds: id.Seeds, Member: id.member, Log: log,
+		OnChange: func(moved ident.Node) {
+			onMoved(moved)
+			if g := m.gossip.Load(); g != nil {
+				g.Rejoin()
+			}
+		}})
+	return m
 }
 
-// Resolve returns a node's internode address from the cluster map, or else from the saved seeds.
-func (m *Member) Resolve(id ident.Node) (string, bool) {
-	if n := m.view().Nodes[id]; n != nil && !n.Removed {
-		return n.Internode, true
-	}
-	addr, ok := m.id.Seeds[id]
-	return addr, ok
+// Serve registers the handler with which nodes exchange their addresses.
+func (m *Member) Serve(handle func(wire.Method, wire.Role, wire.Handler)) {
+	handle(wire.MethodAddresses, wire.RoleNode, m.book.Handle)
 }
+
+// Resolve returns a node's internode address.
+func (m *Member) Resolve(id ident.Node) (string, bool) { return m.book.Resolve(id) }
 
 // Peers lists the other nodes whose addresses are known.
-func (m *Member) Peers() []ident.Node {
-	peers := folder.SeedsOf(m.view(), m.id.Node.ID)
-	if len(peers) == 0 {
-		peers = m.id.Seeds
-	}
-	return slices.Sorted(maps.Keys(peers))
-}
+func (m *Member) Peers() []ident.Node { return m.book.Peers() }
 
 // Allow reports whether a node may connect, which it may until group 0 removes it.
 func (m *Member) Allow(id ident.Node) bool {
@@ -72,7 +77,10 @@ func (m *Member) Allow(id ident.Node) bool {
 func (m *Member) Registered() bool { return m.registered.Load() }
 
 // ViewChanged tells the member that the cluster map has changed. It does not block.
-func (m *Member) ViewChanged() { retry.Signal(m.changed) }
+func (m *Member) ViewChanged() {
+	m.book.ViewChanged()
+	retry.Signal(m.changed)
+}
 
 // Found applies the first commands of a new cluster. The node must have the first replica of group 0.
 func (m *Member) Found(ctx context.Context, source cluster.Source) error {
@@ -84,9 +92,14 @@ func (m *Member) Found(ctx context.Context, source cluster.Source) error {
 	return folder.RemoveState(m.id.foundingDir, folder.FoundingFile)
 }
 
-// Run registers this start in group 0, and then keeps the saved seeds current until ctx ends. It first fences the drives in
+// Run registers this start in group 0, and keeps the address book and the saved seeds current until ctx ends. It first fences the drives in
 // forsaken, so that nothing new is placed on them. An error means that the cluster refuses this node.
 func (m *Member) Run(ctx context.Context, source cluster.Source, drives Drives, forsaken []ident.Drive) error {
+	var discovery sync.WaitGroup
+	defer discovery.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	discovery.Go(func() { m.book.Run(ctx, source) })
 	if err := m.register(ctx, source, drives, forsaken); err != nil {
 		if ctx.Err() != nil {
 			return nil
@@ -111,9 +124,10 @@ func (m *Member) Run(ctx context.Context, source cluster.Source, drives Drives, 
 }
 
 func (m *Member) register(ctx context.Context, source cluster.Source, drives Drives, forsaken []ident.Drive) error {
+	const notRegistered = "this node is not registered yet; retrying"
 	self := m.id.Node
 	var v *cluster.View
-	err := retry.Until(ctx, m.log, "this node is not registered yet; retrying", func(ctx context.Context) (err error) {
+	err := retry.Until(ctx, m.log, notRegistered, func(ctx context.Context) (err error) {
 		if v, err = source.Sync(ctx); err == nil && v.Nodes[self.ID] == nil {
 			err = oerr.Errorf("membership.register", oerr.Unavailable, "group 0 does not list node %d", self.ID)
 		}
@@ -131,5 +145,5 @@ func (m *Member) register(ctx context.Context, source cluster.Source, drives Dri
 			}
 		}
 	}
-	return retry.Propose(ctx, source, m.log, &cluster.Command{Op: cluster.OpUpdateNode, Node: &self})
+	return retry.Until(ctx, m.log, notRegistered, func(ctx context.Context) error { return m.book.Register(ctx, source) })
 }
