@@ -140,6 +140,10 @@ func TestRetiredReplicasReturnToTheirDrive(t *testing.T) {
 			s.loseStore(drive)
 			s.settle(fmt.Sprint("the loss of drive ", drive))
 		}
+		for _, r := range s.s.View().Groups[1].Replicas { // its drive keeps other replicas, so it is not the least loaded
+			s.ok(retireCommand(1, r.ID))
+			s.settle("the loss of one replica")
+		}
 		if after := fmt.Sprint(layout(s.s.View())); after != before {
 			t.Errorf("%v: the layout was %s and is %s", size, before, after)
 		}
