@@ -78,7 +78,7 @@ func (d *drive) removeUnfinished(path string) error {
 	f, err := d.fs.Open(path, syscall.O_RDONLY)
 	if err == nil {
 		err = newerHeader(f)
-		f.Close()
+		_ = f.Close() // only read
 	}
 	if err != nil && !isUnreadable(err) {
 		return fmt.Errorf("%s: %w", path, err)

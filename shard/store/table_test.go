@@ -226,7 +226,7 @@ func TestRemoveAbandonsAHangingDriveWhichThenLeavesItsPathAlone(t *testing.T) {
 	// A new incarnation takes the path.
 	moved := filepath.Join(filepath.Dir(dc.Path), fmt.Sprint("objstore-test-moved-", ident.New()))
 	must(t, os.Rename(dc.Path, moved))
-	t.Cleanup(func() { os.RemoveAll(moved) })
+	t.Cleanup(func() { must(t, os.RemoveAll(moved)) })
 	must(t, os.Mkdir(dc.Path, 0o700))
 	dc.Incarnation, dc.UUID, file.Incarnation = 2, ident.New(), 2
 	must(t, Format(nil, r.cfg.Cluster, dc))
