@@ -36,6 +36,7 @@ type testHost struct {
 	stop   chan struct{}
 	wg     sync.WaitGroup
 	down   atomic.Bool
+	hangs  bool         // its drive, so that Close leaves goroutines behind
 	offset atomic.Int64 // of its clock, ms
 	mu     sync.Mutex
 	events []Event
@@ -141,6 +142,9 @@ func (c *cluster) close(n ident.Node) {
 	h.wg.Wait()
 	if err := h.Close(); err != nil {
 		c.tb.Errorf("node %d: close: %v", n, err)
+	}
+	if !h.hangs && !within(patience, h.done) { // on a loaded machine, Close gives up before the goroutines have ended
+		c.tb.Errorf("node %d: the stores were not closed", n)
 	}
 }
 

@@ -212,6 +212,9 @@ func (d *faultyDrive) fill() string {
 	for i := range uint64(16) {
 		d.set(i, i, fmt.Sprint("m", i, strings.Repeat("x", 2<<10)))
 	}
+	if err := d.h.stores.state.flush(); err != nil {
+		d.tb.Fatal(err)
+	}
 	d.close(1)
 	return d.largest("state/*.sst")
 }
@@ -336,6 +339,7 @@ func TestAHangingDriveHoldsUpNeitherCallersNorClose(t *testing.T) {
 		t.Run(fmt.Sprint("abort=", abort), func(t *testing.T) {
 			t.Parallel()
 			d := newFaultyDrive(t)
+			d.h.hangs = true
 			hung, release := make(chan struct{}, 1), make(chan struct{})
 			d.inject(func(op errorfs.Op) error {
 				if slices.Contains(syncOps, op.Kind) {
@@ -380,6 +384,7 @@ func TestTheLocksOfAHangingHostAreReleased(t *testing.T) {
 		t.Skip("waits for Close to give up")
 	}
 	d := newFaultyDrive(t)
+	d.h.hangs = true
 	release := make(chan struct{})
 	defer close(release)
 	d.inject(func(op errorfs.Op) error {
@@ -405,6 +410,7 @@ func TestCloseReportsAVanishedFolder(t *testing.T) {
 	if err := d.h.Close(); !errors.Is(err, os.ErrNotExist) && !d.h.saw(EventStore) {
 		t.Errorf("Close: %v", err)
 	}
+	<-d.h.done
 	d.h.down.Store(true)
 	close(d.h.stop)
 	if _, err := os.Stat(d.h.cfg.Dir); !errors.Is(err, os.ErrNotExist) {

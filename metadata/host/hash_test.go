@@ -181,7 +181,7 @@ func TestAScanKeepsItsViewButNotItsTables(t *testing.T) {
 	}
 	put(1)
 	scan := state.scan(7, nil)
-	defer scan.close()
+	defer func() { _ = scan.close() }()
 	iterators := 0
 	for i := range byte(rows) {
 		if !scan.next() || scan.key[0] != i || scan.value[0] != 1 {
@@ -203,12 +203,12 @@ func TestAScanFailsWhenASnapshotReplacesItsRows(t *testing.T) {
 	c.set(1, 1, "a")
 	h := c.hosts[1]
 	scan := h.stores.state.scan(c.group, nil)
-	defer scan.close()
+	defer func() { _ = scan.close() }()
 	src, err := newSnapshotSource(h.stores.state, chunkInfo{stream: ident.ID{1}, group: c.group, to: 1, from: 2, node: 2, term: 1}, 1<<10)
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer src.close()
+	defer func() { _ = src.close() }()
 	chunk, err := src.next()
 	if err != nil {
 		t.Fatal(err)

@@ -168,3 +168,21 @@ func TestDestroyingAReplicaDuringAnInstallDoesNotFailItsHost(t *testing.T) {
 		t.Fatal(err)
 	}
 }
+
+func TestForsakeFindsTheDriveOfARecreatedReplica(t *testing.T) {
+	c := newCluster(t, 2, nil)
+	members := []Member{{Replica: ReplicaIDAt(1, 1, 3), Node: 1}, {Replica: ReplicaIDAt(2, 1, 0xffff), Node: 2}}
+	for _, m := range members {
+		if err := c.hosts[m.Node].Bootstrap(c.ctx(), c.group, m.Replica, members); err != nil {
+			t.Fatal(err)
+		}
+	}
+	c.set(1, 1, "a")
+	closeAll(c)
+	if done, err := c.forsake(1, 2); err != nil || len(done) != 1 {
+		t.Fatalf("%v, %v", done, err)
+	}
+	c.open(1)
+	c.set(2, 2, "b")
+	c.settled("a", 1, 1)
+}
