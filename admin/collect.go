@@ -20,6 +20,7 @@ type Sources struct {
 	RDMA    func() (RDMAInfo, bool) // false: off
 	S3RDMA  func() *S3RDMAStats     // nil answers nothing
 	Fabric  func() FabricStats
+	Health  func() *HealthStats // nil answers nothing
 }
 
 // DriveStats are one local drive's counters since the process started.
@@ -157,6 +158,11 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 		e.gauge("repair_verify_pass_seconds", "Duration of the last full check of the slowest group that this node leads; 0 before the first.", v.PassSeconds)
 		e.gauge("repair_verify_oldest_seconds", "Upper bound on the time since any shard was last checked, in the groups that this node leads.", v.OldestSeconds)
 	}
+	if c.s.Health != nil {
+		if v := c.s.Health(); v != nil {
+			e.health(v)
+		}
+	}
 	if c.s.RDMA != nil {
 		if v, on := c.s.RDMA(); on {
 			e.rdma(v)
@@ -221,7 +227,7 @@ func (e emitter) group(g GroupStats) {
 	e.gauge("meta_has_leader", "1 when a leader of the group is known here.", flag(g.Known), l...)
 	e.gauge("meta_applied_index", "Last log index applied here.", float64(g.Applied), l...)
 	e.gauge("meta_commit_index", "Last log index known to be committed.", float64(g.Commit), l...)
-	e.gauge("meta_stopped", "1 when the replica was stopped because its rows differ.", flag(g.Stopped), l...)
+	e.gauge("meta_stopped", "1 when a fault has stopped the replica.", flag(g.Stopped), l...)
 }
 
 func (e emitter) host(h HostStats) {

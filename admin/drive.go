@@ -58,7 +58,7 @@ func (t *DriveTask) WriteTable(w io.Writer) error {
 	if t.AwaitsRestart {
 		driveState = awaitsRestart
 	}
-	if t.AwaitsRestart || t.State == StateMissing {
+	if t.Repair != nil && !t.Repair.Incomplete && (t.AwaitsRestart || t.State == StateMissing) { // the answer of an older node
 		uncounted = uncountedShards
 	}
 	fmt.Fprintf(tw, "drive\t%d of node %d, %s\n", t.Drive, t.Node, driveState)

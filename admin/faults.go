@@ -21,6 +21,7 @@ const (
 const (
 	driveReplaced  = "replaced but not in use yet"
 	driveRefilling = "being rebuilt"
+	driveNoMeta    = "without working metadata"
 )
 
 // fault is one clause of the health line and the action that resolves it.
@@ -73,7 +74,7 @@ func (i *Info) lostShardFaults() []fault {
 
 func (i *Info) driveFaults() []fault {
 	var faults []fault
-	for _, condition := range []string{driveReplaced, StateMissing, driveFailed, driveFenced, driveFull, driveRefilling} {
+	for _, condition := range []string{driveReplaced, StateMissing, driveFailed, driveFenced, driveFull, driveNoMeta, driveRefilling} {
 		drives := i.drivesIn(condition)
 		if len(drives) == 0 {
 			continue
@@ -105,14 +106,19 @@ func (i *Info) driveAction(d DriveInfo) string {
 	case driveReplaced:
 		return fmt.Sprintf("Restart node %s with the new folder %s in place of the old one.", node, d.Path)
 	case StateMissing:
-		restart := fmt.Sprintf("Restart node %s with %s.", node, d.Path)
+		restart := fmt.Sprintf("Mount %s, and make sure that the command line of node %s names it.", d.Path, node)
 		if survivor := i.survivor(lost); survivor != "" {
 			return fmt.Sprintf("%s If the drive is permanently lost, restart only node %s with --forsake %d, then run: %s", restart, survivor, d.ID, replace)
 		}
 		return restart + orReplace(" If the drive is permanently lost, replace it: ")
 	case driveFailed:
-		return fmt.Sprintf("Fix %s and restart node %s.", d.Path, node) + orReplace(" Or restart the node without that folder and run: ")
+		return fmt.Sprintf("Fix %s on node %s; the table below gives the cause.", d.Path, node) + orReplace(" Or replace the drive: ")
+	case driveNoMeta:
+		return "Wait; corrupt metadata is recreated automatically if its groups have a quorum. Otherwise, fix the cause in the table below."
 	case driveFenced:
+		if d.Unreadable {
+			return fmt.Sprintf("If you can fix the cause in the table below, do so and run objstore admin drive lift %d.", d.ID) + orReplace(" Otherwise replace the drive: ")
+		}
 		return fmt.Sprintf("If the drive works, run objstore admin drive lift %d.", d.ID) + orReplace(" Otherwise replace it: ")
 	case driveFull:
 		return fmt.Sprintf("Free space in the file system of %s on node %s, or delete objects. Their space is released within a minute, or after OBJ_GARBAGE_GRACE if a running node cannot report its reads.", d.Path, node)
@@ -168,7 +174,7 @@ func (i *Info) rdmaFaults() []fault {
 
 // offline reports whether the drive's shards cannot be read. A fenced drive still serves reads.
 func (d DriveInfo) offline() bool {
-	return d.AwaitsRestart || d.State == StateMissing || d.State == StateUnknown || d.State == driveFailed
+	return d.AwaitsRestart || d.Unreadable || d.State == StateMissing || d.State == StateUnknown || d.State == driveFailed
 }
 
 func (d DriveInfo) unwritable() bool {
@@ -179,6 +185,8 @@ func (d DriveInfo) condition() string {
 	switch {
 	case d.AwaitsRestart:
 		return driveReplaced
+	case d.MetadataFault != "" && d.State == driveActive:
+		return driveNoMeta
 	case d.Refilling && d.State == driveActive:
 		return driveRefilling
 	}

@@ -118,7 +118,7 @@ func (i *Info) outage() string {
 func (i *Info) groupsWithoutQuorum() int {
 	unreachable := map[uint32]bool{}
 	for _, d := range i.Drives {
-		unreachable[d.ID] = d.State == StateUnknown || d.State == StateMissing
+		unreachable[d.ID] = d.State == StateUnknown || d.State == StateMissing || d.MetadataFault != ""
 	}
 	stopped, count := i.stoppedReplicas(), 0
 	for _, g := range i.Groups {
@@ -155,6 +155,9 @@ func (i *Info) unknownState() string {
 	for _, d := range i.Drives {
 		known := slices.Contains([]string{driveActive, driveFenced, driveFailed, driveFull, driveRemoved, StateMissing}, d.State)
 		nodeDown := slices.ContainsFunc(i.Nodes, func(n NodeInfo) bool { return n.ID == d.Node && n.State != StateAlive })
+		if d.Unverified {
+			return fmt.Sprintf("node %s has not yet verified that drive %d is up to date", i.nodeName(d.Node), d.ID)
+		}
 		if !known && !nodeDown {
 			return fmt.Sprintf("the state of drive %d is %s", d.ID, d.State)
 		}

@@ -62,7 +62,18 @@ var healthCases = []struct {
 	{func(i *Info) { i.Repair.Lost, i.Drives[1].State = 1, driveFenced }, "CRITICAL: 1 shard cannot be rebuilt, so some objects are unreadable; drive 2 is fenced", "Do not replace"},
 	{func(i *Info) { i.Drives[1].State = StateMissing }, "DEGRADED: drive 2 is missing", "objstore admin drive replace 2 --path"},
 	{func(i *Info) { i.Drives[1].State = driveFenced }, "DEGRADED: drive 2 is fenced", "objstore admin drive lift 2"},
-	{func(i *Info) { i.Drives[1].State = driveFailed }, "DEGRADED: drive 2 is unusable", "without that folder"},
+	{func(i *Info) { i.Drives[1].State = driveFailed }, "DEGRADED: drive 2 is unusable", "Fix /mnt/d2 on node n2"},
+	{func(i *Info) { i.Drives[1].State, i.Drives[1].Unreadable = driveFenced, true }, "DEGRADED: drive 2 is fenced", "fix the cause"},
+	{func(i *Info) { i.Drives[1].MetadataFault = "corrupt" }, "DEGRADED: drive 2 is without working metadata", "recreated automatically"},
+	{func(i *Info) { i.Drives[1].MetadataFault = "corrupt"; killNodes(i, 3) },
+		"CRITICAL: node n3 is down; drive 2 is without working metadata; no quorum in 1 of 1 metadata group, so reads and writes may fail", "Start node n3"},
+	{func(i *Info) { i.Drives[1].Unverified = true }, "UNKNOWN: node n2 has not yet verified that drive 2 is up to date", "again"},
+	{func(i *Info) {
+		i.Format, i.StoppedReplicas = 2, []StoppedReplica{{Node: 2, Drive: 2, Reason: "hash mismatch"}}
+	}, "DEGRADED: 1 metadata replica stopped", "Wait"},
+	{func(i *Info) {
+		i.Format, i.StoppedReplicas = 2, []StoppedReplica{{Node: 2, Drive: 2, NeedsUpgrade: true}}
+	}, "DEGRADED: 1 metadata replica stopped", "Upgrade objstore on node n2"},
 	{func(i *Info) { i.Drives[1].State = driveFull }, "CRITICAL: drive 2 is full; writes of small objects may fail", "OBJ_GARBAGE_GRACE"},
 	{func(i *Info) { i.Drives[1].Refilling = true }, "DEGRADED: drive 2 is being rebuilt", "objstore admin drive status 2"},
 	{func(i *Info) { i.Drives[1].State, i.Drives[1].AwaitsRestart = StateMissing, true }, "DEGRADED: drive 2 is replaced but not in use yet", "Restart node n2 with the new folder /mnt/d2"},
@@ -71,8 +82,13 @@ var healthCases = []struct {
 		i.Drives[0].State, i.Drives[1].State, i.Drives[1].Node, i.Expect = driveFenced, driveFenced, 1, 1
 	},
 		"CRITICAL: drives 1 and 2 are fenced; too few drives accept shards, so writes may fail", "lift 1"},
-	{func(i *Info) { i.StoppedReplicas = []StoppedReplica{{2, 2, 0, "hash mismatch"}} }, "DEGRADED: 1 metadata replica stopped", "objstore admin drive fence 2"},
-	{func(i *Info) { i.StoppedReplicas = []StoppedReplica{{2, 2, 0, "hash mismatch"}}; killNodes(i, 3) },
+	{func(i *Info) {
+		i.StoppedReplicas = []StoppedReplica{{Node: 2, Drive: 2, Group: 0, Reason: "hash mismatch"}}
+	}, "DEGRADED: 1 metadata replica stopped", "objstore admin drive fence 2"},
+	{func(i *Info) {
+		i.StoppedReplicas = []StoppedReplica{{Node: 2, Drive: 2, Group: 0, Reason: "hash mismatch"}}
+		killNodes(i, 3)
+	},
 		"CRITICAL: node n3 is down; 1 metadata replica stopped; no quorum in 1 of 1 metadata group, so reads and writes may fail", "Start node n3"},
 	{func(i *Info) { i.Warnings = []string{"node 2 stopped its replica of group 0: " + rolledBackLog} }, "DEGRADED: 1 metadata replica stopped", "--replace n2"},
 	{func(i *Info) { i.RDMA = []RDMAInfo{{Node: 1, Rails: []RDMARail{{Rail: "mlx5_0:1"}}}} }, "DEGRADED: RDMA rail mlx5_0:1 is down on node n1", "objstore pfc-check host"},
@@ -108,9 +124,9 @@ func TestInfoOpensWithHealthAndNextAction(t *testing.T) {
 func TestStoppedReplicasShareOneWarningPerCause(t *testing.T) {
 	info := healthyInfo(4, "2+2")
 	for group := range uint32(12) {
-		info.StoppedReplicas = append(info.StoppedReplicas, StoppedReplica{2, 2, group, fmt.Sprint(rolledBackLog, group)})
+		info.StoppedReplicas = append(info.StoppedReplicas, StoppedReplica{Node: 2, Drive: 2, Group: group, Reason: fmt.Sprint(rolledBackLog, group)})
 	}
-	info.StoppedReplicas = append(info.StoppedReplicas, StoppedReplica{3, 3, 0, "destroyed"})
+	info.StoppedReplicas = append(info.StoppedReplicas, StoppedReplica{Node: 3, Drive: 3, Group: 0, Reason: "destroyed"})
 	got := info.ReplicaWarnings()
 	if len(got) != 2 || strings.Contains(got[0], "tocommit") || !strings.HasSuffix(got[0], "--replace n2") || !strings.HasSuffix(got[1], "No action needed.") {
 		t.Errorf("warnings: %q", got)

@@ -15,14 +15,16 @@ type StoppedReplica struct {
 	Drive  uint32 `json:"drive"`
 	Group  uint32 `json:"group"`
 	Reason string `json:"reason"` // as the Raft host reported it
+
+	NeedsUpgrade bool `json:"needs_upgrade,omitempty"` // it is sound, but met an entry that its node's binary does not know
 }
 
 // retired reports whether the replica left its group normally and is being deleted.
 func (s StoppedReplica) retired() bool { return s.Reason == "destroyed" }
 
-// rolledBack recognises the Raft library's message for a log that lacks entries the replica had acknowledged.
+// rolledBack recognises a log that lacks entries the replica had acknowledged. Older nodes pass on the Raft library's message.
 func (s StoppedReplica) rolledBack() bool {
-	return strings.Contains(s.Reason, "tocommit(") && strings.Contains(s.Reason, "is out of range")
+	return strings.Contains(s.Reason, "restored from an old copy") || strings.Contains(s.Reason, "tocommit(") && strings.Contains(s.Reason, "is out of range")
 }
 
 // isOn reports whether the replica may be on the drive. Older nodes do not name the drive.
@@ -57,10 +59,23 @@ func (i *Info) ReplicaWarnings() []string {
 
 func (i *Info) replicaAction(s StoppedReplica) string {
 	node := i.nodeName(s.Node)
-	const keepRunning = "Keep the node running: the cluster cannot spare it now. Resolve any other faults, then check again. If there are none, back up the objects."
 	switch {
 	case s.retired():
 		return "No action needed."
+	case s.NeedsUpgrade:
+		return fmt.Sprintf("Upgrade objstore on node %s.", node)
+	case i.Format >= format.FreshReplicaIDs && s.rolledBack():
+		return fmt.Sprintf("Wait. Node %s lost writes or was restored from an old copy, and catches up automatically while the other replicas have a quorum.", node)
+	case i.Format >= format.FreshReplicaIDs:
+		return fmt.Sprintf("Wait; the replica is recreated automatically while the others have a quorum. Then test the drives and the memory of node %s.", node)
+	}
+	return "Replicas are recreated automatically only after objstore admin upgrade finalize. Until then: " + i.manualReplicaAction(s)
+}
+
+func (i *Info) manualReplicaAction(s StoppedReplica) string {
+	node := i.nodeName(s.Node)
+	const keepRunning = "Keep the node running: the cluster cannot spare it now. Resolve any other faults, then check again. If there are none, back up the objects."
+	switch {
 	case s.rolledBack() && !i.canTakeOffline(drivesOfNode(s.Node)):
 		return fmt.Sprintf("Node %s lost writes or was restored from an old copy. %s", node, keepRunning)
 	case s.rolledBack():

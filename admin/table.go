@@ -10,7 +10,7 @@ import (
 )
 
 const (
-	uncountedShards = "; shards already stored on unavailable drives are not counted"
+	uncountedShards = "; shards on drives that are unavailable or still being inventoried are not counted"
 	awaitsRestart   = "replaced, waiting for a node restart"
 )
 
@@ -32,10 +32,10 @@ func (i *Info) WriteTable(w io.Writer) error {
 		fmt.Fprintf(tw, "upgrade\tnot finalized, format level %d of %d; see objstore admin upgrade status\n", i.Format, i.NewestFormat)
 	}
 	uncounted := ""
-	if slices.ContainsFunc(i.Drives, DriveInfo.offline) {
+	if !i.Repair.Incomplete && slices.ContainsFunc(i.Drives, DriveInfo.offline) { // the answer of an older node
 		uncounted = uncountedShards
 	}
-	fmt.Fprintf(tw, "repair\t%s%s\nreported by\tnode %s\n", i.Repair, uncounted, i.nodeName(i.AnsweredBy))
+	fmt.Fprintf(tw, "repair\t%s%s\n%sreported by\tnode %s\n", i.Repair, uncounted, i.redundancyRow(), i.nodeName(i.AnsweredBy))
 	fmt.Fprintln(tw, "\nNODE\tNAME\tSTATE\tLEADS\tS3\tADMIN\tINTERNODE")
 	for _, n := range i.Nodes {
 		fmt.Fprintf(tw, "%d\t%s\t%s\t%d\t%s\t%s\t%s\n", n.ID, n.Name, n.State, n.Leaders, n.S3, n.Admin, n.Internode)
@@ -49,7 +49,7 @@ func (i *Info) WriteTable(w io.Writer) error {
 			state += " (" + d.Cause + ")"
 		}
 		shards := fmt.Sprint(d.Shards)
-		if d.State == StateMissing || d.State == StateUnknown || d.CapacityBytes == 0 { // nobody has counted them
+		if d.State == StateMissing || d.State == StateUnknown || d.Unreadable || d.CapacityBytes == 0 { // nobody has counted them
 			shards = "?"
 		}
 		fmt.Fprintf(tw, "%d\t%d\t%s\t%s\t%s\t%s\t%s\n", d.ID, d.Node, state, human(d.CapacityBytes), human(d.FreeBytes), shards, d.Path)
@@ -78,6 +78,8 @@ func (r RepairInfo) String() string {
 	known := ""
 	if !r.Known {
 		known = " (incomplete: a metadata group did not answer)"
+	} else if r.Incomplete {
+		known = uncountedShards
 	}
 	return fmt.Sprintf("%d pending, %d lost%s", r.Pending, r.Lost, known)
 }

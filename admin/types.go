@@ -36,6 +36,7 @@ type Info struct {
 
 	Health          Health           `json:"health,omitzero"` // zero from older nodes; Assess computes it
 	StoppedReplicas []StoppedReplica `json:"stopped_replicas,omitempty"`
+	Redundancy      *Redundancy      `json:"redundancy,omitempty"`    // nil from older nodes
 	NewestFormat    uint32           `json:"newest_format,omitempty"` // that the answering node supports; above Format until the upgrade is finalized
 }
 
@@ -70,7 +71,8 @@ type DriveInfo struct {
 
 	Unreadable    bool   `json:"unreadable,omitempty"`     // its shard store is not open
 	MetadataFault string `json:"metadata_fault,omitempty"` // why its metadata store is not open, or is being recreated
-	ReserveBytes  uint64 `json:"reserve_bytes,omitempty"`  // the part of FreeBytes that takes no new objects
+	NearlyFull    bool   `json:"nearly_full,omitempty"`    // LowOnSpace
+	Unverified    bool   `json:"unverified,omitempty"`     // its node has not yet found out whether it is an old copy
 }
 
 // GroupInfo is one Raft group.
@@ -83,6 +85,8 @@ type GroupInfo struct {
 	Settled bool         `json:"settled"`           // its leader has noted the members: of two voters either may be lost for good after the next write
 	Stopped string       `json:"stopped,omitempty"` // why a replica was stopped
 	Drive   uint32       `json:"drive,omitempty"`   // which has that replica
+
+	NeedsUpgrade bool `json:"needs_upgrade,omitempty"` // as in StoppedReplica
 }
 
 // MemberInfo is one replica.
@@ -98,6 +102,8 @@ type RepairInfo struct {
 	Pending int64 `json:"pending"`
 	Lost    int64 `json:"lost"`
 	Known   bool  `json:"known"`
+	// Incomplete means that more shards may be missing than are counted, because a drive LacksShards.
+	Incomplete bool `json:"incomplete,omitempty"`
 }
 
 // Shard states as ObjectReport has them.

@@ -15,6 +15,31 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $value }} nodes are down, so their shards are unavailable: run objstore admin info"
+      # Only the leader of group 0 exports the cluster's health and the counts of placement groups.
+      - alert: ObjstoreHealthNotReported
+        expr: max by (job) (objstore_cluster_formed) == 1 unless max by (job) (objstore_cluster_health)
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "no node reports the cluster's health: group 0 has no leader, or its leader is not scraped"
+      - alert: ObjstoreNotHealthy
+        expr: max by (job) (objstore_cluster_health{status="healthy"}) == 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "the cluster has not been healthy for 30 minutes: objstore admin info gives the cause and the next action"
+      - alert: ObjstoreDataDegraded
+        expr: max by (job) (objstore_cluster_pgs_degraded) > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} placement groups lack shards on unavailable drives, which the repair counts omit: run objstore admin info"
+      - alert: ObjstoreDataUnreadable
+        expr: max by (job) (objstore_cluster_pgs_unreadable) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} placement groups have too few drives to be read: run objstore admin info"
       - alert: ObjstoreDriveFenced
         expr: objstore_drive_fenced == 1
         labels: {severity: critical}

@@ -105,7 +105,7 @@ func (p *process) newServices(ports *ports, s *storage) (*services, error) {
 
 	return v, admin.Sources{Node: self.Name, Version: cfg.Version, Drives: s.drives.Stats, Groups: s.hosts.GroupStats, Hosts: s.hosts.HostStats,
 		Cluster: v.admin.ClusterStats, Repair: v.admin.RepairStats, Memory: s.transport.PoolStats, RDMA: ports.rdma.Info, S3RDMA: v.s3rdma.Stats,
-		Fabric: v.fabric.Stats}.Register(ports.registry)
+		Fabric: v.fabric.Stats, Health: v.admin.HealthStats}.Register(ports.registry)
 }
 
 // startServices serves the other nodes, starts the background tasks, and then serves clients.

@@ -127,8 +127,9 @@ func (s *Service) ownDrive(ctx context.Context, d *cluster.Drive, req admin.Driv
 		t.State, t.Note = own[i].State, own[i].Cause
 	}
 	if !t.Running {
-		r := s.countRepairs(ctx, v)
-		t.Repair = &r
+		info, err := s.Info(ctx)
+		t.Repair = &info.Repair
+		return t, err
 	}
 	return t, nil
 }

@@ -42,7 +42,8 @@ func (s *Service) Info(ctx context.Context) (admin.Info, error) {
 				groups[g.ID] = g
 			}
 			if g.Stopped != "" {
-				info.StoppedReplicas = append(info.StoppedReplicas, admin.StoppedReplica{Node: uint32(id), Drive: g.Drive, Group: g.ID, Reason: g.Stopped})
+				info.StoppedReplicas = append(info.StoppedReplicas, admin.StoppedReplica{Node: uint32(id), Drive: g.Drive, Group: g.ID, Reason: g.Stopped,
+					NeedsUpgrade: g.NeedsUpgrade})
 			}
 		}
 	}
@@ -85,7 +86,9 @@ func (s *Service) Info(ctx context.Context) (admin.Info, error) {
 		info.Groups = append(info.Groups, gi)
 	}
 	info.Repair = s.countRepairs(ctx, v)
-	info.Warnings = append(info.Warnings, info.ReplicaWarnings()...)
+	info.Redundancy = redundancy(v, info.Drives)
+	info.Repair.Incomplete = info.Redundancy.UnavailableDrives > 0
+	info.Warnings = slices.Concat(info.Warnings, info.ReplicaWarnings(), info.SpaceWarnings())
 	info.Health = info.Assess()
 	return info, nil
 }
@@ -115,12 +118,38 @@ func addDrives(info *admin.Info, v *cluster.View, states map[ident.Node]nodeStat
 		case d.State != cluster.DriveActive:
 			di.State = d.State.String()
 		case di.Refilling:
-			info.Warnings = append(info.Warnings, fmt.Sprintf("drive %d was replaced and its inventory is still running: the pending repair count may rise", id))
+			info.Warnings = append(info.Warnings, fmt.Sprintf("the inventory of drive %d is still running: the pending repair count may rise", id))
 		}
 		di.ID, di.Node, di.Incarnation, di.Path = uint32(id), uint32(d.Node), uint32(d.Incarnation), d.Path
-		di.Unplaced = !placed[id]
+		di.Unplaced, di.NearlyFull = !placed[id], di.LowOnSpace()
 		info.Drives = append(info.Drives, di)
 	}
+}
+
+// redundancy counts the placement groups that depend on drives whose shards are not known to be there.
+func redundancy(v *cluster.View, drives []admin.DriveInfo) *admin.Redundancy {
+	unavailable := map[ident.Drive]bool{}
+	for _, d := range drives {
+		if d.LacksShards() {
+			unavailable[ident.Drive(d.ID)] = true
+		}
+	}
+	r := &admin.Redundancy{UnavailableDrives: len(unavailable)}
+	for i := range v.PGs {
+		lacking := 0
+		for _, id := range v.PGs[i].Drives {
+			if unavailable[id] {
+				lacking++
+			}
+		}
+		if lacking > 0 {
+			r.DegradedPGs++
+		}
+		if lacking > int(v.PGs[i].Profile.M) {
+			r.UnreadablePGs++
+		}
+	}
+	return r
 }
 
 // IdleNodes names the nodes of a formed cluster whose drives have no placement group: they joined later, and nothing moves

@@ -26,8 +26,30 @@ func (s *Service) Run(ctx context.Context) {
 		}
 		s.pending.Store(pending)
 		s.lost.Store(lost)
+		s.health.Store(s.assess(ctx))
 	}
 }
+
+// assess returns the cluster's condition if this node leads group 0. One node is enough, because it has to ask all others.
+func (s *Service) assess(ctx context.Context) *admin.HealthStats {
+	if !s.deps.Replicas.LeadsConfig() {
+		return nil
+	}
+	info, err := s.Info(ctx)
+	if err != nil {
+		return nil
+	}
+	stats := &admin.HealthStats{Status: info.Health.Status, Redundancy: *info.Redundancy}
+	for _, d := range info.Drives {
+		if d.NearlyFull {
+			stats.NearlyFullDrives++
+		}
+	}
+	return stats
+}
+
+// HealthStats returns the cluster's last assessed condition, or nil if another node exports it.
+func (s *Service) HealthStats() *admin.HealthStats { return s.health.Load() }
 
 // ClusterStats returns the metrics of the cluster map.
 func (s *Service) ClusterStats() admin.ClusterStats {

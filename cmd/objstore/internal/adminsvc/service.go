@@ -13,6 +13,7 @@ import (
 	"objstore/admin"
 	"objstore/cluster"
 	"objstore/cmd/objstore/internal/drives"
+	"objstore/cmd/objstore/internal/replicas"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/internal/wire"
@@ -30,6 +31,7 @@ type Members interface {
 // Replicas describes the node's metadata replicas.
 type Replicas interface {
 	Status() []host.GroupStatus
+	Damaged(v *cluster.View, id ident.Drive) []replicas.Damage
 	Leads() []ident.Group
 	LeadsConfig() bool
 }
@@ -56,7 +58,8 @@ type Deps struct {
 // Service implements Info, Object, Drive and Token of admin.Node.
 type Service struct {
 	deps          Deps
-	pending, lost atomic.Int64 // the repair rows of the groups that this node leads, as last counted
+	pending, lost atomic.Int64                      // the repair rows of the groups that this node leads, as last counted
+	health        atomic.Pointer[admin.HealthStats] // nil unless this node leads group 0
 }
 
 // New returns a service. Run keeps its metrics current.

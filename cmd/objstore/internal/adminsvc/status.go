@@ -40,6 +40,14 @@ func (s *Service) ownStatus() nodeStatus {
 			st.Groups = append(st.Groups, groupInfo(r, leading))
 		}
 	}
+	v := s.deps.Source.View()
+	for _, d := range st.Drives {
+		for _, r := range s.deps.Replicas.Damaged(v, ident.Drive(d.ID)) {
+			if r.Gone {
+				st.Groups = append(st.Groups, admin.GroupInfo{ID: uint32(r.Group), Drive: d.ID, Stopped: "it is gone: the drive lost writes or was restored from an old copy"})
+			}
+		}
+	}
 	return st
 }
 
@@ -96,7 +104,7 @@ func (s *Service) allStatus(ctx context.Context, v *cluster.View) (map[ident.Nod
 func groupInfo(s host.GroupStatus, leading bool) admin.GroupInfo {
 	gi := admin.GroupInfo{ID: uint32(s.Group), Leader: uint32(s.LeaderOn), Term: s.Term, Applied: s.Applied, Settled: s.Settled, Stopped: s.Stopped}
 	if s.Stopped != "" {
-		gi.Drive = uint32(host.ReplicaDrive(s.Replica))
+		gi.Drive, gi.NeedsUpgrade = uint32(host.ReplicaDrive(s.Replica)), s.Cause == host.StopUnknownEntry
 	}
 	for _, m := range s.Members {
 		mi := admin.MemberInfo{Node: uint32(m.Node), Drive: uint32(host.ReplicaDrive(m.Replica)), Learner: m.Learner}

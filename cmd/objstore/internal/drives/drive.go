@@ -42,7 +42,6 @@ type drive struct {
 	closedAt    time.Time              // the last failure, or failed attempt to open
 	logged      string                 // the last fault in the log
 	mapFenced   bool                   // the shard store copies a fence from the cluster map
-	startNoted  bool                   // folder.StartsFile has this start
 	inventoried bool                   // an inventory was requested since the drive was opened
 	erasures    []time.Time            // of the metadata store, within erasureWindow
 	closeErr    error
@@ -258,7 +257,7 @@ func (d *drive) close(cause error) error {
 	}
 	d.Release()
 	d.state = state{Entry: d.Entry}
-	d.startNoted, d.inventoried = false, false
+	d.inventoried = false
 	d.publish()
 	return err
 }

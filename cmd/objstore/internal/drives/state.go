@@ -19,6 +19,7 @@ type state struct {
 	shardErr   error // why the shard store is closed, or takes no writes
 	metaErr    error // why the metadata store is closed
 	damage     error // the corruption for which the metadata store will be erased
+	startNoted bool  // folder.StartsFile has this start
 	refilling  bool  // an inventory has to find the drive's missing shards
 }
 

@@ -45,14 +45,16 @@ func (m *Manager) Status() (drives []admin.DriveInfo, warnings []string) {
 			}
 		}
 		if f.Drive == 0 || s.obsolete() {
-			warnings = append(warnings, message(s.Err))
+			if !s.Added { // the cluster map shows whether its drive is missing
+				warnings = append(warnings, "a folder on its command line holds no drive in use: "+message(s.Err))
+			}
 			continue
 		}
 		info := admin.DriveInfo{ID: uint32(f.Drive), Node: uint32(m.cfg.Self), Incarnation: uint32(f.Incarnation), Path: f.Dir,
 			State: stateFailed, Unreadable: true, Cause: message(s.fault()), Refilling: s.refilling}
 		if st, ok := open[f.Drive]; ok && s.shardsOpen {
 			info.State, info.Unreadable, info.Cause = st.State, false, cmp.Or(info.Cause, st.Cause)
-			info.CapacityBytes, info.FreeBytes, info.ReserveBytes = uint64(max(st.Capacity, 0)), uint64(max(st.Free, 0)), uint64(max(st.Reserve, 0))
+			info.CapacityBytes, info.FreeBytes, info.Unverified = uint64(max(st.Capacity, 0)), uint64(max(st.Free, 0)), !s.startNoted && s.broken() == nil
 			info.Shards, info.ShardBytes, info.DirectIO = uint64(max(st.Shards, 0)), uint64(max(st.Used, 0)), st.DirectIO
 		}
 		switch {

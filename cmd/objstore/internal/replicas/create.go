@@ -104,7 +104,8 @@ func hasReplica(list []cluster.Replica, id uint64) bool {
 type Damage struct {
 	Group   ident.Group
 	Replica cluster.Replica
-	Cause   host.StopCause // StopRolledBack also stands for a replica that has disappeared from its drive
+	Cause   host.StopCause
+	Gone    bool // the drive does not have it; Cause is StopRolledBack
 }
 
 // Recorded returns every replica that v lists on the incarnation of the drive in f.
@@ -136,7 +137,7 @@ func (h *Hosts) Damaged(v *cluster.View, id ident.Drive) []Damage {
 		case ok && s.Replica == r.Replica.ID && (s.Cause == host.StopDamaged || s.Cause == host.StopRolledBack):
 			r.Cause = s.Cause
 		case (!ok || s.Replica < r.Replica.ID) && !pending:
-			r.Cause = host.StopRolledBack
+			r.Cause, r.Gone = host.StopRolledBack, true
 		default:
 			continue
 		}

@@ -1,0 +1,63 @@
+package admin
+
+import "fmt"
+
+// nearlyFullShare is the share of a drive's capacity below which its free space is reported. The alert rules use it too.
+const nearlyFullShare = 0.15
+
+// Redundancy describes the shards that the repair counts omit: those on drives that cannot be read, or whose inventory is
+// unfinished. Every object in a placement group with such a drive may lack a shard.
+type Redundancy struct {
+	UnavailableDrives int `json:"unavailable_drives"`
+	DegradedPGs       int `json:"degraded_pgs"`   // placement groups with at least one such drive
+	UnreadablePGs     int `json:"unreadable_pgs"` // of those, the ones with more such drives than parity shards
+}
+
+// LacksShards reports whether some of the drive's shards may be unavailable without being queued for repair.
+func (d DriveInfo) LacksShards() bool { return !d.Unplaced && (d.offline() || d.Refilling) }
+
+// LowOnSpace reports whether the drive has less than 15 % of its capacity free.
+func (d DriveInfo) LowOnSpace() bool {
+	return !d.offline() && d.CapacityBytes > 0 && float64(d.FreeBytes) < nearlyFullShare*float64(d.CapacityBytes)
+}
+
+// SpaceWarnings names the drives that are nearly full, but still accept writes.
+func (i *Info) SpaceWarnings() []string {
+	var ids []string
+	for _, d := range i.Drives {
+		if d.NearlyFull && d.State != driveFull {
+			ids = append(ids, fmt.Sprint(d.ID))
+		}
+	}
+	if len(ids) == 0 {
+		return nil
+	}
+	return []string{fmt.Sprintf("%s, with less than %.0f %% free: delete objects or make room in the file system", describe("drive", ids, "nearly full"), 100*nearlyFullShare)}
+}
+
+// redundancyRow returns the table row that describes i.Redundancy, or "" if there is nothing to report.
+func (i *Info) redundancyRow() string {
+	r := i.Redundancy
+	if r == nil || r.DegradedPGs == 0 {
+		return ""
+	}
+	return fmt.Sprintf("degraded\t%d of %s lack shards on %s; %d cannot be read\n", r.DegradedPGs, plural(i.PGs, "placement group"),
+		plural(r.UnavailableDrives, "drive"), r.UnreadablePGs)
+}
+
+// HealthStats is the cluster's condition as the leader of group 0 last assessed it.
+type HealthStats struct {
+	Status HealthStatus
+	Redundancy
+	NearlyFullDrives int
+}
+
+func (e emitter) health(h *HealthStats) {
+	for _, status := range []HealthStatus{HealthHealthy, HealthForming, HealthUnknown, HealthDegraded, HealthCritical} {
+		e.gauge("cluster_health", "1 for the status that admin info reports. Only the leader of group 0 exports it.", flag(h.Status == status), "status", string(status))
+	}
+	e.gauge("cluster_drives_unavailable", "Drives whose shards cannot be read, or whose inventory is unfinished.", float64(h.UnavailableDrives))
+	e.gauge("cluster_drives_nearly_full", "Drives with less than 15 % of their capacity free.", float64(h.NearlyFullDrives))
+	e.gauge("cluster_pgs_degraded", "Placement groups with an unavailable drive.", float64(h.DegradedPGs))
+	e.gauge("cluster_pgs_unreadable", "Placement groups with more unavailable drives than parity shards.", float64(h.UnreadablePGs))
+}
