@@ -79,6 +79,8 @@ type options struct {
 	dir  string   // default: a temporary folder
 	env  []string // OBJ_* settings
 	args []string // more flags for dev
+
+	nodes int // set it instead of --nodes for more than six, which need more ports
 }
 
 // startCluster starts four nodes and waits until they are ready. The cluster is stopped when the test ends, and its logs
@@ -92,8 +94,11 @@ func startCluster(t *testing.T, o options) *cluster {
 	if o.dir == "" {
 		o.dir = t.TempDir()
 	}
+	if o.nodes > 0 {
+		o.args = append(o.args, "--nodes", fmt.Sprint(o.nodes))
+	}
 	c := &cluster{t: t, dir: o.dir, bin: bin, env: o.env,
-		args: append([]string{"dev", "--dir", o.dir, "--base-port", fmt.Sprint(freeBasePort(t))}, o.args...)}
+		args: append([]string{"dev", "--dir", o.dir, "--base-port", fmt.Sprint(freePorts(t, o.nodes))}, o.args...)}
 	t.Cleanup(func() {
 		c.stop()
 		if t.Failed() {
@@ -294,26 +299,36 @@ func cleanEnv() []string {
 	return out
 }
 
-// freeBasePort finds a base port whose next 60 ports (six nodes) are free on loopback, and keeps one behind them until the test ends:
-// another run of these tests would find them free, too, before they are used, or while a node is dead.
-func freeBasePort(t *testing.T) int {
-	for base := 21000 + os.Getpid()%140*70; base+60 < 32768; base += 70 { // below the ephemeral range
-		mark, err := net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", base+60))
-		if err != nil {
+// freeBasePort finds ports for six nodes.
+func freeBasePort(t *testing.T) int { return freePorts(t, 0) }
+
+// freePorts finds a base port that has ten free loopback ports for each node. It keeps the last port of each block of 70 until
+// the test ends: another run of these tests would find them free, too, before they are used, or while a
+// node is dead.
+func freePorts(t *testing.T, nodes int) int {
+	const block = 70
+	span := max(nodes, 6) * 10
+	for base := 21000 + os.Getpid()%140*block; base+span+block < 32768; base += block { // below the ephemeral range
+		if !portsFree(base, span+10) {
 			continue
 		}
-		if portsFree(base) {
-			t.Cleanup(func() { mark.Close() })
+		var marks []net.Listener
+		for at := base; at < base+span; at += block {
+			if mark, err := net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", at+block-1)); err == nil { // no node uses its tenth port
+				t.Cleanup(func() { mark.Close() })
+				marks = append(marks, mark)
+			}
+		}
+		if len(marks) == (span+block-1)/block {
 			return base
 		}
-		mark.Close()
 	}
 	t.Fatal("no free port range")
 	return 0
 }
 
-func portsFree(base int) bool {
-	for p := base; p < base+60; p++ {
+func portsFree(base, count int) bool {
+	for p := base; p < base+count; p++ {
 		l, err := net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", p))
 		if err != nil {
 			return false

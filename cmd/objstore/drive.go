@@ -43,7 +43,7 @@ queued for repair.`),
 Verify the drive as admin drive check does, then lift its fence if the state of every shard is known. Missing and corrupt
 shards are then rebuilt on it. It can receive metadata replicas again, unless the cluster is still at format level 1.
 
-If the drive failed while its node was running, restart the node first. A drive that failed a metadata write or sync
+A drive that has failed is opened again first; its node needs no restart. A drive whose metadata had an I/O error while in use
 cannot be unfenced and must be replaced.`),
 		newDriveCommand(e, admin.DriveFence, "stop writes to a drive and move its metadata replicas", `
 Stop all writes to the drive and move its metadata replicas to other drives. Its shards can still be read; they are not moved.
@@ -51,12 +51,11 @@ Stop all writes to the drive and move its metadata replicas to other drives. Its
 Fence each drive of a node that will not return soon. Until you do, its metadata groups are one replica short, and a group
 that permanently loses a majority of its replicas is lost. To use the drive again, run admin drive lift or admin drive replace.`),
 		newDriveCommand(e, admin.DriveReplace, "replace a drive with an empty folder on the same node", `
-Format the empty folder --path, on the drive's own node, as the drive's replacement.
+Format the empty folder --path, on the drive's own node, as the drive's replacement. The node must be running. It uses the new
+drive at once and starts the rebuild.
 
-  1. Mount the new drive. The folder must exist.
-  2. Make sure the node is running. If the old drive is broken or gone, start the node without its folder.
-  3. Run this command.
-  4. Restart the node with --existing and the new folder in place of the old one. The rebuild then starts.
+Mount the new drive first, preferably at the old one's path. With another path, also update the node's command line before its
+next start. To replace a drive that still works, fence it first.
 
 The old drive's contents are abandoned and rebuilt from the other drives. The command is therefore refused if too few other
 shards are available, or if a metadata group would lose its majority.`))

@@ -51,7 +51,8 @@ erasure coding profile. If a first start is interrupted, repeat the command: it 
 --bootstrap-expect and --token-file are ignored if the folders already belong to a node.
 
 LATER STARTS
-Pass --existing. An unmounted drive looks like an empty folder, and --existing refuses to start on one.
+Pass --existing. An unmounted drive looks like an empty folder, and --existing never formats one. The node serves from the
+drives that work and reports the others in objstore admin info. It refuses to start if no folder belongs to a node.
 
 CHANGED ADDRESSES
 A node may start with new addresses. If every node's address has changed, start each with --existing --join HOST[:9002], the
@@ -93,7 +94,7 @@ SIGTERM and SIGINT shut the node down cleanly.`,
 	parse.Var(f, &o.tlsCert, "tls-cert", "", parse.Path, "PEM `file` with the server certificate followed by its chain (default: plain HTTP)")
 	parse.Var(f, &o.tlsKey, "tls-key", "", parse.Path, "PEM `file` with the key of --tls-cert")
 	parse.BoolVar(f, &o.sharedDevice, "allow-shared-device", false, "accept two data folders on one device")
-	parse.BoolVar(f, &o.existing, "existing", false, "refuse empty data folders: their drives may not be mounted")
+	parse.BoolVar(f, &o.existing, "existing", false, "never format empty data folders: their drives may not be mounted")
 	parse.RepeatedVar(f, &o.forsake, "forsake", parse.Int[int], "continue without permanently lost drive `N`; only for metadata with two replicas")
 	return c
 }

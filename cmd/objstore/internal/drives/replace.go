@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"os"
 	"slices"
+	"time"
 
 	"objstore/cluster"
 	"objstore/cmd/objstore/internal/folder"
@@ -16,7 +17,10 @@ import (
 	"objstore/internal/parse"
 )
 
-const opReplace = "drives.replace"
+const (
+	opReplace    = "drives.replace"
+	closeTimeout = 8 * time.Second // for the old drive, which may hang
+)
 
 // Replace formats the empty folder at path as the next incarnation of a drive, and puts it to use. canSpare must confirm that
 // the cluster can rebuild the drive's contents. added reports that the node's command line does not name the folder.
@@ -50,7 +54,15 @@ func (t *Tasks) Replace(ctx context.Context, mapped *cluster.Drive, path string,
 	v := m.cfg.Source.View()
 	e := folder.Entry{Folder: folder.Folder{Dir: dir, Identity: cluster.Identity{Format: max(v.Format, m.level.Load()), ClusterID: m.cfg.Cluster,
 		Node: m.cfg.Self, NodeName: t.name, Drive: mapped.ID, DriveUUID: next.UUID, Incarnation: next.Incarnation}}}
-	e.Added = !slices.ContainsFunc(m.all(), func(d *drive) bool { return d.dir == dir && !d.snapshot().Added })
+	e.Added = true
+	for _, d := range m.all() {
+		if d.dir == dir { // it may still remember the old drive's fault, which it must not report against the new one
+			e.Added = d.snapshot().Added
+			wait, cancel := context.WithTimeout(ctx, closeTimeout)
+			_ = d.do(wait, func() error { d.reopen(); return nil }) // if it hangs, it reports nothing either
+			cancel()
+		}
+	}
 	if e.Lock, err = cluster.LockFolder(dir); err != nil {
 		return false, oerr.E(opReplace, oerr.InvalidArgument, err)
 	}
@@ -150,7 +162,7 @@ func (m *Manager) swap(ctx context.Context, e folder.Entry) error {
 	m.wg.Go(func() {
 		for _, d := range old {
 			d.cancel()
-			<-d.done // closing gives up on a drive that hangs
+			retry.Wait(m.ctx, d.done, closeTimeout)
 		}
 		next.run()
 	})

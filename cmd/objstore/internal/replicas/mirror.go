@@ -26,9 +26,10 @@ const (
 // Mirror copies group 0's rows from other nodes while no local replica follows that group. A node whose replica is damaged, or
 // whose drives have all failed, can therefore still serve clients, report its faults and accept a new drive.
 type Mirror struct {
-	hosts  *Hosts
-	source cluster.Source
-	peers  func() []ident.Node
+	hosts      *Hosts
+	source     cluster.Source
+	peers      func() []ident.Node
+	chunkBytes int
 
 	mu struct {
 		sync.Mutex
@@ -39,7 +40,7 @@ type Mirror struct {
 
 // NewMirror returns a mirror. peers lists the other nodes whose addresses are known.
 func NewMirror(hosts *Hosts, source cluster.Source, peers func() []ident.Node) *Mirror {
-	return &Mirror{hosts: hosts, source: source, peers: peers}
+	return &Mirror{hosts: hosts, source: source, peers: peers, chunkBytes: mirrorChunkBytes}
 }
 
 // Serve registers the handler for other nodes' mirrors.
@@ -142,5 +143,5 @@ func (m *Mirror) handleRows(_ context.Context, _ wire.Peer, req []byte) ([]byte,
 		return nil, oerr.Errorf(op, oerr.Unavailable, "the copy at index %d has been replaced", index)
 	}
 	rest := m.mu.rows[offset:]
-	return mirrorMessage(m.mu.index, len(m.mu.rows), rest[:min(len(rest), mirrorChunkBytes)]), nil
+	return mirrorMessage(m.mu.index, len(m.mu.rows), rest[:min(len(rest), m.chunkBytes)]), nil
 }
