@@ -8,7 +8,9 @@ import (
 
 func TestNoDestructiveStepIsAdvisedAtTheCostOfQuorumOrData(t *testing.T) {
 	destructive := regexp.MustCompile(`Stop it|--replace|--forsake|drive (fence|replace)`)
-	stop := func(i *Info, reason string) { i.StoppedReplicas = []StoppedReplica{{Node: 1, Drive: 1, Group: 0, Reason: reason}} }
+	stop := func(i *Info, reason string) {
+		i.StoppedReplicas = []StoppedReplica{{Node: 1, Drive: 1, Group: 0, Reason: reason}}
+	}
 	for name, change := range map[string]func(*Info){
 		"stop with a node down":          func(i *Info) { stop(i, rolledBackLog); killNodes(i, 3) },
 		"stop the only node":             func(i *Info) { *i = healthyInfo(1, "1+0"); stop(i, rolledBackLog) },
