@@ -38,6 +38,7 @@ type dec struct {
 	s    string
 	pos  int
 	err  error
+	skim bool // check the encoding without allocating: strings, lists and optional fields come back empty
 }
 
 func newDec(op string, kind oerr.Kind, b []byte) *dec {
@@ -123,7 +124,7 @@ func (d *dec) id() (id ident.ID) {
 
 func (d *dec) str() string {
 	n := d.num(uint64(d.left()))
-	if d.take(int(n)) == nil {
+	if d.take(int(n)) == nil || d.skim {
 		return ""
 	}
 	return d.s[d.pos-int(n) : d.pos]
@@ -167,7 +168,10 @@ func (d *dec) end() error {
 // list reads a count and that many elements; nil when there are none.
 func list[T any](d *dec, size int, read func(*dec) T) []T {
 	n := d.count(size)
-	if n == 0 {
+	if n == 0 || d.skim {
+		for range n {
+			read(d)
+		}
 		return nil
 	}
 	out := make([]T, n)

@@ -162,6 +162,38 @@ func (r partRange) measure(b boundary) int64 {
 	return int64(b.position)
 }
 
+// partWalk passes over a version's parts in order, and finds those in a range.
+type partWalk struct {
+	want        partRange
+	at          boundary // before the next part
+	first       boundary // before the first selected part
+	anySelected bool
+}
+
+// more reports whether a later part may be in the range.
+func (w *partWalk) more() bool { return w.want.from < w.want.to && w.want.measure(w.at) < w.want.to }
+
+// skip passes a run of parts if all of it is before the range.
+func (w *partWalk) skip(parts int, size int64) bool {
+	next := w.at.advance(parts, size)
+	if w.want.measure(next) > w.want.from {
+		return false
+	}
+	w.at = next
+	return true
+}
+
+// selects passes one part and reports whether it is in the range.
+func (w *partWalk) selects(size int64) bool {
+	next := w.at.advance(1, size)
+	selected := w.more() && w.want.measure(next) > w.want.from
+	if selected && !w.anySelected {
+		w.first, w.anySelected = w.at, true
+	}
+	w.at = next
+	return selected
+}
+
 // selectedVersion reads a version with the selected parts. With chunk sizes it reads only the chunks that hold them.
 // Without, it reads from the first chunk up to the last one needed.
 func (x *reader) selectedVersion(key string, seq uint64, selection PartSelection) (*Version, error) {
@@ -169,56 +201,58 @@ func (x *reader) selectedVersion(key string, seq uint64, selection PartSelection
 	if err != nil || index.parts == 0 && !v.Multipart() {
 		return &v, err
 	}
-	chunk, count := v.Parts, max(index.parts, len(v.Parts))
-	want := selection.resolve(v.Size, count)
+	inRow, count := v.Parts, max(index.parts, len(v.Parts))
+	walk := partWalk{want: selection.resolve(v.Size, count)}
 	v.Parts = nil
-	var at boundary
+	for _, p := range inRow {
+		if walk.selects(p.Size) {
+			v.Parts = append(v.Parts, p)
+		}
+	}
 	for _, size := range index.sizes {
-		next := at.advance(chunkParts, size)
-		if want.measure(next) > want.from {
+		if !walk.more() || !walk.skip(chunkParts, size) {
 			break
 		}
-		at = next
 	}
-	for want.from < want.to && want.measure(at) < want.to {
-		if len(chunk) == 0 {
-			if chunk, err = x.chunk(&v, index, at.position/chunkParts); err != nil {
-				return nil, err
-			}
-		}
-		next := at.advance(1, chunk[0].Size)
-		if want.measure(next) > want.from {
-			if len(v.Parts) == 0 {
-				v.Omitted = OmittedParts{Before: at.position, BytesBefore: at.offset}
-			}
-			v.Parts = append(v.Parts, chunk[0])
-		}
-		if at, chunk = next, chunk[1:]; at.position == count && at.offset != v.Size {
-			return nil, oerr.Errorf(askOp, oerr.Corrupt, "version %s: its parts hold %d bytes, expected %d", v.ID, at.offset, v.Size)
+	for walk.more() && walk.at.position < count {
+		if err := x.selectFromChunk(&v, index, &walk); err != nil {
+			return nil, err
 		}
 	}
-	v.Omitted.After = count - v.Omitted.Before - len(v.Parts)
+	if walk.at.position >= count && walk.at.offset != v.Size {
+		return nil, oerr.Errorf(askOp, oerr.Corrupt, "version %s: its parts hold %d bytes, expected %d", v.ID, walk.at.offset, v.Size)
+	}
+	v.Omitted = OmittedParts{Before: walk.first.position, After: count - walk.first.position - len(v.Parts), BytesBefore: walk.first.offset}
 	return &v, nil
 }
 
-// chunk reads the parts in m/ row n of a version and checks them against the index.
-func (x *reader) chunk(v *Version, index chunkIndex, n int) ([]Part, error) {
+// selectFromChunk walks the next m/ row, checks it against the index, and adds its selected parts to v. It only skims
+// the other parts, because decoding all 32 is a large share of a small GET.
+func (x *reader) selectFromChunk(v *Version, index chunkIndex, walk *partWalk) error {
+	start, n := walk.at, walk.at.position/chunkParts
 	row, ok, err := x.r.Get(x.k.numbered(tagParts, v.ID, uint16(n)))
 	if err != nil {
-		return nil, err
+		return err
 	}
-	if !ok || n >= chunkCount(index.parts) {
-		return nil, oerr.Errorf(askOp, oerr.Corrupt, "version %s: chunk %d of its part list is missing", v.ID, n)
+	if !ok {
+		return oerr.Errorf(askOp, oerr.Corrupt, "version %s: chunk %d of its part list is missing", v.ID, n)
 	}
-	parts, err := decodePartsRow(row)
-	if err != nil {
-		return nil, err
+	d := &dec{op: rowOp, kind: oerr.Corrupt, b: row, skim: true}
+	d.version(rowVersion)
+	parts := d.count(minPart)
+	for range parts {
+		from := d.pos
+		if p := readPart(d); walk.selects(p.Size) && d.err == nil {
+			v.Parts = append(v.Parts, readPart(newDec(rowOp, oerr.Corrupt, row[from:d.pos])))
+		}
 	}
-	if len(parts) != min(chunkParts, index.parts-n*chunkParts) || index.sizes != nil && totalSize(parts) != index.sizes[n] {
-		return nil, oerr.Errorf(askOp, oerr.Corrupt, "version %s: chunk %d has %d parts of %d bytes, which contradicts the version's row",
-			v.ID, n, len(parts), totalSize(parts))
+	if err := d.end(); err != nil {
+		return err
 	}
-	return parts, nil
+	if size := walk.at.offset - start.offset; parts != min(chunkParts, index.parts-start.position) || index.sizes != nil && size != index.sizes[n] {
+		return oerr.Errorf(askOp, oerr.Corrupt, "version %s: chunk %d has %d parts of %d bytes, which contradicts the version's row", v.ID, n, parts, size)
+	}
+	return nil
 }
 
 func (s PartSelection) validate() error {

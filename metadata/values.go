@@ -104,12 +104,14 @@ func readPart(d *dec) (p Part) {
 	p.ETag = d.str()
 	p.ModTime = d.int()
 	if flags&partHasChecksum != 0 {
-		c := readChecksum(d)
-		p.Checksum = &c
+		if c := readChecksum(d); !d.skim {
+			p.Checksum = new(c)
+		}
 	}
 	if flags&partHasBlob != 0 {
-		x := readBlob(d)
-		p.Blob = &x
+		if x := readBlob(d); !d.skim {
+			p.Blob = new(x)
+		}
 	}
 	return p
 }
