@@ -11,6 +11,7 @@ import (
 
 	"objstore/erasure"
 	"objstore/internal/ident"
+	metarouter "objstore/metadata/router"
 	"objstore/object"
 	"objstore/object/objecttest"
 	"objstore/shard"
@@ -28,17 +29,17 @@ func startEngine(t *testing.T) *testServer {
 	t.Helper()
 	profile := erasure.Profile{K: 2, M: 1}
 	source := objecttest.NewSource(profile, profile.N())
-	engine := newEngine(t, source, objecttest.NewRouter(source))
+	engine := newEngine(t, source, objecttest.NewRouter(source), shardtest.NewCluster(profile.N()))
 	return serveEngine(t, Deps{Buckets: engine, Objects: engine, Uploads: engine, Parts: engine})
 }
 
-func newEngine(t *testing.T, source *objecttest.Source, router *objecttest.Router) *object.Engine {
+func newEngine(t testing.TB, source *objecttest.Source, routes metarouter.API, shards shard.Dialer) *object.Engine {
 	t.Helper()
 	pool := shard.NewPool(192 << 20)
 	const wait = time.Minute // no healthy shard times out on an overloaded machine
 	engine, err := object.New(object.Config{Node: 1, StartID: ident.New(), GraceMin: wait, GraceCold: wait, GraceMax: wait, Laggard: wait,
 		WriteIdle: 2 * wait, LateMax: wait, HedgeMin: wait, HedgeCold: wait, HedgeMax: wait, ReadTimeout: 2 * wait, MetadataTimeout: wait, AdmitTimeout: 2 * wait},
-		object.Deps{Router: router, Cluster: source, Dialer: shardtest.NewCluster(len(source.View().Nodes)), Pool: pool, Buckets: fixedBuckets{}})
+		object.Deps{Router: routes, Cluster: source, Dialer: shards, Pool: pool, Buckets: fixedBuckets{}})
 	if err != nil {
 		t.Fatal(err)
 	}

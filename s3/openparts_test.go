@@ -17,6 +17,7 @@ import (
 	"objstore/metadata"
 	"objstore/object"
 	"objstore/object/objecttest"
+	"objstore/shard/shardtest"
 )
 
 // smallParts lifts the minimum part size and counts the parts that reads look up.
@@ -51,7 +52,7 @@ func startAtLevel(t *testing.T, level uint32) *levelServer {
 	s := &levelServer{source: objecttest.NewSource(erasure.Profile{K: 2, M: 1}, 3)}
 	s.setLevel(level)
 	s.router = objecttest.NewRouter(s.source)
-	s.objects = &smallParts{Engine: newEngine(t, s.source, s.router)}
+	s.objects = &smallParts{Engine: newEngine(t, s.source, s.router, shardtest.NewCluster(3))}
 	s.testServer = serveEngine(t, Deps{Buckets: s.objects, Objects: s.objects, Uploads: s.objects, Parts: s.objects})
 	indexed := func() bool { return s.source.View().Format >= format.PartIndex }
 	s.router.OnCommand(func(c *metadata.Command) error {
