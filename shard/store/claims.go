@@ -17,12 +17,15 @@ type abortable interface {
 	about() *shard.Spec
 }
 
-// claims makes sure that one operation at a time, a writer or a delete, works on a shard.
+// claims makes sure that one operation at a time, a writer or a delete, works on a shard. Writers and deletes have
+// separate limits, so that garbage collection cannot make a write fail.
 type claims struct {
-	max int
-	mu  struct {
+	max     int           // writers
+	deletes chan struct{} // one token for each delete that holds a claim or waits for its shard
+	mu      struct {
 		sync.Mutex
-		held map[rowKey]*claim
+		held    map[rowKey]*claim
+		writers int // in held
 	}
 }
 
@@ -32,38 +35,50 @@ type claim struct {
 }
 
 func newClaims(limit int) *claims {
-	c := &claims{max: limit}
+	c := &claims{max: limit, deletes: make(chan struct{}, max(limit/4, 1))}
 	c.mu.held = map[rowKey]*claim{}
 	return c
 }
 
-// take claims the shard for writer w, or for a delete when w is nil.
+// take claims the shard for writer w.
 func (c *claims) take(key rowKey, w abortable) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.mu.held[key] != nil {
 		return oerr.Errorf("store.claim", oerr.InProgress, "shard %s.%d has a writer", key.blob(), key.index())
 	}
-	if len(c.mu.held) >= c.max {
+	if c.mu.writers >= c.max {
 		return oerr.Errorf("store.claim", oerr.Busy, "%d writers are open", c.max)
 	}
 	c.mu.held[key] = &claim{writer: w}
+	c.mu.writers++
 	return nil
 }
 
-// takeOver claims the shard for a delete: it cancels an open writer and waits until that is gone.
-func (c *claims) takeOver(ctx context.Context, key rowKey, abandoned revocation) error {
+// takeOver claims the shard for a delete: it waits for room, cancels an open writer and waits until that is gone.
+//
+// The caller must have queued or released its earlier claims. The drive then releases them, so a call that deletes more
+// shards than there is room for does not wait for itself.
+func (c *claims) takeOver(ctx context.Context, key rowKey, abandoned revocation) (err error) {
+	select {
+	case c.deletes <- struct{}{}:
+	case <-abandoned:
+		return errRevoked
+	case <-ctx.Done():
+		return oerr.E("store.claim", oerr.KindOf(ctx.Err()), ctx.Err())
+	}
+	defer func() {
+		if err != nil {
+			<-c.deletes
+		}
+	}()
 	for {
 		c.mu.Lock()
 		held := c.mu.held[key]
-		if held == nil && len(c.mu.held) < c.max {
+		if held == nil {
 			c.mu.held[key] = &claim{}
 			c.mu.Unlock()
 			return nil
-		}
-		if held == nil {
-			c.mu.Unlock()
-			return oerr.Errorf("store.claim", oerr.Busy, "%d writers are open", c.max)
 		}
 		if held.gone == nil {
 			held.gone = make(chan struct{})
@@ -102,6 +117,11 @@ func (c *claims) release(key rowKey) {
 		panic("store: a claim was released twice")
 	}
 	delete(c.mu.held, key)
+	if h.writer != nil {
+		c.mu.writers--
+	} else {
+		<-c.deletes // never blocks: the claim has a token
+	}
 	if h.gone != nil {
 		close(h.gone)
 	}

@@ -15,7 +15,7 @@ type Limits struct {
 	ReadWorkers     int           // device reads in flight
 	WriteWorkers    int           // file writes in flight
 	MaxWaiting      int           // reads waiting for a worker; more are Busy
-	MaxWriters      int           // open writers and deletes; more are Busy
+	MaxWriters      int           // open writers; more are Busy. A quarter as many deletes run beside them; more wait
 	MaxQueue        int           // commits and deletes waiting for the group commit; more are Busy
 	BounceBytes     int64         // buffers for device reads and unaligned appends
 	OpenFiles       int           // cached descriptors

@@ -289,7 +289,7 @@ func (s *Store) List(ctx context.Context, drive ident.Drive, after ident.ID, aft
 	return infos, nil
 }
 
-// Delete implements shard.Endpoint. All refs go into as few group commits as the queue allows.
+// Delete implements shard.Endpoint. All refs go into as few group commits as the limit on deletes allows.
 func (s *Store) Delete(ctx context.Context, refs []shard.Ref) []error {
 	errs := make([]error, len(refs))
 	waits := make([]*deletion, len(refs))
