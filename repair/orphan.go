@@ -202,9 +202,15 @@ func (p *orphanPass) bucketless(ctx context.Context, bucket ident.ID, list []sha
 		blobs[i] = readlease.Blob{ID: list[i].Blob, KeyHash: readlease.HashKey(list[i].Key)}
 	}
 	leased, cover := p.w.leased(ctx, blobs)
+	// Wait here until a silent node counts as dead. By the next round its silence would be forgotten.
+	for began := time.Now(); cover == coverageNone; leased, cover = p.w.leased(ctx, blobs) {
+		if time.Since(began) > 2*silenceLimit || !sleep(ctx, idleInterval) {
+			return oerr.Errorf("repair.orphan", oerr.Unavailable, "a node does not report its read leases")
+		}
+	}
 	var free []shard.Info
 	for i := range list {
-		if !leased[i] && cover != coverageNone {
+		if !leased[i] {
 			free = append(free, list[i])
 		}
 	}

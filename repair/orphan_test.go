@@ -77,3 +77,17 @@ func TestTheGraceOfAMissingBucketRestartsWhenItIsSeenAgain(t *testing.T) {
 		h.within(6*time.Minute, "the shard is gone", func() bool { return h.nodes.Node(1).Shards() == 0 })
 	})
 }
+
+func TestTheOrphansOfADeletedBucketGoWhileANodeIsDown(t *testing.T) {
+	inBubble(t, options{config: func(c *Config) { c.VerifyInterval = time.Hour }}, func(h *harness) {
+		h.orphaned("key")
+		h.seal()
+		h.source.Edit(withoutBuckets)
+		h.connect().fail(3, oerr.Unavailable)
+		h.dead.Store(ident.Node(3), true)
+		h.run()
+		if pass(3 * time.Hour); h.nodes.Node(1).Shards() != 0 {
+			t.Error("the orphan is still there")
+		}
+	})
+}
