@@ -180,7 +180,13 @@ func (x *inventory) page(ctx context.Context, blobs []metadata.BlobRef) error {
 		slots <- struct{}{} // whoever has one ends by ctx
 		wg.Go(func() {
 			defer func() { <-slots }()
-			x.take(b, index, x.state(ctx, b, index, geo.ShardLen()))
+			s := x.state(ctx, b, index, geo.ShardLen())
+			// A paced page lasts long enough for its blobs to be deleted and collected. A refill's does not, and it would
+			// need a query for nearly every shard.
+			if s == shard.StateMissing && !x.absent && x.w.superseded(ctx, b) {
+				s = shard.StateOK
+			}
+			x.take(b, index, s)
 		})
 	}
 	wg.Wait()

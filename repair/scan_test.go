@@ -111,6 +111,24 @@ func TestAShardThatWasCollectedDuringAScrubIsNotBad(t *testing.T) {
 	})
 }
 
+func TestAShardThatWasCollectedDuringAnInventoryIsNotBad(t *testing.T) {
+	inBubble(t, options{}, func(h *harness) {
+		h.put("key", 20<<10)
+		b := h.blob("key")
+		h.source.Edit(func(v *cluster.View) { v.Groups = map[ident.Group]*cluster.Group{0: {}, 1: {ID: 1}} })
+		h.router.AfterQuery(func(q *metadata.Query) {
+			if q.Op == metadata.QueryBlobs {
+				h.delete("key")
+				h.mem(b, 0).Drop(h.ref(b, 0))
+			}
+		})
+		sum, err := h.w.Inventory(context.Background(), h.ref(b, 0).Drive, func(Tally) {})
+		if want := (Tally{Checked: 1}); err != nil || sum != want {
+			t.Errorf("%+v, %v; expected %+v", sum, err, want)
+		}
+	})
+}
+
 func TestAnOrphanPassResumesAfterARestart(t *testing.T) {
 	inBubble(t, options{config: func(c *Config) { c.VerifyRate = 64 << 10 }}, func(h *harness) {
 		h.putMany(listPage+20, 4<<10)
