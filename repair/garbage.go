@@ -22,10 +22,12 @@ const (
 	batchPages  = 16
 	batchBlobs  = readlease.MaxBlobs - metadata.MaxListKeys
 	batchShards = 64 << 10
+
+	maxSkipped = 16 << 10 // leased blobs that a pass remembers; further ones hold back its swept stamp
 )
 
-// collector removes the shards of one metadata group's garbage rows. It keeps no state for each row: a row's age comes
-// from its stamp.
+// collector removes the shards of one metadata group's garbage rows. It keeps state only for rows that have
+// readers: a row's age comes from its stamp.
 type collector struct {
 	w     *Worker
 	group ident.Group
@@ -38,6 +40,8 @@ type collector struct {
 	// swept has, for each drive, the stamp up to which the drive has deleted the shards of all rows. It saves repeating
 	// those deletes while the rows wait for another drive. It is a hint: a row ends only when all its drives confirm.
 	swept map[ident.Drive]int64
+	// skipped has the exceptions to swept: the blobs that the last pass left out because they had readers.
+	skipped map[ident.ID]bool
 
 	waitingBlobs, waitingBytes atomic.Int64 // left by the last pass
 }
@@ -45,10 +49,15 @@ type collector struct {
 // garbagePass is the state of the running pass.
 type garbagePass struct {
 	fromStart    bool                 // false for a pass that another collector began
-	swept        int64                // every row up to this stamp went to all its drives except those in missed
+	swept        int64                // every row up to this stamp and not in skipped went to all its drives except those in missed
+	skipped      map[ident.ID]bool    // at most maxSkipped
 	missed       map[ident.Drive]bool // drives that were unavailable or failed a delete
 	blobs, bytes int64                // rows seen and not ended
 	took         time.Duration
+}
+
+func newGarbagePass() garbagePass {
+	return garbagePass{skipped: map[ident.ID]bool{}, missed: map[ident.Drive]bool{}}
 }
 
 // steadyClock measures how long this node has led a group without a jump of the wall clock. The leader stamps garbage
@@ -70,7 +79,7 @@ func (w *Worker) garbageRound(ctx context.Context) time.Duration {
 	w.collectors.update(ctx, w.deps.Leads(), func(g ident.Group) *collector {
 		now := time.Now()
 		return &collector{w: w, group: g, clock: steadyClock{now, now.UnixMilli()}, swept: map[ident.Drive]int64{},
-			pass: garbagePass{missed: map[ident.Drive]bool{}}}
+			pass: newGarbagePass()}
 	})
 	return min(w.garbageInterval(), garbagePoll)
 }
@@ -117,7 +126,7 @@ func (c *collector) round(ctx context.Context) {
 	if !w.scan(ctx, fmt.Sprint("garbage/", c.group), interval, func(after []byte) ([]byte, bool) { return c.step(ctx, after) }) || !c.pass.fromStart {
 		return
 	}
-	c.took = c.pass.took
+	c.took, c.skipped = c.pass.took, c.pass.skipped
 	c.waitingBlobs.Store(c.pass.blobs)
 	c.waitingBytes.Store(c.pass.bytes)
 	for id := range w.deps.Source.View().Drives {
@@ -139,7 +148,8 @@ func (c *collector) grace(ctx context.Context) time.Duration {
 func (c *collector) step(ctx context.Context, after []byte) (next []byte, ok bool) {
 	grace, now := c.grace(ctx), time.Now()
 	if len(after) == 0 {
-		c.pass = garbagePass{fromStart: true, swept: now.Add(-stampLag).UnixMilli(), missed: map[ident.Drive]bool{}}
+		c.pass = newGarbagePass()
+		c.pass.fromStart, c.pass.swept = true, now.Add(-stampLag).UnixMilli()
 	}
 	c.pass.swept = min(c.pass.swept, now.Add(-grace).UnixMilli())
 	b := c.newBatch()
@@ -183,9 +193,12 @@ func (c *collector) dropLeased(ctx context.Context, b *garbageBatch) bool {
 	steady := c.clock.steadyFor(now, now.UnixMilli()) >= grace
 	free := b.rows[:0]
 	for i, row := range b.rows {
-		if !leased[i] && (cover == coverageAll || steady && olderThan(row.stamp, now, grace)) {
+		switch {
+		case !leased[i] && (cover == coverageAll || steady && olderThan(row.stamp, now, grace)):
 			free = append(free, row)
-		} else {
+		case (leased[i] || row.skipped) && len(c.pass.skipped) < maxSkipped:
+			c.pass.skipped[row.ID] = true
+		default:
 			c.pass.swept = min(c.pass.swept, row.stamp-1)
 		}
 	}

@@ -19,7 +19,10 @@ import (
 const (
 	deleteTimeout = 30 * time.Second // for one call to one drive
 	probeTimeout  = 5 * time.Second  // for the first delete on a drive that failed earlier
-	deleteBatch   = 1024             // shards in one call
+
+	// deleteBurst is the most shards that all groups together delete on one drive at a time. A released node has 2,048
+	// claims for a drive's deletes and writers together, and refuses writes when they are taken.
+	deleteBurst = 1024
 )
 
 // garbageBatch removes the shards of some due rows from all their drives, including shards that are marked missing.
@@ -40,6 +43,7 @@ type dueRow struct {
 	stamp   int64
 	size    int64
 	places  []place
+	skipped bool // the last pass left it out for a reader, so collector.swept does not cover it
 	blocked bool // a drive is unavailable or failed, so the row cannot end in this batch
 }
 
@@ -56,14 +60,14 @@ func (c *collector) newBatch() *garbageBatch {
 // add takes a due row, unless all that is left of it is on unavailable drives.
 func (b *garbageBatch) add(row *metadata.GarbageRow) {
 	r := dueRow{Blob: readlease.Blob{ID: row.Blob.ID, KeyHash: readlease.HashKey(row.Key)}, bucket: row.Bucket, stamp: row.Created,
-		size: row.Blob.Size, places: b.places(&row.Blob)}
+		size: row.Blob.Size, places: b.places(&row.Blob), skipped: b.c.skipped[row.Blob.ID]}
 	unswept := false
 	for _, p := range r.places {
 		switch {
 		case p.drive != nil && p.drive.State == cluster.DriveRemoved:
 		case !b.canUse(p.drive):
 			r.blocked = true
-		case r.stamp > b.c.swept[p.drive.ID]:
+		case !b.swept(&r, p.drive.ID):
 			unswept = true
 		}
 	}
@@ -71,6 +75,11 @@ func (b *garbageBatch) add(row *metadata.GarbageRow) {
 		b.rows = append(b.rows, r)
 		b.shards += len(r.places)
 	}
+}
+
+// swept reports whether an earlier pass deleted the row's shards from the drive.
+func (b *garbageBatch) swept(r *dueRow, d ident.Drive) bool {
+	return !r.skipped && r.stamp <= b.c.swept[d]
 }
 
 func (b *garbageBatch) canUse(d *cluster.Drive) bool {
@@ -117,8 +126,8 @@ func (b *garbageBatch) places(blob *metadata.Blob) []place {
 // collect deletes the shards and ends the rows. Drives that already swept a row are asked again only when all its other
 // drives have answered, so a failing drive causes no repeated work on the rest.
 func (b *garbageBatch) collect(ctx context.Context) {
-	b.delete(ctx, func(r *dueRow, d ident.Drive) bool { return r.stamp > b.c.swept[d] })
-	b.delete(ctx, func(r *dueRow, d ident.Drive) bool { return r.stamp <= b.c.swept[d] && !r.blocked })
+	b.delete(ctx, func(r *dueRow, d ident.Drive) bool { return !b.swept(r, d) })
+	b.delete(ctx, func(r *dueRow, d ident.Drive) bool { return b.swept(r, d) && !r.blocked })
 	if ctx.Err() == nil {
 		b.endRows(ctx)
 	}
@@ -163,8 +172,9 @@ func (b *garbageBatch) delete(ctx context.Context, selected func(*dueRow, ident.
 func (b *garbageBatch) deleteOn(ctx context.Context, d *cluster.Drive, list []removal) (failed []removal) {
 	w := b.c.w
 	ep, _ := w.deps.Dialer.Endpoint(d.Node, 0)
+	share := max(deleteBurst/max(len(groupsOf(b.view)), 1), 1)
 	for len(list) > 0 {
-		n, timeout := min(len(list), deleteBatch), deleteTimeout
+		n, timeout := min(len(list), share), deleteTimeout
 		if !w.removals.well(d.ID) {
 			n, timeout = 1, probeTimeout
 		}
