@@ -16,8 +16,10 @@ const (
 	silenceLimit = 20 * time.Second
 	// silenceMemory is the longest gap between two unanswered questions that still counts as one outage.
 	silenceMemory = 5 * time.Minute
-	// deadTimeout replaces peerTimeout for a node that gossip considers dead, so that it does not slow every batch.
-	deadTimeout = 100 * time.Millisecond
+	// deadRecheck is how long a dead node is only pinged after it left a question unanswered, so that it does not slow
+	// every batch. It is below shortGrace: a read that began after that question cannot have a blob that is due.
+	deadRecheck = 4 * time.Second
+	pingTimeout = 100 * time.Millisecond
 )
 
 // coverage says how much is known about the reads in the cluster. A higher value is less.
@@ -34,6 +36,8 @@ const (
 
 // silence is a run of questions that a node did not answer.
 type silence struct{ first, last time.Time }
+
+func (s silence) long() bool { return s.last.Sub(s.first) >= silenceLimit }
 
 // leased asks every node which of these garbage blobs it is reading.
 func (w *Worker) leased(ctx context.Context, blobs []readlease.Blob) ([]bool, coverage) {
@@ -61,14 +65,14 @@ func (w *Worker) leased(ctx context.Context, blobs []readlease.Blob) ([]bool, co
 	return leased, cover
 }
 
-// askNode asks one node for its leases. A node counts as dead, and so as having no readers, only if gossip says so and
-// it has not answered for silenceLimit. A read there could not fetch shards either.
+// askNode asks one node for its leases. A node counts as dead, and so as having no readers, only if gossip does not
+// see it alive and it has not answered for silenceLimit. A read there could not fetch shards either.
 func (w *Worker) askNode(ctx context.Context, node ident.Node, blobs []readlease.Blob) ([]bool, coverage) {
-	alive, timeout := w.deps.Alive(node), peerTimeout
-	if !alive && w.silentFor(node) >= silenceLimit {
-		timeout = deadTimeout
+	alive := w.seenAlive(node)
+	if s := w.silence(node); !alive && s.long() && time.Since(s.last) < deadRecheck && !w.ping(ctx, node) && ctx.Err() == nil {
+		return nil, coverageAll
 	}
-	cctx, cancel := context.WithTimeout(ctx, timeout)
+	cctx, cancel := context.WithTimeout(ctx, peerTimeout)
 	used, err := readlease.Ask(cctx, w.deps.Peers, node, blobs)
 	cancel()
 	if ctx.Err() != nil {
@@ -81,12 +85,28 @@ func (w *Worker) askNode(ctx context.Context, node ident.Node, blobs []readlease
 		return used, coverageAll
 	case unsupported:
 		return nil, coveragePartial
-	case w.silentFor(node) < silenceLimit:
+	case !w.silence(node).long():
 		return nil, coverageNone
 	case alive:
 		return nil, coveragePartial
 	}
 	return nil, coverageAll
+}
+
+func (w *Worker) seenAlive(node ident.Node) bool {
+	if w.deps.Liveness == nil {
+		return w.deps.Alive(node)
+	}
+	alive, known := w.deps.Liveness(node)
+	return alive && known
+}
+
+// ping reports whether a node answers a question about no blobs, which waits for no lookup.
+func (w *Worker) ping(ctx context.Context, node ident.Node) bool {
+	ctx, cancel := context.WithTimeout(ctx, pingTimeout)
+	defer cancel()
+	_, err := readlease.Ask(ctx, w.deps.Peers, node, nil)
+	return err == nil || oerr.Is(err, oerr.NotImplemented)
 }
 
 func (w *Worker) noteAnswer(node ident.Node, answered bool) {
@@ -104,13 +124,12 @@ func (w *Worker) noteAnswer(node ident.Node, answered bool) {
 	w.mu.silent[node] = s
 }
 
-// silentFor returns the time between the first and the latest unanswered question of a node's current outage.
-func (w *Worker) silentFor(node ident.Node) time.Duration {
+// silence returns a node's current outage. It is zero if there is none.
+func (w *Worker) silence(node ident.Node) silence {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	s := w.mu.silent[node]
-	if time.Since(s.last) > silenceMemory {
-		return 0
+	if s := w.mu.silent[node]; time.Since(s.last) <= silenceMemory {
+		return s
 	}
-	return s.last.Sub(s.first)
+	return silence{}
 }

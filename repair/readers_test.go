@@ -2,6 +2,7 @@ package repair
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"sync"
@@ -28,6 +29,7 @@ type network struct {
 	h        *harness
 	short    atomic.Bool // node 1 is short of space
 	errs     sync.Map    // ident.Node → the error of every call
+	delays   sync.Map    // ident.Node → the time.Duration that every call takes
 	statuses sync.Map    // ident.Node → its status byte
 	calls    atomic.Int64
 }
@@ -49,9 +51,13 @@ func (n *network) Call(ctx context.Context, node ident.Node, m wire.Method, req 
 	if err, ok := n.errs.Load(node); ok {
 		return nil, err.(error)
 	}
+	if delay, ok := n.delays.Load(node); ok && !sleep(ctx, delay.(time.Duration)) {
+		return nil, ctx.Err()
+	}
 	switch {
 	case m == wire.MethodReadLeases && node == gateway:
-		return n.h.e.ServeReadLeases(ctx, wire.Peer{}, req)
+		reply, err := n.h.e.ServeReadLeases(ctx, wire.Peer{}, req)
+		return reply, cmp.Or(ctx.Err(), err)
 	case m == wire.MethodReadLeases:
 		return new(readlease.Table).Serve(ctx, wire.Peer{}, req)
 	case node == 1:
@@ -148,6 +154,88 @@ func TestAReaderSurvivesAShortOutageOfItsNode(t *testing.T) {
 	})
 }
 
+// hangUntilDead makes the gateway hang until the worker considers it dead.
+func (n *network) hangUntilDead() {
+	n.delays.Store(gateway, time.Hour)
+	n.h.dead.Store(gateway, true)
+	n.h.within(time.Minute, "the gateway counts as dead", func() bool {
+		_, cover := n.h.w.leased(context.Background(), nil)
+		return cover == coverageAll
+	})
+}
+
+func TestTheLeasesOfAResumedGatewayCountBeforeGossipNotices(t *testing.T) {
+	for name, resume := range map[string]func(h *harness, net *network){
+		"its answer waits for a lookup": func(h *harness, _ *network) {
+			h.router.AfterQuery(func(*metadata.Query) { <-time.After(time.Second) })
+			go func() { h.open("key").Close() }()
+			pass(0)
+		},
+		"it answers slowly": func(_ *harness, net *network) {
+			net.delays.Store(gateway, time.Second)
+			pass(shortGrace)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inBubble(t, options{}, func(h *harness) {
+				net := h.connect()
+				h.put("key", 20<<10)
+				blobs := []readlease.Blob{{ID: h.blob("key").ID, KeyHash: readlease.HashKey("key")}}
+				defer h.open("key").Close()
+				net.hangUntilDead()
+				net.delays.Clear()
+				resume(h, net)
+				if leased, _ := h.w.leased(context.Background(), blobs); !leased[0] {
+					t.Error("the lease was ignored")
+				}
+				pass(time.Second)
+			})
+		})
+	}
+}
+
+func TestADeadNodeDoesNotSlowEveryBatch(t *testing.T) {
+	inBubble(t, options{}, func(h *harness) {
+		h.connect().hangUntilDead()
+		const batches = 100
+		began := time.Now()
+		for range batches {
+			if _, cover := h.w.leased(context.Background(), nil); cover != coverageAll {
+				t.Fatalf("coverage %d", cover)
+			}
+		}
+		if each := time.Since(began) / batches; each > peerTimeout/10 {
+			t.Errorf("a batch waited %s on average", each)
+		}
+	})
+}
+
+func TestALongReadCausesNoRepeatedDeletesWhileANodeIsDown(t *testing.T) {
+	inBubble(t, options{}, func(h *harness) {
+		h.connect()
+		want := h.put("read", 20<<10)
+		h.put("later", 20<<10)
+		o := h.open("read")
+		h.delete("read")
+		pass(time.Minute)
+		h.delete("later")
+		h.dead.Store(ident.Node(3), true)
+		h.run()
+		pass(time.Hour)
+		drive := h.nodes.Node(1)
+		if n := drive.Calls(shardtest.OpDelete); n != 1 || drive.Shards() != 1 {
+			t.Errorf("%d deletes left %d shards, expected one of each", n, drive.Shards())
+		}
+		h.finishRead(o, want)
+		pass(time.Hour)
+		if n := drive.Calls(shardtest.OpDelete); n != 2 || drive.Shards() != 0 {
+			t.Errorf("after the read, %d deletes left %d shards, expected 2 and 0", n, drive.Shards())
+		}
+		h.dead.Clear()
+		h.within(2*time.Minute, "the rows are gone", func() bool { return h.garbage() == 0 && h.nodes.Shards() == 0 })
+	})
+}
+
 func TestTheGraceIsShortOnlyWhenSpaceIsShortAndAllReadersAreKnown(t *testing.T) {
 	for _, c := range []struct {
 		name    string
@@ -165,6 +253,10 @@ func TestTheGraceIsShortOnlyWhenSpaceIsShortAndAllReadersAreKnown(t *testing.T) 
 		{"a node is dead", func(h *harness, net *network) {
 			net.fail(3, oerr.Unavailable)
 			h.dead.Store(ident.Node(3), true)
+		}, true},
+		{"a node died before gossip started", func(h *harness, net *network) {
+			net.fail(3, oerr.Unavailable)
+			h.w.deps.Liveness = func(n ident.Node) (alive, known bool) { return n != 3, n != 3 }
 		}, true},
 		{"group 0 has no quorum", func(h *harness, _ *network) { h.source.FailSync(oerr.E("test", oerr.Unavailable, nil)) }, false},
 		{"a silent node is missing from the local view", func(h *harness, net *network) {

@@ -77,6 +77,9 @@ type Deps struct {
 	// Peers calls every node, including this one, for its read leases and status. If it is nil, only the grace period
 	// protects reads.
 	Peers wire.Caller
+	// Liveness is what gossip last heard of a node. Gossip never learns of a node that died before this process started,
+	// and Alive is true for such a node. If Liveness is nil, Alive is used.
+	Liveness func(ident.Node) (alive, known bool)
 	// SpaceShort reports whether this node knows of a drive that is full or nearly full. It may be nil.
 	SpaceShort func() bool
 	// Cursors lets passes resume after a restart. If it is nil, cursors are kept in memory.

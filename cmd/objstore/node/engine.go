@@ -68,6 +68,7 @@ func newRepair(cfg Config, ports *ports, s *storage, engine *object.Engine, curs
 		VerifyInterval: set.VerifyInterval, VerifyRate: set.VerifyRateBytes},
 		repair.Deps{Router: s.router, Source: s.group0, Dialer: s.transport.Dialer(), Pool: s.transport.RepairPool(), Alive: s.member.Alive,
 			Leads: s.hosts.Leads, Disowned: s.transport.Disowned, Count: ports.metrics.CountShard, Peers: s.transport.Client(), Cursors: cursors,
+			Liveness:   s.member.Liveness,
 			SpaceShort: func() bool { return engine.SawFullDrive() || repair.LowOnSpace(s.shards.Status()) },
 			Event: func(kind, detail string) {
 				ports.metrics.Event(kind)
