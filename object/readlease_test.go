@@ -8,8 +8,10 @@ import (
 	"time"
 
 	"objstore/erasure"
+	"objstore/internal/ident"
 	"objstore/internal/readlease"
 	"objstore/metadata"
+	"objstore/shard"
 )
 
 func TestACopyHoldsItsSourceOnlyWhileItRuns(t *testing.T) {
@@ -29,6 +31,31 @@ func TestACopyHoldsItsSourceOnlyWhileItRuns(t *testing.T) {
 			if !errors.Is(err, refusal) || leased() {
 				t.Errorf("the copy returned %v, expected %v; its source is still leased: %t", err, refusal, leased())
 			}
+		}
+	})
+}
+
+func TestAnRDMAGetHoldsItsLeaseUntilItIsClosed(t *testing.T) {
+	inBubble(t, "placed and by DMA", func(t *testing.T) {
+		h := newHarness(t, erasure.Profile{K: 2, M: 2}, 0)
+		body := randomBody(1, 300<<10)
+		h.put("key", body)
+		blobs := []readlease.Blob{{ID: h.blob("key").ID, KeyHash: readlease.HashKey("key")}}
+		leased := func() bool { return h.e.leases.InUse(context.Background(), blobs)[0] }
+		placer := &memPlacer{h: h, mem: make([]byte, len(body)), times: make([]uint8, len(body))}
+		placer.refuse = func(ident.Node, *shard.Placement) bool { return !leased() }
+		dma := &fakeDMA{t: t}
+		for _, dst := range []io.Writer{placer, dma} {
+			o := h.open("key")
+			if err := o.WriteRange(t.Context(), dst, 0, o.Size); err != nil || !leased() {
+				t.Errorf("%T: the read returned %v; leased before Close: %t", dst, err, leased())
+			}
+			if o.Close(); leased() {
+				t.Errorf("%T: the lease outlived Close", dst)
+			}
+		}
+		if placer.placed != len(body) || dma.total != len(body) {
+			t.Errorf("of %d bytes, %d were placed under the lease and %d moved by DMA", len(body), placer.placed, dma.total)
 		}
 	})
 }
