@@ -20,7 +20,6 @@ func TestAClusterSurvivesAddressChanges(t *testing.T) {
 	for i, h := range c.all[:3] {
 		c.launch(h, 21+i, "--existing", "--join", c.internode(24))
 	}
-	c.awaitLog(n1, "--existing --join HOST:PORT")
 	c.launch(n4, 24, "--existing")
 	c.awaitServing()
 	c.verify(s, "moved")

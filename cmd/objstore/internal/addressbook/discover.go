@@ -21,7 +21,7 @@ const (
 	maxCalls       = 32                   // at a time
 	maxRoundCalls  = 4 * cluster.MaxNodes // in one round
 	minPause       = 250 * time.Millisecond
-	maxPause       = 5 * time.Second // between rounds
+	maxPause       = 2 * time.Second // between rounds
 	firstWarning   = 5 * time.Second // without any answer; the interval then doubles
 	maxWarningGap  = 10 * time.Minute
 	noPeersWarning = "no other node is reachable: start the other nodes and check the network; if their addresses have changed, " +

@@ -195,6 +195,9 @@ func interrupt(t *testing.T, cfg Config, dir, file string) {
 }
 
 func TestAJoinFinishesAfterAnInterruptionAtEachWrite(t *testing.T) {
+	if testing.Short() {
+		t.Skip("formats thirty folders")
+	}
 	for _, file := range []string{folder.JoinFile, folder.PlanFile, pki.CredentialsFile, "shardstore", cluster.IdentityFile} {
 		for i := range 2 {
 			t.Run(file, func(t *testing.T) {
