@@ -75,7 +75,7 @@ func Resume(cfg Config) (*Result, error) {
 		if err != nil {
 			return nil, err
 		}
-		defer lock.Close()
+		defer func() { _ = lock.Close() }() // the kernel drops the lock whatever Close returns
 	}
 	p, err := findPlan(cfg.Dirs)
 	if err != nil {

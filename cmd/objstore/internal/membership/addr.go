@@ -25,7 +25,7 @@ func Advertise(listen, towards string) string {
 func ownAddress(towards string) string {
 	if towards != "" {
 		if c, err := net.Dial("udp", withPort(towards)); err == nil { // sends nothing: asks the routing table
-			defer c.Close()
+			defer func() { _ = c.Close() }()
 			if a, ok := c.LocalAddr().(*net.UDPAddr); ok {
 				return a.IP.String()
 			}
