@@ -46,7 +46,7 @@ func planGroup(v *View, g *Group, st host.GroupStatus, may choice) step {
 	if !slices.Equal(actual, g.Replicas) {
 		return step{kind: stepRecord, members: actual}
 	}
-	if r, ok := removableRetired(actual); ok {
+	if r, ok := removableRetired(actual, st); ok {
 		return step{kind: stepRemove, replica: r}
 	}
 	if g.ID == 0 {
@@ -76,12 +76,26 @@ func actualReplicas(v *View, g *Group, st host.GroupStatus) []Replica {
 	return out
 }
 
-// removableRetired returns a retired replica that is not the last voter. It leaves before its replacement is added: it
-// no longer votes, its drive can hold only one replica of the group, and the commit of the removal proves that the
-// other voters are a working majority.
-func removableRetired(actual []Replica) (Replica, bool) {
+// removableRetired returns a retired replica that its group can do without. It leaves before its replacement is added,
+// because its drive can hold only one replica of the group. A retired replica may still be running, so a committed removal
+// proves nothing by itself: the voters that stay must have a responsive majority, and one of them must be sound and up to date.
+func removableRetired(actual []Replica, st host.GroupStatus) (Replica, bool) {
 	for _, r := range actual {
-		if r.Retired && (r.Learner || countVoters(actual) > 1) {
+		if !r.Retired {
+			continue
+		}
+		staying, responsive, sound := 0, 0, false
+		for _, o := range actual {
+			if o.Learner || o.ID == r.ID {
+				continue
+			}
+			staying++
+			if !slices.Contains(st.Silent, o.ID) {
+				responsive++
+				sound = sound || !o.Retired && (o.ID == st.Leader || caughtUp(st, o.ID))
+			}
+		}
+		if r.Learner || sound && responsive > staying/2 {
 			return r, true
 		}
 	}
@@ -200,6 +214,8 @@ func planGroup0(v *View, actual []Replica, st host.GroupStatus, may choice) step
 			}
 		case !r.Learner:
 			good++
+		case slices.ContainsFunc(actual, func(o Replica) bool { return o.Node == r.Node && !o.Learner && fitGroup0(v, o) }):
+			// A second vote on one node would be lost with the first.
 		case caughtUp(st, r.ID) && (promote == nil || r.Node < promote.Node):
 			promote = r
 		}

@@ -253,3 +253,44 @@ func TestGroupZeroDoesNotWaitForAMissingDrive(t *testing.T) {
 	s.ok(retireCommand(0, host.ReplicaID(3, 1)))
 	s.settle("node 2 was started without drive 3")
 }
+
+func TestARetiredVoterLeavesOnlyIfItsGroupWorksWithoutIt(t *testing.T) {
+	for name, tc := range map[string]struct {
+		voters          uint64
+		retired, silent []uint64
+		want            uint64 // 0: none
+	}{
+		"the others are up":                  {voters: 3, retired: []uint64{1}, silent: []uint64{1}, want: 1},
+		"it is running, and another is down": {voters: 3, retired: []uint64{1}, silent: []uint64{3}},
+		"the silent one of two goes first":   {voters: 3, retired: []uint64{1, 2}, silent: []uint64{2}, want: 2},
+		"one of two voters":                  {voters: 2, retired: []uint64{1}, want: 1},
+		"every voter is retired":             {voters: 2, retired: []uint64{1, 2}},
+		"the only sound voter is down":       {voters: 5, retired: []uint64{1, 2, 3, 4}, silent: []uint64{5}},
+		"five voters, and another is down":   {voters: 5, retired: []uint64{1}, silent: []uint64{5}, want: 1},
+		"five voters, and two more are down": {voters: 5, retired: []uint64{1}, silent: []uint64{4, 5}},
+	} {
+		st := host.GroupStatus{Silent: tc.silent, Progress: map[uint64]uint64{}}
+		var actual []Replica
+		for id := uint64(1); id <= tc.voters; id++ {
+			actual, st.Progress[id] = append(actual, Replica{ID: id, Retired: slices.Contains(tc.retired, id)}), 0
+		}
+		if got, _ := removableRetired(actual, st); got.ID != tc.want {
+			t.Errorf("%s: removes %d, want %d", name, got.ID, tc.want)
+		}
+	}
+}
+
+// A node keeps a second replica of group 0 when the drive with its first one returns.
+func TestANodeNeverGetsTwoVotesInGroupZero(t *testing.T) {
+	v := simulate(t, 1, 4, 2).s.View()
+	st := host.GroupStatus{Progress: map[uint64]uint64{}}
+	var actual []Replica
+	for drive, learner := range map[ident.Drive]bool{1: false, 2: true, 3: false, 7: true} {
+		r := replicaOn(v.Drives[drive])
+		r.Learner, st.Progress[r.ID] = learner, 0
+		actual = append(actual, r)
+	}
+	if got := planGroup0(v, actual, st, func(*Drive) (int, bool) { return 0, true }); got.kind != stepPromote || got.replica.Drive != 7 {
+		t.Errorf("got %s of drive %d, want the promotion of node 4's replica", got.kind, got.replica.Drive)
+	}
+}
