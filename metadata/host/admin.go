@@ -53,7 +53,7 @@ func (h *Host) CreateReplica(ctx context.Context, g ident.Group, replica uint64)
 }
 
 func (h *Host) create(ctx context.Context, op string, g ident.Group, replica uint64, meta *appliedMeta) error {
-	return h.onDrive(op, func() error { return h.createOnDrive(ctx, op, g, replica, meta) })
+	return h.adminOnDrive(ctx, op, func() error { return h.createOnDrive(ctx, op, g, replica, meta) })
 }
 
 func (h *Host) createOnDrive(ctx context.Context, op string, g ident.Group, replica uint64, meta *appliedMeta) error {

@@ -20,7 +20,7 @@ type destruction struct {
 // the background, unless the host is closed before; asking again waits for that.
 func (h *Host) DestroyReplica(ctx context.Context, g ident.Group, replica uint64) error {
 	const op = "host.destroy_replica"
-	return h.onDrive(op, func() error { return h.awaitDestroy(ctx, op, g, replica) })
+	return h.adminOnDrive(ctx, op, func() error { return h.awaitDestroy(ctx, op, g, replica) })
 }
 
 func (h *Host) awaitDestroy(ctx context.Context, op string, g ident.Group, replica uint64) error {

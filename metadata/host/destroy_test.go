@@ -24,9 +24,10 @@ func TestADestructionThatNobodyWaitsForIsFinishedAllTheSame(t *testing.T) {
 		t.Fatalf("nobody waits, and the answer is %v", err)
 	}
 	c.until("nobody but the reader works on it", func() bool { // the destruction waits for the reader now
-		locked := h.destroying[c.group].r.shared.view.TryRLock()
+		view := &h.replica(c.group).shared.view
+		locked := view.TryRLock()
 		if locked {
-			h.destroying[c.group].r.shared.view.RUnlock()
+			view.RUnlock()
 		}
 		return !locked
 	})
@@ -60,5 +61,26 @@ func TestAHostCanBeClosedWhileAReplicaIsBeingDestroyed(t *testing.T) {
 	c.close(1)
 	if err := <-done; err != nil && !oerr.Is(err, oerr.Closed) && !oerr.Is(err, oerr.OutcomeUnknown) {
 		t.Fatal(err)
+	}
+}
+
+func TestACallerIsNotHeldByACreationOrDestructionThatHangs(t *testing.T) {
+	c := newCluster(t, 1, nil)
+	c.bootstrap(1)
+	h := c.hosts[1]
+	h.admin.Lock() // as a destruction does while it syncs
+	defer h.admin.Unlock()
+	impatient, cancel := context.WithCancel(c.ctx())
+	cancel()
+	if err := h.DestroyReplica(impatient, c.group, replicaOf(1)); !oerr.Is(err, oerr.Canceled) {
+		t.Errorf("destroy: %v", err)
+	}
+	for range maxAdminCalls - 1 {
+		if err := h.CreateReplica(impatient, c.group, replicaOf(1)); !oerr.Is(err, oerr.Canceled) {
+			t.Fatalf("create: %v", err)
+		}
+	}
+	if err := h.CreateReplica(impatient, c.group, replicaOf(1)); !oerr.Is(err, oerr.Busy) {
+		t.Errorf("one call too many: %v", err)
 	}
 }

@@ -57,6 +57,7 @@ type Host struct {
 	starting sync.Mutex // held by background while it adds to wg
 
 	admin      sync.Mutex                   // creating and destroying replicas, one at a time
+	adminCalls atomic.Int32                 // creations and destructions under way
 	destroying map[ident.Group]*destruction // under admin
 }
 

@@ -1,6 +1,7 @@
 package host
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"time"
@@ -106,6 +107,28 @@ func (h *Host) onDrive(op string, f func() error) error {
 		return refused
 	}
 	return err
+}
+
+// maxAdminCalls limits the creations and destructions that may wait for a drive that hangs.
+const maxAdminCalls = 64
+
+// adminOnDrive is onDrive for a creation or destruction. It also stops waiting when ctx ends.
+func (h *Host) adminOnDrive(ctx context.Context, op string, f func() error) error {
+	if h.adminCalls.Add(1) > maxAdminCalls {
+		h.adminCalls.Add(-1)
+		return oerr.Errorf(op, oerr.Busy, "%d calls are waiting for the drive", maxAdminCalls)
+	}
+	result := make(chan error, 1)
+	go func() {
+		defer h.adminCalls.Add(-1)
+		result <- h.onDrive(op, f)
+	}()
+	select {
+	case err := <-result:
+		return err
+	case <-ctx.Done():
+		return oerr.Errorf(op, oerr.KindOf(ctx.Err()), "it continues in the background: %w", ctx.Err())
+	}
 }
 
 // Close stops everything, flushes the state and closes the stores. Calls under way get oerr.Closed. It returns an error

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"slices"
 	"strings"
 	"time"
 
@@ -65,6 +66,11 @@ func (m *Manager) Share(ctx context.Context, name string, value any) error {
 	m.mu.Lock()
 	m.mu.shared[name] = value
 	m.mu.Unlock()
+	return m.save(ctx, name)
+}
+
+// save writes the newest value of a shared file.
+func (m *Manager) save(ctx context.Context, name string) error {
 	return m.Each(ctx, func(dir string) error { return folder.WriteState(dir, name, m.shared()[name]) })
 }
 
@@ -127,15 +133,18 @@ func (d *drive) raiseFormat(ctx context.Context, level uint32) error {
 	})
 }
 
-// replacements lists the folders that the next start must open although the command line does not name them.
-func (m *Manager) replacements() []folder.Replacement {
-	list := []folder.Replacement{}
-	for _, d := range m.all() {
-		if s := d.snapshot(); s.Added {
-			list = append(list, folder.Replacement{Drive: s.Drive, Incarnation: s.Incarnation, Path: s.Dir})
-		}
+// saveReplacement adds a folder to those that the next start opens although the command line does not name them. With a nil r,
+// it removes the folder.
+func (m *Manager) saveReplacement(ctx context.Context, dir string, r *folder.Replacement) error {
+	m.mu.Lock()
+	list, _ := m.mu.shared[folder.ReplacementsFile].([]folder.Replacement)
+	list = slices.DeleteFunc(slices.Clone(list), func(old folder.Replacement) bool { return old.Path == dir })
+	if r != nil {
+		list = append(list, *r)
 	}
-	return list
+	m.mu.shared[folder.ReplacementsFile] = list
+	m.mu.Unlock()
+	return m.save(ctx, folder.ReplacementsFile)
 }
 
 // readFences merges the folders' lists of permanent fences. Of two entries for a drive, that of the later incarnation wins.
@@ -187,9 +196,7 @@ func (m *Manager) fencePermanently(ctx context.Context, f folder.Folder, cause e
 	m.mu.fences[f.Drive] = text
 	m.mu.shared[folder.FencedFile] = maps.Clone(m.mu.fences)
 	m.mu.Unlock()
-	if err := m.Each(ctx, func(dir string) error {
-		return folder.WriteState(dir, folder.FencedFile, m.shared()[folder.FencedFile])
-	}); err != nil {
+	if err := m.save(ctx, folder.FencedFile); err != nil {
 		m.cfg.Log.Error("could not save the fence in every data folder", "drive", f.Drive, "error", err)
 	}
 }

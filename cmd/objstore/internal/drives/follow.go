@@ -70,7 +70,7 @@ func (m *Manager) forget(d *drive) error {
 	m.mu.drives = slices.DeleteFunc(m.mu.drives, func(o *drive) bool { return o == d })
 	m.mu.Unlock()
 	defer d.cancel()
-	return m.Share(d.ctx, folder.ReplacementsFile, m.replacements())
+	return m.saveReplacement(m.ctx, d.dir, nil)
 }
 
 // fencedIn reports whether v has this incarnation as fenced. A view may be older than the folder.
@@ -126,7 +126,7 @@ func (d *drive) mustFence(v *cluster.View) error {
 		return errors.New(cause)
 	}
 	// Before the upgrade is finalized, only a fence moves damaged replicas.
-	if d.m.registered.Load() && v.Format < format.FreshReplicaIDs || len(d.erasures) >= maxErasures {
+	if d.m.registered.Load() && v.Format < format.FreshReplicaIDs || d.erasedTooOften() {
 		return d.damage
 	}
 	return nil
@@ -186,10 +186,11 @@ func (d *drive) requestInventory(reason string) error {
 	if d.inventoried || !d.shardsOpen {
 		return nil
 	}
-	if err := d.writeFile(d.ctx, func() error { return folder.WriteState(d.dir, folder.RefillFile, d.NewRefill()) }); err != nil {
+	note := d.NewRefill()
+	if err := d.writeFile(d.ctx, func() error { return folder.WriteState(d.dir, folder.RefillFile, note) }); err != nil {
 		return err
 	}
 	d.inventoried, d.refilling = true, true
-	d.m.cfg.Log.Warn("a drive may be an old copy; checking it for missing shards", "drive", d.Drive, "reason", reason)
+	d.m.cfg.Log.Warn("a drive may have lost writes; checking it for missing shards", "drive", d.Drive, "reason", reason)
 	return nil
 }

@@ -156,3 +156,16 @@ func TestTheIndexCacheIsDividedAmongTheDrives(t *testing.T) {
 		}
 	}
 }
+
+func TestForgettingAnOldReplacementKeepsTheNewOne(t *testing.T) {
+	r := newRig(t)
+	r.start()
+	next := folder.Replacement{Drive: 2, Incarnation: 3, Path: "/third"}
+	r.must(r.saveReplacement(t.Context(), "/second", &folder.Replacement{Drive: 2, Incarnation: 2, Path: "/second"}))
+	r.must(r.saveReplacement(t.Context(), next.Path, &next))
+	r.must(r.forget(newDrive(r.Manager, folder.Entry{Folder: folder.Folder{Dir: "/second"}, Added: true})))
+	var saved []folder.Replacement
+	if err := folder.ReadState(r.folder.Dir, folder.ReplacementsFile, &saved); err != nil || len(saved) != 1 || saved[0] != next {
+		t.Errorf("saved %v, %v", saved, err)
+	}
+}

@@ -2,7 +2,6 @@ package drives
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"time"
 
@@ -24,8 +23,8 @@ const (
 	damagedReopenInterval = 10 * time.Second
 )
 
-// heal has the drive's damaged replicas removed from their groups. The controller then adds new ones. Nothing is deleted before
-// the removal has been committed, which proves that the group has a quorum without the damaged replica.
+// heal has the drive's damaged replicas removed from their groups. The controller then adds new ones. It removes a replica only
+// if the group works without it, and nothing is deleted before that.
 func (d *drive) heal(ctx context.Context, v *cluster.View) (pending bool, err error) {
 	if d.damage != nil && d.Lock != nil {
 		return true, d.healStore(ctx)
@@ -38,9 +37,11 @@ func (d *drive) heal(ctx context.Context, v *cluster.View) (pending bool, err er
 	}
 	damaged := d.m.cfg.Metadata.Damaged(v, d.Drive)
 	if slices.ContainsFunc(damaged, func(r replicas.Damage) bool { return r.Cause == host.StopRolledBack }) {
-		err = d.requestInventory("its metadata lacks acknowledged writes")
+		if err := d.requestInventory("its metadata lacks acknowledged writes"); err != nil {
+			return true, err // the removal would destroy the evidence
+		}
 	}
-	return false, errors.Join(err, d.retire(ctx, v, damaged))
+	return false, d.retire(ctx, v, damaged)
 }
 
 // healStore retires every replica of a corrupt store, and replaces the store with an empty one when none is left.
@@ -59,10 +60,17 @@ func (d *drive) healStore(ctx context.Context) error {
 	return err
 }
 
-func (d *drive) eraseStore(v *cluster.View) error {
+func (d *drive) erasedTooOften() bool {
 	d.erasures = slices.DeleteFunc(d.erasures, func(at time.Time) bool { return time.Since(at) > erasureWindow })
+	return len(d.erasures) >= maxErasures
+}
+
+func (d *drive) eraseStore(v *cluster.View) error {
 	if d.mustFence(v) != nil && !fencedIn(v, d.Folder) {
 		return nil // the fence comes first, or the next step would not know of the damage
+	}
+	if err := d.requestInventory("its metadata was corrupt"); err != nil {
+		return err
 	}
 	_ = d.closeMetadata(d.damage) // the store is about to be deleted
 	if err := replicas.Erase(d.Folder); err != nil {

@@ -42,7 +42,7 @@ func TestACorruptStoreIsErasedOnlyAfterItsReplicasHaveLeft(t *testing.T) {
 		t.Fatalf("while the group lists the replica: commands %v, drive %+v", r.commands, info)
 	}
 	r.publish(withoutReplica)
-	if info := r.info(); r.exists(folder.MetaDir, "witness") || info.MetadataFault != "" || r.sent(cluster.OpDriveState) {
+	if info := r.info(); r.exists(folder.MetaDir, "witness") || info.MetadataFault != "" || !info.Refilling || r.sent(cluster.OpDriveState) {
 		t.Errorf("after the removal: commands %v, drive %+v", r.commands, info)
 	}
 }

@@ -98,7 +98,13 @@ func New(cfg Config, entries []folder.Entry) *Manager {
 	for _, e := range entries {
 		m.mu.drives = append(m.mu.drives, newDrive(m, e))
 	}
-	m.mu.shared[folder.ReplacementsFile] = m.replacements()
+	list := []folder.Replacement{}
+	for _, e := range entries {
+		if e.Added {
+			list = append(list, folder.Replacement{Drive: e.Drive, Incarnation: e.Incarnation, Path: e.Dir})
+		}
+	}
+	m.mu.shared[folder.ReplacementsFile] = list
 	return m
 }
 
@@ -187,7 +193,7 @@ func (m *Manager) find(id ident.Drive) *drive {
 
 // watch tracks the free space of all drives and notices the failures of the shard store.
 func (m *Manager) watch() {
-	released := map[ident.Drive]bool{}
+	released := map[ident.Drive]ident.Incarnation{}
 	for {
 		for _, d := range m.all() {
 			if s := d.snapshot(); s.shardsOpen && s.shardErr == nil && m.cfg.Shards.Liftable(s.Drive) != nil {
@@ -198,10 +204,10 @@ func (m *Manager) watch() {
 			if s.Capacity == 0 { // the file system did not answer, which does not mean that it is full
 				continue
 			}
-			if !m.cfg.Metadata.SetFree(s.Drive, s.Free, s.Reserve) || released[s.Drive] {
+			if !m.cfg.Metadata.SetFree(s.Drive, s.Free, s.Reserve) || released[s.Drive] == s.Incarnation {
 				continue
 			}
-			released[s.Drive] = true // the next start allocates it again
+			released[s.Drive] = s.Incarnation // the next start allocates it again
 			err := m.cfg.Shards.ReleaseBallast(s.Drive)
 			m.cfg.Event("ballast_released")
 			m.cfg.Log.Warn("a drive is completely full: its ballast file was released so that deletes can continue", "drive", s.Drive, "free", s.Free, "error", err)

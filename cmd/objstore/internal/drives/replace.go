@@ -120,12 +120,10 @@ func (t *Tasks) format(ctx context.Context, mapped *cluster.Drive, e folder.Entr
 	if err := e.Prepare(m.cfg.Settings, t.credentials(), folder.SeedsOf(m.cfg.Source.View(), m.cfg.Self)); err != nil {
 		return oerr.E(opReplace, oerr.Internal, err)
 	}
-	list := slices.DeleteFunc(m.replacements(), func(r folder.Replacement) bool { return r.Drive == e.Drive || r.Path == e.Dir })
 	if e.Added {
-		list = append(list, folder.Replacement{Drive: e.Drive, Incarnation: e.Incarnation, Path: e.Dir})
-	}
-	if err := m.Share(ctx, folder.ReplacementsFile, list); err != nil {
-		m.cfg.Log.Warn("could not record the new folder in every data folder", "error", err)
+		if err := m.saveReplacement(ctx, e.Dir, &folder.Replacement{Drive: e.Drive, Incarnation: e.Incarnation, Path: e.Dir}); err != nil {
+			m.cfg.Log.Warn("could not record the new folder in every data folder", "error", err)
+		}
 	}
 	if mapped.UUID != e.DriveUUID {
 		err := retry.Propose(ctx, m.cfg.Source, m.cfg.Log, &cluster.Command{Op: cluster.OpDriveState, Drive: &cluster.Drive{ID: e.Drive,

@@ -38,9 +38,7 @@ func (d *driveHost) held(g ident.Group) (host.GroupStatus, bool) {
 
 // used reports whether this replica ID, or a later one, was ever created on the drive.
 func (d *driveHost) used(g ident.Group, id uint64) bool {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return d.mu.created[g] >= id
+	return (*d.created.Load())[g] >= id
 }
 
 // create makes a replica unless the drive has it. With founders, the replica starts the group's log. Otherwise it starts empty.
@@ -51,19 +49,23 @@ func (d *driveHost) create(ctx context.Context, g ident.Group, id uint64, founde
 	if host.ReplicaDrive(id) != f.Drive || host.ReplicaIncarnation(id) != f.Incarnation {
 		return oerr.Errorf(op, oerr.WrongIncarnation, "replica %#x of group %d: drive %d is at incarnation %d here", id, g, f.Drive, f.Incarnation)
 	}
-	d.mu.Lock()
-	defer d.mu.Unlock()
+	ctx, cancel := context.WithTimeout(ctx, replicaTimeout)
+	defer cancel()
+	select {
+	case d.creating <- struct{}{}:
+		defer func() { <-d.creating }()
+	case <-ctx.Done():
+		return oerr.Errorf(op, oerr.Busy, "drive %d is still creating another replica", f.Drive)
+	}
 	if s, ok := d.held(g); ok && s.Replica == id {
 		return d.rememberLocked(g, id)
 	}
 	if d.damaged {
 		return oerr.Errorf(op, oerr.Unavailable, "the metadata store of drive %d is corrupt", f.Drive)
 	}
-	if d.mu.created[g] >= id {
+	if d.used(g, id) {
 		return oerr.Errorf(op, oerr.DriveFenced, "drive %d at %s has already had replica %#x of group %d", f.Drive, f.Dir, id, g)
 	}
-	ctx, cancel := context.WithTimeout(ctx, replicaTimeout)
-	defer cancel()
 	if len(founders) == 0 {
 		if err := d.CreateReplica(ctx, g, id); err != nil {
 			return err
@@ -84,15 +86,16 @@ func (d *driveHost) create(ctx context.Context, g ident.Group, id uint64, founde
 }
 
 func (d *driveHost) rememberLocked(g ident.Group, id uint64) error {
-	if d.mu.created[g] == id {
+	if (*d.created.Load())[g] == id {
 		return nil
 	}
-	next := maps.Clone(d.mu.created)
+	next := map[ident.Group]uint64{}
+	maps.Copy(next, *d.created.Load())
 	next[g] = id
 	if err := folder.WriteState(d.folder.Dir, folder.ReplicasFile, next); err != nil {
 		return err
 	}
-	d.mu.created = next
+	d.created.Store(&next)
 	return nil
 }
 

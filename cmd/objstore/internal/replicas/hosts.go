@@ -31,7 +31,10 @@ import (
 	"objstore/metadata/host"
 )
 
-const tickInterval = 100 * time.Millisecond
+const (
+	tickInterval   = 100 * time.Millisecond
+	minOpenTimeout = 2 * time.Minute // opening replays the log store's memtables
+)
 
 // Config is what Hosts needs.
 type Config struct {
@@ -68,13 +71,11 @@ type table struct {
 // driveHost is the host of one drive.
 type driveHost struct {
 	*host.Host
-	folder  folder.Folder
-	damaged bool
-	room    *metadataRoom
-	mu      struct {
-		sync.Mutex                        // held while a replica is created
-		created    map[ident.Group]uint64 // the content of folder.ReplicasFile
-	}
+	folder   folder.Folder
+	damaged  bool
+	room     *metadataRoom
+	creating chan struct{}                          // holds a token while a replica is created
+	created  atomic.Pointer[map[ident.Group]uint64] // the content of folder.ReplicasFile; readers never wait for the drive
 }
 
 // New returns an empty table.
@@ -91,12 +92,44 @@ func (h *Hosts) Release() { h.cache.Unref() }
 // OpenDrive opens the metadata store in f and starts its replicas. failed is called once if the store fails later, and must not
 // block. The error is oerr.Corrupt if the store is damaged. A store that is known to be damaged accepts no new replicas.
 func (h *Hosts) OpenDrive(f folder.Folder, damaged bool, failed func(error)) error {
-	d := &driveHost{folder: f, damaged: damaged, room: &metadataRoom{}}
-	d.room.takes.Store(int32(metadata.GrowsBody))
-	d.mu.created = map[ident.Group]uint64{}
-	if err := folder.ReadState(f.Dir, folder.ReplicasFile, &d.mu.created); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return err
+	type result struct {
+		host *driveHost
+		err  error
 	}
+	opened := make(chan result, 1)
+	go func() {
+		d, err := h.open(f, damaged, failed)
+		opened <- result{d, err}
+	}()
+	limit := max(h.cfg.Settings.DriveStuckTimeout, minOpenTimeout)
+	timer := time.NewTimer(limit)
+	defer timer.Stop()
+	select {
+	case r := <-opened:
+		if r.err == nil {
+			h.update(func(all []*driveHost) []*driveHost { return append(all, r.host) })
+		}
+		return r.err
+	case <-timer.C:
+	}
+	err := oerr.Errorf("replicas.open", oerr.Unavailable, "the store did not open within %s", limit)
+	go func() {
+		if late := <-opened; late.err == nil {
+			late.host.Abort(err)
+			_ = late.host.Close() // the timeout has been reported
+		}
+	}()
+	return err
+}
+
+func (h *Hosts) open(f folder.Folder, damaged bool, failed func(error)) (*driveHost, error) {
+	d := &driveHost{folder: f, damaged: damaged, room: &metadataRoom{}, creating: make(chan struct{}, 1)}
+	d.room.takes.Store(int32(metadata.GrowsBody))
+	var created map[ident.Group]uint64
+	if err := folder.ReadState(f.Dir, folder.ReplicasFile, &created); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, err
+	}
+	d.created.Store(&created)
 	s := h.cfg.Settings
 	hashTicks := int(s.MetaHashInterval / tickInterval)
 	if hashTicks == 0 {
@@ -123,13 +156,12 @@ func (h *Hosts) OpenDrive(f folder.Folder, damaged bool, failed func(error)) err
 		OnEvent: func(e host.Event) { h.logEvent(f.Drive, e) },
 	})
 	if err != nil {
-		return err
+		return nil, err
 	}
 	if err := zero.start(d.Host); err != nil {
-		return errors.Join(err, d.Close())
+		return nil, errors.Join(err, d.Close())
 	}
-	h.update(func(all []*driveHost) []*driveHost { return append(all, d) })
-	return nil
+	return d, nil
 }
 
 // CloseDrive stops a drive's replicas. With a cause, the drive has failed and nothing more is written to it.

@@ -42,6 +42,9 @@ func (r *metadataRoom) look(free, reserve int64) (ballast bool) {
 
 // SetFree tells a drive's host how many bytes are free. It reports whether the drive is so full that it needs its ballast.
 func (h *Hosts) SetFree(id ident.Drive, free, reserve int64) (ballast bool) {
-	d := h.drive(id)
-	return d != nil && d.room.look(free, reserve)
+	room := new(metadataRoom) // a store that ran out of space is closed, and needs the ballast most
+	if d := h.drive(id); d != nil {
+		room = d.room
+	}
+	return room.look(free, reserve)
 }

@@ -45,3 +45,10 @@ func TestAFullDriveTakesOnlyMetadataThatMakesRoom(t *testing.T) {
 		}
 	}
 }
+
+func TestAFullDriveNeedsItsBallastWhileItsStoreIsClosed(t *testing.T) {
+	h, _ := newHosts(t, 1, handlers{})
+	if !h.SetFree(1, 0, 100) || h.SetFree(1, 100, 100) {
+		t.Error("the answer does not follow the free space")
+	}
+}
