@@ -122,6 +122,12 @@ func caughtUp(st host.GroupStatus, id uint64) bool {
 	return ok && match+caughtUpEntries >= st.Commit
 }
 
+// promotable reports whether a learner could vote now. In a quiet group, one that is down still counts as caught up.
+// A responsive learner is silent only for a moment, which delays its promotion by one pass.
+func promotable(st host.GroupStatus, id uint64) bool {
+	return caughtUp(st, id) && !slices.Contains(st.Silent, id)
+}
+
 // planMetaGroup keeps as many fit voters as the group was formed with, or more if the format level asks for more.
 func planMetaGroup(v *View, g *Group, actual []Replica, st host.GroupStatus, may choice) step {
 	return planVoters(v, actual, st, max(len(g.Founders), metaVoters(v)), may)
@@ -139,7 +145,9 @@ func planVoters(v *View, actual []Replica, st host.GroupStatus, want int, may ch
 		case v.Fit(*r) && !r.Learner:
 			good++
 		case v.Fit(*r):
-			learner = r
+			if learner == nil || promotable(st, r.ID) {
+				learner = r
+			}
 		case bad == nil || r.Learner: // a learner that is of no use goes first
 			bad = r
 		}
@@ -149,7 +157,7 @@ func planVoters(v *View, actual []Replica, st host.GroupStatus, want int, may ch
 		return step{kind: stepRemove, replica: *bad}
 	case good >= want:
 		return step{}
-	case learner != nil && caughtUp(st, learner.ID):
+	case learner != nil && promotable(st, learner.ID):
 		return step{kind: stepPromote, replica: *learner}
 	case learner != nil:
 		return step{}
@@ -216,7 +224,7 @@ func planGroup0(v *View, actual []Replica, st host.GroupStatus, may choice) step
 			good++
 		case slices.ContainsFunc(actual, func(o Replica) bool { return o.Node == r.Node && !o.Learner && fitGroup0(v, o) }):
 			// A second vote on one node would be lost with the first.
-		case caughtUp(st, r.ID) && (promote == nil || r.Node < promote.Node):
+		case promotable(st, r.ID) && (promote == nil || r.Node < promote.Node):
 			promote = r
 		}
 	}

@@ -294,3 +294,33 @@ func TestANodeNeverGetsTwoVotesInGroupZero(t *testing.T) {
 		t.Errorf("got %s of drive %d, want the promotion of node 4's replica", got.kind, got.replica.Drive)
 	}
 }
+
+// In a quiet group, a learner that is down still has every entry. Its vote would count towards the quorum but never be cast.
+func TestASilentLearnerIsNotPromoted(t *testing.T) {
+	v := simulate(t, 1, 5, 1).s.View()
+	may := func(*Drive) (int, bool) { return 0, true }
+	for _, tc := range []struct {
+		silent []ident.Drive
+		want   ident.Drive // 0: none
+	}{{[]ident.Drive{4}, 5}, {[]ident.Drive{5}, 4}, {[]ident.Drive{4, 5}, 0}} {
+		st := host.GroupStatus{Progress: map[uint64]uint64{}}
+		var actual []Replica
+		for _, drive := range []ident.Drive{1, 2, 4, 5} {
+			r := replicaOn(v.Drives[drive])
+			r.Learner, st.Progress[r.ID] = drive >= 4, 0
+			actual = append(actual, r)
+			if slices.Contains(tc.silent, drive) {
+				st.Silent = append(st.Silent, r.ID)
+			}
+		}
+		for name, s := range map[string]step{"planGroup0": planGroup0(v, actual, st, may), "planVoters": planVoters(v, actual, st, 3, may)} {
+			var got ident.Drive
+			if s.kind == stepPromote {
+				got = s.replica.Drive
+			}
+			if got != tc.want {
+				t.Errorf("%s with %v silent promotes drive %d, want %d", name, tc.silent, got, tc.want)
+			}
+		}
+	}
+}
