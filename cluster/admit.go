@@ -91,6 +91,9 @@ func (a Admitter) admit(ctx context.Context, now time.Time, req *pki.JoinRequest
 		return nil, err
 	}
 	node := resumedNode(v, req)
+	if node == 0 && req.ResumeOnly {
+		return nil, oerr.Errorf("cluster.join", oerr.PermissionDenied, "%s: there is no admitted join to resume", req)
+	}
 	if _, ok := v.Secrets().tokens[pki.HashSecret(req.Secret)]; !ok && node == 0 && !joined(v, req) { // writes nothing to the log
 		return nil, oerr.Errorf("cluster.join", oerr.PermissionDenied, "%s: the join token is unknown or used up", req)
 	}

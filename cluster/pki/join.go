@@ -38,6 +38,9 @@ type JoinRequest struct {
 	Drives    []JoinDrive `json:"drives"`
 	// Levels is sent only with wire.MethodJoinWithLevels. A joiner that omits it supports level 1.
 	Levels *JoinLevels `json:"levels,omitempty"`
+	// ResumeOnly forbids consuming the token: the request succeeds only if an earlier attempt was admitted.
+	// It is sent only with wire.MethodJoinWithLevels.
+	ResumeOnly bool `json:"resume_only,omitempty"`
 }
 
 // JoinLevels is the range of cluster format levels that a joiner supports.

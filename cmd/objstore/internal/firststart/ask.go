@@ -71,10 +71,14 @@ func call(ctx context.Context, member string, token pki.Token, req pki.JoinReque
 		return wire.CallOnce(ctx, member, pki.JoinConfig(token), pki.ProtoJoin, method, body)
 	}
 	reply, err := send(wire.MethodJoinWithLevels, &pki.JoinLevels{Oldest: format.Oldest, Newest: format.Newest})
-	if wire.UnknownMethod(err) {
-		return send(wire.MethodJoin, nil)
+	switch {
+	case !wire.UnknownMethod(err):
+		return reply, err
+	case req.ResumeOnly: // the first release would consume the token
+		return nil, oerr.Errorf("node.join", oerr.PreconditionFailed, "--token-file no longer holds the token of the interrupted join, and this member "+
+			"runs the first release: restore the earlier token, join through an upgraded member, or empty the data folders to begin again")
 	}
-	return reply, err
+	return send(wire.MethodJoin, nil)
 }
 
 // explain adds the fix to the refusals whose text is part of the replicated state and cannot say it.

@@ -328,3 +328,37 @@ func TestAStrayPlanDoesNotConcernANodeThatHasRun(t *testing.T) {
 		t.Errorf("usable folders: %v", usable)
 	}
 }
+
+func TestASavedTokenIsNotSpentAfterTheTokenFileChanged(t *testing.T) {
+	for name, tc := range map[string]struct {
+		released, malformed bool
+		refusal             string
+	}{
+		"a new token":       {},
+		"a malformed token": {malformed: true, refusal: "--token-file"},
+		"a released member": {released: true, refusal: "restore the earlier token"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			m := newMember(t, tc.released)
+			cfg := m.invite(newConfig(t, "n2"))
+			interrupt(t, cfg, cfg.Dirs[1], folder.JoinFile) // saved, but never sent
+			old, err := pki.ParseToken(findJoin(cfg.Dirs).Token)
+			must(t, err)
+			corrected := m.invite(cfg)
+			if tc.malformed {
+				must(t, os.WriteFile(corrected.TokenFile, []byte("half a token"), 0o600))
+			}
+			_, err = start(t.Context(), corrected)
+			if !m.View().HasToken(old.Hash(), time.Now()) {
+				t.Fatal("the old token was spent")
+			}
+			if tc.refusal != "" {
+				wantError(t, err, tc.refusal)
+				_, err = start(t.Context(), cfg)
+			}
+			must(t, err)
+			checkFormatted(t, cfg, m.View(), 2)
+		})
+	}
+}

@@ -24,7 +24,8 @@ type savedJoin struct {
 // cluster cannot answer.
 //
 // A saved request with the same name and folders goes first, whatever the token file now holds: the cluster may have
-// admitted it already. If the cluster refuses it, Join makes a new request.
+// admitted it already. It may consume its token only if the file still holds that token. If the cluster refuses it,
+// Join makes a new request.
 func Join(ctx context.Context, cfg Config) (*Result, error) {
 	earlier := findJoin(cfg.Dirs)
 	if earlier != nil && earlier.matches(cfg) {
@@ -32,9 +33,10 @@ func Join(ctx context.Context, cfg Config) (*Result, error) {
 		if err := earlier.write(cfg.Dirs); err != nil { // some folders may lack it
 			return nil, err
 		}
-		result, err := earlier.join(ctx, cfg)
+		resumeOnly := !earlier.hasToken(cfg.TokenFile)
+		result, err := earlier.join(ctx, cfg, resumeOnly)
 		var refusal *refusedError
-		if !errors.As(err, &refusal) || !refusal.byMember && earlier.hasToken(cfg.TokenFile) {
+		if !errors.As(err, &refusal) || !refusal.byMember && !resumeOnly {
 			return result, err
 		}
 		cfg.Log.Info("the interrupted join was refused; making a new request", "error", err)
@@ -46,7 +48,7 @@ func Join(ctx context.Context, cfg Config) (*Result, error) {
 	if err := saved.write(cfg.Dirs); err != nil {
 		return nil, err
 	}
-	result, err := saved.join(ctx, cfg)
+	result, err := saved.join(ctx, cfg, false)
 	if errors.As(err, new(*refusedError)) { // leave the folders as they were
 		err = errors.Join(err, earlier.write(cfg.Dirs))
 	}
@@ -90,10 +92,10 @@ func newJoin(cfg Config) (*savedJoin, error) {
 	return &savedJoin{Token: token.Text(), Key: key, Request: *req}, nil
 }
 
-// hasToken reports whether the file offers no other token than the saved one.
+// hasToken reports whether the file holds the saved token.
 func (s *savedJoin) hasToken(file string) bool {
 	token, err := secretfile.ReadToken(file)
-	return err != nil || token.Text() == s.Token
+	return err == nil && token.Text() == s.Token
 }
 
 // write saves the request in every folder. A nil request removes the file.
@@ -113,12 +115,13 @@ func (s *savedJoin) write(dirs []string) error {
 }
 
 // join sends the request with this process's addresses, and applies the plan that the reply gives.
-func (s *savedJoin) join(ctx context.Context, cfg Config) (*Result, error) {
+func (s *savedJoin) join(ctx context.Context, cfg Config, resumeOnly bool) (*Result, error) {
 	token, err := pki.ParseToken(s.Token)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w: empty the data folders to begin again", folder.JoinFile, err)
 	}
 	req := s.Request
+	req.ResumeOnly = resumeOnly
 	req.S3, req.Admin, req.Internode, req.Gossip = cfg.Self.S3, cfg.Self.Admin, cfg.Self.Internode, cfg.Self.Gossip
 	reply, err := ask(ctx, cfg, token, req)
 	if err != nil {

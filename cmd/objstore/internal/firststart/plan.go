@@ -29,7 +29,7 @@ type Config struct {
 	Dirs      []string     // absolute
 	Settings  *config.Settings
 	Expect    int    // for Found: the number of nodes that formation waits for
-	Member    string // for Join: a member's internode HOST:PORT
+	Member    string // for Join: a member's internode HOST:PORT; if set, Resume refuses to found a cluster
 	TokenFile string // for Join
 	Log       *slog.Logger
 }
@@ -80,6 +80,9 @@ func Resume(cfg Config) (*Result, error) {
 	p, err := findPlan(cfg.Dirs)
 	if err != nil {
 		return nil, err
+	}
+	if p.Founding != nil && cfg.Member != "" {
+		return nil, fmt.Errorf("--join: the data folders %v hold the interrupted creation of a new cluster: empty them to join, or repeat the command without --join to finish creating it", p.dirs())
 	}
 	if !sameDirs(p.dirs(), cfg.Dirs) {
 		return nil, fmt.Errorf("a first start with the data folders %v was interrupted: start with exactly those folders to finish it, or empty them to begin again", p.dirs())

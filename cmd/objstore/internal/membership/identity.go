@@ -53,7 +53,7 @@ func Establish(ctx context.Context, o Options) (*Identity, *folder.Set, error) {
 	set, err := folder.Scan(o.Folders)
 	switch {
 	case errors.Is(err, folder.ErrInterrupted):
-		first, err = firststart.Resume(firststart.Config{Dirs: o.Folders.Dirs, Settings: o.Settings, Log: o.Log})
+		first, err = firststart.Resume(firststart.Config{Dirs: o.Folders.Dirs, Settings: o.Settings, Member: o.Join, Log: o.Log})
 	case err == nil && set.Fresh:
 		first, err = formatEmpty(ctx, &o)
 		set.Close()
