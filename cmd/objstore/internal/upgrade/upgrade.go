@@ -88,6 +88,9 @@ func (s *Service) FinalizeUpgrade(ctx context.Context) (admin.Upgrade, error) {
 	if blockers := u.Blockers(); len(blockers) > 0 { // for example a node that was rolled back since the check
 		return admin.Upgrade{}, incomplete(oerr.PreconditionFailed, strings.Join(blockers, "; "))
 	}
+	if blockers := unraised(u); len(blockers) > 0 {
+		return admin.Upgrade{}, incomplete(oerr.PreconditionFailed, strings.Join(blockers, "; "))
+	}
 	raise := &cluster.Command{Op: cluster.OpRaiseFormat, RequestID: ident.New(), Format: u.Target,
 		LastNode: slices.Max(slices.Collect(maps.Keys(v.Nodes)))}
 	res, err := s.cfg.Source.Exec(ctx, raise)
@@ -99,6 +102,17 @@ func (s *Service) FinalizeUpgrade(ctx context.Context) (admin.Upgrade, error) {
 	}
 	u.Format = u.Target
 	return u, nil
+}
+
+// unraised returns one clause for each node that raised none of its folders, so that an older binary could still open them.
+func unraised(u admin.Upgrade) []string {
+	var blockers []string
+	for _, n := range u.Nodes {
+		if n.FolderFormat < u.Target {
+			blockers = append(blockers, "node "+n.Name+" has no usable data folder: restart it with a working drive, or replace the node")
+		}
+	}
+	return blockers
 }
 
 func incomplete(kind oerr.Kind, cause string) error {

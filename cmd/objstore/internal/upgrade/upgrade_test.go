@@ -19,6 +19,7 @@ import (
 // member is a node as the others can tell it.
 type member struct {
 	released, hung bool
+	drivesFailed   bool
 	diskErr        error
 	folders        atomic.Uint32
 	service        *Service
@@ -44,7 +45,7 @@ func newCluster(t *testing.T) *testCluster {
 		m := &member{}
 		m.folders.Store(1)
 		m.service = New(Config{Version: "new", Source: c, Caller: c, FolderFormat: m.folders.Load, RaiseFolders: func(level uint32) error {
-			if m.diskErr == nil {
+			if m.diskErr == nil && !m.drivesFailed {
 				m.folders.Store(level)
 			}
 			return m.diskErr
@@ -163,6 +164,7 @@ func TestAnInterruptedFinalizeKeepsTheLevelAndCanBeRepeated(t *testing.T) {
 	for cause, interrupt := range map[string]func(*testCluster){
 		"node n3 supports only level 1": func(c *testCluster) { c.rolledBack = 3 },
 		"read-only file system":         func(c *testCluster) { c.members[3].diskErr = errors.New("read-only file system") },
+		"node n3 has no usable":         func(c *testCluster) { c.members[3].drivesFailed = true },
 		"node 4 joined":                 func(c *testCluster) { c.afterCheck = c.join },
 		"no quorum":                     func(c *testCluster) { c.execErr = errors.New("no quorum") },
 	} {
@@ -171,7 +173,7 @@ func TestAnInterruptedFinalizeKeepsTheLevelAndCanBeRepeated(t *testing.T) {
 			interrupt(c)
 			c.expectRefusal(cause, "run objstore admin upgrade finalize again")
 			c.expectStatus("Finalizing has begun, so nodes n1")
-			c.rolledBack, c.members[3].diskErr, c.execErr = 0, nil, nil
+			c.rolledBack, c.members[3].diskErr, c.members[3].drivesFailed, c.execErr = 0, nil, false, nil
 			c.expectFinalized()
 		})
 	}
