@@ -56,7 +56,7 @@ func (p *process) openPorts(ctx context.Context) (*ports, error) {
 	if err := s3rdma.CheckPorts(cfg.Settings); err != nil {
 		return nil, Refused{err}
 	}
-	advertise := func(addr string) string { return membership.Advertise(addr, cfg.Join) }
+	advertise := func(addr string) string { return membership.Advertise(addr, cfg.Join, cfg.Existing) }
 	o.addresses = cluster.Node{Name: cfg.Name, StartID: ident.New(), S3: advertise(cfg.S3), Admin: advertise(cfg.Admin),
 		Internode: advertise(cfg.Internode), Gossip: advertise(o.gossipBind)}
 	o.rdma, err = rdmasetup.Open(ctx, rdmasetup.Config{Settings: cfg.Settings, StartID: o.addresses.StartID, Host: membership.HostOf(o.addresses.Internode),

@@ -11,7 +11,8 @@ const defaultInternodePort = "9002"
 
 // Advertise turns a listen address into one that other nodes reach: an unspecified host becomes the address this
 // machine uses towards the member that it joins, else its first global one, else loopback.
-func Advertise(listen, towards string) string {
+// An existing node ignores a route over loopback: it may name itself, and its own name often resolves to 127.0.1.1.
+func Advertise(listen, towards string, existing bool) string {
 	host, port, err := net.SplitHostPort(listen)
 	if err != nil {
 		return listen
@@ -19,14 +20,14 @@ func Advertise(listen, towards string) string {
 	if ip := net.ParseIP(host); host != "" && (ip == nil || !ip.IsUnspecified()) {
 		return listen
 	}
-	return net.JoinHostPort(ownAddress(towards), port)
+	return net.JoinHostPort(ownAddress(towards, existing), port)
 }
 
-func ownAddress(towards string) string {
+func ownAddress(towards string, existing bool) string {
 	if towards != "" {
 		if c, err := net.Dial("udp", withPort(towards)); err == nil { // sends nothing: asks the routing table
 			defer func() { _ = c.Close() }()
-			if a, ok := c.LocalAddr().(*net.UDPAddr); ok {
+			if a, ok := c.LocalAddr().(*net.UDPAddr); ok && (!existing || !a.IP.IsLoopback()) {
 				return a.IP.String()
 			}
 		}
