@@ -25,7 +25,8 @@ const (
 	firstWarning   = 5 * time.Second // without any answer; the interval then doubles
 	maxWarningGap  = 10 * time.Minute
 	noPeersWarning = "no other node is reachable: start the other nodes and check the network; if their addresses have changed, " +
-		"restart this node with --existing --join HOST:PORT, the current internode address of any other node"
+		"restart this node with --existing --join HOST:PORT, the current internode address of any other node; " +
+		"if objstore admin info on another node does not list this node, it was removed: empty its data folders and join again with a new token"
 )
 
 // Run exchanges addresses with other nodes until ctx ends. It makes no calls while this node is registered, the map
