@@ -84,7 +84,7 @@ func (h *Host) createOnDrive(ctx context.Context, op string, g ident.Group, repl
 	if err := h.stores.create(g, replica, meta); err != nil {
 		return oerr.Wrap(op, err)
 	}
-	log, err := h.stores.log.load(g)
+	log, err := h.stores.log.load(g, 0)
 	if err != nil {
 		return oerr.Wrap(op, err)
 	}

@@ -122,7 +122,7 @@ func (f *forsaker) judgeAll(saved map[ident.Group]bool, refused map[ident.Group]
 // judge returns what makes the replica its group's only voter: nil where the group has a majority or this is no member. why is the
 // reason not to.
 func (f *forsaker) judge(g ident.Group, self uint64) (task *appendTask, why string, err error) {
-	l, err := f.stores.log.load(g)
+	l, err := f.stores.log.load(g, 0) // readHistory relies on all entries, so check them all
 	if err != nil {
 		return nil, "", err
 	}

@@ -232,7 +232,7 @@ func TestForsakingReadsTheMembersOutOfTheLog(t *testing.T) {
 		if err := s.create(3, self, meta); err != nil {
 			t.Fatal(err)
 		}
-		l, err := s.log.load(3)
+		l, err := s.log.load(3, 0)
 		if err != nil {
 			t.Fatal(err)
 		}

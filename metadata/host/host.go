@@ -111,11 +111,11 @@ func (h *Host) startAll() error {
 		if id.destroyed {
 			continue
 		}
-		log, err := h.stores.log.load(g)
+		meta, err := h.stores.state.meta(g)
 		if err != nil {
 			return fmt.Errorf("host: group %d: %w", g, err)
 		}
-		meta, err := h.stores.state.meta(g)
+		log, err := h.stores.log.load(g, meta.index)
 		if err != nil {
 			return fmt.Errorf("host: group %d: %w", g, err)
 		}

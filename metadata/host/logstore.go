@@ -1,6 +1,7 @@
 package host
 
 import (
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"slices"
@@ -43,8 +44,9 @@ type groupLog struct {
 
 var _ raft.Storage = (*groupLog)(nil)
 
-// load reads what the store has of the group.
-func (s *logStore) load(g ident.Group) (*groupLog, error) {
+// load reads what the store has of the group. It reads and checks only the entries from applied on, because the log may
+// keep a gigabyte of older ones.
+func (s *logStore) load(g ident.Group, applied uint64) (*groupLog, error) {
 	l := &groupLog{s: s, group: g}
 	if b, err := s.get(prefix(g, logHard)); err != nil {
 		return nil, err
@@ -61,7 +63,10 @@ func (s *logStore) load(g ident.Group) (*groupLog, error) {
 		}
 	}
 	l.last = l.trunc
-	err := s.scan(g, l.trunc.index+1, 0, func(e *pb.Entry) (bool, error) {
+	if err := l.skipTo(applied); err != nil {
+		return nil, err
+	}
+	err := s.scan(g, l.last.index+1, 0, func(e *pb.Entry) (bool, error) {
 		if e.GetIndex() != l.last.index+1 {
 			return false, oerr.Errorf("host.load", oerr.Corrupt, "log of group %d: read entry %d, expected %d", g, e.GetIndex(), l.last.index+1)
 		}
@@ -75,6 +80,49 @@ func (s *logStore) load(g ident.Group) (*groupLog, error) {
 	l.wlast = l.last.index
 	l.cacheFirst = l.last.index + 1
 	return l, err
+}
+
+// skipTo moves the end of a log that is being loaded to the last stored entry at or before index.
+func (l *groupLog) skipTo(index uint64) (err error) {
+	if index <= l.trunc.index {
+		return nil
+	}
+	it, err := l.s.db.NewIter(&pebble.IterOptions{LowerBound: entryKey(nil, l.group, l.trunc.index+1), UpperBound: entryKey(nil, l.group, index+1)})
+	if err != nil {
+		return fmt.Errorf("log store: %w", err)
+	}
+	defer func() { err = errors.Join(l.s.fs.check(it.Close()), err) }()
+	if !it.Last() {
+		return nil
+	}
+	e, err := entryAt(it)
+	if err != nil {
+		return err
+	}
+	l.last = entryID{e.GetIndex(), e.GetTerm()}
+	l.bytes, err = l.tableBytes()
+	return err
+}
+
+// tableBytes estimates the size of the entries in (trunc, last] from the tables' indexes. It misses those in memtables.
+func (l *groupLog) tableBytes() (uint64, error) {
+	if l.last.index == l.trunc.index {
+		return 0, nil
+	}
+	return l.s.db.EstimateDiskUsage(entryKey(nil, l.group, l.trunc.index+1), entryKey(nil, l.group, l.last.index))
+}
+
+// entryAt decodes the entry at the iterator's position.
+func entryAt(it *pebble.Iterator) (*pb.Entry, error) {
+	k := it.Key()
+	if len(k) != prefixLen+8 {
+		return nil, corrupt("log key", k, "group, kind and index")
+	}
+	v, err := it.ValueAndErr()
+	if err != nil {
+		return nil, fmt.Errorf("log store: %w", err)
+	}
+	return decodeEntryValue(binary.BigEndian.Uint64(k[prefixLen:]), v)
 }
 
 func (s *logStore) get(key []byte) ([]byte, error) {
@@ -102,19 +150,7 @@ func (s *logStore) scan(g ident.Group, lo, hi uint64, f func(*pb.Entry) (bool, e
 	// Raft cannot go on after a failed read, whatever its cause. That is the store's failure, not damage to the replica.
 	defer func() { err = errors.Join(s.fs.check(it.Close()), err) }()
 	for ok := it.First(); ok; ok = it.Next() {
-		k := it.Key()
-		if len(k) != prefixLen+8 {
-			return corrupt("log key", k, "group, kind and index")
-		}
-		index := uint64(0)
-		for _, c := range k[prefixLen:] {
-			index = index<<8 | uint64(c)
-		}
-		v, err := it.ValueAndErr()
-		if err != nil {
-			return fmt.Errorf("log store: %w", err)
-		}
-		e, err := decodeEntryValue(index, v)
+		e, err := entryAt(it)
 		if err != nil {
 			return err
 		}

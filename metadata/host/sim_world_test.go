@@ -252,7 +252,11 @@ func (x *simNode) startGroup(g ident.Group, id identity) error {
 	if id.replica != replicaOf(x.id) {
 		return fmt.Errorf("identity row is %+v", id)
 	}
-	log, err := x.stores.log.load(g)
+	meta, err := x.stores.state.meta(g)
+	if err != nil {
+		return err
+	}
+	log, err := x.stores.log.load(g, meta.index)
 	if err != nil {
 		return err
 	}
@@ -262,10 +266,6 @@ func (x *simNode) startGroup(g ident.Group, id identity) error {
 	}
 	if log.hs.term < p.term {
 		return fmt.Errorf("invariant 11: answered in term %d, came back in term %d", p.term, log.hs.term)
-	}
-	meta, err := x.stores.state.meta(g)
-	if err != nil {
-		return err
 	}
 	if a := p.acked; log.hs.term == a.term && max(log.last.index, meta.index) < a.index {
 		return fmt.Errorf("invariant 11: acknowledged entry %d in term %d, came back with %d", a.index, a.term, log.last.index)

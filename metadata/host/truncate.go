@@ -124,6 +124,10 @@ func (c *core) cut(r *replica, to entryID) {
 	gone := to.index - l.trunc.index
 	l.bytes -= l.bytes / (l.last.index - l.trunc.index) * gone
 	l.trunc = to
+	// The average is too much to subtract if the remaining entries are the larger ones. After an error, the next cut corrects it.
+	if stored, err := l.tableBytes(); err == nil {
+		l.bytes = max(l.bytes, stored)
+	}
 	l.evict(to.index, -1)
 	c.out.appends = append(c.out.appends, &appendTask{r: r, trunc: &to})
 	c.metrics.truncations.Add(1)
