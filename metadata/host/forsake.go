@@ -103,8 +103,8 @@ func (f *forsaker) judgeAll(saved map[ident.Group]bool, refused map[ident.Group]
 			continue
 		}
 		task, why, err := f.judge(g, groups[g].replica)
-		if groups[g].condemned {
-			why = condemned
+		if err == nil && groups[g].condemned {
+			_, why, err = f.stores.log.condemnedFor(g)
 		}
 		switch {
 		case err != nil:

@@ -132,9 +132,8 @@ func (c *core) hashVerify(r *replica, v hashAt) {
 	}
 	if !r.stopped { // a batch may hold several comparisons
 		c.metrics.hashMismatches.Add(1)
-		c.out.appends = append(c.out.appends, &appendTask{r: r, condemns: true, sync: true})
 	}
-	c.stop(r, StopDamaged, condemned)
+	c.condemn(r, StopDamaged, condemned)
 }
 
 // condemned is why a replica is stopped for good, over restarts too: its log is as it should be, so that it could lead.

@@ -128,7 +128,11 @@ func (h *Host) startAll() error {
 			return fmt.Errorf("host: group %d: %w", g, err)
 		}
 		if id.condemned {
-			h.core.stop(r, StopDamaged, condemned)
+			cause, why, err := h.stores.log.condemnedFor(g)
+			if err != nil {
+				return fmt.Errorf("host: group %d: %w", g, err)
+			}
+			h.core.stop(r, cause, why)
 		}
 		h.publish(g, r)
 	}

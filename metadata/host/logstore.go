@@ -330,8 +330,8 @@ type appendTask struct {
 	reset     *entryID // the log becomes empty here
 	trunc     *entryID // the log begins after this
 	sync      bool
-	keeps     bool // of keepCommit
-	condemns  bool // the replica never runs again
+	keeps     bool      // of keepCommit
+	condemns  StopCause // unless StopNone, the replica never runs again
 	install   *stagedSnapshot
 	responses []*pb.Message
 }
@@ -402,7 +402,12 @@ func (s *logStore) writeTask(b *pebble.Batch, t *appendTask) error {
 		}
 		l.wlast = last
 	}
-	if t.condemns {
+	if t.condemns == StopRolledBack {
+		if err := b.Set(rolledBackKey(g), []byte{rowVersion}, nil); err != nil {
+			return err
+		}
+	}
+	if t.condemns != StopNone {
 		if err := b.Set(prefix(g, logIdentity), identity{replica: t.r.id, condemned: true}.encode(), nil); err != nil {
 			return err
 		}

@@ -270,7 +270,7 @@ func (h *Host) dispatch() {
 
 func needsWrite(ts []*appendTask) bool {
 	for _, t := range ts {
-		if len(t.entries) > 0 || t.writeHS || t.reset != nil || t.trunc != nil || t.condemns {
+		if len(t.entries) > 0 || t.writeHS || t.reset != nil || t.trunc != nil || t.condemns != StopNone {
 			return true
 		}
 	}

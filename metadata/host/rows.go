@@ -38,6 +38,9 @@ func groupEnd(g ident.Group) []byte { return binary.BigEndian.AppendUint32(nil, 
 // hashCursorKey lies between the applied row and the state machine's rows, so it is in no hash and no snapshot.
 func hashCursorKey(g ident.Group) []byte { return append(prefix(g, stateMeta), 1) }
 
+// rolledBackKey exists if a replica was condemned for a rollback. The first release never reads it, and deletes it with the replica.
+func rolledBackKey(g ident.Group) []byte { return append(prefix(g, logIdentity), 1) }
+
 func entryKey(dst []byte, g ident.Group, index uint64) []byte {
 	return binary.BigEndian.AppendUint64(putPrefix(dst, g, logEntry), index)
 }
@@ -46,7 +49,7 @@ func entryKey(dst []byte, g ident.Group, index uint64) []byte {
 type identity struct {
 	replica   uint64
 	destroyed bool
-	condemned bool // its rows differ from a majority's: it never runs again
+	condemned bool // its rows differ from a majority's, or it was rolled back: it never runs again
 }
 
 func (i identity) encode() []byte {

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 
+	"objstore/internal/ident"
 	"objstore/internal/oerr"
 )
 
@@ -46,8 +47,25 @@ func applyCause(err error) StopCause {
 func (c *core) stopAfterPanic(r *replica, p any) {
 	// A leader announces a commit index only up to what the follower has acknowledged.
 	if strings.HasPrefix(fmt.Sprint(p), "tocommit(") {
-		c.stop(r, StopRolledBack, rolledBack)
+		c.condemn(r, StopRolledBack, rolledBack)
 		return
 	}
 	c.stop(r, StopDamaged, recovered(p))
+}
+
+// condemn stops a replica and marks it in the log store. It is for faults that the replica could not see itself after a restart.
+func (c *core) condemn(r *replica, cause StopCause, why string) {
+	if !r.stopped {
+		c.out.appends = append(c.out.appends, &appendTask{r: r, condemns: cause, sync: true})
+	}
+	c.stop(r, cause, why)
+}
+
+// condemnedFor returns why the group's replica was condemned.
+func (s *logStore) condemnedFor(g ident.Group) (cause StopCause, why string, err error) {
+	mark, err := s.get(rolledBackKey(g))
+	if mark != nil {
+		return StopRolledBack, rolledBack, err
+	}
+	return StopDamaged, condemned, err
 }

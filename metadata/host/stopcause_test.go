@@ -79,6 +79,20 @@ func TestAReplicaRestoredFromAnOldCopyStopsAndIsRecreated(t *testing.T) {
 	if s := h.Status()[0]; s.Cause != StopRolledBack || s.Stopped != rolledBack {
 		t.Fatalf("%+v", s)
 	}
+	c.until("its writes", func() bool { return c.onLoop(h, func(r *replica) bool { return r.pending == 0 }) })
+	closeAll(c) // no leader is left to tell it again
+	c.open(h.cfg.Node)
+	if s := h.Status()[0]; s.Cause != StopRolledBack || s.Stopped != rolledBack {
+		t.Fatalf("after a restart: %+v", s)
+	}
+	if groups, err := h.stores.groups(); err != nil || !groups[c.group].condemned {
+		t.Fatalf("the first release would run it: %+v, %v", groups, err)
+	}
+	for n := range c.hosts {
+		if n != h.cfg.Node {
+			c.open(n)
+		}
+	}
 	c.recreate(h)
 	c.settled("a", value, 1, 2, 3)
 }
