@@ -68,10 +68,14 @@ func (g *guardFS) check(err error) error {
 	return g.err()
 }
 
+// shortage reports whether err is a lack of space, file descriptors or memory.
+func shortage(err error) bool {
+	return oerr.Exhausted(err) || errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)
+}
+
 // retryable reports whether Pebble gets to see err and try again. It pauses before it says so.
 func retryable(name string, err error) bool {
-	shortage := oerr.Exhausted(err) || errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)
-	if !shortage || !strings.HasSuffix(name, ".sst") {
+	if !shortage(err) || !strings.HasSuffix(name, ".sst") {
 		return false
 	}
 	time.Sleep(retryPause)

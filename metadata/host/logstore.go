@@ -137,8 +137,27 @@ func (s *logStore) get(key []byte) ([]byte, error) {
 	return out, c.Close()
 }
 
+// maxScanTries limits the attempts of a scan during a shortage. guardFS pauses for retryPause after each.
+const maxScanTries = 10
+
 // scan calls f for the entries from lo on, below hi unless hi is 0, until f says no.
-func (s *logStore) scan(g ident.Group, lo, hi uint64, f func(*pb.Entry) (bool, error)) (err error) {
+func (s *logStore) scan(g ident.Group, lo, hi uint64, f func(*pb.Entry) (bool, error)) error {
+	for try := 1; ; try++ {
+		err := s.scanOnce(g, lo, hi, func(e *pb.Entry) (bool, error) {
+			lo = e.GetIndex() + 1
+			return f(e)
+		})
+		if !shortage(err) {
+			return err
+		}
+		if try == maxScanTries || s.fs.err() != nil {
+			return s.fs.check(err)
+		}
+	}
+}
+
+// scanOnce is one attempt of scan. It leaves a shortage to its caller.
+func (s *logStore) scanOnce(g ident.Group, lo, hi uint64, f func(*pb.Entry) (bool, error)) (err error) {
 	opts := &pebble.IterOptions{LowerBound: entryKey(nil, g, lo), UpperBound: groupEnd(g)}
 	if hi != 0 {
 		opts.UpperBound = entryKey(nil, g, hi)
@@ -147,8 +166,14 @@ func (s *logStore) scan(g ident.Group, lo, hi uint64, f func(*pb.Entry) (bool, e
 	if err != nil {
 		return fmt.Errorf("log store: %w", err)
 	}
-	// Raft cannot go on after a failed read, whatever its cause. That is the store's failure, not damage to the replica.
-	defer func() { err = errors.Join(s.fs.check(it.Close()), err) }()
+	defer func() {
+		readErr := it.Close()
+		if !shortage(readErr) {
+			// Raft cannot go on after a failed read. That is the store's failure, not damage to the replica.
+			readErr = s.fs.check(readErr)
+		}
+		err = errors.Join(readErr, err)
+	}()
 	for ok := it.First(); ok; ok = it.Next() {
 		e, err := entryAt(it)
 		if err != nil {

@@ -15,6 +15,7 @@ import (
 )
 
 // The stores fail after maxBackgroundErrors flush or compaction errors, each within backgroundErrorGap of the one before.
+// Shortages are counted separately: only for flushes, and only in a row.
 const (
 	maxBackgroundErrors = 20
 	backgroundErrorGap  = time.Minute
@@ -27,8 +28,9 @@ type pebbleMonitor struct {
 	parked  chan struct{} // has room for one; signalled when Fatalf has stopped a goroutine
 	mu      struct {
 		sync.Mutex
-		errors int
-		last   time.Time
+		errors       int
+		last         time.Time
+		shortFlushes int // flushes in a row that failed for a shortage
 	}
 }
 
@@ -50,6 +52,13 @@ func openPebble(dir string, opts *pebble.Options, fs *guardFS, onEvent func(Even
 	m := &pebbleMonitor{fs: fs, onEvent: onEvent, parked: make(chan struct{}, 1)}
 	opts.FS, opts.Logger = tableFS{fs}, m
 	opts.EventListener.BackgroundError = m.backgroundError
+	flushEnd := opts.EventListener.FlushEnd
+	opts.EventListener.FlushEnd = func(i pebble.FlushInfo) {
+		m.flushEnd(i)
+		if flushEnd != nil {
+			flushEnd(i)
+		}
+	}
 	opts.EventListener.DataCorruption = func(i pebble.DataCorruptionInfo) { fs.fail(fmt.Errorf("%s: %w", i.Path, i.Details)) }
 	opened := make(chan *pebble.DB, 1)
 	go func() {
@@ -97,6 +106,9 @@ func (m *pebbleMonitor) backgroundError(err error) {
 		return
 	}
 	m.onEvent(Event{Kind: EventStore, Text: err.Error()})
+	if shortage(err) { // the store works without compactions for a while, and flushEnd counts the flushes
+		return
+	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if time.Since(m.mu.last) > backgroundErrorGap {
@@ -105,6 +117,17 @@ func (m *pebbleMonitor) backgroundError(err error) {
 	m.mu.last = time.Now()
 	if m.mu.errors++; m.mu.errors >= maxBackgroundErrors {
 		m.fs.fail(fmt.Errorf("%d flushes or compactions failed: %w", m.mu.errors, err))
+	}
+}
+
+// flushEnd fails the stores if a shortage keeps a memtable from being flushed, because writes would soon block.
+func (m *pebbleMonitor) flushEnd(info pebble.FlushInfo) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if !shortage(info.Err) {
+		m.mu.shortFlushes = 0
+	} else if m.mu.shortFlushes++; m.mu.shortFlushes >= maxBackgroundErrors {
+		m.fs.fail(fmt.Errorf("%d flushes failed: %w", m.mu.shortFlushes, info.Err))
 	}
 }
 

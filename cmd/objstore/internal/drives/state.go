@@ -29,7 +29,8 @@ func fixable(err error) bool {
 	case oerr.InvalidArgument, oerr.Busy, oerr.NotImplemented, oerr.WrongIncarnation:
 		return true
 	default:
-		return errors.Is(err, folder.ErrUnformatted) || errors.Is(err, syscall.ENOSPC) || errors.Is(err, fs.ErrPermission) || oerr.Exhausted(err)
+		return errors.Is(err, folder.ErrUnformatted) || errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) ||
+			errors.Is(err, fs.ErrPermission) || oerr.Exhausted(err)
 	}
 }
 
