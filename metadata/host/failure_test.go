@@ -379,20 +379,56 @@ func TestAHangingDriveHoldsUpNeitherCallersNorClose(t *testing.T) {
 	}
 }
 
-func TestTheLocksOfAHangingHostAreReleased(t *testing.T) {
+func TestTheLocksAreHeldUntilAHangingWriteReturns(t *testing.T) {
 	if testing.Short() {
 		t.Skip("waits for Close to give up")
 	}
 	d := newFaultyDrive(t)
 	d.h.hangs = true
-	release := make(chan struct{})
-	defer close(release)
+	hung, release := make(chan struct{}, 1), make(chan struct{})
 	d.inject(func(op errorfs.Op) error {
 		if op.Kind == errorfs.OpCreate {
+			signal(hung)
 			<-release
 		}
 		return nil
 	})
+	d.h.background(func() { _ = d.h.stores.state.flush() })
+	<-hung
+	d.close(1)
+	d.fault.Store(nil)
+	h, err := Open(d.h.cfg)
+	if !oerr.Is(err, oerr.Busy) {
+		t.Errorf("Open during the old host's write: %v", err)
+	}
+	if err == nil {
+		_ = h.Close()
+	}
+	close(release)
+	<-d.h.done
+	d.reopen()
+}
+
+func TestTheLocksOfAHangingHostAreReleased(t *testing.T) {
+	if testing.Short() {
+		t.Skip("waits for Close to give up")
+	}
+	d := newFaultyDrive(t)
+	d.fill()
+	d.open(1)
+	d.h.hangs = true
+	hung, release := make(chan struct{}, 1), make(chan struct{})
+	defer close(release)
+	d.inject(func(op errorfs.Op) error {
+		if op.Kind == errorfs.OpFileReadAt {
+			signal(hung)
+			<-release
+		}
+		return nil
+	})
+	old := d.h.Host
+	go func() { _ = old.View(d.group, scanIgnoringErrors) }()
+	<-hung
 	d.close(1)
 	d.until("the locks", func() bool {
 		l, err := vfs.Default.Lock(filepath.Join(d.h.cfg.Dir, stateFolder, "LOCK"))

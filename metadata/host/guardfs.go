@@ -32,7 +32,9 @@ type guardFS struct {
 	vfs.FS
 	cause  atomic.Pointer[error]
 	failed chan struct{} // closed after cause is set
-	mu     struct {
+	// changing is held for reading during each operation that changes the drive, and for writing by unlock.
+	changing sync.RWMutex
+	mu       struct {
 		sync.Mutex
 		locks []io.Closer
 	}
@@ -82,12 +84,22 @@ func retryable(name string, err error) bool {
 	return true
 }
 
-// write runs an operation that changes the named file. It returns only retryable errors.
-func (g *guardFS) write(name string, op func() error) error {
+// change runs an operation that changes the drive, unless the stores are detached. The file locks outlast it.
+func (g *guardFS) change(op func() error) error {
+	if g.err() != nil { // do not queue behind an unlock that waits
+		return nil
+	}
+	g.changing.RLock()
+	defer g.changing.RUnlock()
 	if g.err() != nil {
 		return nil
 	}
-	err := op()
+	return op()
+}
+
+// write runs an operation that changes the named file. It returns only retryable errors.
+func (g *guardFS) write(name string, op func() error) error {
+	err := g.change(op)
 	if err != nil && retryable(name, err) {
 		return err
 	}
@@ -152,10 +164,7 @@ func (g *guardFS) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
 
 // Link passes its errors on, because Pebble then copies the file.
 func (g *guardFS) Link(oldname, name string) error {
-	if g.err() != nil {
-		return nil
-	}
-	return g.FS.Link(oldname, name)
+	return g.change(func() error { return g.FS.Link(oldname, name) })
 }
 
 func (g *guardFS) Remove(name string) error {
@@ -203,6 +212,9 @@ func (g *guardFS) Lock(name string) (io.Closer, error) {
 		return nil, err
 	}
 	l, err := g.FS.Lock(name)
+	if err != nil && strings.Contains(err.Error(), "lock held by current process") { // Pebble has no sentinel for it
+		return nil, g.check(oerr.Errorf("host.open", oerr.Busy, "%s is locked: the store is open, or a write from before it was closed still hangs", name))
+	}
 	if err != nil {
 		return nil, g.check(&os.PathError{Op: "lock", Path: name, Err: err})
 	}
@@ -212,14 +224,27 @@ func (g *guardFS) Lock(name string) (io.Closer, error) {
 	return io.NopCloser(nil), nil
 }
 
-// unlock releases all file locks. Call it only when the stores are closed or detached.
+// unlock releases all file locks. Call it only when the stores are closed or detached. It first waits for the changes in
+// flight, however long they hang: a late one could overwrite a file of the next host on this folder.
 func (g *guardFS) unlock() {
+	g.changing.Lock()
+	defer g.changing.Unlock()
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	for _, l := range g.mu.locks {
 		_ = l.Close() // the descriptor is gone in any case, and the lock with it
 	}
 	g.mu.locks = nil
+}
+
+// unlockSoon starts unlock and waits briefly for it.
+func (g *guardFS) unlockSoon() {
+	unlocked := make(chan struct{})
+	go func() {
+		defer close(unlocked)
+		g.unlock()
+	}()
+	within(closeUnlockTimeout, unlocked)
 }
 
 func (g *guardFS) Unwrap() vfs.FS { return g.FS }
@@ -282,10 +307,7 @@ func (f *guardFile) SyncTo(length int64) (full bool, _ error) {
 
 // Preallocate is only a hint, so its errors are no failures. The same holds for Prefetch.
 func (f *guardFile) Preallocate(off, length int64) error {
-	if f.g.err() != nil {
-		return nil
-	}
-	return f.file.Preallocate(off, length)
+	return f.g.change(func() error { return f.file.Preallocate(off, length) })
 }
 
 func (f *guardFile) Prefetch(off, length int64) error {

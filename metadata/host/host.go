@@ -64,7 +64,7 @@ type Host struct {
 var _ API = (*Host)(nil)
 
 // Open opens the stores of a drive and starts every replica that they hold. Damage to the stores is oerr.Corrupt. After
-// an error, Config.Fatal is not called and no file lock is held.
+// an error, Config.Fatal is not called and the file locks are released as by Close.
 func Open(cfg Config) (*Host, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, err

@@ -135,8 +135,8 @@ func (h *Host) adminOnDrive(ctx context.Context, op string, f func() error) erro
 // only if a store fails while it closes.
 //
 // Close returns within 2 s. If the drive is too slow, it gives up the flush, which loses nothing: the next Open replays
-// the log. Afterwards the file locks are released and no further operation on Dir starts. Goroutines that hang in a
-// system call stay until it returns, and keep the stores' memory.
+// the log. Afterwards no further operation on Dir starts. Goroutines that hang in a system call stay until it returns,
+// and keep the stores' memory. The file locks are released once no write is in flight; until then, Open returns oerr.Busy.
 func (h *Host) Close() error {
 	h.once.Do(func() {
 		close(h.closed)
@@ -149,12 +149,7 @@ func (h *Host) Close() error {
 			h.closeErr = h.err
 			return
 		}
-		unlocked := make(chan struct{})
-		go func() {
-			defer close(unlocked)
-			h.stores.fs.unlock()
-		}()
-		within(closeUnlockTimeout, unlocked)
+		h.stores.fs.unlockSoon()
 	})
 	return h.closeErr
 }

@@ -247,6 +247,6 @@ func (s *stores) abandon(cause error) {
 		_ = s.close() // the cause
 	}()
 	if !within(closeFlushTimeout, closed) {
-		s.fs.unlock()
+		s.fs.unlockSoon()
 	}
 }
