@@ -92,7 +92,7 @@ type Config struct {
 	// most that another member's drive said of itself within the last election timeout. It must not block; nil: all are admitted.
 	Admit func(g ident.Group, data []byte, full uint8) error
 	// Fatal is called once, in a goroutine of its own, when the host fails: a write, sync or read fails, a store is
-	// corrupt (oerr.Corrupt), or flushes or compactions fail repeatedly. errors.Is finds the errno. nil: nobody is told.
+	// corrupt (oerr.Corrupt), or flushes fail repeatedly. errors.Is finds the errno. nil: nobody is told.
 	//
 	// A failed host no longer uses its drive. All calls return at once, with errors on which the router tries other
 	// replicas, and Status shows every replica stopped with StopStoreFailed. The caller still has to call Close, and may
@@ -215,10 +215,11 @@ const (
 	EventTruncated                             // the log was cut
 	EventStore                                 // a store failed in the background and tries again; Text says how
 	EventHung                                  // a write or apply does not end; leadership is handed over
+	EventHashDisagreement                      // voters' rows differ, and no hash has a majority so far
 )
 
 var eventNames = [...]string{"", "leader", "leader_lost", "stopped", "conf_change", "snapshot_sent", "snapshot_failed",
-	"snapshot_received", "clock", "truncated", "store", "hung"}
+	"snapshot_received", "clock", "truncated", "store", "hung", "hash_disagreement"}
 
 func (k EventKind) String() string {
 	if int(k) < len(eventNames) {

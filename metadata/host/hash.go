@@ -2,6 +2,7 @@ package host
 
 import (
 	"bytes"
+	"fmt"
 	"slices"
 )
 
@@ -113,8 +114,12 @@ func (c *core) hashReported(r *replica, rep hashReport) {
 			same++
 		}
 	}
-	if same == r.voters()/2+1 {
+	switch majority := r.voters()/2 + 1; {
+	case same == majority:
 		c.proposeOwn(r, hashVerifyData(c.nextNonce(), rep.index, rep.hash))
+	case len(at) == majority: // the other voters may never report
+		c.event(EventHashDisagreement, r, rep.index, fmt.Sprintf(
+			"replicas have different rows at index %d, and no majority agrees yet (hashes by replica: %x): bring all replicas of the group online", rep.index, at))
 	}
 }
 

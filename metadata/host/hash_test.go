@@ -224,3 +224,25 @@ func TestAScanFailsWhenASnapshotReplacesItsRows(t *testing.T) {
 		t.Fatalf("the scan went on, or ended as if there were no rows: %v", scan.err)
 	}
 }
+
+func TestADisagreementWithoutAMajorityIsReported(t *testing.T) {
+	c := newCluster(t, 2, nil)
+	c.bootstrap(1, 2)
+	c.set(1, 1, "a")
+	reported := func() bool { return c.hosts[1].saw(EventHashDisagreement) || c.hosts[2].saw(EventHashDisagreement) }
+	c.until("an agreement", func() bool {
+		l := c.leader()
+		_ = l.CheckHashes(c.ctx(), c.group)
+		return c.onLoop(l, func(r *replica) bool {
+			return slices.ContainsFunc(r.hashes, func(h hashAt) bool { return len(r.reports[h.index]) == 2 })
+		})
+	})
+	if reported() {
+		t.Fatal("equal replicas were reported")
+	}
+	c.addStrayRow(c.hosts[2], "z")
+	c.until("the event", func() bool { _ = c.leader().CheckHashes(c.ctx(), c.group); return reported() })
+	if a, b := c.hosts[1].Status()[0], c.hosts[2].Status()[0]; a.Stopped+b.Stopped != "" {
+		t.Fatalf("a replica stopped without a majority against it: %+v, %+v", a, b)
+	}
+}

@@ -297,7 +297,7 @@ func (h *Hosts) logEvent(d ident.Drive, e host.Event) {
 			return
 		}
 		log.Error("a metadata replica was stopped", "drive", d, "group", e.Group, "why", e.Text)
-	case host.EventSnapshotFailed, host.EventClock, host.EventHung:
+	case host.EventSnapshotFailed, host.EventClock, host.EventHung, host.EventHashDisagreement:
 		log.Warn("raft", "event", e.Kind.String(), "drive", d, "group", e.Group, "detail", e.Text)
 	case host.EventLeader, host.EventLeaderLost, host.EventSnapshotSent, host.EventSnapshotReceived:
 		log.Debug("raft", "event", e.Kind.String(), "drive", d, "group", e.Group, "term", e.Term)
