@@ -95,15 +95,24 @@ func (d *drive) admitWrite(op string) error {
 	if cause := d.fenceCause(); cause != nil {
 		return oerr.Errorf(op, oerr.DriveFenced, "drive %d is fenced: %w", d.cfg.ID, cause)
 	}
-	if age := d.oldestWrite(); age > d.limits.FenceAfter {
-		cause := oerr.Errorf("store.drive", oerr.Unavailable, "a write has not ended for %s", age.Round(time.Second))
-		d.fence(cause)
+	if cause := d.fenceIfHung(); cause != nil {
 		return oerr.Errorf(op, oerr.DriveFenced, "drive %d is fenced: %w", d.cfg.ID, cause)
 	}
 	if n := d.writes.older(d.limits.StuckAfter); n >= d.limits.WriteWorkers {
 		return oerr.Errorf(op, oerr.Busy, "drive %d: all %d writes in flight are stuck", d.cfg.ID, n)
 	}
 	return nil
+}
+
+// fenceIfHung fences the drive if a write has been under way for FenceAfter, and returns the cause.
+func (d *drive) fenceIfHung() error {
+	age := d.oldestWrite()
+	if age <= d.limits.FenceAfter {
+		return nil
+	}
+	cause := oerr.Errorf("store.drive", oerr.Unavailable, "a write has not ended for %s", age.Round(time.Second))
+	d.fence(cause)
+	return cause
 }
 
 // oldestWrite returns for how long the oldest write or sync in flight has been under way; 0 when there is none.

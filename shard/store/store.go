@@ -364,6 +364,14 @@ func (s *Store) Fence(drive ident.Drive, cause error) error {
 	return nil
 }
 
+// FenceIfHung fences a drive on which a write has been under way for Limits.FenceAfter. A new write makes the same check, but
+// gateways stop sending writes to a drive that does not answer.
+func (s *Store) FenceIfHung(drive ident.Drive) {
+	if d := s.byID(drive); d != nil && d.failed.Load() == nil {
+		_ = d.fenceIfHung() // OnFence and Status report the cause
+	}
+}
+
 // Liftable says why a drive's fence cannot be lifted; nil when it can be, or when there is none.
 func (s *Store) Liftable(drive ident.Drive) error {
 	const op = "store.unfence"
@@ -375,7 +383,7 @@ func (s *Store) Liftable(drive ident.Drive) error {
 		return oerr.Errorf(op, oerr.DriveFenced, "drive %d cannot be read: %w", drive, *d.failed.Load())
 	}
 	if cause := d.fenceCause(); cause != nil && !isTold(cause) {
-		return oerr.Errorf(op, oerr.DriveFenced, "drive %d failed while this process used it; start the node again first: %w", drive, cause)
+		return oerr.Errorf(op, oerr.DriveFenced, "drive %d failed while in use: %w", drive, cause)
 	}
 	return nil
 }

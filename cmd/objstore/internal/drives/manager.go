@@ -25,7 +25,10 @@ import (
 	"objstore/shard/store"
 )
 
-const watchInterval = time.Second
+const (
+	watchInterval     = time.Second
+	storeCloseTimeout = 8 * time.Second // for the operations on a drive that hangs
+)
 
 // Metadata is the node's table of Raft hosts; *replicas.Hosts implements it.
 type Metadata interface {
@@ -46,7 +49,7 @@ func OpenShards(clusterID ident.ID, s *config.Settings, drives int) (Shards, err
 	fenced := make(chan struct{}, 1)
 	st, err := store.Open(store.Config{Cluster: clusterID, OnFence: func(ident.Drive, error) { retry.Signal(fenced) },
 		Limits: store.Limits{ReadWorkers: s.DriveWorkers, WriteWorkers: (s.DriveWorkers + 1) / 2, FenceAfter: s.DriveStuckTimeout,
-			IndexCacheBytes: indexCacheBytes(s, drives)}})
+			CloseWithin: storeCloseTimeout, IndexCacheBytes: indexCacheBytes(s, drives)}})
 	return Shards{st, fenced}, err
 }
 
@@ -194,6 +197,7 @@ func (m *Manager) find(id ident.Drive) *drive {
 // watch tracks the free space of all drives and notices the failures of the shard store.
 func (m *Manager) watch() {
 	released := map[ident.Drive]ident.Incarnation{}
+	stuck := map[ident.Drive]bool{}
 	for {
 		for _, d := range m.all() {
 			if s := d.snapshot(); s.shardsOpen && s.shardErr == nil && m.cfg.Shards.Liftable(s.Drive) != nil {
@@ -201,6 +205,10 @@ func (m *Manager) watch() {
 			}
 		}
 		for _, s := range m.cfg.Shards.Status() {
+			if stuck[s.Drive] && s.Stuck > 0 { // at two looks, because every write seems stuck after the process was suspended
+				m.cfg.Shards.FenceIfHung(s.Drive)
+			}
+			stuck[s.Drive] = s.Stuck > 0
 			if s.Capacity == 0 { // the file system did not answer, which does not mean that it is full
 				continue
 			}

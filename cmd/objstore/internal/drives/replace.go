@@ -19,7 +19,8 @@ import (
 
 const (
 	opReplace    = "drives.replace"
-	closeTimeout = 8 * time.Second // for the old drive, which may hang
+	replyTimeout = 5 * time.Second       // for a folder's goroutine; the operator is waiting
+	closeTimeout = 2 * storeCloseTimeout // for both stores of the old drive, which may hang
 )
 
 // Replace formats the empty folder at path as the next incarnation of a drive, and puts it to use. canSpare must confirm that
@@ -58,7 +59,7 @@ func (t *Tasks) Replace(ctx context.Context, mapped *cluster.Drive, path string,
 	for _, d := range m.all() {
 		if d.dir == dir { // it may still remember the old drive's fault, which it must not report against the new one
 			e.Added = d.snapshot().Added
-			wait, cancel := context.WithTimeout(ctx, closeTimeout)
+			wait, cancel := context.WithTimeout(ctx, replyTimeout)
 			_ = d.do(wait, func() error { d.reopen(); return nil }) // if it hangs, it reports nothing either
 			cancel()
 		}
@@ -140,7 +141,7 @@ func (t *Tasks) format(ctx context.Context, mapped *cluster.Drive, e folder.Entr
 	return oerr.Wrap(opReplace, cluster.WriteIdentity(e.Dir, e.Identity))
 }
 
-// swap closes the folders that held e's drive or path, and opens e. It waits for that until ctx ends.
+// swap closes the folders that held e's drive or path, and opens e. It waits briefly for the result.
 func (m *Manager) swap(ctx context.Context, e folder.Entry) error {
 	next := newDrive(m, e)
 	var old []*drive
@@ -165,10 +166,11 @@ func (m *Manager) swap(ctx context.Context, e folder.Entry) error {
 		next.run()
 	})
 	m.mu.Unlock()
+	retry.Wait(ctx, next.tried, replyTimeout)
 	select {
 	case <-next.tried:
 		return oerr.Wrap(opReplace, next.snapshot().fault())
-	case <-ctx.Done():
+	default:
 		return nil // the drive's status shows how the opening ends
 	}
 }
