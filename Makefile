@@ -70,7 +70,7 @@ unit:
 race:
 	$(GO) test -race -short -timeout $(TEST_TIMEOUT) $(RACE)
 
-# One package, one test at a time: each has a cluster of its own on this machine's cores.
+# One package at a time: each test has a cluster of its own on this machine's cores.
 e2e:
 	$(GO) test -count=1 -p 1 -timeout $(TEST_TIMEOUT) -v ./e2e ./e2e/apps ./e2e/compat ./e2e/s3rdma
 

@@ -3,6 +3,7 @@ package e2e
 import "testing"
 
 func TestAClusterSurvivesAddressChanges(t *testing.T) {
+	t.Parallel()
 	c := newHosts(t)
 	n1, n2, n3, n4 := c.all[0], c.all[1], c.all[2], c.all[3]
 	c.launch(n1, 11, "--bootstrap-expect", "4")

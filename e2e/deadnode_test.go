@@ -63,6 +63,7 @@ func (c *cluster) waitNoGroup(drive int) {
 
 // TestMetadataMovesToAnotherDriveOfItsNode: what the fenced drive had is led from the other then, and a node may die.
 func TestMetadataMovesToAnotherDriveOfItsNode(t *testing.T) {
+	t.Parallel()
 	const buckets = 24
 	c := startCluster(t, options{args: []string{"--drives", "2"}})
 	rc := newRawClient(c, 30*time.Second)
@@ -89,6 +90,7 @@ func TestMetadataMovesToAnotherDriveOfItsNode(t *testing.T) {
 // TestTwoNodesMayDieForEverOneAfterTheOther: between their deaths the metadata of the first goes elsewhere. Profile 2+2 has
 // the shards.
 func TestTwoNodesMayDieForEverOneAfterTheOther(t *testing.T) {
+	t.Parallel()
 	const buckets = 12 // in as many metadata groups
 	c := startCluster(t, options{})
 	rc := newRawClient(c, 30*time.Second)

@@ -125,6 +125,7 @@ func (s *stored) whole() {
 
 // TestAFencedDriveIsLiftedOrReplaced takes the only drive of a node through both: the node's metadata is on it, too.
 func TestAFencedDriveIsLiftedOrReplaced(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t, options{env: []string{"OBJ_REPAIR_AGE=1s", "OBJ_VERIFY_INTERVAL=0"}})
 	s := newStored(t, c, "drives")
 	s.put("before")

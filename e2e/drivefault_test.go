@@ -93,11 +93,16 @@ func (c *cluster) neverRestarted(t *testing.T, name string) func() {
 func (c *cluster) awaitInfo(t *testing.T, what string, check func(*admin.Info) bool) *admin.Info {
 	t.Helper()
 	var info *admin.Info
+	var last string
 	poll(t, time.Now().Add(patience.Limit), what, func() error {
 		info = new(admin.Info)
 		out, err := c.try("admin", "info", "--json", "--dir", c.dir)
 		if err == nil {
 			err = json.Unmarshal(out, info)
+		}
+		if info.Health.Summary != last {
+			last = info.Health.Summary
+			t.Logf("%s %s: %s", time.Now().Format(time.TimeOnly), info.Health.Status, last)
 		}
 		if err == nil && !check(info) {
 			err = fmt.Errorf("%+v\ndrives: %+v\nwarnings: %q", info.Health, info.Drives, info.Warnings)
@@ -143,13 +148,15 @@ func (c *cluster) awaitMetric(t *testing.T, series string, ok func(float64) bool
 func positive(v float64) bool { return v > 0 }
 
 func TestANodeStartsWithFourBadDrivesAndGetsThemBack(t *testing.T) {
+	t.Parallel()
 	needRoot(t)
 	need(t, "mkfs.ext4", "e2fsprogs")
 	dir := t.TempDir()
 	at := func(drive int) string { return filepath.Join(dir, "n2", fmt.Sprint("d", drive)) }
 	noIdentity, readOnly, ioErrors, noManifest := at(1), at(2), at(3), at(4)
-	mountNewDrive(t, readOnly)
-	mountNewDrive(t, ioErrors)
+	for drive := 1; drive <= 5; drive++ { // drives of one size get equal shares of the data
+		mountNewDrive(t, at(drive))
+	}
 	c := startCluster(t, options{dir: dir, env: healingSettings(), args: []string{"--drives", "5"}})
 	s := newStored(t, c, "faults")
 	for i := range 3 {
@@ -192,6 +199,7 @@ func TestANodeStartsWithFourBadDrivesAndGetsThemBack(t *testing.T) {
 
 // The node also loses its replica of group 0, and has no other drive for a new one.
 func TestTheOnlyDriveOfARunningNodeFailsAndIsReplaced(t *testing.T) {
+	t.Parallel()
 	needRoot(t)
 	need(t, "mkfs.ext4", "e2fsprogs")
 	dir := t.TempDir()
@@ -229,6 +237,7 @@ func TestTheOnlyDriveOfARunningNodeFailsAndIsReplaced(t *testing.T) {
 }
 
 func TestADriveThatIsMountedLateJoinsItsRunningNode(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t, options{env: healingSettings(), args: []string{"--drives", "2"}})
 	s := newStored(t, c, "late")
 	s.put("before")
@@ -252,4 +261,33 @@ func TestADriveThatIsMountedLateJoinsItsRunningNode(t *testing.T) {
 	s.healthyMeansWhole()
 	c.kill("n3")
 	s.read(n2)
+}
+
+// A frozen file system blocks every write in the kernel, as a drive does whose controller has stopped.
+func TestADriveThatHangsIsFencedAndReplaced(t *testing.T) {
+	t.Parallel()
+	needRoot(t)
+	need(t, "mkfs.ext4", "e2fsprogs")
+	dir := t.TempDir()
+	drive := filepath.Join(dir, "n2", "d1") // it has the node's replica of group 0
+	mountNewDrive(t, drive)
+	mountNewDrive(t, filepath.Join(dir, "n2", "d2")) // of the same size, so that each has half of the placement groups
+	c := startCluster(t, options{dir: dir, env: append(healingSettings(), "OBJ_DRIVE_STUCK_TIMEOUT=5s"), args: []string{"--drives", "2"}})
+	stillRunning := c.neverRestarted(t, "n2")
+	s := newStored(t, c, "faults")
+	s.put("before")
+	s.healthyMeansWhole()
+
+	mustCommand(t, "fsfreeze", "--freeze", drive)
+	t.Cleanup(func() { mustCommand(t, "fsfreeze", "--unfreeze", drive) }) // before the node is stopped
+	for i := range 30 {
+		s.putOne(fmt.Sprint("hanging-", i), 20<<10)
+	}
+	info := c.awaitInfo(t, "the fence", func(i *admin.Info) bool { return driveAt(i, drive).State == "fenced" })
+	s.read(c.node("n2"))
+	c.run("admin", "drive", "replace", fmt.Sprint(driveAt(info, drive).ID), "--path", t.TempDir(), "--dir", c.dir)
+	s.healthyMeansWhole()
+	stillRunning()
+	c.kill("n3")
+	s.read(c.node("n2"))
 }

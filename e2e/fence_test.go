@@ -15,6 +15,7 @@ import (
 // TestANodeStartsWithADriveThatCannotBeOpened: the drive is fenced, the cluster hears of it, and everything goes on. So it does
 // when the folder of the other one vanishes.
 func TestANodeStartsWithADriveThatCannotBeOpened(t *testing.T) {
+	t.Parallel()
 	const bucket = "fence"
 	c := startCluster(t, options{args: []string{"--drives", "2"}})
 	rc := newRawClient(c, 30*time.Second)
@@ -76,6 +77,7 @@ func TestANodeStartsWithADriveThatCannotBeOpened(t *testing.T) {
 // TestEveryBucketTakesWritesWhenOneOfThreeFoldersIsGone: there is no other drive for the metadata that was there, and two replicas
 // of it are left, one of which has to lead.
 func TestEveryBucketTakesWritesWhenOneOfThreeFoldersIsGone(t *testing.T) {
+	t.Parallel()
 	const buckets = 12 // some are led from each drive
 	c := startCluster(t, options{args: []string{"--nodes", "1", "--drives", "3"}})
 	rc := newRawClient(c, 30*time.Second)
@@ -102,6 +104,7 @@ func TestEveryBucketTakesWritesWhenOneOfThreeFoldersIsGone(t *testing.T) {
 
 // TestNothingIsAcknowledgedOnTheOnlyDriveWhenItIsGone: small bodies are metadata, which no other drive can take over here.
 func TestNothingIsAcknowledgedOnTheOnlyDriveWhenItIsGone(t *testing.T) {
+	t.Parallel()
 	const bucket = "gone"
 	c := startCluster(t, options{env: []string{"OBJ_RETRY_DEADLINE=1s"}, args: []string{"--nodes", "1", "--drives", "1"}})
 	rc := newRawClient(c, 30*time.Second)

@@ -78,6 +78,7 @@ func mustAnswer(t *testing.T, a rawAnswer, status int) {
 }
 
 func TestAGetThatProgressesSurvivesAnOverwriteAndADelete(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("starts a cluster")
 	}
@@ -124,6 +125,7 @@ func TestAGetThatProgressesSurvivesAnOverwriteAndADelete(t *testing.T) {
 
 // The grace period keeps its default of 15 minutes.
 func TestAFullClusterTakesWritesWithinAMinuteOfDeletes(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("fills a cluster")
 	}

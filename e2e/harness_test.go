@@ -309,19 +309,22 @@ func freePorts(t *testing.T, nodes int) int {
 	const block = 70
 	span := max(nodes, 6) * 10
 	for base := 21000 + os.Getpid()%140*block; base+span+block < 32768; base += block { // below the ephemeral range
-		if !portsFree(base, span+10) {
-			continue
-		}
 		var marks []net.Listener
 		for at := base; at < base+span; at += block {
 			if mark, err := net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", at+block-1)); err == nil { // no node uses its tenth port
-				t.Cleanup(func() { mark.Close() })
 				marks = append(marks, mark)
 			}
 		}
-		if len(marks) == (span+block-1)/block {
+		release := func() {
+			for _, mark := range marks {
+				mark.Close()
+			}
+		}
+		if len(marks) == (span+block-1)/block && portsFree(base, span) { // the marks first: a probe could take a port from its owner
+			t.Cleanup(release)
 			return base
 		}
+		release()
 	}
 	t.Fatal("no free port range")
 	return 0
@@ -329,6 +332,9 @@ func freePorts(t *testing.T, nodes int) int {
 
 func portsFree(base, count int) bool {
 	for p := base; p < base+count; p++ {
+		if (p-base)%10 == 9 {
+			continue
+		}
 		l, err := net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", p))
 		if err != nil {
 			return false

@@ -29,6 +29,7 @@ func (c *cluster) waitHealth(t *testing.T, dir, pattern string) string {
 }
 
 func TestAdminInfoOpensWithHealthAndNextAction(t *testing.T) {
+	t.Parallel()
 	const healthy = "HEALTHY: 4 nodes and 4 drives are up; no repairs are pending\nNext: No action needed"
 	const promise = "all reads and writes work"
 	c := startCluster(t, options{env: []string{"OBJ_REPAIR_AGE=1s"}})

@@ -90,6 +90,7 @@ func (c *hosts) wipe(h *host) {
 }
 
 func TestInterruptedFirstStartsFinishAndCertificatesRenew(t *testing.T) {
+	t.Parallel()
 	c := newHosts(t)
 	n1, n2, n3, n4 := c.all[0], c.all[1], c.all[2], c.all[3]
 

@@ -7,6 +7,7 @@ import (
 
 // A restarted node learns of a fence before it has registered. After a crash, it also replays fences that were lifted since.
 func TestALiftedFenceStaysLiftedAroundRestarts(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t, options{env: []string{"OBJ_REPAIR_AGE=1s", "OBJ_VERIFY_INTERVAL=0"}})
 	s := newStored(t, c, "lifted")
 	data := c.node("n2").Data[0]

@@ -59,6 +59,7 @@ func (c *cluster) destroyShards(bucket, key string, part, count int) {
 }
 
 func TestAdminLostListsUnreadableObjects(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("starts a cluster and waits for a query to time out")
 	}

@@ -20,6 +20,7 @@ import (
 // TestAnyDriveOfANodeMayBeLost takes the first drive away from a node of several, for good, starts the node without that
 // folder as it asks for, and puts a new one in the drive's place. The first drive is the one on which group 0 begins.
 func TestAnyDriveOfANodeMayBeLost(t *testing.T) {
+	t.Parallel()
 	for _, tc := range []struct {
 		name          string
 		nodes, drives int

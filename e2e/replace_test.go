@@ -19,6 +19,7 @@ import (
 // TestALostNodeIsReplaced loses all that the founder of the cluster had, for good. A new one takes its place and is given
 // all of it, so that another may die; the lost one is harmless when it comes back.
 func TestALostNodeIsReplaced(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t, options{env: []string{"OBJ_REPAIR_AGE=1s", "OBJ_VERIFY_INTERVAL=0"}})
 	s := newStored(t, c, "nodes")
 	s.put("before")

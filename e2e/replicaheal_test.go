@@ -19,11 +19,15 @@ import (
 func (s *stored) putSmall(prefix string, n int) {
 	s.t.Helper()
 	for i := range n {
-		key := fmt.Sprintf("%s-%d", prefix, i)
-		s.want[key] = rawBody(key, 4000)
-		if a := s.rc.settled(s.t, s.c.Nodes[0].S3, http.MethodPut, s.bucket, key, s.want[key]); a.status != http.StatusOK {
-			s.t.Fatalf("put %s: %d: %s", key, a.status, a.body)
-		}
+		s.putOne(fmt.Sprintf("%s-%d", prefix, i), 4000)
+	}
+}
+
+func (s *stored) putOne(key string, size int) {
+	s.t.Helper()
+	s.want[key] = rawBody(key, size)
+	if a := s.rc.settled(s.t, s.c.Nodes[0].S3, http.MethodPut, s.bucket, key, s.want[key]); a.status != http.StatusOK {
+		s.t.Fatalf("put %s: %d: %s", key, a.status, a.body)
 	}
 }
 
@@ -78,6 +82,7 @@ func alterBody(t *testing.T, dir string, body []byte) {
 
 // With three nodes, each has a replica of every group, so a damaged replica can only come back on its own node.
 func TestDamagedMetadataIsRecreatedOnItsDrive(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t, options{env: healingSettings(), args: []string{"--nodes", "3"}})
 	s := newStored(t, c, "bits")
 	s.putSmall("small", 240)
@@ -110,6 +115,7 @@ func TestDamagedMetadataIsRecreatedOnItsDrive(t *testing.T) {
 }
 
 func TestANodeRestoredFromAnOldCopyCatchesUp(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t, options{env: healingSettings()})
 	s := newStored(t, c, "restored")
 	s.put("kept")

@@ -7,6 +7,7 @@ import (
 
 // With three replicas, any two of six nodes hold the majority of some metadata group.
 func TestSixNodesServeEveryByteWithTwoDown(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("starts six nodes")
 	}
