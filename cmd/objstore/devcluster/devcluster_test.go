@@ -330,8 +330,8 @@ func TestTheSocketAnswersGarbageWithAnError(t *testing.T) {
 }
 
 func TestEveryProblemOfAConfigurationIsNamed(t *testing.T) {
-	err := (&Config{Nodes: 99, Host: "localhost", BasePort: 65530}).Validate()
-	for _, w := range []string{"dir:", "nodes: invalid value 99", "drives: invalid value 0", `"localhost"`, "base-port: invalid value 65530"} {
+	err := (&Config{Nodes: 256, Host: "localhost", BasePort: 65530}).Validate()
+	for _, w := range []string{"dir:", "nodes: invalid value 256", "drives: invalid value 0", `"localhost"`, "base-port: invalid value 65530"} {
 		if err == nil || !strings.Contains(err.Error(), w) {
 			t.Errorf("error %v does not say %s", err, w)
 		}
