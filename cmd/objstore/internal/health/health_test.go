@@ -24,7 +24,7 @@ func TestManyAskersCostOneCheckWhateverItFinds(t *testing.T) {
 				var wg sync.WaitGroup
 				for range n {
 					wg.Go(func() {
-						if err := p.ask(t.Context(), t.Context(), probeTimeout, check); err != want {
+						if err := p.ask(t.Context(), t.Context(), probeTimeout, check); !errors.Is(err, want) {
 							t.Errorf("%v, expected %v", err, want)
 						}
 					})
