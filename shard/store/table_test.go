@@ -27,6 +27,11 @@ func (r *rig) spare(id ident.Drive) DriveConfig {
 	if err := Format(nil, r.cfg.Cluster, dc); err != nil {
 		r.t.Fatal(err)
 	}
+	r.t.Cleanup(func() { // before the folder is removed, which would fence the drive
+		if r.Store != nil {
+			r.Store.Close()
+		}
+	})
 	return dc
 }
 
