@@ -270,7 +270,7 @@ func TestACorruptBlockFailsTheHostWhoeverReadsIt(t *testing.T) {
 		"compaction": func(d *faultyDrive) {
 			d.h.background(func() {
 				_ = d.h.stores.state.db.Set(append(prefix(d.group, stateRow), "k/m5"...), nil, nil) // so that the table is rewritten
-				_ = d.h.stores.state.db.Compact(context.Background(), prefix(0, 0), groupEnd(d.group), false)
+				_ = d.h.stores.state.db.Compact(d.h.ctx, prefix(0, 0), groupEnd(d.group), false)
 			})
 		},
 	} {

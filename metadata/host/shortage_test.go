@@ -1,8 +1,10 @@
 package host
 
 import (
+	"bytes"
 	"context"
 	"errors"
+	"runtime/debug"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -22,9 +24,23 @@ func TestCompactionsThatLackSpaceDoNotFailTheHost(t *testing.T) {
 	if err := state.flush(); err != nil {
 		t.Fatal(err)
 	}
-	d.inject(failOps(syscall.ENOSPC, ".sst", errorfs.OpCreate))
-	for range maxBackgroundErrors + 1 {
-		if err := state.db.Compact(context.Background(), prefix(0, 0), groupEnd(d.group), false); !errors.Is(err, syscall.ENOSPC) {
+	enough, cancel := context.WithCancel(d.h.ctx) // Compact never returns by itself once the host has failed
+	defer cancel()
+	var failures atomic.Int64
+	full := failOps(syscall.ENOSPC, ".sst", errorfs.OpCreate)
+	d.inject(func(op errorfs.Op) error {
+		if bytes.Contains(debug.Stack(), []byte("(*DB).flush")) { // the idle leader still writes, and failed flushes do count
+			return nil
+		}
+		err := full(op)
+		if err != nil && failures.Add(1) > maxBackgroundErrors+1 {
+			cancel()
+		}
+		return err
+	})
+	for enough.Err() == nil {
+		err := state.db.Compact(enough, prefix(0, 0), groupEnd(d.group), false)
+		if !errors.Is(err, syscall.ENOSPC) && !errors.Is(err, context.Canceled) {
 			t.Fatalf("compaction: %v; host: %v", err, d.h.failure())
 		}
 	}
