@@ -73,8 +73,9 @@ func TestARestartedReplicaCatchesUpFromTheLog(t *testing.T) {
 	c := newLearnerPair(t, func(*Config) {})
 	c.addLearner(2)
 	c.settled("a", 1, 2)
-	c.close(2)
 	leader := c.hosts[1]
+	c.until("the leader to know that the first snapshot arrived", func() bool { return leader.Status()[0].Progress[replicaOf(2)] > 0 })
+	c.close(2)
 	stop := c.keepWriting(fmt.Sprint("k", strings.Repeat("x", 1<<10)))
 	c.until("30,000 entries and 30 MiB", func() bool { return leader.AppliedIndex(c.group) > 30_000 })
 	stop()
