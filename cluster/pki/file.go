@@ -29,10 +29,14 @@ type credentialsFile struct {
 	GossipKey []byte     `json:"gossip_key"`
 }
 
-// Encode returns the content of the credentials file, with the current certificate. It holds the private key.
+// Encode returns the content of the credentials file, with the renewed certificate or else Cert. It holds the private key.
 func (c *Credentials) Encode() ([]byte, error) {
+	cert := c.Cert
+	if current := c.pair.Load().Leaf; current != c.initial {
+		cert = current.Raw
+	}
 	return json.MarshalIndent(credentialsFile{
-		Format: fileFormat, ClusterID: c.Cluster, Node: c.Node, CACert: c.CACert, Cert: c.pair.Load().Leaf.Raw, Key: c.key,
+		Format: fileFormat, ClusterID: c.Cluster, Node: c.Node, CACert: c.CACert, Cert: cert, Key: c.key,
 		SealKey: c.SealKey, GossipKey: c.Gossip,
 	}, "", "  ")
 }

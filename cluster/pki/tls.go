@@ -31,7 +31,9 @@ type Credentials struct {
 	key  []byte // PKCS #8
 	ca   *x509.Certificate
 	pair *atomic.Pointer[tls.Certificate] // the current certificate
-	now  func() time.Time
+
+	initial *x509.Certificate // the leaf of pair until Renew replaces it
+	now     func() time.Time
 }
 
 // NewCredentials checks that certificate, key and CA belong together.
@@ -64,7 +66,7 @@ func NewCredentials(cluster ident.ID, node ident.Node, caCert, cert, key, sealKe
 	}
 	c := &Credentials{
 		Cluster: cluster, Node: node, CACert: caCert, Cert: cert, SealKey: sealKey, Gossip: gossip, key: key, ca: ca, now: time.Now,
-		pair: new(atomic.Pointer[tls.Certificate]),
+		pair: new(atomic.Pointer[tls.Certificate]), initial: leaf,
 	}
 	// The CA goes along: a joiner has only its fingerprint.
 	c.pair.Store(&tls.Certificate{Certificate: [][]byte{cert, caCert}, PrivateKey: priv, Leaf: leaf})
