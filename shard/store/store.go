@@ -372,6 +372,14 @@ func (s *Store) FenceIfHung(drive ident.Drive) {
 	}
 }
 
+// Vanished returns an error that wraps ErrVanished if the drive's folder is gone. A fence keeps only its first cause, so it may not say so.
+func (s *Store) Vanished(drive ident.Drive) error {
+	if d := s.byID(drive); d != nil && d.failed.Load() == nil {
+		return d.vanished(d.root)
+	}
+	return nil
+}
+
 // Liftable says why a drive's fence cannot be lifted; nil when it can be, or when there is none.
 func (s *Store) Liftable(drive ident.Drive) error {
 	const op = "store.unfence"

@@ -1,6 +1,7 @@
 package drives
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -120,7 +121,7 @@ func (d *drive) step() time.Duration {
 	switch {
 	case pending || err != nil:
 		return busyInterval
-	case d.unavailable() != nil:
+	case d.unavailable() != nil, d.shardsOpen && d.shardErr != nil:
 		return reopenInterval
 	}
 	return idleInterval
@@ -225,6 +226,9 @@ func (d *drive) failMetadata(cause error) {
 func (d *drive) noticeFailures() {
 	if d.shardsOpen {
 		d.shardErr = d.m.cfg.Shards.Liftable(d.Drive)
+	}
+	if d.shardsOpen && d.shardErr != nil { // the operator may have unmounted it since it failed
+		d.shardErr = cmp.Or(d.m.cfg.Shards.Vanished(d.Drive), d.shardErr)
 	}
 	if cause := d.shardErr; errors.Is(cause, store.ErrVanished) { // writes may still succeed, but nobody will find them
 		_ = d.close(cause) // the folder is gone, so there is nothing to save

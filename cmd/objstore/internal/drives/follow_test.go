@@ -11,6 +11,7 @@ import (
 	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
+	"objstore/shard"
 )
 
 func TestTheStoreFollowsFencesInTheClusterMap(t *testing.T) {
@@ -102,6 +103,33 @@ func TestAVanishedFolderStopsItsReplicas(t *testing.T) {
 	r.await("the fence", func() bool { return r.sent(cluster.OpDriveState) })
 	if info := r.info(); len(r.hosts.Of(0)) != 0 || !info.Unreadable || !strings.Contains(info.Cause, "unmounted") {
 		t.Errorf("%d hosts are open; the drive is %+v", len(r.hosts.Of(0)), info)
+	}
+}
+
+func TestAFailedDriveIsClosedWhenItIsUnmounted(t *testing.T) {
+	r := newRig(t)
+	r.start()
+	r.publish()
+	r.must(os.RemoveAll(r.path("shards")))
+	r.must(os.WriteFile(r.path("shards"), nil, 0o600)) // no shard file can be created now
+	blob := ident.New()
+	w, err := r.cfg.Shards.Create(t.Context(), shard.Spec{Ref: shard.Ref{Drive: 1, Incarnation: 1, Blob: blob}, K: 1, CellSize: shard.SegmentLimit,
+		Length: shard.SegmentLimit, BodyLen: shard.SegmentLimit, Attempt: 1, Bucket: blob, Version: blob, Key: "key"})
+	r.must(err)
+	pool := shard.NewPool(4 * shard.SegmentLimit)
+	defer pool.Close()
+	buf, err := pool.Get(t.Context(), shard.SegmentLimit)
+	r.must(err)
+	defer buf.Release()
+	if err = w.Append(t.Context(), buf, buf.B, shard.AppendCRCs(nil, blob, 0, 0, buf.B)); err == nil {
+		_, err = w.Commit(t.Context())
+	}
+	if r.step(); err == nil || r.info().State != "fenced" || r.info().Unreadable {
+		t.Fatalf("after the write, which ended with %v, the drive is %+v", err, r.info())
+	}
+	r.must(os.Rename(r.folder.Dir, t.TempDir()+"/away"))
+	if r.step(); !r.info().Unreadable {
+		t.Errorf("the drive is still open: %+v", r.info())
 	}
 }
 
