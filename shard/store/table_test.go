@@ -29,7 +29,7 @@ func (r *rig) spare(id ident.Drive) DriveConfig {
 	}
 	r.t.Cleanup(func() { // before the folder is removed, which would fence the drive
 		if r.Store != nil {
-			r.Store.Close()
+			r.Close()
 		}
 	})
 	return dc
