@@ -21,7 +21,7 @@ func (s *State) applyAddDrive(cmd *Command) CommandResult {
 	if d.UUID.IsZero() || !drivePath(d.Path) {
 		return refuse(oerr.InvalidArgument, "add drive: uuid %s, path %s: expected a random uuid and a clean absolute path", d.UUID, quoteShort(d.Path))
 	}
-	if d.ID != 0 || d.State != DriveActive || d.Incarnation > 1 || d.NoMeta || d.Generation != 0 {
+	if d.ID != 0 || d.State != DriveActive || d.Incarnation > 1 || d.NoMeta || d.Generation != 0 || d.hasLayout() {
 		return refuse(oerr.InvalidArgument, "add drive %s: number, state and incarnation are handed out, not asked for", d.Path)
 	}
 	if id, ok := s.uuids[d.UUID]; ok {
@@ -86,6 +86,8 @@ func (s *State) applyDriveState(cmd *Command) CommandResult {
 		return refuse(oerr.InvalidArgument, "drive state: drive %d: another uuid needs a new incarnation", d.ID)
 	case d.State == DriveRemoved && s.holdsPG(d.ID):
 		return refuse(oerr.InvalidArgument, "drive state: drive %d holds placement groups: replace it by a new incarnation instead of removing it", d.ID)
+	case d.State == DriveRemoved && s.neededAsSource(old):
+		return refuseSource(old)
 	}
 	if old.State != d.State {
 		next := *old
@@ -123,7 +125,7 @@ func (s *State) checkIncarnation(old, d *Drive) CommandResult {
 func (s *State) incarnate(old, d *Drive, node ident.Node) {
 	next := *old
 	next.Node, next.Incarnation, next.UUID, next.State, next.NoMeta = node, d.Incarnation, d.UUID, DriveActive, false
-	next.Generation = 0
+	next.Generation, next.DownSince, next.Out = 0, 0, false
 	if d.Path != "" {
 		next.Path = d.Path
 	}
@@ -138,6 +140,7 @@ func (s *State) incarnate(old, d *Drive, node ident.Node) {
 		for i := range s.view.PGs {
 			if p := s.view.PGs[i]; slices.Contains(p.Drives, old.ID) {
 				p.Epoch = h.Epoch
+				p.Moves = restartMoves(&p, old.ID, h.Epoch)
 				s.putPG(p)
 			}
 		}

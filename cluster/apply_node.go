@@ -14,7 +14,7 @@ func (s *State) applyAddNode(cmd *Command) CommandResult {
 	if n == nil {
 		return refuse(oerr.InvalidArgument, "add node: no node")
 	}
-	if n.ID != 0 || n.Removed {
+	if n.ID != 0 || n.Removed || n.Rack != "" || n.Maintenance {
 		return refuse(oerr.InvalidArgument, "add node: numbers and states are handed out, not asked for")
 	}
 	if res := s.checkJoinFormat(cmd); res.Code != 0 {
@@ -165,6 +165,8 @@ func (s *State) removeNode(old *Node) CommandResult {
 	for _, id := range sortedKeys(s.view.Drives) {
 		if d := s.view.Drives[id]; d.Node == old.ID && s.holdsPG(id) {
 			return refuse(oerr.InvalidArgument, "remove node %d (%s): its drive %d holds placement groups", old.ID, old.Name, id)
+		} else if d.Node == old.ID && s.neededAsSource(d) {
+			return refuseSource(d)
 		}
 	}
 	next := *old

@@ -24,6 +24,16 @@ const (
 
 	OpRaiseFormat    Op = "raise_format"    // raises the cluster's format level to Format
 	OpRetireReplicas Op = "retire_replicas" // the replicas in Retire, on Drive{ID, Incarnation}, are lost
+
+	OpStartMoves     Op = "start_moves"     // gives the slots in Moves to other drives, if the map is still at Epoch
+	OpFinishMoves    Op = "finish_moves"    // Group has moved all its shards of the slots in Finished
+	OpCancelMoves    Op = "cancel_moves"    // ends unfinished drains, and reverses drain and balance moves
+	OpDriveMode      Op = "drive_mode"      // sets Mode on the drives in DriveIDs
+	OpDriveHealth    Op = "drive_health"    // sets DownSince and Out of each of Drives
+	OpSetRack        Op = "set_rack"        // sets Node.Rack
+	OpSetMaintenance Op = "set_maintenance" // sets Node.Maintenance
+	OpAddPGs         Op = "add_pgs"         // appends PGs to the table
+	OpSetProfile     Op = "set_profile"     // makes Profile the default for new writes
 )
 
 // Command is one group-0 entry. Only the fields that Op names are set. Now is stamped by the leader.
@@ -64,6 +74,13 @@ type Command struct {
 	// LastNode, for OpRaiseFormat, is the highest node number in the view whose members were checked. If a node has
 	// joined since, the command is refused. 0 skips the check.
 	LastNode ident.Node `json:"last_node,omitempty"`
+
+	Epoch    uint64         `json:"epoch,omitempty"` // of the map that the proposer planned on
+	Moves    []SlotMove     `json:"moves,omitempty"`
+	Finished []FinishedMove `json:"finished,omitempty"`
+	DriveIDs []ident.Drive  `json:"drive_ids,omitempty"` // OpFinishMoves: sources that may still have old copies
+	Mode     DriveMode      `json:"mode,omitempty"`
+	PGs      []PG           `json:"pgs,omitempty"`
 }
 
 // CommandResult is what apply answers. Code 0 is success, else 1 + oerr.Kind.

@@ -14,6 +14,8 @@ var opLevels = map[Op]uint32{
 	OpCreateBucket: 1, OpBucketState: 1, OpRemoveBucket: 1, OpAddToken: 1, OpSetSetting: 1,
 	OpRaiseFormat:    1, // its proposer first makes sure that no member can run an older binary
 	OpRetireReplicas: format.FreshReplicaIDs,
+	OpStartMoves:     format.Moves, OpFinishMoves: format.Moves, OpCancelMoves: format.Moves, OpDriveMode: format.Moves, OpDriveHealth: format.Moves,
+	OpSetRack: format.Moves, OpSetMaintenance: format.Moves, OpAddPGs: format.Moves, OpSetProfile: format.Moves,
 }
 
 // level returns the lowest cluster format level at which every member understands the command.
@@ -23,6 +25,11 @@ func (c *Command) level() uint32 {
 		c.Drive != nil && hasGeneration(*c.Drive) || slices.ContainsFunc(c.Drives, hasGeneration) ||
 		slices.ContainsFunc(c.Replicas, func(r Replica) bool { return r.Retired }) {
 		return max(opLevels[c.Op], format.FreshReplicaIDs)
+	}
+	if c.Epoch != 0 || c.Mode != 0 || len(c.Moves)+len(c.Finished)+len(c.DriveIDs)+len(c.PGs) > 0 ||
+		c.Node != nil && (c.Node.Rack != "" || c.Node.Maintenance) ||
+		c.Drive != nil && c.Drive.hasLayout() || slices.ContainsFunc(c.Drives, Drive.hasLayout) {
+		return max(opLevels[c.Op], format.Moves)
 	}
 	return opLevels[c.Op]
 }
@@ -90,6 +97,9 @@ func (s *State) applyRaiseFormat(cmd *Command) CommandResult {
 				s.nextGeneration(d)
 			}
 		}
+	}
+	if h.Formed && h.Format < format.Moves && cmd.Format >= format.Moves {
+		s.keepEmptyDrivesEmpty()
 	}
 	h.Format = cmd.Format
 	s.setHead(h)

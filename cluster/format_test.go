@@ -17,7 +17,7 @@ func TestAnEntryOfANewerBinaryStopsTheReplicaAndIsNeverProposed(t *testing.T) {
 	for _, entry := range []string{
 		`{"op":"drain",` + id + `}`,
 		`{"op":"form",` + id + `,"color":"red"}`,
-		`{"op":"update_node",` + id + `,"node":{"id":1,"rack":"a"}}`,
+		`{"op":"update_node",` + id + `,"node":{"id":1,"room":"a"}}`,
 		fmt.Sprintf(`{"op":"raise_format",%s,"format":%d}`, id, format.Newest+1),
 	} {
 		rows, last := formedRows(t)
@@ -59,7 +59,7 @@ func TestLevelTwoCommandsAreNotProposedAtLevelOne(t *testing.T) {
 
 func TestRowsOfANewerBinaryAreNotMistakenForDamage(t *testing.T) {
 	for name, rowsToSet := range map[string]map[string]string{
-		"unknown field": {numKey(rowNode, 1): `{"id":1,"rack":"a"}`},
+		"unknown field": {numKey(rowNode, 1): `{"id":1,"room":"a"}`},
 		"newer level":   {keyHeader: fmt.Sprintf(`{"format":%d}`, format.Newest+1), "Z": "a new kind of row"},
 	} {
 		rows, _ := formedRows(t)

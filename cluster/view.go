@@ -52,6 +52,10 @@ type Node struct {
 	Gossip    string     `json:"gossip"`
 	StartID   ident.ID   `json:"start_id"` // of its newest process start
 	Removed   bool       `json:"removed,omitempty"`
+	// Rack is an optional failure domain above the node.
+	Rack string `json:"rack,omitempty"`
+	// Maintenance suspends the automatic rebuild of the node's drives.
+	Maintenance bool `json:"maintenance,omitempty"`
 }
 
 // DriveState says what a drive may be used for.
@@ -86,14 +90,27 @@ type Drive struct {
 	NoMeta bool `json:"no_meta,omitempty"`
 	// Generation is part of the ID of each new replica on the drive (retire.go). It is 0 for a new incarnation.
 	Generation uint16 `json:"generation,omitempty"`
+	// Mode is the operator's choice of whether the drive holds data.
+	Mode DriveMode `json:"mode,omitempty"`
+	// DownSince is when the drive was first found unusable, in Unix milliseconds. It is 0 while the drive works.
+	DownSince int64 `json:"down_since,omitempty"`
+	// Out means that the cluster has stopped waiting for the drive and rebuilds its data elsewhere. It ends when the drive
+	// works again.
+	Out bool `json:"out,omitempty"`
+	// Sweep is the group 0 index at which a move last left old copies on the drive. Its node looks for them when it rises.
+	Sweep uint64 `json:"sweep,omitempty"`
 }
 
 // PG is a placement group: shard i of its blobs is on Drives[i].
 type PG struct {
 	ID      ident.PG
 	Profile erasure.Profile
-	Epoch   uint64 // map epoch that last changed this PG
+	Epoch   uint64 // map epoch that created this PG or last replaced one of its drives; a move has its own
 	Drives  []ident.Drive
+	// Moves are the slots whose older shards may still be on other drives, in slot order.
+	Moves []Move `json:",omitempty"`
+	// Set is the ID of the first PG that was created together with this one. PGs of one set hold similar amounts of data.
+	Set ident.PG `json:",omitempty"`
 }
 
 // Group is a metadata group (or group 0).

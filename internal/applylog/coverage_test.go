@@ -54,13 +54,15 @@ func TestLogsHoldEveryCommand(t *testing.T) {
 			}
 		}
 	}
+	newOps := []string{"OpRaiseFormat", "OpRetireReplicas", "OpStartMoves", "OpFinishMoves", "OpCancelMoves", "OpDriveMode",
+		"OpDriveHealth", "OpSetRack", "OpSetMaintenance", "OpAddPGs", "OpSetProfile"}
 	inspect(t, []string{"metadata/*.go", "cluster/*.go"}, func(node ast.Node) bool {
 		spec, ok := node.(*ast.ValueSpec)
 		if !ok || spec.Type == nil || types.ExprString(spec.Type) != "Op" || len(spec.Values) == 0 {
 			return true
 		}
 		name, value := spec.Names[0].Name, types.ExprString(spec.Values[0])
-		if name == "OpRaiseFormat" || name == "OpRetireReplicas" { // newer than the release
+		if slices.Contains(newOps, name) {
 			return false
 		}
 		if !accepted[value] && name != "OpDeleteVersion" { // reserved: the release refuses it

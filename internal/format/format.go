@@ -16,4 +16,6 @@ const (
 	LargeClusters   = 2 // group 0 has more than 16 members
 	RangeHashes     = 2 // replicas compare one key range at a time
 	PartIndex       = 2 // a multipart object's parts are found by offset
+	Moves           = 2 // slots move between drives: rebuild, growth, drain, racks and new profiles
+	Recovery        = 2 // metadata is restored from a minority of replicas or from a backup
 )

@@ -9,6 +9,9 @@ import (
 // layer ranks a folder: a package may import its own rank and what is below. Unknown folders are refused, so that a new
 // one is placed on purpose.
 func layer(dir string) (int, bool) {
+	if under(dir, "internal/placement") { // plans on the cluster map
+		return 3, true
+	}
 	top, _, _ := strings.Cut(dir, "/")
 	switch top {
 	case "internal":

@@ -66,6 +66,9 @@ const (
 	MethodReadLeases Method = 44 // the blobs that the called gateway is still reading
 
 	MethodRepairStatus Method = 45 // whether the called node is short of space, and whether it is scrubbing (repair)
+
+	MethodMoveShards   Method = 46 // copy or rebuild shards onto the called node's drives (repair)
+	MethodMoveProgress Method = 47 // the progress of moves in the groups that the called node leads (repair)
 )
 
 // Role says what a peer's certificate allows.

@@ -1,0 +1,53 @@
+// Package placement plans which slots of placement groups move to which drives. It is pure: equal inputs give equal
+// plans. Plans are proposed as explicit moves, so the algorithm is not part of any format.
+package placement
+
+import (
+	"objstore/cluster"
+	"objstore/internal/ident"
+)
+
+// Space is the use of one drive, in bytes.
+type Space struct {
+	Used uint64 // by shards
+	Free uint64 // that shards may still use
+}
+
+// Input is what a plan depends on.
+type Input struct {
+	View *cluster.View
+	// Working has the drives that answer and accept writes now. No slot moves to another drive, and none moves off another
+	// drive for the sake of balance.
+	Working map[ident.Drive]Space
+	// Drain and Balance allow moves for those reasons. Slots of drives that are out always move.
+	Drain, Balance bool
+}
+
+// Cause says why a slot cannot leave its drive.
+type Cause uint8
+
+// The causes.
+const (
+	NoDomain  Cause = iota // every other failure domain already has its share of the placement group
+	NoSpace                // no drive in a suitable failure domain has room
+	OtherMove              // a drive will be available when another move of the placement group ends
+)
+
+// Blocked counts the slots that should leave a drive and cannot.
+type Blocked struct {
+	Drive ident.Drive
+	Cause Cause
+	Slots int
+}
+
+// Move is a planned move.
+type Move struct {
+	cluster.SlotMove
+	Bytes uint64 // an estimate of the slot's shards
+}
+
+// Result is a plan. Every prefix of Moves is safe to start; the least redundant placement groups come first.
+type Result struct {
+	Moves   []Move
+	Blocked []Blocked
+}
