@@ -27,12 +27,16 @@ const (
 	rowToken   = 't'
 	rowDedup   = 'q'
 	rowRetired = 'x'
+
+	rowRecovery = 'r' // written only by objstore recover, at format level 2
 )
 
 const (
 	keyMark   = string(rune(rowMark))
 	keyHeader = string(rune(rowHeader))
 	keySecret = string(rune(rowSecret))
+
+	keyRecovery = string(rune(rowRecovery))
 )
 
 // change is one row to write; a nil value deletes it.
@@ -191,6 +195,8 @@ func (s *State) loadRow(key, value []byte) error {
 		err = loadInto(value, func(v *string) { s.view.Setting[string(key[1:])] = *v })
 	case rowToken:
 		err = loadInto(value, func(t *tokenRow) { s.tokens[t.Hash] = *t })
+	case rowRecovery:
+		err = loadInto(value, s.putRecovery)
 	case rowDedup, rowRetired:
 		err = s.loadWindowRow(key, value)
 	default:

@@ -39,6 +39,8 @@ type View struct {
 	Keys    map[string]*Credential // by access key
 	Setting map[string]string      // cluster-wide settings
 
+	Recovery *Recovery // the last disaster recovery; nil if there was none
+
 	secrets func() Secrets // a closure, so that no printer and no encoder follows it
 }
 
