@@ -4,6 +4,7 @@ import (
 	"net"
 	"strconv"
 
+	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 )
@@ -20,7 +21,7 @@ func (s *State) applyAddNode(cmd *Command) CommandResult {
 	if res := s.checkJoinFormat(cmd); res.Code != 0 {
 		return res
 	}
-	if s.head.Formed && s.domainUnit() == unitDrive {
+	if s.head.Formed && s.head.Format < format.Moves && s.domainUnit() == unitDrive {
 		return refuse(oerr.NotImplemented, "add node %s: this is a formed one-node cluster, whose failure domains are its drives; it cannot grow yet", quoteShort(n.Name))
 	}
 	if len(s.view.Nodes) >= MaxNodes {

@@ -1,0 +1,152 @@
+package cluster
+
+import (
+	"slices"
+
+	"objstore/erasure"
+	"objstore/internal/format"
+	"objstore/internal/ident"
+	"objstore/internal/oerr"
+)
+
+// minSafeVoters is the smallest group that survives a failure. A drain never takes a group below it.
+const minSafeVoters = 3
+
+// metaLayout is what a formed cluster's map asks of the Raft groups, from format.Moves on.
+type metaLayout struct {
+	v       *View
+	profile erasure.Profile // the one with the most parity
+	// byDrive means that the cluster began as a single node. Its failure domains are drives, so that growth never makes
+	// it less safe. Voters share a node only while there are too few nodes.
+	byDrive bool
+	racks   bool // every node that takes data has a rack
+	nodes   int  // that take data, or would if they were up
+
+	voters, voters0 int // wanted in a metadata group and in group 0
+	minVoters       int // that a drain must leave
+
+	nodeLoad  map[ident.Node]int // replicas of metadata groups, with learners
+	driveLoad map[ident.Drive]int
+}
+
+func newMetaLayout(v *View) *metaLayout {
+	l := &metaLayout{v: v, profile: v.Profile, racks: hasRacks(v), nodeLoad: map[ident.Node]int{}, driveLoad: map[ident.Drive]int{}}
+	for i := range v.PGs {
+		if p := v.PGs[i].Profile; p.M > l.profile.M {
+			l.profile = p
+		}
+	}
+	l.byDrive = v.Expect == 1
+	for id, g := range v.Groups {
+		if id == 0 {
+			continue
+		}
+		l.byDrive = l.byDrive && !slices.ContainsFunc(g.Founders, func(r Replica) bool { return r.Node != g.Founders[0].Node })
+		for _, r := range g.Replicas {
+			l.nodeLoad[r.Node]++
+			l.driveLoad[r.Drive]++
+		}
+	}
+	// Drives that are down count, so that only the operator shrinks a group.
+	in := func(d *Drive) bool { return d.Mode == ModeIn }
+	l.nodes = countNodes(v, in)
+	l.minVoters = min(minSafeVoters, l.votersFor(l.domains(func(d *Drive) bool { return d.Mode != ModeStandby })))
+	l.voters = max(l.minVoters, l.votersFor(l.domains(in)))
+	l.voters0 = max(l.voters, l.votersFor(l.domains(func(d *Drive) bool { return d.Mode != ModeDrain })))
+	return l
+}
+
+// votersFor returns the size of a group on this many failure domains. Two voters stop when either is down, so a cluster
+// whose data has no parity keeps one.
+func (l *metaLayout) votersFor(domains int) int {
+	if domains <= 2 && l.profile.M == 0 {
+		return 1
+	}
+	return max(1, ReplicationFactorAt(l.v.Format, domains, l.profile))
+}
+
+// domains counts the failure domains that have a matching drive.
+func (l *metaLayout) domains(match func(*Drive) bool) int {
+	if !l.byDrive {
+		return countNodes(l.v, match)
+	}
+	n := 0
+	for _, d := range l.v.Drives {
+		if d.State != DriveRemoved && match(d) {
+			n++
+		}
+	}
+	return n
+}
+
+// countNodes counts the members that have a matching drive.
+func countNodes(v *View, match func(*Drive) bool) int {
+	nodes := map[ident.Node]bool{}
+	for _, d := range v.Drives {
+		if d.State != DriveRemoved && match(d) {
+			nodes[d.Node] = true
+		}
+	}
+	return len(nodes)
+}
+
+// hasRacks reports whether every node that takes data has a rack.
+func hasRacks(v *View) bool {
+	for _, d := range v.Drives {
+		if d.State != DriveRemoved && d.Mode == ModeIn && v.Nodes[d.Node].Rack == "" {
+			return false
+		}
+	}
+	return true
+}
+
+// KeepsMetadata reports whether replicas, votes and leaders may stay on the drive.
+func (d *Drive) KeepsMetadata() bool { return !d.Failed() && d.Mode != ModeDrain }
+
+// ReplicasOn counts the metadata replicas and group 0 votes that are still on the drives. A learner of group 0 does not
+// count, because every member keeps one. Remove a drained drive or node when this is 0.
+func (v *View) ReplicasOn(drives []ident.Drive) int {
+	n := 0
+	for id, g := range v.Groups {
+		for _, r := range g.Replicas {
+			if slices.Contains(drives, r.Drive) && (id != 0 || !r.Learner) {
+				n++
+			}
+		}
+	}
+	return n
+}
+
+// CheckMetadataDrain reports whether the metadata groups can do without the drives, in addition to those that are already
+// draining. For a node, pass all its drives. Call it before a drain or a removal; the drives may already be in ModeDrain.
+// The error is oerr.PreconditionFailed with the reason and the fix, or oerr.NotImplemented below format.Moves.
+func (v *View) CheckMetadataDrain(drives []ident.Drive) error {
+	const op = "cluster.drain"
+	if err := v.Require(format.Moves, "moving metadata replicas"); err != nil {
+		return err
+	}
+	if !v.Formed {
+		return oerr.Errorf(op, oerr.PreconditionFailed, "the cluster has not formed yet")
+	}
+	l := newMetaLayout(v)
+	stays := func(d *Drive) bool { return d.Mode != ModeDrain && !slices.Contains(drives, d.ID) }
+	unit := unitNode
+	if l.byDrive {
+		unit = unitDrive
+	}
+	if left := l.domains(stays); left < l.minVoters {
+		return oerr.Errorf(op, oerr.PreconditionFailed, "metadata needs %s, but %d would remain: add a %s first", count(l.minVoters, unit), left, unit)
+	}
+	if !slices.ContainsFunc(drives, func(id ident.Drive) bool { return v.Drives[id] != nil && !v.Drives[id].Failed() }) {
+		return nil // they protect nothing any more
+	}
+	if left := countNodes(v, stays); left < minSafeVoters && countNodes(v, func(d *Drive) bool { return d.Mode != ModeStandby }) >= minSafeVoters {
+		return oerr.Errorf(op, oerr.PreconditionFailed, "metadata needs %d nodes to survive the loss of one, but %d would remain: add a node first", minSafeVoters, left)
+	}
+	want := max(l.minVoters, l.votersFor(l.domains(stays)))
+	if left := l.domains(func(d *Drive) bool { return stays(d) && !d.Failed() }); left < want {
+		return oerr.Errorf(op, oerr.PreconditionFailed, "metadata needs %s, but only %d that work would remain: repair or remove the failed ones first, or add a %s",
+			count(want, unit), left, unit)
+	}
+	return nil
+}
