@@ -103,6 +103,7 @@ func New(cfg Config, node Node) (http.Handler, error) {
 		a.upgradeRoutes(mux, cfg.Upgrader)
 	}
 	a.lostRoute(mux)
+	a.addDriveRoute(mux)
 	if cfg.Pprof {
 		a.profiles(mux)
 	}

@@ -34,6 +34,7 @@ func newAdminDrive(e env) *cobra.Command {
 		RunE: func(c *cobra.Command, _ []string) error { return c.Help() },
 	}
 	c.AddCommand(
+		newDriveAdd(e),
 		newDriveCommand(e, admin.DriveStatus, "show a drive's state and the progress of its last task", `
 Show the drive's state and the progress of its last task since its node started.`),
 		newDriveCommand(e, admin.DriveCheck, "verify every shard that belongs on a drive", `

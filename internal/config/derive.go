@@ -182,6 +182,15 @@ func (p plan) sizeHeap(limit scale) {
 	}
 }
 
+// MemoryLimitFor returns the heap limit of a node that has opened this many drives. A derived limit grows with each drive
+// that was not on the command line.
+func (s *Settings) MemoryLimitFor(drives int) int64 {
+	if s.machine == nil || !s.auto.memoryLimit || s.MemoryLimitBytes == 0 {
+		return s.MemoryLimitBytes
+	}
+	return s.MemoryLimitBytes + int64(max(drives-s.machine.Drives, 0))*(heapDriveBytes+baseMetaCacheBytes/4*3)
+}
+
 // trimPool cuts a derived pool that explicit buffers made too large. The node then shrinks the buffers in proportion.
 func (p plan) trimPool(budget int64) {
 	rails := int64(len(p.rails))

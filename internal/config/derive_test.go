@@ -262,3 +262,14 @@ func TestTheExampleMachinesInTheDocsAreCurrent(t *testing.T) {
 	line("charged to memlock", func(s *Settings) string { return inGiB(newPlan(s).pinnedBytes()) })
 	checkDocTable(t, "machines", table.String())
 }
+
+func TestOnlyADerivedMemoryLimitGrowsWithAddedDrives(t *testing.T) {
+	m := server(64*gib, 16, 2)
+	s := derive(t, m)
+	if s.MemoryLimitFor(1) != s.MemoryLimitBytes || s.MemoryLimitFor(5) < s.MemoryLimitBytes+3*heapDriveBytes {
+		t.Errorf("%d bytes for 2 drives, %d for 1 and %d for 5", s.MemoryLimitBytes, s.MemoryLimitFor(1), s.MemoryLimitFor(5))
+	}
+	if got := derive(t, m, "OBJ_MEMORY_LIMIT_BYTES=2GiB").MemoryLimitFor(5); got != 2*gib {
+		t.Errorf("an explicit limit of 2 GiB became %d", got)
+	}
+}

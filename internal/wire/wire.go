@@ -69,6 +69,8 @@ const (
 
 	MethodMoveShards   Method = 46 // copy or rebuild shards onto the called node's drives (repair)
 	MethodMoveProgress Method = 47 // the progress of moves in the groups that the called node leads (repair)
+
+	MethodAddDrive Method = 52 // add a folder of the called node as a drive (admin)
 )
 
 // Role says what a peer's certificate allows.

@@ -88,6 +88,8 @@ type DriveConfig struct {
 	DirectIO string
 	// Fenced opens the drive fenced: the cluster remembers what this process cannot.
 	Fenced bool
+	// IndexCacheBytes, if it is not 0, replaces Limits.IndexCacheBytes for this drive.
+	IndexCacheBytes int64
 }
 
 // Config is what Open needs.

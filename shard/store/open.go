@@ -12,6 +12,7 @@ import (
 func (s *Store) newDrive(dc DriveConfig) *drive {
 	cfg := &s.cfg
 	l := cfg.Limits.withDefaults()
+	l.IndexCacheBytes = orDefault(dc.IndexCacheBytes, l.IndexCacheBytes)
 	d := &drive{cfg: dc, closing: make(chan struct{}), closed: make(chan struct{}), abandoned: make(chan struct{}), limits: l,
 		owner: owner{Cluster: cfg.Cluster, UUID: dc.UUID, Drive: dc.ID, Incarnation: dc.Incarnation}}
 	d.fs = revocableFS{cfg.FS, d.abandoned}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"runtime/debug"
 	"sync"
 	"time"
 
@@ -13,6 +14,7 @@ import (
 	"objstore/cmd/objstore/internal/membership"
 	"objstore/cmd/objstore/internal/replicas"
 	"objstore/cmd/objstore/internal/transport"
+	"objstore/internal/config"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/metadata/router"
@@ -61,6 +63,7 @@ type storage struct {
 
 	formed     chan struct{} // closed when the view first shows a formed cluster
 	publishing sync.Mutex    // several replicas of group 0 may publish views
+	resizing   sync.Mutex    // several drives may open at once
 }
 
 func (p *process) openStorage(ctx context.Context, ports *ports, o *owner) (*storage, error) {
@@ -87,7 +90,7 @@ func (p *process) openStorage(ctx context.Context, ports *ports, o *owner) (*sto
 	s.changer = replicas.NewChanger(s.hosts, s.group0)
 	s.keeper = replicas.NewKeeper(s.hosts, s.group0, s.changer)
 	s.drives = drives.New(drives.Config{Cluster: o.Credentials.Cluster, Self: self, StartID: o.Node.StartID, AllowSharedDevice: cfg.AllowSharedDevice,
-		Settings: cfg.Settings, Shards: s.shards, Metadata: s.hosts, Source: s.group0, OnOpen: s.keeper.Wake, Event: ports.metrics.Event, Log: cfg.Log},
+		Settings: cfg.Settings, Shards: s.shards, Metadata: s.hosts, Source: s.group0, OnOpen: func() { s.opened(cfg.Settings) }, Event: ports.metrics.Event, Log: cfg.Log},
 		o.folders.Entries)
 	p.onClose(func() error { // the handlers end before the stores close
 		defer s.hosts.Release()
@@ -106,6 +109,16 @@ func (p *process) openStorage(ctx context.Context, ports *ports, o *owner) (*sto
 		defer cancel()
 	}
 	return s, s.drives.Start(ctx)
+}
+
+// opened is called when a drive has opened. Without room for an added drive, the garbage collector would run constantly.
+func (s *storage) opened(settings *config.Settings) {
+	s.keeper.Wake()
+	s.resizing.Lock()
+	defer s.resizing.Unlock()
+	if limit := settings.MemoryLimitFor(len(s.hosts.Of(0))); limit > settings.MemoryLimitBytes {
+		debug.SetMemoryLimit(limit)
+	}
 }
 
 // publish passes a view on to the components, if it is the newest. It does not block.

@@ -34,6 +34,12 @@ func (s *Service) Drive(ctx context.Context, req admin.DriveRequest) (admin.Driv
 	if req.Op == admin.DriveFence {
 		return s.fenceDrive(ctx, d)
 	}
+	if d.State == cluster.DriveRemoved && req.Op == admin.DriveStatus { // its node may be gone too
+		return admin.DriveTask{Drive: req.Drive, Node: uint32(d.Node), State: d.State.String()}, nil
+	}
+	if d.State == cluster.DriveRemoved {
+		return admin.DriveTask{}, oerr.Errorf(op, oerr.InvalidArgument, "drive %d was permanently removed; to add a new one, run objstore admin drive add", d.ID)
+	}
 	if d.Node == s.deps.Self {
 		return s.ownDrive(ctx, d, req)
 	}
@@ -149,14 +155,20 @@ func restartAdvice(v *cluster.View, d *cluster.Drive) string {
 // driveCallError explains a failed call to the node of d. A refusal and a failed dial can have the same kind, so it pings the node.
 func (s *Service) driveCallError(ctx context.Context, v *cluster.View, d *cluster.Drive, err error) error {
 	const op = "admin.drive"
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), statusTimeout)
-	defer cancel()
 	name := nodeName(v, d.Node)
-	if _, pingErr := s.deps.Caller.Call(ctx, d.Node, wire.MethodPing, nil); pingErr == nil {
+	if s.answers(context.WithoutCancel(ctx), d.Node) {
 		return oerr.Errorf(op, oerr.KindOf(err), "node %s: %w", name, err)
 	}
 	return oerr.Errorf(op, oerr.KindOf(err), "drive %d is on node %s, which is not responding. Start the node and try again. "+
 		"If the node has no working drive, replace it: objstore cluster token --replace %s\ncause: %w", d.ID, name, shellword.Quote(name), err)
+}
+
+// answers reports whether a node responds to a ping.
+func (s *Service) answers(ctx context.Context, id ident.Node) bool {
+	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
+	defer cancel()
+	_, err := s.deps.Caller.Call(ctx, id, wire.MethodPing, nil)
+	return err == nil
 }
 
 // bringBack says what to do about a drive without which its node was started.

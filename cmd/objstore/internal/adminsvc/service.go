@@ -68,6 +68,7 @@ func New(deps Deps) *Service { return &Service{deps: deps} }
 // Serve registers the handler for the services of other nodes.
 func (s *Service) Serve(handle func(wire.Method, wire.Role, wire.Handler)) {
 	handle(wire.MethodAdmin, wire.RoleNode, s.handleAdmin)
+	handle(wire.MethodAddDrive, wire.RoleNode, s.handleAddDrive)
 }
 
 // Token implements admin.Node.

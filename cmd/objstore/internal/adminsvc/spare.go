@@ -10,7 +10,6 @@ import (
 	"objstore/cluster"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
-	"objstore/internal/wire"
 	"objstore/metadata"
 	"objstore/metadata/host"
 )
@@ -178,9 +177,7 @@ func (s *Service) CanReplace(ctx context.Context, v *cluster.View, id ident.Node
 	if old == nil || old.Removed {
 		return oerr.Errorf(op, oerr.InvalidArgument, "node %d cannot be replaced: it is not a cluster member", id)
 	}
-	ping, cancel := context.WithTimeout(ctx, statusTimeout)
-	defer cancel()
-	if _, err := s.deps.Caller.Call(ping, id, wire.MethodPing, nil); id == s.deps.Self || err == nil {
+	if id == s.deps.Self || s.answers(ctx, id) {
 		return oerr.Errorf(op, oerr.InvalidArgument, "node %s still answers: it can only be replaced when it is down", old.Name)
 	}
 	lost := map[ident.Drive]bool{}

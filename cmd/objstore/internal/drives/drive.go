@@ -137,7 +137,11 @@ func (d *drive) open() {
 	if d.Lock == nil && !d.opening && (d.Err == nil || fixable(d.Err)) {
 		d.probe()
 	}
+	if errors.Is(d.Err, folder.ErrUnformatted) {
+		d.finishAdd()
+	}
 	if d.Lock == nil {
+		d.removed = d.removed || !d.adding && removedFrom(d.m.cfg.Source.View(), d.m.cfg.Self, d.Folder)
 		return
 	}
 	if !d.shardsOpen && (d.shardErr == nil || fixable(d.shardErr)) {
@@ -152,7 +156,8 @@ func (d *drive) open() {
 // probe reads and locks a folder again after the start. It accepts only a current drive of this node that no other folder holds.
 func (d *drive) probe() {
 	e := folder.Probe(d.dir)
-	e.Added = d.Added
+	e.Added, d.adding = d.Added, false
+	d.removed = e.ClusterID == d.m.cfg.Cluster && removedFrom(d.m.cfg.Source.View(), d.m.cfg.Self, e.Folder)
 	if e.Err == nil {
 		if e.Err = d.m.admit(d, e.Folder); e.Err != nil {
 			e.Release()
@@ -189,6 +194,9 @@ func (m *Manager) admit(d *drive, f folder.Folder) error {
 
 func (d *drive) openShards() {
 	cfg := d.StoreConfig(d.m.cfg.Settings)
+	if len(d.m.Open()) >= d.m.cfg.Shards.drives { // the other drives have used up the cache until the next start
+		cfg.IndexCacheBytes = minIndexCacheBytes
+	}
 	d.mapFenced = fencedIn(d.m.cfg.Source.View(), d.Folder)
 	cfg.Fenced = d.mapFenced || d.m.permanentFence(d.Drive, d.Incarnation) != ""
 	if d.shardErr = d.m.cfg.Shards.Add(cfg); d.shardErr != nil {
@@ -279,6 +287,9 @@ func (d *drive) logFault() {
 	if err := d.fault(); err != nil {
 		text = oerr.StripOps(oerr.Message(err))
 	}
+	if d.removed {
+		text = "removed"
+	}
 	if text == d.logged {
 		return
 	}
@@ -287,6 +298,10 @@ func (d *drive) logFault() {
 	switch {
 	case text == "":
 		log.Info("the drive is in use again")
+	case d.removed:
+		log.Info("the folder's drive was removed from the cluster; take the folder off the command line")
+	case d.adding && d.broken() == nil:
+		log.Warn("a drive is not completely added; if this lasts, repeat objstore admin drive add", "cause", text)
 	case d.broken() != nil:
 		d.m.cfg.Event("drive_fenced")
 		log.Error("a drive has failed and is fenced; the node continues without it. Replace it, or fix it and lift the fence (objstore admin drive --help)", "cause", text)

@@ -147,6 +147,21 @@ func (m *Manager) saveReplacement(ctx context.Context, dir string, r *folder.Rep
 	return m.save(ctx, folder.ReplacementsFile)
 }
 
+// rememberFolder records a folder that the command line does not name. One copy of the record is enough.
+func (m *Manager) rememberFolder(ctx context.Context, r folder.Replacement) {
+	if err := m.saveReplacement(ctx, r.Path, &r); err != nil {
+		m.cfg.Log.Warn("could not record the new folder in every data folder", "error", err)
+	}
+}
+
+func (m *Manager) copyRootCredential(to string) {
+	var dirs []string
+	for _, f := range m.Open() {
+		dirs = append(dirs, f.Dir)
+	}
+	folder.CopyRootCredential(dirs, []string{to})
+}
+
 // readFences merges the folders' lists of permanent fences. Of two entries for a drive, that of the later incarnation wins.
 func readFences(entries []folder.Entry) map[ident.Drive]string {
 	all := map[ident.Drive]string{}

@@ -30,11 +30,14 @@ func (d *drive) follow() (pending bool, err error) {
 		if err := cluster.CheckAgainstView(d.dir, d.Identity, v); err != nil && !oerr.Is(err, oerr.Unavailable) {
 			_ = d.close(err) // the cluster has given up the contents
 			d.Err = oerr.E("drives.follow", oerr.WrongIncarnation, err)
-			d.logFault()
 		}
 	}
-	if registered && d.Added && d.Lock == nil && !mapsPath(v, d.m.cfg.Self, d.dir) {
-		return false, d.m.forget(d) // a replacement that was interrupted, or has been replaced in turn
+	if registered && d.Lock == nil && !d.adding {
+		d.removed = d.removed || removedFrom(v, d.m.cfg.Self, d.Folder)
+		d.logFault()
+		if d.Added && !mapsPath(v, d.m.cfg.Self, d.dir) {
+			return false, d.m.forget(d) // its drive was replaced or removed, or a replacement was interrupted
+		}
 	}
 	if d.Lock != nil && d.broken() == nil {
 		err = errors.Join(d.raiseFormat(d.ctx, max(v.Format, d.m.level.Load())), d.noteStart())
@@ -57,8 +60,18 @@ func (d *drive) follow() (pending bool, err error) {
 // mapsPath reports whether one of the node's drives has this path in v.
 func mapsPath(v *cluster.View, node ident.Node, path string) bool {
 	for _, mapped := range v.Drives {
-		if mapped.Node == node && mapped.Path == path {
+		if mapped.Node == node && mapped.Path == path && mapped.State != cluster.DriveRemoved {
 			return true
+		}
+	}
+	return false
+}
+
+// removedFrom reports whether v has removed the drive in f. A folder without an identity is matched by its path.
+func removedFrom(v *cluster.View, node ident.Node, f folder.Folder) bool {
+	for _, mapped := range v.Drives {
+		if mapped.Node == node && mapped.State == cluster.DriveRemoved && (mapped.ID == f.Drive || f.Drive == 0 && mapped.Path == f.Dir) {
+			return f.Drive != 0 || !mapsPath(v, node, f.Dir)
 		}
 	}
 	return false

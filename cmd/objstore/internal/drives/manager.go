@@ -1,9 +1,9 @@
-// Package drives opens, fails, closes and replaces a node's drives while the node runs.
+// Package drives opens, fails, closes, adds and replaces a node's drives while the node runs.
 //
 // Manager gives each data folder one goroutine, which owns the folder's lock, shard store and metadata store, so a drive that
 // fails or hangs delays no other. That goroutine opens and closes the stores (drive.go), follows the cluster map and reports
 // faults (follow.go), and has damaged metadata recreated (heal.go). Tasks runs the operator's commands and the inventories
-// (tasks.go, replace.go). Exported methods are safe for concurrent use.
+// (tasks.go, add.go, replace.go). Exported methods are safe for concurrent use.
 package drives
 
 import (
@@ -26,8 +26,9 @@ import (
 )
 
 const (
-	watchInterval     = time.Second
-	storeCloseTimeout = 8 * time.Second // for the operations on a drive that hangs
+	watchInterval      = time.Second
+	storeCloseTimeout  = 8 * time.Second // for the operations on a drive that hangs
+	minIndexCacheBytes = 8 << 20
 )
 
 // Metadata is the node's table of Raft hosts; *replicas.Hosts implements it.
@@ -42,6 +43,7 @@ type Metadata interface {
 type Shards struct {
 	*store.Store
 	fenced chan struct{}
+	drives int // the number of drives for which the caches were sized
 }
 
 // OpenShards returns an empty store whose caches are sized for this number of drives.
@@ -50,12 +52,12 @@ func OpenShards(clusterID ident.ID, s *config.Settings, drives int) (Shards, err
 	st, err := store.Open(store.Config{Cluster: clusterID, OnFence: func(ident.Drive, error) { retry.Signal(fenced) },
 		Limits: store.Limits{ReadWorkers: s.DriveWorkers, WriteWorkers: (s.DriveWorkers + 1) / 2, FenceAfter: s.DriveStuckTimeout,
 			CloseWithin: storeCloseTimeout, IndexCacheBytes: indexCacheBytes(s, drives)}})
-	return Shards{st, fenced}, err
+	return Shards{st, fenced, drives}, err
 }
 
 // indexCacheBytes returns the block cache size of one drive's shard index.
 func indexCacheBytes(s *config.Settings, drives int) int64 {
-	return max(s.MetaCacheBytes/int64(drives)/16, 8<<20)
+	return max(s.MetaCacheBytes/int64(drives)/16, minIndexCacheBytes)
 }
 
 // Config is what a Manager needs.
@@ -187,7 +189,7 @@ func (m *Manager) find(id ident.Drive) *drive {
 		if s.Drive == id && !s.obsolete() {
 			return d
 		}
-		if mapped := v.Drives[id]; s.Drive == 0 && mapped != nil && mapped.Node == m.cfg.Self && mapped.Path == s.Dir {
+		if mapped := v.Drives[id]; s.Drive == 0 && mapped != nil && mapped.State != cluster.DriveRemoved && mapped.Node == m.cfg.Self && mapped.Path == s.Dir {
 			byPath = d
 		}
 	}

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"slices"
 	"time"
 
@@ -36,10 +35,10 @@ func (t *Tasks) Replace(ctx context.Context, mapped *cluster.Drive, path string,
 	if mapped.State == cluster.DriveRemoved {
 		return false, oerr.Errorf(opReplace, oerr.InvalidArgument, "drive %d was permanently removed", mapped.ID)
 	}
-	if !t.replacing.TryLock() {
-		return false, oerr.Errorf(opReplace, oerr.Busy, "another drive of node %s is being replaced; try again in a moment", t.name)
+	if !t.formatting.TryLock() {
+		return false, t.errFormatting(opReplace)
 	}
-	defer t.replacing.Unlock()
+	defer t.formatting.Unlock()
 	m := t.m
 	if d := m.find(mapped.ID); d != nil && mapped.State != cluster.DriveFenced && d.snapshot().fault() == nil {
 		return false, oerr.Errorf(opReplace, oerr.InvalidArgument, "drive %d is working and in use at %s: to replace it anyway, first run objstore admin drive fence %d",
@@ -74,14 +73,14 @@ func (t *Tasks) Replace(ctx context.Context, mapped *cluster.Drive, path string,
 	t.stop(ctx, mapped.ID)
 	m.cfg.Event("drive_replaced")
 	m.cfg.Log.Warn("a drive was replaced, and its contents are being rebuilt", "drive", mapped.ID, "incarnation", e.Incarnation, "folder", dir)
-	return e.Added, m.swap(ctx, e)
+	return e.Added, m.swap(ctx, opReplace, e)
 }
 
 // checkEmpty checks the folder and returns its incarnation: the next one, or the one that an interrupted call began.
 func (t *Tasks) checkEmpty(mapped *cluster.Drive, dir string) (folder.Refill, error) {
 	next := folder.Refill{Drive: mapped.ID, UUID: ident.New(), Incarnation: mapped.Incarnation + 1}
-	if _, err := os.Stat(dir); errors.Is(err, fs.ErrNotExist) {
-		return next, fmt.Errorf("data folder %s does not exist on node %s: mount the new drive or create the folder, then try again", dir, t.name)
+	if err := t.checkExists(dir); err != nil {
+		return next, err
 	}
 	state, id, err := folder.Check(dir)
 	if err != nil {
@@ -90,16 +89,7 @@ func (t *Tasks) checkEmpty(mapped *cluster.Drive, dir string) (folder.Refill, er
 	if state == cluster.FolderOurs {
 		return next, fmt.Errorf("data folder %s belongs to drive %d of node %d (incarnation %d): empty it, or give another folder", dir, id.Drive, id.Node, id.Incarnation)
 	}
-	if err := folder.CheckMounted(dir); err != nil {
-		return next, err
-	}
-	dirs := []string{dir}
-	for _, d := range t.m.all() {
-		if s := d.snapshot(); s.Drive != mapped.ID && s.Lock != nil && s.broken() == nil {
-			dirs = append(dirs, s.Dir)
-		}
-	}
-	if err := cluster.CheckDevices(dirs, t.m.cfg.AllowSharedDevice); err != nil {
+	if err := t.checkDevice(dir, mapped.ID); err != nil {
 		return next, err
 	}
 	var begun folder.Refill
@@ -115,6 +105,20 @@ func (t *Tasks) checkEmpty(mapped *cluster.Drive, dir string) (folder.Refill, er
 	return begun, nil
 }
 
+// checkDevice refuses a folder whose drive is not mounted, or that would fail together with a drive other than replaced.
+func (t *Tasks) checkDevice(dir string, replaced ident.Drive) error {
+	if err := folder.CheckMounted(dir); err != nil {
+		return err
+	}
+	dirs := []string{dir}
+	for _, d := range t.m.all() {
+		if s := d.snapshot(); s.Drive != replaced && s.Lock != nil && s.broken() == nil {
+			dirs = append(dirs, s.Dir)
+		}
+	}
+	return cluster.CheckDevices(dirs, t.m.cfg.AllowSharedDevice)
+}
+
 // format writes the folder and makes it the drive's incarnation in group 0.
 func (t *Tasks) format(ctx context.Context, mapped *cluster.Drive, e folder.Entry) error {
 	m := t.m
@@ -122,9 +126,7 @@ func (t *Tasks) format(ctx context.Context, mapped *cluster.Drive, e folder.Entr
 		return oerr.E(opReplace, oerr.Internal, err)
 	}
 	if e.Added {
-		if err := m.saveReplacement(ctx, e.Dir, &folder.Replacement{Drive: e.Drive, Incarnation: e.Incarnation, Path: e.Dir}); err != nil {
-			m.cfg.Log.Warn("could not record the new folder in every data folder", "error", err)
-		}
+		m.rememberFolder(ctx, folder.Replacement{Drive: e.Drive, Incarnation: e.Incarnation, Path: e.Dir})
 	}
 	if mapped.UUID != e.DriveUUID {
 		err := retry.Propose(ctx, m.cfg.Source, m.cfg.Log, &cluster.Command{Op: cluster.OpDriveState, Drive: &cluster.Drive{ID: e.Drive,
@@ -133,26 +135,22 @@ func (t *Tasks) format(ctx context.Context, mapped *cluster.Drive, e folder.Entr
 			return err
 		}
 	}
-	var dirs []string
-	for _, f := range m.Open() {
-		dirs = append(dirs, f.Dir)
-	}
-	folder.CopyRootCredential(dirs, []string{e.Dir})
+	m.copyRootCredential(e.Dir)
 	return oerr.Wrap(opReplace, cluster.WriteIdentity(e.Dir, e.Identity))
 }
 
 // swap closes the folders that held e's drive or path, and opens e. It waits briefly for the result.
-func (m *Manager) swap(ctx context.Context, e folder.Entry) error {
+func (m *Manager) swap(ctx context.Context, op string, e folder.Entry) error {
 	next := newDrive(m, e)
 	var old []*drive
 	m.mu.Lock()
 	if m.ctx.Err() != nil {
 		m.mu.Unlock()
 		e.Release()
-		return oerr.Errorf(opReplace, oerr.Unavailable, "the node is stopping; start it with %s", e.Dir)
+		return oerr.Errorf(op, oerr.Unavailable, "the node is stopping; start it with %s", e.Dir)
 	}
 	m.mu.drives = append(slices.DeleteFunc(m.mu.drives, func(d *drive) bool {
-		replaced := d.dir == e.Dir || d.snapshot().Drive == e.Drive
+		replaced := d.dir == e.Dir || e.Drive != 0 && d.snapshot().Drive == e.Drive
 		if replaced {
 			old = append(old, d)
 		}
@@ -169,7 +167,7 @@ func (m *Manager) swap(ctx context.Context, e folder.Entry) error {
 	retry.Wait(ctx, next.tried, replyTimeout)
 	select {
 	case <-next.tried:
-		return oerr.Wrap(opReplace, next.snapshot().fault())
+		return oerr.Wrap(op, next.snapshot().fault())
 	default:
 		return nil // the drive's status shows how the opening ends
 	}

@@ -33,10 +33,12 @@ type rig struct {
 	folder   folder.Folder
 	settings *config.Settings
 	hosts    *replicas.Hosts
+	shared   bool // --allow-shared-device
 
 	mu       sync.Mutex
 	view     *cluster.View
 	commands []cluster.Command
+	onExec   func(*cluster.Command) error // applies a command; mu is held
 }
 
 func newRig(t *testing.T) *rig {
@@ -77,11 +79,19 @@ func (r *rig) Exec(_ context.Context, cmd *cluster.Command) (cluster.CommandResu
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.commands = append(r.commands, *cmd)
+	if r.onExec != nil {
+		return cluster.CommandResult{}, r.onExec(cmd)
+	}
 	return cluster.CommandResult{}, nil
 }
 
 // start opens the drive as a start of the node would, and returns the function that closes it.
 func (r *rig) start() (stop func()) {
+	r.t.Helper()
+	return r.startWith([]folder.Entry{folder.Probe(r.folder.Dir)})
+}
+
+func (r *rig) startWith(entries []folder.Entry) (stop func()) {
 	r.t.Helper()
 	log, ignore := slog.New(slog.DiscardHandler), func(string) {}
 	shards, err := OpenShards(r.folder.ClusterID, r.settings, 1)
@@ -89,7 +99,7 @@ func (r *rig) start() (stop func()) {
 	hosts := replicas.New(replicas.Config{Self: 1, Settings: r.settings, Drives: 1, OpenFiles: 1024, Caller: r,
 		OnView: func(*cluster.View) {}, OnStopped: func() {}, Event: ignore, Log: log})
 	m := New(Config{Cluster: r.folder.ClusterID, Self: 1, StartID: ident.New(), Settings: r.settings, Shards: shards, Metadata: hosts,
-		Source: r, OnOpen: func() {}, Event: ignore, Log: log}, []folder.Entry{folder.Probe(r.folder.Dir)})
+		Source: r, OnOpen: func() {}, Event: ignore, Log: log, AllowSharedDevice: r.shared}, entries)
 	r.Manager, r.hosts = m, hosts
 	stop = sync.OnceFunc(func() {
 		r.must(m.Close())

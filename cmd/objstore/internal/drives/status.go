@@ -3,6 +3,7 @@ package drives
 import (
 	"cmp"
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 
@@ -11,6 +12,7 @@ import (
 	"objstore/cmd/objstore/internal/folder"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
+	"objstore/internal/shellword"
 	"objstore/shard/store"
 )
 
@@ -36,6 +38,9 @@ func (m *Manager) Status() (drives []admin.DriveInfo, warnings []string) {
 	v := m.cfg.Source.View()
 	for _, d := range m.all() {
 		s := d.snapshot()
+		if s.removed {
+			continue
+		}
 		f := s.Folder
 		if f.Drive == 0 && !errors.Is(s.Err, folder.ErrUnformatted) {
 			for _, id := range slices.Sorted(maps.Keys(v.Drives)) {
@@ -46,7 +51,7 @@ func (m *Manager) Status() (drives []admin.DriveInfo, warnings []string) {
 		}
 		if f.Drive == 0 || s.obsolete() {
 			if !s.Added { // the cluster map shows whether its drive is missing
-				warnings = append(warnings, "a folder on its command line holds no drive in use: "+message(s.Err))
+				warnings = append(warnings, m.unusedFolder(v, s))
 			}
 			continue
 		}
@@ -69,6 +74,14 @@ func (m *Manager) Status() (drives []admin.DriveInfo, warnings []string) {
 		drives = append(drives, info)
 	}
 	return drives, warnings
+}
+
+func (m *Manager) unusedFolder(v *cluster.View, s *state) string {
+	text := "a folder on its command line holds no drive in use: " + message(s.Err)
+	if n := v.Nodes[m.cfg.Self]; n != nil && errors.Is(s.Err, folder.ErrUnformatted) && !mapsPath(v, n.ID, s.Dir) {
+		text += fmt.Sprintf("; if it is a new drive, run objstore admin drive add %s --path %s", n.Name, shellword.Quote(s.Dir))
+	}
+	return text
 }
 
 // Stats returns the metrics of each drive. A drive that is not open counts as fenced.

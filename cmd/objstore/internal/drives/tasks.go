@@ -35,7 +35,7 @@ type Tasks struct {
 	repairer    Repairer
 	name        string // of the node
 	credentials func() *pki.Credentials
-	replacing   sync.Mutex // held by Replace, so that two drives cannot claim one folder
+	formatting  sync.Mutex // held by Add and Replace, so that two drives cannot claim one folder
 
 	mu struct {
 		sync.Mutex
@@ -51,7 +51,7 @@ type task struct {
 	done   chan struct{}
 }
 
-// NewTasks returns the tasks of m's drives. A replacement folder gets the node's name and its current credentials.
+// NewTasks returns the tasks of m's drives. A new folder gets the node's name and its current credentials.
 func NewTasks(m *Manager, repairer Repairer, name string, credentials func() *pki.Credentials) *Tasks {
 	t := &Tasks{m: m, repairer: repairer, name: name, credentials: credentials}
 	t.mu.last = map[ident.Drive]*task{}
@@ -141,6 +141,10 @@ func (t *Tasks) stop(ctx context.Context, id ident.Drive) {
 	case <-run.done:
 	case <-ctx.Done():
 	}
+}
+
+func (t *Tasks) errFormatting(op string) error {
+	return oerr.Errorf(op, oerr.Busy, "another drive of node %s is being added or replaced; try again in a moment", t.name)
 }
 
 func errNotInUse(id ident.Drive) error {

@@ -32,7 +32,8 @@ const (
 	FencedFile         = "fenced.json"       // the node's drives that failed a metadata write
 	RefillFile         = "refill.json"       // the progress of an unfinished inventory
 	StartsFile         = "starts.json"       // the last starts of the node in which the drive took part
-	ReplacementsFile   = "replacements.json" // replacement folders that the command line does not name
+	ReplacementsFile   = "replacements.json" // added and replacement folders that the command line does not name
+	AddedFile          = "added.json"        // the identity of a drive that was added to a running node, without its number
 	MetaDir            = "meta"              // the Raft host's stores
 )
 
@@ -80,7 +81,7 @@ func SeedsOf(v *cluster.View, self ident.Node) Seeds {
 // Check is cluster.CheckFolder. A folder whose formatting was interrupted counts as empty.
 func Check(dir string) (cluster.FolderState, cluster.Identity, error) {
 	names := []string{"segments", "shards", "index", "ballast", MetaDir, ReplicasFile}
-	for _, name := range []string{"shardstore", pki.CredentialsFile, RootCredentialFile, FoundingFile, JoinFile, PlanFile, SeedsFile, RefillFile} {
+	for _, name := range []string{"shardstore", pki.CredentialsFile, RootCredentialFile, FoundingFile, JoinFile, PlanFile, SeedsFile, RefillFile, AddedFile} {
 		names = append(names, name, name+".tmp")
 	}
 	return cluster.CheckFolder(dir, names...)
@@ -116,6 +117,11 @@ func (f Folder) Prepare(s *config.Settings, creds *pki.Credentials, seeds Seeds)
 	if err := creds.Write(f.Dir); err != nil {
 		return err
 	}
+	return f.FormatStore(s, seeds)
+}
+
+// FormatStore is the part of Prepare that follows the credentials.
+func (f Folder) FormatStore(s *config.Settings, seeds Seeds) error {
 	if err := WriteState(f.Dir, SeedsFile, seeds); err != nil {
 		return err
 	}

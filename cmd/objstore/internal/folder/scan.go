@@ -30,7 +30,7 @@ type Entry struct {
 	Folder
 	Lock  *cluster.FolderLock // nil if Err is set
 	Err   error               // why the folder cannot be used
-	Added bool                // it replaced a drive, and the command line does not name it
+	Added bool                // it became a drive while the node ran, and the command line does not name it
 
 	planned, used bool // it has PlanFile; a node has run on it
 }
@@ -211,8 +211,10 @@ func (s *Set) checkMembers(o Options) error {
 		case oerr.Is(e.Err, oerr.Busy), oerr.Is(e.Err, oerr.NotImplemented), oerr.Exhausted(e.Err):
 			return e.Err
 		case o.Existing || e.Added:
+		case errors.Is(e.Err, ErrUnformatted) && Has(e.Dir, AddedFile): // the node finishes the interrupted addition
 		case errors.Is(e.Err, ErrUnformatted):
-			return fmt.Errorf("%w: %s belongs to a node, so mount the missing drive, or pass --existing to start without it", e.Err, dirs[0])
+			return fmt.Errorf("%w: %s belongs to a node, so mount the missing drive, or pass --existing to start without it; "+
+				"if it is a new drive, then run objstore admin drive add", e.Err, dirs[0])
 		case oerr.Is(e.Err, oerr.InvalidArgument): // it holds other files
 			return e.Err
 		}
@@ -221,7 +223,7 @@ func (s *Set) checkMembers(o Options) error {
 	return cluster.CheckIdentities(found)
 }
 
-// addReplacements adds the folders that replaced a drive while the node ran, unless the command line has them by now.
+// addReplacements adds the folders that became a drive while the node ran, unless the command line has them by now.
 func (s *Set) addReplacements() {
 	var dirs []string
 	for _, f := range s.Members() {
@@ -262,20 +264,23 @@ func (s *Set) markReplaced() {
 	}
 }
 
-// Credentials reads the node's credentials from the first folder that has a valid copy.
-func (s *Set) Credentials() (*pki.Credentials, error) {
+// Credentials returns the valid copy of the node's credentials that expires last. The folder of a removed drive gets no renewals.
+func (s *Set) Credentials() (newest *pki.Credentials, _ error) {
 	var errs []error
 	for _, f := range s.Members() {
 		c, err := pki.ReadCredentials(f.Dir)
 		if err == nil && (c.Cluster != f.ClusterID || c.Node != f.Node) {
 			err = fmt.Errorf("%s: credentials of node %d in cluster %s, expected node %d in %s", f.Dir, c.Node, c.Cluster, f.Node, f.ClusterID)
 		}
-		if err == nil {
-			return c, nil
+		if err == nil && (newest == nil || c.Expiry().After(newest.Expiry())) {
+			newest = c
 		}
 		errs = append(errs, err)
 	}
-	return nil, errors.Join(errs...)
+	if newest == nil {
+		return nil, errors.Join(errs...)
+	}
+	return newest, nil
 }
 
 // Close drops the locks. It removes the folders that Scan created if they are still empty, so that a later start cannot

@@ -1,7 +1,12 @@
 package replicas
 
 import (
+	"slices"
+
+	"github.com/cockroachdb/pebble/v2"
+
 	"objstore/internal/config"
+	"objstore/internal/ident"
 	"objstore/metadata/host"
 )
 
@@ -22,4 +27,18 @@ func hostLimits(s *config.Settings, drives, openFiles int) host.Limits {
 		EntryCache:     max(cache/8, 4<<20),
 		OpenTables:     min(max(openFiles/tableFileShare/drives, minOpenTables), maxOpenTables),
 	}
+}
+
+// memoryFor returns a drive's limits and its shared cache. Pebble takes memtables out of the cache, which cannot grow, so a drive
+// that is added while the node runs gets no shared cache (nil), and the smallest limits.
+func (h *Hosts) memoryFor(id ident.Drive) (host.Limits, *pebble.Cache) {
+	h.tableMu.Lock()
+	defer h.tableMu.Unlock()
+	if !slices.Contains(h.sharing, id) {
+		if len(h.sharing) == h.cfg.Drives {
+			return hostLimits(&config.Settings{MetaLogEntries: h.cfg.Settings.MetaLogEntries}, 1, 0), nil
+		}
+		h.sharing = append(h.sharing, id)
+	}
+	return h.limits, h.cache
 }

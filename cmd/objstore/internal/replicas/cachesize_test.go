@@ -24,3 +24,15 @@ func TestCachesAndOpenTablesAreDividedAmongTheDrives(t *testing.T) {
 		}
 	}
 }
+
+func TestAnAddedDriveTakesNothingFromTheSharedCache(t *testing.T) {
+	h := New(Config{Settings: &config.Settings{MetaCacheBytes: 8 << 30}, Drives: 1, OpenFiles: 1 << 20})
+	defer h.Release()
+	for range 2 {
+		first, shared := h.memoryFor(1)
+		added, own := h.memoryFor(2)
+		if shared == nil || own != nil || first.EntryCache != 1<<30 || added.EntryCache != 4<<20 || added.OpenTables != minOpenTables {
+			t.Errorf("the first drive has %+v, and the added one %+v", first, added)
+		}
+	}
+}

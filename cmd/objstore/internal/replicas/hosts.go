@@ -56,7 +56,8 @@ type Hosts struct {
 	cache   *pebble.Cache
 	machine *metadata.Machine
 	table   atomic.Pointer[table]
-	tableMu sync.Mutex // serializes changes of table
+	tableMu sync.Mutex    // serializes changes of table and sharing
+	sharing []ident.Drive // the drives that use cache, at most cfg.Drives
 
 	rangeHashes atomic.Bool // the cluster has reached format.RangeHashes
 }
@@ -141,6 +142,7 @@ func (h *Hosts) open(f folder.Folder, damaged bool, failed func(error)) (*driveH
 		}
 		h.cfg.OnView(v)
 	})
+	limits, cache := h.memoryFor(f.Drive)
 	var err error
 	d.Host, err = host.Open(host.Config{
 		Dir: filepath.Join(f.Dir, folder.MetaDir), Node: h.cfg.Self, TickInterval: tickInterval, HashTicks: hashTicks,
@@ -152,7 +154,7 @@ func (h *Hosts) open(f folder.Folder, damaged bool, failed func(error)) (*driveH
 			}
 			return h.machine
 		},
-		Sender: sender{h}, Full: d.room.full, Admit: d.room.admit, Fatal: failed, Cache: h.cache, Limits: h.limits,
+		Sender: sender{h}, Full: d.room.full, Admit: d.room.admit, Fatal: failed, Cache: cache, Limits: limits,
 		OnEvent: func(e host.Event) { h.logEvent(f.Drive, e) },
 	})
 	if err != nil {
