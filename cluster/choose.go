@@ -22,9 +22,13 @@ func (v *View) ChoosePG(blob ident.ID, sick func(*PG) int) (*PG, error) {
 		return nil, oerr.Errorf(op, oerr.Unavailable, "the cluster is not formed yet: view %d has no placement groups", v.Index)
 	}
 	var best *PG
-	bestSick := -1
+	bestSick, first := -1, 0
 	for try := range pgTries {
-		pg := &v.PGs[binary.LittleEndian.Uint32(blob[4*try:])%uint32(len(v.PGs))]
+		at := v.drawPG(binary.LittleEndian.Uint32(blob[4*try:]))
+		if try == 0 {
+			first = at
+		}
+		pg := &v.PGs[at]
 		if pg.Profile != v.Profile {
 			continue // of another layout; new blobs follow the default one
 		}
@@ -37,12 +41,13 @@ func (v *View) ChoosePG(blob ident.ID, sick func(*PG) int) (*PG, error) {
 		}
 	}
 	// Of the few, none takes a write: others may, and there may be one for a thousand of another profile.
-	quorum, first := v.Profile.WriteQuorum(), int(binary.LittleEndian.Uint32(blob[:])%uint32(len(v.PGs)))
-	for i := 1; i < len(v.PGs) && (best == nil || v.Profile.N()-bestSick < quorum && i <= pgMore); i++ {
+	quorum, seen := v.Profile.WriteQuorum(), 0
+	for i := 1; i < len(v.PGs) && (best == nil || v.Profile.N()-bestSick < quorum && seen < pgMore); i++ {
 		pg := &v.PGs[(first+i)%len(v.PGs)]
 		if pg.Profile != v.Profile {
 			continue
 		}
+		seen++
 		if n := sick(pg); best == nil || n < bestSick {
 			best, bestSick = pg, n
 		}
@@ -51,4 +56,14 @@ func (v *View) ChoosePG(blob ident.ID, sick func(*PG) int) (*PG, error) {
 		return best, nil
 	}
 	return nil, oerr.Errorf(op, oerr.Unavailable, "view %d has no placement group of profile %s", v.Index, v.Profile)
+}
+
+// drawPG maps a random number to the index of a placement group, uniformly among those of the default profile. It draws
+// again when it meets another profile, and gives up only if next to no group has the default one.
+func (v *View) drawPG(random uint32) int {
+	at, r := int(random%uint32(len(v.PGs))), rng{uint64(random)}
+	for left := len(v.PGs); left > 0 && v.PGs[at].Profile != v.Profile; left-- {
+		at = r.intn(len(v.PGs))
+	}
+	return at
 }

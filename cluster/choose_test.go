@@ -50,3 +50,32 @@ func TestABlobGoesToTheHealthiestOfAFewGroupsOfTheDefaultProfile(t *testing.T) {
 		t.Fatalf("no group of the profile: %v, expected unavailable", err)
 	}
 }
+
+func TestBlobsSpreadEvenlyOverTheGroupsOfTheDefaultProfile(t *testing.T) {
+	const groups, perGroup = 128, 400
+	v := *formed(t, 4, 2).s.View()
+	v.PGs = make([]PG, 10*groups)
+	for i := range v.PGs {
+		v.PGs[i] = PG{ID: ident.PG(i), Profile: erasure.Profile{K: 1}}
+		if i/(groups/2) == 3 || i/(groups/2) == 19 { // two sets
+			v.PGs[i].Profile = v.Profile
+		}
+	}
+	r, blobs := rng{1}, map[ident.PG]int{}
+	for range groups * perGroup {
+		var blob ident.ID
+		for i := range blob {
+			blob[i] = byte(r.next())
+		}
+		pg, err := v.ChoosePG(blob, func(*PG) int { return 0 })
+		if err != nil || pg.Profile != v.Profile {
+			t.Fatalf("group %v, %v; expected one of profile %s", pg, err, v.Profile)
+		}
+		blobs[pg.ID]++
+	}
+	for id, n := range blobs {
+		if n < perGroup*3/4 || n > perGroup*5/4 { // five standard deviations
+			t.Errorf("group %d got %d blobs, expected about %d", id, n, perGroup)
+		}
+	}
+}

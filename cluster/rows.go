@@ -181,7 +181,7 @@ func (s *State) loadRow(key, value []byte) error {
 		err = loadInto(value, s.putDrive)
 	case rowPG:
 		err = loadInto(value, func(p *PG) {
-			if p.ID < MaxPGs {
+			if p.ID < MaxTablePGs {
 				s.putPG(*p)
 			}
 		})
