@@ -1,0 +1,92 @@
+package placement
+
+import (
+	"cmp"
+	"slices"
+
+	"objstore/cluster"
+	"objstore/internal/ident"
+)
+
+// evacuate plans the moves off drives that are out or draining, and reverses the rebuilds of drives that have returned.
+func (p *planner) evacuate() {
+	pgs := p.byRedundancy()
+	for _, pg := range pgs {
+		for slot, id := range pg.Drives {
+			m := pg.Move(uint8(slot))
+			if p.byID[id].Out {
+				p.leave(pg, slot, cluster.MoveRebuild)
+			} else if m != nil && m.Reason == cluster.MoveRebuild {
+				p.revert(pg, slot, m.Sources[:1])
+			}
+		}
+	}
+	if !p.in.Drain {
+		return
+	}
+	for _, pg := range pgs {
+		for slot, id := range pg.Drives {
+			if d := p.byID[id]; !d.Out && d.Mode != cluster.ModeIn {
+				p.leave(pg, slot, cluster.MoveDrain)
+			}
+		}
+	}
+}
+
+// byRedundancy returns the placement groups that may need evacuation, those that survive the fewest further losses first.
+func (p *planner) byRedundancy() []*cluster.PG {
+	var pgs []*cluster.PG
+	spare := make([]int, len(p.pgs))
+	lost := func(id ident.Drive) bool { return p.byID[id].Failed() || !p.byID[id].working }
+	for i := range p.pgs {
+		pg := &p.pgs[i]
+		if len(pg.Moves) == 0 && !slices.ContainsFunc(pg.Drives, func(id ident.Drive) bool { return !p.byID[id].takes }) {
+			continue
+		}
+		pgs, spare[i] = append(pgs, pg), int(pg.Profile.M)
+		for slot := range pg.Drives {
+			if slices.ContainsFunc(pg.Holders(uint8(slot)), lost) {
+				spare[i]--
+			}
+		}
+	}
+	slices.SortStableFunc(pgs, func(a, b *cluster.PG) int { return cmp.Compare(spare[a.ID], spare[b.ID]) })
+	return pgs
+}
+
+// revert gives a slot back to the first of some of its sources that can have it. That drive still has shards of the
+// slot, so its free space does not matter.
+func (p *planner) revert(pg *cluster.PG, slot int, sources []ident.Drive) bool {
+	for _, id := range sources {
+		if d := p.byID[id]; d.available() && p.fits(pg, slot, d, p.setOf[pg.ID].limits) {
+			p.move(pg, slot, d, cluster.MoveRevert)
+			return true
+		}
+	}
+	return false
+}
+
+// leave moves a slot off its drive, or records why it cannot.
+func (p *planner) leave(pg *cluster.PG, slot int, reason cluster.MoveReason) {
+	if m := pg.Move(uint8(slot)); m != nil && p.revert(pg, slot, m.Sources) {
+		return
+	}
+	from, l := p.byID[pg.Drives[slot]], p.setOf[pg.ID].limits
+	to, cause := p.target(pg, slot, from.in[levelDrive], l)
+	// A shard in a crowded rack is better than no shard, and balancing corrects it later. A rack that is out as a whole
+	// is more likely to return, and would fill the others.
+	if to == nil && reason == cluster.MoveRebuild && from.in[levelRack].has(func(d *drive) bool { return d.takes }) {
+		for to == nil && l[levelRack] < len(pg.Drives) {
+			l[levelRack]++
+			to, cause = p.target(pg, slot, from.in[levelDrive], l)
+		}
+	}
+	switch {
+	case to == nil:
+		p.blocked[Blocked{Drive: from.ID, Cause: cause}]++
+	case len(p.sourcesAfter(pg, slot, to.ID)) > cluster.MaxMoveSources:
+		p.blocked[Blocked{Drive: from.ID, Cause: OtherMove}]++
+	default:
+		p.move(pg, slot, to, reason)
+	}
+}

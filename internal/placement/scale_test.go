@@ -1,0 +1,109 @@
+package placement
+
+import (
+	"maps"
+	"slices"
+	"testing"
+
+	"objstore/cluster"
+	"objstore/internal/ident"
+)
+
+func large(tb testing.TB) *testCluster {
+	return newCluster(tb, profile(8, 4), cluster.MaxPGs, slices.Repeat([][]uint64{equal(12)}, 100)...)
+}
+
+// rebuildTraffic returns the slots that the busiest node and the mean surviving node read and write. A target reads the
+// first k surviving shards.
+func rebuildTraffic(v *cluster.View, moves []Move) (most, mean float64) {
+	traffic, alive := map[ident.Node]float64{}, map[ident.Node]bool{}
+	for _, m := range moves {
+		pg := v.PGs[m.PG]
+		traffic[v.Drives[m.To].Node] += float64(pg.Profile.K) + 1
+		for _, id := range slices.DeleteFunc(slices.Clone(pg.Drives), func(id ident.Drive) bool { return v.Drives[id].Out })[:pg.Profile.K] {
+			traffic[v.Drives[id].Node]++
+		}
+	}
+	for _, d := range v.Drives {
+		if !d.Out {
+			alive[d.Node] = true
+		}
+	}
+	for _, slots := range traffic {
+		mean += slots / float64(len(alive))
+	}
+	return slices.Max(slices.Collect(maps.Values(traffic))), mean
+}
+
+func TestAddingANodeToAHundredMovesLittleMoreThanItsShare(t *testing.T) {
+	c := large(t)
+	c.addNode(equal(12)...)
+	moves, minimum := len(c.converge().Moves), float64(cluster.MaxPGs*12)/101
+	slots, off := c.worstShare()
+	t.Logf("%d moves, %.3f times the new node's share; the worst drive is %.1f slots (%.1f %%) off", moves, float64(moves)/minimum, slots, 100*off)
+	if float64(moves) > 1.2*minimum || slots > 2 {
+		t.Fatal("too many moves, or uneven drives")
+	}
+}
+
+func TestTheRebuildOfOneNodeOfAHundredIsSpreadOverAll(t *testing.T) {
+	c := large(t)
+	lost := c.slotsOn(c.drivesOf(17)...)
+	c.setOut(true, c.drivesOf(17)...)
+	v := c.view()
+	moves := c.converge().Moves
+	most, mean := rebuildTraffic(v, moves)
+	t.Logf("%d moves for %d lost slots; the busiest node has %.2f times the mean traffic", len(moves), lost, most/mean)
+	if len(moves) != lost || most > 2*mean {
+		t.Fatal("too many moves, or uneven traffic")
+	}
+}
+
+func TestTheRebuildOfOneDriveIsSpreadToo(t *testing.T) {
+	c := large(t)
+	lost := c.slotsOn(200)
+	c.setOut(true, 200)
+	v := c.view()
+	moves := c.converge().Moves
+	most, mean := rebuildTraffic(v, moves)
+	perNode := map[ident.Node]int{}
+	for _, m := range moves {
+		perNode[v.Drives[m.To].Node]++
+	}
+	home := perNode[v.Drives[200].Node]
+	t.Logf("%d moves for %d lost slots, %d on the drive's node; the busiest node has %.2f times the mean traffic", len(moves), lost, home, most/mean)
+	if len(moves) != lost || home < 11 || home > 2*11 || len(perNode) < 90 {
+		t.Fatalf("targets by node: %v", perNode)
+	}
+}
+
+func BenchmarkPlan(b *testing.B) {
+	for _, bc := range []struct {
+		name   string
+		change func(*testCluster)
+	}{
+		{"idle", func(*testCluster) {}},
+		{"dead-node", func(c *testCluster) { c.setOut(true, c.drivesOf(1)...) }},
+		{"new-node", func(c *testCluster) { c.addNode(equal(12)...) }},
+		{"doubled", func(c *testCluster) {
+			for range 100 {
+				c.addNode(equal(12)...)
+			}
+		}},
+		{"new-racks", func(c *testCluster) {
+			for node := range c.view().Nodes {
+				c.setRack(node, int(node)%3)
+			}
+		}},
+	} {
+		b.Run(bc.name, func(b *testing.B) {
+			c := large(b)
+			bc.change(c)
+			in, moves := c.input(), 0
+			for b.Loop() {
+				moves = len(Plan(in).Moves)
+			}
+			b.ReportMetric(float64(moves), "moves")
+		})
+	}
+}

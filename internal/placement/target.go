@@ -1,0 +1,133 @@
+package placement
+
+import (
+	"cmp"
+	"slices"
+
+	"objstore/cluster"
+)
+
+// fit says whether a slot may move into a failure domain. Higher is worse.
+type fit uint8
+
+const (
+	fitsNow   fit = iota
+	fitsLater     // when another move of the placement group has ended
+	fitsNever
+)
+
+// shardsIn counts the slots of a placement group, except one, that belong to a domain. leaving counts the further slots
+// that have a live source there: their shards are on either side until the move ends.
+func (p *planner) shardsIn(pg *cluster.PG, except int, dom *domain) (placed, leaving int) {
+	for slot, id := range pg.Drives {
+		if slot != except && p.byID[id].in[dom.level] == dom {
+			placed++
+		}
+	}
+	for i := range pg.Moves {
+		m := &pg.Moves[i]
+		if int(m.Slot) == except || p.byID[pg.Drives[m.Slot]].in[dom.level] == dom {
+			continue
+		}
+		for _, id := range m.Sources {
+			if d := p.byID[id]; d.in[dom.level] == dom && !d.Failed() {
+				leaving++
+				break
+			}
+		}
+	}
+	return placed, leaving
+}
+
+// fitIn checks one domain. A slot may always stay in the domain that it is in.
+func (p *planner) fitIn(pg *cluster.PG, slot int, dom *domain, l limits) fit {
+	if l[dom.level] >= len(pg.Drives) && dom.level > levelDrive || p.byID[pg.Drives[slot]].in[dom.level] == dom {
+		return fitsNow
+	}
+	switch placed, leaving := p.shardsIn(pg, slot, dom); {
+	case placed >= l[dom.level]:
+		return fitsNever
+	case placed+leaving >= l[dom.level]:
+		return fitsLater
+	}
+	return fitsNow
+}
+
+// fits reports whether a slot may move to a drive now, space aside.
+func (p *planner) fits(pg *cluster.PG, slot int, to *drive, l limits) bool {
+	for _, dom := range slices.Backward(to.in[:]) {
+		if p.fitIn(pg, slot, dom, l) != fitsNow {
+			return false
+		}
+	}
+	return true
+}
+
+// search looks for the best drive for one slot.
+type search struct {
+	*planner
+	pg     *cluster.PG
+	slot   int
+	limits limits
+	leave  *domain // the slot must leave this domain
+	bytes  float64
+
+	best  *drive
+	cause Cause // if best is nil
+}
+
+// target returns the best drive for a slot outside the domain leave, or nil and the cause.
+func (p *planner) target(pg *cluster.PG, slot int, leave *domain, l limits) (*drive, Cause) {
+	q := search{planner: p, pg: pg, slot: slot, limits: l, leave: leave, bytes: p.slotBytes(pg, slot)}
+	q.visit(p.root, fitsNow)
+	return q.best, q.cause
+}
+
+func (q *search) visit(parent *domain, above fit) {
+	for _, dom := range parent.children {
+		d := dom.drive
+		if dom == q.leave || d != nil && (!d.available() || q.best != nil && !q.better(d, q.best)) {
+			continue
+		}
+		switch f := max(above, q.fitIn(q.pg, q.slot, dom, q.limits)); {
+		case f == fitsNever:
+		case d == nil:
+			q.visit(dom, f)
+		case !d.hasRoom(q.bytes):
+			q.cause = max(q.cause, NoSpace)
+		case f == fitsLater:
+			q.cause = OtherMove
+		default:
+			q.best = d
+		}
+	}
+}
+
+func (q *search) better(a, b *drive) bool {
+	if near := q.near(a); near != q.near(b) {
+		return near
+	}
+	s := q.setOf[q.pg.ID]
+	if c := s.compare(a, b); c != 0 {
+		return c < 0
+	}
+	return cmp.Or(
+		cmp.Compare(a.in[levelNode].incoming, b.in[levelNode].incoming),
+		cmp.Compare(s.kindExcess(a, q.slot), s.kindExcess(b, q.slot)),
+	) < 0
+}
+
+// near reports whether a drive is on the slot's own node and can take the slot without balancing having to undo that.
+func (q *search) near(d *drive) bool {
+	node, s := d.in[levelNode], q.setOf[q.pg.ID]
+	if node != q.byID[q.pg.Drives[q.slot]].in[levelNode] || s.over(d, 1) {
+		return false
+	}
+	return !q.crowded(q.pg, node) && !q.crowded(q.pg, d.in[levelRack])
+}
+
+// crowded reports whether a domain has more slots of a placement group than its limit.
+func (p *planner) crowded(pg *cluster.PG, dom *domain) bool {
+	placed, _ := p.shardsIn(pg, -1, dom)
+	return placed > p.setOf[pg.ID].limits[dom.level]
+}
