@@ -22,24 +22,25 @@ const (
 // landing is a late shard to announce.
 type landing struct {
 	bucket ident.ID
+	pg     ident.PG
 	metadata.Landing
 }
 
-func (e *Engine) announce(bucket ident.ID, l metadata.Landing) {
+func (e *Engine) announce(bucket ident.ID, pg ident.PG, l metadata.Landing) {
 	e.d.OnEvent(Event{Kind: EventLanded, Blob: l.Blob, Index: l.Index, Drive: l.Drive})
 	select {
-	case e.land <- landing{bucket, l}:
+	case e.land <- landing{bucket, pg, l}:
 	default:
 	}
 }
 
-// landLoop proposes landings, those of one bucket together. Those of drives that this node's map has at another
-// incarnation are dropped, and apply refuses what is vouched for by a map that is too old.
+// landLoop proposes landings, those of one bucket together. Those of drives that were replaced or have lost
+// the slot in this node's map are dropped, and apply refuses what is vouched for by a map that is too old.
 func (e *Engine) landLoop() {
 	defer e.wg.Done()
 	batches(e.ctx.Done(), e.land, func(batch []landing) {
 		v := e.d.Cluster.View()
-		batch = slices.DeleteFunc(batch, func(l landing) bool { return !v.Current(l.Drive, l.Incarnation) })
+		batch = slices.DeleteFunc(batch, func(l landing) bool { return !v.Placed(l.pg, l.Index, l.Drive, l.Incarnation) })
 		for len(batch) > 0 {
 			cmd := &metadata.Command{Op: metadata.OpLanded, Key: batch[0].Key, Epoch: v.Epoch}
 			bucket := batch[0].bucket
@@ -66,6 +67,7 @@ func (e *Engine) sameSpan(bucket ident.ID, a, b string) bool {
 // badShard is a shard that was read and is missing or wrong.
 type badShard struct {
 	bucket string
+	blob   *metadata.Blob
 	metadata.Report
 	missing *Event // of a missing shard: emitted only once its version is known to be current
 }
@@ -82,17 +84,18 @@ type badShards struct {
 }
 
 // reportBad makes a repair row for a shard, once in a while.
-func (e *Engine) reportBad(src *source, i int, err error) {
-	event := &Event{Kind: EventShardBad, Blob: src.blob.ID, Index: uint8(i), Drive: src.targets[i].ref.Drive, Err: err}
+func (e *Engine) reportBad(src *source, t *target, err error) {
+	i := t.ref.Index
+	event := &Event{Kind: EventShardBad, Blob: src.blob.ID, Index: i, Drive: t.ref.Drive, Err: err}
 	if !oerr.Is(err, oerr.ShardMissing) {
 		e.d.OnEvent(*event)
 		event = nil
 	}
-	if !e.bad.seen.first(badKey{src.blob.ID, uint8(i)}, time.Now()) {
+	if !e.bad.seen.first(badKey{src.blob.ID, i}, time.Now()) {
 		return
 	}
 	select {
-	case e.bad.queue <- badShard{src.bucket, metadata.Report{Key: src.key, Version: src.version, Blob: src.blob.ID, Index: uint8(i)}, event}:
+	case e.bad.queue <- badShard{src.bucket, src.blob, metadata.Report{Key: src.key, Version: src.version, Blob: src.blob.ID, Index: i}, event}:
 	default:
 	}
 }
@@ -101,7 +104,7 @@ func (e *Engine) reportBad(src *source, i int, err error) {
 func (e *Engine) reportLoop() {
 	defer e.wg.Done()
 	batches(e.ctx.Done(), e.bad.queue, func(batch []badShard) {
-		batch = e.confirmMissing(batch)
+		batch = e.confirmMissing(e.dropMoved(batch))
 		for len(batch) > 0 {
 			cmd := &metadata.Command{Op: metadata.OpReportBad, Key: batch[0].Key}
 			bucket := batch[0].bucket

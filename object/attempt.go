@@ -40,6 +40,8 @@ type attempt struct {
 	acked uint32 // bitmap
 	errs  []error
 
+	deleting []shard.Ref // old copies of moved shards whose deletes were not confirmed
+
 	// of a streamed put only
 	streams []*stream
 	free    chan struct{} // told that a slab went back; holds one message
@@ -201,9 +203,8 @@ func (a *attempt) handle(o outcome) {
 	a.open--
 	t := &a.targets[o.i]
 	err := o.err
-	if err == nil && (o.ack.Drive != t.ref.Drive || o.ack.Digest != a.blob.Digests[o.i]) {
-		err = oerr.Errorf("object.write", oerr.Corrupt, "shard %s.%d: drive %d acknowledged digest %016x, expected drive %d and %016x",
-			a.blob.ID, o.i, o.ack.Drive, o.ack.Digest, t.ref.Drive, a.blob.Digests[o.i])
+	if err == nil {
+		err = a.checkAck(o.i, o.ack)
 	}
 	if err == nil {
 		a.acked |= 1 << o.i
@@ -217,6 +218,15 @@ func (a *attempt) handle(o outcome) {
 		t.stat.failed(err, time.Now())
 		a.e.d.OnEvent(Event{Kind: EventShardFailed, Blob: a.blob.ID, Index: uint8(o.i), Drive: t.ref.Drive, Err: err})
 	}
+}
+
+// checkAck verifies that shard i's drive has acknowledged the bytes that were encoded.
+func (a *attempt) checkAck(i int, ack shard.Ack) error {
+	if drive := a.targets[i].ref.Drive; ack.Drive != drive || ack.Digest != a.blob.Digests[i] {
+		return oerr.Errorf("object.write", oerr.Corrupt, "shard %s.%d: drive %d acknowledged digest %016x, expected drive %d and %016x",
+			a.blob.ID, i, ack.Drive, ack.Digest, drive, a.blob.Digests[i])
+	}
+	return nil
 }
 
 func (a *attempt) sawStale() bool {

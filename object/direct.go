@@ -102,11 +102,8 @@ func (x *placing) blob(src *source, off, n, at int64) {
 			x.group.Go(func() error {
 				if _, bad := failed.Load(i); bad || x.ctx.Err() != nil {
 					x.leave(u)
-				} else if err := x.p.Place(x.ctx, src.targets[h].node, p); err != nil {
+				} else if !x.place(src, h, p) {
 					failed.Store(i, true)
-					if oerr.Is(err, oerr.Unavailable) { // else it may have been the client that did not answer
-						src.targets[h].stat.failed(err, time.Now())
-					}
 					x.leave(u)
 				}
 				return nil
@@ -115,27 +112,44 @@ func (x *placing) blob(src *source, off, n, at int64) {
 	}
 }
 
+// place has t place p, or the next healthy holder of the slot if that fails. It reports success.
+// A Placer does not tell a missing shard from other refusals.
+func (x *placing) place(src *source, t *target, p *shard.Placement) bool {
+	for {
+		err := x.p.Place(x.ctx, t.node, p)
+		if oerr.Is(err, oerr.Unavailable) { // else it may have been the client that did not answer
+			t.stat.failed(err, time.Now())
+		}
+		if err == nil || t.next == nil || x.e.rank(src, t.next, time.Now()) > rankGood {
+			return err == nil
+		}
+		t = t.next
+		next := *p
+		next.Read.Ref = t.ref
+		p = &next
+	}
+}
+
 // holders returns which shard stands for each data shard: itself, or with one data shard, of which all others are copies,
 // the best. Only a healthy blob has them all.
-func (x *placing) holders(src *source, off, n int64) ([]int, bool) {
+func (x *placing) holders(src *source, off, n int64) ([]*target, bool) {
 	if slabBytes%int64(src.g.CellSize) != 0 {
 		return nil, false // a run of a slab's size would hold parts of cells
 	}
-	f := fetch{e: x.e, src: src}
-	now := time.Now()
+	ts, now := x.e.holders(src), time.Now()
 	if src.g.K == 1 {
 		best, bestRank := 0, ranks
-		for i := range src.targets {
-			if r := f.rank(i, now); r < bestRank {
+		for i := range ts {
+			if r := x.e.rank(src, &ts[i], now); r < bestRank {
 				best, bestRank = i, r
 			}
 		}
-		return []int{best}, bestRank <= rankGood
+		return []*target{&ts[best]}, bestRank <= rankGood
 	}
-	holders := make([]int, src.g.K)
+	holders := make([]*target, src.g.K)
 	for i := range holders {
-		holders[i] = i
-		if lo, hi := src.g.ShardRange(i, off, n); lo < hi && f.rank(i, now) > rankGood {
+		holders[i] = &ts[i]
+		if lo, hi := src.g.ShardRange(i, off, n); lo < hi && x.e.rank(src, &ts[i], now) > rankGood {
 			return nil, false
 		}
 	}
@@ -144,7 +158,7 @@ func (x *placing) holders(src *source, off, n int64) ([]int, bool) {
 
 // placement is what holder has to place of data shard i in a window that lies in the slab whose shard bytes begin at lo; nil
 // when there is nothing. shift is what a body offset of the blob has to be moved by to be one of the range.
-func (x *placing) placement(src *source, i, holder int, win window, lo, shift int64) *shard.Placement {
+func (x *placing) placement(src *source, i int, holder *target, win window, lo, shift int64) *shard.Placement {
 	var p shard.Placement
 	first, end := int64(-1), int64(0)
 	type run struct{ shardOff, off, n int64 }
@@ -167,7 +181,7 @@ func (x *placing) placement(src *source, i, holder int, win window, lo, shift in
 		return nil
 	}
 	end = min(src.g.ShardLen(), (end+shard.BlockSize-1)/shard.BlockSize*shard.BlockSize)
-	ref := src.targets[holder].ref
+	ref := holder.ref
 	p.Read = shard.ReadRequest{Ref: ref, Offset: uint64(first), Length: uint64(end - first), Digest: src.blob.Digests[ref.Index]}
 	p.Pieces = make([]shard.Piece, k)
 	for j, r := range runs[:k] {
@@ -210,12 +224,15 @@ func (x *placing) write(u unplaced) error {
 	if lo < 0 {
 		return errors.New("object.place: a run without bytes of the shard that was to place them")
 	}
-	f := x.e.newFetch(u.src, window{lo, hi - lo})
-	gate := x.e.admit.read
-	l, err := gate.enter(x.ctx, min(f.weight(), gate.bulk.size), false, x.e.cfg.AdmitTimeout)
-	if err == nil {
-		err = f.fill(x.ctx, l)
-	}
+	f, err := x.e.withNewestMap(x.ctx, func() (*fetch, error) {
+		f := x.e.newFetch(u.src, window{lo, hi - lo})
+		gate := x.e.admit.read
+		l, err := gate.enter(x.ctx, min(f.weight(), gate.bulk.size), false, x.e.cfg.AdmitTimeout)
+		if err != nil {
+			return nil, err
+		}
+		return f, f.fill(x.ctx, l)
+	})
 	if err != nil {
 		return err
 	}

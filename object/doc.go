@@ -19,6 +19,7 @@
 //	intake.go     a body as it comes, and whether it comes: clients that stall are found out while they are waited for
 //	trial.go      large bodies that wait for memory show first that they come
 //	settle.go     after the commit: late shards, abandoned blobs
+//	rebase.go     a blob whose slots moved or whose drives were replaced before its commit
 //	slab.go       slabs and digests
 //	dma.go        bodies that an adapter moves to and from slabs; wide.go: their larger slabs
 //	get.go        Open, ranges
@@ -27,6 +28,7 @@
 //	localparity.go  this node's parity shard in place of a remote data shard
 //	rebuild.go    what could not be read, out of what could
 //	place.go      placement groups and drives as a view has them
+//	holders.go    where a shard is looked for while its slot moves
 //	drives.go     what was seen of each drive: latency, trouble
 //	announce.go   batches of landings and of reports of bad shards
 //	multipart.go, copy.go, list.go, registry.go, admission.go, splitgate.go, batch.go, event.go

@@ -98,8 +98,8 @@ func TestAnAcknowledgementOfADriveThatWasReplacedIsNotRecorded(t *testing.T) {
 			if known {
 				h.source.Sync(t.Context())
 			}
-			h.e.announce(h.source.View().Buckets[testBucket].ID, late[3])
-			h.e.announce(h.source.View().Buckets[testBucket].ID, late[4]) // of a drive that is what it was
+			h.e.announce(h.source.View().Buckets[testBucket].ID, b.PG, late[3])
+			h.e.announce(h.source.View().Buckets[testBucket].ID, b.PG, late[4]) // of a drive that is what it was
 			var seen []ident.Drive
 			for !slices.Contains(seen, 4) {
 				select {

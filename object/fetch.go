@@ -24,9 +24,10 @@ const (
 // shardRead is one shard in one fetch.
 type shardRead struct {
 	state  readState
-	late   bool  // open for longer than its drive should need
-	needed bool  // body bytes of the window are in it
-	lo, hi int64 // shard bytes that are needed, block-aligned; then those that were asked for
+	at     *target // the drive that is asked, or is next
+	late   bool    // open for longer than its drive should need
+	needed bool    // body bytes of the window are in it
+	lo, hi int64   // shard bytes that are needed, block-aligned; then those that were asked for
 	data   []byte
 	lease  *lease // that data is in
 	began  time.Time
@@ -47,6 +48,7 @@ func (r *shardRead) served() bool { return r.state == readGood || r.kept != nil 
 type fetch struct {
 	e       *Engine
 	src     *source
+	epoch   uint64 // of the map that the reads use
 	win     window
 	lo, hi  int64 // shard bytes that rebuilding needs: all that any needed shard needs
 	reads   []shardRead
@@ -89,7 +91,12 @@ func (f *fetch) fill(ctx context.Context, l *lease) error {
 		l.release()
 		return err
 	}
-	f.results = make(chan readResult, 2*f.src.g.N()) // a shard is asked at most twice
+	f.results = make(chan readResult, f.src.g.N()) // a shard has one open read at most
+	holders := f.e.holders(f.src)
+	f.epoch = holders[0].ref.Epoch
+	for i := range f.reads {
+		f.reads[i].at = &holders[i]
+	}
 	f.start()
 	err = f.run(ctx)
 	if err == nil && f.beingRead(f.main) {
@@ -177,17 +184,21 @@ const (
 	rankGood           //
 	rankSuspect        // its drive failed or was slow lately, or its node seems dead
 	rankMissing        // had no durable acknowledgement at the commit
+	rankLast           // the working holders of its slot did not have it
 	ranks
 )
 
-func (f *fetch) rank(i int, now time.Time) int {
-	t := &f.src.targets[i]
+func (f *fetch) rank(i int, now time.Time) int { return f.e.rank(f.src, f.reads[i].at, now) }
+
+func (e *Engine) rank(src *source, t *target, now time.Time) int {
 	switch {
-	case f.src.blob.Missing>>i&1 == 1:
+	case t.lastResort:
+		return rankLast
+	case src.blob.Missing>>t.ref.Index&1 == 1:
 		return rankMissing
 	case !t.alive || t.stat.isSuspect(now):
 		return rankSuspect
-	case f.src.g.K == 1 && t.node == f.e.cfg.Node:
+	case src.g.K == 1 && t.node == e.cfg.Node:
 		return rankLocal
 	}
 	return rankGood
@@ -199,24 +210,27 @@ func (f *fetch) ask(i int, l *lease, region int, lo, hi int64) {
 	if r.state == readGood {
 		r.kept, r.keptLo = r.data, r.lo
 	}
-	r.state, r.late, r.lo, r.hi, r.began = readOpen, false, lo, hi, time.Now()
+	r.lo, r.hi = lo, hi
 	r.lease, r.data = l, f.region(l, region)[lo-f.lo:hi-f.lo:hi-f.lo]
+	f.launch(i)
+}
+
+// launch starts shard i's read on its present drive.
+func (f *fetch) launch(i int) {
+	r := &f.reads[i]
+	r.state, r.late, r.began = readOpen, false, time.Now()
 	f.open++
-	l.retain()
-	go f.read(i, l, r.lo, r.data, r.began)
+	r.lease.retain()
+	go f.read(i, r.at, r.lease, r.lo, r.data, r.began)
 }
 
 // read is the goroutine of one read.
-func (f *fetch) read(i int, l *lease, lo int64, dst []byte, began time.Time) {
-	t := &f.src.targets[i]
+func (f *fetch) read(i int, t *target, l *lease, lo int64, dst []byte, began time.Time) {
 	err := f.readOnce(t, lo, dst)
 	if err != nil && stale(err) { // this node's map is old: refresh it and try once more
-		v, serr := f.e.d.Cluster.Sync(f.ctx)
-		if serr == nil {
-			var ts []target
-			if ts, serr = f.e.targets(v, f.src.blob.PG, f.src.blob.ID, f.src.g.N()); serr == nil {
-				err = f.readOnce(&ts[i], lo, dst)
-			}
+		if v, serr := f.e.d.Cluster.Sync(f.ctx); serr == nil && v.Drives[t.ref.Drive] != nil {
+			fresh := f.e.target(v, v.Drives[t.ref.Drive], t.ref.Blob, t.ref.Index)
+			err = f.readOnce(&fresh, lo, dst)
 		}
 	}
 	l.release()
@@ -277,7 +291,8 @@ func (f *fetch) complete() bool {
 // handle takes one result in and asks for more where it failed.
 func (f *fetch) handle(res readResult) {
 	f.open--
-	r, t := &f.reads[res.i], &f.src.targets[res.i]
+	r := &f.reads[res.i]
+	t := r.at
 	if res.err == nil {
 		r.state, r.late = readGood, false
 		t.stat.took(latencyRead, res.took)
@@ -288,8 +303,17 @@ func (f *fetch) handle(res readResult) {
 	}
 	r.state, r.err = readBad, res.err
 	t.stat.failed(res.err, time.Now())
-	if (oerr.Is(res.err, oerr.ShardMissing) || oerr.IsCorrupt(res.err)) && f.src.blob.Missing>>res.i&1 == 0 {
-		f.e.reportBad(f.src, res.i, res.err)
+	if t.damaged(res.err) && f.src.blob.Missing>>res.i&1 == 0 {
+		f.e.reportBad(f.src, t, res.err)
+	}
+	if t.next != nil { // the slot is moving
+		r.state, r.at = readIdle, t.next
+		if f.rank(res.i, time.Now()) <= rankGood {
+			f.launch(res.i)
+			if !f.degraded {
+				return
+			}
+		}
 	}
 	f.more()
 }
@@ -333,7 +357,7 @@ func (f *fetch) askNext() bool {
 	l, region := f.main, 0
 	if r := &f.reads[best]; f.src.g.K == 1 && !f.beingRead(f.main) {
 		// Any shard is the body: one at a time takes the only region.
-	} else if r.needed && r.state == readIdle && f.src.g.K > 1 {
+	} else if r.needed && r.state == readIdle && r.kept == nil && f.src.g.K > 1 {
 		region = f.mainRegion(best)
 	} else if err := f.takeRebuild(); err != nil {
 		return false
@@ -366,7 +390,7 @@ func (f *fetch) nextLate(now time.Time) time.Duration {
 }
 
 func (f *fetch) patience(i int) time.Duration {
-	return f.src.targets[i].stat.limit(latencyRead, f.e.cfg.HedgeMin, f.e.cfg.HedgeMax, f.e.cfg.HedgeCold)
+	return f.reads[i].at.stat.limit(latencyRead, f.e.cfg.HedgeMin, f.e.cfg.HedgeMax, f.e.cfg.HedgeCold)
 }
 
 // markLate marks the open reads that are late now and reports whether there is a new one.
@@ -378,7 +402,7 @@ func (f *fetch) markLate(now time.Time) bool {
 			continue
 		}
 		r.late, found = true, true
-		t := &f.src.targets[i]
+		t := r.at
 		t.stat.wasLate(now)
 		f.e.d.OnEvent(Event{Kind: EventHedged, Blob: f.src.blob.ID, Index: uint8(i), Drive: t.ref.Drive})
 	}
@@ -409,8 +433,9 @@ func (f *fetch) bytes(p erasure.Piece) []byte {
 // failure says what became of each shard.
 func (f *fetch) failure(within string) error {
 	good := 0
-	text := make([]error, len(f.reads))
+	text, asked := make([]error, len(f.reads)), make([]target, len(f.reads))
 	for i := range f.reads {
+		asked[i] = *f.reads[i].at
 		switch r := &f.reads[i]; r.state {
 		case readGood:
 			good++
@@ -421,5 +446,5 @@ func (f *fetch) failure(within string) error {
 		}
 	}
 	return oerr.Errorf("object.read", oerr.Unavailable, "blob %s: %d shards readable%s, expected %d: %w",
-		f.src.blob.ID, good, within, f.src.g.K, shardErrors(f.src.targets, text))
+		f.src.blob.ID, good, within, f.src.g.K, shardErrors(asked, text))
 }

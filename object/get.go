@@ -98,7 +98,7 @@ type source struct {
 	blob        *metadata.Blob
 	g           erasure.Geometry
 	codec       *erasure.Codec
-	targets     []target
+	targets     []target // as of its creation, without moves: reads use Engine.holders
 }
 
 func (e *Engine) newSource(ctx context.Context, bucket, key string, version ident.ID, blob *metadata.Blob) (*source, error) {

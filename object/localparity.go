@@ -34,7 +34,7 @@ func (f *fetch) startWithLocalParity(now time.Time) bool {
 // localParity returns the index of a healthy parity shard on this node, or -1.
 func (f *fetch) localParity(now time.Time) int {
 	for i := int(f.src.g.K); i < len(f.reads); i++ {
-		if f.src.targets[i].node == f.e.cfg.Node && f.rank(i, now) <= rankGood {
+		if f.reads[i].at.node == f.e.cfg.Node && f.rank(i, now) <= rankGood {
 			return i
 		}
 	}
@@ -49,7 +49,7 @@ func (f *fetch) remoteDataShard(parity int) int {
 	first := int(id[len(id)-1]) + parity // the first bytes have chosen the placement group
 	for n := range k {
 		i := (first + n) % k
-		if _, transport := f.e.d.Dialer.Endpoint(f.src.targets[i].node, uint64(f.src.g.ShardLen())); transport == "tcp" {
+		if _, transport := f.e.d.Dialer.Endpoint(f.reads[i].at.node, uint64(f.src.g.ShardLen())); transport == "tcp" {
 			return i
 		}
 	}

@@ -17,6 +17,12 @@ type target struct {
 	ref   shard.Ref
 	stat  *driveStat
 	alive bool // by the hint
+
+	// Set only for reads of a slot that is moving (holders.go).
+	source     bool    // the drive held the slot earlier
+	moving     bool    // the blob is older than the move
+	lastResort bool    // asked only if no other shard can be
+	next       *target // the drive to ask if this one fails
 }
 
 // targets returns the places of all shards of a blob. A placement group or drive that the view does not know is
@@ -36,14 +42,18 @@ func (e *Engine) targets(v *cluster.View, pg ident.PG, blob ident.ID, n int) ([]
 		if d == nil {
 			return nil, oerr.Errorf(op, oerr.Unavailable, "drive %d of placement group %d is not in view %d", id, pg, v.Index)
 		}
-		ts[i] = target{
-			node:  d.Node,
-			ref:   shard.Ref{Drive: id, Incarnation: d.Incarnation, Epoch: v.Epoch, Blob: blob, Index: uint8(i)},
-			stat:  e.drives.get(id),
-			alive: d.State != cluster.DriveRemoved && e.d.Alive(d.Node),
-		}
+		ts[i] = e.target(v, d, blob, uint8(i))
 	}
 	return ts, nil
+}
+
+func (e *Engine) target(v *cluster.View, d *cluster.Drive, blob ident.ID, index uint8) target {
+	return target{
+		node:  d.Node,
+		ref:   shard.Ref{Drive: d.ID, Incarnation: d.Incarnation, Epoch: v.Epoch, Blob: blob, Index: index},
+		stat:  e.drives.get(d.ID),
+		alive: d.State != cluster.DriveRemoved && e.d.Alive(d.Node),
+	}
 }
 
 // choosePG picks a placement group for a new blob by the health that this engine has seen.

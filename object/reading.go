@@ -118,16 +118,18 @@ func (r *reading) blob(ctx context.Context, src *source, off, n int64) error {
 
 // next returns the window at off: the one that was read ahead, or a fresh one.
 func (r *reading) next(ctx context.Context, src *source, off, end int64) (*fetch, error) {
-	if a := r.takeAhead(); a != nil {
-		<-a.done
-		a.cancel()
-		return a.f, a.err
-	}
-	f, l, err := r.admit(ctx, src, off, end)
-	if err != nil {
-		return nil, err
-	}
-	return f, f.fill(ctx, l)
+	return r.e.withNewestMap(ctx, func() (*fetch, error) {
+		if a := r.takeAhead(); a != nil {
+			<-a.done
+			a.cancel()
+			return a.f, a.err
+		}
+		f, l, err := r.admit(ctx, src, off, end)
+		if err != nil {
+			return nil, err
+		}
+		return f, f.fill(ctx, l)
+	})
 }
 
 // admit takes the largest window there is memory for, or waits for that of the least. Where memory is scarce, large windows
@@ -256,9 +258,7 @@ func (r *reading) readAhead(ctx context.Context, src *source, off, end int64) {
 	a := &ahead{cancel: cancel, done: make(chan struct{})}
 	go func() {
 		defer close(a.done)
-		if a.err = f.fill(ctx, l); a.err == nil {
-			a.f = f
-		}
+		a.f, a.err = f, f.fill(ctx, l)
 	}()
 	r.mu.Lock()
 	r.mu.ahead = a
@@ -287,7 +287,7 @@ func (r *reading) dropAheadLocked() {
 	}
 	a.cancel()
 	<-a.done
-	if a.f != nil {
+	if a.err == nil {
 		a.f.release()
 	}
 }

@@ -2,7 +2,6 @@ package object
 
 import (
 	"context"
-	"math/bits"
 	"sync"
 	"time"
 
@@ -11,10 +10,6 @@ import (
 	"objstore/metadata"
 	"objstore/shard"
 )
-
-// rebaseTries is how often a commit that was refused for its old map is tried with a newer one: each try needs a drive that
-// was replaced meanwhile.
-const rebaseTries = 2
 
 // committed ends an attempt whose blob is now referred to. Shards still open may land late.
 func (a *attempt) committed() { a.leave(true) }
@@ -62,7 +57,7 @@ func (a *attempt) finishLate(announce bool) {
 			}
 			a.handle(o)
 			if announce && a.acked>>o.i&1 == 1 {
-				a.e.announce(a.spec.bucket, metadata.Landing{Key: a.spec.key, Blob: a.blob.ID, Index: uint8(o.i),
+				a.e.announce(a.spec.bucket, a.blob.PG, metadata.Landing{Key: a.spec.key, Blob: a.blob.ID, Index: uint8(o.i),
 					Drive: o.ack.Drive, Incarnation: o.ack.Incarnation, Digest: o.ack.Digest})
 			}
 		case <-timer.C:
@@ -78,31 +73,6 @@ func (a *attempt) finishLate(announce bool) {
 		}
 	}
 	a.cancel()
-}
-
-// rebase brings a blob, whose commit was refused because a drive was replaced since it was placed, to the newest map: the
-// shards that the drive's old incarnation acknowledged are missing now. False when the map is not newer, or when too few
-// shards are left.
-func (a *attempt) rebase(ctx context.Context) bool {
-	v, err := a.e.sync(ctx)
-	if err != nil || v.Epoch <= a.blob.Epoch {
-		return false
-	}
-	now, err := a.e.targets(v, a.blob.PG, a.blob.ID, a.g.N())
-	if err != nil {
-		return false
-	}
-	missing := a.blob.Missing
-	for i := range now {
-		if was := &a.targets[i].ref; now[i].ref.Drive != was.Drive || !v.Current(was.Drive, was.Incarnation) {
-			missing |= 1 << i
-		}
-	}
-	if a.g.N()-bits.OnesCount32(missing) < a.g.WriteQuorum() {
-		return false
-	}
-	a.blob.Missing, a.blob.Epoch = missing, v.Epoch
-	return true
 }
 
 // refused ends an attempt whose blob will never be referred to by this process: open writers are cancelled, and what may

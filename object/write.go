@@ -154,10 +154,15 @@ func (e *Engine) newAttempt(ctx context.Context, spec blobSpec, length int64, in
 
 // place chooses id and placement group of a blob by the newest view. The attempt owns one reference of lease if there is
 // no error.
+//
+// The caller has found the bucket in an earlier view. The blob's map is therefore at least as new as its bucket, and a
+// move need not scan buckets that were created after it started.
 func (e *Engine) place(spec blobSpec, g erasure.Geometry, codec *erasure.Codec, l *lease, slots int) (*attempt, error) {
 	v := e.d.Cluster.View()
-	if v.Profile != g.Profile {
-		return nil, oerr.Errorf("object.place", oerr.Unavailable, "default profile changed from %s to %s", g.Profile, v.Profile)
+	if v.Profile != g.Profile { // the default changed after the put began; the old profile keeps its placement groups
+		old := *v
+		old.Profile = g.Profile
+		v = &old
 	}
 	id := e.d.NewID()
 	pg, err := e.choosePG(v, id)

@@ -6,10 +6,12 @@ package objecttest
 
 import (
 	"context"
+	"slices"
 	"sync/atomic"
 
 	"objstore/cluster"
 	"objstore/erasure"
+	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 )
@@ -70,6 +72,27 @@ func (s *Source) Edit(f func(*cluster.View)) {
 	v.Nodes, v.Drives = nodes, drives
 	f(&v)
 	s.view.Store(&v)
+}
+
+// Moved returns a copy of v at the next epoch, in which a slot has begun to move to another drive.
+func Moved(v *cluster.View, pg ident.PG, slot int, to ident.Drive) *cluster.View {
+	next := Finished(v, pg, slot)
+	next.Epoch, next.Format = v.Epoch+1, max(v.Format, format.Moves)
+	sources := slices.DeleteFunc(slices.Clone(v.PGs[pg].Holders(uint8(slot))), func(d ident.Drive) bool { return d == to })
+	p := &next.PGs[pg]
+	p.Drives[slot] = to
+	p.Moves = append(p.Moves, cluster.Move{Slot: uint8(slot), Sources: sources, Epoch: next.Epoch, Reason: cluster.MoveBalance})
+	return next
+}
+
+// Finished returns a copy of v in which a slot's move has ended.
+func Finished(v *cluster.View, pg ident.PG, slot int) *cluster.View {
+	next := *v
+	next.Index, next.PGs = v.Index+1, slices.Clone(v.PGs)
+	p := &next.PGs[pg]
+	p.Drives = slices.Clone(p.Drives)
+	p.Moves = slices.DeleteFunc(slices.Clone(p.Moves), func(m cluster.Move) bool { return int(m.Slot) == slot })
+	return &next
 }
 
 // SetNext has the next Sync install v: this node has not heard of it yet.
