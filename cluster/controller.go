@@ -485,6 +485,7 @@ func (c *Controller) spans(ctx context.Context) {
 func (c *Controller) checkSpan(ctx context.Context, v *View, g ident.Group, sp *metadata.Span) (done int) {
 	b := v.ByID[sp.Bucket]
 	switch {
+	case v.Recovering(): // the span may hold the only record of a bucket's objects
 	case b == nil:
 		err := c.dropSpan(ctx, g, sp)
 		c.report("span", err, "drop span of removed bucket %s in group %d", sp.Bucket, g)

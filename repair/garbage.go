@@ -171,7 +171,7 @@ func (c *collector) step(ctx context.Context, after []byte) (next []byte, ok boo
 			break
 		}
 	}
-	if len(b.rows) > 0 && !c.dropLeased(ctx, b) {
+	if len(b.rows) > 0 && (!c.dropLeased(ctx, b) || !b.confirm(ctx)) {
 		return nil, false
 	}
 	c.pass.blobs, c.pass.bytes = c.pass.blobs+blobs, c.pass.bytes+bytes

@@ -25,7 +25,7 @@ const (
 	deleteBurst = 1024
 )
 
-// garbageBatch removes the shards of some due rows from all their drives, including shards that are marked missing.
+// garbageBatch removes the shards of some due rows from all holders of their slots, including shards that are marked missing.
 // A row ends when every drive has answered. An unreachable drive has not, and a newer incarnation counts as absent.
 type garbageBatch struct {
 	c        *collector
@@ -42,6 +42,8 @@ type dueRow struct {
 	bucket  ident.ID
 	stamp   int64
 	size    int64
+	pg      ident.PG
+	width   uint8 // number of shards; 0 if the placement is unknown
 	places  []place
 	skipped bool // the last pass left it out for a reader, so collector.swept does not cover it
 	blocked bool // a drive is unavailable or failed, so the row cannot end in this batch
@@ -51,6 +53,8 @@ type dueRow struct {
 type place struct {
 	drive *cluster.Drive // nil if the map does not have it
 	index uint8
+	// optional means that the row does not wait for the drive. The drive's orphan pass finds what is left.
+	optional bool
 }
 
 func (c *collector) newBatch() *garbageBatch {
@@ -60,13 +64,37 @@ func (c *collector) newBatch() *garbageBatch {
 // add takes a due row, unless all that is left of it is on unavailable drives.
 func (b *garbageBatch) add(row *metadata.GarbageRow) {
 	r := dueRow{Blob: readlease.Blob{ID: row.Blob.ID, KeyHash: readlease.HashKey(row.Key)}, bucket: row.Bucket, stamp: row.Created,
-		size: row.Blob.Size, places: b.places(&row.Blob), skipped: b.c.skipped[row.Blob.ID]}
+		size: row.Blob.Size, pg: row.Blob.PG, skipped: b.c.skipped[row.Blob.ID]}
+	if row.Blob.K > 0 {
+		r.width = row.Blob.K + row.Blob.M
+	}
+	b.addRow(r)
+}
+
+// confirm replaces the batch's view by one that is newer than its rows. It returns false if nothing may be deleted now.
+func (b *garbageBatch) confirm(ctx context.Context) bool {
+	v, err := b.c.w.deletionView(ctx)
+	if err != nil {
+		return false
+	}
+	if v != b.view {
+		rows := b.rows
+		b.view, b.rows, b.shards, b.anywhere = v, nil, 0, nil
+		for _, r := range rows {
+			b.addRow(r)
+		}
+	}
+	return true
+}
+
+func (b *garbageBatch) addRow(r dueRow) {
+	r.places, r.blocked = b.places(&r), false
 	unswept := false
 	for _, p := range r.places {
 		switch {
 		case p.drive != nil && p.drive.State == cluster.DriveRemoved:
 		case !b.canUse(p.drive):
-			r.blocked = true
+			r.blocked = r.blocked || !p.optional
 		case !b.swept(&r, p.drive.ID):
 			unswept = true
 		}
@@ -96,15 +124,18 @@ func (b *garbageBatch) canUse(d *cluster.Drive) bool {
 	return usable
 }
 
-// places lists where a blob's shards may be. If only its ID is known (K is 0), any drive may have any shard.
-func (b *garbageBatch) places(blob *metadata.Blob) []place {
+// places lists where a blob's shards may be. If only its ID is known, any drive may have any shard.
+func (b *garbageBatch) places(r *dueRow) []place {
 	v := b.view
-	if blob.K > 0 {
-		out := make([]place, blob.K+blob.M)
-		for i := range out {
-			out[i].index = uint8(i)
-			if int(blob.PG) < len(v.PGs) && i < len(v.PGs[blob.PG].Drives) {
-				out[i].drive = v.Drives[v.PGs[blob.PG].Drives[i]]
+	if r.width > 0 {
+		out := make([]place, 0, r.width)
+		for i := range r.width {
+			if int(r.pg) >= len(v.PGs) || int(i) >= len(v.PGs[r.pg].Drives) {
+				out = append(out, place{index: i})
+				continue
+			}
+			for _, id := range v.PGs[r.pg].Holders(i) {
+				out = append(out, place{drive: v.Drives[id], index: i})
 			}
 		}
 		return out
@@ -114,9 +145,10 @@ func (b *garbageBatch) places(blob *metadata.Blob) []place {
 		for i := range v.PGs {
 			n = max(n, v.PGs[i].Profile.N())
 		}
+		loads := v.Loads()
 		for _, d := range v.Drives {
 			for index := range uint8(n) {
-				b.anywhere = append(b.anywhere, place{d, index})
+				b.anywhere = append(b.anywhere, place{d, index, d.Out || loads[d.ID] == cluster.DriveLoad{}})
 			}
 		}
 	}
@@ -135,8 +167,8 @@ func (b *garbageBatch) collect(ctx context.Context) {
 
 // removal is one shard to delete.
 type removal struct {
-	row   *dueRow
-	index uint8
+	row *dueRow
+	place
 }
 
 // delete removes the selected shards from usable drives, in parallel. It blocks each row for which that fails.
@@ -147,7 +179,7 @@ func (b *garbageBatch) delete(ctx context.Context, selected func(*dueRow, ident.
 			r := &rows[0]
 			for _, p := range r.places {
 				if p.drive != nil && b.usable[p.drive.ID] && selected(r, p.drive.ID) {
-					byDrive[p.drive] = append(byDrive[p.drive], removal{r, p.index})
+					byDrive[p.drive] = append(byDrive[p.drive], removal{r, p})
 					n++
 				}
 			}
@@ -160,7 +192,7 @@ func (b *garbageBatch) delete(ctx context.Context, selected func(*dueRow, ident.
 				mu.Lock()
 				defer mu.Unlock()
 				for _, f := range failed {
-					f.row.blocked, b.c.pass.missed[d.ID] = true, true
+					f.row.blocked, b.c.pass.missed[d.ID] = f.row.blocked || !f.optional, true
 				}
 			})
 		}

@@ -55,6 +55,7 @@ type harness struct {
 
 type options struct {
 	profile erasure.Profile
+	spare   int // drives beyond those of one blob
 	pool    int64
 	region  []byte // of the pool; nil: none
 	dialer  func(shard.Dialer) shard.Dialer
@@ -83,8 +84,8 @@ func newHarness(t *testing.T, o options) *harness {
 	if o.region != nil {
 		pool = shard.NewPoolIn(o.region, o.pool)
 	}
-	h := &harness{t: t, nodes: shardtest.NewCluster(o.profile.N()), pool: pool, puts: shard.NewPool(128 << 20), start: ident.New(), stopped: func() {}}
-	h.source = objecttest.NewSource(o.profile, o.profile.N())
+	h := &harness{t: t, nodes: shardtest.NewCluster(o.profile.N() + o.spare), pool: pool, puts: shard.NewPool(128 << 20), start: ident.New(), stopped: func() {}}
+	h.source = objecttest.NewSource(o.profile, o.profile.N()+o.spare)
 	h.source.Edit(func(v *cluster.View) {
 		for _, n := range v.Nodes {
 			n.StartID = h.start

@@ -62,6 +62,9 @@ type orphanPass struct {
 func (p *orphanPass) round(ctx context.Context) {
 	p.ep, _ = p.w.deps.Dialer.Endpoint(p.w.cfg.Self, 0)
 	p.w.scan(ctx, fmt.Sprint("orphans/", p.drive), p.every, func(after []byte) ([]byte, bool) {
+		if p.w.deps.Source.View().Recovering() {
+			return nil, false
+		}
 		var blob ident.ID
 		var index uint8
 		if len(after) == len(blob)+1 {
@@ -229,10 +232,14 @@ func (p *orphanPass) unreferenced(ctx context.Context, info *shard.Info) error {
 	if now, err := p.header(ctx, info.Ref.Drive, info); err != nil || now.Key == "" {
 		return err
 	}
+	v, err := p.w.deletionView(ctx)
+	if err != nil {
+		return err
+	}
 	actx, cancel := context.WithTimeout(ctx, proposeTimeout)
 	defer cancel()
 	res, err := p.w.deps.Router.CommandByID(actx, info.Bucket, &metadata.Command{Op: metadata.OpAbandon, Key: info.Key, Blobs: []ident.ID{info.Blob},
-		Abandoned: placementOf(p.w.deps.Source.View(), info)})
+		Abandoned: placementOf(v, info)})
 	if err != nil || len(res.Live) != 1 || res.Live[0] {
 		return err
 	}
@@ -267,9 +274,14 @@ func placementOf(v *cluster.View, info *shard.Info) []metadata.Blob {
 }
 
 func (p *orphanPass) remove(ctx context.Context, list []shard.Info) (first error) {
+	v, err := p.w.deletionView(ctx)
+	if err != nil {
+		return err
+	}
 	refs := make([]shard.Ref, len(list))
 	for i := range list {
 		refs[i] = list[i].Ref
+		refs[i].Epoch = v.Epoch // no map makes these shards needed again
 	}
 	ctx, cancel := context.WithTimeout(ctx, deleteTimeout)
 	defer cancel()

@@ -24,6 +24,7 @@ type outcome struct {
 	bucket  ident.ID
 	row     rowID // not taken up again before the outcome is written
 	landing *metadata.Landing
+	pg      ident.PG // of the landing's blob
 	report  *metadata.Report
 	ended   *metadata.RepairOutcome
 }
@@ -70,6 +71,7 @@ type proposal struct {
 	op     metadata.Op
 	cmd    metadata.Command
 	rows   []rowID
+	pgs    map[ident.ID]ident.PG // of the blobs that land
 }
 
 func (w *Worker) proposeBatch(ctx context.Context, batch []outcome) {
@@ -80,7 +82,7 @@ func (w *Worker) proposeBatch(ctx context.Context, batch []outcome) {
 				return p
 			}
 		}
-		p := &proposal{group: o.group, bucket: o.bucket, op: op, cmd: metadata.Command{Op: op}}
+		p := &proposal{group: o.group, bucket: o.bucket, op: op, cmd: metadata.Command{Op: op}, pgs: map[ident.ID]ident.PG{}}
 		all = append(all, p)
 		return p
 	}
@@ -90,6 +92,7 @@ func (w *Worker) proposeBatch(ctx context.Context, batch []outcome) {
 		case o.landing != nil:
 			p = of(o, metadata.OpLanded)
 			p.cmd.Landings = append(p.cmd.Landings, *o.landing)
+			p.pgs[o.landing.Blob] = o.pg
 		case o.report != nil:
 			p = of(o, metadata.OpReportBad)
 			if !slices.Contains(p.cmd.Reports, *o.report) {
@@ -133,18 +136,20 @@ func (w *Worker) propose(ctx context.Context, p *proposal) {
 		_, err = w.deps.Router.GroupCommand(pctx, p.group, &p.cmd)
 	}
 	w.settle(p.rows, err != nil)
-	if oerr.Is(err, oerr.StaleEpoch) { // a drive was replaced meanwhile: the rows are tried again with a newer map
+	if oerr.Is(err, oerr.StaleEpoch) { // the map changed meanwhile: the rows are tried again with a newer map
 		w.refresh(ctx)
 		return
 	}
 	w.failed(ctx, what, err)
 }
 
-// land writes landings whose drives are at the same incarnation in the map that vouches for them.
+// land writes landings whose drives still have their slots, at the same incarnation, in the map that vouches for them.
 func (w *Worker) land(ctx context.Context, p *proposal) error {
 	v := w.deps.Source.View()
 	n := len(p.cmd.Landings)
-	p.cmd.Landings = slices.DeleteFunc(p.cmd.Landings, func(l metadata.Landing) bool { return !v.Current(l.Drive, l.Incarnation) })
+	p.cmd.Landings = slices.DeleteFunc(p.cmd.Landings, func(l metadata.Landing) bool {
+		return !v.Placed(p.pgs[l.Blob], l.Index, l.Drive, l.Incarnation)
+	})
 	if len(p.cmd.Landings) > 0 {
 		p.cmd.Key, p.cmd.Epoch = p.cmd.Landings[0].Key, v.Epoch
 		if _, err := w.deps.Router.CommandByID(ctx, p.bucket, &p.cmd); err != nil {
@@ -152,7 +157,7 @@ func (w *Worker) land(ctx context.Context, p *proposal) error {
 		}
 	}
 	if gone := n - len(p.cmd.Landings); gone > 0 {
-		return oerr.Errorf("repair.land", oerr.StaleEpoch, "%d of %d shards were acknowledged by drives that were replaced since", gone, n)
+		return oerr.Errorf("repair.land", oerr.StaleEpoch, "%d of %d shards were acknowledged by drives that were replaced or lost their slots since", gone, n)
 	}
 	return nil
 }

@@ -136,7 +136,7 @@ func (w *Worker) take(row *metadata.RepairRow) bool {
 func (w *Worker) repairRow(ctx context.Context, j *job) {
 	row := &j.row
 	id := rowID{row.Blob.ID, row.Index}
-	o := outcome{group: j.group, bucket: row.Bucket, row: id}
+	o := outcome{group: j.group, bucket: row.Bucket, row: id, pg: row.Blob.PG}
 	if time.Since(j.read) > rowLife {
 		w.settle([]rowID{id}, false)
 		return

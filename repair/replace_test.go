@@ -75,8 +75,9 @@ func TestOnlyLandingsOfDrivesAsTheMapHasThemAreProposed(t *testing.T) {
 		})
 		h.replaced()
 		p := &proposal{bucket: h.bucket()}
-		p.cmd = metadata.Command{Op: metadata.OpLanded, Landings: []metadata.Landing{{Key: "a", Drive: 3, Incarnation: 1}, {Key: "b", Drive: 3, Incarnation: 2},
-			{Key: "c", Drive: 4, Incarnation: 1}, {Key: "d", Drive: 9, Incarnation: 1}}}
+		p.cmd = metadata.Command{Op: metadata.OpLanded, Landings: []metadata.Landing{ // in placement group 0
+			{Key: "a", Index: 2, Drive: 3, Incarnation: 1}, {Key: "b", Index: 2, Drive: 3, Incarnation: 2},
+			{Key: "c", Index: 3, Drive: 4, Incarnation: 1}, {Key: "d", Drive: 9, Incarnation: 1}}}
 		if err := h.w.land(context.Background(), p); !oerr.Is(err, oerr.StaleEpoch) {
 			t.Errorf("two were left out, and the answer is %v", err)
 		}
