@@ -108,3 +108,25 @@ func durationEntry(name string, p *time.Duration, def, lo, hi time.Duration, hel
 	e := entry{name: name, kind: "duration", def: format(def), bounds: format(lo) + ".." + format(hi), help: help}
 	return bind(e, p, parse.DurationIn(lo, hi), format)
 }
+
+// durationOrOffEntry also accepts the word off, which it stores as 0. The number 0 is refused, because it could mean "at once".
+func durationOrOffEntry(name string, p *time.Duration, def, lo, hi time.Duration, help string) entry {
+	e := durationEntry(name, p, def, lo, hi, help)
+	e.bounds = "off|" + e.bounds
+	read := func(text string) (time.Duration, error) {
+		if word := strings.ToLower(parse.Trim(text)); word == "off" || word == "never" {
+			return 0, nil
+		}
+		d, err := parse.DurationIn(lo, hi)(text)
+		if err != nil {
+			err = fmt.Errorf("%w, or use off", err)
+		}
+		return d, err
+	}
+	return bind(e, p, read, func(d time.Duration) string {
+		if d == 0 {
+			return "off"
+		}
+		return parse.FormatDuration(d)
+	})
+}

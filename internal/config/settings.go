@@ -90,6 +90,7 @@ type Settings struct {
 	VerifyInterval    time.Duration
 	VerifyRateBytes   int64 // bytes per second and drive
 	RepairConcurrency int
+	RebuildAfter      time.Duration // 0 is off
 	RepairAge         time.Duration // least age of a repair row that came from a commit
 	GarbageGrace      time.Duration
 	TokenTTL          time.Duration // life of a join token unless asked otherwise

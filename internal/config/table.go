@@ -151,6 +151,8 @@ func backgroundTable(s *Settings) []entry {
 			"Number of blobs (object bodies or parts) that a node repairs at once."),
 		durationEntry("OBJ_REPAIR_AGE", &s.RepairAge, 30*time.Second, 0, 24*time.Hour,
 			"Minimum delay before repair rebuilds the shards that an upload left missing."),
+		durationOrOffEntry("OBJ_REBUILD_AFTER", &s.RebuildAfter, 30*time.Minute, time.Second, 365*24*time.Hour,
+			"How long a drive may be unreachable before its data is rebuilt on other drives. A fenced drive is rebuilt at once. `off` turns automatic rebuild off. Use the same value on every node."),
 		durationEntry("OBJ_GARBAGE_GRACE", &s.GarbageGrace, 15*time.Minute, 0, 7*24*time.Hour,
 			"How long the shards of a deleted object are kept while drives have space. Reads in progress keep them longer."),
 	}

@@ -17,6 +17,7 @@ import (
 	"objstore/cmd/objstore/internal/httpserver"
 	"objstore/cmd/objstore/internal/lost"
 	"objstore/cmd/objstore/internal/membership"
+	"objstore/cmd/objstore/internal/rebalance"
 	"objstore/cmd/objstore/internal/replicas"
 	"objstore/cmd/objstore/internal/s3rdma"
 	"objstore/cmd/objstore/internal/upgrade"
@@ -33,6 +34,7 @@ type services struct {
 	repair     *repair.Worker
 	cursors    *repair.FileCursors
 	controller *cluster.Controller
+	rebalancer *rebalance.Controller
 	mirror     *replicas.Mirror
 	tasks      *drives.Tasks
 	fabric     *fabricwatch.Watcher
@@ -83,6 +85,8 @@ func (p *process) newServices(ports *ports, s *storage) (*services, error) {
 	v.admin = adminsvc.New(adminsvc.Deps{Self: self.ID, Version: cfg.Version, TokenTTL: cfg.Settings.TokenTTL, Source: s.group0, Caller: caller,
 		Router: s.router, Members: s.member, Replicas: s.hosts, Drives: s.drives, Tasks: v.tasks, Repair: v.repair,
 		RDMA: ports.rdma.Info, S3RDMA: v.s3rdma.Info, Metrics: ports.registry, Log: cfg.Log})
+	v.rebalancer = rebalance.NewController(rebalance.Config{Source: s.group0, Survey: v.admin.Survey, Leading: s.hosts.LeadsConfig,
+		After: cfg.Settings.RebuildAfter, Log: cfg.Log})
 	v.upgrade = upgrade.New(upgrade.Config{Version: cfg.Version, Source: s.group0, Caller: caller, RaiseFolders: s.drives.RaiseFormat, FolderFormat: s.drives.Format})
 	v.renewer = certrenew.New(certrenew.Config{Credentials: s.id.Credentials, View: s.group0.View, Log: cfg.Log,
 		Save: func(ctx context.Context, file json.RawMessage) error {
@@ -133,7 +137,7 @@ func (p *process) startServices(ctx context.Context, ports *ports, s *storage) e
 	p.onClose(gossip.Close)
 	p.essential(ctx, func(ctx context.Context) error { return s.member.Run(ctx, s.group0, s.drives, p.cfg.Forsake) })
 	p.essential(ctx, v.controller.Run)
-	p.background(ctx, s.keeper.Run, v.mirror.Run, v.tasks.Run, v.repair.Run, v.cursors.Run, v.admin.Run, v.fabric.Run, v.renewer.Run,
+	p.background(ctx, s.keeper.Run, v.mirror.Run, v.tasks.Run, v.repair.Run, v.cursors.Run, v.admin.Run, v.fabric.Run, v.renewer.Run, v.rebalancer.Run,
 		func(ctx context.Context) { s.hosts.Balance(ctx, s.group0, s.member.Alive) })
 	if err := p.serveClients(ctx, ports, s, v); err != nil {
 		return err
