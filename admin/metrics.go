@@ -3,6 +3,7 @@ package admin
 import (
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -26,6 +27,10 @@ type Metrics struct {
 
 	wireRefused *prometheus.CounterVec
 	events      *prometheus.CounterVec
+
+	s3Active atomic.Int64 // requests in flight
+	s3Ended  atomic.Int64 // when the last one ended, in nanoseconds after started
+	started  time.Time
 
 	s3Cache    sync.Map // s3Labels → *s3Counters
 	shardCache sync.Map // shardLabels → *ShardCounter
@@ -65,6 +70,7 @@ func NewMetrics(reg prometheus.Registerer, runtime bool) (*Metrics, error) {
 		return prometheus.NewCounterVec(prometheus.CounterOpts{Namespace: "objstore", Name: name, Help: help}, labels)
 	}
 	m := &Metrics{
+		started:     time.Now(),
 		s3Requests:  counter("s3_requests_total", "S3 requests answered, by operation and HTTP status.", "op", "code"),
 		s3Seconds:   prometheus.NewHistogramVec(prometheus.HistogramOpts{Namespace: "objstore", Name: "s3_request_seconds", Help: "Time from receiving the request headers to the end of the response.", Buckets: latencyBuckets()}, []string{"op"}),
 		s3In:        counter("s3_received_bytes_total", "Body bytes received from S3 clients.", "op"),
@@ -122,10 +128,25 @@ func (m *Metrics) S3RDMA(op, outcome, reason string) {
 }
 
 // S3Begin and S3End keep the number of requests in flight.
-func (m *Metrics) S3Begin() { m.inFlight.Inc() }
+func (m *Metrics) S3Begin() {
+	m.inFlight.Inc()
+	m.s3Active.Add(1)
+}
 
 // S3End ends what S3Begin began.
-func (m *Metrics) S3End() { m.inFlight.Dec() }
+func (m *Metrics) S3End() {
+	m.inFlight.Dec()
+	m.s3Ended.Store(int64(time.Since(m.started)))
+	m.s3Active.Add(-1)
+}
+
+// S3Idle returns how long no S3 request has been in flight.
+func (m *Metrics) S3Idle() time.Duration {
+	if m.s3Active.Load() > 0 {
+		return 0
+	}
+	return time.Since(m.started) - time.Duration(m.s3Ended.Load())
+}
 
 // S3RDMAFailure counts one transfer over RDMA that failed.
 func (m *Metrics) S3RDMAFailure(cause string) { m.s3RDMAFail.WithLabelValues(cause).Inc() }

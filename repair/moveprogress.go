@@ -1,6 +1,27 @@
 package repair
 
-import "objstore/erasure"
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"objstore/cluster"
+	"objstore/erasure"
+	"objstore/internal/ident"
+	"objstore/internal/wire"
+)
+
+const (
+	maxWaiting = 8                // sentences in MoveProgress.Waiting
+	countWait  = time.Second      // how long a question waits for a new count before it uses the last one
+	rateWindow = 10 * time.Second // the rate covers one or two of these
+)
 
 // MoveProgress describes the unfinished moves of the whole cluster, as the leaders of the metadata groups report them.
 type MoveProgress struct {
@@ -16,4 +37,175 @@ type MoveProgress struct {
 type ProfileUsage struct {
 	Profile      erasure.Profile
 	Blobs, Bytes int64 // Bytes excludes parity
+}
+
+// groupProgress is one group's part of a wire.MethodMoveProgress reply.
+type groupProgress struct {
+	Group    ident.Group    `json:"group"`
+	Done     int64          `json:"done"`
+	Total    int64          `json:"total"`
+	Counted  bool           `json:"counted"`
+	Waiting  []string       `json:"waiting,omitempty"`
+	Profiles []ProfileUsage `json:"profiles,omitempty"`
+}
+
+type nodeProgress struct {
+	Groups         []groupProgress `json:"groups"`
+	BytesPerSecond int64           `json:"bytes_per_second"`
+}
+
+// MoveProgress asks the leaders of all metadata groups. A leader that does not answer leaves Counted false. The bytes of
+// finished moves stay in the figures until the map has no move left, or until their group gets a new leader.
+func (w *Worker) MoveProgress(ctx context.Context) (MoveProgress, error) {
+	v := w.deps.Source.View()
+	if w.deps.Peers == nil || !hasMoves(v) && !hasOtherProfiles(v) {
+		return MoveProgress{Counted: true}, nil
+	}
+	sum, groups := MoveProgress{Counted: true}, map[ident.Group]groupProgress{}
+	var mu sync.Mutex
+	eachNode(v, func(node ident.Node) {
+		if !w.deps.Alive(node) {
+			return
+		}
+		ctx, cancel := context.WithTimeout(ctx, countWait+peerTimeout)
+		defer cancel()
+		var reply nodeProgress
+		if raw, err := w.deps.Peers.Call(ctx, node, wire.MethodMoveProgress, nil); err != nil || json.Unmarshal(raw, &reply) != nil {
+			return
+		}
+		mu.Lock()
+		defer mu.Unlock()
+		sum.BytesPerSecond += reply.BytesPerSecond
+		for _, g := range reply.Groups {
+			groups[g.Group] = g
+		}
+	})
+	profiles := map[erasure.Profile]ProfileUsage{}
+	for _, id := range groupsOf(v) {
+		g, answered := groups[id]
+		if !answered {
+			g.Waiting = []string{fmt.Sprintf("metadata group %d has no leader that answers", id)}
+		}
+		sum.DoneBytes, sum.TotalBytes, sum.Counted = sum.DoneBytes+g.Done, sum.TotalBytes+g.Total, sum.Counted && g.Counted
+		sum.Waiting = append(sum.Waiting, g.Waiting...)
+		for _, u := range g.Profiles {
+			addUsage(profiles, u)
+		}
+	}
+	sum.Waiting = firstReasons(sum.Waiting)
+	sum.Profiles = slices.SortedFunc(maps.Values(profiles), func(a, b ProfileUsage) int {
+		return cmp.Or(cmp.Compare(a.Profile.K, b.Profile.K), cmp.Compare(a.Profile.M, b.Profile.M))
+	})
+	return sum, ctx.Err()
+}
+
+func firstReasons(all []string) []string {
+	slices.Sort(all)
+	all = slices.Compact(all)
+	return all[:min(len(all), maxWaiting)]
+}
+
+// serveProgress is the handler of wire.MethodMoveProgress.
+func (m *mover) serveProgress(ctx context.Context, _ wire.Peer, _ []byte) ([]byte, error) {
+	counts, v := m.counts(ctx), m.w.deps.Source.View()
+	reply := nodeProgress{BytesPerSecond: m.rate.perSecond(time.Now())}
+	var groups []*groupMover
+	m.groups.each(func(g *groupMover) { groups = append(groups, g) })
+	for _, g := range groups {
+		reply.Groups = append(reply.Groups, g.progress(v, counts[g.group]))
+	}
+	return json.Marshal(reply)
+}
+
+// counts returns the census of each group that has one. It renews old ones, and waits for that at most countWait.
+func (m *mover) counts(ctx context.Context) map[ident.Group]*census {
+	const poll = countWait / 50
+	counts := map[ident.Group]*census{}
+	for began := time.Now(); ; {
+		old := false
+		m.counters.each(func(c *counter) {
+			old = c.request() || old
+			counts[c.group] = c.latest.Load()
+		})
+		if !old || time.Since(began) >= countWait {
+			return counts
+		}
+		select {
+		case m.recount <- struct{}{}:
+		default:
+		}
+		if !sleep(ctx, poll) {
+			return counts
+		}
+	}
+}
+
+// progress sums up the group's moves. count may be nil.
+func (g *groupMover) progress(v *cluster.View, count *census) groupProgress {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	p := groupProgress{Group: g.group, Done: g.mu.finished, Total: g.mu.finished, Counted: count != nil}
+	if count == nil {
+		count = &census{}
+	}
+	eachMove(v, func(id moveID, pg *cluster.PG, m *cluster.Move) {
+		if slices.Contains(m.Done, g.group) {
+			return
+		}
+		p.Done += g.mu.handled[id]
+		p.Total += max(g.mu.handled[id], count.shardBytes[id.PG])
+		if why := g.mu.stuck[id].why; why != "" {
+			p.Waiting = append(p.Waiting, why)
+		}
+		if target := v.Drives[pg.Drives[id.Slot]]; target.Failed() {
+			p.Waiting = append(p.Waiting, fmt.Sprintf("drive %d has failed while shards were moving to it", target.ID))
+		}
+	})
+	if g.mu.waiting != "" {
+		p.Waiting = append(p.Waiting, g.mu.waiting)
+	}
+	if p.Waiting = firstReasons(p.Waiting); hasOtherProfiles(v) {
+		p.Profiles = slices.Collect(maps.Values(count.profiles))
+	}
+	return p
+}
+
+// noteFinished keeps the bytes of finished moves in the progress.
+func (g *groupMover) noteFinished(moves []moveID) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	for _, id := range moves {
+		g.mu.finished += g.mu.handled[id]
+		delete(g.mu.handled, id)
+	}
+}
+
+// rateMeter measures the recent rate at which total grows.
+type rateMeter struct {
+	total atomic.Int64
+	mu    sync.Mutex
+	marks [2]rateMark // older, newer
+}
+
+type rateMark struct {
+	at    time.Time
+	total int64
+}
+
+// sample must be called several times in each rateWindow. Idle time before the first byte does not count.
+func (r *rateMeter) sample(now time.Time) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	switch mark := (rateMark{now, r.total.Load()}); {
+	case mark.total == r.marks[0].total:
+		r.marks = [2]rateMark{mark, mark}
+	case now.Sub(r.marks[1].at) >= rateWindow:
+		r.marks = [2]rateMark{r.marks[1], mark}
+	}
+}
+
+func (r *rateMeter) perSecond(now time.Time) int64 {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return int64(float64(r.total.Load()-r.marks[0].total) / max(now.Sub(r.marks[0].at), roundInterval).Seconds())
 }

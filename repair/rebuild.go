@@ -2,11 +2,16 @@ package repair
 
 import (
 	"context"
+	"encoding/binary"
+	"errors"
+	"math/rand/v2"
 	"slices"
 	"sync"
 
 	"objstore/cluster"
 	"objstore/erasure"
+	"objstore/internal/format"
+	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/metadata"
 	"objstore/shard"
@@ -56,7 +61,7 @@ func (w *Worker) tryRow(ctx context.Context, j *job, o *outcome) error {
 	defer done()
 	rctx, cancel := context.WithTimeout(ctx, byLength(rebuildTimeout, geo.ShardLen()))
 	defer cancel()
-	rb := &rebuild{w: w, j: j, geo: geo, ref: ref, target: ep, states: make([]sourceState, geo.N())}
+	rb := w.newRebuild(j, geo, ref, ep)
 	err = rb.run(rctx)
 	if rb.targetErr != nil && ctx.Err() == nil {
 		w.targets.note(d.ID, rb.targetErr)
@@ -137,8 +142,8 @@ const (
 	sourceGone                       // the drive has no such shard, or one with another digest
 )
 
-// rebuild makes one shard from k others, window by window. Shards are coded bytewise, so equal ranges of k shards give
-// the same range of any other.
+// rebuild makes one shard, window by window. It copies the shard from a source of the slot's move if it can, and otherwise
+// reconstructs it from k others. Shards are coded bytewise, so equal ranges of k shards give the same range of any other.
 type rebuild struct {
 	w         *Worker
 	j         *job
@@ -151,6 +156,15 @@ type rebuild struct {
 	lost      bool   // fewer than k shards can ever be read
 	wrong     bool   // the present try made other bytes than were committed
 	targetErr error  // of the drive that the shard goes to
+
+	from    []ident.Drive // for each shard, the holder that it was last read from
+	fetched int64         // bytes read so far
+	// between, if set, is called before each span but the first, with the bytes left. No buffer is held. An error ends the rebuild.
+	between func(ctx context.Context, left int64) error
+}
+
+func (w *Worker) newRebuild(j *job, geo erasure.Geometry, ref shard.Ref, target shard.Endpoint) *rebuild {
+	return &rebuild{w: w, j: j, geo: geo, ref: ref, target: target, states: make([]sourceState, geo.N()), from: make([]ident.Drive, geo.N())}
 }
 
 // run tries until the sources that were used are those that were committed: each further try has one fewer.
@@ -181,6 +195,11 @@ func (r *rebuild) try(ctx context.Context) (err error) {
 	}()
 	crcs := make([]uint32, 0, shard.Blocks(uint64(length)))
 	for off := int64(0); off < length; off += span {
+		if off > 0 && r.between != nil {
+			if err = r.between(ctx, length-off); err != nil {
+				return err
+			}
+		}
 		if crcs, err = r.span(ctx, &writer, crcs, off, int(min(span, length-off))); err != nil {
 			return err
 		}
@@ -236,6 +255,9 @@ func (r *rebuild) create(ctx context.Context) (shard.Writer, error) {
 
 // window fills made, which is bytes [off, off+len(made)) of the shard. scratch has room for k pieces of that length.
 func (r *rebuild) window(ctx context.Context, off int64, scratch, made []byte) error {
+	if r.copyOwn(ctx, off, made) {
+		return nil
+	}
 	k, n, size := int(r.geo.K), r.geo.N(), len(made)
 	cells := make([][]byte, n)
 	var free [][]byte
@@ -260,6 +282,7 @@ func (r *rebuild) window(ctx context.Context, off int64, scratch, made []byte) e
 			if errs[x] == nil {
 				cells[i] = free[x]
 				r.used |= 1 << i
+				r.fetched += int64(size)
 				continue
 			}
 			left = append(left, free[x])
@@ -268,7 +291,7 @@ func (r *rebuild) window(ctx context.Context, off int64, scratch, made []byte) e
 		free = append(left, free[len(ask):]...)
 	}
 	if len(free) > 0 {
-		return r.tooFew(k - len(free))
+		return r.tooFew(ctx, k-len(free))
 	}
 	want := make([]bool, n)
 	want[r.ref.Index] = true
@@ -279,35 +302,95 @@ func (r *rebuild) window(ctx context.Context, off int64, scratch, made []byte) e
 	return nil
 }
 
-// candidates lists the shards to read from, the likeliest to be there first.
+// copyOwn fills made from an old copy of the shard itself, and reports whether there was a good one.
+func (r *rebuild) copyOwn(ctx context.Context, off int64, made []byte) bool {
+	i := int(r.ref.Index)
+	if r.states[i] == sourceAway || r.states[i] == sourceGone {
+		return false
+	}
+	if err := r.read(ctx, i, off, made); err != nil {
+		r.bad(ctx, i, err)
+		return false
+	}
+	r.used |= 1 << i
+	r.fetched += int64(len(made))
+	return true
+}
+
+// pg returns the blob's placement group in v, or nil.
+func (r *rebuild) pg(v *cluster.View) *cluster.PG {
+	if id := r.j.row.Blob.PG; int(id) < len(v.PGs) && len(v.PGs[id].Drives) == r.geo.N() {
+		return &v.PGs[id]
+	}
+	return nil
+}
+
+// candidates lists the shards to read from, the likeliest to be there first. A move rebuilds whole drives, so each of
+// its blobs has its own order, which spreads the reads over all surviving shards.
 func (r *rebuild) candidates() []int {
+	v, b := r.w.deps.Source.View(), &r.j.row.Blob
+	pg := r.pg(v)
+	doubtful := func(id ident.Drive) bool { return !r.w.sources.well(id) || v.Drives[id] == nil || v.Drives[id].Out }
 	var ranks [4][]int
 	for i := range r.geo.N() {
-		if i == int(r.ref.Index) {
-			continue
-		}
 		rank := 0
-		switch r.states[i] {
-		case sourceAway, sourceGone:
+		switch {
+		case i == int(r.ref.Index), r.states[i] == sourceAway, r.states[i] == sourceGone:
 			continue
-		case sourceCorrupt:
+		case r.states[i] == sourceCorrupt:
 			rank = 3
-		default:
-			if r.j.row.Blob.Missing&(1<<i) != 0 {
-				rank = 2
-			} else if d := r.w.drive(&r.j.row.Blob, uint8(i)); d != nil && !r.w.sources.well(d.ID) {
-				rank = 1
-			}
+		case b.Missing&(1<<i) != 0:
+			rank = 2
+		case pg != nil && slices.ContainsFunc(pg.Holders(uint8(i)), doubtful):
+			rank = 1
 		}
 		ranks[rank] = append(ranks[rank], i)
+	}
+	if best := ranks[0]; pg != nil && pg.Move(r.ref.Index) != nil {
+		order := rand.New(rand.NewPCG(binary.LittleEndian.Uint64(b.ID[:]), binary.LittleEndian.Uint64(b.ID[8:]))) //nolint:gosec // spreads load
+		order.Shuffle(len(best), func(x, y int) { best[x], best[y] = best[y], best[x] })
 	}
 	return slices.Concat(ranks[:]...)
 }
 
-// read fills piece from shard i and checks it.
+// read fills piece from any holder of shard i and checks it. The shard is missing only if every holder says so or is
+// removed. Holders are asked oldest first, so a shard that moves meanwhile is found.
 func (r *rebuild) read(ctx context.Context, i int, off int64, piece []byte) error {
-	d := r.w.drive(&r.j.row.Blob, uint8(i))
-	if d == nil || d.State == cluster.DriveRemoved || !r.w.deps.Alive(d.Node) {
+	v := r.w.deps.Source.View()
+	pg := r.pg(v)
+	if pg == nil {
+		return oerr.Errorf("repair.read", oerr.Unavailable, "the map has no drive for shard %d", i)
+	}
+	holders := pg.Holders(uint8(i))
+	if len(holders) > 1 && slices.Contains(holders, r.from[i]) && r.readOn(ctx, v.Drives[r.from[i]], i, off, piece) == nil {
+		return nil
+	}
+	var worst error = errNoCopy
+	for _, id := range holders {
+		d, err := v.Drives[id], error(nil)
+		switch {
+		case i == int(r.ref.Index) && id == r.ref.Drive, d != nil && d.State == cluster.DriveRemoved:
+			continue
+		case id != pg.Drives[i] && !r.w.sources.admit(id): // do not wait for a dead source again and again
+			err = oerr.Errorf("repair.read", oerr.Unavailable, "drive %d does not answer", id)
+		default:
+			err = r.readOn(ctx, d, i, off, piece)
+		}
+		if err == nil {
+			r.from[i] = id
+			return nil
+		}
+		if stateAfter(err) <= stateAfter(worst) {
+			worst = err
+		}
+	}
+	return worst
+}
+
+var errNoCopy = oerr.Errorf("repair.read", oerr.ShardMissing, "no drive is left that could have the shard")
+
+func (r *rebuild) readOn(ctx context.Context, d *cluster.Drive, i int, off int64, piece []byte) error {
+	if d == nil || !r.w.deps.Alive(d.Node) {
 		return oerr.Errorf("repair.read", oerr.Unavailable, "the drive of shard %d is not reachable", i)
 	}
 	ep := r.w.endpoint(d.Node, r.geo.ShardLen())
@@ -324,18 +407,27 @@ func (r *rebuild) read(ctx context.Context, i int, off int64, piece []byte) erro
 	return shard.CheckBlocks(r.ref.Blob, uint8(i), uint64(off)/shard.BlockSize, piece, crcs)
 }
 
-// bad remembers why shard i could not be read; what is missing or wrong by its drive's word is reported.
-func (r *rebuild) bad(ctx context.Context, i int, err error) {
-	state := sourceAway
+// stateAfter is what a failed read says about a shard.
+func stateAfter(err error) sourceState {
 	switch {
 	case oerr.Is(err, oerr.ShardMissing):
-		state = sourceGone
+		return sourceGone
 	case oerr.IsCorrupt(err):
-		state = sourceCorrupt
-	case oerr.Is(err, oerr.StaleEpoch), oerr.Is(err, oerr.WrongIncarnation): // the map is old; the drive may have the shard
+		return sourceCorrupt
+	}
+	return sourceAway
+}
+
+// bad remembers why shard i could not be read; what is missing or wrong by its drive's word is reported.
+func (r *rebuild) bad(ctx context.Context, i int, err error) {
+	state := stateAfter(err)
+	if oerr.Is(err, oerr.StaleEpoch) || oerr.Is(err, oerr.WrongIncarnation) { // the map is old; the drive may have the shard
 		r.w.refresh(ctx)
 	}
-	known := r.states[i] == sourceCorrupt || state == sourceAway || r.j.row.Blob.Missing&(1<<i) != 0
+	// A shard whose slot is moving, or is about to, needs no repair row.
+	pg := r.pg(r.w.deps.Source.View())
+	moves := errors.Is(err, errNoCopy) || pg != nil && pg.Move(uint8(i)) != nil && state == sourceGone
+	known := i == int(r.ref.Index) || moves || r.states[i] == sourceCorrupt || state == sourceAway || r.j.row.Blob.Missing&(1<<i) != 0
 	r.states[i] = state
 	if !known {
 		row := &r.j.row
@@ -348,7 +440,7 @@ func (r *rebuild) bad(ctx context.Context, i int, err error) {
 // the commit: its blocks are right in themselves, and the shard is not.
 func (r *rebuild) audit(ctx context.Context) (found bool) {
 	for i := range r.geo.N() {
-		d := r.w.drive(&r.j.row.Blob, uint8(i))
+		d := r.w.deps.Source.View().Drives[r.from[i]]
 		if r.used&(1<<i) == 0 || d == nil || i >= len(r.j.row.Blob.Digests) {
 			continue
 		}
@@ -375,7 +467,7 @@ func (w *Worker) objectName(row *metadata.RepairRow) string {
 }
 
 // tooFew decides between "not now" and "never": only what drives themselves said counts as gone.
-func (r *rebuild) tooFew(got int) error {
+func (r *rebuild) tooFew(ctx context.Context, got int) error {
 	away := 0
 	for _, s := range r.states {
 		if s == sourceAway {
@@ -383,10 +475,19 @@ func (r *rebuild) tooFew(got int) error {
 		}
 	}
 	b := &r.j.row.Blob
-	if got+away < int(r.geo.K) {
+	if got+away < int(r.geo.K) && r.states[r.ref.Index] != sourceAway && r.mapIsCurrent(ctx) {
 		r.lost = true
 		return oerr.Errorf("repair.read", oerr.Corrupt, "blob %s of %q: shard %d and all but %d others are gone, %d are needed: the object is lost",
 			b.ID, r.w.objectName(&r.j.row), r.ref.Index, got, r.geo.K)
 	}
 	return oerr.Errorf("repair.read", oerr.Unavailable, "blob %s: %d of the %d shards needed can be read now", b.ID, got, r.geo.K)
+}
+
+// mapIsCurrent reports whether the rebuild has looked on the right drives. With a newer map, shards may have moved on.
+func (r *rebuild) mapIsCurrent(ctx context.Context) bool {
+	if r.w.deps.Source.View().Format < format.Moves {
+		return true
+	}
+	v, err := r.w.syncView(ctx)
+	return err == nil && v.Epoch == r.ref.Epoch
 }

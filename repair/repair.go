@@ -56,6 +56,7 @@ type Config struct {
 	GarbageGrace   time.Duration // between a delete and the removal of its shards, unless space is short (PROTOCOLS D: 15 min)
 	VerifyInterval time.Duration // between two verify passes over a group, and two looks for orphans; 0 is never, and orphansEvery
 	VerifyRate     int64         // bytes per second of shards that the background check has read from each drive; 0 is no limit
+	MoveRate       int64         // bytes per second that moves to this node may read; 0 is no limit, and no yielding to clients
 }
 
 // Deps are what a worker stands on.
@@ -84,6 +85,10 @@ type Deps struct {
 	SpaceShort func() bool
 	// Cursors lets passes resume after a restart. If it is nil, cursors are kept in memory.
 	Cursors CursorStore
+	// FenceDeletes makes a local drive refuse deletes from older maps. If it is nil, this node accepts no moves.
+	FenceDeletes func(drive ident.Drive, epoch uint64) error
+	// ClientsIdle is how long this node has served no S3 request. It may be nil.
+	ClientsIdle func() time.Duration
 }
 
 // Metrics count since the start of the process.
@@ -92,6 +97,7 @@ type Metrics struct {
 	GarbageBlobs, Orphans                     atomic.Int64
 	VerifiedShards, BadShards                 atomic.Int64
 	UnknownShards                             atomic.Int64 // whose state a check could not find out; not among VerifiedShards
+	MovedShards, MovedBytes                   atomic.Int64 // written to this node's drives by moves
 }
 
 // Worker is one node's repair. Run it once.
@@ -114,6 +120,8 @@ type Worker struct {
 	scrubbing  atomic.Int32        // scrubbers that are reading shards
 	scrubSlots *semaphore.Weighted // shared by all scrubbers
 	status     chan clusterStatus  // holds the latest poll, except while a caller uses or renews it
+
+	mover *mover
 
 	Metrics Metrics
 	mu      struct {
@@ -155,6 +163,7 @@ func New(cfg Config, deps Deps) *Worker {
 	w.kicks.repair, w.kicks.garbage = make(chan struct{}, 1), make(chan struct{}, 1)
 	w.scrubSlots, w.status = semaphore.NewWeighted(maxScrubParallel), make(chan clusterStatus, 1)
 	w.status <- clusterStatus{}
+	w.mover = newMover(w)
 	w.mu.retry = map[rowID]retry{}
 	w.mu.flight = map[rowID]struct{}{}
 	w.mu.silent = map[ident.Node]silence{}
@@ -190,6 +199,7 @@ func (w *Worker) Run(ctx context.Context) {
 		wg.Go(func() { w.work(ctx, jobs) })
 	}
 	wg.Go(func() { w.proposeLoop(ctx) })
+	wg.Go(func() { w.mover.run(ctx) })
 	wg.Go(func() {
 		w.loop(ctx, w.kicks.repair, func(ctx context.Context) time.Duration { return w.repairRound(ctx, jobs) })
 	})

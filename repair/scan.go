@@ -2,6 +2,7 @@ package repair
 
 import (
 	"context"
+	"encoding/json"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -13,6 +14,8 @@ type Cursor struct {
 	After []byte    `json:"after,omitempty"` // where the unfinished pass continues; empty between passes
 	Began time.Time `json:"began"`           // start of the latest pass
 	Ended time.Time `json:"ended"`           // end of the latest complete pass
+	// State is what a pass needs besides its position.
+	State json.RawMessage `json:"state,omitempty"`
 }
 
 // CursorStore keeps cursors by name. Its methods are safe for concurrent use and must not wait for a drive. A lost

@@ -89,6 +89,7 @@ type Settings struct {
 	DirectIO          string        // auto, on, off
 	VerifyInterval    time.Duration
 	VerifyRateBytes   int64 // bytes per second and drive
+	MoveRateBytes     int64 // bytes per second and node; 0 is no limit
 	RepairConcurrency int
 	RebuildAfter      time.Duration // 0 is off
 	RepairAge         time.Duration // least age of a repair row that came from a commit

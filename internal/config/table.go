@@ -147,6 +147,8 @@ func backgroundTable(s *Settings) []entry {
 			"How often the background scrub reads and checks every shard. 0 turns it off."),
 		bytesEntry("OBJ_VERIFY_RATE_BYTES", &s.VerifyRateBytes, 32*mib, 64*kib, 100*gib,
 			"Bytes per second that the scrub reads from each drive."),
+		bytesEntry("OBJ_MOVE_RATE_BYTES", &s.MoveRateBytes, 2*gib, 0, 100*gib,
+			"Bytes per second that rebuilds, drains and rebalancing read for each node. They also slow down while clients are active. 0 turns both limits off."),
 		intEntry("OBJ_REPAIR_CONCURRENCY", &s.RepairConcurrency, 16, 1, 256,
 			"Number of blobs (object bodies or parts) that a node repairs at once."),
 		durationEntry("OBJ_REPAIR_AGE", &s.RepairAge, 30*time.Second, 0, 24*time.Hour,

@@ -42,6 +42,7 @@ type drive struct {
 	met     meters
 
 	minEpoch  atomic.Uint64
+	minDelete atomic.Uint64 // map epoch below which deletes are refused
 	fenced    atomic.Pointer[error]
 	failed    atomic.Pointer[error] // could not be opened: nothing here can be read or said to be absent
 	onFence   func(cause error)

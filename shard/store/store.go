@@ -322,8 +322,15 @@ func (s *Store) startDelete(ctx context.Context, ref *shard.Ref) (*deletion, err
 	if err := d.admitWrite(op); err != nil {
 		return nil, err
 	}
+	if err := d.admitDelete(ref); err != nil { // before a writer is cancelled
+		return nil, err
+	}
 	key := keyOf(ref.Blob, ref.Index)
 	if err := d.claims.takeOver(ctx, key, d.abandoned); err != nil {
+		return nil, err
+	}
+	if err := d.admitDelete(ref); err != nil { // under the claim, which Stat sees
+		d.claims.release(key)
 		return nil, err
 	}
 	r, ok, err := d.find(ctx, key)

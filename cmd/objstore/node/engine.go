@@ -65,9 +65,10 @@ func newEngine(cfg Config, ports *ports, s *storage) (*object.Engine, error) {
 func newRepair(cfg Config, ports *ports, s *storage, engine *object.Engine, cursors *repair.FileCursors) *repair.Worker {
 	set := cfg.Settings
 	return repair.New(repair.Config{Self: s.id.Node.ID, Concurrency: set.RepairConcurrency, CommitAge: set.RepairAge, GarbageGrace: set.GarbageGrace,
-		VerifyInterval: set.VerifyInterval, VerifyRate: set.VerifyRateBytes},
+		VerifyInterval: set.VerifyInterval, VerifyRate: set.VerifyRateBytes, MoveRate: set.MoveRateBytes},
 		repair.Deps{Router: s.router, Source: s.group0, Dialer: s.transport.Dialer(), Pool: s.transport.RepairPool(), Alive: s.member.Alive,
 			Leads: s.hosts.Leads, Disowned: s.transport.Disowned, Count: ports.metrics.CountShard, Peers: s.transport.Client(), Cursors: cursors,
+			FenceDeletes: s.shards.FenceDeletes, ClientsIdle: ports.metrics.S3Idle,
 			Liveness:   s.member.Liveness,
 			SpaceShort: func() bool { return engine.SawFullDrive() || repair.LowOnSpace(s.shards.Status()) },
 			Event: func(kind, detail string) {

@@ -101,6 +101,7 @@ func (p *process) newServices(ports *ports, s *storage) (*services, error) {
 	s.transport.ServeDisown(v.engine.Disowned)
 	handle(wire.MethodReadLeases, wire.RoleNode, v.engine.ServeReadLeases)
 	handle(wire.MethodRepairStatus, wire.RoleNode, v.repair.ServeStatus)
+	v.repair.ServeMoves(handle)
 	s.member.Serve(handle)
 	v.mirror.Serve(handle)
 	v.admin.Serve(handle)

@@ -1,0 +1,278 @@
+package repair
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"objstore/cluster"
+	"objstore/internal/ident"
+	"objstore/internal/wire"
+	"objstore/metadata"
+)
+
+const (
+	moveInterval = 250 * time.Millisecond // between two looks at the map
+	maxPassMoves = 16 << 10               // moves in one pass; it bounds the saved cursor
+)
+
+// mover carries out the moves in the map (docs/protocols.md, "Moves"). The leader of each metadata group chooses moves
+// (this file) and scans its blobs for them (movepass.go). The target node copies the shards (movetarget.go) within a
+// throttle (movethrottle.go). movewire.go has their messages, and moveprogress.go and movecount.go report progress.
+type mover struct {
+	w        *Worker
+	groups   scanners[ident.Group, *groupMover]
+	counters scanners[ident.Group, *counter]
+	throttle *throttle
+	fences   fences
+	rate     rateMeter
+	recount  chan struct{}   // asks for a round now, to start the counters
+	stopped  context.Context // ends with run; bounds the work that must outlive a request
+	stop     context.CancelFunc
+}
+
+func newMover(w *Worker) *mover {
+	m := &mover{w: w, throttle: newThrottle(w.cfg.MoveRate, w.cfg.Concurrency), recount: make(chan struct{}, 1)}
+	m.stopped, m.stop = context.WithCancel(context.Background())
+	return m
+}
+
+// ServeMoves registers the internode handlers of moves.
+func (w *Worker) ServeMoves(handle func(wire.Method, wire.Role, wire.Handler)) {
+	handle(wire.MethodMoveShards, wire.RoleNode, w.mover.serveShards)
+	handle(wire.MethodMoveProgress, wire.RoleNode, w.mover.serveProgress)
+	handle(wire.MethodMoveYield, wire.RoleNode, w.mover.serveYield)
+}
+
+func (m *mover) run(ctx context.Context) {
+	defer m.counters.wait()
+	defer m.groups.wait()
+	defer m.stop()
+	if m.w.deps.Peers == nil {
+		return
+	}
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	wg.Go(func() { m.w.loop(ctx, nil, m.watchClients) })
+	m.w.loop(ctx, m.recount, func(ctx context.Context) time.Duration {
+		leads := m.w.deps.Leads()
+		m.groups.update(ctx, leads, m.newGroup)
+		m.counters.update(ctx, leads, m.newCounter)
+		m.rate.sample(time.Now())
+		return moveInterval
+	})
+}
+
+// moveID names a move. A slot that moves again, or whose target is replaced, has a new epoch.
+type moveID = cluster.FinishedMove
+
+// findMove returns a move and its target, or nil if the move is not in v.
+func findMove(v *cluster.View, id moveID) (*cluster.Move, *cluster.Drive) {
+	if int(id.PG) >= len(v.PGs) {
+		return nil, nil
+	}
+	pg := &v.PGs[id.PG]
+	if m := pg.Move(id.Slot); m != nil && m.Epoch == id.Epoch {
+		return m, v.Drives[pg.Drives[id.Slot]]
+	}
+	return nil, nil
+}
+
+// runnable reports whether v has the move and lets it run.
+func runnable(v *cluster.View, id moveID) bool {
+	m, target := findMove(v, id)
+	return m != nil && !target.Failed() && (!v.Paused() || v.Rebuilds(m))
+}
+
+// eachMove calls f for every move in v.
+func eachMove(v *cluster.View, f func(moveID, *cluster.PG, *cluster.Move)) {
+	for i := range v.PGs {
+		pg := &v.PGs[i]
+		for j := range pg.Moves {
+			m := &pg.Moves[j]
+			f(moveID{PG: pg.ID, Slot: m.Slot, Epoch: m.Epoch}, pg, m)
+		}
+	}
+}
+
+// The class of a move is the number of further shards that its PG can lose. A lower class runs first.
+const (
+	classIntact = metadata.MaxShards // the PG has lost none
+	classNone   = math.MaxInt32      // there is nothing to do
+)
+
+func classOf(v *cluster.View, pg *cluster.PG) int32 {
+	lost := 0
+	for slot := range pg.Drives {
+		if slices.ContainsFunc(pg.Holders(uint8(slot)), func(id ident.Drive) bool { return v.Drives[id].Failed() }) {
+			lost++
+		} else if m := pg.Move(uint8(slot)); m != nil && m.Reason == cluster.MoveRebuild && len(m.Sources) == 0 {
+			lost++ // its drive was removed
+		}
+	}
+	if lost == 0 {
+		return classIntact
+	}
+	return int32(max(int(pg.Profile.M)-lost, 0))
+}
+
+// groupMover does one metadata group's part of the moves, while this node leads the group.
+type groupMover struct {
+	*mover
+	group ident.Group
+	class atomic.Int32 // of the running pass
+	kicks int64        // Worker.kicked at the last round
+	rest  time.Time    // no pass starts before this
+
+	mu struct {
+		sync.Mutex
+		stuck    map[moveID]stuckMove
+		handled  map[moveID]int64 // shard bytes that the move's latest pass has found on its target
+		finished int64            // shard bytes of the moves done since the map last had none
+		waiting  string           // why the last round could not run a pass
+	}
+}
+
+// stuckMove is a move whose last pass failed.
+type stuckMove struct {
+	retry
+	why string
+}
+
+func (m *mover) newGroup(group ident.Group) *groupMover {
+	g := &groupMover{mover: m, group: group}
+	g.class.Store(classNone)
+	g.mu.stuck, g.mu.handled = map[moveID]stuckMove{}, map[moveID]int64{}
+	return g
+}
+
+// round runs passes while moves are due. Without moves it sends no message.
+func (g *groupMover) round(ctx context.Context) {
+	defer g.class.Store(classNone)
+	g.forget(g.w.deps.Source.View())
+	for ctx.Err() == nil && !time.Now().Before(g.rest) {
+		class, _ := g.due(g.w.deps.Source.View())
+		if class == classNone {
+			g.setWaiting("")
+			return
+		}
+		g.class.Store(class)
+		p, err := g.plan(ctx)
+		if p != nil {
+			g.setWaiting("")
+			err = p.run(ctx)
+		}
+		if err != nil {
+			g.setWaiting(fmt.Sprintf("metadata group %d: %v", g.group, err))
+			g.rest = time.Now().Add(roundInterval)
+		}
+		if p == nil {
+			return
+		}
+	}
+}
+
+func (g *groupMover) setWaiting(why string) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.mu.waiting = why
+}
+
+// forget drops the state of moves that have ended, and ends all backoffs after a node has come back.
+func (g *groupMover) forget(v *cluster.View) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	kicks := g.w.kicked.Load()
+	ended := func(id moveID) bool { m, _ := findMove(v, id); return m == nil || slices.Contains(m.Done, g.group) }
+	maps.DeleteFunc(g.mu.stuck, func(id moveID, _ stuckMove) bool { return kicks != g.kicks || ended(id) })
+	maps.DeleteFunc(g.mu.handled, func(id moveID, _ int64) bool { return ended(id) })
+	if g.kicks = kicks; g.mu.finished > 0 && !hasMoves(v) {
+		g.mu.finished = 0
+	}
+}
+
+func hasMoves(v *cluster.View) bool {
+	return slices.ContainsFunc(v.PGs, func(pg cluster.PG) bool { return len(pg.Moves) > 0 })
+}
+
+// due returns the most urgent class of moves that this group can work on now, and those moves.
+func (g *groupMover) due(v *cluster.View) (class int32, moves []moveID) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	class, now := classNone, time.Now()
+	eachMove(v, func(id moveID, pg *cluster.PG, m *cluster.Move) {
+		if slices.Contains(m.Done, g.group) || !runnable(v, id) || now.Before(g.mu.stuck[id].at) {
+			return
+		}
+		c := classOf(v, pg)
+		if c < class {
+			class, moves = c, moves[:0]
+		}
+		if c == class {
+			moves = append(moves, id)
+		}
+	})
+	return class, moves
+}
+
+// plan returns the next pass, or nil if no move is ready.
+func (g *groupMover) plan(ctx context.Context) (*movePass, error) {
+	v, err := g.w.syncView(ctx)
+	if err != nil {
+		return nil, err
+	}
+	class, moves := g.due(v)
+	fence, err := g.minEpoch(ctx, v)
+	if err != nil {
+		return nil, err
+	}
+	if moves = slices.DeleteFunc(moves, func(id moveID) bool { return id.Epoch > fence }); len(moves) == 0 {
+		if class != classNone {
+			g.setWaiting("waiting until the metadata groups refuse writes that use the old map")
+		}
+		return nil, nil
+	}
+	g.class.Store(class)
+	return g.newPass(v, class, moves), nil
+}
+
+// minEpoch returns the map epoch below which the group accepts no more commits. It skips the same spans as Worker.fenced.
+func (g *groupMover) minEpoch(ctx context.Context, v *cluster.View) (uint64, error) {
+	a, err := g.w.groupQuery(ctx, g.group, &metadata.Query{Op: metadata.QuerySpans})
+	if err != nil {
+		return 0, err
+	}
+	epoch := v.Epoch
+	for i := range a.Spans {
+		sp := &a.Spans[i]
+		if b := v.ByID[sp.Bucket]; b != nil && b.State != cluster.BucketCreating && !sp.Sealed {
+			epoch = min(epoch, sp.MinEpoch)
+		}
+	}
+	return epoch, nil
+}
+
+// outranked reports whether another group on this node is working on a more urgent class.
+func (g *groupMover) outranked(class int32) (yes bool) {
+	g.groups.each(func(other *groupMover) { yes = yes || other != g && other.class.Load() < class })
+	return yes
+}
+
+// backOff delays the next pass for a move. One that keeps failing also waits as long as its pass took, which leaves at
+// least half of the time to less urgent moves.
+func (g *groupMover) backOff(id moveID, why string, took time.Duration) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	s, again := g.mu.stuck[id]
+	if !again {
+		took = 0
+	}
+	s.delay = min(max(2*s.delay, holdMin), holdMax)
+	s.at, s.why = time.Now().Add(max(s.delay, took)), why
+	g.mu.stuck[id] = s
+}
