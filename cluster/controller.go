@@ -45,7 +45,7 @@ const (
 	spanCheckInterval  = time.Minute      // one group at a time
 	blindCheckInterval = 5 * time.Second  // one node at a time
 	maxBucketsPass     = 16
-	maxBurst           = 64 // passes without a pause, while group 0 gains members
+	maxBurst           = 64 // passes without a pause, while groups are changing
 	maxGroupsPass      = 8
 	refusedFor         = time.Minute      // that a drive which could not get a replica comes after all others
 	refusedLoad        = 1 << 20          // replicas that it is taken to have meanwhile
@@ -121,8 +121,11 @@ type Controller struct {
 	vacated   map[refusal]time.Time // drives on which a retired replica was last seen
 	blindAt   time.Time             // when a node was last asked whether it follows group 0
 	lastAdd   ident.Node            // that was last offered a replica of group 0
-	growing   bool                  // the last pass added or recorded a member of group 0
+	hurry     bool                  // the next pass should follow at once
 	lastBlind uint64                // the replica that it was asked for
+
+	watches     map[ident.Group]*groupWatch
+	nextBalance int // index of the last group that was searched for a balance move
 }
 
 // sighting is a bucket seen half-done, and since when.
@@ -158,17 +161,17 @@ func (c *Controller) forget() {
 	c.halfDone, c.dropped, c.raised = map[ident.ID]sighting{}, map[ident.ID]bool{}, map[spanID]uint64{}
 	c.next, c.nextSpan, c.lastRaise, c.spanAt = 0, 0, 0, time.Time{}
 	c.blindAt, c.lastBlind, c.refused = time.Time{}, 0, map[refusal]time.Time{}
-	c.vacated = map[refusal]time.Time{}
+	c.vacated, c.watches = map[refusal]time.Time{}, map[ident.Group]*groupWatch{}
 }
 
-// Run makes a pass every Interval until ctx ends. Nodes that wait for a replica of group 0 are added without that pause.
+// Run makes a pass every Interval until ctx ends. A membership change that is under way continues without that pause.
 // It is called once.
 func (c *Controller) Run(ctx context.Context) error {
 	t := time.NewTicker(c.cfg.Interval)
 	defer t.Stop()
 	for {
 		c.Pass(ctx)
-		for i := 1; i < maxBurst && c.growing && ctx.Err() == nil; i++ {
+		for i := 1; i < maxBurst && c.hurry && ctx.Err() == nil; i++ {
 			c.Pass(ctx)
 		}
 		select {
@@ -181,7 +184,7 @@ func (c *Controller) Run(ctx context.Context) error {
 
 // Pass does a bounded amount of what is to be done now. It is called from one goroutine.
 func (c *Controller) Pass(ctx context.Context) {
-	c.growing = false
+	c.hurry = false
 	if !c.cfg.Leading() {
 		c.forget()
 		return
@@ -273,6 +276,10 @@ func (c *Controller) delete(ctx context.Context, b *Bucket) error {
 
 // replicas takes one step for each of a few groups.
 func (c *Controller) replicas(ctx context.Context, v *View) {
+	if followsLayout(v) {
+		c.followLayout(ctx, v)
+		return
+	}
 	ids := sortedKeys(v.Groups)
 	done, want := 0, metaVoters(v)
 	for i := range ids {
@@ -305,15 +312,9 @@ func needsStep(v *View, g *Group, want int) bool {
 func (c *Controller) stepGroup(ctx context.Context, v *View, g *Group) {
 	ctx, cancel := context.WithTimeout(ctx, controllerStep)
 	defer cancel()
-	st, err := c.cfg.Replicas.Status(ctx, g.ID)
-	if err != nil {
-		c.report("replica", err, "status of group %d", g.ID)
+	st, ok := c.groupStatus(ctx, g)
+	if !ok {
 		return
-	}
-	for _, r := range g.Replicas {
-		if r.Retired && len(c.vacated) < maxRefused {
-			c.vacated[refusal{g.ID, r.Drive}] = c.cfg.Now()
-		}
 	}
 	s := planGroup(v, g, st, c.choice(g.ID))
 	if s.kind == stepNone && g.ID == 0 {
@@ -323,24 +324,48 @@ func (c *Controller) stepGroup(ctx context.Context, v *View, g *Group) {
 		c.report("replica", v.Require(format.LargeClusters, "a 17th member of group 0"), "group %d: %s %#x", g.ID, s.kind, s.replica.ID)
 		return
 	}
+	c.takeStep(ctx, v, g.ID, s)
+}
+
+// groupStatus returns a group's status at its leader, and notes the drives of its retired replicas.
+func (c *Controller) groupStatus(ctx context.Context, g *Group) (host.GroupStatus, bool) {
+	st, err := c.cfg.Replicas.Status(ctx, g.ID)
+	if err != nil {
+		c.report("replica", err, "status of group %d", g.ID)
+		return host.GroupStatus{}, false
+	}
+	for _, r := range g.Replicas {
+		if r.Retired && len(c.vacated) < maxRefused {
+			c.vacated[refusal{g.ID, r.Drive}] = c.cfg.Now()
+		}
+	}
+	return st, true
+}
+
+func (c *Controller) takeStep(ctx context.Context, v *View, g ident.Group, s step) {
+	var err error
 	switch s.kind {
 	case stepNone:
 		return
 	case stepRecord:
-		_, err = exec(ctx, c.cfg.Source, &Command{Op: OpSetReplicas, Group: g.ID, Replicas: s.members})
+		_, err = exec(ctx, c.cfg.Source, &Command{Op: OpSetReplicas, Group: g, Replicas: s.members})
 	case stepAdd:
-		err = c.addLearner(ctx, v, g.ID, s.replica)
+		err = c.addLearner(ctx, v, g, s.replica)
 	case stepRetire:
-		err = c.retire(ctx, g.ID, s.replica)
+		err = c.retire(ctx, g, s.replica)
 	case stepPromote:
-		err = c.cfg.Replicas.Promote(ctx, g.ID, s.replica.ID)
+		err = c.cfg.Replicas.Promote(ctx, g, s.replica.ID)
+	case stepDemote:
+		err = c.demote(ctx, g, s.replica.ID)
 	case stepRemove:
-		err = c.cfg.Replicas.Remove(ctx, g.ID, s.replica.ID)
+		err = c.cfg.Replicas.Remove(ctx, g, s.replica.ID)
 	}
-	if g.ID == 0 && err == nil && (s.kind == stepAdd || s.kind == stepRecord) {
-		c.growing = true
+	newMember := g == 0 && (s.kind == stepAdd || s.kind == stepRecord)
+	midMove := followsLayout(v) && (s.kind == stepPromote || s.kind == stepRecord) // the group may have an even number of voters
+	if err == nil && (newMember || midMove) {
+		c.hurry = true
 	}
-	c.report("replica", err, "group %d: %s %#x", g.ID, s.kind, s.replica.ID)
+	c.report("replica", err, "group %d: %s %#x", g, s.kind, s.replica.ID)
 }
 
 // addLearner adds r and remembers a refusal. If the node has lost a replica with this ID before it was recorded, the ID

@@ -34,7 +34,8 @@ type fakeRaft struct {
 	refuses map[ident.Node]bool   // to make a replica
 	lost    map[uint64]bool       // IDs that their node created and then lost
 	down    map[ident.Node]bool
-	missing ident.Drive // that its node was started without
+	dead    map[ident.Node]bool // down, and its replicas are silent
+	missing ident.Drive         // that its node was started without
 	bad     error
 }
 
@@ -69,14 +70,14 @@ func (f *fakeRaft) Status(_ context.Context, g ident.Group) (host.GroupStatus, e
 	}
 	progress := map[uint64]uint64{}
 	for _, m := range f.groups[g] {
-		if have := f.match[g][m.Replica]; have < fakeCommit && f.r.IntN(2) == 0 {
+		if have := f.match[g][m.Replica]; have < fakeCommit && !f.dead[m.Node] && f.r.IntN(2) == 0 {
 			f.match[g][m.Replica] = fakeCommit
 		}
 		progress[m.Replica] = f.match[g][m.Replica]
 	}
 	st := host.GroupStatus{Group: g, Leader: f.leader[g], Commit: fakeCommit, Members: append([]host.Member(nil), f.groups[g]...), Progress: progress}
 	for _, m := range st.Members {
-		if id := f.empty[m.Node]; g == 0 && id != 0 && id != m.Replica {
+		if id := f.empty[m.Node]; g == 0 && id != 0 && id != m.Replica || f.dead[m.Node] {
 			st.Silent = append(st.Silent, m.Replica)
 		}
 	}
@@ -129,7 +130,7 @@ func (f *fakeRaft) AddLearner(_ context.Context, g ident.Group, m host.Member) e
 	if f.refuses[m.Node] {
 		return errors.New("it has lost its replica")
 	}
-	if f.down[m.Node] || host.ReplicaDrive(m.Replica) == f.missing {
+	if f.down[m.Node] || f.dead[m.Node] || host.ReplicaDrive(m.Replica) == f.missing {
 		return oerr.Errorf("fake", oerr.Unavailable, "connection refused")
 	}
 	if f.lost[m.Replica] {

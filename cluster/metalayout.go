@@ -29,6 +29,9 @@ type metaLayout struct {
 	driveLoad map[ident.Drive]int
 }
 
+// followsLayout reports whether metaplan.go plans the groups. Otherwise replica.go does.
+func followsLayout(v *View) bool { return v.Formed && v.Format >= format.Moves }
+
 func newMetaLayout(v *View) *metaLayout {
 	l := &metaLayout{v: v, profile: v.Profile, racks: hasRacks(v), nodeLoad: map[ident.Node]int{}, driveLoad: map[ident.Drive]int{}}
 	for i := range v.PGs {

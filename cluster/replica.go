@@ -19,15 +19,16 @@ const (
 	stepPromote          // a learner that has caught up becomes a voter
 	stepRemove           // a replica leaves
 	stepRetire           // a replica that its node has lost is marked as retired
+	stepDemote           // a voter of group 0 becomes a learner
 )
 
-var stepNames = [...]string{"none", "record", "add learner", "promote", "remove", "retire"}
+var stepNames = [...]string{"none", "record", "add learner", "promote", "remove", "retire", "demote"}
 
 func (k stepKind) String() string { return stepNames[k] }
 
 type step struct {
 	kind    stepKind
-	replica Replica   // for add, promote, remove and retire
+	replica Replica   // for add, promote, demote, remove and retire
 	members []Replica // for record
 }
 

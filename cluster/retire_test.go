@@ -132,8 +132,9 @@ func TestADriveWithoutUnusedGenerationsTakesNoReplicas(t *testing.T) {
 }
 
 func TestRetiredReplicasReturnToTheirDrive(t *testing.T) {
-	for _, size := range [][2]int{{1, 4}, {3, 1}, {4, 2}, {6, 2}} {
+	for _, size := range [][2]int{{1, 3}, {3, 1}, {4, 2}, {6, 2}} {
 		s := simulate(t, 1, size[0], size[1])
+		s.setRebalance(RebalancePaused) // or replicas would move to the new drive
 		s.ok(Command{Op: OpAddDrive, Drive: &Drive{Node: 1, UUID: testID(9), Path: "/least-loaded"}})
 		before := fmt.Sprint(layout(s.s.View()))
 		for _, drive := range sortedKeys(s.s.View().Drives) {

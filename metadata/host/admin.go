@@ -114,6 +114,13 @@ func (h *Host) Promote(ctx context.Context, g ident.Group, replica uint64) error
 	})
 }
 
+// Demote makes a voter a learner. Leader only; the leader cannot demote itself.
+func (h *Host) Demote(ctx context.Context, g ident.Group, replica uint64) error {
+	return h.call(ctx, func(w *waiter) {
+		h.core.proposeChange(g, pb.ConfChangeAddLearnerNode, Member{Replica: replica}, true, w)
+	})
+}
+
 // Remove takes a replica out of the group. Leader only; the leader may remove itself, and stops then.
 func (h *Host) Remove(ctx context.Context, g ident.Group, replica uint64) error {
 	return h.call(ctx, func(w *waiter) {

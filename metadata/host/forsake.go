@@ -208,7 +208,7 @@ func readHistory(l *groupLog, meta appliedMeta) (history, error) {
 	h := history{members: meta.members}
 	for _, c := range slices.Backward(changes) {
 		undo := &pb.ConfChange{Type: pb.ConfChangeRemoveNode.Enum(), NodeId: c.cc.NodeId}
-		if c.cc.GetType() == pb.ConfChangeRemoveNode {
+		if c.cc.GetType() == pb.ConfChangeRemoveNode || c.cc.GetId() == demotionID {
 			undo.Type = pb.ConfChangeAddNode.Enum() // it may have had a vote
 		}
 		if c.index <= meta.index {

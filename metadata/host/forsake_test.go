@@ -276,3 +276,34 @@ func TestForsakingReadsTheMembersOutOfTheLog(t *testing.T) {
 		}
 	}
 }
+
+// Right after a demotion, the old voters may still have committed entries without the replica that is left.
+func TestTheHistoryOfAGroupHasTheVoteOfADemotedReplica(t *testing.T) {
+	c := newCluster(t, 3, nil)
+	c.bootstrap(1, 2, 3)
+	c.set(1, 1, "a")
+	c.close(3)
+	var leader *testHost
+	if err := c.ask("a demotion", func(l *testHost) error { leader = l; return l.Demote(c.ctx(), c.group, replicaOf(3)) }); err != nil {
+		t.Fatal(err)
+	}
+	var demotion *pb.Entry
+	log, err := leader.stores.log.load(c.group, 0)
+	if err == nil {
+		err = log.s.scan(c.group, log.trunc.index+1, log.last.index+1, func(e *pb.Entry) (bool, error) {
+			if e.GetType() == pb.EntryConfChange {
+				demotion = e
+			}
+			return demotion == nil, nil
+		})
+	}
+	if err != nil || demotion == nil {
+		t.Fatalf("no demotion in the log: %v", err)
+	}
+	log.trunc.index, log.last.index = demotion.GetIndex()-1, demotion.GetIndex()
+	c.until("the new members", func() bool { return leader.Status()[0].Members[2].Learner })
+	h, err := readHistory(log, appliedMeta{entryID: log.last, members: leader.Status()[0].Members})
+	if err != nil || len(h.since) != 2 || len(h.since[0]) != 3 || len(h.since[1]) != 2 {
+		t.Fatalf("voters %v: %v", h.since, err)
+	}
+}

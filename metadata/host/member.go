@@ -13,6 +13,14 @@ import (
 
 // changeMember proposes one membership change; w gets its outcome after apply. Changes go one at a time.
 func (c *core) changeMember(g ident.Group, typ pb.ConfChangeType, m Member, w *waiter) {
+	c.proposeChange(g, typ, m, false, w)
+}
+
+// demotionID in the ID field of an "add learner" change says that the replica was a voter before.
+const demotionID = 1
+
+// proposeChange is changeMember. With demote, an "add learner" change takes the vote of a voter.
+func (c *core) proposeChange(g ident.Group, typ pb.ConfChangeType, m Member, demote bool, w *waiter) {
 	const op = "host.change_member"
 	r := c.replicas[g]
 	fail := func(kind oerr.Kind, format string, args ...any) {
@@ -35,11 +43,19 @@ func (c *core) changeMember(g ident.Group, typ pb.ConfChangeType, m Member, w *w
 		fail(oerr.Busy, "another membership change is under way")
 		return
 	}
+	if demote {
+		have := r.member(m.Replica)
+		if have == nil || m.Replica == r.id {
+			fail(oerr.InvalidArgument, "replica %#x cannot be demoted: it is the leader, or not a member", m.Replica)
+			return
+		}
+		m.Node, demote = have.Node, !have.Learner
+	}
 	if why := c.refuseChange(r, typ, m); why != "" {
 		fail(oerr.InvalidArgument, "%s", why)
 		return
 	}
-	if have := r.member(m.Replica); alreadySo(have, typ) {
+	if have := r.member(m.Replica); alreadySo(have, typ) && !demote {
 		w.done(Applied{Index: r.applied.index}, nil)
 		return
 	}
@@ -54,6 +70,9 @@ func (c *core) changeMember(g ident.Group, typ pb.ConfChangeType, m Member, w *w
 	}
 	nonce := c.nextNonce()
 	cc := &pb.ConfChange{Type: typ.Enum(), NodeId: new(m.Replica), Context: confContext{nonce, m.Node}.encode()}
+	if demote {
+		cc.Id = new(uint64(demotionID))
+	}
 	data, err := proto.Marshal(cc)
 	if err != nil || !r.addWaiter(nonce, w) {
 		fail(oerr.Busy, "cannot propose: %v", err)

@@ -64,3 +64,23 @@ func TestAGroupHasAtMostMaxMembers(t *testing.T) {
 		t.Fatalf("one too many: %v", err)
 	}
 }
+
+func TestADemotedVoterKeepsFollowingWithoutAVote(t *testing.T) {
+	c := newCluster(t, 3, nil)
+	c.bootstrap(1, 2, 3)
+	c.set(1, 1, "a")
+	c.close(3)
+	if err := c.ask("a refusal", func(l *testHost) error { return l.Demote(c.ctx(), c.group, replicaOf(l.cfg.Node)) }); !oerr.Is(err, oerr.InvalidArgument) {
+		t.Fatalf("the leader demoted itself: %v", err)
+	}
+	for range 2 {
+		if err := c.ask("a demotion", func(l *testHost) error { return l.Demote(c.ctx(), c.group, replicaOf(3)) }); err != nil {
+			t.Fatal(err)
+		}
+	}
+	c.set(2, 2, "a")
+	c.open(3)
+	c.settled("a", 2, 3)
+	c.until("the news of the demotion", func() bool { return c.hosts[3].Status()[0].Members[2].Learner })
+	c.until("a promotion", func() bool { return c.leader().Promote(c.ctx(), c.group, replicaOf(3)) == nil })
+}

@@ -5,6 +5,7 @@ import (
 
 	"objstore/cluster"
 	"objstore/cmd/objstore/internal/viewtest"
+	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/metadata/host"
 )
@@ -49,6 +50,32 @@ func TestAGroupIsHandedToAVoterThatCanLeadIt(t *testing.T) {
 		}
 		if to, quit := nextLeader(v, &s, func(n ident.Node) bool { return n != c.dead }); to != want || quit != c.quit {
 			t.Errorf("%s: handed to %#x, quit %t, expected %#x, %t", c.name, to, quit, want, c.quit)
+		}
+	}
+}
+
+func TestLeadersLeaveDrainingDrives(t *testing.T) {
+	for _, group := range []ident.Group{0, 1} {
+		v := viewtest.New(2, 2)
+		v.Format, v.Groups[0] = format.Moves, v.Groups[1]
+		s := host.GroupStatus{Group: group, Progress: map[uint64]uint64{}}
+		for d := ident.Drive(1); d <= 3; d++ {
+			s.Members = append(s.Members, host.Member{Replica: host.ReplicaID(d, 1), Node: ident.Node(d)})
+		}
+		next := func(leader ident.Drive) (ident.Drive, bool) {
+			s.Replica, s.Leader = host.ReplicaID(leader, 1), host.ReplicaID(leader, 1)
+			to, urgent := nextLeader(v, &s, func(ident.Node) bool { return true })
+			return host.ReplicaDrive(to), urgent
+		}
+		if to, _ := next(3); group == 0 && to != 0 {
+			t.Errorf("group 0 has no preferred leader, but goes to drive %d", to)
+		}
+		v.Drives[1].Mode, v.Drives[2].Out = cluster.ModeDrain, true
+		if to, urgent := next(1); to != 3 || !urgent {
+			t.Errorf("group %d goes to drive %d, urgent %t; expected drive 3 at once", group, to, urgent)
+		}
+		if to, _ := next(3); to != 0 {
+			t.Errorf("group %d returns to drive %d", group, to)
 		}
 	}
 }

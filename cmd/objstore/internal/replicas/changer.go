@@ -21,6 +21,7 @@ const (
 	opCreate  changeOp = "create"
 	opAdd     changeOp = "add"
 	opPromote changeOp = "promote"
+	opDemote  changeOp = "demote" // from format.Moves on
 	opRemove  changeOp = "remove"
 )
 
@@ -36,6 +37,8 @@ type Changer struct {
 	hosts  *Hosts
 	source cluster.Source
 }
+
+var _ cluster.ReplicaDemoter = (*Changer)(nil)
 
 // NewChanger returns a changer for the node's hosts.
 func NewChanger(hosts *Hosts, source cluster.Source) *Changer {
@@ -108,6 +111,11 @@ func (c *Changer) Promote(ctx context.Context, g ident.Group, replica uint64) er
 	return c.atLeader(ctx, change{opPromote, g, host.Member{Replica: replica}})
 }
 
+// Demote implements cluster.ReplicaDemoter.
+func (c *Changer) Demote(ctx context.Context, g ident.Group, replica uint64) error {
+	return c.atLeader(ctx, change{opDemote, g, host.Member{Replica: replica}})
+}
+
 // Remove implements cluster.ReplicaChanger.
 func (c *Changer) Remove(ctx context.Context, g ident.Group, replica uint64) error {
 	return c.atLeader(ctx, change{opRemove, g, host.Member{Replica: replica}})
@@ -165,12 +173,14 @@ func (c *Changer) handleChange(ctx context.Context, _ wire.Peer, req []byte) ([]
 		return nil, leader.AddLearner(ctx, ch.Group, ch.Member)
 	case ch.Op == opPromote:
 		return nil, leader.Promote(ctx, ch.Group, ch.Member.Replica)
-	case ch.Op != opRemove:
+	case ch.Op == opDemote && ch.Member.Replica != s.Replica:
+		return nil, leader.Demote(ctx, ch.Group, ch.Member.Replica)
+	case ch.Op != opRemove && ch.Op != opDemote:
 		return nil, oerr.Errorf(op, oerr.InvalidArgument, "no such change: %.40q", ch.Op)
 	case ch.Member.Replica != s.Replica:
 		return nil, leader.Remove(ctx, ch.Group, ch.Member.Replica)
 	}
-	// Another voter takes over first. The controller then asks that one to remove this replica.
+	// Another voter takes over first. The controller then asks that one to remove or demote this replica.
 	to := bestSuccessor(c.source.View(), &s)
 	if to == 0 {
 		return nil, oerr.Errorf(op, oerr.Unavailable, "group %d: no other voter can take over", ch.Group)

@@ -1,6 +1,7 @@
 package replicas
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"maps"
@@ -9,6 +10,7 @@ import (
 
 	"objstore/cluster"
 	"objstore/cmd/objstore/internal/retry"
+	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/metadata/host"
 )
@@ -16,6 +18,9 @@ import (
 const (
 	keeperRetry = time.Second // after a failure, and while the node has no replica of group 0
 	keeperIdle  = time.Minute
+
+	// emptyGrace is how long an empty replica may wait to be added to its group. The controller gives up much sooner.
+	emptyGrace = time.Minute
 )
 
 // Keeper makes the node's replicas follow the cluster map. It creates the founders of new groups and deletes replicas that have
@@ -25,6 +30,13 @@ type Keeper struct {
 	source  cluster.Source
 	changer *Changer
 	wake    chan struct{}
+
+	emptySince map[replicaKey]time.Time // of the empty replicas that their groups do not list; owned by Run
+}
+
+type replicaKey struct {
+	group ident.Group
+	id    uint64
 }
 
 // NewKeeper returns a keeper; Run starts it.
@@ -40,7 +52,9 @@ func (k *Keeper) Run(ctx context.Context) {
 	var without time.Time // since when the node has had no replica of group 0
 	for {
 		v := k.source.View()
-		err := errors.Join(k.createFounders(ctx, v), k.dropRemoved(ctx, v))
+		err := k.createFounders(ctx, v)
+		pending, dropErr := k.dropRemoved(ctx, v, time.Now())
+		err = errors.Join(err, dropErr)
 		switch d, _ := k.hosts.find(func(s *host.GroupStatus) bool { return s.Group == 0 }); {
 		case d != nil:
 			without = time.Time{}
@@ -50,7 +64,7 @@ func (k *Keeper) Run(ctx context.Context) {
 			err = errors.Join(err, k.offerConfigReplica(ctx, v))
 		}
 		next := keeperIdle
-		if err != nil || !without.IsZero() {
+		if err != nil || pending || !without.IsZero() {
 			next = keeperRetry
 		}
 		if err != nil && ctx.Err() == nil {
@@ -99,19 +113,33 @@ func (k *Keeper) offerConfigReplica(ctx context.Context, v *cluster.View) error 
 	return nil
 }
 
-// dropRemoved deletes the replicas that have left their groups.
-func (k *Keeper) dropRemoved(ctx context.Context, v *cluster.View) error {
+// dropRemoved deletes the replicas that have left their groups. pending means that an unlisted replica remains.
+func (k *Keeper) dropRemoved(ctx context.Context, v *cluster.View, now time.Time) (pending bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, replicaTimeout)
 	defer cancel()
 	var errs []error
+	empty := map[replicaKey]time.Time{}
 	for _, d := range k.hosts.drives() {
 		for _, s := range d.Status() {
-			if s.Cause != host.StopStoreFailed && left(v, &s, func() (host.GroupStatus, error) { return k.changer.Status(ctx, s.Group) }) {
+			g := v.Groups[s.Group]
+			if s.Cause == host.StopStoreFailed || g == nil || hasReplica(g.Replicas, s.Replica) {
+				continue
+			}
+			leader := func() (host.GroupStatus, error) { return k.changer.Status(ctx, s.Group) }
+			drop := left(v, &s, leader)
+			if key := (replicaKey{s.Group, s.Replica}); !drop && v.Format >= format.Moves && s.Group != 0 && s.Applied == 0 {
+				// A learner that was removed before it received anything never hears of that.
+				empty[key] = cmp.Or(k.emptySince[key], now)
+				drop = now.Sub(empty[key]) >= emptyGrace && unknownToLeader(&s, leader)
+			}
+			if drop {
 				errs = append(errs, d.DestroyReplica(ctx, s.Group, s.Replica))
 			}
+			pending = pending || !drop && v.Format >= format.Moves
 		}
 	}
-	return errors.Join(errs...)
+	k.emptySince = empty
+	return pending, errors.Join(errs...)
 }
 
 // left reports whether a replica was removed from its group. A running replica that has applied nothing is about to be added. A
@@ -126,6 +154,10 @@ func left(v *cluster.View, s *host.GroupStatus, leader func() (host.GroupStatus,
 	if !empty && !member(s, s.Replica) {
 		return true
 	}
+	return unknownToLeader(s, leader)
+}
+
+func unknownToLeader(s *host.GroupStatus, leader func() (host.GroupStatus, error)) bool {
 	at, err := leader()
 	return err == nil && at.Leader == at.Replica && at.Applied >= s.Applied && len(at.Members) > 0 && !member(&at, s.Replica)
 }
