@@ -104,6 +104,7 @@ func New(cfg Config, node Node) (http.Handler, error) {
 	}
 	a.lostRoute(mux)
 	a.addDriveRoute(mux)
+	a.scalingRoutes(mux)
 	if cfg.Pprof {
 		a.profiles(mux)
 	}

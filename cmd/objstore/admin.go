@@ -21,12 +21,13 @@ import (
 func newAdmin(e env) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "admin",
-		Short: "inspect a cluster and manage its drives",
-		Long:  help("Inspect a cluster and its objects, and manage its drives, through the admin port of any node.", "see the help of each subcommand"),
+		Short: "inspect a cluster and manage its nodes and drives",
+		Long:  help("Inspect a cluster and its objects, and manage its nodes and drives, through the admin port of any node.", "see the help of each subcommand"),
 		Args:  noArguments,
 		RunE:  func(c *cobra.Command, _ []string) error { return c.Help() },
 	}
 	c.AddCommand(newAdminInfo(e), newAdminObject(e), newAdminLost(e), newAdminDrive(e), newAdminSpeedtest(e), newAdminUpgrade(e))
+	c.AddCommand(newAdminNode(e), newAdminRebalance(e), newAdminProfile(e))
 	return c
 }
 

@@ -60,6 +60,7 @@ next start. To replace a drive that still works, fence it first.
 
 The old drive's contents are abandoned and rebuilt from the other drives. The command is therefore refused if too few other
 shards are available, or if a metadata group would lose its majority.`))
+	c.AddCommand(driveSubject().commands(e)...)
 	return c
 }
 

@@ -1,0 +1,174 @@
+package admin
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"text/tabwriter"
+	"time"
+)
+
+// WriteTable prints the state, the next action and the details.
+func (r *Rebalance) WriteTable(w io.Writer) error {
+	tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
+	fmt.Fprintf(tw, "%s: %s\nNext: %s\n\n", strings.ToUpper(string(r.State)), r.Summary, r.NextAction)
+	if r.RemainingMoves() > 0 {
+		fmt.Fprintf(tw, "progress\t%s\n", r.Progress(r.MovedBytes))
+	}
+	if r.Paused {
+		fmt.Fprintln(tw, "paused\tonly rebuilds run until objstore admin rebalance resume")
+	}
+	if r.Cancelled {
+		fmt.Fprintln(tw, "balancing\toff since a cancel, until objstore admin rebalance resume")
+	}
+	for _, h := range r.Holds {
+		fmt.Fprintf(tw, "held\t%s\n", h)
+	}
+	if len(r.Maintenance) > 0 {
+		fmt.Fprintf(tw, "maintenance\t%s\n", enumerate("node", r.Maintenance))
+	}
+	if len(r.Standby) > 0 {
+		names := make([]string, len(r.Standby))
+		for i, d := range r.Standby {
+			names[i] = fmt.Sprintf("%d (%s)", d.Drive, d.Node)
+		}
+		fmt.Fprintf(tw, "standby\t%s: no data until objstore admin node activate\n", enumerate("drive", names))
+	}
+	for _, p := range r.Profiles {
+		fmt.Fprintf(tw, "profile %s\t%s, %s\n", p.Profile, p.data(), p.role())
+	}
+	writeMoves(tw, r.Moves)
+	if len(r.Draining) > 0 {
+		fmt.Fprintln(tw, "\nDRAINING DRIVE\tNODE\tSLOTS\tREPLICAS\tSTATE")
+	}
+	for _, d := range r.Draining {
+		state := "draining"
+		if d.Drained {
+			state = "drained"
+		}
+		fmt.Fprintf(tw, "%d\t%s\t%d\t%d\t%s\n", d.Drive, d.Node, d.Slots, d.Replicas, state)
+	}
+	if len(r.Down) > 0 {
+		fmt.Fprintln(tw, "\nDOWN DRIVE\tNODE\tSINCE\tSLOTS\tREBUILD")
+	}
+	for _, d := range r.Down {
+		since := "just now"
+		if !d.Since.IsZero() {
+			since = d.Since.UTC().Format(time.RFC3339)
+		}
+		fmt.Fprintf(tw, "%d\t%s\t%s\t%d\t%s\n", d.Drive, d.Node, since, d.Slots, d.rebuild())
+	}
+	return tw.Flush()
+}
+
+// Progress describes in one line how much has moved, how much is left, the rate and the ETA.
+func (r *Rebalance) Progress(movedBytes uint64) string {
+	text := fmt.Sprintf("%s of %s, %s left", size(movedBytes), size(movedBytes+r.RemainingBytes), plural(r.RemainingMoves(), "move"))
+	if r.BytesPerSecond >= 1 {
+		text += fmt.Sprintf(", %s/s", size(uint64(r.BytesPerSecond)))
+	}
+	if r.ETASeconds > 0 {
+		text += ", ETA " + max(time.Second, time.Duration(r.ETASeconds)*time.Second).String()
+	}
+	return text
+}
+
+func (d *DownDrive) rebuild() string {
+	switch {
+	case d.Slots == 0:
+		return "nothing left to rebuild"
+	case d.Out:
+		return "started"
+	case d.RebuildAt.IsZero():
+		return "suspended"
+	}
+	return "starts at " + d.RebuildAt.UTC().Format(time.RFC3339)
+}
+
+func (p *ProfileUse) data() string {
+	if !p.Known {
+		return "not counted yet"
+	}
+	return size(p.Bytes)
+}
+
+func (p *ProfileUse) role() string {
+	if p.Default {
+		return "the default"
+	}
+	return "older objects only"
+}
+
+func writeMoves(w io.Writer, moves []MoveCount) {
+	if len(moves) > 0 {
+		fmt.Fprintln(w, "\nREASON\tSTARTED\tQUEUED\tTO MOVE")
+	}
+	for _, m := range moves {
+		fmt.Fprintf(w, "%s\t%d\t%d\t%s\n", m.Reason, m.Started, m.Queued, size(m.Bytes))
+	}
+}
+
+// WriteTable prints the moves by reason and each drive's share.
+func (p *RebalancePlan) WriteTable(w io.Writer) error {
+	tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
+	moves, bytes := 0, uint64(0)
+	for _, m := range p.Moves {
+		moves, bytes = moves+m.Started+m.Queued, bytes+m.Bytes
+	}
+	switch {
+	case p.Refusal != "":
+		fmt.Fprintf(tw, "The drain would be refused: %s\n", p.Refusal)
+	case moves == 0:
+		fmt.Fprintln(tw, "Nothing would move.")
+	default:
+		fmt.Fprintf(tw, "%s would move, about %s. This command has changed nothing.\n", plural(moves, "slot"), size(bytes))
+	}
+	for _, n := range p.Notes {
+		fmt.Fprintf(tw, "Note: %s\n", n)
+	}
+	writeMoves(tw, p.Moves)
+	racks, heading := slices.ContainsFunc(p.Drives, func(d DriveShare) bool { return d.Rack != "" }), "NODE"
+	if racks {
+		heading = "NODE\tRACK"
+	}
+	fmt.Fprintf(tw, "\nDRIVE\t%s\tSTATE\tSLOTS\tPLANNED\tIDEAL\tUSED\tGAINS\tLOSES\n", heading)
+	for _, d := range p.Drives {
+		if racks {
+			d.Node += "\t" + cmp.Or(d.Rack, "-")
+		}
+		fmt.Fprintf(tw, "%d\t%s\t%s\t%d\t%d\t%.1f\t%s\t%s\t%s\n", d.Drive, d.Node, d.State, d.Slots, d.PlannedSlots, d.IdealSlots,
+			size(d.UsedBytes), size(d.InBytes), size(d.OutBytes))
+	}
+	return tw.Flush()
+}
+
+// WriteTable prints the profiles and what the default survives.
+func (p *Profiles) WriteTable(w io.Writer) error {
+	tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
+	fmt.Fprintf(tw, "New objects use profile %s.\n\nPROFILE\tPLACEMENT GROUPS\tDATA\tUSE\n", p.Default)
+	for _, u := range p.Profiles {
+		fmt.Fprintf(tw, "%s\t%d\t%s\t%s\n", u.Profile, u.PGs, u.data(), u.role())
+	}
+	fmt.Fprintf(tw, "\n%s\n", strings.Join(p.Survives, "\n"))
+	return tw.Flush()
+}
+
+// WriteTable prints what has changed and what to do next.
+func (c *LayoutChange) WriteTable(w io.Writer) error {
+	lines := append([]string{c.Summary}, c.Notes...)
+	if c.NextAction != "" {
+		lines = append(lines, "Next: "+c.NextAction)
+	}
+	_, err := fmt.Fprintln(w, strings.Join(lines, "\n"))
+	return err
+}
+
+// size is human for a number of bytes that is known, also if it is 0.
+func size(n uint64) string {
+	if n == 0 {
+		return "0 B"
+	}
+	return human(n)
+}

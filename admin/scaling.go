@@ -1,0 +1,159 @@
+package admin
+
+import (
+	"context"
+	"net/http"
+	"net/url"
+	"strconv"
+	"strings"
+
+	"objstore/internal/oerr"
+)
+
+// Scaler is an optional extension of Node. It shows and changes where data belongs. Below format level 2 every method
+// returns PreconditionFailed.
+type Scaler interface {
+	// Rebalance reports the moves that are under way or due.
+	Rebalance(ctx context.Context) (Rebalance, error)
+	// RebalancePlan reports what would move if the selection, which may be empty, were drained. It changes nothing.
+	RebalancePlan(ctx context.Context, drain Selection) (RebalancePlan, error)
+	// Profiles reports the erasure profiles in use.
+	Profiles(ctx context.Context) (Profiles, error)
+	// ChangeLayout makes a change and returns before any data has moved. Every change may be repeated. An unsafe
+	// change is refused with PreconditionFailed.
+	ChangeLayout(ctx context.Context, req LayoutRequest) (LayoutChange, error)
+}
+
+// The operations of a LayoutRequest.
+const (
+	LayoutDrain          = "drain"           // move all data off the selection
+	LayoutActivate       = "activate"        // give the selection its share of the data
+	LayoutRemove         = "remove"          // permanently remove one empty node or drive
+	LayoutMaintenanceOn  = "maintenance-on"  // suspend the automatic rebuild of the selected nodes
+	LayoutMaintenanceOff = "maintenance-off" // allow it again
+	LayoutPause          = "pause"           // stop all moves except rebuilds
+	LayoutResume         = "resume"          // undo a pause, and allow balancing after a cancel
+	LayoutCancel         = "cancel"          // end unfinished drains, and reverse unfinished moves except rebuilds
+	LayoutSetProfile     = "set-profile"     // make Profile the default for new writes
+)
+
+// Selection names nodes and drives.
+type Selection struct {
+	Nodes  []string // names or numbers
+	Drives []uint32
+}
+
+// LayoutRequest asks for a change of where data belongs.
+type LayoutRequest struct {
+	Op string
+	Selection
+	AllNodes      bool   // maintenance: every member
+	AbandonShards bool   // remove: also if unfinished moves still wait for the shards of a failed drive
+	Profile       string // set-profile: K+M
+}
+
+// LayoutChange is the answer to a LayoutRequest.
+type LayoutChange struct {
+	Summary    string   `json:"summary"`
+	Notes      []string `json:"notes,omitempty"`
+	NextAction string   `json:"next_action,omitempty"`
+	Drives     []uint32 `json:"drives,omitempty"` // that were drained, activated or removed
+	// Rebalance is added by a command that has waited for the moves. It is the last status that the command saw.
+	Rebalance *Rebalance `json:"rebalance,omitempty"`
+}
+
+func (s Selection) query() url.Values {
+	q := url.Values{}
+	if len(s.Nodes) > 0 {
+		q.Set("nodes", strings.Join(s.Nodes, ","))
+	}
+	if len(s.Drives) > 0 {
+		ids := make([]string, len(s.Drives))
+		for i, id := range s.Drives {
+			ids[i] = strconv.FormatUint(uint64(id), 10)
+		}
+		q.Set("drives", strings.Join(ids, ","))
+	}
+	return q
+}
+
+func (r *LayoutRequest) query() url.Values {
+	q := r.Selection.query()
+	q.Set("op", r.Op)
+	if r.AllNodes {
+		q.Set("all", "true")
+	}
+	if r.AbandonShards {
+		q.Set("abandon-shards", "true")
+	}
+	if r.Profile != "" {
+		q.Set("profile", r.Profile)
+	}
+	return q
+}
+
+func parseLayoutRequest(q url.Values) (LayoutRequest, error) {
+	list := func(name string) []string {
+		return strings.FieldsFunc(q.Get(name), func(r rune) bool { return r == ',' })
+	}
+	req := LayoutRequest{Op: q.Get("op"), Profile: q.Get("profile"), AllNodes: q.Get("all") == "true", AbandonShards: q.Get("abandon-shards") == "true"}
+	req.Nodes = list("nodes")
+	for _, text := range list("drives") {
+		id, err := strconv.ParseUint(text, 10, 32)
+		if err != nil {
+			return req, oerr.Errorf("admin.layout", oerr.InvalidArgument, "drives: invalid value %q; use the number of a drive", text)
+		}
+		req.Drives = append(req.Drives, uint32(id))
+	}
+	return req, nil
+}
+
+// signedQuery encodes q in the canonical form of a signature.
+func signedQuery(q url.Values) string { return strings.ReplaceAll(q.Encode(), "+", "%20") }
+
+func (a *api) scalingRoutes(mux *http.ServeMux) {
+	s, ok := a.node.(Scaler)
+	if !ok {
+		return
+	}
+	mux.Handle("GET /v1/rebalance", a.root(func(ctx context.Context, _ *http.Request) (any, error) { return s.Rebalance(ctx) }))
+	mux.Handle("GET /v1/profiles", a.root(func(ctx context.Context, _ *http.Request) (any, error) { return s.Profiles(ctx) }))
+	mux.Handle("GET /v1/rebalance/plan", a.root(func(ctx context.Context, r *http.Request) (any, error) {
+		req, err := parseLayoutRequest(r.URL.Query())
+		if err != nil {
+			return nil, err
+		}
+		return s.RebalancePlan(ctx, req.Selection)
+	}))
+	mux.Handle("POST /v1/layout", a.root(func(ctx context.Context, r *http.Request) (any, error) {
+		req, err := parseLayoutRequest(r.URL.Query())
+		if err != nil {
+			return nil, err
+		}
+		return s.ChangeLayout(ctx, req)
+	}))
+}
+
+// Rebalance returns the moves that are under way or due.
+func (c *Client) Rebalance(ctx context.Context) (Rebalance, error) {
+	var v Rebalance
+	return v, c.call(ctx, "GET", "/v1/rebalance", "", &v)
+}
+
+// RebalancePlan returns what would move if the selection, which may be empty, were drained. It changes nothing.
+func (c *Client) RebalancePlan(ctx context.Context, drain Selection) (RebalancePlan, error) {
+	var v RebalancePlan
+	return v, c.call(ctx, "GET", "/v1/rebalance/plan", signedQuery(drain.query()), &v)
+}
+
+// Profiles returns the erasure profiles in use.
+func (c *Client) Profiles(ctx context.Context) (Profiles, error) {
+	var v Profiles
+	return v, c.call(ctx, "GET", "/v1/profiles", "", &v)
+}
+
+// ChangeLayout makes a change and returns before any data has moved.
+func (c *Client) ChangeLayout(ctx context.Context, req LayoutRequest) (LayoutChange, error) {
+	var v LayoutChange
+	return v, c.call(ctx, "POST", "/v1/layout", signedQuery(req.query()), &v)
+}

@@ -1,0 +1,102 @@
+package watch
+
+import (
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"golang.org/x/term"
+
+	"objstore/admin"
+)
+
+const (
+	lineInterval = 10 * time.Second // between two plain lines
+	maxBarWidth  = 30
+	minBarWidth  = 8
+	usualWidth   = 80 // of a terminal that reports none
+	eraseLine    = "\r\x1b[K"
+)
+
+// Display shows progress: as a bar that is redrawn on a terminal, and as a line every few seconds elsewhere.
+type Display struct {
+	out      io.Writer
+	terminal *os.File // nil if out is none
+
+	drawn   bool      // the bar is on the screen
+	printed time.Time // when the last plain line was
+	state   admin.RebalanceState
+	notes   []string // that were last printed
+
+	// A status counts the moved bytes of unfinished moves only, so the display remembers the total.
+	moved, remaining uint64
+}
+
+// NewDisplay returns a display. With quiet, it writes only to a terminal. termName is the value of TERM.
+func NewDisplay(out io.Writer, termName string, quiet bool) *Display {
+	if f, ok := out.(*os.File); ok && term.IsTerminal(int(f.Fd())) && termName != "dumb" {
+		return &Display{out: out, terminal: f}
+	}
+	if quiet {
+		out = io.Discard
+	}
+	return &Display{out: out}
+}
+
+func (d *Display) status(r *admin.Rebalance) {
+	d.moved = max(r.MovedBytes, d.moved+d.remaining-min(r.RemainingBytes, d.moved+d.remaining))
+	d.remaining = r.RemainingBytes
+	d.note(r.Holds...)
+	share, text := 0.0, fmt.Sprintf("%s: %s", r.State, r.Summary)
+	if d.moved > 0 {
+		share = min(0.99, float64(d.moved)/float64(d.moved+d.remaining))
+	}
+	measured := r.State == admin.RebalanceMoving && r.RemainingMoves() > 0
+	if measured {
+		text = fmt.Sprintf("%2.0f%% %s", 100*share, r.Progress(d.moved))
+	}
+	switch {
+	case d.terminal != nil:
+		d.draw(measured, share, text)
+	case r.State != d.state || time.Since(d.printed) >= lineInterval:
+		fmt.Fprintln(d.out, text)
+		d.printed = time.Now()
+	}
+	d.state = r.State
+}
+
+// draw keeps off the last column: a line that wraps cannot be erased.
+func (d *Display) draw(withBar bool, share float64, text string) {
+	width, _, err := term.GetSize(int(d.terminal.Fd()))
+	if err != nil || width <= 0 {
+		width = usualWidth
+	}
+	const textWidth = 66 // of the longest usual text and the brackets, so that the bar keeps its width
+	if cells := min(maxBarWidth, width-1-textWidth); withBar && cells >= minBarWidth {
+		full := int(share * float64(cells))
+		text = "[" + strings.Repeat("#", full) + strings.Repeat("-", cells-full) + "] " + text
+	}
+	fmt.Fprintf(d.out, "%s%.*s", eraseLine, width-1, text)
+	d.drawn = true
+}
+
+// note prints the lines that the previous call did not have.
+func (d *Display) note(lines ...string) {
+	for _, line := range lines {
+		if !slices.Contains(d.notes, line) {
+			d.clear()
+			fmt.Fprintln(d.out, line)
+		}
+	}
+	d.notes = lines
+}
+
+func (d *Display) clear() {
+	if d.drawn {
+		fmt.Fprint(d.out, eraseLine)
+		d.drawn = false
+	}
+}

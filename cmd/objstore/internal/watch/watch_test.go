@@ -1,0 +1,110 @@
+package watch
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"objstore/admin"
+	"objstore/internal/oerr"
+)
+
+const mib = 1 << 20
+
+func moving(movedMiB, remainingMiB uint64) admin.Rebalance {
+	return admin.Rebalance{State: admin.RebalanceMoving, Moves: []admin.MoveCount{{Reason: "drain", Started: 3}},
+		MovedBytes: movedMiB * mib, RemainingBytes: remainingMiB * mib, BytesPerSecond: mib, ETASeconds: float64(remainingMiB)}
+}
+
+// script returns the status at a number of seconds into the watch.
+type script func(second uint64) (admin.Rebalance, error)
+
+// run watches a script in fake time.
+func run(t *testing.T, w Watcher, interruptAfter time.Duration, s script) (output string, took time.Duration, err error) {
+	t.Helper()
+	synctest.Test(t, func(t *testing.T) {
+		var out strings.Builder
+		began := time.Now()
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		defer time.AfterFunc(interruptAfter, cancel).Stop()
+		w.Display = NewDisplay(&out, "xterm", false)
+		w.Status = func(context.Context) (admin.Rebalance, error) { return s(uint64(time.Since(began) / time.Second)) }
+		_, err = w.Run(ctx)
+		output, took = out.String(), time.Since(began)
+	})
+	return output, took, err
+}
+
+func TestAWatchPrintsPlainLinesAndOutlastsAnOutage(t *testing.T) {
+	out, took, err := run(t, Watcher{Goal: Idle}, time.Hour, func(second uint64) (admin.Rebalance, error) {
+		switch {
+		case second >= 100:
+			return admin.Rebalance{State: admin.RebalanceIdle}, nil
+		case second > 10 && second < 80:
+			return admin.Rebalance{}, oerr.Errorf("test", oerr.Unavailable, "connection refused")
+		}
+		return moving(second%50, 100-second), nil // finished moves no longer count as moved
+	})
+	want := ` 0% 0 B of 100 MiB, 3 moves left, 1.0 MiB/s, ETA 1m40s
+10% 10.0 MiB of 100 MiB, 3 moves left, 1.0 MiB/s, ETA 1m30s
+no status; retrying: connection refused
+80% 80.0 MiB of 100 MiB, 3 moves left, 1.0 MiB/s, ETA 20s
+90% 90.0 MiB of 100 MiB, 3 moves left, 1.0 MiB/s, ETA 10s
+`
+	if err != nil || took != 100*time.Second || out != want {
+		t.Errorf("ended after %s with %v and printed:\n%s", took, err, out)
+	}
+}
+
+func TestAWatchThatCannotFinishSaysWhy(t *testing.T) {
+	blocked := admin.Rebalance{State: admin.RebalanceBlocked, Holds: []string{"no space"}}
+	draining := func(drained bool) admin.Rebalance {
+		r := moving(0, 1)
+		r.Draining = []admin.DrainingDrive{{DriveRef: admin.DriveRef{Drive: 4}, Drained: true}, {DriveRef: admin.DriveRef{Drive: 5}, Drained: drained}}
+		return r
+	}
+	refused, away := oerr.Errorf("test", oerr.PermissionDenied, "not root"), oerr.Errorf("test", oerr.Unavailable, "no quorum")
+	for name, c := range map[string]struct {
+		watcher Watcher
+		status  admin.Rebalance
+		failure error
+		want    error
+		text    string
+		after   time.Duration
+	}{
+		"paused":          {watcher: Watcher{Goal: Idle}, status: admin.Rebalance{State: admin.RebalancePaused}, want: ErrUnfinished, text: "rebalance resume"},
+		"blocked":         {watcher: Watcher{Goal: Idle}, status: blocked, want: ErrUnfinished, text: "no space", after: blockedLimit},
+		"timeout":         {watcher: Watcher{Goal: Idle, Timeout: time.Minute}, status: moving(0, 1), want: ErrUnfinished, text: "after 1m0s", after: time.Minute},
+		"interrupted":     {watcher: Watcher{Goal: Idle}, status: admin.Rebalance{State: admin.RebalanceWaiting}, want: ErrInterrupted, after: time.Hour},
+		"unknown state":   {watcher: Watcher{Goal: Idle}, want: ErrInterrupted, after: time.Hour},
+		"no answer":       {watcher: Watcher{Goal: Idle}, failure: away, want: away, text: "unknown", after: outageLimit},
+		"refused":         {watcher: Watcher{Goal: Idle}, failure: refused, want: refused},
+		"drain cancelled": {watcher: Watcher{Goal: Drained([]uint32{4})}, status: admin.Rebalance{State: admin.RebalanceIdle}, want: ErrUnfinished, text: "cancelled"},
+		"half drained":    {watcher: Watcher{Goal: Drained([]uint32{5, 4})}, status: draining(false), want: ErrInterrupted, after: time.Hour},
+		"drained":         {watcher: Watcher{Goal: Drained([]uint32{4, 5})}, status: draining(true)},
+	} {
+		_, took, err := run(t, c.watcher, time.Hour, func(uint64) (admin.Rebalance, error) { return c.status, c.failure })
+		if !errors.Is(err, c.want) || took != c.after || !strings.Contains(oerr.Message(err), c.text) {
+			t.Errorf("%s: ended after %s with %v", name, took, err)
+		}
+	}
+}
+
+func TestAShortBlockIsShownOnceAndDoesNotEndTheWatch(t *testing.T) {
+	out, _, err := run(t, Watcher{Goal: Idle}, time.Hour, func(second uint64) (admin.Rebalance, error) {
+		switch {
+		case second == 130:
+			return admin.Rebalance{State: admin.RebalanceIdle}, nil
+		case second > 70:
+			return admin.Rebalance{State: admin.RebalanceBlocked, Holds: []string{"n2 is down"}}, nil
+		}
+		return moving(0, 1), nil
+	})
+	if err != nil || strings.Count(out, "n2 is down") != 1 {
+		t.Errorf("ended with %v and printed:\n%s", err, out)
+	}
+}
