@@ -10,7 +10,7 @@ const (
 	// RebalanceIdle means that no move is unfinished or due, and that draining drives have no metadata replica left.
 	RebalanceIdle    RebalanceState = "idle"
 	RebalanceMoving  RebalanceState = "moving"  // moves are under way or about to start
-	RebalanceWaiting RebalanceState = "waiting" // for a drive to return, or for its rebuild to start
+	RebalanceWaiting RebalanceState = "waiting" // for a drive to return, for its rebuild to start, or for what Holds names
 	RebalancePaused  RebalanceState = "paused"  // the remaining work waits for admin rebalance resume
 	RebalanceBlocked RebalanceState = "blocked" // the remaining work needs the operator; Holds says why
 )
@@ -26,7 +26,7 @@ type Rebalance struct {
 
 	Moves          []MoveCount `json:"moves"`
 	RemainingBytes uint64      `json:"remaining_bytes"`
-	MovedBytes     uint64      `json:"moved_bytes"` // of the unfinished moves
+	MovedBytes     uint64      `json:"moved_bytes"` // since the moves began; a new metadata leader lowers it
 	BytesPerSecond float64     `json:"bytes_per_second"`
 	ETASeconds     float64     `json:"eta_seconds,omitempty"` // 0 if unknown
 

@@ -4,11 +4,14 @@ import (
 	"cmp"
 	"fmt"
 	"io"
+	"math"
 	"slices"
 	"strings"
 	"text/tabwriter"
 	"time"
 )
+
+const maxETASeconds = 1e9 // fits a time.Duration
 
 // WriteTable prints the state, the next action and the details.
 func (r *Rebalance) WriteTable(w io.Writer) error {
@@ -70,7 +73,7 @@ func (r *Rebalance) Progress(movedBytes uint64) string {
 		text += fmt.Sprintf(", %s/s", size(uint64(r.BytesPerSecond)))
 	}
 	if r.ETASeconds > 0 {
-		text += ", ETA " + max(time.Second, time.Duration(r.ETASeconds)*time.Second).String()
+		text += ", ETA " + max(time.Second, time.Duration(math.Round(min(r.ETASeconds, maxETASeconds)))*time.Second).String()
 	}
 	return text
 }

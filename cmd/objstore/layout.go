@@ -26,7 +26,7 @@ const (
 const (
 	helpRefused     = "1  no node answered, or the request was refused"
 	helpInvalid     = "2  invalid flags or arguments, or missing credentials"
-	helpUnfinished  = "3  the work is paused or cancelled, was blocked for a minute, or outlasted --timeout"
+	helpUnfinished  = "3  the work was paused or cancelled, blocked for 1 minute or stalled for 10, or it outlasted --timeout"
 	helpInterrupted = "130  interrupted; the cluster goes on with the work"
 )
 

@@ -53,7 +53,7 @@ action. Sizes are estimates.
 
   IDLE     no move is unfinished or due, and draining drives hold no metadata replica
   MOVING   moves are under way or about to start
-  WAITING  a drive is down and its rebuild has not started, or it has only just returned
+  WAITING  for a drive that is down to return or be rebuilt, or for stalled moves to advance
   PAUSED   the remaining work waits for admin rebalance resume
   BLOCKED  the remaining work needs you; the report says why
 

@@ -31,7 +31,7 @@ type Display struct {
 	state   admin.RebalanceState
 	notes   []string // that were last printed
 
-	// A status counts the moved bytes of unfinished moves only, so the display remembers the total.
+	// The moved bytes of a status start again at 0 between two rounds of moves, so the display remembers the total.
 	moved, remaining uint64
 }
 

@@ -20,6 +20,7 @@ const (
 	maxInterval  = 10 * time.Second // between two polls
 	outageLimit  = 5 * time.Minute  // without an answer
 	blockedLimit = time.Minute      // long enough for a node to restart
+	stalledLimit = 10 * time.Minute // of moves that do not advance, while no rebuild is due that could help
 )
 
 // The reasons why a watch ends early.
@@ -67,18 +68,18 @@ func (w Watcher) Run(ctx context.Context) (*admin.Rebalance, error) {
 		defer cancel()
 	}
 	var last *admin.Rebalance
-	answered, unblocked := time.Now(), time.Now()
+	answered, since := time.Now(), time.Now() // since when the patience has been the same
 	for {
 		began := time.Now()
 		r, err := w.Status(ctx)
 		switch {
 		case ctx.Err() != nil:
 		case err == nil:
-			last, answered = &r, time.Now()
-			if r.State != admin.RebalanceBlocked {
-				unblocked = answered
+			if last == nil || patience(last) != patience(&r) {
+				since = time.Now()
 			}
-			if done, err := w.judge(&r, time.Since(unblocked)); done || err != nil {
+			last, answered = &r, time.Now()
+			if done, err := w.judge(&r, time.Since(since)); done || err != nil {
 				return last, err
 			}
 			w.Display.status(&r)
@@ -87,7 +88,6 @@ func (w Watcher) Run(ctx context.Context) (*admin.Rebalance, error) {
 		case time.Since(answered) >= outageLimit:
 			return last, fmt.Errorf("no status for %s, so the state of the work is unknown: %w", outageLimit, err)
 		default:
-			unblocked = time.Now()
 			w.Display.note("no status; retrying: " + oerr.Message(err))
 		}
 		if !retry.Pause(ctx, min(max(pollInterval, pollShare*time.Since(began)), maxInterval)) {
@@ -99,13 +99,25 @@ func (w Watcher) Run(ctx context.Context) (*admin.Rebalance, error) {
 	}
 }
 
-func (w Watcher) judge(r *admin.Rebalance, blockedFor time.Duration) (done bool, err error) {
+// patience returns how long a status may last before the watch gives up, or 0 if the work goes on by itself.
+func patience(r *admin.Rebalance) time.Duration {
+	due := slices.ContainsFunc(r.Down, func(d admin.DownDrive) bool { return !d.RebuildAt.IsZero() })
+	switch {
+	case r.State == admin.RebalanceBlocked:
+		return blockedLimit
+	case r.State == admin.RebalanceWaiting && len(r.Holds) > 0 && !due:
+		return stalledLimit
+	}
+	return 0
+}
+
+func (w Watcher) judge(r *admin.Rebalance, lasted time.Duration) (done bool, err error) {
 	switch done, err = w.Goal(r); {
 	case done || err != nil:
 		return done, err
 	case r.State == admin.RebalancePaused:
 		return false, fmt.Errorf("%w, because moves are paused; run objstore admin rebalance resume", ErrUnfinished)
-	case blockedFor >= blockedLimit:
+	case patience(r) > 0 && lasted >= patience(r):
 		return false, fmt.Errorf("%w, and goes on by itself once this is fixed:\n%s", ErrUnfinished, strings.Join(r.Holds, "\n"))
 	}
 	return false, nil

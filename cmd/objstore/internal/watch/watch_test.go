@@ -62,6 +62,9 @@ no status; retrying: connection refused
 
 func TestAWatchThatCannotFinishSaysWhy(t *testing.T) {
 	blocked := admin.Rebalance{State: admin.RebalanceBlocked, Holds: []string{"no space"}}
+	stalled := admin.Rebalance{State: admin.RebalanceWaiting, Holds: []string{"n2 is down"}}
+	due := stalled
+	due.Down = []admin.DownDrive{{RebuildAt: time.Now()}}
 	draining := func(drained bool) admin.Rebalance {
 		r := moving(0, 1)
 		r.Draining = []admin.DrainingDrive{{DriveRef: admin.DriveRef{Drive: 4}, Drained: true}, {DriveRef: admin.DriveRef{Drive: 5}, Drained: drained}}
@@ -78,6 +81,8 @@ func TestAWatchThatCannotFinishSaysWhy(t *testing.T) {
 	}{
 		"paused":          {watcher: Watcher{Goal: Idle}, status: admin.Rebalance{State: admin.RebalancePaused}, want: ErrUnfinished, text: "rebalance resume"},
 		"blocked":         {watcher: Watcher{Goal: Idle}, status: blocked, want: ErrUnfinished, text: "no space", after: blockedLimit},
+		"stalled":         {watcher: Watcher{Goal: Idle}, status: stalled, want: ErrUnfinished, text: "n2 is down", after: stalledLimit},
+		"rebuild due":     {watcher: Watcher{Goal: Idle}, status: due, want: ErrInterrupted, after: time.Hour},
 		"timeout":         {watcher: Watcher{Goal: Idle, Timeout: time.Minute}, status: moving(0, 1), want: ErrUnfinished, text: "after 1m0s", after: time.Minute},
 		"interrupted":     {watcher: Watcher{Goal: Idle}, status: admin.Rebalance{State: admin.RebalanceWaiting}, want: ErrInterrupted, after: time.Hour},
 		"unknown state":   {watcher: Watcher{Goal: Idle}, want: ErrInterrupted, after: time.Hour},
@@ -97,7 +102,7 @@ func TestAWatchThatCannotFinishSaysWhy(t *testing.T) {
 func TestAShortBlockIsShownOnceAndDoesNotEndTheWatch(t *testing.T) {
 	out, _, err := run(t, Watcher{Goal: Idle}, time.Hour, func(second uint64) (admin.Rebalance, error) {
 		switch {
-		case second == 130:
+		case second == 120:
 			return admin.Rebalance{State: admin.RebalanceIdle}, nil
 		case second > 70:
 			return admin.Rebalance{State: admin.RebalanceBlocked, Holds: []string{"n2 is down"}}, nil
