@@ -20,6 +20,7 @@ import (
 	"objstore/cmd/objstore/internal/rebalance"
 	"objstore/cmd/objstore/internal/replicas"
 	"objstore/cmd/objstore/internal/s3rdma"
+	"objstore/cmd/objstore/internal/scaling"
 	"objstore/cmd/objstore/internal/upgrade"
 	"objstore/internal/fabric"
 	"objstore/internal/ident"
@@ -50,6 +51,7 @@ type adminAPI struct {
 	speedTester
 	fabricChecker
 	admin.LostLister
+	admin.Scaler
 }
 
 type speedTester interface {
@@ -166,7 +168,9 @@ func (p *process) serveClients(ctx context.Context, ports *ports, s *storage, v 
 	}
 	checker := health.New(ctx, health.Deps{Self: self.ID, StartID: self.StartID, Source: s.group0, Router: s.router, Store: s.shards.Store,
 		Pool: s.transport.RepairPool(), Drives: s.drives.Open, Registered: s.member.Registered, Alive: s.member.Alive})
+	scaler := scaling.New(scaling.Config{Self: self.ID, Scheme: scheme, Source: s.group0, Survey: v.admin.Survey, Progress: v.repair.MoveProgress,
+		RebuildAfter: p.cfg.Settings.RebuildAfter})
 	return ports.http.Start(httpserver.Deps{Settings: p.cfg.Settings, NodeName: self.Name, MaxFiles: ports.openFiles, Cluster: s.group0, Engine: v.engine,
-		Health: checker, Admin: adminAPI{v.admin, s.transport, v.fabric, lost.New(s.router, s.group0)}, Upgrader: v.upgrade, RDMA: overRDMA,
+		Health: checker, Admin: adminAPI{v.admin, s.transport, v.fabric, lost.New(s.router, s.group0), scaler}, Upgrader: v.upgrade, RDMA: overRDMA,
 		Metrics: ports.metrics, Registry: ports.registry, Fatal: p.fatal})
 }
