@@ -56,7 +56,8 @@ is not restarted automatically.
 			"0  clean shutdown", "1  a node failed or was not ready in time; the end of its log is printed", "2  invalid flags or settings"),
 		Example: `  objstore dev --nodes 6 --drives 2
   objstore dev kill n3
-  objstore dev start n3`,
+  objstore dev start n3
+  objstore dev add`,
 		Args: noArguments,
 		RunE: func(c *cobra.Command, _ []string) error {
 			for name, value := range map[string]int{"nodes": o.nodes, "drives": o.drives, "base-port": o.basePort} { // 0 is "not given" from here on
@@ -72,7 +73,7 @@ is not restarted automatically.
 	parse.IntVar(c.Flags(), &o.drives, "drives", 0, "number of data folders for each node")
 	parse.Var(c.Flags(), &o.host, "host", "", devHostAddress, "local IP `address` to listen on")
 	parse.IntVar(c.Flags(), &o.basePort, "base-port", 0, "first `port`")
-	c.AddCommand(newDevNode(e, "kill", "kill one node (SIGKILL)", devcluster.Kill), newDevNode(e, "start", "restart a stopped node and wait until it is ready", devcluster.Start))
+	c.AddCommand(newDevAdd(e), newDevNode(e, "kill", "kill one node (SIGKILL)", devcluster.Kill), newDevNode(e, "start", "restart a stopped node and wait until it is ready", devcluster.Start))
 	return c
 }
 
@@ -125,7 +126,8 @@ func runDev(ctx context.Context, e env, o *devOptions) error {
 	if err != nil {
 		return usage(err)
 	}
-	fmt.Fprintf(e.out, "starting a %d-node, %d-drive cluster in %s …\n", c.Nodes, c.Nodes*c.Drives, c.Dir)
+	nodes, drives := c.Size()
+	fmt.Fprintf(e.out, "starting a %d-node, %d-drive cluster in %s …\n", nodes, drives, c.Dir)
 	if err := devcluster.Run(ctx, c, func(s *devcluster.State) { greet(e, o.dir, s) }); err != nil {
 		return err
 	}

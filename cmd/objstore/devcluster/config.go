@@ -65,8 +65,8 @@ func (c *Config) Validate() error {
 type spec struct {
 	index int // from 1
 	name  string
-	home  string // its folder
-	dirs  []string
+	home  string    // its folder
+	dirs  []string  // those that it began with
 	addr  [4]string // S3, admin, internode, gossip
 }
 
@@ -84,7 +84,7 @@ func (c *Config) spec(i int) spec {
 	s := spec{index: i, name: fmt.Sprintf("n%d", i)}
 	s.home = filepath.Join(c.Dir, s.name)
 	for d := 1; d <= c.Drives; d++ {
-		s.dirs = append(s.dirs, filepath.Join(s.home, fmt.Sprintf("d%d", d)))
+		s.dirs = append(s.dirs, s.folder(d))
 	}
 	for p := range s.addr {
 		s.addr[p] = net.JoinHostPort(c.Host, fmt.Sprint(c.BasePort+portsPerNode*(i-1)+p))
@@ -92,9 +92,11 @@ func (c *Config) spec(i int) spec {
 	return s
 }
 
+func (s *spec) folder(d int) string { return filepath.Join(s.home, fmt.Sprintf("d%d", d)) }
+
 // arguments of the server process. join holds the flags of a node that has no identity yet.
-func (s *spec) arguments(join []string) []string {
+func (s *spec) arguments(join, dirs []string) []string {
 	args := []string{"server", "--name", s.name, "--s3", s.addr[portS3], "--admin", s.addr[portAdmin],
 		"--internode", s.addr[portInternode], "--gossip", s.addr[portGossip], "--allow-shared-device"}
-	return append(append(args, join...), s.dirs...)
+	return append(append(args, join...), dirs...)
 }

@@ -10,6 +10,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 	"syscall"
 	"time"
@@ -24,14 +25,15 @@ const (
 
 // request is one line on the socket.
 type request struct {
-	Op   string `json:"op"` // kill or start
+	Op   string `json:"op"` // kill, start, add or add-drive
 	Node string `json:"node"`
 }
 
 // reply is the line that answers it.
 type reply struct {
-	PID   int    `json:"pid,omitempty"`
-	Error string `json:"error,omitempty"`
+	PID   int        `json:"pid,omitempty"`
+	Error string     `json:"error,omitempty"`
+	Node  *NodeState `json:"node,omitempty"` // after add and add-drive
 }
 
 // viaFD makes a socket path that fits into sockaddr_un (108 bytes) however deep the folder lies.
@@ -118,7 +120,7 @@ func (ctl *control) handle(conn net.Conn) {
 	}
 	var a reply
 	if err == nil {
-		a.PID, err = ctl.c.do(ctl.ctx, q)
+		a, err = ctl.c.do(ctl.ctx, q)
 	}
 	if err != nil {
 		a.Error = err.Error()
@@ -129,20 +131,36 @@ func (ctl *control) handle(conn net.Conn) {
 	}
 }
 
-func (c *Cluster) do(ctx context.Context, q request) (int, error) {
-	for _, ch := range c.children {
-		if ch.name != q.Node {
-			continue
-		}
-		switch q.Op {
-		case "kill":
-			return c.kill(ch)
-		case "start":
-			return c.restart(ctx, ch)
-		}
-		return 0, fmt.Errorf("operation: invalid value %q; use kill or start", q.Op)
+func (c *Cluster) do(ctx context.Context, q request) (a reply, err error) {
+	all := c.all()
+	var ch *child
+	if i := slices.IndexFunc(all, func(o *child) bool { return o.name == q.Node }); i >= 0 {
+		ch = all[i]
 	}
-	return 0, fmt.Errorf("node: invalid value %q; use n1 to n%d", q.Node, len(c.children))
+	switch {
+	case q.Op == "add":
+		ch, err = c.addNode(ctx)
+	case ch == nil:
+		return a, fmt.Errorf("node: invalid value %q; use n1 to n%d", q.Node, len(all))
+	case c.removed(ch):
+		return a, ch.errRemoved()
+	case q.Op == "kill":
+		a.PID, err = c.kill(ch)
+		return a, err
+	case q.Op == "start":
+		if a.PID, err = c.restart(ctx, ch); err != nil && !ch.alive() && c.awaitRemoval(ctx, ch) {
+			err = ch.errRemoved()
+		}
+		return a, err
+	case q.Op == "add-drive":
+		err = c.addDrive(ctx, ch)
+	default:
+		return a, fmt.Errorf("operation: invalid value %q; use kill or start, add or add-drive", q.Op)
+	}
+	if err == nil {
+		a.Node = new(c.nodeState(ch))
+	}
+	return a, err
 }
 
 func (c *Cluster) kill(ch *child) (int, error) {
@@ -197,34 +215,38 @@ func Start(ctx context.Context, dir, node string) (int, error) {
 }
 
 func ask(ctx context.Context, dir string, q request) (int, error) {
+	a, err := exchange(ctx, dir, q)
+	return a.PID, err
+}
+
+func exchange(ctx context.Context, dir string, q request) (a reply, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, controlTimeout)
 	defer cancel()
 	d, err := os.Open(dir)
 	if err != nil {
-		return 0, err
+		return a, err
 	}
 	defer d.Close()
 	var dialer net.Dialer
 	conn, err := dialer.DialContext(ctx, "unix", viaFD(d, socketFile))
 	if err != nil {
-		return 0, fmt.Errorf("no dev cluster is running in %s: %w", dir, err)
+		return a, fmt.Errorf("no dev cluster is running in %s: %w", dir, err)
 	}
 	defer conn.Close()
 	stop := context.AfterFunc(ctx, func() { conn.SetDeadline(time.Unix(1, 0)) })
 	defer stop()
 	b, err := json.Marshal(q)
 	if err != nil {
-		return 0, err
+		return a, err
 	}
 	if _, err := conn.Write(append(b, '\n')); err != nil {
-		return 0, err
+		return a, err
 	}
-	var a reply
 	if err := json.NewDecoder(conn).Decode(&a); err != nil {
-		return 0, fmt.Errorf("the dev cluster in %s did not answer: %w", dir, errors.Join(err, ctx.Err()))
+		return a, fmt.Errorf("the dev cluster in %s did not answer: %w", dir, errors.Join(err, ctx.Err()))
 	}
 	if a.Error != "" {
-		return a.PID, errors.New(a.Error)
+		return a, errors.New(a.Error)
 	}
-	return a.PID, nil
+	return a, nil
 }

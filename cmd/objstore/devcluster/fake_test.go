@@ -33,6 +33,7 @@ func fakeServer(args []string) error {
 	internode, gossip := fs.String("internode", "", ""), fs.String("gossip", "", "")
 	expect, join, tokenFile := fs.Int("bootstrap-expect", 0, ""), fs.String("join", "", ""), fs.String("token-file", "", "")
 	shared := fs.Bool("allow-shared-device", false, "")
+	fs.Bool("existing", false, "")
 	if err := fs.Parse(args); err != nil {
 		return err
 	}

@@ -8,18 +8,50 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
 
 	"golang.org/x/sys/unix"
 
 	"objstore/internal/parse"
+	"objstore/metadata/host"
 )
 
-// layout is layout.json: what the folder was made with.
+// layout is layout.json: what the folder was made with, and what has changed since.
 type layout struct {
 	Nodes    int    `json:"nodes"`
 	Drives   int    `json:"drives"`
 	Host     string `json:"host"`
 	BasePort int    `json:"base_port"`
+
+	AddedNodes  int            `json:"added_nodes,omitempty"`
+	AddedDrives map[string]int `json:"added_drives,omitempty"` // by node name
+	Removed     []string       `json:"removed,omitempty"`      // names of nodes
+}
+
+// readLayout returns the layout that a start with c saves.
+func (c *Config) readLayout() (layout, error) {
+	var l layout
+	if err := parse.JSONFile(filepath.Join(c.Dir, layoutFile), &l); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return l, err
+	}
+	if l.AddedDrives == nil {
+		l.AddedDrives = map[string]int{}
+	}
+	l.Nodes, l.Drives, l.Host, l.BasePort = c.Nodes, c.Drives, c.Host, c.BasePort
+	grown := *c
+	grown.Nodes += l.AddedNodes
+	return l, grown.Validate()
+}
+
+// Size returns the number of nodes and drives that a start with c runs.
+func (c *Config) Size() (nodes, drives int) {
+	l, _ := c.readLayout() // Run reports the error
+	for i := 1; i <= min(c.Nodes+l.AddedNodes, host.MaxMembers); i++ {
+		if name := c.spec(i).name; !slices.Contains(l.Removed, name) {
+			nodes, drives = nodes+1, drives+c.Drives+l.AddedDrives[name]
+		}
+	}
+	return nodes, drives
 }
 
 // Remember fills in what dir was made with where the caller has no wish of its own (0 or ""). A folder that is not
@@ -31,7 +63,7 @@ func Remember(dir string, c *Config) error {
 	} else if err != nil {
 		return err
 	}
-	if c.Nodes == 0 {
+	if c.Nodes == 0 || c.Nodes == l.Nodes+l.AddedNodes-len(l.Removed) {
 		c.Nodes = l.Nodes
 	}
 	if c.Drives == 0 {
@@ -80,13 +112,16 @@ func (c *Config) credentials() (*Credentials, error) {
 }
 
 // hasIdentity reports whether the node was a member before.
-func (s *spec) hasIdentity() bool {
-	for _, d := range s.dirs {
-		if _, err := os.Stat(filepath.Join(d, identityFile)); err == nil {
-			return true
+func (s *spec) hasIdentity() bool { return len(s.formatted()) > 0 }
+
+// formatted returns the node's data folders that have an identity.
+func (s *spec) formatted() (dirs []string) {
+	for d := 1; d <= MaxDrives; d++ {
+		if _, err := os.Stat(filepath.Join(s.folder(d), identityFile)); err == nil {
+			dirs = append(dirs, s.folder(d))
 		}
 	}
-	return false
+	return dirs
 }
 
 // checkPorts finds ports that somebody else listens on, before a node fails on one.

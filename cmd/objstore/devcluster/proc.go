@@ -62,11 +62,6 @@ func (s *spawner) close() { close(s.requests); <-s.gone }
 
 // start starts the node's process. It must not be running.
 func (c *child) start(sp *spawner, binary string, args, env []string) error {
-	for _, d := range c.dirs {
-		if err := os.MkdirAll(d, 0o700); err != nil {
-			return err
-		}
-	}
 	log, err := c.openLog()
 	if err != nil {
 		return err

@@ -7,22 +7,31 @@ import (
 	"net/http"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 )
 
 // Cluster is a running dev cluster.
 type Cluster struct {
-	cfg      Config
-	cred     *Credentials
-	children []*child
-	spawner  *spawner
-	http     *http.Client
-	stateMu  sync.Mutex // dev.json
-	stopped  bool       // under stateMu: dev.json is not written any more
+	cfg     Config
+	cred    *Credentials
+	spawner *spawner
+	http    *http.Client
+	stateMu sync.Mutex // dev.json
+	stopped bool       // under stateMu: dev.json is not written any more
+
+	published atomic.Bool // dev.json has been written
+	adding    sync.Mutex  // one node or drive at a time
+	saving    sync.Mutex  // layout.json
+	mu        struct {
+		sync.Mutex
+		children []*child
+		layout   layout
+	}
 }
 
-// Run brings the cluster up, writes dev.json, calls ready, serves dev kill and dev start, and stops every node when ctx
+// Run brings the cluster up, writes dev.json, calls ready, serves dev kill, start and add, and stops every node when ctx
 // ends. It returns nil after an orderly stop.
 func Run(ctx context.Context, cfg Config, ready func(*State)) error {
 	if err := cfg.Validate(); err != nil {
@@ -47,16 +56,20 @@ func Run(ctx context.Context, cfg Config, ready func(*State)) error {
 	if c.cred, err = cfg.credentials(); err != nil {
 		return err
 	}
+	if c.mu.layout, err = cfg.readLayout(); err != nil {
+		return err
+	}
+	for i := 1; i <= cfg.Nodes+c.mu.layout.AddedNodes; i++ {
+		c.mu.children = append(c.mu.children, &child{spec: cfg.spec(i)})
+	}
 	var ports []error
-	for i := 1; i <= cfg.Nodes; i++ {
-		ch := &child{spec: cfg.spec(i)}
+	for _, ch := range c.members() {
 		ports = append(ports, ch.checkPorts())
-		c.children = append(c.children, ch)
 	}
 	if err := errors.Join(ports...); err != nil {
 		return err
 	}
-	if err := writeJSON(filepath.Join(cfg.Dir, layoutFile), layout{cfg.Nodes, cfg.Drives, cfg.Host, cfg.BasePort}); err != nil {
+	if err := writeJSON(filepath.Join(cfg.Dir, layoutFile), c.mu.layout); err != nil {
 		return err
 	}
 	c.spawner = newSpawner()
@@ -66,6 +79,11 @@ func Run(ctx context.Context, cfg Config, ready func(*State)) error {
 }
 
 func (c *Cluster) serve(ctx context.Context, ready func(*State)) error {
+	watching, cancel := context.WithCancel(ctx)
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	defer cancel()
+	wg.Go(func() { c.dropRemoved(watching) })
 	if err := c.bringUp(ctx); err != nil {
 		if ctx.Err() != nil {
 			return nil // stopped while it came up
@@ -78,53 +96,42 @@ func (c *Cluster) serve(ctx context.Context, ready func(*State)) error {
 	}
 	ctl := newControl(c, l)
 	defer ctl.close()
+	c.published.Store(true)
 	if err := c.writeState(); err != nil {
 		return err
 	}
 	if ready != nil {
 		ready(c.state())
 	}
-	watch, cancel := context.WithCancel(ctx)
-	var wg sync.WaitGroup
-	for _, ch := range c.children {
-		wg.Go(func() { c.watch(watch, ch) })
-	}
-	<-ctx.Done()
-	cancel()
-	wg.Wait()
+	c.watch(ctx)
 	return nil
 }
 
 // watch says so when a node's process ends, or has ended by now. It does not start it again: what ended it should be looked at.
-func (c *Cluster) watch(ctx context.Context, ch *child) {
-	told := 0 // pid
-	for {
-		pid, exited, alive := ch.running()
-		if alive {
-			select {
-			case <-ctx.Done():
-				return
-			case <-exited:
+func (c *Cluster) watch(ctx context.Context) {
+	told := map[*child]int{} // pid
+	for pause(ctx, pollInterval) {
+		for _, ch := range c.members() {
+			if pid, _, alive := ch.running(); !alive && pid != told[ch] && !c.removed(ch) {
+				fmt.Fprintf(c.cfg.Out, "%s (pid %d) exited; to restart it: objstore dev start %s --dir %s\n", ch.name, pid, ch.name, c.cfg.Dir)
+				told[ch] = pid
 			}
-		}
-		if pid != told {
-			fmt.Fprintf(c.cfg.Out, "%s (pid %d) exited; to restart it: objstore dev start %s --dir %s\n", ch.name, pid, ch.name, c.cfg.Dir)
-			told = pid
-		}
-		if !pause(ctx, pollInterval) {
-			return
 		}
 	}
 }
 
 func (c *Cluster) state() *State {
 	s := &State{AccessKey: c.cred.AccessKey, SecretKey: c.cred.SecretKey, Region: c.cred.Region}
-	for _, ch := range c.children {
-		pid, _, _ := ch.running()
-		s.Nodes = append(s.Nodes, NodeState{Name: ch.name, PID: pid, S3: "http://" + ch.addr[portS3], Admin: "http://" + ch.addr[portAdmin],
-			Internode: ch.addr[portInternode], Data: ch.dirs})
+	for _, ch := range c.members() {
+		s.Nodes = append(s.Nodes, c.nodeState(ch))
 	}
 	return s
+}
+
+func (c *Cluster) nodeState(ch *child) NodeState {
+	pid, _, _ := ch.running()
+	return NodeState{Name: ch.name, PID: pid, S3: "http://" + ch.addr[portS3], Admin: "http://" + ch.addr[portAdmin],
+		Internode: ch.addr[portInternode], Data: c.folders(ch)}
 }
 
 func (c *Cluster) writeState() error {
@@ -146,18 +153,18 @@ func (c *Cluster) stop() {
 	if err != nil {
 		fmt.Fprintf(c.cfg.Out, "dev.json: %v\n", err)
 	}
-	for _, ch := range c.children {
+	for _, ch := range c.all() {
 		ch.signal(syscall.SIGTERM)
 		ch.signal(syscall.SIGCONT)
 	}
 	deadline := time.Now().Add(stopGrace)
-	for _, ch := range c.children {
+	for _, ch := range c.all() {
 		if !ch.wait(time.Until(deadline)) {
 			fmt.Fprintf(c.cfg.Out, "%s did not stop within %s; killed\n", ch.name, stopGrace)
 			ch.signal(syscall.SIGKILL)
 		}
 	}
-	for _, ch := range c.children {
+	for _, ch := range c.all() {
 		if !ch.wait(time.Until(deadline.Add(2 * time.Second))) {
 			fmt.Fprintf(c.cfg.Out, "%s is still running after SIGKILL\n", ch.name)
 		}

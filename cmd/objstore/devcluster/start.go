@@ -26,7 +26,7 @@ func (c *Cluster) bringUp(ctx context.Context) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, readyTimeout, fmt.Errorf("not ready within %s", readyTimeout))
 	defer cancel()
 	var joining []*child
-	for _, ch := range c.children {
+	for _, ch := range c.members() {
 		switch {
 		case ch.hasIdentity() || c.founds(ch):
 			if err := c.launch(ch, c.founding(ch)); err != nil {
@@ -49,8 +49,13 @@ func (c *Cluster) bringUp(ctx context.Context) error {
 		}
 	}
 	g, ctx := errgroup.WithContext(ctx)
-	for _, ch := range c.children {
-		g.Go(func() error { return c.awaitReady(ctx, ch) })
+	for _, ch := range c.members() {
+		g.Go(func() error {
+			if err := c.awaitReady(ctx, ch); err != nil && !c.awaitRemoval(ctx, ch) {
+				return err
+			}
+			return nil
+		})
 	}
 	return g.Wait()
 }
@@ -70,15 +75,15 @@ func (c *Cluster) awaitMember(ctx context.Context, ch *child) error {
 
 // founds reports whether the cluster begins with this node: the first, while no node has an identity.
 func (c *Cluster) founds(ch *child) bool {
-	return ch.index == 1 && !slices.ContainsFunc(c.children, func(o *child) bool { return o.hasIdentity() })
+	return ch.index == 1 && !slices.ContainsFunc(c.members(), func(o *child) bool { return o.hasIdentity() })
 }
 
 // founding returns the flags with which the first node founds a cluster.
 func (c *Cluster) founding(ch *child) []string {
-	if len(c.children) == 1 || !c.founds(ch) {
+	if c.cfg.Nodes == 1 || !c.founds(ch) {
 		return nil
 	}
-	return []string{"--bootstrap-expect", fmt.Sprint(len(c.children))}
+	return []string{"--bootstrap-expect", fmt.Sprint(c.cfg.Nodes)}
 }
 
 // joinFlags gets a token from whichever node hands one out and writes it where the joining node reads it.
@@ -87,7 +92,8 @@ func (c *Cluster) joinFlags(ctx context.Context, ch *child) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	member := slices.IndexFunc(c.children, func(o *child) bool { return o != ch && o.alive() })
+	members := c.members()
+	member := slices.IndexFunc(members, func(o *child) bool { return o != ch && o.alive() })
 	if member < 0 {
 		return nil, fmt.Errorf("%s cannot join: no other node is running", ch.name)
 	}
@@ -98,12 +104,12 @@ func (c *Cluster) joinFlags(ctx context.Context, ch *child) ([]string, error) {
 	if err := os.WriteFile(path, []byte(token+"\n"), 0o600); err != nil {
 		return nil, err
 	}
-	return []string{"--join", c.children[member].addr[portInternode], "--token-file", path}, nil
+	return []string{"--join", members[member].addr[portInternode], "--token-file", path}, nil
 }
 
 // token asks the running nodes until one answers; a node that has just started needs a moment.
 func (c *Cluster) token(ctx context.Context, ch *child) (string, error) {
-	client, err := admin.NewClient(c.adminEndpoints(), c.cred.AccessKey, c.cred.SecretKey, c.cred.Region)
+	client, err := c.adminClient(c.adminEndpoints())
 	if err != nil {
 		return "", err
 	}
@@ -119,7 +125,7 @@ func (c *Cluster) token(ctx context.Context, ch *child) (string, error) {
 				return t.Token, nil
 			}
 		}
-		if first := c.children[0]; first != ch && !first.alive() {
+		if first := c.members()[0]; first != ch && !first.alive() && (!c.published.Load() || !slices.ContainsFunc(c.members(), (*child).alive)) {
 			return "", first.ended()
 		}
 		if !pause(ctx, pollInterval) {
@@ -130,16 +136,20 @@ func (c *Cluster) token(ctx context.Context, ch *child) (string, error) {
 
 func (c *child) alive() bool { _, _, ok := c.running(); return ok }
 
+func (c *Cluster) adminClient(endpoints []string) (*admin.Client, error) {
+	return admin.NewClient(endpoints, c.cred.AccessKey, c.cred.SecretKey, c.cred.Region)
+}
+
 // adminEndpoints lists the nodes that were started.
 func (c *Cluster) adminEndpoints() []string {
 	var e []string
-	for _, ch := range c.children {
+	for _, ch := range c.members() {
 		if ch.alive() {
 			e = append(e, "http://"+ch.addr[portAdmin])
 		}
 	}
 	if len(e) == 0 {
-		e = append(e, "http://"+c.children[0].addr[portAdmin])
+		e = append(e, "http://"+c.all()[0].addr[portAdmin])
 	}
 	return e
 }
@@ -152,8 +162,17 @@ func (c *Cluster) launch(ch *child, flags []string) error {
 	if err := ch.checkPorts(); err != nil {
 		return err
 	}
+	dirs := c.folders(ch)
+	if formatted := len(ch.formatted()); formatted > 0 && formatted < len(dirs) { // a drive is lost, or was removed and emptied
+		flags = append(flags, "--existing")
+	}
+	for _, dir := range dirs {
+		if err := os.MkdirAll(dir, 0o700); err != nil {
+			return err
+		}
+	}
 	if !isSet(c.cfg.Env, "OBJ_DRIVE_BALLAST_BYTES") && !isSet(c.cfg.Env, "OBJ_DRIVE_SEGMENT_BYTES") {
-		for _, dir := range ch.dirs {
+		for _, dir := range dirs {
 			if err := shrinkDrive(dir); err != nil {
 				fmt.Fprintf(c.cfg.Out, "warning: cannot free the unused space in %s: %v\n", dir, err)
 			}
@@ -171,7 +190,7 @@ func (c *Cluster) launch(ch *child, flags []string) error {
 	if c.founds(ch) {
 		env = append(env, "OBJ_ROOT_ACCESS_KEY="+c.cred.AccessKey, "OBJ_ROOT_SECRET_KEY="+c.cred.SecretKey)
 	}
-	return ch.start(c.spawner, c.cfg.Exec, ch.arguments(flags), withSmallSizes(env, c.cfg.Drives))
+	return ch.start(c.spawner, c.cfg.Exec, ch.arguments(flags, dirs), withSmallSizes(env, len(dirs)))
 }
 
 // cpuShare returns how many threads of Go code each node runs at a time: its share of this machine, rounded up, unless
@@ -183,7 +202,8 @@ func (c *Cluster) cpuShare() (int, bool) {
 			return 0, false
 		}
 	}
-	return max(1, (runtime.GOMAXPROCS(0)+c.cfg.Nodes-1)/c.cfg.Nodes), true
+	nodes := len(c.members())
+	return max(1, (runtime.GOMAXPROCS(0)+nodes-1)/nodes), true
 }
 
 // awaitReady polls the node's readiness until it is ready, its process ends, or ctx does.
