@@ -40,7 +40,7 @@ func (i *Info) nodeFaults() []fault {
 			state = "not responding"
 		}
 		for _, d := range i.Drives {
-			if d.Node == n.ID {
+			if d.Node == n.ID && d.State != driveRemoved {
 				drives = append(drives, fmt.Sprint(d.ID))
 			}
 		}
@@ -49,7 +49,7 @@ func (i *Info) nodeFaults() []fault {
 		return nil
 	}
 	slices.Sort(names)
-	action := "Start " + enumerate("node", names) + ", or check the network."
+	action := "Start " + enumerate("node", names) + ", or check the network." + i.thenRebuild(func(d DriveInfo) bool { return d.State == StateUnknown })
 	switch {
 	case i.Repair.Lost > 0:
 		action += " " + lostShardAction
@@ -98,7 +98,10 @@ func (i *Info) driveAction(d DriveInfo) string {
 	lost := oneDrive(d.ID)
 	orReplace := func(intro string) string {
 		if !i.canReplace(lost) {
-			return " Keep the drive's contents: the cluster may still need them."
+			return " Keep the drive's contents: the cluster may still need them." + i.thenRebuild(lost)
+		}
+		if rebuild := i.rebuildAdvice(lost); rebuild != "" {
+			return intro + replace + "\n" + rebuild
 		}
 		return intro + replace
 	}
@@ -174,11 +177,11 @@ func (i *Info) rdmaFaults() []fault {
 
 // offline reports whether the drive's shards cannot be read. A fenced drive still serves reads.
 func (d DriveInfo) offline() bool {
-	return d.AwaitsRestart || d.Unreadable || d.State == StateMissing || d.State == StateUnknown || d.State == driveFailed
+	return d.AwaitsRestart || d.Unreadable || d.State == StateMissing || d.State == StateUnknown || d.State == driveFailed || d.State == driveRemoved
 }
 
 func (d DriveInfo) unwritable() bool {
-	return d.offline() || d.State != driveActive && d.State != driveRemoved
+	return !d.AcceptsShards()
 }
 
 func (d DriveInfo) condition() string {

@@ -13,7 +13,7 @@ type HealthStatus string
 
 // The values of HealthStatus.
 const (
-	HealthHealthy  HealthStatus = "healthy"  // every node and group answered, and none reported a fault
+	HealthHealthy  HealthStatus = "healthy"  // every node that holds data answered, and no fault was reported
 	HealthForming  HealthStatus = "forming"  // the cluster waits for its first nodes
 	HealthUnknown  HealthStatus = "unknown"  // no fault was reported, but some state could not be read
 	HealthDegraded HealthStatus = "degraded" // redundancy, capacity or RDMA is impaired
@@ -33,12 +33,27 @@ func (i *Info) Assess() Health {
 	if !i.Formed {
 		return i.formingHealth()
 	}
+	rest, notes := i.inService()
+	h := rest.assessInService()
+	if h.Status == HealthHealthy && len(notes) > 0 {
+		if p, _ := i.erasureProfile(); p.M > 0 {
+			h.Summary += "; all data is fully redundant"
+		}
+		h.NextAction = notes[0].action
+	}
+	for _, note := range notes {
+		h.Summary += "; " + note.summary
+	}
+	return h
+}
+
+func (i *Info) assessInService() Health {
 	// The first fault supplies the next action. Nodes come first because their return can resolve everything else.
 	faults := slices.Concat(i.nodeFaults(), i.lostShardFaults(), i.replicaFaults(), i.driveFaults())
 	if len(faults) == 0 { // otherwise those faults explain the missing voters
 		faults = i.voterFaults()
 	}
-	faults = slices.Concat(faults, i.repairFaults(), i.rdmaFaults())
+	faults = slices.Concat(faults, i.rebuildFaults(), i.repairFaults(), i.rdmaFaults())
 	outage, unknown := i.outage(), i.unknownState()
 	h := Health{Status: HealthDegraded, NextAction: "Run objstore admin info again in a few seconds. If nothing changes, check the node logs."}
 	switch {
@@ -72,6 +87,9 @@ func (i *Info) healthy() Health {
 	if p, _ := i.erasureProfile(); p.M == 0 {
 		h.Summary += "; profile " + i.Profile + " has no redundancy"
 	}
+	if n := i.Moves.total(); n > 0 {
+		h.Summary += "; data is moving in " + plural(n, "placement group slot")
+	}
 	if len(i.Warnings) > 0 || slices.ContainsFunc(i.RDMA, func(r RDMAInfo) bool { return len(r.Fabric) > 0 }) {
 		h.NextAction = "Read the warnings below."
 	}
@@ -94,7 +112,7 @@ func (i *Info) formingHealth() Health {
 	return h
 }
 
-// outage describes the requests that may fail, or returns "". Info has no placement map, so the result assumes the worst
+// outage describes the requests that may fail, or returns "". Without i.Redundancy, the result assumes the worst
 // case: that all impaired failure domains share a placement group.
 func (i *Info) outage() string {
 	if n := i.groupsWithoutQuorum(); n > 0 {
@@ -104,10 +122,15 @@ func (i *Info) outage() string {
 	if !ok {
 		return ""
 	}
+	unreadable := i.countDomains(func(d DriveInfo) bool { return d.offline() || d.Refilling }) > int(p.M)
+	unwritable := i.countDomains(DriveInfo.unwritable) > p.N()-p.WriteQuorum()
+	if r := i.Redundancy; r != nil {
+		unreadable, unwritable = r.UnreadablePGs > 0, r.UnwritablePGs > 0
+	}
 	switch {
-	case i.countDomains(func(d DriveInfo) bool { return d.offline() || d.Refilling }) > int(p.M):
+	case unreadable:
 		return "too few drives are available, so reads and writes may fail"
-	case i.countDomains(DriveInfo.unwritable) > p.N()-p.WriteQuorum():
+	case unwritable:
 		return "too few drives accept shards, so writes may fail"
 	case len(i.drivesIn(driveFull)) > 0: // a small object needs space on every replica of its metadata group
 		return "writes of small objects may fail"
@@ -118,7 +141,7 @@ func (i *Info) outage() string {
 func (i *Info) groupsWithoutQuorum() int {
 	unreachable := map[uint32]bool{}
 	for _, d := range i.Drives {
-		unreachable[d.ID] = d.State == StateUnknown || d.State == StateMissing || d.MetadataFault != ""
+		unreachable[d.ID] = d.State == StateUnknown || d.State == StateMissing || d.State == driveRemoved || d.MetadataFault != ""
 	}
 	stopped, count := i.stoppedReplicas(), 0
 	for _, g := range i.Groups {

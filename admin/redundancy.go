@@ -1,6 +1,9 @@
 package admin
 
-import "fmt"
+import (
+	"fmt"
+	"slices"
+)
 
 // nearlyFullShare is the share of a drive's capacity below which its free space is reported. The alert rules use it too.
 const nearlyFullShare = 0.15
@@ -9,12 +12,16 @@ const nearlyFullShare = 0.15
 // unfinished. Every object in a placement group with such a drive may lack a shard.
 type Redundancy struct {
 	UnavailableDrives int `json:"unavailable_drives"`
-	DegradedPGs       int `json:"degraded_pgs"`   // placement groups with at least one such drive
+	DegradedPGs       int `json:"degraded_pgs"`   // placement groups with at least one such drive, or an unfinished rebuild
 	UnreadablePGs     int `json:"unreadable_pgs"` // of those, the ones with more such drives than parity shards
+	UnwritablePGs     int `json:"unwritable_pgs"` // placement groups of the default profile without a write quorum
 }
 
 // LacksShards reports whether some of the drive's shards may be unavailable without being queued for repair.
 func (d DriveInfo) LacksShards() bool { return !d.Unplaced && (d.offline() || d.Refilling) }
+
+// AcceptsShards reports whether new shards can be written to the drive.
+func (d DriveInfo) AcceptsShards() bool { return !d.offline() && d.State == driveActive }
 
 // LowOnSpace reports whether the drive has less than 15 % of its capacity free.
 func (d DriveInfo) LowOnSpace() bool {
@@ -41,6 +48,9 @@ func (i *Info) redundancyRow() string {
 	if r == nil || r.DegradedPGs == 0 {
 		return ""
 	}
+	if r.UnavailableDrives == 0 {
+		return fmt.Sprintf("degraded\t%d of %s are being rebuilt\n", r.DegradedPGs, plural(i.PGs, "placement group"))
+	}
 	return fmt.Sprintf("degraded\t%d of %s lack shards on %s; %d cannot be read\n", r.DegradedPGs, plural(i.PGs, "placement group"),
 		plural(r.UnavailableDrives, "drive"), r.UnreadablePGs)
 }
@@ -50,6 +60,9 @@ type HealthStats struct {
 	Status HealthStatus
 	Redundancy
 	NearlyFullDrives int
+	OutDrives        int
+	Moves            UnfinishedMoves
+	Holds            []MoveHold
 }
 
 func (e emitter) health(h *HealthStats) {
@@ -58,6 +71,15 @@ func (e emitter) health(h *HealthStats) {
 	}
 	e.gauge("cluster_drives_unavailable", "Drives whose shards cannot be read, or whose inventory is unfinished.", float64(h.UnavailableDrives))
 	e.gauge("cluster_drives_nearly_full", "Drives with less than 15 % of their capacity free.", float64(h.NearlyFullDrives))
-	e.gauge("cluster_pgs_degraded", "Placement groups with an unavailable drive.", float64(h.DegradedPGs))
+	e.gauge("cluster_pgs_degraded", "Placement groups with an unavailable drive or an unfinished rebuild.", float64(h.DegradedPGs))
 	e.gauge("cluster_pgs_unreadable", "Placement groups with more unavailable drives than parity shards.", float64(h.UnreadablePGs))
+	e.gauge("cluster_drives_out", "Drives that the cluster has stopped waiting for, until they work again or are removed.", float64(h.OutDrives))
+	e.gauge("cluster_moves_paused", "1 while drains and balancing are paused.", flag(h.Moves.Paused))
+	for _, reason := range moveReasons() {
+		e.gauge("cluster_moves_unfinished", "Slots of placement groups that are moving to another drive.", float64(h.Moves.ByReason[reason]), "reason", reason)
+	}
+	for _, kind := range []string{"off", "format", "maintenance", "too_many_nodes", "failure_domains", "space"} {
+		held := slices.ContainsFunc(h.Holds, func(hold MoveHold) bool { return hold.Rebuild && hold.Kind == kind })
+		e.gauge("cluster_rebuild_held", "1 if the data of a drive that is down cannot be rebuilt automatically for this reason.", flag(held), "reason", kind)
+	}
 }

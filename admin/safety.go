@@ -11,7 +11,7 @@ func oneDrive(id uint32) driveSet     { return func(d DriveInfo) bool { return d
 // without returns the cluster as it would be if the lost drives, and all that are offline, were unreachable.
 func (i *Info) without(lost driveSet) *Info {
 	after := *i
-	after.Drives = slices.Clone(i.Drives)
+	after.Drives, after.Redundancy = slices.Clone(i.Drives), nil
 	for n, d := range after.Drives {
 		if lost(d) || d.offline() {
 			after.Drives[n].State = StateUnknown
@@ -24,6 +24,9 @@ func (i *Info) without(lost driveSet) *Info {
 func (i *Info) canRebuild(lost driveSet) bool {
 	p, ok := i.erasureProfile()
 	impaired := i.countDomains(func(d DriveInfo) bool { return lost(d) || d.unwritable() || d.Refilling })
+	if i.Redundancy != nil && i.Redundancy.UnreadablePGs > 0 { // an older profile may have less parity
+		return false
+	}
 	// An object that awaits repair already lacks shards, so it may not survive a second impaired domain.
 	return ok && i.Repair.Lost == 0 && impaired <= int(p.M) && (impaired <= 1 || i.Repair.Pending == 0)
 }
@@ -35,7 +38,7 @@ func (i *Info) canReplace(lost driveSet) bool {
 
 // canTakeOffline reports whether drives that still work can be stopped or fenced without failing any request.
 func (i *Info) canTakeOffline(lost driveSet) bool {
-	return i.canReplace(lost) && i.Repair.Pending == 0 && i.without(lost).outage() == ""
+	return i.canReplace(lost) && i.Repair.Pending == 0 && i.Moves.Rebuilding == 0 && i.without(lost).outage() == ""
 }
 
 // survivor returns the node on which --forsake can recover from the loss of the drives, or "" if there is none.

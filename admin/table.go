@@ -32,17 +32,17 @@ func (i *Info) WriteTable(w io.Writer) error {
 		fmt.Fprintf(tw, "upgrade\tnot finalized, format level %d of %d; see objstore admin upgrade status\n", i.Format, i.NewestFormat)
 	}
 	uncounted := ""
-	if !i.Repair.Incomplete && slices.ContainsFunc(i.Drives, DriveInfo.offline) { // the answer of an older node
+	if !i.Repair.Incomplete && slices.ContainsFunc(i.Drives, DriveInfo.LacksShards) { // the answer of an older node
 		uncounted = uncountedShards
 	}
-	fmt.Fprintf(tw, "repair\t%s%s\n%sreported by\tnode %s\n", i.Repair, uncounted, i.redundancyRow(), i.nodeName(i.AnsweredBy))
-	fmt.Fprintln(tw, "\nNODE\tNAME\tSTATE\tLEADS\tS3\tADMIN\tINTERNODE")
-	for _, n := range i.Nodes {
-		fmt.Fprintf(tw, "%d\t%s\t%s\t%d\t%s\t%s\t%s\n", n.ID, n.Name, n.State, n.Leaders, n.S3, n.Admin, n.Internode)
-	}
+	fmt.Fprintf(tw, "repair\t%s%s\n%sreported by\tnode %s\n", i.Repair, uncounted, i.redundancyRow()+i.movesRow(), i.nodeName(i.AnsweredBy))
+	i.writeNodes(tw)
 	fmt.Fprintln(tw, "\nDRIVE\tNODE\tSTATE\tCAPACITY\tFREE\tSHARDS\tPATH")
 	for _, d := range i.Drives {
-		state := d.State
+		if d.State == driveRemoved {
+			continue
+		}
+		state := d.State + i.layoutState(d)
 		if d.AwaitsRestart {
 			state = awaitsRestart
 		} else if d.Cause != "" {
@@ -71,6 +71,23 @@ func (i *Info) WriteTable(w io.Writer) error {
 	}
 	_, err := fmt.Fprintln(w)
 	return err
+}
+
+func (i *Info) writeNodes(w io.Writer) {
+	racks := slices.ContainsFunc(i.Nodes, func(n NodeInfo) bool { return n.Rack != "" })
+	rack := func(text string) string {
+		if !racks {
+			return ""
+		}
+		return "\t" + cmp.Or(text, "-")
+	}
+	fmt.Fprintf(w, "\nNODE\tNAME\tSTATE\tLEADS\tS3\tADMIN\tINTERNODE%s\n", rack("RACK"))
+	for _, n := range i.Nodes {
+		if n.Maintenance {
+			n.State += ", maintenance"
+		}
+		fmt.Fprintf(w, "%d\t%s\t%s\t%d\t%s\t%s\t%s%s\n", n.ID, n.Name, n.State, n.Leaders, n.S3, n.Admin, n.Internode, rack(n.Rack))
+	}
 }
 
 // String is for people.

@@ -38,6 +38,10 @@ type Info struct {
 	StoppedReplicas []StoppedReplica `json:"stopped_replicas,omitempty"`
 	Redundancy      *Redundancy      `json:"redundancy,omitempty"`    // nil from older nodes
 	NewestFormat    uint32           `json:"newest_format,omitempty"` // that the answering node supports; above Format until the upgrade is finalized
+
+	Time  time.Time       `json:"time,omitzero"` // on the answering node
+	Moves UnfinishedMoves `json:"moves,omitzero"`
+	Holds []MoveHold      `json:"holds,omitempty"`
 }
 
 // NodeInfo is one node.
@@ -49,6 +53,9 @@ type NodeInfo struct {
 	Admin     string `json:"admin"`
 	Internode string `json:"internode"`
 	Leaders   int    `json:"leaders"` // groups that it leads, as the answering node knows
+
+	Rack        string `json:"rack,omitempty"`
+	Maintenance bool   `json:"maintenance,omitempty"` // its drives are not rebuilt automatically
 }
 
 // DriveInfo is one drive. Free and the numbers of shards are 0 when its node did not answer or does not have it.
@@ -67,12 +74,16 @@ type DriveInfo struct {
 	Cause         string `json:"cause,omitempty"`     // of a fence
 
 	AwaitsRestart bool `json:"awaits_restart,omitempty"` // replaced, but its node has not restarted with the new folder
-	Unplaced      bool `json:"unplaced,omitempty"`       // in no placement group, so it holds no shards
+	Unplaced      bool `json:"unplaced,omitempty"`       // in no placement group and the source of no move, so it holds no shards
 
 	Unreadable    bool   `json:"unreadable,omitempty"`     // its shard store is not open
 	MetadataFault string `json:"metadata_fault,omitempty"` // why its metadata store is not open, or is being recreated
 	NearlyFull    bool   `json:"nearly_full,omitempty"`    // LowOnSpace
 	Unverified    bool   `json:"unverified,omitempty"`     // its node has not yet found out whether it is an old copy
+
+	Mode      string    `json:"mode,omitempty"`      // standby or drain; empty if it holds its share of the data
+	Out       bool      `json:"out,omitempty"`       // the cluster has stopped waiting for it, and rebuilds its data elsewhere
+	RebuildAt time.Time `json:"rebuild_at,omitzero"` // when it goes out, unless it works again by then
 }
 
 // GroupInfo is one Raft group.

@@ -107,9 +107,12 @@ func storesData(v *View, node ident.Node) bool {
 			return true
 		}
 	}
-	return slices.ContainsFunc(v.PGs, func(p PG) bool {
-		return slices.ContainsFunc(p.Drives, func(d ident.Drive) bool { return v.Drives[d].Node == node })
-	})
+	for id := range v.Loads() { // it includes the sources of moves
+		if d := v.Drives[id]; d.Node == node && d.State != DriveRemoved {
+			return true
+		}
+	}
+	return false
 }
 
 func hasReplica(g *Group, node ident.Node) bool {

@@ -294,3 +294,11 @@ func TestAMemberThatRunsOrStoresDataKeepsItsName(t *testing.T) {
 		t.Errorf("members %v", got)
 	}
 }
+
+func TestTheSourceOfAMoveStoresData(t *testing.T) {
+	v := &View{Formed: true, Drives: map[ident.Drive]*Drive{1: {Node: 1}, 2: {Node: 2}, 3: {Node: 3, Out: true}},
+		PGs: []PG{{Drives: []ident.Drive{1}, Moves: []Move{{Sources: []ident.Drive{2}}}}}}
+	if !storesData(v, 1) || !storesData(v, 2) || storesData(v, 3) {
+		t.Errorf("the target: %t, the source: %t, a rebuilt node: %t", storesData(v, 1), storesData(v, 2), storesData(v, 3))
+	}
+}

@@ -50,8 +50,8 @@ func newAdminInfo(e env) *cobra.Command {
 		Long: help(`
 Show the cluster as seen by the first node that answers. The first line gives its health, and the second the next action.
 
-  HEALTHY   every node and metadata group answered, and none reported a fault
-  DEGRADED  a node, drive, metadata replica or RDMA port has a fault, or repairs are pending
+  HEALTHY   no fault was reported, and every node or drive that is down holds nothing any more
+  DEGRADED  a node, drive, metadata replica or RDMA port has a fault, or repairs or a rebuild are unfinished
   CRITICAL  data is lost, or some reads or writes may fail
   UNKNOWN   no fault was reported, but some state could not be read
   FORMING   the cluster is waiting for its first nodes
@@ -79,8 +79,8 @@ func runAdminInfo(ctx context.Context, e env, o *adminOptions) error {
 		return err
 	}
 	info.Health = cmp.Or(info.Health, info.Assess()) // older nodes report none
-	if command := o.devStartCommand(info.Nodes); command != "" && info.Repair.Lost == 0 {
-		info.Health.NextAction = "Run: " + command
+	if command := o.devStartCommand(info.Nodes); command != "" && info.Repair.Lost == 0 && info.Health.Status != admin.HealthHealthy {
+		info.Health.NextAction = strings.TrimSpace("Run: " + command + "\n" + info.RebuildAdvice())
 	}
 	return show(e.out, o.json, &info)
 }

@@ -14,7 +14,7 @@ groups:
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $value }} nodes are down, so their shards are unavailable: run objstore admin info"
+          summary: "{{ $value }} nodes are down: objstore admin info says whether their data has been rebuilt"
       # Only the leader of group 0 exports the cluster's health and the counts of placement groups.
       - alert: ObjstoreHealthNotReported
         expr: max by (job) (objstore_cluster_formed) == 1 unless max by (job) (objstore_cluster_health)
@@ -33,13 +33,37 @@ groups:
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $value }} placement groups lack shards on unavailable drives, which the repair counts omit: run objstore admin info"
+          summary: "{{ $value }} placement groups lack shards on unavailable drives or are being rebuilt, which the repair counts omit: run objstore admin info"
       - alert: ObjstoreDataUnreadable
         expr: max by (job) (objstore_cluster_pgs_unreadable) > 0
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: "{{ $value }} placement groups have too few drives to be read: run objstore admin info"
+      - alert: ObjstoreRebuildHeld
+        expr: max by (job, reason) (objstore_cluster_rebuild_held{reason!="maintenance"}) == 1
+        for: 15m
+        labels: {severity: critical}
+        annotations:
+          summary: "a drive is down and its data cannot be rebuilt automatically ({{ $labels.reason }}): objstore admin info gives the fix"
+      - alert: ObjstoreMaintenanceHoldsRebuild
+        expr: max by (job) (objstore_cluster_rebuild_held{reason="maintenance"}) == 1
+        for: 12h
+        labels: {severity: warning}
+        annotations:
+          summary: "a node in maintenance has been down for 12 hours: start it, or end the maintenance so that its data is rebuilt"
+      - alert: ObjstoreDrivesOut
+        expr: max by (job) (objstore_cluster_drives_out) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "the cluster has stopped waiting for {{ $value }} drives: fix, replace or remove them (objstore admin info)"
+      - alert: ObjstoreMovesStalled
+        expr: max by (job) (objstore_cluster_moves_paused) == 0 and on (job) (sum by (job) (max by (job, reason) (objstore_cluster_moves_unfinished)) > 0) unless on (job) (changes(sum by (job) (max by (job, reason) (objstore_cluster_moves_unfinished))[24h:5m]) > 0)
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "the number of unfinished moves has not changed for 24 hours: run objstore admin rebalance status"
       - alert: ObjstoreDriveFenced
         expr: objstore_drive_fenced == 1
         labels: {severity: critical}

@@ -8,7 +8,6 @@ import (
 	"github.com/dustin/go-humanize/english"
 
 	"objstore/cluster"
-	"objstore/cmd/objstore/internal/adminsvc"
 	"objstore/cmd/objstore/internal/folder"
 	"objstore/cmd/objstore/internal/membership"
 )
@@ -41,7 +40,4 @@ func showFormed(out io.Writer, v *cluster.View, self cluster.Node) {
 	}
 	fmt.Fprintf(out, "cluster %s: %s, %s, profile %s\n%s\nS3 on %s, admin on %s, internode on %s\n", v.ClusterID, english.Plural(nodes, "node", ""),
 		english.Plural(drives, "drive", ""), v.Profile, strings.Join(cluster.Describe(cluster.ArithmeticOf(v)), "\n"), self.S3, self.Admin, self.Internode)
-	for _, line := range adminsvc.IdleNodes(v) {
-		fmt.Fprintln(out, "note: "+line)
-	}
 }

@@ -86,7 +86,7 @@ func (p *process) newServices(ports *ports, s *storage) (*services, error) {
 	p.onClose(v.s3rdma.Close)
 	v.admin = adminsvc.New(adminsvc.Deps{Self: self.ID, Version: cfg.Version, TokenTTL: cfg.Settings.TokenTTL, Source: s.group0, Caller: caller,
 		Router: s.router, Members: s.member, Replicas: s.hosts, Drives: s.drives, Tasks: v.tasks, Repair: v.repair,
-		RDMA: ports.rdma.Info, S3RDMA: v.s3rdma.Info, Metrics: ports.registry, Log: cfg.Log})
+		RebuildAfter: cfg.Settings.RebuildAfter, RDMA: ports.rdma.Info, S3RDMA: v.s3rdma.Info, Metrics: ports.registry, Log: cfg.Log})
 	v.rebalancer = rebalance.NewController(rebalance.Config{Source: s.group0, Survey: v.admin.Survey, Leading: s.hosts.LeadsConfig,
 		After: cfg.Settings.RebuildAfter, Log: cfg.Log})
 	v.upgrade = upgrade.New(upgrade.Config{Version: cfg.Version, Source: s.group0, Caller: caller, RaiseFolders: s.drives.RaiseFormat, FolderFormat: s.drives.Format})

@@ -69,7 +69,7 @@ func (s *Service) fenceDrive(ctx context.Context, d *cluster.Drive) (admin.Drive
 		return admin.DriveTask{}, err
 	}
 	return admin.DriveTask{Drive: uint32(d.ID), Node: uint32(d.Node), State: cluster.DriveFenced.String(),
-		Note: "metadata replicas move to other drives within seconds, if any are available; to use the drive again, run objstore admin drive lift or replace"}, nil
+		Note: "its metadata replicas and shards are rebuilt on other drives where possible (objstore admin info says if not); to use the drive again, run objstore admin drive lift or replace"}, nil
 }
 
 // handleDrive answers another node's Drive.

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"time"
 
 	"objstore/admin"
 	"objstore/cluster"
@@ -19,11 +20,10 @@ func (s *Service) Info(ctx context.Context) (admin.Info, error) {
 	v := s.deps.Source.View()
 	info := admin.Info{ClusterID: v.ClusterID.String(), Format: v.Format, Formed: v.Formed, Expect: v.Expect,
 		MapEpoch: v.Epoch, PGs: len(v.PGs), Version: s.deps.Version, AnsweredBy: uint32(s.deps.Self),
-		Buckets: len(v.Buckets), Transport: s.shardBytes()}
+		Buckets: len(v.Buckets), Transport: s.shardBytes(), Time: time.Now(), Moves: unfinishedMoves(v)}
 	if v.Formed {
 		info.Profile = v.Profile.String()
 		info.Survives = cluster.Describe(cluster.ArithmeticOf(v))
-		info.Warnings = append(info.Warnings, IdleNodes(v)...)
 	}
 	states, errs := s.allStatus(ctx, v)
 	groups := map[uint32]admin.GroupInfo{}
@@ -72,9 +72,10 @@ func (s *Service) Info(ctx context.Context) (admin.Info, error) {
 			info.Warnings = append(info.Warnings, fmt.Sprintf("node %s did not answer: %s", nd.Name, oerr.Message(err)))
 		}
 		info.Nodes = append(info.Nodes, admin.NodeInfo{ID: uint32(id), Name: nd.Name, State: state, S3: nd.S3, Admin: nd.Admin,
-			Internode: nd.Internode, Leaders: leaders[uint32(id)]})
+			Internode: nd.Internode, Leaders: leaders[uint32(id)], Rack: nd.Rack, Maintenance: nd.Maintenance})
 	}
 	addDrives(&info, v, states, drives)
+	addRebuilds(&info, v, surveyOf(v, states), s.deps.RebuildAfter)
 	for _, id := range sortedKeys(v.Groups) {
 		gi, ok := groups[uint32(id)]
 		if !ok {
@@ -87,32 +88,32 @@ func (s *Service) Info(ctx context.Context) (admin.Info, error) {
 	}
 	info.Repair = s.countRepairs(ctx, v)
 	info.Redundancy = redundancy(v, info.Drives)
-	info.Repair.Incomplete = info.Redundancy.UnavailableDrives > 0
-	info.Warnings = slices.Concat(info.Warnings, info.ReplicaWarnings(), info.SpaceWarnings())
+	info.Repair.Incomplete = info.Redundancy.UnavailableDrives > 0 || info.Moves.Rebuilding > 0
+	info.Warnings = slices.Concat(info.Warnings, info.ReplicaWarnings(), info.SpaceWarnings(), info.LayoutWarnings())
 	info.Health = info.Assess()
 	return info, nil
 }
 
 // addDrives adds every drive in the cluster map to info, using the report of its node where there is one.
 func addDrives(info *admin.Info, v *cluster.View, states map[ident.Node]nodeStatus, drives map[uint32]admin.DriveInfo) {
-	placed := map[ident.Drive]bool{}
-	for i := range v.PGs {
-		for _, id := range v.PGs[i].Drives {
-			placed[id] = true
-		}
-	}
+	loads := v.Loads()
 	for _, id := range sortedKeys(v.Drives) {
 		d := v.Drives[id]
 		di, ok := drives[uint32(id)]
 		_, answered := states[d.Node]
+		unplaced := loads[id] == cluster.DriveLoad{}
 		switch {
+		case d.State == cluster.DriveRemoved:
+			di = admin.DriveInfo{State: d.State.String()}
 		case slices.Contains(states[d.Node].Replaced, id), ok && di.Incarnation < uint32(d.Incarnation):
 			di.State, di.AwaitsRestart = cmp.Or(di.State, admin.StateMissing), true
 			di.CapacityBytes = d.Capacity
 			info.Warnings = append(info.Warnings, fmt.Sprintf("drive %d was replaced, but its new folder is not in use: %s", id, restartAdvice(v, d)))
-		case !ok && answered && d.State != cluster.DriveRemoved:
+		case !ok && answered:
 			di = admin.DriveInfo{State: admin.StateMissing, CapacityBytes: d.Capacity}
-			info.Warnings = append(info.Warnings, fmt.Sprintf("drive %d is missing, so its shards are unavailable: %s", id, bringBack(v, d)))
+			if !unplaced {
+				info.Warnings = append(info.Warnings, fmt.Sprintf("drive %d is missing, so its shards are unavailable: %s", id, bringBack(v, d)))
+			}
 		case !ok:
 			di = admin.DriveInfo{State: admin.StateUnknown, CapacityBytes: d.Capacity}
 		case d.State != cluster.DriveActive:
@@ -121,55 +122,13 @@ func addDrives(info *admin.Info, v *cluster.View, states map[ident.Node]nodeStat
 			info.Warnings = append(info.Warnings, fmt.Sprintf("the inventory of drive %d is still running: the pending repair count may rise", id))
 		}
 		di.ID, di.Node, di.Incarnation, di.Path = uint32(id), uint32(d.Node), uint32(d.Incarnation), d.Path
-		di.Unplaced, di.NearlyFull = !placed[id], di.LowOnSpace()
+		di.Unplaced, di.NearlyFull = unplaced, di.LowOnSpace()
+		di.Out = d.Out && d.State != cluster.DriveRemoved
+		if d.Mode != cluster.ModeIn {
+			di.Mode = d.Mode.String()
+		}
 		info.Drives = append(info.Drives, di)
 	}
-}
-
-// redundancy counts the placement groups that depend on drives whose shards are not known to be there.
-func redundancy(v *cluster.View, drives []admin.DriveInfo) *admin.Redundancy {
-	unavailable := map[ident.Drive]bool{}
-	for _, d := range drives {
-		if d.LacksShards() {
-			unavailable[ident.Drive(d.ID)] = true
-		}
-	}
-	r := &admin.Redundancy{UnavailableDrives: len(unavailable)}
-	for i := range v.PGs {
-		lacking := 0
-		for _, id := range v.PGs[i].Drives {
-			if unavailable[id] {
-				lacking++
-			}
-		}
-		if lacking > 0 {
-			r.DegradedPGs++
-		}
-		if lacking > int(v.PGs[i].Profile.M) {
-			r.UnreadablePGs++
-		}
-	}
-	return r
-}
-
-// IdleNodes names the nodes of a formed cluster whose drives have no placement group: they joined later, and nothing moves
-// data to them.
-func IdleNodes(v *cluster.View) []string {
-	used := map[ident.Node]bool{}
-	for i := range v.PGs {
-		for _, id := range v.PGs[i].Drives {
-			if d := v.Drives[id]; d != nil {
-				used[d.Node] = true
-			}
-		}
-	}
-	var out []string
-	for _, id := range sortedKeys(v.Nodes) {
-		if nd := v.Nodes[id]; !nd.Removed && !used[id] {
-			out = append(out, fmt.Sprintf("node %s joined after the cluster was formed: it serves clients, but its drives hold no shards", nd.Name))
-		}
-	}
-	return out
 }
 
 func sortedKeys[K interface{ ~uint32 }, V any](m map[K]V) []K {

@@ -39,10 +39,13 @@ func (s *Service) assess(ctx context.Context) *admin.HealthStats {
 	if err != nil {
 		return nil
 	}
-	stats := &admin.HealthStats{Status: info.Health.Status, Redundancy: *info.Redundancy}
+	stats := &admin.HealthStats{Status: info.Health.Status, Redundancy: *info.Redundancy, Moves: info.Moves, Holds: info.Holds}
 	for _, d := range info.Drives {
 		if d.NearlyFull {
 			stats.NearlyFullDrives++
+		}
+		if d.Out {
+			stats.OutDrives++
 		}
 	}
 	return stats

@@ -38,21 +38,22 @@ type Replicas interface {
 
 // Deps is what a Service needs.
 type Deps struct {
-	Self     ident.Node
-	Version  string
-	TokenTTL time.Duration // the default
-	Source   cluster.Source
-	Caller   wire.Caller
-	Router   *router.Router
-	Members  Members
-	Replicas Replicas
-	Drives   *drives.Manager
-	Tasks    *drives.Tasks
-	Repair   *repair.Worker
-	RDMA     func() (info admin.RDMAInfo, on bool)
-	S3RDMA   func() admin.S3RDMAInfo
-	Metrics  prometheus.Gatherer
-	Log      *slog.Logger
+	Self         ident.Node
+	Version      string
+	TokenTTL     time.Duration // the default
+	RebuildAfter time.Duration // OBJ_REBUILD_AFTER
+	Source       cluster.Source
+	Caller       wire.Caller
+	Router       *router.Router
+	Members      Members
+	Replicas     Replicas
+	Drives       *drives.Manager
+	Tasks        *drives.Tasks
+	Repair       *repair.Worker
+	RDMA         func() (info admin.RDMAInfo, on bool)
+	S3RDMA       func() admin.S3RDMAInfo
+	Metrics      prometheus.Gatherer
+	Log          *slog.Logger
 }
 
 // Service implements Info, Object, Drive and Token of admin.Node.

@@ -42,7 +42,7 @@ func (s *Service) holdings(ctx context.Context, v *cluster.View) map[ident.Drive
 					stopped[ident.Group(g.ID)] = true
 				}
 			}
-			out[d.ID] = held{metadata: o.MetadataFault == "", stopped: stopped, shards: d.State == cluster.DriveActive && o.State == cluster.DriveActive.String() && !o.Refilling}
+			out[d.ID] = held{metadata: o.MetadataFault == "", stopped: stopped, shards: !d.Failed() && o.State == cluster.DriveActive.String() && !o.Refilling}
 		}
 	}
 	return out
@@ -99,13 +99,24 @@ func (s *Service) sparesRebuilds(ctx context.Context, v *cluster.View, g ident.G
 	}
 }
 
-// mostAway is the largest number of drives of one placement group that are lost or cannot be rebuilt from.
+// slotState says whether a slot's shards are sure to be there without the lost drives (kept), or only with them (given).
+// While a slot moves, a shard may be on any of its holders, so all of them count.
+func slotState(p *cluster.PG, slot int, lost map[ident.Drive]bool, has map[ident.Drive]held) (kept, given bool) {
+	kept = true
+	for _, id := range p.Holders(uint8(slot)) {
+		given = given || lost[id]
+		kept = kept && !lost[id] && has[id].shards
+	}
+	return kept, given
+}
+
+// mostAway is the largest number of slots of one placement group that are lost or cannot be rebuilt from.
 func mostAway(v *cluster.View, lost map[ident.Drive]bool, has map[ident.Drive]held) int {
 	most := 0
 	for i := range v.PGs {
 		away := 0
-		for _, id := range v.PGs[i].Drives {
-			if lost[id] || !has[id].shards {
+		for slot := range v.PGs[i].Drives {
+			if kept, _ := slotState(&v.PGs[i], slot, lost, has); !kept {
 				away++
 			}
 		}
@@ -120,12 +131,12 @@ func endangered(v *cluster.View, b *metadata.Blob, lost map[ident.Drive]bool, ha
 		return false
 	}
 	p, left, given := &v.PGs[b.PG], 0, 0
-	for i, id := range p.Drives {
-		switch {
+	for i := range p.Drives {
+		switch kept, givenUp := slotState(p, i, lost, has); {
 		case b.Missing&(1<<i) != 0:
-		case lost[id]:
+		case givenUp:
 			given++
-		case has[id].shards:
+		case kept:
 			left++
 		}
 	}
@@ -137,9 +148,10 @@ func canSpare(v *cluster.View, what string, lost map[ident.Drive]bool, has map[i
 	const op = "node.replace"
 	for i := range v.PGs {
 		p, up, concerned := &v.PGs[i], 0, false
-		for _, id := range p.Drives {
-			concerned = concerned || lost[id]
-			if !lost[id] && has[id].shards {
+		for slot := range p.Drives {
+			kept, given := slotState(p, slot, lost, has)
+			concerned = concerned || given
+			if kept {
 				up++
 			}
 		}
@@ -182,7 +194,7 @@ func (s *Service) CanReplace(ctx context.Context, v *cluster.View, id ident.Node
 	}
 	lost := map[ident.Drive]bool{}
 	for _, d := range v.Drives {
-		if d.Node == id {
+		if d.Node == id && d.State != cluster.DriveRemoved {
 			lost[d.ID] = true
 		}
 	}

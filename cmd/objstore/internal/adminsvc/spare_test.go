@@ -87,18 +87,6 @@ func TestADriveIsNotGivenUpThatARebuildNeeds(t *testing.T) {
 	}
 }
 
-func TestANodeThatJoinedAFormedClusterIsNamedAsIdle(t *testing.T) {
-	v := viewtest.New(2, 2)
-	if got := IdleNodes(v); len(got) != 0 {
-		t.Errorf("%q, expected none", got)
-	}
-	v.Nodes[5], v.Nodes[6] = &cluster.Node{ID: 5, Name: "n5"}, &cluster.Node{ID: 6, Name: "n6", Removed: true}
-	v.Drives[5] = &cluster.Drive{ID: 5, Node: 5}
-	if got := IdleNodes(v); len(got) != 1 || !strings.Contains(got[0], "node n5 joined after") {
-		t.Errorf("%q, expected n5", got)
-	}
-}
-
 func TestInfoMarksDrivesOutsideAllPlacementGroups(t *testing.T) {
 	v := viewtest.New(1, 1)
 	v.Drives[3] = &cluster.Drive{ID: 3, Node: 3}

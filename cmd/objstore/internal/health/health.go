@@ -226,16 +226,16 @@ func (c *Checker) probeCluster(ctx context.Context) error {
 	return nil
 }
 
-// writable says whether some placement group has a write quorum of drives that are active on nodes not known down.
+// writable says whether some placement group for new writes has a write quorum of working drives on nodes not known down.
 func (c *Checker) writable(v *cluster.View) error {
 	for i := range v.PGs {
 		up := 0
 		for _, id := range v.PGs[i].Drives {
-			if d := v.Drives[id]; d != nil && d.State == cluster.DriveActive && c.deps.Alive(d.Node) {
+			if d := v.Drives[id]; d != nil && !d.Failed() && c.deps.Alive(d.Node) {
 				up++
 			}
 		}
-		if up >= v.PGs[i].Profile.WriteQuorum() {
+		if v.PGs[i].Profile == v.Profile && up >= v.PGs[i].Profile.WriteQuorum() {
 			return nil
 		}
 	}

@@ -8,6 +8,9 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"objstore/cmd/objstore/internal/viewtest"
+	"objstore/internal/ident"
 )
 
 func TestManyAskersCostOneCheckWhateverItFinds(t *testing.T) {
@@ -81,4 +84,17 @@ func TestAnAskerThatGoesAwayEndsNobodysCheck(t *testing.T) {
 			t.Errorf("%v, expected a check to end with the node", err)
 		}
 	})
+}
+
+func TestOnlyWorkingDrivesOfTheDefaultProfileMakeAClusterWritable(t *testing.T) {
+	c := New(t.Context(), Deps{Alive: func(ident.Node) bool { return true }})
+	out, older := viewtest.New(2, 2), viewtest.New(2, 2)
+	out.Drives[1].Out = true
+	if err := c.writable(out); err != nil {
+		t.Error(err)
+	}
+	out.Drives[2].Out, older.Profile.K = true, 4
+	if c.writable(out) == nil || c.writable(older) == nil {
+		t.Errorf("with two drives out: %v; with only an older profile: %v", c.writable(out), c.writable(older))
+	}
 }
