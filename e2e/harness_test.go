@@ -271,7 +271,7 @@ func tail(b []byte, n int) []byte {
 }
 
 // poll calls f until it succeeds or the deadline has passed.
-func poll(t *testing.T, deadline time.Time, what string, f func() error) {
+func poll(t testing.TB, deadline time.Time, what string, f func() error) {
 	t.Helper()
 	tick := time.NewTicker(100 * time.Millisecond)
 	defer tick.Stop()
@@ -305,7 +305,7 @@ func freeBasePort(t *testing.T) int { return freePorts(t, 0) }
 // freePorts finds a base port that has ten free loopback ports for each node. It keeps the last port of each block of 70 until
 // the test ends: another run of these tests would find them free, too, before they are used, or while a
 // node is dead.
-func freePorts(t *testing.T, nodes int) int {
+func freePorts(t testing.TB, nodes int) int {
 	const block = 70
 	span := max(nodes, 6) * 10
 	for base := 21000 + os.Getpid()%140*block; base+span+block < 32768; base += block { // below the ephemeral range
