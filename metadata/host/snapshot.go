@@ -128,9 +128,7 @@ func (s *snapshotSource) next() ([]byte, error) {
 		if rows > 0 && len(s.buf)+len(k)+len(v)+20 > s.size {
 			break
 		}
-		s.buf = binary.AppendUvarint(s.buf, uint64(len(k)))
-		s.buf = binary.AppendUvarint(s.buf, uint64(len(v)))
-		s.buf = append(append(s.buf, k...), v...)
+		s.buf = appendRow(s.buf, k, v)
 		hashRow(s.hash, &s.n, k, v)
 		s.ok = s.rows.next()
 	}
@@ -292,6 +290,11 @@ func (r *receiver) stageLocked(cur *incoming, h chunkInfo) (*stagedSnapshot, err
 	cur.staged = &stagedSnapshot{group: cur.group, to: cur.to, from: cur.from, node: cur.node, term: cur.term, meta: cur.meta,
 		fs: r.fs, paths: cur.paths, done: make(chan error, 1)}
 	return cur.staged, nil
+}
+
+func appendRow(b, k, v []byte) []byte {
+	b = binary.AppendUvarint(binary.AppendUvarint(b, uint64(len(k))), uint64(len(v)))
+	return append(append(b, k...), v...)
 }
 
 func nextRow(b []byte) (k, v, rest []byte, err error) {
