@@ -453,7 +453,7 @@ func TestAStoreThatFailsIsNeverTakenForAnAbsentRow(t *testing.T) {
 		mustApply(t, m, store, w.index, c.Append(nil))
 		w.m.apply(c, w.index)
 	}
-	for op := QueryGet; op <= QueryGetSelected; op++ {
+	for op := QueryGet; op <= QueryBlobOrder; op++ {
 		for n := 1; ; n++ {
 			f := &failing{Rows: store, left: n}
 			_, err := Ask(f, &Query{Op: op, Bucket: w.buckets[0], Generation: 7, Key: "a", Max: 10, Blobs: []ident.ID{{1}}})

@@ -45,6 +45,8 @@ func ask(r host.Reader, q *Query, a *Answer) error {
 		return askRepair(r, q, a)
 	case QueryGarbage, QueryBlobs:
 		return askRows(r, q, a)
+	case QueryBlobOrder:
+		return askBlobOrder(r, q, a)
 	case QuerySpans, QueryRepairCount:
 		return askSpans(r, q, a)
 	}

@@ -285,6 +285,7 @@ const (
 	QuerySpans       QueryOp = 10
 	QueryRepairCount QueryOp = 11 // group-wide: pending and lost rows
 	QueryGetSelected QueryOp = 12 // QueryGet with only the parts that Select names; needs format.PartIndex, see GetQuery
+	QueryBlobOrder   QueryOp = 13 // group-wide: Blobs and Garbage of all spans, by blob ID: After (a blob ID), Max; needs format.Recovery
 )
 
 // Query is a question to one metadata group.
