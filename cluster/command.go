@@ -27,6 +27,7 @@ const (
 
 	OpStartMoves     Op = "start_moves"     // gives the slots in Moves to other drives, if the map is still at Epoch
 	OpFinishMoves    Op = "finish_moves"    // Group has moved all its shards of the slots in Finished
+	OpAddSources     Op = "add_sources"     // makes the From drives of Moves sources of their slots
 	OpCancelMoves    Op = "cancel_moves"    // ends unfinished drains, and reverses drain and balance moves
 	OpDriveMode      Op = "drive_mode"      // sets Mode on the drives in DriveIDs
 	OpDriveHealth    Op = "drive_health"    // sets DownSince and Out of each of Drives

@@ -26,6 +26,8 @@ func (s *State) applyLayout(cmd *Command) CommandResult {
 		return s.applyStartMoves(cmd)
 	case OpFinishMoves:
 		return s.applyFinishMoves(cmd)
+	case OpAddSources:
+		return s.applyAddSources(cmd)
 	case OpCancelMoves:
 		return s.applyCancelMoves()
 	case OpDriveMode:
