@@ -105,6 +105,8 @@ func New(cfg Config, node Node) (http.Handler, error) {
 	a.lostRoute(mux)
 	a.addDriveRoute(mux)
 	a.scalingRoutes(mux)
+	a.backupRoute(mux)
+	a.recoveryRoutes(mux)
 	if cfg.Pprof {
 		a.profiles(mux)
 	}

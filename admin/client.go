@@ -102,9 +102,13 @@ func (c *Client) Settings(ctx context.Context) ([]config.Row, error) {
 // call asks one endpoint after another. Only what another node could answer better goes on to the next: no
 // connection, and Unavailable in its forms.
 func (c *Client) call(ctx context.Context, method, path, query string, out any) error {
+	return c.each(ctx, func(endpoint string) error { return c.one(ctx, endpoint, method, path, query, out) })
+}
+
+func (c *Client) each(ctx context.Context, try func(endpoint string) error) error {
 	var last, said error // said: what a node answered, which tells more than that another is down
 	for _, e := range c.endpoints {
-		err := c.one(ctx, e, method, path, query, out)
+		err := try(e)
 		switch {
 		case err == nil:
 			return nil
@@ -121,16 +125,15 @@ func (c *Client) call(ctx context.Context, method, path, query string, out any) 
 	return cmp.Or(said, last)
 }
 
-func (c *Client) one(ctx context.Context, endpoint, method, path, query string, out any) error {
-	ctx, cancel := context.WithTimeout(ctx, clientTimeout)
-	defer cancel()
+// send signs and sends a request. The caller closes the response's body.
+func (c *Client) send(ctx context.Context, endpoint, method, path, query string) (*http.Response, error) {
 	target := endpoint + path
 	if query != "" {
 		target += "?" + query
 	}
 	r, err := http.NewRequestWithContext(ctx, method, target, nil)
 	if err != nil {
-		return oerr.E("admin.client", oerr.InvalidArgument, err)
+		return nil, oerr.E("admin.client", oerr.InvalidArgument, err)
 	}
 	date, auth := c.signer.Sign(time.Now(), sigv4.Request{Method: method, Host: r.URL.Host, Path: path, Query: query, Hash: sigv4.EmptyPayload})
 	r.Header.Set("X-Amz-Date", date)
@@ -146,9 +149,20 @@ func (c *Client) one(ctx context.Context, endpoint, method, path, query string, 
 		err = fmt.Errorf("%w; pass --endpoint with a name that the certificate lists", err)
 	}
 	if err != nil {
-		return oerr.E("admin.client", oerr.Unavailable, err)
+		return nil, oerr.E("admin.client", oerr.Unavailable, err)
+	}
+	return resp, nil
+}
+
+func (c *Client) one(ctx context.Context, endpoint, method, path, query string, out any) error {
+	ctx, cancel := context.WithTimeout(ctx, clientTimeout)
+	defer cancel()
+	resp, err := c.send(ctx, endpoint, method, path, query)
+	if err != nil {
+		return err
 	}
 	defer resp.Body.Close()
+	target := resp.Request.URL
 	b, err := io.ReadAll(io.LimitReader(resp.Body, maxAnswer+1))
 	if err != nil {
 		return oerr.E("admin.client", oerr.Unavailable, fmt.Errorf("%s: %w", target, err))
@@ -177,6 +191,10 @@ func answerError(endpoint string, status int, body []byte) error {
 	if json.Unmarshal(body, &e) != nil || e.Kind == "" {
 		return oerr.Errorf("admin.client", oerr.Internal, "%s: status %d: %.200q", endpoint, status, body)
 	}
+	return e.asError(endpoint)
+}
+
+func (e *Error) asError(endpoint string) error {
 	for k := oerr.Internal; k <= oerr.Closed; k++ {
 		if k.String() == e.Kind {
 			return oerr.Errorf("admin.client", k, "%s: %s", endpoint, e.Message)

@@ -44,6 +44,15 @@ func (i *Info) Assess() Health {
 	for _, note := range notes {
 		h.Summary += "; " + note.summary
 	}
+	if i.Recovering {
+		h.Summary = "a disaster recovery is open, so nothing is deleted; " + h.Summary
+		if i.groupsWithoutQuorum() == 0 { // the report can bring back shards that look lost
+			h.NextAction = "Run: objstore admin recovery report"
+		}
+		if h.Status == HealthHealthy {
+			h.Status = HealthDegraded
+		}
+	}
 	return h
 }
 

@@ -144,3 +144,11 @@ func FuzzAssessNeverCallsADeadNodeHealthy(f *testing.F) {
 		}
 	})
 }
+
+func TestAnOpenRecoveryIsNeverHealthy(t *testing.T) {
+	info := healthyInfo(4, "2+2")
+	info.Recovering = true
+	if h := info.Assess(); h.Status != HealthDegraded || !strings.Contains(h.Summary, "recovery is open") || !strings.Contains(h.NextAction, "admin recovery report") {
+		t.Errorf("got %+v", h)
+	}
+}

@@ -42,6 +42,8 @@ type Info struct {
 	Time  time.Time       `json:"time,omitzero"` // on the answering node
 	Moves UnfinishedMoves `json:"moves,omitzero"`
 	Holds []MoveHold      `json:"holds,omitempty"`
+
+	Recovering bool `json:"recovering,omitempty"` // a disaster recovery is open, so nothing is deleted
 }
 
 // NodeInfo is one node.

@@ -28,6 +28,7 @@ func newAdmin(e env) *cobra.Command {
 	}
 	c.AddCommand(newAdminInfo(e), newAdminObject(e), newAdminLost(e), newAdminDrive(e), newAdminSpeedtest(e), newAdminUpgrade(e))
 	c.AddCommand(newAdminNode(e), newAdminRebalance(e), newAdminProfile(e))
+	c.AddCommand(newAdminBackup(e), newAdminRecovery(e))
 	return c
 }
 

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"slices"
 	"strings"
 	"syscall"
@@ -29,7 +30,11 @@ func TestRollingUpgradeRollbackAndFinalizeUnderLoad(t *testing.T) {
 	c.exerciseMixed(m)
 	n1.expectFailure(t, "older objstore", "upgrade", "status")
 	n2.expectFailure(t, "node n1 supports only level 1; node n3 supports only level 1", "upgrade", "finalize")
+	key, file := filepath.Join(t.TempDir(), "key"), filepath.Join(t.TempDir(), "backup")
+	check(t, exec.Command(current.binary(), "admin", "backup", "keygen", key).Run())
+	n1.expectFailure(t, "upgrade every node first", "backup", file, "--key-file", key)
 	c.roll(m, current, n1, n3)
+	n1.expectOutput(t, "format level 1", "backup", file, "--key-file", key)
 	n1.expectOutput(t, "Every node can be rolled back", "upgrade", "status")
 	n1.expectOutput(t, "not finalized", "info")
 

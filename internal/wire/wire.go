@@ -71,7 +71,9 @@ const (
 	MethodMoveProgress Method = 47 // the progress of moves in the groups that the called node leads (repair)
 	MethodMoveYield    Method = 48 // whether the called node is serving S3 requests, to which moves yield (repair)
 
-	MethodAddDrive Method = 52 // add a folder of the called node as a drive (admin)
+	MethodAddDrive   Method = 52 // add a folder of the called node as a drive (admin)
+	MethodExportOpen Method = 54 // take a snapshot of a group that the called node leads, for a backup
+	MethodExportRead Method = 55 // read the next rows of that snapshot, or release it
 )
 
 // Role says what a peer's certificate allows.

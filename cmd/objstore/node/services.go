@@ -9,12 +9,14 @@ import (
 	"objstore/cluster"
 	"objstore/cluster/pki"
 	"objstore/cmd/objstore/internal/adminsvc"
+	"objstore/cmd/objstore/internal/backupsvc"
 	"objstore/cmd/objstore/internal/certrenew"
 	"objstore/cmd/objstore/internal/drives"
 	"objstore/cmd/objstore/internal/fabricwatch"
 	"objstore/cmd/objstore/internal/folder"
 	"objstore/cmd/objstore/internal/health"
 	"objstore/cmd/objstore/internal/httpserver"
+	"objstore/cmd/objstore/internal/lossreport"
 	"objstore/cmd/objstore/internal/lost"
 	"objstore/cmd/objstore/internal/membership"
 	"objstore/cmd/objstore/internal/rebalance"
@@ -42,6 +44,7 @@ type services struct {
 	s3rdma     *s3rdma.Service
 	admin      *adminsvc.Service
 	upgrade    *upgrade.Service
+	backup     *backupsvc.Service
 	renewer    *certrenew.Renewer
 }
 
@@ -52,6 +55,8 @@ type adminAPI struct {
 	fabricChecker
 	admin.LostLister
 	admin.Scaler
+	admin.BackupWriter
+	admin.Recoverer
 }
 
 type speedTester interface {
@@ -90,6 +95,7 @@ func (p *process) newServices(ports *ports, s *storage) (*services, error) {
 	v.rebalancer = rebalance.NewController(rebalance.Config{Source: s.group0, Survey: v.admin.Survey, Leading: s.hosts.LeadsConfig,
 		After: cfg.Settings.RebuildAfter, Log: cfg.Log})
 	v.upgrade = upgrade.New(upgrade.Config{Version: cfg.Version, Source: s.group0, Caller: caller, RaiseFolders: s.drives.RaiseFormat, FolderFormat: s.drives.Format})
+	v.backup = backupsvc.New(backupsvc.Config{Source: s.group0, Caller: caller, Credentials: s.id.Credentials, Export: s.hosts.Export})
 	v.renewer = certrenew.New(certrenew.Config{Credentials: s.id.Credentials, View: s.group0.View, Log: cfg.Log,
 		Save: func(ctx context.Context, file json.RawMessage) error {
 			return s.drives.Share(ctx, pki.CredentialsFile, file)
@@ -108,6 +114,7 @@ func (p *process) newServices(ports *ports, s *storage) (*services, error) {
 	v.mirror.Serve(handle)
 	v.admin.Serve(handle)
 	v.upgrade.Serve(handle)
+	v.backup.Serve(handle)
 	membership.NewAdmitter(s.member, s.group0, v.admin.CanReplace).Serve(handle)
 
 	return v, admin.Sources{Node: self.Name, Version: cfg.Version, Drives: s.drives.Stats, Groups: s.hosts.GroupStats, Hosts: s.hosts.HostStats,
@@ -171,6 +178,7 @@ func (p *process) serveClients(ctx context.Context, ports *ports, s *storage, v 
 	scaler := scaling.New(scaling.Config{Self: self.ID, Scheme: scheme, Source: s.group0, Survey: v.admin.Survey, Progress: v.repair.MoveProgress,
 		RebuildAfter: p.cfg.Settings.RebuildAfter})
 	return ports.http.Start(httpserver.Deps{Settings: p.cfg.Settings, NodeName: self.Name, MaxFiles: ports.openFiles, Cluster: s.group0, Engine: v.engine,
-		Health: checker, Admin: adminAPI{v.admin, s.transport, v.fabric, lost.New(s.router, s.group0), scaler}, Upgrader: v.upgrade, RDMA: overRDMA,
+		Health: checker, Admin: adminAPI{v.admin, s.transport, v.fabric, lost.New(s.router, s.group0), scaler, v.backup,
+			lossreport.New(s.router, s.group0, s.transport.Dialer())}, Upgrader: v.upgrade, RDMA: overRDMA,
 		Metrics: ports.metrics, Registry: ports.registry, Fatal: p.fatal})
 }

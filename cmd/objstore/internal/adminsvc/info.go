@@ -20,7 +20,7 @@ func (s *Service) Info(ctx context.Context) (admin.Info, error) {
 	v := s.deps.Source.View()
 	info := admin.Info{ClusterID: v.ClusterID.String(), Format: v.Format, Formed: v.Formed, Expect: v.Expect,
 		MapEpoch: v.Epoch, PGs: len(v.PGs), Version: s.deps.Version, AnsweredBy: uint32(s.deps.Self),
-		Buckets: len(v.Buckets), Transport: s.shardBytes(), Time: time.Now(), Moves: unfinishedMoves(v)}
+		Buckets: len(v.Buckets), Recovering: v.Recovering(), Transport: s.shardBytes(), Time: time.Now(), Moves: unfinishedMoves(v)}
 	if v.Formed {
 		info.Profile = v.Profile.String()
 		info.Survives = cluster.Describe(cluster.ArithmeticOf(v))

@@ -1,0 +1,48 @@
+package admin
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"net/http"
+	"strconv"
+
+	"objstore/internal/oerr"
+	"objstore/internal/sigv4"
+)
+
+// MinBackupRateBytes is the lowest pace of a backup, in bytes per second. A slower one would let its snapshots expire.
+const MinBackupRateBytes = 64 << 10
+
+// BackupWriter is an optional extension of Node. It serves GET /v1/backup.
+type BackupWriter interface {
+	// WriteBackup writes a backup file (docs/formats/backup.md). After an error, what it has written is not a valid file.
+	WriteBackup(ctx context.Context, req BackupRequest, w io.Writer) error
+}
+
+// BackupRequest asks for a backup. It has no secret, because the admin port may be plain HTTP.
+type BackupRequest struct {
+	PublicKey string // an age recipient
+	RateBytes int64  // bytes of rows per second: at least MinBackupRateBytes, or 0 for no limit
+}
+
+func (a *api) backupRoute(mux *http.ServeMux) {
+	node, ok := a.node.(BackupWriter)
+	if !ok {
+		return
+	}
+	mux.Handle("GET /v1/backup", a.stream("application/octet-stream", func(r *http.Request, w io.Writer) error {
+		q := r.URL.Query()
+		rate, err := strconv.ParseInt(q.Get("rate"), 10, 64)
+		if err != nil || rate != 0 && rate < MinBackupRateBytes {
+			return oerr.Errorf("admin.backup", oerr.InvalidArgument, "rate: invalid value %.40q; use 0, or at least %d bytes per second", q.Get("rate"), MinBackupRateBytes)
+		}
+		return node.WriteBackup(r.Context(), BackupRequest{PublicKey: q.Get("key"), RateBytes: rate}, w)
+	}))
+}
+
+// Backup returns a backup file as the node writes it. The caller closes it. The end of the stream does not mean success: a
+// complete file ends with its signature.
+func (c *Client) Backup(ctx context.Context, req BackupRequest) (io.ReadCloser, error) {
+	return c.stream(ctx, "GET", "/v1/backup", fmt.Sprintf("key=%s&rate=%d", sigv4.EscapeQuery(req.PublicKey), req.RateBytes))
+}

@@ -1,0 +1,226 @@
+package admin
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"io"
+	"net/http"
+	"sync"
+	"time"
+
+	"objstore/internal/oerr"
+	"objstore/internal/sigv4"
+)
+
+// Recoverer is an optional extension of Node. It serves the routes under /v1/recovery.
+type Recoverer interface {
+	// RecoveryStatus describes the last disaster recovery.
+	RecoveryStatus(ctx context.Context) (RecoveryStatus, error)
+	// RecoveryReport compares all metadata with the drives, and adds the drives with misplaced shards to the map. It calls the
+	// observer from one goroutine. Without an open recovery, the error is PreconditionFailed.
+	RecoveryReport(ctx context.Context, o RecoveryObserver) (RecoverySummary, error)
+	// FinishRecovery repeats the comparison without changing the map. It ends the recovery if the summary has no Blockers and
+	// confirm equals its Confirm. Otherwise the summary says that the recovery is still open.
+	FinishRecovery(ctx context.Context, confirm string, o RecoveryObserver) (RecoverySummary, error)
+}
+
+// RecoveryObserver follows a comparison. An error from Finding stops it.
+type RecoveryObserver struct {
+	Finding  func(RecoveryFinding) error
+	Progress func(RecoveryProgress)
+}
+
+// RecoveryStatus describes the last disaster recovery. Began is zero if there was none.
+type RecoveryStatus struct {
+	Open      bool              `json:"open"` // nothing is deleted while it is true
+	Began     time.Time         `json:"began,omitzero"`
+	LostNodes []string          `json:"lost_nodes"`
+	Groups    []RecoveredGroup  `json:"groups"`
+	Buckets   []RecoveredBucket `json:"buckets"`
+}
+
+// RecoveredGroup says what a metadata group continued from. If Complete is false, its changes between From and To may be lost
+// without a trace: inline objects and deletes, or for group 0 buckets and settings.
+type RecoveredGroup struct {
+	Group    uint32    `json:"group"`
+	Source   string    `json:"source"` // majority, survivor, backup or empty
+	Complete bool      `json:"complete"`
+	From     time.Time `json:"from,omitzero"` // zero: since the cluster was created
+	To       time.Time `json:"to,omitzero"`
+	Buckets  []string  `json:"buckets"` // those that it stores
+}
+
+// RecoveredBucket is a bucket that lost its name, or else its objects.
+type RecoveredBucket struct {
+	Name    string `json:"name"`
+	Renamed bool   `json:"renamed"`
+}
+
+// The kinds of a RecoveryFinding.
+const (
+	FindingUnreadable = "unreadable" // the record survives, but fewer shards than needed do
+	FindingUnrecorded = "unrecorded" // shards survive, but no record refers to them
+	FindingUnknown    = "unknown"    // it could not be decided; Detail says why
+)
+
+// What the key of an unrecorded write has now.
+const (
+	CurrentNone    = "none"
+	CurrentOlder   = "older" // a version from before the recovery
+	CurrentNewer   = "newer" // a version written since the recovery
+	CurrentUnknown = "unknown"
+)
+
+// RecoveryFinding is an object, or one part of a multipart object, that may be lost.
+type RecoveryFinding struct {
+	Kind    string `json:"kind"`
+	Bucket  string `json:"bucket"` // the ID in hex if the cluster no longer has the bucket
+	Key     string `json:"key"`
+	Part    int    `json:"part,omitempty"`
+	Size    int64  `json:"size"` // bytes of the object or part
+	Blob    string `json:"blob"`
+	Shards  int    `json:"shards"` // different ones that were found
+	Needed  int    `json:"needed"`
+	Current string `json:"current,omitempty"` // only for an unrecorded write
+	Detail  string `json:"detail,omitempty"`
+}
+
+// RecoveryProgress says how far a comparison has come.
+type RecoveryProgress struct {
+	Checked  int64   `json:"checked"`  // objects and parts
+	Fraction float64 `json:"fraction"` // 0 to 1
+}
+
+// Unchecked is a drive or metadata group that could not be read to its end.
+type Unchecked struct {
+	What  string `json:"what"`
+	Error string `json:"error"`
+}
+
+// RecoverySummary is the outcome of a comparison. It counts objects, and each part of a multipart object.
+type RecoverySummary struct {
+	Status RecoveryStatus `json:"status"`
+
+	Readable        int64 `json:"readable"` // without inline objects, which have no shards
+	Unreadable      int64 `json:"unreadable"`
+	Unrecorded      int64 `json:"unrecorded"`
+	UnrecordedBytes int64 `json:"unrecorded_bytes"`
+	Unknown         int64 `json:"unknown"`
+	OpenUploadParts int64 `json:"open_upload_parts"`
+	Garbage         int64 `json:"garbage"` // deleted objects and failed writes that still have shards
+
+	// Reconciled counts the pairs of a slot and a drive that this run added to the map, and Misplaced those still missing from it.
+	Reconciled int `json:"reconciled"`
+	Misplaced  int `json:"misplaced"`
+
+	Unchecked []Unchecked `json:"unchecked"`
+	Blockers  []string    `json:"blockers"`          // why the recovery cannot be finished
+	Confirm   string      `json:"confirm,omitempty"` // names what finishing deletes; empty if there are blockers
+}
+
+// recoveryEvent is one line of a comparison's stream. It has one field. The last line is a summary or an error.
+type recoveryEvent struct {
+	Finding  *RecoveryFinding  `json:"finding,omitempty"`
+	Progress *RecoveryProgress `json:"progress,omitempty"`
+	Summary  *RecoverySummary  `json:"summary,omitempty"`
+	Error    *Error            `json:"error,omitempty"`
+}
+
+func (a *api) recoveryRoutes(mux *http.ServeMux) {
+	node, ok := a.node.(Recoverer)
+	if !ok {
+		return
+	}
+	const lines = "application/x-ndjson"
+	mux.Handle("GET /v1/recovery", a.root(func(ctx context.Context, _ *http.Request) (any, error) { return node.RecoveryStatus(ctx) }))
+	mux.Handle("POST /v1/recovery/report", a.stream(lines, func(r *http.Request, w io.Writer) error {
+		return streamComparison(w, func(o RecoveryObserver) (RecoverySummary, error) { return node.RecoveryReport(r.Context(), o) })
+	}))
+	mux.Handle("POST /v1/recovery/finish", a.stream(lines, func(r *http.Request, w io.Writer) error {
+		return streamComparison(w, func(o RecoveryObserver) (RecoverySummary, error) {
+			return node.FinishRecovery(r.Context(), r.URL.Query().Get("confirm"), o)
+		})
+	}))
+}
+
+// streamComparison writes the events of run. It repeats the progress every second, so the client can tell slow from dead.
+func streamComparison(w io.Writer, run func(RecoveryObserver) (RecoverySummary, error)) error {
+	var mu sync.Mutex // guards the encoder and at
+	var at RecoveryProgress
+	encoder := json.NewEncoder(w)
+	send := func(e recoveryEvent) error {
+		mu.Lock()
+		defer mu.Unlock()
+		return encoder.Encode(e)
+	}
+	var reporter sync.WaitGroup
+	done := make(chan struct{})
+	reporter.Go(func() {
+		for ticks := time.Tick(time.Second); ; {
+			select {
+			case <-done:
+				return
+			case <-ticks:
+				_ = send(recoveryEvent{Progress: &at}) // a broken connection ends the request's context
+			}
+		}
+	})
+	summary, err := run(RecoveryObserver{
+		Finding: func(f RecoveryFinding) error { return send(recoveryEvent{Finding: &f}) },
+		Progress: func(p RecoveryProgress) {
+			mu.Lock()
+			defer mu.Unlock()
+			at = p
+		},
+	})
+	close(done)
+	reporter.Wait()
+	if err != nil {
+		return send(recoveryEvent{Error: &Error{Kind: oerr.KindOf(err).String(), Message: oerr.Message(err)}})
+	}
+	return send(recoveryEvent{Summary: &summary})
+}
+
+// RecoveryStatus describes the last disaster recovery.
+func (c *Client) RecoveryStatus(ctx context.Context) (RecoveryStatus, error) {
+	var v RecoveryStatus
+	return v, c.call(ctx, "GET", "/v1/recovery", "", &v)
+}
+
+// RecoveryReport is Recoverer.RecoveryReport at the first node that answers.
+func (c *Client) RecoveryReport(ctx context.Context, o RecoveryObserver) (RecoverySummary, error) {
+	return c.comparison(ctx, "/v1/recovery/report", "", o)
+}
+
+// FinishRecovery is Recoverer.FinishRecovery at the first node that answers.
+func (c *Client) FinishRecovery(ctx context.Context, confirm string, o RecoveryObserver) (RecoverySummary, error) {
+	return c.comparison(ctx, "/v1/recovery/finish", "confirm="+sigv4.EscapeQuery(confirm), o)
+}
+
+func (c *Client) comparison(ctx context.Context, path, query string, o RecoveryObserver) (RecoverySummary, error) {
+	body, err := c.stream(ctx, "POST", path, query)
+	if err != nil {
+		return RecoverySummary{}, err
+	}
+	defer body.Close()
+	for decoder := json.NewDecoder(body); err == nil; {
+		var e recoveryEvent
+		switch err = decoder.Decode(&e); {
+		case err != nil:
+			if errors.Is(err, io.EOF) {
+				err = io.ErrUnexpectedEOF
+			}
+			err = oerr.Errorf("admin.client", oerr.Unavailable, "the node stopped before the comparison was complete: %w", err)
+		case e.Summary != nil:
+			return *e.Summary, nil
+		case e.Error != nil:
+			err = e.Error.asError("the comparison failed")
+		case e.Finding != nil:
+			err = o.Finding(*e.Finding)
+		case e.Progress != nil:
+			o.Progress(*e.Progress)
+		}
+	}
+	return RecoverySummary{}, err
+}

@@ -1,0 +1,129 @@
+package admin
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"slices"
+	"strconv"
+	"strings"
+	"text/tabwriter"
+	"time"
+)
+
+// WriteTable prints the state of the recovery, the next action, and the time that each group may have lost.
+func (s *RecoveryStatus) WriteTable(w io.Writer) error {
+	tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
+	switch {
+	case s.Open:
+		fmt.Fprintf(tw, "RECOVERING since %s. Nothing is deleted until the recovery is finished.\nNext: Run: objstore admin recovery report\n", utc(s.Began))
+	case s.Began.IsZero():
+		fmt.Fprintln(tw, "This cluster has had no disaster recovery.")
+	default:
+		fmt.Fprintf(tw, "FINISHED: the recovery of %s has ended, and deletion is on.\n", utc(s.Began))
+	}
+	s.writeLosses(tw)
+	return tw.Flush()
+}
+
+func utc(t time.Time) string { return t.UTC().Format(time.RFC3339) }
+
+func (s *RecoveryStatus) writeLosses(tw io.Writer) {
+	if len(s.LostNodes) > 0 {
+		fmt.Fprintf(tw, "Lost nodes: %s\n", strings.Join(s.LostNodes, ", "))
+	}
+	for _, b := range s.Buckets {
+		if b.Renamed {
+			fmt.Fprintf(tw, "Bucket %s has a new name, because its own was lost.\n", b.Name)
+		} else {
+			fmt.Fprintf(tw, "Bucket %s was recreated empty, because its records were lost.\n", b.Name)
+		}
+	}
+	header := "\nInline objects, deletes and bucket changes in these periods may be lost without a trace:\nGROUP\tSOURCE\tFROM\tTO\tBUCKETS\n"
+	for _, g := range s.Groups {
+		if g.Complete {
+			continue
+		}
+		from, buckets := "the beginning", cmp.Or(strings.Join(g.Buckets, ", "), "-")
+		if !g.From.IsZero() {
+			from = utc(g.From)
+		}
+		if g.Group == 0 {
+			buckets = "(the list of buckets, and settings)"
+		}
+		fmt.Fprintf(tw, "%s%d\t%s\t%s\t%s\t%s\n", header, g.Group, g.Source, from, utc(g.To), buckets)
+		header = ""
+	}
+}
+
+// SortFindings orders findings by kind, bucket, key and part.
+func SortFindings(list []RecoveryFinding) {
+	slices.SortFunc(list, func(a, b RecoveryFinding) int {
+		return cmp.Or(cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Bucket, b.Bucket), cmp.Compare(a.Key, b.Key), cmp.Compare(a.Part, b.Part), cmp.Compare(a.Blob, b.Blob))
+	})
+}
+
+// WriteFindings prints findings as a table, followed by an empty line. It prints nothing if there are none.
+func WriteFindings(w io.Writer, list []RecoveryFinding) error {
+	if len(list) == 0 {
+		return nil
+	}
+	tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
+	fmt.Fprintln(tw, "FINDING\tBUCKET\tKEY\tPART\tSIZE\tSHARDS\tNEEDED\tNOTE")
+	for _, f := range list {
+		part := "-"
+		if f.Part != 0 {
+			part = strconv.Itoa(f.Part)
+		}
+		fmt.Fprintf(tw, "%s\t%s\t%s\t%s\t%d\t%d\t%d\t%s\n", f.Kind, cmp.Or(f.Bucket, "?"), cmp.Or(terminalSafe(f.Key), "?"), part, f.Size, f.Shards, f.Needed, f.note())
+	}
+	fmt.Fprintln(tw)
+	return tw.Flush()
+}
+
+func (f *RecoveryFinding) note() string {
+	var notes []string
+	if f.Kind == FindingUnrecorded {
+		notes = []string{"too few shards", map[string]string{
+			CurrentNone: "the key is absent", CurrentOlder: "the key has an older version", CurrentNewer: "the key was written again",
+			CurrentUnknown: "the key's state is unknown",
+		}[f.Current]}
+		if f.Shards >= f.Needed {
+			notes[0] = "enough shards"
+		}
+	}
+	if f.Detail != "" {
+		notes = append(notes, f.Detail)
+	}
+	return cmp.Or(strings.Join(notes, "; "), "-")
+}
+
+// WriteTable prints the totals, what was not checked, and the next action.
+func (s *RecoverySummary) WriteTable(w io.Writer) error {
+	tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
+	fmt.Fprintf(tw, "Objects and parts, without inline objects:\n  readable\t%d\n", s.Readable)
+	fmt.Fprintf(tw, "  unreadable\t%d\thave a record but too few shards\n", s.Unreadable)
+	fmt.Fprintf(tw, "  unrecorded\t%d\thave shards but no record (%d bytes)\n", s.Unrecorded, s.UnrecordedBytes)
+	fmt.Fprintf(tw, "  unknown\t%d\tcould not be checked\n", s.Unknown)
+	fmt.Fprintf(tw, "  in open uploads\t%d\tare not losses\n  garbage\t%d\tare not losses\n", s.OpenUploadParts, s.Garbage)
+	if s.Reconciled > 0 {
+		fmt.Fprintf(tw, "The map now includes the shards of %s that had moved to other drives.\n", plural(s.Reconciled, "slot"))
+	}
+	for _, u := range s.Unchecked {
+		fmt.Fprintf(tw, "Not checked: %s: %s\n", u.What, u.Error)
+	}
+	s.Status.writeLosses(tw)
+	switch {
+	case !s.Status.Open:
+		fmt.Fprintln(tw, "\nThe recovery is finished, and deletion is on.")
+	case len(s.Blockers) > 0:
+		fmt.Fprintf(tw, "\nThe recovery cannot be finished yet:\n  %s\n", strings.Join(s.Blockers, "\n  "))
+	default:
+		fmt.Fprintf(tw, "\nFinishing turns deletion on. It permanently deletes the garbage and the shards of %s.\n", plural(int(s.Unrecorded), "unrecorded write"))
+		if len(s.Unchecked) > 0 {
+			fmt.Fprintln(tw, "If an unchecked drive returns, its unrecorded and misplaced shards are deleted too.")
+		}
+		fmt.Fprintf(tw, "Next: Save this report, then run: objstore admin recovery finish --confirm %s\n", s.Confirm)
+	}
+	return tw.Flush()
+}

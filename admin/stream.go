@@ -1,0 +1,107 @@
+package admin
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"net/http"
+	"time"
+
+	"objstore/internal/oerr"
+)
+
+// A stream has no time limit as a whole. Each side gives up when the other stalls.
+const (
+	maxStreams         = 4
+	streamWriteTimeout = time.Minute
+	streamReadTimeout  = 2 * time.Minute
+)
+
+// stream serves a response of any length to an authenticated request. An error from f becomes the response if f has written
+// nothing. After that, the stream's own format must tell the client whether it is complete.
+func (a *api) stream(contentType string, f func(*http.Request, io.Writer) error) http.Handler {
+	slots := make(chan struct{}, maxStreams)
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		r.Body = http.MaxBytesReader(w, r.Body, maxAdminBody)
+		if err := a.cfg.Authenticate(r); err != nil {
+			writeError(w, err)
+			return
+		}
+		select {
+		case slots <- struct{}{}:
+			defer func() { <-slots }()
+		default:
+			writeError(w, oerr.Errorf("admin", oerr.Busy, "%d such requests are in progress", maxStreams))
+			return
+		}
+		w.Header().Set("Content-Type", contentType)
+		w.Header().Set("Cache-Control", "no-store")
+		out := &streamWriter{w: w}
+		err := f(r, out)
+		_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(streamWriteTimeout)) // for the end of the response
+		if err != nil && !out.started {
+			writeError(w, err)
+		}
+	})
+}
+
+// streamWriter sends each write at once, under its own deadline.
+type streamWriter struct {
+	w       http.ResponseWriter
+	started bool
+}
+
+func (s *streamWriter) Write(p []byte) (int, error) {
+	s.started = true
+	control := http.NewResponseController(s.w)
+	if err := control.SetWriteDeadline(time.Now().Add(streamWriteTimeout)); err != nil {
+		return 0, err
+	}
+	n, err := s.w.Write(p)
+	if err == nil {
+		err = control.Flush()
+	}
+	if err == nil { // HTTP/2 would end the stream at the deadline even between two writes
+		err = control.SetWriteDeadline(time.Time{})
+	}
+	return n, err
+}
+
+// stream returns the body of the first endpoint that accepts the request. The caller closes it.
+func (c *Client) stream(ctx context.Context, method, path, query string) (io.ReadCloser, error) {
+	var body io.ReadCloser
+	err := c.each(ctx, func(endpoint string) error {
+		ctx, cancel := context.WithCancelCause(ctx)
+		resp, err := c.send(ctx, endpoint, method, path, query)
+		if err != nil {
+			cancel(nil)
+			return err
+		}
+		r := &streamReader{resp.Body, cancel}
+		if resp.StatusCode == http.StatusOK {
+			body = r
+			return nil
+		}
+		defer r.Close()
+		text, _ := io.ReadAll(io.LimitReader(r, maxAdminBody)) // the status is an error in any case
+		return answerError(endpoint, resp.StatusCode, text)
+	})
+	return body, err
+}
+
+// streamReader fails a read that waits for streamReadTimeout.
+type streamReader struct {
+	body   io.ReadCloser
+	cancel context.CancelCauseFunc
+}
+
+func (s *streamReader) Read(p []byte) (int, error) {
+	stall := time.AfterFunc(streamReadTimeout, func() { s.cancel(fmt.Errorf("the node sent nothing for %s", streamReadTimeout)) })
+	defer stall.Stop()
+	return s.body.Read(p)
+}
+
+func (s *streamReader) Close() error {
+	defer s.cancel(nil)
+	return s.body.Close()
+}

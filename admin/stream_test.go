@@ -1,0 +1,119 @@
+package admin
+
+import (
+	"context"
+	"errors"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"testing"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"objstore/internal/config"
+	"objstore/internal/oerr"
+)
+
+// streamingNode serves the routes that stream.
+type streamingNode struct {
+	Node
+	Recoverer
+	backup func(context.Context, BackupRequest, io.Writer) error
+	report func(RecoveryObserver) (RecoverySummary, error)
+}
+
+func (n streamingNode) WriteBackup(ctx context.Context, req BackupRequest, w io.Writer) error {
+	return n.backup(ctx, req, w)
+}
+
+func (n streamingNode) RecoveryReport(_ context.Context, o RecoveryObserver) (RecoverySummary, error) {
+	return n.report(o)
+}
+
+const streamServerLimit = time.Second
+
+func streamingClient(t *testing.T, n streamingNode, denial error) (*Client, *httptest.Server) {
+	t.Helper()
+	handler, err := New(Config{Metrics: prometheus.NewRegistry(), Settings: config.Default(), Authenticate: func(*http.Request) error { return denial }}, n)
+	if err != nil {
+		t.Fatal(err)
+	}
+	server := httptest.NewUnstartedServer(handler)
+	server.Config.ReadTimeout, server.Config.WriteTimeout, server.Config.ReadHeaderTimeout = streamServerLimit, streamServerLimit, time.Minute
+	server.Start()
+	t.Cleanup(server.Close)
+	c, err := NewClient([]string{server.URL}, "access", "secret", "region")
+	if err != nil {
+		t.Fatal(err)
+	}
+	return c, server
+}
+
+func TestABackupOutlastsThePortsTimeLimits(t *testing.T) {
+	t.Parallel()
+	c, _ := streamingClient(t, streamingNode{backup: func(ctx context.Context, req BackupRequest, w io.Writer) error {
+		if _, limited := ctx.Deadline(); limited {
+			return errors.New("the request has a deadline")
+		}
+		io.WriteString(w, req.PublicKey)
+		select {
+		case <-ctx.Done():
+		case <-time.After(streamServerLimit * 3 / 2):
+			io.WriteString(w, " end")
+		}
+		return errors.New("this must not become part of the file")
+	}}, nil)
+	body, err := c.Backup(t.Context(), BackupRequest{PublicKey: "key"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer body.Close()
+	if got, err := io.ReadAll(body); string(got) != "key end" || err != nil {
+		t.Errorf("read %q, %v", got, err)
+	}
+	if _, err := c.Backup(t.Context(), BackupRequest{RateBytes: MinBackupRateBytes - 1}); !oerr.Is(err, oerr.InvalidArgument) {
+		t.Errorf("a low rate: %v", err)
+	}
+}
+
+func TestStreamsNeedTheRootCredential(t *testing.T) {
+	c, _ := streamingClient(t, streamingNode{}, oerr.Errorf("test", oerr.PermissionDenied, "denied"))
+	_, backupErr := c.Backup(t.Context(), BackupRequest{})
+	_, reportErr := c.RecoveryReport(t.Context(), RecoveryObserver{})
+	_, finishErr := c.FinishRecovery(t.Context(), "", RecoveryObserver{})
+	for _, err := range []error{backupErr, reportErr, finishErr} {
+		if !oerr.Is(err, oerr.PermissionDenied) {
+			t.Error(err)
+		}
+	}
+}
+
+func TestAReportThatEndsEarlyIsAnError(t *testing.T) {
+	t.Parallel()
+	ends, seen := make(chan func() error, 1), make(chan RecoveryProgress, 1)
+	c, server := streamingClient(t, streamingNode{report: func(o RecoveryObserver) (RecoverySummary, error) {
+		o.Progress(RecoveryProgress{Checked: 7})
+		return RecoverySummary{Readable: 1}, errors.Join(o.Finding(RecoveryFinding{Key: "k"}), (<-ends)())
+	}}, nil)
+	run := func(end func() error) (RecoverySummary, error) {
+		return c.RecoveryReport(t.Context(), RecoveryObserver{
+			Finding: func(RecoveryFinding) error { ends <- end; return nil },
+			Progress: func(p RecoveryProgress) {
+				select {
+				case seen <- p:
+				default:
+				}
+			}})
+	}
+	var progress RecoveryProgress
+	if s, err := run(func() error { progress = <-seen; return nil }); err != nil || s.Readable != 1 || progress.Checked != 7 {
+		t.Errorf("a complete report: %+v after %+v, %v", s, progress, err)
+	}
+	if _, err := run(func() error { return oerr.Errorf("test", oerr.PreconditionFailed, "finished") }); !oerr.Is(err, oerr.PreconditionFailed) {
+		t.Errorf("a failed report: %v", err)
+	}
+	if _, err := run(func() error { server.CloseClientConnections(); return nil }); !oerr.Is(err, oerr.Unavailable) {
+		t.Errorf("a broken connection: %v", err)
+	}
+}

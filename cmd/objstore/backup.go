@@ -1,0 +1,266 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"time"
+
+	"github.com/dustin/go-humanize"
+	"github.com/spf13/cobra"
+
+	"objstore/admin"
+	"objstore/cluster/pki"
+	"objstore/cmd/objstore/internal/newfile"
+	"objstore/cmd/objstore/internal/watch"
+	"objstore/internal/backup"
+	"objstore/internal/oerr"
+	"objstore/internal/parse"
+)
+
+type backupOptions struct {
+	adminOptions
+	key       string
+	force     bool
+	rateBytes int64
+}
+
+func newAdminBackup(e env) *cobra.Command {
+	o := &backupOptions{}
+	c := &cobra.Command{
+		Use:   "backup FILE --key-file KEYFILE",
+		Short: "save the cluster's metadata and keys to an encrypted file",
+		Long: help(`
+Write all metadata and the cluster's keys to FILE, for objstore recover. The cluster stays online. The file holds no shards, and
+does not keep the cluster from deleting any.
+
+The node encrypts the backup to the key's public half, so a scheduled backup needs only the .pub file. With the secret key,
+this command also checks that the backup decrypts. FILE appears only when it is complete and verified.`,
+			"0  the backup is complete and on stable storage", "1  the backup failed, and FILE is unchanged", "2  invalid flags, key or credentials, or FILE exists"),
+		Example: `  objstore admin backup keygen backup.key
+  objstore admin backup monday.backup --key-file backup.key.pub --dir /mnt/drive1`,
+		Args: oneArgument("the file to write"),
+		RunE: func(c *cobra.Command, args []string) error { return runBackup(c.Context(), e, o, args[0]) },
+	}
+	o.register(c)
+	parse.Var(c.Flags(), &o.key, "key-file", "", parse.Path, "public or secret key `file` from objstore admin backup keygen")
+	parse.BoolVar(c.Flags(), &o.force, "force", false, "replace FILE if it exists")
+	parse.Var(c.Flags(), &o.rateBytes, "rate", "32MiB", parse.Size, "read at most this `size` of metadata per second; 0 is no limit")
+	c.AddCommand(newBackupKeygen(e), newBackupVerify(e))
+	return c
+}
+
+func runBackup(ctx context.Context, e env, o *backupOptions, name string) error {
+	path, err := parse.Path(name)
+	switch {
+	case err != nil:
+		return usage(fmt.Errorf("FILE: %w", err))
+	case o.key == "":
+		return usage(errors.New("--key-file is required; create a key with: objstore admin backup keygen FILE"))
+	case o.rateBytes != 0 && o.rateBytes < admin.MinBackupRateBytes:
+		return usage(fmt.Errorf("--rate: use at least %s, or 0 for no limit", parse.FormatSize(admin.MinBackupRateBytes)))
+	case o.force && !replaceable(path):
+		return usage(fmt.Errorf("%s is not a backup, so --force does not replace it; choose another name", path))
+	}
+	key, public, err := backup.ReadKeyFile(o.key)
+	if err != nil {
+		return usage(fmt.Errorf("--key-file: %w", err))
+	}
+	c, err := o.client(e)
+	if err != nil {
+		return err
+	}
+	meter := watch.NewDisplay(e.err, e.get("TERM"), o.json).Meter()
+	var summary *backup.Summary
+	err = newfile.Write(path, o.force, func(file io.Writer) error {
+		stream, err := c.Backup(ctx, admin.BackupRequest{PublicKey: public.String(), RateBytes: o.rateBytes})
+		if oerr.Is(err, oerr.NotImplemented) {
+			return fmt.Errorf("%w; upgrade every node first", err)
+		} else if err != nil {
+			return err
+		}
+		defer stream.Close()
+		summary, err = backup.Verify(io.TeeReader(stream, file), backup.VerifyOptions{Key: key, Progress: func(p backup.Progress) {
+			meter.Bytes(float64(p.GroupsDone)/float64(p.Groups), p.Bytes)
+		}})
+		if err == nil && summary.Header.KeyID != public.ID() {
+			err = backup.ErrWrongKey
+		}
+		return err
+	})
+	meter.Close()
+	if errors.Is(err, fs.ErrExist) {
+		return usage(fmt.Errorf("%s exists; choose another name, or pass --force", path))
+	} else if err != nil {
+		return fmt.Errorf("no backup was saved: %w", err)
+	}
+	return show(e.out, o.json, describeBackup("Saved", path, summary))
+}
+
+// replaceable reports whether path is absent or looks like a backup. A slip of the hand must not overwrite the key.
+func replaceable(path string) bool {
+	if info, err := os.Lstat(path); err != nil || !info.Mode().IsRegular() {
+		return true // newfile.Write decides
+	}
+	f, err := os.Open(path)
+	if err != nil {
+		return false
+	}
+	defer f.Close()
+	_, err = backup.Verify(io.LimitReader(f, 64), backup.VerifyOptions{})
+	return !errors.Is(err, backup.ErrNotBackup)
+}
+
+func newBackupKeygen(e env) *cobra.Command {
+	var asJSON bool
+	c := &cobra.Command{
+		Use:   "keygen KEYFILE",
+		Short: "create a key for backups",
+		Long: help(`
+Write a new secret key to KEYFILE and its public half to KEYFILE.pub. Keep KEYFILE outside the cluster: no backup can be
+restored without it. An existing file is never overwritten.`,
+			"0  both files were written", "1  a file could not be written", "2  invalid arguments, or a file exists"),
+		Example: `  objstore admin backup keygen backup.key`,
+		Args:    oneArgument("the key file to write"),
+		RunE:    func(_ *cobra.Command, args []string) error { return runBackupKeygen(e, asJSON, args[0]) },
+	}
+	parse.BoolVar(c.Flags(), &asJSON, "json", false, "print JSON")
+	return c
+}
+
+func runBackupKeygen(e env, asJSON bool, name string) error {
+	path, err := parse.Path(name)
+	if err != nil {
+		return usage(fmt.Errorf("KEYFILE: %w", err))
+	}
+	key, secret, err := backup.GenerateKey()
+	if err != nil {
+		return err
+	}
+	write := func(path, text string) error {
+		return newfile.Write(path, false, func(w io.Writer) error { _, err := io.WriteString(w, text); return err })
+	}
+	if err = write(path, secret); err == nil {
+		if err = write(path+".pub", key.Public().String()+"\n"); err != nil {
+			err = errors.Join(err, os.Remove(path))
+		}
+	}
+	switch {
+	case errors.Is(err, fs.ErrExist):
+		return usage(fmt.Errorf("%w; older backups may need it, so choose another name", err))
+	case err != nil:
+		return err
+	case asJSON:
+		return writeJSON(e.out, map[string]string{"key_id": key.Public().ID(), "secret_key_file": path, "public_key_file": path + ".pub"})
+	}
+	_, err = fmt.Fprintf(e.out, "Created backup key %s.\n%s restores backups. Keep it secret, and outside the cluster.\n%[2]s.pub is enough to take backups.\n", key.Public().ID(), path)
+	return err
+}
+
+type backupVerifyOptions struct {
+	key, dir string
+	json     bool
+}
+
+func newBackupVerify(e env) *cobra.Command {
+	o := &backupVerifyOptions{}
+	c := &cobra.Command{
+		Use:   "verify FILE",
+		Short: "check a backup file without a running cluster",
+		Long: help(`
+Read the whole file, and check that it is complete, undamaged and signed by the CA that it names. With --key-file, also decrypt it
+and check its rows. With --dir, also check that this CA is the cluster's, as objstore recover does.`,
+			"0  the backup passed the checks", "1  the backup was refused, or could not be read", "2  invalid flags, key or folder"),
+		Example: `  objstore admin backup verify monday.backup --key-file backup.key --dir /mnt/drive1`,
+		Args:    oneArgument("the backup file"),
+		RunE:    func(c *cobra.Command, args []string) error { return runBackupVerify(c.Context(), e, o, args[0]) },
+	}
+	parse.Var(c.Flags(), &o.key, "key-file", "", parse.Path, "secret key `file`")
+	parse.Var(c.Flags(), &o.dir, "dir", "", parse.Path, "a data `folder` of the cluster")
+	parse.BoolVar(c.Flags(), &o.json, "json", false, "print JSON")
+	return c
+}
+
+func runBackupVerify(ctx context.Context, e env, o *backupVerifyOptions, name string) error {
+	path, err := parse.Path(name)
+	if err != nil {
+		return usage(fmt.Errorf("FILE: %w", err))
+	}
+	var opts backup.VerifyOptions
+	if o.key != "" {
+		if opts.Key, err = backup.ReadKey(o.key); err != nil {
+			return usage(fmt.Errorf("--key-file: %w", err))
+		}
+	}
+	if o.dir != "" {
+		credentials, err := pki.ReadCredentials(o.dir)
+		if err != nil {
+			return usage(fmt.Errorf("--dir: %s; use a node's data folder", oerr.StripOps(oerr.Message(err))))
+		}
+		opts.Origin = &backup.Origin{Cluster: credentials.Cluster, CACert: credentials.CACert}
+	}
+	f, err := os.Open(path)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	defer context.AfterFunc(ctx, func() { f.Close() })()
+	info, err := f.Stat()
+	if err != nil {
+		return err
+	}
+	meter := watch.NewDisplay(e.err, e.get("TERM"), o.json).Meter()
+	opts.Progress = func(p backup.Progress) { meter.Bytes(float64(p.Bytes)/float64(max(info.Size(), 1)), p.Bytes) }
+	summary, err := backup.Verify(f, opts)
+	meter.Close()
+	if ctx.Err() != nil {
+		return ctx.Err()
+	} else if err != nil {
+		return fmt.Errorf("%s: %w", path, err)
+	}
+	result := describeBackup("Verified", path, summary)
+	result.ClusterChecked = opts.Origin != nil
+	return show(e.out, o.json, result)
+}
+
+// backupResult describes a backup that has been read to its end.
+type backupResult struct {
+	verb           string
+	File           string                `json:"file"`
+	Bytes          int64                 `json:"bytes"`
+	ClusterID      string                `json:"cluster_id"`
+	CAFingerprint  string                `json:"ca_fingerprint"`
+	Format         uint32                `json:"format"`
+	Time           time.Time             `json:"time"`
+	KeyID          string                `json:"key_id"`
+	ClusterChecked bool                  `json:"cluster_checked"` // the CA was compared with a data folder's
+	Decrypted      bool                  `json:"decrypted"`
+	Groups         []backup.GroupSummary `json:"groups,omitempty"` // only if it was decrypted
+}
+
+func describeBackup(verb, path string, s *backup.Summary) *backupResult {
+	h := &s.Header
+	return &backupResult{verb: verb, File: path, Bytes: s.Bytes, ClusterID: h.Cluster.String(), CAFingerprint: h.Fingerprint(), Format: h.Format,
+		Time: h.Time, KeyID: h.KeyID, Decrypted: s.Snapshots != nil, Groups: s.Snapshots}
+}
+
+// WriteTable prints the result for people.
+func (r *backupResult) WriteTable(w io.Writer) error {
+	content, signer := "not decrypted; that needs the secret key", "not compared with a data folder"
+	if r.Decrypted {
+		var rows uint64
+		for _, g := range r.Groups {
+			rows += g.Rows
+		}
+		content = fmt.Sprintf("%d rows in %d groups", rows, len(r.Groups))
+	}
+	if r.ClusterChecked {
+		signer = "matches the data folder"
+	}
+	_, err := fmt.Fprintf(w, "%s %s (%s).\nTaken    %s\nCluster  %s, format level %d\nCA       %.16s, %s\nKey      %.16s\nContent  %s\n",
+		r.verb, r.File, humanize.IBytes(uint64(r.Bytes)), r.Time.UTC().Format(time.RFC3339), r.ClusterID, r.Format, r.CAFingerprint, signer, r.KeyID, content)
+	return err
+}
