@@ -66,7 +66,8 @@ type DownDrive struct {
 	Since     time.Time `json:"since,omitzero"`
 	Slots     int       `json:"slots"`               // that it has, or that are still moving off it
 	Out       bool      `json:"out"`                 // the cluster has stopped waiting for it
-	RebuildAt time.Time `json:"rebuild_at,omitzero"` // zero if it is out or its rebuild is suspended
+	Held      bool      `json:"held"`                // its rebuild cannot start or finish; Rebalance.Holds says why
+	RebuildAt time.Time `json:"rebuild_at,omitzero"` // zero if it is out or held
 }
 
 // ProfileUse says how much data has one erasure profile.

@@ -82,10 +82,10 @@ func (d *DownDrive) rebuild() string {
 	switch {
 	case d.Slots == 0:
 		return "nothing left to rebuild"
+	case d.Held:
+		return "held"
 	case d.Out:
 		return "started"
-	case d.RebuildAt.IsZero():
-		return "suspended"
 	}
 	return "starts at " + d.RebuildAt.UTC().Format(time.RFC3339)
 }

@@ -145,6 +145,7 @@ func (w *work) addDrives(r *admin.Rebalance, a rebalance.Assessment) {
 			continue
 		}
 		down := admin.DownDrive{DriveRef: driveRef(v, d), Slots: slots, Out: d.Out}
+		down.Held = slices.ContainsFunc(a.Holds, func(h rebalance.Hold) bool { return h.Rebuild && slices.Contains(h.Drives, d.ID) })
 		if d.DownSince != 0 {
 			down.Since = time.UnixMilli(d.DownSince).UTC()
 		}

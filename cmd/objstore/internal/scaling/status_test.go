@@ -43,7 +43,7 @@ func TestStatusFollowsADriveThatGoesDown(t *testing.T) {
 		t.Errorf("got %+v", d)
 	}
 	c.accepts(admin.LayoutRequest{Op: admin.LayoutMaintenanceOn, AllNodes: true}, "on for all nodes")
-	c.reports(admin.RebalanceBlocked, "maintenance is on", "suspended")
+	c.reports(admin.RebalanceBlocked, "maintenance is on", "held\n")
 	c.accepts(onNodes(admin.LayoutMaintenanceOff, "n3"), "off for node n3")
 	if r := c.reports(admin.RebalanceWaiting); len(r.Maintenance) != 4 {
 		t.Errorf("in maintenance: %v", r.Maintenance)
@@ -60,7 +60,7 @@ func TestStatusFollowsADriveThatGoesDown(t *testing.T) {
 func TestWorkWithoutATargetIsBlocked(t *testing.T) {
 	c := newCluster(t, 4, 1)
 	c.markOut(4)
-	c.reports(admin.RebalanceBlocked, "drive 4 (n4) cannot be fully rebuilt")
+	c.reports(admin.RebalanceBlocked, "drive 4 (n4) cannot be fully rebuilt", "held\n")
 
 	c = newCluster(t, 5, 1)
 	c.accepts(onNodes(admin.LayoutDrain, "n5"))

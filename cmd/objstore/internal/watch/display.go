@@ -4,17 +4,18 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"slices"
 	"strings"
 	"time"
 
 	"golang.org/x/term"
 
 	"objstore/admin"
+	"objstore/internal/oerr"
 )
 
 const (
 	lineInterval = 10 * time.Second // between two plain lines
+	noteDelay    = 5 * time.Second  // a shorter delay, such as an election, is not worth a line
 	maxBarWidth  = 30
 	minBarWidth  = 8
 	usualWidth   = 80 // of a terminal that reports none
@@ -26,13 +27,19 @@ type Display struct {
 	out      io.Writer
 	terminal *os.File // nil if out is none
 
-	drawn   bool      // the bar is on the screen
-	printed time.Time // when the last plain line was
-	state   admin.RebalanceState
-	notes   []string // that were last printed
+	drawn    bool            // the bar is on the screen
+	printed  time.Time       // when the last plain line was
+	measured bool            // the last line had figures
+	notes    map[string]note // of the last status
 
 	// The moved bytes of a status start again at 0 between two rounds of moves, so the display remembers the total.
 	moved, remaining uint64
+}
+
+// note is a reason why the work is held up.
+type note struct {
+	since   time.Time
+	printed bool
 }
 
 // NewDisplay returns a display. With quiet, it writes only to a terminal. termName is the value of TERM.
@@ -49,23 +56,34 @@ func NewDisplay(out io.Writer, termName string, quiet bool) *Display {
 func (d *Display) status(r *admin.Rebalance) {
 	d.moved = max(r.MovedBytes, d.moved+d.remaining-min(r.RemainingBytes, d.moved+d.remaining))
 	d.remaining = r.RemainingBytes
-	d.note(r.Holds...)
+	held := d.note(r.Holds...)
 	share, text := 0.0, fmt.Sprintf("%s: %s", r.State, r.Summary)
 	if d.moved > 0 {
 		share = min(0.99, float64(d.moved)/float64(d.moved+d.remaining))
 	}
-	measured := r.State == admin.RebalanceMoving && r.RemainingMoves() > 0
+	measured := r.RemainingMoves() > 0 && (r.State == admin.RebalanceMoving || !held)
 	if measured {
 		text = fmt.Sprintf("%2.0f%% %s", 100*share, r.Progress(d.moved))
 	}
+	d.show(measured, share, text)
+}
+
+// outage shows for how long no node has answered.
+func (d *Display) outage(lasted time.Duration, err error) {
+	if lasted >= noteDelay {
+		d.show(false, 0, fmt.Sprintf("no status for %s; retrying: %s", lasted.Round(time.Second), strings.ReplaceAll(oerr.Message(err), "\n", "; ")))
+	}
+}
+
+func (d *Display) show(measured bool, share float64, text string) {
 	switch {
 	case d.terminal != nil:
 		d.draw(measured, share, text)
-	case r.State != d.state || time.Since(d.printed) >= lineInterval:
+	case measured != d.measured || time.Since(d.printed) >= lineInterval:
 		fmt.Fprintln(d.out, text)
 		d.printed = time.Now()
 	}
-	d.state = r.State
+	d.measured = measured
 }
 
 // draw keeps off the last column: a line that wraps cannot be erased.
@@ -83,15 +101,23 @@ func (d *Display) draw(withBar bool, share float64, text string) {
 	d.drawn = true
 }
 
-// note prints the lines that the previous call did not have.
-func (d *Display) note(lines ...string) {
+// note prints each line once, when it has lasted. It reports whether any has.
+func (d *Display) note(lines ...string) (lasted bool) {
+	notes := map[string]note{}
 	for _, line := range lines {
-		if !slices.Contains(d.notes, line) {
+		n, ok := d.notes[line]
+		if !ok {
+			n.since = time.Now()
+		}
+		if !n.printed && time.Since(n.since) >= noteDelay {
 			d.clear()
 			fmt.Fprintln(d.out, line)
+			n.printed = true
 		}
+		notes[line], lasted = n, lasted || n.printed
 	}
-	d.notes = lines
+	d.notes = notes
+	return lasted
 }
 
 func (d *Display) clear() {

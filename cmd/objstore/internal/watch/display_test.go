@@ -48,6 +48,7 @@ func TestTheBarIsRedrawnInPlaceAndFitsTheTerminal(t *testing.T) {
 			d.status(&r)
 			r = moving(50, 50)
 			r.Holds = []string{"n2 is down"}
+			d.notes[r.Holds[0]] = note{} // since long ago
 			d.status(&r)
 			d.clear()
 		})

@@ -11,7 +11,6 @@ import (
 
 	"objstore/admin"
 	"objstore/cmd/objstore/internal/retry"
-	"objstore/internal/oerr"
 )
 
 const (
@@ -88,7 +87,7 @@ func (w Watcher) Run(ctx context.Context) (*admin.Rebalance, error) {
 		case time.Since(answered) >= outageLimit:
 			return last, fmt.Errorf("no status for %s, so the state of the work is unknown: %w", outageLimit, err)
 		default:
-			w.Display.note("no status; retrying: " + oerr.Message(err))
+			w.Display.outage(time.Since(answered), err)
 		}
 		if !retry.Pause(ctx, min(max(pollInterval, pollShare*time.Since(began)), maxInterval)) {
 			if cause := context.Cause(ctx); errors.Is(cause, ErrUnfinished) {

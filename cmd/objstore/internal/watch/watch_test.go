@@ -42,20 +42,22 @@ func run(t *testing.T, w Watcher, interruptAfter time.Duration, s script) (outpu
 func TestAWatchPrintsPlainLinesAndOutlastsAnOutage(t *testing.T) {
 	out, took, err := run(t, Watcher{Goal: Idle}, time.Hour, func(second uint64) (admin.Rebalance, error) {
 		switch {
-		case second >= 100:
+		case second >= 60:
 			return admin.Rebalance{State: admin.RebalanceIdle}, nil
-		case second > 10 && second < 80:
+		case second > 10 && second < 30:
 			return admin.Rebalance{}, oerr.Errorf("test", oerr.Unavailable, "connection refused")
 		}
-		return moving(second%50, 100-second), nil // finished moves no longer count as moved
+		return moving(second%40, 100-second), nil // a second round of moves counts from 0
 	})
 	want := ` 0% 0 B of 100 MiB, 3 moves left, 1.0 MiB/s, ETA 1m40s
 10% 10.0 MiB of 100 MiB, 3 moves left, 1.0 MiB/s, ETA 1m30s
-no status; retrying: connection refused
-80% 80.0 MiB of 100 MiB, 3 moves left, 1.0 MiB/s, ETA 20s
-90% 90.0 MiB of 100 MiB, 3 moves left, 1.0 MiB/s, ETA 10s
+no status for 5s; retrying: connection refused
+no status for 15s; retrying: connection refused
+30% 30.0 MiB of 100 MiB, 3 moves left, 1.0 MiB/s, ETA 1m10s
+40% 40.0 MiB of 100 MiB, 3 moves left, 1.0 MiB/s, ETA 1m0s
+50% 50.0 MiB of 100 MiB, 3 moves left, 1.0 MiB/s, ETA 50s
 `
-	if err != nil || took != 100*time.Second || out != want {
+	if err != nil || took != time.Minute || out != want {
 		t.Errorf("ended after %s with %v and printed:\n%s", took, err, out)
 	}
 }
@@ -99,17 +101,19 @@ func TestAWatchThatCannotFinishSaysWhy(t *testing.T) {
 	}
 }
 
-func TestAShortBlockIsShownOnceAndDoesNotEndTheWatch(t *testing.T) {
+func TestOnlyHoldsThatLastAreShownAndOnlyOnce(t *testing.T) {
 	out, _, err := run(t, Watcher{Goal: Idle}, time.Hour, func(second uint64) (admin.Rebalance, error) {
 		switch {
 		case second == 120:
 			return admin.Rebalance{State: admin.RebalanceIdle}, nil
+		case second == 20:
+			return admin.Rebalance{State: admin.RebalanceWaiting, Holds: []string{"an election"}}, nil
 		case second > 70:
 			return admin.Rebalance{State: admin.RebalanceBlocked, Holds: []string{"n2 is down"}}, nil
 		}
 		return moving(0, 1), nil
 	})
-	if err != nil || strings.Count(out, "n2 is down") != 1 {
+	if err != nil || strings.Count(out, "n2 is down") != 1 || strings.Contains(out, "an election") {
 		t.Errorf("ended with %v and printed:\n%s", err, out)
 	}
 }
