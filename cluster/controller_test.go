@@ -14,6 +14,7 @@ import (
 
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
+	"objstore/metadata"
 	"objstore/metadata/host"
 )
 
@@ -550,6 +551,23 @@ func TestTheControllerWaitsForTheGatewayBeforeItFinishesABucket(t *testing.T) {
 	}
 	if w.view.Buckets["abc"] != nil || len(w.spans) != 0 {
 		t.Fatalf("a sealed bucket was not finished: %+v over %+v", w.view.Buckets["abc"], w.spans)
+	}
+}
+
+func TestTheSpanOfAnUnknownBucketIsKeptDuringARecovery(t *testing.T) {
+	w, g := quiet(t)
+	c, err := NewController(ControllerConfig{BucketDeps: BucketDeps{Source: g, Spans: g}, Replicas: noChanges{}, Leading: func() bool { return true }})
+	if err != nil {
+		t.Fatal(err)
+	}
+	w.spans[testID(3)] = &fakeSpan{group: 1}
+	for _, state := range []string{"open", ""} {
+		v := *w.view
+		v.Setting = map[string]string{SettingRecovery: state}
+		w.run([]func(){func() { c.checkSpan(t.Context(), &v, 1, &metadata.Span{Bucket: testID(3), Generation: 1}) }})
+		if kept := len(w.spans) == 1; kept != v.Recovering() {
+			t.Errorf("recovery %q: kept is %t", state, kept)
+		}
 	}
 }
 

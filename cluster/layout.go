@@ -91,6 +91,9 @@ func (s *State) applyDriveHealth(cmd *Command) CommandResult {
 		}
 		next := *s.view.Drives[judged.ID]
 		next.DownSince, next.Out = judged.DownSince, judged.Out && (next.Out || !s.view.Nodes[next.Node].Maintenance)
+		if s.view.Drives[judged.ID].Out && !next.Out {
+			next.Sweep = s.view.Index // it has missed deletes
+		}
 		s.putDrive(&next)
 	}
 	return CommandResult{}

@@ -188,6 +188,19 @@ func TestMaintenanceAndReplacementOverrideALateVerdict(t *testing.T) {
 	}
 }
 
+func TestADriveIsAskedToSweepWhenItIsNoLongerOut(t *testing.T) {
+	d := movable(t)
+	d.setOut(true, 1)
+	d.setOut(false, 2)
+	if v := d.s.View(); v.Drives[1].Sweep != 0 || v.Drives[2].Sweep != 0 {
+		t.Fatalf("sweeps %d and %d before any drive returned", v.Drives[1].Sweep, v.Drives[2].Sweep)
+	}
+	d.setOut(false, 1)
+	if v := d.s.View(); v.Drives[1].Sweep != v.Index {
+		t.Errorf("sweep %d, expected %d", v.Drives[1].Sweep, v.Index)
+	}
+}
+
 func TestANewProfileNeedsItsPlacementGroups(t *testing.T) {
 	d := movable(t)
 	wide := erasure.Profile{K: 4, M: 2}

@@ -71,6 +71,25 @@ func compareObjects(t *testing.T, w *world, r host.Reader, s *modelSpan) {
 			t.Fatalf("referenced %s: %t, expected %t", id, a.Referenced[i], want)
 		}
 	}
+	q.Op = QueryBlobRows
+	rows := both(t, r, q)
+	var live, garbage, wantLive, wantGarbage []ident.ID
+	for _, id := range q.Blobs {
+		if _, ok := held[id]; ok {
+			wantLive = append(wantLive, id)
+		} else if s.leaving(id) {
+			wantGarbage = append(wantGarbage, id)
+		}
+	}
+	for _, b := range rows.Blobs {
+		live = append(live, b.Blob.ID)
+	}
+	for _, g := range rows.Garbage {
+		garbage = append(garbage, g.Blob.ID)
+	}
+	if !slices.Equal(rows.Referenced, a.Referenced) || !slices.Equal(live, wantLive) || !slices.Equal(garbage, wantGarbage) {
+		t.Fatalf("rows of %s and garbage rows of %s, expected %s and %s", live, garbage, wantLive, wantGarbage)
+	}
 }
 
 func compareUploads(t *testing.T, r host.Reader, s *modelSpan) {

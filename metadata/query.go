@@ -65,6 +65,8 @@ func ask(r host.Reader, q *Query, a *Answer) error {
 		return x.askParts(q, a)
 	case QueryReferenced:
 		return x.referenced(q, a)
+	case QueryBlobRows:
+		return x.blobRows(q, a)
 	}
 	return oerr.Errorf(askOp, oerr.InvalidArgument, "query %d is none that this package answers", q.Op)
 }
@@ -203,6 +205,29 @@ func (x *reader) referenced(q *Query, a *Answer) error {
 		}
 		if err != nil {
 			return err
+		}
+	}
+	return nil
+}
+
+// blobRows is referenced, with the b/ or g/ row of each blob that it reports.
+func (x *reader) blobRows(q *Query, a *Answer) error {
+	if err := x.referenced(q, a); err != nil {
+		return err
+	}
+	for i, id := range q.Blobs {
+		if !a.Referenced[i] {
+			continue
+		}
+		for _, tag := range [...]byte{tagBlob, tagGarbage} {
+			key := x.k.byID(tag, id)
+			value, ok, err := x.r.Get(key)
+			if err == nil && ok {
+				err = x.addRow(a, tag, key, value)
+			}
+			if err != nil {
+				return err
+			}
 		}
 	}
 	return nil

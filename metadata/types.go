@@ -286,6 +286,7 @@ const (
 	QueryRepairCount QueryOp = 11 // group-wide: pending and lost rows
 	QueryGetSelected QueryOp = 12 // QueryGet with only the parts that Select names; needs format.PartIndex, see GetQuery
 	QueryBlobOrder   QueryOp = 13 // group-wide: Blobs and Garbage of all spans, by blob ID: After (a blob ID), Max; needs format.Recovery
+	QueryBlobRows    QueryOp = 14 // QueryReferenced with the rows of those blobs, in Blobs and Garbage; needs format.Moves
 )
 
 // Query is a question to one metadata group.

@@ -317,8 +317,8 @@ func (c *Command) validateBatch() error {
 // Validate checks limits and that Op has what it names. The error is InvalidArgument.
 func (q *Query) Validate() error {
 	switch {
-	case q.Op < QueryGet || q.Op > QueryBlobOrder:
-		return invalid("read query %d, expected %d to %d", q.Op, QueryGet, QueryBlobOrder)
+	case q.Op < QueryGet || q.Op > QueryBlobRows:
+		return invalid("read query %d, expected %d to %d", q.Op, QueryGet, QueryBlobRows)
 	case q.Max < 0 || q.Max > MaxListKeys:
 		return invalid("query %d: at most %d rows asked for, expected 0 to %d", q.Op, q.Max, MaxListKeys)
 	case len(q.Key) > MaxKeyLen:

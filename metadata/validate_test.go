@@ -106,7 +106,7 @@ func TestValidateRefusesWhatBreaksALimit(t *testing.T) {
 func TestValidateRefusesBadQueries(t *testing.T) {
 	for name, q := range map[string]*Query{
 		"op 0":      {},
-		"op 14":     {Op: 14, Key: "k"},
+		"op 15":     {Op: 15, Key: "k"},
 		"selection": {Op: QueryGetSelected, Key: "k", Select: PartSelection{By: SelectPositions + 1}},
 		"start":     {Op: QueryGetSelected, Key: "k", Select: PartSelection{By: SelectBytes, Start: -1}},
 		"count":     {Op: QueryGetSelected, Key: "k", Select: PartSelection{By: SelectSuffix, Count: -1}},

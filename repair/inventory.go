@@ -203,18 +203,20 @@ func (x *inventory) page(ctx context.Context, blobs []metadata.BlobRef) error {
 
 // state asks first whether the shard is there, which costs the drive next to nothing when it is not, and reads it then.
 func (x *inventory) state(ctx context.Context, b *metadata.BlobRef, index uint8, length int64) shard.State {
-	s := x.w.judged(ctx, b, index, false)
-	if x.absent {
-		return s
+	w := x.w
+	exists := func(d *cluster.Drive) (shard.Info, error) { return w.stat(ctx, b, index, d, false) }
+	if x.absent { // confirming the map for each absent shard would take too long, and a needless repair row does no harm
+		return w.search(w.deps.Source.View(), b, index, exists).State
 	}
-	if s != shard.StateOK {
-		x.w.pace(ctx, x.drive, shard.BlockSize, whole)
-		return x.w.counted(s)
-	}
-	if !x.w.pace(ctx, x.drive, length, whole) {
-		return shard.StateUnknown
-	}
-	return x.w.Check(ctx, b, index)
+	read := w.pacedStat(ctx, b, index, length, whole)
+	return w.counted(w.locate(ctx, b, index, func(d *cluster.Drive) (shard.Info, error) {
+		info, err := exists(d)
+		if w.Judge(b, index, info, err) == shard.StateOK {
+			return read(d)
+		}
+		w.pace(ctx, d.ID, shard.BlockSize, whole)
+		return info, err
+	}).State)
 }
 
 func (x *inventory) take(b *metadata.BlobRef, index uint8, s shard.State) {

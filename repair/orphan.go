@@ -3,9 +3,12 @@ package repair
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"objstore/cluster"
+	"objstore/erasure"
+	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/internal/readlease"
@@ -21,24 +24,31 @@ const (
 	maxGone       = 10000            // buckets remembered as gone
 )
 
-// orphanLoop checks that every shard on this node's drives has a reference, once in each verify interval or day. The
-// drives are checked in parallel.
+// orphanLoop checks that every shard on this node's drives has a reference and belongs there, once in each verify interval
+// or day. The drives are checked in parallel.
 func (w *Worker) orphanLoop(ctx context.Context) {
 	every := w.cfg.VerifyInterval
 	if every == 0 {
 		every = orphansEvery
 	}
 	for sleep(ctx, min(every, firstOrphans)) {
-		var drives []ident.Drive
-		for _, d := range w.deps.Source.View().Drives {
-			if d.Node == w.cfg.Self && d.State == cluster.DriveActive { // other drives refuse deletes
-				drives = append(drives, d.ID)
-			}
-		}
-		w.orphans.update(ctx, drives, func(d ident.Drive) *orphanPass {
-			return &orphanPass{w: w, drive: d, every: every, gone: map[ident.ID]time.Time{}}
-		})
+		drives := w.localDrives(cluster.DriveActive) // other drives refuse deletes
+		w.orphans.update(ctx, drives, func(d ident.Drive) *orphanPass { return w.newOrphanPass(d, every) })
 	}
+}
+
+// localDrives returns this node's drives that are in a state.
+func (w *Worker) localDrives(state cluster.DriveState) (drives []ident.Drive) {
+	for _, d := range w.deps.Source.View().Drives {
+		if d.Node == w.cfg.Self && d.State == state {
+			drives = append(drives, d.ID)
+		}
+	}
+	return drives
+}
+
+func (w *Worker) newOrphanPass(d ident.Drive, every time.Duration) *orphanPass {
+	return &orphanPass{w: w, drive: d, every: every, gone: map[ident.ID]time.Time{}}
 }
 
 // writer is a process that put blobs.
@@ -56,12 +66,19 @@ type orphanPass struct {
 	// verdicts has the processes that can no longer be asked: true when they are known to be gone. It lasts for one page.
 	verdicts map[writer]bool
 	gone     map[ident.ID]time.Time // buckets that are gone: monotonic first sight. It outlives the pass
+	// unfinished is set when a shard is kept that a later pass may be able to delete.
+	unfinished bool
 }
 
-// round continues the drive's pass, or starts one if it is due. A position is a blob ID and a shard index.
+// round continues the drive's pass, or starts one if it is due.
 func (p *orphanPass) round(ctx context.Context) {
+	p.scan(ctx, fmt.Sprint("orphans/", p.drive), p.every)
+}
+
+// scan is Worker.scan over the drive. A position is a blob ID and a shard index.
+func (p *orphanPass) scan(ctx context.Context, name string, interval time.Duration) bool {
 	p.ep, _ = p.w.deps.Dialer.Endpoint(p.w.cfg.Self, 0)
-	p.w.scan(ctx, fmt.Sprint("orphans/", p.drive), p.every, func(after []byte) ([]byte, bool) {
+	return p.w.scan(ctx, name, interval, func(after []byte) ([]byte, bool) {
 		if p.w.deps.Source.View().Recovering() {
 			return nil, false
 		}
@@ -80,8 +97,10 @@ func (p *orphanPass) round(ctx context.Context) {
 			return nil, err == nil
 		}
 		p.verdicts = map[writer]bool{}
-		if err := p.page(ctx, p.drive, infos); err != nil && !expected(err) {
-			p.w.failed(ctx, "orphans", err)
+		if err := p.page(ctx, p.drive, infos); err != nil {
+			if p.unfinished = true; !expected(err) {
+				p.w.failed(ctx, "orphans", err)
+			}
 		}
 		last := infos[len(infos)-1]
 		return append(last.Blob[:], last.Index), true
@@ -150,8 +169,12 @@ func (p *orphanPass) span(ctx context.Context, s span, list []shard.Info) (first
 	for i := range list {
 		blobs[i] = list[i].Blob
 	}
+	op := metadata.QueryBlobRows
+	if p.w.deps.Source.View().Format < format.Moves {
+		op = metadata.QueryReferenced // no rows, so no shard is found misplaced
+	}
 	qctx, cancel := context.WithTimeout(ctx, queryTimeout)
-	a, err := p.w.deps.Router.QueryByID(qctx, s.bucket, &metadata.Query{Op: metadata.QueryReferenced, Key: list[0].Key, Blobs: blobs})
+	a, err := p.w.deps.Router.QueryByID(qctx, s.bucket, &metadata.Query{Op: op, Key: list[0].Key, Blobs: blobs})
 	cancel()
 	if oerr.Is(err, oerr.NoSuchBucket) {
 		return p.bucketless(ctx, s.bucket, list)
@@ -163,6 +186,7 @@ func (p *orphanPass) span(ctx context.Context, s span, list []shard.Info) (first
 	if len(a.Referenced) != len(blobs) {
 		return oerr.Errorf("repair.orphan", oerr.Internal, "asked for %d blobs, got answers for %d", len(blobs), len(a.Referenced))
 	}
+	first = p.misplaced(ctx, list, a)
 	for i := range list {
 		if a.Referenced[i] {
 			continue
@@ -197,6 +221,7 @@ func (p *orphanPass) bucketless(ctx context.Context, bucket ident.ID, list []sha
 		p.gone[bucket] = since
 	}
 	if time.Since(since) < p.w.cfg.GarbageGrace {
+		p.unfinished = true
 		return nil
 	}
 	// A GET can outlive its bucket.
@@ -248,24 +273,29 @@ func (p *orphanPass) unreferenced(ctx context.Context, info *shard.Info) error {
 
 // placementOf infers an orphan's placement group, which its header lacks. Without one, garbage collection would send
 // every shard index to every drive. It returns the blob in the group that a gateway would have preferred, among those
-// that have this shard on this drive, or nil if there is none. After a wrong guess, the other shards are found by the
-// orphan passes of their own drives.
+// in which this drive holds the shard's slot, or among all of its profile if the drive has lost that slot. It returns nil
+// if no group has the profile. After a wrong guess, the other shards are found by the orphan passes of their own drives.
 func placementOf(v *cluster.View, info *shard.Info) []metadata.Blob {
-	n := int(info.K) + int(info.M)
+	profile := erasure.Profile{K: info.K, M: info.M}
+	n := profile.N()
 	fits := func(pg *cluster.PG) bool {
-		return len(pg.Drives) == n && int(info.Index) < n && pg.Drives[info.Index] == info.Ref.Drive
+		return pg.Profile == profile && int(info.Index) < n && slices.Contains(pg.Holders(info.Index), info.Ref.Drive)
 	}
-	pg, err := v.ChoosePG(info.Blob, func(pg *cluster.PG) int {
+	then := *v // the gateway chose among the groups of the blob's profile
+	then.Profile = profile
+	pg, err := then.ChoosePG(info.Blob, func(pg *cluster.PG) int {
 		if fits(pg) {
 			return 0
 		}
 		return 1
 	})
-	for i := 0; err != nil || !fits(pg); i++ {
-		if i == len(v.PGs) {
-			return nil
+	if err != nil {
+		return nil
+	}
+	for i := 0; i < len(v.PGs) && !fits(pg); i++ {
+		if fits(&v.PGs[i]) {
+			pg = &v.PGs[i]
 		}
-		pg, err = &v.PGs[i], nil
 	}
 	if info.K == 0 || info.BodyLen == 0 {
 		return nil

@@ -1,6 +1,8 @@
 // Package repair keeps what was committed whole: it works off repair rows (rebuild.go), removes the shards of blobs that
 // nothing references (garbage.go), verifies that every reference has its shards (verify.go) and that every shard has
-// a reference (orphan.go). inventory.go compares one drive with what it ought to have, pace.go keeps checks within the rate of
+// a reference (orphan.go). locate.go finds a shard whose slot is moving, misplaced.go deletes the copies that moves left
+// behind, sweep.go says when to look for them, and deletion.go says whether anything may be deleted.
+// inventory.go compares one drive with what it ought to have, pace.go keeps checks within the rate of
 // each drive. queue.go chooses the rows that are due, propose.go writes what came of them in batches, and
 // health.go remembers the drives that do not answer. scan.go runs the scrub, orphan and garbage passes and resumes them
 // from cursors (cursorfile.go). readers.go asks the gateways for their read leases, and peers.go for their status.
@@ -116,6 +118,7 @@ type Worker struct {
 	collectors scanners[ident.Group, *collector]
 	scrubbers  scanners[ident.Group, *scrubber]
 	orphans    scanners[ident.Drive, *orphanPass]
+	sweepers   scanners[ident.Drive, *sweeper]
 	kicked     atomic.Int64        // calls of Kick
 	scrubbing  atomic.Int32        // scrubbers that are reading shards
 	scrubSlots *semaphore.Weighted // shared by all scrubbers
@@ -192,6 +195,7 @@ func (w *Worker) Run(ctx context.Context) {
 	defer w.collectors.wait()
 	defer w.scrubbers.wait()
 	defer w.orphans.wait()
+	defer w.sweepers.wait()
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	jobs := make(chan *job)
@@ -207,6 +211,7 @@ func (w *Worker) Run(ctx context.Context) {
 	if w.cfg.VerifyInterval > 0 {
 		wg.Go(func() { w.loop(ctx, nil, w.verifyRound) })
 	}
+	wg.Go(func() { w.loop(ctx, nil, w.sweepRound) })
 	wg.Go(func() { w.orphanLoop(ctx) })
 }
 

@@ -124,10 +124,11 @@ func (w *Worker) verifyPage(ctx context.Context, g ident.Group, blobs []metadata
 			}
 			wg.Go(func() {
 				defer w.scrubSlots.Release(slot)
-				if d := w.drive(&b.Blob, uint8(index)); d != nil && w.deps.Alive(d.Node) && !w.pace(ctx, d.ID, geo.ShardLen(), share) {
+				at := w.locate(ctx, b, uint8(index), w.pacedStat(ctx, b, uint8(index), geo.ShardLen(), share))
+				if ctx.Err() != nil {
 					return
 				}
-				if s := w.Check(ctx, b, uint8(index)); s == shard.StateCorrupt || s == shard.StateMissing && !w.superseded(ctx, b) {
+				if s := w.counted(at.State); s == shard.StateCorrupt || s == shard.StateMissing && !w.superseded(ctx, b) {
 					w.Metrics.BadShards.Add(1)
 					w.send(ctx, outcome{group: g, bucket: b.Bucket,
 						report: &metadata.Report{Key: b.Key, Version: b.Version, Blob: b.Blob.ID, Index: uint8(index)}})
@@ -160,13 +161,17 @@ func (w *Worker) superseded(ctx context.Context, b *metadata.BlobRef) bool {
 
 // Check reads one shard of a blob from its drive and says what state it is in; unknown when the drive did not answer.
 func (w *Worker) Check(ctx context.Context, b *metadata.BlobRef, index uint8) shard.State {
-	return w.counted(w.judged(ctx, b, index, true))
+	return w.counted(w.Locate(ctx, b, index).State)
 }
 
-// judged asks a shard's drive, which reads the shard if verify says so, and judges its answer.
-func (w *Worker) judged(ctx context.Context, b *metadata.BlobRef, index uint8, verify bool) shard.State {
-	info, err := w.stat(ctx, b, index, verify)
-	return w.Judge(b, index, info, err)
+// pacedStat returns a function that verifies a shard on a drive, within a share of that drive's rate.
+func (w *Worker) pacedStat(ctx context.Context, b *metadata.BlobRef, index uint8, length int64, share float64) func(*cluster.Drive) (shard.Info, error) {
+	return func(d *cluster.Drive) (shard.Info, error) {
+		if w.deps.Alive(d.Node) && !w.pace(ctx, d.ID, length, share) {
+			return shard.Info{}, ctx.Err()
+		}
+		return w.stat(ctx, b, index, d, true)
+	}
 }
 
 func (w *Worker) counted(s shard.State) shard.State {
@@ -195,12 +200,13 @@ func (w *Worker) Judge(b *metadata.BlobRef, index uint8, info shard.Info, err er
 
 // CheckInfo is Check with all that the drive says.
 func (w *Worker) CheckInfo(ctx context.Context, b *metadata.BlobRef, index uint8) (shard.Info, error) {
-	return w.stat(ctx, b, index, true)
+	at := w.Locate(ctx, b, index)
+	return at.Info, at.Err
 }
 
-func (w *Worker) stat(ctx context.Context, b *metadata.BlobRef, index uint8, verify bool) (shard.Info, error) {
-	d := w.drive(&b.Blob, index)
-	if d == nil || d.State == cluster.DriveRemoved || !w.deps.Alive(d.Node) {
+// stat asks one drive for a shard. With verify, the drive reads all of it.
+func (w *Worker) stat(ctx context.Context, b *metadata.BlobRef, index uint8, d *cluster.Drive, verify bool) (shard.Info, error) {
+	if d.State == cluster.DriveRemoved || !w.deps.Alive(d.Node) {
 		return shard.Info{}, oerr.Errorf("repair.check", oerr.Unavailable, "the drive of shard %d is not reachable", index)
 	}
 	limit := callTimeout

@@ -65,7 +65,8 @@ func (s *Service) Object(ctx context.Context, bucket, key string) (admin.ObjectR
 // checkShard reads one shard; bad says that a repair row is to be made.
 func (s *Service) checkShard(ctx context.Context, ref *metadata.BlobRef, index int) (report admin.ShardReport, bad bool) {
 	report = admin.ShardReport{Part: int(ref.Part), Blob: ref.Blob.ID.String(), Index: index, State: admin.ShardUnknown}
-	d := s.deps.Repair.Drive(&ref.Blob, uint8(index))
+	at := s.deps.Repair.Locate(ctx, ref, uint8(index))
+	d, info, err := at.Drive, at.Info, at.Err
 	if d == nil {
 		report.Detail = "the placement group has no such drive"
 		return report, false
@@ -74,9 +75,8 @@ func (s *Service) checkShard(ctx context.Context, ref *metadata.BlobRef, index i
 	if nd := s.deps.Source.View().Nodes[d.Node]; nd != nil {
 		report.Node = nd.Name
 	}
-	info, err := s.deps.Repair.CheckInfo(ctx, ref, uint8(index))
 	report.Path, report.Offset, report.Length = info.Path, int64(info.Offset), int64(info.Size)
-	report.State = s.deps.Repair.Judge(ref, uint8(index), info, err).String()
+	report.State = at.State.String()
 	switch {
 	case err != nil:
 		report.Detail = oerr.Message(err)

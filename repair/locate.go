@@ -1,0 +1,102 @@
+package repair
+
+import (
+	"context"
+
+	"objstore/cluster"
+	"objstore/internal/oerr"
+	"objstore/metadata"
+	"objstore/shard"
+)
+
+// locateTries is how many maps one search may use.
+const locateTries = 3
+
+// Location is the result of a search for one shard.
+type Location struct {
+	// Drive has the shard. If the shard is missing it is the slot's drive, and if its state is unknown it is a drive that did
+	// not answer. It is nil if the map has no such slot.
+	Drive *cluster.Drive
+	State shard.State
+	Info  shard.Info
+	Err   error
+}
+
+// Locate finds a shard on the holders of its slot and verifies it. The shard is missing only if every holder in the current
+// map says so.
+func (w *Worker) Locate(ctx context.Context, b *metadata.BlobRef, index uint8) Location {
+	return w.locate(ctx, b, index, func(d *cluster.Drive) (shard.Info, error) { return w.stat(ctx, b, index, d, true) })
+}
+
+// locate is Locate with another way to ask a drive.
+func (w *Worker) locate(ctx context.Context, b *metadata.BlobRef, index uint8, ask func(*cluster.Drive) (shard.Info, error)) Location {
+	v := w.deps.Source.View()
+	for try := 1; ; try++ {
+		at := w.search(v, b, index, ask)
+		if at.State != shard.StateMissing {
+			return at
+		}
+		// Drives accept an old map after a move, so their answers do not show that the map is current.
+		now, err := w.currentView(ctx)
+		switch {
+		case err != nil:
+		case now.Epoch == v.Epoch:
+			return at
+		case try < locateTries:
+			v = now
+			continue
+		default:
+			err = oerr.Errorf("repair.check", oerr.Unavailable, "the map keeps changing")
+		}
+		return Location{Drive: at.Drive, State: shard.StateUnknown, Err: err}
+	}
+}
+
+// search asks a slot's holders in v until one has a good copy.
+func (w *Worker) search(v *cluster.View, b *metadata.BlobRef, index uint8, ask func(*cluster.Drive) (shard.Info, error)) Location {
+	best := Location{State: shard.StateUnknown, Err: oerr.Errorf("repair.check", oerr.Unavailable, "the map has no drive for shard %d", index)}
+	order := searchOrder(v, &b.Blob, index)
+	for i, d := range order {
+		at := Location{Drive: d}
+		if d.Failed() && d != order[len(order)-1] && !w.sources.admit(d.ID) {
+			at.Err = oerr.Errorf("repair.check", oerr.Unavailable, "drive %d has failed, and its shards are being rebuilt", d.ID)
+		} else if at.Info, at.Err = ask(d); d.Failed() {
+			w.sources.note(d.ID, at.Err)
+		}
+		if at.State = w.Judge(b, index, at.Info, at.Err); at.State == shard.StateOK {
+			return at
+		}
+		if i == 0 || evidence(at.State) >= evidence(best.State) {
+			best = at
+		}
+	}
+	return best
+}
+
+// evidence ranks the answers of holders that have no good copy. The highest describes the shard.
+func evidence(s shard.State) int {
+	return [...]int{shard.StateMissing: 0, shard.StateUnknown: 1, shard.StateCorrupt: 2, shard.StateWriting: 3}[s]
+}
+
+// searchOrder lists the drives to ask for a shard. It ends with the slot's drive, because a move copies a shard before it
+// deletes it. That drive is also asked first: its copy is the one that counts, and a failed source may be slow.
+func searchOrder(v *cluster.View, b *metadata.Blob, index uint8) []*cluster.Drive {
+	if int(b.PG) >= len(v.PGs) || int(index) >= len(v.PGs[b.PG].Drives) {
+		return nil
+	}
+	pg := &v.PGs[b.PG]
+	target := v.Drives[pg.Drives[index]]
+	if target == nil {
+		return nil
+	}
+	order := []*cluster.Drive{target}
+	if m := pg.Move(index); m != nil && b.Epoch < m.Epoch {
+		for _, id := range m.Sources {
+			if d := v.Drives[id]; d != nil && d.State != cluster.DriveRemoved {
+				order = append(order, d)
+			}
+		}
+		order = append(order, target)
+	}
+	return order
+}
