@@ -159,7 +159,9 @@ type Deps struct {
 	Metrics     Metrics
 	RDMA        rdma.Server  // moves bodies over RDMA; nil declines them all
 	ObserveRDMA rdma.Observe // hears of each request that asks for RDMA; may be nil
-	Now         func() time.Time
+	// ObserveStart is called at the start of each request that Metrics will hear of. It may be nil.
+	ObserveStart func()
+	Now          func() time.Time
 }
 
 func (d *Deps) validate() error {

@@ -112,6 +112,9 @@ func (h *Handler) serve(w http.ResponseWriter, r *http.Request) {
 	header["X-Amz-Request-Id"] = []string{q.id}
 	header["X-Amz-Id-2"] = []string{h.cfg.HostID}
 	header["Server"] = serverHeader
+	if h.deps.ObserveStart != nil {
+		h.deps.ObserveStart()
+	}
 	defer q.finish()
 	defer q.releaseBody()
 	select {

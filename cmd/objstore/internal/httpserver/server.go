@@ -98,7 +98,7 @@ func (s *Server) Start(d Deps) error {
 		AnyRegion: set.S3Region == "", SigV2: set.S3SigV2, RelaxedV4: true,
 		RDMA: rdma.Config{Off: set.S3RDMA == "off", DeclineOK: set.S3RDMADecline == "ok", ClientTimeout: set.S3RDMAClientTimeout}},
 		s3.Deps{Buckets: d.Engine, Objects: d.Engine, Uploads: d.Engine, Parts: d.Engine, Credentials: keys.credential, Health: d.Health,
-			Logger: access, Metrics: s3Metrics{d.Metrics}, RDMA: d.RDMA, ObserveRDMA: d.Metrics.S3RDMA})
+			Logger: access, Metrics: s3Metrics{d.Metrics}, RDMA: d.RDMA, ObserveRDMA: d.Metrics.S3RDMA, ObserveStart: d.Metrics.S3Begin})
 	if err != nil {
 		return err
 	}
@@ -158,4 +158,5 @@ type s3Metrics struct{ m *admin.Metrics }
 // ObserveRequest implements s3.Metrics.
 func (s s3Metrics) ObserveRequest(op string, status int, _ string, in, out int64, d time.Duration) {
 	s.m.S3(op, status, in, out, d)
+	s.m.S3End()
 }

@@ -1,0 +1,56 @@
+package e2e
+
+import (
+	"fmt"
+	"io"
+	"net/http"
+	"testing"
+	"time"
+
+	"github.com/aws/aws-sdk-go-v2/aws"
+	"github.com/aws/aws-sdk-go-v2/service/s3"
+
+	"objstore/internal/patience"
+)
+
+// Moves yield to clients by the same count.
+func TestARequestCountsAsInFlightUntilItEnds(t *testing.T) {
+	if testing.Short() {
+		t.Skip("starts a node")
+	}
+	t.Parallel()
+	c := startCluster(t, options{nodes: 1})
+	client := c.sdk(c.Nodes[0], 1)
+	createBucket(t, client, "bucket")
+	expect := func(want float64) {
+		t.Helper()
+		poll(t, time.Now().Add(patience.Limit), "requests in flight", func() error {
+			if have, err := c.metric("objstore_s3_requests_in_flight"); err != nil || have != want {
+				return fmt.Errorf("%v, expected %v (%w)", have, want, err)
+			}
+			return nil
+		})
+	}
+	ctx := within(t, patience.Limit)
+	signed, err := s3.NewPresignClient(client).PresignPutObject(ctx, &s3.PutObjectInput{Bucket: aws.String("bucket"), Key: aws.String("key")})
+	if err != nil {
+		t.Fatal(err)
+	}
+	body, sender := io.Pipe()
+	req, err := http.NewRequestWithContext(ctx, http.MethodPut, signed.URL, body)
+	if err != nil {
+		t.Fatal(err)
+	}
+	req.ContentLength = 1
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		if resp, err := http.DefaultClient.Do(req); err == nil {
+			_ = resp.Body.Close()
+		}
+	}()
+	expect(1)
+	_ = sender.Close()
+	<-done
+	expect(0)
+}
