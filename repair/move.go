@@ -17,7 +17,7 @@ import (
 )
 
 const (
-	moveInterval = 250 * time.Millisecond // between two looks at the map
+	moveInterval = 250 * time.Millisecond // between two looks at a map that has moves
 	maxPassMoves = 16 << 10               // moves in one pass; it bounds the saved cursor
 )
 
@@ -64,6 +64,9 @@ func (m *mover) run(ctx context.Context) {
 		m.groups.update(ctx, leads, m.newGroup)
 		m.counters.update(ctx, leads, m.newCounter)
 		m.rate.sample(time.Now())
+		if !hasMoves(m.w.deps.Source.View()) {
+			return roundInterval
+		}
 		return moveInterval
 	})
 }

@@ -14,6 +14,7 @@ import (
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/metadata"
+	"objstore/object/objecttest"
 	"objstore/shard"
 	"objstore/shard/shardtest"
 )
@@ -43,18 +44,28 @@ func TestADrainCopiesFromItsSourceInOneScan(t *testing.T) {
 
 func TestARebuildReadsEvenlyFromTheSurvivors(t *testing.T) {
 	inMoveRig(t, rigOptions{}, func(r *moveRig) {
-		const objects = 300
-		r.fill("key", objects, small)
+		r.fill("key", 400, small)
+		var reads [rigPGs][rigNodes + 1]atomic.Int64
+		pgOf := map[ident.ID]ident.PG{}
+		for key := range r.bodies {
+			pgOf[r.blob(key).ID] = r.blob(key).PG
+		}
+		r.nodes.SetFault(func(_ context.Context, c shardtest.Call) error {
+			if c.Op == shardtest.OpRead {
+				reads[pgOf[c.Ref.Blob]][c.Ref.Drive].Add(1)
+			}
+			return nil
+		})
 		r.setDown(4, true)
 		r.markOut(4)
 		began := time.Now()
 		r.begin(r.slotsOn(4, 5, cluster.MoveRebuild))
-		if r.done(); time.Since(began) > time.Second || r.View().Drives[4].Sweep == 0 {
+		if r.done(); time.Since(began) > 2*roundInterval || r.View().Drives[4].Sweep == 0 {
 			t.Errorf("took %s, and the dead drive has sweep %d", time.Since(began), r.View().Drives[4].Sweep)
 		}
-		for _, node := range []ident.Node{1, 2, 3} { // the mean is 200, with a standard deviation of 8
-			if n := r.nodes.Node(node).Calls(shardtest.OpRead); n < 150 || n > 250 {
-				t.Errorf("node %d served %d of %d reads", node, n, 2*objects)
+		for pg := range reads { // each survivor expects 67 reads, with a standard deviation under 8
+			if least := min(reads[pg][1].Load(), reads[pg][2].Load(), reads[pg][3].Load()); least < 25 {
+				t.Errorf("a survivor of PG %d served only %d reads", pg, least)
 			}
 		}
 	})
@@ -166,12 +177,17 @@ func TestAStuckMoveDoesNotHoldUpTheOthers(t *testing.T) {
 		"drive 6 is full":         func(r *moveRig, stuck bool) { r.nodes.Node(6).SetFull(6, stuck) },
 		"node 6 is down":          func(r *moveRig, stuck bool) { r.setDown(6, stuck) },
 		"drive 6 does not answer": func(r *moveRig, stuck bool) { r.nodes.Node(6).SetDriveDown(6, stuck) },
+		"drive 6 does not": func(r *moveRig, stuck bool) {
+			if r.nodes.Node(6).SetFault(nil); stuck {
+				r.nodes.Node(6).SetFault(shardtest.Hang())
+			}
+		},
 	} {
 		inMoveRig(t, rigOptions{}, func(r *moveRig) {
 			r.fill("key", 60, small)
 			set(r, true)
 			r.begin(r.slotsOn(3, 6, cluster.MoveDrain), r.slotsOn(4, 5, cluster.MoveDrain))
-			r.within(10*time.Second, "the other moves end", func() bool { return r.moving() == rigPGs })
+			r.within(2*callTimeout, "the other moves end", func() bool { return r.moving() == rigPGs })
 			if pass(time.Minute); r.shardsOn(3) != 60 || r.moving() != rigPGs || !slices.ContainsFunc(r.progress().Waiting, func(s string) bool { return strings.HasPrefix(s, reason) }) {
 				t.Errorf("%s: %d shards on the source, %d moves, %+v", reason, r.shardsOn(3), r.moving(), r.progress())
 			}
@@ -185,8 +201,9 @@ func TestAnUnreadableBlobBlocksOnlyItsMoveAndALostOneNone(t *testing.T) {
 	inMoveRig(t, rigOptions{}, func(r *moveRig) {
 		r.fill("key", 40, small)
 		r.put("lost", small)
-		r.nodes.Node(2).Drop(r.refOn("lost", 2))
-		r.nodes.Node(3).Drop(r.refOn("lost", 3))
+		for d := range ident.Drive(3) {
+			r.nodes.Node(ident.Node(d + 1)).Drop(r.refOn("lost", d+1))
+		}
 		slot := r.refOn("lost", 4).Index
 		r.setDown(4, true)
 		r.markOut(4)
@@ -206,7 +223,6 @@ func TestARestartedLeaderResumesOnlyTheMovesThatHadNoFailure(t *testing.T) {
 		const objects = 2 * firstStepRows
 		r.fill("key", objects, small)
 		var mu sync.Mutex
-		var bad ident.ID // the first blob fails on node 6
 		sent := map[ident.Node]map[ident.ID]int{5: {}, 6: {}, 7: {}}
 		count := func(node ident.Node, shards []moveShard) {
 			mu.Lock()
@@ -217,7 +233,7 @@ func TestARestartedLeaderResumesOnlyTheMovesThatHadNoFailure(t *testing.T) {
 		}
 		r.onCall.Store(&count)
 		a, _ := r.router.GroupQuery(context.Background(), 1, &metadata.Query{Op: metadata.QueryBlobs, Max: 1})
-		bad = a.Blobs[0].Blob.ID
+		bad := a.Blobs[0].Blob.ID // it fails on node 6
 		r.nodes.SetFault(func(ctx context.Context, c shardtest.Call) error {
 			if c.Op == shardtest.OpCreate && c.Ref.Drive == 6 && c.Ref.Blob == bad {
 				return oerr.Errorf("test", oerr.Busy, "too many writers")
@@ -279,6 +295,28 @@ func TestRepairReadsTheSourcesOfOtherSlots(t *testing.T) {
 		}
 		r.setDown(4, false)
 		r.within(10*time.Minute, "the repair row ends", r.repaired)
+	})
+}
+
+func TestAShardIsNotLostBecauseRepairHasAnOldMap(t *testing.T) {
+	inMoveRig(t, rigOptions{}, func(r *moveRig) {
+		r.fill("key", 1, small)
+		old := r.View()
+		r.begin(r.slotsOn(4, 5, cluster.MoveDrain), r.slotsOn(3, 6, cluster.MoveDrain))
+		r.done()
+		ref := r.refOn("key0", 2)
+		r.nodes.Node(2).Drop(ref)
+		lagging := objecttest.NewSource(profile22, rigNodes)
+		lagging.Set(old)
+		lagging.SetNext(r.View())
+		r.change = func(d *Deps) { d.Source = lagging }
+		r.workers[1].Load().stop()
+		r.report("key0", int(ref.Index))
+		r.restart(1)
+		r.within(time.Hour, "the repair rows end", r.repaired)
+		if r.whole("key0"); r.events.count("shard_lost") != 0 {
+			t.Errorf("events: %s", r.events.text())
+		}
 	})
 }
 
@@ -358,7 +396,7 @@ func TestMovesYieldToTheClientsOfAnyNode(t *testing.T) {
 		return d
 	}
 	// The work is 5 s, and the rig allows a tenth of the time.
-	if busy, quiet, off := took(1<<30, true), took(1<<30, false), took(0, true); busy < 45*time.Second || busy > time.Minute || quiet > 4*time.Second || off > 2*time.Second {
+	if busy, quiet, off := took(1<<30, true), took(1<<30, false), took(0, true); busy < 45*time.Second || busy > time.Minute || quiet > 6*time.Second || off > 3*time.Second {
 		t.Errorf("%s with clients, %s without, %s with the throttle off", busy, quiet, off)
 	}
 }

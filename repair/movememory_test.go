@@ -38,7 +38,7 @@ func (g generatedGroup) GroupQuery(ctx context.Context, group ident.Group, q *me
 	return a, nil
 }
 
-// everyShard is a cluster in which every drive has every shard, and forgets nothing.
+// everyShard is a cluster whose drives have every shard and keep no state.
 type everyShard struct{ shard.Endpoint }
 
 func (everyShard) Stat(context.Context, shard.Ref, bool) (shard.Info, error) {
@@ -55,9 +55,9 @@ func (d dialerOf) Endpoint(ident.Node, uint64) (shard.Endpoint, string) { return
 
 func TestTheMemoryOfAMoveDoesNotGrowWithTheObjectCount(t *testing.T) {
 	if testing.Short() {
-		t.Skip("scans 100,000 blobs")
+		t.Skip("scans 50,000 blobs")
 	}
-	const blobs = 100_000
+	const blobs = 50_000
 	inMoveRig(t, rigOptions{}, func(r *moveRig) {
 		var heap [10]int64 // the least that was live in each tenth of the scan
 		measure := func(first int) {

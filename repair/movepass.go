@@ -211,7 +211,8 @@ func (p *movePass) step(ctx context.Context) error {
 
 // awaitTurn waits while another group on this node works on less redundant data.
 func (p *movePass) awaitTurn(ctx context.Context) error {
-	for p.g.outranked(p.class) && sleep(ctx, moveInterval) { //nolint:revive // the condition does the work
+	for ctx.Err() == nil && p.g.outranked(p.class) {
+		sleep(ctx, moveInterval)
 	}
 	return ctx.Err()
 }
@@ -292,7 +293,9 @@ func (p *movePass) sendAll(ctx context.Context, node ident.Node, queue []moveSha
 			return
 		}
 		batch := queue[:min(len(queue), maxBatchShards)]
+		began := time.Now()
 		reply := p.call(ctx, node, batch)
+		slow := time.Since(began) >= callTimeout // another refusal would hold up the step as long
 		if ctx.Err() != nil {
 			return
 		}
@@ -310,12 +313,12 @@ func (p *movePass) sendAll(ctx context.Context, node ident.Node, queue []moveSha
 				s.tries, delay = s.tries+1, moveRetryDelay
 			}
 			switch {
-			case s.tries < moveTries:
+			case s.tries < moveTries && (r.State != shardRefused || !slow):
 				again = append(again, *s)
 			case r.State == shardFailed:
 				p.fail(s.move(), r.Why)
 			default:
-				p.drop(s.move(), cmp.Or(r.Why, "the target refused the move"))
+				p.dropTarget(s.move(), cmp.Or(r.Why, "the target refused the move"))
 			}
 		}
 		// Shards that failed go last, so the delay is spent only when nothing else is left.
@@ -350,7 +353,8 @@ func (p *movePass) call(ctx context.Context, node ident.Node, batch []moveShard)
 	defer wg.Wait()
 	defer cancel()
 	wg.Go(func() {
-		for w.deps.Alive(node) && sleep(ctx, moveInterval) { //nolint:revive // the condition does the work
+		for ctx.Err() == nil && w.deps.Alive(node) {
+			sleep(ctx, moveInterval)
 		}
 		cancel()
 	})
@@ -423,6 +427,24 @@ func (p *movePass) drop(id moveID, why string) {
 	p.mu.Unlock()
 	if had && why != "" {
 		p.g.backOff(id, why, time.Since(p.began))
+	}
+}
+
+// dropTarget drops a move that its target has refused, and the other moves to that drive.
+func (p *movePass) dropTarget(id moveID, why string) {
+	v := p.g.w.deps.Source.View()
+	p.mu.Lock()
+	var moves []moveID
+	if p.mu.moves[id] != nil && runnable(v, id) { // a changed move says nothing about the drive
+		moves = slices.Collect(maps.Keys(p.mu.moves))
+	}
+	p.mu.Unlock()
+	p.drop(id, why)
+	_, refused := findMove(v, id)
+	for _, other := range moves {
+		if _, target := findMove(v, other); target == refused {
+			p.drop(other, why)
+		}
 	}
 }
 

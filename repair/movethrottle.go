@@ -142,7 +142,7 @@ func (m *mover) watchClients(ctx context.Context) time.Duration {
 	v := m.w.deps.Source.View()
 	if m.throttle.rate <= 0 || !hasMoves(v) {
 		m.throttle.quiet.Store(false)
-		return moveInterval
+		return roundInterval
 	}
 	var active atomic.Bool
 	eachNode(v, func(node ident.Node) {

@@ -6,6 +6,7 @@
 // each drive. queue.go chooses the rows that are due, propose.go writes what came of them in batches, and
 // health.go remembers the drives that do not answer. scan.go runs the scrub, orphan and garbage passes and resumes them
 // from cursors (cursorfile.go). readers.go asks the gateways for their read leases, and peers.go for their status.
+// move*.go carry out the moves of placement group slots; move.go has their map.
 //
 // For each metadata group the node that leads it does the work, driven by rows in the group itself, so a change of
 // leader loses nothing. Every loop is bounded and every call has a deadline. It
