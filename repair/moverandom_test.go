@@ -1,0 +1,86 @@
+package repair
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"testing"
+	"time"
+
+	"objstore/cluster"
+	"objstore/internal/ident"
+	"objstore/shard"
+	"objstore/shard/shardtest"
+)
+
+// Slots move and move back while objects come and go, nodes stop, and workers restart.
+func TestRandomMovesNeitherLoseNorLeakAShard(t *testing.T) {
+	for seed := range uint64(8) {
+		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
+			inMoveRig(t, rigOptions{}, func(r *moveRig) {
+				r.config.GarbageGrace, r.config.CommitAge = 0, 0
+				r.restart(1)
+				r.fill("first", 30, small)
+				r.nodes.SetFault(func(ctx context.Context, c shardtest.Call) error {
+					return shardtest.Delay(time.Duration(c.Ref.Blob[15]^c.Ref.Index)*time.Millisecond, shardtest.OpRead, shardtest.OpStat, shardtest.OpDelete)(ctx, c)
+				})
+				rng := rand.New(rand.NewPCG(seed, 0))
+				for step := range 80 {
+					r.randomStep(rng, step)
+					pass(time.Duration(rng.IntN(3000)) * time.Millisecond)
+					r.expectOnHolders()
+				}
+				r.done()
+				r.within(30*time.Minute, "only live shards are left", func() bool {
+					pass(5 * time.Second)
+					return r.nodes.Shards() == len(r.bodies)*profile22.N()
+				})
+				r.done()
+			})
+		})
+	}
+}
+
+func (r *moveRig) randomStep(rng *rand.Rand, step int) {
+	node := ident.Node(1 + rng.IntN(rigNodes))
+	switch rng.IntN(8) {
+	case 0:
+		r.fill(fmt.Sprint(step, "-"), 4, small)
+	case 1:
+		keys := slices.Sorted(maps.Keys(r.bodies))
+		for _, key := range keys[:min(len(keys), 2)] {
+			r.delete(key)
+			delete(r.bodies, key)
+		}
+	case 2:
+		r.restart(node)
+	case 3:
+		r.setDown(node, true)
+		pass(time.Duration(rng.IntN(5000)) * time.Millisecond)
+		r.setDown(node, false)
+	default:
+		pg, slot, to := &r.View().PGs[rng.IntN(2)], rng.IntN(2), ident.Drive(node)
+		if m := pg.Move(uint8(slot)); m != nil && rng.IntN(2) == 0 {
+			to = m.Sources[0]
+		}
+		if !slices.Contains(pg.Drives, to) {
+			r.begin(r.slotsOn(pg.Drives[slot], to, cluster.MoveBalance, pg.ID))
+		}
+	}
+}
+
+func (r *moveRig) expectOnHolders() {
+	for key := range r.bodies {
+		b := r.blob(key)
+		for i := range uint8(len(b.Digests)) {
+			if b.Missing&(1<<i) == 0 && !slices.ContainsFunc(r.View().PGs[b.PG].Holders(i), func(d ident.Drive) bool {
+				data, _ := r.nodes.Node(ident.Node(d)).Data(shard.Ref{Drive: d, Blob: b.ID, Index: i})
+				return data != nil
+			}) {
+				r.t.Fatalf("no holder has shard %d of %q", i, key)
+			}
+		}
+	}
+}
