@@ -29,6 +29,9 @@ func ArithmeticOf(v *View) Arithmetic {
 		return a
 	}
 	least := ReplicationFactor(a.Domains, a.Profile) // a group with fewer voters has a fault, which is reported elsewhere
+	if followsLayout(v) {
+		least = min(least, newMetaLayout(v).voters)
+	}
 	for id, g := range v.Groups {
 		if voters := max(countVoters(g.Replicas), least); id == 0 {
 			a.Voters = min(a.Voters, voters)

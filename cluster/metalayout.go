@@ -73,13 +73,20 @@ func (l *metaLayout) domains(match func(*Drive) bool) int {
 	if !l.byDrive {
 		return countNodes(l.v, match)
 	}
-	n := 0
+	drives := map[ident.Node]int{}
 	for _, d := range l.v.Drives {
 		if d.State != DriveRemoved && match(d) {
-			n++
+			drives[d.Node]++
 		}
 	}
-	return n
+	total := 0
+	for _, n := range drives {
+		if len(drives) >= minSafeVoters {
+			n = min(n, 2) // three of five voters on one node would make the group depend on it
+		}
+		total += n
+	}
+	return total
 }
 
 // countNodes counts the members that have a matching drive.

@@ -1,9 +1,13 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
+	"maps"
 	"slices"
+	"sync"
 
+	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/metadata"
@@ -12,7 +16,20 @@ import (
 // firstEpoch is the map epoch of a cluster in which no drive was replaced: nothing can be placed on an older map.
 const firstEpoch = 1
 
-const maxRaisesPass = 64 // spans in one pass
+// raiseLimits bounds the work of one pass. Each group has its own budget, so that none waits for another.
+type raiseLimits struct {
+	groups, parallelGroups int
+	spans, parallelSpans   int // of each group
+}
+
+// raiseLimitsAt returns the limits for a format level. With moves, the epoch rises often and every move waits for it.
+// Concurrent proposals to a group share one log sync.
+func raiseLimitsAt(level uint32) raiseLimits {
+	if level < format.Moves {
+		return raiseLimits{groups: maxGroupsPass, parallelGroups: 1, spans: 64, parallelSpans: 1}
+	}
+	return raiseLimits{groups: 64, parallelGroups: 16, spans: 256, parallelSpans: 16}
+}
 
 // spanID names a span of a bucket.
 type spanID struct {
@@ -20,78 +37,94 @@ type spanID struct {
 	start  string
 }
 
-// minEpochs raises the minimum map epoch of every span to that of the map. A drive that was replaced has taken the map to a
-// new epoch; what its old incarnation acknowledged is gone, and must not be committed, nor recorded as landed, as if the
-// new one had it. The refill of the new drive waits for this (repair.Worker.Refill).
+// minEpochs raises the minimum map epoch of every span to that of the map. What a replaced drive or the source of a move
+// acknowledged under an older map must not be committed, nor recorded as landed. Refills and moves wait for this.
 func (c *Controller) minEpochs(ctx context.Context, v *View) {
 	if c.cfg.Lister == nil || v.Epoch <= firstEpoch {
 		return
 	}
-	var behind []ident.Group
-	known := map[spanID]bool{}
+	behind := map[ident.Group][]spanID{}
 	for _, b := range v.ByID {
 		if b.State == BucketCreating { // its span may not be there yet, and nobody uses it before it is active
 			continue
 		}
 		for _, sp := range b.Spans {
-			id := spanID{b.ID, sp.Start}
-			if known[id] = true; c.raised[id] < v.Epoch && !slices.Contains(behind, sp.Group) {
-				behind = append(behind, sp.Group)
+			if id := (spanID{b.ID, sp.Start}); c.raised[id] < v.Epoch {
+				behind[sp.Group] = append(behind[sp.Group], id)
 			}
 		}
 	}
-	for id := range c.raised {
-		if !known[id] {
-			delete(c.raised, id)
-		}
-	}
-	slices.Sort(behind)
-	at, found := slices.BinarySearch(behind, c.lastRaise)
+	maps.DeleteFunc(c.raised, func(id spanID, _ uint64) bool { return v.ByID[id.bucket] == nil })
+	groups, limits := sortedKeys(behind), raiseLimitsAt(v.Format)
+	at, found := slices.BinarySearch(groups, c.lastRaise)
 	if found {
 		at++ // a group that does not answer has had its turn
 	}
-	left := maxRaisesPass
-	for i := range min(len(behind), maxGroupsPass) {
-		g := behind[(at+i)%len(behind)]
+	groups = slices.Concat(groups[at:], groups[:at])[:min(len(groups), limits.groups)]
+	results := make([]raiseResult, len(groups))
+	inParallel(len(groups), limits.parallelGroups, func(i int) { results[i] = c.raiseGroup(ctx, v, groups[i], limits) })
+	for i, g := range groups {
 		c.lastRaise = g
-		before := left
-		if err := c.raiseGroup(ctx, v, g, &left); err != nil || left < before {
-			c.report("epoch", err, "group %d: minimum map epoch of %d spans to %d", g, before-left, v.Epoch)
+		r := results[i]
+		if r.err != nil || r.tried > 0 {
+			c.report("epoch", r.err, "group %d: minimum map epoch of %d spans to %d", g, r.tried, v.Epoch)
+		}
+		if r.err == nil && !r.more {
+			for _, id := range behind[g] {
+				c.raised[id] = v.Epoch
+			}
 		}
 	}
 }
 
-// raiseGroup raises up to left spans of a group and notes which are up to the view. A bucket whose span the group does not
-// have, or has sealed, takes no commits.
-func (c *Controller) raiseGroup(ctx context.Context, v *View, g ident.Group, left *int) error {
+type raiseResult struct {
+	tried int
+	more  bool // spans are left for the next pass
+	err   error
+}
+
+// raiseGroup raises the spans of a group that are furthest behind, so that an epoch that keeps rising starves none. A
+// bucket whose span the group does not have, or has sealed, takes no commits. It may run concurrently.
+func (c *Controller) raiseGroup(ctx context.Context, v *View, g ident.Group, limits raiseLimits) raiseResult {
 	ctx, cancel := context.WithTimeout(ctx, controllerStep)
 	defer cancel()
-	spans, err := c.cfg.Lister.Spans(ctx, g)
+	all, err := c.cfg.Lister.Spans(ctx, g)
 	if err != nil {
-		return err
+		return raiseResult{err: err}
 	}
-	for i := range spans {
+	spans := slices.DeleteFunc(slices.Clone(all), func(sp metadata.Span) bool { return sp.Sealed || sp.MinEpoch >= v.Epoch || v.ByID[sp.Bucket] == nil })
+	slices.SortStableFunc(spans, func(a, b metadata.Span) int { return cmp.Compare(a.MinEpoch, b.MinEpoch) })
+	errs := make([]error, min(len(spans), limits.spans))
+	inParallel(len(errs), limits.parallelSpans, func(i int) {
+		if errs[i] = ctx.Err(); errs[i] != nil {
+			return
+		}
 		sp := &spans[i]
-		if sp.Sealed || sp.MinEpoch >= v.Epoch || v.ByID[sp.Bucket] == nil {
-			continue
-		}
-		if *left == 0 {
-			return nil
-		}
-		*left--
-		cmd := spanCommand(c.cfg.BucketDeps, metadata.OpSetMinEpoch, v.ByID[sp.Bucket],
-			SpanRef{Start: sp.Start, End: sp.End, Generation: sp.Generation, Group: g})
+		cmd := spanCommand(c.cfg.BucketDeps, metadata.OpSetMinEpoch, v.ByID[sp.Bucket], SpanRef{Start: sp.Start, End: sp.End, Generation: sp.Generation, Group: g})
 		cmd.MinEpoch = v.Epoch
-		if err := span(ctx, c.cfg.BucketDeps, g, cmd); err != nil && !oerr.Is(err, oerr.NoSuchBucket) {
-			return err
+		if err := span(ctx, c.cfg.BucketDeps, g, cmd); !oerr.Is(err, oerr.NoSuchBucket) {
+			errs[i] = err
+		}
+	})
+	return raiseResult{tried: len(errs), more: len(errs) < len(spans), err: cmp.Or(errs...)}
+}
+
+// inParallel calls f for 0 to n-1 on at most limit goroutines, of which the caller's is one.
+func inParallel(n, limit int, f func(i int)) {
+	next := make(chan int, n)
+	for i := range n {
+		next <- i
+	}
+	close(next)
+	work := func() {
+		for i := range next {
+			f(i)
 		}
 	}
-	for _, b := range v.ByID {
-		for _, sp := range b.Spans {
-			if sp.Group == g && b.State != BucketCreating {
-				c.raised[spanID{b.ID, sp.Start}] = v.Epoch
-			}
-		}
+	var workers sync.WaitGroup
+	for range min(n, limit) - 1 {
+		workers.Go(work)
 	}
-	return nil
+	work()
+	workers.Wait()
 }

@@ -6,7 +6,8 @@
 // The files: view.go and command.go are the contract; state.go and apply_*.go the model; rows.go and machine.go keep it
 // in group 0's rows; plan.go and planmeta.go lay out placement groups and metadata groups; arithmetic.go says what a
 // layout survives; buckets.go and controller.go drive the protocols that span two groups; admit.go lets a node in;
-// format.go guards the format level; retire.go keeps replica IDs unique; replica.go plans membership changes;
+// format.go guards the format level; retire.go keeps replica IDs unique; replica.go plans membership changes
+// before formation and at format level 1, and meta*.go afterwards; tolerance.go counts what any layout survives;
 // identity.go, lock.go and device.go (the only ones that touch a disk) say whose data folder a folder is.
 //
 // A View is immutable and shared. A State belongs to one goroutine. Machine and Controller are safe for concurrent use.

@@ -3,7 +3,6 @@ package e2e
 import (
 	"bytes"
 	"fmt"
-	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -17,7 +16,7 @@ import (
 )
 
 // TestALostNodeIsReplaced loses all that the founder of the cluster had, for good. A new one takes its place and is given
-// all of it, so that another may die; the lost one is harmless when it comes back.
+// all of it, so that another may die; the lost one stops when it comes back.
 func TestALostNodeIsReplaced(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, options{env: []string{"OBJ_REPAIR_AGE=1s", "OBJ_VERIFY_INTERVAL=0"}})
@@ -55,20 +54,15 @@ func TestALostNodeIsReplaced(t *testing.T) {
 	if err := old.Start(); err != nil {
 		t.Fatal(err)
 	}
-	defer func() {
-		old.Process.Kill()
-		old.Wait()
-	}()
-	poll(t, time.Now().Add(patience.Limit), "the lost node to say that nobody knows it", func() error {
-		if !strings.Contains(log.String(), "bad certificate") {
-			return fmt.Errorf("its log: %s", log.String())
-		}
-		return nil
-	})
-	if a, err := http.Get("http://" + addr(0) + "/-/ready"); err != nil {
-		t.Error(err)
-	} else if a.Body.Close(); a.StatusCode != http.StatusServiceUnavailable {
-		t.Errorf("the lost node says of itself: %s", a.Status)
+	stuck := time.AfterFunc(patience.Limit, func() { old.Process.Kill() })
+	defer stuck.Stop()
+	if err := old.Wait(); old.ProcessState.ExitCode() != 1 || !strings.Contains(log.String(), "was removed from the cluster") {
+		t.Errorf("the lost node did not stop by itself: %v: %s", err, log.String())
+	}
+	again := exec.Command(c.bin, old.Args[1:]...)
+	again.Env = old.Env
+	if out, err := again.CombinedOutput(); again.ProcessState.ExitCode() != 2 || !strings.Contains(string(out), "was removed from the cluster") {
+		t.Errorf("the lost node did not refuse its next start: %v: %s", err, out)
 	}
 	s.read(c.Nodes[0])
 }

@@ -46,8 +46,9 @@ With empty folders and no other flags, the server creates a single-node cluster.
 and saves them in each DIR/credentials.json, readable only by the owner.
 
 For several nodes, start the first with --bootstrap-expect N. Create a token for each other node (objstore cluster token)
-and start it with --join HOST[:9002] --token-file FILE. When N nodes have joined, the cluster forms and chooses its permanent
-erasure coding profile. If a first start is interrupted, repeat the command: it continues with the same token.
+and start it with --join HOST[:9002] --token-file FILE. When N nodes have joined, the cluster forms and chooses its
+erasure coding profile. More nodes can join later in the same way, even if the cluster began as a single node.
+If a first start is interrupted, repeat the command: it continues with the same token.
 --bootstrap-expect and --token-file are ignored if the folders already belong to a node.
 
 LATER STARTS

@@ -27,6 +27,8 @@ func within(v string, lo, hi int, set string) bool {
 	return ok
 }
 
+const maxRack = 64 // cluster.MaxNameLen
+
 const lowerDigits = "abcdefghijklmnopqrstuvwxyz0123456789"
 
 // readDevices looks at the form only: which devices there are is seen at start.
@@ -62,6 +64,15 @@ func readRegion(v string) (string, error) {
 		return "", expected(v, "1 to 64 letters, digits and hyphens, such as us-east-1")
 	}
 	return region, nil
+}
+
+// readRack ignores case, so that a typing difference does not turn one rack into two.
+func readRack(v string) (string, error) {
+	rack := strings.ToLower(v)
+	if !within(rack, 1, maxRack, lowerDigits+"-_.") {
+		return "", expected(v, "1 to 64 letters, digits, hyphens, underscores and dots, such as rack-1")
+	}
+	return rack, nil
 }
 
 // readDomain also takes the URL that clients use: its scheme and port play no part in finding the bucket.

@@ -73,6 +73,7 @@ func TestProblemsAreNamed(t *testing.T) {
 		{"OBJ_DRIVE_SEGMENT_BYTES=2MiB", []string{`"2MiB"`, "4MiB to 4GiB, or auto"}},
 		{"OBJ_DRIVE_SEGMENT_BYTES=4194305", []string{`"4194305"`, "a multiple of 4KiB"}},
 		{"OBJ_DRIVE_RESERVE_BYTES=none", []string{`"none"`, "or auto"}},
+		{"OBJ_RACK=row 1", []string{`"row 1"`, "rack-1"}},
 		{"OBJ_S3_REGION=Us East", []string{`"Us East"`}},
 		{"OBJ_ROOT_ACCESS_KEY=a/b/c", []string{"invalid access key"}},
 		{"OBJ_ROOT_ACCESS_KEY=abcdef", []string{"OBJ_ROOT_SECRET_KEY", "both or none"}},

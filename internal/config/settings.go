@@ -94,6 +94,7 @@ type Settings struct {
 	RebuildAfter      time.Duration // 0 is off
 	RepairAge         time.Duration // least age of a repair row that came from a commit
 	GarbageGrace      time.Duration
+	Rack              string        // the node's rack; "" is none
 	TokenTTL          time.Duration // life of a join token unless asked otherwise
 	ShutdownTimeout   time.Duration // how long requests in flight may take to end at a stop
 	AdminRuntime      bool          // the Go runtime on the admin port: its metrics, and profiling for the root credential

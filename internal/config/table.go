@@ -8,7 +8,7 @@ import (
 )
 
 // MaxSettings bounds the table. A store with a thousand settings has none that anybody understands.
-const MaxSettings = 70
+const MaxSettings = 71
 
 const (
 	kib = int64(1) << 10
@@ -25,6 +25,7 @@ func table(s *Settings) []entry {
 		topic("Credentials and encryption", securityTable(s)),
 		topic("Buffers and caches", memoryTable(s)),
 		topic("Objects and metadata", engineTable(s)),
+		topic("Placement", placementTable(s)),
 		topic("Drives", driveTable(s)),
 		topic("Scrubbing, repair and garbage collection", backgroundTable(s)),
 		topic("RDMA between nodes", rdmaTable(s)),
@@ -68,6 +69,13 @@ func s3Table(s *Settings) []entry {
 			"How long a request or response body may stall. A transfer that lasts longer than this must also average 4 KiB/s."),
 		durationEntry("OBJ_SHUTDOWN_TIMEOUT", &s.ShutdownTimeout, 5*time.Second, 0, 10*time.Minute,
 			"How long a stopping server waits for requests in progress."),
+	}
+}
+
+func placementTable(s *Settings) []entry {
+	return []entry{
+		textEntry("OBJ_RACK", &s.Rack, "", readRack,
+			"This node's rack. When every node that takes data has one, shards and metadata replicas spread over the racks."),
 	}
 }
 

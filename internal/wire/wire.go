@@ -74,13 +74,15 @@ const (
 	MethodAddDrive   Method = 52 // add a folder of the called node as a drive (admin)
 	MethodExportOpen Method = 54 // take a snapshot of a group that the called node leads, for a backup
 	MethodExportRead Method = 55 // read the next rows of that snapshot, or release it
+
+	MethodStanding Method = 62 // whether a node was removed, and the called node's advertised address; needs no certificate
 )
 
 // Role says what a peer's certificate allows.
 type Role uint8
 
 const (
-	RoleNone Role = iota // no certificate: Join only
+	RoleNone Role = iota // no certificate: Join and Standing only
 	RoleNode             // a member of this cluster
 )
 

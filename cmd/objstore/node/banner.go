@@ -39,5 +39,5 @@ func showFormed(out io.Writer, v *cluster.View, self cluster.Node) {
 		}
 	}
 	fmt.Fprintf(out, "cluster %s: %s, %s, profile %s\n%s\nS3 on %s, admin on %s, internode on %s\n", v.ClusterID, english.Plural(nodes, "node", ""),
-		english.Plural(drives, "drive", ""), v.Profile, strings.Join(cluster.Describe(cluster.ArithmeticOf(v)), "\n"), self.S3, self.Admin, self.Internode)
+		english.Plural(drives, "drive", ""), v.Profile, strings.Join(cluster.DescribeLayout(v), "\n"), self.S3, self.Admin, self.Internode)
 }

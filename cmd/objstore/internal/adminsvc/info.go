@@ -23,7 +23,7 @@ func (s *Service) Info(ctx context.Context) (admin.Info, error) {
 		Buckets: len(v.Buckets), Recovering: v.Recovering(), Transport: s.shardBytes(), Time: time.Now(), Moves: unfinishedMoves(v)}
 	if v.Formed {
 		info.Profile = v.Profile.String()
-		info.Survives = cluster.Describe(cluster.ArithmeticOf(v))
+		info.Survives = cluster.DescribeLayout(v)
 	}
 	states, errs := s.allStatus(ctx, v)
 	groups := map[uint32]admin.GroupInfo{}

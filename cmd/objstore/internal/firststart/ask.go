@@ -33,6 +33,9 @@ func (e *refusedError) Unwrap() error { return e.error }
 func ask(ctx context.Context, cfg Config, token pki.Token, req pki.JoinRequest) (*pki.JoinReply, error) {
 	logged, wait := "", time.Second
 	for {
+		if err := checkAdvertised(ctx, cfg.Member, token); err != nil {
+			return nil, err
+		}
 		raw, err := call(ctx, cfg.Member, token, req)
 		switch {
 		case err == nil:
@@ -88,6 +91,8 @@ func explain(member string, err error) error {
 		cause += "; each node needs its own --name and --internode address"
 	} else if oerr.Is(err, oerr.PermissionDenied) && strings.Contains(cause, "join token") {
 		cause += "; each node needs its own token from objstore cluster token"
+	} else if oerr.Is(err, oerr.NotImplemented) && strings.Contains(cause, "one-node cluster") {
+		cause += "; upgrade that node, then run objstore admin upgrade finalize"
 	}
 	return oerr.Errorf("node.join", oerr.KindOf(err), "join %s: %s", member, cause)
 }

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -65,6 +66,8 @@ func start(ctx context.Context, cfg Config) (*Result, error) {
 
 // member admits joiners over real TLS. Its group 0 is the real state machine without Raft.
 type member struct {
+	advertised atomic.Value // its internode address, as it tells joiners
+
 	t      *testing.T
 	addr   string
 	mu     sync.Mutex
@@ -108,6 +111,9 @@ func newMember(t *testing.T, released bool) *member {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	must(t, err)
 	m.addr = l.Addr().String()
+	if m.advertised.Store(m.addr); !released {
+		server.Handle(wire.MethodStanding, wire.RoleNone, StandingHandler(func(ident.Node) Standing { return Standing{Internode: m.advertised.Load().(string)} }))
+	}
 	go func() { _ = server.Serve(l) }()
 	t.Cleanup(func() { must(t, server.Close()) })
 	return m
@@ -361,4 +367,28 @@ func TestASavedTokenIsNotSpentAfterTheTokenFileChanged(t *testing.T) {
 			checkFormatted(t, cfg, m.View(), 2)
 		})
 	}
+}
+
+func TestAJoinIsRefusedIfTheMemberAdvertisesAnUnreachableAddress(t *testing.T) {
+	m := newMember(t, false)
+	cfg := m.invite(newConfig(t, "n2"))
+	m.advertised.Store(newMember(t, false).addr) // another cluster answers there
+	_, err := start(t.Context(), cfg)
+	wantError(t, err, "restart that member with --internode")
+	m.advertised.Store(strings.Replace(m.addr, "127.0.0.1", "[::ffff:127.0.0.1]", 1))
+	_, err = start(t.Context(), cfg) // the token is still unused
+	must(t, err)
+	checkFormatted(t, cfg, m.View(), 2)
+}
+
+func FuzzStandingRequest(f *testing.F) {
+	f.Add([]byte{7, 0, 0, 0})
+	f.Add([]byte{7})
+	handle := StandingHandler(func(n ident.Node) Standing { return Standing{Removed: n == 7, Internode: "n1:1"} })
+	f.Fuzz(func(t *testing.T, req []byte) {
+		reply, err := handle(t.Context(), wire.Peer{}, req)
+		if (err == nil) != (len(req) == 4) || err == nil && (reply[0] == 1) != (string(req) == "\x07\x00\x00\x00") {
+			t.Fatalf("request %x: reply %x, %v", req, reply, err)
+		}
+	})
 }

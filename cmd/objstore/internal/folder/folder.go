@@ -34,6 +34,7 @@ const (
 	StartsFile         = "starts.json"       // the last starts of the node in which the drive took part
 	ReplacementsFile   = "replacements.json" // added and replacement folders that the command line does not name
 	AddedFile          = "added.json"        // the identity of a drive that was added to a running node, without its number
+	RemovedFile        = "removed.json"      // the cluster has removed the node
 	MetaDir            = "meta"              // the Raft host's stores
 )
 

@@ -41,6 +41,8 @@ type Identity struct {
 	member      string             // the address in --join, if it is valid
 	founding    []*cluster.Command // the first commands of group 0, if they may not have been applied
 	foundingDir string
+	dirs        []string // the folders that belonged to the node at its start
+	rack        string
 }
 
 // Founding reports whether this node still has to create the cluster.
@@ -113,10 +115,11 @@ func load(o *Options, set *folder.Set) (*Identity, error) {
 	if err != nil {
 		return nil, err
 	}
-	id := &Identity{Node: o.Node, Credentials: creds, Seeds: folder.Seeds{}}
+	id := &Identity{Node: o.Node, Credentials: creds, Seeds: folder.Seeds{}, rack: o.Settings.Rack}
 	id.Node.ID = creds.Node
 	id.member, _ = memberAddress(o.Join) // a member ignores a malformed address
 	for _, f := range set.Members() {
+		id.dirs = append(id.dirs, f.Dir)
 		if id.Node.Name == "" {
 			id.Node.Name = f.NodeName
 		}
@@ -135,5 +138,5 @@ func load(o *Options, set *folder.Set) (*Identity, error) {
 			o.Log.Warn("cannot tell whether the cluster's creation is complete", "error", err)
 		}
 	}
-	return id, nil
+	return id, id.checkNotRemoved()
 }

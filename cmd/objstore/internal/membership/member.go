@@ -2,7 +2,8 @@
 //
 // Establish reads the node's identity, or creates or joins a cluster (identity.go). Member registers each start in
 // group 0 and resolves the other nodes' addresses (member.go), and hears which nodes are up (gossip.go). Admitter answers
-// the join requests of new nodes (admit.go). Exported methods are safe for concurrent use.
+// the join requests of new nodes (admit.go). rack.go records the node's rack, and removed.go stops a node that was removed.
+// Exported methods are safe for concurrent use.
 package membership
 
 import (
@@ -17,8 +18,10 @@ import (
 	"objstore/cluster"
 	"objstore/cluster/gossip"
 	"objstore/cmd/objstore/internal/addressbook"
+	"objstore/cmd/objstore/internal/firststart"
 	"objstore/cmd/objstore/internal/folder"
 	"objstore/cmd/objstore/internal/retry"
+	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/internal/wire"
@@ -56,9 +59,10 @@ func New(id *Identity, view func() *cluster.View, onMoved func(ident.Node), log 
 	return m
 }
 
-// Serve registers the handler with which nodes exchange their addresses.
+// Serve registers the handlers with which nodes exchange their addresses and learn of their removal.
 func (m *Member) Serve(handle func(wire.Method, wire.Role, wire.Handler)) {
 	handle(wire.MethodAddresses, wire.RoleNode, m.book.Handle)
+	handle(wire.MethodStanding, wire.RoleNone, firststart.StandingHandler(m.standing))
 }
 
 // Resolve returns a node's internode address.
@@ -101,7 +105,7 @@ func (m *Member) Run(ctx context.Context, source cluster.Source, drives Drives, 
 	defer cancel()
 	discovery.Go(func() { m.book.Run(ctx, source) })
 	if err := m.register(ctx, source, drives, forsaken); err != nil {
-		if ctx.Err() != nil {
+		if ctx.Err() != nil || removedIn(m.view(), m.id.Node.ID) { // StopIfRemoved gives the better message
 			return nil
 		}
 		return err
@@ -109,8 +113,12 @@ func (m *Member) Run(ctx context.Context, source cluster.Source, drives Drives, 
 	m.registered.Store(true)
 	drives.SetRegistered()
 	m.log.Info("registered in group 0", "index", m.view().Index)
+	if err := m.view().Require(format.Moves, "OBJ_RACK"); err != nil && m.id.rack != "" {
+		m.log.Warn("this node's rack will be recorded after the upgrade", "error", err)
+	}
 	var saved folder.Seeds
-	for {
+	for rackRecorded := false; ; {
+		rackRecorded = rackRecorded || m.recordRack(ctx, source)
 		if seeds := folder.SeedsOf(m.view(), m.id.Node.ID); saved == nil || !maps.Equal(seeds, saved) {
 			if err := drives.Share(ctx, folder.SeedsFile, seeds); err != nil && ctx.Err() == nil {
 				m.log.Warn("could not save the members' addresses in every data folder", "error", err)
