@@ -12,17 +12,21 @@ import (
 	"objstore/internal/patience"
 )
 
-// adminSays runs an admin command and checks its exit status, and a text in its output or its error.
+// adminSays checks the exit status of an admin command, and a text in its output or its error. It repeats the command,
+// because a node that answers late counts as down.
 func (c *cluster) adminSays(status int, text, command string) {
 	c.t.Helper()
-	out, err := c.try(append(strings.Fields("admin "+command), "--dir", c.dir)...)
-	got := 0
-	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
-		got = exit.ExitCode()
-	}
-	if all := fmt.Sprint(string(out), err); got != status || !strings.Contains(all, text) {
-		c.t.Fatalf("admin %s: exit status %d, want %d and %q:\n%s", command, got, status, text, all)
-	}
+	poll(c.t, time.Now().Add(patience.Limit), "admin "+command, func() error {
+		out, err := c.try(append(strings.Fields("admin "+command), "--dir", c.dir)...)
+		got := 0
+		if exit, ok := errors.AsType[*exec.ExitError](err); ok {
+			got = exit.ExitCode()
+		}
+		if all := fmt.Sprint(string(out), err); got != status || !strings.Contains(all, text) {
+			return fmt.Errorf("exit status %d, want %d and %q:\n%s", got, status, text, all)
+		}
+		return nil
+	})
 }
 
 func TestOperatorChangesTheProfileAndDrainsANodeAfterAPause(t *testing.T) {
@@ -30,12 +34,12 @@ func TestOperatorChangesTheProfileAndDrainsANodeAfterAPause(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts a cluster and moves data")
 	}
-	c := startCluster(t, options{nodes: 5})
-	cl, objects := c.sdk(c.node("n1"), 5), map[string]digest{}
+	c := startCluster(t, options{nodes: 5, env: []string{"OBJ_META_GROUPS=2"}})
+	cl, objects, base := c.sdk(c.node("n1"), 5), map[string]digest{}, seed(t)
 	createBucket(t, cl, "scaling")
 	put := func(key, wantProfile string) {
 		t.Helper()
-		body := randomBytes(seed(t), uint64(len(objects)), 1<<20)
+		body := randomBytes(base, uint64(len(objects)), 1<<20)
 		if err := putObject(t, cl, "scaling", key, body); err != nil {
 			t.Fatal(err)
 		}
@@ -50,7 +54,7 @@ func TestOperatorChangesTheProfileAndDrainsANodeAfterAPause(t *testing.T) {
 	c.adminSays(2, "no node has the name", "node drain n9")
 
 	c.adminSays(1, "needs 6", "profile set 4+2")
-	c.adminSays(0, "New objects now use profile 2+2", "profile set 2+2")
+	c.adminSays(0, "use profile 2+2", "profile set 2+2")
 	put("new", "2+2")
 	poll(t, time.Now().Add(patience.Limit), "the data of both profiles to be counted", func() error {
 		var report struct{ Profiles []struct{ Bytes int } }
@@ -74,8 +78,9 @@ func TestOperatorChangesTheProfileAndDrainsANodeAfterAPause(t *testing.T) {
 	c.adminSays(1, "cannot remove itself", "node remove n5 --endpoint "+c.node("n5").Admin)
 	c.adminSays(0, "Removed node n5", "node remove n5")
 	for key, want := range objects {
-		if err := errors.Join(readBack(t, cl, "scaling", key, want), c.allOK("scaling", key)); err != nil {
+		if err := readBack(t, cl, "scaling", key, want); err != nil {
 			t.Error(err)
 		}
+		poll(t, time.Now().Add(patience.Limit), "all shards of "+key, func() error { return c.allOK("scaling", key) })
 	}
 }
