@@ -90,7 +90,7 @@ func searchOrder(v *cluster.View, b *metadata.Blob, index uint8) []*cluster.Driv
 		return nil
 	}
 	order := []*cluster.Drive{target}
-	if m := pg.Move(index); m != nil && b.Epoch < m.Epoch {
+	if m := pg.Move(index); m != nil {
 		for _, id := range m.Sources {
 			if d := v.Drives[id]; d != nil && d.State != cluster.DriveRemoved {
 				order = append(order, d)
