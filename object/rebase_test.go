@@ -75,6 +75,19 @@ func TestAPutFollowsSlotsThatMoveBeforeItsCommit(t *testing.T) {
 	}
 }
 
+func TestAPartFollowsSlotsThatMoveBeforeItsCommit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h, body := newHarness(t, erasure.Profile{K: 2, M: 1}, 3), randomBody(1, oneSlab)
+		id := h.createUpload("key")
+		h.beforeCommits(1, moveAllSlots)
+		if _, err := h.e.Complete(t.Context(), completeOf("key", id, h.putPart("key", id, 1, body))); err != nil {
+			t.Fatal(err)
+		}
+		h.expectShards("key", 0)
+		h.expect("key", body)
+	})
+}
+
 func TestAPutGivesUpWhenEpochsKeepRising(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newHarness(t, erasure.Profile{K: 2, M: 1}, 3)
@@ -108,7 +121,7 @@ func TestALateShardIsNotLeftOnItsOldDrive(t *testing.T) {
 		h := newHarness(t, erasure.Profile{K: 2, M: 2}, 4, impatient)
 		h.nodes.SetFault(func(ctx context.Context, c shardtest.Call) error {
 			if c.Ref.Index == 1 {
-				return shardtest.Delay(100*time.Millisecond, shardtest.OpCommit)(ctx, c)
+				return shardtest.Delay(100*time.Millisecond, shardtest.OpCreate)(ctx, c)
 			}
 			return nil
 		})

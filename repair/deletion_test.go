@@ -75,6 +75,28 @@ func TestNothingIsDeletedDuringARecovery(t *testing.T) {
 	}
 }
 
+// Cancelling a writer is a delete, which would remove the shard if it had just been sealed.
+func TestAStuckWriterIsNotCancelledDuringARecovery(t *testing.T) {
+	inBubble(t, options{}, func(h *harness) {
+		h.put("key", 20<<10)
+		b := h.blob("key")
+		h.mem(b, 1).Drop(h.ref(b, 1))
+		spec := h.spec(b, 1, 12<<10)
+		spec.Repair = false
+		if _, err := h.mem(b, 1).Create(h.t.Context(), spec); err != nil {
+			t.Fatal(err)
+		}
+		h.report("key", 1)
+		h.setRecovering(true)
+		h.run()
+		if pass(30 * time.Minute); h.nodes.Writers() != 1 {
+			t.Error("the writer was cancelled")
+		}
+		h.setRecovering(false)
+		h.within(30*time.Minute, "the row is gone", h.repaired)
+	})
+}
+
 func TestGarbageWaitsForGroupZeroOnceSlotsCanMove(t *testing.T) {
 	inBubble(t, options{}, func(h *harness) {
 		h.put("key", 20<<10)

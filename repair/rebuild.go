@@ -102,6 +102,9 @@ func (w *Worker) landed(ctx context.Context, ep shard.Endpoint, ref shard.Ref, r
 		return info.Digest == digest, nil
 	case shard.StateWriting:
 		if !info.Repair && !row.Lost && w.triedLong(rowID{ref.Blob, ref.Index}) {
+			if _, err := w.deletionView(ctx); err != nil {
+				return false, err
+			}
 			if err := ep.Delete(ctx, []shard.Ref{ref})[0]; err != nil {
 				return false, oerr.Wrap("repair.cancel", err)
 			}
