@@ -72,7 +72,7 @@ func TestAnAddedDriveGetsDataThoughItsNodeIsKilledDuringTheAddition(t *testing.T
 	s.read(c.Nodes[0])
 }
 
-func TestDevAddsANodeAndADriveAndKeepsThem(t *testing.T) {
+func TestADevClusterKeepsAdditionsAndRemovalsAcrossARestart(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, options{nodes: 3, env: healingSettings()})
 	s := newStored(t, c, "grown")
@@ -83,10 +83,34 @@ func TestDevAddsANodeAndADriveAndKeepsThem(t *testing.T) {
 		t.Fatalf("dev.json has %+v: %v", c.Nodes, err)
 	}
 	c.awaitFilled(t, c.node("n4").Data[0], c.node("n2").Data[1])
-	c.stop()
-	c.start()
-	if info := c.awaitFilled(t, c.node("n4").Data[0], c.node("n2").Data[1]); len(info.Warnings) > 0 {
-		t.Errorf("warnings: %q", info.Warnings)
+
+	// The founder and the drive that n2 began with leave.
+	old := c.node("n2").Data[0]
+	drive, founder := fmt.Sprint(c.waitDrive(t, old, "active")), c.node("n1")
+	c.run("admin", "node", "drain", "n1", "--wait=false", "--dir", c.dir)
+	c.run("admin", "drive", "drain", drive, "--dir", c.dir)
+	c.run("admin", "drive", "remove", drive, "--dir", c.dir)
+	c.run("admin", "node", "drain", "n1", "--dir", c.dir)
+	c.run("admin", "node", "remove", "n1", "--dir", c.dir)
+	poll(t, time.Now().Add(patience.Limit), "dev to drop n1", func() error {
+		if err := c.readDev(); err != nil || len(c.Nodes) != 3 || syscall.Kill(founder.PID, 0) == nil {
+			return fmt.Errorf("dev.json has %+v: %w", c.Nodes, err)
+		}
+		return nil
+	})
+	if _, err := c.try("dev", "start", "n1", "--dir", c.dir); err == nil || !strings.Contains(err.Error(), "was removed") {
+		t.Errorf("starting the removed node: %v", err)
 	}
+	quiet := func(i *admin.Info) bool {
+		return i.Health.Status == admin.HealthHealthy && len(i.Nodes) == 3 && len(i.Warnings) == 0
+	}
+	c.awaitInfo(t, "no warnings", quiet)
+	c.stop()
+	if err := os.RemoveAll(old); err != nil {
+		t.Fatal(err)
+	}
+	c.start()
+	c.awaitInfo(t, "no warnings after the restart", quiet)
+	s.healthyMeansWhole()
 	s.read(c.node("n4"))
 }

@@ -26,8 +26,8 @@ type driveOptions struct {
 func newAdminDrive(e env) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "drive",
-		Short: "check, fence, unfence or replace a drive",
-		Long:  help("Check a drive, fence it, lift its fence or replace it. DRIVE is a drive number from objstore admin info.", "see the help of each subcommand"),
+		Short: "add, check, fence, replace, drain or remove a drive",
+		Long:  help("Add, check, fence, replace, drain or remove a drive. DRIVE is a drive number from objstore admin info.", "see the help of each subcommand"),
 		Example: `  objstore admin drive status 4 --dir /mnt/drive1
   objstore admin drive replace 4 --path /mnt/new --endpoint http://10.0.0.1:9001`,
 		Args: noArguments,
@@ -46,11 +46,12 @@ shards are then rebuilt on it. It can receive metadata replicas again, unless th
 
 A drive that has failed is opened again first; its node needs no restart. A drive whose metadata had an I/O error while in use
 cannot be unfenced and must be replaced.`),
-		newDriveCommand(e, admin.DriveFence, "stop writes to a drive and move its metadata replicas", `
-Stop all writes to the drive and move its metadata replicas to other drives. Its shards can still be read; they are not moved.
+		newDriveCommand(e, admin.DriveFence, "stop writes to a drive and rebuild its data elsewhere", `
+Stop all writes to the drive, move its metadata replicas to other drives, and rebuild its shards there at once. Its shards can
+still be read meanwhile. objstore admin info says so if the rebuild is held, as it is without a spare failure domain.
 
-Fence each drive of a node that will not return soon. Until you do, its metadata groups are one replica short, and a group
-that permanently loses a majority of its replicas is lost. To use the drive again, run admin drive lift or admin drive replace.`),
+Fence the drives of a lost node to start their rebuild before OBJ_REBUILD_AFTER. To retire a drive that works, drain it instead.
+To use the drive again, run admin drive lift or admin drive replace.`),
 		newDriveCommand(e, admin.DriveReplace, "replace a drive with an empty folder on the same node", `
 Format the empty folder --path, on the drive's own node, as the drive's replacement. The node must be running. It uses the new
 drive at once and starts the rebuild.
