@@ -88,6 +88,19 @@ func restartMoves(p *PG, replaced ident.Drive, epoch uint64) []Move {
 	return moves
 }
 
+// rebuildMovesFrom turns the moves that leave a replaced drive into rebuilds. The shards that they had not copied are gone.
+func (s *State) rebuildMovesFrom(replaced ident.Drive) {
+	for _, p := range s.view.PGs {
+		for i, m := range p.Moves {
+			if m.Reason != MoveRebuild && slices.Contains(m.Sources, replaced) {
+				p.Moves = slices.Clone(p.Moves)
+				p.Moves[i].Reason = MoveRebuild
+				s.putPG(p)
+			}
+		}
+	}
+}
+
 // applyFinishMoves records one metadata group's part of some moves. A move ends when every group has done its part.
 // Moves that have ended or started again are skipped.
 func (s *State) applyFinishMoves(cmd *Command) CommandResult {

@@ -107,6 +107,19 @@ func TestProgressIsVoidWhenASlotMovesAgainOrItsTargetIsReplaced(t *testing.T) {
 	}
 }
 
+func TestAMoveWhoseSourceIsReplacedBecomesARebuild(t *testing.T) {
+	d := movable(t)
+	from := d.s.View().PGs[0].Drives[1]
+	d.ok(d.startCommand(0, 1, 5, MoveBalance))
+	if v := d.s.View(); v.Rebuilds(v.PGs[0].Move(1)) {
+		t.Error("a move from a working drive is a rebuild")
+	}
+	d.ok(Command{Op: OpDriveState, Drive: &Drive{ID: from, Incarnation: 2, UUID: testID(9)}})
+	if v := d.s.View(); !v.Rebuilds(v.PGs[0].Move(1)) {
+		t.Errorf("the source is empty, but the move is %+v", v.PGs[0].Move(1))
+	}
+}
+
 func TestUnsafeMovesAreRefused(t *testing.T) {
 	d := movable(t)
 	d.ok(Command{Op: OpDriveMode, DriveIDs: []ident.Drive{6}, Mode: ModeDrain})
