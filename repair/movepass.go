@@ -482,7 +482,7 @@ func (w *Worker) deleteOldCopies(ctx context.Context, v *cluster.View, shards []
 	var wg sync.WaitGroup
 	for d, refs := range byDrive {
 		wg.Go(func() {
-			var err error = errNotDeleted
+			err := errNotDeleted
 			if !v.Recovering() && d.State == cluster.DriveActive && w.deps.Alive(d.Node) && w.removals.admit(d.ID) {
 				ep, _ := w.deps.Dialer.Endpoint(d.Node, 0)
 				err = cmp.Or(ep.Delete(ctx, refs)...)

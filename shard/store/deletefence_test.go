@@ -44,8 +44,11 @@ func TestADeleteFenceStopsADeleteThatWaitsForItsClaim(t *testing.T) {
 	before, err := r.Stat(testCtx(t), second.Ref, false)
 	must(t, err)
 	release()
-	<-deleted
-	<-deleted
+	for range 2 {
+		if err := <-deleted; !oerr.Is(err, oerr.StaleEpoch) {
+			must(t, err)
+		}
+	}
 	if after, err := r.Stat(testCtx(t), second.Ref, false); err != nil || before.State == shard.StateOK && after.State != shard.StateOK {
 		t.Errorf("state %s after the fence, and then %s, %v", before.State, after.State, err)
 	}
