@@ -56,11 +56,11 @@ func TestABackupOutlastsThePortsTimeLimits(t *testing.T) {
 		if _, limited := ctx.Deadline(); limited {
 			return errors.New("the request has a deadline")
 		}
-		io.WriteString(w, req.PublicKey)
+		_, _ = io.WriteString(w, req.PublicKey)
 		select {
 		case <-ctx.Done():
 		case <-time.After(streamServerLimit * 3 / 2):
-			io.WriteString(w, " end")
+			_, _ = io.WriteString(w, " end")
 		}
 		return errors.New("this must not become part of the file")
 	}}, nil)

@@ -18,7 +18,7 @@ func TestBlobOrderMergesEverySpansReferencesAndGarbage(t *testing.T) {
 	want := map[ident.ID]string{} // the key, or "" for garbage
 	for i := range 60 {
 		x := g.blob(0)
-		random.Read(x.ID[:])
+		_, _ = random.Read(x.ID[:])
 		key := fmt.Sprint("key", i)
 		do := func(c *Command) {
 			if i%2 == 1 {

@@ -109,7 +109,7 @@ func replaceable(path string) bool {
 	if err != nil {
 		return false
 	}
-	defer f.Close()
+	defer f.Close() //nolint:errcheck // only read
 	_, err = backup.Verify(io.LimitReader(f, 64), backup.VerifyOptions{})
 	return !errors.Is(err, backup.ErrNotBackup)
 }
@@ -206,8 +206,8 @@ func runBackupVerify(ctx context.Context, e env, o *backupVerifyOptions, name st
 	if err != nil {
 		return err
 	}
-	defer f.Close()
-	defer context.AfterFunc(ctx, func() { f.Close() })()
+	defer f.Close() //nolint:errcheck // only read
+	defer context.AfterFunc(ctx, func() { _ = f.Close() })()
 	info, err := f.Stat()
 	if err != nil {
 		return err

@@ -23,12 +23,12 @@ func Write(path string, replace bool, fill func(io.Writer) error) error {
 	if err != nil {
 		return err
 	}
-	defer dir.Close()
+	defer dir.Close() //nolint:errcheck // only synced
 	f, err := os.CreateTemp(dir.Name(), ".objstore-*.partial")
 	if err != nil {
 		return err
 	}
-	defer os.Remove(f.Name())
+	defer os.Remove(f.Name()) //nolint:errcheck // gone after a rename
 	if err = fill(f); err == nil {
 		err = f.Sync()
 	}
