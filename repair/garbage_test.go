@@ -210,6 +210,11 @@ func TestOrphansAreRemovedWhenTheirWriterDisownsThem(t *testing.T) {
 		{"unreachable with a newer start id", false, down, restarted, true},
 		{"unreachable and removed", false, down, func(h *harness) { h.source.Edit(func(v *cluster.View) { v.Nodes[1].Removed = true }) }, true},
 		{"unreachable and unknown", false, down, func(h *harness) { h.source.Edit(func(v *cluster.View) { delete(v.Nodes, 1) }) }, false},
+		{"shut out by a recovery", false, down, func(h *harness) {
+			h.source.Edit(func(v *cluster.View) {
+				v.Recovery = &cluster.Recovery{Exclusion: cluster.Exclusion{LastNode: 1}}
+			})
+		}, true},
 		{"unreachable, group 0 too", false, down, func(h *harness) {
 			restarted(h)
 			var err error = down

@@ -346,7 +346,7 @@ func (p *orphanPass) disowned(ctx context.Context, by shard.WriterID, blob ident
 		return false
 	}
 	n := v.Nodes[by.Node]
-	gone := n != nil && (n.Removed || n.StartID != by.StartID)
+	gone := v.Excluded(by.Node) || n != nil && (n.Removed || n.StartID != by.StartID)
 	p.verdicts[key] = gone
 	return gone
 }
