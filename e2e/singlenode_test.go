@@ -6,8 +6,10 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"objstore/admin"
+	"objstore/internal/patience"
 )
 
 // awaitInfo polls admin info at a node until check accepts it.
@@ -100,5 +102,19 @@ func TestASingleNodeGrowsIntoAClusterThatSurvivesItsLoss(t *testing.T) {
 		return nil
 	})
 	s.put("grown")
+	s.read(*n1.node)
+
+	t.Log("a running node is drained and removed, and stops")
+	for _, command := range []string{"drain", "remove"} {
+		poll(t, time.Now().Add(patience.Limit), "node "+command, func() error {
+			_, err := c.try("admin", "node", command, "n4", "--dir", c.dir)
+			return err
+		})
+	}
+	c.awaitExit(c.all[3], "was removed from the cluster")
+	c.awaitInfo(n1, "groups without n4", func(info *admin.Info) bool {
+		votes, ok := votesByNode(info)
+		return ok && votes[4] == 0 && !slices.ContainsFunc(info.Groups[0].Members, func(m admin.MemberInfo) bool { return m.Node == 4 })
+	})
 	s.read(*n1.node)
 }

@@ -28,7 +28,7 @@ func (s *Service) Profiles(ctx context.Context) (admin.Profiles, error) {
 		return admin.Profiles{}, oerr.Wrap(op, err)
 	}
 	return admin.Profiles{Default: v.Profile.String(), Profiles: profileUse(v, slotBytes(v, survey), progress),
-		Survives: cluster.Describe(cluster.ArithmeticOf(v))}, nil
+		Survives: cluster.DescribeLayout(v)}, nil
 }
 
 // profileUse lists the profiles of the table, the default first. The metadata is counted only if there are several.
@@ -87,6 +87,6 @@ func (s *Service) setProfile(ctx context.Context, v *cluster.View, text string) 
 		return admin.LayoutChange{}, err
 	}
 	return admin.LayoutChange{Summary: fmt.Sprintf("New objects now use profile %s. Existing objects keep their profile until they are rewritten.", p),
-		Notes:      cluster.Describe(cluster.ArithmeticOf(s.cfg.Source.View())),
+		Notes:      cluster.DescribeLayout(s.cfg.Source.View()),
 		NextAction: "To see how much data each profile has, run: objstore admin profile"}, nil
 }
