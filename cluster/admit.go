@@ -241,7 +241,7 @@ func fillMembers(reply *pki.JoinReply, v *View) {
 		reply.Members = append(reply.Members, pki.JoinMember{Replica: r.ID, Node: r.Node, Drive: r.Drive, Learner: r.Learner})
 	}
 	for _, id := range sortedKeys(v.Nodes) {
-		if n := v.Nodes[id]; !n.Removed && id != reply.Node {
+		if n := v.Nodes[id]; !n.Removed && !v.Excluded(id) && id != reply.Node {
 			reply.Nodes = append(reply.Nodes, pki.JoinNode{Node: id, Internode: n.Internode, Gossip: n.Gossip})
 		}
 	}

@@ -87,7 +87,7 @@ func (s *State) applyRaiseFormat(cmd *Command) CommandResult {
 	if cmd.Format <= h.Format {
 		return CommandResult{}
 	}
-	if cmd.LastNode != 0 && cmd.LastNode != h.LastNode {
+	if cmd.LastNode != 0 && cmd.LastNode != h.LastNode && (s.view.Recovery == nil || s.view.Recovery.LastNode != h.LastNode) { // a recovery skips numbers
 		return refuse(oerr.PreconditionFailed, "raise format: node %d joined after the members were checked", h.LastNode)
 	}
 	if h.Format < format.FreshReplicaIDs && cmd.Format >= format.FreshReplicaIDs {

@@ -190,6 +190,8 @@ func CheckAgainstView(dir string, id Identity, v *View) error {
 		return oerr.Errorf(op, oerr.InvalidArgument, "data folder %s: it says drive %d is of node %d, the cluster says of node %d", dir, id.Drive, id.Node, d.Node)
 	case d.State == DriveRemoved:
 		return oerr.Errorf(op, oerr.InvalidArgument, "data folder %s: drive %d was removed from the cluster: empty the folder to use it again", dir, id.Drive)
+	case v.excludesDrive(id.DriveUUID):
+		return oerr.Errorf(op, oerr.WrongIncarnation, "data folder %s holds drive %d, which a disaster recovery declared lost: replace the drive", dir, id.Drive)
 	case id.Incarnation > d.Incarnation: // it was replaced a moment before this node stopped
 		return oerr.Errorf(op, oerr.Unavailable, "data folder %s: it is incarnation %d of drive %d, at group-0 index %d that is at %d: this node has not caught up",
 			dir, id.Incarnation, id.Drive, v.Index, d.Incarnation)

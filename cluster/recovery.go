@@ -63,6 +63,13 @@ type RecoveredBucket struct {
 // Excluded reports whether a recovery has shut a node out. Such a node stays in the map until it is replaced or removed.
 func (v *View) Excluded(n ident.Node) bool { return v.Recovery != nil && v.Recovery.Excludes(n) }
 
+// GivenUp reports whether a recovery has shut a drive out, alone or with its node.
+func (v *View) GivenUp(d *Drive) bool { return v.Excluded(d.Node) || v.excludesDrive(d.UUID) }
+
+func (v *View) excludesDrive(uuid ident.ID) bool {
+	return v.Recovery != nil && slices.Contains(v.Recovery.LostDrives, uuid)
+}
+
 func (s *State) putRecovery(r *Recovery) {
 	s.view.Recovery = r
 	s.put(keyRecovery, r)

@@ -85,6 +85,9 @@ func spanKey(bucket ident.ID, start string) []byte {
 	return appendKeyPart(append([]byte{groupSpan}, bucket[:]...), start)
 }
 
+// IsSpanRow reports whether a key belongs to the span table, which is all that QuerySpans reads.
+func IsSpanRow(key []byte) bool { return len(key) > 0 && key[0] == groupSpan }
+
 func dedupKey(b []byte, epoch uint64, request ident.ID) []byte {
 	return append(binary.BigEndian.AppendUint64(append(b, groupDedup), epoch), request[:]...)
 }

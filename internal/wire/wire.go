@@ -75,6 +75,10 @@ const (
 	MethodExportOpen Method = 54 // take a snapshot of a group that the called node leads, for a backup
 	MethodExportRead Method = 55 // read the next rows of that snapshot, or release it
 
+	MethodExcluded     Method = 58 // whether a disaster recovery has shut a node out; open to a peer without a certificate
+	MethodRecover      Method = 59 // part of a request to objstore recover --wait; a running node does not have it
+	MethodRecoverReply Method = 60 // part of the reply to that request
+
 	MethodStanding Method = 62 // whether a node was removed, and the called node's advertised address; needs no certificate
 )
 

@@ -103,6 +103,8 @@ type Config struct {
 	Cache *pebble.Cache
 
 	Limits Limits
+
+	readOnly bool // set by OpenOffline
 }
 
 // clock rule (PROTOCOLS D): a leader whose clock is further than this off its peers' median steps down.

@@ -34,6 +34,7 @@ type stores struct {
 	state    *stateStore
 	stageDir string
 	cache    *pebble.Cache
+	readOnly bool
 }
 
 // storeHooks is what the stores tell the host.
@@ -51,7 +52,7 @@ func NewCache(l Limits, hosts int) *pebble.Cache {
 }
 
 func openStores(cfg *Config, hooks storeHooks) (s *stores, err error) {
-	s = &stores{fs: newGuardFS(cfg.FS), cache: cfg.Cache}
+	s = &stores{fs: newGuardFS(cfg.FS), cache: cfg.Cache, readOnly: cfg.readOnly}
 	if s.cache == nil {
 		s.cache = NewCache(cfg.Limits, 1)
 	} else {
@@ -64,10 +65,13 @@ func openStores(cfg *Config, hooks storeHooks) (s *stores, err error) {
 	}()
 	join := cfg.FS.PathJoin
 	s.stageDir = join(cfg.Dir, stageFolder)
-	if err := makeFolders(cfg, s.stageDir); err != nil {
-		return s, err
+	if !s.readOnly {
+		if err := makeFolders(cfg, s.stageDir); err != nil {
+			return s, err
+		}
 	}
 	logOpts := pebbleOptions(s.cache)
+	logOpts.ReadOnly = s.readOnly
 	logOpts.MemTableSize = cfg.Limits.LogMemTable
 	for i := range logOpts.Levels {
 		// Entries are mostly inline bodies and live for seconds: compressing them is wasted.
@@ -83,6 +87,7 @@ func openStores(cfg *Config, hooks storeHooks) (s *stores, err error) {
 		return s, err
 	}
 	stateOpts := pebbleOptions(s.cache)
+	stateOpts.ReadOnly = s.readOnly
 	stateOpts.MemTableSize = cfg.Limits.StateMemTable
 	stateOpts.DisableWAL = true
 	stateOpts.MaxOpenFiles = cfg.Limits.OpenTables
@@ -148,6 +153,9 @@ func (s *stores) checkFormat() error {
 	if err != nil {
 		return err
 	}
+	if v == nil && s.readOnly {
+		return nil
+	}
 	if v == nil {
 		if err := s.fs.check(s.log.db.Set(key, []byte{storeFormat}, pebble.Sync)); err != nil {
 			return fmt.Errorf("host: log store: %w", err)
@@ -190,6 +198,11 @@ func (s *stores) create(g ident.Group, id uint64, meta *appliedMeta) error {
 	if err := s.state.put(g, meta); err != nil {
 		return err
 	}
+	return s.createLog(g, id, meta)
+}
+
+// createLog replaces the group's log and identity by those of a new replica, in one synced write.
+func (s *stores) createLog(g ident.Group, id uint64, meta *appliedMeta) error {
 	b := s.log.db.NewBatch()
 	defer b.Close()
 	err := errors.Join(
@@ -228,7 +241,10 @@ func (s *stores) destroy(g ident.Group, id uint64) error {
 func (s *stores) close() error {
 	var err error
 	if s.state != nil {
-		err = errors.Join(err, s.state.flush(), s.state.views.invalidate(), s.state.db.Close())
+		if !s.readOnly {
+			err = s.state.flush()
+		}
+		err = errors.Join(err, s.state.views.invalidate(), s.state.db.Close())
 	}
 	if s.log != nil {
 		err = errors.Join(err, s.log.db.Close())

@@ -146,6 +146,7 @@ func (p *process) startServices(ctx context.Context, ports *ports, s *storage) e
 	}
 	p.onClose(gossip.Close)
 	p.essential(ctx, func(ctx context.Context) error { return s.member.Run(ctx, s.group0, s.drives, p.cfg.Forsake) })
+	p.essential(ctx, func(ctx context.Context) error { return s.member.WatchExclusion(ctx, s.drives) })
 	p.essential(ctx, v.controller.Run)
 	p.background(ctx, func(ctx context.Context) { s.member.StopIfRemoved(ctx, s.group0, p.fatal) })
 	p.background(ctx, s.keeper.Run, v.mirror.Run, v.tasks.Run, v.repair.Run, v.cursors.Run, v.admin.Run, v.fabric.Run, v.renewer.Run, v.rebalancer.Run,

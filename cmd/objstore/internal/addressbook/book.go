@@ -73,7 +73,7 @@ func (b *Book) locate(v *cluster.View, id ident.Node) (at location, hinted bool)
 	b.mu.RUnlock()
 	n := v.Nodes[id]
 	switch {
-	case n != nil && n.Removed:
+	case removed(v, id):
 		return location{}, false
 	case hasHint && (!h.superseded || n == nil || displaced(n)):
 		return h.location, true
@@ -169,5 +169,5 @@ func (b *Book) signal() {
 
 func removed(v *cluster.View, id ident.Node) bool {
 	n := v.Nodes[id]
-	return n != nil && n.Removed
+	return n != nil && n.Removed || v.Excluded(id)
 }

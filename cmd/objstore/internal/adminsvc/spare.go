@@ -50,6 +50,11 @@ func (s *Service) holdings(ctx context.Context, v *cluster.View) map[ident.Drive
 
 // canSpare refuses to give drives of one node up while others cannot make up for them: what they do not have would be gone.
 func (s *Service) canSpare(ctx context.Context, v *cluster.View, what string, lost map[ident.Drive]bool) error {
+	for id := range lost {
+		if v.GivenUp(v.Drives[id]) {
+			return nil // it never returns, so waiting cannot save anything
+		}
+	}
 	has := s.holdings(ctx, v)
 	if err := canSpare(v, what, lost, has); err != nil {
 		return err

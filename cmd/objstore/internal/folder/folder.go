@@ -72,7 +72,7 @@ type Seeds map[ident.Node]string
 func SeedsOf(v *cluster.View, self ident.Node) Seeds {
 	seeds := Seeds{}
 	for id, n := range v.Nodes {
-		if id != self && !n.Removed {
+		if id != self && !n.Removed && !v.Excluded(id) {
 			seeds[id] = n.Internode
 		}
 	}

@@ -53,7 +53,9 @@ type Options struct {
 type Set struct {
 	Entries []Entry // by drive number; entries without one come last
 	Fresh   bool
-	created []string
+	// Recovery is what the folders say about the last disaster recovery.
+	Recovery Recovery
+	created  []string
 }
 
 // Probe reads the identity of dir and locks it.
@@ -196,6 +198,7 @@ func (s *Set) lockEmpty(o Options) error {
 func (s *Set) checkMembers(o Options) error {
 	s.addReplacements()
 	s.markReplaced()
+	s.readRecovery()
 	found := map[string]cluster.Identity{}
 	var dirs []string
 	for _, e := range s.Entries {

@@ -38,6 +38,9 @@ func (m *Member) Liveness(id ident.Node) (alive, known bool) {
 	if id == m.id.Node.ID {
 		return true, true
 	}
+	if m.view().Excluded(id) { // it still has the gossip key
+		return false, true
+	}
 	if g := m.gossip.Load(); g != nil {
 		return g.Alive(id)
 	}

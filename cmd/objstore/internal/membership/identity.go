@@ -35,6 +35,7 @@ type Identity struct {
 	Node        cluster.Node
 	Credentials *pki.Credentials
 	Seeds       folder.Seeds           // the members' addresses at the last run, or at the join
+	Recovery    folder.Recovery        // the last disaster recovery that the folders took part in
 	First       bool                   // this start formatted the folders
 	Root        *folder.RootCredential // set only by the start that creates the cluster
 
@@ -47,6 +48,15 @@ type Identity struct {
 
 // Founding reports whether this node still has to create the cluster.
 func (id *Identity) Founding() bool { return id.founding != nil }
+
+// InitialView returns the view of a node that has not read group 0 yet. It knows only which nodes a recovery has shut out.
+func (id *Identity) InitialView() *cluster.View {
+	v := cluster.NewState().View()
+	if id.Recovery.LastNode != 0 {
+		v.Recovery = &cluster.Recovery{Began: id.Recovery.Began, Exclusion: id.Recovery.Exclusion}
+	}
+	return v
+}
 
 // Establish locks the data folders and reads the node's identity. If they are empty, it first joins or creates a cluster.
 // The caller closes the set.
@@ -115,7 +125,13 @@ func load(o *Options, set *folder.Set) (*Identity, error) {
 	if err != nil {
 		return nil, err
 	}
-	id := &Identity{Node: o.Node, Credentials: creds, Seeds: folder.Seeds{}, rack: o.Settings.Rack}
+	if err := set.Recovery.Refusal(creds.Node); err != nil {
+		return nil, err
+	}
+	if set.Recovery.Pending {
+		return nil, errors.New("objstore recover was interrupted: stop all nodes and run it again with the same arguments (docs/operations/recovery.md)")
+	}
+	id := &Identity{Node: o.Node, Credentials: creds, Seeds: folder.Seeds{}, Recovery: set.Recovery, rack: o.Settings.Rack}
 	id.Node.ID = creds.Node
 	id.member, _ = memberAddress(o.Join) // a member ignores a malformed address
 	for _, f := range set.Members() {

@@ -63,6 +63,7 @@ func New(id *Identity, view func() *cluster.View, onMoved func(ident.Node), log 
 func (m *Member) Serve(handle func(wire.Method, wire.Role, wire.Handler)) {
 	handle(wire.MethodAddresses, wire.RoleNode, m.book.Handle)
 	handle(wire.MethodStanding, wire.RoleNone, firststart.StandingHandler(m.standing))
+	handle(wire.MethodExcluded, wire.RoleNone, m.handleExcluded)
 }
 
 // Resolve returns a node's internode address.
@@ -71,10 +72,11 @@ func (m *Member) Resolve(id ident.Node) (string, bool) { return m.book.Resolve(i
 // Peers lists the other nodes whose addresses are known.
 func (m *Member) Peers() []ident.Node { return m.book.Peers() }
 
-// Allow reports whether a node may connect, which it may until group 0 removes it.
+// Allow reports whether a node may connect, which it may until group 0 removes it or a recovery shuts it out.
 func (m *Member) Allow(id ident.Node) bool {
-	n := m.view().Nodes[id]
-	return n == nil || !n.Removed
+	v := m.view()
+	n := v.Nodes[id]
+	return (n == nil || !n.Removed) && !v.Excluded(id)
 }
 
 // Registered reports whether group 0 knows this start. Until then, the node must not write shards.

@@ -89,7 +89,7 @@ func (m *Member) removed(ctx context.Context, source cluster.Source, turn int) b
 		if !ok {
 			continue
 		}
-		conf := m.id.Credentials.MemberConfig(pki.ProtoJoin, func(ident.Node) error { return nil }) // any member's word counts
+		conf := m.id.Credentials.MemberConfig(pki.ProtoJoin, m.acceptMember)
 		if standing, err := firststart.AskStanding(ctx, addr, conf, self); err == nil && standing.Removed {
 			return true
 		}

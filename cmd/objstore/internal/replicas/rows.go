@@ -88,3 +88,21 @@ func (it *rowIterator) SeekGE(key []byte) bool {
 func (it *rowIterator) Key() []byte   { return it.rows[it.at].key }
 func (it *rowIterator) Value() []byte { return it.rows[it.at].value }
 func (it *rowIterator) Close() error  { return nil }
+
+// AppendRow appends a row in the encoding that ReadRows reads. Rows must be appended in key order.
+func AppendRow(dst, key, value []byte) []byte {
+	for _, field := range [][]byte{key, value} {
+		dst = append(binary.AppendUvarint(dst, uint64(len(field))), field...)
+	}
+	return dst
+}
+
+// EncodeRows returns all rows of r in the encoding that ReadRows reads.
+func EncodeRows(r host.Reader) ([]byte, error) {
+	var b bytes.Buffer
+	err := encodeRows(&b, r)
+	return b.Bytes(), err
+}
+
+// ReadRows returns a reader of encoded rows. It keeps data.
+func ReadRows(data []byte) (host.Reader, error) { return decodeRows(data) }

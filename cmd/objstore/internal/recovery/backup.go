@@ -1,0 +1,178 @@
+package recovery
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"time"
+
+	"objstore/cluster"
+	"objstore/cluster/pki"
+	"objstore/cmd/objstore/internal/replicas"
+	"objstore/internal/backup"
+	"objstore/internal/ident"
+	"objstore/metadata"
+	"objstore/metadata/host"
+)
+
+// BackupOptions name a backup file and the file with its secret key. The zero value means no backup.
+type BackupOptions struct{ Path, KeyFile string }
+
+// backupFile is a verified backup file, and what a plan needs to know of it.
+type backupFile struct {
+	file   *os.File
+	key    *backup.Key
+	origin backup.Origin
+	keys   backup.Keys
+	groups map[ident.Group]backup.Snapshot
+	spans  map[ident.Group][]metadata.Span
+	config []byte // the rows of group 0
+	view   *cluster.View
+}
+
+// openBackup verifies a backup. It must be signed by the CA in creds. Without creds, only the cluster ID can be compared.
+func openBackup(o BackupOptions, clusterID ident.ID, creds *pki.Credentials) (_ *backupFile, err error) {
+	b := &backupFile{origin: backup.Origin{Cluster: clusterID}, groups: map[ident.Group]backup.Snapshot{}, spans: map[ident.Group][]metadata.Span{}}
+	if b.key, err = backup.ReadKey(o.KeyFile); err != nil {
+		return nil, err
+	}
+	if b.file, err = os.Open(o.Path); err != nil {
+		return nil, err
+	}
+	defer func() {
+		if err != nil {
+			_ = b.file.Close() // it was only read
+		}
+	}()
+	if creds != nil {
+		b.origin.CACert = creds.CACert
+	} else {
+		summary, err := backup.Verify(b.file, backup.VerifyOptions{})
+		if err != nil {
+			return nil, err
+		}
+		b.origin.CACert = summary.Header.CACert
+	}
+	if err := b.each(b.note); err != nil {
+		return nil, err
+	}
+	rows, err := replicas.ReadRows(b.config)
+	if err != nil {
+		return nil, err
+	}
+	b.view, err = cluster.LoadView(rows)
+	return b, err
+}
+
+// each calls f for every group in the file. The rows are authentic only if it returns nil.
+func (b *backupFile) each(f func(backup.Snapshot, *backup.Reader) error) error {
+	r, _, err := backup.Open(b.file, b.key, b.origin, nil)
+	if err != nil {
+		return err
+	}
+	b.keys = r.Keys()
+	for {
+		s, err := r.NextGroup()
+		if errors.Is(err, io.EOF) {
+			return nil
+		} else if err != nil {
+			return err
+		}
+		if err := f(s, r); err != nil {
+			return err
+		}
+	}
+}
+
+// note keeps the rows of group 0, and the spans of the other groups.
+func (b *backupFile) note(s backup.Snapshot, r *backup.Reader) error {
+	b.groups[s.Group] = s
+	var kept []byte
+	err := r.Rows(func(key, value []byte) error {
+		if s.Group == 0 || metadata.IsSpanRow(key) {
+			kept = replicas.AppendRow(kept, key, value)
+		}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	if s.Group == 0 {
+		b.config = kept
+		return nil
+	}
+	rows, err := replicas.ReadRows(kept)
+	if err == nil {
+		b.spans[s.Group], err = readSpans(rows)
+	}
+	return err
+}
+
+// issue returns new credentials for a node that has lost its own.
+func (b *backupFile) issue(node ident.Node) (*pki.Credentials, error) {
+	ca, err := cluster.OpenCA(b.view, &pki.Credentials{SealKey: b.keys.Seal})
+	if err != nil {
+		return nil, err
+	}
+	key, csr, err := pki.NewKey()
+	if err != nil {
+		return nil, err
+	}
+	cert, err := pki.IssueNode(ca, node, csr, time.Now())
+	if err != nil {
+		return nil, err
+	}
+	return pki.NewCredentials(b.origin.Cluster, node, ca.Cert.Raw, cert, key, b.keys.Seal, b.keys.Gossip)
+}
+
+// restore creates the coordinator's replicas of the groups that come from the backup, or begin empty. No replica exists before
+// the whole file has been authenticated again.
+func (n *Node) restore(groups []groupPlan) error {
+	var restarts []host.Restart
+	fromBackup := map[ident.Group]ident.Drive{}
+	err := n.withStores(func(store storeOf) error {
+		for _, g := range groups {
+			if g.ID == 0 || g.source != cluster.SourceBackup && g.source != cluster.SourceEmpty {
+				continue
+			}
+			restarts = append(restarts, g.restart(0))
+			if g.source == cluster.SourceBackup {
+				fromBackup[g.ID] = g.members[0].Drive
+				continue
+			}
+			s, err := store(g.members[0].Drive)
+			if err != nil {
+				return err
+			}
+			if err := s.Destroy(g.ID); err != nil {
+				return err
+			}
+		}
+		if len(fromBackup) == 0 {
+			return nil
+		}
+		return n.stage(store, fromBackup)
+	})
+	if err != nil {
+		return err
+	}
+	return n.restart(restarts, (*host.Offline).Activate)
+}
+
+func (n *Node) stage(store storeOf, drives map[ident.Group]ident.Drive) error {
+	return n.backup.each(func(snapshot backup.Snapshot, r *backup.Reader) error {
+		if planned := n.backup.groups[snapshot.Group]; snapshot.Index != planned.Index || !snapshot.Time.Equal(planned.Time) {
+			return fmt.Errorf("%s has changed since the plan was made", n.backup.file.Name())
+		}
+		d, ok := drives[snapshot.Group]
+		if !ok {
+			return nil
+		}
+		s, err := store(d)
+		if err != nil {
+			return err
+		}
+		return s.Stage(snapshot.Group, r.Rows)
+	})
+}

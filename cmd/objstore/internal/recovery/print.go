@@ -1,0 +1,138 @@
+package recovery
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"text/tabwriter"
+	"time"
+
+	"objstore/cluster"
+	"objstore/metadata/host"
+)
+
+const maxListed = 8 // names in one cell of the plan
+
+// String describes the plan for the operator.
+func (p *Plan) String() string {
+	var b strings.Builder
+	var survivors, lost, lostDrives []string
+	for _, s := range p.survivors {
+		survivors = append(survivors, s.Name)
+	}
+	for _, id := range p.record.Lost {
+		lost = append(lost, nodeName(p.view, id))
+	}
+	for _, id := range p.options.LostDrives {
+		lostDrives = append(lostDrives, fmt.Sprint(id))
+	}
+	fmt.Fprintf(&b, "Surviving nodes: %s\n", strings.Join(survivors, ", "))
+	if len(lost) > 0 {
+		fmt.Fprintf(&b, "Lost nodes, which can never rejoin: %s\n", strings.Join(lost, ", "))
+	}
+	if len(lostDrives) > 0 {
+		fmt.Fprintf(&b, "Lost drives, which can never be used again: %s\n", strings.Join(lostDrives, ", "))
+	}
+	b.WriteString("\n")
+	table := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
+	fmt.Fprintln(table, "GROUP\tCONTINUES FROM\tMAY BE LOST\tBUCKETS")
+	for i := range p.groups {
+		g, buckets := &p.groups[i], "(cluster map and list of buckets)"
+		if g.ID != 0 {
+			buckets = listNames(bucketsOf(p.view, g.ID))
+		}
+		fmt.Fprintf(table, "%d\t%s\t%s\t%s\n", g.ID, g.describeSource(), describeLoss(p.record.Groups[i]), buckets)
+	}
+	_ = table.Flush() // a strings.Builder cannot fail
+	b.WriteString("\n")
+	for _, note := range p.notes() {
+		b.WriteString(note + "\n")
+	}
+	return b.String()
+}
+
+func (g *groupPlan) describeSource() string {
+	switch g.source {
+	case cluster.SourceMajority:
+		return "its surviving majority"
+	case cluster.SourceSurvivor:
+		return fmt.Sprintf("replica on %s, drive %d", g.best.on.Name, host.ReplicaDrive(g.best.Replica))
+	case cluster.SourceBackup:
+		return "the backup"
+	default:
+		return "nothing"
+	}
+}
+
+func describeLoss(g cluster.RecoveredGroup) string {
+	switch {
+	case g.Source == cluster.SourceMajority:
+		return "nothing"
+	case g.Source == cluster.SourceEmpty:
+		return "EVERYTHING"
+	case g.Newest == 0:
+		return "writes that this replica missed"
+	}
+	return "writes after " + time.UnixMilli(g.Newest).UTC().Format(time.RFC3339)
+}
+
+// notes returns the consequences that the table does not show.
+func (p *Plan) notes() []string {
+	var notes []string
+	add := func(format string, args ...any) { notes = append(notes, fmt.Sprintf(format, args...)) }
+	for _, s := range p.survivors {
+		for _, d := range s.Drives {
+			if d.Damage != "" {
+				add("The metadata in %s on %s is damaged, and is set aside as meta.damaged-*: %s", d.Path, s.Name, d.Damage)
+			}
+		}
+		for _, r := range s.Replicas {
+			if r.Unusable != "" {
+				add("The replica of group %d on %s is not used: %s.", r.Group, s.Name, r.Unusable)
+			}
+		}
+	}
+	if p.self.backup != nil && !slices.ContainsFunc(p.groups, func(g groupPlan) bool { return g.source == cluster.SourceBackup }) {
+		add("The backup is not used, because the surviving replicas are at least as new.")
+	}
+	for _, b := range p.record.Buckets {
+		if b.Renamed {
+			add("A bucket that is missing from the list of buckets gets the name %s.", b.Name)
+		} else {
+			add("Bucket %s has LOST all its objects, and is recreated empty.", b.Name)
+		}
+	}
+	short := 0
+	for _, pg := range p.view.PGs {
+		left := 0
+		for slot := range pg.Drives {
+			for _, id := range pg.Holders(uint8(slot)) {
+				if !p.view.GivenUp(p.view.Drives[id]) {
+					left++
+					break
+				}
+			}
+		}
+		if left < int(pg.Profile.K) {
+			short++
+		}
+	}
+	if short > 0 {
+		add("%d of %d placement groups have too few drives left. Their objects are LOST, except those of up to 8 KiB.", short, len(p.view.PGs))
+	}
+	if p.level < p.view.Format {
+		add("The format level rises from %d to %d. The previous release can no longer open the data folders.", p.level, p.view.Format)
+	}
+	add("No shard is deleted until you run objstore admin recovery finish.")
+	return notes
+}
+
+func listNames(names []string) string {
+	switch {
+	case len(names) == 0:
+		return "none"
+	case len(names) > maxListed:
+		return fmt.Sprintf("%s and %d more", strings.Join(names[:maxListed], ", "), len(names)-maxListed)
+	}
+	return strings.Join(names, ", ")
+}

@@ -1,0 +1,182 @@
+package main
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"math"
+	"net"
+	"slices"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"objstore/cluster"
+	"objstore/cmd/objstore/internal/recovery"
+	"objstore/internal/config"
+	"objstore/internal/ident"
+	"objstore/internal/parse"
+)
+
+// recoverOptions are the flags of objstore recover.
+type recoverOptions struct {
+	wait, dryRun, yes       bool
+	internode               parse.Addr
+	lost, peers             [][]string
+	lostDrives, emptyGroups [][]int
+	backup                  recovery.BackupOptions
+	dirs                    []string
+}
+
+func newRecover(e env) *cobra.Command {
+	o := &recoverOptions{}
+	c := &cobra.Command{
+		Use:   "recover DIR…",
+		Short: "restore service after metadata groups have lost their majority",
+		Long: help(`
+Restart the metadata groups that have permanently lost a majority of their replicas. Each continues from its most advanced
+surviving replica, or from a backup if that is newer. Recent writes may be lost, and the lost nodes can never rejoin. If they
+can be repaired, repair them instead. docs/operations/recovery.md has the full procedure.
+
+1. Stop objstore on every surviving node.
+2. On all of them but one, run objstore recover --wait with all of the node's data folders.
+3. On the last one, run objstore recover --lost NODES with its folders. It shows a plan and asks for confirmation.
+4. Start the nodes. No shard is deleted until you run objstore admin recovery finish.
+
+Nothing changes before you confirm the plan. If the recovery is interrupted, repeat steps 2 and 3.
+Recovery finalizes an unfinished upgrade, so the previous release refuses the folders afterwards.`,
+			"0  the cluster is recovered, or the plan was printed", "1  the recovery was refused, declined or interrupted", "2  invalid flags or settings"),
+		Example: `  objstore recover --wait /mnt/drive1 /mnt/drive2
+  objstore recover --lost n1,n2 --dry-run /mnt/drive1 /mnt/drive2
+  objstore recover --lost n1,n2 --backup metadata.backup --key-file backup.key /mnt/drive1 /mnt/drive2`,
+		Args: func(_ *cobra.Command, args []string) error {
+			o.dirs = args
+			return usage(o.validate())
+		},
+		RunE: func(c *cobra.Command, _ []string) error { return runRecover(c.Context(), e, c.InOrStdin(), o) },
+	}
+	f := c.Flags()
+	parse.BoolVar(f, &o.wait, "wait", false, "take part in a recovery that another node coordinates")
+	parse.Var(f, &o.internode, "internode", ":9002", parse.Listen("9002"), "`ADDR:PORT` to wait on; use the node's usual internode address")
+	parse.RepeatedVar(f, &o.lost, "lost", parse.List(parse.Name), "names or numbers of the `NODES` that will never return, separated by commas")
+	parse.RepeatedVar(f, &o.lostDrives, "lost-drives", parse.List(parse.IntIn(1, math.MaxInt32)), "numbers of the `DRIVES` that surviving nodes have lost")
+	parse.Var(f, &o.backup.Path, "backup", "", parse.Path, "backup `file`, for groups without a surviving replica")
+	parse.Var(f, &o.backup.KeyFile, "key-file", "", parse.Path, "`file` with the backup's secret key")
+	parse.RepeatedVar(f, &o.emptyGroups, "empty-groups", parse.List(parse.IntIn(1, cluster.MaxGroups)), "`GROUPS` to recreate empty if neither a replica nor a backup has them")
+	parse.RepeatedVar(f, &o.peers, "peers", parse.List(parse.Peer), "`HOST:PORT` of waiting nodes whose addresses have changed, separated by commas")
+	parse.BoolVar(f, &o.dryRun, "dry-run", false, "print the plan and change nothing")
+	parse.BoolVar(f, &o.yes, "yes", false, "apply the plan without asking")
+	return c
+}
+
+// validate returns every problem at once.
+func (o *recoverOptions) validate() error {
+	var p []error
+	if len(o.dirs) == 0 || len(o.dirs) > maxFolders {
+		p = append(p, fmt.Errorf("give 1 to %d data folders, not %d (objstore recover --help)", maxFolders, len(o.dirs)))
+	}
+	for i, d := range o.dirs {
+		abs, err := dataFolder(d)
+		if err != nil {
+			p = append(p, fmt.Errorf("data folder: %w", err))
+		} else if o.dirs[i] = abs; slices.Contains(o.dirs[:i], abs) {
+			p = append(p, fmt.Errorf("data folder %s is given twice", abs))
+		}
+	}
+	if (o.backup.Path == "") != (o.backup.KeyFile == "") {
+		p = append(p, errors.New("--backup and --key-file must be given together"))
+	}
+	if o.wait && (o.dryRun || o.yes || len(o.lost)+len(o.lostDrives)+len(o.emptyGroups)+len(o.peers) > 0) {
+		p = append(p, errors.New("--wait takes only --internode, --backup and --key-file: give the other flags to the node that runs without --wait"))
+	}
+	if o.dryRun && o.yes {
+		p = append(p, errors.New("--dry-run and --yes cannot be combined"))
+	}
+	return errors.Join(p...)
+}
+
+func (o *recoverOptions) decisions() recovery.Options {
+	d := recovery.Options{Lost: slices.Concat(o.lost...)}
+	for _, id := range slices.Concat(o.lostDrives...) {
+		d.LostDrives = append(d.LostDrives, ident.Drive(id))
+	}
+	for _, id := range slices.Concat(o.emptyGroups...) {
+		d.EmptyGroups = append(d.EmptyGroups, ident.Group(id))
+	}
+	for _, addr := range slices.Concat(o.peers...) {
+		if _, _, err := net.SplitHostPort(addr); err != nil {
+			addr += ":9002"
+		}
+		d.Peers = append(d.Peers, addr)
+	}
+	return d
+}
+
+func runRecover(ctx context.Context, e env, in io.Reader, o *recoverOptions) error {
+	settings, err := config.Load(e.environ)
+	if err != nil {
+		return usage(err)
+	}
+	fmt.Fprintln(e.err, "Reading and verifying the metadata.")
+	node, err := recovery.Open(o.dirs, o.backup)
+	if err != nil {
+		return unchanged(err)
+	}
+	defer node.Close()
+	if o.wait {
+		return waitForRecovery(ctx, e, node, o.internode.HostPort())
+	}
+	plan, err := node.Plan(ctx, o.decisions(), time.Now())
+	if errors.Is(err, recovery.ErrRecovered) {
+		fmt.Fprintln(e.out, "This recovery is already complete. Stop objstore recover --wait on the other nodes, and start all nodes.")
+		return nil
+	} else if err != nil {
+		return unchanged(err)
+	}
+	fmt.Fprintln(e.out, plan)
+	if o.dryRun {
+		fmt.Fprintln(e.out, "This was a dry run. Nothing was changed.")
+		return nil
+	}
+	if !o.yes && !confirmRecovery(ctx, e, in) {
+		return unchanged(errors.New("the plan was not confirmed; in a script, pass --yes"))
+	}
+	if err := plan.Apply(ctx, settings.Region(), func(what string) { fmt.Fprintf(e.err, "  %s\n", what) }); err != nil {
+		return err
+	}
+	fmt.Fprintf(e.out, "Recovered. Start objstore on every surviving node, then run: objstore admin recovery status --dir %s\n", o.dirs[0])
+	return nil
+}
+
+func unchanged(err error) error { return fmt.Errorf("%w\nnothing was changed", err) }
+
+func waitForRecovery(ctx context.Context, e env, node *recovery.Node, addr string) error {
+	l, err := net.Listen("tcp", addr)
+	if err != nil {
+		return usage(fmt.Errorf("--internode: %w", err))
+	}
+	fmt.Fprintf(e.out, "Node %s is waiting on %s. Leave this running, and run objstore recover without --wait on one other node.\n", node.Name(), l.Addr())
+	if err := node.Wait(ctx, l); err != nil {
+		return fmt.Errorf("stopped before the recovery was complete: %w", err)
+	}
+	fmt.Fprintln(e.out, "Recovered. Start objstore on this node.")
+	return nil
+}
+
+// confirmRecovery asks the operator. An interrupt counts as no.
+func confirmRecovery(ctx context.Context, e env, in io.Reader) bool {
+	fmt.Fprint(e.out, `This cannot be undone. Type "recover" to apply the plan: `)
+	answer := make(chan string, 1)
+	go func() {
+		line, _ := bufio.NewReader(in).ReadString('\n') // a failed read is no confirmation
+		answer <- parse.Trim(line)
+	}()
+	select {
+	case word := <-answer:
+		return word == "recover"
+	case <-ctx.Done():
+		return false
+	}
+}

@@ -1,0 +1,207 @@
+package e2e
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/json"
+	"fmt"
+	"io/fs"
+	"maps"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"objstore/admin"
+	"objstore/internal/patience"
+)
+
+// disasterEnv makes any wrong deletion or diverged replica show within seconds.
+func disasterEnv() []string {
+	return []string{"OBJ_META_GROUPS=4", "OBJ_META_HASH_INTERVAL=1s", "OBJ_REPAIR_AGE=1s", "OBJ_GARBAGE_GRACE=1s", "OBJ_VERIFY_INTERVAL=0"}
+}
+
+// through returns the cluster with admin commands going to one node.
+func (c *cluster) through(n node) *cluster {
+	via := *c
+	via.dir = n.Data[0]
+	return &via
+}
+
+// goodShards counts the shards of an object that can be read now.
+func (c *cluster) goodShards(bucket, key string) int {
+	c.t.Helper()
+	var o struct{ Shards []shardInfo }
+	must(c.t, json.Unmarshal(c.run("admin", "object", bucket+"/"+key, "--json", "--dir", c.dir), &o))
+	return len(slices.DeleteFunc(o.Shards, func(s shardInfo) bool { return s.State != "ok" }))
+}
+
+// infoOf returns admin info from the node that has a data folder.
+func (c *cluster) infoOf(dir string) (info admin.Info, err error) {
+	out, err := c.try("admin", "info", "--json", "--dir", dir)
+	if err == nil {
+		err = json.Unmarshal(out, &info)
+	}
+	return info, err
+}
+
+// recoverWait starts objstore recover --wait on a node. The result waits for it to succeed.
+func (c *cluster) recoverWait(n node, flags ...string) (finished func()) {
+	t := c.t
+	t.Helper()
+	cmd := exec.CommandContext(t.Context(), c.bin, slices.Concat([]string{"recover", "--wait", "--internode", n.Internode}, flags, n.Data)...)
+	var log lockedBuffer
+	cmd.Env, cmd.Stdout, cmd.Stderr = cleanEnv(), &log, &log
+	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	must(t, cmd.Start())
+	exited := make(chan struct{})
+	go func() { _ = cmd.Wait(); close(exited) }() // ProcessState has the outcome
+	t.Cleanup(func() { <-exited })
+	poll(t, time.Now().Add(patience.Limit), n.Name+" to wait", func() error {
+		if strings.Contains(log.String(), "is waiting") {
+			return nil
+		}
+		select {
+		case <-exited:
+			t.Fatalf("recover --wait on %s: %s", n.Name, log.String())
+		default:
+		}
+		return fmt.Errorf("its output: %s", log.String())
+	})
+	return func() {
+		t.Helper()
+		select {
+		case <-exited:
+		case <-time.After(patience.Limit):
+			t.Fatalf("%s still waits: %s", n.Name, log.String())
+		}
+		if !cmd.ProcessState.Success() {
+			t.Fatalf("recover --wait on %s: %s: %s", n.Name, cmd.ProcessState, log.String())
+		}
+	}
+}
+
+// recoverOn runs objstore recover on a node with the given standard input, and returns all its output.
+func (c *cluster) recoverOn(n node, input string, flags ...string) (string, error) {
+	ctx, cancel := context.WithTimeout(c.t.Context(), patience.Limit)
+	defer cancel()
+	cmd := exec.CommandContext(ctx, c.bin, slices.Concat([]string{"recover"}, flags, n.Data)...)
+	cmd.Env, cmd.Stdin = cleanEnv(), strings.NewReader(input)
+	out, err := cmd.CombinedOutput()
+	return string(out), err
+}
+
+// wantRecover expects objstore recover to succeed, and to print each of the texts.
+func (c *cluster) wantRecover(n node, input string, flags []string, texts ...string) string {
+	c.t.Helper()
+	out, err := c.recoverOn(n, input, flags...)
+	if err != nil || slices.ContainsFunc(texts, func(text string) bool { return !strings.Contains(out, text) }) {
+		c.t.Fatalf("recover %v: %v, expected success and %q:\n%s", flags, err, texts, out)
+	}
+	return out
+}
+
+// wantRefusal expects objstore recover to fail for a reason.
+func (c *cluster) wantRefusal(n node, reason string, flags ...string) {
+	c.t.Helper()
+	if out, err := c.recoverOn(n, "", flags...); err == nil || !strings.Contains(out, reason) || !strings.Contains(out, "nothing was changed") {
+		c.t.Fatalf("recover %v: %v, expected a refusal with %q:\n%s", flags, err, reason, out)
+	}
+}
+
+// wantUnchanged runs f and checks that no file of the nodes changes. The lock file holds only a process ID.
+func wantUnchanged(t *testing.T, nodes []node, f func()) {
+	t.Helper()
+	sums := func() map[string][sha256.Size]byte {
+		all := map[string][sha256.Size]byte{}
+		for _, n := range nodes {
+			for _, dir := range n.Data {
+				must(t, filepath.WalkDir(dir, func(path string, e fs.DirEntry, err error) error {
+					var content []byte
+					if err == nil && !e.IsDir() && e.Name() != "lock" {
+						content, err = os.ReadFile(path)
+					}
+					all[path] = sha256.Sum256(content)
+					return err
+				}))
+			}
+		}
+		return all
+	}
+	before := sums()
+	f()
+	after := sums()
+	for _, path := range slices.Concat(slices.Collect(maps.Keys(before)), slices.Collect(maps.Keys(after))) {
+		if before[path] != after[path] {
+			t.Fatalf("%s has changed", path)
+		}
+	}
+}
+
+// wantServerExit starts a node and expects it to fail with a message.
+func (c *cluster) wantServerExit(n node, message string) {
+	c.t.Helper()
+	base := freeBasePort(c.t)
+	addr := func(i int) string { return fmt.Sprint("127.0.0.1:", base+i) }
+	_, err := c.try(slices.Concat([]string{"server", "--existing", "--allow-shared-device",
+		"--s3", addr(0), "--admin", addr(1), "--internode", addr(2), "--gossip", addr(3)}, n.Data)...)
+	if err == nil || !strings.Contains(err.Error(), message) {
+		c.t.Errorf("node %s: %v, expected it to stop with %q", n.Name, err, message)
+	}
+}
+
+// moveAway takes a killed node's folders out of their place, and returns the node with them.
+func moveAway(t *testing.T, n node) node {
+	moved := n
+	moved.Data = nil
+	for _, dir := range n.Data {
+		to := filepath.Join(t.TempDir(), "lost")
+		must(t, os.Rename(dir, to))
+		moved.Data = append(moved.Data, to)
+	}
+	return moved
+}
+
+// replaceNode joins empty folders in the place of a lost node.
+func (c *cluster) replaceNode(lost, via node) {
+	t := c.t
+	t.Helper()
+	token := filepath.Join(t.TempDir(), "token")
+	poll(t, time.Now().Add(patience.Limit), "a token to replace "+lost.Name, func() error {
+		out, err := c.try("cluster", "token", "--replace", lost.Name, "--dir", via.Data[0])
+		if err != nil {
+			return err
+		}
+		return os.WriteFile(token, out, 0o600)
+	})
+	c.serve(t, lost, lost.Data, "--join", via.Internode, "--token-file", token)
+}
+
+// waitGroups waits until every group has a number of voters, and no retired or stopped replica.
+func (c *cluster) waitGroups(voters int, via node) {
+	c.t.Helper()
+	poll(c.t, time.Now().Add(patience.Limit), fmt.Sprint(voters, " voters in every group"), func() error {
+		info, err := c.infoOf(via.Data[0])
+		if err != nil {
+			return err
+		}
+		active := map[uint32]bool{}
+		for _, d := range info.Drives {
+			active[d.ID] = d.State == "active"
+		}
+		for _, g := range info.Groups {
+			have := slices.DeleteFunc(slices.Clone(g.Members), func(m admin.MemberInfo) bool { return m.Learner })
+			if len(have) != voters || g.Stopped != "" || !g.Settled || slices.ContainsFunc(have, func(m admin.MemberInfo) bool { return !active[m.Drive] }) {
+				return fmt.Errorf("%+v", g)
+			}
+		}
+		if len(info.Groups) < 2 {
+			return fmt.Errorf("%d groups", len(info.Groups))
+		}
+		return nil
+	})
+}
