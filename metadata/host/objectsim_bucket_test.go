@@ -164,7 +164,7 @@ func (l *objects) span(gw *gateway, f *bucketFlow, cmd *metadata.Command, next b
 func (l *objects) raiseMinEpoch() {
 	gw, _ := pick(l, l.gateways)
 	f := l.buckets[0]
-	if !f.usable() || gw.view == nil {
+	if !f.usable() || gw.view == nil || l.lacks(guardMinEpoch) {
 		return
 	}
 	l.command(gw, nil, &metadata.Command{Op: metadata.OpSetMinEpoch, Bucket: f.id, Generation: f.b.Spans[0].Generation, MinEpoch: l.newest.Epoch},

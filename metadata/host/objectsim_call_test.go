@@ -20,6 +20,8 @@ type gateway struct {
 	registered bool // group 0 knows the start id: before that nothing is written
 	machine    *cluster.Machine
 	view       *cluster.View
+	applied    *cluster.View // newer than view while the node is lagging
+	lagging    bool
 	inflight   map[ident.ID]bool // blobs without an outcome
 	index      map[ident.Group]uint64
 	puts       uint64
@@ -244,6 +246,15 @@ func (l *objects) deliver() {
 	f()
 }
 
+// read is a linearizable read, which counts as under way until it has an outcome.
+func (l *objects) read(n ident.Node, g ident.Group, f func(host.Applied, error)) {
+	l.reads++
+	l.w.Read(n, g, func(a host.Applied, err error) {
+		l.reads--
+		f(a, err)
+	})
+}
+
 // ask reads a group's state at its leader. f is not called when there is none, or it does not answer.
 func (l *objects) ask(gw *gateway, q *metadata.Query, f func(a *metadata.Answer, err error)) {
 	to := l.w.Leader(metaGroup)
@@ -254,7 +265,7 @@ func (l *objects) ask(gw *gateway, q *metadata.Query, f func(a *metadata.Answer,
 		return
 	}
 	start := gw.start
-	l.w.Read(to, metaGroup, func(_ host.Applied, err error) {
+	l.read(to, metaGroup, func(_ host.Applied, err error) {
 		if err != nil || gw.start != start {
 			return
 		}

@@ -15,12 +15,13 @@ import (
 
 // facts is what replicas did and what groups were seen to be.
 type facts struct {
-	effects map[ident.ID]uint64 // request → index where it took effect
-	refused map[ident.ID]string // request → why it never may
-	seq     map[ident.ID]uint64 // bucket → newest sequence number
-	lost    map[shardAt]bool    // durable shards that a drive lost
-	views   []viewFact          // by index
-	owner   map[ident.Drive]ident.Node
+	effects   map[ident.ID]uint64 // request → index where it took effect
+	refused   map[ident.ID]string // request → why it never may
+	seq       map[ident.ID]uint64 // bucket → newest sequence number
+	lost      map[shardAt]bool    // durable shards that a drive lost
+	collected map[ident.ID]bool   // blobs whose shards may have been removed as garbage
+	views     []viewFact          // by index
+	owner     map[ident.Drive]ident.Node
 }
 
 // viewFact is what must not go back in group 0.
@@ -31,7 +32,7 @@ type viewFact struct {
 
 func newFacts() facts {
 	return facts{effects: map[ident.ID]uint64{}, refused: map[ident.ID]string{}, seq: map[ident.ID]uint64{}, lost: map[shardAt]bool{},
-		owner: map[ident.Drive]ident.Node{}}
+		collected: map[ident.ID]bool{}, owner: map[ident.Drive]ident.Node{}}
 }
 
 // refuse notes that a request was answered with a definite failure.
@@ -118,6 +119,7 @@ func (l *objects) Applied(g ident.Group, index uint64, data, result []byte) {
 type healing struct {
 	passes  bool // repair, garbage and orphans are worked off
 	checked bool // what was committed was looked at before they were
+	moved   bool // all moves and sweeps have ended
 	step    int
 	held    bool // delayed commands arrive after a pass for orphans only
 	rounds  int
@@ -133,7 +135,16 @@ func (l *objects) healSteps() []func() {
 			l.collectOrphans(gw)
 		}
 	}
-	return []func(){l.verify, l.repair, orphans, l.collectGarbage, l.repair, l.collectGarbage}
+	steps := []func(){l.verify, l.repair, orphans, l.collectGarbage, l.repair, l.collectGarbage}
+	if l.moves == nil {
+		return steps
+	}
+	misplaced := func() {
+		for _, d := range l.disks {
+			l.sweep(d, true)
+		}
+	}
+	return slices.Concat([]func(){misplaced}, steps, []func(){orphans, l.collectGarbage})
 }
 
 // patience is how many rounds of healing an answer may take before it is lost for sure.
@@ -186,6 +197,16 @@ func (l *objects) Idle() bool {
 		l.guard(l.checkCommitted)
 		for _, d := range l.disks {
 			d.away = d.away && !l.heal.passes && l.chance(50)
+		}
+	}
+	if l.heal.passes && l.moves != nil {
+		if !l.settleMoves() {
+			return false
+		}
+		if !l.heal.moved {
+			l.heal.moved = true
+			l.guard(l.checkCommitted)
+			l.guard(l.checkNoCopyIsLeft)
 		}
 	}
 	steps := l.healSteps()
@@ -276,7 +297,7 @@ func (l *objects) checkCommitted() error {
 			switch {
 			case missing != (row != nil):
 				return fmt.Errorf("invariant 8: key %q: shard %d of blob %s is missing: %t, and has a repair row: %t", b.Key, index, at.blob, missing, row != nil)
-			case l.good(b.Blob.PG, at):
+			case l.held(&b.Blob, at):
 				good++
 			case l.seen.lost[at]:
 				good++ // counted below by verify

@@ -168,6 +168,7 @@ type put struct {
 	key     string
 	blob    metadata.Blob
 	disks   []*disk
+	incs    []ident.Incarnation // of disks
 	streams []streamState
 	commit  func(p *put) // proposes
 	refused func()       // it failed before it was proposed
@@ -240,12 +241,12 @@ func (l *objects) newPut(gw *gateway, b *target, key string) *put {
 		at := shardAt{id, uint8(i)}
 		p.blob.Digests = append(p.blob.Digests, digestOf(at))
 		d, current := l.diskOf(v, pg.ID, at.index)
-		p.disks[i] = d
+		p.disks[i], p.incs = d, append(p.incs, d.inc)
 		if !current || !l.reach(gw.id, d) {
 			p.streams[i] = streamFailed
 			continue
 		}
-		d.shards[at] = &simShard{digest: digestOf(at), bucket: b.id, key: key, node: gw.id, start: gw.start}
+		d.shards[at] = &simShard{digest: digestOf(at), bucket: b.id, key: key, node: gw.id, start: gw.start, stray: l.newest.PGs[pg.ID].Drives[i] != d.id}
 	}
 	l.puts = append(l.puts, p)
 	return p
@@ -310,7 +311,7 @@ func (l *objects) dropPut(p *put) {
 // propose sends the commit and ends the put by its outcome.
 func (p *put) propose(op *operation, cmd *metadata.Command, done func(*metadata.Result, error)) {
 	l := p.l
-	l.command(p.gw, op, cmd, func(res *metadata.Result, err error) {
+	end := func(res *metadata.Result, err error) {
 		delete(p.gw.inflight, p.blob.ID)
 		done(res, err)
 		switch {
@@ -321,6 +322,21 @@ func (p *put) propose(op *operation, cmd *metadata.Command, done func(*metadata.
 		default:
 			p.refuse()
 		}
+	}
+	l.command(p.gw, op, cmd, func(res *metadata.Result, err error) {
+		if l.moves == nil || err != nil || res.Code == 0 || kindOf(res.Code) != oerr.StaleEpoch {
+			end(res, err)
+			return
+		}
+		p.rebase(func(ok bool) {
+			if !ok {
+				end(res, nil)
+				return
+			}
+			again := *cmd
+			again.Epoch = p.blob.Epoch
+			p.propose(op, &again, done)
+		})
 	})
 	l.calls[len(l.calls)-1].put = p
 }
@@ -412,17 +428,31 @@ func (l *objects) landOne() {
 	}
 	l.did[didLate]++
 	if s.announce {
-		l.land(p.gw, p.b, p.key, d, at)
+		l.land(p.gw, p.b, p.key, p.blob.PG, d, at)
 	}
 }
 
-// land announces a shard that is durable now. The gateway's map vouches for the drive.
-func (l *objects) land(gw *gateway, b *target, key string, d *disk, at shardAt) {
-	if gw.view == nil || !gw.view.Current(d.id, d.inc) {
+// land announces a shard that is durable now. With moves, the map may change before it does.
+func (l *objects) land(gw *gateway, b *target, key string, pg ident.PG, d *disk, at shardAt) {
+	landing := metadata.Landing{Key: key, Blob: at.blob, Index: at.index, Drive: d.id, Incarnation: d.inc, Digest: digestOf(at)}
+	if l.moves == nil {
+		l.announce(gw, b, pg, landing)
+	} else {
+		l.tasks = append(l.tasks, gw.unlessCrashed(func() { l.announce(gw, b, pg, landing) }))
+	}
+}
+
+// announce proposes a landing if the gateway's map vouches for the drive.
+func (l *objects) announce(gw *gateway, b *target, pg ident.PG, x metadata.Landing) {
+	if gw.view == nil || !gw.view.Current(x.Drive, x.Incarnation) {
 		return
 	}
-	l.command(gw, nil, &metadata.Command{Op: metadata.OpLanded, Bucket: b.id, Generation: b.gen, Epoch: gw.view.Epoch, Key: key,
-		Landings: []metadata.Landing{{Key: key, Blob: at.blob, Index: at.index, Drive: d.id, Incarnation: d.inc, Digest: digestOf(at)}}}, func(res *metadata.Result, err error) {
+	if !gw.view.Placed(pg, x.Index, x.Drive, x.Incarnation) && !l.lacks(guardLanding) {
+		l.count(landingDropped)
+		return
+	}
+	l.command(gw, nil, &metadata.Command{Op: metadata.OpLanded, Bucket: b.id, Generation: b.gen, Epoch: gw.view.Epoch, Key: x.Key,
+		Landings: []metadata.Landing{x}}, func(res *metadata.Result, err error) {
 		if err == nil && res.Code == 0 {
 			l.did[didLanded]++
 		}

@@ -7,6 +7,7 @@ import (
 
 	"objstore/cluster"
 	"objstore/internal/ident"
+	"objstore/metadata"
 )
 
 // shardAt names a shard; it is on the drive that the placement group has at its index.
@@ -30,7 +31,11 @@ type simShard struct {
 	key     string
 	node    ident.Node // who wrote it
 	start   ident.ID
+	stray   bool // on a drive that lost the slot before the shard was written or committed, so a move may miss it
 }
+
+// good says whether there is a shard, and it is as it was committed.
+func (s *simShard) good(at shardAt) bool { return s != nil && s.durable && s.digest == digestOf(at) }
 
 // disk is one drive's shards.
 type disk struct {
@@ -40,6 +45,9 @@ type disk struct {
 	away   bool // answers nothing
 	wiping bool // formatted, group 0 does not know yet
 	shards map[shardAt]*simShard
+	// minDelete is the map epoch below which deletes are refused. The real fence is lost in a crash, and deletes expire instead.
+	minDelete uint64
+	swept     uint64 // the last Drive.Sweep that left nothing
 }
 
 // crash loses what was not synced.
@@ -63,11 +71,48 @@ func (l *objects) diskOf(v *cluster.View, pg ident.PG, index uint8) (d *disk, cu
 	return d, v.Drives[id].Incarnation == d.inc && !d.wiping
 }
 
-// good says whether a drive has the shard as it was committed, whoever asks.
+// answers says whether a node can use a drive by its view.
+func (l *objects) answers(gw *gateway, v *cluster.View, d *disk) bool {
+	return v.Drives[d.id].Incarnation == d.inc && !d.wiping && l.reach(gw.id, d)
+}
+
+// good says whether the drive of its slot has the shard as it was committed, whoever asks.
 func (l *objects) good(pg ident.PG, at shardAt) bool {
-	d := l.disks[l.newest.PGs[pg].Drives[at.index]-1]
-	s := d.shards[at]
-	return s != nil && s.durable && s.digest == digestOf(at)
+	return l.disks[l.newest.PGs[pg].Drives[at.index]-1].shards[at].good(at)
+}
+
+// store writes a shard that was copied or reconstructed.
+func (l *objects) store(d *disk, x *metadata.Blob, index uint8, bucket ident.ID, key string) *simShard {
+	at := shardAt{x.ID, index}
+	d.shards[at] = &simShard{durable: true, digest: digestOf(at), bucket: bucket, key: key, node: x.WriterNode, start: x.WriterStart,
+		stray: l.newest.PGs[x.PG].Drives[index] != d.id}
+	return d.shards[at]
+}
+
+// survey looks for a blob's shards on their holders, to make one of them. It returns whether a source has that shard
+// itself, how many others can be read, and how many may exist besides.
+func (l *objects) survey(gw *gateway, v *cluster.View, x *metadata.Blob, wanted uint8) (own bool, got, away int) {
+	for index := range x.K + x.M {
+		at, holders := shardAt{x.ID, index}, v.PGs[x.PG].Holders(index)
+		if index == wanted {
+			holders = holders[:len(holders)-1]
+		}
+		found := slices.ContainsFunc(holders, func(id ident.Drive) bool {
+			return l.answers(gw, v, l.disks[id-1]) && l.disks[id-1].shards[at].good(at)
+		})
+		unknown := slices.ContainsFunc(holders, func(id ident.Drive) bool { return !l.answers(gw, v, l.disks[id-1]) })
+		switch {
+		case found && index == wanted:
+			own = true
+		case found:
+			got++
+		case unknown && index == wanted:
+			away += int(x.K)
+		case unknown:
+			away++
+		}
+	}
+	return own, got, away
 }
 
 func digestOf(at shardAt) uint64 {

@@ -4,6 +4,7 @@ import (
 	"maps"
 	"slices"
 
+	"objstore/cluster"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/metadata"
@@ -40,10 +41,10 @@ func (l *objects) verify() {
 			for index := range uint8(len(b.Blob.Digests)) {
 				at := shardAt{b.Blob.ID, index}
 				d, current := l.diskOf(gw.view, b.Blob.PG, index)
-				if b.Blob.Missing>>index&1 == 1 || !current || !l.reach(gw.id, d) {
+				if b.Blob.Missing>>index&1 == 1 || !current || !l.reach(gw.id, d) || gw.view.PGs[b.Blob.PG].Move(index) != nil {
 					continue
 				}
-				if s := d.shards[at]; s == nil || !s.durable {
+				if !d.shards[at].good(at) {
 					cmd.Reports = append(cmd.Reports, metadata.Report{Key: b.Key, Version: b.Version, Blob: at.blob, Index: index})
 				}
 			}
@@ -74,7 +75,7 @@ func (l *objects) repair() {
 			return
 		}
 		for i := range a.Repairs[:min(len(a.Repairs), maxJobs)] {
-			if !a.Repairs[i].Lost {
+			if !a.Repairs[i].Lost || l.moves != nil { // a sweep can bring a lost shard back
 				l.jobs = append(l.jobs, &rebuildJob{gw, a.Repairs[i]})
 			}
 		}
@@ -90,32 +91,21 @@ func (l *objects) runJob(j *rebuildJob) {
 	if gw.view == nil || !gw.view.Formed {
 		return
 	}
-	d, current := l.diskOf(gw.view, x.PG, row.Index)
+	v := l.anyView(gw)
+	d, current := l.diskOf(v, x.PG, row.Index)
 	if !current || !l.reach(gw.id, d) {
 		return
 	}
-	if s := d.shards[at]; s != nil && s.durable {
-		l.land(gw, spanOf(row.Bucket), row.Key, d, at)
+	if d.shards[at].good(at) {
+		l.land(gw, spanOf(row.Bucket), row.Key, x.PG, d, at)
 		return
 	}
-	got, away := 0, 0
-	for index := range x.K + x.M {
-		other, current := l.diskOf(gw.view, x.PG, index)
-		s := other.shards[shardAt{x.ID, index}]
-		switch {
-		case index == row.Index:
-		case !current || !l.reach(gw.id, other):
-			away++
-		case s != nil && s.durable:
-			got++
-		}
-	}
-	switch {
-	case got >= int(x.K):
-		d.shards[at] = &simShard{durable: true, digest: digestOf(at), bucket: row.Bucket, key: row.Key, node: x.WriterNode, start: x.WriterStart}
+	switch own, got, away := l.survey(gw, v, x, row.Index); {
+	case own || got >= int(x.K):
+		l.store(d, x, row.Index, row.Bucket, row.Key)
 		l.did[didRebuild]++
-		l.land(gw, spanOf(row.Bucket), row.Key, d, at)
-	case got+away < int(x.K):
+		l.land(gw, spanOf(row.Bucket), row.Key, x.PG, d, at)
+	case got+away < int(x.K) && (l.moves == nil || v.Epoch == l.newest.Epoch): // with moves, repair reads the map to be sure
 		l.did[didLost]++
 		l.command(gw, nil, &metadata.Command{Op: metadata.OpRepairDone, Bucket: row.Bucket,
 			Repairs: []metadata.RepairOutcome{{Blob: x.ID, Index: row.Index, State: metadata.RepairLost}}}, func(*metadata.Result, error) {})
@@ -132,23 +122,30 @@ func (l *objects) collectGarbage() {
 		if err != nil {
 			return
 		}
-		for i := range a.Garbage {
-			row := &a.Garbage[i]
-			if !l.removeBlob(gw, &row.Blob) {
-				continue
+		collect := func(v *cluster.View) {
+			for i := range a.Garbage {
+				row := &a.Garbage[i]
+				if v == nil || !l.removeBlob(gw, v, &row.Blob) {
+					continue
+				}
+				l.did[didGarbage]++
+				l.command(gw, nil, &metadata.Command{Op: metadata.OpGarbageDone, Bucket: row.Bucket, Blobs: []ident.ID{row.Blob.ID}}, func(*metadata.Result, error) {})
 			}
-			l.did[didGarbage]++
-			l.command(gw, nil, &metadata.Command{Op: metadata.OpGarbageDone, Bucket: row.Bucket, Blobs: []ident.ID{row.Blob.ID}}, func(*metadata.Result, error) {})
+		}
+		if l.moves == nil {
+			collect(gw.view)
+		} else {
+			l.sync(gw, collect)
 		}
 	})
 }
 
 // removeBlob removes all shards and open streams of a blob, of which only the id may be known; false when a drive did
 // not answer.
-func (l *objects) removeBlob(gw *gateway, x *metadata.Blob) (all bool) {
-	all = true
+func (l *objects) removeBlob(gw *gateway, v *cluster.View, x *metadata.Blob) (all bool) {
+	all, l.seen.collected[x.ID] = true, true
 	remove := func(d *disk, at shardAt) {
-		if !l.reach(gw.id, d) {
+		if !l.reach(gw.id, d) || v.Epoch < d.minDelete {
 			all = false
 			return
 		}
@@ -156,13 +153,14 @@ func (l *objects) removeBlob(gw *gateway, x *metadata.Blob) (all bool) {
 	}
 	if x.K > 0 {
 		for index := range x.K + x.M {
-			d, _ := l.diskOf(gw.view, x.PG, index)
-			remove(d, shardAt{x.ID, index})
+			for _, id := range v.PGs[x.PG].Holders(index) {
+				remove(l.disks[id-1], shardAt{x.ID, index})
+			}
 		}
 		return all
 	}
 	for _, d := range l.disks {
-		for index := range uint8(gw.view.Profile.N()) {
+		for index := range uint8(v.Profile.N()) {
 			remove(d, shardAt{x.ID, index})
 		}
 	}
@@ -233,6 +231,7 @@ func (l *objects) abandon(gw *gateway, b *target, f *found) {
 func (l *objects) removeOrphan(f *found) {
 	if !f.d.away && f.d.shards[f.at] == f.s {
 		l.did[didOrphan]++
+		l.seen.collected[f.at.blob] = true
 		delete(f.d.shards, f.at)
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"objstore/cluster"
+	"objstore/erasure"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/metadata"
@@ -25,7 +26,7 @@ import (
 //
 // The files: objectsim_call_test.go carries commands to leaders; objectsim_client_test.go, objectsim_upload_test.go and
 // objectsim_bucket_test.go are what clients and gateways do; objectsim_drive_test.go is the drives, objectsim_repair_test.go
-// what works on them in the background; objectsim_check_test.go has the invariants.
+// what works on them in the background; objectsim_check_test.go has the invariants; objectsim_move_test.go adds moves.
 
 const (
 	metaGroup = ident.Group(1)
@@ -145,8 +146,11 @@ type objects struct {
 	gateways []*gateway
 	disks    []*disk // by number - 1
 	newest   *cluster.View
+	profile  erasure.Profile // the default if zero
+	moves    *moveSim        // nil at format level 1
 
 	calls   []*call
+	reads   int
 	mail    []func() // commands on their way, to arrive at any time
 	puts    []*put
 	late    []*lateShard
@@ -205,7 +209,7 @@ func (l *objects) form(n int) error {
 	if err := l.admit(n); err != nil {
 		return err
 	}
-	if err := l.execAll(&cluster.Command{Op: cluster.OpForm, PGCount: simPGs, GroupCount: 1}); err != nil {
+	if err := l.execAll(&cluster.Command{Op: cluster.OpForm, Profile: l.profile, PGCount: simPGs, GroupCount: 1}); err != nil {
 		return err
 	}
 	return l.startServing()
@@ -288,7 +292,7 @@ func (l *objects) Machine(n ident.Node, g ident.Group) host.StateMachine {
 		return metadata.NewMachine()
 	}
 	gw := l.gateways[n-1]
-	gw.view = nil
+	gw.view, gw.applied, gw.lagging = nil, nil, false
 	gw.machine = cluster.NewMachine(cluster.MachineConfig{
 		OnView: func(v *cluster.View) { l.sawView(gw, v) },
 		Read:   func(f func(host.Reader) error) error { return l.w.View(n, 0, f) },
@@ -297,8 +301,13 @@ func (l *objects) Machine(n ident.Node, g ident.Group) host.StateMachine {
 }
 
 func (l *objects) sawView(gw *gateway, v *cluster.View) {
-	gw.view = v
+	if gw.applied = v; !gw.lagging || gw.view == nil {
+		gw.see(v)
+	}
 	if l.newest == nil || v.Index > l.newest.Index {
+		if l.moves != nil && l.newest != nil && l.newest.Formed && v.Epoch > l.newest.Epoch {
+			l.moves.previous = l.newest
+		}
 		l.newest = v
 	}
 	if gw.id > 5 { // the check reads all placement groups: too slow for every node of a large cluster
@@ -389,6 +398,9 @@ func (l *objects) Client(isolated ident.Node) {
 		l.background()
 	}
 	l.work(6 + l.rng.IntN(14))
+	if l.moves != nil {
+		l.stir()
+	}
 }
 
 // begin begins one operation of a client.
