@@ -173,13 +173,15 @@ func (s *State) applyCancelMoves() CommandResult {
 	if state == RebalancePaused {
 		state = ""
 	}
+	nodes := activeNodes(&s.view)
 	for _, p := range s.view.PGs {
 		for _, m := range p.Moves { // of the PG as it was
 			if m.Reason == MoveBalance {
 				state = RebalanceCancelled
 			}
 			back := SlotMove{PG: p.ID, Slot: m.Slot, From: p.Drives[m.Slot], To: m.Sources[0], Reason: MoveRevert}
-			if (m.Reason == MoveDrain || m.Reason == MoveBalance) && s.checkMove(&p, back).Code == 0 {
+			crowds := nodes >= len(p.Drives) && s.joinsAnotherSlot(&p, back)
+			if (m.Reason == MoveDrain || m.Reason == MoveBalance) && !crowds && s.checkMove(&p, back).Code == 0 {
 				p = s.moved(p, back, s.head.Epoch+1)
 				changed[p.ID] = p
 			}
@@ -189,6 +191,13 @@ func (s *State) applyCancelMoves() CommandResult {
 		s.putMoved(changed)
 	}
 	return s.applySetSetting(&Command{Settings: map[string]string{SettingRebalance: state}})
+}
+
+// joinsAnotherSlot reports whether a move brings a slot to a node that has another slot of p. The planner may have put
+// that one there while the move's source was out.
+func (s *State) joinsAnotherSlot(p *PG, m SlotMove) bool {
+	node := s.view.Drives[m.To].Node
+	return node != s.view.Drives[m.From].Node && slices.ContainsFunc(p.Drives, func(id ident.Drive) bool { return s.view.Drives[id].Node == node })
 }
 
 // neededAsSource reports whether a working drive has shards that an unfinished move is still to copy.

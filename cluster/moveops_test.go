@@ -184,6 +184,17 @@ func TestCancelReversesDrainsAndBalancingButNoRebuild(t *testing.T) {
 	}
 }
 
+func TestCancelPutsNoTwoShardsOnOneNode(t *testing.T) {
+	d := movable(t)
+	source := d.s.View().Drives[d.s.View().PGs[0].Drives[0]]
+	sibling := d.ok(Command{Op: OpAddDrive, Drive: &Drive{Node: source.Node, UUID: testID(7), Path: "/sibling", Capacity: 1 << 40}}).Drive
+	d.ok(d.startCommand(0, 0, 5, MoveBalance))
+	d.ok(d.startCommand(0, 1, sibling, MoveRebuild)) // as is planned while the source is out
+	if d.ok(Command{Op: OpCancelMoves}); d.s.View().PGs[0].Drives[0] != 5 {
+		t.Errorf("drives %d and %d are on one node: %+v", source.ID, sibling, d.s.View().PGs[0])
+	}
+}
+
 func TestTwoDrainsCannotPassOnOneCheck(t *testing.T) {
 	d := movable(t)
 	checked := d.s.View().Epoch
