@@ -82,7 +82,7 @@ func (c *Client) stream(ctx context.Context, method, path, query string) (io.Rea
 			body = r
 			return nil
 		}
-		defer r.Close() //nolint:errcheck // the request has failed already
+		defer r.Close()                                        //nolint:errcheck // the request has failed already
 		text, _ := io.ReadAll(io.LimitReader(r, maxAdminBody)) // the status is an error in any case
 		return answerError(endpoint, resp.StatusCode, text)
 	})
