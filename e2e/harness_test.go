@@ -81,6 +81,7 @@ type options struct {
 	args []string // more flags for dev
 
 	nodes int // set it instead of --nodes for more than six, which need more ports
+	ports int // the most nodes that dev add will lead to, if more than six
 }
 
 // startCluster starts four nodes and waits until they are ready. The cluster is stopped when the test ends, and its logs
@@ -98,7 +99,7 @@ func startCluster(t *testing.T, o options) *cluster {
 		o.args = append(o.args, "--nodes", fmt.Sprint(o.nodes))
 	}
 	c := &cluster{t: t, dir: o.dir, bin: bin, env: o.env,
-		args: append([]string{"dev", "--dir", o.dir, "--base-port", fmt.Sprint(freePorts(t, o.nodes))}, o.args...)}
+		args: append([]string{"dev", "--dir", o.dir, "--base-port", fmt.Sprint(freePorts(t, max(o.nodes, o.ports)))}, o.args...)}
 	t.Cleanup(func() {
 		c.stop()
 		if t.Failed() {

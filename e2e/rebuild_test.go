@@ -1,0 +1,47 @@
+package e2e
+
+import (
+	"slices"
+	"testing"
+
+	"objstore/admin"
+)
+
+func TestADeadNodeIsRebuiltWithoutACommand(t *testing.T) {
+	t.Parallel()
+	if testing.Short() {
+		t.Skip("starts seven nodes")
+	}
+	c := startCluster(t, options{nodes: 7, env: append(healingSettings(), "OBJ_REBUILD_AFTER=8s")})
+	s := newStored(t, c, "rebuild")
+	s.fill(200, c.Nodes)
+	stop := s.keepWriting(c.Nodes[3:])
+
+	c.kill("n1") // it has a vote in group 0
+	c.awaitRebalance(t, "the rebuild", func(r *admin.Rebalance) bool {
+		return isIdle(r) && len(r.Down) == 1 && r.Down[0].Out && r.Down[0].Slots == 0
+	})
+	stop()
+	c.awaitInfo(t, "five voters in every group without n1", func(info *admin.Info) bool {
+		dead := nodeNamed(info, "n1").ID
+		return info.Repair.Known && info.Repair.Pending == 0 && !slices.ContainsFunc(info.Groups, func(g admin.GroupInfo) bool {
+			return len(slices.DeleteFunc(g.Members, func(m admin.MemberInfo) bool { return m.Learner || m.Node == dead })) != 5
+		})
+	})
+	s.verifyAll(c.node("n4"), 6, "n1")
+
+	c.kill("n2")
+	c.kill("n3")
+	s.readAll(c.Nodes[3:])
+	c.awaitRebalance(t, "the hold", func(r *admin.Rebalance) bool { return r.State == admin.RebalanceBlocked && len(r.Holds) > 0 })
+
+	// The nodes return. n1 drops the shards that were rebuilt elsewhere, and gets a share again.
+	for _, name := range []string{"n1", "n2", "n3"} {
+		c.startNode(name)
+	}
+	c.awaitRebalance(t, "the return", func(r *admin.Rebalance) bool { return isIdle(r) && len(r.Down) == 0 })
+	if info := c.awaitExactShards(t, 6*len(s.want)); shardsOn(info, "n1") == 0 {
+		t.Error("n1 has no data")
+	}
+	s.verifyAll(c.node("n1"), 6)
+}

@@ -1,0 +1,121 @@
+package e2e
+
+import (
+	"math"
+	"slices"
+	"testing"
+
+	"objstore/admin"
+)
+
+// scaling is a cluster whose size changes.
+type scaling struct {
+	*cluster
+	t *testing.T
+}
+
+func (c scaling) admin(args ...string) {
+	c.t.Helper()
+	c.run(slices.Concat([]string{"admin"}, args, []string{"--dir", c.dir})...)
+}
+
+// add joins nodes while moves are paused, so that they share one plan.
+func (c scaling) add(nodes int) {
+	c.admin("rebalance", "pause")
+	for range nodes {
+		c.run("dev", "add", "--dir", c.dir)
+	}
+	if err := c.readDev(); err != nil {
+		c.t.Fatal(err)
+	}
+	c.admin("rebalance", "resume")
+}
+
+// awaitProgress waits until moves are unfinished and the shard count of a node has changed.
+func (c scaling) awaitProgress(name string) {
+	c.t.Helper()
+	started := func(r *admin.Rebalance) bool {
+		return slices.ContainsFunc(r.Moves, func(m admin.MoveCount) bool { return m.Started > 0 })
+	}
+	c.awaitRebalance(c.t, "started moves", started)
+	const enough = 20 // more than the clients' own keys explain
+	before := float64(shardsOn(c.awaitInfo(c.t, "a report", func(i *admin.Info) bool { return nodeNamed(i, name).State == "alive" }), name))
+	c.awaitInfo(c.t, "shards to move", func(i *admin.Info) bool {
+		now := float64(shardsOn(i, name))
+		return now > 0 && math.Abs(now-before) > enough
+	})
+	if !started(c.awaitRebalance(c.t, "a status", func(*admin.Rebalance) bool { return true })) {
+		c.t.Fatal("the moves have ended too soon for this test")
+	}
+}
+
+// leader names the node that leads a group.
+func (c scaling) leader(group uint32) (name string) {
+	c.awaitInfo(c.t, "a leader", func(info *admin.Info) bool {
+		for _, n := range info.Nodes {
+			if slices.ContainsFunc(info.Groups, func(g admin.GroupInfo) bool { return g.ID == group && g.Leader == n.ID }) {
+				name = n.Name
+			}
+		}
+		return name != ""
+	})
+	return name
+}
+
+func (c scaling) crash(role, name string) {
+	c.t.Logf("killing %s, %s", name, role)
+	c.kill(name)
+	c.startNode(name)
+}
+
+func TestAClusterGrowsAndShrinksUnderLoadWhileNodesAreKilled(t *testing.T) {
+	t.Parallel()
+	if testing.Short() {
+		t.Skip("starts eight nodes")
+	}
+	const objects, shards = 1500, 4
+	// One metadata group, so that its leader drives every move. The orphan pass finds what killed gateways leave.
+	c := scaling{startCluster(t, options{ports: 8, env: []string{"OBJ_META_GROUPS=1", "OBJ_REPAIR_AGE=1s", "OBJ_GARBAGE_GRACE=1s",
+		"OBJ_VERIFY_INTERVAL=30s"}}), t}
+	founders := slices.Clone(c.Nodes)
+	s := newStored(t, c.cluster, "scale")
+	s.fill(objects, founders)
+	checkHistory := c.recordHistory(t, founders)
+
+	c.add(1)
+	c.awaitProgress("n5")
+	c.crash("a source", "n2")
+	c.awaitProgress("n5")
+	c.crash("the target", "n5")
+	c.awaitRebalance(t, "five nodes", isIdle)
+
+	c.add(3)
+	c.awaitProgress("n8")
+	c.crash("the leader that drives the moves", c.leader(1))
+	c.awaitProgress("n8")
+	c.crash("the leader that plans them", c.leader(0))
+	s.readAll(c.Nodes)
+	c.awaitRebalance(t, "eight nodes", isIdle)
+
+	c.admin("node", "drain", "n7", "--wait=false")
+	c.awaitProgress("n7")
+	c.admin("rebalance", "cancel")
+	c.awaitRebalance(t, "the cancelled drain", func(r *admin.Rebalance) bool { return isIdle(r) && len(r.Draining) == 0 })
+
+	c.admin("node", "drain", "n6")
+	c.awaitInfo(t, "n6 to be empty", func(i *admin.Info) bool { return nodeNamed(i, "n6").State == "alive" && shardsOn(i, "n6") == 0 })
+	c.admin("node", "remove", "n6")
+	c.awaitRebalance(t, "seven nodes", isIdle)
+
+	checkHistory()
+	info := c.awaitExactShards(t, objects*shards)
+	share := float64(objects*shards) / 7
+	for _, name := range []string{"n1", "n2", "n3", "n4", "n5", "n7", "n8"} {
+		ratio := float64(shardsOn(info, name)) / share
+		if t.Logf("%s has %.3f of its share", name, ratio); math.Abs(ratio-1) > 0.1 {
+			t.Errorf("%s is not within 10 %% of its share", name)
+		}
+	}
+	s.verifyAll(founders[0], shards, "n6")
+	s.readAll(founders)
+}
