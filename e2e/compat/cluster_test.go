@@ -32,6 +32,7 @@ const (
 type testCluster struct {
 	t     *testing.T
 	dir   string // holds the data folders and nothing else
+	logs  string
 	nodes []*node
 }
 
@@ -49,23 +50,9 @@ type node struct {
 
 // newCluster prepares a cluster and starts no node.
 func newCluster(t *testing.T) *testCluster {
-	c := &testCluster{t: t, dir: t.TempDir()}
-	logs := t.TempDir()
-	for i := 1; i <= nodeCount; i++ {
-		n := &node{name: fmt.Sprintf("n%d", i), ip: fmt.Sprintf("127.0.0.%d", i)}
-		n.dir, n.log = filepath.Join(c.dir, n.name), filepath.Join(logs, n.name)
-		n.env = []string{
-			"GOMAXPROCS=1", "OBJ_ROOT_ACCESS_KEY=" + accessKey, "OBJ_ROOT_SECRET_KEY=" + secretKey, "OBJ_S3_RDMA=off",
-			fmt.Sprint("OBJ_META_GROUPS=", groupCount), "OBJ_META_HASH_INTERVAL=1s", "OBJ_RETRY_DEADLINE=1m",
-			"OBJ_DRIVE_SEGMENT_BYTES=4MiB", "OBJ_DRIVE_BALLAST_BYTES=4KiB", "OBJ_DRIVE_RESERVE_BYTES=1MiB",
-			"OBJ_REPAIR_AGE=1s", "OBJ_GARBAGE_GRACE=1s", "OBJ_VERIFY_INTERVAL=0",
-		}
-		n.s3 = s3.New(s3.Options{BaseEndpoint: new("http://" + n.ip + ":9000"), Region: region, UsePathStyle: true, RetryMaxAttempts: 5,
-			Credentials: credentials.NewStaticCredentialsProvider(accessKey, secretKey, "")})
-		var err error
-		n.admin, err = admin.NewClient([]string{"http://" + n.ip + ":9001"}, accessKey, secretKey, region)
-		check(t, err)
-		c.nodes = append(c.nodes, n)
+	c := &testCluster{t: t, dir: t.TempDir(), logs: t.TempDir()}
+	for range nodeCount {
+		c.addNode()
 	}
 	t.Cleanup(func() {
 		c.stop(syscall.SIGKILL, c.running()...)
@@ -76,6 +63,26 @@ func newCluster(t *testing.T) *testCluster {
 		}
 	})
 	return c
+}
+
+// addNode prepares one more node and does not start it.
+func (c *testCluster) addNode() *node {
+	i := len(c.nodes) + 1
+	n := &node{name: fmt.Sprintf("n%d", i), ip: fmt.Sprintf("127.0.0.%d", i)}
+	n.dir, n.log = filepath.Join(c.dir, n.name), filepath.Join(c.logs, n.name)
+	n.env = []string{
+		"GOMAXPROCS=1", "OBJ_ROOT_ACCESS_KEY=" + accessKey, "OBJ_ROOT_SECRET_KEY=" + secretKey, "OBJ_S3_RDMA=off",
+		fmt.Sprint("OBJ_META_GROUPS=", groupCount), "OBJ_META_HASH_INTERVAL=1s", "OBJ_RETRY_DEADLINE=1m",
+		"OBJ_DRIVE_SEGMENT_BYTES=4MiB", "OBJ_DRIVE_BALLAST_BYTES=4KiB", "OBJ_DRIVE_RESERVE_BYTES=1MiB",
+		"OBJ_REPAIR_AGE=1s", "OBJ_GARBAGE_GRACE=1s", "OBJ_VERIFY_INTERVAL=0",
+	}
+	n.s3 = s3.New(s3.Options{BaseEndpoint: new("http://" + n.ip + ":9000"), Region: region, UsePathStyle: true, RetryMaxAttempts: 5,
+		Credentials: credentials.NewStaticCredentialsProvider(accessKey, secretKey, "")})
+	var err error
+	n.admin, err = admin.NewClient([]string{"http://" + n.ip + ":9001"}, accessKey, secretKey, region)
+	check(c.t, err)
+	c.nodes = append(c.nodes, n)
+	return n
 }
 
 // bootstrap forms a new cluster with one version for each node.

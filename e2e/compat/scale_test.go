@@ -1,0 +1,111 @@
+package compat
+
+import (
+	"encoding/json"
+	"fmt"
+	"slices"
+	"syscall"
+	"testing"
+
+	"objstore/admin"
+)
+
+func TestAClusterOfTheReleaseHealsGrowsAndShrinks(t *testing.T) {
+	c := newCluster(t)
+	n1, n3, n4 := c.nodes[0], c.nodes[2], c.nodes[3]
+	c.bootstrap(release, release, release, release)
+	c.awaitHealthy()
+	m := manifest{}
+	m.writer(t, n1, bucketName(0)).writeAll("")
+	n5 := c.addNode()
+	c.join(n5, release, "")
+	c.awaitReady()
+
+	c.stop(syscall.SIGTERM, c.running()...)
+	tune := func(n *node) *node {
+		n.env = append(n.env, "OBJ_REBUILD_AFTER=6s", "OBJ_MOVE_RATE_BYTES=0")
+		return n
+	}
+	for _, n := range c.nodes {
+		tune(n)
+	}
+	c.restart(current, c.nodes...)
+	n1.expectFailure(t, "upgrade finalize", "node", "drain", "n4")
+	n1.expectOutput(t, "FINALIZED", "upgrade", "finalize")
+	c.awaitRebalance("n5 to be on standby", func(r *admin.Rebalance) bool { return r.State == admin.RebalanceIdle && len(r.Standby) == 1 })
+
+	c.underLoad(m, func(*load) {
+		c.stop(syscall.SIGKILL, n4)
+		c.awaitRebalance("the rebuild to be held", func(r *admin.Rebalance) bool { return r.State == admin.RebalanceBlocked })
+		if shards := c.shardsOn("n5"); shards != 0 {
+			t.Fatalf("n5 has %d shards although it is on standby", shards)
+		}
+		n1.expectOutput(t, "", "node", "activate", "n5")
+		c.awaitRebalance("the rebuild", func(r *admin.Rebalance) bool { return r.State == admin.RebalanceIdle })
+		c.poll("n4 to be removed", func() error { return n1.succeeds(t, "node", "remove", "n4") })
+
+		for range 2 {
+			c.join(tune(c.addNode()), current, "")
+		}
+		c.awaitReady()
+		c.poll("a new profile", func() error { return n1.succeeds(t, "profile", "set", "3+2") })
+		c.awaitRebalance("growth", func(r *admin.Rebalance) bool { return r.State == admin.RebalanceIdle })
+		n1.expectOutput(t, "", "node", "drain", "n3")
+	})
+	c.poll("n3 to be empty", func() error {
+		if shards := c.shardsOn("n3"); shards > 0 {
+			return fmt.Errorf("it has %d shards", shards)
+		}
+		return nil
+	})
+	c.stop(syscall.SIGTERM, n3)
+	n1.expectOutput(t, "", "node", "remove", "n3")
+
+	c.awaitRebalance("the data of both profiles to be counted", func(r *admin.Rebalance) bool {
+		return len(r.Profiles) == 2 && !slices.ContainsFunc(r.Profiles, func(p admin.ProfileUse) bool { return !p.Known || p.Bytes == 0 })
+	})
+	c.awaitInfo("a healthy cluster", func(_ *node, info admin.Info) bool { return info.Health.Status == admin.HealthHealthy })
+	for _, name := range []string{"n5", "n6", "n7"} {
+		if c.shardsOn(name) == 0 {
+			t.Errorf("%s has no data", name)
+		}
+	}
+	c.verifyShards(m)
+	m.writer(t, n1, bucketName(0)).finishUploads() // their parts have moved too
+	m.verify(t, n5)
+}
+
+func (n *node) succeeds(t *testing.T, args ...string) error {
+	if out, err := n.runAdmin(t, args...); err != nil {
+		return fmt.Errorf("%w: %s", err, out)
+	}
+	return nil
+}
+
+func (c *testCluster) awaitRebalance(what string, met func(*admin.Rebalance) bool) {
+	c.t.Helper()
+	c.poll(what, func() error {
+		var status admin.Rebalance
+		out, err := c.nodes[0].runAdmin(c.t, "rebalance", "status", "--json")
+		if err != nil || json.Unmarshal([]byte(out), &status) != nil || !met(&status) {
+			return fmt.Errorf("the status is %s", out)
+		}
+		return nil
+	})
+}
+
+// shardsOn counts the shards of a running node.
+func (c *testCluster) shardsOn(name string) (shards uint64) {
+	c.poll("a report from "+name, func() error {
+		info, err := c.nodes[0].admin.Info(c.t.Context())
+		for _, d := range info.Drives {
+			owns := func(n admin.NodeInfo) bool { return n.ID == d.Node && n.Name == name }
+			if d.State == "active" && slices.ContainsFunc(info.Nodes, owns) {
+				shards = d.Shards
+				return nil
+			}
+		}
+		return fmt.Errorf("it has no active drive (%w)", err)
+	})
+	return shards
+}
