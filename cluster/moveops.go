@@ -156,6 +156,7 @@ func (s *State) requestSweep(id ident.Drive) {
 
 // applyCancelMoves ends the drains of nodes that still have data to give up, and reverses the drain and balance moves
 // whose first source takes data. Balancing stays off afterwards if it was under way, or it would start again at once.
+// That does not hold if a drain ends: its drives need balancing to get back what has already left them.
 func (s *State) applyCancelMoves() CommandResult {
 	loads, draining := s.view.Loads(), map[ident.Node]bool{}
 	for id, d := range s.view.Drives {
@@ -176,7 +177,7 @@ func (s *State) applyCancelMoves() CommandResult {
 	nodes := activeNodes(&s.view)
 	for _, p := range s.view.PGs {
 		for _, m := range p.Moves { // of the PG as it was
-			if m.Reason == MoveBalance {
+			if m.Reason == MoveBalance && len(draining) == 0 {
 				state = RebalanceCancelled
 			}
 			back := SlotMove{PG: p.ID, Slot: m.Slot, From: p.Drives[m.Slot], To: m.Sources[0], Reason: MoveRevert}

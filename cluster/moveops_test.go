@@ -163,6 +163,7 @@ func TestCancelReversesDrainsAndBalancingButNoRebuild(t *testing.T) {
 	d.ok(Command{Op: OpDriveMode, DriveIDs: []ident.Drive{draining, 7}, Mode: ModeDrain})
 	d.ok(d.startCommand(0, 1, 5, MoveDrain))
 	d.ok(d.startCommand(1, 0, 6, MoveRebuild))
+	d.ok(d.startCommand(3, 0, 6, MoveBalance)) // a drain may bring some with it
 	d.ok(Command{Op: OpSetSetting, Settings: map[string]string{SettingRebalance: RebalancePaused}})
 	d.ok(Command{Op: OpCancelMoves})
 	v := d.s.View()
