@@ -75,8 +75,9 @@ func TestAClusterGrowsAndShrinksUnderLoadWhileNodesAreKilled(t *testing.T) {
 	}
 	const objects, shards = 1500, 4
 	// One metadata group, so that its leader drives every move. The orphan pass finds what killed gateways leave.
+	// The rate makes each step last several seconds.
 	c := scaling{startCluster(t, options{ports: 8, env: []string{"OBJ_META_GROUPS=1", "OBJ_REPAIR_AGE=1s", "OBJ_GARBAGE_GRACE=1s",
-		"OBJ_VERIFY_INTERVAL=30s"}}), t}
+		"OBJ_VERIFY_INTERVAL=30s", "OBJ_MOVE_RATE_BYTES=1MiB"}}), t}
 	founders := slices.Clone(c.Nodes)
 	s := newStored(t, c.cluster, "scale")
 	s.fill(objects, founders)
@@ -84,25 +85,26 @@ func TestAClusterGrowsAndShrinksUnderLoadWhileNodesAreKilled(t *testing.T) {
 
 	c.add(1)
 	c.awaitProgress("n5")
-	c.crash("a source", "n2")
-	c.awaitProgress("n5")
 	c.crash("the target", "n5")
+	c.awaitProgress("n5")
+	c.crash("a source", "n2")
 	c.awaitRebalance(t, "five nodes", isIdle)
 
 	c.add(3)
 	c.awaitProgress("n8")
 	c.crash("the leader that drives the moves", c.leader(1))
-	c.awaitProgress("n8")
-	c.crash("the leader that plans them", c.leader(0))
 	s.readAll(c.Nodes)
 	c.awaitRebalance(t, "eight nodes", isIdle)
 
 	c.admin("node", "drain", "n7", "--wait=false")
 	c.awaitProgress("n7")
 	c.admin("rebalance", "cancel")
-	c.awaitRebalance(t, "the cancelled drain", func(r *admin.Rebalance) bool { return isIdle(r) && len(r.Draining) == 0 })
+	c.awaitRebalance(t, "the cancelled drain", func(r *admin.Rebalance) bool { return isIdle(r) && len(r.Draining) == 0 && !r.Cancelled })
 
-	c.admin("node", "drain", "n6")
+	c.admin("node", "drain", "n6", "--wait=false")
+	c.awaitProgress("n6")
+	c.crash("the leader that plans the moves", c.leader(0))
+	c.admin("rebalance", "status", "--wait")
 	c.awaitInfo(t, "n6 to be empty", func(i *admin.Info) bool { return nodeNamed(i, "n6").State == "alive" && shardsOn(i, "n6") == 0 })
 	c.admin("node", "remove", "n6")
 	c.awaitRebalance(t, "seven nodes", isIdle)
