@@ -3,6 +3,7 @@ package devcluster
 import (
 	"context"
 	"fmt"
+	"os"
 	"path/filepath"
 	"slices"
 	"syscall"
@@ -16,6 +17,7 @@ const (
 	removalInterval = 500 * time.Millisecond
 	removalWait     = 30 * time.Second // for the other nodes to confirm why a node has exited
 	seedsFile       = "seeds.json"     // on each drive: the other members by number, as the server last knew them
+	removedFile     = "removed.json"   // on each drive of a server that has learned of its removal
 )
 
 func (c *Cluster) removed(ch *child) bool {
@@ -32,7 +34,7 @@ func (s *spec) errRemoved() error {
 func (c *Cluster) dropRemoved(ctx context.Context) {
 	for pause(ctx, removalInterval) {
 		for _, ch := range c.members() {
-			if id, witnesses := c.missedBy(ch); len(witnesses) > 0 && c.confirmRemoval(ctx, id, witnesses) {
+			if id, witnesses := c.missedBy(ch); ch.knowsRemoval() || len(witnesses) > 0 && c.confirmRemoval(ctx, id, witnesses) {
 				if err := c.drop(ch); err != nil {
 					fmt.Fprintf(c.cfg.Out, "warning: %v\n", err)
 				}
@@ -49,6 +51,13 @@ func (c *Cluster) drop(ch *child) error {
 		return err
 	}
 	return c.writeState()
+}
+
+func (s *spec) knowsRemoval() bool {
+	return slices.ContainsFunc(s.formatted(), func(dir string) bool {
+		_, err := os.Stat(filepath.Join(dir, removedFile))
+		return err == nil
+	})
 }
 
 // missedBy returns a node's number, and the admin endpoints of the running nodes whose seeds lack it. That is a hint of a
@@ -90,7 +99,7 @@ func (c *Cluster) awaitRemoval(ctx context.Context, ch *child) bool {
 	ctx, cancel := context.WithTimeout(ctx, removalWait)
 	defer cancel()
 	for !c.removed(ch) {
-		if _, witnesses := c.missedBy(ch); len(witnesses) == 0 || !pause(ctx, pollInterval) {
+		if _, witnesses := c.missedBy(ch); len(witnesses) == 0 && !ch.knowsRemoval() || !pause(ctx, pollInterval) {
 			return false
 		}
 	}

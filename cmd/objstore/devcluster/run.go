@@ -112,7 +112,7 @@ func (c *Cluster) watch(ctx context.Context) {
 	told := map[*child]int{} // pid
 	for pause(ctx, pollInterval) {
 		for _, ch := range c.members() {
-			if pid, _, alive := ch.running(); !alive && pid != told[ch] && !c.removed(ch) {
+			if pid, _, alive := ch.running(); !alive && pid != told[ch] && !c.removed(ch) && !ch.knowsRemoval() {
 				fmt.Fprintf(c.cfg.Out, "%s (pid %d) exited; to restart it: objstore dev start %s --dir %s\n", ch.name, pid, ch.name, c.cfg.Dir)
 				told[ch] = pid
 			}

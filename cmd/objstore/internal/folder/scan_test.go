@@ -6,8 +6,10 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"objstore/cluster"
+	"objstore/cluster/pki"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 )
@@ -90,6 +92,33 @@ func TestAReplacementIsFoundAndTheOldFolderIgnored(t *testing.T) {
 	}
 	if usable := set.Usable(); len(usable) != 2 || usable[1].Dir != next || !oerr.Is(set.Entries[1].Err, oerr.WrongIncarnation) || !set.Entries[2].Added {
 		t.Errorf("got %+v", set.Entries)
+	}
+}
+
+func TestTheCertificateThatExpiresLastIsUsed(t *testing.T) {
+	must := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	began := time.Now().AddDate(-6, 0, 0)
+	ca, err := pki.NewCA(ident.New(), began)
+	must(err)
+	key, csr, err := pki.NewKey()
+	must(err)
+	cert, err := pki.IssueNode(ca, 1, csr, began)
+	must(err)
+	creds, err := pki.NewCredentials(ca.Cluster, 1, ca.Cert.Raw, cert, key, pki.NewSealKey(), make([]byte, 32))
+	must(err)
+	removed, current := formatted(t, ca.Cluster, 1, 1), formatted(t, ca.Cluster, 2, 1)
+	must(errors.Join(creds.Write(removed), creds.Renew(ca, time.Now()), creds.Write(current)))
+	set, err := scan(t, true, removed, current)
+	must(err)
+	got, err := set.Credentials()
+	must(err)
+	if !got.Expiry().Equal(creds.Expiry()) {
+		t.Errorf("the certificate expires at %s, want %s", got.Expiry(), creds.Expiry())
 	}
 }
 
