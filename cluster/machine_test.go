@@ -175,6 +175,16 @@ func TestAFailedWriteLeavesNoStateAheadOfTheRows(t *testing.T) {
 	}
 }
 
+func TestATableThatHasGrownBeyondMaxPGsIsLoaded(t *testing.T) {
+	rows, _ := formedRows(t)
+	for id := range uint32(MaxPGs + 1) {
+		rows.Set([]byte(numKey(rowPG, id)), fmt.Appendf(nil, `{"ID":%d,"Drives":[1]}`, id))
+	}
+	if v, err := LoadView(rows); err != nil || len(v.PGs) != MaxPGs+1 {
+		t.Fatalf("not all placement groups were loaded: %v", err)
+	}
+}
+
 func TestDamagedRowsAreReportedAsCorrupt(t *testing.T) {
 	for name, damage := range map[string]func(*hosttest.Rows){
 		"mark":        func(m *hosttest.Rows) { m.Set([]byte(keyMark), []byte("short")) },

@@ -95,7 +95,8 @@ type leveler struct {
 
 // level moves slots from the fullest drives to the emptiest, until all are within their tolerance or nothing can move.
 func (p *planner) level(s *set) {
-	if !slices.ContainsFunc(p.drives, func(d *drive) bool { return d.available() && (s.over(d, 0) || s.under(d, 0)) }) {
+	uneven := func(d *drive) bool { return d.available() && (s.over(d, 0) || s.under(d, 0)) }
+	if !slices.ContainsFunc(p.drives, uneven) {
 		return
 	}
 	l := leveler{planner: p, set: s, slots: make([][2][]slotRef, len(p.byID)), failed: map[pair]bool{}}
@@ -109,16 +110,27 @@ func (p *planner) level(s *set) {
 			}
 		}
 	}
-	for before := -1; before != len(p.moves); {
-		before = len(p.moves)
-		done := make([]bool, len(p.byID))
-		for {
-			i := slices.IndexFunc(l.order, func(d *drive) bool { return !done[d.ID] })
-			if i < 0 {
-				break
-			}
-			to := l.order[i]
-			done[to.ID] = !l.fill(to)
+	for slices.ContainsFunc(p.drives, uneven) {
+		if !l.pass(false) && !l.pass(true) {
+			return
+		}
+	}
+}
+
+// pass fills the emptiest drive again and again, and reports whether a slot moved. Normally one end of each move is
+// outside its tolerance. With makeRoom, any drive above its share gives to any below it: a drive that failure domains
+// keep from trading with the emptiest or fullest ones can then trade with these.
+func (l *leveler) pass(makeRoom bool) (moved bool) {
+	done := make([]bool, len(l.byID))
+	for {
+		i := slices.IndexFunc(l.order, func(d *drive) bool { return !done[d.ID] })
+		if i < 0 {
+			return moved
+		}
+		if to := l.order[i]; l.fill(to, makeRoom) {
+			moved = true
+		} else {
+			done[to.ID] = true
 		}
 	}
 }
@@ -139,7 +151,7 @@ func (l *leveler) compare(a, b *drive) int {
 }
 
 // fill moves one slot to a drive from the fullest drive that has a suitable one.
-func (l *leveler) fill(to *drive) bool {
+func (l *leveler) fill(to *drive, makeRoom bool) bool {
 	s := l.set
 	if s.over(to, 1) || !to.hasRoom(s.bytes) {
 		return false
@@ -148,7 +160,7 @@ func (l *leveler) fill(to *drive) bool {
 		if s.rank(from) <= s.rank(to) {
 			break
 		}
-		needed := s.over(from, 0) || s.under(to, 0)
+		needed := s.over(from, 0) || s.under(to, 0) || makeRoom && s.excess(from) > 0 && s.excess(to) < 0
 		if needed && !s.under(from, 1) && s.excess(from)-s.excess(to) > 1+epsilon && l.transfer(from, to) {
 			l.order = slices.DeleteFunc(l.order, func(d *drive) bool { return d == from || d == to })
 			for _, d := range []*drive{from, to} {

@@ -126,8 +126,8 @@ func (c *testCluster) addPGs(p erasure.Profile) []cluster.PG {
 	if err != nil {
 		c.Fatal(err)
 	}
-	for _, cmd := range AddCommands(pgs) {
-		c.exec(*cmd)
+	for chunk := range slices.Chunk(pgs, 512) {
+		c.exec(cluster.Command{Op: cluster.OpAddPGs, PGs: chunk})
 	}
 	return pgs
 }

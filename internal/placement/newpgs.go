@@ -16,7 +16,7 @@ const opNewPGs = "placement.new_pgs"
 const minSlots = 20
 
 // NewPGs returns a new set of placement groups on the working drives, or nil if the table has enough of the profile.
-// The error says why the profile does not fit. A large set exceeds cluster.MaxCommandSize: see AddCommands.
+// The error says why the profile does not fit. A large set needs several commands, because of cluster.MaxCommandSize.
 func NewPGs(in Input, profile erasure.Profile) ([]cluster.PG, error) {
 	if err := profile.Validate(); err != nil {
 		return nil, oerr.E(opNewPGs, oerr.InvalidArgument, err)
@@ -40,18 +40,6 @@ func NewPGs(in Input, profile erasure.Profile) ([]cluster.PG, error) {
 			"profile %s needs new placement groups, but the table is full (%d): choose a profile that was used before", profile, len(p.pgs))
 	}
 	return nil, nil
-}
-
-// pgsPerCommand keeps a command below cluster.MaxCommandSize even with 32 shards and the longest drive IDs.
-const pgsPerCommand = 512
-
-// AddCommands returns the commands that append the result of NewPGs, in order. They have no request IDs yet.
-func AddCommands(pgs []cluster.PG) []*cluster.Command {
-	var cmds []*cluster.Command
-	for chunk := range slices.Chunk(pgs, pgsPerCommand) {
-		cmds = append(cmds, &cluster.Command{Op: cluster.OpAddPGs, PGs: chunk})
-	}
-	return cmds
 }
 
 func countDomains(domains []*domain, match func(*drive) bool) (n int) {

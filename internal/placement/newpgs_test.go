@@ -87,13 +87,6 @@ func TestTheTableIsBounded(t *testing.T) {
 	}
 }
 
-func TestTheLargestCommandCanBeEncoded(t *testing.T) {
-	pg := cluster.PG{ID: cluster.MaxTablePGs, Set: cluster.MaxTablePGs, Profile: profile(16, 16), Drives: slices.Repeat([]ident.Drive{math.MaxUint32}, 32)}
-	if _, err := AddCommands(slices.Repeat([]cluster.PG{pg}, cluster.MaxPGs))[0].Encode(); err != nil {
-		t.Fatal(err)
-	}
-}
-
 func TestSlotSizesAreEstimatedForEachSet(t *testing.T) {
 	c := uniform(t, profile(2, 2), 4, 1)
 	for range 8 {

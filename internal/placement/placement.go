@@ -1,5 +1,9 @@
 // Package placement plans which slots of placement groups move to which drives. It is pure: equal inputs give equal
 // plans. Plans are proposed as explicit moves, so the algorithm is not part of any format.
+//
+// plan.go has the entry points; topology.go the failure domains and their limits; set.go the shares of the drives;
+// space.go the sizes of slots; target.go chooses a drive for a slot; evacuate.go plans rebuilds and drains; balance.go
+// the other moves; newpgs.go new placement groups. docs/formats/cluster.md states the rules.
 package placement
 
 import (
