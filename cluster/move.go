@@ -128,6 +128,12 @@ func (v *View) Rebuilds(m *Move) bool {
 	return m.Reason == MoveRebuild || slices.ContainsFunc(m.Sources, func(id ident.Drive) bool { return v.Drives[id].Failed() })
 }
 
+// Urgent reports whether a move of p runs during a pause: it is a rebuild, or a rebuild may be waiting for the failure
+// domain that it vacates.
+func (v *View) Urgent(p *PG, m *Move) bool {
+	return v.Rebuilds(m) || slices.ContainsFunc(p.Drives, func(id ident.Drive) bool { return v.Drives[id].Out })
+}
+
 // Paused reports whether the operator has paused the moves that are not rebuilds.
 func (v *View) Paused() bool { return v.Setting[SettingRebalance] == RebalancePaused }
 

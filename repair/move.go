@@ -89,7 +89,7 @@ func findMove(v *cluster.View, id moveID) (*cluster.Move, *cluster.Drive) {
 // runnable reports whether v has the move and lets it run.
 func runnable(v *cluster.View, id moveID) bool {
 	m, target := findMove(v, id)
-	return m != nil && !target.Failed() && (!v.Paused() || v.Rebuilds(m))
+	return m != nil && !target.Failed() && (!v.Paused() || v.Urgent(&v.PGs[id.PG], m))
 }
 
 // eachMove calls f for every move in v.

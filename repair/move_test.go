@@ -133,14 +133,24 @@ func TestAPauseStopsDrainsButNotRebuilds(t *testing.T) {
 		r.set(cluster.SettingRebalance, cluster.RebalancePaused)
 		pass(time.Second)
 		moved := r.shardsOn(5)
-		r.markOut(3)
 		r.begin(r.slotsOn(3, 6, cluster.MoveRebuild))
+		r.markOut(3)
 		r.within(10*time.Minute, "the rebuild ends", func() bool { return r.moving() == rigPGs })
 		if r.shardsOn(5) != moved || r.shardsOn(6) != 100 || r.shardsOn(3) != 0 {
 			t.Errorf("drives 3, 5 and 6 have %d, %d and %d shards, expected 0, %d and 100", r.shardsOn(3), r.shardsOn(5), r.shardsOn(6), moved)
 		}
 		r.set(cluster.SettingRebalance, "")
 		r.clean()
+	})
+}
+
+func TestAPauseDoesNotStopAMoveThatARebuildMayWaitFor(t *testing.T) {
+	inMoveRig(t, rigOptions{}, func(r *moveRig) {
+		r.fill("key", 20, small)
+		r.set(cluster.SettingRebalance, cluster.RebalancePaused)
+		r.drain(4, 5)
+		r.markOut(3)
+		r.within(time.Minute, "the drain ends", func() bool { return r.moving() == 0 })
 	})
 }
 

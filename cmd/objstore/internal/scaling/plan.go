@@ -81,7 +81,7 @@ func startedMoves(v *cluster.View, perSlot uint64) []placement.Move {
 			if len(m.Sources) > 0 {
 				move.From = m.Sources[0]
 			}
-			if v.Rebuilds(&m) {
+			if v.Urgent(p, &m) {
 				move.Reason = cluster.MoveRebuild
 			}
 			moves = append(moves, move)
