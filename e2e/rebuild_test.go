@@ -12,7 +12,7 @@ func TestADeadNodeIsRebuiltWithoutACommand(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts seven nodes")
 	}
-	c := startCluster(t, options{nodes: 7, env: append(healingSettings(), "OBJ_REBUILD_AFTER=8s")})
+	c := startCluster(t, options{nodes: 7, env: append(healingSettings(), "OBJ_REBUILD_AFTER=8s", "OBJ_MOVE_RATE_BYTES=0")})
 	s := newStored(t, c, "rebuild")
 	s.fill(200, c.Nodes)
 	stop := s.keepWriting(c.Nodes[3:])
