@@ -107,7 +107,7 @@ func BenchmarkLatencyDuringRebuild(b *testing.B) {
 	for _, op := range []string{"get", "put"} {
 		b.Run(op, func(b *testing.B) {
 			c := startBenchCluster(b, "OBJ_REBUILD_AFTER=30s", "OBJ_VERIFY_INTERVAL=0")
-			c.benchLoad(b, loadgen.Config{Op: "put", Prefix: "data/", Size: 8 << 20, Concurrency: 8, Duration: 20 * time.Second})
+			data := c.benchLoad(b, loadgen.Config{Op: "put", Prefix: "data/", Size: 8 << 20, Concurrency: 8, Duration: 20 * time.Second})
 			load := loadgen.Config{Op: op, Prefix: "load/", Size: 64 << 10, Concurrency: 4, Duration: 2 * time.Second, Objects: 500}
 			c.benchLoad(b, load)
 			c.benchKill(b)
@@ -123,8 +123,8 @@ func BenchmarkLatencyDuringRebuild(b *testing.B) {
 					quiet = append(quiet, p99)
 				case before == 0:
 					first, began = after, time.Now()
-				case after == before:
-					b.Fatalf("the rebuild stopped after %d runs", len(moving))
+				case after == before && after*benchDataShards > 0.7*float64(data.Bytes): // a throttled rebuild also has pauses
+					b.Fatalf("the rebuild of %d bytes ended after %d runs: write more data", data.Bytes, len(moving))
 				default:
 					moving = append(moving, p99)
 				}
