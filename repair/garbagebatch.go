@@ -92,7 +92,7 @@ func (b *garbageBatch) addRow(r dueRow) {
 	unswept := false
 	for _, p := range r.places {
 		switch {
-		case p.drive != nil && p.drive.State == cluster.DriveRemoved:
+		case p.drive != nil && (p.drive.State == cluster.DriveRemoved || b.view.GivenUp(p.drive)):
 		case !b.canUse(p.drive):
 			r.blocked = r.blocked || !p.optional
 		case !b.swept(&r, p.drive.ID):

@@ -501,11 +501,11 @@ func (w *Worker) deleteOldCopies(ctx context.Context, v *cluster.View, shards []
 
 var errNotDeleted = errors.New("the drive cannot delete now")
 
-// sourcesOf returns the sources of a move that are not removed.
+// sourcesOf returns the sources of a move that are neither removed nor given up in a recovery.
 func sourcesOf(v *cluster.View, id moveID) (sources []*cluster.Drive) {
 	if m, _ := findMove(v, id); m != nil {
 		for _, source := range m.Sources {
-			if d := v.Drives[source]; d.State != cluster.DriveRemoved {
+			if d := v.Drives[source]; d.State != cluster.DriveRemoved && !v.GivenUp(d) {
 				sources = append(sources, d)
 			}
 		}

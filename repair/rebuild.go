@@ -372,7 +372,7 @@ func (r *rebuild) read(ctx context.Context, i int, off int64, piece []byte) erro
 	for _, id := range holders {
 		d, err := v.Drives[id], error(nil)
 		switch {
-		case i == int(r.ref.Index) && id == r.ref.Drive, d != nil && d.State == cluster.DriveRemoved:
+		case i == int(r.ref.Index) && id == r.ref.Drive, d != nil && (d.State == cluster.DriveRemoved || v.GivenUp(d)):
 			continue
 		case id != pg.Drives[i] && !r.w.sources.admit(id): // do not wait for a dead source again and again
 			err = oerr.Errorf("repair.read", oerr.Unavailable, "drive %d does not answer", id)
