@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"objstore/admin"
 	"objstore/internal/patience"
 )
 
@@ -85,7 +86,7 @@ func (s *stored) putEachKind(prefix string) {
 	for i, size := range []int{1 << 10, 100 << 10, 2<<20 + 1} {
 		key := fmt.Sprint(prefix, "-", i)
 		s.want[key] = rawBody(s.bucket+key, size)
-		if a := s.rc.settled(s.t, s.c.Nodes[3].S3, "PUT", s.bucket, key, s.want[key]); a.status != http.StatusOK {
+		if a := s.rc.settled(s.t, s.c.Nodes[len(s.c.Nodes)-1].S3, "PUT", s.bucket, key, s.want[key]); a.status != http.StatusOK {
 			s.t.Fatalf("put %s: %d: %s", key, a.status, a.body)
 		}
 	}
@@ -152,9 +153,12 @@ func TestTwoOfFourNodesAreDestroyedUnderWrites(t *testing.T) {
 	for _, s := range buckets {
 		s.read(learner)
 	}
-	if a := rc.settled(t, behind.S3, "HEAD", "latest", "", nil); a.status != http.StatusOK {
-		t.Errorf("the bucket that only the learner of group 0 knew has status %d", a.status)
-	}
+	poll(t, time.Now().Add(patience.Limit), "the bucket that only the learner of group 0 knew", func() error {
+		if a := rc.settled(t, behind.S3, "HEAD", "latest", "", nil); a.status != http.StatusOK {
+			return fmt.Errorf("status %d", a.status) // if its group lost the span, the controller creates it again
+		}
+		return nil
+	})
 	checkAcknowledged(t, c, writers, buckets, behind)
 
 	// The lost nodes were a majority. Together or alone, they stop and say why.
@@ -166,8 +170,12 @@ func TestTwoOfFourNodesAreDestroyedUnderWrites(t *testing.T) {
 	c.wantRefusal(gone[0], "declared this node lost", "--lost", behind.Name+","+learner.Name)
 
 	c.replaceNode(lost[0], behind)
-	c.replaceNode(lost[1], behind)
+	c.addNode("new", behind)
 	c.waitGroups(3, behind)
+	poll(t, time.Now().Add(patience.Limit), "the removal of "+lost[1].Name, func() error {
+		_, err := c.try("admin", "node", "remove", lost[1].Name, "--dir", behind.Data[0])
+		return err
+	})
 	for _, s := range buckets {
 		s.putEachKind("after")
 		poll(t, time.Now().Add(patience.Limit), "four shards of an old object", func() error { return c.through(behind).allOK(s.bucket, "before-2") })
@@ -177,19 +185,21 @@ func TestTwoOfFourNodesAreDestroyedUnderWrites(t *testing.T) {
 }
 
 // checkAcknowledged reads every acknowledged write back. One may lack its record only together with all later ones of its
-// bucket, and be unreadable only with fewer than two shards.
+// bucket, and be unreadable only with fewer than two shards. The report must list both kinds.
 func checkAcknowledged(t *testing.T, c *cluster, writers []*disasterWriter, buckets []*stored, via node) {
 	var unreadable, unrecorded []string
 	for i, w := range writers {
 		s, forgotten := buckets[i], false
 		for _, key := range w.acked {
+			body := disasterBody(w.bucket, key)
 			if a := s.rc.settled(t, via.S3, "HEAD", w.bucket, key, nil); a.status == http.StatusNotFound {
-				forgotten, unrecorded = true, append(unrecorded, w.bucket+"/"+key)
+				if forgotten = true; len(body) > 8<<10 { // an inline object leaves no trace
+					unrecorded = append(unrecorded, w.bucket+"/"+key)
+				}
 				continue
 			} else if forgotten {
 				t.Errorf("%s/%s has a record (status %d), but an earlier write has none", w.bucket, key, a.status)
 			}
-			body := disasterBody(w.bucket, key)
 			if len(body) > 8<<10 && c.through(via).goodShards(w.bucket, key) < 2 {
 				unreadable = append(unreadable, w.bucket+"/"+key)
 			} else if a := s.rc.settled(t, via.S3, "GET", w.bucket, key, nil); a.status != http.StatusOK || !bytes.Equal(a.body, body) {
@@ -201,6 +211,16 @@ func checkAcknowledged(t *testing.T, c *cluster, writers []*disasterWriter, buck
 	}
 	if len(unreadable) == 0 || len(unrecorded) == 0 {
 		t.Errorf("the test is meant to lose some writes of each kind, but lost shards of %v and records of %v", unreadable, unrecorded)
+	}
+	found, _ := c.findingsByKind(via)
+	wantListed(t, found, admin.FindingUnreadable, unreadable)
+	wantListed(t, found, admin.FindingUnrecorded, unrecorded)
+	for _, s := range buckets {
+		for key := range s.want {
+			if slices.Contains(found[admin.FindingUnreadable], s.bucket+"/"+key) {
+				t.Errorf("%s/%s is readable, but the report lists it", s.bucket, key)
+			}
+		}
 	}
 }
 
@@ -262,9 +282,50 @@ func TestAllMetadataIsRestoredFromABackup(t *testing.T) {
 		s.putEachKind("after")
 		s.read(n2)
 	}
+	found, confirm := c.findingsByKind(n1)
+	wantListed(t, found, admin.FindingUnrecorded, []string{later.bucket + "/later-1", later.bucket + "/later-2"})
+	c.run("admin", "recovery", "finish", "--confirm", confirm, "--dir", n1.Data[0])
+	buckets[0].read(n1)
 	for key := range later.want {
 		if a := later.rc.settled(t, n2.S3, "GET", later.bucket, key, nil); a.status != http.StatusNotFound {
 			t.Errorf("%s was written after the backup, and has status %d", key, a.status)
 		}
 	}
+}
+
+// TestOneNodeLosesTwoOfFourDrives has the lost drives return to the node, where no connection can be refused.
+func TestOneNodeLosesTwoOfFourDrives(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t, options{env: disasterEnv(), args: []string{"--nodes", "1", "--drives", "4"}})
+	n := c.Nodes[0]
+	c.waitGroups(3, n)
+	s := newStored(t, c, "drives")
+	s.putEachKind("before")
+	makeRawBucket(t, s.rc, n.S3, "later")
+	c.waitRepaired()
+	c.kill(n.Name)
+	left := n
+	left.Data = n.Data[2:]
+	c.wantRefusal(left, "add 2 to --lost-drives", "--yes")
+	c.wantRecover(left, "", []string{"--lost-drives", "1,2", "--yes"}, "Lost drives, which can never be used again: 1, 2")
+
+	marker := filepath.Join(left.Data[0], "recovery.json") // as if the last round had not reached this folder
+	must(t, os.WriteFile(marker, []byte(`{"pending": true}`), 0o600))
+	c.wantServerExit(left, "objstore recover was interrupted")
+	c.wantRecover(left, "", []string{"--yes"}, "Recovered.")
+
+	c.serve(t, n, n.Data, "--existing")
+	c.waitGroups(2, left)
+	s.read(n)
+	for i, dir := range n.Data[:2] {
+		must(t, os.RemoveAll(dir))
+		must(t, os.Mkdir(dir, 0o700))
+		poll(t, time.Now().Add(patience.Limit), "a drive to be replaced", func() error {
+			_, err := c.try("admin", "drive", "replace", fmt.Sprint(i+1), "--path", dir, "--dir", left.Data[0])
+			return err
+		})
+	}
+	c.waitGroups(3, left)
+	s.putEachKind("after")
+	s.read(n)
 }

@@ -205,3 +205,47 @@ func (c *cluster) waitGroups(voters int, via node) {
 		return nil
 	})
 }
+
+// addNode joins a new node with one empty folder.
+func (c *cluster) addNode(name string, via node) node {
+	t := c.t
+	t.Helper()
+	base := freeBasePort(t)
+	addr := func(i int) string { return fmt.Sprint("127.0.0.1:", base+i) }
+	n := node{Name: name, S3: "http://" + addr(0), Admin: "http://" + addr(1), Internode: addr(2), Data: []string{t.TempDir()}}
+	token := filepath.Join(t.TempDir(), "token")
+	must(t, os.WriteFile(token, c.run("cluster", "token", "--dir", via.Data[0]), 0o600))
+	c.serve(t, n, n.Data, "--join", via.Internode, "--token-file", token)
+	return n
+}
+
+// findingsByKind returns the objects of each kind of finding as BUCKET/KEY, and the value that confirms the report.
+func (c *cluster) findingsByKind(via node) (found map[string][]string, confirm string) {
+	c.t.Helper()
+	var report struct {
+		Findings []admin.RecoveryFinding
+		Summary  admin.RecoverySummary
+	}
+	poll(c.t, time.Now().Add(patience.Limit), "a complete report", func() error {
+		out, err := c.try("admin", "recovery", "report", "--json", "--dir", via.Data[0])
+		if err != nil {
+			return err
+		}
+		return json.Unmarshal(out, &report)
+	})
+	found = map[string][]string{}
+	for _, f := range report.Findings {
+		found[f.Kind] = append(found[f.Kind], f.Bucket+"/"+f.Key)
+	}
+	return found, report.Summary.Confirm
+}
+
+// wantListed checks that a report has all the objects.
+func wantListed(t *testing.T, found map[string][]string, kind string, objects []string) {
+	t.Helper()
+	for _, name := range objects {
+		if !slices.Contains(found[kind], name) {
+			t.Errorf("the report does not list %s as %s: %v", name, kind, found)
+		}
+	}
+}

@@ -1,0 +1,126 @@
+package compat
+
+import (
+	"context"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"objstore/admin"
+	"objstore/internal/patience"
+)
+
+// recover runs objstore recover on stopped nodes. The first one coordinates.
+func (c *testCluster) recover(nodes []*node, flags ...string) string {
+	c.t.Helper()
+	ctx, cancel := context.WithTimeout(c.t.Context(), 2*patience.Limit)
+	defer cancel()
+	var waiting []*exec.Cmd
+	for _, n := range nodes[1:] {
+		cmd := exec.CommandContext(ctx, current.binary(), "recover", "--wait", "--internode", n.ip+":9002", n.dir)
+		cmd.Env = n.env
+		check(c.t, cmd.Start())
+		waiting = append(waiting, cmd)
+	}
+	var out []byte
+	c.poll("the recovery", func() (err error) {
+		cmd := exec.CommandContext(ctx, current.binary(), append([]string{"recover", "--yes", nodes[0].dir}, flags...)...)
+		cmd.Env = nodes[0].env
+		if out, err = cmd.CombinedOutput(); err != nil && !strings.Contains(string(out), "does not answer") { // it may not be waiting yet
+			c.t.Fatalf("%v: %s", err, out)
+		}
+		return err
+	})
+	for _, cmd := range waiting {
+		check(c.t, cmd.Wait())
+	}
+	return string(out)
+}
+
+// awaitVoters waits until every group has a leader and a number of voters.
+func (c *testCluster) awaitVoters(want int) {
+	c.t.Helper()
+	c.awaitInfo("the voters of every group", func(_ *node, info admin.Info) bool {
+		for _, g := range info.Groups {
+			voters := 0
+			for _, m := range g.Members {
+				if !m.Learner {
+					voters++
+				}
+			}
+			if voters != want || !g.Settled {
+				return false
+			}
+		}
+		return len(info.Groups) == 1+groupCount
+	})
+}
+
+// TestAClusterOfTheReleaseRecoversAtLevelOne loses two nodes while the release runs. Later it loses all metadata, and is restored
+// from a backup that is older than the first recovery and than the replacements of those nodes.
+func TestAClusterOfTheReleaseRecoversAtLevelOne(t *testing.T) {
+	c := newCluster(t)
+	n1, n2, n3, n4 := c.nodes[0], c.nodes[1], c.nodes[2], c.nodes[3]
+	c.bootstrap(release, release, release, release)
+	m := manifest{}
+	for i := range groupCount {
+		m.writer(t, n1, bucketName(i)).writeBasic("old-")
+	}
+	key, backup := filepath.Join(t.TempDir(), "key"), filepath.Join(t.TempDir(), "backup")
+	check(t, run(".", current.binary(), "admin", "backup", "keygen", key))
+	c.stop(syscall.SIGTERM, c.nodes...)
+	c.restart(current, c.nodes...)
+	n1.expectOutput(t, "", "backup", backup, "--key-file", key)
+	c.stop(syscall.SIGTERM, c.nodes...)
+	c.restart(release, c.nodes...)
+	c.awaitHealthy()
+	c.stop(syscall.SIGKILL, c.nodes...)
+
+	if plan := c.recover([]*node{n3, n4}, "--lost", "n1,n2"); !strings.Contains(plan, "rises from 1 to 2") {
+		t.Errorf("the plan does not mention the format level:\n%s", plan)
+	}
+	c.expectRefusal(n3, "read format 2, expected 1")
+	c.expectRefusal(n4, "read format 2, expected 1")
+
+	// The lost nodes run the release, so they cannot learn of the recovery. They have a majority of group 0.
+	c.start(n1, release, "--existing")
+	c.start(n2, release, "--existing")
+	c.start(n3, current, "--existing")
+	c.start(n4, current, "--existing")
+	c.poll("the lost nodes to commit an entry", func() error {
+		_, err := n1.admin.Token(t.Context(), time.Hour, "")
+		return err
+	})
+	m.verify(t, n4)
+	c.stop(syscall.SIGKILL, n1, n2)
+	c.awaitVoters(2)
+
+	c.nodes = []*node{n3, n4, n1, n2} // the first one admits new nodes
+	for _, n := range []*node{n1, n2} {
+		check(t, os.RemoveAll(n.dir))
+		c.join(n, current, n.name)
+	}
+	c.awaitReady()
+	c.awaitHealthy()
+	c.compareReplicas()
+	c.verifyShards(m)
+	m.verify(t, n1)
+
+	later := manifest{bucketName(0): {Objects: map[string]object{}}}
+	later.writer(t, n1, bucketName(0)).put("later", segmentSize)
+	c.stop(syscall.SIGKILL, c.nodes...)
+	for _, n := range c.nodes {
+		check(t, os.RemoveAll(filepath.Join(n.dir, "meta")))
+	}
+	c.recover(c.nodes, "--backup", backup, "--key-file", key)
+	c.restart(current, c.nodes...)
+	c.awaitHealthy()
+	m.verify(t, n2)
+	n2.expectOutput(t, "later", "recovery", "report")
+	m.writer(t, n1, bucketName(1)).writeBasic("new-")
+	m.verify(t, n3)
+}
