@@ -49,7 +49,7 @@ func (i *Info) nodeFaults() []fault {
 		return nil
 	}
 	slices.Sort(names)
-	action := "Start " + enumerate("node", names) + ", or check the network." + i.thenRebuild(func(d DriveInfo) bool { return d.State == StateUnknown })
+	action := strings.TrimSpace("Start " + enumerate("node", names) + ", or check the network. " + i.RebuildAdvice())
 	switch {
 	case i.Repair.Lost > 0:
 		action += " " + lostShardAction

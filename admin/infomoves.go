@@ -91,7 +91,17 @@ func (i *Info) rebuildFaults() []fault {
 
 // RebuildAdvice says when the data of the nodes that are down is rebuilt elsewhere, or why it is not. It may be empty.
 func (i *Info) RebuildAdvice() string {
-	return i.rebuildAdvice(func(d DriveInfo) bool { return d.State == StateUnknown })
+	down := func(d DriveInfo) bool { return d.State == StateUnknown }
+	if advice := i.rebuildAdvice(down); advice != "" {
+		return advice
+	}
+	for _, d := range i.Drives {
+		if down(d) && d.Out && d.Unplaced && !i.vacated(d) {
+			return fmt.Sprintf("The shards of node %s are rebuilt, but its metadata replicas move only to a spare node. "+
+				"If it is permanently lost, run objstore admin node drain %s, then objstore admin node remove %[2]s.", i.nodeName(d.Node), shellword.Quote(i.nodeName(d.Node)))
+		}
+	}
+	return ""
 }
 
 func (i *Info) rebuildAdvice(selected driveSet) string {

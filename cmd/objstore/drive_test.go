@@ -9,7 +9,7 @@ import (
 )
 
 func TestDriveErrorsHaveNoOperationNames(t *testing.T) {
-	const message = `"node node.lab: node.replace: cluster.lock_folder: /mnt/node.a: in use"`
+	const message = `"node node.lab: node.replace: drives.add: cluster.lock_folder: /mnt/node.a: in use"`
 	for status, body := range map[int]string{
 		http.StatusBadRequest: `{"kind":"invalid_argument","message":` + message + `}`,
 		http.StatusOK:         `{"drive":1,"op":"check","error":` + message + `}`,
