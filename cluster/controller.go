@@ -126,6 +126,7 @@ type Controller struct {
 
 	watches     map[ident.Group]*groupWatch
 	nextBalance int // index of the last group that was searched for a balance move
+	search      balanceSearch
 }
 
 // sighting is a bucket seen half-done, and since when.
@@ -162,6 +163,7 @@ func (c *Controller) forget() {
 	c.next, c.nextSpan, c.lastRaise, c.spanAt = 0, 0, 0, time.Time{}
 	c.blindAt, c.lastBlind, c.refused = time.Time{}, 0, map[refusal]time.Time{}
 	c.vacated, c.watches = map[refusal]time.Time{}, map[ident.Group]*groupWatch{}
+	c.search = balanceSearch{}
 }
 
 // Run makes a pass every Interval until ctx ends. A membership change that is under way continues without that pause.

@@ -167,7 +167,7 @@ func (f *fakeRaft) Promote(_ context.Context, g ident.Group, id uint64) error {
 		for i, m := range f.groups[g] {
 			if m.Replica == id && m.Learner && f.match[g][id]+caughtUpEntries >= fakeCommit {
 				f.groups[g][i].Learner = false
-				return nil
+				return f.checkNewVote(g, m.Node)
 			}
 		}
 		return fmt.Errorf("group %d: replica %#x is no learner that has caught up", g, id)

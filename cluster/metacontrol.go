@@ -30,6 +30,14 @@ type groupWatch struct {
 	silentSince map[uint64]time.Time // by replica
 }
 
+// balanceSearch is the progress of the search for a balance move since the map or the number of live nodes last changed.
+type balanceSearch struct {
+	index     uint64
+	liveNodes int
+	started   time.Time
+	fruitless int // groups in a row that had no move
+}
+
 // followLayout makes the groups follow the map, from format.Moves on. It takes one step for each of a few groups, and
 // then starts at most one balance move.
 func (c *Controller) followLayout(ctx context.Context, v *View) {
@@ -124,7 +132,18 @@ func (c *Controller) visitGroup(ctx context.Context, l *metaLayout, g *Group, bu
 
 // startBalanceMove starts the best move that it finds among the next groups. Moves that run at the same time have no node
 // in common, so each lowers the imbalance by what it was planned to. It reports whether it found one.
+// After a full round without a move, it rests until something changes or auditInterval has passed.
 func (c *Controller) startBalanceMove(ctx context.Context, l *metaLayout, ids []ident.Group, busy map[ident.Node]bool) bool {
+	now, live := c.cfg.Now(), 0
+	for id := range l.v.Nodes {
+		live += btoi(c.cfg.Alive(id))
+	}
+	if s := c.search; s.index != l.v.Index || s.liveNodes != live || now.Sub(s.started) >= auditInterval {
+		c.search = balanceSearch{index: l.v.Index, liveNodes: live, started: now}
+	}
+	if c.search.fruitless >= len(ids) {
+		return false
+	}
 	var best *Group
 	var most []int
 	for range min(len(ids), maxBalanceSearch) {
@@ -133,6 +152,9 @@ func (c *Controller) startBalanceMove(ctx context.Context, l *metaLayout, ids []
 		if _, gain := c.assumedPlan(l, g).balanceStep(busy); slices.Compare(gain, most) > 0 {
 			best, most = g, gain
 		}
+	}
+	if c.search.fruitless += maxBalanceSearch; best != nil || len(busy) > 0 {
+		c.search.fruitless = 0
 	}
 	if best != nil {
 		c.visitGroup(ctx, l, best, busy)

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"math"
 	"slices"
 
 	"objstore/erasure"
@@ -9,8 +10,10 @@ import (
 	"objstore/internal/oerr"
 )
 
-// minSafeVoters is the smallest group that survives a failure. A drain never takes a group below it.
-const minSafeVoters = 3
+const (
+	minSafeVoters = 3 // the smallest group that survives a failure; a drain never takes a group below it
+	maxVoters     = 5 // the largest result of ReplicationFactorAt
+)
 
 // metaLayout is what a formed cluster's map asks of the Raft groups, from format.Moves on.
 type metaLayout struct {
@@ -27,6 +30,7 @@ type metaLayout struct {
 
 	nodeLoad  map[ident.Node]int // replicas of metadata groups, with learners
 	driveLoad map[ident.Drive]int
+	dataLoad  map[ident.Drive]DriveLoad // nil until inService needs it
 }
 
 // followsLayout reports whether metaplan.go plans the groups. Otherwise replica.go does.
@@ -53,10 +57,34 @@ func newMetaLayout(v *View) *metaLayout {
 	// Drives that are down count, so that only the operator shrinks a group.
 	in := func(d *Drive) bool { return d.Mode == ModeIn }
 	l.nodes = countNodes(v, in)
-	l.minVoters = min(minSafeVoters, l.votersFor(l.domains(func(d *Drive) bool { return d.Mode != ModeStandby })))
+	l.minVoters = min(minSafeVoters, l.votersFor(l.domains(l.inService)))
 	l.voters = max(l.minVoters, l.votersFor(l.domains(in)))
 	l.voters0 = max(l.voters, l.votersFor(l.domains(func(d *Drive) bool { return d.Mode != ModeDrain })))
 	return l
+}
+
+// inService reports whether a drive takes data, or is draining and still has shards or replicas of metadata groups.
+// A standby drive does not enter service by being drained.
+func (l *metaLayout) inService(d *Drive) bool {
+	if d.Mode != ModeDrain {
+		return d.Mode == ModeIn
+	}
+	if l.dataLoad == nil {
+		l.dataLoad = l.v.Loads()
+	}
+	return l.driveLoad[d.ID] > 0 || l.dataLoad[d.ID] != DriveLoad{}
+}
+
+// nodeLimit returns how many of a group's voters one node may have when this many nodes take data. Nodes that are down
+// count, so an outage never concentrates votes on the others.
+func (l *metaLayout) nodeLimit(voters, nodes int) int {
+	switch {
+	case !l.byDrive:
+		return 1
+	case nodes < minSafeVoters:
+		return math.MaxInt // the group depends on one node anyway
+	}
+	return (voters + nodes - 1) / nodes
 }
 
 // votersFor returns the size of a group on this many failure domains. Two voters stop when either is down, so a cluster
@@ -70,9 +98,12 @@ func (l *metaLayout) votersFor(domains int) int {
 
 // domains counts the failure domains that have a matching drive.
 func (l *metaLayout) domains(match func(*Drive) bool) int {
-	if !l.byDrive {
-		return countNodes(l.v, match)
-	}
+	limit := l.nodeLimit(maxVoters, min(countNodes(l.v, match), minSafeVoters))
+	return l.countDrives(func(ident.Node) int { return limit }, match)
+}
+
+// countDrives counts the matching drives, up to a limit for each node.
+func (l *metaLayout) countDrives(limit func(ident.Node) int, match func(*Drive) bool) int {
 	drives := map[ident.Node]int{}
 	for _, d := range l.v.Drives {
 		if d.State != DriveRemoved && match(d) {
@@ -80,11 +111,8 @@ func (l *metaLayout) domains(match func(*Drive) bool) int {
 		}
 	}
 	total := 0
-	for _, n := range drives {
-		if len(drives) >= minSafeVoters {
-			n = min(n, 2) // three of five voters on one node would make the group depend on it
-		}
-		total += n
+	for node, n := range drives {
+		total += min(n, limit(node))
 	}
 	return total
 }
@@ -150,11 +178,15 @@ func (v *View) CheckMetadataDrain(drives []ident.Drive) error {
 	if !slices.ContainsFunc(drives, func(id ident.Drive) bool { return v.Drives[id] != nil && !v.Drives[id].Failed() }) {
 		return nil // they protect nothing any more
 	}
-	if left := countNodes(v, stays); left < minSafeVoters && countNodes(v, func(d *Drive) bool { return d.Mode != ModeStandby }) >= minSafeVoters {
+	if left := countNodes(v, stays); left < minSafeVoters && countNodes(v, l.inService) >= minSafeVoters {
 		return oerr.Errorf(op, oerr.PreconditionFailed, "metadata needs %d nodes to survive the loss of one, but %d would remain: add a node first", minSafeVoters, left)
 	}
 	want := max(l.minVoters, l.votersFor(l.domains(stays)))
-	if left := l.domains(func(d *Drive) bool { return stays(d) && !d.Failed() }); left < want {
+	limit := l.nodeLimit(want, countNodes(v, func(d *Drive) bool { return stays(d) && d.Mode == ModeIn }))
+	if limit == 1 {
+		unit = unitNode
+	}
+	if left := l.countDrives(func(ident.Node) int { return limit }, func(d *Drive) bool { return stays(d) && !d.Failed() }); left < want {
 		return oerr.Errorf(op, oerr.PreconditionFailed, "metadata needs %s, but only %d that work would remain: repair or remove the failed ones first, or add a %s",
 			count(want, unit), left, unit)
 	}

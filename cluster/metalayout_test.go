@@ -35,6 +35,8 @@ func TestADrainIsRefusedIfMetadataCannotDoWithoutTheDrives(t *testing.T) {
 		"one node, four drives to three": {nodes: 1, drives: 4, drain: ids{1}},
 		"one node, three drives to two":  {nodes: 1, drives: 3, drain: ids{1}, refusal: "add a drive"},
 		"one node moves to another":      {nodes: 1, drives: 3, joiners: 1, drain: ids{1, 2, 3}},
+		"a grown node, one is out":       {nodes: 1, drives: 2, joiners: 2, out: ids{6, 7, 8}, drain: ids{1}, refusal: "needs 3 nodes, but only 2 that work"},
+		"the same with five voters":      {nodes: 1, drives: 3, joiners: 2, out: ids{7, 8, 9}, drain: ids{1}, refusal: "needs 5 drives, but only 4 that work"},
 		"a grown node, three to two":     {nodes: 1, drives: 3, joiners: 2, drain: ids{1, 2, 3}, refusal: "survive the loss of one"},
 	} {
 		d := clusterOf(t, tc.nodes, tc.drives)

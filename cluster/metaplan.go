@@ -19,7 +19,8 @@ type groupPlan struct {
 	stalled func(Replica) bool // it has been silent for long, or its node is down
 
 	want     int
-	staying  []Replica // voters on drives that keep metadata
+	limit    int       // of voters on one node
+	staying  []Replica // voters on drives that keep metadata, up to the limit
 	leaving  []Replica // the other voters, those that have failed first
 	learners []Replica
 }
@@ -29,6 +30,7 @@ func (l *metaLayout) plan(g *Group, st host.GroupStatus, may choice, stalled fun
 	if g.ID == 0 {
 		p.want = l.voters0
 	}
+	p.limit = l.nodeLimit(p.want, l.nodes)
 	for _, r := range g.Replicas {
 		switch {
 		case r.Learner:
@@ -41,7 +43,23 @@ func (l *metaLayout) plan(g *Group, st host.GroupStatus, may choice, stalled fun
 			p.leaving = append(p.leaving, r)
 		}
 	}
-	return p
+	for {
+		excess := slices.DeleteFunc(slices.Clone(p.staying), func(r Replica) bool { return votesOn(p.staying, r.Node) <= p.limit })
+		if len(excess) == 0 {
+			return p
+		}
+		r := p.leastNeeded(excess)
+		p.staying, p.leaving = slices.DeleteFunc(p.staying, func(o Replica) bool { return o.ID == r.ID }), append(p.leaving, r)
+	}
+}
+
+// votesOn counts the voters that are on a node.
+func votesOn(replicas []Replica, n ident.Node) int {
+	votes := 0
+	for _, r := range replicas {
+		votes += btoi(r.Node == n && !r.Learner)
+	}
+	return votes
 }
 
 func (l *metaLayout) failed(r Replica) bool { return !l.v.Fit(r) || l.v.Drives[r.Drive].Out }
@@ -78,7 +96,7 @@ func (p *groupPlan) next() step {
 	case len(p.leaving) > 0:
 		s = p.drop(p.leaving[0])
 	case len(p.staying) > p.want:
-		s = p.drop(p.surplus())
+		s = p.drop(p.leastNeeded(p.staying))
 	default:
 		s = p.useLearner()
 	}
@@ -105,17 +123,21 @@ func (p *groupPlan) redundant(r Replica) bool {
 
 // grow takes a step towards one more voter that stays.
 func (p *groupPlan) grow() step {
-	working := len(p.staying)
-	for _, r := range p.leaving {
-		if !p.failed(r) {
-			working++
-		}
+	if s := p.dropReplaced(); s.kind != stepNone {
+		return s
 	}
-	if p.v.Paused() && working >= p.want {
+	voters, draining, failed := countVoters(p.members), 0, 0
+	for _, r := range p.leaving {
+		failed += btoi(p.failed(r))
+		draining += btoi(!p.failed(r) && !p.stays(r))
+	}
+	if p.v.Paused() && len(p.staying)+draining >= p.want {
 		return step{} // only a drain is waiting
 	}
-	// Four voters survive no more failures than three, and have one more that can fail.
-	if len(p.leaving) == 0 && len(p.staying) == minSafeVoters && p.openDomains() < 2 {
+	// An even number of voters survives no more failures than one less, and has one more that can fail. A second copy is
+	// worth that only if the data has parity.
+	byTwo := voters == minSafeVoters || voters == 1 && p.profile.M == 0
+	if byTwo && voters < p.want && failed+draining == 0 && p.openDomains() < 2 {
 		return p.dismissLearner()
 	}
 	if usable := p.usableLearners(); len(usable) > 0 {
@@ -137,28 +159,41 @@ func (p *groupPlan) grow() step {
 	for _, r := range p.leaving {
 		d := p.v.Drives[r.Drive]
 		removed := d.State == DriveRemoved
-		if removed || p.failed(r) && d.Mode == ModeDrain && len(p.staying)+len(p.leaving) > p.minVoters {
+		if removed || p.failed(r) && d.Mode == ModeDrain && voters > p.minVoters {
 			return p.drop(r)
 		}
 	}
 	return step{}
 }
 
-// usableLearners returns the learners that may get a vote once they have caught up.
-func (p *groupPlan) usableLearners() []Replica {
-	return slices.DeleteFunc(slices.Clone(p.learners), func(r Replica) bool { return !p.stays(r) || p.stalled(r) || !p.open(p.staying, r.Node) })
+// dropReplaced drops a voter whose replacement already votes, while other leaving voters still lack one. If a node has too
+// many votes, the voter must be one of its own: dropping any other would raise that node's share.
+func (p *groupPlan) dropReplaced() step {
+	if countVoters(p.members) <= p.want {
+		return step{}
+	}
+	if i := slices.IndexFunc(p.leaving, func(r Replica) bool { return votesOn(p.members, r.Node) > p.limit }); i >= 0 {
+		return p.drop(p.leaving[i])
+	}
+	if p.failed(p.leaving[0]) {
+		return p.drop(p.leaving[0])
+	}
+	return step{}
 }
 
-// open reports whether a node may have a voter besides these.
-func (p *groupPlan) open(voters []Replica, n ident.Node) bool {
-	return p.byDrive || !slices.ContainsFunc(voters, func(r Replica) bool { return r.Node == n })
+// usableLearners returns the learners that may get a vote once they have caught up.
+func (p *groupPlan) usableLearners() []Replica {
+	return slices.DeleteFunc(slices.Clone(p.learners), func(r Replica) bool { return !p.stays(r) || p.stalled(r) || p.room(r.Node) == 0 })
 }
+
+// room returns how many more staying voters a node may have.
+func (p *groupPlan) room(n ident.Node) int { return p.limit - votesOn(p.staying, n) }
 
 // openDomains counts the failure domains that could get a voter now.
 func (p *groupPlan) openDomains() int {
-	return p.domains(func(d *Drive) bool {
+	return p.countDrives(p.room, func(d *Drive) bool {
 		_, alive := p.may(d)
-		return alive && d.KeepsMetadata() && (p.id == 0 || d.Mode == ModeIn) && p.open(p.staying, d.Node) && !holds(p.staying, d)
+		return alive && d.KeepsMetadata() && (p.id == 0 || d.Mode == ModeIn) && !holds(p.staying, d)
 	})
 }
 
@@ -182,7 +217,7 @@ func (p *groupPlan) newReplica() (best Replica, ok bool) {
 	for _, r := range p.candidates() {
 		d := p.v.Drives[r.Drive]
 		standby := d.Mode == ModeStandby
-		if !p.open(p.staying, r.Node) || standby && len(p.leaving) == 0 && len(p.staying) == minSafeVoters {
+		if p.room(r.Node) == 0 || standby && len(p.leaving) == 0 && len(p.staying) == minSafeVoters {
 			continue
 		}
 		more, _ := p.may(d)
@@ -228,24 +263,27 @@ func (p *groupPlan) cost(voters []Replica, r Replica) []int {
 	return append(p.crowding(voters, r), p.load(r)...)
 }
 
-// surplus returns the voter that the group needs least.
-func (p *groupPlan) surplus() Replica {
-	return slices.MaxFunc(p.staying, func(a, b Replica) int {
+// leastNeeded returns the one of these staying voters that the group needs least.
+func (p *groupPlan) leastNeeded(voters []Replica) Replica {
+	return slices.MaxFunc(voters, func(a, b Replica) int {
 		return cmp.Or(compareBool(p.stalled(a), p.stalled(b)), slices.Compare(p.cost(p.staying, a), p.cost(p.staying, b)))
 	})
 }
 
-// drop takes a voter's vote if the group is no less safe afterwards. A voter that works goes only while all others answer.
+// drop takes a voter's vote if the group is no less safe afterwards. A voter that works goes only while all others answer,
+// unless it is its node's extra vote in an even group: the majority then shrinks with it.
 func (p *groupPlan) drop(r Replica) step {
-	others, answering := 0, 0
+	others, answering, siblings := 0, 0, 0
 	for _, o := range slices.Concat(p.staying, p.leaving) {
 		if o.ID != r.ID {
 			others++
 			answering += btoi(!p.silent(o))
+			siblings += btoi(!p.silent(o) && o.Node == r.Node)
 		}
 	}
+	extra := siblings >= p.limit && others%2 == 1
 	switch {
-	case answering <= others/2, answering < others && !p.failed(r) && !p.stalled(r):
+	case answering <= others/2, answering < others && !p.failed(r) && !p.stalled(r) && !extra:
 		return step{}
 	case p.id == 0 && p.exists(r):
 		return step{kind: stepDemote, replica: r}

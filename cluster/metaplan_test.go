@@ -47,10 +47,12 @@ func layoutSim(t *testing.T, nodes, drives int) *simulation {
 }
 
 // rest makes passes until nothing changes any more. No group may lose its live majority on the way, and none may fall
-// below both its first and its last size. It returns the most metadata groups that had a learner at one time.
+// below both its first and its last size. No node may end with more votes than it had, beyond its share. It returns the
+// most metadata groups that had a learner at one time.
 func (s *simulation) rest() (moving int) {
 	s.t.Helper()
 	first, least := map[ident.Group]int{}, map[ident.Group]int{}
+	before := s.raft.votes()
 	for quiet, n := 0, 0; quiet < 40; n++ {
 		if n == 5000 {
 			s.t.Fatalf("OBJ_TEST_SEED=%d: the groups never come to rest: %v", s.seed, layout(s.s.View()))
@@ -79,6 +81,13 @@ func (s *simulation) rest() (moving int) {
 	for id, g := range s.s.View().Groups {
 		if least[id] < min(first[id], countVoters(g.Replicas)) {
 			s.t.Fatalf("OBJ_TEST_SEED=%d: group %d was down to %d voters", s.seed, id, least[id])
+		}
+	}
+	for g, votes := range s.raft.votes() {
+		for n, have := range votes {
+			if _, share := voteShare(s.s.View(), g); have > max(before[g][n], share) {
+				s.t.Fatalf("OBJ_TEST_SEED=%d: group %d went from votes %v to %v", s.seed, g, before[g], votes)
+			}
 		}
 	}
 	return moving

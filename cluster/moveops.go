@@ -154,13 +154,13 @@ func (s *State) requestSweep(id ident.Drive) {
 	}
 }
 
-// applyCancelMoves ends the drains of nodes that still have data to give up, and reverses the drain and balance moves
-// whose first source takes data. Balancing stays off afterwards if it was under way, or it would start again at once.
+// applyCancelMoves ends the drains of nodes that still have data or replicas to give up, and reverses the drain and balance
+// moves whose first source takes data. Balancing stays off afterwards if it was under way, or it would start again at once.
 // That does not hold if a drain ends: its drives need balancing to get back what has already left them.
 func (s *State) applyCancelMoves() CommandResult {
 	loads, draining := s.view.Loads(), map[ident.Node]bool{}
 	for id, d := range s.view.Drives {
-		if d.Mode == ModeDrain && loads[id] != (DriveLoad{}) {
+		if d.Mode == ModeDrain && d.State != DriveRemoved && (loads[id] != DriveLoad{} || s.view.ReplicasOn([]ident.Drive{id}) > 0) {
 			draining[d.Node] = true
 		}
 	}

@@ -74,7 +74,9 @@ func (s *Service) cancel(ctx context.Context, v *cluster.View) (admin.LayoutChan
 	queued := placement.Plan(everything(v, s.cfg.Survey(ctx, v))).Moves
 	balancing := slices.ContainsFunc(queued, func(m placement.Move) bool { return m.Reason == cluster.MoveBalance })
 	loads := v.Loads()
-	draining := slices.ContainsFunc(presentDrives(v), func(d *cluster.Drive) bool { return d.Mode == cluster.ModeDrain && loads[d.ID] != cluster.DriveLoad{} })
+	draining := slices.ContainsFunc(presentDrives(v), func(d *cluster.Drive) bool {
+		return d.Mode == cluster.ModeDrain && (loads[d.ID] != cluster.DriveLoad{} || v.ReplicasOn([]ident.Drive{d.ID}) > 0)
+	})
 	if balancing && !draining {
 		if err := s.setRebalance(ctx, cluster.RebalanceCancelled); err != nil {
 			return admin.LayoutChange{}, err
