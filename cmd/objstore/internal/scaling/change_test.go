@@ -122,6 +122,26 @@ func TestADeadNodeIsRemovedAfterItsRebuildOrWithItsShardsAbandoned(t *testing.T)
 	}
 }
 
+func TestTheMessagesLeadToTheRemovalOfADeadNodeThatStillVotes(t *testing.T) {
+	c, remove := newCluster(t, 5, 1), onNodes(admin.LayoutRemove, "n5")
+	c.markOut(5)
+	c.moveShards() // the five voters of each group stay, because no node is spare
+	c.reports(admin.RebalanceIdle, "run: objstore admin node drain n5, and then: objstore admin node remove n5")
+	c.refuses(remove, oerr.PreconditionFailed, "metadata replicas", "First run: objstore admin node drain n5")
+	c.accepts(onNodes(admin.LayoutDrain, "n5"), "Draining node n5.")
+	c.reports(admin.RebalanceMoving, "metadata replicas left")
+	c.dropReplicas()
+	c.accepts(remove, "Removed node n5.")
+}
+
+func TestCancelEndsADrainThatHasOnlyReplicasLeft(t *testing.T) {
+	c := newCluster(t, 5, 1)
+	c.accepts(onNodes(admin.LayoutDrain, "n5"))
+	c.moveShards()
+	c.accepts(admin.LayoutRequest{Op: admin.LayoutCancel}, "Cancelled the drain of drive 5 (n5)")
+	c.reports(admin.RebalanceMoving, "slots to balance")
+}
+
 func TestPauseAndCancelTellWhatTheyDo(t *testing.T) {
 	c := newCluster(t, 5, 1)
 	pause, resume, cancel := admin.LayoutRequest{Op: admin.LayoutPause}, admin.LayoutRequest{Op: admin.LayoutResume}, admin.LayoutRequest{Op: admin.LayoutCancel}

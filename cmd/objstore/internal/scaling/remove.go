@@ -79,6 +79,12 @@ func (s *Service) removeDrive(ctx context.Context, v *cluster.View, id uint32, a
 		NextAction: fmt.Sprintf("Take %s off the command line of node %s before it next starts.", d.Path, node)}, nil
 }
 
+// needsDrain reports whether the selection has metadata replicas that may leave only if it is drained. Without a
+// replacement, a group keeps the voter of a drive that is merely out.
+func needsDrain(v *cluster.View, sel selection) bool {
+	return v.ReplicasOn(sel.drives) > 0 && len(sel.where(v, func(d *cluster.Drive) bool { return d.Mode != cluster.ModeDrain })) > 0
+}
+
 // checkRemove refuses to remove drives that the cluster still needs. The notes say what abandon gives up.
 func checkRemove(v *cluster.View, survey rebalance.Survey, sel selection, drainCommand string, abandon bool) (notes []string, err error) {
 	const watch = "objstore admin rebalance status --wait"
@@ -102,6 +108,9 @@ func checkRemove(v *cluster.View, survey rebalance.Survey, sel selection, drainC
 	case alive:
 		return nil, refusef("cannot remove %s: it still has the shards of %s. %s", sel.name, count(outgoing, "unfinished move"), fix)
 	case replicas > 0:
+		if needsDrain(v, sel) {
+			fix = "First run: " + drainCommand
+		}
 		return nil, refusef("cannot remove %s: it holds %s. %s", sel.name, count(replicas, "metadata replica"), fix)
 	case outgoing > 0 && !abandon:
 		return nil, refusef("cannot remove %s: the rebuild of %s is unfinished and may need its shards. Wait for it: %s\n"+

@@ -214,9 +214,13 @@ func idleAction(v *cluster.View, r *admin.Rebalance) string {
 		if !leaves(d) {
 			continue
 		}
-		command := fmt.Sprintf("objstore admin drive remove %d", d.ID)
+		sel, unit, name := selection{drives: []ident.Drive{d.ID}}, "drive", fmt.Sprint(d.ID)
 		if own := (selection{drives: drivesOf(v, d.Node)}); len(own.where(v, leaves)) == len(own.drives) {
-			command = "objstore admin node remove " + v.Nodes[d.Node].Name
+			sel, unit, name = own, "node", v.Nodes[d.Node].Name
+		}
+		command := fmt.Sprintf("objstore admin %s remove %s", unit, name)
+		if needsDrain(v, sel) {
+			command = fmt.Sprintf("objstore admin %s drain %s, and then: %s", unit, name, command)
 		}
 		if d.Mode != cluster.ModeDrain {
 			return fmt.Sprintf("The data of drive %s was rebuilt. If the drive will not return, run: %s", driveName(v, d.ID), command)
