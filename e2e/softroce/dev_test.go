@@ -18,11 +18,11 @@ const (
 )
 
 // devScript runs a dev cluster on the address that has RDMA, puts a few large objects, and shows what carried them. Then
-// pfc-check loads the device through two of the nodes.
+// pfc-check loads the device through two of the nodes. Last, a fifth node joins and takes over the shards of the fourth.
 const devScript = `set -e
 trap 'echo "failed in line $LINENO"; tail -n 30 /out/dev.log' ERR
 mkfs.ext4 -q /dev/vda; mkdir -p /data; mount /dev/vda /data
-export OBJ_META_GROUPS=2 OBJ_META_ELECTION_TIMEOUT=4s OBJ_PUT_GRACE=10s OBJ_RDMA_INTERNODE=on
+export OBJ_META_GROUPS=2 OBJ_META_ELECTION_TIMEOUT=4s OBJ_PUT_GRACE=10s OBJ_RDMA_INTERNODE=on OBJ_MOVE_RATE_BYTES=0
 %[1]s dev --dir /data/dev --host 10.77.0.1 >/out/dev.log 2>&1 & dev=$!
 until [ -e /data/dev/dev.json ]; do kill -0 $dev; sleep 0.2; done
 timeout 240 %[1]s bench --dir /data/dev --op put --size 4MiB --objects %[2]d --concurrency 1 --duration 1s --unsigned --keep --json
@@ -31,14 +31,23 @@ status=0
 timeout 240 %[1]s pfc-check cluster --dir /data/dev --lldp 0 --active --duration 500ms --all n1 n2 || status=$?
 echo "pfc-check ended with $status"
 curl -sf -m 60 http://10.77.0.1:9001/metrics | grep '^objstore_pfc_'
+%[1]s admin rebalance pause --dir /data/dev
+%[1]s dev add --dir /data/dev
+metrics() { curl -sf -m 60 http://10.77.0.1:9041/metrics; }
+until metrics | awk '/^objstore_rdma_paths.*state="ready"/ { n += $2 } END { exit n < 4 }'; do sleep 1; done
+until %[1]s admin node drain n4 --wait=false --dir /data/dev; do sleep 1; done
+%[1]s admin rebalance resume --dir /data/dev
+%[1]s admin rebalance status --wait --dir /data/dev
+metrics | grep -E '^objstore_shard_(bytes_total\{op="repair"|fallback_total)'
 kill $dev; wait $dev
 echo "dev ended with $?"
 `
 
 // Bytes by transport, and fallbacks by reason.
 var (
-	putBytes  = regexp.MustCompile(`objstore_shard_bytes_total\{op="put",transport="(\w+)"\} (\S+)`)
-	fallbacks = regexp.MustCompile(`objstore_shard_fallback_total\{reason="(\w+)"\} [1-9]`)
+	putBytes    = regexp.MustCompile(`objstore_shard_bytes_total\{op="put",transport="(\w+)"\} (\S+)`)
+	movedByRDMA = regexp.MustCompile(`objstore_shard_bytes_total\{op="repair",transport="rdma"\} [1-9]`)
+	fallbacks   = regexp.MustCompile(`objstore_shard_fallback_total\{reason="(\w+)"\} [1-9]`)
 )
 
 // pfcLines are what pfc-check says of an emulated device through two nodes that have RDMA on: own queue pairs and
@@ -83,6 +92,9 @@ func TestADevClusterCarriesLargeShardsByRDMA(t *testing.T) {
 	}
 	if local, byRDMA, byTCP := sum["local"], sum["rdma"], sum["tcp"]; byTCP != 0 && !starved || local < devShard || byRDMA+byTCP != 3*local || byRDMA <= byTCP {
 		t.Errorf("put bytes by transport: %v, expected local, three times as many by rdma, and none by tcp without a reason:\n%s", sum, out)
+	}
+	if !movedByRDMA.Match(out) && !starved {
+		t.Errorf("the new node copied no shard by RDMA:\n%s", out)
 	}
 	for _, line := range pfcLines() {
 		if !regexp.MustCompile(line).Match(out) {
