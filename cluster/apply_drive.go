@@ -126,6 +126,9 @@ func (s *State) incarnate(old, d *Drive, node ident.Node) {
 	next := *old
 	next.Node, next.Incarnation, next.UUID, next.State, next.NoMeta = node, d.Incarnation, d.UUID, DriveActive, false
 	next.Generation, next.DownSince, next.Out = 0, 0, false
+	if next.Mode == ModeDrain { // the operator drained the old drive, not its replacement
+		next.Mode = ModeIn
+	}
 	if d.Path != "" {
 		next.Path = d.Path
 	}

@@ -196,6 +196,15 @@ func TestCancelPutsNoTwoShardsOnOneNode(t *testing.T) {
 	}
 }
 
+func TestTheReplacementOfADrainingDriveTakesData(t *testing.T) {
+	d := movable(t)
+	d.ok(Command{Op: OpDriveMode, DriveIDs: []ident.Drive{2}, Mode: ModeDrain})
+	d.ok(Command{Op: OpDriveState, Drive: &Drive{ID: 2, Incarnation: 2, UUID: testID(9)}})
+	if drive := d.s.View().Drives[2]; !drive.TakesData() {
+		t.Errorf("the replacement is %+v", drive)
+	}
+}
+
 func TestTwoDrainsCannotPassOnOneCheck(t *testing.T) {
 	d := movable(t)
 	checked := d.s.View().Epoch
