@@ -42,7 +42,8 @@ func TestAClusterOfTheReleaseHealsGrowsAndShrinks(t *testing.T) {
 		}
 		n1.expectOutput(t, "", "node", "activate", "n5")
 		c.awaitRebalance("the rebuild", func(r *admin.Rebalance) bool { return r.State == admin.RebalanceIdle })
-		c.poll("n4 to be removed", func() error { return n1.succeeds(t, "node", "remove", "n4") })
+		n1.expectOutput(t, "", "node", "drain", "n4") // five nodes have five voters, so its votes had nowhere to go
+		n1.expectOutput(t, "", "node", "remove", "n4")
 
 		for range 2 {
 			c.join(tune(c.addNode()), current, "")
