@@ -2,6 +2,7 @@ package adminsvc
 
 import (
 	"context"
+	"maps"
 	"sync"
 	"time"
 
@@ -50,10 +51,10 @@ func (s *Service) holdings(ctx context.Context, v *cluster.View) map[ident.Drive
 
 // canSpare refuses to give drives of one node up while others cannot make up for them: what they do not have would be gone.
 func (s *Service) canSpare(ctx context.Context, v *cluster.View, what string, lost map[ident.Drive]bool) error {
-	for id := range lost {
-		if v.GivenUp(v.Drives[id]) {
-			return nil // it never returns, so waiting cannot save anything
-		}
+	lost = maps.Clone(lost)
+	maps.DeleteFunc(lost, func(id ident.Drive, _ bool) bool { return v.GivenUp(v.Drives[id]) })
+	if len(lost) == 0 {
+		return nil // a drive that a recovery gave up never returns, so waiting cannot save anything
 	}
 	has := s.holdings(ctx, v)
 	if err := canSpare(v, what, lost, has); err != nil {

@@ -96,3 +96,15 @@ func TestInfoMarksDrivesOutsideAllPlacementGroups(t *testing.T) {
 		t.Errorf("drives: %+v", info.Drives)
 	}
 }
+
+func TestAGivenUpDriveDoesNotExemptTheOtherDrivesOfItsNode(t *testing.T) {
+	v := viewtest.New(2, 2)
+	v.Nodes, v.Drives[3].UUID = nil, ident.New() // no node answers
+	v.Recovery = &cluster.Recovery{Exclusion: cluster.Exclusion{LostDrives: []ident.ID{v.Drives[3].UUID}}}
+	if err := new(Service).canSpare(t.Context(), v, "it", map[ident.Drive]bool{3: true}); err != nil {
+		t.Errorf("the given-up drive alone: %v", err)
+	}
+	if err := new(Service).canSpare(t.Context(), v, "it", map[ident.Drive]bool{3: true, 4: true}); !oerr.Is(err, oerr.Unavailable) {
+		t.Errorf("with a drive that is needed: %v", err)
+	}
+}
