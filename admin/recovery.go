@@ -59,9 +59,10 @@ type RecoveredBucket struct {
 
 // The kinds of a RecoveryFinding.
 const (
-	FindingUnreadable = "unreadable" // the record survives, but fewer shards than needed do
-	FindingUnrecorded = "unrecorded" // shards survive, but no record refers to them
-	FindingUnknown    = "unknown"    // it could not be decided; Detail says why
+	FindingUnreadable = "unreadable"  // the record survives, but fewer shards than needed do
+	FindingUnrecorded = "unrecorded"  // shards survive, but no record refers to them
+	FindingOpenUpload = "open-upload" // a part of an upload that is open, but may have been completed
+	FindingUnknown    = "unknown"     // it could not be decided; Detail says why
 )
 
 // What the key of an unrecorded write has now.

@@ -43,3 +43,19 @@ func TestAddedSourcesAreSearchedAndTheirMoveStartsAgain(t *testing.T) {
 	}
 	d.refusedUnchanged("too many sources", oerr.Busy, add(many...))
 }
+
+func TestOnlyTheRecoveryAddsPlacementGroupsWhileItIsOpen(t *testing.T) {
+	d := movable(t)
+	v := d.s.View()
+	next := v.PGs[0]
+	next.ID, next.Set = ident.PG(len(v.PGs)), ident.PG(len(v.PGs))
+	add, restore := Command{Op: OpAddPGs, PGs: []PG{next}}, Command{Op: OpRestorePGs, PGs: []PG{next}}
+	d.refusedUnchanged("without a recovery", oerr.PreconditionFailed, restore)
+	d.ok(Command{Op: OpSetSetting, Settings: map[string]string{SettingRecovery: "open"}})
+	d.refusedUnchanged("a number that records may use", oerr.PreconditionFailed, add)
+	d.ok(Command{Op: OpDriveHealth, Drives: []Drive{{ID: next.Drives[0], Incarnation: 1, Out: true}}})
+	d.ok(restore)
+	if v = d.s.View(); !slices.Equal(v.PGs[next.ID].Drives, next.Drives) || !v.Drives[next.Drives[0]].Out {
+		t.Errorf("restored %+v", v.PGs[next.ID])
+	}
+}

@@ -34,6 +34,7 @@ const (
 	OpSetRack        Op = "set_rack"        // sets Node.Rack
 	OpSetMaintenance Op = "set_maintenance" // sets Node.Maintenance
 	OpAddPGs         Op = "add_pgs"         // appends PGs to the table
+	OpRestorePGs     Op = "restore_pgs"     // appends PGs that the table lost in a disaster
 	OpSetProfile     Op = "set_profile"     // makes Profile the default for new writes
 )
 

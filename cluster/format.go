@@ -16,7 +16,7 @@ var opLevels = map[Op]uint32{
 	OpRetireReplicas: format.FreshReplicaIDs,
 	OpStartMoves:     format.Moves, OpFinishMoves: format.Moves, OpCancelMoves: format.Moves, OpDriveMode: format.Moves, OpDriveHealth: format.Moves,
 	OpSetRack: format.Moves, OpSetMaintenance: format.Moves, OpAddPGs: format.Moves, OpSetProfile: format.Moves,
-	OpAddSources: format.Recovery,
+	OpAddSources: format.Recovery, OpRestorePGs: format.Recovery,
 }
 
 // level returns the lowest cluster format level at which every member understands the command.

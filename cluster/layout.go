@@ -34,7 +34,7 @@ func (s *State) applyLayout(cmd *Command) CommandResult {
 		return s.applyDriveMode(cmd)
 	case OpDriveHealth:
 		return s.applyDriveHealth(cmd)
-	case OpAddPGs:
+	case OpAddPGs, OpRestorePGs:
 		return s.applyAddPGs(cmd)
 	default:
 		return s.applySetProfile(cmd)
@@ -100,7 +100,15 @@ func (s *State) applyDriveHealth(cmd *Command) CommandResult {
 }
 
 // applyAddPGs appends all of the PGs or none. It needs no new map epoch: a node that meets an unknown PG refreshes its map.
+// During a recovery, records may still use the next numbers. Only OpRestorePGs appends then, and it may use failed drives.
 func (s *State) applyAddPGs(cmd *Command) CommandResult {
+	restore := cmd.Op == OpRestorePGs
+	if restore && !s.view.Recovering() {
+		return refuse(oerr.PreconditionFailed, "restore placement groups: no recovery is open")
+	}
+	if !restore && s.view.Recovering() {
+		return refuse(oerr.PreconditionFailed, "add placement groups: a recovery is open; end it with objstore admin recovery finish")
+	}
 	have := len(s.view.PGs)
 	if len(cmd.PGs) == 0 || have+len(cmd.PGs) > MaxTablePGs {
 		return refuse(oerr.InvalidArgument, "add placement groups: cannot add %d to %d", len(cmd.PGs), have)
@@ -115,7 +123,7 @@ func (s *State) applyAddPGs(cmd *Command) CommandResult {
 			return refuse(oerr.InvalidArgument, "add placement groups: group %d is malformed", p.ID)
 		}
 		for slot, id := range p.Drives {
-			if d := s.view.Drives[id]; d == nil || !d.TakesData() || slices.Contains(p.Drives[:slot], id) {
+			if d := s.view.Drives[id]; d == nil || d.State == DriveRemoved || !restore && !d.TakesData() || slices.Contains(p.Drives[:slot], id) {
 				return refuse(oerr.PreconditionFailed, "add placement groups: group %d cannot use drive %d", p.ID, id)
 			}
 		}

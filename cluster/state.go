@@ -142,7 +142,7 @@ func (s *State) dispatch(cmd *Command) CommandResult {
 		return s.applyRaiseFormat(cmd)
 	case OpRetireReplicas:
 		return s.applyRetireReplicas(cmd)
-	case OpStartMoves, OpFinishMoves, OpCancelMoves, OpDriveMode, OpDriveHealth, OpSetRack, OpSetMaintenance, OpAddPGs, OpSetProfile, OpAddSources:
+	case OpStartMoves, OpFinishMoves, OpCancelMoves, OpDriveMode, OpDriveHealth, OpSetRack, OpSetMaintenance, OpAddPGs, OpSetProfile, OpAddSources, OpRestorePGs:
 		return s.applyLayout(cmd)
 	}
 	return refuse(oerr.InvalidArgument, "unknown group-0 command %s", quoteShort(string(cmd.Op)))

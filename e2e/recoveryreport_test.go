@@ -198,6 +198,7 @@ func TestTheRecoveryReportListsWhatChangedSinceTheBackup(t *testing.T) {
 	findings, summary := n1.recoveryReport()
 	t.Logf("%s", n1.run("admin", "recovery", "report", "--dir", n1.dir))
 	want := []string{
+		fmt.Sprint("open-upload data/open ", reportSmall, " true"),
 		fmt.Sprint("unreadable data/deleted ", reportLarge, " false"),
 		fmt.Sprint("unreadable data/overwritten ", reportLarge, " false"),
 		fmt.Sprint("unrecorded data/added ", reportLarge, " true none"),

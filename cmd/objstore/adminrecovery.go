@@ -71,11 +71,12 @@ func newRecoveryReport(e env) *cobra.Command {
 		Long: help(`
 Compare all metadata with the shard lists of all drives. Each finding is an object, or one part of a multipart object:
 
+  open-upload its upload is open, but may have been completed before the disaster
   unreadable  it has a record but too few shards; after a restore, it may have been deleted or overwritten since the backup
   unrecorded  it has shards but no record, because it was written after the surviving metadata
   unknown     a drive, a metadata group or a shard header could not be read
 
-Shards that moved to other drives after the backup are added to the map, which makes their objects readable. Nothing is deleted.
+New placement groups and moved shards that the restored map lacks are added to it, so their objects are readable. Nothing is deleted.
 The report ends with the periods that may have lost inline objects, deletes and buckets, and with the command that finishes.`,
 			"0  everything was checked, whether or not objects are lost", "1  no node answered, or no recovery is open",
 			"2  invalid flags or missing credentials", "3  something could not be checked or added to the map"),

@@ -32,6 +32,7 @@ type scan struct {
 		sync.Mutex
 		summary   admin.RecoverySummary
 		misplaced map[cluster.SlotMove]bool // at most one for each slot and drive
+		missing   map[ident.PG]*missingPG
 	}
 }
 
@@ -71,6 +72,8 @@ func (x *scan) report(f *admin.RecoveryFinding) error {
 	case admin.FindingUnrecorded:
 		x.add(&s.Unrecorded, 1)
 		x.add(&s.UnrecordedBytes, f.Size)
+	case admin.FindingOpenUpload:
+		x.add(&s.OpenUploadParts, 1)
 	default:
 		x.add(&s.Unknown, 1)
 	}
@@ -114,8 +117,11 @@ func (x *scan) judgeRecord(ctx context.Context, b *blob) *admin.RecoveryFinding 
 			found |= 1 << e.index
 		}
 	}
-	inMap := int(r.Blob.PG) < len(v.PGs) && len(v.PGs[r.Blob.PG].Drives) == len(r.Blob.Digests)
-	if inMap {
+	missing := int(r.Blob.PG) >= len(v.PGs)
+	fits := missing || len(v.PGs[r.Blob.PG].Drives) == len(r.Blob.Digests)
+	if missing {
+		x.noteMissingPG(b)
+	} else if fits {
 		pg := &v.PGs[r.Blob.PG]
 		for slot := range uint8(len(pg.Drives)) {
 			if found&(1<<slot) != 0 {
@@ -126,16 +132,21 @@ func (x *scan) judgeRecord(ctx context.Context, b *blob) *admin.RecoveryFinding 
 		}
 	}
 	switch f.Shards = bits.OnesCount32(found); {
-	case !r.UploadID.IsZero():
-		x.add(&x.mu.summary.OpenUploadParts, 1)
-		return nil
-	case !inMap:
-		f.Detail = fmt.Sprintf("the map lacks its placement group %d", r.Blob.PG)
-	case f.Shards >= f.Needed:
+	case !fits:
+		f.Detail = fmt.Sprintf("its placement group %d has another profile in the map", r.Blob.PG)
+	case f.Shards >= f.Needed && r.UploadID.IsZero():
 		x.add(&x.mu.summary.Readable, 1)
 		return nil
+	case f.Shards >= f.Needed && (x.lostNothing(b.group, r.Bucket) || x.running(v, r.Blob.WriterNode, r.Blob.WriterStart)):
+		x.add(&x.mu.summary.OpenUploadParts, 1)
+		return nil
+	case f.Shards >= f.Needed:
+		f.Kind, f.Detail = admin.FindingOpenUpload, "its completion may be lost"
 	case slices.ContainsFunc(x.merge.failed(), func(l *list) bool { return l.drive != nil }):
 		f.Kind, f.Detail = admin.FindingUnknown, "a drive that was not checked may have more shards"
+	}
+	if !r.UploadID.IsZero() && f.Detail == "" {
+		f.Detail = "a part of an open upload"
 	}
 	f.Bucket, f.Blob = bucketName(v, r.Bucket), b.id.String()
 	return f
@@ -256,9 +267,14 @@ func (x *scan) writtenSince(v *cluster.View, header *shard.Info) bool {
 		began, now := ident.ID{}.WithTime(x.recovery.Began), ident.ID{}.WithTime(time.Now().Add(maxClockSkew).UnixMilli())
 		return header.Version.Compare(began) > 0 && header.Version.Compare(now) < 0
 	}
+	return x.running(v, header.Writer.Node, header.Writer.StartID)
+}
+
+// running reports whether a writer is a process that started after the recovery began.
+func (x *scan) running(v *cluster.View, node ident.Node, start ident.ID) bool {
 	// Until a node runs again, the restored map has a start ID from before the recovery.
-	n := v.Nodes[header.Writer.Node]
-	return n != nil && n.StartID == header.Writer.StartID &&
+	n := v.Nodes[node]
+	return n != nil && n.StartID == start &&
 		slices.ContainsFunc(x.merge.lists, func(l *list) bool { return l.drive != nil && l.drive.Node == n.ID && l.failure() == nil })
 }
 

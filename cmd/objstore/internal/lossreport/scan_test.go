@@ -211,8 +211,11 @@ func TestTheReportListsExactlyTheLosses(t *testing.T) {
 	w.Edit(func(v *cluster.View) { v.Nodes[1].StartID = running })
 	w.put(w.lost, "in-progress")
 	w.putPart(w.engine(objecttest.NewRouter(w.Source), running), "part-in-progress")
+	w.putPart(w.engine(w.router, running), "opened-since")
 
-	const want = `unreadable bucket/one-shard#0 100B 1/2
+	const want = `open-upload bucket/open#3 100B 4/2
+unreadable bucket/aborted#3 100B 0/2
+unreadable bucket/one-shard#0 100B 1/2
 unreadable bucket/overwritten#0 100B 0/2
 unrecorded bucket/kept#0 100B 4/2 none
 unrecorded bucket/new-part#3 100B 4/2 none
@@ -222,7 +225,7 @@ unrecorded bucket/rewritten#0 100B 4/2 newer`
 	for _, pageSize := range []int{1, 2, 5, 512} {
 		s, got := w.run(pageSize)
 		counts := []int64{s.Readable, s.Unreadable, s.Unrecorded, s.UnrecordedBytes, s.Unknown, s.OpenUploadParts, s.Garbage}
-		if got != want || !slices.Equal(counts, []int64{42, 2, 5, 5 * size, 0, 2, 1}) || s.Confirm != "delete-5-unrecorded" || w.commands != nil {
+		if got != want || !slices.Equal(counts, []int64{42, 3, 5, 5 * size, 0, 2, 1}) || s.Confirm != "delete-5-unrecorded" || w.commands != nil {
 			t.Fatalf("pages of %d: %+v\n%s", pageSize, s, got)
 		}
 		if g := s.Status.Groups[1]; g.Complete || g.From.UnixMilli() != 2000 || !g.To.Equal(s.Status.Began) || !slices.Equal(g.Buckets, []string{objecttest.Bucket}) {
@@ -356,5 +359,15 @@ func TestAWindowIsBoundedByThePageSize(t *testing.T) {
 		if total += len(window); err != nil || len(window) == 0 || len(window) > 2*s.pageSize || len(held.buffer) > 2*s.pageSize {
 			t.Fatalf("a window of %d and a buffer of %d after %d blobs: %v", len(window), len(held.buffer), total, err)
 		}
+	}
+}
+
+func TestAGroupThatLostNothingListsOnlyTheUnreadablePartsOfOpenUploads(t *testing.T) {
+	w := newWorld(t)
+	w.putPart(w.saved, "whole")
+	w.drop(w.putPart(w.saved, "short"), 0, 1, 2)
+	w.restore(cluster.SourceMajority)
+	if s, got := w.run(8); got != "unreadable bucket/short#3 100B 1/2" || s.OpenUploadParts != 1 {
+		t.Errorf("%+v\n%s", s, got)
 	}
 }

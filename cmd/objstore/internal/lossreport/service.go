@@ -3,6 +3,7 @@
 //
 // Drives list their shards in blob order, and metadata groups list their records in the same order. merge.go joins these lists
 // one window at a time, so memory depends on the number of drives and not on the number of objects. scan.go judges each blob.
+// pgs.go restores the placement groups that the map lacks.
 // Nothing is deleted during a recovery, so a shard that was listed is still there. A Service is safe for concurrent use.
 package lossreport
 
@@ -143,13 +144,20 @@ func (s *Service) compare(ctx context.Context, reconcile bool, o admin.RecoveryO
 		return admin.RecoverySummary{}, err
 	}
 	x := &scan{Service: s, recovery: v.Recovery, merge: s.newMerge(v), observer: o}
-	x.mu.misplaced = map[cluster.SlotMove]bool{}
+	x.mu.misplaced, x.mu.missing = map[cluster.SlotMove]bool{}, map[ident.PG]*missingPG{}
 	if err := x.run(ctx); err != nil {
 		return admin.RecoverySummary{}, err
 	}
+	var cause error
+	// A group that was not checked may have records in any placement group, with any profile.
+	if reconcile && len(x.mu.missing) > 0 && !slices.ContainsFunc(x.merge.failed(), func(l *list) bool { return l.drive == nil }) {
+		cause = x.restorePGs(ctx, s.source.View())
+	}
 	summary := x.mu.summary
 	summary.Unchecked, summary.Blockers, summary.Misplaced = []admin.Unchecked{}, []string{}, len(x.mu.misplaced)
-	var cause error
+	if n := len(x.mu.missing); n > 0 {
+		summary.Blockers = append(summary.Blockers, needsReport(fmt.Sprintf("The map lacks %d placement groups that hold objects", n), cause))
+	}
 	if reconcile {
 		summary.Reconciled, cause = s.addSources(ctx, x.mu.misplaced)
 		summary.Misplaced -= summary.Reconciled
@@ -159,14 +167,19 @@ func (s *Service) compare(ctx context.Context, reconcile bool, o admin.RecoveryO
 	}
 	summary.Status = statusOf(v)
 	if summary.Misplaced > 0 {
-		text := fmt.Sprintf("The map lacks the drives that hold shards of %d slots. Run objstore admin recovery report", summary.Misplaced)
-		if cause != nil {
-			text += " again; this run failed: " + oerr.StripOps(oerr.Message(cause))
-		}
-		summary.Blockers = append(summary.Blockers, text+".")
+		summary.Blockers = append(summary.Blockers, needsReport(fmt.Sprintf("The map lacks the drives that hold shards of %d slots", summary.Misplaced), cause))
 	}
 	conclude(&summary, v, x.merge)
 	return summary, nil
+}
+
+// needsReport returns the blocker for a problem that a report fixes. cause is why this report did not, or nil.
+func needsReport(problem string, cause error) string {
+	text := problem + ". Run objstore admin recovery report"
+	if cause != nil {
+		text += " again; this run failed: " + oerr.StripOps(oerr.Message(cause))
+	}
+	return text + "."
 }
 
 // conclude adds what was not checked, and then the confirmation unless something blocks it. A drive that was not checked may hold

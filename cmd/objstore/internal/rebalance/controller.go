@@ -127,7 +127,7 @@ func (c *Controller) Pass(ctx context.Context) error {
 	if len(a.Plan.Moves) > 0 {
 		return c.start(ctx, v, a.Plan.Moves)
 	}
-	if !a.Input.Balance || !c.settled(v, now) {
+	if !a.Input.Balance || !c.settled(v, now) || v.Recovering() {
 		return nil
 	}
 	pgs, err := placement.NewPGs(a.Input, v.Profile)

@@ -1,0 +1,111 @@
+package lossreport
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+
+	"objstore/cluster"
+	"objstore/erasure"
+	"objstore/internal/ident"
+)
+
+const pgsPerCommand = 512 // keeps a command within cluster.MaxCommandSize
+
+// missingPG is a placement group that records refer to, but that was added after the restored map was saved.
+type missingPG struct {
+	profile erasure.Profile
+	found   [][]ident.Drive // the drives with shards of each slot
+}
+
+// noteMissingPG records where the shards of a blob in such a group are.
+func (x *scan) noteMissingPG(b *blob) {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	r := &b.record.Blob
+	p := x.mu.missing[r.PG]
+	if p == nil {
+		p = &missingPG{profile: erasure.Profile{K: r.K, M: r.M}}
+		p.found = make([][]ident.Drive, p.profile.N())
+		x.mu.missing[r.PG] = p
+	}
+	for _, e := range b.shards {
+		if e.matches(r) && int(e.index) < len(p.found) && !slices.Contains(p.found[e.index], e.from.drive.ID) {
+			p.found[e.index] = append(p.found[e.index], e.from.drive.ID)
+		}
+	}
+}
+
+// restorePGs extends the table to the last missing group. Shards that are not on their slot's drive then count as misplaced.
+// It runs after the scan.
+func (x *scan) restorePGs(ctx context.Context, v *cluster.View) error {
+	var pgs []cluster.PG
+	previous := cluster.PG{}
+	for id, last := len(v.PGs), int(slices.Max(slices.Collect(maps.Keys(x.mu.missing)))); id <= last; id++ {
+		like := &v.PGs[id%len(v.PGs)] // no record refers to a group that is not missing, so any drives will do
+		pg := cluster.PG{ID: ident.PG(id), Set: ident.PG(id), Profile: like.Profile, Drives: like.Drives}
+		if p := x.mu.missing[pg.ID]; p != nil {
+			if pg.Profile, pg.Drives = p.profile, p.drives(v); pg.Drives == nil {
+				return fmt.Errorf("placement group %d needs %d drives, so add more", id, p.profile.N())
+			}
+		}
+		if pg.Profile == previous.Profile {
+			pg.Set = previous.Set
+		}
+		pgs, previous = append(pgs, pg), pg
+	}
+	for batch := range slices.Chunk(pgs, pgsPerCommand) {
+		if err := x.exec(ctx, &cluster.Command{Op: cluster.OpRestorePGs, PGs: batch}); err != nil {
+			return err
+		}
+	}
+	table := slices.Concat(v.PGs, pgs)
+	for id, p := range x.mu.missing {
+		for slot, drives := range p.found {
+			for _, d := range drives {
+				if slot >= len(table[id].Drives) || d != table[id].Drives[slot] {
+					x.mu.misplaced[cluster.SlotMove{PG: id, Slot: uint8(slot), From: d}] = true
+				}
+			}
+		}
+	}
+	clear(x.mu.missing)
+	return nil
+}
+
+// drives gives each slot a drive that has its shards. It returns nil if the cluster has too few drives.
+func (p *missingPG) drives(v *cluster.View) []ident.Drive {
+	drives, nodes := make([]ident.Drive, len(p.found)), map[ident.Node]bool{}
+	for slot, found := range p.found {
+		if i := slices.IndexFunc(found, func(d ident.Drive) bool { return !slices.Contains(drives, d) }); i >= 0 {
+			drives[slot], nodes[v.Drives[found[i]].Node] = found[i], true
+		}
+	}
+	// A slot without shards gets a failed drive if there is one, so that it is rebuilt. Otherwise it gets a new node.
+	rank := func(d *cluster.Drive) int {
+		switch {
+		case v.GivenUp(d) || d.Failed():
+			return 2
+		case !nodes[d.Node]:
+			return 1
+		}
+		return 0
+	}
+	for slot := range drives {
+		if drives[slot] != 0 {
+			continue
+		}
+		var best *cluster.Drive
+		for _, id := range slices.Sorted(maps.Keys(v.Drives)) {
+			if d := v.Drives[id]; d.State != cluster.DriveRemoved && !slices.Contains(drives, id) && (best == nil || rank(d) > rank(best)) {
+				best = d
+			}
+		}
+		if best == nil {
+			return nil
+		}
+		drives[slot], nodes[best.Node] = best.ID, true
+	}
+	return drives
+}
