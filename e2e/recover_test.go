@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -237,7 +238,8 @@ func TestAllMetadataIsRestoredFromABackup(t *testing.T) {
 
 	c := startCluster(t, options{env: disasterEnv()})
 	buckets, _ := fillBuckets(t, c)
-	c.run("admin", "backup", path("good"), "--key-file", path("key"), "--dir", c.dir)
+	taken := c.run("admin", "backup", path("good"), "--key-file", path("key"), "--dir", c.dir)
+	fingerprint := string(regexp.MustCompile(`[0-9a-f]{64}`).Find(taken))
 	good, err := os.ReadFile(path("good"))
 	must(t, err)
 	must(t, os.WriteFile(path("truncated"), good[:len(good)-1], 0o600))
@@ -261,7 +263,8 @@ func TestAllMetadataIsRestoredFromABackup(t *testing.T) {
 	wantUnchanged(t, c.Nodes, func() {
 		c.wantRefusal(n2, "pass --backup", "--wait")
 		c.wantRefusal(n2, "not from this cluster", append(from("foreign", "key"), "--wait")...)
-		finished = []func(){c.recoverWait(n2, from("good", "key")...), c.recoverWait(c.Nodes[2]), c.recoverWait(c.Nodes[3])}
+		c.wantRefusal(n2, "pass --ca-fingerprint", append(from("good", "key"), "--wait")...)
+		finished = []func(){c.recoverWait(n2, append(from("good", "key"), "--ca-fingerprint", fingerprint)...), c.recoverWait(c.Nodes[2]), c.recoverWait(c.Nodes[3])}
 		c.wantRefusal(n1, "no replica of group 0 has survived", "--yes")
 		for file, reason := range map[string]string{"foreign": "not from this cluster", "truncated": "incomplete", "damaged": "damaged", "key": "not an objstore backup"} {
 			c.wantRefusal(n1, reason, append(from(file, "key"), "--yes")...)

@@ -260,7 +260,7 @@ func (r *backupResult) WriteTable(w io.Writer) error {
 	if r.ClusterChecked {
 		signer = "matches the data folder"
 	}
-	_, err := fmt.Fprintf(w, "%s %s (%s).\nTaken    %s\nCluster  %s, format level %d\nCA       %.16s, %s\nKey      %.16s\nContent  %s\n",
+	_, err := fmt.Fprintf(w, "%s %s (%s).\nTaken    %s\nCluster  %s, format level %d\nCA       %s, %s\nKey      %.16s\nContent  %s\n",
 		r.verb, r.File, humanize.IBytes(uint64(r.Bytes)), r.Time.UTC().Format(time.RFC3339), r.ClusterID, r.Format, r.CAFingerprint, signer, r.KeyID, content)
 	return err
 }

@@ -3,6 +3,8 @@ package main
 import (
 	"bufio"
 	"context"
+	"crypto/sha256"
+	"encoding/hex"
 	"errors"
 	"fmt"
 	"io"
@@ -64,11 +66,21 @@ Recovery finalizes an unfinished upgrade, so the previous release refuses the fo
 	parse.RepeatedVar(f, &o.lostDrives, "lost-drives", parse.List(parse.IntIn(1, math.MaxInt32)), "numbers of the `DRIVES` that surviving nodes have lost")
 	parse.Var(f, &o.backup.Path, "backup", "", parse.Path, "backup `file`, for groups without a surviving replica")
 	parse.Var(f, &o.backup.KeyFile, "key-file", "", parse.Path, "`file` with the backup's secret key")
+	parse.Var(f, &o.backup.CAFingerprint, "ca-fingerprint", "", parseFingerprint, "`SHA256` of the cluster's CA, from admin backup; required with --backup if the node has lost every node.json")
 	parse.RepeatedVar(f, &o.emptyGroups, "empty-groups", parse.List(parse.IntIn(1, cluster.MaxGroups)), "`GROUPS` to recreate empty if neither a replica nor a backup has them")
 	parse.RepeatedVar(f, &o.peers, "peers", parse.List(parse.Peer), "`HOST:PORT` of waiting nodes whose addresses have changed, separated by commas")
 	parse.BoolVar(f, &o.dryRun, "dry-run", false, "print the plan and change nothing")
 	parse.BoolVar(f, &o.yes, "yes", false, "apply the plan without asking")
 	return c
+}
+
+// parseFingerprint accepts a SHA-256 in hex.
+func parseFingerprint(s string) (string, error) {
+	s = parse.Trim(s)
+	if sum, err := hex.DecodeString(s); err != nil || len(sum) != sha256.Size {
+		return "", errors.New("expected 64 hexadecimal digits")
+	}
+	return s, nil
 }
 
 // validate returns every problem at once.
@@ -88,8 +100,11 @@ func (o *recoverOptions) validate() error {
 	if (o.backup.Path == "") != (o.backup.KeyFile == "") {
 		p = append(p, errors.New("--backup and --key-file must be given together"))
 	}
+	if o.backup.CAFingerprint != "" && o.backup.Path == "" {
+		p = append(p, errors.New("--ca-fingerprint needs --backup"))
+	}
 	if o.wait && (o.dryRun || o.yes || len(o.lost)+len(o.lostDrives)+len(o.emptyGroups)+len(o.peers) > 0) {
-		p = append(p, errors.New("--wait takes only --internode, --backup and --key-file: give the other flags to the node that runs without --wait"))
+		p = append(p, errors.New("--wait takes only --internode, --backup, --key-file and --ca-fingerprint: give the other flags to the node that runs without --wait"))
 	}
 	if o.dryRun && o.yes {
 		p = append(p, errors.New("--dry-run and --yes cannot be combined"))

@@ -54,9 +54,8 @@ type StoredReplica struct {
 	LastCommand []byte `json:"-"`
 }
 
-// Inspect describes the drive's replicas, and reads all their rows to verify the checksums. It calls visit for each usable one,
-// with the rows that it has after its whole log.
-func (o *Offline) Inspect(visit func(*StoredReplica, Reader) error) ([]StoredReplica, error) {
+// Replicas lists the drive's replicas in group order. It sets only Group, Replica and, for a condemned one, Unusable.
+func (o *Offline) Replicas() ([]StoredReplica, error) {
 	groups, err := o.stores.groups()
 	if err != nil {
 		return nil, err
@@ -68,19 +67,26 @@ func (o *Offline) Inspect(visit func(*StoredReplica, Reader) error) ([]StoredRep
 		}
 		r := StoredReplica{Group: g, Replica: groups[g].replica}
 		if groups[g].condemned {
-			_, r.Unusable, err = o.stores.log.condemnedFor(g)
-		} else {
-			err = o.inspect(&r, visit)
-		}
-		if err != nil {
-			return nil, fmt.Errorf("group %d: %w", g, err)
+			if _, r.Unusable, err = o.stores.log.condemnedFor(g); err != nil {
+				return nil, fmt.Errorf("group %d: %w", g, err)
+			}
 		}
 		all = append(all, r)
 	}
 	return all, o.stores.fs.err()
 }
 
-func (o *Offline) inspect(r *StoredReplica, visit func(*StoredReplica, Reader) error) (err error) {
+// Inspect completes a description from Replicas, and reads all the replica's rows to verify the checksums. If it is usable, Inspect
+// calls visit with the rows that it has after its whole log. After corruption, open the stores again to read other replicas.
+func (o *Offline) Inspect(r *StoredReplica, visit func(Reader) error) error {
+	if r.Unusable != "" {
+		return nil
+	}
+	err := o.inspect(r, visit)
+	return cmp.Or(o.stores.fs.err(), err)
+}
+
+func (o *Offline) inspect(r *StoredReplica, visit func(Reader) error) (err error) {
 	b := o.stores.state.db.NewIndexedBatch() // never committed
 	defer func() { err = errors.Join(err, b.Close()) }()
 	if err := o.replay(b, r); err != nil || r.Unusable != "" {
@@ -98,7 +104,7 @@ func (o *Offline) inspect(r *StoredReplica, visit func(*StoredReplica, Reader) e
 	if err := o.stores.fs.check(it.Close()); err != nil {
 		return err
 	}
-	return visit(r, &rows)
+	return visit(&rows)
 }
 
 // replay applies the entries after the applied index to b, committed or not, and fills in r.

@@ -31,7 +31,10 @@ func (c *cluster) inspect(n ident.Node) (found []StoredReplica, rows map[string]
 	c.tb.Helper()
 	rows = map[string]string{}
 	c.offline(n, true, func(o *Offline) (err error) {
-		found, err = o.Inspect(func(_ *StoredReplica, r Reader) error {
+		if found, err = o.Replicas(); err != nil || len(found) == 0 {
+			return err
+		}
+		return o.Inspect(&found[0], func(r Reader) error {
 			it, err := r.Iter(nil, nil)
 			if err != nil {
 				return err
@@ -41,7 +44,6 @@ func (c *cluster) inspect(n ident.Node) (found []StoredReplica, rows map[string]
 			}
 			return it.Close()
 		})
-		return err
 	})
 	return found, rows
 }

@@ -70,7 +70,11 @@ func (p *Plan) request(s step, to *survivor) *request {
 		req.Restarts, req.Rows, req.Changes = []host.Restart{g.restart(i)}, p.rows, p.changes
 	case stepGroups:
 		for _, g := range p.groups[1:] {
-			if g.source == cluster.SourceSurvivor && g.best.on == to {
+			switch {
+			case g.source != cluster.SourceSurvivor || g.best.on != to:
+			case g.best.SetAside != "":
+				req.Salvage = append(req.Salvage, salvage{g.restart(0), g.best.SetAside})
+			default:
 				req.Restarts = append(req.Restarts, g.restart(0))
 			}
 		}
@@ -79,7 +83,7 @@ func (p *Plan) request(s step, to *survivor) *request {
 			for _, r := range g.held {
 				drive := host.ReplicaDrive(r.Replica)
 				stays := slices.ContainsFunc(g.members, func(m cluster.Replica) bool { return m.ID == r.Replica || g.restarted() && m.Drive == drive })
-				if r.on == to && !stays {
+				if r.on == to && !stays && r.SetAside == "" {
 					req.Destroy = append(req.Destroy, replicaRef{g.ID, drive})
 				}
 			}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"strings"
 	"time"
 
 	"objstore/cluster"
@@ -17,7 +18,10 @@ import (
 )
 
 // BackupOptions name a backup file and the file with its secret key. The zero value means no backup.
-type BackupOptions struct{ Path, KeyFile string }
+type BackupOptions struct {
+	Path, KeyFile string
+	CAFingerprint string // of the cluster's CA, in hex; required if the node has lost its credentials
+}
 
 // backupFile is a verified backup file, and what a plan needs to know of it.
 type backupFile struct {
@@ -31,7 +35,7 @@ type backupFile struct {
 	view   *cluster.View
 }
 
-// openBackup verifies a backup. It must be signed by the CA in creds. Without creds, only the cluster ID can be compared.
+// openBackup verifies a backup. It must be signed by the CA in creds. Without creds, the operator must name the CA.
 func openBackup(o BackupOptions, clusterID ident.ID, creds *pki.Credentials) (_ *backupFile, err error) {
 	b := &backupFile{origin: backup.Origin{Cluster: clusterID}, groups: map[ident.Group]backup.Snapshot{}, spans: map[ident.Group][]metadata.Span{}}
 	if b.key, err = backup.ReadKey(o.KeyFile); err != nil {
@@ -52,7 +56,14 @@ func openBackup(o BackupOptions, clusterID ident.ID, creds *pki.Credentials) (_ 
 		if err != nil {
 			return nil, err
 		}
+		if summary.Header.Cluster == clusterID && o.CAFingerprint == "" {
+			return nil, errors.New("this node has lost its node.json, so it cannot tell who signed the backup: " +
+				"pass --ca-fingerprint with the value that objstore admin backup printed when it took a backup")
+		}
 		b.origin.CACert = summary.Header.CACert
+	}
+	if o.CAFingerprint != "" && !strings.EqualFold(o.CAFingerprint, b.origin.Fingerprint()) {
+		return nil, fmt.Errorf("%w, or --ca-fingerprint is wrong", backup.ErrOtherCluster)
 	}
 	if err := b.each(b.note); err != nil {
 		return nil, err

@@ -1,7 +1,7 @@
 // Package recovery implements objstore recover, which restarts the Raft groups that have lost their majority
 // (docs/decisions/0012-offline-recovery.md).
 //
-// Every surviving node is stopped and opens its folders as a Node (node.go, steps.go). One of them coordinates, and the
+// Every surviving node is stopped and opens its folders as a Node (node.go, salvage.go, steps.go). One of them coordinates, and the
 // others wait for it (peer.go). The coordinator collects their reports (survey.go), reads the backup (backup.go), makes a
 // plan (plan.go, print.go), and applies it in rounds (apply.go). Nothing is written before the first round. A plan depends
 // only on what the folders hold, so an interrupted recovery is simply run again.
@@ -13,13 +13,11 @@ import (
 	"io/fs"
 	"maps"
 	"path/filepath"
-	"slices"
 	"sync"
 
 	"objstore/cluster"
 	"objstore/cluster/pki"
 	"objstore/cmd/objstore/internal/folder"
-	"objstore/cmd/objstore/internal/replicas"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/metadata"
@@ -36,8 +34,9 @@ type Node struct {
 
 	mu struct {
 		sync.Mutex
-		report *report // nil after a change
-		config []byte  // the rows of the most advanced replica of group 0
+		report *report
+		dirty  bool   // the folders have changed since the report
+		config []byte // the rows of the most advanced replica of group 0
 	}
 }
 
@@ -54,13 +53,16 @@ type report struct {
 
 type driveReport struct {
 	cluster.Drive        // Generation is the highest in any replica ID that the drive has had
-	Damage        string // why its metadata store cannot be read
+	Damage        string // why its metadata store cannot be used any more
+	SetAside      string // the name that the damaged store gets
 }
 
 type replicaReport struct {
 	host.StoredReplica
 	Newest int64 // the time of its last command, in Unix milliseconds
 	Spans  []metadata.Span
+	// SetAside is the name that the replica's store has or gets because it is damaged. Such a replica can only be copied.
+	SetAside string
 }
 
 // ahead reports whether r would win a Raft election against o.
@@ -92,7 +94,7 @@ func Open(dirs []string, from BackupOptions) (_ *Node, err error) {
 	}
 	n.creds, err = set.Credentials()
 	if err != nil && from.Path == "" {
-		return nil, fmt.Errorf("%w; pass --backup to have the node's certificate issued again", err)
+		return nil, fmt.Errorf("%w; pass --backup and --ca-fingerprint to have the node's certificate issued again", err)
 	}
 	if from.Path != "" {
 		if n.backup, err = openBackup(from, n.folders[0].ClusterID, n.creds); err != nil {
@@ -120,8 +122,12 @@ func (n *Node) Close() {
 }
 
 func openStore(f folder.Folder, readOnly bool) (*host.Offline, error) {
+	return openStoreAt(filepath.Join(f.Dir, folder.MetaDir), readOnly)
+}
+
+func openStoreAt(dir string, readOnly bool) (*host.Offline, error) {
 	config, groups := cluster.NewMachine(cluster.MachineConfig{}), metadata.NewMachine()
-	return host.OpenOffline(host.Config{Dir: filepath.Join(f.Dir, folder.MetaDir), StateMachines: func(g ident.Group) host.StateMachine {
+	return host.OpenOffline(host.Config{Dir: dir, StateMachines: func(g ident.Group) host.StateMachine {
 		if g == 0 {
 			return config
 		}
@@ -131,22 +137,18 @@ func openStore(f folder.Folder, readOnly bool) (*host.Offline, error) {
 
 // inspectLocked returns the report. It reads the folders again if they have changed.
 func (n *Node) inspectLocked() (*report, error) {
-	if n.mu.report != nil {
+	if n.mu.report != nil && !n.mu.dirty {
 		return n.mu.report, nil
 	}
 	r := &report{Session: ident.New(), Node: n.creds.Node, Name: n.Name(), Recovery: n.set.Recovery, Addresses: folder.Seeds{}}
 	var newest configCopy
 	for _, f := range n.folders {
-		found, config, err := inspectStore(f)
 		d := driveReport{Drive: cluster.Drive{ID: f.Drive, UUID: f.DriveUUID, Incarnation: f.Incarnation, Path: f.Dir, Capacity: folder.Capacity(f.Dir)}}
-		switch {
-		case oerr.IsCorrupt(err):
-			d.Damage, found = oerr.Message(err), nil
-		case err != nil:
+		content, err := inspectDrive(f, &d, n.set.Recovery.Pending)
+		if err != nil {
 			return nil, fmt.Errorf("data folder %s: %w", f.Dir, err)
-		case config.rows != nil && (newest.rows == nil || config.of.ahead(&newest.of)):
-			newest = config
 		}
+		newest.keepNewer(content.config)
 		var created map[ident.Group]uint64
 		if err := folder.ReadState(f.Dir, folder.ReplicasFile, &created); err != nil && !errors.Is(err, fs.ErrNotExist) && !oerr.IsCorrupt(err) {
 			return nil, err
@@ -154,61 +156,20 @@ func (n *Node) inspectLocked() (*report, error) {
 		for _, id := range created {
 			d.Generation = max(d.Generation, host.ReplicaGeneration(id))
 		}
-		for _, rep := range found {
+		for _, rep := range content.replicas {
 			d.Generation = max(d.Generation, host.ReplicaGeneration(rep.Replica))
 		}
 		var seeds folder.Seeds
 		if folder.ReadState(f.Dir, folder.SeedsFile, &seeds) == nil { // they are only hints
 			maps.Copy(r.Addresses, seeds)
 		}
-		r.Drives, r.Replicas = append(r.Drives, d), append(r.Replicas, found...)
+		r.Drives, r.Replicas = append(r.Drives, d), append(r.Replicas, content.replicas...)
 	}
 	if newest.view != nil {
 		maps.Copy(r.Addresses, folder.SeedsOf(newest.view, 0))
 	}
-	n.mu.report, n.mu.config = r, newest.rows
+	n.mu.report, n.mu.config, n.mu.dirty = r, newest.rows, false
 	return r, nil
-}
-
-// configCopy is the content of a replica of group 0.
-type configCopy struct {
-	of   replicaReport
-	rows []byte
-	view *cluster.View
-}
-
-func inspectStore(f folder.Folder) (found []replicaReport, config configCopy, err error) {
-	if !folder.Has(f.Dir, folder.MetaDir) {
-		return nil, config, nil
-	}
-	store, err := openStore(f, true)
-	if err != nil {
-		return nil, config, err
-	}
-	defer func() { err = errors.Join(err, store.Close()) }()
-	all, err := store.Inspect(func(s *host.StoredReplica, rows host.Reader) (err error) {
-		r := replicaReport{StoredReplica: *s}
-		defer func() { found = append(found, r) }()
-		if s.Group != 0 {
-			if c, err := metadata.DecodeCommand(s.LastCommand); err == nil {
-				r.Newest = c.Now
-			}
-			r.Spans, err = readSpans(rows)
-			return err
-		}
-		if c, err := cluster.DecodeCommand(s.LastCommand); err == nil {
-			r.Newest = c.Now
-		}
-		config.of = r
-		if config.view, err = cluster.LoadView(rows); err == nil {
-			config.rows, err = replicas.EncodeRows(rows)
-		}
-		return err
-	})
-	for _, s := range slices.DeleteFunc(all, func(s host.StoredReplica) bool { return s.Unusable == "" }) {
-		found = append(found, replicaReport{StoredReplica: s})
-	}
-	return found, config, err
 }
 
 func readSpans(rows host.Reader) ([]metadata.Span, error) {

@@ -45,7 +45,8 @@ type Plan struct {
 	view    *cluster.View // group 0 after the recovery
 	rows    []byte        // group 0 before it
 	changes []cluster.RowChange
-	level   uint32 // the format level before it
+	level   uint32            // the format level before it
+	open    *cluster.Recovery // an earlier recovery that has not ended, or nil
 }
 
 // groupPlan is what happens to one group.
@@ -95,6 +96,9 @@ func (n *Node) plan(ctx context.Context, s *survey, o Options, now time.Time) (*
 	if err := p.checkLost(ctx); err != nil {
 		return nil, err
 	}
+	if before.Recovering() {
+		p.open = before.Recovery
+	}
 	lastNode, lastDrive := p.lastNumbers()
 	var ids []ident.Node
 	for _, v := range s.survivors {
@@ -107,6 +111,9 @@ func (n *Node) plan(ctx context.Context, s *survey, o Options, now time.Time) (*
 	}
 	if !slices.ContainsFunc(p.groups, func(g groupPlan) bool { return g.source != cluster.SourceMajority }) &&
 		!slices.ContainsFunc(s.survivors, func(v *survivor) bool { return v.Recovery.Pending }) {
+		if unused := p.unusedBackupNotes(); len(unused) > 0 {
+			return nil, errors.New(strings.Join(unused, "\n"))
+		}
 		if before.Recovering() && len(p.record.Lost) == 0 {
 			return nil, ErrRecovered
 		}
@@ -123,8 +130,8 @@ func (n *Node) plan(ctx context.Context, s *survey, o Options, now time.Time) (*
 		p.record.Groups = append(p.record.Groups, entry)
 	}
 	p.record.Buckets = p.editor.MatchBuckets(spans, now)
-	if before.Recovering() && before.Recovery != nil {
-		mergeOpen(&p.record, before.Recovery, p.groups)
+	if p.open != nil {
+		mergeOpen(&p.record, p.open, p.groups)
 	}
 	p.changes = p.editor.Finish(&p.record, p.groups[0].index)
 	p.view = p.editor.View()
@@ -213,10 +220,11 @@ func (p *Plan) chooseSource(id ident.Group) groupPlan {
 			g.source = cluster.SourceMajority
 		}
 	}
-	if b := p.self.backup; b != nil && g.source != cluster.SourceMajority {
+	refill := p.emptiedAfterBackup(id) && len(g.spans) == 0 // it has nothing to lose
+	if b := p.self.backup; b != nil && (g.source != cluster.SourceMajority || refill) {
 		s, ok := b.groups[id]
 		saved := replicaReport{StoredReplica: host.StoredReplica{LastTerm: s.Term, LastIndex: s.Index}}
-		if ok && (g.best == nil || saved.ahead(g.best.replicaReport)) {
+		if ok && (refill || g.best == nil || saved.ahead(g.best.replicaReport)) {
 			g.source, g.newest, g.spans = cluster.SourceBackup, s.Time.UnixMilli(), b.spans[id]
 		}
 		g.term, g.index = max(g.term, s.Term), max(g.index, s.Index)
@@ -225,8 +233,15 @@ func (p *Plan) chooseSource(id ident.Group) groupPlan {
 	return g
 }
 
+// emptiedAfterBackup reports whether the open recovery gave up a group of which the backup has buckets.
+func (p *Plan) emptiedAfterBackup(id ident.Group) bool {
+	b := p.self.backup
+	return p.open != nil && b != nil && len(b.spans[id]) > 0 && b.groups[id].Time.UnixMilli() < p.open.Began &&
+		slices.ContainsFunc(p.open.Groups, func(g cluster.RecoveredGroup) bool { return g.Group == id && g.Source == cluster.SourceEmpty })
+}
+
 func (g *groupPlan) survives(replica uint64) bool {
-	return slices.ContainsFunc(g.held, func(r heldReplica) bool { return r.Replica == replica && r.Unusable == "" })
+	return slices.ContainsFunc(g.held, func(r heldReplica) bool { return r.Replica == replica && r.Unusable == "" && r.SetAside == "" })
 }
 
 // hasMajority reports whether the group can elect a leader, whichever of its pending membership changes take effect.
@@ -275,7 +290,7 @@ func (p *Plan) planGroups() error {
 	}
 	if len(missing) > 0 {
 		return fmt.Errorf("these metadata groups have no surviving replica:\n%s\n"+
-			"pass --backup, or give up their objects with --empty-groups", strings.Join(missing, "\n"))
+			"pass --backup, or give up their objects with --empty-groups", strings.Join(append(missing, p.damageNotes()...), "\n"))
 	}
 	return nil
 }
@@ -340,9 +355,8 @@ func bucketsOf(v *cluster.View, g ident.Group) []string {
 }
 
 // mergeOpen keeps what an earlier recovery that is still open has recorded. A group that it restored looks intact by now, but
-// still lacks what it lacked then.
+// still lacks what it lacked then. Began is not kept: the writes since then may be lost too.
 func mergeOpen(r, open *cluster.Recovery, groups []groupPlan) {
-	r.Began = open.Began
 	r.Lost = slices.Compact(slices.Sorted(slices.Values(slices.Concat(r.Lost, open.Lost))))
 	for _, b := range open.Buckets {
 		restored := slices.ContainsFunc(groups, func(g groupPlan) bool {
@@ -354,8 +368,15 @@ func mergeOpen(r, open *cluster.Recovery, groups []groupPlan) {
 	}
 	for i, g := range r.Groups {
 		at := slices.IndexFunc(open.Groups, func(o cluster.RecoveredGroup) bool { return o.Group == g.Group })
-		if at >= 0 && open.Groups[at].Source != cluster.SourceMajority && (g.Source == cluster.SourceMajority || g.Source == cluster.SourceSurvivor) {
-			r.Groups[i] = open.Groups[at]
+		if at < 0 || open.Groups[at].Source == cluster.SourceMajority {
+			continue
+		}
+		switch old := open.Groups[at]; {
+		case g.Source == cluster.SourceMajority, g.Source == cluster.SourceSurvivor && (g.Newest == 0 || g.Newest >= old.Newest):
+			r.Groups[i] = old
+		case old.Source == cluster.SourceEmpty && g.Newest < open.Began: // the backup has what was given up
+		default:
+			r.Groups[i].Newest = min(g.Newest, old.Newest)
 		}
 	}
 }

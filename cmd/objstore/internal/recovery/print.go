@@ -76,14 +76,14 @@ func describeLoss(g cluster.RecoveredGroup) string {
 	return "writes after " + time.UnixMilli(g.Newest).UTC().Format(time.RFC3339)
 }
 
-// notes returns the consequences that the table does not show.
-func (p *Plan) notes() []string {
+// damageNotes describes the stores and replicas that cannot be used.
+func (p *Plan) damageNotes() []string {
 	var notes []string
 	add := func(format string, args ...any) { notes = append(notes, fmt.Sprintf(format, args...)) }
 	for _, s := range p.survivors {
 		for _, d := range s.Drives {
 			if d.Damage != "" {
-				add("The metadata in %s on %s is damaged, and is set aside as meta.damaged-*: %s", d.Path, s.Name, d.Damage)
+				add("The metadata in %s on %s is damaged, and is set aside as %s: %s", d.Path, s.Name, d.SetAside, d.Damage)
 			}
 		}
 		for _, r := range s.Replicas {
@@ -92,7 +92,27 @@ func (p *Plan) notes() []string {
 			}
 		}
 	}
-	if p.self.backup != nil && !slices.ContainsFunc(p.groups, func(g groupPlan) bool { return g.source == cluster.SourceBackup }) {
+	return notes
+}
+
+// unusedBackupNotes names the groups that stay without the objects that the backup has.
+func (p *Plan) unusedBackupNotes() []string {
+	var notes []string
+	for _, g := range p.groups {
+		if g.source != cluster.SourceBackup && p.emptiedAfterBackup(g.ID) {
+			notes = append(notes, fmt.Sprintf("The backup is not used for group %d. The group was recreated empty and has buckets again, "+
+				"which a restore would overwrite.", g.ID))
+		}
+	}
+	return notes
+}
+
+// notes returns the consequences that the table does not show.
+func (p *Plan) notes() []string {
+	unused := p.unusedBackupNotes()
+	notes := append(p.damageNotes(), unused...)
+	add := func(format string, args ...any) { notes = append(notes, fmt.Sprintf(format, args...)) }
+	if p.self.backup != nil && len(unused) == 0 && !slices.ContainsFunc(p.groups, func(g groupPlan) bool { return g.source == cluster.SourceBackup }) {
 		add("The backup is not used, because the surviving replicas are at least as new.")
 	}
 	for _, b := range p.record.Buckets {

@@ -74,8 +74,9 @@ func (s site) recover(names string, o Options) (p *Plan, err error) {
 func (s site) checkRecovered(names string) (v *cluster.View) {
 	s.t.Helper()
 	s.with(names, func(first *Node, found *survey) {
-		_, config, err := inspectStore(first.folders[0])
+		content, err := inspectStore(filepath.Join(first.folders[0].Dir, folder.MetaDir))
 		check(s.t, err)
+		config := content.config
 		v = config.view
 		var have, want []string
 		for _, sv := range found.survivors {

@@ -7,7 +7,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"time"
 
 	"objstore/cluster"
 	"objstore/cmd/objstore/internal/folder"
@@ -39,6 +38,7 @@ type request struct {
 	Session ident.ID
 
 	Restarts []host.Restart      `json:",omitempty"` // config and groups
+	Salvage  []salvage           `json:",omitempty"` // groups
 	Rows     []byte              `json:",omitempty"` // config: the rows to start from
 	Changes  []cluster.RowChange `json:",omitempty"` // config
 	Destroy  []replicaRef        `json:",omitempty"` // cleanup
@@ -65,9 +65,6 @@ func (n *Node) do(_ context.Context, req *request) (reply, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if req.Step == stepReport {
-		if n.set.Recovery.Pending {
-			n.mu.report = nil // an earlier coordinator has changed the folders
-		}
 		r, err := n.inspectLocked()
 		return reply{Report: r}, err
 	}
@@ -79,6 +76,15 @@ func (n *Node) do(_ context.Context, req *request) (reply, error) {
 		return reply{Rows: n.mu.config}, nil
 	case stepCheck, stepExit:
 		return reply{}, nil
+	default:
+		n.mu.dirty = true
+		return n.writeLocked(req)
+	}
+}
+
+// writeLocked runs a step that changes the folders.
+func (n *Node) writeLocked(req *request) (reply, error) {
+	switch req.Step {
 	case stepBegin:
 		return reply{}, n.beginLocked()
 	case stepConfig:
@@ -86,6 +92,11 @@ func (n *Node) do(_ context.Context, req *request) (reply, error) {
 			return s.Replace(to, func(rw host.ReadWriter) error { return writeConfig(rw, req.Rows, req.Changes) })
 		})
 	case stepGroups:
+		for _, s := range req.Salvage {
+			if err := n.salvageLocked(s); err != nil {
+				return reply{}, err
+			}
+		}
 		return reply{}, n.restart(req.Restarts, (*host.Offline).Continue)
 	case stepCleanUp:
 		return reply{}, n.withStores(func(store storeOf) error {
@@ -102,8 +113,9 @@ func (n *Node) do(_ context.Context, req *request) (reply, error) {
 		})
 	case stepFinish:
 		return reply{}, n.finishLocked(req)
+	default:
+		return reply{}, oerr.Errorf("recovery.step", oerr.NotImplemented, "unknown step %.20q: run the same objstore version on all nodes", req.Step)
 	}
-	return reply{}, oerr.Errorf("recovery.step", oerr.NotImplemented, "unknown step %.20q: run the same objstore version on all nodes", req.Step)
 }
 
 // beginLocked locks out the released binary, which knows nothing of recovery and would delete shards, and then this one.
@@ -123,8 +135,8 @@ func (n *Node) beginLocked() error {
 				return err
 			}
 		}
-		if meta := filepath.Join(f.Dir, folder.MetaDir); n.mu.report.Drives[i].Damage != "" {
-			if err := os.Rename(meta, meta+".damaged-"+time.Now().UTC().Format("20060102T150405")); err != nil {
+		if name := n.mu.report.Drives[i].SetAside; name != "" {
+			if err := os.Rename(filepath.Join(f.Dir, folder.MetaDir), filepath.Join(f.Dir, name)); err != nil {
 				return err
 			}
 		}
