@@ -73,7 +73,7 @@ func TestAClusterGrowsAndShrinksUnderLoadWhileNodesAreKilled(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts eight nodes")
 	}
-	const objects, shards = 1500, 4
+	const objects, shards = 2000, 4 // enough that chance moves a share by about 2 %
 	// One metadata group, so that its leader drives every move. The orphan pass finds what killed gateways leave.
 	// The rate makes each step last several seconds. With fewer CPUs, moves would also pause for the clients.
 	c := scaling{startCluster(t, options{ports: 8, env: []string{"OBJ_META_GROUPS=1", "OBJ_REPAIR_AGE=1s", "OBJ_GARBAGE_GRACE=1s",
