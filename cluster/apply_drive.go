@@ -136,7 +136,6 @@ func (s *State) incarnate(old, d *Drive, node ident.Node) {
 		next.Capacity = d.Capacity
 	}
 	s.putDrive(&next)
-	s.rebuildMovesFrom(old.ID)
 	if s.holdsPG(old.ID) {
 		h := s.head
 		h.Epoch++

@@ -109,6 +109,20 @@ func (p *PG) Holders(slot uint8) []ident.Drive {
 	return p.Drives[slot : slot+1 : slot+1]
 }
 
+// SourcesAfter returns the sources that a slot has once it moves to a drive. The first removed source stays, because
+// nothing else records that its shards are still to be rebuilt.
+func (v *View) SourcesAfter(p *PG, slot uint8, to ident.Drive) (sources []ident.Drive) {
+	hasRemoved := false
+	for _, id := range p.Holders(slot) {
+		removed := v.Drives[id].State == DriveRemoved
+		if id != to && (!removed || !hasRemoved) {
+			sources = append(sources, id)
+		}
+		hasRemoved = hasRemoved || removed
+	}
+	return sources
+}
+
 // Failed reports whether the cluster no longer counts on the drive's shards. They may still be readable.
 func (d *Drive) Failed() bool { return d.Out || d.State != DriveActive }
 

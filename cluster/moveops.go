@@ -56,9 +56,7 @@ func (s *State) checkMove(p *PG, m SlotMove) CommandResult {
 
 // moved returns a copy of p in which a slot is on its new drive. The old drive becomes the newest source.
 func (s *State) moved(p PG, m SlotMove, epoch uint64) PG {
-	sources := slices.DeleteFunc(slices.Clone(p.Holders(m.Slot)), func(id ident.Drive) bool {
-		return id == m.To || s.view.Drives[id].State == DriveRemoved
-	})
+	sources := s.view.SourcesAfter(&p, m.Slot, m.To)
 	p.Drives = slices.Clone(p.Drives)
 	p.Drives[m.Slot] = m.To
 	p.Moves = slices.DeleteFunc(slices.Clone(p.Moves), func(old Move) bool { return old.Slot == m.Slot })
@@ -86,19 +84,6 @@ func restartMoves(p *PG, replaced ident.Drive, epoch uint64) []Move {
 		}
 	}
 	return moves
-}
-
-// rebuildMovesFrom turns the moves that leave a replaced drive into rebuilds. The shards that they had not copied are gone.
-func (s *State) rebuildMovesFrom(replaced ident.Drive) {
-	for _, p := range s.view.PGs {
-		for i, m := range p.Moves {
-			if m.Reason != MoveRebuild && slices.Contains(m.Sources, replaced) {
-				p.Moves = slices.Clone(p.Moves)
-				p.Moves[i].Reason = MoveRebuild
-				s.putPG(p)
-			}
-		}
-	}
 }
 
 // applyFinishMoves records one metadata group's part of some moves. A move ends when every group has done its part.

@@ -107,16 +107,17 @@ func TestProgressIsVoidWhenASlotMovesAgainOrItsTargetIsReplaced(t *testing.T) {
 	}
 }
 
-func TestAMoveWhoseSourceIsReplacedBecomesARebuild(t *testing.T) {
+func TestASlotThatMovesAgainStillRebuildsItsRemovedSource(t *testing.T) {
 	d := movable(t)
 	from := d.s.View().PGs[0].Drives[1]
-	d.ok(d.startCommand(0, 1, 5, MoveBalance))
-	if v := d.s.View(); v.Rebuilds(v.PGs[0].Move(1)) {
-		t.Error("a move from a working drive is a rebuild")
+	d.ok(Command{Op: OpDriveHealth, Drives: []Drive{{ID: from, Incarnation: 1, Out: true}}})
+	for _, p := range d.s.View().PGs {
+		d.ok(d.startCommand(p.ID, uint8(slices.Index(p.Drives, from)), 5, MoveRebuild))
 	}
-	d.ok(Command{Op: OpDriveState, Drive: &Drive{ID: from, Incarnation: 2, UUID: testID(9)}})
+	d.ok(Command{Op: OpDriveState, Drive: &Drive{ID: from, Incarnation: 1, State: DriveRemoved}})
+	d.ok(d.startCommand(0, 1, 6, MoveDrain))
 	if v := d.s.View(); !v.Rebuilds(v.PGs[0].Move(1)) {
-		t.Errorf("the source is empty, but the move is %+v", v.PGs[0].Move(1))
+		t.Errorf("shards are missing, but the move is %+v", v.PGs[0].Move(1))
 	}
 }
 

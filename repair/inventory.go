@@ -168,8 +168,8 @@ func (x *inventory) page(ctx context.Context, blobs []metadata.BlobRef) error {
 	slots := make(chan struct{}, verifyParallel)
 	for i := range blobs {
 		b := &blobs[i]
-		index, ok := x.w.indexOn(&b.Blob, x.drive)
-		if !ok {
+		indexes := indexesOn(x.w.deps.Source.View(), &b.Blob, x.drive)
+		if len(indexes) == 0 {
 			continue
 		}
 		geo, err := geometry(&b.Blob)
@@ -180,13 +180,15 @@ func (x *inventory) page(ctx context.Context, blobs []metadata.BlobRef) error {
 		slots <- struct{}{} // whoever has one ends by ctx
 		wg.Go(func() {
 			defer func() { <-slots }()
-			s := x.state(ctx, b, index, geo.ShardLen())
-			// A paced page lasts long enough for its blobs to be deleted and collected. A refill's does not, and it would
-			// need a query for nearly every shard.
-			if s == shard.StateMissing && !x.absent && x.w.superseded(ctx, b) {
-				s = shard.StateOK
+			for _, index := range indexes {
+				s := x.state(ctx, b, index, geo.ShardLen())
+				// A paced page lasts long enough for its blobs to be deleted and collected. A refill's does not, and it would
+				// need a query for nearly every shard.
+				if s == shard.StateMissing && !x.absent && x.w.superseded(ctx, b) {
+					s = shard.StateOK
+				}
+				x.take(b, index, s)
 			}
-			x.take(b, index, s)
 		})
 	}
 	wg.Wait()
@@ -206,7 +208,9 @@ func (x *inventory) state(ctx context.Context, b *metadata.BlobRef, index uint8,
 	w := x.w
 	exists := func(d *cluster.Drive) (shard.Info, error) { return w.stat(ctx, b, index, d, false) }
 	if x.absent { // confirming the map for each absent shard would take too long, and a needless repair row does no harm
-		return w.search(w.deps.Source.View(), b, index, exists).State
+		// The refill must not wait for another holder that has failed: it may never answer.
+		failed := func(d *cluster.Drive) bool { return d.Failed() && d.ID != x.drive }
+		return w.search(w.deps.Source.View(), b, index, exists, failed).State
 	}
 	read := w.pacedStat(ctx, b, index, length, whole)
 	return w.counted(w.locate(ctx, b, index, func(d *cluster.Drive) (shard.Info, error) {
@@ -233,13 +237,16 @@ func (x *inventory) take(b *metadata.BlobRef, index uint8, s shard.State) {
 	}
 }
 
-// indexOn is the shard of a blob that lies on a drive; false when none does, or when a repair row says already that it is
-// not there.
-func (w *Worker) indexOn(b *metadata.Blob, drive ident.Drive) (uint8, bool) {
-	for i := range int(b.K) + int(b.M) {
-		if d := w.drive(b, uint8(i)); d != nil && d.ID == drive {
-			return uint8(i), b.Missing&(1<<i) == 0
+// indexesOn lists the shards of a blob whose slots have the drive as a holder, except those that have a repair row.
+func indexesOn(v *cluster.View, b *metadata.Blob, drive ident.Drive) (indexes []uint8) {
+	if int(b.PG) >= len(v.PGs) {
+		return nil
+	}
+	pg := &v.PGs[b.PG]
+	for i := range min(b.K+b.M, uint8(len(pg.Drives))) {
+		if b.Missing&(1<<i) == 0 && slices.Contains(pg.Holders(i), drive) {
+			indexes = append(indexes, i)
 		}
 	}
-	return 0, false
+	return indexes
 }

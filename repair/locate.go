@@ -32,7 +32,7 @@ func (w *Worker) Locate(ctx context.Context, b *metadata.BlobRef, index uint8) L
 func (w *Worker) locate(ctx context.Context, b *metadata.BlobRef, index uint8, ask func(*cluster.Drive) (shard.Info, error)) Location {
 	v := w.deps.Source.View()
 	for try := 1; ; try++ {
-		at := w.search(v, b, index, ask)
+		at := w.search(v, b, index, ask, nil)
 		if at.State != shard.StateMissing {
 			return at
 		}
@@ -52,8 +52,9 @@ func (w *Worker) locate(ctx context.Context, b *metadata.BlobRef, index uint8, a
 	}
 }
 
-// search asks a slot's holders in v until one has a good copy.
-func (w *Worker) search(v *cluster.View, b *metadata.BlobRef, index uint8, ask func(*cluster.Drive) (shard.Info, error)) Location {
+// search asks a slot's holders in v until one has a good copy. If givenUp is set, a drive that it selects and that does
+// not answer counts as having none.
+func (w *Worker) search(v *cluster.View, b *metadata.BlobRef, index uint8, ask func(*cluster.Drive) (shard.Info, error), givenUp func(*cluster.Drive) bool) Location {
 	best := Location{State: shard.StateUnknown, Err: oerr.Errorf("repair.check", oerr.Unavailable, "the map has no drive for shard %d", index)}
 	order := searchOrder(v, &b.Blob, index)
 	for i, d := range order {
@@ -65,6 +66,9 @@ func (w *Worker) search(v *cluster.View, b *metadata.BlobRef, index uint8, ask f
 		}
 		if at.State = w.Judge(b, index, at.Info, at.Err); at.State == shard.StateOK {
 			return at
+		}
+		if at.State == shard.StateUnknown && givenUp != nil && givenUp(d) {
+			at.State = shard.StateMissing
 		}
 		if i == 0 || evidence(at.State) >= evidence(best.State) {
 			best = at

@@ -112,3 +112,20 @@ func TestADriveIsNotSparedAtTheCostOfAMovingSlot(t *testing.T) {
 		}
 	}
 }
+
+func TestARefillingSourceLacksItsShards(t *testing.T) {
+	v, drives := moving(), map[uint32]admin.DriveInfo{}
+	for id := range v.Drives {
+		drives[uint32(id)] = admin.DriveInfo{State: "active", Incarnation: 1, Refilling: id == 4}
+	}
+	var info admin.Info
+	addDrives(&info, v, nil, drives)
+	if got, want := *redundancy(v, info.Drives), (admin.Redundancy{UnavailableDrives: 1, DegradedPGs: 1}); got != want {
+		t.Errorf("got %+v, want %+v", got, want)
+	}
+	v.Groups = nil
+	has := map[ident.Drive]held{1: {shards: true}, 4: {metadata: true}, 5: {shards: true}}
+	if canSpare(v, "it", map[ident.Drive]bool{2: true}, has) == nil {
+		t.Error("a drive may be replaced although only one other slot has its shards")
+	}
+}
