@@ -8,16 +8,19 @@ import (
 	"objstore/internal/ident"
 )
 
-// evacuate plans the moves off drives that are out or draining, and reverses the rebuilds of drives that have returned.
+// evacuate plans the moves off drives that are out or draining, reverses the rebuilds of drives that have returned, and
+// redirects the moves to full drives.
 func (p *planner) evacuate() {
 	pgs := p.byRedundancy()
 	for _, pg := range pgs {
 		for slot, id := range pg.Drives {
-			m := pg.Move(uint8(slot))
-			if p.byID[id].Out {
+			switch d, m := p.byID[id], pg.Move(uint8(slot)); {
+			case d.Out:
 				p.leave(pg, slot, cluster.MoveRebuild)
-			} else if m != nil && m.Reason == cluster.MoveRebuild {
-				p.revert(pg, slot, m.Sources[:1])
+			case m == nil:
+			case m.Reason == cluster.MoveRebuild && p.revert(pg, slot, m.Sources[:1]):
+			case d.working && d.space.Free == 0 && (p.in.Drain || p.in.View.Rebuilds(m)):
+				p.redirect(pg, m)
 			}
 		}
 	}
@@ -71,6 +74,29 @@ func (p *planner) leave(pg *cluster.PG, slot int, reason cluster.MoveReason) {
 	if m := pg.Move(uint8(slot)); m != nil && p.revert(pg, slot, m.Sources) {
 		return
 	}
+	if cause, ok := p.relocate(pg, slot, reason); !ok {
+		p.blocked[Blocked{Drive: pg.Drives[slot], Cause: cause}]++
+	}
+}
+
+// redirect gives a move whose target is full another target. Unlike leave, it needs room on a source too, so the slot
+// cannot go back and forth between full drives. Without a target, the drive that is rebuilt or drained is blocked.
+func (p *planner) redirect(pg *cluster.PG, m *cluster.Move) {
+	cause, ok := p.relocate(pg, int(m.Slot), m.Reason)
+	if ok {
+		return
+	}
+	i := slices.IndexFunc(m.Sources, func(id ident.Drive) bool { return p.byID[id].Out })
+	if i < 0 {
+		i = slices.IndexFunc(m.Sources, func(id ident.Drive) bool { return !p.byID[id].takes })
+	}
+	if i >= 0 {
+		p.blocked[Blocked{Drive: m.Sources[i], Cause: max(cause, NoSpace)}]++
+	}
+}
+
+// relocate moves a slot to the best other drive that has room. If there is none, it returns the cause and false.
+func (p *planner) relocate(pg *cluster.PG, slot int, reason cluster.MoveReason) (Cause, bool) {
 	from, l := p.byID[pg.Drives[slot]], p.setOf[pg.ID].limits
 	to, cause := p.target(pg, slot, from.in[levelDrive], l)
 	// A shard in a crowded rack is better than no shard, and balancing corrects it later. A rack that is out as a whole
@@ -81,12 +107,12 @@ func (p *planner) leave(pg *cluster.PG, slot int, reason cluster.MoveReason) {
 			to, cause = p.target(pg, slot, from.in[levelDrive], l)
 		}
 	}
-	switch {
-	case to == nil:
-		p.blocked[Blocked{Drive: from.ID, Cause: cause}]++
-	case len(p.sourcesAfter(pg, slot, to.ID)) > cluster.MaxMoveSources:
-		p.blocked[Blocked{Drive: from.ID, Cause: OtherMove}]++
-	default:
-		p.move(pg, slot, to, reason)
+	if to == nil {
+		return cause, false
 	}
+	if len(p.in.View.SourcesAfter(pg, uint8(slot), to.ID)) > cluster.MaxMoveSources {
+		return OtherMove, false
+	}
+	p.move(pg, slot, to, reason)
+	return cause, true
 }

@@ -106,7 +106,7 @@ func (p *planner) newSet(profile erasure.Profile, count int) ([]cluster.PG, erro
 		if node == 0 || !fewNodes { // cluster.Plan puts several shards on a node only if it is the only one
 			node = d.Node
 		}
-		drawn.Drives[d.ID], working[d.ID] = &cluster.Drive{ID: d.ID, Node: node, Capacity: d.Capacity}, Space{}
+		drawn.Drives[d.ID], working[d.ID] = &cluster.Drive{ID: d.ID, Node: node, Capacity: d.Capacity}, Space{Free: 1} // empty, not full
 	}
 	pgs, _, err := cluster.Plan(&drawn, count, 1, profile)
 	if err != nil {

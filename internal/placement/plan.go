@@ -138,20 +138,13 @@ func (p *planner) plan() Result {
 	return res
 }
 
-// sourcesAfter returns the sources that a slot has once it moves to a drive.
-func (p *planner) sourcesAfter(pg *cluster.PG, slot int, to ident.Drive) []ident.Drive {
-	return slices.DeleteFunc(slices.Clone(pg.Holders(uint8(slot))), func(id ident.Drive) bool {
-		return id == to || p.byID[id].State == cluster.DriveRemoved
-	})
-}
-
 // move adds a move to the plan and starts it in the planner's table.
 func (p *planner) move(pg *cluster.PG, slot int, to *drive, reason cluster.MoveReason) {
 	s, from, bytes := p.setOf[pg.ID], p.byID[pg.Drives[slot]], p.slotBytes(pg, slot)
 	m := cluster.SlotMove{PG: pg.ID, Slot: uint8(slot), From: from.ID, To: to.ID, Reason: reason}
 	p.moves = append(p.moves, Move{SlotMove: m, Bytes: uint64(bytes + 0.5)})
 
-	started := cluster.Move{Slot: m.Slot, Sources: p.sourcesAfter(pg, slot, to.ID), Reason: reason}
+	started := cluster.Move{Slot: m.Slot, Sources: p.in.View.SourcesAfter(pg, m.Slot, to.ID), Reason: reason}
 	pg.Moves = append(slices.DeleteFunc(slices.Clone(pg.Moves), func(old cluster.Move) bool { return old.Slot == m.Slot }), started)
 	pg.Drives = slices.Clone(pg.Drives)
 	pg.Drives[slot] = to.ID

@@ -12,7 +12,7 @@ const (
 // hasRoom reports whether a drive can take more bytes on top of those that are already on their way.
 func (d *drive) hasRoom(bytes float64) bool {
 	used := float64(d.space.Used)
-	return used+d.incoming+bytes <= maxFill*(used+float64(d.space.Free))
+	return d.space.Free > 0 && used+d.incoming+bytes <= maxFill*(used+float64(d.space.Free))
 }
 
 // estimate derives the sizes of slots from the use of the drives, and books the bytes of unfinished moves.
