@@ -114,8 +114,6 @@ func classOf(v *cluster.View, pg *cluster.PG) int32 {
 	for slot := range pg.Drives {
 		if slices.ContainsFunc(pg.Holders(uint8(slot)), func(id ident.Drive) bool { return v.Drives[id].Failed() }) {
 			lost++
-		} else if m := pg.Move(uint8(slot)); m != nil && m.Reason == cluster.MoveRebuild && len(m.Sources) == 0 {
-			lost++ // its drive was removed
 		}
 	}
 	if lost == 0 {
@@ -135,9 +133,10 @@ type groupMover struct {
 	mu struct {
 		sync.Mutex
 		stuck    map[moveID]stuckMove
-		handled  map[moveID]int64 // shard bytes that the move's latest pass has found on its target
-		finished int64            // shard bytes of the moves done since the map last had none
-		waiting  string           // why the last round could not run a pass
+		handled  map[moveID]int64       // shard bytes that the move's latest pass has found on its target
+		resume   map[moveID]resumePoint // of the moves that have left a pass unfinished
+		finished int64                  // shard bytes of the moves done since the map last had none
+		waiting  string                 // why the last round could not run a pass
 	}
 }
 
@@ -151,6 +150,7 @@ func (m *mover) newGroup(group ident.Group) *groupMover {
 	g := &groupMover{mover: m, group: group}
 	g.class.Store(classNone)
 	g.mu.stuck, g.mu.handled = map[moveID]stuckMove{}, map[moveID]int64{}
+	g.mu.resume = map[moveID]resumePoint{}
 	return g
 }
 
@@ -194,6 +194,7 @@ func (g *groupMover) forget(v *cluster.View) {
 	ended := func(id moveID) bool { m, _ := findMove(v, id); return m == nil || slices.Contains(m.Done, g.group) }
 	maps.DeleteFunc(g.mu.stuck, func(id moveID, _ stuckMove) bool { return kicks != g.kicks || ended(id) })
 	maps.DeleteFunc(g.mu.handled, func(id moveID, _ int64) bool { return ended(id) })
+	maps.DeleteFunc(g.mu.resume, func(id moveID, _ resumePoint) bool { return ended(id) })
 	if g.kicks = kicks; g.mu.finished > 0 && !hasMoves(v) {
 		g.mu.finished = 0
 	}

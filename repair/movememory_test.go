@@ -3,6 +3,7 @@ package repair
 import (
 	"context"
 	"encoding/binary"
+	"fmt"
 	"runtime"
 	"strconv"
 	"testing"
@@ -29,7 +30,7 @@ func (g generatedGroup) GroupQuery(ctx context.Context, group ident.Group, q *me
 	first, _ := strconv.Atoi(q.After)
 	g.onPage(first)
 	end := min(first+q.Max, g.blobs)
-	a := &metadata.Answer{Truncated: end < g.blobs, Next: strconv.Itoa(end)}
+	a := &metadata.Answer{Truncated: end < g.blobs, Next: fmt.Sprintf("%09d", end)} // sorts like a row key
 	for i := first; i < end; i++ {
 		b := metadata.Blob{PG: ident.PG(i % rigPGs), K: 2, M: 2, CellSize: shard.BlockSize, Size: small, Digests: []uint64{1, 1, 1, 1}}
 		binary.BigEndian.PutUint64(b.ID[:], uint64(i+1))

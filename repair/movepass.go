@@ -30,6 +30,7 @@ const (
 
 	moveTries      = 3                // for one shard in one pass
 	moveRetryDelay = time.Second      // between those tries
+	moveBusyWait   = time.Minute      // for another writer of a shard; more for a large one
 	maxMoveCall    = 10 * time.Minute // wire allows no longer deadline
 )
 
@@ -40,15 +41,32 @@ const (
 	phaseFinish
 )
 
+// passPosition is a place between two rows of a scan. The zero value is the start.
+type passPosition struct {
+	phase int
+	after []byte // a row key. Rows are scanned in key order
+}
+
+func (a passPosition) before(b passPosition) bool {
+	return cmp.Or(cmp.Compare(a.phase, b.phase), slices.Compare(a.after, b.after)) < 0
+}
+
+// resumePoint is where a move goes on after it has left a pass. All of its earlier shards were handled.
+type resumePoint struct {
+	passPosition
+	bytes      int64 // of those shards
+	recovering bool
+	unclean    map[ident.Drive]bool // shared with that pass, so only a later pass may read it
+}
+
 // movePass is one scan of a metadata group for some moves of one class.
 type movePass struct {
 	g          *groupMover
 	class      int32
 	recovering bool // the pass began during a disaster recovery
 	began      time.Time
-	phase      int
-	after      []byte
-	rows       int // in the next step
+	passPosition
+	rows int // in the next step
 
 	mu struct {
 		sync.Mutex
@@ -59,8 +77,9 @@ type movePass struct {
 
 // passMove is a move's state in a pass.
 type passMove struct {
-	bytes  int64  // of the shards before the cursor
-	failed string // why a shard could not be moved. The others are still tried, but the move cannot finish
+	done   passPosition // its shards are handled up to here. An earlier pass may have come further than this one
+	bytes  int64        // of those shards
+	failed string       // why a shard could not be moved. The others are still tried, but the move cannot finish
 }
 
 // savedPass is the Cursor.State of a pass. The position holds only for these moves: all of their earlier shards were handled.
@@ -71,7 +90,8 @@ type savedPass struct {
 	Recovering bool          `json:"recovering,omitempty"` // a recovery can bring back rows that an earlier pass did not see
 }
 
-// newPass resumes the saved pass of a class for those of its moves that are still due. If there are none, it starts anew.
+// newPass resumes the saved pass of a class for those of its moves that are still due. If there are none, it takes all
+// due moves and starts at the earliest position that one of them needs.
 func (g *groupMover) newPass(v *cluster.View, class int32, due []moveID) *movePass {
 	p := &movePass{g: g, class: class, recovering: v.Recovering(), began: time.Now(), rows: firstStepRows}
 	p.mu.moves, p.mu.unclean = map[moveID]*passMove{}, map[ident.Drive]bool{}
@@ -84,12 +104,11 @@ func (g *groupMover) newPass(v *cluster.View, class int32, due []moveID) *movePa
 		}
 		for _, id := range due {
 			if bytes, ok := handled[id]; ok {
-				p.mu.moves[id] = &passMove{bytes: bytes}
+				p.mu.moves[id] = &passMove{done: passPosition{saved.Phase, c.After}, bytes: bytes}
 			}
 		}
 	}
 	if len(p.mu.moves) > 0 {
-		p.phase, p.after = saved.Phase, c.After
 		p.markUnclean(saved.Unclean)
 	} else {
 		for _, id := range due[:min(len(due), maxPassMoves)] {
@@ -98,7 +117,17 @@ func (g *groupMover) newPass(v *cluster.View, class int32, due []moveID) *movePa
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
+	p.phase = phaseFinish
 	for id, m := range p.mu.moves {
+		if r, ok := g.mu.resume[id]; ok && r.recovering == p.recovering {
+			maps.Copy(p.mu.unclean, r.unclean)
+			if m.done.before(r.passPosition) {
+				m.done, m.bytes = r.passPosition, r.bytes
+			}
+		}
+		if m.done.before(p.passPosition) {
+			p.passPosition = m.done
+		}
 		g.mu.handled[id] = m.bytes
 	}
 	return p
@@ -111,9 +140,13 @@ func (p *movePass) save() {
 	saved := savedPass{Phase: p.phase, Unclean: slices.Sorted(maps.Keys(p.mu.unclean)), Recovering: p.recovering}
 	p.g.mu.Lock()
 	for id, m := range p.mu.moves {
-		if m.bytes = p.g.mu.handled[id]; m.failed == "" {
-			saved.Moves = append(saved.Moves, [4]uint64{uint64(id.PG), uint64(id.Slot), id.Epoch, uint64(m.bytes)})
+		if m.failed != "" {
+			continue
 		}
+		if m.done.before(p.passPosition) {
+			m.done, m.bytes = p.passPosition, p.g.mu.handled[id]
+		}
+		saved.Moves = append(saved.Moves, [4]uint64{uint64(id.PG), uint64(id.Slot), id.Epoch, uint64(m.bytes)})
 	}
 	p.g.mu.Unlock()
 	var c Cursor
@@ -239,14 +272,19 @@ func (p *movePass) read(ctx context.Context) (shards []moveShard, next []byte, e
 				a.Blobs = append(a.Blobs, metadata.BlobRef{Blob: row.Blob, Bucket: row.Bucket, Key: row.Key})
 			}
 		}
+		next = nextPage(a)
+		end := passPosition{p.phase, next}
+		if len(next) == 0 {
+			end.phase++
+		}
 		for i := range a.Blobs {
 			for _, id := range byPG[a.Blobs[i].Blob.PG] {
-				if int(id.Slot) < len(a.Blobs[i].Blob.Digests) {
+				if int(id.Slot) < len(a.Blobs[i].Blob.Digests) && p.mu.moves[id].done.before(end) {
 					shards = append(shards, moveShard{BlobRef: a.Blobs[i], slot: id.Slot, epoch: id.Epoch, garbage: p.phase == phaseGarbage})
 				}
 			}
 		}
-		if next = nextPage(a); len(next) == 0 {
+		if len(next) == 0 {
 			break
 		}
 		sleep(ctx, p.g.throttle.scanPause(time.Since(began)))
@@ -264,6 +302,10 @@ func (p *movePass) dropGarbage(ctx context.Context, shards []moveShard) (read []
 			blobs[i] = readlease.Blob{ID: part[i].Blob.ID, KeyHash: readlease.HashKey(part[i].Key)}
 		}
 		leased, cover := w.leased(ctx, blobs)
+		// A node that has just fallen silent soon answers or counts as dead. That is cheaper than moving all garbage.
+		for began := time.Now(); cover == coverageNone && time.Since(began) < 2*silenceLimit && sleep(ctx, moveRetryDelay); {
+			leased, cover = w.leased(ctx, blobs)
+		}
 		v, err := w.syncView(ctx)
 		if err != nil {
 			return nil, err
@@ -310,21 +352,36 @@ func (p *movePass) sendAll(ctx context.Context, node ident.Node, queue []moveSha
 				continue
 			}
 			if r.State != shardLater {
-				s.tries, delay = s.tries+1, moveRetryDelay
+				delay = moveRetryDelay
+				s.countTry(r.State)
 			}
 			switch {
 			case s.tries < moveTries && (r.State != shardRefused || !slow):
 				again = append(again, *s)
-			case r.State == shardFailed:
-				p.fail(s.move(), r.Why)
-			default:
+			case r.State == shardRefused:
 				p.dropTarget(s.move(), cmp.Or(r.Why, "the target refused the move"))
+			case s.garbage: // its other shards may be collected already, and its row may wait for this move
+				for _, d := range sourcesOf(p.g.w.deps.Source.View(), s.move()) {
+					p.markUnclean([]ident.Drive{d.ID})
+				}
+			default:
+				p.fail(s.move(), r.Why)
 			}
 		}
 		// Shards that failed go last, so the delay is spent only when nothing else is left.
 		if queue = append(queue[len(batch):], again...); len(queue) == len(again) && len(again) > 0 {
 			sleep(ctx, delay)
 		}
+	}
+}
+
+// countTry counts a failed try. Waiting for another writer does not count at first: it is making the same shard.
+func (s *moveShard) countTry(state shardState) {
+	if state == shardBusy && s.busy.IsZero() {
+		s.busy = time.Now()
+	}
+	if state != shardBusy || time.Since(s.busy) > min(byLength(moveBusyWait, s.length()), maxMoveCall) {
+		s.tries++
 	}
 }
 
@@ -338,7 +395,7 @@ func (p *movePass) stillWanted(queue []moveShard) []moveShard {
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		m := p.mu.moves[s.move()]
-		return m == nil || m.failed != "" && s.tries > 0 // retries cannot save a move that has failed
+		return m == nil || m.failed != "" && (s.tries > 0 || !s.busy.IsZero()) // retries cannot save a move that has failed
 	})
 }
 
@@ -419,13 +476,19 @@ func (p *movePass) fail(id moveID, why string) {
 	}
 }
 
-// drop takes a move out of the pass. With a reason, the move also backs off.
+// drop takes a move out of the pass, and remembers how far it came. With a reason, the move also backs off.
 func (p *movePass) drop(id moveID, why string) {
 	p.mu.Lock()
-	_, had := p.mu.moves[id]
+	m := p.mu.moves[id]
 	delete(p.mu.moves, id)
 	p.mu.Unlock()
-	if had && why != "" {
+	if m == nil {
+		return
+	}
+	p.g.mu.Lock()
+	p.g.mu.resume[id] = resumePoint{passPosition: m.done, bytes: m.bytes, recovering: p.recovering, unclean: p.mu.unclean}
+	p.g.mu.Unlock()
+	if why != "" {
 		p.g.backOff(id, why, time.Since(p.began))
 	}
 }

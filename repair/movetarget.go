@@ -106,6 +106,8 @@ func (b *moveBatch) move(ctx context.Context, s *targetShard) {
 		s.result.State = shardMoved
 	case errors.As(err, new(targetError)):
 		s.result = shardResult{State: shardRefused, Why: err.Error()}
+	case oerr.Is(err, oerr.InProgress):
+		s.result = shardResult{State: shardBusy, Why: err.Error()}
 	default:
 		s.result = shardResult{State: shardFailed, Why: err.Error()}
 		if !expected(err) {
@@ -250,6 +252,7 @@ func (b *moveBatch) write(ctx context.Context, s *targetShard) error {
 	switch {
 	case r.lost:
 		s.result.State, s.unclean = shardLost, r.states[s.slot] == sourceCorrupt
+	case oerr.Is(r.targetErr, oerr.DriveFull) && s.garbage: // the move can finish without this shard
 	case oerr.Is(r.targetErr, oerr.DriveFull):
 		return targetError{fmt.Errorf("drive %d is full", s.drive.ID)}
 	case unfit(r.targetErr):

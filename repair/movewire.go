@@ -3,6 +3,7 @@ package repair
 import (
 	"encoding/binary"
 	"encoding/json"
+	"time"
 
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
@@ -23,9 +24,10 @@ const (
 type moveShard struct {
 	metadata.BlobRef
 	slot    uint8
-	epoch   uint64 // of the move
-	garbage bool   // the blob is deleted but may have a reader
-	tries   int    // that failed; known only to the leader
+	epoch   uint64    // of the move
+	garbage bool      // the blob is deleted but may have a reader
+	tries   int       // that failed; known only to the leader
+	busy    time.Time // when the leader first heard that it has another writer
 }
 
 func (s *moveShard) move() moveID { return moveID{PG: s.Blob.PG, Slot: s.slot, Epoch: s.epoch} }
@@ -94,6 +96,7 @@ const (
 	shardLost                      // it has no copy and can never be rebuilt
 	shardFailed                    // it could not be moved now
 	shardRefused                   // the target can take no shard of this move now
+	shardBusy                      // repair or a PUT is writing it on the target
 )
 
 type shardResult struct {
