@@ -19,7 +19,7 @@ func (p *planner) evacuate() {
 				p.leave(pg, slot, cluster.MoveRebuild)
 			case m == nil:
 			case m.Reason == cluster.MoveRebuild && p.revert(pg, slot, m.Sources[:1]):
-			case d.working && d.space.Free == 0 && (p.in.Drain || p.in.View.Rebuilds(m)):
+			case d.working && d.space.Free == 0 && (p.in.Drain || p.in.View.Urgent(pg, m)):
 				p.redirect(pg, m)
 			}
 		}
