@@ -54,7 +54,7 @@ func TestARefillMakesRowsForEverySlotThatItsDriveHolds(t *testing.T) {
 			r.fill("key", 10, small)
 			r.workers[1].Load().stop()
 			tc.prepare(r)
-			if sum := r.refill(tc.drive); sum != (Tally{Checked: tc.rows, Bad: tc.rows}) || int64(r.count().Pending) != tc.rows {
+			if sum := r.refill(tc.drive); sum != (Tally{Checked: tc.rows, Bad: tc.rows}) || r.count().Pending != tc.rows {
 				t.Errorf("%s: %+v and %d rows, expected %d", name, sum, r.count().Pending, tc.rows)
 			}
 		})
@@ -160,5 +160,19 @@ func TestAMoveWaitsForAnotherWriterOfItsShard(t *testing.T) {
 		}
 		w.Abort(context.Canceled)
 		r.clean()
+	})
+}
+
+func TestTheCheckOfAFailedSourceAsksItDespiteEarlierErrors(t *testing.T) {
+	inMoveRig(t, rigOptions{}, func(r *moveRig) {
+		r.fill("key", 10, small)
+		r.workers[1].Load().stop()
+		r.markOut(4)
+		r.begin(r.slotsOn(4, 5, cluster.MoveRebuild))
+		w := r.workers[4].Load()
+		w.sources.note(4, oerr.Errorf("test", oerr.Unavailable, "the drive hung"))
+		if sum, err := w.Inventory(r.t.Context(), 4, func(Tally) {}); err != nil || sum != (Tally{Checked: 10}) {
+			t.Errorf("%+v, %v", sum, err)
+		}
 	})
 }
