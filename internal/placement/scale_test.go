@@ -66,14 +66,9 @@ func TestTheRebuildOfOneDriveIsSpreadToo(t *testing.T) {
 	v := c.view()
 	moves := c.converge().Moves
 	most, mean := rebuildTraffic(v, moves)
-	perNode := map[ident.Node]int{}
-	for _, m := range moves {
-		perNode[v.Drives[m.To].Node]++
-	}
-	home := perNode[v.Drives[200].Node]
-	t.Logf("%d moves for %d lost slots, %d on the drive's node; the busiest node has %.2f times the mean traffic", len(moves), lost, home, most/mean)
-	if len(moves) != lost || home < 11 || home > 2*11 || len(perNode) < 90 {
-		t.Fatalf("targets by node: %v", perNode)
+	t.Logf("%d moves for %d lost slots; the busiest node has %.2f times the mean traffic", len(moves), lost, most/mean)
+	if len(moves) != lost || most > 2*mean {
+		t.Fatal("too many moves, or uneven traffic")
 	}
 }
 

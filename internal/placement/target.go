@@ -103,27 +103,14 @@ func (q *search) visit(parent *domain, above fit) {
 	}
 }
 
+// better prefers the drive that is furthest below its share. Among equals it prefers the node with the fewest incoming
+// moves, because a target reads k shards for each one that it rebuilds.
 func (q *search) better(a, b *drive) bool {
-	if near := q.near(a); near != q.near(b) {
-		return near
-	}
 	s := q.setOf[q.pg.ID]
-	if c := s.compare(a, b); c != 0 {
+	if c := cmp.Or(cmp.Compare(s.rank(a), s.rank(b)), cmp.Compare(a.in[levelNode].incoming, b.in[levelNode].incoming)); c != 0 {
 		return c < 0
 	}
-	return cmp.Or(
-		cmp.Compare(a.in[levelNode].incoming, b.in[levelNode].incoming),
-		cmp.Compare(s.kindExcess(a, q.slot), s.kindExcess(b, q.slot)),
-	) < 0
-}
-
-// near reports whether a drive is on the slot's own node and can take the slot without balancing having to undo that.
-func (q *search) near(d *drive) bool {
-	node, s := d.in[levelNode], q.setOf[q.pg.ID]
-	if node != q.byID[q.pg.Drives[q.slot]].in[levelNode] || s.over(d, 1) {
-		return false
-	}
-	return !q.crowded(q.pg, node) && !q.crowded(q.pg, d.in[levelRack])
+	return cmp.Or(s.compare(a, b), cmp.Compare(s.kindExcess(a, q.slot), s.kindExcess(b, q.slot))) < 0
 }
 
 // crowded reports whether a domain has more slots of a placement group than its limit.
