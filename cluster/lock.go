@@ -54,6 +54,7 @@ func LockFolder(dir string) (*FolderLock, error) {
 
 // Close gives the folder up.
 func (l *FolderLock) Close() error {
-	l.once.Do(func() { l.err = l.file.Close() })
+	// Closing alone is not enough: a child process shares the lock between its fork and its exec.
+	l.once.Do(func() { l.err = errors.Join(unix.Flock(int(l.file.Fd()), unix.LOCK_UN), l.file.Close()) })
 	return l.err
 }
