@@ -100,6 +100,16 @@ func TestABackupThatIsFoundLaterIsUsedOrRefused(t *testing.T) {
 		group.Spans = nil
 		p, err := n.plan(t.Context(), found, Options{}, time.Now())
 		check(t, err)
+		found.survivors[0].participant = failing{n, stepGroups} // group 0 then names the backup, but the group is still empty
+		if p.Apply(t.Context(), "region", func(string) {}) == nil {
+			t.Fatal("the failure was not reported")
+		}
+	})
+	s.with("n4", func(n *Node, found *survey) {
+		n.backup, err = openBackup(from, n.folders[0].ClusterID, n.creds)
+		check(t, err)
+		p, err := n.plan(t.Context(), found, Options{}, time.Now())
+		check(t, err)
 		check(t, p.Apply(t.Context(), "region", func(string) {}))
 	})
 	if g := s.checkRecovered("n4").Recovery.Groups[1]; g.Source != cluster.SourceBackup || g.Newest == 0 || len(s.spansOf("n4")[1]) != saved {

@@ -220,7 +220,8 @@ func (p *Plan) chooseSource(id ident.Group) groupPlan {
 			g.source = cluster.SourceMajority
 		}
 	}
-	refill := p.emptiedAfterBackup(id) && len(g.spans) == 0 // it has nothing to lose
+	// A group without buckets has nothing to lose. If its record already names the backup, the restore was interrupted.
+	refill := len(g.spans) == 0 && (p.restartedAfterBackup(id, cluster.SourceEmpty) || p.restartedAfterBackup(id, cluster.SourceBackup))
 	if b := p.self.backup; b != nil && (g.source != cluster.SourceMajority || refill) {
 		s, ok := b.groups[id]
 		saved := replicaReport{StoredReplica: host.StoredReplica{LastTerm: s.Term, LastIndex: s.Index}}
@@ -233,11 +234,11 @@ func (p *Plan) chooseSource(id ident.Group) groupPlan {
 	return g
 }
 
-// emptiedAfterBackup reports whether the open recovery gave up a group of which the backup has buckets.
-func (p *Plan) emptiedAfterBackup(id ident.Group) bool {
+// restartedAfterBackup reports whether the open recovery has recorded this source for a group of which the backup has buckets.
+func (p *Plan) restartedAfterBackup(id ident.Group, source cluster.RecoverySource) bool {
 	b := p.self.backup
 	return p.open != nil && b != nil && len(b.spans[id]) > 0 && b.groups[id].Time.UnixMilli() < p.open.Began &&
-		slices.ContainsFunc(p.open.Groups, func(g cluster.RecoveredGroup) bool { return g.Group == id && g.Source == cluster.SourceEmpty })
+		slices.ContainsFunc(p.open.Groups, func(g cluster.RecoveredGroup) bool { return g.Group == id && g.Source == source })
 }
 
 func (g *groupPlan) survives(replica uint64) bool {

@@ -99,7 +99,7 @@ func (p *Plan) damageNotes() []string {
 func (p *Plan) unusedBackupNotes() []string {
 	var notes []string
 	for _, g := range p.groups {
-		if g.source != cluster.SourceBackup && p.emptiedAfterBackup(g.ID) {
+		if g.source != cluster.SourceBackup && p.restartedAfterBackup(g.ID, cluster.SourceEmpty) {
 			notes = append(notes, fmt.Sprintf("The backup is not used for group %d. The group was recreated empty and has buckets again, "+
 				"which a restore would overwrite.", g.ID))
 		}
