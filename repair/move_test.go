@@ -263,6 +263,25 @@ func TestARestartedLeaderResumesOnlyTheMovesThatHadNoFailure(t *testing.T) {
 	})
 }
 
+func TestACursorFromBeforeARecoveryIsNotResumed(t *testing.T) {
+	inMoveRig(t, rigOptions{}, func(r *moveRig) {
+		r.workers[1].Load().stop()
+		r.drain(4, 5)
+		g, v := r.workers[1].Load().mover.newGroup(1), *r.View()
+		class, moves := g.due(&v)
+		p := g.newPass(&v, class, moves)
+		p.after = []byte("half-way")
+		p.save()
+		if after := g.newPass(&v, class, moves).after; string(after) != "half-way" {
+			t.Fatalf("the pass resumes at %q", after)
+		}
+		v.Recovery = &cluster.Recovery{Began: 1} // it has ended by now
+		if after := g.newPass(&v, class, moves).after; len(after) > 0 {
+			t.Errorf("after a recovery the pass resumes at %q", after)
+		}
+	})
+}
+
 func TestMovesDeleteNothingDuringARecovery(t *testing.T) {
 	inMoveRig(t, rigOptions{}, func(r *moveRig) {
 		r.fill("key", 10, small)

@@ -54,17 +54,17 @@ func (a passPosition) before(b passPosition) bool {
 // resumePoint is where a move goes on after it has left a pass. All of its earlier shards were handled.
 type resumePoint struct {
 	passPosition
-	bytes      int64 // of those shards
-	recovering bool
-	unclean    map[ident.Drive]bool // shared with that pass, so only a later pass may read it
+	bytes    int64 // of those shards
+	recovery recoveryState
+	unclean  map[ident.Drive]bool // shared with that pass, so only a later pass may read it
 }
 
 // movePass is one scan of a metadata group for some moves of one class.
 type movePass struct {
-	g          *groupMover
-	class      int32
-	recovering bool // the pass began during a disaster recovery
-	began      time.Time
+	g        *groupMover
+	class    int32
+	recovery recoveryState // when the pass began
+	began    time.Time
 	passPosition
 	rows int // in the next step
 
@@ -84,20 +84,35 @@ type passMove struct {
 
 // savedPass is the Cursor.State of a pass. The position holds only for these moves: all of their earlier shards were handled.
 type savedPass struct {
-	Phase      int           `json:"phase"`
-	Moves      [][4]uint64   `json:"moves"` // PG, slot, epoch and bytes handled
-	Unclean    []ident.Drive `json:"unclean,omitempty"`
-	Recovering bool          `json:"recovering,omitempty"` // a recovery can bring back rows that an earlier pass did not see
+	Phase    int           `json:"phase"`
+	Moves    [][4]uint64   `json:"moves"` // PG, slot, epoch and bytes handled
+	Unclean  []ident.Drive `json:"unclean,omitempty"`
+	Recovery recoveryState `json:"recovery,omitzero"`
+}
+
+// recoveryState identifies the latest disaster recovery. A position holds only while it stays the same, because a recovery can
+// bring back rows that an earlier pass did not see.
+type recoveryState struct {
+	Began int64 `json:"began"`
+	Open  bool  `json:"open"`
+}
+
+func recoveryOf(v *cluster.View) recoveryState {
+	state := recoveryState{Open: v.Recovering()}
+	if v.Recovery != nil {
+		state.Began = v.Recovery.Began
+	}
+	return state
 }
 
 // newPass resumes the saved pass of a class for those of its moves that are still due. If there are none, it takes all
 // due moves and starts at the earliest position that one of them needs.
 func (g *groupMover) newPass(v *cluster.View, class int32, due []moveID) *movePass {
-	p := &movePass{g: g, class: class, recovering: v.Recovering(), began: time.Now(), rows: firstStepRows}
+	p := &movePass{g: g, class: class, recovery: recoveryOf(v), began: time.Now(), rows: firstStepRows}
 	p.mu.moves, p.mu.unclean = map[moveID]*passMove{}, map[ident.Drive]bool{}
 	var saved savedPass
 	c := g.w.deps.Cursors.Load(p.name())
-	if json.Unmarshal(c.State, &saved) == nil && saved.Recovering == p.recovering && saved.Phase >= phaseBlobs && saved.Phase <= phaseFinish {
+	if json.Unmarshal(c.State, &saved) == nil && saved.Recovery == p.recovery && saved.Phase >= phaseBlobs && saved.Phase <= phaseFinish {
 		handled := map[moveID]int64{}
 		for _, m := range saved.Moves {
 			handled[moveID{PG: ident.PG(m[0]), Slot: uint8(m[1]), Epoch: m[2]}] = int64(m[3])
@@ -119,7 +134,7 @@ func (g *groupMover) newPass(v *cluster.View, class int32, due []moveID) *movePa
 	defer g.mu.Unlock()
 	p.phase = phaseFinish
 	for id, m := range p.mu.moves {
-		if r, ok := g.mu.resume[id]; ok && r.recovering == p.recovering {
+		if r, ok := g.mu.resume[id]; ok && r.recovery == p.recovery {
 			maps.Copy(p.mu.unclean, r.unclean)
 			if m.done.before(r.passPosition) {
 				m.done, m.bytes = r.passPosition, r.bytes
@@ -137,7 +152,7 @@ func (p *movePass) name() string { return fmt.Sprintf("move/%d/%d", p.g.group, p
 
 // save stores the cursor. It runs between steps.
 func (p *movePass) save() {
-	saved := savedPass{Phase: p.phase, Unclean: slices.Sorted(maps.Keys(p.mu.unclean)), Recovering: p.recovering}
+	saved := savedPass{Phase: p.phase, Unclean: slices.Sorted(maps.Keys(p.mu.unclean)), Recovery: p.recovery}
 	p.g.mu.Lock()
 	for id, m := range p.mu.moves {
 		if m.failed != "" {
@@ -227,7 +242,7 @@ func (p *movePass) step(ctx context.Context) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	if p.g.w.deps.Source.View().Recovering() != p.recovering || len(p.mu.moves) == 0 {
+	if recoveryOf(p.g.w.deps.Source.View()) != p.recovery || len(p.mu.moves) == 0 {
 		return errInterrupted // the saved cursor stays
 	}
 	if p.after = next; len(next) == 0 {
@@ -486,7 +501,7 @@ func (p *movePass) drop(id moveID, why string) {
 		return
 	}
 	p.g.mu.Lock()
-	p.g.mu.resume[id] = resumePoint{passPosition: m.done, bytes: m.bytes, recovering: p.recovering, unclean: p.mu.unclean}
+	p.g.mu.resume[id] = resumePoint{passPosition: m.done, bytes: m.bytes, recovery: p.recovery, unclean: p.mu.unclean}
 	p.g.mu.Unlock()
 	if why != "" {
 		p.g.backOff(id, why, time.Since(p.began))
