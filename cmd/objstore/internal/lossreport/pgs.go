@@ -63,6 +63,10 @@ func (x *scan) restorePGs(ctx context.Context, v *cluster.View) error {
 	table := slices.Concat(v.PGs, pgs)
 	for id, p := range x.mu.missing {
 		for slot, drives := range p.found {
+			// Nothing would fill a working drive that has none of the slot's shards. A move does, whatever its source.
+			if holders := table[id].Drives; len(drives) == 0 && slot < len(holders) && !v.Drives[holders[slot]].Failed() {
+				x.mu.misplaced[cluster.SlotMove{PG: id, Slot: uint8(slot), From: holders[(slot+1)%len(holders)]}] = true
+			}
 			for _, d := range drives {
 				if slot >= len(table[id].Drives) || d != table[id].Drives[slot] {
 					x.mu.misplaced[cluster.SlotMove{PG: id, Slot: uint8(slot), From: d}] = true

@@ -54,3 +54,20 @@ func TestMissingPlacementGroupsAreRestoredAndBlockTheFinishUntilThen(t *testing.
 		t.Errorf("the finish: %+v\n%s", s, got)
 	}
 }
+
+func TestASlotOfARestoredGroupIsFilledWhenItsDriveIsUnknown(t *testing.T) {
+	w := newWorld(t)
+	var b metadata.Blob
+	for b.PG == 0 {
+		w.must(w.saved.Delete(t.Context(), objecttest.Bucket, "key", metadata.Precondition{}))
+		b = w.put(w.saved, "key")
+	}
+	w.drop(b, 3) // as if its drive had joined after the backup, and were lost
+	w.restore(cluster.SourceBackup)
+	w.Edit(func(v *cluster.View) { v.PGs = v.PGs[:1:1] })
+	w.run(8)
+	moves := w.commands[len(w.commands)-1].Moves
+	if len(moves) != 1 || moves[0].PG != b.PG || moves[0].Slot != 3 {
+		t.Errorf("the report started moves %+v, want one for slot 3 of group %d", moves, b.PG)
+	}
+}
