@@ -46,7 +46,7 @@ echo "dev ended with $?"
 // Bytes by transport, and fallbacks by reason.
 var (
 	putBytes    = regexp.MustCompile(`objstore_shard_bytes_total\{op="put",transport="(\w+)"\} (\S+)`)
-	movedByRDMA = regexp.MustCompile(`objstore_shard_bytes_total\{op="repair",transport="rdma"\} [1-9]`)
+	movedByRDMA = regexp.MustCompile(`objstore_shard_bytes_total\{op="repair",transport="rdma"\} [1-9]\S*`)
 	fallbacks   = regexp.MustCompile(`objstore_shard_fallback_total\{reason="(\w+)"\} [1-9]`)
 )
 
@@ -93,7 +93,8 @@ func TestADevClusterCarriesLargeShardsByRDMA(t *testing.T) {
 	if local, byRDMA, byTCP := sum["local"], sum["rdma"], sum["tcp"]; byTCP != 0 && !starved || local < devShard || byRDMA+byTCP != 3*local || byRDMA <= byTCP {
 		t.Errorf("put bytes by transport: %v, expected local, three times as many by rdma, and none by tcp without a reason:\n%s", sum, out)
 	}
-	if !movedByRDMA.Match(out) && !starved {
+	moved := movedByRDMA.Find(out)
+	if t.Logf("the drain: %s", moved); moved == nil && !starved {
 		t.Errorf("the new node copied no shard by RDMA:\n%s", out)
 	}
 	for _, line := range pfcLines() {
