@@ -42,8 +42,10 @@ func (s *Service) Object(ctx context.Context, bucket, key string) (admin.ObjectR
 		}
 		rep.Profile = fmt.Sprintf("%d+%d", p.Blob.K, p.Blob.M)
 		for i := range int(p.Blob.K) + int(p.Blob.M) {
+			mu.Lock() // append may copy the slice while earlier checks store their results
 			at := len(rep.Shards)
 			rep.Shards = append(rep.Shards, admin.ShardReport{})
+			mu.Unlock()
 			ref := &metadata.BlobRef{Blob: *p.Blob, Bucket: b.ID, Key: key, Version: ver.ID, Part: p.Number}
 			slots <- struct{}{}
 			wg.Go(func() {
