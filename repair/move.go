@@ -22,8 +22,9 @@ const (
 )
 
 // mover carries out the moves in the map (docs/protocols.md, "Moves"). The leader of each metadata group chooses moves
-// (this file) and scans its blobs for them (movepass.go). The target node copies the shards (movetarget.go) within a
-// throttle (movethrottle.go). movewire.go has their messages, and moveprogress.go and movecount.go report progress.
+// (this file), scans its blobs for them (movepass.go) from a saved position (movecursor.go), and sends the shards to their
+// targets (movesend.go). The target node copies them (movetarget.go) within a throttle (movethrottle.go). movedelete.go
+// deletes old copies, movewire.go has the messages, and moveprogress.go and movecount.go report progress.
 type mover struct {
 	w        *Worker
 	groups   scanners[ident.Group, *groupMover]
