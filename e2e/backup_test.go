@@ -121,6 +121,7 @@ func TestAnOnlineBackupIsCompleteSecretAndAtomic(t *testing.T) {
 	if err := json.Unmarshal(c.run("admin", "backup", "verify", file, "--key-file", key, "--dir", data, "--json"), &verified); err != nil || !verified.Decrypted || !verified.ClusterChecked {
 		t.Errorf("verify: %+v, %v", verified, err)
 	}
+	c.run("admin", "backup", "verify", file, "--key-file", key, "--dir", c.dir)
 	c.expectFailure("encrypted with another key", "admin", "backup", "verify", file, "--key-file", c.backupKey())
 
 	first := readLog(file)

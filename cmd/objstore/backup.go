@@ -14,6 +14,7 @@ import (
 
 	"objstore/admin"
 	"objstore/cluster/pki"
+	"objstore/cmd/objstore/devcluster"
 	"objstore/cmd/objstore/internal/newfile"
 	"objstore/cmd/objstore/internal/watch"
 	"objstore/internal/backup"
@@ -179,7 +180,7 @@ and check its rows. With --dir, also check that this CA is the cluster's, as obj
 		RunE:    func(c *cobra.Command, args []string) error { return runBackupVerify(c.Context(), e, o, args[0]) },
 	}
 	parse.Var(c.Flags(), &o.key, "key-file", "", parse.Path, "secret key `file`")
-	parse.Var(c.Flags(), &o.dir, "dir", "", parse.Path, "a data `folder` of the cluster")
+	parse.Var(c.Flags(), &o.dir, "dir", "", parse.Path, "a data `folder` of the cluster, or the folder of a running dev cluster")
 	parse.BoolVar(c.Flags(), &o.json, "json", false, "print JSON")
 	return c
 }
@@ -196,7 +197,11 @@ func runBackupVerify(ctx context.Context, e env, o *backupVerifyOptions, name st
 		}
 	}
 	if o.dir != "" {
-		credentials, err := pki.ReadCredentials(o.dir)
+		dir := o.dir
+		if dev, err := devcluster.ReadState(dir); err == nil && len(dev.Nodes) > 0 && len(dev.Nodes[0].Data) > 0 {
+			dir = dev.Nodes[0].Data[0]
+		}
+		credentials, err := pki.ReadCredentials(dir)
 		if err != nil {
 			return usage(fmt.Errorf("--dir: %s; use a node's data folder", oerr.StripOps(oerr.Message(err))))
 		}
