@@ -126,7 +126,7 @@ func TestTwoOfFourNodesAreDestroyedUnderWrites(t *testing.T) {
 	rc := buckets[0].rc
 	writers, progress, stopWriters := startWriters(t, rc, lost[0], names)
 	progress()
-	c.wantRefusal(behind, "stop objstore on this node first", lostFlag)
+	c.wantRefusal(behind, "is in use by another objstore process", lostFlag)
 	c.kill(behind.Name)
 	c.wantRefusal(behind, "is still running at", lostFlag, "--yes")
 	makeRawBucket(t, rc, lost[0].S3, "latest")

@@ -73,9 +73,7 @@ func (r *replicaReport) ahead(o *replicaReport) bool {
 // Open locks a node's folders, and reads and verifies their metadata and the backup, if one is given. It changes nothing.
 func Open(dirs []string, from BackupOptions) (_ *Node, err error) {
 	set, err := folder.Scan(folder.Options{Dirs: dirs, Existing: true, AllowSharedDevice: true})
-	if oerr.Is(err, oerr.Busy) {
-		return nil, fmt.Errorf("%w; stop objstore on this node first", err)
-	} else if err != nil {
+	if err != nil {
 		return nil, err
 	}
 	n := &Node{set: set, folders: set.Usable()}
