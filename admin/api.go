@@ -248,8 +248,10 @@ func statusOf(k oerr.Kind) int {
 		return http.StatusBadRequest
 	case oerr.PermissionDenied:
 		return http.StatusForbidden
-	case oerr.NoSuchBucket, oerr.NoSuchKey, oerr.NoSuchVersion, oerr.NoSuchUpload:
+	case oerr.NoSuchBucket, oerr.NoSuchKey, oerr.NoSuchVersion, oerr.NoSuchUpload, oerr.NoSuchEntity:
 		return http.StatusNotFound
+	case oerr.Conflict:
+		return http.StatusConflict
 	case oerr.PreconditionFailed:
 		return http.StatusPreconditionFailed
 	case oerr.NotImplemented:

@@ -19,7 +19,7 @@ func (s *State) applyCreateBucket(cmd *Command) CommandResult {
 		return refuse(oerr.InvalidArgument, "create bucket %s: need a random id and an owner of 1 to %d printable characters", cmd.Bucket, maxOwner)
 	}
 	if b := s.view.Buckets[cmd.Bucket]; b != nil {
-		if b.State == BucketCreating && b.Owner == cmd.Owner {
+		if b.State == BucketCreating && b.Owner == cmd.Owner && b.CreateLocked == cmd.CreateLocked {
 			return CommandResult{Bucket: b}
 		}
 		return refuse(oerr.BucketExists, "create bucket %s: the name is taken", cmd.Bucket)
@@ -36,7 +36,7 @@ func (s *State) applyCreateBucket(cmd *Command) CommandResult {
 	}
 	b := &Bucket{
 		ID: cmd.BucketID, Name: cmd.Bucket, State: BucketCreating, Created: cmd.Now, Owner: cmd.Owner,
-		Spans: []SpanRef{{Generation: 1, Group: g}},
+		Spans: []SpanRef{{Generation: 1, Group: g}}, CreateLocked: cmd.CreateLocked,
 	}
 	s.bumpSpanEpoch()
 	s.putBucket(b)

@@ -29,11 +29,20 @@ const spanTries = 16
 // CreateBucket makes a bucket: creating in group 0, its span in a metadata group, active in group 0. An error leaves at
 // most a bucket in creating, which the controller finishes: the outcome is then unknown, and the error says so.
 func CreateBucket(ctx context.Context, deps BucketDeps, name, owner string) (*Bucket, error) {
+	return createBucket(ctx, deps, name, owner, false)
+}
+
+// CreateLockedBucket is CreateBucket for a bucket that has versioning and object lock from the start.
+func CreateLockedBucket(ctx context.Context, deps BucketDeps, name, owner string) (*Bucket, error) {
+	return createBucket(ctx, deps, name, owner, true)
+}
+
+func createBucket(ctx context.Context, deps BucketDeps, name, owner string, locked bool) (*Bucket, error) {
 	const op = "cluster.create_bucket"
 	if err := ValidateBucketName(name); err != nil {
 		return nil, oerr.Wrap(op, err)
 	}
-	res, err := exec(ctx, deps.Source, &Command{Op: OpCreateBucket, Bucket: name, BucketID: ident.New(), Owner: owner})
+	res, err := exec(ctx, deps.Source, &Command{Op: OpCreateBucket, Bucket: name, BucketID: ident.New(), Owner: owner, CreateLocked: locked})
 	if err != nil {
 		return nil, oerr.Wrap(op, err)
 	}
@@ -55,6 +64,13 @@ func finishCreate(ctx context.Context, deps BucketDeps, b *Bucket) (*Bucket, err
 		cmd.Span = &metadata.Span{Bucket: b.ID, Start: sp.Start, End: sp.End, Generation: sp.Generation, MinEpoch: cmd.Epoch}
 		if err := span(ctx, deps, sp.Group, cmd); err != nil && !oerr.Is(err, oerr.Exists) {
 			return nil, err
+		}
+		if b.CreateLocked {
+			lock := spanCommand(deps, metadata.OpConfigure, b, sp)
+			lock.Setting = metadata.EnableLock
+			if err := span(ctx, deps, sp.Group, lock); err != nil {
+				return nil, err
+			}
 		}
 	}
 	res, err := exec(ctx, deps.Source, bucketCommand(OpBucketState, b, BucketActive))

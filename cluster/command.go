@@ -83,6 +83,8 @@ type Command struct {
 	DriveIDs []ident.Drive  `json:"drive_ids,omitempty"` // OpFinishMoves: sources that may still have old copies
 	Mode     DriveMode      `json:"mode,omitempty"`
 	PGs      []PG           `json:"pgs,omitempty"`
+
+	CreateLocked bool `json:"create_locked,omitempty"` // OpCreateBucket: see Bucket.CreateLocked
 }
 
 // CommandResult is what apply answers. Code 0 is success, else 1 + oerr.Kind.

@@ -32,6 +32,9 @@ func (c *Command) level() uint32 {
 		c.Drive != nil && c.Drive.hasLayout() || slices.ContainsFunc(c.Drives, Drive.hasLayout) {
 		return max(opLevels[c.Op], format.Moves)
 	}
+	if c.CreateLocked {
+		return max(opLevels[c.Op], format.Versioning)
+	}
 	return opLevels[c.Op]
 }
 

@@ -155,6 +155,8 @@ type Bucket struct {
 	// Attempt is the group-0 index that last put the bucket to deleting. Only that attempt may put it back to active,
 	// so that a slow one cannot revive a bucket whose span a later one has sealed.
 	Attempt uint64 `json:",omitempty"`
+	// CreateLocked means that object lock is enabled in the span before the bucket becomes active.
+	CreateLocked bool `json:",omitempty"`
 }
 
 // SpanRef maps a key range to its metadata group.

@@ -24,7 +24,11 @@ func (r *Result) Append(b []byte) []byte {
 	for _, v := range r.Live {
 		b = appendBool(b, v)
 	}
-	return binary.AppendUvarint(b, r.Index)
+	b = binary.AppendUvarint(b, r.Index)
+	if r.Bucket != (BucketState{}) {
+		b = appendBool(appendBool(r.Bucket.append(append(b, settingsBlock)), r.Versioned), r.DeleteMarker)
+	}
+	return b
 }
 
 // DecodeResult reads what Append wrote.
@@ -33,6 +37,12 @@ func DecodeResult(b []byte) (*Result, error) {
 	d.version(resultVersion)
 	r := &Result{Code: d.u8(), Detail: d.str(), Version: d.id(), Seq: d.uv(), ModTime: d.int(), ETag: d.str(),
 		Live: list(d, 1, (*dec).bool), Index: d.uv()}
+	if d.left() > 0 {
+		d.version(settingsBlock)
+		if r.Bucket, r.Versioned, r.DeleteMarker = readBucketState(d), d.bool(), d.bool(); r.Bucket == (BucketState{}) {
+			d.failf("read an empty bucket state, expected none")
+		}
+	}
 	if err := d.end(); err != nil {
 		return nil, err
 	}
@@ -54,8 +64,13 @@ func (q *Query) Append(b []byte) []byte {
 	b = append(b, q.UploadID[:]...)
 	b = binary.AppendUvarint(b, uint64(q.Max))
 	b = appendList(b, q.Blobs, appendID)
-	if q.Op == QueryGetSelected {
+	switch q.Op {
+	case QueryGetSelected:
 		b = q.Select.append(b)
+	case QueryGetVersion:
+		b = q.Target.append(q.Select.append(b))
+	case QueryVersions:
+		b = appendBool(q.Target.append(b), q.WithTags)
 	}
 	return b
 }
@@ -67,8 +82,13 @@ func DecodeQuery(b []byte) (*Query, error) {
 	q := &Query{Op: QueryOp(d.u8()), Bucket: d.id(), Generation: d.uv(), Key: d.str(), WithBody: d.bool(), Prefix: d.str(),
 		Delimiter: d.str(), After: d.str(), AfterUpload: d.id(), AfterPart: d.u16(), UploadID: d.id(),
 		Max: int(d.num(MaxListKeys)), Blobs: list(d, minID, readID)}
-	if q.Op == QueryGetSelected {
+	switch q.Op {
+	case QueryGetSelected:
 		q.Select = readSelection(d)
+	case QueryGetVersion:
+		q.Select, q.Target = readSelection(d), readVersionID(d)
+	case QueryVersions:
+		q.Target, q.WithTags = readVersionID(d), d.bool()
 	}
 	if err := d.end(); err != nil {
 		return nil, err
@@ -80,8 +100,10 @@ const (
 	answerHasVersion = 1 << iota
 	answerTruncated
 	answerHasUpload
-	answerOmitsParts // only in answers to QueryGetSelected
-	answerFlags      = answerHasVersion | answerTruncated | answerHasUpload | answerOmitsParts
+	answerOmitsParts     // only in answers to QueryGetSelected
+	answerHasBucketState // after the version
+	answerHasListings    // Versions and Buckets, at the end
+	answerFlags          = answerHasVersion | answerTruncated | answerHasUpload | answerOmitsParts | answerHasBucketState | answerHasListings
 )
 
 // countsSize is the fixed place of the two counts that a listing fills in after its scan.
@@ -123,7 +145,9 @@ func (a *Answer) appendRest(b []byte) []byte {
 		if a.Version.Omitted != (OmittedParts{}) {
 			flags |= answerOmitsParts
 		}
+		flags |= flagIf(a.Version.Bucket != BucketState{}, answerHasBucketState)
 	}
+	flags |= flagIf(len(a.Versions)+len(a.Buckets) > 0, answerHasListings)
 	if a.Truncated {
 		flags |= answerTruncated
 	}
@@ -138,6 +162,9 @@ func (a *Answer) appendRest(b []byte) []byte {
 	if flags&answerOmitsParts != 0 {
 		b = a.Version.Omitted.append(b)
 	}
+	if flags&answerHasBucketState != 0 {
+		b = a.Version.Bucket.append(b)
+	}
 	if a.Upload != nil {
 		b = appendUpload(b, a.Upload)
 	}
@@ -151,7 +178,11 @@ func (a *Answer) appendRest(b []byte) []byte {
 		b = appendBool(b, v)
 	}
 	b = appendList(b, a.Spans, appendSpan)
-	return appendInt(appendInt(b, a.Pending), a.Lost)
+	b = appendInt(appendInt(b, a.Pending), a.Lost)
+	if flags&answerHasListings != 0 {
+		b = appendList(appendList(b, a.Versions, appendVersionEntry), a.Buckets, appendBucketStatus)
+	}
+	return b
 }
 
 // DecodeAnswer reads what Append or AskEncoded wrote. Body is part of b itself; everything else is a copy.
@@ -179,6 +210,9 @@ func DecodeAnswer(b []byte) (*Answer, error) {
 		if flags&answerOmitsParts != 0 {
 			v.Omitted = readOmitted(d)
 		}
+		if flags&answerHasBucketState != 0 {
+			v.Bucket = readBucketState(d)
+		}
 		a.Version = &v
 	}
 	if flags&answerHasUpload != 0 {
@@ -194,6 +228,9 @@ func DecodeAnswer(b []byte) (*Answer, error) {
 	a.Spans = list(d, minSpan, readSpan)
 	a.Pending = d.int()
 	a.Lost = d.int()
+	if flags&answerHasListings != 0 {
+		a.Versions, a.Buckets = list(d, minVersionEntry, readVersionEntry), list(d, minBucketStatus, readBucketStatus)
+	}
 	if err := d.end(); err != nil {
 		return nil, err
 	}

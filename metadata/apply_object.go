@@ -3,6 +3,7 @@ package metadata
 import (
 	"slices"
 
+	"objstore/internal/ident"
 	"objstore/internal/oerr"
 )
 
@@ -33,26 +34,28 @@ func (t *txn) put() error {
 			return err
 		}
 	}
-	cur, exists, err := t.current(t.c.Key)
+	if err := t.checkLockEnabled(v.Lock != Lock{}); err != nil {
+		return err
+	}
+	change, err := t.planChange(t.c.Key)
 	if err != nil {
 		return err
 	}
-	if err := t.c.Precondition.check(exists, cur.ETag); err != nil {
+	growth := v.Size
+	if change.replaced != nil {
+		growth -= change.replaced.Size
+	}
+	if err := t.checkQuota(growth); err != nil {
 		return err
 	}
-	if exists {
-		if err := t.removeVersion(cur); err != nil {
-			return err
-		}
-	}
 	v.Inline = len(t.c.Body) > 0
+	if err := t.addVersion(t.c.Key, v, change); err != nil {
+		return err
+	}
 	if v.Inline {
 		if err := t.rw.Set(t.k.byID(tagBody, v.ID), t.c.Body); err != nil {
 			return err
 		}
-	}
-	if err := t.writeVersion(v, exists, cur.ModTime); err != nil {
-		return err
 	}
 	if blob != nil {
 		return t.addBlob(blob, refRow{Key: t.c.Key, Version: v.ID, Seq: v.Seq})
@@ -60,11 +63,9 @@ func (t *txn) put() error {
 	return nil
 }
 
-// writeVersion makes v the key's current version: it settles sequence number and ModTime and writes l/, v/ and m/ rows.
-func (t *txn) writeVersion(v *Version, replaces bool, prev int64) error {
-	t.sp.Seq++
-	t.dirty = true
-	v.Key, v.Seq, v.ModTime = t.c.Key, t.sp.Seq, t.modTime(replaces, prev)
+// writeVersion writes the v/ and m/ rows of a new version.
+func (t *txn) writeVersion(v *Version) error {
+	t.account(t.k.version(v.Key, v.Seq), added, versionUsage(v.DeleteMarker, v.Size))
 	if t.c.IndexParts && len(v.Parts) > chunkParts {
 		t.buf = appendChunkedRow(t.buf[:0], v, chunkIndex{len(v.Parts), chunkSizes(v.Parts)})
 	} else {
@@ -83,31 +84,33 @@ func (t *txn) writeVersion(v *Version, replaces bool, prev int64) error {
 			n++
 		}
 	}
-	cur := currentOf(v)
-	t.buf = cur.append(t.buf[:0])
-	if err := t.rw.Set(t.k.current(v.Key), t.buf); err != nil {
-		return err
-	}
-	t.res.Version, t.res.Seq, t.res.ModTime, t.res.ETag = v.ID, v.Seq, v.ModTime, v.ETag
 	return nil
 }
 
-// removeVersion removes the v/, d/ and m/ rows of the command's key's current version and turns its blobs into
-// garbage. The caller replaces or removes the l/ row.
-func (t *txn) removeVersion(cur currentRow) error {
+// removeVersion removes the v/, d/, m/ and n/ rows of a version and turns its blobs into garbage. No other code removes
+// a version, so this is where object lock is enforced. The caller updates the l/ row.
+func (t *txn) removeVersion(key string, cur summary) error {
+	if err := t.checkRemovable(key, cur); err != nil {
+		return err
+	}
+	if !cur.Versioned && t.sp.Versioning != VersioningOff {
+		if err := t.rw.Delete(t.k.null(key)); err != nil {
+			return err
+		}
+	}
 	if cur.Inline {
 		if err := t.rw.Delete(t.k.byID(tagBody, cur.Version)); err != nil {
 			return err
 		}
 	}
 	if cur.Blobs {
-		v, err := t.version(t.c.Key, cur.Seq)
+		v, err := t.version(key, cur.Seq)
 		if err != nil {
 			return err
 		}
 		for i := range v.Parts {
 			if x := v.Parts[i].Blob; x != nil {
-				if err := t.dropBlob(x, t.c.Key); err != nil {
+				if err := t.dropBlob(x, key); err != nil {
 					return err
 				}
 			}
@@ -120,20 +123,25 @@ func (t *txn) removeVersion(cur currentRow) error {
 			}
 		}
 	}
-	return t.rw.Delete(t.k.version(t.c.Key, cur.Seq))
+	row := t.k.version(key, cur.Seq)
+	t.account(row, removed, versionUsage(cur.DeleteMarker, cur.Size))
+	return t.rw.Delete(row)
 }
 
-func (t *txn) delete() error {
-	cur, exists, err := t.current(t.c.Key)
-	if err != nil {
+// deleteCurrent removes a key's current version. With versioning, it adds a delete marker with this ID instead.
+func (t *txn) deleteCurrent(key string, marker ident.ID) error {
+	change, err := t.planChange(key)
+	switch {
+	case err != nil:
+		return err
+	case t.sp.Versioning != VersioningOff:
+		return t.addVersion(key, &Version{ID: marker, DeleteMarker: true}, change)
+	case !change.hasLatest:
+		return nil
+	}
+	if err := t.removeVersion(key, change.latest); err != nil {
 		return err
 	}
-	if err := t.c.Precondition.check(exists, cur.ETag); err != nil || !exists {
-		return err
-	}
-	if err := t.removeVersion(cur); err != nil {
-		return err
-	}
-	t.res.Version = cur.Version
-	return t.rw.Delete(t.k.current(t.c.Key))
+	t.res.Version = change.latest.Version
+	return t.setCurrent(key, true, nil)
 }

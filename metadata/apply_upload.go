@@ -33,6 +33,9 @@ func (t *txn) createUpload() error {
 	if open || done {
 		return refuse(oerr.Exists, "upload %s exists already", u.ID)
 	}
+	if err := t.checkLockEnabled(u.Lock != Lock{}); err != nil {
+		return err
+	}
 	u.Key, u.Created = t.c.Key, t.c.Now
 	t.buf = appendUploadRow(t.buf[:0], u)
 	if err := t.rw.Set(t.k.upload(u.Key, u.ID), t.buf); err != nil {
@@ -66,12 +69,16 @@ func (t *txn) putPart() error {
 		if old, err = decodePartRow(b); err != nil {
 			return err
 		}
-		if old.Blob != nil {
-			if err := t.dropBlob(old.Blob, t.c.Key); err != nil {
-				return err
-			}
+	}
+	if err := t.checkQuota(p.Size - old.Size); err != nil {
+		return err
+	}
+	if old.Blob != nil {
+		if err := t.dropBlob(old.Blob, t.c.Key); err != nil {
+			return err
 		}
 	}
+	t.account(row, added, Usage{UploadBytes: p.Size - old.Size})
 	p.ModTime = t.modTime(exists, old.ModTime)
 	t.buf = appendPartRow(t.buf[:0], p)
 	if err := t.rw.Set(row, t.buf); err != nil {
@@ -84,36 +91,38 @@ func (t *txn) putPart() error {
 	return t.addBlob(p.Blob, refRow{Key: t.c.Key, Part: p.Number, UploadID: t.c.UploadID})
 }
 
-func (t *txn) abortUpload() error {
-	_, open, err := t.upload(t.c.Key, t.c.UploadID)
+func (t *txn) abortUpload(key string, id ident.ID) error {
+	_, open, err := t.upload(key, id)
 	if err != nil {
 		return err
 	}
 	if !open {
 		return t.noUpload()
 	}
-	parts, err := t.parts(t.c.UploadID, 0, MaxParts)
+	parts, err := t.parts(id, 0, MaxParts)
 	if err != nil {
 		return err
 	}
 	for i := range parts {
 		if x := parts[i].Blob; x != nil {
-			if err := t.dropBlob(x, t.c.Key); err != nil {
+			if err := t.dropBlob(x, key); err != nil {
 				return err
 			}
 		}
 	}
-	return t.closeUpload(parts)
+	return t.closeUpload(key, id, parts)
 }
 
 // closeUpload removes the u/ row and the p/ rows of an open upload.
-func (t *txn) closeUpload(parts []Part) error {
+func (t *txn) closeUpload(key string, id ident.ID, parts []Part) error {
 	for i := range parts {
-		if err := t.rw.Delete(t.k.numbered(tagPart, t.c.UploadID, parts[i].Number)); err != nil {
+		row := t.k.numbered(tagPart, id, parts[i].Number)
+		t.account(row, removed, Usage{UploadBytes: parts[i].Size})
+		if err := t.rw.Delete(row); err != nil {
 			return err
 		}
 	}
-	return t.rw.Delete(t.k.upload(t.c.Key, t.c.UploadID))
+	return t.rw.Delete(t.k.upload(key, id))
 }
 
 func (t *txn) completeUpload() error {
@@ -133,23 +142,15 @@ func (t *txn) completeUpload() error {
 	if err != nil {
 		return err
 	}
-	cur, exists, err := t.current(c.Key)
+	change, err := t.planChange(c.Key)
 	if err != nil {
 		return err
 	}
-	if err := c.Precondition.check(exists, cur.ETag); err != nil {
-		return err
-	}
-	if exists {
-		if err := t.removeVersion(cur); err != nil {
-			return err
-		}
-	}
-	v := &Version{ID: c.Version.ID, ETag: c.ETag, Headers: u.Headers, Checksums: c.Checksums, Parts: listed}
+	v := &Version{ID: c.Version.ID, ETag: c.ETag, Headers: u.Headers, Checksums: c.Checksums, Parts: listed, Tags: u.Tags, Lock: u.Lock}
 	for i := range listed {
 		v.Size += listed[i].Size
 	}
-	if err := t.writeVersion(v, exists, cur.ModTime); err != nil {
+	if err := t.addVersion(c.Key, v, change); err != nil {
 		return err
 	}
 	for i := range listed {
@@ -167,7 +168,7 @@ func (t *txn) completeUpload() error {
 			}
 		}
 	}
-	if err := t.closeUpload(parts); err != nil {
+	if err := t.closeUpload(c.Key, c.UploadID, parts); err != nil {
 		return err
 	}
 	return t.leaveDone(u, v)
@@ -186,6 +187,7 @@ func (t *txn) completedBefore() error {
 		return refuse(oerr.NoSuchUpload, "upload %s was completed with another list of parts", t.c.UploadID)
 	}
 	t.res.Version, t.res.ETag, t.res.ModTime = u.Done.Version, u.Done.ETag, u.Done.At
+	t.res.Seq, t.res.Versioned, t.res.Bucket = u.Done.Seq, u.Done.Seq != 0, t.sp.bucketState()
 	return nil
 }
 
@@ -201,7 +203,7 @@ func (d *UploadDone) SameList(parts []CompletePart) bool {
 }
 
 func (t *txn) leaveDone(u Upload, v *Version) error {
-	u.Done = &UploadDone{Version: v.ID, ETag: v.ETag, At: t.c.Now}
+	u.Done = &UploadDone{Version: v.ID, ETag: v.ETag, At: t.c.Now, Seq: v.VersionID().Seq}
 	if len(v.Checksums) > 0 {
 		u.Done.Checksum = &v.Checksums[0]
 	}

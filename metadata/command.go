@@ -25,7 +25,8 @@ const indexedVersion = 3
 func newestVersion(op Op) byte {
 	switch op {
 	case OpCreateSpan, OpSealSpan, OpDropSpan, OpSetMinEpoch, OpPut, OpDelete, OpCreateUpload, OpPutPart, OpAbortUpload,
-		OpReportBad, OpRepairDone, OpGarbageDone:
+		OpReportBad, OpRepairDone, OpGarbageDone,
+		OpDeleteVersion, OpSetTags, OpSetRetention, OpSetLegalHold, OpConfigure, OpExpire, OpCountUsage:
 		return commandVersion
 	case OpLanded, OpAbandon:
 		return secondVersion
@@ -94,7 +95,7 @@ func GrowthOf(data []byte) Growth {
 			return GrowsBody
 		}
 		return GrowsRows
-	case OpCreateUpload, OpPutPart:
+	case OpCreateUpload, OpPutPart, OpSetTags:
 		return GrowsRows
 	}
 	return GrowsNot
@@ -137,6 +138,15 @@ func (c *Command) appendOp(b []byte) []byte {
 	case OpAbandon:
 		b = appendList(b, c.Blobs, appendID)
 		b = appendList(b, c.Abandoned, appendBlob)
+	case OpDeleteVersion:
+		b = appendPrecondition(appendBool(c.Target.append(b), c.BypassGovernance), &c.Precondition)
+	case OpSetTags, OpSetRetention, OpSetLegalHold:
+		b = append(appendBool(c.Target.append(b), c.BypassGovernance), c.Expect[:]...)
+		b = c.Lock.append(appendList(b, c.Tags, appendPair))
+	case OpConfigure:
+		b = c.Settings.append(append(b, byte(c.Setting)))
+	case OpExpire:
+		b = appendList(append(b, c.LifecycleID[:]...), c.Expirations, appendExpiration)
 	}
 	return b
 }
@@ -193,7 +203,7 @@ func (c *Command) readOp(d *dec) {
 	case OpCreateSpan:
 		s := readSpan(d)
 		c.Span = &s
-	case OpSealSpan, OpDropSpan:
+	case OpSealSpan, OpDropSpan, OpCountUsage:
 	case OpSetMinEpoch:
 		c.MinEpoch = d.uv()
 	case OpPut:
@@ -230,6 +240,15 @@ func (c *Command) readOp(d *dec) {
 	case OpAbandon:
 		c.Blobs = list(d, minID, readID)
 		c.Abandoned = list(d, minBlob, readBlob)
+	case OpDeleteVersion:
+		c.Target, c.BypassGovernance, c.Precondition = readVersionID(d), d.bool(), readPrecondition(d)
+	case OpSetTags, OpSetRetention, OpSetLegalHold:
+		c.Target, c.BypassGovernance, c.Expect = readVersionID(d), d.bool(), d.id()
+		c.Tags, c.Lock = list(d, minPair, readPair), readLock(d)
+	case OpConfigure:
+		c.Setting, c.Settings = Setting(d.u8()), readBucketSettings(d)
+	case OpExpire:
+		c.LifecycleID, c.Expirations = d.id(), list(d, minExpiration, readExpiration)
 	default:
 		d.unknownf("read op %d, expected one of version %d", c.Op, commandVersion)
 	}

@@ -19,12 +19,14 @@ const (
 const (
 	tagAbandoned = 'a' // <blob>
 	tagBlob      = 'b' // <blob> → the row that references it
+	tagSetting   = 'c' // <setting 1> → lifecycle rules or bucket tags
 	tagBody      = 'd' // <version> → inline body
 	tagDoneAt    = 'e' // <completed at 8> <upload> → nothing: the order in which f rows are trimmed
 	tagDone      = 'f' // <upload> → a completed upload
 	tagGarbage   = 'g' // <blob>
 	tagCurrent   = 'l' // <key as it is>
 	tagParts     = 'm' // <version> <chunk 2> → part list
+	tagNull      = 'n' // <key as it is> → sequence number of the null version
 	tagPart      = 'p' // <upload> <number 2>
 	tagRepair    = 'r' // <priority 1> <blob> <index 1>
 	tagUpload    = 'u' // <key>\0\1 <upload> → an open upload
@@ -112,6 +114,16 @@ func (k *keys) start(tag byte) []byte { return append(append(k.buf[:0], k.prefix
 
 func (k *keys) current(key string) []byte {
 	k.buf = append(k.start(tagCurrent), key...)
+	return k.buf
+}
+
+func (k *keys) null(key string) []byte {
+	k.buf = append(k.start(tagNull), key...)
+	return k.buf
+}
+
+func (k *keys) setting(s Setting) []byte {
+	k.buf = append(k.start(tagSetting), byte(s))
 	return k.buf
 }
 

@@ -142,9 +142,10 @@ func (t *txn) apply() ([]byte, error) {
 }
 
 // storedResult returns the result as the dedup window keeps it. Replicas compare these rows, so a stored text can never be
-// reworded. Commands from version 3 on store only the code, which is then all that a retry gets.
+// reworded. Commands and refusals of format level 2 store only the code, which is then all that a retry gets.
 func (t *txn) storedResult(encoded []byte) []byte {
-	if t.res.Detail == "" || t.c.version() < indexedVersion {
+	released := t.c.version() < indexedVersion && t.c.Op < OpDeleteVersion && t.res.Code <= 1+uint8(oerr.Closed)
+	if t.res.Detail == "" || released {
 		return encoded
 	}
 	res := t.res
@@ -245,7 +246,7 @@ func (t *txn) dispatch() error {
 	case OpPut:
 		return t.put()
 	case OpDelete:
-		return t.delete()
+		return t.deleteCurrent(t.c.Key, t.c.RequestID)
 	case OpCreateUpload:
 		return t.createUpload()
 	case OpPutPart:
@@ -253,13 +254,23 @@ func (t *txn) dispatch() error {
 	case OpCompleteUpload:
 		return t.completeUpload()
 	case OpAbortUpload:
-		return t.abortUpload()
+		return t.abortUpload(t.c.Key, t.c.UploadID)
 	case OpLanded:
 		return t.landed()
 	case OpReportBad:
 		return t.reportBad()
 	case OpAbandon:
 		return t.abandon()
+	case OpDeleteVersion:
+		return t.deleteVersion()
+	case OpSetTags, OpSetRetention, OpSetLegalHold:
+		return t.updateVersion()
+	case OpConfigure:
+		return t.configure()
+	case OpExpire:
+		return t.expire()
+	case OpCountUsage:
+		return t.countUsage()
 	}
 	return refuse(oerr.InvalidArgument, "op %d is none that apply knows", t.c.Op)
 }

@@ -49,14 +49,20 @@ func ask(r host.Reader, q *Query, a *Answer) error {
 		return askBlobOrder(r, q, a)
 	case QuerySpans, QueryRepairCount:
 		return askSpans(r, q, a)
+	case QueryBuckets:
+		return askBuckets(r, q, a)
 	}
 	x, err := openSpan(r, q)
 	if err != nil {
 		return err
 	}
 	switch q.Op {
-	case QueryGet, QueryGetSelected:
+	case QueryGet, QueryGetSelected, QueryGetVersion:
 		return x.get(q, a)
+	case QueryVersions:
+		return x.listVersions(q, a)
+	case QueryBucket:
+		return x.askBucket(a)
 	case QueryUploads:
 		return x.uploads(q, a)
 	case QueryUpload:
@@ -91,36 +97,6 @@ func openSpan(r host.Reader, q *Query) (*reader, error) {
 	x := &reader{r: r}
 	x.enter(sp)
 	return x, nil
-}
-
-func (x *reader) get(q *Query, a *Answer) error {
-	cur, ok, err := x.current(q.Key)
-	if err != nil {
-		return err
-	}
-	if !ok {
-		return oerr.Errorf(askOp, oerr.NoSuchKey, "key %q has no current version", q.Key)
-	}
-	if q.Op == QueryGetSelected {
-		a.Version, err = x.selectedVersion(q.Key, cur.Seq, q.Select)
-	} else {
-		a.Version, err = x.version(q.Key, cur.Seq)
-	}
-	if err != nil {
-		return err
-	}
-	if !q.WithBody || !cur.Inline {
-		return nil
-	}
-	body, ok, err := x.r.Get(x.k.byID(tagBody, cur.Version))
-	if err != nil {
-		return err
-	}
-	if !ok || int64(len(body)) != cur.Size {
-		return oerr.Errorf(askOp, oerr.Corrupt, "body of key %q: read %d bytes, expected %d", q.Key, len(body), cur.Size)
-	}
-	a.Body = bytes.Clone(body)
-	return nil
 }
 
 func (x *reader) uploads(q *Query, a *Answer) error {

@@ -34,6 +34,7 @@ type currentRow struct {
 	Composite bool
 	Inline    bool // there is a d/ row
 	Blobs     bool // the v/ row leads to blobs or m/ rows
+	Versioned bool
 }
 
 const (
@@ -41,7 +42,8 @@ const (
 	currentComposite = 1 << 3
 	currentInline    = 1 << 4
 	currentBlobs     = 1 << 5
-	currentFlags     = currentAlgorithm | currentComposite | currentInline | currentBlobs
+	currentVersioned = 1 << 6
+	currentFlags     = currentAlgorithm | currentComposite | currentInline | currentBlobs | currentVersioned
 )
 
 func (r *currentRow) append(b []byte) []byte {
@@ -55,7 +57,7 @@ func (r *currentRow) append(b []byte) []byte {
 	if r.Blobs {
 		flags |= currentBlobs
 	}
-	b = append(b, rowVersion, flags)
+	b = append(b, rowVersion, flags|flagIf(r.Versioned, currentVersioned))
 	b = append(b, r.Version[:]...)
 	b = binary.AppendUvarint(b, r.Seq)
 	b = appendInt(b, r.Size)
@@ -73,6 +75,7 @@ func readCurrent(d *dec) (r currentRow) {
 	r.Composite = flags&currentComposite != 0
 	r.Inline = flags&currentInline != 0
 	r.Blobs = flags&currentBlobs != 0
+	r.Versioned = flags&currentVersioned != 0
 	r.Version = d.id()
 	r.Seq = d.uv()
 	r.Size = d.int()
@@ -92,7 +95,7 @@ func (r *currentRow) fill(e *Entry) {
 }
 
 func currentOf(v *Version) currentRow {
-	r := currentRow{Version: v.ID, Seq: v.Seq, Size: v.Size, ETag: v.ETag, ModTime: v.ModTime, Inline: v.Inline}
+	r := currentRow{Version: v.ID, Seq: v.Seq, Size: v.Size, ETag: v.ETag, ModTime: v.ModTime, Inline: v.Inline, Versioned: v.Versioned}
 	if len(v.Checksums) > 0 {
 		r.Algorithm, r.Composite = v.Checksums[0].Algorithm, v.Checksums[0].Composite
 	}
@@ -164,6 +167,7 @@ type spanState struct {
 	Lost      uint64 // r/ rows that are lost
 	Garbage   uint64 // g/ rows
 	TrimEpoch uint64 // dedup epoch at which a command of this span last trimmed the window
+	spanSettings
 }
 
 func (s *spanState) append(b []byte) []byte {
@@ -172,12 +176,19 @@ func (s *spanState) append(b []byte) []byte {
 	b = binary.AppendUvarint(b, s.Pending)
 	b = binary.AppendUvarint(b, s.Lost)
 	b = binary.AppendUvarint(b, s.Garbage)
-	return binary.AppendUvarint(b, s.TrimEpoch)
+	b = binary.AppendUvarint(b, s.TrimEpoch)
+	if s.spanSettings != (spanSettings{}) {
+		b = s.spanSettings.append(b)
+	}
+	return b
 }
 
 func decodeSpanState(b []byte) (*spanState, error) {
 	d := rowDec(b)
 	s := &spanState{Span: readSpan(d), Dropped: d.bool(), Pending: d.uv(), Lost: d.uv(), Garbage: d.uv(), TrimEpoch: d.uv()}
+	if d.left() > 0 {
+		s.spanSettings = readSpanSettings(d)
+	}
 	return s, d.end()
 }
 

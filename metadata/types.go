@@ -71,6 +71,12 @@ type Version struct {
 	Inline       bool // the body is in the d/ row
 	// Omitted is set only in answers to QueryGetSelected. Use PartCount and PartAt where it may be.
 	Omitted OmittedParts
+
+	Versioned bool // it was written while versioning was enabled; otherwise it is its key's null version
+	Tags      []Pair
+	Lock      Lock
+	// Bucket is not stored with the version. Answers have it, and the object engine fills it in after a write.
+	Bucket BucketState
 }
 
 // Multipart reports whether the object was made by CompleteMultipartUpload.
@@ -99,7 +105,7 @@ const (
 	OpDropSpan       Op = 3  // after group 0 removed the bucket: drops what a sealed span still has, but its g/ rows
 	OpSetMinEpoch    Op = 4  // raises the span's minimum map epoch
 	OpPut            Op = 5  // Key, Version, Body (inline), Precondition
-	OpDelete         Op = 6  // Key, Precondition: unversioned delete of the current version. Absent is success
+	OpDelete         Op = 6  // Key, Precondition: removes the current version, or with versioning adds a delete marker. Absent is success
 	OpCreateUpload   Op = 7  // Key, Upload
 	OpPutPart        Op = 8  // Key, UploadID, Part: checked against the u/ row; a replaced part goes to g/
 	OpCompleteUpload Op = 9  // Key, UploadID, Complete, Precondition, Version.ID
@@ -109,7 +115,13 @@ const (
 	OpRepairDone     Op = 13 // Repairs: terminal states other than repaired: superseded, absent, lost
 	OpGarbageDone    Op = 14 // Blobs: all drives have answered; drops their g/ rows
 	OpAbandon        Op = 15 // Blobs with Key: live if referenced or garbage (Result.Live), else an a/ row; a later commit is refused
-	OpDeleteVersion  Op = 16 // reserved for versioned buckets
+	OpDeleteVersion  Op = 16 // Key, Target, Precondition, BypassGovernance. Absent is success. This and later ops need format.Versioning
+	OpSetTags        Op = 17 // Key, Target, Expect, Tags
+	OpSetRetention   Op = 18 // Key, Target, Expect, Lock.Retention, BypassGovernance
+	OpSetLegalHold   Op = 19 // Key, Target, Expect, Lock.Hold
+	OpConfigure      Op = 20 // Setting, Settings
+	OpExpire         Op = 21 // LifecycleID, Expirations
+	OpCountUsage     Op = 22 // extends an incomplete Usage by one page of rows
 )
 
 // Command is one log entry of a metadata group. Only the fields that Op names are encoded.
@@ -146,6 +158,16 @@ type Command struct {
 	// IndexParts selects version 3 of OpCompleteUpload. Set it only in a cluster at format.PartIndex or higher.
 	IndexParts bool
 
+	Target           VersionID
+	Expect           ident.ID // unless zero, Target must resolve to the version with this Version.ID
+	BypassGovernance bool
+	Tags             []Pair
+	Lock             Lock
+	Setting          Setting
+	Settings         BucketSettings
+	LifecycleID      ident.ID // of the rules that Expirations follow
+	Expirations      []Expiration
+
 	first bool // version 1 of an op that has a second one: it has the effect of that time
 }
 
@@ -157,7 +179,7 @@ type Span struct {
 	MinEpoch   uint64
 	Seq        uint64 // last sequence number handed out
 	Sealed     bool
-	Versioning uint8 // 0 never enabled, 1 enabled, 2 suspended; only 0 until versioning exists
+	Versioning uint8 // VersioningOff, VersioningEnabled or VersioningSuspended
 }
 
 // Upload is an open multipart upload.
@@ -169,6 +191,8 @@ type Upload struct {
 	Algorithm uint8 // checksum algorithm asked for at creation, 0 none
 	Composite bool  // checksum type
 	Done      *UploadDone
+	Tags      []Pair // for the object
+	Lock      Lock
 }
 
 // UploadDone is left for 24 h after Complete, so that a repeated Complete gets the first answer.
@@ -178,6 +202,7 @@ type UploadDone struct {
 	At       int64
 	Checksum *Checksum
 	List     [32]byte // ListHash of the parts that were listed; zero in rows of older commands
+	Seq      uint64   // of the version; 0 if it is a null version
 }
 
 // CompletePart is one part as CompleteMultipartUpload lists it.
@@ -233,6 +258,10 @@ type Result struct {
 	ETag    string
 	Live    []bool // OpAbandon: for each of Blobs, whether it was left alone: it is referenced, or its g/ row sees to it
 	Index   uint64 // log index that produced it; set by the host
+
+	Versioned    bool // Version is not a null version
+	DeleteMarker bool // Version is a delete marker
+	Bucket       BucketState
 }
 
 // RepairRow is one shard to rebuild. Rows are made in the batch that makes them necessary.
@@ -273,7 +302,7 @@ type Entry struct {
 type QueryOp uint8
 
 const (
-	QueryGet         QueryOp = 1 // Key: the current version, with its inline body if WithBody
+	QueryGet         QueryOp = 1 // Key: the newest version, which may be a delete marker, with its inline body if WithBody
 	QueryList        QueryOp = 2 // Prefix, Delimiter, After, Max
 	QueryUploads     QueryOp = 3 // Prefix, After (key), AfterUpload, Max
 	QueryUpload      QueryOp = 4 // Key, UploadID
@@ -287,6 +316,10 @@ const (
 	QueryGetSelected QueryOp = 12 // QueryGet with only the parts that Select names; needs format.PartIndex, see GetQuery
 	QueryBlobOrder   QueryOp = 13 // group-wide: Blobs and Garbage of all spans, by blob ID: After (a blob ID), Max; needs format.Recovery
 	QueryBlobRows    QueryOp = 14 // QueryReferenced with the rows of those blobs, in Blobs and Garbage; needs format.Moves
+	QueryGetVersion  QueryOp = 15 // QueryGetSelected for the version Target. This and later queries need format.Versioning
+	QueryVersions    QueryOp = 16 // Prefix, Delimiter, After and Target (the markers), Max, WithTags: Versions and Prefixes
+	QueryBucket      QueryOp = 17 // the bucket's settings and usage, in Buckets
+	QueryBuckets     QueryOp = 18 // group-wide: Buckets, without lifecycle rules and tags: After (opaque cursor), Max
 )
 
 // Query is a question to one metadata group.
@@ -305,6 +338,8 @@ type Query struct {
 	Max         int // ≤ MaxListKeys
 	Blobs       []ident.ID
 	Select      PartSelection
+	Target      VersionID
+	WithTags    bool
 }
 
 // Answer holds what the query asked for; the rest is zero.
@@ -325,6 +360,8 @@ type Answer struct {
 	Spans      []Span
 	Pending    int64
 	Lost       int64
+	Versions   []VersionEntry
+	Buckets    []BucketStatus
 }
 
 // BlobRef is a blob and the row that references it.

@@ -38,7 +38,7 @@ func (c *Command) Validate() error {
 		return err
 	}
 	switch c.Op {
-	case OpPut, OpDelete, OpCreateUpload, OpPutPart, OpCompleteUpload, OpAbortUpload:
+	case OpPut, OpDelete, OpCreateUpload, OpPutPart, OpCompleteUpload, OpAbortUpload, OpDeleteVersion, OpSetTags, OpSetRetention, OpSetLegalHold:
 		if err := validKey(c.Key); err != nil {
 			return err
 		}
@@ -54,7 +54,7 @@ func (c *Command) validateOp() error {
 	switch c.Op {
 	case OpCreateSpan:
 		return c.validateSpan()
-	case OpSealSpan, OpDropSpan, OpSetMinEpoch, OpDelete:
+	case OpSealSpan, OpDropSpan, OpSetMinEpoch, OpDelete, OpCountUsage:
 		return nil
 	case OpPut:
 		return c.validatePut()
@@ -72,9 +72,18 @@ func (c *Command) validateOp() error {
 	case OpLanded, OpReportBad, OpRepairDone, OpGarbageDone, OpAbandon:
 		return c.validateBatch()
 	case OpDeleteVersion:
-		return oerr.Errorf("metadata.validate", oerr.NotImplemented, "deleting a version: versioned buckets are not built")
+		if c.Target.IsZero() {
+			return invalid("delete version: no version ID")
+		}
+		return nil
+	case OpSetTags, OpSetRetention, OpSetLegalHold:
+		return validAttributes(c.Tags, c.Lock)
+	case OpConfigure:
+		return c.validateSettings()
+	case OpExpire:
+		return c.validateExpire()
 	}
-	return invalid("read op %d, expected 1 to %d", c.Op, OpAbandon)
+	return invalid("read op %d, expected 1 to %d", c.Op, OpCountUsage)
 }
 
 func validKey(key string) error {
@@ -210,6 +219,9 @@ func (c *Command) validatePut() error {
 	case len(v.Parts) > 1:
 		return invalid("put: %d parts, expected at most one", len(v.Parts))
 	}
+	if err := validAttributes(v.Tags, v.Lock); err != nil {
+		return err
+	}
 	if err := validHeaders(v.Headers); err != nil {
 		return err
 	}
@@ -246,6 +258,9 @@ func (c *Command) validateUpload() error {
 		return invalid("create upload: checksum algorithm %d, expected 0 to 5", u.Algorithm)
 	case u.Done != nil:
 		return invalid("create upload: already done")
+	}
+	if err := validAttributes(u.Tags, u.Lock); err != nil {
+		return err
 	}
 	return validHeaders(u.Headers)
 }
@@ -317,8 +332,8 @@ func (c *Command) validateBatch() error {
 // Validate checks limits and that Op has what it names. The error is InvalidArgument.
 func (q *Query) Validate() error {
 	switch {
-	case q.Op < QueryGet || q.Op > QueryBlobRows:
-		return invalid("read query %d, expected %d to %d", q.Op, QueryGet, QueryBlobRows)
+	case q.Op < QueryGet || q.Op > QueryBuckets:
+		return invalid("read query %d, expected %d to %d", q.Op, QueryGet, QueryBuckets)
 	case q.Max < 0 || q.Max > MaxListKeys:
 		return invalid("query %d: at most %d rows asked for, expected 0 to %d", q.Op, q.Max, MaxListKeys)
 	case len(q.Key) > MaxKeyLen:
@@ -333,7 +348,7 @@ func (q *Query) Validate() error {
 		return err
 	}
 	switch q.Op {
-	case QueryGet, QueryGetSelected, QueryUpload, QueryParts:
+	case QueryGet, QueryGetSelected, QueryGetVersion, QueryUpload, QueryParts:
 		return validKey(q.Key)
 	}
 	return nil

@@ -121,7 +121,9 @@ const (
 	versionInline
 	versionChunked // rows only: the parts are in m/ rows
 	versionIndexed // rows only: the size of each m/ row's parts follows
-	versionFlags   = versionDeleteMarker | versionInline | versionChunked
+	versionVersioned
+	versionAttributes // an attribute block follows the checksums
+	versionFlags      = versionDeleteMarker | versionInline | versionChunked | versionVersioned | versionAttributes
 )
 
 // appendVersionHead writes all of v but its parts.
@@ -132,6 +134,7 @@ func appendVersionHead(b []byte, v *Version, flags byte) []byte {
 	if v.Inline {
 		flags |= versionInline
 	}
+	flags |= flagIf(v.Versioned, versionVersioned) | flagIf(hasAttributes(v.Tags, v.Lock), versionAttributes)
 	b = append(b, flags)
 	b = append(b, v.ID[:]...)
 	b = binary.AppendUvarint(b, v.Seq)
@@ -140,7 +143,11 @@ func appendVersionHead(b []byte, v *Version, flags byte) []byte {
 	b = appendStr(b, v.ETag)
 	b = appendInt(b, v.ModTime)
 	b = appendList(b, v.Headers, appendPair)
-	return appendList(b, v.Checksums, appendChecksum)
+	b = appendList(b, v.Checksums, appendChecksum)
+	if flags&versionAttributes != 0 {
+		b = appendAttributes(b, v.Tags, v.Lock)
+	}
+	return b
 }
 
 func readVersionHead(d *dec, known byte) (v Version, flags byte) {
@@ -158,6 +165,10 @@ func readVersionHead(d *dec, known byte) (v Version, flags byte) {
 	v.ModTime = d.int()
 	v.Headers = list(d, minPair, readPair)
 	v.Checksums = list(d, minChecksum, readChecksum)
+	v.Versioned = flags&versionVersioned != 0
+	if flags&versionAttributes != 0 {
+		v.Tags, v.Lock = readAttributes(d)
+	}
 	return v, flags
 }
 
@@ -181,7 +192,10 @@ func appendUpload(b []byte, u *Upload) []byte {
 	b = appendList(b, u.Headers, appendPair)
 	b = append(b, u.Algorithm)
 	b = appendBool(b, u.Composite)
-	b = appendBool(b, u.Done != nil)
+	b = append(b, flagIf(u.Done != nil, uploadDone)|flagIf(hasAttributes(u.Tags, u.Lock), uploadAttributes))
+	if hasAttributes(u.Tags, u.Lock) {
+		b = appendAttributes(b, u.Tags, u.Lock)
+	}
 	if u.Done == nil {
 		return b
 	}
@@ -195,20 +209,31 @@ func appendUpload(b []byte, u *Upload) []byte {
 	if u.Done.List != [32]byte{} {
 		flags |= doneList
 	}
-	b = append(b, flags)
+	b = append(b, flags|flagIf(u.Done.Seq != 0, doneSeq))
 	if u.Done.Checksum != nil {
 		b = appendChecksum(b, u.Done.Checksum)
 	}
 	if flags&doneList != 0 {
 		b = append(b, u.Done.List[:]...)
 	}
+	if u.Done.Seq != 0 {
+		b = binary.AppendUvarint(b, u.Done.Seq)
+	}
 	return b
 }
+
+// Flags of an upload.
+const (
+	uploadDone = 1 << iota
+	uploadAttributes
+)
 
 // Flags of a completed upload.
 const (
 	doneChecksum = 1 << iota // a checksum follows
 	doneList                 // the hash of the part list follows
+	doneSeq                  // the sequence number of a version that is not null follows
+	doneFlags    = doneChecksum | doneList | doneSeq
 )
 
 const minUpload = 16 + 6
@@ -220,7 +245,14 @@ func readUpload(d *dec) (u Upload) {
 	u.Headers = list(d, minPair, readPair)
 	u.Algorithm = d.u8()
 	u.Composite = d.bool()
-	if d.bool() {
+	flags := d.u8()
+	if flags&^(uploadDone|uploadAttributes) != 0 {
+		d.unknownf("read upload flags %#x, expected none but %#x", flags, uploadDone|uploadAttributes)
+	}
+	if flags&uploadAttributes != 0 {
+		u.Tags, u.Lock = readAttributes(d)
+	}
+	if flags&uploadDone != 0 {
 		u.Done = &UploadDone{Version: d.id(), ETag: d.str(), At: d.int()}
 		readDone(d, u.Done)
 	}
@@ -229,8 +261,8 @@ func readUpload(d *dec) (u Upload) {
 
 func readDone(d *dec, done *UploadDone) {
 	flags := d.u8()
-	if flags&^(doneChecksum|doneList) != 0 {
-		d.unknownf("read flags %#x of a completed upload, expected none but %#x", flags, doneChecksum|doneList)
+	if flags&^doneFlags != 0 {
+		d.unknownf("read flags %#x of a completed upload, expected none but %#x", flags, doneFlags)
 	}
 	if flags&doneChecksum != 0 {
 		c := readChecksum(d)
@@ -239,6 +271,11 @@ func readDone(d *dec, done *UploadDone) {
 	if flags&doneList != 0 {
 		if copy(done.List[:], d.take(len(done.List))); d.err == nil && done.List == [32]byte{} {
 			d.failf("read a part list's hash of zeros, expected none")
+		}
+	}
+	if flags&doneSeq != 0 {
+		if done.Seq = d.uv(); done.Seq == 0 {
+			d.failf("read sequence number 0 in a completed upload, expected none")
 		}
 	}
 }

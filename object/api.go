@@ -13,7 +13,8 @@ import (
 // BucketInfo is a bucket as ListBuckets shows it.
 type BucketInfo struct {
 	Name    string
-	Created int64 // Unix milliseconds
+	Created int64  // Unix milliseconds
+	Owner   string // canonical ID of its creator
 }
 
 // Body is what a put reads. The engine reads Reader into its stripe buffers and, beside the encode, feeds the bytes in
@@ -49,6 +50,8 @@ type PutRequest struct {
 	Body         Body
 	Headers      []metadata.Pair
 	Precondition metadata.Precondition
+	Tags         []metadata.Pair
+	Lock         metadata.Lock
 }
 
 // PutResult is the version that was committed.
@@ -94,6 +97,11 @@ type CopyRequest struct {
 	PartNumber int
 	Range      func(size int64) (off, n int64, err error) // nil is the whole source
 	SrcParts   metadata.PartSelection                     // the source's parts to look up; it must cover Range
+
+	SrcVersion  metadata.VersionID
+	ReplaceTags bool // store Tags instead of the source's tags
+	Tags        []metadata.Pair
+	Lock        metadata.Lock // the source's lock is never copied
 }
 
 // CopyResult is the new version or part.
@@ -109,6 +117,8 @@ type CreateUploadRequest struct {
 	Headers     []metadata.Pair
 	Algorithm   uint8
 	Composite   bool
+	Tags        []metadata.Pair
+	Lock        metadata.Lock
 }
 
 // PutPartRequest stores one part.

@@ -37,8 +37,12 @@ func (e *Engine) sync(ctx context.Context) (*cluster.View, error) {
 
 // CreateBucket makes a bucket. BucketExists when there is one of this name, Unavailable while that one is being deleted.
 func (e *Engine) CreateBucket(ctx context.Context, name, owner string) error {
+	return e.createdBucket(ctx, name, e.d.Buckets.Create(ctx, name, owner))
+}
+
+// createdBucket returns the result of a bucket creation that ended with err.
+func (e *Engine) createdBucket(ctx context.Context, name string, err error) error {
 	const op = "object.create_bucket"
-	err := e.d.Buckets.Create(ctx, name, owner)
 	if oerr.Is(err, oerr.BucketExists) { // callers take this to mean that they can use the bucket
 		v, syncErr := e.sync(ctx)
 		if syncErr != nil {
@@ -62,7 +66,7 @@ func (e *Engine) HeadBucket(ctx context.Context, name string) (BucketInfo, error
 	if err != nil {
 		return BucketInfo{}, err
 	}
-	return BucketInfo{Name: b.Name, Created: b.Created}, nil
+	return BucketInfo{Name: b.Name, Created: b.Created, Owner: b.Owner}, nil
 }
 
 // ListBuckets returns all buckets by name. It costs a group-0 ReadIndex: a bucket that another node just made is in it.
@@ -74,7 +78,7 @@ func (e *Engine) ListBuckets(ctx context.Context) ([]BucketInfo, error) {
 	infos := make([]BucketInfo, 0, len(v.Buckets))
 	for _, b := range v.Buckets {
 		if b.State != cluster.BucketCreating {
-			infos = append(infos, BucketInfo{Name: b.Name, Created: b.Created})
+			infos = append(infos, BucketInfo{Name: b.Name, Created: b.Created, Owner: b.Owner})
 		}
 	}
 	slices.SortFunc(infos, func(a, b BucketInfo) int { return strings.Compare(a.Name, b.Name) })

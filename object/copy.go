@@ -21,6 +21,9 @@ func (e *Engine) Copy(ctx context.Context, req *CopyRequest) (CopyResult, error)
 		headers = src.Headers
 	}
 	put := &PutRequest{Bucket: req.DstBucket, Key: req.DstKey, Headers: headers, Precondition: req.Precondition, Body: body.body(req, &src.Version)}
+	if put.Tags, put.Lock = src.Tags, req.Lock; req.ReplaceTags {
+		put.Tags = req.Tags
+	}
 	res, err := e.Put(ctx, put)
 	if err != nil {
 		return CopyResult{}, oerr.Wrap("object.copy", err)
@@ -44,7 +47,7 @@ func (e *Engine) CopyPart(ctx context.Context, req *CopyRequest) (CopyResult, er
 }
 
 func (e *Engine) openCopy(ctx context.Context, req *CopyRequest) (_ *Object, _ *copyReader, err error) {
-	src, err := e.OpenParts(ctx, req.SrcBucket, req.SrcKey, true, req.SrcParts)
+	src, err := e.OpenVersion(ctx, req.SrcBucket, req.SrcKey, req.SrcVersion, true, req.SrcParts)
 	if err != nil {
 		return nil, nil, err
 	}

@@ -18,13 +18,22 @@ func (e *Engine) Open(ctx context.Context, bucket, key string, withBody bool) (*
 // OpenParts is Open for a reader that needs only some parts of a multipart object. The object has at least the selected
 // parts, all from one version. WriteRange fails for bytes in an omitted part.
 func (e *Engine) OpenParts(ctx context.Context, bucket, key string, withBody bool, parts metadata.PartSelection) (*Object, error) {
+	return e.open(ctx, bucket, metadata.GetQuery(e.d.Cluster.View().Format, key, withBody, parts))
+}
+
+// open opens the version that a query returns.
+func (e *Engine) open(ctx context.Context, bucket string, q *metadata.Query) (*Object, error) {
 	const op = "object.open"
-	ans, release, err := e.lookup(ctx, bucket, metadata.GetQuery(e.d.Cluster.View().Format, key, withBody, parts))
+	key, withBody := q.Key, q.WithBody
+	ans, release, err := e.lookup(ctx, bucket, q)
 	if err != nil {
 		return nil, oerr.Wrap(op, err)
 	}
 	v := ans.Version
-	if v == nil || v.DeleteMarker {
+	if v != nil && v.DeleteMarker {
+		return nil, deleteMarkerError(v, q.Target)
+	}
+	if v == nil {
 		return nil, oerr.Errorf(op, oerr.NoSuchKey, "no object %q in bucket %q", key, bucket)
 	}
 	if v.Inline && withBody && int64(len(ans.Body)) != v.Size {

@@ -12,7 +12,11 @@ import (
 
 // CreateUpload opens a multipart upload.
 func (e *Engine) CreateUpload(ctx context.Context, req *CreateUploadRequest) (ident.ID, error) {
-	u := &metadata.Upload{ID: e.d.NewID(), Key: req.Key, Created: e.nowMS(), Headers: req.Headers, Algorithm: req.Algorithm, Composite: req.Composite}
+	if err := e.checkAttributes(ctx, req.Bucket, req.Tags, req.Lock); err != nil {
+		return ident.ID{}, err
+	}
+	u := &metadata.Upload{ID: e.d.NewID(), Key: req.Key, Created: e.nowMS(), Headers: req.Headers, Algorithm: req.Algorithm, Composite: req.Composite,
+		Tags: req.Tags, Lock: req.Lock}
 	_, err := e.command(ctx, req.Bucket, &metadata.Command{Op: metadata.OpCreateUpload, Key: req.Key, Upload: u})
 	if err != nil {
 		return ident.ID{}, oerr.Wrap("object.create_upload", err)
@@ -125,7 +129,7 @@ func (e *Engine) Complete(ctx context.Context, req *CompleteRequest) (metadata.V
 	if err != nil {
 		return metadata.Version{}, err
 	}
-	v := metadata.Version{ID: e.d.NewID(), Key: req.Key, Headers: u.Headers, Parts: parts}
+	v := metadata.Version{ID: e.d.NewID(), Key: req.Key, Headers: u.Headers, Parts: parts, Tags: u.Tags, Lock: u.Lock}
 	for i := range parts {
 		v.Size += parts[i].Size
 	}
@@ -154,7 +158,8 @@ func completedBefore(u *metadata.Upload, req *CompleteRequest) (metadata.Version
 	if !u.Done.SameList(req.Parts) {
 		return metadata.Version{}, oerr.Errorf("object.complete", oerr.NoSuchUpload, "upload %s of key %q was completed with another list of parts", req.UploadID, req.Key)
 	}
-	v := metadata.Version{ID: u.Done.Version, Key: u.Key, ETag: u.Done.ETag, ModTime: u.Done.At, Headers: u.Headers}
+	v := metadata.Version{ID: u.Done.Version, Key: u.Key, ETag: u.Done.ETag, ModTime: u.Done.At, Headers: u.Headers,
+		Seq: u.Done.Seq, Versioned: u.Done.Seq != 0}
 	if u.Done.Checksum != nil {
 		v.Checksums = []metadata.Checksum{*u.Done.Checksum}
 	}

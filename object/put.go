@@ -16,7 +16,10 @@ func (e *Engine) Put(ctx context.Context, req *PutRequest) (PutResult, error) {
 	if req.Body.Length < 0 || req.Body.Reader == nil {
 		return PutResult{}, oerr.Errorf(op, oerr.InvalidArgument, "body of %d bytes: the length must be known", req.Body.Length)
 	}
-	v := metadata.Version{ID: e.d.NewID().WithTime(e.nowMS()), Key: req.Key, Size: req.Body.Length, Headers: req.Headers}
+	if err := e.checkAttributes(ctx, req.Bucket, req.Tags, req.Lock); err != nil {
+		return PutResult{}, err
+	}
+	v := metadata.Version{ID: e.d.NewID().WithTime(e.nowMS()), Key: req.Key, Size: req.Body.Length, Headers: req.Headers, Tags: req.Tags, Lock: req.Lock}
 	cmd := &metadata.Command{Op: metadata.OpPut, Key: req.Key, Version: &v, Precondition: req.Precondition}
 	if req.Body.Length <= e.cfg.MaxInline {
 		return e.putInline(ctx, req, cmd)
@@ -70,7 +73,7 @@ func (e *Engine) putInline(ctx context.Context, req *PutRequest, cmd *metadata.C
 
 // settled fills in what apply decided.
 func settled(v metadata.Version, res metadata.Result) metadata.Version {
-	v.Seq, v.ModTime = res.Seq, res.ModTime
+	v.Seq, v.ModTime, v.Versioned, v.Bucket = res.Seq, res.ModTime, res.Versioned, res.Bucket
 	if !res.Version.IsZero() {
 		v.ID = res.Version
 	}
@@ -119,13 +122,14 @@ func (e *Engine) commitBlob(ctx context.Context, w *written, bucket string, cmd 
 func refused(k oerr.Kind) bool {
 	switch k {
 	case oerr.InvalidArgument, oerr.NoSuchBucket, oerr.NoSuchKey, oerr.NoSuchVersion, oerr.NoSuchUpload, oerr.PreconditionFailed,
-		oerr.InvalidPart, oerr.InvalidPartOrder, oerr.EntityTooSmall, oerr.StaleEpoch, oerr.Abandoned, oerr.PermissionDenied, oerr.DriveFull:
+		oerr.InvalidPart, oerr.InvalidPartOrder, oerr.EntityTooSmall, oerr.StaleEpoch, oerr.Abandoned, oerr.PermissionDenied, oerr.DriveFull,
+		oerr.ObjectLocked, oerr.LockNotEnabled, oerr.QuotaExceeded:
 		return true
 	}
 	return false
 }
 
-// Delete removes the current version. Absent is success.
+// Delete removes the current version, or with versioning adds a delete marker. Absent is success.
 func (e *Engine) Delete(ctx context.Context, bucket, key string, pre metadata.Precondition) error {
 	_, err := e.command(ctx, bucket, &metadata.Command{Op: metadata.OpDelete, Key: key, Precondition: pre})
 	return oerr.Wrap("object.delete", err)

@@ -18,4 +18,6 @@ const (
 	PartIndex       = 2 // a multipart object's parts are found by offset
 	Moves           = 2 // slots move between drives: rebuild, growth, drain, racks and new profiles
 	Recovery        = 2 // metadata is restored from a minority of replicas or from a backup
+	Versioning      = 2 // versions, object lock, tags, lifecycle, usage and quotas
+	Identities      = 2 // users, groups, access keys, policies, CORS and public access blocks
 )

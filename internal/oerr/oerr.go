@@ -48,6 +48,13 @@ const (
 	PermissionDenied               //
 	NotImplemented                 // named in the documentation as not built
 	Closed                         // the component was closed
+	ObjectLocked                   // retention or a legal hold protects the version
+	LockNotEnabled                 // the request needs a bucket with object lock
+	InvalidBucketState             // the change conflicts with another setting of the bucket
+	IsDeleteMarker                 // the addressed version is a delete marker
+	QuotaExceeded                  // the write would take the bucket above its quota
+	NoSuchEntity                   // the user, group, access key or policy does not exist
+	Conflict                       // the user, group or policy exists already, or is in use
 )
 
 var kindNames = [...]string{
@@ -56,6 +63,7 @@ var kindNames = [...]string{
 	"not_modified", "invalid_part", "invalid_part_order", "entity_too_small", "invalid_range", "bad_digest",
 	"shard_missing", "corrupt", "stale_epoch", "wrong_incarnation", "drive_fenced", "drive_full", "busy", "not_leader",
 	"exists", "in_progress", "abandoned", "permission_denied", "not_implemented", "closed",
+	"object_locked", "lock_not_enabled", "invalid_bucket_state", "is_delete_marker", "quota_exceeded", "no_such_entity", "conflict",
 }
 
 // String returns the kind's name as it stands in metrics labels and logs.

@@ -61,6 +61,28 @@ const (
 	StorageFull
 	ContentSHA256Mismatch
 	ClientClosed
+	AccessControlListNotSupported
+	AccessForbidden
+	BadRequest
+	BucketAlreadyExists
+	ExpiredToken
+	InvalidBucketACLWithObjectOwnership
+	InvalidBucketState
+	InvalidPolicyDocument
+	InvalidRetentionPeriod
+	InvalidTag
+	MalformedACL
+	MalformedPOSTRequest
+	MalformedPolicy
+	MaxPostPreDataLengthExceeded
+	NoSuchBucketPolicy
+	NoSuchCORSConfiguration
+	NoSuchLifecycleConfiguration
+	NoSuchObjectLockConfiguration
+	NoSuchPublicAccessBlockConfiguration
+	NoSuchTagSet
+	ObjectLockConfigurationNotFound
+	QuotaExceeded
 
 	numCodes
 )
@@ -120,6 +142,29 @@ var table = [numCodes]info{
 	StorageFull:                       {"StorageFull", http.StatusInsufficientStorage, "The storage has reached its reserve; writes are refused until space is freed. Reads go on."},
 	ContentSHA256Mismatch:             {"XAmzContentSHA256Mismatch", http.StatusBadRequest, "The provided 'x-amz-content-sha256' header does not match what was computed."},
 	ClientClosed:                      {"ClientClosedRequest", StatusClientClosed, "The client closed the connection."},
+
+	AccessControlListNotSupported:        {"AccessControlListNotSupported", http.StatusBadRequest, "The bucket does not allow ACLs."},
+	AccessForbidden:                      {"AccessForbidden", http.StatusForbidden, "CORSResponse: This CORS request is not allowed."},
+	BadRequest:                           {"BadRequest", http.StatusBadRequest, "The request is not valid."},
+	BucketAlreadyExists:                  {"BucketAlreadyExists", http.StatusConflict, "The requested bucket name is not available. Select a different name and try again."},
+	ExpiredToken:                         {"ExpiredToken", http.StatusBadRequest, "The provided token has expired."},
+	InvalidBucketACLWithObjectOwnership:  {"InvalidBucketAclWithObjectOwnership", http.StatusBadRequest, "Bucket cannot have ACLs set with ObjectOwnership's BucketOwnerEnforced setting."},
+	InvalidBucketState:                   {"InvalidBucketState", http.StatusConflict, "The request is not valid for the bucket's versioning and object lock settings."},
+	InvalidPolicyDocument:                {"InvalidPolicyDocument", http.StatusBadRequest, "The content of the form does not meet the conditions specified in the policy document."},
+	InvalidRetentionPeriod:               {"InvalidRetentionPeriod", http.StatusBadRequest, "The default retention period is not valid."},
+	InvalidTag:                           {"InvalidTag", http.StatusBadRequest, "The tag provided was not a valid tag."},
+	MalformedACL:                         {"MalformedACLError", http.StatusBadRequest, "The ACL that you provided was not well formed or did not validate against our published schema."},
+	MalformedPOSTRequest:                 {"MalformedPOSTRequest", http.StatusBadRequest, "The body of your POST request is not well-formed multipart/form-data."},
+	MalformedPolicy:                      {"MalformedPolicy", http.StatusBadRequest, "The policy is not valid."},
+	MaxPostPreDataLengthExceeded:         {"MaxPostPreDataLengthExceededError", http.StatusBadRequest, "Your POST request fields preceding the upload file were too large."},
+	NoSuchBucketPolicy:                   {"NoSuchBucketPolicy", http.StatusNotFound, "The bucket policy does not exist."},
+	NoSuchCORSConfiguration:              {"NoSuchCORSConfiguration", http.StatusNotFound, "The CORS configuration does not exist."},
+	NoSuchLifecycleConfiguration:         {"NoSuchLifecycleConfiguration", http.StatusNotFound, "The lifecycle configuration does not exist."},
+	NoSuchObjectLockConfiguration:        {"NoSuchObjectLockConfiguration", http.StatusNotFound, "The specified object does not have an ObjectLock configuration."},
+	NoSuchPublicAccessBlockConfiguration: {"NoSuchPublicAccessBlockConfiguration", http.StatusNotFound, "The public access block configuration was not found."},
+	NoSuchTagSet:                         {"NoSuchTagSet", http.StatusNotFound, "The TagSet does not exist."},
+	ObjectLockConfigurationNotFound:      {"ObjectLockConfigurationNotFoundError", http.StatusNotFound, "Object Lock configuration does not exist for this bucket."},
+	QuotaExceeded:                        {"QuotaExceeded", http.StatusForbidden, "The upload would exceed the bucket's quota. Delete objects or old versions, or ask an administrator to raise it."},
 }
 
 // String is the code as it stands in the XML.

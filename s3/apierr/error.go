@@ -62,7 +62,7 @@ func (e *Error) As(target any) bool {
 }
 
 func (e *Error) kind() oerr.Kind {
-	for kind, code := range kinds {
+	for kind, code := range kinds[:oerr.Closed+1] { // later kinds are special cases of their codes
 		if code == e.Code && code != InternalError {
 			return oerr.Kind(kind)
 		}
@@ -109,6 +109,13 @@ var kinds = [...]Code{
 	oerr.PermissionDenied:   AccessDenied,
 	oerr.NotImplemented:     NotImplemented,
 	oerr.Closed:             ServiceUnavailable,
+	oerr.ObjectLocked:       AccessDenied,
+	oerr.LockNotEnabled:     InvalidRequest,
+	oerr.InvalidBucketState: InvalidBucketState,
+	oerr.IsDeleteMarker:     MethodNotAllowed,
+	oerr.QuotaExceeded:      QuotaExceeded,
+	oerr.NoSuchEntity:       InternalError,
+	oerr.Conflict:           InternalError,
 }
 
 // From turns any error into what the client will see: an *Error anywhere in the chain as it is, everything else by
@@ -122,5 +129,16 @@ func From(err error) *Error {
 	if k := oerr.KindOf(err); int(k) < len(kinds) {
 		code = kinds[k]
 	}
-	return &Error{Code: code, Err: err}
+	return &Error{Code: code, Detail: kindMessage(oerr.KindOf(err)), Err: err}
+}
+
+// kindMessage returns the text for a kind that its code's own text does not explain, or "".
+func kindMessage(kind oerr.Kind) string {
+	switch kind {
+	case oerr.ObjectLocked:
+		return "Access Denied because object protected by object lock."
+	case oerr.LockNotEnabled:
+		return "Bucket is missing Object Lock Configuration."
+	}
+	return ""
 }

@@ -24,6 +24,11 @@ func (b buckets) Create(ctx context.Context, name, owner string) error {
 	return err
 }
 
+func (b buckets) CreateLocked(ctx context.Context, name, owner string) error {
+	_, err := cluster.CreateLockedBucket(ctx, b.deps, name, owner)
+	return err
+}
+
 func (b buckets) Delete(ctx context.Context, name string) error {
 	return cluster.DeleteBucket(ctx, b.deps, name)
 }
