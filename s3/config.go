@@ -7,6 +7,8 @@ import (
 	"log/slog"
 	"time"
 
+	"objstore/internal/audit"
+	"objstore/internal/iam"
 	"objstore/internal/ident"
 	"objstore/metadata"
 	"objstore/object"
@@ -54,6 +56,8 @@ type Config struct {
 	AnyRegion bool // accept every signing region and location constraint; Region is still the one reported
 	SigV2     bool // accept Signature Version 2, except for RDMA
 	RelaxedV4 bool // see auth.Config.RelaxedV4
+
+	LifecycleDay time.Duration // the length of a day in lifecycle rules; 0 is 24 hours
 }
 
 // Validate names every problem at once.
@@ -73,7 +77,7 @@ func (c *Config) fill() {
 		c.Region = DefaultRegion
 	}
 	if c.OwnerID == "" {
-		c.OwnerID = "02d6176db174dc93cb1b899f7c6078f08654445fe8cf1b6ce98d8855f66bdbf4"
+		c.OwnerID = iam.RootID
 	}
 	if c.HostID == "" {
 		c.HostID = "objstore"
@@ -162,6 +166,9 @@ type Deps struct {
 	// ObserveStart is called at the start of each request that Metrics will hear of. It may be nil.
 	ObserveStart func()
 	Now          func() time.Time
+	// Authority identifies and authorizes callers. If it is nil, every key in Credentials has full access.
+	Authority *iam.Authority
+	Audit     audit.Recorder // may be nil
 }
 
 func (d *Deps) validate() error {
@@ -171,7 +178,7 @@ func (d *Deps) validate() error {
 		set  bool
 	}{
 		{"Buckets", d.Buckets != nil}, {"Objects", d.Objects != nil}, {"Uploads", d.Uploads != nil},
-		{"Parts", d.Parts != nil}, {"Credentials", d.Credentials != nil}, {"Health", d.Health != nil},
+		{"Parts", d.Parts != nil}, {"Credentials", d.Credentials != nil || d.Authority != nil}, {"Health", d.Health != nil},
 	} {
 		if !dep.set {
 			errs = append(errs, fmt.Errorf("s3: Deps.%s is nil", dep.name))

@@ -33,6 +33,9 @@ type Handler struct {
 
 	rdmaQueue      chan struct{} // one for each RDMA transfer that runs or waits
 	bufferedBodies chan struct{} // one for each request whose body hashBody holds
+
+	cors      corsCache
+	lifecycle lifecycleCache
 }
 
 // New makes the handler of the S3 port.
@@ -79,6 +82,10 @@ type request struct {
 	err   error // what went wrong, for the log
 
 	buffered bool // it has a place in Handler.bufferedBodies
+
+	access  accessState
+	tagging taggingState
+	lock    lockState
 }
 
 func (q *request) ctx() context.Context { return q.r.Context() }
@@ -157,8 +164,14 @@ func (q *request) run(path, raw string) error {
 		return err
 	}
 	q.op = q.h.routes.match(q.level(), q.r.Method, q.query, q.r.Header)
+	if answered, err := q.serveCORS(); answered || err != nil {
+		return err
+	}
+	if q.isSTS() {
+		return q.serveSTS(path)
+	}
 	if q.op != nil && q.op.name == "PostObject" && q.r.Header["Authorization"] == nil {
-		return q.notBuilt() // its credential is in the form, which is not read
+		return q.serveForm()
 	}
 	if err := q.authenticate(path); err != nil {
 		return err
@@ -188,6 +201,9 @@ func (q *request) run(path, raw string) error {
 		return err
 	}
 	if err := q.checkV2Operation(); err != nil {
+		return err
+	}
+	if err := q.authorizeRequest(); err != nil {
 		return err
 	}
 	if !q.op.body {

@@ -94,6 +94,10 @@ type Settings struct {
 	RebuildAfter      time.Duration // 0 is off
 	RepairAge         time.Duration // least age of a repair row that came from a commit
 	GarbageGrace      time.Duration
+	LifecycleInterval time.Duration // 0 is off
+	LifecycleDay      time.Duration
+	AuthMaxAge        time.Duration // 0 is off
+	AuditLog          string        // a file; "" is the node's log
 	Rack              string        // the node's rack; "" is none
 	TokenTTL          time.Duration // life of a join token unless asked otherwise
 	ShutdownTimeout   time.Duration // how long requests in flight may take to end at a stop

@@ -32,6 +32,7 @@ func spellings(t *testing.T, e entry) map[string]string {
 	case "text":
 		example, ok := map[string][2]string{
 			"OBJ_RACK":               {"Row1.Rack-2", "row1.rack-2"},
+			"OBJ_AUDIT_LOG":          {"/var/log/audit.jsonl", "/var/log/audit.jsonl"},
 			"OBJ_S3_REGION":          {"EU-West-1", "eu-west-1"},
 			"OBJ_S3_DOMAIN":          {"https://S3.example.net.:9000/", "s3.example.net"},
 			"OBJ_ROOT_ACCESS_KEY":    {"Root", "Root"},

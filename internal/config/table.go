@@ -8,7 +8,7 @@ import (
 )
 
 // MaxSettings bounds the table. A store with a thousand settings has none that anybody understands.
-const MaxSettings = 71
+const MaxSettings = 75
 
 const (
 	kib = int64(1) << 10
@@ -48,6 +48,8 @@ func loggingTable(s *Settings) []entry {
 			"Format of log lines.", "text", "json"),
 		switchEntry("OBJ_ACCESS_LOG", &s.AccessLog, "off",
 			"Log one line for each S3 request."),
+		textEntry("OBJ_AUDIT_LOG", &s.AuditLog, "", parse.Path,
+			"File for the audit log, as JSON lines. If empty, audit events go to the node's log."),
 		switchEntry("OBJ_ADMIN_RUNTIME", &s.AdminRuntime, "on",
 			"Add Go runtime and process metrics to the admin port, and serve profiles there to the root credential."),
 	}
@@ -59,6 +61,8 @@ func s3Table(s *Settings) []entry {
 			"The only region that clients may sign for. If empty, the node accepts any region and reports us-east-1."),
 		switchEntry("OBJ_S3_SIGV2", &s.S3SigV2, "on",
 			"Accept Signature Version 2 on the S3 port. RDMA requests and the admin API always require Version 4."),
+		durationOrOffEntry("OBJ_AUTH_MAX_AGE", &s.AuthMaxAge, time.Minute, 2*time.Second, 24*time.Hour,
+			"How long a node that cannot reach group 0 keeps accepting the keys and policies that it knows. It then answers 503. `off` favours availability: a revoked key works on such a node until it reconnects."),
 		textEntry("OBJ_S3_DOMAIN", &s.S3Domain, "", readDomain,
 			"Domain for virtual-hosted-style requests (bucket.DOMAIN). If empty, only path-style requests work."),
 		choiceEntry("OBJ_S3_ETAG", &s.S3ETag, "md5",
@@ -165,6 +169,10 @@ func backgroundTable(s *Settings) []entry {
 			"How long a drive may be unreachable before its data is rebuilt on other drives. A fenced drive is rebuilt at once. `off` turns automatic rebuild off. Use the same value on every node."),
 		durationEntry("OBJ_GARBAGE_GRACE", &s.GarbageGrace, 15*time.Minute, 0, 7*24*time.Hour,
 			"How long the shards of a deleted object are kept while drives have space. Reads in progress keep them longer."),
+		durationOrOffEntry("OBJ_LIFECYCLE_INTERVAL", &s.LifecycleInterval, time.Hour, time.Second, 30*24*time.Hour,
+			"Pause between two scans of a bucket for versions and uploads that its lifecycle rules expire. `off` stops expiry on this node."),
+		durationEntry("OBJ_LIFECYCLE_DAY", &s.LifecycleDay, 24*time.Hour, time.Second, 24*time.Hour,
+			"Length of a day in lifecycle rules, for trying rules out. Only `objstore dev` accepts a value other than the default."),
 	}
 }
 

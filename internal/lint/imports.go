@@ -9,7 +9,7 @@ import (
 // layer ranks a folder: a package may import its own rank and what is below. Unknown folders are refused, so that a new
 // one is placed on purpose.
 func layer(dir string) (int, bool) {
-	if under(dir, "internal/placement") { // plans on the cluster map
+	if under(dir, "internal/placement") || under(dir, "internal/iam") || under(dir, "internal/lifecycle") { // built on cluster and metadata
 		return 3, true
 	}
 	top, _, _ := strings.Cut(dir, "/")

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"objstore/internal/iam"
 	"objstore/s3/apierr"
 	"objstore/s3/internal/httpdate"
 )
@@ -26,7 +27,9 @@ type Lookup func(ctx context.Context, accessKey string) (secret string, ok bool,
 type Config struct {
 	Region string
 	Lookup Lookup
-	Now    func() time.Time // the clock; nil is time.Now
+	// Identify replaces Lookup if it is set, and adds session tokens.
+	Identify func(ctx context.Context, accessKey, sessionToken string) (*iam.Identity, error)
+	Now      func() time.Time // the clock; nil is time.Now
 
 	AnyRegion bool // accept signatures for every region, not only Region
 	SigV2     bool // accept Signature Version 2; see Grant.SigV2
@@ -60,6 +63,7 @@ func New(cfg Config) (*Verifier, error) {
 // Grant says that a request is authentic, and how its body is protected.
 type Grant struct {
 	AccessKey string
+	Identity  *iam.Identity // set if Config.Identify is
 	Presigned bool
 	Mode      Mode
 	SHA256    [32]byte // of the body, when Mode is Literal

@@ -25,6 +25,7 @@ import (
 	"objstore/cmd/objstore/internal/scaling"
 	"objstore/cmd/objstore/internal/upgrade"
 	"objstore/internal/fabric"
+	"objstore/internal/iam"
 	"objstore/internal/ident"
 	"objstore/internal/wire"
 	"objstore/object"
@@ -46,6 +47,7 @@ type services struct {
 	upgrade    *upgrade.Service
 	backup     *backupsvc.Service
 	renewer    *certrenew.Renewer
+	authority  *iam.Authority
 }
 
 // adminAPI implements admin.Node.
@@ -100,6 +102,7 @@ func (p *process) newServices(ports *ports, s *storage) (*services, error) {
 		Save: func(ctx context.Context, file json.RawMessage) error {
 			return s.drives.Share(ctx, pki.CredentialsFile, file)
 		}})
+	v.authority = iam.New(iam.Config{Source: s.group0, SealKey: s.id.Credentials.SealKey, MaxAge: cfg.Settings.AuthMaxAge})
 	ports.registry.MustRegister(v.renewer.Collectors()...)
 
 	s.router.Serve(handle)
@@ -149,8 +152,11 @@ func (p *process) startServices(ctx context.Context, ports *ports, s *storage) e
 	p.essential(ctx, func(ctx context.Context) error { return s.member.WatchExclusion(ctx, s.drives) })
 	p.essential(ctx, v.controller.Run)
 	p.background(ctx, func(ctx context.Context) { s.member.StopIfRemoved(ctx, s.group0, p.fatal) })
-	p.background(ctx, s.keeper.Run, v.mirror.Run, v.tasks.Run, v.repair.Run, v.cursors.Run, v.admin.Run, v.fabric.Run, v.renewer.Run, v.rebalancer.Run,
+	p.background(ctx, s.keeper.Run, v.mirror.Run, v.tasks.Run, v.repair.Run, v.cursors.Run, v.admin.Run, v.fabric.Run, v.renewer.Run, v.rebalancer.Run, v.authority.Run,
 		func(ctx context.Context) { s.hosts.Balance(ctx, s.group0, s.member.Alive) })
+	if err := p.startLifecycle(ctx, ports, s); err != nil {
+		return err
+	}
 	if err := p.serveClients(ctx, ports, s, v); err != nil {
 		return err
 	}
@@ -180,7 +186,8 @@ func (p *process) serveClients(ctx context.Context, ports *ports, s *storage, v 
 	scaler := scaling.New(scaling.Config{Self: self.ID, Scheme: scheme, Source: s.group0, Survey: v.admin.Survey, Progress: v.repair.MoveProgress,
 		RebuildAfter: p.cfg.Settings.RebuildAfter})
 	return ports.http.Start(httpserver.Deps{Settings: p.cfg.Settings, NodeName: self.Name, MaxFiles: ports.openFiles, Cluster: s.group0, Engine: v.engine,
-		Health: checker, Admin: adminAPI{v.admin, s.transport, v.fabric, lost.New(s.router, s.group0), scaler, v.backup,
+		Authority: v.authority,
+		Health:    checker, Admin: adminAPI{v.admin, s.transport, v.fabric, lost.New(s.router, s.group0), scaler, v.backup,
 			lossreport.New(s.router, s.group0, s.transport.Dialer())}, Upgrader: v.upgrade, RDMA: overRDMA,
 		Metrics: ports.metrics, Registry: ports.registry, Fatal: p.fatal})
 }

@@ -15,6 +15,7 @@ import (
 	"objstore/admin"
 	"objstore/cluster"
 	"objstore/internal/config"
+	"objstore/internal/iam"
 	"objstore/object"
 	"objstore/s3"
 	"objstore/s3/auth"
@@ -37,18 +38,19 @@ type Config struct {
 
 // Deps holds what is needed to answer requests.
 type Deps struct {
-	Settings *config.Settings
-	NodeName string
-	MaxFiles int            // the process's limit of open files
-	Cluster  cluster.Source // has the access keys
-	Engine   *object.Engine
-	Health   s3.Health
-	Admin    admin.Node
-	Upgrader admin.Upgrader
-	RDMA     rdma.Server // nil declines S3 over RDMA
-	Metrics  *admin.Metrics
-	Registry prometheus.Gatherer
-	Fatal    func(error) // called when a listener fails; must not block
+	Settings  *config.Settings
+	NodeName  string
+	MaxFiles  int            // the process's limit of open files
+	Cluster   cluster.Source // has the access keys
+	Authority *iam.Authority
+	Engine    *object.Engine
+	Health    s3.Health
+	Admin     admin.Node
+	Upgrader  admin.Upgrader
+	RDMA      rdma.Server // nil declines S3 over RDMA
+	Metrics   *admin.Metrics
+	Registry  prometheus.Gatherer
+	Fatal     func(error) // called when a listener fails; must not block
 }
 
 // Server is the S3 server and the admin server of a node.
@@ -95,9 +97,9 @@ func (s *Server) Start(d Deps) error {
 		access = s.cfg.Log
 	}
 	h, err := s3.New(s3.Config{Region: set.Region(), Domain: set.S3Domain, HostID: d.NodeName, MaxRequests: set.MaxRequests, IdleTimeout: set.IdleTimeout, FastETag: set.S3ETag == "fast",
-		AnyRegion: set.S3Region == "", SigV2: set.S3SigV2, RelaxedV4: true,
+		AnyRegion: set.S3Region == "", SigV2: set.S3SigV2, RelaxedV4: true, LifecycleDay: set.LifecycleDay,
 		RDMA: rdma.Config{Off: set.S3RDMA == "off", DeclineOK: set.S3RDMADecline == "ok", ClientTimeout: set.S3RDMAClientTimeout}},
-		s3.Deps{Buckets: d.Engine, Objects: d.Engine, Uploads: d.Engine, Parts: d.Engine, Credentials: keys.credential, Health: d.Health,
+		s3.Deps{Buckets: d.Engine, Objects: d.Engine, Uploads: d.Engine, Parts: d.Engine, Credentials: keys.credential, Authority: d.Authority, Health: d.Health,
 			Logger: access, Metrics: s3Metrics{d.Metrics}, RDMA: d.RDMA, ObserveRDMA: d.Metrics.S3RDMA, ObserveStart: d.Metrics.S3Begin})
 	if err != nil {
 		return err
