@@ -14,6 +14,9 @@ func (q *request) authorizeDelete(key string, id metadata.VersionID) (bypass boo
 	return q.bypassesGovernance(), nil
 }
 
+// authorizeETag authorizes a DeleteObjects condition on the ETag of a key. It is safe for concurrent use.
+func (q *request) authorizeETag(key string) error { return nil }
+
 // bypassesGovernance reports whether an authorized request for one object asked to bypass governance retention and may.
 func (q *request) bypassesGovernance() bool { return false }
 

@@ -29,32 +29,6 @@ func getObjectTagging(q *request) error {
 	return q.sendXML(http.StatusOK, x)
 }
 
-func getBucketACL(q *request) error {
-	if err := q.needBucket(); err != nil {
-		return err
-	}
-	return q.sendACL()
-}
-
-func getObjectACL(q *request) error {
-	if err := q.needObject(); err != nil {
-		return err
-	}
-	return q.sendACL()
-}
-
-// sendACL: the owner may do everything. s3cmd info asks.
-func (q *request) sendACL() error {
-	x := newXML()
-	x.raw("<AccessControlPolicy" + xmlNS + ">")
-	q.owner(x, "Owner")
-	x.raw(`<AccessControlList><Grant><Grantee xmlns:xsi="http://www.w3.org/2001/XMLSchema-instance" xsi:type="CanonicalUser">`)
-	x.elem("ID", q.h.cfg.OwnerID)
-	x.elem("DisplayName", "objstore")
-	x.raw("</Grantee><Permission>FULL_CONTROL</Permission></Grant></AccessControlList></AccessControlPolicy>")
-	return q.sendXML(http.StatusOK, x)
-}
-
 // needObject fails unless the object is there.
 func (q *request) needObject() error {
 	if err := q.checkVersion(); err != nil {
