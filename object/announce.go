@@ -69,7 +69,7 @@ type badShard struct {
 	bucket string
 	blob   *metadata.Blob
 	metadata.Report
-	missing *Event // of a missing shard: emitted only once its version is known to be current
+	missing *Event // of a missing shard: emitted unless its version has been removed
 }
 
 type badKey struct {

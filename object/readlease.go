@@ -14,7 +14,7 @@ import (
 // fullMemory is how long SawFullDrive remembers a refusal after the drive is tried again.
 const fullMemory = time.Minute
 
-// lookup finds an object's current version. If the body will be read, its blobs are protected from garbage collection
+// lookup finds the version that a query names. If the body will be read, its blobs are protected from garbage collection
 // until release is called. After an error there is nothing to release.
 func (e *Engine) lookup(ctx context.Context, bucket string, q *metadata.Query) (ans *metadata.Answer, release func(), err error) {
 	if !q.WithBody {
@@ -55,14 +55,14 @@ func (e *Engine) SawFullDrive() bool {
 	return false
 }
 
-// superseded reports whether a version is known to be deleted or overwritten. Its shards may then be missing because
+// superseded reports whether a version is known to be removed. Its shards may then be missing because
 // they were collected, which is no fault of their drives.
 func (e *Engine) superseded(b *badShard) bool {
-	ans, err := e.query(e.ctx, b.bucket, metadata.GetQuery(e.d.Cluster.View().Format, b.Key, false, metadata.PartSelection{By: metadata.SelectNone}))
-	if err != nil {
-		return oerr.Is(err, oerr.NoSuchKey) || oerr.Is(err, oerr.NoSuchBucket)
-	}
-	return ans.Version == nil || ans.Version.ID != b.Version
+	ref := metadata.BlobRef{Blob: *b.blob, Key: b.Key, Version: b.Version}
+	dropped, err := ref.IsDropped(e.d.Cluster.View().Format, func(q *metadata.Query) (*metadata.Answer, error) {
+		return e.query(e.ctx, b.bucket, q)
+	})
+	return dropped || oerr.Is(err, oerr.NoSuchBucket)
 }
 
 // confirmMissing drops the missing shards of superseded versions from a batch, and emits the events of the other

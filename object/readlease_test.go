@@ -7,7 +7,9 @@ import (
 	"testing"
 	"time"
 
+	"objstore/cluster"
 	"objstore/erasure"
+	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/readlease"
 	"objstore/metadata"
@@ -81,6 +83,28 @@ func TestAMissingShardOfASupersededVersionIsNotBad(t *testing.T) {
 			if n := h.events.count(EventShardBad); n != 0 {
 				t.Errorf("%d shard_bad events", n)
 			}
+		})
+	}
+}
+
+func TestAReadReportsTheMissingShardOfANoncurrentVersion(t *testing.T) {
+	for name, level := range map[string]uint32{"current view": format.Versioning, "old view": format.Oldest} {
+		inBubble(t, name, func(t *testing.T) {
+			h := newHarness(t, erasure.Profile{K: 2, M: 2}, 0)
+			h.source.Edit(func(v *cluster.View) { v.Format = level })
+			if _, err := h.router.Command(t.Context(), testBucket, &metadata.Command{Op: metadata.OpConfigure, Setting: metadata.EnableLock}); err != nil {
+				t.Fatal(err)
+			}
+			h.put("key", randomBody(1, 100<<10))
+			o, b := h.open("key"), h.blob("key")
+			defer o.Close()
+			h.put("key", randomBody(2, 100<<10))
+			h.mem(b, 0).Drop(h.ref(b, 0))
+			h.mem(b, 1).Drop(h.ref(b, 1))
+			if err := o.WriteRange(t.Context(), io.Discard, 0, o.Size); err != nil {
+				t.Fatal(err)
+			}
+			h.eventually("a repair row", func() bool { return h.pending() > 0 })
 		})
 	}
 }

@@ -144,19 +144,10 @@ func (w *Worker) verifyPage(ctx context.Context, g ident.Group, blobs []metadata
 func (w *Worker) superseded(ctx context.Context, b *metadata.BlobRef) bool {
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
-	// QueryReferenced also counts a blob whose garbage row remains, so it serves only for parts of open uploads.
-	q := metadata.GetQuery(w.deps.Source.View().Format, b.Key, false, metadata.PartSelection{By: metadata.SelectNone})
-	if !b.UploadID.IsZero() {
-		q = &metadata.Query{Op: metadata.QueryReferenced, Key: b.Key, Blobs: []ident.ID{b.Blob.ID}}
-	}
-	a, err := w.deps.Router.QueryByID(ctx, b.Bucket, q)
-	switch {
-	case err != nil:
-		return oerr.Is(err, oerr.NoSuchKey) || oerr.Is(err, oerr.NoSuchBucket) && w.deps.Source.View().ByID[b.Bucket] == nil
-	case b.UploadID.IsZero():
-		return a.Version != nil && a.Version.ID != b.Version
-	}
-	return len(a.Referenced) == 1 && !a.Referenced[0]
+	dropped, err := b.IsDropped(w.deps.Source.View().Format, func(q *metadata.Query) (*metadata.Answer, error) {
+		return w.deps.Router.QueryByID(ctx, b.Bucket, q)
+	})
+	return dropped || oerr.Is(err, oerr.NoSuchBucket) && w.deps.Source.View().ByID[b.Bucket] == nil
 }
 
 // Check reads one shard of a blob from its drive and says what state it is in; unknown when the drive did not answer.
