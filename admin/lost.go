@@ -41,6 +41,7 @@ type LostObject struct {
 	Parts        []int     `json:"parts,omitempty"`     // the affected parts, as numbered in the upload; none for a single PUT
 	Shards       int       `json:"lost_shards"`
 	MissingSince time.Time `json:"missing_since,omitzero"` // when the first of those shards was found missing
+	VersionInfo
 }
 
 // UnansweredGroup is a metadata group that could not be read.
@@ -65,6 +66,7 @@ func (r *LostReport) Add(page LostReport) {
 		}
 		merged := &r.Objects[len(r.Objects)-1]
 		merged.Size = cmp.Or(merged.Size, o.Size)
+		merged.VersionInfo = cmp.Or(merged.VersionInfo, o.VersionInfo)
 		merged.Parts = append(merged.Parts, o.Parts...)
 		merged.Shards += o.Shards
 		if o.MissingSince.Before(merged.MissingSince) {
@@ -83,7 +85,10 @@ func (r *LostReport) Add(page LostReport) {
 // WriteTable prints the report for people.
 func (r *LostReport) WriteTable(w io.Writer) error {
 	tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
+	versions := slices.ContainsFunc(r.Objects, func(o LostObject) bool { return o.VersionID != "" })
 	switch {
+	case versions:
+		fmt.Fprintln(tw, "BUCKET\tKEY\tSIZE\tLOST PARTS\tLOST SHARDS\tMISSING SINCE\tVERSION ID")
 	case len(r.Objects) > 0:
 		fmt.Fprintln(tw, "BUCKET\tKEY\tSIZE\tLOST PARTS\tLOST SHARDS\tMISSING SINCE")
 	case len(r.Unanswered) == 0 && r.Next == "":
@@ -99,7 +104,16 @@ func (r *LostReport) WriteTable(w io.Writer) error {
 		if !o.MissingSince.IsZero() {
 			since = o.MissingSince.UTC().Format(time.RFC3339)
 		}
-		fmt.Fprintf(tw, "%s\t%s\t%s\t%s\t%d\t%s\n", o.Bucket, terminalSafe(o.Key), size, partRanges(o.Parts), o.Shards, since)
+		fmt.Fprintf(tw, "%s\t%s\t%s\t%s\t%d\t%s", o.Bucket, terminalSafe(o.Key), size, partRanges(o.Parts), o.Shards, since)
+		if versions && o.UploadID != "" {
+			fmt.Fprint(tw, "\t-")
+		} else if versions {
+			fmt.Fprint(tw, "\t", cmp.Or(o.describe(), "?"))
+		}
+		fmt.Fprintln(tw)
+	}
+	if slices.ContainsFunc(r.Objects, func(o LostObject) bool { return o.Noncurrent || o.VersionID != "" && o.VersionID != "null" }) {
+		fmt.Fprintln(tw, "In a versioned bucket, a lost version stays until it is deleted by its version ID. A locked one cannot be deleted until its lock ends.")
 	}
 	for _, g := range r.Unanswered {
 		fmt.Fprintf(tw, "Metadata group %d did not answer, so its lost objects are unknown: %s\n", g.Group, g.Error)

@@ -85,6 +85,8 @@ type RecoveryFinding struct {
 	Needed  int    `json:"needed"`
 	Current string `json:"current,omitempty"` // only for an unrecorded write
 	Detail  string `json:"detail,omitempty"`
+
+	VersionInfo // only if the record survives
 }
 
 // RecoveryProgress says how far a comparison has come.

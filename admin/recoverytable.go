@@ -49,7 +49,7 @@ func (s *RecoveryStatus) writeLosses(tw io.Writer) {
 			from = utc(g.From)
 		}
 		if g.Group == 0 {
-			buckets = "(the list of buckets, and settings)"
+			buckets = "(the list of buckets, users, keys, policies and settings)"
 		}
 		fmt.Fprintf(tw, "%s%d\t%s\t%s\t%s\t%s\n", header, g.Group, g.Source, from, utc(g.To), buckets)
 		header = ""
@@ -91,6 +91,9 @@ func (f *RecoveryFinding) note() string {
 		if f.Shards >= f.Needed {
 			notes[0] = "enough shards"
 		}
+	}
+	if f.VersionInfo != (VersionInfo{}) && f.VersionInfo != (VersionInfo{VersionID: "null"}) {
+		notes = append(notes, "version "+f.describe())
 	}
 	if f.Detail != "" {
 		notes = append(notes, f.Detail)

@@ -105,6 +105,9 @@ func (r RepairInfo) String() string {
 func (o *ObjectReport) WriteTable(w io.Writer) error {
 	tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	fmt.Fprintf(tw, "object\t%s/%s\nversion\t%s\nsize\t%d bytes\netag\t%s\nprofile\t%s\n", o.Bucket, o.Key, o.Version, o.Size, o.ETag, o.Profile)
+	if o.VersionID != "" {
+		fmt.Fprintf(tw, "version ID\t%s\n", o.VersionID)
+	}
 	if o.Inline {
 		fmt.Fprintln(tw, "body\tstored inline with the metadata (no shards)")
 	}

@@ -138,6 +138,8 @@ type ObjectReport struct {
 	Profile string        `json:"profile"`
 	Inline  bool          `json:"inline"`
 	Shards  []ShardReport `json:"shards"`
+	// VersionID is the ID that S3 clients use. Version is internal.
+	VersionID string `json:"version_id,omitempty"`
 }
 
 // ShardReport is one shard. Offset and Length are bytes from the start of the file at Path.

@@ -26,6 +26,7 @@ func newAdminLost(e env) *cobra.Command {
 		Long: help(`
 List the objects and open uploads with shards that repair could not rebuild. All or part of each is unreadable. SIZE is in
 bytes, and LOST PARTS gives part numbers of a multipart upload. Keys with spaces or special characters are quoted and escaped.
+In a versioned bucket each lost version has its own line. Pass its VERSION ID to objstore admin object --version-id.
 
 This command reads no shards, so it shows a loss only after a read or a check has found it and repair has failed.
 A long list ends with the value to pass to --after. An object with several lost parts can appear in more than one run.`,

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"objstore/admin"
+	"objstore/internal/format"
 	"objstore/internal/oerr"
 	"objstore/metadata"
 )
@@ -16,14 +17,42 @@ const objectTimeout = 25 * time.Second
 // Object implements admin.Node: every shard of the current version is read on its drive, and repair of what is found
 // missing or corrupt is queued.
 func (s *Service) Object(ctx context.Context, bucket, key string) (admin.ObjectReport, error) {
+	return s.inspect(ctx, bucket, &metadata.Query{Op: metadata.QueryGet, Key: key})
+}
+
+// ObjectVersion implements admin.VersionInspector.
+func (s *Service) ObjectVersion(ctx context.Context, bucket, key, versionID string) (admin.ObjectReport, error) {
+	id, err := metadata.ParseVersionID(versionID)
+	if err != nil {
+		return admin.ObjectReport{}, err
+	}
+	v := s.deps.Source.View()
+	if v.Format < format.Versioning { // this node may not have seen the finalization yet
+		if v, err = s.deps.Source.Sync(ctx); err != nil {
+			return admin.ObjectReport{}, err
+		}
+	}
+	if err := v.Require(format.Versioning, "inspecting a version"); err != nil {
+		return admin.ObjectReport{}, err
+	}
+	return s.inspect(ctx, bucket, &metadata.Query{Op: metadata.QueryGetVersion, Key: key, Target: id})
+}
+
+// inspect reports on the version that a query returns.
+func (s *Service) inspect(ctx context.Context, bucket string, q *metadata.Query) (admin.ObjectReport, error) {
 	ctx, cancel := context.WithTimeout(ctx, objectTimeout)
 	defer cancel()
-	a, err := s.deps.Router.Query(ctx, bucket, &metadata.Query{Op: metadata.QueryGet, Key: key})
+	key := q.Key
+	a, err := s.deps.Router.Query(ctx, bucket, q)
 	if err != nil {
 		return admin.ObjectReport{}, err
 	}
 	if a.Version == nil {
 		return admin.ObjectReport{}, oerr.Errorf("admin.object", oerr.NoSuchKey, "no object %s in bucket %s", key, bucket)
+	}
+	if a.Version.DeleteMarker {
+		return admin.ObjectReport{}, oerr.Errorf("admin.object", oerr.NoSuchKey,
+			"version %s of key %q is a delete marker, which has no shards; pass --version-id with another version", a.Version.VersionID(), key)
 	}
 	b := s.deps.Source.View().Buckets[bucket]
 	if b == nil {
@@ -32,6 +61,9 @@ func (s *Service) Object(ctx context.Context, bucket, key string) (admin.ObjectR
 	ver := a.Version
 	rep := admin.ObjectReport{Bucket: bucket, Key: key, Version: ver.ID.String(), Size: ver.Size, ETag: ver.ETag, Inline: ver.Inline,
 		Profile: s.deps.Source.View().Profile.String(), Shards: []admin.ShardReport{}}
+	if ver.Bucket.Versioning != metadata.VersioningOff || !q.Target.IsZero() {
+		rep.VersionID = ver.VersionID().String()
+	}
 	var reports []metadata.Report
 	var mu sync.Mutex
 	var wg sync.WaitGroup

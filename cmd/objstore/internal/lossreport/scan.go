@@ -13,6 +13,7 @@ import (
 
 	"objstore/admin"
 	"objstore/cluster"
+	"objstore/cmd/objstore/internal/versioninfo"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/metadata"
@@ -148,8 +149,19 @@ func (x *scan) judgeRecord(ctx context.Context, b *blob) *admin.RecoveryFinding 
 	if !r.UploadID.IsZero() && f.Detail == "" {
 		f.Detail = "a part of an open upload"
 	}
-	f.Bucket, f.Blob = bucketName(v, r.Bucket), b.id.String()
+	f.Bucket, f.Blob, f.VersionInfo = bucketName(v, r.Bucket), b.id.String(), x.version(ctx, r)
 	return f
+}
+
+// version names the version of a record. The finding stands without it if the lookup fails.
+func (x *scan) version(ctx context.Context, r *metadata.BlobRef) admin.VersionInfo {
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	a, err := x.router.QueryByID(ctx, r.Bucket, &metadata.Query{Op: metadata.QueryBlobVersions, Key: r.Key, Blobs: []ident.ID{r.Blob.ID}})
+	if err != nil || len(a.Versions) != 1 { // a part of an open upload has none
+		return admin.VersionInfo{}
+	}
+	return versioninfo.Of(&a.Versions[0])
 }
 
 // matches reports whether the entry is a complete shard of the committed blob.

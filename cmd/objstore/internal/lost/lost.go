@@ -1,5 +1,5 @@
-// Package lost lists the objects whose shards repair could not rebuild. It reads only repair rows and listings, which
-// every format level has. A Lister is safe for concurrent use.
+// Package lost lists the objects whose shards repair could not rebuild. It reads only metadata, at any format level.
+// A Lister is safe for concurrent use.
 package lost
 
 import (
@@ -16,6 +16,8 @@ import (
 
 	"objstore/admin"
 	"objstore/cluster"
+	"objstore/cmd/objstore/internal/versioninfo"
+	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/metadata"
@@ -23,10 +25,10 @@ import (
 
 const (
 	op = "admin.lost"
-	// stepTimeout bounds each of a page's three steps: the survey, the rows and the sizes. Together they fit in the 30 s
+	// stepTimeout bounds each of a page's three steps: the survey, the rows and their versions. Together they fit in the 30 s
 	// of an admin request.
 	stepTimeout = 8 * time.Second
-	maxLookups  = 16 // size lookups at once
+	maxLookups  = 16 // version lookups at once
 )
 
 // Router asks metadata groups.
@@ -108,7 +110,7 @@ func (l *Lister) readPage(ctx context.Context, at cursor, page *admin.LostReport
 		page.Unanswered = append(page.Unanswered, admin.UnansweredGroup{Group: uint32(at.groups[0]), Error: oerr.Message(err)})
 		return next
 	}
-	sizes := l.sizes(ctx, answer.Repairs)
+	versions := l.describe(ctx, answer.Repairs)
 	buckets := l.source.View().ByID // after the lookups, which refresh an old view
 	for _, row := range answer.Repairs {
 		o := admin.LostObject{Bucket: row.Bucket.String(), Key: row.Key, Shards: 1, MissingSince: time.UnixMilli(row.Created).UTC()}
@@ -116,7 +118,7 @@ func (l *Lister) readPage(ctx context.Context, at cursor, page *admin.LostReport
 			o.Bucket = b.Name
 		}
 		if row.UploadID.IsZero() {
-			o.Version, o.Size = row.Version.String(), sizes[row.Version]
+			o.Version, o.Size, o.VersionInfo = row.Version.String(), versions[row.Version].size, versions[row.Version].VersionInfo
 		} else {
 			o.UploadID = row.UploadID.String()
 		}
@@ -131,31 +133,46 @@ func (l *Lister) readPage(ctx context.Context, at cursor, page *admin.LostReport
 	return next
 }
 
-// sizes looks up the size of each row's object, by version. A size is missing if the lookup failed or the object has been
-// replaced since. A listing is used because its cost does not depend on the part count at any format level.
-func (l *Lister) sizes(ctx context.Context, rows []metadata.RepairRow) map[ident.ID]*int64 {
+// description is what a repair row does not say about its version.
+type description struct {
+	size *int64
+	admin.VersionInfo
+}
+
+// describe looks up each row's version, by its internal ID. A version is missing if the lookup failed or it has been removed.
+func (l *Lister) describe(ctx context.Context, rows []metadata.RepairRow) map[ident.ID]description {
 	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
 	defer cancel()
+	hasVersions := l.source.View().Format >= format.Versioning
 	answers, asked := make([]*metadata.Answer, len(rows)), map[ident.ID]bool{}
 	var lookups errgroup.Group
 	lookups.SetLimit(maxLookups)
 	for i, row := range rows {
-		if row.UploadID.IsZero() && !asked[row.Version] {
-			asked[row.Version] = true
-			lookups.Go(func() (err error) {
-				answers[i], err = l.router.QueryByID(ctx, row.Bucket, &metadata.Query{Op: metadata.QueryList, Prefix: row.Key, Max: 1})
-				return err
-			})
+		if !row.UploadID.IsZero() || asked[row.Version] {
+			continue
 		}
+		asked[row.Version] = true
+		q := &metadata.Query{Op: metadata.QueryList, Prefix: row.Key, Max: 1} // its cost does not depend on the part count
+		if hasVersions {
+			q = &metadata.Query{Op: metadata.QueryBlobVersions, Key: row.Key, Blobs: []ident.ID{row.Blob.ID}}
+		}
+		lookups.Go(func() (err error) {
+			answers[i], err = l.router.QueryByID(ctx, row.Bucket, q)
+			return err
+		})
 	}
-	_ = lookups.Wait() // the object is listed without its size
-	sizes := map[ident.ID]*int64{}
+	_ = lookups.Wait() // the object is listed without its description
+	found := map[ident.ID]description{}
 	for _, a := range answers {
-		if a != nil && len(a.Entries) == 1 {
-			sizes[a.Entries[0].Version] = &a.Entries[0].Size
+		switch {
+		case a == nil:
+		case len(a.Entries) == 1:
+			found[a.Entries[0].Version] = description{size: &a.Entries[0].Size}
+		case len(a.Versions) == 1:
+			found[a.Versions[0].Version] = description{&a.Versions[0].Size, versioninfo.Of(&a.Versions[0])}
 		}
 	}
-	return sizes
+	return found
 }
 
 // cursor is the rest of a listing: the groups still to be read, and the row in the first of them to continue after.

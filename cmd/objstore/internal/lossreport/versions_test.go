@@ -1,0 +1,35 @@
+package lossreport
+
+import (
+	"strings"
+	"testing"
+
+	"objstore/admin"
+	"objstore/cluster"
+	"objstore/internal/format"
+	"objstore/metadata"
+	"objstore/object/objecttest"
+)
+
+func TestTheReportNamesAnUnreadableNoncurrentVersion(t *testing.T) {
+	w := newWorld(t)
+	w.Edit(func(v *cluster.View) { v.Format = format.Versioning })
+	w.must(w.saved.ConfigureBucket(t.Context(), objecttest.Bucket, metadata.SetVersioning, metadata.BucketSettings{Versioning: metadata.VersioningEnabled}))
+	w.drop(w.put(w.saved, "key"), 0, 1, 2)
+	o, err := w.saved.Open(t.Context(), objecttest.Bucket, "key", false)
+	w.must(err)
+	w.put(w.saved, "key")
+	w.put(w.saved, "key")
+	w.must(w.saved.Delete(t.Context(), objecttest.Bucket, "key", metadata.Precondition{}))
+	w.restore(cluster.SourceBackup)
+
+	var findings []admin.RecoveryFinding
+	summary, err := New(w, w, w.drives).RecoveryReport(t.Context(), admin.RecoveryObserver{Progress: func(admin.RecoveryProgress) {},
+		Finding: func(f admin.RecoveryFinding) error { findings = append(findings, f); return nil }})
+	w.must(err)
+	var table strings.Builder
+	w.must(admin.WriteFindings(&table, findings))
+	if want := "version " + o.VersionID().String() + ", noncurrent\n"; summary.Readable != 2 || len(findings) != 1 || !strings.Contains(table.String(), want) {
+		t.Errorf("%d readable, want 2 and one finding with %q:\n%s", summary.Readable, want, &table)
+	}
+}
