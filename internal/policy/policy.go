@@ -17,12 +17,19 @@ const (
 const MaxSize = 20 << 10
 
 // Policy is a parsed policy document.
-type Policy struct{}
+type Policy struct {
+	kind       Kind
+	statements []statement
+}
 
 // Parse parses a document. It refuses, by name, every element that Evaluate would not enforce. For a Bucket policy,
 // every resource must be in the named bucket. The error is InvalidArgument, with a text for the policy's author.
 func Parse(document []byte, kind Kind, bucket string) (*Policy, error) {
-	return nil, oerr.Errorf("policy.parse", oerr.NotImplemented, "policies are not built")
+	statements, err := parseDocument(document, kind, bucket)
+	if err != nil {
+		return nil, oerr.E("policy.parse", oerr.InvalidArgument, err)
+	}
+	return &Policy{kind: kind, statements: statements}, nil
 }
 
 // Principal is the caller, as a bucket policy sees it. The zero value is anonymous.
@@ -30,6 +37,18 @@ type Principal struct {
 	Root bool
 	Name string // of a user
 	ID   string // canonical ID
+}
+
+// ARN returns the value of KeyPrincipalARN, or "" for an anonymous caller. Its account part is empty, and Parse removes
+// the account from the values that a policy compares it with.
+func (p Principal) ARN() string {
+	switch {
+	case p.Root:
+		return "arn:aws:iam:::root"
+	case p.Name != "":
+		return "arn:aws:iam:::user/" + p.Name
+	}
+	return ""
 }
 
 // Context supplies the values of condition keys and policy variables.
@@ -44,7 +63,8 @@ type Request struct {
 	Principal   Principal
 	Action      string // such as "s3:GetObject" or "admin:ServerInfo"
 	Bucket, Key string // both empty if the action has no resource; Key is empty for an action on a bucket
-	Context     Context
+	// Context may be nil, if the request has no condition keys.
+	Context Context
 }
 
 // Decision is a policy's answer.
@@ -57,8 +77,46 @@ const (
 	Deny
 )
 
-// Evaluate returns the policy's decision. A matching Deny statement wins over every Allow.
-func (p *Policy) Evaluate(req *Request) (Decision, error) { return NotApplicable, nil }
+// Evaluate returns the policy's decision. A matching Deny statement wins over every Allow. It asks the Context only for
+// the keys of statements whose principal and action match. Only S3 actions have a resource. With an error, the decision
+// is Deny.
+func (p *Policy) Evaluate(req *Request) (Decision, error) {
+	var buf [64]byte
+	action := appendLower(buf[:0], req.Action)
+	s3 := isS3(action)
+	if p.kind == Bucket && !s3 {
+		return NotApplicable, nil
+	}
+	decision := NotApplicable
+	for i := range p.statements {
+		s := &p.statements[i]
+		if s.effect <= decision || !s.hasPrincipal(req.Principal) || !s.hasAction(action) {
+			continue
+		}
+		ok, err := s.hasResource(req, s3)
+		for j := 0; ok && err == nil && j < len(s.conditions); j++ {
+			ok, err = s.conditions[j].holds(req.Context, s.effect)
+		}
+		if err != nil {
+			return Deny, oerr.Wrap("policy.evaluate", err)
+		}
+		if ok {
+			decision = s.effect
+		}
+	}
+	return decision, nil
+}
 
-// Public reports whether a bucket policy grants anything to everyone, by the rules of S3's public access block.
-func (p *Policy) Public() bool { return false }
+// appendLower appends s with its ASCII letters in lower case.
+func appendLower(dst []byte, s string) []byte {
+	for i := range len(s) {
+		c := s[i]
+		if 'A' <= c && c <= 'Z' {
+			c += 'a' - 'A'
+		}
+		dst = append(dst, c)
+	}
+	return dst
+}
+
+func lower(s string) string { return string(appendLower(nil, s)) }

@@ -1,0 +1,204 @@
+package policy
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"unicode/utf8"
+)
+
+// pattern is a text with wildcards and policy variables. Literals are kept apart from wildcards, so the value of a
+// variable can never act as one.
+type pattern []token
+
+type token struct {
+	kind       tokenKind
+	hasDefault bool
+	text       string // a literal, or the default of a variable
+	key        string // of a variable
+}
+
+type tokenKind uint8
+
+const (
+	literal  tokenKind = iota
+	anyText            // *
+	anyRune            // ?
+	variable           // ${key} or ${key, 'default'}
+)
+
+// syntax says which characters of a pattern are special.
+type syntax struct{ wildcards, variables bool }
+
+func parsePattern(text string, syn syntax) (pattern, error) {
+	var p pattern
+	start := 0 // of the literal that is not in p yet
+	for i := 0; i < len(text); {
+		var t token
+		width := 1
+		switch {
+		case syn.wildcards && text[i] == '*':
+			t.kind = anyText
+		case syn.wildcards && text[i] == '?':
+			t.kind = anyRune
+		case syn.variables && strings.HasPrefix(text[i:], "${"):
+			var err error
+			if t, width, err = parseVariable(text[i:]); err != nil {
+				return nil, err
+			}
+		default:
+			i++
+			continue
+		}
+		if start < i {
+			p = append(p, token{text: text[start:i]})
+		}
+		if t.kind != anyText || len(p) == 0 || p[len(p)-1].kind != anyText {
+			p = append(p, t)
+		}
+		i += width
+		start = i
+	}
+	if start < len(text) {
+		p = append(p, token{text: text[start:]})
+	}
+	return p, nil
+}
+
+// parseVariable parses the variable at the start of text, and returns its length.
+func parseVariable(text string) (token, int, error) {
+	end := strings.IndexAny(text, ",}")
+	if end < 0 {
+		return token{}, 0, fmt.Errorf("the variable in %q has no closing brace", text)
+	}
+	name := strings.TrimSpace(text[len("${"):end])
+	if text[end] == '}' && (name == "*" || name == "?" || name == "$") {
+		return token{text: name}, end + 1, nil
+	}
+	key, err := parseKey(name)
+	if err != nil {
+		return token{}, 0, fmt.Errorf("variable: %w", err)
+	}
+	if key == KeyRequestObjectTagKeys {
+		return token{}, 0, fmt.Errorf("%q has several values, so it cannot be a variable", name)
+	}
+	t := token{kind: variable, key: key}
+	if text[end] == '}' {
+		return t, end + 1, nil
+	}
+	rest, opened := strings.CutPrefix(strings.TrimLeft(text[end+1:], " "), "'")
+	t.text, rest, t.hasDefault = strings.Cut(rest, "'")
+	rest, closed := strings.CutPrefix(strings.TrimLeft(rest, " "), "}")
+	if !opened || !t.hasDefault || !closed {
+		return token{}, 0, fmt.Errorf("the default of the variable in %q must have the form ${key, 'default'}", text)
+	}
+	return t, len(text) - len(rest), nil
+}
+
+// fixed reports whether p has neither wildcards nor variables.
+func (p pattern) fixed() bool {
+	return !slices.ContainsFunc(p, func(t token) bool { return t.kind != literal })
+}
+
+// resolve returns p with literals in place of its variables, using buf if it has any. It returns false if a variable
+// has no value and no default: such a pattern matches nothing.
+func (p pattern) resolve(ctx Context, buf pattern) (pattern, bool, error) {
+	if !slices.ContainsFunc(p, func(t token) bool { return t.kind == variable }) {
+		return p, true, nil
+	}
+	for _, t := range p {
+		if t.kind == variable {
+			values, err := lookup(ctx, t.key)
+			switch {
+			case err != nil:
+				return nil, false, err
+			case len(values) == 1:
+				t.text = values[0]
+			case len(values) > 1 || !t.hasDefault:
+				return nil, false, nil
+			}
+			t.kind = literal
+		}
+		buf = append(buf, t)
+	}
+	return buf, true, nil
+}
+
+func lookup(ctx Context, key string) ([]string, error) {
+	if ctx == nil {
+		return nil, nil
+	}
+	return ctx.Values(key)
+}
+
+// stackTokens is the length up to which a pattern with variables is matched without allocating.
+const stackTokens = 8
+
+type text interface{ string | []byte }
+
+// matchIn reports whether p, with the variables of ctx, matches all of s.
+func matchIn[T text](ctx Context, p pattern, s T) (bool, error) {
+	var buf [stackTokens]token
+	resolved, ok, err := p.resolve(ctx, buf[:0])
+	return ok && match(resolved, s), err
+}
+
+// match reports whether p, which has no variables, matches all of s. After a mismatch it retries only the last *,
+// which is enough, so it takes at most len(s) times the pattern's length in steps.
+func match[T text](p pattern, s T) bool {
+	star, starEnd := -1, 0 // the last *, and the end of the text that it covers
+	for i, at := 0, 0; ; {
+		switch {
+		case i == len(p):
+			if at == len(s) {
+				return true
+			}
+		case p[i].kind == anyText:
+			if i == len(p)-1 {
+				return true
+			}
+			star, starEnd = i, at
+			i++
+			continue
+		case p[i].kind == anyRune && at < len(s):
+			at += runeLen(s[at:])
+			i++
+			continue
+		case p[i].kind == literal && hasPrefix(s[at:], p[i].text):
+			at += len(p[i].text)
+			i++
+			continue
+		}
+		if star < 0 || starEnd == len(s) {
+			return false
+		}
+		starEnd += runeLen(s[starEnd:])
+		i, at = star+1, starEnd
+	}
+}
+
+// equalFoldIn reports whether p, which has no wildcards, equals s if case is ignored.
+func equalFoldIn(ctx Context, p pattern, s string) (bool, error) {
+	var buf [stackTokens]token
+	resolved, ok, err := p.resolve(ctx, buf[:0])
+	if !ok {
+		return false, err
+	}
+	whole := ""
+	for _, t := range resolved {
+		whole += t.text
+	}
+	return strings.EqualFold(whole, s), nil
+}
+
+func hasPrefix[T text](s T, prefix string) bool {
+	return len(s) >= len(prefix) && string(s[:len(prefix)]) == prefix
+}
+
+func runeLen[T text](s T) int {
+	if s[0] < utf8.RuneSelf {
+		return 1
+	}
+	_, n := utf8.DecodeRuneInString(string(s[:min(len(s), utf8.UTFMax)]))
+	return n
+}

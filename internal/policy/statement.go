@@ -1,0 +1,67 @@
+package policy
+
+import "slices"
+
+// statement is one entry of a policy's Statement list.
+type statement struct {
+	effect Decision
+
+	principals   principals
+	notPrincipal bool
+
+	actions   []pattern // in lower case
+	notAction bool
+
+	anyResource bool      // the list has "*", the only resource of actions outside S3
+	resources   []pattern // for "bucket" or "bucket/key"
+	notResource bool
+
+	conditions []condition
+}
+
+// principals is the value of Principal or NotPrincipal.
+type principals struct {
+	everyone bool // including anonymous callers
+	account  bool // the account's root ARN, or an account number
+	users    []string
+	ids      []string // canonical IDs
+}
+
+func (s *statement) hasPrincipal(who Principal) bool {
+	p := &s.principals
+	// As in AWS, a Deny for the account covers its users. An Allow or an exception for it covers only root.
+	wholeAccount := s.effect == Deny && !s.notPrincipal
+	listed := p.everyone ||
+		p.account && (who.Root || wholeAccount && who != Principal{}) ||
+		slices.Contains(p.users, who.Name) || slices.Contains(p.ids, who.ID)
+	return listed != s.notPrincipal
+}
+
+func (s *statement) hasAction(action []byte) bool {
+	for _, p := range s.actions {
+		if match(p, action) {
+			return !s.notAction
+		}
+	}
+	return s.notAction
+}
+
+// maxResource is the length of the longest bucket name, a slash and the longest key.
+const maxResource = 63 + 1 + 1024
+
+func (s *statement) hasResource(req *Request, s3 bool) (bool, error) {
+	if s.anyResource || !s3 {
+		return s.anyResource != s.notResource, nil
+	}
+	var buf [maxResource]byte
+	name := append(buf[:0], req.Bucket...)
+	if req.Key != "" {
+		name = append(append(name, '/'), req.Key...)
+	}
+	for _, p := range s.resources {
+		if ok, err := matchIn(req.Context, p, name); ok || err != nil {
+			return !s.notResource, err
+		}
+	}
+	return s.notResource, nil
+}
