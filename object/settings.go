@@ -19,7 +19,7 @@ func (e *Engine) CreateLockedBucket(ctx context.Context, name, owner string) err
 	if !ok {
 		return oerr.Errorf("object.create_bucket", oerr.NotImplemented, "this engine cannot create buckets with object lock")
 	}
-	if err := e.require(ctx, "object lock"); err != nil {
+	if err := e.RequireVersioning(ctx, "object lock"); err != nil {
 		return err
 	}
 	return e.createdBucket(ctx, name, buckets.CreateLocked(ctx, name, owner))
@@ -50,7 +50,7 @@ func (e *Engine) BucketStatus(ctx context.Context, bucket string) (metadata.Buck
 
 // ConfigureBucket changes one of a bucket's settings to its value in settings. It applies to every later write.
 func (e *Engine) ConfigureBucket(ctx context.Context, bucket string, setting metadata.Setting, settings metadata.BucketSettings) error {
-	if err := e.require(ctx, "this bucket setting"); err != nil {
+	if err := e.RequireVersioning(ctx, "this bucket setting"); err != nil {
 		return err
 	}
 	_, err := e.command(ctx, bucket, &metadata.Command{Op: metadata.OpConfigure, Setting: setting, Settings: settings})

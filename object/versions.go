@@ -38,8 +38,9 @@ func (e *Engine) hasVersioning(ctx context.Context) (bool, error) {
 	return err == nil && v.Format >= format.Versioning, err
 }
 
-// require returns NotImplemented, with the fix, if the cluster's format level is too low for a feature.
-func (e *Engine) require(ctx context.Context, feature string) error {
+// RequireVersioning returns NotImplemented, with the fix, if the cluster's format level is too low for a feature that came
+// with versioning.
+func (e *Engine) RequireVersioning(ctx context.Context, feature string) error {
 	if ok, err := e.hasVersioning(ctx); ok || err != nil {
 		return err
 	}
@@ -160,7 +161,7 @@ type UpdateRequest struct {
 // that never had versioning.
 func (e *Engine) UpdateVersion(ctx context.Context, req *UpdateRequest) (metadata.VersionID, error) {
 	const op = "object.update"
-	if err := e.require(ctx, "changing tags or object lock"); err != nil {
+	if err := e.RequireVersioning(ctx, "changing tags or object lock"); err != nil {
 		return metadata.VersionID{}, err
 	}
 	cmd := &metadata.Command{Key: req.Key, Target: req.Version, Expect: req.Expect, BypassGovernance: req.BypassGovernance}
@@ -184,7 +185,7 @@ func (e *Engine) UpdateVersion(ctx context.Context, req *UpdateRequest) (metadat
 // checkAttributes refuses the tags or lock of a new object before its body is read, if the commit would refuse them.
 func (e *Engine) checkAttributes(ctx context.Context, bucket string, tags []metadata.Pair, lock metadata.Lock) error {
 	if len(tags) > 0 {
-		if err := e.require(ctx, "tagging"); err != nil {
+		if err := e.RequireVersioning(ctx, "tagging"); err != nil {
 			return err
 		}
 	}

@@ -58,7 +58,9 @@ var usedHeaders = []struct {
 	{only("PutObject", "CopyObject", "UploadPart", "UploadPartCopy"), patterns{"x-amz-copy-source"}},
 	{copyRequests, patterns{"x-amz-copy-source-if-match", "x-amz-copy-source-if-none-match", "x-amz-copy-source-if-modified-since",
 		"x-amz-copy-source-if-unmodified-since", "x-amz-source-expected-bucket-owner"}},
-	{only("CopyObject"), patterns{"x-amz-metadata-directive", "x-amz-checksum-algorithm"}},
+	{objectCreations, patterns{"x-amz-tagging", "x-amz-object-lock-mode", "x-amz-object-lock-retain-until-date", "x-amz-object-lock-legal-hold"}},
+	{only("DeleteObject", "DeleteObjects", "PutObjectRetention"), patterns{"x-amz-bypass-governance-retention"}},
+	{only("CopyObject"), patterns{"x-amz-metadata-directive", "x-amz-tagging-directive", "x-amz-checksum-algorithm"}},
 	{only("UploadPartCopy"), patterns{"x-amz-copy-source-range"}},
 	{only("CreateMultipartUpload"), patterns{"x-amz-checksum-algorithm", "x-amz-checksum-type"}},
 	{only("CompleteMultipartUpload"), patterns{"x-amz-mp-object-size", "x-amz-checksum-type"}},
@@ -117,6 +119,12 @@ func (q *request) checkHeader(name string, values []string) error {
 		return apierr.New(apierr.AccessDenied)
 	}
 	return nil
+}
+
+// invalidHeader is the error for a header whose value is not among the expected ones.
+func invalidHeader(name, expected string) error {
+	name = strings.ToLower(name)
+	return apierr.Errorf(apierr.InvalidArgument, "%s must be %s.", name, expected).With("ArgumentName", name)
 }
 
 func (q *request) checkUnusedHeader(name, value string) error {

@@ -48,9 +48,6 @@ func parseAttributesRequest(h http.Header) (req attributesRequest, err error) {
 // getObjectAttributes answers from metadata alone. In this response, unlike all others, S3 writes the ETag without
 // quotes and a composite checksum without its part count.
 func getObjectAttributes(q *request) error {
-	if err := q.checkVersion(); err != nil {
-		return err
-	}
 	req, err := parseAttributesRequest(q.r.Header)
 	if err != nil {
 		return err
@@ -66,6 +63,7 @@ func getObjectAttributes(q *request) error {
 	defer obj.Close()
 	v := &obj.Version
 	q.w.set("Last-Modified", seconds(v.ModTime).UTC().Format(http.TimeFormat))
+	q.setVersionID(v)
 	cond := readConditions(q.r.Header)
 	if err := cond.check(v, false); err != nil {
 		return err

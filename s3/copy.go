@@ -2,10 +2,12 @@ package s3
 
 import (
 	"crypto/md5"
+	"errors"
 	"hash"
 	"net/http"
 	"strings"
 
+	"objstore/internal/oerr"
 	"objstore/metadata"
 	"objstore/object"
 	"objstore/s3/apierr"
@@ -14,20 +16,24 @@ import (
 )
 
 // copySource reads x-amz-copy-source: [/]bucket/key[?versionId=…], escaped. Unlike in a path, + is a space.
-func (q *request) copySource() (target, error) {
-	v := q.r.Header.Get("X-Amz-Copy-Source")
+func (q *request) copySource() (source target, id metadata.VersionID, err error) {
+	name, version, hasVersion := strings.Cut(q.r.Header.Get("X-Amz-Copy-Source"), "?versionId=")
+	if source, err = parseSourceName(name); err != nil || !hasVersion {
+		return source, id, err
+	}
+	version, ok := auth.Unescape(version, false)
+	if !ok {
+		return source, id, apierr.New(apierr.InvalidURI)
+	}
+	if id, err = parseVersionID(version); err != nil {
+		return source, id, err
+	}
+	return source, id, q.checkAddressable(id)
+}
+
+func parseSourceName(v string) (target, error) {
 	if strings.HasPrefix(v, "arn:") {
 		return target{}, apierr.Errorf(apierr.NotImplemented, "An ARN in x-amz-copy-source is not implemented.")
-	}
-	if name, version, ok := strings.Cut(v, "?versionId="); ok {
-		id, ok := auth.Unescape(version, false)
-		if !ok {
-			return target{}, apierr.New(apierr.InvalidURI)
-		}
-		if err := checkVersionID(id); err != nil {
-			return target{}, err
-		}
-		v = name
 	}
 	// The slash between bucket and key may be escaped too, when a client escapes the whole value.
 	if !strings.Contains(strings.TrimPrefix(v, "/"), "/") {
@@ -45,7 +51,7 @@ func (q *request) copySource() (target, error) {
 
 // copyRequest reads what CopyObject and UploadPartCopy share.
 func (q *request) copyRequest() (*object.CopyRequest, error) {
-	src, err := q.copySource()
+	src, version, err := q.copySource()
 	if err != nil {
 		return nil, err
 	}
@@ -55,8 +61,42 @@ func (q *request) copyRequest() (*object.CopyRequest, error) {
 			return nil, apierr.Errorf(apierr.InvalidArgument, "The copy source condition %q is not a date. Use the form %q.", printable(date), http.TimeFormat)
 		}
 	}
-	return &object.CopyRequest{SrcBucket: src.bucket, SrcKey: src.key, DstBucket: q.bucket, DstKey: q.key,
-		SrcCondition: func(v *metadata.Version) error { return cond.check(v, true) }}, nil
+	return &object.CopyRequest{SrcBucket: src.bucket, SrcKey: src.key, SrcVersion: version, DstBucket: q.bucket, DstKey: q.key,
+		SrcCondition: func(v *metadata.Version) error {
+			if err := q.authorizeOpened(src.bucket, v); err != nil {
+				return err
+			}
+			return cond.check(v, true)
+		}}, nil
+}
+
+// finishCopy adds x-amz-copy-source-version-id, or translates the copy's error. The response must not describe a delete
+// marker at the source, which clients would take for the destination's.
+func (q *request) finishCopy(source *metadata.Version, err error) error {
+	switch {
+	case oerr.Is(err, oerr.IsDeleteMarker):
+		return apierr.Errorf(apierr.InvalidRequest, "The source of a copy request may not specifically refer to a delete marker by version id.")
+	case errors.As(err, new(*object.DeleteMarkerError)):
+		return apierr.New(apierr.NoSuchKey)
+	case err == nil && source.Bucket.Versioning != metadata.VersioningOff:
+		q.w.set("X-Amz-Copy-Source-Version-Id", source.VersionID().String())
+	}
+	return err
+}
+
+// replaces reports whether a directive header of CopyObject is REPLACE. The default is COPY.
+func (q *request) replaces(directive string) (bool, error) {
+	switch strings.ToUpper(q.r.Header.Get(directive)) {
+	case "", "COPY":
+		return false, nil
+	case "REPLACE":
+		return true, nil
+	}
+	return false, invalidHeader(directive, "COPY or REPLACE")
+}
+
+func copyChangesNothing() error {
+	return apierr.Errorf(apierr.InvalidRequest, "This copy request is illegal because it is trying to copy an object to itself without changing the object's metadata, storage class, website redirect location or encryption attributes.")
 }
 
 func sourceTooLarge() error {
@@ -71,20 +111,25 @@ func copyObject(q *request) error {
 	if req.Precondition, err = precondition(q.r.Header); err != nil {
 		return err
 	}
-	replace := false
-	switch strings.ToUpper(q.r.Header.Get("X-Amz-Metadata-Directive")) {
-	case "", "COPY":
-	case "REPLACE":
-		replace = true
-	default:
-		return apierr.Errorf(apierr.InvalidArgument, "Unknown metadata directive.").With("ArgumentName", "x-amz-metadata-directive")
+	replace, err := q.replaces("X-Amz-Metadata-Directive")
+	if err != nil {
+		return err
+	}
+	if req.ReplaceTags, err = q.replaces("X-Amz-Tagging-Directive"); err != nil {
+		return err
+	}
+	if req.Tags, req.Lock, err = q.newObjectAttributes(); err != nil {
+		return err
 	}
 	if replace {
 		if req.Headers, err = storedHeaders(q.r.Header); err != nil {
 			return err
 		}
-	} else if req.SrcBucket == q.bucket && req.SrcKey == q.key {
-		return apierr.Errorf(apierr.InvalidRequest, "This copy request is illegal because it is trying to copy an object to itself without changing the object's metadata, storage class, website redirect location or encryption attributes.")
+	}
+	// Copying a version onto its own key restores it. Any other copy onto itself must change the metadata.
+	ontoItself := !replace && req.SrcBucket == q.bucket && req.SrcKey == q.key
+	if ontoItself && req.SrcVersion.IsZero() {
+		return copyChangesNothing()
 	}
 	var alg *algorithm
 	if v := q.r.Header.Get("X-Amz-Checksum-Algorithm"); v != "" {
@@ -94,10 +139,15 @@ func copyObject(q *request) error {
 	}
 	cond := req.SrcCondition
 	req.SrcCondition = func(v *metadata.Version) error {
-		if v.Size > MaxPutSize {
+		switch err := cond(v); {
+		case err != nil:
+			return err
+		case v.Size > MaxPutSize:
 			return sourceTooLarge()
+		case ontoItself && v.Bucket.Versioning == metadata.VersioningOff:
+			return copyChangesNothing()
 		}
-		return cond(v)
+		return nil
 	}
 	req.Digests = func(src *metadata.Version) ([]hash.Hash, func() (object.Sealed, error)) {
 		a := alg
@@ -110,9 +160,10 @@ func copyObject(q *request) error {
 		return copyDigests(a, q.h.cfg.copyMD5(src.Size), "")
 	}
 	res, err := q.h.deps.Objects.Copy(q.ctx(), req)
-	if err != nil {
+	if err := q.finishCopy(&res.Source, err); err != nil {
 		return err
 	}
+	q.setWritten(&res.Version)
 	x := newXML()
 	x.raw("<CopyObjectResult" + xmlNS + ">")
 	lastModified(x, res.Version.ModTime)
@@ -189,7 +240,7 @@ func uploadPartCopy(q *request) error {
 		return copyDigests(alg, q.h.cfg.copyMD5(src.Size), "")
 	}
 	res, err := q.h.deps.Parts.CopyPart(q.ctx(), req)
-	if err != nil {
+	if err := q.finishCopy(&res.Source, err); err != nil {
 		return err
 	}
 	x := newXML()

@@ -7,21 +7,41 @@ import (
 
 	"objstore/internal/oerr"
 	"objstore/metadata"
+	"objstore/object"
 	"objstore/s3/apierr"
 )
 
 func deleteObject(q *request) error {
-	if err := q.checkVersion(); err != nil {
+	id, err := q.versionID()
+	if err != nil {
 		return err
 	}
 	pre, err := precondition(q.r.Header)
 	if err != nil {
 		return err
 	}
-	if err := q.h.deps.Objects.Delete(q.ctx(), q.bucket, q.key, metadata.Precondition{IfMatch: pre.IfMatch}); err != nil {
+	res, err := q.deleteVersion(&object.DeleteRequest{Bucket: q.bucket, Key: q.key, Version: id,
+		Precondition: metadata.Precondition{IfMatch: pre.IfMatch}, BypassGovernance: q.bypassesGovernance()})
+	if err != nil {
 		return err
 	}
+	if !res.Version.IsZero() {
+		q.w.set("X-Amz-Version-Id", res.Version.String())
+	}
+	if res.DeleteMarker {
+		q.w.set("X-Amz-Delete-Marker", "true")
+	}
 	return q.sendEmpty(http.StatusNoContent)
+}
+
+func (q *request) deleteVersion(req *object.DeleteRequest) (object.DeleteResult, error) {
+	if versions, ok := q.h.deps.Objects.(Versions); ok {
+		return versions.DeleteVersion(q.ctx(), req)
+	}
+	if err := q.checkAddressable(req.Version); err != nil {
+		return object.DeleteResult{}, err
+	}
+	return object.DeleteResult{}, q.h.deps.Objects.Delete(q.ctx(), req.Bucket, req.Key, req.Precondition)
 }
 
 // deleteObjects deletes up to 1,000 keys, each on its own: the answer lists what was deleted and what was not.
@@ -34,14 +54,16 @@ func deleteObjects(q *request) error {
 	if !present || len(in.Objects) == 0 || len(in.Objects) > MaxDeleteKeys {
 		return apierr.New(apierr.MalformedXML)
 	}
+	results := make([]object.DeleteResult, len(in.Objects))
 	errs := make([]error, len(in.Objects))
 	var g errgroup.Group
 	g.SetLimit(deleteWorkers)
-	for i := range in.Objects {
+	for _, sequence := range deleteSequences(in.Objects) {
 		g.Go(func() error {
-			errs[i] = q.deleteOne(&in.Objects[i])
-			if oerr.Is(errs[i], oerr.NoSuchBucket) {
-				return errs[i]
+			for _, i := range sequence {
+				if results[i], errs[i] = q.deleteOne(&in.Objects[i]); oerr.Is(errs[i], oerr.NoSuchBucket) {
+					return errs[i]
+				}
 			}
 			return nil
 		})
@@ -59,6 +81,10 @@ func deleteObjects(q *request) error {
 				x.elem("Key", o.Key)
 				if o.VersionID != nil {
 					x.elem("VersionId", *o.VersionID)
+				}
+				if results[i].DeleteMarker {
+					x.bool("DeleteMarker", true)
+					x.elem("DeleteMarkerVersionId", results[i].Version.String())
 				}
 				x.raw("</Deleted>")
 			}
@@ -78,29 +104,71 @@ func deleteObjects(q *request) error {
 	return q.sendXML(http.StatusOK, x)
 }
 
-func (q *request) deleteOne(o *deleteObjectXML) error {
+// deleteSequences groups the indexes of entries whose outcome depends on their order. Sequences may run in parallel.
+// Deleting different versions of a key by ID has the same result in any order.
+func deleteSequences(entries []deleteObjectXML) [][]int {
+	deletesCurrent := map[string]bool{}
+	for i := range entries {
+		if entries[i].VersionID == nil {
+			deletesCurrent[entries[i].Key] = true
+		}
+	}
+	var sequences [][]int
+	sequenceOf := map[[2]string]int{}
+	for i := range entries {
+		target := [2]string{entries[i].Key}
+		if !deletesCurrent[entries[i].Key] {
+			target[1] = *entries[i].VersionID
+		}
+		n, ok := sequenceOf[target]
+		if !ok {
+			n, sequenceOf[target] = len(sequences), len(sequences)
+			sequences = append(sequences, nil)
+		}
+		sequences[n] = append(sequences[n], i)
+	}
+	return sequences
+}
+
+func (q *request) deleteOne(o *deleteObjectXML) (object.DeleteResult, error) {
+	req, err := o.request(q.bucket)
+	if err != nil {
+		return object.DeleteResult{}, err
+	}
+	if req.BypassGovernance, err = q.authorizeDelete(req.Key, req.Version); err != nil {
+		return object.DeleteResult{}, err
+	}
+	if match := req.Precondition.IfMatch; len(match) > 0 && match[0] != "*" {
+		if err := q.authorizeETag(req.Key); err != nil {
+			return object.DeleteResult{}, err
+		}
+	}
+	return q.deleteVersion(req)
+}
+
+func (o *deleteObjectXML) request(bucket string) (req *object.DeleteRequest, err error) {
+	req = &object.DeleteRequest{Bucket: bucket, Key: o.Key}
 	switch {
 	case o.Key == "":
-		return apierr.Errorf(apierr.InvalidArgument, "An Object has no Key.")
+		return nil, apierr.Errorf(apierr.InvalidArgument, "An Object has no Key.")
 	case o.LastModified != nil || o.Size != nil:
-		return apierr.Errorf(apierr.NotImplemented, "LastModifiedTime and Size in DeleteObjects are not implemented.")
+		return nil, apierr.Errorf(apierr.NotImplemented, "LastModifiedTime and Size in DeleteObjects are not implemented.")
 	case o.VersionID != nil:
-		if err := checkVersionID(*o.VersionID); err != nil {
-			return err
+		if req.Version, err = parseVersionID(*o.VersionID); err != nil {
+			return nil, err
 		}
 	}
 	if err := checkKey(o.Key); err != nil {
-		return err
+		return nil, err
 	}
-	var pre metadata.Precondition
 	if o.ETag != nil {
 		anyone, tags, err := parseETags("ETag", []string{*o.ETag})
 		if err != nil {
-			return err
+			return nil, err
 		}
-		if pre.IfMatch = tags; anyone {
-			pre.IfMatch = []string{"*"}
+		if req.Precondition.IfMatch = tags; anyone {
+			req.Precondition.IfMatch = []string{"*"}
 		}
 	}
-	return q.h.deps.Objects.Delete(q.ctx(), q.bucket, o.Key, pre)
+	return req, nil
 }

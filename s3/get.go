@@ -16,9 +16,6 @@ func headObject(q *request) error { return q.read(false) }
 
 // read serves GetObject and HeadObject; they differ in the body only.
 func (q *request) read(body bool) error {
-	if err := q.checkVersion(); err != nil {
-		return err
-	}
 	if mode := q.r.Header.Get("X-Amz-Checksum-Mode"); mode != "" && !strings.EqualFold(mode, "ENABLED") {
 		return apierr.Errorf(apierr.InvalidArgument, "x-amz-checksum-mode must be ENABLED.")
 	}
@@ -35,6 +32,7 @@ func (q *request) read(body bool) error {
 	q.w.set("ETag", `"`+v.ETag+`"`)
 	q.w.set("Last-Modified", seconds(v.ModTime).UTC().Format(http.TimeFormat))
 	q.w.set("Accept-Ranges", "bytes")
+	q.setVersionID(v)
 	cond := readConditions(q.r.Header)
 	if err := cond.check(v, false); err != nil {
 		for _, p := range v.Headers { // a 304 renews what a cache has (RFC 9110 §15.4.5)
@@ -57,6 +55,11 @@ func (q *request) read(body bool) error {
 		return err
 	}
 	q.setReadChecksums(v, part, partial)
+	q.setTagCount(v)
+	q.setLockHeaders(v.Lock)
+	if !q.query.Has("versionId") {
+		q.setExpiration(v)
+	}
 	q.w.set("Content-Length", itoa(s.n))
 	status := http.StatusOK
 	if partial {

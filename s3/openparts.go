@@ -15,12 +15,41 @@ type PartOpener interface {
 
 var _ PartOpener = (*object.Engine)(nil)
 
-// open opens the request's object with at least the selected parts.
+// open opens the version that the request addresses, with at least the selected parts, and authorizes it.
 func (q *request) open(withBody bool, parts metadata.PartSelection) (*object.Object, error) {
-	if opener, ok := q.h.deps.Objects.(PartOpener); ok {
-		return opener.OpenParts(q.ctx(), q.bucket, q.key, withBody, parts)
+	id, err := q.versionID()
+	if err != nil {
+		return nil, err
 	}
-	return q.h.deps.Objects.Open(q.ctx(), q.bucket, q.key, withBody)
+	obj, err := q.openVersion(q.bucket, q.key, id, withBody, parts)
+	if err != nil {
+		q.setDeleteMarker(err)
+		return nil, err
+	}
+	if err := q.authorizeOpened(q.bucket, &obj.Version); err != nil {
+		obj.Close()
+		return nil, err
+	}
+	return obj, nil
+}
+
+// stat is open for a handler that needs neither the body nor the parts.
+func (q *request) stat() (*metadata.Version, error) {
+	obj, err := q.open(false, metadata.PartSelection{By: metadata.SelectNone})
+	if err != nil {
+		return nil, err
+	}
+	obj.Close()
+	return &obj.Version, nil
+}
+
+// needObject fails unless the request's version exists. It sets x-amz-version-id.
+func (q *request) needObject() error {
+	v, err := q.stat()
+	if err == nil {
+		q.setVersionID(v)
+	}
+	return err
 }
 
 // openForRead opens the object with the parts that a GET or HEAD needs. part is the partNumber, or 0.

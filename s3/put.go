@@ -4,6 +4,7 @@ import (
 	"net/http"
 	"strings"
 
+	"objstore/metadata"
 	"objstore/object"
 	"objstore/s3/apierr"
 )
@@ -17,15 +18,23 @@ func putObject(q *request) error {
 	if err != nil {
 		return err
 	}
+	tags, lock, err := q.newObjectAttributes()
+	if err != nil {
+		return err
+	}
 	p, err := q.openBody(MaxPutSize, apierr.EntityTooLarge, true)
 	if err != nil {
 		return err
 	}
 	defer p.close()
+	if lock != (metadata.Lock{}) && p.wantMD5 == nil && p.algorithm == nil && q.op.name == "PutObject" {
+		return apierr.Errorf(apierr.InvalidRequest, "Content-MD5 OR x-amz-checksum- HTTP header is required for Put Object requests with Object Lock parameters")
+	}
 	if v := q.r.Header.Get("Content-Range"); v != "" && !strings.EqualFold(v, span{0, p.length}.contentRange(p.length)) {
 		return apierr.Errorf(apierr.NotImplemented, "Content-Range must cover the whole object. Use a multipart upload to send it in pieces.").With("Header", "content-range")
 	}
-	res, err := q.h.deps.Objects.Put(q.ctx(), &object.PutRequest{Bucket: q.bucket, Key: q.key, Body: p.engineBody(), Headers: headers, Precondition: pre})
+	res, err := q.h.deps.Objects.Put(q.ctx(), &object.PutRequest{Bucket: q.bucket, Key: q.key, Body: p.engineBody(), Headers: headers, Precondition: pre,
+		Tags: tags, Lock: lock})
 	if err != nil {
 		return err
 	}
@@ -36,5 +45,12 @@ func putObject(q *request) error {
 	}
 	q.w.set("ETag", `"`+res.Version.ETag+`"`)
 	setChecksums(q.w, res.Version.Checksums, 0)
+	q.setWritten(&res.Version)
 	return q.sendEmpty(http.StatusOK)
+}
+
+// setWritten adds the version ID and the expiration of a version that the request created.
+func (q *request) setWritten(v *metadata.Version) {
+	q.setVersionID(v)
+	q.setExpiration(v)
 }

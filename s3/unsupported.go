@@ -25,6 +25,7 @@ var (
 	}}
 	unconditionalWrites = scope{"writes that are not marked conditional", func(op *operation) bool { return op.writes() && !op.ifs }}
 	copyRequests        = scope{"copies", func(op *operation) bool { return op.header == "X-Amz-Copy-Source" }}
+	objectCreations     = only("PutObject", "PostObject", "CopyObject", "CreateMultipartUpload")
 )
 
 func only(names ...string) scope {
@@ -74,14 +75,14 @@ var unsupportedHeaders = []unsupportedFeature{
 	{"encryption with a customer key", objectRequests, patterns{"x-amz-server-side-encryption-customer-*", "x-amz-copy-source-server-side-encryption*"}, nil},
 	{"bucket keys", storeRequests, patterns{"x-amz-server-side-encryption-bucket-key-enabled"}, patterns{"false"}},
 	{"server-side encryption", storeRequests, patterns{"x-amz-server-side-encryption*"}, nil},
-	{"object holds", storeRequests, patterns{"x-amz-object-lock-legal-hold", "x-amz-object-lock-event-hold"}, patterns{"OFF"}},
-	{"retention", storeRequests, patterns{"x-amz-object-lock-*"}, nil},
+	{"event holds", objectCreations, patterns{"x-amz-object-lock-event-hold"}, patterns{"OFF"}},
+	{"other object lock options", objectCreations, patterns{"x-amz-object-lock-*"}, nil},
+	{"locks and tags in the headers of a new bucket", only("CreateBucket"), patterns{"x-amz-object-lock-*", "x-amz-tagging"}, patterns{"OFF"}},
 	{"object lock", only("CreateBucket"), patterns{"x-amz-bucket-object-lock-enabled"}, patterns{"false"}},
 	{"canned ACLs", storeRequests, patterns{"x-amz-acl"}, patterns{"private", "bucket-owner-read", "bucket-owner-full-control"}},
 	{"grants", storeRequests, patterns{"x-amz-grant-*"}, nil},
 	{"ownership controls", only("CreateBucket"), patterns{"x-amz-object-ownership"}, patterns{"BucketOwnerEnforced"}},
 	{"bucket namespaces", only("CreateBucket"), patterns{"x-amz-bucket-namespace"}, patterns{"global"}},
-	{"tags", storeRequests, patterns{"x-amz-tagging"}, nil},
 	{"other storage classes", storeRequests, patterns{"x-amz-storage-class"}, patterns{"STANDARD"}},
 	{"website redirects", storeRequests, patterns{"x-amz-website-redirect-location"}, nil},
 	{"appending", storeRequests, patterns{"x-amz-write-offset-bytes"}, nil},

@@ -20,7 +20,11 @@ func createMultipartUpload(q *request) error {
 	if err != nil {
 		return err
 	}
-	req := &object.CreateUploadRequest{Bucket: q.bucket, Key: q.key, Headers: headers}
+	tags, lock, err := q.newObjectAttributes()
+	if err != nil {
+		return err
+	}
+	req := &object.CreateUploadRequest{Bucket: q.bucket, Key: q.key, Headers: headers, Tags: tags, Lock: lock}
 	alg, composite, err := uploadChecksum(q.r.Header)
 	if err != nil {
 		return err
@@ -36,6 +40,7 @@ func createMultipartUpload(q *request) error {
 		q.w.set("X-Amz-Checksum-Algorithm", alg.name)
 		q.w.set("X-Amz-Checksum-Type", typeName(composite))
 	}
+	q.setAbortDate(q.h.now().UnixMilli())
 	x := newXML()
 	x.raw("<InitiateMultipartUploadResult" + xmlNS + ">")
 	x.elem("Bucket", q.bucket)
@@ -168,6 +173,7 @@ func completeMultipartUpload(q *request) error {
 	if err != nil {
 		return err
 	}
+	q.setWritten(&v)
 	x := newXML()
 	x.raw("<CompleteMultipartUploadResult" + xmlNS + ">")
 	x.elem("Location", q.location())

@@ -1,19 +1,206 @@
 package s3
 
 import (
+	"context"
+	"encoding/xml"
+	"errors"
+	"net/http"
+	"strings"
+
+	"objstore/internal/oerr"
 	"objstore/metadata"
 	"objstore/object"
+	"objstore/s3/apierr"
 )
 
-func putBucketVersioning(q *request) error { return q.notBuilt() }
+// FeatureGate is an optional extension of Buckets. Without it, the engine has the features whose interfaces it implements.
+type FeatureGate interface {
+	// RequireVersioning returns NotImplemented, with the fix, while the cluster's format level is too low for a feature
+	// that came with versioning.
+	RequireVersioning(ctx context.Context, feature string) error
+}
 
-// openVersion opens a version of any object with at least the selected parts.
+var _ FeatureGate = (*object.Engine)(nil)
+
+// requireFeature returns 501 unless the engine can store versions, tags, locks and bucket settings.
+func (q *request) requireFeature(feature string) error {
+	_, versions := q.h.deps.Objects.(Versions)
+	_, settings := q.h.deps.Buckets.(BucketSettings)
+	if !versions || !settings {
+		return apierr.Errorf(apierr.NotImplemented, "%s with %s is not implemented.", q.opName(), feature)
+	}
+	if gate, ok := q.h.deps.Buckets.(FeatureGate); ok {
+		return gate.RequireVersioning(q.ctx(), feature)
+	}
+	return nil
+}
+
+// requireForHeaders is requireFeature for a request that has one of these headers.
+func (q *request) requireForHeaders(feature string, names ...string) error {
+	for _, name := range names {
+		if q.r.Header.Get(name) == "" {
+			continue
+		}
+		err := q.requireFeature(feature)
+		if !oerr.Is(err, oerr.NotImplemented) {
+			return err
+		}
+		name = strings.ToLower(name)
+		return apierr.Errorf(apierr.NotImplemented, "The header %s is not implemented: %s", name, apierr.From(err).Text()).With("Header", name)
+	}
+	return nil
+}
+
+type versioningXML struct {
+	XMLName   xml.Name     `xml:"VersioningConfiguration"`
+	Status    string       `xml:"Status"`
+	MFADelete string       `xml:"MfaDelete"`
+	Other     []unknownXML `xml:",any"`
+}
+
+// state returns the value for metadata.BucketSettings.Versioning.
+func (in *versioningXML) state() (uint8, error) {
+	if err := refuseUnknown("VersioningConfiguration", in.Other); err != nil {
+		return 0, err
+	}
+	switch {
+	case in.MFADelete == "Enabled":
+		return 0, apierr.Errorf(apierr.NotImplemented, "MFA delete is not implemented. Use object lock, or deny s3:DeleteObjectVersion in a policy.")
+	case in.MFADelete != "" && in.MFADelete != "Disabled":
+		return 0, apierr.Errorf(apierr.MalformedXML, "MfaDelete must be Enabled or Disabled.")
+	case in.Status == "Enabled":
+		return metadata.VersioningEnabled, nil
+	case in.Status == "Suspended":
+		return metadata.VersioningSuspended, nil
+	}
+	return 0, apierr.Errorf(apierr.MalformedXML, "The versioning Status must be Enabled or Suspended.")
+}
+
+func putBucketVersioning(q *request) error {
+	if err := q.requireFeature("versioning"); err != nil {
+		return err
+	}
+	var in versioningXML
+	if err := q.readRequiredXML(MaxConfigXML, false, &in); err != nil {
+		return err
+	}
+	state, err := in.state()
+	if err != nil {
+		return err
+	}
+	err = q.configureBucket(metadata.SetVersioning, metadata.BucketSettings{Versioning: state})
+	if oerr.Is(err, oerr.InvalidBucketState) {
+		return apierr.Errorf(apierr.InvalidBucketState, "Versioning cannot be suspended in a bucket with object lock.")
+	}
+	if err != nil {
+		return err
+	}
+	return q.sendEmpty(http.StatusOK)
+}
+
+func getBucketVersioning(q *request) error {
+	status, err := q.bucketStatus()
+	if err != nil {
+		return err
+	}
+	x := newXML()
+	x.raw("<VersioningConfiguration" + xmlNS + ">")
+	switch status.Settings.Versioning {
+	case metadata.VersioningEnabled:
+		x.elem("Status", "Enabled")
+	case metadata.VersioningSuspended:
+		x.elem("Status", "Suspended")
+	}
+	x.close("VersioningConfiguration")
+	return q.sendXML(http.StatusOK, x)
+}
+
+// versionID returns the version that the versionId parameter addresses. Without the parameter it is zero.
+func (q *request) versionID() (metadata.VersionID, error) {
+	if !q.query.Has("versionId") {
+		return metadata.VersionID{}, nil
+	}
+	return parseVersionID(q.query.Get("versionId"))
+}
+
+// parseVersionID parses an ID from a client. Text in another format names a version that cannot exist.
+func parseVersionID(text string) (metadata.VersionID, error) {
+	if text == "" {
+		return metadata.VersionID{}, apierr.Errorf(apierr.InvalidArgument, "Version id cannot be the empty string").With("ArgumentName", "versionId")
+	}
+	id, err := metadata.ParseVersionID(text)
+	if err != nil {
+		return id, apierr.New(apierr.NoSuchVersion).With("VersionId", printable(text))
+	}
+	return id, nil
+}
+
+// openVersion opens a version of any object with at least the selected parts. It does not authorize the version.
 func (q *request) openVersion(bucket, key string, id metadata.VersionID, withBody bool, parts metadata.PartSelection) (*object.Object, error) {
-	if versions, ok := q.h.deps.Objects.(Versions); ok {
-		return versions.OpenVersion(q.ctx(), bucket, key, id, withBody, parts)
+	if !id.IsZero() {
+		if versions, ok := q.h.deps.Objects.(Versions); ok {
+			return versions.OpenVersion(q.ctx(), bucket, key, id, withBody, parts)
+		}
+	}
+	if err := q.checkAddressable(id); err != nil {
+		return nil, err
+	}
+	if opener, ok := q.h.deps.Objects.(PartOpener); ok {
+		return opener.OpenParts(q.ctx(), bucket, key, withBody, parts)
 	}
 	return q.h.deps.Objects.Open(q.ctx(), bucket, key, withBody)
 }
 
-// setVersionID adds x-amz-version-id for a version that was read or written, if its bucket has versioning.
-func (q *request) setVersionID(v *metadata.Version) {}
+// checkAddressable refuses an ID that an engine without versions would take for the current version.
+func (q *request) checkAddressable(id metadata.VersionID) error {
+	if id.IsZero() || id.Null {
+		return nil
+	}
+	if _, ok := q.h.deps.Objects.(Versions); ok {
+		return nil
+	}
+	return apierr.New(apierr.NoSuchVersion).With("VersionId", id.String())
+}
+
+// updateVersion changes an attribute of the request's version, and sets x-amz-version-id. Call requireFeature first.
+func (q *request) updateVersion(req *object.UpdateRequest) (err error) {
+	versions, ok := q.h.deps.Objects.(Versions)
+	if !ok {
+		return q.notBuilt()
+	}
+	if req.Version, err = q.versionID(); err != nil {
+		return err
+	}
+	req.Bucket, req.Key, req.Expect = q.bucket, q.key, q.authorizedVersion()
+	id, err := versions.UpdateVersion(q.ctx(), req)
+	if oerr.Is(err, oerr.PreconditionFailed) { // the client set no condition, and a retry is authorized anew
+		return apierr.Errorf(apierr.ServiceUnavailable, "The object was replaced during the request. Try again.")
+	}
+	if err != nil {
+		q.setDeleteMarker(err)
+	} else if !id.IsZero() {
+		q.w.set("X-Amz-Version-Id", id.String())
+	}
+	return err
+}
+
+// setVersionID adds x-amz-version-id for a version that was read or written, if its bucket has versioning. As in S3,
+// only reads name the null version.
+func (q *request) setVersionID(v *metadata.Version) {
+	if v.Versioned || v.Bucket.Versioning != metadata.VersioningOff && !q.op.writes() {
+		q.w.set("X-Amz-Version-Id", v.VersionID().String())
+	}
+}
+
+// setDeleteMarker adds the headers of the 404 or 405 response, if a delete marker caused the error.
+func (q *request) setDeleteMarker(err error) {
+	if marker, ok := errors.AsType[*object.DeleteMarkerError](err); ok {
+		q.w.set("X-Amz-Delete-Marker", "true")
+		q.w.set("X-Amz-Version-Id", marker.Version.String())
+		q.w.set("Last-Modified", seconds(marker.ModTime).UTC().Format(http.TimeFormat))
+	}
+	if oerr.Is(err, oerr.IsDeleteMarker) {
+		q.w.set("X-Amz-Delete-Marker", "true")
+		q.w.set("Allow", http.MethodDelete)
+	}
+}

@@ -1,29 +1,34 @@
 package s3
 
 import (
+	"cmp"
 	"net/http"
 
+	"objstore/metadata"
+	"objstore/object"
 	"objstore/s3/apierr"
 )
 
 // nullVersion is the version ID of every object in an unversioned bucket.
 const nullVersion = "null"
 
-// listObjectVersions lists each object as its only version.
+// listObjectVersions lists versions and delete markers in key order, and the newest of each key first.
 func listObjectVersions(q *request) error {
 	l, err := q.readListing("key-marker")
 	if err != nil {
 		return err
 	}
+	var after metadata.VersionID
 	versionMarker := q.query.Get("version-id-marker")
-	switch {
-	case versionMarker == "":
-	case l.After == "":
-		return apierr.Errorf(apierr.InvalidArgument, "A version-id-marker needs a key-marker.").With("ArgumentName", "version-id-marker")
-	case versionMarker != nullVersion:
-		return apierr.Errorf(apierr.InvalidArgument, "The bucket is unversioned, so version-id-marker must be null.").With("ArgumentName", "version-id-marker")
+	if versionMarker != "" {
+		if l.After == "" {
+			return apierr.Errorf(apierr.InvalidArgument, "A version-id-marker needs a key-marker.").With("ArgumentName", "version-id-marker")
+		}
+		if after, err = metadata.ParseVersionID(versionMarker); err != nil || q.checkAddressable(after) != nil {
+			return apierr.Errorf(apierr.InvalidArgument, "version-id-marker must be null or a version ID from a listing.").With("ArgumentName", "version-id-marker")
+		}
 	}
-	page, err := q.page(&l)
+	page, err := q.versionsPage(&l, after)
 	if err != nil {
 		return err
 	}
@@ -35,21 +40,48 @@ func listObjectVersions(q *request) error {
 	x.name("KeyMarker", l.After)
 	x.elem("VersionIdMarker", versionMarker)
 	if page.Truncated {
-		x.name("NextKeyMarker", page.Next)
-		x.elem("NextVersionIdMarker", nullVersion)
+		x.name("NextKeyMarker", page.NextKey)
+		// After a common prefix the marker has no effect, but some paginators send it back without checking for one.
+		x.elem("NextVersionIdMarker", cmp.Or(page.NextVersion.String(), nullVersion))
 	}
 	x.pageFields(&l, page.Truncated)
-	for i := range page.Entries {
-		x.open("Version")
-		x.name("Key", page.Entries[i].Key)
-		x.elem("VersionId", nullVersion)
-		x.bool("IsLatest", true)
-		q.entryFields(x, &page.Entries[i], true)
-		x.close("Version")
+	for i := range page.Versions {
+		q.versionEntry(x, &page.Versions[i])
 	}
 	for _, prefix := range page.Prefixes {
 		x.commonPrefix(prefix)
 	}
 	x.close("ListVersionsResult")
 	return q.sendXML(http.StatusOK, x)
+}
+
+// versionsPage returns one page. With an engine that has no versions, each object is its key's null version.
+func (q *request) versionsPage(l *listing, after metadata.VersionID) (object.ListVersionsResult, error) {
+	if versions, ok := q.h.deps.Objects.(Versions); ok && l.Max > 0 {
+		return versions.ListVersions(q.ctx(), &object.ListVersionsRequest{ListRequest: l.ListRequest, AfterVersion: after})
+	}
+	current, err := q.page(l)
+	page := object.ListVersionsResult{Prefixes: current.Prefixes, Truncated: current.Truncated, NextKey: current.Next}
+	for _, entry := range current.Entries {
+		page.Versions = append(page.Versions, metadata.VersionEntry{Entry: entry, Latest: true})
+	}
+	return page, err
+}
+
+func (q *request) versionEntry(x *xmlBuf, e *metadata.VersionEntry) {
+	element := "Version"
+	if e.DeleteMarker {
+		element = "DeleteMarker"
+	}
+	x.open(element)
+	x.name("Key", e.Key)
+	x.elem("VersionId", e.VersionID().String())
+	x.bool("IsLatest", e.Latest)
+	if e.DeleteMarker {
+		x.time("LastModified", e.ModTime)
+		q.owner(x, "Owner")
+	} else {
+		q.entryFields(x, &e.Entry, true)
+	}
+	x.close(element)
 }

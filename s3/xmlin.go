@@ -38,6 +38,26 @@ func (q *request) readXML(limit int64, digest bool, v any) (present bool, err er
 	return true, decodeErr
 }
 
+// readRequiredXML is readXML for an operation that needs a document.
+func (q *request) readRequiredXML(limit int64, digest bool, v any) error {
+	present, err := q.readXML(limit, digest, v)
+	if err == nil && !present {
+		return apierr.Errorf(apierr.MalformedXML, "%s needs an XML body.", q.opName())
+	}
+	return err
+}
+
+// unknownXML is an element that its parent's type does not declare.
+type unknownXML struct{ XMLName xml.Name }
+
+// refuseUnknown refuses the first of these elements by name. Ignoring it could drop a protection that the client asked for.
+func refuseUnknown(parent string, elements []unknownXML) error {
+	if len(elements) == 0 {
+		return nil
+	}
+	return apierr.Errorf(apierr.NotImplemented, "%s in %s is not implemented.", printable(elements[0].XMLName.Local), parent)
+}
+
 // boundedXML hands a document's tokens on until it has too many or goes too deep: a decoder spends far more on them than
 // a client on writing them.
 type boundedXML struct {

@@ -1,6 +1,7 @@
 package apierr
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 
@@ -129,7 +130,17 @@ func From(err error) *Error {
 	if k := oerr.KindOf(err); int(k) < len(kinds) {
 		code = kinds[k]
 	}
-	return &Error{Code: code, Detail: kindMessage(oerr.KindOf(err)), Err: err}
+	return &Error{Code: code, Detail: cmp.Or(formatLevelMessage(err), kindMessage(oerr.KindOf(err))), Err: err}
+}
+
+// formatLevelMessage returns the text of cluster.View.Require's error, which tells how to enable the feature, or "".
+func formatLevelMessage(err error) string {
+	for ; err != nil; err = errors.Unwrap(err) {
+		if e, ok := errors.AsType[*oerr.Error](err); ok && e.Op == "cluster.format" && e.Kind == oerr.NotImplemented && e.Err != nil {
+			return e.Err.Error() + "."
+		}
+	}
+	return ""
 }
 
 // kindMessage returns the text for a kind that its code's own text does not explain, or "".
