@@ -26,6 +26,7 @@ func (x *reader) scanList(q *Query, to *listing) (truncated bool, next string, e
 		return false, "", err
 	}
 	defer func() {
+		host.CompactIfSparse(it)
 		if cerr := it.Close(); err == nil {
 			err = cerr
 		}

@@ -3,6 +3,8 @@ package metadata
 import (
 	"bytes"
 	"strings"
+
+	"objstore/metadata/host"
 )
 
 // VersionEntry is one row of a version listing.
@@ -101,6 +103,7 @@ func (x *reader) listVersions(q *Query, a *Answer) (err error) {
 		return err
 	}
 	defer func() {
+		host.CompactIfSparse(it)
 		if closeErr := it.Close(); err == nil {
 			err = closeErr
 		}

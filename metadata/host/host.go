@@ -253,6 +253,7 @@ func (h *Host) View(g ident.Group, f func(Reader) error) error {
 	}
 	v := h.stores.state.views.acquire(h.stores.state.db)
 	rd := newReader(v.snapshot, g)
+	rd.store = h.stores.state
 	err := f(&rd)
 	err = errors.Join(err, rd.release(), v.release())
 	if h.failure() != nil {

@@ -17,10 +17,11 @@ import (
 
 // stateStore is the Pebble without a WAL that holds the applied rows of all groups of a drive.
 type stateStore struct {
-	db       *pebble.DB
-	fs       *guardFS
-	views    viewCache
-	installs sync.Map // by group; see installCount
+	db        *pebble.DB
+	fs        *guardFS
+	views     viewCache
+	compactor rangeCompactor
+	installs  sync.Map // by group; see installCount
 	// tableOptions are those of the last level, where the tables of a received snapshot end up.
 	tableOptions sstable.WriterOptions
 }
@@ -129,6 +130,7 @@ type reader struct {
 	group   ident.Group
 	key     []byte // the group's row prefix; Get appends to it
 	closers []io.Closer
+	store   *stateStore // set for queries; see CompactIfSparse
 }
 
 func newReader(src source, g ident.Group) reader {
@@ -160,7 +162,7 @@ func (r *reader) Iter(lower, upper []byte) (Iterator, error) {
 	if err != nil {
 		return nil, fmt.Errorf("state store: %w", err)
 	}
-	return &iterator{it: it, p: p}, nil
+	return &iterator{it: it, p: p, lower: opts.LowerBound, upper: opts.UpperBound, store: r.store}, nil
 }
 
 func (r *reader) release() error {
@@ -179,6 +181,9 @@ type iterator struct {
 	started bool
 	seek    []byte
 	err     error // of a value that could not be read
+
+	lower, upper []byte // with the prefix
+	store        *stateStore
 }
 
 func (i *iterator) Next() bool {

@@ -244,6 +244,7 @@ func (s *stores) close() error {
 		if !s.readOnly {
 			err = s.state.flush()
 		}
+		s.state.compactor.close()
 		err = errors.Join(err, s.state.views.invalidate(), s.state.db.Close())
 	}
 	if s.log != nil {
