@@ -246,7 +246,7 @@ func (c *Command) readOp(d *dec) {
 		c.Target, c.BypassGovernance, c.Expect = readVersionID(d), d.bool(), d.id()
 		c.Tags, c.Lock = list(d, minPair, readPair), readLock(d)
 	case OpConfigure:
-		c.Setting, c.Settings = Setting(d.u8()), readBucketSettings(d)
+		c.Setting, c.Settings = readSetting(d), readBucketSettings(d)
 	case OpExpire:
 		c.LifecycleID, c.Expirations = d.id(), list(d, minExpiration, readExpiration)
 	default:

@@ -37,20 +37,25 @@ type Expiration struct {
 	Tags [sha256.Size]byte
 	// KeepNewer is how many newer noncurrent versions there must be, for ExpireNoncurrent.
 	KeepNewer uint8
+	// Successor is the Seq of the newer version from whose creation Due was counted, for ExpireNoncurrent. It must still exist.
+	Successor uint64
 }
 
-const minExpiration = 2 + 16 + 2 + sha256.Size + 1
+const minExpiration = 2 + 16 + 2 + sha256.Size + 2
 
 func appendExpiration(b []byte, e *Expiration) []byte {
 	b = append(appendStr(append(b, byte(e.Kind)), e.Key), e.ID[:]...)
 	b = appendInt(binary.AppendUvarint(b, e.Seq), e.Due)
-	return append(append(b, e.Tags[:]...), e.KeepNewer)
+	return binary.AppendUvarint(append(append(b, e.Tags[:]...), e.KeepNewer), e.Successor)
 }
 
 func readExpiration(d *dec) Expiration {
 	e := Expiration{Kind: ExpiryKind(d.u8()), Key: d.str(), ID: d.id(), Seq: d.uv(), Due: d.int()}
 	copy(e.Tags[:], d.take(len(e.Tags)))
-	e.KeepNewer = d.u8()
+	e.KeepNewer, e.Successor = d.u8(), d.uv()
+	if e.Kind > ExpireUpload {
+		d.unknownf("read expiry kind %d, expected at most %d", e.Kind, ExpireUpload)
+	}
 	return e
 }
 
@@ -102,6 +107,11 @@ func (t *txn) expireOne(e *Expiration, position int) (done bool, err error) {
 	v, index, err := decodeVersionRow(row, e.Key)
 	if err != nil || v.ID != e.ID || TagsHash(v.Tags) != e.Tags {
 		return false, err
+	}
+	if e.Kind == ExpireNoncurrent { // without its successor, the version may have been current again in the meantime
+		if ok, err := t.has(t.k.version(e.Key, e.Successor)); !ok || err != nil || e.Successor <= e.Seq {
+			return false, err
+		}
 	}
 	newer, older := 0, false
 	err = t.newest(e.Key, func(s summary) bool {

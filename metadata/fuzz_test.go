@@ -31,6 +31,7 @@ func FuzzDecodeCommand(f *testing.F) {
 
 func FuzzDecodeResult(f *testing.F) {
 	f.Add(bigResult().Append(nil))
+	f.Add(versionedResult().Append(nil))
 	f.Add((&Result{}).Append(nil))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if r, err := DecodeResult(b); err == nil && !bytes.Equal(r.Append(nil), b) {
@@ -41,6 +42,9 @@ func FuzzDecodeResult(f *testing.F) {
 
 func FuzzDecodeQuery(f *testing.F) {
 	f.Add(bigQuery().Append(nil))
+	for _, q := range versionQueries() {
+		f.Add(q.Append(nil))
+	}
 	f.Add(selectedQuery().Append(nil))
 	f.Add((&Query{Op: QuerySpans}).Append(nil))
 	f.Fuzz(func(t *testing.T, b []byte) {
@@ -66,6 +70,7 @@ func FuzzDecodeQuery(f *testing.F) {
 
 func FuzzDecodeAnswer(f *testing.F) {
 	f.Add(bigAnswer().Append(nil))
+	f.Add(versionedAnswer().Append(nil))
 	f.Add(selectedAnswer().Append(nil))
 	f.Add((&Answer{}).Append(nil))
 	f.Fuzz(func(t *testing.T, b []byte) {

@@ -71,6 +71,8 @@ func ask(r host.Reader, q *Query, a *Answer) error {
 		return x.askParts(q, a)
 	case QueryReferenced:
 		return x.referenced(q, a)
+	case QueryBlobVersions:
+		return x.blobVersions(q, a)
 	case QueryBlobRows:
 		return x.blobRows(q, a)
 	}

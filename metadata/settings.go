@@ -62,6 +62,14 @@ const (
 	EnableLock    Setting = 6 // enables versioning and object lock, and keeps any default retention
 )
 
+func readSetting(d *dec) Setting {
+	s := Setting(d.u8())
+	if s > EnableLock {
+		d.unknownf("read setting %d, expected at most %d", s, EnableLock)
+	}
+	return s
+}
+
 // BucketState is what every object response needs to know about the bucket.
 type BucketState struct {
 	Versioning uint8

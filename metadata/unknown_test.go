@@ -60,12 +60,13 @@ func firstDifference(a, b []byte) int {
 
 func TestAnUnknownFlagStopsTheReplica(t *testing.T) {
 	// The commands of a pair differ first in the flags byte.
-	for _, pair := range [][2]Command{
+	firstUnknown := []int{6, 2, 3} // of each pair's flags; rows alone may have bit 3 of a version
+	for i, pair := range [][2]Command{
 		{{Op: OpPut, Version: &Version{}}, {Op: OpPut, Version: &Version{Inline: true}}},
 		{{Op: OpPutPart, Part: &Part{}}, {Op: OpPutPart, Part: &Part{Blob: sampleBlob()}}},
 		{{Op: OpCreateUpload, Upload: &Upload{Done: &UploadDone{}}}, {Op: OpCreateUpload, Upload: &Upload{Done: &UploadDone{Checksum: &Checksum{}}}}},
 	} {
-		for bit := 3; bit < 8; bit++ {
+		for bit := firstUnknown[i]; bit < 8; bit++ {
 			data := pair[0].Append(nil)
 			data[firstDifference(data, pair[1].Append(nil))] = 1 << bit
 			expectStop(t, data)

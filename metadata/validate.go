@@ -332,8 +332,8 @@ func (c *Command) validateBatch() error {
 // Validate checks limits and that Op has what it names. The error is InvalidArgument.
 func (q *Query) Validate() error {
 	switch {
-	case q.Op < QueryGet || q.Op > QueryBuckets:
-		return invalid("read query %d, expected %d to %d", q.Op, QueryGet, QueryBuckets)
+	case q.Op < QueryGet || q.Op > QueryBlobVersions:
+		return invalid("read query %d, expected %d to %d", q.Op, QueryGet, QueryBlobVersions)
 	case q.Max < 0 || q.Max > MaxListKeys:
 		return invalid("query %d: at most %d rows asked for, expected 0 to %d", q.Op, q.Max, MaxListKeys)
 	case len(q.Key) > MaxKeyLen:

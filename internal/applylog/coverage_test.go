@@ -55,7 +55,8 @@ func TestLogsHoldEveryCommand(t *testing.T) {
 		}
 	}
 	newOps := []string{"OpRaiseFormat", "OpRetireReplicas", "OpStartMoves", "OpFinishMoves", "OpCancelMoves", "OpDriveMode",
-		"OpDriveHealth", "OpSetRack", "OpSetMaintenance", "OpAddPGs", "OpSetProfile", "OpAddSources", "OpRestorePGs"}
+		"OpDriveHealth", "OpSetRack", "OpSetMaintenance", "OpAddPGs", "OpSetProfile", "OpAddSources", "OpRestorePGs",
+		"OpDeleteVersion", "OpSetTags", "OpSetRetention", "OpSetLegalHold", "OpConfigure", "OpExpire", "OpCountUsage"}
 	inspect(t, []string{"metadata/*.go", "cluster/*.go"}, func(node ast.Node) bool {
 		spec, ok := node.(*ast.ValueSpec)
 		if !ok || spec.Type == nil || types.ExprString(spec.Type) != "Op" || len(spec.Values) == 0 {
@@ -65,7 +66,7 @@ func TestLogsHoldEveryCommand(t *testing.T) {
 		if slices.Contains(newOps, name) {
 			return false
 		}
-		if !accepted[value] && name != "OpDeleteVersion" { // reserved: the release refuses it
+		if !accepted[value] {
 			t.Errorf("no frozen log has a successful %s", name)
 		}
 		delete(accepted, value)
@@ -80,6 +81,9 @@ func TestLogsHoldEveryCommand(t *testing.T) {
 		}
 	}
 	newerThanRelease := map[[2]byte]bool{{3, byte(metadata.OpCompleteUpload)}: true} // by version and op
+	for op := metadata.OpDeleteVersion; op <= metadata.OpCountUsage; op++ {
+		newerThanRelease[[2]byte{1, byte(op)}] = true
+	}
 	for header := range 1 << 16 {
 		command := [2]byte{byte(header >> 8), byte(header)}
 		if known := metadata.CheckSupported(command[:]) == nil; known != (versions[command] || newerThanRelease[command]) {
@@ -114,14 +118,16 @@ func applyTexts(t *testing.T) []string {
 
 func TestLogsHoldEveryRefusal(t *testing.T) {
 	unreachable := map[string]string{
-		"metadata: apply entry %d, op %d: %w":                 "stops the replica",
-		"entry %d: %w":                                        "stops the replica",
-		"entry %d needs a stored row: %w":                     "stops the replica",
-		"read format version %d, expected %d":                 "concerns rows, not commands",
-		"op %d is none that apply knows":                      "decoding refuses the op first",
-		"read op %d, expected 1 to %d":                        "decoding refuses the op first",
-		"deleting a version: versioned buckets are not built": "decoding refuses the op first",
-		"create bucket %s: there is no metadata group":        "formation makes at least one",
+		"metadata: apply entry %d, op %d: %w":                         "stops the replica",
+		"entry %d: %w":                                                "stops the replica",
+		"entry %d needs a stored row: %w":                             "stops the replica",
+		"read format version %d, expected %d":                         "concerns rows, not commands",
+		"op %d is none that apply knows":                              "decoding refuses the op first",
+		"read op %d, expected 1 to %d":                                "decoding refuses the op first",
+		"delete version: no version ID":                               "the release has no such op",
+		"read upload flags %#x, expected none but %#x":                "stops the replica",
+		"read sequence number 0 in a completed upload, expected none": "the release has no such flag",
+		"create bucket %s: there is no metadata group":                "formation makes at least one",
 	}
 	var refusals []string
 	for _, log := range frozenLogs(t) {

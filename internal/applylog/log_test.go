@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 
@@ -117,7 +118,19 @@ func mustStop(t *testing.T, log raftLog, e entry) bool {
 		return false
 	}
 	op := metadata.Op(e.Command[1])
+	if op == metadata.OpCreateUpload && strings.Contains(fmt.Sprint(metadata.CheckSupported(e.Command)), "upload flags") {
+		return refusal(t, log.Group, e.Result) != "" // the release read these flags as a bool
+	}
 	return op < metadata.OpCreateSpan || op > metadata.OpAbandon || strings.Contains(refusal(t, log.Group, e.Result), " flags 0x")
+}
+
+// nowDefined reports whether e is a hand-made entry with an op or flag that has since been given a meaning. It is
+// malformed under that meaning too, so it is still refused, with another text.
+func nowDefined(t *testing.T, log raftLog, e entry) bool {
+	t.Helper()
+	text := refusal(t, log.Group, e.Result)
+	return mustStop(t, log, e) && slices.ContainsFunc([]string{"read op 16,", "read version flags 0x30,", "read flags 0x4 of a completed upload"},
+		func(part string) bool { return strings.Contains(text, part) })
 }
 
 func TestApplyMatchesTheRelease(t *testing.T) {
@@ -132,9 +145,15 @@ func TestApplyMatchesTheRelease(t *testing.T) {
 					}
 					return
 				}
+				if nowDefined(t, log, e) {
+					if result, state := r.apply(t, e); refusal(t, log.Group, result) == "" || state != e.State {
+						t.Fatalf("entry %d must be refused and change nothing: %q", e.Index, result)
+					}
+					continue
+				}
 				if mustStop(t, log, e) {
 					if _, err := r.machine.Apply(r.rows, r.group, e.Index, e.Command); !oerr.Is(err, oerr.NotImplemented) {
-						t.Fatalf("entry %d: got %v, want NotImplemented", e.Index, err)
+						t.Fatalf("entry %d, refused with %q: got %v, want NotImplemented", e.Index, refusal(t, log.Group, e.Result), err)
 					}
 					continue
 				}
