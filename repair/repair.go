@@ -6,7 +6,8 @@
 // each drive. queue.go chooses the rows that are due, propose.go writes what came of them in batches, and
 // health.go remembers the drives that do not answer. scan.go runs the scrub, orphan and garbage passes and resumes them
 // from cursors (cursorfile.go). readers.go asks the gateways for their read leases, and peers.go for their status.
-// move*.go carry out the moves of placement group slots; move.go has their map.
+// move*.go carry out the moves of placement group slots; move.go has their map. lifecycle*.go count the usage of
+// buckets and apply their lifecycle rules.
 //
 // For each metadata group the node that leads it does the work, driven by rows in the group itself, so a change of
 // leader loses nothing. Every loop is bounded and every call has a deadline. It
@@ -24,6 +25,7 @@ import (
 	"objstore/cluster"
 	"objstore/erasure"
 	"objstore/internal/ident"
+	"objstore/internal/lifecycle"
 	"objstore/internal/wire"
 	"objstore/metadata"
 	"objstore/metadata/router"
@@ -60,6 +62,9 @@ type Config struct {
 	VerifyInterval time.Duration // between two verify passes over a group, and two looks for orphans; 0 is never, and orphansEvery
 	VerifyRate     int64         // bytes per second of shards that the background check has read from each drive; 0 is no limit
 	MoveRate       int64         // bytes per second that moves to this node may read; 0 is no limit, and no yielding to clients
+
+	LifecycleInterval time.Duration // between two lifecycle passes over a bucket; 0 is never
+	LifecycleDay      time.Duration // the length of a day in lifecycle rules; 0 turns off both expiry and the counting of usage
 }
 
 // Deps are what a worker stands on.
@@ -126,6 +131,10 @@ type Worker struct {
 	status     chan clusterStatus  // holds the latest poll, except while a caller uses or renews it
 
 	mover *mover
+
+	bucketScanners scanners[ident.Group, *bucketScanner]
+	schedules      lifecycle.Cache
+	expiries       expiryCounters
 
 	Metrics Metrics
 	mu      struct {
@@ -197,6 +206,7 @@ func (w *Worker) Run(ctx context.Context) {
 	defer w.scrubbers.wait()
 	defer w.orphans.wait()
 	defer w.sweepers.wait()
+	defer w.bucketScanners.wait()
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	jobs := make(chan *job)
@@ -211,6 +221,9 @@ func (w *Worker) Run(ctx context.Context) {
 	wg.Go(func() { w.loop(ctx, w.kicks.garbage, w.garbageRound) })
 	if w.cfg.VerifyInterval > 0 {
 		wg.Go(func() { w.loop(ctx, nil, w.verifyRound) })
+	}
+	if w.cfg.LifecycleDay > 0 {
+		wg.Go(func() { w.loop(ctx, nil, w.lifecycleRound) })
 	}
 	wg.Go(func() { w.loop(ctx, nil, w.sweepRound) })
 	wg.Go(func() { w.orphanLoop(ctx) })

@@ -32,27 +32,42 @@ type scanStep func(after []byte) (next []byte, ok bool)
 // scan continues the named pass, or starts one if the last ended at least interval ago. It reports whether a pass ended.
 func (w *Worker) scan(ctx context.Context, name string, interval time.Duration, step scanStep) bool {
 	c := w.deps.Cursors.Load(name)
-	if len(c.After) == 0 {
-		// An end in the future means that the clock was set back.
-		if idle := time.Since(c.Ended); idle >= 0 && idle < interval {
-			return false
-		}
-		c.Began = time.Now()
+	if !c.due(interval) {
+		return false
 	}
 	for ctx.Err() == nil {
-		next, ok := step(c.After)
-		if !ok || ctx.Err() != nil {
+		ended, ok := c.advance(ctx, step)
+		if !ok {
 			break
 		}
-		if c.After = next; len(next) == 0 {
-			c.Ended = time.Now()
-		}
 		w.deps.Cursors.Save(name, c)
-		if len(next) == 0 {
+		if ended {
 			return true
 		}
 	}
 	return false
+}
+
+// due reports whether a pass is unfinished, or the last ended at least interval ago.
+func (c *Cursor) due(interval time.Duration) bool {
+	idle := time.Since(c.Ended) // an end in the future means that the clock was set back
+	return len(c.After) > 0 || idle < 0 || idle >= interval
+}
+
+// advance takes the next step of a pass, or the first of a new one. If ok is false, the cursor is unchanged.
+func (c *Cursor) advance(ctx context.Context, step scanStep) (ended, ok bool) {
+	began := time.Now()
+	next, ok := step(c.After)
+	if !ok || ctx.Err() != nil {
+		return false, false
+	}
+	if len(c.After) == 0 {
+		c.Began = began
+	}
+	if c.After = next; len(next) == 0 {
+		c.Ended = time.Now()
+	}
+	return len(next) == 0, true
 }
 
 // scanner is the background work on one metadata group or drive. Its rounds never overlap.

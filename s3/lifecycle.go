@@ -26,6 +26,9 @@ const (
 type lifecycleCache = lifecycle.Cache
 
 func getBucketLifecycle(q *request) error {
+	if err := q.requireFeature("lifecycle"); err != nil {
+		return err
+	}
 	status, err := q.bucketStatus()
 	if err != nil {
 		return err
@@ -44,11 +47,12 @@ func getBucketLifecycle(q *request) error {
 }
 
 func putBucketLifecycle(q *request) error {
-	var root lifecycle.Element
-	if present, err := q.readXML(maxLifecycleXML, true, &root); err != nil {
+	if err := q.requireFeature("lifecycle"); err != nil {
 		return err
-	} else if !present {
-		return apierr.New(apierr.MalformedXML)
+	}
+	var root lifecycle.Element
+	if err := q.readRequiredXML(maxLifecycleXML, true, &root); err != nil {
+		return err
 	}
 	config, err := lifecycle.FromXML(&root)
 	if err != nil {
@@ -67,6 +71,9 @@ func putBucketLifecycle(q *request) error {
 }
 
 func deleteBucketLifecycle(q *request) error {
+	if err := q.requireFeature("lifecycle"); err != nil {
+		return err
+	}
 	if err := q.configureBucket(metadata.SetLifecycle, metadata.BucketSettings{}); err != nil {
 		return err
 	}

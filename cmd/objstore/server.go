@@ -14,6 +14,7 @@ import (
 	"objstore/cmd/objstore/node"
 	"objstore/internal/config"
 	"objstore/internal/ident"
+	"objstore/internal/lifecycle"
 	"objstore/internal/parse"
 	"objstore/metadata/host"
 )
@@ -28,6 +29,7 @@ type serverOptions struct {
 	join, tokenFile              string
 	tlsCert, tlsKey              string
 	sharedDevice, existing       bool
+	devNode                      bool
 	forsake                      []int
 	dirs                         []string
 }
@@ -97,6 +99,8 @@ SIGTERM and SIGINT shut the node down cleanly.`,
 	parse.BoolVar(f, &o.sharedDevice, "allow-shared-device", false, "accept two data folders on one device")
 	parse.BoolVar(f, &o.existing, "existing", false, "never format empty data folders: their drives may not be mounted")
 	parse.RepeatedVar(f, &o.forsake, "forsake", parse.Int[int], "continue without permanently lost drive `N`; only for metadata with two replicas")
+	parse.BoolVar(f, &o.devNode, "dev-node", false, "set by objstore dev: accept settings that are unsafe for real data")
+	f.Lookup("dev-node").Hidden = true
 	return c
 }
 
@@ -195,6 +199,9 @@ func runServer(ctx context.Context, e env, o *serverOptions) error {
 	settings, err := nodeSettings(e, len(o.dirs))
 	if err != nil {
 		return err
+	}
+	if settings.LifecycleDay != lifecycle.Day && !o.devNode {
+		return usage(errors.New("OBJ_LIFECYCLE_DAY makes lifecycle rules delete data early, so only objstore dev accepts it; unset it"))
 	}
 	log := newLogger(e, settings)
 	for _, warning := range settings.Warnings() {

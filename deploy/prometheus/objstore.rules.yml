@@ -121,3 +121,21 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "the {{ $labels.certificate }} certificate of {{ $labels.instance }} expires within a year: see the node's log and docs/operations/running.md"
+      - alert: ObjstoreBucketNearQuota
+        expr: max by (job, bucket) ((objstore_bucket_bytes + objstore_bucket_upload_bytes) / objstore_bucket_quota_bytes) > 0.9
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "bucket {{ $labels.bucket }} uses {{ $value | humanizePercentage }} of its quota: delete data or raise the quota before writes fail"
+      - alert: ObjstoreLifecycleRulesUnreadable
+        expr: objstore_lifecycle_unreadable_buckets > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot read the lifecycle rules of {{ $value }} buckets: its log names them under lifecycle_failed"
+      # Raise the threshold if OBJ_LIFECYCLE_INTERVAL is longer than a day.
+      - alert: ObjstoreLifecycleBehind
+        expr: objstore_lifecycle_pass_age_seconds > 2 * 86400
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has not finished the lifecycle scan of a bucket for two days: look for lifecycle_failed in its log"

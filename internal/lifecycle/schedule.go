@@ -24,8 +24,6 @@ type Schedule struct {
 	// VersionPrefixes and UploadPrefixes cover every key at which something can expire. Each list is sorted, and none of
 	// its prefixes starts with another.
 	VersionPrefixes, UploadPrefixes []string
-	// NeedsTags reports whether any answer depends on Version.Tags.
-	NeedsTags bool
 }
 
 // Version is what a filter sees of a version or delete marker.
@@ -68,7 +66,6 @@ func (c *Config) Schedule(day time.Duration) *Schedule {
 			continue
 		}
 		s.rules = append(s.rules, r)
-		s.NeedsTags = s.NeedsTags || len(r.Tags) > 0
 		if r.Days != nil || r.Date != nil || orZero(r.ExpiredMarker) || r.expiresNoncurrent() {
 			s.VersionPrefixes = append(s.VersionPrefixes, orZero(r.Prefix))
 		}

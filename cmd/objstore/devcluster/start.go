@@ -166,6 +166,9 @@ func (c *Cluster) launch(ch *child, flags []string) error {
 	if formatted := len(ch.formatted()); formatted > 0 && formatted < len(dirs) { // a drive is lost, or was removed and emptied
 		flags = append(flags, "--existing")
 	}
+	if isSet(c.cfg.Env, "OBJ_LIFECYCLE_DAY") {
+		flags = append(flags, "--dev-node")
+	}
 	for _, dir := range dirs {
 		if err := os.MkdirAll(dir, 0o700); err != nil {
 			return err

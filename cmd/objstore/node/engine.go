@@ -69,8 +69,9 @@ func newEngine(cfg Config, ports *ports, s *storage) (*object.Engine, error) {
 
 func newRepair(cfg Config, ports *ports, s *storage, engine *object.Engine, cursors *repair.FileCursors) *repair.Worker {
 	set := cfg.Settings
-	return repair.New(repair.Config{Self: s.id.Node.ID, Concurrency: set.RepairConcurrency, CommitAge: set.RepairAge, GarbageGrace: set.GarbageGrace,
-		VerifyInterval: set.VerifyInterval, VerifyRate: set.VerifyRateBytes, MoveRate: set.MoveRateBytes},
+	w := repair.New(repair.Config{Self: s.id.Node.ID, Concurrency: set.RepairConcurrency, CommitAge: set.RepairAge, GarbageGrace: set.GarbageGrace,
+		VerifyInterval: set.VerifyInterval, VerifyRate: set.VerifyRateBytes, MoveRate: set.MoveRateBytes,
+		LifecycleInterval: set.LifecycleInterval, LifecycleDay: set.LifecycleDay},
 		repair.Deps{Router: s.router, Source: s.group0, Dialer: s.transport.Dialer(), Pool: s.transport.RepairPool(), Alive: s.member.Alive,
 			Leads: s.hosts.Leads, Disowned: s.transport.Disowned, Count: ports.metrics.CountShard, Peers: s.transport.Client(), Cursors: cursors,
 			FenceDeletes: s.shards.FenceDeletes, ClientsIdle: ports.metrics.S3Idle,
@@ -80,6 +81,8 @@ func newRepair(cfg Config, ports *ports, s *storage, engine *object.Engine, curs
 				ports.metrics.Event(kind)
 				cfg.Log.Warn(kind, "detail", detail)
 			}})
+	ports.registry.MustRegister(newLifecycleCollector(w.LifecycleStats))
+	return w
 }
 
 func newController(cfg Config, ports *ports, s *storage) (*cluster.Controller, error) {

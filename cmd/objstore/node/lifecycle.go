@@ -1,6 +1,96 @@
 package node
 
-import "context"
+import (
+	"cmp"
+	"context"
+	"slices"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"objstore/repair"
+)
 
 // startLifecycle starts the background task that counts bucket usage and applies lifecycle rules.
 func (p *process) startLifecycle(ctx context.Context, ports *ports, s *storage) error { return nil }
+
+// maxBucketSeries is how many buckets one node exports metrics for.
+const maxBucketSeries = 1000
+
+// lifecycleCollector exports the usage of buckets and the progress of lifecycle rules. Only the leader of a bucket's
+// metadata group exports the bucket.
+type lifecycleCollector struct {
+	stats func() repair.LifecycleStats
+
+	objects, versions, markers, bytes, uploadBytes, quota, omitted *prometheus.Desc
+	expirations, errors, unreadable, passAge                       *prometheus.Desc
+}
+
+func newLifecycleCollector(stats func() repair.LifecycleStats) *lifecycleCollector {
+	desc := func(name, help string, labels ...string) *prometheus.Desc {
+		return prometheus.NewDesc(name, help, labels, nil)
+	}
+	return &lifecycleCollector{stats: stats,
+		objects:     desc("objstore_bucket_objects", "Keys that have a current version.", "bucket"),
+		versions:    desc("objstore_bucket_versions", "Current and noncurrent versions, without delete markers.", "bucket"),
+		markers:     desc("objstore_bucket_delete_markers", "Delete markers.", "bucket"),
+		bytes:       desc("objstore_bucket_bytes", "Size of all versions, before erasure coding.", "bucket"),
+		uploadBytes: desc("objstore_bucket_upload_bytes", "Size of the parts of open multipart uploads.", "bucket"),
+		quota:       desc("objstore_bucket_quota_bytes", "Limit of the size of versions and parts. Absent without a quota.", "bucket"),
+		omitted:     desc("objstore_bucket_metrics_omitted", "Buckets led by this node that have no metrics: still being counted, or over the limit.", "reason"),
+		expirations: desc("objstore_lifecycle_expirations_total", "Versions, delete markers and uploads that lifecycle rules expired.", "kind"),
+		errors:      desc("objstore_lifecycle_errors_total", "Failed steps of lifecycle scans and usage counts."),
+		unreadable:  desc("objstore_lifecycle_unreadable_buckets", "Buckets in which nothing expires, because this node cannot read their rules."),
+		passAge:     desc("objstore_lifecycle_pass_age_seconds", "Longest time that a bucket with rules has been without a complete scan on this node."),
+	}
+}
+
+// Describe implements prometheus.Collector.
+func (c *lifecycleCollector) Describe(out chan<- *prometheus.Desc) {
+	for _, d := range []*prometheus.Desc{c.objects, c.versions, c.markers, c.bytes, c.uploadBytes, c.quota, c.omitted,
+		c.expirations, c.errors, c.unreadable, c.passAge} {
+		out <- d
+	}
+}
+
+// Collect implements prometheus.Collector.
+func (c *lifecycleCollector) Collect(out chan<- prometheus.Metric) {
+	gauge := func(d *prometheus.Desc, value int64, labels ...string) {
+		out <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, float64(value), labels...)
+	}
+	counter := func(d *prometheus.Desc, value int64, labels ...string) {
+		out <- prometheus.MustNewConstMetric(d, prometheus.CounterValue, float64(value), labels...)
+	}
+	st := c.stats()
+	slices.SortFunc(st.Buckets, byInterest)
+	shown := st.Buckets[:min(len(st.Buckets), maxBucketSeries)]
+	for _, b := range shown {
+		gauge(c.objects, b.Objects, b.Name)
+		gauge(c.versions, b.Versions, b.Name)
+		gauge(c.markers, b.DeleteMarkers, b.Name)
+		gauge(c.bytes, b.Bytes, b.Name)
+		gauge(c.uploadBytes, b.UploadBytes, b.Name)
+		if b.QuotaBytes > 0 {
+			gauge(c.quota, b.QuotaBytes, b.Name)
+		}
+	}
+	gauge(c.omitted, int64(st.Uncounted), "counting")
+	gauge(c.omitted, int64(len(st.Buckets)-len(shown)), "limit")
+	counter(c.expirations, st.Current, "current")
+	counter(c.expirations, st.Noncurrent, "noncurrent")
+	counter(c.expirations, st.Markers, "delete_marker")
+	counter(c.expirations, st.Uploads, "upload")
+	counter(c.errors, st.Errors)
+	gauge(c.unreadable, int64(st.Unreadable))
+	gauge(c.passAge, int64(st.PassAge.Seconds()))
+}
+
+// byInterest puts the buckets first that use more than half of their quota, fullest first, and then the largest.
+func byInterest(a, b repair.BucketUsage) int {
+	fill := func(u repair.BucketUsage) float64 {
+		if used := u.Bytes + u.UploadBytes; u.QuotaBytes > 0 && used > u.QuotaBytes/2 {
+			return float64(used) / float64(u.QuotaBytes)
+		}
+		return 0
+	}
+	return cmp.Or(cmp.Compare(fill(b), fill(a)), cmp.Compare(b.Bytes+b.UploadBytes, a.Bytes+a.UploadBytes), cmp.Compare(a.Name, b.Name))
+}
