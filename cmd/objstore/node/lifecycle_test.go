@@ -1,0 +1,48 @@
+package node
+
+import (
+	"fmt"
+	"os"
+	"strings"
+	"testing"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"objstore/metadata"
+	"objstore/repair"
+)
+
+func TestBucketMetricsAreBoundedAndDocumented(t *testing.T) {
+	st := repair.LifecycleStats{Uncounted: 2, Markers: 7, Buckets: []repair.BucketUsage{
+		{Name: "small-but-full", Usage: metadata.Usage{Bytes: 4, UploadBytes: 5}, QuotaBytes: 10}}}
+	for i := range maxBucketSeries + 4 {
+		st.Buckets = append(st.Buckets, repair.BucketUsage{Name: fmt.Sprint("b", i), Usage: metadata.Usage{Bytes: int64(100 + i)}})
+	}
+	registry := prometheus.NewPedanticRegistry()
+	registry.MustRegister(newLifecycleCollector(func() repair.LifecycleStats { return st }))
+	families, err := registry.Gather()
+	if err != nil {
+		t.Fatal(err)
+	}
+	page, err := os.ReadFile("../../../docs/lifecycle.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	got := map[string]float64{}
+	for _, f := range families {
+		if !strings.Contains(string(page), "`"+f.GetName()+"`") || len(f.GetMetric()) > maxBucketSeries {
+			t.Errorf("%s is not documented, or has too many series (%d)", f.GetName(), len(f.GetMetric()))
+		}
+		for _, m := range f.GetMetric() {
+			for _, label := range m.GetLabel() {
+				got[strings.TrimPrefix(f.GetName(), "objstore_")+" "+label.GetValue()] = m.GetGauge().GetValue() + m.GetCounter().GetValue()
+			}
+		}
+	}
+	for series, want := range map[string]float64{"bucket_quota_bytes small-but-full": 10, "bucket_upload_bytes small-but-full": 5, "bucket_bytes b4": 0, "bucket_bytes b5": 105,
+		"bucket_metrics_omitted limit": 5, "bucket_metrics_omitted counting": 2, "lifecycle_expirations_total delete_marker": 7} {
+		if got[series] != want {
+			t.Errorf("%s is %g, expected %g", series, got[series], want)
+		}
+	}
+}
