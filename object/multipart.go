@@ -54,6 +54,9 @@ func (e *Engine) PutPart(ctx context.Context, req *PutPartRequest) (metadata.Par
 	if err != nil {
 		return metadata.Part{}, err
 	}
+	if err := e.checkPartQuota(ctx, req); err != nil {
+		return metadata.Part{}, err
+	}
 	if req.ExtraDigests != nil {
 		extended := *req
 		extended.Body.Digests = slices.Concat(req.Body.Digests, req.ExtraDigests(upload))

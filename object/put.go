@@ -28,6 +28,9 @@ func (e *Engine) Put(ctx context.Context, req *PutRequest) (PutResult, error) {
 	if err != nil {
 		return PutResult{}, err
 	}
+	if err := e.checkPutQuota(ctx, req); err != nil {
+		return PutResult{}, err
+	}
 	w, err := e.writeBlob(ctx, blobSpec{bucket: b.ID, key: req.Key, version: v.ID}, &req.Body)
 	if err != nil {
 		return PutResult{}, err
