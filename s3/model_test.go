@@ -106,6 +106,16 @@ func routeOf(t *testing.T, routes *router, r *http.Request) *route {
 	return row
 }
 
+// needsOptionalDeps reports whether an operation answers 501 without an Authority and the engine's optional interfaces.
+func needsOptionalDeps(name string) bool {
+	for _, setting := range []string{"Cors", "Lifecycle", "OwnershipControls", "Policy", "PublicAccessBlock", "BucketTagging", "ObjectLock", "LegalHold", "Retention"} {
+		if strings.Contains(name, setting) {
+			return true
+		}
+	}
+	return slices.Contains([]string{"PutBucketVersioning", "PutBucketAcl", "PutObjectAcl", "PutObjectTagging", "DeleteObjectTagging"}, name)
+}
+
 func TestEveryModelOperationIsServedOrAnswered501(t *testing.T) {
 	ts, routes := start(t, Config{}), newRouter(operations())
 	for name, r := range modelRequests(t) {
@@ -120,7 +130,7 @@ func TestEveryModelOperationIsServedOrAnswered501(t *testing.T) {
 		}
 		a := ts.do(t, r.Method, r.URL.RequestURI(), nil, headers...)
 		refused := a.StatusCode == http.StatusNotImplemented && strings.Contains(a.element("Message"), name)
-		if row.handle == nil && !refused || row.handle != nil && a.StatusCode >= 500 {
+		if served := row.handle != nil && !needsOptionalDeps(name); !served && !refused || served && a.StatusCode >= 500 {
 			t.Errorf("%s: %d %s", name, a.StatusCode, a.body)
 		}
 	}
@@ -128,9 +138,10 @@ func TestEveryModelOperationIsServedOrAnswered501(t *testing.T) {
 
 func TestEveryModelHeaderAndParameterIsClassified(t *testing.T) {
 	standard := append(patterns{"accept-encoding", "amz-sdk-*", "authorization", "x-amz-date", "content-md5", "range", "user-agent", "x-amz-content-sha256"}, systemHeaders[:]...)
-	// There is no billing, MFA delete or retention to bypass, and no object has tags, annotations or a restore status.
-	irrelevant := patterns{"x-amz-request-payer", "x-amz-mfa", "x-amz-bypass-governance-retention", "x-amz-tagging-directive",
-		"x-amz-object-annotation-directive", "x-amz-optional-object-attributes"}
+	// There is no billing, MFA delete or transition, and no object has annotations or a restore status. Object lock needs
+	// no token, and no bucket policy can lock root out.
+	irrelevant := patterns{"x-amz-request-payer", "x-amz-mfa", "x-amz-transition-default-minimum-object-size", "x-amz-object-annotation-directive",
+		"x-amz-optional-object-attributes", "x-amz-bucket-object-lock-token", "x-amz-confirm-remove-self-bucket-access"}
 	conditionalReads, routes := only("GetObject", "HeadObject"), newRouter(operations())
 	for name, r := range modelRequests(t) {
 		row := routeOf(t, routes, r)
