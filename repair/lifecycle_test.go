@@ -381,3 +381,37 @@ func TestAVersionThatWasCurrentAgainStartsItsNoncurrentDaysAgain(t *testing.T) {
 		r.expectVersions(testBucket, 1)
 	})
 }
+
+func TestALockedVersionGetsAMarkerAndCausesNoCommandsUntilItsLockEnds(t *testing.T) {
+	withLifecycleRig(t, func(t *testing.T, r *lifecycleRig) {
+		r.configure(testBucket, metadata.EnableLock, metadata.BucketSettings{})
+		put := putCommand("key", 1)
+		put.Version.Lock.Retention = metadata.Retention{Mode: metadata.Governance, Until: time.Now().Add(10 * lifecycle.Day).UnixMilli()}
+		r.do(testBucket, put)
+		r.setRules(testBucket, expireAtOnce+"<NoncurrentVersionExpiration><NoncurrentDays>1</NoncurrentDays></NoncurrentVersionExpiration>")
+		s := r.scanner(10)
+		s.round(t.Context())
+		commands := r.router.Commands.Load()
+		pass(9 * lifecycle.Day)
+		s.round(t.Context())
+		if r.expectVersions(testBucket, 2); r.router.Commands.Load() != commands {
+			t.Error("the scanner tried to remove the locked version, or its marker")
+		}
+		pass(lifecycle.Day)
+		s.round(t.Context())
+		r.expectVersions(testBucket, 0)
+	})
+}
+
+func TestExpirationsThatApplyLeavesForLaterAreSentAgain(t *testing.T) {
+	withLifecycleRig(t, func(t *testing.T, r *lifecycleRig) {
+		r.fill(testBucket, "", 5)
+		r.setRules(testBucket, expireAtOnce)
+		r.router.OnCommand(func(c *metadata.Command) error { // as apply does after very large objects
+			c.Expirations = c.Expirations[:min(len(c.Expirations), 2)]
+			return nil
+		})
+		r.scanner(10).round(t.Context())
+		r.expectVersions(testBucket, 0)
+	})
+}
