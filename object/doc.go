@@ -12,7 +12,9 @@
 //	api.go        requests and results
 //	engine.go     Config, Deps, New, Close
 //	bucket.go     buckets, through the node's view of group 0
+//	settings.go   a bucket's settings and usage; quota.go: the quota check before a large body is read
 //	put.go        Put, Delete, the commit of a blob
+//	versions.go   opening, deleting, listing and updating versions
 //	write.go      placing a blob, the second try of a small one
 //	attempt.go    one blob on one placement group; bodies of one slab; the acknowledgement rule
 //	stream.go     bodies of several slabs

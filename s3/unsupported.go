@@ -25,7 +25,9 @@ var (
 	}}
 	unconditionalWrites = scope{"writes that are not marked conditional", func(op *operation) bool { return op.writes() && !op.ifs }}
 	copyRequests        = scope{"copies", func(op *operation) bool { return op.header == "X-Amz-Copy-Source" }}
-	objectCreations     = only("PutObject", "PostObject", "CopyObject", "CreateMultipartUpload")
+	objectCreations     = scope{"PutObject, PostObject, CopyObject, CreateMultipartUpload", func(op *operation) bool {
+		return op.name == "PutObject" || op.name == "PostObject" || op.name == "CopyObject" || op.name == "CreateMultipartUpload"
+	}}
 )
 
 func only(names ...string) scope {
