@@ -7,54 +7,96 @@ import (
 	"objstore/internal/ident"
 )
 
-// clockRule watches this node's clock against its peers' (PROTOCOLS D): the leader's clock stamps entries, so a
-// leader whose clock is more than 5 s off its peers' median hands leadership over and proposes nothing.
+// clockRule decides whether this node may stamp entries with its wall clock. Object lock and lifecycle expiry depend on
+// the stamps, so one wrong clock must never reach the log. A leader whose clock is not trusted proposes nothing and hands
+// its leadership over.
+//
+// Every clock is kept as its base: its reading minus this node's monotonic clock. A base changes only when its clock is
+// set, so the samples of peers stay valid across a step of this node's clock.
+//
+//   - With two or more peers, the clock is trusted if it is within maxClockOffsetMS of their median.
+//   - With one peer, it is trusted if it is within maxPairOffsetMS of the peer's.
+//   - Otherwise, with fewer than two peers, it is trusted if it has not been set since peers last confirmed it.
 type clockRule struct {
-	peers  map[ident.Node]clockSample
-	bad    bool
-	offset int64 // median of the peers' clocks minus ours, ms
-	wait   int   // ticks until the next attempt to hand over
-	buf    []int64
+	peers map[ident.Node]clockSample
+
+	confirmed     bool  // peers have agreed with this clock since the start
+	confirmedBase int64 // its base when they last did
+
+	// The last check, and what it was based on.
+	trusted bool
+	offset  int64 // median of the peers' clocks minus ours, ms
+	base    int64
+	counted int // peers
+
+	wait int // ticks until the next attempt to hand over
+	buf  []int64
 }
 
 type clockSample struct {
-	offset int64 // peer's clock minus ours
-	at     int64 // our clock
+	base int64
+	at   int64 // monotonic
 }
 
 // sample notes a peer's clock; the time a batch travels is far below the limit and not corrected for.
-func (k *clockRule) sample(n ident.Node, offset, nowMS int64) {
-	if _, known := k.peers[n]; known || len(k.peers) < maxGroupsPerHost {
-		k.peers[n] = clockSample{offset, nowMS}
+func (k *clockRule) sample(c *core, n ident.Node, peerMS int64) {
+	if _, known := k.peers[n]; n != c.cfg.Node && (known || len(k.peers) < maxGroupsPerHost) {
+		k.peers[n] = clockSample{base: peerMS - c.monotonicMS, at: c.monotonicMS}
+	}
+}
+
+func (k *clockRule) check(c *core) {
+	k.base, k.buf = c.nowMS-c.monotonicMS, k.buf[:0]
+	for n, s := range k.peers {
+		if c.monotonicMS-s.at > clockPeerExpiryMS {
+			delete(k.peers, n)
+			continue
+		}
+		k.buf = append(k.buf, s.base-k.base)
+	}
+	k.counted, k.offset = len(k.buf), 0
+	if k.counted > 0 {
+		slices.Sort(k.buf)
+		k.offset = median(k.buf)
+	}
+	switch {
+	case k.counted > 0 && abs(k.offset) <= maxClockOffsetMS, k.counted == 1 && abs(k.offset) <= maxPairOffsetMS:
+		k.trusted, k.confirmed, k.confirmedBase = true, true, k.base
+	case k.counted < minClockPeers:
+		k.trusted = k.confirmed && abs(k.base-k.confirmedBase) <= maxClockOffsetMS
+	default:
+		k.trusted = false
 	}
 }
 
 func (k *clockRule) tick(c *core) {
-	k.buf = k.buf[:0]
-	for n, s := range k.peers {
-		if n == c.cfg.Node {
-			continue
-		}
-		// A clock that jumped makes samples look old or from the future: both are dropped until the peer's next batch.
-		if age := c.nowMS - s.at; age > clockPeerExpiryMS || age < 0 {
-			delete(k.peers, n)
-			continue
-		}
-		k.buf = append(k.buf, s.offset)
-	}
-	k.bad, k.offset = false, 0
-	if len(k.buf) < minClockPeers {
-		return
-	}
-	slices.Sort(k.buf)
-	k.offset = median(k.buf)
-	k.bad = k.offset > maxClockOffsetMS || k.offset < -maxClockOffsetMS
-	if k.wait--; k.bad && k.wait <= 0 {
+	k.check(c)
+	if k.wait--; !k.trusted && k.counted > 0 && k.wait <= 0 {
 		k.wait = handOverTicks
 		for _, r := range c.order {
-			c.handOver(r, EventClock, fmt.Sprintf("clock is %d ms off the peers' median", -k.offset))
+			c.handOver(r, EventClock, k.problem())
 		}
 	}
+}
+
+// allows reports whether r may stamp an entry with c.nowMS. It does not wait for the next tick to notice a step.
+func (k *clockRule) allows(c *core, r *replica) bool {
+	if !k.trusted || k.counted != len(k.peers) || abs(c.nowMS-c.monotonicMS-k.base) > clockStepMS {
+		k.check(c)
+	}
+	if k.trusted || k.counted > 0 {
+		return k.trusted
+	}
+	// A single node has only its own clock.
+	return !slices.ContainsFunc(r.members, func(m Member) bool { return !m.Learner && m.Node != c.cfg.Node })
+}
+
+// problem says why the clock is not trusted.
+func (k *clockRule) problem() string {
+	if k.counted == 0 {
+		return fmt.Sprintf("no other node has confirmed this node's clock in the last %d s", clockPeerExpiryMS/1000)
+	}
+	return fmt.Sprintf("clock is %d ms off the peers' median; synchronize the nodes' clocks", -k.offset)
 }
 
 // median of an even number of sorted offsets is the smaller one in magnitude: one odd peer of two proves nothing.

@@ -112,6 +112,10 @@ const (
 	maxClockOffsetMS  = 5000
 	clockPeerExpiryMS = 10000 // a peer's offset counts this long after its last batch
 	minClockPeers     = 2     // with a single peer nobody can say which of the two is wrong
+	clockStepMS       = 100   // a smaller step of this node's clock is noticed at the next tick
+
+	// Two nodes that disagree may have to refuse all writes, so they get the tolerance of S3's request signatures.
+	maxPairOffsetMS = 15 * 60 * 1000
 )
 
 // A leader whose drive hangs hands over, too: after hungElections election timeouts in which one write or apply has not ended.

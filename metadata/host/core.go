@@ -32,6 +32,8 @@ type core struct {
 	metrics   *metrics
 	onEvent   func(Event)
 
+	monotonicMS int64 // since any fixed moment; the driver sets it together with nowMS
+
 	out   output
 	arena []byte // proposals being wrapped; raft copies them
 }
@@ -229,7 +231,7 @@ func (c *core) guard(r *replica, f func()) {
 
 // stepBatch takes messages that came from a node.
 func (c *core) stepBatch(b inBatch) {
-	c.clock.sample(b.from, b.nowMS-c.nowMS, c.nowMS)
+	c.clock.sample(c, b.from, b.nowMS)
 	for _, rec := range b.records {
 		r := c.replicas[rec.group]
 		if r == nil || r.stopped {
@@ -392,8 +394,8 @@ func (c *core) propose(g ident.Group, ps []proposal) {
 		err = r.notLeader(op)
 	case c.hung > 0:
 		err = oerr.Errorf(op, oerr.Unavailable, "group %d: the drive of its leader hangs", g)
-	case c.clock.bad:
-		err = oerr.Errorf(op, oerr.Unavailable, "group %d: clock is %d ms off its peers' median", g, c.clock.offset)
+	case !c.clock.allows(c, r):
+		err = oerr.Errorf(op, oerr.Unavailable, "group %d: %s", g, c.clock.problem())
 	}
 	if err != nil {
 		for _, p := range ps {

@@ -151,6 +151,7 @@ func (h *Host) loop() {
 	ticker := time.NewTicker(h.cfg.TickInterval)
 	defer ticker.Stop()
 	spare := inputSet{proposals: make(map[ident.Group][]proposal)}
+	started := time.Now()
 	for {
 		tick := false
 		select {
@@ -161,6 +162,7 @@ func (h *Host) loop() {
 		case <-h.wake:
 		}
 		h.in.swap(&spare)
+		h.core.monotonicMS = time.Since(started).Milliseconds()
 		h.round(&spare, tick)
 		spare.reset()
 	}

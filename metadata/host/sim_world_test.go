@@ -140,6 +140,7 @@ func (w *world) nowMS(x *simNode) int64 { return w.ticks*tickMS + int64(x.id%8)*
 func (w *world) tick(nodes ...*simNode) {
 	w.ticks++
 	for _, x := range nodes {
+		x.core.monotonicMS = w.ticks * tickMS
 		x.core.tick(w.nowMS(x))
 	}
 }
