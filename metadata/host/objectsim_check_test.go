@@ -107,7 +107,7 @@ func (l *objects) Applied(g ident.Group, index uint64, data, result []byte) {
 		l.w.Failf("invariant 6: request %s (op %d) took effect at index %d, but was refused: %s", cmd.RequestID, cmd.Op, index, why)
 	}
 	l.seen.effects[cmd.RequestID] = index
-	if res.Seq != 0 {
+	if old := l.followVersions(cmd, res); res.Seq != 0 && !old {
 		if last := l.seen.seq[cmd.Bucket]; res.Seq <= last {
 			l.w.Failf("invariant 7: sequence number %d at index %d, %d before it", res.Seq, index, last)
 		}
@@ -232,6 +232,9 @@ func (l *objects) Check() error {
 		}
 	}
 	if err := l.checkHistory(); err != nil {
+		return err
+	}
+	if err := l.checkVersions(); err != nil {
 		return err
 	}
 	if !l.heal.passes {

@@ -93,6 +93,8 @@ func (l *objects) beginGet(gw *gateway, b *target, key string) {
 	call := l.now()
 	l.ask(gw, &metadata.Query{Op: metadata.QueryGet, Bucket: b.id, Generation: b.gen, Key: key, WithBody: true}, func(a *metadata.Answer, err error) {
 		switch {
+		case err == nil && a.Version.DeleteMarker:
+			l.hist.saw(b.key(key), "", call, l.now())
 		case err == nil:
 			l.did[didGet]++
 			l.whole(a)

@@ -109,6 +109,7 @@ type moveSim struct {
 	steps    []func()         // of movers, sweeps and readers. Unlike tasks, they outlast a schedule
 	deletes  []func()         // on their way to a drive
 	spoiled  map[shardAt]bool // a drive stored a copy wrongly
+	versions *versionSim      // nil without versioning
 }
 
 // lacks reports whether this run leaves out a step.

@@ -26,7 +26,8 @@ import (
 //
 // The files: objectsim_call_test.go carries commands to leaders; objectsim_client_test.go, objectsim_upload_test.go and
 // objectsim_bucket_test.go are what clients and gateways do; objectsim_drive_test.go is the drives, objectsim_repair_test.go
-// what works on them in the background; objectsim_check_test.go has the invariants; objectsim_move_test.go adds moves.
+// what works on them in the background; objectsim_check_test.go has the invariants; objectsim_move_test.go adds moves,
+// and objectsim_version_test.go versions.
 
 const (
 	metaGroup = ident.Group(1)
@@ -417,6 +418,9 @@ func (l *objects) begin(gw *gateway) {
 		round--
 	}
 	key := fmt.Sprintf("%02d-k%d", round, l.rng.IntN(simKeys))
+	if l.versioning(b.id) != nil {
+		l.beginVersionStep(gw, b, key)
+	}
 	switch n := l.rng.IntN(100); {
 	case n < 45:
 		l.beginPut(gw, b, key)
