@@ -26,6 +26,9 @@ func TestRollingUpgradeRollbackAndFinalizeUnderLoad(t *testing.T) {
 	for i := range groupCount {
 		m.writer(t, n1, bucketName(i))
 	}
+	old := m.writer(t, n1, versionedBucket)
+	old.writeAll("")
+	old.put("open", segmentSize)
 	c.roll(m, current, n2, n4)
 	c.exerciseMixed(m)
 	n1.expectFailure(t, "older objstore", "upgrade", "status")
@@ -37,6 +40,7 @@ func TestRollingUpgradeRollbackAndFinalizeUnderLoad(t *testing.T) {
 	n1.expectOutput(t, "format level 1", "backup", file, "--key-file", key)
 	n1.expectOutput(t, "Every node can be rolled back", "upgrade", "status")
 	n1.expectOutput(t, "not finalized", "info")
+	old.expectNoVersioning()
 
 	c.roll(m, release, c.nodes...)
 	c.verifyShards(m)
@@ -52,6 +56,7 @@ func TestRollingUpgradeRollbackAndFinalizeUnderLoad(t *testing.T) {
 	if u.Format != format.Newest || len(u.Nodes) != nodeCount {
 		t.Fatalf("a repeated finalize reports %+v", u)
 	}
+	c.expectNullVersions(old)
 	c.compareReplicas()
 	c.verifyShards(m)
 

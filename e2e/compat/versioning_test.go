@@ -1,0 +1,150 @@
+package compat
+
+import (
+	"bytes"
+	"fmt"
+	"io"
+	"maps"
+	"net/http"
+	"slices"
+	"strconv"
+	"testing"
+
+	"github.com/aws/aws-sdk-go-v2/service/s3"
+	"github.com/aws/aws-sdk-go-v2/service/s3/types"
+)
+
+// versionedBucket is written by the release, and gets versioning after the upgrade.
+const versionedBucket = "versioned"
+
+const nullVersion = "null"
+
+func (w writer) enableVersioning() error {
+	_, err := w.s3.PutBucketVersioning(w.t.Context(), &s3.PutBucketVersioningInput{Bucket: w.bucket,
+		VersioningConfiguration: &types.VersioningConfiguration{Status: types.BucketVersioningStatusEnabled}})
+	return err
+}
+
+// expectNoVersioning checks that format level 1 refuses everything that the release could not read after a rollback.
+func (w writer) expectNoVersioning() {
+	t, ctx, key := w.t, w.t.Context(), new("inline")
+	tags := &types.Tagging{TagSet: []types.Tag{{Key: new("a"), Value: new("b")}}}
+	wantCode(t, w.enableVersioning(), "NotImplemented")
+	_, err := w.s3.PutObjectTagging(ctx, &s3.PutObjectTaggingInput{Bucket: w.bucket, Key: key, Tagging: tags})
+	wantCode(t, err, "NotImplemented")
+	_, err = w.s3.PutObject(ctx, &s3.PutObjectInput{Bucket: w.bucket, Key: key, Tagging: new("a=b")})
+	wantCode(t, err, "NotImplemented")
+	_, err = w.s3.PutBucketTagging(ctx, &s3.PutBucketTaggingInput{Bucket: w.bucket, Tagging: tags})
+	wantCode(t, err, "NotImplemented")
+	_, err = w.s3.PutObjectLegalHold(ctx, &s3.PutObjectLegalHoldInput{Bucket: w.bucket, Key: key,
+		LegalHold: &types.ObjectLockLegalHold{Status: types.ObjectLockLegalHoldStatusOn}})
+	wantCode(t, err, "NotImplemented")
+	_, err = w.s3.PutBucketLifecycleConfiguration(ctx, &s3.PutBucketLifecycleConfigurationInput{Bucket: w.bucket,
+		LifecycleConfiguration: &types.BucketLifecycleConfiguration{Rules: []types.LifecycleRule{{Status: types.ExpirationStatusEnabled,
+			Filter: &types.LifecycleRuleFilter{Prefix: new("")}, Expiration: &types.LifecycleExpiration{Days: new(int32(1))}}}}})
+	wantCode(t, err, "NotImplemented")
+	_, err = w.s3.CreateBucket(ctx, &s3.CreateBucketInput{Bucket: new("locked"), ObjectLockEnabledForBucket: new(true)})
+	wantCode(t, err, "NotImplemented")
+}
+
+// expectNullVersions enables versioning on a bucket of the release, and hides every object under a new version and a delete
+// marker. Removing those must leave the bucket as it was.
+func (c *testCluster) expectNullVersions(w writer) {
+	t, ctx := c.t, c.t.Context()
+	check(t, w.enableVersioning())
+	var size, uploadSize int
+	for _, o := range w.Objects {
+		n, err := strconv.Atoi(o.Headers["Content-Length"])
+		check(t, err)
+		size += n
+	}
+	for _, u := range w.Uploads {
+		for _, p := range u.Parts {
+			uploadSize += p.Size
+		}
+	}
+	n := len(w.Objects)
+	c.awaitUsage(map[string]int{"objects": n, "versions": n, "delete_markers": 0, "bytes": size, "upload_bytes": uploadSize})
+
+	const newer = "newer"
+	for key := range w.Objects {
+		_, err := w.s3.PutObject(ctx, &s3.PutObjectInput{Bucket: w.bucket, Key: &key, Body: bytes.NewReader([]byte(newer))})
+		check(t, err)
+		_, err = w.s3.DeleteObject(ctx, &s3.DeleteObjectInput{Bucket: w.bucket, Key: &key})
+		check(t, err)
+	}
+	c.awaitUsage(map[string]int{"objects": 0, "versions": 2 * n, "delete_markers": n, "bytes": size + n*len(newer)})
+	for key, o := range w.Objects {
+		out, err := w.s3.GetObject(ctx, &s3.GetObjectInput{Bucket: w.bucket, Key: &key, VersionId: new(nullVersion), ChecksumMode: types.ChecksumModeEnabled})
+		check(t, err)
+		data, err := io.ReadAll(out.Body)
+		check(t, err)
+		check(t, out.Body.Close())
+		if headers := objectHeaders(out.ResultMetadata); digest(data) != o.SHA256 || !maps.Equal(headers, o.Headers) {
+			t.Errorf("the null version of %s has SHA-256 %s and headers %v, want %+v", key, digest(data), headers, o)
+		}
+	}
+
+	list, err := w.s3.ListObjectVersions(ctx, &s3.ListObjectVersionsInput{Bucket: w.bucket})
+	check(t, err)
+	var nulls []string
+	var added []types.ObjectIdentifier
+	for _, v := range list.Versions {
+		if *v.VersionId == nullVersion {
+			nulls = append(nulls, *v.Key)
+		} else {
+			added = append(added, types.ObjectIdentifier{Key: v.Key, VersionId: v.VersionId})
+		}
+	}
+	for _, marker := range list.DeleteMarkers {
+		added = append(added, types.ObjectIdentifier{Key: marker.Key, VersionId: marker.VersionId})
+	}
+	if want := slices.Sorted(maps.Keys(w.Objects)); !slices.Equal(nulls, want) {
+		t.Errorf("these keys have a null version: %q, want %q", nulls, want)
+	}
+	_, err = w.s3.DeleteObjects(ctx, &s3.DeleteObjectsInput{Bucket: w.bucket, Delete: &types.Delete{Objects: added}})
+	check(t, err)
+
+	// An upload that the release opened becomes an ordinary version, and keeps the null version of its key.
+	w.finishUploads()
+	list, err = w.s3.ListObjectVersions(ctx, &s3.ListObjectVersionsInput{Bucket: w.bucket, Prefix: new("open")})
+	check(t, err)
+	if v := list.Versions; len(v) != 3 || *v[0].VersionId == nullVersion || *v[1].VersionId != nullVersion || *v[2].VersionId == nullVersion {
+		t.Errorf("the completed uploads have %d versions, want a new one over a null version, and another new one", len(v))
+	}
+	c.awaitUsage(map[string]int{"objects": n + 1, "versions": n + 2, "delete_markers": 0, "bytes": size + uploadSize + 2*segmentSize, "upload_bytes": 0})
+}
+
+// awaitUsage waits until one node exports these objstore_bucket metrics for versionedBucket.
+func (c *testCluster) awaitUsage(want map[string]int) {
+	c.t.Helper()
+	c.poll(fmt.Sprint("the usage ", want), func() error {
+		var seen []byte
+		for _, n := range c.running() {
+			lines, matches := bucketMetrics(c.t, n), 0
+			for name, value := range want {
+				if bytes.Contains(lines, fmt.Appendf(nil, "objstore_bucket_%s{bucket=%q} %g\n", name, versionedBucket, float64(value))) {
+					matches++
+				}
+			}
+			if seen = append(seen, lines...); matches == len(want) {
+				return nil
+			}
+		}
+		return fmt.Errorf("the nodes export\n%s", seen)
+	})
+}
+
+func bucketMetrics(t *testing.T, n *node) (lines []byte) {
+	resp, err := http.Get("http://" + n.ip + ":9001/metrics")
+	check(t, err)
+	defer resp.Body.Close()
+	text, err := io.ReadAll(resp.Body)
+	check(t, err)
+	for line := range bytes.Lines(text) {
+		if bytes.Contains(line, []byte(strconv.Quote(versionedBucket))) {
+			lines = append(lines, line...)
+		}
+	}
+	return lines
+}
