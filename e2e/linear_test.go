@@ -246,7 +246,7 @@ func (c *linearClient) list(ctx context.Context, endpoint string) {
 }
 
 // TestHistoriesAreLinearizableWhileNodesDieAndStall runs clients on few keys over all nodes while one node after the
-// other is killed, paused or restarted, and checks the history.
+// other is killed, paused or restarted, and checks the history. Other clients do the same in versioned buckets.
 func TestHistoriesAreLinearizableWhileNodesDieAndStall(t *testing.T) {
 	seed := uint64(time.Now().UnixNano())
 	if s := os.Getenv("OBJ_E2E_SEED"); s != "" {
@@ -270,9 +270,10 @@ func TestHistoriesAreLinearizableWhileNodesDieAndStall(t *testing.T) {
 	ctx, cancel := context.WithTimeout(context.Background(), patience.Limit)
 	var wg sync.WaitGroup
 	defer func() { cancel(); wg.Wait() }()
+	versioned := startVersionClients(ctx, t, &wg, rc, endpoints, seed)
 	wg.Go(func() {
 		for waitUnlessDone(ctx, time.Second) {
-			if time.Since(rec.began) >= linearFor && len(rec.lacks()) == 0 {
+			if time.Since(rec.began) >= linearFor && len(rec.lacks())+len(versioned.lacks()) == 0 {
 				cancel()
 			}
 		}
@@ -297,6 +298,7 @@ func TestHistoriesAreLinearizableWhileNodesDieAndStall(t *testing.T) {
 		t.Errorf("the history has no %q: it proves little", what)
 	}
 	checkLinear(t, c, rec)
+	versioned.check()
 }
 
 // nemesis does one thing at a time to one node after the other until ctx ends, and leaves all nodes running.

@@ -37,6 +37,7 @@ type rawAnswer struct {
 	status int
 	etag   string // without quotes
 	body   []byte
+	header http.Header
 }
 
 func newRawClient(c *cluster, timeout time.Duration) *rawClient {
@@ -84,7 +85,7 @@ func (rc *rawClient) do(ctx context.Context, endpoint, method, bucket, key, quer
 		return rawAnswer{}, err
 	}
 	defer res.Body.Close()
-	a := rawAnswer{status: res.StatusCode, etag: strings.Trim(res.Header.Get("ETag"), `"`)}
+	a := rawAnswer{status: res.StatusCode, etag: strings.Trim(res.Header.Get("ETag"), `"`), header: res.Header}
 	a.body, err = io.ReadAll(io.LimitReader(res.Body, maxRawBody))
 	return a, err
 }
