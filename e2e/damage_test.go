@@ -141,13 +141,15 @@ func TestDamagedShardsReadRightAndHealByThemselves(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	shards := 4 * len(list)
+	old := storeNoncurrent(t, c, largeVersion)
+	shards := 4 * (len(list) + old.blobs)
 	c.waitRepaired() // shards that came late on a slow machine
 	for _, v := range list {
 		if err := c.allOK("damage", v.key); err != nil {
 			t.Fatalf("before any damage: %v", err)
 		}
 	}
+	expectOldRepaired := old.damage()
 	for i, v := range list {
 		c.hurt(t, "damage", v)
 		for j := range 2 { // by two nodes
@@ -165,6 +167,7 @@ func TestDamagedShardsReadRightAndHealByThemselves(t *testing.T) {
 			t.Errorf("after the repair: %v", err)
 		}
 	}
+	expectOldRepaired()
 }
 
 func (c *cluster) hurt(t *testing.T, bucket string, v victim) {

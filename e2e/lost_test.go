@@ -74,6 +74,7 @@ func TestAdminLostListsUnreadableObjects(t *testing.T) {
 	putInParts(t, cl, "second", "parts", bytes.Repeat(body, 3), 3)
 	c.waitRepaired()
 	c.waitLost(begin)
+	storeNoncurrent(t, c, largeVersion).expectLostUntilDeleted()
 
 	c.destroyShards("first", "repairable", 0, 2) // the cluster has 2+2 shards
 	c.destroyShards("first", oddKey, 0, 3)

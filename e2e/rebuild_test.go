@@ -15,6 +15,7 @@ func TestADeadNodeIsRebuiltWithoutACommand(t *testing.T) {
 	c := startCluster(t, options{nodes: 7, env: append(healingSettings(), "OBJ_REBUILD_AFTER=8s", "OBJ_MOVE_RATE_BYTES=0")})
 	s := newStored(t, c, "rebuild")
 	s.fill(200, c.Nodes)
+	old := storeNoncurrent(t, c, largeVersion)
 	stop := s.keepWriting(c.Nodes[3:])
 
 	c.kill("n1") // it has a vote in group 0
@@ -29,10 +30,12 @@ func TestADeadNodeIsRebuiltWithoutACommand(t *testing.T) {
 		})
 	})
 	s.verifyAll(c.node("n4"), 6, "n1")
+	old.goodShards(6)
 
 	c.kill("n2")
 	c.kill("n3")
 	s.readAll(c.Nodes[3:])
+	old.readAll(c.node("n4"))
 	c.awaitRebalance(t, "the hold", func(r *admin.Rebalance) bool { return r.State == admin.RebalanceBlocked && len(r.Holds) > 0 })
 
 	// The nodes return. n1 drops the shards that were rebuilt elsewhere, and gets a share again.
@@ -40,7 +43,7 @@ func TestADeadNodeIsRebuiltWithoutACommand(t *testing.T) {
 		c.startNode(name)
 	}
 	c.awaitRebalance(t, "the return", func(r *admin.Rebalance) bool { return isIdle(r) && len(r.Down) == 0 })
-	if info := c.awaitExactShards(t, 6*len(s.want)); shardsOn(info, "n1") == 0 {
+	if info := c.awaitExactShards(t, 6*(len(s.want)+old.blobs)); shardsOn(info, "n1") == 0 {
 		t.Error("n1 has no data")
 	}
 	s.verifyAll(c.node("n1"), 6)

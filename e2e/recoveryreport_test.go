@@ -178,7 +178,9 @@ func TestTheRecoveryReportListsWhatChangedSinceTheBackup(t *testing.T) {
 	}
 	c := startCluster(t, options{env: append(disasterEnv(), "OBJ_PUT_GRACE=10s")})
 	s := &reportScenario{stored: newStored(t, c, "data"), key: c.backupKey(), file: filepath.Join(t.TempDir(), "backup")}
+	locked := storeLocked(t, c)
 	s.backUpUnderLoad()
+	locked.unsaved = locked.putInline()
 	s.change()
 	s.restore()
 
@@ -224,6 +226,7 @@ func TestTheRecoveryReportListsWhatChangedSinceTheBackup(t *testing.T) {
 	n1.run("admin", "recovery", "finish", "--confirm", summary.Confirm, "--dir", n1.dir)
 	waitDeleted(t, s.newFiles)
 	s.read(c.Nodes[4])
+	locked.expectRestored()
 	if out := n1.run("admin", "recovery", "status", "--dir", n1.dir); !bytes.HasPrefix(out, []byte("FINISHED")) {
 		t.Errorf("the status is:\n%s", out)
 	}

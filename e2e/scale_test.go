@@ -81,6 +81,7 @@ func TestAClusterGrowsAndShrinksUnderLoadWhileNodesAreKilled(t *testing.T) {
 	founders := slices.Clone(c.Nodes)
 	s := newStored(t, c.cluster, "scale")
 	s.fill(objects, founders)
+	old := storeNoncurrent(t, c.cluster, smallVersion)
 	checkHistory := c.recordHistory(t, founders)
 
 	c.add(1)
@@ -110,7 +111,7 @@ func TestAClusterGrowsAndShrinksUnderLoadWhileNodesAreKilled(t *testing.T) {
 	c.awaitRebalance(t, "seven nodes", isIdle)
 
 	checkHistory()
-	info := c.awaitExactShards(t, objects*shards)
+	info := c.awaitExactShards(t, (objects+old.blobs)*shards)
 	share := float64(objects*shards) / 7
 	for _, name := range []string{"n1", "n2", "n3", "n4", "n5", "n7", "n8"} {
 		ratio := float64(shardsOn(info, name)) / share
@@ -120,4 +121,6 @@ func TestAClusterGrowsAndShrinksUnderLoadWhileNodesAreKilled(t *testing.T) {
 	}
 	s.verifyAll(founders[0], shards, "n6")
 	s.readAll(founders)
+	old.goodShards(shards)
+	old.readAll(founders[0])
 }
