@@ -4,17 +4,19 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"io"
 	"net/http"
-	"net/http/pprof"
 	"strconv"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
+	"objstore/internal/audit"
 	"objstore/internal/config"
 	"objstore/internal/fabric"
 	"objstore/internal/format"
+	"objstore/internal/iam"
 	"objstore/internal/oerr"
 	"objstore/internal/parse"
 )
@@ -28,7 +30,7 @@ const (
 	minTokenTTL     = time.Minute
 	maxProfileTime  = 2 * time.Minute
 	maxSpeedTime    = 15 * time.Second // of one measurement: it must end within requestTimeout
-	maxAdminBody    = 64 << 10         // bytes; no request has a body that matters
+	maxAdminBody    = 64 << 10         // bytes; a policy document has at most 20 KiB
 	retryAfterSecs  = "1"
 	contentTypeJSON = "application/json"
 )
@@ -58,13 +60,23 @@ type Config struct {
 	Settings     *config.Settings
 	Pprof        bool
 	Upgrader     Upgrader // optional; without it the upgrade routes answer NotImplemented
+
+	// Authorize replaces Authenticate if it is set. It verifies the signature and that the caller may perform the action,
+	// such as "admin:GetInfo". It must not read the body. With an error, it returns what it knows of the caller.
+	Authorize func(r *http.Request, action string) (Caller, error)
+	Audit     audit.Recorder // optional; receives changes and denials
+	Authority *iam.Authority // optional; serves the routes for users, groups, keys and policies, and needs Authorize
+	Buckets   BucketManager  // optional; serves the bucket routes
 }
 
 // Validate returns every problem at once.
 func (c *Config) Validate() error {
 	var p []error
-	if c.Authenticate == nil {
+	if c.Authenticate == nil && c.Authorize == nil {
 		p = append(p, errors.New("admin: Authenticate is nil"))
+	}
+	if c.Authority != nil && c.Authorize == nil {
+		p = append(p, errors.New("admin: Authority is set, but Authorize is nil"))
 	}
 	if c.Metrics == nil {
 		p = append(p, errors.New("admin: Metrics is nil"))
@@ -80,6 +92,13 @@ type api struct {
 	cfg   Config
 	node  Node
 	slots chan struct{}
+
+	// The optional extensions of node. Each may be nil.
+	lister    LostLister
+	adder     DriveAdder
+	scaler    Scaler
+	backups   BackupWriter
+	recoverer Recoverer
 }
 
 // New returns the handler of the admin port.
@@ -88,27 +107,16 @@ func New(cfg Config, node Node) (http.Handler, error) {
 		return nil, err
 	}
 	a := &api{cfg: cfg, node: node, slots: make(chan struct{}, maxConcurrent)}
+	a.lister, _ = node.(LostLister)
+	a.adder, _ = node.(DriveAdder)
+	a.scaler, _ = node.(Scaler)
+	a.backups, _ = node.(BackupWriter)
+	a.recoverer, _ = node.(Recoverer)
 	mux := http.NewServeMux()
 	mux.Handle("GET /metrics", promhttp.HandlerFor(cfg.Metrics, promhttp.HandlerOpts{Timeout: scrapeTimeout, MaxRequestsInFlight: maxScrapes, ErrorHandling: promhttp.ContinueOnError}))
 	mux.HandleFunc("GET /-/live", func(w http.ResponseWriter, _ *http.Request) { w.Write([]byte("ok\n")) })
-	mux.Handle("GET /v1/info", a.root(a.info))
-	mux.Handle("GET /v1/object", a.root(a.object))
-	mux.Handle("POST /v1/token", a.root(a.token))
-	mux.Handle("GET /v1/drive", a.root(a.drive))
-	mux.Handle("POST /v1/drive", a.root(a.drive))
-	mux.Handle("POST /v1/speedtest/net", a.root(a.speed))
-	mux.Handle("POST /v1/pfc-check", a.root(a.pfcCheck))
-	mux.Handle("GET /v1/config", a.root(a.config))
-	if cfg.Upgrader != nil {
-		a.upgradeRoutes(mux, cfg.Upgrader)
-	}
-	a.lostRoute(mux)
-	a.addDriveRoute(mux)
-	a.scalingRoutes(mux)
-	a.backupRoute(mux)
-	a.recoveryRoutes(mux)
-	if cfg.Pprof {
-		a.profiles(mux)
+	if err := a.register(mux, a.routes()); err != nil {
+		return nil, err
 	}
 	mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
 		writeError(w, oerr.Errorf("admin", oerr.NotImplemented, "no such admin call: %s %s", r.Method, r.URL.Path))
@@ -116,30 +124,31 @@ func New(cfg Config, node Node) (http.Handler, error) {
 	return mux, nil
 }
 
-// root lets only authenticated requests through, a bounded number at once, each with a deadline.
-func (a *api) root(f func(context.Context, *http.Request) (any, error)) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+// reply serves f's result as JSON, for a bounded number of requests at once, each with a deadline.
+func (a *api) reply(f func(context.Context, *http.Request) (any, error)) handler {
+	return a.replyTo(func(ctx context.Context, c *call) (any, error) { return f(ctx, c.Request) })
+}
+
+// replyTo is reply for a function that needs the caller or the body.
+func (a *api) replyTo(f func(context.Context, *call) (any, error)) handler {
+	return func(w http.ResponseWriter, c *call) {
 		select {
 		case a.slots <- struct{}{}:
 			defer func() { <-a.slots }()
 		default:
-			writeError(w, oerr.Errorf("admin", oerr.Busy, "%d admin requests are in progress", maxConcurrent))
+			c.fail(w, oerr.Errorf("admin", oerr.Busy, "%d admin requests are in progress", maxConcurrent))
 			return
 		}
-		r.Body = http.MaxBytesReader(w, r.Body, maxAdminBody)
-		if err := a.cfg.Authenticate(r); err != nil {
-			writeError(w, err)
-			return
-		}
-		ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
+		ctx, cancel := context.WithTimeout(c.Context(), requestTimeout)
 		defer cancel()
-		v, err := f(ctx, r)
+		v, err := f(ctx, c)
 		if err != nil {
-			writeError(w, err)
+			c.fail(w, err)
 			return
 		}
+		c.finish(nil)
 		writeJSON(w, http.StatusOK, v)
-	})
+	}
 }
 
 func (a *api) info(ctx context.Context, _ *http.Request) (any, error) {
@@ -153,7 +162,7 @@ func (a *api) object(ctx context.Context, r *http.Request) (any, error) {
 	if bucket == "" || key == "" {
 		return nil, oerr.Errorf("admin.object", oerr.InvalidArgument, "both bucket and key are required, but bucket is %q and key is %q", bucket, key)
 	}
-	return a.node.Object(ctx, bucket, key)
+	return a.objectVersion(ctx, bucket, key, r.URL.Query().Get("version_id"))
 }
 
 func (a *api) token(ctx context.Context, r *http.Request) (any, error) {
@@ -196,29 +205,40 @@ func (a *api) speed(ctx context.Context, r *http.Request) (any, error) {
 
 func (a *api) config(context.Context, *http.Request) (any, error) { return a.cfg.Settings.Rows(), nil }
 
-// profiles serves net/http/pprof behind the root credential. A profile may take longer than requestTimeout, never
-// longer than maxProfileTime.
-func (a *api) profiles(mux *http.ServeMux) {
-	guard := func(h http.HandlerFunc) http.Handler {
-		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			if err := a.cfg.Authenticate(r); err != nil {
-				writeError(w, err)
+func (a *api) lost(ctx context.Context, r *http.Request) (any, error) {
+	return a.lister.Lost(ctx, r.URL.Query().Get("after"))
+}
+
+func (a *api) recoveryStatus(ctx context.Context, _ *http.Request) (any, error) {
+	return a.recoverer.RecoveryStatus(ctx)
+}
+
+func (a *api) recoveryReport(r *http.Request, w io.Writer) error {
+	return streamComparison(w, func(o RecoveryObserver) (RecoverySummary, error) { return a.recoverer.RecoveryReport(r.Context(), o) })
+}
+
+func (a *api) finishRecovery(r *http.Request, w io.Writer) error {
+	var failure error // the stream reports it to the client, and the result to the audit log
+	err := streamComparison(w, func(o RecoveryObserver) (summary RecoverySummary, _ error) {
+		summary, failure = a.recoverer.FinishRecovery(r.Context(), r.URL.Query().Get("confirm"), o)
+		return summary, failure
+	})
+	return errors.Join(failure, err)
+}
+
+// profile serves a handler of net/http/pprof. A profile may take longer than requestTimeout, never longer than
+// maxProfileTime.
+func profile(h http.HandlerFunc) handler {
+	return func(w http.ResponseWriter, c *call) {
+		if s := c.URL.Query().Get("seconds"); s != "" {
+			if n, err := strconv.Atoi(s); err != nil || n < 0 || n > int(maxProfileTime.Seconds()) {
+				c.fail(w, oerr.Errorf("admin.pprof", oerr.InvalidArgument, "seconds: invalid value %q; use 0 to %d", s, int(maxProfileTime.Seconds())))
 				return
 			}
-			if s := r.URL.Query().Get("seconds"); s != "" {
-				if n, err := strconv.Atoi(s); err != nil || n < 0 || time.Duration(n)*time.Second > maxProfileTime {
-					writeError(w, oerr.Errorf("admin.pprof", oerr.InvalidArgument, "seconds: invalid value %q; use 0 to %d", s, int(maxProfileTime.Seconds())))
-					return
-				}
-			}
-			h(w, r)
-		})
+		}
+		c.finish(nil)
+		h(w, c.Request)
 	}
-	mux.Handle("GET /debug/pprof/", guard(pprof.Index))
-	mux.Handle("GET /debug/pprof/cmdline", guard(pprof.Cmdline))
-	mux.Handle("GET /debug/pprof/profile", guard(pprof.Profile))
-	mux.Handle("GET /debug/pprof/symbol", guard(pprof.Symbol))
-	mux.Handle("GET /debug/pprof/trace", guard(pprof.Trace))
 }
 
 func writeJSON(w http.ResponseWriter, status int, v any) {

@@ -26,19 +26,13 @@ type BackupRequest struct {
 	RateBytes int64  // bytes of rows per second: at least MinBackupRateBytes, or 0 for no limit
 }
 
-func (a *api) backupRoute(mux *http.ServeMux) {
-	node, ok := a.node.(BackupWriter)
-	if !ok {
-		return
+func (a *api) backup(r *http.Request, w io.Writer) error {
+	q := r.URL.Query()
+	rate, err := strconv.ParseInt(q.Get("rate"), 10, 64)
+	if err != nil || rate != 0 && rate < MinBackupRateBytes {
+		return oerr.Errorf("admin.backup", oerr.InvalidArgument, "rate: invalid value %.40q; use 0, or at least %d bytes per second", q.Get("rate"), MinBackupRateBytes)
 	}
-	mux.Handle("GET /v1/backup", a.stream("application/octet-stream", func(r *http.Request, w io.Writer) error {
-		q := r.URL.Query()
-		rate, err := strconv.ParseInt(q.Get("rate"), 10, 64)
-		if err != nil || rate != 0 && rate < MinBackupRateBytes {
-			return oerr.Errorf("admin.backup", oerr.InvalidArgument, "rate: invalid value %.40q; use 0, or at least %d bytes per second", q.Get("rate"), MinBackupRateBytes)
-		}
-		return node.WriteBackup(r.Context(), BackupRequest{PublicKey: q.Get("key"), RateBytes: rate}, w)
-	}))
+	return a.backups.WriteBackup(r.Context(), BackupRequest{PublicKey: q.Get("key"), RateBytes: rate}, w)
 }
 
 // Backup returns a backup file as the node writes it. The caller closes it. The end of the stream does not mean success: a

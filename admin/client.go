@@ -4,15 +4,18 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"crypto/sha256"
 	"crypto/x509"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"net/http"
+	"net/http/httptrace"
 	"net/url"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"objstore/internal/config"
@@ -34,6 +37,7 @@ type Client struct {
 	endpoints []string
 	signer    *sigv4.Signer
 	http      *http.Client
+	token     string // of temporary credentials
 }
 
 // NewClient returns a client for endpoints of the form [http[s]://]HOST:PORT.
@@ -56,7 +60,12 @@ func NewClient(endpoints []string, accessKey, secretKey, region string) (*Client
 		return nil, oerr.E("admin.client", oerr.InvalidArgument, err)
 	}
 	transport := &http.Transport{DisableKeepAlives: true, TLSHandshakeTimeout: 5 * time.Second, ResponseHeaderTimeout: clientTimeout}
-	return &Client{endpoints, sigv4.New(accessKey, secretKey, region, Service), &http.Client{Transport: transport}}, nil
+	return &Client{endpoints, sigv4.New(accessKey, secretKey, region, Service), &http.Client{Transport: transport}, ""}, nil
+}
+
+// WithSessionToken returns a client that also sends the session token of temporary credentials. An empty token is none.
+func (c *Client) WithSessionToken(token string) *Client {
+	return &Client{c.endpoints, c.signer, c.http, token}
 }
 
 // Info returns the cluster as the first node that answers sees it.
@@ -102,8 +111,33 @@ func (c *Client) Settings(ctx context.Context) ([]config.Row, error) {
 // call asks one endpoint after another. Only what another node could answer better goes on to the next: no
 // connection, and Unavailable in its forms.
 func (c *Client) call(ctx context.Context, method, path, query string, out any) error {
-	return c.each(ctx, func(endpoint string) error { return c.one(ctx, endpoint, method, path, query, out) })
+	return c.each(ctx, func(endpoint string) error { return c.one(ctx, endpoint, method, path, query, nil, out) })
 }
+
+// change is call for a request that must not take effect twice. It goes on to the next endpoint only if the last one
+// certainly changed nothing.
+func (c *Client) change(ctx context.Context, method, path, query string, body []byte, out any) error {
+	var unknown error
+	err := c.each(ctx, func(endpoint string) error {
+		var sent atomic.Bool
+		trace := &httptrace.ClientTrace{WroteHeaders: func() { sent.Store(true) }}
+		err := c.one(httptrace.WithClientTrace(ctx, trace), endpoint, method, path, query, body, out)
+		if err == nil || !sent.Load() || statusOf(oerr.KindOf(err)) != http.StatusServiceUnavailable {
+			return err
+		}
+		if kind := oerr.KindOf(err); !errors.As(err, new(transportError)) && (kind == oerr.Unavailable || kind == oerr.Busy) {
+			return err
+		}
+		unknown = oerr.Errorf("admin.client", oerr.OutcomeUnknown, "%s; the change may have taken effect, so check before you repeat it", oerr.Message(err))
+		return nil
+	})
+	return cmp.Or(unknown, err)
+}
+
+// transportError is a failure to get a node's complete answer.
+type transportError struct{ error }
+
+func (e transportError) Unwrap() error { return e.error }
 
 func (c *Client) each(ctx context.Context, try func(endpoint string) error) error {
 	var last, said error // said: what a node answered, which tells more than that another is down
@@ -126,18 +160,23 @@ func (c *Client) each(ctx context.Context, try func(endpoint string) error) erro
 }
 
 // send signs and sends a request. The caller closes the response's body.
-func (c *Client) send(ctx context.Context, endpoint, method, path, query string) (*http.Response, error) {
+func (c *Client) send(ctx context.Context, endpoint, method, path, query string, body []byte) (*http.Response, error) {
 	target := endpoint + path
 	if query != "" {
 		target += "?" + query
 	}
-	r, err := http.NewRequestWithContext(ctx, method, target, nil)
+	r, err := http.NewRequestWithContext(ctx, method, target, bytes.NewReader(body))
 	if err != nil {
 		return nil, oerr.E("admin.client", oerr.InvalidArgument, err)
 	}
-	date, auth := c.signer.Sign(time.Now(), sigv4.Request{Method: method, Host: r.URL.Host, Path: path, Query: query, Hash: sigv4.EmptyPayload})
+	signed := sigv4.Request{Method: method, Host: r.URL.Host, Path: path, Query: query, Hash: fmt.Sprintf("%x", sha256.Sum256(body))}
+	if c.token != "" {
+		signed.Extra = []sigv4.Header{{Name: "x-amz-security-token", Value: c.token}}
+		r.Header.Set("X-Amz-Security-Token", c.token)
+	}
+	date, auth := c.signer.Sign(time.Now(), signed)
 	r.Header.Set("X-Amz-Date", date)
-	r.Header.Set("X-Amz-Content-Sha256", sigv4.EmptyPayload)
+	r.Header.Set("X-Amz-Content-Sha256", signed.Hash)
 	r.Header.Set("Authorization", auth)
 	resp, err := c.http.Do(r)
 	switch {
@@ -149,15 +188,15 @@ func (c *Client) send(ctx context.Context, endpoint, method, path, query string)
 		err = fmt.Errorf("%w; pass --endpoint with a name that the certificate lists", err)
 	}
 	if err != nil {
-		return nil, oerr.E("admin.client", oerr.Unavailable, err)
+		return nil, oerr.E("admin.client", oerr.Unavailable, transportError{err})
 	}
 	return resp, nil
 }
 
-func (c *Client) one(ctx context.Context, endpoint, method, path, query string, out any) error {
+func (c *Client) one(ctx context.Context, endpoint, method, path, query string, body []byte, out any) error {
 	ctx, cancel := context.WithTimeout(ctx, clientTimeout)
 	defer cancel()
-	resp, err := c.send(ctx, endpoint, method, path, query)
+	resp, err := c.send(ctx, endpoint, method, path, query, body)
 	if err != nil {
 		return err
 	}
@@ -165,7 +204,7 @@ func (c *Client) one(ctx context.Context, endpoint, method, path, query string, 
 	target := resp.Request.URL
 	b, err := io.ReadAll(io.LimitReader(resp.Body, maxAnswer+1))
 	if err != nil {
-		return oerr.E("admin.client", oerr.Unavailable, fmt.Errorf("%s: %w", target, err))
+		return oerr.E("admin.client", oerr.Unavailable, transportError{fmt.Errorf("%s: %w", target, err)})
 	}
 	if len(b) > maxAnswer {
 		return oerr.Errorf("admin.client", oerr.Internal, "%s: an answer of more than %d bytes", target, maxAnswer)
@@ -195,7 +234,7 @@ func answerError(endpoint string, status int, body []byte) error {
 }
 
 func (e *Error) asError(endpoint string) error {
-	for k := oerr.Internal; k <= oerr.Closed; k++ {
+	for k := oerr.Internal; k <= oerr.Conflict; k++ {
 		if k.String() == e.Kind {
 			return oerr.Errorf("admin.client", k, "%s: %s", endpoint, e.Message)
 		}

@@ -45,12 +45,8 @@ func (d *AddedDrive) WriteTable(w io.Writer) error {
 	return err
 }
 
-func (a *api) addDriveRoute(mux *http.ServeMux) {
-	if adder, ok := a.node.(DriveAdder); ok {
-		mux.Handle("POST /v1/drive/add", a.root(func(ctx context.Context, r *http.Request) (any, error) {
-			return adder.AddDrive(ctx, AddDriveRequest{Node: r.URL.Query().Get("node"), Path: r.URL.Query().Get("path")})
-		}))
-	}
+func (a *api) addDrive(ctx context.Context, r *http.Request) (any, error) {
+	return a.adder.AddDrive(ctx, AddDriveRequest{Node: r.URL.Query().Get("node"), Path: r.URL.Query().Get("path")})
 }
 
 // AddDrive makes an empty folder a new drive of a running node.

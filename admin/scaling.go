@@ -111,27 +111,28 @@ func parseLayoutRequest(q url.Values) (LayoutRequest, error) {
 // signedQuery encodes q in the canonical form of a signature.
 func signedQuery(q url.Values) string { return strings.ReplaceAll(q.Encode(), "+", "%20") }
 
-func (a *api) scalingRoutes(mux *http.ServeMux) {
-	s, ok := a.node.(Scaler)
-	if !ok {
-		return
+func (a *api) rebalance(ctx context.Context, _ *http.Request) (any, error) {
+	return a.scaler.Rebalance(ctx)
+}
+
+func (a *api) erasureProfiles(ctx context.Context, _ *http.Request) (any, error) {
+	return a.scaler.Profiles(ctx)
+}
+
+func (a *api) rebalancePlan(ctx context.Context, r *http.Request) (any, error) {
+	req, err := parseLayoutRequest(r.URL.Query())
+	if err != nil {
+		return nil, err
 	}
-	mux.Handle("GET /v1/rebalance", a.root(func(ctx context.Context, _ *http.Request) (any, error) { return s.Rebalance(ctx) }))
-	mux.Handle("GET /v1/profiles", a.root(func(ctx context.Context, _ *http.Request) (any, error) { return s.Profiles(ctx) }))
-	mux.Handle("GET /v1/rebalance/plan", a.root(func(ctx context.Context, r *http.Request) (any, error) {
-		req, err := parseLayoutRequest(r.URL.Query())
-		if err != nil {
-			return nil, err
-		}
-		return s.RebalancePlan(ctx, req.Selection)
-	}))
-	mux.Handle("POST /v1/layout", a.root(func(ctx context.Context, r *http.Request) (any, error) {
-		req, err := parseLayoutRequest(r.URL.Query())
-		if err != nil {
-			return nil, err
-		}
-		return s.ChangeLayout(ctx, req)
-	}))
+	return a.scaler.RebalancePlan(ctx, req.Selection)
+}
+
+func (a *api) changeLayout(ctx context.Context, r *http.Request) (any, error) {
+	req, err := parseLayoutRequest(r.URL.Query())
+	if err != nil {
+		return nil, err
+	}
+	return a.scaler.ChangeLayout(ctx, req)
 }
 
 // Rebalance returns the moves that are under way or due.

@@ -19,30 +19,26 @@ const (
 
 // stream serves a response of any length to an authenticated request. An error from f becomes the response if f has written
 // nothing. After that, the stream's own format must tell the client whether it is complete.
-func (a *api) stream(contentType string, f func(*http.Request, io.Writer) error) http.Handler {
+func stream(contentType string, f func(*http.Request, io.Writer) error) handler {
 	slots := make(chan struct{}, maxStreams)
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		r.Body = http.MaxBytesReader(w, r.Body, maxAdminBody)
-		if err := a.cfg.Authenticate(r); err != nil {
-			writeError(w, err)
-			return
-		}
+	return func(w http.ResponseWriter, c *call) {
 		select {
 		case slots <- struct{}{}:
 			defer func() { <-slots }()
 		default:
-			writeError(w, oerr.Errorf("admin", oerr.Busy, "%d such requests are in progress", maxStreams))
+			c.fail(w, oerr.Errorf("admin", oerr.Busy, "%d such requests are in progress", maxStreams))
 			return
 		}
 		w.Header().Set("Content-Type", contentType)
 		w.Header().Set("Cache-Control", "no-store")
 		out := &streamWriter{w: w}
-		err := f(r, out)
+		err := f(c.Request, out)
+		c.finish(err)
 		_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(streamWriteTimeout)) // for the end of the response
 		if err != nil && !out.started {
 			writeError(w, err)
 		}
-	})
+	}
 }
 
 // streamWriter sends each write at once, under its own deadline.
@@ -72,7 +68,7 @@ func (c *Client) stream(ctx context.Context, method, path, query string) (io.Rea
 	var body io.ReadCloser
 	err := c.each(ctx, func(endpoint string) error {
 		ctx, cancel := context.WithCancelCause(ctx)
-		resp, err := c.send(ctx, endpoint, method, path, query)
+		resp, err := c.send(ctx, endpoint, method, path, query, nil)
 		if err != nil {
 			cancel(nil)
 			return err

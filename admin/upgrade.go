@@ -107,7 +107,10 @@ func (c *Client) FinalizeUpgrade(ctx context.Context) (Upgrade, error) {
 	return v, c.call(ctx, "POST", "/v1/upgrade/finalize", "", &v)
 }
 
-func (a *api) upgradeRoutes(mux *http.ServeMux, u Upgrader) {
-	mux.Handle("GET /v1/upgrade", a.root(func(ctx context.Context, _ *http.Request) (any, error) { return u.UpgradeStatus(ctx) }))
-	mux.Handle("POST /v1/upgrade/finalize", a.root(func(ctx context.Context, _ *http.Request) (any, error) { return u.FinalizeUpgrade(ctx) }))
+func (a *api) upgradeStatus(ctx context.Context, _ *http.Request) (any, error) {
+	return a.cfg.Upgrader.UpgradeStatus(ctx)
+}
+
+func (a *api) finalizeUpgrade(ctx context.Context, _ *http.Request) (any, error) {
+	return a.cfg.Upgrader.FinalizeUpgrade(ctx)
 }

@@ -9,8 +9,10 @@ type Outcome string
 // The outcomes.
 const (
 	Changed Outcome = "changed"
+	Allowed Outcome = "allowed" // a request that changes nothing but reveals secrets, such as a backup
 	Denied  Outcome = "denied"
-	Failed  Outcome = "failed" // an authorized change that returned an error; it may still have taken effect
+	Failed  Outcome = "failed"  // an authorized change that returned an error; it may still have taken effect
+	Dropped Outcome = "dropped" // not a request: the log counts the denials that it left out
 )
 
 // Event is one line of the audit log. It never holds a secret.

@@ -1,0 +1,191 @@
+package admin
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/json"
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+
+	"objstore/internal/iam"
+	"objstore/internal/oerr"
+)
+
+// The documents of the routes for users, groups, access keys and policies.
+type (
+	// Identities is every user, group, access key and policy. It has no secrets.
+	Identities = iam.Directory
+	// User is a person or program with its own access keys.
+	User = iam.User
+	// UserGroup gives its rights to its members.
+	UserGroup = iam.Group
+	// Grant gives access to the objects of one bucket.
+	Grant = iam.Grant
+	// AccessChange edits a user or a group.
+	AccessChange = iam.Change
+	// Key is an access key. Only the call that creates it returns its secret.
+	Key = iam.Key
+	// KeyRequest describes a new access key.
+	KeyRequest = iam.KeyRequest
+	// Policy is a named identity policy.
+	Policy = iam.Policy
+)
+
+// UserRequest describes a new user and its first access key.
+type UserRequest struct {
+	AccessChange
+	Key KeyRequest `json:"key,omitzero"`
+}
+
+// NewUser is a user that was just created, with its first access key.
+type NewUser struct {
+	User User `json:"user"`
+	Key  Key  `json:"key"`
+}
+
+// done is the answer of a change that has nothing to report.
+type done struct{}
+
+func (a *api) identities(ctx context.Context, _ *call) (any, error) {
+	return a.cfg.Authority.Directory(ctx)
+}
+
+func (a *api) createUser(ctx context.Context, c *call) (any, error) {
+	name := c.target("user")
+	var req UserRequest
+	if err := c.decode(&req); err != nil {
+		return nil, err
+	}
+	c.detail = describeChange(req.AccessChange)
+	user, key, err := a.cfg.Authority.CreateUser(ctx, name, req.AccessChange, req.Key)
+	if err == nil {
+		c.detail = describeKey(key) + " " + c.detail
+	}
+	return NewUser{user, key}, err
+}
+
+// applyChange calls f with the request's name and change.
+func applyChange[T any](ctx context.Context, c *call, kind string, f func(context.Context, string, AccessChange) (T, error)) (any, error) {
+	name := c.target(kind)
+	var change AccessChange
+	if err := c.decode(&change); err != nil {
+		return nil, err
+	}
+	c.detail = describeChange(change)
+	return f(ctx, name, change)
+}
+
+func (a *api) updateUser(ctx context.Context, c *call) (any, error) {
+	return applyChange(ctx, c, "user", a.cfg.Authority.UpdateUser)
+}
+
+func (a *api) deleteUser(ctx context.Context, c *call) (any, error) {
+	return done{}, a.cfg.Authority.DeleteUser(ctx, c.target("user"))
+}
+
+func (a *api) createGroup(ctx context.Context, c *call) (any, error) {
+	return applyChange(ctx, c, "group", a.cfg.Authority.CreateGroup)
+}
+
+func (a *api) updateGroup(ctx context.Context, c *call) (any, error) {
+	return applyChange(ctx, c, "group", a.cfg.Authority.UpdateGroup)
+}
+
+func (a *api) deleteGroup(ctx context.Context, c *call) (any, error) {
+	return done{}, a.cfg.Authority.DeleteGroup(ctx, c.target("group"))
+}
+
+func (a *api) createKey(ctx context.Context, c *call) (any, error) {
+	user := c.target("user")
+	if err := c.mayChangeKeysOf(user); err != nil {
+		return nil, err
+	}
+	var req KeyRequest
+	if err := c.decode(&req); err != nil {
+		return nil, err
+	}
+	key, err := a.cfg.Authority.CreateKey(ctx, user, req)
+	if err == nil {
+		c.detail = describeKey(key)
+	}
+	return key, err
+}
+
+func (a *api) updateKey(ctx context.Context, c *call) (any, error) {
+	key, err := a.changeableKey(ctx, c)
+	if err != nil {
+		return nil, err
+	}
+	text := c.URL.Query().Get("disabled")
+	disabled, err := strconv.ParseBool(text)
+	if err != nil {
+		return nil, oerr.Errorf("admin.key", oerr.InvalidArgument, "disabled: invalid value %.40q; use true or false", text)
+	}
+	c.detail += fmt.Sprintf(" disabled=%t", disabled)
+	return done{}, a.cfg.Authority.SetKeyDisabled(ctx, key, disabled)
+}
+
+func (a *api) deleteKey(ctx context.Context, c *call) (any, error) {
+	key, err := a.changeableKey(ctx, c)
+	if err != nil {
+		return nil, err
+	}
+	return done{}, a.cfg.Authority.DeleteKey(ctx, key)
+}
+
+// changeableKey returns the access key that the request names, if the caller may change it. An unknown name stays out
+// of errors and the audit log, because it may be a secret that was pasted by mistake.
+func (a *api) changeableKey(ctx context.Context, c *call) (string, error) {
+	c.detail = ""
+	all, err := a.cfg.Authority.Directory(ctx)
+	if err != nil {
+		return "", err
+	}
+	name := c.URL.Query().Get("name")
+	for _, key := range all.Keys {
+		if key.AccessKey == name {
+			c.resource, c.detail = "key/"+name, "user="+key.User
+			return name, c.mayChangeKeysOf(key.User)
+		}
+	}
+	return "", oerr.Errorf("admin.key", oerr.NoSuchEntity, "no such access key; see objstore admin key list")
+}
+
+func (c *call) mayChangeKeysOf(user string) error {
+	if strings.EqualFold(user, iam.RootName) && !c.caller.Root {
+		return oerr.Errorf("admin.key", oerr.PermissionDenied, "only a root key may change root's keys")
+	}
+	return nil
+}
+
+func (a *api) putPolicy(ctx context.Context, c *call) (any, error) {
+	name := c.target("policy")
+	document, err := c.body()
+	if err != nil {
+		return nil, err
+	}
+	c.detail = fmt.Sprintf("sha256=%x", sha256.Sum256(document))
+	if err := a.cfg.Authority.PutPolicy(ctx, name, string(document)); err != nil {
+		return nil, err
+	}
+	c.detail = string(document) // only now: a refused file may be anything, even a credential
+	return done{}, nil
+}
+
+func (a *api) deletePolicy(ctx context.Context, c *call) (any, error) {
+	return done{}, a.cfg.Authority.DeletePolicy(ctx, c.target("policy"))
+}
+
+func describeChange(change AccessChange) string {
+	b, _ := json.Marshal(change) //nolint:errchkjson // it was decoded from JSON
+	return string(b)
+}
+
+func describeKey(key Key) string {
+	if key.Expires.IsZero() {
+		return "key=" + key.AccessKey
+	}
+	return "key=" + key.AccessKey + " expires=" + key.Expires.UTC().Format(time.RFC3339)
+}

@@ -1,0 +1,107 @@
+package admin
+
+import (
+	"fmt"
+	"net/http"
+	"net/http/pprof"
+	"slices"
+
+	"objstore/internal/audit"
+	"objstore/internal/policy"
+)
+
+// Route is a call of the admin API, and the action that its caller needs.
+type Route struct {
+	Pattern string // method and path, as for http.ServeMux
+	Action  string
+}
+
+// Routes returns every route except the anonymous ones, /metrics and /-/live. A node may serve only some of them.
+func Routes() []Route {
+	var list []Route
+	for _, r := range new(api).routes() {
+		list = append(list, Route{r.pattern, r.action})
+	}
+	return list
+}
+
+// handler answers an authorized call. It calls call.finish or call.fail exactly once.
+type handler func(http.ResponseWriter, *call)
+
+// route is one row of the route table.
+type route struct {
+	pattern, action string
+	success         audit.Outcome // what the audit log says of a call that succeeds; unlogged records only denials
+	served          bool          // the node has what the handler needs
+	handler         handler
+}
+
+const unlogged audit.Outcome = ""
+
+// routes is the route table.
+func (a *api) routes() []route {
+	const lines = "application/x-ndjson"
+	upgrades, scales, recovers := a.cfg.Upgrader != nil, a.scaler != nil, a.recoverer != nil
+	identities, buckets := a.cfg.Authority != nil, a.cfg.Buckets != nil
+	return []route{
+		{"GET /v1/info", "admin:GetInfo", unlogged, true, a.reply(a.info)},
+		{"GET /v1/config", "admin:GetConfig", unlogged, true, a.reply(a.config)},
+		{"GET /v1/object", "admin:CheckObject", unlogged, true, a.reply(a.object)},
+		{"GET /v1/lost", "admin:ListLostObjects", unlogged, a.lister != nil, a.reply(a.lost)},
+		{"POST /v1/speedtest/net", "admin:RunSpeedtest", unlogged, true, a.reply(a.speed)},
+		{"POST /v1/pfc-check", "admin:RunPFCCheck", unlogged, true, a.reply(a.pfcCheck)},
+
+		{"POST /v1/token", "admin:CreateJoinToken", audit.Changed, true, a.reply(a.token)},
+		{"GET /v1/drive", "admin:GetDrive", unlogged, true, a.reply(a.drive)},
+		{"POST /v1/drive", "admin:ChangeDrive", audit.Changed, true, a.reply(a.drive)},
+		{"POST /v1/drive/add", "admin:AddDrive", audit.Changed, a.adder != nil, a.reply(a.addDrive)},
+		{"GET /v1/upgrade", "admin:GetUpgrade", unlogged, upgrades, a.reply(a.upgradeStatus)},
+		{"POST /v1/upgrade/finalize", "admin:FinalizeUpgrade", audit.Changed, upgrades, a.reply(a.finalizeUpgrade)},
+		{"GET /v1/rebalance", "admin:GetRebalance", unlogged, scales, a.reply(a.rebalance)},
+		{"GET /v1/rebalance/plan", "admin:GetRebalance", unlogged, scales, a.reply(a.rebalancePlan)},
+		{"GET /v1/profiles", "admin:GetRebalance", unlogged, scales, a.reply(a.erasureProfiles)},
+		{"POST /v1/layout", "admin:ChangeLayout", audit.Changed, scales, a.reply(a.changeLayout)},
+
+		{"GET /v1/backup", "admin:CreateBackup", audit.Allowed, a.backups != nil, stream("application/octet-stream", a.backup)},
+		{"GET /v1/recovery", "admin:GetRecovery", unlogged, recovers, a.reply(a.recoveryStatus)},
+		{"POST /v1/recovery/report", "admin:ReportRecovery", unlogged, recovers, stream(lines, a.recoveryReport)},
+		{"POST /v1/recovery/finish", "admin:FinishRecovery", audit.Changed, recovers, stream(lines, a.finishRecovery)},
+
+		{"GET /v1/identities", "admin:ListIdentities", unlogged, identities, a.replyTo(a.identities)},
+		{"POST /v1/user", "admin:CreateUser", audit.Changed, identities, a.replyTo(a.createUser)},
+		{"PATCH /v1/user", "admin:UpdateUser", audit.Changed, identities, a.replyTo(a.updateUser)},
+		{"DELETE /v1/user", "admin:DeleteUser", audit.Changed, identities, a.replyTo(a.deleteUser)},
+		{"POST /v1/group", "admin:CreateGroup", audit.Changed, identities, a.replyTo(a.createGroup)},
+		{"PATCH /v1/group", "admin:UpdateGroup", audit.Changed, identities, a.replyTo(a.updateGroup)},
+		{"DELETE /v1/group", "admin:DeleteGroup", audit.Changed, identities, a.replyTo(a.deleteGroup)},
+		{"POST /v1/key", "admin:CreateKey", audit.Changed, identities, a.replyTo(a.createKey)},
+		{"PATCH /v1/key", "admin:UpdateKey", audit.Changed, identities, a.replyTo(a.updateKey)},
+		{"DELETE /v1/key", "admin:DeleteKey", audit.Changed, identities, a.replyTo(a.deleteKey)},
+		{"PUT /v1/policy", "admin:PutPolicy", audit.Changed, identities, a.replyTo(a.putPolicy)},
+		{"DELETE /v1/policy", "admin:DeletePolicy", audit.Changed, identities, a.replyTo(a.deletePolicy)},
+
+		{"GET /v1/buckets", "admin:ListBuckets", unlogged, buckets, a.replyTo(a.buckets)},
+		{"GET /v1/bucket", "admin:GetBucket", unlogged, buckets, a.replyTo(a.bucket)},
+		{"PUT /v1/bucket/quota", "admin:SetBucketQuota", audit.Changed, buckets, a.replyTo(a.setQuota)},
+
+		{"GET /debug/pprof/", "admin:Profile", audit.Allowed, a.cfg.Pprof, profile(pprof.Index)},
+		{"GET /debug/pprof/cmdline", "admin:Profile", audit.Allowed, a.cfg.Pprof, profile(pprof.Cmdline)},
+		{"GET /debug/pprof/profile", "admin:Profile", audit.Allowed, a.cfg.Pprof, profile(pprof.Profile)},
+		{"GET /debug/pprof/symbol", "admin:Profile", audit.Allowed, a.cfg.Pprof, profile(pprof.Symbol)},
+		{"GET /debug/pprof/trace", "admin:Profile", audit.Allowed, a.cfg.Pprof, profile(pprof.Trace)},
+	}
+}
+
+// register puts each route behind authorization. It refuses a route without a known action.
+func (a *api) register(mux *http.ServeMux, routes []route) error {
+	actions := policy.AdminActions()
+	for _, r := range routes {
+		if !slices.Contains(actions, r.action) {
+			return fmt.Errorf("admin: route %s has the unknown action %q", r.pattern, r.action)
+		}
+		if r.served {
+			mux.Handle(r.pattern, a.guard(r))
+		}
+	}
+	return nil
+}
