@@ -11,6 +11,7 @@ import (
 
 	"objstore/admin"
 	"objstore/cluster"
+	"objstore/cmd/objstore/internal/auditlog"
 	"objstore/cmd/objstore/internal/httpserver"
 	"objstore/cmd/objstore/internal/membership"
 	"objstore/cmd/objstore/internal/rdmasetup"
@@ -29,6 +30,7 @@ type ports struct {
 	openFiles  int             // the process's limit
 	registry   *prometheus.Registry
 	metrics    *admin.Metrics
+	audit      *auditlog.Log
 }
 
 func (p *process) openPorts(ctx context.Context) (*ports, error) {
@@ -42,6 +44,11 @@ func (p *process) openPorts(ctx context.Context) (*ports, error) {
 	if o.metrics, err = admin.NewMetrics(o.registry, cfg.Settings.AdminRuntime); err != nil {
 		return nil, err
 	}
+	if o.audit, err = auditlog.Open(cfg.Settings.AuditLog, cfg.Name, cfg.Log); err != nil {
+		return nil, Refused{err}
+	}
+	p.onClose(o.audit.Close)
+	o.registry.MustRegister(o.audit.Collectors()...)
 	if o.internode, err = net.Listen("tcp", cfg.Internode); err != nil {
 		return nil, Refused{fmt.Errorf("--internode: %w", err)}
 	}

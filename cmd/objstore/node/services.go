@@ -10,6 +10,7 @@ import (
 	"objstore/cluster/pki"
 	"objstore/cmd/objstore/internal/adminsvc"
 	"objstore/cmd/objstore/internal/backupsvc"
+	"objstore/cmd/objstore/internal/bucketsvc"
 	"objstore/cmd/objstore/internal/certrenew"
 	"objstore/cmd/objstore/internal/drives"
 	"objstore/cmd/objstore/internal/fabricwatch"
@@ -154,9 +155,6 @@ func (p *process) startServices(ctx context.Context, ports *ports, s *storage) e
 	p.background(ctx, func(ctx context.Context) { s.member.StopIfRemoved(ctx, s.group0, p.fatal) })
 	p.background(ctx, s.keeper.Run, v.mirror.Run, v.tasks.Run, v.repair.Run, v.cursors.Run, v.admin.Run, v.fabric.Run, v.renewer.Run, v.rebalancer.Run, v.authority.Run,
 		func(ctx context.Context) { s.hosts.Balance(ctx, s.group0, s.member.Alive) })
-	if err := p.startLifecycle(ctx, ports, s); err != nil {
-		return err
-	}
 	if err := p.serveClients(ctx, ports, s, v); err != nil {
 		return err
 	}
@@ -185,9 +183,10 @@ func (p *process) serveClients(ctx context.Context, ports *ports, s *storage, v 
 		Pool: s.transport.RepairPool(), Drives: s.drives.Open, Registered: s.member.Registered, Alive: s.member.Alive})
 	scaler := scaling.New(scaling.Config{Self: self.ID, Scheme: scheme, Source: s.group0, Survey: v.admin.Survey, Progress: v.repair.MoveProgress,
 		RebuildAfter: p.cfg.Settings.RebuildAfter})
-	return ports.http.Start(httpserver.Deps{Settings: p.cfg.Settings, NodeName: self.Name, MaxFiles: ports.openFiles, Cluster: s.group0, Engine: v.engine,
-		Authority: v.authority,
-		Health:    checker, Admin: adminAPI{v.admin, s.transport, v.fabric, lost.New(s.router, s.group0), scaler, v.backup,
+	return ports.http.Start(httpserver.Deps{Settings: p.cfg.Settings, NodeName: self.Name, MaxFiles: ports.openFiles, Engine: v.engine,
+		Authority: v.authority, Audit: ports.audit.Record,
+		Buckets: &bucketsvc.Service{Source: s.group0, Router: s.router, Engine: v.engine, UserName: v.authority.UserName},
+		Health:  checker, Admin: adminAPI{v.admin, s.transport, v.fabric, lost.New(s.router, s.group0), scaler, v.backup,
 			lossreport.New(s.router, s.group0, s.transport.Dialer())}, Upgrader: v.upgrade, RDMA: overRDMA,
 		Metrics: ports.metrics, Registry: ports.registry, Fatal: p.fatal})
 }

@@ -1,71 +1,88 @@
 package httpserver
 
 import (
-	"context"
 	"errors"
 	"net/http"
-	"sync/atomic"
-	"time"
+	"net/netip"
+	"strconv"
 
-	"objstore/cluster"
+	"objstore/admin"
+	"objstore/internal/iam"
 	"objstore/internal/oerr"
 	"objstore/s3/apierr"
 	"objstore/s3/auth"
 )
 
-// keyring looks up access keys in the cluster's configuration.
-type keyring struct {
-	source cluster.Source
-	misses atomic.Int64 // access keys being looked up in group 0
+// rotatedHint tells the holder of an outdated credentials.json what to do.
+const rotatedHint = "If the root key was rotated, put the new key into the credentials.json of --dir, " +
+	"or use --endpoint with the key in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY."
+
+// adminGuard authenticates and authorizes the requests of the admin port.
+type adminGuard struct {
+	verifier  *auth.Verifier
+	authority *iam.Authority
 }
 
-// maxKeyMisses is how many requests may wait for group 0 to say that it does not know a key either. Anybody can make one up, and they
-// would take the places of those whose key is known.
-const maxKeyMisses = 16
-
-// credential looks an access key up. A miss costs one group-0 read before it becomes "no such key" (PROTOCOLS B).
-func (k *keyring) credential(ctx context.Context, accessKey string) (string, bool, error) {
-	c := k.source.View().Keys[accessKey]
-	if c == nil {
-		if k.misses.Add(1) > maxKeyMisses {
-			k.misses.Add(-1)
-			return "", false, oerr.Errorf("node.credential", oerr.Busy, "more than %d unknown access keys are being looked up", maxKeyMisses)
-		}
-		defer k.misses.Add(-1)
-		ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
-		defer cancel()
-		v, err := k.source.Sync(ctx)
-		if err != nil {
-			return "", false, err
-		}
-		c = v.Keys[accessKey]
-	}
-	if c == nil || c.Disabled {
-		return "", false, nil
-	}
-	return string(c.Secret), true, nil
-}
-
-// authenticate lets the root credential in.
-func (k *keyring) authenticate(v *auth.Verifier, r *http.Request) error {
+// authorize implements admin.Config.Authorize.
+func (g adminGuard) authorize(r *http.Request, action string) (admin.Caller, error) {
+	const op = "admin.auth"
 	q, err := auth.ParseQuery(r.URL.RawQuery)
 	if err != nil {
-		return oerr.E("admin.auth", oerr.InvalidArgument, err)
+		return admin.Caller{}, oerr.E(op, oerr.InvalidArgument, err)
 	}
-	g, err := v.Verify(r.Context(), r, r.URL.EscapedPath(), q)
+	grant, err := g.verifier.Verify(r.Context(), r, r.URL.EscapedPath(), q)
 	if err != nil {
-		kind := oerr.PermissionDenied
-		var ae *apierr.Error
-		if errors.As(err, &ae) && ae.Code == apierr.ServiceUnavailable {
-			kind = oerr.Unavailable
+		return unauthenticated(apierr.From(err))
+	}
+	who := grant.Identity
+	if who == nil { // from rootLookup
+		if who, err = g.authority.Identify(r.Context(), grant.AccessKey, ""); err != nil {
+			return admin.Caller{}, err
 		}
-		return oerr.E("admin.auth", kind, err)
 	}
-	if g.Presigned { // it was made for whoever has the URL, who is no administrator
-		return oerr.Errorf("admin.auth", oerr.PermissionDenied, "a presigned URL may not administer")
+	caller := admin.Caller{User: who.Name, AccessKey: grant.AccessKey, Root: who.Root && !who.Temporary}
+	if grant.Mode == auth.Literal {
+		caller.BodySHA256 = grant.SHA256
 	}
-	if c := k.source.View().Keys[g.AccessKey]; c == nil || !c.Root {
-		return oerr.Errorf("admin.auth", oerr.PermissionDenied, "only the root credential may administer")
+	if grant.Presigned { // it was made for whoever has the URL, who is no administrator
+		return caller, oerr.Errorf(op, oerr.PermissionDenied, "a presigned URL may not administer")
 	}
-	return nil
+	return caller, g.authority.Authorize(r.Context(), who, &iam.Request{Action: action, Context: requestContext{r}})
+}
+
+// unauthenticated returns the access key that a refused request claimed, and the error for its sender.
+func unauthenticated(refusal *apierr.Error) (admin.Caller, error) {
+	var caller admin.Caller
+	for _, field := range refusal.Fields {
+		if field.Name == "AWSAccessKeyId" {
+			caller.AccessKey = field.Value
+		}
+	}
+	switch {
+	case refusal.Code.Status() == http.StatusServiceUnavailable:
+		return caller, oerr.E("admin.auth", oerr.Unavailable, refusal)
+	case refusal.Code == apierr.InvalidAccessKeyID:
+		// The cause is left out: it could say whether a key is unknown or only disabled.
+		return caller, oerr.E("admin.auth", oerr.PermissionDenied, errors.New(refusal.Code.String()+": "+refusal.Text()+" "+rotatedHint))
+	}
+	return caller, oerr.E("admin.auth", oerr.PermissionDenied, refusal)
+}
+
+// requestContext supplies the condition keys of an admin request.
+type requestContext struct{ r *http.Request }
+
+// Values implements policy.Context.
+func (c requestContext) Values(key string) ([]string, error) {
+	switch key {
+	case "aws:sourceip":
+		peer, err := netip.ParseAddrPort(c.r.RemoteAddr)
+		return []string{peer.Addr().Unmap().WithZone("").String()}, err
+	case "aws:securetransport":
+		return []string{strconv.FormatBool(c.r.TLS != nil)}, nil
+	case "aws:useragent":
+		return c.r.Header.Values("User-Agent"), nil
+	case "aws:referer":
+		return c.r.Header.Values("Referer"), nil
+	}
+	return nil, nil
 }

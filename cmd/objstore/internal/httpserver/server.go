@@ -13,7 +13,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"objstore/admin"
-	"objstore/cluster"
+	"objstore/internal/audit"
 	"objstore/internal/config"
 	"objstore/internal/iam"
 	"objstore/object"
@@ -40,8 +40,9 @@ type Config struct {
 type Deps struct {
 	Settings  *config.Settings
 	NodeName  string
-	MaxFiles  int            // the process's limit of open files
-	Cluster   cluster.Source // has the access keys
+	MaxFiles  int // the process's limit of open files
+	Audit     audit.Recorder
+	Buckets   admin.BucketManager
 	Authority *iam.Authority
 	Engine    *object.Engine
 	Health    s3.Health
@@ -91,7 +92,7 @@ func (s *Server) Scheme() string {
 
 // Start builds the handlers and serves both ports in the background.
 func (s *Server) Start(d Deps) error {
-	set, keys := d.Settings, &keyring{source: d.Cluster}
+	set := d.Settings
 	var access *slog.Logger
 	if set.AccessLog {
 		access = s.cfg.Log
@@ -99,16 +100,16 @@ func (s *Server) Start(d Deps) error {
 	h, err := s3.New(s3.Config{Region: set.Region(), Domain: set.S3Domain, HostID: d.NodeName, MaxRequests: set.MaxRequests, IdleTimeout: set.IdleTimeout, FastETag: set.S3ETag == "fast",
 		AnyRegion: set.S3Region == "", SigV2: set.S3SigV2, RelaxedV4: true, LifecycleDay: set.LifecycleDay,
 		RDMA: rdma.Config{Off: set.S3RDMA == "off", DeclineOK: set.S3RDMADecline == "ok", ClientTimeout: set.S3RDMAClientTimeout}},
-		s3.Deps{Buckets: d.Engine, Objects: d.Engine, Uploads: d.Engine, Parts: d.Engine, Credentials: keys.credential, Authority: d.Authority, Health: d.Health,
+		s3.Deps{Buckets: d.Engine, Objects: d.Engine, Uploads: d.Engine, Parts: d.Engine, Credentials: rootLookup(d.Authority), Authority: d.Authority, Audit: d.Audit, Health: d.Health,
 			Logger: access, Metrics: s3Metrics{d.Metrics}, RDMA: d.RDMA, ObserveRDMA: d.Metrics.S3RDMA, ObserveStart: d.Metrics.S3Begin})
 	if err != nil {
 		return err
 	}
-	verifier, err := auth.New(auth.Config{Region: set.Region(), AnyRegion: set.S3Region == "", RelaxedV4: true, Lookup: keys.credential})
+	verifier, err := auth.New(auth.Config{Region: set.Region(), AnyRegion: set.S3Region == "", RelaxedV4: true, Lookup: rootLookup(d.Authority), Identify: d.Authority.Identify})
 	if err != nil {
 		return err
 	}
-	a, err := admin.New(admin.Config{Authenticate: func(r *http.Request) error { return keys.authenticate(verifier, r) },
+	a, err := admin.New(admin.Config{Authorize: adminGuard{verifier, d.Authority}.authorize, Audit: d.Audit, Authority: d.Authority, Buckets: d.Buckets,
 		Metrics: d.Registry, Settings: set, Pprof: set.AdminRuntime, Upgrader: d.Upgrader}, d.Admin)
 	if err != nil {
 		return err
