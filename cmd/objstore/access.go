@@ -25,6 +25,7 @@ type access struct {
 type reached struct {
 	s3, admin            []string
 	accessKey, secretKey string
+	sessionToken         string
 	region               string
 }
 
@@ -51,6 +52,7 @@ func (a *access) flags(c *cobra.Command, port string) {
 func (a *access) resolve(e env) (reached, error) {
 	get := func(name string) string { return parse.Trim(e.get(name)) }
 	r := reached{accessKey: get("AWS_ACCESS_KEY_ID"), secretKey: e.get("AWS_SECRET_ACCESS_KEY"), region: first(get("AWS_REGION"), get("AWS_DEFAULT_REGION"), defaultRegion)}
+	r.sessionToken = get("AWS_SESSION_TOKEN")
 	s3Configured := a.port != adminPort && first(r.accessKey, get("AWS_ENDPOINT_URL_S3"), get("AWS_ENDPOINT_URL")) != ""
 	if a.dir == "" && a.endpoint == "" && !s3Configured && a.devRuns(&r) {
 		a.dir = devDir
@@ -100,7 +102,7 @@ func (a *access) fromDir(r *reached) error {
 		return err
 	}
 	r.accessKey, r.secretKey, r.region = w.AccessKey, w.SecretKey, first(w.Region, r.region)
-	r.s3, r.admin = w.S3, w.Admin
+	r.s3, r.admin, r.sessionToken = w.S3, w.Admin, ""
 	return nil
 }
 
@@ -110,8 +112,15 @@ func (a *access) client(e env) (*admin.Client, error) {
 	if err != nil {
 		return nil, err
 	}
+	return r.client()
+}
+
+func (r *reached) client() (*admin.Client, error) {
 	c, err := admin.NewClient(r.admin, r.accessKey, r.secretKey, r.region)
-	return c, usage(err)
+	if err != nil {
+		return nil, usage(err)
+	}
+	return c.WithSessionToken(r.sessionToken), nil
 }
 
 // first returns the first string that is not empty.

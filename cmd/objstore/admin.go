@@ -21,14 +21,15 @@ import (
 func newAdmin(e env) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "admin",
-		Short: "inspect a cluster and manage its nodes and drives",
-		Long:  help("Inspect a cluster and its objects, and manage its nodes and drives, through the admin port of any node.", "see the help of each subcommand"),
+		Short: "inspect a cluster and manage its nodes, drives, users and buckets",
+		Long:  help("Inspect a cluster and its objects, and manage its nodes, drives, users and buckets, through the admin port of any node.", "see the help of each subcommand"),
 		Args:  noArguments,
 		RunE:  func(c *cobra.Command, _ []string) error { return c.Help() },
 	}
 	c.AddCommand(newAdminInfo(e), newAdminObject(e), newAdminLost(e), newAdminDrive(e), newAdminSpeedtest(e), newAdminUpgrade(e))
 	c.AddCommand(newAdminNode(e), newAdminRebalance(e), newAdminProfile(e))
 	c.AddCommand(newAdminBackup(e), newAdminRecovery(e))
+	c.AddCommand(newAdminUser(e), newAdminGroup(e), newAdminKey(e), newAdminPolicy(e), newAdminBucket(e))
 	return c
 }
 
@@ -103,23 +104,26 @@ func (o *adminOptions) devStartCommand(nodes []admin.NodeInfo) string {
 }
 
 func newAdminObject(e env) *cobra.Command {
-	o := &adminOptions{}
+	o, versionID := &adminOptions{}, ""
 	c := &cobra.Command{
 		Use:   "object BUCKET/KEY",
 		Short: "show and check every shard of an object",
 		Long: help(`
 Read every shard of the object's current version and show its location and state: ok, missing, corrupt, or unknown if its
-node is unreachable. Missing and corrupt shards are queued for repair.`,
-			"0  the report was printed, even if shards are damaged", "1  no node answered, or the request was refused", "2  invalid flags or arguments, or missing credentials", "3  no such bucket or key"),
+node is unreachable. Missing and corrupt shards are queued for repair. Use --version-id for another version.`,
+			"0  the report was printed, even if shards are damaged", "1  no node answered, or the request was refused", "2  invalid flags or arguments, or missing credentials", "3  no such bucket, key or version, or a delete marker"),
 		Example: `  objstore admin object photos/2026/cat.jpg --dir /mnt/drive1`,
 		Args:    oneArgument("BUCKET/KEY"),
-		RunE:    func(c *cobra.Command, args []string) error { return runAdminObject(c.Context(), e, o, args[0]) },
+		RunE: func(c *cobra.Command, args []string) error {
+			return runAdminObject(c.Context(), e, o, args[0], versionID)
+		},
 	}
 	o.register(c)
+	parse.Var(c.Flags(), &versionID, "version-id", "", parse.Verbatim, "check the version with this `ID` instead of the current one")
 	return c
 }
 
-func runAdminObject(ctx context.Context, e env, o *adminOptions, name string) error {
+func runAdminObject(ctx context.Context, e env, o *adminOptions, name, versionID string) error {
 	bucket, key, ok := strings.Cut(strings.TrimPrefix(name, "s3://"), "/")
 	bucket = parse.Trim(bucket) // whitespace in a key is significant
 	if !ok || bucket == "" || key == "" {
@@ -129,7 +133,7 @@ func runAdminObject(ctx context.Context, e env, o *adminOptions, name string) er
 	if err != nil {
 		return err
 	}
-	report, err := c.Object(ctx, bucket, key)
+	report, err := c.ObjectVersion(ctx, bucket, key, parse.Trim(versionID))
 	if oerr.Is(err, oerr.NoSuchBucket) || oerr.Is(err, oerr.NoSuchKey) || oerr.Is(err, oerr.NoSuchVersion) {
 		return &exitError{exitAbsent, err}
 	}

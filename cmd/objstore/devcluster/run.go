@@ -121,7 +121,8 @@ func (c *Cluster) watch(ctx context.Context) {
 }
 
 func (c *Cluster) state() *State {
-	s := &State{AccessKey: c.cred.AccessKey, SecretKey: c.cred.SecretKey, Region: c.cred.Region}
+	root := c.rootKey()
+	s := &State{AccessKey: root.AccessKey, SecretKey: root.SecretKey, Region: root.Region}
 	for _, ch := range c.members() {
 		s.Nodes = append(s.Nodes, c.nodeState(ch))
 	}

@@ -1,0 +1,124 @@
+package main
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"objstore/admin"
+	"objstore/cmd/objstore/devcluster"
+	"objstore/internal/parse"
+	"objstore/internal/shellword"
+)
+
+func TestAccessCommandsRefuseMistakesBeforeAnyRequest(t *testing.T) {
+	server := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { t.Errorf("sent %s", r.URL) }))
+	defer server.Close()
+	for line, want := range map[string]string{
+		"user add":                              "takes NAME",
+		"user add alice topsecret":              "takes NAME",
+		"user add alice --access read":          "needs --bucket",
+		"user add a --bucket b --access write":  "use read or read-write",
+		"user add a --rdma-networks 10.0.0/8":   "invalid network",
+		"user set alice":                        "nothing to change",
+		"key create alice --expires 2001-01-01": "in the past",
+		"key create alice --expires soon":       "such as 30d",
+		"key remove MYKEY":                      "signed with that key",
+		"key disable MYKEY":                     "signed with that key",
+		"policy attach p":                       "either --user or --group",
+		"bucket quota photos 0":                 "or none",
+	} {
+		code, _, errs := run(t, []string{"AWS_ACCESS_KEY_ID=MYKEY", "AWS_SECRET_ACCESS_KEY=secret"}, strings.Fields("admin "+line+" --endpoint "+server.URL)...)
+		if code != exitUsage || !strings.Contains(errs, want) || strings.Contains(errs, "topsecret") {
+			t.Errorf("%s: exit status %d, %q; want %q", line, code, errs, want)
+		}
+	}
+}
+
+func TestRotationKeepsTheOldKeyUntilTheNewOneWorksAndIsSaved(t *testing.T) {
+	for _, fault := range []string{"none", "new key refused", "cannot save"} {
+		t.Run(fault, func(t *testing.T) {
+			dir := t.TempDir()
+			file := filepath.Join(dir, "credentials.json")
+			if err := os.WriteFile(file, []byte(`{"access_key":"OLD","secret_key":"old-secret"}`), 0o600); err != nil {
+				t.Fatal(err)
+			}
+			revoked := make(chan struct{}, 1)
+			server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				switch {
+				case r.Method == http.MethodDelete:
+					revoked <- struct{}{}
+				case strings.Contains(r.Header.Get("Authorization"), "=NEW/") && fault == "new key refused":
+					w.WriteHeader(http.StatusForbidden)
+				case r.Method == http.MethodPost && fault == "cannot save":
+					_ = os.Remove(file) // the test fails if it stays
+				}
+				_ = json.NewEncoder(w).Encode(admin.Key{AccessKey: "NEW", Secret: "new-secret", User: "root"})
+			}))
+			defer server.Close()
+			code, out, errs := run(t, nil, "admin", "key", "rotate-root", "--dir", dir, "--endpoint", server.URL)
+			saved, _ := devcluster.ReadCredentials(dir)
+			if ok := fault == "none"; (code == exitOK) != ok || (len(revoked) == 1) != ok || (saved.AccessKey == "NEW") != ok || !strings.Contains(out, "new-secret") {
+				t.Errorf("exit status %d, revoked %d, saved %s\n%s%s", code, len(revoked), saved.AccessKey, out, errs)
+			}
+		})
+	}
+}
+
+func TestExpiryIsADurationOrADate(t *testing.T) {
+	now := time.Date(2030, 1, 1, 12, 0, 0, 0, time.UTC)
+	for text, want := range map[string]string{"30d": "2030-01-31T12:00:00Z", " 2 Weeks": "2030-01-15T12:00:00Z", "2031-02-03": "2031-02-03T00:00:00Z",
+		"2031-02-03t04:00:00+02:00": "2031-02-03T02:00:00Z", "Never": "0001-01-01T00:00:00Z", "0s": "", "-1h": "", "30": "", "03/02/2031": "", "0001-01-01": ""} {
+		got, err := readExpiry(text, now)
+		if (err != nil) != (want == "") || err == nil && got.Format(time.RFC3339) != want {
+			t.Errorf("%q: got %s, %v; want %q", text, got, err, want)
+		}
+	}
+}
+
+func TestKeyFilesInEachUsualForm(t *testing.T) {
+	for text, valid := range map[string]bool{
+		`{"access_key": "AK", "secret_key": "hidden=", "region": "x"}`:                  true,
+		"# note\nexport AWS_ACCESS_KEY_ID=AK\nexport AWS_SECRET_ACCESS_KEY='hidden='\n": true,
+		"[default]\naws_access_key_id = AK\naws_secret_access_key = \"hidden=\"":        true,
+		"aws_access_key_id=AK\naws_secret_access_key=hidden=\naws_access_key_id=B":      false,
+		`{"access_key": "AK", "secret_key": hidden}`:                                    false,
+		"hidden=": false,
+	} {
+		key, err := readKeyFile(text)
+		if valid && key != (admin.KeyRequest{AccessKey: "AK", Secret: "hidden="}) || !valid && (err == nil || strings.Contains(err.Error(), "hidden")) {
+			t.Errorf("%q: got %+v, %v", text, key, err)
+		}
+	}
+}
+
+func FuzzAccessInput(f *testing.F) {
+	for _, seed := range []string{"30d", "2030-01-01", "it's", `{"access_key":"a"}`, "10.0.0.1,fd00::/8", "5 GiB"} {
+		f.Add(seed)
+	}
+	f.Fuzz(func(t *testing.T, text string) {
+		if when, err := readExpiry(text, time.Now()); err == nil && when.IsZero() && !strings.EqualFold(parse.Trim(text), "never") {
+			t.Errorf("%q never expires", text)
+		}
+		if list, err := readRDMANetworks(text); err == nil && len(*list) == 0 && !strings.EqualFold(parse.Trim(text), "any") {
+			t.Errorf("%q allows any network", text)
+		}
+		if bytes, _ := readQuota(text); bytes < 0 {
+			t.Errorf("%q is a negative quota", text)
+		}
+		if key, err := readKeyFile(text); err == nil && (key.AccessKey == "" || key.Secret == "") {
+			t.Errorf("%q is half a key", text)
+		}
+		if text != "" && !strings.Contains(text, "\n") {
+			if key, err := readKeyFile(fmt.Sprintf("AWS_ACCESS_KEY_ID=a\nAWS_SECRET_ACCESS_KEY=%s\n", shellword.Quote(text))); key.Secret != text {
+				t.Errorf("the printed secret %q is read as %q: %v", text, key.Secret, err)
+			}
+		}
+	})
+}

@@ -1,0 +1,208 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"objstore/admin"
+	"objstore/internal/iam"
+	"objstore/internal/parse"
+	"objstore/internal/shellword"
+)
+
+const noSuchKey = "no such access key"
+
+func newAdminKey(e env) *cobra.Command {
+	var created keyFlags
+	return newAccessParent(e, "key", "manage access keys", `
+Manage the access keys of users and of root. Only a root key may change root's keys.`,
+		accessCommand{use: "create USER", short: "add an access key to a user and print it", long: `
+Add an access key to a user, or to root, and print it as shell commands. The secret is shown only this once.`,
+			example: "key create alice --expires 30d", absent: noSuchUser, flags: created.register,
+			run: func(ctx context.Context, s *session, args []string) error {
+				req, err := created.resolve(s)
+				if err != nil {
+					return err
+				}
+				key, err := s.CreateKey(ctx, args[0], req)
+				if err != nil {
+					return err
+				}
+				return s.printKey(key)
+			}},
+		accessCommand{use: "list [USER]", short: "list access keys", long: "List the access keys of one user or of everyone, without secrets.",
+			example: "key list alice", absent: noSuchUser, run: runKeyList},
+		keySwitchCommand(true), keySwitchCommand(false), rotateRootCommand(),
+		accessCommand{use: "remove ACCESS_KEY", short: "revoke an access key",
+			long:    "Revoke an access key, with its sessions and presigned URLs. For the root key in use, see rotate-root.",
+			example: "key remove OBJEXAMPLEKEY", absent: noSuchKey,
+			run: func(ctx context.Context, s *session, args []string) error {
+				if err := s.checkNotOwnKey(args[0]); err != nil {
+					return err
+				}
+				if err := s.DeleteKey(ctx, args[0]); err != nil {
+					return err
+				}
+				return s.report("Removed access key %s.", args[0])
+			}})
+}
+
+func keySwitchCommand(disabled bool) accessCommand {
+	verb, short, long := "enable", "let a disabled access key work again", "Enable an access key. An expired key stays expired."
+	if disabled {
+		verb, short, long = "disable", "stop an access key until it is enabled", "Disable an access key, with its sessions and presigned URLs."
+	}
+	return accessCommand{use: verb + " ACCESS_KEY", short: short, long: long, example: "key " + verb + " OBJEXAMPLEKEY", absent: noSuchKey,
+		run: func(ctx context.Context, s *session, args []string) error {
+			if err := s.checkNotOwnKey(args[0]); disabled && err != nil {
+				return err
+			}
+			if err := s.SetKeyDisabled(ctx, args[0], disabled); err != nil {
+				return err
+			}
+			return s.report("Access key %s is %sd.", args[0], verb)
+		}}
+}
+
+// checkNotOwnKey prevents a lockout: the operator may not have the secret of any other key.
+func (s *session) checkNotOwnKey(accessKey string) error {
+	if accessKey == s.reached.accessKey {
+		return usage(errors.New("this command is signed with that key; run it with another key, or replace a root key with objstore admin key rotate-root"))
+	}
+	return nil
+}
+
+func runKeyList(ctx context.Context, s *session, args []string) error {
+	all, err := s.Identities(ctx)
+	if err != nil {
+		return err
+	}
+	if len(args) == 0 {
+		return s.show(append(admin.KeyList{}, all.Keys...))
+	}
+	if _, err := findUser(all, args[0]); err != nil && !strings.EqualFold(args[0], iam.RootName) {
+		return err
+	}
+	return s.show(keysOf(all, args[0]))
+}
+
+func keysOf(all admin.Identities, user string) admin.KeyList {
+	return slices.DeleteFunc(append(admin.KeyList{}, all.Keys...), func(k admin.Key) bool { return !strings.EqualFold(k.User, user) })
+}
+
+// printKey prints a new key in a form that a shell can evaluate and that --key-file can read.
+func (s *session) printKey(key admin.Key) error {
+	if s.options.json {
+		return writeJSON(s.out, key)
+	}
+	text := fmt.Sprintf("# Access key of %s. Save it now: the secret is not shown again.\n", key.User)
+	if !key.Expires.IsZero() {
+		text += "# It expires at " + key.Expires.UTC().Format(time.RFC3339) + ".\n"
+	}
+	text += "export AWS_ACCESS_KEY_ID=" + shellword.Quote(key.AccessKey) + "\nexport AWS_SECRET_ACCESS_KEY=" + shellword.Quote(key.Secret) + "\n"
+	if s.options.endpoint == "" && len(s.reached.s3) > 0 { // only a folder says where the S3 port is
+		text += "export AWS_ENDPOINT_URL=" + shellword.Quote(s.reached.s3[0]) + "\nexport AWS_REGION=" + shellword.Quote(s.reached.region) + "\n"
+	}
+	_, err := io.WriteString(s.out, text)
+	return err
+}
+
+// keyFlags describe a new access key.
+type keyFlags struct {
+	expires time.Time
+	file    string
+}
+
+func (f *keyFlags) register(c *cobra.Command) {
+	parse.Var(c.Flags(), &f.expires, "expires", "", func(text string) (time.Time, error) { return readExpiry(text, time.Now()) },
+		"`when` the key stops working: a duration such as 30d, a date (00:00 UTC) or an RFC 3339 time (default never)")
+	f.registerFile(c)
+}
+
+func (f *keyFlags) registerFile(c *cobra.Command) {
+	parse.Var(c.Flags(), &f.file, "key-file", "", parse.Path,
+		"import the key from this `file` (- is standard input): JSON with access_key and secret_key, or AWS_ACCESS_KEY_ID= and AWS_SECRET_ACCESS_KEY= lines")
+}
+
+func (f *keyFlags) resolve(s *session) (admin.KeyRequest, error) {
+	var req admin.KeyRequest
+	if !f.expires.IsZero() && !f.expires.After(time.Now()) {
+		return req, usage(fmt.Errorf("--expires: %s is in the past", f.expires.Format(time.RFC3339)))
+	}
+	if f.file != "" {
+		text, err := s.readFile(f.file)
+		if err != nil {
+			return req, err
+		}
+		if req, err = readKeyFile(string(text)); err != nil {
+			return req, usage(fmt.Errorf("--key-file: %w", err))
+		}
+	}
+	req.Expires = f.expires
+	return req, nil
+}
+
+// readExpiry reads a duration from now, a date or a time. "never" is the zero time.
+func readExpiry(text string, now time.Time) (time.Time, error) {
+	text = parse.Trim(text)
+	if strings.EqualFold(text, "never") {
+		return time.Time{}, nil
+	}
+	for _, layout := range []string{time.DateOnly, time.RFC3339} {
+		if t, err := time.Parse(layout, strings.ToUpper(text)); err == nil && !t.IsZero() {
+			return t.UTC(), nil
+		}
+	}
+	if d, err := parse.Duration(text); err == nil && d > 0 {
+		return now.Add(d).UTC(), nil
+	}
+	return time.Time{}, fmt.Errorf("invalid value %q; use a duration such as 30d, a date such as 2030-01-31, an RFC 3339 time, or never", text)
+}
+
+// readKeyFile reads one access key from JSON, shell exports or an AWS credentials file. Its errors never quote the text.
+func readKeyFile(text string) (admin.KeyRequest, error) {
+	var key admin.KeyRequest
+	if text = parse.Trim(text); strings.HasPrefix(text, "{") {
+		var saved admin.Key
+		if json.Unmarshal([]byte(text), &saved) != nil {
+			return key, errors.New("the file is not valid JSON")
+		}
+		key.AccessKey, key.Secret, text = parse.Trim(saved.AccessKey), saved.Secret, ""
+	}
+	fields := map[string]*string{"aws_access_key_id": &key.AccessKey, "aws_secret_access_key": &key.Secret}
+	for line := range strings.Lines(text) {
+		name, value, _ := strings.Cut(strings.TrimPrefix(parse.Trim(line), "export "), "=")
+		field := fields[strings.ToLower(parse.Trim(name))]
+		if field == nil {
+			continue
+		}
+		if *field != "" {
+			return admin.KeyRequest{}, errors.New("the file has more than one key")
+		}
+		*field = unquote(parse.Trim(value))
+	}
+	if key.AccessKey == "" || key.Secret == "" {
+		return admin.KeyRequest{}, errors.New("the file needs JSON with access_key and secret_key, or the lines AWS_ACCESS_KEY_ID=... and AWS_SECRET_ACCESS_KEY=... with values")
+	}
+	return key, nil
+}
+
+// unquote undoes shellword.Quote, or removes double quotes.
+func unquote(word string) string {
+	last := len(word) - 1
+	switch {
+	case last > 0 && word[0] == '\'' && word[last] == '\'':
+		return strings.ReplaceAll(word[1:last], `'\''`, "'")
+	case last > 0 && word[0] == '"' && word[last] == '"':
+		return word[1:last]
+	}
+	return word
+}

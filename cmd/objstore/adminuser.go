@@ -1,0 +1,154 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/netip"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"objstore/admin"
+	"objstore/internal/parse"
+)
+
+const (
+	noSuchUser  = "no such user"
+	noSuchRight = "no such user, group or policy"
+)
+
+func newAdminUser(e env) *cobra.Command {
+	return newAccessParent(e, "user", "manage users", `
+A user has its own access keys. It may do only what its buckets, policies and groups, or a bucket policy, allow.`,
+		userAddCommand(), userSetCommand(), userSwitchCommand(true), userSwitchCommand(false),
+		accessCommand{use: "list", short: "list the users", long: "List the users with their groups, policies and buckets.", example: "user list", run: runUserList},
+		accessCommand{use: "show NAME", short: "show a user and its access keys", long: "Show a user's rights and access keys, without secrets.",
+			example: "user show alice", absent: noSuchUser, run: runUserShow},
+		accessCommand{use: "remove NAME", short: "remove a user and its access keys",
+			long:    "Remove a user, its access keys and its sessions. Its buckets and objects stay.",
+			example: "user remove alice", absent: noSuchUser,
+			run: func(ctx context.Context, s *session, args []string) error {
+				if err := s.DeleteUser(ctx, args[0]); err != nil {
+					return err
+				}
+				return s.report("Removed user %s and its access keys.", args[0])
+			}})
+}
+
+func registerUserFlags(c *cobra.Command, f *rightsFlags) {
+	f.register(c)
+	parse.RepeatedVar(c.Flags(), &f.change.Join, "group", parse.Name, "join the group with this `name`; may be repeated")
+	parse.Var(c.Flags(), &f.change.RDMANetworks, "rdma-networks", "", readRDMANetworks,
+		"the only `networks` that the user's RDMA tokens may name, such as 10.1.0.0/16,10.2.0.7; \"any\" leaves only the node's own rules")
+}
+
+// readRDMANetworks reads a list of networks and addresses. "any" is the empty list.
+func readRDMANetworks(text string) (*[]netip.Prefix, error) {
+	if strings.EqualFold(parse.Trim(text), "any") {
+		return &[]netip.Prefix{}, nil
+	}
+	list, err := parse.List(func(item string) (netip.Prefix, error) {
+		item = parse.Trim(item)
+		if addr, err := netip.ParseAddr(item); err == nil {
+			return addr.Unmap().Prefix(addr.Unmap().BitLen())
+		}
+		network, err := netip.ParsePrefix(item)
+		if err != nil {
+			return network, fmt.Errorf("invalid network %q; use a form such as 10.1.0.0/16, or any", item)
+		}
+		return network.Masked(), nil
+	})(text)
+	if err == nil && len(list) == 0 {
+		err = errors.New("no network given; use a form such as 10.1.0.0/16, or any")
+	}
+	return &list, err
+}
+
+func userAddCommand() accessCommand {
+	var rights rightsFlags
+	var key keyFlags
+	return accessCommand{use: "add NAME", short: "create a user and print its access key", long: `
+Create a user with a first access key, and print the key as shell commands. The secret is shown only this once.
+Without --bucket, --policy or --group, the user has no rights yet.`,
+		example: "user add alice --bucket photos --access read-write", absent: "no such group or policy",
+		flags: func(c *cobra.Command) { registerUserFlags(c, &rights); key.register(c) },
+		run: func(ctx context.Context, s *session, args []string) (err error) {
+			var req admin.UserRequest
+			if req.AccessChange, err = rights.resolve(); err != nil {
+				return err
+			}
+			if req.Key, err = key.resolve(s); err != nil {
+				return err
+			}
+			created, err := s.CreateUser(ctx, args[0], req)
+			if err != nil {
+				return err
+			}
+			defer s.noteMissingBuckets(ctx, req.AccessChange)
+			return s.printKey(created.Key)
+		}}
+}
+
+func userSetCommand() accessCommand {
+	var rights rightsFlags
+	return accessCommand{use: "set NAME", short: "change a user's buckets, policies, groups or RDMA networks",
+		long:    "Change a user, all at once or not at all. What no flag names stays as it is.",
+		example: "user set alice --bucket logs --access read --remove-bucket photos", absent: noSuchRight,
+		flags: func(c *cobra.Command) {
+			registerUserFlags(c, &rights)
+			rights.registerRemovals(c)
+			parse.RepeatedVar(c.Flags(), &rights.change.Leave, "remove-group", parse.Name, "leave the group with this `name`; may be repeated")
+		},
+		run: func(ctx context.Context, s *session, args []string) error {
+			change, err := rights.resolveEdit()
+			if err != nil {
+				return err
+			}
+			return s.updateUser(ctx, args[0], change)
+		}}
+}
+
+func userSwitchCommand(disabled bool) accessCommand {
+	verb, short, long := "enable", "let a disabled user work again", "Enable a user. Keys that were disabled one by one stay disabled."
+	if disabled {
+		verb, short, long = "disable", "stop all of a user's access keys", "Disable a user. Its access keys and sessions stop working until it is enabled."
+	}
+	return accessCommand{use: verb + " NAME", short: short, long: long, example: "user " + verb + " alice", absent: noSuchUser,
+		run: func(ctx context.Context, s *session, args []string) error {
+			return s.updateUser(ctx, args[0], admin.AccessChange{Disabled: &disabled})
+		}}
+}
+
+func (s *session) updateUser(ctx context.Context, name string, change admin.AccessChange) error {
+	user, err := s.UpdateUser(ctx, name, change)
+	if err != nil {
+		return err
+	}
+	defer s.noteMissingBuckets(ctx, change)
+	return s.show(&admin.UserDetail{User: user})
+}
+
+func runUserList(ctx context.Context, s *session, _ []string) error {
+	all, err := s.Identities(ctx)
+	if err != nil {
+		return err
+	}
+	return s.show(append(admin.UserList{}, all.Users...))
+}
+
+func runUserShow(ctx context.Context, s *session, args []string) error {
+	all, err := s.Identities(ctx)
+	if err != nil {
+		return err
+	}
+	user, err := findUser(all, args[0])
+	if err != nil {
+		return err
+	}
+	return s.show(&admin.UserDetail{User: user, Keys: keysOf(all, user.Name)})
+}
+
+func findUser(all admin.Identities, name string) (admin.User, error) {
+	return find(all.Users, "user", name, func(u admin.User) string { return u.Name })
+}
