@@ -36,6 +36,24 @@ const (
 	OpAddPGs         Op = "add_pgs"         // appends PGs to the table
 	OpRestorePGs     Op = "restore_pgs"     // appends PGs that the table lost in a disaster
 	OpSetProfile     Op = "set_profile"     // makes Profile the default for new writes
+
+	// These take their arguments from Command.IAM.
+	OpCreateUser   Op = "create_user"   // with its rights and its first access key
+	OpUpdateUser   Op = "update_user"   // changes its rights, groups, state or RDMA networks
+	OpDeleteUser   Op = "delete_user"   // with its access keys
+	OpCreateGroup  Op = "create_group"  // a group of users
+	OpUpdateGroup  Op = "update_group"  // changes its rights
+	OpDeleteGroup  Op = "delete_group"  // if it has no members
+	OpCreateKey    Op = "create_key"    // for the user Name, or for root
+	OpUpdateKey    Op = "update_key"    // disables or enables the access key Name
+	OpDeleteKey    Op = "delete_key"    // the access key Name
+	OpPutPolicy    Op = "put_policy"    // creates or replaces a named policy
+	OpDeletePolicy Op = "delete_policy" // if it is not attached
+
+	// These also name a bucket by Bucket and BucketID. An empty value removes the setting.
+	OpSetBucketPolicy      Op = "set_bucket_policy"
+	OpSetPublicAccessBlock Op = "set_public_access_block"
+	OpSetCORS              Op = "set_cors"
 )
 
 // Command is one group-0 entry. Only the fields that Op names are set. Now is stamped by the leader.
@@ -85,6 +103,8 @@ type Command struct {
 	PGs      []PG           `json:"pgs,omitempty"`
 
 	CreateLocked bool `json:"create_locked,omitempty"` // OpCreateBucket: see Bucket.CreateLocked
+
+	IAM *IAMChange `json:"iam,omitempty"`
 }
 
 // CommandResult is what apply answers. Code 0 is success, else 1 + oerr.Kind.

@@ -17,6 +17,11 @@ var opLevels = map[Op]uint32{
 	OpStartMoves:     format.Moves, OpFinishMoves: format.Moves, OpCancelMoves: format.Moves, OpDriveMode: format.Moves, OpDriveHealth: format.Moves,
 	OpSetRack: format.Moves, OpSetMaintenance: format.Moves, OpAddPGs: format.Moves, OpSetProfile: format.Moves,
 	OpAddSources: format.Recovery, OpRestorePGs: format.Recovery,
+	OpCreateUser: format.Identities, OpUpdateUser: format.Identities, OpDeleteUser: format.Identities,
+	OpCreateGroup: format.Identities, OpUpdateGroup: format.Identities, OpDeleteGroup: format.Identities,
+	OpCreateKey: format.Identities, OpUpdateKey: format.Identities, OpDeleteKey: format.Identities,
+	OpPutPolicy: format.Identities, OpDeletePolicy: format.Identities,
+	OpSetBucketPolicy: format.Identities, OpSetPublicAccessBlock: format.Identities, OpSetCORS: format.Identities,
 }
 
 // level returns the lowest cluster format level at which every member understands the command.
@@ -34,6 +39,9 @@ func (c *Command) level() uint32 {
 	}
 	if c.CreateLocked {
 		return max(opLevels[c.Op], format.Versioning)
+	}
+	if c.IAM != nil {
+		return max(opLevels[c.Op], format.Identities)
 	}
 	return opLevels[c.Op]
 }

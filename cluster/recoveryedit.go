@@ -151,7 +151,7 @@ func (e *RecoveryEditor) MatchBuckets(spans map[ident.Group][]metadata.Span, now
 			if s.view.ByID[sp.Bucket] != nil || sp.Sealed {
 				continue // a sealed span is empty, and the controller finishes its deletion
 			}
-			b := &Bucket{ID: sp.Bucket, Name: "recovered-" + sp.Bucket.String(), State: BucketActive, Created: now.UnixMilli(), Owner: s.rootAccessKey(),
+			b := &Bucket{ID: sp.Bucket, Name: "recovered-" + sp.Bucket.String(), State: BucketActive, Created: now.UnixMilli(), Owner: RootID,
 				Spans: []SpanRef{{Start: sp.Start, End: sp.End, Generation: sp.Generation, Group: g}}}
 			s.unretire(b.ID)
 			s.putBucket(b)
@@ -168,15 +168,6 @@ func (e *RecoveryEditor) MatchBuckets(spans map[ident.Group][]metadata.Span, now
 	h.Epoch, h.SpanEpoch = h.Epoch+recoveryEpochGap, h.SpanEpoch+recoveryEpochGap
 	s.setHead(h)
 	return changed
-}
-
-func (s *State) rootAccessKey() string {
-	for _, key := range sortedKeys(s.view.Keys) {
-		if s.view.Keys[key].Root {
-			return key
-		}
-	}
-	return ""
 }
 
 // unretire lets a removed bucket's ID be used again. The window's rows have no gaps, so a random ID takes its place.

@@ -29,6 +29,12 @@ const (
 	rowRetired = 'x'
 
 	rowRecovery = 'r' // written only by objstore recover, at format level 2
+
+	// From format level 2 on.
+	rowUser      = 'u'
+	rowUserGroup = 'm'
+	rowPolicy    = 'y'
+	rowAccess    = 'w'
 )
 
 const (
@@ -57,6 +63,13 @@ type credentialRow struct {
 	Secret    string `json:"secret"`
 	Root      bool   `json:"root"`
 	Disabled  bool   `json:"disabled"`
+
+	// From format level 2 on.
+	User       string   `json:"user,omitempty"`
+	Sealed     Bytes    `json:"sealed,omitempty"`
+	Created    int64    `json:"created,omitempty"`
+	Expires    int64    `json:"expires,omitempty"`
+	Generation ident.ID `json:"generation,omitzero"`
 }
 
 func numKey(row byte, n uint32) string {
@@ -197,6 +210,14 @@ func (s *State) loadRow(key, value []byte) error {
 		err = loadInto(value, func(t *tokenRow) { s.tokens[t.Hash] = *t })
 	case rowRecovery:
 		err = loadInto(value, s.putRecovery)
+	case rowUser:
+		err = loadInto(value, s.putUser)
+	case rowUserGroup:
+		err = loadInto(value, s.putUserGroup)
+	case rowPolicy:
+		err = loadInto(value, s.putPolicy)
+	case rowAccess:
+		err = loadInto(value, s.putAccess)
 	case rowDedup, rowRetired:
 		err = s.loadWindowRow(key, value)
 	default:
@@ -237,6 +258,7 @@ func loadInto[T any](value []byte, use func(*T)) error {
 
 func (s *State) putCredential(c credentialRow) {
 	s.own(partKeys)
-	s.view.Keys[c.AccessKey] = &Credential{AccessKey: c.AccessKey, Secret: SecretString(c.Secret), Root: c.Root, Disabled: c.Disabled}
+	s.view.Keys[c.AccessKey] = &Credential{AccessKey: c.AccessKey, Secret: SecretString(c.Secret), Root: c.Root, Disabled: c.Disabled,
+		User: c.User, Sealed: c.Sealed, Created: c.Created, Expires: c.Expires, Generation: c.Generation}
 	s.put(textKey(rowKey, c.AccessKey), c)
 }

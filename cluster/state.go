@@ -20,6 +20,8 @@ type State struct {
 	uuids  map[ident.ID]ident.Drive
 	load   map[ident.Group]int // buckets in each metadata group
 
+	directoryBytes, accessBytes int // see MaxDirectoryBytes and MaxAccessBytes
+
 	retired retiredWindow
 	dedup   dedupWindow
 
@@ -47,7 +49,7 @@ type tokenRow struct {
 }
 
 // parts is a set of the view's maps.
-type parts uint8
+type parts uint16
 
 const (
 	partNodes parts = 1 << iota
@@ -58,6 +60,10 @@ const (
 	partKeys
 	partSettings
 	partTokens
+	partUsers
+	partUserGroups
+	partPolicies
+	partAccess
 	partAll = 1<<iota - 1
 )
 
@@ -67,6 +73,8 @@ func NewState() *State {
 		view: View{
 			Nodes: map[ident.Node]*Node{}, Drives: map[ident.Drive]*Drive{}, Groups: map[ident.Group]*Group{},
 			Buckets: map[string]*Bucket{}, ByID: map[ident.ID]*Bucket{}, Keys: map[string]*Credential{}, Setting: map[string]string{},
+			Users: map[string]*User{}, UsersByID: map[string]*User{}, UserGroups: map[string]*UserGroup{},
+			Policies: map[string]*Policy{}, Access: map[ident.ID]*BucketAccess{},
 		},
 		tokens:  map[string]tokenRow{},
 		uuids:   map[ident.ID]ident.Drive{},
@@ -144,6 +152,9 @@ func (s *State) dispatch(cmd *Command) CommandResult {
 		return s.applyRetireReplicas(cmd)
 	case OpStartMoves, OpFinishMoves, OpCancelMoves, OpDriveMode, OpDriveHealth, OpSetRack, OpSetMaintenance, OpAddPGs, OpSetProfile, OpAddSources, OpRestorePGs:
 		return s.applyLayout(cmd)
+	case OpCreateUser, OpUpdateUser, OpDeleteUser, OpCreateGroup, OpUpdateGroup, OpDeleteGroup, OpCreateKey, OpUpdateKey, OpDeleteKey,
+		OpPutPolicy, OpDeletePolicy, OpSetBucketPolicy, OpSetPublicAccessBlock, OpSetCORS:
+		return s.applyIAM(cmd)
 	}
 	return refuse(oerr.InvalidArgument, "unknown group-0 command %s", quoteShort(string(cmd.Op)))
 }
@@ -176,6 +187,18 @@ func (s *State) own(want parts) {
 	}
 	if todo&partTokens != 0 {
 		s.tokens = maps.Clone(s.tokens)
+	}
+	if todo&partUsers != 0 {
+		v.Users, v.UsersByID = maps.Clone(v.Users), maps.Clone(v.UsersByID)
+	}
+	if todo&partUserGroups != 0 {
+		v.UserGroups = maps.Clone(v.UserGroups)
+	}
+	if todo&partPolicies != 0 {
+		v.Policies = maps.Clone(v.Policies)
+	}
+	if todo&partAccess != 0 {
+		v.Access = maps.Clone(v.Access)
 	}
 }
 
@@ -237,6 +260,7 @@ func (s *State) dropBucket(b *Bucket) {
 	delete(s.view.Buckets, b.Name)
 	delete(s.view.ByID, b.ID)
 	s.del(textKey(rowBucket, b.Name))
+	s.dropAccess(b.ID)
 }
 
 func (s *State) countSpans(b *Bucket, by int) {

@@ -8,6 +8,7 @@
 // layout survives; buckets.go and controller.go drive the protocols that span two groups; admit.go lets a node in;
 // format.go guards the format level; retire.go keeps replica IDs unique; replica.go plans membership changes
 // before formation and at format level 1, and meta*.go afterwards; tolerance.go counts what any layout survives;
+// iam*.go hold users, groups, access keys, policies and the access settings of buckets;
 // identity.go, lock.go and device.go (the only ones that touch a disk) say whose data folder a folder is.
 //
 // A View is immutable and shared. A State belongs to one goroutine. Machine and Controller are safe for concurrent use.
@@ -39,6 +40,12 @@ type View struct {
 	ByID    map[ident.ID]*Bucket
 	Keys    map[string]*Credential // by access key
 	Setting map[string]string      // cluster-wide settings
+
+	Users      map[string]*User           // by FoldName
+	UsersByID  map[string]*User           // by canonical ID
+	UserGroups map[string]*UserGroup      // by FoldName
+	Policies   map[string]*Policy         // by FoldName
+	Access     map[ident.ID]*BucketAccess // by bucket ID; only buckets that have such settings
 
 	Recovery *Recovery // the last disaster recovery; nil if there was none
 
@@ -169,9 +176,16 @@ type SpanRef struct {
 // Credential is an access key. The secret never leaves the node except over the internode port.
 type Credential struct {
 	AccessKey string
-	Secret    SecretString
+	Secret    SecretString // empty if Sealed is set; OpenSecret reads either
 	Root      bool
 	Disabled  bool
+
+	User    string // FoldName of its user; empty for root
+	Sealed  Bytes  // the secret, from SealSecret
+	Created int64  // Unix milliseconds; 0 if unknown
+	Expires int64  // Unix milliseconds; 0 is never
+	// Generation is random, and changes when the key or its user is disabled. A session is valid for one generation.
+	Generation ident.ID
 }
 
 // SecretString does not print itself.

@@ -1,6 +1,12 @@
 package iam
 
-import "context"
+import (
+	"context"
+
+	"objstore/cluster"
+	"objstore/internal/oerr"
+	"objstore/internal/policy"
+)
 
 // PublicAccessBlock is a bucket's public access block. The two ACL fields are only stored, because ACLs are disabled.
 type PublicAccessBlock struct {
@@ -17,26 +23,105 @@ type BucketAccess struct {
 }
 
 // MaxCORS is the size limit of a bucket's stored CORS rules in bytes.
-const MaxCORS = 64 << 10
+const MaxCORS = cluster.MaxCORSBytes
 
 // Bucket returns a bucket's access settings as of the call, which costs a read of group 0. The error may be NoSuchBucket.
 func (a *Authority) Bucket(ctx context.Context, name string) (*BucketAccess, error) {
-	return nil, notBuilt()
+	v, b, err := a.currentBucket(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	return accessOf(v, b), nil
 }
 
 // CachedBucket is Bucket from this node's copy. It never blocks, and returns nil if the copy has no such bucket.
-func (a *Authority) CachedBucket(name string) *BucketAccess { return nil }
+func (a *Authority) CachedBucket(name string) *BucketAccess {
+	v := a.cfg.Source.View()
+	if b := bucketIn(v, name); b != nil {
+		return accessOf(v, b)
+	}
+	return nil
+}
 
 // SetBucketPolicy stores a bucket policy, or removes it if document is empty. A document that policy.Parse refuses is
 // InvalidArgument. A public one is PermissionDenied if the bucket blocks public policies.
 func (a *Authority) SetBucketPolicy(ctx context.Context, bucket, document string) error {
-	return notBuilt()
+	return a.setAccess(ctx, cluster.OpSetBucketPolicy, "a bucket policy", bucket, &cluster.IAMChange{Document: cluster.Bytes(document)})
 }
 
 // SetPublicAccessBlock stores a bucket's public access block, or removes it if block is nil.
 func (a *Authority) SetPublicAccessBlock(ctx context.Context, bucket string, block *PublicAccessBlock) error {
-	return notBuilt()
+	change := new(cluster.IAMChange)
+	if block != nil {
+		change.Block = new(cluster.PublicAccessBlock(*block))
+	}
+	return a.setAccess(ctx, cluster.OpSetPublicAccessBlock, "a public access block", bucket, change)
 }
 
 // SetCORS stores a bucket's CORS rules, or removes them if rules is empty.
-func (a *Authority) SetCORS(ctx context.Context, bucket, rules string) error { return notBuilt() }
+func (a *Authority) SetCORS(ctx context.Context, bucket, rules string) error {
+	if len(rules) > MaxCORS {
+		return oerr.Errorf("iam.set_cors", oerr.InvalidArgument, "the CORS rules have %d bytes, but the limit is %d", len(rules), MaxCORS)
+	}
+	return a.setAccess(ctx, cluster.OpSetCORS, "CORS", bucket, &cluster.IAMChange{Document: cluster.Bytes(rules)})
+}
+
+// setAccess changes the bucket that the name means in this node's copy, because that is the one the caller was authorized
+// for. If the name has been reused since, the result is NoSuchBucket.
+func (a *Authority) setAccess(ctx context.Context, op cluster.Op, feature, bucket string, change *cluster.IAMChange) error {
+	v, err := a.viewFor(ctx, feature)
+	if err != nil {
+		return err
+	}
+	b := bucketIn(v, bucket)
+	if b == nil {
+		if _, b, err = a.currentBucket(ctx, bucket); err != nil {
+			return err
+		}
+	}
+	if op == cluster.OpSetBucketPolicy && change.Document != "" {
+		p, err := policy.Parse([]byte(change.Document), policy.Bucket, bucket)
+		if err != nil {
+			return err
+		}
+		change.Public = p.Public()
+	}
+	return a.exec(ctx, &cluster.Command{Op: op, Bucket: b.Name, BucketID: b.ID, IAM: change})
+}
+
+// bucketIn returns a bucket that clients can see, or nil.
+func bucketIn(v *cluster.View, name string) *cluster.Bucket {
+	if b := v.Buckets[name]; b != nil && b.State != cluster.BucketCreating {
+		return b
+	}
+	return nil
+}
+
+func (a *Authority) currentBucket(ctx context.Context, name string) (*cluster.View, *cluster.Bucket, error) {
+	v, err := a.current(ctx)
+	if err != nil {
+		return nil, nil, err
+	}
+	b := bucketIn(v, name)
+	if b == nil {
+		return nil, nil, oerr.Errorf("iam.bucket", oerr.NoSuchBucket, "there is no bucket %.80q", name)
+	}
+	return v, b, nil
+}
+
+func accessOf(v *cluster.View, b *cluster.Bucket) *BucketAccess {
+	access := &BucketAccess{Owner: ownerOf(b)}
+	if row := v.Access[b.ID]; row != nil {
+		access.Policy, access.Public, access.CORS = string(row.Policy), row.Public, string(row.CORS)
+		access.Block = (*PublicAccessBlock)(row.Block)
+	}
+	return access
+}
+
+// ownerOf returns the canonical ID of a bucket's owner. Any other text stands for root, which was once the only user.
+func ownerOf(b *cluster.Bucket) string {
+	if len(b.Owner) != len(RootID) {
+		return RootID
+	}
+	return b.Owner
+}

@@ -1,17 +1,22 @@
 package iam
 
 import (
+	"context"
+	"errors"
 	"net/netip"
+	"slices"
 
 	"objstore/cluster"
+	"objstore/internal/ident"
+	"objstore/internal/oerr"
 	"objstore/internal/policy"
 )
 
 // RootID is the canonical ID of root, which owns the buckets that root created.
-const RootID = "02d6176db174dc93cb1b899f7c6078f08654445fe8cf1b6ce98d8855f66bdbf4"
+const RootID = cluster.RootID
 
 // RootName is the user name that stands for root in commands and logs.
-const RootName = "root"
+const RootName = cluster.RootName
 
 // Identity is an authenticated caller. It is immutable. A nil *Identity is an anonymous caller.
 type Identity struct {
@@ -23,4 +28,111 @@ type Identity struct {
 	// RDMANetworks, unless empty, are the only networks that this caller's RDMA tokens may name. They narrow the
 	// node's own rules and never widen them.
 	RDMANetworks []netip.Prefix
+
+	key     keyRef   // the stored key that the caller's rights depend on
+	session *session // nil unless Temporary
+}
+
+// keyRef names one generation of a stored access key.
+type keyRef struct {
+	accessKey  string
+	generation ident.ID
+	userID     string
+}
+
+// The causes of Identify's PermissionDenied errors.
+var (
+	ErrUnknownKey   = errors.New("the access key does not exist, is disabled or has expired")
+	ErrInvalidToken = errors.New("the session token is not valid")
+	ErrExpiredToken = errors.New("the session token has expired")
+)
+
+// Identify looks up an access key, with the session token of temporary credentials. The caller must still verify the
+// signature. If the node cannot tell whether the key is valid, the error is Unavailable or Busy.
+func (a *Authority) Identify(ctx context.Context, accessKey, sessionToken string) (*Identity, error) {
+	var s *session
+	if sessionToken != "" {
+		var err error
+		if s, err = a.openSession(accessKey, sessionToken); err != nil {
+			return nil, err
+		}
+	}
+	who, err := a.lookup(accessKey, s)
+	if who != nil || err != nil {
+		return who, err
+	}
+	if err := a.confirm(ctx, a.unknownKeys, a.fresh.now()); err != nil { // the key may be new
+		return nil, err
+	}
+	if who, err = a.lookup(accessKey, s); who != nil || err != nil {
+		return who, err
+	}
+	if s != nil {
+		return nil, oerr.E("iam.identify", oerr.PermissionDenied, ErrInvalidToken)
+	}
+	return nil, oerr.E("iam.identify", oerr.PermissionDenied, ErrUnknownKey)
+}
+
+// lookup returns the identity of an access key or a session, or nil if this node's copy has no valid key for it.
+func (a *Authority) lookup(accessKey string, s *session) (*Identity, error) {
+	v := a.cfg.Source.View()
+	if s != nil {
+		accessKey = s.key.accessKey
+	}
+	c, u := a.validKey(v, accessKey)
+	if c == nil || s != nil && s.key != refOf(c, u) {
+		return nil, nil
+	}
+	owner, err := a.identityOf(v, c, u)
+	if s == nil || err != nil {
+		return owner, err
+	}
+	return s.identity(owner), nil
+}
+
+// validKey returns a key that may be used now, and its user. The user is nil for root.
+func (a *Authority) validKey(v *cluster.View, accessKey string) (*cluster.Credential, *cluster.User) {
+	c := v.Keys[accessKey]
+	if c == nil || c.Disabled || c.Expires != 0 && a.cfg.Now().UnixMilli() >= c.Expires {
+		return nil, nil
+	}
+	if c.Root {
+		return c, nil
+	}
+	if u := v.Users[c.User]; u != nil && !u.Disabled {
+		return c, u
+	}
+	return nil, nil
+}
+
+func refOf(c *cluster.Credential, u *cluster.User) keyRef {
+	if u == nil {
+		return keyRef{c.AccessKey, c.Generation, RootID}
+	}
+	return keyRef{c.AccessKey, c.Generation, u.ID}
+}
+
+// keyIdentity is an identity and the key that it was built from. Rows are compared by value, because the views of one node
+// come from several replicas.
+type keyIdentity struct {
+	credential cluster.Credential
+	identity   *Identity
+}
+
+func (a *Authority) identityOf(v *cluster.View, c *cluster.Credential, u *cluster.User) (*Identity, error) {
+	principal := policy.Principal{Root: true, Name: RootName, ID: RootID}
+	var networks []netip.Prefix
+	if u != nil {
+		principal, networks = policy.Principal{Name: u.Name, ID: u.ID}, u.RDMANetworks
+	}
+	if e, ok := a.identities.get(c.AccessKey); ok && e.credential == *c && e.identity.Principal == principal && slices.Equal(e.identity.RDMANetworks, networks) {
+		return e.identity, nil
+	}
+	secret, err := c.OpenSecret(a.cfg.SealKey, v.ClusterID)
+	if err != nil {
+		return nil, oerr.Errorf("iam.identify", oerr.Internal, "cannot read the secret of access key %s: %w", c.AccessKey, err)
+	}
+	who := &Identity{Principal: principal, AccessKey: c.AccessKey, Secret: secret, RDMANetworks: networks, key: refOf(c, u)}
+	a.identities.put(c.AccessKey, keyIdentity{*c, who}, 1)
+	return who, nil
 }

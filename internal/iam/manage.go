@@ -2,66 +2,21 @@ package iam
 
 import (
 	"context"
+	"crypto/rand"
+	"encoding/hex"
 	"net/netip"
+	"strings"
 	"time"
+
+	"objstore/cluster"
+	"objstore/internal/format"
+	"objstore/internal/ident"
+	"objstore/internal/oerr"
+	"objstore/internal/policy"
 )
 
 // Every change in this file is one group 0 command. A missing entity is NoSuchEntity. One that exists already, or is
-// still in use, is Conflict.
-
-// User is a person or program with its own access keys.
-type User struct {
-	Name         string         `json:"name"`
-	ID           string         `json:"id"` // canonical ID; never reused
-	Created      time.Time      `json:"created"`
-	Disabled     bool           `json:"disabled,omitempty"`
-	Groups       []string       `json:"groups,omitempty"`
-	Policies     []string       `json:"policies,omitempty"`
-	Grants       []Grant        `json:"grants,omitempty"`
-	RDMANetworks []netip.Prefix `json:"rdma_networks,omitempty"`
-}
-
-// Grant gives access to the objects of one bucket, without a policy document.
-type Grant struct {
-	Bucket string `json:"bucket"`
-	Write  bool   `json:"write,omitempty"`
-}
-
-// Group gives its policies and grants to its members.
-type Group struct {
-	Name     string   `json:"name"`
-	Members  []string `json:"members,omitempty"`
-	Policies []string `json:"policies,omitempty"`
-	Grants   []Grant  `json:"grants,omitempty"`
-}
-
-// Key is an access key. Secret is set only by the call that creates it.
-type Key struct {
-	AccessKey string    `json:"access_key"`
-	Secret    string    `json:"secret_key,omitempty"`
-	User      string    `json:"user"` // RootName for root's keys
-	Created   time.Time `json:"created,omitzero"`
-	Expires   time.Time `json:"expires,omitzero"`
-	Disabled  bool      `json:"disabled,omitempty"`
-}
-
-// Policy is a named identity policy.
-type Policy struct {
-	Name     string `json:"name"`
-	Document string `json:"document"`
-	BuiltIn  bool   `json:"built_in,omitempty"`
-}
-
-// Directory is every entity, each list sorted by name. It has no secrets.
-type Directory struct {
-	Users    []User   `json:"users"`
-	Groups   []Group  `json:"groups"`
-	Keys     []Key    `json:"keys"`
-	Policies []Policy `json:"policies"`
-}
-
-// Directory returns all entities as of the call.
-func (a *Authority) Directory(ctx context.Context) (Directory, error) { return Directory{}, notBuilt() }
+// still in use, is Conflict. Names are compared without regard to case and surrounding space.
 
 // Change edits a user or a group. Fields that are not set stay as they are.
 type Change struct {
@@ -87,45 +42,230 @@ type KeyRequest struct {
 
 // CreateUser creates a user with the rights in change and a first access key, all or nothing.
 func (a *Authority) CreateUser(ctx context.Context, name string, change Change, key KeyRequest) (User, Key, error) {
-	return User{}, Key{}, notBuilt()
+	var id [32]byte
+	_, _ = rand.Read(id[:]) // it never fails
+	args := change.arguments(name)
+	args.UserID = hex.EncodeToString(id[:])
+	created, err := a.createKey(ctx, cluster.OpCreateUser, args, key)
+	if err != nil {
+		return User{}, Key{}, err
+	}
+	user, err := a.user(name)
+	return user, created, err
 }
 
 // UpdateUser changes a user.
 func (a *Authority) UpdateUser(ctx context.Context, name string, change Change) (User, error) {
-	return User{}, notBuilt()
+	if err := a.change(ctx, cluster.OpUpdateUser, change.arguments(name)); err != nil {
+		return User{}, err
+	}
+	return a.user(name)
 }
 
 // DeleteUser removes a user and its access keys. Its buckets and objects stay.
-func (a *Authority) DeleteUser(ctx context.Context, name string) error { return notBuilt() }
+func (a *Authority) DeleteUser(ctx context.Context, name string) error {
+	return a.change(ctx, cluster.OpDeleteUser, named(name))
+}
 
 // CreateGroup creates a group with the rights in change.
 func (a *Authority) CreateGroup(ctx context.Context, name string, change Change) (Group, error) {
-	return Group{}, notBuilt()
+	return a.putGroup(ctx, cluster.OpCreateGroup, name, change)
 }
 
 // UpdateGroup changes a group.
 func (a *Authority) UpdateGroup(ctx context.Context, name string, change Change) (Group, error) {
-	return Group{}, notBuilt()
+	return a.putGroup(ctx, cluster.OpUpdateGroup, name, change)
 }
 
 // DeleteGroup removes a group that has no members.
-func (a *Authority) DeleteGroup(ctx context.Context, name string) error { return notBuilt() }
+func (a *Authority) DeleteGroup(ctx context.Context, name string) error {
+	return a.change(ctx, cluster.OpDeleteGroup, named(name))
+}
 
 // CreateKey adds an access key to a user, or to root if user is RootName. Root's keys cannot expire.
 func (a *Authority) CreateKey(ctx context.Context, user string, req KeyRequest) (Key, error) {
-	return Key{}, notBuilt()
+	return a.createKey(ctx, cluster.OpCreateKey, named(user), req)
 }
 
 // SetKeyDisabled disables or enables an access key. Root always keeps one enabled key.
 func (a *Authority) SetKeyDisabled(ctx context.Context, accessKey string, disabled bool) error {
-	return notBuilt()
+	args := named(accessKey)
+	args.Disabled = &disabled
+	return a.change(ctx, cluster.OpUpdateKey, args)
 }
 
 // DeleteKey revokes an access key and its sessions. Root always keeps one enabled key.
-func (a *Authority) DeleteKey(ctx context.Context, accessKey string) error { return notBuilt() }
+func (a *Authority) DeleteKey(ctx context.Context, accessKey string) error {
+	return a.change(ctx, cluster.OpDeleteKey, named(accessKey))
+}
 
 // PutPolicy creates or replaces a named policy. Built-in policies cannot be changed.
-func (a *Authority) PutPolicy(ctx context.Context, name, document string) error { return notBuilt() }
+func (a *Authority) PutPolicy(ctx context.Context, name, document string) error {
+	if err := a.checkNotBuiltIn(name); err != nil {
+		return err
+	}
+	if _, err := policy.Parse([]byte(document), policy.Identity, ""); err != nil {
+		return err
+	}
+	args := named(name)
+	args.Document = cluster.Bytes(document)
+	return a.change(ctx, cluster.OpPutPolicy, args)
+}
 
 // DeletePolicy removes a policy that is not attached to anyone.
-func (a *Authority) DeletePolicy(ctx context.Context, name string) error { return notBuilt() }
+func (a *Authority) DeletePolicy(ctx context.Context, name string) error {
+	if err := a.checkNotBuiltIn(name); err != nil {
+		return err
+	}
+	return a.change(ctx, cluster.OpDeletePolicy, named(name))
+}
+
+func (a *Authority) checkNotBuiltIn(name string) error {
+	if name = foldName(name); builtIn(name) != "" && a.cfg.Source.View().Policies[name] == nil {
+		return oerr.Errorf("iam.policy", oerr.InvalidArgument, "policy %s is built in and cannot be changed: store a copy under another name", name)
+	}
+	return nil
+}
+
+func foldName(name string) string { return cluster.FoldName(strings.TrimSpace(name)) }
+
+func named(name string) *cluster.IAMChange { return &cluster.IAMChange{Name: strings.TrimSpace(name)} }
+
+func trimAll(names []string) []string {
+	var trimmed []string
+	for _, name := range names {
+		trimmed = append(trimmed, strings.TrimSpace(name))
+	}
+	return trimmed
+}
+
+// arguments returns the change as the arguments of a command.
+func (c Change) arguments(name string) *cluster.IAMChange {
+	args := named(name)
+	args.Attach, args.Detach, args.Revoke = trimAll(c.Attach), trimAll(c.Detach), trimAll(c.Revoke)
+	args.Join, args.Leave, args.Disabled = trimAll(c.Join), trimAll(c.Leave), c.Disabled
+	for _, name := range args.Attach {
+		if builtIn(foldName(name)) != "" {
+			args.BuiltIn = append(args.BuiltIn, name)
+		}
+	}
+	for _, g := range c.Grant {
+		args.Grant = append(args.Grant, cluster.Grant{Bucket: strings.TrimSpace(g.Bucket), Write: g.Write})
+	}
+	if c.RDMANetworks != nil {
+		networks := []netip.Prefix{}
+		for _, p := range *c.RDMANetworks {
+			networks = append(networks, p.Masked())
+		}
+		args.RDMANetworks = &networks
+	}
+	return args
+}
+
+// user returns a user after a change.
+func (a *Authority) user(name string) (User, error) {
+	v := a.cfg.Source.View()
+	if u := v.Users[foldName(name)]; u != nil {
+		return userOf(v, u), nil
+	}
+	return User{}, deletedMeanwhile("user", name)
+}
+
+func (a *Authority) putGroup(ctx context.Context, op cluster.Op, name string, change Change) (Group, error) {
+	if err := a.change(ctx, op, change.arguments(name)); err != nil {
+		return Group{}, err
+	}
+	v := a.cfg.Source.View()
+	if g := v.UserGroups[foldName(name)]; g != nil {
+		return groupOf(v, g, membersOf(v)[foldName(name)]), nil
+	}
+	return Group{}, deletedMeanwhile("group", name)
+}
+
+func deletedMeanwhile(kind, name string) error {
+	return oerr.Errorf("iam.change", oerr.NoSuchEntity, "another request has deleted %s %s", kind, name)
+}
+
+// createKey proposes a command with a new access key, whose secret it seals first.
+func (a *Authority) createKey(ctx context.Context, op cluster.Op, args *cluster.IAMChange, req KeyRequest) (Key, error) {
+	v, err := a.viewFor(ctx, managing)
+	if err != nil {
+		return Key{}, err
+	}
+	accessKey, secret := strings.TrimSpace(req.AccessKey), strings.TrimSpace(req.Secret)
+	if accessKey == "" {
+		accessKey = "OBJ" + rand.Text()[:17]
+	}
+	if secret == "" {
+		secret = newSecret()
+	}
+	args.Key = &cluster.NewKey{AccessKey: accessKey}
+	if !req.Expires.IsZero() {
+		if !req.Expires.After(a.cfg.Now()) || req.Expires.UTC().Year() > 9999 { // JSON cannot hold a later year
+			return Key{}, oerr.Errorf("iam.create_key", oerr.InvalidArgument, "the expiry %s must be in the future and before the year 10000",
+				req.Expires.UTC().Format(time.RFC3339))
+		}
+		args.Key.Expires = req.Expires.UnixMilli()
+	}
+	if args.Key.Sealed, err = cluster.SealSecret(a.cfg.SealKey, v.ClusterID, accessKey, secret); err != nil {
+		return Key{}, err
+	}
+	if err := a.exec(ctx, &cluster.Command{Op: op, IAM: args}); err != nil {
+		return Key{}, err
+	}
+	v = a.cfg.Source.View()
+	c := v.Keys[accessKey]
+	if c == nil {
+		return Key{}, deletedMeanwhile("access key", accessKey)
+	}
+	key := keyOf(v, c)
+	key.Secret = secret
+	return key, nil
+}
+
+// newSecret returns 40 characters with 200 random bits.
+func newSecret() string { return rand.Text() + rand.Text()[:14] }
+
+const managing = "managing users, groups, access keys and policies"
+
+func (a *Authority) change(ctx context.Context, op cluster.Op, args *cluster.IAMChange) error {
+	if _, err := a.viewFor(ctx, managing); err != nil {
+		return err
+	}
+	return a.exec(ctx, &cluster.Command{Op: op, IAM: args})
+}
+
+// Require returns a NotImplemented error that names the feature and the fix if the cluster is at format level 1. It never
+// blocks, so it answers the same when group 0 is unreachable.
+func (a *Authority) Require(_ context.Context, feature string) error {
+	return a.cfg.Source.View().Require(format.Identities, feature)
+}
+
+// viewFor returns this node's copy if the cluster's format level has identities.
+func (a *Authority) viewFor(ctx context.Context, feature string) (*cluster.View, error) {
+	v := a.cfg.Source.View()
+	if v.Format >= format.Identities {
+		return v, nil
+	}
+	v, err := a.current(ctx) // the upgrade may just have been finalized
+	if err != nil {
+		return nil, err
+	}
+	return v, v.Require(format.Identities, feature)
+}
+
+// exec proposes a command. A stale node proposes nothing: the root key that it accepted may have been revoked.
+func (a *Authority) exec(ctx context.Context, cmd *cluster.Command) error {
+	if err := a.Stale(); err != nil {
+		return err
+	}
+	cmd.RequestID = ident.New()
+	if _, err := cmd.Encode(); err != nil { // too large
+		return err
+	}
+	res, err := a.cfg.Source.Exec(ctx, cmd)
+	if err != nil {
+		return err
+	}
+	return res.Err()
+}

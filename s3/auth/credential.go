@@ -40,7 +40,7 @@ type claim struct {
 }
 
 // scopeOf splits AK/day/region/service/aws4_request from the right. An empty region accepts any.
-func (c *claim) setCredential(cred, region string, code apierr.Code) error {
+func (c *claim) setCredential(cred, region, service string, code apierr.Code) error {
 	rest := cred
 	var part [4]string
 	for i := 3; i >= 0; i-- {
@@ -60,7 +60,7 @@ func (c *claim) setCredential(cred, region string, code apierr.Code) error {
 	case region != "" && part[1] != region:
 		return apierr.Errorf(code, "the region '%s' is wrong; expecting '%s'", part[1], region).With("Region", region)
 	case part[2] != service:
-		return apierr.Errorf(code, "incorrect service in the Credential; expecting \"s3\"")
+		return apierr.Errorf(code, "incorrect service in the Credential; expecting %q", service)
 	case part[3] != terminator:
 		return apierr.Errorf(code, "incorrect terminal in the Credential; expecting \"aws4_request\"")
 	}
@@ -118,7 +118,7 @@ func (c *claim) setTime(iso string, code apierr.Code) error {
 }
 
 // parseHeader reads "AWS4-HMAC-SHA256 Credential=…, SignedHeaders=…, Signature=…".
-func parseHeader(v, region string) (*claim, error) {
+func parseHeader(v, region, service string) (*claim, error) {
 	const code = apierr.AuthorizationHeaderMalformed
 	if len(v) > MaxAuthHeader {
 		return nil, apierr.Errorf(code, "the Authorization header is longer than %d bytes", MaxAuthHeader)
@@ -155,7 +155,7 @@ func parseHeader(v, region string) (*claim, error) {
 	if len(c.signature) != 64 || !isLowerHex(c.signature) {
 		return nil, apierr.Errorf(code, "the Signature must be 64 lower-case hexadecimal digits")
 	}
-	if err := c.setCredential(field[0], region, code); err != nil {
+	if err := c.setCredential(field[0], region, service, code); err != nil {
 		return nil, err
 	}
 	return c, c.setSigned(field[1], code)
@@ -193,7 +193,7 @@ func parseQuery(q Query, region string) (*claim, error) {
 		return nil, apierr.Errorf(code, "X-Amz-Expires must be less than a week (in seconds); that is, the given X-Amz-Expires must be less than 604800 seconds")
 	}
 	c.expires = time.Duration(secs) * time.Second
-	if err := c.setCredential(q.Get("X-Amz-Credential"), region, code); err != nil {
+	if err := c.setCredential(q.Get("X-Amz-Credential"), region, service, code); err != nil {
 		return nil, err
 	}
 	if err := c.setTime(q.Get("X-Amz-Date"), code); err != nil {

@@ -16,7 +16,7 @@ func FuzzAuthorizationHeader(f *testing.F) {
 	f.Add("AWS AKID:sig")
 	f.Add("AWS4-HMAC-SHA256 Credential=////,SignedHeaders=;,Signature=")
 	f.Fuzz(func(t *testing.T, h string) {
-		c, err := parseHeader(h, "us-east-1")
+		c, err := parseHeader(h, "us-east-1", service)
 		if err != nil {
 			return
 		}

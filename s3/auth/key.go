@@ -49,7 +49,9 @@ func (k *keyCache) put(id keyID, secret string, key [32]byte) {
 }
 
 // SigningKey derives the key that signs requests of one day in one region.
-func SigningKey(secret, day, region string) [32]byte {
+func SigningKey(secret, day, region string) [32]byte { return signingKey(secret, day, region, service) }
+
+func signingKey(secret, day, region, service string) [32]byte {
 	key := sign([]byte("AWS4"+secret), day)
 	key = sign(key[:], region)
 	key = sign(key[:], service)

@@ -42,11 +42,15 @@ func (v *Verifier) verifyV2(ctx context.Context, r *Request, presigned bool) (*G
 	if err != nil {
 		return nil, err
 	}
+	token, hasToken := headers["x-amz-security-token"]
+	if hasToken && (token == "" || v.identify == nil) {
+		return nil, apierr.New(apierr.InvalidToken)
+	}
 	grant, err := v2Grant(credential.accessKey, presigned, headers)
 	if err != nil {
 		return nil, err
 	}
-	secret, err := v.secret(ctx, credential.accessKey)
+	secret, err := v.secret(ctx, grant, token)
 	if err != nil {
 		return nil, err
 	}
@@ -118,9 +122,6 @@ func parseV2Query(r *Request, now time.Time) (v2Credential, error) {
 
 // v2Grant builds the grant that the request gets if its signature matches.
 func v2Grant(accessKey string, presigned bool, headers map[string]string) (*Grant, error) {
-	if _, ok := headers["x-amz-security-token"]; ok {
-		return nil, apierr.New(apierr.InvalidToken)
-	}
 	grant := &Grant{AccessKey: accessKey, Presigned: presigned, SigV2: true, Mode: Unsigned, v2: &v2Signed{headers}}
 	if payload := headers["x-amz-content-sha256"]; payload != "" {
 		var err error

@@ -38,18 +38,19 @@ type Config struct {
 
 // Verifier checks signatures. It is safe for concurrent use.
 type Verifier struct {
-	region string // "" accepts any
-	lookup Lookup
-	now    func() time.Time
-	keys   keyCache
+	region   string // "" accepts any
+	lookup   Lookup
+	identify func(ctx context.Context, accessKey, sessionToken string) (*iam.Identity, error)
+	now      func() time.Time
+	keys     keyCache
 
 	sigV2, relaxedV4 bool
 }
 
 // New makes a Verifier.
 func New(cfg Config) (*Verifier, error) {
-	if cfg.Region == "" || cfg.Lookup == nil {
-		return nil, errors.New("s3/auth: Region and Lookup must be set")
+	if cfg.Region == "" || cfg.Lookup == nil && cfg.Identify == nil {
+		return nil, errors.New("s3/auth: Region and either Lookup or Identify must be set")
 	}
 	if cfg.Now == nil {
 		cfg.Now = time.Now
@@ -57,7 +58,7 @@ func New(cfg Config) (*Verifier, error) {
 	if cfg.AnyRegion {
 		cfg.Region = ""
 	}
-	return &Verifier{region: cfg.Region, lookup: cfg.Lookup, now: cfg.Now, sigV2: cfg.SigV2, relaxedV4: cfg.RelaxedV4}, nil
+	return &Verifier{region: cfg.Region, lookup: cfg.Lookup, identify: cfg.Identify, now: cfg.Now, sigV2: cfg.SigV2, relaxedV4: cfg.RelaxedV4}, nil
 }
 
 // Grant says that a request is authentic, and how its body is protected.
@@ -119,6 +120,10 @@ func (v *Verifier) VerifyRequest(ctx context.Context, r *Request) (*Grant, error
 }
 
 func (v *Verifier) verifyV4(ctx context.Context, r *Request, presigned bool) (*Grant, error) {
+	token, err := v.sessionToken(r.HTTP.Header, r.Query)
+	if err != nil {
+		return nil, err
+	}
 	c, payload, err := v.claim(r.HTTP, r.Query, presigned)
 	if err != nil {
 		return nil, err
@@ -135,7 +140,7 @@ func (v *Verifier) verifyV4(ctx context.Context, r *Request, presigned bool) (*G
 	if err := c.fresh(v.now()); err != nil {
 		return nil, err
 	}
-	secret, err := v.secret(ctx, c.accessKey)
+	secret, err := v.secret(ctx, g, token)
 	if err != nil {
 		return nil, err
 	}
@@ -153,29 +158,16 @@ func (v *Verifier) verifyV4(ctx context.Context, r *Request, presigned bool) (*G
 	return g, err
 }
 
-func (v *Verifier) secret(ctx context.Context, accessKey string) (string, error) {
-	secret, ok, err := v.lookup(ctx, accessKey)
-	switch {
-	case err != nil:
-		return "", &apierr.Error{Code: apierr.ServiceUnavailable, Err: err}
-	case !ok || secret == "":
-		return "", apierr.New(apierr.InvalidAccessKeyID).With("AWSAccessKeyId", accessKey)
-	}
-	return secret, nil
-}
-
 // claim reads what the request says of itself, from the header or from the query, never from both.
 func (v *Verifier) claim(r *http.Request, q Query, query bool) (*claim, string, error) {
 	switch {
-	case r.Header["X-Amz-Security-Token"] != nil || q.Has("X-Amz-Security-Token"):
-		return nil, "", apierr.New(apierr.InvalidToken)
 	case len(r.Header["X-Amz-Content-Sha256"]) > 1 || len(r.Header["X-Amz-Date"]) > 1:
 		return nil, "", apierr.Errorf(apierr.InvalidArgument, "x-amz-content-sha256 and x-amz-date may be given once")
 	case query:
 		c, err := parseQuery(q, v.region)
 		return c, presignedPayload(r, q), err
 	}
-	c, err := parseHeader(r.Header.Get("Authorization"), v.region)
+	c, err := parseHeader(r.Header.Get("Authorization"), v.region, service)
 	if err != nil {
 		return nil, "", err
 	}

@@ -1,0 +1,152 @@
+package iam
+
+import (
+	"context"
+	"maps"
+	"net/netip"
+	"slices"
+	"strings"
+	"time"
+
+	"objstore/cluster"
+)
+
+// User is a person or program with its own access keys.
+type User struct {
+	Name         string         `json:"name"`
+	ID           string         `json:"id"` // canonical ID; never reused
+	Created      time.Time      `json:"created"`
+	Disabled     bool           `json:"disabled,omitempty"`
+	Groups       []string       `json:"groups,omitempty"`
+	Policies     []string       `json:"policies,omitempty"`
+	Grants       []Grant        `json:"grants,omitempty"`
+	RDMANetworks []netip.Prefix `json:"rdma_networks,omitempty"`
+}
+
+// Grant gives access to the objects of one bucket, without a policy document.
+type Grant struct {
+	Bucket string `json:"bucket"`
+	Write  bool   `json:"write,omitempty"`
+}
+
+// Group gives its policies and grants to its members.
+type Group struct {
+	Name     string   `json:"name"`
+	Members  []string `json:"members,omitempty"`
+	Policies []string `json:"policies,omitempty"`
+	Grants   []Grant  `json:"grants,omitempty"`
+}
+
+// Key is an access key. Secret is set only by the call that creates it.
+type Key struct {
+	AccessKey string    `json:"access_key"`
+	Secret    string    `json:"secret_key,omitempty"`
+	User      string    `json:"user"` // RootName for root's keys
+	Created   time.Time `json:"created,omitzero"`
+	Expires   time.Time `json:"expires,omitzero"`
+	Disabled  bool      `json:"disabled,omitempty"`
+}
+
+// Policy is a named identity policy.
+type Policy struct {
+	Name     string `json:"name"`
+	Document string `json:"document"`
+	BuiltIn  bool   `json:"built_in,omitempty"`
+}
+
+// Directory is every entity, each list sorted by name. It has no secrets.
+type Directory struct {
+	Users    []User   `json:"users"`
+	Groups   []Group  `json:"groups"`
+	Keys     []Key    `json:"keys"`
+	Policies []Policy `json:"policies"`
+}
+
+// Directory returns all entities as of the call.
+func (a *Authority) Directory(ctx context.Context) (Directory, error) {
+	v, err := a.current(ctx)
+	if err != nil {
+		return Directory{}, err
+	}
+	d := Directory{Users: []User{}, Groups: []Group{}}
+	for _, name := range slices.Sorted(maps.Keys(v.Users)) {
+		d.Users = append(d.Users, userOf(v, v.Users[name]))
+	}
+	members := membersOf(v)
+	for _, name := range slices.Sorted(maps.Keys(v.UserGroups)) {
+		d.Groups = append(d.Groups, groupOf(v, v.UserGroups[name], members[name]))
+	}
+	for _, accessKey := range slices.Sorted(maps.Keys(v.Keys)) {
+		d.Keys = append(d.Keys, keyOf(v, v.Keys[accessKey]))
+	}
+	for _, p := range v.Policies {
+		d.Policies = append(d.Policies, Policy{Name: p.Name, Document: string(p.Document)})
+	}
+	for _, name := range builtInNames() {
+		if v.Policies[name] == nil {
+			d.Policies = append(d.Policies, Policy{Name: name, Document: builtIn(name), BuiltIn: true})
+		}
+	}
+	slices.SortFunc(d.Policies, func(a, b Policy) int { return strings.Compare(foldName(a.Name), foldName(b.Name)) })
+	return d, nil
+}
+
+func userOf(v *cluster.View, u *cluster.User) User {
+	user := User{Name: u.Name, ID: u.ID, Created: timeOf(u.Created), Disabled: u.Disabled, RDMANetworks: slices.Clone(u.RDMANetworks)}
+	user.Policies, user.Grants = rightsOf(v, u.Rights)
+	for _, name := range u.Groups {
+		if g := v.UserGroups[name]; g != nil {
+			name = g.Name
+		}
+		user.Groups = append(user.Groups, name)
+	}
+	return user
+}
+
+func groupOf(v *cluster.View, g *cluster.UserGroup, members []string) Group {
+	group := Group{Name: g.Name, Members: members}
+	group.Policies, group.Grants = rightsOf(v, g.Rights)
+	return group
+}
+
+// membersOf returns the sorted members of every group, by the group's folded name.
+func membersOf(v *cluster.View) map[string][]string {
+	members := map[string][]string{}
+	for _, name := range slices.Sorted(maps.Keys(v.Users)) {
+		for _, group := range v.Users[name].Groups {
+			members[group] = append(members[group], v.Users[name].Name)
+		}
+	}
+	return members
+}
+
+func rightsOf(v *cluster.View, r cluster.Rights) (policies []string, grants []Grant) {
+	for _, name := range r.Policies {
+		if p := v.Policies[name]; p != nil {
+			name = p.Name
+		}
+		policies = append(policies, name)
+	}
+	for _, g := range r.Grants {
+		grants = append(grants, Grant(g))
+	}
+	return policies, grants
+}
+
+func keyOf(v *cluster.View, c *cluster.Credential) Key {
+	key := Key{AccessKey: c.AccessKey, User: c.User, Created: timeOf(c.Created), Expires: timeOf(c.Expires), Disabled: c.Disabled}
+	if c.Root {
+		key.User = RootName
+	} else if u := v.Users[c.User]; u != nil {
+		key.User = u.Name
+	}
+	return key
+}
+
+// timeOf converts Unix milliseconds. 0 is the zero time.
+func timeOf(ms int64) time.Time {
+	if ms == 0 {
+		return time.Time{}
+	}
+	return time.UnixMilli(ms).UTC()
+}

@@ -1,0 +1,51 @@
+package auth
+
+import (
+	"context"
+	"errors"
+	"net/http"
+
+	"objstore/internal/iam"
+	"objstore/s3/apierr"
+)
+
+const tokenName = "X-Amz-Security-Token" //nolint:gosec // the name of a header, not a credential
+
+// sessionToken returns the session token of a Signature V4 request, or "" if it has none.
+func (v *Verifier) sessionToken(h http.Header, q Query) (string, error) {
+	header, inQuery := h[tokenName], q.count(tokenName)
+	if len(header)+inQuery == 0 {
+		return "", nil
+	}
+	token := q.Get(tokenName)
+	if inQuery == 0 {
+		token = header[0]
+	}
+	if v.identify == nil || token == "" || inQuery > 1 || len(header) > 1 || len(header) == 1 && header[0] != token {
+		return "", apierr.New(apierr.InvalidToken)
+	}
+	return token, nil
+}
+
+// secret returns the secret of g.AccessKey, and sets g.Identity.
+func (v *Verifier) secret(ctx context.Context, g *Grant, token string) (string, error) {
+	var secret string
+	var ok bool
+	var err error
+	if v.identify == nil {
+		secret, ok, err = v.lookup(ctx, g.AccessKey)
+	} else if g.Identity, err = v.identify(ctx, g.AccessKey, token); g.Identity != nil {
+		secret, ok = string(g.Identity.Secret), true
+	}
+	switch {
+	case err == nil && ok && secret != "":
+		return secret, nil
+	case err == nil || errors.Is(err, iam.ErrUnknownKey):
+		return "", apierr.New(apierr.InvalidAccessKeyID).With("AWSAccessKeyId", g.AccessKey)
+	case errors.Is(err, iam.ErrInvalidToken):
+		return "", apierr.New(apierr.InvalidToken)
+	case errors.Is(err, iam.ErrExpiredToken):
+		return "", apierr.New(apierr.ExpiredToken)
+	}
+	return "", &apierr.Error{Code: apierr.ServiceUnavailable, Err: err}
+}
