@@ -35,11 +35,6 @@ func (g adminGuard) authorize(r *http.Request, action string) (admin.Caller, err
 		return unauthenticated(apierr.From(err))
 	}
 	who := grant.Identity
-	if who == nil { // from rootLookup
-		if who, err = g.authority.Identify(r.Context(), grant.AccessKey, ""); err != nil {
-			return admin.Caller{}, err
-		}
-	}
 	caller := admin.Caller{User: who.Name, AccessKey: grant.AccessKey, Root: who.Root && !who.Temporary}
 	if grant.Mode == auth.Literal {
 		caller.BodySHA256 = grant.SHA256

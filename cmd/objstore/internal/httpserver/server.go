@@ -105,7 +105,7 @@ func (s *Server) Start(d Deps) error {
 	if err != nil {
 		return err
 	}
-	verifier, err := auth.New(auth.Config{Region: set.Region(), AnyRegion: set.S3Region == "", RelaxedV4: true, Lookup: rootLookup(d.Authority), Identify: d.Authority.Identify})
+	verifier, err := auth.New(auth.Config{Region: set.Region(), AnyRegion: set.S3Region == "", RelaxedV4: true, Identify: d.Authority.Identify})
 	if err != nil {
 		return err
 	}
