@@ -2,16 +2,12 @@ package node
 
 import (
 	"cmp"
-	"context"
 	"slices"
 
 	"github.com/prometheus/client_golang/prometheus"
 
 	"objstore/repair"
 )
-
-// startLifecycle starts the background task that counts bucket usage and applies lifecycle rules.
-func (p *process) startLifecycle(ctx context.Context, ports *ports, s *storage) error { return nil }
 
 // maxBucketSeries is how many buckets one node exports metrics for.
 const maxBucketSeries = 1000
