@@ -137,7 +137,8 @@ func (c *Cluster) token(ctx context.Context, ch *child) (string, error) {
 func (c *child) alive() bool { _, _, ok := c.running(); return ok }
 
 func (c *Cluster) adminClient(endpoints []string) (*admin.Client, error) {
-	return admin.NewClient(endpoints, c.cred.AccessKey, c.cred.SecretKey, c.cred.Region)
+	root := c.rootKey()
+	return admin.NewClient(endpoints, root.AccessKey, root.SecretKey, root.Region)
 }
 
 // adminEndpoints lists the nodes that were started.
