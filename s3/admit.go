@@ -55,6 +55,7 @@ var usedHeaders = []struct {
 	{only("PutObject", "CopyObject", "CreateMultipartUpload"), patterns{"x-amz-meta-*"}},
 	{only("PutObject", "CopyObject", "CompleteMultipartUpload"), patterns{"if-match", "if-none-match"}},
 	{only("DeleteObject"), patterns{"if-match"}},
+	{only("CreateBucket"), patterns{"x-amz-bucket-object-lock-enabled"}},
 	{only("PutObject", "CopyObject", "UploadPart", "UploadPartCopy"), patterns{"x-amz-copy-source"}},
 	{copyRequests, patterns{"x-amz-copy-source-if-match", "x-amz-copy-source-if-none-match", "x-amz-copy-source-if-modified-since",
 		"x-amz-copy-source-if-unmodified-since", "x-amz-source-expected-bucket-owner"}},
@@ -114,9 +115,6 @@ func (q *request) checkHeader(name string, values []string) error {
 	}
 	if len(values) != 1 && !listHeaders.match(name) {
 		return apierr.Errorf(apierr.InvalidArgument, "The header %s is given %d times.", strings.ToLower(name), len(values))
-	}
-	if (name == "X-Amz-Expected-Bucket-Owner" || name == "X-Amz-Source-Expected-Bucket-Owner") && values[0] != q.h.cfg.OwnerID {
-		return apierr.New(apierr.AccessDenied)
 	}
 	return nil
 }

@@ -21,6 +21,9 @@ func (q *request) authenticate(path string) error {
 	q.grant, err = q.h.auth.VerifyRequest(q.ctx(), &auth.Request{HTTP: q.r, Path: path, Query: q.query,
 		VirtualBucket: virtualBucket(q.r.Host, q.h.cfg.Domain), HashBody: q.hashBody})
 	if err != nil {
+		if q.grant != nil { // the key exists, but the caller is not its user
+			q.grant = &auth.Grant{AccessKey: q.grant.AccessKey}
+		}
 		return err
 	}
 	q.grant.RestoreContentHeaders(q.r.Header)

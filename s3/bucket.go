@@ -37,6 +37,11 @@ func listBuckets(q *request) error {
 		if !strings.HasPrefix(b.Name, prefix) || b.Name <= after && after != "" || region != "" && !strings.EqualFold(region, q.h.cfg.Region) {
 			continue
 		}
+		if visible, err := q.mayListBucket(b.Name); err != nil {
+			return err
+		} else if !visible {
+			continue
+		}
 		if len(page) == limit {
 			next = makeToken(page[len(page)-1].Name)
 			break
@@ -61,36 +66,88 @@ func listBuckets(q *request) error {
 	return q.sendXML(http.StatusOK, x)
 }
 
-// owner writes who owns everything: there is one account.
-func (q *request) owner(x *xmlBuf, element string) {
-	x.open(element)
-	x.elem("ID", q.h.cfg.OwnerID)
-	x.elem("DisplayName", "objstore")
-	x.close(element)
+// mayListBucket reports whether ListBuckets shows a bucket to the caller.
+func (q *request) mayListBucket(name string) (bool, error) {
+	p := permission{target: target{bucket: name}, optional: true}
+	if allowed, err := q.may(p.with("s3:ListBucket")); allowed || err != nil {
+		return allowed, err
+	}
+	return q.may(p.with("s3:GetBucketLocation"))
+}
+
+// bucketLocation returns the LocationConstraint of a CreateBucket request. It reads the body once.
+func (q *request) bucketLocation() (string, error) {
+	if q.creation == nil {
+		var in createBucketXML
+		if _, err := q.readXML(MaxConfigXML, false, &in); err != nil {
+			return "", err
+		}
+		q.creation = &in
+	}
+	for _, o := range q.creation.Other {
+		return "", apierr.Errorf(apierr.NotImplemented, "%s in CreateBucketConfiguration is not implemented.", printable(o.XMLName.Local))
+	}
+	return q.creation.Location, nil
+}
+
+const lockEnabledHeader = "X-Amz-Bucket-Object-Lock-Enabled"
+
+func (q *request) wantsObjectLock() bool {
+	return strings.EqualFold(q.r.Header.Get(lockEnabledHeader), "true")
 }
 
 func createBucket(q *request) error {
-	var in createBucketXML
-	if _, err := q.readXML(MaxConfigXML, false, &in); err != nil {
+	location, err := q.bucketLocation()
+	if err != nil {
 		return err
 	}
-	for _, o := range in.Other {
-		return apierr.Errorf(apierr.NotImplemented, "%s in CreateBucketConfiguration is not implemented.", printable(o.XMLName.Local))
-	}
-	otherRegion := in.Location != "" && !strings.EqualFold(in.Location, q.h.cfg.Region)
+	otherRegion := location != "" && !strings.EqualFold(location, q.h.cfg.Region)
 	if otherRegion && !q.h.cfg.AnyRegion {
-		return apierr.Errorf(apierr.IllegalLocationConstraint, "The %s location constraint is incompatible for the region specific endpoint this request was sent to.", printable(in.Location)).
+		return apierr.Errorf(apierr.IllegalLocationConstraint, "The %s location constraint is incompatible for the region specific endpoint this request was sent to.", printable(location)).
 			With("Region", q.h.cfg.Region)
 	}
-	err := q.h.deps.Buckets.CreateBucket(q.ctx(), q.bucket, q.h.cfg.OwnerID)
-	if oerr.Is(err, oerr.BucketExists) && q.h.cfg.Region == DefaultRegion && !otherRegion {
-		err = nil // S3 lets the owner create a bucket again in us-east-1 only, and one account owns all buckets
+	err = q.addBucket()
+	if oerr.Is(err, oerr.BucketExists) {
+		err = q.createAgain(q.h.cfg.Region == DefaultRegion && !otherRegion)
 	}
 	if err != nil {
 		return err
 	}
 	q.w.set("Location", "/"+q.bucket)
 	return q.sendEmpty(http.StatusOK)
+}
+
+// addBucket creates the bucket for the caller, with object lock if the request asks for it.
+func (q *request) addBucket() error {
+	if !q.wantsObjectLock() {
+		if lock := q.r.Header.Get(lockEnabledHeader); lock != "" && !strings.EqualFold(lock, "false") {
+			return invalidHeader(lockEnabledHeader, "true or false")
+		}
+		return q.h.deps.Buckets.CreateBucket(q.ctx(), q.bucket, q.callerID())
+	}
+	if err := q.requireForHeaders("object lock", lockEnabledHeader); err != nil {
+		return err
+	}
+	return q.h.deps.Buckets.(BucketSettings).CreateLockedBucket(q.ctx(), q.bucket, q.callerID())
+}
+
+// createAgain returns the result of creating a bucket that exists. S3 lets the owner do that in us-east-1 only.
+func (q *request) createAgain(usEast1 bool) error {
+	switch owner, err := q.ownerID(q.bucket); {
+	case err != nil:
+		return err
+	case owner != q.callerID():
+		return apierr.New(apierr.BucketAlreadyExists)
+	case !usEast1:
+		return apierr.New(apierr.BucketAlreadyOwnedByYou)
+	case !q.wantsObjectLock():
+		return nil
+	}
+	status, err := q.bucketStatus()
+	if err == nil && !status.Settings.Lock.Enabled {
+		return apierr.Errorf(apierr.BucketAlreadyOwnedByYou, "You already own this bucket, and it has no object lock. Enable versioning, then use PutObjectLockConfiguration.")
+	}
+	return err
 }
 
 func headBucket(q *request) error {

@@ -44,7 +44,7 @@ const (
 type Config struct {
 	Region      string      // "" is us-east-1
 	Domain      string      // with it, HOST = bucket.Domain is virtual-host style; "" is path style only
-	OwnerID     string      // canonical user id shown as the owner of everything; "" has a fixed one
+	OwnerID     string      // canonical ID of the owner of everything, without Deps.Authority; "" has a fixed one
 	HostID      string      // shown as x-amz-id-2: which node answered
 	MaxRequests int         // concurrent requests; more are answered 503 SlowDown at once. 0 is DefaultMaxRequests
 	RDMA        rdma.Config // requests that ask for RDMA

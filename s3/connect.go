@@ -6,6 +6,7 @@ import (
 	"io"
 	"net/http"
 
+	"objstore/internal/policy"
 	"objstore/s3/apierr"
 	"objstore/s3/auth"
 	"objstore/s3/rdma"
@@ -14,7 +15,7 @@ import (
 // connectRDMA answers a request for a connection over which tokens may then ask for bodies (docs/formats/rc-token.md). The
 // signature covers the body, so that nobody on the way can lead the connection elsewhere.
 func (q *request) connectRDMA(path, raw string) error {
-	q.op = &route{operation: operation{name: rdma.OpConnect}}
+	q.op = &route{operation: operation{name: rdma.OpConnect, action: policy.ActionUseRDMA}}
 	if q.r.Method != http.MethodPost {
 		return apierr.New(apierr.MethodNotAllowed).With("Method", printable(q.r.Method))
 	}
@@ -28,11 +29,14 @@ func (q *request) connectRDMA(path, raw string) error {
 	if q.grant.SigV2 {
 		return apierr.Errorf(apierr.InvalidRequest, "RDMA requires Signature Version 4 (AWS4-HMAC-SHA256).")
 	}
+	if err := q.authorizeService(policy.ActionUseRDMA); err != nil {
+		return err
+	}
 	body, err := q.connectBody()
 	if err != nil {
 		return err
 	}
-	answer, v := q.h.rdma.Connect(q.ctx(), q.r.Header, string(body), q.r.RemoteAddr, q.grant.AccessKey)
+	answer, v := q.h.rdma.ConnectWithin(q.ctx(), q.r.Header, string(body), q.r.RemoteAddr, q.grant.AccessKey, q.rdmaNetworks())
 	switch v.Outcome {
 	case rdma.Malformed:
 		return apierr.Errorf(apierr.InvalidRequest, "The body of a request for a connection: %s.", v.Err)

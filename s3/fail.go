@@ -80,7 +80,7 @@ func (q *request) hurryBody(code apierr.Code) {
 // a quarter of a MiB and then closes the connection, and a client that is still sending sees a reset instead of the answer.
 // Only for clients who have shown a credential, and never for one that waits to be asked for its body.
 func (q *request) drainBody() {
-	if q.grant == nil || q.r.ContentLength == 0 || q.r.ContentLength > maxDrain || q.r.Header["Expect"] != nil || q.body != nil && q.body.ended {
+	if q.anonymous() || q.r.ContentLength == 0 || q.r.ContentLength > maxDrain || q.r.Header["Expect"] != nil || q.body != nil && q.body.ended {
 		return
 	}
 	_, _ = io.CopyN(io.Discard, q.r.Body, maxDrain) // what fails here has been answered already
@@ -91,7 +91,13 @@ func clearEntityHeaders(h http.Header, code apierr.Code) {
 	for name := range h {
 		switch name {
 		case "X-Amz-Request-Id", "X-Amz-Id-2", "Server", "X-Amz-Bucket-Region":
-		case "ETag", "Last-Modified", "Cache-Control", "Expires":
+		case "Vary", "Access-Control-Allow-Origin", "Access-Control-Allow-Methods", "Access-Control-Allow-Headers",
+			"Access-Control-Allow-Credentials", "Access-Control-Expose-Headers", "Access-Control-Max-Age":
+		case "X-Amz-Delete-Marker", "X-Amz-Version-Id", "Last-Modified", "Allow": // they describe a delete marker too
+			if code != apierr.NotModified && code != apierr.NoSuchKey && code != apierr.MethodNotAllowed {
+				delete(h, name)
+			}
+		case "ETag", "Cache-Control", "Expires":
 			if code != apierr.NotModified {
 				delete(h, name)
 			}

@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"strconv"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -34,6 +35,7 @@ type Handler struct {
 	rdmaQueue      chan struct{} // one for each RDMA transfer that runs or waits
 	bufferedBodies chan struct{} // one for each request whose body hashBody holds
 
+	keysPool  sync.Pool // of *conditionKeys
 	cors      corsCache
 	lifecycle lifecycleCache
 }
@@ -50,8 +52,12 @@ func New(cfg Config, deps Deps) (http.Handler, error) {
 	if deps.Now == nil {
 		deps.Now = time.Now
 	}
-	v, err := auth.New(auth.Config{Region: cfg.Region, Lookup: deps.Credentials, Now: deps.Now,
-		AnyRegion: cfg.AnyRegion, SigV2: cfg.SigV2, RelaxedV4: cfg.RelaxedV4})
+	signatures := auth.Config{Region: cfg.Region, Lookup: deps.Credentials, Now: deps.Now,
+		AnyRegion: cfg.AnyRegion, SigV2: cfg.SigV2, RelaxedV4: cfg.RelaxedV4}
+	if deps.Authority != nil {
+		signatures.Identify = deps.Authority.Identify
+	}
+	v, err := auth.New(signatures)
 	if err != nil {
 		return nil, err
 	}
@@ -83,9 +89,10 @@ type request struct {
 
 	buffered bool // it has a place in Handler.bufferedBodies
 
-	access  accessState
-	tagging taggingState
-	lock    lockState
+	access   accessState
+	tagging  taggingState
+	lock     lockState
+	creation *createBucketXML // the body of CreateBucket, once read
 }
 
 func (q *request) ctx() context.Context { return q.r.Context() }
@@ -113,7 +120,7 @@ func (h *Handler) serve(w http.ResponseWriter, r *http.Request) {
 	if h.serveMinIOHealth(w, r, path, raw) {
 		return
 	}
-	q := &request{h: h, r: r, id: requestID(), start: h.now()}
+	q := &request{h: h, r: r, id: requestID(), start: h.now(), access: accessState{arrived: time.Now()}}
 	q.w = newResponseWriter(w, r, h.cfg.IdleTimeout)
 	header := w.Header()
 	header["X-Amz-Request-Id"] = []string{q.id}
@@ -154,7 +161,7 @@ func wirePath(r *http.Request) (path, query string) {
 	return r.URL.EscapedPath(), r.URL.RawQuery
 }
 
-// run passes the gates in their order: nothing before the signature tells whether anything exists.
+// run passes the gates in their order. Authorization comes before RDMA, the body and every condition.
 func (q *request) run(path, raw string) error {
 	var err error
 	if q.target, err = parseTarget(path, q.r.Host, q.h.cfg.Domain); err != nil {
@@ -173,7 +180,7 @@ func (q *request) run(path, raw string) error {
 	if q.op != nil && q.op.name == "PostObject" && q.r.Header["Authorization"] == nil {
 		return q.serveForm()
 	}
-	if err := q.authenticate(path); err != nil {
+	if err := q.identify(path); err != nil {
 		return err
 	}
 	if q.grant.Presigned {
@@ -181,6 +188,9 @@ func (q *request) run(path, raw string) error {
 			return err
 		}
 		q.op = q.h.routes.match(q.level(), q.r.Method, q.query, q.r.Header)
+	}
+	if err := q.checkAccess(); err != nil {
+		return err
 	}
 	if err := q.askRDMA(); err != nil {
 		return err
@@ -191,9 +201,6 @@ func (q *request) run(path, raw string) error {
 	if q.op.handle == nil {
 		return q.notBuilt()
 	}
-	if err := q.checkNames(); err != nil {
-		return err
-	}
 	if err := q.h.routes.checkParams(q.op, q.query); err != nil {
 		return err
 	}
@@ -201,9 +208,6 @@ func (q *request) run(path, raw string) error {
 		return err
 	}
 	if err := q.checkV2Operation(); err != nil {
-		return err
-	}
-	if err := q.authorizeRequest(); err != nil {
 		return err
 	}
 	if !q.op.body {
@@ -214,6 +218,21 @@ func (q *request) run(path, raw string) error {
 	return q.op.handle(q)
 }
 
+// checkAccess checks the names and authorizes the request. A request without an action or a handler is refused later.
+func (q *request) checkAccess() error {
+	if q.op == nil || q.op.action == "" {
+		return nil
+	}
+	switch err := q.checkNames(); {
+	case err == nil:
+		return q.authorizeRequest()
+	case q.op.handle == nil: // its path may not be a bucket's name, as for WriteGetObjectResponse
+		return nil
+	default:
+		return err
+	}
+}
+
 func (q *request) notBuilt() error {
 	return apierr.Errorf(apierr.NotImplemented, "The operation %s is not implemented.", q.opName())
 }
@@ -222,6 +241,7 @@ func (q *request) notBuilt() error {
 func (q *request) finish() {
 	_ = q.closeRDMA() // what it has to say was said before the answer
 	q.countRDMA()
+	q.audit()
 	d := q.h.now().Sub(q.start)
 	var in int64
 	if q.body != nil {

@@ -36,6 +36,9 @@ func newRouter(ops []operation) *router {
 	}
 	for _, op := range ops {
 		row := &route{operation: op, need: strings.Fields(op.query)}
+		if op.handle != nil {
+			row.handle = requireAuthorization(op.handle)
+		}
 		row.known = append(strings.Fields(op.params), row.need...)
 		r.rows[op.level][op.method] = append(r.rows[op.level][op.method], row)
 	}

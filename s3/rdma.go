@@ -19,12 +19,13 @@ type overRDMA struct {
 	guard    *clientwait.Guard
 }
 
-// askRDMA lets the gate judge a request whose signature has been verified. A request that asks for RDMA either moves its
+// askRDMA lets the gate judge a request that has been authorized. A request that asks for RDMA either moves its
 // body that way, or is refused; it is never taken for one with an ordinary, empty body. Only a GET that is declined with
 // OBJ_S3_RDMA_DECLINE=ok goes on over HTTP.
 func (q *request) askRDMA() error {
 	r := rdma.Request{Op: q.opName(), Header: q.r.Header, EmptyBody: q.r.ContentLength == 0 && !q.grant.Mode.Streaming(),
-		Remote: q.r.RemoteAddr, AccessKey: q.grant.AccessKey, Began: q.start, InfoSigned: q.grant.Signed(rdma.HeaderInfo), SigV2: q.grant.SigV2}
+		Remote: q.r.RemoteAddr, AccessKey: q.grant.AccessKey, Began: q.start, InfoSigned: q.grant.Signed(rdma.HeaderInfo), SigV2: q.grant.SigV2,
+		Networks: q.rdmaNetworks()}
 	switch r.Op {
 	case "GetObject":
 		r.Direction = rdma.Get
@@ -49,6 +50,14 @@ func (q *request) askRDMA() error {
 		return q.declineRDMA(v.Reason, v.Err, r.Direction)
 	case rdma.Served:
 		return q.queueRDMA()
+	}
+	return nil
+}
+
+// rdmaNetworks returns the networks to which the caller's memory is limited, or nil.
+func (q *request) rdmaNetworks() *rdma.Networks {
+	if who := q.grant.Identity; who != nil && len(who.RDMANetworks) > 0 {
+		return &rdma.Networks{Prefixes: who.RDMANetworks}
 	}
 	return nil
 }

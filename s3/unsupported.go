@@ -80,7 +80,6 @@ var unsupportedHeaders = []unsupportedFeature{
 	{"event holds", objectCreations, patterns{"x-amz-object-lock-event-hold"}, patterns{"OFF"}},
 	{"other object lock options", objectCreations, patterns{"x-amz-object-lock-*"}, nil},
 	{"locks and tags in the headers of a new bucket", only("CreateBucket"), patterns{"x-amz-object-lock-*", "x-amz-tagging"}, patterns{"OFF"}},
-	{"object lock", only("CreateBucket"), patterns{"x-amz-bucket-object-lock-enabled"}, patterns{"false"}},
 	{"canned ACLs", storeRequests, patterns{"x-amz-acl"}, patterns{"private", "bucket-owner-read", "bucket-owner-full-control"}},
 	{"grants", storeRequests, patterns{"x-amz-grant-*"}, nil},
 	{"ownership controls", only("CreateBucket"), patterns{"x-amz-object-ownership"}, patterns{"BucketOwnerEnforced"}},

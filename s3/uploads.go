@@ -32,6 +32,7 @@ func listParts(q *request) error {
 	if limit == 0 {
 		res.Parts, res.Truncated = nil, false
 	}
+	q.setAbortDate(res.Upload.Created)
 	x := newXML()
 	x.raw("<ListPartsResult" + xmlNS + ">")
 	x.elem("Bucket", q.bucket)

@@ -60,6 +60,8 @@ type ConnectRequest struct {
 	Proxied   bool   // the headers say that a proxy is at that end
 	AccessKey string // who signed
 	GRH       bool   // the client's InfiniBand port requires a global route header
+
+	Networks *Networks // as in Transfer
 }
 
 // Connector makes connections. An error is a *Refusal.
@@ -139,7 +141,12 @@ func (f *fields) side() (Side, error) {
 // Connect judges a request for a connection and has it made. Its verdict is Served with the answer; or Malformed, Declined or
 // Denied. It counts all of them.
 func (g *Gate) Connect(ctx context.Context, h http.Header, body, remote, accessKey string) (Answer, Verdict) {
-	a, v := g.connect(ctx, body, ConnectRequest{Remote: remote, Proxied: proxied(h), AccessKey: accessKey, GRH: ParsePathOptions(h).GRH})
+	return g.ConnectWithin(ctx, h, body, remote, accessKey, nil)
+}
+
+// ConnectWithin is Connect for a signer whose memory must be in networks, unless that is nil.
+func (g *Gate) ConnectWithin(ctx context.Context, h http.Header, body, remote, accessKey string, networks *Networks) (Answer, Verdict) {
+	a, v := g.connect(ctx, body, ConnectRequest{Remote: remote, Proxied: proxied(h), AccessKey: accessKey, GRH: ParsePathOptions(h).GRH, Networks: networks})
 	g.observe(OpConnect, v.Outcome, v.Reason)
 	return a, v
 }

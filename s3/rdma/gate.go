@@ -78,6 +78,8 @@ type Request struct {
 
 	InfoSigned bool // the signature covers HeaderInfo
 	SigV2      bool // the request has a Version 2 signature, which is declined
+
+	Networks *Networks // as in Transfer
 }
 
 // TokenHeader returns the lower-case name of the header that carries the request's token.
@@ -157,7 +159,8 @@ func (g *Gate) judge(ctx context.Context, r *Request) Verdict {
 }
 
 func (g *Gate) accept(ctx context.Context, r *Request, t Token) Verdict {
-	m, err := g.server.Accept(ctx, &Transfer{Direction: r.Direction, Token: t, Remote: r.Remote, Proxied: proxied(r.Header), AccessKey: r.AccessKey, Began: r.Began})
+	m, err := g.server.Accept(ctx, &Transfer{Direction: r.Direction, Token: t, Remote: r.Remote, Proxied: proxied(r.Header), AccessKey: r.AccessKey, Began: r.Began,
+		Networks: r.Networks})
 	if err == nil {
 		return Verdict{Outcome: Served, Size: int64(t.Size), Mover: m}
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"net/netip"
 	"time"
 )
 
@@ -24,7 +25,11 @@ type Transfer struct {
 	Proxied   bool      // the headers say that a proxy is at that end
 	AccessKey string    // who signed
 	Began     time.Time // when the request's headers had been read: all deadlines count from here
+	Networks  *Networks // nil: the signer has no limit of its own
 }
+
+// Networks limits the memory that one user may name. It narrows the server's own rules and never widens them.
+type Networks struct{ Prefixes []netip.Prefix }
 
 // Server moves bodies between this node and clients' memory: whatever drives a NIC.
 type Server interface {

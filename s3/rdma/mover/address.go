@@ -3,6 +3,7 @@ package mover
 import (
 	"fmt"
 	"net/netip"
+	"slices"
 	"strings"
 
 	"objstore/s3/rdma"
@@ -12,6 +13,7 @@ import (
 const (
 	ReasonAddress     = "address"      // the memory is not the requester's: 403
 	ReasonNodeAddress = "node_address" // it is at a node of the cluster: 403
+	ReasonUserNetwork = "user_network" // it is outside the user's RDMA networks: 403
 	ReasonConnection  = "connection"   // the connection in the token has ended, or was never there
 	ReasonOtherNode   = "other_node"   // the connection in the token is with another node
 	ReasonOwner       = "owner"        // it is another access key's, or another address's: 403
@@ -63,6 +65,22 @@ func (r *Rule) judge(t *rdma.Token, remote string, infiniBand bool, node func(ne
 		return noInfiniBandPath(t.LID) // an InfiniBand client at an Ethernet node: its GID is no IP address
 	}
 	return no
+}
+
+// judgeUser applies a user's own networks, if there are any. byLID says that the fabric would deliver by LID, so that
+// the GID proves nothing.
+func judgeUser(networks *rdma.Networks, gid [16]byte, byLID bool) *rdma.Refusal {
+	if networks == nil {
+		return nil
+	}
+	if byLID {
+		return denied(ReasonUserNetwork, "this user is limited to the RDMA networks %v, and an InfiniBand LID is in none", networks.Prefixes)
+	}
+	memory := netip.AddrFrom16(gid).Unmap()
+	if slices.ContainsFunc(networks.Prefixes, func(p netip.Prefix) bool { return p.Contains(memory) }) {
+		return nil
+	}
+	return denied(ReasonUserNetwork, "the memory is at %s, outside this user's RDMA networks %v; an administrator can change them with objstore admin user", memory, networks.Prefixes)
 }
 
 // firstMulticastLID ends the range of unicast LIDs (IBTA volume 1, 4.1.3).

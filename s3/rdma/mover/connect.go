@@ -1,6 +1,7 @@
 package mover
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -64,6 +65,9 @@ func (s *Server) Connect(ctx context.Context, r *rdma.ConnectRequest) (rdma.Answ
 
 // judgeConnect applies the address guard. Only InfiniBand ports connect to a peer with a LID.
 func (s *Server) judgeConnect(r *rdma.ConnectRequest) *rdma.Refusal {
+	if no := judgeUser(r.Networks, r.Side.GID, r.Side.LID != 0); no != nil {
+		return no
+	}
 	if no := s.rule.judgeProxy(r.Side.GID, r.Proxied); no != nil {
 		return no
 	}
@@ -103,7 +107,8 @@ func (s *Server) acceptConnection(ctx context.Context, t *rdma.Transfer) (rdma.M
 		}
 		return nil, no
 	}
-	if no := s.rule.judgeProxy(gid, t.Proxied); no != nil {
+	// The user's networks may have changed since the connection was made.
+	if no := cmp.Or(judgeUser(t.Networks, gid, false), s.rule.judgeProxy(gid, t.Proxied)); no != nil {
 		_ = lease.Close() // nothing was posted
 		return nil, no
 	}

@@ -106,6 +106,9 @@ func (s *Server) Accept(ctx context.Context, t *rdma.Transfer) (rdma.Mover, erro
 
 // judge says whether the memory that a token names is the requester's.
 func (s *Server) judge(t *rdma.Transfer, infiniBand bool) *rdma.Refusal {
+	if no := judgeUser(t.Networks, t.Token.GID, infiniBand && t.Token.LID != 0); no != nil {
+		return no
+	}
 	if no := s.rule.judgeProxy(t.Token.GID, t.Proxied); no != nil {
 		return no
 	}
