@@ -187,7 +187,7 @@ func TestMultipartUploadsShowTheirAbortDateAndExpiration(t *testing.T) {
 		return err == nil && due.Hour() == 0 && from.After(began) && !from.AddDate(0, 0, -1).After(time.Now())
 	}
 	created := ts.expectOK(t, "POST", "/bucket/tmp/a?uploads", "")
-	for _, a := range []answer{created} {
+	for _, a := range []answer{created, ts.expectOK(t, "GET", "/bucket/tmp/a?uploadId="+created.element("UploadId"), "")} {
 		if !inDays(a.Header.Get("X-Amz-Abort-Date"), 2) || a.Header.Get("X-Amz-Abort-Rule-Id") != "r" {
 			t.Errorf("%s: %v", a.Request.Method, a.Header)
 		}
