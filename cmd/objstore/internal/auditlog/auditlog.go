@@ -30,7 +30,9 @@ const (
 
 	maxDenialField = 256      // bytes of each text in a denial
 	maxChangeField = 64 << 10 // bytes of each text in a change, which may hold a policy
-	reportInterval = 10 * time.Second
+
+	generatedKeyLength = 20
+	reportInterval     = 10 * time.Second
 )
 
 // Log is a node's audit log.
@@ -94,6 +96,9 @@ func (l *Log) Record(e audit.Event) {
 	limit := l.authenticated
 	if e.User == "" {
 		limit = l.anonymous
+		if len(e.AccessKey) > generatedKeyLength { // it may be a secret, from a client with its two settings swapped
+			e.AccessKey = e.AccessKey[:4] + "..."
+		}
 	}
 	if limit.Allow() {
 		select {

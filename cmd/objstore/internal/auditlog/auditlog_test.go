@@ -155,3 +155,13 @@ func TestTheLogLevelDoesNotHideEvents(t *testing.T) {
 		t.Errorf("the node's log has %q", got)
 	}
 }
+
+func TestASecretSentAsAnAccessKeyIsNotLogged(t *testing.T) {
+	l, nodeLog := open(t, "")
+	l.Record(audit.Event{Outcome: audit.Denied, AccessKey: "OBJ00000000000000001"})
+	l.Record(audit.Event{Outcome: audit.Denied, AccessKey: strings.Repeat("s", 40)})
+	_ = l.Close()
+	if got := nodeLog.String(); !strings.Contains(got, "=OBJ00000000000000001\n") || !strings.Contains(got, "=ssss...\n") {
+		t.Errorf("the node's log has %q", got)
+	}
+}
