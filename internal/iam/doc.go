@@ -1,3 +1,10 @@
 // Package iam authenticates callers, decides what they may do, and manages users, groups, access keys and policies.
 // Its state is in group 0. It knows nothing of HTTP. An Authority is safe for concurrent use.
+//
+//	identity.go   Identify: who holds an access key
+//	session.go    temporary credentials; token.go is their format
+//	authorize.go  Authorize; context.go has its condition keys, and builtin.go the built-in policies
+//	fresh.go      how recent this node's copy of group 0 is
+//	manage.go     changes to users, groups, keys and policies; directory.go lists them
+//	bucket.go     bucket policies, public access blocks and CORS rules
 package iam

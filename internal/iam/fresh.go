@@ -51,15 +51,16 @@ func (f *freshness) now() time.Duration { return time.Since(f.origin) }
 // confirmedAfter reports whether a read that started after t has succeeded.
 func (f *freshness) confirmedAfter(t time.Duration) bool { return f.confirmed.Load() > int64(t) }
 
+// run reads group 0 at each full second of the wall clock. The leader contacts every node for each batch of reads, so reads
+// that arrive together cost far less than reads that are spread out. A wrong clock affects only that cost.
 func (f *freshness) run(ctx context.Context) {
-	ticker := time.NewTicker(confirmInterval)
-	defer ticker.Stop()
 	for {
 		_ = f.confirm(ctx, f.now()) // a failure shows as age
+		now := time.Now()
 		select {
 		case <-ctx.Done():
 			return
-		case <-ticker.C:
+		case <-time.After(confirmInterval - now.Sub(now.Truncate(confirmInterval))):
 		}
 	}
 }

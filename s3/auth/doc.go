@@ -13,6 +13,9 @@
 //	canonical.go  the canonical request
 //	key.go        derived signing keys and their bounded cache
 //	verify.go     the gate
+//	identify.go   the caller's secret and identity, and session tokens
+//	form.go       the signature of a POST upload
+//	sts.go        requests signed for STS
 //	scheme.go     which signature version a request uses
 //	payload.go    requests without x-amz-content-sha256
 //	sigv2.go      Signature Version 2; sigv2_canonical.go builds its string to sign

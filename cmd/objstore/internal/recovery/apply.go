@@ -1,15 +1,17 @@
 package recovery
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"maps"
+	"path/filepath"
 	"slices"
 	"sync"
 
 	"objstore/cluster"
 	"objstore/cmd/objstore/internal/folder"
+	"objstore/internal/parse"
 	"objstore/metadata/host"
 )
 
@@ -95,17 +97,27 @@ func (p *Plan) request(s step, to *survivor) *request {
 	return req
 }
 
-// saveRootCredential gives the coordinator the file that admin commands need. Only the cluster's first node had it.
+// saveRootCredential gives the coordinator the file that admin commands need. Only the cluster's first node had it, and its key
+// is not in a map from before a rotation. The operator may have no other key, so a file with an invalid key is replaced.
 func (p *Plan) saveRootCredential(region string) error {
-	for _, key := range slices.Sorted(maps.Keys(p.view.Keys)) {
-		c := p.view.Keys[key]
-		for _, f := range p.self.folders {
-			if !c.Root || c.Disabled || folder.Has(f.Dir, folder.RootCredentialFile) {
-				continue
-			}
-			if err := folder.WriteState(f.Dir, folder.RootCredentialFile, folder.RootCredential{AccessKey: key, SecretKey: string(c.Secret), Region: region}); err != nil {
-				return err
-			}
+	keys := slices.DeleteFunc(p.view.KeysOf(""), func(c *cluster.Credential) bool { return c.Disabled })
+	if len(keys) == 0 {
+		return errors.New("the cluster map has no enabled root key")
+	}
+	newest := slices.MaxFunc(keys, func(a, b *cluster.Credential) int { return cmp.Compare(a.Created, b.Created) })
+	secret, err := newest.OpenSecret(p.self.creds.SealKey, p.view.ClusterID)
+	if err != nil {
+		return err
+	}
+	for _, f := range p.self.folders {
+		var saved folder.RootCredential
+		if parse.JSONFile(filepath.Join(f.Dir, folder.RootCredentialFile), &saved) == nil &&
+			slices.ContainsFunc(keys, func(c *cluster.Credential) bool { return c.AccessKey == saved.AccessKey }) {
+			continue
+		}
+		root := folder.RootCredential{AccessKey: newest.AccessKey, SecretKey: string(secret), Region: cmp.Or(saved.Region, region)}
+		if err := folder.WriteState(f.Dir, folder.RootCredentialFile, root); err != nil {
+			return err
 		}
 	}
 	return nil
