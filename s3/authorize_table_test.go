@@ -66,7 +66,7 @@ func TestEveryOperationNeedsExactlyItsActions(t *testing.T) {
 		s.expect(s.root, "(200)", "PUT /bucket/key", "data")
 		refused := map[string]*iam.Identity{"an anonymous caller": nil, "a user without rights": nobody}
 		if sample.op.name == "PostObject" {
-			delete(refused, "an anonymous caller") // it needs a form; see TestFormUploadsAreAuthorizedLikePutObject
+			delete(refused, "an anonymous caller") // it would be read as a form, which has its own tests
 		}
 		known := slices.Contains(policy.Actions(), sample.op.action)
 		if !known && sample.op.handle != nil {

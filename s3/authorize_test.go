@@ -1,6 +1,7 @@
 package s3
 
 import (
+	"net/http"
 	"net/netip"
 	"net/url"
 	"slices"
@@ -267,7 +268,7 @@ func TestRDMAStartsOnlyAfterAuthorization(t *testing.T) {
 	banned := s.user(allowing("s3:*", "*"), denying(policy.ActionUseRDMA, "*"))
 	for _, who := range []*iam.Identity{s.user(), banned} {
 		s.expect(who, accessDenied, "GET /bucket/key", "", token...)
-		if a := s.expect(who, accessDenied, "PUT /bucket/key", "", token...); a.StatusCode != 403 {
+		if a := s.expect(who, accessDenied, "PUT /bucket/key", "", token...); a.StatusCode != http.StatusForbidden {
 			t.Errorf("a denied upload was answered %d", a.StatusCode)
 		}
 	}
