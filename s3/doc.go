@@ -6,10 +6,13 @@
 //
 // Every operation is a row of one table (table.go): routing, metric labels, IAM actions and docs/s3-matrix.md come
 // from it, and what is not built answers 501 with its name. A request passes, in this order: limit of concurrent
-// requests, path and query, operation, signature (s3/auth), names, parameters, headers, handler.
+// requests, path and query, operation, signature (s3/auth), names, authorization, RDMA, parameters, headers, handler.
 //
 //	config.go handler.go server.go   what a Handler needs; the way of a request; settings for http.Server
 //	table.go match.go admit.go       operations; choosing one; checking its parameters and headers
+//	authorize.go conditionkeys.go    the actions that a request needs; the values of condition keys
+//	anonymous.go audit.go            requests without credentials; audit events
+//	bucketpolicy.go acl.go owner.go  bucket policies and the public access block; disabled ACLs; bucket owners
 //	unsupported.go                   the headers and parameters that get 501
 //	path.go                          bucket and key: the one parser for paths and copy sources
 //	rdma.go, connect.go              bodies that travel over RDMA, judged by s3/rdma; connections for that
@@ -19,6 +22,6 @@
 //	meta.go condition.go httprange.go  stored headers; If-*; Range and partNumber
 //	response.go fail.go              writing with deadlines; errors as XML
 //	xmlout.go xmlin.go               XML written by hand; XML bodies read
-//	bucket.go list.go get.go put.go delete.go copy.go upload.go uploads.go versions.go attributes.go courtesy.go   the operations
+//	bucket.go list.go get.go put.go delete.go copy.go upload.go uploads.go versions.go attributes.go   the operations
 //	health.go                        /-/live, /-/ready, /-/cluster
 package s3
