@@ -124,7 +124,7 @@ func setStored(w *responseWriter, pairs []metadata.Pair) {
 
 var contentTypeDefault = []string{defaultContentType}
 
-// override applies the response-* parameters, which only a signed request may bring; every request here is signed.
+// override applies the response-* parameters, which only a signed request may bring (see anonymous.go).
 func (q *request) override() error {
 	for _, o := range [...][2]string{
 		{"response-content-type", "Content-Type"}, {"response-content-language", "Content-Language"},

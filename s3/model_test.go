@@ -136,6 +136,24 @@ func TestEveryModelOperationIsServedOrAnswered501(t *testing.T) {
 	}
 }
 
+func TestEveryModelOperationWithAHandlerIsServedByAFullNode(t *testing.T) {
+	s, routes := startTeam(t), newRouter(operations())
+	for name, r := range modelRequests(t) {
+		row := routeOf(t, routes, r)
+		if row.handle == nil {
+			continue
+		}
+		s.expect(s.root, "(200)", "PUT /bucket/key", "data") // which also keeps DeleteBucket from succeeding
+		var headers []string
+		if row.header != "" {
+			headers = []string{row.header, r.Header.Get(row.header)}
+		}
+		if a := s.send(t, s.build(s.root, r.Method+" "+r.URL.RequestURI(), "", headers...)); a.StatusCode >= 500 {
+			t.Errorf("%s: %d %s", name, a.StatusCode, a.body)
+		}
+	}
+}
+
 func TestEveryModelHeaderAndParameterIsClassified(t *testing.T) {
 	standard := append(patterns{"accept-encoding", "amz-sdk-*", "authorization", "x-amz-date", "content-md5", "range", "user-agent", "x-amz-content-sha256"}, systemHeaders[:]...)
 	// There is no billing, MFA delete or transition, and no object has annotations or a restore status. Object lock needs

@@ -83,6 +83,27 @@ func testMinioClient(f *fixture) {
 	f.requireBucketDeleted()
 	f.request(http.MethodGet, f.endpoint+"/minio/health/cluster", nil) // fails at once where mc would retry forever
 	f.requireContains(f.run(mc, "ready", "store"), "is ready")
+	testMinioClientVersions(f, mc, bucket)
+}
+
+// testMinioClientVersions creates the bucket again, with object lock.
+func testMinioClientVersions(f *fixture, mc, bucket string) {
+	files := tree{"old": []byte("old"), "new": []byte("new")}
+	f.writeTree(".", files)
+	f.run(mc, "mb", "--with-lock", bucket)
+	f.requireContains(f.run(mc, "version", "info", bucket), "enabled")
+	key := bucket + "/key"
+	f.run(mc, "cp", "--tags", "stage=raw data", "--retention-mode", "governance", "--retention-duration", "1d", "old", key)
+	f.run(mc, "cp", "new", key)
+	f.run(mc, "rm", key)
+	f.requireContains(f.run(mc, "ls", "--versions", bucket), "v3 DEL key")
+	f.run(mc, "undo", "--last", "2", key)
+	f.requireTree(f.readObjects(""), tree{"key": files["old"]})
+	f.requireContains(f.run(mc, "tag", "list", key), "raw data")
+	f.requireContains(f.run(mc, "retention", "info", key), "GOVERNANCE")
+	f.run(mc, "rm", "--versions", "--force", "--bypass", key)
+	f.run(mc, "rb", bucket)
+	f.requireBucketDeleted()
 }
 
 func testCurl(f *fixture) {
