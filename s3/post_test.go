@@ -444,3 +444,17 @@ func TestFormsAreBoundedBeforeAuthentication(t *testing.T) {
 		}
 	})
 }
+
+func TestBucketPolicySeesHowAFormWasSigned(t *testing.T) {
+	s := startBrowserServer(t, Config{}, format.Newest)
+	if err := s.iam.Authority.SetBucketPolicy(t.Context(), "bucket", `{"Version": "2012-10-17", "Statement": {"Effect": "Allow", "Principal": "*",
+		"Action": "s3:PutObject", "Resource": "arn:aws:s3:::bucket/*",
+		"Condition": {"StringEquals": {"s3:authType": "POST"}, "NumericLessThan": {"s3:signatureAge": 3600000}}}}`); err != nil {
+		t.Fatal(err)
+	}
+	user := s.userKey("alice", iam.Change{})
+	s.expectPost(t, "(204)", s.signForm(t, user, "key"), "data")
+	if err := s.putAs(t, user, "key"); apiCode(err) != "AccessDenied" {
+		t.Fatalf("PutObject: %v", err)
+	}
+}
