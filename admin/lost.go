@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"net/http"
 	"slices"
 	"strconv"
 	"strings"
@@ -154,14 +153,6 @@ func partRanges(parts []int) string {
 		return fmt.Sprintf("%s and %d more", strings.Join(ranges, ","), len(parts))
 	}
 	return cmp.Or(strings.Join(ranges, ","), "-")
-}
-
-func (a *api) lostRoute(mux *http.ServeMux) {
-	if lister, ok := a.node.(LostLister); ok {
-		mux.Handle("GET /v1/lost", a.root(func(ctx context.Context, r *http.Request) (any, error) {
-			return lister.Lost(ctx, r.URL.Query().Get("after"))
-		}))
-	}
 }
 
 // Lost returns one page of the objects that have lost shards. after is empty, or the previous page's Next.

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"io"
-	"net/http"
 	"sync"
 	"time"
 
@@ -128,23 +127,6 @@ type recoveryEvent struct {
 	Progress *RecoveryProgress `json:"progress,omitempty"`
 	Summary  *RecoverySummary  `json:"summary,omitempty"`
 	Error    *Error            `json:"error,omitempty"`
-}
-
-func (a *api) recoveryRoutes(mux *http.ServeMux) {
-	node, ok := a.node.(Recoverer)
-	if !ok {
-		return
-	}
-	const lines = "application/x-ndjson"
-	mux.Handle("GET /v1/recovery", a.root(func(ctx context.Context, _ *http.Request) (any, error) { return node.RecoveryStatus(ctx) }))
-	mux.Handle("POST /v1/recovery/report", a.stream(lines, func(r *http.Request, w io.Writer) error {
-		return streamComparison(w, func(o RecoveryObserver) (RecoverySummary, error) { return node.RecoveryReport(r.Context(), o) })
-	}))
-	mux.Handle("POST /v1/recovery/finish", a.stream(lines, func(r *http.Request, w io.Writer) error {
-		return streamComparison(w, func(o RecoveryObserver) (RecoverySummary, error) {
-			return node.FinishRecovery(r.Context(), r.URL.Query().Get("confirm"), o)
-		})
-	}))
 }
 
 // streamComparison writes the events of run. It repeats the progress every second, so the client can tell slow from dead.
