@@ -35,7 +35,7 @@ func (q *request) requireIAM(feature string) error {
 
 // serveForm serves a POST upload. Its credentials are in the form, so it authenticates the request itself.
 func (q *request) serveForm() error {
-	if q.h.deps.Authority == nil || !auth.Anonymous(q.r.Header, q.query) {
+	if !auth.Anonymous(q.r.Header, q.query) {
 		path, _ := wirePath(q.r)
 		if err := q.authenticate(path); err != nil {
 			return err
