@@ -1,0 +1,37 @@
+package recovery
+
+import (
+	"path/filepath"
+	"testing"
+
+	"objstore/cluster"
+	"objstore/cluster/pki"
+	"objstore/cmd/objstore/internal/folder"
+	"objstore/internal/parse"
+)
+
+func TestRecoverySavesAValidRootKeyAfterARotation(t *testing.T) {
+	creds := &pki.Credentials{SealKey: pki.NewSealKey()}
+	v := &cluster.View{Keys: map[string]*cluster.Credential{
+		"first":    {AccessKey: "first", Secret: "first-secret", Root: true},
+		"disabled": {AccessKey: "disabled", Root: true, Disabled: true, Created: 2},
+		"alice":    {AccessKey: "alice", User: "alice", Created: 3},
+	}}
+	sealed, err := cluster.SealSecret(creds.SealKey, v.ClusterID, "second", "second-secret")
+	check(t, err)
+	v.Keys["second"] = &cluster.Credential{AccessKey: "second", Sealed: sealed, Root: true, Created: 1}
+
+	for had, want := range map[string]string{"": "second", "disabled": "second", "after-the-backup": "second", "first": "first"} {
+		dir := t.TempDir()
+		if had != "" {
+			check(t, folder.WriteState(dir, folder.RootCredentialFile, folder.RootCredential{AccessKey: had, SecretKey: had + "-secret"}))
+		}
+		p := &Plan{view: v, self: &Node{creds: creds, folders: []folder.Folder{{Dir: dir}}}}
+		check(t, p.saveRootCredential("us-east-1"))
+		var got folder.RootCredential
+		check(t, parse.JSONFile(filepath.Join(dir, folder.RootCredentialFile), &got))
+		if got.AccessKey != want || got.SecretKey != want+"-secret" {
+			t.Errorf("with %q in the file: got key %q and secret %q", had, got.AccessKey, got.SecretKey)
+		}
+	}
+}
