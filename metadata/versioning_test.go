@@ -324,3 +324,15 @@ func FuzzParseVersionID(f *testing.F) {
 		}
 	})
 }
+
+// A restore from a backup hands out sequence numbers again, so the number alone must not address a version.
+func TestAVersionIDMustMatchInFull(t *testing.T) {
+	g := newGroup(t, hosttest.NewRows())
+	g.configure(SetVersioning, BucketSettings{Versioning: VersioningEnabled})
+	res := g.must(g.inline("k", "x"))
+	other := VersionID{Seq: res.Seq, ID: testID('X', 1)}
+	g.must(&Command{Op: OpDeleteVersion, Key: "k", Target: other})
+	if _, err := g.tryAsk(&Query{Op: QueryGetVersion, Key: "k", Target: other}); !oerr.Is(err, oerr.NoSuchVersion) || g.usage().Versions != 1 {
+		t.Errorf("got %v and %+v, want NoSuchVersion and one version", err, g.usage())
+	}
+}

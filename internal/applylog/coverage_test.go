@@ -56,7 +56,9 @@ func TestLogsHoldEveryCommand(t *testing.T) {
 	}
 	newOps := []string{"OpRaiseFormat", "OpRetireReplicas", "OpStartMoves", "OpFinishMoves", "OpCancelMoves", "OpDriveMode",
 		"OpDriveHealth", "OpSetRack", "OpSetMaintenance", "OpAddPGs", "OpSetProfile", "OpAddSources", "OpRestorePGs",
-		"OpDeleteVersion", "OpSetTags", "OpSetRetention", "OpSetLegalHold", "OpConfigure", "OpExpire", "OpCountUsage"}
+		"OpDeleteVersion", "OpSetTags", "OpSetRetention", "OpSetLegalHold", "OpConfigure", "OpExpire", "OpCountUsage",
+		"OpCreateUser", "OpUpdateUser", "OpDeleteUser", "OpCreateGroup", "OpUpdateGroup", "OpDeleteGroup", "OpCreateKey", "OpUpdateKey",
+		"OpDeleteKey", "OpPutPolicy", "OpDeletePolicy", "OpSetBucketPolicy", "OpSetPublicAccessBlock", "OpSetCORS"}
 	inspect(t, []string{"metadata/*.go", "cluster/*.go"}, func(node ast.Node) bool {
 		spec, ok := node.(*ast.ValueSpec)
 		if !ok || spec.Type == nil || types.ExprString(spec.Type) != "Op" || len(spec.Values) == 0 {
