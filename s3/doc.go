@@ -13,6 +13,13 @@
 //	authorize.go conditionkeys.go    the actions that a request needs; the values of condition keys
 //	anonymous.go audit.go            requests without credentials; audit events
 //	bucketpolicy.go acl.go owner.go  bucket policies and the public access block; disabled ACLs; bucket owners
+//	versioning.go tagging.go         versioning and version IDs; tags
+//	objectlock.go lockconfig.go      the lock of a version; of a bucket
+//	lifecycle.go                     lifecycle rules and the headers that they cause
+//	cors.go corsrules.go             CORS; its rules and their cache
+//	post.go poststore.go             form uploads, which internal/form parses
+//	sts.go stserror.go               the STS API
+//	features.go                      the engine's optional interfaces
 //	unsupported.go                   the headers and parameters that get 501
 //	path.go                          bucket and key: the one parser for paths and copy sources
 //	rdma.go, connect.go              bodies that travel over RDMA, judged by s3/rdma; connections for that
