@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"strconv"
-	"strings"
 	"time"
 
 	"objstore/internal/iam"
@@ -154,7 +153,7 @@ func (a *api) changeableKey(ctx context.Context, c *call) (string, error) {
 }
 
 func (c *call) mayChangeKeysOf(user string) error {
-	if strings.EqualFold(user, iam.RootName) && !c.caller.Root {
+	if iam.IsRootName(user) && !c.caller.Root {
 		return oerr.Errorf("admin.key", oerr.PermissionDenied, "only a root key may change root's keys")
 	}
 	return nil

@@ -127,6 +127,9 @@ func (a *Authority) checkNotBuiltIn(name string) error {
 	return nil
 }
 
+// IsRootName reports whether the methods of an Authority take name to mean root.
+func IsRootName(name string) bool { return foldName(name) == RootName }
+
 func foldName(name string) string { return cluster.FoldName(strings.TrimSpace(name)) }
 
 func named(name string) *cluster.IAMChange { return &cluster.IAMChange{Name: strings.TrimSpace(name)} }

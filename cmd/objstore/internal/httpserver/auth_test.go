@@ -120,7 +120,9 @@ func TestOnlyARootKeyChangesRootsKeys(t *testing.T) {
 		want int
 	}{{keyOf(p.AddUser("ops", iam.Change{Attach: []string{"admin"}})), http.StatusForbidden}, {temporary, http.StatusForbidden}, {keyOf(p.Root()), http.StatusOK}} {
 		p.expect(http.StatusOK, tc.key, "POST /v1/key?name=ops", "{}")
-		p.expect(tc.want, tc.key, "POST /v1/key?name=root", "{}")
+		for _, name := range []string{"root", "ROOT", "%20root", "root%0A", "root%C2%A0"} {
+			p.expect(tc.want, tc.key, "POST /v1/key?name="+name, "{}")
+		}
 		p.expect(tc.want, tc.key, "PATCH /v1/key?disabled=true&name="+spare.AccessKey, "")
 		p.expect(tc.want, tc.key, "DELETE /v1/key?name="+spare.AccessKey, "")
 	}
