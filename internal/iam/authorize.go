@@ -2,6 +2,7 @@ package iam
 
 import (
 	"context"
+	"slices"
 	"strings"
 	"time"
 
@@ -29,7 +30,7 @@ type Request struct {
 // Authorize is the one place that decides on access. It returns nil, PermissionDenied with the reason, or another kind
 // if the decision is unknown. It does not report whether the bucket exists.
 func (a *Authority) Authorize(ctx context.Context, who *Identity, req *Request) error {
-	if err := a.refresh(ctx); err != nil && (who == nil || !who.Root || who.Temporary || !strings.HasPrefix(req.Action, "admin:")) {
+	if err := a.refresh(ctx); err != nil && !allowedWhenStale(who, req.Action) {
 		return err
 	}
 	since := time.Duration(never)
@@ -61,6 +62,14 @@ func (a *Authority) Authorize(ctx context.Context, who *Identity, req *Request) 
 		return a.decide(next, who, req)
 	}
 	return denial
+}
+
+// allowedWhenStale lets root diagnose a node that is cut off. The key may have been revoked, so this excludes join tokens,
+// backups and changes of identities: they would succeed if group 0 returned during the request.
+func allowedWhenStale(who *Identity, action string) bool {
+	name, isAdmin := strings.CutPrefix(action, "admin:")
+	return isAdmin && who != nil && who.Root && !who.Temporary &&
+		!slices.ContainsFunc([]string{"Create", "Update", "Delete", "Put"}, func(verb string) bool { return strings.HasPrefix(name, verb) })
 }
 
 // decide is Authorize for one view.

@@ -76,6 +76,10 @@ func TestANodeThatIsCutOffStopsAfterMaxAge(t *testing.T) {
 			}
 			wantKind(t, a.Authorize(t.Context(), alice, request("admin:GetInfo")), oerr.Unavailable)
 			must(t, a.Authorize(t.Context(), root, request("admin:GetInfo")))
+			// Root's key may be revoked, and these would give it lasting power if group 0 returned during the request.
+			for _, action := range []string{"admin:CreateJoinToken", "admin:CreateBackup", "admin:CreateKey", "admin:UpdateKey", "admin:DeleteKey", "admin:PutPolicy"} {
+				wantKind(t, a.Authorize(t.Context(), root, request(action)), oerr.Unavailable)
+			}
 		}
 		c.Source.Fail(nil)
 		wantKind(t, restarted.DeleteUser(t.Context(), "alice"), oerr.Unavailable)
