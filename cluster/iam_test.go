@@ -145,3 +145,15 @@ func TestASealedSecretOpensOnlyForItsAccessKey(t *testing.T) {
 		t.Error("it opened for another access key")
 	}
 }
+
+func TestARightThatIsBothGivenAndRemovedIsRemoved(t *testing.T) {
+	d := formed(t, 1, 1)
+	d.ok(Command{Op: OpRaiseFormat, Format: format.Identities})
+	change := IAMChange{Name: "team", Attach: []string{"admin"}, BuiltIn: []string{"admin"}, Grant: []Grant{{Bucket: "photos"}}}
+	d.ok(Command{Op: OpCreateGroup, IAM: &change})
+	change.Detach, change.Revoke = []string{"admin"}, []string{"photos"}
+	d.ok(Command{Op: OpUpdateGroup, IAM: &change})
+	if r := d.s.View().UserGroups["team"].Rights; len(r.Policies)+len(r.Grants) > 0 {
+		t.Errorf("the group still has %+v", r)
+	}
+}

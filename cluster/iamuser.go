@@ -112,7 +112,7 @@ func (s *State) editUser(u User, c *IAMChange) (*User, CommandResult) {
 }
 
 // editRights returns r with the change applied. Removing a right that r lacks is refused, because a misspelled name would
-// otherwise look like a successful revocation.
+// otherwise look like a successful revocation. A right that is both given and removed is removed.
 func (s *State) editRights(r Rights, c *IAMChange) (Rights, CommandResult) {
 	if len(c.Attach) > MaxAttached {
 		return r, tooMany("policies for one user or group", MaxAttached)
@@ -134,17 +134,17 @@ func (s *State) editRights(r Rights, c *IAMChange) (Rights, CommandResult) {
 	for _, g := range r.Grants {
 		grants[g.Bucket] = g
 	}
-	for _, bucket := range c.Revoke {
-		if _, ok := r.GrantFor(bucket); !ok {
-			return r, refuse(oerr.NoSuchEntity, "%s has no grant for bucket %s", c.Name, quoteShort(bucket))
-		}
-		delete(grants, bucket)
-	}
 	for _, g := range c.Grant {
 		if ValidateBucketName(g.Bucket) != nil {
 			return r, refuse(oerr.InvalidArgument, "invalid bucket name %s in a grant", quoteShort(g.Bucket))
 		}
 		grants[g.Bucket] = g
+	}
+	for _, bucket := range c.Revoke {
+		if _, ok := r.GrantFor(bucket); !ok {
+			return r, refuse(oerr.NoSuchEntity, "%s has no grant for bucket %s", c.Name, quoteShort(bucket))
+		}
+		delete(grants, bucket)
 	}
 	next := Rights{Policies: editNames(r.Policies, c.Attach, c.Detach)}
 	for _, bucket := range sortedKeys(grants) {
