@@ -111,8 +111,11 @@ func (p *Plan) saveRootCredential(region string) error {
 	}
 	for _, f := range p.self.folders {
 		var saved folder.RootCredential
-		if parse.JSONFile(filepath.Join(f.Dir, folder.RootCredentialFile), &saved) == nil &&
-			slices.ContainsFunc(keys, func(c *cluster.Credential) bool { return c.AccessKey == saved.AccessKey }) {
+		isSaved := func(c *cluster.Credential) bool {
+			its, err := c.OpenSecret(p.self.creds.SealKey, p.view.ClusterID)
+			return err == nil && c.AccessKey == saved.AccessKey && string(its) == saved.SecretKey
+		}
+		if parse.JSONFile(filepath.Join(f.Dir, folder.RootCredentialFile), &saved) == nil && slices.ContainsFunc(keys, isSaved) {
 			continue
 		}
 		root := folder.RootCredential{AccessKey: newest.AccessKey, SecretKey: string(secret), Region: cmp.Or(saved.Region, region)}

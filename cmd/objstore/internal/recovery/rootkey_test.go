@@ -2,6 +2,7 @@ package recovery
 
 import (
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"objstore/cluster"
@@ -21,10 +22,11 @@ func TestRecoverySavesAValidRootKeyAfterARotation(t *testing.T) {
 	check(t, err)
 	v.Keys["second"] = &cluster.Credential{AccessKey: "second", Sealed: sealed, Root: true, Created: 1}
 
-	for had, want := range map[string]string{"": "second", "disabled": "second", "after-the-backup": "second", "first": "first"} {
+	for had, want := range map[string]string{"": "second", "disabled:disabled-secret": "second", "after-the-backup:its-secret": "second",
+		"first:first-secret": "first", "first:a-later-secret": "second"} {
 		dir := t.TempDir()
-		if had != "" {
-			check(t, folder.WriteState(dir, folder.RootCredentialFile, folder.RootCredential{AccessKey: had, SecretKey: had + "-secret"}))
+		if key, secret, ok := strings.Cut(had, ":"); ok {
+			check(t, folder.WriteState(dir, folder.RootCredentialFile, folder.RootCredential{AccessKey: key, SecretKey: secret}))
 		}
 		p := &Plan{view: v, self: &Node{creds: creds, folders: []folder.Folder{{Dir: dir}}}}
 		check(t, p.saveRootCredential("us-east-1"))
