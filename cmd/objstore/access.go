@@ -11,6 +11,7 @@ import (
 
 	"objstore/admin"
 	"objstore/cmd/objstore/devcluster"
+	"objstore/internal/iam"
 	"objstore/internal/parse"
 )
 
@@ -52,7 +53,7 @@ func (a *access) flags(c *cobra.Command, port string) {
 func (a *access) resolve(e env) (reached, error) {
 	get := func(name string) string { return parse.Trim(e.get(name)) }
 	r := reached{accessKey: get("AWS_ACCESS_KEY_ID"), secretKey: e.get("AWS_SECRET_ACCESS_KEY"), region: first(get("AWS_REGION"), get("AWS_DEFAULT_REGION"), defaultRegion)}
-	r.sessionToken = get("AWS_SESSION_TOKEN")
+	r.sessionToken = iam.TokenFor(r.accessKey, get("AWS_SESSION_TOKEN"))
 	s3Configured := a.port != adminPort && first(r.accessKey, get("AWS_ENDPOINT_URL_S3"), get("AWS_ENDPOINT_URL")) != ""
 	if a.dir == "" && a.endpoint == "" && !s3Configured && a.devRuns(&r) {
 		a.dir = devDir
@@ -63,6 +64,9 @@ func (a *access) resolve(e env) (reached, error) {
 		}
 	} else if _, err := parse.Secret(r.secretKey); err != nil {
 		return r, usage(fmt.Errorf("AWS_SECRET_ACCESS_KEY: %w", err))
+	}
+	if r.sessionToken != "" && a.port != adminPort {
+		return r, usage(errors.New("this command cannot use temporary credentials (AWS_SESSION_TOKEN); set a permanent access key, or pass --dir"))
 	}
 	if a.endpoint != "" {
 		list := strings.Split(a.endpoint, ",")

@@ -140,7 +140,13 @@ type rightsFlags struct {
 
 func (f *rightsFlags) register(c *cobra.Command) {
 	parse.RepeatedVar(c.Flags(), &f.buckets, "bucket", readBucketName, "give access to the objects of this `bucket`; may be repeated")
-	parse.Var(c.Flags(), &f.level, "access", "", readAccessLevel, "`level` of access to each --bucket: read or read-write (default read)")
+	parse.Var(c.Flags(), &f.level, "access", "", func(text string) (string, error) {
+		level, err := readAccessLevel(text)
+		if err == nil && f.level != "" && f.level != level { // the last one would apply to the earlier buckets too
+			err = errors.New("one level applies to every --bucket; give the other level in a second command, with set")
+		}
+		return level, err
+	}, "`level` of access to each --bucket: read or read-write (default read)")
 	parse.RepeatedVar(c.Flags(), &f.change.Attach, "policy", parse.Name, "attach the policy with this `name`; may be repeated")
 }
 

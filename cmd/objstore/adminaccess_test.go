@@ -2,6 +2,7 @@ package main
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -26,6 +27,7 @@ func TestAccessCommandsRefuseMistakesBeforeAnyRequest(t *testing.T) {
 		"user add alice --access read":          "needs --bucket",
 		"user add a --bucket b --access write":  "use read or read-write",
 		"user add a --rdma-networks 10.0.0/8":   "invalid network",
+		"user add a --access ro --access rw":    "one level",
 		"user set alice":                        "nothing to change",
 		"key create alice --expires 2001-01-01": "in the past",
 		"key create alice --expires soon":       "such as 30d",
@@ -121,4 +123,64 @@ func FuzzAccessInput(f *testing.F) {
 			}
 		}
 	})
+}
+
+// The paths of drives are those of every node, so on this machine they may belong to another cluster.
+func TestRotationChangesExactlyTheFilesThatHaveTheOldKey(t *testing.T) {
+	dev, foreign := t.TempDir(), t.TempDir()
+	drive := filepath.Join(dev, "n1", "d1")
+	if err := errors.Join(os.MkdirAll(drive, 0o700), os.WriteFile(filepath.Join(dev, "layout.json"), []byte("{}"), 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	for dir, secret := range map[string]string{dev: "old-secret", drive: "old-secret", foreign: "other-secret"} {
+		if err := os.WriteFile(filepath.Join(dir, "credentials.json"), fmt.Appendf(nil, `{"access_key":"admin","secret_key":%q}`, secret), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		var answer any = admin.Key{AccessKey: "NEW", Secret: "new-secret", User: "root"}
+		if r.URL.Path == "/v1/info" {
+			answer = admin.Info{Drives: []admin.DriveInfo{{Path: drive}, {Path: foreign}}}
+		}
+		_ = json.NewEncoder(w).Encode(answer)
+	}))
+	defer server.Close()
+	t.Chdir(dev)
+	if code, _, errs := run(t, nil, "admin", "key", "rotate-root", "--dir", "n1/d1", "--endpoint", server.URL); code != exitOK || strings.Count(errs, "Saved") != 2 {
+		t.Errorf("exit status %d:\n%s", code, errs)
+	}
+	for dir, want := range map[string]string{dev: "new-secret", drive: "new-secret", foreign: "other-secret"} {
+		if saved, err := devcluster.ReadCredentials(dir); err != nil || saved.SecretKey != want {
+			t.Errorf("%s has %+v, want %s: %v", dir, saved, want, err)
+		}
+	}
+}
+
+// A shell often still has the token of another session when a permanent key is pasted into it.
+func TestASessionTokenIsUsedOnlyWithATemporaryKey(t *testing.T) {
+	tokens := make(chan string, 1)
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		tokens <- r.Header.Get("X-Amz-Security-Token")
+		_, _ = fmt.Fprint(w, "{}")
+	}))
+	defer server.Close()
+	environ := func(key string) []string {
+		return []string{"AWS_ACCESS_KEY_ID=" + key, "AWS_SECRET_ACCESS_KEY=secret", "AWS_SESSION_TOKEN=token"}
+	}
+	for key, want := range map[string]string{"ASIATEMPORARY": "token", "OBJPERMANENT": ""} {
+		if code, _, errs := run(t, environ(key), "admin", "user", "list", "--endpoint", server.URL); code != exitOK {
+			t.Fatal(errs)
+		}
+		if got := <-tokens; got != want {
+			t.Errorf("%s was sent with the token %q", key, got)
+		}
+	}
+	refuser := httptest.NewServer(http.NotFoundHandler())
+	defer refuser.Close()
+	for _, line := range []string{"bench --op put", "rdma-bench --op put"} {
+		code, _, errs := run(t, environ("ASIATEMPORARY"), strings.Fields(line+" --duration 1s --endpoint "+refuser.URL)...)
+		if code != exitUsage || !strings.Contains(errs, "temporary credentials") {
+			t.Errorf("%s: exit status %d: %s", line, code, errs)
+		}
+	}
 }

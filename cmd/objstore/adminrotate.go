@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"path/filepath"
 	"slices"
 
 	"github.com/spf13/cobra"
@@ -106,15 +107,18 @@ func (s *session) foldersWithKey(ctx context.Context) ([]string, error) {
 	}
 	var candidates, folders []string
 	for _, drive := range info.Drives {
-		candidates = append(candidates, drive.Path)
+		candidates = append(candidates, drive.Path, devcluster.DirOfDrive(drive.Path))
 	}
 	for _, dir := range append(candidates, s.options.dir) {
 		if dir == "" {
 			continue
 		}
+		if dir, err = filepath.Abs(dir); err != nil {
+			return nil, err
+		}
 		saved, err := devcluster.ReadCredentials(dir)
 		switch {
-		case err == nil && saved.AccessKey == s.reached.accessKey:
+		case err == nil && saved.AccessKey == s.reached.accessKey && saved.SecretKey == s.reached.secretKey:
 			folders = append(slices.DeleteFunc(folders, func(f string) bool { return f == dir }), dir)
 		case err != nil && !errors.Is(err, fs.ErrNotExist):
 			s.say("Skipping %s: %s", dir, oerr.Message(err))

@@ -112,7 +112,7 @@ func userSetCommand() accessCommand {
 func userSwitchCommand(disabled bool) accessCommand {
 	verb, short, long := "enable", "let a disabled user work again", "Enable a user. Keys that were disabled one by one stay disabled."
 	if disabled {
-		verb, short, long = "disable", "stop all of a user's access keys", "Disable a user. Its access keys and sessions stop working until it is enabled."
+		verb, short, long = "disable", "stop all of a user's access keys", "Disable a user. Its access keys stop working until it is enabled, and its sessions end."
 	}
 	return accessCommand{use: verb + " NAME", short: short, long: long, example: "user " + verb + " alice", absent: noSuchUser,
 		run: func(ctx context.Context, s *session, args []string) error {

@@ -18,6 +18,7 @@ import (
 	"objstore/internal/config"
 	"objstore/internal/fabric"
 	"objstore/internal/fabric/cli"
+	"objstore/internal/iam"
 	"objstore/internal/oerr"
 	"objstore/internal/parse"
 )
@@ -37,6 +38,7 @@ func nodes(ctx context.Context, endpoint, dir string) ([]string, fabric.Dialer, 
 	const op = "pfc-check"
 	get := func(name string) string { return parse.Trim(os.Getenv(name)) }
 	w := &devcluster.Where{Credentials: devcluster.Credentials{AccessKey: get("AWS_ACCESS_KEY_ID"), SecretKey: os.Getenv("AWS_SECRET_ACCESS_KEY"), Region: get("AWS_REGION")}}
+	token := ""
 	if dir != "" {
 		var err error
 		if w, err = devcluster.ReadWhere(dir); err != nil {
@@ -46,13 +48,13 @@ func nodes(ctx context.Context, endpoint, dir string) ([]string, fabric.Dialer, 
 		if _, err := parse.Secret(w.SecretKey); err != nil {
 			return nil, nil, oerr.Errorf(op, oerr.InvalidArgument, "AWS_SECRET_ACCESS_KEY: %w", err)
 		}
-		w.Admin = strings.Split(endpoint, ",")
+		w.Admin, token = strings.Split(endpoint, ","), iam.TokenFor(w.AccessKey, get("AWS_SESSION_TOKEN"))
 	}
 	c, err := admin.NewClient(w.Admin, w.AccessKey, w.SecretKey, cmp.Or(w.Region, config.Default().Region()))
 	if err != nil {
 		return nil, nil, oerr.E(op, oerr.InvalidArgument, err)
 	}
-	return pfccheck.Nodes(ctx, c)
+	return pfccheck.Nodes(ctx, c.WithSessionToken(token))
 }
 
 // status prints an error that nothing has printed yet.

@@ -32,6 +32,15 @@ func ReplaceKey(dir, accessKey, secretKey string) error {
 	return replaceJSON(filepath.Join(dir, stateFile), state)
 }
 
+// DirOfDrive returns the folder of the dev cluster that a data folder belongs to, or "".
+func DirOfDrive(path string) string {
+	dir := filepath.Dir(filepath.Dir(path))
+	if _, err := os.Stat(filepath.Join(dir, layoutFile)); err != nil {
+		return ""
+	}
+	return dir
+}
+
 // replaceJSON keeps the file's owner, so that the server can still read it after a command run with sudo.
 func replaceJSON(path string, v any) error {
 	old, err := os.Stat(path)
