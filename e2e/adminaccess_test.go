@@ -236,14 +236,20 @@ func manageQuota(o operator) {
 
 func rotateRootKey(o operator) {
 	old := admin.Key{AccessKey: o.AccessKey, Secret: o.SecretKey}
-	renewed := o.newKey("key rotate-root --dir "+o.dir, "Revoked the old root key "+old.AccessKey)
+	renewed := o.newKey("key rotate-root --dir "+o.Nodes[0].Data[0], "Revoked the old root key "+old.AccessKey)
 	o.as(old).admin(1, "info", "If the root key was rotated")
 	o.put(200, renewed, "photos")
-	for _, dir := range append([]string{o.dir}, o.Nodes[0].Data...) {
-		o.admin(0, "key list root --dir "+dir, renewed.AccessKey)
-	}
+	o.admin(0, "key list root", renewed.AccessKey)
+	o.run("dev", "add", "--dir", o.dir)
+	o.run("dev", "add", "--drive-on", "n1", "--dir", o.dir) // it calls drive add
 	o.stop()
 	o.start()
+	if len(o.Nodes) != 5 || len(o.Nodes[0].Data) != 2 {
+		o.t.Fatalf("dev.json has %+v", o.Nodes)
+	}
+	for _, dir := range o.Nodes[0].Data {
+		o.admin(0, "key list root --dir "+dir, renewed.AccessKey)
+	}
 	o.admin(0, "user list", "owner")
 	if o.AccessKey != renewed.AccessKey {
 		o.t.Errorf("after a restart, dev.json has the key %s, want %s", o.AccessKey, renewed.AccessKey)

@@ -238,6 +238,7 @@ func TestAllMetadataIsRestoredFromABackup(t *testing.T) {
 
 	c := startCluster(t, options{env: disasterEnv()})
 	buckets, _ := fillBuckets(t, c)
+	access := giveAccess(t, c)
 	taken := c.run("admin", "backup", path("good"), "--key-file", path("key"), "--dir", c.dir)
 	fingerprint := string(regexp.MustCompile(`[0-9a-f]{64}`).Find(taken))
 	good, err := os.ReadFile(path("good"))
@@ -247,6 +248,7 @@ func TestAllMetadataIsRestoredFromABackup(t *testing.T) {
 	must(t, os.WriteFile(path("damaged"), good, 0o600))
 	later := &stored{t, c, buckets[0].rc, buckets[0].bucket, map[string][]byte{}}
 	later.putEachKind("later")
+	access.change()
 	for _, n := range c.Nodes {
 		c.kill(n.Name)
 	}
@@ -285,6 +287,7 @@ func TestAllMetadataIsRestoredFromABackup(t *testing.T) {
 		s.putEachKind("after")
 		s.read(n2)
 	}
+	access.checkRestored(n1)
 	found, confirm := c.findingsByKind(n1)
 	wantListed(t, found, admin.FindingUnrecorded, []string{later.bucket + "/later-1", later.bucket + "/later-2"})
 	c.run("admin", "recovery", "finish", "--confirm", confirm, "--dir", n1.Data[0])
