@@ -51,7 +51,7 @@ func loggingTable(s *Settings) []entry {
 		textEntry("OBJ_AUDIT_LOG", &s.AuditLog, "", parse.Path,
 			"File for the audit log, as JSON lines. If empty, audit events go to the node's log."),
 		switchEntry("OBJ_ADMIN_RUNTIME", &s.AdminRuntime, "on",
-			"Add Go runtime and process metrics to the admin port, and serve profiles there to the root credential."),
+			"Add Go runtime and process metrics to the admin port, and serve profiles there to callers who may use admin:Profile."),
 	}
 }
 

@@ -42,7 +42,8 @@ Check each host, then check that all use the same priority, DSCP, MTU, GID famil
   --key-file         contact pfc-check agent on each HOST
   --endpoint, --dir  contact the nodes of a running cluster (all, or the named ones) through one node's admin port
 
-The admin port needs the root credential, from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY or from --dir.
+The admin port needs a key that may call admin:GetInfo and admin:RunPFCCheck. It comes from AWS_ACCESS_KEY_ID,
+AWS_SECRET_ACCESS_KEY and AWS_SESSION_TOKEN, or from --dir.
 
 --active also runs a load test with objstore's own queue pairs (L6): one to one, all to each receiver, and all to all. It
 verifies checksums and watches every loss counter on every host. Nodes with RDMA on then repeat the test through objstore's
