@@ -89,8 +89,8 @@ func (c *condition) parseOperands(v any, variables bool) error {
 }
 
 // holds evaluates the condition of a statement with the given effect.
-func (c *condition) holds(ctx Context, effect Decision) (bool, error) {
-	values, err := lookup(ctx, c.key)
+func (c *condition) holds(e *evaluation, effect Decision) (bool, error) {
+	values, err := e.lookup(c.key)
 	if err != nil {
 		return false, err
 	}
@@ -110,7 +110,7 @@ func (c *condition) holds(ctx Context, effect Decision) (bool, error) {
 	for _, text := range values {
 		var ok bool
 		if v, valid := c.family.parseValue(text); valid {
-			if ok, err = c.matches(ctx, text, &v); err != nil {
+			if ok, err = c.matches(e, text, &v); err != nil {
 				return false, err
 			}
 			ok = ok != c.negated
@@ -126,9 +126,9 @@ func (c *condition) holds(ctx Context, effect Decision) (bool, error) {
 }
 
 // matches reports whether a request's value matches any operand, before negation.
-func (c *condition) matches(ctx Context, text string, v *scalar) (bool, error) {
+func (c *condition) matches(e *evaluation, text string, v *scalar) (bool, error) {
 	for i := range c.operands {
-		if ok, err := c.compare(ctx, text, v, &c.operands[i]); ok || err != nil {
+		if ok, err := c.compare(e, text, v, &c.operands[i]); ok || err != nil {
 			return ok, err
 		}
 	}

@@ -197,14 +197,14 @@ func parseNetwork(text string) (netip.Prefix, bool) {
 }
 
 // compare reports whether a request's value, given as text and parsed, matches an operand. It ignores negation.
-func (op operator) compare(ctx Context, text string, v *scalar, o *operand) (bool, error) {
+func (op operator) compare(e *evaluation, text string, v *scalar, o *operand) (bool, error) {
 	switch op.family {
 	case stringEquals, stringLike:
-		return matchIn(ctx, o.patterns[0], text)
+		return matchIn(e, o.patterns[0], text)
 	case stringFold:
-		return equalFoldIn(ctx, o.patterns[0], text)
+		return equalFoldIn(e, o.patterns[0], text)
 	case arn:
-		return matchARN(ctx, o.patterns, text)
+		return matchARN(e, o.patterns, text)
 	case numeric:
 		return op.order.has(cmp.Compare(v.number, o.number)), nil
 	case date:
@@ -219,13 +219,13 @@ func (op operator) compare(ctx Context, text string, v *scalar, o *operand) (boo
 // has reports whether o contains a result of cmp.Compare.
 func (o order) has(result int) bool { return o&(less<<(result+1)) != 0 }
 
-func matchARN(ctx Context, parts []pattern, text string) (bool, error) {
+func matchARN(e *evaluation, parts []pattern, text string) (bool, error) {
 	for _, p := range parts[:arnParts-1] {
 		part, rest, found := strings.Cut(text, ":")
-		if ok, err := matchIn(ctx, p, part); !ok || !found {
+		if ok, err := matchIn(e, p, part); !ok || !found {
 			return false, err
 		}
 		text = rest
 	}
-	return matchIn(ctx, parts[arnParts-1], text)
+	return matchIn(e, parts[arnParts-1], text)
 }

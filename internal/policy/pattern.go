@@ -2,6 +2,7 @@ package policy
 
 import (
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 	"unicode/utf8"
@@ -102,13 +103,13 @@ func (p pattern) fixed() bool {
 
 // resolve returns p with literals in place of its variables, using buf if it has any. It returns false if a variable
 // has no value and no default: such a pattern matches nothing.
-func (p pattern) resolve(ctx Context, buf pattern) (pattern, bool, error) {
+func (p pattern) resolve(e *evaluation, buf pattern) (pattern, bool, error) {
 	if !slices.ContainsFunc(p, func(t token) bool { return t.kind == variable }) {
 		return p, true, nil
 	}
 	for _, t := range p {
 		if t.kind == variable {
-			values, err := lookup(ctx, t.key)
+			values, err := e.lookup(t.key)
 			switch {
 			case err != nil:
 				return nil, false, err
@@ -124,30 +125,33 @@ func (p pattern) resolve(ctx Context, buf pattern) (pattern, bool, error) {
 	return buf, true, nil
 }
 
-func lookup(ctx Context, key string) ([]string, error) {
-	if ctx == nil {
-		return nil, nil
-	}
-	return ctx.Values(key)
-}
-
 // stackTokens is the length up to which a pattern with variables is matched without allocating.
 const stackTokens = 8
 
 type text interface{ string | []byte }
 
-// matchIn reports whether p, with the variables of ctx, matches all of s.
-func matchIn[T text](ctx Context, p pattern, s T) (bool, error) {
+// matchIn reports whether p, with the request's variables, matches all of s.
+func matchIn[T text](e *evaluation, p pattern, s T) (bool, error) {
 	var buf [stackTokens]token
-	resolved, ok, err := p.resolve(ctx, buf[:0])
-	return ok && match(resolved, s), err
+	resolved, ok, err := p.resolve(e, buf[:0])
+	if !ok {
+		return false, err
+	}
+	ok = matchWithin(&e.steps, resolved, s)
+	return ok, e.checkSteps()
 }
 
-// match reports whether p, which has no variables, matches all of s. After a mismatch it retries only the last *,
-// which is enough, so it takes at most len(s) times the pattern's length in steps.
-func match[T text](p pattern, s T) bool {
+// match reports whether p, which has no variables, matches all of s. It is for short texts, and has no limit on steps.
+func match[T text](p pattern, s T) bool { return matchWithin(new(math.MaxInt), p, s) }
+
+// matchWithin is match, but subtracts its work from steps and gives up when that is negative. After a mismatch it
+// retries only the last *, which is enough, so it takes at most len(s) times the pattern's length in steps.
+func matchWithin[T text](steps *int, p pattern, s T) bool {
 	star, starEnd := -1, 0 // the last *, and the end of the text that it covers
 	for i, at := 0, 0; ; {
+		if *steps--; *steps < 0 {
+			return false
+		}
 		switch {
 		case i == len(p):
 			if at == len(s) {
@@ -164,10 +168,13 @@ func match[T text](p pattern, s T) bool {
 			at += runeLen(s[at:])
 			i++
 			continue
-		case p[i].kind == literal && hasPrefix(s[at:], p[i].text):
-			at += len(p[i].text)
-			i++
-			continue
+		case p[i].kind == literal:
+			*steps -= len(p[i].text) / bytesPerStep
+			if hasPrefix(s[at:], p[i].text) {
+				at += len(p[i].text)
+				i++
+				continue
+			}
 		}
 		if star < 0 || starEnd == len(s) {
 			return false
@@ -178,15 +185,19 @@ func match[T text](p pattern, s T) bool {
 }
 
 // equalFoldIn reports whether p, which has no wildcards, equals s if case is ignored.
-func equalFoldIn(ctx Context, p pattern, s string) (bool, error) {
+func equalFoldIn(e *evaluation, p pattern, s string) (bool, error) {
 	var buf [stackTokens]token
-	resolved, ok, err := p.resolve(ctx, buf[:0])
+	resolved, ok, err := p.resolve(e, buf[:0])
 	if !ok {
 		return false, err
 	}
 	whole := ""
 	for _, t := range resolved {
 		whole += t.text
+		e.steps -= 1 + len(whole)
+		if err := e.checkSteps(); err != nil {
+			return false, err
+		}
 	}
 	return strings.EqualFold(whole, s), nil
 }

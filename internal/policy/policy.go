@@ -79,7 +79,7 @@ const (
 
 // Evaluate returns the policy's decision. A matching Deny statement wins over every Allow. It asks the Context only for
 // the keys of statements whose principal and action match. Only S3 actions have a resource. With an error, the decision
-// is Deny.
+// is Deny. The error is PermissionDenied if comparing the request with the policy takes too much work.
 func (p *Policy) Evaluate(req *Request) (Decision, error) {
 	var buf [64]byte
 	action := appendLower(buf[:0], req.Action)
@@ -87,15 +87,16 @@ func (p *Policy) Evaluate(req *Request) (Decision, error) {
 	if p.kind == Bucket && !s3 {
 		return NotApplicable, nil
 	}
+	e := &evaluation{ctx: req.Context, steps: maxSteps}
 	decision := NotApplicable
 	for i := range p.statements {
 		s := &p.statements[i]
 		if s.effect <= decision || !s.hasPrincipal(req.Principal) || !s.hasAction(action) {
 			continue
 		}
-		ok, err := s.hasResource(req, s3)
+		ok, err := s.hasResource(e, req, s3)
 		for j := 0; ok && err == nil && j < len(s.conditions); j++ {
-			ok, err = s.conditions[j].holds(req.Context, s.effect)
+			ok, err = s.conditions[j].holds(e, s.effect)
 		}
 		if err != nil {
 			return Deny, oerr.Wrap("policy.evaluate", err)
@@ -105,6 +106,34 @@ func (p *Policy) Evaluate(req *Request) (Decision, error) {
 		}
 	}
 	return decision, nil
+}
+
+const (
+	// maxSteps bounds the work of one Evaluate to a few milliseconds. A caller can choose both a session policy and the
+	// headers that it is compared with, and DeleteObjects evaluates it 1,000 times.
+	maxSteps = 1 << 20
+	// bytesPerStep is how much of a literal is compared in the time of one step.
+	bytesPerStep = 64
+)
+
+// evaluation is the state of one Evaluate.
+type evaluation struct {
+	ctx   Context // may be nil
+	steps int     // that remain
+}
+
+func (e *evaluation) lookup(key string) ([]string, error) {
+	if e.ctx == nil {
+		return nil, nil
+	}
+	return e.ctx.Values(key)
+}
+
+func (e *evaluation) checkSteps() error {
+	if e.steps < 0 {
+		return oerr.Errorf("policy.match", oerr.PermissionDenied, "comparing the request with a policy takes too long; use fewer wildcards or shorter values")
+	}
+	return nil
 }
 
 // appendLower appends s with its ASCII letters in lower case.

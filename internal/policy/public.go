@@ -40,7 +40,7 @@ func narrow(network netip.Prefix) bool {
 // fixedCaller reports whether an operand names one caller who is not anonymous.
 func fixedCaller(patterns []pattern) bool {
 	return len(patterns) > 0 && !slices.ContainsFunc(patterns, func(p pattern) bool {
-		anonymous, _ := equalFoldIn(nil, p, AnonymousID) // only a Context can fail
-		return anonymous || !p.fixed()
+		anonymous, err := equalFoldIn(&evaluation{steps: maxSteps}, p, AnonymousID)
+		return anonymous || err != nil || !p.fixed()
 	})
 }

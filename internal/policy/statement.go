@@ -49,7 +49,7 @@ func (s *statement) hasAction(action []byte) bool {
 // maxResource is the length of the longest bucket name, a slash and the longest key.
 const maxResource = 63 + 1 + 1024
 
-func (s *statement) hasResource(req *Request, s3 bool) (bool, error) {
+func (s *statement) hasResource(e *evaluation, req *Request, s3 bool) (bool, error) {
 	if s.anyResource || !s3 {
 		return s.anyResource != s.notResource, nil
 	}
@@ -59,7 +59,7 @@ func (s *statement) hasResource(req *Request, s3 bool) (bool, error) {
 		name = append(append(name, '/'), req.Key...)
 	}
 	for _, p := range s.resources {
-		if ok, err := matchIn(req.Context, p, name); ok || err != nil {
+		if ok, err := matchIn(e, p, name); ok || err != nil {
 			return !s.notResource, err
 		}
 	}
