@@ -161,7 +161,8 @@ func (c *conditionKeys) header(applies bool, key string, normalize func(string) 
 	return c.one(values[0])
 }
 
-// condition returns the ETags of a conditional write, without quotes.
+// condition returns the ETags of a conditional write, without quotes. AWS accepts only * in If-None-Match, so policies
+// take that key's presence to mean that nothing is overwritten. A list of ETags therefore gives it no value.
 func (c *conditionKeys) condition(key string) ([]string, error) {
 	if !c.q.op.ifs {
 		return nil, nil
@@ -173,7 +174,7 @@ func (c *conditionKeys) condition(key string) ([]string, error) {
 	case pre.IfNoneMatchAny:
 		return c.one("*")
 	}
-	return pre.IfNoneMatch, err
+	return nil, err
 }
 
 // listParam returns a parameter of a listing. An empty prefix or delimiter is a value, as in AWS.
@@ -297,7 +298,8 @@ func (q *request) signatureKey(key string) string {
 		return ""
 	}
 	at, err := time.Parse("20060102T150405Z", signed)
-	if err != nil || q.grant.SigV2 { // Version 2 signs no time, so it must pass no limit
+	// Version 2 signs no time, and a form may be dated in the future. Neither must pass a limit.
+	if err != nil || q.grant.SigV2 || at.Sub(q.start) > auth.MaxSkew {
 		return itoa(math.MaxInt64)
 	}
 	return itoa(max(0, q.start.Sub(at).Milliseconds()))
