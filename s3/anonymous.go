@@ -65,9 +65,18 @@ func (q *request) checkAnonymous() error {
 	if q.op.name != "DeleteObjects" {
 		return nil
 	}
-	bucket, err := q.bucketAccess(q.bucket)
-	if err == nil && bucket.Policy == "" { // no key can be allowed, so the body is not worth reading
-		return apierr.New(apierr.AccessDenied)
+	if bucket := q.h.deps.Authority.CachedBucket(q.bucket); bucket == nil || bucket.Policy == "" {
+		return q.require(q.ownPermission(q.op.action)) // no key can be allowed, so the body is not worth reading
 	}
-	return err
+	return nil
+}
+
+// reserve takes one of the places that limit how many unverified callers may keep a request slot while they send a body.
+func reserve(places chan struct{}) (release func(), err error) {
+	select {
+	case places <- struct{}{}:
+		return func() { <-places }, nil
+	default:
+		return nil, apierr.Errorf(apierr.SlowDown, "Too many callers without verified credentials are sending a request. Retry.")
+	}
 }

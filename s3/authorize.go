@@ -330,10 +330,9 @@ func (q *request) require(p permission) error {
 	if !oerr.Is(err, oerr.PermissionDenied) {
 		return err
 	}
-	if p.bucket != "" && q.op.name != "CreateBucket" {
-		if _, err := q.bucketAccess(p.bucket); err != nil {
-			return err
-		}
+	// Authorize has confirmed this node's copy before the denial.
+	if p.bucket != "" && q.op.name != "CreateBucket" && q.h.deps.Authority.CachedBucket(p.bucket) == nil {
+		return apierr.New(apierr.NoSuchBucket)
 	}
 	q.access.denials.add(&p, err)
 	if q.anonymous() {

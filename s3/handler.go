@@ -33,7 +33,8 @@ type Handler struct {
 	told   atomic.Int64 // when a failed check was last logged, Unix nanoseconds
 
 	rdmaQueue      chan struct{} // one for each RDMA transfer that runs or waits
-	bufferedBodies chan struct{} // one for each request whose body hashBody holds
+	bufferedBodies chan struct{} // one for each request whose body is read to verify a known key's signature
+	unsignedBodies chan struct{} // one for each form, or anonymous XML body, that is being read
 
 	keysPool  sync.Pool // of *conditionKeys
 	cors      corsCache
@@ -64,7 +65,8 @@ func New(cfg Config, deps Deps) (http.Handler, error) {
 	h := &Handler{cfg: cfg, deps: deps, auth: v, routes: newRouter(operations()), now: deps.Now,
 		rdma:  rdma.NewGate(cfg.RDMA, deps.RDMA, deps.ObserveRDMA),
 		slots: make(chan struct{}, cfg.MaxRequests), rdmaQueue: make(chan struct{}, rdmaQueueLimit(cfg.MaxRequests)),
-		bufferedBodies: make(chan struct{}, bufferedBodyLimit(cfg.MaxRequests))}
+		bufferedBodies: make(chan struct{}, bufferedBodyLimit(cfg.MaxRequests)),
+		unsignedBodies: make(chan struct{}, bufferedBodyLimit(cfg.MaxRequests))}
 	// One catch-all. Without SkipClean and UseEncodedPath keys with "//", ".." or "%2F" would be redirected or changed.
 	m := mux.NewRouter().SkipClean(true).UseEncodedPath()
 	m.PathPrefix("/").HandlerFunc(h.serve)

@@ -46,7 +46,7 @@ func (q *request) serveForm() error {
 		return err
 	}
 	var upload formUpload
-	err := q.readUnauthenticated(func() (err error) {
+	err := q.readUnauthenticated(q.h.unsignedBodies, func() (err error) {
 		upload.form, err = form.Open(q.body, q.r.ContentLength, q.r.Header.Get("Content-Type"))
 		return err
 	})
@@ -92,16 +92,15 @@ func noFormRDMA() error {
 
 // readUnauthenticated opens q.body and calls read, which reads the start of it. The sender is unknown until then, so
 // the time and the number of such requests are limited.
-func (q *request) readUnauthenticated(read func() error) error {
-	select {
-	case q.h.bufferedBodies <- struct{}{}:
-		defer func() { <-q.h.bufferedBodies }()
-	default:
-		return apierr.Errorf(apierr.SlowDown, "Too many requests are still sending their credentials. Retry.")
+func (q *request) readUnauthenticated(places chan struct{}, read func() error) error {
+	release, err := reserve(places)
+	if err != nil {
+		return err
 	}
+	defer release()
 	q.body = &bodyReader{body: q.r.Body, w: q.w, idle: q.h.cfg.IdleTimeout}
 	timeout := time.AfterFunc(strangerTime, q.body.Interrupt)
-	err := read()
+	err = read()
 	if !timeout.Stop() {
 		q.body.Interrupt() // the timer's own call may still be running
 		return apierr.Errorf(apierr.RequestTimeout, "The fields of the form must arrive within %v.", strangerTime)

@@ -50,17 +50,18 @@ func (q *request) runSTS(path string) error {
 		return stsErrorf("MissingAuthenticationToken", apierr.AccessDenied, "The request must be signed with Signature Version 4 for the service sts.")
 	}
 	var body []byte
-	err := q.readUnauthenticated(func() (err error) {
-		body, err = io.ReadAll(io.LimitReader(q.body, maxSTSBody+1))
-		return err
-	})
-	if err != nil {
-		return err
+	hashBody := func() ([sha256.Size]byte, error) {
+		err := q.readUnauthenticated(q.h.bufferedBodies, func() (err error) {
+			body, err = io.ReadAll(io.LimitReader(q.body, maxSTSBody+1))
+			return err
+		})
+		if err == nil && len(body) > maxSTSBody {
+			err = stsInvalid("The request is larger than %d bytes.", maxSTSBody)
+		}
+		return sha256.Sum256(body), err
 	}
-	if len(body) > maxSTSBody {
-		return stsInvalid("The request is larger than %d bytes.", maxSTSBody)
-	}
-	if q.grant, err = q.h.auth.VerifySTS(q.ctx(), &auth.Request{HTTP: q.r, Path: path, Query: q.query}, sha256.Sum256(body)); err != nil {
+	var err error
+	if q.grant, err = q.h.auth.VerifySTS(q.ctx(), &auth.Request{HTTP: q.r, Path: path, Query: q.query, HashBody: hashBody}); err != nil {
 		return err
 	}
 	action, params, err := parseSTSParams(q.query, string(body))
