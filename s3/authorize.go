@@ -59,6 +59,16 @@ func (q *request) authorizeRequest() error {
 	return nil
 }
 
+// authorizeAgain repeats the decision after a body has been read. A client can delay its body for a minute, and by then
+// the bucket's name may belong to someone else. Streamed uploads do not need it: they find their bucket first.
+func (q *request) authorizeAgain() error {
+	if q.body == nil || !q.access.authorized {
+		return nil
+	}
+	q.access.tags = objectTags{}
+	return q.authorizeRequest()
+}
+
 func (q *request) authorizeActions() error {
 	if q.op.name == "DeleteObjects" {
 		return nil // authorizeDelete decides for each key

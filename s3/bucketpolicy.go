@@ -99,7 +99,7 @@ func (q *request) readPolicy() (string, error) {
 	if len(document) == 0 {
 		return "", apierr.Errorf(apierr.MalformedPolicy, "The policy is empty. Use DeleteBucketPolicy to remove a policy.")
 	}
-	return string(document), nil
+	return string(document), q.authorizeAgain()
 }
 
 func deleteBucketPolicy(q *request) error {

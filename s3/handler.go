@@ -216,6 +216,9 @@ func (q *request) run(path, raw string) error {
 		if err := q.emptyBody(); err != nil {
 			return err
 		}
+		if err := q.authorizeAgain(); err != nil {
+			return err
+		}
 	}
 	return q.op.handle(q)
 }

@@ -44,6 +44,9 @@ func (u *formUpload) store(q *request) (metadata.Version, error) {
 	if u.put.Body, err = u.readRest(0); err != nil {
 		return metadata.Version{}, err
 	}
+	if err := q.authorizeAgain(); err != nil {
+		return metadata.Version{}, err
+	}
 	u.put.Body.Seal = u.payload.seal
 	result, err := q.h.deps.Objects.Put(q.ctx(), &u.put)
 	return result.Version, err

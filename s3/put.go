@@ -33,7 +33,16 @@ func putObject(q *request) error {
 	if v := q.r.Header.Get("Content-Range"); v != "" && !strings.EqualFold(v, span{0, p.length}.contentRange(p.length)) {
 		return apierr.Errorf(apierr.NotImplemented, "Content-Range must cover the whole object. Use a multipart upload to send it in pieces.").With("Header", "content-range")
 	}
-	res, err := q.h.deps.Objects.Put(q.ctx(), &object.PutRequest{Bucket: q.bucket, Key: q.key, Body: p.engineBody(), Headers: headers, Precondition: pre,
+	body := p.engineBody()
+	if p.length <= metadata.MaxInline { // the engine reads such a body before it finds the bucket
+		body.Seal = func() (object.Sealed, error) {
+			if err := q.authorizeAgain(); err != nil {
+				return object.Sealed{}, err
+			}
+			return p.seal()
+		}
+	}
+	res, err := q.h.deps.Objects.Put(q.ctx(), &object.PutRequest{Bucket: q.bucket, Key: q.key, Body: body, Headers: headers, Precondition: pre,
 		Tags: tags, Lock: lock})
 	if err != nil {
 		return err

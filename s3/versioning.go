@@ -171,6 +171,9 @@ func (q *request) updateVersion(req *object.UpdateRequest) (err error) {
 	if req.Version, err = q.versionID(); err != nil {
 		return err
 	}
+	if err := q.authorizeAgain(); err != nil {
+		return err
+	}
 	req.Bucket, req.Key, req.Expect = q.bucket, q.key, q.authorizedVersion()
 	id, err := versions.UpdateVersion(q.ctx(), req)
 	if oerr.Is(err, oerr.PreconditionFailed) { // the client set no condition, and a retry is authorized anew

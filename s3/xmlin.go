@@ -42,6 +42,10 @@ func (q *request) readXML(limit int64, digest bool, v any) (present bool, err er
 	if err := p.verify(); err != nil {
 		return false, err
 	}
+	// Authorization itself may parse the body of CreateBucket or of an object's update. updateVersion covers the latter.
+	if decodeErr == nil && q.op.changesBucket() && q.op.name != "CreateBucket" {
+		return true, q.authorizeAgain()
+	}
 	return true, decodeErr
 }
 
