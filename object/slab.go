@@ -2,7 +2,6 @@ package object
 
 import (
 	"context"
-	"errors"
 	"hash"
 	"io"
 	"iter"
@@ -94,7 +93,7 @@ func (s *slab) read(r io.Reader) error {
 	for p := range s.pieces() {
 		n, err := io.ReadFull(r, p)
 		got += int64(n)
-		if err == io.EOF || errors.Is(err, io.ErrUnexpectedEOF) {
+		if err == io.EOF || err == io.ErrUnexpectedEOF { // a reader's own error may wrap these, and says more
 			return oerr.Errorf("object.body", oerr.InvalidArgument, "body ended after %d bytes, expected %d: %w", got, s.g.BodyLen, io.ErrUnexpectedEOF)
 		}
 		if err != nil {
