@@ -2,6 +2,7 @@ package object
 
 import (
 	"context"
+	"errors"
 
 	"objstore/internal/format"
 	"objstore/internal/ident"
@@ -52,15 +53,24 @@ func (e *Engine) OpenVersion(ctx context.Context, bucket, key string, id metadat
 	if id.IsZero() {
 		return e.OpenParts(ctx, bucket, key, withBody, parts)
 	}
+	q := &metadata.Query{Op: metadata.QueryGetVersion, Key: key, Target: id, WithBody: withBody, Select: parts}
+	if id.Null && e.d.Cluster.View().Format < format.Versioning {
+		// The current version shows whether this node's view is outdated, so group 0 is not needed.
+		o, err := e.OpenParts(ctx, bucket, key, withBody, parts)
+		if err == nil && o.Versioned {
+			o.Close()
+		} else if _, marker := errors.AsType[*DeleteMarkerError](err); !marker {
+			return o, err
+		}
+		return e.open(ctx, bucket, q)
+	}
 	switch ok, err := e.hasVersioning(ctx); {
 	case err != nil:
 		return nil, err
-	case ok:
-		return e.open(ctx, bucket, &metadata.Query{Op: metadata.QueryGetVersion, Key: key, Target: id, WithBody: withBody, Select: parts})
-	case id.Null:
-		return e.OpenParts(ctx, bucket, key, withBody, parts)
+	case !ok:
+		return nil, oerr.Errorf("object.open", oerr.NoSuchVersion, "key %q has no version %s", key, id)
 	}
-	return nil, oerr.Errorf("object.open", oerr.NoSuchVersion, "key %q has no version %s", key, id)
+	return e.open(ctx, bucket, q)
 }
 
 // DeleteRequest removes one version, or deletes a key if Version is zero.
