@@ -3,6 +3,7 @@ package metadata
 import (
 	"bytes"
 	"encoding/binary"
+	"math"
 
 	"objstore/internal/oerr"
 )
@@ -25,7 +26,13 @@ func summarize(v *Version, index chunkIndex) summary {
 
 // newest calls f for a key's versions, newest first, until it returns false.
 func (x *reader) newest(key string, f func(summary) bool) error {
-	lower, upper := x.k.bounds(tagVersion, appendKeyPart(nil, key)...)
+	return x.newestFrom(key, math.MaxUint64, f)
+}
+
+// newestFrom is newest for the versions with a sequence number of at most seq.
+func (x *reader) newestFrom(key string, seq uint64, f func(summary) bool) error {
+	lower := bytes.Clone(x.k.version(key, seq))
+	_, upper := x.k.bounds(tagVersion, appendKeyPart(nil, key)...)
 	return scan(x.r, lower, upper, func(_, value []byte) (bool, error) {
 		v, index, err := decodeVersionRow(value, key)
 		return err == nil && f(summarize(&v, index)), err
@@ -233,7 +240,8 @@ func (t *txn) dropVersion(key string, s summary) error {
 	}
 	var next *summary
 	if t.sp.Versioning != VersioningOff {
-		err := t.newest(key, func(first summary) bool {
+		// A scan from the key's start would step over the tombstone of each newer version that was removed.
+		err := t.newestFrom(key, s.Seq-1, func(first summary) bool {
 			next = &first
 			return false
 		})
