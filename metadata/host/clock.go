@@ -17,8 +17,12 @@ import (
 //   - With two or more peers, the clock is trusted if it is within maxClockOffsetMS of their median.
 //   - With one peer, it is trusted if it is within maxPairOffsetMS of the peer's.
 //   - Otherwise, with fewer than two peers, it is trusted if it has not been set since peers last confirmed it.
+//
+// A node that has most of a group's voters may run without the others. If it has heard no peer since it started, it uses
+// its own clock after leading the group for loneElections election timeouts.
 type clockRule struct {
 	peers map[ident.Node]clockSample
+	heard bool // a peer has sent its clock since the start
 
 	confirmed     bool  // peers have agreed with this clock since the start
 	confirmedBase int64 // its base when they last did
@@ -42,6 +46,7 @@ type clockSample struct {
 func (k *clockRule) sample(c *core, n ident.Node, peerMS int64) {
 	if _, known := k.peers[n]; n != c.cfg.Node && (known || len(k.peers) < maxGroupsPerHost) {
 		k.peers[n] = clockSample{base: peerMS - c.monotonicMS, at: c.monotonicMS}
+		k.heard = true
 	}
 }
 
@@ -71,6 +76,11 @@ func (k *clockRule) check(c *core) {
 
 func (k *clockRule) tick(c *core) {
 	k.check(c)
+	for _, r := range c.order {
+		if r.ledTicks++; !r.leader {
+			r.ledTicks = 0
+		}
+	}
 	if k.wait--; !k.trusted && k.counted > 0 && k.wait <= 0 {
 		k.wait = handOverTicks
 		for _, r := range c.order {
@@ -87,8 +97,18 @@ func (k *clockRule) allows(c *core, r *replica) bool {
 	if k.trusted || k.counted > 0 {
 		return k.trusted
 	}
+	var here, elsewhere int // voters
+	for _, m := range r.members {
+		switch {
+		case m.Learner:
+		case m.Node == c.cfg.Node:
+			here++
+		default:
+			elsewhere++
+		}
+	}
 	// A single node has only its own clock.
-	return !slices.ContainsFunc(r.members, func(m Member) bool { return !m.Learner && m.Node != c.cfg.Node })
+	return elsewhere == 0 || here > elsewhere && !k.heard && r.ledTicks >= loneElections*c.cfg.ElectionTicks
 }
 
 // problem says why the clock is not trusted.

@@ -113,6 +113,7 @@ const (
 	clockPeerExpiryMS = 10000 // a peer's offset counts this long after its last batch
 	minClockPeers     = 2     // with a single peer nobody can say which of the two is wrong
 	clockStepMS       = 100   // a smaller step of this node's clock is noticed at the next tick
+	loneElections     = 3     // election timeouts for which a leader waits to hear another node's clock
 
 	// Two nodes that disagree may have to refuse all writes, so they get the tolerance of S3's request signatures.
 	maxPairOffsetMS = 15 * 60 * 1000

@@ -371,6 +371,9 @@ func (c *core) handOver(r *replica, why EventKind, text string) {
 	c.event(why, r, 0, text)
 	var best, match uint64
 	r.rn.WithProgress(func(id uint64, typ raft.ProgressType, pr progress) {
+		if why == EventClock && r.nodes[id] == c.cfg.Node {
+			return // another drive of this node has the same clock
+		}
 		if id != r.id && typ == raft.ProgressTypePeer && pr.RecentActive && pr.Match >= match {
 			best, match = id, pr.Match
 		}

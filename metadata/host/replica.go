@@ -36,6 +36,7 @@ type replica struct {
 
 	sinceLeader int // ticks without a leader, for the election jitter
 	electAfter  int
+	ledTicks    int    // ticks since it became the leader, for the clock rule
 	minMatch    uint64 // leader: what every member has; follower: what the leader said
 	confNonce   uint64 // a configuration change of ours without an outcome
 	keeping     int    // writes of keepCommit under way
