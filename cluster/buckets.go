@@ -3,6 +3,7 @@ package cluster
 import (
 	"context"
 
+	"objstore/internal/bucketpin"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/metadata"
@@ -94,6 +95,9 @@ func DeleteBucket(ctx context.Context, deps BucketDeps, name string) error {
 			if b = v.Buckets[name]; b == nil || b.State == BucketCreating {
 				return oerr.Errorf(op, oerr.NoSuchBucket, "there is no bucket %s", quoteShort(name))
 			}
+		}
+		if err := bucketpin.Check(ctx, name, b.ID); err != nil {
+			return oerr.Wrap(op, err)
 		}
 		res, err := exec(ctx, deps.Source, bucketCommand(OpBucketState, b, BucketDeleting))
 		if oerr.Is(err, oerr.NoSuchBucket) { // this node's view was older than the bucket

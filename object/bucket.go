@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"objstore/cluster"
+	"objstore/internal/bucketpin"
 	"objstore/internal/oerr"
 )
 
@@ -13,14 +14,14 @@ import (
 // before it becomes NoSuchBucket (PROTOCOLS B).
 func (e *Engine) bucket(ctx context.Context, name string) (*cluster.Bucket, error) {
 	if b := e.d.Cluster.View().Buckets[name]; b != nil && b.State != cluster.BucketCreating {
-		return b, nil
+		return b, bucketpin.Check(ctx, name, b.ID)
 	}
 	v, err := e.sync(ctx)
 	if err != nil {
 		return nil, err
 	}
 	if b := v.Buckets[name]; b != nil && b.State != cluster.BucketCreating {
-		return b, nil
+		return b, bucketpin.Check(ctx, name, b.ID)
 	}
 	return nil, oerr.Errorf("object.bucket", oerr.NoSuchBucket, "no bucket %q", name)
 }

@@ -60,7 +60,7 @@ func (q *request) authorizeRequest() error {
 }
 
 // authorizeAgain repeats the decision after a body has been read. A client can delay its body for a minute, and by then
-// the bucket's name may belong to someone else. Streamed uploads do not need it: they find their bucket first.
+// it may have lost its rights.
 func (q *request) authorizeAgain() error {
 	if q.body == nil || !q.access.authorized {
 		return nil

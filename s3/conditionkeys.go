@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"net/netip"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -96,6 +97,11 @@ func (c *conditionKeys) ownValues(key string) ([]string, error) {
 		return c.header(q.op.name == "CreateBucket", key, nil)
 	case policy.KeyIfMatch, policy.KeyIfNoneMatch:
 		return c.condition(key)
+	case policy.KeyObjectCreation:
+		if !q.op.storesObject() {
+			return nil, nil
+		}
+		return c.one(strconv.FormatBool(q.op.ifs || q.op.name == "PostObject"))
 	case policy.KeyCopySource:
 		if !copyRequests.includes(&q.op.operation) {
 			return nil, nil

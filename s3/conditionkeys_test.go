@@ -84,6 +84,8 @@ func TestEveryRequestKeyIsSupplied(t *testing.T) {
 			plain("PUT /third", "<CreateBucketConfiguration><LocationConstraint>US-east-1</LocationConstraint></CreateBucketConfiguration>")},
 		{policy.KeyIfMatch, equals, "*", "other", plain("PUT /bucket/key", "", "If-Match", "*")},
 		{policy.KeyIfNoneMatch, equals, "*", "other", put("If-None-Match", "*")},
+		{policy.KeyObjectCreation, "Bool", "true", "false", put()},
+		{policy.KeyObjectCreation, "Bool", "false", "true", plain("POST /bucket/key?uploads", "")},
 		{policy.KeyAuthType, equals, "REST-HEADER", "REST-QUERY-STRING", get},
 		{policy.KeyAuthType, equals, "REST-QUERY-STRING", "REST-HEADER", presigned},
 		{policy.KeySignatureVersion, equals, "AWS4-HMAC-SHA256", "AWS", get},

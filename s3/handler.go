@@ -15,6 +15,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 	"github.com/gorilla/mux"
 
+	"objstore/internal/bucketpin"
 	"objstore/internal/oerr"
 	"objstore/s3/apierr"
 	"objstore/s3/auth"
@@ -92,12 +93,13 @@ type request struct {
 	buffered bool // it has a place in Handler.bufferedBodies
 
 	access   accessState
+	pins     bucketpin.Context
 	tagging  taggingState
 	lock     lockState
 	creation *createBucketXML // the body of CreateBucket, once read
 }
 
-func (q *request) ctx() context.Context { return q.r.Context() }
+func (q *request) ctx() context.Context { return &q.pins }
 
 // opName is the label of the request's operation.
 func (q *request) opName() string {
@@ -123,6 +125,7 @@ func (h *Handler) serve(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	q := &request{h: h, r: r, id: requestID(), start: h.now(), access: accessState{arrived: time.Now()}}
+	q.pins.Context = r.Context()
 	q.w = newResponseWriter(w, r, h.cfg.IdleTimeout)
 	header := w.Header()
 	header["X-Amz-Request-Id"] = []string{q.id}

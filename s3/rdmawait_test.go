@@ -17,6 +17,7 @@ import (
 func TestAGetThatWaitsForTheEngineIsDeclinedBeforeItsClientTimesOut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		q := &request{h: &Handler{now: time.Now}, r: httptest.NewRequest(http.MethodGet, "/bucket/key", nil), start: time.Now()}
+		q.pins.Context = q.r.Context()
 		q.rdma.guard = clientwait.New(clientwait.Config{Began: q.start})
 		err := q.writeRangeInTime(&object.Object{WriteRange: func(ctx context.Context, _ io.Writer, _, _ int64) error {
 			<-ctx.Done()

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"objstore/cluster"
+	"objstore/internal/bucketpin"
 	"objstore/internal/format"
 	"objstore/internal/oerr"
 	"objstore/internal/policy"
@@ -40,7 +41,7 @@ func (a *Authority) Authorize(ctx context.Context, who *Identity, req *Request) 
 	// This is read before the view, which is then at least as recent.
 	confirmed := since != never && a.fresh.confirmedAfter(since)
 	v := a.cfg.Source.View()
-	denial := a.decide(v, who, req)
+	denial := a.decideAndPin(ctx, v, who, req)
 	if denial == nil || confirmed || req.Optional || v.Format < format.Identities || !oerr.Is(denial, oerr.PermissionDenied) {
 		return denial
 	}
@@ -59,7 +60,7 @@ func (a *Authority) Authorize(ctx context.Context, who *Identity, req *Request) 
 		return err
 	}
 	if next := a.cfg.Source.View(); next != v {
-		return a.decide(next, who, req)
+		return a.decideAndPin(ctx, next, who, req)
 	}
 	return denial
 }
@@ -70,6 +71,18 @@ func allowedWhenStale(who *Identity, action string) bool {
 	name, isAdmin := strings.CutPrefix(action, "admin:")
 	return isAdmin && who != nil && who.Root && !who.Temporary &&
 		!slices.ContainsFunc([]string{"Create", "Update", "Delete", "Put"}, func(verb string) bool { return strings.HasPrefix(name, verb) })
+}
+
+// decideAndPin ties an allowed request to the bucket that the decision was about. Root has the same rights in a new
+// bucket of that name, so its requests may go on there.
+func (a *Authority) decideAndPin(ctx context.Context, v *cluster.View, who *Identity, req *Request) error {
+	err := a.decide(v, who, req)
+	if err == nil && !req.Creating && !req.Optional && (who == nil || !who.Root || who.Temporary) {
+		if b := v.Buckets[req.Bucket]; b != nil {
+			bucketpin.Pin(ctx, b.Name, b.ID)
+		}
+	}
+	return err
 }
 
 // decide is Authorize for one view.

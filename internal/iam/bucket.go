@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"objstore/cluster"
+	"objstore/internal/bucketpin"
 	"objstore/internal/oerr"
 	"objstore/internal/policy"
 )
@@ -79,6 +80,9 @@ func (a *Authority) setAccess(ctx context.Context, op cluster.Op, feature, bucke
 			return err
 		}
 	}
+	if err := bucketpin.Check(ctx, bucket, b.ID); err != nil {
+		return err
+	}
 	if op == cluster.OpSetBucketPolicy && change.Document != "" {
 		p, err := policy.Parse([]byte(change.Document), policy.Bucket, bucket)
 		if err != nil {
@@ -106,7 +110,7 @@ func (a *Authority) currentBucket(ctx context.Context, name string) (*cluster.Vi
 	if b == nil {
 		return nil, nil, oerr.Errorf("iam.bucket", oerr.NoSuchBucket, "there is no bucket %.80q", name)
 	}
-	return v, b, nil
+	return v, b, bucketpin.Check(ctx, name, b.ID)
 }
 
 func accessOf(v *cluster.View, b *cluster.Bucket) *BucketAccess {

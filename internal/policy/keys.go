@@ -53,6 +53,7 @@ const (
 	KeyLocationConstraint   = "s3:locationconstraint"
 	KeyIfMatch              = "s3:if-match"
 	KeyIfNoneMatch          = "s3:if-none-match"
+	KeyObjectCreation       = "s3:objectcreationoperation" // false for the calls before CompleteMultipartUpload
 
 	KeyAuthType         = "s3:authtype"         // REST-HEADER, REST-QUERY-STRING or POST
 	KeySignatureVersion = "s3:signatureversion" // AWS or AWS4-HMAC-SHA256
@@ -78,7 +79,7 @@ func RequestKeys() []string {
 		KeyExistingObjectTag, KeyRequestObjectTag, KeyRequestObjectTagKeys,
 		KeyACL, KeyGrantRead, KeyGrantWrite, KeyGrantReadACP, KeyGrantWriteACP, KeyGrantFullControl,
 		KeyCopySource, KeyMetadataDirective, KeyStorageClass, KeySSE, KeySSEKMSKeyID, KeySSECustomerAlgorithm,
-		KeyContentSHA256, KeyObjectOwnership, KeyLocationConstraint, KeyIfMatch, KeyIfNoneMatch,
+		KeyContentSHA256, KeyObjectOwnership, KeyLocationConstraint, KeyIfMatch, KeyIfNoneMatch, KeyObjectCreation,
 		KeyAuthType, KeySignatureVersion, KeySignatureAge, KeyTLSVersion,
 		KeyLockMode, KeyLockRetainUntil, KeyLockLegalHold, KeyLockRemainingDays,
 	}

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"objstore/cluster"
+	"objstore/internal/bucketpin"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/metadata"
@@ -42,6 +43,9 @@ func (r *Router) withSpan(ctx context.Context, find func(*cluster.View) *cluster
 	for try := 0; ; try++ {
 		b, err := r.lookup(ctx, find)
 		if err != nil {
+			return err
+		}
+		if err := bucketpin.Check(ctx, b.Name, b.ID); err != nil {
 			return err
 		}
 		s := b.SpanOf(key)

@@ -1,0 +1,43 @@
+package s3
+
+import (
+	"context"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+
+	"objstore/internal/iam"
+	"objstore/object"
+)
+
+// lateEngine calls a function between a request's authorization and its use of the engine.
+type lateEngine struct {
+	*object.Engine
+	before func()
+}
+
+func (e lateEngine) Put(ctx context.Context, req *object.PutRequest) (object.PutResult, error) {
+	e.before()
+	return e.Engine.Put(ctx, req)
+}
+
+func TestAnAuthorizedUploadDoesNotReachANewBucketOfTheSameName(t *testing.T) {
+	s := startTeam(t)
+	own := iam.Change{Attach: []string{"own-buckets"}}
+	first, second := s.cluster.AddUser("first", own), s.cluster.AddUser("second", own)
+	s.expect(first, "(200)", "PUT /shared", "")
+	deps := s.deps()
+	deps.Authority, deps.Objects = s.cluster.Authority, lateEngine{s.store.Engine, func() {
+		s.expect(first, "(204)", "DELETE /shared", "")
+		s.expect(second, "(200)", "PUT /shared", "")
+	}}
+	handler, err := New(Config{}, deps)
+	s.check(handler, err)
+	r, w := s.build(first, "PUT /shared/key", strings.Repeat("x", 64<<10)), httptest.NewRecorder()
+	r.RemoteAddr = "127.0.0.1:1"
+	if handler.ServeHTTP(w, r); w.Code != http.StatusServiceUnavailable {
+		t.Errorf("got %d %s, want 503", w.Code, w.Body)
+	}
+	s.expect(second, "(204)", "DELETE /shared", "")
+}
