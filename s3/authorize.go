@@ -321,7 +321,7 @@ func (q *request) decide(p *permission) error {
 	}()
 	c.q, c.permission = q, *p
 	c.request = iam.Request{Action: p.action, Bucket: p.bucket, Key: p.key, Context: c, Creating: q.op.name == "CreateBucket",
-		Arrived: q.access.arrived, Optional: p.optional}
+		Arrived: q.access.arrived, Optional: p.optional, IgnorePublic: q.op.name == "ListBuckets"}
 	return q.h.deps.Authority.Authorize(q.ctx(), q.grant.Identity, &c.request)
 }
 

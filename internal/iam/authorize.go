@@ -26,6 +26,8 @@ type Request struct {
 	Optional bool
 	// Creating marks the actions of a CreateBucket request. If the bucket does not exist, its owner is the caller.
 	Creating bool
+	// IgnorePublic leaves out what a public bucket policy allows.
+	IgnorePublic bool
 }
 
 // Authorize is the one place that decides on access. It returns nil, PermissionDenied with the reason, or another kind
@@ -129,6 +131,7 @@ type evaluation struct {
 	who       *Identity
 	bucket    *cluster.Bucket // nil if there is none
 	creating  bool
+	private   bool // Request.IgnorePublic
 	request   policy.Request
 	outer     policy.Context // the request's own keys; may be nil
 	values    [contextKeys]string
@@ -190,6 +193,9 @@ func (e *evaluation) applyBucketPolicy() {
 		return
 	}
 	e.apply(compile(&e.authority.bucketPolicies, e.bucket.ID, string(access.Policy), policy.Bucket, e.bucket.Name), "the policy of bucket", e.bucket.Name)
+	if e.private && access.Public {
+		e.allowed = false
+	}
 }
 
 func (e *evaluation) applyRights(r cluster.Rights) {

@@ -19,7 +19,7 @@ func (p *evaluationPool) get(a *Authority, v *cluster.View, who *Identity, req *
 	}
 	e.authority, e.view, e.who, e.bucket, e.outer = a, v, who, v.Buckets[req.Bucket], req.Context
 	e.request = policy.Request{Action: req.Action, Bucket: req.Bucket, Key: req.Key, Context: e}
-	e.creating = req.Creating
+	e.creating, e.private = req.Creating, req.IgnorePublic
 	if who != nil {
 		e.request.Principal = who.Principal
 	}

@@ -41,3 +41,20 @@ func TestAnAuthorizedUploadDoesNotReachANewBucketOfTheSameName(t *testing.T) {
 	}
 	s.expect(second, "(204)", "DELETE /shared", "")
 }
+
+func TestListBucketsLeavesOutTheOtherUsersPublicBuckets(t *testing.T) {
+	s := startTeam(t)
+	own := iam.Change{Attach: []string{"own-buckets"}}
+	owner, other := s.cluster.AddUser("owner", own), s.cluster.AddUser("other", own)
+	for bucket, principal := range map[string]string{"public": toEveryone, "shared": `"Principal":{"AWS":"arn:aws:iam:::user/other"}`} {
+		s.expect(owner, "(200)", "PUT /"+bucket, "")
+		s.expect(owner, "(204)", "PUT /"+bucket+"?policy", policyWith(allowing("s3:ListBucket", bucket, principal)))
+	}
+	for who, seesPublic := range map[*iam.Identity]bool{owner: true, other: false} {
+		r, w := s.build(who, "GET /", ""), httptest.NewRecorder()
+		s.Config.Handler.ServeHTTP(w, r)
+		if list := w.Body.String(); !strings.Contains(list, "<Name>shared<") || strings.Contains(list, "<Name>public<") != seesPublic {
+			t.Errorf("%s got %s", who.Name, list)
+		}
+	}
+}
