@@ -22,12 +22,16 @@ const (
 
 // startBenchCluster is startCluster for a benchmark. Only the methods that return errors may be used.
 func startBenchCluster(b *testing.B, env ...string) *cluster {
+	return startBenchNodes(b, benchNodes, env...)
+}
+
+func startBenchNodes(b *testing.B, nodes int, env ...string) *cluster {
 	bin, err := buildOnce()
 	if err != nil {
 		b.Fatal(err)
 	}
 	c := &cluster{dir: b.TempDir(), bin: bin}
-	cmd := exec.Command(bin, "dev", "--dir", c.dir, "--nodes", fmt.Sprint(benchNodes), "--base-port", fmt.Sprint(freePorts(b, benchNodes)))
+	cmd := exec.Command(bin, "dev", "--dir", c.dir, "--nodes", fmt.Sprint(nodes), "--base-port", fmt.Sprint(freePorts(b, nodes)))
 	cmd.Env, cmd.SysProcAttr = append(cleanEnv(), env...), &syscall.SysProcAttr{Pdeathsig: syscall.SIGTERM}
 	if err := cmd.Start(); err != nil {
 		b.Fatal(err)
