@@ -102,7 +102,7 @@ func TestADevClusterKeepsAdditionsAndRemovalsAcrossARestart(t *testing.T) {
 		t.Errorf("starting the removed node: %v", err)
 	}
 	quiet := func(i *admin.Info) bool {
-		return i.Health.Status == admin.HealthHealthy && len(i.Nodes) == 3 && len(i.Warnings) == 0
+		return i.Health.Status == admin.HealthHealthy && len(i.Nodes) == 3 && len(clusterWarnings(i)) == 0
 	}
 	c.awaitInfo(t, "no warnings", quiet)
 	c.stop()

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/http"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -28,9 +29,18 @@ func (c *cluster) waitHealth(t *testing.T, dir, pattern string) string {
 	return string(out)
 }
 
+// clusterWarnings returns the warnings that do not depend on this machine. The drives of a test cluster report the free
+// space of the file system that holds the temporary folder.
+func clusterWarnings(info *admin.Info) []string {
+	space := info.SpaceWarnings()
+	return slices.DeleteFunc(slices.Clone(info.Warnings), func(w string) bool { return slices.Contains(space, w) })
+}
+
 func TestAdminInfoOpensWithHealthAndNextAction(t *testing.T) {
 	t.Parallel()
-	const healthy = "HEALTHY: 4 nodes and 4 drives are up; no repairs are pending\nNext: No action needed"
+	const healthy = "HEALTHY: 4 nodes and 4 drives are up; no repairs are pending\n" +
+		"Next: (No action needed|(?s:Read the warnings below.*nearly full))"
+	quiet := func(i *admin.Info) bool { return len(clusterWarnings(i)) == 0 }
 	const promise = "all reads and writes work"
 	c := startCluster(t, options{env: []string{"OBJ_REPAIR_AGE=1s"}})
 	rc := newRawClient(c, 30*time.Second)
@@ -39,6 +49,7 @@ func TestAdminInfoOpensWithHealthAndNextAction(t *testing.T) {
 	if !strings.Contains(c.waitHealth(t, c.dir, healthy), promise) {
 		t.Error("a healthy cluster does not state its fault tolerance")
 	}
+	c.awaitInfo(t, "no warnings", quiet)
 	_, id, err := c.driveState(c.node("n3").Data[0])
 	if err != nil {
 		t.Fatal(err)
@@ -58,6 +69,7 @@ func TestAdminInfoOpensWithHealthAndNextAction(t *testing.T) {
 
 	c.startNode("n3")
 	c.waitHealth(t, c.dir, healthy)
+	c.awaitInfo(t, "no warnings after the restart", quiet)
 	c.run("admin", "drive", "fence", drive, "--dir", c.dir)
 	c.waitHealth(t, c.dir, "DEGRADED: drive "+drive+" is fenced\nNext: .*objstore admin drive lift "+drive)
 
