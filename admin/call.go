@@ -30,6 +30,8 @@ type call struct {
 	route  route
 	audit  audit.Recorder // may be nil
 
+	authorize func(r *http.Request, action string) (Caller, error)
+
 	resource, detail string // for the audit log; never a secret
 }
 
@@ -37,14 +39,9 @@ type call struct {
 func (a *api) guard(rt route) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		r.Body = http.MaxBytesReader(w, r.Body, maxAdminBody)
-		c := &call{Request: r, route: rt, audit: a.cfg.Audit}
+		c := &call{Request: r, route: rt, audit: a.cfg.Audit, authorize: a.authorize}
 		var err error
-		if a.cfg.Authorize != nil {
-			c.caller, err = a.cfg.Authorize(r, rt.action)
-		} else {
-			err = a.cfg.Authenticate(r)
-		}
-		if err != nil {
+		if c.caller, err = a.authorize(r, rt.action); err != nil {
 			if oerr.Is(err, oerr.PermissionDenied) {
 				c.finish(err)
 			}
@@ -54,6 +51,13 @@ func (a *api) guard(rt route) http.Handler {
 		c.detail = r.URL.RawQuery // only now: the query of a refused request may be a presigned credential
 		rt.handler(w, c)
 	})
+}
+
+func (a *api) authorize(r *http.Request, action string) (Caller, error) {
+	if a.cfg.Authorize != nil {
+		return a.cfg.Authorize(r, action)
+	}
+	return Caller{}, a.cfg.Authenticate(r)
 }
 
 // finish records the call's result in the audit log.
@@ -88,7 +92,8 @@ func (c *call) target(kind string) string {
 	return name
 }
 
-// body returns the request's body if the signature covers it.
+// body returns the request's body if the signature covers it. The body may take minutes to arrive, so the caller is
+// authorized again.
 func (c *call) body() ([]byte, error) {
 	const op = "admin.body"
 	b, err := io.ReadAll(c.Body)
@@ -99,6 +104,9 @@ func (c *call) body() ([]byte, error) {
 		return nil, oerr.Errorf(op, oerr.InvalidArgument, "cannot read the body: %w", err)
 	case sha256.Sum256(b) != c.caller.BodySHA256:
 		return nil, oerr.Errorf(op, oerr.PermissionDenied, "the signature does not cover the body; send its SHA-256 as x-amz-content-sha256")
+	}
+	if _, err := c.authorize(c.Request, c.route.action); err != nil {
+		return nil, err
 	}
 	return b, nil
 }

@@ -3,9 +3,11 @@ package httpserver
 import (
 	"crypto/sha256"
 	"fmt"
+	"io"
 	"net/http"
 	"net/http/httptest"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -51,6 +53,10 @@ func hashOf(body string) string { return fmt.Sprintf("%x", sha256.Sum256([]byte(
 
 // send signs a request, given as "METHOD /target", for a payload hash, and returns the status.
 func (p *adminPort) send(key aws.Credentials, request, body, hash string) int {
+	return p.serve(p.sign(key, request, body, hash))
+}
+
+func (p *adminPort) sign(key aws.Credentials, request, body, hash string) *http.Request {
 	method, target, _ := strings.Cut(request, " ")
 	r := httptest.NewRequest(method, "http://admin.test"+target, strings.NewReader(body))
 	r.Header.Set("Content-Length", fmt.Sprint(len(body)))
@@ -58,7 +64,7 @@ func (p *adminPort) send(key aws.Credentials, request, body, hash string) int {
 	if err := v4.NewSigner().SignHTTP(p.t.Context(), key, r, hash, "s3", "us-east-1", time.Now()); err != nil {
 		p.t.Fatal(err)
 	}
-	return p.serve(r)
+	return r
 }
 
 func (p *adminPort) serve(r *http.Request) int {
@@ -163,5 +169,34 @@ func TestTheAuditLogHasChangesAndDenialsButNoSecret(t *testing.T) {
 		"failed admin:DeleteKey  root " + root.AccessKeyID, "denied admin:GetConfig  alice ALICEKEY", "denied admin:GetConfig   ALICEKEY"}
 	if fmt.Sprint(got) != fmt.Sprint(want) || strings.Contains(fmt.Sprint(p.events), secret) {
 		t.Errorf("events: %+v", p.events)
+	}
+}
+
+// slowBody calls meanwhile before it delivers its first byte.
+type slowBody struct {
+	io.Reader
+	meanwhile func()
+}
+
+func (b slowBody) Read(p []byte) (int, error) {
+	b.meanwhile()
+	return b.Reader.Read(p)
+}
+
+func TestARevocationStopsARequestThatIsStillSendingItsBody(t *testing.T) {
+	const body = `{"attach":["admin"]}`
+	for name, change := range map[string]iam.Change{"disabled": {Disabled: new(true)}, "detached": {Detach: []string{"admin"}}} {
+		p := newAdminPort(t)
+		key := keyOf(p.AddUser("ops", iam.Change{Attach: []string{"admin"}}))
+		r := p.sign(key, "POST /v1/user?name=spare", body, hashOf(body))
+		r.Body = io.NopCloser(slowBody{r.Body, sync.OnceFunc(func() {
+			if _, err := p.Authority.UpdateUser(t.Context(), "ops", change); err != nil {
+				t.Error(err)
+			}
+		})})
+		if got := p.serve(r); got != http.StatusForbidden || len(p.events) != 1 || p.events[0].Outcome != audit.Denied || p.events[0].User != "ops" {
+			t.Errorf("%s: status %d, audit log %+v", name, got, p.events)
+		}
+		p.expect(http.StatusNotFound, keyOf(p.Root()), "DELETE /v1/user?name=spare", "")
 	}
 }
