@@ -174,11 +174,15 @@ func (q *request) authorizeETag(key string) error {
 // authorizeDelete authorizes one key of DeleteObjects. It reports whether the caller asked to bypass governance
 // retention and may. It is safe for concurrent use.
 func (q *request) authorizeDelete(key string, id metadata.VersionID) (bypass bool, err error) {
-	p := permission{target: target{q.bucket, key}, version: id.String()}.with("s3:DeleteObject")
+	p := deletePermission(q.bucket, key, id)
 	if err := q.require(p); err != nil {
 		return false, err
 	}
 	return q.mayBypass(p)
+}
+
+func deletePermission(bucket, key string, id metadata.VersionID) permission {
+	return permission{target: target{bucket, key}, version: id.String()}.with("s3:DeleteObject")
 }
 
 // mayBypass does not fail a request that lacks the right, because clients send the header for unlocked objects too.

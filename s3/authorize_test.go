@@ -333,3 +333,21 @@ func TestFormatLevelOneAnswersAsBefore(t *testing.T) {
 		t.Errorf("%s", a.body)
 	}
 }
+
+func TestALockThatStopsDeleteObjectsIsAudited(t *testing.T) {
+	s := startTeam(t)
+	root := s.sdk(s.root)
+	s.check(root.CreateBucket(t.Context(), &awss3.CreateBucketInput{Bucket: new("vault"), ObjectLockEnabledForBucket: new(true)}))
+	held, err := root.PutObject(t.Context(), &awss3.PutObjectInput{Bucket: new("vault"), Key: new("held"),
+		ChecksumAlgorithm: types.ChecksumAlgorithmCrc32, ObjectLockLegalHoldStatus: types.ObjectLockLegalHoldStatusOn})
+	s.check(held, err)
+	s.takeEvents()
+	out, err := root.DeleteObjects(t.Context(), &awss3.DeleteObjectsInput{Bucket: new("vault"), Delete: &types.Delete{
+		Objects: []types.ObjectIdentifier{{Key: new("other")}, {Key: new("held"), VersionId: held.VersionId}}}})
+	if s.check(out, err); len(out.Errors) != 1 {
+		t.Fatalf("errors: %+v", out.Errors)
+	}
+	if e := s.takeEvents(); len(e) != 1 || e[0].Action != "s3:DeleteObjectVersion" || e[0].Resource != "arn:aws:s3:::vault/held" || !strings.Contains(e[0].Detail, "object lock") {
+		t.Errorf("audited as %+v", e)
+	}
+}

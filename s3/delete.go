@@ -1,6 +1,7 @@
 package s3
 
 import (
+	"errors"
 	"net/http"
 
 	"golang.org/x/sync/errgroup"
@@ -143,7 +144,12 @@ func (q *request) deleteOne(o *deleteObjectXML) (object.DeleteResult, error) {
 			return object.DeleteResult{}, err
 		}
 	}
-	return q.deleteVersion(req)
+	res, err := q.deleteVersion(req)
+	if oerr.Is(err, oerr.ObjectLocked) {
+		p := deletePermission(q.bucket, req.Key, req.Version)
+		q.access.denials.add(&p, errors.New(apierr.From(err).Text()))
+	}
+	return res, err
 }
 
 func (o *deleteObjectXML) request(bucket string) (req *object.DeleteRequest, err error) {
