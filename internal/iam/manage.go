@@ -1,6 +1,7 @@
 package iam
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/hex"
@@ -267,8 +268,24 @@ func (a *Authority) exec(ctx context.Context, cmd *cluster.Command) error {
 		return err
 	}
 	res, err := a.cfg.Source.Exec(ctx, cmd)
-	if err != nil {
-		return err
+	if err == nil {
+		err = res.Err()
 	}
-	return res.Err()
+	if oerr.Is(err, oerr.NoSuchEntity) && cmd.IAM != nil {
+		return cmp.Or(a.checkPoliciesExist(cmd.IAM.Attach), err)
+	}
+	return err
+}
+
+// checkPoliciesExist explains a refusal. The command's own error cannot list the built-in policies, because it is
+// replicated state and the list may change.
+func (a *Authority) checkPoliciesExist(names []string) error {
+	v := a.cfg.Source.View()
+	for _, name := range names {
+		if policyDocument(v, foldName(name)) == "" {
+			return oerr.Errorf("iam.change", oerr.NoSuchEntity, "there is no policy %.64q: store it first, or use a built-in policy (%s)",
+				name, strings.Join(builtInNames(), ", "))
+		}
+	}
+	return nil
 }

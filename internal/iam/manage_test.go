@@ -81,3 +81,14 @@ func TestRDMANetworksCanBeCleared(t *testing.T) {
 		t.Errorf("before %v, after %v", alice.RDMANetworks, after)
 	}
 }
+
+func TestAnUnknownPolicyIsRefusedWithTheBuiltInNames(t *testing.T) {
+	a := iamtest.New(t, iamtest.Options{}).Authority
+	_, _, err := a.CreateUser(t.Context(), "bob", attach("readonly"), iam.KeyRequest{})
+	if !oerr.Is(err, oerr.NoSuchEntity) || !strings.Contains(oerr.Message(err), `"readonly"`) || !strings.Contains(oerr.Message(err), "read-only") {
+		t.Errorf("got %v", err)
+	}
+	if _, err = a.UpdateUser(t.Context(), "nobody", attach("read-only")); !oerr.Is(err, oerr.NoSuchEntity) || strings.Contains(err.Error(), "built-in") {
+		t.Errorf("an unknown user: %v", err)
+	}
+}
