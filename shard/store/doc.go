@@ -39,4 +39,5 @@
 //	fs.go osfs.go the file-system seam iopool.go  bounded I/O                          status.go  status and metrics
 //	splice.go  reads without a copy    table.go   Add and Remove                       close.go revoke.go closing a drive
 //	newer.go   formats of later versions
+//	indexopen.go opening the index, and its failures     indexsegment.go its rows for segments and holes
 package store
