@@ -119,7 +119,7 @@ func checkEveryAdminRoute(o operator) {
 	}
 	allow("only", "Action", "s3:GetObject")
 	allow("others", "Action", "s3:GetObject")
-	keys := map[string]admin.Key{"no rights": o.newKey("user add nobody"), "only that action": o.newKey("user add only --policy only"),
+	keys := map[string]admin.Key{"no rights": o.newKey("user add nobody", "nobody has no rights yet"), "only that action": o.newKey("user add only --policy only"),
 		"all other actions": o.newKey("user add others --policy others"), "anonymous": {}}
 	for _, route := range admin.Routes() {
 		allow("only", "Action", route.Action)

@@ -86,6 +86,9 @@ Without --bucket, --policy or --group, the user has no rights yet.`,
 				return err
 			}
 			defer s.noteMissingBuckets(ctx, req.AccessChange)
+			if u := created.User; len(u.Policies)+len(u.Grants)+len(u.Groups) == 0 {
+				defer s.say("Note: %s has no rights yet. Give some with objstore admin user set and --bucket, --policy or --group.", u.Name)
+			}
 			return s.printKey(created.Key)
 		}}
 }
