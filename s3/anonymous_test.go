@@ -24,14 +24,21 @@ func TestAnAnonymousRequestReadsGroupZeroOnlyToConfirmItsDenial(t *testing.T) {
 	s.expect(nil, accessDenied, "POST /bucket?delete", "")
 }
 
+// startOnPipes starts a server without sockets, for use under synctest.
+func startOnPipes(t *testing.T, cfg Config) (*browserServer, *pipes) {
+	t.Helper()
+	s, p := newBrowserServer(t, cfg, format.Newest), newPipes()
+	s.Server = &httptest.Server{Listener: p, Config: &http.Server{Handler: s.handler}}
+	ConfigureServer(s.Config)
+	s.Start()
+	s.Client().Transport.(*http.Transport).DialContext = p.dial
+	return s, p
+}
+
 func TestUnsignedBodiesCannotHoldUpSignedRequests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, p := newBrowserServer(t, Config{MaxRequests: 4}, format.Newest), newPipes()
-		s.Server = &httptest.Server{Listener: p, Config: &http.Server{Handler: s.handler}}
-		ConfigureServer(s.Config)
-		s.Start()
+		s, p := startOnPipes(t, Config{MaxRequests: 4})
 		defer s.Close()
-		s.Client().Transport.(*http.Transport).DialContext = p.dial
 		if err := s.iam.Authority.SetBucketPolicy(t.Context(), "bucket", policyWith(denying("s3:DeleteBucket", "bucket", toEveryone))); err != nil {
 			t.Fatal(err)
 		}

@@ -407,12 +407,8 @@ func TestFormChoosesItsResponse(t *testing.T) {
 
 func TestFormsAreBoundedBeforeAuthentication(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, p := newBrowserServer(t, Config{MaxRequests: 4}, format.Newest), newPipes()
-		s.Server = &httptest.Server{Listener: p, Config: &http.Server{Handler: s.handler}}
-		ConfigureServer(s.Config)
-		s.Start()
+		s, p := startOnPipes(t, Config{MaxRequests: 4})
 		defer s.Close()
-		s.Client().Transport.(*http.Transport).DialContext = p.dial
 		fields := s.signFields(t, "key")
 		body := fields.encode("the file")
 		stallAt := func(text string) io.ReadWriteCloser {
