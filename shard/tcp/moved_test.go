@@ -220,8 +220,8 @@ func TestGivingUpWaitsForPullsInFlightAndAbandonsNothing(t *testing.T) {
 	mover := shardtest.NewMemory()
 	n := start(t, shardtest.NewMem(3), options{mover: mover})
 	rng := rand.New(rand.NewPCG(1, 1))
-	stored, data, crcs := randomSpec(rng, 4<<20)
-	if err := putShard(within(t, patience), n.ep, stored, data, crcs); err != nil {
+	stored, storedData, crcs := randomSpec(rng, 4<<20)
+	if err := putShard(within(t, patience), n.ep, stored, storedData, crcs); err != nil {
 		t.Fatal(err)
 	}
 	n.client.WaitForWord(patience)
@@ -264,8 +264,9 @@ func TestGivingUpWaitsForPullsInFlightAndAbandonsNothing(t *testing.T) {
 	}
 	_, written, _ := mover.Moved()
 	ctx, cancel = context.WithCancel(t.Context())
+	dst := make([]byte, stored.Length)
 	go func() {
-		_, err := n.ep.Read(ctx, shard.ReadRequest{Ref: stored.Ref, Length: stored.Length}, make([]byte, stored.Length))
+		_, err := n.ep.Read(ctx, shard.ReadRequest{Ref: stored.Ref, Length: stored.Length}, dst)
 		read <- err
 	}()
 	for <-running <= uint64(written) { // the pulls of the writes' offers
@@ -273,11 +274,15 @@ func TestGivingUpWaitsForPullsInFlightAndAbandonsNothing(t *testing.T) {
 	cancel()
 	select {
 	case err := <-read:
-		t.Errorf("a read returned (%v) while its destination is written to", err)
+		close(release)
+		t.Fatalf("a read returned (%v) while its destination is written to", err)
 	case <-time.After(50 * time.Millisecond):
 	}
 	close(release)
-	if err := <-read; !oerr.Is(err, oerr.Canceled) {
+	// If every pull had started before the cancellation, all the data arrives and the read succeeds.
+	if err := <-read; err == nil && !bytes.Equal(dst, storedData) {
+		t.Error("the read succeeded with wrong data")
+	} else if err != nil && !oerr.Is(err, oerr.Canceled) {
 		t.Errorf("read: %v", err)
 	}
 	eventually(t, "all memory is back", func() bool { return pool.InUse()+n.pool.InUse()+n.offers.InUse() == 0 && mover.Open() == 0 })
