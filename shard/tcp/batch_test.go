@@ -44,7 +44,7 @@ func TestOffersThatArriveTogetherAreAnsweredInOneWrite(t *testing.T) {
 		near, far := &writeCounter{Conn: a}, &writeCounter{Conn: b}
 		l := newLink(near)
 		var served sync.WaitGroup
-		served.Go(func() { server.serve(ctx, newLink(far), 1) })
+		served.Go(func() { server.serve(ctx, newLink(far), 1, nil) })
 		defer served.Wait()
 		defer l.close()
 		mover.SetFault(func(_ context.Context, pull bool, _ uint64, _ []byte) error {

@@ -192,29 +192,14 @@ func (c *Client) dial(ctx context.Context, p *peer) (*link, error) {
 	return l, err
 }
 
-// connect makes a connection to node and authenticates both sides (plaintext: the server, with its first answer).
+// connect makes a connection to node and authenticates both sides.
 func (c *Client) connect(ctx context.Context, p *peer) (*link, error) {
 	addr, ok := c.cfg.Resolve(p.node)
 	if !ok {
 		return nil, oerr.Errorf("shard.tcp.dial", oerr.Unavailable, "node %d: no address is known", p.node)
 	}
 	if c.cfg.TLS == nil {
-		t, err := p.wallet.ticket(ctx, c.cfg.Caller, p.node)
-		if err != nil {
-			return nil, err
-		}
-		conn, err := wire.DialTCP(ctx, addr, c.cfg.DialTimeout)
-		if err != nil {
-			return nil, err
-		}
-		// One write: the server knows who is there before the first operation arrives, and no round trip is spent.
-		if _, err := conn.Write(append([]byte(PlainMagic), t[:ticketHalf]...)); err != nil {
-			conn.Close()
-			return nil, err
-		}
-		l := newLink(conn)
-		l.proof = t[ticketHalf:]
-		return l, nil
+		return c.connectPlain(ctx, p, addr)
 	}
 	conn, err := wire.DialTLS(ctx, addr, c.cfg.TLS(p.node), wire.ALPNShard, c.cfg.DialTimeout, c.cfg.TLSTimeout)
 	if err != nil {

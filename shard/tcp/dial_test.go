@@ -2,6 +2,9 @@ package tcp_test
 
 import (
 	"context"
+	"io"
+	"net"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -10,8 +13,10 @@ import (
 
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
+	"objstore/internal/testport"
 	"objstore/internal/wire"
 	"objstore/shard"
+	"objstore/shard/shardtest"
 	"objstore/shard/tcp"
 )
 
@@ -68,4 +73,73 @@ func TestADeadPeerFailsAllWaitersAfterOneDialTimeout(t *testing.T) {
 			t.Errorf("%d dials in %s, want 8 in one timeout", dials, took)
 		}
 	})
+}
+
+// The kernel completes a TCP connection before the server has seen it. Only the server's proof shows that the
+// connection no longer counts as pending there, and that the server is the node that issued the ticket.
+func TestAPlaintextDialWaitsForTheServersProof(t *testing.T) {
+	n := start(t, &sink{}, options{plain: true})
+	var config net.ListenConfig
+	impostor, err := config.Listen(t.Context(), "tcp", testport.Reserve(t))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer impostor.Close()
+	client, err := tcp.NewClient(tcp.Config{Caller: n.rpc, DialTimeout: patience,
+		Resolve: func(ident.Node) (string, bool) { return impostor.Addr().String(), true }})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer client.Close()
+	result := make(chan error, 1)
+	go func() {
+		_, err := client.Endpoint(2).Stat(t.Context(), shard.Ref{}, false)
+		result <- err
+	}()
+
+	conn, err := impostor.Accept()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+	const half = 32
+	if _, err := conn.Write(make([]byte, half)); err != nil {
+		t.Fatal(err)
+	}
+	if got, err := io.ReadAll(conn); err != nil || len(got) != len(tcp.PlainMagic)+half {
+		t.Errorf("a server with a wrong proof received %d bytes (%v), want only the magic and half a ticket", len(got), err)
+	}
+	if err := <-result; !oerr.Is(err, oerr.Unavailable) {
+		t.Errorf("got %v, want Unavailable", err)
+	}
+}
+
+// firstBatchStale answers the first request for tickets with tickets that the server does not know, as after its restart.
+type firstBatchStale struct {
+	wire.Caller
+	calls atomic.Int32
+}
+
+func (c *firstBatchStale) Call(ctx context.Context, node ident.Node, method wire.Method, req []byte) ([]byte, error) {
+	tickets, err := c.Caller.Call(ctx, node, method, req)
+	if c.calls.Add(1) == 1 {
+		clear(tickets)
+	}
+	return tickets, err
+}
+
+func TestAWriteReplacesTicketsThatTheServerForgot(t *testing.T) {
+	n := start(t, shardtest.NewMem(3), options{plain: true})
+	client, err := tcp.NewClient(tcp.Config{Caller: &firstBatchStale{Caller: n.rpc}, DialTimeout: patience,
+		Resolve: func(ident.Node) (string, bool) { return n.addr, true }})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer client.Close()
+	if _, err := write(within(t, patience), client.Endpoint(2), spec(1, 64<<10), 64<<10); err != nil {
+		t.Fatal(err)
+	}
+	if refused := n.server.Metrics().BadTickets; refused != 1 {
+		t.Errorf("the server refused %d tickets, want 1", refused)
+	}
 }

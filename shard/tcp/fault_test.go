@@ -190,10 +190,12 @@ func TestABitFlippedOnTheWayOutIsNeverBelieved(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, at := range []int64{0, 1, 5, 9, 13, 17, 21, 24, 27, 28, 5000, 65000, 24 + 4 + 64<<10 - 1} {
+		if _, err := read(within(t, patience), ep, s); err != nil { // opens a connection, so the flip hits an answer
+			t.Fatal(err)
+		}
 		p.down.Store(at)
 		got, err := read(within(t, patience), ep, s)
 		p.down.Store(-1)
-		// A flip may hit the beginning of a fresh connection: then the read was made again over another one.
 		if err == nil && !bytes.Equal(got, data) {
 			t.Errorf("byte %d flipped: the read passed the check", at)
 		}

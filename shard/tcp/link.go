@@ -29,7 +29,6 @@ type link struct {
 	out   []byte      // headers and meta being written
 	iov   net.Buffers // scratch
 
-	proof     []byte // plaintext client: what the server must send before its first answer
 	reused    bool
 	idleSince time.Time
 }
@@ -100,11 +99,6 @@ func (l *link) send(kind byte, deadlineMS uint32, data []byte) error {
 
 // next reads a header and its meta, which stays valid until the following next. Data is left to be read.
 func (l *link) next() (header, error) {
-	if l.proof != nil {
-		if err := l.checkProof(); err != nil {
-			return header{}, err
-		}
-	}
 	if _, err := io.ReadFull(l.br, l.hdr[:]); err != nil {
 		return header{}, err
 	}

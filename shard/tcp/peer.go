@@ -266,7 +266,7 @@ func (p *peer) exchange(ctx context.Context, op string, begin func(*link, contex
 			p.leave(l)
 			return local.err
 		}
-		again := l.reused || l.proof != nil // had been idle, or our ticket was not known: the server restarted
+		again := l.reused // had been idle: the server may have restarted
 		p.broke(ctx, l, err)
 		if try > 0 || !again || ctx.Err() != nil || errors.Is(err, errFrame) {
 			return connError(ctx, op, p.who, err)

@@ -30,8 +30,8 @@ type serverConn struct {
 	watch   *time.Timer
 }
 
-// serve runs operations until the connection ends.
-func (s *Server) serve(ctx context.Context, l *link, node ident.Node) {
+// serve runs operations until the connection ends. On a plaintext connection it first sends the proof of the ticket.
+func (s *Server) serve(ctx context.Context, l *link, node ident.Node, proof []byte) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer l.close()
@@ -48,9 +48,6 @@ func (s *Server) serve(ctx context.Context, l *link, node ident.Node) {
 	})
 	defer c.watch.Stop()
 	c.watch.Stop()
-	// The client waits for the proof of its ticket in front of the first answer.
-	proof := l.proof
-	l.proof = nil
 	if proof != nil {
 		c.writeDeadline()
 		if _, err := l.conn.Write(proof); err != nil {

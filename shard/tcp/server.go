@@ -65,7 +65,7 @@ func (s *Server) Metrics() Metrics { return s.n.snapshot() }
 
 // ServeConn serves a TLS connection of a member (wire.Server.HandleConn, wire.ALPNShard) until it ends or ctx does.
 func (s *Server) ServeConn(ctx context.Context, c net.Conn, p wire.Peer) {
-	s.serve(ctx, newLink(c), p.Node)
+	s.serve(ctx, newLink(c), p.Node, nil)
 }
 
 // ServePlain serves a plaintext connection whose magic has been read (wire.Server.HandlePlain), after its ticket.
@@ -83,8 +83,7 @@ func (s *Server) ServePlain(ctx context.Context, c net.Conn) {
 		return
 	}
 	wire.Authenticated(ctx)
-	l.proof = proof[:]
-	s.serve(ctx, l, node)
+	s.serve(ctx, l, node, proof[:])
 }
 
 func (s *Server) refuse(c net.Conn, reason string, err error) {

@@ -3,9 +3,6 @@ package tcp
 import (
 	"context"
 	"crypto/rand"
-	"crypto/subtle"
-	"fmt"
-	"io"
 	"sync"
 	"time"
 
@@ -170,18 +167,4 @@ func (w *wallet) clear() {
 	w.mu.Lock()
 	w.mu.has = nil
 	w.mu.Unlock()
-}
-
-// checkProof reads what the server sends first on a plaintext connection: the second half of the ticket, which only
-// the node that gave it out can know.
-func (l *link) checkProof() error {
-	var b [ticketHalf]byte
-	if _, err := io.ReadFull(l.br, b[:]); err != nil {
-		return err
-	}
-	if subtle.ConstantTimeCompare(b[:], l.proof) != 1 {
-		return fmt.Errorf("%w: the server does not know our ticket", errFrame)
-	}
-	l.proof = nil
-	return nil
 }

@@ -1,0 +1,72 @@
+package tcp
+
+import (
+	"context"
+	"crypto/subtle"
+	"errors"
+	"fmt"
+	"io"
+	"time"
+
+	"objstore/internal/wire"
+)
+
+// errNoProof means that the server closed the connection instead of answering the ticket.
+var errNoProof = errors.New("the server did not accept the ticket")
+
+// connectPlain opens a plaintext connection. A server that has restarted knows none of the stored tickets, so a refused
+// ticket is replaced once.
+func (c *Client) connectPlain(ctx context.Context, p *peer, addr string) (*link, error) {
+	l, err := c.connectWithTicket(ctx, p, addr)
+	if !errors.Is(err, errNoProof) || ended(ctx) != nil {
+		return l, err
+	}
+	p.wallet.clear()
+	c.n.retries.Add(1)
+	return c.connectWithTicket(ctx, p, addr)
+}
+
+// connectWithTicket returns only when the server has sent its proof. Until then the server counts the connection as
+// pending, so returning earlier would let a burst of dials exceed wire.MaxShardDials there.
+func (c *Client) connectWithTicket(ctx context.Context, p *peer, addr string) (*link, error) {
+	ticket, err := p.wallet.ticket(ctx, c.cfg.Caller, p.node)
+	if err != nil {
+		return nil, err
+	}
+	conn, err := wire.DialTCP(ctx, addr, c.cfg.DialTimeout)
+	if err != nil {
+		return nil, err
+	}
+	l := newLink(conn)
+	stop := l.begin(ctx, c.cfg.TLSTimeout)
+	err = l.exchangeTicket(ticket)
+	if !stop() && err == nil {
+		err = ctx.Err()
+	}
+	if err == nil {
+		err = conn.SetDeadline(time.Time{})
+	}
+	if errors.Is(err, errFrame) {
+		c.n.garbage.Add(1)
+	}
+	if err != nil {
+		l.close()
+		return nil, err
+	}
+	return l, nil
+}
+
+// exchangeTicket sends the first half of the ticket and expects the second, which only the node that issued it knows.
+func (l *link) exchangeTicket(ticket [ticketSize]byte) error {
+	if _, err := l.conn.Write(append([]byte(PlainMagic), ticket[:ticketHalf]...)); err != nil {
+		return err
+	}
+	var proof [ticketHalf]byte
+	if _, err := io.ReadFull(l.br, proof[:]); err != nil {
+		return fmt.Errorf("%w: %w", errNoProof, err)
+	}
+	if subtle.ConstantTimeCompare(proof[:], ticket[ticketHalf:]) != 1 {
+		return fmt.Errorf("%w: the server sent a wrong proof for the ticket", errFrame)
+	}
+	return nil
+}
