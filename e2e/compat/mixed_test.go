@@ -28,6 +28,24 @@ func TestMixedClusterOverRDMA(t *testing.T) {
 	c.awaitRDMA(m, fabric)
 }
 
+// The release sends its first request with the ticket, and the current version waits for the server's proof.
+func TestMixedClusterInPlaintext(t *testing.T) {
+	c := newCluster(t)
+	for _, n := range c.nodes {
+		n.env = append(n.env, "OBJ_SHARD_TLS=off")
+	}
+	c.bootstrap(release, current, release, current)
+	c.awaitHealthy()
+	m := manifest{}
+	for i, n := range c.nodes {
+		m.writer(t, n, bucketName(i)).put("object", fileSize)
+	}
+	c.verifyShards(m)
+	for _, n := range c.nodes {
+		m.verify(t, n)
+	}
+}
+
 // awaitRDMA writes and reads through every node until the device has seen each process read shard data from each other one.
 func (c *testCluster) awaitRDMA(m manifest, fabric string) {
 	c.poll("RDMA between all nodes", func() error {

@@ -36,7 +36,7 @@ type Config struct {
 	Caller      wire.Caller
 	MaxConns    int // to each node; operations beyond wait within their context
 	DialTimeout time.Duration
-	TLSTimeout  time.Duration
+	TLSTimeout  time.Duration // also for the ticket exchange of a plaintext connection
 	IdleTimeout time.Duration
 	MaxBackoff  time.Duration
 	OpTimeout   time.Duration

@@ -11,8 +11,8 @@ import (
 	"objstore/internal/wire"
 )
 
-// errNoProof means that the server closed the connection instead of answering the ticket.
-var errNoProof = errors.New("the server did not accept the ticket")
+// errNoProof means that the server closed the connection or did not answer in time.
+var errNoProof = errors.New("the server did not confirm the ticket")
 
 // connectPlain opens a plaintext connection. A server that has restarted knows none of the stored tickets, so a refused
 // ticket is replaced once.

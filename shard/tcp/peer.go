@@ -266,9 +266,8 @@ func (p *peer) exchange(ctx context.Context, op string, begin func(*link, contex
 			p.leave(l)
 			return local.err
 		}
-		again := l.reused // had been idle: the server may have restarted
 		p.broke(ctx, l, err)
-		if try > 0 || !again || ctx.Err() != nil || errors.Is(err, errFrame) {
+		if try > 0 || !l.reused || ctx.Err() != nil || errors.Is(err, errFrame) {
 			return connError(ctx, op, p.who, err)
 		}
 		p.c.n.retries.Add(1)
