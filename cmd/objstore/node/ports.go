@@ -14,6 +14,7 @@ import (
 	"objstore/cmd/objstore/internal/auditlog"
 	"objstore/cmd/objstore/internal/httpserver"
 	"objstore/cmd/objstore/internal/membership"
+	"objstore/cmd/objstore/internal/nodereport"
 	"objstore/cmd/objstore/internal/rdmasetup"
 	"objstore/cmd/objstore/internal/s3rdma"
 	"objstore/internal/ident"
@@ -31,6 +32,7 @@ type ports struct {
 	registry   *prometheus.Registry
 	metrics    *admin.Metrics
 	audit      *auditlog.Log
+	rdmaLog    nodereport.Log
 }
 
 func (p *process) openPorts(ctx context.Context) (*ports, error) {
@@ -67,7 +69,7 @@ func (p *process) openPorts(ctx context.Context) (*ports, error) {
 	o.addresses = cluster.Node{Name: cfg.Name, StartID: ident.New(), S3: advertise(cfg.S3), Admin: advertise(cfg.Admin),
 		Internode: advertise(cfg.Internode), Gossip: advertise(o.gossipBind)}
 	o.rdma, err = rdmasetup.Open(ctx, rdmasetup.Config{Settings: cfg.Settings, StartID: o.addresses.StartID, Host: membership.HostOf(o.addresses.Internode),
-		Metrics: o.metrics, Out: cfg.Out, Log: cfg.Log})
+		Metrics: o.metrics, Out: cfg.Out, Log: o.rdmaLog.Tee(cfg.Log)})
 	if err != nil {
 		return nil, Refused{err}
 	}
