@@ -99,6 +99,7 @@ type api struct {
 	scaler    Scaler
 	backups   BackupWriter
 	recoverer Recoverer
+	reporter  TrafficReporter
 }
 
 // New returns the handler of the admin port.
@@ -112,6 +113,7 @@ func New(cfg Config, node Node) (http.Handler, error) {
 	a.scaler, _ = node.(Scaler)
 	a.backups, _ = node.(BackupWriter)
 	a.recoverer, _ = node.(Recoverer)
+	a.reporter, _ = node.(TrafficReporter)
 	mux := http.NewServeMux()
 	mux.Handle("GET /metrics", promhttp.HandlerFor(cfg.Metrics, promhttp.HandlerOpts{Timeout: scrapeTimeout, MaxRequestsInFlight: maxScrapes, ErrorHandling: promhttp.ContinueOnError}))
 	mux.HandleFunc("GET /-/live", func(w http.ResponseWriter, _ *http.Request) { w.Write([]byte("ok\n")) })

@@ -8,6 +8,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
+
+	"objstore/internal/meter"
 )
 
 // Metrics are the hooks that components call as they work. Every name begins with objstore_, units are seconds and
@@ -34,6 +36,8 @@ type Metrics struct {
 
 	s3Cache    sync.Map // s3Labels → *s3Counters
 	shardCache sync.Map // shardLabels → *ShardCounter
+
+	meter meter.Meter
 }
 
 type s3Labels struct {
@@ -103,6 +107,9 @@ func NewMetrics(reg prometheus.Registerer, runtime bool) (*Metrics, error) {
 	return m, nil
 }
 
+// Meter returns the counters behind GET /v1/traffic. Metrics adds requests, fallbacks, declines and failures to them.
+func (m *Metrics) Meter() *meter.Meter { return &m.meter }
+
 // S3 counts one answered request.
 func (m *Metrics) S3(op string, code int, in, out int64, took time.Duration) {
 	l := s3Labels{op, code}
@@ -113,6 +120,7 @@ func (m *Metrics) S3(op string, code int, in, out int64, took time.Duration) {
 	}
 	c := v.(*s3Counters)
 	c.requests.Inc()
+	m.meter.Request(op, code, took)
 	c.seconds.Observe(took.Seconds())
 	if in > 0 {
 		c.in.Add(float64(in))
@@ -125,6 +133,9 @@ func (m *Metrics) S3(op string, code int, in, out int64, took time.Duration) {
 // S3RDMA counts one S3 request that asked for RDMA. The labels come from the code, never from a request.
 func (m *Metrics) S3RDMA(op, outcome, reason string) {
 	m.s3RDMA.WithLabelValues(op, outcome, reason).Inc()
+	if outcome == "declined" {
+		m.meter.Event(meter.Decline, reason, 1)
+	}
 }
 
 // S3Begin and S3End keep the number of requests in flight.
@@ -149,7 +160,10 @@ func (m *Metrics) S3Idle() time.Duration {
 }
 
 // S3RDMAFailure counts one transfer over RDMA that failed.
-func (m *Metrics) S3RDMAFailure(cause string) { m.s3RDMAFail.WithLabelValues(cause).Inc() }
+func (m *Metrics) S3RDMAFailure(cause string) {
+	m.s3RDMAFail.WithLabelValues(cause).Inc()
+	m.meter.Event(meter.Failure, cause, 1)
+}
 
 // Shard returns the counter of a transport (tcp, rdma, local) and an operation (put, get, repair).
 func (m *Metrics) Shard(transport, op string) *ShardCounter {
@@ -169,7 +183,10 @@ func (m *Metrics) CountShard(transport, op string, n int, took time.Duration) {
 
 // Fallback counts one shard that RDMA did not carry as a whole. Reasons come from the code; each is shown from the first
 // scrape on once it was named here with zero.
-func (m *Metrics) Fallback(reason string, n int) { m.fallbacks.WithLabelValues(reason).Add(float64(n)) }
+func (m *Metrics) Fallback(reason string, n int) {
+	m.fallbacks.WithLabelValues(reason).Add(float64(n))
+	m.meter.Event(meter.Fallback, reason, n)
+}
 
 // ConnectionRefused counts an internode connection that was closed for a reason of this name.
 func (m *Metrics) ConnectionRefused(reason string) { m.wireRefused.WithLabelValues(reason).Inc() }

@@ -2,6 +2,7 @@ package admin
 
 import (
 	"context"
+	"net/http"
 	"time"
 )
 
@@ -46,9 +47,9 @@ type NodeTraffic struct {
 	Name  string `json:"name"`
 	Error string `json:"error,omitempty"` // why the other fields are unknown
 
-	Peers []PeerTraffic `json:"peers,omitempty"` // by ID
+	Peers []PeerTraffic `json:"peers,omitempty"` // by ID; only those with traffic
 
-	ClientRDMA Flow `json:"client_rdma"` // object data to and from S3 clients
+	ClientRDMA Flow `json:"client_rdma"` // object data to and from S3 clients, including what this node placed directly
 	ClientHTTP Flow `json:"client_http"`
 
 	Fallbacks []ReasonCount `json:"fallbacks,omitempty"` // shards that fell back from RDMA to TCP
@@ -75,6 +76,10 @@ type ReasonCount struct {
 	Reason string `json:"reason"`
 	Total  uint64 `json:"total"`  // never 0
 	Recent uint64 `json:"recent"` // in the period that Traffic.Samples covers
+}
+
+func (a *api) traffic(ctx context.Context, _ *http.Request) (any, error) {
+	return a.reporter.Traffic(ctx)
 }
 
 // Traffic returns the cluster's recent traffic.

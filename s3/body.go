@@ -32,6 +32,8 @@ type bodyReader struct {
 	n     int64
 	ended bool        // io.EOF was seen
 	cut   atomic.Bool // Interrupt was called
+
+	observer DataObserver // nil unless the body is object data
 }
 
 // Interrupt makes a Read fail that is blocked in another goroutine, and all later ones.
@@ -57,6 +59,9 @@ func (b *bodyReader) Read(p []byte) (int, error) {
 	}
 	n, err := b.body.Read(p)
 	b.n += int64(n)
+	if b.observer != nil {
+		b.observer.ObserveReceived(n)
+	}
 	if err == nil {
 		return n, nil
 	}
@@ -138,7 +143,7 @@ func (q *request) attach(p *payload) error {
 	if q.servesRDMA() {
 		return q.attachRDMA(p)
 	}
-	q.body = &bodyReader{body: q.r.Body, w: q.w, idle: q.h.cfg.IdleTimeout}
+	q.body = q.newBodyReader()
 	p.r, p.cut = q.body, q.body.Interrupt
 	mode := q.grant.Mode
 	if v := q.r.Header.Get("X-Amz-Decoded-Content-Length"); v != "" && q.op.body && !mode.Streaming() && v != itoa(p.length) {

@@ -136,7 +136,7 @@ func (q *request) sendBody(obj *object.Object, s span, status int, body bool) er
 		return nil
 	}
 	before := q.w.bytes
-	err := obj.WriteRange(q.ctx(), &bodyWriter{q.w, status}, s.off, s.n)
+	err := obj.WriteRange(q.ctx(), &bodyWriter{q.w, status, q.h.data}, s.off, s.n)
 	if err == nil && q.w.bytes-before != s.n {
 		err = apierr.Errorf(apierr.InternalError, "the engine wrote %d of %d bytes", q.w.bytes-before, s.n)
 	}

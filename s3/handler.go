@@ -29,6 +29,7 @@ type Handler struct {
 	auth   *auth.Verifier
 	routes *router
 	rdma   *rdma.Gate
+	data   DataObserver  // may be nil
 	slots  chan struct{} // one for each request being served
 	now    func() time.Time
 	told   atomic.Int64 // when a failed check was last logged, Unix nanoseconds
@@ -68,6 +69,7 @@ func New(cfg Config, deps Deps) (http.Handler, error) {
 		slots: make(chan struct{}, cfg.MaxRequests), rdmaQueue: make(chan struct{}, rdmaQueueLimit(cfg.MaxRequests)),
 		bufferedBodies: make(chan struct{}, bufferedBodyLimit(cfg.MaxRequests)),
 		unsignedBodies: make(chan struct{}, bufferedBodyLimit(cfg.MaxRequests))}
+	h.data, _ = deps.Metrics.(DataObserver)
 	// One catch-all. Without SkipClean and UseEncodedPath keys with "//", ".." or "%2F" would be redirected or changed.
 	m := mux.NewRouter().SkipClean(true).UseEncodedPath()
 	m.PathPrefix("/").HandlerFunc(h.serve)

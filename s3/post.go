@@ -98,7 +98,7 @@ func (q *request) readUnauthenticated(places chan struct{}, read func() error) e
 		return err
 	}
 	defer release()
-	q.body = &bodyReader{body: q.r.Body, w: q.w, idle: q.h.cfg.IdleTimeout}
+	q.body = q.newBodyReader()
 	timeout := time.AfterFunc(strangerTime, q.body.Interrupt)
 	err = read()
 	if !timeout.Stop() {

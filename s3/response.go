@@ -19,6 +19,8 @@ type responseWriter struct {
 	status int
 	bytes  int64
 	cut    atomic.Bool // Interrupt was called
+
+	observer DataObserver // nil unless the body is object data
 }
 
 func newResponseWriter(w http.ResponseWriter, r *http.Request, idle time.Duration) *responseWriter {
@@ -67,6 +69,9 @@ func (w *responseWriter) Write(p []byte) (int, error) {
 		w.spent, began = w.spent+now.Sub(began), now
 		total += n
 		w.bytes += int64(n)
+		if w.observer != nil {
+			w.observer.ObserveSent(n)
+		}
 		if p = p[n:]; err != nil || len(p) == 0 {
 			return total, err
 		}
@@ -75,14 +80,16 @@ func (w *responseWriter) Write(p []byte) (int, error) {
 
 // bodyWriter sends the status with the first byte, so that a read that fails before it can still become an error.
 type bodyWriter struct {
-	w      *responseWriter
-	status int
+	w        *responseWriter
+	status   int
+	observer DataObserver // may be nil
 }
 
 func (b *bodyWriter) Write(p []byte) (int, error) {
 	if b.w.status == 0 {
 		b.w.WriteHeader(b.status)
 	}
+	b.w.observer = b.observer
 	return b.w.Write(p)
 }
 

@@ -44,6 +44,7 @@ const (
 	MethodReplicaChange Method = 13 // create or remove a Raft replica, change membership at the leader (cluster controller)
 	MethodReportShard   Method = 14 // a check found a shard bad: make a repair row (repair)
 	MethodQueryAt       Method = 15 // as MethodQuery, and says at which index it was answered (metadata/router)
+	MethodTraffic       Method = 16 // the called node's recent traffic (admin)
 	MethodRDMAHello     Method = 20 // make an RDMA connection: one side's queue pairs, reply the other's (shard/rdma)
 	MethodRDMAReady     Method = 21 // that connection may be used now (shard/rdma)
 	MethodSpeedRun      Method = 22 // measure the shard transport from the node that is called to another (shard/speed)

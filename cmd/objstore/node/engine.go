@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"objstore/cluster"
+	"objstore/cmd/objstore/internal/traffic"
 	"objstore/cmd/objstore/internal/transport"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
@@ -48,6 +49,11 @@ func (s *storage) bucketDeps() cluster.BucketDeps {
 	return cluster.BucketDeps{Source: s.group0, Spans: s.router}
 }
 
+// meteredDialer returns a dialer that counts shard bytes per peer.
+func (s *storage) meteredDialer(ports *ports) traffic.Dialer {
+	return traffic.Dialer{Dialer: s.transport.Dialer(), Meter: ports.metrics.Meter()}
+}
+
 func newEngine(cfg Config, ports *ports, s *storage) (*object.Engine, error) {
 	set := cfg.Settings
 	inline := set.InlineBytes
@@ -63,7 +69,7 @@ func newEngine(cfg Config, ports *ports, s *storage) (*object.Engine, error) {
 	}
 	return object.New(object.Config{Node: s.id.Node.ID, StartID: s.id.Node.StartID, MaxInline: inline, GraceMin: set.PutGrace, HedgeMin: set.HedgeAfter,
 		MetadataTimeout: set.RetryDeadline + 2*time.Second, MaxStreams: transport.MaxStreamedUploads},
-		object.Deps{Router: s.router, Cluster: s.group0, Dialer: s.transport.Dialer(), Buckets: buckets{s.bucketDeps()},
+		object.Deps{Router: s.router, Cluster: s.group0, Dialer: s.meteredDialer(ports), Buckets: buckets{s.bucketDeps()},
 			Pool: s.transport.ObjectPool(), Alive: s.member.Alive, CountShard: ports.metrics.CountShard, OnEvent: onEvent})
 }
 
@@ -72,7 +78,7 @@ func newRepair(cfg Config, ports *ports, s *storage, engine *object.Engine, curs
 	w := repair.New(repair.Config{Self: s.id.Node.ID, Concurrency: set.RepairConcurrency, CommitAge: set.RepairAge, GarbageGrace: set.GarbageGrace,
 		VerifyInterval: set.VerifyInterval, VerifyRate: set.VerifyRateBytes, MoveRate: set.MoveRateBytes,
 		LifecycleInterval: set.LifecycleInterval, LifecycleDay: set.LifecycleDay},
-		repair.Deps{Router: s.router, Source: s.group0, Dialer: s.transport.Dialer(), Pool: s.transport.RepairPool(), Alive: s.member.Alive,
+		repair.Deps{Router: s.router, Source: s.group0, Dialer: s.meteredDialer(ports), Pool: s.transport.RepairPool(), Alive: s.member.Alive,
 			Leads: s.hosts.Leads, Disowned: s.transport.Disowned, Count: ports.metrics.CountShard, Peers: s.transport.Client(), Cursors: cursors,
 			FenceDeletes: s.shards.FenceDeletes, ClientsIdle: ports.metrics.S3Idle,
 			Liveness:   s.member.Liveness,

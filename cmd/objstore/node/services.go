@@ -24,6 +24,7 @@ import (
 	"objstore/cmd/objstore/internal/replicas"
 	"objstore/cmd/objstore/internal/s3rdma"
 	"objstore/cmd/objstore/internal/scaling"
+	"objstore/cmd/objstore/internal/traffic"
 	"objstore/cmd/objstore/internal/upgrade"
 	"objstore/internal/fabric"
 	"objstore/internal/iam"
@@ -45,6 +46,7 @@ type services struct {
 	fabric     *fabricwatch.Watcher
 	s3rdma     *s3rdma.Service
 	admin      *adminsvc.Service
+	traffic    *traffic.Service
 	upgrade    *upgrade.Service
 	backup     *backupsvc.Service
 	renewer    *certrenew.Renewer
@@ -60,6 +62,7 @@ type adminAPI struct {
 	admin.Scaler
 	admin.BackupWriter
 	admin.Recoverer
+	admin.TrafficReporter
 }
 
 type speedTester interface {
@@ -95,6 +98,8 @@ func (p *process) newServices(ports *ports, s *storage) (*services, error) {
 	v.admin = adminsvc.New(adminsvc.Deps{Self: self.ID, Version: cfg.Version, TokenTTL: cfg.Settings.TokenTTL, Source: s.group0, Caller: caller,
 		Router: s.router, Members: s.member, Replicas: s.hosts, Drives: s.drives, Tasks: v.tasks, Repair: v.repair,
 		RebuildAfter: cfg.Settings.RebuildAfter, RDMA: ports.rdma.Info, S3RDMA: v.s3rdma.Info, Metrics: ports.registry, Log: cfg.Log})
+	v.traffic = traffic.New(traffic.Config{Self: self.ID, View: s.group0.View, Alive: s.member.Alive, Caller: caller, Meter: ports.metrics.Meter(),
+		ClientRDMA: v.s3rdma.ClientBytes, MovedBytes: v.repair.Metrics.MovedBytes.Load})
 	v.rebalancer = rebalance.NewController(rebalance.Config{Source: s.group0, Survey: v.admin.Survey, Leading: s.hosts.LeadsConfig,
 		After: cfg.Settings.RebuildAfter, Log: cfg.Log})
 	v.upgrade = upgrade.New(upgrade.Config{Version: cfg.Version, Source: s.group0, Caller: caller, RaiseFolders: s.drives.RaiseFormat, FolderFormat: s.drives.Format})
@@ -117,6 +122,7 @@ func (p *process) newServices(ports *ports, s *storage) (*services, error) {
 	s.member.Serve(handle)
 	v.mirror.Serve(handle)
 	v.admin.Serve(handle)
+	v.traffic.Serve(handle)
 	v.upgrade.Serve(handle)
 	v.backup.Serve(handle)
 	membership.NewAdmitter(s.member, s.group0, v.admin.CanReplace).Serve(handle)
@@ -154,7 +160,7 @@ func (p *process) startServices(ctx context.Context, ports *ports, s *storage) e
 	p.essential(ctx, v.controller.Run)
 	p.background(ctx, func(ctx context.Context) { s.member.StopIfRemoved(ctx, s.group0, p.fatal) })
 	p.background(ctx, s.keeper.Run, v.mirror.Run, v.tasks.Run, v.repair.Run, v.cursors.Run, v.admin.Run, v.fabric.Run, v.renewer.Run, v.rebalancer.Run, v.authority.Run,
-		func(ctx context.Context) { s.hosts.Balance(ctx, s.group0, s.member.Alive) })
+		v.traffic.Run, func(ctx context.Context) { s.hosts.Balance(ctx, s.group0, s.member.Alive) })
 	if err := p.serveClients(ctx, ports, s, v); err != nil {
 		return err
 	}
@@ -187,6 +193,6 @@ func (p *process) serveClients(ctx context.Context, ports *ports, s *storage, v 
 		Authority: v.authority, Audit: ports.audit.Record,
 		Buckets: &bucketsvc.Service{Source: s.group0, Router: s.router, Engine: v.engine, UserName: v.authority.UserName},
 		Health:  checker, Admin: adminAPI{v.admin, s.transport, v.fabric, lost.New(s.router, s.group0), scaler, v.backup,
-			lossreport.New(s.router, s.group0, s.transport.Dialer())}, Upgrader: v.upgrade, RDMA: overRDMA,
+			lossreport.New(s.router, s.group0, s.transport.Dialer()), v.traffic}, Upgrader: v.upgrade, RDMA: overRDMA,
 		Metrics: ports.metrics, Registry: ports.registry, Fatal: p.fatal})
 }

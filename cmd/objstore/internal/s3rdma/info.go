@@ -114,3 +114,13 @@ func (s *Service) Info() admin.S3RDMAInfo {
 	}
 	return info
 }
+
+// ClientBytes returns the bytes that this node's adapters have read from and written to the memory of clients. They include
+// direct placement, and grow while a transfer runs.
+func (s *Service) ClientBytes() (received, sent uint64) {
+	st := s.Stats()
+	if st == nil {
+		return 0, 0
+	}
+	return uint64(st.ReadBytes), uint64(st.WrittenBytes)
+}
