@@ -46,6 +46,7 @@ func (a *api) routes() []route {
 	return []route{
 		{"GET /v1/info", "admin:GetInfo", unlogged, true, a.reply(a.info)},
 		{"GET /v1/config", "admin:GetConfig", unlogged, true, a.reply(a.config)},
+		a.nodeReportRoute(),
 		{"GET /v1/traffic", "admin:GetTraffic", unlogged, a.reporter != nil, a.reply(a.traffic)},
 		{"GET /v1/object", "admin:CheckObject", unlogged, true, a.reply(a.object)},
 		{"GET /v1/lost", "admin:ListLostObjects", unlogged, a.lister != nil, a.reply(a.lost)},

@@ -5,7 +5,7 @@ package policy
 func AdminActions() []string {
 	return []string{
 		"admin:GetInfo", "admin:GetConfig", "admin:GetDrive", "admin:GetUpgrade", "admin:GetRebalance", "admin:GetRecovery",
-		"admin:GetTraffic", "admin:GetBucket", "admin:ListBuckets", "admin:ListLostObjects", "admin:ListIdentities",
+		"admin:GetTraffic", "admin:GetNodeReport", "admin:GetBucket", "admin:ListBuckets", "admin:ListLostObjects", "admin:ListIdentities",
 
 		"admin:CheckObject", "admin:RunSpeedtest", "admin:RunPFCCheck", "admin:Profile", "admin:ReportRecovery",
 		"admin:ChangeDrive", "admin:AddDrive", "admin:ChangeLayout", "admin:FinalizeUpgrade", "admin:SetBucketQuota",

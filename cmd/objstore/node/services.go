@@ -20,6 +20,7 @@ import (
 	"objstore/cmd/objstore/internal/lossreport"
 	"objstore/cmd/objstore/internal/lost"
 	"objstore/cmd/objstore/internal/membership"
+	"objstore/cmd/objstore/internal/nodereport"
 	"objstore/cmd/objstore/internal/rebalance"
 	"objstore/cmd/objstore/internal/replicas"
 	"objstore/cmd/objstore/internal/s3rdma"
@@ -47,6 +48,7 @@ type services struct {
 	s3rdma     *s3rdma.Service
 	admin      *adminsvc.Service
 	traffic    *traffic.Service
+	reports    *nodereport.Service
 	upgrade    *upgrade.Service
 	backup     *backupsvc.Service
 	renewer    *certrenew.Renewer
@@ -63,6 +65,7 @@ type adminAPI struct {
 	admin.BackupWriter
 	admin.Recoverer
 	admin.TrafficReporter
+	admin.NodeReporter
 }
 
 type speedTester interface {
@@ -92,12 +95,14 @@ func (p *process) newServices(ports *ports, s *storage) (*services, error) {
 		Transport: s.transport, RDMA: ports.rdma})
 	p.onClose(v.fabric.Close)
 	v.s3rdma = s3rdma.New(s3rdma.Deps{Self: self.ID, StartID: self.StartID, Settings: cfg.Settings, View: s.group0.View,
-		Caller: caller, Handle: handle, Store: s.shards.Store, Buffers: ports.rdma.Memory(), Metrics: ports.metrics, Log: cfg.Log,
+		Caller: caller, Handle: handle, Store: s.shards.Store, Buffers: ports.rdma.Memory(), Metrics: ports.metrics, Log: ports.rdmaLog.Tee(cfg.Log),
 		Addresses: func(ctx context.Context, id ident.Node) ([]string, error) { return adminsvc.Addresses(ctx, caller, id) }})
 	p.onClose(v.s3rdma.Close)
 	v.admin = adminsvc.New(adminsvc.Deps{Self: self.ID, Version: cfg.Version, TokenTTL: cfg.Settings.TokenTTL, Source: s.group0, Caller: caller,
 		Router: s.router, Members: s.member, Replicas: s.hosts, Drives: s.drives, Tasks: v.tasks, Repair: v.repair,
 		RebuildAfter: cfg.Settings.RebuildAfter, RDMA: ports.rdma.Info, S3RDMA: v.s3rdma.Info, Metrics: ports.registry, Log: cfg.Log})
+	v.reports = nodereport.New(nodereport.Deps{Self: self.ID, Version: cfg.Version, Settings: cfg.Settings, View: s.group0.View, Caller: caller,
+		Metrics: ports.registry, RDMA: ports.rdma.Info, S3RDMA: v.s3rdma.Info, RDMALog: &ports.rdmaLog})
 	v.traffic = traffic.New(traffic.Config{Self: self.ID, View: s.group0.View, Alive: s.member.Alive, Caller: caller, Meter: ports.metrics.Meter(),
 		ClientRDMA: v.s3rdma.ClientBytes, MovedBytes: v.repair.Metrics.MovedBytes.Load})
 	v.rebalancer = rebalance.NewController(rebalance.Config{Source: s.group0, Survey: v.admin.Survey, Leading: s.hosts.LeadsConfig,
@@ -122,6 +127,7 @@ func (p *process) newServices(ports *ports, s *storage) (*services, error) {
 	s.member.Serve(handle)
 	v.mirror.Serve(handle)
 	v.admin.Serve(handle)
+	v.reports.Serve(handle)
 	v.traffic.Serve(handle)
 	v.upgrade.Serve(handle)
 	v.backup.Serve(handle)
@@ -193,6 +199,6 @@ func (p *process) serveClients(ctx context.Context, ports *ports, s *storage, v 
 		Authority: v.authority, Audit: ports.audit.Record,
 		Buckets: &bucketsvc.Service{Source: s.group0, Router: s.router, Engine: v.engine, UserName: v.authority.UserName},
 		Health:  checker, Admin: adminAPI{v.admin, s.transport, v.fabric, lost.New(s.router, s.group0), scaler, v.backup,
-			lossreport.New(s.router, s.group0, s.transport.Dialer()), v.traffic}, Upgrader: v.upgrade, RDMA: overRDMA,
+			lossreport.New(s.router, s.group0, s.transport.Dialer()), v.traffic, v.reports}, Upgrader: v.upgrade, RDMA: overRDMA,
 		Metrics: ports.metrics, Registry: ports.registry, Fatal: p.fatal})
 }
