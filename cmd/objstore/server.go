@@ -71,13 +71,16 @@ three could, the server refuses to start and changes nothing.
 TLS, SETTINGS AND SIGNALS
 With --tls-cert and --tls-key, the S3 and admin ports serve HTTPS. Both files are reloaded when they change.
 Settings are OBJ_ environment variables; objstore config lists them. An unknown or invalid setting is reported and stops the start.
-SIGTERM and SIGINT shut the node down cleanly.`,
+SIGTERM and SIGINT shut the node down cleanly. Under systemd, the node reports readiness as soon as its ports answer.`,
 			"0  clean shutdown", "1  the node failed; the last message gives the cause", "2  invalid flags, folders or settings"),
 		Example: `  objstore server --bootstrap-expect 4 /mnt/drive1 /mnt/drive2
   objstore server --join 10.0.0.1 --token-file token /mnt/drive1 /mnt/drive2
   objstore server --existing /mnt/drive1 /mnt/drive2`,
 		Args: func(c *cobra.Command, args []string) error {
 			o.dirs = args
+			if len(args) == 0 && e.get("NOTIFY_SOCKET") != "" {
+				return usage(errors.New("the service has no data folders: set OBJSTORE_DIRS in /etc/objstore/objstore.env"))
+			}
 			if o.expect == 0 && c.Flags().Changed("bootstrap-expect") {
 				o.expect = -1 // 0 is what stands there when it is not given
 			}

@@ -184,7 +184,8 @@ func (c *Cluster) launch(ch *child, flags []string) error {
 	}
 	env := make([]string, 0, len(c.cfg.Env)+2)
 	for _, kv := range c.cfg.Env {
-		if !strings.HasPrefix(kv, "OBJ_ROOT_ACCESS_KEY=") && !strings.HasPrefix(kv, "OBJ_ROOT_SECRET_KEY=") {
+		// With NOTIFY_SOCKET, a node would report its own start and stop as those of the service that runs objstore dev.
+		if name, _, _ := strings.Cut(kv, "="); name != "OBJ_ROOT_ACCESS_KEY" && name != "OBJ_ROOT_SECRET_KEY" && name != "NOTIFY_SOCKET" {
 			env = append(env, kv)
 		}
 	}

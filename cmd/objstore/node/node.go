@@ -44,6 +44,7 @@ func Run(ctx context.Context, cfg Config) error {
 		}
 		return p.finish(err)
 	}
+	p.notifyReady()
 	select {
 	case <-ctx.Done():
 		cfg.Log.Info("stopping")
@@ -76,6 +77,7 @@ func (p *process) start(ctx context.Context) error {
 // step runs one step of the start, and logs what the start is waiting for while it is slow.
 func step[T any](p *process, name string, f func() (T, error)) (T, error) {
 	p.setStage("the " + name + " component")
+	p.notifyStarting(name)
 	done := make(chan struct{})
 	var reporter sync.WaitGroup
 	defer reporter.Wait()
@@ -132,6 +134,7 @@ func (p *process) setStage(name string) { p.stage.Store(&name) }
 
 // finish shuts the node down within a time limit. err is why the node stops; it comes last, so that it is the last line printed.
 func (p *process) finish(err error) error {
+	p.notifyStopping()
 	p.setStage("client requests")
 	down := make(chan error, 1)
 	go func() { down <- p.shutdown() }()
