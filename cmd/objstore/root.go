@@ -84,7 +84,7 @@ func newRoot(e env) *cobra.Command {
 	}
 	root.SetFlagErrorFunc(func(_ *cobra.Command, err error) error { return usage(parse.FlagError(err)) })
 	root.CompletionOptions.DisableDefaultCmd = true
-	root.AddCommand(newServer(e), newDev(e), newAdmin(e), newCluster(e), newRecover(e), newConfig(e), newVersion(e), newHealthcheck(e), newBench(e), newRDMABench(e), newPFCCheck(e))
+	root.AddCommand(newServer(e), newDev(e), newAdmin(e), newCluster(e), newRecover(e), newConfig(e), newVersion(e), newHealthcheck(e), newBench(e), newRDMABench(e), newPFCCheck(e), newCompletion(e))
 	return root
 }
 
