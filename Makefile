@@ -1,4 +1,6 @@
-# make build           build bin/objstore; GOFLAGS=-tags=nordma makes it static, without RDMA
+# make build           build bin/objstore and bin/pfc-check; GOFLAGS=-tags=nordma makes them static, without RDMA
+# make install         install under PREFIX (default /usr/local), staged in DESTDIR if set; make uninstall reverses it
+# make dist            build deb, rpm and tar.gz for ARCHES (default amd64 arm64) in DIST_DIR (default dist)
 # make dev             run a four-node cluster on this machine
 # make demo-rdma       store files over emulated RDMA, kill a node, and read them back
 # make double DEST=DIR build the emulated RDMA device
@@ -20,12 +22,14 @@
 SHELL   := bash
 GO      ?= go
 VERSION ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo devel)
-LDFLAGS := -s -w -X main.version=$(VERSION)
-BUILD   := $(GO) build -ldflags '$(LDFLAGS)'
+LDFLAGS  = -s -w -X main.version=$(VERSION)
+BUILD    = $(GO) build -ldflags '$(LDFLAGS)'
 
 # The version comes from git describe above; stamping would fail where git distrusts the folder's owner.
 export GOFLAGS += -buildvcs=false
 
+ARCHES ?= amd64 arm64
+DIST_DIR ?= dist
 DEV_DIR ?= dev-data
 DEV_ARGS ?=
 BENCH_ARGS ?=
@@ -36,12 +40,28 @@ TEST_TIMEOUT ?= 40m
 # Packages whose concurrency is worth the race detector's slowness; metadata itself and internal/lint have none.
 RACE := ./admin/... ./client/... ./cluster/... ./cmd/... $(addprefix ./internal/,clientwait fabric/... loadgen verbs/... wire/...) ./metadata/host/... ./metadata/router ./object/... ./repair/... ./s3/... ./shard/...
 
-.PHONY: build dev test test-slow tools vet lint unit race e2e demo-rdma test-softroce test-s3rdma double check bench bench-peer bench-scale bench-s3rdma bench-softroce clean
+.PHONY: build binary install uninstall dist dev test test-slow tools vet lint unit race e2e demo-rdma test-softroce test-s3rdma double check bench bench-peer bench-scale bench-s3rdma bench-softroce clean
 
-build:
+build: binary
+	CGO_ENABLED=0 $(BUILD) -o bin/pfc-check ./scripts/pfc-check
+	GO=$(GO) scripts/build-extras bin
+
+binary:
 	CGO_ENABLED=0 $(BUILD) -o bin/objstore ./cmd/objstore
 
-dev: build
+# Only the checkout's owner builds, so that sudo make install needs no Go and leaves no files of root here.
+install:
+	@if [ -O . ] && command -v $(GO) >/dev/null; then $(MAKE) build; else echo "Installing the result of the last make build."; fi
+	@deploy/install
+
+uninstall:
+	@deploy/install --uninstall
+
+# Without VERSION=, the script derives one that package managers can order.
+dist:
+	GO=$(GO) scripts/dist '$(DIST_DIR)' '$(if $(filter file,$(origin VERSION)),,$(VERSION))' $(ARCHES)
+
+dev: binary
 	exec bin/objstore dev --dir $(DEV_DIR) $(DEV_ARGS)
 
 # Status 77: packages are missing and this user cannot install them. The tests that need them skip.
@@ -72,9 +92,9 @@ race:
 
 # One package at a time: each test has a cluster of its own on this machine's cores.
 e2e:
-	$(GO) test -count=1 -p 1 -timeout $(TEST_TIMEOUT) -v ./e2e ./e2e/apps ./e2e/compat ./e2e/s3rdma
+	$(GO) test -count=1 -p 1 -timeout $(TEST_TIMEOUT) -v ./e2e ./e2e/apps ./e2e/compat ./e2e/install ./e2e/s3rdma
 
-demo-rdma: build
+demo-rdma: binary
 	scripts/demo-rdma $(DEMO_ARGS)
 
 # Real RDMA verbs in emulated machines. Says why and skips where no such machine can run.
@@ -98,13 +118,13 @@ check: vet
 	CGO_ENABLED=0 $(GO) build -tags nordma ./...
 	$(GO) build -race -o bin/objstore-race ./cmd/objstore
 
-bench: build
+bench: binary
 	$(GO) run ./scripts/bench -binary bin/objstore $(BENCH_ARGS)
 
-bench-peer: build
+bench-peer: binary
 	$(GO) run ./scripts/bench -binary bin/objstore -preset large -peer '$(or $(PEER),$(error set PEER to the path of a MinIO server binary))' $(BENCH_ARGS)
 
-bench-scale: build
+bench-scale: binary
 	$(GO) run ./scripts/bench-scale -binary bin/objstore $(BENCH_ARGS)
 	CGO_ENABLED=0 $(GO) test -run '^$$' -bench IndexScale -benchtime 5x ./shard/store
 
@@ -119,7 +139,7 @@ bench-softroce:
 	scripts/softroce/vm -- '$(abspath bin/rdma.test) -test.run NONE -test.bench DeviceIncast -test.benchtime 21x'
 
 clean:
-	rm -rf bin bench-data
+	rm -rf bin dist bench-data
 
 # pfc-check against a running kernel and between two emulated machines with RDMA: about ten minutes. It says so and
 # succeeds where no emulated machine can run.
