@@ -1,0 +1,132 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"golang.org/x/sys/unix"
+
+	"objstore/admin"
+	"objstore/cmd/objstore/internal/diagnose"
+	"objstore/cmd/objstore/internal/newfile"
+	"objstore/internal/oerr"
+	"objstore/internal/parse"
+)
+
+const (
+	diagnoseSpeedTime = time.Minute
+
+	exitIncomplete = 3
+	exitOnlyLocal  = 4
+)
+
+// diagnoseOptions are the flags and the argument of objstore admin diagnose.
+type diagnoseOptions struct {
+	access
+	file        string
+	noSpeedtest bool
+}
+
+func newAdminDiagnose(e env) *cobra.Command {
+	o := &diagnoseOptions{}
+	c := &cobra.Command{
+		Use:   "diagnose [FILE]",
+		Short: "write an archive without secrets, to send with a problem report",
+		Long: help(`
+Write one tar.gz file that describes the cluster and this machine: each node's version, kernel, settings, limits, adapters,
+RDMA self-tests, RDMA log and metrics, the saved and a fresh pfc-check, recent traffic, and a speed test. Start with its
+summary.txt. FILE defaults to objstore-diagnose-DATE-TIME.tar.gz, in the current folder or in the folder that you name.
+An existing file is never overwritten.
+
+The command changes nothing. The speed test loads the network between one pair of nodes at a time, for about a minute at most.
+If nodes are down, or the key lacks rights, the archive lists what is missing and why.
+
+The archive holds no secret keys, tokens, private keys, user names, object names or object contents. It does hold addresses,
+host names, folder paths and bucket names.`,
+			"0  the archive is complete, whatever it says about the cluster", "1  no archive was written: the command was interrupted, or writing failed",
+			"2  invalid flags, or FILE exists or cannot be created", "3  the archive was written, but parts are missing",
+			"4  the archive was written, but no node answered or accepted the key, or there are no credentials"),
+		Example: `  objstore admin diagnose --dir /mnt/drive1
+  objstore admin diagnose report.tar.gz --endpoint http://10.0.0.1:9001 --no-speedtest`,
+		Args: func(c *cobra.Command, args []string) error {
+			if len(args) > 1 {
+				return usage(fmt.Errorf("%s takes at most one argument: FILE (%s --help)", shortPath(c), c.CommandPath()))
+			}
+			o.file = strings.Join(args, "")
+			return nil
+		},
+		RunE: func(c *cobra.Command, _ []string) error { return runAdminDiagnose(c.Context(), e, o) },
+	}
+	o.flags(c, adminPort)
+	parse.BoolVar(c.Flags(), &o.noSpeedtest, "no-speedtest", false, "leave out the speed test, which loads the network")
+	return c
+}
+
+func runAdminDiagnose(ctx context.Context, e env, o *diagnoseOptions) error {
+	path, err := archivePath(o.file)
+	if err != nil {
+		return usage(err)
+	}
+	opts := diagnose.Options{Version: version, Environ: e.environ, Progress: func(text string) { fmt.Fprintln(e.err, text) }}
+	if !o.noSpeedtest {
+		opts.SpeedTime = diagnoseSpeedTime
+	}
+	if cluster, err := o.resolve(e); err != nil { // the host of a node that does not start may have no credentials
+		fmt.Fprintln(e.err, "warning:", oerr.Message(err))
+	} else {
+		opts.Endpoints = cluster.admin
+		opts.Connect = func(endpoint string) (*admin.Client, error) {
+			one := cluster
+			one.admin = []string{endpoint}
+			return one.client()
+		}
+	}
+	archive := diagnose.Collect(ctx, opts)
+	err = newfile.Write(path, false, func(w io.Writer) error { return archive.Write(ctx, w) })
+	switch {
+	case errors.Is(err, context.Canceled):
+		return errors.New("interrupted; no archive was written")
+	case err != nil:
+		return fmt.Errorf("cannot write the archive: %w", err)
+	}
+	fmt.Fprintln(e.out, path)
+	gaps := archive.GapLines()
+	for _, gap := range gaps {
+		fmt.Fprintln(e.err, "missing:", gap)
+	}
+	switch {
+	case !archive.Reached():
+		return &exitError{exitOnlyLocal, errors.New("the archive describes this machine, but not the cluster; it is still worth sending")}
+	case len(gaps) > 0:
+		return &exitError{exitIncomplete, errors.New("the archive lacks some parts; it is still worth sending")}
+	}
+	return nil
+}
+
+// archivePath returns where the archive goes. It finds the usual mistakes before the collection takes its time.
+func archivePath(arg string) (string, error) {
+	path, err := parse.Path(arg)
+	if err != nil {
+		return "", err
+	}
+	if path == "-" {
+		return "", errors.New("the archive cannot go to standard output; name a file")
+	}
+	if info, err := os.Stat(path); path == "" || err == nil && info.IsDir() {
+		path = filepath.Join(path, diagnose.Name(time.Now())+".tar.gz")
+	}
+	if _, err := os.Lstat(path); err == nil {
+		return "", fmt.Errorf("%s exists; name another file", path)
+	}
+	if err := unix.Access(filepath.Dir(path)+"/", unix.W_OK|unix.X_OK); err != nil {
+		return "", fmt.Errorf("cannot create %s: %w; name a file in a folder that you may write to", path, err)
+	}
+	return path, nil
+}

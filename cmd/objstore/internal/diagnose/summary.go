@@ -1,0 +1,333 @@
+package diagnose
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+	"strings"
+	"text/tabwriter"
+	"time"
+
+	"objstore/admin"
+	"objstore/internal/fabric"
+)
+
+const (
+	maxListed = 12 // lines of a list in the summary; the JSON files have all
+	maxNamed  = 8  // nodes that one line names
+	unknown   = "?"
+)
+
+// summary returns summary.txt. Nodes that agree share a line, so the one that differs stands out.
+func (a *Archive) summary() string {
+	var s strings.Builder
+	fmt.Fprintf(&s, "objstore admin diagnose, version %s, %s\n", a.opts.Version, a.taken.Format("2006-01-02 15:04:05 UTC"))
+	if i := a.info; i == nil {
+		s.WriteString("No node answered. This archive describes the machine that the command ran on.\n")
+	} else {
+		fmt.Fprintf(&s, "Cluster %s through %s: %s, %s, profile %s, format level %d\n", i.ClusterID, a.endpoint,
+			count(len(i.Nodes), "node"), count(len(i.Drives), "drive"), cmp.Or(i.Profile, "none"), i.Format)
+		fmt.Fprintf(&s, "%s: %s\n", i.Health.Status, i.Health.Summary)
+	}
+	all := append(slices.Clone(a.nodes), a.local)
+	if slices.ContainsFunc(a.nodes, func(n *node) bool {
+		return n.emulatedRail() || slices.ContainsFunc(n.adapters(), func(a admin.Adapter) bool { return a.Emulated })
+	}) {
+		s.WriteString("EMULATED RDMA: results marked as emulated say nothing about hardware.\n")
+	}
+	section(&s, "MISSING", a.GapLines())
+	if a.info != nil {
+		section(&s, "WARNINGS (cluster/info.txt)", limited(a.info.Warnings))
+	}
+	section(&s, "NODES (nodes/*/node.json)", nodeTable(all))
+	section(&s, "ADAPTERS", byNode(all, adapterLines))
+	section(&s, "RDMA BETWEEN NODES (nodes/*/rdma.log)", byNode(a.nodes, internodeLines))
+	section(&s, "S3 OVER RDMA", byNode(a.nodes, clientLines))
+	section(&s, "SETTINGS THAT DIFFER FROM THE DEFAULTS (nodes/*/settings.json)", byNode(all, settingLines))
+	section(&s, "PFC-CHECK (cluster/pfc-check.txt)", slices.Concat(a.checkLines(), byNode(all, savedCheckLines)))
+	section(&s, "SPEED TEST (cluster/speedtest.json)", a.speedLines())
+	return printable(s.String())
+}
+
+// section writes a heading and its lines. Tabs in the lines separate columns.
+func section(s *strings.Builder, heading string, lines []string) {
+	if len(lines) == 0 {
+		return
+	}
+	fmt.Fprintf(s, "\n%s\n", heading)
+	table := tabwriter.NewWriter(s, 0, 0, 2, ' ', 0)
+	for _, line := range lines {
+		fmt.Fprintf(table, "  %s\n", strings.ReplaceAll(line, "\n", "; "))
+	}
+	_ = table.Flush() // a strings.Builder does not fail
+}
+
+func limited(lines []string) []string {
+	if len(lines) <= maxListed {
+		return lines
+	}
+	return append(slices.Clone(lines[:maxListed]), fmt.Sprintf("and %d more", len(lines)-maxListed))
+}
+
+// grouped collects lines with the names of the nodes that they apply to.
+type grouped struct {
+	order []string
+	names map[string][]string
+}
+
+func (g *grouped) add(name, line string) {
+	if g.names == nil {
+		g.names = map[string][]string{}
+	}
+	if g.names[line] == nil {
+		g.order = append(g.order, line)
+	}
+	if !slices.Contains(g.names[line], name) {
+		g.names[line] = append(g.names[line], name)
+	}
+}
+
+func (g *grouped) lines() []string {
+	var lines []string
+	for _, line := range g.order {
+		names := g.names[line]
+		who := strings.Join(names[:min(len(names), maxNamed)], ", ")
+		if len(names) > maxNamed {
+			who += fmt.Sprintf(" and %d more", len(names)-maxNamed)
+		}
+		lines = append(lines, strings.TrimPrefix(who+": "+line, ": "))
+	}
+	return lines
+}
+
+func byNode(nodes []*node, describe func(*node) []string) []string {
+	var g grouped
+	for _, n := range nodes {
+		for _, line := range describe(n) {
+			g.add(n.Name, line)
+		}
+	}
+	return g.lines()
+}
+
+// GapLines describes what the archive lacks, for people.
+func (a *Archive) GapLines() []string {
+	var g grouped
+	for _, gap := range a.Gaps() {
+		g.add(gap.Node, printable(strings.ReplaceAll(gap.What+": "+gap.Why, "\n", "; ")))
+	}
+	return g.lines()
+}
+
+func nodeTable(nodes []*node) []string {
+	lines := []string{"NAME\tID\tSTATE\tVERSION\tUP FOR\tCLOCK\tMEMLOCK\tCORES\tMEMORY\tKERNEL\tSYSTEM"}
+	for _, n := range nodes {
+		id, state, up, clock := fmt.Sprint(n.ID), n.State, unknown, unknown
+		switch {
+		case n.ID == 0:
+			id, state, up, clock = "-", "-", "-", "-"
+		case !n.report.Time.IsZero():
+			up, clock = n.report.Time.Sub(n.report.Started).Round(time.Second).String(), fmt.Sprintf("%+ds", int64(n.clockOffset.Round(time.Second).Seconds()))
+		}
+		if n.cutOff {
+			state = "cut off"
+		}
+		lines = append(lines, strings.Join(slices.Concat([]string{n.Name, id, state, cmp.Or(n.report.Version, unknown), up, clock}, machineCells(n)), "\t"))
+	}
+	return lines
+}
+
+func machineCells(n *node) []string {
+	if m := n.report.Machine; m != nil {
+		return []string{limit(m.MemlockBytes), fmt.Sprint(m.Cores), humanize(float64(m.MemoryBytes)), m.Kernel, m.OS + ", " + m.Arch}
+	}
+	memlock, kernel := unknown, unknown
+	if h := n.member.Host; h != nil { // an older node
+		kernel = cmp.Or(h.Kernel.Value, unknown)
+		if h.Limits.LockAny.Value || h.Limits.Memlock.Value > math.MaxInt64 {
+			memlock = limit(-1)
+		} else if h.Limits.Memlock.OK() {
+			memlock = humanize(float64(h.Limits.Memlock.Value))
+		}
+	}
+	return []string{memlock, unknown, unknown, kernel, unknown}
+}
+
+func limit(bytes int64) string {
+	if bytes < 0 {
+		return "unlimited"
+	}
+	return humanize(float64(bytes))
+}
+
+func humanize(bytes float64) string {
+	for _, unit := range []string{"B", "KiB", "MiB", "GiB"} {
+		if bytes < 1024 {
+			return fmt.Sprintf("%.1f %s", bytes, unit)
+		}
+		bytes /= 1024
+	}
+	return fmt.Sprintf("%.1f TiB", bytes)
+}
+
+func emulatedMark(emulated bool) string {
+	if emulated {
+		return " (emulated)"
+	}
+	return ""
+}
+
+// because appends a reason, if there is one.
+func because(text, reason string) string { return strings.TrimSuffix(text+": "+reason, ": ") }
+
+func adapterLines(n *node) []string {
+	var lines []string
+	m := n.report.Machine
+	if m == nil || len(m.Adapters) == 0 { // the kernel may have devices that libibverbs does not list
+		if m != nil {
+			lines = append(lines, because("none", m.NoAdapters))
+		}
+		if h := n.member.Host; h != nil {
+			for _, d := range h.Device {
+				lines = append(lines, fmt.Sprintf("%s in sysfs: driver %s, firmware %s", d.Name, cmp.Or(d.Driver.Value, unknown), cmp.Or(d.Firmware.Value, unknown)))
+			}
+		}
+		return lines
+	}
+	for _, a := range m.Adapters {
+		lines = append(lines, because(fmt.Sprintf("%s%s: driver %s, firmware %s, PCI ID %s", a.Name, emulatedMark(a.Emulated),
+			cmp.Or(a.Driver, unknown), cmp.Or(a.Firmware, unknown), cmp.Or(a.PCIID, unknown)), a.Error))
+		for _, p := range a.Ports {
+			lines = append(lines, because(fmt.Sprintf("%s:%d is %s, %s, %g Gbit/s, MTU %d, %s", a.Name, p.Number, p.State, p.LinkLayer,
+				float64(p.Mbps)/1000, p.ActiveMTUBytes, count(len(p.GIDs), "GID")), p.Error))
+		}
+	}
+	for _, library := range m.Libraries {
+		if strings.Contains(library, "libibverbs.so") {
+			lines = append(lines, library)
+		}
+	}
+	return lines
+}
+
+func internodeLines(n *node) []string {
+	r := n.report.RDMA
+	switch {
+	case n.unreachable != nil, r == nil && n.report.S3RDMA == nil: // nothing was heard
+		return nil
+	case r == nil:
+		return []string{"off"}
+	}
+	var lines []string
+	for _, rail := range r.Rails {
+		port, _, _ := strings.Cut(rail.Rail, "@")
+		lines = append(lines, fmt.Sprintf("%s%s is %s, traffic class %d", port, emulatedMark(rail.Soft || n.emulated(port)), rail.State, rail.TrafficClass))
+	}
+	for _, port := range r.Skipped {
+		lines = append(lines, because(port.Port+" is not used", port.Why))
+	}
+	var paths []string
+	for _, p := range r.Peers {
+		if p.Transport != rdma {
+			paths = append(paths, because(fmt.Sprintf("path to node %d over %s uses TCP (%s)", p.Node, p.Rail, p.State), p.Why))
+		}
+	}
+	if len(paths) == 0 && len(r.Peers) > 0 {
+		paths = []string{"every path uses RDMA"}
+	}
+	for _, reason := range slices.Sorted(maps.Keys(r.Fallbacks)) {
+		if shards := r.Fallbacks[reason]; shards > 0 {
+			lines = append(lines, fmt.Sprintf("shards that fell back to TCP: %d (%s)", shards, reason))
+		}
+	}
+	return append(lines, limited(paths)...)
+}
+
+func clientLines(n *node) []string {
+	r := n.report.S3RDMA
+	if r == nil {
+		return nil
+	}
+	lines := []string{because(r.State, r.Reason)}
+	for _, p := range r.Ports {
+		name := p.Name + emulatedMark(p.Soft || n.emulated(p.Name))
+		if !p.Up {
+			lines = append(lines, because(name+" is down", p.Reason))
+		}
+		if p.Link != nil {
+			for _, t := range p.Link.SelfTests {
+				lines = append(lines, because(fmt.Sprintf("%s: %s self-test %s", name, strings.ToUpper(t.Transport), t.Result), t.Reason))
+			}
+		}
+	}
+	return lines
+}
+
+func settingLines(n *node) []string {
+	var lines []string
+	for _, s := range redactSettings(n.report.Settings) {
+		if s.Value != s.Default && !s.Derived {
+			lines = append(lines, s.Name+"="+s.Value)
+		}
+	}
+	return lines
+}
+
+func (a *Archive) checkLines() []string {
+	if a.check == nil {
+		return nil
+	}
+	var g grouped
+	for _, r := range a.check.Results {
+		if r.Verdict != fabric.Pass {
+			g.add(r.Host, because(strings.TrimSpace(fmt.Sprintf("%s %s %s", r.Verdict, r.Check, r.Subject)), r.Read))
+		}
+	}
+	return append([]string{"Now, without load and without LLDP: " + a.check.Verdict.String()}, limited(g.lines())...)
+}
+
+func savedCheckLines(n *node) []string {
+	m := n.report.Machine
+	switch {
+	case m == nil:
+		return nil
+	case m.SavedCheck == nil:
+		return []string{"no saved result in this archive"}
+	}
+	return []string{fmt.Sprintf("the saved result (%s, %s) is %s; %s since", m.SavedCheck.Mode, m.SavedCheck.Taken.UTC().Format(time.DateOnly),
+		m.SavedCheck.Verdict, count(len(m.SavedDrift), "change"))}
+}
+
+// speedLines gives the range of each kind of measurement, and lists those that failed or used another transport.
+func (a *Archive) speedLines() []string {
+	var lines, faults []string
+	if a.speed.Note != "" {
+		lines = append(lines, a.speed.Note)
+	}
+	names := map[uint32]string{}
+	for _, n := range a.nodes {
+		names[n.ID] = n.Name
+	}
+	pair := func(m measurement) string { return names[m.From] + " to " + names[m.To] }
+	kinds := map[string][]measurement{}
+	for _, m := range a.speed.Results {
+		kind := strings.ToUpper(m.Transport) + " " + m.Op + emulatedMark(m.Emulated)
+		switch {
+		case m.Error != "":
+			faults = append(faults, fmt.Sprintf("%s, %s, failed: %s", kind, pair(m), m.Error))
+		case m.Carried[m.Transport] < m.Bytes:
+			faults = append(faults, fmt.Sprintf("%s, %s: %s of %s fell back to TCP", kind, pair(m), humanize(float64(m.Bytes-m.Carried[m.Transport])), humanize(float64(m.Bytes))))
+		default:
+			kinds[kind] = append(kinds[kind], m)
+		}
+	}
+	for _, kind := range slices.Sorted(maps.Keys(kinds)) {
+		list := kinds[kind]
+		slices.SortFunc(list, func(x, y measurement) int { return cmp.Compare(x.BytesPerSecond, y.BytesPerSecond) })
+		lines = append(lines, fmt.Sprintf("%s\t%s\tmedian %s/s\tslowest %s/s, %s", kind, count(len(list), "pair"),
+			humanize(list[len(list)/2].BytesPerSecond), humanize(list[0].BytesPerSecond), pair(list[0])))
+	}
+	return append(lines, limited(faults)...)
+}
