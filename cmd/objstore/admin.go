@@ -26,7 +26,7 @@ func newAdmin(e env) *cobra.Command {
 		Args:  noArguments,
 		RunE:  func(c *cobra.Command, _ []string) error { return c.Help() },
 	}
-	c.AddCommand(newAdminInfo(e), newAdminObject(e), newAdminLost(e), newAdminDrive(e), newAdminSpeedtest(e), newAdminDiagnose(e), newAdminUpgrade(e))
+	c.AddCommand(newAdminInfo(e), newAdminTraffic(e), newAdminObject(e), newAdminLost(e), newAdminDrive(e), newAdminSpeedtest(e), newAdminDiagnose(e), newAdminUpgrade(e))
 	c.AddCommand(newAdminNode(e), newAdminRebalance(e), newAdminProfile(e))
 	c.AddCommand(newAdminBackup(e), newAdminRecovery(e))
 	c.AddCommand(newAdminUser(e), newAdminGroup(e), newAdminKey(e), newAdminPolicy(e), newAdminBucket(e))

@@ -29,10 +29,10 @@ func (a *Archive) summary() string {
 	} else {
 		fmt.Fprintf(&s, "Cluster %s through %s: %s, %s, profile %s, format level %d\n", i.ClusterID, a.endpoint,
 			count(len(i.Nodes), "node"), count(len(i.Drives), "drive"), cmp.Or(i.Profile, "none"), i.Format)
-		fmt.Fprintf(&s, "%s: %s\n", i.Health.Status, i.Health.Summary)
+		fmt.Fprintf(&s, "%s: %s\n", strings.ToUpper(string(i.Health.Status)), i.Health.Summary)
 	}
 	all := append(slices.Clone(a.nodes), a.local)
-	if slices.ContainsFunc(a.nodes, func(n *node) bool {
+	if slices.ContainsFunc(all, func(n *node) bool {
 		return n.emulatedRail() || slices.ContainsFunc(n.adapters(), func(a admin.Adapter) bool { return a.Emulated })
 	}) {
 		s.WriteString("EMULATED RDMA: results marked as emulated say nothing about hardware.\n")
@@ -112,11 +112,14 @@ func byNode(nodes []*node, describe func(*node) []string) []string {
 	return g.lines()
 }
 
-// GapLines describes what the archive lacks, for people.
+// GapLines describes what the archive lacks, and what to do about silent nodes.
 func (a *Archive) GapLines() []string {
 	var g grouped
 	for _, gap := range a.Gaps() {
 		g.add(gap.Node, printable(strings.ReplaceAll(gap.What+": "+gap.Why, "\n", "; ")))
+	}
+	if a.info == nil || slices.ContainsFunc(a.nodes, func(n *node) bool { return n.unreachable != nil }) {
+		g.add("", "the log of each node that does not answer: read and attach the output of journalctl -u objstore -n 500 from its machine")
 	}
 	return g.lines()
 }
@@ -281,7 +284,7 @@ func (a *Archive) checkLines() []string {
 	}
 	var g grouped
 	for _, r := range a.check.Results {
-		if r.Verdict != fabric.Pass {
+		if r.Verdict != fabric.Pass && r.Check != "cluster.reached" { // MISSING lists those hosts
 			g.add(r.Host, because(strings.TrimSpace(fmt.Sprintf("%s %s %s", r.Verdict, r.Check, r.Subject)), r.Read))
 		}
 	}
