@@ -21,5 +21,6 @@
 //	request.go     signed requests, with and without a token
 //	object.go      Put and Get
 //	upload.go      multipart uploads
+//	errors.go      classifying errors
 //	checksum.go    CRC64NVME
 package client

@@ -23,7 +23,7 @@ type Result struct {
 	Declined string
 }
 
-// Put stores the first n bytes of b. An error of kind OutcomeUnknown leaves open whether they were stored.
+// Put stores the first n bytes of b. After an error, IsOutcomeUnknown says whether they may have been stored.
 func (c *Client) Put(ctx context.Context, bucket, key string, b *Buffer, n int) (Result, error) {
 	return c.put(ctx, "client.Put", call{method: http.MethodPut, bucket: bucket, key: key}, b, n)
 }
