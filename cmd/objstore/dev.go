@@ -146,6 +146,7 @@ func greet(e env, dir string, s *devcluster.State) {
 		fmt.Fprintf(e.out, "  %s  S3 %s  admin %s  pid %d\n", n.Name, n.S3, n.Admin, n.PID)
 	}
 	self := os.Args[0]
+	fmt.Fprintf(e.out, "\nConsole: %s/console/ (sign in with the two keys below)\n", s.Nodes[0].Admin)
 	fmt.Fprintf(e.out, `
 Paste into another shell:
 

@@ -101,6 +101,7 @@ type Settings struct {
 	Rack              string        // the node's rack; "" is none
 	TokenTTL          time.Duration // life of a join token unless asked otherwise
 	ShutdownTimeout   time.Duration // how long requests in flight may take to end at a stop
+	Console           string        // on, off or insecure
 	AdminRuntime      bool          // the Go runtime on the admin port: its metrics, and profiling for the root credential
 }
 

@@ -8,7 +8,7 @@ import (
 )
 
 // MaxSettings bounds the table. A store with a thousand settings has none that anybody understands.
-const MaxSettings = 75
+const MaxSettings = 76
 
 const (
 	kib = int64(1) << 10
@@ -91,6 +91,8 @@ func securityTable(s *Settings) []entry {
 			"Secret key for OBJ_ROOT_ACCESS_KEY. Set both or neither."),
 		durationEntry("OBJ_TOKEN_TTL", &s.TokenTTL, time.Hour, time.Minute, 7*24*time.Hour,
 			"Default lifetime of a join token."),
+		choiceEntry("OBJ_CONSOLE", &s.Console, "on",
+			"The web console on the admin port. It needs HTTPS except on loopback. `insecure` also allows plain HTTP from other machines.", "on", "off", "insecure"),
 		switchEntry("OBJ_SHARD_TLS", &s.ShardTLS, "on",
 			"Encrypt shards sent over TCP. With `off`, nodes authenticate each connection and then send shards in plaintext."),
 	}

@@ -33,6 +33,7 @@ const (
 type Config struct {
 	S3Addr, AdminAddr string // ADDR:PORT to listen on
 	TLSCert, TLSKey   string // PEM files; "" serves plain HTTP
+	Version           string // of the binary
 	Log               *slog.Logger
 }
 
@@ -112,6 +113,9 @@ func (s *Server) Start(d Deps) error {
 	a, err := admin.New(admin.Config{Authorize: adminGuard{verifier, d.Authority}.authorize, Audit: d.Audit, Authority: d.Authority, Buckets: d.Buckets,
 		Metrics: d.Registry, Settings: set, Pprof: set.AdminRuntime, Upgrader: d.Upgrader}, d.Admin)
 	if err != nil {
+		return err
+	}
+	if a, err = s.withConsole(&d, a, h); err != nil {
 		return err
 	}
 	s.s3Server = s.serve(s.s3Listener, h, d.MaxFiles/s3FileShare, s3.ConfigureServer, d.Fatal)

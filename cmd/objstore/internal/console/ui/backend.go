@@ -1,0 +1,89 @@
+package ui
+
+import (
+	"bytes"
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptrace"
+	"time"
+)
+
+// localHost is the Host of the requests that the console makes. It is an address, so it never names a bucket.
+const localHost = "127.0.0.1"
+
+// maxResponse bounds a buffered response in bytes.
+const maxResponse = 64 << 20
+
+// Backend is the node that serves the console.
+type Backend struct {
+	Admin, S3     http.Handler // the handlers of the two ports
+	Region        string
+	Node, Version string
+	// S3URL returns the S3 endpoint as the sender of r would reach it, such as https://n1.example.net:9000.
+	S3URL func(r *http.Request) string
+}
+
+// serve hands a request to one of the node's handlers. The request keeps the browser's address, TLS state and user agent,
+// so policy conditions and the audit log apply to the browser.
+func (c *Call) serve(h http.Handler, w http.ResponseWriter, r *http.Request) {
+	r = r.Clone(r.Context())
+	r.Host, r.RequestURI, r.RemoteAddr, r.TLS = localHost, r.URL.RequestURI(), c.R.RemoteAddr, c.R.TLS
+	r.Header.Set("User-Agent", c.R.UserAgent())
+	if r.Body == nil {
+		r.Body = http.NoBody
+	}
+	h.ServeHTTP(w, r)
+}
+
+// handlerTransport answers requests with one of the node's handlers, and buffers the responses.
+type handlerTransport struct {
+	call    *Call
+	handler http.Handler
+}
+
+// RoundTrip implements http.RoundTripper.
+func (t handlerTransport) RoundTrip(r *http.Request) (*http.Response, error) {
+	if trace := httptrace.ContextClientTrace(r.Context()); trace != nil && trace.WroteHeaders != nil {
+		trace.WroteHeaders() // admin.Client then knows that a change may have taken effect
+	}
+	w := &responseBuffer{header: http.Header{}, browser: http.NewResponseController(t.call.W)}
+	t.call.serve(t.handler, w, r)
+	if w.err != nil {
+		return nil, w.err
+	}
+	w.WriteHeader(http.StatusOK)
+	return &http.Response{StatusCode: w.status, Header: w.header, Body: io.NopCloser(&w.body), Request: r}, nil
+}
+
+// responseBuffer is an http.ResponseWriter that keeps the response.
+type responseBuffer struct {
+	header  http.Header
+	status  int
+	body    bytes.Buffer
+	err     error
+	browser *http.ResponseController
+}
+
+func (b *responseBuffer) Header() http.Header { return b.header }
+
+func (b *responseBuffer) WriteHeader(status int) {
+	if b.status == 0 && status >= http.StatusOK {
+		b.status = status
+	}
+}
+
+func (b *responseBuffer) Write(p []byte) (int, error) {
+	b.WriteHeader(http.StatusOK)
+	if b.body.Len()+len(p) > maxResponse {
+		b.err = fmt.Errorf("the response is larger than %d bytes", maxResponse)
+		return 0, b.err
+	}
+	return b.body.Write(p)
+}
+
+// Flush lets a handler send keep-alive bytes during a long request.
+func (b *responseBuffer) Flush() {}
+
+// SetReadDeadline applies the S3 handler's limits for slow uploads to the browser's connection.
+func (b *responseBuffer) SetReadDeadline(t time.Time) error { return b.browser.SetReadDeadline(t) }

@@ -1,0 +1,90 @@
+// Behaviour that all pages share. A page asks for it with attributes:
+//
+//   data-live              on an element with an id: a refresh replaces it with the server's current version
+//   data-poll="SECONDS"    on any element: the page refreshes at this interval
+//   data-confirm="TEXT"    on a form: asks before it is submitted
+//   data-copy="ID"         on a button: copies the text of the element with this id
+//
+// The event "console:refresh" on the document starts one refresh.
+"use strict";
+{
+  const refreshTimeout = 45_000; // longer than any admin call
+  const staleAfter = 8_000;
+  const stale = document.getElementById("stale");
+  let updated = new Date();
+  let newest = 0; // numbers the refreshes, so that a slow one cannot overwrite a later one
+
+  const markStale = (reason) => {
+    stale.textContent = `${reason} This page shows the state at ${updated.toISOString().slice(11, 19)} UTC.`;
+    stale.hidden = false;
+    document.body.classList.add("stale");
+  };
+
+  const replace = (old, fresh) => {
+    for (const details of old.querySelectorAll("details[id]")) {
+      fresh.querySelector(`#${CSS.escape(details.id)}`)?.toggleAttribute("open", details.open);
+    }
+    const selection = getSelection();
+    if (old.isEqualNode(fresh) || (!selection.isCollapsed && old.contains(selection.anchorNode))) {
+      return; // the user may be copying a command
+    }
+    const controls = (root) => [...root.querySelectorAll("a, button, summary")];
+    const focused = controls(old).indexOf(document.activeElement);
+    const scrolled = [...old.querySelectorAll(".scroll")].map((box) => [box.scrollLeft, box.scrollTop]);
+    old.replaceWith(fresh);
+    controls(fresh)[focused]?.focus({ preventScroll: true });
+    fresh.querySelectorAll(".scroll").forEach((box, i) => box.scrollTo(...(scrolled[i] ?? [0, 0])));
+  };
+
+  const refresh = async () => {
+    const number = ++newest;
+    const slow = setTimeout(markStale, staleAfter, "The node is slow to respond.");
+    try {
+      const response = await fetch(location.href, { headers: { "X-Console-Refresh": "1" }, signal: AbortSignal.timeout(refreshTimeout) });
+      const page = new DOMParser().parseFromString(await response.text(), "text/html");
+      if (number !== newest) return;
+      if (response.status === 401) return location.reload(); // leads to the sign-in page
+      if (!response.ok) return markStale(`The update failed: ${page.getElementById("problem")?.textContent.replace(/\.$/, "") ?? response.status}.`);
+      for (const old of document.querySelectorAll("[data-live]")) {
+        const fresh = page.getElementById(old.id);
+        if (fresh) replace(old, fresh);
+      }
+      updated = new Date();
+      stale.hidden = true;
+      document.body.classList.remove("stale");
+    } catch {
+      markStale("This node does not respond. Try another node's console.");
+    } finally {
+      clearTimeout(slow);
+    }
+  };
+
+  const poll = async (seconds) => {
+    for (;;) {
+      await new Promise((resolve) => setTimeout(resolve, seconds * 1000));
+      if (!document.hidden) await refresh();
+    }
+  };
+
+  const polling = document.querySelector("[data-poll]");
+  if (polling) poll(Number(polling.dataset.poll));
+  document.addEventListener("console:refresh", refresh);
+
+  document.addEventListener("submit", (event) => {
+    const question = event.target.dataset.confirm;
+    if (question && !confirm(question)) event.preventDefault();
+  });
+
+  document.addEventListener("click", async (event) => {
+    const button = event.target.closest("[data-copy]");
+    if (!button) return;
+    const source = document.getElementById(button.dataset.copy);
+    getSelection().selectAllChildren(source);
+    try {
+      await navigator.clipboard.writeText(source.textContent);
+      button.textContent = "Copied";
+    } catch {
+      button.textContent = "Press Ctrl-C"; // the clipboard needs HTTPS or localhost
+    }
+  });
+}

@@ -1,0 +1,12 @@
+// Package ui is the toolkit of the console's pages. A page reaches the cluster only through its [Call], which signs ordinary
+// admin and S3 requests with the signed-in user's key.
+//
+//	site.go      sections, their templates and their static files
+//	call.go      one browser request: rendering, redirects and errors
+//	backend.go   hands a signed request to the node's own handlers
+//	s3.go        S3 requests
+//	format.go    the functions that templates may use
+//
+// layout.html frames every page, console.css has the shared styles, and console.js lists the data attributes that it acts on.
+// A Site is safe for concurrent use. A Call belongs to its handler.
+package ui
