@@ -233,13 +233,12 @@ func (c *committer) write(puts []*recordWriter, dels []*deletion) error {
 	if err := writeFull(l.active, bufs, begin); err != nil {
 		return d.writeFailed("store.commit", err)
 	}
-	if err := l.active.Fdatasync(); err != nil {
+	if err := d.met.timeSync(l.active.Fdatasync); err != nil {
 		return d.syncFailed("store.commit", err)
 	}
 	if err := d.vanished(l.at); err != nil {
 		return d.syncFailed("store.commit", err)
 	}
-	d.met.syncs.Add(1)
 	d.met.writtenBytes.Add(pos - begin)
 	if !d.direct {
 		l.active.Fadvise(begin, pos-begin, unix.FADV_DONTNEED)

@@ -258,10 +258,9 @@ func (w *fileWriter) create() error {
 // sync makes the file durable under its own name; the directory is the filer's.
 func (w *fileWriter) sync() error {
 	d := w.d
-	if err := w.f.Fdatasync(); err != nil {
+	if err := d.met.timeSync(w.f.Fdatasync); err != nil {
 		return d.syncFailed("store.sync", err)
 	}
-	d.met.syncs.Add(1)
 	if !d.direct {
 		w.f.Fadvise(0, 0, unix.FADV_DONTNEED)
 	}

@@ -101,10 +101,9 @@ func (f *filer) batch(seals []*fileWriter, unlinks []*deletion) error {
 		size += w.size
 	}
 	for dir := range dirs {
-		if err := d.fs.SyncDir(dir); err != nil {
+		if err := d.met.timeSync(func() error { return d.fs.SyncDir(dir) }); err != nil {
 			return d.syncFailed("store.seal", err)
 		}
-		d.met.syncs.Add(1)
 	}
 	if err := d.vanished(d.root); err != nil {
 		return d.syncFailed("store.seal", err)

@@ -120,14 +120,27 @@ type Metrics struct {
 	ReadLatency     Latency
 	WriteLatency    Latency // from Create to the acknowledgement
 	CommitLatency   Latency // of one group commit
+
+	SyncTime time.Duration // total duration of Syncs
 }
 
 type meters struct {
 	reads, readBytes, deviceReads, readErrors         atomic.Int64
 	shardsWritten, writtenBytes, copiedBytes, deletes atomic.Int64
-	syncs, batches, batchOps                          atomic.Int64
+	syncs, syncNanos, batches, batchOps               atomic.Int64
 	punched, segmentsRemoved, checkpoints             atomic.Int64
 	readLatency, writeLatency, commitLatency          latency
+}
+
+// timeSync runs one sync and counts it if it succeeds.
+func (m *meters) timeSync(run func() error) error {
+	began := time.Now()
+	if err := run(); err != nil {
+		return err
+	}
+	m.syncs.Add(1)
+	m.syncNanos.Add(int64(time.Since(began)))
+	return nil
 }
 
 // Metrics returns every drive's counters, in the order in which they were configured or added.
@@ -141,6 +154,7 @@ func (s *Store) Metrics() []Metrics {
 			Syncs: m.syncs.Load(), Batches: m.batches.Load(), BatchOps: m.batchOps.Load(), PunchedBytes: m.punched.Load(),
 			SegmentsRemoved: m.segmentsRemoved.Load(), Checkpoints: m.checkpoints.Load(), Fenced: d.fenceCause() != nil,
 			Stuck:       d.reads.older(d.limits.StuckAfter) + d.writes.older(d.limits.StuckAfter),
+			SyncTime:    time.Duration(m.syncNanos.Load()),
 			ReadLatency: m.readLatency.snapshot(), WriteLatency: m.writeLatency.snapshot(), CommitLatency: m.commitLatency.snapshot()})
 	}
 	return out
