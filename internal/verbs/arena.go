@@ -19,7 +19,8 @@ const (
 type arena struct {
 	mu struct {
 		sync.Mutex
-		free []uintptr
+		free   []uintptr
+		chunks [][]byte
 	}
 }
 
@@ -46,6 +47,7 @@ func (a *arena) get(size int) (block, error) {
 		if err != nil {
 			return block{}, err
 		}
+		a.mu.chunks = append(a.mu.chunks, chunk)
 		base := uintptr(unsafe.Pointer(&chunk[0]))
 		for off := chunkSize - blockSize; off >= 0; off -= blockSize {
 			a.mu.free = append(a.mu.free, base+uintptr(off))
@@ -68,6 +70,16 @@ func (a *arena) put(b block) {
 		a.mu.free = append(a.mu.free, b.addr)
 		a.mu.Unlock()
 	}
+}
+
+// discard unmaps the arena of a library that was never handed out. Every block must have been put back.
+func (a *arena) discard() {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	for _, chunk := range a.mu.chunks {
+		_ = unix.Munmap(chunk) // cannot fail for a whole mapping
+	}
+	a.mu.free, a.mu.chunks = nil, nil
 }
 
 func (b block) bytes() []byte { return unsafe.Slice((*byte)(pointer(b.addr)), b.size) }

@@ -95,6 +95,9 @@ func load(soname, sys string) (*Library, error) {
 		return nil, oerr.E(op, oerr.Unavailable, fmt.Errorf("%w: %s has no %s; install rdma-core 17 or later", ErrLibraryTooOld, soname, strings.Join(missing, ", ")))
 	}
 	devices, err := l.Devices()
+	if len(devices) == 0 {
+		l.arena.discard()
+	}
 	if err != nil && !errors.Is(err, unix.ENOSYS) { // ENOSYS adds nothing to whyNoDevice
 		return nil, oerr.E(op, oerr.Unavailable, fmt.Errorf("%w: %s (%w)", ErrNoDevice, l.sys.whyNoDevice(), err))
 	}
