@@ -60,9 +60,7 @@ func (a *Archive) Write(ctx context.Context, out io.Writer) error {
 		w.text("endpoints/"+fileName(address)+"/metrics.txt", metrics)
 	}
 	w.node("this-machine/", a.local)
-	if host := a.local.member.Host; host != nil {
-		w.check("this-machine/pfc-check", fabric.JudgeHost(host, fabric.DefaultOptions()))
-	}
+	w.check("this-machine/pfc-check", a.localCheck)
 	return errors.Join(w.err, w.tar.Close(), compressed.Close(), ctx.Err())
 }
 

@@ -50,12 +50,13 @@ type Archive struct {
 	info     *admin.Info
 	nodes    []*node // by ID
 
-	traffic   *admin.Traffic
-	upgrade   *admin.Upgrade
-	check     *fabric.Report
-	speed     speedTest
-	local     *node
-	anonymous []string // the metrics of each endpoint, if none answered a signed request
+	traffic    *admin.Traffic
+	upgrade    *admin.Upgrade
+	check      *fabric.Report
+	speed      speedTest
+	local      *node
+	localCheck *fabric.Report
+	anonymous  []string // the metrics of each endpoint, if none answered a signed request
 
 	mu struct {
 		sync.Mutex

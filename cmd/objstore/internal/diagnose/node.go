@@ -28,6 +28,7 @@ type node struct {
 	clockOffset time.Duration // its clock minus this machine's
 	view        *admin.Info   // the cluster as it sees it; only if it is cut off
 	member      fabric.Member // its facts for pfc-check
+	after       *aftermath
 }
 
 // readNode asks for a node through the endpoint that answered. The node's own admin port, which is often not reachable,
@@ -121,14 +122,22 @@ func (n *node) readFabric(ctx context.Context) fabric.Member {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	members, remotes := fabric.Collect(ctx, []string{n.Name}, func(context.Context, string) (fabric.Remote, error) {
-		return fabric.NewAsked(func(ctx context.Context, q fabric.Question) (fabric.Answer, error) {
+		return session{fabric.NewAsked(func(ctx context.Context, q fabric.Question) (fabric.Answer, error) {
 			return n.client.Check(ctx, n.ID, q)
-		}), nil
+		})}, nil
 	}, 0)
 	if remotes[0] != nil {
-		_ = remotes[0].Close() // the node ends an idle session by itself
+		_ = remotes[0].Close()
 	}
 	return members[0]
+}
+
+// session is a pfc-check session whose Close never fails, because a node ends an idle session by itself.
+type session struct{ fabric.Remote }
+
+func (s session) Close() error {
+	_ = s.Remote.Close()
+	return nil
 }
 
 func (a *Archive) noteErrors(n *node) {
@@ -159,6 +168,7 @@ func (a *Archive) readLocal(ctx context.Context) *node {
 	}
 	system.Verbs = knownPorts(n.report.Machine.Adapters)
 	n.member.Host = system.ReadHost(ctx, 0)
+	a.localCheck = fabric.JudgeHost(n.member.Host, fabric.DefaultOptions())
 	a.noteErrors(n)
 	return n
 }

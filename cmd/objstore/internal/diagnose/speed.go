@@ -24,8 +24,14 @@ type speedTest struct {
 	Note    string        `json:"note,omitempty"` // why it did not run, or not between all nodes
 	Results []measurement `json:"results"`
 
-	// Counters is the growth of the adapters' counters during the test, by node and "device:port counter".
-	Counters map[string]map[string]uint64 `json:"counter_growth,omitempty"`
+	After []*aftermath `json:"after,omitempty"`
+}
+
+// aftermath is what the speed test did to one node that has adapters.
+type aftermath struct {
+	Node     uint32            `json:"node"`
+	Counters map[string]uint64 `json:"counter_growth"` // by "device:port counter"
+	RDMA     *admin.RDMAInfo   `json:"rdma,omitempty"`
 }
 
 type measurement struct {
@@ -106,9 +112,8 @@ func measure(ctx context.Context, plan []measurement, limit time.Duration, speed
 	return test, nil
 }
 
-// readAfterSpeedTest records what the load did to the nodes: new log messages, and counters such as retransmissions.
+// readAfterSpeedTest records what the load did to the nodes: failed paths, new log messages, and counters such as retransmissions.
 func (a *Archive) readAfterSpeedTest(ctx context.Context, nodes []*node) {
-	a.speed.Counters = map[string]map[string]uint64{}
 	nodes = slices.DeleteFunc(nodes, func(n *node) bool { return len(n.adapters()) == 0 })
 	eachNode(ctx, nodes, func(ctx context.Context, n *node) {
 		after, err := n.askReport(ctx)
@@ -120,10 +125,13 @@ func (a *Archive) readAfterSpeedTest(ctx context.Context, nodes []*node) {
 			return
 		}
 		n.report.RDMALog = after.RDMALog
-		a.mu.Lock()
-		defer a.mu.Unlock()
-		a.speed.Counters[n.Name] = growth(counters(n.report.Machine), counters(after.Machine))
+		n.after = &aftermath{n.ID, growth(counters(n.report.Machine), counters(after.Machine)), after.RDMA}
 	})
+	for _, n := range nodes {
+		if n.after != nil {
+			a.speed.After = append(a.speed.After, n.after)
+		}
+	}
 }
 
 func counters(m *admin.MachineReport) map[string]uint64 {

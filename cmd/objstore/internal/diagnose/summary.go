@@ -25,7 +25,7 @@ func (a *Archive) summary() string {
 	var s strings.Builder
 	fmt.Fprintf(&s, "objstore admin diagnose, version %s, %s\n", a.opts.Version, a.taken.Format("2006-01-02 15:04:05 UTC"))
 	if i := a.info; i == nil {
-		s.WriteString("No node answered. This archive describes the machine that the command ran on.\n")
+		s.WriteString("No node answered, or none accepted the key. This archive describes the machine that the command ran on.\n")
 	} else {
 		fmt.Fprintf(&s, "Cluster %s through %s: %s, %s, profile %s, format level %d\n", i.ClusterID, a.endpoint,
 			count(len(i.Nodes), "node"), count(len(i.Drives), "drive"), cmp.Or(i.Profile, "none"), i.Format)
@@ -43,11 +43,11 @@ func (a *Archive) summary() string {
 	}
 	section(&s, "NODES (nodes/*/node.json)", nodeTable(all))
 	section(&s, "ADAPTERS", byNode(all, adapterLines))
-	section(&s, "RDMA BETWEEN NODES (nodes/*/rdma.log)", byNode(a.nodes, internodeLines))
+	section(&s, "RDMA BETWEEN NODES, BEFORE THE SPEED TEST (nodes/*/rdma.log)", byNode(a.nodes, internodeLines))
 	section(&s, "S3 OVER RDMA", byNode(a.nodes, clientLines))
 	section(&s, "SETTINGS THAT DIFFER FROM THE DEFAULTS (nodes/*/settings.json)", byNode(all, settingLines))
-	section(&s, "PFC-CHECK (cluster/pfc-check.txt)", slices.Concat(a.checkLines(), byNode(all, savedCheckLines)))
-	section(&s, "SPEED TEST (cluster/speedtest.json)", a.speedLines())
+	section(&s, "PFC-CHECK (*/pfc-check.txt)", slices.Concat(a.checkLines(), byNode(all, savedCheckLines)))
+	section(&s, "SPEED TEST (cluster/speedtest.json)", slices.Concat(a.speedLines(), byNode(a.nodes, aftermathLines)))
 	return printable(s.String())
 }
 
@@ -231,18 +231,31 @@ func internodeLines(n *node) []string {
 	for _, port := range r.Skipped {
 		lines = append(lines, because(port.Port+" is not used", port.Why))
 	}
-	var paths []string
+	faults := pathFaults(r, nil)
+	if len(r.Peers) > 0 && !slices.ContainsFunc(r.Peers, func(p admin.RDMAPeer) bool { return p.Transport != rdma }) {
+		lines = append(lines, "every path uses RDMA")
+	}
+	return append(lines, faults...)
+}
+
+func aftermathLines(n *node) []string {
+	if n.after == nil || n.after.RDMA == nil || n.report.RDMA == nil {
+		return nil
+	}
+	return pathFaults(n.after.RDMA, n.report.RDMA.Fallbacks)
+}
+
+// pathFaults lists the fallbacks since an earlier count, and the paths that do not use RDMA.
+func pathFaults(r *admin.RDMAInfo, earlier map[string]uint64) []string {
+	var lines, paths []string
 	for _, p := range r.Peers {
 		if p.Transport != rdma {
 			paths = append(paths, because(fmt.Sprintf("path to node %d over %s uses TCP (%s)", p.Node, p.Rail, p.State), p.Why))
 		}
 	}
-	if len(paths) == 0 && len(r.Peers) > 0 {
-		paths = []string{"every path uses RDMA"}
-	}
 	for _, reason := range slices.Sorted(maps.Keys(r.Fallbacks)) {
-		if shards := r.Fallbacks[reason]; shards > 0 {
-			lines = append(lines, fmt.Sprintf("shards that fell back to TCP: %d (%s)", shards, reason))
+		if shards := r.Fallbacks[reason]; shards > earlier[reason] {
+			lines = append(lines, fmt.Sprintf("shards that fell back to TCP: %d (%s)", shards-earlier[reason], reason))
 		}
 	}
 	return append(lines, limited(paths)...)
@@ -279,16 +292,20 @@ func settingLines(n *node) []string {
 }
 
 func (a *Archive) checkLines() []string {
-	if a.check == nil {
+	check := a.check
+	if a.info == nil {
+		check = a.localCheck
+	}
+	if check == nil {
 		return nil
 	}
 	var g grouped
-	for _, r := range a.check.Results {
+	for _, r := range check.Results {
 		if r.Verdict != fabric.Pass && r.Check != "cluster.reached" { // MISSING lists those hosts
 			g.add(r.Host, because(strings.TrimSpace(fmt.Sprintf("%s %s %s", r.Verdict, r.Check, r.Subject)), r.Read))
 		}
 	}
-	return append([]string{"Now, without load and without LLDP: " + a.check.Verdict.String()}, limited(g.lines())...)
+	return append([]string{"Now, without load and without LLDP: " + check.Verdict.String()}, limited(g.lines())...)
 }
 
 func savedCheckLines(n *node) []string {
@@ -330,7 +347,7 @@ func (a *Archive) speedLines() []string {
 		list := kinds[kind]
 		slices.SortFunc(list, func(x, y measurement) int { return cmp.Compare(x.BytesPerSecond, y.BytesPerSecond) })
 		lines = append(lines, fmt.Sprintf("%s\t%s\tmedian %s/s\tslowest %s/s, %s", kind, count(len(list), "pair"),
-			humanize(list[len(list)/2].BytesPerSecond), humanize(list[0].BytesPerSecond), pair(list[0])))
+			humanize(list[(len(list)-1)/2].BytesPerSecond), humanize(list[0].BytesPerSecond), pair(list[0])))
 	}
 	return append(lines, limited(faults)...)
 }
