@@ -46,6 +46,7 @@ func (p *process) openPorts(ctx context.Context) (*ports, error) {
 	if o.metrics, err = admin.NewMetrics(o.registry, cfg.Settings.AdminRuntime); err != nil {
 		return nil, err
 	}
+	declareSeries(o.metrics)
 	if o.audit, err = auditlog.Open(cfg.Settings.AuditLog, cfg.Name, cfg.Log); err != nil {
 		return nil, Refused{err}
 	}
