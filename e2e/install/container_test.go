@@ -1,0 +1,199 @@
+package install
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"io/fs"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"objstore/internal/patience"
+)
+
+// container is a running system with systemd as process 1.
+type container struct {
+	*testing.T
+	pid string // of systemd, on the host
+}
+
+// require skips the test because of err, or fails it in CI.
+func require(t *testing.T, err error) {
+	t.Helper()
+	if err == nil {
+		return
+	}
+	if os.Getenv("CI") == "true" {
+		t.Fatal(err)
+	}
+	t.Skip(err)
+}
+
+func requirePrograms(t *testing.T, names ...string) {
+	t.Helper()
+	for _, name := range names {
+		if _, err := exec.LookPath(name); err != nil {
+			require(t, fmt.Errorf("%w; run scripts/test-tools", err))
+		}
+	}
+}
+
+func requireContainers(t *testing.T) {
+	t.Helper()
+	if testing.Short() {
+		t.Skip("builds objstore and boots a container")
+	}
+	if os.Geteuid() != 0 {
+		require(t, fmt.Errorf("a container needs root: %w", fs.ErrPermission))
+	}
+	requirePrograms(t, "/lib/systemd/systemd", "systemd-sysusers", "dpkg", "curl", "ip", "unshare", "nsenter")
+}
+
+// newCgroup creates a cgroup below the test's own, and removes it and its descendants when the test ends.
+func newCgroup(t *testing.T) string {
+	t.Helper()
+	parent, err := shell(t.Context(), ".", `mount=$(findmnt -fno TARGET -t cgroup2); echo "$mount$(sed -n s/^0:://p /proc/self/cgroup)"`)
+	require(t, err)
+	dir, err := os.MkdirTemp(parent, "objstore-test-")
+	require(t, err)
+	t.Cleanup(func() {
+		poll(t, func() error { // a cgroup is busy until its killed processes are gone
+			_, err := shell(context.Background(), ".", `find "$1" -depth -type d -delete`, dir)
+			return err
+		})
+	})
+	return dir
+}
+
+// boot starts a container that sees the folder files as /srv. It has the ordinary user alice.
+func boot(t *testing.T, files string) *container {
+	t.Helper()
+	log, err := os.Create(filepath.Join(t.TempDir(), "boot.log"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer log.Close()
+	cmd := exec.CommandContext(t.Context(), "sh", "testdata/container.sh", t.TempDir(), newCgroup(t), files)
+	cmd.Stdout, cmd.Stderr = log, log
+	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL, Setsid: true, Unshareflags: syscall.CLONE_NEWNS,
+		Cloneflags: syscall.CLONE_NEWPID | syscall.CLONE_NEWNET | syscall.CLONE_NEWIPC | syscall.CLONE_NEWUTS}
+	require(t, cmd.Start())
+	exited := make(chan struct{})
+	go func() { _ = cmd.Wait(); close(exited) }() // it is killed when the test ends
+	t.Cleanup(func() { <-exited })
+
+	c := &container{t, fmt.Sprint(cmd.Process.Pid)}
+	poll(t, func() error {
+		select {
+		case <-exited:
+			text, _ := os.ReadFile(log.Name())
+			require(t, fmt.Errorf("the container did not boot: %s", text))
+		default:
+		}
+		// Until then the process may still have the host's root.
+		if name, _ := os.ReadFile("/proc/" + c.pid + "/comm"); string(name) != "systemd\n" {
+			return fmt.Errorf("process 1 is still %q", name)
+		}
+		_, err := c.try("systemctl is-active multi-user.target")
+		return err
+	})
+	c.run(`systemd-sysusers --inline 'u alice - - /home/alice' && install -d -o alice /home/alice`)
+	// There is no journal.
+	c.run(`mkdir /etc/systemd/system/service.d
+		printf '[Service]\nStandardOutput=append:/var/log/service.log\n' >/etc/systemd/system/service.d/log.conf`)
+	return c
+}
+
+// try runs a shell script as root in the container, and returns its output.
+func (c *container) try(script string, args ...string) (string, error) {
+	ctx, cancel := context.WithTimeout(c.Context(), patience.Limit)
+	defer cancel()
+	return output(exec.CommandContext(ctx, "nsenter", slices.Concat([]string{"--target", c.pid, "--all",
+		"env", "-i", "PATH=/usr/local/bin:/usr/bin:/usr/sbin", "sh", "-ec", script, "sh"}, args)...))
+}
+
+// run is try for a script that must succeed.
+func (c *container) run(script string, args ...string) string {
+	c.Helper()
+	out, err := c.try(script, args...)
+	if err != nil {
+		c.fail(err)
+	}
+	return out
+}
+
+// runAs runs a script as an unprivileged user, in that user's home folder if there is one.
+func (c *container) runAs(user, script string) string {
+	c.Helper()
+	return c.run(`export HOME=/home/$1; cd "$HOME" 2>/dev/null || cd /
+		exec setpriv --reuid="$1" --regid="$1" --init-groups sh -ec "$2"`, user, script)
+}
+
+// expect checks the output of a script.
+func (c *container) expect(script, want string) {
+	c.Helper()
+	if got := c.run(script); got != want {
+		c.fail(fmt.Errorf("%s: got %q, want %q", script, got, want))
+	}
+}
+
+// await repeats a script until it succeeds.
+func (c *container) await(script string) {
+	c.Helper()
+	poll(c.T, func() error {
+		_, err := c.try(script)
+		return err
+	})
+}
+
+func (c *container) fail(err error) {
+	c.Helper()
+	log, _ := c.try("tail -n 30 /var/log/service.log")
+	c.Fatalf("%v\nlog of the services:\n%s", err, log)
+}
+
+func poll(t *testing.T, condition func() error) {
+	t.Helper()
+	deadline := time.Now().Add(patience.Limit)
+	for err := condition(); err != nil; err = condition() {
+		if time.Now().After(deadline) {
+			t.Fatalf("after %s: %v", patience.Limit, err)
+		}
+		time.Sleep(100 * time.Millisecond)
+	}
+}
+
+// shell runs a script on the host.
+func shell(ctx context.Context, dir, script string, args ...string) (string, error) {
+	cmd := exec.CommandContext(ctx, "sh", append([]string{"-ec", script, "sh"}, args...)...)
+	cmd.Dir = dir
+	// An outer make must not pass on its variables.
+	cmd.Env = append(os.Environ(), "MAKEFLAGS=")
+	return output(cmd)
+}
+
+// mustShell is shell for a script that must succeed.
+func mustShell(t *testing.T, dir, script string, args ...string) string {
+	t.Helper()
+	out, err := shell(t.Context(), dir, script, args...)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return out
+}
+
+func output(cmd *exec.Cmd) (string, error) {
+	cmd.WaitDelay = time.Second
+	out, err := cmd.CombinedOutput()
+	out = bytes.TrimSpace(out)
+	if err != nil {
+		err = fmt.Errorf("%s: %w\n%s", strings.Join(cmd.Args, " "), err, out)
+	}
+	return string(out), err
+}

@@ -1,0 +1,68 @@
+package install
+
+import (
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+// TestMakeInstall clones the last commit, so it does not see uncommitted changes.
+func TestMakeInstall(t *testing.T) {
+	requireContainers(t)
+	t.Parallel()
+	dir := t.TempDir()
+	// The host builds, because the containers have neither Go nor a network.
+	mustShell(t, repository, `umask 022; chmod 755 "$1"
+		git -c safe.directory='*' clone -q "file://$PWD" "$1/clone"
+		make -C "$1/clone" install DESTDIR="$1/staged"`, dir)
+	staged := mustShell(t, filepath.Join(dir, "staged"), "find . -type f -printf '/%P\n' | sort")
+
+	t.Run("as a user into the home folder", func(t *testing.T) {
+		t.Parallel()
+		c := boot(t, dir)
+		c.runAs("alice", "cp -r /srv/clone .")
+		if out := c.runAs("alice", "! make -C clone install"); !strings.Contains(out, "set PREFIX=~/.local") {
+			t.Errorf("without a writable prefix:\n%s", out)
+		}
+		c.runAs("alice", "make -C clone install 'PREFIX=~/.local'; mv clone elsewhere")
+		c.runAs("alice", rootKey+" .local/bin/objstore server "+addresses+" data >node.log 2>&1 &")
+		c.await("~alice/.local/bin/" + nodeReady)
+		c.storeFiles()
+		c.checkFiles()
+		c.runAs("alice", "make -C elsewhere uninstall 'PREFIX=~/.local'")
+		c.expect("cd ~alice; find .local -type f", ".local/etc/objstore/objstore.env")
+		c.checkFiles()
+	})
+
+	t.Run("as root without Go", func(t *testing.T) {
+		t.Parallel()
+		c := boot(t, dir)
+		c.runAs("alice", "cp -r /srv/clone .")
+		c.run("umask 077; make -C ~alice/clone install GO=absent; systemd-sysusers objstore.conf; systemctl daemon-reload")
+		c.expect("find /usr/local /etc/objstore -type f | sort", staged)
+		c.expect("find ~alice/clone ! -user alice; find /usr/local ! -perm -444", "")
+		c.expect("systemd-analyze verify /usr/local/lib/systemd/system/objstore.service", "")
+		c.configure("")
+		c.run("make -C ~alice/clone install") // keeps the settings
+		c.startService()
+		c.await(nodeReady)
+		c.storeFiles()
+		c.checkFiles()
+	})
+
+	t.Run("into a prefix with a space", func(t *testing.T) {
+		t.Parallel()
+		c := boot(t, dir)
+		c.run(`PREFIX='/opt/100% s3/' /srv/clone/deploy/install`)
+		c.expect(`cp '/opt/100% s3/lib/systemd/system/objstore.service' /tmp; systemd-analyze verify /tmp/objstore.service`, "")
+	})
+
+	t.Run("before make build", func(t *testing.T) {
+		t.Parallel()
+		c := boot(t, dir)
+		if out := c.run("cp -r /srv/clone /tmp; rm /tmp/clone/bin/pfc-check; ! make -C /tmp/clone install GO=absent"); !strings.Contains(out, "run make build first") {
+			t.Errorf("without a build:\n%s", out)
+		}
+		c.expect("find /usr/local -type f", "")
+	})
+}
