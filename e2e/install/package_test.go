@@ -172,7 +172,7 @@ func checkSwitchFromManualInstall(c *container, m manager) {
 	c.run(m.remove + "; [ -e /etc/objstore/objstore.env ] || mv /etc/objstore/objstore.env.rpmsave /etc/objstore/objstore.env")
 	c.expect(state, before)
 
-	// "Switch to the package" in docs/operations/install.md.
+	// "Switch to the package" in docs/operations/packages.md.
 	c.run(m.install, "/srv/new")
 	c.run(`systemctl disable --now objstore
 		mv /etc/systemd/system/objstore.service /usr/local/bin/objstore /var/tmp/
