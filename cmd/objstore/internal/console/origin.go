@@ -6,6 +6,8 @@ import (
 	"net/netip"
 	"net/url"
 	"strings"
+
+	"objstore/cmd/objstore/internal/console/ui"
 )
 
 // encrypted reports whether the browser uses HTTPS, with this node or with a proxy on this machine.
@@ -17,16 +19,11 @@ func encrypted(r *http.Request) bool {
 // a loopback address, so the names that the browser used must be loopback too.
 func local(r *http.Request) bool {
 	if origin := r.Header.Get("Origin"); origin != "" {
-		if u, err := url.Parse(origin); err != nil || !isLoopbackName(u.Hostname()) {
+		if u, err := url.Parse(origin); err != nil || !ui.IsLoopback(u.Hostname()) {
 			return false
 		}
 	}
-	return peer(r).IsLoopback() && isLoopbackName(browserHost(r).Hostname())
-}
-
-func isLoopbackName(host string) bool {
-	addr, err := netip.ParseAddr(host)
-	return err == nil && addr.Unmap().IsLoopback() || strings.EqualFold(strings.TrimSuffix(host, "."), "localhost")
+	return peer(r).IsLoopback() && ui.IsLoopback(browserHost(r).Hostname())
 }
 
 // peer returns the address of the connection's other end, or the zero address.

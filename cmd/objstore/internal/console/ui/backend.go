@@ -6,6 +6,8 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptrace"
+	"net/netip"
+	"strings"
 	"time"
 )
 
@@ -22,6 +24,12 @@ type Backend struct {
 	Node, Version string
 	// S3URL returns the S3 endpoint as the sender of r would reach it, such as https://n1.example.net:9000.
 	S3URL func(r *http.Request) string
+}
+
+// IsLoopback reports whether a host name or address always means the machine that uses it.
+func IsLoopback(host string) bool {
+	addr, err := netip.ParseAddr(host)
+	return err == nil && addr.Unmap().IsLoopback() || strings.EqualFold(strings.TrimSuffix(host, "."), "localhost")
 }
 
 // serve hands a request to one of the node's handlers. The request keeps the browser's address, TLS state and user agent,
@@ -53,7 +61,17 @@ func (t handlerTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 		return nil, w.err
 	}
 	w.WriteHeader(http.StatusOK)
-	return &http.Response{StatusCode: w.status, Header: w.header, Body: io.NopCloser(&w.body), Request: r}, nil
+	return &http.Response{StatusCode: w.status, Header: Canonical(w.header), Body: io.NopCloser(&w.body), Request: r}, nil
+}
+
+// Canonical returns a handler's response header as a client would read it. The S3 handler writes names such as ETag in
+// their usual form, which Header.Get does not find.
+func Canonical(written http.Header) http.Header {
+	header := make(http.Header, len(written))
+	for name, values := range written {
+		header[http.CanonicalHeaderKey(name)] = values
+	}
+	return header
 }
 
 // responseBuffer is an http.ResponseWriter that keeps the response.

@@ -1,0 +1,193 @@
+// Uploads files through the console. A large file is sent in parts, and each request is retried.
+"use strict";
+{
+  const minPartSize = 16 * 2 ** 20;
+  const maxParts = 10_000;
+  const parallelFiles = 3; // a browser opens six connections to a host
+  const attempts = 6;
+
+  const element = (id) => document.getElementById(id);
+  const area = element("upload");
+  const csrfToken = document.querySelector("meta[name=csrf-token]").content;
+  const waiting = [];
+  const running = new Set();
+  const failed = new Set();
+  let uploaded = 0;
+
+  class Refusal extends Error {
+    constructor(status, message) {
+      super(message);
+      this.status = status; // 0 if there was no response
+    }
+  }
+
+  const address = (job, step, params) => {
+    const url = new URL(area.dataset.url, location.href);
+    url.pathname += step;
+    for (const [name, value] of Object.entries({ name: job.name, type: job.file.type, replace: job.replace, upload: job.upload ?? "", ...params })) {
+      url.searchParams.set(name, value);
+    }
+    return url;
+  };
+
+  // fetch cannot report the progress of an upload.
+  const sendOnce = (job, url, body, offset) => new Promise((resolve, reject) => {
+    const request = new XMLHttpRequest();
+    job.request = request;
+    request.open("POST", url);
+    request.setRequestHeader("X-CSRF-Token", csrfToken);
+    if (offset !== undefined) {
+      request.upload.onprogress = (event) => { job.row.querySelector("progress").value = (offset + event.loaded) / (job.file.size || 1); };
+    }
+    request.onloadend = () => {
+      if (request.status === 200) return resolve(request.responseText);
+      const plain = request.getResponseHeader("Content-Type")?.startsWith("text/plain");
+      const other = request.status ? `The upload failed with status ${request.status}.` : "The connection failed, or the file cannot be read.";
+      reject(new Refusal(request.status, plain ? request.responseText : other));
+    };
+    request.send(body);
+  });
+
+  const send = async (job, step, params, body, offset) => {
+    for (let attempt = 1; ; attempt++) {
+      if (job.canceled) throw new Refusal(0, "Canceled.");
+      try {
+        return await sendOnce(job, address(job, step, params), body, offset);
+      } catch (error) {
+        if (attempt === attempts || ![0, 500, 502, 503, 504].includes(error.status)) throw error;
+        if (!job.canceled) await new Promise((resolve) => setTimeout(resolve, 250 * 2 ** attempt));
+      }
+    }
+  };
+
+  // abort frees the parts of an unfinished upload, also while the page closes.
+  const abort = (job) => {
+    if (!job.upload) return;
+    fetch(address(job, "abort"), { method: "POST", headers: { "X-CSRF-Token": csrfToken }, keepalive: true }).catch(() => {});
+    job.upload = undefined;
+  };
+
+  // upload continues a multipart upload after the parts that an earlier attempt has stored.
+  const upload = async (job) => {
+    const { file } = job;
+    const partSize = Math.max(minPartSize, Math.ceil(file.size / maxParts));
+    if (!job.upload) {
+      job.upload = await send(job, "begin", { multipart: file.size > partSize });
+      job.etags = [];
+    }
+    if (!job.upload) return send(job, "object", {}, file, 0);
+    for (let offset = job.etags.length * partSize; offset < file.size; offset += partSize) {
+      job.etags.push(await send(job, "part", { part: job.etags.length + 1 }, file.slice(offset, offset + partSize), offset));
+    }
+    return send(job, "complete", {}, JSON.stringify(job.etags));
+  };
+
+  const showFailure = (job, error) => {
+    failed.add(job);
+    job.exists = error.status === 412;
+    if (error.status === 404) job.upload = undefined; // the upload or the bucket is gone
+    const [message, button] = [job.row.querySelector(".upload-error"), job.row.querySelector("button")];
+    job.row.querySelector("progress").hidden = true;
+    message.textContent = error.message;
+    button.textContent = job.exists ? "Replace" : "Retry";
+    button.onclick = () => retry([job]);
+    message.hidden = button.hidden = false;
+  };
+
+  const retry = (jobs) => {
+    for (const job of jobs) {
+      failed.delete(job);
+      job.row.remove();
+      job.replace ||= job.exists;
+      waiting.push(job);
+    }
+    advance();
+  };
+
+  const run = async (job) => {
+    running.add(job);
+    job.row = element("upload-row").content.firstElementChild.cloneNode(true);
+    job.row.querySelector(".name").textContent = job.name;
+    area.querySelector("tbody").append(job.row);
+    try {
+      await upload(job);
+      uploaded++;
+      job.row.remove();
+    } catch (error) {
+      if (job.canceled) {
+        abort(job);
+        job.row.remove();
+      } else {
+        showFailure(job, error);
+      }
+    }
+    running.delete(job);
+    if (running.size + waiting.length === 0) document.dispatchEvent(new Event("console:refresh"));
+    advance();
+  };
+
+  // advance starts waiting files and updates the summary.
+  const advance = () => {
+    while (running.size < parallelFiles && waiting.length > 0) run(waiting.shift());
+    const left = running.size + waiting.length;
+    element("upload-status").textContent = [
+      `${uploaded} ${uploaded === 1 ? "file" : "files"} uploaded`, left > 0 && `${left} to go`, failed.size > 0 && `${failed.size} not uploaded`,
+    ].filter(Boolean).join(", ");
+    element("upload-summary").hidden = false;
+    element("upload-cancel").hidden = left === 0;
+    element("upload-replace-all").hidden = left > 0 || [...failed].filter((job) => job.exists).length < 2;
+    element("upload-list").hidden = running.size + failed.size === 0;
+  };
+
+  const add = (file, name) => waiting.push({ file, name, replace: false });
+
+  const addDropped = async (entry) => {
+    if (entry.isFile) return add(await new Promise((resolve, reject) => entry.file(resolve, reject)), entry.fullPath.slice(1));
+    const reader = entry.createReader();
+    for (let batch; (batch = await new Promise((resolve, reject) => reader.readEntries(resolve, reject))).length > 0; ) {
+      for (const child of batch) await addDropped(child);
+    }
+  };
+
+  for (const button of area.querySelectorAll("[data-choose]")) {
+    const input = element(button.dataset.choose);
+    button.onclick = () => input.click();
+    input.onchange = () => {
+      for (const file of input.files) add(file, file.webkitRelativePath || file.name);
+      input.value = "";
+      advance();
+    };
+  }
+
+  // The whole page accepts files, because the browser would otherwise leave the page to show one.
+  const hasFiles = (event) => event.dataTransfer.types.includes("Files");
+  document.addEventListener("dragover", (event) => {
+    if (!hasFiles(event)) return;
+    event.preventDefault();
+    area.classList.add("dragging");
+  });
+  document.addEventListener("dragleave", () => area.classList.remove("dragging"));
+  document.addEventListener("drop", async (event) => {
+    if (!hasFiles(event)) return;
+    event.preventDefault();
+    area.classList.remove("dragging");
+    const entries = [...event.dataTransfer.items].map((item) => item.webkitGetAsEntry()).filter(Boolean);
+    try {
+      for (const entry of entries) await addDropped(entry);
+    } catch (error) {
+      alert(`Some files cannot be read, and are not uploaded: ${error.message}`);
+    }
+    advance();
+  });
+
+  element("upload-replace-all").onclick = () => retry([...failed].filter((job) => job.exists));
+  element("upload-cancel").onclick = () => {
+    waiting.splice(0).forEach(abort);
+    for (const job of running) {
+      job.canceled = true;
+      job.request.abort();
+    }
+  };
+  addEventListener("beforeunload", (event) => running.size > 0 && event.preventDefault());
+  addEventListener("pagehide", () => [...running, ...failed, ...waiting].forEach(abort));
+}
