@@ -88,7 +88,7 @@ func checkFreshInstall(c *container, m manager) {
 		grep -q 'Apache License' doc/objstore/copyright`)
 
 	notices := c.run("grep ^======== /usr/share/doc/objstore/THIRD-PARTY-NOTICES")
-	modules := mustShell(c.T, repository, `go version -m "$1" | awk '$1 == "dep" { print $2 "@" $3 }'`, "/proc/"+c.pid+"/root/usr/bin/objstore")
+	modules := mustShell(c.T, repository, `go version -m "$1" | awk '$1 == "dep" { print $2 "@" $3 }'`, filepath.Join("/proc", c.pid, "root", "usr/bin/objstore"))
 	if !strings.Contains(modules, "pebble") {
 		c.Errorf("cannot list the linked modules: %q", modules)
 	}
