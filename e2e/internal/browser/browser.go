@@ -242,6 +242,12 @@ func (b *Browser) Await(selector, text string) {
 	})
 }
 
+// Until waits for a condition outside the browser.
+func (b *Browser) Until(what string, done func() bool) {
+	b.t.Helper()
+	b.poll("wait until "+what, func(context.Context) bool { return done() })
+}
+
 func (b *Browser) poll(step string, done func(context.Context) bool) {
 	b.t.Helper()
 	ctx, cancel := context.WithTimeout(b.ctx, b.timeout)

@@ -1,0 +1,216 @@
+package console
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"io"
+	"math/rand/v2"
+	"net/http"
+	"net/url"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/aws/aws-sdk-go-v2/aws"
+	"github.com/aws/aws-sdk-go-v2/service/s3"
+	"github.com/aws/aws-sdk-go-v2/service/s3/types"
+
+	"objstore/e2e/internal/browser"
+)
+
+const twoParts = 16<<20 + 1000 // bytes
+
+func seededBytes(seed string, size int) []byte {
+	data := make([]byte, size)
+	_, _ = rand.NewChaCha8(sha256.Sum256([]byte(seed))).Read(data) // never fails
+	return data
+}
+
+// writeFiles writes files into a new folder, and returns the folder and their paths.
+func writeFiles(t *testing.T, files map[string][]byte) (folder string, paths []string) {
+	t.Helper()
+	folder = filepath.Join(t.TempDir(), "photos")
+	for name, content := range files {
+		path := filepath.Join(folder, name)
+		check(t, os.MkdirAll(filepath.Dir(path), 0o700))
+		check(t, os.WriteFile(path, content, 0o600))
+		paths = append(paths, path)
+	}
+	return folder, paths
+}
+
+func (c *cluster) requireStored(t *testing.T, bucket, prefix string, files map[string][]byte) {
+	t.Helper()
+	for name, want := range files {
+		object, err := c.s3(c.root()).GetObject(t.Context(), &s3.GetObjectInput{Bucket: &bucket, Key: aws.String(prefix + name)})
+		check(t, err)
+		got, err := io.ReadAll(object.Body)
+		check(t, err)
+		check(t, object.Body.Close())
+		if !bytes.Equal(got, want) {
+			t.Fatalf("%q has %d bytes that differ from the file's %d", prefix+name, len(got), len(want))
+		}
+		if strings.HasSuffix(name, ".txt") && aws.ToString(object.ContentType) != "text/plain" {
+			t.Errorf("%q has the type %q", name, aws.ToString(object.ContentType))
+		}
+	}
+}
+
+func TestUploadAndDownload(t *testing.T) {
+	c, bucket, prefix := sharedCluster(t), "transfer", "in/\r\n../"
+	// The default retention makes sure that uploads also satisfy a bucket with object lock.
+	_, err := c.s3(c.root()).CreateBucket(t.Context(), &s3.CreateBucketInput{Bucket: &bucket, ObjectLockEnabledForBucket: aws.Bool(true)})
+	check(t, err)
+	_, err = c.s3(c.root()).PutObjectLockConfiguration(t.Context(), &s3.PutObjectLockConfigurationInput{Bucket: &bucket,
+		ObjectLockConfiguration: &types.ObjectLockConfiguration{ObjectLockEnabled: "Enabled",
+			Rule: &types.ObjectLockRule{DefaultRetention: &types.DefaultRetention{Mode: "GOVERNANCE", Days: aws.Int32(1)}}}})
+	check(t, err)
+	b := c.signIn(t, c.addUser(t, "transfer-writer", "read-write"))
+	page := c.page("objects?" + url.Values{"bucket": {bucket}, "prefix": {prefix}}.Encode())
+
+	const odd = "<img src=x onerror=alert(1)> käse + 100%.txt"
+	files := map[string][]byte{"empty": {}, odd: []byte("hello"), "large.txt": seededBytes("first", twoParts)}
+	_, paths := writeFiles(t, files)
+	b.Open(page)
+	b.ChooseFiles("#upload-files", paths...)
+	b.Await("#upload-status", "3 files uploaded")
+	c.requireStored(t, bucket, prefix, files)
+	for name := range files {
+		b.Await("#objects", name)
+	}
+	if name, content := b.Download(`#objects a.download[href*="large.txt"]`); name != "large.txt" || !bytes.Equal(content, files["large.txt"]) {
+		t.Errorf("the download is %q with %d bytes", name, len(content))
+	}
+
+	newer := map[string][]byte{odd: []byte("newer"), "large.txt": seededBytes("second", twoParts)}
+	_, paths = writeFiles(t, newer)
+	b.Open(page)
+	b.ChooseFiles("#upload-files", paths...)
+	b.Await("#upload-status", "0 files uploaded, 2 not uploaded")
+	b.Await("#upload-list", odd)
+	b.Screenshot("upload-exists")
+	c.requireStored(t, bucket, prefix, files)
+	b.Click("#upload-replace-all")
+	b.Await("#upload-status", "2 files uploaded")
+	c.requireStored(t, bucket, prefix, newer)
+
+	nested := map[string][]byte{"a.txt": []byte("a"), "2026/b.txt": []byte("b")}
+	folder, _ := writeFiles(t, nested)
+	b.ChooseFiles("#upload-folder", folder)
+	b.Await("#upload-status", "4 files uploaded")
+	c.requireStored(t, bucket, prefix+"photos/", nested)
+}
+
+// interceptUploads calls the page's function window.intercept before each request of an upload. The result replaces the URL.
+const interceptUploads = `() => {
+	const open = XMLHttpRequest.prototype.open;
+	XMLHttpRequest.prototype.open = function (method, url) { open.call(this, method, window.intercept(url) ?? url); };
+	return true;
+}`
+
+func TestInterruptedUploads(t *testing.T) {
+	c, bucket := sharedCluster(t), "interrupted"
+	c.addBucket(t, bucket)
+	b := c.signIn(t, c.root())
+	upload := func(name string, size int, intercept string) map[string][]byte {
+		files := map[string][]byte{name: seededBytes(name, size)}
+		_, paths := writeFiles(t, files)
+		b.Open(c.page("objects?bucket=" + bucket))
+		browser.Eval[bool](b, interceptUploads)
+		browser.Eval[bool](b, `() => { let seen = 0; window.intercept = (url) => { `+intercept+` }; return true; }`)
+		b.ChooseFiles("#upload-files", paths...)
+		return files
+	}
+
+	// The second part fails once, and Retry continues the upload.
+	files := upload("resumed", twoParts, `if (url.searchParams.get("part") === "2" && !seen++) return "/console/absent";`)
+	b.Await("#upload-status", "1 not uploaded")
+	b.Click("#upload-list button")
+	b.Await("#upload-status", "1 file uploaded")
+	c.requireStored(t, bucket, "", files)
+
+	upload("canceled", twoParts, `if (url.searchParams.get("part") === "2") queueMicrotask(() => document.getElementById("upload-cancel").click());`)
+	b.Await("#upload:has(#upload-cancel[hidden]) #upload-status", "0 files uploaded")
+	b.Until("the canceled upload is aborted", func() bool {
+		list, err := c.s3(c.root()).ListMultipartUploads(t.Context(), &s3.ListMultipartUploadsInput{Bucket: &bucket})
+		return err == nil && len(list.Uploads) == 0
+	})
+
+	// The check at the start is skipped, as if someone else wrote the key just after it.
+	for name, size := range map[string]int{"raced-small": 10, "raced-large": twoParts} {
+		c.put(t, bucket, name, []byte("theirs"))
+		files := upload(name, size, `if (url.pathname.endsWith("/begin")) url.searchParams.set("replace", "true");`)
+		b.Await("#upload-list", "exists")
+		c.requireStored(t, bucket, "", map[string][]byte{name: []byte("theirs")})
+		b.Click("#upload-list button")
+		b.Await("#upload-status", "1 file uploaded")
+		c.requireStored(t, bucket, "", files)
+	}
+}
+
+func TestObjectContentsNeverRender(t *testing.T) {
+	c, bucket := sharedCluster(t), "hostile-contents"
+	c.addBucket(t, bucket)
+	content := []byte("<script>alert(document.domain)</script>")
+	_, err := c.s3(c.root()).PutObject(t.Context(), &s3.PutObjectInput{Bucket: &bucket, Key: aws.String("page.html"), Body: bytes.NewReader(content),
+		ContentType: aws.String("text/html"), ContentDisposition: aws.String("inline"), ContentEncoding: aws.String("gzip"), CacheControl: aws.String("public")})
+	check(t, err)
+	b := c.signIn(t, c.root())
+	b.Open(c.page("objects?bucket=" + bucket))
+	if name, got := b.Download("#objects a.download"); name != "page.html" || !bytes.Equal(got, content) {
+		t.Errorf("the download is %q: %q", name, got)
+	}
+	got := browser.Eval[string](b, `async () => {
+		const response = await fetch(document.querySelector("#objects a.download").href, {headers: {Range: "bytes=1-6"}});
+		const headers = ["Content-Type", "Content-Disposition", "Content-Security-Policy", "Cache-Control", "Content-Range"];
+		return [response.status, await response.text(), response.headers.has("ETag"), ...headers.map((h) => response.headers.get(h))].join("|");
+	}`)
+	if want := "206|script|true|application/octet-stream|attachment; filename*=UTF-8''page.html|default-src 'none'; sandbox|no-store|bytes 1-6/39"; got != want {
+		t.Errorf("a resumed download gets\n%s, want\n%s", got, want)
+	}
+	for page, want := range map[string]int{"download?bucket=" + bucket + "&key=absent": http.StatusNotFound, "download?bucket=" + bucket: http.StatusBadRequest} {
+		if status := b.Open(c.page(page)); status != want || b.Text("#problem") == "" {
+			t.Errorf("%s: status %d: %s", page, status, b.Text("body"))
+		}
+	}
+}
+
+func TestShare(t *testing.T) {
+	c, bucket, key := sharedCluster(t), "shared", "reports/<b>Q3 + käse.html"
+	c.addBucket(t, bucket)
+	c.put(t, bucket, key, []byte("the report"))
+	user := c.addUser(t, "share-reader", "read-only")
+	b := c.signIn(t, user)
+	b.Open(c.page("objects?prefix=reports/&bucket=" + bucket))
+	b.Follow("#objects a.share")
+	b.Screenshot("share")
+
+	b.Fill("[name=lifetime]", "8 days")
+	if status := b.Follow("main form button"); status != http.StatusBadRequest || b.Count("#link") > 0 {
+		t.Errorf("8 days: status %d: %s", status, b.Text("main"))
+	}
+	b.Fill("[name=lifetime]", "2 Hours")
+	b.Fill("[name=endpoint]", c.Nodes[1].S3)
+	b.Follow("main form button")
+	link := b.Text("#link")
+	if !strings.HasPrefix(link, c.Nodes[1].S3) || !strings.Contains(link, "X-Amz-Expires=7200") || strings.Contains(link, user.Secret) {
+		t.Fatalf("the link is %s", link)
+	}
+	get := func() string {
+		r, err := http.NewRequestWithContext(t.Context(), http.MethodGet, link, http.NoBody)
+		check(t, err)
+		response, err := http.DefaultClient.Do(r)
+		check(t, err)
+		defer response.Body.Close()
+		body, err := io.ReadAll(response.Body)
+		check(t, err)
+		return response.Header.Get("Content-Disposition") + " " + string(body)
+	}
+	b.Follow("#sign-out")
+	if got := get(); !strings.HasPrefix(got, "attachment") || !strings.HasSuffix(got, " the report") {
+		t.Errorf("the link returns %q", got)
+	}
+	check(t, c.admin(t).SetKeyDisabled(t.Context(), user.AccessKey, true))
+	b.Until("the link ends with its key", func() bool { return strings.Contains(get(), "InvalidAccessKeyId") })
+}
