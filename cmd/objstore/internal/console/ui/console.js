@@ -10,8 +10,10 @@
 {
   const refreshTimeout = 45_000; // longer than any admin call
   const staleAfter = 8_000;
+  const copyTime = 10_000; // how long selected text is left alone
   const stale = document.getElementById("stale");
   let updated = new Date();
+  let selectedAt = 0;
   let newest = 0; // numbers the refreshes, so that a slow one cannot overwrite a later one
 
   const markStale = (reason) => {
@@ -25,9 +27,8 @@
       fresh.querySelector(`#${CSS.escape(details.id)}`)?.toggleAttribute("open", details.open);
     }
     const selection = getSelection();
-    if (old.isEqualNode(fresh) || (!selection.isCollapsed && old.contains(selection.anchorNode))) {
-      return; // the user may be copying a command
-    }
+    const copying = !selection.isCollapsed && old.contains(selection.anchorNode) && Date.now() - selectedAt < copyTime;
+    if (copying || old.isEqualNode(fresh)) return;
     const controls = (root) => [...root.querySelectorAll("a, button, summary")];
     const focused = controls(old).indexOf(document.activeElement);
     const scrolled = [...old.querySelectorAll(".scroll")].map((box) => [box.scrollLeft, box.scrollTop]);
@@ -69,6 +70,7 @@
   const polling = document.querySelector("[data-poll]");
   if (polling) poll(Number(polling.dataset.poll));
   document.addEventListener("console:refresh", refresh);
+  document.addEventListener("selectionchange", () => { selectedAt = Date.now(); });
 
   document.addEventListener("submit", (event) => {
     const question = event.target.dataset.confirm;
@@ -83,6 +85,7 @@
     try {
       await navigator.clipboard.writeText(source.textContent);
       button.textContent = "Copied";
+      getSelection().removeAllRanges();
     } catch {
       button.textContent = "Press Ctrl-C"; // the clipboard needs HTTPS or localhost
     }
