@@ -1,18 +1,153 @@
-// Package buckets is a section of the console.
 package buckets
 
 import (
-	"embed"
+	"cmp"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
 
+	"objstore/admin"
 	"objstore/cmd/objstore/internal/console/ui"
+	"objstore/internal/parse"
 )
 
-//go:embed *.html
-var files embed.FS
+// bucketsView is the data of buckets.html.
+type bucketsView struct {
+	Filter   string
+	Total    int // of the buckets that match Filter
+	Rows     []bucketRow
+	Pager    pager
+	HasUsage bool
+	Notes    []string
 
-// Section returns the section's pages.
-func Section() ui.Section {
-	return ui.Section{Name: "buckets", Title: "Buckets", Path: ui.URL("buckets"), Action: "", Files: files, Routes: []ui.Route{
-		{Pattern: "GET /console/buckets", Handle: func(c *ui.Call) error { return c.Render("buckets.html", "Buckets", nil) }},
-	}}
+	CanList, CanCreate bool
+}
+
+type bucketRow struct {
+	Name, URL, Owner string
+	Created          time.Time
+	Usage            *usage
+}
+
+func showBuckets(c *ui.Call) error {
+	query := c.R.URL.Query()
+	v := &bucketsView{Filter: strings.ToLower(parse.Trim(c.Query("filter")))}
+	all, err := v.load(c)
+	if err != nil {
+		return err
+	}
+	all = slices.DeleteFunc(all, func(b admin.Bucket) bool { return !strings.Contains(b.Name, v.Filter) })
+	page, next := bucketsAfter(all, position(query))
+	v.Total, v.Pager = len(all), newPager(ui.URL("buckets", "filter", v.Filter), query, next)
+	for _, b := range page {
+		r := bucketRow{Name: b.Name, URL: ui.URL("objects", "bucket", b.Name), Created: b.Created}
+		if v.HasUsage {
+			r.Owner, r.Usage = ownerOf(&b), newUsage(b.Status)
+			if note := r.Usage.Note; note != "" && !slices.Contains(v.Notes, note) {
+				v.Notes = append(v.Notes, note)
+			}
+			if !c.Viewer.Can("s3:ListBucket", b.Name, "") {
+				r.URL = settingsURL(b.Name)
+			}
+		}
+		v.Rows = append(v.Rows, r)
+	}
+	// A policy may allow only some names. Searching for such a name offers the form.
+	v.CanCreate = c.Viewer.Can("s3:CreateBucket", cmp.Or(c.Field("name"), v.Filter), "") || c.Viewer.Can("s3:CreateBucket", "", "")
+	return c.Render("buckets.html", "Buckets", v)
+}
+
+// load returns the buckets that the viewer may see, sorted by name. The admin API's list has them all, and their usage.
+func (v *bucketsView) load(c *ui.Call) ([]admin.Bucket, error) {
+	var adminErr error
+	if c.Viewer.Can("admin:ListBuckets", "", "") {
+		var list admin.BucketList
+		if list, adminErr = c.Admin().Buckets(c.R.Context()); adminErr == nil {
+			v.CanList, v.HasUsage = true, true
+			return list.Buckets, nil
+		}
+		v.Notes = append(v.Notes, "Usage is unknown: "+c.Message(adminErr))
+	}
+	if !c.Viewer.Can("s3:ListAllMyBuckets", "", "") {
+		return nil, adminErr
+	}
+	v.CanList = true
+	return listBuckets(c)
+}
+
+func listBuckets(c *ui.Call) ([]admin.Bucket, error) {
+	var all []admin.Bucket
+	for query := (url.Values{}); ; {
+		var result struct {
+			Buckets []struct {
+				Name         string
+				CreationDate time.Time
+			} `xml:"Buckets>Bucket"`
+			ContinuationToken string
+		}
+		if _, err := c.S3(&ui.S3Request{Method: http.MethodGet, Query: query}, &result); err != nil {
+			return nil, err
+		}
+		for _, b := range result.Buckets {
+			all = append(all, admin.Bucket{Name: b.Name, Created: b.CreationDate})
+		}
+		if result.ContinuationToken == "" {
+			return all, nil
+		}
+		query.Set("continuation-token", result.ContinuationToken)
+	}
+}
+
+// bucketsAfter returns the page of sorted buckets after a name, and the next page's position or "".
+func bucketsAfter(all []admin.Bucket, after string) (page []admin.Bucket, next string) {
+	start, found := slices.BinarySearchFunc(all, after, func(b admin.Bucket, name string) int { return strings.Compare(b.Name, name) })
+	if found {
+		start++
+	}
+	if page = all[start:]; len(page) <= pageSize {
+		return page, ""
+	}
+	return page[:pageSize], page[pageSize-1].Name
+}
+
+func ownerOf(b *admin.Bucket) string { return cmp.Or(b.Owner, "(removed user)") }
+
+// splitPath reads "bucket", "bucket/prefix" or "s3://bucket/prefix".
+func splitPath(text string) (bucket, prefix string) {
+	bucket, prefix, _ = strings.Cut(strings.TrimPrefix(parse.Trim(text), "s3://"), "/")
+	return bucket, prefix
+}
+
+func openBucket(c *ui.Call) error {
+	bucket, prefix := splitPath(c.Query("path"))
+	return c.Redirect(listingURL("objects", strings.ToLower(bucket), prefix, false), "")
+}
+
+func createBucket(c *ui.Call) error {
+	name, prefix := splitPath(c.Field("name"))
+	if prefix != "" {
+		c.Problem = ui.Invalid("A bucket's name cannot contain a slash. Create the bucket first, then a folder in it.")
+	} else {
+		c.Problem = addBucket(c, name)
+	}
+	if c.Problem != nil {
+		return showBuckets(c)
+	}
+	return c.Redirect(ui.URL("objects", "bucket", name), "Created the bucket "+name+".")
+}
+
+func addBucket(c *ui.Call, name string) error {
+	if err := checkName(c, name); err != nil {
+		return err
+	}
+	// S3 reports success to an owner who creates a bucket again, who might then take it for an empty one.
+	if c.Viewer.Can("s3:CreateBucket", name, "") && c.Viewer.Can("s3:ListBucket", name, "") {
+		if _, err := c.S3(&ui.S3Request{Method: http.MethodHead, Bucket: name}, nil); err == nil {
+			return &ui.Error{Status: http.StatusConflict, Message: "The bucket " + name + " already exists. Choose another name."}
+		}
+	}
+	_, err := c.S3(&ui.S3Request{Method: http.MethodPut, Bucket: name}, nil)
+	return err
 }

@@ -1,0 +1,175 @@
+package buckets
+
+import (
+	"fmt"
+	"net/http"
+	"strings"
+
+	"objstore/cmd/objstore/internal/console/ui"
+	"objstore/internal/sigv4"
+)
+
+// deleteReport is the outcome of deleting a selection, and the data of delete-failed.html.
+type deleteReport struct {
+	permanent, marked, suspended, versions, markers int64
+
+	Failures []deleteFailure
+	status   int // of the first failure
+	Back     string
+}
+
+type deleteFailure struct{ Key, Version, Reason string }
+
+// deleteObjects deletes the entries in the form's "target" fields.
+func deleteObjects(c *ui.Call, bucket string) error {
+	targets, err := parseTargets(c.R.PostForm["target"])
+	if err != nil {
+		return err
+	}
+	if err := checkStillVersioned(c, bucket); err != nil {
+		return err
+	}
+	// Each key gets its own request, because the XML body of DeleteObjects cannot carry every key.
+	report := deleteEach(targets, c.Message, func(e *entry) (http.Header, error) { return c.S3(e.request(http.MethodDelete, bucket), nil) })
+	report.Back = afterDelete(c, bucket)
+	if len(report.Failures) == 0 {
+		return c.Redirect(report.Back, report.Summary())
+	}
+	c.Problem = &ui.Error{Status: report.status, Message: fmt.Sprintf("%d of %s failed.", len(report.Failures), ui.Plural(int64(len(targets)), "delete"))}
+	return c.Render("delete-failed.html", "Delete failed", report)
+}
+
+func parseTargets(values []string) ([]entry, error) {
+	if len(values) == 0 || len(values) > pageSize {
+		return nil, ui.Invalid("Select 1 to %d objects to delete.", pageSize)
+	}
+	targets := make([]entry, len(values))
+	for i, value := range values {
+		var err error
+		if targets[i], err = parseTarget(value); err != nil {
+			return nil, err
+		}
+	}
+	return targets, nil
+}
+
+// checkStillVersioned refuses a form whose page promised that the old data would remain, if that is no longer true.
+func checkStillVersioned(c *ui.Call, bucket string) error {
+	if versioning(c.Field("versioning")) != versioningEnabled {
+		return nil
+	}
+	state, err := getVersioning(c, bucket)
+	if err == nil && state != versioningEnabled {
+		return &ui.Error{Status: http.StatusConflict, Message: "Versioning is no longer on in this bucket, so nothing was changed. Reload the page and try again."}
+	}
+	return err
+}
+
+// deleteEach continues after a refusal. It stops after a server error, because each further request could take as long to fail.
+func deleteEach(targets []entry, message func(error) string, remove func(*entry) (http.Header, error)) *deleteReport {
+	report, stopped := &deleteReport{}, false
+	for _, target := range targets {
+		reason := "Not attempted, because the cluster did not answer."
+		if !stopped {
+			header, err := remove(&target)
+			if err == nil {
+				report.count(&target, header)
+				continue
+			}
+			if report.status == 0 {
+				report.status = ui.StatusOf(err)
+			}
+			if reason, stopped = message(err), ui.StatusOf(err) >= http.StatusInternalServerError; stopped {
+				reason = "The delete may still take effect. " + reason
+			}
+		}
+		report.Failures = append(report.Failures, deleteFailure{target.Key, target.Version, reason})
+	}
+	return report
+}
+
+func (r *deleteReport) count(target *entry, response http.Header) {
+	switch marker := response.Get("X-Amz-Delete-Marker") == "true"; {
+	case target.Version != "" && marker:
+		r.markers++
+	case target.Version != "":
+		r.versions++
+	case !marker:
+		r.permanent++
+	case response.Get("X-Amz-Version-Id") == "null":
+		r.suspended++
+	default:
+		r.marked++
+	}
+}
+
+// Summary says what was deleted, and whether it can be restored.
+func (r *deleteReport) Summary() string {
+	var sentences []string
+	add := func(n int64, noun, format string) {
+		if n > 0 {
+			sentences = append(sentences, fmt.Sprintf(format, ui.Plural(n, noun)))
+		}
+	}
+	add(r.permanent, "object", "Permanently deleted %s.")
+	add(r.marked, "object", "Marked %s as deleted. The versions remain and can be restored.")
+	add(r.suspended, "object", "Marked %s as deleted. Only versions that were written while versioning was on remain.")
+	add(r.versions, "version", "Permanently deleted %s.")
+	add(r.markers, "delete marker", "Removed %s.")
+	return strings.Join(sentences, " ")
+}
+
+// afterDelete returns the page that the form was on, or the folder of an object that is gone.
+func afterDelete(c *ui.Call, bucket string) string {
+	key := c.Query("key")
+	if key == "" {
+		return samePage(listingURL("objects", bucket, c.Query("prefix"), showsVersions(c)), c.R.URL.Query())
+	}
+	if c.Viewer.Can("s3:ListBucketVersions", bucket, "") {
+		if page, err := listVersions(c, bucket, key, "", 1); err == nil && len(page.entries) > 0 {
+			return objectURL("object", bucket, key)
+		}
+	}
+	return listingURL("objects", bucket, folderOf(key), false)
+}
+
+// restoreObject removes the delete marker in the form's "target" field, or copies that version to make it current.
+func restoreObject(c *ui.Call, bucket string) error {
+	target, err := parseTarget(c.R.PostForm.Get("target"))
+	if err != nil {
+		return err
+	}
+	if target.Version == "" {
+		return ui.Invalid("The form does not name a version to restore.")
+	}
+	restore, notice := copyToCurrent, "Restored the version as a new current version."
+	if c.Field("marker") != "" {
+		restore, notice = removeMarker, "Removed the delete marker."
+	}
+	if err := restore(c, bucket, &target); err != nil {
+		return err
+	}
+	return c.Redirect(objectURL("object", bucket, target.Key), notice)
+}
+
+// removeMarker first checks that the marker is still there: the ID "null" passes to the next write while versioning is suspended.
+func removeMarker(c *ui.Call, bucket string, marker *entry) error {
+	page, err := listVersions(c, bucket, marker.Key, "", 1)
+	if err != nil {
+		return err
+	}
+	if len(page.entries) == 0 || !page.entries[0].Marker || page.entries[0].Version != marker.Version {
+		return &ui.Error{Status: http.StatusConflict, Message: "The object has changed since the page was loaded, so nothing was restored. Reload the page."}
+	}
+	_, err = c.S3(marker.request(http.MethodDelete, bucket), nil)
+	return err
+}
+
+func copyToCurrent(c *ui.Call, bucket string, version *entry) error {
+	if err := checkStillVersioned(c, bucket); err != nil {
+		return err
+	}
+	source := "/" + bucket + "/" + sigv4.Escape(version.Key) + "?versionId=" + sigv4.EscapeQuery(version.Version)
+	_, err := c.S3(&ui.S3Request{Method: http.MethodPut, Bucket: bucket, Key: version.Key, Header: http.Header{"X-Amz-Copy-Source": {source}}}, nil)
+	return err
+}

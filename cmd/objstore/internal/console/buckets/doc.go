@@ -1,0 +1,15 @@
+// Package buckets is the console's section for buckets and their objects. Package transfer uploads, downloads and shares.
+//
+//	section.go    the routes
+//	buckets.go    the list of buckets; creating one and opening one by name
+//	settings.go   one bucket's settings; changing them and deleting the bucket
+//	usage.go      usage figures, which may be incomplete or unknown
+//	objects.go    a folder's listing
+//	object.go     one object's details and versions
+//	entry.go      a row of either page, and the actions that it offers
+//	delete.go     deleting and restoring objects
+//	list.go       S3 listings
+//	pager.go      links to the first, previous and next page
+//
+// A browser changes line breaks in form fields, so a key travels either in a URL or URL-encoded in a field.
+package buckets
