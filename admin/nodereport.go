@@ -76,7 +76,7 @@ type Adapter struct {
 	Driver    string            `json:"driver"`
 	Firmware  string            `json:"firmware"`
 	Board     string            `json:"board,omitempty"`
-	PCIID     string            `json:"pci_id"` // vendor:device
+	Part      string            `json:"part"` // vendor_id:vendor_part_id, as in ibv_devinfo
 	GUID      string            `json:"guid"`
 	Transport string            `json:"transport"`
 	NUMANode  int               `json:"numa_node"`        // -1 is unknown

@@ -67,7 +67,7 @@ func TestDiagnoseShowsEmulatedAdaptersAndWhyRDMAFails(t *testing.T) {
 	files := c.diagnose()
 	files.Expect(t, "summary.txt", "EMULATED RDMA", `n1, n2, this machine: mlx5_0 \(emulated\): driver mlx5_core, firmware \d`,
 		`n1: mlx5_0:1 \(emulated\): DC self-test passed`, `n2: mlx5_0:1 \(emulated\): DC self-test failed: \w`,
-		`RDMA write \(emulated\) +2 pairs`, `RDMA read \(emulated\) +2 pairs`, `TCP write +2 pairs`, `n1, n2: the saved result \(host, `)
+		`RDMA write \(emulated\) +2 pairs`, `RDMA read \(emulated\) +2 pairs`, `TCP write +2 pairs`, "no lossless class", `n1, n2: the saved result \(host, `)
 	for i, dir := range []string{"nodes/1-n1/", "nodes/2-n2/"} {
 		files.Expect(t, dir+"node.json", `"emulated": true`, `"active_mtu_bytes": 4096`, c.address(i)+" RoCE v2", `"max_qp_rd_atom"`, `libibverbs\.so\.1\.`, `libmlx5\.so\.1\.`)
 		files.Expect(t, dir+"rdma.log", `level=INFO msg=path_up rail=mlx5_0:1`)

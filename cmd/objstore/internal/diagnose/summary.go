@@ -200,8 +200,8 @@ func adapterLines(n *node) []string {
 		return lines
 	}
 	for _, a := range m.Adapters {
-		lines = append(lines, because(fmt.Sprintf("%s%s: driver %s, firmware %s, PCI ID %s", a.Name, emulatedMark(a.Emulated),
-			cmp.Or(a.Driver, unknown), cmp.Or(a.Firmware, unknown), cmp.Or(a.PCIID, unknown)), a.Error))
+		lines = append(lines, because(fmt.Sprintf("%s%s: driver %s, firmware %s, part %s", a.Name, emulatedMark(a.Emulated),
+			cmp.Or(a.Driver, unknown), cmp.Or(a.Firmware, unknown), cmp.Or(a.Part, unknown)), a.Error))
 		for _, p := range a.Ports {
 			lines = append(lines, because(fmt.Sprintf("%s:%d is %s, %s, %g Gbit/s, MTU %d, %s", a.Name, p.Number, p.State, p.LinkLayer,
 				float64(p.Mbps)/1000, p.ActiveMTUBytes, count(len(p.GIDs), "GID")), p.Error))
@@ -273,6 +273,11 @@ func clientLines(n *node) []string {
 			lines = append(lines, because(name+" is down", p.Reason))
 		}
 		if p.Link != nil {
+			for _, source := range p.Link.Sources {
+				if source.Warning != "" {
+					lines = append(lines, because(name, source.Warning))
+				}
+			}
 			for _, t := range p.Link.SelfTests {
 				lines = append(lines, because(fmt.Sprintf("%s: %s self-test %s", name, strings.ToUpper(t.Transport), t.Result), t.Reason))
 			}

@@ -52,7 +52,7 @@ func queryDevice(lib *verbs.Library, a *admin.Adapter) error {
 		return err
 	}
 	l := device.Limits()
-	a.Firmware, a.PCIID = l.Firmware, fmt.Sprintf("%04x:%04x", l.VendorID, l.VendorPart)
+	a.Firmware, a.Part = l.Firmware, fmt.Sprintf("%04x:%04x", l.VendorID, l.VendorPart)
 	a.Limits = map[string]uint64{
 		"max_mr_size": l.MaxMRSize, "page_size_cap": l.PageSizes, "max_qp": uint64(l.MaxQP), "max_qp_wr": uint64(l.MaxQPWR),
 		"max_sge": uint64(l.MaxSGE), "max_sge_rd": uint64(l.MaxSGERead), "max_cq": uint64(l.MaxCQ), "max_cqe": uint64(l.MaxCQE),

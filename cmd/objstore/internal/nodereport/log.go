@@ -33,7 +33,7 @@ func (l *Log) Tee(next *slog.Logger) *slog.Logger {
 // allowedAttr drops every attribute that is not known to be free of credentials.
 func allowedAttr(_ []string, a slog.Attr) slog.Attr {
 	switch a.Key {
-	case slog.TimeKey, slog.LevelKey, slog.MessageKey, "error", "err", "reason", "cause", "hint", "duration",
+	case slog.TimeKey, slog.LevelKey, slog.MessageKey, "error", "err", "reason", "cause", "hint", "duration", "fallback",
 		"rail", "port", "peer", "gateway", "transport", "up", "client", "remote", "memory",
 		"address", "interface", "rdma_mtu", "firmware", "initiators", "soft", "traffic_class", "service_level":
 		return a
