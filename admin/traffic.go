@@ -1,14 +1,20 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"net/http"
+	"slices"
+	"strconv"
 	"time"
+
+	"objstore/internal/oerr"
 )
 
 // TrafficReporter is an optional extension of Node. It serves GET /v1/traffic.
 type TrafficReporter interface {
-	// Traffic asks every node for its recent traffic. A node that does not answer in time has an Error.
+	// Traffic asks every node for its recent traffic. A node that does not answer in time has an Error. Callers may share
+	// the result, and must not change it.
 	Traffic(ctx context.Context) (Traffic, error)
 }
 
@@ -78,12 +84,31 @@ type ReasonCount struct {
 	Recent uint64 `json:"recent"` // in the period that Traffic.Samples covers
 }
 
-func (a *api) traffic(ctx context.Context, _ *http.Request) (any, error) {
-	return a.reporter.Traffic(ctx)
+func (a *api) traffic(ctx context.Context, r *http.Request) (any, error) {
+	const op = "admin.traffic"
+	value := cmp.Or(r.URL.Query().Get("peers"), "true")
+	peers, err := strconv.ParseBool(value)
+	if err != nil {
+		return nil, oerr.Errorf(op, oerr.InvalidArgument, "peers: invalid value %q; use true or false", value)
+	}
+	t, err := a.reporter.Traffic(ctx)
+	if !peers {
+		t.Nodes = slices.Clone(t.Nodes)
+		for i := range t.Nodes {
+			t.Nodes[i].Peers = nil
+		}
+	}
+	return t, err
 }
 
 // Traffic returns the cluster's recent traffic.
 func (c *Client) Traffic(ctx context.Context) (Traffic, error) {
 	var v Traffic
 	return v, c.call(ctx, "GET", "/v1/traffic", "", &v)
+}
+
+// TrafficWithoutPeers is Traffic without NodeTraffic.Peers, whose size grows with the square of the number of nodes.
+func (c *Client) TrafficWithoutPeers(ctx context.Context) (Traffic, error) {
+	var v Traffic
+	return v, c.call(ctx, "GET", "/v1/traffic", "peers=false", &v)
 }
