@@ -44,6 +44,7 @@ func TestMixedClusterInPlaintext(t *testing.T) {
 	for _, n := range c.nodes {
 		m.verify(t, n)
 	}
+	c.checkMixedTraffic()
 }
 
 // awaitRDMA writes and reads through every node until the device has seen each process read shard data from each other one.
