@@ -139,7 +139,7 @@ type rightsFlags struct {
 }
 
 func (f *rightsFlags) register(c *cobra.Command) {
-	parse.RepeatedVar(c.Flags(), &f.buckets, "bucket", readBucketName, "give access to the objects of this `bucket`; may be repeated")
+	parse.RepeatedVar(c.Flags(), &f.buckets, "bucket", parse.Bucket, "give access to the objects of this `bucket`; may be repeated")
 	parse.Var(c.Flags(), &f.level, "access", "", func(text string) (string, error) {
 		level, err := readAccessLevel(text)
 		if err == nil && f.level != "" && f.level != level { // the last one would apply to the earlier buckets too
@@ -151,7 +151,7 @@ func (f *rightsFlags) register(c *cobra.Command) {
 }
 
 func (f *rightsFlags) registerRemovals(c *cobra.Command) {
-	parse.RepeatedVar(c.Flags(), &f.change.Revoke, "remove-bucket", readBucketName, "undo --bucket for this `bucket`; may be repeated")
+	parse.RepeatedVar(c.Flags(), &f.change.Revoke, "remove-bucket", parse.Bucket, "undo --bucket for this `bucket`; may be repeated")
 	parse.RepeatedVar(c.Flags(), &f.change.Detach, "remove-policy", parse.Name, "detach the policy with this `name`; may be repeated")
 }
 
@@ -183,10 +183,6 @@ func (s *session) noteMissingBuckets(ctx context.Context, change admin.AccessCha
 			s.say("Note: bucket %s does not exist yet.", g.Bucket)
 		}
 	}
-}
-
-func readBucketName(text string) (string, error) {
-	return parse.Name(strings.TrimSuffix(strings.TrimPrefix(parse.Trim(text), "s3://"), "/"))
 }
 
 func readAccessLevel(text string) (string, error) {

@@ -77,7 +77,7 @@ func TestExpiryIsADurationOrADate(t *testing.T) {
 	now := time.Date(2030, 1, 1, 12, 0, 0, 0, time.UTC)
 	for text, want := range map[string]string{"30d": "2030-01-31T12:00:00Z", " 2 Weeks": "2030-01-15T12:00:00Z", "2031-02-03": "2031-02-03T00:00:00Z",
 		"2031-02-03t04:00:00+02:00": "2031-02-03T02:00:00Z", "Never": "0001-01-01T00:00:00Z", "0s": "", "-1h": "", "30": "", "03/02/2031": "", "0001-01-01": ""} {
-		got, err := readExpiry(text, now)
+		got, err := parse.Expiry(text, now)
 		if (err != nil) != (want == "") || err == nil && got.Format(time.RFC3339) != want {
 			t.Errorf("%q: got %s, %v; want %q", text, got, err, want)
 		}
@@ -105,7 +105,7 @@ func FuzzAccessInput(f *testing.F) {
 		f.Add(seed)
 	}
 	f.Fuzz(func(t *testing.T, text string) {
-		if when, err := readExpiry(text, time.Now()); err == nil && when.IsZero() && !strings.EqualFold(parse.Trim(text), "never") {
+		if when, err := parse.Expiry(text, time.Now()); err == nil && when.IsZero() && !strings.EqualFold(parse.Trim(text), "never") {
 			t.Errorf("%q never expires", text)
 		}
 		if list, err := readRDMANetworks(text); err == nil && len(*list) == 0 && !strings.EqualFold(parse.Trim(text), "any") {

@@ -40,7 +40,7 @@ func runBucketList(ctx context.Context, s *session, _ []string) error {
 }
 
 func runBucketShow(ctx context.Context, s *session, args []string) error {
-	name, err := readBucketName(args[0])
+	name, err := parse.Bucket(args[0])
 	if err != nil {
 		return usage(err)
 	}
@@ -52,7 +52,7 @@ func runBucketShow(ctx context.Context, s *session, args []string) error {
 }
 
 func runBucketQuota(ctx context.Context, s *session, args []string) error {
-	name, err := readBucketName(args[0])
+	name, err := parse.Bucket(args[0])
 	if err != nil {
 		return usage(err)
 	}

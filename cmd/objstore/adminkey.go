@@ -122,7 +122,7 @@ type keyFlags struct {
 }
 
 func (f *keyFlags) register(c *cobra.Command) {
-	parse.Var(c.Flags(), &f.expires, "expires", "", func(text string) (time.Time, error) { return readExpiry(text, time.Now()) },
+	parse.Var(c.Flags(), &f.expires, "expires", "", func(text string) (time.Time, error) { return parse.Expiry(text, time.Now()) },
 		"`when` the key stops working: a duration such as 30d, a date (00:00 UTC) or an RFC 3339 time (default never)")
 	f.registerFile(c)
 }
@@ -148,23 +148,6 @@ func (f *keyFlags) resolve(s *session) (admin.KeyRequest, error) {
 	}
 	req.Expires = f.expires
 	return req, nil
-}
-
-// readExpiry reads a duration from now, a date or a time. "never" is the zero time.
-func readExpiry(text string, now time.Time) (time.Time, error) {
-	text = parse.Trim(text)
-	if strings.EqualFold(text, "never") {
-		return time.Time{}, nil
-	}
-	for _, layout := range []string{time.DateOnly, time.RFC3339} {
-		if t, err := time.Parse(layout, strings.ToUpper(text)); err == nil && !t.IsZero() {
-			return t.UTC(), nil
-		}
-	}
-	if d, err := parse.Duration(text); err == nil && d > 0 {
-		return now.Add(d).UTC(), nil
-	}
-	return time.Time{}, fmt.Errorf("invalid value %q; use a duration such as 30d, a date such as 2030-01-31, an RFC 3339 time, or never", text)
 }
 
 // readKeyFile reads one access key from JSON, shell exports or an AWS credentials file. Its errors never quote the text.

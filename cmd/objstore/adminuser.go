@@ -2,10 +2,7 @@ package main
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"net/netip"
-	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -45,23 +42,7 @@ func registerUserFlags(c *cobra.Command, f *rightsFlags) {
 
 // readRDMANetworks reads a list of networks and addresses. "any" is the empty list.
 func readRDMANetworks(text string) (*[]netip.Prefix, error) {
-	if strings.EqualFold(parse.Trim(text), "any") {
-		return &[]netip.Prefix{}, nil
-	}
-	list, err := parse.List(func(item string) (netip.Prefix, error) {
-		item = parse.Trim(item)
-		if addr, err := netip.ParseAddr(item); err == nil {
-			return addr.Unmap().Prefix(addr.Unmap().BitLen())
-		}
-		network, err := netip.ParsePrefix(item)
-		if err != nil {
-			return network, fmt.Errorf("invalid network %q; use a form such as 10.1.0.0/16, or any", item)
-		}
-		return network.Masked(), nil
-	})(text)
-	if err == nil && len(list) == 0 {
-		err = errors.New("no network given; use a form such as 10.1.0.0/16, or any")
-	}
+	list, err := parse.Networks(text)
 	return &list, err
 }
 
