@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"strconv"
+	"strings"
 	"time"
 
 	"objstore/internal/iam"
@@ -60,7 +61,7 @@ func (a *api) createUser(ctx context.Context, c *call) (any, error) {
 	c.detail = describeChange(req.AccessChange)
 	user, key, err := a.cfg.Authority.CreateUser(ctx, name, req.AccessChange, req.Key)
 	if err == nil {
-		c.detail = describeKey(key) + " " + c.detail
+		c.detail = strings.TrimSpace(describeKey(key) + " " + c.detail)
 	}
 	return NewUser{user, key}, err
 }
@@ -149,7 +150,7 @@ func (a *api) changeableKey(ctx context.Context, c *call) (string, error) {
 			return name, c.mayChangeKeysOf(key.User)
 		}
 	}
-	return "", oerr.Errorf("admin.key", oerr.NoSuchEntity, "no such access key; see objstore admin key list")
+	return "", oerr.Errorf("admin.key", oerr.NoSuchEntity, "no such access key; check the list of keys in the console or with objstore admin key list")
 }
 
 func (c *call) mayChangeKeysOf(user string) error {
@@ -177,8 +178,12 @@ func (a *api) deletePolicy(ctx context.Context, c *call) (any, error) {
 	return done{}, a.cfg.Authority.DeletePolicy(ctx, c.target("policy"))
 }
 
+// describeChange returns a change for the audit log, or "" if it is empty.
 func describeChange(change AccessChange) string {
 	b, _ := json.Marshal(change) //nolint:errchkjson // it was decoded from JSON
+	if string(b) == "{}" {
+		return ""
+	}
 	return string(b)
 }
 
