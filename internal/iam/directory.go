@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"objstore/cluster"
+	"objstore/internal/format"
 )
 
 // User is a person or program with its own access keys.
@@ -60,6 +61,8 @@ type Directory struct {
 	Groups   []Group  `json:"groups"`
 	Keys     []Key    `json:"keys"`
 	Policies []Policy `json:"policies"`
+	// NeedsUpgrade is set while the cluster's format level allows no changes to the entities.
+	NeedsUpgrade bool `json:"needs_upgrade,omitempty"`
 }
 
 // Directory returns all entities as of the call.
@@ -68,7 +71,7 @@ func (a *Authority) Directory(ctx context.Context) (Directory, error) {
 	if err != nil {
 		return Directory{}, err
 	}
-	d := Directory{Users: []User{}, Groups: []Group{}}
+	d := Directory{Users: []User{}, Groups: []Group{}, NeedsUpgrade: v.Format < format.Identities}
 	for _, name := range slices.Sorted(maps.Keys(v.Users)) {
 		d.Users = append(d.Users, userOf(v, v.Users[name]))
 	}

@@ -198,7 +198,7 @@ func (a *Authority) createKey(ctx context.Context, op cluster.Op, args *cluster.
 	}
 	accessKey, secret := strings.TrimSpace(req.AccessKey), strings.TrimSpace(req.Secret)
 	if accessKey == "" {
-		accessKey = "OBJ" + rand.Text()[:17]
+		accessKey = NewAccessKey()
 	}
 	if secret == "" {
 		secret = newSecret()
@@ -226,6 +226,9 @@ func (a *Authority) createKey(ctx context.Context, op cluster.Op, args *cluster.
 	key.Secret = secret
 	return key, nil
 }
+
+// NewAccessKey returns a random access key ID.
+func NewAccessKey() string { return "OBJ" + rand.Text()[:17] }
 
 // newSecret returns 40 characters with 200 random bits.
 func newSecret() string { return rand.Text() + rand.Text()[:14] }
