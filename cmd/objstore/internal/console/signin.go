@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"math"
 	"net/http"
-	"path"
 	"strconv"
 	"strings"
 	"time"
@@ -158,7 +157,7 @@ func signInURL(r *http.Request) string {
 // afterSignIn returns next if it is a page of the console, and otherwise the first page.
 func afterSignIn(next string) string {
 	page, _, _ := strings.Cut(next, "?")
-	if !strings.HasPrefix(page, ui.Root) || path.Clean(page) != page || strings.Trim(page, "abcdefghijklmnopqrstuvwxyz/-") != "" {
+	if !strings.HasPrefix(page, ui.Root) || strings.Trim(page, "abcdefghijklmnopqrstuvwxyz/-") != "" {
 		return ui.Root
 	}
 	return next
