@@ -44,14 +44,15 @@ type Browser struct {
 }
 
 // Start starts a browser that ends with the test. It accepts every confirmation. The test fails if a page throws an exception,
-// breaks its content security policy or opens an alert.
-func Start(t *testing.T) *Browser {
+// breaks its content security policy or opens an alert. The browser reaches only loopback, and the given addresses of the test's own
+// network namespaces. NAME.test is a name for 127.0.0.1 that does not look local.
+func Start(t *testing.T, addresses ...string) *Browser {
 	t.Helper()
+	hosts := strings.Join(append([]string{"MAP *.test 127.0.0.1, MAP * ~NOTFOUND", "127.*", "localhost"}, addresses...), ", EXCLUDE ")
 	options := slices.Concat(chromedp.DefaultExecAllocatorOptions[:], []chromedp.ExecAllocatorOption{
 		chromedp.ExecPath(findChromium(t)), chromedp.StartTimeout(patience.Limit), chromedp.DisableGPU, chromedp.IgnoreCertErrors,
 		chromedp.Flag("disable-quic", true), chromedp.Flag("disable-component-update", true), chromedp.Flag("no-proxy-server", true),
-		// Only loopback addresses resolve. NAME.test is this machine under a name that is not local.
-		chromedp.Flag("host-resolver-rules", "MAP *.test 127.0.0.1, MAP * ~NOTFOUND, EXCLUDE 127.*, EXCLUDE localhost"),
+		chromedp.Flag("host-resolver-rules", hosts),
 	})
 	if os.Geteuid() == 0 {
 		options = append(options, chromedp.NoSandbox) // Chromium does not start as root otherwise
