@@ -25,7 +25,8 @@ type chart struct {
 type line struct {
 	Name, Class string
 	Current     string
-	Path, Area  string // SVG path data
+	// SVG path data. Dots marks the current value, and the values that have no neighbour.
+	Path, Area, Dots string
 }
 
 type tick struct {
@@ -138,7 +139,7 @@ func (t timeline) chart(id, title, idle string, s scale, all ...series) chart {
 			l.Current = s.format(last)
 		}
 		if slices.ContainsFunc(values[i], func(v float64) bool { return v > 0 }) {
-			l.Path, l.Area = t.trace(values[i], top)
+			l.Path, l.Area, l.Dots = t.trace(values[i], top)
 		}
 		if !one.filled {
 			l.Area = ""
@@ -149,21 +150,24 @@ func (t timeline) chart(id, title, idle string, s scale, all ...series) chart {
 }
 
 // trace returns the line through the values and the area below it. Both have gaps where a value is NaN.
-func (t timeline) trace(values []float64, top float64) (path, area string) {
-	var paths, areas strings.Builder
+func (t timeline) trace(values []float64, top float64) (path, area, dots string) {
+	var paths, areas, marks strings.Builder
 	for i := 0; i < len(values); i++ {
 		first := i
 		var points []string
 		for ; i < len(values) && !math.IsNaN(values[i]); i++ {
 			points = append(points, fmt.Sprintf("%g,%g", t.x(t.samples[i].Time), round(100-100*values[i]/top)))
 		}
-		if len(points) > 0 {
+		if len(points) > 1 {
 			run := "M" + strings.Join(points, " ")
-			fmt.Fprintf(&paths, "%sh0", run) // makes a single point a dot
+			paths.WriteString(run)
 			fmt.Fprintf(&areas, "%sV100H%gZ", run, t.x(t.samples[first].Time))
 		}
+		if len(points) == 1 || len(points) > 1 && i == len(values) {
+			fmt.Fprintf(&marks, "M%sh0", points[len(points)-1])
+		}
 	}
-	return paths.String(), areas.String()
+	return paths.String(), areas.String(), marks.String()
 }
 
 // axis returns round ticks from 0 to top, which is at least peak. Their step is 1, 2 or 5 times a power of ten.

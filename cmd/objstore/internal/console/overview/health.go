@@ -88,8 +88,8 @@ func markAll(prefix string, messages []string) []prose {
 
 var (
 	commandStart = regexp.MustCompile(`\bobjstore (admin|cluster|pfc-check|recover|server)\b`)
-	// commandWord is a shell word. A full stop or a colon belongs to it only if more follows.
-	commandWord = regexp.MustCompile(`^ (?:[.:]*(?:'[^']*'|\\.|[^\s'\\.:,;()]))+`)
+	// commandWord is a shell word. A full stop, colon or comma belongs to it only if more follows.
+	commandWord = regexp.MustCompile(`^ (?:[.:,]*(?:'[^']*'|\\.|[^\s'\\.:,;()]))+`)
 )
 
 // markCommands splits a message of the admin API. A command ends at punctuation, or at a word that continues the sentence.

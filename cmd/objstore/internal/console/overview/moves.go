@@ -75,9 +75,11 @@ func newMoves(info *admin.Info, r *admin.Rebalance, problem string) *moves {
 	if refilling > 0 {
 		m.add("Being refilled", ui.Plural(int64(refilling), "drive"))
 	}
-	m.add("Pending repairs", shardCount(info.Repair.Pending, info.Repair.Known && !info.Repair.Incomplete))
-	m.add("Lost shards", shardCount(info.Repair.Lost, info.Repair.Known))
-	m.Notes = markAll("hold", notes[:min(len(notes), maxHolds)])
+	m.add("Pending repairs", shardCount(info.Repair.Pending, info.Repair.Known, info.Repair.Incomplete))
+	m.add("Lost shards", shardCount(info.Repair.Lost, info.Repair.Known, false))
+	for i, note := range notes[:min(len(notes), maxHolds)] {
+		m.Notes = append(m.Notes, markCommands(fmt.Sprint("hold-", i), sentence(note)))
+	}
 	return m
 }
 
@@ -143,15 +145,17 @@ func startsIn(wait time.Duration) string {
 	return "Starts in " + duration(wait.Seconds())
 }
 
-// shardCount formats a count that is too low unless it is complete.
-func shardCount(n int64, complete bool) string {
+// shardCount formats a count of admin.RepairInfo, which may be too low.
+func shardCount(n int64, known, incomplete bool) string {
 	switch {
-	case complete:
+	case known && !incomplete:
 		return humanize.Comma(n)
-	case n == 0:
-		return "None counted yet"
+	case n > 0:
+		return "At least " + humanize.Comma(n)
+	case known:
+		return "None queued"
 	}
-	return "At least " + humanize.Comma(n)
+	return "Unknown"
 }
 
 // duration formats seconds with the precision that an estimate deserves.

@@ -15,6 +15,7 @@ import (
 	"embed"
 	"net/http"
 	"net/url"
+	"sync"
 	"time"
 
 	"objstore/admin"
@@ -67,12 +68,15 @@ type page struct {
 func show(c *ui.Call) error {
 	var a answers
 	var err error
+	var calls sync.WaitGroup // both wait for a hung node
 	client := c.Admin()
-	if a.info, err = ask(c, infoTimeout, client.Info); err != nil && ui.StatusOf(err) == http.StatusForbidden {
+	calls.Go(func() { a.traffic, a.trafficProblem = askDetail(c, "admin:GetTraffic", client.Traffic) })
+	a.info, err = ask(c, infoTimeout, client.Info)
+	calls.Wait()
+	if err != nil && ui.StatusOf(err) == http.StatusForbidden {
 		return err
 	}
 	a.infoProblem = explain(c, err)
-	a.traffic, a.trafficProblem = askDetail(c, "admin:GetTraffic", client.Traffic)
 	switch {
 	case a.info == nil || !hasDataToMove(a.info):
 	case a.info.Repair.Known:
@@ -122,12 +126,12 @@ func newPage(a answers, query url.Values) page {
 	return p
 }
 
-// pollSeconds slows the refresh on a large cluster. Each one calls every node and reads a row for every bucket. The longest
-// interval is that at which the cluster assesses itself for its metrics.
+// pollSeconds slows the refresh on a large cluster. Each one calls every node and metadata group, which took 6.5 ms of CPU in
+// all on four nodes. The longest interval is that at which the cluster assesses itself for its metrics.
 func pollSeconds(info *admin.Info) int {
-	const fastest, slowest, nodesPerSecond, bucketsPerSecond = 2, 10, 16, 2000
+	const fastest, slowest, nodesPerSecond = 2, 10, 16
 	if info == nil {
 		return fastest
 	}
-	return min(max(fastest, len(info.Nodes)/nodesPerSecond, info.Buckets/bucketsPerSecond), slowest)
+	return min(max(fastest, len(info.Nodes)/nodesPerSecond), slowest)
 }

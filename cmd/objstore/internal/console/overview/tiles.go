@@ -2,6 +2,7 @@ package overview
 
 import (
 	"fmt"
+	"net"
 	"slices"
 	"strings"
 
@@ -51,9 +52,25 @@ func usableTile(info *admin.Info, s space) tile {
 		t.Value, t.Unit, t.Tone, t.Detail = ui.Bytes(bytes), "free", "", "Estimate for new objects, after parity and drive reserves."
 		if s.silent > 0 {
 			t.Detail = "Estimate after parity, without " + ui.Plural(int64(s.silent), "drive") + " of unknown usage."
+		} else if sharesHost(info.Nodes) {
+			t.Detail = "After parity. Too high if the drives share a disk."
 		}
 	}
 	return t
+}
+
+// sharesHost reports whether two nodes have the same address, as in objstore dev.
+func sharesHost(nodes []admin.NodeInfo) bool {
+	seen := map[string]bool{}
+	for _, n := range nodes {
+		if host, _, err := net.SplitHostPort(n.Internode); err == nil {
+			if seen[host] {
+				return true
+			}
+			seen[host] = true
+		}
+	}
+	return false
 }
 
 func rawTile(s space) tile {
@@ -76,7 +93,7 @@ func nodesTile(info *admin.Info) tile {
 	up := count(info.Nodes, func(n admin.NodeInfo) bool { return n.State == admin.StateAlive })
 	working := count(drives, admin.DriveInfo.AcceptsShards)
 	t := tile{ID: "up", Title: "Nodes", Value: fmt.Sprintf("%d of %d", up, len(info.Nodes)), Unit: "up",
-		Detail: fmt.Sprintf("Drives that accept writes: %s of %s.", humanize.Comma(int64(working)), humanize.Comma(int64(len(drives))))}
+		Detail: fmt.Sprintf("%s of %s can be written to.", humanize.Comma(int64(working)), ui.Plural(int64(len(drives)), "drive"))}
 	if working == len(drives) && working > 1 {
 		t.Detail = fmt.Sprintf("All %s accept writes.", ui.Plural(int64(working), "drive"))
 	}
@@ -145,6 +162,8 @@ func rdmaTile(info *admin.Info, traffic *admin.Traffic) tile {
 		}
 	}
 	switch {
+	case !on && slices.ContainsFunc(info.Nodes, func(n admin.NodeInfo) bool { return n.State != admin.StateAlive }):
+		t.Value, t.Tone, t.Detail = "Off", unknown, "On the nodes that answered."
 	case !on:
 		t.Value, t.Tone, t.Detail = "Off", unknown, "TCP carries all data."
 	case traffic == nil:

@@ -11,9 +11,13 @@ import (
 	"objstore/cmd/objstore/internal/console/ui"
 )
 
+// startSamples is how many incomplete samples at the start are dropped, because nodes never start at the same moment.
+const startSamples = 5
+
 // traffic is the part of the page with the charts.
 type traffic struct {
 	Period  string
+	Partial string // says how many nodes are included, unless all are
 	Charts  []chart
 	Notes   []string // about what the charts leave out
 	Problem string   // why there are no charts
@@ -26,7 +30,12 @@ func newTraffic(t *admin.Traffic, problem string) traffic {
 	case !slices.ContainsFunc(t.Samples, func(s admin.TrafficSample) bool { return s.Nodes > 0 }):
 		return traffic{Problem: "There are no samples yet. The charts appear in a few seconds."}
 	}
-	axis := newTimeline(t.Samples)
+	silent := slices.DeleteFunc(slices.Clone(t.Nodes), func(n admin.NodeTraffic) bool { return n.Error == "" })
+	answered, samples := len(t.Nodes)-len(silent), t.Samples
+	if first := slices.IndexFunc(samples, func(s admin.TrafficSample) bool { return s.Nodes >= answered }); 0 < first && first <= startSamples {
+		samples = samples[first:]
+	}
+	axis := newTimeline(samples)
 	view := traffic{Period: "Last " + ui.Plural(int64(axis.period.Minutes()), "minute"), Charts: []chart{
 		throughputChart(axis),
 		axis.chart("requests", "Requests", "No requests", requestScale(),
@@ -38,14 +47,11 @@ func newTraffic(t *admin.Traffic, problem string) traffic {
 	if axis.period.Minutes() == 1 {
 		view.Period = "Last minute"
 	}
-	silent := slices.DeleteFunc(slices.Clone(t.Nodes), func(n admin.NodeTraffic) bool { return n.Error == "" })
-	switch {
-	case len(silent) == 1:
+	if len(silent) > 0 {
+		view.Partial = fmt.Sprintf("Only %d of %d nodes", answered, len(t.Nodes))
 		view.Notes = append(view.Notes, sentence(fmt.Sprintf("node %s is not included: %s", silent[0].Name, silent[0].Error)))
-	case len(silent) > 1:
-		view.Notes = append(view.Notes, sentence(fmt.Sprintf("%d nodes are not included. Node %s: %s", len(silent), silent[0].Name, silent[0].Error)))
 	}
-	if shaded := axis.bands(len(t.Nodes) - len(silent)); len(shaded) > 0 {
+	if shaded := axis.bands(answered); len(shaded) > 0 {
 		view.Notes = append(view.Notes, "The shaded part lacks the traffic of nodes that started later.")
 		for i := range view.Charts {
 			view.Charts[i].Shaded = shaded

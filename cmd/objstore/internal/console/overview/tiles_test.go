@@ -1,0 +1,117 @@
+package overview
+
+import (
+	"fmt"
+	"math"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+
+	"objstore/admin"
+)
+
+func TestUsableSpace(t *testing.T) {
+	const notKnown = -1
+	for name, c := range map[string]struct {
+		nodes, drives int
+		change        func(*admin.Info)
+		wantGiB       float64
+	}{
+		"equal drives":           {4, 1, func(*admin.Info) {}, 110},
+		"one node, four drives":  {1, 4, func(*admin.Info) {}, 110},
+		"no parity":              {1, 1, func(i *admin.Info) { i.Profile = "1+0" }, 55},
+		"shards share nodes":     {3, 2, func(i *admin.Info) { i.Profile = "4+2" }, 220},
+		"one node is larger":     {4, 1, func(i *admin.Info) { i.Drives[0].FreeBytes = 100 * gib }, 110},
+		"the smallest limits":    {4, 1, func(i *admin.Info) { i.Drives[0].FreeBytes = 15 * gib }, 20},
+		"a spare node evens out": {5, 1, func(i *admin.Info) { i.Drives[0].FreeBytes = 15 * gib }, 115},
+		"a full drive":           {4, 1, func(i *admin.Info) { i.Drives[0].State = "full" }, 0},
+		"a silent node":          {4, 1, func(i *admin.Info) { stopNode(i, 1) }, 82.5},
+		"standby":                {5, 1, func(i *admin.Info) { i.Drives[0].Mode = "standby" }, 110},
+		"fenced":                 {5, 1, func(i *admin.Info) { i.Drives[0].State = "fenced" }, 110},
+		"removed":                {5, 1, func(i *admin.Info) { i.Drives[0].State = "removed" }, 110},
+		"nobody answered":        {1, 4, func(i *admin.Info) { stopNode(i, 1) }, notKnown},
+		"no profile":             {4, 1, func(i *admin.Info) { i.Profile = "" }, notKnown},
+	} {
+		info := testInfo(c.nodes, c.drives)
+		c.change(info)
+		if got, known := usableBytes(info); known != (c.wantGiB != notKnown) || known && math.Abs(got/gib-c.wantGiB) > 1e-6 {
+			t.Errorf("%s: got %v GiB, known %v; want %v", name, got/gib, known, c.wantGiB)
+		}
+	}
+}
+
+// The model stores objects of one byte per shard on the emptiest domains, until one does not fit.
+func TestFillableAgreesWithStoringObjects(t *testing.T) {
+	for seed := range uint64(200) {
+		random := rand.New(rand.NewPCG(seed, 0))
+		free := make([]float64, 1+random.IntN(8))
+		for i := range free {
+			free[i] = float64(random.IntN(1 + random.IntN(500)))
+		}
+		shards, objects := 1+random.IntN(len(free)), 0
+		got := fillable(slices.Clone(free), shards, 1) / float64(shards)
+		for slices.Sort(free); free[len(free)-shards] > 0; slices.Sort(free) {
+			for i := range shards {
+				free[len(free)-1-i]--
+			}
+			objects++
+		}
+		if int(got+1e-6) != objects {
+			t.Fatalf("seed %d: estimated %v objects, but %d fit", seed, got, objects)
+		}
+	}
+}
+
+func TestTiles(t *testing.T) {
+	const survives = "Overall, from a healthy state: with any 1 node down, all reads and writes work. With more down, buckets may be unavailable."
+	rdmaOn := func(i *admin.Info) { i.RDMA = []admin.RDMAInfo{{Node: 1, On: true}} }
+	peer := func(rdma, tcp float64) *admin.NodeTraffic {
+		return &admin.NodeTraffic{Peers: []admin.PeerTraffic{{RDMA: admin.Flow{BytesPerSecond: rdma}, TCP: admin.Flow{BytesPerSecond: tcp}}}}
+	}
+	for _, c := range []struct {
+		change  func(*admin.Info)
+		traffic *admin.NodeTraffic
+		want    string
+	}{
+		{func(*admin.Info) {}, nil, "raw: 400 GiB: 160 GiB used (40%)"},
+		{func(i *admin.Info) { stopNode(i, 1) }, nil, "raw: 400 GiB: 120 GiB of 300 GiB used. The rest is unknown."},
+		{func(i *admin.Info) { i.Drives[0].State, i.Drives[0].FreeBytes = admin.StateMissing, 0 }, nil, "raw: 400 GiB: 120 GiB of 300 GiB used"},
+		{func(i *admin.Info) { stopNode(i, 1) }, nil, "usable: 82.5 GiB: Estimate after parity, without 1 drive"},
+		{func(i *admin.Info) { i.Nodes[1].Internode = "10.0.0.1:9012" }, nil, "usable: 110 GiB: After parity. Too high if"},
+		{func(i *admin.Info) { stopNode(i, 1) }, nil, "up: 3 of 4: 3 of 4 drives"},
+		{func(*admin.Info) {}, nil, "protection: Full: With any 1 node down, all reads and writes work.\n"},
+		{func(i *admin.Info) { i.Drives[0].State = "full" }, nil, "protection: Full: Objects have 2 data and 2 parity shards."},
+		{func(i *admin.Info) { i.Profile = "1+0" }, nil, "protection: None"},
+		{func(i *admin.Info) { i.Redundancy.DegradedPGs = 5 }, nil, "protection: Reduced: 5 of 128"},
+		{func(i *admin.Info) { i.Repair.Pending = 5 }, nil, "protection: Reduced"},
+		{func(i *admin.Info) { i.Redundancy.UnreadablePGs = 5 }, nil, "protection: Exceeded"},
+		{func(i *admin.Info) { i.Repair.Lost = 5 }, nil, "protection: Data lost"},
+		{func(i *admin.Info) { i.Repair.Known = false }, nil, "protection: Unknown"},
+		{func(i *admin.Info) { stopNode(i, 1); i.Redundancy = nil }, nil, "protection: Unknown"},
+		{func(*admin.Info) {}, peer(0, 9), "rdma: Off: TCP carries all data."},
+		{func(i *admin.Info) { stopNode(i, 1) }, peer(0, 9), "rdma: Off: On the nodes that answered."},
+		{rdmaOn, nil, "rdma: On: What it carries is unknown."},
+		{rdmaOn, peer(0, 0), "rdma: Idle"},
+		{rdmaOn, peer(0, 9), "rdma: Not in use"},
+		{rdmaOn, peer(999, 1), "rdma: In use: It carries 99% of node traffic."},
+		{rdmaOn, &admin.NodeTraffic{ClientRDMA: admin.Flow{BytesPerSecond: 3}}, "rdma: In use: It carries 100% of client traffic."},
+		{rdmaOn, &admin.NodeTraffic{Fallbacks: []admin.ReasonCount{{Total: 9, Recent: 2}}}, "rdma: Falling back: 2 recent transfers"},
+		{rdmaOn, &admin.NodeTraffic{Fallbacks: []admin.ReasonCount{{Total: 9}}}, "rdma: Idle"},
+	} {
+		info := testInfo(4, 1)
+		c.change(info)
+		info.Health, info.Survives = info.Assess(), []string{survives}
+		var traffic *admin.Traffic
+		if c.traffic != nil {
+			traffic = &admin.Traffic{Nodes: []admin.NodeTraffic{*c.traffic}}
+		}
+		var got strings.Builder
+		for _, tile := range newTiles(info, traffic) {
+			fmt.Fprintf(&got, "%s: %s: %s\n", tile.ID, tile.Value, tile.Detail)
+		}
+		if !strings.Contains(got.String(), c.want) {
+			t.Errorf("want %q in\n%s", c.want, &got)
+		}
+	}
+}
