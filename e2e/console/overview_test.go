@@ -1,0 +1,197 @@
+package console
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"io"
+	"net/http"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/aws/aws-sdk-go-v2/service/s3"
+
+	"objstore/admin"
+	"objstore/cmd/objstore/devcluster"
+	"objstore/e2e/internal/browser"
+	"objstore/internal/patience"
+)
+
+// overviewTest is one cluster, and one overview that is never reloaded.
+type overviewTest struct {
+	*cluster
+	t *testing.T
+	b *browser.Browser
+}
+
+func TestOverviewFollowsTheCluster(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes about a minute")
+	}
+	c := startCluster(t, 4, "OBJ_MOVE_RATE_BYTES=256KiB") // so that the rebuild lasts
+	o := overviewTest{c, t, c.signIn(t, c.root())}
+	o.open()
+	for _, step := range []func(){o.idle, o.underLoad, o.nodeDown, o.nodeBack, o.rebuilding, o.noQuorum, o.ownNodeDown} {
+		step()
+		if !browser.Eval[bool](o.b, `() => window.sameDocument === true`) {
+			t.Fatal("the page was reloaded")
+		}
+	}
+}
+
+func (o overviewTest) open() {
+	o.t.Helper()
+	if status := o.b.Open(o.page("overview")); status != http.StatusOK {
+		o.t.Fatalf("the overview has status %d: %s", status, o.b.Text("main"))
+	}
+	browser.Eval[bool](o.b, `() => window.sameDocument = true`)
+}
+
+func (o overviewTest) kill(node string) {
+	o.t.Helper()
+	_, err := devcluster.Kill(o.t.Context(), o.dir, node)
+	check(o.t, err)
+}
+
+func (o overviewTest) idle() {
+	o.b.Await("#health h2", "Healthy")
+	o.b.Await("#tile-up", "4 of 4")
+	o.b.Await("#tile-protection", "With any 1 node down, all reads and writes work.")
+	o.b.Await("#tile-usable", "free")
+	o.b.Await(`#tile-rdma:has(a[href="/console/rdma"])`, "Off")
+	o.b.Await("#chart-throughput .idle", "No uploads or downloads")
+	o.b.Screenshot("overview-idle")
+}
+
+func (o overviewTest) underLoad() {
+	o.addBucket(o.t, "load")
+	ctx, cancel := context.WithCancel(o.t.Context())
+	var load sync.WaitGroup
+	defer load.Wait()
+	defer cancel()
+	load.Go(func() {
+		for i := 0; ctx.Err() == nil; i++ {
+			if err := o.putAndGet(ctx, fmt.Sprint(i%16)); err != nil && ctx.Err() == nil {
+				o.t.Error(err)
+				return
+			}
+		}
+	})
+	for chart, lines := range map[string]int{"throughput": 2, "requests": 1, "reads": 2, "writes": 2} {
+		o.b.Await(fmt.Sprintf("#chart-%s:has(.line%s)", chart, strings.Repeat(" + .line", lines-1)), "")
+	}
+	o.b.Await("#chart-throughput .legend .series-1", "iB/s")
+	o.b.Await("#chart-throughput .legend .series-2", "iB/s")
+	o.b.Await("#chart-writes .legend .series-4", "s")
+	o.b.Screenshot("overview-load")
+	for i := range 32 { // data for the rebuild, however slow the load was
+		o.put(o.t, "load", fmt.Sprint("stored/", i), make([]byte, 2<<20))
+	}
+}
+
+func (o overviewTest) putAndGet(ctx context.Context, key string) error {
+	client, bucket := o.s3(o.root()), "load"
+	if _, err := client.PutObject(ctx, &s3.PutObjectInput{Bucket: &bucket, Key: &key, Body: bytes.NewReader(make([]byte, 256<<10))}); err != nil {
+		return err
+	}
+	object, err := client.GetObject(ctx, &s3.GetObjectInput{Bucket: &bucket, Key: &key})
+	if err != nil {
+		return err
+	}
+	defer object.Body.Close()
+	_, err = io.Copy(io.Discard, object.Body)
+	return err
+}
+
+func (o overviewTest) nodeDown() {
+	o.kill("n3")
+	o.b.Await("#health h2", "Degraded")
+	o.b.Await("#health p", "Node n3 is down")
+	o.b.Await("#nodes tbody tr:first-child", "n3")
+	o.b.Await("#nodes tbody tr:first-child .badge", "Down")
+	o.b.Await("#drives tbody tr:first-child .usage", "Unknown")
+	o.b.Await("#tile-protection", "Reduced")
+	o.b.Await("#tile-usable", "without 1 drive")
+	o.b.Await("#traffic .note", "n3")
+	o.b.Await("#next code", "objstore cluster token --replace n3")
+	o.b.Screenshot("overview-degraded")
+
+	// Headless Chromium may deny the clipboard, so the test records what the page writes to it.
+	copied := browser.Eval[string](o.b, `() => new Promise((resolve) => {
+		navigator.clipboard.writeText = async (text) => resolve(text);
+		[...document.querySelectorAll("#next button")].at(-1).click();
+	})`)
+	if copied != "objstore cluster token --replace n3" {
+		o.t.Errorf("the button copied %q", copied)
+	}
+
+	for _, section := range []string{"rdma", "buckets", "users"} {
+		if status := o.b.Open(o.page(section)); status != http.StatusOK {
+			o.t.Errorf("with a node down, %s has status %d: %s", section, status, o.b.Text("main"))
+		}
+		o.b.Screenshot(section + "-degraded")
+	}
+	o.open()
+}
+
+func (o overviewTest) nodeBack() {
+	_, err := devcluster.Start(o.t.Context(), o.dir, "n3")
+	check(o.t, err)
+	o.b.Await("#health h2", "Healthy")
+	o.b.Await("#tile-up", "4 of 4")
+	o.b.Await("#tile-protection", "Full")
+}
+
+// rebuilding gives a node a second drive and fences its first.
+func (o overviewTest) rebuilding() {
+	node, err := devcluster.AddDrive(o.t.Context(), o.dir, "n2")
+	check(o.t, err)
+	info, err := o.admin(o.t).Info(o.t.Context())
+	check(o.t, err)
+	first := slices.IndexFunc(info.Drives, func(d admin.DriveInfo) bool { return d.Path == node.Data[0] })
+	if first < 0 {
+		o.t.Fatalf("no drive is at %s: %+v", node.Data[0], info.Drives)
+	}
+	_, err = o.admin(o.t).Drive(o.t.Context(), admin.DriveRequest{Op: admin.DriveFence, Drive: info.Drives[first].ID})
+	check(o.t, err)
+	o.b.Await("#drives tbody tr:first-child .badge", "Fenced")
+	o.b.Await("#moves h2", "Rebuild")
+	o.b.Await("#moves dd", "to rebuild")
+	o.b.Await("#moves dd", "About ")
+	o.b.Await(`#moves:has(progress:not([value="0"]))`, "moved")
+	if text := o.b.Text("#moves"); !regexp.MustCompile(`[KM]iB of about [\d.]+ [KM]iB moved`).MatchString(text) {
+		o.t.Errorf("the progress is: %s", text)
+	}
+	o.b.Screenshot("overview-rebuilding")
+}
+
+// noQuorum kills two nodes and suspends a third, which then accepts connections but never answers.
+func (o overviewTest) noQuorum() {
+	hung := o.Nodes[1].PID
+	check(o.t, syscall.Kill(hung, syscall.SIGSTOP))
+	defer o.kill("n2")
+	o.kill("n3")
+	o.kill("n4")
+	o.b.Await("#health h2", "Critical")
+	o.b.Await("#health p", "no quorum")
+	o.b.Await("#tile-up", "1 of 4")
+	clock, began := patience.Start(), time.Now()
+	o.open()
+	o.t.Logf("without a quorum, the page loaded in %v", time.Since(began))
+	if took := clock.Elapsed(); took > 15*time.Second {
+		o.t.Errorf("without a quorum, the page took %v", took)
+	}
+	o.b.Await("#health h2", "Critical")
+	o.b.Screenshot("overview-critical")
+}
+
+func (o overviewTest) ownNodeDown() {
+	o.kill("n1")
+	o.b.Await("#stale:not([hidden])", "This node does not respond")
+	o.b.Screenshot("overview-stale")
+}
