@@ -89,8 +89,8 @@ func (o overviewTest) underLoad() {
 	o.b.Await("#chart-throughput .legend .series-2", "iB/s")
 	o.b.Await("#chart-writes .legend .series-4", "s")
 	o.b.Screenshot("overview-load")
-	for i := range 32 { // data for the rebuild, however slow the load was
-		o.put(o.t, "load", fmt.Sprint("stored/", i), make([]byte, 2<<20))
+	for i := range 150 { // each takes a second to rebuild
+		o.put(o.t, "load", fmt.Sprint("stored/", i), make([]byte, 256<<10))
 	}
 }
 
@@ -124,7 +124,11 @@ func (o overviewTest) nodeDown() {
 	// Headless Chromium may deny the clipboard, so the test records what the page writes to it.
 	copied := browser.Eval[string](o.b, `() => new Promise((resolve) => {
 		navigator.clipboard.writeText = async (text) => resolve(text);
-		[...document.querySelectorAll("#next button")].at(-1).click();
+		const click = () => {
+			const command = [...document.querySelectorAll("#next .command")].find((c) => c.textContent.includes("--replace"));
+			command ? command.querySelector("button").click() : setTimeout(click, 50); // a slow node changes the advice for a moment
+		};
+		click();
 	})`)
 	if copied != "objstore cluster token --replace n3" {
 		o.t.Errorf("the button copied %q", copied)

@@ -150,6 +150,7 @@ func rdmaTile(info *admin.Info, traffic *admin.Traffic) tile {
 	on := len(info.RDMA) > 0 || slices.ContainsFunc(info.S3RDMA, func(n admin.S3RDMAInfo) bool { return n.State == admin.S3RDMAServing })
 	var shardsRDMA, shardsTCP, clientRDMA, clientHTTP float64
 	var missed uint64
+	allUp := !slices.ContainsFunc(info.Nodes, func(n admin.NodeInfo) bool { return n.State != admin.StateAlive })
 	if traffic != nil {
 		for _, n := range traffic.Nodes {
 			clientRDMA, clientHTTP = clientRDMA+n.ClientRDMA.BytesPerSecond, clientHTTP+n.ClientHTTP.BytesPerSecond
@@ -162,8 +163,8 @@ func rdmaTile(info *admin.Info, traffic *admin.Traffic) tile {
 		}
 	}
 	switch {
-	case !on && slices.ContainsFunc(info.Nodes, func(n admin.NodeInfo) bool { return n.State != admin.StateAlive }):
-		t.Value, t.Tone, t.Detail = "Off", unknown, "On the nodes that answered."
+	case !on && !allUp:
+		t.Value, t.Tone, t.Detail = "Off", unknown, "No node that answered uses it."
 	case !on:
 		t.Value, t.Tone, t.Detail = "Off", unknown, "TCP carries all data."
 	case traffic == nil:

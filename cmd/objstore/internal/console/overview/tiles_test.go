@@ -90,7 +90,7 @@ func TestTiles(t *testing.T) {
 		{func(i *admin.Info) { i.Repair.Known = false }, nil, "protection: Unknown"},
 		{func(i *admin.Info) { stopNode(i, 1); i.Redundancy = nil }, nil, "protection: Unknown"},
 		{func(*admin.Info) {}, peer(0, 9), "rdma: Off: TCP carries all data."},
-		{func(i *admin.Info) { stopNode(i, 1) }, peer(0, 9), "rdma: Off: On the nodes that answered."},
+		{func(i *admin.Info) { stopNode(i, 1) }, peer(0, 9), "rdma: Off: No node that answered uses it."},
 		{rdmaOn, nil, "rdma: On: What it carries is unknown."},
 		{rdmaOn, peer(0, 0), "rdma: Idle"},
 		{rdmaOn, peer(0, 9), "rdma: Not in use"},
