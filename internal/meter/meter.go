@@ -4,7 +4,6 @@ package meter
 
 import (
 	"maps"
-	"net/http"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -36,7 +35,7 @@ type EventKind uint8
 // The values are part of the internode format.
 const (
 	Fallback EventKind = iota // a shard fell back from RDMA to TCP
-	Decline                   // an S3 request for RDMA was declined
+	Decline                   // an S3 request for RDMA was declined or refused
 	Failure                   // an S3 transfer by RDMA failed
 )
 
@@ -74,7 +73,7 @@ func (m *Meter) Add(c Counter, n uint64) { m.counts[c].Add(n) }
 // Request counts an S3 request that has ended.
 func (m *Meter) Request(op string, status int, took time.Duration) {
 	m.Add(Requests, 1)
-	if status >= http.StatusInternalServerError && status != http.StatusNotImplemented {
+	if status >= 500 && status != 501 { // NotImplemented is no fault
 		m.Add(ServerErrors, 1)
 	}
 	switch op {
