@@ -133,7 +133,7 @@ func (m *Metrics) S3(op string, code int, in, out int64, took time.Duration) {
 // S3RDMA counts one S3 request that asked for RDMA. The labels come from the code, never from a request.
 func (m *Metrics) S3RDMA(op, outcome, reason string) {
 	m.s3RDMA.WithLabelValues(op, outcome, reason).Inc()
-	if outcome == "declined" {
+	if outcome == "declined" || outcome == "denied" || outcome == "malformed" {
 		m.meter.Event(meter.Decline, reason, 1)
 	}
 }

@@ -59,7 +59,7 @@ type NodeTraffic struct {
 	ClientHTTP Flow `json:"client_http"`
 
 	Fallbacks []ReasonCount `json:"fallbacks,omitempty"` // shards that fell back from RDMA to TCP
-	Declines  []ReasonCount `json:"declines,omitempty"`  // S3 requests for RDMA that were declined
+	Declines  []ReasonCount `json:"declines,omitempty"`  // S3 requests for RDMA that were declined, denied or malformed
 	Failures  []ReasonCount `json:"failures,omitempty"`  // S3 transfers by RDMA that failed
 }
 

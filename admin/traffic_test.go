@@ -2,12 +2,17 @@ package admin
 
 import (
 	"context"
+	"maps"
 	"reflect"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
+
+	"objstore/internal/meter"
 	"objstore/internal/oerr"
+	"objstore/s3/rdma"
 )
 
 type trafficNode struct {
@@ -38,6 +43,19 @@ func TestTrafficCanOmitThePeers(t *testing.T) {
 	}
 	if err := c.call(t.Context(), "GET", "/v1/traffic", "peers=some", new(Traffic)); !oerr.Is(err, oerr.InvalidArgument) {
 		t.Errorf("peers=some: %v", err)
+	}
+}
+
+func TestEveryRefusalOfRDMACountsAsADecline(t *testing.T) {
+	m, err := NewMetrics(prometheus.NewRegistry(), false)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, outcome := range []string{rdma.Served, rdma.Failed, rdma.Declined, rdma.Denied, rdma.Malformed} {
+		m.S3RDMA("GetObject", outcome, "reason")
+	}
+	if got := m.Meter().Read().Events; !maps.Equal(got, map[meter.Event]uint64{{Kind: meter.Decline, Reason: "reason"}: 3}) {
+		t.Errorf("events: %v", got)
 	}
 }
 
