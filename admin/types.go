@@ -58,6 +58,8 @@ type NodeInfo struct {
 
 	Rack        string `json:"rack,omitempty"`
 	Maintenance bool   `json:"maintenance,omitempty"` // its drives are not rebuilt automatically
+
+	EmulatedRDMA bool `json:"emulated_rdma,omitempty"` // all its RDMA devices are emulated, even those whose ports are not Soft
 }
 
 // DriveInfo is one drive. Free and the numbers of shards are 0 when its node did not answer or does not have it.

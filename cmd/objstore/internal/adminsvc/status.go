@@ -10,6 +10,7 @@ import (
 	"objstore/cluster"
 	"objstore/cmd/objstore/internal/s3rdma"
 	"objstore/internal/ident"
+	"objstore/internal/verbs"
 	"objstore/internal/wire"
 	"objstore/metadata/host"
 )
@@ -26,10 +27,12 @@ type nodeStatus struct {
 	S3RDMA    admin.S3RDMAInfo  `json:"s3_rdma"`
 	Replaced  []ident.Drive     `json:"replaced,omitempty"` // only from older nodes: drives that wait for a restart
 	Warnings  []string          `json:"warnings,omitempty"` // about data folders that hold no drive
+
+	EmulatedRDMA bool `json:"emulated_rdma,omitempty"`
 }
 
 func (s *Service) ownStatus() nodeStatus {
-	st := nodeStatus{Addresses: s3rdma.InterfaceAddresses(), S3RDMA: s.deps.S3RDMA()}
+	st := nodeStatus{Addresses: s3rdma.InterfaceAddresses(), S3RDMA: s.deps.S3RDMA(), EmulatedRDMA: verbs.EmulatedSysfs()}
 	st.Drives, st.Warnings = s.deps.Drives.Status()
 	if r, on := s.deps.RDMA(); on {
 		st.RDMA = &r
