@@ -23,6 +23,13 @@ func newPFCCheck(e env) *cobra.Command {
 		}
 		return pfccheck.Nodes(ctx, c)
 	}
+	at.Saved = func(ctx context.Context, endpoint, dir string) (*fabric.SavedResults, error) {
+		c, err := (&access{endpoint: endpoint, dir: dir, port: adminPort}).client(e)
+		if err != nil {
+			return nil, oerr.E("pfc-check", oerr.InvalidArgument, err)
+		}
+		return pfccheck.Saved(ctx, c)
+	}
 	c := cli.New(at)
 	withStatus(c)
 	return c

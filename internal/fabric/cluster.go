@@ -15,7 +15,7 @@ import (
 func clusterChecks() []Check {
 	return []Check{
 		{ID: "cluster.reached", Layer: L4, Reads: "each host's agent", Rule: "PASS when all answer; UNKNOWN for one that does not",
-			Why: "a host that did not answer could not be checked", Fix: "start pfc-check agent there, with the same key file, and open its port"},
+			Why: "a host that did not answer could not be checked", Fix: "start the node; or, with agents, start pfc-check agent there, with the same key file, and open its port"},
 		{ID: "cluster.link-layer", Layer: L4, Reads: "link layer of each port", Rule: "PASS when the same everywhere; FAIL otherwise",
 			Why: "InfiniBand and Ethernet ports cannot talk to each other", Fix: "name the ports of one fabric in OBJ_RDMA_DEVICES"},
 		{ID: "cluster.priority", Layer: L4, Reads: "lossless class of each interface", Rule: "PASS when the same everywhere; FAIL otherwise",

@@ -27,7 +27,7 @@
 //	active.go    rules of the active tests, L6 and L7; run.go runs their phases: own.go with own queue pairs (L6), shards.go
 //	             through objstore's transport (L7)
 //	table.go     a report for people; prometheus.go for a textfile collector; text.go what keeps texts of others harmless
-//	kept.go      the dated result in a folder, and LastResult
+//	kept.go      the dated result in a folder, and LastResult; findings.go merges those of many nodes
 //	watch.go     growth of counters between two samples; meter.go their sum, by what they mean
 //	load.go      what a coordinator may ask of a host; remote.go the coordinator's side
 //	agent.go     a host that answers over a port of its own, authenticated; dial.go the way there

@@ -26,7 +26,7 @@ import (
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	at := cli.Live(os.Stdout, os.Stderr)
-	at.Environ, at.Nodes = os.Environ(), nodes
+	at.Environ, at.Nodes, at.Saved = os.Environ(), nodes, saved
 	c := cli.New(at)
 	err := c.ExecuteContext(ctx)
 	stop()
@@ -35,6 +35,23 @@ func main() {
 
 // nodes reaches the nodes of a running cluster.
 func nodes(ctx context.Context, endpoint, dir string) ([]string, fabric.Dialer, error) {
+	c, err := adminClient(endpoint, dir)
+	if err != nil {
+		return nil, nil, err
+	}
+	return pfccheck.Nodes(ctx, c)
+}
+
+// saved returns the results that are saved on the nodes of a running cluster.
+func saved(ctx context.Context, endpoint, dir string) (*fabric.SavedResults, error) {
+	c, err := adminClient(endpoint, dir)
+	if err != nil {
+		return nil, err
+	}
+	return pfccheck.Saved(ctx, c)
+}
+
+func adminClient(endpoint, dir string) (*admin.Client, error) {
 	const op = "pfc-check"
 	get := func(name string) string { return parse.Trim(os.Getenv(name)) }
 	w := &devcluster.Where{Credentials: devcluster.Credentials{AccessKey: get("AWS_ACCESS_KEY_ID"), SecretKey: os.Getenv("AWS_SECRET_ACCESS_KEY"), Region: get("AWS_REGION")}}
@@ -42,19 +59,19 @@ func nodes(ctx context.Context, endpoint, dir string) ([]string, fabric.Dialer, 
 	if dir != "" {
 		var err error
 		if w, err = devcluster.ReadWhere(dir); err != nil {
-			return nil, nil, oerr.E(op, oerr.InvalidArgument, err)
+			return nil, oerr.E(op, oerr.InvalidArgument, err)
 		}
 	} else {
 		if _, err := parse.Secret(w.SecretKey); err != nil {
-			return nil, nil, oerr.Errorf(op, oerr.InvalidArgument, "AWS_SECRET_ACCESS_KEY: %w", err)
+			return nil, oerr.Errorf(op, oerr.InvalidArgument, "AWS_SECRET_ACCESS_KEY: %w", err)
 		}
 		w.Admin, token = strings.Split(endpoint, ","), iam.TokenFor(w.AccessKey, get("AWS_SESSION_TOKEN"))
 	}
 	c, err := admin.NewClient(w.Admin, w.AccessKey, w.SecretKey, cmp.Or(w.Region, config.Default().Region()))
 	if err != nil {
-		return nil, nil, oerr.E(op, oerr.InvalidArgument, err)
+		return nil, oerr.E(op, oerr.InvalidArgument, err)
 	}
-	return pfccheck.Nodes(ctx, c.WithSessionToken(token))
+	return c.WithSessionToken(token), nil
 }
 
 // status prints an error that nothing has printed yet.

@@ -34,9 +34,11 @@ type Env struct {
 	// Nodes names the nodes of a running cluster, and reaches them: through admin ports at these URLs, one or several with
 	// commas, or as a folder of a running server says. One of the two is empty.
 	Nodes func(ctx context.Context, endpoint, dir string) ([]string, fabric.Dialer, error)
+	// Saved returns the results that are saved on those nodes.
+	Saved func(ctx context.Context, endpoint, dir string) (*fabric.SavedResults, error)
 }
 
-// Live are the surroundings of this machine, with libibverbs where it can be loaded; Nodes is the caller's to fill in.
+// Live are the surroundings of this machine, with libibverbs where it can be loaded; Nodes and Saved are the caller's to fill in.
 func Live(out, errs io.Writer) Env {
 	return Env{Out: out, Err: errs, Machine: machine.Read, System: func() (fabric.System, fabric.Load) {
 		sys, l := fabric.Live(), load.New()
@@ -96,7 +98,7 @@ evidence: a value that cannot be read is UNKNOWN, and a load test that caused no
 		RunE:          func(c *cobra.Command, _ []string) error { return c.Help() },
 	}
 	c.SetFlagErrorFunc(func(_ *cobra.Command, err error) error { return usage(parse.FlagError(err)) })
-	c.AddCommand(newHost(e), newCluster(e), newAgent(e), newWatch(e), newExplain(e))
+	c.AddCommand(newHost(e), newCluster(e), newSaved(e), newAgent(e), newWatch(e), newExplain(e))
 	return c
 }
 
