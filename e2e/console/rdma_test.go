@@ -1,0 +1,97 @@
+package console
+
+import (
+	"errors"
+	"net/http"
+	"os"
+	"os/exec"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/aws/aws-sdk-go-v2/service/s3"
+	smithyhttp "github.com/aws/smithy-go/transport/http"
+
+	"objstore/e2e/internal/browser"
+)
+
+func skipWithAdapters(t *testing.T) {
+	t.Helper()
+	if devices, _ := os.ReadDir("/sys/class/infiniband"); len(devices) > 0 {
+		t.Skip("this machine has an RDMA adapter")
+	}
+}
+
+func TestRDMAPageSaysWhyTCPCarriesTheData(t *testing.T) {
+	skipWithAdapters(t)
+	c := sharedCluster(t)
+	b := c.signIn(t, c.root())
+	b.Open(c.page("rdma"))
+	b.Await("#internode", "TCP carries the data")
+	b.Await("#internode", "OBJ_RDMA_INTERNODE is off")
+	b.Await("#clients", "HTTP carries the data")
+	b.Await("#clients", "no usable RDMA adapter on n1, n2, n3 and n4")
+	b.Screenshot("rdma-no-adapter")
+
+	// The page is not loaded again, so only its refresh can show what follows.
+	c.addBucket(t, "rdma-page")
+	c.put(t, "rdma-page", "large", make([]byte, 8<<20))
+	b.Await("#internode .share:last-child", "0% by RDMA")
+	b.Await("#clients .share:last-child", "0% by RDMA")
+	if cells := b.Texts(".matrix td strong"); !slices.Equal(cells, slices.Repeat([]string{"TCP"}, 12)) {
+		t.Errorf("the matrix shows %q, want 12 paths by TCP", cells)
+	}
+
+	const token = "00007f1234560000:00800000:01f2e973:0000:007a03:1:00000000000000000000ffff7f000001"
+	_, err := c.s3(c.root()).GetObject(t.Context(), &s3.GetObjectInput{Bucket: new("rdma-page"), Key: new("large")},
+		s3.WithAPIOptions(smithyhttp.SetHeaderValue("x-amz-rdma-token", token)))
+	if response, ok := errors.AsType[*smithyhttp.ResponseError](err); !ok || response.HTTPStatusCode() != http.StatusNotImplemented {
+		t.Fatalf("a GET with an RDMA token returned %v, want a decline", err)
+	}
+	for _, text := range []string{"no_device", "Declined request on n4", "The node has no usable RDMA adapter", "Run the network check"} {
+		b.Await("#events tbody tr", text)
+	}
+	b.Await("#clients.warning", "declined with no_device")
+	b.Screenshot("rdma-declined")
+}
+
+func TestNetworkCheckShowsFindingsWithFixes(t *testing.T) {
+	skipWithAdapters(t)
+	c := sharedCluster(t)
+	b := c.signIn(t, c.root())
+	b.Open(c.page("rdma"))
+	b.Follow("#check-tab")
+	b.Await("#saved tbody tr", "n1, n2, n3, n4")
+	b.Screenshot("rdma-check-unsaved")
+
+	if status := b.Follow("#run-check"); status != http.StatusOK {
+		t.Fatalf("the check got status %d: %s", status, b.Text("main"))
+	}
+	b.Screenshot("rdma-check-result")
+	if result := b.Text("#result"); !strings.Contains(result, "Checked 4 nodes") || !strings.Contains(result, "FAIL") {
+		t.Errorf("without adapters, the result is: %s", result)
+	}
+	out, _ := exec.CommandContext(t.Context(), *binary, "pfc-check", "cluster", "--dir", c.dir).CombinedOutput() // FAIL is its exit status
+	fixes, places := b.Texts(".finding pre"), b.Texts(".finding .row")
+	if len(fixes) == 0 || len(fixes) != strings.Count(string(out), "\n      fix ") {
+		t.Fatalf("the page has the fixes %q, and the command printed:\n%s", fixes, out)
+	}
+	for i, fix := range fixes {
+		if !strings.Contains(string(out), fix) || !strings.Contains(places[i], "on n1, n2, n3 and n4") {
+			t.Errorf("%q has the fix %q; want it once for all nodes, as the command printed:\n%s", places[i], fix, out)
+		}
+	}
+}
+
+func TestNetworkCheckNeedsItsPermission(t *testing.T) {
+	c := sharedCluster(t)
+	b := c.signIn(t, c.addUser(t, "rdma-monitor", "monitor"))
+	if b.Open(c.page("rdma/check")); b.Count("#run-check") != 0 || b.Count("#saved tbody tr") == 0 {
+		t.Errorf("a monitor sees the button, or no saved results: %s", b.Text("main"))
+	}
+	status := browser.Eval[int](b, `async () => (await fetch(location.href, {method: "POST",
+		body: new URLSearchParams({csrf: document.querySelector("[name=csrf]").value})})).status`)
+	if status != http.StatusForbidden {
+		t.Errorf("a monitor's check got status %d, want 403", status)
+	}
+}
