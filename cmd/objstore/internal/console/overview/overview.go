@@ -3,6 +3,7 @@
 //	overview.go   asks the admin API, and assembles the page
 //	health.go     the status, the next action and the warnings
 //	tiles.go      the row of key figures
+//	rdma.go       whether RDMA carries the data
 //	capacity.go   raw and usable space
 //	moves.go      repairs, rebuilds, drains and balancing
 //	traffic.go    which charts there are
@@ -15,7 +16,6 @@ import (
 	"embed"
 	"net/http"
 	"net/url"
-	"sync"
 	"time"
 
 	"objstore/admin"
@@ -68,15 +68,16 @@ type page struct {
 func show(c *ui.Call) error {
 	var a answers
 	var err error
-	var calls sync.WaitGroup // both wait for a hung node
 	client := c.Admin()
-	calls.Go(func() { a.traffic, a.trafficProblem = askDetail(c, "admin:GetTraffic", client.Traffic) })
-	a.info, err = ask(c, infoTimeout, client.Info)
-	calls.Wait()
-	if err != nil && ui.StatusOf(err) == http.StatusForbidden {
+	if a.info, err = ask(c, infoTimeout, client.Info); err != nil && ui.StatusOf(err) == http.StatusForbidden {
 		return err
 	}
 	a.infoProblem = explain(c, err)
+	getTraffic := client.TrafficWithoutPeers
+	if a.info != nil && len(a.info.RDMA) > 0 { // only the RDMA tile needs the traffic of every pair of nodes
+		getTraffic = client.Traffic
+	}
+	a.traffic, a.trafficProblem = askDetail(c, "admin:GetTraffic", getTraffic)
 	switch {
 	case a.info == nil || !hasDataToMove(a.info):
 	case a.info.Repair.Known:

@@ -7,7 +7,6 @@ import (
 	"net/http/httptest"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -45,15 +44,11 @@ func stopNode(info *admin.Info, id uint32) {
 type adminAPI struct {
 	answers map[string]any
 	denied  string // an action that the viewer lacks
-
-	mu    sync.Mutex
-	asked []string
+	asked   []string
 }
 
 func (a *adminAPI) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	a.mu.Lock()
-	a.asked = append(a.asked, r.URL.Path)
-	a.mu.Unlock()
+	a.asked = append(a.asked, r.URL.RequestURI())
 	answer, ok := a.answers[r.URL.Path]
 	if !ok {
 		<-r.Context().Done()
@@ -83,7 +78,8 @@ func (a *adminAPI) render(t *testing.T) (string, error) {
 }
 
 func TestPageShowsWhatItCouldFindOut(t *testing.T) {
-	moving, noQuorum := testInfo(4, 1), testInfo(4, 1)
+	moving, noQuorum, rdma := testInfo(4, 1), testInfo(4, 1), testInfo(4, 1)
+	rdma.RDMA = []admin.RDMAInfo{{Node: 1, On: true}}
 	moving.Moves.ByReason = map[string]int{"drain": 7}
 	noQuorum.Moves, noQuorum.Repair.Known = moving.Moves, false
 	healthy, quiet := testInfo(4, 1), testTraffic(3, nil)
@@ -94,11 +90,13 @@ func TestPageShowsWhatItCouldFindOut(t *testing.T) {
 		want             []string
 	}{
 		"healthy":         {answers: map[string]any{"/v1/info": healthy, "/v1/traffic": quiet}, notAsked: "/v1/rebalance", want: []string{"Healthy", "No requests"}},
+		"without RDMA":    {answers: map[string]any{"/v1/info": healthy, "/v1/traffic": quiet}, notAsked: "/v1/traffic", want: []string{"TCP carries all data"}},
+		"with RDMA":       {answers: map[string]any{"/v1/info": rdma, "/v1/traffic": quiet}, notAsked: "/v1/traffic?peers=false", want: []string{"Idle"}},
 		"traffic fails":   {answers: map[string]any{"/v1/info": healthy, "/v1/traffic": 503}, want: []string{"Healthy", "n4", "The traffic is unknown. Not now."}},
 		"traffic hangs":   {answers: map[string]any{"/v1/info": healthy}, took: detailTimeout, want: []string{"Healthy", "The traffic is unknown."}},
-		"traffic denied":  {answers: map[string]any{"/v1/info": healthy}, denied: "admin:GetTraffic", notAsked: "/v1/traffic", want: []string{"Healthy", "admin:GetTraffic"}},
+		"traffic denied":  {answers: map[string]any{"/v1/info": healthy}, denied: "admin:GetTraffic", notAsked: "/v1/traffic?peers=false", want: []string{"Healthy", "admin:GetTraffic"}},
 		"info fails":      {answers: map[string]any{"/v1/info": 503, "/v1/traffic": quiet}, want: []string{"<h2>Unknown</h2>", "Not now.", "No requests"}},
-		"all hangs":       {took: infoTimeout, want: []string{"<h2>Unknown</h2>"}},
+		"all hangs":       {took: infoTimeout + detailTimeout, want: []string{"<h2>Unknown</h2>"}},
 		"not formed":      {answers: map[string]any{"/v1/info": admin.Info{Expect: 4}, "/v1/traffic": admin.Traffic{}}, want: []string{"Forming", "no samples yet"}},
 		"rebalance hangs": {answers: map[string]any{"/v1/info": moving, "/v1/traffic": quiet}, took: detailTimeout, want: []string{"Progress unknown", "7 to drain"}},
 		"no quorum":       {answers: map[string]any{"/v1/info": noQuorum, "/v1/traffic": quiet}, notAsked: "/v1/rebalance", want: []string{"7 to drain"}},

@@ -66,6 +66,9 @@ func TestFillableAgreesWithStoringObjects(t *testing.T) {
 func TestTiles(t *testing.T) {
 	const survives = "Overall, from a healthy state: with any 1 node down, all reads and writes work. With more down, buckets may be unavailable."
 	rdmaOn := func(i *admin.Info) { i.RDMA = []admin.RDMAInfo{{Node: 1, On: true}} }
+	pathDown := func(i *admin.Info) {
+		i.RDMA = []admin.RDMAInfo{{Peers: []admin.RDMAPeer{{Node: 2, State: "circuit_open"}}}}
+	}
 	peer := func(rdma, tcp float64) *admin.NodeTraffic {
 		return &admin.NodeTraffic{Peers: []admin.PeerTraffic{{RDMA: admin.Flow{BytesPerSecond: rdma}, TCP: admin.Flow{BytesPerSecond: tcp}}}}
 	}
@@ -92,6 +95,10 @@ func TestTiles(t *testing.T) {
 		{func(*admin.Info) {}, peer(0, 9), "rdma: Off: TCP carries all data."},
 		{func(i *admin.Info) { stopNode(i, 1) }, peer(0, 9), "rdma: Off: No node that answered uses it."},
 		{rdmaOn, nil, "rdma: On: What it carries is unknown."},
+		{func(i *admin.Info) { i.RDMA = []admin.RDMAInfo{{Rails: []admin.RDMARail{{Up: false}}}} }, peer(0, 0), "rdma: Impaired"},
+		{pathDown, peer(9, 0), "rdma: Impaired"},
+		{func(i *admin.Info) { pathDown(i); stopNode(i, 2) }, peer(9, 0), "rdma: In use"},
+		{rdmaOn, &admin.NodeTraffic{Fallbacks: []admin.ReasonCount{{Reason: "ended", Recent: 2}}}, "rdma: Idle"},
 		{rdmaOn, peer(0, 0), "rdma: Idle"},
 		{rdmaOn, peer(0, 9), "rdma: Not in use"},
 		{rdmaOn, peer(999, 1), "rdma: In use: It carries 99% of node traffic."},
