@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 	"time"
 
@@ -20,6 +21,7 @@ type shareView struct {
 	Link                 string // "" if the input was refused
 	Expires              time.Time
 	Loopback             bool // the link works only on the machine that opens it
+	DotSegment           bool // the key has a part "." or "..", which clients remove from a URL
 }
 
 // share shows a presigned URL. Signing one stores nothing.
@@ -50,6 +52,7 @@ func (v *shareView) sign(c *ui.Call, req *ui.S3Request) error {
 	req.Query.Set("response-content-disposition", disposition(req.Key))
 	v.Link, v.Expires = c.Presign(endpoint, req, lifetime), time.Now().Add(lifetime)
 	v.Loopback = ui.IsLoopback(endpoint.Hostname())
+	v.DotSegment = slices.ContainsFunc(strings.Split(req.Key, "/"), func(part string) bool { return part == "." || part == ".." })
 	return nil
 }
 
