@@ -1,4 +1,4 @@
-// Selection in the listing of objects. The listeners are on the document, because a refresh replaces the table.
+// The listing of objects. The selection's listener is on the document, because a refresh replaces the table.
 "use strict";
 {
   const boxes = () => [...document.querySelectorAll("input[form=selection]")];
@@ -16,6 +16,11 @@
   document.addEventListener("change", ({ target }) => {
     if (target.id === "select-all") boxes().forEach((box) => (box.checked = target.checked));
     update();
+  });
+  document.getElementById("versions")?.addEventListener("keydown", (event) => {
+    if (event.key !== " ") return; // a link reacts to Enter, a switch to Space too
+    event.preventDefault();
+    event.target.click();
   });
   addEventListener("pageshow", update); // after the browser has restored the boxes
   new MutationObserver(update).observe(document.getElementById("objects").parentNode, { childList: true });

@@ -3,6 +3,7 @@ package buckets
 import (
 	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 
 	"objstore/cmd/objstore/internal/console/ui"
@@ -30,12 +31,16 @@ func deleteObjects(c *ui.Call, bucket string) error {
 		return err
 	}
 	// Each key gets its own request, because the XML body of DeleteObjects cannot carry every key.
-	report := deleteEach(targets, c.Message, func(e *entry) (http.Header, error) { return c.S3(e.request(http.MethodDelete, bucket), nil) })
+	report := deleteEach(targets, c.Message, func(e *entry) (http.Header, error) { return deleteEntry(c, bucket, e) })
 	report.Back = afterDelete(c, bucket)
 	if len(report.Failures) == 0 {
 		return c.Redirect(report.Back, report.Summary())
 	}
-	c.Problem = &ui.Error{Status: report.status, Message: fmt.Sprintf("%d of %s failed.", len(report.Failures), ui.Plural(int64(len(targets)), "delete"))}
+	message := "The delete failed."
+	if len(targets) > 1 {
+		message = fmt.Sprintf("%d of %d deletes failed.", len(report.Failures), len(targets))
+	}
+	c.Problem = &ui.Error{Status: report.status, Message: message}
 	return c.Render("delete-failed.html", "Delete failed", report)
 }
 
@@ -63,6 +68,21 @@ func checkStillVersioned(c *ui.Call, bucket string) error {
 		return &ui.Error{Status: http.StatusConflict, Message: "Versioning is no longer on in this bucket, so nothing was changed. Reload the page and try again."}
 	}
 	return err
+}
+
+// deleteEntry sends one DELETE. While versioning is suspended, a write takes over the ID of a null delete marker, so it first
+// checks that removing such a marker would not remove data.
+func deleteEntry(c *ui.Call, bucket string, e *entry) (http.Header, error) {
+	if e.Marker && e.Version == nullVersion {
+		page, err := listVersions(c, bucket, e.Key, "", pageSize)
+		if err != nil {
+			return nil, err
+		}
+		if slices.ContainsFunc(page.entries, func(now entry) bool { return now.Version == nullVersion && !now.Marker }) {
+			return nil, &ui.Error{Status: http.StatusConflict, Message: "A new object has replaced this delete marker, so nothing was changed. Reload the page."}
+		}
+	}
+	return c.S3(e.request(http.MethodDelete, bucket), nil)
 }
 
 // deleteEach continues after a refusal. It stops after a server error, because each further request could take as long to fail.
@@ -96,7 +116,7 @@ func (r *deleteReport) count(target *entry, response http.Header) {
 		r.versions++
 	case !marker:
 		r.permanent++
-	case response.Get("X-Amz-Version-Id") == "null":
+	case response.Get("X-Amz-Version-Id") == nullVersion:
 		r.suspended++
 	default:
 		r.marked++
@@ -142,27 +162,17 @@ func restoreObject(c *ui.Call, bucket string) error {
 	if target.Version == "" {
 		return ui.Invalid("The form does not name a version to restore.")
 	}
-	restore, notice := copyToCurrent, "Restored the version as a new current version."
-	if c.Field("marker") != "" {
-		restore, notice = removeMarker, "Removed the delete marker."
+	notice := "Restored the version as a new current version."
+	if target.Marker {
+		notice = "Removed the delete marker."
+		_, err = deleteEntry(c, bucket, &target)
+	} else {
+		err = copyToCurrent(c, bucket, &target)
 	}
-	if err := restore(c, bucket, &target); err != nil {
-		return err
-	}
-	return c.Redirect(objectURL("object", bucket, target.Key), notice)
-}
-
-// removeMarker first checks that the marker is still there: the ID "null" passes to the next write while versioning is suspended.
-func removeMarker(c *ui.Call, bucket string, marker *entry) error {
-	page, err := listVersions(c, bucket, marker.Key, "", 1)
 	if err != nil {
 		return err
 	}
-	if len(page.entries) == 0 || !page.entries[0].Marker || page.entries[0].Version != marker.Version {
-		return &ui.Error{Status: http.StatusConflict, Message: "The object has changed since the page was loaded, so nothing was restored. Reload the page."}
-	}
-	_, err = c.S3(marker.request(http.MethodDelete, bucket), nil)
-	return err
+	return c.Redirect(objectURL("object", bucket, target.Key), notice)
 }
 
 func copyToCurrent(c *ui.Call, bucket string, version *entry) error {

@@ -73,6 +73,9 @@ func (v versioning) DeleteEffect() string {
 	}
 }
 
+// nullVersion is the ID of what was written while versioning was not on.
+const nullVersion = "null"
+
 // entry is an object, a version or a delete marker.
 type entry struct {
 	Key      string
@@ -83,17 +86,27 @@ type entry struct {
 	Marker   bool
 }
 
+// markerSuffix ends the Target of a delete marker. An encoded key has no colon.
+const markerSuffix = ":marker"
+
 // Target returns the form value that names the entry. parseTarget reads it.
-func (e *entry) Target() string { return e.Version + ":" + url.QueryEscape(e.Key) }
+func (e *entry) Target() string {
+	target := e.Version + ":" + url.QueryEscape(e.Key)
+	if e.Marker {
+		target += markerSuffix
+	}
+	return target
+}
 
 // parseTarget refuses an empty key, which would address the bucket.
 func parseTarget(value string) (entry, error) {
 	version, encoded, _ := strings.Cut(value, ":")
+	encoded, marker := strings.CutSuffix(encoded, markerSuffix)
 	key, err := url.QueryUnescape(encoded)
 	if err != nil || key == "" {
 		return entry{}, ui.Invalid("The form does not name an object, so nothing was changed. Reload the page and try again.")
 	}
-	return entry{Key: key, Version: version}, nil
+	return entry{Key: key, Version: version, Marker: marker}, nil
 }
 
 // request returns a request for the entry.
@@ -117,7 +130,7 @@ type row struct {
 
 func newRow(viewer *ui.Viewer, bucket string, e entry, state versioning) row {
 	can := func(action string) bool { return viewer.Can(action, bucket, e.Key) }
-	r := row{entry: e, Bucket: bucket, Name: e.Key[len(folderOf(e.Key)):]}
+	r := row{entry: e, Bucket: bucket, Name: markSpaces(e.Key[len(folderOf(e.Key)):])}
 	key := `"` + ui.Visible(e.Key) + `"`
 	if e.Version == "" {
 		r.CanRead, r.CanDelete = can("s3:GetObject"), can("s3:DeleteObject")
@@ -127,8 +140,11 @@ func newRow(viewer *ui.Viewer, bucket string, e entry, state versioning) row {
 	r.CanDelete = can("s3:DeleteObjectVersion")
 	if e.Marker {
 		r.CanRestore = e.Latest && r.CanDelete
-		r.DeleteQuestion = "Permanently remove this delete marker of " + key + "?"
-		r.RestoreQuestion = "Remove the delete marker of " + key + "? The version before it becomes current."
+		r.DeleteQuestion = "Remove this delete marker of " + key + "?"
+		if e.Latest {
+			r.DeleteQuestion += " The version before it, if there is one, becomes current."
+		}
+		r.RestoreQuestion = r.DeleteQuestion
 		return r
 	}
 	r.CanRead = can("s3:GetObjectVersion")
@@ -144,6 +160,13 @@ func newRow(viewer *ui.Viewer, bucket string, e entry, state versioning) row {
 // Link returns the address of a page about the entry.
 func (r *row) Link(page string) string {
 	return ui.URL(page, "bucket", r.Bucket, "key", r.Key, "version", r.Version)
+}
+
+// markSpaces shows the spaces at the ends of a name, which could otherwise not be told from its neighbor.
+func markSpaces(name string) string {
+	rest := strings.TrimLeft(name, " ")
+	inner := strings.TrimRight(rest, " ")
+	return strings.Repeat("␣", len(name)-len(rest)) + inner + strings.Repeat("␣", len(rest)-len(inner))
 }
 
 // folderOf returns a key or prefix up to and including its last slash.

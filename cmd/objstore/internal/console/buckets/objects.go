@@ -76,7 +76,8 @@ func showObjects(c *ui.Call, bucket string) error {
 		v.SwitchURL = listingURL("objects", bucket, prefix, !versions)
 	}
 	for _, name := range page.folders {
-		v.Folders = append(v.Folders, folder{strings.TrimPrefix(name, v.Prefix), listingURL("objects", bucket, name, versions)})
+		v.Folders = append(v.Folders, folder{markSpaces(strings.TrimSuffix(strings.TrimPrefix(name, v.Prefix), "/")) + "/",
+			listingURL("objects", bucket, name, versions)})
 	}
 	for _, e := range page.entries {
 		v.Rows = append(v.Rows, newRow(c.Viewer, bucket, e, v.Versioning))
@@ -99,7 +100,7 @@ func breadcrumbs(bucket, prefix string, versions bool) []folder {
 		case left == maxCrumbs && i > 0:
 			name = "…"
 		}
-		crumbs = append(crumbs, folder{name, listingURL("objects", bucket, prefix[:end], versions)})
+		crumbs = append(crumbs, folder{markSpaces(name), listingURL("objects", bucket, prefix[:end], versions)})
 	}
 	return crumbs
 }

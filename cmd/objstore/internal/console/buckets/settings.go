@@ -3,9 +3,10 @@ package buckets
 import (
 	"errors"
 	"net/http"
-	"strconv"
 	"strings"
 	"time"
+
+	"github.com/dustin/go-humanize"
 
 	"objstore/admin"
 	"objstore/cmd/objstore/internal/console/ui"
@@ -125,17 +126,12 @@ func errorCode(err error) string {
 
 // quotaText returns short text that parseQuota reads as exactly the same size.
 func quotaText(bytes int64) string {
-	text := parse.FormatSize(bytes)
-	for _, unit := range []string{"KB", "MB", "GB", "TB"} {
-		if bytes%1000 != 0 {
-			break
-		}
-		bytes /= 1000
-		if decimal := strconv.FormatInt(bytes, 10) + unit; len(decimal) < len(text) {
-			text = decimal
+	for _, text := range []string{humanize.IBytes(uint64(bytes)), humanize.Bytes(uint64(bytes))} {
+		if read, err := parse.Size(text); err == nil && read == bytes {
+			return text
 		}
 	}
-	return text
+	return parse.FormatSize(bytes)
 }
 
 // parseQuota returns 0 for no quota. It refuses "0", which could also mean that nothing may be stored.
