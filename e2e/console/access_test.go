@@ -158,6 +158,11 @@ func TestAccessKeys(t *testing.T) {
 	b.addBuckets("access-keys")
 	first := b.c.addUser(t, "access-operator", "admin")
 	b.Follow("#create")
+	const doubleClick = `() => [1, 2].map(() => document.getElementById("new").dispatchEvent(new Event("submit", {cancelable: true})))`
+	if sent := browser.Eval[[]bool](b.Browser, doubleClick); !slices.Equal(sent, []bool{true, false}) {
+		t.Errorf("the two clicks of a double click send the form: %v", sent)
+	}
+	b.Open(b.c.page("new-key"))
 	b.Fill("[name=user]", "access-operator")
 	b.Fill("[name=expires]", "2999-01-31")
 	b.Screenshot("key-new")

@@ -12,7 +12,7 @@ import (
 	"objstore/cmd/objstore/internal/console/ui"
 )
 
-//go:embed *.html *.css
+//go:embed *.html *.css *.js
 var files embed.FS
 
 // Section returns the section's pages.
