@@ -30,10 +30,9 @@ func buildReleases(t *testing.T) string {
 	// Without -trimpath, the build shares the cache of the other tests.
 	mustShell(t, repository, `export GOFLAGS="-trimpath=false ${GOFLAGS:-}"
 		make dist ARCHES=$2 DIST_DIR="$1/new" VERSION=v1.0.0
-		mkdir "$1/source"
-		git -c safe.directory='*' ls-files -zco --exclude-standard | tar --null --ignore-failed-read -cT - | tar -xC "$1/source"
-		echo '# An older comment.' >>"$1/source/deploy/systemd/objstore.env"
-		make -C "$1/source" dist ARCHES=$2 DIST_DIR="$1/old" VERSION=v1.0.0-rc1
+		{ cat deploy/systemd/objstore.env; echo '# An older comment.'; } >"$1/old.env"
+		unshare --mount sh -ec 'mount --bind "$1/old.env" deploy/systemd/objstore.env
+			make dist ARCHES=$2 DIST_DIR="$1/old" VERSION=v1.0.0-rc1' sh "$@"
 		chmod 755 "$1"`, dir, runtime.GOARCH)
 	return dir
 }
