@@ -178,7 +178,7 @@ func TestVersionsAreShownRestoredAndDeleted(t *testing.T) {
 	c.requireContent(t, bucket, key, "fourth")
 }
 
-func TestManyVersionsArePaged(t *testing.T) {
+func TestVersionsAndFoldersArePaged(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts a cluster and a browser")
 	}
@@ -187,17 +187,26 @@ func TestManyVersionsArePaged(t *testing.T) {
 	c.addBucket(t, bucket)
 	c.setVersioning(t, bucket, types.BucketVersioningStatusEnabled)
 	c.putEmpty(t, bucket, 205, func(i int) string { return []string{"log", "log.1"}[i/200] })
+	c.putEmpty(t, bucket, 101, func(i int) string { return fmt.Sprintf("runs/%d +\x01/log", i) })
 	b := c.signIn(t, c.root())
-	for page, want := range map[string][]int{"object?key=log&": {100, 100}, "objects?versions=1&": {100, 100, 5}} {
-		b.Open(c.page(page + "bucket=" + bucket))
-		pages := walkPages(b, ".download", "version")
+	for _, test := range []struct {
+		page, selector, parameter string
+		sizes                     []int
+	}{
+		{"object?key=log", ".download", "version", []int{100, 100}},
+		{"objects?versions=1", ".download", "version", []int{100, 100, 5}},
+		{"objects?prefix=runs/", ".key a", "prefix", []int{100, 1}},
+		{"objects?prefix=runs/&versions=1", ".key a", "prefix", []int{100, 1}},
+	} {
+		b.Open(c.page(test.page + "&bucket=" + bucket))
+		pages := walkPages(b, test.selector, test.parameter)
 		var sizes []int
-		for _, versions := range pages {
-			sizes = append(sizes, len(versions))
+		for _, rows := range pages {
+			sizes = append(sizes, len(rows))
 		}
 		all := slices.Concat(pages...)
-		if !slices.Equal(sizes, want) || len(slices.Compact(slices.Sorted(slices.Values(all)))) != len(all) {
-			t.Errorf("%s has pages of %v versions, want %v and no repeats", page, sizes, want)
+		if !slices.Equal(sizes, test.sizes) || len(slices.Compact(slices.Sorted(slices.Values(all)))) != len(all) {
+			t.Errorf("%s has pages of %v rows, want %v and no repeats", test.page, sizes, test.sizes)
 		}
 	}
 }
