@@ -2,6 +2,7 @@ package console
 
 import (
 	"bytes"
+	"errors"
 	"flag"
 	"fmt"
 	"net/netip"
@@ -47,7 +48,7 @@ func runTests(m *testing.M) (err error) {
 	if workDir, err = os.MkdirTemp("", "objstore-console-"); err != nil {
 		return err
 	}
-	defer os.RemoveAll(workDir)
+	defer func() { err = errors.Join(err, os.RemoveAll(workDir)) }()
 	if *binary == "" {
 		*binary = filepath.Join(workDir, "objstore")
 		if out, err := exec.Command("go", "build", "-o", *binary, "objstore/cmd/objstore").CombinedOutput(); err != nil {

@@ -19,7 +19,7 @@ const (
 type Event struct {
 	Time      time.Time `json:"time"`
 	Node      string    `json:"node,omitempty"` // set by the log
-	API       string    `json:"api"`            // "s3", "sts" or "admin"
+	API       string    `json:"api"`            // "s3", "sts", "admin" or "console"
 	Outcome   Outcome   `json:"outcome"`
 	Action    string    `json:"action"`
 	Resource  string    `json:"resource,omitempty"`
