@@ -22,7 +22,7 @@ func clientVerdict(nodes []*node, events []event) verdict {
 	if !obstructed {
 		j = servingClients(bytes, events)
 	} else if e, ok := recentEvent(events, decline); ok && j.Tone == normal {
-		j.Tone = warning
+		j.Tone, j.Fix = warning, e.Fix
 		j.Meaning += prosef(" Clients are asking for RDMA, and are declined with `%s`.", e.Reason)
 	}
 	v.judgement = j.withUnknown(filter(nodes, func(n *node) bool { return n.s3 == nil }))

@@ -44,7 +44,7 @@ func pathBetween(from, to *node) path {
 	case from.silent() || to.silent():
 		return path{State: pathUnknown, explanation: explanation{"A node does not respond.", "Start the node, or check its network."}}
 	case from.internode == nil && to.internode == nil:
-		return path{State: pathOff, explanation: explanation{"RDMA between nodes is off (`OBJ_RDMA_INTERNODE`).", turnOnFix}}
+		return path{State: pathOff, explanation: explanation{"RDMA between nodes is off.", turnOnFix}}
 	}
 	p := rdmaPath(from, to)
 	if p.State == pathTCP && from.internode != nil && from.internode.Fallback == "require" {
@@ -96,7 +96,7 @@ func railDown(state pathState, n *node) path {
 	for _, r := range down {
 		names = append(names, r.Rail)
 	}
-	return path{state, explanation{prosef("RDMA is down on %s, port %s.", n.Name, listNames(names, len(names))), railFix}, down[0].State}
+	return path{state, explanation{prosef("RDMA is down on %s (%s).", n.Name, listNames(names, len(names))), railFix}, down[0].State}
 }
 
 // pathGroup is the paths that have the same state for the same reason.
