@@ -37,7 +37,7 @@ func Saved(ctx context.Context, c *admin.Client) (*fabric.SavedResults, error) {
 	calls.SetLimit(maxReports)
 	for i, node := range info.Nodes {
 		saved.Nodes[i] = fabric.SavedOnNode{Node: node.Name, Error: "the node does not respond"}
-		if node.State != admin.StateAlive {
+		if node.State == admin.StateDead {
 			continue
 		}
 		calls.Go(func() error {

@@ -2,6 +2,7 @@ package rdma
 
 import (
 	"slices"
+	"strings"
 
 	"objstore/admin"
 )
@@ -68,7 +69,10 @@ func withPort(nodes []*node, failure func(admin.S3RDMAPort) (string, bool)) (aff
 		for _, p := range n.s3.Ports {
 			if why, failed := failure(p); failed {
 				if affected = append(affected, n); len(affected) == 1 {
-					first = p.Name + ": " + why
+					first = why
+					if !strings.Contains(why, p.Name) {
+						first = p.Name + ": " + why
+					}
 				}
 				break
 			}

@@ -4,8 +4,6 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -187,7 +185,7 @@ func TestANodeWithoutTrafficStillShowsItsFallbacks(t *testing.T) {
 	}
 }
 
-// render returns a page's HTML. If SCREENSHOTS names a folder, it saves the page there.
+// render returns a page's HTML.
 func render(t *testing.T, file string, data any) string {
 	t.Helper()
 	site, err := ui.NewSite(Section())
@@ -199,11 +197,6 @@ func render(t *testing.T, file string, data any) string {
 		Viewer: &ui.Viewer{User: "root", Can: func(_, _, _ string) bool { return true }, SwapNotice: func(string) string { return "" }}}
 	if err := call.Render(file, "RDMA", data); err != nil {
 		t.Fatal(err)
-	}
-	if folder := os.Getenv("SCREENSHOTS"); folder != "" {
-		if err := os.WriteFile(filepath.Join(folder, t.Name()+".html"), w.Body.Bytes(), 0o600); err != nil {
-			t.Fatal(err)
-		}
 	}
 	return w.Body.String()
 }

@@ -21,7 +21,7 @@ const (
 
 // Label names the state in the matrix.
 func (s pathState) Label() string {
-	return [...]string{"RDMA", "TCP", "Unknown", "Rail down", "Fallback", "Failing"}[s]
+	return [...]string{"RDMA", "TCP", "Unknown", "Rail down", "TCP fallback", "Failing"}[s]
 }
 
 // Tone returns the state's CSS class.
@@ -36,7 +36,7 @@ type path struct {
 
 const (
 	turnOnFix prose = "Run the network check, then set `OBJ_RDMA_INTERNODE=on` on every node and restart them one at a time."
-	railFix   prose = "Check the port's cable, switch port and address. The node uses it again as soon as it works."
+	railFix   prose = "Check the cable, the switch port and the address. The node uses the port again as soon as it works."
 )
 
 func pathBetween(from, to *node) path {

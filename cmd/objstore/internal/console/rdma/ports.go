@@ -31,7 +31,7 @@ func listPorts(nodes []*node) []port {
 		if n.internode != nil {
 			for _, r := range n.internode.Rails {
 				p := port{Node: n.Name, Name: r.Rail, Serves: "Nodes", Emulated: r.Soft || n.EmulatedRDMA, Tone: good, State: "Up",
-					Link: strings.TrimSpace(r.LinkLayer + " " + r.NetDev), Address: r.GID, MTUBytes: r.MTU}
+					Link: strings.TrimSpace(r.LinkLayer + " " + r.NetDev), Address: strings.TrimPrefix(r.GID, "::ffff:"), MTUBytes: r.MTU}
 				if !r.Up {
 					p.Tone, p.State, p.Detail = bad, "Down", r.State
 				}
