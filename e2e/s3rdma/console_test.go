@@ -74,7 +74,7 @@ func TestTheConsoleShowsRDMAAndThenItsFallback(t *testing.T) {
 	fail("down any 0 -1")
 	awaitMatrix(c.cluster, b, withThirdNode("TCP fallback"))
 	c.poll("an object through the node without RDMA", func() error { return c.roundTrip(2) })
-	b.Await("#internode", "6 of 12 paths fall back to TCP")
+	b.Await("#internode", "TCP fallback on 6 of 12 paths")
 	b.Await("#paths", "RDMA is down on n3 (mlx5_0:1 and mlx5_1:1)")
 	b.Await("#events tbody tr", "The node had no working RDMA port")
 	b.Await("#clients", "RDMA is available on 3 of 4 nodes")

@@ -1,6 +1,7 @@
 package rdma
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 
@@ -58,7 +59,7 @@ func obstacle(nodes []*node) (judgement, bool) {
 	case serving == 0:
 		j.Tone, j.Headline = bad, "RDMA is down, and HTTP carries the data"
 	case serving < len(nodes):
-		j.Headline = string(prosef("RDMA is available on %d of %d nodes", serving, len(nodes)))
+		j.Headline = fmt.Sprintf("RDMA is available on %d of %d nodes", serving, len(nodes))
 	}
 	return j, true
 }

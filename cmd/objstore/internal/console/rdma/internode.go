@@ -1,7 +1,10 @@
 package rdma
 
 import (
+	"fmt"
 	"slices"
+
+	"github.com/dustin/go-humanize"
 
 	"objstore/admin"
 	"objstore/cmd/objstore/internal/console/ui"
@@ -16,11 +19,11 @@ func internodeVerdict(nodes []*node, paths []pathGroup, events []event) verdict 
 		}
 	}
 	v := verdict{ID: "internode", Hop: "Between nodes", Other: "TCP", Shares: bytes.shares(), Emulated: slices.ContainsFunc(nodes, (*node).emulatedRails)}
-	on := filter(nodes, func(n *node) bool { return n.internode != nil })
+	on, silent := filter(nodes, func(n *node) bool { return n.internode != nil }), filter(nodes, (*node).silent)
 	switch {
 	case len(nodes) == 1:
 		v.judgement, v.Shares = judge(normal, "No data travels between nodes", "This cluster has one node.", ""), nil
-	case len(nodes)-len(filter(nodes, (*node).silent)) < 2 && len(on) > 0:
+	case len(nodes)-len(silent) < 2 && len(on) > 0:
 		v.judgement = judge(unknown, "Unknown", "No other node responds.", "Start the other nodes, or check their network.")
 	case len(on) == 0:
 		v.judgement = internodeOff(nodes)
@@ -29,7 +32,7 @@ func internodeVerdict(nodes []*node, paths []pathGroup, events []event) verdict 
 	default:
 		v.judgement = workingPaths(bytes, events, on[0].internode.MinSize)
 	}
-	v.judgement = v.withUnknown(filter(nodes, (*node).silent))
+	v.judgement = v.withUnknown(silent)
 	return v
 }
 
@@ -56,13 +59,14 @@ func brokenPaths(nodes []*node, paths []pathGroup) judgement {
 	}
 	worst := paths[0]
 	j := judgement{Tone: worst.State.Tone(), explanation: worst.explanation, Detail: worst.Detail}
+	j.Meaning += prosef(" This affects %s.", worst.Paths())
 	switch {
 	case worst.State == pathFailing:
 		j.Headline = "Large shards are failing"
 	case lost == known:
 		j.Tone, j.Headline = bad, "RDMA is down, and TCP carries the data"
 	case lost > 0:
-		j.Headline = string(prosef("%d of %d paths fall back to TCP", lost, known))
+		j.Headline = fmt.Sprintf("TCP fallback on %s of %s", humanize.Comma(int64(lost)), ui.Plural(int64(known), "path"))
 	default:
 		j.Headline = "RDMA runs on fewer rails"
 	}

@@ -13,6 +13,7 @@ type node struct {
 	internode *admin.RDMAInfo    // nil if RDMA between nodes is off, or the node did not answer
 	s3        *admin.S3RDMAInfo  // nil if unknown
 	traffic   *admin.NodeTraffic // nil if unknown
+	downRails []admin.RDMARail
 	paths     map[uint32][]admin.RDMAPeer
 	flows     map[uint32]admin.PeerTraffic
 
@@ -29,6 +30,7 @@ func joinNodes(info admin.Info, traffic admin.Traffic) []*node {
 	for _, r := range info.RDMA {
 		if n := byID[r.Node]; n != nil {
 			n.internode = &r
+			n.downRails = slices.DeleteFunc(slices.Clone(r.Rails), func(rail admin.RDMARail) bool { return rail.Up })
 			for _, p := range r.Peers {
 				n.paths[p.Node] = append(n.paths[p.Node], p)
 			}
@@ -56,15 +58,8 @@ func joinNodes(info admin.Info, traffic admin.Traffic) []*node {
 
 func (n *node) silent() bool { return n.State != admin.StateAlive }
 
-func (n *node) downRails() []admin.RDMARail {
-	if n.internode == nil {
-		return nil
-	}
-	return slices.DeleteFunc(slices.Clone(n.internode.Rails), func(r admin.RDMARail) bool { return r.Up })
-}
-
 func (n *node) allRailsDown() bool {
-	return n.internode != nil && !slices.ContainsFunc(n.internode.Rails, func(r admin.RDMARail) bool { return r.Up })
+	return n.internode != nil && len(n.downRails) == len(n.internode.Rails)
 }
 
 func (n *node) emulatedRails() bool {

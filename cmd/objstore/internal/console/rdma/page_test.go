@@ -114,7 +114,7 @@ func TestTheVerdictBetweenNodesGivesTheFirstReason(t *testing.T) {
 			a.info.RDMA[1].Rails = a.info.RDMA[1].Rails[:1]
 			a.info.RDMA[0].Peers[1].Transport, a.info.RDMA[0].Peers[1].State = "tcp", "peer"
 		}, normal, []string{"no traffic yet"}},
-		{"one path down", func(a *answers) { a.breakPath(1, 3, "circuit_open", "retries exceeded") }, warning, []string{"1 of 6 paths", "three times", "retries exceeded"}},
+		{"one path down", func(a *answers) { a.breakPath(1, 3, "circuit_open", "retries exceeded") }, warning, []string{"1 of 6 paths", "n1\u00a0→\u00a0n3", "three times", "retries exceeded"}},
 		{"no path yet", func(a *answers) { a.info.RDMA[0].Peers = nil }, warning, []string{"2 of 6 paths", "not ready"}},
 		{"all paths down", func(a *answers) {
 			for i := range a.info.RDMA {

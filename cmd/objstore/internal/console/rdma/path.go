@@ -71,7 +71,7 @@ func rdmaPath(from, to *node) path {
 		state = pathDegraded
 	}
 	for _, n := range ends {
-		if len(n.downRails()) > 0 {
+		if len(n.downRails) > 0 {
 			return railDown(state, n)
 		}
 	}
@@ -88,7 +88,7 @@ func rdmaPath(from, to *node) path {
 }
 
 func railDown(state pathState, n *node) path {
-	down := n.downRails()
+	down := n.downRails
 	if len(down) == 0 {
 		return path{State: state, explanation: explain(fallback, "no_rail")}
 	}
