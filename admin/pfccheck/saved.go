@@ -2,6 +2,7 @@ package pfccheck
 
 import (
 	"context"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -31,6 +32,7 @@ func Saved(ctx context.Context, c *admin.Client) (*fabric.SavedResults, error) {
 	if err != nil {
 		return nil, oerr.Wrap(op, err)
 	}
+	slices.SortStableFunc(info.Nodes, func(a, b admin.NodeInfo) int { return fabric.CompareNames(a.Name, b.Name) })
 	saved := &fabric.SavedResults{Nodes: make([]fabric.SavedOnNode, len(info.Nodes)), Results: []fabric.Result{}}
 	var merging sync.Mutex
 	var calls errgroup.Group

@@ -29,6 +29,9 @@ func Findings(results []Result) []Finding {
 	return findings
 }
 
+// CompareNames orders host names as reports do, so that n2 comes before n10.
+func CompareNames(a, b string) int { return natural(a, b) }
+
 // SavedOnNode describes the result that is saved on one node's host.
 type SavedOnNode struct {
 	Node       string    `json:"node"`

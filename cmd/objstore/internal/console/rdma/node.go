@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"objstore/admin"
+	"objstore/internal/fabric"
 )
 
 // node is what the admin API says about one node.
@@ -20,6 +21,7 @@ type node struct {
 	trafficError string
 }
 
+// joinNodes returns the nodes by name, because their IDs follow the order in which they joined.
 func joinNodes(info admin.Info, traffic admin.Traffic) []*node {
 	var nodes []*node
 	byID := map[uint32]*node{}
@@ -27,6 +29,7 @@ func joinNodes(info admin.Info, traffic admin.Traffic) []*node {
 		byID[n.ID] = &node{NodeInfo: n, paths: map[uint32][]admin.RDMAPeer{}, flows: map[uint32]admin.PeerTraffic{}}
 		nodes = append(nodes, byID[n.ID])
 	}
+	slices.SortStableFunc(nodes, func(a, b *node) int { return fabric.CompareNames(a.Name, b.Name) })
 	for _, r := range info.RDMA {
 		if n := byID[r.Node]; n != nil {
 			n.internode = &r

@@ -205,6 +205,7 @@ func TestALargeClusterIsShownInBlocksThatLeadToTheFault(t *testing.T) {
 	a := idleCluster(255)
 	a.breakPath(40, 255, "circuit_open", "retries exceeded")
 	a.info.RDMA[200].Rails[0].Up = false
+	slices.Reverse(a.info.Nodes)
 	a.move(moving(3<<30), moving(1<<28))
 	page := a.page("", "")
 	block := page.Matrix.Rows[2].Cells[15]
