@@ -16,8 +16,8 @@ func Run(ctx context.Context, c *admin.Client, lldp time.Duration) (*fabric.Repo
 	if err != nil {
 		return nil, err
 	}
-	rounds := time.Duration(1 + len(names)/maxAtOnce) // not all nodes listen at the same time
-	ctx, cancel := context.WithTimeout(ctx, time.Minute+rounds*lldp)
+	rounds := 1 + len(names)/maxAtOnce // not all nodes listen at the same time
+	ctx, cancel := context.WithTimeout(ctx, time.Minute+time.Duration(rounds)*lldp)
 	defer cancel()
 	members, remotes := fabric.Collect(ctx, names, dial, lldp)
 	for _, remote := range remotes {

@@ -5,7 +5,6 @@ import (
 	"net/http"
 	"os"
 	"os/exec"
-	"slices"
 	"strings"
 	"testing"
 
@@ -38,8 +37,9 @@ func TestRDMAPageSaysWhyTCPCarriesTheData(t *testing.T) {
 	c.put(t, "rdma-page", "large", make([]byte, 8<<20))
 	b.Await("#internode .share:last-child", "0% by RDMA")
 	b.Await("#clients .share:last-child", "0% by RDMA")
-	if cells := b.Texts(".matrix td strong"); !slices.Equal(cells, slices.Repeat([]string{"TCP"}, 12)) {
-		t.Errorf("the matrix shows %q, want 12 paths by TCP", cells)
+	b.Await(".matrix tbody:not(:has(td:not(.info, .self)))", "TCP") // all paths
+	if n := b.Count(".matrix td strong"); n != 12 {
+		t.Errorf("the matrix has %d paths, want 12", n)
 	}
 
 	const token = "00007f1234560000:00800000:01f2e973:0000:007a03:1:00000000000000000000ffff7f000001"

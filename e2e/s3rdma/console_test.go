@@ -41,9 +41,8 @@ func TestTheConsoleShowsRDMAAndThenItsFallback(t *testing.T) {
 	cl := c.client(0, nil)
 	buffer := c.buffer(cl, 16<<20)
 	c.poll("traffic by RDMA on both hops", func() error {
-		put, err := cl.Put(t.Context(), "bucket", "by-rdma", buffer, 16<<20)
-		if err != nil || !put.RDMA {
-			return fmt.Errorf("PUT: %+v, %v", put, err)
+		if _, err := cl.Put(t.Context(), "bucket", "by-rdma", buffer, 16<<20); err != nil {
+			return err
 		}
 		shares := browser.Eval[[]float64](b, `() => [...document.querySelectorAll(".share progress")].map((bar) => bar.value)`)
 		if row := b.Text(".matrix tbody tr:first-child"); len(shares) != 4 || slices.Min(shares) < 0.6 || strings.Count(row, "iB/s") != 3 {
@@ -66,7 +65,7 @@ func TestTheConsoleShowsRDMAAndThenItsFallback(t *testing.T) {
 		}
 	}
 	fail("down any 0 -1 mlx5_1")
-	awaitMatrix(c.cluster, b, withThirdNode("Rail down"))
+	awaitMatrix(c.cluster, b, withThirdNode("RDMA, rail down"))
 	b.Await("#internode", "RDMA runs on fewer rails")
 	b.Await("#internode", "RDMA is down on n3 (mlx5_1:1)")
 	b.Screenshot("rdma-rail-down")

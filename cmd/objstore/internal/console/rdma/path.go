@@ -21,7 +21,7 @@ const (
 
 // Label names the state in the matrix.
 func (s pathState) Label() string {
-	return [...]string{"RDMA", "TCP", "Unknown", "Rail down", "TCP fallback", "Failing"}[s]
+	return [...]string{"RDMA", "TCP", "Unknown", "RDMA, rail down", "TCP fallback", "Failing"}[s]
 }
 
 // Tone returns the state's CSS class.
