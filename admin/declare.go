@@ -20,6 +20,3 @@ func (m *Metrics) DeclareS3RDMA(op, outcome, reason string) {
 
 // DeclareS3RDMAFailure exports a series that S3RDMAFailure counts.
 func (m *Metrics) DeclareS3RDMAFailure(cause string) { m.s3RDMAFail.WithLabelValues(cause) }
-
-// DeclareEvent exports a series that Event counts.
-func (m *Metrics) DeclareEvent(name string) { m.events.WithLabelValues(name) }

@@ -109,9 +109,9 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "port {{ $labels.port }} of {{ $labels.instance }} fails its self-test and serves no S3 over {{ $labels.transport }}: objstore admin info shows the cause"
-      # increase() does not count an event before the node's first scrape.
+      # The series appears with the first event, which increase() does not count.
       - alert: ObjstoreClockOff
-        expr: increase(objstore_cluster_events_total{event="raft_clock"}[10m]) > 0 or (objstore_cluster_events_total{event="raft_clock"} > 0 unless objstore_cluster_events_total{event="raft_clock"} offset 10m)
+        expr: increase(objstore_cluster_events_total{event="raft_clock"}[10m]) > 0 or (objstore_cluster_events_total{event="raft_clock"} unless objstore_cluster_events_total{event="raft_clock"} offset 10m)
         labels: {severity: warning}
         annotations:
           summary: "the clock of {{ $labels.instance }} is more than 5 s off the other nodes' median"

@@ -13,6 +13,7 @@ import (
 
 	"objstore/admin"
 	"objstore/internal/verbs/double"
+	"objstore/metadata/host"
 )
 
 func TestDashboardAndAlertsUseMetricsThatExist(t *testing.T) {
@@ -46,6 +47,10 @@ func TestDashboardAndAlertsUseMetricsThatExist(t *testing.T) {
 	c.poll("a sample of every node before the traffic", func() error {
 		return checkValues([]panel{{"nodes", []panelQuery{{Expr: "count(objstore_cluster_info)"}}}}, map[string]float64{"nodes": 3})
 	})
+	// Operators have copied ObjstoreClockOff, which fires when its series appears, whatever the value.
+	if zeros, err := evaluate("objstore_cluster_events_total" + clockEvent() + " == 0"); err != nil || len(zeros) > 0 {
+		t.Errorf("the clock's event is exported before it happens: %v, %v", zeros, err)
+	}
 	(&railCluster{cluster: c}).waitRails(1)
 	buffer := c.buffer(cl, size)
 	c.poll("a PUT", func() error {
@@ -65,6 +70,9 @@ func TestDashboardAndAlertsUseMetricsThatExist(t *testing.T) {
 		return eachQuery(panels, checkResult)
 	})
 }
+
+// clockEvent matches the event of a wrong clock. No node of a healthy cluster has that series.
+func clockEvent() string { return fmt.Sprintf(`{event="raft_%s"}`, host.EventClock) }
 
 type panelQuery struct{ Expr, LegendFormat string }
 
@@ -127,7 +135,7 @@ func checkRules() error {
 			if r.Health != "ok" {
 				return fmt.Errorf("%s is %s: %s", r.Name, r.Health, r.LastError)
 			}
-			if err := checkSelectors(r.Query, r.Annotations.Summary, everyAlternative); err != nil {
+			if err := checkSelectors(strings.ReplaceAll(r.Query, clockEvent(), ""), r.Annotations.Summary, everyAlternative); err != nil {
 				return fmt.Errorf("%s: %w", r.Name, err)
 			}
 		}

@@ -4,15 +4,14 @@ import (
 	"net/http"
 
 	"objstore/admin"
-	"objstore/metadata/host"
 	"objstore/s3/rdma"
 	"objstore/s3/rdma/mover"
 )
 
 // declareSeries exports the counters of rare events before their first event, so that the dashboard and the alerts in
 // deploy/ see that one too. S3 operations that are not listed here appear with their first request.
+// Cluster events must not be declared: the alert ObjstoreClockOff fires when its series appears.
 func declareSeries(m *admin.Metrics) {
-	m.DeclareEvent("raft_" + host.EventClock.String())
 	for _, op := range []string{"GetObject", "HeadObject", "PutObject", "UploadPart", "CompleteMultipartUpload", "DeleteObject", "ListObjectsV2"} {
 		for _, code := range []int{http.StatusInternalServerError, http.StatusServiceUnavailable} {
 			m.DeclareS3(op, code)
