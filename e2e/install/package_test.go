@@ -168,7 +168,14 @@ func checkSwitchFromManualInstall(c *container, m manager) {
 		c.Errorf("the installation does not warn of the copied unit:\n%s", out)
 	}
 	c.expect(state, before)
-	c.run(m.remove + "; [ -e /etc/objstore/objstore.env ] || mv /etc/objstore/objstore.env.rpmsave /etc/objstore/objstore.env")
+	remove := m.remove + "; [ -e /etc/objstore/objstore.env ] || mv /etc/objstore/objstore.env.rpmsave /etc/objstore/objstore.env"
+	c.run(remove)
+	c.expect(state, before)
+
+	// The same holds wherever the operator has put the binary.
+	c.run(`mkdir -p /opt/usr/bin; cp /usr/local/bin/objstore /opt/usr/bin/
+		sed -i s,/usr/local/bin/,/opt/usr/bin/, /etc/systemd/system/objstore.service; systemctl daemon-reload`)
+	c.run(m.install+"; "+remove, "/srv/new")
 	c.expect(state, before)
 
 	// "Switch to the package" in docs/operations/packages.md.
