@@ -92,7 +92,7 @@ race:
 
 # One package at a time: each test has a cluster of its own on this machine's cores.
 e2e:
-	$(GO) test -count=1 -p 1 -timeout $(TEST_TIMEOUT) -v ./e2e ./e2e/apps ./e2e/compat ./e2e/install ./e2e/s3rdma
+	$(GO) test -count=1 -p 1 -timeout $(TEST_TIMEOUT) -v ./e2e ./e2e/apps ./e2e/compat ./e2e/console ./e2e/install ./e2e/s3rdma
 
 demo-rdma: binary
 	scripts/demo-rdma $(DEMO_ARGS)

@@ -21,10 +21,10 @@ func TestMakeInstall(t *testing.T) {
 		t.Parallel()
 		c := boot(t, dir)
 		c.runAs("alice", "cp -r /srv/clone .")
-		if out := c.runAs("alice", "! make -C clone install"); !strings.Contains(out, "set PREFIX=~/.local") {
+		if out := c.runAs("alice", "! make -C clone install GO=absent"); !strings.Contains(out, "set PREFIX=~/.local") {
 			t.Errorf("without a writable prefix:\n%s", out)
 		}
-		c.runAs("alice", "make -C clone install 'PREFIX=~/.local'; mv clone elsewhere")
+		c.runAs("alice", "make -C clone install GO=absent 'PREFIX=~/.local'; mv clone elsewhere")
 		c.runAs("alice", rootKey+" .local/bin/objstore server "+addresses+" data >node.log 2>&1 &")
 		c.await("~alice/.local/bin/" + nodeReady)
 		c.storeFiles()
