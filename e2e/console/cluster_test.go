@@ -87,19 +87,36 @@ func startCluster(t *testing.T, nodes int, settings ...string) *cluster {
 	return c
 }
 
-func launch(nodes int, settings []string) (*cluster, error) {
-	number, pid := clusterCount.Add(1), os.Getpid()
-	c := &cluster{dir: filepath.Join(workDir, fmt.Sprint(number)), exited: make(chan struct{})}
+// newCluster reserves a folder, a host and 100 ports.
+func newCluster() (c *cluster, host netip.Addr, basePort int) {
+	number, pid := int(clusterCount.Add(1)), os.Getpid()
+	c = &cluster{dir: filepath.Join(workDir, fmt.Sprint(number)), exited: make(chan struct{})}
 	// The loopback address contains the process ID (at most 22 bits), so concurrent runs do not compete for ports.
-	host := netip.AddrFrom4([4]byte{127, 64 | byte(pid>>16), byte(pid >> 8), byte(pid)})
-	cmd := exec.Command(*binary, "dev", "--dir", c.dir, "--nodes", fmt.Sprint(nodes), "--host", host.String(), "--base-port", fmt.Sprint(12000+100*number))
+	return c, netip.AddrFrom4([4]byte{127, 64 | byte(pid>>16), byte(pid >> 8), byte(pid)}), 12000 + 100*number
+}
+
+func launch(nodes int, settings []string) (*cluster, error) {
+	c, host, basePort := newCluster()
+	args := []string{"dev", "--dir", c.dir, "--nodes", fmt.Sprint(nodes), "--host", host.String(), "--base-port", fmt.Sprint(basePort)}
+	if err := c.start(args, settings, func() (err error) {
+		c.State, err = devcluster.ReadState(c.dir)
+		return err
+	}); err != nil {
+		return nil, err
+	}
+	return c, nil
+}
+
+// start runs objstore, and waits until ready returns nil.
+func (c *cluster) start(args, settings []string, ready func() error) error {
+	cmd := exec.Command(*binary, args...)
 	// A browser does not retry, so the server must outwait an overloaded machine.
 	cmd.Env = append([]string{"OBJ_RETRY_DEADLINE=1m"}, settings...)
 	var output bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &output, &output
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGTERM}
 	if err := cmd.Start(); err != nil {
-		return nil, err
+		return err
 	}
 	c.process = cmd.Process
 	go func() {
@@ -107,16 +124,16 @@ func launch(nodes int, settings []string) (*cluster, error) {
 		close(c.exited)
 	}()
 	for deadline := time.After(patience.Limit); ; {
-		var err error
-		if c.State, err = devcluster.ReadState(c.dir); err == nil {
-			return c, nil
+		err := ready()
+		if err == nil {
+			return nil
 		}
 		select {
 		case <-c.exited:
-			return nil, fmt.Errorf("objstore dev exited:\n%s", &output)
+			return fmt.Errorf("objstore exited:\n%s", &output)
 		case <-deadline:
 			c.stop()
-			return nil, fmt.Errorf("objstore dev is not ready: %w\n%s", err, &output)
+			return fmt.Errorf("objstore is not ready: %w\n%s", err, &output)
 		case <-time.After(100 * time.Millisecond):
 		}
 	}

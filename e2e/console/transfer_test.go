@@ -90,6 +90,10 @@ func TestUploadAndDownload(t *testing.T) {
 	b.Await("#upload-status", "0 files uploaded, 2 not uploaded")
 	b.Await("#upload-list", odd)
 	b.Screenshot("upload-exists")
+	browser.Eval[bool](b, `() => document.querySelector("#upload-list button").dispatchEvent(new MouseEvent("click", {detail: 2}))`)
+	if status := b.Text("#upload-status"); status != "0 files uploaded, 2 not uploaded" {
+		t.Errorf("the second click of a double click replaced an object: %s", status)
+	}
 	c.requireStored(t, bucket, prefix, files)
 	b.Click("#upload-replace-all")
 	b.Await("#upload-status", "2 files uploaded")

@@ -19,6 +19,7 @@ import (
 
 	cdpbrowser "github.com/chromedp/cdproto/browser"
 	"github.com/chromedp/cdproto/emulation"
+	"github.com/chromedp/cdproto/input"
 	"github.com/chromedp/cdproto/log"
 	"github.com/chromedp/cdproto/page"
 	"github.com/chromedp/cdproto/runtime"
@@ -52,7 +53,7 @@ func Start(t *testing.T, addresses ...string) *Browser {
 	options := slices.Concat(chromedp.DefaultExecAllocatorOptions[:], []chromedp.ExecAllocatorOption{
 		chromedp.ExecPath(findChromium(t)), chromedp.StartTimeout(patience.Limit), chromedp.DisableGPU, chromedp.IgnoreCertErrors,
 		chromedp.Flag("disable-quic", true), chromedp.Flag("disable-component-update", true), chromedp.Flag("no-proxy-server", true),
-		chromedp.Flag("host-resolver-rules", hosts),
+		chromedp.Flag("host-resolver-rules", hosts), chromedp.Flag("disable-back-forward-cache", true),
 	})
 	if os.Geteuid() == 0 {
 		options = append(options, chromedp.NoSandbox) // Chromium does not start as root otherwise
@@ -190,6 +191,24 @@ func (b *Browser) Fill(selector, value string) {
 func (b *Browser) ChooseFiles(selector string, paths ...string) {
 	b.t.Helper()
 	b.do("choose files in "+selector, chromedp.SetUploadFiles(chromedp.CSS(selector), paths))
+}
+
+// DropFiles drags files and folders onto the page.
+func (b *Browser) DropFiles(paths ...string) {
+	b.t.Helper()
+	ctx, cancel := context.WithTimeout(b.ctx, b.timeout)
+	defer cancel()
+	data := &input.DragData{Items: []*input.DragDataItem{}, Files: paths, DragOperationsMask: 1} // copy
+	for _, event := range []input.DispatchDragEventType{"dragEnter", "dragOver", "drop"} {
+		_, err := chromedp.Call(ctx, input.DispatchDragEvent, input.DispatchDragEventParams{Type: event, X: width / 2, Y: height / 2, Data: data})
+		b.check("drop files", err)
+	}
+}
+
+// Back loads the previous page again.
+func (b *Browser) Back() {
+	b.t.Helper()
+	b.navigate("go back", chromedp.NavigateBack())
 }
 
 // SignIn signs in to the console of an admin endpoint, such as http://127.0.0.1:9001.

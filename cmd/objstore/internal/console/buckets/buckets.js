@@ -22,6 +22,6 @@
     event.preventDefault();
     event.target.click();
   });
-  addEventListener("pageshow", update); // after the browser has restored the boxes
+  update();
   new MutationObserver(update).observe(document.getElementById("objects").parentNode, { childList: true });
 }

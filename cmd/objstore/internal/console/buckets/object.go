@@ -51,7 +51,6 @@ func showObject(c *ui.Call, bucket string) error {
 	request := v.Object.request(http.MethodHead, bucket)
 	request.Header = http.Header{"X-Amz-Checksum-Mode": {"ENABLED"}}
 	header, err := c.S3(request, nil)
-	header = canonical(header)
 	if err != nil {
 		marker := header.Get("X-Amz-Delete-Marker") == "true"
 		v.Missing = whyMissing(ui.StatusOf(err), marker, v.Object.Version)
@@ -111,15 +110,6 @@ func whyMissing(status int, marker bool, version string) string {
 		return "The address does not name a valid key and version. Open the object from its bucket."
 	}
 	return "The object's details are unknown, because the cluster did not answer. Try again."
-}
-
-// canonical makes a header usable with Get. The S3 handler spells some names as AWS does.
-func canonical(header http.Header) http.Header {
-	result := http.Header{}
-	for name, values := range header {
-		result[http.CanonicalHeaderKey(name)] = values
-	}
-	return result
 }
 
 // objectFacts describes an object from its HEAD response.

@@ -8,7 +8,8 @@
 
   const element = (id) => document.getElementById(id);
   const area = element("upload");
-  const csrfToken = document.querySelector("meta[name=csrf-token]").content;
+  const tokenOf = (page) => page.querySelector("meta[name=csrf-token]").content;
+  let csrfToken = tokenOf(document);
   const waiting = [];
   const running = new Set();
   const failed = new Set();
@@ -31,31 +32,41 @@
   };
 
   // fetch cannot report the progress of an upload.
-  const sendOnce = (job, url, body, offset) => new Promise((resolve, reject) => {
+  const sendOnce = (job, step, params, body, offset) => new Promise((resolve, reject) => {
     const request = new XMLHttpRequest();
-    job.request = request;
-    request.open("POST", url);
+    job.request = step === "begin" ? undefined : request; // to cancel an upload, its ID must arrive
+    request.open("POST", address(job, step, params));
     request.setRequestHeader("X-CSRF-Token", csrfToken);
     if (offset !== undefined) {
       request.upload.onprogress = (event) => { job.row.querySelector("progress").value = (offset + event.loaded) / (job.file.size || 1); };
     }
     request.onloadend = () => {
-      if (request.status === 200) return resolve(request.responseText);
-      const plain = request.getResponseHeader("Content-Type")?.startsWith("text/plain");
-      const other = request.status ? `The upload failed with status ${request.status}.` : "The connection failed, or the file cannot be read.";
+      const plain = request.getResponseHeader("Content-Type")?.startsWith("text/plain"); // a proxy's sign-in page is not
+      if (request.status === 200 && plain) return resolve(request.responseText);
+      const other = request.status ? `A proxy answered with status ${request.status}.` : "The connection failed.";
       reject(new Refusal(request.status, plain ? request.responseText : other));
     };
     request.send(body);
+  });
+
+  // A browser refuses to read a file that has changed since it was chosen.
+  const checkReadable = (job) => job.file.slice(0, 1).arrayBuffer().catch(() => {
+    abort(job);
+    throw new Refusal(0, "The file has changed or cannot be read. Choose it again.");
   });
 
   const send = async (job, step, params, body, offset) => {
     for (let attempt = 1; ; attempt++) {
       if (job.canceled) throw new Refusal(0, "Canceled.");
       try {
-        return await sendOnce(job, address(job, step, params), body, offset);
+        return await sendOnce(job, step, params, body, offset);
       } catch (error) {
-        if (attempt === attempts || ![0, 500, 502, 503, 504].includes(error.status)) throw error;
-        if (!job.canceled) await new Promise((resolve) => setTimeout(resolve, 250 * 2 ** attempt));
+        if (![0, 500, 502, 503, 504].includes(error.status)) throw error;
+        job.maybeStored ||= step === "object" || step === "complete";
+        if (job.canceled) continue;
+        await checkReadable(job);
+        if (attempt === attempts) throw error;
+        await new Promise((resolve) => setTimeout(resolve, 250 * 2 ** attempt));
       }
     }
   };
@@ -88,17 +99,25 @@
     if (error.status === 404) job.upload = undefined; // the upload or the bucket is gone
     const [message, button] = [job.row.querySelector(".upload-error"), job.row.querySelector("button")];
     job.row.querySelector("progress").hidden = true;
-    message.textContent = error.message;
+    message.textContent = error.message + (job.maybeStored ? " This file may have been stored: an attempt ended without a clear answer." : "");
     button.textContent = job.exists ? "Replace" : "Retry";
-    button.onclick = () => retry([job]);
+    // The second click of a double click would hit the next row's button.
+    button.onclick = (event) => { if (event.detail < 2) retry([job], job.exists); };
     message.hidden = button.hidden = false;
   };
 
-  const retry = (jobs) => {
+  // The user may have signed in again in another tab. If this fails, the upload says why.
+  const renewToken = () => fetch(location.href, { headers: { "X-Console-Refresh": "1" } })
+    .then(async (response) => { csrfToken = tokenOf(new DOMParser().parseFromString(await response.text(), "text/html")) || csrfToken; })
+    .catch(() => {});
+
+  const retry = async (jobs, replace) => {
+    if (!replace) await renewToken();
     for (const job of jobs) {
-      failed.delete(job);
+      if (!failed.delete(job)) continue; // after a double click
       job.row.remove();
-      job.replace ||= job.exists;
+      job.replace ||= replace;
+      job.canceled = false;
       waiting.push(job);
     }
     advance();
@@ -114,12 +133,9 @@
       uploaded++;
       job.row.remove();
     } catch (error) {
-      if (job.canceled) {
-        abort(job);
-        job.row.remove();
-      } else {
-        showFailure(job, error);
-      }
+      if (job.canceled) abort(job);
+      if (job.canceled && !job.maybeStored) job.row.remove();
+      else showFailure(job, error);
     }
     running.delete(job);
     if (running.size + waiting.length === 0) document.dispatchEvent(new Event("console:refresh"));
@@ -130,12 +146,15 @@
   const advance = () => {
     while (running.size < parallelFiles && waiting.length > 0) run(waiting.shift());
     const left = running.size + waiting.length;
+    const unsure = [...failed].filter((job) => job.maybeStored).length;
     element("upload-status").textContent = [
-      `${uploaded} ${uploaded === 1 ? "file" : "files"} uploaded`, left > 0 && `${left} to go`, failed.size > 0 && `${failed.size} not uploaded`,
+      `${uploaded} ${uploaded === 1 ? "file" : "files"} uploaded`, left > 0 && `${left} to go`,
+      failed.size > unsure && `${failed.size - unsure} not uploaded`, unsure > 0 && `${unsure} not confirmed`,
     ].filter(Boolean).join(", ");
     element("upload-summary").hidden = false;
     element("upload-cancel").hidden = left === 0;
     element("upload-replace-all").hidden = left > 0 || [...failed].filter((job) => job.exists).length < 2;
+    element("upload-retry-all").hidden = left > 0 || [...failed].filter((job) => !job.exists).length < 2;
     element("upload-list").hidden = running.size + failed.size === 0;
   };
 
@@ -180,12 +199,13 @@
     advance();
   });
 
-  element("upload-replace-all").onclick = () => retry([...failed].filter((job) => job.exists));
+  element("upload-replace-all").onclick = () => retry([...failed].filter((job) => job.exists), true);
+  element("upload-retry-all").onclick = () => retry([...failed].filter((job) => !job.exists), false);
   element("upload-cancel").onclick = () => {
     waiting.splice(0).forEach(abort);
     for (const job of running) {
       job.canceled = true;
-      job.request.abort();
+      job.request?.abort();
     }
   };
   addEventListener("beforeunload", (event) => running.size > 0 && event.preventDefault());

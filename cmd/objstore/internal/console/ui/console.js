@@ -12,6 +12,7 @@
   const staleAfter = 8_000;
   const copyTime = 10_000; // how long selected text is left alone
   const stale = document.getElementById("stale");
+  const polling = document.querySelector("[data-poll]");
   let updated = new Date();
   let selectedAt = 0;
   let newest = 0; // numbers the refreshes, so that a slow one cannot overwrite a later one
@@ -26,6 +27,8 @@
     for (const details of old.querySelectorAll("details[id]")) {
       fresh.querySelector(`#${CSS.escape(details.id)}`)?.toggleAttribute("open", details.open);
     }
+    const checked = new Set([...old.querySelectorAll("input[name]:checked")].map((box) => box.value));
+    for (const box of fresh.querySelectorAll("input[name][type=checkbox]")) box.checked = checked.has(box.value);
     const selection = getSelection();
     const copying = !selection.isCollapsed && old.contains(selection.anchorNode) && Date.now() - selectedAt < copyTime;
     if (copying || old.isEqualNode(fresh)) return;
@@ -44,7 +47,9 @@
       const response = await fetch(location.href, { headers: { "X-Console-Refresh": "1" }, signal: AbortSignal.timeout(refreshTimeout) });
       const page = new DOMParser().parseFromString(await response.text(), "text/html");
       if (number !== newest) return;
-      if (response.status === 401) return location.reload(); // leads to the sign-in page
+      if (response.status === 401 && polling) return location.reload(); // leads to the sign-in page
+      // A reload would discard the page's own state, such as the list of failed uploads.
+      if (response.status === 401) return markStale("Your session has ended. Sign in again in another tab, and then continue here.");
       if (!response.ok) return markStale(`The update failed: ${page.getElementById("problem")?.textContent.replace(/\.$/, "") ?? response.status}.`);
       for (const old of document.querySelectorAll("[data-live]")) {
         const fresh = page.getElementById(old.id);
@@ -67,7 +72,6 @@
     }
   };
 
-  const polling = document.querySelector("[data-poll]");
   if (polling) poll(Number(polling.dataset.poll));
   document.addEventListener("console:refresh", refresh);
   document.addEventListener("selectionchange", () => { selectedAt = Date.now(); });
