@@ -73,6 +73,7 @@ const (
 	MethodMoveYield    Method = 48 // whether the called node is serving S3 requests, to which moves yield (repair)
 
 	MethodAddDrive   Method = 52 // add a folder of the called node as a drive (admin)
+	MethodNodeReport Method = 53 // the called node describes itself: admin.NodeReport as JSON (admin)
 	MethodExportOpen Method = 54 // take a snapshot of a group that the called node leads, for a backup
 	MethodExportRead Method = 55 // read the next rows of that snapshot, or release it
 

@@ -8,8 +8,6 @@ import (
 	"path/filepath"
 	"strings"
 
-	"golang.org/x/sys/unix"
-
 	"objstore/admin"
 	"objstore/internal/oerr"
 	"objstore/internal/verbs"
@@ -32,18 +30,12 @@ func (m *Machine) adapters() ([]admin.Adapter, error) {
 	}
 	for _, d := range devices {
 		board, _ := os.ReadFile(filepath.Join(verbs.SysfsRoot(), "class/infiniband", d.Name, "board_id")) // not every driver has one
-		a := admin.Adapter{Name: d.Name, Emulated: d.Soft || emulatedSysfs(verbs.SysfsRoot()), Driver: d.Driver, GUID: fmt.Sprintf("%016x", d.GUID),
+		a := admin.Adapter{Name: d.Name, Emulated: d.Soft || verbs.EmulatedSysfs(), Driver: d.Driver, GUID: fmt.Sprintf("%016x", d.GUID),
 			Board: strings.TrimSpace(string(board)), Transport: d.Transport.String(), NUMANode: d.NUMANode}
 		a.Error = message(queryDevice(m.lib, &a))
 		list = append(list, a)
 	}
 	return list, err
-}
-
-// emulatedSysfs reports whether root is an ordinary folder. The devices in it then do not come from the kernel.
-func emulatedSysfs(root string) bool {
-	var fs unix.Statfs_t
-	return root != "/sys" && unix.Statfs(root, &fs) == nil && fs.Type != unix.SYSFS_MAGIC
 }
 
 func queryDevice(lib *verbs.Library, a *admin.Adapter) error {

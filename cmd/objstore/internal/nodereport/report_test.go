@@ -67,12 +67,6 @@ func TestOnlyAllowedPartsOfKernelFilesAreRead(t *testing.T) {
 	}
 }
 
-func TestOnlyAnOrdinaryFolderCountsAsEmulatedSysfs(t *testing.T) {
-	if emulatedSysfs("/sys") || emulatedSysfs("/sys/class") || !emulatedSysfs(t.TempDir()) {
-		t.Error("want false for sysfs at any path, and true for a folder")
-	}
-}
-
 func TestAReadThatHangsIsReportedAndNotRepeated(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var m Machine
