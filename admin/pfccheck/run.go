@@ -12,13 +12,12 @@ import (
 // Run checks and compares all nodes, as `pfc-check cluster` does without --active. It reads their configuration, and puts no load
 // on the network. Each node listens for its switch's LLDP frames for at most lldp. A node that does not answer is a finding.
 func Run(ctx context.Context, c *admin.Client, lldp time.Duration) (*fabric.Report, error) {
-	names, dial, err := Nodes(ctx, c)
+	listing, cancel := context.WithTimeout(ctx, time.Minute)
+	defer cancel()
+	names, dial, err := Nodes(listing, c)
 	if err != nil {
 		return nil, err
 	}
-	rounds := 1 + len(names)/maxAtOnce // not all nodes listen at the same time
-	ctx, cancel := context.WithTimeout(ctx, time.Minute+time.Duration(rounds)*lldp)
-	defer cancel()
 	members, remotes := fabric.Collect(ctx, names, dial, lldp)
 	for _, remote := range remotes {
 		if remote != nil {

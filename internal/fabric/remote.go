@@ -108,6 +108,12 @@ func askSamples(ctx context.Context, r Remote) ([]PortSample, error) {
 // Collect asks all hosts, at most maxAsked at a time. A host that does not answer is a Member with an error and has no
 // Remote. Those of the others stay open; the caller closes them.
 func Collect(ctx context.Context, hosts []string, dial Dialer, lldp time.Duration) ([]Member, []Remote) {
+	return CollectWithin(ctx, hosts, dial, lldp, time.Minute)
+}
+
+// CollectWithin is Collect with another timeout than a minute. Each host has timeout plus lldp from when its turn comes, so
+// the hosts of a large cluster do not time out while they wait for others.
+func CollectWithin(ctx context.Context, hosts []string, dial Dialer, lldp, timeout time.Duration) ([]Member, []Remote) {
 	members, remotes := make([]Member, len(hosts)), make([]Remote, len(hosts))
 	slots := make(chan struct{}, maxAsked)
 	var all sync.WaitGroup
@@ -115,6 +121,8 @@ func Collect(ctx context.Context, hosts []string, dial Dialer, lldp time.Duratio
 		all.Go(func() {
 			slots <- struct{}{}
 			defer func() { <-slots }()
+			ctx, cancel := context.WithTimeout(ctx, timeout+lldp)
+			defer cancel()
 			members[i] = Member{Name: name}
 			r, err := dial(ctx, name)
 			if err != nil {

@@ -60,7 +60,7 @@ shard transport (L7). It copies from memory to memory and stores nothing.`),
 	parse.Var(f, &o.endpoint, "endpoint", "", parse.Joined(parse.Endpoint("9001")), "`URL` of a running node's admin port, or a comma-separated list; replaces agents")
 	parse.Var(f, &o.dir, "dir", "", parse.Path, "`folder` of a running server or dev cluster; supplies the endpoint and the credential")
 	parse.DurationVar(f, &o.lldp, "lldp", defaultLLDP, "`time` to listen for the switch's LLDP frames; 0 skips LLDP")
-	parse.DurationVar(f, &o.timeout, "timeout", time.Minute, "`time` to wait for the hosts' reports")
+	parse.DurationVar(f, &o.timeout, "timeout", time.Minute, "`time` to wait for each host's report, in addition to --lldp")
 	parse.BoolVar(f, &o.active, "active", false, "run a load test; keep other traffic off the fabric while it runs")
 	parse.DurationVar(f, &o.duration, "duration", 10*time.Second, "`time` for each phase of the load test")
 	parse.Var(f, &o.chunk, "chunk", parse.FormatSize(fabric.DefaultChunk), parse.OrGoLiteral(parse.SizeIn(fabric.MinChunk, fabric.MaxChunk, fabric.MinChunk)),
@@ -92,7 +92,7 @@ func runCluster(ctx context.Context, e Env, o *clusterOptions, hosts []string) e
 	if err != nil {
 		return err
 	}
-	members, peers := fabric.Collect(asking, hosts, dial, o.lldp)
+	members, peers := fabric.CollectWithin(ctx, hosts, dial, o.lldp, o.timeout)
 	defer func() {
 		for _, p := range peers {
 			if p != nil {
