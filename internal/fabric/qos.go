@@ -154,7 +154,10 @@ func checkDSCP(s *subject, d *DCB) answer {
 	mapped, _ := d.DSCPs()
 	_, dscp := s.wanted()
 	prio, found := mapped[uint8(dscp)]
-	want := "a DSCP that maps to a priority with PFC (" + join(prios) + ")"
+	want := "a DSCP that maps to a priority with PFC"
+	if len(prios) > 0 {
+		want += " (" + join(prios) + ")"
+	}
 	switch {
 	case found && slices.Contains(prios, int(prio)):
 		return pass(fmt.Sprintf("DSCP %d maps to priority %d", dscp, prio))
