@@ -166,7 +166,7 @@ func (i *Info) LayoutWarnings() []string {
 	add("node", late, "without shards", "to move data there, run objstore admin upgrade finalize, then objstore admin node activate NAME")
 	add("node", standby, "on standby", "to move data there, run objstore admin node activate NAME")
 	add("node", maintenance, "in maintenance, which suspends the automatic rebuild", "afterwards, run objstore admin node maintenance NAME off")
-	add("drive", drained, "drained", "run objstore admin drive remove NAME, or objstore admin node remove for a whole node")
+	add("drive", drained, "drained", "run objstore admin drive remove NAME, or objstore admin node remove NODE for a whole node")
 	if i.Moves.Paused {
 		warnings = append(warnings, "drains and balancing are paused: to continue, run objstore admin rebalance resume")
 	}

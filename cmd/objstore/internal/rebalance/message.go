@@ -16,11 +16,11 @@ func holdMessage(v *cluster.View, kind HoldKind, drives []ident.Drive, vanished 
 	case HoldFormat:
 		why = "the upgrade is not finalized; when every node is running, run objstore admin upgrade finalize"
 	case HoldOff:
-		why = "OBJ_REBUILD_AFTER is off; to rebuild anyway, run objstore admin drive drain"
+		why = "OBJ_REBUILD_AFTER is off; to rebuild anyway, run objstore admin drive drain DRIVE"
 	case HoldMaintenance:
-		why = "maintenance is on; end it with objstore admin node maintenance"
+		why = "maintenance is on; end it with objstore admin node maintenance NODE off"
 	default:
-		why = fmt.Sprintf("%d nodes vanished at once, and the limit is %d; check the network and the power, or run objstore admin node drain for nodes that are gone for good",
+		why = fmt.Sprintf("%d nodes vanished at once, and the limit is %d; check the network and the power, or run objstore admin node drain NODE for each node that is gone for good",
 			vanished, vanishLimit(v))
 	}
 	return fmt.Sprintf("%s will not be rebuilt automatically: %s", nameDrives(v, drives), why)

@@ -27,7 +27,7 @@ func TestCommandsAreFoundInMessages(t *testing.T) {
 		"If the drive works, run [objstore admin drive lift 2]. Otherwise replace it: [objstore admin drive replace 2 --path NEW_FOLDER]",
 		"List the objects with [objstore admin lost], then inspect each: [objstore admin object BUCKET/KEY]",
 		"The automatic rebuild is running ([objstore admin rebalance status]).",
-		"run [objstore admin drive remove 3], or [objstore admin node remove] for a whole node",
+		"run [objstore admin drive remove 3], or [objstore admin node remove NODE] for a whole node",
 		"run [objstore admin node drain a.example.net], then [objstore admin node remove a.example.net].",
 		"afterwards, run [objstore admin node maintenance n1 off]",
 		`run [objstore admin drive add n1 --path '/mnt/it'\''s (new), really']; then wait`,
