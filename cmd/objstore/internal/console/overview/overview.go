@@ -3,7 +3,6 @@
 //	overview.go   asks the admin API, and assembles the page
 //	health.go     the status, the next action and the warnings
 //	tiles.go      the row of key figures
-//	rdma.go       whether RDMA carries the data
 //	capacity.go   raw and usable space
 //	moves.go      repairs, rebuilds, drains and balancing
 //	traffic.go    which charts there are

@@ -7,6 +7,7 @@ import (
 	"net/http/httptest"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -24,11 +25,25 @@ func testInfo(nodes, drivesEach int) *admin.Info {
 		Repair: admin.RepairInfo{Known: true}, Redundancy: &admin.Redundancy{}}
 	for n := uint32(1); n <= uint32(nodes); n++ {
 		info.Nodes = append(info.Nodes, admin.NodeInfo{ID: n, Name: fmt.Sprint("n", n), State: admin.StateAlive, Internode: fmt.Sprintf("10.0.0.%d:9002", n)})
+		info.S3RDMA = append(info.S3RDMA, admin.S3RDMAInfo{Node: n, State: admin.S3RDMAOff})
 		for range drivesEach {
 			info.Drives = append(info.Drives, admin.DriveInfo{ID: uint32(len(info.Drives) + 1), Node: n, State: "active", CapacityBytes: 100 * gib, FreeBytes: 60 * gib})
 		}
 	}
 	return info
+}
+
+// turnOnRDMA connects all nodes by one rail.
+func turnOnRDMA(info *admin.Info) {
+	for _, n := range info.Nodes {
+		r := admin.RDMAInfo{Node: n.ID, On: true, Rails: []admin.RDMARail{{Rail: "a:1", Up: true}}}
+		for _, peer := range info.Nodes {
+			if peer.ID != n.ID {
+				r.Peers = append(r.Peers, admin.RDMAPeer{Node: peer.ID, Rail: "a:1", Transport: "rdma", State: "ready"})
+			}
+		}
+		info.RDMA = append(info.RDMA, r)
+	}
 }
 
 func stopNode(info *admin.Info, id uint32) {
@@ -44,11 +59,15 @@ func stopNode(info *admin.Info, id uint32) {
 type adminAPI struct {
 	answers map[string]any
 	denied  string // an action that the viewer lacks
-	asked   []string
+
+	mu    sync.Mutex
+	asked []string
 }
 
 func (a *adminAPI) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	a.mu.Lock()
 	a.asked = append(a.asked, r.URL.RequestURI())
+	a.mu.Unlock()
 	answer, ok := a.answers[r.URL.Path]
 	if !ok {
 		<-r.Context().Done()
@@ -70,19 +89,25 @@ func (a *adminAPI) render(t *testing.T) (string, error) {
 		t.Fatal(err)
 	}
 	w := httptest.NewRecorder()
-	err = show(&ui.Call{W: w, R: httptest.NewRequestWithContext(t.Context(), http.MethodGet, "/console/overview", nil), Site: site, Section: "overview",
+	err = show(a.call(t, w, site, Section()))
+	return w.Body.String(), err
+}
+
+func (a *adminAPI) call(t *testing.T, w http.ResponseWriter, site *ui.Site, s ui.Section) *ui.Call {
+	t.Helper()
+	return &ui.Call{W: w, R: httptest.NewRequestWithContext(t.Context(), http.MethodGet, s.Path, nil), Site: site, Section: s.Name,
 		Backend: &ui.Backend{Admin: a, Region: "us-east-1"},
 		Viewer: &ui.Viewer{User: "ann", AccessKey: "key", Secret: "secret", SwapNotice: func(string) string { return "" },
-			Can: func(action, _, _ string) bool { return action != a.denied }}})
-	return w.Body.String(), err
+			Can: func(action, _, _ string) bool { return action != a.denied }}}
 }
 
 func TestPageShowsWhatItCouldFindOut(t *testing.T) {
 	moving, noQuorum, rdma := testInfo(4, 1), testInfo(4, 1), testInfo(4, 1)
-	rdma.RDMA = []admin.RDMAInfo{{Node: 1, On: true}}
+	turnOnRDMA(rdma)
 	moving.Moves.ByReason = map[string]int{"drain": 7}
 	noQuorum.Moves, noQuorum.Repair.Known = moving.Moves, false
 	healthy, quiet := testInfo(4, 1), testTraffic(3, nil)
+	quiet.Nodes = append(quiet.Nodes, admin.NodeTraffic{Node: 3}, admin.NodeTraffic{Node: 4})
 	for name, c := range map[string]struct {
 		answers          map[string]any
 		denied, notAsked string
@@ -91,7 +116,7 @@ func TestPageShowsWhatItCouldFindOut(t *testing.T) {
 	}{
 		"healthy":         {answers: map[string]any{"/v1/info": healthy, "/v1/traffic": quiet}, notAsked: "/v1/rebalance", want: []string{"Healthy", "No requests"}},
 		"without RDMA":    {answers: map[string]any{"/v1/info": healthy, "/v1/traffic": quiet}, notAsked: "/v1/traffic", want: []string{"TCP carries all data"}},
-		"with RDMA":       {answers: map[string]any{"/v1/info": rdma, "/v1/traffic": quiet}, notAsked: "/v1/traffic?peers=false", want: []string{"Idle"}},
+		"with RDMA":       {answers: map[string]any{"/v1/info": rdma, "/v1/traffic": quiet}, notAsked: "/v1/traffic?peers=false", want: []string{"RDMA is ready"}},
 		"traffic fails":   {answers: map[string]any{"/v1/info": healthy, "/v1/traffic": 503}, want: []string{"Healthy", "n4", "The traffic is unknown. Not now."}},
 		"traffic hangs":   {answers: map[string]any{"/v1/info": healthy}, took: detailTimeout, want: []string{"Healthy", "The traffic is unknown."}},
 		"traffic denied":  {answers: map[string]any{"/v1/info": healthy}, denied: "admin:GetTraffic", notAsked: "/v1/traffic?peers=false", want: []string{"Healthy", "admin:GetTraffic"}},

@@ -1,6 +1,7 @@
 package overview
 
 import (
+	"cmp"
 	"fmt"
 	"net"
 	"slices"
@@ -9,6 +10,7 @@ import (
 	"github.com/dustin/go-humanize"
 
 	"objstore/admin"
+	"objstore/cmd/objstore/internal/console/rdma"
 	"objstore/cmd/objstore/internal/console/ui"
 )
 
@@ -103,6 +105,16 @@ func nodesTile(info *admin.Info) tile {
 	return t
 }
 
+// rdmaTile repeats the verdict of the RDMA page. traffic may be nil.
+func rdmaTile(info *admin.Info, traffic *admin.Traffic) tile {
+	s := rdma.Summarize(*info, *cmp.Or(traffic, &admin.Traffic{}))
+	t := tile{ID: "rdma", Title: "RDMA", Link: ui.URL("rdma"), Value: s.State, Tone: s.Tone, Detail: s.Detail}
+	if s.Emulated {
+		t.Unit = "emulated"
+	}
+	return t
+}
+
 func count[T any](items []T, match func(T) bool) (n int) {
 	for _, item := range items {
 		if match(item) {
@@ -118,7 +130,7 @@ func protectionTile(info *admin.Info) tile {
 	data, parity, ok := parseProfile(info.Profile)
 	r, groups := info.Redundancy, ui.Plural(int64(info.PGs), "placement group")
 	switch {
-	case !ok:
+	case !ok || !info.Formed:
 		t.Value, t.Tone, t.Detail = "Unknown", unknown, "The erasure profile is chosen when the cluster forms."
 	case info.Repair.Lost > 0:
 		t.Value, t.Tone, t.Detail = "Data lost", bad, ui.Plural(info.Repair.Lost, "shard")+" cannot be rebuilt."
@@ -128,8 +140,10 @@ func protectionTile(info *admin.Info) tile {
 		t.Value, t.Tone, t.Detail = "Reduced", warning, fmt.Sprintf("%d of %s lack shards.", r.DegradedPGs, groups)
 	case info.Repair.Pending > 0:
 		t.Value, t.Tone, t.Detail = "Reduced", warning, "Repair is pending for "+ui.Plural(info.Repair.Pending, "shard")+"."
-	case !info.Repair.Known || slices.ContainsFunc(info.Drives, admin.DriveInfo.LacksShards):
+	case !info.Repair.Known || info.Repair.Incomplete || slices.ContainsFunc(info.Drives, admin.DriveInfo.LacksShards):
 		t.Value, t.Tone, t.Detail = "Unknown", unknown, "Some shards could not be counted."
+	case slices.ContainsFunc(info.Drives, func(d admin.DriveInfo) bool { return d.Unverified && !d.Unplaced }):
+		t.Value, t.Tone, t.Detail = "Unknown", unknown, "A drive is not verified yet, and may be an old copy."
 	case parity == 0:
 		t.Value, t.Tone, t.Detail = "None", warning, "Losing a drive loses the objects on it."
 	default:

@@ -65,9 +65,15 @@ func TestFillableAgreesWithStoringObjects(t *testing.T) {
 
 func TestTiles(t *testing.T) {
 	const survives = "Overall, from a healthy state: with any 1 node down, all reads and writes work. With more down, buckets may be unavailable."
-	rdmaOn := func(i *admin.Info) { i.RDMA = []admin.RDMAInfo{{Node: 1, On: true}} }
+	rdmaOn := turnOnRDMA
 	pathDown := func(i *admin.Info) {
-		i.RDMA = []admin.RDMAInfo{{Peers: []admin.RDMAPeer{{Node: 2, State: "circuit_open"}}}}
+		turnOnRDMA(i)
+		i.RDMA[0].Peers[0].Transport, i.RDMA[0].Peers[0].State = "tcp", "circuit_open"
+	}
+	serving := func(i *admin.Info) {
+		for n := range i.S3RDMA {
+			i.S3RDMA[n].State, i.S3RDMA[n].Ports = admin.S3RDMAServing, []admin.S3RDMAPort{{Up: true}}
+		}
 	}
 	peer := func(rdma, tcp float64) *admin.NodeTraffic {
 		return &admin.NodeTraffic{Peers: []admin.PeerTraffic{{RDMA: admin.Flow{BytesPerSecond: rdma}, TCP: admin.Flow{BytesPerSecond: tcp}}}}
@@ -90,28 +96,34 @@ func TestTiles(t *testing.T) {
 		{func(i *admin.Info) { i.Repair.Pending = 5 }, nil, "protection: Reduced"},
 		{func(i *admin.Info) { i.Redundancy.UnreadablePGs = 5 }, nil, "protection: Exceeded"},
 		{func(i *admin.Info) { i.Repair.Lost = 5 }, nil, "protection: Data lost"},
+		{func(i *admin.Info) { i.Drives[0].Unverified = true }, nil, "protection: Unknown"},
 		{func(i *admin.Info) { i.Repair.Known = false }, nil, "protection: Unknown"},
 		{func(i *admin.Info) { stopNode(i, 1); i.Redundancy = nil }, nil, "protection: Unknown"},
 		{func(*admin.Info) {}, peer(0, 9), "rdma: Off: TCP carries all data."},
 		{func(i *admin.Info) { stopNode(i, 1) }, peer(0, 9), "rdma: Off: No node that answered uses it."},
-		{rdmaOn, nil, "rdma: On: What it carries is unknown."},
-		{func(i *admin.Info) { i.RDMA = []admin.RDMAInfo{{Rails: []admin.RDMARail{{Up: false}}}} }, peer(0, 0), "rdma: Impaired"},
+		{rdmaOn, nil, "rdma: Unknown"},
+		{func(i *admin.Info) { rdmaOn(i); i.RDMA[0].Rails[0].Up = false }, peer(0, 0), "rdma: Impaired"},
+		{func(i *admin.Info) { rdmaOn(i); i.RDMA = i.RDMA[:3] }, peer(9, 0), "rdma: Impaired: Between nodes: TCP fallback on 6 of 12 paths."},
 		{pathDown, peer(9, 0), "rdma: Impaired"},
-		{func(i *admin.Info) { pathDown(i); stopNode(i, 2) }, peer(9, 0), "rdma: In use"},
-		{rdmaOn, &admin.NodeTraffic{Fallbacks: []admin.ReasonCount{{Reason: "ended", Recent: 2}}}, "rdma: Idle"},
-		{rdmaOn, peer(0, 0), "rdma: Idle"},
-		{rdmaOn, peer(0, 9), "rdma: Not in use"},
-		{rdmaOn, peer(999, 1), "rdma: In use: It carries 99% of node traffic."},
-		{rdmaOn, &admin.NodeTraffic{ClientRDMA: admin.Flow{BytesPerSecond: 3}}, "rdma: In use: It carries 100% of client traffic."},
-		{rdmaOn, &admin.NodeTraffic{Fallbacks: []admin.ReasonCount{{Total: 9, Recent: 2}}}, "rdma: Falling back: 2 recent transfers"},
-		{rdmaOn, &admin.NodeTraffic{Fallbacks: []admin.ReasonCount{{Total: 9}}}, "rdma: Idle"},
+		{func(i *admin.Info) { pathDown(i); i.RDMA[0].Fallback = "require" }, peer(9, 0), "rdma: Failing"},
+		{func(i *admin.Info) { pathDown(i); stopNode(i, 2) }, peer(9, 0), "rdma: Unknown: Some nodes do not respond."},
+		{rdmaOn, &admin.NodeTraffic{Fallbacks: []admin.ReasonCount{{Reason: "ended", Recent: 2}}}, "rdma: Ready"},
+		{rdmaOn, peer(0, 0), "rdma: Ready: Between nodes: RDMA is ready, with no traffic yet."},
+		{rdmaOn, peer(1, 999), "rdma: Ready: Between nodes: RDMA is ready, but most shards are small."},
+		{rdmaOn, peer(999, 1), "rdma: In use: Between nodes: RDMA carries the data."},
+		{serving, peer(0, 9), "rdma: Ready: Clients to nodes:"},
+		{serving, &admin.NodeTraffic{ClientRDMA: admin.Flow{BytesPerSecond: 3}}, "rdma: In use: Clients to nodes: RDMA carries the data."},
+		{func(*admin.Info) {}, &admin.NodeTraffic{Declines: []admin.ReasonCount{{Total: 2, Recent: 2}}}, "rdma: Impaired"},
+		{rdmaOn, &admin.NodeTraffic{Fallbacks: []admin.ReasonCount{{Total: 9, Recent: 2}}}, "rdma: Impaired: Between nodes: Some shards fell back to TCP."},
+		{rdmaOn, &admin.NodeTraffic{Fallbacks: []admin.ReasonCount{{Total: 9}}}, "rdma: Ready"},
 	} {
 		info := testInfo(4, 1)
 		c.change(info)
 		info.Health, info.Survives = info.Assess(), []string{survives}
 		var traffic *admin.Traffic
 		if c.traffic != nil {
-			traffic = &admin.Traffic{Nodes: []admin.NodeTraffic{*c.traffic}}
+			traffic = &admin.Traffic{Nodes: []admin.NodeTraffic{*c.traffic, {Node: 2}, {Node: 3}, {Node: 4}}}
+			traffic.Nodes[0].Node = 1
 		}
 		var got strings.Builder
 		for _, tile := range newTiles(info, traffic) {

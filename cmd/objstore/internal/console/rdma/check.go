@@ -2,6 +2,7 @@ package rdma
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -29,7 +30,8 @@ type freshCheck struct {
 	Verdict       badge
 	Taken         time.Time
 	Nodes, Passed int
-	NeedsRoot     string // what the nodes could not read
+	Others        []badge // the number of findings of each verdict, worst first
+	NeedsRoot     string  // what the nodes could not read
 }
 
 type badge struct {
@@ -95,6 +97,13 @@ func freshPage(r *fabric.Report) checkPage {
 		if result.Verdict == fabric.Pass {
 			fresh.Passed++
 		}
+	}
+	counts := map[fabric.Verdict]int{}
+	for _, f := range fabric.Findings(r.Results) {
+		counts[f.Verdict]++
+	}
+	for _, v := range slices.Backward(slices.Sorted(maps.Keys(counts))) {
+		fresh.Others = append(fresh.Others, badge{Tone: verdictBadge(v).Tone, Text: fmt.Sprint(counts[v], " ", v)})
 	}
 	var skipped []string
 	for _, s := range r.Skipped {

@@ -43,7 +43,7 @@ func TestAFindingOnManyNodesIsShownOnce(t *testing.T) {
 		results = append(results, fabric.Result{Check: "qos.pfc", Host: fmt.Sprint("n", i), Verdict: fabric.Fail, Read: "off", Fix: "turn <PFC> on"})
 	}
 	html := render(t, "rdma-check.html", freshPage(&fabric.Report{Verdict: fabric.Fail, Results: results}))
-	for text, want := range map[string]int{"turn &lt;PFC&gt; on": 1, "and 251 more": 1, "n254": 1, "Accepted FAIL": 1, "port.state": 0, "1 check passed": 1} {
+	for text, want := range map[string]int{"turn &lt;PFC&gt; on": 1, "and 251 more": 1, "n254": 1, "Accepted FAIL": 1, ">2 FAIL<": 1, "port.state": 0, "1 check passed": 1} {
 		if got := strings.Count(html, text); got != want {
 			t.Errorf("%q appears %d times, want %d", text, got, want)
 		}

@@ -22,7 +22,7 @@ func clientVerdict(nodes []*node, events []event) verdict {
 	}
 	j, obstructed := obstacle(known)
 	if !obstructed {
-		j = servingClients(bytes, events)
+		j = servingClients(bytes, events).withUncounted(nodes)
 	} else if e, ok := recentEvent(events, decline); ok && j.Tone == normal {
 		j.Tone, j.Fix = warning, e.Fix
 		j.Meaning += prosef(" Clients are asking for RDMA, and are declined with `%s`.", e.Reason)

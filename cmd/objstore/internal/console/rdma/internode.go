@@ -30,7 +30,7 @@ func internodeVerdict(nodes []*node, paths []pathGroup, events []event) verdict 
 	case len(paths) > 0 && paths[0].State >= pathDegraded:
 		v.judgement = brokenPaths(nodes, paths)
 	default:
-		v.judgement = workingPaths(bytes, events, on[0].internode.MinSize)
+		v.judgement = workingPaths(bytes, events, on[0].internode.MinSize).withUncounted(nodes)
 	}
 	v.judgement = v.withUnknown(silent)
 	return v
@@ -78,6 +78,9 @@ func workingPaths(bytes split, events []event, minSize int64) judgement {
 	small := prosef("shards below `OBJ_RDMA_MIN_SIZE` (%s)", ui.Bytes(float64(minSize)))
 	rdma, tcp := bytes.latest()
 	if e, ok := recentEvent(events, fallback); ok {
+		if slices.ContainsFunc(e.nodes, (*node).requiresRDMA) {
+			return judge(warning, "Some shard transfers failed", "All paths are ready now. "+e.summary("shard")+" `OBJ_RDMA_FALLBACK=require` forbids TCP.", e.Fix)
+		}
 		return judge(warning, "Some shards fell back to TCP", "All paths are ready now. "+e.summary("shard"), e.Fix)
 	}
 	fellBack := bytes.bytesPerSecond() == 0 && slices.ContainsFunc(events, func(e event) bool { return e.Kind == fallback && !e.harmless() })

@@ -61,6 +61,9 @@ func joinNodes(info admin.Info, traffic admin.Traffic) []*node {
 
 func (n *node) silent() bool { return n.State != admin.StateAlive }
 
+// requiresRDMA reports whether the shards that the node counts as fallbacks fail instead.
+func (n *node) requiresRDMA() bool { return n.internode != nil && n.internode.Fallback == "require" }
+
 func (n *node) allRailsDown() bool {
 	return n.internode != nil && len(n.downRails) == len(n.internode.Rails)
 }

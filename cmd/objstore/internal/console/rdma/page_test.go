@@ -129,6 +129,9 @@ func TestTheVerdictBetweenNodesGivesTheFirstReason(t *testing.T) {
 			a.move(moving(900), moving(100))
 			a.traffic.Nodes[0].Fallbacks, a.traffic.Nodes[1].Fallbacks = counted("unregistered", 9, 2), counted("unregistered", 5, 5)
 		}, warning, []string{"7 shards", "OBJ_RDMA_POOL_BYTES"}},
+		{"recent fallbacks that were forbidden", func(a *answers) {
+			a.info.RDMA[0].Fallback, a.traffic.Nodes[0].Fallbacks = "require", counted("stalled", 2, 2)
+		}, warning, []string{"transfers failed", "forbids TCP"}},
 		{"cancelled transfers", func(a *answers) {
 			a.move(moving(900), admin.Flow{})
 			a.traffic.Nodes[0].Fallbacks = counted("ended", 9, 9)
@@ -139,6 +142,8 @@ func TestTheVerdictBetweenNodesGivesTheFirstReason(t *testing.T) {
 		}, normal, []string{"Earlier, shards fell back"}},
 		{"traffic unknown", func(a *answers) { a.traffic = admin.Traffic{} }, unknown, []string{"traffic is unknown", "|[]"}},
 		{"a dead node", func(a *answers) { a.move(moving(900), moving(1)); a.killLast() }, unknown, []string{"The state of n3 is unknown", ">99%"}},
+		{"a dead node's paths", func(a *answers) { a.killLast() }, normal, []string{"All known paths"}},
+		{"an older node", func(a *answers) { a.move(moving(9), moving(1)); a.traffic.Nodes[2].Error = "too old" }, unknown, []string{"traffic of n3 is unknown"}},
 		{"all others dead", func(a *answers) { *a = *idleCluster(2); a.killLast() }, unknown, []string{"No other node responds"}},
 	})
 }
@@ -167,6 +172,7 @@ func TestTheVerdictForClientsGivesTheFirstReason(t *testing.T) {
 		{"declines", func(a *answers) { a.traffic.Nodes[0].Declines = counted("window", 3, 1) }, warning, []string{"1 request ", "larger buffer"}},
 		{"failures", func(a *answers) { a.traffic.Nodes[0].Failures = counted("mtu", 3, 2) }, warning, []string{"2 transfers", "MTUs differ"}},
 		{"a newer node's reason", func(a *answers) { a.traffic.Nodes[0].Declines = counted("new", 1, 1) }, warning, []string{"does not know the reason `new`"}},
+		{"an older node", func(a *answers) { a.move(moving(9), moving(1)); a.traffic.Nodes[2].Error = "too old" }, unknown, []string{"traffic of n3 is unknown"}},
 		{"older nodes", func(a *answers) { a.info.S3RDMA = nil }, unknown, []string{"No node reports"}},
 		{"a dead node", func(a *answers) { a.move(moving(3), moving(1)); a.killLast() }, unknown, []string{"n3 is unknown"}},
 	})

@@ -47,7 +47,7 @@ func pathBetween(from, to *node) path {
 		return path{State: pathOff, explanation: explanation{"RDMA between nodes is off.", turnOnFix}}
 	}
 	p := rdmaPath(from, to)
-	if p.State == pathTCP && from.internode != nil && from.internode.Fallback == "require" {
+	if p.State == pathTCP && from.requiresRDMA() {
 		p.State = pathFailing
 		p.Fix += " Until then, `OBJ_RDMA_FALLBACK=require` fails large shards; `allow` sends them over TCP."
 	}

@@ -3,6 +3,7 @@
 //	node.go      the answers of the admin API, by node
 //	path.go      the transport from one node to another
 //	verdict.go   what both verdicts share; internode.go and clients.go decide them
+//	summary.go   both verdicts in one, for the overview
 //	matrix.go    transport and throughput between all nodes
 //	events.go    fallbacks, declines and failures; reasons.go explains them
 //	ports.go     the table of ports
@@ -45,14 +46,19 @@ func showTransport(c *ui.Call) error {
 	var traffic admin.Traffic
 	var trafficErr error
 	var calls sync.WaitGroup
-	calls.Go(func() { traffic, trafficErr = c.Admin().Traffic(c.R.Context()) })
+	allowed := c.Viewer.Can("admin:GetTraffic", "", "") // a refusal at every refresh would flood the audit log
+	if allowed {
+		calls.Go(func() { traffic, trafficErr = c.Admin().Traffic(c.R.Context()) })
+	}
 	info, err := c.Admin().Info(c.R.Context())
 	calls.Wait()
 	if err != nil {
 		return err
 	}
 	page := newTransportPage(joinNodes(info, traffic), c.Query("rows"), c.Query("columns"))
-	if trafficErr != nil {
+	if !allowed {
+		page.TrafficError = "Traffic is unknown: you need the permission admin:GetTraffic."
+	} else if trafficErr != nil {
 		page.TrafficError = "Traffic is unknown: " + c.Message(trafficErr)
 	}
 	return c.Render("rdma.html", "RDMA", page)

@@ -1,6 +1,8 @@
 package rdma
 
 import (
+	"strings"
+
 	"objstore/admin"
 	"objstore/cmd/objstore/internal/console/ui"
 )
@@ -80,9 +82,23 @@ func (j judgement) withUnknown(missing []*node) judgement {
 	if len(missing) == 0 {
 		return j
 	}
+	if rest, ok := strings.CutPrefix(string(j.Meaning), "All "); ok {
+		j.Meaning = prose("All known " + rest)
+	}
 	j.Meaning += prosef(" The state of %s is unknown.", nodeNames(missing))
 	if j.Tone == good {
 		j.Tone = unknown
 	}
+	return j
+}
+
+// withUncounted notes the nodes that respond but report no traffic, such as older ones. They may be falling back unnoticed.
+func (j judgement) withUncounted(nodes []*node) judgement {
+	missing := filter(nodes, func(n *node) bool { return !n.silent() && n.traffic == nil })
+	if len(missing) == 0 || j.Tone != good && j.Tone != normal {
+		return j
+	}
+	j.Tone = unknown
+	j.Meaning += prosef(" The traffic of %s is unknown.", nodeNames(missing))
 	return j
 }
