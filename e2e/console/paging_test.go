@@ -100,7 +100,7 @@ func TestABucketOf100000KeysIsPaged(t *testing.T) {
 	b.Follow("[rel=next]")
 	b.Follow("[rel=next]")
 	requirePage(200, "First", "Previous", "Next")
-	requireShown(t, b, "#page-number", "Page 3")
+	requireShown(t, b, ".pager", "Page 3")
 	b.Screenshot("objects-paged")
 	b.Follow("[rel=prev]")
 	requirePage(100, "First", "Previous", "Next")
@@ -128,6 +128,6 @@ func TestABucketOf100000KeysIsPaged(t *testing.T) {
 	requireShown(t, b, "#notice", "Permanently deleted 100 objects.")
 	b.Follow("[rel=prev]")
 	requirePage(total-2*pageSize, "First", "Previous")
-	b.Follow("#first")
+	b.Follow("[rel=first]")
 	requirePage(0, "Next")
 }

@@ -3,7 +3,6 @@ package access
 import (
 	"net/url"
 	"slices"
-	"strconv"
 	"strings"
 
 	"objstore/cmd/objstore/internal/console/ui"
@@ -17,9 +16,9 @@ const (
 
 // pager describes the part of a list that a page shows.
 type pager struct {
-	Filter             string
-	First, Last, Total int    // First and Last count from 1
-	Previous, Next     string // addresses; "" if there is no such page
+	ui.Pager
+	Filter string
+	Total  int // of the items that match Filter
 }
 
 // paginate returns the items that the parameters "filter" and "page" select. An item matches if each word of the filter
@@ -32,20 +31,11 @@ func paginate[T any](page string, query url.Values, items []T, text func(T) []st
 			return slices.ContainsFunc(words, func(word string) bool { return !strings.Contains(all, word) })
 		})
 	}
-	pages := (len(items) + pageSize - 1) / pageSize
-	number, _ := strconv.Atoi(query.Get("page")) // anything else is the first page
-	number = max(1, min(number, pages))
-	p.First, p.Last, p.Total = (number-1)*pageSize+1, min(number*pageSize, len(items)), len(items)
-	address := func(n int) string {
-		return ui.URL(page, "name", query.Get("name"), "filter", p.Filter, "page", strconv.Itoa(n))
-	}
-	if number > 1 {
-		p.Previous = address(number - 1)
-	}
-	if number < pages {
-		p.Next = address(number + 1)
-	}
-	return items[p.First-1 : p.Last], p
+	p.Total = len(items)
+	items, p.Pager = ui.Paginate(items, pageSize, query.Get("page"), func(number string) string {
+		return ui.URL(page, "name", query.Get("name"), "filter", p.Filter, "page", number)
+	})
+	return items, p
 }
 
 // nameList is the start of a list of names, for a table cell.

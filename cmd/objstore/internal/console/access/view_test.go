@@ -87,7 +87,8 @@ func FuzzFormsAndQueries(f *testing.F) {
 	f.Fuzz(func(t *testing.T, text string) {
 		form, _ := url.ParseQuery(text)
 		page, p := paginate("users", form, items, func(i int) []string { return []string{fmt.Sprint(i)} })
-		if len(page) > pageSize || (len(page) == 0) != (p.Total == 0) || (p.Next == "") != (p.Last == p.Total) {
+		if len(page) > pageSize || (len(page) == 0) != (p.Total == 0) || p.Next != "" && len(page) < pageSize ||
+			p.Filter == "" && (p.Next == "") != (page[len(page)-1] == len(items)-1) {
 			t.Errorf("%d items with %+v", len(page), p)
 		}
 		change, err := readChange(form)

@@ -4,6 +4,10 @@ import (
 	"net/url"
 	"strconv"
 	"strings"
+
+	"github.com/dustin/go-humanize"
+
+	"objstore/cmd/objstore/internal/console/ui"
 )
 
 // pageSize is the number of rows on a page.
@@ -18,8 +22,8 @@ const maxTrail = 3500
 // and last that of the page itself. The first page has none. A long trail loses its oldest positions; going back
 // that far leaves only the link to the first page.
 type pager struct {
-	Number                int
-	First, Previous, Next string
+	ui.Pager
+	Number int
 }
 
 // position returns the place after which the query's page starts, or "" for the first page.
@@ -34,6 +38,7 @@ func position(query url.Values) string {
 // position or "".
 func newPager(first string, query url.Values, next string) pager {
 	p, trail := pager{Number: pageNumber(query)}, query["after"]
+	p.Label = "Page " + humanize.Comma(int64(p.Number))
 	if len(trail) > 0 {
 		p.First = first
 	}

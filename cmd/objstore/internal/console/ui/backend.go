@@ -55,7 +55,10 @@ func (t handlerTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	if trace := httptrace.ContextClientTrace(r.Context()); trace != nil && trace.WroteHeaders != nil {
 		trace.WroteHeaders() // admin.Client then knows that a change may have taken effect
 	}
-	w := &responseBuffer{header: http.Header{}, browser: http.NewResponseController(t.call.W)}
+	w := &responseBuffer{header: http.Header{}}
+	if r.Body == t.call.R.Body {
+		w.browser = http.NewResponseController(t.call.W)
+	}
 	t.call.serve(t.handler, w, r)
 	if w.err != nil {
 		return nil, w.err
@@ -80,7 +83,7 @@ type responseBuffer struct {
 	status  int
 	body    bytes.Buffer
 	err     error
-	browser *http.ResponseController
+	browser *http.ResponseController // nil unless the request's body comes from the browser
 }
 
 func (b *responseBuffer) Header() http.Header { return b.header }
@@ -103,5 +106,11 @@ func (b *responseBuffer) Write(p []byte) (int, error) {
 // Flush lets a handler send keep-alive bytes during a long request.
 func (b *responseBuffer) Flush() {}
 
-// SetReadDeadline applies the S3 handler's limits for slow uploads to the browser's connection.
-func (b *responseBuffer) SetReadDeadline(t time.Time) error { return b.browser.SetReadDeadline(t) }
+// SetReadDeadline applies the S3 handler's limits for slow uploads to the browser's connection. Without an upload, a
+// deadline would only cancel the rest of the browser's request.
+func (b *responseBuffer) SetReadDeadline(t time.Time) error {
+	if b.browser == nil {
+		return http.ErrNotSupported
+	}
+	return b.browser.SetReadDeadline(t)
+}

@@ -14,7 +14,7 @@ import (
 	"objstore/internal/oerr"
 )
 
-// writeTimeout bounds the sending of a page. It starts when the page is ready, because an upload may have taken long.
+// writeTimeout bounds the sending of a page. It starts when the page is ready, because an upload or an action may have taken long.
 const writeTimeout = time.Minute
 
 // Viewer is a signed-in user.
@@ -118,9 +118,13 @@ func (c *Call) Render(file, title string, data any) error {
 // IsRefresh reports whether console.js asks for the page, to update its live parts.
 func (c *Call) IsRefresh() bool { return c.R.Header.Get("X-Console-Refresh") != "" }
 
+func (c *Call) renewWriteDeadline() {
+	_ = http.NewResponseController(c.W).SetWriteDeadline(time.Now().Add(writeTimeout)) // a test's recorder has no deadlines
+}
+
 // Send sends a complete response.
 func (c *Call) Send(status int, contentType string, body []byte) {
-	_ = http.NewResponseController(c.W).SetWriteDeadline(time.Now().Add(writeTimeout)) // a test's recorder has no deadlines
+	c.renewWriteDeadline()
 	c.W.Header().Set("Content-Type", contentType)
 	c.W.WriteHeader(status)
 	_, _ = c.W.Write(body) // the browser may have gone
@@ -131,6 +135,7 @@ func (c *Call) Redirect(target, notice string) error {
 	if notice != "" {
 		c.Viewer.SwapNotice(notice)
 	}
+	c.renewWriteDeadline()
 	http.Redirect(c.W, c.R, target, http.StatusSeeOther)
 	return nil
 }

@@ -5,6 +5,7 @@
 //	call.go      one browser request: rendering, redirects and errors
 //	backend.go   hands a signed request to the node's own handlers
 //	s3.go        S3 requests
+//	pager.go     the links between the pages of a list
 //	format.go    the functions that templates may use
 //
 // layout.html frames every page, console.css has the shared styles, and console.js lists the data attributes that it acts on.

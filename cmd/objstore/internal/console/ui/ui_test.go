@@ -2,10 +2,13 @@ package ui
 
 import (
 	"crypto/tls"
+	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"strings"
 	"testing"
 	"testing/fstest"
+	"time"
 )
 
 func TestFormats(t *testing.T) {
@@ -18,6 +21,42 @@ func TestFormats(t *testing.T) {
 		if c[0] != c[1] {
 			t.Errorf("got %q, want %q", c[0], c[1])
 		}
+	}
+}
+
+func TestPaginateSelectsTheNearestPage(t *testing.T) {
+	for number, want := range map[string]string{
+		"": "[1 2] {1–2 of 5   p2}", "-1": "[1 2] {1–2 of 5   p2}", "2": "[3 4] {3–4 of 5 p1 p1 p3}", "9": "[5] {5–5 of 5 p1 p2 }",
+	} {
+		if got := fmt.Sprint(Paginate([]int{1, 2, 3, 4, 5}, 2, number, func(n string) string { return "p" + n })); got != want {
+			t.Errorf("page %q is %s, want %s", number, got, want)
+		}
+	}
+}
+
+// deadlineRecorder keeps the deadlines of a browser's connection.
+type deadlineRecorder struct {
+	*httptest.ResponseRecorder
+	read, write time.Time
+}
+
+func (d *deadlineRecorder) SetReadDeadline(t time.Time) error  { d.read = t; return nil }
+func (d *deadlineRecorder) SetWriteDeadline(t time.Time) error { d.write = t; return nil }
+
+func TestALongActionKeepsItsConnection(t *testing.T) {
+	w := &deadlineRecorder{ResponseRecorder: httptest.NewRecorder()}
+	api := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		_ = http.NewResponseController(w).SetReadDeadline(time.Now())
+	})
+	c := &Call{W: w, R: httptest.NewRequestWithContext(t.Context(), http.MethodPost, Root, strings.NewReader("data")), Backend: &Backend{S3: api}, Viewer: &Viewer{}}
+	if _, err := c.S3(&S3Request{Method: http.MethodPut, Body: strings.NewReader("own")}, nil); err != nil || !w.read.IsZero() {
+		t.Errorf("the console's own body set the browser's read deadline to %v: %v", w.read, err)
+	}
+	if _, err := c.S3(&S3Request{Method: http.MethodPut, Body: c.R.Body}, nil); err != nil || w.read.IsZero() {
+		t.Errorf("an upload has no read deadline: %v", err)
+	}
+	if err := c.Redirect(Root, ""); err != nil || w.write.IsZero() {
+		t.Errorf("the redirect did not renew the write deadline: %v", err)
 	}
 }
 
