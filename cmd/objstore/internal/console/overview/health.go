@@ -59,7 +59,9 @@ func warningsOf(info *admin.Info) []string {
 		all = append(all, fmt.Sprintf("An upgrade is open: the cluster is at format level %d of %d. To see the next step: objstore admin upgrade status",
 			info.Format, info.NewestFormat))
 	}
-	all = append(all, info.Warnings...)
+	for _, text := range info.Warnings {
+		all = append(all, withoutNodeIDs(text))
+	}
 	names := nodeNames(info)
 	for _, r := range info.RDMA {
 		for _, doubt := range r.Fabric {
@@ -68,6 +70,12 @@ func warningsOf(info *admin.Info) []string {
 	}
 	return all
 }
+
+// nodeIDs matches what each layer of an internode call puts before the cause of its failure.
+var nodeIDs = regexp.MustCompile(`: (node \d+(, not tried again yet)?: )+`)
+
+// withoutNodeIDs shortens a message that already names its node.
+func withoutNodeIDs(message string) string { return nodeIDs.ReplaceAllString(message, ": ") }
 
 func nodeNames(info *admin.Info) map[uint32]string {
 	names := make(map[uint32]string, len(info.Nodes))

@@ -73,6 +73,9 @@ func TestHealth(t *testing.T) {
 		"upgrade":       {func(i *admin.Info) { i.Format = 1 }, "Healthy", good, "", "level 1 of 2. To see the next step: [objstore admin upgrade status]"},
 		"fabric doubt": {func(i *admin.Info) { i.RDMA = []admin.RDMAInfo{{Node: 2, Fabric: []string{"never checked"}}} },
 			"Healthy", good, "Read the warnings below.", "RDMA on node n2: never checked"},
+		"silent node": {func(i *admin.Info) {
+			i.Warnings = []string{"node n3 did not answer: node 3, not tried again yet: node 3: dial tcp: refused"}
+		}, "Healthy", good, "Read the warnings below.", "Node n3 did not answer: dial tcp: refused"},
 		"rail down": {func(i *admin.Info) { i.RDMA = []admin.RDMAInfo{{Node: 2, Rails: []admin.RDMARail{{}}}} }, "Degraded", warning, "See the RDMA page", ""},
 	} {
 		info := testInfo(4, 1)

@@ -135,7 +135,7 @@ func protectionTile(info *admin.Info) tile {
 	case info.Repair.Lost > 0:
 		t.Value, t.Tone, t.Detail = "Data lost", bad, ui.Plural(info.Repair.Lost, "shard")+" cannot be rebuilt."
 	case r != nil && r.UnreadablePGs > 0:
-		t.Value, t.Tone, t.Detail = "Exceeded", bad, fmt.Sprintf("%d of %s cannot be read.", r.UnreadablePGs, groups)
+		t.Value, t.Tone, t.Detail = "Insufficient", bad, fmt.Sprintf("%d of %s cannot be read.", r.UnreadablePGs, groups)
 	case r != nil && r.DegradedPGs > 0:
 		t.Value, t.Tone, t.Detail = "Reduced", warning, fmt.Sprintf("%d of %s lack shards.", r.DegradedPGs, groups)
 	case info.Repair.Pending > 0:

@@ -94,7 +94,7 @@ func TestTiles(t *testing.T) {
 		{func(i *admin.Info) { i.Profile = "1+0" }, nil, "protection: None"},
 		{func(i *admin.Info) { i.Redundancy.DegradedPGs = 5 }, nil, "protection: Reduced: 5 of 128"},
 		{func(i *admin.Info) { i.Repair.Pending = 5 }, nil, "protection: Reduced"},
-		{func(i *admin.Info) { i.Redundancy.UnreadablePGs = 5 }, nil, "protection: Exceeded"},
+		{func(i *admin.Info) { i.Redundancy.UnreadablePGs = 5 }, nil, "protection: Insufficient"},
 		{func(i *admin.Info) { i.Repair.Lost = 5 }, nil, "protection: Data lost"},
 		{func(i *admin.Info) { i.Drives[0].Unverified = true }, nil, "protection: Unknown"},
 		{func(i *admin.Info) { i.Repair.Known = false }, nil, "protection: Unknown"},
