@@ -256,3 +256,25 @@ func TestDeletingASelectionReportsLockedVersions(t *testing.T) {
 	b.Follow("#back")
 	requireShown(t, b, "#objects", "ledger.csv", "Current")
 }
+
+// Without versioning, every write has the version ID "null".
+func TestDeletingTheNullVersionSparesANewerWrite(t *testing.T) {
+	c, bucket := sharedCluster(t), "null-version"
+	c.addBucket(t, bucket)
+	c.setVersioning(t, bucket, types.BucketVersioningStatusSuspended)
+	c.put(t, bucket, "key", []byte("old"))
+	b := c.signIn(t, c.root())
+	const button = `form:has([value^="null:key"]) button, button[value^="null:key"]`
+	b.Open(c.page("object?key=key&bucket=" + bucket))
+	c.put(t, bucket, "key", []byte("new"))
+	if status := b.Follow(button); status != http.StatusConflict {
+		t.Errorf("the outdated page's delete got status %d: %s", status, b.Text("main"))
+	}
+	c.requireStored(t, bucket, "", map[string][]byte{"key": []byte("new")})
+
+	b.Open(c.page("object?key=key&bucket=" + bucket))
+	b.Follow(button)
+	if keys := c.storedKeys(t, bucket); len(keys) > 0 {
+		t.Errorf("after a delete from the current page, the bucket has %q", keys)
+	}
+}

@@ -70,8 +70,8 @@ func checkStillVersioned(c *ui.Call, bucket string) error {
 	return err
 }
 
-// deleteEntry sends one DELETE. While versioning is suspended, a write takes over the ID of a null delete marker, so it first
-// checks that removing such a marker would not remove data.
+// deleteEntry sends one DELETE. While versioning is suspended, a write takes over the ID of the null version or marker, so it
+// makes sure that it does not remove such a write instead.
 func deleteEntry(c *ui.Call, bucket string, e *entry) (http.Header, error) {
 	if e.Marker && e.Version == nullVersion {
 		page, err := listVersions(c, bucket, e.Key, "", pageSize)
@@ -82,7 +82,15 @@ func deleteEntry(c *ui.Call, bucket string, e *entry) (http.Header, error) {
 			return nil, &ui.Error{Status: http.StatusConflict, Message: "A new object has replaced this delete marker, so nothing was changed. Reload the page."}
 		}
 	}
-	return c.S3(e.request(http.MethodDelete, bucket), nil)
+	request := e.request(http.MethodDelete, bucket)
+	if e.ETag != "" && c.Viewer.Can("s3:GetObject", bucket, e.Key) { // If-Match needs that action
+		request.Header = http.Header{"If-Match": {e.ETag}}
+	}
+	header, err := c.S3(request, nil)
+	if err != nil && ui.StatusOf(err) == http.StatusPreconditionFailed {
+		err = &ui.Error{Status: http.StatusConflict, Message: "A new object has replaced this version, so nothing was changed. Reload the page."}
+	}
+	return header, err
 }
 
 // deleteEach continues after a refusal. It stops after a server error, because each further request could take as long to fail.

@@ -84,10 +84,14 @@ type entry struct {
 	Modified time.Time
 	Latest   bool
 	Marker   bool
+	ETag     string // only of the null version, whose ID passes to the next write
 }
 
-// markerSuffix ends the Target of a delete marker. An encoded key has no colon.
-const markerSuffix = ":marker"
+// The optional last parts of a Target. An encoded key has no colon.
+const (
+	markerSuffix  = ":marker"
+	etagSeparator = ":etag="
+)
 
 // Target returns the form value that names the entry. parseTarget reads it.
 func (e *entry) Target() string {
@@ -95,18 +99,22 @@ func (e *entry) Target() string {
 	if e.Marker {
 		target += markerSuffix
 	}
+	if e.ETag != "" {
+		target += etagSeparator + e.ETag
+	}
 	return target
 }
 
 // parseTarget refuses an empty key, which would address the bucket.
 func parseTarget(value string) (entry, error) {
 	version, encoded, _ := strings.Cut(value, ":")
+	encoded, etag, _ := strings.Cut(encoded, etagSeparator)
 	encoded, marker := strings.CutSuffix(encoded, markerSuffix)
 	key, err := url.QueryUnescape(encoded)
 	if err != nil || key == "" {
 		return entry{}, ui.Invalid("The form does not name an object, so nothing was changed. Reload the page and try again.")
 	}
-	return entry{Key: key, Version: version, Marker: marker}, nil
+	return entry{Key: key, Version: version, Marker: marker, ETag: etag}, nil
 }
 
 // request returns a request for the entry.

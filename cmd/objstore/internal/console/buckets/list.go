@@ -63,6 +63,7 @@ type listResult struct {
 		XMLName      xml.Name
 		Key          string
 		Version      string `xml:"VersionId"`
+		ETag         string
 		IsLatest     bool
 		Size         int64
 		LastModified time.Time
@@ -90,7 +91,10 @@ func (r *listResult) page(prefix string) (page listPage, err error) {
 	}
 	for _, e := range r.Elements {
 		if kind := e.XMLName.Local; kind == "Contents" || kind == "Version" || kind == "DeleteMarker" {
-			page.entries = append(page.entries, entry{Key: decode(e.Key), Version: e.Version, Size: e.Size, Modified: e.LastModified,
+			if e.Version != nullVersion {
+				e.ETag = ""
+			}
+			page.entries = append(page.entries, entry{Key: decode(e.Key), Version: e.Version, ETag: e.ETag, Size: e.Size, Modified: e.LastModified,
 				Latest: e.IsLatest || kind == "Contents", Marker: kind == "DeleteMarker"})
 		}
 	}
