@@ -110,8 +110,8 @@ func launch(nodes int, settings []string) (*cluster, error) {
 // start runs objstore, and waits until ready returns nil.
 func (c *cluster) start(args, settings []string, ready func() error) error {
 	cmd := exec.Command(*binary, args...)
-	// A browser does not retry, so the server must outwait an overloaded machine.
-	cmd.Env = append([]string{"OBJ_RETRY_DEADLINE=1m"}, settings...)
+	// A browser does not retry, so the server must outwait an overloaded machine. The default reserve could exceed the free space.
+	cmd.Env = append([]string{"OBJ_RETRY_DEADLINE=1m", "OBJ_DRIVE_RESERVE_BYTES=64MiB"}, settings...)
 	var output bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &output, &output
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGTERM}
