@@ -6,7 +6,6 @@ import (
 	"maps"
 	"net/url"
 	"slices"
-	"strconv"
 
 	"objstore/admin"
 	"objstore/cmd/objstore/internal/console/ui"
@@ -25,9 +24,8 @@ type hardware struct {
 
 // table is one page of rows.
 type table[Row any] struct {
-	Rows               []Row
-	First, Last, Total int // counted from 1
-	Previous, Next     string
+	Rows  []Row
+	Pager ui.Pager
 }
 
 type nodeRow struct {
@@ -88,20 +86,14 @@ func severity(badges []badge) (worst int) {
 
 // paginate returns the page that the parameter name selects, or the nearest one. The name is also the ID of the table's card.
 func paginate[Row any](rows []Row, query url.Values, name string) table[Row] {
-	pages := max((len(rows)+pageRows-1)/pageRows, 1)
-	number, _ := strconv.Atoi(query.Get(name)) // anything else selects the first page
-	number = min(max(number, 1), pages)
-	link := func(to int) string {
-		if to < 1 || to > pages {
-			return ""
-		}
+	page, pager := ui.Paginate(rows, pageRows, query.Get(name), func(number string) string {
 		changed := url.Values{}
 		maps.Copy(changed, query)
-		changed.Set(name, strconv.Itoa(to))
+		changed.Set(name, number)
 		return ui.URL("overview") + "?" + changed.Encode() + "#" + name
-	}
-	from, to := (number-1)*pageRows, min(number*pageRows, len(rows))
-	return table[Row]{Rows: rows[from:to], First: from + 1, Last: to, Total: len(rows), Previous: link(number - 1), Next: link(number + 1)}
+	})
+	pager.Label += ", faults first"
+	return table[Row]{page, pager}
 }
 
 func newNodeRow(n admin.NodeInfo, drives []driveRow) nodeRow {

@@ -36,16 +36,16 @@ func TestFaultsComeFirst(t *testing.T) {
 
 func TestDrivesArePagedAndFiltered(t *testing.T) {
 	for query, want := range map[string]string{
-		"":                 "1-20 of 50  /console/overview?drives=2#drives",
-		"drives=x&node=y":  "1-20 of 50  /console/overview?drives=2&node=y#drives",
-		"drives=-1":        "1-20 of 50  /console/overview?drives=2#drives",
-		"drives=99":        "41-50 of 50 /console/overview?drives=2#drives ",
-		"node=n2&drives=2": "21-25 of 25 /console/overview?drives=1&node=n2#drives ",
+		"":                 "20 rows: 1–20 of 50, faults first  /console/overview?drives=2#drives",
+		"drives=x&node=y":  "20 rows: 1–20 of 50, faults first  /console/overview?drives=2&node=y#drives",
+		"drives=-1":        "20 rows: 1–20 of 50, faults first  /console/overview?drives=2#drives",
+		"drives=99":        "10 rows: 41–50 of 50, faults first /console/overview?drives=2#drives ",
+		"node=n2&drives=2": "5 rows: 21–25 of 25, faults first /console/overview?drives=1&node=n2#drives ",
 	} {
 		values, err := url.ParseQuery(query)
 		d := newHardware(testInfo(2, 25), values).Drives
-		if got := fmt.Sprintf("%d-%d of %d %s %s", d.First, d.Last, d.Total, d.Previous, d.Next); err != nil || got != want || len(d.Rows) != d.Last-d.First+1 {
-			t.Errorf("%q: got %s with %d rows (%v), want %s", query, got, len(d.Rows), err, want)
+		if got := fmt.Sprintf("%d rows: %s %s %s", len(d.Rows), d.Pager.Label, d.Pager.Previous, d.Pager.Next); err != nil || got != want {
+			t.Errorf("%q: got %s (%v), want %s", query, got, err, want)
 		}
 	}
 }
