@@ -25,9 +25,6 @@ type accessTab struct {
 
 func openAccess(t *testing.T, page string) accessTab {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("starts a cluster and a browser")
-	}
 	c := sharedCluster(t)
 	b := accessTab{c.signIn(t, c.root()), t, c}
 	b.Open(c.page(page))

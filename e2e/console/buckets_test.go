@@ -42,9 +42,6 @@ func (c *cluster) setVersioning(t *testing.T, bucket string, status types.Bucket
 }
 
 func TestCreateConfigureAndDeleteABucket(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts a cluster and a browser")
-	}
 	const bucket = "training-data"
 	c := sharedCluster(t)
 	b := c.signIn(t, c.root())
@@ -115,9 +112,6 @@ func TestCreateConfigureAndDeleteABucket(t *testing.T) {
 }
 
 func TestBucketPagesOfferOnlyWhatAUserMayDo(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts a cluster and a browser")
-	}
 	const bucket = "team-reports"
 	c := sharedCluster(t)
 	c.addBucket(t, bucket)

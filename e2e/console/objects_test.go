@@ -59,9 +59,6 @@ const crawlScript = `async () => {
 }`
 
 func TestEveryKeyIsListedOpenedAndDeletedExactly(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts a cluster and a browser")
-	}
 	const bucket = "unusual-keys"
 	// Many keys have a neighbor that a browser, a path cleaner or a second decoding would turn them into.
 	keys := []string{`<img src=x onerror=alert(1)>`, `<b>"it's"&amp;`, `<script>alert(1)</script>`, `{{.}}`, "a", ".", "..", "../a", "d/../a", "/a", "/",
@@ -116,9 +113,6 @@ func TestEveryKeyIsListedOpenedAndDeletedExactly(t *testing.T) {
 }
 
 func TestVersionsAreShownRestoredAndDeleted(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts a cluster and a browser")
-	}
 	const bucket, key = "contracts", "2026/terms +%2F?.txt"
 	c := sharedCluster(t)
 	c.addBucket(t, bucket)
@@ -179,9 +173,6 @@ func TestVersionsAreShownRestoredAndDeleted(t *testing.T) {
 }
 
 func TestVersionsAndFoldersArePaged(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts a cluster and a browser")
-	}
 	const bucket = "many-versions"
 	c := sharedCluster(t)
 	c.addBucket(t, bucket)
@@ -212,9 +203,6 @@ func TestVersionsAndFoldersArePaged(t *testing.T) {
 }
 
 func TestDeletingASelectionReportsLockedVersions(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts a cluster and a browser")
-	}
 	const bucket = "audit-records"
 	c := sharedCluster(t)
 	client := c.s3(c.root())

@@ -30,9 +30,6 @@ type overviewTest struct {
 }
 
 func TestOverviewFollowsTheCluster(t *testing.T) {
-	if testing.Short() {
-		t.Skip("takes about a minute")
-	}
 	c := startCluster(t, 4, "OBJ_MOVE_RATE_BYTES=256KiB") // so that the rebuild lasts
 	o := overviewTest{c, t, c.signIn(t, c.root())}
 	o.open()

@@ -67,9 +67,6 @@ func walkPages(b *browser.Browser, selector, parameter string) [][]string {
 }
 
 func TestABucketOf100000KeysIsPaged(t *testing.T) {
-	if testing.Short() {
-		t.Skip("stores many objects")
-	}
 	const bucket, total, pageSize = "frames", 100_000, 100
 	key := func(i int) string { return fmt.Sprintf("frame-%07d.jpg", i) }
 	keysFrom := func(first int) (keys []string) {

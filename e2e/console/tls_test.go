@@ -31,9 +31,6 @@ func writeCertificate(t *testing.T) string {
 }
 
 func TestANodeWithACertificateServesTheConsole(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts a node and a browser")
-	}
 	const accessKey, secretKey = "tls-access-key", "tls-secret-key"
 	c, host, basePort := newCluster()
 	check(t, os.Mkdir(c.dir, 0o700))

@@ -81,9 +81,6 @@ func (b *faultyUploads) uploadAndHold(step string, paths ...string) (release fun
 }
 
 func TestUploadsReportTheirTrueOutcome(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts a cluster and a browser")
-	}
 	c, bucket := sharedCluster(t), "outcomes"
 	b := startFaultyUploads(t, c, bucket)
 	file := func(name string, size int) (map[string][]byte, string) {
@@ -140,9 +137,6 @@ func TestUploadsReportTheirTrueOutcome(t *testing.T) {
 }
 
 func TestUploadsContinueInANewSession(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts a cluster and a browser")
-	}
 	c, bucket := sharedCluster(t), "new-session"
 	b := startFaultyUploads(t, c, bucket)
 	// post stands for the user's actions in another tab.
@@ -169,9 +163,6 @@ func TestUploadsContinueInANewSession(t *testing.T) {
 }
 
 func TestDroppedFilesAreUploadedAndTheSelectionStaysWithItsObjects(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts a cluster and a browser")
-	}
 	c, bucket := sharedCluster(t), "dropped"
 	c.addBucket(t, bucket)
 	c.put(t, bucket, "m", nil)
