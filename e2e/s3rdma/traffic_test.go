@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os/exec"
 	"slices"
+	"strings"
 	"testing"
 
 	"objstore/admin"
@@ -25,6 +26,8 @@ func (c *cluster) awaitTraffic(what string, check func(nodes []admin.NodeTraffic
 		if i := slices.IndexFunc(traffic.Nodes, func(n admin.NodeTraffic) bool { return n.Error != "" }); i >= 0 {
 			return fmt.Errorf("%+v", traffic.Nodes[i])
 		}
+		// The nodes join at the same time, so their IDs may be in any order.
+		slices.SortFunc(traffic.Nodes, func(a, b admin.NodeTraffic) int { return strings.Compare(a.Name, b.Name) })
 		return check(traffic.Nodes)
 	})
 }
