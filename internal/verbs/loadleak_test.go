@@ -8,7 +8,7 @@ import (
 )
 
 // A node without an adapter looks for one at every request for its report.
-func TestALoadThatFindsNoDeviceKeepsNoMemory(t *testing.T) {
+func TestALoadWithoutAnAdapterKeepsNoMemory(t *testing.T) {
 	if _, err := Load(); !errors.Is(err, ErrNoDevice) {
 		t.Skipf("needs libibverbs and no device: %v", err)
 	}
