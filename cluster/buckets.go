@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"objstore/internal/bucketpin"
+	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/metadata"
@@ -70,6 +71,10 @@ func finishCreate(ctx context.Context, deps BucketDeps, b *Bucket) (*Bucket, err
 			lock := spanCommand(deps, metadata.OpConfigure, b, sp)
 			lock.Setting = metadata.EnableLock
 			if err := span(ctx, deps, sp.Group, lock); err != nil {
+				return nil, err
+			}
+		} else if deps.Source.View().Format >= format.Versioning { // the lock's command starts the usage count too
+			if err := span(ctx, deps, sp.Group, spanCommand(deps, metadata.OpCountUsage, b, sp)); err != nil {
 				return nil, err
 			}
 		}
