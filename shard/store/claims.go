@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"sync"
+	"sync/atomic"
 
 	"objstore/internal/oerr"
 	"objstore/shard"
@@ -20,9 +21,10 @@ type abortable interface {
 // claims makes sure that one operation at a time, a writer or a delete, works on a shard. Writers and deletes have
 // separate limits, so that garbage collection cannot make a write fail.
 type claims struct {
-	max     int           // writers
-	deletes chan struct{} // one token for each delete that holds a claim or waits for its shard
-	mu      struct {
+	max      int           // writers
+	rejected atomic.Int64  // writers
+	deletes  chan struct{} // one token for each delete that holds a claim or waits for its shard
+	mu       struct {
 		sync.Mutex
 		held    map[rowKey]*claim
 		writers int // in held
@@ -48,6 +50,7 @@ func (c *claims) take(key rowKey, w abortable) error {
 		return oerr.Errorf("store.claim", oerr.InProgress, "shard %s.%d has a writer", key.blob(), key.index())
 	}
 	if c.mu.writers >= c.max {
+		c.rejected.Add(1)
 		return oerr.Errorf("store.claim", oerr.Busy, "%d writers are open", c.max)
 	}
 	c.mu.held[key] = &claim{writer: w}

@@ -70,6 +70,7 @@ func (c *committer) push(op logOp) error {
 	case stop:
 		return c.d.stopped("store.commit")
 	case n >= c.d.limits.MaxQueue:
+		c.d.met.rejected.Add(1)
 		return oerr.Errorf("store.commit", oerr.Busy, "drive %d: %d commits are queued", c.d.cfg.ID, n)
 	}
 	select {

@@ -100,6 +100,7 @@ func (d *drive) admitWrite(op string) error {
 		return oerr.Errorf(op, oerr.DriveFenced, "drive %d is fenced: %w", d.cfg.ID, cause)
 	}
 	if n := d.writes.older(d.limits.StuckAfter); n >= d.limits.WriteWorkers {
+		d.met.rejected.Add(1)
 		return oerr.Errorf(op, oerr.Busy, "drive %d: all %d writes in flight are stuck", d.cfg.ID, n)
 	}
 	return nil
@@ -129,6 +130,7 @@ func (d *drive) oldestWrite() time.Duration {
 func (d *drive) writeFailed(op string, err error) error {
 	kind := kindOfIO(err)
 	if kind == oerr.DriveFenced {
+		d.met.writeErrors.Add(1)
 		err = d.explain(err)
 		d.fence(err)
 	}
@@ -137,6 +139,7 @@ func (d *drive) writeFailed(op string, err error) error {
 
 // syncFailed fences whatever the reason: after a failed sync nobody knows what is on the drive.
 func (d *drive) syncFailed(op string, err error) error {
+	d.met.writeErrors.Add(1)
 	err = d.explain(err)
 	d.fence(err)
 	return oerr.E(op, oerr.DriveFenced, err)

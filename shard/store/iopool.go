@@ -36,6 +36,7 @@ type ioPool struct {
 	slots      chan int
 	busy       []stopwatch // for each slot
 	waiting    atomic.Int64
+	rejected   atomic.Int64
 	maxWaiting int64
 	abandoned  revocation // ends the wait for a slot; may be nil
 }
@@ -58,6 +59,7 @@ func (p *ioPool) acquire(ctx context.Context) (int, error) {
 	}
 	if p.waiting.Add(1) > p.maxWaiting {
 		p.waiting.Add(-1)
+		p.rejected.Add(1)
 		return 0, oerr.Errorf("store.io", oerr.Busy, "%d operations wait for the drive", p.maxWaiting)
 	}
 	defer p.waiting.Add(-1)

@@ -121,7 +121,9 @@ type Metrics struct {
 	WriteLatency    Latency // from Create to the acknowledgement
 	CommitLatency   Latency // of one group commit
 
-	SyncTime time.Duration // total duration of Syncs
+	SyncTime    time.Duration // total duration of Syncs
+	WriteErrors int64         // failed syncs, and writes that failed through the drive's fault
+	Rejected    int64         // operations refused because a queue was full
 }
 
 type meters struct {
@@ -129,6 +131,7 @@ type meters struct {
 	shardsWritten, writtenBytes, copiedBytes, deletes atomic.Int64
 	syncs, syncNanos, batches, batchOps               atomic.Int64
 	punched, segmentsRemoved, checkpoints             atomic.Int64
+	writeErrors, rejected                             atomic.Int64
 	readLatency, writeLatency, commitLatency          latency
 }
 
@@ -155,6 +158,8 @@ func (s *Store) Metrics() []Metrics {
 			SegmentsRemoved: m.segmentsRemoved.Load(), Checkpoints: m.checkpoints.Load(), Fenced: d.fenceCause() != nil,
 			Stuck:       d.reads.older(d.limits.StuckAfter) + d.writes.older(d.limits.StuckAfter),
 			SyncTime:    time.Duration(m.syncNanos.Load()),
+			WriteErrors: m.writeErrors.Load(),
+			Rejected:    m.rejected.Load() + d.claims.rejected.Load() + d.reads.rejected.Load() + d.writes.rejected.Load() + d.lookups.rejected.Load(),
 			ReadLatency: m.readLatency.snapshot(), WriteLatency: m.writeLatency.snapshot(), CommitLatency: m.commitLatency.snapshot()})
 	}
 	return out
