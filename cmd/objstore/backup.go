@@ -55,7 +55,7 @@ this command also checks that the backup decrypts. FILE appears only when it is 
 }
 
 func runBackup(ctx context.Context, e env, o *backupOptions, name string) error {
-	path, err := parse.Path(name)
+	path, err := outputPath(name)
 	switch {
 	case err != nil:
 		return usage(fmt.Errorf("FILE: %w", err))
@@ -133,7 +133,7 @@ restored without it. An existing file is never overwritten.`,
 }
 
 func runBackupKeygen(e env, asJSON bool, name string) error {
-	path, err := parse.Path(name)
+	path, err := outputPath(name)
 	if err != nil {
 		return usage(fmt.Errorf("KEYFILE: %w", err))
 	}

@@ -112,7 +112,7 @@ func runAdminDiagnose(ctx context.Context, e env, o *diagnoseOptions) error {
 
 // archivePath returns where the archive goes. It finds the usual mistakes before the collection takes its time.
 func archivePath(arg string) (string, error) {
-	path, err := parse.Path(arg)
+	path, err := outputPath(arg)
 	if err != nil {
 		return "", err
 	}
