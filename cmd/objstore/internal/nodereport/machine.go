@@ -1,6 +1,7 @@
 package nodereport
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -55,7 +56,7 @@ func (m *Machine) read(ctx context.Context) *admin.MachineReport {
 	root := os.DirFS("/")
 	r := &admin.MachineReport{Arch: runtime.GOARCH, Go: runtime.Version(), Files: kernelFiles(root),
 		Hostname: value(root, "proc/sys/kernel/hostname", `.+`), Kernel: value(root, "proc/sys/kernel/osrelease", `.+`),
-		OS: value(root, "etc/os-release", `(?m)^PRETTY_NAME="?([^"\n]*)`), CPU: value(root, "proc/cpuinfo", `(?m)^(?:model name|CPU part)\s*: (.*)`)}
+		OS: systemName(root), CPU: value(root, "proc/cpuinfo", `(?m)^(?:model name|CPU part)\s*: (.*)`)}
 	note := func(what string, err error) {
 		if err != nil {
 			r.Errors = append(r.Errors, what+": "+message(err))
@@ -89,6 +90,12 @@ func value(root fs.FS, name, pattern string) string {
 		return ""
 	}
 	return string(match[len(match)-1])
+}
+
+// systemName returns the distribution's name. os-release(5) allows either file.
+func systemName(root fs.FS) string {
+	const pattern = `(?m)^PRETTY_NAME="?([^"\n]*)`
+	return cmp.Or(value(root, "etc/os-release", pattern), value(root, "usr/lib/os-release", pattern), "unknown")
 }
 
 // kernelFiles returns the allowed parts of the allowed files. Files that this kernel lacks are left out.

@@ -93,3 +93,13 @@ func TestLargePartsAreCutAndSaySo(t *testing.T) {
 		t.Errorf("%d bytes of metrics: %v", len(text), err)
 	}
 }
+
+func TestTheSystemIsNamedByEitherReleaseFile(t *testing.T) {
+	root := fstest.MapFS{}
+	for _, step := range []struct{ file, name string }{{"other", "unknown"}, {"usr/lib/os-release", "Vendor 1"}, {"etc/os-release", "Local 2"}} {
+		root[step.file] = &fstest.MapFile{Data: []byte("NAME=x\nPRETTY_NAME=\"" + step.name + "\"\n")}
+		if got := systemName(root); got != step.name {
+			t.Errorf("with %s: got %q", step.file, got)
+		}
+	}
+}
