@@ -41,7 +41,13 @@ type Error struct {
 	retryAfter time.Duration
 }
 
-func (e *Error) Error() string { return fmt.Sprintf("%d %s: %s", e.Status, e.Code, e.Message) }
+func (e *Error) Error() string {
+	if e.Code == "" && e.Message == "" {
+		return fmt.Sprintf("%d %s: the response is not an S3 error; check that the endpoint is the S3 port, and any proxy before it",
+			e.Status, http.StatusText(e.Status))
+	}
+	return fmt.Sprintf("%d %s: %s", e.Status, e.Code, e.Message)
+}
 
 // call is one request.
 type call struct {
