@@ -13,6 +13,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
 
+	"objstore/admin"
 	"objstore/e2e/internal/browser"
 )
 
@@ -168,7 +169,7 @@ func TestVersionsAreShownRestoredAndDeleted(t *testing.T) {
 	requireShown(t, b, "#notice", "Only versions that were written while versioning was on remain")
 	c.put(t, bucket, key, []byte("fourth"))
 	b.Follow("#versions tr:nth-child(1) .restore")
-	requireShown(t, b, "#problem", "has replaced this delete marker")
+	requireShown(t, b, "#problem", "has replaced this version")
 	c.requireContent(t, bucket, key, "fourth")
 }
 
@@ -250,19 +251,23 @@ func TestDeletingTheNullVersionSparesANewerWrite(t *testing.T) {
 	c, bucket := sharedCluster(t), "null-version"
 	c.addBucket(t, bucket)
 	c.setVersioning(t, bucket, types.BucketVersioningStatusSuspended)
-	c.put(t, bucket, "key", []byte("old"))
-	b := c.signIn(t, c.root())
-	const button = `form:has([value^="null:key"]) button, button[value^="null:key"]`
-	b.Open(c.page("object?key=key&bucket=" + bucket))
-	c.put(t, bucket, "key", []byte("new"))
-	if status := b.Follow(button); status != http.StatusConflict {
-		t.Errorf("the outdated page's delete got status %d: %s", status, b.Text("main"))
-	}
-	c.requireStored(t, bucket, "", map[string][]byte{"key": []byte("new")})
+	check(t, c.admin(t).PutPolicy(t.Context(), "prune-versions",
+		[]byte(`{"Statement": {"Effect": "Allow", "Action": ["s3:ListBucketVersions", "s3:DeleteObjectVersion"], "Resource": "*"}}`)))
+	b := browser.Start(t)
+	for _, key := range []admin.Key{c.root(), c.addUser(t, "pruner", "prune-versions")} { // the second may not send If-Match
+		b.SignIn(c.Nodes[0].Admin, key.AccessKey, key.Secret)
+		c.put(t, bucket, "key", []byte("old"))
+		b.Open(c.page("object?key=key&bucket=" + bucket))
+		c.put(t, bucket, "key", []byte("new"))
+		if status := b.Follow("#versions .delete"); status != http.StatusConflict {
+			t.Errorf("the outdated page's delete got status %d: %s", status, b.Text("main"))
+		}
+		c.requireContent(t, bucket, "key", "new")
 
-	b.Open(c.page("object?key=key&bucket=" + bucket))
-	b.Follow(button)
-	if keys := c.storedKeys(t, bucket); len(keys) > 0 {
-		t.Errorf("after a delete from the current page, the bucket has %q", keys)
+		b.Open(c.page("object?key=key&bucket=" + bucket))
+		b.Follow("#versions .delete")
+		if keys := c.storedKeys(t, bucket); len(keys) > 0 {
+			t.Errorf("after a delete from the current page, the bucket has %q", keys)
+		}
 	}
 }

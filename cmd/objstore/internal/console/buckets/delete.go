@@ -70,25 +70,28 @@ func checkStillVersioned(c *ui.Call, bucket string) error {
 	return err
 }
 
-// deleteEntry sends one DELETE. While versioning is suspended, a write takes over the ID of the null version or marker, so it
-// makes sure that it does not remove such a write instead.
+var errReplaced = &ui.Error{Status: http.StatusConflict, Message: "A new object has replaced this version, so nothing was changed. Reload the page."}
+
+// deleteEntry sends one DELETE. Unless versioning is on, a write takes over the ID of the null version or marker. The DELETE
+// must not remove such a write.
 func deleteEntry(c *ui.Call, bucket string, e *entry) (http.Header, error) {
-	if e.Marker && e.Version == nullVersion {
+	request := e.request(http.MethodDelete, bucket)
+	switch {
+	case e.Version != nullVersion:
+	case e.ETag != "" && c.Viewer.Can("s3:GetObject", bucket, e.Key): // If-Match needs that action
+		request.Header = http.Header{"If-Match": {e.ETag}}
+	default: // unlike If-Match, this check is not atomic
 		page, err := listVersions(c, bucket, e.Key, "", pageSize)
 		if err != nil {
 			return nil, err
 		}
-		if slices.ContainsFunc(page.entries, func(now entry) bool { return now.Version == nullVersion && !now.Marker }) {
-			return nil, &ui.Error{Status: http.StatusConflict, Message: "A new object has replaced this delete marker, so nothing was changed. Reload the page."}
+		if slices.ContainsFunc(page.entries, func(now entry) bool { return now.Version == nullVersion && !now.Marker && now.ETag != e.ETag }) {
+			return nil, errReplaced
 		}
-	}
-	request := e.request(http.MethodDelete, bucket)
-	if e.ETag != "" && c.Viewer.Can("s3:GetObject", bucket, e.Key) { // If-Match needs that action
-		request.Header = http.Header{"If-Match": {e.ETag}}
 	}
 	header, err := c.S3(request, nil)
 	if err != nil && ui.StatusOf(err) == http.StatusPreconditionFailed {
-		err = &ui.Error{Status: http.StatusConflict, Message: "A new object has replaced this version, so nothing was changed. Reload the page."}
+		err = errReplaced
 	}
 	return header, err
 }

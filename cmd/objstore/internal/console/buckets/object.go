@@ -58,9 +58,6 @@ func showObject(c *ui.Call, bucket string) error {
 			c.Problem, v.Missing = &ui.Error{Status: ui.StatusOf(err), Message: v.Missing}, ""
 		}
 	} else {
-		if v.Object.Version == nullVersion {
-			v.Object.ETag = header.Get("ETag")
-		}
 		v.Facts = append(objectFacts(header), lockFacts(header, func(action string) bool { return c.Viewer.Can(action, bucket, key) }, time.Now())...)
 		v.Metadata = userMetadata(header)
 		if header.Get("X-Amz-Tagging-Count") != "" {
