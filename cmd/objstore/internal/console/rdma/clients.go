@@ -21,11 +21,19 @@ func clientVerdict(nodes []*node, events []event) verdict {
 		return v
 	}
 	j, obstructed := obstacle(known)
-	if !obstructed {
-		j = servingClients(bytes, events).withUncounted(nodes)
-	} else if e, ok := recentEvent(events, decline); ok && j.Tone == normal {
-		j.Tone, j.Fix = warning, e.Fix
-		j.Meaning += prosef(" Clients are asking for RDMA, and are declined with `%s`.", e.Reason)
+	failed, hasFailed := recentEvent(events, failure)
+	declined, hasDeclined := recentEvent(events, decline)
+	switch {
+	case obstructed && j.Tone != normal: // a broken port comes first
+	case hasFailed:
+		j = judge(warning, "Some RDMA transfers failed", failed.summary("transfer"), failed.Fix)
+	case hasDeclined && obstructed:
+		j.Tone, j.Fix = warning, declined.Fix
+		j.Meaning += prosef(" Clients are asking for RDMA, and are declined with `%s`.", declined.Reason)
+	case hasDeclined:
+		j = judge(warning, "Some RDMA requests were declined", declined.summary("request"), declined.Fix)
+	case !obstructed:
+		j = servingClients(bytes).withUncounted(nodes)
 	}
 	v.judgement = j.withUnknown(filter(nodes, func(n *node) bool { return n.s3 == nil }))
 	return v
@@ -95,15 +103,9 @@ func selfTestFailure(p admin.S3RDMAPort) (string, bool) {
 	return "", false
 }
 
-// servingClients judges a cluster in which all known ports serve.
-func servingClients(bytes split, events []event) judgement {
+// servingClients judges a cluster in which all known ports serve, and no request for RDMA has recently gone wrong.
+func servingClients(bytes split) judgement {
 	const clientFix = "Ordinary S3 clients use HTTP. For RDMA, use a client that sends `x-amz-rdma-token`, such as `objstore rdma-bench`."
-	if e, ok := recentEvent(events, failure); ok {
-		return judge(warning, "Some RDMA transfers failed", e.summary("transfer"), e.Fix)
-	}
-	if e, ok := recentEvent(events, decline); ok {
-		return judge(warning, "Some RDMA requests were declined", e.summary("request"), e.Fix)
-	}
 	switch rdma, http := bytes.latest(); {
 	case !bytes.known:
 		return judge(unknown, "RDMA is ready", "All ports serve clients, but their traffic is unknown.", "")

@@ -162,6 +162,9 @@ func TestTheVerdictForClientsGivesTheFirstReason(t *testing.T) {
 		{"one node without an adapter", func(a *answers) {
 			a.info.S3RDMA[1] = admin.S3RDMAInfo{Node: 2, State: admin.S3RDMADeclining, Reason: "no device"}
 		}, normal, []string{"2 of 3 nodes", "adapter on n2", "no device"}},
+		{"failures on the nodes that serve", func(a *answers) {
+			a.info.S3RDMA[1].State, a.info.S3RDMA[1].Ports, a.traffic.Nodes[0].Failures = admin.S3RDMAOff, nil, counted("mtu", 3, 2)
+		}, warning, []string{"transfers failed", "MTUs differ"}},
 		{"starting", func(a *answers) { a.info.S3RDMA[1] = admin.S3RDMAInfo{Node: 2, State: admin.S3RDMADeclining} }, warning, []string{"yet on n2"}},
 		{"self-test", func(a *answers) {
 			a.allS3(admin.S3RDMAInfo{State: admin.S3RDMADeclining, Ports: []admin.S3RDMAPort{failed}})
