@@ -9,6 +9,7 @@ import (
 
 	"objstore/admin"
 	"objstore/cmd/objstore/internal/console/ui"
+	"objstore/internal/fabric"
 )
 
 const pageRows = 20
@@ -66,14 +67,15 @@ func newHardware(info *admin.Info, query url.Values) *hardware {
 			h.OnlyNode, drives = n.Name, byNode[n.ID]
 		}
 	}
-	slices.SortStableFunc(nodes, func(a, b nodeRow) int { return cmp.Or(bySeverity(a.Badges, b.Badges), byName(a.Name, b.Name)) })
-	slices.SortStableFunc(drives, func(a, b driveRow) int { return cmp.Or(bySeverity(a.Badges, b.Badges), byName(a.NodeName, b.NodeName)) })
+	slices.SortStableFunc(nodes, func(a, b nodeRow) int {
+		return cmp.Or(bySeverity(a.Badges, b.Badges), fabric.CompareNames(a.Name, b.Name))
+	})
+	slices.SortStableFunc(drives, func(a, b driveRow) int {
+		return cmp.Or(bySeverity(a.Badges, b.Badges), fabric.CompareNames(a.NodeName, b.NodeName))
+	})
 	h.Nodes, h.Drives = paginate(nodes, query, "nodes"), paginate(drives, query, "drives")
 	return h
 }
-
-// byName puts n2 before n10.
-func byName(a, b string) int { return cmp.Or(cmp.Compare(len(a), len(b)), cmp.Compare(a, b)) }
 
 func bySeverity(a, b []badge) int { return cmp.Compare(severity(b), severity(a)) }
 

@@ -34,6 +34,20 @@ func TestFaultsComeFirst(t *testing.T) {
 	}
 }
 
+func TestNodesAreSortedByName(t *testing.T) {
+	info := testInfo(4, 1)
+	for i, name := range []string{"west", "east10", "east2", "central"} {
+		info.Nodes[i].Name = name
+	}
+	var got []string
+	for _, n := range newHardware(info, nil).Nodes.Rows {
+		got = append(got, n.Name)
+	}
+	if want := []string{"central", "east2", "east10", "west"}; !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
 func TestDrivesArePagedAndFiltered(t *testing.T) {
 	for query, want := range map[string]string{
 		"":                 "20 rows: 1–20 of 50, faults first  /console/overview?drives=2#drives",
