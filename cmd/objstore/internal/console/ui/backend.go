@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"net/http/httptrace"
 	"net/netip"
+	"runtime/debug"
 	"strings"
 	"time"
 )
@@ -50,8 +51,17 @@ type handlerTransport struct {
 	handler http.Handler
 }
 
-// RoundTrip implements http.RoundTripper.
-func (t handlerTransport) RoundTrip(r *http.Request) (*http.Response, error) {
+// RoundTrip implements http.RoundTripper. Like http.Server, it survives a panic in the handler: a page may call it from a
+// goroutine of its own.
+func (t handlerTransport) RoundTrip(r *http.Request) (_ *http.Response, err error) {
+	defer func() {
+		if cause := recover(); cause != nil {
+			err = fmt.Errorf("panic serving %s: %v", r.URL.Path, cause)
+			if server, ok := r.Context().Value(http.ServerContextKey).(*http.Server); ok && server.ErrorLog != nil {
+				server.ErrorLog.Printf("%v\n%s", err, debug.Stack())
+			}
+		}
+	}()
 	if trace := httptrace.ContextClientTrace(r.Context()); trace != nil && trace.WroteHeaders != nil {
 		trace.WroteHeaders() // admin.Client then knows that a change may have taken effect
 	}

@@ -1,8 +1,10 @@
 package ui
 
 import (
+	"context"
 	"crypto/tls"
 	"fmt"
+	"log"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -57,6 +59,17 @@ func TestALongActionKeepsItsConnection(t *testing.T) {
 	}
 	if err := c.Redirect(Root, ""); err != nil || w.write.IsZero() {
 		t.Errorf("the redirect did not renew the write deadline: %v", err)
+	}
+}
+
+// Pages make calls from goroutines of their own, where a panic would end the node.
+func TestAPanicInTheAPIFailsOnlyItsCall(t *testing.T) {
+	var logged strings.Builder
+	ctx := context.WithValue(t.Context(), http.ServerContextKey, &http.Server{ErrorLog: log.New(&logged, "", 0), ReadHeaderTimeout: time.Second})
+	api := http.HandlerFunc(func(http.ResponseWriter, *http.Request) { panic("a bug") })
+	c := &Call{R: httptest.NewRequestWithContext(ctx, http.MethodGet, Root, http.NoBody), Backend: &Backend{Admin: api}, Viewer: &Viewer{}}
+	if _, err := c.Admin().Info(ctx); err == nil || !strings.Contains(err.Error(), "a bug") || !strings.Contains(logged.String(), "ui_test.go") {
+		t.Errorf("got %v, and the log has %q", err, &logged)
 	}
 }
 
