@@ -1,10 +1,13 @@
 package console
 
 import (
+	"context"
 	"crypto/tls"
 	"fmt"
+	"net"
 	"net/http"
 	"net/http/httptest"
+	"net/netip"
 	"net/url"
 	"regexp"
 	"strings"
@@ -26,13 +29,14 @@ type fixture struct {
 	now      time.Time
 	events   []audit.Event
 	requests int
+	status   int // of the backend's responses
 }
 
 func newFixture(t *testing.T, allowHTTP bool) *fixture {
-	f := &fixture{T: t, iam: iamtest.New(t, iamtest.Options{}), now: time.Now()}
+	f := &fixture{T: t, iam: iamtest.New(t, iamtest.Options{}), now: time.Now(), status: http.StatusTeapot}
 	backend := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		f.requests++
-		w.WriteHeader(http.StatusTeapot)
+		w.WriteHeader(f.status)
 	})
 	var err error
 	f.handler, err = New(Config{
@@ -55,6 +59,13 @@ func header(name, value string) option { return func(r *http.Request) { r.Header
 func from(addr string) option          { return func(r *http.Request) { r.RemoteAddr = addr } }
 func host(name string) option          { return func(r *http.Request) { r.Host = name } }
 func overTLS(r *http.Request)          { r.TLS = &tls.ConnectionState{} }
+
+// listeningOn sets the address on which the node receives the request.
+func listeningOn(addr string) option {
+	return func(r *http.Request) {
+		*r = *r.WithContext(context.WithValue(r.Context(), http.LocalAddrContextKey, net.TCPAddrFromAddrPort(netip.MustParseAddrPort(addr))))
+	}
+}
 
 // send sends a request from a browser on this machine, unless options change that.
 func (f *fixture) send(method, target string, form url.Values, options ...option) *httptest.ResponseRecorder {
@@ -111,6 +122,7 @@ func TestOnlyBrowsersAndConsolePathsLeaveTheAdminAPI(t *testing.T) {
 
 func TestSignInNeedsTLSExceptOnLoopback(t *testing.T) {
 	remote, named, proxied := from("192.0.2.7:1"), host("n1.example.net:9001"), header("X-Forwarded-Proto", "https")
+	own, bound := from("192.0.2.1:1"), listeningOn("[::ffff:192.0.2.1]:9001")
 	for name, c := range map[string]struct {
 		options                    []option
 		allowHTTP, allowed, secure bool
@@ -118,13 +130,16 @@ func TestSignInNeedsTLSExceptOnLoopback(t *testing.T) {
 		"localhost":                       {allowed: true},
 		"IPv6 loopback":                   {options: []option{from("[::1]:1"), host("[::1]:9001")}, allowed: true},
 		"another machine":                 {options: []option{remote, named}},
-		"another machine, as localhost":   {options: []option{remote}},
-		"another machine, claiming HTTPS": {options: []option{remote, named, proxied}},
+		"another machine, as localhost":   {options: []option{remote, bound}},
+		"another machine, claiming HTTPS": {options: []option{remote, bound, named, proxied}},
 		"another machine, TLS":            {options: []option{remote, named, overTLS}, allowed: true, secure: true},
 		"another machine, by the setting": {options: []option{remote, named}, allowHTTP: true, allowed: true},
 		"local HTTP proxy":                {options: []option{named}},
 		"local HTTP proxy, changing Host": {options: []option{header("Origin", "http://n1.example.net"), header("Sec-Fetch-Site", "same-origin")}},
 		"local HTTPS proxy":               {options: []option{named, proxied}, allowed: true, secure: true},
+		"tunnel to a bound address":       {options: []option{own, bound}, allowed: true},
+		"HTTP proxy to a bound address":   {options: []option{own, bound, named}},
+		"HTTPS proxy to a bound address":  {options: []option{own, bound, named, proxied}, allowed: true, secure: true},
 		"remote HTTPS proxy, by the setting": {options: []option{remote, named, header("Origin", "https://n1.example.net:9001")},
 			allowHTTP: true, allowed: true, secure: true},
 	} {
@@ -178,6 +193,23 @@ func TestFailedSignInsAreLimitedAndAudited(t *testing.T) {
 	}
 	if outcomes[audit.Allowed] != 2*failureBurst+1 || outcomes[audit.Denied] != failureBurst+1 || strings.Contains(fmt.Sprint(f.events), iamtest.RootSecret) {
 		t.Errorf("the audit log has %v", f.events)
+	}
+}
+
+// Without a quorum, each request waits until its deadline.
+func TestAPageStopsAskingAfterAServerError(t *testing.T) {
+	f := newFixture(t, false)
+	cookie, token := f.signIn(f.iam.Root())
+	f.status = http.StatusServiceUnavailable
+	form := url.Values{"csrf": {token}, "quota": {"1 GiB"}, "status": {"Enabled"}, "target": {":k", ":l"}, "name": {"photos"}, "attach": {"admin"}}
+	for _, route := range []string{"GET bucket", "GET objects", "GET object", "POST bucket/quota", "POST bucket/versioning", "POST bucket/delete",
+		"POST objects/delete", "GET buckets", "POST buckets", "POST user"} {
+		method, page, _ := strings.Cut(route, " ")
+		f.requests = 0
+		w := f.send(method, ui.URL(page, "bucket", "photos", "key", "k", "name", "n"), form, cookie)
+		if body := w.Body.String(); f.requests != 1 || !strings.Contains(body, `class="alert bad"`) && !strings.Contains(body, "is unknown:") || strings.Contains(body, ">None<") {
+			t.Errorf("%s made %d requests, and shows:\n%.3000s", route, f.requests, body)
+		}
 	}
 }
 

@@ -71,8 +71,11 @@ func newFrame(c *ui.Call, tab string) frame {
 
 // load reads the directory for a page.
 func load(c *ui.Call, tab string) (admin.Identities, frame, error) {
-	all, err := c.Admin().Identities(c.R.Context())
 	f := newFrame(c, tab)
+	if c.Outage != nil {
+		return admin.Identities{}, f, c.Outage
+	}
+	all, err := c.Admin().Identities(c.R.Context())
 	f.NeedsUpgrade = all.NeedsUpgrade
 	return all, f, err
 }
@@ -83,6 +86,7 @@ func refuse(c *ui.Call, err error, show func(*ui.Call) error) error {
 		err = &ui.Error{Status: ui.StatusOf(err), Message: "The change was refused: " + strings.TrimSuffix(c.Message(err), ".") + "."}
 	}
 	c.Problem = err
+	c.NoteOutage(err)
 	if show(c) != nil {
 		return err // it says more than the failure to show the page
 	}

@@ -62,12 +62,13 @@ func showBuckets(c *ui.Call) error {
 // load returns the buckets that the viewer may see, sorted by name. The admin API's list has them all, and their usage.
 func (v *bucketsView) load(c *ui.Call) ([]admin.Bucket, error) {
 	var adminErr error
-	if c.Viewer.Can("admin:ListBuckets", "", "") {
+	if c.Outage == nil && c.Viewer.Can("admin:ListBuckets", "", "") {
 		var list admin.BucketList
 		if list, adminErr = c.Admin().Buckets(c.R.Context()); adminErr == nil {
 			v.CanList, v.HasUsage = true, true
 			return list.Buckets, nil
 		}
+		c.NoteOutage(adminErr)
 		v.Notes = append(v.Notes, "Usage is unknown: "+c.Message(adminErr))
 	}
 	if !c.Viewer.Can("s3:ListAllMyBuckets", "", "") {
@@ -146,6 +147,9 @@ func addBucket(c *ui.Call, name string) error {
 	if c.Viewer.Can("s3:CreateBucket", name, "") && c.Viewer.Can("s3:ListBucket", name, "") {
 		if _, err := c.S3(&ui.S3Request{Method: http.MethodHead, Bucket: name}, nil); err == nil {
 			return &ui.Error{Status: http.StatusConflict, Message: "The bucket " + name + " already exists. Choose another name."}
+		}
+		if c.Outage != nil {
+			return c.Outage
 		}
 	}
 	_, err := c.S3(&ui.S3Request{Method: http.MethodPut, Bucket: name}, nil)

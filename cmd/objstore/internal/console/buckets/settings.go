@@ -55,7 +55,11 @@ func (v *settingsView) loadUsage(c *ui.Call) (*admin.BucketStatus, error) {
 	if !c.Viewer.Can("admin:GetBucket", "", "") {
 		return nil, nil
 	}
-	b, err := c.Admin().Bucket(c.R.Context(), v.Bucket)
+	b, err := admin.Bucket{}, c.Outage
+	if err == nil {
+		b, err = c.Admin().Bucket(c.R.Context(), v.Bucket)
+		c.NoteOutage(err)
+	}
 	v.Usage = newUsage(b.Status)
 	switch {
 	case err == nil:
@@ -162,6 +166,7 @@ func setQuota(c *ui.Call, bucket string) error {
 	bytes, err := parseQuota(c.Field("quota"))
 	if err == nil {
 		err = c.Admin().SetQuota(c.R.Context(), bucket, bytes)
+		c.NoteOutage(err)
 	}
 	if bytes == 0 {
 		return finishChange(c, bucket, err, "The bucket has no quota.")

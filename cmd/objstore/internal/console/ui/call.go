@@ -39,6 +39,15 @@ type Call struct {
 
 	// Problem is shown at the top of the page that Render sends, and sets its status. A handler sets it to show a form again.
 	Problem error
+	// Outage is set by NoteOutage. Further reads for the same page would wait just as long to fail, so they should return it.
+	Outage error
+}
+
+// NoteOutage sets Outage if err says that the cluster could not answer.
+func (c *Call) NoteOutage(err error) {
+	if err != nil && StatusOf(err) >= http.StatusInternalServerError && StatusOf(err) != http.StatusNotImplemented {
+		c.Outage = err
+	}
 }
 
 // Admin returns a client of the admin API that acts as the viewer.

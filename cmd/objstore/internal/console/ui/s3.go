@@ -32,7 +32,11 @@ func (c *Call) Object() (bucket, key string, err error) {
 }
 
 // S3 sends a request as the viewer, and decodes the XML response into result unless that is nil. A refusal is an [*Error].
+// After an outage, it sends no more reads.
 func (c *Call) S3(req *S3Request, result any) (http.Header, error) {
+	if c.Outage != nil && (req.Method == http.MethodGet || req.Method == http.MethodHead) {
+		return nil, c.Outage
+	}
 	r, err := c.signS3(req)
 	if err != nil {
 		return nil, err
@@ -47,6 +51,7 @@ func (c *Call) S3(req *S3Request, result any) (http.Header, error) {
 		return nil, err
 	}
 	if err := S3Error(response.StatusCode, body); err != nil || result == nil {
+		c.NoteOutage(err)
 		return response.Header, err
 	}
 	return response.Header, xml.Unmarshal(body, result)
