@@ -30,6 +30,7 @@ type fixture struct {
 	events   []audit.Event
 	requests int
 	status   int // of the backend's responses
+	body     string
 }
 
 func newFixture(t *testing.T, allowHTTP bool) *fixture {
@@ -37,6 +38,7 @@ func newFixture(t *testing.T, allowHTTP bool) *fixture {
 	backend := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		f.requests++
 		w.WriteHeader(f.status)
+		_, _ = w.Write([]byte(f.body))
 	})
 	var err error
 	f.handler, err = New(Config{
@@ -193,6 +195,21 @@ func TestFailedSignInsAreLimitedAndAudited(t *testing.T) {
 	}
 	if outcomes[audit.Allowed] != 2*failureBurst+1 || outcomes[audit.Denied] != failureBurst+1 || strings.Contains(fmt.Sprint(f.events), iamtest.RootSecret) {
 		t.Errorf("the audit log has %v", f.events)
+	}
+}
+
+func TestTheListOfBucketsIsPaged(t *testing.T) {
+	f := newFixture(t, false)
+	cookie, _ := f.signIn(f.iam.Root())
+	var buckets []string
+	for i := range 250 {
+		buckets = append(buckets, fmt.Sprintf(`{"name": "bucket-%03d"}`, i))
+	}
+	f.status, f.body = http.StatusOK, `{"buckets": [`+strings.Join(buckets, ",")+`]}`
+	page := f.send(http.MethodGet, "/console/buckets?filter=bucket&page=2", nil, cookie).Body.String()
+	rows := regexp.MustCompile(`>bucket-\d+<`).FindAllString(page, -1)
+	if len(rows) != 100 || rows[0] != ">bucket-100<" || !strings.Contains(page, `rel="next" href="/console/buckets?filter=bucket&amp;page=3"`) {
+		t.Errorf("the second page has the rows %q:\n%.3000s", rows, page)
 	}
 }
 

@@ -18,7 +18,7 @@ type bucketsView struct {
 	Filter   string
 	Total    int // of the buckets that match Filter
 	Rows     []bucketRow
-	Pager    pager
+	Pager    ui.Pager
 	HasUsage bool
 	Notes    []string
 
@@ -32,15 +32,14 @@ type bucketRow struct {
 }
 
 func showBuckets(c *ui.Call) error {
-	query := c.R.URL.Query()
 	v := &bucketsView{Filter: strings.ToLower(parse.Trim(c.Query("filter")))}
 	all, err := v.load(c)
 	if err != nil {
 		return err
 	}
 	all = slices.DeleteFunc(all, func(b admin.Bucket) bool { return !strings.Contains(b.Name, v.Filter) })
-	page, next := bucketsAfter(all, position(query))
-	v.Total, v.Pager = len(all), newPager(ui.URL("buckets", "filter", v.Filter), query, next)
+	page, pager := ui.Paginate(all, pageSize, c.Query("page"), func(number string) string { return ui.URL("buckets", "filter", v.Filter, "page", number) })
+	v.Total, v.Pager = len(all), pager
 	for _, b := range page {
 		r := bucketRow{Name: b.Name, URL: ui.URL("objects", "bucket", b.Name), Created: b.Created}
 		if v.HasUsage {
@@ -99,18 +98,6 @@ func listBuckets(c *ui.Call) ([]admin.Bucket, error) {
 		}
 		query.Set("continuation-token", result.ContinuationToken)
 	}
-}
-
-// bucketsAfter returns the page of sorted buckets after a name, and the next page's position or "".
-func bucketsAfter(all []admin.Bucket, after string) (page []admin.Bucket, next string) {
-	start, found := slices.BinarySearchFunc(all, after, func(b admin.Bucket, name string) int { return strings.Compare(b.Name, name) })
-	if found {
-		start++
-	}
-	if page = all[start:]; len(page) <= pageSize {
-		return page, ""
-	}
-	return page[:pageSize], page[pageSize-1].Name
 }
 
 func ownerOf(b *admin.Bucket) string { return cmp.Or(b.Owner, "(removed user)") }

@@ -9,7 +9,7 @@
 //	entry.go      a row of either page, and the actions that it offers
 //	delete.go     deleting and restoring objects
 //	list.go       S3 listings
-//	pager.go      links to the first, previous and next page
+//	pager.go      the links between the pages of an S3 listing
 //
 // A browser changes line breaks in form fields, so a key travels either in a URL or URL-encoded in a field.
 package buckets

@@ -28,7 +28,7 @@ type objectView struct {
 
 	Versions        []row
 	VersionsProblem string
-	Pager           pager
+	Pager           ui.Pager
 }
 
 func objectURL(page, bucket, key string) string { return ui.URL(page, "bucket", bucket, "key", key) }

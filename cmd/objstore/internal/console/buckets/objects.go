@@ -30,7 +30,7 @@ type objectsView struct {
 	Denied    bool
 	Folders   []folder
 	Rows      []row
-	Pager     pager
+	Pager     ui.Pager
 	DeleteURL string
 
 	CanUpload, CanDelete bool

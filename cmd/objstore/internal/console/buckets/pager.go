@@ -3,7 +3,6 @@ package buckets
 import (
 	"net/url"
 	"strconv"
-	"strings"
 
 	"github.com/dustin/go-humanize"
 
@@ -16,16 +15,6 @@ const pageSize = 100
 // maxTrail bounds the bytes that earlier positions add to a URL. Proxies commonly refuse URLs over 8 KiB.
 const maxTrail = 3500
 
-// pager holds the links between the pages of a listing. A link is empty if there is no such page.
-//
-// S3 lists only forwards, so a URL carries a trail: the parameter "after" has the positions at which earlier pages start,
-// and last that of the page itself. The first page has none. A long trail loses its oldest positions; going back
-// that far leaves only the link to the first page.
-type pager struct {
-	ui.Pager
-	Number int
-}
-
 // position returns the place after which the query's page starts, or "" for the first page.
 func position(query url.Values) string {
 	if trail := query["after"]; len(trail) > 0 {
@@ -34,19 +23,23 @@ func position(query url.Values) string {
 	return ""
 }
 
-// newPager returns the links of the page that query names. first is the first page's URL, and next the next page's
+// newPager returns the links of the page that query names. first is the first page's URL, which has a query. next is the next page's
 // position or "".
-func newPager(first string, query url.Values, next string) pager {
-	p, trail := pager{Number: pageNumber(query)}, query["after"]
-	p.Label = "Page " + humanize.Comma(int64(p.Number))
+//
+// S3 lists only forwards, so a URL carries a trail: the parameter "after" has the positions at which earlier pages start,
+// and last that of the page itself. The first page has none. A long trail loses its oldest positions; going back
+// that far leaves only the link to the first page.
+func newPager(first string, query url.Values, next string) ui.Pager {
+	number, trail := pageNumber(query), query["after"]
+	p := ui.Pager{Label: "Page " + humanize.Comma(int64(number))}
 	if len(trail) > 0 {
 		p.First = first
 	}
-	if len(trail) > 1 || p.Number == 2 {
-		p.Previous = pageURL(first, p.Number-1, trail[:len(trail)-1])
+	if len(trail) > 1 || number == 2 {
+		p.Previous = pageURL(first, number-1, trail[:len(trail)-1])
 	}
 	if next != "" {
-		p.Next = pageURL(first, p.Number+1, append(trail[:len(trail):len(trail)], next))
+		p.Next = pageURL(first, number+1, append(trail[:len(trail):len(trail)], next))
 	}
 	return p
 }
@@ -75,9 +68,5 @@ func pageURL(first string, number int, trail []string) string {
 			break
 		}
 	}
-	separator := "?"
-	if strings.Contains(first, "?") {
-		separator = "&"
-	}
-	return first + separator + url.Values{"page": {strconv.Itoa(number)}, "after": trail[len(trail)-kept:]}.Encode()
+	return first + "&" + url.Values{"page": {strconv.Itoa(number)}, "after": trail[len(trail)-kept:]}.Encode()
 }

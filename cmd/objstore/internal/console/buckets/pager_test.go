@@ -5,6 +5,8 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+
+	"objstore/cmd/objstore/internal/console/ui"
 )
 
 func queryOf(t *testing.T, link string) url.Values {
@@ -27,11 +29,11 @@ func TestPagerGoesBackAsFarAsItsBoundedTrail(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			startOf := func(number int) string { return test.padding + strconv.Itoa(number) }
-			visit := func(link string, number int) pager {
+			visit := func(link string, number int) ui.Pager {
 				query := queryOf(t, link)
 				p := newPager(first, query, startOf(number+1))
-				if p.Number != number || number > 1 && (position(query) != startOf(number) || p.First != first) || len(link) > test.maxLength {
-					t.Fatalf("page %d has the number %d and the URL %s", number, p.Number, link)
+				if p.Label != "Page "+strconv.Itoa(number) || number > 1 && (position(query) != startOf(number) || p.First != first) || len(link) > test.maxLength {
+					t.Fatalf("page %d has the label %q and the URL %s", number, p.Label, link)
 				}
 				if samePage(first, query) != link {
 					t.Fatalf("page %d does not link to itself", number)
@@ -42,15 +44,17 @@ func TestPagerGoesBackAsFarAsItsBoundedTrail(t *testing.T) {
 			if p.First != "" || p.Previous != "" {
 				t.Fatalf("the first page links back: %+v", p)
 			}
-			for p.Number < pages {
-				if p = visit(p.Next, p.Number+1); p.Number == 2 && p.Previous != first {
+			for number := 2; number <= pages; number++ {
+				if p = visit(p.Next, number); number == 2 && p.Previous != first {
 					t.Fatalf("the second page goes back to %q", p.Previous)
 				}
 			}
+			steps := 0
 			for p.Previous != "" {
-				p = visit(p.Previous, p.Number-1)
+				steps++
+				p = visit(p.Previous, pages-steps)
 			}
-			if steps := pages - p.Number; steps < test.minSteps {
+			if steps < test.minSteps {
 				t.Errorf("went back %d pages, want at least %d", steps, test.minSteps)
 			}
 		})
@@ -64,8 +68,8 @@ func FuzzPager(f *testing.F) {
 	f.Add("page=99999999999999999999&after=a")
 	f.Fuzz(func(t *testing.T, text string) {
 		query, _ := url.ParseQuery(text)
-		p := newPager("/console/buckets", query, "next")
-		if p.Number < 1 || position(queryOf(t, p.Next)) != "next" {
+		p := newPager("/console/objects?bucket=b", query, "next")
+		if pageNumber(query) < 1 || position(queryOf(t, p.Next)) != "next" {
 			t.Fatalf("%q gives %+v", text, p)
 		}
 	})

@@ -2,9 +2,7 @@ package buckets
 
 import (
 	"errors"
-	"fmt"
 	"net/http"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -118,25 +116,5 @@ func TestBreadcrumbs(t *testing.T) {
 		if !strings.HasPrefix(strings.Join(got, " "), want) || len(got) != 1+min(strings.Count(prefix, "/"), maxCrumbs) {
 			t.Errorf("%q: got %q, want %q", prefix, got, want)
 		}
-	}
-}
-
-func TestThousandsOfBucketsArePaged(t *testing.T) {
-	var all, seen []admin.Bucket
-	for i := range 20 * pageSize {
-		all = append(all, admin.Bucket{Name: fmt.Sprintf("bucket-%05d", i)})
-	}
-	for after := ""; len(seen) == 0 || after != ""; {
-		var page []admin.Bucket
-		if page, after = bucketsAfter(all, after); len(page) != pageSize {
-			t.Fatalf("a page has %d buckets", len(page))
-		}
-		seen = append(seen, page...)
-	}
-	if !slices.Equal(seen, all) {
-		t.Error("the pages do not add up to the list")
-	}
-	if page, _ := bucketsAfter(all, "bucket-00007-deleted"); page[0] != all[8] {
-		t.Errorf("the page after a deleted bucket starts at %s", page[0].Name)
 	}
 }
