@@ -103,7 +103,7 @@ func (m *moves) addProgress(r *admin.Rebalance) {
 		left = "About " + duration(r.ETASeconds)
 	}
 	m.add("Time left", left)
-	m.add("Speed", ui.Bytes(r.BytesPerSecond)+"/s")
+	m.add("Speed", ui.Rate(r.BytesPerSecond))
 	slots := map[string]int{}
 	for _, c := range r.Moves {
 		slots[c.Reason] = c.Started + c.Queued

@@ -87,7 +87,7 @@ func latencyChart(axis timeline, id, title string, of func(admin.TrafficSample) 
 
 func byteScale() scale {
 	return scale{least: 1 << 10, units: []unit{{1 << 10, " KiB/s"}, {1 << 20, " MiB/s"}, {1 << 30, " GiB/s"}, {1 << 40, " TiB/s"}},
-		format: func(v float64) string { return ui.Bytes(v) + "/s" }}
+		format: ui.Rate}
 }
 
 func requestScale() scale {

@@ -103,7 +103,7 @@ func newCell(senders, receivers []*node) cell {
 	if bytes.known {
 		c.Rate = "idle"
 		if bytes.bytesPerSecond() > 0 {
-			c.Rate = rate(bytes.bytesPerSecond())
+			c.Rate = ui.Rate(bytes.bytesPerSecond())
 		}
 		c.Title += fmt.Sprintf(" Since start: %s by RDMA, %s by TCP.", ui.Bytes(float64(bytes.rdma.TotalBytes)), ui.Bytes(float64(bytes.other.TotalBytes)))
 	}

@@ -3,8 +3,6 @@ package rdma
 import (
 	"fmt"
 	"strings"
-
-	"objstore/cmd/objstore/internal/console/ui"
 )
 
 // tone is the CSS class of a state.
@@ -85,5 +83,3 @@ func percent(part, rest float64) string {
 		return fmt.Sprintf("%.0f%%", share)
 	}
 }
-
-func rate(bytesPerSecond float64) string { return ui.Bytes(bytesPerSecond) + "/s" }

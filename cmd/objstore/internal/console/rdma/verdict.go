@@ -60,7 +60,7 @@ func (s *split) shares() []share {
 		return nil
 	}
 	return []share{
-		newShare("Last 10 seconds", s.rdma.BytesPerSecond, s.other.BytesPerSecond, rate),
+		newShare("Last 10 seconds", s.rdma.BytesPerSecond, s.other.BytesPerSecond, ui.Rate),
 		newShare("Since start", float64(s.rdma.TotalBytes), float64(s.other.TotalBytes), ui.Bytes),
 	}
 }

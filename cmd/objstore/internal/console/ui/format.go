@@ -19,7 +19,6 @@ import (
 func templateFuncs() template.FuncMap {
 	return template.FuncMap{
 		"bytes":   func(n any) string { return Bytes(toFloat(n)) },
-		"rate":    func(n any) string { return Bytes(toFloat(n)) + "/s" },
 		"count":   func(n any) string { return humanize.Comma(int64(toFloat(n))) },
 		"plural":  func(n any, noun string) string { return Plural(int64(toFloat(n)), noun) },
 		"time":    Time,
@@ -42,6 +41,9 @@ func Bytes(n float64) string {
 	}
 	return fmt.Sprintf("%.1f %s", n, units[0])
 }
+
+// Rate formats a throughput, such as "1.5 GiB/s".
+func Rate(bytesPerSecond float64) string { return Bytes(bytesPerSecond) + "/s" }
 
 // Plural formats a count and a noun whose plural ends in s, such as "1,200 objects".
 func Plural(n int64, noun string) string {
