@@ -207,6 +207,21 @@ func TestRefusalsReturnToThePageWithTheReason(t *testing.T) {
 	f.send("user?name=gone", url.Values{"attach": {"admin"}}, http.StatusNotFound, "there is no user")
 }
 
+func TestAMembershipCanBeEndedFromEitherPage(t *testing.T) {
+	f := newFixture(t, iamtest.Options{})
+	_, err := f.Authority.CreateGroup(f.Context(), "team", iam.Change{})
+	f.must(err)
+	f.AddUser("alice", iam.Change{})
+	for _, name := range []string{"user?name=alice", "group?name=team"} {
+		f.send("user?name=alice", url.Values{"join": {"team"}}, http.StatusSeeOther)
+		form := f.match(`(?s)(action="[^"]*" data-confirm="Remove alice from group team\?".*?</form>)`, f.send(name, nil, http.StatusOK))
+		button := url.Values{f.match(`<button [^>]*name="(\w+)"`, form): {f.match(`<button [^>]*value="(\w+)"`, form)}}
+		if f.send(f.match(`action="/console/([^"]*)"`, form), button, http.StatusSeeOther); len(f.directory().Users[0].Groups) > 0 {
+			t.Errorf("the form of %s left the user in the group: %s", name, form)
+		}
+	}
+}
+
 func TestBeforeTheUpgradeIsFinalizedPagesNameTheFixAndOfferNothing(t *testing.T) {
 	f := newFixture(t, iamtest.Options{Format: 1})
 	const fix = "objstore admin upgrade finalize"

@@ -7,12 +7,6 @@ import (
 	"objstore/cmd/objstore/internal/console/ui"
 )
 
-type groupsPage struct {
-	frame
-	Pager pager
-	Rows  []groupRow
-}
-
 type groupRow struct {
 	Name                       string
 	Members, Policies, Buckets nameList
@@ -32,11 +26,11 @@ func showGroups(c *ui.Call) error {
 		return err
 	}
 	groups, p := paginate("groups", c.R.URL.Query(), all.Groups, groupText)
-	page := groupsPage{frame: f, Pager: p}
+	var rows []groupRow
 	for _, g := range groups {
-		page.Rows = append(page.Rows, groupRow{g.Name, shorten("user", g.Members), shorten("policy", g.Policies), shorten("", grantTexts(g.Grants))})
+		rows = append(rows, groupRow{g.Name, shorten("user", g.Members), shorten("policy", g.Policies), shorten("", grantTexts(g.Grants))})
 	}
-	return c.Render("groups.html", "Groups", page)
+	return c.Render("groups.html", "Groups", listPage{f, p, rows})
 }
 
 func showNewGroup(c *ui.Call) error {
@@ -59,13 +53,27 @@ func createGroup(c *ui.Call) error {
 	return c.Redirect(ui.URL("group", "name", g.Name), "Created group "+g.Name+"."+missingBuckets(c, change))
 }
 
+// membershipTable is the data of the template "access-memberships": a group's users, or a user's groups.
+type membershipTable struct {
+	frame
+	Kind                string // of the rows: "user" or "group"
+	Action, Field, Verb string // of the button that ends a membership
+	Rows                []membership
+}
+
+type membership struct{ Name, Question string }
+
+func removalQuestion(user, group string) string {
+	return "Remove " + user + " from group " + group + "?"
+}
+
 type groupPage struct {
 	frame
-	Name, Viewer string
-	Members      []string // on this page
-	Pager        pager
-	Suggestions  []string // users who are not members
-	Rights       rightsCard
+	Name        string
+	Members     membershipTable // on this page
+	Pager       pager
+	Suggestions []string // users who are not members
+	Rights      rightsCard
 }
 
 func showGroup(c *ui.Call) error {
@@ -77,8 +85,8 @@ func showGroup(c *ui.Call) error {
 	if err != nil {
 		return err
 	}
-	page := groupPage{frame: f, Name: g.Name, Viewer: c.Viewer.User}
-	page.Members, page.Pager = paginate("group", c.R.URL.Query(), g.Members, func(name string) []string { return []string{name} })
+	members, p := paginate("group", c.R.URL.Query(), g.Members, func(name string) []string { return []string{name} })
+	page := groupPage{frame: f, Name: g.Name, Pager: p}
 	for _, u := range all.Users {
 		if len(page.Suggestions) < maxSuggestions && !slices.Contains(u.Groups, g.Name) {
 			page.Suggestions = append(page.Suggestions, u.Name)
@@ -88,6 +96,14 @@ func showGroup(c *ui.Call) error {
 		Rights: rightsOf(all, g.Policies, g.Grants, ""), Attachable: attachable(all, g.Policies)}
 	if slices.Contains(g.Members, c.Viewer.User) {
 		page.Rights.Warning = " You are a member, and may lose access to this page."
+	}
+	page.Members = membershipTable{frame: f, Kind: "user", Action: ui.URL("group-members", "name", g.Name), Field: "remove", Verb: "Remove"}
+	for _, user := range members {
+		row := membership{user, removalQuestion(user, g.Name)}
+		if user == c.Viewer.User {
+			row.Question += page.Rights.Warning
+		}
+		page.Members.Rows = append(page.Members.Rows, row)
 	}
 	return c.Render("group.html", "Group "+g.Name, page)
 }

@@ -80,12 +80,6 @@ func compareKeys(a, b keyRow) int {
 	return cmp.Or(cmp.Compare(owner(a), owner(b)), a.Created.Compare(b.Created), cmp.Compare(a.AccessKey, b.AccessKey))
 }
 
-type keysPage struct {
-	frame
-	Pager pager
-	Table keyTable
-}
-
 func showKeys(c *ui.Call) error {
 	all, f, err := load(c, "keys")
 	if err != nil {
@@ -94,7 +88,7 @@ func showKeys(c *ui.Call) error {
 	rows := keyRows(all, all.Keys, c.Viewer, time.Now())
 	slices.SortFunc(rows, compareKeys)
 	rows, p := paginate("keys", c.R.URL.Query(), rows, func(k keyRow) []string { return []string{k.AccessKey, k.User, k.Status} })
-	return c.Render("keys.html", "Access keys", keysPage{f, p, keyTable{frame: f, Filter: p.Filter, Page: c.Query("page"), Rows: rows}})
+	return c.Render("keys.html", "Access keys", listPage{f, p, keyTable{frame: f, Filter: p.Filter, Page: c.Query("page"), Rows: rows}})
 }
 
 type newKeyPage struct {

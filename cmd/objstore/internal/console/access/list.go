@@ -14,6 +14,13 @@ const (
 	maxSuggestions = 1000 // of a text input; other names can still be typed
 )
 
+// listPage is the data of the template "access-list".
+type listPage struct {
+	frame
+	Pager pager
+	Rows  any // for the page's template "rows"
+}
+
 // pager describes the part of a list that a page shows.
 type pager struct {
 	ui.Pager

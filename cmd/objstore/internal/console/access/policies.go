@@ -22,12 +22,6 @@ const examplePolicy = `{
 }
 `
 
-type policiesPage struct {
-	frame
-	Pager pager
-	Rows  []policyRow
-}
-
 type policyRow struct {
 	admin.Policy
 	Summary       string
@@ -39,12 +33,13 @@ func showPolicies(c *ui.Call) error {
 	if err != nil {
 		return err
 	}
-	page := policiesPage{frame: f}
-	all.Policies, page.Pager = paginate("policies", c.R.URL.Query(), all.Policies, func(p admin.Policy) []string { return []string{p.Name, p.Document} })
+	var p pager
+	all.Policies, p = paginate("policies", c.R.URL.Query(), all.Policies, func(p admin.Policy) []string { return []string{p.Name, p.Document} })
+	var rows []policyRow
 	for _, use := range admin.PolicyUses(all) {
-		page.Rows = append(page.Rows, policyRow{use.Policy, summary(use.Policy), shorten("user", use.Users), shorten("group", use.Groups)})
+		rows = append(rows, policyRow{use.Policy, summary(use.Policy), shorten("user", use.Users), shorten("group", use.Groups)})
 	}
-	return c.Render("policies.html", "Policies", page)
+	return c.Render("policies.html", "Policies", listPage{f, p, rows})
 }
 
 type policyPage struct {
@@ -80,12 +75,16 @@ func visibleDocument(document string) string {
 	return strings.Join(lines, "\n")
 }
 
-func showPolicy(c *ui.Call) error {
-	all, f, err := load(c, "policies")
-	if err != nil {
-		return err
+// loadPolicy is load for the page of the policy that the URL names.
+func loadPolicy(c *ui.Call) (p admin.Policy, all admin.Identities, f frame, err error) {
+	if all, f, err = load(c, "policies"); err == nil {
+		p, err = findPolicy(all, c.Query("name"))
 	}
-	p, err := findPolicy(all, c.Query("name"))
+	return p, all, f, err
+}
+
+func showPolicy(c *ui.Call) error {
+	p, all, f, err := loadPolicy(c)
 	if err != nil {
 		return err
 	}
@@ -144,11 +143,7 @@ func createPolicy(c *ui.Call) error {
 }
 
 func showPolicyEditor(c *ui.Call) error {
-	all, f, err := load(c, "policies")
-	if err != nil {
-		return err
-	}
-	p, err := findPolicy(all, c.Query("name"))
+	p, _, f, err := loadPolicy(c)
 	if err != nil {
 		return err
 	}

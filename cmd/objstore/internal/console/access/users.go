@@ -10,12 +10,6 @@ import (
 	"objstore/internal/iam"
 )
 
-type usersPage struct {
-	frame
-	Pager pager
-	Rows  []userRow
-}
-
 type userRow struct {
 	Name                      string
 	Disabled                  bool
@@ -52,7 +46,7 @@ func showUsers(c *ui.Call) error {
 		return err
 	}
 	users, p := paginate("users", c.R.URL.Query(), all.Users, userText)
-	return c.Render("users.html", "Users", usersPage{f, p, userRows(users, all.Keys)})
+	return c.Render("users.html", "Users", listPage{f, p, userRows(users, all.Keys)})
 }
 
 func showNewUser(c *ui.Call) error {
@@ -88,6 +82,7 @@ type userPage struct {
 	User     admin.User
 	IsViewer bool
 	Networks string
+	Groups   membershipTable
 	Joinable []admin.UserGroup
 	Rights   rightsCard
 	Keys     keyTable
@@ -111,6 +106,10 @@ func showUser(c *ui.Call) error {
 		Rights: userRights(all, u), Attachable: attachable(all, u.Policies)}
 	if page.IsViewer {
 		page.Rights.Warning = " You are signed in as this user, and may lose access to this page."
+	}
+	page.Groups = membershipTable{frame: f, Kind: "group", Action: page.Rights.Action, Field: "leave", Verb: "Leave"}
+	for _, group := range u.Groups {
+		page.Groups.Rows = append(page.Groups.Rows, membership{group, removalQuestion(u.Name, group) + page.Rights.Warning})
 	}
 	keys := slices.DeleteFunc(slices.Clone(all.Keys), func(k admin.Key) bool { return k.User != u.Name })
 	page.Keys = keyTable{frame: f, User: u.Name, Rows: keyRows(all, keys, c.Viewer, time.Now())}
