@@ -34,12 +34,7 @@ func openAccess(t *testing.T, page string) accessTab {
 // expect checks that the text of the matching elements contains each of texts.
 func (b accessTab) expect(selector string, texts ...string) {
 	b.t.Helper()
-	got := b.Text(selector)
-	for _, text := range texts {
-		if !strings.Contains(got, text) {
-			b.t.Fatalf("%s lacks %q. The page:\n%s", selector, text, b.Text("main"))
-		}
-	}
+	requireShown(b.t, b.Browser, selector, texts...)
 }
 
 // submit clicks a button, and checks the notice on the next page.
@@ -47,11 +42,6 @@ func (b accessTab) submit(selector, notice string) {
 	b.t.Helper()
 	b.Follow(selector)
 	b.expect("#notice", notice)
-}
-
-func (b accessTab) value(selector string) string {
-	b.t.Helper()
-	return browser.Eval[string](b.Browser, `(selector) => document.querySelector(selector).value`, selector)
 }
 
 func (b accessTab) shownKey() admin.Key {
@@ -176,7 +166,7 @@ func TestAccessKeys(t *testing.T) {
 	b.Fill("[name=filter]", "access-operator")
 	b.Follow(".filter button")
 	b.submit(row(second)+".disable button", "Disabled access key")
-	if filter := b.value("[name=filter]"); filter != "access-operator" || b.Count("#keys tbody tr") != 2 {
+	if filter := fieldValue(b.Browser, "[name=filter]"); filter != "access-operator" || b.Count("#keys tbody tr") != 2 {
 		t.Errorf("after a change, the filter %q shows:\n%s", filter, b.Text("#keys"))
 	}
 	b.awaitS3(second, http.MethodGet, "access-keys", "StatusCode: 403")
@@ -212,7 +202,7 @@ func TestAccessGroupsAndPolicies(t *testing.T) {
 	b.Follow("#editor button")
 	b.expect("#problem", "s3:GetObjetc")
 	b.Screenshot("policy-refused")
-	if got := b.value("[name=document]"); got != misspelled {
+	if got := fieldValue(b.Browser, "[name=document]"); got != misspelled {
 		t.Errorf("the refused text came back as %q", got)
 	}
 	b.Fill("[name=document]", document)
@@ -241,7 +231,7 @@ func TestAccessGroupsAndPolicies(t *testing.T) {
 	b.expect("#holders", "analysts")
 	b.Screenshot("policy")
 	b.Follow("#edit")
-	if got := b.value("[name=document]"); got != document {
+	if got := fieldValue(b.Browser, "[name=document]"); got != document {
 		t.Errorf("the editor has %q", got)
 	}
 	b.Fill("[name=document]", strings.Replace(document, "GetObject", "PutObject", 1))

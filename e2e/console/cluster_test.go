@@ -5,6 +5,7 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"io"
 	"net/netip"
 	"os"
 	"os/exec"
@@ -15,6 +16,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/credentials"
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 
@@ -195,6 +197,16 @@ func (c *cluster) put(t *testing.T, bucket, key string, content []byte) {
 	t.Helper()
 	_, err := c.s3(c.root()).PutObject(t.Context(), &s3.PutObjectInput{Bucket: &bucket, Key: &key, Body: bytes.NewReader(content)})
 	check(t, err)
+}
+
+func (c *cluster) get(t *testing.T, bucket, key string) (content []byte, contentType string) {
+	t.Helper()
+	object, err := c.s3(c.root()).GetObject(t.Context(), &s3.GetObjectInput{Bucket: &bucket, Key: &key})
+	check(t, err)
+	defer object.Body.Close()
+	content, err = io.ReadAll(object.Body)
+	check(t, err)
+	return content, aws.ToString(object.ContentType)
 }
 
 func check(t *testing.T, err error) {

@@ -2,7 +2,6 @@ package console
 
 import (
 	"fmt"
-	"io"
 	"net/http"
 	"net/url"
 	"slices"
@@ -33,11 +32,7 @@ func (c *cluster) storedKeys(t *testing.T, bucket string) []string {
 
 func (c *cluster) requireContent(t *testing.T, bucket, key, want string) {
 	t.Helper()
-	object, err := c.s3(c.root()).GetObject(t.Context(), &s3.GetObjectInput{Bucket: &bucket, Key: &key})
-	check(t, err)
-	defer object.Body.Close()
-	got, err := io.ReadAll(object.Body)
-	if check(t, err); string(got) != want {
+	if got, _ := c.get(t, bucket, key); string(got) != want {
 		t.Fatalf("%q contains %q, want %q", key, got, want)
 	}
 }

@@ -43,16 +43,12 @@ func writeFiles(t *testing.T, files map[string][]byte) (folder string, paths []s
 func (c *cluster) requireStored(t *testing.T, bucket, prefix string, files map[string][]byte) {
 	t.Helper()
 	for name, want := range files {
-		object, err := c.s3(c.root()).GetObject(t.Context(), &s3.GetObjectInput{Bucket: &bucket, Key: aws.String(prefix + name)})
-		check(t, err)
-		got, err := io.ReadAll(object.Body)
-		check(t, err)
-		check(t, object.Body.Close())
+		got, contentType := c.get(t, bucket, prefix+name)
 		if !bytes.Equal(got, want) {
 			t.Fatalf("%q has %d bytes that differ from the file's %d", prefix+name, len(got), len(want))
 		}
-		if strings.HasSuffix(name, ".txt") && aws.ToString(object.ContentType) != "text/plain" {
-			t.Errorf("%q has the type %q", name, aws.ToString(object.ContentType))
+		if strings.HasSuffix(name, ".txt") && contentType != "text/plain" {
+			t.Errorf("%q has the type %q", name, contentType)
 		}
 	}
 }
