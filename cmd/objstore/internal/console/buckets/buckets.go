@@ -60,8 +60,8 @@ func showBuckets(c *ui.Call) error {
 
 // load returns the buckets that the viewer may see, sorted by name. The admin API's list has them all, and their usage.
 func (v *bucketsView) load(c *ui.Call) ([]admin.Bucket, error) {
-	var adminErr error
-	if c.Outage == nil && c.Viewer.Can("admin:ListBuckets", "", "") {
+	adminErr := c.Outage
+	if adminErr == nil && c.Viewer.Can("admin:ListBuckets", "", "") {
 		var list admin.BucketList
 		if list, adminErr = c.Admin().Buckets(c.R.Context()); adminErr == nil {
 			v.CanList, v.HasUsage = true, true
