@@ -33,7 +33,8 @@ type Request struct {
 // Authorize is the one place that decides on access. It returns nil, PermissionDenied with the reason, or another kind
 // if the decision is unknown. It does not report whether the bucket exists.
 func (a *Authority) Authorize(ctx context.Context, who *Identity, req *Request) error {
-	if err := a.refresh(ctx); err != nil && !allowedWhenStale(who, req.Action) {
+	diagnosis := allowedWhenStale(who, req.Action)
+	if err := a.refresh(ctx, req.Optional || diagnosis); err != nil && !diagnosis {
 		return err
 	}
 	since := time.Duration(never)

@@ -147,9 +147,10 @@ func (a *Authority) Stale() error {
 		"this node has not confirmed its access keys and policies within OBJ_AUTH_MAX_AGE (%s): it must reach a majority of the configuration group (group 0)", a.cfg.MaxAge)
 }
 
-// refresh is Stale, but first reads group 0 if that may help, as it does right after a start.
-func (a *Authority) refresh(ctx context.Context) error {
-	if err := a.Stale(); err == nil || a.fresh.retrying() {
+// refresh is Stale, but first reads group 0 if that may help, as it does right after a start. A caller that can do without
+// the read does not repeat one that has failed.
+func (a *Authority) refresh(ctx context.Context, dispensable bool) error {
+	if err := a.Stale(); err == nil || a.fresh.retrying() || dispensable && a.fresh.failing.Load() {
 		return err
 	}
 	_ = a.confirm(ctx, a.callers, a.fresh.now()-a.cfg.MaxAge) // Stale reports a failure

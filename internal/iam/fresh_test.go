@@ -140,3 +140,20 @@ func TestLookupsOfUnknownKeysAreBoundedAndShared(t *testing.T) {
 		}
 	})
 }
+
+// A console page makes many optional checks, and root needs its diagnosis most when the node is cut off.
+func TestANodeThatIsCutOffDoesNotDelayOptionalChecksOrDiagnosis(t *testing.T) {
+	c := iamtest.New(t, iamtest.Options{})
+	root := c.Root()
+	a := iam.New(iam.Config{Source: c.Source, SealKey: c.SealKey, MaxAge: time.Minute})
+	optional := request("s3:ListAllMyBuckets")
+	optional.Optional = true
+	c.Source.Fail(errors.New("cut off"))
+	before := c.Source.Syncs()
+	wantKind(t, a.Authorize(t.Context(), root, optional), oerr.Unavailable) // nothing has failed yet, so this one reads
+	wantKind(t, a.Authorize(t.Context(), root, optional), oerr.Unavailable)
+	must(t, a.Authorize(t.Context(), root, request("admin:GetInfo")))
+	if n := c.Source.Syncs() - before; n != 1 {
+		t.Errorf("%d reads, expected 1", n)
+	}
+}
