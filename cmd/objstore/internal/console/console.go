@@ -17,6 +17,7 @@ import (
 	"objstore/cmd/objstore/internal/console/ui"
 	"objstore/internal/audit"
 	"objstore/internal/iam"
+	"objstore/internal/oerr"
 )
 
 //go:embed *.html
@@ -138,6 +139,8 @@ func (c *console) private(section string, route ui.Route) http.Handler {
 			return nil
 		case errors.Is(err, errSignedOut) && !call.IsRefresh():
 			return call.Redirect(signInURL(call.R), "")
+		case oerr.Is(err, oerr.PermissionDenied) && call.R.Method == http.MethodGet:
+			return &ui.Error{Status: http.StatusForbidden, Message: "You may not open this page: " + call.Message(err) + ". Ask an administrator for access."}
 		}
 		return err
 	})

@@ -198,6 +198,18 @@ func TestFailedSignInsAreLimitedAndAudited(t *testing.T) {
 	}
 }
 
+func TestARefusedPageSaysSoAndNamesTheMissingAction(t *testing.T) {
+	f := newFixture(t, false)
+	cookie, _ := f.signIn(f.iam.Root())
+	f.status, f.body = http.StatusForbidden, `{"kind": "permission_denied", "message": "no policy or grant allows admin:GetInfo"}`
+	for _, page := range []string{"overview", "rdma", "users"} {
+		w := f.send(http.MethodGet, ui.URL(page), nil, cookie)
+		if w.Code != http.StatusForbidden || !strings.Contains(w.Body.String(), "You may not open this page: no policy or grant allows admin:GetInfo.") {
+			t.Errorf("%s has status %d and shows:\n%s", page, w.Code, w.Body)
+		}
+	}
+}
+
 func TestTheListOfBucketsIsPaged(t *testing.T) {
 	f := newFixture(t, false)
 	cookie, _ := f.signIn(f.iam.Root())
