@@ -106,6 +106,7 @@ func (o overviewTest) putAndGet(ctx context.Context, key string) error {
 }
 
 func (o overviewTest) nodeDown() {
+	o.addUser(o.t, "trainer", "read-only")
 	o.kill("n3")
 	o.b.Await("#health h2", "Degraded")
 	o.b.Await("#health p", "Node n3 is down")
@@ -131,11 +132,14 @@ func (o overviewTest) nodeDown() {
 		o.t.Errorf("the button copied %q", copied)
 	}
 
-	for _, section := range []string{"rdma", "buckets", "users"} {
-		if status := o.b.Open(o.page(section)); status != http.StatusOK {
-			o.t.Errorf("with a node down, %s has status %d: %s", section, status, o.b.Text("main"))
+	const object = "bucket=load&key=stored/0"
+	for _, page := range []string{"rdma", "rdma/check", "buckets", "bucket?bucket=load", "objects?bucket=load", "object?" + object, "share?" + object,
+		"users", "user?name=trainer", "new-user", "groups", "new-group", "keys", "new-key", "policies", "policy?name=read-only", "new-policy"} {
+		if status := o.b.Open(o.page(page)); status != http.StatusOK {
+			o.t.Errorf("with a node down, %s has status %d: %s", page, status, o.b.Text("main"))
 		}
-		o.b.Screenshot(section + "-degraded")
+		name, _, _ := strings.Cut(page, "?")
+		o.b.Screenshot(strings.ReplaceAll(name, "/", "-") + "-degraded")
 	}
 	o.open()
 }
@@ -181,6 +185,11 @@ func (o overviewTest) noQuorum() {
 	o.b.Await("#health h2", "Critical")
 	o.b.Await("#health p", "no quorum")
 	o.b.Await("#tile-up", "1 of 4")
+	if status := o.b.Open(o.page("users")); status != http.StatusServiceUnavailable {
+		o.t.Errorf("without a quorum, the list of users has status %d: %s", status, o.b.Text("main"))
+	}
+	o.b.Await("#unavailable .primary", "Open the overview")
+	o.b.Screenshot("unavailable")
 	clock, began := patience.Start(), time.Now()
 	o.open()
 	o.t.Logf("without a quorum, the page loaded in %v", time.Since(began))

@@ -3,6 +3,7 @@ package console
 import (
 	"context"
 	"crypto/tls"
+	"errors"
 	"fmt"
 	"net"
 	"net/http"
@@ -239,6 +240,22 @@ func TestAPageStopsAskingAfterAServerError(t *testing.T) {
 		if body := w.Body.String(); f.requests != 1 || !strings.Contains(body, `class="alert bad"`) && !strings.Contains(body, "is unknown:") || strings.Contains(body, ">None<") {
 			t.Errorf("%s made %d requests, and shows:\n%.3000s", route, f.requests, body)
 		}
+	}
+}
+
+func TestAnOutageLeadsToTheOverviewAndRepeatsOnlyAPage(t *testing.T) {
+	f := newFixture(t, false)
+	cookie, token := f.signIn(f.iam.Root())
+	f.status, f.body = http.StatusServiceUnavailable, fmt.Sprintf(`{"kind": %q, "message": "no quorum"}`, oerr.Unavailable)
+	for method, repeats := range map[string]bool{http.MethodGet: true, http.MethodPost: false} {
+		body := f.send(method, ui.URL("user", "name", "n"), url.Values{"csrf": {token}, "attach": {"admin"}}, cookie).Body.String()
+		if !strings.Contains(body, "Open the overview") || strings.Contains(body, `href="/console/user?name=n">Try again`) != repeats {
+			t.Errorf("%s shows:\n%.3000s", method, body)
+		}
+	}
+	f.iam.Source.Fail(errors.New("cut off"))
+	if body := f.trySignIn("unknown", "secret").Body.String(); !strings.Contains(body, "cut off") || strings.Contains(body, "Open the overview") {
+		t.Errorf("a sign-in during an outage shows:\n%.3000s", body)
 	}
 }
 

@@ -152,7 +152,14 @@ func (c *Call) Redirect(target, notice string) error {
 // Fail sends the error page.
 func (c *Call) Fail(err error) {
 	c.Problem = err
-	if failure := c.Render("error.html", http.StatusText(StatusOf(err)), nil); failure != nil {
+	page, again := "error.html", ""
+	if StatusOf(err) == http.StatusServiceUnavailable {
+		page = "unavailable.html"
+	}
+	if c.R.Method == http.MethodGet { // a link cannot repeat a form
+		again = c.R.URL.RequestURI()
+	}
+	if failure := c.Render(page, http.StatusText(StatusOf(err)), again); failure != nil {
 		http.Error(c.W, failure.Error(), http.StatusInternalServerError)
 	}
 }
