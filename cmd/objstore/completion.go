@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"objstore/internal/parse"
 )
@@ -34,5 +35,13 @@ The packages and make install already install these scripts. The one for bash ne
 				return c.Root().GenFishCompletion(e.out, true)
 			}
 		},
+	}
+}
+
+// unquoteFlagHelp removes the backquotes that name a flag's value in --help. A shell would show them in its completions.
+func unquoteFlagHelp(c *cobra.Command) {
+	c.LocalFlags().VisitAll(func(f *pflag.Flag) { _, f.Usage = pflag.UnquoteUsage(f) })
+	for _, sub := range c.Commands() {
+		unquoteFlagHelp(sub)
 	}
 }

@@ -19,6 +19,7 @@ func TestCompletion(t *testing.T) {
 		// The scripts send these queries.
 		{"__complete admin inf", exitOK, "info\t"},
 		{"__complete server --exi", exitOK, "--existing\t"},
+		{"__complete server --adm", exitOK, "--admin\tADDR:PORT for"},
 	} {
 		if code, out, errs := run(t, nil, strings.Fields(tc.command)...); code != tc.code || !strings.Contains(out+errs, tc.want) {
 			t.Errorf("%s: status %d, want %d and %q: %.200s", tc.command, code, tc.code, tc.want, out+errs)

@@ -56,6 +56,9 @@ func usage(err error) error {
 // execute runs the command line and returns the exit status. Every error is printed here, once.
 func execute(ctx context.Context, args []string, e env) int {
 	root := newRoot(e)
+	if len(args) > 0 && args[0] == cobra.ShellCompRequestCmd {
+		unquoteFlagHelp(root)
+	}
 	root.SetArgs(args)
 	root.SetOut(e.out)
 	root.SetErr(e.err)
@@ -74,15 +77,22 @@ func execute(ctx context.Context, args []string, e env) int {
 }
 
 func newRoot(e env) *cobra.Command {
+	var showVersion bool
 	root := &cobra.Command{
 		Use:           "objstore",
 		Short:         "objstore is an erasure-coded S3 object store for RDMA networks, with metadata replicated by Raft.",
 		SilenceErrors: true,
 		SilenceUsage:  true,
 		Args:          noArguments,
-		RunE:          func(c *cobra.Command, _ []string) error { return c.Help() },
+		RunE: func(c *cobra.Command, _ []string) error {
+			if showVersion {
+				return runVersion(c.Context(), e, &versionOptions{})
+			}
+			return c.Help()
+		},
 	}
 	root.SetFlagErrorFunc(func(_ *cobra.Command, err error) error { return usage(parse.FlagError(err)) })
+	parse.BoolVar(root.Flags(), &showVersion, "version", false, "show the version of this binary")
 	root.CompletionOptions.DisableDefaultCmd = true
 	root.AddCommand(newServer(e), newDev(e), newAdmin(e), newCluster(e), newRecover(e), newConfig(e), newVersion(e), newHealthcheck(e), newBench(e), newRDMABench(e), newPFCCheck(e), newCompletion(e))
 	return root

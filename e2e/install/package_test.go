@@ -76,6 +76,7 @@ func checkFreshInstall(c *container, m manager) {
 	c.expect("systemd-analyze verify /usr/lib/systemd/system/objstore.service", "")
 	c.expect("stat -c '%a %U' /etc/objstore/objstore.env", "600 root")
 	c.expect("objstore version | cut -d' ' -f2", "1.0.0~rc1")
+	c.expect("pfc-check --version", "pfc-check version 1.0.0~rc1")
 	c.runAs("alice", `pfc-check explain limit.memlock
 		cd /usr/share
 		for program in objstore pfc-check; do

@@ -23,11 +23,15 @@ import (
 	"objstore/internal/parse"
 )
 
+// version is set at link time.
+var version = "devel"
+
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	at := cli.Live(os.Stdout, os.Stderr)
 	at.Environ, at.Nodes, at.Saved = os.Environ(), nodes, saved
 	c := cli.New(at)
+	c.Version = version
 	err := c.ExecuteContext(ctx)
 	stop()
 	os.Exit(status(err))
