@@ -12,6 +12,7 @@ import (
 	"net/url"
 	"regexp"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -29,15 +30,15 @@ type fixture struct {
 	handler  http.Handler
 	now      time.Time
 	events   []audit.Event
-	requests int
-	status   int // of the backend's responses
+	requests atomic.Int64 // a page may send several at once
+	status   int          // of the backend's responses
 	body     string
 }
 
 func newFixture(t *testing.T, allowHTTP bool) *fixture {
 	f := &fixture{T: t, iam: iamtest.New(t, iamtest.Options{}), now: time.Now(), status: http.StatusTeapot}
 	backend := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		f.requests++
+		f.requests.Add(1)
 		w.WriteHeader(f.status)
 		_, _ = w.Write([]byte(f.body))
 	})
@@ -235,10 +236,10 @@ func TestAPageStopsAskingAfterAServerError(t *testing.T) {
 	for _, route := range []string{"GET bucket", "GET objects", "GET object", "POST bucket/quota", "POST bucket/versioning", "POST bucket/delete",
 		"POST objects/delete", "GET buckets", "POST buckets", "POST user"} {
 		method, page, _ := strings.Cut(route, " ")
-		f.requests = 0
+		f.requests.Store(0)
 		w := f.send(method, ui.URL(page, "bucket", "photos", "key", "k", "name", "n"), form, cookie)
-		if body := w.Body.String(); f.requests != 1 || !strings.Contains(body, `class="alert bad"`) && !strings.Contains(body, "is unknown:") || strings.Contains(body, ">None<") {
-			t.Errorf("%s made %d requests, and shows:\n%.3000s", route, f.requests, body)
+		if body := w.Body.String(); f.requests.Load() != 1 || !strings.Contains(body, `class="alert bad"`) && !strings.Contains(body, "is unknown:") || strings.Contains(body, ">None<") {
+			t.Errorf("%s made %d requests, and shows:\n%.3000s", route, f.requests.Load(), body)
 		}
 	}
 }
@@ -293,8 +294,8 @@ func TestEveryRouteNeedsASessionAndEveryChangeItsToken(t *testing.T) {
 			}
 		}
 	}
-	if f.requests > 0 || !f.signedIn(cookie) {
-		t.Errorf("%d refused requests reached the API, or one ended the session", f.requests)
+	if f.requests.Load() > 0 || !f.signedIn(cookie) {
+		t.Errorf("%d refused requests reached the API, or one ended the session", f.requests.Load())
 	}
 }
 
