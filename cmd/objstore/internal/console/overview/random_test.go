@@ -86,7 +86,7 @@ func TestBothPagesRenderAnyAnswersAndAgree(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	garbage := regexp.MustCompile(`.{0,60}(NaN|Inf\b|%!|ZgotmplZ|<nil>|&lt;nil|value="-).{0,60}`)
+	garbage := regexp.MustCompile(`NaN|Inf\b|%!|ZgotmplZ|<nil>|&lt;nil|value="-`)
 	tileTone := regexp.MustCompile(`(?s)id="tile-rdma".*?<strong class="(\w*)"`)
 	for seed := range uint64(150) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
@@ -96,10 +96,11 @@ func TestBothPagesRenderAnyAnswersAndAgree(t *testing.T) {
 				if err := s.Routes[0].Handle(api.call(t, w, site, s)); err != nil {
 					t.Fatal(err)
 				}
-				if found := garbage.FindString(w.Body.String()); found != "" {
-					t.Errorf("%s contains %s", s.Name, found)
+				page := w.Body.String()
+				if at := garbage.FindStringIndex(page); at != nil {
+					t.Errorf("%s contains %.130s", s.Name, page[max(0, at[0]-60):])
 				}
-				return w.Body.String()
+				return page
 			}
 			overview, details := render(Section()), render(rdma.Section())
 			if api.denied != "" && slices.ContainsFunc(api.asked, func(uri string) bool { return strings.HasPrefix(uri, "/v1/traffic") }) {
