@@ -39,6 +39,8 @@ TEST_TIMEOUT ?= 40m
 
 # Packages whose concurrency is worth the race detector's slowness; metadata itself and internal/lint have none.
 RACE := ./admin/... ./client/... ./cluster/... ./cmd/... $(addprefix ./internal/,clientwait fabric/... loadgen verbs/... wire/...) ./metadata/host/... ./metadata/router ./object/... ./repair/... ./s3/... ./shard/...
+# Go 1.26's race detector crashes at random in tests that use testing/synctest (https://go.dev/issue/78156).
+RACE_TOOLCHAIN ?= go1.27.3
 
 .PHONY: build binary install uninstall dist dev test test-slow tools vet lint unit race e2e demo-rdma test-softroce test-s3rdma double check bench bench-peer bench-scale bench-s3rdma bench-softroce clean
 
@@ -72,7 +74,7 @@ test:
 test-slow:
 	@[ "$$(id -u)" -eq 0 ] || { echo "make test-slow mounts file systems and needs root. make test does not." >&2; exit 1; }
 	$(MAKE) -j1 tools demo-rdma fabric-short
-	@GO=$(GO) TEST_TIMEOUT=$(TEST_TIMEOUT) RACE='$(RACE)' scripts/test slow
+	@GO=$(GO) TEST_TIMEOUT=$(TEST_TIMEOUT) RACE='$(RACE)' RACE_TOOLCHAIN=$(RACE_TOOLCHAIN) scripts/test slow
 
 tools:
 	scripts/test-tools
@@ -88,7 +90,7 @@ unit:
 	packages=$$($(GO) list ./...) && $(GO) test -timeout $(TEST_TIMEOUT) $$(grep -v /e2e <<<"$$packages")
 
 race:
-	$(GO) test -race -short -timeout $(TEST_TIMEOUT) $(RACE)
+	GOTOOLCHAIN=$(RACE_TOOLCHAIN) $(GO) test -race -short -timeout $(TEST_TIMEOUT) $(RACE)
 
 # One package at a time: each test has a cluster of its own on this machine's cores.
 e2e:
