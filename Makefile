@@ -26,7 +26,9 @@ LDFLAGS  = -s -w -X main.version=$(VERSION)
 BUILD    = $(GO) build -ldflags '$(LDFLAGS)'
 
 # The version comes from git describe above; stamping would fail where git distrusts the folder's owner.
-export GOFLAGS += -buildvcs=false
+export GOFLAGS += -buildvcs=false -trimpath
+# As in the shipped binary, so that builds, tests and linters share one compilation.
+export CGO_ENABLED = 0
 
 ARCHES ?= amd64 arm64
 DIST_DIR ?= dist
@@ -90,7 +92,7 @@ unit:
 	packages=$$($(GO) list ./...) && $(GO) test -timeout $(TEST_TIMEOUT) $$(grep -v /e2e <<<"$$packages")
 
 race:
-	GOTOOLCHAIN=$(RACE_TOOLCHAIN) $(GO) test -race -short -timeout $(TEST_TIMEOUT) $(RACE)
+	CGO_ENABLED=1 GOTOOLCHAIN=$(RACE_TOOLCHAIN) $(GO) test -race -short -timeout $(TEST_TIMEOUT) $(RACE)
 
 # One package at a time: each test has a cluster of its own on this machine's cores.
 e2e:
@@ -118,7 +120,7 @@ check: vet
 	CGO_ENABLED=0 $(GO) build ./...
 	CGO_ENABLED=0 GOARCH=arm64 $(GO) build ./...
 	CGO_ENABLED=0 $(GO) build -tags nordma ./...
-	$(GO) build -race -o bin/objstore-race ./cmd/objstore
+	CGO_ENABLED=1 $(GO) build -race -o bin/objstore-race ./cmd/objstore
 
 bench: binary
 	$(GO) run ./scripts/bench -binary bin/objstore $(BENCH_ARGS)
