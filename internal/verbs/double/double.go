@@ -1,6 +1,6 @@
 // Package double gives tests an emulated mlx5 adapter below the genuine libibverbs and libmlx5. A preloaded C library
 // plays the kernel driver and the hardware, and copies memory between the processes that share a folder, the fabric.
-// docs/testing.md describes the device syntax, the faults and the limits of the model. No speed measured on it says
+// README.md describes the device syntax, the faults and the limits of the model. No speed measured on it says
 // anything about RDMA. The package imports nothing of objstore.
 //
 //	double.go  Build, Env and fault injection

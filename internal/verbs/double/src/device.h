@@ -1,4 +1,4 @@
-/* An emulated mlx5 adapter, preloaded below the genuine libibverbs and libmlx5. See docs/testing.md.
+/* An emulated mlx5 adapter, preloaded below the genuine libibverbs and libmlx5. See internal/verbs/double/README.md.
  *
  * The kernel's part:   libc.c (intercepted calls), command.c, query.c, qp.c, event.c, config.c, sysfs.c
  * The hardware's part: engine.c (the thread), requester.c, responder.c, route.c, cq.c, dma.c

@@ -1,4 +1,4 @@
-/* Fault injection: lines "KIND OP VALUE COUNT [DEVICE[:PORT]]", which docs/testing.md explains. They come from the file
+/* Fault injection: lines "KIND OP VALUE COUNT [DEVICE[:PORT]]", which internal/verbs/double/README.md explains. They come from the file
  * that RDMA_DOUBLE_FAULTS names if it exists, otherwise from `faults`. Each process counts for itself. */
 #include "device.h"
 #include <sys/stat.h>
