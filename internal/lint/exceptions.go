@@ -10,6 +10,19 @@ func longFunctions() map[string]string {
 	}
 }
 
+// sleepingTests may sleep, by "folder:function", for the reason given.
+func sleepingTests() map[string]string {
+	const latency = "the fake device's latency is the condition under test"
+	return map[string]string{
+		"e2e/s3rdma:cpuRate": "the interval of a measurement",
+		"e2e/s3rdma:TestTwoRailsCarryBurstsWithoutReconnecting": "the idle time between bursts is the fault",
+		"internal/wire:TestRequestsInFlightAreBoundedInBytes":   "no event shows that a socket is not being read",
+		"shard/rdma:execute": latency,
+		"shard/rdma:TestInFlightBytesNeverExceedTheBudget":     latency,
+		"shard/rdma:TestOneReaderOfThreeSendersKeepsItsBudget": latency,
+	}
+}
+
 // unreadSettings are fields of config.Settings that no selector outside internal/config names, for the reason given.
 func unreadSettings() map[string]string {
 	return map[string]string{}

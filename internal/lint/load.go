@@ -40,6 +40,11 @@ func (f *File) Dir() string {
 // line returns the line of a position.
 func (f *File) line(p token.Pos) int { return f.Fset.Position(p).Line }
 
+// source returns the text of a node.
+func (f *File) source(n ast.Node) []byte {
+	return f.Src[f.Fset.Position(n.Pos()).Offset:f.Fset.Position(n.End()).Offset]
+}
+
 // Problem is one violation.
 type Problem struct {
 	Path string

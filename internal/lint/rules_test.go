@@ -57,6 +57,10 @@ func TestEachRuleFindsItsExample(t *testing.T) {
 		{CheckStyle, "object/a_test.go", doc + "\nfunc f() {\n\tfor !g() {\n\t\ttime.Sleep(1)\n\t}\n}\n", "time.Sleep"},
 		{CheckStyle, "object/a_test.go", doc + "\nfunc f() {\n\tfor time.Now().Before(d) {\n\t\ttime.Sleep(1)\n\t}\n}\n", ""},
 		{CheckStyle, "object/a_test.go", doc + "\nimport _ \"testing/synctest\"\n\nfunc f() { time.Sleep(1) }\n", ""},
+		{CheckStyle, "object/a_test.go", doc + "\nfunc f() { <-time.After(1) }\n", "<-time.After"},
+		{CheckStyle, "object/a_test.go", doc + "\nfunc f() {\n\tselect {\n\tcase <-c:\n\tcase <-time.After(1):\n\t}\n}\n", ""},
+		{CheckStyle, "object/a_test.go", doc + "\nfunc f() {\n\tselect {\n\tcase <-c:\n\t\t<-time.After(1)\n\t}\n}\n", "<-time.After"},
+		{CheckStyle, "object/a_test.go", doc + "\nfunc f() { inBubble(t, func() { <-time.After(1) }) }\n", ""},
 
 		{CheckSettings, "internal/config/a.go", doc + "\ntype Settings struct{ Ignored bool }\n", "Ignored is read by nothing"},
 
@@ -68,6 +72,7 @@ func TestEachRuleFindsItsExample(t *testing.T) {
 		{CheckText, "README.md", "a bucket/" + "root/x\n", ""},
 		{CheckText, "README.md", "set `OBJ_NO_SUCH=1`\n", "OBJ_NO_SUCH is no setting"},
 		{CheckText, "README.md", "the OBJ_META_… settings\n", ""},
+		{CheckText, "README.md", "OBJ_E2E_SOAK=1 go test\n", ""},
 	} {
 		f, err := NewFile(c.path, []byte(c.src))
 		if err != nil {

@@ -65,8 +65,9 @@ func (f *File) longFunctions() []Problem {
 	return out
 }
 
-// sleeps finds time.Sleep in tests. Two forms are good: the pause of a loop that polls a condition under a deadline, and
-// a synctest bubble, where sleeping takes no time and is deterministic.
+// sleeps finds time.Sleep and bare receives from time.After in tests. Two forms are good: the pause of a loop that
+// polls a condition under a deadline, and a synctest bubble, where sleeping takes no time and is deterministic. A file
+// that imports synctest counts as a bubble, and so does a function that calls its package's helper inBubble.
 func (f *File) sleeps() []Problem {
 	if bytes.Contains(f.Src, []byte(`"testing/synctest"`)) {
 		return nil
@@ -74,31 +75,44 @@ func (f *File) sleeps() []Problem {
 	var out []Problem
 	for _, d := range f.AST.Decls {
 		fn, ok := d.(*ast.FuncDecl)
-		if !ok || fn.Body == nil {
+		if !ok || fn.Body == nil || sleepingTests()[f.Dir()+":"+fn.Name.Name] != "" {
 			continue
 		}
-		var loops []ast.Node // for statements that look at the clock
-		ast.Inspect(fn, func(n ast.Node) bool {
-			if loop, ok := n.(*ast.ForStmt); ok && looksAtClock(loop) {
-				loops = append(loops, loop)
-			}
-			return true
-		})
-		ast.Inspect(fn, func(n ast.Node) bool {
-			s, ok := n.(*ast.SelectorExpr)
-			if !ok || exprName(s) != "time.Sleep" {
-				return true
-			}
-			for _, l := range loops {
-				if l.Pos() < s.Pos() && s.End() < l.End() {
-					return true
-				}
-			}
-			out = append(out, Problem{f.Path, f.line(s.Pos()), "time.Sleep in a test: poll a condition under a deadline"})
-			return true
-		})
+		if bytes.Contains(f.source(fn), []byte("inBubble(")) {
+			continue
+		}
+		for _, n := range findSleeps(fn) {
+			out = append(out, Problem{f.Path, f.line(n.Pos()), "time.Sleep or <-time.After in a test: " +
+				"poll a condition under a deadline, or use testing/synctest (internal/lint/exceptions.go)"})
+		}
 	}
 	return out
+}
+
+// findSleeps returns the sleeps in fn that are outside loops with a deadline.
+func findSleeps(fn *ast.FuncDecl) []ast.Node {
+	var found []ast.Node
+	selected := map[ast.Stmt]bool{} // the cases of select statements
+	ast.Inspect(fn, func(n ast.Node) bool {
+		switch n := n.(type) {
+		case *ast.ForStmt:
+			return !looksAtClock(n)
+		case *ast.CommClause:
+			selected[n.Comm] = true
+		case *ast.SelectorExpr:
+			if exprName(n) == "time.Sleep" {
+				found = append(found, n)
+			}
+		case *ast.ExprStmt:
+			if receive, ok := n.X.(*ast.UnaryExpr); ok && !selected[n] {
+				if call, ok := receive.X.(*ast.CallExpr); ok && exprName(call.Fun) == "time.After" {
+					found = append(found, n)
+				}
+			}
+		}
+		return true
+	})
+	return found
 }
 
 func looksAtClock(n ast.Node) bool {
