@@ -107,7 +107,8 @@ func Describe(a Arithmetic) []string {
 
 // together is the sentence about the whole: what is served needs shards and metadata.
 func together(a Arithmetic) string {
-	more := fmt.Sprintf(". With more down, buckets may be unavailable. Permanently losing %d of a group's %d replicas loses its metadata", a.MetaDown()+1, a.RF)
+	more := fmt.Sprintf(". With more down, buckets may be unavailable. "+
+		"Permanently losing %d of a group's %d replicas requires objstore recover, so keep the surviving drives", a.MetaDown()+1, a.RF)
 	r, w, u := a.ServeReads(), a.ServeWrites(), a.Unit
 	switch {
 	case r == 0 && a.ReadDown() == 0:

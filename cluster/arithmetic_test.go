@@ -106,7 +106,7 @@ func TestTheSentencesSayWhatHoldsAndWhatDoesNot(t *testing.T) {
 		{Arithmetic{unitNode, 4, erasure.Profile{K: 2, M: 2}, 3, 3}, []string{
 			"Profile 2+2 on 4 nodes: each object is 2 data and 2 parity shards on 4 different nodes.",
 			"survive the loss of any 2 nodes", "a write needs 3 of its 4 shards, so any 1 node of a placement group may be down",
-			"acknowledged with only 3 shards survives the loss of any 1 node", "2 must be up", "Permanently losing 2 of a group's 3 replicas", "with any 1 node down, all reads and writes work",
+			"acknowledged with only 3 shards survives the loss of any 1 node", "2 must be up", "Permanently losing 2 of a group's 3 replicas requires objstore recover", "with any 1 node down, all reads and writes work",
 		}},
 		{Arithmetic{unitDrive, 4, erasure.Profile{K: 2, M: 2}, 3, 3}, []string{"on 4 drives", "with any 1 drive down, all reads and writes work"}},
 		{Arithmetic{unitNode, 12, erasure.Profile{K: 8, M: 4}, 5, 5}, []string{"a write needs 10 of its 12 shards", "any 2 nodes", "survive the loss of any 4 nodes"}},
