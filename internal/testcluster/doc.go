@@ -1,0 +1,18 @@
+// Package testcluster starts objstore processes for tests, benchmarks and the demo.
+//
+// Most process tests wait for timers, so many clusters run at once. No two may share an address, a
+// port or a folder, whether they belong to one test run or to several. A cluster therefore gets
+// either a loopback subnet (Reserve) or, if its addresses are fixed, a network namespace
+// (RunIsolated).
+//
+//	binary.go   the one static binary that all process tests run
+//	process.go  a child process with a log file
+//	dev.go      Dev: a cluster run by `objstore dev`
+//	node.go     Node: one `objstore server`, with its own address, binary and environment
+//	cluster.go  Cluster: forms, awaits and stops Nodes
+//	network.go  Network: a private loopback subnet
+//	isolate.go  RunIsolated: each test of a package in its own process and network namespace
+//	testing.go  Start, Manage and Soak, for tests; the other files return errors instead
+//
+// Different clusters may be used concurrently. One cluster is started and stopped by one goroutine.
+package testcluster

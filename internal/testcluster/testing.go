@@ -1,0 +1,93 @@
+package testcluster
+
+import (
+	"os"
+	"path/filepath"
+	"slices"
+	"testing"
+)
+
+// EnvSoak is set to 1 to run the tests that call Soak.
+const EnvSoak = "E2E_SOAK"
+
+// Soak skips a test that is too long for CI, unless EnvSoak is set.
+func Soak(tb testing.TB) {
+	tb.Helper()
+	if os.Getenv(EnvSoak) != "1" {
+		tb.Skip("runs in make soak")
+	}
+}
+
+// MustBinary is Binary for a test.
+func MustBinary(tb testing.TB) string {
+	tb.Helper()
+	binary, err := Binary()
+	if err != nil {
+		tb.Fatal(err)
+	}
+	return binary
+}
+
+// MustReserve claims a Network until the test ends.
+func MustReserve(tb testing.TB) *Network {
+	tb.Helper()
+	network, err := Reserve()
+	if err != nil {
+		tb.Fatal(err)
+	}
+	tb.Cleanup(network.Close)
+	return network
+}
+
+// Settings returns the settings that tests start from, followed by overrides. They shorten the
+// waits for background work, and make a test independent of the free space on the machine.
+func Settings(overrides ...string) []string {
+	return slices.Concat([]string{"OBJ_META_GROUPS=2", "OBJ_GARBAGE_GRACE=1s", "OBJ_REPAIR_AGE=1s",
+		"OBJ_DRIVE_RESERVE_BYTES=16MiB"}, overrides)
+}
+
+// Start starts d until the test ends. An empty Binary, Dir or Host gets the binary under test, a
+// temporary folder or an address on a Network.
+func Start(tb testing.TB, d *Dev) *Dev {
+	tb.Helper()
+	if d.Binary == "" {
+		d.Binary = MustBinary(tb)
+	}
+	if d.Dir == "" {
+		d.Dir = filepath.Join(tb.TempDir(), "dev")
+	}
+	if d.Host == "" {
+		d.Host = MustReserve(tb).Host(1)
+	}
+	Manage(tb, d)
+	if err := d.Start(tb.Context()); err != nil {
+		tb.Fatal(err)
+	}
+	return d
+}
+
+// Managed is a Dev or a Cluster.
+type Managed interface {
+	Stop() error
+	Logs() []string
+}
+
+// Manage stops a cluster when the test ends, and shows the end of its logs if the test failed.
+// Create the cluster's temporary folders first, so that they are removed after the stop.
+func Manage(tb testing.TB, c Managed) {
+	tb.Cleanup(func() {
+		if err := c.Stop(); err != nil {
+			tb.Error(err)
+		}
+		if !tb.Failed() {
+			return
+		}
+		for _, log := range c.Logs() {
+			text, err := os.ReadFile(log)
+			if err != nil {
+				text = []byte(err.Error())
+			}
+			tb.Logf("%s:\n%s", log, Tail(string(text)))
+		}
+	})
+}
