@@ -51,7 +51,7 @@ func TestEveryRefusalOfRDMACountsAsADecline(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, outcome := range []string{rdma.Served, rdma.Failed, rdma.Declined, rdma.Denied, rdma.Malformed} {
+	for _, outcome := range []string{rdma.Served, rdma.Failed, rdma.S3Error, rdma.Declined, rdma.Denied, rdma.Malformed} {
 		m.S3RDMA("GetObject", outcome, "reason")
 	}
 	if got := m.Meter().Read().Events; !maps.Equal(got, map[meter.Event]uint64{{Kind: meter.Decline, Reason: "reason"}: 3}) {

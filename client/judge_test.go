@@ -32,6 +32,8 @@ func TestAnAnswerIsTakenForDoneOnlyWhenAllOfItSaysSo(t *testing.T) {
 		{"a GET of more bytes than the memory has", true, 200, "200", "11", false, false},
 		{"no count", true, 200, "200", "", false, false},
 		{"a negative count", true, 200, "200", "-1", false, false},
+		{"a failed PUT", false, 500, "500", "", false, false},
+		{"a failed GET", true, 500, "500", "7", false, false},
 		{"an error", false, 403, "", "", false, false},
 	} {
 		r := &http.Response{StatusCode: c.status, Header: http.Header{}, Body: io.NopCloser(strings.NewReader("<Error><Code>X</Code></Error>"))}

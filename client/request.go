@@ -36,7 +36,7 @@ type Error struct {
 	Status  int // HTTP
 	Code    string
 	Message string
-	Reason  string // of a server that moved nothing over RDMA; "" when it did not say
+	Reason  string // why an RDMA transfer was refused or failed, such as mtu; "" when the server did not say
 
 	retryAfter time.Duration
 }

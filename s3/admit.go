@@ -111,7 +111,7 @@ func (q *request) checkHeader(name string, values []string) error {
 	}
 	// The gate takes every aws-chunked body for data, even an empty one.
 	if name == "X-Amz-Meta-Rdma-Token" && rdma.ForeignRequest(q.r.Header) && q.isUnknownRDMAUpload(name) {
-		return q.declineRDMA(rdma.ReasonForeignHeaders, nil, 0)
+		return q.declineUnknownRDMA()
 	}
 	if len(values) != 1 && !listHeaders.match(name) {
 		return apierr.Errorf(apierr.InvalidArgument, "The header %s is given %d times.", strings.ToLower(name), len(values))
@@ -127,7 +127,7 @@ func invalidHeader(name, expected string) error {
 
 func (q *request) checkUnusedHeader(name, value string) error {
 	if q.isUnknownRDMAUpload(name) {
-		return q.declineRDMA(rdma.ReasonForeignHeaders, nil, 0)
+		return q.declineUnknownRDMA()
 	}
 	if value == "" || checksumOptions.match(name) {
 		return nil

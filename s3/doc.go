@@ -23,7 +23,7 @@
 //	unsupported.go                   the headers and parameters that get 501
 //	path.go                          bucket and key: the one parser for paths and copy sources
 //	rdma.go, connect.go              bodies that travel over RDMA, judged by s3/rdma; connections for that
-//	rdmarefusal.go                   responses to RDMA requests that are denied, declined or meet overload
+//	rdmarefusal.go                   responses to RDMA requests that are denied, declined, meet overload or fail
 //	body.go checksum.go crc.go       bodies: modes, digests, verdicts; x-amz-checksum-*; combining CRCs
 //	etag.go                          ETags: MD5, or opaque
 //	meta.go condition.go httprange.go  stored headers; If-*; Range and partNumber

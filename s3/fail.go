@@ -21,8 +21,8 @@ func (q *request) fail(err error) {
 	if q.w.status != 0 {
 		panic(http.ErrAbortHandler)
 	}
-	_ = q.closeRDMA() // no answer while work is posted
-	e := apierr.From(err)
+	closeErr := q.closeRDMA() // no answer while work is posted
+	e := q.failRDMA(apierr.From(err), closeErr)
 	q.hurryBody(e.Code)
 	q.drainBody()
 	h := q.w.Header()

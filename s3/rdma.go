@@ -15,6 +15,7 @@ type overRDMA struct {
 	declined bool   // the answer says so in x-amz-rdma-reply
 	reason   string // of the decline
 	asOK     bool   // and is HTTP 200 although it is an error: the form from which some clients go on over HTTP
+	failure  string // the reason of an accepted transfer's 500
 	queued   bool   // it has a place in Handler.rdmaQueue
 	guard    *clientwait.Guard
 }
@@ -82,10 +83,12 @@ func (q *request) countRDMA() {
 	case v.Outcome != rdma.Served:
 	case q.rdma.declined:
 		q.h.rdma.Done(q.opName(), rdma.Declined, q.rdma.reason)
-	case q.err != nil:
+	case q.err == nil:
+		q.h.rdma.Done(q.opName(), rdma.Served, rdma.ReasonNone)
+	case q.rdma.failure != "" || apierr.From(q.err).Code == apierr.ClientClosed:
 		q.h.rdma.Done(q.opName(), rdma.Failed, rdma.ReasonNone)
 	default:
-		q.h.rdma.Done(q.opName(), rdma.Served, rdma.ReasonNone)
+		q.h.rdma.Done(q.opName(), rdma.S3Error, rdma.ReasonNone)
 	}
 }
 

@@ -150,6 +150,7 @@ func TestAPutThatAsksForRDMAStoresNothingWithoutADevice(t *testing.T) {
 		{"X-Rdma-Info", rdmaToken, "X-Amz-Rdma-Token", rdmaToken},
 		{"X-Amz-Rdma-Protocol", "hipobj-rc-v2", "X-Amz-Rdma-Op", "put"},
 		{"X-Amz-Meta-Rdma-Token", rdmaToken},
+		{"X-Amz-Rc-Rdma-Token", "00000000000000000000ffff0a000002:4705:01f2e973:00007f1234560000:0000000000400000"},
 		{"X-Amz-Rdma-Token", "rc:000102030405060708090a0b0c0d0e0f:7f12:4096:77"},
 	}
 	own := [][]string{
@@ -286,7 +287,7 @@ type memory struct {
 	b      []byte
 	refuse error
 	fail   bool  // the transfer breaks when it is closed
-	late   error // of the first write
+	late   error // of the first read or write
 	closed int
 	seen   rdma.Transfer
 }
@@ -307,6 +308,9 @@ type memoryMover struct {
 }
 
 func (v *memoryMover) Read(p []byte) (int, error) {
+	if v.m.late != nil {
+		return 0, v.m.late
+	}
 	if len(v.rest) == 0 {
 		return 0, io.EOF
 	}
@@ -332,7 +336,7 @@ func (v *memoryMover) Close() error {
 	defer v.m.mu.Unlock()
 	v.m.closed++
 	if v.m.fail {
-		return errors.New("completion with error")
+		return &rdma.Failure{Reason: "mtu", Advice: "set the MTU", Err: errors.New("completion with error")}
 	}
 	return nil
 }
@@ -391,9 +395,9 @@ func TestRDMAFailuresAreNeverSuccess(t *testing.T) {
 		{"the object does not fit", "GET", "/bucket/there", tokenOf(9), &memory{b: make([]byte, 9)}, 501, "501", "GetObject declined window"},
 		{"somebody else's memory", "PUT", "/bucket/key", tokenOf(10), &memory{refuse: &rdma.Refusal{Reason: "address", Denied: true}}, 403, "", "PutObject denied address"},
 		{"no route", "PUT", "/bucket/key", tokenOf(10), &memory{refuse: &rdma.Refusal{Reason: "unreachable"}}, 501, "501", "PutObject declined unreachable"},
-		{"the client's memory ends early", "PUT", "/bucket/key", tokenOf(10), &memory{b: body[:5]}, 500, "", "PutObject failed "},
-		{"a write was not delivered", "GET", "/bucket/there", tokenOf(10), &memory{b: make([]byte, 10), fail: true}, 500, "", "GetObject failed "},
-		{"a write past the window", "GET", "/bucket/there", tokenOf(10), &memory{b: make([]byte, 5)}, 500, "", "GetObject failed "},
+		{"the client's memory ends early", "PUT", "/bucket/key", tokenOf(10), &memory{b: body[:5]}, 500, "500", "PutObject failed "},
+		{"a write was not delivered", "GET", "/bucket/there", tokenOf(10), &memory{b: make([]byte, 10), fail: true}, 500, "500", "GetObject failed "},
+		{"a write past the window", "GET", "/bucket/there", tokenOf(10), &memory{b: make([]byte, 5)}, 500, "500", "GetObject failed "},
 	} {
 		ts, v := startRDMA(t, rdma.Config{}, c.mem)
 		ts.do(t, "PUT", "/bucket/there", body)

@@ -1,6 +1,7 @@
 package s3
 
 import (
+	"cmp"
 	"errors"
 	"net/http"
 	"strings"
@@ -82,9 +83,34 @@ func (q *request) tooManyRequests(connect bool, rawQuery string) error {
 	return q.declineRDMA(rdma.ReasonRequests, &rdma.Refusal{Reason: rdma.ReasonRequests, Overload: true}, 0)
 }
 
-// replyRDMA sets the headers of a decline and returns the HTTP status to send. The reply header is 501 for overload too,
-// because clients that do not retry fall back to HTTP on that value.
+// failRDMA marks an accepted transfer that ends with 500 as failed, and adds the cause to its
+// error. It returns other errors unchanged. closeErr is what closing the transfer returned.
+func (q *request) failRDMA(e *apierr.Error, closeErr error) *apierr.Error {
+	if !q.servesRDMA() || e.Code != apierr.InternalError {
+		return e
+	}
+	q.rdma.failure = rdma.ReasonInternal
+	failed := &apierr.Error{Code: e.Code, Detail: e.Detail, Err: e}
+	if f, ok := errors.AsType[*rdma.Failure](errors.Join(e, closeErr)); ok {
+		q.rdma.failure = f.Reason
+		failed.Detail = "The RDMA transfer failed (" + f.Reason + "): " + cmp.Or(f.Advice, "the node's log has the details")
+	}
+	return failed.With("Reason", q.rdma.failure)
+}
+
+// declineUnknownRDMA declines and counts an upload whose RDMA protocol the gate did not recognize.
+func (q *request) declineUnknownRDMA() error {
+	q.h.rdma.Done(q.opName(), rdma.Declined, rdma.ReasonForeignHeaders)
+	return q.declineRDMA(rdma.ReasonForeignHeaders, nil, 0)
+}
+
+// replyRDMA sets the headers of a failure or a decline and returns the HTTP status to send. The reply
+// header is 501 for overload too, because clients that do not retry fall back to HTTP on that value.
 func (q *request) replyRDMA(h http.Header, status int) int {
+	if q.rdma.failure != "" {
+		setRDMAHeader(h, rdma.HeaderReply, "500")
+		setRDMAHeader(h, rdma.HeaderReason, q.rdma.failure)
+	}
 	if !q.rdma.declined {
 		return status
 	}

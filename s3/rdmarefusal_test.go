@@ -114,6 +114,7 @@ func TestForeignClientsNeverGetTheOKDecline(t *testing.T) {
 		for _, method := range []string{"GET", "PUT"} {
 			for i, a := range []answer{
 				ts.infoDo(t, method, rdmaToken),
+				ts.rdmaDo(t, method, "/bucket/key", "X-Amz-Rc-Rdma-Token", "token"),
 				ts.rdmaDo(t, method, "/bucket/key", "X-CuObj-RDMA-Descr", rdmaToken),
 				ts.rdmaDo(t, method, "/bucket/key", rdma.HeaderToken, strings.Repeat("a", 88)),
 			} {
@@ -178,5 +179,66 @@ func TestHeaderNamesAreSpelledAsClientsCompareThem(t *testing.T) {
 				t.Errorf("%s with %v: expected the spelling %s in\n%s", c.method, c.headers, name, raw)
 			}
 		}
+	}
+}
+
+func TestAFailedTransferCarriesReply500AndItsCause(t *testing.T) {
+	broken := &rdma.Failure{Reason: "no_answer", Advice: "check the route", Err: io.ErrClosedPipe}
+	for _, cfg := range []rdma.Config{{}, {DeclineOK: true}} {
+		for _, c := range []struct {
+			reason, message string
+			mem             *memory
+		}{
+			{"no_answer", "check the route", &memory{late: broken}},
+			{"mtu", "set the MTU", &memory{fail: true}}, // only Close knows the cause
+			{"internal", "internal error", &memory{late: io.ErrClosedPipe}},
+		} {
+			ts, v := startRDMA(t, cfg, c.mem)
+			ts.do(t, "PUT", "/bucket/key", []byte("x"))
+			part := "?partNumber=1&uploadId=" + startUpload(t, ts, "key")
+			for _, r := range [][2]string{{"GET", ""}, {"PUT", ""}, {"PUT", part}} {
+				a := ts.rdmaDo(t, r[0], "/bucket/key"+r[1], rdma.HeaderToken, tokenOf(1))
+				got, body := a.rdma(), string(a.body)
+				if got.status != 500 || got.reply != "500" || got.etag != "" || a.Header.Get(rdma.HeaderReason) != c.reason ||
+					!strings.Contains(body, "<Reason>"+c.reason+"<") || !strings.Contains(body, c.message) || strings.Contains(body, "pipe") {
+					t.Errorf("%v, expected 500 for %s: %v %s", r, c.reason, a.Header, body)
+				}
+				if counted := v.take(); !strings.HasSuffix(counted, " failed ") {
+					t.Errorf("%v: counted %q", r, counted)
+				}
+			}
+		}
+	}
+}
+
+func TestOrdinaryS3ErrorsAreNotFailedTransfers(t *testing.T) {
+	ts, v := startRDMA(t, rdma.Config{}, &memory{b: []byte("y")})
+	ts.do(t, "PUT", "/bucket/key", []byte("x"))
+	for _, c := range []struct {
+		method, key string
+		headers     []string
+		engine      error
+		status      int
+	}{
+		{"GET", "none", nil, nil, 404},
+		{"GET", "key", []string{"If-None-Match", "*"}, nil, 304},
+		{"GET", "key", []string{"If-Match", `"other"`}, nil, 412},
+		{"GET", "key", []string{"Range", "bytes=5-"}, nil, 416},
+		{"PUT", "key", []string{"X-Amz-Checksum-Crc32", crcB64([]byte("z"))}, nil, 400},
+		{"PUT", "key", nil, oerr.Errorf("object.put", oerr.Unavailable, "no quorum"), 503},
+	} {
+		ts.engine.set(func() { ts.engine.failWith = c.engine })
+		a := ts.rdmaDo(t, c.method, "/bucket/"+c.key, append(c.headers, rdma.HeaderToken, tokenOf(1))...)
+		if counted := v.take(); a.StatusCode != c.status || a.rdma().reply != "" || !strings.HasSuffix(counted, "Object s3_error ") {
+			t.Errorf("%+v: %+v, counted %q", c, a.rdma(), counted)
+		}
+	}
+}
+
+func TestAnUploadByAnUnknownRDMAProtocolIsCountedOnce(t *testing.T) {
+	ts, v := startRDMA(t, rdma.Config{}, nil)
+	a := ts.rdmaDo(t, "PUT", "/bucket/key", "X-Vendor-Rdma-Buffer", "1", "X-Vendor-Rdma-Key", "2")
+	if counted := v.take(); a.rdma().reply != "501" || counted != "PutObject declined foreign_headers" {
+		t.Errorf("%+v, counted %q", a.rdma(), counted)
 	}
 }

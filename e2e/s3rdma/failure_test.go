@@ -141,7 +141,7 @@ func TestFailuresAreNeverSuccessNorVisible(t *testing.T) {
 			if op == "read" {
 				method, key = "PUT", "/bucket/broken"
 			}
-			if a := c.do(method, key, c.token(b, 0, n)); a.status != 500 || a.reply != "" || a.etag != "" {
+			if a := c.do(method, key, c.token(b, 0, n)); a.status != 500 || a.reply != "500" || a.etag != "" {
 				t.Errorf("%s: %v, expected 500", method, a)
 			}
 		}
@@ -189,7 +189,7 @@ func TestNothingLandsAfterTheAnswer(t *testing.T) {
 		clear(b.Bytes())
 		c.faults("delay write 12000 -1")
 		a := c.do("GET", "/bucket/there", c.token(b, 0, n))
-		if a.status != 500 || a.reply != "" || a.took < 7*time.Second || a.own > 9500*time.Millisecond {
+		if a.status != 500 || a.reply != "500" || a.took < 7*time.Second || a.own > 9500*time.Millisecond {
 			t.Errorf("%v, expected 500 after 8 s", a)
 		}
 		c.quiet(b, 4*time.Second)

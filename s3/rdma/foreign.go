@@ -18,7 +18,7 @@ const (
 
 	// HeaderInfo carries the token for NIXL's Dell ObjectScale engine. It is served only when the signature covers it.
 	HeaderInfo = "X-Rdma-Info"
-	// HeaderReason, in a response, is the reason of a decline.
+	// HeaderReason, in a response, is the reason of a decline or of a failed transfer.
 	HeaderReason = "X-Amz-Rdma-Reason"
 	// HeaderTimeout is a client's promise, in whole seconds from MinTimeout to MaxTimeout: for that long after sending the
 	// request it does not reuse the buffer, unless the node's own response has arrived or it has revoked access to the
@@ -39,6 +39,7 @@ const (
 	StatusUnsupport = "unsupported"
 	headerMetaToken = "X-Amz-Meta-Rdma-Token" // Dell's performance tool: the same token as user metadata
 	prefixCuObj     = "X-Cuobj-"              // versitygw's client before it took the token
+	headerRCToken   = "X-Amz-Rc-Rdma-Token"   // AMD hipObject, version 3
 	prefixRDMA      = "X-Amz-Rdma-"
 )
 
@@ -67,6 +68,8 @@ func foreignHeader(h http.Header, empty bool) (string, bool) {
 				return name, true
 			}
 		case name == HeaderInfo && h[HeaderToken] != nil, strings.HasPrefix(name, prefixCuObj), strings.HasPrefix(name, prefixRDMA):
+			return name, true
+		case name == headerRCToken:
 			return name, true
 		case name == headerMetaToken && empty && len(values) == 1:
 			if _, err := ParseToken(values[0]); err == nil || IsForeign(err) {

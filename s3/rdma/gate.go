@@ -14,7 +14,8 @@ const (
 	Declined  = "declined"  // reply 501
 	Denied    = "denied"    // 403, no reply header
 	Served    = "served"
-	Failed    = "failed" // 500, nothing visible
+	Failed    = "failed"   // 500 with reply 500, or the client hung up
+	S3Error   = "s3_error" // an answer that HTTP would have got too, such as 404; no reply header
 )
 
 // Reasons, as the metric's label; a Server has its own besides.
@@ -35,6 +36,7 @@ const (
 	ReasonBuffers        = "buffers"  // overload: the object engine has no capacity
 	ReasonQueue          = "queue"    // overload: the limit of RDMA transfers is reached
 	ReasonTimeout        = "timeout"  // HeaderTimeout is malformed
+	ReasonInternal       = "internal" // of a 500 that is not the transport's, such as lost shards
 )
 
 // Config is what an operator sets.
@@ -110,7 +112,7 @@ func (g *Gate) Check(ctx context.Context, r *Request) Verdict {
 	return v
 }
 
-// Done counts how a request ended that Check said Served of: Served, Failed, or Declined for a window too small.
+// Done counts how a request ended that Check said Served of: Served, Failed, S3Error, or Declined for a window too small.
 func (g *Gate) Done(op, outcome, reason string) { g.observe(op, outcome, reason) }
 
 // DeclineOK says that a declined PUT is answered 200 and a declined GET over HTTP.

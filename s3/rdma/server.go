@@ -68,3 +68,16 @@ func (r *Refusal) Error() string {
 
 // Unwrap returns the cause.
 func (r *Refusal) Unwrap() error { return r.Err }
+
+// Failure is a Mover's error for a transfer that broke. The answer is 500 with HeaderReply 500.
+// Clients retry or change rails on that value; they take a missing header for a server without RDMA.
+type Failure struct {
+	Reason string // the likely cause, for HeaderReason: lower-case words with underscores
+	Advice string // cause and fix, shown to the client; may be empty
+	Err    error  // for the log
+}
+
+func (f *Failure) Error() string { return f.Err.Error() }
+
+// Unwrap returns the cause.
+func (f *Failure) Unwrap() error { return f.Err }

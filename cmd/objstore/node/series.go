@@ -39,6 +39,7 @@ func rdmaReasons() map[string][]string {
 	return map[string][]string{
 		rdma.Served:    {rdma.ReasonNone},
 		rdma.Failed:    {rdma.ReasonNone},
+		rdma.S3Error:   {rdma.ReasonNone},
 		rdma.Malformed: {rdma.ReasonToken, rdma.ReasonSize, rdma.ReasonTimeout},
 		rdma.Denied:    {mover.ReasonAddress, mover.ReasonNodeAddress, mover.ReasonUserNetwork, mover.ReasonOwner},
 		rdma.Declined: {

@@ -52,7 +52,7 @@ func (n *node) tokens(t *testing.T) {
 	}
 	// A key that the adapter does not know: the transfer fails, and the connection with it.
 	a := n.raw(t, here, nodeAddr, http.MethodPut, "/bucket/guessed", change(func(tok *rdma.Token) { tok.RKey ^= 0x5a5a5a }))
-	if a.status != 500 || a.reply != "" {
+	if a.status != 500 || a.reply != "500" {
 		t.Errorf("a guessed key: %v, expected 500", a)
 	}
 	n.absent(t, "guessed")
@@ -100,7 +100,7 @@ func (n *node) unexpected(t *testing.T) {
 	c := n.client(t, false)
 	b := buffer(t, c, 64<<10)
 	k := connect(t, c)
-	if a := n.raw(t, clientAddr(), nodeAddr, http.MethodGet, "/bucket/there", token(t, k, b, 64<<10)); a.status != 500 || a.reply != "" || a.took > answerLimit {
+	if a := n.raw(t, clientAddr(), nodeAddr, http.MethodGet, "/bucket/there", token(t, k, b, 64<<10)); a.status != 500 || a.reply != "500" || a.took > answerLimit {
 		t.Errorf("GET without a receive: %v, expected 500 within %v", a, answerLimit)
 	}
 	k = connect(t, c)

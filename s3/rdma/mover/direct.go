@@ -90,7 +90,7 @@ func (d *directGet) At(off int64) error {
 	if d.through == nil {
 		return nil
 	}
-	return failed(d.through.dc.At(d.at))
+	return d.s.failed(d.through.dc.At(d.at))
 }
 
 // Read implements rdma.Mover.
@@ -99,7 +99,7 @@ func (d *directGet) Read([]byte) (int, error) { return 0, io.EOF }
 // Write implements rdma.Mover. A *rdma.Refusal says that this node could not begin to write.
 func (d *directGet) Write(p []byte) (int, error) {
 	if d.closed {
-		return 0, failed(errors.New("the transfer is closed"))
+		return 0, d.s.failed(errors.New("the transfer is closed"))
 	}
 	if d.through == nil {
 		if err := d.begin(); err != nil {
@@ -117,7 +117,7 @@ func (d *directGet) begin() (err error) {
 	if d.through, err = d.s.lease(d.ctx, &d.t); err != nil {
 		return err
 	}
-	return failed(d.through.dc.At(d.at))
+	return d.s.failed(d.through.dc.At(d.at))
 }
 
 // Close implements rdma.Mover.

@@ -9,10 +9,10 @@ func (m *transfer) Reaches(buf *shard.Buf) bool { return m.dc != nil && m.dc.Rea
 
 // ReadInto implements shard.DMA.
 func (m *transfer) ReadInto(buf *shard.Buf, pieces [][]byte) error {
-	return failed(m.dc.ReadInto(buf, pieces))
+	return m.s.failed(m.dc.ReadInto(buf, pieces))
 }
 
 // WriteFrom implements shard.DMA.
 func (m *transfer) WriteFrom(buf *shard.Buf, pieces [][]byte) error {
-	return failed(m.dc.WriteFrom(buf, pieces))
+	return m.s.failed(m.dc.WriteFrom(buf, pieces))
 }

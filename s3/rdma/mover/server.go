@@ -90,7 +90,7 @@ func (s *Server) Accept(ctx context.Context, t *rdma.Transfer) (rdma.Mover, erro
 	}
 	s.markDirect(ctx, t)
 	if t.Token.Size == 0 {
-		return empty{}, nil // a GET of an empty object moves nothing, and one of more bytes does not fit
+		return empty{s}, nil // a GET of an empty object moves nothing, and one of more bytes does not fit
 	}
 	if !infiniBand && t.Token.LID != 0 { // the GID has passed the address guard, and a LID means nothing on Ethernet
 		routed := *t

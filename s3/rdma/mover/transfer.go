@@ -30,6 +30,9 @@ const (
 func (c Cause) Hint(mtu int) string {
 	switch c {
 	case CauseMTU:
+		if mtu == 0 { // no port has DC, and RC negotiates the MTU
+			return "the client's queue pair has another MTU than was agreed, or forbids the access that its token promises"
+		}
 		return fmt.Sprintf("set the client's port to the RDMA MTU of this node (active_mtu %d, ibv_devinfo shows it): DC does not negotiate it", mtu)
 	case CauseNoAnswer:
 		return "compare the client's DC access key with OBJ_S3_RDMA_DC_KEY, then the route and traffic class between both ports; a client that died looks the same"
@@ -86,7 +89,7 @@ type transfer struct {
 func (m *transfer) Read(p []byte) (int, error) {
 	n, err := m.o.Read(p)
 	if err != nil && err != io.EOF {
-		err = failed(err)
+		err = m.s.failed(err)
 	}
 	return n, err
 }
@@ -94,7 +97,7 @@ func (m *transfer) Read(p []byte) (int, error) {
 // Write implements rdma.Mover.
 func (m *transfer) Write(p []byte) (int, error) {
 	n, err := m.o.Write(p)
-	return n, failed(err)
+	return n, m.s.failed(err)
 }
 
 // Close implements rdma.Mover.
@@ -104,7 +107,7 @@ func (m *transfer) Close() error {
 		m.closed = true
 		m.ended(err)
 	}
-	return failed(err)
+	return m.s.failed(err)
 }
 
 func (m *transfer) ended(err error) {
@@ -129,19 +132,23 @@ func (m *transfer) ended(err error) {
 }
 
 // failed gives an error the kind that is answered 500: whatever went wrong on this way, the request itself was right.
-func failed(err error) error {
+func (s *Server) failed(err error) error {
 	if err == nil {
 		return nil
 	}
 	if outOfTime(err) { // answered 503: a retry, or HTTP, may succeed
 		return refusal(leaseReason(err), err)
 	}
-	return oerr.E("rdma.transfer", oerr.Internal, err)
+	cause, mtu := causeOf(err), 0
+	if s.deps.Fabric != nil {
+		mtu = s.deps.Fabric.MTU()
+	}
+	return oerr.E("rdma.transfer", oerr.Internal, &rdma.Failure{Reason: string(cause), Advice: cause.Hint(mtu), Err: err})
 }
 
 // empty is a transfer of no bytes.
-type empty struct{}
+type empty struct{ s *Server }
 
-func (empty) Read([]byte) (int, error)  { return 0, io.EOF }
-func (empty) Write([]byte) (int, error) { return 0, failed(dc.ErrWindow) }
-func (empty) Close() error              { return nil }
+func (empty) Read([]byte) (int, error)    { return 0, io.EOF }
+func (e empty) Write([]byte) (int, error) { return 0, e.s.failed(dc.ErrWindow) }
+func (empty) Close() error                { return nil }
