@@ -3,9 +3,11 @@ package bench
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -102,9 +104,20 @@ func TestSlicesTakeTurnsAndTurnAround(t *testing.T) {
 }
 
 func TestWithoutAnAdapterARunOverRDMASaysSo(t *testing.T) {
-	_, cfg := start(t)
+	s, cfg := start(t)
 	cfg.Via, cfg.Client.Device = []string{HTTP, RDMA}, "nosuch0"
-	if rep, err := Run(t.Context(), cfg); err == nil || len(rep.Rows) != 0 {
-		t.Errorf("%+v, %v", rep, err)
+	rep, err := Run(t.Context(), cfg)
+	if err == nil || len(rep.Rows) != 0 || len(s.puts) != 0 {
+		t.Fatalf("%+v, %v; sent a PUT: %t", rep, err, len(s.puts) != 0)
+	}
+	cfg.Client.Endpoint = cfg.Endpoints[0]
+	c, openErr := client.New(cfg.Client)
+	if openErr != nil {
+		t.Fatal(openErr)
+	}
+	defer c.Close()
+	// The cause depends on whether this machine has libibverbs.
+	if want := fmt.Sprint("(--via http measures HTTP alone): ", c.NoRDMA()); !strings.HasSuffix(err.Error(), want) {
+		t.Errorf("got %q, want it to end with %q", err, want)
 	}
 }
