@@ -14,74 +14,66 @@ import (
 	"time"
 )
 
-// numbers calls f once for every number of decoded JSON, with one that is put in its place meanwhile.
-func numbers(v any, instead json.Number, f func()) {
-	try := func(x any, put func(any)) {
-		if _, is := x.(json.Number); !is {
-			numbers(x, instead, f)
-			return
-		}
-		put(instead)
-		f()
-		put(x)
-	}
-	switch v := v.(type) {
-	case map[string]any:
-		for k, x := range v {
-			try(x, func(y any) { v[k] = y })
-		}
-	case []any:
-		for i, x := range v {
-			try(x, func(y any) { v[i] = y })
+// numberSpans returns the start and end of every number in a JSON text.
+func numberSpans(text []byte) (spans [][2]int) {
+	in := json.NewDecoder(bytes.NewReader(text))
+	in.UseNumber()
+	for token, err := in.Token(); err == nil; token, err = in.Token() {
+		if n, ok := token.(json.Number); ok {
+			end := int(in.InputOffset())
+			spans = append(spans, [2]int{end - len(n), end})
 		}
 	}
+	return spans
 }
 
-// TestNoNumberOfAnAgentEndsTheCoordinator: an agent answers with any number in the place of any other.
-func TestNoNumberOfAnAgentEndsTheCoordinator(t *testing.T) {
-	judged := 0
+// FuzzAgentNumbers replaces one number in an agent's answer. No value may crash the coordinator.
+// The seeds put one extreme value in each position.
+func FuzzAgentNumbers(f *testing.F) {
+	extremes := []string{"-1", "0", "8", "64", "255", "65535",
+		strconv.Itoa(math.MinInt64), strconv.Itoa(math.MaxInt64), "18446744073709551615"}
+	type position struct {
+		good          *Host
+		before, after []byte
+	}
+	var positions []position
 	for _, base := range []string{"mlx5", "ice"} {
-		good := edited(t, base, "", "").host(t.Context())
-		h := edited(t, base, "", "").host(t.Context())
+		good := edited(f, base, "", "").host(f.Context())
+		h := edited(f, base, "", "").host(f.Context())
 		port := h.Device[0].Port[0]
-		port.Netdev[0] = &Netdev{Name: "bond0.7", Kind: KindVLAN, MTU: port.Netdev[0].MTU, State: port.Netdev[0].State, Lower: []*Netdev{port.Netdev[0]},
-			VLAN: &VLAN{ID: 7, Egress: measured(map[int]int{3: 3})}}
+		lower := port.Netdev[0]
+		port.Netdev[0] = &Netdev{Name: "bond0.7", Kind: KindVLAN, MTU: lower.MTU, State: lower.State,
+			Lower: []*Netdev{lower}, VLAN: &VLAN{ID: 7, Egress: measured(map[int]int{3: 3})}}
 		h.Node = &NodeFacts{ID: 1, PoolBytes: 1 << 20}
-		b, err := json.Marshal(h)
+		answer, err := json.Marshal(h)
 		if err != nil {
-			t.Fatal(err)
+			f.Fatal(err)
 		}
-		var v any
-		in := json.NewDecoder(bytes.NewReader(b))
-		in.UseNumber()
-		if err := in.Decode(&v); err != nil {
-			t.Fatal(err)
-		}
-		for _, n := range []string{"-1", "0", "8", "64", "255", "65535", strconv.Itoa(math.MinInt64), strconv.Itoa(math.MaxInt64), "18446744073709551615"} {
-			numbers(v, json.Number(n), func() {
-				b, err := json.Marshal(v)
-				if err != nil {
-					t.Fatal(err)
-				}
-				bad := new(Host)
-				if json.Unmarshal(b, bad) != nil {
-					return // it is refused
-				}
-				judged++
-				members := []Member{{Name: "good", Host: good}, {Name: "bad", Host: bad}}
-				for _, opt := range []Options{DefaultOptions(), {Priority: 7, DSCP: 63, Pool: MaxPool}} {
-					r := JudgeCluster(members, time.Now(), opt)
-					rails(members, []Remote{&peer{}, &peer{}}, opt)
-					if slices.ContainsFunc(r.Results, func(x Result) bool { return x.Verdict < Pass || x.Verdict > Fail }) {
-						t.Errorf("%s: %+v", n, r.Results)
-					}
-				}
-			})
+		for _, span := range numberSpans(answer) {
+			f.Add(uint(len(positions)), extremes[len(positions)%len(extremes)])
+			positions = append(positions, position{good, answer[:span[0]], answer[span[1]:]})
 		}
 	}
-	if judged < 100 {
-		t.Errorf("judged %d answers", judged)
+	if len(positions) < 100 {
+		f.Fatalf("the answers have only %d numbers", len(positions))
 	}
+	f.Fuzz(func(t *testing.T, index uint, number string) {
+		at, bad := positions[index%uint(len(positions))], new(Host)
+		if err := json.Unmarshal(slices.Concat(at.before, []byte(number), at.after), bad); err != nil {
+			if number == "0" {
+				t.Errorf("zero fits everywhere, but: %v", err)
+			}
+			return
+		}
+		members := []Member{{Name: "good", Host: at.good}, {Name: "bad", Host: bad}}
+		for _, opt := range []Options{DefaultOptions(), {Priority: 7, DSCP: 63, Pool: MaxPool}} {
+			r := JudgeCluster(members, time.Now(), opt)
+			rails(members, []Remote{&peer{}, &peer{}}, opt)
+			if slices.ContainsFunc(r.Results, func(x Result) bool { return x.Verdict < Pass || x.Verdict > Fail }) {
+				t.Errorf("%+v", r.Results)
+			}
+		}
+	})
 }
 
 // answering is a host whose answer to everything is one text.
