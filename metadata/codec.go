@@ -97,10 +97,9 @@ func (d *dec) num(limit uint64) uint64 {
 	return v
 }
 
-func (d *dec) int() int64     { return int64(d.uv()) }
-func (d *dec) u16() uint16    { return uint16(d.num(math.MaxUint16)) }
-func (d *dec) u32() uint32    { return uint32(d.num(math.MaxUint32)) }
-func (d *dec) byteNum() uint8 { return uint8(d.num(math.MaxUint8)) }
+func (d *dec) int() int64  { return int64(d.uv()) }
+func (d *dec) u16() uint16 { return uint16(d.num(math.MaxUint16)) }
+func (d *dec) u32() uint32 { return uint32(d.num(math.MaxUint32)) }
 
 func (d *dec) bool() bool {
 	at, v := d.pos, d.u8()

@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"net/netip"
-	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -280,6 +279,3 @@ func (n *Netdev) facts(out map[string]string) {
 		out[n.Name+" ecn"] = fmt.Sprint(n.ECN.Value.NP, n.ECN.Value.RP)
 	}
 }
-
-// IsRoot reports whether this process may read what only root may.
-func IsRoot() bool { return os.Geteuid() == 0 }

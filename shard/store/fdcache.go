@@ -130,12 +130,6 @@ func (c *fdCache) closeAll() {
 	closeAll(closing)
 }
 
-func (c *fdCache) len() int {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.mu.lru.Len()
-}
-
 // closeAll closes files that were only read: an error of close says nothing about what is stored.
 func closeAll(files []File) {
 	for _, f := range files {
