@@ -27,9 +27,7 @@ func managers() []manager {
 func buildReleases(t *testing.T) string {
 	t.Helper()
 	dir := t.TempDir()
-	// Without -trimpath, the build shares the cache of the other tests.
-	mustShell(t, repository, `export GOFLAGS="-trimpath=false ${GOFLAGS:-}"
-		make dist ARCHES=$2 DIST_DIR="$1/new" VERSION=v1.0.0
+	mustShell(t, repository, `make dist ARCHES=$2 DIST_DIR="$1/new" VERSION=v1.0.0
 		{ cat deploy/systemd/objstore.env; echo '# An older comment.'; } >"$1/old.env"
 		unshare --mount sh -ec 'mount --bind "$1/old.env" deploy/systemd/objstore.env
 			make dist ARCHES=$2 DIST_DIR="$1/old" VERSION=v1.0.0-rc1' sh "$@"
