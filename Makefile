@@ -7,7 +7,8 @@
 #
 # Tests (docs/testing.md):
 # make test            the quick tests: under ten minutes, no root needed
-# make test-slow       the remaining tests; needs root
+# make test-all        what CI runs: lint and every test; needs root. make test-slow leaves out lint.
+# make soak            long and random tests; SOAK selects some of sim, fuzz, power, softroce and cluster
 # make lint            go vet, and golangci-lint on the Go files added since the first release
 # make check           every build variant, go vet and gofmt
 # make unit, race, e2e, test-s3rdma, test-softroce, test-fabric   one layer each
@@ -20,7 +21,7 @@
 # make bench-softroce  shard transport compared with ib_read_bw, and the cost of incast control, on Soft-RoCE
 
 SHELL   := bash
-GO      ?= go
+export GO ?= go
 VERSION ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo devel)
 LDFLAGS  = -s -w -X main.version=$(VERSION)
 BUILD    = $(GO) build -ldflags '$(LDFLAGS)'
@@ -37,21 +38,16 @@ DEV_ARGS ?=
 BENCH_ARGS ?=
 DEMO_ARGS ?=
 # Per package. It only ends a run that hangs.
-TEST_TIMEOUT ?= 40m
+export TEST_TIMEOUT ?= 40m
 
-# Packages whose concurrency is worth the race detector's slowness; metadata itself and internal/lint have none.
-RACE := ./admin/... ./client/... ./cluster/... ./cmd/... $(addprefix ./internal/,clientwait fabric/... loadgen verbs/... wire/...) ./metadata/host/... ./metadata/router ./object/... ./repair/... ./s3/... ./shard/...
-# Go 1.26's race detector crashes at random in tests that use testing/synctest (https://go.dev/issue/78156).
-RACE_TOOLCHAIN ?= go1.27.3
-
-.PHONY: build binary install uninstall dist dev test test-slow tools vet lint unit race e2e demo-rdma test-softroce test-s3rdma double check bench bench-peer bench-scale bench-s3rdma bench-softroce clean
+.PHONY: build binary install uninstall dist dev test test-all test-slow soak tools vet lint unit race e2e demo-rdma test-softroce test-s3rdma double check bench bench-peer bench-scale bench-s3rdma bench-softroce clean
 
 build: binary
-	CGO_ENABLED=0 $(BUILD) -o bin/pfc-check ./scripts/pfc-check
-	GO=$(GO) scripts/build-extras bin
+	$(BUILD) -o bin/pfc-check ./scripts/pfc-check
+	scripts/build-extras bin
 
 binary:
-	CGO_ENABLED=0 $(BUILD) -o bin/objstore ./cmd/objstore
+	$(BUILD) -o bin/objstore ./cmd/objstore
 
 # Only the checkout's owner builds, so that sudo make install needs no Go and leaves no files of root here.
 install:
@@ -63,20 +59,22 @@ uninstall:
 
 # Without VERSION=, the script derives one that package managers can order.
 dist:
-	GO=$(GO) scripts/dist '$(DIST_DIR)' '$(if $(filter file,$(origin VERSION)),,$(VERSION))' $(ARCHES)
+	scripts/dist '$(DIST_DIR)' '$(if $(filter file,$(origin VERSION)),,$(VERSION))' $(ARCHES)
 
 dev: binary
 	exec bin/objstore dev --dir $(DEV_DIR) $(DEV_ARGS)
 
-# Status 77: packages are missing and this user cannot install them. The tests that need them skip.
 test:
-	@scripts/test-tools quick || [ $$? -eq 77 ]
-	@GO=$(GO) TEST_TIMEOUT=$(TEST_TIMEOUT) scripts/test quick
+	@scripts/test quick
+
+test-all:
+	@scripts/test all
 
 test-slow:
-	@[ "$$(id -u)" -eq 0 ] || { echo "make test-slow mounts file systems and needs root. make test does not." >&2; exit 1; }
-	$(MAKE) -j1 tools demo-rdma fabric-short
-	@GO=$(GO) TEST_TIMEOUT=$(TEST_TIMEOUT) RACE='$(RACE)' RACE_TOOLCHAIN=$(RACE_TOOLCHAIN) scripts/test slow
+	@scripts/test slow
+
+soak:
+	@scripts/soak $(SOAK)
 
 tools:
 	scripts/test-tools
@@ -86,24 +84,24 @@ vet:
 	$(GO) vet ./...
 
 lint: vet
-	GO=$(GO) scripts/lint
+	scripts/lint
 
 unit:
-	packages=$$($(GO) list ./...) && $(GO) test -timeout $(TEST_TIMEOUT) $$(grep -v /e2e <<<"$$packages")
+	@scripts/test packages
 
+# RACE=PACKAGE… checks only those packages.
 race:
-	CGO_ENABLED=1 GOTOOLCHAIN=$(RACE_TOOLCHAIN) $(GO) test -race -short -timeout $(TEST_TIMEOUT) $(RACE)
+	@scripts/test race
 
-# One package at a time: each test has a cluster of its own on this machine's cores.
 e2e:
-	$(GO) test -count=1 -p 1 -timeout $(TEST_TIMEOUT) -v ./e2e ./e2e/apps ./e2e/compat ./e2e/console ./e2e/install ./e2e/s3rdma
+	@scripts/test alone cluster
 
 demo-rdma: binary
 	scripts/demo-rdma $(DEMO_ARGS)
 
-# Real RDMA verbs in emulated machines. Says why and skips where no such machine can run.
+# Real RDMA verbs in emulated machines, the long tests included. Says why and skips where no such machine can run.
 test-softroce:
-	$(GO) test -count=1 -timeout $(TEST_TIMEOUT) -v ./e2e/softroce/...
+	E2E_SOAK=1 $(GO) test -count=1 -timeout $(TEST_TIMEOUT) -v ./e2e/softroce/...
 
 # Needs root or user namespaces.
 test-s3rdma:
@@ -117,9 +115,9 @@ double:
 
 check: vet
 	files=$$(git ls-files -co --exclude-standard '*.go') && unformatted=$$(gofmt -l $$files) && test -z "$$unformatted" || { gofmt -l . ; exit 1; }
-	CGO_ENABLED=0 $(GO) build ./...
-	CGO_ENABLED=0 GOARCH=arm64 $(GO) build ./...
-	CGO_ENABLED=0 $(GO) build -tags nordma ./...
+	$(GO) build ./...
+	GOARCH=arm64 $(GO) build ./...
+	$(GO) build -tags nordma ./...
 	CGO_ENABLED=1 $(GO) build -race -o bin/objstore-race ./cmd/objstore
 
 bench: binary
@@ -130,7 +128,7 @@ bench-peer: binary
 
 bench-scale: binary
 	$(GO) run ./scripts/bench-scale -binary bin/objstore $(BENCH_ARGS)
-	CGO_ENABLED=0 $(GO) test -run '^$$' -bench IndexScale -benchtime 5x ./shard/store
+	$(GO) test -run '^$$' -bench IndexScale -benchtime 5x ./shard/store
 
 # Needs root for network namespaces of its own, and a machine with nothing else to do (docs/performance.md).
 bench-s3rdma:
@@ -139,7 +137,7 @@ bench-s3rdma:
 # Needs a machine with nothing else to do.
 bench-softroce:
 	$(GO) test -count=1 -timeout $(TEST_TIMEOUT) -v ./e2e/softroce -run TestShardsKeepUpWithPerftest -args -pace
-	CGO_ENABLED=0 $(GO) test -c -o bin/rdma.test ./shard/rdma
+	$(GO) test -c -o bin/rdma.test ./shard/rdma
 	scripts/softroce/vm -- '$(abspath bin/rdma.test) -test.run NONE -test.bench DeviceIncast -test.benchtime 21x'
 
 clean:

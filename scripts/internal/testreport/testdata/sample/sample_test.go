@@ -17,3 +17,21 @@ func TestFileSystems(t *testing.T) {
 		t.Run(name, func(t *testing.T) { t.Skip("needs root") })
 	}
 }
+
+func TestLong(t *testing.T) { t.Skip("runs in make soak") }
+
+func TestLonger(t *testing.T) { t.Skip("runs in make soak") }
+
+func TestSkippedOnlyIfShort(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes long")
+	}
+}
+
+func TestFailsIfShort(t *testing.T) {
+	t.Run("subtest", func(t *testing.T) {
+		if testing.Short() {
+			t.Error("as intended")
+		}
+	})
+}

@@ -1,0 +1,78 @@
+# What scripts/test and scripts/soak share. They source this file from the repository's root, and set $results first.
+#
+# A run is a list of phases, each a function phase_NAME. A phase that fails does not stop the later ones, so that one
+# long run reports every failure. Times are printed, and never judged.
+
+export GO=${GO:-go} PATH="$PATH:/usr/sbin:/sbin"
+# As in the shipped binary. Tests, binaries and linters then share one compilation, also between clones.
+export CGO_ENABLED=0 GOFLAGS="${GOFLAGS:-} -trimpath -buildvcs=false"
+trap 'exit 130' INT TERM
+
+# check_names KNOWN NAME… exits unless every name is one of the words in KNOWN.
+check_names() {
+  local known=$1 name
+  for name in "${@:2}"; do
+    [[ $name != *" "* && " $known " == *" $name "* ]] || { echo "$0: unknown name '$name'; choose from: $known" >&2; exit 2; }
+  done
+}
+
+# named NAME… prints a pattern for -run or -skip. It fails if a test has been renamed, which go test would not notice.
+named() {
+  local name IFS='|'
+  for name; do
+    grep -rqs --include='*_test.go' "^func $name(" . || { echo "$0: no test is named $name" >&2; return 1; }
+  done
+  echo "^($*)\$"
+}
+
+# attempt COMMAND… runs a command. If it fails, the phase goes on, but has failed.
+attempt() { "$@" || failed=1; }
+
+# go_test NAME ARGUMENT… runs go test, and saves its events as NAME.json. The lint phase runs vet.
+go_test() {
+  local gotestsum
+  gotestsum=$(GOTOOLCHAIN=${own_toolchain} scripts/go-tool gotest.tools/gotestsum@v1.13.0) || return
+  "$gotestsum" --format-hide-empty-pkg --format-icons text --hide-summary skipped --jsonfile "$results/$1.json" \
+    --raw-command -- "$GO" test -json -count=1 -vet=off -timeout "${TEST_TIMEOUT:-40m}" "${@:2}"
+}
+own_toolchain=${GOTOOLCHAIN:-} # the race detector's toolchain needs no gotestsum of its own
+
+# All process tests run this one binary.
+export E2E_BINARY=$PWD/bin/objstore
+phase_build() {
+  "$GO" mod download # gotestsum would report the download messages as errors
+  rm -f "$E2E_BINARY" # no test may pass on an older one
+  make --no-print-directory binary
+}
+
+# run_phases NAME… runs the phases and prints the report. It sets $failed_phases.
+run_phases() {
+  local name status TIMEFORMAT='%0R %0U %0S'
+  rm -rf "$results"
+  mkdir -p "$results"
+  failed_phases=()
+  for name; do
+    printf '\n=== %s\n' "$name"
+    set +e # in a condition, the subshell would ignore its own set -e
+    { time (set -e; failed=0; "phase_$name" 2>&3 3>&-; exit "$failed"); } 3>&2 2>"$results/time"
+    status=$?
+    set -e
+    [ "$status" -eq 0 ] || failed_phases+=("$name")
+    echo "$name $status $(tail -n 1 "$results/time")" >>"$results/phases"
+  done
+  printf '\n=== report\n'
+  "$GO" run ./scripts/internal/testreport "$results" || failed_phases+=(report)
+  awk 'function row(name, wall, cpu, result) {
+      printf "%-10s %4d:%02d %4d:%02d  %s\n", name, wall / 60, wall % 60, cpu / 60, cpu % 60, result
+    }
+    BEGIN { printf "\n%-10s %7s %7s\n", "Phase", "Wall", "CPU" }
+    { row($1, $3, $4 + $5, $2 ? "FAIL" : "ok"); wall += $3; cpu += $4 + $5 }
+    END { row("total", wall, cpu, "") }' "$results/phases"
+}
+
+# finish prints the verdict and exits.
+finish() {
+  [ ${#failed_phases[@]} -gt 0 ] || { echo PASS; exit 0; }
+  echo "FAIL: ${failed_phases[*]}. The output of go test is in $results/."
+  exit 1
+}

@@ -1,0 +1,58 @@
+package main
+
+import (
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+)
+
+// standIns copies scripts/test and scripts/soak into the current folder. Their go and make print
+// their arguments, and fail if those match $FAIL. Their gotestsum only runs its command.
+const standIns = `mkdir -p scripts/internal fake e2e
+cp "$1/test" "$1/soak" scripts; cp "$1/internal/phases.sh" scripts/internal
+program() { printf '#!/bin/sh\n%s\n' "$2" >"$1"; chmod +x "$1"; }
+program fake/go 'if [ "$1" = list ]; then printf "objstore/s3\nobjstore/e2e\n"; exit; fi
+	echo "ran: $*"; ! echo "$*" | grep -qE -- "${FAIL:-never}"'
+cp fake/go fake/make
+program fake/id 'echo 0'
+program fake/gotestsum 'while [ "$1" != -- ]; do shift; done; shift; exec "$@"'
+program scripts/go-tool 'echo gotestsum'
+program scripts/test-tools true
+grep -ohE '\bTest[A-Z]\w+' scripts/test scripts/soak | sed 's/.*/func &() {}/' >e2e/a_test.go
+printf 'func FuzzA() {}\nfunc TestLong() {\n\ttestcluster.%s(t)\n}\n' Soak >e2e/b_test.go
+unset GO RACE FUZZ FUZZ_TIME SIM_SCHEDULES POWER_CUTS; PATH=$PWD/fake:$PATH
+`
+
+func TestScriptsReportEveryFailure(t *testing.T) {
+	scripts, err := filepath.Abs("../..")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, c := range []struct {
+		command string
+		status  int
+		want    string // a regular expression in which " … " matches anything
+	}{
+		{"scripts/test all", 0, `lint … objstore/s3\n … -race … -run \^\(TestPower … -skip \^\(TestPower … PASS`},
+		{"FAIL='lint|-race -short' scripts/test all", 1, `objstore-race … fabric-short … FAIL: lint race\.`},
+		{"FAIL='^build -race' scripts/test race demo", 1, `demo +0:\d\d +0:\d\d +ok … FAIL: race\.`},
+		{"sed -i /TestPowerLoss/d e2e/a_test.go; scripts/test alone", 1, `no test is named TestPowerLoss`},
+		{"scripts/test rase", 2, `unknown name 'rase'; choose from: .* race`},
+		{"scripts/soak", 0, `-fuzz \^FuzzA\$ … POWER_CUTS=100 … test-fabric … -run \^\(TestLong\)\$ ./e2e\n … PASS`},
+		{"FAIL='invariants.*Moves|FuzzA' scripts/soak sim,fuzz", 1,
+			`To replay.*\n  MOVE_SIM_SEED=\d+ .* -tags invariants .*\n  go test -run '\^FuzzA\$' ./e2e .*\nFAIL: sim fuzz\.`},
+		{"FUZZ=absent scripts/soak fuzz", 1, `no fuzz target matches`},
+		{"FUZZ_TIME=10 scripts/soak fuzz", 2, `FUZZ_TIME is '10'`},
+		{"scripts/soak fuz", 2, `unknown name 'fuz'; choose from: sim fuzz`},
+	} {
+		cmd := exec.CommandContext(t.Context(), "sh", "-ec", standIns+c.command, "sh", scripts)
+		cmd.Dir = t.TempDir()
+		out, err := cmd.CombinedOutput()
+		want := regexp.MustCompile(strings.ReplaceAll(c.want, " … ", "(?s:.*)"))
+		if cmd.ProcessState.ExitCode() != c.status || !want.Match(out) {
+			t.Errorf("%s: %v, want status %d and %s in:\n%s", c.command, err, c.status, c.want, out)
+		}
+	}
+}
