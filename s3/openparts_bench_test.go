@@ -186,7 +186,10 @@ func (c *partsCluster) measure(b *testing.B, r *rand.Rand, kind comparison, set 
 }
 
 // BenchmarkPartCount compares the CPU time of HEAD and of a range GET across part counts and format levels. One iteration
-// is a round of all cases. The method is in docs/performance.md.
+// is a round of all cases, in random order; the result is the median. One process runs the handler,
+// the engine, a Raft host with one replica and a 2+2 store, with encoded queries but no sockets.
+// A real request has more fixed cost, but its larger parts miss more caches. In the plain range GET,
+// each round reads two random parts, so that every object has the same amount of data to cache.
 func BenchmarkPartCount(b *testing.B) {
 	single := []dataSet{{1, 2}, {1, 2000}, {1, metadata.MaxParts}}
 	spread := []dataSet{{1000, 2}, {metadata.MaxParts / 2, 2}} // as many parts, in small objects

@@ -18,6 +18,18 @@ func median(v []float64) float64 {
 	return (v[(len(v)-1)/2] + v[len(v)/2]) / 2
 }
 
+const costLegend = `- server: without the device's threads, whose work a real adapter does without the CPU.
+- ratio: server divided by that of HTTP with TCP in the same round.
+- spread: the range of server over the rounds. Above 25 %, other work disturbed the run.
+- idle: the part of server that Raft ticks, gossip and timers would have used anyway.
+- device: the device's threads.
+
+Three costs are missing. The kernel charges packet reception to the process that it interrupts,
+often the client, so HTTP costs more than shown. A real adapter's completion interrupts are absent.
+Overwritten objects are not removed during the run.
+
+`
+
 // costReport returns the Markdown table. Each slice is compared with the baseline's slice of the same round.
 func costReport(cells []costCell, samples map[costCell][]costSample, baseline *costPath) string {
 	var b strings.Builder
@@ -31,7 +43,7 @@ func costReport(cells []costCell, samples map[costCell][]costSample, baseline *c
 		time.Now().UTC().Format(time.DateTime), costNodes, runtime.NumCPU(), kernel, runtime.Version(), load)
 	fmt.Fprintf(&b, "Medians of %d slices of %s (GETs: %d times as much), %d requests at once. HTTP signs its payloads, and TCP is plaintext.\n",
 		*costRounds, *costVolume, costGetVolume, costWorkers)
-	b.WriteString("Times are CPU seconds of all nodes per GiB of bodies. docs/performance.md explains the columns.\n\n" +
+	b.WriteString("Times are CPU seconds of all nodes per GiB of bodies.\n\n" + costLegend +
 		"| op | size | client | shards | server | ratio | spread | idle | device |\n|---|---|---|---|---|---|---|---|---|\n")
 	for _, c := range cells {
 		var server, ratio, idle, device []float64

@@ -1,6 +1,11 @@
 // Command bench-scale compares the server CPU time of S3 requests on a small and a large bucket. It starts one dev
 // cluster for each size, fills both through S3, and then measures them in alternating rounds. `make bench-scale` runs
-// it, and docs/performance.md describes the method.
+// it, and docs/performance.md has the results. The default run takes about 12 minutes and 11 GB.
+//
+// The buckets are filled in random key order. Each figure is the mean of the rounds after one of
+// warm-up, with random keys from the whole bucket. A round ends when the server is idle, so its
+// flushes and compactions count; they come in bursts, which explains the spread of PUT. Objects of
+// up to 8 KiB have no shards, so BenchmarkIndexScale in shard/store covers the shard index.
 //
 // main.go has the flags and the rounds, cluster.go runs and fills the servers, and workload.go sends the requests.
 package main

@@ -1,6 +1,6 @@
 // Command bench measures objstore on this machine: PUT and GET of several sizes, HEAD, DELETE and LIST, with the servers'
 // CPU time and memory. It can compare objstore with another objstore binary (the baseline) and with MinIO (the peer).
-// It writes bench.json, bench.md and, for a comparison, bench.svg. `make bench` runs it, and docs/performance.md
+// It writes bench.json, bench.md and, for a comparison, bench.svg. `make bench` runs it, and README.md here
 // describes the method.
 //
 // main.go has the flags and the order of runs, cells.go the workloads, and measure.go one run. cluster.go and minio.go
