@@ -14,7 +14,7 @@ import (
 	"objstore/s3/rdma"
 )
 
-// This file decides which actions a request needs. docs/policies.md lists them for users.
+// This file decides which actions a request needs. docs/authentication.md lists them for users.
 
 // accessState holds what authorization has learned about a request.
 type accessState struct {

@@ -12,7 +12,7 @@ import (
 	"objstore/internal/policy"
 )
 
-// sampleRequest is a request for an operation, with the actions that docs/policies.md lists for it.
+// sampleRequest is a request for an operation, with the actions that docs/authentication.md lists for it.
 type sampleRequest struct {
 	op         operation
 	line, body string

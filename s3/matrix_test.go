@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"fmt"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"text/template"
@@ -23,32 +24,54 @@ func featureRows(table []unsupportedFeature) (rows []string) {
 	return rows
 }
 
-func TestTheMatrixInDocsIsTheTable(t *testing.T) {
-	page := struct {
-		Supported, Unsupported, Headers, Params []string
-		Subresources, Checksums, Options        string
-	}{Headers: featureRows(unsupportedHeaders), Params: featureRows(unsupportedParams),
-		Subresources: subresources(operations()).names.markdown(), Checksums: unsupportedChecksums.markdown(), Options: checksumOptions.markdown()}
-	for _, op := range operations() {
-		path := [...]string{"/", "/BUCKET", "/BUCKET/KEY"}[op.level]
-		if op.query != "" {
-			path += "?" + strings.ReplaceAll(op.query, " ", "&")
+// matrixPage is the data of testdata/s3-matrix.md.tmpl.
+type matrixPage struct {
+	SupportedCount                             int
+	Supported, Unsupported, Conditional, Notes []string
+	Headers, Params                            []string
+	Subresources, Checksums, Options           string
+}
+
+// addOperations lists the supported operations by level, and merges equal notes.
+func (p *matrixPage) addOperations(ops []operation) {
+	var byLevel [numLevels][]string
+	noted := map[string][]string{}
+	for _, op := range ops {
+		if op.handle == nil {
+			p.Unsupported = append(p.Unsupported, op.name)
+			continue
 		}
-		if op.header != "" {
-			path += "` with `" + strings.ToLower(op.header)
+		p.SupportedCount++
+		entry := op.name
+		if op.action != "s3:"+op.name {
+			entry += " (`" + op.action + "`)"
 		}
+		byLevel[op.level] = append(byLevel[op.level], entry)
 		if op.ifs {
-			op.note = strings.TrimSpace("Conditional. " + op.note)
+			p.Conditional = append(p.Conditional, op.name)
 		}
-		row := fmt.Sprintf("| %s | `%s %s` | %s | %s |", op.name, op.method, path, op.action, op.note)
-		if op.handle != nil {
-			page.Supported = append(page.Supported, row)
-		} else {
-			page.Unsupported = append(page.Unsupported, row)
+		if op.note != "" {
+			noted[op.note] = append(noted[op.note], op.name)
 		}
 	}
+	for level, label := range [numLevels]string{"Service", "Buckets", "Objects"} {
+		slices.Sort(byLevel[level])
+		p.Supported = append(p.Supported, fmt.Sprintf("**%s:** %s.", label, strings.Join(byLevel[level], ", ")))
+	}
+	for note, names := range noted {
+		p.Notes = append(p.Notes, strings.Join(names, ", ")+": "+note)
+	}
+	slices.Sort(p.Notes)
+	slices.Sort(p.Unsupported)
+}
+
+func TestTheMatrixInDocsIsTheTable(t *testing.T) {
+	page := matrixPage{Headers: featureRows(unsupportedHeaders), Params: featureRows(unsupportedParams),
+		Subresources: subresources(operations()).names.markdown(), Checksums: unsupportedChecksums.markdown(), Options: checksumOptions.markdown()}
+	page.addOperations(operations())
+	tmpl := template.New("s3-matrix.md.tmpl").Funcs(template.FuncMap{"join": strings.Join})
 	var b bytes.Buffer
-	if err := template.Must(template.ParseFiles("testdata/s3-matrix.md.tmpl")).Execute(&b, page); err != nil {
+	if err := template.Must(tmpl.ParseFiles("testdata/s3-matrix.md.tmpl")).Execute(&b, page); err != nil {
 		t.Fatal(err)
 	}
 	golden(t, filepath.Join("..", "docs", "s3-matrix.md"), b.Bytes())

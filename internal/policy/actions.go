@@ -70,7 +70,7 @@ func (ps *parser) parseAction(name string) (p pattern, s3 bool, err error) {
 	}
 	switch {
 	case !known:
-		return nil, false, fmt.Errorf("action %q matches no known action; docs/policies.md lists them", name)
+		return nil, false, fmt.Errorf("action %q matches no known action; docs/authentication.md lists them", name)
 	case ps.kind == Bucket && !s3:
 		return nil, false, fmt.Errorf("action %q is not an S3 action; put it in an identity policy", name)
 	}

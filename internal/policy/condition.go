@@ -65,7 +65,7 @@ func parseOperator(name string) (condition, error) {
 	base, c.ifExists = strings.CutSuffix(base, "IfExists")
 	var known bool
 	if c.operator, known = operators[base]; !known || c.family == null && base != name {
-		return c, fmt.Errorf("condition operator %q is not supported; docs/policies.md lists the operators", name)
+		return c, fmt.Errorf("condition operator %q is not supported; docs/authentication.md lists the operators", name)
 	}
 	return c, nil
 }

@@ -50,7 +50,7 @@ func TestCommonPolicies(t *testing.T) {
 }
 
 func manual(t testing.TB) string {
-	b, err := os.ReadFile("../../docs/policies.md")
+	b, err := os.ReadFile("../../docs/authentication.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -92,7 +92,7 @@ func TestTheManualListsEveryKeyAndAdminAction(t *testing.T) {
 	for _, name := range append(policy.Keys(), policy.AdminActions()...) {
 		name = strings.ToLower(strings.TrimPrefix(name, "admin:"))
 		if !strings.Contains(text, "`"+name+"`") && !strings.Contains(text, "`"+name+"name`") {
-			t.Errorf("docs/policies.md does not list %s", name)
+			t.Errorf("docs/authentication.md does not list %s", name)
 		}
 	}
 }

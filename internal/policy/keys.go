@@ -95,7 +95,7 @@ func parseKey(name string) (string, error) {
 		key += "/"
 	}
 	if !slices.Contains(Keys(), key) {
-		return "", fmt.Errorf("condition key %q is not supported; docs/policies.md lists the keys", name)
+		return "", fmt.Errorf("condition key %q is not supported; docs/authentication.md lists the keys", name)
 	}
 	if tagged && (tag == "" || strings.ContainsAny(tag, "*?$")) {
 		return "", fmt.Errorf("condition key %q needs the exact name of a tag after the slash", name)

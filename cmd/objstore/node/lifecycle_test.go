@@ -24,7 +24,7 @@ func TestBucketMetricsAreBoundedAndDocumented(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	page, err := os.ReadFile("../../../docs/lifecycle.md")
+	page, err := os.ReadFile("../../../docs/versioning.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -8,4 +8,11 @@
 //	origin.go    which connections may use the console
 //
 // The other packages in this folder are the console's sections. The handler is safe for concurrent use.
+//
+// The cookie holds only a random session ID. It is HttpOnly and SameSite=Strict, and Secure over HTTPS.
+// Every change needs the session's CSRF token and the console's own origin. The content security policy
+// allows only the console's scripts and styles, and forbids framing.
+//
+// Without a quorum, a page that needs one fails after one wait: up to OBJ_RETRY_DEADLINE, or 5 s in the
+// access section.
 package console

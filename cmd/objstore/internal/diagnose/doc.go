@@ -1,4 +1,4 @@
-// Package diagnose collects the archive of objstore admin diagnose (docs/operations/diagnose.md).
+// Package diagnose collects the archive of objstore admin diagnose (docs/formats/diagnose.md).
 //
 // Collecting never fails: what cannot be had is listed in the archive with the reason. It changes nothing in the cluster.
 // The archive leaves the user's site, so it holds only the answers of named admin calls, filtered by redact.go.

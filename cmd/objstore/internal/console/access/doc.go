@@ -6,4 +6,8 @@
 //	change.go     turns a form into a change of a user or a group
 //	rights.go     the table of policies and grants
 //	users.go, groups.go, keys.go, policies.go   the four tabs
+//
+// Saving a policy or a user's RDMA networks is refused if they have changed since the page was opened.
+// That check is not atomic: of two simultaneous saves, the later wins. A user's page lists policies and
+// grants, and does not evaluate bucket policies.
 package access

@@ -12,4 +12,8 @@
 //	pager.go      the links between the pages of an S3 listing
 //
 // A browser changes line breaks in form fields, so a key travels either in a URL or URL-encoded in a field.
+//
+// A page has 100 rows and costs one list request, whatever the bucket's size. A delete covers at most
+// one page, and never bypasses governance retention. Restore copies an old version of up to 5 GiB.
+// Names show control characters as escapes, and spaces at their ends as a visible symbol.
 package buckets

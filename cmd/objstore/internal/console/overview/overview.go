@@ -8,6 +8,11 @@
 //	traffic.go    which charts there are
 //	chart.go      their axes and lines
 //	hardware.go   the tables of nodes and drives
+//
+// The page refreshes every 2 s, and less often from 48 nodes on. A refresh can take 7 s while nodes
+// hang. If its own node stops answering, the page dims and shows the time of its last update. A drive
+// that does not answer counts in the raw capacity, but neither as used nor as free. The RDMA tile
+// repeats the more urgent of the RDMA page's verdicts.
 package overview
 
 import (

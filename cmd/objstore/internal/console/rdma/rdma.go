@@ -8,6 +8,9 @@
 //	events.go    fallbacks, declines and failures; reasons.go explains them
 //	ports.go     the table of ports
 //	check.go     the page of pfc-check
+//
+// Above 16 nodes, the matrix shows blocks of nodes. Emulated devices are marked. The check page shows
+// up to 100 findings, and does not save a check that it runs.
 package rdma
 
 import (

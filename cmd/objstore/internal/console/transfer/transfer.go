@@ -1,5 +1,9 @@
 // Package transfer is the console's section for object contents: uploads, downloads and shared links. Its template "upload"
 // is the upload area of a folder, and takes a value with the fields Bucket and Prefix.
+//
+// A file over 16 MiB is sent in parts. Failed requests are retried, and stored parts are not sent
+// again. If the browser crashes, the parts remain until the upload is aborted. Chromium stops an upload
+// whose file changes; other browsers are untested.
 package transfer
 
 import (
