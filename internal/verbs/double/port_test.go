@@ -2,6 +2,7 @@ package double
 
 import (
 	"net/netip"
+	"os"
 	"slices"
 	"testing"
 
@@ -130,5 +131,9 @@ func TestAnInfiniBandPortCanBeRenumbered(t *testing.T) {
 	s.expectEvent(t, verbs.EventGIDChange, 1)
 	if lid, gid := must(s.dev.Port(1))(t).LID, must(s.dev.GIDs(1))(t)[0].GID; lid != 9 || gid != gidOf("fec0::2:2:c903:0:5") {
 		t.Errorf("LID %d and GID %v", lid, gid)
+	}
+	path := os.Getenv("SYSFS_PATH") + "/class/infiniband/ib0/ports/1/lid"
+	if lid := string(must(os.ReadFile(path))(t)); lid != "0x9\n" {
+		t.Errorf("sysfs shows the LID %q", lid)
 	}
 }

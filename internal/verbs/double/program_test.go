@@ -87,6 +87,18 @@ func TestPerftestRunsOnTheDevice(t *testing.T) {
 	}
 }
 
+// cat opens its files with open, and sed with fopen.
+func TestAProgramThatIgnoresSysfsPathFindsTheLID(t *testing.T) {
+	Need(t)
+	for _, reader := range [][]string{{"cat"}, {"sed", ""}} {
+		args := append(reader, "/proc/modules", "/sys/class/infiniband/ib9/ports/1/lid")
+		out, err := withDevice(t.Context(), t.TempDir(), "ib9@/lid=26", args...).CombinedOutput()
+		if err != nil || string(out) != "0x1a\n" {
+			t.Errorf("%s: got %q, %v; expected no modules and the LID 0x1a", reader[0], out, err)
+		}
+	}
+}
+
 func TestABadDeviceDescriptionIsExplained(t *testing.T) {
 	Need(t)
 	for devices, want := range map[string]string{

@@ -8,5 +8,5 @@ mkdir -p "$out"
 for file in "$src"/*.c; do
 	printf '#include "%s"\n' "${file##*/}"
 done | ${CC:-cc} -std=gnu11 -D_GNU_SOURCE -U_FORTIFY_SOURCE -Og -g -Wall -Wextra -Werror -fno-strict-aliasing -fvisibility=hidden \
-	-fPIC -shared -pthread -iquote "$src" -o "$out/mlx5-device.so" -x c -
+	-fPIC -shared -pthread -iquote "$src" -o "$out/mlx5-device.so" -x c - -ldl
 install -m 755 "$src/with-device" "$out/with-device"

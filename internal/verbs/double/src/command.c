@@ -4,7 +4,7 @@
 
 int context_open(int fd, int device)
 {
-	if (device < 0 || device >= device_count)
+	if (device < CM_DEVICE || device >= device_count)
 		return ENOENT;
 	if (!self) {
 		fabric_attach();

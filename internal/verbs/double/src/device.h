@@ -1,6 +1,6 @@
 /* An emulated mlx5 adapter, preloaded below the genuine libibverbs and libmlx5. See internal/verbs/double/README.md.
  *
- * The kernel's part:   libc.c (intercepted calls), command.c, query.c, qp.c, event.c, config.c, sysfs.c
+ * The kernel's part:   libc.c (intercepted calls), command.c, query.c, qp.c, cm.c, event.c, config.c, sysfs.c
  * The hardware's part: engine.c (the thread), requester.c, responder.c, route.c, cq.c, dma.c
  * For both:            fabric.c (shared memory), fault.c, report.c
  *
@@ -14,6 +14,7 @@
 #include <infiniband/mlx5dv.h>
 #include <limits.h>
 #include <net/if.h>
+#include <netinet/in.h>
 #include <rdma/ib_user_verbs.h>
 #include <rdma/mlx5-abi.h>
 #include <stdatomic.h>
@@ -46,6 +47,7 @@ enum {
 	MAX_QUEUE_DEPTH = 1 << 15,
 	MAX_SEGMENTS = 64, /* per WQE, 16 bytes each */
 	VECTORS = 8,
+	CM_DEVICE = -1, /* the device number of a context that is an open rdma_cm file */
 };
 
 /* Outcomes of an attempt to execute a request, besides the final ones of enum ibv_wc_status. */
@@ -150,13 +152,20 @@ struct mr {
 	uint32_t access;
 };
 
+/* An rdma_cm identifier, and the address that it is bound to. */
+struct cm_id {
+	const struct port *port; /* NULL: not bound */
+	int gid_index;
+	struct sockaddr_in6 address; /* or a sockaddr_in */
+};
+
 /* A socket pair that stands for one of the kernel's event files. */
 struct event_file {
 	int user_fd, device_fd;
 };
 
 /* An object uses only objects of later kinds, so this is also the order of teardown. */
-enum kind { QP, AH, SRQ, MR, CQ, CHANNEL, PD, CONTEXT, KINDS };
+enum kind { CM_ID, QP, AH, SRQ, MR, CQ, CHANNEL, PD, CONTEXT, KINDS };
 enum { USES_PD, USES_SEND_CQ, USES_RECEIVE_CQ, USES_SRQ, USES_CHANNEL, MAX_USES };
 
 /* A verbs object. Its pointers are addresses in the owner's process. */
@@ -172,6 +181,7 @@ struct object {
 		struct qp qp;
 		struct cq cq;
 		struct mr mr;
+		struct cm_id cm_id;
 		struct { /* CONTEXT and CHANNEL */
 			struct event_file events;
 			int fd, device;
@@ -221,6 +231,7 @@ void parse_ports(const char *description);
 int port_index(int device, int number);
 
 /* sysfs.c */
+extern const char *sysfs_root;
 void sysfs_create(void);
 void sysfs_update(const struct port *port);
 
@@ -249,6 +260,9 @@ void bind_fd(int fd, struct object *object);
 int context_open(int fd, int device);
 void file_close(struct object *file);
 int run_command(struct object *context, const void *message, size_t size);
+
+/* cm.c */
+int run_cm_command(struct object *file, const void *message, size_t size);
 
 /* query.c */
 int get_context(const struct command *command);

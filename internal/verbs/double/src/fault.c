@@ -87,7 +87,8 @@ static void update_port(struct port *port, const struct port *configured, bool f
 	port->blackhole = fault_active("blackhole", port, NULL);
 
 	bool new_prefix = htobe64(prefix) != before.gids[0].global.subnet_prefix;
-	if (first_time || new_prefix || port->down != before.down) /* an earlier process may have left its state in sysfs */
+	bool changed = new_prefix || port->down != before.down || port->lid != before.lid;
+	if (first_time || changed) /* an earlier process may have left its state in sysfs */
 		sysfs_update(port);
 	if (port->down != before.down)
 		raise_port_event(port, port->down ? IBV_EVENT_PORT_ERR : IBV_EVENT_PORT_ACTIVE);

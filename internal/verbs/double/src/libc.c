@@ -1,6 +1,7 @@
-/* The C library calls that the device intercepts. A uverbs node is really /dev/null: fstat finds a character device,
+/* The C library calls that the device intercepts. A device node is really /dev/null: fstat finds a character device,
  * and ioctl fails with ENOTTY, after which libibverbs sends its commands with write. */
 #include "device.h"
+#include <dlfcn.h>
 #include <linux/netlink.h>
 #include <stdarg.h>
 #include <sys/mman.h>
@@ -8,6 +9,7 @@
 
 #define EXPORT __attribute__((visibility("default")))
 #define NODE_PREFIX "/dev/infiniband/uverbs"
+#define CM_NODE "/dev/infiniband/rdma_cm"
 
 static struct object *_Atomic files[1 << 20]; /* contexts and completion channels, by descriptor */
 
@@ -42,14 +44,28 @@ static int fail_with(int error)
 	return -1;
 }
 
-static bool is_node(const char *path)
+static bool has_prefix(const char *text, const char *prefix)
 {
-	return !strncmp(path, NODE_PREFIX, strlen(NODE_PREFIX));
+	return !strncmp(text, prefix, strlen(prefix));
 }
 
+static bool is_node(const char *path)
+{
+	return has_prefix(path, NODE_PREFIX) || !strcmp(path, CM_NODE);
+}
+
+/* Returns the file that stands for path. The result is valid until the thread's next call. */
 static const char *redirect(const char *path)
 {
-	return is_node(path) ? "/dev/null" : path;
+	/* cuFile looks for NVIDIA's kernel modules, and spins forever if the kernel has no module list. */
+	if (is_node(path) || !strcmp(path, "/proc/modules"))
+		return "/dev/null";
+	/* Some clients read the port's LID from sysfs themselves, and ignore SYSFS_PATH. */
+	static __thread char moved[PATH_MAX];
+	if (has_prefix(path, "/sys/class/infiniband") && sysfs_root &&
+	    snprintf(moved, sizeof moved, "%s%s", sysfs_root, path + strlen("/sys")) < (int)sizeof moved)
+		return moved;
+	return path;
 }
 
 EXPORT int open(const char *path, int flags, ...)
@@ -63,7 +79,7 @@ EXPORT int open(const char *path, int flags, ...)
 		return fd;
 
 	device_lock();
-	int error = context_open(fd, atoi(path + strlen(NODE_PREFIX)));
+	int error = context_open(fd, strcmp(path, CM_NODE) ? atoi(path + strlen(NODE_PREFIX)) : CM_DEVICE);
 	device_unlock();
 	if (!error)
 		return fd;
@@ -71,6 +87,14 @@ EXPORT int open(const char *path, int flags, ...)
 	return fail_with(error);
 }
 EXPORT int open64(const char *, int, ...) __attribute__((alias("open")));
+
+/* The C library's fopen does not call the open above. */
+EXPORT FILE *fopen(const char *path, const char *mode)
+{
+	FILE *(*next)(const char *, const char *) = dlsym(RTLD_NEXT, "fopen64");
+	return next(redirect(path), mode);
+}
+EXPORT FILE *fopen64(const char *, const char *) __attribute__((alias("fopen")));
 
 EXPORT int stat(const char *path, struct stat *out)
 {
@@ -117,7 +141,7 @@ EXPORT ssize_t write(int fd, const void *buffer, size_t bytes)
 		return syscall(SYS_write, fd, buffer, bytes);
 	int saved_errno = errno;
 	device_lock();
-	int error = run_command(context, buffer, bytes);
+	int error = (context->file.device == CM_DEVICE ? run_cm_command : run_command)(context, buffer, bytes);
 	device_unlock();
 	errno = saved_errno;
 	return error ? fail_with(error) : (ssize_t)bytes;

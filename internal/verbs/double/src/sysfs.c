@@ -3,7 +3,7 @@
 #include <stdarg.h>
 #include <sys/stat.h>
 
-static const char *root;
+const char *sysfs_root;
 
 static void make_parents(char *path)
 {
@@ -22,8 +22,8 @@ __attribute__((format(printf, 2, 3))) static void put(const char *value, const c
 	va_start(arguments, path_format);
 	vsnprintf(name, sizeof name, path_format, arguments);
 	va_end(arguments);
-	snprintf(path, sizeof path, "%s/class/%s", root, name);
-	snprintf(temporary, sizeof temporary, "%s/next.%d", root, getpid());
+	snprintf(path, sizeof path, "%s/class/%s", sysfs_root, name);
+	snprintf(temporary, sizeof temporary, "%s/next.%d", sysfs_root, getpid());
 	make_parents(path);
 	FILE *file = fopen(temporary, "we");
 	if (!file || fprintf(file, "%s\n", value) < 0 || fclose(file) || rename(temporary, path))
@@ -55,7 +55,7 @@ static void put_device(const struct port *port)
 	if (!strncmp(name, "rxe", 3))
 		return;
 	put("pci:v000015B3d0000101Dsv000015B3sd00000000bc02sc00i00", "infiniband/%s/device/modalias", name); /* ConnectX-6 Dx */
-	snprintf(text, sizeof text, "%s/class/infiniband/%s/device/driver", root, name);
+	snprintf(text, sizeof text, "%s/class/infiniband/%s/device/driver", sysfs_root, name);
 	if (symlink("mlx5_core", text) && errno != EEXIST)
 		die("creating %s: %m", text);
 }
@@ -82,17 +82,20 @@ static void put_port(const struct port *port)
 /* Rewrites the attributes that faults can change. */
 void sysfs_update(const struct port *port)
 {
+	char lid[8];
+	snprintf(lid, sizeof lid, "0x%x", port->lid);
+	put(lid, "infiniband/%s/ports/%d/lid", port->device_name, port->number);
 	put(hex_groups(port->gids[0].raw, 16), "infiniband/%s/ports/%d/gids/0", port->device_name, port->number);
 	put(port->down ? "1: DOWN" : "4: ACTIVE", "infiniband/%s/ports/%d/state", port->device_name, port->number);
 }
 
 void sysfs_create(void)
 {
-	root = getenv("SYSFS_PATH");
-	if (!root || !*root)
+	sysfs_root = getenv("SYSFS_PATH");
+	if (!sysfs_root || !*sysfs_root)
 		die("SYSFS_PATH is not set; start the program with with-device");
 	char last_file[PATH_MAX];
-	snprintf(last_file, sizeof last_file, "%s/class/infiniband_verbs/abi_version", root);
+	snprintf(last_file, sizeof last_file, "%s/class/infiniband_verbs/abi_version", sysfs_root);
 	if (access(last_file, F_OK) == 0)
 		return;
 	for (int i = 0; i < port_count; i++) {
