@@ -55,11 +55,11 @@ func TestVerifyRejectsWrongBytesAndHTTP(t *testing.T) {
 	for body, want := range map[string]string{"abd": "differs", "ab": "differs", "abcd": "differs", "abc": "over HTTP"} {
 		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, body) }))
 		defer server.Close()
-		cl, err := client.New(client.Config{Endpoint: server.URL, AccessKey: accessKey, SecretKey: "unchecked", HTTPOnly: true})
+		cl, err := client.New(client.Config{Endpoint: server.URL, AccessKey: "demo", SecretKey: "unchecked", HTTPOnly: true})
 		must(t, err)
 		buffer, err := cl.Alloc(4096)
 		must(t, err)
-		if err := (session{cl, buffer}).verify(t.Context(), f); err == nil || !strings.Contains(err.Error(), want) {
+		if err := (goSession{cl, buffer}).verify(t.Context(), f); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("body %q: got %v, want %q", body, err, want)
 		}
 		must(t, buffer.Close(), cl.Close())

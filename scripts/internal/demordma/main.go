@@ -1,10 +1,12 @@
 // Demordma is the program behind scripts/demo-rdma. It stores files on four nodes over an emulated RDMA device, kills a
 // node, reads the files back and reports the bytes by transport.
 //
-//	sandbox.go  namespaces and cleanup
-//	cluster.go  the nodes
-//	files.go    listing, uploading and comparing files
-//	traffic.go  byte counts of the nodes and of the device
+//	sandbox.go   namespaces and cleanup
+//	cluster.go   the nodes
+//	files.go     listing and reading files
+//	goclient.go  uploading and comparing files with the Go client
+//	cuobject.go  the same with NVIDIA's libcuobjclient
+//	traffic.go   byte counts of the nodes and of the device
 package main
 
 import (
@@ -15,6 +17,8 @@ import (
 	"os"
 	"os/exec"
 	"strings"
+
+	"objstore/internal/cuobject"
 )
 
 func main() {
@@ -22,7 +26,8 @@ func main() {
 	flag.Usage = func() {
 		fmt.Fprintln(os.Stderr, "usage: scripts/demo-rdma [FOLDER|FILE…]\n\n"+
 			"Stores the files on four nodes over an emulated RDMA device, kills a node and reads them back.\n"+
-			"The default is files of the Go toolchain. The nodes' data goes to TMPDIR and is removed at the end.")
+			"The default is files of the Go toolchain. The nodes' data goes to TMPDIR and is removed at the end.\n"+
+			"NVIDIA's libcuobjclient is used too if it is installed. With CI=true it must be.")
 		flag.PrintDefaults()
 	}
 	flag.Parse()
@@ -48,16 +53,23 @@ func run(ctx context.Context, dir, binary string, paths []string) error {
 	if err != nil {
 		return err
 	}
-	if err := checkSpace(dir, files.bytes); err != nil {
+	c := &cluster{dir: dir, cuObjectDriver: os.Getenv(driverVariable)}
+	copies, clients := int64(1), "Client: the Go client. "+cuobject.ErrNotInstalled.Error()
+	if c.cuObjectDriver != "" {
+		copies = 2
+		clients = "Clients: the Go client and NVIDIA's libcuobjclient (cuObject). Each reads what the other stored."
+	}
+	if err := checkSpace(dir, copies*files.bytes); err != nil {
 		return err
 	}
-	c := &cluster{dir: dir, binary: binary}
-	if c.enter, err = prepareSandbox(); err != nil {
+	enter, err := prepareSandbox()
+	if err != nil {
 		return err
 	}
 	fmt.Println("The RDMA device is emulated, below the genuine libibverbs and libmlx5. This shows correctness, not speed.")
+	fmt.Println(clients)
 	fmt.Println("\n1. Start 4 nodes with OBJ_RDMA_INTERNODE=on (2 data + 2 parity shards)")
-	if err = c.start(ctx); err == nil {
+	if err = c.start(ctx, binary, enter); err == nil {
 		fmt.Printf("2. PUT %s through n1, from %s\n", files, strings.Join(paths, ", "))
 		err = demonstrate(ctx, c, files)
 	}
@@ -69,25 +81,29 @@ func run(ctx context.Context, dir, binary string, paths []string) error {
 }
 
 func demonstrate(ctx context.Context, c *cluster, files fileSet) error {
-	put, err := c.measure(ctx, c.nodes[0], "put", files.list, session.upload)
+	puts, err := c.measure(ctx, c.Nodes[0], "put", files.list)
 	if err != nil {
 		return err
 	}
 	fmt.Println("3. Kill n1 with SIGKILL")
-	if err := c.nodes[0].kill(); err != nil {
-		return err
+	if err := c.Nodes[0].Process.Err(); err != nil {
+		return fmt.Errorf("n1 stopped before it was killed: %w", err)
 	}
+	c.Nodes[0].Kill()
 	fmt.Println("4. GET every file through n2 and compare it with the original")
-	get, err := c.measure(ctx, c.nodes[1], "get", files.list, session.verify)
+	gets, err := c.measure(ctx, c.Nodes[1], "get", files.list)
 	if err != nil {
 		return err
 	}
-	printTable(os.Stdout, put, get)
+	printTable(os.Stdout, puts, gets)
 
 	// A shard is half of a body. A PUT sends three shards to other nodes, and a GET fetches at least one.
 	shardBytes := files.largeBytes / 2
-	if err := errors.Join(put.check("PUT", files.bytes, 3*shardBytes), get.check("GET", files.bytes, shardBytes)); err != nil {
-		return err
+	for i, put := range puts {
+		err := errors.Join(put.check("PUT", files.bytes, 3*shardBytes), gets[i].check("GET", files.bytes, shardBytes))
+		if err != nil {
+			return fmt.Errorf("%s: %w", clientName(i), err)
+		}
 	}
 	if files.largeBytes == 0 {
 		fmt.Println("To see shards go by RDMA, include a file of 2 MiB or more.")

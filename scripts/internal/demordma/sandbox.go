@@ -13,11 +13,13 @@ import (
 	"strings"
 	"syscall"
 
+	"objstore/internal/cuobject"
 	"objstore/internal/verbs/double"
 )
 
 const (
 	sandboxVariable = "DEMO_RDMA_SANDBOX" // the sandbox's temporary folder
+	driverVariable  = "DEMO_RDMA_DRIVER"  // the cuObject driver, or empty
 	clientAddress   = "10.77.0.10"
 )
 
@@ -49,9 +51,13 @@ func runInSandbox() (err error) {
 	if err := double.Build(dir); err != nil {
 		return err
 	}
-	cmd, err := startSandbox(ctx, dir, false)
+	driver, err := cuobject.Build(dir)
+	if err != nil && (!errors.Is(err, cuobject.ErrNotInstalled) || os.Getenv("CI") == "true") {
+		return err
+	}
+	cmd, err := startSandbox(ctx, dir, driver, false)
 	if errors.Is(err, syscall.EPERM) {
-		cmd, err = startSandbox(ctx, dir, true)
+		cmd, err = startSandbox(ctx, dir, driver, true)
 	}
 	if err != nil {
 		return namespaceError(err)
@@ -62,9 +68,9 @@ func runInSandbox() (err error) {
 	return err
 }
 
-func startSandbox(ctx context.Context, dir string, userNamespace bool) (*exec.Cmd, error) {
+func startSandbox(ctx context.Context, dir, driver string, userNamespace bool) (*exec.Cmd, error) {
 	cmd := exec.CommandContext(ctx, "/proc/self/exe", os.Args[1:]...)
-	cmd.Env = append(deviceEnv(dir, clientAddress), sandboxVariable+"="+dir)
+	cmd.Env = append(deviceEnv(dir, clientAddress), sandboxVariable+"="+dir, driverVariable+"="+driver)
 	cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
 	cmd.SysProcAttr = &syscall.SysProcAttr{
 		Cloneflags: syscall.CLONE_NEWPID | syscall.CLONE_NEWNET | syscall.CLONE_NEWNS,
