@@ -73,6 +73,11 @@ func (l Library) Open(name string) (Device, error) {
 	return verbsDevice{d}, nil
 }
 
+// Verbs returns the handles behind a device that Library opened, and behind its domain. DC needs them.
+func Verbs(d Device, pd Domain) (*verbs.Device, *verbs.PD) {
+	return d.(verbsDevice).Device, pd.(verbsDomain).PD
+}
+
 type verbsDevice struct{ *verbs.Device }
 
 func (d verbsDevice) CreateQueue(depth int) (Queue, error) {

@@ -1,6 +1,7 @@
 package adapter
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -23,6 +24,8 @@ var errInUse = errors.New("the device is in use still, and cannot be closed")
 // Unclosed are the devices of one port that were given up and are not closed yet. Run closes them; once it has ended, Close may.
 // Everything else is safe for concurrent use.
 type Unclosed[D Left] struct {
+	Pause time.Duration // between the tries of Run; 0 is FirstPause. Set it before Run.
+
 	wake chan struct{} // has an entry when there may be something to close
 	mu   struct {
 		sync.Mutex
@@ -102,7 +105,7 @@ func (u *Unclosed[D]) Close() error {
 	return errors.Join(errs...)
 }
 
-// Run closes devices after each Wake, and tries again after FirstPause until none is left; the first error is told. It runs on a
+// Run closes devices after each Wake, and tries again after Pause until none is left; the first error is told. It runs on a
 // goroutine of its own until ctx ends: a destroy may hang for seconds each, and must not keep anybody from seeing what happens
 // to the device in use.
 func (u *Unclosed[D]) Run(ctx context.Context, tell func(error)) {
@@ -120,7 +123,7 @@ func (u *Unclosed[D]) Run(ctx context.Context, tell func(error)) {
 			if tries == 0 {
 				tell(err)
 			}
-			timer := time.NewTimer(FirstPause)
+			timer := time.NewTimer(cmp.Or(u.Pause, FirstPause))
 			select {
 			case <-timer.C:
 			case <-ctx.Done():

@@ -1,6 +1,9 @@
 package adapter
 
-import "time"
+import (
+	"cmp"
+	"time"
+)
 
 // Limits of the pauses before a device that failed is opened again.
 const (
@@ -12,6 +15,8 @@ const (
 // Pace says how long to wait before the next try to open a device. The pause doubles with each try, also over devices that
 // open and fail again at once. The zero Pace is ready; one goroutine owns it.
 type Pace struct {
+	First time.Duration // the first pause; 0 is FirstPause
+
 	pause  time.Duration
 	opened time.Time // zero while the device is closed
 }
@@ -25,6 +30,6 @@ func (p *Pace) Next(now time.Time) time.Duration {
 		p.pause = 0
 	}
 	p.opened = time.Time{}
-	p.pause = min(max(2*p.pause, FirstPause), MaxPause)
+	p.pause = min(max(2*p.pause, cmp.Or(p.First, FirstPause)), MaxPause)
 	return p.pause
 }

@@ -8,6 +8,7 @@ import (
 
 	"objstore/internal/clientwait"
 	"objstore/internal/verbs"
+	"objstore/shard/internal/clientport"
 	"objstore/shard/internal/staged"
 )
 
@@ -80,8 +81,8 @@ func (o *Order) borrowInitiator(ctx context.Context, postBy time.Time) (*initiat
 	defer cancel()
 	in, err := o.on.takeInitiator(wait)
 	if err != nil {
-		if why := o.on.rail.reason(); why != nil { // a port that is down restarts no initiator
-			return nil, downBecause(why)
+		if why := o.on.port.Status().Err; why != nil { // a port that is down restarts no initiator
+			return nil, clientport.DownBecause(why)
 		}
 		return nil, err
 	}
@@ -141,9 +142,9 @@ func (o *Order) abort(in *initiator) bool {
 
 // quarantine keeps the memory of an initiator that could not be stopped out of use until it is destroyed with its device.
 func (o *Order) quarantine(in *initiator, batch []staged.Request, cause error) error {
-	in.stuck = true
+	in.stuck.Store(true)
 	in.keep(batch)
 	o.f.count.stuck.Add(1)
-	o.f.event(Event{Kind: EventStuck, Rail: o.on.rail.name(), Err: cause})
+	o.on.event(EventStuck, cause)
 	return fmt.Errorf("%w; %w", cause, staged.ErrStuck)
 }

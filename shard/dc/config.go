@@ -1,6 +1,7 @@
 package dc
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net/netip"
@@ -8,6 +9,7 @@ import (
 
 	"objstore/internal/clientwait"
 	"objstore/internal/verbs"
+	"objstore/shard/adapter"
 	"objstore/shard/internal/clientport"
 	"objstore/shard/internal/staged"
 )
@@ -35,9 +37,7 @@ const (
 	probeEvery   = 60 * time.Second           // for a (GID, target)
 	maxProbed    = 16384                      // pairs that are remembered; others are probed each time
 	drainTimeout = time.Second                // for flushed completions of an initiator in ERR
-	mendPause    = time.Second                // before an initiator that could not be made again is tried once more
 	closeWait    = KillAfter + 2*drainTimeout // for open orders, when the fabric is closed
-	portCheck    = 2 * time.Second            // between looks at a port's state, MTU and address
 
 	handleWorkers = 8                // address handles being made at once: an unreachable one takes a second or more
 	handlesOfPeer = 4                // each draws its own UDP source port, that is its path through the fabric
@@ -68,6 +68,10 @@ type Config struct {
 	PKey         uint16     // InfiniBand partition; 0 is the port's first full membership
 	EthernetOnly bool       // do not open InfiniBand ports
 
+	// RetryPause is the time between checks of a port, and before the first retry after a failed
+	// self-test or device. An initiator is retried after half of it. 0 is adapter.FirstPause.
+	RetryPause time.Duration
+
 	// Buffers, if not nil, holds the pool buffers that transfers may use without staging (shard.DMA). Every port pins it
 	// once more. It outlives the Fabric.
 	Buffers *verbs.Memory
@@ -85,6 +89,7 @@ func (c *Config) fill() {
 	set(&c.HopLimit, DefaultHopLimit)
 	set(&c.Timeout, DefaultTimeout)
 	set(&c.Retry, DefaultRetry)
+	c.RetryPause = cmp.Or(c.RetryPause, adapter.FirstPause)
 	if c.Key == 0 {
 		c.Key = DefaultKey
 	}
@@ -111,6 +116,9 @@ func (c Config) Validate() error {
 			errs = append(errs, fmt.Errorf("dc: %s is %d, expected %d to %d", r.name, r.got, r.low, r.high))
 		}
 	}
+	if c.RetryPause < 0 {
+		errs = append(errs, fmt.Errorf("dc: RetryPause is %v, expected 0 or more", c.RetryPause))
+	}
 	return errors.Join(errs...)
 }
 
@@ -122,7 +130,7 @@ var (
 	ErrBusy        = staged.ErrBusy
 	ErrStaging     = staged.ErrStaging
 	ErrUnreachable = errors.New("the network has no way to the client's RDMA address")
-	ErrDown        = errors.New("no RDMA port is active")
+	ErrDown        = clientport.ErrDown
 	ErrSelfTest    = clientport.ErrSelfTest // always wrapped together with ErrDown
 )
 

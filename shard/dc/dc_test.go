@@ -47,6 +47,7 @@ func openFabric(t *testing.T, cfg Config) *Fabric {
 	if cfg.Timeout == 0 {
 		cfg.Timeout = 8
 	}
+	cfg.RetryPause = 50 * time.Millisecond
 	leaks := goleak.IgnoreCurrent()
 	f := must(Open(context.Background(), cfg, func(e Event) { t.Logf("event %+v", e) }))(t)
 	t.Cleanup(func() {

@@ -4,89 +4,65 @@ import (
 	"context"
 	"errors"
 	"sync"
-	"time"
+	"sync/atomic"
 
 	"objstore/internal/verbs"
+	"objstore/shard/adapter"
+	"objstore/shard/internal/clientport"
+	"objstore/shard/internal/rdmadev"
 )
 
-// device is a rail's open device with all that is made from it: domain, memory, initiators, address handles. After a fatal
+var errAllStuck = errors.New("every initiator of the device before could not be stopped; restart the node")
+
+// device is a port's open device with all that is made from it: memory, initiators, address handles. After a fatal
 // event it is given up as a whole, and another one takes its place.
 type device struct {
-	rail    *rail
-	dev     *verbs.Device
+	*rdmadev.Device
+	f       *Fabric
+	port    *clientport.Port[*device]
+	dev     *verbs.Device // Dev and PD, as DC needs them; set by Start
 	pd      *verbs.PD
-	mr      *verbs.MR
-	buffers *verbs.MR // of Config.Buffers; nil: every transfer is staged
+	mr      adapter.Region
+	buffers adapter.Region // of Config.Buffers; nil: every transfer is staged
 	all     []*initiator
 	free    chan *initiator // ready
 	broken  chan *initiator // to be mended
 	handles *handles
-
-	ctx    context.Context // ends when the device is given up; its cause says why
-	cancel context.CancelCauseFunc
-	mender sync.WaitGroup
-
-	// Both under the rail's lock.
-	users  int           // orders
-	unused chan struct{} // closed when the device has been given up and no order is left
+	epoch   atomic.Uint64 // grows when initiators have to be started anew
+	mender  sync.WaitGroup
 }
 
-// openDevice opens the rail's device, registers the staging memory and fills the pool, unless the port is not up (reason):
-// then both happen when it is.
-func (r *rail) openDevice() (d *device, reason, err error) {
-	f := r.fabric
-	dev, err := f.lib.Open(r.cfg.Device)
-	if err != nil {
-		return nil, nil, err
-	}
+func (f *Fabric) newDevice(port *clientport.Port[*device], base *rdmadev.Device) *device {
 	n := f.cfg.Initiators
-	d = &device{rail: r, dev: dev, free: make(chan *initiator, n), broken: make(chan *initiator, n), unused: make(chan struct{})}
+	d := &device{Device: base, f: f, port: port, free: make(chan *initiator, n), broken: make(chan *initiator, n)}
 	d.handles = newHandles(d)
-	d.ctx, d.cancel = context.WithCancelCause(f.run)
-	if d.pd, err = dev.AllocPD(); err == nil {
-		err = d.registerIfActive()
-	}
-	if err == nil {
-		reason = r.refresh(d)
-		err = d.fill(reason == nil)
-	}
-	if err != nil {
-		return nil, nil, errors.Join(err, r.abandon(d))
-	}
-	return d, reason, nil
+	d.Own(rdmadev.Regions, d.handles)
+	return d
 }
 
-// registerIfActive lets an unplugged port use none of the memlock limit.
-func (d *device) registerIfActive() error {
-	port, err := d.dev.Port(d.rail.cfg.Number)
-	if err != nil || port.State != verbs.PortActive {
-		return err
-	}
-	return d.register()
-}
-
-// register registers the staging memory, once.
-func (d *device) register() (err error) {
+// Pin implements clientport.Device.
+func (d *device) Pin() (err error) {
 	if d.mr == nil {
-		mem := d.rail.fabric.staging.mem
-		d.mr, err = d.pd.Register(mem, 0, mem.Len(), verbs.AccessLocalWrite|verbs.AccessRelaxedOrdering)
-		if err == nil {
+		mem := d.f.staging.mem
+		if d.mr, err = d.Register(mem, 0, mem.Len(), clientport.LocalAccess); err == nil {
 			d.registerBuffers()
 		}
 	}
 	return err
 }
 
-// fill makes the initiators, or with !up leaves that to the mender.
-func (d *device) fill(up bool) error {
-	taken := d.rail.takenProbes()
-	for i := range d.rail.fabric.cfg.Initiators {
-		in := &initiator{on: d, index: d.rail.firstProbe + i}
+// Start implements clientport.Device. It makes the initiators, or without a link leaves that to the mender.
+func (d *device) Start(linkUp bool) error {
+	d.dev, d.pd = adapter.Verbs(d.Dev, d.PD)
+	taken := d.takenProbes()
+	for i := range d.f.cfg.Initiators {
+		in := &initiator{on: d, index: d.port.Index*d.f.cfg.Initiators + i}
 		if taken[in.index] {
 			continue
 		}
 		d.all = append(d.all, in)
-		if !up {
+		d.Own(rdmadev.Queues, in)
+		if !linkUp {
 			d.broken <- in
 			continue
 		}
@@ -98,90 +74,100 @@ func (d *device) fill(up bool) error {
 	if len(d.all) == 0 {
 		return errAllStuck
 	}
+	d.mender.Go(d.mend)
 	return nil
+}
+
+// takenProbes are the probe buffers that an initiator of an earlier device may still touch.
+func (d *device) takenProbes() map[int]bool {
+	taken := map[int]bool{}
+	for _, old := range d.port.Unclosed() {
+		for _, in := range old.all {
+			if in.stuck.Load() {
+				taken[in.index] = true
+			}
+		}
+	}
+	return taken
+}
+
+// PortChecked implements clientport.Device.
+func (d *device) PortChecked(old, now clientport.State, down error) {
+	if down != nil || now.Equal(old) {
+		return
+	}
+	d.handles.forget()
+	d.f.probed.forget()
+	if len(old.GIDs) > 0 && (now.Self() != old.Self() || d.attributesFor(now) != d.attributesFor(old)) {
+		d.epoch.Add(1)
+	}
+}
+
+// Stop implements clientport.Device. Orders follow the device's context, and their deadlines.
+func (d *device) Stop(error) {}
+
+// readDepth is the number of READs that an initiator has outstanding. Firmware limits it separately for DC, possibly below
+// the RC limit that the device reports. Four is also the default of UCX.
+const readDepth = 4
+
+// attributesFor uses the port's first GID. Each work request's address handle names the source GID and class for its client.
+func (d *device) attributesFor(state clientport.State) verbs.DCIAttr {
+	c := &d.f.cfg
+	p := state.Path(state.GIDs[0], clientport.Dest{}, c.HopLimit)
+	return verbs.DCIAttr{Port: p.Port, PKeyIndex: state.PKeyIndex, GIDIndex: p.GIDIndex, Global: p.Global, HopLimit: p.HopLimit,
+		TrafficClass: p.TrafficClass, SL: p.SL, MTU: state.Port.ActiveMTU, Timeout: c.Timeout, RetryCount: c.Retry, RNRRetry: c.Retry,
+		MaxRdAtomic: uint8(min(d.Dev.Limits().MaxQPInitRdAtom, readDepth))}
+}
+
+// path is the way to a peer.
+func (d *device) path(p Peer) (verbs.Path, error) {
+	state := d.port.Status().State
+	source, err := d.f.ports.Router.Source(state, p.dest())
+	if err != nil {
+		return verbs.Path{}, err
+	}
+	return state.Path(source, p.dest(), d.f.cfg.HopLimit), nil
+}
+
+func (d *device) event(kind EventKind, err error) {
+	d.f.event(Event{Kind: kind, Rail: d.port.Name.String(), Err: err})
 }
 
 // mend makes broken initiators anew, off the path of any request, until the device is given up.
 func (d *device) mend() {
-	r := d.rail
 	for {
 		select {
-		case <-d.ctx.Done():
+		case <-d.Context().Done():
 			return
 		case in := <-d.broken:
-			if r.linkUp() {
+			if _, down := d.port.Link(); down == nil {
 				err := in.mend()
 				if err == nil {
-					r.fabric.count.mended.Add(1)
+					d.f.count.mended.Add(1)
 					d.free <- in
 					continue
 				}
-				r.fabric.event(Event{Kind: EventMend, Rail: r.name(), Err: err})
+				d.event(EventMend, err)
 			}
 			d.broken <- in // behind the others: one that cannot be mended must not keep them waiting; there is room
-			pause(d.ctx, mendPause)
+			rdmadev.Sleep(d.Context(), d.f.cfg.RetryPause/2)
 		}
 	}
 }
 
-// Unused is closed when the device has been given up and no order is left.
-func (d *device) Unused() <-chan struct{} { return d.unused }
-
-// takeInitiator waits for one that fits the rail as it is now.
+// takeInitiator waits for one that fits the port as it is now.
 func (d *device) takeInitiator(wait context.Context) (*initiator, error) {
 	for {
 		select {
 		case in := <-d.free:
-			if in.epoch == d.rail.currentEpoch() {
+			if in.epoch == d.epoch.Load() {
 				return in, nil
 			}
 			d.broken <- in // the port has another MTU or address since
-		case <-d.ctx.Done():
-			return nil, downBecause(context.Cause(d.ctx))
+		case <-d.Context().Done():
+			return nil, clientport.DownBecause(context.Cause(d.Context()))
 		case <-wait.Done():
 			return nil, ErrBusy
 		}
 	}
-}
-
-// pause ends early with ctx.
-func pause(ctx context.Context, d time.Duration) {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-	case <-ctx.Done():
-	}
-}
-
-// Close destroys what there is. No order uses it. It may be called again after an error: an initiator that could not be
-// destroyed keeps the memory registered that it may touch.
-func (d *device) Close() error {
-	d.cancel(errClosed)
-	d.mender.Wait()
-	var errs []error
-	for _, in := range d.all {
-		err := in.destroy()
-		if err == nil {
-			in.releaseKept()
-			d.rail.mu.Lock()
-			in.stuck = false
-			d.rail.mu.Unlock()
-		}
-		errs = append(errs, err)
-	}
-	if err := errors.Join(errs...); err != nil {
-		return err
-	}
-	errs = []error{d.handles.close()}
-	if d.mr != nil {
-		errs = append(errs, d.mr.Close())
-	}
-	if d.buffers != nil {
-		errs = append(errs, d.buffers.Close())
-	}
-	if d.pd != nil {
-		errs = append(errs, d.pd.Close())
-	}
-	return errors.Join(append(errs, d.dev.Close())...)
 }

@@ -6,6 +6,7 @@ import (
 
 	"objstore/internal/verbs"
 	"objstore/shard"
+	"objstore/shard/internal/clientport"
 	"objstore/shard/internal/staged"
 )
 
@@ -15,13 +16,13 @@ var _ shard.DMA = (*Order)(nil)
 
 // registerBuffers registers Config.Buffers for local access only. After a failure the device stages every transfer.
 func (d *device) registerBuffers() {
-	f := d.rail.fabric
+	f := d.f
 	if f.cfg.Buffers == nil {
 		return
 	}
 	var err error
-	if d.buffers, err = d.pd.Register(f.cfg.Buffers, 0, f.cfg.Buffers.Len(), verbs.AccessLocalWrite|verbs.AccessRelaxedOrdering); err != nil {
-		f.event(Event{Kind: EventBuffers, Rail: d.rail.name(), Err: err})
+	if d.buffers, err = d.Register(f.cfg.Buffers, 0, f.cfg.Buffers.Len(), clientport.LocalAccess); err != nil {
+		d.event(EventBuffers, err)
 	}
 }
 
@@ -30,7 +31,7 @@ func (o *Order) Reaches(buf *shard.Buf) bool {
 	if o.on.buffers == nil {
 		return false
 	}
-	_, ok := verbs.OffsetIn(o.on.buffers.Bytes(), buf.B)
+	_, ok := verbs.OffsetIn(o.f.cfg.Buffers.Bytes(), buf.B)
 	return ok
 }
 
@@ -54,7 +55,7 @@ func (o *Order) local(r staged.Request) ([]byte, verbs.SGE, error) {
 	if _, inside := verbs.OffsetIn(r.Buf.B, r.Data); !inside || !o.Reaches(r.Buf) {
 		return nil, verbs.SGE{}, errOutsideBuffer
 	}
-	at, _ := verbs.OffsetIn(o.on.buffers.Bytes(), r.Data)
+	at, _ := verbs.OffsetIn(o.f.cfg.Buffers.Bytes(), r.Data)
 	sge, err := o.on.buffers.SGE(at, r.Length)
 	return r.Data, sge, err
 }
@@ -73,7 +74,7 @@ func (in *initiator) keep(batch []staged.Request) {
 
 // releaseKept returns that memory after the initiator has been destroyed.
 func (in *initiator) releaseKept() {
-	in.on.rail.fabric.staging.put(in.kept)
+	in.on.f.staging.put(in.kept)
 	for _, buf := range in.keptBuffers {
 		buf.Release()
 	}

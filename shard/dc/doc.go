@@ -14,9 +14,7 @@
 //	fabric.go     Fabric: opening, closing, Stats
 //	ports.go      which ports are opened
 //	selftest.go   a port moves bytes to itself before it serves
-//	rail.go       one port: its state and address, and the device in use
-//	device.go     an open device: domain, memory, pool, mending
-//	watch.go      what happens to a rail: events, a device that fails and is opened again
+//	device.go     an open device: memory, pool, mending; shard/internal/clientport supervises it
 //	initiator.go  one DC initiator with its completion queue: start, drain, mend
 //	staging.go    memory that is registered once and lent in slots; share.go: the same for shard/rc
 //	handle.go     address handles, cached for each peer

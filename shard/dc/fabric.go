@@ -3,11 +3,8 @@ package dc
 import (
 	"context"
 	"errors"
-	"fmt"
-	"net/netip"
-	"sync"
+	"slices"
 	"sync/atomic"
-	"time"
 
 	"objstore/internal/oerr"
 	"objstore/internal/verbs"
@@ -56,24 +53,11 @@ type Fabric struct {
 	cfg     Config
 	lib     *verbs.Library
 	direct  *verbs.Direct
-	rails   []*rail
+	ports   *clientport.Set[*device]
 	staging *staging
 	probed  *probed
 	event   func(Event)
 	count   counts
-	run     context.Context // of everything in the background
-	cancel  context.CancelFunc
-	wg      sync.WaitGroup
-	orders  sync.WaitGroup
-	router  clientport.Router
-
-	selfTests     context.Context // ends when Close begins, so that Close does not wait for a test's deadline
-	stopSelfTests context.CancelFunc
-
-	mu struct {
-		sync.Mutex
-		closed bool
-	}
 }
 
 type counts struct {
@@ -109,27 +93,19 @@ func Open(ctx context.Context, cfg Config, onEvent func(Event)) (*Fabric, error)
 	if err != nil {
 		return nil, oerr.Wrap(op, err)
 	}
-	f.run, f.cancel = context.WithCancel(context.WithoutCancel(ctx))
-	f.selfTests, f.stopSelfTests = context.WithCancel(f.run)
+	f.ports = clientport.NewSet(ctx, clientport.Config[*device]{
+		Library: adapter.Library{Library: f.lib}, PKey: cfg.PKey, Classes: cfg.Classes,
+		Pause: cfg.RetryPause, Grace: closeWait, NewDevice: f.newDevice,
+		OnChange: func(port string, err error) { onEvent(Event{Kind: EventRail, Rail: port, Up: err == nil, Err: err}) },
+		OnStuck:  func(port string, err error) { onEvent(Event{Kind: EventStuck, Rail: port, Err: err}) },
+	})
 	if err := f.open(); err != nil {
 		return nil, oerr.Wrap(op, errors.Join(err, f.Close()))
-	}
-	var tests sync.WaitGroup
-	for _, r := range f.rails {
-		d := r.current()
-		d.mender.Go(d.mend)
-		tests.Go(func() { r.testIfDue(d) })
-	}
-	tests.Wait()
-	for _, r := range f.rails {
-		r.report(nil)
-		f.wg.Go(func() { r.watch(f.run) })
-		f.wg.Go(func() { r.closer(f.run) })
 	}
 	return f, nil
 }
 
-// open finds the ports and opens a rail on each.
+// open finds the ports and opens them.
 func (f *Fabric) open() error {
 	found, err := findPorts(f.lib, f.cfg)
 	if err != nil {
@@ -142,89 +118,19 @@ func (f *Fabric) open() error {
 	if f.staging, err = newStaging(f.cfg.StagingBytes, len(ports)*f.cfg.Initiators, found.Active...); err != nil {
 		return err
 	}
-	var errs []error
-	var down []Event
-	for _, p := range ports {
-		name := fmt.Sprintf("%s:%d", p.Device, p.Number)
-		r, err := f.openRail(p, len(f.rails)*f.cfg.Initiators)
-		if err != nil {
-			errs = append(errs, fmt.Errorf("%s: %w", name, err))
-			down = append(down, Event{Kind: EventRail, Rail: name, Err: err})
-			continue
-		}
-		f.rails = append(f.rails, r)
-	}
-	if len(errs) > 0 && (len(f.cfg.Ports) > 0 || len(errs) == len(ports)) {
-		return oerr.E("dc.open", oerr.Unavailable, fmt.Errorf("%w: %w", verbs.ErrNoDevice, errors.Join(errs...)))
-	}
-	for _, e := range down {
-		f.event(e)
-	}
-	return nil
-}
-
-// railFor picks the rail that serves a peer. A peer with a LID is on InfiniBand, any other on Ethernet.
-func (f *Fabric) railFor(p Peer) (*rail, error) {
-	ports := make([]clientport.Candidate, len(f.rails))
-	for i, r := range f.rails {
-		ports[i] = r.candidate()
-	}
-	i, err := f.router.Pick(ports, p.dest())
-	if err != nil {
-		return nil, downBecause(err)
-	}
-	return f.rails[i], nil
+	return f.ports.Open(ports, len(f.cfg.Ports) > 0)
 }
 
 func (p Peer) dest() clientport.Dest {
 	return clientport.Dest{GID: p.GID, LID: p.LID, Global: p.Global}
 }
 
-// sourceFor asks the kernel's routes for the address that a packet to a peer would come from. Nothing is sent.
-func sourceFor(peer netip.Addr) netip.Addr { return adapter.RouteTo(verbs.GIDFromAddr(peer)).From }
-
 // Close waits for open orders, which end by their deadlines, and gives everything back.
 func (f *Fabric) Close() error {
-	f.stopSelfTests()
-	f.mu.Lock()
-	again := f.mu.closed
-	f.mu.closed = true
-	f.mu.Unlock()
-	if again {
-		return nil
+	if err := f.ports.Close(); err != nil || f.staging == nil {
+		return err
 	}
-	if !f.quiet() {
-		return oerr.Errorf("dc.Close", oerr.DeadlineExceeded, "transfers are open past their deadline; what they use is left to the end of the process")
-	}
-	if f.cancel != nil {
-		f.cancel()
-	}
-	f.wg.Wait()
-	var errs []error
-	for _, r := range f.rails {
-		errs = append(errs, r.close())
-	}
-	if f.staging != nil {
-		errs = append(errs, f.staging.mem.Close())
-	}
-	return errors.Join(errs...)
-}
-
-// quiet waits for open orders, for as long as they may take.
-func (f *Fabric) quiet() bool {
-	done := make(chan struct{})
-	go func() {
-		f.orders.Wait()
-		close(done)
-	}()
-	timer := time.NewTimer(closeWait)
-	defer timer.Stop()
-	select {
-	case <-done:
-		return true
-	case <-timer.C:
-		return false
-	}
+	return f.staging.mem.Close()
 }
 
 // RailStats is one rail.
@@ -266,24 +172,22 @@ func (f *Fabric) Stats() Stats {
 		Busy: c.busy.Load(), Requests: c.requests.Load(), ReadBytes: c.read.Load(), WrittenBytes: c.written.Load(), Mended: c.mended.Load(),
 		Stuck: c.stuck.Load(), Handles: c.handles.Load(), Unreachable: c.unreachable.Load(), ProbeRight: c.probeRight.Load(),
 		ProbeWrong: c.probeWrong.Load(), ProbeRefused: c.probeRefused.Load(), UnstagedBytes: c.unstaged.Load()}
-	for _, r := range f.rails {
-		s.Rails = append(s.Rails, r.stats())
+	for _, p := range f.ports.Ports {
+		s.Rails = append(s.Rails, f.railStats(p))
 	}
 	return s
 }
 
-func (r *rail) stats() RailStats {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	d, why := r.mu.open, r.reasonLocked()
-	s := RailStats{Name: r.name(), Address: r.mu.state.Address(), MTU: r.mu.state.Port.ActiveMTU.Bytes(), Up: why == nil,
-		Link: r.mu.state.Link(), SelfTest: r.gate.Result(),
-		Initiators: r.fabric.cfg.Initiators, DeviceFailures: r.failed.Load(), Reopened: r.reopened.Load(), Unclosed: r.left.Len()}
-	if d != nil {
+func (f *Fabric) railStats(p *clientport.Port[*device]) RailStats {
+	now := p.Status()
+	s := RailStats{Name: p.Name.String(), Address: now.State.Address(), MTU: now.State.Port.ActiveMTU.Bytes(), Up: now.Err == nil,
+		Link: now.State.Link(), SelfTest: p.SelfTest(), Initiators: f.cfg.Initiators, Unclosed: len(p.Unclosed())}
+	s.DeviceFailures, s.Reopened = p.Counts()
+	if d, err := p.Current(); err == nil {
 		s.Firmware, s.Initiators, s.Free = d.dev.Limits().Firmware, len(d.all), len(d.free)
 	}
-	if why != nil {
-		s.Why = why.Error()
+	if now.Err != nil {
+		s.Why = now.Err.Error()
 	}
 	return s
 }
@@ -301,13 +205,5 @@ func (f *Fabric) MTU() int {
 
 // InfiniBand reports whether a rail is on InfiniBand, where a GID is no IP address.
 func (f *Fabric) InfiniBand() bool {
-	for _, r := range f.rails {
-		r.mu.Lock()
-		ib := r.mu.state.Port.LinkLayer == verbs.LinkInfiniBand
-		r.mu.Unlock()
-		if ib {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(f.ports.Ports, func(p *clientport.Port[*device]) bool { return p.Status().State.InfiniBand() })
 }

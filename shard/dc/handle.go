@@ -142,9 +142,9 @@ func (h *handles) makeLocked(s *peerHandles, p Peer) {
 	h.wg.Go(func() {
 		defer func() { <-h.workers }()
 		var ah *verbs.AH
-		path, err := h.on.rail.path(p)
+		path, err := h.on.path(p)
 		if err == nil {
-			ah, err = h.on.rail.fabric.direct.CreateAH(h.on.pd, path)
+			ah, err = h.on.f.direct.CreateAH(h.on.pd, path)
 		}
 		h.made(s, p, ah, err)
 	})
@@ -158,10 +158,10 @@ func (h *handles) made(s *peerHandles, p Peer, ah *verbs.AH, err error) {
 		_ = ah.Close() // dropped while it was made
 	} else if err == nil {
 		s.list = append(s.list, &handle{ah: ah})
-		h.on.rail.fabric.countsFor(p).handles.Add(1)
+		h.on.f.countsFor(p).handles.Add(1)
 	} else if len(s.list) == 0 {
 		s.err, s.until = fmt.Errorf("%w: %w", ErrUnreachable, err), time.Now().Add(handleRefusal)
-		h.on.rail.fabric.countsFor(p).unreachable.Add(1)
+		h.on.f.countsFor(p).unreachable.Add(1)
 	}
 	select {
 	case <-s.ready:
@@ -218,7 +218,8 @@ func (h *handles) evictLocked(now time.Time) bool {
 	return len(h.mu.peers) < maxPeers
 }
 
-func (h *handles) close() error {
+// Close destroys the handles. No order uses them.
+func (h *handles) Close() error {
 	h.mu.Lock()
 	h.mu.closed = true
 	var left []*handle

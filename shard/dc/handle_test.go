@@ -9,7 +9,7 @@ import (
 
 func TestANewClientWaitsForAnAddressHandleWorker(t *testing.T) {
 	m := clientMemory(t, "mlx5_1", 1<<20, everything)
-	h := openFabric(t, Config{}).rails[0].current().handles
+	h := must(openFabric(t, Config{}).ports.Ports[0].Current())(t).handles
 	for range handleWorkers {
 		h.workers <- struct{}{}
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"math/rand/v2"
+	"sync/atomic"
 
 	"objstore/internal/verbs"
 	"objstore/shard"
@@ -20,9 +21,9 @@ type initiator struct {
 	index int // its probe buffer
 	cq    *verbs.CQ
 	dci   *verbs.DCI
-	epoch uint64 // of the rail, when it was started
-	stuck bool   // it could not be stopped: until it is destroyed it may touch memory
-	kept  []int  // slots of staging memory that it may touch until then
+	epoch uint64      // of the device, when it was started
+	stuck atomic.Bool // it could not be stopped: until it is destroyed it may touch memory
+	kept  []int       // slots of staging memory that it may touch until then
 
 	keptBuffers []*shard.Buf // likewise, retained
 }
@@ -32,7 +33,7 @@ func (in *initiator) build() error {
 	if in.cq, err = in.on.dev.CreateCQ(sendDepth, in.on.dev.NextVector()); err != nil {
 		return err
 	}
-	if in.dci, err = in.on.rail.fabric.direct.CreateDCI(in.on.pd, verbs.DCIConfig{CQ: in.cq, SendWR: sendDepth, SendSGE: 1}); err != nil {
+	if in.dci, err = in.on.f.direct.CreateDCI(in.on.pd, verbs.DCIConfig{CQ: in.cq, SendWR: sendDepth, SendSGE: 1}); err != nil {
 		_ = in.cq.Close() // the first error is the reason
 		in.cq = nil
 		return err
@@ -41,9 +42,9 @@ func (in *initiator) build() error {
 }
 
 func (in *initiator) start() error {
-	attr, epoch := in.on.attributes()
+	in.epoch = in.on.epoch.Load() // before the state, so that an old state never gets a new epoch
+	attr := in.on.attributesFor(in.on.port.Status().State)
 	attr.SendPSN = rand.Uint32() & (1<<24 - 1)
-	in.epoch = epoch
 	return in.dci.Start(attr)
 }
 
@@ -85,6 +86,17 @@ func (in *initiator) destroy() error {
 		in.cq = nil
 	}
 	return errors.Join(errs...)
+}
+
+// Close destroys the initiator of a device that was given up, and releases the memory that it kept.
+func (in *initiator) Close() error {
+	in.on.mender.Wait()
+	if err := in.destroy(); err != nil {
+		return err
+	}
+	in.releaseKept()
+	in.stuck.Store(false)
+	return nil
 }
 
 // mend makes an initiator that is in ERR, or that was destroyed, serviceable again.

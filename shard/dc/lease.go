@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"time"
+
+	"objstore/shard/internal/clientport"
 )
 
 // Spec is what an order is for.
@@ -30,16 +32,12 @@ func (f *Fabric) Lease(ctx context.Context, s Spec) (*Order, error) {
 	}
 	wait, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	f.mu.Lock()
-	if f.mu.closed {
-		f.mu.Unlock()
-		return nil, ErrDown
-	}
-	f.orders.Add(1)
-	f.mu.Unlock()
-	o, err := f.lease(ctx, wait, s)
+	d, err := f.ports.Pick(s.Peer.dest())
 	if err != nil {
-		f.orders.Done()
+		return nil, err
+	}
+	o, err := d.lease(ctx, wait, s)
+	if err != nil {
 		if errors.Is(err, ErrBusy) {
 			f.count.busy.Add(1)
 		}
@@ -49,26 +47,20 @@ func (f *Fabric) Lease(ctx context.Context, s Spec) (*Order, error) {
 	return o, nil
 }
 
-func (f *Fabric) lease(ctx, wait context.Context, s Spec) (*Order, error) {
-	r, err := f.railFor(s.Peer)
-	if err != nil {
-		return nil, err
-	}
-	d, err := r.enter()
-	if err != nil {
-		return nil, err
-	}
-	o, err := d.lease(ctx, wait, s)
-	if err != nil {
-		d.leave()
-	}
-	return o, err
-}
-
 func (d *device) lease(ctx, wait context.Context, s Spec) (*Order, error) {
+	if err := d.f.ports.Enter(); err != nil {
+		return nil, err
+	}
+	hold, err := d.Hold()
+	if err != nil {
+		d.f.ports.Leave()
+		return nil, clientport.DownBecause(err)
+	}
 	h, err := d.handles.acquire(wait, s.Peer)
 	if err != nil {
+		hold.Release()
+		d.f.ports.Leave()
 		return nil, err
 	}
-	return newOrder(ctx, d, h, s), nil
+	return newOrder(ctx, d, hold, h, s), nil
 }

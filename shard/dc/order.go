@@ -5,6 +5,7 @@ import (
 	"io"
 
 	"objstore/internal/clientwait"
+	"objstore/shard/internal/rdmadev"
 	"objstore/shard/internal/staged"
 )
 
@@ -13,6 +14,7 @@ import (
 type Order struct {
 	f      *Fabric
 	on     *device
+	hold   *rdmadev.Hold
 	h      *handle
 	spec   Spec
 	count  *counts
@@ -25,15 +27,15 @@ type Order struct {
 	closed bool
 }
 
-func newOrder(ctx context.Context, d *device, h *handle, s Spec) *Order {
-	o := &Order{f: d.rail.fabric, on: d, h: h, spec: s, count: d.rail.fabric.countsFor(s.Peer)}
+func newOrder(ctx context.Context, d *device, hold *rdmadev.Hold, h *handle, s Spec) *Order {
+	o := &Order{f: d.f, on: d, hold: hold, h: h, spec: s, count: d.f.countsFor(s.Peer)}
 	guard := s.guard(ctx)
 	unlimit := func() {}
 	if s.Budget > 0 {
 		ctx, unlimit = context.WithDeadline(ctx, s.Began.Add(s.Budget))
 	}
 	ctx, end := context.WithCancelCause(ctx)
-	unfollow := context.AfterFunc(d.ctx, func() { end(context.Cause(d.ctx)) })
+	unfollow := context.AfterFunc(d.Context(), func() { end(context.Cause(d.Context())) })
 	o.ctx, o.cancel = ctx, func() {
 		unfollow()
 		end(nil)
@@ -83,7 +85,7 @@ func (o *Order) Close() error {
 	}
 	o.cancel()
 	o.on.handles.release(o.h)
-	o.on.leave()
-	o.f.orders.Done()
+	o.hold.Release()
+	o.f.ports.Leave()
 	return err
 }

@@ -41,18 +41,18 @@ func findPorts(lib *verbs.Library, cfg Config) (FoundPorts, error) {
 }
 
 // withDC returns the ports whose adapters have DC. shard/rc may serve the others.
-func (f *Fabric) withDC(found FoundPorts) ([]Port, error) {
+func (f *Fabric) withDC(found FoundPorts) ([]clientport.Name, error) {
 	if err := found.Err(); err != nil {
 		return nil, err
 	}
-	var ports []Port
+	var ports []clientport.Name
 	for _, p := range found.Ports {
 		dev, err := f.lib.Open(p.Device)
 		if err != nil {
 			return nil, err
 		}
 		if f.direct.Supported(dev) {
-			ports = append(ports, Port(p))
+			ports = append(ports, p)
 		}
 		if err := dev.Close(); err != nil {
 			return nil, err

@@ -8,7 +8,6 @@ import (
 	"testing"
 
 	"objstore/internal/verbs"
-	"objstore/shard/adapter"
 )
 
 // write sends n bytes to a client's memory and looks whether they are there.
@@ -102,25 +101,5 @@ func TestAFailedDeviceThatCannotBeClosedKeepsOnlyWhatItMayTouch(t *testing.T) {
 	}
 	if s := f.Stats(); s.StagedFree != s.StagingBytes {
 		t.Errorf("%d of %d bytes of staging memory are free", s.StagedFree, s.StagingBytes)
-	}
-}
-
-func TestADeviceIsNotOpenedBesideTooManyNorWhileAnOrderUsesTheOldOne(t *testing.T) {
-	r, used := &rail{left: adapter.NewUnclosed[*device]()}, &device{}
-	r.left.Add(used)
-	for range adapter.MaxUnclosed - 1 {
-		r.left.Add(&device{})
-	}
-	if err := r.mayReopen(); err != nil {
-		t.Errorf("beside %d: %v", r.left.Len(), err)
-	}
-	used.users = 1
-	if err := r.mayReopen(); err == nil || !strings.Contains(err.Error(), "has not ended") {
-		t.Errorf("while an order uses the old one: %v", err)
-	}
-	used.users = 0
-	r.left.Add(&device{})
-	if err := r.mayReopen(); err == nil || !strings.Contains(err.Error(), "restart the node") {
-		t.Errorf("beside %d: %v", r.left.Len(), err)
 	}
 }

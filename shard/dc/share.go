@@ -5,6 +5,7 @@ import (
 	"net/netip"
 
 	"objstore/internal/verbs"
+	"objstore/shard/adapter"
 	"objstore/shard/internal/staged"
 )
 
@@ -64,4 +65,4 @@ func (s *Staging) Close() error { return s.s.mem.Close() }
 
 // SourceFor asks the kernel's routes for the address that a packet to a peer's adapter would come from; the zero Addr when
 // there is no way. Nothing is sent.
-func SourceFor(peer netip.Addr) netip.Addr { return sourceFor(peer) }
+func SourceFor(peer netip.Addr) netip.Addr { return adapter.RouteTo(verbs.GIDFromAddr(peer)).From }

@@ -41,7 +41,7 @@ func (t *Transfer) execute(ctx context.Context, postBy time.Time, batch []staged
 	if t.drain(ctx, outstanding) {
 		return err
 	}
-	c.f.stuck(c.r, err)
+	c.reportStuck(err)
 	for _, r := range batch {
 		c.keep([]int{r.Slot})
 	}

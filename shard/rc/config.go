@@ -1,11 +1,13 @@
 package rc
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"time"
 
 	"objstore/internal/verbs"
+	"objstore/shard/adapter"
 	"objstore/shard/dc"
 )
 
@@ -16,9 +18,7 @@ const (
 	builders     = 8               // connections being made at once: a silent address blocks the kernel for a second
 	connectLimit = 3 * time.Second // for making one; the kernel's own end may come later, off the request's path
 	drainLimit   = time.Second     // for flushed completions of a queue pair in ERR
-	portCheck    = 2 * time.Second // between looks at a port's state, MTU and addresses
-	destroyPause = time.Second     // before a queue pair that could not be destroyed is tried again
-	maxPause     = time.Minute     // the pause doubles up to this
+	maxPause     = time.Minute     // between tries to destroy a queue pair, at most
 	closeWait    = dc.KillAfter + 2*drainLimit
 	maxWindow    = 1<<32 - 1 // bytes: what immediate data can count
 )
@@ -34,12 +34,17 @@ type Config struct {
 	Classes      dc.Classifier // nil: TrafficClass and service level 0 for every address
 	PKey         uint16        // InfiniBand partition; 0 is the port's first full membership
 	EthernetOnly bool          // do not open InfiniBand ports
+
+	// RetryPause is the time between checks of a port, and before the first retry after a failed
+	// self-test or device. A failed destroy is retried after half of it. 0 is adapter.FirstPause.
+	RetryPause time.Duration
 }
 
 func (c *Config) fill() {
 	if c.Classes == nil {
 		c.Classes = dc.Class{TrafficClass: c.TrafficClass}
 	}
+	c.RetryPause = cmp.Or(c.RetryPause, adapter.FirstPause)
 	for _, d := range []struct {
 		p *uint8
 		v uint8
@@ -59,6 +64,9 @@ func (c Config) Validate() error {
 	}
 	if c.Retry > 6 {
 		errs = append(errs, fmt.Errorf("rc: Retry is %d, expected 1 to 6: 7 is for ever on some adapters", c.Retry))
+	}
+	if c.RetryPause < 0 {
+		errs = append(errs, fmt.Errorf("rc: RetryPause is %v, expected 0 or more", c.RetryPause))
 	}
 	return errors.Join(errs...)
 }
@@ -83,5 +91,4 @@ var (
 	ErrInUse    = errors.New("the connection is carrying another transfer")
 	errPortDown = errors.New("the port went down")
 	errMoved    = errors.New("the port's address or MTU changed")
-	errClosing  = errors.New("the node is stopping")
 )

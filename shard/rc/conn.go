@@ -4,19 +4,20 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"sync"
-	"time"
 
 	"objstore/internal/verbs"
 	"objstore/shard/dc"
 	"objstore/shard/internal/clientport"
+	"objstore/shard/internal/rdmadev"
 )
 
 // Conn is one connection: a queue pair with a completion queue of its own.
 type Conn struct {
 	f     *Fabric
-	r     *rail
 	o     *opened
+	hold  *rdmadev.Hold
 	cq    queue
 	qp    pair
 	local Side
@@ -51,18 +52,18 @@ func (f *Fabric) Connect(ctx context.Context, p Side) (*Conn, Side, error) {
 func (f *Fabric) connect(ctx context.Context, p Side) (*Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, connectLimit)
 	defer cancel()
-	if err := f.enter(); err != nil {
+	if err := f.ports.Enter(); err != nil {
 		return nil, err
 	}
-	r, err := f.railFor(p)
+	o, err := f.ports.Pick(p.dest())
 	if err != nil {
-		f.leave()
+		f.ports.Leave()
 		return nil, err
 	}
 	select {
 	case f.build <- struct{}{}:
 	case <-ctx.Done():
-		f.leave()
+		f.ports.Leave()
 		return nil, fmt.Errorf("%w: %d connections are being made", dc.ErrBusy, builders)
 	}
 	type made struct {
@@ -71,8 +72,8 @@ func (f *Fabric) connect(ctx context.Context, p Side) (*Conn, error) {
 	}
 	done := make(chan made)
 	go func() { // the kernel may take its time over a silent address
-		defer f.leave()
-		c, err := r.connect(p, &f.count)
+		defer f.ports.Leave()
+		c, err := o.connect(p, &f.count)
 		<-f.build
 		select {
 		case done <- made{c, err}:
@@ -91,25 +92,19 @@ func (f *Fabric) connect(ctx context.Context, p Side) (*Conn, error) {
 }
 
 // connect makes the queue pair and brings it into service.
-func (r *rail) connect(p Side, count *counts) (*Conn, error) {
-	o, state, err := r.hold()
+func (o *opened) connect(p Side, count *counts) (*Conn, error) {
+	hold, err := o.Hold()
 	if err != nil {
-		return nil, err
+		return nil, clientport.DownBecause(err)
 	}
-	c := &Conn{f: r.f, r: r, o: o, port: state, count: count, ended: make(chan struct{}),
+	state := o.port.Status().State
+	c := &Conn{f: o.f, o: o, hold: hold, port: state, count: count, ended: make(chan struct{}),
 		mtu: min(state.Port.ActiveMTU, p.MTU), chunk: int(min(dc.SlotSize, state.Port.MaxMsg))}
 	if err := c.build(p); err != nil {
 		c.discard()
 		return nil, fmt.Errorf("%w: %w", dc.ErrUnreachable, err)
 	}
-	r.mu.Lock()
-	fit := r.mu.open == o && r.mu.why == nil && c.fits(r.mu.state) && (c.isSelfTest() || r.gate.Err() == nil)
-	if fit {
-		r.mu.conns[c] = struct{}{}
-		c.count.open.Add(1)
-	}
-	r.mu.Unlock()
-	if !fit { // the port changed while it was made
+	if !o.add(c) {
 		c.discard()
 		return nil, dc.ErrDown
 	}
@@ -120,28 +115,29 @@ func (c *Conn) isSelfTest() bool { return c.count != &c.f.count }
 
 // fits reports whether the port still has the address, partition and MTU that the connection uses.
 func (c *Conn) fits(now clientport.State) bool {
-	return has(now.GIDs, c.local.GID) && c.mtu <= now.Port.ActiveMTU &&
+	local := func(e verbs.GIDEntry) bool { return e.GID == c.local.GID }
+	return slices.ContainsFunc(now.GIDs, local) && c.mtu <= now.Port.ActiveMTU &&
 		now.Port.LID == c.port.Port.LID && now.PKey == c.port.PKey && now.PKeyIndex == c.port.PKeyIndex
 }
 
 func (c *Conn) build(p Side) error {
 	cfg := &c.f.cfg
-	gid, err := c.f.router.Source(c.port, p.dest())
+	gid, err := c.f.ports.Router.Source(c.port, p.dest())
 	if err != nil {
 		return err
 	}
 	path := c.port.Path(gid, p.dest(), cfg.HopLimit)
-	if c.cq, err = c.o.dev.CreateQueue(sendDepth); err != nil {
+	if c.cq, err = c.o.Dev.CreateQueue(sendDepth); err != nil {
 		return err
 	}
-	if c.qp, err = c.o.pd.CreatePair(c.cq, sendDepth); err != nil {
+	if c.qp, err = c.o.PD.CreatePair(c.cq, sendDepth); err != nil {
 		return err
 	}
-	if err = c.qp.Init(verbs.InitAttr{Port: c.r.cfg.Number, PKeyIndex: c.port.PKeyIndex, Access: 0}); err != nil { // the client has no right to anything here
+	if err = c.qp.Init(verbs.InitAttr{Port: c.o.port.Name.Number, PKeyIndex: c.port.PKeyIndex, Access: 0}); err != nil { // the client has no right to anything here
 		return err
 	}
 	c.local = Side{GID: gid.GID, QPN: c.qp.Num(), PSN: rand.Uint32() & (1<<24 - 1), MTU: c.mtu, TrafficClass: path.TrafficClass, ServiceLevel: path.SL,
-		RdAtomic: uint8(min(max(c.o.limits.MaxQPInitRdAtom, 1), int(p.RdAtomic), maxRdAtomic))}
+		RdAtomic: uint8(min(max(c.o.Dev.Limits().MaxQPInitRdAtom, 1), int(p.RdAtomic), maxRdAtomic))}
 	if c.port.InfiniBand() {
 		c.local.LID, c.local.Global = c.port.Port.LID, path.Global
 	}
@@ -171,7 +167,7 @@ func (c *Conn) Retire(why error) {
 		_ = c.qp.Fail() // one that cannot be stopped is destroyed when the transfer is closed
 		return
 	}
-	c.f.wg.Go(c.bury)
+	c.f.ports.Go(c.bury)
 }
 
 // retiredWhy returns why the connection has ended, nil when it has not.
@@ -211,24 +207,21 @@ func (c *Conn) release() {
 	retired := c.mu.retired
 	c.mu.Unlock()
 	if retired {
-		c.f.wg.Go(c.bury)
+		c.f.ports.Go(c.bury)
 	}
 }
 
 // bury destroys a retired connection that carries nothing. A queue pair that cannot be destroyed is tried again for as long
 // as the fabric lives.
-func (c *Conn) bury() {
-	for pause := destroyPause; ; pause = min(2*pause, maxPause) {
+func (c *Conn) bury(ctx context.Context) {
+	for pause := c.f.cfg.RetryPause / 2; ; pause = min(2*pause, maxPause) {
 		err := c.destroy()
 		if err == nil {
 			break
 		}
-		c.f.stuck(c.r, err)
-		timer := time.NewTimer(pause)
-		select {
-		case <-timer.C:
-		case <-c.f.run.Done():
-			timer.Stop()
+		c.hold.Quarantine(err)
+		c.reportStuck(err)
+		if !rdmadev.Sleep(ctx, pause) {
 			return
 		}
 	}
@@ -236,11 +229,8 @@ func (c *Conn) bury() {
 	c.f.staging.Put(c.mu.kept)
 	c.mu.kept = nil
 	c.mu.Unlock()
-	c.r.mu.Lock()
-	delete(c.r.mu.conns, c)
-	c.r.mu.Unlock()
-	c.count.open.Add(-1)
-	c.r.unhold(c.o)
+	c.o.remove(c)
+	c.hold.Release()
 }
 
 // destroy destroys what there is. When it returns nil, nothing of the connection touches memory any more.
@@ -260,13 +250,14 @@ func (c *Conn) destroy() error {
 // is left to the end of the process.
 func (c *Conn) discard() {
 	if err := c.destroy(); err != nil {
-		c.f.stuck(c.r, err)
+		c.hold.Quarantine(err)
+		c.reportStuck(err)
 		return
 	}
-	c.r.unhold(c.o)
+	c.hold.Release()
 }
 
-func (f *Fabric) stuck(r *rail, err error) {
-	f.count.stuck.Add(1)
-	f.event(Event{Kind: EventStuck, Rail: r.name(), Err: err})
+func (c *Conn) reportStuck(err error) {
+	c.f.count.stuck.Add(1)
+	c.f.event(Event{Kind: EventStuck, Rail: c.o.port.Name.String(), Err: err})
 }

@@ -15,9 +15,8 @@
 // Everything exported is safe for concurrent use, except that one goroutine owns a Transfer.
 //
 //	config.go    Config and limits
-//	device.go    what is used of internal/verbs, as interfaces
+//	device.go    an open device and its connections; shard/internal/clientport supervises it
 //	fabric.go    Fabric: opening, connecting, closing, Stats
-//	rail.go      one port: device, memory, state and addresses; watch.go what happens to it
 //	selftest.go  a port moves bytes to itself before it serves
 //	conn.go      one connection: made, used, ended
 //	transfer.go  Transfer as a reader and a writer of the window

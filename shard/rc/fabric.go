@@ -3,10 +3,7 @@ package rc
 import (
 	"context"
 	"errors"
-	"fmt"
-	"sync"
 	"sync/atomic"
-	"time"
 
 	"objstore/internal/oerr"
 	"objstore/internal/verbs"
@@ -34,28 +31,13 @@ type Event struct {
 
 // Fabric is this node's way to the memory of clients that connect.
 type Fabric struct {
-	cfg     Config
-	lib     opener
-	staging *dc.Staging
-	rails   []*rail
-	event   func(Event)
-	count   counts
-	build   chan struct{} // one for each connection being made
-	cancel  context.CancelFunc
-	run     context.Context // of everything in the background
-	wg      sync.WaitGroup
-	router  clientport.Router
-
-	selfTest      selfTestFunc
-	selfTests     context.Context // ends when Close begins, so that Close does not wait for a test's deadline
-	stopSelfTests context.CancelFunc
-
-	mu struct {
-		sync.Mutex
-		closed bool
-		users  int           // connections being made and transfers
-		quiet  chan struct{} // closed when closed and there are none
-	}
+	cfg      Config
+	staging  *dc.Staging
+	ports    *clientport.Set[*opened]
+	event    func(Event)
+	count    counts
+	build    chan struct{} // one for each connection being made
+	selfTest selfTestFunc
 }
 
 type counts struct {
@@ -83,83 +65,32 @@ func open(ctx context.Context, lib opener, test selfTestFunc, cfg Config, stagin
 	if onEvent == nil {
 		onEvent = func(Event) {}
 	}
-	f := &Fabric{cfg: cfg, lib: lib, selfTest: test, staging: staging, event: onEvent, build: make(chan struct{}, builders)}
-	f.mu.quiet = make(chan struct{})
-	f.run, f.cancel = context.WithCancel(context.WithoutCancel(ctx))
-	f.selfTests, f.stopSelfTests = context.WithCancel(f.run)
-	if err := f.openRails(); err != nil {
+	f := &Fabric{cfg: cfg, selfTest: test, staging: staging, event: onEvent, build: make(chan struct{}, builders)}
+	f.ports = clientport.NewSet(ctx, clientport.Config[*opened]{
+		Library: lib, PKey: cfg.PKey, Classes: cfg.Classes,
+		Pause: cfg.RetryPause, Grace: closeWait, NewDevice: f.newDevice,
+		OnChange: func(port string, err error) { onEvent(Event{Kind: EventRail, Rail: port, Up: err == nil, Err: err}) },
+		OnStuck:  func(port string, err error) { onEvent(Event{Kind: EventStuck, Rail: port, Err: err}) },
+	})
+	if err := f.openPorts(lib); err != nil {
 		return nil, oerr.Wrap(op, errors.Join(err, f.Close()))
-	}
-	var tests sync.WaitGroup
-	for _, r := range f.rails {
-		tests.Go(r.testIfDue)
-	}
-	tests.Wait()
-	for _, r := range f.rails {
-		r.report(nil)
-		f.wg.Go(func() { r.watch(f.run) })
-		f.wg.Go(func() { r.closer(f.run) })
 	}
 	return f, nil
 }
 
-func (f *Fabric) openRails() error {
+func (f *Fabric) openPorts(lib opener) error {
 	var want []clientport.Name
 	for _, p := range f.cfg.Ports {
 		want = append(want, clientport.Name(p))
 	}
-	found, err := clientport.Find(f.lib, want, f.cfg.EthernetOnly)
+	found, err := clientport.Find(lib, want, f.cfg.EthernetOnly)
 	if err == nil {
 		err = found.Err()
 	}
 	if err != nil {
 		return err
 	}
-	var errs []error
-	for _, p := range found.Ports {
-		r := newRail(f, dc.Port(p))
-		if err := r.open(); err != nil {
-			errs = append(errs, fmt.Errorf("%s: %w", r.name(), err))
-			continue
-		}
-		f.rails = append(f.rails, r)
-	}
-	if len(f.rails) == 0 || len(f.cfg.Ports) > 0 && len(errs) > 0 {
-		return oerr.E("rc.open", oerr.Unavailable, fmt.Errorf("%w: no port fits: %w", verbs.ErrNoDevice, errors.Join(errs...)))
-	}
-	return nil
-}
-
-// enter counts a user; leave ends that.
-func (f *Fabric) enter() error {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if f.mu.closed {
-		return fmt.Errorf("%w: %w", dc.ErrDown, errClosing)
-	}
-	f.mu.users++
-	return nil
-}
-
-func (f *Fabric) leave() {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if f.mu.users--; f.mu.closed && f.mu.users == 0 {
-		close(f.mu.quiet)
-	}
-}
-
-// railFor picks the rail that serves a peer. A peer with a LID is on InfiniBand, any other on Ethernet.
-func (f *Fabric) railFor(p Side) (*rail, error) {
-	ports := make([]clientport.Candidate, len(f.rails))
-	for i, r := range f.rails {
-		ports[i] = r.candidate()
-	}
-	i, err := f.router.Pick(ports, p.dest())
-	if err != nil {
-		return nil, fmt.Errorf("%w: %w", dc.ErrDown, err)
-	}
-	return f.rails[i], nil
+	return f.ports.Open(found.Ports, len(want) > 0)
 }
 
 func (s Side) dest() clientport.Dest {
@@ -167,39 +98,7 @@ func (s Side) dest() clientport.Dest {
 }
 
 // Close ends all connections, waits for open transfers, which end by their deadlines, and gives everything back.
-func (f *Fabric) Close() error {
-	f.stopSelfTests()
-	f.mu.Lock()
-	again := f.mu.closed
-	f.mu.closed = true
-	if !again && f.mu.users == 0 {
-		close(f.mu.quiet)
-	}
-	f.mu.Unlock()
-	if again {
-		return nil
-	}
-	for _, r := range f.rails {
-		r.endAll(errClosing)
-	}
-	timer := time.NewTimer(closeWait)
-	defer timer.Stop()
-	select {
-	case <-f.mu.quiet:
-	case <-timer.C:
-		return oerr.Errorf("rc.Close", oerr.DeadlineExceeded, "transfers are open past their deadline; what they use is left to the end of the process")
-	}
-	for _, r := range f.rails {
-		r.endAll(errClosing) // what was being made meanwhile
-	}
-	f.cancel()
-	f.wg.Wait()
-	var errs []error
-	for _, r := range f.rails {
-		errs = append(errs, r.close())
-	}
-	return errors.Join(errs...)
-}
+func (f *Fabric) Close() error { return f.ports.Close() }
 
 // RailStats is one rail.
 type RailStats struct {
@@ -236,8 +135,30 @@ func (f *Fabric) Stats() Stats {
 	s := Stats{Open: c.open.Load(), Made: c.made.Load(), Failed: c.failed.Load(), Ended: c.ended.Load(), Transfers: c.transfers.Load(), Busy: c.busy.Load(),
 		Requests: c.requests.Load(), ReadBytes: c.read.Load(), WrittenBytes: c.written.Load(), Stuck: c.stuck.Load()}
 	s.StagingBytes, s.StagingFree = f.staging.Bytes()
-	for _, r := range f.rails {
-		s.Rails = append(s.Rails, r.stats())
+	for _, p := range f.ports.Ports {
+		s.Rails = append(s.Rails, railStats(p))
+	}
+	return s
+}
+
+func railStats(p *clientport.Port[*opened]) RailStats {
+	now, devices := p.Status(), p.Unclosed()
+	s := RailStats{Name: p.Name.String(), Address: now.State.Address(), MTU: now.State.Port.ActiveMTU.Bytes(), Up: now.Err == nil,
+		Link: now.State.Link(), SelfTest: p.SelfTest(), Unclosed: len(devices)}
+	s.DeviceFailures, s.Reopened = p.Counts()
+	if o, err := p.Current(); err == nil {
+		s.Firmware, s.Soft = o.Dev.Limits().Firmware, o.Dev.Info().Soft
+		devices = append(devices, o)
+	}
+	for _, o := range devices {
+		for _, c := range o.conns() {
+			if !c.isSelfTest() {
+				s.Connections++
+			}
+		}
+	}
+	if now.Err != nil {
+		s.Why = now.Err.Error()
 	}
 	return s
 }

@@ -37,7 +37,7 @@ func newWorld(t *testing.T) *world {
 func newWorldOf(t *testing.T, a *fakeAdapter, cfg Config) *world {
 	t.Helper()
 	w := &world{a: a, t: t}
-	f, err := open(context.Background(), w.a, func(context.Context, *rail) error { return nil }, cfg, w.a.staging, func(e Event) {
+	f, err := open(context.Background(), w.a, func(context.Context, *opened) error { return nil }, cfg, w.a.staging, func(e Event) {
 		w.mu.Lock()
 		defer w.mu.Unlock()
 		w.events = append(w.events, e)
@@ -480,12 +480,12 @@ func TestAPortThatIsDownAtTheStartServesWhenItIsUp(t *testing.T) {
 			t.Errorf("connected over a port that is down: %v", err)
 		}
 		a.change(func(p *verbs.Port) { p.State = verbs.PortActive })
-		<-time.After(2 * portCheck)
+		<-time.After(2 * adapter.FirstPause)
 		c, _, err := w.Connect(context.Background(), clientSide())
 		if err != nil {
 			t.Fatalf("the port is up: %v", err)
 		}
-		c.Retire(errClosing)
+		c.Retire(errTestOver)
 		synctest.Wait()
 		w.end()
 	})

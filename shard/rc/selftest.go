@@ -15,43 +15,33 @@ import (
 var errTestOver = errors.New("the self-test is over")
 
 // selfTestFunc tests a port whose link is up.
-type selfTestFunc func(context.Context, *rail) error
+type selfTestFunc func(context.Context, *opened) error
 
-// testIfDue runs the self-test if the link is up and the port has not passed yet.
-func (r *rail) testIfDue() {
-	r.mu.Lock()
-	up := r.mu.why == nil
-	r.mu.Unlock()
-	if up {
-		r.gate.Run(r.f.selfTests, clientport.Name(r.cfg), func(ctx context.Context) error { return r.f.selfTest(ctx, r) })
-	}
-}
-
-// loopbackTest moves bytes to and from a queue pair on the rail's own port, through the code that serves clients.
+// loopbackTest moves bytes to and from a queue pair on the device's own port, through the code that serves clients.
 func loopbackTest(lib *verbs.Library) selfTestFunc {
-	return func(ctx context.Context, r *rail) error {
-		if err := r.f.enter(); err != nil {
+	return func(ctx context.Context, o *opened) error {
+		if err := o.f.ports.Enter(); err != nil {
 			return err
 		}
-		defer r.f.leave()
-		return r.loopback.Run(lib, r.cfg.Device, func() error { return r.exchangeWithSelf(ctx) })
+		defer o.f.ports.Leave()
+		return o.port.Loopback.Run(lib, o.port.Name.Device, func() error { return o.exchangeWithSelf(ctx) })
 	}
 }
 
-func (r *rail) exchangeWithSelf(ctx context.Context) error {
-	client, state := &r.loopback, r.candidate().State
+func (o *opened) exchangeWithSelf(ctx context.Context) error {
+	client, state := &o.port.Loopback, o.port.Status().State
 	qp, err := client.PD.CreateQP(verbs.QPConfig{SendCQ: client.CQ, RecvCQ: client.CQ, SendWR: 1, RecvWR: 1, SendSGE: 1})
 	if err != nil {
 		return err
 	}
 	client.Own(qp)
 	self := state.Self()
-	c, err := r.connect(Side{GID: self.GID, LID: self.LID, QPN: qp.Num(), MTU: state.Port.ActiveMTU, RdAtomic: 1}, new(counts))
+	c, err := o.connect(Side{GID: self.GID, LID: self.LID, QPN: qp.Num(), MTU: state.Port.ActiveMTU, RdAtomic: 1}, new(counts))
 	if err != nil {
 		return err
 	}
 	defer c.Retire(errTestOver)
-	if err := r.startResponder(qp, state, c.local); err != nil {
+	if err := o.startResponder(qp, state, c.local); err != nil {
 		return err
 	}
 	window := dc.Window{Addr: client.MR.Addr(0), Size: clientport.TestBytes, Key: client.MR.RKey()}
@@ -62,9 +52,9 @@ func (r *rail) exchangeWithSelf(ctx context.Context) error {
 }
 
 // startResponder connects the client's queue pair to the server's, and posts the receive that the last WRITE consumes.
-func (r *rail) startResponder(qp *verbs.QP, state clientport.State, server Side) error {
-	cfg := &r.f.cfg
-	if err := qp.Init(verbs.InitAttr{Port: r.cfg.Number, PKeyIndex: state.PKeyIndex, Access: clientport.RemoteAccess}); err != nil {
+func (o *opened) startResponder(qp *verbs.QP, state clientport.State, server Side) error {
+	cfg := &o.f.cfg
+	if err := qp.Init(verbs.InitAttr{Port: o.port.Name.Number, PKeyIndex: state.PKeyIndex, Access: clientport.RemoteAccess}); err != nil {
 		return err
 	}
 	if err := qp.RTR(verbs.RTRAttr{Path: state.Path(state.GIDs[0], server.dest(), cfg.HopLimit), MTU: server.MTU, DestQPN: server.QPN,

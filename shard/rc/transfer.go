@@ -32,11 +32,11 @@ func (c *Conn) Begin(ctx context.Context, w dc.Window, began time.Time) (*Transf
 	if guard.Expired() {
 		return nil, dc.ErrLate
 	}
-	if err := c.f.enter(); err != nil {
+	if err := c.f.ports.Enter(); err != nil {
 		return nil, err
 	}
 	if err := c.claim(); err != nil {
-		c.f.leave()
+		c.f.ports.Leave()
 		if errors.Is(err, ErrInUse) {
 			c.count.busy.Add(1)
 		}
@@ -78,6 +78,6 @@ func (t *Transfer) Close() error {
 		t.c.Retire(err)
 	}
 	t.c.release()
-	t.c.f.leave()
+	t.c.f.ports.Leave()
 	return err
 }

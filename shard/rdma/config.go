@@ -37,8 +37,7 @@ const (
 	stallLimit   = 3 * time.Second        // without any completion: more than all retries of the device
 	stallEnded   = time.Second
 	drainLimit   = 5 * time.Second       // for flushed completions
-	destroyPause = time.Second           // before what could not be destroyed is tried again; it doubles up to maxCooldown
-	closingTries = 3                     // of destroying it once the Fabric is closed
+	closingTries = 3                     // of destroying a queue pair once the Fabric is closed
 	pollFor      = 20 * time.Microsecond // that a queue is polled before its event is armed, where completions come as close
 	paceMost     = time.Millisecond      // a longer gap between completions counts as this
 	paceWeight   = 8                     // of the gaps before the last one
@@ -128,6 +127,10 @@ type Config struct {
 	Require      bool   // failed pulls are not repeated over TCP: the backup rail is tried however late, and offers wait for a reconnect
 	Plan         *Plan  // from NewPlan with this Config; nil: New makes it
 
+	// RetryPause is the time before the first try to reopen a failed device. A skipped port and a
+	// failed destroy are retried after half of it. The pauses then double. 0 is adapter.FirstPause.
+	RetryPause time.Duration
+
 	OnEvent func(Event) // must not block; nil: nobody listens
 
 	depth   int            // work requests of one queue pair, at least minDepth; 0: queueDepth
@@ -172,6 +175,9 @@ func (c *Config) Validate() error {
 	}
 	if c.ServiceLevel != nil && *c.ServiceLevel > 15 {
 		bad("service level %d, expected 0 to 15", *c.ServiceLevel)
+	}
+	if c.RetryPause < 0 {
+		bad("retry pause of %v, expected 0 or more", c.RetryPause)
 	}
 	if c.Caller == nil {
 		bad("no caller")

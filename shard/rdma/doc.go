@@ -24,7 +24,7 @@
 //	device.go    what is used of internal/verbs, as interfaces; memory.go addresses and keys of the transfer memory
 //	plan.go      which ports become rails; address.go their GIDs and P_Keys; pairing.go which rail of a peer each connects to
 //	skipped.go   ports that become rails after the start
-//	rail.go      a device port: open, register, health
+//	rail.go      a device port and its health; shard/internal/rdmadev supervises the device
 //	fabric.go    Fabric: peers, the Mover; offer.go offers and descriptors
 //	peer.go      the choice of a rail; failover.go the backup rail of an offer
 //	path.go      when a connection is made; handshake.go how; hello.go the byte layout

@@ -2,18 +2,19 @@ package rdma
 
 import (
 	"context"
-	"crypto/rand"
-	"encoding/binary"
 	"runtime"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"crypto/rand"
+	"encoding/binary"
 	"golang.org/x/sync/semaphore"
 
 	"objstore/internal/oerr"
 	"objstore/internal/verbs"
 	"objstore/shard"
+	"objstore/shard/internal/rdmadev"
 )
 
 // endpoint is one generation of a path: queue pairs connected to the same number of the other node's.
@@ -21,6 +22,7 @@ type endpoint struct {
 	p       *path
 	r       *rail
 	o       *opened
+	hold    *rdmadev.Hold
 	gen     uint64
 	mtu     verbs.MTU
 	chunk   int         // bytes of the largest READ both sides make
@@ -73,12 +75,12 @@ func newEndpoint(p *path, gen uint64, remote remoteRail) (*endpoint, error) {
 	if err := r.f.enter(); err != nil {
 		return nil, err
 	}
-	o, port, err := r.hold()
+	o, hold, port, err := r.hold()
 	if err != nil {
 		r.f.wg.Done()
 		return nil, err
 	}
-	e := &endpoint{p: p, r: r, o: o, gen: gen, born: time.Now(), gone: make(chan struct{}), credits: semaphore.NewWeighted(int64(r.f.cfg.work())),
+	e := &endpoint{p: p, r: r, o: o, hold: hold, gen: gen, born: time.Now(), gone: make(chan struct{}), credits: semaphore.NewWeighted(int64(r.f.cfg.work())),
 		share: semaphore.NewWeighted(max(r.f.cfg.Inflight/peerShare, MinInflight))}
 	e.ctx, e.cancel = context.WithCancel(context.Background())
 	e.mu.drained = make(chan struct{})
@@ -108,18 +110,19 @@ func (e *endpoint) make(port verbs.Port, remote remoteRail) error {
 	}
 	var err error
 	// As many entries as there are credits, and as many credits as all send queues have room: nothing can overrun.
-	if e.cq, err = e.o.dev.CreateQueue(f.cfg.work()); err != nil {
+	if e.cq, err = e.o.Dev.CreateQueue(f.cfg.work()); err != nil {
 		return err
 	}
+	limits := e.o.Dev.Limits()
 	var psn [4 * queuePairs]byte
 	rand.Read(psn[:])
 	e.mine = hello{rail: remote.number, extended: remote.extended, grh: grh, link: port.LinkLayer, mtu: port.ActiveMTU,
 		class: e.source.class.Traffic, sl: e.source.class.Service, pkey: pkey,
-		initiator: uint8(max(1, min(e.o.limits.MaxQPInitRdAtom, maxRdAtomic))), responder: uint8(max(1, min(e.o.limits.MaxQPRdAtom, maxRdAtomic))),
+		initiator: uint8(max(1, min(limits.MaxQPInitRdAtom, maxRdAtomic))), responder: uint8(max(1, min(limits.MaxQPRdAtom, maxRdAtomic))),
 		lid: e.addr.lid, start: f.cfg.Start, gen: e.gen, gid: e.source.gid, chunk: uint32(min(chunkSize, int(port.MaxMsg))),
-		probeKey: e.o.reg.slabs[0].RKey(), probeAddr: e.o.reg.slabs[0].Addr(0)}
+		probeKey: e.o.slabs[0].RKey(), probeAddr: e.o.slabs[0].Addr(0)}
 	for i := range queuePairs {
-		qp, err := e.o.pd.CreatePair(e.cq, f.cfg.work()/queuePairs)
+		qp, err := e.o.PD.CreatePair(e.cq, f.cfg.work()/queuePairs)
 		if err != nil {
 			return err
 		}
@@ -145,7 +148,7 @@ func (e *endpoint) connect(peer hello) error {
 			e.p.node, peer.pkey, e.r.f.self.Load(), e.mine.pkey)
 	}
 	e.peer, e.mtu, e.chunk = peer, min(peer.mtu, e.mine.mtu), int(min(peer.chunk, e.mine.chunk))
-	gid, err := e.o.dev.FindGID(e.r.cfg.Port, e.source.gid, e.r.kind)
+	gid, err := e.o.Dev.FindGID(e.r.cfg.Port, e.source.gid, e.r.kind)
 	if err != nil {
 		return err
 	}

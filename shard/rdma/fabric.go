@@ -1,12 +1,13 @@
 package rdma
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"math/rand/v2"
 	"slices"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
@@ -27,7 +28,6 @@ type Fabric struct {
 	ctx    context.Context
 	cancel context.CancelFunc
 	wg     sync.WaitGroup
-	links  *verbs.LinkWatch
 	mu     struct {
 		sync.Mutex
 		rails   []*rail // by number
@@ -63,6 +63,7 @@ func newFabric(cfg Config, lib opener) (*Fabric, error) {
 	if cfg.OnEvent == nil {
 		cfg.OnEvent = func(Event) {}
 	}
+	cfg.RetryPause = cmp.Or(cfg.RetryPause, adapter.FirstPause)
 	f := &Fabric{cfg: cfg, lib: lib, mem: newMemory(cfg.Memory), pages: make(chan int, probePages)}
 	f.gen.Store(rand.Uint64() >> 2) // two processes never mean the same generation, and it counts up from there
 	f.ctx, f.cancel = context.WithCancel(context.Background())
@@ -85,10 +86,7 @@ func newFabric(cfg Config, lib opener) (*Fabric, error) {
 	return f, nil
 }
 
-func (f *Fabric) startRail(r *rail) {
-	f.wg.Go(func() { r.run(f.ctx) })
-	f.wg.Go(func() { r.closer(f.ctx) })
-}
+func (f *Fabric) startRail(r *rail) { f.wg.Go(func() { r.dev.Run(f.ctx) }) }
 
 func (f *Fabric) rails() []*rail {
 	f.mu.Lock()
@@ -101,7 +99,7 @@ func (f *Fabric) openRails() (err error) {
 	defer func() {
 		if err != nil {
 			for _, r := range f.rails() {
-				err = errorsJoin(err, r.close())
+				err = errors.Join(err, r.dev.Close())
 			}
 		}
 	}()
@@ -220,50 +218,16 @@ func (f *Fabric) watch() {
 	w, err := verbs.WatchLinks()
 	if err != nil {
 		f.event(Event{Kind: "async", Err: err})
-	} else {
-		f.wg.Go(func() {
-			<-f.ctx.Done()
-			w.Close()
-		})
+		return
 	}
-	changes := make(chan struct{}, 1)
-	if w != nil {
-		f.wg.Go(func() {
-			for {
-				if _, err := w.Next(f.ctx); err != nil {
-					return
-				}
-				select {
-				case changes <- struct{}{}:
-				default:
-				}
-			}
-		})
-	}
-	tick := time.NewTicker(recheckEvery)
-	defer tick.Stop()
+	defer w.Close()
 	for {
-		select {
-		case <-f.ctx.Done():
+		if _, err := w.Next(f.ctx); err != nil {
 			return
-		case <-changes:
-		case <-tick.C:
 		}
 		for _, r := range f.rails() {
-			r.recheck()
+			r.dev.Recheck()
 		}
-	}
-}
-
-// pause waits, and reports false when the Fabric closed first.
-func (f *Fabric) pause(ctx context.Context, d time.Duration) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return true
-	case <-ctx.Done():
-		return false
 	}
 }
 
@@ -296,7 +260,7 @@ func (f *Fabric) Close() error {
 	}
 	var err error
 	for _, r := range f.rails() {
-		err = errorsJoin(err, r.close())
+		err = errors.Join(err, r.dev.Close())
 	}
 	return err
 }

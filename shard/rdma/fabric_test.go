@@ -99,7 +99,7 @@ func (c *testCluster) start(t testing.TB, id ident.Node, ep shard.Endpoint, o te
 		o.inflight = 16 << 20
 	}
 	fc := Config{Start: ident.New(), Rails: o.rails, Memory: n.mem, Inflight: o.inflight, Class: ClassAuto, Caller: n.rpc, Prefer: o.prefer, depth: o.depth,
-		Require: o.require}
+		Require: o.require, RetryPause: 50 * time.Millisecond}
 	if o.events != nil {
 		fc.OnEvent = func(e Event) { o.events(id, e) }
 	}
@@ -163,6 +163,12 @@ func (c *testCluster) connect(t testing.TB) {
 			}
 		}
 	}
+}
+
+// slabs returns the regions of the first rail, whose device is open.
+func (n *testNode) slabs() []region {
+	o, _ := n.fabric.rails()[0].dev.Current()
+	return o.slabs
 }
 
 func (n *testNode) waitReady(t testing.TB, peer ident.Node) {

@@ -388,7 +388,7 @@ func TestWhatAHostileNodeOffersIsRefusedOrFailsAndHarmsNobodyElse(t *testing.T) 
 		f(&x)
 		return x.append(nil)
 	}
-	mine := a.fabric.rails()[0].mu.open.reg.slabs[0]
+	mine := a.slabs()[0]
 	for _, c := range []struct {
 		name string
 		desc []byte
@@ -510,7 +510,7 @@ func TestALoweredMTUAMovedAddressAndALostPortAreFollowed(t *testing.T) {
 		d.mu.Lock()
 		f()
 		d.mu.Unlock()
-		b.fabric.rails()[0].recheck()
+		b.fabric.rails()[0].dev.Recheck()
 	}
 	both := func(mtu int) func() bool {
 		return func() bool {

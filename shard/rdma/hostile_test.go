@@ -113,8 +113,8 @@ func TestDeviceRefusesWhatAHostileNodePosts(t *testing.T) {
 	p := d.pieces[0]
 	at, _ := r.b.fabric.mem.offset(buf.B)
 	slab := at / slabSize
-	first := r.b.fabric.rails()[0].mu.open.reg.slabs[slab].Addr(0)
-	foreign := r.a.fabric.rails()[0].mu.open.reg.slabs[slab]
+	first := r.b.slabs()[slab].Addr(0)
+	foreign := r.a.slabs()[slab]
 	before := r.b.fabric.Rails()[0].Stopped
 	if got := h.do(t, verbs.OpRead, int(p.length), verbs.Remote{Addr: p.addr, Key: p.key}); got != verbs.StatusSuccess || !bytes.Equal(h.own.Bytes()[:p.length], buf.B[:p.length]) {
 		t.Fatalf("reading what was offered: %v", got)
@@ -191,8 +191,8 @@ func TestDeviceRefusesWhatAHostileNodeOffers(t *testing.T) {
 	if got := pull(nil); got != shard.ReasonNone || !bytes.Equal(dst.B, h.own.Bytes()[:1<<20]) {
 		t.Fatalf("a good offer: %s", got)
 	}
-	theirs := r.a.fabric.rails()[0].mu.open.reg.slabs[1]
-	mine := b.fabric.rails()[0].mu.open.reg.slabs[1]
+	theirs := r.a.slabs()[1]
+	mine := b.slabs()[1]
 	for _, c := range []struct {
 		name   string
 		change func(*descriptor)

@@ -20,34 +20,17 @@ func (m *memory) offset(b []byte) (int, bool) {
 	return verbs.OffsetIn(m.mem.Bytes(), b)
 }
 
-// registration is the memory as one device knows it: one region for each slab.
-type registration struct {
-	slabs  []region
-	closed int // of them, from the first
-}
-
-// register registers every slab; after an error the caller closes those that are. Relaxed ordering is safe: data is looked at
-// after its completion only.
-func register(pd domain, mem *verbs.Memory) (r registration, err error) {
+// register registers every slab. Relaxed ordering is safe: data is looked at after its completion only.
+func (o *opened) register(mem *verbs.Memory) error {
 	if mem.Len()%slabSize != 0 {
-		return r, oerr.Errorf("rdma.register", oerr.InvalidArgument, "memory of %d bytes, expected a multiple of %d", mem.Len(), slabSize)
+		return oerr.Errorf("rdma.register", oerr.InvalidArgument, "memory of %d bytes, expected a multiple of %d", mem.Len(), slabSize)
 	}
 	for at := 0; at < mem.Len(); at += slabSize {
-		s, err := pd.Register(mem, at, slabSize, verbs.AccessLocalWrite|verbs.AccessRemoteRead|verbs.AccessRelaxedOrdering)
+		s, err := o.Register(mem, at, slabSize, verbs.AccessLocalWrite|verbs.AccessRemoteRead|verbs.AccessRelaxedOrdering)
 		if err != nil {
-			return r, err
-		}
-		r.slabs = append(r.slabs, s)
-	}
-	return r, nil
-}
-
-// close ends at the first error: a device that has stopped answering takes seconds for each slab. The next call goes on there.
-func (r *registration) close() error {
-	for ; r.closed < len(r.slabs); r.closed++ {
-		if err := r.slabs[r.closed].Close(); err != nil {
 			return err
 		}
+		o.slabs = append(o.slabs, s)
 	}
 	return nil
 }

@@ -108,7 +108,7 @@ func (e *endpoint) offer(buf *shard.Buf, at, size int) *offer {
 	for left := size; left > 0; {
 		slab, in := at/slabSize, at%slabSize
 		n := min(left, slabSize-in)
-		reg := e.o.reg.slabs[slab]
+		reg := e.o.slabs[slab]
 		d.pieces[d.count] = piece{reg.Addr(in), uint32(n), reg.RKey()}
 		d.count++
 		left -= n

@@ -162,10 +162,9 @@ func (p *path) drop(reason shard.Reason, why error) {
 	p.mu.Unlock()
 }
 
-// dropUnfit gives up a connection whose packets are larger than the port can carry now, whose address has changed, or that
-// was being made on a device before o when that was given up.
-func (p *path) dropUnfit(o *opened, mtu verbs.MTU, addr portAddress) {
-	if e := p.current(); e != nil && (e.mtu > mtu || e.o != o || !e.validAt(addr)) {
+// dropUnfit gives up a connection whose packets are larger than the port can carry now, or whose address has changed.
+func (p *path) dropUnfit(mtu verbs.MTU, addr portAddress) {
+	if e := p.current(); e != nil && (e.mtu > mtu || !e.validAt(addr)) {
 		e.retire(shard.ReasonTransport)
 	}
 }

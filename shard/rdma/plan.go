@@ -130,7 +130,7 @@ func (r *railPlan) inspect(cfg *Config, lib opener) (ports int, err error) {
 	if err != nil {
 		return 0, err
 	}
-	defer func() { err = errorsJoin(dev.Close(), err) }()
+	defer func() { err = errors.Join(dev.Close(), err) }()
 	ports, r.info = dev.Limits().Ports, dev.Info()
 	if r.info.Transport != verbs.TransportIB {
 		return ports, oerr.Errorf("rdma.plan", oerr.InvalidArgument,

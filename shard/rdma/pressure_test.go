@@ -69,14 +69,14 @@ func TestCreditsLimitWhatIsPosted(t *testing.T) {
 // TestDeviceRefusesQueuePairsThatCouldOverrunTheQueue: the last guard is the device's.
 func TestDeviceRefusesQueuePairsThatCouldOverrunTheQueue(t *testing.T) {
 	a, _, _ := deviceNodes(t, testOptions{})
-	o, _, err := a.fabric.rails()[0].hold()
+	o, hold, _, err := a.fabric.rails()[0].hold()
 	check(t, err)
-	defer a.fabric.rails()[0].unhold(o)
-	q, err := o.dev.CreateQueue(queuePairs)
+	defer hold.Release()
+	q, err := o.Dev.CreateQueue(queuePairs)
 	check(t, err)
 	defer func() { check(t, q.Close()) }()
 	depth := q.(interface{ Depth() int }).Depth()
-	p, err := o.pd.CreatePair(q, depth+1)
+	p, err := o.PD.CreatePair(q, depth+1)
 	if err == nil {
 		check(t, p.Close())
 		t.Fatalf("a queue pair of %d work requests was made for a queue of %d", depth+1, depth)

@@ -58,7 +58,7 @@ func (e *endpoint) reads(d *descriptor, at int) []read {
 		for off := 0; off < int(p.length); {
 			slab, in := at/slabSize, at%slabSize
 			n := min(int(p.length)-off, e.chunk, slabSize-in)
-			reg := e.o.reg.slabs[slab]
+			reg := e.o.slabs[slab]
 			rs = append(rs, read{verbs.SGE{Addr: reg.Addr(in), Length: uint32(n), Key: reg.LKey()}, verbs.Remote{Addr: p.addr + uint64(off), Key: p.key}})
 			off += n
 			at += n

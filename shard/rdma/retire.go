@@ -8,6 +8,7 @@ import (
 	"objstore/internal/oerr"
 	"objstore/internal/verbs"
 	"objstore/shard"
+	"objstore/shard/internal/rdmadev"
 )
 
 // retire takes the endpoint out of service, once; the rest happens on a goroutine of its own, in an order that loses no
@@ -55,7 +56,7 @@ func (e *endpoint) bury() {
 	}
 	e.free()
 	if e.cq == nil || e.persist(e.cq.Close) {
-		e.r.unhold(e.o)
+		e.hold.Release()
 	}
 }
 
@@ -73,23 +74,25 @@ func (e *endpoint) destroy() error {
 // persist calls f until it has worked: one try has a deadline of its own, and a device that has stopped answering may never
 // destroy anything. Once the Fabric is closed, it gives up after a few tries more and reports false.
 func (e *endpoint) persist(f func() error) bool {
-	wait, late := destroyPause, 0
+	first := e.r.f.cfg.RetryPause / 2
+	wait, late := first, 0
 	for tries := 0; ; tries++ {
 		err := f()
 		if err == nil {
 			return true
 		}
 		if tries == 0 {
-			e.r.stuck(err)
+			e.hold.Quarantine(err)
+			e.r.reportStuck(err)
 		}
-		if e.r.f.pause(e.r.f.ctx, wait) {
+		if rdmadev.Sleep(e.r.f.ctx, wait) {
 			wait = min(2*wait, maxCooldown)
 			continue
 		}
 		if late++; late == closingTries {
 			return false
 		}
-		e.r.f.pause(context.Background(), destroyPause)
+		rdmadev.Sleep(context.Background(), first)
 	}
 }
 

@@ -4,13 +4,10 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"time"
 
 	"objstore/internal/verbs"
+	"objstore/shard/internal/rdmadev"
 )
-
-// firstRetry is the pause before a skipped port is inspected again. It doubles up to maxCooldown.
-const firstRetry = time.Second
 
 // SkippedPort is a discovered port that is not a rail. It pins no memory, and peers do not pair with it.
 type SkippedPort struct {
@@ -32,7 +29,7 @@ func noLinkError(port RailConfig) error {
 
 // retrySkipped makes a port a rail once it is usable: its link, address or DCB state may appear after the node has started.
 func (f *Fabric) retrySkipped(port SkippedPort) {
-	for pause := firstRetry; f.pause(f.ctx, pause); pause = min(2*pause, maxCooldown) {
+	for pause := f.cfg.RetryPause / 2; rdmadev.Sleep(f.ctx, pause); pause = min(2*pause, maxCooldown) {
 		plan := railPlan{number: port.number, cfg: port.Port}
 		_, err := plan.inspect(&f.cfg, f.lib)
 		if err == nil && plan.kind == verbs.GIDTypeIB && plan.atStart.State != verbs.PortActive {

@@ -17,7 +17,7 @@ type railCounters struct {
 	made, dialFailed, abandoned       atomic.Uint64
 	stalled, undrained, unknown       atomic.Uint64
 	stopped                           atomic.Uint64
-	async, reopened                   atomic.Uint64
+	async                             atomic.Uint64
 	retries, rnr, flushed, access, ot atomic.Uint64     // completions by what was wrong
 	most                              atomic.Int64      // bytes in flight
 	losses                            [32]atomic.Uint64 // by shard.Reason
@@ -110,35 +110,35 @@ func (f *Fabric) RefusedHellos() uint64 { return f.n.refused.Load() }
 
 func (r *rail) stats() RailStats {
 	n, addr := &r.n, r.address()
+	_, reopened := r.dev.Counts()
 	first := addr.sources[0]
 	s := RailStats{Rail: r.cfg.String(), Device: r.cfg.Device, Port: r.cfg.Port, GID: first.gid.String(), Class: int(first.class.Traffic),
 		ServiceLevel: first.class.Service, PKey: addr.pkey, Addresses: len(addr.sources),
-		QueuePairs: n.qps.Load(), Unclosed: r.left.Len(), InflightMost: n.most.Load(), InflightLimit: r.f.cfg.Inflight,
+		QueuePairs: n.qps.Load(), Unclosed: len(r.dev.Unclosed()), InflightMost: n.most.Load(), InflightLimit: r.f.cfg.Inflight,
 		OfferedBytes: n.offered.Load(), QuarantinedBytes: n.quarantined.Load(), Offers: n.offers.Load(), Reads: n.reads.Load(),
 		PulledBytes: n.pulled.Load(), Failed: n.failed.Load(), Connected: n.made.Load(), ConnectFailed: n.dialFailed.Load(),
 		Abandoned: n.abandoned.Load(), Stalled: n.stalled.Load(), Undrained: n.undrained.Load(), UnknownCompletion: n.unknown.Load(), Stopped: n.stopped.Load(),
-		AsyncEvents: n.async.Load(), Reopened: n.reopened.Load(), RetryExceeded: n.retries.Load(), RNRExceeded: n.rnr.Load(),
+		AsyncEvents: n.async.Load(), Reopened: uint64(reopened), RetryExceeded: n.retries.Load(), RNRExceeded: n.rnr.Load(),
 		Flushed: n.flushed.Load(), RemoteErrors: n.access.Load(), OtherErrors: n.ot.Load(), Lost: map[string]uint64{}}
 	for i := range n.losses {
 		if c := n.losses[i].Load(); c > 0 {
 			s.Lost[shard.Reason(i).String()] = c
 		}
 	}
-	r.mu.Lock()
-	o, why, port := r.mu.open, r.mu.why, r.mu.port
-	r.mu.Unlock()
+	o, port, why := r.state()
 	s.MTU, s.LinkLayer = port.ActiveMTU.Bytes(), port.LinkLayer.String()
 	if port.LinkLayer == verbs.LinkInfiniBand {
 		s.Class = -1
 	}
-	s.Up, s.State = why == nil && o != nil, "active"
+	s.Up, s.State = why == nil, "active"
 	if o != nil {
+		info := o.Dev.Info()
 		s.InflightBytes = o.flight.Load()
-		s.Driver, s.Soft = o.info.Driver, o.info.Soft
-		if len(o.info.NetDevs) > 0 {
-			s.NetDev = o.info.NetDevs[0]
+		s.Driver, s.Soft = info.Driver, info.Soft
+		if len(info.NetDevs) > 0 {
+			s.NetDev = info.NetDevs[0]
 		}
-		s.Regions = int64(len(o.reg.slabs))
+		s.Regions = int64(len(o.slabs))
 		s.PinnedBytes = s.Regions * slabSize
 	}
 	if why != nil {

@@ -1,7 +1,10 @@
 // Package clientport holds what shard/dc and shard/rc share about the adapter ports that serve S3 clients. It must not
-// import either of them. Router and Gate are safe for concurrent use, a State is immutable, and one goroutine owns a Loopback.
+// import either of them. Set, Port, Router and Gate are safe for concurrent use, a State is immutable,
+// and one goroutine owns a Loopback.
 //
 //	find.go      which ports to open
+//	set.go       the ports of one transport: opening, picking and closing
+//	port.go      one port: its supervised device, its link and its self-test
 //	state.go     a port's addresses, partition and class; the path to a client
 //	router.go    which port and source GID serve a client
 //	gate.go      keeps a port out of service until it passes its self-test

@@ -60,7 +60,7 @@ func (g *Gate) Run(ctx context.Context, port Name, test func(context.Context) er
 
 // Reset closes the gate and makes a test due at once. Call it when the port goes down or its device fails.
 func (g *Gate) Reset() {
-	g.pace, g.retry = adapter.Pace{}, time.Time{}
+	g.pace, g.retry = adapter.Pace{First: g.pace.First}, time.Time{}
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.mu.Passed, g.mu.Err = false, nil

@@ -76,7 +76,7 @@ type server struct {
 
 func openServer(t *testing.T, transport string, cfg dc.Config, devices ...string) *server {
 	t.Helper()
-	cfg.Initiators, cfg.StagingBytes = 2, 8<<20
+	cfg.Initiators, cfg.StagingBytes, cfg.RetryPause = 2, 8<<20, 50*time.Millisecond
 	for _, d := range devices {
 		cfg.Ports = append(cfg.Ports, dc.Port{Device: d})
 	}
@@ -91,7 +91,8 @@ func openServer(t *testing.T, transport string, cfg dc.Config, devices ...string
 	}
 	s.staging, err = dc.NewStaging(cfg.StagingBytes)
 	check(t, err)
-	s.rc, err = rc.Open(t.Context(), rc.Config{Ports: cfg.Ports, Classes: cfg.Classes, PKey: cfg.PKey, EthernetOnly: cfg.EthernetOnly}, s.staging, nil)
+	s.rc, err = rc.Open(t.Context(), rc.Config{Ports: cfg.Ports, Classes: cfg.Classes, PKey: cfg.PKey, EthernetOnly: cfg.EthernetOnly,
+		RetryPause: cfg.RetryPause}, s.staging, nil)
 	check(t, err)
 	t.Cleanup(func() {
 		check(t, s.rc.Close())

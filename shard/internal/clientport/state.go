@@ -24,13 +24,6 @@ type Classifier interface {
 // ClassOf makes a Class the Classifier that always chooses it.
 func (c Class) ClassOf(verbs.GIDEntry) Class { return c }
 
-// Device is the part of an open device that Read uses. For InfiniBand ports it also has to be adapter.Partitioned.
-type Device interface {
-	Port(number int) (verbs.Port, error)
-	GIDs(port int) ([]verbs.GIDEntry, error)
-	FindGID(port int, gid verbs.GID, kind verbs.GIDType) (verbs.GIDEntry, error)
-}
-
 // Dest is the address of a client's port.
 type Dest struct {
 	GID    verbs.GID // may be zero on InfiniBand
@@ -50,7 +43,7 @@ type State struct {
 
 // Read takes a snapshot of a port. pkey is the InfiniBand partition; 0 is the first full membership. An error says why the
 // port cannot serve now; the State then holds only the link layer.
-func Read(dev Device, name Name, pkey uint16, classes Classifier) (State, error) {
+func Read(dev adapter.Device, name Name, pkey uint16, classes Classifier) (State, error) {
 	const op = "clientport.Read"
 	port, err := dev.Port(name.Number)
 	if err != nil {
@@ -79,7 +72,7 @@ func Read(dev Device, name Name, pkey uint16, classes Classifier) (State, error)
 	return s, nil
 }
 
-func sourceGIDs(dev Device, name Name, port verbs.Port) ([]verbs.GIDEntry, error) {
+func sourceGIDs(dev adapter.Device, name Name, port verbs.Port) ([]verbs.GIDEntry, error) {
 	kind := adapter.KindOf(port)
 	if name.Addr.IsValid() {
 		e, err := dev.FindGID(name.Number, verbs.GIDFromAddr(name.Addr), kind)
