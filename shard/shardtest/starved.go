@@ -6,9 +6,15 @@ import (
 	"objstore/shard"
 )
 
-// Starved says whether cells may travel by TCP for this reason although nothing is wrong: where a machine stands still for
-// seconds, as an emulated one does that others keep from its processor, RDMA is given up for a while.
+// Starved reports whether a machine that stood still for seconds explains a fallback to TCP. An
+// emulated machine does that when others keep it from its processor. When it runs again, our own
+// time limits have expired: for progress (stalled), for a permit, or for the request (ended). The
+// connection is then replaced (generation, connecting).
+//
+// An error from the device, a refusal by the peer and an open circuit are faults. The device's
+// retry timer stands still with its machine, so it expires only if the other end stays silent.
 func Starved(reason string) bool {
-	return slices.ContainsFunc([]shard.Reason{shard.ReasonStalled, shard.ReasonTransport, shard.ReasonGeneration, shard.ReasonConnecting,
-		shard.ReasonCircuit, shard.ReasonPeer, shard.ReasonEnded, shard.ReasonPermit}, func(r shard.Reason) bool { return r.String() == reason })
+	causes := []shard.Reason{shard.ReasonStalled, shard.ReasonPermit, shard.ReasonEnded,
+		shard.ReasonGeneration, shard.ReasonConnecting}
+	return slices.ContainsFunc(causes, func(r shard.Reason) bool { return r.String() == reason })
 }
