@@ -60,6 +60,7 @@ type testOptions struct {
 	events   func(ident.Node, Event)
 	prefer   netip.Addr
 	depth    int
+	leave    time.Duration             // tcp.Config.LeaveTimeout
 	config   func(ident.Node, *Config) // last changes; may be nil
 }
 
@@ -121,7 +122,8 @@ func (c *testCluster) start(t testing.TB, id ident.Node, ep shard.Endpoint, o te
 	n.wire.HandleConn(wire.ALPNShard, n.server.ServeConn)
 	n.fabric.Handle(n.wire.Handle)
 	n.shards, err = tcp.NewClient(tcp.Config{Resolve: resolve, TLS: tlsOf, PeerOf: wiretest.PeerOf, MaxBackoff: 50 * time.Millisecond,
-		DialTimeout: patience, TLSTimeout: patience, Mover: n.fabric, Require: o.require, Fallback: o.fallback})
+		DialTimeout: patience, TLSTimeout: patience, Mover: n.fabric, Require: o.require, Fallback: o.fallback,
+		LeaveTimeout: o.leave})
 	check(t, err)
 	l, err := net.Listen("tcp", testport.Reserve(t))
 	check(t, err)
@@ -224,7 +226,7 @@ func doubleOptions(d *double) testOptions {
 
 func TestShardsOverTheDoublePassTheSuite(t *testing.T) {
 	shardtest.Run(t, func(t *testing.T) shardtest.Subject {
-		_, a, b, m := doublePairOf(t, newDouble(), testOptions{})
+		_, a, b, m := doublePairOf(t, newDouble(), testOptions{leave: time.Second})
 		s := shardtest.MemSubject(m, 3)
 		s.Endpoint, s.Pools = a.shards.Moved(2), []*shard.Pool{a.put, b.receive, b.offering}
 		return registered(s, a)

@@ -15,14 +15,15 @@ import (
 
 // Defaults of Config.
 const (
-	DefaultMaxConns    = 64
-	DefaultDialTimeout = time.Second
-	DefaultTLSTimeout  = 3 * time.Second
-	DefaultIdleTimeout = time.Minute
-	DefaultMaxBackoff  = 2 * time.Second
-	DefaultOpTimeout   = time.Minute // of an operation whose context has no deadline
-	minBackoff         = 50 * time.Millisecond
-	probeAfter         = 100 * time.Millisecond // an idle connection is looked at before it is used again
+	DefaultMaxConns     = 64
+	DefaultDialTimeout  = time.Second
+	DefaultTLSTimeout   = 3 * time.Second
+	DefaultIdleTimeout  = time.Minute
+	DefaultMaxBackoff   = 2 * time.Second
+	DefaultOpTimeout    = time.Minute // of an operation whose context has no deadline
+	DefaultLeaveTimeout = 10 * time.Second
+	minBackoff          = 50 * time.Millisecond
+	probeAfter          = 100 * time.Millisecond // an idle connection is looked at before it is used again
 )
 
 // Config configures a Client. Zero values take the defaults.
@@ -40,6 +41,8 @@ type Config struct {
 	IdleTimeout time.Duration
 	MaxBackoff  time.Duration
 	OpTimeout   time.Duration
+	// LeaveTimeout is how long a connection stays open after an abort, for the server to read it.
+	LeaveTimeout time.Duration
 
 	Mover    shard.Mover                    // carries the cells of Moved endpoints; nil: there are none
 	Require  bool                           // a Moved endpoint's cells never travel on the connection: the operation fails

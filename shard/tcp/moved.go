@@ -1,6 +1,7 @@
 package tcp
 
 import (
+	"cmp"
 	"context"
 	"io"
 	"time"
@@ -11,9 +12,8 @@ import (
 )
 
 const (
-	farewellLimit = 2 * time.Second  // to tell the other side that nothing of ours is posted
-	leaveLimit    = 10 * time.Second // for the other side to read that
-	cancelWait    = 3 * time.Second  // for its word about the offers of a writer that gave up; then they are abandoned
+	farewellLimit = 2 * time.Second // to tell the other side that nothing of ours is posted
+	cancelWait    = 3 * time.Second // for its word about the offers of a writer that gave up; then they are abandoned
 )
 
 // moved is a node whose cells travel by the client's Mover where that works; everything else is its peer's.
@@ -148,7 +148,7 @@ func (p *peer) leave(l *link) {
 		return
 	}
 	p.c.spawn(func() {
-		t.SetReadDeadline(time.Now().Add(leaveLimit))
+		t.SetReadDeadline(time.Now().Add(cmp.Or(p.c.cfg.LeaveTimeout, DefaultLeaveTimeout)))
 		io.Copy(io.Discard, t) // until the server closes
 		p.discard(l)
 	})

@@ -14,15 +14,21 @@ import (
 	"objstore/internal/oerr"
 	"objstore/shard"
 	"objstore/shard/shardtest"
+	"objstore/shard/tcp"
 )
 
-func TestMovedCellsPassTheSuite(t *testing.T) { movedSuite(t, nil, nil) }
+func TestMovedCellsPassTheSuite(t *testing.T) {
+	t.Parallel()
+	movedSuite(t, nil, nil)
+}
 
 func TestMovedCellsPassTheSuiteInPlaintext(t *testing.T) {
+	t.Parallel()
 	shardtest.Run(t, func(t *testing.T) shardtest.Subject { return movedSubject(t, true, nil) })
 }
 
 func TestMovedCellsPassTheSuiteWhenEveryFourthTransferFails(t *testing.T) {
+	t.Parallel()
 	movedSuite(t, func() shardtest.MoveFault {
 		var n atomic.Int64
 		return func(_ context.Context, pull bool, _ uint64, arrived []byte) error {
@@ -51,8 +57,10 @@ func movedSubject(t *testing.T, plain bool, f shardtest.MoveFault) shardtest.Sub
 	m := shardtest.NewMem(3)
 	mover := shardtest.NewMemory()
 	mover.SetFault(f)
-	n := start(t, m, options{plain: plain, mover: mover})
+	// A cancelled read of a hung drive keeps its buffer until the client closes the connection.
+	n := start(t, m, options{plain: plain, mover: mover, client: tcp.Config{LeaveTimeout: time.Second}})
 	s := shardtest.MemSubject(m, 3)
+	s.Lasting = true // the suites run in parallel, so only TestMain can look for leaked goroutines
 	s.Endpoint, s.Pools = n.ep, []*shard.Pool{n.pool, n.offers}
 	return s
 }
