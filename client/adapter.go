@@ -35,25 +35,11 @@ func openAdapter(ctx context.Context, cfg Config, endpoint *url.URL) (*adapter, 
 	if err != nil {
 		return nil, err
 	}
-	devices, err := lib.Devices()
+	candidates, reasons, err := findCandidates(lib, cfg, routeTo(ctx, endpoint))
 	if err != nil {
 		return nil, err
 	}
-	if cfg.Device != "" && !slices.ContainsFunc(devices, func(d verbs.DeviceInfo) bool { return d.Name == cfg.Device }) {
-		return nil, oerr.E("client.adapter", oerr.Unavailable, verbs.NoSuchDevice(cfg.Device, devices))
-	}
-	reasons, route := []error{verbs.ErrNoDevice}, routeTo(ctx, endpoint)
-	var candidates []candidate
-	for _, d := range devices {
-		if cfg.Device != "" && d.Name != cfg.Device {
-			continue
-		}
-		found, err := candidatesOf(lib, d, cfg, route)
-		if err != nil {
-			reasons = append(reasons, fmt.Errorf("%s: %w", d.Name, err))
-		}
-		candidates = append(candidates, found...)
-	}
+	reasons = append([]error{verbs.ErrNoDevice}, reasons...)
 	slices.SortStableFunc(candidates, compareCandidates)
 	for _, c := range candidates {
 		a := &adapter{candidate: c, class: resolveClass(ctx, fabric.ResolveClass, cfg, c.gid)}

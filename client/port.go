@@ -8,8 +8,8 @@ import (
 	"net"
 	"net/netip"
 	"net/url"
-	"slices"
 
+	"objstore/internal/rdmaport"
 	"objstore/internal/verbs"
 	routing "objstore/shard/adapter"
 )
@@ -44,29 +44,20 @@ func trueFirst(a, b bool) int {
 	return 1
 }
 
-// candidatesOf lists the usable ports of a device, once for each transport. The error says why others are unusable.
-func candidatesOf(lib *verbs.Library, info verbs.DeviceInfo, cfg Config, route routing.Route) ([]candidate, error) {
-	if info.Transport != verbs.TransportIB {
-		return nil, errors.New("the adapter speaks iWARP, expected RoCE or InfiniBand")
-	}
-	dev, err := lib.Open(info.Name)
-	if err != nil {
-		return nil, err
-	}
-	direct, noDC := lib.Direct()
-	if noDC == nil && !direct.Supported(dev) {
-		noDC = errors.New("the adapter has no DC (ConnectX-5 or later has)")
-	}
-	if noDC != nil && cfg.Transport == TransportDC {
-		return nil, errors.Join(noDC, dev.Close())
-	}
-	var found []candidate
-	var reasons []error
-	for number := cmp.Or(cfg.Port, 1); number <= cmp.Or(cfg.Port, dev.Limits().Ports); number++ {
-		c, err := inspectPort(dev, number, cfg.Address, route)
+// findCandidates lists the usable ports, once for each transport, and why the others are unusable.
+func findCandidates(lib *verbs.Library, cfg Config, route routing.Route) (found []candidate, reasons []error, err error) {
+	want := rdmaport.Name{Device: cfg.Device, Number: cfg.Port, Addr: cfg.Address}
+	ports, err := rdmaport.Scan(lib, want, func(dev *verbs.Device, p rdmaport.Port) error {
+		direct, noDC := lib.Direct()
+		if noDC == nil && !direct.Supported(dev) {
+			noDC = errors.New("the adapter has no DC (ConnectX-5 or later has)")
+		}
+		if noDC != nil && cfg.Transport == TransportDC {
+			return noDC
+		}
+		c, err := inspectPort(dev, p, route)
 		if err != nil {
-			reasons = append(reasons, err)
-			continue
+			return err
 		}
 		if cfg.Transport != TransportDC {
 			found = append(found, c)
@@ -75,37 +66,27 @@ func candidatesOf(lib *verbs.Library, info verbs.DeviceInfo, cfg Config, route r
 			c.direct = direct
 			found = append(found, c)
 		}
+		return nil
+	})
+	for _, p := range ports {
+		if p.Err != nil {
+			reasons = append(reasons, fmt.Errorf("%s: %w", p.Name.Device, p.Err))
+		}
 	}
-	return found, errors.Join(append(reasons, dev.Close())...)
+	return found, reasons, err
 }
 
-// inspectPort picks a port's GID: the one with the given address if that is valid, otherwise the best for the route.
-func inspectPort(dev *verbs.Device, number int, address netip.Addr, route routing.Route) (candidate, error) {
-	port, err := dev.Port(number)
+// inspectPort picks the best of an active port's GIDs for the route.
+func inspectPort(dev *verbs.Device, p rdmaport.Port, route routing.Route) (candidate, error) {
+	if p.Attr.State != verbs.PortActive {
+		return candidate{}, fmt.Errorf("port %d is %s", p.Name.Number, p.Attr.State)
+	}
+	table, err := rdmaport.Addresses(dev, p.Name, p.Attr)
 	if err != nil {
 		return candidate{}, err
 	}
-	if port.State != verbs.PortActive {
-		return candidate{}, fmt.Errorf("port %d is %s", number, port.State)
-	}
-	table, err := dev.GIDs(number)
-	if err != nil {
-		return candidate{}, err
-	}
-	kind := verbs.GIDTypeRoCEv2
-	if port.LinkLayer == verbs.LinkInfiniBand {
-		kind = verbs.GIDTypeIB
-	}
-	table = slices.DeleteFunc(table, func(e verbs.GIDEntry) bool {
-		if address.IsValid() {
-			return e.Type != kind || e.GID != verbs.GIDFromAddr(address)
-		}
-		return e.Type != kind || kind != verbs.GIDTypeIB && e.GID.LinkLocal()
-	})
-	if len(table) == 0 {
-		return candidate{}, fmt.Errorf("port %d has no %s address that fits", number, kind)
-	}
-	c := candidate{device: dev.Info(), port: port}
+	kind := rdmaport.Kind(p.Attr)
+	c := candidate{device: p.Info, port: p.Attr}
 	if c.gid, c.match = route.Source(table, kind); c.match == routing.MatchNone {
 		c.gid = table[0] // HTTP and RDMA may use different address families
 	}

@@ -3,12 +3,13 @@ package rdma
 import (
 	"bytes"
 	"cmp"
+	"errors"
 	"fmt"
 	"net/netip"
 	"slices"
-	"strings"
 
 	"objstore/internal/oerr"
+	"objstore/internal/rdmaport"
 	"objstore/internal/verbs"
 	"objstore/shard/adapter"
 )
@@ -33,19 +34,12 @@ type portAddress struct {
 
 // chooseSources returns the addresses that the rail may use and that have a traffic class.
 func (r *railPlan) chooseSources(cfg *Config, dev device) ([]source, error) {
-	table, err := dev.GIDs(r.cfg.Port)
+	entries, err := r.candidates(dev, cfg.Prefer)
+	if errors.Is(err, verbs.ErrNoGID) {
+		err = oerr.Errorf("rdma.plan", oerr.InvalidArgument, "%w; check OBJ_RDMA_DEVICES (device[:port]@address)", err)
+	}
 	if err != nil {
 		return nil, err
-	}
-	entries := r.candidates(table, cfg.Prefer)
-	if len(entries) == 0 {
-		var lines []string
-		for _, e := range table {
-			lines = append(lines, e.String())
-		}
-		return nil, oerr.Errorf("rdma.plan", oerr.InvalidArgument,
-			"device %s: 0 addresses fit: give the port an address, or correct OBJ_RDMA_DEVICES (device[:port]@address); its table is: %s",
-			r.cfg, strings.Join(lines, "; "))
 	}
 	var sources []source
 	var firstErr error
@@ -63,24 +57,23 @@ func (r *railPlan) chooseSources(cfg *Config, dev device) ([]source, error) {
 	return sources, nil
 }
 
-// candidates filters a GID table. A named or preferred address excludes all others, which keeps unencrypted shards on the
+// candidates reads the usable GIDs. A named or preferred address excludes all others, which keeps unencrypted shards on the
 // operator's network. The rest is sorted by address, IPv4 first, because the table's order can change with a reboot.
-func (r *railPlan) candidates(table []verbs.GIDEntry, prefer netip.Addr) []verbs.GIDEntry {
-	var fit []verbs.GIDEntry
-	for _, e := range table {
-		switch {
-		case e.Type != r.kind:
-		case e.GID.Addr() == cmp.Or(r.cfg.Address, prefer):
-			return []verbs.GIDEntry{e}
-		case r.cfg.Address.IsValid():
-		case r.kind == verbs.GIDTypeIB:
-			return []verbs.GIDEntry{e}
-		case !e.GID.LinkLocal():
-			fit = append(fit, e)
-		}
+func (r *railPlan) candidates(dev device, prefer netip.Addr) ([]verbs.GIDEntry, error) {
+	preferred := r.cfg.name()
+	preferred.Addr = cmp.Or(preferred.Addr, prefer)
+	fit, err := rdmaport.Addresses(dev, preferred, r.atStart)
+	if errors.Is(err, verbs.ErrNoGID) {
+		fit, err = rdmaport.Addresses(dev, r.cfg.name(), r.atStart)
+	}
+	if err != nil {
+		return nil, err
+	}
+	if r.kind == verbs.GIDTypeIB {
+		return fit[:1], nil
 	}
 	slices.SortStableFunc(fit, func(a, b verbs.GIDEntry) int { return a.GID.Addr().Compare(b.GID.Addr()) })
-	return slices.CompactFunc(fit, func(a, b verbs.GIDEntry) bool { return a.GID == b.GID })
+	return slices.CompactFunc(fit, func(a, b verbs.GIDEntry) bool { return a.GID == b.GID }), nil
 }
 
 // prefixLength returns the length of a local GID's subnet prefix, or of the whole address if the subnet is unknown.

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"objstore/internal/ident"
+	"objstore/internal/rdmaport"
 	"objstore/internal/verbs"
 	"objstore/internal/wire"
 	"objstore/shard"
@@ -65,13 +66,11 @@ type RailConfig struct {
 	Address netip.Addr // picks the GID; invalid: Config.Prefer, or by route
 }
 
-func (r RailConfig) String() string {
-	s := fmt.Sprintf("%s:%d", r.Device, r.Port)
-	if r.Address.IsValid() {
-		s += "@" + r.Address.String()
-	}
-	return s
+func (r RailConfig) name() rdmaport.Name {
+	return rdmaport.Name{Device: r.Device, Number: r.Port, Addr: r.Address}
 }
+
+func (r RailConfig) String() string { return r.name().String() }
 
 // ParseRails reads a comma-separated list of device[:port][@address].
 func ParseRails(s string) ([]RailConfig, error) {

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"objstore/internal/oerr"
+	"objstore/internal/rdmaport"
 	"objstore/internal/verbs"
 	"objstore/shard/adapter"
 )
@@ -48,12 +49,12 @@ func NewPlan(cfg Config) (*Plan, error) {
 
 func newPlan(cfg *Config, lib opener) (*Plan, error) {
 	const op = "rdma.plan"
+	if len(cfg.Rails) == 0 {
+		return discover(cfg, lib)
+	}
 	devices, err := lib.Devices()
 	if err != nil {
 		return nil, err
-	}
-	if len(cfg.Rails) == 0 {
-		return discover(cfg, lib, devices)
 	}
 	if len(cfg.Rails) > maxRails {
 		return nil, oerr.Errorf(op, oerr.InvalidArgument, "OBJ_RDMA_DEVICES names %d ports, expected at most %d", len(cfg.Rails), maxRails)
@@ -63,8 +64,8 @@ func newPlan(cfg *Config, lib opener) (*Plan, error) {
 		if !slices.ContainsFunc(devices, func(d verbs.DeviceInfo) bool { return d.Name == port.Device }) {
 			return nil, oerr.Errorf(op, oerr.InvalidArgument, "OBJ_RDMA_DEVICES: this host has no device %q; it has: %s", port.Device, names(devices))
 		}
-		r := railPlan{number: uint8(i), cfg: port}
-		if _, err := r.inspect(cfg, lib); err != nil {
+		r, err := inspect(cfg, lib, port, uint8(i))
+		if err != nil {
 			return nil, err
 		}
 		p.rails = append(p.rails, r)
@@ -73,28 +74,25 @@ func newPlan(cfg *Config, lib opener) (*Plan, error) {
 }
 
 // discover plans every usable port. The first ports of all devices are numbered first, as on nodes that pair rails by number.
-func discover(cfg *Config, lib opener, devices []verbs.DeviceInfo) (*Plan, error) {
-	var ports []RailConfig
-	for _, d := range devices {
-		if d.Transport == verbs.TransportIB {
-			ports = append(ports, RailConfig{Device: d.Name, Port: 1})
-		}
+func discover(cfg *Config, lib opener) (*Plan, error) {
+	ports, planned, err := scan(cfg, lib, rdmaport.Name{})
+	if err != nil {
+		return nil, err
 	}
+	ports = slices.DeleteFunc(ports, func(p rdmaport.Port) bool { return errors.Is(p.Err, rdmaport.ErrIWARP) })
+	slices.SortStableFunc(ports, func(a, b rdmaport.Port) int { return a.Name.Number - b.Name.Number })
 	if len(ports) == 0 {
 		return nil, oerr.Errorf("rdma.plan", oerr.Unavailable,
 			"this host has no RDMA device that speaks RoCE or InfiniBand: load the driver of its adapter, or set OBJ_RDMA_INTERNODE=off")
 	}
 	p := &Plan{}
 	var reasons []error
-	for i := 0; i < min(len(ports), maxRails); i++ {
-		r := railPlan{number: uint8(i), cfg: ports[i]}
-		count, err := r.inspect(cfg, lib)
-		if r.cfg.Port < count {
-			ports = append(ports, RailConfig{Device: r.cfg.Device, Port: r.cfg.Port + 1})
-		}
-		if err != nil {
-			p.Skipped = append(p.Skipped, SkippedPort{r.cfg, err, r.number})
-			reasons = append(reasons, err)
+	for i, port := range ports[:min(len(ports), maxRails)] {
+		r := planned[port.Name]
+		r.number = uint8(i)
+		if port.Err != nil {
+			p.Skipped = append(p.Skipped, SkippedPort{railConfig(port.Name), port.Err, r.number})
+			reasons = append(reasons, port.Err)
 			continue
 		}
 		p.rails = append(p.rails, r)
@@ -124,27 +122,36 @@ func (p *Plan) skipUncabled() {
 	p.rails = used
 }
 
-// inspect fills r from its device. It returns the device's number of ports even if this one is unusable.
-func (r *railPlan) inspect(cfg *Config, lib opener) (ports int, err error) {
-	dev, err := lib.Open(r.cfg.Device)
-	if err != nil {
-		return 0, err
+// inspect plans one port.
+func inspect(cfg *Config, lib opener, port RailConfig, number uint8) (railPlan, error) {
+	if port.Port < 1 { // Scan would select several
+		return railPlan{}, oerr.Errorf("rdma.plan", oerr.InvalidArgument, "read %s, expected a port from 1", port)
 	}
-	defer func() { err = errors.Join(dev.Close(), err) }()
-	ports, r.info = dev.Limits().Ports, dev.Info()
-	if r.info.Transport != verbs.TransportIB {
-		return ports, oerr.Errorf("rdma.plan", oerr.InvalidArgument,
-			"device %s speaks iWARP, which has no RoCE addresses: name another in OBJ_RDMA_DEVICES", r.cfg.Device)
+	ports, planned, err := scan(cfg, lib, port.name())
+	if err == nil {
+		err = ports[0].Err
 	}
-	if r.atStart, err = dev.Port(r.cfg.Port); err != nil {
-		return ports, err
+	if errors.Is(err, rdmaport.ErrIWARP) {
+		err = oerr.Errorf("rdma.plan", oerr.InvalidArgument, "device %w: name another in OBJ_RDMA_DEVICES", err)
 	}
-	r.kind = adapter.KindOf(r.atStart)
-	if r.sources, err = r.chooseSources(cfg, dev); err != nil {
-		return ports, err
-	}
-	if r.atStart.State == verbs.PortActive { // until then the subnet manager may not have written the P_Key table
-		_, err = r.readAddress(dev, r.atStart, cfg.PKey)
-	}
-	return ports, err
+	r := planned[port.name()]
+	r.number = number
+	return r, err
 }
+
+// scan lists the selected ports, and plans those that have an address, a traffic class and the partition.
+func scan(cfg *Config, lib opener, want rdmaport.Name) ([]rdmaport.Port, map[rdmaport.Name]railPlan, error) {
+	planned := map[rdmaport.Name]railPlan{}
+	ports, err := rdmaport.Scan(lib, want, func(dev device, p rdmaport.Port) (err error) {
+		r := railPlan{cfg: railConfig(p.Name), info: p.Info, atStart: p.Attr, kind: rdmaport.Kind(p.Attr)}
+		r.sources, err = r.chooseSources(cfg, dev)
+		if err == nil && p.Attr.State == verbs.PortActive { // until then the subnet manager may not have written the P_Key table
+			_, err = r.readAddress(dev, p.Attr, cfg.PKey)
+		}
+		planned[p.Name] = r
+		return err
+	})
+	return ports, planned, err
+}
+
+func railConfig(n rdmaport.Name) RailConfig { return RailConfig{n.Device, n.Number, n.Addr} }

@@ -6,6 +6,7 @@ import (
 	"net/netip"
 
 	"objstore/internal/oerr"
+	"objstore/internal/rdmaport"
 	"objstore/internal/verbs"
 	"objstore/shard/adapter"
 )
@@ -36,22 +37,28 @@ type Found struct {
 func Find(lib adapter.Opener, want []Name, ethernetOnly bool) (Found, error) {
 	named := len(want) > 0
 	if !named {
-		known, err := lib.Devices()
-		if err != nil {
-			return Found{}, err
-		}
-		for _, d := range known {
-			want = append(want, Name{Device: d.Name})
-		}
+		want = []Name{{}}
 	}
 	var found Found
 	for _, w := range want {
-		before := len(found.Ports)
-		skipped := found.add(lib, w, ethernetOnly)
-		if why := errors.Join(skipped...); named && len(found.Ports) == before && !errors.Is(why, ErrInfiniBandOff) {
-			return Found{}, Found{Skipped: skipped}.Err()
+		ports, err := rdmaport.Scan(lib, rdmaport.Name(w), func(dev adapter.Device, p rdmaport.Port) (err error) {
+			if ethernetOnly && p.Attr.LinkLayer == verbs.LinkInfiniBand {
+				return fmt.Errorf("%s: %w", Name(p.Name), ErrInfiniBandOff)
+			}
+			if p.Attr.State == verbs.PortActive {
+				_, err = rdmaport.Addresses(dev, p.Name, p.Attr)
+			}
+			return err
+		})
+		if err != nil {
+			return Found{}, err
 		}
-		found.Skipped = append(found.Skipped, skipped...)
+		var entry Found
+		entry.add(ports)
+		if err := entry.Err(); named && err != nil && !errors.Is(err, ErrInfiniBandOff) {
+			return Found{}, err
+		}
+		found.add(ports)
 	}
 	return found, nil
 }
@@ -72,36 +79,15 @@ func (f Found) Err() error {
 	return oerr.Errorf(op, oerr.Unavailable, "%w: %w", verbs.ErrNoDevice, reasons)
 }
 
-// add appends the usable ports that want names, and returns why the others are skipped.
-func (f *Found) add(lib adapter.Opener, want Name, ethernetOnly bool) (skipped []error) {
-	dev, err := lib.Open(want.Device)
-	if err != nil {
-		return []error{err}
-	}
-	defer func() { _ = dev.Close() }() // nothing was created on it
-	if dev.Info().Transport != verbs.TransportIB {
-		return []error{fmt.Errorf("%s speaks iWARP, expected RoCE or InfiniBand", want.Device)}
-	}
-	name, last := want, want.Number
-	if want.Number == 0 {
-		name.Number, last = 1, dev.Limits().Ports
-	}
-	for ; name.Number <= last; name.Number++ {
-		port, err := dev.Port(name.Number)
-		switch {
-		case err != nil:
-		case ethernetOnly && port.LinkLayer == verbs.LinkInfiniBand:
-			err = fmt.Errorf("%s: %w", name, ErrInfiniBandOff)
-		case port.State == verbs.PortActive:
-			if _, err = sourceGIDs(dev, name, port); err == nil {
-				f.Active = append(f.Active, dev.Info())
-			}
-		}
-		if err != nil {
-			skipped = append(skipped, err)
+func (f *Found) add(ports []rdmaport.Port) {
+	for _, p := range ports {
+		if p.Err != nil {
+			f.Skipped = append(f.Skipped, p.Err)
 			continue
 		}
-		f.Ports = append(f.Ports, name)
+		f.Ports = append(f.Ports, Name(p.Name))
+		if p.Attr.State == verbs.PortActive {
+			f.Active = append(f.Active, p.Info)
+		}
 	}
-	return skipped
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"objstore/internal/oerr"
+	"objstore/internal/rdmaport"
 	"objstore/internal/verbs"
 	"objstore/shard/adapter"
 )
@@ -54,7 +55,7 @@ func Read(dev adapter.Device, name Name, pkey uint16, classes Classifier) (State
 		return down, oerr.E(op, oerr.Unavailable, adapter.Inactive(name.String(), port.State))
 	}
 	s := State{Port: port, classes: map[int]Class{}}
-	if s.GIDs, err = sourceGIDs(dev, name, port); err != nil {
+	if s.GIDs, err = rdmaport.Addresses(dev, rdmaport.Name(name), port); err != nil {
 		return down, err
 	}
 	if table, ok := dev.(adapter.Partitioned); ok && s.InfiniBand() {
@@ -70,19 +71,6 @@ func Read(dev adapter.Device, name Name, pkey uint16, classes Classifier) (State
 		s.classes[e.Index] = classes.ClassOf(e)
 	}
 	return s, nil
-}
-
-func sourceGIDs(dev adapter.Device, name Name, port verbs.Port) ([]verbs.GIDEntry, error) {
-	kind := adapter.KindOf(port)
-	if name.Addr.IsValid() {
-		e, err := dev.FindGID(name.Number, verbs.GIDFromAddr(name.Addr), kind)
-		return []verbs.GIDEntry{e}, err
-	}
-	table, err := dev.GIDs(name.Number)
-	if err != nil {
-		return nil, err
-	}
-	return adapter.Usable(name.String(), table, kind)
 }
 
 // InfiniBand reports whether the port's link layer is InfiniBand.
