@@ -1,6 +1,7 @@
 package auth
 
 import (
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -68,23 +69,21 @@ func (c *claim) setCredential(cred, region, service string, code apierr.Code) er
 	return nil
 }
 
-// setSigned takes the list of signed headers: lower case, strictly ascending (no name twice), with host among them.
+// setSigned takes the list of signed headers: lower case, no name twice, with host among them.
+// The order is the client's, because curl 7.88 and minio-cpp do not sort by name; the signature
+// covers it. A repeated name would hide an unsigned header from checkSigned, which counts.
 func (c *claim) setSigned(raw string, code apierr.Code) error {
-	c.signedRaw = raw
-	c.signed = make([]string, 0, strings.Count(raw, ";")+1)
-	host, last := false, ""
-	byName, byLine := true, true // curl 7.88 sorts "name:value" lines, which puts "a-b" before "a"
-	for name := range strings.SplitSeq(raw, ";") {
-		byName = byName && name > last
-		byLine = byLine && (last == "" || name+":" > last+":")
-		if !byName && !byLine || !isLowerToken(name) {
-			return apierr.Errorf(code, "SignedHeaders must be lower-case names in ascending order, each once")
-		}
-		last = name
-		host = host || name == "host"
-		c.signed = append(c.signed, name)
+	c.signedRaw, c.signed = raw, strings.Split(raw, ";")
+	sorted := c.signed
+	if !slices.IsSorted(sorted) {
+		sorted = slices.Sorted(slices.Values(sorted))
 	}
-	if !host {
+	for i, name := range sorted {
+		if !isLowerToken(name) || i > 0 && name == sorted[i-1] {
+			return apierr.Errorf(code, "SignedHeaders must be lower-case names, each once")
+		}
+	}
+	if !slices.Contains(c.signed, "host") {
 		return apierr.Errorf(apierr.AccessDenied, "the host header must be among the signed headers").With("HeadersNotSigned", "host")
 	}
 	return nil

@@ -3,6 +3,7 @@ package auth
 import (
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 	"testing"
 
@@ -25,6 +26,32 @@ func FuzzAuthorizationHeader(f *testing.F) {
 		}
 		if strings.Join(c.signed, ";") != c.signedRaw {
 			t.Fatalf("signed headers %q became %q", c.signedRaw, c.signed)
+		}
+	})
+}
+
+// A correctly signed request is accepted if and only if its list has distinct lower-case names,
+// among them host and every x-amz header.
+func FuzzSignedHeaders(f *testing.F) {
+	for _, signed := range []string{"x-amz-meta-b;host;x-amz-meta-a", "x-amz-meta-a;host;x-amz-meta-a", "host;;X-Amz-Meta-A"} {
+		f.Add(signed, false)
+		f.Add(signed, true)
+	}
+	v := exampleVerifier(f, exampleTime)
+	f.Fuzz(func(t *testing.T, signed string, presigned bool) {
+		if len(signed) > 1000 || strings.ContainsRune(signed, ',') || strings.Contains(signed, "authorization") {
+			return
+		}
+		names := strings.Split(signed, ";")
+		if !presigned {
+			names = append(names, "x-amz-content-sha256", "x-amz-date")
+		}
+		want := slices.Contains(names, "host") && slices.Contains(names, "x-amz-meta-a") && slices.Contains(names, "x-amz-meta-b")
+		for i, name := range names {
+			want = want && isLowerToken(name) && !slices.Contains(names[:i], name)
+		}
+		if _, err := verify(v, signInOrder(signed, presigned)); (err == nil) != want {
+			t.Fatalf("%q: %v, expected acceptance: %v", signed, err, want)
 		}
 	})
 }

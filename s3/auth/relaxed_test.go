@@ -70,3 +70,45 @@ func TestASignatureOverTheRawQueryCoversAllOfIt(t *testing.T) {
 		}
 	}
 }
+
+// signInOrder signs a GET that has two x-amz-meta headers, with SignedHeaders exactly as given.
+func signInOrder(signed string, presigned bool) *http.Request {
+	const date, scope = "20130524T000000Z", "20130524/us-east-1/s3/aws4_request"
+	r := newRequest(http.MethodGet, "http://h/b")
+	r.Header.Set("X-Amz-Meta-A", "1")
+	r.Header.Set("X-Amz-Meta-B", "2")
+	if presigned {
+		r.URL.RawQuery = "X-Amz-Algorithm=" + algorithm + "&X-Amz-Credential=" + authtest.Escape(exampleKey+"/"+scope) +
+			"&X-Amz-Date=" + date + "&X-Amz-Expires=60&X-Amz-SignedHeaders=" + authtest.Escape(signed)
+	} else {
+		r.Header.Set("X-Amz-Date", date)
+		r.Header.Set("X-Amz-Content-Sha256", "UNSIGNED-PAYLOAD")
+		signed += ";x-amz-content-sha256;x-amz-date"
+	}
+	canonical := authtest.Canonical(r, "/b", r.URL.RawQuery, strings.Split(signed, ";"), "UNSIGNED-PAYLOAD")
+	key := SigningKey(exampleSecret, "20130524", "us-east-1")
+	signature := sign(key[:], algorithm+"\n"+date+"\n"+scope+"\n"+authtest.Hash([]byte(canonical)))
+	if presigned {
+		r.URL.RawQuery += fmt.Sprintf("&X-Amz-Signature=%x", signature)
+	} else {
+		r.Header.Set("Authorization", fmt.Sprintf("%s %s,SignedHeaders=%s,Signature=%x", algorithm, credential, signed, signature))
+	}
+	return r
+}
+
+func TestSignedHeadersAreVerifiedInTheOrderGiven(t *testing.T) {
+	v := exampleVerifier(t, exampleTime)
+	for presigned, malformed := range map[bool]string{false: "AuthorizationHeaderMalformed", true: "AuthorizationQueryParametersError"} {
+		for signed, want := range map[string]string{
+			"host;x-amz-meta-b;x-amz-meta-a": "<nil>",
+			"x-amz-meta-b;x-amz-meta-a;host": "<nil>",
+			"x-amz-meta-a;host;x-amz-meta-a": malformed, // it would hide that x-amz-meta-b is not signed
+			"x-amz-meta-b;host":              "AccessDenied",
+			"x-amz-meta-b;x-amz-meta-a":      "AccessDenied",
+		} {
+			if _, err := verify(v, signInOrder(signed, presigned)); code(err) != want {
+				t.Errorf("%s, presigned %v: %v, expected %s", signed, presigned, err, want)
+			}
+		}
+	}
+}

@@ -166,7 +166,7 @@ func TestRefusals(t *testing.T) {
 		{"another day", auth("20130524/", "20130523/"), "AuthorizationHeaderMalformed"},
 		{"no access key", auth("Credential="+exampleKey, "Credential="), "AuthorizationHeaderMalformed"},
 		{"host not signed", auth("host;", ""), "AccessDenied"},
-		{"unsorted signed headers", auth("host;x-amz-content-sha256", "x-amz-content-sha256;host"), "AuthorizationHeaderMalformed"},
+		{"signed headers reordered after signing", auth("host;x-amz-content-sha256", "x-amz-content-sha256;host"), "SignatureDoesNotMatch"},
 		{"a signed header twice", auth("host;", "host;host;"), "AuthorizationHeaderMalformed"},
 		{"an upper-case signed header", auth("host;", "HOST;host;"), "AuthorizationHeaderMalformed"},
 		{"an unknown key", auth(exampleKey, "AKIDNOBODY"), "InvalidAccessKeyId"},
