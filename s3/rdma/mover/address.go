@@ -124,15 +124,24 @@ func (r *Rule) judgeGID(gid [16]byte, remote string, node func(netip.Addr) bool)
 	case memory.IsUnspecified() || memory.IsLoopback() || memory.IsMulticast() || memory == broadcast():
 		return denied(ReasonAddress, "the token names memory at %s, which is no client's address; the request came from %s", memory, requester)
 	case memory.IsLinkLocalUnicast(): // it means another host on each link, and tokens name none
-		return denied(ReasonAddress, "the token names memory at the link-local address %s, which another host may have on the link of the adapter; give the client at %s an RDMA address that is routed", memory, requester)
+		return denied(ReasonAddress, "the token names memory at the link-local address %s, which another host may have on the link of the adapter; "+
+			"give the client at %s an RDMA address that is routed; with cuObject on RoCE, list the IP address, not the device name, in rdma_dev_addr_list", memory, requester)
 	case !r.Local && node(memory):
-		return denied(ReasonNodeAddress, "the memory is at %s, a node of the cluster, and the request came from %s; to let jobs on storage nodes be clients, set on every node: %s",
-			memory, requester, strings.TrimSpace("OBJ_S3_RDMA_LOCAL=allow "+r.settingsFor(memory, requester)))
+		return denied(ReasonNodeAddress, "the memory is at %s, a node of the cluster, and the request came from %s; to let jobs on storage nodes be clients, set on every node: %s%s",
+			memory, requester, strings.TrimSpace("OBJ_S3_RDMA_LOCAL=allow "+r.settingsFor(memory, requester)), r.proxyAdvice(memory, requester))
 	case r.permits(memory, requester):
 		return nil
 	}
-	return denied(ReasonAddress, "the memory is at %s, and the request came from %s; to allow this address (or, with a shorter prefix, its subnet), set on every node: %s",
-		memory, requester, r.settingsFor(memory, requester))
+	return denied(ReasonAddress, "the memory is at %s, and the request came from %s; to allow this address (or, with a shorter prefix, its subnet), set on every node: %s%s",
+		memory, requester, r.settingsFor(memory, requester), r.proxyAdvice(memory, requester))
+}
+
+// proxyAdvice warns of the next obstacle for a client with two addresses: its connection may be a proxy's.
+func (r *Rule) proxyAdvice(memory, requester netip.Addr) string {
+	if memory == requester || r.NoProxies || r.NoProbes {
+		return ""
+	}
+	return " (unless clients use a proxy, add OBJ_S3_RDMA_PROXIES=none, or transfers end after 5 s, queueing included)"
 }
 
 func (r *Rule) permits(memory, requester netip.Addr) bool {

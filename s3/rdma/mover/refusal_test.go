@@ -13,23 +13,32 @@ import (
 
 func TestADenialNamesBothAddressesAndTheSettings(t *testing.T) {
 	const networks = "OBJ_S3_RDMA_PEER=network OBJ_S3_RDMA_NETWORKS="
+	const proxies = " (unless clients use a proxy, add OBJ_S3_RDMA_PROXIES=none, or transfers end after 5 s, queueing included)"
 	node := func(a netip.Addr) bool { return a.String() == "10.1.0.1" }
 	listed := Rule{Network: true, Networks: []netip.Prefix{netip.MustParsePrefix("10.1.0.0/16")}}
 	for _, c := range []struct {
 		rule                        Rule
 		memory, requester, settings string
 	}{
-		{Rule{}, "10.2.0.7", "10.0.0.7", networks + "10.2.0.7/32"},
-		{listed, "fd00::7", "10.0.0.7", networks + "10.1.0.0/16,fd00::7/128"},
+		{Rule{}, "10.2.0.7", "10.0.0.7", networks + "10.2.0.7/32" + proxies},
+		{Rule{NoProxies: true}, "10.2.0.7", "10.0.0.7", networks + "10.2.0.7/32"},
+		{listed, "fd00::7", "10.0.0.7", networks + "10.1.0.0/16,fd00::7/128" + proxies},
 		{Rule{}, "10.1.0.1", "10.1.0.1", "OBJ_S3_RDMA_LOCAL=allow"},
-		{listed, "10.1.0.1", "10.0.0.7", "OBJ_S3_RDMA_LOCAL=allow"},
-		{Rule{}, "10.1.0.1", "10.0.0.7", "OBJ_S3_RDMA_LOCAL=allow " + networks + "10.1.0.1/32"},
+		{listed, "10.1.0.1", "10.0.0.7", "OBJ_S3_RDMA_LOCAL=allow" + proxies},
+		{Rule{}, "10.1.0.1", "10.0.0.7", "OBJ_S3_RDMA_LOCAL=allow " + networks + "10.1.0.1/32" + proxies},
 	} {
 		no := c.rule.judgeGID(tokenAt(c.memory).GID, c.requester+":1", node)
 		if no == nil || !no.Denied || !strings.Contains(no.Advice, "at "+c.memory) || !strings.Contains(no.Advice, "from "+c.requester) ||
 			!strings.HasSuffix(no.Advice, ": "+c.settings) {
 			t.Errorf("%+v: %v", c, no)
 		}
+	}
+}
+
+func TestALinkLocalDenialNamesTheCuObjectSetting(t *testing.T) {
+	no := (&Rule{}).judgeGID(tokenAt("fe80::5").GID, clientAt, nil)
+	if no == nil || !no.Denied || !strings.Contains(no.Advice, "not the device name, in rdma_dev_addr_list") {
+		t.Errorf("%v", no)
 	}
 }
 
