@@ -69,6 +69,9 @@ func TestOnlyEvidenceThatTheClientWaitsExtendsATransfer(t *testing.T) {
 	wg.Wait()
 	c.idle()
 	c.absent("partition")
+	if stopped := c.metric(1, `objstore_s3_rdma_failures_total{cause="stopped"}`); stopped != 0 || !strings.Contains(c.nodes[1].said(), "use smaller ranges") {
+		t.Errorf("%v transfers count as stopped; expected the hang-up during the pause to be logged as late", stopped)
+	}
 }
 
 func (c slowCluster) send(ctx context.Context, method, key string, r slowRequest, b *client.Buffer) (answer, error) {
@@ -79,7 +82,7 @@ func (c slowCluster) send(ctx context.Context, method, key string, r slowRequest
 func (c slowCluster) putAndGet(t *testing.T, key string, r slowRequest, b *client.Buffer) {
 	expect := func(a answer, err error) {
 		t.Helper()
-		advised := a.status == 503 && a.reply == "501" && strings.Contains(string(a.body), "use smaller parts")
+		advised := a.status == 503 && a.reply == "501" && strings.Contains(string(a.body), "use smaller ranges or parts")
 		if err != nil || r.served && a.bytes() != slowBody || !r.served && !advised {
 			t.Fatalf("%v, %v; expected served=%v", a, err, r.served)
 		}
@@ -126,7 +129,7 @@ func (c slowCluster) putAcrossPartition(t *testing.T, b *client.Buffer) {
 func (c slowCluster) getAndGiveUp(t *testing.T, b *client.Buffer) {
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 	defer cancel()
-	if a, err := c.send(ctx, http.MethodGet, "there", slowRequest{from: clientAddr}, b); err == nil {
+	if a, err := c.send(ctx, http.MethodGet, "there", slowRequest{node: 1, from: clientAddr}, b); err == nil {
 		t.Fatalf("%v, expected the GET to pause until the client gave up", a)
 	}
 	c.quiet(b, 2*time.Second)

@@ -26,7 +26,7 @@ const (
 	stageMargin = 3500 * time.Millisecond // before it: last staging of a WRITE with a probe
 	pauseMargin = 3 * time.Second         // before it: last WRITE with a probe
 	stopMargin  = 2 * time.Second         // before it: posted work is stopped
-	resumeDelay = time.Second             // after it: WRITEs resume if the client is still connected
+	resumeDelay = 2 * time.Second         // after it: WRITEs resume; curl may give up 1 s late
 )
 
 // timeoutStep divides the usual longer timeouts: elbencho's DDN plugin waits 30 s, botocore 60 s.
@@ -43,6 +43,8 @@ const (
 var (
 	ErrLate    = errors.New("too late to post: the client may have given up soon")
 	ErrStopped = errors.New("the transfer was stopped: its time was up or the client had gone")
+	// ErrPaused accompanies ErrStopped if the client gave up while WRITEs were paused for its timeout.
+	ErrPaused = errors.New("the GET did not finish before the pause around the client's timeout")
 )
 
 // Stopped returns ErrStopped with the reason why ctx ended.
@@ -134,6 +136,9 @@ func (g *Guard) Expired() bool { return !g.Extensible() && !time.Now().Before(g.
 // permit may have expired by the time it is used; the caller then asks again.
 func (g *Guard) Permit(ctx context.Context, access Access) (Permit, error) {
 	if ctx.Err() != nil {
+		if access != Read && g.Extensible() && time.Until(g.nextTimeout()) <= stageMargin {
+			return Permit{}, stoppedInPause(ctx)
+		}
 		return Permit{}, Stopped(ctx)
 	}
 	now, stop := time.Now(), g.timeout.Add(-stopMargin)
@@ -162,16 +167,20 @@ func (g *Guard) Permit(ctx context.Context, access Access) (Permit, error) {
 // permitLateWrite permits WRITEs past Deadline. A probe shows that the client waits now, not that it will still wait when
 // a WRITE lands. So no WRITE is in flight around the moments at which clients are known to give up.
 func (g *Guard) permitLateWrite(ctx context.Context, margin time.Duration) (Permit, error) {
-	timeout := g.nextTimeout()
+	timeout, paused := g.nextTimeout(), false
 	for ; time.Until(timeout) <= margin; timeout = g.nextTimeout() {
 		select {
 		case <-time.After(time.Until(timeout) + resumeDelay):
+			paused = true
 		case <-ctx.Done():
-			return Permit{}, Stopped(ctx)
+			return Permit{}, stoppedInPause(ctx)
 		}
 	}
 	sent, err := g.probeAfter(ctx, time.Now().Add(-writeEvidence))
 	if err != nil {
+		if paused { // the hang-up was hidden
+			err = fmt.Errorf("%w: %w", ErrPaused, err)
+		}
 		return Permit{}, err
 	}
 	return Permit{
@@ -179,6 +188,14 @@ func (g *Guard) permitLateWrite(ctx context.Context, margin time.Duration) (Perm
 		StopAt: earlier(sent.Add(writeEvidence+probeTimeout), timeout.Add(-stopMargin)),
 		Brief:  true,
 	}, nil
+}
+
+// stoppedInPause is Stopped, with ErrPaused unless ctx names another cause than the client's hang-up.
+func stoppedInPause(ctx context.Context) error {
+	if !errors.Is(context.Cause(ctx), context.Canceled) {
+		return Stopped(ctx)
+	}
+	return fmt.Errorf("%w: %w", ErrPaused, Stopped(ctx))
 }
 
 // nextTimeout returns the first possible client timeout whose pause is not over: the configured one, then each multiple

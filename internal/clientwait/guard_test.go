@@ -71,11 +71,11 @@ func TestWithoutEvidenceWorkEndsBeforeTheTimeout(t *testing.T) {
 
 func TestNoWriteIsInFlightWhenAClientTimesOut(t *testing.T) {
 	for _, timeout := range []time.Duration{10 * time.Second, 30 * time.Second, time.Minute, 5 * time.Minute} {
-		for _, skew := range []time.Duration{-1900 * time.Millisecond, 0, 900 * time.Millisecond} {
+		for _, skew := range []time.Duration{-1900 * time.Millisecond, 0, 1900 * time.Millisecond} {
 			synctest.Test(t, func(t *testing.T) {
 				g, _ := directGuard(timeout+skew, Config{})
 				post, stop, err := lastPermit(t.Context(), g, Write)
-				if post != timeout-pauseMargin || stop >= timeout+skew || !errors.Is(err, ErrStopped) {
+				if post != timeout-pauseMargin || stop >= timeout+skew || !errors.Is(err, ErrStopped) || !errors.Is(err, ErrPaused) {
 					t.Errorf("client gives up at %v: posts until %v, stops at %v, %v", timeout+skew, post, stop, err)
 				}
 			})
@@ -118,5 +118,34 @@ func TestAPutOnAClosedConnectionIsNotConfirmed(t *testing.T) {
 	p.closed = errors.New("closed")
 	if err := g.Confirm(t.Context()); !errors.Is(err, ErrStopped) {
 		t.Errorf("got %v", err)
+	}
+}
+
+func TestOnlyAHangUpDuringAPauseIsBlamedOnThePause(t *testing.T) {
+	for _, c := range []struct {
+		access Access
+		at     time.Duration
+		cause  error
+		paused bool
+	}{
+		{Write, 10 * time.Second, nil, true},
+		{Stage, 30500 * time.Millisecond, nil, true},
+		{Write, 6 * time.Second, nil, false},
+		{Write, 13 * time.Second, nil, false},
+		{Read, 10 * time.Second, nil, false},
+		{Write, 10 * time.Second, errors.New("the device failed"), false},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			g, _ := directGuard(time.Hour, Config{})
+			ctx, cancel := context.WithCancelCause(t.Context())
+			time.AfterFunc(c.at, func() { cancel(c.cause) })
+			_, _, waiting := lastPermit(ctx, g, c.access)
+			_, arriving := g.Permit(ctx, c.access)
+			for _, err := range []error{waiting, arriving} {
+				if !errors.Is(err, ErrStopped) || errors.Is(err, ErrPaused) != c.paused {
+					t.Errorf("%+v: %v", c, err)
+				}
+			}
+		})
 	}
 }

@@ -22,6 +22,6 @@ func ParseTimeout(values []string) (time.Duration, error) {
 // Late is the refusal of a transfer that ran out of time. Its advice says how a transfer gets more.
 func Late(cause error) *Refusal {
 	return &Refusal{Reason: "late", Overload: true, Err: cause,
-		Advice: "the transfer was too slow for the time that the client is known to wait; use smaller parts, sign a longer " +
+		Advice: "the transfer was too slow for the time that the client is known to wait; use smaller ranges or parts, sign a longer " +
 			"x-amz-rdma-timeout, or set OBJ_S3_RDMA_PROXIES=none or OBJ_S3_RDMA_CLIENT_TIMEOUT on the nodes"}
 }
