@@ -3,6 +3,7 @@ package s3rdma
 import (
 	"bytes"
 	"context"
+	"errors"
 	"net/netip"
 	"strings"
 	"testing"
@@ -10,6 +11,7 @@ import (
 
 	"objstore/client"
 	"objstore/internal/sigv4"
+	"objstore/s3/rdma"
 )
 
 // quiet expects that nothing of a request touches memory any more: b stays as it is for longer than the fault delays.
@@ -42,6 +44,43 @@ func (c *cluster) idle() {
 	})
 }
 
+// expectFailure checks that the Go client reports a failed transfer with its cause and fix.
+func expectFailure(t *testing.T, err error, reason, fix string) {
+	t.Helper()
+	if e, ok := errors.AsType[*client.Error](err); !ok || e.Status != 500 || e.Reason != reason || !strings.Contains(e.Message, fix) {
+		t.Errorf("%v, expected 500 for %s with %q", err, reason, fix)
+	}
+}
+
+func TestRetriesOfFailedTransfersAreServed(t *testing.T) {
+	const n, tries = 1<<20 + 5, 4 // three bad tokens would earn a penalty
+	c := start(t, 1, "OBJ_S3_RDMA_DIRECT=on")
+	cl := c.client(0, nil)
+	overRC := c.client(0, func(cfg *client.Config) { cfg.Transport = client.TransportRC })
+	c.bucket(cl, "bucket")
+	body := random(seed(t), n)
+	c.put("there", body)
+	b, rb := c.buffer(cl, n), c.buffer(overRC, n)
+
+	c.faults("error read 12 -1", "error write 12 -1")
+	for range tries {
+		for _, method := range []string{"GET", "PUT"} {
+			a := c.do(method, "/bucket/there", c.token(b, 0, n))
+			if a.status != 500 || a.reply != "500" || a.header.Get(rdma.HeaderReason) != "no_answer" {
+				t.Fatalf("%s: %v, expected reply 500 for no_answer", method, a)
+			}
+		}
+		_, err := overRC.Get(t.Context(), "bucket", "there", rb, 0, 0)
+		expectFailure(t, err, "no_answer", "route")
+	}
+	c.faults()
+	for cl, b := range map[*client.Client]*client.Buffer{cl: b, overRC: rb} {
+		if res, err := cl.Get(t.Context(), "bucket", "there", b, 0, 0); err != nil || !res.RDMA || !bytes.Equal(b.Bytes(), body) {
+			t.Errorf("the retry over %s: %+v, %v", cl.Transport(), res, err)
+		}
+	}
+}
+
 func TestFailuresAreNeverSuccessNorVisible(t *testing.T) {
 	r := seed(t)
 	c := start(t, 1)
@@ -56,12 +95,10 @@ func TestFailuresAreNeverSuccessNorVisible(t *testing.T) {
 		other := c.client(0, func(cfg *client.Config) { cfg.Device, cfg.Address = "mlx5_1", netip.MustParseAddr(mismatched) })
 		ob := c.buffer(other, n)
 		before := c.metric(0, `objstore_s3_rdma_failures_total{cause="mtu"}`)
-		if res, err := other.Get(context.Background(), "bucket", "there", ob, 0, 0); err == nil {
-			t.Errorf("GET succeeded: %+v", res)
-		}
-		if res, err := other.Put(context.Background(), "bucket", "mtu", ob, n); err == nil {
-			t.Errorf("PUT succeeded: %+v", res)
-		}
+		_, err := other.Get(context.Background(), "bucket", "there", ob, 0, 0)
+		expectFailure(t, err, "mtu", "active_mtu 4096")
+		_, err = other.Put(context.Background(), "bucket", "mtu", ob, n)
+		expectFailure(t, err, "mtu", "active_mtu 4096")
 		c.absent("mtu")
 		if got := c.metric(0, `objstore_s3_rdma_failures_total{cause="mtu"}`) - before; got != 2 {
 			t.Errorf("%v failures were counted as of the MTU, expected 2", got)

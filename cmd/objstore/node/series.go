@@ -28,7 +28,7 @@ func declareSeries(m *admin.Metrics) {
 	m.DeclareS3RDMA(rdma.OpConnect, rdma.Declined, mover.ReasonLimit)
 	for _, cause := range []mover.Cause{
 		mover.CauseMTU, mover.CauseNoAnswer, mover.CauseAccess, mover.CauseReceive, mover.CauseStopped, mover.CauseLate,
-		mover.CauseWindow, mover.CauseOther,
+		mover.CausePortDown, mover.CauseWindow, mover.CauseOther,
 	} {
 		m.DeclareS3RDMAFailure(string(cause))
 	}

@@ -17,6 +17,10 @@ const (
 	maxPenalty    = 10 * time.Minute
 	penaltyReset  = 10 * time.Minute // after this long without a penalty, the next one is firstPenalty again
 	maxOffenders  = 4096
+
+	// mayHaveLeft is the age of a request from which its client may have timed out. The client's
+	// timer starts before the node's.
+	mayHaveLeft = rdma.MinTimeout - 2*time.Second
 )
 
 // penalties backs off clients whose tokens cause remote access errors. A client is an access key at one HTTP source address.
@@ -94,6 +98,21 @@ func (p *penalties) evictLocked() {
 		}
 	}
 	delete(p.mu.by, victim)
+}
+
+// badToken reports whether a failure counts towards a penalty. Clients retry failed transfers, so
+// one that the node or the network may have caused must never count. That leaves remote access
+// errors, unless the client has left or the node was so slow that it may have: a client that gives
+// up is right to deregister its memory, and the adapter can notice that before the HTTP server does.
+//
+// Other failures do not excuse the errors that follow them, because a client can provoke most.
+func (m *transfer) badToken(cause Cause) bool {
+	select {
+	case <-m.hungUp:
+		return false
+	default:
+		return cause == CauseAccess && m.s.deps.Now().Sub(m.t.Began) < mayHaveLeft
+	}
 }
 
 // clientOf identifies the sender of a request. Senders without an IP address share the zero address.

@@ -3,14 +3,17 @@ package mover
 import (
 	"context"
 	"errors"
+	"fmt"
 	"strconv"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"objstore/internal/clientwait"
 	"objstore/internal/verbs"
 	"objstore/s3/rdma"
 	"objstore/s3/rdma/rc"
+	"objstore/shard/dc"
 )
 
 func TestPenaltiesDoubleUpToALimitAndReset(t *testing.T) {
@@ -86,6 +89,56 @@ func TestOnlySuccessiveErrorsOfAWaitingClientArePenalized(t *testing.T) {
 			if no := s.checkPenalty(&rdma.Transfer{AccessKey: c.key, Remote: c.remote}); (no != nil) != c.declined {
 				t.Errorf("%+v: %v", c, no)
 			}
+		}
+	})
+}
+
+// failOnce runs one transfer that ends with err after took. It returns the refusal or the failure.
+func failOnce(t *testing.T, s *Server, err error, took time.Duration) error {
+	s.keeper = &fakeKeeper{order: brokenOrder{err}}
+	m, err := s.Accept(t.Context(), connectionTransfer())
+	if err != nil {
+		return err
+	}
+	<-time.After(took)
+	return m.Close()
+}
+
+func TestRetriesAfterTheNodesOwnFailureAreNotPenalized(t *testing.T) {
+	for _, c := range []struct {
+		err  error
+		took time.Duration
+		want Cause
+	}{
+		{verbs.StatusRetryExceeded, time.Second, CauseNoAnswer},
+		{dc.ErrNotDelivered, time.Second, CauseMTU},
+		{dc.ErrStopped, time.Second, CauseStopped},
+		{errors.Join(clientwait.ErrPaused, dc.ErrStopped), time.Second, CauseLate},
+		{verbs.StatusFlushed, time.Second, CauseOther},
+		{fmt.Errorf("%w: %w: %w", dc.ErrDown, dc.ErrSelfTest, verbs.StatusRemoteAccess), time.Second, CausePortDown},
+		{verbs.StatusRemoteAccess, rdma.MinTimeout, CauseAccess}, // the client timed out and deregistered
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			s, _ := connectionServer(nil)
+			for try := range 2 * penaltyErrors {
+				err := failOnce(t, s, c.err, c.took)
+				if f, ok := errors.AsType[*rdma.Failure](err); !ok || f.Reason != string(c.want) {
+					t.Fatalf("try %d after %q: %v, expected a failure for %s", try, c.err, err, c.want)
+				}
+			}
+		})
+	}
+}
+
+func TestOtherFailuresDoNotHideDeadTokens(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, _ := connectionServer(nil)
+		for range penaltyErrors {
+			_ = failOnce(t, s, verbs.StatusRetryExceeded, time.Second)
+			_ = failOnce(t, s, verbs.StatusRemoteAccess, time.Second)
+		}
+		if no := refusalOf(t, failOnce(t, s, nil, 0)); no.Reason != ReasonPenalty {
+			t.Errorf("declined for %s", no.Reason)
 		}
 	})
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 
+	"objstore/internal/clientwait"
 	"objstore/internal/oerr"
 	"objstore/internal/verbs"
 	"objstore/s3/rdma"
@@ -22,6 +23,7 @@ const (
 	CauseReceive  Cause = "no_receive"    // over a connection: the client posted no receive for the last write of a GET
 	CauseStopped  Cause = "stopped"       // time was up, or the client closed its HTTP connection
 	CauseLate     Cause = "late"          // the body was not ready in time to post its last bytes
+	CausePortDown Cause = "port_down"     // this node's port or adapter failed
 	CauseWindow   Cause = "window"        // more bytes than the token's window
 	CauseOther    Cause = "other"
 )
@@ -40,6 +42,8 @@ func (c Cause) Hint(mtu int) string {
 		return "the client's memory was not, or no longer, registered for what its token says"
 	case CauseReceive:
 		return "a client that gets over a connection has to post a receive before each GET (docs/formats/rc-token.md)"
+	case CausePortDown:
+		return "the node's RDMA port or adapter failed; objstore admin info shows why"
 	case CauseLate:
 		return rdma.Late(nil).Advice
 	case CauseStopped:
@@ -50,6 +54,10 @@ func (c Cause) Hint(mtu int) string {
 
 func causeOf(err error) Cause {
 	switch {
+	case errors.Is(err, dc.ErrDown): // first: it may quote the status of a failed self-test
+		return CausePortDown
+	case errors.Is(err, clientwait.ErrPaused):
+		return CauseLate
 	case errors.Is(err, dc.ErrNotDelivered), errors.Is(err, verbs.StatusRemoteInvalid):
 		return CauseMTU
 	case errors.Is(err, verbs.StatusRetryExceeded):
@@ -117,13 +125,8 @@ func (m *transfer) ended(err error) {
 	e := m.s.event(EventFailed, &m.t, err)
 	e.Cause = causeOf(err)
 	m.s.deps.Event(e)
-	if e.Cause != CauseAccess {
+	if !m.badToken(e.Cause) {
 		return
-	}
-	select {
-	case <-m.hungUp:
-		return // a client that gives up is right to deregister its memory
-	default:
 	}
 	if e.Penalty = m.s.penalties.record(clientOf(&m.t), m.t.Began, m.s.deps.Now()); e.Penalty > 0 {
 		e.Kind = EventPenalty
