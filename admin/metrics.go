@@ -80,7 +80,7 @@ func NewMetrics(reg prometheus.Registerer, runtime bool) (*Metrics, error) {
 		s3In:        counter("s3_received_bytes_total", "Body bytes received from S3 clients.", "op"),
 		s3Out:       counter("s3_sent_bytes_total", "Body bytes sent to S3 clients.", "op"),
 		inFlight:    prometheus.NewGauge(prometheus.GaugeOpts{Namespace: "objstore", Name: "s3_requests_in_flight", Help: "S3 requests being served."}),
-		s3RDMAFail:  counter("s3_rdma_failures_total", "Failed RDMA transfers, by likely cause (docs/operations/s3-rdma-errors.md).", "cause"),
+		s3RDMAFail:  counter("s3_rdma_failures_total", "Failed RDMA transfers, by likely cause (docs/operations/s3-rdma.md#failed-transfers).", "cause"),
 		s3RDMA:      counter("s3_rdma_requests_total", "S3 requests that asked for RDMA, by outcome and reason.", "op", "outcome", "reason"),
 		shardBytes:  counter("shard_bytes_total", "Shard bytes moved, each counted once, at the gateway.", "transport", "op"),
 		shardOps:    counter("shard_ops_total", "Shard transfers, counted at the gateway.", "transport", "op"),
