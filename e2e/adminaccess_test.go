@@ -21,6 +21,7 @@ import (
 	"objstore/admin"
 	"objstore/internal/patience"
 	"objstore/internal/sigv4"
+	"objstore/internal/testcluster"
 )
 
 // operator runs the admin commands of a cluster in one subtest.
@@ -42,7 +43,7 @@ func (o operator) admin(status int, line string, want ...string) string {
 	}
 	cmd := exec.CommandContext(within(o.t, patience.Limit), o.bin, args...)
 	var stderr bytes.Buffer
-	cmd.Env, cmd.Stdin, cmd.Stderr = append(cleanEnv(), o.env...), strings.NewReader(o.stdin), &stderr
+	cmd.Env, cmd.Stdin, cmd.Stderr = append(testcluster.Environ(), o.env...), strings.NewReader(o.stdin), &stderr
 	out, err := cmd.Output()
 	all := string(out) + stderr.String()
 	if cmd.ProcessState.ExitCode() != status {

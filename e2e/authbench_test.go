@@ -11,6 +11,8 @@ import (
 	"slices"
 	"testing"
 
+	"objstore/internal/testcluster"
+
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 	"golang.org/x/sync/errgroup"
@@ -41,7 +43,7 @@ func BenchmarkAuthorizedGet(b *testing.B) {
 	}
 	admin := func(args ...string) []byte {
 		cmd := exec.CommandContext(b.Context(), c.bin, slices.Concat([]string{"admin"}, args, []string{"--dir", c.dir})...)
-		cmd.Env = cleanEnv()
+		cmd.Env = testcluster.Environ()
 		out, err := cmd.Output()
 		must(out, err)
 		return out

@@ -24,6 +24,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 
 	"objstore/internal/patience"
+	"objstore/internal/testcluster"
 )
 
 // gossipAddr is the port after the internode port (objstore dev --help).
@@ -72,6 +73,7 @@ func throw(addr string, b []byte, end bool) error {
 
 // TestGarbageOnAnyPortIsDroppedAndCounted throws rubbish at all ports of all nodes while the cluster serves.
 func TestGarbageOnAnyPortIsDroppedAndCounted(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t, options{})
 	s, cl := seed(t), c.sdk(c.node("n1"), 5)
 	body := randomBytes(s, 99, 300_000)
@@ -164,34 +166,28 @@ func presignedAdministersNothing(t *testing.T, c *cluster) {
 // server runs `objstore server` until it ends, or until ready says so when that is not nil, and returns what it printed.
 func server(t *testing.T, env []string, ready func(s3 string) bool, args ...string) (string, error) {
 	t.Helper()
-	bin, err := buildOnce()
-	if err != nil {
-		t.Fatal(err)
-	}
-	base := freeBasePort(t)
-	addr := func(i int) string { return fmt.Sprintf("127.0.0.1:%d", base+i) }
-	ctx, cancel := context.WithTimeout(context.Background(), patience.Limit+time.Minute)
-	defer cancel()
-	cmd := exec.CommandContext(ctx, bin, append([]string{"server", "--s3", addr(0), "--admin", addr(1), "--internode", addr(2), "--gossip", addr(3)}, args...)...)
-	cmd.Env = append(cleanEnv(), env...)
-	var out bytes.Buffer
-	cmd.Stdout, cmd.Stderr = &out, &out
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	done := make(chan error, 1)
-	go func() { done <- cmd.Wait() }()
+	return serverAt(t, spareNode(t), env, ready, args...)
+}
+
+func serverAt(t *testing.T, n *testcluster.Node, env []string, ready func(s3 string) bool, args ...string) (string, error) {
+	t.Helper()
+	n.Env = env
+	must(t, n.Start(args...))
+	defer n.Kill()
 	if ready != nil {
 		poll(t, time.Now().Add(patience.Limit), "the server", func() error {
-			if len(done) == 0 && !ready("http://"+addr(0)) {
+			if n.Process.Err() == nil && !ready(n.S3()) {
 				return errors.New("not ready")
 			}
 			return nil
 		})
-		_ = cmd.Process.Signal(syscall.SIGTERM)
+		n.Process.Signal(syscall.SIGTERM)
 	}
-	err = <-done
-	return out.String(), err
+	must(t, n.Process.Wait())
+	if state := n.Process.Cmd.ProcessState; !state.Success() {
+		return n.Process.Output(), &exec.ExitError{ProcessState: state}
+	}
+	return n.Process.Output(), nil
 }
 
 // refusal is a start that must not succeed.
@@ -212,6 +208,7 @@ func refusal(t *testing.T, env []string, names []string, args ...string) {
 }
 
 func TestSettingsAndFoldersThatAreWrongAreRefusedByName(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	at := func(name string) string { return filepath.Join(dir, name) }
 	up := func(url string) bool {
@@ -268,6 +265,7 @@ func TestSettingsAndFoldersThatAreWrongAreRefusedByName(t *testing.T) {
 
 // TestFullDrivesRefuseWritesAndServeReads fills two nodes' 256 MiB drives: a write needs three of four shards.
 func TestFullDrivesRefuseWritesAndServeReads(t *testing.T) {
+	t.Parallel()
 	if os.Geteuid() != 0 {
 		missing(t, "the right to mount", "run the test as root")
 	}
@@ -286,7 +284,7 @@ func TestFullDrivesRefuseWritesAndServeReads(t *testing.T) {
 			}
 		})
 	}
-	c := startCluster(t, options{dir: dir, env: []string{"OBJ_GARBAGE_GRACE=1s", "OBJ_DRIVE_BALLAST_BYTES=auto", "OBJ_DRIVE_SEGMENT_BYTES=auto"}})
+	c := startCluster(t, options{dir: dir, env: []string{"OBJ_DRIVE_RESERVE_BYTES=auto", "OBJ_DRIVE_BALLAST_BYTES=auto", "OBJ_DRIVE_SEGMENT_BYTES=auto"}})
 	s, cl := seed(t), c.sdk(c.node("n1"), 1)
 	createBucket(t, cl, "full")
 	const size = 4 << 20 // 2 MiB for each drive and object
@@ -365,7 +363,7 @@ func strp(s string) *string { return &s }
 func TestTooFewNodesAnswer503Soon(t *testing.T) {
 	const retry = 4 * time.Second  // OBJ_RETRY_DEADLINE
 	const bound = 30 * time.Second // on a machine that has time
-	c := startCluster(t, options{env: []string{"OBJ_RETRY_DEADLINE=" + retry.String()}})
+	c := startCluster(t, options{defaults: true, env: []string{"OBJ_RETRY_DEADLINE=" + retry.String()}})
 	s, n1 := seed(t), c.node("n1")
 	cl := c.sdk(n1, 1)
 	large, small := randomBytes(s, 1, 1<<20), randomBytes(s, 2, 1000)
@@ -407,17 +405,15 @@ func TestTooFewNodesAnswer503Soon(t *testing.T) {
 			wg.Go(func() {
 				clock := patience.Start()
 				err := ask(within(t, patience.Limit))
-				took := clock.Elapsed().Round(time.Millisecond)
+				took := clock.Elapsed()
 				if err == nil {
-					t.Errorf("%s of %s succeeded after %s with one node of four", name, b, took)
+					t.Errorf("%s of %s succeeded after %s with one node of four", name, b, took.Wall)
 					return
 				}
 				if a, ok := answered(err); !ok || a.status != http.StatusServiceUnavailable || a.retryAfter == "" {
-					t.Errorf("%s of %s: after %s: %v (%+v), expected 503 with Retry-After", name, b, took, err, a)
+					t.Errorf("%s of %s: after %s: %v (%+v), expected 503 with Retry-After", name, b, took.Wall, err, a)
 				}
-				if took > bound {
-					t.Errorf("%s of %s: the answer took %s, expected at most %s", name, b, took, bound)
-				}
+				took.Within(t, bound, name+" of "+b)
 			})
 		}
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 
 	"objstore/internal/patience"
+	"objstore/internal/testcluster"
 )
 
 // client is an S3 client as the test drives it: a program, a script or a library.
@@ -57,6 +58,7 @@ func makeMaterial(t *testing.T, big int) []material {
 
 // TestRealClientsReadBackWhatTheyStore drives every client against one cluster, each with another node as its endpoint.
 func TestRealClientsReadBackWhatTheyStore(t *testing.T) {
+	t.Parallel()
 	files := makeMaterial(t, bigSize)
 	c := startCluster(t, options{env: patientEnv()})
 	makers := clientMakers(t)
@@ -213,10 +215,8 @@ func programs(t *testing.T, name, pkg string) []program {
 // command is a client's program in an environment that points it nowhere.
 func command(path string, args ...string) *exec.Cmd {
 	cmd := exec.Command(path, args...)
-	cmd.Env = append(cleanEnv(), "LC_ALL=C.UTF-8", "AWS_EC2_METADATA_DISABLED=true", "PYTHONDONTWRITEBYTECODE=1", "PYTHONWARNINGS=ignore")
-	for _, name := range []string{"no_proxy", "NO_PROXY"} { // a proxy that leads to registries does not lead to this machine
-		cmd.Env = append(cmd.Env, name+"="+strings.Trim(os.Getenv(name)+",127.0.0.1", ","))
-	}
+	cmd.Env = append(testcluster.Environ(), "LC_ALL=C.UTF-8", "AWS_EC2_METADATA_DISABLED=true", "PYTHONDONTWRITEBYTECODE=1", "PYTHONWARNINGS=ignore")
+	cmd.Env = append(cmd.Env, "no_proxy=*", "NO_PROXY=*") // clients talk only to this machine
 	return cmd
 }
 

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"net/http"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strconv"
 	"strings"
@@ -20,6 +19,7 @@ import (
 	"github.com/aws/smithy-go"
 
 	"objstore/internal/patience"
+	"objstore/internal/testcluster"
 )
 
 // steppedClock is the wall clock plus the milliseconds in a file that is named after the process.
@@ -61,10 +61,7 @@ func buildWithSteppedClock(t *testing.T) string {
 		t.Fatal(err)
 	}
 	bin := filepath.Join(dir, "objstore")
-	build := exec.CommandContext(t.Context(), "go", "build", "-overlay", write("overlay.json", spec), "-o", bin, "objstore/cmd/objstore")
-	if out, err := build.CombinedOutput(); err != nil {
-		t.Fatalf("go build: %v\n%s", err, out)
-	}
+	must(t, testcluster.GoBuild("-overlay", write("overlay.json", spec), "-o", bin, "objstore/cmd/objstore"))
 	return bin
 }
 
@@ -76,16 +73,9 @@ type clockRig struct {
 }
 
 func startClockRig(t *testing.T) *clockRig {
-	dir, steps := t.TempDir(), t.TempDir()
-	c := &cluster{t: t, dir: dir, bin: buildWithSteppedClock(t),
-		args: []string{"dev", "--dir", dir, "--nodes", "3", "--base-port", strconv.Itoa(freeBasePort(t))},
-		env:  append(patientEnv(), "CLOCK_STEPS="+steps, "OBJ_META_GROUPS=1", "OBJ_LIFECYCLE_DAY=1s", "OBJ_LIFECYCLE_INTERVAL=1s")}
-	t.Cleanup(func() {
-		if c.stop(); t.Failed() {
-			c.dumpLogs()
-		}
-	})
-	c.start()
+	steps := t.TempDir()
+	c := startCluster(t, options{bin: buildWithSteppedClock(t), nodes: 3,
+		env: append(patientEnv(), "CLOCK_STEPS="+steps, "OBJ_META_GROUPS=1", "OBJ_LIFECYCLE_DAY=1s", "OBJ_LIFECYCLE_INTERVAL=1s")})
 	return &clockRig{cluster: c, steps: steps, s3: c.sdk(c.Nodes[0], 1)}
 }
 

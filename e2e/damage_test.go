@@ -130,6 +130,7 @@ func victims() (list []victim) {
 // TestDamagedShardsReadRightAndHealByThemselves damages one shard of each of many objects. Each object reads back right
 // at once, and the background check alone finds and repairs them all: nobody looks at their state meanwhile.
 func TestDamagedShardsReadRightAndHealByThemselves(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t, options{env: []string{"OBJ_VERIFY_INTERVAL=2s", "OBJ_VERIFY_RATE_BYTES=1GiB", "OBJ_GARBAGE_GRACE=1s"}})
 	s, cl, list := seed(t), c.sdk(c.node("n1"), 5), victims()
 	createBucket(t, cl, "damage")
@@ -222,7 +223,7 @@ func (c *cluster) waitVerified(t *testing.T, shards int) {
 
 // TestRepairIsDoneSoonAfterANodeIsBack writes while a node is dead and expects its shards within 60 s of its return.
 func TestRepairIsDoneSoonAfterANodeIsBack(t *testing.T) {
-	c := startCluster(t, options{})
+	c := startCluster(t, options{defaults: true})
 	s, cl := seed(t), c.sdk(c.node("n1"), 5)
 	createBucket(t, cl, "back")
 	c.kill("n3")
@@ -242,9 +243,9 @@ func TestRepairIsDoneSoonAfterANodeIsBack(t *testing.T) {
 		return err
 	})
 	c.startNode("n3")
-	begin := time.Now()
+	clock := patience.Start()
 	c.waitRepaired()
-	t.Logf("repaired %s after n3 was back", time.Since(begin).Round(time.Millisecond))
+	clock.Elapsed().Within(t, time.Minute, "the repair")
 	c.kill("n1") // two of four shards, n3's among them, must do
 	for key, d := range want {
 		if err := readBack(t, c.sdk(c.node("n3"), 5), "back", key, d); err != nil {

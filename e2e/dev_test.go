@@ -20,6 +20,7 @@ import (
 
 // TestDevJSONSaysWhereReadyNodesAre reads dev.json strictly: programs depend on each name in it.
 func TestDevJSONSaysWhereReadyNodesAre(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t, options{})
 	b, err := os.ReadFile(filepath.Join(c.dir, "dev.json"))
 	if err != nil {
@@ -34,7 +35,7 @@ func TestDevJSONSaysWhereReadyNodesAre(t *testing.T) {
 	if f.AccessKey == "" || f.SecretKey == "" || f.Region != "us-east-1" || len(f.Nodes) != 4 {
 		t.Fatalf("dev.json: expected credentials, region us-east-1 and 4 nodes:\n%s", b)
 	}
-	pids := map[int]bool{c.cmd.Process.Pid: true}
+	pids := map[int]bool{c.dev.Process.PID(): true}
 	for i, n := range f.Nodes {
 		if want := fmt.Sprintf("n%d", i+1); n.Name != want {
 			t.Errorf("node %d: read name %q, expected %q", i, n.Name, want)
@@ -44,7 +45,7 @@ func TestDevJSONSaysWhereReadyNodesAre(t *testing.T) {
 		}
 		pids[n.PID] = true
 		for _, url := range []string{n.S3, n.Admin} {
-			if !strings.HasPrefix(url, "http://127.0.0.1:") || strings.HasSuffix(url, "/") {
+			if !strings.HasPrefix(url, "http://"+c.dev.Host+":") || strings.HasSuffix(url, "/") {
 				t.Errorf("%s: read %q, expected http://IP:PORT", n.Name, url)
 			}
 		}
@@ -62,6 +63,7 @@ func TestDevJSONSaysWhereReadyNodesAre(t *testing.T) {
 
 // TestDevKillsAndStartsOneNode: a killed node stays dead until it is started, and dev.json follows.
 func TestDevKillsAndStartsOneNode(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t, options{})
 	s, cl := seed(t), c.sdk(c.node("n1"), 5)
 	createBucket(t, cl, "drill")
@@ -126,7 +128,9 @@ func TestDevContinuesWithItsData(t *testing.T) {
 	if err := syscall.Kill(frozen, syscall.SIGSTOP); err != nil {
 		t.Fatal(err)
 	}
-	c.stop() // which has to take no longer than any other
+	clock := patience.Start()
+	c.stop()
+	clock.Elapsed().Within(t, 10*time.Second, "the stop")
 	for _, n := range before.Nodes {
 		if running(n.PID) {
 			t.Errorf("%s: process %d outlived dev", n.Name, n.PID)

@@ -41,6 +41,7 @@ func checkDevDisk(t *testing.T, c *cluster, when string) {
 }
 
 func TestDevDiskUseIsSmallAcrossRestarts(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t, options{})
 	checkDevDisk(t, c, "first start")
 	for range 2 {
@@ -51,6 +52,7 @@ func TestDevDiskUseIsSmallAcrossRestarts(t *testing.T) {
 }
 
 func TestDevDiskUseShrinksInAnExistingFolder(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t, options{env: []string{"OBJ_DRIVE_BALLAST_BYTES=128MiB", "OBJ_DRIVE_SEGMENT_BYTES=128MiB"}})
 	cl := c.sdk(c.Nodes[0], 10)
 	body := append(randomBytes(1, 2, 20<<10), make([]byte, 80<<10)...) // small enough for a segment

@@ -28,6 +28,7 @@ import (
 	"objstore/e2e/internal/diagnosed"
 	"objstore/internal/config"
 	"objstore/internal/patience"
+	"objstore/internal/testcluster"
 )
 
 // diagnosis is a cluster of three nodes with HTTPS, and the secrets that no archive of it may hold.
@@ -92,7 +93,7 @@ func TestDiagnoseWritesAnArchiveWithoutSecretsWhateverIsBroken(t *testing.T) {
 func startDiagnosis(t *testing.T) *diagnosis {
 	d := &diagnosis{hosts: newHosts(t), cert: filepath.Join(t.TempDir(), "cert.pem"), secrets: map[string]string{}}
 	key := filepath.Join(t.TempDir(), "key.pem")
-	selfSigned(t, d.cert, key)
+	selfSigned(t, d.network.Host(1), d.cert, key)
 	t.Setenv("SSL_CERT_FILE", d.cert)
 	d.AccessKey, d.SecretKey = "PLANTEDROOTACCESSKEY", "planted/root+secret=key"
 	planted := map[string]string{"OBJ_ROOT_ACCESS_KEY": d.AccessKey, "OBJ_ROOT_SECRET_KEY": d.SecretKey, "OBJ_S3_RDMA_DC_KEY": "0x5ec2e7dc0ffee123",
@@ -172,7 +173,7 @@ func (d *diagnosis) plantClientSecrets() []string {
 func (d *diagnosis) command(t *testing.T, key []string) *exec.Cmd {
 	endpoints := d.all[0].Admin + "," + d.all[1].Admin + "," + d.all[2].Admin
 	cmd := exec.CommandContext(within(t, 2*patience.Limit), d.bin, "admin", "diagnose", "--endpoint", endpoints)
-	cmd.Dir, cmd.Env = t.TempDir(), slices.Concat(cleanEnv(), d.env, key)
+	cmd.Dir, cmd.Env = t.TempDir(), slices.Concat(testcluster.Environ(), d.env, key)
 	return cmd
 }
 
@@ -222,7 +223,7 @@ func encodings(secret string) []string {
 
 // interruptDiagnose sends SIGINT while the command waits for a paused node.
 func (d *diagnosis) interruptDiagnose(t *testing.T, key []string) {
-	paused := d.all[2].cmd.Process
+	paused := d.all[2].server.Process.Cmd.Process
 	if err := paused.Signal(syscall.SIGSTOP); err != nil {
 		t.Fatal(err)
 	}

@@ -45,6 +45,7 @@ func storeAndFetch(t *testing.T, cl client, bucket string, files []material) {
 
 // TestClientsThatCheckETagsWorkWithFastOnes drives the clients that compare ETags with MD5s of their own.
 func TestClientsThatCheckETagsWorkWithFastOnes(t *testing.T) {
+	t.Parallel()
 	files := makeMaterial(t, partedSize)
 	c := startCluster(t, options{env: append(patientEnv(), "OBJ_S3_ETAG=fast")})
 	reader := c.sdk(c.Nodes[0], 3)

@@ -7,7 +7,8 @@ import (
 )
 
 func TestFirstRunGivesUsableGuidance(t *testing.T) {
-	c := startCluster(t, options{args: []string{"--nodes", "2", "--drives", "2"}})
+	t.Parallel()
+	c := startCluster(t, options{defaults: true, args: []string{"--nodes", "2", "--drives", "2"}})
 	t.Run("every data folder names the node's address", func(t *testing.T) {
 		for _, dir := range c.Nodes[0].Data {
 			if text := readLog(filepath.Join(dir, "endpoints.json")); !strings.Contains(string(text), c.Nodes[0].Admin) {

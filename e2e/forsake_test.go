@@ -85,10 +85,7 @@ func TestEitherOfTwoNodesMayBeLost(t *testing.T) {
 				t.Fatal(err)
 			}
 			c.kill(tc.left)
-			base := freeBasePort(t)
-			addr := func(i int) string { return fmt.Sprintf("127.0.0.1:%d", base+i) }
-			if out, err := c.try("server", "--allow-shared-device", "--s3", addr(0), "--admin", addr(1), "--internode", addr(2), "--gossip", addr(3),
-				"--forsake", fmt.Sprint(id), left.Data[0]); err == nil || !strings.Contains(err.Error()+string(out), "which still answers at") {
+			if out, err := c.try(spareNode(t, left.Data[0]).Argv("--allow-shared-device", "--forsake", fmt.Sprint(id))[1:]...); err == nil || !strings.Contains(err.Error()+string(out), "which still answers at") {
 				t.Errorf("forsaking a node that is up: %v %s", err, out)
 			}
 			c.kill(tc.lost)

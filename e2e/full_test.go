@@ -15,6 +15,7 @@ import (
 // TestSmallObjectsFillADriveAndNothingBreaks fills a node with bodies that live in the metadata, until it refuses more. It
 // has to go on serving what it has, and take deletes.
 func TestSmallObjectsFillADriveAndNothingBreaks(t *testing.T) {
+	t.Parallel()
 	const bucket, size, clients = "full", 320 << 20, 16
 	dir := t.TempDir()
 	drive := filepath.Join(dir, "n1", "d1")
@@ -25,7 +26,7 @@ func TestSmallObjectsFillADriveAndNothingBreaks(t *testing.T) {
 		missing(t, "a mounted tmpfs ("+err.Error()+")", "run the test as root with CAP_SYS_ADMIN")
 	}
 	t.Cleanup(func() { syscall.Unmount(drive, syscall.MNT_DETACH) }) // after the cluster, whose cleanup is newer
-	c := startCluster(t, options{dir: dir, args: []string{"--nodes", "1", "--drives", "1"}, env: []string{"OBJ_GARBAGE_GRACE=1s", "OBJ_DRIVE_BALLAST_BYTES=auto", "OBJ_DRIVE_SEGMENT_BYTES=auto"}})
+	c := startCluster(t, options{dir: dir, args: []string{"--nodes", "1", "--drives", "1"}, env: []string{"OBJ_DRIVE_RESERVE_BYTES=auto", "OBJ_DRIVE_BALLAST_BYTES=auto", "OBJ_DRIVE_SEGMENT_BYTES=auto"}})
 	rc := newRawClient(c, 30*time.Second)
 	defer rc.close()
 	url := c.Nodes[0].S3

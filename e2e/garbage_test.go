@@ -125,7 +125,6 @@ func TestAGetThatProgressesSurvivesAnOverwriteAndADelete(t *testing.T) {
 
 // The grace period keeps its default of 15 minutes.
 func TestAFullClusterTakesWritesWithinAMinuteOfDeletes(t *testing.T) {
-	t.Parallel()
 	if testing.Short() {
 		t.Skip("fills a cluster")
 	}
@@ -141,7 +140,7 @@ func TestAFullClusterTakesWritesWithinAMinuteOfDeletes(t *testing.T) {
 		}
 		t.Cleanup(func() { _ = syscall.Unmount(drive, syscall.MNT_DETACH) })
 	}
-	c := startCluster(t, options{dir: dir, args: []string{"--drives", "1"}, env: []string{"OBJ_DRIVE_BALLAST_BYTES=auto", "OBJ_DRIVE_SEGMENT_BYTES=auto"}})
+	c := startCluster(t, options{defaults: true, dir: dir, args: []string{"--drives", "1"}, env: []string{"OBJ_DRIVE_BALLAST_BYTES=auto", "OBJ_DRIVE_SEGMENT_BYTES=auto"}})
 	s, rc, url := seed(t), newRawClient(c, patience.Limit), c.Nodes[0].S3
 	defer rc.close()
 	makeRawBucket(t, rc, url, bucket)
@@ -177,9 +176,7 @@ func TestAFullClusterTakesWritesWithinAMinuteOfDeletes(t *testing.T) {
 		return nil
 	})
 	t.Logf("full after %d objects; %d more were stored %s after the deletes", full, refill, time.Since(deleted).Round(time.Second))
-	if d := clock.Elapsed(); d > time.Minute {
-		t.Errorf("the space was usable after %s", d.Round(time.Second))
-	}
+	clock.Elapsed().Within(t, time.Minute, "making the space usable")
 	get.read(t, slowGetBytes)
 	for i := range kept + refill {
 		if a := rc.settled(t, c.Nodes[3].S3, "GET", bucket, fmt.Sprint("k", i), nil); !bytes.Equal(a.body, body(i)) {

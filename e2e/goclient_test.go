@@ -10,6 +10,7 @@ import (
 
 // Responses repeat the key, with character references that XML 1.0 parsers reject.
 func TestGoClientHandlesKeysThatXMLCannotHold(t *testing.T) {
+	t.Parallel()
 	const bucket, content = "keys", "content"
 	c, ctx := startCluster(t, options{args: []string{"--nodes", "1"}}), t.Context()
 	check := func(err error) {

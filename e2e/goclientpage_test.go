@@ -8,11 +8,14 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"objstore/internal/testcluster"
 )
 
 // The test follows docs/go-client.md in a new module: it saves the Go blocks, runs the shell blocks, and compares their
 // output with the text blocks.
 func TestGoClientPageWorksInAnotherModule(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("builds two programs")
 	}
@@ -32,7 +35,7 @@ func TestGoClientPageWorksInAnotherModule(t *testing.T) {
 	check(os.Mkdir(module, 0o700))
 
 	c := startCluster(t, options{args: []string{"--nodes", "1"}})
-	env := append(cleanEnv(), "GOWORK=off", "CGO_ENABLED=0",
+	env := append(testcluster.Environ(), "GOWORK=off", "CGO_ENABLED=0",
 		"AWS_ENDPOINT_URL="+c.Nodes[0].S3, "AWS_ACCESS_KEY_ID="+c.AccessKey, "AWS_SECRET_ACCESS_KEY="+c.SecretKey)
 
 	var output []byte

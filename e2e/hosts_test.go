@@ -5,30 +5,28 @@ import (
 	"fmt"
 	"net/http"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
-	"syscall"
 	"testing"
-	"time"
 
 	"objstore/admin"
 	"objstore/internal/patience"
+	"objstore/internal/testcluster"
 )
 
 // hosts is a cluster of `objstore server` processes, each on a loopback address that the test chooses.
 type hosts struct {
 	*cluster
-	port int // the first of each host's four ports
-	all  []*host
+	network *testcluster.Network
+	port    int // the first of each host's four ports
+	servers testcluster.Cluster
+	all     []*host
 }
 
 // host is one node of hosts, with two data folders.
 type host struct {
-	*node // its element of cluster.Nodes
-	log   *lockedBuffer
-	cmd   *exec.Cmd
-	ended chan struct{}
+	*node  // its element of cluster.Nodes
+	server *testcluster.Node
 }
 
 // newHosts prepares four nodes and starts none.
@@ -36,85 +34,56 @@ func newHosts(t *testing.T) *hosts {
 	if testing.Short() {
 		t.Skip("runs four processes")
 	}
-	bin, err := buildOnce()
-	if err != nil {
-		t.Fatal(err)
-	}
-	c := &hosts{port: freeBasePort(t), cluster: &cluster{t: t, bin: bin,
+	c := &hosts{network: testcluster.MustReserve(t), port: testcluster.BasePort, cluster: &cluster{t: t, bin: testcluster.MustBinary(t),
 		devFile: devFile{AccessKey: "hosts-test", SecretKey: "hosts-test-secret", Region: "us-east-1", Nodes: make([]node, 4)}}}
 	c.env = []string{"OBJ_ROOT_ACCESS_KEY=" + c.AccessKey, "OBJ_ROOT_SECRET_KEY=" + c.SecretKey, "OBJ_S3_RDMA=off", "OBJ_META_GROUPS=2",
 		"OBJ_DRIVE_SEGMENT_BYTES=4MiB", "OBJ_DRIVE_BALLAST_BYTES=4KiB", "OBJ_DRIVE_RESERVE_BYTES=1MiB", "OBJ_REPAIR_AGE=1s", "OBJ_VERIFY_INTERVAL=0"}
 	for i := range c.Nodes {
 		c.Nodes[i] = node{Name: fmt.Sprint("n", i+1), Data: []string{t.TempDir(), t.TempDir()}}
-		c.all = append(c.all, &host{node: &c.Nodes[i]})
+		server := &testcluster.Node{Name: c.Nodes[i].Name, Binary: c.bin, Log: filepath.Join(t.TempDir(), c.Nodes[i].Name)}
+		c.all, c.servers.Nodes = append(c.all, &host{&c.Nodes[i], server}), append(c.servers.Nodes, server)
 	}
 	c.dir = c.Nodes[0].Data[0] // admin commands find the endpoint and the root credential there
+	testcluster.Manage(t, &c.servers)
 	t.Cleanup(func() {
 		for _, h := range c.all {
-			if h.kill(); t.Failed() && h.log != nil {
-				t.Logf("%s:\n%s", h.Name, tail([]byte(h.log.String()), 4000))
-			}
+			h.kill()
 		}
 	})
 	return c
 }
 
-// address returns one of the four listen addresses on 127.0.0.ip.
+// address returns one of the four listen addresses on the host ip of the cluster's network.
 func (c *hosts) address(ip, listener int) string {
-	return fmt.Sprintf("127.0.0.%d:%d", ip, c.port+listener)
+	return fmt.Sprintf("%s:%d", c.network.Host(ip), c.port+listener)
 }
 
 func (c *hosts) internode(ip int) string { return c.address(ip, 2) }
 
-// launch starts a node on 127.0.0.ip.
+// launch starts a node on the host ip.
 func (c *hosts) launch(h *host, ip int, flags ...string) {
 	c.t.Helper()
-	h.S3, h.Admin, h.Internode = "http://"+c.address(ip, 0), "http://"+c.address(ip, 1), c.internode(ip)
-	args := append([]string{"server", "--allow-shared-device", "--name", h.Name, "--s3", c.address(ip, 0), "--admin", c.address(ip, 1),
-		"--internode", h.Internode, "--gossip", c.address(ip, 3)}, flags...)
-	cmd, ended := exec.Command(c.bin, append(args, h.Data...)...), make(chan struct{})
-	h.log = &lockedBuffer{}
-	cmd.Env, cmd.Stdout, cmd.Stderr = append(cleanEnv(), c.env...), h.log, h.log
-	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	if err := cmd.Start(); err != nil {
-		c.t.Fatal(err)
-	}
-	h.cmd, h.ended = cmd, ended
-	go func() {
-		_ = cmd.Wait() // tests read the log
-		close(ended)
-	}()
+	s := h.server
+	s.Host, s.Port, s.Dirs, s.Env = c.network.Host(ip), c.port, h.Data, c.env
+	h.S3, h.Admin, h.Internode = s.S3(), s.Admin(), s.Internode()
+	must(c.t, s.Start(append([]string{"--allow-shared-device"}, flags...)...))
 }
 
-func (h *host) kill() {
-	if h.cmd != nil {
-		_ = h.cmd.Process.Kill() // it may have ended
-		<-h.ended
-		h.cmd = nil
-	}
-}
+func (h *host) kill() { h.server.Kill() }
+
+// output is what the node has logged since its last start.
+func (h *host) output() string { return h.server.Process.Output() }
 
 // await polls f, and fails at once if a node ends meanwhile.
 func (c *hosts) await(what string, f func() error) {
 	c.t.Helper()
-	poll(c.t, time.Now().Add(patience.Limit), what, func() error {
-		for _, h := range c.all {
-			select {
-			case <-h.ended:
-				if h.cmd != nil {
-					c.t.Fatalf("waiting for %s: %s ended: %s", what, h.Name, h.cmd.ProcessState)
-				}
-			default:
-			}
-		}
-		return f()
-	})
+	must(c.t, c.servers.Await(c.t.Context(), what, f))
 }
 
 func (c *hosts) awaitLog(h *host, text string) {
 	c.t.Helper()
 	c.await(fmt.Sprintf("%s to log %q", h.Name, text), func() error {
-		if !strings.Contains(h.log.String(), text) {
+		if !strings.Contains(h.output(), text) {
 			return errors.New("it has not")
 		}
 		return nil
@@ -124,11 +93,8 @@ func (c *hosts) awaitLog(h *host, text string) {
 // awaitExit waits for a node to end by itself with this text in its log.
 func (c *hosts) awaitExit(h *host, text string) {
 	c.t.Helper()
-	select {
-	case <-h.ended:
-	case <-time.After(patience.Limit):
-	}
-	if h.kill(); !strings.Contains(h.log.String(), text) {
+	must(c.t, h.server.Process.Wait())
+	if h.kill(); !strings.Contains(h.output(), text) {
 		c.t.Fatalf("%s did not end with %q", h.Name, text)
 	}
 }

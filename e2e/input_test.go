@@ -6,11 +6,14 @@ import (
 	"path/filepath"
 	"strconv"
 	"testing"
+
+	"objstore/internal/testcluster"
 )
 
 // Decimal sizes are not multiples of a page or a block.
 func TestAClusterRunsWithSettingsAsPeopleTypeThem(t *testing.T) {
-	c := startCluster(t, options{args: []string{"--host", "http://localhost/"}, env: []string{
+	t.Parallel()
+	c := startCluster(t, options{host: "http://" + testcluster.MustReserve(t).Host(1) + "/", env: []string{
 		"OBJ_SHARD_TLS=TRUE\r", "OBJ_LOG_LEVEL=INFO ", "OBJ_VERIFY_INTERVAL=7d", "OBJ_VERIFY_RATE_BYTES=1M", "OBJ_INLINE_BYTES=5kB",
 		"OBJ_PUT_BUFFER_BYTES=0.1GB", "OBJ_GET_BUFFER_BYTES=70 MB", "OBJ_SHARD_BUFFER_BYTES=35M", "OBJ_META_CACHE_BYTES=50mb",
 		"OBJ_DRIVE_BALLAST_BYTES=1MB", "OBJ_DRIVE_RESERVE_BYTES=10MB", "OBJ_DRIVE_SEGMENT_BYTES=4.5Mi",

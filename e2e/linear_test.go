@@ -248,6 +248,7 @@ func (c *linearClient) list(ctx context.Context, endpoint string) {
 // TestHistoriesAreLinearizableWhileNodesDieAndStall runs clients on few keys over all nodes while one node after the
 // other is killed, paused or restarted, and checks the history. Other clients do the same in versioned buckets.
 func TestHistoriesAreLinearizableWhileNodesDieAndStall(t *testing.T) {
+	t.Parallel()
 	seed := uint64(time.Now().UnixNano())
 	if s := os.Getenv("OBJ_E2E_SEED"); s != "" {
 		var err error
@@ -256,7 +257,7 @@ func TestHistoriesAreLinearizableWhileNodesDieAndStall(t *testing.T) {
 		}
 	}
 	t.Logf("OBJ_E2E_SEED=%d", seed)
-	c := startCluster(t, options{env: []string{"OBJ_META_GROUPS=1"}}) // one leader, which faults can aim at
+	c := startCluster(t, options{defaults: true, env: []string{"OBJ_META_GROUPS=1"}}) // one leader, which faults can aim at
 	rc := newRawClient(c, linearTimeout)
 	defer rc.close()
 	endpoints := make([]string, 0, len(c.Nodes))

@@ -213,6 +213,7 @@ func writeLinearHistory(t *testing.T, path string, ops []porcupine.Operation) {
 
 // TestTheCheckerSeesWhatIsWrong feeds histories that no store may have: a check that cannot fail shows nothing.
 func TestTheCheckerSeesWhatIsWrong(t *testing.T) {
+	t.Parallel()
 	type ops = []porcupine.Operation
 	at := func(call, ret int64, i linearIn, o linearOut) porcupine.Operation {
 		return porcupine.Operation{Input: i, Call: call, Return: ret, Output: o}

@@ -169,6 +169,7 @@ func describeVersionOps(ops []porcupine.Operation) string {
 
 // Each case is a sequence of operations that do not overlap. The version with ID "A" has ETag "a", and "M" is a delete marker.
 func TestTheVersionCheckerSeesWhatIsWrong(t *testing.T) {
+	t.Parallel()
 	type ops = []porcupine.Operation
 	op := func(in versionIn, out versionOut) porcupine.Operation {
 		return porcupine.Operation{Input: in, Output: out}

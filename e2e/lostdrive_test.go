@@ -5,16 +5,16 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"net"
-	"net/url"
+	"net/netip"
 	"os"
-	"os/exec"
+	"path/filepath"
 	"strings"
 	"syscall"
 	"testing"
 	"time"
 
 	"objstore/internal/patience"
+	"objstore/internal/testcluster"
 )
 
 // TestAnyDriveOfANodeMayBeLost takes the first drive away from a node of several, for good, starts the node without that
@@ -144,42 +144,14 @@ func (c *cluster) waitGroup0(t *testing.T, voters int) {
 // serve runs a killed node of the cluster by itself on these folders until stop is called.
 func (c *cluster) serve(t *testing.T, n node, folders []string, flags ...string) (stop func()) {
 	t.Helper()
-	port := func(raw string) string {
-		u, err := url.Parse(raw)
-		if err != nil {
-			t.Fatal(err)
-		}
-		return u.Host
-	}
-	host, internode, err := net.SplitHostPort(n.Internode)
-	if err != nil {
-		t.Fatal(err)
-	}
-	var gossip int
-	if _, err := fmt.Sscan(internode, &gossip); err != nil {
-		t.Fatal(err)
-	}
-	args := append([]string{"server", "--allow-shared-device", "--name", n.Name, "--s3", port(n.S3), "--admin", port(n.Admin),
-		"--internode", n.Internode, "--gossip", net.JoinHostPort(host, fmt.Sprint(gossip+1))}, append(flags, folders...)...)
-	cmd := exec.Command(c.bin, args...)
-	cmd.Env = append(cleanEnv(), c.env...)
-	log := &bytes.Buffer{}
-	cmd.Stdout, cmd.Stderr = log, log
-	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGTERM}
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	ended := false
+	s3, err := netip.ParseAddrPort(strings.TrimPrefix(n.S3, "http://"))
+	must(t, err)
+	server := &testcluster.Node{Name: n.Name, Binary: c.bin, Host: s3.Addr().String(), Port: int(s3.Port()), Dirs: folders,
+		Env: c.settings(), Log: filepath.Join(t.TempDir(), n.Name)}
+	testcluster.Manage(t, &testcluster.Cluster{Nodes: []*testcluster.Node{server}})
+	must(t, server.Start(append([]string{"--allow-shared-device"}, flags...)...))
 	stop = func() {
-		if ended {
-			return
-		}
-		ended = true
-		cmd.Process.Signal(syscall.SIGTERM)
-		cmd.Wait() // it is judged by what it served
-		if t.Failed() {
-			t.Logf("%s on %v:\n%s", n.Name, folders, tail(log.Bytes(), 4000))
-		}
+		_ = testcluster.StopNodes(syscall.SIGTERM, server) // it is judged by what it served
 	}
 	t.Cleanup(stop)
 	return stop

@@ -7,12 +7,12 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"runtime"
 	"strings"
 	"testing"
 	"time"
 
 	"objstore/internal/patience"
+	"objstore/internal/testcluster"
 )
 
 // syncLimit is for each step with the whole tree, which takes a minute where nothing else wants the processors.
@@ -21,13 +21,16 @@ const syncLimit = 3 * patience.Limit
 // TestASyncSurvivesANodeThatIsKilledHalfWay is the main job: a large tree goes in while a node dies, everything reads
 // back right with that node still dead, is repaired when it is back, and reads back right again with another one dead.
 func TestASyncSurvivesANodeThatIsKilledHalfWay(t *testing.T) {
+	t.Parallel()
 	need(t, "rclone", "rclone")
-	tree := runtime.GOROOT()
+	root, err := exec.Command("go", "env", "GOROOT").Output()
+	must(t, err)
+	tree := strings.TrimSpace(string(root))
 	c := startCluster(t, options{})
 	conf := c.rcloneConfig(t)
 	sync := exec.Command("rclone", "--config", conf, "sync", tree, "s:gotree", "--transfers", "8", "--checkers", "16", "--stats", "10s",
 		"--stats-one-line", "--stats-log-level", "NOTICE")
-	sync.Env = cleanEnv()
+	sync.Env = testcluster.Environ()
 	path := filepath.Join(t.TempDir(), "sync.log")
 	log, err := os.Create(path)
 	if err != nil {
@@ -81,7 +84,7 @@ func (c *cluster) rcloneCheck(t *testing.T, conf, tree string) {
 	ctx, cancel := context.WithTimeout(context.Background(), syncLimit)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, "rclone", "--config", conf, "check", "--download", tree, "s:gotree", "--checkers", "8", "--one-way")
-	cmd.Env = cleanEnv()
+	cmd.Env = testcluster.Environ()
 	out, err := cmd.CombinedOutput()
 	if err != nil {
 		t.Fatalf("rclone check: %v\n%s", err, tail(out, 4000))

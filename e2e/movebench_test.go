@@ -3,9 +3,7 @@ package e2e
 import (
 	"errors"
 	"fmt"
-	"os/exec"
 	"slices"
-	"syscall"
 	"testing"
 	"time"
 
@@ -26,22 +24,7 @@ func startBenchCluster(b *testing.B, env ...string) *cluster {
 }
 
 func startBenchNodes(b *testing.B, nodes int, env ...string) *cluster {
-	bin, err := buildOnce()
-	if err != nil {
-		b.Fatal(err)
-	}
-	c := &cluster{dir: b.TempDir(), bin: bin}
-	cmd := exec.Command(bin, "dev", "--dir", c.dir, "--nodes", fmt.Sprint(nodes), "--base-port", fmt.Sprint(freePorts(b, nodes)))
-	cmd.Env, cmd.SysProcAttr = append(cleanEnv(), env...), &syscall.SysProcAttr{Pdeathsig: syscall.SIGTERM}
-	if err := cmd.Start(); err != nil {
-		b.Fatal(err)
-	}
-	b.Cleanup(func() {
-		_ = cmd.Process.Signal(syscall.SIGTERM)
-		_ = cmd.Wait()
-	})
-	poll(b, time.Now().Add(patience.Limit), "dev.json", c.readDev)
-	return c
+	return launchCluster(b, options{nodes: nodes, env: env, defaults: true})
 }
 
 func (c *cluster) benchLoad(b *testing.B, cfg loadgen.Config) loadgen.Result {

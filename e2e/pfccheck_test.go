@@ -49,6 +49,7 @@ func (r pfcReport) says(check, host string) (verdict, read string) {
 
 // TestPFCCheckAsksEveryNodeThroughOne: no agent runs, and the admin port of one node is enough, also for a node that is dead.
 func TestPFCCheckAsksEveryNodeThroughOne(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t, options{})
 	r := c.pfcCheck()
 	if v, read := r.says("cluster.reached", "all"); v != "PASS" || !strings.HasPrefix(read, "4 hosts") || len(r.Hosts) != 4 {

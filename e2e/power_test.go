@@ -42,7 +42,7 @@ func powerLoss(t *testing.T, fs string, cuts int, seed uint64) {
 	}
 	rig := newPowerRig(t, fs, seed, mounts)
 	// With a short grace period, the cuts also hit the deletion of shards.
-	c := startCluster(t, options{dir: dir, args: []string{"--drives", fmt.Sprint(powerDrives)}, env: []string{"OBJ_GARBAGE_GRACE=1s"}})
+	c := startCluster(t, options{defaults: true, dir: dir, args: []string{"--drives", fmt.Sprint(powerDrives)}, env: []string{"OBJ_GARBAGE_GRACE=1s"}})
 	rc := newRawClient(c, powerTimeout)
 	defer rc.close()
 	makeRawBucket(t, rc, c.Nodes[0].S3, powerBucket)
@@ -102,16 +102,14 @@ func (c *cluster) signalAll(t *testing.T) {
 			t.Fatalf("SIGKILL %s: %v", n.Name, err)
 		}
 	}
-	if err := c.cmd.Process.Kill(); err != nil && !errors.Is(err, os.ErrProcessDone) {
-		t.Fatalf("SIGKILL dev: %v", err)
-	}
+	c.dev.Process.Signal(syscall.SIGKILL)
 }
 
 // awaitKilled waits until the processes that signalAll killed are gone. start brings them back.
 func (c *cluster) awaitKilled(t *testing.T) {
 	t.Helper()
-	<-c.exit
-	c.cmd = nil
+	<-c.dev.Process.Exited()
+	c.dev.Process = nil
 	for _, n := range c.Nodes {
 		poll(t, time.Now().Add(patience.Limit), n.Name+" to be gone", func() error {
 			// An orphan that nobody reaps stays a zombie, which holds no file open.

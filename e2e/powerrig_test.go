@@ -20,6 +20,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"objstore/internal/patience"
+	"objstore/internal/testcluster"
 )
 
 const (
@@ -62,10 +63,8 @@ type powerRig struct {
 func newPowerRig(t *testing.T, fs string, seed uint64, mounts []string) *powerRig {
 	t.Helper()
 	rig := &powerRig{t: t, fs: fs, disks: t.TempDir(), mounts: mounts}
-	bin := filepath.Join(t.TempDir(), "volatiledisk")
-	if out, err := exec.Command("go", "build", "-o", bin, "objstore/e2e/internal/volatiledisk").CombinedOutput(); err != nil {
-		t.Fatalf("go build: %v\n%s", err, out)
-	}
+	bin, err := testcluster.Build("objstore/e2e/internal/volatiledisk")
+	must(t, err)
 	cmd := exec.Command(bin, rig.disks, t.TempDir(), fmt.Sprint(len(mounts)), fmt.Sprint(powerImage), fmt.Sprint(seed))
 	cmd.Stderr = os.Stderr
 	in, inErr := cmd.StdinPipe()

@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/sha256"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io/fs"
 	"maps"
@@ -12,12 +13,12 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
 	"objstore/admin"
 	"objstore/internal/patience"
+	"objstore/internal/testcluster"
 )
 
 // disasterEnv makes any wrong deletion or diverged replica show within seconds.
@@ -54,33 +55,22 @@ func (c *cluster) recoverWait(n node, flags ...string) (finished func()) {
 	t := c.t
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), c.bin, slices.Concat([]string{"recover", "--wait", "--internode", n.Internode}, flags, n.Data)...)
-	var log lockedBuffer
-	cmd.Env, cmd.Stdout, cmd.Stderr = cleanEnv(), &log, &log
-	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	must(t, cmd.Start())
-	exited := make(chan struct{})
-	go func() { _ = cmd.Wait(); close(exited) }() // ProcessState has the outcome
-	t.Cleanup(func() { <-exited })
+	cmd.Env = testcluster.Environ()
+	process, err := testcluster.StartProcess(cmd, filepath.Join(t.TempDir(), "log"))
+	must(t, err)
+	t.Cleanup(process.Kill)
 	poll(t, time.Now().Add(patience.Limit), n.Name+" to wait", func() error {
-		if strings.Contains(log.String(), "is waiting") {
+		ended := process.Err()
+		if strings.Contains(process.Output(), "is waiting") {
 			return nil
 		}
-		select {
-		case <-exited:
-			t.Fatalf("recover --wait on %s: %s", n.Name, log.String())
-		default:
-		}
-		return fmt.Errorf("its output: %s", log.String())
+		must(t, ended)
+		return fmt.Errorf("its output: %s", process.Output())
 	})
 	return func() {
 		t.Helper()
-		select {
-		case <-exited:
-		case <-time.After(patience.Limit):
-			t.Fatalf("%s still waits: %s", n.Name, log.String())
-		}
-		if !cmd.ProcessState.Success() {
-			t.Fatalf("recover --wait on %s: %s: %s", n.Name, cmd.ProcessState, log.String())
+		if err := process.Wait(); err != nil || !cmd.ProcessState.Success() {
+			t.Fatalf("recover --wait on %s: %v", n.Name, errors.Join(err, process.Err()))
 		}
 	}
 }
@@ -90,7 +80,7 @@ func (c *cluster) recoverOn(n node, input string, flags ...string) (string, erro
 	ctx, cancel := context.WithTimeout(c.t.Context(), patience.Limit)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, c.bin, slices.Concat([]string{"recover"}, flags, n.Data)...)
-	cmd.Env, cmd.Stdin = cleanEnv(), strings.NewReader(input)
+	cmd.Env, cmd.Stdin = testcluster.Environ(), strings.NewReader(input)
 	out, err := cmd.CombinedOutput()
 	return string(out), err
 }
@@ -145,10 +135,7 @@ func wantUnchanged(t *testing.T, nodes []node, f func()) {
 // wantServerExit starts a node and expects it to fail with a message.
 func (c *cluster) wantServerExit(n node, message string) {
 	c.t.Helper()
-	base := freeBasePort(c.t)
-	addr := func(i int) string { return fmt.Sprint("127.0.0.1:", base+i) }
-	_, err := c.try(slices.Concat([]string{"server", "--existing", "--allow-shared-device",
-		"--s3", addr(0), "--admin", addr(1), "--internode", addr(2), "--gossip", addr(3)}, n.Data)...)
+	_, err := c.try(spareNode(c.t, n.Data...).Argv("--existing", "--allow-shared-device")[1:]...)
 	if err == nil || !strings.Contains(err.Error(), message) {
 		c.t.Errorf("node %s: %v, expected it to stop with %q", n.Name, err, message)
 	}
@@ -210,9 +197,8 @@ func (c *cluster) waitGroups(voters int, via node) {
 func (c *cluster) addNode(name string, via node) node {
 	t := c.t
 	t.Helper()
-	base := freeBasePort(t)
-	addr := func(i int) string { return fmt.Sprint("127.0.0.1:", base+i) }
-	n := node{Name: name, S3: "http://" + addr(0), Admin: "http://" + addr(1), Internode: addr(2), Data: []string{t.TempDir()}}
+	spare := spareNode(t)
+	n := node{Name: name, S3: spare.S3(), Admin: spare.Admin(), Internode: spare.Internode(), Data: []string{t.TempDir()}}
 	token := filepath.Join(t.TempDir(), "token")
 	must(t, os.WriteFile(token, c.run("cluster", "token", "--dir", via.Data[0]), 0o600))
 	c.serve(t, n, n.Data, "--join", via.Internode, "--token-file", token)

@@ -1,14 +1,10 @@
 package e2e
 
 import (
-	"bytes"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
-	"sync"
-	"syscall"
 	"testing"
 	"time"
 
@@ -45,42 +41,13 @@ func TestALostNodeIsReplaced(t *testing.T) {
 	c.startNode("n3")
 
 	// The lost one is found again.
-	base := freeBasePort(t)
-	addr := func(i int) string { return fmt.Sprintf("127.0.0.1:%d", base+i) }
-	old := exec.Command(c.bin, "server", "--name", "n1", "--allow-shared-device", "--s3", addr(0), "--admin", addr(1), "--internode", addr(2), "--gossip", addr(3), lost)
-	var log lockedBuffer
-	old.Env, old.Stdout, old.Stderr = cleanEnv(), &log, &log
-	old.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	if err := old.Start(); err != nil {
-		t.Fatal(err)
-	}
-	stuck := time.AfterFunc(patience.Limit, func() { old.Process.Kill() })
-	defer stuck.Stop()
-	if err := old.Wait(); old.ProcessState.ExitCode() != 1 || !strings.Contains(log.String(), "was removed from the cluster") {
-		t.Errorf("the lost node did not stop by itself: %v: %s", err, log.String())
-	}
-	again := exec.Command(c.bin, old.Args[1:]...)
-	again.Env = old.Env
-	if out, err := again.CombinedOutput(); again.ProcessState.ExitCode() != 2 || !strings.Contains(string(out), "was removed from the cluster") {
-		t.Errorf("the lost node did not refuse its next start: %v: %s", err, out)
+	old := spareNode(t, lost)
+	for _, status := range []int{1, 2} { // it stops by itself, and refuses its next start
+		must(t, old.Start("--name", "n1", "--allow-shared-device"))
+		must(t, old.Process.Wait())
+		if old.Process.Cmd.ProcessState.ExitCode() != status || !strings.Contains(old.Process.Output(), "was removed from the cluster") {
+			t.Errorf("the lost node did not exit with status %d: %v", status, old.Process.Err())
+		}
 	}
 	s.read(c.Nodes[0])
-}
-
-// lockedBuffer is a log that is read while it is written.
-type lockedBuffer struct {
-	mu sync.Mutex
-	b  bytes.Buffer
-}
-
-func (l *lockedBuffer) Write(p []byte) (int, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.b.Write(p)
-}
-
-func (l *lockedBuffer) String() string {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.b.String()
 }

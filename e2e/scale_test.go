@@ -76,7 +76,7 @@ func TestAClusterGrowsAndShrinksUnderLoadWhileNodesAreKilled(t *testing.T) {
 	const objects, shards = 2000, 4 // enough that chance moves a share by about 2 %
 	// One metadata group, so that its leader drives every move. The orphan pass finds what killed gateways leave.
 	// The rate makes each step last several seconds. With fewer CPUs, moves would also pause for the clients.
-	c := scaling{startCluster(t, options{ports: 8, env: []string{"OBJ_META_GROUPS=1", "OBJ_REPAIR_AGE=1s", "OBJ_GARBAGE_GRACE=1s",
+	c := scaling{startCluster(t, options{env: []string{"OBJ_META_GROUPS=1", "OBJ_REPAIR_AGE=1s", "OBJ_GARBAGE_GRACE=1s",
 		"OBJ_VERIFY_INTERVAL=30s", "OBJ_MOVE_RATE_BYTES=1MiB", "GOMAXPROCS=32"}}), t}
 	founders := slices.Clone(c.Nodes)
 	s := newStored(t, c.cluster, "scale")

@@ -10,6 +10,7 @@ import (
 )
 
 func TestSigningSettingsReachBothPorts(t *testing.T) {
+	t.Parallel()
 	type statuses struct{ s3V2, adminV2, s3OtherRegion, adminOtherRegion int }
 	for name, tc := range map[string]struct {
 		env  []string

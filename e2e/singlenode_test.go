@@ -96,7 +96,7 @@ func TestASingleNodeGrowsIntoAClusterThatSurvivesItsLoss(t *testing.T) {
 	launch(0, "--existing")
 	c.awaitInfo(n1, "an even spread again", even)
 	c.await("n1 to delete its old replicas", func() error {
-		if n := strings.Count(n1.log.String(), "a metadata replica has left its group"); n < 3 {
+		if n := strings.Count(n1.output(), "a metadata replica has left its group"); n < 3 {
 			return fmt.Errorf("it has deleted %d of 3", n)
 		}
 		return nil

@@ -8,6 +8,7 @@ import (
 // TestSpeedtestNetMeasuresEveryPairAndStoresNothing runs `admin speedtest net` on a cluster: every ordered pair, both
 // directions, by tcp, and no shard is on any drive afterwards.
 func TestSpeedtestNetMeasuresEveryPairAndStoresNothing(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t, options{})
 	var report struct {
 		Results []struct {

@@ -19,14 +19,13 @@ import (
 
 // TestClientsSpeakHTTPS has awscli, the admin commands and a health check use a node that was given a certificate.
 func TestClientsSpeakHTTPS(t *testing.T) {
+	t.Parallel()
 	need(t, "aws", "awscli")
 	dir := t.TempDir()
 	cert, key, data := filepath.Join(dir, "cert.pem"), filepath.Join(dir, "key.pem"), filepath.Join(dir, "data")
-	selfSigned(t, cert, key)
-	bin, err := buildOnce()
-	if err != nil {
-		t.Fatal(err)
-	}
+	n := spareNode(t)
+	selfSigned(t, n.Host, cert, key)
+	bin := n.Binary
 	cred := []string{"OBJ_ROOT_ACCESS_KEY=tlskey", "OBJ_ROOT_SECRET_KEY=tlssecret"}
 	use := func(plain string) error {
 		secure := "https" + strings.TrimPrefix(plain, "http")
@@ -59,7 +58,7 @@ func TestClientsSpeakHTTPS(t *testing.T) {
 		}
 		return nil
 	}
-	out, err := server(t, cred, func(url string) bool { return use(url) == nil }, "--tls-cert", cert, "--tls-key", key, data)
+	out, err := serverAt(t, n, cred, func(url string) bool { return use(url) == nil }, "--tls-cert", cert, "--tls-key", key, data)
 	if err != nil {
 		t.Errorf("the server ended with %v\n%s", err, out)
 	}
@@ -67,15 +66,15 @@ func TestClientsSpeakHTTPS(t *testing.T) {
 	refusal(t, nil, []string{"--tls-cert", cert}, "--tls-cert", cert, "--tls-key", cert, data)
 }
 
-// selfSigned writes a certificate for 127.0.0.1 that is its own authority.
-func selfSigned(t *testing.T, certFile, keyFile string) {
+// selfSigned writes a certificate for an address that is its own authority.
+func selfSigned(t *testing.T, address, certFile, keyFile string) {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		t.Fatal(err)
 	}
 	c := &x509.Certificate{SerialNumber: big.NewInt(1), NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(time.Hour),
-		IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)}, IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign | x509.KeyUsageDigitalSignature}
+		IPAddresses: []net.IP{net.ParseIP(address)}, IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign | x509.KeyUsageDigitalSignature}
 	der, err := x509.CreateCertificate(rand.Reader, c, c, key.Public(), key)
 	if err != nil {
 		t.Fatal(err)

@@ -78,6 +78,7 @@ const (
 )
 
 func TestTrafficAgreesWithTheClientsAndTheMetrics(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("waits for samples of a real cluster")
 	}

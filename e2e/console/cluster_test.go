@@ -6,37 +6,26 @@ import (
 	"flag"
 	"fmt"
 	"io"
-	"net/netip"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"sync"
-	"sync/atomic"
-	"syscall"
 	"testing"
-	"time"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/credentials"
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 
 	"objstore/admin"
-	"objstore/cmd/objstore/devcluster"
 	"objstore/e2e/internal/browser"
-	"objstore/internal/patience"
+	"objstore/internal/testcluster"
 )
 
-var (
-	binary = flag.String("binary", "", "objstore binary to test (default: build one)")
-
-	workDir      string
-	clusterCount atomic.Int32
-	shared       struct {
-		once    sync.Once
-		cluster *cluster
-		err     error
-	}
-)
+// shared is the cluster of sharedCluster. The first test that needs it starts it.
+var shared struct {
+	dev  testcluster.Dev
+	once sync.Once
+	err  error
+}
 
 func TestMain(m *testing.M) {
 	if flag.Parse(); testing.Short() {
@@ -48,106 +37,46 @@ func TestMain(m *testing.M) {
 	}
 }
 
-func runTests(m *testing.M) (err error) {
-	if workDir, err = os.MkdirTemp("", "objstore-console-"); err != nil {
+func runTests(m *testing.M) error {
+	network, err := testcluster.Reserve()
+	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, os.RemoveAll(workDir)) }()
-	if *binary == "" {
-		*binary = filepath.Join(workDir, "objstore")
-		if out, err := exec.Command("go", "build", "-o", *binary, "objstore/cmd/objstore").CombinedOutput(); err != nil {
-			return fmt.Errorf("go build: %w\n%s", err, out)
-		}
+	defer network.Close()
+	dir, err := os.MkdirTemp("", "objstore-console-")
+	if err != nil {
+		return err
 	}
+	shared.dev = testcluster.Dev{Dir: filepath.Join(dir, "dev"), Host: network.Host(1), Env: settings()}
 	m.Run()
-	if shared.cluster != nil {
-		shared.cluster.stop()
-	}
-	return nil
+	return errors.Join(shared.dev.Stop(), os.RemoveAll(dir))
+}
+
+// settings returns a node's environment. A browser does not retry, so the server must outwait an
+// overloaded machine.
+func settings(more ...string) []string {
+	return append(testcluster.Settings("OBJ_RETRY_DEADLINE=1m"), more...)
 }
 
 // cluster is a running `objstore dev`.
-type cluster struct {
-	*devcluster.State
-	dir     string
-	process *os.Process
-	exited  chan struct{}
-}
+type cluster struct{ *testcluster.Dev }
 
 // sharedCluster returns the healthy four-node cluster that tests share. A test uses its own names for buckets and users.
 func sharedCluster(t *testing.T) *cluster {
 	t.Helper()
-	shared.once.Do(func() { shared.cluster, shared.err = launch(4, nil) })
+	binary := testcluster.MustBinary(t)
+	shared.once.Do(func() {
+		shared.dev.Binary = binary
+		shared.err = shared.dev.Start(t.Context())
+	})
 	check(t, shared.err)
-	return shared.cluster
+	return &cluster{&shared.dev}
 }
 
-// startCluster starts a cluster for one test. Each of settings has the form NAME=VALUE.
-func startCluster(t *testing.T, nodes int, settings ...string) *cluster {
+// startCluster starts a cluster for one test. Each of more has the form NAME=VALUE.
+func startCluster(t *testing.T, nodes int, more ...string) *cluster {
 	t.Helper()
-	c, err := launch(nodes, settings)
-	check(t, err)
-	t.Cleanup(c.stop)
-	return c
-}
-
-// newCluster reserves a folder, a host and 100 ports.
-func newCluster() (c *cluster, host netip.Addr, basePort int) {
-	number, pid := int(clusterCount.Add(1)), os.Getpid()
-	c = &cluster{dir: filepath.Join(workDir, fmt.Sprint(number)), exited: make(chan struct{})}
-	// The loopback address contains the process ID (at most 22 bits), so concurrent runs do not compete for ports.
-	return c, netip.AddrFrom4([4]byte{127, 64 | byte(pid>>16), byte(pid >> 8), byte(pid)}), 12000 + 100*number
-}
-
-func launch(nodes int, settings []string) (*cluster, error) {
-	c, host, basePort := newCluster()
-	args := []string{"dev", "--dir", c.dir, "--nodes", fmt.Sprint(nodes), "--host", host.String(), "--base-port", fmt.Sprint(basePort)}
-	if err := c.start(args, settings, func() (err error) {
-		c.State, err = devcluster.ReadState(c.dir)
-		return err
-	}); err != nil {
-		return nil, err
-	}
-	return c, nil
-}
-
-// start runs objstore, and waits until ready returns nil.
-func (c *cluster) start(args, settings []string, ready func() error) error {
-	cmd := exec.Command(*binary, args...)
-	// A browser does not retry, so the server must outwait an overloaded machine. The default reserve could exceed the free space.
-	cmd.Env = append([]string{"OBJ_RETRY_DEADLINE=1m", "OBJ_DRIVE_RESERVE_BYTES=64MiB"}, settings...)
-	var output bytes.Buffer
-	cmd.Stdout, cmd.Stderr = &output, &output
-	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGTERM}
-	if err := cmd.Start(); err != nil {
-		return err
-	}
-	c.process = cmd.Process
-	go func() {
-		_ = cmd.Wait() // the output says why it exited
-		close(c.exited)
-	}()
-	for deadline := time.After(patience.Limit); ; {
-		err := ready()
-		if err == nil {
-			return nil
-		}
-		select {
-		case <-c.exited:
-			return fmt.Errorf("objstore exited:\n%s", &output)
-		case <-deadline:
-			c.stop()
-			return fmt.Errorf("objstore is not ready: %w\n%s", err, &output)
-		case <-time.After(100 * time.Millisecond):
-		}
-	}
-}
-
-func (c *cluster) stop() {
-	_ = c.process.Signal(syscall.SIGTERM) // it may have exited already
-	defer time.AfterFunc(patience.Limit, func() { _ = c.process.Kill() }).Stop()
-	<-c.exited
-	_ = os.RemoveAll(c.dir) // workDir is removed later anyway
+	return &cluster{testcluster.Start(t, &testcluster.Dev{Env: settings(more...), Args: []string{"--nodes", fmt.Sprint(nodes)}})}
 }
 
 // page returns the URL of a page of the first node's console.

@@ -74,6 +74,7 @@ func TestAStoredPageCannotUseTheSession(t *testing.T) {
 }
 
 func TestTheConsoleCanBeTurnedOff(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t, 1, "OBJ_CONSOLE=off")
 	if status := browser.Start(t).Open(c.page("sign-in")); status != http.StatusNotImplemented {
 		t.Errorf("status %d", status)

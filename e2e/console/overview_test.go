@@ -30,7 +30,7 @@ type overviewTest struct {
 }
 
 func TestOverviewFollowsTheCluster(t *testing.T) {
-	c := startCluster(t, 4, "OBJ_MOVE_RATE_BYTES=256KiB") // so that the rebuild lasts
+	c := startCluster(t, 4, "OBJ_META_GROUPS=16", "OBJ_MOVE_RATE_BYTES=256KiB") // so that the rebuild lasts
 	o := overviewTest{c, t, c.signIn(t, c.root())}
 	o.open()
 	for _, step := range []func(){o.idle, o.underLoad, o.nodeDown, o.nodeBack, o.rebuilding, o.noQuorum, o.ownNodeDown} {
@@ -51,7 +51,7 @@ func (o overviewTest) open() {
 
 func (o overviewTest) kill(node string) {
 	o.t.Helper()
-	_, err := devcluster.Kill(o.t.Context(), o.dir, node)
+	_, err := devcluster.Kill(o.t.Context(), o.Dir, node)
 	check(o.t, err)
 }
 
@@ -145,7 +145,7 @@ func (o overviewTest) nodeDown() {
 }
 
 func (o overviewTest) nodeBack() {
-	_, err := devcluster.Start(o.t.Context(), o.dir, "n3")
+	_, err := devcluster.Start(o.t.Context(), o.Dir, "n3")
 	check(o.t, err)
 	o.b.Await("#health h2", "Healthy")
 	o.b.Await("#tile-up", "4 of 4")
@@ -154,7 +154,7 @@ func (o overviewTest) nodeBack() {
 
 // rebuilding gives a node a second drive and fences its first.
 func (o overviewTest) rebuilding() {
-	node, err := devcluster.AddDrive(o.t.Context(), o.dir, "n2")
+	node, err := devcluster.AddDrive(o.t.Context(), o.Dir, "n2")
 	check(o.t, err)
 	info, err := o.admin(o.t).Info(o.t.Context())
 	check(o.t, err)
@@ -190,12 +190,9 @@ func (o overviewTest) noQuorum() {
 	}
 	o.b.Await("#unavailable .primary", "Open the overview")
 	o.b.Screenshot("unavailable")
-	clock, began := patience.Start(), time.Now()
+	clock := patience.Start()
 	o.open()
-	o.t.Logf("without a quorum, the page loaded in %v", time.Since(began))
-	if took := clock.Elapsed(); took > 15*time.Second {
-		o.t.Errorf("without a quorum, the page took %v", took)
-	}
+	clock.Elapsed().Within(o.t, 15*time.Second, "the overview without a quorum")
 	o.b.Await("#health h2", "Critical")
 	o.b.Screenshot("overview-critical")
 }

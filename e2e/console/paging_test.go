@@ -67,6 +67,7 @@ func walkPages(b *browser.Browser, selector, parameter string) [][]string {
 }
 
 func TestABucketOf100000KeysIsPaged(t *testing.T) {
+	t.Parallel()
 	const bucket, total, pageSize = "frames", 100_000, 100
 	key := func(i int) string { return fmt.Sprintf("frame-%07d.jpg", i) }
 	keysFrom := func(first int) (keys []string) {

@@ -71,7 +71,7 @@ func TestNetworkCheckShowsFindingsWithFixes(t *testing.T) {
 	if result := b.Text("#result"); !strings.Contains(result, "Checked 4 nodes") || !strings.Contains(result, "FAIL") {
 		t.Errorf("without adapters, the result is: %s", result)
 	}
-	out, _ := exec.CommandContext(t.Context(), *binary, "pfc-check", "cluster", "--dir", c.dir).CombinedOutput() // FAIL is its exit status
+	out, _ := exec.CommandContext(t.Context(), c.Binary, "pfc-check", "cluster", "--dir", c.Dir).CombinedOutput() // FAIL is its exit status
 	fixes, places := b.Texts(".finding pre"), b.Texts(".finding .row")
 	if len(fixes) == 0 || len(fixes) != strings.Count(string(out), "\n      fix ") {
 		t.Fatalf("the page has the fixes %q, and the command printed:\n%s", fixes, out)

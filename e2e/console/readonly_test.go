@@ -56,6 +56,7 @@ const sendPost = `async ({URL, Body}) => {
 
 // TestAReadOnlyUserCanChangeNothing sends every request that root's pages offer from a read-only user's session.
 func TestAReadOnlyUserCanChangeNothing(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t, 1)
 	uploadID := c.addOneOfEverything(t)
 	reader := c.addUser(t, "reader", "read-only", "monitor")

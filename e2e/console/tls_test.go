@@ -5,15 +5,15 @@ import (
 	"crypto/x509"
 	"encoding/pem"
 	"errors"
+	"fmt"
 	"net/http"
 	"net/http/httptest"
-	"net/netip"
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 
 	"objstore/e2e/internal/browser"
+	"objstore/internal/testcluster"
 )
 
 // writeCertificate writes the certificate of package httptest, and returns the folder of cert.pem and key.pem.
@@ -31,30 +31,30 @@ func writeCertificate(t *testing.T) string {
 }
 
 func TestANodeWithACertificateServesTheConsole(t *testing.T) {
+	t.Parallel()
 	const accessKey, secretKey = "tls-access-key", "tls-secret-key"
-	c, host, basePort := newCluster()
-	check(t, os.Mkdir(c.dir, 0o700))
-	addr := func(i int) string { return netip.AddrPortFrom(host, uint16(basePort+i)).String() }
+	n := &testcluster.Node{Binary: testcluster.MustBinary(t), Host: testcluster.MustReserve(t).Host(1), Port: testcluster.BasePort,
+		Dirs: []string{t.TempDir()}, Env: settings("OBJ_ROOT_ACCESS_KEY="+accessKey, "OBJ_ROOT_SECRET_KEY="+secretKey,
+			"OBJ_DRIVE_BALLAST_BYTES=16MiB", "OBJ_DRIVE_SEGMENT_BYTES=16MiB")}
+	addr := func(i int) string { return fmt.Sprint(n.Host, ":", n.Port+i) }
 	folder := writeCertificate(t)
 	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true, TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}}
-	check(t, c.start([]string{"server", c.dir, "--s3", addr(0), "--admin", addr(1), "--internode", addr(2), "--gossip", addr(3),
-		"--tls-cert", filepath.Join(folder, "cert.pem"), "--tls-key", filepath.Join(folder, "key.pem")},
-		[]string{"OBJ_ROOT_ACCESS_KEY=" + accessKey, "OBJ_ROOT_SECRET_KEY=" + secretKey,
-			"OBJ_DRIVE_BALLAST_BYTES=16MiB", "OBJ_DRIVE_SEGMENT_BYTES=16MiB", "OBJ_DRIVE_RESERVE_BYTES=64MiB"},
-		func() error {
-			r, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "https://"+addr(0)+"/-/ready", http.NoBody)
-			check(t, err)
-			response, err := client.Do(r)
-			if err != nil {
-				return err
-			}
-			defer response.Body.Close()
-			if response.StatusCode != http.StatusOK {
-				return errors.New(response.Status)
-			}
-			return nil
-		}))
-	t.Cleanup(c.stop)
+	c := &testcluster.Cluster{Nodes: []*testcluster.Node{n}}
+	testcluster.Manage(t, c)
+	check(t, n.Start("--tls-cert", filepath.Join(folder, "cert.pem"), "--tls-key", filepath.Join(folder, "key.pem")))
+	check(t, c.Await(t.Context(), "the node", func() error {
+		r, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "https://"+addr(0)+"/-/ready", http.NoBody)
+		check(t, err)
+		response, err := client.Do(r)
+		if err != nil {
+			return err
+		}
+		defer response.Body.Close()
+		if response.StatusCode != http.StatusOK {
+			return errors.New(response.Status)
+		}
+		return nil
+	}))
 
 	b := browser.Start(t)
 	b.SignIn("https://"+addr(1), accessKey, secretKey)

@@ -54,12 +54,12 @@ func (c *cluster) moveAllAtOnce(method string, buffers []*client.Buffer) {
 		})
 	}
 	wg.Wait()
-	slowest := answers[0].took
+	slowest := answers[0].took.Wall
 	for i, a := range answers {
 		if errs[i] != nil || a.status != http.StatusOK || a.bytes() != len(buffers[i].Bytes()) {
 			c.t.Fatalf("%s %d: %v, %v", method, i, a, errs[i])
 		}
-		slowest = max(slowest, a.took)
+		slowest = max(slowest, a.took.Wall)
 	}
 	c.t.Logf("%d %ss served, the last after %v", len(buffers), method, slowest)
 }

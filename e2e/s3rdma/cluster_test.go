@@ -11,6 +11,7 @@ import (
 
 	"objstore/client"
 	"objstore/internal/sigv4"
+	"objstore/internal/testcluster"
 	"objstore/internal/verbs/double"
 )
 
@@ -93,10 +94,7 @@ func TestFourNodesServeWholeObjectsRangesAndParts(t *testing.T) {
 		c.absent("nothing")
 	})
 	t.Run("a node that is killed", func(t *testing.T) {
-		if err := c.nodes[3].cmd.Process.Kill(); err != nil {
-			t.Fatal(err)
-		}
-		<-c.nodes[3].done
+		c.nodes[3].Kill()
 		clear(b.Bytes())
 		c.poll("a degraded GET", func() error {
 			got, err := cl.Get(ctx, "bucket", "dir//key with ü", b, 0, 0)
@@ -160,7 +158,7 @@ func TestClientsGoOnOverHTTPWhereTheServerDeclines(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, a := range all {
-			if a.By == c.nodes[0].cmd.Process.Pid {
+			if a.By == c.nodes[0].Process.PID() {
 				t.Errorf("%v: the server reached for memory: %+v", env, a)
 			}
 		}
@@ -190,19 +188,13 @@ func TestRulesAboutAddressesFollowTheirSettings(t *testing.T) {
 }
 
 func TestAMachineWhoseNamedPortIsNotThereDoesNotStart(t *testing.T) {
-	c := &cluster{t: t, fabric: double.Need(t), dir: t.TempDir()}
-	var err error
-	if c.bin, err = buildOnce(); err != nil {
-		t.Fatal(err)
-	}
-	cmd := exec.Command(c.bin, "server", "--s3", clientAddrLoopback+":9000", "--admin", clientAddrLoopback+":9001", "--internode", clientAddrLoopback+":9002",
-		"--gossip", clientAddrLoopback+":7946", c.dir)
-	cmd.Env = append(double.Env(cleanEnv(), double.Lib(), c.fabric, "mlx5_0@10.77.0.1"), "OBJ_S3_RDMA_DEVICES=mlx5_7", "OBJ_DRIVE_BALLAST_BYTES=4MiB")
+	fabric := double.Need(t)
+	argv := (&testcluster.Node{Binary: testcluster.MustBinary(t), Host: "127.0.0.1", Dirs: []string{t.TempDir()}}).Argv()
+	cmd := exec.Command(argv[0], argv[1:]...)
+	cmd.Env = append(double.Env(testcluster.Environ(), double.Lib(), fabric, "mlx5_0@10.77.0.1"), "OBJ_S3_RDMA_DEVICES=mlx5_7", "OBJ_DRIVE_BALLAST_BYTES=4MiB")
 	out, err := cmd.CombinedOutput()
 	var exit *exec.ExitError
 	if !errors.As(err, &exit) || exit.ExitCode() != 2 || !strings.Contains(string(out), "mlx5_7") {
-		t.Errorf("%v\n%s", err, tail(string(out)))
+		t.Errorf("%v\n%s", err, testcluster.Tail(string(out)))
 	}
 }
-
-const clientAddrLoopback = "127.0.0.1"

@@ -87,7 +87,7 @@ func TestTheConsoleShowsRDMAAndThenItsFallback(t *testing.T) {
 func expectNetworkCheck(c *cluster, b *browser.Browser) {
 	t := c.t
 	editSaved := func(i int, pattern, replacement string) {
-		name := fmt.Sprintf("/proc/%d/root/var/lib/objstore/pfc-check.json", c.nodes[i].cmd.Process.Pid) // in the node's own /var/lib
+		name := fmt.Sprintf("/proc/%d/root/var/lib/objstore/pfc-check.json", c.nodes[i].Process.PID()) // in the node's own /var/lib
 		text, err := os.ReadFile(name)
 		if err == nil {
 			err = os.WriteFile(name, regexp.MustCompile(pattern).ReplaceAll(text, []byte(replacement)), 0o600)

@@ -273,8 +273,8 @@ func (c costCell) checkTransport(before, after carriedBytes, bodies float64) {
 // cpu returns the CPU seconds that the nodes have used, apart from their emulated devices, and those of the devices.
 func (p *costPath) cpu() (server, device float64) {
 	for _, nd := range p.nodes {
-		all, err := processSeconds(nd.cmd.Process.Pid)
-		emulation, err2 := deviceSeconds(nd.cmd.Process.Pid)
+		all, err := processSeconds(nd.Process.PID())
+		emulation, err2 := deviceSeconds(nd.Process.PID())
 		if err := errors.Join(err, err2); err != nil {
 			p.t.Error(err)
 		}

@@ -10,6 +10,7 @@ import (
 
 	"objstore/admin"
 	"objstore/e2e/internal/diagnosed"
+	"objstore/internal/testcluster"
 	"objstore/internal/verbs/double"
 )
 
@@ -19,7 +20,7 @@ func (c *cluster) diagnose() diagnosed.Files {
 	c.poll("a complete archive", func() error {
 		archive = filepath.Join(c.t.TempDir(), "archive.tar.gz")
 		cmd := exec.CommandContext(c.t.Context(), c.bin, "admin", "diagnose", archive, "--dir", c.nodes[0].dir)
-		cmd.Env = cleanEnv()
+		cmd.Env = testcluster.Environ()
 		if out, err := cmd.CombinedOutput(); err != nil {
 			return fmt.Errorf("%w: %s", err, out)
 		}
@@ -30,7 +31,7 @@ func (c *cluster) diagnose() diagnosed.Files {
 
 // withSavedCheck returns a program that runs objstore with a /var/lib of its own, in which pfc-check has saved a result.
 func withSavedCheck(t *testing.T) string {
-	bin, err := buildOnce()
+	bin, err := testcluster.Binary()
 	if err != nil {
 		t.Fatal(err)
 	}

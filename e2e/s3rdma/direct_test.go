@@ -94,7 +94,7 @@ func (m *movedBytes) next() (by []uint64, total uint64) {
 	by = make([]uint64, len(m.c.nodes))
 	for _, a := range all[min(m.seen, len(all)):] {
 		for i, nd := range m.c.nodes {
-			if a.Op == "write" && a.By == nd.cmd.Process.Pid {
+			if a.Op == "write" && a.By == nd.Process.PID() {
 				by[i] += a.Bytes
 				total += a.Bytes
 			}

@@ -226,9 +226,10 @@ func TestNothingLandsAfterTheAnswer(t *testing.T) {
 		clear(b.Bytes())
 		c.faults("delay write 12000 -1")
 		a := c.do("GET", "/bucket/there", c.token(b, 0, n))
-		if a.status != 500 || a.reply != "500" || a.took < 7*time.Second || a.own > 9500*time.Millisecond {
+		if a.status != 500 || a.reply != "500" || a.took.Wall < 7*time.Second {
 			t.Errorf("%v, expected 500 after 8 s", a)
 		}
+		a.took.Within(t, 9500*time.Millisecond, "the answer")
 		c.quiet(b, 4*time.Second)
 	})
 	t.Run("a client that hangs up", func(t *testing.T) {
@@ -245,9 +246,10 @@ func TestNothingLandsAfterTheAnswer(t *testing.T) {
 	t.Run("a completion that is lost", func(t *testing.T) {
 		c.faults("drop write 0 1")
 		a := c.do("GET", "/bucket/there", c.token(b, 0, n))
-		if a.status != 500 || a.own > 9500*time.Millisecond {
+		if a.status != 500 {
 			t.Errorf("%v, expected 500 within the client's time", a)
 		}
+		a.took.Within(t, 9500*time.Millisecond, "the answer")
 		c.faults()
 		c.idle()
 	})

@@ -8,6 +8,8 @@ import (
 	"strconv"
 	"syscall"
 	"testing"
+
+	"objstore/internal/testcluster"
 )
 
 // faultyFabric shows objstore the kernel's view of adapters on a fabric with every fault. The emulated device cannot do
@@ -21,7 +23,7 @@ type faultyFabric struct {
 
 func newFaultyFabric(t *testing.T) *faultyFabric {
 	t.Helper()
-	bin, err := buildOnce()
+	bin, err := testcluster.Binary()
 	must(t, err)
 	dir := t.TempDir()
 	f := &faultyFabric{t: t, dir: dir, program: filepath.Join(dir, "objstore")}
@@ -95,7 +97,7 @@ func startProcess(t *testing.T, cmd *exec.Cmd) {
 		_ = cmd.Process.Kill() // it may have ended
 		_ = cmd.Wait()
 		if t.Failed() {
-			t.Logf("%s:\n%s", cmd.Path, tail(readFile(t, log.Name())))
+			t.Logf("%s:\n%s", cmd.Path, testcluster.Tail(readFile(t, log.Name())))
 		}
 	})
 }

@@ -15,13 +15,13 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 	"syscall"
 	"testing"
 	"time"
 
 	"objstore/client"
 	"objstore/internal/patience"
+	"objstore/internal/testcluster"
 	"objstore/internal/verbs/double"
 )
 
@@ -35,29 +35,28 @@ func TestMain(m *testing.M) {
 	if os.Getenv(envVictim) != "" {
 		os.Exit(victim())
 	}
-	code := double.Main(m, "mlx5_0@"+clientAddr+",mlx5_1@"+mismatched+"/1024")
-	if bin, err := buildOnce(); err == nil {
-		os.RemoveAll(filepath.Dir(bin))
+	if testcluster.Isolated() {
+		os.Exit(m.Run())
 	}
-	os.Exit(code)
+	os.Exit(isolate(m))
 }
 
-var buildOnce = sync.OnceValues(func() (string, error) {
-	if os.Getenv(double.EnvDir) == "" {
-		return "", fmt.Errorf("this process has no double")
-	}
-	dir, err := os.MkdirTemp("", "objstore-s3rdma-")
+// isolate runs each test in a process with its own network, emulated device and fabric.
+func isolate(m *testing.M) int {
+	const devices = "mlx5_0@" + clientAddr + ",mlx5_1@" + mismatched + "/1024"
+	lib, err := os.MkdirTemp("", "rdma-double-")
 	if err != nil {
-		return "", err
+		fmt.Fprintln(os.Stderr, err)
+		return 1
 	}
-	bin := filepath.Join(dir, "objstore")
-	cmd := exec.Command("go", "build", "-o", bin, "objstore/cmd/objstore")
-	cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
-	if out, err := cmd.CombinedOutput(); err != nil {
-		return "", fmt.Errorf("go build: %w\n%s", err, out)
+	defer os.RemoveAll(lib)
+	if err := double.Prepare(lib); err != nil {
+		return double.Absent(m, err)
 	}
-	return bin, nil
-})
+	return testcluster.RunIsolated(func(base []string, fabric string) []string {
+		return double.Env(base, lib, fabric, devices)
+	})
+}
 
 // cluster is running nodes in a network namespace of their own.
 type cluster struct {
@@ -67,29 +66,23 @@ type cluster struct {
 	dir                  string
 	bin                  string
 	nodes                []*node
+	servers              testcluster.Cluster
 	offset               int // node i has the address 10.77.0.(offset+i+1)
 	accessKey, secretKey string
 }
 
 type node struct {
+	*testcluster.Node
 	addr string
 	dir  string
-	cmd  *exec.Cmd
-	log  string // a file: what a node says before it answers is there when the answer comes
-	done chan struct{}
 }
 
-// said is what the node has logged.
-func (n *node) said() string {
-	b, err := os.ReadFile(n.log)
-	if err != nil {
-		return err.Error()
-	}
-	return string(b)
-}
+// said is what the node has logged since its last start. What it says before an answer is there
+// when the answer comes.
+func (n *node) said() string { return n.Process.Output() }
 
-func (n *node) url() string   { return "http://" + n.addr + ":9000" }
-func (n *node) admin() string { return "http://" + n.addr + ":9001" }
+func (n *node) url() string   { return n.S3() }
+func (n *node) admin() string { return n.Admin() }
 
 // faults is the file with faults of this node's adapter alone.
 func (n *node) faults() string { return "faults-" + n.addr }
@@ -103,11 +96,7 @@ func start(t *testing.T, n int, env ...string) *cluster {
 // startEach is start with an environment for each node. It may set the node's double.EnvDevices and envBinary.
 func startEach(t *testing.T, n int, env func(i int) []string) *cluster {
 	t.Helper()
-	c := &cluster{t: t, fabric: double.Need(t), dir: t.TempDir()}
-	var err error
-	if c.bin, err = buildOnce(); err != nil {
-		t.Fatal(err)
-	}
+	c := &cluster{t: t, fabric: double.Need(t), dir: t.TempDir(), bin: testcluster.MustBinary(t)}
 	c.network(n)
 	c.startNodes(n, env)
 	return c
@@ -131,13 +120,19 @@ func (c *cluster) address(i int) string { return fmt.Sprintf("10.77.0.%d", c.off
 
 func (c *cluster) startNodes(n int, env func(i int) []string) {
 	c.t.Helper()
-	c.t.Cleanup(c.stop)
 	for i := range n {
-		c.startNode(i, n, env(i))
+		c.addNode(i, env(i))
 	}
+	testcluster.Manage(c.t, &c.servers)
+	c.t.Cleanup(c.stop)
+	c.check(c.servers.Form(c.t.Context()))
 	c.credentials()
-	for _, nd := range c.nodes {
-		c.ready(nd)
+}
+
+func (c *cluster) check(err error) {
+	c.t.Helper()
+	if err != nil {
+		c.t.Fatal(err)
 	}
 }
 
@@ -177,57 +172,19 @@ func (c *cluster) inside(args ...string) []string {
 	return append([]string{"nsenter", "-t", strconv.Itoa(c.space.Process.Pid), "-n", "--"}, args...)
 }
 
-func (c *cluster) startNode(i, n int, env []string) {
-	c.t.Helper()
-	nd := &node{addr: c.address(i), dir: filepath.Join(c.dir, fmt.Sprintf("n%d", i+1))}
-	if err := os.MkdirAll(nd.dir, 0o700); err != nil {
-		c.t.Fatal(err)
-	}
-	args := []string{lookup(env, envBinary, c.bin), "server", "--name", fmt.Sprintf("n%d", i+1), "--s3", nd.addr + ":9000", "--admin", nd.addr + ":9001", "--internode", nd.addr + ":9002",
-		"--gossip", nd.addr + ":7946"}
-	switch {
-	case n > 1 && i == 0:
-		args = append(args, "--bootstrap-expect", strconv.Itoa(n))
-	case i > 0:
-		file := filepath.Join(c.dir, fmt.Sprintf("token%d", i))
-		c.poll("a join token", func() error {
-			cmd := c.inside(c.bin, "cluster", "token", "--dir", c.nodes[0].dir)
-			out, err := exec.Command(cmd[0], cmd[1:]...).Output()
-			if err == nil {
-				err = os.WriteFile(file, out, 0o600)
-			}
-			return err
-		})
-		args = append(args, "--join", c.address(0), "--token-file", file)
-	}
-	c.nodes = append(c.nodes, nd)
-	c.run(nd, append(args, nd.dir), env)
-}
-
-func (c *cluster) run(nd *node, args, env []string) {
-	args = c.inside(args...)
-	nd.cmd, nd.log, nd.done = exec.Command(args[0], args[1:]...), nd.dir+".log", make(chan struct{})
-	log, err := os.OpenFile(nd.log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
-	if err != nil {
-		c.t.Fatal(err)
-	}
-	defer log.Close() // the process has its own
+func (c *cluster) addNode(i int, env []string) {
+	name := fmt.Sprint("n", i+1)
+	nd := &node{addr: c.address(i), dir: filepath.Join(c.dir, name)}
+	device := double.Env(nil, double.Lib(), c.fabric, lookup(env, double.EnvDevices, "mlx5_0@"+nd.addr))
 	// LD_PRELOAD has to reach objstore through nsenter, which is not set-user-id.
-	nd.cmd.Env = append(double.Env(cleanEnv(), double.Lib(), c.fabric, lookup(env, double.EnvDevices, "mlx5_0@"+nd.addr)), append([]string{double.EnvFaults + "=" + nd.faults(), "OBJ_DRIVE_BALLAST_BYTES=4MiB", "OBJ_META_GROUPS=2",
-		"OBJ_DRIVE_RESERVE_BYTES=16MiB"}, env...)...)
-	nd.cmd.Stdout, nd.cmd.Stderr = log, log
-	nd.cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	if err := nd.cmd.Start(); err != nil {
-		c.t.Fatal(err)
-	}
-	go func() {
-		defer close(nd.done)
-		nd.cmd.Wait()
-	}()
+	nd.Node = &testcluster.Node{Name: name, Binary: lookup(env, envBinary, c.bin), Host: nd.addr, Dirs: []string{nd.dir}, Prefix: c.inside(),
+		Env: slices.Concat(device, []string{double.EnvFaults + "=" + nd.faults(), "OBJ_DRIVE_BALLAST_BYTES=4MiB", "OBJ_META_GROUPS=2",
+			"OBJ_DRIVE_RESERVE_BYTES=16MiB"}, env)}
+	c.nodes, c.servers.Nodes = append(c.nodes, nd), append(c.servers.Nodes, nd.Node)
 }
 
 // envBinary names another objstore binary for a node.
-const envBinary = "E2E_BINARY"
+const envBinary = "E2E_NODE_BINARY"
 
 // lookup returns the last value of a variable in env, or fallback.
 func lookup(env []string, name, fallback string) string {
@@ -237,16 +194,6 @@ func lookup(env []string, name, fallback string) string {
 		}
 	}
 	return fallback
-}
-
-func cleanEnv() []string {
-	var out []string
-	for _, kv := range os.Environ() {
-		if !strings.HasPrefix(kv, "OBJ_") && !strings.HasPrefix(kv, "AWS_") {
-			out = append(out, kv)
-		}
-	}
-	return out
 }
 
 func (c *cluster) credentials() {
@@ -265,37 +212,21 @@ func (c *cluster) credentials() {
 	})
 }
 
-func (c *cluster) ready(nd *node) {
-	c.poll("readiness of "+nd.addr, func() error {
-		select {
-		case <-nd.done:
-			c.t.Fatalf("%s ended:\n%s", nd.addr, tail(nd.said()))
-		default:
-		}
-		_, err := httpGet(nd.url() + "/-/ready")
-		return err
-	})
-}
-
+// stop accepts any exit status: a node that a test has damaged may report it.
 func (c *cluster) stop() {
-	clock := patience.Start()
-	for _, nd := range c.nodes {
-		nd.cmd.Process.Signal(syscall.SIGTERM)
+	running := c.servers.Running()
+	for _, n := range running {
+		n.Process.Signal(syscall.SIGTERM)
 	}
-	for _, nd := range c.nodes {
-		select {
-		case <-nd.done:
-			if d := clock.Elapsed(); d > stopWithin {
-				c.t.Errorf("%s took %s to stop, expected at most %s", nd.addr, d.Round(time.Millisecond), stopWithin)
-			}
-		case <-time.After(patience.Limit):
-			c.t.Errorf("%s did not stop", nd.addr)
-			nd.cmd.Process.Kill()
-			<-nd.done
+	clock := patience.Start()
+	for _, n := range running {
+		if err := n.Process.Wait(); err != nil {
+			c.t.Errorf("stop %s: %v", n.Name, err)
 		}
-		if c.t.Failed() {
-			c.t.Logf("%s:\n%s", nd.addr, tail(nd.said()))
-		}
+		n.Kill()
+	}
+	if took := clock.Elapsed(); took.Own > stopWithin {
+		c.t.Errorf("the nodes took %s to stop, expected at most %s", took.Wall, stopWithin)
 	}
 	double.SetFaults(c.fabric)
 	for _, nd := range c.nodes { // while it is there the next cluster's node at this address looks at no other
@@ -305,26 +236,10 @@ func (c *cluster) stop() {
 	}
 }
 
-func tail(s string) string { return s[max(0, len(s)-6000):] }
-
 // poll calls f until it succeeds, as long as there is patience.
 func (c *cluster) poll(what string, f func() error) {
 	c.t.Helper()
-	deadline, tick := time.Now().Add(patience.Limit), time.NewTicker(50*time.Millisecond)
-	defer tick.Stop()
-	for {
-		err := f()
-		if err == nil {
-			return
-		}
-		if time.Now().After(deadline) {
-			for _, nd := range c.nodes {
-				c.t.Logf("%s:\n%s", nd.addr, tail(nd.said()))
-			}
-			c.t.Fatalf("waiting for %s: %v", what, err)
-		}
-		<-tick.C
-	}
+	c.check(c.servers.Await(c.t.Context(), what, f))
 }
 
 func (c *cluster) faults(lines ...string) {

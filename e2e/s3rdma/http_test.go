@@ -40,8 +40,7 @@ type answer struct {
 	reply, count, etag, ranged string
 	header                     http.Header
 	body                       []byte
-	took                       time.Duration
-	own                        time.Duration // of it, what no busy machine explains (internal/patience)
+	took                       patience.Span
 }
 
 func (a answer) bytes() int {
@@ -53,7 +52,7 @@ func (a answer) bytes() int {
 }
 
 func (a answer) String() string {
-	return fmt.Sprintf("status %d, reply %q, bytes %q, ETag %q, Content-Range %q, body %.300q, %v", a.status, a.reply, a.count, a.etag, a.ranged, a.body, a.took)
+	return fmt.Sprintf("status %d, reply %q, bytes %q, ETag %q, Content-Range %q, body %.300q, %v", a.status, a.reply, a.count, a.etag, a.ranged, a.body, a.took.Wall)
 }
 
 func (a answer) is(reply ...string) bool { return slices.Contains(reply, a.reply) }
@@ -103,7 +102,7 @@ func (c *cluster) rawAfter(ctx context.Context, i int, from, first, method, path
 		return conn, err
 	}
 	cl := http.Client{Timeout: hangs, Transport: &http.Transport{DialContext: dial, DisableKeepAlives: true, DisableCompression: true}}
-	began, clock := time.Now(), patience.Start()
+	clock := patience.Start()
 	resp, err := cl.Do(r)
 	if err != nil {
 		return answer{}, err
@@ -111,7 +110,7 @@ func (c *cluster) rawAfter(ctx context.Context, i int, from, first, method, path
 	defer resp.Body.Close()
 	text, err := io.ReadAll(resp.Body)
 	return answer{status: resp.StatusCode, reply: resp.Header.Get("x-amz-rdma-reply"), count: resp.Header.Get("x-amz-rdma-bytes-transferred"),
-		etag: strings.Trim(resp.Header.Get("Etag"), `"`), ranged: resp.Header.Get("Content-Range"), header: resp.Header, body: text, took: time.Since(began), own: clock.Elapsed()}, err
+		etag: strings.Trim(resp.Header.Get("Etag"), `"`), ranged: resp.Header.Get("Content-Range"), header: resp.Header, body: text, took: clock.Elapsed()}, err
 }
 
 // unsigned sends a PUT whose token came after the signature.

@@ -119,7 +119,7 @@ func TestTheServersClassIsOnTheWire(t *testing.T) {
 	}
 	kinds := map[string]bool{}
 	for _, a := range accesses {
-		if a.By != c.nodes[0].cmd.Process.Pid {
+		if a.By != c.nodes[0].Process.PID() {
 			continue
 		}
 		kinds[a.Transport+" "+a.Op] = true

@@ -125,18 +125,13 @@ func TestAClientOrServerThatDiesLeavesNothingHalf(t *testing.T) {
 			}
 			return nil
 		})
-		if err := c.nodes[0].cmd.Process.Kill(); err != nil {
-			t.Fatal(err)
-		}
-		<-c.nodes[0].done
+		c.nodes[0].Kill()
 		if err := <-done; err == nil {
 			t.Error("the PUT succeeded")
 		}
 		c.faults()
-		nd := c.nodes[0]
-		c.run(nd, append([]string{c.bin, "server", "--name", "n1", "--s3", nd.addr + ":9000", "--admin", nd.addr + ":9001", "--internode", nd.addr + ":9002",
-			"--gossip", nd.addr + ":7946"}, nd.dir), nil)
-		c.ready(nd)
+		c.check(c.nodes[0].Start())
+		c.check(c.servers.AwaitReady(t.Context()))
 		c.absent("half")
 		clear(b.Bytes())
 		c.poll("a GET", func() error {

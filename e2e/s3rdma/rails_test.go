@@ -12,6 +12,7 @@ import (
 
 	"objstore/client"
 	"objstore/internal/sigv4"
+	"objstore/internal/testcluster"
 	"objstore/internal/verbs/double"
 )
 
@@ -224,7 +225,7 @@ func TestAPartitionMismatchIsInTheDefaultLog(t *testing.T) {
 	})
 	c.poll("a warning", func() error {
 		if log := c.nodes[3].said(); !strings.Contains(log, "path_failed") || !strings.Contains(log, "set OBJ_RDMA_PKEY") {
-			return fmt.Errorf("node 4 logged:\n%s", tail(log))
+			return fmt.Errorf("node 4 logged:\n%s", testcluster.Tail(log))
 		}
 		return nil
 	})

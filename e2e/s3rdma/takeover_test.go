@@ -44,9 +44,10 @@ func (c *placedCluster) begin(gateway int, key string, size int) <-chan got {
 // whole expects an answer in time that brought everything.
 func (c *placedCluster) whole(t *testing.T, g got, body []byte) {
 	t.Helper()
-	if g.err != nil || g.status != 200 || g.reply != "200" || g.bytes() != len(body) || g.own > answeredBy {
-		t.Fatalf("%v, %v, expected 200 within %v", g.answer, g.err, answeredBy)
+	if g.err != nil || g.status != 200 || g.reply != "200" || g.bytes() != len(body) {
+		t.Fatalf("%v, %v, expected 200", g.answer, g.err)
 	}
+	g.took.Within(t, answeredBy, "the answer")
 	holds(t, "the body", c.b, body)
 }
 
@@ -57,7 +58,7 @@ func inTime(t *testing.T, ask func() got) got {
 	const tries = 5
 	for try := 1; ; try++ {
 		g := ask()
-		if g.err != nil || g.status < 500 || g.took < dc.PostWindow || try == tries {
+		if g.err != nil || g.status < 500 || g.took.Wall < dc.PostWindow || try == tries {
 			return g
 		}
 		t.Logf("try %d took too long: %v", try, g.answer)
@@ -192,7 +193,7 @@ func (c *placedCluster) takeOver(t *testing.T, r *rand.ChaCha8) {
 		c.nodeFaults(victim)
 	})
 	t.Run("it was stopped before it read its orders, and goes on after the answer", func(t *testing.T) {
-		p := c.nodes[victim].cmd.Process
+		p := c.nodes[victim].Process.Cmd.Process
 		var g got
 		for declined := 0; ; declined++ {
 			c.healthy(t, gateway, "there", body, 0, n)
@@ -222,7 +223,7 @@ func (c *placedCluster) takeOver(t *testing.T, r *rand.ChaCha8) {
 	t.Run("it is stopped in the middle", func(t *testing.T) {
 		c.healthy(t, gateway, "there", body, 0, n)
 		c.rested(victim)
-		p := c.nodes[victim].cmd.Process
+		p := c.nodes[victim].Process.Cmd.Process
 		g := inTime(t, func() got {
 			c.nodeFaults(victim, "delay write 1500 -1")
 			done := c.leased(victim, func() <-chan got { return c.begin(gateway, "there", n) })
@@ -232,9 +233,10 @@ func (c *placedCluster) takeOver(t *testing.T, r *rand.ChaCha8) {
 			p.Signal(syscall.SIGCONT)
 			return g
 		})
-		if g.err != nil || g.status != 200 || g.own > answeredBy {
-			t.Fatalf("%v, %v, expected 200 within %v", g.answer, g.err, answeredBy)
+		if g.err != nil || g.status != 200 {
+			t.Fatalf("%v, %v, expected 200", g.answer, g.err)
 		}
+		g.took.Within(t, answeredBy, "the answer")
 		holds(t, "the body", c.b, body)
 	})
 	t.Run("the client hangs up", func(t *testing.T) {
@@ -295,10 +297,7 @@ func (c *placedCluster) takeOver(t *testing.T, r *rand.ChaCha8) {
 		c.rested(victim)
 		c.nodeFaults(victim, "delay write 1500 -1")
 		done := c.leased(victim, func() <-chan got { return c.begin(gateway, "there", n) })
-		if err := c.nodes[victim].cmd.Process.Kill(); err != nil {
-			t.Fatal(err)
-		}
-		<-c.nodes[victim].done
+		c.nodes[victim].Kill()
 		c.whole(t, <-done, body)
 		c.reused(n, time.Second)
 		c.poll("a GET, known to be dead or not", func() error {
@@ -320,10 +319,7 @@ func (c *placedCluster) takeOver(t *testing.T, r *rand.ChaCha8) {
 			c.moved.next()
 			return c.begin(asked, key, n)
 		})
-		if err := c.nodes[asked].cmd.Process.Kill(); err != nil {
-			t.Fatal(err)
-		}
-		<-c.nodes[asked].done
+		c.nodes[asked].Kill()
 		if g := <-done; g.err == nil {
 			t.Fatalf("an answer came: %v", g.answer)
 		}

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"strings"
+	"testing"
 	"time"
 )
 
@@ -27,13 +28,43 @@ func Start() Clock {
 	return Clock{time.Now(), w, err == nil}
 }
 
-// Elapsed is the time since Start by this clock. It stays 0 where the kernel does not count.
-func (c Clock) Elapsed() time.Duration {
+// Span is a time measured by a Clock.
+type Span struct {
+	Wall time.Duration
+	Own  time.Duration // Wall less the waiting; all of Wall where the kernel does not count
+}
+
+// Elapsed returns the time since Start.
+func (c Clock) Elapsed() Span {
+	wall := time.Since(c.began)
 	now, err := waited()
 	if err != nil || !c.known {
-		return 0
+		return Span{wall, wall}
 	}
-	return max(0, time.Since(c.began)-(now-c.waited))
+	return Span{wall, max(0, wall-(now-c.waited))}
+}
+
+// T is the part of testing.T that Within uses.
+type T interface {
+	Helper()
+	Errorf(format string, args ...any)
+	Run(name string, f func(*testing.T)) bool
+}
+
+// Within checks a time limit that the product promises. A busy machine can explain a late result,
+// but cannot show that the promise was kept, so that case is reported as a skipped subtest. Tests
+// that are about a limit run alone (scripts/test), where it is rare.
+func (s Span) Within(t T, limit time.Duration, what string) {
+	t.Helper()
+	wall := s.Wall.Round(time.Millisecond)
+	switch {
+	case s.Own > limit:
+		t.Errorf("%s took %s, expected at most %s", what, wall, limit)
+	case s.Wall > limit:
+		t.Run(fmt.Sprintf("%s took %s of %s", what, wall, limit), func(t *testing.T) {
+			t.Skip("the machine was too busy to check a time limit")
+		})
+	}
 }
 
 func waited() (sum time.Duration, err error) {

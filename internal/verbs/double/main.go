@@ -28,25 +28,35 @@ func Main(m *testing.M, devices string, addresses ...string) int {
 	root, err := os.MkdirTemp("", "rdma-double-")
 	if err == nil {
 		defer os.RemoveAll(root)
-		err = Build(filepath.Join(root, "lib"))
-	}
-	if err == nil {
-		err = probeNamespace()
+		err = Prepare(filepath.Join(root, "lib"))
 	}
 	if err == nil {
 		err = os.MkdirAll(filepath.Join(root, "fabric"), 0o700)
 	}
 	if err != nil {
-		if os.Getenv("CI") == "true" {
-			fmt.Fprintln(os.Stderr, "double: CI requires the emulated device:", err)
-			return 1
-		}
-		if os.Setenv(envSkip, err.Error()) != nil {
-			return 1
-		}
-		return m.Run()
+		return Absent(m, err)
 	}
 	return again(root, devices)
+}
+
+// Prepare builds the device into lib, and checks that this user can create a network namespace.
+func Prepare(lib string) error {
+	if err := Build(lib); err != nil {
+		return err
+	}
+	return probeNamespace()
+}
+
+// Absent runs m without the device, so that Need skips with the reason. With CI=true it fails.
+func Absent(m *testing.M, reason error) int {
+	if os.Getenv("CI") == "true" {
+		fmt.Fprintln(os.Stderr, "double: CI requires the emulated device:", reason)
+		return 1
+	}
+	if os.Setenv(envSkip, reason.Error()) != nil {
+		return 1
+	}
+	return m.Run()
 }
 
 // again runs this program once more with the double.
