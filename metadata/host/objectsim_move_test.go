@@ -52,7 +52,11 @@ func TestTheSimulatedMovesNeedEveryGuard(t *testing.T) {
 	}
 	for _, g := range []guard{guardMinEpoch, guardVerify, guardLanding, guardDeleteFence, guardSweep} {
 		t.Run(string(g), func(t *testing.T) {
-			for seed := uint64(1); seed <= 200; seed++ {
+			first := uint64(1)
+			if g == guardLanding {
+				first = 26 // the first seed that is known to need it; each seed takes most of a second
+			}
+			for seed := first; seed < first+200; seed++ {
 				if err := runMoves(seed, &moveSim{did: map[moveEvent]int{}, without: g}); err != nil {
 					if t.Logf("seed %d: %v", seed, err); !strings.Contains(err.Error(), "invariant") {
 						t.Error("expected a broken invariant")
