@@ -5,16 +5,14 @@ import (
 	"fmt"
 	"path/filepath"
 	"regexp"
-	"strconv"
 	"testing"
-
-	"objstore/shard/shardtest"
 )
 
 const (
 	devDiskMiB = 3072
 	devObjects = 4 // of 4 MiB: two shards of 2 MiB each, and as much parity
 	devShard   = 2 << 20
+	drainMark  = "the-drain-begins" // only the fifth node's metrics follow this line
 )
 
 // devScript runs a dev cluster on the address that has RDMA, puts a few large objects, and shows what carried them. Then
@@ -31,6 +29,7 @@ status=0
 timeout 240 %[1]s pfc-check cluster --dir /data/dev --lldp 0 --active --duration 500ms --all n1 n2 || status=$?
 echo "pfc-check ended with $status"
 curl -sf -m 60 http://10.77.0.1:9001/metrics | grep '^objstore_pfc_'
+echo ` + drainMark + `
 %[1]s admin rebalance pause --dir /data/dev
 %[1]s dev add --dir /data/dev
 metrics() { curl -sf -m 60 http://10.77.0.1:9041/metrics; }
@@ -42,13 +41,6 @@ metrics | grep -E '^objstore_shard_(bytes_total\{op="repair"|fallback_total)'
 kill $dev; wait $dev
 echo "dev ended with $?"
 `
-
-// Bytes by transport, and fallbacks by reason.
-var (
-	putBytes    = regexp.MustCompile(`objstore_shard_bytes_total\{op="put",transport="(\w+)"\} (\S+)`)
-	movedByRDMA = regexp.MustCompile(`objstore_shard_bytes_total\{op="repair",transport="rdma"\} [1-9]\S*`)
-	fallbacks   = regexp.MustCompile(`objstore_shard_fallback_total\{reason="(\w+)"\} [1-9]`)
-)
 
 // pfcLines are what pfc-check says of an emulated device through two nodes that have RDMA on: own queue pairs and
 // objstore's transport carry what they are given, nothing is lost, and what rxe cannot show is UNKNOWN, never PASS. On a machine
@@ -76,26 +68,8 @@ func TestADevClusterCarriesLargeShardsByRDMA(t *testing.T) {
 	if err != nil {
 		t.Fatalf("%v:\n%s", err, out)
 	}
-	sum := map[string]float64{}
-	for _, m := range putBytes.FindAllStringSubmatch(string(out), -1) {
-		v, err := strconv.ParseFloat(m[2], 64)
-		if err != nil {
-			t.Fatal(err)
-		}
-		sum[m[1]] += v
-	}
-	starved := false
-	for _, m := range fallbacks.FindAllStringSubmatch(string(out), -1) {
-		if starved = true; !shardtest.Starved(m[1]) {
-			t.Errorf("a fallback without a fault: %s", m[1])
-		}
-	}
-	if local, byRDMA, byTCP := sum["local"], sum["rdma"], sum["tcp"]; byTCP != 0 && !starved || local < devShard || byRDMA+byTCP != 3*local || byRDMA <= byTCP {
-		t.Errorf("put bytes by transport: %v, expected local, three times as many by rdma, and none by tcp without a reason:\n%s", sum, out)
-	}
-	moved := movedByRDMA.Find(out)
-	if t.Logf("the drain: %s", moved); moved == nil && !starved {
-		t.Errorf("the new node copied no shard by RDMA:\n%s", out)
+	if err := checkTransports(string(out)); err != nil {
+		t.Errorf("%v:\n%s", err, out)
 	}
 	for _, line := range pfcLines() {
 		if !regexp.MustCompile(line).Match(out) {
