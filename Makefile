@@ -127,7 +127,7 @@ bench-peer: binary
 	$(GO) run ./scripts/bench -binary bin/objstore -preset large -peer '$(or $(PEER),$(error set PEER to the path of a MinIO server binary))' $(BENCH_ARGS)
 
 bench-scale: binary
-	$(GO) run ./scripts/bench-scale -binary bin/objstore $(BENCH_ARGS)
+	$(GO) run ./scripts/bench -binary bin/objstore -preset scale $(BENCH_ARGS)
 	$(GO) test -run '^$$' -bench IndexScale -benchtime 5x ./shard/store
 
 # Needs root for network namespaces of its own, and a machine with nothing else to do (docs/performance.md).

@@ -4,5 +4,5 @@
 //
 // config.go says what to run, conn.go is the HTTP client, request.go makes signed requests, worker.go issues one
 // operation after another, prepare.go makes and removes objects, run.go puts it together, hist.go keeps latencies in
-// bounded memory. Nothing here may import a server package.
+// bounded memory, batch.go sends a fixed number of requests. Nothing here may import a server package.
 package loadgen

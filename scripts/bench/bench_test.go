@@ -10,20 +10,13 @@ import (
 )
 
 func TestProcFilesAreRead(t *testing.T) {
-	stat := "42 (a) b (c) S 1 2 3 4 5 6 7 8 9 10 150 50 0 0 20 0"
-	if got, err := parseStat([]byte(stat)); err != nil || got != 2 {
-		t.Errorf("CPU seconds %v, %v", got, err)
-	}
-	if _, err := parseStat([]byte("42 (x) S 1")); err == nil {
-		t.Error("a short line was accepted")
-	}
 	if got, err := parseStatus("VmPeak:\t  9 kB\nVmHWM:\t    2048 kB\n"); err != nil || got != 2<<20 {
 		t.Errorf("peak %v, %v", got, err)
 	}
 	if _, err := parseStatus("Name: x\n"); err == nil {
 		t.Error("a status without VmHWM was accepted")
 	}
-	if cpu, err := cpuSeconds(os.Getpid()); err != nil || cpu < 0 {
+	if cpu, err := cpuSeconds(os.Getpid()); err != nil || cpu <= 0 {
 		t.Errorf("own CPU %v, %v", cpu, err)
 	}
 	if peak, err := peakBytes(os.Getpid()); err != nil || peak < 1<<20 {

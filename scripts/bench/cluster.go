@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	upTimeout   = 75 * time.Second
+	upTimeout   = 2 * time.Minute
 	downTimeout = 15 * time.Second
 	benchNodes  = 4
 )
@@ -26,10 +26,9 @@ type cluster struct {
 }
 
 // startObjstore runs objstore dev and waits for its dev.json.
-func startObjstore(ctx context.Context, binary, dir string, basePort int, l layout, tls string) (*cluster, error) {
+func startObjstore(ctx context.Context, binary, dir string, basePort int, l layout, env ...string) (*cluster, error) {
 	cmd := exec.Command(binary, "dev", "--dir", dir, "--nodes", strconv.Itoa(l.Nodes), "--drives", strconv.Itoa(l.Drives), "--base-port", strconv.Itoa(basePort))
-	cmd.Env = append([]string{"OBJ_DRIVE_SEGMENT_BYTES=auto"}, os.Environ()...) // measure a server's segments, not dev's small ones
-	cmd.Env = append(cmd.Env, "OBJ_SHARD_TLS="+tls)
+	cmd.Env = append(os.Environ(), env...)
 	cmd.Stderr = os.Stderr
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGTERM, Setpgid: true}
 	if err := cmd.Start(); err != nil {

@@ -6,6 +6,7 @@
 // main.go has the flags and the order of runs, cells.go the workloads, and measure.go one run. cluster.go and minio.go
 // start the servers, proc.go reads their resource use, and profile.go saves CPU profiles. drive.go measures the raw
 // drive and evicts files from the page cache. report.go, compare.go and chart.go write the results.
+// scale.go and scalebucket.go are -preset scale, which compares the cost of a request in a small and a large bucket.
 package main
 
 import (
@@ -44,6 +45,7 @@ type options struct {
 	peer     string
 	baseline string
 	profile  string
+	scale    scaleOptions
 }
 
 func main() {
@@ -68,18 +70,21 @@ func parseFlags(args []string) (*options, error) {
 	parse.IntVar(fs, &o.basePort, "base-port", 9400, "first port of the clusters")
 	parse.Var(fs, &o.sizes, "sizes", "4KiB,128KiB,1MiB,10MiB,64MiB", parse.List(parse.Size), "object sizes")
 	parse.Var(fs, &o.conc, "concurrency", "1,8,32", parse.List(parse.IntIn(1, math.MaxInt32)), "numbers of connections")
-	parse.Var(fs, &o.ops, "ops", "put,get,head,delete,list", parse.List(parse.Choice("put", "get", opColdGet, "head", "delete", "list")), "operations; get-cold reads objects that are not in the page cache")
+	parse.Var(fs, &o.ops, "ops", "put,get,head,delete,list", parse.List(parse.Choice("put", "get", opColdGet, "head", "delete", "list", opOverwrite)),
+		"operations; get-cold reads objects that are not in the page cache. With -preset scale: "+scaleOps+", in the order given")
 	parse.Var(fs, &o.tls, "tls", "off,on", parse.List(parse.Choice("on", "off")), "values of OBJ_SHARD_TLS")
 	parse.IntVar(fs, &o.runs, "runs", 3, "runs of each cell, interleaved; the median is reported")
 	parse.DurationVar(fs, &o.duration, "duration", 4*time.Second, "length of a run")
 	parse.IntVar(fs, &o.listKeys, "list-keys", 100_000, "keys of the bucket that is listed")
 	parse.Var(fs, &o.layouts, "layouts", "4x1", parse.List(parseLayout), "clusters, as nodes x drives per node: 4x1, 4x1-one-gateway, 1x4 or 1x1")
-	parse.Var(fs, &o.preset, "preset", "", parse.Choice(presetLarge), "large: the large-object workloads, instead of -sizes, -concurrency, -ops and -layouts")
+	parse.Var(fs, &o.preset, "preset", "", parse.Choice(presetLarge, presetScale),
+		"large: the large-object workloads, instead of -sizes, -concurrency, -ops and -layouts. scale: CPU per request in a small and a large bucket")
 	parse.Var(fs, &o.peer, "peer", "", parse.Path, "a MinIO server binary to compare with")
 	parse.Var(fs, &o.baseline, "baseline", "", parse.Path, "another objstore binary to compare with")
 	parse.Var(fs, &o.profile, "profile", "", parse.Path, "folder for a CPU profile of each node in each run of -binary")
 	goFlags := flag.NewFlagSet("bench", flag.ContinueOnError) // accepts -name as well as --name
 	fs.VisitAll(func(f *pflag.Flag) { goFlags.Var(f.Value, f.Name, f.Usage) })
+	scaleOnly := o.scale.define(goFlags)
 	if err := goFlags.Parse(args); err != nil {
 		return nil, err
 	}
@@ -89,14 +94,10 @@ func parseFlags(args []string) (*options, error) {
 	if len(o.sizes) == 0 || len(o.conc) == 0 || len(o.tls) == 0 || len(o.ops) == 0 || len(o.layouts) == 0 {
 		return nil, errors.New("-sizes, -concurrency, -ops, -layouts and -tls each need at least one value")
 	}
-	var conflict error
-	goFlags.Visit(func(f *flag.Flag) {
-		if o.preset != "" && slices.Contains([]string{"sizes", "concurrency", "ops", "layouts"}, f.Name) {
-			conflict = fmt.Errorf("-preset selects the workloads; remove it or -%s", f.Name)
-		}
-	})
-	if conflict != nil {
-		return nil, conflict
+	var given []string
+	goFlags.Visit(func(f *flag.Flag) { given = append(given, f.Name) })
+	if err := o.applyPreset(given, scaleOnly); err != nil {
+		return nil, err
 	}
 	if o.runs < 1 || o.duration <= 0 || o.listKeys < 1 {
 		return nil, fmt.Errorf("runs %d, duration %s, list-keys %d: expected more than 0", o.runs, o.duration, o.listKeys)
@@ -113,7 +114,29 @@ func parseFlags(args []string) (*options, error) {
 	return o, nil
 }
 
+// applyPreset refuses the given flags that the preset would ignore.
+func (o *options) applyPreset(given, scaleOnly []string) error {
+	if o.preset == presetScale {
+		return o.applyScale(given, scaleOnly)
+	}
+	for _, name := range given {
+		if slices.Contains(scaleOnly, name) {
+			return fmt.Errorf("-%s needs -preset scale", name)
+		}
+		if o.preset != "" && slices.Contains([]string{"sizes", "concurrency", "ops", "layouts"}, name) {
+			return fmt.Errorf("-preset selects the workloads; remove it or -%s", name)
+		}
+	}
+	if slices.Contains(o.ops, opOverwrite) {
+		return errors.New("-ops overwrite needs -preset scale")
+	}
+	return nil
+}
+
 func run(ctx context.Context, o *options) error {
+	if o.preset == presetScale {
+		return runScale(ctx, o)
+	}
 	rep := newReport(o)
 	if err := rep.readVersions(ctx, o); err != nil {
 		return err

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -80,13 +81,16 @@ func (s *session) run(ctx context.Context, o *options) (err error) {
 
 func (s *session) start(ctx context.Context, o *options, dir string) (*cluster, error) {
 	l := s.cells[0].layout
+	// Measure a server's segments, not dev's small ones.
+	segment := cmp.Or(os.Getenv("OBJ_DRIVE_SEGMENT_BYTES"), "auto")
+	env := []string{"OBJ_DRIVE_SEGMENT_BYTES=" + segment, "OBJ_SHARD_TLS=" + s.tls}
 	switch s.store {
 	case storePeer:
 		return startMinIO(ctx, o.peer, dir, o.basePort, l)
 	case storeBaseline:
-		return startObjstore(ctx, o.baseline, dir, o.basePort, l, s.tls)
+		return startObjstore(ctx, o.baseline, dir, o.basePort, l, env...)
 	}
-	return startObjstore(ctx, o.binary, dir, o.basePort, l, s.tls)
+	return startObjstore(ctx, o.binary, dir, o.basePort, l, env...)
 }
 
 // prepare creates the objects that l reads, and runs l briefly so that the nodes allocate their buffers and connect.

@@ -1,19 +1,16 @@
 package main
 
 import (
-	"bytes"
 	"fmt"
 	"os"
 	"strconv"
 	"strings"
+	"time"
 
 	"golang.org/x/sys/unix"
 
 	"objstore/cmd/objstore/devcluster"
 )
-
-// ticksPerSecond is USER_HZ, which Linux fixes at 100 for every architecture that Go knows.
-const ticksPerSecond = 100
 
 // usage is what the processes have used so far.
 type usage struct {
@@ -48,31 +45,15 @@ func readUsage(s *devcluster.State) (usage, error) {
 	return u, err
 }
 
-// cpuSeconds reads utime and stime of /proc/PID/stat (proc_pid_stat(5)): fields 14 and 15. The name in field 2 may
-// hold blanks, so counting begins behind its closing parenthesis.
+// cpuSeconds returns a process's user and system time. It reads the CPU clock, because the 10 ms
+// ticks of /proc/PID/stat are too coarse to tell when a server is idle.
 func cpuSeconds(pid int) (float64, error) {
-	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
-	if err != nil {
-		return 0, err
+	clock := int32(^pid<<3 | 2) // as clock_getcpuclockid(3) computes it
+	var t unix.Timespec
+	if err := unix.ClockGettime(clock, &t); err != nil {
+		return 0, fmt.Errorf("read the CPU time of process %d: %w", pid, err)
 	}
-	return parseStat(b)
-}
-
-func parseStat(b []byte) (float64, error) {
-	fields := strings.Fields(string(b[bytes.LastIndexByte(b, ')')+1:]))
-	const utime, stime = 14 - 3, 15 - 3
-	if len(fields) <= stime {
-		return 0, fmt.Errorf("proc stat: read %d fields, expected more than %d", len(fields), stime)
-	}
-	var ticks uint64
-	for _, i := range []int{utime, stime} {
-		n, err := strconv.ParseUint(fields[i], 10, 64)
-		if err != nil {
-			return 0, fmt.Errorf("proc stat: field %d: %w", i+3, err)
-		}
-		ticks += n
-	}
-	return float64(ticks) / ticksPerSecond, nil
+	return time.Duration(t.Nano()).Seconds(), nil
 }
 
 // peakBytes reads VmHWM, the largest resident set since the start or the last resetPeaks.
