@@ -5,18 +5,17 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"os/exec"
+	"path/filepath"
 	"strconv"
-	"syscall"
 	"time"
 
 	"objstore/cmd/objstore/devcluster"
+	"objstore/internal/testcluster"
 )
 
 const (
-	upTimeout   = 2 * time.Minute
-	downTimeout = 15 * time.Second
-	benchNodes  = 4
+	upTimeout  = 75 * time.Second
+	benchNodes = 4
 )
 
 // cluster is a running store.
@@ -25,42 +24,23 @@ type cluster struct {
 	stop func() error
 }
 
-// startObjstore runs objstore dev and waits for its dev.json.
+// startObjstore runs objstore dev and waits until it is ready. The nodes get this process's
+// environment, so that any setting can be measured, followed by env.
 func startObjstore(ctx context.Context, binary, dir string, basePort int, l layout, env ...string) (*cluster, error) {
-	cmd := exec.Command(binary, "dev", "--dir", dir, "--nodes", strconv.Itoa(l.Nodes), "--drives", strconv.Itoa(l.Drives), "--base-port", strconv.Itoa(basePort))
-	cmd.Env = append(os.Environ(), env...)
-	cmd.Stderr = os.Stderr
-	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGTERM, Setpgid: true}
-	if err := cmd.Start(); err != nil {
+	if err := os.MkdirAll(filepath.Dir(dir), 0o755); err != nil {
 		return nil, err
 	}
-	exited := make(chan error, 1)
-	go func() { exited <- cmd.Wait() }()
-	stop := func() error {
-		cmd.Process.Signal(syscall.SIGTERM)
-		select {
-		case err := <-exited:
-			return err
-		case <-time.After(downTimeout):
-			cmd.Process.Kill()
-			return fmt.Errorf("objstore dev did not stop within %s", downTimeout)
-		}
+	dev := &testcluster.Dev{Binary: binary, Dir: dir, Host: "127.0.0.1", Port: basePort,
+		Env: append(os.Environ(), env...), Args: []string{"--nodes", strconv.Itoa(l.Nodes), "--drives", strconv.Itoa(l.Drives)}}
+	if err := dev.Start(ctx); err != nil {
+		return nil, err
 	}
-	deadline := time.Now().Add(upTimeout)
-	for {
-		s, err := devcluster.ReadState(dir)
-		if err == nil {
-			return &cluster{State: s, stop: stop}, nil
+	process := dev.Process
+	return &cluster{State: &dev.State, stop: func() error {
+		err := dev.Stop()
+		if !process.Cmd.ProcessState.Success() {
+			err = errors.Join(err, fmt.Errorf("objstore dev: %w", process.Err()))
 		}
-		select {
-		case e := <-exited:
-			return nil, fmt.Errorf("objstore dev ended: %w", e)
-		case <-ctx.Done():
-			return nil, errors.Join(ctx.Err(), stop())
-		case <-time.After(100 * time.Millisecond):
-		}
-		if time.Now().After(deadline) {
-			return nil, errors.Join(err, stop())
-		}
-	}
+		return errors.Join(err, os.Remove(dir+".log"))
+	}}, nil
 }
