@@ -6,6 +6,8 @@ import (
 	"path/filepath"
 	"regexp"
 	"testing"
+
+	"objstore/internal/testcluster"
 )
 
 const (
@@ -53,6 +55,7 @@ func pfcLines() []string {
 
 // TestADevClusterCarriesLargeShardsByRDMA: one machine, no other setting than OBJ_RDMA_INTERNODE=on.
 func TestADevClusterCarriesLargeShardsByRDMA(t *testing.T) {
+	testcluster.Soak(t)
 	if transport() != "rdma" {
 		t.Skipf("a rehearsal over %s", transport())
 	}
@@ -60,10 +63,10 @@ func TestADevClusterCarriesLargeShardsByRDMA(t *testing.T) {
 	dir := root(t)
 	needMachines(t)
 	folder := t.TempDir()
-	build(t, dir, folder)
+	binary := build(t, dir, folder)
 	ctx, cancel := context.WithTimeout(t.Context(), sideLimit+extraLimit)
 	defer cancel()
-	script := fmt.Sprintf(devScript, objstore(), devObjects)
+	script := fmt.Sprintf(devScript, binary, devObjects)
 	out, err := machines(ctx, t, dir, "-c", "2", "-d", fmt.Sprint(devDiskMiB), "-t", fmt.Sprint(int(sideLimit.Seconds())), "-o", filepath.Join(folder, "out"), "--", script)
 	if err != nil {
 		t.Fatalf("%v:\n%s", err, out)

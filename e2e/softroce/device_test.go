@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"objstore/internal/testcluster"
 )
 
 // suite is a package's own tests that need a device, run in machines as they are.
@@ -28,6 +30,7 @@ func suites() []suite {
 // TestPackagesPassTheirDeviceTests: what packages test on a device where there is one, on one machine. A test that
 // skips there is a failure: the device is there.
 func TestPackagesPassTheirDeviceTests(t *testing.T) {
+	testcluster.Soak(t)
 	t.Parallel()
 	dir := root(t)
 	needMachines(t)

@@ -7,12 +7,15 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
 	"syscall"
 	"testing"
 	"time"
+
+	"objstore/internal/testcluster"
 )
 
 const (
@@ -84,18 +87,22 @@ func needMachines(t *testing.T) {
 	}
 }
 
-// build builds the static binary, where it is not there yet, and the test binaries of packages into folder. Without symbols
-// there is less that a machine has to read.
-func build(t *testing.T, dir, folder string, packages ...string) {
+// build builds the test binaries of packages into folder, and returns a link in folder to the
+// objstore binary. Unlike the checkout's path, the link needs no quoting in shell lines.
+func build(t *testing.T, dir, folder string, packages ...string) string {
 	t.Helper()
-	goCommand(t, dir, "build", "-ldflags=-s -w", "-o", objstore(), "./cmd/objstore")
+	link := filepath.Join(folder, "objstore")
+	if err := os.Symlink(testcluster.MustBinary(t), link); err != nil {
+		t.Fatal(err)
+	}
 	buildTests(t, dir, folder, packages...)
+	return link
 }
 
 func buildTests(t *testing.T, dir, folder string, packages ...string) {
 	t.Helper()
 	for _, p := range packages {
-		goCommand(t, dir, "test", "-c", "-ldflags=-s -w", "-o", filepath.Join(folder, filepath.Base(p)+".test"), p)
+		goCommand(t, dir, "test", "-c", "-trimpath", "-buildvcs=false", "-ldflags=-s -w", "-o", filepath.Join(folder, filepath.Base(p)+".test"), p)
 	}
 }
 
@@ -126,16 +133,34 @@ func limits(t *testing.T) (all, driver time.Duration) {
 	return all, all - afterDriver
 }
 
-// TestTwoMachinesCarryShardsByRDMA runs the tests of package guest: four nodes on two machines.
+// TestShardsFallBackToTCPAndReturnToRDMA is the part of package guest that CI runs. Each node sends
+// shards by RDMA. Then, under load, the RDMA link goes down and TCP takes over until it is back.
+func TestShardsFallBackToTCPAndReturnToRDMA(t *testing.T) {
+	cases := []string{"link_down_and_up", "nothing_is_left_when_all_have_stopped"}
+	found := twoMachines(t, "^TestTwoMachines$/^("+strings.Join(cases, "|")+")$")
+	for _, name := range cases {
+		passed := func(r result) bool { return r.name == "TestTwoMachines/"+name && r.verdict == "PASS" }
+		if !slices.ContainsFunc(found, passed) {
+			t.Errorf("case %s of package guest did not run and pass", name)
+		}
+	}
+}
+
+// TestTwoMachinesCarryShardsByRDMA runs all tests of package guest, or those that SOFTROCE_RUN selects.
 func TestTwoMachinesCarryShardsByRDMA(t *testing.T) {
+	testcluster.Soak(t)
+	twoMachines(t, os.Getenv("SOFTROCE_RUN"))
+}
+
+// twoMachines runs the tests of package guest that match run: four nodes on two machines.
+func twoMachines(t *testing.T, run string) []result {
 	dir := root(t)
 	needMachines(t)
 	folder := t.TempDir()
-	build(t, dir, folder, "./e2e/softroce/guest")
+	binary := build(t, dir, folder, "./e2e/softroce/guest")
 	shared := filepath.Join(folder, "out")
 	limit, driverLimit := limits(t)
-	run := os.Getenv("SOFTROCE_RUN") // one of the tests in there, for who works on it
-	driver := fmt.Sprintf("cd %s; export SOFTROCE_BINARY=%s SOFTROCE_TRANSPORT=%s\n", folder, objstore(), transport()) +
+	driver := fmt.Sprintf("cd %s; export SOFTROCE_BINARY=%s SOFTROCE_TRANSPORT=%s\n", folder, binary, transport()) +
 		"if [ $NODE = 1 ]; then SOFTROCE_ROLE=driver exec timeout -k 5 " + fmt.Sprint(int(driverLimit.Seconds())) +
 		" ./guest.test -test.v -test.failfast=false -test.timeout=" + (driverLimit - 15*time.Second).String() + " -test.run '" + run + "'; fi\n" +
 		"SOFTROCE_ROLE=agent ./guest.test & agent=$!\n" +
@@ -153,6 +178,7 @@ func TestTwoMachinesCarryShardsByRDMA(t *testing.T) {
 		t.Fatalf("the machines ended with %v after %d tests:\n%s", err, shown, out)
 	}
 	t.Logf("%s", out)
+	return results(out)
 }
 
 // transport is what the cluster uses: rdma, or tcp for a rehearsal.

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"path/filepath"
 	"testing"
+
+	"objstore/internal/testcluster"
 )
 
 const pairMiB = 1536 // the drives are in memory, too
@@ -12,6 +14,7 @@ const pairMiB = 1536 // the drives are in memory, too
 // TestTheSuiteOfShardsPassesBetweenTwoMachines runs the tests of package pair: a node on each machine, RDMA on a link of
 // its own.
 func TestTheSuiteOfShardsPassesBetweenTwoMachines(t *testing.T) {
+	testcluster.Soak(t)
 	t.Parallel()
 	dir := root(t)
 	needMachines(t)

@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"objstore/internal/testcluster"
 )
 
 const s3DiskMiB = 2048
@@ -27,11 +29,11 @@ func s3Machines(t *testing.T, count int, skips bool) {
 	dir := root(t)
 	needMachines(t)
 	folder := t.TempDir()
-	build(t, dir, folder, "./e2e/softroce/s3client")
+	binary := build(t, dir, folder, "./e2e/softroce/s3client")
 	ctx, cancel := context.WithTimeout(t.Context(), sideLimit+extraLimit)
 	defer cancel()
 	driver := sideLimit - afterDriver
-	script := fmt.Sprintf(s3Script, folder, int(driver.Seconds()), driver-15*time.Second, "S3", objstore())
+	script := fmt.Sprintf(s3Script, folder, int(driver.Seconds()), driver-15*time.Second, "S3", binary)
 	out, err := machines(ctx, t, dir, "-n", fmt.Sprint(count), "-d", fmt.Sprint(s3DiskMiB), "-t", fmt.Sprint(int(sideLimit.Seconds())),
 		"-o", filepath.Join(folder, "out"), "--", script)
 	shown := show(t, out)
@@ -48,5 +50,6 @@ func TestS3OverConnectionsOnOneMachine(t *testing.T) {
 
 // TestS3OverConnectionsOnTwoMachines: the same and all faults, over a link.
 func TestS3OverConnectionsOnTwoMachines(t *testing.T) {
+	testcluster.Soak(t)
 	s3Machines(t, 2, false)
 }

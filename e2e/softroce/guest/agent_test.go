@@ -11,11 +11,12 @@ import (
 	"net/http"
 	"os"
 	"os/exec"
-	"strings"
 	"sync"
 	"syscall"
 	"testing"
 	"time"
+
+	"objstore/internal/testcluster"
 )
 
 const (
@@ -27,11 +28,11 @@ const (
 
 // order is what an agent is asked.
 type order struct {
-	Argv []string `json:"argv,omitempty"` // run these, or with Start keep them running
-	Env  []string `json:"env,omitempty"`  // beside the agent's own, without its OBJ_ variables
-	Log  string   `json:"log,omitempty"`  // Start: file for both outputs, appended to
-	PID  int      `json:"pid,omitempty"`  // of a started process: signal it, or look at it
-	Sig  int      `json:"sig,omitempty"`
+	Argv []string          `json:"argv,omitempty"` // run: the command; start: the server's flags
+	Env  []string          `json:"env,omitempty"`  // run: added to testcluster.Environ
+	Node *testcluster.Node `json:"node,omitempty"` // start: the server
+	PID  int               `json:"pid,omitempty"`  // of a started process: signal it, or look at it
+	Sig  int               `json:"sig,omitempty"`
 }
 
 // report is what it answers.
@@ -46,14 +47,14 @@ type report struct {
 type agent struct {
 	mu struct {
 		sync.Mutex
-		alive map[int]chan struct{} // closed when the process has ended
+		started map[int]*testcluster.Process // by process ID
 	}
 }
 
 // serveAgent answers orders on the control link until ctx ends.
 func serveAgent(ctx context.Context) error {
 	a := &agent{}
-	a.mu.alive = map[int]chan struct{}{}
+	a.mu.started = map[int]*testcluster.Process{}
 	mux := http.NewServeMux()
 	for path, f := range map[string]func(context.Context, order) report{"/run": a.run, "/start": a.start, "/signal": a.signal, "/look": a.look} {
 		mux.HandleFunc("POST "+path, func(w http.ResponseWriter, r *http.Request) {
@@ -80,21 +81,12 @@ func serveAgent(ctx context.Context) error {
 	return srv.Shutdown(end)
 }
 
-func (a *agent) command(ctx context.Context, o order) *exec.Cmd {
-	c := exec.CommandContext(ctx, o.Argv[0], o.Argv[1:]...)
-	for _, kv := range os.Environ() {
-		if !strings.HasPrefix(kv, "OBJ_") {
-			c.Env = append(c.Env, kv)
-		}
-	}
-	c.Env = append(c.Env, o.Env...)
-	return c
-}
-
 func (a *agent) run(ctx context.Context, o order) report {
 	ctx, cancel := context.WithTimeout(ctx, agentLimit)
 	defer cancel()
-	out, err := a.command(ctx, o).CombinedOutput()
+	c := exec.CommandContext(ctx, o.Argv[0], o.Argv[1:]...)
+	c.Env = append(testcluster.Environ(), o.Env...)
+	out, err := c.CombinedOutput()
 	rep := report{Output: string(out)}
 	if err != nil {
 		rep.Error = err.Error()
@@ -103,26 +95,18 @@ func (a *agent) run(ctx context.Context, o order) report {
 }
 
 func (a *agent) start(_ context.Context, o order) report {
-	log, err := os.OpenFile(o.Log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
-	if err != nil {
+	if err := o.Node.Start(o.Argv...); err != nil {
 		return report{Error: err.Error()}
 	}
-	defer log.Close()
-	c := a.command(context.Background(), o)
-	c.Stdout, c.Stderr = log, log
-	if err := c.Start(); err != nil {
-		return report{Error: err.Error()}
-	}
-	ended := make(chan struct{})
+	p := o.Node.Process
 	a.mu.Lock()
-	a.mu.alive[c.Process.Pid] = ended
+	a.mu.started[p.PID()] = p
 	a.mu.Unlock()
 	go func() {
-		err := c.Wait()
-		fmt.Printf("process %d ended: %v\n", c.Process.Pid, err)
-		close(ended)
+		<-p.Exited()
+		fmt.Printf("%s, process %d, ended: %v\n", o.Node.Name, p.PID(), p.Cmd.ProcessState)
 	}()
-	return report{PID: c.Process.Pid, Alive: true}
+	return report{PID: p.PID(), Alive: true}
 }
 
 func (a *agent) signal(ctx context.Context, o order) report {
@@ -137,17 +121,9 @@ func (a *agent) signal(ctx context.Context, o order) report {
 
 func (a *agent) look(_ context.Context, o order) report {
 	a.mu.Lock()
-	ended := a.mu.alive[o.PID]
+	p := a.mu.started[o.PID]
 	a.mu.Unlock()
-	if ended == nil {
-		return report{PID: o.PID}
-	}
-	select {
-	case <-ended:
-		return report{PID: o.PID}
-	default:
-		return report{PID: o.PID, Alive: true}
-	}
+	return report{PID: o.PID, Alive: p != nil && p.Err() == nil}
 }
 
 // machine is one of the two, as the driver sees it.
@@ -160,8 +136,10 @@ func newMachine(name string) *machine {
 	return &machine{name, &http.Client{Timeout: agentLimit + 5*time.Second}}
 }
 
-// controlAddr is an address of a machine on the link without RDMA.
-func controlAddr(name, port string) string { return net.JoinHostPort("10.78.0."+name, port) }
+// controlHost is a machine's address on the link without RDMA.
+func controlHost(name string) string { return "10.78.0." + name }
+
+func controlAddr(name, port string) string { return net.JoinHostPort(controlHost(name), port) }
 
 // rdmaAddr is a machine's address on the link with RDMA.
 func rdmaAddr(name string) string { return "10.77.0." + name }

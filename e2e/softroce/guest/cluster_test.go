@@ -2,13 +2,14 @@ package guest
 
 import (
 	"fmt"
-	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
 	"syscall"
 	"testing"
 	"time"
+
+	"objstore/internal/testcluster"
 )
 
 const (
@@ -30,10 +31,8 @@ type node struct {
 	name    string
 	at      *machine
 	pid     int
-	s3, adm string // base URLs
-	base    int    // first port
-	dir     string
-	log     string
+	s3, adm string           // base URLs
+	server  testcluster.Node // started by its machine's agent, so its Process stays nil here
 }
 
 // cluster is the four nodes: n1 and n2 on machine 1, n3 and n4 on machine 2.
@@ -67,10 +66,9 @@ func newCluster(t *testing.T) *cluster {
 	c := &cluster{machines: []*machine{newMachine("1"), newMachine("2")}, env: settings()}
 	for i := range 4 {
 		m := c.machines[i/2]
-		n := &node{name: fmt.Sprintf("n%d", i+1), at: m, base: 9000 + i%2*portsOf}
-		n.s3, n.adm = "http://"+n.addr(0), "http://"+n.addr(1)
-		n.dir = filepath.Join(dataRoot, n.name)
-		n.log = filepath.Join(outFolder, n.name+".log")
+		name := fmt.Sprintf("n%d", i+1)
+		n := &node{name: name, at: m, server: m.server(name, 9000+i%2*portsOf, filepath.Join(dataRoot, name))}
+		n.s3, n.adm = n.server.S3(), n.server.Admin()
 		c.nodes = append(c.nodes, n)
 	}
 	for _, m := range c.machines {
@@ -80,17 +78,17 @@ func newCluster(t *testing.T) *cluster {
 	return c
 }
 
-// addr is one of the node's four addresses: S3, admin, internode, gossip.
-func (n *node) addr(i int) string { return controlAddr(n.at.name, fmt.Sprint(n.base+i)) }
+// server describes a node that listens on the machine's control link.
+func (m *machine) server(name string, port int, dir string) testcluster.Node {
+	return testcluster.Node{Name: name, Binary: os.Getenv(binaryEnv), Host: controlHost(m.name), Port: port,
+		Dirs: []string{dir}, Log: filepath.Join(outFolder, name+".log")}
+}
 
 // start starts the node. prefix is a command in front of the server's, such as one that takes capabilities away.
 func (c *cluster) start(n *node, prefix string, args ...string) error {
-	argv := append(strings.Fields(prefix), os.Getenv(binaryEnv), "server", "--name", n.name, "--s3", n.addr(0), "--admin", n.addr(1), "--internode", n.addr(2), "--gossip", n.addr(3))
-	argv = append(append(argv, args...), n.dir)
-	if _, err := n.at.shell("mkdir -p " + n.dir); err != nil {
-		return err
-	}
-	rep, err := n.at.ask("/start", order{Argv: argv, Env: c.env, Log: n.log})
+	server := n.server
+	server.Prefix, server.Env = strings.Fields(prefix), c.env
+	rep, err := n.at.ask("/start", order{Node: &server, Argv: args})
 	n.pid = rep.PID
 	return err
 }
@@ -110,7 +108,7 @@ func (c *cluster) form(t *testing.T) {
 				return err
 			}
 		}
-		return c.start(n, unlimitedCap, "--join", first.addr(2), "--token-file", tokenFile(n))
+		return c.start(n, unlimitedCap, "--join", first.server.Internode(), "--token-file", tokenFile(n))
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -151,7 +149,7 @@ func (n *node) alive() bool {
 
 // tail is the end of the node's log.
 func (n *node) tail() string {
-	b, err := os.ReadFile(n.log)
+	b, err := os.ReadFile(n.server.Log)
 	if err != nil {
 		return err.Error()
 	}
@@ -167,22 +165,12 @@ func (n *node) tail() string {
 // waitReady waits until each of the nodes says that it is.
 func (c *cluster) waitReady(t *testing.T, nodes ...*node) {
 	t.Helper()
-	client := http.Client{Timeout: 10 * time.Second}
-	defer client.CloseIdleConnections()
 	err := all(nodes, func(n *node) error {
 		err := try(readyLimit, func() error {
 			if !n.alive() {
 				return nil
 			}
-			resp, err := client.Get(n.s3 + "/-/ready")
-			if err != nil {
-				return err
-			}
-			resp.Body.Close()
-			if resp.StatusCode != http.StatusOK {
-				return fmt.Errorf("read status %d, expected 200", resp.StatusCode)
-			}
-			return nil
+			return n.server.Ready(t.Context())
 		})
 		switch {
 		case err != nil:

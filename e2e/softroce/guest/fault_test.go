@@ -250,8 +250,8 @@ func (b *base) reasons(t *testing.T, f *fault, after samples) {
 	if byTCP > 0 && len(reasons) == 0 {
 		t.Errorf("%d bytes went by tcp and no reason was counted", byTCP)
 	}
-	if f.falls && len(reasons) == 0 {
-		t.Error("nothing fell back to tcp, which is not what this fault does")
+	if f.falls && (len(reasons) == 0 || after.carried("tcp", "put") == 0) {
+		t.Error("no put fell back to tcp, which is not what this fault does")
 	}
 	for r := range reasons {
 		if strings.Contains(r, `reason=""`) || strings.Contains(r, `reason="unknown"`) {

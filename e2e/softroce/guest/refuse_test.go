@@ -3,7 +3,6 @@ package guest
 import (
 	"errors"
 	"fmt"
-	"os"
 	"strings"
 	"syscall"
 	"testing"
@@ -57,10 +56,9 @@ func testRefusals(t *testing.T, c *cluster) {
 					m.waitActive(t)
 				}()
 			}
-			addr := func(k int) string { return controlAddr(m.name, fmt.Sprint(refusePort+i*portsOf+k)) }
 			folder := fmt.Sprintf("/tmp/refused%d", i)
-			line := fmt.Sprintf("rm -rf %s; mkdir -p %s; timeout %d %s %s server --name refused --s3 %s --admin %s --internode %s --gossip %s %s",
-				folder, folder, refuseLimit, r.prefix, os.Getenv(binaryEnv), addr(0), addr(1), addr(2), addr(3), folder)
+			server := m.server("refused", refusePort+i*portsOf, folder)
+			line := fmt.Sprintf("rm -rf %s; mkdir -p %s; timeout %d %s %s", folder, folder, refuseLimit, r.prefix, strings.Join(server.Argv(), " "))
 			begun := time.Now()
 			out, err := m.shell(line, append([]string{"OBJ_RDMA_INTERNODE=on"}, r.env...)...)
 			if err == nil || strings.Contains(err.Error(), "exit status 124") {

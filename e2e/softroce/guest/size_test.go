@@ -110,6 +110,9 @@ func testSizes(t *testing.T, c *cluster) {
 	for i, o := range objects {
 		at = readBack(t, c, cl, o, c.nodes[(i+1)%len(c.nodes)], at)
 	}
+	if rdma() && at.samples.minus(start.samples).carried("rdma", "get") == 0 { // readBack excuses each fallback
+		t.Error("no shard was read by rdma")
+	}
 	t.Logf("all were read back within %s", time.Since(begun).Round(time.Second))
 }
 

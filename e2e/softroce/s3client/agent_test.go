@@ -17,9 +17,10 @@ const (
 	agentReach = 5 * time.Minute // for the other machine to be there
 )
 
-// serveAgent runs shell lines for the driver until ctx ends.
+// serveAgent runs shell lines and the node for the driver until ctx ends.
 func serveAgent(ctx context.Context) error {
-	h := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	h := nodeHandler()
+	h.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
 		line, err := io.ReadAll(io.LimitReader(r.Body, 1<<20))
 		if err != nil {
 			http.Error(w, err.Error(), http.StatusBadRequest)
@@ -48,15 +49,21 @@ func serveAgent(ctx context.Context) error {
 // shell runs a line on the node's machine.
 func shell(t *testing.T, line string) string {
 	t.Helper()
-	cl := http.Client{Timeout: agentLimit + 5*time.Second}
-	r, err := cl.Post("http://"+control()+":"+agentPort, "text/plain", strings.NewReader(line))
+	return ask(t, agentLimit, "/", line)
+}
+
+// ask sends a request to the agent, which has limit to do it, and returns the answer.
+func ask(t *testing.T, limit time.Duration, path, line string) string {
+	t.Helper()
+	cl := http.Client{Timeout: limit + 5*time.Second}
+	r, err := cl.Post("http://"+control()+":"+agentPort+path, "text/plain", strings.NewReader(line))
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer r.Body.Close()
 	out, err := io.ReadAll(r.Body)
 	if err != nil || r.StatusCode != http.StatusOK {
-		t.Fatalf("%s: %v, %d: %s", line, err, r.StatusCode, out)
+		t.Fatalf("%s %s: %v, %d: %s", path, line, err, r.StatusCode, out)
 	}
 	return string(out)
 }

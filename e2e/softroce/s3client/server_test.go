@@ -3,40 +3,52 @@ package s3client
 import (
 	"encoding/json"
 	"fmt"
+	"net/http"
 	"os"
 	"strconv"
 	"strings"
 	"testing"
 	"time"
+
+	"objstore/internal/testcluster"
 )
 
 const readyLimit = 5 * time.Minute // for a node on an emulated machine
 
 // node is the node on machine 1.
 type node struct {
-	pid                  string
 	accessKey, secretKey string
 }
 
-const startLine = `set -e
-if ! mountpoint -q /data; then mkfs.ext4 -q /dev/vda; mkdir -p /data; mount /dev/vda /data; fi
-export OBJ_META_GROUPS=2 OBJ_META_ELECTION_TIMEOUT=4s OBJ_DRIVE_BALLAST_BYTES=4MiB OBJ_DRIVE_RESERVE_BYTES=16MiB
-export OBJ_S3_RDMA_BUFFER_BYTES=32MiB OBJ_S3_RDMA_TIMEOUT=16 %s
-setsid nohup %s server --name n1 --s3 0.0.0.0:9000 --admin 0.0.0.0:9001 --internode 10.77.0.1:9002 --gossip 10.77.0.1:7946 /data/n1 </dev/null >>/out/node.log 2>&1 &
-echo $!`
+// nodeHandler is the part of the agent that starts the node, until it is ready, and kills it.
+func nodeHandler() *http.ServeMux {
+	server := &testcluster.Node{Name: "n1", Binary: os.Getenv(binaryEnv), Host: nodeAddr,
+		Dirs: []string{"/data/n1"}, Log: "/out/node.log",
+		Env: []string{"OBJ_META_GROUPS=2", "OBJ_META_ELECTION_TIMEOUT=4s", "OBJ_DRIVE_BALLAST_BYTES=4MiB",
+			"OBJ_DRIVE_RESERVE_BYTES=16MiB", "OBJ_S3_RDMA_BUFFER_BYTES=32MiB", "OBJ_S3_RDMA_TIMEOUT=16"}}
+	if !two() { // the client is on the node's machine; and a port may be named
+		server.Env = append(server.Env, "OBJ_S3_RDMA_LOCAL=allow", "OBJ_S3_RDMA_DEVICES=rxe0:1@"+nodeAddr)
+	}
+	mux := http.NewServeMux()
+	mux.HandleFunc("/start", func(w http.ResponseWriter, r *http.Request) {
+		err := server.Start("--s3", "0.0.0.0:9000", "--admin", "0.0.0.0:9001") // on both links
+		if err == nil {
+			err = (&testcluster.Cluster{Nodes: []*testcluster.Node{server}}).AwaitReady(r.Context())
+		}
+		if err != nil {
+			http.Error(w, err.Error(), http.StatusInternalServerError)
+		}
+	})
+	mux.HandleFunc("/kill", func(http.ResponseWriter, *http.Request) { server.Kill() })
+	return mux
+}
 
 // startNode starts the node, on the drive that it had before, and waits for it.
 func startNode(t *testing.T) *node {
 	t.Helper()
-	env := ""
-	if !two() {
-		env = "OBJ_S3_RDMA_LOCAL=allow OBJ_S3_RDMA_DEVICES=rxe0:1@10.77.0.1" // the client is on the node's machine; and a port may be named
-	}
-	n := &node{pid: strings.TrimSpace(shell(t, fmt.Sprintf(startLine, env, os.Getenv(binaryEnv))))}
-	poll(t, readyLimit, "the node", func() error {
-		_, err := httpGet("http://" + control() + ":9000/-/ready")
-		return err
-	})
+	shell(t, "mountpoint -q /data || { mkfs.ext4 -q /dev/vda && mkdir -p /data && mount /dev/vda /data; }")
+	ask(t, readyLimit, "/start", "")
+	n := &node{}
 	var x struct {
 		AccessKey string `json:"access_key"`
 		SecretKey string `json:"secret_key"`
@@ -50,7 +62,7 @@ func startNode(t *testing.T) *node {
 
 func (n *node) kill(t *testing.T) {
 	t.Helper()
-	shell(t, "kill -9 "+n.pid+"; while [ -e /proc/"+n.pid+" ]; do sleep 0.05; done")
+	ask(t, agentLimit, "/kill", "")
 }
 
 func endpoint() string { return "http://" + nodeAddr + ":9000" }
