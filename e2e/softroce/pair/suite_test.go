@@ -110,7 +110,8 @@ func (n *node) wholeShard(t *testing.T, seed byte, length int, counts *tally) {
 		}
 		starved := len(reasons) > 0
 		for r := range reasons {
-			starved = starved && shardtest.Starved(r)
+			// If one machine stands still, the other one's device runs out of retries.
+			starved = starved && (shardtest.Starved(r) || r == shard.ReasonTransport.String())
 		}
 		if !starved || try == wholeTries {
 			t.Errorf("carried %v with fallbacks for %v, expected %d by RDMA and no fallback", bytes, reasons, 2*length)
