@@ -89,7 +89,7 @@ func (q *request) failRDMA(e *apierr.Error, closeErr error) *apierr.Error {
 	if !q.servesRDMA() || e.Code != apierr.InternalError {
 		return e
 	}
-	q.rdma.failure = rdma.ReasonInternal
+	q.rdma.failure = "internal" // unless the transport is to blame
 	failed := &apierr.Error{Code: e.Code, Detail: e.Detail, Err: e}
 	if f, ok := errors.AsType[*rdma.Failure](errors.Join(e, closeErr)); ok {
 		q.rdma.failure = f.Reason

@@ -36,7 +36,6 @@ const (
 	ReasonBuffers        = "buffers"  // overload: the object engine has no capacity
 	ReasonQueue          = "queue"    // overload: the limit of RDMA transfers is reached
 	ReasonTimeout        = "timeout"  // HeaderTimeout is malformed
-	ReasonInternal       = "internal" // of a 500 that is not the transport's, such as lost shards
 )
 
 // Config is what an operator sets.
