@@ -20,7 +20,19 @@ func TestADeviceThatFailsIsDeclinedForAndServesAgainWhenItIsBack(t *testing.T) {
 	if res, err := cl.Put(context.Background(), "bucket", "key", b, n); err != nil || !res.RDMA {
 		t.Fatalf("%+v, %v", res, err)
 	}
-	c.nodeFaults(0, "fatal any 0 2", "gone any 0 -1") // it is open for DC and for connections
+	c.nodeFaults(0, "pause any 0 -1")
+	token, running := c.token(b, 0, n), make(chan answer, 1)
+	go func() { running <- c.do("PUT", "/bucket/other", token, "x-amz-rdma-timeout", "300") }()
+	c.poll("the transfer to begin", func() error {
+		if free := c.metric(0, "objstore_s3_rdma_initiators_free"); free != 63 {
+			return errorf("%v initiators are free", free)
+		}
+		return nil
+	})
+	c.nodeFaults(0, "pause any 0 -1", "fatal any 0 2", "gone any 0 -1") // it is open for DC and for connections
+	if a := <-running; a.status != 500 || a.reply != "500" || a.header.Get("x-amz-rdma-reason") != "port_down" {
+		t.Errorf("the running PUT: %v, expected reply 500 for port_down", a)
+	}
 	c.poll("both to see the device fail", func() error {
 		if v := c.metric(0, "objstore_s3_rdma_device_failures_total"); v != 2 {
 			return errorf("%v failures", v)

@@ -6,6 +6,7 @@ import (
 
 	"objstore/internal/clientwait"
 	"objstore/shard/internal/rdmadev"
+	"objstore/shard/internal/clientport"
 	"objstore/shard/internal/staged"
 )
 
@@ -35,7 +36,7 @@ func newOrder(ctx context.Context, d *device, hold *rdmadev.Hold, h *handle, s S
 		ctx, unlimit = context.WithDeadline(ctx, s.Began.Add(s.Budget))
 	}
 	ctx, end := context.WithCancelCause(ctx)
-	unfollow := context.AfterFunc(d.Context(), func() { end(context.Cause(d.Context())) })
+	unfollow := context.AfterFunc(d.Context(), func() { end(clientport.DownBecause(context.Cause(d.Context()))) })
 	o.ctx, o.cancel = ctx, func() {
 		unfollow()
 		end(nil)

@@ -56,7 +56,7 @@ func (o *opened) Start(bool) error { return nil }
 func (o *opened) PortChecked(_, now clientport.State, down error) {
 	for _, c := range o.conns() {
 		if down != nil {
-			c.Retire(errPortDown)
+			c.Retire(clientport.DownBecause(errPortDown))
 		} else if !c.fits(now) {
 			c.Retire(errMoved)
 		}
@@ -69,7 +69,7 @@ func (o *opened) SelfTest(ctx context.Context) error { return o.f.selfTest(ctx, 
 // Stop implements clientport.Device.
 func (o *opened) Stop(why error) {
 	for _, c := range o.conns() {
-		c.Retire(why)
+		c.Retire(clientport.DownBecause(why))
 	}
 }
 

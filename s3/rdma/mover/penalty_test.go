@@ -114,7 +114,8 @@ func TestRetriesAfterTheNodesOwnFailureAreNotPenalized(t *testing.T) {
 		{dc.ErrNotDelivered, time.Second, CauseMTU},
 		{dc.ErrStopped, time.Second, CauseStopped},
 		{errors.Join(clientwait.ErrPaused, dc.ErrStopped), time.Second, CauseLate},
-		{verbs.StatusFlushed, time.Second, CauseOther},
+		{verbs.StatusFlushed, time.Second, CausePortDown},
+		{errors.New("posting failed"), time.Second, CauseOther},
 		{fmt.Errorf("%w: %w: %w", dc.ErrDown, dc.ErrSelfTest, verbs.StatusRemoteAccess), time.Second, CausePortDown},
 		{verbs.StatusRemoteAccess, rdma.MinTimeout, CauseAccess}, // the client timed out and deregistered
 	} {

@@ -10,6 +10,7 @@ import (
 	"objstore/internal/verbs"
 	"objstore/s3/rdma"
 	"objstore/shard/dc"
+	shardrc "objstore/shard/rc"
 )
 
 // Cause is what a failed transfer most likely means, as a metric's label.
@@ -72,6 +73,8 @@ func causeOf(err error) Cause {
 		return CauseLate
 	case errors.Is(err, dc.ErrWindow):
 		return CauseWindow
+	case errors.Is(err, verbs.StatusFlushed) && !errors.Is(err, shardrc.ErrGone):
+		return CausePortDown // a failing adapter flushes its queues before its event is read
 	}
 	return CauseOther
 }
