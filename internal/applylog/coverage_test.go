@@ -1,11 +1,13 @@
 package applylog
 
 import (
+	"bytes"
 	"fmt"
 	"go/ast"
 	"go/parser"
 	"go/token"
 	"go/types"
+	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -16,6 +18,8 @@ import (
 	"objstore/cluster"
 	"objstore/metadata"
 )
+
+const frozenAdvice = "anything new belongs to a format level above format.Frozen; see docs/compatibility.md"
 
 // inspect walks the product's source files that match the patterns, which start at the module's root.
 func inspect(t *testing.T, patterns []string, visit func(ast.Node) bool) {
@@ -54,22 +58,14 @@ func TestLogsHoldEveryCommand(t *testing.T) {
 			}
 		}
 	}
-	newOps := []string{"OpRaiseFormat", "OpRetireReplicas", "OpStartMoves", "OpFinishMoves", "OpCancelMoves", "OpDriveMode",
-		"OpDriveHealth", "OpSetRack", "OpSetMaintenance", "OpAddPGs", "OpSetProfile", "OpAddSources", "OpRestorePGs",
-		"OpDeleteVersion", "OpSetTags", "OpSetRetention", "OpSetLegalHold", "OpConfigure", "OpExpire", "OpCountUsage",
-		"OpCreateUser", "OpUpdateUser", "OpDeleteUser", "OpCreateGroup", "OpUpdateGroup", "OpDeleteGroup", "OpCreateKey", "OpUpdateKey",
-		"OpDeleteKey", "OpPutPolicy", "OpDeletePolicy", "OpSetBucketPolicy", "OpSetPublicAccessBlock", "OpSetCORS"}
 	inspect(t, []string{"metadata/*.go", "cluster/*.go"}, func(node ast.Node) bool {
 		spec, ok := node.(*ast.ValueSpec)
 		if !ok || spec.Type == nil || types.ExprString(spec.Type) != "Op" || len(spec.Values) == 0 {
 			return true
 		}
 		name, value := spec.Names[0].Name, types.ExprString(spec.Values[0])
-		if slices.Contains(newOps, name) {
-			return false
-		}
 		if !accepted[value] {
-			t.Errorf("no frozen log has a successful %s", name)
+			t.Errorf("no frozen log has a successful %s; %s", name, frozenAdvice)
 		}
 		delete(accepted, value)
 		return false
@@ -77,35 +73,53 @@ func TestLogsHoldEveryCommand(t *testing.T) {
 	for value := range accepted {
 		t.Errorf("the source declares no op %s", value)
 	}
-	for _, op := range []metadata.Op{metadata.OpCompleteUpload, metadata.OpLanded, metadata.OpAbandon} {
-		if !versions[[2]byte{1, byte(op)}] || !versions[[2]byte{2, byte(op)}] {
-			t.Errorf("op %d is not frozen in both of its versions", op)
-		}
-	}
-	newerThanRelease := map[[2]byte]bool{{3, byte(metadata.OpCompleteUpload)}: true} // by version and op
-	for op := metadata.OpDeleteVersion; op <= metadata.OpCountUsage; op++ {
-		newerThanRelease[[2]byte{1, byte(op)}] = true
-	}
 	for header := range 1 << 16 {
 		command := [2]byte{byte(header >> 8), byte(header)}
-		if known := metadata.CheckSupported(command[:]) == nil; known != (versions[command] || newerThanRelease[command]) {
-			t.Errorf("op %d, version %d: known is %t, which the frozen logs and the exemptions contradict", command[1], command[0], known)
+		if known := metadata.CheckSupported(command[:]) == nil; known != versions[command] {
+			t.Errorf("op %d, version %d: known is %t, which the frozen logs contradict; %s",
+				command[1], command[0], known, frozenAdvice)
 		}
 	}
 }
 
+// applyFiles returns the source files of the code that apply runs: the decoders, and every file that refuses a command.
+func applyFiles(t *testing.T) []string {
+	files := []string{
+		"metadata/validate.go", "metadata/command.go", "metadata/codec.go", "metadata/values.go",
+		"metadata/attributes.go", "metadata/unknown.go", "cluster/plan.go", "cluster/bucketname.go",
+	}
+	for _, dir := range []string{"metadata", "cluster"} {
+		paths, err := filepath.Glob(filepath.Join("../..", dir, "*.go"))
+		check(t, err)
+		for _, path := range paths {
+			source, err := os.ReadFile(path)
+			check(t, err)
+			if bytes.Contains(source, []byte("refuse(")) {
+				files = append(files, dir+"/"+filepath.Base(path))
+			}
+		}
+	}
+	return files
+}
+
+// outsideApply lists the functions in those files that apply does not call, besides the methods of Query.
+var outsideApply = []string{"Encode", "String", "get", "SealSecret", "CheckEntry", "Require"}
+
 // applyTexts returns the messages in the code that apply runs: every string literal with a space.
 func applyTexts(t *testing.T) []string {
 	var texts []string
-	inspect(t, []string{
-		"metadata/apply_*.go", "metadata/machine.go", "metadata/validate.go", "metadata/command.go", "metadata/codec.go", "metadata/values.go",
-		"cluster/apply_*.go", "cluster/machine.go", "cluster/state.go", "cluster/plan.go", "cluster/bucketname.go", "cluster/codec.go",
-	}, func(node ast.Node) bool {
+	inspect(t, applyFiles(t), func(node ast.Node) bool {
 		switch node := node.(type) {
-		case *ast.FuncDecl: // apply neither runs queries nor encodes or prints commands
-			return node.Recv == nil || types.ExprString(node.Recv.List[0].Type) != "*Query" && node.Name.Name != "Encode" && node.Name.Name != "String"
+		case *ast.FuncDecl:
+			query := node.Recv != nil && types.ExprString(node.Recv.List[0].Type) == "*Query"
+			return !query && !slices.Contains(outsideApply, node.Name.Name)
 		case *ast.CallExpr: // these errors stop the replica and are never a result
-			return types.ExprString(node.Fun) != "oerr.Errorf" || !slices.Contains([]string{"oerr.Internal", "oerr.Corrupt"}, types.ExprString(node.Args[1]))
+			switch types.ExprString(node.Fun) {
+			case "d.unknownf", "unknownFormat":
+				return false
+			case "oerr.Errorf":
+				return !slices.Contains([]string{"oerr.Internal", "oerr.Corrupt"}, types.ExprString(node.Args[1]))
+			}
 		case *ast.BasicLit:
 			if node.Kind == token.STRING && strings.Contains(node.Value, " ") {
 				text, err := strconv.Unquote(node.Value)
@@ -120,16 +134,19 @@ func applyTexts(t *testing.T) []string {
 
 func TestLogsHoldEveryRefusal(t *testing.T) {
 	unreachable := map[string]string{
-		"metadata: apply entry %d, op %d: %w":                         "stops the replica",
-		"entry %d: %w":                                                "stops the replica",
-		"entry %d needs a stored row: %w":                             "stops the replica",
-		"read format version %d, expected %d":                         "concerns rows, not commands",
-		"op %d is none that apply knows":                              "decoding refuses the op first",
-		"read op %d, expected 1 to %d":                                "decoding refuses the op first",
-		"delete version: no version ID":                               "the release has no such op",
-		"read upload flags %#x, expected none but %#x":                "stops the replica",
-		"read sequence number 0 in a completed upload, expected none": "the release has no such flag",
-		"create bucket %s: there is no metadata group":                "formation makes at least one",
+		"metadata: apply entry %d, op %d: %w":                "stops the replica",
+		"entry %d: %w":                                       "stops the replica",
+		"entry %d needs a stored row: %w":                    "stops the replica",
+		"%w; upgrade objstore on this node":                  "stops the replica",
+		"%s: run the newer objstore":                         "stops the replica",
+		"the command":                                        "stops the replica",
+		"unknown group-0 command %s: run the newer objstore": "stops the replica",
+		"%s has format level %d, but this objstore supports only %d to %d: run the newer objstore": "stops the replica",
+		"read empty span settings, expected none":                                                  "concerns rows, not commands",
+		"read format version %d, expected %d":                                                      "concerns rows, not commands",
+		"op %d is none that apply knows":                                                           "decoding refuses the op first",
+		"read op %d, expected 1 to %d":                                                             "decoding refuses the op first",
+		"create bucket %s: there is no metadata group":                                             "formation makes at least one",
 	}
 	var refusals []string
 	for _, log := range frozenLogs(t) {
@@ -142,7 +159,7 @@ func TestLogsHoldEveryRefusal(t *testing.T) {
 	for _, text := range texts {
 		frozen := slices.ContainsFunc(refusals, regexp.MustCompile(verbs.Replace(regexp.QuoteMeta(text))).MatchString)
 		if !frozen && unreachable[text] == "" {
-			t.Errorf("no frozen log has the refusal %q", text)
+			t.Errorf("no frozen log has the refusal %q; %s", text, frozenAdvice)
 		}
 	}
 	for text := range unreachable {

@@ -6,14 +6,13 @@ import (
 	"encoding/json"
 	"flag"
 	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 
 	"objstore/internal/ident"
 )
 
-var freeze = flag.String("freeze", "", "write the logs below this `folder`; only for scripts/freeze-release")
+var freeze = flag.String("freeze", "", "write the logs to this `file`; only for scripts/freeze-release")
 
 // startMS is the leader's clock at the start of every log.
 const startMS = 1_700_000_000_000
@@ -51,7 +50,10 @@ func edited[T any](build func() T, edits ...func(*T)) []T {
 
 func long(n int) string { return strings.Repeat("x", n) }
 
-func TestFreeze(t *testing.T) {
+func TestFreezeLevel1(t *testing.T) { freezeLogs(t, clusterScripts(), metadataScripts()) }
+
+// freezeLogs runs the scripts and writes their logs.
+func freezeLogs(t *testing.T, group0 []script[clusterLog], others []script[metadataLog]) {
 	if *freeze == "" {
 		t.Skip("scripts/freeze-release runs this")
 	}
@@ -61,10 +63,10 @@ func TestFreeze(t *testing.T) {
 		script(r)
 		logs = append(logs, raftLog{name, group, r.entries})
 	}
-	for _, s := range clusterScripts() {
+	for _, s := range group0 {
 		add("cluster/"+s.name, 0, func(r *recorder) { s.run(clusterLog{r}) })
 	}
-	for _, s := range metadataScripts() {
+	for _, s := range others {
 		add("metadata/"+s.name, 1, func(r *recorder) {
 			l := metadataLog{r}
 			l.ok(createSpan("", ""))
@@ -78,7 +80,7 @@ func TestFreeze(t *testing.T) {
 	zipped := gzip.NewWriter(&file)
 	check(t, json.NewEncoder(zipped).Encode(logs))
 	check(t, zipped.Close())
-	check(t, os.WriteFile(filepath.Join(*freeze, frozenFile), file.Bytes(), 0o644))
+	check(t, os.WriteFile(*freeze, file.Bytes(), 0o644))
 }
 
 // script writes one log.

@@ -1,15 +1,22 @@
 // Package format names the cluster format levels. A cluster has one level, stored in group 0 (cluster.View.Format), and
 // it only rises. A node proposes an entry or writes a format only if the cluster's level has it, so the previous release
 // can read everything until the upgrade is finalized.
+//
+// Levels 1 and 2 are released, and therefore frozen: a binary that reports one of them must understand everything that
+// is written at it. The next change to a stored format, a Raft command or its result goes into level 3: raise Newest,
+// and give the feature a constant of that level. See docs/compatibility.md.
 package format
 
 // The range of levels that this binary supports.
 const (
-	Oldest = 1 // the first release
+	Oldest = 1 // release 0.1
 	Newest = 2 // new clusters start here
 )
 
-// The level that each feature needs.
+// Frozen is the newest level that has been released, in release 0.2. Nothing may be added to it or to a lower level.
+const Frozen = 2
+
+// The features of level 2. This list is closed.
 const (
 	FreshReplicaIDs = 2 // a damaged metadata replica is recreated on the same drive
 	FiveReplicas    = 2 // metadata has five replicas with two parity shards
