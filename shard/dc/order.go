@@ -5,8 +5,8 @@ import (
 	"io"
 
 	"objstore/internal/clientwait"
-	"objstore/shard/internal/rdmadev"
 	"objstore/shard/internal/clientport"
+	"objstore/shard/internal/rdmadev"
 	"objstore/shard/internal/staged"
 )
 
