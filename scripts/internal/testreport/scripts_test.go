@@ -20,8 +20,8 @@ program fake/id 'echo 0'
 program fake/gotestsum 'while [ "$1" != -- ]; do shift; done; shift; exec "$@"'
 program scripts/go-tool 'echo gotestsum'
 program scripts/test-tools true
-grep -ohE '\bTest[A-Z]\w+' scripts/test scripts/soak | sed 's/.*/func &() {}/' >e2e/a_test.go
-printf 'func FuzzA() {}\nfunc TestLong() {\n\ttestcluster.%s(t)\n}\n' Soak >e2e/b_test.go
+grep -ohE '\b(Test|Fuzz)[A-Z]\w+' scripts/test scripts/soak | sed 's/.*/func &() {}/' >e2e/a_test.go
+printf 'func FuzzOne() {}\nfunc TestLong() {\n\ttestcluster.%s(t)\n}\n' Soak >e2e/b_test.go
 unset GO RACE FUZZ FUZZ_TIME SIM_SCHEDULES POWER_CUTS; PATH=$PWD/fake:$PATH
 `
 
@@ -40,9 +40,9 @@ func TestScriptsReportEveryFailure(t *testing.T) {
 		{"FAIL='^build -race' scripts/test race demo", 1, `demo +0:\d\d +0:\d\d +ok … FAIL: race\.`},
 		{"sed -i /TestPowerLoss/d e2e/a_test.go; scripts/test alone", 1, `no test is named TestPowerLoss`},
 		{"scripts/test rase", 2, `unknown name 'rase'; choose from: .* race`},
-		{"scripts/soak", 0, `-fuzz \^FuzzA\$ … POWER_CUTS=100 … test-fabric … -run \^\(TestLong\)\$ ./e2e\n … PASS`},
-		{"FAIL='invariants.*Moves|FuzzA' scripts/soak sim,fuzz", 1,
-			`To replay.*\n  MOVE_SIM_SEED=\d+ .* -tags invariants .*\n  go test -run '\^FuzzA\$' ./e2e .*\nFAIL: sim fuzz\.`},
+		{"scripts/soak", 0, `-fuzz \^FuzzOne\$ … POWER_CUTS=100 … test-fabric … -run \^\(TestLong\)\$ ./e2e\n … PASS`},
+		{"FAIL='invariants.*Moves|FuzzOne' scripts/soak sim,fuzz", 1,
+			`To replay.*\n  MOVE_SIM_SEED=\d+ .* -tags invariants .*\n  go test -run '\^FuzzOne\$' ./e2e .*\nFAIL: sim fuzz\.`},
 		{"FUZZ=absent scripts/soak fuzz", 1, `no fuzz target matches`},
 		{"FUZZ_TIME=10 scripts/soak fuzz", 2, `FUZZ_TIME is '10'`},
 		{"scripts/soak fuz", 2, `unknown name 'fuz'; choose from: sim fuzz`},
