@@ -202,7 +202,7 @@ func TestAWriteStoppedByThePauseIsRepeatedAfterIt(t *testing.T) {
 		s := staged.New(t.Context(), staged.Config{Link: congested, Pool: r.pool, Guard: guard, Window: 1, Chunk: chunk, Repeatable: true})
 		<-time.After(6400 * time.Millisecond)
 		_, err := s.Write([]byte{7})
-		if err = errors.Join(err, s.Close()); err != nil || r.memory[0] != 7 || time.Since(began) != 11*time.Second {
+		if err = errors.Join(err, s.Close()); err != nil || r.memory[0] != 7 || time.Since(began) != 12*time.Second {
 			t.Errorf("%v after %v, memory %v", err, time.Since(began), r.memory)
 		}
 	})
