@@ -5,33 +5,28 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/aws/aws-sdk-go-v2/service/s3"
-
-	"objstore/admin"
 	"objstore/internal/verbs/double"
 )
 
 // Addresses change before the upgrade is finalized, so the release must still be able to follow group 0 afterwards.
-func TestAddressesChangeAtLevelOneOverRDMA(t *testing.T) {
+func TestAddressesChangeDuringAnUpgradeOverRDMA(t *testing.T) { eachRelease(t, changeAddresses) }
+
+func changeAddresses(t *testing.T, old version) {
 	lib, fabric := t.TempDir(), t.TempDir()
 	check(t, double.Build(lib))
 	c := newCluster(t)
-	env := c.nodes[0].env
+	env := c.nodes[0].Env
 	move := func(n *node, host int) { // to another machine, with another RDMA address
 		rail := fmt.Sprintf("10.78.0.%d", host)
 		check(t, run(".", "ip", "address", "replace", rail+"/24", "dev", "lo"))
-		n.env = append(double.Env(env[:len(env):len(env)], lib, fabric, "mlx5_0@"+rail),
+		n.Env = append(double.Env(env[:len(env):len(env)], lib, fabric, "mlx5_0@"+rail),
 			"OBJ_RDMA_INTERNODE=on", "OBJ_RDMA_POOL_BYTES=64MiB", "OBJ_RDMA_TRAFFIC_CLASS=0")
-		n.ip = fmt.Sprintf("127.0.0.%d", host)
-		n.s3 = s3.New(n.s3.Options(), func(o *s3.Options) { o.BaseEndpoint = new("http://" + n.ip + ":9000") })
-		var err error
-		n.admin, err = admin.NewClient([]string{"http://" + n.ip + ":9001"}, accessKey, secretKey, region)
-		check(t, err)
+		n.setHost(t, host)
 	}
 	for i, n := range c.nodes {
 		move(n, 1+i)
 	}
-	c.bootstrap(release, current, current, current)
+	c.bootstrap(old, current, current, current)
 	c.awaitHealthy()
 	m := manifest{}
 	m.writer(t, c.nodes[0], bucketName(0)).writeBasic("before/")
@@ -39,7 +34,7 @@ func TestAddressesChangeAtLevelOneOverRDMA(t *testing.T) {
 	c.stop(syscall.SIGTERM, c.nodes...)
 	for i, n := range c.nodes {
 		move(n, 11+i)
-		c.start(n, current, "--existing", "--join", c.nodes[0].ip)
+		c.start(n, current, "--existing", "--join", c.nodes[0].Host)
 	}
 	c.awaitReady()
 	c.awaitHealthy()
@@ -53,7 +48,7 @@ func TestAddressesChangeAtLevelOneOverRDMA(t *testing.T) {
 	c.awaitRDMA(m, fabric)
 
 	c.stop(syscall.SIGTERM, c.nodes[3])
-	c.restart(release, c.nodes[3])
+	c.restart(old, c.nodes[3])
 	c.awaitHealthy()
 	c.compareReplicas()
 	m.verify(t, c.nodes[3])

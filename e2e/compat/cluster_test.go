@@ -1,13 +1,11 @@
 package compat
 
 import (
-	"errors"
 	"fmt"
-	"net/http"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
+	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -16,7 +14,8 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 
 	"objstore/admin"
-	"objstore/internal/patience"
+	"objstore/cluster"
+	"objstore/internal/testcluster"
 )
 
 const (
@@ -28,24 +27,20 @@ const (
 	groupCount = 4 // metadata groups, without group 0
 )
 
-// testCluster is four nodes, each with one drive and a binary of either version.
+// testCluster is four or more nodes, each with one drive and a binary of any version.
 type testCluster struct {
-	t     *testing.T
-	dir   string // holds the data folders and nothing else
-	logs  string
-	nodes []*node
+	t       *testing.T
+	harness testcluster.Cluster
+	dir     string // holds the data folders and nothing else
+	logs    string
+	nodes   []*node
 }
 
 type node struct {
-	name, ip string
-	dir, log string
-	env      []string
-	s3       *s3.Client
-	admin    *admin.Client
-
+	*testcluster.Node
 	version version
-	cmd     *exec.Cmd // nil while stopped
-	exited  chan struct{}
+	s3      *s3.Client
+	admin   *admin.Client
 }
 
 // newCluster prepares a cluster and starts no node.
@@ -54,35 +49,40 @@ func newCluster(t *testing.T) *testCluster {
 	for range nodeCount {
 		c.addNode()
 	}
-	t.Cleanup(func() {
-		c.stop(syscall.SIGKILL, c.running()...)
-		for _, n := range c.nodes {
-			if log, err := os.ReadFile(n.log); t.Failed() && err == nil {
-				t.Logf("%s (%s):\n%s", n.name, n.version, log[max(0, len(log)-3000):])
-			}
-		}
-	})
+	testcluster.Manage(t, &c.harness)
 	return c
 }
 
 // addNode prepares one more node and does not start it.
 func (c *testCluster) addNode() *node {
-	i := len(c.nodes) + 1
-	n := &node{name: fmt.Sprintf("n%d", i), ip: fmt.Sprintf("127.0.0.%d", i)}
-	n.dir, n.log = filepath.Join(c.dir, n.name), filepath.Join(c.logs, n.name)
-	n.env = []string{
+	name := fmt.Sprint("n", len(c.nodes)+1)
+	n := &node{Node: &testcluster.Node{Name: name, Dirs: []string{filepath.Join(c.dir, name)}, Log: filepath.Join(c.logs, name)}}
+	n.Env = []string{
 		"GOMAXPROCS=1", "OBJ_ROOT_ACCESS_KEY=" + accessKey, "OBJ_ROOT_SECRET_KEY=" + secretKey, "OBJ_S3_RDMA=off",
 		fmt.Sprint("OBJ_META_GROUPS=", groupCount), "OBJ_META_HASH_INTERVAL=1s", "OBJ_RETRY_DEADLINE=1m",
 		"OBJ_DRIVE_SEGMENT_BYTES=4MiB", "OBJ_DRIVE_BALLAST_BYTES=4KiB", "OBJ_DRIVE_RESERVE_BYTES=1MiB",
 		"OBJ_REPAIR_AGE=1s", "OBJ_GARBAGE_GRACE=1s", "OBJ_VERIFY_INTERVAL=0",
 	}
-	n.s3 = s3.New(s3.Options{BaseEndpoint: new("http://" + n.ip + ":9000"), Region: region, UsePathStyle: true, RetryMaxAttempts: 5,
+	n.setHost(c.t, len(c.nodes)+1)
+	c.nodes, c.harness.Nodes = append(c.nodes, n), append(c.harness.Nodes, n.Node)
+	return n
+}
+
+// setHost gives the node the address 127.0.0.host for its next start, and points its clients there.
+func (n *node) setHost(t *testing.T, host int) {
+	n.Host = fmt.Sprint("127.0.0.", host)
+	n.s3 = s3.New(s3.Options{BaseEndpoint: new(n.S3()), Region: region, UsePathStyle: true, RetryMaxAttempts: 5,
 		Credentials: credentials.NewStaticCredentialsProvider(accessKey, secretKey, "")})
 	var err error
-	n.admin, err = admin.NewClient([]string{"http://" + n.ip + ":9001"}, accessKey, secretKey, region)
-	check(c.t, err)
-	c.nodes = append(c.nodes, n)
-	return n
+	n.admin, err = admin.NewClient([]string{n.Admin()}, accessKey, secretKey, region)
+	check(t, err)
+}
+
+// setenv adds settings to all nodes, for their next start.
+func (c *testCluster) setenv(settings ...string) {
+	for _, n := range c.nodes {
+		n.Env = append(n.Env, settings...)
+	}
 }
 
 // bootstrap forms a new cluster with one version for each node.
@@ -94,8 +94,8 @@ func (c *testCluster) bootstrap(versions ...version) {
 	c.awaitReady()
 }
 
-// join starts a node on an empty folder, in the place of the named node if there is one.
-func (c *testCluster) join(n *node, v version, replaces string) {
+// tokenFile returns a file with a new token from the first node.
+func (c *testCluster) tokenFile(replaces string) string {
 	var token admin.Token
 	c.poll("a join token", func() (err error) {
 		token, err = c.nodes[0].admin.Token(c.t.Context(), time.Hour, replaces)
@@ -103,29 +103,26 @@ func (c *testCluster) join(n *node, v version, replaces string) {
 	})
 	file := filepath.Join(c.t.TempDir(), "token")
 	check(c.t, os.WriteFile(file, []byte(token.Token), 0o600))
-	c.start(n, v, "--join", c.nodes[0].ip, "--token-file", file)
-	c.poll(n.name+" to join", func() error {
-		_, err := os.Stat(filepath.Join(n.dir, "objstore.json"))
+	return file
+}
+
+// join starts a node on an empty folder, in the place of the named node if there is one. It waits until the node has its
+// number, so that nodes are numbered in order.
+func (c *testCluster) join(n *node, v version, replaces string) {
+	c.start(n, v, "--join", c.nodes[0].Host, "--token-file", c.tokenFile(replaces))
+	c.awaitJoined(n)
+}
+
+func (c *testCluster) awaitJoined(n *node) {
+	c.poll(n.Name+" to join", func() error {
+		_, err := os.Stat(filepath.Join(n.Dirs[0], cluster.IdentityFile))
 		return err
 	})
 }
 
 func (c *testCluster) start(n *node, v version, flags ...string) {
-	check(c.t, os.MkdirAll(n.dir, 0o700))
-	log, err := os.OpenFile(n.log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
-	check(c.t, err)
-	defer log.Close()
-	cmd := exec.Command(v.binary(), append([]string{"server", n.dir, "--name", n.name,
-		"--s3", n.ip + ":9000", "--admin", n.ip + ":9001", "--internode", n.ip + ":9002", "--gossip", n.ip + ":7946"}, flags...)...)
-	cmd.Env, cmd.Stdout, cmd.Stderr = n.env, log, log
-	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	check(c.t, cmd.Start())
-	exited := make(chan struct{})
-	n.version, n.cmd, n.exited = v, cmd, exited
-	go func() {
-		_ = cmd.Wait() // stop and poll read cmd.ProcessState
-		close(exited)
-	}()
+	n.version, n.Binary = v, v.binary()
+	check(c.t, n.Start(flags...))
 }
 
 // restart starts stopped nodes on their folders and waits until they serve.
@@ -138,51 +135,38 @@ func (c *testCluster) restart(v version, nodes ...*node) {
 
 // stop signals all the nodes first and then waits for them.
 func (c *testCluster) stop(signal syscall.Signal, nodes ...*node) {
+	c.t.Helper()
+	var stopping []*testcluster.Node
 	for _, n := range nodes {
-		if err := n.cmd.Process.Signal(signal); err != nil {
-			c.t.Errorf("stopping %s: %v", n.name, err)
-		}
+		stopping = append(stopping, n.Node)
 	}
-	for _, n := range nodes {
-		select {
-		case <-n.exited:
-		case <-time.After(patience.Limit):
-			c.t.Fatalf("%s did not exit on signal %d", n.name, signal)
-		}
-		if signal == syscall.SIGTERM && !n.cmd.ProcessState.Success() {
-			c.t.Errorf("%s did not stop cleanly: %s", n.name, n.cmd.ProcessState)
-		}
-		n.cmd = nil
+	check(c.t, testcluster.StopNodes(signal, stopping...))
+}
+
+// expectExit waits for a node to fail with a message.
+func (c *testCluster) expectExit(n *node, message string) {
+	c.t.Helper()
+	check(c.t, n.Process.Wait())
+	n.Kill() // marks it as stopped
+	if out := n.Process.Output(); n.Process.Cmd.ProcessState.Success() || !strings.Contains(out, message) {
+		c.t.Fatalf("%s (%s) must fail with %q: %v", n.Name, n.version, message, n.Process.Err())
 	}
 }
 
 func (c *testCluster) running() []*node {
-	return slices.DeleteFunc(slices.Clone(c.nodes), func(n *node) bool { return n.cmd == nil })
+	return slices.DeleteFunc(slices.Clone(c.nodes), func(n *node) bool { return !n.Running() })
 }
 
 // poll calls try until it succeeds. It fails at once when a node exits or stops a replica for a hash mismatch.
 func (c *testCluster) poll(what string, try func() error) {
 	c.t.Helper()
-	tick, deadline := time.Tick(200*time.Millisecond), time.After(patience.Limit)
-	for {
+	check(c.t, c.harness.Await(c.t.Context(), what, func() error {
 		err := try()
 		for _, n := range c.running() {
-			select {
-			case <-n.exited:
-				c.t.Fatalf("waiting for %s: %s ended: %s", what, n.name, n.cmd.ProcessState)
-			default:
-				n.checkNoMismatch(c.t)
-			}
+			n.checkNoMismatch(c.t)
 		}
-		if err == nil {
-			return
-		}
-		select {
-		case <-tick:
-		case <-deadline:
-			c.t.Fatalf("waiting for %s: %v", what, err)
-		}
-	}
+		return err
+	}))
 }
 
 // awaitInfo waits until the admin info of every running node meets a condition.
@@ -192,7 +176,7 @@ func (c *testCluster) awaitInfo(what string, met func(*node, admin.Info) bool) {
 		c.poll(what, func() error {
 			info, err := n.admin.Info(c.t.Context())
 			if err == nil && !met(n, info) {
-				err = fmt.Errorf("%s reports %+v", n.name, info)
+				err = fmt.Errorf("%s reports %+v", n.Name, info)
 			}
 			return err
 		})
@@ -201,20 +185,7 @@ func (c *testCluster) awaitInfo(what string, met func(*node, admin.Info) bool) {
 
 func (c *testCluster) awaitReady() {
 	c.t.Helper()
-	client := http.Client{Timeout: patience.Limit}
-	for _, n := range c.running() {
-		c.poll(n.name+" to be ready", func() error {
-			resp, err := client.Get("http://" + n.ip + ":9000/-/ready")
-			if err != nil {
-				return err
-			}
-			defer resp.Body.Close()
-			if resp.StatusCode != http.StatusOK {
-				return errors.New(resp.Status)
-			}
-			return nil
-		})
-	}
+	check(c.t, c.harness.AwaitReady(c.t.Context()))
 }
 
 // awaitHealthy waits until any one node can be stopped: all are alive, nothing awaits repair and every group has three voters.
@@ -227,7 +198,7 @@ func (c *testCluster) awaitHealthy() {
 				return false
 			}
 		}
-		return info.Version == string(n.version) && info.Repair.Known && info.Repair.Pending == 0 &&
+		return (n.version == current || info.Version == string(n.version)) && info.Repair.Known && info.Repair.Pending == 0 &&
 			!slices.ContainsFunc(info.Nodes, func(n admin.NodeInfo) bool { return n.State != "alive" }) &&
 			!slices.ContainsFunc(info.Drives, func(d admin.DriveInfo) bool { return d.State != "active" || d.Refilling })
 	})

@@ -5,30 +5,36 @@ import (
 	"fmt"
 	"os/exec"
 	"path/filepath"
-	"testing"
+	"regexp"
 
 	"objstore/e2e/internal/diagnosed"
 )
 
-func TestDiagnoseDescribesNodesOfBothVersionsThroughEither(t *testing.T) {
-	c := newCluster(t)
-	c.bootstrap(release, current, release, current)
-	c.awaitHealthy()
+// checkMixedDiagnosis expects admin diagnose to describe the nodes of both versions, through either.
+func (c *testCluster) checkMixedDiagnosis(old version) {
+	t := c.t
 	for _, via := range c.nodes[:2] {
 		archive := filepath.Join(t.TempDir(), "archive.tar.gz")
 		out, err := via.runAdmin(t, "diagnose", archive, "--no-speedtest")
-		if exit := (*exec.ExitError)(nil); !errors.As(err, &exit) || exit.ExitCode() != 3 {
-			t.Fatalf("through %s: %v, want exit status 3\n%s", via.name, err, out)
+		if exit, ok := errors.AsType[*exec.ExitError](err); old == release01 && (!ok || exit.ExitCode() != 3) {
+			t.Fatalf("through %s: %v, want exit status 3\n%s", via.Name, err, out)
+		} else if old != release01 && err != nil {
+			t.Fatalf("through %s: %v\n%s", via.Name, err, out)
 		}
 		files := diagnosed.Unpack(t, archive)
-		files.Expect(t, "summary.txt", "n1, n3: adapter details.*older version", "--no-speedtest")
+		files.Expect(t, "summary.txt", "--no-speedtest")
+		if old == release01 {
+			files.Expect(t, "summary.txt", "n1, n3: adapter details.*older version")
+		}
 		for i, n := range c.nodes {
-			dir := fmt.Sprintf("nodes/%d-%s/", i+1, n.name)
-			files.Expect(t, dir+"node.json", fmt.Sprintf(`"version": %q`, n.version))
+			dir := fmt.Sprintf("nodes/%d-%s/", i+1, n.Name)
+			info, err := n.admin.Info(t.Context())
+			check(t, err)
+			files.Expect(t, dir+"node.json", regexp.QuoteMeta(fmt.Sprintf(`"version": %q`, info.Version)))
 			files.Expect(t, dir+"settings.json", `"OBJ_ROOT_ACCESS_KEY",\s+"value": "\*\*redacted`)
-			files.Expect(t, dir+"metrics.txt", fmt.Sprintf(`objstore_\w+{[^}]*%q`, n.name))
+			files.Expect(t, dir+"metrics.txt", fmt.Sprintf(`objstore_\w+{[^}]*%q`, n.Name))
 			files.Expect(t, dir+"fabric.json", `"memlock"`)
-			if n.version == current {
+			if n.version != release01 {
 				files.Expect(t, dir+"node.json", `"machine"`)
 			}
 		}

@@ -1,3 +1,13 @@
-// Package compat has only tests. They run the current binary on data folders that the release wrote, and in one cluster
-// with the release's binary. See docs/compatibility.md.
+// Package compat has only tests. They run the current binary on data folders that a release wrote, and in one cluster
+// with a release's binary, which is built from git history and cached. See docs/compatibility.md.
+//
+// The archives in testdata come from freeze_test.go. Their keys were made for the test, and their certificates are
+// replaced at each run, so that they do not expire.
+//
+//   - Release 0.1: three clusters of four nodes, stopped cleanly, killed, and killed soon after formation. They hold
+//     every kind of object, open uploads, garbage, missing shards, a lost object, a fenced drive and a replaced node.
+//   - Release 0.2: one cluster that is growing to five nodes, and a backup of it. It adds users, groups, keys, policies,
+//     versions, delete markers, locks, lifecycle rules, tags, CORS rules, a quota and unfinished moves.
+//
+// Tests that need a running cluster of release 0.1 are left to make soak, except for one short upgrade.
 package compat

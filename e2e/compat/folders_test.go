@@ -18,20 +18,29 @@ import (
 	"objstore/metadata"
 )
 
-const manifestFile = "manifest.json"
+// Files in an archive, beside the data folders.
+const (
+	manifestFile  = "manifest.json"
+	level2File    = "level2.json"
+	backupFile    = "frozen.backup"
+	backupKeyFile = "backup.key"
+)
 
-func archivePath(name string) string { return fmt.Sprintf("testdata/%s-%s.tar.gz", release, name) }
+func archivePath(v version, name string) string { return fmt.Sprintf("testdata/%s-%s.tar.gz", v, name) }
 
 // unpack returns a stopped cluster on a copy of frozen folders.
-func unpack(t *testing.T, name string) (*testCluster, manifest) {
-	c := newCluster(t)
-	check(t, run(".", "tar", "--no-same-owner", "-xzf", archivePath(name), "-C", c.dir))
-	data, err := os.ReadFile(filepath.Join(c.dir, manifestFile))
-	check(t, err)
-	var m manifest
-	check(t, json.Unmarshal(data, &m))
-	c.renewCertificates()
+func unpack(t *testing.T, v version, name string) (c *testCluster, m manifest) {
+	c = newCluster(t)
+	check(t, run(".", "tar", "--no-same-owner", "-xzf", archivePath(v, name), "-C", c.dir))
+	c.load(manifestFile, &m)
 	return c, m
+}
+
+// load reads a JSON file of the archive.
+func (c *testCluster) load(file string, value any) {
+	data, err := os.ReadFile(filepath.Join(c.dir, file))
+	check(c.t, err)
+	check(c.t, json.Unmarshal(data, value))
 }
 
 // renewCertificates signs the frozen certificates again with today's dates, under a new CA key, so that the folders never
@@ -46,7 +55,7 @@ func (c *testCluster) renewCertificates() {
 		return cert
 	}
 	for _, n := range c.nodes {
-		creds, err := pki.ReadCredentials(n.dir)
+		creds, err := pki.ReadCredentials(n.Dirs[0])
 		check(c.t, err)
 		ca, leaf := renewed(creds.CACert), renewed(creds.Cert)
 		ca.PublicKey = caKey.Public()
@@ -54,45 +63,46 @@ func (c *testCluster) renewCertificates() {
 		check(c.t, err)
 		creds.Cert, err = x509.CreateCertificate(rand.Reader, leaf, ca, leaf.PublicKey, caKey)
 		check(c.t, err)
-		check(c.t, creds.Write(n.dir))
+		check(c.t, creds.Write(n.Dirs[0]))
 	}
 }
 
-func TestFoldersOfTheReleaseOpen(t *testing.T) {
-	for _, name := range []string{"stopped", "killed"} {
-		t.Run(name, func(t *testing.T) {
-			c, m := unpack(t, name)
-			n1, n4 := c.nodes[0], c.nodes[3]
-			c.restart(current, c.nodes[:3]...)
-			c.awaitInfo("the release's repair queue", func(_ *node, info admin.Info) bool { return info.Repair.Pending > 0 && info.Repair.Lost > 0 })
-			m.verify(t, n1)
+func TestStoppedFoldersOfRelease01Open(t *testing.T) { openUsed(t, "stopped") }
+func TestKilledFoldersOfRelease01Open(t *testing.T)  { openUsed(t, "killed") }
 
-			c.restart(current, n4)
-			c.awaitHealthy()
-			for bucket := range m {
-				m.writer(t, n4, bucket).finishUploads()
-			}
-			c.awaitHealthy()
-			c.verifyShards(m)
+func openUsed(t *testing.T, name string) {
+	c, m := unpack(t, release01, name)
+	c.renewCertificates()
+	n1, n4 := c.nodes[0], c.nodes[3]
+	c.restart(current, c.nodes[:3]...)
+	c.awaitInfo("the release's repair queue", func(_ *node, info admin.Info) bool { return info.Repair.Pending > 0 && info.Repair.Lost > 0 })
+	m.verify(t, n1)
 
-			w := m.writer(t, n4, bucketName(0))
-			w.copy("old/multipart", "old/inline")
-			w.delete("old/multipart")
-			m.writer(t, n4, bucketName(1)).put("lost", fileSize)
-			m.writer(t, n4, "deleted").writeAll("new/")
-			m.deleteBucket(t, n4, "empty")
-			c.compareReplicas()
-
-			c.stop(syscall.SIGKILL, c.nodes...)
-			c.checkPebbleFormat()
-			c.restart(current, c.nodes[1:]...) // without n1, so that reads also decode parity
-			m.verify(t, n4)
-		})
+	c.restart(current, n4)
+	c.awaitHealthy()
+	for bucket := range m {
+		m.writer(t, n4, bucket).finishUploads()
 	}
+	c.awaitHealthy()
+	c.verifyShards(m)
+
+	w := m.writer(t, n4, bucketName(0))
+	w.copy("old/multipart", "old/inline")
+	w.delete("old/multipart")
+	m.writer(t, n4, bucketName(1)).put("lost", fileSize)
+	m.writer(t, n4, "deleted").writeAll("new/")
+	m.deleteBucket(t, n4, "empty")
+	c.compareReplicas()
+
+	c.stop(syscall.SIGKILL, c.nodes...)
+	c.checkPebbleFormat()
+	c.restart(current, c.nodes[1:]...) // without n1, so that reads also decode parity
+	m.verify(t, n4)
 }
 
-func TestFoldersKilledSoonAfterFormationOpen(t *testing.T) {
-	c, m := unpack(t, "killed-early")
+func TestFoldersOfRelease01KilledSoonAfterFormationOpen(t *testing.T) {
+	c, m := unpack(t, release01, "killed-early")
+	c.renewCertificates()
 	c.restart(current, c.nodes...)
 	c.awaitInfo("the release's fence", func(_ *node, info admin.Info) bool {
 		return len(info.Drives) == nodeCount && info.Drives[3].State == "fenced"
@@ -103,10 +113,10 @@ func TestFoldersKilledSoonAfterFormationOpen(t *testing.T) {
 
 // Four commands are replayed only by internal/applylog. The release had already flushed init, add_drive and form in both
 // archives, and it never proposes set_setting.
-func TestKilledFoldersHaveEntriesToReplay(t *testing.T) {
+func TestKilledFoldersOfRelease01HaveEntriesToReplay(t *testing.T) {
 	kinds := map[string]int{}
 	for _, name := range []string{"killed", "killed-early"} {
-		c, _ := unpack(t, name)
+		c, _ := unpack(t, release01, name)
 		for _, n := range c.nodes {
 			n.unappliedEntries(t, kinds)
 		}

@@ -2,6 +2,7 @@ package compat
 
 import (
 	"encoding/json"
+	"errors"
 	"flag"
 	"os"
 	"path/filepath"
@@ -12,12 +13,57 @@ import (
 	"objstore/admin"
 )
 
-var freeze = flag.Bool("freeze", false, "regenerate the archives in testdata with the release's binary")
+var freeze = flag.Bool("freeze", false, "regenerate the archives in testdata with a release's binary")
 
-func TestFreeze(t *testing.T) {
+func onlyToFreeze(t *testing.T) {
 	if !*freeze {
 		t.Skip("scripts/freeze-release runs this")
 	}
+}
+
+// TestFreezeLevel2 archives a cluster that uses the features of level 2, in the middle of its growth to five nodes. The
+// archive includes a backup.
+func TestFreezeLevel2(t *testing.T) {
+	onlyToFreeze(t)
+	c, m := newCluster(t), manifest{}
+	n1, n5 := c.nodes[0], c.addNode()
+	c.setenv("OBJ_LIFECYCLE_INTERVAL=off", "OBJ_MOVE_RATE_BYTES=64KiB")
+	c.bootstrap(release02, release02, release02, release02)
+	m.writer(t, n1, bucketName(0)).writeAll("old/")
+	for i := 1; i < groupCount; i++ {
+		m.writer(t, c.nodes[i], bucketName(i)).writeBasic("old/")
+	}
+	features := c.writeLevel2(m, n1)
+	c.awaitHealthy()
+
+	c.join(n5, release02, "")
+	c.awaitReady()
+	c.poll("a shard to move", func() error {
+		if c.shardsOn(n5.Name) == 0 {
+			return errors.New("n5 has none")
+		}
+		return nil
+	})
+	_, err := n1.Run(t.Context(), "admin", "rebalance", "pause", "--dir", n1.Dirs[0])
+	check(t, err)
+	c.awaitUnfinishedMoves()
+	features.addVersions(m.writer(t, n5, historyBucket), "moving/")
+	c.awaitHealthy()
+
+	key := filepath.Join(c.dir, backupKeyFile)
+	check(t, run(".", release02.binary(), "admin", "backup", "keygen", key))
+	_, err = n1.Run(t.Context(), "admin", "backup", filepath.Join(c.dir, backupFile), "--key-file", key, "--dir", n1.Dirs[0])
+	check(t, err)
+	m.verify(t, n5)
+	features.verify(t, n5)
+	c.stop(syscall.SIGTERM, c.nodes[1])
+	c.stop(syscall.SIGKILL, c.running()...)
+	c.save(level2File, features)
+	c.archive(release02, "moving", m)
+}
+
+func TestFreezeLevel1(t *testing.T) {
+	onlyToFreeze(t)
 	t.Run("stopped", func(t *testing.T) { freezeUsed(t, "stopped", syscall.SIGTERM) })
 	t.Run("killed", func(t *testing.T) { freezeUsed(t, "killed", syscall.SIGKILL) })
 	t.Run("killed-early", freezeEarly)
@@ -27,8 +73,8 @@ func TestFreeze(t *testing.T) {
 func freezeUsed(t *testing.T, name string, signal syscall.Signal) {
 	c, m := newCluster(t), manifest{}
 	n1, n2, n3, n4 := c.nodes[0], c.nodes[1], c.nodes[2], c.nodes[3]
-	n2.env = append(n2.env, "OBJ_S3_ETAG=fast")
-	c.bootstrap(release, release, release, release)
+	n2.Env = append(n2.Env, "OBJ_S3_ETAG=fast")
+	c.bootstrap(release01, release01, release01, release01)
 	m.writer(t, n1, bucketName(0)).writeAll("old/")
 	for i := 1; i < groupCount; i++ {
 		m.writer(t, c.nodes[i], bucketName(i)).writeBasic("old/")
@@ -40,7 +86,7 @@ func freezeUsed(t *testing.T, name string, signal syscall.Signal) {
 	// A clean restart moves n3's log from the write-ahead log into tables.
 	c.awaitHealthy()
 	c.stop(syscall.SIGTERM, n3)
-	c.restart(release, n3)
+	c.restart(release01, n3)
 	c.awaitHealthy()
 	c.replaceNode(n4)
 	c.loseObject(m.writer(t, n1, bucketName(1)), "lost")
@@ -51,13 +97,13 @@ func freezeUsed(t *testing.T, name string, signal syscall.Signal) {
 	m.verify(t, n3)
 	m.writer(t, n2, bucketName(3)).put("last", segmentSize)
 	c.stop(signal, n1, n2, n3)
-	c.archive(name, m)
+	c.archive(release01, name, m)
 }
 
 // freezeEarly kills a new cluster, so that the creation and removal of buckets and a fence are left to replay.
 func freezeEarly(t *testing.T) {
 	c, m := newCluster(t), manifest{}
-	c.bootstrap(release, release, release, release)
+	c.bootstrap(release01, release01, release01, release01)
 	for i := range groupCount {
 		m.writer(t, c.nodes[0], bucketName(i)).put("object", segmentSize)
 	}
@@ -65,14 +111,19 @@ func freezeEarly(t *testing.T) {
 	m.deleteBucket(t, c.nodes[0], "deleted")
 	c.fence(c.nodes[3])
 	c.stop(syscall.SIGKILL, c.nodes...)
-	c.archive("killed-early", m)
+	c.archive(release01, "killed-early", m)
 }
 
-func (c *testCluster) archive(name string, m manifest) {
-	data, err := json.MarshalIndent(m, "", " ")
+// save writes a JSON file for the archive.
+func (c *testCluster) save(file string, value any) {
+	data, err := json.MarshalIndent(value, "", " ")
 	check(c.t, err)
-	check(c.t, os.WriteFile(filepath.Join(c.dir, manifestFile), data, 0o600))
-	check(c.t, run(".", "tar", "--sort=name", "--owner=0", "--group=0", "-I", "gzip -9", "-cf", archivePath(name), "-C", c.dir, "."))
+	check(c.t, os.WriteFile(filepath.Join(c.dir, file), data, 0o600))
+}
+
+func (c *testCluster) archive(v version, name string, m manifest) {
+	c.save(manifestFile, m)
+	check(c.t, run(".", "tar", "--sort=name", "--owner=0", "--group=0", "-I", "gzip -9", "-cf", archivePath(v, name), "-C", c.dir, "."))
 }
 
 func (c *testCluster) fence(n *node) {
@@ -85,9 +136,9 @@ func (c *testCluster) fence(n *node) {
 // replaceNode loses a node for good, fences its drive and joins an empty node in its place.
 func (c *testCluster) replaceNode(n *node) {
 	c.stop(syscall.SIGKILL, n)
-	check(c.t, os.RemoveAll(n.dir))
+	check(c.t, os.RemoveAll(n.Dirs[0]))
 	c.fence(n)
-	c.join(n, n.version, n.name)
+	c.join(n, n.version, n.Name)
 	c.awaitReady()
 	c.awaitHealthy()
 }

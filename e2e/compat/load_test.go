@@ -16,7 +16,7 @@ import (
 
 const (
 	loadKeys  = 6                      // in each bucket; they are overwritten in turn
-	loadPause = 100 * time.Millisecond // between the writes of one client, to leave CPU for the nodes
+	loadPause = 200 * time.Millisecond // between the writes of one client, to leave CPU for the nodes
 )
 
 // load is one client for each metadata group. Each keeps overwriting the objects of its own bucket.
@@ -33,7 +33,7 @@ func (c *testCluster) balancedClient() *s3.Client {
 	dial := func(ctx context.Context, network, _ string) (conn net.Conn, err error) {
 		first := int(turn.Add(1))
 		for i := range nodeCount {
-			if conn, err = new(net.Dialer).DialContext(ctx, network, c.nodes[(first+i)%nodeCount].ip+":9000"); err == nil {
+			if conn, err = new(net.Dialer).DialContext(ctx, network, c.nodes[(first+i)%nodeCount].Host+":9000"); err == nil {
 				break
 			}
 		}

@@ -9,90 +9,78 @@ import (
 	"runtime"
 	"testing"
 
-	"objstore/internal/verbs/double"
+	"objstore/internal/testcluster"
 )
 
-// version names a binary. It is also what that binary reports as its version.
+// version names a binary. A release is named by its commit, which its binary also reports as its version.
 type version string
 
 const (
-	release version = "7f63dd8"
-	current version = "current"
+	release01 version = "7f63dd8" // format level 1
+	release02 version = "3d6fd0b" // format level 2
+	current   version = "current"
 )
 
-// envBinaries is the folder of both binaries. It is set only inside the tests' network namespace.
-const envBinaries = "COMPAT_BINARIES"
+func (v version) binary() string {
+	if v == current {
+		return os.Getenv(testcluster.EnvBinary)
+	}
+	cache, err := os.UserCacheDir()
+	if err != nil {
+		cache = filepath.Join(filepath.Dir(os.Getenv(testcluster.EnvBinary)), "cache")
+	}
+	return filepath.Join(cache, "objstore-release", string(v)+"-"+runtime.GOARCH)
+}
 
-func (v version) binary() string { return filepath.Join(os.Getenv(envBinaries), string(v)) }
-
+// TestMain gives each test a network namespace, because the frozen folders record their nodes' addresses.
 func TestMain(m *testing.M) {
-	var err error
-	if os.Getenv(envBinaries) == "" {
-		err = runIsolated()
-	} else if err = run(".", "ip", "link", "set", "lo", "up"); err == nil {
+	if testcluster.Isolated() {
 		os.Exit(m.Run())
+	}
+	_, err := testcluster.Binary()
+	if err == nil {
+		err = errors.Join(release01.build(), release02.build())
 	}
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "compat:", err)
 		os.Exit(1)
 	}
+	os.Exit(testcluster.RunIsolated(nil))
 }
 
-// runIsolated builds the binaries, which may download modules, and then runs the tests in a new network namespace. The frozen
-// folders record their nodes' addresses, and in the namespace those are always free.
-func runIsolated() (err error) {
-	dir, err := os.MkdirTemp("", "objstore-compat-")
+// build builds a release from git history, unless its binary is in the cache.
+func (v version) build() (err error) {
+	if _, err := os.Stat(v.binary()); err == nil {
+		return nil
+	}
+	source, err := os.MkdirTemp("", "objstore-release-")
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-	released, err := buildRelease(dir)
-	if err != nil {
-		return err
-	}
-	if err := os.Symlink(released, filepath.Join(dir, string(release))); err != nil {
-		return err
-	}
-	if err := build("../..", current, filepath.Join(dir, string(current))); err != nil {
-		return err
-	}
-	cmd := exec.Command("/proc/self/exe", os.Args[1:]...)
-	cmd.Env, cmd.Stdout, cmd.Stderr = append(os.Environ(), envBinaries+"="+dir), os.Stdout, os.Stderr
-	cmd.SysProcAttr = double.Namespace()
-	if err := cmd.Start(); err != nil {
-		return fmt.Errorf("cannot create a network namespace; run as root or allow user namespaces: %w", err)
-	}
-	return cmd.Wait()
-}
-
-// buildRelease returns the release's binary from the user's cache. On a miss it builds it from git history, in scratch.
-func buildRelease(scratch string) (string, error) {
-	cache, err := os.UserCacheDir()
-	if err != nil {
-		cache = scratch
-	}
-	binary := filepath.Join(cache, "objstore-release", string(release)+"-"+runtime.GOARCH)
-	if _, err := os.Stat(binary); err == nil {
-		return binary, nil
-	}
+	defer func() { err = errors.Join(err, os.RemoveAll(source)) }()
 	// Naming the repository makes git read it even when another user owns the checkout.
-	archive := filepath.Join(scratch, "source.tar")
-	if err := run("../..", "git", "--git-dir=.git", "archive", "--prefix=source/", "-o", archive, string(release)); err != nil {
-		return "", fmt.Errorf("commit %s is needed to build the release; in a shallow clone, run git fetch --unshallow: %w", release, err)
+	archive := filepath.Join(source, "source.tar")
+	if err := run("../..", "git", "--git-dir=.git", "archive", "-o", archive, string(v)); err != nil {
+		return fmt.Errorf("commit %s is needed to build the release; in a shallow clone, run git fetch --unshallow: %w", v, err)
 	}
-	if err := run(scratch, "tar", "-xf", archive); err != nil {
-		return "", err
+	if err := run(source, "tar", "-xf", archive); err != nil {
+		return err
 	}
-	partial := fmt.Sprintf("%s.%d", binary, os.Getpid())
-	if err := build(filepath.Join(scratch, "source"), release, partial); err != nil {
-		return "", err
+	partial := fmt.Sprintf("%s.%d", v.binary(), os.Getpid())
+	if err := run(source, "env", "CGO_ENABLED=0", "go", "build", "-trimpath", "-buildvcs=false",
+		"-ldflags", "-s -w -X main.version="+string(v), "-o", partial, "./cmd/objstore"); err != nil {
+		return err
 	}
-	return binary, os.Rename(partial, binary)
+	return os.Rename(partial, v.binary())
 }
 
-func build(source string, v version, binary string) error {
-	return run(source, "env", "CGO_ENABLED=0", "GOFLAGS=-buildvcs=false",
-		"go", "build", "-ldflags", "-s -w -X main.version="+string(v), "-o", binary, "./cmd/objstore")
+// eachRelease runs a test against the last release, and in a soak run against the first one too.
+func eachRelease(t *testing.T, test func(t *testing.T, old version)) {
+	t.Run("0.2", func(t *testing.T) { test(t, release02) })
+	t.Run("0.1", func(t *testing.T) {
+		testcluster.Soak(t)
+		test(t, release01)
+	})
 }
 
 func run(dir, program string, args ...string) error {

@@ -63,13 +63,13 @@ func (m manifest) verify(t *testing.T, via *node) {
 	check(t, err)
 	want := slices.Sorted(maps.Keys(m))
 	if !slices.EqualFunc(out.Buckets, want, func(b types.Bucket, name string) bool { return *b.Name == name }) {
-		t.Fatalf("%s lists %d buckets, want %v", via.name, len(out.Buckets), want)
+		t.Fatalf("%s lists %d buckets, want %v", via.Name, len(out.Buckets), want)
 	}
 	for bucket, c := range m {
 		c.verifyListings(t, via, bucket)
 		for key, o := range c.Objects {
 			if err := o.verify(t, via, bucket, key); err != nil {
-				t.Fatalf("%s/%s through %s (%s): %v", bucket, key, via.name, via.version, err)
+				t.Fatalf("%s/%s through %s (%s): %v", bucket, key, via.Name, via.version, err)
 			}
 		}
 		for _, key := range c.Deleted {
@@ -90,18 +90,18 @@ func (c *contents) verifyListings(t *testing.T, via *node, bucket string) {
 		want[key] = o.Headers["Etag"] + o.Headers["Content-Length"]
 	}
 	if !maps.Equal(listed, want) {
-		t.Fatalf("%s lists %s as\n%v, want\n%v", via.name, bucket, listed, want)
+		t.Fatalf("%s lists %s as\n%v, want\n%v", via.Name, bucket, listed, want)
 	}
 	uploads, err := via.s3.ListMultipartUploads(t.Context(), &s3.ListMultipartUploadsInput{Bucket: &bucket})
 	check(t, err)
 	for key, u := range c.Uploads {
 		if !slices.ContainsFunc(uploads.Uploads, func(l types.MultipartUpload) bool { return *l.UploadId == u.ID }) {
-			t.Fatalf("%s does not list the upload of %s/%s", via.name, bucket, key)
+			t.Fatalf("%s does not list the upload of %s/%s", via.Name, bucket, key)
 		}
 		parts, err := via.s3.ListParts(t.Context(), &s3.ListPartsInput{Bucket: &bucket, Key: &key, UploadId: &u.ID})
 		check(t, err)
 		if !slices.EqualFunc(parts.Parts, u.Parts, func(l types.Part, p part) bool { return *l.ETag == p.ETag && *l.Size == int64(p.Size) }) {
-			t.Fatalf("%s lists other parts of %s/%s than %v", via.name, bucket, key, u.Parts)
+			t.Fatalf("%s lists other parts of %s/%s than %v", via.Name, bucket, key, u.Parts)
 		}
 	}
 }

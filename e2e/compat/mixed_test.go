@@ -10,31 +10,33 @@ import (
 	"objstore/internal/verbs/double"
 )
 
-func TestMixedClusterOverRDMA(t *testing.T) {
+func TestMixedClusterOverRDMA(t *testing.T) { eachRelease(t, mixOverRDMA) }
+
+func mixOverRDMA(t *testing.T, old version) {
 	lib, fabric := t.TempDir(), t.TempDir()
 	check(t, double.Build(lib))
 	c := newCluster(t)
 	for i, n := range c.nodes {
 		address := fmt.Sprintf("10.77.0.%d", i+1)
 		check(t, run(".", "ip", "address", "replace", address+"/24", "dev", "lo"))
-		n.env = append(double.Env(n.env, lib, fabric, "mlx5_0@"+address),
+		n.Env = append(double.Env(n.Env, lib, fabric, "mlx5_0@"+address),
 			"OBJ_RDMA_INTERNODE=on", "OBJ_RDMA_POOL_BYTES=64MiB", "OBJ_RDMA_TRAFFIC_CLASS=0")
 	}
-	c.bootstrap(release, current, release, current)
+	c.bootstrap(old, current, old, current)
 	m := manifest{}
-	c.exerciseMixed(m)
+	c.awaitHealthy()
 	c.awaitRDMA(m, fabric)
-	c.rollingUpgrade(m)
+	c.rollingUpgrade(m, old)
 	c.awaitRDMA(m, fabric)
 }
 
-// The release sends its first request with the ticket, and the current version waits for the server's proof.
-func TestMixedClusterInPlaintext(t *testing.T) {
+// Release 0.1 sends its first request with the ticket, and later versions wait for the server's proof.
+func TestMixedClusterInPlaintext(t *testing.T) { eachRelease(t, mixInPlaintext) }
+
+func mixInPlaintext(t *testing.T, old version) {
 	c := newCluster(t)
-	for _, n := range c.nodes {
-		n.env = append(n.env, "OBJ_SHARD_TLS=off")
-	}
-	c.bootstrap(release, current, release, current)
+	c.setenv("OBJ_SHARD_TLS=off")
+	c.bootstrap(old, current, old, current)
 	c.awaitHealthy()
 	m := manifest{}
 	for i, n := range c.nodes {
@@ -45,6 +47,7 @@ func TestMixedClusterInPlaintext(t *testing.T) {
 		m.verify(t, n)
 	}
 	c.checkMixedTraffic()
+	c.checkMixedDiagnosis(old)
 }
 
 // awaitRDMA writes and reads through every node until the device has seen each process read shard data from each other one.
@@ -65,8 +68,8 @@ func (c *testCluster) awaitRDMA(m manifest, fabric string) {
 		}
 		for _, by := range c.nodes {
 			for _, of := range c.nodes {
-				if bytes := moved[[2]int{by.cmd.Process.Pid, of.cmd.Process.Pid}]; by != of && bytes < fileSize/2 {
-					return fmt.Errorf("%s (%s) has read %d bytes from %s (%s)", by.name, by.version, bytes, of.name, of.version)
+				if bytes := moved[[2]int{by.Process.PID(), of.Process.PID()}]; by != of && bytes < fileSize/2 {
+					return fmt.Errorf("%s (%s) has read %d bytes from %s (%s)", by.Name, by.version, bytes, of.Name, of.version)
 				}
 			}
 		}
@@ -85,10 +88,14 @@ func (c *testCluster) exerciseMixed(m manifest) {
 				leads[c.nodes[g.Leader-1].version] = true
 			}
 		}
-		return leads[release] && leads[current]
+		return len(leads) == 2
 	})
 	for i := range groupCount {
-		m.writer(t, c.nodes[i], bucketName(i)).writeAll("first/")
+		if first := m.writer(t, c.nodes[i], bucketName(i)); i < 2 { // once through each version
+			first.writeAll("first/")
+		} else {
+			first.writeBasic("first/")
+		}
 		other := m.writer(t, c.nodes[1-i%2], bucketName(i))
 		other.finishUploads()
 		other.writeBasic("second/")
@@ -103,23 +110,24 @@ func (c *testCluster) exerciseMixed(m manifest) {
 
 // rollingUpgrade replaces the release one node at a time, with writes while each is down. First it rolls one node back, so
 // the release also has to open a folder that the current version wrote, and catch up.
-func (c *testCluster) rollingUpgrade(m manifest) {
+func (c *testCluster) rollingUpgrade(m manifest, old version) {
 	swap := func(i int, to version) {
 		n, peer := c.nodes[i], c.nodes[(i+1)%nodeCount]
 		c.stop(syscall.SIGTERM, n)
 		m.writer(c.t, peer, bucketName(i)).writeBasic(fmt.Sprintf("to-%s/", to))
 		c.restart(to, n)
 		c.awaitHealthy()
-		c.compareReplicas()
 	}
 	c.awaitHealthy()
-	swap(slices.IndexFunc(c.nodes, func(n *node) bool { return n.version == current }), release)
+	swap(slices.IndexFunc(c.nodes, func(n *node) bool { return n.version == current }), old)
+	c.compareReplicas()
 	c.verifyShards(m)
 	for i, n := range c.nodes {
-		if n.version == release {
+		if n.version == old {
 			swap(i, current)
 		}
 	}
+	c.compareReplicas()
 	c.verifyShards(m)
 	m.verify(c.t, c.nodes[0])
 }

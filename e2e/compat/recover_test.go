@@ -5,6 +5,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -12,24 +13,26 @@ import (
 
 	"objstore/admin"
 	"objstore/internal/patience"
+	"objstore/internal/testcluster"
 )
 
-// recover runs objstore recover on stopped nodes. The first one coordinates.
-func (c *testCluster) recover(nodes []*node, flags ...string) string {
+// recover runs objstore recover on stopped nodes. The first one coordinates. It gets all flags, and the others
+// get the shared ones.
+func (c *testCluster) recover(nodes []*node, shared []string, flags ...string) string {
 	c.t.Helper()
 	ctx, cancel := context.WithTimeout(c.t.Context(), 2*patience.Limit)
 	defer cancel()
 	var waiting []*exec.Cmd
 	for _, n := range nodes[1:] {
-		cmd := exec.CommandContext(ctx, current.binary(), "recover", "--wait", "--internode", n.ip+":9002", n.dir)
-		cmd.Env = n.env
+		cmd := exec.CommandContext(ctx, current.binary(), append([]string{"recover", "--wait", "--internode", n.Internode(), n.Dirs[0]}, shared...)...)
+		cmd.Env = n.Env
 		check(c.t, cmd.Start())
 		waiting = append(waiting, cmd)
 	}
 	var out []byte
 	c.poll("the recovery", func() (err error) {
-		cmd := exec.CommandContext(ctx, current.binary(), append([]string{"recover", "--yes", nodes[0].dir}, flags...)...)
-		cmd.Env = nodes[0].env
+		cmd := exec.CommandContext(ctx, current.binary(), slices.Concat([]string{"recover", "--yes", nodes[0].Dirs[0]}, shared, flags)...)
+		cmd.Env = nodes[0].Env
 		if out, err = cmd.CombinedOutput(); err != nil && !strings.Contains(string(out), "does not answer") { // it may not be waiting yet
 			c.t.Fatalf("%v: %s", err, out)
 		}
@@ -60,12 +63,13 @@ func (c *testCluster) awaitVoters(want int) {
 	})
 }
 
-// TestAClusterOfTheReleaseRecoversAtLevelOne loses two nodes while the release runs. Later it loses all metadata, and is restored
+// TestAClusterOfRelease01Recovers loses two nodes while the release runs. Later it loses all metadata, and is restored
 // from a backup that is older than the first recovery and than the replacements of those nodes.
-func TestAClusterOfTheReleaseRecoversAtLevelOne(t *testing.T) {
+func TestAClusterOfRelease01Recovers(t *testing.T) {
+	testcluster.Soak(t)
 	c := newCluster(t)
 	n1, n2, n3, n4 := c.nodes[0], c.nodes[1], c.nodes[2], c.nodes[3]
-	c.bootstrap(release, release, release, release)
+	c.bootstrap(release01, release01, release01, release01)
 	m := manifest{}
 	for i := range groupCount {
 		m.writer(t, n1, bucketName(i)).writeBasic("old-")
@@ -76,19 +80,19 @@ func TestAClusterOfTheReleaseRecoversAtLevelOne(t *testing.T) {
 	c.restart(current, c.nodes...)
 	n1.expectOutput(t, "", "backup", backup, "--key-file", key)
 	c.stop(syscall.SIGTERM, c.nodes...)
-	c.restart(release, c.nodes...)
+	c.restart(release01, c.nodes...)
 	c.awaitHealthy()
 	c.stop(syscall.SIGKILL, c.nodes...)
 
-	if plan := c.recover([]*node{n3, n4}, "--lost", "n1,n2"); !strings.Contains(plan, "rises from 1 to 2") {
+	if plan := c.recover([]*node{n3, n4}, nil, "--lost", "n1,n2"); !strings.Contains(plan, "rises from 1 to 2") {
 		t.Errorf("the plan does not mention the format level:\n%s", plan)
 	}
 	c.expectRefusal(n3, "read format 2, expected 1")
 	c.expectRefusal(n4, "read format 2, expected 1")
 
 	// The lost nodes run the release, so they cannot learn of the recovery. They have a majority of group 0.
-	c.start(n1, release, "--existing")
-	c.start(n2, release, "--existing")
+	c.start(n1, release01, "--existing")
+	c.start(n2, release01, "--existing")
 	c.start(n3, current, "--existing")
 	c.start(n4, current, "--existing")
 	c.poll("the lost nodes to commit an entry", func() error {
@@ -101,8 +105,8 @@ func TestAClusterOfTheReleaseRecoversAtLevelOne(t *testing.T) {
 
 	c.nodes = []*node{n3, n4, n1, n2} // the first one admits new nodes
 	for _, n := range []*node{n1, n2} {
-		check(t, os.RemoveAll(n.dir))
-		c.join(n, current, n.name)
+		check(t, os.RemoveAll(n.Dirs[0]))
+		c.join(n, current, n.Name)
 	}
 	c.awaitReady()
 	c.awaitHealthy()
@@ -114,9 +118,9 @@ func TestAClusterOfTheReleaseRecoversAtLevelOne(t *testing.T) {
 	later.writer(t, n1, bucketName(0)).put("later", segmentSize)
 	c.stop(syscall.SIGKILL, c.nodes...)
 	for _, n := range c.nodes {
-		check(t, os.RemoveAll(filepath.Join(n.dir, "meta")))
+		check(t, os.RemoveAll(filepath.Join(n.Dirs[0], "meta")))
 	}
-	c.recover(c.nodes, "--backup", backup, "--key-file", key)
+	c.recover(c.nodes, nil, "--backup", backup, "--key-file", key)
 	c.restart(current, c.nodes...)
 	c.awaitHealthy()
 	m.verify(t, n2)

@@ -20,11 +20,11 @@ import (
 
 func (n *node) checkNoMismatch(t *testing.T) {
 	t.Helper()
-	log, err := os.ReadFile(n.log)
+	log, err := os.ReadFile(n.Log)
 	check(t, err)
 	for line := range bytes.Lines(log) {
 		if bytes.Contains(line, []byte("hash mismatch")) {
-			t.Fatalf("%s (%s): %s", n.name, n.version, line)
+			t.Fatalf("%s (%s): %s", n.Name, n.version, line)
 		}
 	}
 }
@@ -68,10 +68,10 @@ func (c *testCluster) checkPebbleFormat() {
 	const released pebble.FormatMajorVersion = 24
 	for _, n := range c.nodes {
 		for _, store := range []string{"meta/log", "meta/state", "index"} {
-			desc, err := pebble.Peek(filepath.Join(n.dir, store), vfs.Default)
+			desc, err := pebble.Peek(filepath.Join(n.Dirs[0], store), vfs.Default)
 			check(c.t, err)
 			if desc.FormatMajorVersion != released {
-				c.t.Errorf("%s/%s has Pebble format %d, want %d", n.name, store, desc.FormatMajorVersion, released)
+				c.t.Errorf("%s/%s has Pebble format %d, want %d", n.Name, store, desc.FormatMajorVersion, released)
 			}
 		}
 	}
@@ -82,10 +82,12 @@ func (c *testCluster) checkPebbleFormat() {
 func (n *node) unappliedEntries(t *testing.T, kinds map[string]int) {
 	const appliedRow, entryRow = 0, 3
 	applied := map[uint32]uint64{}
-	scanStore(t, filepath.Join(n.dir, "meta/state"), appliedRow, func(group uint32, _, value []byte) {
-		applied[group] = binary.LittleEndian.Uint64(value[1:])
+	scanStore(t, filepath.Join(n.Dirs[0], "meta/state"), appliedRow, func(group uint32, key, value []byte) {
+		if len(key) == 0 { // not the hash cursor
+			applied[group] = binary.LittleEndian.Uint64(value[1:])
+		}
 	})
-	scanStore(t, filepath.Join(n.dir, "meta/log"), entryRow, func(group uint32, key, value []byte) {
+	scanStore(t, filepath.Join(n.Dirs[0], "meta/log"), entryRow, func(group uint32, key, value []byte) {
 		if binary.BigEndian.Uint64(key) > applied[group] {
 			kinds[entryKind(t, group, value)]++
 		}
@@ -104,6 +106,8 @@ func entryKind(t *testing.T, group uint32, row []byte) string {
 		return "hash check"
 	case data[0] == 3:
 		return "hash verification"
+	case data[0] == 4:
+		return "range check"
 	case group == 0:
 		command, err := cluster.DecodeCommand(data[header:])
 		check(t, err)

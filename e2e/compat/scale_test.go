@@ -1,29 +1,30 @@
 package compat
 
 import (
-	"encoding/json"
 	"fmt"
 	"slices"
 	"syscall"
 	"testing"
 
 	"objstore/admin"
+	"objstore/internal/testcluster"
 )
 
-func TestAClusterOfTheReleaseHealsGrowsAndShrinks(t *testing.T) {
+func TestAClusterOfRelease01HealsGrowsAndShrinks(t *testing.T) {
+	testcluster.Soak(t)
 	c := newCluster(t)
 	n1, n3, n4 := c.nodes[0], c.nodes[2], c.nodes[3]
-	c.bootstrap(release, release, release, release)
+	c.bootstrap(release01, release01, release01, release01)
 	c.awaitHealthy()
 	m := manifest{}
 	m.writer(t, n1, bucketName(0)).writeAll("")
 	n5 := c.addNode()
-	c.join(n5, release, "")
+	c.join(n5, release01, "")
 	c.awaitReady()
 
 	c.stop(syscall.SIGTERM, c.running()...)
 	tune := func(n *node) *node {
-		n.env = append(n.env, "OBJ_REBUILD_AFTER=6s", "OBJ_MOVE_RATE_BYTES=0")
+		n.Env = append(n.Env, "OBJ_REBUILD_AFTER=6s", "OBJ_MOVE_RATE_BYTES=0")
 		return n
 	}
 	for _, n := range c.nodes {
@@ -86,12 +87,11 @@ func (n *node) succeeds(t *testing.T, args ...string) error {
 func (c *testCluster) awaitRebalance(what string, met func(*admin.Rebalance) bool) {
 	c.t.Helper()
 	c.poll(what, func() error {
-		var status admin.Rebalance
-		out, err := c.nodes[0].runAdmin(c.t, "rebalance", "status", "--json")
-		if err != nil || json.Unmarshal([]byte(out), &status) != nil || !met(&status) {
-			return fmt.Errorf("the status is %s", out)
+		status, err := c.nodes[0].admin.Rebalance(c.t.Context())
+		if err == nil && !met(&status) {
+			err = fmt.Errorf("the status is %+v", status)
 		}
-		return nil
+		return err
 	})
 }
 

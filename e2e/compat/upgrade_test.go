@@ -3,24 +3,71 @@ package compat
 import (
 	"context"
 	"encoding/json"
-	"os"
+	"fmt"
 	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
 	"objstore/admin"
 	"objstore/internal/format"
 	"objstore/internal/patience"
+	"objstore/internal/testcluster"
 )
 
-func TestRollingUpgradeRollbackAndFinalizeUnderLoad(t *testing.T) {
+// Nodes go to this version one by one. Halfway, one goes back, so the release also opens what this version wrote.
+func TestRollingUpgradeFromRelease02UnderLoad(t *testing.T) {
+	c, m := newCluster(t), manifest{}
+	n1, n2, n3, n4 := c.nodes[0], c.nodes[1], c.nodes[2], c.nodes[3]
+	c.setenv("OBJ_LIFECYCLE_INTERVAL=off")
+	c.bootstrap(release02, release02, release02, release02)
+	for i := range groupCount {
+		m.writer(t, n1, bucketName(i))
+	}
+	features := c.writeLevel2(m, n1)
+	c.awaitHealthy()
+
+	c.roll(m, current, n2, n4)
+	features.verify(t, n2)
+	c.exerciseMixed(m)
+	features.addVersions(m.writer(t, n2, historyBucket), "mixed/")
+	c.roll(m, release02, n2)
+	features.verify(t, n2)
+
+	c.roll(m, current, n1, n2, n3)
+	n3.expectOutput(t, fmt.Sprint("format level ", format.Newest), "upgrade", "finalize")
+	c.verifyShards(m)
+	m.verify(t, n1)
+	features.verify(t, n3)
+}
+
+func TestUpgradeFromRelease01(t *testing.T) {
+	c, m := newCluster(t), manifest{}
+	n1 := c.nodes[0]
+	c.bootstrap(release01, release01, release01, release01)
+	for i := range groupCount {
+		m.writer(t, n1, bucketName(i))
+	}
+	old := m.writer(t, n1, versionedBucket)
+	old.writeAll("")
+	old.put("open", segmentSize)
+	c.awaitHealthy()
+	c.roll(m, current, c.nodes...)
+	old.expectNoVersioning()
+	n1.expectOutput(t, "FINALIZED", "upgrade", "finalize")
+	c.expectNullVersions(old)
+	m.verify(t, c.nodes[1])
+	c.stop(syscall.SIGTERM, n1)
+	c.expectRefusal(n1, "read format 2, expected 1")
+}
+
+func TestRollingUpgradeRollbackAndFinalizeFromRelease01UnderLoad(t *testing.T) {
+	testcluster.Soak(t)
 	c := newCluster(t)
 	n1, n2, n3, n4 := c.nodes[0], c.nodes[1], c.nodes[2], c.nodes[3]
-	c.bootstrap(release, release, release, release)
+	c.bootstrap(release01, release01, release01, release01)
 	c.awaitHealthy()
 	m := manifest{}
 	for i := range groupCount {
@@ -42,7 +89,7 @@ func TestRollingUpgradeRollbackAndFinalizeUnderLoad(t *testing.T) {
 	n1.expectOutput(t, "not finalized", "info")
 	old.expectNoVersioning()
 
-	c.roll(m, release, c.nodes...)
+	c.roll(m, release01, c.nodes...)
 	c.verifyShards(m)
 	m.verify(t, n1)
 
@@ -82,28 +129,18 @@ func (c *testCluster) roll(m manifest, to version, nodes ...*node) {
 	c.compareReplicas()
 }
 
-// expectRefusal starts the release and waits for it to fail with a message.
+// expectRefusal starts release 0.1 and waits for it to fail with a message.
 func (c *testCluster) expectRefusal(n *node, message string) {
 	c.t.Helper()
-	c.start(n, release, "--existing")
-	select {
-	case <-n.exited:
-	case <-time.After(patience.Limit):
-		c.t.Fatalf("the release runs as %s", n.name)
-	}
-	log, err := os.ReadFile(n.log)
-	check(c.t, err)
-	if n.cmd.ProcessState.Success() || !strings.Contains(string(log), message) {
-		c.t.Errorf("the release ended as %s with %s and without %q:\n%s", n.name, n.cmd.ProcessState, message, log[max(0, len(log)-500):])
-	}
-	n.cmd = nil
+	c.start(n, release01, "--existing")
+	c.expectExit(n, message)
 }
 
 // runAdmin runs an admin command of the current version against the node.
 func (n *node) runAdmin(t *testing.T, args ...string) (string, error) {
 	ctx, cancel := context.WithTimeout(t.Context(), patience.Limit)
 	defer cancel()
-	cmd := exec.CommandContext(ctx, current.binary(), slices.Concat([]string{"admin"}, args, []string{"--endpoint", n.ip})...)
+	cmd := exec.CommandContext(ctx, current.binary(), slices.Concat([]string{"admin"}, args, []string{"--endpoint", n.Host})...)
 	cmd.Env = []string{"AWS_ACCESS_KEY_ID=" + accessKey, "AWS_SECRET_ACCESS_KEY=" + secretKey}
 	out, err := cmd.CombinedOutput()
 	return string(out), err
@@ -113,7 +150,7 @@ func (n *node) expectOutput(t *testing.T, text string, args ...string) string {
 	t.Helper()
 	out, err := n.runAdmin(t, args...)
 	if err != nil || !strings.Contains(out, text) {
-		t.Fatalf("admin %v at %s: %v, expected success and %q in:\n%s", args, n.name, err, text, out)
+		t.Fatalf("admin %v at %s: %v, expected success and %q in:\n%s", args, n.Name, err, text, out)
 	}
 	return out
 }
@@ -121,6 +158,6 @@ func (n *node) expectOutput(t *testing.T, text string, args ...string) string {
 func (n *node) expectFailure(t *testing.T, text string, args ...string) {
 	t.Helper()
 	if out, err := n.runAdmin(t, args...); err == nil || !strings.Contains(out, text) {
-		t.Fatalf("admin %v at %s: %v, expected a failure and %q in:\n%s", args, n.name, err, text, out)
+		t.Fatalf("admin %v at %s: %v, expected a failure and %q in:\n%s", args, n.Name, err, text, out)
 	}
 }

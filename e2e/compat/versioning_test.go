@@ -136,7 +136,7 @@ func (c *testCluster) awaitUsage(want map[string]int) {
 }
 
 func bucketMetrics(t *testing.T, n *node) (lines []byte) {
-	resp, err := http.Get("http://" + n.ip + ":9001/metrics")
+	resp, err := http.Get("http://" + n.Host + ":9001/metrics")
 	check(t, err)
 	defer resp.Body.Close()
 	text, err := io.ReadAll(resp.Body)

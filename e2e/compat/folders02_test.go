@@ -1,0 +1,96 @@
+package compat
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"syscall"
+	"testing"
+
+	"objstore/admin"
+	"objstore/cluster/pki"
+	"objstore/internal/backup"
+	"objstore/metadata"
+)
+
+// unpackMoving returns the five stopped nodes that TestFreezeLevel2 archived.
+func unpackMoving(t *testing.T) (c *testCluster, m manifest, features level2) {
+	c, m = unpack(t, release02, "moving")
+	c.addNode()
+	c.load(level2File, &features)
+	c.setenv("OBJ_MOVE_RATE_BYTES=0")
+	return c, m, features
+}
+
+// awaitUnfinishedMoves waits until moves have started, and a pause keeps them from ending.
+func (c *testCluster) awaitUnfinishedMoves() {
+	c.t.Helper()
+	c.awaitRebalance("unfinished moves", func(r *admin.Rebalance) bool {
+		return r.Paused && slices.ContainsFunc(r.Moves, func(m admin.MoveCount) bool { return m.Started > 0 })
+	})
+}
+
+func TestFoldersOfRelease02Open(t *testing.T) {
+	c, m, features := unpackMoving(t)
+	n1, n5 := c.nodes[0], c.nodes[4]
+	c.renewCertificates()
+	c.setenv("OBJ_LIFECYCLE_INTERVAL=1s")
+	c.restart(current, c.nodes...)
+	c.awaitUnfinishedMoves()
+	c.awaitExpiry(m)
+	m.verify(t, n5)
+	features.verify(t, n1)
+
+	before := c.shardsOn(n5.Name)
+	n1.expectOutput(t, "", "rebalance", "resume")
+	c.awaitRebalance("the moves to end", func(r *admin.Rebalance) bool { return r.State == admin.RebalanceIdle })
+	if after := c.shardsOn(n5.Name); after <= before {
+		t.Errorf("n5 had %d shards before the moves ended, and has %d now", before, after)
+	}
+	m.writer(t, n5, bucketName(0)).finishUploads()
+	features.addVersions(m.writer(t, n5, historyBucket), "new/")
+	c.awaitHealthy()
+	c.verifyShards(m)
+	c.compareReplicas()
+
+	c.stop(syscall.SIGKILL, c.nodes...)
+	c.checkPebbleFormat()
+	c.restart(current, c.nodes[1:]...) // without n1, so that reads also decode parity
+	m.verify(t, n5)
+	features.verify(t, n5)
+}
+
+// The nodes have lost their metadata and their credentials, so all but the shards comes from the backup.
+func TestBackupOfRelease02Restores(t *testing.T) {
+	c, m, features := unpackMoving(t)
+	creds, err := pki.ReadCredentials(c.nodes[0].Dirs[0])
+	check(t, err)
+	origin := backup.Origin{CACert: creds.CACert}
+	for _, n := range c.nodes {
+		check(t, os.RemoveAll(filepath.Join(n.Dirs[0], "meta")))
+		check(t, os.Remove(filepath.Join(n.Dirs[0], "node.json")))
+	}
+	c.setenv("OBJ_LIFECYCLE_INTERVAL=off")
+	c.recover(c.nodes, []string{"--backup", filepath.Join(c.dir, backupFile), "--key-file", filepath.Join(c.dir, backupKeyFile),
+		"--ca-fingerprint", origin.Fingerprint()})
+	c.restart(current, c.nodes...)
+	m.verify(t, c.nodes[4])
+	features.verify(t, c.nodes[1])
+	m.writer(t, c.nodes[2], bucketName(1)).writeBasic("new/")
+}
+
+// The release had already flushed the other commands of level 2, which only internal/applylog replays.
+func TestFoldersOfRelease02HaveEntriesToReplay(t *testing.T) {
+	c, _, _ := unpackMoving(t)
+	kinds := map[string]int{}
+	for _, n := range c.nodes {
+		n.unappliedEntries(t, kinds)
+	}
+	for _, kind := range []string{"start_moves", "finish_moves", "set_setting", "range check", fmt.Sprintf("op %d", metadata.OpDeleteVersion)} {
+		if kinds[kind] == 0 {
+			t.Errorf("no node has %q to replay", kind)
+		}
+	}
+	t.Log(kinds)
+}
