@@ -11,7 +11,7 @@ const rolledBackLog = "panic: tocommit(68) is out of range [lastIndex(67)]. Was 
 // healthyInfo has one drive per node and one metadata group on the first three nodes.
 func healthyInfo(nodes uint32, profile string) Info {
 	i := Info{Formed: true, Expect: int(nodes), Profile: profile, Repair: RepairInfo{Known: true}, Groups: []GroupInfo{{Leader: 1}},
-		Survives: []string{"any node may fail"}}
+		Survives: []string{"Overall, from a healthy state: any node may fail."}}
 	for id := uint32(1); id <= nodes; id++ {
 		i.Nodes = append(i.Nodes, NodeInfo{ID: id, Name: fmt.Sprint("n", id), State: StateAlive})
 		i.Drives = append(i.Drives, DriveInfo{ID: id, Node: id, State: driveActive, Path: fmt.Sprint("/mnt/d", id)})

@@ -6,7 +6,6 @@ import (
 	"maps"
 	"slices"
 	"strings"
-	"text/tabwriter"
 	"time"
 )
 
@@ -86,12 +85,11 @@ type RDMAPeer struct {
 }
 
 // writeRDMA prints the section of `admin info`; nothing when RDMA is on nowhere.
-func writeRDMA(w io.Writer, nodes []RDMAInfo) error {
-	tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
+func writeRDMA(w io.Writer, nodes []RDMAInfo) {
 	if len(nodes) == 0 {
-		return nil
+		return
 	}
-	fmt.Fprintln(tw, "\nRDMA NODE\tRAIL\tSTATE\tGID\tMTU\tCLASS\tQPS\tIN FLIGHT\tQUARANTINED\tSL\tP_KEY")
+	fmt.Fprintln(w, "\nRDMA NODE\tRAIL\tSTATE\tGID\tMTU\tCLASS\tQPS\tIN FLIGHT\tQUARANTINED\tSL\tP_KEY")
 	for _, n := range nodes {
 		for _, r := range n.Rails {
 			name := r.Rail
@@ -109,18 +107,15 @@ func writeRDMA(w io.Writer, nodes []RDMAInfo) error {
 			if r.PKey != 0 {
 				pkey = fmt.Sprintf("0x%04x", r.PKey)
 			}
-			fmt.Fprintf(tw, "%d\t%s\t%s\t%s\t%d\t%s\t%d\t%s of %s\t%s\t%s\t%s\n", n.Node, name, r.State, r.GID, r.MTU, class, r.QueuePairs,
+			fmt.Fprintf(w, "%d\t%s\t%s\t%s\t%d\t%s\t%d\t%s of %s\t%s\t%s\t%s\n", n.Node, name, r.State, r.GID, r.MTU, class, r.QueuePairs,
 				measured(r.InflightBytes), human(uint64(r.InflightLimit)), measured(r.QuarantinedBytes), level, pkey)
 		}
 	}
-	fmt.Fprintln(tw, "\nRDMA NODE\tPEER\tRAIL\tTRANSPORT\tSTATE\tFAILURES\tWHY")
+	fmt.Fprintln(w, "\nRDMA NODE\tPEER\tRAIL\tTRANSPORT\tSTATE\tFAILURES\tWHY")
 	for _, n := range nodes {
 		for _, p := range n.Peers {
-			fmt.Fprintf(tw, "%d\t%d\t%s\t%s\t%s\t%d\t%s\n", n.Node, p.Node, p.Rail, p.Transport, p.State, p.Failures, p.Why)
+			fmt.Fprintf(w, "%d\t%d\t%s\t%s\t%s\t%d\t%s\n", n.Node, p.Node, p.Rail, p.Transport, p.State, p.Failures, p.Why)
 		}
-	}
-	if err := tw.Flush(); err != nil {
-		return err
 	}
 	plain := false
 	for _, n := range nodes {
@@ -152,7 +147,6 @@ func writeRDMA(w io.Writer, nodes []RDMAInfo) error {
 	if plain {
 		fmt.Fprintln(w, "\nRDMA carries shards unencrypted although shard TLS is on: the RDMA network must be isolated")
 	}
-	return nil
 }
 
 // measured formats a size for which 0 means none, not unknown.

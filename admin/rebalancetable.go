@@ -16,7 +16,7 @@ const maxETASeconds = 1e9 // fits a time.Duration
 // WriteTable prints the state, the next action and the details.
 func (r *Rebalance) WriteTable(w io.Writer) error {
 	tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-	fmt.Fprintf(tw, "%s: %s\nNext: %s\n\n", strings.ToUpper(string(r.State)), r.Summary, r.NextAction)
+	fmt.Fprintf(tw, "%s: %s\n%s\n\n", strings.ToUpper(string(r.State)), r.Summary, nextLine(r.NextAction))
 	if r.RemainingMoves() > 0 {
 		fmt.Fprintf(tw, "progress\t%s\n", r.Progress(r.MovedBytes))
 	}
@@ -162,7 +162,7 @@ func (p *Profiles) WriteTable(w io.Writer) error {
 func (c *LayoutChange) WriteTable(w io.Writer) error {
 	lines := append([]string{c.Summary}, c.Notes...)
 	if c.NextAction != "" {
-		lines = append(lines, "Next: "+c.NextAction)
+		lines = append(lines, nextLine(c.NextAction))
 	}
 	_, err := fmt.Fprintln(w, strings.Join(lines, "\n"))
 	return err

@@ -16,7 +16,7 @@ func (s *RecoveryStatus) WriteTable(w io.Writer) error {
 	tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	switch {
 	case s.Open:
-		fmt.Fprintf(tw, "RECOVERING since %s. Nothing is deleted until the recovery is finished.\nNext: Run: objstore admin recovery report\n", utc(s.Began))
+		fmt.Fprintf(tw, "RECOVERING since %s. Nothing is deleted until the recovery is finished.\nNext: objstore admin recovery report\n", utc(s.Began))
 	case s.Began.IsZero():
 		fmt.Fprintln(tw, "This cluster has had no disaster recovery.")
 	default:

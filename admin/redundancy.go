@@ -51,8 +51,12 @@ func (i *Info) redundancyRow() string {
 	if r.UnavailableDrives == 0 {
 		return fmt.Sprintf("degraded\t%d of %s are being rebuilt\n", r.DegradedPGs, plural(i.PGs, "placement group"))
 	}
-	return fmt.Sprintf("degraded\t%d of %s lack shards on %s; %d cannot be read\n", r.DegradedPGs, plural(i.PGs, "placement group"),
-		plural(r.UnavailableDrives, "drive"), r.UnreadablePGs)
+	readable := "all still have enough drives to be read"
+	if r.UnreadablePGs > 0 {
+		readable = fmt.Sprintf("too few drives remain to read %d of them", r.UnreadablePGs)
+	}
+	return fmt.Sprintf("degraded\t%s reduced redundancy in %d of %s; %s\n", plural(r.UnavailableDrives, "unavailable drive"),
+		r.DegradedPGs, plural(i.PGs, "placement group"), readable)
 }
 
 // HealthStats is the cluster's condition as the leader of group 0 last assessed it.

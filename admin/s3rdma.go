@@ -104,14 +104,20 @@ func (e emitter) s3RDMA(s *S3RDMAStats) {
 	}
 }
 
-// writeS3RDMA prints a line for each node and port.
-func writeS3RDMA(w io.Writer, list []S3RDMAInfo) {
+func hasS3RDMAPort(list []S3RDMAInfo) bool {
+	return slices.ContainsFunc(list, func(i S3RDMAInfo) bool { return len(i.Ports) > 0 })
+}
+
+// writeS3RDMA prints a line for each node and port. Without any port, only verbose gives the reasons.
+func writeS3RDMA(w io.Writer, list []S3RDMAInfo, verbose bool) {
 	if len(list) == 0 {
 		return
 	}
-	if !slices.ContainsFunc(list, func(i S3RDMAInfo) bool { return len(i.Ports) > 0 }) {
-		fmt.Fprintln(w, "\nNo node reports a port for S3 over RDMA. Ordinary S3 requests are not affected.")
-		writeS3RDMAReasons(w, list)
+	if !hasS3RDMAPort(list) {
+		if verbose {
+			fmt.Fprintln(w, "\nNo node reports a port for S3 over RDMA. Ordinary S3 requests are not affected.")
+			writeS3RDMAReasons(w, list)
+		}
 		writeS3RDMADirect(w, list)
 		return
 	}

@@ -60,6 +60,8 @@ type NodeInfo struct {
 	Maintenance bool   `json:"maintenance,omitempty"` // its drives are not rebuilt automatically
 
 	EmulatedRDMA bool `json:"emulated_rdma,omitempty"` // all its RDMA devices are emulated, even those whose ports are not Soft
+
+	Version string `json:"version,omitempty"` // empty if it did not answer, or runs release 0.2 or older
 }
 
 // DriveInfo is one drive. Free and the numbers of shards are 0 when its node did not answer or does not have it.
@@ -102,6 +104,8 @@ type GroupInfo struct {
 	Drive   uint32       `json:"drive,omitempty"`   // which has that replica
 
 	NeedsUpgrade bool `json:"needs_upgrade,omitempty"` // as in StoppedReplica
+
+	ScrubEnded time.Time `json:"scrub_ended,omitzero"` // of the last pass that its leader finished; zero if none is known
 }
 
 // MemberInfo is one replica.

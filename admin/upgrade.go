@@ -92,7 +92,7 @@ func (u *Upgrade) headline() string {
 	if len(old) > 0 {
 		next = append(next, "Upgrade "+enumerate("node", old)+", one node at a time.")
 	}
-	return state + "\nNext: " + cmp.Or(strings.Join(next, " "), "Run: objstore admin upgrade finalize")
+	return state + "\nNext: " + cmp.Or(strings.Join(next, " "), "objstore admin upgrade finalize")
 }
 
 // UpgradeStatus returns the cluster's format level and the version of every node.

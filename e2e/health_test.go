@@ -50,6 +50,20 @@ func TestAdminInfoOpensWithHealthAndNextAction(t *testing.T) {
 		t.Error("a healthy cluster does not state its fault tolerance")
 	}
 	c.awaitInfo(t, "no warnings", quiet)
+	c.waitHealth(t, c.dir, "(?s).*\nscrub +last finished ")
+	for command, want := range map[string]string{
+		"node list":  `^NODE .*VERSION\n(\d +n\d +alive [^?\n]+\n){4}$`,
+		"drive list": `^DRIVE .*PATH\n(\d +\d +active .*\n){4}$`,
+		"config":     `\nOBJ_REPAIR_AGE +1s \*`,
+	} {
+		poll(t, time.Now().Add(patience.Limit), "admin "+command+" to match "+want, func() error {
+			out, err := c.try(append(strings.Fields("admin "+command), "--dir", c.dir)...)
+			if err == nil && !regexp.MustCompile(want).Match(out) {
+				err = fmt.Errorf("it printed:\n%s", out)
+			}
+			return err
+		})
+	}
 	_, id, err := c.driveState(c.node("n3").Data[0])
 	if err != nil {
 		t.Fatal(err)
@@ -57,7 +71,7 @@ func TestAdminInfoOpensWithHealthAndNextAction(t *testing.T) {
 	drive := fmt.Sprint(id)
 
 	c.kill("n3")
-	c.waitHealth(t, c.dir, "DEGRADED: node n3 is (down|not responding)\nNext: Run: objstore dev start n3 --dir ")
+	c.waitHealth(t, c.dir, "DEGRADED: node n3 is (down|not responding)\nNext: objstore dev start n3 --dir ")
 	if a := rc.settled(t, c.Nodes[0].S3, "PUT", "health", "key", rawBody("key", 100<<10)); a.status != http.StatusOK {
 		t.Fatalf("PUT: %d: %s", a.status, a.body)
 	}

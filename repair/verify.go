@@ -52,7 +52,14 @@ func (w *Worker) verifyRound(ctx context.Context) time.Duration {
 	return min(max(w.cfg.VerifyInterval, roundInterval), idleInterval)
 }
 
-func (s *scrubber) name() string { return fmt.Sprint("scrub/", s.group) }
+func (s *scrubber) name() string { return scrubCursor(s.group) }
+
+func scrubCursor(g ident.Group) string { return fmt.Sprint("scrub/", g) }
+
+// ScrubEnded returns when this node last finished a pass over the group, or zero if it never did.
+func (w *Worker) ScrubEnded(g ident.Group) time.Time {
+	return w.deps.Cursors.Load(scrubCursor(g)).Ended
+}
 
 // round continues the group's pass, or starts one if it is due.
 func (s *scrubber) round(ctx context.Context) {

@@ -18,18 +18,25 @@ import (
 	"objstore/internal/shellword"
 )
 
+// Exit statuses of the admin commands that only read.
+const (
+	helpNoAnswer = "1  no node answered, or the request was refused"
+	helpBadFlags = "2  invalid flags or missing credentials"
+)
+
 func newAdmin(e env) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "admin",
 		Short: "inspect a cluster and manage its nodes, drives, users and buckets",
-		Long:  help("Inspect a cluster and its objects, and manage its nodes, drives, users and buckets, through the admin port of any node.", "see the help of each subcommand"),
+		Long:  help("Inspect and manage a cluster through the admin port of any node. Start with: objstore admin info", "see the help of each subcommand"),
 		Args:  noArguments,
 		RunE:  func(c *cobra.Command, _ []string) error { return c.Help() },
 	}
-	c.AddCommand(newAdminInfo(e), newAdminTraffic(e), newAdminObject(e), newAdminLost(e), newAdminDrive(e), newAdminSpeedtest(e), newAdminDiagnose(e), newAdminUpgrade(e))
-	c.AddCommand(newAdminNode(e), newAdminRebalance(e), newAdminProfile(e))
-	c.AddCommand(newAdminBackup(e), newAdminRecovery(e))
-	c.AddCommand(newAdminUser(e), newAdminGroup(e), newAdminKey(e), newAdminPolicy(e), newAdminBucket(e))
+	addGroup(c, "Inspect", newAdminInfo(e), newAdminConfig(e), newAdminTraffic(e), newAdminObject(e), newAdminLost(e),
+		newAdminSpeedtest(e), newAdminDiagnose(e))
+	addGroup(c, "Change the cluster", newAdminNode(e), newAdminDrive(e), newAdminRebalance(e), newAdminProfile(e), newAdminUpgrade(e))
+	addGroup(c, "Manage access and buckets", newAdminUser(e), newAdminGroup(e), newAdminKey(e), newAdminPolicy(e), newAdminBucket(e))
+	addGroup(c, "Back up and recover", newAdminBackup(e), newAdminRecovery(e))
 	return c
 }
 
@@ -45,7 +52,7 @@ func (o *adminOptions) register(c *cobra.Command) {
 }
 
 func newAdminInfo(e env) *cobra.Command {
-	o := &adminOptions{}
+	o, verbose := &adminOptions{}, false
 	c := &cobra.Command{
 		Use:   "info",
 		Short: "show cluster health, the next action, nodes and drives",
@@ -58,31 +65,41 @@ Show the cluster as seen by the first node that answers. The first line gives it
   UNKNOWN   no fault was reported, but some state could not be read
   FORMING   the cluster is waiting for its first nodes
 
-The rest shows the map epoch, the repair queue, and each node and drive with its state, capacity and the number of groups
-it leads. An unreachable node is listed as unknown or dead. This command reads no shards, so it shows damage only after a
-read or a check has found it. In scripts, use --json and test health.status.`,
-			"0  the report was printed, whatever the health", "1  no node answered, or the request was refused", "2  invalid flags or missing credentials"),
+The rest shows what may be down without an outage, the repair queue, the last scrub, and each node and drive. LEADS
+counts the metadata groups that a node leads. Each group is scrubbed separately; the one furthest behind is shown.
+
+An unreachable node is listed as unknown or dead. This command reads no shards, so it shows damage only after a read
+or a check has found it. In scripts, use --json and test health.status.`,
+			"0  the report was printed, whatever the health", helpNoAnswer, helpBadFlags),
 		Example: `  objstore admin info --dir /mnt/drive1
   objstore admin info --endpoint http://10.0.0.1:9001 --json`,
 		Args: noArguments,
-		RunE: func(c *cobra.Command, _ []string) error { return runAdminInfo(c.Context(), e, o) },
+		RunE: func(c *cobra.Command, _ []string) error { return runAdminInfo(c.Context(), e, o, verbose) },
 	}
 	o.register(c)
+	parse.BoolVar(c.Flags(), &verbose, "verbose", false, "also explain what a healthy cluster survives, and why no node has an RDMA port")
 	return c
 }
 
-func runAdminInfo(ctx context.Context, e env, o *adminOptions) error {
+func (o *adminOptions) info(ctx context.Context, e env) (admin.Info, error) {
 	c, err := o.client(e)
 	if err != nil {
-		return err
+		return admin.Info{}, err
 	}
-	info, err := c.Info(ctx)
+	return c.Info(ctx)
+}
+
+func runAdminInfo(ctx context.Context, e env, o *adminOptions, verbose bool) error {
+	info, err := o.info(ctx, e)
 	if err != nil {
 		return err
 	}
 	info.Health = cmp.Or(info.Health, info.Assess()) // older nodes report none
 	if command := o.devStartCommand(info.Nodes); command != "" && info.Repair.Lost == 0 && info.Health.Status != admin.HealthHealthy {
 		info.Health.NextAction = strings.TrimSpace("Run: " + command + "\n" + info.RebuildAdvice())
+	}
+	if verbose && !o.json {
+		return info.WriteVerbose(e.out)
 	}
 	return show(e.out, o.json, &info)
 }

@@ -14,12 +14,12 @@ import (
 func newAdminNode(e env) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "node",
-		Short: "drain, activate or remove nodes, or put them in maintenance",
-		Long:  help("Drain, activate or remove nodes, or put them in maintenance. NODE is a name or number from objstore admin info.", "see the help of each subcommand"),
+		Short: "list, drain, activate or remove nodes, or put them in maintenance",
+		Long:  help("List, drain, activate or remove nodes, or put them in maintenance. NODE is a name or number from the list.", "see the help of each subcommand"),
 		Args:  noArguments,
 		RunE:  func(c *cobra.Command, _ []string) error { return c.Help() },
 	}
-	c.AddCommand(append(nodeSubject().commands(e), newNodeMaintenance(e))...)
+	c.AddCommand(append(nodeSubject().commands(e), newNodeList(e), newNodeMaintenance(e))...)
 	return c
 }
 

@@ -21,13 +21,13 @@ func newConfig(e env) *cobra.Command {
 	o := &configOptions{}
 	c := &cobra.Command{
 		Use:   "config",
-		Short: "show all settings and their current values",
+		Short: "check and show the settings in this environment",
 		Long: help(`
 Show each setting's value in the current environment, its default and the accepted values. A star marks values that
 differ from the default. Values are shown as objstore understood them: 1MB is 1000000. Secrets are hidden.
 
 Values marked (derived) come from this machine and this shell's limits, for a node with --drives data folders. A service
-may have other limits: a running node shows its own values in its start-up output and at /v1/config.`,
+may have other limits: objstore admin config shows the values of a running node.`,
 			"0  success", "2  a setting is unknown or invalid; every such setting is listed"),
 		Args: noArguments,
 		RunE: func(c *cobra.Command, _ []string) error { return runConfig(c.Context(), e, o) },

@@ -26,14 +26,15 @@ type driveOptions struct {
 func newAdminDrive(e env) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "drive",
-		Short: "add, check, fence, replace, drain or remove a drive",
-		Long:  help("Add, check, fence, replace, drain or remove a drive. DRIVE is a drive number from objstore admin info.", "see the help of each subcommand"),
+		Short: "list, add, check, fence, replace, drain or remove drives",
+		Long:  help("List, add, check, fence, replace, drain or remove drives. DRIVE is a number from the list.", "see the help of each subcommand"),
 		Example: `  objstore admin drive status 4 --dir /mnt/drive1
   objstore admin drive replace 4 --path /mnt/new --endpoint http://10.0.0.1:9001`,
 		Args: noArguments,
 		RunE: func(c *cobra.Command, _ []string) error { return c.Help() },
 	}
 	c.AddCommand(
+		newDriveList(e),
 		newDriveAdd(e),
 		newDriveCommand(e, admin.DriveStatus, "show a drive's state and the progress of its last task", `
 Show the drive's state and the progress of its last task since its node started.`),

@@ -11,6 +11,7 @@ import (
 
 	"objstore/internal/oerr"
 	"objstore/internal/parse"
+	"objstore/internal/subcommand"
 )
 
 // Exit statuses that every command shares; each help text lists the ones that it has.
@@ -77,10 +78,17 @@ func execute(ctx context.Context, args []string, e env) int {
 }
 
 func newRoot(e env) *cobra.Command {
+	const summary = "objstore is an erasure-coded S3 object store for RDMA networks, with metadata replicated by Raft."
 	var showVersion bool
 	root := &cobra.Command{
-		Use:           "objstore",
-		Short:         "objstore is an erasure-coded S3 object store for RDMA networks, with metadata replicated by Raft.",
+		Use:   "objstore",
+		Short: summary,
+		Long: summary + `
+
+To try it, start a cluster on this machine, then inspect it from another terminal in the same folder:
+
+  objstore dev
+  objstore admin info`,
 		SilenceErrors: true,
 		SilenceUsage:  true,
 		Args:          noArguments,
@@ -91,18 +99,31 @@ func newRoot(e env) *cobra.Command {
 			return c.Help()
 		},
 	}
-	root.SetFlagErrorFunc(func(_ *cobra.Command, err error) error { return usage(parse.FlagError(err)) })
+	root.SetFlagErrorFunc(func(c *cobra.Command, err error) error { return usage(subcommand.FlagError(c, err)) })
 	parse.BoolVar(root.Flags(), &showVersion, "version", false, "show the version of this binary")
 	root.CompletionOptions.DisableDefaultCmd = true
-	root.AddCommand(newServer(e), newDev(e), newAdmin(e), newCluster(e), newRecover(e), newConfig(e), newVersion(e), newHealthcheck(e), newBench(e), newRDMABench(e), newPFCCheck(e), newCompletion(e))
+	addGroup(root, "Run", newDev(e), newServer(e), newConfig(e))
+	addGroup(root, "Operate", newAdmin(e), newCluster(e), newHealthcheck(e), newRecover(e))
+	addGroup(root, "Measure", newBench(e), newRDMABench(e), newPFCCheck(e))
+	root.SetHelpCommandGroupID(addGroup(root, "Other", newVersion(e), newCompletion(e)))
 	return root
+}
+
+// addGroup adds commands under a heading of the parent's help, and returns the group's ID.
+func addGroup(parent *cobra.Command, title string, commands ...*cobra.Command) string {
+	parent.AddGroup(&cobra.Group{ID: title, Title: title + ":"})
+	for _, c := range commands {
+		c.GroupID = title
+		parent.AddCommand(c)
+	}
+	return title
 }
 
 // noArguments and the like make a usage error of a wrong number of arguments.
 func noArguments(c *cobra.Command, args []string) error {
 	if len(args) > 0 {
 		if c.HasSubCommands() {
-			return usage(fmt.Errorf("unknown command %q (%s --help)", shortPath(c, args[0]), c.CommandPath()))
+			return usage(subcommand.Unknown(c, args[0]))
 		}
 		return usage(fmt.Errorf("%s takes no arguments: remove %q (%s --help)", shortPath(c), args[0], c.CommandPath()))
 	}
@@ -111,6 +132,9 @@ func noArguments(c *cobra.Command, args []string) error {
 
 func oneArgument(what string) cobra.PositionalArgs {
 	return func(c *cobra.Command, args []string) error {
+		if len(args) > 1 && len(subcommand.Suggestions(c, args[0])) > 0 {
+			return usage(subcommand.Unknown(c, args[0]))
+		}
 		if len(args) != 1 {
 			return usage(fmt.Errorf("%s takes exactly one argument: %s (%s --help)", shortPath(c), what, c.CommandPath()))
 		}
@@ -119,9 +143,9 @@ func oneArgument(what string) cobra.PositionalArgs {
 }
 
 // shortPath is a command without the program's name, which stands before every error.
-func shortPath(c *cobra.Command, more ...string) string {
+func shortPath(c *cobra.Command) string {
 	_, path, _ := strings.Cut(c.CommandPath(), " ")
-	return strings.TrimSpace(path + " " + strings.Join(more, " "))
+	return path
 }
 
 // help joins the text of a command and its exit statuses.

@@ -4,8 +4,11 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"strconv"
 	"strings"
 	"text/tabwriter"
+	"unicode"
+	"unicode/utf8"
 
 	"objstore/internal/parse"
 )
@@ -37,9 +40,18 @@ func (s *Settings) Rows() []Row {
 
 // WriteTable prints the settings for people; those that differ from their default carry a star.
 func (s *Settings) WriteTable(w io.Writer) error {
+	if err := WriteRows(w, s.Rows()); err != nil || s.machine == nil {
+		return err
+	}
+	_, err := fmt.Fprintf(w, "derived from: %s\n", s.machine)
+	return err
+}
+
+// WriteRows prints the table of WriteTable. The rows may come from another process.
+func WriteRows(w io.Writer, rows []Row) error {
 	tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(tw, "SETTING\tVALUE\tDEFAULT\tACCEPTED")
-	for _, r := range s.Rows() {
+	for _, r := range rows {
 		star := ""
 		if r.Derived {
 			star = " (derived)"
@@ -50,12 +62,17 @@ func (s *Settings) WriteTable(w io.Writer) error {
 		if bounds == "" {
 			bounds = r.Kind
 		}
-		fmt.Fprintf(tw, "%s\t%s%s\t%s\t%s\n", r.Name, dash(r.Value), star, dash(r.Default), bounds)
-	}
-	if s.machine != nil {
-		fmt.Fprintf(tw, "derived from: %s\n", s.machine)
+		fmt.Fprintf(tw, "%s\t%s%s\t%s\t%s\n", cell(r.Name), cell(r.Value), star, cell(r.Default), cell(bounds))
 	}
 	return tw.Flush()
+}
+
+// cell quotes text that a terminal would not show as it is.
+func cell(text string) string {
+	if !utf8.ValidString(text) || strings.ContainsFunc(text, func(r rune) bool { return !unicode.IsPrint(r) }) {
+		return strconv.Quote(text)
+	}
+	return dash(text)
 }
 
 // WriteChanged prints, in one line, the settings that differ from their defaults, and in another those that were derived.

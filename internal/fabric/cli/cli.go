@@ -13,7 +13,7 @@ import (
 	"objstore/internal/fabric/load"
 	"objstore/internal/machine"
 	"objstore/internal/oerr"
-	"objstore/internal/parse"
+	"objstore/internal/subcommand"
 )
 
 // Exit statuses beside those of verdicts (0 PASS, 1 WARN, 2 FAIL, 3 INCONCLUSIVE, 4 UNKNOWN).
@@ -97,7 +97,7 @@ evidence: a value that cannot be read is UNKNOWN, and a load test that caused no
 		Args:          noArguments,
 		RunE:          func(c *cobra.Command, _ []string) error { return c.Help() },
 	}
-	c.SetFlagErrorFunc(func(_ *cobra.Command, err error) error { return usage(parse.FlagError(err)) })
+	c.SetFlagErrorFunc(func(c *cobra.Command, err error) error { return usage(subcommand.FlagError(c, err)) })
 	c.AddCommand(newHost(e), newCluster(e), newSaved(e), newAgent(e), newWatch(e), newExplain(e))
 	return c
 }
@@ -117,6 +117,9 @@ EXIT STATUS (from the worst finding not covered by --accept)
 }
 
 func noArguments(c *cobra.Command, args []string) error {
+	if len(args) > 0 && c.HasSubCommands() {
+		return usage(subcommand.Unknown(c, args[0]))
+	}
 	if len(args) > 0 {
 		return usage(fmt.Errorf("%s takes no arguments: remove %q (%s --help)", c.CommandPath(), args[0], c.CommandPath()))
 	}

@@ -72,7 +72,8 @@ func (s *Service) Info(ctx context.Context) (admin.Info, error) {
 			info.Warnings = append(info.Warnings, fmt.Sprintf("node %s did not answer: %s", nd.Name, oerr.Message(err)))
 		}
 		info.Nodes = append(info.Nodes, admin.NodeInfo{ID: uint32(id), Name: nd.Name, State: state, S3: nd.S3, Admin: nd.Admin,
-			Internode: nd.Internode, Leaders: leaders[uint32(id)], Rack: nd.Rack, Maintenance: nd.Maintenance, EmulatedRDMA: states[id].EmulatedRDMA})
+			Internode: nd.Internode, Leaders: leaders[uint32(id)], Rack: nd.Rack, Maintenance: nd.Maintenance, EmulatedRDMA: states[id].EmulatedRDMA,
+			Version: states[id].Version})
 	}
 	addDrives(&info, v, states, drives)
 	addRebuilds(&info, v, surveyOf(v, states), s.deps.RebuildAfter)

@@ -28,11 +28,13 @@ type nodeStatus struct {
 	Replaced  []ident.Drive     `json:"replaced,omitempty"` // only from older nodes: drives that wait for a restart
 	Warnings  []string          `json:"warnings,omitempty"` // about data folders that hold no drive
 
-	EmulatedRDMA bool `json:"emulated_rdma,omitempty"`
+	EmulatedRDMA bool   `json:"emulated_rdma,omitempty"`
+	Version      string `json:"version,omitempty"`
 }
 
 func (s *Service) ownStatus() nodeStatus {
-	st := nodeStatus{Addresses: s3rdma.InterfaceAddresses(), S3RDMA: s.deps.S3RDMA(), EmulatedRDMA: verbs.EmulatedSysfs()}
+	st := nodeStatus{Addresses: s3rdma.InterfaceAddresses(), S3RDMA: s.deps.S3RDMA(), EmulatedRDMA: verbs.EmulatedSysfs(),
+		Version: s.deps.Version}
 	st.Drives, st.Warnings = s.deps.Drives.Status()
 	if r, on := s.deps.RDMA(); on {
 		st.RDMA = &r
@@ -40,7 +42,9 @@ func (s *Service) ownStatus() nodeStatus {
 	for _, r := range s.deps.Replicas.Status() {
 		leading := r.Leader == r.Replica
 		if leading || r.Stopped != "" && r.Cause != host.StopRemoved {
-			st.Groups = append(st.Groups, groupInfo(r, leading))
+			g := groupInfo(r, leading)
+			g.ScrubEnded = s.deps.Repair.ScrubEnded(r.Group)
+			st.Groups = append(st.Groups, g)
 		}
 	}
 	v := s.deps.Source.View()

@@ -107,7 +107,7 @@ func (w *writer) json(name string, v any) {
 func (w *writer) info(dir string, info *admin.Info) {
 	if info != nil {
 		w.json(dir+"info.json", info)
-		w.render(dir+"info.txt", info.WriteTable)
+		w.render(dir+"info.txt", info.WriteVerbose)
 	}
 }
 

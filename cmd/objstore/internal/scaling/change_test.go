@@ -32,7 +32,7 @@ func TestANodeIsDrainedAndThenRemoved(t *testing.T) {
 	c.refuses(remove, oerr.PreconditionFailed, "metadata replicas", "Wait")
 
 	c.dropReplicas()
-	c.reports(admin.RebalanceIdle, "Next: Run: objstore admin node remove n5", "drained")
+	c.reports(admin.RebalanceIdle, "Next: objstore admin node remove n5", "drained")
 	c.cfg.Self = 5
 	c.refuses(remove, oerr.Unavailable, "--endpoint http://10.0.0.1:9001")
 	c.cfg.Self = 1

@@ -153,7 +153,7 @@ func TestFinalizeNamesEveryNodeInTheWayAndChangesNothing(t *testing.T) {
 		c.expectStatus("NOT FINALIZED", "Start node n3", "Upgrade node n2", "first release")
 		c.expectRefusal("node n2 supports only level 1", "node n3: context deadline exceeded")
 		c.members[2].released, c.members[3].hung = false, false
-		c.expectStatus("Every node can be rolled back", "Run: objstore admin upgrade finalize")
+		c.expectStatus("Every node can be rolled back", "Next: objstore admin upgrade finalize")
 		c.expectFinalized()
 		c.members[3].hung = true
 		c.expectFinalized() // repeating it needs nobody

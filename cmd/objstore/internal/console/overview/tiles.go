@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"net"
 	"slices"
-	"strings"
 
 	"github.com/dustin/go-humanize"
 
@@ -148,11 +147,8 @@ func protectionTile(info *admin.Info) tile {
 		t.Value, t.Tone, t.Detail = "None", warning, "Losing a drive loses the objects on it."
 	default:
 		t.Value, t.Detail = "Full", fmt.Sprintf("Objects have %d data and %d parity shards.", data, parity)
-		for _, line := range info.Survives {
-			if overall, ok := strings.CutPrefix(line, "Overall, from a healthy state: "); ok && info.Health.Status == admin.HealthHealthy {
-				first, _, _ := strings.Cut(overall, ". ")
-				t.Detail = sentence(first)
-			}
+		if tolerance := info.Tolerance(); tolerance != "" && info.Health.Status == admin.HealthHealthy {
+			t.Detail = sentence(tolerance)
 		}
 	}
 	return t

@@ -1,0 +1,197 @@
+package admin
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"slices"
+	"strconv"
+	"strings"
+	"text/tabwriter"
+	"time"
+	"unicode"
+)
+
+const awaitsRestart = "replaced, waiting for a node restart"
+
+// WriteTable prints the cluster for people.
+func (i *Info) WriteTable(w io.Writer) error {
+	return writeReport(w, func(tw io.Writer) { i.write(tw, false) })
+}
+
+// WriteVerbose is WriteTable with the explanations that do not change from day to day: what the
+// layout survives, and why a cluster without RDMA ports declines S3 over RDMA.
+func (i *Info) WriteVerbose(w io.Writer) error {
+	return writeReport(w, func(tw io.Writer) { i.write(tw, true) })
+}
+
+// WriteNodes prints only the table of nodes.
+func (i *Info) WriteNodes(w io.Writer) error { return writeReport(w, i.writeNodes) }
+
+// WriteDrives prints only the table of drives. Removed drives are left out.
+func (i *Info) WriteDrives(w io.Writer) error { return writeReport(w, i.writeDrives) }
+
+// writeReport aligns what write prints and escapes control characters. Sentences quote paths and
+// errors from other machines, which must not be able to send commands to the reader's terminal.
+func writeReport(w io.Writer, write func(io.Writer)) error {
+	var aligned, safe strings.Builder
+	tw := tabwriter.NewWriter(&aligned, 0, 0, 2, ' ', 0)
+	write(tw)
+	if err := tw.Flush(); err != nil {
+		return err
+	}
+	for _, r := range aligned.String() {
+		if r == '\n' || unicode.IsPrint(r) {
+			safe.WriteRune(r)
+		} else {
+			safe.WriteString(strings.Trim(strconv.QuoteRune(r), "'"))
+		}
+	}
+	_, err := io.WriteString(w, safe.String())
+	return err
+}
+
+// nextLine introduces a next action. A bare command needs no second label.
+func nextLine(action string) string { return "Next: " + strings.TrimPrefix(action, "Run: ") }
+
+func (i *Info) write(w io.Writer, verbose bool) {
+	health := cmp.Or(i.Health, i.Assess())
+	healthy := health.Status == HealthHealthy // i.Survives assumes that nothing has failed yet
+	fmt.Fprintf(w, "%s: %s\n%s\n\n", strings.ToUpper(string(health.Status)), health.Summary, nextLine(health.NextAction))
+	i.writeSummary(w, healthy)
+	fmt.Fprintln(w)
+	i.writeNodes(w)
+	fmt.Fprintln(w)
+	i.writeDrives(w)
+	writeS3RDMA(w, i.S3RDMA, verbose)
+	writeRDMA(w, i.RDMA)
+	if verbose && healthy && len(i.Survives) > 0 {
+		fmt.Fprintf(w, "\n%s\n", strings.Join(i.Survives, "\n"))
+	}
+	if len(i.Warnings) > 0 {
+		fmt.Fprintf(w, "\nwarning: %s\n", strings.Join(i.Warnings, "\nwarning: "))
+	}
+}
+
+func (i *Info) writeSummary(w io.Writer, healthy bool) {
+	row := func(label, text string) {
+		if text != "" {
+			fmt.Fprintf(w, "%s\t%s\n", label, text)
+		}
+	}
+	if i.Formed {
+		row("cluster", i.ClusterID+" (formed)")
+		row("profile", fmt.Sprintf("%s, map epoch %d, %s", i.Profile, i.MapEpoch, plural(i.PGs, "placement group")))
+	} else {
+		row("cluster", fmt.Sprintf("%s (forming: %d of %s joined)", i.ClusterID, len(i.Nodes), plural(i.Expect, "node")))
+		row("profile", "not fixed yet: it is chosen when the cluster forms")
+	}
+	if healthy {
+		row("tolerance", i.Tolerance())
+		row("racks", i.rackTolerance())
+	}
+	row("buckets", strconv.Itoa(i.Buckets))
+	if i.Format != 0 && i.Format < i.NewestFormat {
+		row("upgrade", fmt.Sprintf("not finalized, format level %d of %d; see objstore admin upgrade status", i.Format, i.NewestFormat))
+	}
+	repair := i.Repair.String()
+	if !i.Repair.Incomplete && slices.ContainsFunc(i.Drives, DriveInfo.LacksShards) { // the answer of an older node
+		repair += uncountedShards
+	}
+	row("repair", repair)
+	fmt.Fprint(w, i.redundancyRow()+i.movesRow())
+	row("scrub", i.lastScrub())
+	if len(i.S3RDMA) > 0 && !hasS3RDMAPort(i.S3RDMA) {
+		row("S3 over RDMA", "no node reports a port; --verbose says why")
+	}
+	row("reported by", "node "+i.nodeName(i.AnsweredBy))
+}
+
+// Tolerance says in one clause which requests work with nodes or drives down, starting from a
+// healthy cluster. It returns "" if Survives promises nothing, as for a profile without parity.
+func (i *Info) Tolerance() string {
+	for _, line := range i.Survives {
+		if overall, ok := strings.CutPrefix(line, "Overall, from a healthy state: "); ok {
+			first, _, _ := strings.Cut(overall, ". ")
+			return strings.TrimSuffix(first, ".")
+		}
+	}
+	return ""
+}
+
+// rackTolerance is Tolerance for racks, or the reason why they are ignored.
+func (i *Info) rackTolerance() string {
+	for _, line := range i.Survives {
+		for _, prefix := range []string{"Racks: ", "Racks are "} {
+			if text, ok := strings.CutPrefix(line, prefix); ok {
+				return strings.TrimSuffix(text, ".")
+			}
+		}
+	}
+	return ""
+}
+
+// lastScrub describes the scrub of the metadata group that is furthest behind.
+func (i *Info) lastScrub() string {
+	var oldest time.Duration
+	groups, unknown := 0, 0
+	for _, g := range i.Groups {
+		if g.ID == 0 { // it holds no objects
+			continue
+		}
+		groups++
+		if g.ScrubEnded.IsZero() {
+			unknown++
+		} else {
+			oldest = max(oldest, i.Time.Sub(g.ScrubEnded))
+		}
+	}
+	switch {
+	case groups == 0:
+		return ""
+	case unknown > 0:
+		return fmt.Sprintf("no finished pass is known for %d of %s", unknown, plural(groups, "metadata group"))
+	case oldest < time.Minute:
+		return "last finished less than a minute ago"
+	}
+	return "last finished " + ago(oldest) + " ago"
+}
+
+func (i *Info) writeNodes(w io.Writer) {
+	racks := slices.ContainsFunc(i.Nodes, func(n NodeInfo) bool { return n.Rack != "" })
+	rack := func(text string) string {
+		if !racks {
+			return ""
+		}
+		return "\t" + cmp.Or(terminalSafe(text), "-")
+	}
+	fmt.Fprintf(w, "NODE\tNAME\tSTATE\tLEADS\tS3\tADMIN\tINTERNODE\tVERSION%s\n", rack("RACK"))
+	for _, n := range i.Nodes {
+		if n.Maintenance {
+			n.State += ", maintenance"
+		}
+		fmt.Fprintf(w, "%d\t%s\t%s\t%d\t%s\t%s\t%s\t%s%s\n", n.ID, terminalSafe(n.Name), n.State, n.Leaders,
+			n.S3, n.Admin, n.Internode, tableCell(cmp.Or(n.Version, "?")), rack(n.Rack))
+	}
+}
+
+func (i *Info) writeDrives(w io.Writer) {
+	fmt.Fprintln(w, "DRIVE\tNODE\tSTATE\tCAPACITY\tFREE\tSHARDS\tPATH")
+	for _, d := range i.Drives {
+		if d.State == driveRemoved {
+			continue
+		}
+		state := d.State + i.layoutState(d)
+		if d.AwaitsRestart {
+			state = awaitsRestart
+		} else if d.Cause != "" {
+			state += " (" + tableCell(d.Cause) + ")"
+		}
+		shards := fmt.Sprint(d.Shards)
+		if d.State == StateMissing || d.State == StateUnknown || d.Unreadable || d.CapacityBytes == 0 { // nobody has counted them
+			shards = "?"
+		}
+		fmt.Fprintf(w, "%d\t%d\t%s\t%s\t%s\t%s\t%s\n", d.ID, d.Node, state,
+			human(d.CapacityBytes), human(d.FreeBytes), shards, terminalSafe(d.Path))
+	}
+}
