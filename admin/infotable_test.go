@@ -57,7 +57,7 @@ func TestInfoRows(t *testing.T) {
 		"\nscrub last finished less than a minute ago\n":                 scrubbed(time.Second, -time.Hour),
 		"\nscrub no finished pass is known for 1 of 2 metadata groups\n": scrubbed(time.Hour, 0),
 
-		"3 unavailable drives reduced redundancy in 90 of 128 placement groups; all still have enough drives to be read\n": down(0),
+		"degraded 90 of 128 placement groups, because of 3 unavailable drives; all still have enough drives to be read\n": down(0),
 		"; too few drives remain to read 7 of them\n": down(7),
 
 		"\nNext: objstore admin recovery report\n": func(i *Info) { i.Recovering = true },

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"maps"
@@ -168,6 +169,29 @@ func ago(d time.Duration) string {
 	return plural(int(max(d, 0).Minutes()), "minute")
 }
 
+// rdmaCounterHelp describes the entries of RDMARail.Counters.
+var rdmaCounterHelp = map[string]string{
+	"offers":              "Buffers offered to other nodes for reading.",
+	"abandoned_offers":    "Offers given up, whose memory is held until their connection is closed.",
+	"reads":               "RDMA reads posted.",
+	"pulled_bytes":        "Bytes read from other nodes.",
+	"failed_pulls":        "Offers of other nodes that could not be read.",
+	"stalls":              "Reads that timed out without progress.",
+	"connections":         "Connections established.",
+	"failed_connections":  "Failed attempts to connect.",
+	"refused_hellos":      "Invalid handshakes from other nodes; every rail shows the node's total.",
+	"undrained":           "Connections closed before all their work requests completed.",
+	"unknown_completions": "Completions that matched no work request.",
+	"refused_access":      "Queue pairs that the device stopped because of another node's request.",
+	"async_events":        "Asynchronous events from the device.",
+	"reopened":            "Times that the device was opened again after it failed.",
+	"retry_exceeded":      "Work requests that the other adapter did not answer.",
+	"rnr_exceeded":        "Work requests that failed because the receiver was not ready.",
+	"flushed":             "Work requests flushed after another failure.",
+	"remote_errors":       "Work requests that the other adapter refused.",
+	"other_errors":        "Work requests that failed for another reason.",
+}
+
 // rdma emits one node's RDMA.
 func (e emitter) rdma(n RDMAInfo) {
 	e.gauge("rdma_pool_bytes", "Registered memory of this node.", float64(n.PoolBytes))
@@ -186,7 +210,7 @@ func (e emitter) rdma(n RDMAInfo) {
 		e.gauge("rdma_quarantined_bytes", "Offered bytes that cannot be reused until their connection is closed.", float64(r.QuarantinedBytes), l...)
 		e.gauge("rdma_devices_unclosed", "Devices that failed and could not be closed yet; with five the rail stays down until the node is restarted.", float64(r.Unclosed), l...)
 		for _, name := range slices.Sorted(maps.Keys(r.Counters)) {
-			e.counter("rdma_"+name+"_total", "Events of the RDMA transport (docs/operations/rdma.md).", float64(r.Counters[name]), l...)
+			e.counter("rdma_"+name+"_total", cmp.Or(rdmaCounterHelp[name], "Events of the RDMA transport."), float64(r.Counters[name]), l...)
 		}
 		for _, reason := range slices.Sorted(maps.Keys(r.Lost)) {
 			e.counter("rdma_connections_lost_total", "Connections lost, by reason.", float64(r.Lost[reason]), append(l, "reason", reason)...)

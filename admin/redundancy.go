@@ -55,8 +55,8 @@ func (i *Info) redundancyRow() string {
 	if r.UnreadablePGs > 0 {
 		readable = fmt.Sprintf("too few drives remain to read %d of them", r.UnreadablePGs)
 	}
-	return fmt.Sprintf("degraded\t%s reduced redundancy in %d of %s; %s\n", plural(r.UnavailableDrives, "unavailable drive"),
-		r.DegradedPGs, plural(i.PGs, "placement group"), readable)
+	return fmt.Sprintf("degraded\t%d of %s, because of %s; %s\n", r.DegradedPGs, plural(i.PGs, "placement group"),
+		plural(r.UnavailableDrives, "unavailable drive"), readable)
 }
 
 // HealthStats is the cluster's condition as the leader of group 0 last assessed it.

@@ -64,6 +64,7 @@ func TestAdminInfoOpensWithHealthAndNextAction(t *testing.T) {
 			return err
 		})
 	}
+	requireDocumentedMetrics(t, c.Nodes[0].Admin)
 	_, id, err := c.driveState(c.node("n3").Data[0])
 	if err != nil {
 		t.Fatal(err)
@@ -95,5 +96,25 @@ func TestAdminInfoOpensWithHealthAndNextAction(t *testing.T) {
 	var info admin.Info
 	if err := json.Unmarshal(c.run("admin", "info", "--json", "--dir", c.dir), &info); err != nil || info.Health.Status != admin.HealthCritical {
 		t.Errorf("health in JSON: %+v, %v", info.Health, err)
+	}
+}
+
+// requireDocumentedMetrics finds a collector that a real node has, but the generator of the page lacks.
+func requireDocumentedMetrics(t *testing.T, endpoint string) {
+	t.Helper()
+	client, err := admin.NewClient([]string{endpoint}, "unused", "unused", "us-east-1")
+	if err != nil {
+		t.Fatal(err)
+	}
+	text, err := client.Metrics(t.Context())
+	names := regexp.MustCompile(`# TYPE (objstore_\w+)`).FindAllStringSubmatch(text, -1)
+	if err != nil || len(names) == 0 {
+		t.Fatalf("%d metrics: %v", len(names), err)
+	}
+	documented := regexp.MustCompile(`objstore_\w+`).FindAllString(string(readLog("../docs/metrics.md")), -1)
+	for _, name := range names {
+		if !slices.Contains(documented, name[1]) {
+			t.Errorf("docs/metrics.md lacks %s", name[1])
+		}
 	}
 }

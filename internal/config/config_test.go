@@ -138,7 +138,7 @@ func TestEverySettingIsDocumented(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, r := range Default().Rows() {
-		line := "| `" + r.Name + "` | " + r.Kind + " | " + dash(r.Default) + " |"
+		line := "| `" + r.Name + "` | " + dash(r.Default) + " |"
 		if !strings.Contains(string(doc), line) {
 			t.Errorf("docs/configuration.md lacks the row that begins %s", line)
 		}

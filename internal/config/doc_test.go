@@ -1,12 +1,13 @@
 package config
 
 import (
+	"cmp"
 	"flag"
 	"fmt"
-	"os"
-	"path/filepath"
 	"strings"
 	"testing"
+
+	"objstore/internal/testdoc"
 )
 
 var update = flag.Bool("update", false, "rewrite the table in the docs")
@@ -18,37 +19,16 @@ func TestTheTableInTheDocsIsCurrent(t *testing.T) {
 	for _, e := range table(Default()) {
 		if e.topic != heading {
 			heading = e.topic
-			fmt.Fprintf(&page, "\n### %s\n\n| setting | kind | default | accepted | description |\n|---|---|---|---|---|\n", heading)
+			fmt.Fprintf(&page, "\n### %s\n\n| Setting | Default | Accepted | Description |\n|---|---|---|---|\n", heading)
 		}
 		bounds := strings.NewReplacer("|", ", ", "..", " to ").Replace(e.bounds)
-		fmt.Fprintf(&page, "| `%s` | %s | %s | %s | %s |\n", e.name, e.kind, dash(e.def), dash(bounds), e.help)
+		fmt.Fprintf(&page, "| `%s` | %s | %s | %s |\n", e.name, dash(e.def), cmp.Or(bounds, e.kind), e.help)
 	}
-	checkDocTable(t, "settings", page.String())
+	checkDocTable(t, "configuration.md", "settings", page.String())
 }
 
-// checkDocTable compares the generated section of docs/configuration.md that has this name with table.
-func checkDocTable(t *testing.T, name, table string) {
+// checkDocTable compares the generated section that has this name, in a page under docs, with table.
+func checkDocTable(t *testing.T, page, name, table string) {
 	t.Helper()
-	docBegin := "<!-- " + name + ": begin (written by go test ./internal/config -update) -->\n"
-	docEnd := "<!-- " + name + ": end -->\n"
-	path := filepath.Join("..", "..", "docs", "configuration.md")
-	b, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
-	}
-	head, rest, ok := strings.Cut(string(b), docBegin)
-	_, tail, ok2 := strings.Cut(rest, docEnd)
-	if !ok || !ok2 {
-		t.Fatalf("%s: the markers around the table are missing", path)
-	}
-	want := head + docBegin + table + docEnd + tail
-	if want == string(b) {
-		return
-	}
-	if !*update {
-		t.Fatalf("%s: the table differs from the code; run go test ./internal/config -update", path)
-	}
-	if err := os.WriteFile(path, []byte(want), 0o644); err != nil {
-		t.Fatal(err)
-	}
+	testdoc.Section{Page: "../../docs/" + page, Name: name, Command: "go test ./internal/config -update"}.Check(t, table, *update)
 }

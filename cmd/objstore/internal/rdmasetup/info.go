@@ -26,7 +26,7 @@ func (r *RDMA) Info() (admin.RDMAInfo, bool) {
 		}
 	}
 	for _, rail := range r.fabric.Rails() {
-		info.Rails = append(info.Rails, railInfo(rail, r.fabric.RefusedHellos()))
+		info.Rails = append(info.Rails, RailInfo(rail, r.fabric.RefusedHellos()))
 	}
 	for _, port := range r.fabric.Skipped() {
 		info.Skipped = append(info.Skipped, admin.RDMASkippedPort{Port: port.Port.String(), Why: oerr.Message(port.Why)})
@@ -44,7 +44,8 @@ func (r *RDMA) Info() (admin.RDMAInfo, bool) {
 	return info, true
 }
 
-func railInfo(r rdma.RailStats, refused uint64) admin.RDMARail {
+// RailInfo describes a rail for the admin API and the metrics. refused counts invalid handshakes.
+func RailInfo(r rdma.RailStats, refused uint64) admin.RDMARail {
 	a := admin.RDMARail{Rail: r.Rail, Driver: r.Driver, NetDev: r.NetDev, Soft: r.Soft, Up: r.Up, State: oerr.StripOps(r.State), LinkLayer: r.LinkLayer,
 		GID: r.GID, MTU: r.MTU, TrafficClass: r.Class, QueuePairs: r.QueuePairs, Regions: r.Regions, PinnedBytes: r.PinnedBytes,
 		InflightBytes: r.InflightBytes, InflightMost: r.InflightMost, InflightLimit: r.InflightLimit, OfferedBytes: r.OfferedBytes,

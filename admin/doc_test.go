@@ -1,0 +1,94 @@
+package admin
+
+import (
+	goflag "flag"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"testing"
+
+	"objstore/internal/oerr"
+	"objstore/internal/testdoc"
+)
+
+var update = goflag.Bool("update", false, "rewrite docs/admin-api.md")
+
+// routeSummaries gives each route's purpose, where its action does not, and its parameters.
+var routeSummaries = map[string]string{
+	"GET /v1/info":              "Health, nodes, drives and groups",
+	"GET /v1/config":            "This node's settings",
+	"GET /v1/node":              "The diagnostic report of `node`",
+	"GET /v1/traffic":           "Recent traffic; `peers=false` shortens it",
+	"GET /v1/object":            "Check the shards of `bucket`, `key` and optionally `version_id`",
+	"GET /v1/lost":              "Objects with lost shards, in pages (`after`)",
+	"POST /v1/speedtest/net":    "Measure one link: `from`, `to`, `op`, `size`, `duration`, `transport`",
+	"POST /v1/pfc-check":        "One step of pfc-check on `node`",
+	"POST /v1/token":            "Create a join token: `ttl`, `replaces`",
+	"GET /v1/drive":             "The state and last task of `drive`",
+	"POST /v1/drive":            "Start `op` (check, fence, lift, replace) on `drive`, with `path`",
+	"POST /v1/drive/add":        "Add `path` to `node`",
+	"GET /v1/upgrade":           "Versions and format levels",
+	"POST /v1/upgrade/finalize": "Finalize an upgrade",
+	"GET /v1/rebalance":         "Progress of moves",
+	"GET /v1/rebalance/plan":    "Preview a drain of `nodes` or `drives`",
+	"GET /v1/profiles":          "Erasure profiles",
+	"POST /v1/layout":           "Apply `op` (see `LayoutRequest`): `nodes`, `drives`, `all`, `profile`, `abandon-shards`",
+	"GET /v1/backup":            "Stream a backup for the public `key`, at `rate` bytes/s",
+	"GET /v1/recovery":          "The state of a recovery",
+	"POST /v1/recovery/report":  "Stream its report as JSON lines",
+	"POST /v1/recovery/finish":  "Finish it with `confirm`; streams likewise",
+	"GET /v1/identities":        "Users, groups, keys and policies",
+	"POST /v1/user":             "`name`; body `UserRequest`",
+	"PATCH /v1/user":            "`name`; body `AccessChange`",
+	"DELETE /v1/user":           "`name`",
+	"POST /v1/group":            "`name`; body `AccessChange`",
+	"PATCH /v1/group":           "`name`; body `AccessChange`",
+	"DELETE /v1/group":          "`name`",
+	"POST /v1/key":              "The user's `name`; body `KeyRequest`",
+	"PATCH /v1/key":             "The key's `name`, `disabled`",
+	"DELETE /v1/key":            "The key's `name`",
+	"PUT /v1/policy":            "`name`; the policy as body",
+	"DELETE /v1/policy":         "`name`",
+	"GET /v1/buckets":           "Usage of all buckets",
+	"GET /v1/bucket":            "Usage of `name`",
+	"PUT /v1/bucket/quota":      "`name`, `bytes`",
+	"GET /debug/pprof/":         "Go's profiles, unless `OBJ_ADMIN_RUNTIME=off`",
+	"GET /debug/pprof/cmdline":  "The command line",
+	"GET /debug/pprof/profile":  "A CPU profile of up to 120 `seconds`",
+	"GET /debug/pprof/symbol":   "Symbol lookup",
+	"GET /debug/pprof/trace":    "An execution trace",
+}
+
+func checkAPIPage(t *testing.T, section, text string) {
+	t.Helper()
+	testdoc.Section{Page: "../docs/admin-api.md", Name: section, Command: "go test ./admin -update"}.Check(t, text, *update)
+}
+
+func TestTheAPIPageListsEveryRoute(t *testing.T) {
+	var table strings.Builder
+	table.WriteString("| Route | Action | Purpose and parameters |\n|---|---|---|\n")
+	for _, r := range Routes() {
+		if routeSummaries[r.Pattern] == "" {
+			t.Errorf("%s has no summary", r.Pattern)
+		}
+		fmt.Fprintf(&table, "| `%s` | `%s` | %s |\n", r.Pattern, r.Action, routeSummaries[r.Pattern])
+	}
+	if len(routeSummaries) != len(Routes()) {
+		t.Errorf("%d summaries for %d routes", len(routeSummaries), len(Routes()))
+	}
+	checkAPIPage(t, "routes", table.String())
+}
+
+func TestTheAPIPageListsEveryErrorStatus(t *testing.T) {
+	kinds := map[int][]string{}
+	for k := oerr.Internal; k <= oerr.Conflict; k++ {
+		kinds[statusOf(k)] = append(kinds[statusOf(k)], "`"+k.String()+"`")
+	}
+	kinds[statusOf(oerr.Internal)] = []string{"any other kind"}
+	var list strings.Builder
+	for _, status := range slices.Sorted(maps.Keys(kinds)) {
+		fmt.Fprintf(&list, "- %d: %s\n", status, strings.Join(kinds[status], ", "))
+	}
+	checkAPIPage(t, "errors", list.String())
+}
