@@ -152,10 +152,10 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 		}
 		e.counter("repair_garbage_blobs_total", "Deleted blobs whose shards were removed.", float64(v.GarbageBlobs))
 		e.gauge("repair_garbage_waiting_blobs", "Deleted blobs whose shards are not all removed yet, in the groups that this node leads.", float64(v.GarbageWaiting))
-		e.gauge("repair_garbage_waiting_bytes", "Size of those blobs, without parity.", float64(v.GarbageWaitingBytes))
+		e.gauge("repair_garbage_waiting_bytes", "Size of the deleted blobs that are waiting, without parity.", float64(v.GarbageWaitingBytes))
 		e.counter("repair_orphan_blobs_total", "Blobs without a reference that were abandoned.", float64(v.Orphans))
 		e.counter("repair_moved_shards_total", "Shards that rebuilds, drains and rebalancing wrote to this node's drives.", float64(v.MovedShards))
-		e.counter("repair_moved_bytes_total", "Size of those shards.", float64(v.MovedBytes))
+		e.counter("repair_moved_bytes_total", "Size of the shards that moves wrote to this node's drives.", float64(v.MovedBytes))
 		e.counter("repair_verified_shards_total", "Shards that the background check read.", float64(v.Verified))
 		e.counter("repair_bad_shards_total", "Shards that the background check found missing or corrupt.", float64(v.Bad))
 		e.counter("repair_unknown_shards_total", "Shards that the background check could not verify because their drive did not answer.", float64(v.Unknown))

@@ -17,7 +17,7 @@ type Section struct {
 // Check fails the test if the section differs from text. With update, it rewrites it instead.
 func (s Section) Check(t *testing.T, text string, update bool) {
 	t.Helper()
-	begin := "<!-- " + s.Name + ": begin (written by " + s.Command + ") -->\n"
+	begin := "<!-- " + s.Name + ": begin -->\n"
 	end := "<!-- " + s.Name + ": end -->\n"
 	page, err := os.ReadFile(s.Page)
 	if err != nil {
