@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"os"
 	"strings"
 	"testing"
 	"time"
@@ -27,7 +26,6 @@ func (p pausedReader) Read([]byte) (int, error) {
 
 // Large put buffers admit more streamed uploads than the transport's default of 64 connections to a peer.
 func TestOpenUploadsLeaveConnectionsForReads(t *testing.T) {
-	t.Parallel()
 	const uploads, slabBytes, sentBytes = 80, 4 << 20, 5 << 19 // an upload connects after its first 2 MiB
 	c := startCluster(t, options{env: []string{"OBJ_PUT_BUFFER_BYTES=2GiB", "OBJ_IDLE_TIMEOUT=10m", "OBJ_SHARD_TLS=off", "OBJ_DIAL_TIMEOUT=30s"}})
 	gateway := c.Nodes[0]
@@ -83,10 +81,6 @@ func putStream(t *testing.T, cl *s3.Client, key string, body io.Reader, length i
 }
 
 func TestADevNodeStaysUnder512MiB(t *testing.T) {
-	t.Parallel()
-	if os.Getenv("OBJ_E2E_RACE") != "" {
-		t.Skip("the race detector multiplies memory use")
-	}
 	c := startCluster(t, options{defaults: true})
 	cl, body := c.sdk(c.Nodes[0], 10), randomBytes(1, 2, 8<<20)
 	createBucket(t, cl, "sizing")
