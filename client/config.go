@@ -49,7 +49,7 @@ type Config struct {
 	Address     netip.Addr // picks the GID, and the source of HTTP connections; the zero Addr picks by the route
 	DCKey       uint64     // DC access key, which servers have to share; 0 is 0xffeeddcc
 
-	TrafficClass *uint8 // DSCP×4; nil is the host's lossless class (see Client.ClassWarning)
+	TrafficClass *uint8 // DSCP×4, plus 2 for ECN; nil is the host's lossless class (see Client.ClassWarning)
 	ServiceLevel *uint8 // 0 to 15; nil is the priority of the traffic class
 	PKey         uint16 // InfiniBand partition; 0 is the port's first full membership
 

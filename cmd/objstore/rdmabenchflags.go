@@ -26,7 +26,7 @@ func (p *rdmaBenchPath) flags(c *cobra.Command) {
 	const maxServiceLevel = 15
 	f := c.Flags()
 	parse.Var(f, &p.transport, "transport", "auto", parse.Choice("auto", "dc", "rc"), "dc, rc, or auto to use DC if both sides support it")
-	parse.Var(f, &p.trafficClass, "traffic-class", "auto", parse.OrAuto(config.Auto, parse.IntIn(0, math.MaxUint8)), "traffic `class`, DSCP×4, 0 to 255; auto is this host's lossless class")
+	parse.Var(f, &p.trafficClass, "traffic-class", "auto", parse.OrAuto(config.Auto, parse.IntIn(0, math.MaxUint8)), "traffic `class`, DSCP×4 plus 2 for ECN, 0 to 255; auto is this host's lossless class")
 	parse.Var(f, &p.serviceLevel, "service-level", "auto", parse.OrAuto(config.Auto, parse.IntIn(0, maxServiceLevel)), "service `level`, 0 to 15; auto is the priority of the traffic class")
 	parse.Var(f, &p.pkey, "pkey", "auto", config.ParsePKey, "InfiniBand partition `key`, such as 0x8001; auto is the port's first full membership")
 	parse.Var(f, &p.timeout, "request-timeout", parse.FormatDuration(client.DefaultTimeout), parse.DurationIn(rdma.MinTimeout, rdma.MaxTimeout),

@@ -25,7 +25,7 @@ func (c *Config) classOf(info verbs.DeviceInfo, port verbs.Port, gid verbs.GIDEn
 // hostClass returns the traffic class and the service level that the host maps it to. InfiniBand has no such mapping.
 func (c *Config) hostClass(info verbs.DeviceInfo, port verbs.Port, gid verbs.GIDEntry) (Class, error) {
 	const op = "rdma.class"
-	const fix = "or set OBJ_RDMA_TRAFFIC_CLASS to the DSCP of the lossless class times 4"
+	const fix = "or set OBJ_RDMA_TRAFFIC_CLASS to the DSCP of the lossless class times 4, plus 2 for ECN"
 	switch {
 	case port.LinkLayer == verbs.LinkInfiniBand:
 		return Class{}, nil
