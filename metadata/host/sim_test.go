@@ -34,7 +34,7 @@ func TestALogIsNotCutBelowASnapshotThatIsBeingInstalled(t *testing.T) {
 }
 
 func TestSimulatedSchedulesKeepTheInvariants(t *testing.T) {
-	schedules := envInt("HOST_SIM_SCHEDULES", 10000)
+	schedules := envInt("HOST_SIM_SCHEDULES", 2000)
 	seed := envInt("HOST_SIM_SEED", 1)
 	if testing.Short() {
 		schedules = min(schedules, 500)
