@@ -2,12 +2,12 @@ package rdma
 
 import (
 	"context"
+	"crypto/rand"
+	"encoding/binary"
 	"runtime"
 	"sync"
 	"sync/atomic"
 	"time"
-
-	"crypto/rand"
 	"encoding/binary"
 	"golang.org/x/sync/semaphore"
 
