@@ -14,6 +14,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"syscall"
@@ -44,10 +45,10 @@ func TestDiagnoseWritesAnArchiveWithoutSecretsWhateverIsBroken(t *testing.T) {
 	monitor := d.plantClientSecrets()
 
 	t.Run("healthy", func(t *testing.T) {
-		files := d.diagnose(t, 0, root)
+		files, version := d.diagnose(t, 0, root), strings.Fields(string(d.run("version")))[1]
 		for i := range 3 {
 			dir := fmt.Sprintf("nodes/%d-n%d/", i+1, i+1)
-			files.Expect(t, dir+"node.json", `"version": "devel"`, `"kernel": "\d`, `"memlock_bytes"`, "Max locked memory", `"s3_rdma"`)
+			files.Expect(t, dir+"node.json", `"version": "`+regexp.QuoteMeta(version), `"kernel": "\d`, `"memlock_bytes"`, "Max locked memory", `"s3_rdma"`)
 			files.Expect(t, dir+"settings.json", fmt.Sprintf(`"OBJ_MAX_REQUESTS",\s+"value": "%d"`, 100+i))
 			files.Expect(t, dir+"metrics.txt", fmt.Sprintf(`objstore_\w+{[^}]*"n%d"`, i+1))
 			files.Expect(t, dir+"fabric.json", fmt.Sprintf(`"id": %d`, i+1))

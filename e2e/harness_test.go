@@ -189,16 +189,7 @@ func tail(b []byte, n int) []byte {
 // poll calls f until it succeeds or the deadline has passed.
 func poll(t testing.TB, deadline time.Time, what string, f func() error) {
 	t.Helper()
-	tick := time.NewTicker(100 * time.Millisecond)
-	defer tick.Stop()
-	for {
-		err := f()
-		if err == nil {
-			return
-		}
-		if time.Now().After(deadline) {
-			t.Fatalf("waiting for %s: %v", what, err)
-		}
-		<-tick.C
+	if err := testcluster.Poll(context.Background(), time.Until(deadline), what, f); err != nil {
+		t.Fatal(err)
 	}
 }

@@ -15,8 +15,9 @@ import (
 )
 
 const (
-	pollInterval = 100 * time.Millisecond
-	tailBytes    = 6000 // of a log that is quoted
+	minPause  = 100 * time.Millisecond
+	maxPause  = time.Second
+	tailBytes = 6000 // of a log that is quoted
 )
 
 // Environ returns this process's environment without the settings of objstore and of AWS clients.
@@ -113,13 +114,18 @@ func (p *Process) Wait() error {
 // Tail returns the end of a log, for messages.
 func Tail(log string) string { return log[max(0, len(log)-tailBytes):] }
 
-// poll calls try until it succeeds or limit has passed. It gives up at once when fatal fails.
+// Poll calls try until it succeeds or limit has passed.
+func Poll(ctx context.Context, limit time.Duration, what string, try func() error) error {
+	return poll(ctx, limit, what, func() error { return nil }, try)
+}
+
+// poll is Poll, but gives up at once when fatal fails. A slow try is followed by a longer pause:
+// many run a command, and would take the processors from the nodes that they wait for.
 func poll(ctx context.Context, limit time.Duration, what string, fatal, try func() error) error {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	tick := time.NewTicker(pollInterval)
-	defer tick.Stop()
 	for {
+		began := time.Now()
 		err := try()
 		if err := fatal(); err != nil {
 			return fmt.Errorf("waiting for %s: %w", what, err)
@@ -128,7 +134,7 @@ func poll(ctx context.Context, limit time.Duration, what string, fatal, try func
 			return nil
 		}
 		select {
-		case <-tick.C:
+		case <-time.After(min(max(4*time.Since(began), minPause), maxPause)):
 		case <-ctx.Done():
 			return fmt.Errorf("waiting for %s: %w; last result: %w", what, ctx.Err(), err)
 		}
