@@ -54,7 +54,7 @@ run_phases() {
   for name; do
     printf '\n=== %s\n' "$name"
     set +e # in a condition, the subshell would ignore its own set -e
-    { time (set -e; failed=0; "phase_$name" 2>&3 3>&-; exit "$failed"); } 3>&2 2>"$results/time"
+    { time { (set -e; failed=0; "phase_$name" 2>&3 3>&-; exit "$failed"); }; } 3>&2 2>"$results/time"
     status=$?
     set -e
     [ "$status" -eq 0 ] || failed_phases+=("$name")

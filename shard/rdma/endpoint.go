@@ -8,7 +8,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
-	"encoding/binary"
+
 	"golang.org/x/sync/semaphore"
 
 	"objstore/internal/oerr"
