@@ -23,7 +23,7 @@ func (c *cluster) portReport(rows ...string) admin.S3RDMAInfo {
 		})
 		return out
 	}
-	text := string(run())
+	text := string(run("--verbose"))
 	for _, row := range rows {
 		if !strings.Contains(strings.Join(strings.Fields(text), " "), row) {
 			c.t.Errorf("admin info lacks %q:\n%s", row, text)

@@ -141,7 +141,7 @@ func (r *Rule) proxyAdvice(memory, requester netip.Addr) string {
 	if memory == requester || r.NoProxies || r.NoProbes {
 		return ""
 	}
-	return " (unless clients use a proxy, add OBJ_S3_RDMA_PROXIES=none, or transfers end after 5 s, queueing included)"
+	return " (unless clients use a proxy, add OBJ_S3_RDMA_PROXIES=none too; without it, transfers end after 5 s, queueing included)"
 }
 
 func (r *Rule) permits(memory, requester netip.Addr) bool {

@@ -13,7 +13,7 @@ import (
 
 func TestADenialNamesBothAddressesAndTheSettings(t *testing.T) {
 	const networks = "OBJ_S3_RDMA_PEER=network OBJ_S3_RDMA_NETWORKS="
-	const proxies = " (unless clients use a proxy, add OBJ_S3_RDMA_PROXIES=none, or transfers end after 5 s, queueing included)"
+	const proxies = " (unless clients use a proxy, add OBJ_S3_RDMA_PROXIES=none too; without it, transfers end after 5 s, queueing included)"
 	node := func(a netip.Addr) bool { return a.String() == "10.1.0.1" }
 	listed := Rule{Network: true, Networks: []netip.Prefix{netip.MustParsePrefix("10.1.0.0/16")}}
 	for _, c := range []struct {
