@@ -25,11 +25,12 @@ func TestASyncSurvivesANodeThatIsKilledHalfWay(t *testing.T) {
 	need(t, "rclone", "rclone")
 	root, err := exec.Command("go", "env", "GOROOT").Output()
 	must(t, err)
-	tree := strings.TrimSpace(string(root))
+	tree := filepath.Join(strings.TrimSpace(string(root)), testcluster.SoakSize("src/crypto", ""))
+	rate := testcluster.SoakSize("200", "0") // requests per second: the small tree must last until the kill
 	c := startCluster(t, options{})
 	conf := c.rcloneConfig(t)
-	sync := exec.Command("rclone", "--config", conf, "sync", tree, "s:gotree", "--transfers", "8", "--checkers", "16", "--stats", "10s",
-		"--stats-one-line", "--stats-log-level", "NOTICE")
+	sync := exec.Command("rclone", "--config", conf, "sync", tree, "s:gotree", "--transfers", "8", "--checkers", "16", "--tpslimit", rate,
+		"--stats", "200ms", "--stats-one-line", "--stats-log-level", "NOTICE")
 	sync.Env = testcluster.Environ()
 	path := filepath.Join(t.TempDir(), "sync.log")
 	log, err := os.Create(path)

@@ -13,6 +13,7 @@ import (
 
 	"objstore/e2e/internal/browser"
 	"objstore/internal/sigv4"
+	"objstore/internal/testcluster"
 )
 
 // putEmpty stores n empty objects. It signs its own requests, because the AWS SDK would use more CPU than the cluster.
@@ -66,9 +67,10 @@ func walkPages(b *browser.Browser, selector, parameter string) [][]string {
 	}`, selector, parameter)
 }
 
-func TestABucketOf100000KeysIsPaged(t *testing.T) {
+func TestALargeBucketIsPaged(t *testing.T) {
 	t.Parallel()
-	const bucket, total, pageSize = "frames", 100_000, 100
+	const bucket, pageSize = "frames", 100
+	total := testcluster.SoakSize(5000, 100_000)
 	key := func(i int) string { return fmt.Sprintf("frame-%07d.jpg", i) }
 	keysFrom := func(first int) (keys []string) {
 		for i := range pageSize {

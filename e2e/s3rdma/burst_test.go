@@ -11,14 +11,16 @@ import (
 
 	"objstore/client"
 	"objstore/internal/sigv4"
+	"objstore/internal/testcluster"
 )
 
 // The requests are those of an unmodified third-party client: no timeout header, no retry, no fallback.
 func TestBurstsAndHugeBodiesAreServedWithDefaultSettings(t *testing.T) {
 	if testing.Short() {
-		t.Skip("needs 4 GiB of memory and 8 GiB of disk space")
+		t.Skip("needs up to 4 GiB of memory and 8 GiB of disk space")
 	}
-	for _, tc := range []struct{ count, size int }{{256, 16 << 20}, {1, 3 << 30}} {
+	each, huge := testcluster.SoakSize(2<<20, 16<<20), testcluster.SoakSize(300<<20, 3<<30)
+	for _, tc := range []struct{ count, size int }{{256, each}, {1, huge}} {
 		t.Run(fmt.Sprintf("%d of %d MiB", tc.count, tc.size>>20), func(t *testing.T) {
 			r, c := seed(t), start(t, 4)
 			cl := c.client(0, nil)

@@ -18,6 +18,15 @@ func Soak(tb testing.TB) {
 	}
 }
 
+// SoakSize returns usual, or large if EnvSoak is set. It is for a test that takes the same paths
+// with less data, so that it need not leave CI.
+func SoakSize[T any](usual, large T) T {
+	if os.Getenv(EnvSoak) == "1" {
+		return large
+	}
+	return usual
+}
+
 // MustBinary is Binary for a test.
 func MustBinary(tb testing.TB) string {
 	tb.Helper()
