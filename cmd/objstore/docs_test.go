@@ -20,7 +20,7 @@ var (
 	docShellWord   = regexp.MustCompile(`\d?[<>]|[|&;()]|(?:"[^"]*"|'[^']*'|[^\s|&;()<>])+`)
 	docPlaceholder = regexp.MustCompile(`^[A-Z_:/]+$|[$…]`)
 	// docOtherProgram matches programs that take "objstore" as the name of a unit, user, module or file.
-	docOtherProgram = regexp.MustCompile(`^(systemctl|journalctl|useradd|id|install|cp|go|apidiff)$`)
+	docOtherProgram = regexp.MustCompile(`^(systemctl|journalctl|useradd|chown|id|install|cp|go|apidiff)$`)
 )
 
 // docCommand is an objstore command line in the documentation.
