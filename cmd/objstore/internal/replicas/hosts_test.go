@@ -99,7 +99,12 @@ func TestANodeWithoutReplicasFollowsGroup0ThroughAPeer(t *testing.T) {
 	for i := range 3 {
 		token := strings.Repeat(fmt.Sprint(i), 64)
 		must(t, retry.Propose(ctx, source, log, &cluster.Command{Op: cluster.OpAddToken, Token: token, Expires: time.Now().Add(time.Hour).UnixMilli()}))
-		must(t, retry.Until(ctx, log, "", func(ctx context.Context) error { return mirror.fetch(ctx, 1) }))
+		must(t, retry.Until(ctx, log, "", func(ctx context.Context) error {
+			if _, s := served.following(); s.Applied < source.View().Index { // the view is published before the status
+				return oerr.Errorf("test", oerr.Unavailable, "the status is at index %d", s.Applied)
+			}
+			return mirror.fetch(ctx, 1)
+		}))
 		if got, want := copied.View(), source.View(); got.Index != want.Index || !got.HasToken(token, time.Now()) || got.Keys["ACCESSKEY"] == nil {
 			t.Fatalf("copied index %d, want %d with the new token", got.Index, want.Index)
 		}
