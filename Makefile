@@ -8,7 +8,7 @@
 # Tests (docs/testing.md):
 # make test            the quick tests: under ten minutes, no root needed
 # make test-all        what CI runs: lint and every test; needs root. make test-slow leaves out lint.
-# make soak            long and random tests; SOAK selects some of sim, fuzz, power, softroce and cluster
+# make soak            long and random tests; SOAK selects some of sim, fuzz, race, power, softroce and cluster
 # make lint            go vet, golangci-lint on the Go files added since 0.1, and apidiff against 0.2
 # make check           every build variant, go vet and gofmt
 # make unit, race, e2e, test-s3rdma, test-softroce, test-fabric   one layer each
