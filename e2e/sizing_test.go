@@ -26,7 +26,8 @@ func (p pausedReader) Read([]byte) (int, error) {
 
 // Large put buffers admit more streamed uploads than the transport's default of 64 connections to a peer.
 func TestOpenUploadsLeaveConnectionsForReads(t *testing.T) {
-	const uploads, slabBytes, sentBytes = 80, 4 << 20, 5 << 19 // an upload connects after its first 2 MiB
+	// An upload connects after its first 2 MiB, and sends 1 MiB to each of three peers. It may give up a slow one.
+	const uploads, connected, sentBytes, remoteBytes = 80, 72, 5 << 19, 3 << 20
 	c := startCluster(t, options{env: []string{"OBJ_PUT_BUFFER_BYTES=2GiB", "OBJ_IDLE_TIMEOUT=10m", "OBJ_SHARD_TLS=off", "OBJ_DIAL_TIMEOUT=30s"}})
 	gateway := c.Nodes[0]
 	cl, body := c.sdk(gateway, 3), randomBytes(1, 1, 3<<20)
@@ -42,10 +43,10 @@ func TestOpenUploadsLeaveConnectionsForReads(t *testing.T) {
 			return putStream(t, cl, fmt.Sprint("open", i), paused, len(body))
 		})
 	}
-	poll(t, time.Now().Add(patience.Limit), "all uploads to be admitted", func() error {
-		used, err := nodeMetric(gateway, `objstore_shard_buffer_in_use_bytes{pool="object"}`)
-		if err == nil && used < uploads*slabBytes {
-			err = fmt.Errorf("%.0f bytes of buffers are in use", used)
+	poll(t, time.Now().Add(patience.Limit), "the uploads to connect", func() error {
+		sent, err := nodeMetric(gateway, `objstore_shard_bytes_total{op="put",transport="tcp"}`)
+		if err == nil && sent < connected*remoteBytes {
+			err = fmt.Errorf("%.0f bytes of shards have been sent", sent)
 		}
 		return err
 	})
