@@ -99,15 +99,20 @@ func (t *Tasks) Last(id ident.Drive) admin.DriveTask {
 	return status
 }
 
-// begin runs f in the background as the drive's task, unless another task is running.
+// begin runs f in the background as the drive's task, unless another task is running. A lift ends an inventory instead,
+// because Run may start one at any moment. The inventory resumes afterwards.
 func (t *Tasks) begin(id ident.Drive, op string, f func(ctx context.Context, note func(repair.Tally)) error) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.mu.stopped {
 		return oerr.Errorf("drives.task", oerr.Unavailable, "the node is stopping")
 	}
+	var previous *task
 	if last := t.mu.last[id]; last != nil && last.status.Running {
-		return oerr.Errorf("drives.task", oerr.Busy, "a task on drive %d is running: %s", id, last.status.Op)
+		if op != admin.DriveLift || last.status.Op != opInventory {
+			return oerr.Errorf("drives.task", oerr.Busy, "a task on drive %d is running: %s", id, last.status.Op)
+		}
+		previous = last
 	}
 	ctx, cancel := context.WithCancel(t.m.ctx)
 	run := &task{status: admin.DriveTask{Op: op, Began: time.Now(), Running: true}, cancel: cancel, done: make(chan struct{})}
@@ -115,6 +120,10 @@ func (t *Tasks) begin(id ident.Drive, op string, f func(ctx context.Context, not
 	go func() {
 		defer close(run.done)
 		defer cancel()
+		if previous != nil {
+			previous.cancel()
+			<-previous.done
+		}
 		err := f(ctx, func(s repair.Tally) {
 			t.mu.Lock()
 			defer t.mu.Unlock()
@@ -186,7 +195,7 @@ func (t *Tasks) Lift(ctx context.Context, mapped *cluster.Drive) error {
 	if d == nil {
 		return oerr.Errorf(op, oerr.InvalidArgument, "drive %d is not in use: restart its node with its folder", id)
 	}
-	if t.Last(id).Op == opInventory { // it resumes after the check
+	if t.Last(id).Op == opInventory { // it would use the drive that is opened again below
 		t.stop(ctx, id)
 	}
 	sound := func() error {
