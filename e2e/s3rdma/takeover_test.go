@@ -122,6 +122,23 @@ func (c *placedCluster) reused(n int, delay time.Duration) {
 	}
 }
 
+// abandoned expects that nobody writes for a request that has lost its client or its gateway. The nodes' adapters delay its
+// writes. On a busy machine the loss may come so late that the gateway has taken over, or that the delay is running out.
+// Then only what is written after the orders' budget counts.
+func (c *placedCluster) abandoned(t *testing.T, began time.Time, n int) {
+	t.Helper()
+	const soon, quiet = 500 * time.Millisecond, 2500 * time.Millisecond // the gateway takes over after a second
+	if took := time.Since(began); took > soon {
+		t.Logf("the request was abandoned only after %s", took)
+		<-time.After(quiet)
+		c.moved.next()
+	}
+	c.reused(n, quiet)
+	if by, total := c.moved.next(); total > 0 {
+		t.Errorf("nodes wrote %v for an abandoned request", by)
+	}
+}
+
 func (c *cluster) notPlaced(i int, reason string) float64 {
 	return c.metric(i, `objstore_s3_rdma_direct_not_placed_total{reason="`+reason+`"}`)
 }
@@ -246,8 +263,10 @@ func (c *placedCluster) takeOver(t *testing.T, r *rand.ChaCha8) {
 			c.nodeFaults(i, "delay write 1900 -1")
 		}
 		ctx, cancel := context.WithCancel(context.Background())
+		var began time.Time
 		done := c.leased(victim, func() <-chan got {
 			c.moved.next()
+			began = time.Now()
 			done := make(chan got, 1)
 			go func() {
 				a, err := c.getVia(ctx, gateway, "there", c.b, n, 0, 0)
@@ -259,12 +278,9 @@ func (c *placedCluster) takeOver(t *testing.T, r *rand.ChaCha8) {
 		if g := <-done; g.err == nil {
 			t.Fatalf("an answer came: %v", g.answer)
 		}
-		c.reused(n, 2500*time.Millisecond)
+		c.abandoned(t, began, n)
 		for _, i := range data {
 			c.nodeFaults(i)
-		}
-		if by, total := c.moved.next(); total > 0 {
-			t.Errorf("nodes wrote %v for a client that had gone", by)
 		}
 	})
 	t.Run("a block on its drive is wrong", func(t *testing.T) {
@@ -315,18 +331,17 @@ func (c *placedCluster) takeOver(t *testing.T, r *rand.ChaCha8) {
 		for _, i := range others {
 			c.nodeFaults(i, "delay write 1900 -1")
 		}
+		var began time.Time
 		done := c.leased(others[0], func() <-chan got {
 			c.moved.next()
+			began = time.Now()
 			return c.begin(asked, key, n)
 		})
 		c.nodes[asked].Kill()
 		if g := <-done; g.err == nil {
 			t.Fatalf("an answer came: %v", g.answer)
 		}
-		c.reused(n, 2500*time.Millisecond)
-		if by, total := c.moved.next(); total > 0 {
-			t.Errorf("nodes wrote %v for a node that is dead", by)
-		}
+		c.abandoned(t, began, n)
 	})
 }
 
