@@ -99,14 +99,10 @@ func TestANodeWithoutReplicasFollowsGroup0ThroughAPeer(t *testing.T) {
 	for i := range 3 {
 		token := strings.Repeat(fmt.Sprint(i), 64)
 		must(t, retry.Propose(ctx, source, log, &cluster.Command{Op: cluster.OpAddToken, Token: token, Expires: time.Now().Add(time.Hour).UnixMilli()}))
-		must(t, retry.Until(ctx, log, "", func(ctx context.Context) error {
-			if _, s := served.following(); s.Applied < source.View().Index { // the view is published before the status
-				return oerr.Errorf("test", oerr.Unavailable, "the status is at index %d", s.Applied)
-			}
-			return mirror.fetch(ctx, 1)
-		}))
-		if got, want := copied.View(), source.View(); got.Index != want.Index || !got.HasToken(token, time.Now()) || got.Keys["ACCESSKEY"] == nil {
-			t.Fatalf("copied index %d, want %d with the new token", got.Index, want.Index)
+		least := source.View().Index // the leader may append an entry of its own at any time
+		must(t, retry.Until(ctx, log, "", func(ctx context.Context) error { return mirror.fetch(ctx, 1) }))
+		if got := copied.View(); got.Index < least || !got.HasToken(token, time.Now()) || got.Keys["ACCESSKEY"] == nil {
+			t.Fatalf("copied index %d, want at least %d with the new token", got.Index, least)
 		}
 	}
 	if _, err := mirror.handleRows(ctx, wire.Peer{}, mirrorMessage(0, 0, nil)); !oerr.Is(err, oerr.Unavailable) {
