@@ -130,7 +130,7 @@ func (c *placedCluster) abandoned(t *testing.T, began time.Time, n int) {
 	const soon, quiet = 500 * time.Millisecond, 2500 * time.Millisecond // the gateway takes over after a second
 	if took := time.Since(began); took > soon {
 		t.Logf("the request was abandoned only after %s", took)
-		<-time.After(quiet)
+		time.Sleep(quiet)
 		c.moved.next()
 	}
 	c.reused(n, quiet)

@@ -14,7 +14,8 @@ func longFunctions() map[string]string {
 func sleepingTests() map[string]string {
 	const latency = "the fake device's latency is the condition under test"
 	return map[string]string{
-		"e2e/s3rdma:cpuRate": "the interval of a measurement",
+		"e2e/s3rdma:abandoned": "no event shows that the orders of a lost gateway have expired",
+		"e2e/s3rdma:cpuRate":   "the interval of a measurement",
 		"e2e/s3rdma:TestTwoRailsCarryBurstsWithoutReconnecting": "the idle time between bursts is the fault",
 		"internal/wire:TestRequestsInFlightAreBoundedInBytes":   "no event shows that a socket is not being read",
 		"shard/rdma:execute": latency,
