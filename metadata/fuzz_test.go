@@ -118,7 +118,8 @@ func FuzzDecodeRows(f *testing.F) {
 				t.Fatalf("v row %x decodes, but not after it is encoded again: %v", b, err)
 			}
 		}
-		if index.parts == 0 && len(v.Parts) <= chunkParts && v.Key == "" {
+		head, _ := readVersionHead(rowDec(b), versionFlags|versionIndexed) // decodeVersionRow ignores a key in the row
+		if index.parts == 0 && len(v.Parts) <= chunkParts && head.Key == "" {
 			same("v", err, func() []byte { return appendVersionRow(nil, &v) })
 		}
 		parts, err := decodePartsRow(b)

@@ -379,7 +379,8 @@ func FuzzQuestion(f *testing.F) {
 	f.Fuzz(func(t *testing.T, number uint64, op string, body []byte) {
 		s := NewService(System{Root: NewRoot(faultFS{&fixture{}}), Now: time.Now}, nil, nil)
 		a, err := s.Ask(t.Context(), Question{Session: "s", Number: number, Op: op, Body: body})
-		if err == nil && op != opEnd && op != opHost && op != opSamples && a.Done && a.Err == "" {
+		needsNoDevice := op == opEnd || op == opHost || op == opSamples || (op == opRun && string(a.Body) == "[]") // a run of no ends
+		if err == nil && !needsNoDevice && a.Done && a.Err == "" {
 			t.Errorf("%q %q was done: %s", op, body, a.Body)
 		}
 		if err := s.Close(); err != nil {

@@ -60,7 +60,10 @@ func TestABatchComesBackAsItWasSent(t *testing.T) {
 
 func normal(m *pb.Message) *pb.Message {
 	c := &pb.Message{Type: m.Type, To: new(m.GetTo()), From: new(m.GetFrom()), Term: new(m.GetTerm()), LogTerm: new(m.GetLogTerm()),
-		Index: new(m.GetIndex()), Commit: new(m.GetCommit()), RejectHint: new(m.GetRejectHint()), Reject: new(m.GetReject()), Context: m.Context}
+		Index: new(m.GetIndex()), Commit: new(m.GetCommit()), RejectHint: new(m.GetRejectHint()), Reject: new(m.GetReject())}
+	if len(m.Context) > 0 { // raft treats an empty context as none
+		c.Context = m.Context
+	}
 	for _, e := range m.Entries {
 		c.Entries = append(c.Entries, &pb.Entry{Type: e.GetType().Enum(), Term: new(e.GetTerm()), Index: new(e.GetIndex()), Data: e.Data})
 	}

@@ -278,6 +278,7 @@ func TestLargeMessagesTravelInParts(t *testing.T) {
 func FuzzAddPart(f *testing.F) {
 	f.Add([]byte("ab"), appendPart([]byte("abcd"), 2))
 	f.Fuzz(func(t *testing.T, message, part []byte) {
+		message = bytes.Clone(message) // addPart appends to it, and the fuzzer's arguments may share one buffer
 		if got, _, err := addPart(message, part); err == nil && !bytes.HasSuffix(got, part[partHeader:]) {
 			t.Errorf("%q does not end with the part %q", got, part)
 		}
