@@ -8,6 +8,10 @@ export GO=${GO:-go} PATH="$PATH:/usr/sbin:/sbin"
 export CGO_ENABLED=0 GOFLAGS="${GOFLAGS:-} -trimpath -buildvcs=false"
 trap 'exit 130' INT TERM
 
+# In Go 1.26, the race detector crashes at random in tests that use testing/synctest (https://go.dev/issue/78156), and the
+# fuzzer sometimes reports the end of its time as a failure (https://go.dev/issue/75804).
+newer_toolchain=${RACE_TOOLCHAIN:-go1.27.3}
+
 # check_names KNOWN NAME… exits unless every name is one of the words in KNOWN.
 check_names() {
   local known=$1 name
@@ -35,7 +39,7 @@ go_test() {
   "$gotestsum" --format-hide-empty-pkg --format-icons text --hide-summary skipped --jsonfile "$results/$1.json" \
     --raw-command -- "$GO" test -json -count=1 -vet=off -timeout "${TEST_TIMEOUT:-40m}" "${@:2}"
 }
-own_toolchain=${GOTOOLCHAIN:-} # the race detector's toolchain needs no gotestsum of its own
+own_toolchain=${GOTOOLCHAIN:-} # the newer toolchain needs no gotestsum of its own
 
 # All process tests run this one binary.
 export E2E_BINARY=$PWD/bin/objstore
@@ -63,9 +67,9 @@ run_phases() {
   printf '\n=== report\n'
   "$GO" run ./scripts/internal/testreport "$results" || failed_phases+=(report)
   awk 'function row(name, wall, cpu, result) {
-      printf "%-10s %4d:%02d %4d:%02d  %s\n", name, wall / 60, wall % 60, cpu / 60, cpu % 60, result
+      printf "%-12s %4d:%02d %4d:%02d  %s\n", name, wall / 60, wall % 60, cpu / 60, cpu % 60, result
     }
-    BEGIN { printf "\n%-10s %7s %7s\n", "Phase", "Wall", "CPU" }
+    BEGIN { printf "\n%-12s %7s %7s\n", "Phase", "Wall", "CPU" }
     { row($1, $3, $4 + $5, $2 ? "FAIL" : "ok"); wall += $3; cpu += $4 + $5 }
     END { row("total", wall, cpu, "") }' "$results/phases"
 }
