@@ -37,6 +37,8 @@ func TestScriptsReportEveryFailure(t *testing.T) {
 	}{
 		{"scripts/test all", 0, `lint … objstore/s3\n … -race … -run \^\(TestPower … -skip \^\(TestPower … PASS`},
 		{"FAIL='lint|-race -short' scripts/test all", 1, `objstore-race … fabric-short … FAIL: lint race\.`},
+		{"FAIL=fabric-short scripts/test all", 1, `-skip \^\(TestPower … FAIL: alone\+fabric\.`},
+		{"FAIL='-p 1 ' scripts/test all", 1, `fabric-short … FAIL: alone\+fabric\.`},
 		{"FAIL='^build -race' scripts/test race demo", 1, `demo +0:\d\d +0:\d\d +ok … FAIL: race\.`},
 		{"sed -i /TestPowerLoss/d e2e/a_test.go; scripts/test alone", 1, `no test is named TestPowerLoss`},
 		{"scripts/test rase", 2, `unknown name 'rase'; choose from: .* race`},
