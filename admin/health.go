@@ -25,6 +25,9 @@ type Health struct {
 	Status     HealthStatus `json:"status"`
 	Summary    string       `json:"summary"`
 	NextAction string       `json:"next_action"`
+
+	// Findings is a pointer so that Health stays comparable. Read it with All.
+	Findings *[]Finding `json:"findings,omitempty"`
 }
 
 // Assess derives the cluster's health from the other fields of i. It also accepts the answer of an older node.
@@ -107,10 +110,10 @@ func (i *Info) healthy() Health {
 
 func (i *Info) formingHealth() Health {
 	if i.Expect == 0 {
-		return Health{HealthUnknown, "this node has not loaded the cluster configuration", "Check this node's log, or ask another node with --endpoint."}
+		return Health{Status: HealthUnknown, Summary: "this node has not loaded the cluster configuration", NextAction: "Check this node's log, or ask another node with --endpoint."}
 	}
-	h := Health{HealthForming, fmt.Sprintf("%d of %s joined; S3 requests are not served yet", len(i.Nodes), plural(i.Expect, "node")),
-		"Wait for the cluster to form. If it takes more than a minute, check the node logs."}
+	h := Health{Status: HealthForming, Summary: fmt.Sprintf("%d of %s joined; S3 requests are not served yet", len(i.Nodes), plural(i.Expect, "node")),
+		NextAction: "Wait for the cluster to form. If it takes more than a minute, check the node logs."}
 	if len(i.Nodes) < i.Expect {
 		h.NextAction = "Start each remaining node with --join and --token-file. Create a token for each: objstore cluster token"
 	}

@@ -44,6 +44,9 @@ type Info struct {
 	Holds []MoveHold      `json:"holds,omitempty"`
 
 	Recovering bool `json:"recovering,omitempty"` // a disaster recovery is open, so nothing is deleted
+
+	Protection Protection `json:"protection,omitzero"` // zero from release 0.2 and older
+	Stored     *Stored    `json:"stored,omitempty"`    // nil from those releases, and at format level 1, which keeps no counts
 }
 
 // NodeInfo is one node.

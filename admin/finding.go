@@ -1,0 +1,111 @@
+package admin
+
+import (
+	"slices"
+	"strings"
+)
+
+// Finding is one problem of a cluster, or one notice. No problem is in two findings.
+// Programs should use Kind, Status and Command; the wording of the other fields may change.
+type Finding struct {
+	Kind FindingKind `json:"kind"`
+	// Status is the best that the cluster can be with this finding. It is HealthHealthy for a notice.
+	Status  HealthStatus `json:"status"`
+	Subject string       `json:"subject"`           // such as "node n3", "drives 1 and 2" or "cluster"
+	Text    string       `json:"text"`              // one clause, such as "node n3 is down"
+	Causes  []string     `json:"causes,omitempty"`  // the errors behind it, each complete in itself
+	Command string       `json:"command,omitempty"` // the first command in Steps
+	Steps   []Step       `json:"steps,omitempty"`   // what to do; read the condition in each Text
+}
+
+// Step is one piece of advice. The node has checked that it would accept the command now.
+type Step struct {
+	Text    string `json:"text"`              // sentences; the last has no full stop if a command follows
+	Command string `json:"command,omitempty"` // a word in capitals, such as NEW_FOLDER, is to be filled in
+}
+
+// FindingKind says what a Finding is about. Later releases may add kinds.
+type FindingKind string
+
+// The kinds of fault.
+const (
+	KindForming        FindingKind = "forming"
+	KindRecovery       FindingKind = "recovery_open"
+	KindNodeDown       FindingKind = "node_down"
+	KindLink           FindingKind = "link_broken"
+	KindTwin           FindingKind = "twin_refused"
+	KindLost           FindingKind = "data_lost"
+	KindUnreadable     FindingKind = "objects_unreadable"
+	KindReplicaStopped FindingKind = "replica_stopped"
+	KindDrive          FindingKind = "drive_fault"
+	KindDriveFull      FindingKind = "drive_full"
+	KindVoters         FindingKind = "voters_missing"
+	KindRebuild        FindingKind = "rebuild_unfinished"
+	KindRepair         FindingKind = "repair_pending"
+	KindRDMA           FindingKind = "rdma_fault"
+	KindRequests       FindingKind = "requests_failing"
+	KindNoQuorum       FindingKind = "no_quorum"
+	KindReads          FindingKind = "reads_fail"
+	KindWrites         FindingKind = "writes_fail"
+	KindUnknown        FindingKind = "state_unknown"
+)
+
+// The kinds of notice.
+const (
+	KindUnneeded   FindingKind = "unneeded"    // a node or drive is down, but holds nothing
+	KindNearlyFull FindingKind = "nearly_full" // see DriveInfo.LowOnSpace
+	KindLayout     FindingKind = "layout"      // standby, maintenance, a pause, or a drain that is held or finished
+	KindFolder     FindingKind = "folder"      // a data folder holds no drive
+)
+
+// Notice reports whether a healthy cluster can have the finding.
+func (f Finding) Notice() bool { return f.Status == HealthHealthy }
+
+// Advice returns the steps as text. A command ends its line, so that it can be copied.
+func (f Finding) Advice() string {
+	var text strings.Builder
+	for _, s := range f.Steps {
+		if s.Command == "" {
+			text.WriteString(s.Text + " ")
+		} else {
+			text.WriteString(s.Text + ": " + s.Command + "\n")
+		}
+	}
+	return strings.TrimSpace(text.String())
+}
+
+// All returns a copy of the findings: first the faults, in the order in which to resolve them, and
+// then the notices. Nodes of release 0.2 and older report none.
+func (h Health) All() []Finding {
+	if h.Findings == nil {
+		return nil
+	}
+	return slices.Clone(*h.Findings)
+}
+
+// Protection says how well the stored objects are protected now.
+type Protection struct {
+	State ProtectionState `json:"state"`
+	Text  string          `json:"text"` // one sentence
+}
+
+// ProtectionState summarises a Protection.
+type ProtectionState string
+
+// The values of ProtectionState.
+const (
+	ProtectionFull         ProtectionState = "full"         // every object has all its shards
+	ProtectionNone         ProtectionState = "none"         // the profile has no parity
+	ProtectionReduced      ProtectionState = "reduced"      // some objects lack shards, but can be read
+	ProtectionInsufficient ProtectionState = "insufficient" // some objects cannot be read now
+	ProtectionLost         ProtectionState = "lost"         // some shards cannot be rebuilt
+	ProtectionUnknown      ProtectionState = "unknown"
+)
+
+// Stored is what all buckets hold together.
+type Stored struct {
+	Objects int64 `json:"objects"` // current ones, as in BucketStatus
+	Bytes   int64 `json:"bytes"`   // of all versions, before erasure coding and without open uploads
+	// Complete is false if a metadata group did not answer or is still counting. The numbers are then too low.
+	Complete bool `json:"complete"`
+}
