@@ -12,6 +12,8 @@
 //	cluster.go  Cluster: forms, awaits and stops Nodes
 //	network.go  Network: a private loopback subnet
 //	isolate.go  RunIsolated: each test of a package in its own process and network namespace
+//	isolateone.go  Isolate: the same for one test
+//	lan.go      LAN: one network namespace for each node, with links that can be cut
 //	testing.go  Start, Manage and Soak, for tests; the other files return errors instead
 //
 // Different clusters may be used concurrently. One cluster is started and stopped by one goroutine.
