@@ -154,7 +154,12 @@ func (a Admitter) addNode(ctx context.Context, v *View, now time.Time, req *pki.
 	}
 	add.Format = format.Oldest
 	if req.Levels != nil {
-		add.Format = min(req.Levels.Newest, format.Newest) // a higher level in an entry would stop group 0
+		add.Format = req.Levels.Newest
+	}
+	if add.Format > max(v.Format, format.Frozen) {
+		// A member that runs the last release would stop at this entry. The check is not needed
+		// either: the level cannot rise above what this member supports, and the joiner has that.
+		add.Format = 0
 	}
 	token, unused := v.Secrets().tokens[add.Token]
 	switch {

@@ -202,6 +202,20 @@ func TestAJoinerMustSupportTheClustersLevel(t *testing.T) {
 	}
 }
 
+// Release 0.2 stops at an entry that names a level above its own.
+func TestAJoinNamesNoLevelThatAMemberMayLack(t *testing.T) {
+	for _, level := range []uint32{format.Oldest, format.Frozen} {
+		c := newJoinCluster(t, level, 3, 1)
+		c.onExec = func(cmd *Command) error {
+			if cmd.Format > format.Frozen {
+				t.Errorf("at level %d, %s names level %d", level, cmd.Op, cmd.Format)
+			}
+			return nil
+		}
+		c.mustAdmit(c.request(2, 0))
+	}
+}
+
 func TestAJoinerIsRemovedIfTheLevelRisesPastIt(t *testing.T) {
 	c := newJoinCluster(t, format.Oldest, 3, 1)
 	req := c.request(2, 0)

@@ -35,12 +35,16 @@ func TestRollingUpgradeFromRelease02UnderLoad(t *testing.T) {
 	features.addVersions(m.writer(t, n2, historyBucket), "mixed/")
 	c.roll(m, release02, n2)
 	features.verify(t, n2)
+	n4.expectFailure(t, "node n2 supports only level 2", "upgrade", "finalize")
 
 	c.roll(m, current, n1, n2, n3)
 	n3.expectOutput(t, fmt.Sprint("format level ", format.Newest), "upgrade", "finalize")
 	c.verifyShards(m)
 	m.verify(t, n1)
 	features.verify(t, n3)
+	c.stop(syscall.SIGTERM, n1)
+	c.start(n1, release02, "--existing")
+	c.expectExit(n1, "run the newer objstore")
 }
 
 func TestUpgradeFromRelease01(t *testing.T) {
@@ -60,7 +64,7 @@ func TestUpgradeFromRelease01(t *testing.T) {
 	c.expectNullVersions(old)
 	m.verify(t, c.nodes[1])
 	c.stop(syscall.SIGTERM, n1)
-	c.expectRefusal(n1, "read format 2, expected 1")
+	c.expectRefusal(n1, "read format 3, expected 1")
 }
 
 func TestRollingUpgradeRollbackAndFinalizeFromRelease01UnderLoad(t *testing.T) {
@@ -96,7 +100,7 @@ func TestRollingUpgradeRollbackAndFinalizeFromRelease01UnderLoad(t *testing.T) {
 	c.roll(m, current, c.nodes...)
 	c.underLoad(m, func(l *load) {
 		l.awaitProgress()
-		n3.expectOutput(t, "FINALIZED: the cluster is at format level 2", "upgrade", "finalize")
+		n3.expectOutput(t, "FINALIZED: the cluster is at format level 3", "upgrade", "finalize")
 	})
 	var u admin.Upgrade
 	check(t, json.Unmarshal([]byte(n4.expectOutput(t, "", "upgrade", "finalize", "--json")), &u))
@@ -109,7 +113,7 @@ func TestRollingUpgradeRollbackAndFinalizeFromRelease01UnderLoad(t *testing.T) {
 
 	c.stop(syscall.SIGTERM, c.running()...)
 	for _, n := range c.nodes {
-		c.expectRefusal(n, "read format 2, expected 1")
+		c.expectRefusal(n, "read format 3, expected 1")
 	}
 	c.restart(current, c.nodes...)
 	m.verify(t, n2)

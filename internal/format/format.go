@@ -3,14 +3,14 @@
 // can read everything until the upgrade is finalized.
 //
 // Levels 1 and 2 are released, and therefore frozen: a binary that reports one of them must understand everything that
-// is written at it. The next change to a stored format, a Raft command or its result goes into level 3: raise Newest,
-// and give the feature a constant of that level. See docs/compatibility.md.
+// is written at it. A change to a stored format, a Raft command or its result goes into level 3: give the
+// feature a constant of that level. See docs/compatibility.md.
 package format
 
 // The range of levels that this binary supports.
 const (
 	Oldest = 1 // release 0.1
-	Newest = 2 // new clusters start here
+	Newest = 3 // new clusters start here
 )
 
 // Frozen is the newest level that has been released, in release 0.2. Nothing may be added to it or to a lower level.
@@ -27,4 +27,9 @@ const (
 	Recovery        = 2 // metadata is restored from a minority of replicas or from a backup
 	Versioning      = 2 // versions, object lock, tags, lifecycle, usage and quotas
 	Identities      = 2 // users, groups, access keys, policies, CORS and public access blocks
+)
+
+// The features of level 3.
+const (
+	PGIndex = 3 // blobs are found by placement group
 )

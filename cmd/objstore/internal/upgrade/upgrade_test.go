@@ -143,7 +143,7 @@ func (c *testCluster) expectFinalized() {
 			c.t.Errorf("node %d has folders of format %d", id, got)
 		}
 	}
-	c.expectStatus("FINALIZED: the cluster is at format level 2.", "No action needed")
+	c.expectStatus("FINALIZED: the cluster is at format level 3.", "No action needed")
 }
 
 func TestFinalizeNamesEveryNodeInTheWayAndChangesNothing(t *testing.T) {
