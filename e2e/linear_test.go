@@ -39,11 +39,12 @@ const (
 
 // linearRecorder collects the history.
 type linearRecorder struct {
-	began time.Time
-	mu    sync.Mutex
-	ops   []porcupine.Operation
-	pages []linearPage
-	count map[string]int
+	bucket string
+	began  time.Time
+	mu     sync.Mutex
+	ops    []porcupine.Operation
+	pages  []linearPage
+	count  map[string]int
 }
 
 // linearPage is one page of a listing: what it shows of the keys in [from, to).
@@ -92,6 +93,7 @@ type linearClient struct {
 	endpoints []string
 	last      [linearKeys]string // the ETag it last saw of each key
 	n         int
+	backoff   time.Duration // after a write of unknown outcome, each of which makes the check slower
 	problem   func(format string, args ...any)
 }
 
@@ -145,7 +147,7 @@ func (c *linearClient) one() {
 
 func (c *linearClient) get(ctx context.Context, endpoint string, i linearIn, method string) {
 	call := c.rec.now()
-	a, err := c.rc.do(ctx, endpoint, method, linearBucket, linearKey(i.key), "", nil)
+	a, err := c.rc.do(ctx, endpoint, method, c.rec.bucket, linearKey(i.key), "", nil)
 	ret := c.rec.now()
 	switch {
 	case err != nil || a.status >= 500:
@@ -185,13 +187,14 @@ func (c *linearClient) write(ctx context.Context, endpoint string, i linearIn) {
 		header = []string{"If-Match", `"` + i.cond + `"`}
 	}
 	call := c.rec.now()
-	a, err := c.rc.do(ctx, endpoint, method, linearBucket, linearKey(i.key), "", body, header...)
+	a, err := c.rc.do(ctx, endpoint, method, c.rec.bucket, linearKey(i.key), "", body, header...)
 	ret := c.rec.now()
 	switch {
 	case errors.Is(err, errNotSent):
 		c.rec.tally("write not sent")
 	case err != nil && a.status == 0 || a.status >= 500:
 		c.rec.add(c.id, call, outcomeUnknown, i, linearOut{})
+		waitUnlessDone(ctx, c.backoff)
 	case a.status == 200 && method == "PUT":
 		if a.etag != i.etag {
 			c.problem("PUT of %s answered ETag %q, expected %q", linearKey(i.key), a.etag, i.etag)
@@ -209,7 +212,7 @@ func (c *linearClient) list(ctx context.Context, endpoint string) {
 	after, from := "", 0
 	for range linearKeys + 1 {
 		call := c.rec.now()
-		a, p, err := c.rc.list(ctx, endpoint, linearBucket, after, linearPageKeys)
+		a, p, err := c.rc.list(ctx, endpoint, c.rec.bucket, after, linearPageKeys)
 		ret := c.rec.now()
 		if err != nil || a.status >= 500 {
 			c.rec.tally("list without an answer")
@@ -267,7 +270,7 @@ func TestHistoriesAreLinearizableWhileNodesDieAndStall(t *testing.T) {
 	makeRawBucket(t, rc, endpoints[0], linearBucket)
 	t.Run("of 64 racing puts of an absent key one wins", func(t *testing.T) { raceToCreate(t, rc, endpoints, 8) })
 
-	rec := &linearRecorder{began: time.Now(), count: map[string]int{}}
+	rec := &linearRecorder{bucket: linearBucket, began: time.Now(), count: map[string]int{}}
 	ctx, cancel := context.WithTimeout(context.Background(), patience.Limit)
 	var wg sync.WaitGroup
 	defer func() { cancel(); wg.Wait() }()

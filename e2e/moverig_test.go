@@ -155,7 +155,7 @@ func (s *stored) keepWriting(via []node) (stop func()) {
 // recordHistory runs clients on a few keys until the returned function is called. That checks their history for
 // linearizability, and deletes the keys.
 func (c *cluster) recordHistory(t *testing.T, via []node) (check func()) {
-	rc, rec := newRawClient(c, linearTimeout), &linearRecorder{began: time.Now(), count: map[string]int{}}
+	rc, rec := newRawClient(c, linearTimeout), &linearRecorder{bucket: linearBucket, began: time.Now(), count: map[string]int{}}
 	makeRawBucket(t, rc, via[0].S3, linearBucket)
 	var endpoints []string
 	for _, n := range via {
