@@ -8,7 +8,6 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"objstore/cluster"
 	"objstore/internal/ident"
@@ -19,10 +18,10 @@ import (
 // Group0 is a node's window on the configuration group: the newest view it has applied, and calls to the leader.
 // It implements cluster.Source.
 type Group0 struct {
-	deps   Group0Deps
-	view   atomic.Pointer[cluster.View]
-	leader atomic.Uint32
-	mu     struct {
+	deps    Group0Deps
+	view    atomic.Pointer[cluster.View]
+	leaders leaders
+	mu      struct {
 		sync.Mutex
 		changed chan struct{} // closed and replaced with each view
 	}
@@ -38,6 +37,7 @@ type Group0Deps struct {
 // NewGroup0 returns a source that shows view until Publish is called.
 func NewGroup0(deps Group0Deps, view *cluster.View) *Group0 {
 	g := &Group0{deps: deps}
+	g.leaders = leaders{replicas: deps.Replicas, members: g.candidates, probe: g.probe}
 	g.view.Store(view)
 	g.mu.changed = make(chan struct{})
 	return g
@@ -141,64 +141,45 @@ func (g *Group0) Exec(ctx context.Context, cmd *cluster.Command) (cluster.Comman
 // call tries the leader of group 0, then everybody, until ctx ends. req makes the request and is told whether an earlier
 // one may have been executed.
 func (g *Group0) call(ctx context.Context, m wire.Method, req func(asked bool) []byte) (reply []byte, asked bool, err error) {
-	backoff := backoffMin
-	last := error(oerr.Errorf("cluster.call", oerr.Unavailable, "no leader of group 0 was found"))
-	for {
-		nodes := g.candidates()
-		for i := 0; i < len(nodes) && i < 64; i++ {
-			actx, cancel := context.WithTimeout(ctx, attemptTimeout)
-			status, rest, leader, err := g.try(actx, nodes[i], m, req(asked))
-			cancel()
-			switch {
-			case err != nil && !retriable(err):
-				return nil, true, err
-			case err != nil:
-				asked = asked || !oerr.Is(err, oerr.NotLeader)
-				last = err
-			case status == statusDone:
-				g.leader.Store(uint32(nodes[i]))
-				return rest, true, nil
-			case leader != 0 && leader != nodes[i]:
-				g.leader.Store(uint32(leader))
-				if j := slices.Index(nodes[i+1:], leader); j > 0 { // ask it next
-					nodes[i+1], nodes[i+1+j] = nodes[i+1+j], nodes[i+1]
-				}
-			}
-			if ctx.Err() != nil {
-				break
-			}
+	maybe := false // an earlier try may have been executed
+	o := g.leaders.route(ctx, 0, retryWindow, func(ctx context.Context, node ident.Node) (bool, ident.Node, bool, error) {
+		status, rest, leader, err := g.try(ctx, node, m, req(maybe))
+		if err != nil {
+			maybe = maybe || !oerr.Is(err, oerr.NotLeader)
+			return !retriable(err), 0, maybe, err
 		}
-		timer := time.NewTimer(backoff)
-		select {
-		case <-ctx.Done():
-			timer.Stop()
-			return nil, asked, oerr.Errorf("cluster.call", oerr.Unavailable, "no leader of the configuration group (group 0) answered: a majority of its voters must be running and reachable at the addresses in objstore admin info; last attempt: %w", last)
-		case <-timer.C:
-		}
-		backoff = min(2*backoff, backoffMax)
+		reply = rest
+		return status == statusDone, leader, status == statusDone, nil
+	})
+	if !o.done {
+		return nil, o.asked, oerr.Errorf("cluster.call", oerr.Unavailable, "no leader of the configuration group (group 0) answered: a majority of its voters must be running and reachable at the addresses in objstore admin info; last attempt: %w", o.err)
 	}
+	return reply, o.asked, o.err
 }
 
-// candidates lists the nodes to try: the hinted leader, this node, the others in order.
-func (g *Group0) candidates() []ident.Node {
-	hint := ident.Node(g.leader.Load())
-	if l := leaderAmong(g.deps.Replicas(0), 0); l != 0 {
-		hint = l
-	}
-	var out []ident.Node
-	for id, n := range g.View().Nodes {
-		if !n.Removed && id != hint && id != g.deps.Self {
-			out = append(out, id)
+// probe asks a node whether it leads group 0.
+func (g *Group0) probe(ctx context.Context, _ ident.Group, node ident.Node) (leads bool, named ident.Node) {
+	status, _, named, err := g.try(ctx, node, wire.MethodClusterSync, nil)
+	return err == nil && status == statusDone, named
+}
+
+// candidates lists the nodes to try: this node, the voters, then the others, because the view may be old.
+func (g *Group0) candidates(ident.Group) []ident.Node {
+	v := g.View()
+	var voters, others []ident.Node
+	for id, n := range v.Nodes {
+		votes := func(r cluster.Replica) bool { return r.Node == id && !r.Learner }
+		switch {
+		case n.Removed || id == g.deps.Self:
+		case v.Groups[0] != nil && slices.ContainsFunc(v.Groups[0].Replicas, votes):
+			voters = append(voters, id)
+		default:
+			others = append(others, id)
 		}
 	}
-	slices.Sort(out)
-	if hint != g.deps.Self {
-		out = append([]ident.Node{g.deps.Self}, out...)
-	}
-	if hint != 0 {
-		out = append([]ident.Node{hint}, out...)
-	}
-	return out
+	slices.Sort(voters)
+	slices.Sort(others)
+	return slices.Concat([]ident.Node{g.deps.Self}, voters, others)
 }
 
 func (g *Group0) try(ctx context.Context, node ident.Node, m wire.Method, req []byte) (byte, []byte, ident.Node, error) {

@@ -6,7 +6,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"sync"
 	"time"
 
 	"objstore/cluster"
@@ -20,11 +19,6 @@ import (
 const (
 	// retryWindow is how long a call is retried across an election before it becomes Unavailable (PROTOCOLS G).
 	retryWindow = 10 * time.Second
-	// attemptTimeout bounds one try at one node: an unresponsive leader is given up for its successor.
-	attemptTimeout = 3 * time.Second
-	// backoff between two rounds over a group's replicas, doubled up to backoffMax.
-	backoffMin = 20 * time.Millisecond
-	backoffMax = 500 * time.Millisecond
 	// staleRetries is how often a refusal for a stale span generation is followed by a refresh and another try.
 	staleRetries = 3
 )
@@ -38,18 +32,10 @@ type Deps struct {
 	Window   time.Duration // how long a call is retried across an election; 0 is retryWindow
 }
 
-// Router implements API. It is safe for concurrent use and has no goroutines.
+// Router implements API. It is safe for concurrent use. Its goroutines end with the calls that they serve.
 type Router struct {
-	deps Deps
-	mu   struct {
-		sync.RWMutex
-		groups map[ident.Group]hint
-	}
-}
-
-type hint struct {
-	leader ident.Node
-	index  uint64 // highest applied index that this node has heard of
+	deps    Deps
+	leaders leaders
 }
 
 // New returns a router.
@@ -58,30 +44,13 @@ func New(deps Deps) *Router {
 		deps.Window = retryWindow
 	}
 	r := &Router{deps: deps}
-	r.mu.groups = map[ident.Group]hint{}
+	r.leaders = leaders{replicas: deps.Replicas, members: r.members, probe: r.probe}
 	return r
-}
-
-func (r *Router) hint(g ident.Group) hint {
-	r.mu.RLock()
-	defer r.mu.RUnlock()
-	return r.mu.groups[g]
-}
-
-func (r *Router) learn(g ident.Group, leader ident.Node, index uint64) {
-	if h := r.hint(g); h.leader == leader && h.index >= index {
-		return
-	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	h := r.mu.groups[g]
-	h.leader, h.index = leader, max(h.index, index)
-	r.mu.groups[g] = h
 }
 
 // applied returns an index that g has applied for certain, 1 if none is known.
 func (r *Router) applied(g ident.Group) uint64 {
-	index := r.hint(g).index
+	index := r.leaders.hint(g).index
 	if index == 0 { // nothing was asked of the group yet
 		for _, h := range r.deps.Replicas(g) {
 			for _, s := range h.Status() {
@@ -94,110 +63,31 @@ func (r *Router) applied(g ident.Group) uint64 {
 	return max(index, 1)
 }
 
-// heard remembers that g has applied index.
-func (r *Router) heard(g ident.Group, index uint64) {
-	if r.hint(g).index >= index {
-		return
-	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	h := r.mu.groups[g]
-	h.index = max(h.index, index)
-	r.mu.groups[g] = h
-}
-
-// attempt is one try of one call at one node. asked says whether it may have been executed.
-type attempt func(ctx context.Context, node ident.Node) (done bool, leader ident.Node, asked bool, err error)
-
 // route tries f at the leader of g until it is done, the context ends or the retry window has passed. asked tells
 // whether any try may have been executed.
 func (r *Router) route(ctx context.Context, g ident.Group, f attempt) (asked bool, err error) {
-	began := time.Now()
-	// The common case first: the leader is known, and there.
-	next := r.hint(g).leader
-	if next == 0 {
-		next = leaderAmong(r.deps.Replicas(g), g)
+	o := r.leaders.route(ctx, g, r.deps.Window, f)
+	if !o.done {
+		return o.asked, oerr.E("router.route", oerr.Unavailable, fmt.Errorf("metadata group %d: %w", g, o.err))
 	}
-	var last error
-	if next != 0 {
-		actx, acancel := context.WithTimeout(ctx, attemptTimeout)
-		done, leader, a, err := f(actx, next)
-		acancel()
-		if done {
-			r.learn(g, next, 0)
-			return a, err
-		}
-		asked, last = a, err
-		if leader != 0 {
-			r.learn(g, leader, 0)
-		}
-	}
-	ctx, cancel := context.WithDeadline(ctx, began.Add(r.deps.Window))
-	defer cancel()
-	a, err := r.search(ctx, g, last, f)
-	return asked || a, err
+	return o.asked, o.err
 }
 
-// search goes over the replicas of g, again and again, until one is found that leads.
-func (r *Router) search(ctx context.Context, g ident.Group, last error, f attempt) (asked bool, err error) {
-	backoff := backoffMin
-	for {
-		members := r.members(g)
-		if len(members) == 0 {
-			last = oerr.Errorf("router.route", oerr.Unavailable, "metadata group %d has no replicas: the cluster is not formed yet", g)
-		}
-		tried := map[ident.Node]bool{}
-		next := r.hint(g).leader
-		for range 2 * (len(members) + 1) {
-			if next == 0 || tried[next] {
-				if next = firstUntried(members, tried); next == 0 {
-					break
-				}
-			}
-			node := next
-			tried[node], next = true, 0
-			actx, acancel := context.WithTimeout(ctx, attemptTimeout)
-			done, leader, a, err := f(actx, node)
-			acancel()
-			asked = asked || a
-			if done {
-				r.learn(g, node, 0)
-				return asked, err
-			}
-			if err != nil {
-				last = err
-			}
-			if leader != 0 && leader != node {
-				if delete(tried, leader); leader != r.hint(g).leader {
-					r.learn(g, leader, 0)
-				}
-				next = leader
-			}
-			if ctx.Err() != nil {
-				break
-			}
-		}
-		timer := time.NewTimer(backoff)
-		select {
-		case <-ctx.Done():
-			timer.Stop()
-			if last == nil {
-				last = errors.New("no leader was found")
-			}
-			return asked, oerr.E("router.route", oerr.Unavailable, fmt.Errorf("metadata group %d: %w", g, last))
-		case <-timer.C:
-		}
-		backoff = min(2*backoff, backoffMax)
+// probe asks a node whether it leads g. The question is a lookup in no bucket, which a leader
+// of any release refuses after its ReadIndex.
+func (r *Router) probe(ctx context.Context, g ident.Group, node ident.Node) (leads bool, named ident.Node) {
+	if node == r.deps.Self {
+		replicas := r.deps.Replicas(g)
+		_, err := readIndex(ctx, replicas, g)
+		return err == nil, leaderAmong(replicas, g)
 	}
-}
-
-func firstUntried(members []ident.Node, tried map[ident.Node]bool) ident.Node {
-	for _, m := range members {
-		if !tried[m] {
-			return m
-		}
+	q := metadata.Query{Op: metadata.QueryGet, Key: "probe"}
+	raw, err := r.deps.Caller.Call(ctx, node, wire.MethodQuery, q.Append(binary.LittleEndian.AppendUint32(nil, uint32(g))))
+	if err != nil {
+		return false, 0
 	}
-	return 0
+	status, _, named, err := parseStatus(raw)
+	return err == nil && status != statusNotLeader, named
 }
 
 // members lists the nodes with a replica of g, this node first.
@@ -268,7 +158,7 @@ func (r *Router) command(ctx context.Context, g ident.Group, cmd *metadata.Comma
 		raw, err := r.deps.Caller.Call(ctx, node, wire.MethodPropose,
 			append(binary.LittleEndian.AppendUint32(make([]byte, 0, 4+len(data)), uint32(g)), data...))
 		if err != nil {
-			return !retriable(err), 0, !oerr.Is(err, oerr.DriveFull), err
+			return !retriable(err), 0, !oerr.Is(err, oerr.DriveFull) && !wire.Unsent(err), err
 		}
 		status, rest, leader, err := parseStatus(raw)
 		switch {
@@ -303,7 +193,7 @@ func (r *Router) command(ctx context.Context, g ident.Group, cmd *metadata.Comma
 		return metadata.Result{}, oerr.Wrap("router.command", err)
 	}
 	res.Index = index
-	r.heard(g, index)
+	r.leaders.heard(g, index)
 	if res.Code != 0 {
 		kind := oerr.Kind(res.Code - 1)
 		return *res, oerr.E("router.command", kind, errors.New(cmp.Or(res.Detail, kind.String()))) // a retry may get no text
@@ -328,7 +218,7 @@ func (r *Router) query(ctx context.Context, g ident.Group, q *metadata.Query) (*
 			})
 			switch {
 			case err == nil:
-				r.heard(g, index)
+				r.leaders.heard(g, index)
 				return true, 0, false, refused
 			case oerr.Is(err, oerr.NotLeader):
 				return false, leaderAmong(replicas, g), false, err
@@ -360,7 +250,7 @@ func (r *Router) query(ctx context.Context, g ident.Group, q *metadata.Query) (*
 			if len(rest) < 8 {
 				return true, 0, false, oerr.Errorf("router.query", oerr.Internal, "reply of %d bytes, expected at least 8", len(rest))
 			}
-			r.heard(g, binary.LittleEndian.Uint64(rest))
+			r.leaders.heard(g, binary.LittleEndian.Uint64(rest))
 			rest = rest[8:]
 		}
 		answer, err = metadata.DecodeAnswer(rest)
