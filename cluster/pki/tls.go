@@ -15,6 +15,7 @@ import (
 const (
 	ProtoRPC   = "objstore-rpc/1"
 	ProtoShard = "objstore-shard/1"
+	ProtoRelay = "objstore-relay/1"
 	ProtoJoin  = "objstore-join/1" // the only one open to a peer without a certificate
 )
 
@@ -87,14 +88,14 @@ func (c *Credentials) ServerConfig(allow func(ident.Node) bool) *tls.Config {
 	return &tls.Config{
 		MinVersion:             tls.VersionTLS13,
 		GetCertificate:         func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return c.pair.Load(), nil },
-		NextProtos:             []string{ProtoRPC, ProtoShard, ProtoJoin},
+		NextProtos:             []string{ProtoRPC, ProtoShard, ProtoRelay, ProtoJoin},
 		ClientAuth:             tls.RequestClientCert, // VerifyConnection decides: it knows the protocol
 		SessionTicketsDisabled: true,                  // connections are long-lived, and each is to be verified anew
 		VerifyConnection: func(cs tls.ConnectionState) error {
 			switch cs.NegotiatedProtocol {
 			case ProtoJoin:
 				return nil
-			case ProtoRPC, ProtoShard:
+			case ProtoRPC, ProtoShard, ProtoRelay:
 				peer, err := c.verify(cs, x509.ExtKeyUsageClientAuth)
 				if err == nil && allow != nil && !allow(peer.Node) {
 					err = oerr.Errorf("pki.server", oerr.PermissionDenied, "node %d is not allowed in this cluster any more", peer.Node)

@@ -1,0 +1,79 @@
+// Package claim decides which process may act as a node. It is pure: no clock, no I/O.
+//
+// A copy of a node's data folders has the node's certificate and its Raft replica IDs. If the original and the copy both
+// run, one can acknowledge an entry while the other votes for a leader that lacks it, and a committed write is lost.
+//
+// Every process therefore has a Start, which it shows on each connection. A peer remembers the newest start of each node,
+// and talks to no other (Accepts). A restart in place continues its predecessor's claim, because the address or the folder
+// lock shows that the predecessor has ended. Any other start makes a new claim, and stays silent until enough peers have
+// durably accepted it (Missing).
+//
+// Invariant: once a start with a new claim takes part in a group, every majority that includes the node also includes a
+// peer that refuses all earlier claims. docs/decisions/0018-one-process-per-node.md has the reasons and the limits.
+package claim
+
+import (
+	"cmp"
+	"slices"
+
+	"objstore/internal/ident"
+)
+
+// Start identifies one process of a node. The zero Start is older than every other.
+type Start struct {
+	// Claim counts the node's moves to another place. Claimant is the start that made the claim, and breaks ties.
+	Claim    uint64   `json:"claim,omitempty"`
+	Claimant ident.ID `json:"claimant,omitzero"`
+	Count    uint64   `json:"count"` // rises with each start
+	ID       ident.ID `json:"id"`    // the process's start ID
+	Address  string   `json:"address"`
+	// Lock identifies a data folder's lock file in one boot of one machine. It is zero if that is unknown.
+	Lock ident.ID `json:"lock,omitzero"`
+}
+
+// SameClaim reports whether both starts belong to one claim.
+func (s Start) SameClaim(o Start) bool { return s.Claim == o.Claim && s.Claimant == o.Claimant }
+
+// Compare orders starts from old to new. Two starts from copies of one folder can compare as equal.
+func (s Start) Compare(o Start) int {
+	return cmp.Or(cmp.Compare(s.Claim, o.Claim), s.Claimant.Compare(o.Claimant), cmp.Compare(s.Count, o.Count))
+}
+
+// SameLock reports whether both starts locked the same file, so that they cannot run at once.
+func (s Start) SameLock(o Start) bool { return !s.Lock.IsZero() && s.Lock == o.Lock }
+
+// InPlaceOf reports whether s has the address or the folder lock that o had, so that o must have ended.
+func (s Start) InPlaceOf(o Start) bool { return s.Address == o.Address || s.SameLock(o) }
+
+// Restart returns s as the next start of last's claim. It is only valid if s is InPlaceOf last.
+func (s Start) Restart(last Start) Start {
+	s.Claim, s.Claimant, s.Count = last.Claim, last.Claimant, last.Count+1
+	return s
+}
+
+// Takeover returns s with a new claim that supersedes newest.
+func (s Start) Takeover(newest Start) Start {
+	s.Claim, s.Claimant, s.Count = newest.Claim+1, s.ID, newest.Count+1
+	return s
+}
+
+// Accepts reports whether a peer that remembers known may talk to the process s. If so, the peer remembers s instead.
+func Accepts(known, s Start) bool {
+	order := s.Compare(known)
+	return order > 0 || order == 0 && s.ID == known.ID
+}
+
+// Missing lists the peers for which a new claim of self still has to wait, in ascending order. groups has the node of
+// each voter in each group. A group is safe when self and the peers that have not accepted are no majority of it.
+// If self is a majority alone, no peer can stop its earlier process; the claim then waits for all other voters.
+func Missing(self ident.Node, groups [][]ident.Node, accepted func(ident.Node) bool) []ident.Node {
+	var missing []ident.Node
+	for _, voters := range groups {
+		open := slices.DeleteFunc(slices.Clone(voters), func(n ident.Node) bool { return n != self && accepted(n) })
+		if 2*len(open) > len(voters) {
+			missing = append(missing, slices.DeleteFunc(open, func(n ident.Node) bool { return n == self })...)
+		}
+	}
+	slices.Sort(missing)
+	return slices.Compact(missing)
+}

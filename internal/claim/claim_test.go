@@ -1,0 +1,68 @@
+package claim
+
+import (
+	"slices"
+	"testing"
+
+	"objstore/internal/ident"
+)
+
+func TestAPeerAcceptsOnlyTheNewestStart(t *testing.T) {
+	at := func(addr string) Start { return Start{ID: ident.New(), Address: addr} }
+	first := at("a:1").Restart(Start{})
+	second, sibling := at("a:1").Restart(first), at("a:1").Restart(first)
+	moved := at("b:1").Takeover(first)
+	for _, c := range []struct {
+		name      string
+		known, s  Start
+		wantTaken bool
+	}{
+		{"the first start that it sees", Start{}, first, true},
+		{"the same start again", first, first, true},
+		{"a restart", first, second, true},
+		{"the predecessor", second, first, false},
+		{"a second restart from the same folders", second, sibling, false},
+		{"a new claim", at("a:1").Restart(second), moved, true},
+		{"any number of restarts at the old place", moved, at("a:1").Restart(at("a:1").Restart(second)), false},
+		{"a restart at the new place", moved, at("b:1").Restart(moved), true},
+	} {
+		if got := Accepts(c.known, c.s); got != c.wantTaken {
+			t.Errorf("%s: accepted %v, want %v", c.name, got, c.wantTaken)
+		}
+	}
+	if rival := at("c:1").Takeover(first); Accepts(moved, rival) == Accepts(rival, moved) {
+		t.Error("of two concurrent claims, exactly one must supersede the other")
+	}
+}
+
+func TestInPlaceNeedsTheAddressOrAKnownLock(t *testing.T) {
+	lock := ident.New()
+	if !(Start{Address: "a:1"}).InPlaceOf(Start{Address: "a:1"}) || !(Start{Address: "a:1", Lock: lock}).InPlaceOf(Start{Address: "b:1", Lock: lock}) {
+		t.Error("the same address or lock is not in place")
+	}
+	if (Start{Address: "a:1"}).InPlaceOf(Start{Address: "b:1"}) {
+		t.Error("two unknown locks count as the same")
+	}
+}
+
+// Every set of peers is tried as the one that accepted the claim. The others still count the old process as node 1.
+func TestAClaimWaitsExactlyWhileTheOldProcessCanFormAMajority(t *testing.T) {
+	for _, voters := range [][]ident.Node{{1, 2}, {1, 2, 3}, {1, 2, 3, 4}, {1, 2, 3, 4, 5}, {1, 1, 2, 2, 3}, {2, 3, 4}} {
+		for set := range 1 << 6 {
+			accepted := func(n ident.Node) bool { return n != 1 && set&(1<<n) != 0 }
+			oldSide := 0
+			for _, n := range voters {
+				if !accepted(n) {
+					oldSide++
+				}
+			}
+			missing := Missing(1, [][]ident.Node{voters}, accepted)
+			if waits := len(missing) > 0; waits != (oldSide >= len(voters)/2+1) || slices.ContainsFunc(missing, accepted) {
+				t.Errorf("voters %v, accepted %06b: waits for %v", voters, set, missing)
+			}
+		}
+	}
+	if missing := Missing(1, [][]ident.Node{{1}, {1, 1, 2}}, func(ident.Node) bool { return false }); !slices.Equal(missing, []ident.Node{2}) {
+		t.Errorf("a node that is a majority alone waits for %v, want node 2", missing)
+	}
+}
