@@ -98,6 +98,9 @@ type GroupStatus struct {
 	Settled  bool              // leader only: what is committed from now on has the majority that Members say (Forsake)
 	Stopped  string            // why the replica was stopped (hash mismatch), empty when running
 	Cause    StopCause         // the kind of reason in Stopped
+
+	Full   map[uint64]uint8 `json:",omitempty"` // leader only: Config.Full of the members at which it is above 0
+	Paused []uint64         `json:",omitempty"` // leader only: members that get no entries because they are at NoRoom
 }
 
 // API is what the rest of objstore uses of a host; *Host implements it. Errors: oerr.NotLeader and oerr.DriveFull (nothing was

@@ -86,10 +86,10 @@ type Config struct {
 	Now     func() int64 // Unix milliseconds
 	Seed    uint64       // of the election jitter and the proposal nonces; 0: random
 	OnEvent func(Event)  // must not block; nil: none
-	// Full says how full this drive is, in levels of which only Admit knows the meaning; 0 has room. It must not block; nil: 0.
+	// Full says how full this drive is, from 0, which has room, to NoRoom (room.go). It must not block; nil: 0.
 	Full func() uint8
 	// Admit is asked for each proposal that this replica leads; its error refuses it, and nothing was proposed then. full is the
-	// most that another member's drive said of itself within the last election timeout. It must not block; nil: all are admitted.
+	// lowest level that a majority of the voters does not exceed. It must not block; nil: all are admitted.
 	Admit func(g ident.Group, data []byte, full uint8) error
 	// Fatal is called once, in a goroutine of its own, when the host fails: a write, sync or read fails, a store is
 	// corrupt (oerr.Corrupt), or flushes fail repeatedly. errors.Is finds the errno. nil: nobody is told.

@@ -2,7 +2,6 @@ package host
 
 import (
 	"encoding/binary"
-	"math"
 	"math/rand/v2"
 	"slices"
 
@@ -262,9 +261,9 @@ func (c *core) step(r *replica, from ident.Node, m *pb.Message, hint uint64) {
 				r.minMatch = hint
 			}
 		}
-	case pb.MsgHeartbeatResp:
-		if r.leader && r.member(m.GetFrom()) != nil {
-			r.full[m.GetFrom()] = fullness{uint8(min(hint, math.MaxUint8)), c.cfg.ElectionTicks}
+	case pb.MsgHeartbeatResp, pb.MsgAppResp:
+		if r.noteFull(m, hint) {
+			return
 		}
 	case pb.MsgVote:
 		r.sinceLeader = 0 // as raft does: whoever asks gets the time to win
@@ -326,7 +325,7 @@ func (c *core) tickLeader(r *replica) {
 			c.out.msgs = append(c.out.msgs, o)
 		}
 	}
-	r.countFull()
+	c.tickFull(r)
 	r.minMatch = r.applied.index
 	r.rn.WithProgress(func(id uint64, _ raft.ProgressType, pr progress) {
 		if id != r.id {
@@ -337,20 +336,6 @@ func (c *core) tickLeader(r *replica) {
 	c.limitHolds(r)
 	c.tickHash(r)
 	c.settle(r)
-}
-
-// countFull forgets what members said long ago, and those that are none any more.
-func (r *replica) countFull() {
-	var most uint8
-	for id, f := range r.full {
-		if f.ticks--; f.ticks <= 0 || r.member(id) == nil {
-			delete(r.full, id)
-			continue
-		}
-		r.full[id] = f
-		most = max(most, f.level)
-	}
-	r.shared.full.Store(uint32(most))
 }
 
 // settle writes an empty entry when this leader has applied all changes of the members and will know so after a crash. Whatever

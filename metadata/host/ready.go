@@ -93,6 +93,7 @@ func (c *core) roleChanged(r *replica, s *raft.SoftState) {
 		c.metrics.elections.Add(1)
 		clear(r.reports)
 		clear(r.sending)
+		c.resetFull(r)
 		r.hashTicks, r.hashAfter = c.cfg.HashTicks, 0
 		c.event(EventLeader, r, 0, "")
 	}
@@ -114,6 +115,10 @@ func (c *core) send(r *replica, m *pb.Message) {
 			return
 		}
 		o.hint = r.minMatch
+	case pb.MsgApp:
+		if r.full[m.GetTo()].paused {
+			return
+		}
 	case pb.MsgHeartbeatResp:
 		o.hint = uint64(c.cfg.Full())
 	}

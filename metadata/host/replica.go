@@ -63,7 +63,7 @@ type replica struct {
 	sending     map[uint64]bool     // snapshots under way, by receiver
 	holds       map[uint64]hold     // leader: by member
 	matches     map[uint64]uint64   // leader: each member's match index at the last tick
-	full        map[uint64]fullness // leader: members whose drives are full, as they said themselves
+	full        map[uint64]fullness // leader: how full the members' drives are
 	// Leader: messages without entries that wait for the next tick or for entries to go with, by receiver.
 	commits map[uint64]outMsg
 
@@ -86,7 +86,7 @@ type replicaShared struct {
 	leadOn   atomic.Uint32 // ident.Node
 	leadID   atomic.Uint64
 	isLeader atomic.Bool
-	full     atomic.Uint32 // the highest level among full
+	full     atomic.Uint32 // the majority's level among full
 	stopped  atomic.Pointer[string]
 	status   atomic.Pointer[GroupStatus]
 	// view is held for reading by View and for writing while a snapshot replaces the rows.
@@ -101,12 +101,6 @@ type replicaShared struct {
 type pendingRead struct {
 	index   uint64
 	waiters []*waiter
-}
-
-// fullness is what a member's drive said of itself.
-type fullness struct {
-	level uint8
-	ticks int // for which it counts
 }
 
 type hashAt struct{ index, hash uint64 }
@@ -247,6 +241,7 @@ func (r *replica) publish() {
 		s.Stopped, s.Cause = *p, r.cause
 	} else if r.leader {
 		s.Settled = r.settled
+		r.describeFull(s)
 		s.Progress = make(map[uint64]uint64, len(r.members))
 		r.rn.WithProgress(func(id uint64, _ raft.ProgressType, pr progress) {
 			s.Progress[id] = pr.Match
