@@ -29,6 +29,7 @@
 //	fetch.go      one window of a blob: what is read when
 //	localparity.go  this node's parity shard in place of a remote data shard
 //	rebuild.go    what could not be read, out of what could
+//	salvage.go    a window in which more than m shards have bad blocks
 //	place.go      placement groups and drives as a view has them
 //	holders.go    where a shard is looked for while its slot moves
 //	drives.go     what was seen of each drive: latency, trouble

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"slices"
 	"time"
 
 	"objstore/erasure"
@@ -32,6 +33,8 @@ type shardRead struct {
 	lease  *lease // that data is in
 	began  time.Time
 	err    error
+
+	corrupt bool // a holder had a bad block, so its other blocks may be good
 
 	// What an earlier, narrower read got: it is enough for the body, whatever becomes of the wider one.
 	kept   []byte
@@ -226,20 +229,26 @@ func (f *fetch) launch(i int) {
 
 // read is the goroutine of one read.
 func (f *fetch) read(i int, t *target, l *lease, lo int64, dst []byte, began time.Time) {
-	err := f.readOnce(t, lo, dst)
-	if err != nil && stale(err) { // this node's map is old: refresh it and try once more
-		if v, serr := f.e.d.Cluster.Sync(f.ctx); serr == nil && v.Drives[t.ref.Drive] != nil {
-			fresh := f.e.target(v, v.Drives[t.ref.Drive], t.ref.Blob, t.ref.Index)
-			err = f.readOnce(&fresh, lo, dst)
-		}
-	}
+	err := f.readFrom(f.ctx, t, lo, dst)
 	l.release()
 	f.results <- readResult{i, err, time.Since(began)}
 }
 
-func (f *fetch) readOnce(t *target, lo int64, dst []byte) error {
+// readFrom fills dst from one drive, and checks it.
+func (f *fetch) readFrom(ctx context.Context, t *target, lo int64, dst []byte) error {
+	err := f.readOnce(ctx, t, lo, dst)
+	if err != nil && stale(err) { // this node's map is old: refresh it and try once more
+		if v, serr := f.e.d.Cluster.Sync(ctx); serr == nil && v.Drives[t.ref.Drive] != nil {
+			fresh := f.e.target(v, v.Drives[t.ref.Drive], t.ref.Blob, t.ref.Index)
+			err = f.readOnce(ctx, &fresh, lo, dst)
+		}
+	}
+	return err
+}
+
+func (f *fetch) readOnce(ctx context.Context, t *target, lo int64, dst []byte) error {
 	ep := f.e.endpoint(t.node, f.src.g.ShardLen(), "get")
-	return shard.ReadChecked(f.ctx, ep, shard.ReadRequest{Ref: t.ref, Offset: uint64(lo), Length: uint64(len(dst)), Digest: f.src.blob.Digests[t.ref.Index]}, dst)
+	return shard.ReadChecked(ctx, ep, shard.ReadRequest{Ref: t.ref, Offset: uint64(lo), Length: uint64(len(dst)), Digest: f.src.blob.Digests[t.ref.Index]}, dst)
 }
 
 // run takes results in until the window can be had, or cannot.
@@ -249,6 +258,9 @@ func (f *fetch) run(parent context.Context) error {
 	defer timer.Stop()
 	for !f.complete() {
 		if f.open == 0 && !f.more() {
+			return f.failure("")
+		}
+		if f.salvageable() && !f.awaiting() && !f.more() { // waiting for a late drive may be needless
 			return f.failure("")
 		}
 		now := time.Now()
@@ -268,6 +280,11 @@ func (f *fetch) run(parent context.Context) error {
 		}
 	}
 	return nil
+}
+
+// awaiting reports whether a read is open that is not late.
+func (f *fetch) awaiting() bool {
+	return slices.ContainsFunc(f.reads, func(r shardRead) bool { return r.state == readOpen && !r.late })
 }
 
 // whole reports whether shard i was asked for all that rebuilding needs.
@@ -301,11 +318,8 @@ func (f *fetch) handle(res readResult) {
 		}
 		return
 	}
-	r.state, r.err = readBad, res.err
-	t.stat.failed(res.err, time.Now())
-	if t.damaged(res.err) && f.src.blob.Missing>>res.i&1 == 0 {
-		f.e.reportBad(f.src, t, res.err)
-	}
+	r.state, r.err, r.corrupt = readBad, res.err, r.corrupt || oerr.IsCorrupt(res.err)
+	f.noteFailure(t, res.err)
 	if t.next != nil { // the slot is moving
 		r.state, r.at = readIdle, t.next
 		if f.rank(res.i, time.Now()) <= rankGood {
@@ -445,6 +459,10 @@ func (f *fetch) failure(within string) error {
 			text[i] = errNoAnswer
 		}
 	}
+	return f.tooFew(good, within, asked, text)
+}
+
+func (f *fetch) tooFew(good int, where string, asked []target, errs []error) error {
 	return oerr.Errorf("object.read", oerr.Unavailable, "blob %s: %d shards readable%s, expected %d: %w",
-		f.src.blob.ID, good, within, f.src.g.K, shardErrors(asked, text))
+		f.src.blob.ID, good, where, f.src.g.K, shardErrors(asked, errs))
 }

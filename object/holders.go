@@ -71,10 +71,13 @@ func (t *target) damaged(err error) bool {
 }
 
 // withNewestMap calls read, which fills one window, and repeats it if it fails on an old map. Drives accept an old map
-// after a move, so the only sign of one is that too few shards are found.
+// after a move, so the only sign of one is that too few shards are found. A window with scattered damage is salvaged.
 func (e *Engine) withNewestMap(ctx context.Context, read func() (*fetch, error)) (*fetch, error) {
 	for try := 0; ; try++ {
 		f, err := read()
+		if f != nil && oerr.Is(err, oerr.Unavailable) && f.salvageable() {
+			f, err = e.salvage(ctx, f.src, f.win)
+		}
 		if err == nil || f == nil || try == mapRetries || !oerr.Is(err, oerr.Unavailable) || !e.newerMap(ctx, f.epoch) {
 			return f, err
 		}

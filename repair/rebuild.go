@@ -155,10 +155,11 @@ type rebuild struct {
 	target    shard.Endpoint
 	codec     *erasure.Codec
 	states    []sourceState
-	used      uint32 // bitmap of the sources that the present try read from
-	lost      bool   // fewer than k shards can ever be read
-	wrong     bool   // the present try made other bytes than were committed
-	targetErr error  // of the drive that the shard goes to
+	old       sourceState // of the damaged copy on the target, which the rebuild replaces
+	used      uint32      // bitmap of the sources that the present try read from
+	lost      bool        // fewer than k shards can ever be read
+	wrong     bool        // the present try made other bytes than were committed
+	targetErr error       // of the drive that the shard goes to
 
 	from    []ident.Drive // for each shard, the holder that it was last read from
 	fetched int64         // bytes read so far
@@ -257,10 +258,45 @@ func (r *rebuild) create(ctx context.Context) (shard.Writer, error) {
 }
 
 // window fills made, which is bytes [off, off+len(made)) of the shard. scratch has room for k pieces of that length.
+//
+// One bad block fails a whole read. If that leaves fewer than k shards, the window is therefore made block by block, also from
+// the good blocks of the copy that is being replaced. A shard is lost only if fewer than k blocks at one offset are good.
 func (r *rebuild) window(ctx context.Context, off int64, scratch, made []byte) error {
 	if r.copyOwn(ctx, off, made) {
 		return nil
 	}
+	got, err := r.decode(ctx, off, scratch, made)
+	if err != nil || got == int(r.geo.K) || r.copyOld(ctx, off, made) {
+		return err
+	}
+	if len(made) <= shard.BlockSize || r.old != sourceCorrupt && !slices.Contains(r.states, sourceCorrupt) {
+		return r.tooFew(ctx, got)
+	}
+	for block := range slices.Chunk(made, shard.BlockSize) {
+		if err := r.window(ctx, off, scratch, block); err != nil {
+			return err
+		}
+		off += shard.BlockSize
+	}
+	return nil
+}
+
+// copyOld fills made from the copy on the target, and reports whether that part of it is good.
+func (r *rebuild) copyOld(ctx context.Context, off int64, made []byte) bool {
+	if r.old == sourceAway || r.old == sourceGone {
+		return false
+	}
+	err := r.readOn(ctx, r.w.deps.Source.View().Drives[r.ref.Drive], int(r.ref.Index), off, made)
+	if err != nil {
+		r.old = stateAfter(err)
+		return false
+	}
+	r.fetched += int64(len(made))
+	return true
+}
+
+// decode reconstructs made from other shards, and returns how many it could read. With fewer than k, made is not filled.
+func (r *rebuild) decode(ctx context.Context, off int64, scratch, made []byte) (got int, err error) {
 	k, n, size := int(r.geo.K), r.geo.N(), len(made)
 	cells := make([][]byte, n)
 	var free [][]byte
@@ -278,7 +314,7 @@ func (r *rebuild) window(ctx context.Context, off int64, scratch, made []byte) e
 		errs[0] = r.read(ctx, ask[0], off, free[0])
 		wg.Wait()
 		if ctx.Err() != nil {
-			return oerr.E("repair.read", oerr.Unavailable, ctx.Err())
+			return 0, oerr.E("repair.read", oerr.Unavailable, ctx.Err())
 		}
 		var left [][]byte
 		for x, i := range ask {
@@ -294,15 +330,15 @@ func (r *rebuild) window(ctx context.Context, off int64, scratch, made []byte) e
 		free = append(left, free[len(ask):]...)
 	}
 	if len(free) > 0 {
-		return r.tooFew(ctx, k-len(free))
+		return k - len(free), nil
 	}
 	want := make([]bool, n)
 	want[r.ref.Index] = true
 	cells[r.ref.Index] = made[:0]
 	if err := r.codec.Reconstruct(cells, want); err != nil {
-		return oerr.E("repair.reconstruct", oerr.Internal, err)
+		return 0, oerr.E("repair.reconstruct", oerr.Internal, err)
 	}
-	return nil
+	return k, nil
 }
 
 // copyOwn fills made from an old copy of the shard itself, and reports whether there was a good one.
@@ -478,7 +514,7 @@ func (r *rebuild) tooFew(ctx context.Context, got int) error {
 		}
 	}
 	b := &r.j.row.Blob
-	if got+away < int(r.geo.K) && r.states[r.ref.Index] != sourceAway && r.mapIsCurrent(ctx) {
+	if got+away < int(r.geo.K) && r.states[r.ref.Index] != sourceAway && r.old != sourceAway && r.mapIsCurrent(ctx) {
 		r.lost = true
 		return oerr.Errorf("repair.read", oerr.Corrupt, "blob %s of %q: shard %d and all but %d others are gone, %d are needed: the object is lost",
 			b.ID, r.w.objectName(&r.j.row), r.ref.Index, got, r.geo.K)
