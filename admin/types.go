@@ -76,6 +76,7 @@ type DriveInfo struct {
 	State         string `json:"state"` // active, fenced, removed or missing; unknown when its node did not answer
 	CapacityBytes uint64 `json:"capacity_bytes"`
 	FreeBytes     uint64 `json:"free_bytes"`
+	ReserveBytes  uint64 `json:"reserve_bytes,omitempty"` // of FreeBytes, closed to shards; 0 from an older node
 	Shards        uint64 `json:"shards"`
 	ShardBytes    uint64 `json:"shard_bytes"`
 	DirectIO      bool   `json:"direct_io"`

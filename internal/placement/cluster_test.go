@@ -27,6 +27,8 @@ type testCluster struct {
 	frozen map[ident.Drive]bool   // not working
 	free   map[ident.Drive]uint64 // overrides the free space
 	bytes  map[ident.PG]uint64    // of a slot, by set
+
+	copied map[cluster.FinishedMove]uint64 // bytes of unfinished moves that are on their targets
 }
 
 func equal(n int) []uint64 { return slices.Repeat([]uint64{terabyte}, n) }
@@ -38,6 +40,7 @@ func newCluster(tb testing.TB, p erasure.Profile, pgs int, nodes ...[]uint64) *t
 	c := &testCluster{
 		TB: tb, state: cluster.NewState(),
 		frozen: map[ident.Drive]bool{}, free: map[ident.Drive]uint64{}, bytes: map[ident.PG]uint64{0: slotSize},
+		copied: map[cluster.FinishedMove]uint64{},
 	}
 	c.exec(cluster.Command{
 		Op: cluster.OpInit, ClusterID: c.id(), Format: cluster.FormatVersion, Expect: len(nodes), AccessKey: "access", Secret: "secret-value",
@@ -132,12 +135,17 @@ func (c *testCluster) addPGs(p erasure.Profile) []cluster.PG {
 	return pgs
 }
 
-// used returns the bytes on each drive. The shards of an unfinished move are still on its first source.
+// used returns the bytes on each drive. The shards of an unfinished move are on its first source until they are copied.
 func (c *testCluster) used() map[ident.Drive]uint64 {
 	used := map[ident.Drive]uint64{}
 	for _, pg := range c.view().PGs {
 		for slot := range pg.Drives {
 			used[pg.Holders(uint8(slot))[0]] += c.bytes[pg.Set]
+		}
+		for _, m := range pg.Moves {
+			copied := c.copied[cluster.FinishedMove{PG: pg.ID, Slot: m.Slot, Epoch: m.Epoch}]
+			used[m.Sources[0]] -= copied
+			used[pg.Drives[m.Slot]] += copied
 		}
 	}
 	return used
@@ -149,7 +157,7 @@ func (c *testCluster) input() Input {
 		if !c.frozen[id] {
 			free, ok := c.free[id]
 			if !ok {
-				free = d.Capacity - used[id]
+				free = d.Capacity - min(used[id], d.Capacity)
 			}
 			in.Working[id] = Space{Used: used[id], Free: free}
 		}

@@ -19,7 +19,7 @@ func (p *planner) evacuate() {
 				p.leave(pg, slot, cluster.MoveRebuild)
 			case m == nil:
 			case m.Reason == cluster.MoveRebuild && p.revert(pg, slot, m.Sources[:1]):
-			case d.working && d.space.Free == 0 && (p.in.Drain || p.in.View.Urgent(pg, m)):
+			case d.working && (p.in.Drain || p.in.View.Urgent(pg, m)):
 				p.redirect(pg, m)
 			}
 		}
@@ -79,20 +79,28 @@ func (p *planner) leave(pg *cluster.PG, slot int, reason cluster.MoveReason) {
 	}
 }
 
-// redirect gives a move whose target is full another target. Unlike leave, it needs room on a source too, so the slot
-// cannot go back and forth between full drives. Without a target, the drive that is rebuilt or drained is blocked.
+// redirect gives a move another target if its own is close to full. Unlike leave, it needs room on a
+// source too, so the slot cannot go back and forth between full drives. A move that stays on a full
+// target is stuck. It blocks the drive that is rebuilt or drained, or else its target.
 func (p *planner) redirect(pg *cluster.PG, m *cluster.Move) {
-	cause, ok := p.relocate(pg, int(m.Slot), m.Reason)
-	if ok {
+	to := p.byID[pg.Drives[m.Slot]]
+	full := to.full(p.slotBytes(pg, int(m.Slot)))
+	if !full && !to.overfilled() {
+		return
+	}
+	if _, ok := p.relocate(pg, int(m.Slot), m.Reason); ok || !full {
 		return
 	}
 	i := slices.IndexFunc(m.Sources, func(id ident.Drive) bool { return p.byID[id].Out })
 	if i < 0 {
 		i = slices.IndexFunc(m.Sources, func(id ident.Drive) bool { return !p.byID[id].takes })
 	}
+	blocked := Blocked{Drive: to.ID, Cause: NoSpace} // not OtherMove: that move may be stuck as well
 	if i >= 0 {
-		p.blocked[Blocked{Drive: m.Sources[i], Cause: max(cause, NoSpace)}]++
+		blocked.Drive = m.Sources[i]
 	}
+	p.blocked[blocked]++
+	p.stuck++
 }
 
 // relocate moves a slot to the best other drive that has room. If there is none, it returns the cause and false.
@@ -100,8 +108,10 @@ func (p *planner) relocate(pg *cluster.PG, slot int, reason cluster.MoveReason) 
 	from, l := p.byID[pg.Drives[slot]], p.setOf[pg.ID].limits
 	to, cause := p.target(pg, slot, from.in[levelDrive], l)
 	// A shard in a crowded rack is better than no shard, and balancing corrects it later. A rack that is out as a whole
-	// is more likely to return, and would fill the others.
-	if to == nil && reason == cluster.MoveRebuild && from.in[levelRack].has(func(d *drive) bool { return d.takes }) {
+	// is more likely to return, and would fill the others, so its slots wait until their drives are given up.
+	givenUp := slices.ContainsFunc(pg.Holders(uint8(slot)), func(id ident.Drive) bool { return p.byID[id].givenUp() })
+	lasting := to == nil && cause != OtherMove
+	if to == nil && (givenUp || reason == cluster.MoveRebuild && from.in[levelRack].has(func(d *drive) bool { return d.takes })) {
 		for to == nil && l[levelRack] < len(pg.Drives) {
 			l[levelRack]++
 			to, cause = p.target(pg, slot, from.in[levelDrive], l)
@@ -112,6 +122,9 @@ func (p *planner) relocate(pg *cluster.PG, slot int, reason cluster.MoveReason) 
 	}
 	if len(p.in.View.SourcesAfter(pg, uint8(slot), to.ID)) > cluster.MaxMoveSources {
 		return OtherMove, false
+	}
+	if givenUp && lasting {
+		p.crowding++
 	}
 	p.move(pg, slot, to, reason)
 	return cause, true

@@ -34,10 +34,11 @@ type Cause uint8
 const (
 	NoDomain  Cause = iota // every other failure domain already has its share of the placement group
 	NoSpace                // no drive in a suitable failure domain has room
-	OtherMove              // a drive will be available when another move of the placement group ends
+	OtherMove              // a drive will be available when other moves have ended
 )
 
-// Blocked counts the slots that should leave a drive and cannot.
+// Blocked counts the slots that should leave a drive and cannot. If the drive takes data, they are
+// balance moves or reversals that cannot finish because it is full.
 type Blocked struct {
 	Drive ident.Drive
 	Cause Cause
@@ -54,4 +55,6 @@ type Move struct {
 type Result struct {
 	Moves   []Move
 	Blocked []Blocked
+	Stuck   int // unfinished moves that have a full target and no other; Blocked includes them
+	Crowded int // moves off drives that were given up, which exceed a rack's limit for lack of another place
 }

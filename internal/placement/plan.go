@@ -10,7 +10,24 @@ import (
 )
 
 // Plan returns the moves to start now: rebuilds, then drains, then balance moves. More may follow when these have ended.
-func Plan(in Input) Result { return newPlanner(in).plan() }
+// A slot is blocked by NoSpace only if the other moves will not make room for it.
+func Plan(in Input) Result {
+	p := newPlanner(in)
+	res := p.plan()
+	lacksSpace := func(b Blocked) bool { return b.Cause == NoSpace }
+	if !in.Drain || res.Stuck > 0 || !slices.ContainsFunc(res.Blocked, lacksSpace) || !p.moving() {
+		return res // in a pause, or with a full target, the moves may not end
+	}
+	end, _ := settle(p.finished(), (*planner).plan)
+	for b, slots := range maps.Clone(p.blocked) {
+		stays := func(e Blocked) bool { return e.Drive == b.Drive && lacksSpace(e) }
+		if lacksSpace(b) && !slices.ContainsFunc(end.Blocked, stays) {
+			delete(p.blocked, b)
+			p.blocked[Blocked{Drive: b.Drive, Cause: OtherMove}] += slots
+		}
+	}
+	return p.result()
+}
 
 // CheckDrain returns all moves off draining drives, and the slots that can never leave them, if drives were draining too.
 // It assumes that every move ends. It ignores in.Drain and in.Balance.
@@ -53,13 +70,13 @@ const maxRounds = 64
 
 // settle plans and ends moves until none is left. It returns all moves, what stays blocked, and the final state.
 func settle(in Input, plan func(*planner) Result) (Result, *planner) {
-	var moves []Move
+	var sum Result
 	for round := 1; ; round++ {
 		p := newPlanner(in)
 		res := plan(p)
-		moves = append(moves, res.Moves...)
-		if round == maxRounds || !slices.ContainsFunc(p.pgs, func(pg cluster.PG) bool { return len(pg.Moves) > 0 }) {
-			return Result{Moves: moves, Blocked: res.Blocked}, p
+		sum.Moves, sum.Blocked, sum.Crowded = append(sum.Moves, res.Moves...), res.Blocked, sum.Crowded+res.Crowded
+		if round == maxRounds || !p.moving() {
+			return sum, p
 		}
 		in = p.finished()
 	}
@@ -76,6 +93,13 @@ type planner struct {
 
 	moves   []Move
 	blocked map[Blocked]int // the keys have no Slots
+
+	stuck, crowding int // Result.Stuck and Result.Crowded
+}
+
+// moving reports whether there are unfinished or planned moves.
+func (p *planner) moving() bool {
+	return slices.ContainsFunc(p.pgs, func(pg cluster.PG) bool { return len(pg.Moves) > 0 })
 }
 
 func newPlanner(in Input) *planner {
@@ -129,7 +153,11 @@ func (p *planner) plan() Result {
 	if p.in.Balance {
 		p.balance(p.sets)
 	}
-	res := Result{Moves: p.moves}
+	return p.result()
+}
+
+func (p *planner) result() Result {
+	res := Result{Moves: p.moves, Stuck: p.stuck, Crowded: p.crowding}
 	for b, slots := range p.blocked {
 		b.Slots = slots
 		res.Blocked = append(res.Blocked, b)
@@ -169,7 +197,7 @@ func (p *planner) finished() Input {
 	for _, d := range p.drives {
 		if d.working {
 			size := d.space.Used + d.space.Free
-			used := min(uint64(max(float64(d.space.Used)+d.incoming-d.outgoing, 0)), size)
+			used := min(uint64(max(float64(d.space.Used)-d.moved+d.incoming-d.outgoing, 0)), size)
 			in.Working[d.ID] = Space{Used: used, Free: size - used}
 		}
 	}

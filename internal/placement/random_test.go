@@ -147,12 +147,16 @@ func (c *testCluster) checkMoves(in Input, moves []Move) {
 		}
 		_, fromWorks := in.Working[m.From]
 		_, toWorks := in.Working[m.To]
+		mayCrowd := m.Reason == cluster.MoveRebuild || slices.ContainsFunc(holders[m.Slot], func(id ident.Drive) bool {
+			_, works := in.Working[id]
+			return !works && v.Drives[id].Mode == cluster.ModeDrain
+		})
 		switch {
 		case !toWorks:
 			c.Fatalf("%+v: the target does not work", m)
 		case others(func(_ *cluster.View, id ident.Drive) string { return fmt.Sprint(id) }) > 0:
 			c.Fatalf("%+v: the target holds another shard of %v", m, holders)
-		case others(nodeOf) >= rules[n][0] || others(rackOf) >= rules[n][1] && m.Reason != cluster.MoveRebuild:
+		case others(nodeOf) >= rules[n][0] || others(rackOf) >= rules[n][1] && !mayCrowd:
 			c.Fatalf("%+v: exceeds the limits %v in %v", m, rules[n], holders)
 		case m.Reason == cluster.MoveBalance && (!fromWorks || !from.TakesData() || len(holders[m.Slot]) > 1),
 			m.Reason == cluster.MoveRebuild && !from.Out,

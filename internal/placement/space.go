@@ -3,21 +3,48 @@ package placement
 import "objstore/cluster"
 
 const (
-	// maxFill is the part of a drive that moves may fill.
+	// maxFill is the part of a drive's space for shards that moves are planned to fill.
 	maxFill = 0.9
+	// overFill is where moves to a drive look for another. It is above maxFill, so that a small
+	// error of the estimates does not send slots back and forth.
+	overFill = 0.95
+	// segmentBytes is the smallest segment of a shard store. With less room it refuses small shards.
+	segmentBytes = 4 << 20
 	// fitRounds is the number of iterations that separate the slot sizes of several sets.
 	fitRounds = 100
 )
 
-// hasRoom reports whether a drive can take more bytes on top of those that are already on their way.
+// SpaceOf converts what a node reports about a drive: the bytes of its shards, and the free, reserved
+// and total bytes of its file system. Releases up to 0.2 report no reserve, and get the default.
+func SpaceOf(used, free, reserve, capacity uint64) Space {
+	if reserve == 0 {
+		reserve = min(max(capacity/20, 4<<30), capacity/10)
+	}
+	return Space{Used: used, Free: free - min(free, reserve+segmentBytes)}
+}
+
+// hasRoom reports whether a drive can take a slot of this size.
+//
+// The map does not say how far a move has come: with one large bucket, all metadata groups but one
+// finish their part at once. An unfinished move therefore counts in full until it ends, although
+// some of its bytes are in Used as well. The invariant is that the moves to a drive fit together,
+// and that it is not full when they end.
 func (d *drive) hasRoom(bytes float64) bool {
-	used := float64(d.space.Used)
-	return d.space.Free > 0 && used+d.incoming+bytes <= maxFill*(used+float64(d.space.Free))
+	used, free := float64(d.space.Used), float64(d.space.Free)
+	return free > 0 && used+d.incoming+bytes <= maxFill*(used+free) && d.incoming+2*bytes <= free
+}
+
+// full reports whether a drive may be refusing the shards of a slot of this size.
+func (d *drive) full(bytes float64) bool { return d.space.Free == 0 || float64(d.space.Free) < bytes }
+
+// overfilled reports whether a drive is close to full.
+func (d *drive) overfilled() bool {
+	return float64(d.space.Used) > overFill*(float64(d.space.Used)+float64(d.space.Free))
 }
 
 // estimate derives the sizes of slots from the use of the drives, and books the bytes of unfinished moves.
 func (p *planner) estimate() {
-	stored := make(map[*set][]float64, len(p.sets)) // slots whose shards are on each drive
+	stored := make(map[*set][]float64, len(p.sets)) // slots on each drive before the unfinished moves
 	for _, s := range p.sets {
 		stored[s] = make([]float64, len(p.byID))
 		for id, load := range s.load {
@@ -25,10 +52,11 @@ func (p *planner) estimate() {
 		}
 	}
 	moving := make([]bool, len(p.byID))
-	p.eachMove(func(pg *cluster.PG, m *cluster.Move, left float64) {
+	p.eachMove(func(pg *cluster.PG, m *cluster.Move) {
+		const trace = 1e-9 // of a slot, so that the bytes on a new drive count for the set
 		slots := stored[p.setOf[pg.ID]]
-		slots[pg.Drives[m.Slot]] -= left
-		slots[m.Sources[0]] += left
+		slots[pg.Drives[m.Slot]] -= 1 - trace
+		slots[m.Sources[0]]++
 		for _, id := range pg.Holders(m.Slot) {
 			moving[id] = true
 		}
@@ -39,21 +67,27 @@ func (p *planner) estimate() {
 			d.scale = -1
 		}
 	}
-	p.eachMove(func(pg *cluster.PG, m *cluster.Move, left float64) {
-		to, bytes := p.byID[pg.Drives[m.Slot]], left*p.slotBytes(pg, int(m.Slot))
+	p.eachMove(func(pg *cluster.PG, m *cluster.Move) {
+		to, bytes := p.byID[pg.Drives[m.Slot]], p.slotBytes(pg, int(m.Slot))
 		to.incoming += bytes
 		to.in[levelNode].incoming++
 		p.byID[m.Sources[0]].outgoing += bytes
 	})
+	for _, d := range p.drives {
+		gained := float64(d.space.Used)
+		for _, s := range p.sets {
+			gained -= stored[s][d.ID] * s.bytes
+		}
+		d.moved = min(max(gained, -d.outgoing), d.incoming)
+	}
 }
 
-// eachMove visits the unfinished moves. left is the fraction of the metadata groups that have not done their part.
-func (p *planner) eachMove(visit func(pg *cluster.PG, m *cluster.Move, left float64)) {
-	groups := float64(max(len(p.in.View.Groups)-1, 1)) // group 0 has no shards
+// eachMove visits the unfinished moves.
+func (p *planner) eachMove(visit func(*cluster.PG, *cluster.Move)) {
 	for i := range p.pgs {
 		pg := &p.pgs[i]
 		for j := range pg.Moves {
-			visit(pg, &pg.Moves[j], 1-float64(len(pg.Moves[j].Done))/groups)
+			visit(pg, &pg.Moves[j])
 		}
 	}
 }
@@ -99,7 +133,7 @@ func (p *planner) rescale(stored map[*set][]float64) {
 	}
 	for _, d := range p.drives {
 		d.scale = -1
-		if d.working && predicted[d.ID] > epsilon {
+		if d.working && predicted[d.ID] > 0 {
 			d.scale = float64(d.space.Used) / predicted[d.ID]
 		}
 	}

@@ -34,14 +34,21 @@ type drive struct {
 
 	working  bool
 	space    Space
-	incoming float64 // bytes that unfinished and planned moves are still to bring
-	outgoing float64 // bytes that they are still to take away
+	incoming float64 // bytes that unfinished and planned moves bring in all
+	outgoing float64 // bytes that they take away
+	moved    float64 // an estimate of what they have brought so far, less what they have taken
 	scale    float64 // its used bytes over the estimate for its slots; negative if unknown
 	overall  float64 // how far it is above its share, summed over the sets and weighted by their slot sizes
 }
 
 // available reports whether slots may move to the drive, and off it for the sake of balance.
 func (d *drive) available() bool { return d.takes && d.working }
+
+// givenUp reports whether nobody waits for the drive to work again: it is fenced or removed, or the
+// operator drains it while it is down.
+func (d *drive) givenUp() bool {
+	return d.State != cluster.DriveActive || d.Mode == cluster.ModeDrain && (d.Out || !d.working)
+}
 
 // counts reports whether the drive counts when the shards of a placement group are divided among the failure domains.
 func (d *drive) counts() bool { return d.takes || d.holds }

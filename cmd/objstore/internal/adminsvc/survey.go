@@ -25,7 +25,7 @@ func surveyOf(v *cluster.View, states map[ident.Node]nodeStatus) rebalance.Surve
 			}
 			switch d.State {
 			case cluster.DriveActive.String():
-				survey[id] = placement.Space{Used: d.ShardBytes, Free: d.FreeBytes}
+				survey[id] = placement.SpaceOf(d.ShardBytes, d.FreeBytes, d.ReserveBytes, d.CapacityBytes)
 			case "full":
 				survey[id] = placement.Space{Used: d.ShardBytes}
 			}

@@ -60,6 +60,7 @@ func (m *Manager) Status() (drives []admin.DriveInfo, warnings []string) {
 		if st, ok := open[f.Drive]; ok && s.shardsOpen {
 			info.State, info.Unreadable, info.Cause = st.State, false, cmp.Or(info.Cause, st.Cause)
 			info.CapacityBytes, info.FreeBytes, info.Unverified = uint64(max(st.Capacity, 0)), uint64(max(st.Free, 0)), !s.startNoted && s.broken() == nil
+			info.ReserveBytes = uint64(max(st.Reserve, 0))
 			info.Shards, info.ShardBytes, info.DirectIO = uint64(max(st.Shards, 0)), uint64(max(st.Used, 0)), st.DirectIO
 		}
 		switch {
