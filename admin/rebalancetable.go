@@ -84,7 +84,7 @@ func (d *DownDrive) rebuild() string {
 		return "nothing left to rebuild"
 	case d.Held:
 		return "held"
-	case d.Out:
+	case d.Out || d.RebuildAt.IsZero(): // or a drain rebuilds it
 		return "started"
 	}
 	return "starts at " + d.RebuildAt.UTC().Format(time.RFC3339)

@@ -155,6 +155,19 @@ func (v *View) ReplicasOn(drives []ident.Drive) int {
 	return n
 }
 
+// VotersOn counts the votes that are still on the drives. Only they keep a drive from being removed.
+// A learner joins its group before the map records it, so one can appear on a drive whose drain has
+// finished. It is never promoted, and its group does not need it.
+func (v *View) VotersOn(drives []ident.Drive) int {
+	n := 0
+	for _, g := range v.Groups {
+		for _, r := range g.Replicas {
+			n += btoi(!r.Learner && slices.Contains(drives, r.Drive))
+		}
+	}
+	return n
+}
+
 // CheckMetadataDrain reports whether the metadata groups can do without the drives, in addition to those that are already
 // draining. For a node, pass all its drives. Call it before a drain or a removal; the drives may already be in ModeDrain.
 // The error is oerr.PreconditionFailed with the reason and the fix, or oerr.NotImplemented below format.Moves.

@@ -3,7 +3,6 @@
 package rebalance
 
 import (
-	"fmt"
 	"maps"
 	"slices"
 	"time"
@@ -33,9 +32,11 @@ const (
 // Hold is one reason why data stays on drives that it should leave.
 type Hold struct {
 	Kind    HoldKind
-	Rebuild bool          // false: it holds a drain
+	Rebuild bool          // false: it holds a drain, or other moves to Drives, which are full
 	Drives  []ident.Drive // in order
-	Message string        // the cause and the fix
+	Cause   string
+	Fix     string // never a drain, which only its own check can advise; may be empty
+	Message string // Cause and Fix
 }
 
 // Waiting is a drive that does not work and is not out yet.
@@ -103,14 +104,14 @@ func waiting(v *cluster.View, survey Survey, after time.Duration, now time.Time)
 		case vanished[d.Node] && len(vanished) > vanishLimit(v):
 			kind = HoldTooMany
 		}
-		if w.Held = kind != ""; w.Held && loads[id] != (cluster.DriveLoad{}) {
+		if w.Held = kind != ""; w.Held && loads[id] != (cluster.DriveLoad{}) && d.Mode != cluster.ModeDrain { // a drain rebuilds it anyway
 			held[kind] = append(held[kind], id)
 		}
 		list = append(list, w)
 	}
 	var holds []Hold
 	for _, kind := range slices.Sorted(maps.Keys(held)) {
-		holds = append(holds, Hold{Kind: kind, Rebuild: true, Drives: held[kind], Message: holdMessage(v, kind, held[kind], len(vanished))})
+		holds = append(holds, waitingHold(v, kind, held[kind], len(vanished)))
 	}
 	return list, holds
 }
@@ -124,11 +125,11 @@ func downSince(d *cluster.Drive, now time.Time) time.Time {
 }
 
 // vanishedNodes returns the nodes that have no working drive and that the cluster still waits for. Nodes in maintenance
-// are expected to be away, and a fence is a known fault of one drive.
+// are expected to be away, a fence is a known fault of one drive, and a drain gives a drive up.
 func vanishedNodes(v *cluster.View, survey Survey) map[ident.Node]bool {
 	vanished := map[ident.Node]bool{}
 	for _, d := range v.Drives {
-		if !d.Failed() && !v.Nodes[d.Node].Maintenance {
+		if !d.Failed() && d.Mode != cluster.ModeDrain && !v.Nodes[d.Node].Maintenance {
 			vanished[d.Node] = true
 		}
 	}
@@ -153,30 +154,25 @@ func vanishLimit(v *cluster.View) int {
 
 // blocked turns the slots that the planner could not place into holds. Waiting for another move is no hold.
 func blocked(v *cluster.View, slots []placement.Blocked) []Hold {
-	var holds []Hold
-	for _, b := range slots {
+	var order []shortage
+	drives := map[shortage][]ident.Drive{}
+	for _, b := range slots { // in drive order
 		if b.Cause == placement.OtherMove {
 			continue
 		}
-		kind, rebuild := HoldDomains, v.Drives[b.Drive].Out
+		d := v.Drives[b.Drive]
+		s := shortage{kind: HoldDomains, rebuild: d.Out, target: d.TakesData()}
 		if b.Cause == placement.NoSpace {
-			kind = HoldSpace
+			s.kind = HoldSpace
 		}
-		i := slices.IndexFunc(holds, func(h Hold) bool { return h.Kind == kind && h.Rebuild == rebuild })
-		if i < 0 {
-			i, holds = len(holds), append(holds, Hold{Kind: kind, Rebuild: rebuild})
+		if drives[s] == nil {
+			order = append(order, s)
 		}
-		holds[i].Drives = append(holds[i].Drives, b.Drive)
+		drives[s] = append(drives[s], b.Drive)
 	}
-	for i := range holds {
-		h := &holds[i]
-		slices.Sort(h.Drives)
-		h.Drives = slices.Compact(h.Drives)
-		work := "rebuilt"
-		if !h.Rebuild {
-			work = "drained"
-		}
-		h.Message = fmt.Sprintf("%s cannot be fully %s: %s", nameDrives(v, h.Drives), work, shortage(h.Kind))
+	var holds []Hold
+	for _, s := range order {
+		holds = append(holds, s.hold(v, drives[s]))
 	}
 	return holds
 }

@@ -10,27 +10,56 @@ import (
 
 const maxNamed = 6 // drives in one message
 
-func holdMessage(v *cluster.View, kind HoldKind, drives []ident.Drive, vanished int) string {
-	var why string
-	switch kind {
-	case HoldFormat:
-		why = "the upgrade is not finalized; when every node is running, run objstore admin upgrade finalize"
-	case HoldOff:
-		why = "OBJ_REBUILD_AFTER is off; to rebuild anyway, run objstore admin drive drain DRIVE"
-	case HoldMaintenance:
-		why = "maintenance is on; end it with objstore admin node maintenance NODE off"
-	default:
-		why = fmt.Sprintf("%d nodes vanished at once, and the limit is %d; check the network and the power, or run objstore admin node drain NODE for each node that is gone for good",
-			vanished, vanishLimit(v))
+// RackWarning is the note on a drain that exceeds the limits of racks (placement.Result.Crowded).
+const RackWarning = "The remaining racks take more than their share of each object's shards, so the loss of " +
+	"another rack may lose data. Add nodes in a new rack, and the shards spread out again."
+
+func newHold(kind HoldKind, rebuild bool, drives []ident.Drive, cause, fix string) Hold {
+	h := Hold{Kind: kind, Rebuild: rebuild, Drives: drives, Cause: cause, Fix: fix, Message: cause}
+	if fix != "" {
+		h.Message += "; " + fix
 	}
-	return fmt.Sprintf("%s will not be rebuilt automatically: %s", nameDrives(v, drives), why)
+	return h
 }
 
-func shortage(kind HoldKind) string {
-	if kind == HoldSpace {
-		return "the other drives lack space; add a drive or a node, or delete objects"
+// waitingHold describes why drives that are down do not go out.
+func waitingHold(v *cluster.View, kind HoldKind, drives []ident.Drive, vanished int) Hold {
+	var why, fix string
+	switch kind {
+	case HoldFormat:
+		why, fix = "the upgrade is not finalized", "when every node is running, run objstore admin upgrade finalize"
+	case HoldOff:
+		why, fix = "OBJ_REBUILD_AFTER is off", "start what is down"
+	case HoldMaintenance:
+		why, fix = "maintenance is on", "end it with objstore admin node maintenance NODE off"
+	default:
+		why = fmt.Sprintf("%d nodes vanished at once, and the limit is %d", vanished, vanishLimit(v))
+		fix = "check the network and the power"
 	}
-	return "no spare failure domain is working; start the missing nodes, add or activate a node, or replace what has failed"
+	return newHold(kind, true, drives, fmt.Sprintf("%s will not be rebuilt automatically: %s", nameDrives(v, drives), why), fix)
+}
+
+// shortage is why the planner cannot place slots.
+type shortage struct {
+	kind    HoldKind // HoldDomains or HoldSpace
+	rebuild bool
+	target  bool // the slots move to the drives, not off them
+}
+
+func (s shortage) hold(v *cluster.View, drives []ident.Drive) Hold {
+	why := "no spare failure domain is working"
+	fix := "start the missing nodes, add or activate a node, or replace what has failed"
+	if s.kind == HoldSpace {
+		why, fix = "the other drives lack space", "add a drive or a node, or delete objects"
+	}
+	work := "%s cannot be fully drained: %s"
+	switch {
+	case s.target:
+		work, why = "moves to %s cannot finish: %s", "no space is left there or on the other drives"
+	case s.rebuild:
+		work = "%s cannot be fully rebuilt: %s"
+	}
+	return newHold(s.kind, s.rebuild, drives, fmt.Sprintf(work, nameDrives(v, drives), why), fix)
 }
 
 // nameDrives returns text such as "drives 3 (n2), 4 (n2)".

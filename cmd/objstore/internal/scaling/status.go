@@ -24,6 +24,7 @@ import (
 type work struct {
 	running  int           // moves that are under way or about to start
 	stalled  bool          // none of them advances
+	full     bool          // they are stalled, and a target refuses shards for lack of space
 	paused   int           // moves that wait for a resume
 	replicas int           // metadata replicas that are leaving draining drives
 	newPGs   int           // placement groups that the controller is about to add
@@ -109,12 +110,13 @@ func (w *work) addMoves(r *admin.Rebalance, a rebalance.Assessment, started []pl
 		return
 	}
 	r.MovedBytes = uint64(max(progress.DoneBytes, 0))
-	if w.running == 0 {
+	if w.running -= a.Plan.Stuck; w.running == 0 { // stuck moves have a hold
 		return
 	}
 	r.Holds = append(r.Holds, progress.Waiting...)
 	w.stalled = len(progress.Waiting) > 0 && progress.BytesPerSecond == 0 && len(a.Plan.Moves) == 0
-	if r.BytesPerSecond = float64(progress.BytesPerSecond); r.BytesPerSecond > 0 {
+	w.full = w.stalled && progress.TargetFull()
+	if r.BytesPerSecond = float64(progress.BytesPerSecond); r.BytesPerSecond > 0 && a.Plan.Stuck == 0 {
 		r.ETASeconds = float64(r.RemainingBytes) / r.BytesPerSecond
 	}
 }
@@ -187,6 +189,9 @@ func (w *work) judge(v *cluster.View, r *admin.Rebalance) (state admin.Rebalance
 			"Start what is down, or let the rebuild start by itself. To rebuild now, drain it."
 	case len(w.returned) > 0:
 		return admin.RebalanceWaiting, fmt.Sprintf("%s returned, and must keep working for a moment to be used again.", nameDrives(v, w.returned)), actionWatch
+	case w.full: // the planner sees room, but a single shard can be larger than the mean slot
+		return admin.RebalanceBlocked, "a drive has no room for the shards that move to it.",
+			"Add a drive or a node, or delete objects. The work then goes on by itself."
 	case w.stalled:
 		return admin.RebalanceWaiting, "the moves do not advance at the moment.", "If this lasts, check the reasons below and objstore admin info."
 	case len(r.Holds) > 0:
