@@ -16,21 +16,28 @@ import (
 )
 
 const (
-	// cpusPerStream sets the share of moves while clients are active: a node with this many CPUs moves one shard at a
+	// cpusPerStream sets the share of moves under full client load: a node with this many CPUs moves one shard at a
 	// time without a pause. A smaller node pauses between shards, and a larger one moves several.
 	cpusPerStream = 32
-	clientsMemory = 3 * time.Second        // a node counts as serving clients for this long after a request
+	clientsMemory = 3 * time.Second        // older nodes take a request for full load during this time
 	maxPieceTime  = 100 * time.Millisecond // besides its bytes; a piece that took longer waited for a dead drive
+
+	// Client load is the part of the time in which an S3 request is in flight.
+	fullLoad       = math.MaxUint8
+	loadSamples    = 50
+	sampleInterval = 10 * time.Millisecond
 )
 
-// throttle limits the moves to this node by bytes and, while clients are active, by time. Work is charged when it is
-// done, and the next piece waits until the debt is paid.
+// throttle limits the moves to this node by bytes and, in proportion to the client load, by time: at a tenth of the full
+// load, moves get ten times their share, and a health check costs them nothing. Work is charged when it is done, and the
+// next piece waits until the debt is paid.
 type throttle struct {
 	rate    float64 // bytes per second; 0 turns the throttle off
-	streams float64 // mean number of shards in flight while clients are active
+	streams float64 // mean number of shards in flight under full client load
 	size    int64   // of slots
 	slots   *semaphore.Weighted
-	quiet   atomic.Bool // no node is serving clients
+	load    atomic.Int32 // of the cluster, up to fullLoad
+	ownLoad atomic.Int32 // of this node; negative while it is not measured
 
 	mu struct {
 		sync.Mutex
@@ -39,18 +46,25 @@ type throttle struct {
 }
 
 func newThrottle(rate int64, concurrency int) *throttle {
-	return &throttle{rate: float64(rate), streams: float64(runtime.GOMAXPROCS(0)) / cpusPerStream, size: int64(concurrency),
+	t := &throttle{rate: float64(rate), streams: float64(runtime.GOMAXPROCS(0)) / cpusPerStream, size: int64(concurrency),
 		slots: semaphore.NewWeighted(int64(concurrency))}
+	t.load.Store(fullLoad)
+	t.ownLoad.Store(-1)
+	return t
 }
 
-func (t *throttle) yielding() bool { return t.rate > 0 && !t.quiet.Load() }
+// share returns the mean number of shards that may be in flight now. Without client load it is infinite.
+func (t *throttle) share() float64 {
+	load := t.load.Load()
+	if t.rate <= 0 || load == 0 {
+		return math.Inf(1)
+	}
+	return t.streams * fullLoad / float64(load)
+}
 
 // acquire waits until another shard may start. It reports false if ctx ends first.
 func (t *throttle) acquire(ctx context.Context) (release func(), ok bool) {
-	weight := int64(1)
-	if t.yielding() {
-		weight = max(t.size/int64(math.Ceil(t.streams)), 1)
-	}
+	weight := t.size / int64(math.Ceil(min(t.share(), float64(t.size))))
 	if t.slots.Acquire(ctx, weight) != nil {
 		return nil, false
 	}
@@ -84,10 +98,7 @@ func (t *throttle) charge(began time.Time, fetched, handled int64, weight float6
 	if t.rate <= 0 {
 		return
 	}
-	seconds := float64(fetched) / t.rate
-	if t.yielding() {
-		seconds = max(seconds, min(time.Since(began), byLength(maxPieceTime, handled)).Seconds()/t.streams)
-	}
+	seconds := max(float64(fetched)/t.rate, min(time.Since(began), byLength(maxPieceTime, handled)).Seconds()/t.share())
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.mu.free.Before(began) {
@@ -98,10 +109,7 @@ func (t *throttle) charge(began time.Time, fetched, handled int64, weight float6
 
 // scanPause is how long a leader rests after a page of rows that took this long.
 func (t *throttle) scanPause(took time.Duration) time.Duration {
-	if !t.yielding() || t.streams >= 1 {
-		return 0
-	}
-	return time.Duration(float64(min(took, maxPieceTime)) * (1/t.streams - 1))
+	return time.Duration(float64(min(took, maxPieceTime)) * max(1/t.share()-1, 0))
 }
 
 // fanIn is the factor by which a node slows its copies, so that no source sends more than one target may receive. It is
@@ -130,32 +138,69 @@ func fanIn(v *cluster.View, self ident.Node) float64 {
 
 // serveYield is the handler of wire.MethodMoveYield.
 func (m *mover) serveYield(context.Context, wire.Peer, []byte) ([]byte, error) {
-	if idle := m.w.deps.ClientsIdle; idle != nil && idle() < clientsMemory {
-		return []byte{1}, nil
+	reply := []byte{0, 0}
+	if m.w.deps.ClientsIdle == nil {
+		return reply, nil
 	}
-	return []byte{0}, nil
+	idle := m.w.deps.ClientsIdle()
+	if idle < clientsMemory {
+		reply[0] = 1
+	}
+	if load := m.throttle.ownLoad.Load(); load >= 0 {
+		reply[1] = byte(load)
+	} else if idle == 0 {
+		reply[1] = fullLoad
+	}
+	return reply, nil
 }
 
-// watchClients asks every node whether it serves clients, while there are moves. A request to any node reaches the drives
-// of all, so one answer counts for the cluster.
+// loadOf reads a reply of serveYield. An older node says only whether it has clients.
+func loadOf(reply []byte) int32 {
+	switch {
+	case len(reply) > 1:
+		return int32(reply[1])
+	case len(reply) == 1 && reply[0] != 0:
+		return fullLoad
+	}
+	return 0
+}
+
+// measureLoad samples this node's client load. It takes loadSamples × sampleInterval.
+func (m *mover) measureLoad(ctx context.Context) {
+	busy := int32(0)
+	for i := 0; i < loadSamples && m.w.deps.ClientsIdle != nil && sleep(ctx, sampleInterval); i++ {
+		if m.w.deps.ClientsIdle() == 0 {
+			busy++
+		}
+	}
+	m.throttle.ownLoad.Store(busy * fullLoad / loadSamples)
+}
+
+// watchClients measures this node's client load and asks every node for its own, while there are moves. A request to any
+// node reaches the drives of others, so the loads add up.
 func (m *mover) watchClients(ctx context.Context) time.Duration {
-	v := m.w.deps.Source.View()
-	if m.throttle.rate <= 0 || !hasMoves(v) {
-		m.throttle.quiet.Store(false)
+	v, t := m.w.deps.Source.View(), m.throttle
+	if !hasMoves(v) {
+		t.load.Store(fullLoad)
+		t.ownLoad.Store(-1)
 		return roundInterval
 	}
-	var active atomic.Bool
-	eachNode(v, func(node ident.Node) {
-		if !m.w.deps.Alive(node) {
-			return
-		}
-		ctx, cancel := context.WithTimeout(ctx, peerTimeout)
-		defer cancel()
-		if reply, err := m.w.deps.Peers.Call(ctx, node, wire.MethodMoveYield, nil); err == nil && len(reply) > 0 && reply[0] != 0 {
-			active.Store(true)
-			m.throttle.quiet.Store(false)
-		}
-	})
-	m.throttle.quiet.Store(!active.Load())
-	return roundInterval
+	if t.rate > 0 {
+		var sum atomic.Int32
+		eachNode(v, func(node ident.Node) {
+			if !m.w.deps.Alive(node) {
+				return
+			}
+			ctx, cancel := context.WithTimeout(ctx, peerTimeout)
+			defer cancel()
+			if reply, err := m.w.deps.Peers.Call(ctx, node, wire.MethodMoveYield, nil); err == nil {
+				if load := min(sum.Add(loadOf(reply)), fullLoad); load > t.load.Load() {
+					t.load.Store(load) // without waiting for a slow node
+				}
+			}
+		})
+		t.load.Store(min(sum.Load(), fullLoad))
+	}
+	m.measureLoad(ctx) // other nodes may throttle even if this one does not
+	return roundInterval - loadSamples*sampleInterval
 }
