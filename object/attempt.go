@@ -40,6 +40,9 @@ type attempt struct {
 	acked uint32 // bitmap
 	errs  []error
 
+	movable bool // the body is at hand, and may still be written to another placement group
+	stalled bool // the attempt was ended for that
+
 	deleting []shard.Ref // old copies of moved shards whose deletes were not confirmed
 
 	// of a streamed put only
@@ -138,11 +141,18 @@ func (a *attempt) await(ctx context.Context) error {
 	stall := time.Now().Add(a.e.cfg.WriteIdle + a.e.cfg.GraceMax)
 	quorum := a.g.WriteQuorum()
 	for a.open > 0 && a.acks()+a.open >= quorum {
-		until := stall
+		until, mayMove := stall, a.movable && a.acks() >= int(a.g.K) && a.acks() < quorum
 		if a.acks() >= quorum {
 			until = a.graceEnd()
+		} else if mayMove {
+			until = a.sent.Add(a.e.cfg.Laggard)
 		}
 		wait := time.Until(until)
+		if wait <= 0 && mayMove {
+			if a.movable, a.stalled = false, a.betterPlace(); !a.stalled {
+				continue
+			}
+		}
 		if wait <= 0 {
 			break
 		}
@@ -177,6 +187,19 @@ func (a *attempt) await(ctx context.Context) error {
 		a.e.d.OnEvent(Event{Kind: EventEarlyAck, Blob: a.blob.ID, Index: uint8(bits.TrailingZeros32(a.blob.Missing)), Err: errors.Join(a.errs...)})
 	}
 	return nil
+}
+
+// betterPlace marks the drives that keep the attempt from its quorum as suspect, and reports whether another placement
+// group has a quorum without them. With 2+1, for example, one silent node would otherwise hold a put for WriteIdle.
+func (a *attempt) betterPlace() bool {
+	now, v := time.Now(), a.e.d.Cluster.View()
+	for i := range a.targets {
+		if a.acked>>i&1 == 0 && a.errs[i] == nil {
+			a.targets[i].stat.failed(context.DeadlineExceeded, now)
+		}
+	}
+	pg, err := a.e.choosePG(v, a.blob.ID)
+	return err == nil && pg.Profile == a.g.Profile && a.g.N()-a.e.sick(v, pg, now) >= a.g.WriteQuorum()
 }
 
 func (a *attempt) acks() int { return bits.OnesCount32(a.acked) }

@@ -61,8 +61,9 @@ func (e *Engine) writeSingle(ctx context.Context, a *attempt, body *Body) (*writ
 	a.startSingle(ctx, s, s.crcs)
 	sealed, err := a.digestSingle(s, body)
 	if err == nil {
+		a.movable = true
 		err = a.await(ctx)
-		if err != nil && ctx.Err() == nil && a.quorumLost() {
+		if err != nil && ctx.Err() == nil && (a.quorumLost() || a.stalled) {
 			if a, err = a.again(ctx, s, err); err != nil {
 				return nil, err
 			}

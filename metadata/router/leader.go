@@ -33,6 +33,7 @@ type leaders struct {
 		sync.RWMutex
 		groups  map[ident.Group]hint
 		watches map[watchKey]*watch
+		silent  map[ident.Node]time.Time // when a call last left the node after a long wait
 	}
 }
 

@@ -16,6 +16,9 @@ const (
 	probeTimeout  = time.Second
 	// maxProbed bounds the members that a watch probes. It is above the number of a group's voters.
 	maxProbed = 8
+	// A leader that is replaced while it keeps a call waiting for silentAfter counts as silent for silentFor.
+	silentAfter = 500 * time.Millisecond
+	silentFor   = 2 * time.Second
 )
 
 // watch looks for the successor of a leader that does not answer.
@@ -62,14 +65,35 @@ func (l *leaders) untilReplaced(ctx context.Context, g ident.Group, awaited iden
 
 // awaitSuccessor joins or starts a watch. It returns 0 if ctx ends first.
 func (l *leaders) awaitSuccessor(ctx context.Context, key watchKey) ident.Node {
-	w := l.join(key)
+	w, began := l.join(key), time.Now()
 	defer l.leave(key, w)
 	select {
 	case <-w.done:
+		if time.Since(began) >= silentAfter {
+			l.noteSilent(key.awaited)
+		}
 		return w.successor
 	case <-ctx.Done():
 		return 0
 	}
+}
+
+func (l *leaders) noteSilent(node ident.Node) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.mu.silent == nil {
+		l.mu.silent = map[ident.Node]time.Time{}
+	}
+	l.mu.silent[node] = time.Now()
+}
+
+// Silent reports whether a call has just waited for a node until another leader was elected. A request
+// that goes on to read or write shards should not wait for that node a second time. It is only a hint.
+func (r *Router) Silent(node ident.Node) bool {
+	r.leaders.mu.RLock()
+	defer r.leaders.mu.RUnlock()
+	at, ok := r.leaders.mu.silent[node]
+	return ok && time.Since(at) < silentFor
 }
 
 func (l *leaders) join(key watchKey) *watch {

@@ -284,3 +284,18 @@ func TestACommandThatWasTakenFromASilentLeaderIsNeverCalledRefused(t *testing.T)
 		}
 	})
 }
+
+func TestALeaderThatWasWaitedForInVainIsSilentForAMoment(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newNetwork(2)
+		r := newRouter(&source{view: viewWith(ident.New(), 1)}, n)
+		n.silent[2] = true
+		n.elect(4)
+		if _, err := r.Command(t.Context(), "b", deleteCmd()); err != nil || !r.Silent(2) || r.Silent(4) {
+			t.Errorf("node 2 silent: %t, node 4 silent: %t, %v", r.Silent(2), r.Silent(4), err)
+		}
+		if <-time.After(silentFor); r.Silent(2) {
+			t.Error("the hint does not expire")
+		}
+	})
+}

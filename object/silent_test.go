@@ -1,0 +1,67 @@
+package object
+
+import (
+	"fmt"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"objstore/erasure"
+	"objstore/internal/ident"
+	"objstore/shard/shardtest"
+)
+
+// No hint names the silent node, and the engine has not noticed it before.
+func TestARequestWaitsForASilentNodeOnlyBriefly(t *testing.T) {
+	for _, c := range []struct {
+		profile     erasure.Profile
+		spare, size int
+	}{
+		{erasure.Profile{K: 2, M: 2}, 0, 90 << 10},
+		{erasure.Profile{K: 2, M: 2}, 0, 12 << 20},
+		{erasure.Profile{K: 2, M: 1}, 2, 90 << 10}, // needs every drive of its placement group
+	} {
+		inBubble(t, fmt.Sprint(c), func(t *testing.T) {
+			h := newHarness(t, c.profile, c.spare, defaultTimes)
+			body := randomBody(1, c.size)
+			h.put("before", body)
+			silent := h.mem(h.blob("before"), 0)
+			silent.SetFault(shardtest.Hang())
+			briefly := func(what string, f func()) {
+				<-time.After(time.Minute) // the engine forgets the silence
+				began := time.Now()
+				if f(); time.Since(began) > h.e.cfg.Laggard {
+					t.Errorf("%s took %s", what, time.Since(began))
+				}
+			}
+			briefly("a read", func() { h.expect("before", body) })
+			for created := silent.Calls(shardtest.OpCreate); silent.Calls(shardtest.OpCreate) == created; {
+				briefly("a put", func() { h.put("after", body) })
+			}
+			h.expect("after", body)
+		})
+	}
+}
+
+func TestAPutWithNoOtherPlaceWaitsForItsSlowDrive(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newHarness(t, erasure.Profile{K: 2, M: 1}, 0, defaultTimes)
+		h.nodes.Node(2).SetFault(shardtest.Delay(5*time.Second, shardtest.OpCommit))
+		h.put("key", randomBody(1, 90<<10))
+	})
+}
+
+func TestRequestsSucceedWhileTheHintCallsEveryNodeDead(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newHarness(t, erasure.Profile{K: 2, M: 2}, 1, defaultTimes)
+		for node := range ident.Node(5) {
+			h.dead.Store(node+1, true)
+		}
+		h.nodes.SetFault(shardtest.Delay(50 * time.Millisecond))
+		for _, size := range []int{90 << 10, 12 << 20} {
+			body := randomBody(1, size)
+			h.put("key", body)
+			h.expect("key", body)
+		}
+	})
+}
