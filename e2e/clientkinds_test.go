@@ -112,7 +112,7 @@ func newRclone(t *testing.T, c *cluster, n node) client {
 	need(t, "rclone", "rclone")
 	conf := filepath.Join(t.TempDir(), "rclone.conf")
 	writeFile(t, conf, fmt.Sprintf("[s]\ntype = s3\nprovider = Other\naccess_key_id = %s\nsecret_access_key = %s\nendpoint = %s\nregion = %s\n"+
-		"force_path_style = true\nupload_cutoff = 64M\nchunk_size = 16M\n", c.AccessKey, c.SecretKey, n.S3, c.Region))
+		"force_path_style = true\nupload_cutoff = 16M\nchunk_size = 16M\n", c.AccessKey, c.SecretKey, n.S3, c.Region))
 	return &rclone{conf}
 }
 

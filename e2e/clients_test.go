@@ -31,7 +31,7 @@ type client interface {
 }
 
 // bigSize is above the size from which every client here uploads in parts.
-const bigSize = 70_000_000
+const bigSize = 20_000_000
 
 // material are the files that the clients upload.
 type material struct {
@@ -59,7 +59,7 @@ func makeMaterial(t *testing.T, big int) []material {
 // TestRealClientsReadBackWhatTheyStore drives every client against one cluster, each with another node as its endpoint.
 func TestRealClientsReadBackWhatTheyStore(t *testing.T) {
 	t.Parallel()
-	files := makeMaterial(t, testcluster.SoakSize(bigSize, 3*bigSize))
+	files := makeMaterial(t, testcluster.SoakSize(bigSize, 10*bigSize))
 	c := startCluster(t, options{env: patientEnv()})
 	makers := clientMakers(t)
 	for i, m := range makers {

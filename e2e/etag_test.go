@@ -9,10 +9,9 @@ import (
 	"time"
 
 	"github.com/aws/aws-sdk-go-v2/service/s3"
-)
 
-// partedSize is above the size from which the clients that look at ETags upload in parts.
-const partedSize = 20_000_000
+	"objstore/internal/testcluster"
+)
 
 // storeAndFetch is what a client compares ETags in: uploads, whole and in parts, a copy, and downloads.
 func storeAndFetch(t *testing.T, cl client, bucket string, files []material) {
@@ -46,7 +45,7 @@ func storeAndFetch(t *testing.T, cl client, bucket string, files []material) {
 // TestClientsThatCheckETagsWorkWithFastOnes drives the clients that compare ETags with MD5s of their own.
 func TestClientsThatCheckETagsWorkWithFastOnes(t *testing.T) {
 	t.Parallel()
-	files := makeMaterial(t, partedSize)
+	files := makeMaterial(t, bigSize)
 	c := startCluster(t, options{env: append(patientEnv(), "OBJ_S3_ETAG=fast")})
 	reader := c.sdk(c.Nodes[0], 3)
 	odd := files[2]
@@ -61,11 +60,9 @@ func TestClientsThatCheckETagsWorkWithFastOnes(t *testing.T) {
 			}
 		}
 		t.Run(m.name, func(t *testing.T) {
+			testcluster.Soak(t) // CI runs the two strictest clients below
 			begin := time.Now()
 			cl := m.make(t, c, c.Nodes[1])
-			if r, ok := cl.(*rclone); ok {
-				r.change(t, "upload_cutoff = 64M", "upload_cutoff = 16M")
-			}
 			bucket := "fast-" + strings.ToLower(strings.ReplaceAll(m.name, "_", "-"))
 			storeAndFetch(t, cl, bucket, files[2:])
 			t.Logf("took %s", time.Since(begin).Round(time.Millisecond))
@@ -89,7 +86,6 @@ func TestClientsThatCheckETagsWorkWithFastOnes(t *testing.T) {
 	t.Run("rclone compares MD5s where it sent them", func(t *testing.T) {
 		r := newRclone(t, c, c.Nodes[3]).(*rclone)
 		r.change(t, "provider = Other", "provider = Minio") // checks ETags of uploads in parts
-		r.change(t, "upload_cutoff = 64M", "upload_cutoff = 16M")
 		for _, f := range files[2:] {
 			if err := r.upload(bucket, f.key, f.path); err != nil {
 				t.Fatal(err)
