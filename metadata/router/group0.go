@@ -32,12 +32,13 @@ type Group0Deps struct {
 	Self     ident.Node
 	Replicas Replicas // a node may have several of group 0
 	Caller   wire.Caller
+	OnFollow func() // as in Deps
 }
 
 // NewGroup0 returns a source that shows view until Publish is called.
 func NewGroup0(deps Group0Deps, view *cluster.View) *Group0 {
 	g := &Group0{deps: deps}
-	g.leaders = leaders{replicas: deps.Replicas, members: g.candidates, probe: g.probe}
+	g.leaders = leaders{replicas: deps.Replicas, members: g.candidates, probe: g.probe, onFollow: deps.OnFollow}
 	g.view.Store(view)
 	g.mu.changed = make(chan struct{})
 	return g

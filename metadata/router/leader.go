@@ -27,7 +27,8 @@ type leaders struct {
 	members func(ident.Group) []ident.Node
 	// probe asks a node whether it leads. leads is true only after a ReadIndex. Otherwise named is
 	// the leader that the node knows, or 0.
-	probe func(ctx context.Context, g ident.Group, node ident.Node) (leads bool, named ident.Node)
+	probe    func(ctx context.Context, g ident.Group, node ident.Node) (leads bool, named ident.Node)
+	onFollow func() // may be nil
 
 	mu struct {
 		sync.RWMutex
@@ -148,6 +149,9 @@ func (l *leaders) try(ctx context.Context, g ident.Group, node ident.Node, f att
 	actx, stop := l.untilReplaced(ctx, g, node, attemptTimeout)
 	done, named, asked, err := f(actx, node)
 	if successor := stop(); successor != 0 && (!done || oerr.Is(err, oerr.Canceled)) {
+		if l.onFollow != nil {
+			l.onFollow()
+		}
 		done, named = false, successor
 		err = oerr.Errorf("router.route", oerr.Unavailable, "node %d did not answer, and node %d leads now", node, successor)
 	}

@@ -30,6 +30,7 @@ type Deps struct {
 	Replicas Replicas
 	Caller   wire.Caller
 	Window   time.Duration // how long a call is retried across an election; 0 is retryWindow
+	OnFollow func()        // told when a waiting call is taken to a new leader; must not block; may be nil
 }
 
 // Router implements API. It is safe for concurrent use. Its goroutines end with the calls that they serve.
@@ -44,7 +45,7 @@ func New(deps Deps) *Router {
 		deps.Window = retryWindow
 	}
 	r := &Router{deps: deps}
-	r.leaders = leaders{replicas: deps.Replicas, members: r.members, probe: r.probe}
+	r.leaders = leaders{replicas: deps.Replicas, members: r.members, probe: r.probe, onFollow: deps.OnFollow}
 	return r
 }
 
