@@ -72,6 +72,9 @@ func (c *BatchConn) TCP() *net.TCPConn {
 	if f, ok := inner.(*firstByte); ok {
 		inner = f.Conn
 	}
+	if p, ok := inner.(*Conn); ok {
+		return p.TCPConn
+	}
 	t, _ := inner.(*net.TCPConn)
 	return t
 }

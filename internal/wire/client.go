@@ -3,7 +3,6 @@ package wire
 import (
 	"context"
 	"crypto/tls"
-	"errors"
 	"net"
 	"sync"
 	"sync/atomic"
@@ -33,6 +32,8 @@ type ClientConfig struct {
 	Local *Server
 	// Resolve gives a node's internode address. It must not block.
 	Resolve func(ident.Node) (addr string, ok bool)
+	// Paths chooses between a direct and a relayed connection. nil: always direct.
+	Paths *Paths
 	// TLS gives the configuration for a connection to node; the client sets the protocol in a copy.
 	TLS func(ident.Node) *tls.Config
 	// PeerOf, when set, is asked who answered; anybody else than the node that was meant is Unavailable.
@@ -232,13 +233,13 @@ func (c *Client) dial(node ident.Node) (net.Conn, string, error) {
 	if !ok {
 		return nil, ReasonUnknownNode, oerr.Errorf(op, oerr.Unavailable, "node %d: no address is known", node)
 	}
-	conn, err := DialTLS(c.ctx, addr, c.cfg.TLS(node), ALPNRPC, c.cfg.DialTimeout, c.cfg.TLSTimeout)
+	raw, err := c.cfg.Paths.Dial(c.ctx, node, addr, c.cfg.DialTimeout)
 	if err != nil {
-		reason := ReasonUnreachable
-		if errors.As(err, new(*handshakeError)) {
-			reason = ReasonHandshake
-		}
-		return nil, reason, oerr.Errorf(op, oerr.Unavailable, "node %d: %w", node, err)
+		return nil, ReasonUnreachable, oerr.Errorf(op, oerr.Unavailable, "node %d: %w", node, err)
+	}
+	conn, err := Handshake(c.ctx, raw, c.cfg.TLS(node), ALPNRPC, c.cfg.TLSTimeout)
+	if err != nil {
+		return nil, ReasonHandshake, oerr.Errorf(op, oerr.Unavailable, "node %d: %w", node, err)
 	}
 	if c.cfg.PeerOf != nil {
 		who, err := c.cfg.PeerOf(conn.ConnectionState())

@@ -14,6 +14,7 @@ import (
 const (
 	ALPNRPC   = "objstore-rpc/1"   // calls between members
 	ALPNShard = "objstore-shard/1" // shard/tcp
+	ALPNRelay = "objstore-relay/1" // a stream to a third member (relay.go)
 	ALPNJoin  = "objstore-join/1"  // calls without a client certificate: Join only
 )
 

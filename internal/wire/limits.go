@@ -4,8 +4,8 @@ package wire
 // pending connections by it.
 const MaxShardDials = 8
 
-// rpcConnsPerMember is how many RPC connections a Client keeps to a node: one for calls and one for Raft messages.
-const rpcConnsPerMember = 2
+// rpcConnsPerMember is how many RPC connections a node keeps to another: for calls, Raft messages and probes.
+const rpcConnsPerMember = 3
 
 func (s *Server) members() int {
 	if s.cfg.Members == nil {

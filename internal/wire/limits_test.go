@@ -52,7 +52,7 @@ func TestEveryMemberCanOpenRPCConnectionsToAPortFullOfShards(t *testing.T) {
 	if served := fillWithShards(t, p); served < 512 {
 		t.Errorf("%d shard connections were served, want at least half of the limit", served)
 	}
-	for i := range 2 * (largeCluster - 1) {
+	for i := range 3 * (largeCluster - 1) {
 		c, err := wire.DialTLS(t.Context(), p.addr, p.pki.Client(1), wire.ALPNRPC, patience, patience)
 		if err != nil {
 			t.Fatalf("RPC connection %d: %v", i+1, err)

@@ -95,6 +95,7 @@ func (l *link) call(ctx context.Context, deadline time.Time, m Method, req []byt
 	case <-ctx.Done():
 		if s.forget(id, p) {
 			s.judge(seen, now)
+			l.c.cfg.Paths.Recheck(l.node)
 			err := ctx.Err()
 			return nil, oerr.E(op, oerr.KindOf(err), fmt.Errorf("node %d, method %d: %w", l.node, m, err))
 		}
@@ -116,7 +117,7 @@ func (l *link) unavailable(err error) error {
 func (l *link) send(m Method, msg []byte) (dropped string) {
 	l.mu.Lock()
 	var out *outbox
-	switch s := l.mu.up; {
+	switch s := l.upLocked(); {
 	case l.mu.closed:
 		dropped = ReasonShutdown
 	case s != nil:
@@ -142,7 +143,7 @@ func (l *link) send(m Method, msg []byte) (dropped string) {
 // session returns the connection that is up, or waits for a dial.
 func (l *link) session(ctx context.Context) (*session, error) {
 	l.mu.Lock()
-	if s := l.mu.up; s != nil {
+	if s := l.upLocked(); s != nil {
 		l.mu.Unlock()
 		return s, nil
 	}
@@ -163,6 +164,27 @@ func (l *link) session(ctx context.Context) (*session, error) {
 	case <-ctx.Done():
 		err := ctx.Err()
 		return nil, oerr.E("wire.call", oerr.KindOf(err), fmt.Errorf("dialling node %d: %w", l.node, err))
+	}
+}
+
+// upLocked returns the session for new calls, or nil. A session whose path was retired takes no more.
+func (l *link) upLocked() *session {
+	if s := l.mu.up; s != nil && !l.mu.closed && Retired(s.conn) {
+		l.mu.up = nil
+		l.c.wg.Go(s.drain)
+	}
+	return l.mu.up
+}
+
+// drain closes a retired session after its last call. The first wait lets queued messages leave.
+func (s *session) drain() {
+	for !s.failed() {
+		select {
+		case <-time.After(time.Second):
+			s.failIdle()
+		case <-s.l.c.ctx.Done():
+			s.fail(ReasonShutdown, errConnClosed)
+		}
 	}
 }
 
@@ -273,6 +295,7 @@ func (s *session) judge(seen uint64, since time.Time) {
 	stalled := s.mu.read == seen && time.Since(since) > stallLimit
 	s.mu.Unlock()
 	if stalled {
+		discardUnsent(socket(s.conn))
 		s.fail(ReasonStalled, errors.New("nothing came back"))
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"net"
 	"time"
 
+	"objstore/internal/ident"
 	"objstore/internal/oerr"
 )
 
@@ -21,15 +22,18 @@ func (e *handshakeError) Unwrap() error { return e.err }
 // DialTLS connects to addr and shakes hands for one protocol. The connection lies on a BatchConn, so that bulk writers
 // can gather records. Shard connections are made with it, too.
 func DialTLS(ctx context.Context, addr string, cfg *tls.Config, alpn string, connect, handshake time.Duration) (*tls.Conn, error) {
-	d := net.Dialer{Timeout: connect}
-	raw, err := d.DialContext(ctx, "tcp", addr)
+	raw, err := DialTCP(ctx, addr, connect)
 	if err != nil {
 		return nil, err
 	}
-	tune(raw)
+	return Handshake(ctx, raw, cfg, alpn, handshake)
+}
+
+// Handshake is DialTLS on a connection that is already open. It closes raw if it fails.
+func Handshake(ctx context.Context, raw net.Conn, cfg *tls.Config, alpn string, handshake time.Duration) (*tls.Conn, error) {
 	if cfg == nil {
 		raw.Close()
-		return nil, &handshakeError{fmt.Errorf("no configuration for %s", addr)}
+		return nil, &handshakeError{fmt.Errorf("no configuration for %s", raw.RemoteAddr())}
 	}
 	cfg = cfg.Clone()
 	cfg.NextProtos = []string{alpn}
@@ -68,12 +72,21 @@ func DialTCP(ctx context.Context, addr string, connect time.Duration) (*net.TCPC
 // CallOnce makes one call on a connection of its own: a node that joins has no Client yet (ALPNJoin). ctx must have a
 // deadline.
 func CallOnce(ctx context.Context, addr string, cfg *tls.Config, alpn string, m Method, req []byte) ([]byte, error) {
+	return (*Paths)(nil).CallOnce(ctx, 0, addr, cfg, alpn, m, req)
+}
+
+// CallOnce is the function CallOnce on the current path to node, which listens at addr.
+func (ps *Paths) CallOnce(ctx context.Context, node ident.Node, addr string, cfg *tls.Config, alpn string, m Method, req []byte) ([]byte, error) {
 	const op = "wire.callonce"
 	deadline, ok := ctx.Deadline()
 	if !ok {
 		return nil, oerr.Errorf(op, oerr.InvalidArgument, "call of method %d without a deadline", m)
 	}
-	conn, err := DialTLS(ctx, addr, cfg, alpn, time.Until(deadline), time.Until(deadline))
+	raw, err := ps.Dial(ctx, node, addr, time.Until(deadline))
+	if err != nil {
+		return nil, oerr.E(op, oerr.Unavailable, err)
+	}
+	conn, err := Handshake(ctx, raw, cfg, alpn, time.Until(deadline))
 	if err != nil {
 		return nil, oerr.E(op, oerr.Unavailable, err)
 	}
@@ -84,7 +97,7 @@ func CallOnce(ctx context.Context, addr string, cfg *tls.Config, alpn string, m 
 	h := header{length: uint32(len(req)), kind: kindRequest, method: m, id: 1, deadline: uint32(min(ms, maxDeadline/time.Millisecond))}
 	frame := append([]byte(preamble), make([]byte, headerSize)...)
 	h.put(frame[len(preamble):])
-	reply, err := exchange(conn, append(frame, req...))
+	reply, err := exchange(conn, h.id, append(frame, req...))
 	switch {
 	case err == nil:
 		return reply, nil
@@ -95,7 +108,7 @@ func CallOnce(ctx context.Context, addr string, cfg *tls.Config, alpn string, m 
 }
 
 // exchange writes one request and reads its answer.
-func exchange(conn net.Conn, frame []byte) ([]byte, error) {
+func exchange(conn net.Conn, id uint64, frame []byte) ([]byte, error) {
 	const op = "wire.callonce"
 	if _, err := conn.Write(frame); err != nil {
 		return nil, oerr.E(op, oerr.Unavailable, err)
@@ -105,8 +118,8 @@ func exchange(conn net.Conn, frame []byte) ([]byte, error) {
 	if err != nil {
 		return nil, oerr.E(op, oerr.Unavailable, err)
 	}
-	if (h.kind != kindReply && h.kind != kindError) || h.id != 1 {
-		return nil, oerr.Errorf(op, oerr.Unavailable, "read frame kind %d for request %d, expected the answer to request 1", h.kind, h.id)
+	if (h.kind != kindReply && h.kind != kindError) || h.id != id {
+		return nil, oerr.Errorf(op, oerr.Unavailable, "read frame kind %d for request %d, expected the answer to request %d", h.kind, h.id, id)
 	}
 	body := make([]byte, h.length)
 	if _, err := io.ReadFull(br, body); err != nil {

@@ -14,6 +14,9 @@
 //	server.go   listeners, handshakes, refusals; rpc.go serves calls on one connection
 //	limits.go   how many connections may be pending, and how many are reserved for RPCs
 //	client.go   Client; link.go one connection to one peer; once.go a call without a Client (join)
+//	paths.go    Paths: how each peer is reached; conn.go dials on that path
+//	watch.go    chooses the path to one peer; probe.go the pings that it uses
+//	relay.go    a stream through a third member, both sides
 //	unsent.go   calls that are known not to have reached anybody
 //	unknown.go  calls of a method that the called node does not have
 //	metrics.go  counters of both sides
@@ -29,7 +32,7 @@ import (
 type Method uint16
 
 const (
-	MethodPing          Method = 1  // empty request and reply: measures the round trip
+	MethodPing          Method = 1  // measures the round trip; with a payload, probes a path (probe.go)
 	MethodRaft          Method = 2  // one-way: a batch of Raft messages (metadata/host)
 	MethodSnapshot      Method = 3  // a chunk of a Raft snapshot (metadata/host)
 	MethodPropose       Method = 4  // propose a command to a metadata group's leader (metadata/router)
@@ -82,6 +85,7 @@ const (
 	MethodRecoverReply Method = 60 // part of the reply to that request
 
 	MethodStanding Method = 62 // whether a node was removed, and the called node's advertised address; needs no certificate
+	MethodStart    Method = 63 // which start of the caller the called node accepts, and a claim to replace it (membership)
 )
 
 // Role says what a peer's certificate allows.

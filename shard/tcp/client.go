@@ -30,6 +30,8 @@ const (
 type Config struct {
 	// Resolve gives a node's internode address. It must not block.
 	Resolve func(ident.Node) (addr string, ok bool)
+	// Paths chooses between a direct and a relayed connection. nil: always direct.
+	Paths *wire.Paths
 	// TLS gives the configuration for connections to a node. nil means plaintext with tickets, which Caller fetches.
 	TLS func(ident.Node) *tls.Config
 	// PeerOf, when set, is asked who answered on a TLS connection; anybody else than the node meant is Unavailable.
@@ -204,7 +206,11 @@ func (c *Client) connect(ctx context.Context, p *peer) (*link, error) {
 	if c.cfg.TLS == nil {
 		return c.connectPlain(ctx, p, addr)
 	}
-	conn, err := wire.DialTLS(ctx, addr, c.cfg.TLS(p.node), wire.ALPNShard, c.cfg.DialTimeout, c.cfg.TLSTimeout)
+	raw, err := c.cfg.Paths.Dial(ctx, p.node, addr, c.cfg.DialTimeout)
+	if err != nil {
+		return nil, err
+	}
+	conn, err := wire.Handshake(ctx, raw, c.cfg.TLS(p.node), wire.ALPNShard, c.cfg.TLSTimeout)
 	if err != nil {
 		return nil, err
 	}

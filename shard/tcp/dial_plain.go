@@ -7,8 +7,6 @@ import (
 	"fmt"
 	"io"
 	"time"
-
-	"objstore/internal/wire"
 )
 
 // errNoProof means that the server closed the connection or did not answer in time.
@@ -33,7 +31,7 @@ func (c *Client) connectWithTicket(ctx context.Context, p *peer, addr string) (*
 	if err != nil {
 		return nil, err
 	}
-	conn, err := wire.DialTCP(ctx, addr, c.cfg.DialTimeout)
+	conn, err := c.cfg.Paths.Dial(ctx, p.node, addr, c.cfg.DialTimeout)
 	if err != nil {
 		return nil, err
 	}

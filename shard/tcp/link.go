@@ -40,6 +40,8 @@ func newLink(c net.Conn) *link {
 		l.batch, _ = t.NetConn().(*wire.BatchConn)
 	case *net.TCPConn:
 		l.raw = t
+	case *wire.Conn:
+		l.raw = t.TCPConn
 	}
 	return l
 }

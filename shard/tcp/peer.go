@@ -76,7 +76,7 @@ func (p *peer) reuse() *link {
 		if l == nil {
 			return nil
 		}
-		if !old || l.alive() {
+		if !wire.Retired(l.conn) && (!old || l.alive()) {
 			l.reused = true
 			return l
 		}
@@ -282,6 +282,7 @@ func (p *peer) broke(ctx context.Context, l *link, err error) {
 		p.c.n.garbage.Add(1)
 	}
 	p.discard(l)
+	p.c.cfg.Paths.Recheck(p.node)
 	if ended(ctx) != nil {
 		return
 	}

@@ -18,6 +18,7 @@ import (
 	"objstore/cluster/pki"
 	"objstore/cmd/objstore/internal/auditlog"
 	"objstore/cmd/objstore/internal/certrenew"
+	"objstore/cmd/objstore/internal/transport"
 	"objstore/cmd/objstore/internal/rdmasetup"
 	"objstore/internal/fabric"
 	"objstore/internal/ident"
@@ -88,6 +89,7 @@ func everyMetric(t *testing.T) string {
 	m.Event("a")
 	must(t, everySource().Register(registry))
 	must(t, registry.Register(newLifecycleCollector(filled[func() repair.LifecycleStats]())))
+	must(t, registry.Register(transport.LinkCollector(func() []transport.Link { return nil })))
 	audit, err := auditlog.Open("", "n1", slog.New(slog.DiscardHandler))
 	must(t, err)
 	defer audit.Close()

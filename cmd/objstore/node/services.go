@@ -26,6 +26,7 @@ import (
 	"objstore/cmd/objstore/internal/s3rdma"
 	"objstore/cmd/objstore/internal/scaling"
 	"objstore/cmd/objstore/internal/traffic"
+	"objstore/cmd/objstore/internal/transport"
 	"objstore/cmd/objstore/internal/upgrade"
 	"objstore/internal/fabric"
 	"objstore/internal/iam"
@@ -115,6 +116,7 @@ func (p *process) newServices(ports *ports, s *storage) (*services, error) {
 		}})
 	v.authority = iam.New(iam.Config{Source: s.group0, SealKey: s.id.Credentials.SealKey, MaxAge: cfg.Settings.AuthMaxAge})
 	ports.registry.MustRegister(v.renewer.Collectors()...)
+	ports.registry.MustRegister(transport.LinkCollector(s.transport.Links))
 
 	s.router.Serve(handle)
 	s.group0.Serve(handle)
@@ -161,6 +163,7 @@ func (p *process) startServices(ctx context.Context, ports *ports, s *storage) e
 		return err
 	}
 	p.onClose(gossip.Close)
+	p.background(ctx, func(ctx context.Context) { s.transport.WatchPorts(ctx, gossip) })
 	p.essential(ctx, func(ctx context.Context) error { return s.member.Run(ctx, s.group0, s.drives, p.cfg.Forsake) })
 	p.essential(ctx, func(ctx context.Context) error { return s.member.WatchExclusion(ctx, s.drives) })
 	p.essential(ctx, v.controller.Run)

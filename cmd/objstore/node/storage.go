@@ -78,7 +78,7 @@ func (p *process) openStorage(ctx context.Context, ports *ports, o *owner) (*sto
 	}
 	p.onClose(s.shards.Close)
 	s.transport, err = transport.New(transport.Config{Self: self, Credentials: o.Credentials, Settings: cfg.Settings, MaxFiles: ports.openFiles,
-		Resolve: s.member.Resolve, Allow: s.member.Allow, View: view, Store: s.shards.Store, RDMA: ports.rdma, Metrics: ports.metrics, Log: cfg.Log})
+		Resolve: s.member.Resolve, Peers: s.member.Peers, Allow: s.member.Allow, View: view, Store: s.shards.Store, RDMA: ports.rdma, Metrics: ports.metrics, Log: cfg.Log})
 	if err != nil {
 		return nil, err
 	}

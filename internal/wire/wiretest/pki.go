@@ -69,7 +69,7 @@ func (p *PKI) leaf(name string) tls.Certificate {
 // Server returns node's server configuration: client certificates are required unless the peer offers only ALPNJoin.
 func (p *PKI) Server(node ident.Node) *tls.Config {
 	base := &tls.Config{Certificates: []tls.Certificate{p.leaf(nodeName(node))}, ClientCAs: p.pool, ClientAuth: tls.RequireAndVerifyClientCert,
-		NextProtos: []string{wire.ALPNRPC, wire.ALPNShard, wire.ALPNJoin}}
+		NextProtos: []string{wire.ALPNRPC, wire.ALPNShard, wire.ALPNRelay, wire.ALPNJoin}}
 	join := base.Clone()
 	join.ClientAuth, join.NextProtos = tls.NoClientCert, []string{wire.ALPNJoin}
 	base.GetConfigForClient = func(h *tls.ClientHelloInfo) (*tls.Config, error) {

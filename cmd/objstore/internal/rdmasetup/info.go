@@ -31,6 +31,15 @@ func (r *RDMA) Info() (admin.RDMAInfo, bool) {
 	for _, port := range r.fabric.Skipped() {
 		info.Skipped = append(info.Skipped, admin.RDMASkippedPort{Port: port.Port.String(), Why: oerr.Message(port.Why)})
 	}
+	info.Peers = r.Peers()
+	return info, true
+}
+
+// Peers returns the state of the connection to each peer on each rail. It is empty if RDMA is off.
+func (r *RDMA) Peers() (peers []admin.RDMAPeer) {
+	if r == nil {
+		return nil
+	}
 	paths := r.fabric.Paths()
 	slices.SortFunc(paths, func(a, b rdma.PathStats) int { return cmp.Or(cmp.Compare(a.Node, b.Node), cmp.Compare(a.Rail, b.Rail)) })
 	for _, p := range paths {
@@ -38,10 +47,10 @@ func (r *RDMA) Info() (admin.RDMAInfo, bool) {
 		if p.State == "ready" {
 			transport = "rdma"
 		}
-		info.Peers = append(info.Peers, admin.RDMAPeer{Node: uint32(p.Node), Rail: p.Rail, Transport: transport, State: p.State,
+		peers = append(peers, admin.RDMAPeer{Node: uint32(p.Node), Rail: p.Rail, Transport: transport, State: p.State,
 			Generation: p.Generation, MTU: p.MTU, Failures: p.Failures, Why: oerr.StripOps(p.Why)})
 	}
-	return info, true
+	return peers
 }
 
 // RailInfo describes a rail for the admin API and the metrics. refused counts invalid handshakes.

@@ -5,5 +5,5 @@
 //
 // transport.go assembles the servers and clients, dialer.go chooses between the local store, TCP and RDMA, connlimit.go
 // limits connections, pools.go owns the buffers, speed.go measures throughput, and disown.go asks whether a blob is still
-// being written.
+// being written. links.go reports which peers this node reaches, and ports.go checks their gossip and RDMA ports for it.
 package transport

@@ -45,7 +45,7 @@ func (t *Transport) trimPools() {
 	for {
 		select {
 		case <-time.After(trimEvery):
-		case <-t.closed:
+		case <-t.open.Done():
 			return
 		}
 		for _, p := range t.pools {

@@ -29,6 +29,7 @@ type Config struct {
 	Settings    *config.Settings
 	MaxFiles    int                                        // the process's limit of open files
 	Resolve     func(ident.Node) (addr string, known bool) // returns a node's internode address
+	Peers       func() []ident.Node                        // lists the other members
 	Allow       func(ident.Node) bool                      // reports whether a node may connect
 	View        func() *cluster.View
 	Store       *store.Store
@@ -42,6 +43,8 @@ type Transport struct {
 	cfg      Config
 	server   *wire.Server
 	client   *wire.Client
+	paths    *wire.Paths
+	ports    portStates
 	shards   *tcp.Client
 	scratch  *speed.Endpoint
 	dialer   *dialer
@@ -49,20 +52,22 @@ type Transport struct {
 	disowned atomic.Pointer[func(ident.ID, uint64, ident.ID) bool]
 
 	running   sync.WaitGroup
-	closed    chan struct{}
+	open      context.Context // ends at Close
+	stop      context.CancelFunc
 	closeOnce sync.Once
 }
 
 // New returns a Transport that can call other nodes. It accepts no connections until Start.
 func New(cfg Config) (*Transport, error) {
-	t := &Transport{cfg: cfg, pools: newPools(cfg.Settings, cfg.RDMA), closed: make(chan struct{})}
+	t := &Transport{cfg: cfg, pools: newPools(cfg.Settings, cfg.RDMA)}
+	t.open, t.stop = context.WithCancel(context.Background())
 	if err := t.openRPC(); err != nil {
 		return nil, errors.Join(err, t.Close())
 	}
 	if err := t.openShards(); err != nil {
 		return nil, errors.Join(err, t.Close())
 	}
-	t.Handle(wire.MethodPing, wire.RoleNode, func(context.Context, wire.Peer, []byte) ([]byte, error) { return nil, nil })
+	t.paths.Serve(t.server)
 	t.Handle(wire.MethodDisown, wire.RoleNode, t.handleDisown)
 	t.Handle(wire.MethodSpeedRun, wire.RoleNode, t.handleSpeedRun)
 	t.Handle(wire.MethodSpeedGrant, wire.RoleNode, t.handleSpeedGrant)
@@ -79,6 +84,7 @@ func (t *Transport) Handle(m wire.Method, role wire.Role, h wire.Handler) {
 // fatal is called if the listener fails.
 func (t *Transport) Start(l net.Listener, fatal func(error)) {
 	t.running.Go(t.trimPools)
+	t.running.Go(func() { t.paths.Run(t.open) })
 	t.running.Go(func() {
 		if err := t.server.Serve(l); err != nil {
 			fatal(err)
@@ -92,8 +98,9 @@ func (t *Transport) Client() *wire.Client { return t.client }
 // Dialer returns the source of shard endpoints: the local store, TCP or RDMA.
 func (t *Transport) Dialer() shard.Dialer { return t.dialer }
 
-// Reset drops the connections to a node, so that the next request dials again at once.
+// Reset forgets that a node could not be reached, so that the next request dials again at once.
 func (t *Transport) Reset(id ident.Node) {
+	t.paths.Recheck(id)
 	t.client.Reset(id)
 	t.shards.Reset(id)
 }
@@ -103,7 +110,7 @@ func (t *Transport) Reset(id ident.Node) {
 func (t *Transport) Close() error {
 	var errs []error
 	t.closeOnce.Do(func() {
-		close(t.closed)
+		t.stop()
 		if t.server != nil {
 			errs = append(errs, t.server.Close())
 		}
@@ -133,9 +140,14 @@ func (t *Transport) openRPC() (err error) {
 	if err != nil {
 		return err
 	}
+	t.paths, err = wire.NewPaths(wire.PathsConfig{Self: t.cfg.Self, Peers: t.cfg.Peers, Resolve: t.cfg.Resolve, TLS: creds.ClientConfig,
+		DialTimeout: t.cfg.Settings.DialTimeout, OnChange: t.pathChanged})
+	if err != nil {
+		return err
+	}
 	rpcTLS := func(id ident.Node) *tls.Config { return creds.ClientConfig(id, pki.ProtoRPC) }
 	t.client, err = wire.NewClient(wire.ClientConfig{Self: t.cfg.Self, Local: t.server, Resolve: t.cfg.Resolve, TLS: rpcTLS, PeerOf: creds.PeerOf,
-		DialTimeout: t.cfg.Settings.DialTimeout})
+		Paths: t.paths, DialTimeout: t.cfg.Settings.DialTimeout})
 	return err
 }
 
@@ -145,7 +157,7 @@ func (t *Transport) openShards() error {
 	tickets := tcp.NewTickets()
 	srvCfg := tcp.ServerConfig{}
 	cliCfg := tcp.Config{Resolve: t.cfg.Resolve, PeerOf: creds.PeerOf, Caller: t.client, DialTimeout: t.cfg.Settings.DialTimeout,
-		MaxConns: peerConnLimit(t.cfg.Settings)}
+		Paths: t.paths, MaxConns: peerConnLimit(t.cfg.Settings)}
 	t.cfg.RDMA.Configure(&srvCfg, &cliCfg, t.pools[rdmasetup.PoolOffers])
 	if t.cfg.Settings.ShardTLS {
 		cliCfg.TLS = func(id ident.Node) *tls.Config { return creds.ClientConfig(id, pki.ProtoShard) }

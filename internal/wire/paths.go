@@ -1,0 +1,276 @@
+package wire
+
+import (
+	"context"
+	"crypto/tls"
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"objstore/internal/ident"
+	"objstore/internal/oerr"
+)
+
+// DefaultProbeInterval is the default of PathsConfig.Interval.
+const DefaultProbeInterval = 2 * time.Second
+
+// probesPerInterval bounds the idle cost: a node with more peers probes each one less often.
+const probesPerInterval = 20
+
+// PathState says how a node reaches a peer. The values are metric labels.
+type PathState string
+
+// The states of a path.
+const (
+	PathUnknown     PathState = "unknown" // not probed yet
+	PathDirect      PathState = "direct"
+	PathRelayed     PathState = "relayed"
+	PathUnreachable PathState = "unreachable"
+)
+
+// Path is the result of the latest probe of a peer.
+type Path struct {
+	State PathState
+	Via   ident.Node // the relay, if State is PathRelayed
+	Since time.Time  // when State or Via last changed
+	Why   string     // why the direct path fails
+}
+
+// PathsConfig configures Paths. Its functions must not block, and NewPaths does not call them.
+type PathsConfig struct {
+	Self    ident.Node
+	Peers   func() []ident.Node                     // the other members
+	Resolve func(ident.Node) (addr string, ok bool) // a member's internode address
+	// TLS returns a configuration that accepts only the given node.
+	TLS         func(node ident.Node, alpn string) *tls.Config
+	DialTimeout time.Duration
+	// Interval is the time between two probes of a peer. A probe is late after half of it, and a direct
+	// path is used again when it has worked for two.
+	Interval time.Duration
+	// OnChange, if set, is called after State or Via has changed.
+	OnChange func(node ident.Node, from, to Path)
+}
+
+// Paths routes a node's connections around broken links.
+//
+// If the link between nodes 1 and 2 is cut, both still belong to a majority, so no leader moves, yet
+// each needs the other for metadata calls and shards. Paths probes every peer. When node 2 answers
+// through node 3 but not directly, Dial asks node 3 to splice each new connection to node 2. The
+// usual TLS runs end to end inside, so no protocol above knows the difference.
+//
+// Invariant: a probe closes connections only after the peer has answered on another path. A peer that is
+// dead, paused or overloaded is equally silent on all paths, and its connections are left alone.
+//
+// A nil *Paths connects directly. All methods are safe for concurrent use.
+type Paths struct {
+	cfg   PathsConfig
+	added chan struct{} // tells Run of a new path
+	mu    struct {
+		sync.RWMutex
+		paths map[ident.Node]*path
+	}
+	relaying relayCount
+}
+
+// path is the state of one peer.
+type path struct {
+	node    ident.Node
+	recheck chan struct{} // holds one request for an early probe
+	dropped atomic.Bool   // the next probe must use a new connection
+	mu      struct {
+		sync.Mutex
+		Path
+		heard   time.Time       // when the peer's last probe arrived
+		route   context.Context // ends when Via changes
+		reroute context.CancelFunc
+		conns   map[*Conn]struct{}
+		reaches []ident.Node // the nodes that the peer last said it reaches directly
+	}
+}
+
+// NewPaths returns Paths that connect directly until Run finds a reason not to.
+func NewPaths(cfg PathsConfig) (*Paths, error) {
+	if cfg.Peers == nil || cfg.Resolve == nil || cfg.TLS == nil {
+		return nil, oerr.Errorf("wire.paths", oerr.InvalidArgument, "Peers, Resolve and TLS must be set")
+	}
+	if cfg.DialTimeout <= 0 {
+		cfg.DialTimeout = DefaultDialTimeout
+	}
+	if cfg.Interval <= 0 {
+		cfg.Interval = DefaultProbeInterval
+	}
+	ps := &Paths{cfg: cfg, added: make(chan struct{}, 1)}
+	ps.mu.paths = map[ident.Node]*path{}
+	return ps, nil
+}
+
+// Serve makes s answer the probes of other members, and relay their connections.
+func (ps *Paths) Serve(s *Server) {
+	s.Handle(MethodPing, RoleNode, ps.handlePing)
+	s.HandleConn(ALPNRelay, ps.serveRelay)
+}
+
+// Run probes the peers until ctx ends.
+func (ps *Paths) Run(ctx context.Context) {
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	watched := map[ident.Node]context.CancelFunc{}
+	tick := time.NewTicker(ps.cfg.Interval)
+	defer tick.Stop()
+	for {
+		peers := map[ident.Node]bool{}
+		for _, node := range ps.cfg.Peers() {
+			peers[node] = true
+			if watched[node] == nil {
+				p := ps.ensure(node)
+				wctx, stop := context.WithCancel(ctx)
+				watched[node] = stop
+				wg.Go(func() { ps.watch(wctx, p) })
+			}
+		}
+		for node, stop := range watched {
+			if !peers[node] {
+				stop()
+				delete(watched, node)
+				ps.mu.Lock()
+				delete(ps.mu.paths, node)
+				ps.mu.Unlock()
+			}
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick.C:
+		case <-ps.added:
+		}
+	}
+}
+
+// Path returns how node is reached now.
+func (ps *Paths) Path(node ident.Node) Path {
+	if p := ps.lookup(node); p != nil {
+		return p.get()
+	}
+	return Path{State: PathUnknown}
+}
+
+// Recheck asks for an early probe of node, after a sign that its path has changed. It does not block.
+func (ps *Paths) Recheck(node ident.Node) {
+	if p := ps.lookup(node); p != nil {
+		signal(p.recheck)
+	}
+}
+
+// Heard returns when a probe from node last arrived, or the zero time.
+func (ps *Paths) Heard(node ident.Node) time.Time {
+	p := ps.lookup(node)
+	if p == nil {
+		return time.Time{}
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.mu.heard
+}
+
+// Drop closes every connection that Dial made to node, and cancels the dials in progress. It does not block.
+func (ps *Paths) Drop(node ident.Node) {
+	p := ps.lookup(node)
+	if p == nil {
+		return
+	}
+	p.mu.Lock()
+	p.rerouteLocked()
+	conns := slices.Collect(maps.Keys(p.mu.conns))
+	p.mu.Unlock()
+	for _, c := range conns {
+		c.abort()
+	}
+	p.dropped.Store(true)
+	signal(p.recheck)
+}
+
+// rerouteLocked makes the dials in progress start over.
+func (p *path) rerouteLocked() {
+	p.mu.reroute()
+	p.mu.route, p.mu.reroute = context.WithCancel(context.Background())
+}
+
+func (ps *Paths) lookup(node ident.Node) *path {
+	if ps == nil {
+		return nil
+	}
+	ps.mu.RLock()
+	defer ps.mu.RUnlock()
+	return ps.mu.paths[node]
+}
+
+// ensure returns the path to node, and creates it if needed.
+func (ps *Paths) ensure(node ident.Node) *path {
+	ps.mu.Lock()
+	defer ps.mu.Unlock()
+	p := ps.mu.paths[node]
+	if p == nil {
+		p = &path{node: node, recheck: make(chan struct{}, 1)}
+		p.mu.Path = Path{State: PathUnknown, Since: time.Now()}
+		p.mu.route, p.mu.reroute = context.WithCancel(context.Background())
+		p.mu.conns = map[*Conn]struct{}{}
+		ps.mu.paths[node] = p
+		signal(ps.added)
+	}
+	return p
+}
+
+func (ps *Paths) all() []*path {
+	ps.mu.RLock()
+	defer ps.mu.RUnlock()
+	return slices.Collect(maps.Values(ps.mu.paths))
+}
+
+func (p *path) get() Path {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.mu.Path
+}
+
+// set records the result of a probe. If the peer answered, connections on other paths are closed, or
+// with drain only retired, so that the operations on them can finish.
+func (ps *Paths) set(p *path, to Path, drain bool) {
+	p.mu.Lock()
+	from := p.mu.Path
+	changed := from.State != to.State || from.Via != to.Via
+	if to.Since = from.Since; changed {
+		to.Since = time.Now()
+	}
+	p.mu.Path = to
+	if from.Via != to.Via {
+		p.rerouteLocked()
+	}
+	var others []*Conn
+	if changed && to.State != PathUnreachable {
+		for c := range p.mu.conns {
+			if c.via != to.Via {
+				others = append(others, c)
+			}
+		}
+	}
+	p.mu.Unlock()
+	for _, c := range others {
+		if drain {
+			c.retired.Store(true)
+		} else {
+			c.abort()
+		}
+	}
+	if changed && ps.cfg.OnChange != nil {
+		ps.cfg.OnChange(p.node, from, to)
+	}
+}
+
+func signal(c chan struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
+	}
+}

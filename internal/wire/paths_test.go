@@ -1,0 +1,339 @@
+package wire_test
+
+import (
+	"bytes"
+	"context"
+	"crypto/tls"
+	"fmt"
+	"net"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"objstore/internal/ident"
+	"objstore/internal/oerr"
+	"objstore/internal/testport"
+	"objstore/internal/wire"
+	"objstore/internal/wire/wiretest"
+)
+
+const (
+	probeInterval = 100 * time.Millisecond
+	methodEcho    = wire.MethodQuery
+)
+
+// The faults of a cable.
+const (
+	intact      int32 = iota
+	silent            // nothing passes
+	refusing          // new connections are closed, and nothing passes on the others
+	largeLostUp       // large writes of the caller do not pass
+	largeLostDown
+)
+
+// cable carries the connections that one node opens to another.
+type cable struct {
+	addr  string
+	fault atomic.Int32
+}
+
+func newCable(t *testing.T, to string) *cable {
+	l, err := net.Listen("tcp", testport.Reserve(t))
+	if err != nil {
+		t.Fatal(err)
+	}
+	c := &cable{addr: l.Addr().String()}
+	var wg sync.WaitGroup
+	wg.Go(func() {
+		for {
+			near, err := l.Accept()
+			if err != nil {
+				return
+			}
+			far, err := net.Dial("tcp", to)
+			if err != nil {
+				_ = near.Close()
+				continue
+			}
+			if c.fault.Load() == refusing {
+				_ = near.Close()
+			}
+			wg.Go(func() { c.carry(far, near, largeLostUp) })
+			wg.Go(func() { c.carry(near, far, largeLostDown) })
+		}
+	})
+	t.Cleanup(func() { _ = l.Close(); wg.Wait() })
+	return c
+}
+
+// carry copies one direction. After a loss nothing more passes, as in a TCP stream.
+func (c *cable) carry(dst, src net.Conn, largeLost int32) {
+	defer dst.Close()
+	defer src.Close()
+	buf := make([]byte, 64<<10)
+	for lost := false; ; {
+		n, err := src.Read(buf)
+		if err != nil {
+			return
+		}
+		fault := c.fault.Load()
+		if lost = lost || fault == silent || fault == refusing || fault == largeLost && n > 4000; !lost {
+			if _, err := dst.Write(buf[:n]); err != nil {
+				return
+			}
+		}
+	}
+}
+
+type meshNode struct {
+	server *wire.Server
+	client *wire.Client
+	paths  *wire.Paths
+	cables map[ident.Node]*cable // to the other nodes
+	addr   string
+	tls    *tls.Config
+}
+
+// newMesh connects nodes 1 to n, and waits until all paths are direct. The old nodes behave like a release
+// without relays.
+func newMesh(t *testing.T, n ident.Node, old ...ident.Node) map[ident.Node]*meshNode {
+	pki, mesh := wiretest.New(t), map[ident.Node]*meshNode{}
+	for id := ident.Node(1); id <= n; id++ {
+		s, err := wire.NewServer(wire.ServerConfig{Self: id, TLS: pki.Server(id), PeerOf: wiretest.PeerOf})
+		if err != nil {
+			t.Fatal(err)
+		}
+		s.Handle(methodEcho, wire.RoleNode, func(_ context.Context, from wire.Peer, req []byte) ([]byte, error) {
+			return append(slices.Clone(req), byte(from.Node)), nil
+		})
+		mesh[id] = &meshNode{server: s, addr: listen(t, s), cables: map[ident.Node]*cable{}, tls: pki.Client(id)}
+	}
+	for id, m := range mesh {
+		var peers []ident.Node
+		for other := range mesh {
+			if other != id {
+				peers, m.cables[other] = append(peers, other), newCable(t, mesh[other].addr)
+			}
+		}
+		resolve := func(to ident.Node) (string, bool) {
+			if c := m.cables[to]; c != nil {
+				return c.addr, true
+			}
+			return "", false
+		}
+		var err error
+		if m.paths, err = wire.NewPaths(wire.PathsConfig{Self: id, Peers: func() []ident.Node { return peers }, Resolve: resolve,
+			TLS: func(ident.Node, string) *tls.Config { return m.tls }, Interval: probeInterval}); err != nil {
+			t.Fatal(err)
+		}
+		if m.client, err = wire.NewClient(wire.ClientConfig{Self: id, Resolve: resolve, Paths: m.paths, PeerOf: wiretest.PeerOf,
+			TLS: func(ident.Node) *tls.Config { return m.tls }, DialTimeout: patience, TLSTimeout: patience, MaxBackoff: time.Millisecond}); err != nil {
+			t.Fatal(err)
+		}
+		if slices.Contains(old, id) {
+			m.server.Handle(wire.MethodPing, wire.RoleNode, func(context.Context, wire.Peer, []byte) ([]byte, error) { return nil, nil })
+		} else {
+			m.paths.Serve(m.server)
+		}
+	}
+	var running sync.WaitGroup
+	for _, m := range mesh {
+		running.Go(func() { m.paths.Run(t.Context()) })
+	}
+	t.Cleanup(func() {
+		running.Wait()
+		for _, m := range mesh {
+			_, _ = m.client.Close(), m.server.Close()
+		}
+	})
+	for _, m := range mesh {
+		for other := range m.cables {
+			m.await(t, other, wire.PathDirect, 0)
+		}
+	}
+	return mesh
+}
+
+func (m *meshNode) await(t *testing.T, to ident.Node, state wire.PathState, via ident.Node) {
+	t.Helper()
+	eventually(t, fmt.Sprintf("the path to node %d is %s, via %d", to, state, via), func() bool {
+		p := m.paths.Path(to)
+		return p.State == state && p.Via == via
+	})
+}
+
+// awaitEcho waits until node 2 answers a large call, and sees node 1 as the caller.
+func (m *meshNode) awaitEcho(t *testing.T) {
+	t.Helper()
+	req := bytes.Repeat([]byte("0123456"), 50_000)
+	var reply []byte
+	eventually(t, "node 2 answers", func() bool {
+		var err error
+		reply, err = m.client.Call(within(t, patience), 2, methodEcho, req)
+		return err == nil
+	})
+	if !bytes.Equal(reply, append(req, 1)) {
+		t.Fatalf("the reply has %d bytes and names node %d", len(reply), reply[len(reply)-1])
+	}
+}
+
+// holdCall starts a call from node 1 to node 2 whose handler waits for release.
+func holdCall(t *testing.T, mesh map[ident.Node]*meshNode) (release func() error) {
+	entered, proceed, result := make(chan struct{}), make(chan struct{}), make(chan error, 1)
+	mesh[2].server.Handle(wire.MethodAdmin, wire.RoleNode, func(ctx context.Context, _ wire.Peer, _ []byte) ([]byte, error) {
+		close(entered)
+		select {
+		case <-proceed:
+		case <-ctx.Done():
+		}
+		return nil, nil
+	})
+	ctx := within(t, patience)
+	go func() {
+		_, err := mesh[1].client.Call(ctx, 2, wire.MethodAdmin, nil)
+		result <- err
+	}()
+	select {
+	case <-entered:
+	case err := <-result:
+		t.Fatal(err)
+	}
+	return func() error { close(proceed); return <-result }
+}
+
+func TestABrokenLinkIsBypassedUntilItHeals(t *testing.T) {
+	for name, fault := range map[string]int32{"silent": silent, "refusing": refusing, "large requests": largeLostUp, "large replies": largeLostDown} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			mesh := newMesh(t, 3)
+			mesh[1].awaitEcho(t)
+			mesh[1].cables[2].fault.Store(fault)
+			mesh[1].await(t, 2, wire.PathRelayed, 3)
+			mesh[1].awaitEcho(t)
+
+			if _, err := mesh[1].paths.CallOnce(within(t, patience), 2, mesh[1].cables[2].addr, mesh[1].tls, wire.ALPNRPC, methodEcho, nil); err != nil {
+				t.Errorf("a call on its own connection: %v", err)
+			}
+
+			release := holdCall(t, mesh)
+			mesh[1].cables[2].fault.Store(intact)
+			mesh[1].await(t, 2, wire.PathDirect, 0)
+			mesh[1].awaitEcho(t)
+			if err := release(); err != nil {
+				t.Errorf("the return to the direct path broke a call: %v", err)
+			}
+			eventually(t, "the relay is idle", func() bool { return mesh[3].paths.Relaying() == 0 })
+		})
+	}
+}
+
+func TestACallOnADeadLinkFailsWhenARelayIsFound(t *testing.T) {
+	t.Parallel()
+	mesh := newMesh(t, 3)
+	release := holdCall(t, mesh)
+	mesh[1].cables[2].fault.Store(silent)
+	if err := release(); !oerr.Is(err, oerr.Unavailable) {
+		t.Errorf("got %v, expected Unavailable before the deadline", err)
+	}
+}
+
+func TestASecondRelayReplacesOneThatFails(t *testing.T) {
+	t.Parallel()
+	mesh := newMesh(t, 4)
+	mesh[1].cables[2].fault.Store(silent)
+	var first ident.Node
+	eventually(t, "a relay is found", func() bool { first = mesh[1].paths.Path(2).Via; return first != 0 })
+	mesh[1].awaitEcho(t)
+	mesh[first].cables[2].fault.Store(silent)
+	mesh[1].await(t, 2, wire.PathRelayed, 3+4-first)
+	mesh[1].awaitEcho(t)
+}
+
+func TestAnOlderReleaseIsReachedThroughARelayButIsNeverOne(t *testing.T) {
+	t.Parallel()
+	mesh := newMesh(t, 4, 2, 3)
+	mesh[1].cables[2].fault.Store(refusing)
+	mesh[1].await(t, 2, wire.PathRelayed, 4)
+	mesh[1].awaitEcho(t)
+	mesh[1].cables[4].fault.Store(refusing)
+	mesh[1].await(t, 2, wire.PathUnreachable, 0)
+	if n := mesh[3].server.Metrics().Ended[wire.ReasonProtocol]; n > 0 {
+		t.Errorf("the older node was asked to relay %d times", n)
+	}
+}
+
+func TestAPeerThatAnswersNoProbeKeepsItsConnections(t *testing.T) {
+	t.Parallel()
+	mesh := newMesh(t, 3)
+	release := holdCall(t, mesh)
+	mesh[2].server.Handle(wire.MethodPing, wire.RoleNode, func(ctx context.Context, _ wire.Peer, _ []byte) ([]byte, error) {
+		<-ctx.Done() // as in a paused process
+		return nil, ctx.Err()
+	})
+	mesh[1].await(t, 2, wire.PathUnreachable, 0)
+	mesh[2].paths.Serve(mesh[2].server)
+	eventually(t, "node 2 answers again", func() bool { return mesh[1].paths.Path(2).State != wire.PathUnreachable })
+	if err := release(); err != nil {
+		t.Error(err)
+	}
+}
+
+func TestNobodyIsAskedToRelayToADeadNode(t *testing.T) {
+	t.Parallel()
+	mesh := newMesh(t, 3)
+	if err := mesh[2].server.Close(); err != nil {
+		t.Fatal(err)
+	}
+	mesh[1].await(t, 2, wire.PathUnreachable, 0)
+	mesh[3].await(t, 2, wire.PathUnreachable, 0)
+	awaitProbes := func(n uint64) {
+		probes := func() uint64 { return mesh[3].server.Metrics().Methods[wire.MethodPing].Calls }
+		end := probes() + n
+		eventually(t, "node 1 probes node 3", func() bool { return probes() >= end })
+	}
+	awaitProbes(3) // node 1 has the new report
+	before := mesh[3].server.Metrics().Accepted
+	const rounds = 10
+	awaitProbes(rounds)
+	if n := mesh[3].server.Metrics().Accepted - before; n >= rounds/2 { // a late probe also opens a connection
+		t.Errorf("node 3 accepted %d connections in %d rounds", n, rounds)
+	}
+}
+
+func TestARelayConnectsOnlyToAnotherMemberThatItReachesDirectly(t *testing.T) {
+	t.Parallel()
+	mesh := newMesh(t, 4)
+	mesh[3].cables[4].fault.Store(refusing)
+	eventually(t, "node 3 needs a relay itself", func() bool { return mesh[3].paths.Path(4).State == wire.PathRelayed })
+	for target, want := range map[ident.Node]bool{0: false, 1: false, 2: true, 3: false, 4: false, 99: false} {
+		c, err := mesh[1].paths.DialRelay(t.Context(), 3, target, patience)
+		if err == nil {
+			_ = c.Close()
+		}
+		if want && err != nil || !want && !oerr.Is(err, oerr.Unavailable) {
+			t.Errorf("node %d: %v", target, err)
+		}
+	}
+}
+
+func TestDropEndsTheCallsToANode(t *testing.T) {
+	t.Parallel()
+	mesh := newMesh(t, 2)
+	release := holdCall(t, mesh)
+	mesh[1].paths.Drop(2)
+	if err := release(); !oerr.Is(err, oerr.Unavailable) {
+		t.Errorf("got %v, expected Unavailable", err)
+	}
+	mesh[1].awaitEcho(t)
+}
+
+func TestANodeThatCannotBeReachedIsStillHeard(t *testing.T) {
+	t.Parallel()
+	mesh := newMesh(t, 2)
+	mesh[1].cables[2].fault.Store(refusing)
+	mesh[1].await(t, 2, wire.PathUnreachable, 0)
+	since := mesh[1].paths.Path(2).Since
+	eventually(t, "a probe from node 2 arrives", func() bool { return mesh[1].paths.Heard(2).After(since) })
+}

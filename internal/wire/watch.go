@@ -1,0 +1,199 @@
+package wire
+
+import (
+	"context"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"objstore/internal/ident"
+	"objstore/internal/oerr"
+)
+
+// maxRelaysTried bounds the relays that one search asks. They are chosen at random, which spreads the load.
+const maxRelaysTried = 2
+
+// healProbeTimeout limits a direct probe of a relayed peer, during which the relay is not probed.
+const healProbeTimeout = 2 * time.Second
+
+// watcher keeps the path to one peer up to date. It belongs to one goroutine.
+type watcher struct {
+	ps          *Paths
+	p           *path
+	current     *probe    // on the path in use
+	directSince time.Time // while relayed: the start of an unbroken run of direct answers
+}
+
+// watch probes one peer until ctx ends.
+func (ps *Paths) watch(ctx context.Context, p *path) {
+	w := &watcher{ps: ps, p: p, current: &probe{}}
+	defer func() { w.current.close() }()
+	for ctx.Err() == nil {
+		began := time.Now()
+		w.check(ctx)
+		interval := ps.cfg.Interval
+		if w.current.via == 0 {
+			interval = max(interval, interval*time.Duration(len(ps.all()))/probesPerInterval)
+		}
+		due := time.NewTimer(interval - time.Since(began))
+		select {
+		case <-ctx.Done():
+		case <-due.C:
+		case <-p.recheck:
+		}
+		due.Stop()
+		if rest := ps.cfg.Interval/4 - time.Since(began); rest > 0 { // bounds the rate of rechecks
+			select {
+			case <-ctx.Done():
+			case <-time.After(rest):
+			}
+		}
+	}
+}
+
+// check finds a working path and publishes it.
+func (w *watcher) check(ctx context.Context) {
+	if w.p.dropped.Swap(false) {
+		w.current.close()
+	}
+	before := w.current.via
+	found, whyNotDirect := w.search(ctx)
+	if w.current = found; found == nil {
+		w.current = &probe{}
+	}
+	if before == 0 || w.current.via != before {
+		w.directSince = time.Time{}
+	} else if whyNotDirect = w.tryDirect(ctx); whyNotDirect == nil && w.current.via == 0 {
+		w.ps.set(w.p, Path{State: PathDirect}, true)
+		return
+	}
+	to := Path{State: PathRelayed, Via: w.current.via}
+	switch {
+	case ctx.Err() != nil:
+		return
+	case found == nil:
+		to.State = PathUnreachable
+	case found.via == 0:
+		to.State, whyNotDirect = PathDirect, nil
+	}
+	if whyNotDirect != nil {
+		to.Why = oerr.Message(whyNotDirect)
+	}
+	w.ps.set(w.p, to, false)
+}
+
+// tryDirect probes the direct path while a relay works. It makes that probe the current one when the path
+// has worked for two intervals, so a flapping link stays relayed.
+func (w *watcher) tryDirect(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, healProbeTimeout)
+	defer cancel()
+	direct := &probe{}
+	if err := w.ps.ping(ctx, w.p, direct); err != nil {
+		w.directSince = time.Time{}
+		return err
+	}
+	if w.directSince.IsZero() {
+		w.directSince = time.Now()
+	}
+	if time.Since(w.directSince) >= 2*w.ps.cfg.Interval {
+		w.current, direct = direct, w.current
+	}
+	direct.close()
+	return nil
+}
+
+// race is the concurrent pings of one search.
+type race struct {
+	ps      *Paths
+	p       *path
+	ctx     context.Context
+	results chan raceResult
+	running int
+	redial  bool         // a new direct connection was tried
+	relays  []ident.Node // asked on a new connection
+}
+
+type raceResult struct {
+	probe *probe
+	took  time.Duration
+	err   error
+}
+
+func (r *race) start(pr *probe) {
+	r.running++
+	r.redial = r.redial || pr.via == 0 && pr.conn == nil
+	go func() {
+		began := time.Now()
+		err := r.ps.ping(r.ctx, r.p, pr)
+		r.results <- raceResult{pr, time.Since(began), err}
+	}()
+}
+
+// widen tries the paths that have not been tried yet.
+func (r *race) widen() {
+	if r.ctx.Err() != nil {
+		return
+	}
+	if !r.redial {
+		r.start(&probe{})
+	}
+	relays := r.ps.relaysTo(r.p.node)
+	rand.Shuffle(len(relays), func(i, j int) { relays[i], relays[j] = relays[j], relays[i] })
+	for _, via := range relays {
+		if len(r.relays) < maxRelaysTried && !slices.Contains(r.relays, via) {
+			r.relays = append(r.relays, via)
+			r.start(&probe{via: via})
+		}
+	}
+}
+
+// search returns a probe that the peer answered, or nil, and closes all others.
+//
+// Usually the current probe answers. If it fails or is late, a new direct connection and some relays are
+// tried as well. The current and the direct path win at once. Another relay wins only if they are still
+// silent a while after its answer, which proves that the peer is running and the fault is in the link.
+func (w *watcher) search(ctx context.Context) (found *probe, whyNotDirect error) {
+	late := w.ps.cfg.Interval / 2
+	ctx, cancel := context.WithTimeout(ctx, late+max(w.ps.cfg.DialTimeout, DefaultTLSTimeout))
+	r := &race{ps: w.ps, p: w.p, ctx: ctx, results: make(chan raceResult)}
+	defer func() {
+		cancel()
+		for ; r.running > 0; r.running-- {
+			(<-r.results).probe.close()
+		}
+	}()
+	whyNotDirect = oerr.Errorf("wire.probe", oerr.Unavailable, "no answer")
+	tick := time.NewTicker(late)
+	defer tick.Stop()
+	var graceOver <-chan time.Time
+	for r.start(w.current); r.running > 0; {
+		select {
+		case <-tick.C:
+			if found == nil {
+				r.widen()
+			}
+		case <-graceOver:
+			return found, whyNotDirect
+		case res := <-r.results:
+			r.running--
+			switch via := res.probe.via; {
+			case res.err != nil:
+				if via == 0 {
+					whyNotDirect = res.err
+				}
+				if found == nil {
+					r.widen()
+				}
+			case via == 0 || res.probe == w.current:
+				found.close()
+				return res.probe, whyNotDirect
+			case found == nil:
+				found, graceOver = res.probe, time.After(max(late, 2*res.took))
+				r.start(&probe{}) // the peer may have started after the last direct attempt
+			default:
+				res.probe.close()
+			}
+		}
+	}
+	return found, whyNotDirect
+}
