@@ -45,7 +45,7 @@ func LockFolder(dir string) (*FolderLock, error) {
 	if err := f.Truncate(0); err == nil {
 		_, err = fmt.Fprintln(f, os.Getpid())
 	}
-	if err != nil {
+	if err != nil && !errors.Is(err, unix.ENOSPC) && !errors.Is(err, unix.EDQUOT) { // the process ID is only a hint
 		f.Close()
 		return nil, oerr.Errorf(op, oerr.Internal, "write %s: %w", path, err)
 	}

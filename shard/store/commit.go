@@ -149,7 +149,7 @@ func (c *committer) batch(ops []logOp) {
 		}
 	}
 	// Puts may go to two segments; what follows a failure fails with it.
-	var err error
+	err := d.index.admit()
 	for err == nil && len(puts)+len(dels) > 0 {
 		if cause := d.fenceCause(); cause != nil {
 			err = oerr.E("store.commit", oerr.DriveFenced, cause)

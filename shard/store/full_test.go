@@ -7,6 +7,8 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/cockroachdb/pebble/v2"
+
 	"objstore/internal/oerr"
 	"objstore/shard"
 )
@@ -116,4 +118,42 @@ func TestAHoleThatCouldNotBePunchedIsTriedAgain(t *testing.T) {
 	})
 	must(t, r.Delete(testCtx(t), []shard.Ref{spec.Ref})[0])
 	eventually(t, "the hole is punched", func() bool { return r.Metrics()[0].PunchedBytes > 0 })
+}
+
+func TestADriveWithoutInodesIsFull(t *testing.T) {
+	dir := mount(t, "none", "tmpfs", "size=64m,nr_inodes=400", 0)
+	r := newRig(t, 1, func(c *Config) { c.Drives[0].Path, c.Drives[0].Reserve = dir, 1<<20 })
+	foreign, err := os.MkdirTemp(dir, "")
+	for err == nil {
+		_, err = os.MkdirTemp(foreign, "")
+	}
+	r.byID(1).space.refresh()
+	if s := r.Status()[0]; s.State != "full" {
+		t.Fatalf("%+v", s)
+	}
+	must(t, os.RemoveAll(foreign))
+	r.mustPut(specOf(1, shard.SegmentLimit))
+}
+
+// Pebble blocks writes when too many memtables wait for a flush, and the drive would be fenced as hanging.
+func TestAnIndexThatCannotFlushRefusesWritesInsteadOfBlocking(t *testing.T) {
+	dir := mount(t, "none", "tmpfs", "size=64m", 0)
+	r := newRig(t, 1, func(c *Config) { c.Drives[0].Path = dir })
+	spec := specOf(1, 4096)
+	r.mustPut(spec)
+	x, foreign := r.byID(1).index, takeAllSpace(t, dir)
+	for range 100 {
+		if err := x.flush(); !isNoSpace(err) {
+			t.Fatalf("a flush without space: %v", err)
+		}
+	}
+	must(t, x.admit())
+	for x.admit() == nil {
+		must(t, x.db.Set([]byte(keyClean), make([]byte, 64<<10), pebble.NoSync))
+	}
+	must(t, x.db.Delete([]byte(keyClean), pebble.NoSync))
+	wantKind(t, r.Delete(testCtx(t), []shard.Ref{spec.Ref})[0], oerr.DriveFull)
+	must(t, os.Remove(foreign))
+	eventually(t, "the delete succeeds", func() bool { return r.Delete(testCtx(t), []shard.Ref{spec.Ref})[0] == nil })
+	must(t, r.Liftable(1))
 }

@@ -29,6 +29,8 @@ type index struct {
 	noRoom   chan error            // holds one: there was no room or no descriptor for a table
 	onBroken func(error)
 	inUse    atomic.Bool // openIndex has succeeded: onBroken is called from here on
+
+	unflushable atomic.Pointer[error] // the lack of space for which the last flush failed
 }
 
 type counts struct{ shards, bytes int64 }
@@ -207,6 +209,9 @@ func (x *index) shards(after *rowKey, f func(rowKey, row) bool) error {
 // flush makes everything applied so far durable. Pebble tries a failed flush again and again; this returns at the first
 // failure, also when that is for want of room.
 func (x *index) flush() error {
+	if err := x.unflushable.Load(); err != nil { // each call would queue another memtable, until writes block
+		return fmt.Errorf("index: %w", *err)
+	}
 	select {
 	case <-x.noRoom: // of an earlier one
 	default:
@@ -223,6 +228,24 @@ func (x *index) flush() error {
 	case err := <-x.noRoom:
 		return fmt.Errorf("index: %w", err)
 	}
+}
+
+// flushEnded notes whether flushes fail for lack of space.
+func (x *index) flushEnded(info pebble.FlushInfo) {
+	if isNoSpace(info.Err) {
+		x.unflushable.Store(&info.Err)
+	} else {
+		x.unflushable.Store(nil)
+	}
+}
+
+// admit returns DriveFull if Pebble would soon block a write, because its memtables cannot be flushed. A blocked write
+// looks like a drive that hangs, which would be fenced.
+func (x *index) admit() error {
+	if err := x.unflushable.Load(); err != nil && x.db.Metrics().MemTable.Size >= 3*indexTableBytes {
+		return oerr.E("store.index", oerr.DriveFull, *err)
+	}
+	return nil
 }
 
 // setClean marks, durably, that nothing has to be scanned at the next open; clearClean takes that back.

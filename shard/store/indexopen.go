@@ -107,7 +107,7 @@ func (x *index) open(o owner, cacheBytes int64) (fresh bool, err error) {
 		FormatMajorVersion:          pebble.FormatValueSeparation, // pinned: a format upgrade is irreversible
 		CompactionConcurrencyRange:  func() (int, int) { return 1, 1 },
 		Logger:                      indexLogger{x},
-		EventListener:               &pebble.EventListener{BackgroundError: x.background},
+		EventListener:               &pebble.EventListener{BackgroundError: x.background, FlushEnd: x.flushEnded},
 	}
 	opts.Experimental.FileCacheShards = 4 // the default, one per core, would leave few open files to each
 	// A shard is in one level at most, so filters save a block read in each of the others. The last level has none:

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"syscall"
 
 	"objstore/internal/oerr"
 	"objstore/shard"
@@ -59,7 +60,7 @@ func (d *drive) open() error {
 // openError names the drive in an error of load.
 func (d *drive) openError(err error) error {
 	if isNoSpace(err) { // full, not broken
-		err = oerr.E("store.open", oerr.InvalidArgument, fmt.Errorf("make room, then start again: %w", err))
+		err = oerr.E("store.open", oerr.InvalidArgument, fmt.Errorf("make room: %w", err))
 	}
 	return fmt.Errorf("drive %d at %s: %w", d.cfg.ID, d.cfg.Path, err)
 }
@@ -129,7 +130,7 @@ func (d *drive) makeRoom() error {
 			return err
 		}
 		if given {
-			return oerr.Errorf("store.open", oerr.InvalidArgument, "%d bytes are free, at least %d are needed to open it: make room, then start again", use.Free, need)
+			return fmt.Errorf("%d bytes are usable, at least %d bytes and %d inodes are needed to open it: %w", use.Free, need, minFreeInodes, syscall.ENOSPC)
 		}
 		if err := d.fs.Remove(ballastPath(d.cfg.Path)); err != nil && !isNotExist(err) {
 			return err

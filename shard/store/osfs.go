@@ -93,10 +93,17 @@ func (osFS) SyncDir(path string) error {
 	return pathErr("close", path, unix.Close(fd))
 }
 
+// minFreeInodes is how many inodes a drive needs for its free bytes to count. The last ones are for the files of the
+// index and the metadata, as the reserve is.
+const minFreeInodes = 64
+
 func (osFS) Statfs(path string) (Usage, error) {
 	var st unix.Statfs_t
 	if err := retry(func() error { return unix.Statfs(path, &st) }); err != nil {
 		return Usage{}, pathErr("statfs", path, err)
+	}
+	if st.Files > 0 && st.Ffree < minFreeInodes { // a file system without an inode limit reports none
+		st.Bavail = 0
 	}
 	return Usage{Total: st.Blocks * uint64(st.Bsize), Free: st.Bavail * uint64(st.Bsize)}, nil
 }

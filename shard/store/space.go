@@ -6,6 +6,7 @@ import (
 	"syscall"
 	"time"
 
+	"objstore/internal/ident"
 	"objstore/internal/oerr"
 )
 
@@ -116,4 +117,18 @@ func makeBallast(fs FS, drive string, size int64) error {
 		fs.Remove(ballastPath(drive)) // half a ballast is none
 	}
 	return err
+}
+
+// RestoreBallast allocates a drive's ballast if it was released, unless that would take from the reserve.
+func (s *Store) RestoreBallast(drive ident.Drive) error {
+	const op = "store.ballast"
+	d, err := s.drive(op, drive)
+	if err != nil {
+		return err
+	}
+	defer d.leave()
+	if err := d.admitWrite(op); err != nil {
+		return err
+	}
+	return oerr.Wrap(op, d.remakeBallast())
 }

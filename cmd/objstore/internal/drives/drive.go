@@ -37,6 +37,7 @@ type drive struct {
 	done      chan struct{} // closed when the goroutine has closed the drive
 	published atomic.Pointer[state]
 	format    atomic.Uint32 // of the identity file
+	unshared  atomic.Bool   // the folder had no space for a shared state file
 
 	state
 	metaFailure *atomic.Pointer[error] // set by the open host; each host gets a new one
@@ -113,6 +114,9 @@ func (d *drive) step() time.Duration {
 	}
 	d.publish()
 	d.logFault()
+	if d.Lock != nil && d.broken() == nil && d.unshared.Swap(false) {
+		d.writeShared()
+	}
 	pending, err := d.follow()
 	d.publish()
 	if err != nil && d.ctx.Err() == nil {
@@ -121,7 +125,7 @@ func (d *drive) step() time.Duration {
 	switch {
 	case pending || err != nil:
 		return busyInterval
-	case d.unavailable() != nil, d.shardsOpen && d.shardErr != nil:
+	case d.unavailable() != nil, d.shardsOpen && d.shardErr != nil, d.unshared.Load():
 		return reopenInterval
 	}
 	return idleInterval
@@ -242,6 +246,7 @@ func (d *drive) noticeFailures() {
 		_ = d.close(cause) // the folder is gone, so there is nothing to save
 		d.Err = oerr.Errorf("drives.watch", oerr.Unavailable, "%s", oerr.StripOps(oerr.Message(cause)))
 	}
+	d.closeFullShards()
 	if !d.metaOpen || d.metaFailure.Load() == nil {
 		return
 	}

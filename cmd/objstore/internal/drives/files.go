@@ -7,10 +7,12 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"objstore/cluster"
 	"objstore/cmd/objstore/internal/folder"
+	"objstore/cmd/objstore/internal/retry"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 )
@@ -69,9 +71,25 @@ func (m *Manager) Share(ctx context.Context, name string, value any) error {
 	return m.save(ctx, name)
 }
 
-// save writes the newest value of a shared file.
+// save writes the newest value of a shared file. A full folder gets it later, and is an error only if no other has it.
 func (m *Manager) save(ctx context.Context, name string) error {
-	return m.Each(ctx, func(dir string) error { return folder.WriteState(dir, name, m.shared()[name]) })
+	var saved atomic.Bool
+	var full atomic.Pointer[error]
+	err := m.each(func(d *drive) error {
+		err := d.writeFile(ctx, func() error { return folder.WriteState(d.dir, name, m.shared()[name]) })
+		if noSpace(err) {
+			full.Store(&err)
+			d.unshared.Store(true)
+			retry.Signal(d.wake)
+			return nil
+		}
+		saved.CompareAndSwap(false, err == nil)
+		return err
+	})
+	if cause := full.Load(); cause != nil && !saved.Load() {
+		return errors.Join(err, *cause)
+	}
+	return err
 }
 
 func (m *Manager) shared() map[string]any {
@@ -80,7 +98,7 @@ func (m *Manager) shared() map[string]any {
 	return maps.Clone(m.mu.shared)
 }
 
-// writeShared brings the shared files of a newly opened folder up to date.
+// writeShared brings the shared files of a newly opened or formerly full folder up to date.
 func (d *drive) writeShared() {
 	d.publish() // from here on, Share includes this folder
 	err := d.writeFile(d.ctx, func() error {
@@ -90,7 +108,9 @@ func (d *drive) writeShared() {
 		}
 		return errors.Join(errs...)
 	})
-	if err != nil && d.ctx.Err() == nil {
+	if noSpace(err) {
+		d.unshared.Store(true)
+	} else if err != nil && d.ctx.Err() == nil {
 		d.m.cfg.Log.Warn("could not update the state files in a data folder", "folder", d.dir, "error", err)
 	}
 }

@@ -114,7 +114,8 @@ func New(cfg Config, entries []folder.Entry) *Manager {
 }
 
 // Start opens all drives in parallel. It waits for them until ctx ends; slower drives join when they are ready. It returns an
-// error if a drive needs a newer binary, or if no drive opened for a reason that the operator can fix.
+// error if a drive needs a newer binary, or if no drive opened for a reason that the operator can fix. A lack of
+// space is no such reason: the node serves as a gateway until there is room.
 func (m *Manager) Start(ctx context.Context) error {
 	all := m.all()
 	for _, d := range all {
@@ -132,7 +133,7 @@ func (m *Manager) Start(ctx context.Context) error {
 		if oerr.Is(err, oerr.NotImplemented) || oerr.Exhausted(err) {
 			return err
 		}
-		if err != nil && !s.metaOpen {
+		if err != nil && !s.metaOpen && !noSpace(err) {
 			fixable = append(fixable, err)
 		}
 	}
@@ -198,7 +199,7 @@ func (m *Manager) find(id ident.Drive) *drive {
 
 // watch tracks the free space of all drives and notices the failures of the shard store.
 func (m *Manager) watch() {
-	released := map[ident.Drive]ident.Incarnation{}
+	ballasts := map[ident.Drive]ballast{}
 	stuck := map[ident.Drive]bool{}
 	for {
 		for _, d := range m.all() {
@@ -214,13 +215,7 @@ func (m *Manager) watch() {
 			if s.Capacity == 0 { // the file system did not answer, which does not mean that it is full
 				continue
 			}
-			if !m.cfg.Metadata.SetFree(s.Drive, s.Free, s.Reserve) || released[s.Drive] == s.Incarnation {
-				continue
-			}
-			released[s.Drive] = s.Incarnation // the next start allocates it again
-			err := m.cfg.Shards.ReleaseBallast(s.Drive)
-			m.cfg.Event("ballast_released")
-			m.cfg.Log.Warn("a drive is completely full: its ballast file was released so that deletes can continue", "drive", s.Drive, "free", s.Free, "error", err)
+			ballasts[s.Drive] = m.trackSpace(s, ballasts[s.Drive])
 		}
 		if !retry.Wait(m.ctx, m.cfg.Shards.fenced, watchInterval) {
 			return

@@ -33,7 +33,8 @@ type rig struct {
 	folder   folder.Folder
 	settings *config.Settings
 	hosts    *replicas.Hosts
-	shared   bool // --allow-shared-device
+	shared   bool     // --allow-shared-device
+	fs       store.FS // under the shard store; nil is the operating system's
 
 	mu       sync.Mutex
 	view     *cluster.View
@@ -96,6 +97,11 @@ func (r *rig) startWith(entries []folder.Entry) (stop func()) {
 	log, ignore := slog.New(slog.DiscardHandler), func(string) {}
 	shards, err := OpenShards(r.folder.ClusterID, r.settings, 1)
 	r.must(err)
+	if r.fs != nil {
+		r.must(shards.Close())
+		shards.Store, err = store.Open(store.Config{Cluster: r.folder.ClusterID, FS: r.fs})
+		r.must(err)
+	}
 	hosts := replicas.New(replicas.Config{Self: 1, Settings: r.settings, Drives: 1, OpenFiles: 1024, Caller: r,
 		OnView: func(*cluster.View) {}, OnStopped: func() {}, Event: ignore, Log: log})
 	m := New(Config{Cluster: r.folder.ClusterID, Self: 1, StartID: ident.New(), Settings: r.settings, Shards: shards, Metadata: hosts,

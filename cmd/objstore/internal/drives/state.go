@@ -31,10 +31,12 @@ func fixable(err error) bool {
 	case oerr.InvalidArgument, oerr.Busy, oerr.NotImplemented, oerr.WrongIncarnation:
 		return true
 	default:
-		return errors.Is(err, folder.ErrUnformatted) || errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) ||
-			errors.Is(err, fs.ErrPermission) || oerr.Exhausted(err)
+		return errors.Is(err, folder.ErrUnformatted) || noSpace(err) || errors.Is(err, fs.ErrPermission) || oerr.Exhausted(err)
 	}
 }
+
+// noSpace reports whether an error is a lack of free bytes or inodes.
+func noSpace(err error) bool { return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) }
 
 // obsolete reports whether the cluster has given this folder's drive to another folder.
 func (s *state) obsolete() bool { return oerr.Is(s.Err, oerr.WrongIncarnation) }

@@ -207,5 +207,8 @@ func (c *Changer) create(ctx context.Context, g ident.Group, id uint64) error {
 			return err
 		}
 	}
+	if g != 0 && !c.hosts.room(d.folder.Drive).takesReplica(d.used(g, 1), time.Now()) {
+		return oerr.Errorf(op, oerr.DriveFull, "drive %d has no room for a replica of group %d", d.folder.Drive, g)
+	}
 	return d.create(ctx, g, id, nil)
 }

@@ -2,7 +2,8 @@
 //
 // Hosts is the table of open hosts (hosts.go), their messages (send.go) and the creation of replicas (create.go). Keeper makes
 // the replicas follow the cluster map (keeper.go, balance.go). Changer carries out the controller's membership changes. Mirror
-// supplies the cluster map while no local replica can. Exported methods are safe for concurrent use.
+// supplies the cluster map while no local replica can. room.go has the rules for full drives. Exported
+// methods are safe for concurrent use.
 package replicas
 
 import (
@@ -58,6 +59,7 @@ type Hosts struct {
 	table   atomic.Pointer[table]
 	tableMu sync.Mutex    // serializes changes of table and sharing
 	sharing []ident.Drive // the drives that use cache, at most cfg.Drives
+	rooms   sync.Map      // *metadataRoom by ident.Drive
 
 	rangeHashes atomic.Bool // the cluster has reached format.RangeHashes
 }
@@ -74,7 +76,6 @@ type driveHost struct {
 	*host.Host
 	folder   folder.Folder
 	damaged  bool
-	room     *metadataRoom
 	creating chan struct{}                          // holds a token while a replica is created
 	created  atomic.Pointer[map[ident.Group]uint64] // the content of folder.ReplicasFile; readers never wait for the drive
 }
@@ -124,8 +125,7 @@ func (h *Hosts) OpenDrive(f folder.Folder, damaged bool, failed func(error)) err
 }
 
 func (h *Hosts) open(f folder.Folder, damaged bool, failed func(error)) (*driveHost, error) {
-	d := &driveHost{folder: f, damaged: damaged, room: &metadataRoom{}, creating: make(chan struct{}, 1)}
-	d.room.takes.Store(int32(metadata.GrowsBody))
+	d := &driveHost{folder: f, damaged: damaged, creating: make(chan struct{}, 1)}
 	var created map[ident.Group]uint64
 	if err := folder.ReadState(f.Dir, folder.ReplicasFile, &created); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
@@ -154,7 +154,7 @@ func (h *Hosts) open(f folder.Folder, damaged bool, failed func(error)) (*driveH
 			}
 			return h.machine
 		},
-		Sender: sender{h}, Full: d.room.full, Admit: d.room.admit, Fatal: failed, Cache: cache, Limits: limits,
+		Sender: sender{h}, Full: h.room(f.Drive).full, Admit: admit, Fatal: failed, Cache: cache, Limits: limits,
 		OnEvent: func(e host.Event) { h.logEvent(f.Drive, e) },
 	})
 	if err != nil {

@@ -54,7 +54,7 @@ func (k *Keeper) Run(ctx context.Context) {
 		v := k.source.View()
 		err := k.createFounders(ctx, v)
 		pending, dropErr := k.dropRemoved(ctx, v, time.Now())
-		err = errors.Join(err, dropErr)
+		err = errors.Join(err, dropErr, k.leaveFullDrives(ctx, v, time.Now()))
 		switch d, _ := k.hosts.find(func(s *host.GroupStatus) bool { return s.Group == 0 }); {
 		case d != nil:
 			without = time.Time{}
@@ -63,7 +63,7 @@ func (k *Keeper) Run(ctx context.Context) {
 		case time.Since(without) >= 2*keeperRetry:
 			err = errors.Join(err, k.offerConfigReplica(ctx, v))
 		}
-		next := keeperIdle
+		next := min(keeperIdle, cmp.Or(k.hosts.cfg.Settings.RebuildAfter, keeperIdle))
 		if err != nil || pending || !without.IsZero() {
 			next = keeperRetry
 		}
