@@ -67,10 +67,12 @@ func newEngine(cfg Config, ports *ports, s *storage) (*object.Engine, error) {
 			cfg.Log.Warn("object", "event", e.Kind.String(), "blob", e.Blob, "shard", e.Index, "drive", e.Drive, "error", e.Err)
 		}
 	}
+	hint := s.liveness()
+	responsive := func(id ident.Node) bool { return hint.Alive(id) && !s.router.Silent(id) }
 	return object.New(object.Config{Node: s.id.Node.ID, StartID: s.id.Node.StartID, MaxInline: inline, GraceMin: set.PutGrace, HedgeMin: set.HedgeAfter,
 		MetadataTimeout: set.RetryDeadline + 2*time.Second, MaxStreams: transport.MaxStreamedUploads},
 		object.Deps{Router: s.router, Cluster: s.group0, Dialer: s.meteredDialer(ports), Buckets: buckets{s.bucketDeps()},
-			Pool: s.transport.ObjectPool(), Alive: s.member.Alive, CountShard: ports.metrics.CountShard, OnEvent: onEvent})
+			Pool: s.transport.ObjectPool(), Alive: responsive, CountShard: ports.metrics.CountShard, OnEvent: onEvent})
 }
 
 func newRepair(cfg Config, ports *ports, s *storage, engine *object.Engine, cursors *repair.FileCursors) *repair.Worker {
@@ -78,10 +80,10 @@ func newRepair(cfg Config, ports *ports, s *storage, engine *object.Engine, curs
 	w := repair.New(repair.Config{Self: s.id.Node.ID, Concurrency: set.RepairConcurrency, CommitAge: set.RepairAge, GarbageGrace: set.GarbageGrace,
 		VerifyInterval: set.VerifyInterval, VerifyRate: set.VerifyRateBytes, MoveRate: set.MoveRateBytes,
 		LifecycleInterval: set.LifecycleInterval, LifecycleDay: set.LifecycleDay},
-		repair.Deps{Router: s.router, Source: s.group0, Dialer: s.meteredDialer(ports), Pool: s.transport.RepairPool(), Alive: s.member.Alive,
+		repair.Deps{Router: s.router, Source: s.group0, Dialer: s.meteredDialer(ports), Pool: s.transport.RepairPool(), Alive: s.liveness().Alive,
 			Leads: s.hosts.Leads, Disowned: s.transport.Disowned, Count: ports.metrics.CountShard, Peers: s.transport.Client(), Cursors: cursors,
 			FenceDeletes: s.shards.FenceDeletes, ClientsIdle: ports.metrics.S3Idle,
-			Liveness:   s.member.Liveness,
+			Liveness:   s.liveness().Running,
 			SpaceShort: func() bool { return engine.SawFullDrive() || repair.LowOnSpace(s.shards.Status()) },
 			Event: func(kind, detail string) {
 				ports.metrics.Event(kind)
@@ -93,7 +95,7 @@ func newRepair(cfg Config, ports *ports, s *storage, engine *object.Engine, curs
 
 func newController(cfg Config, ports *ports, s *storage) (*cluster.Controller, error) {
 	return cluster.NewController(cluster.ControllerConfig{BucketDeps: s.bucketDeps(), Replicas: s.changer, Lister: spanLister{s.router},
-		Leading: s.hosts.LeadsConfig, Alive: s.member.Alive, GroupCount: cfg.Settings.MetaGroups, Interval: controllerInterval,
+		Leading: s.hosts.LeadsConfig, Alive: s.liveness().Alive, GroupCount: cfg.Settings.MetaGroups, Interval: controllerInterval,
 		OnEvent: func(e cluster.Event) {
 			ports.metrics.Event("controller_" + e.Duty)
 			if e.Err != nil {

@@ -85,8 +85,10 @@ func (p *process) openStorage(ctx context.Context, ports *ports, o *owner) (*sto
 	caller := s.transport.Client()
 	s.hosts = replicas.New(replicas.Config{Self: self, Settings: cfg.Settings, Drives: count, OpenFiles: ports.openFiles, Caller: caller,
 		OnView: func(v *cluster.View) { s.publish(ports, v) }, OnStopped: func() { s.drives.Wake() }, Event: ports.metrics.Event, Log: cfg.Log})
-	s.group0 = router.NewGroup0(router.Group0Deps{Self: self, Caller: caller, Replicas: s.hosts.Of}, o.InitialView())
-	s.router = router.New(router.Deps{Self: self, Source: s.group0, Replicas: s.hosts.Of, Caller: caller, Window: cfg.Settings.RetryDeadline})
+	followed := func() { ports.metrics.Event("leader_followed") }
+	s.group0 = router.NewGroup0(router.Group0Deps{Self: self, Caller: caller, Replicas: s.hosts.Of, OnFollow: followed}, o.InitialView())
+	s.router = router.New(router.Deps{Self: self, Source: s.group0, Replicas: s.hosts.Of, Caller: caller, Window: cfg.Settings.RetryDeadline,
+		OnFollow: followed})
 	s.changer = replicas.NewChanger(s.hosts, s.group0)
 	s.keeper = replicas.NewKeeper(s.hosts, s.group0, s.changer)
 	s.drives = drives.New(drives.Config{Cluster: o.Credentials.Cluster, Self: self, StartID: o.Node.StartID, AllowSharedDevice: cfg.AllowSharedDevice,
