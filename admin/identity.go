@@ -9,29 +9,50 @@ import (
 	"strings"
 	"time"
 
-	"objstore/internal/iam"
+	"objstore/internal/iam/iamapi"
 	"objstore/internal/oerr"
 )
 
 // The documents of the routes for users, groups, access keys and policies.
 type (
 	// Identities is every user, group, access key and policy. It has no secrets.
-	Identities = iam.Directory
+	Identities = iamapi.Directory
 	// User is a person or program with its own access keys.
-	User = iam.User
+	User = iamapi.User
 	// UserGroup gives its rights to its members.
-	UserGroup = iam.Group
+	UserGroup = iamapi.Group
 	// Grant gives access to the objects of one bucket.
-	Grant = iam.Grant
+	Grant = iamapi.Grant
 	// AccessChange edits a user or a group.
-	AccessChange = iam.Change
+	AccessChange = iamapi.Change
 	// Key is an access key. Only the call that creates it returns its secret.
-	Key = iam.Key
+	Key = iamapi.Key
 	// KeyRequest describes a new access key.
-	KeyRequest = iam.KeyRequest
+	KeyRequest = iamapi.KeyRequest
 	// Policy is a named identity policy.
-	Policy = iam.Policy
+	Policy = iamapi.Policy
 )
+
+// IdentityManager stores users, groups, access keys and policies. A missing entity is NoSuchEntity, and one that exists
+// already or is still in use is Conflict.
+type IdentityManager interface {
+	Directory(ctx context.Context) (Identities, error)
+
+	CreateUser(ctx context.Context, name string, change AccessChange, key KeyRequest) (User, Key, error)
+	UpdateUser(ctx context.Context, name string, change AccessChange) (User, error)
+	DeleteUser(ctx context.Context, name string) error
+
+	CreateGroup(ctx context.Context, name string, change AccessChange) (UserGroup, error)
+	UpdateGroup(ctx context.Context, name string, change AccessChange) (UserGroup, error)
+	DeleteGroup(ctx context.Context, name string) error
+
+	CreateKey(ctx context.Context, user string, req KeyRequest) (Key, error)
+	SetKeyDisabled(ctx context.Context, accessKey string, disabled bool) error
+	DeleteKey(ctx context.Context, accessKey string) error
+
+	PutPolicy(ctx context.Context, name, document string) error
+	DeletePolicy(ctx context.Context, name string) error
+}
 
 // UserRequest describes a new user and its first access key.
 type UserRequest struct {
@@ -154,7 +175,7 @@ func (a *api) changeableKey(ctx context.Context, c *call) (string, error) {
 }
 
 func (c *call) mayChangeKeysOf(user string) error {
-	if iam.IsRootName(user) && !c.caller.Root {
+	if iamapi.IsRootName(user) && !c.caller.Root {
 		return oerr.Errorf("admin.key", oerr.PermissionDenied, "only a root key may change root's keys")
 	}
 	return nil

@@ -11,7 +11,7 @@ import (
 
 	"objstore/admin"
 	"objstore/cmd/objstore/devcluster"
-	"objstore/internal/iam"
+	"objstore/internal/iam/iamapi"
 	"objstore/internal/parse"
 )
 
@@ -53,7 +53,7 @@ func (a *access) flags(c *cobra.Command, port string) {
 func (a *access) resolve(e env) (reached, error) {
 	get := func(name string) string { return parse.Trim(e.get(name)) }
 	r := reached{accessKey: get("AWS_ACCESS_KEY_ID"), secretKey: e.get("AWS_SECRET_ACCESS_KEY"), region: first(get("AWS_REGION"), get("AWS_DEFAULT_REGION"), defaultRegion)}
-	r.sessionToken = iam.TokenFor(r.accessKey, get("AWS_SESSION_TOKEN"))
+	r.sessionToken = iamapi.TokenFor(r.accessKey, get("AWS_SESSION_TOKEN"))
 	s3Configured := a.port != adminPort && first(r.accessKey, get("AWS_ENDPOINT_URL_S3"), get("AWS_ENDPOINT_URL")) != ""
 	if a.dir == "" && a.endpoint == "" && !s3Configured && a.devRuns(&r) {
 		a.dir = devDir

@@ -3,7 +3,6 @@ package iam
 import (
 	"context"
 	"maps"
-	"net/netip"
 	"slices"
 	"strings"
 	"time"
@@ -11,59 +10,6 @@ import (
 	"objstore/cluster"
 	"objstore/internal/format"
 )
-
-// User is a person or program with its own access keys.
-type User struct {
-	Name         string         `json:"name"`
-	ID           string         `json:"id"` // canonical ID; never reused
-	Created      time.Time      `json:"created"`
-	Disabled     bool           `json:"disabled,omitempty"`
-	Groups       []string       `json:"groups,omitempty"`
-	Policies     []string       `json:"policies,omitempty"`
-	Grants       []Grant        `json:"grants,omitempty"`
-	RDMANetworks []netip.Prefix `json:"rdma_networks,omitempty"`
-}
-
-// Grant gives access to the objects of one bucket, without a policy document.
-type Grant struct {
-	Bucket string `json:"bucket"`
-	Write  bool   `json:"write,omitempty"`
-}
-
-// Group gives its policies and grants to its members.
-type Group struct {
-	Name     string   `json:"name"`
-	Members  []string `json:"members,omitempty"`
-	Policies []string `json:"policies,omitempty"`
-	Grants   []Grant  `json:"grants,omitempty"`
-}
-
-// Key is an access key. Secret is set only by the call that creates it.
-type Key struct {
-	AccessKey string    `json:"access_key"`
-	Secret    string    `json:"secret_key,omitempty"`
-	User      string    `json:"user"` // RootName for root's keys
-	Created   time.Time `json:"created,omitzero"`
-	Expires   time.Time `json:"expires,omitzero"`
-	Disabled  bool      `json:"disabled,omitempty"`
-}
-
-// Policy is a named identity policy.
-type Policy struct {
-	Name     string `json:"name"`
-	Document string `json:"document"`
-	BuiltIn  bool   `json:"built_in,omitempty"`
-}
-
-// Directory is every entity, each list sorted by name. It has no secrets.
-type Directory struct {
-	Users    []User   `json:"users"`
-	Groups   []Group  `json:"groups"`
-	Keys     []Key    `json:"keys"`
-	Policies []Policy `json:"policies"`
-	// NeedsUpgrade is set while the cluster's format level allows no changes to the entities.
-	NeedsUpgrade bool `json:"needs_upgrade,omitempty"`
-}
 
 // Directory returns all entities as of the call.
 func (a *Authority) Directory(ctx context.Context) (Directory, error) {

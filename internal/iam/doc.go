@@ -6,5 +6,6 @@
 //	authorize.go  Authorize; context.go has its condition keys, and builtin.go the built-in policies
 //	fresh.go      how recent this node's copy of group 0 is
 //	manage.go     changes to users, groups, keys and policies; directory.go lists them
+//	api.go        their requests and results, which package iamapi defines
 //	bucket.go     bucket policies, public access blocks and CORS rules
 package iam

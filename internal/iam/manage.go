@@ -19,33 +19,11 @@ import (
 // Every change in this file is one group 0 command. A missing entity is NoSuchEntity. One that exists already, or is
 // still in use, is Conflict. Names are compared without regard to case and surrounding space.
 
-// Change edits a user or a group. Fields that are not set stay as they are.
-type Change struct {
-	Attach []string `json:"attach,omitempty"` // policies
-	Detach []string `json:"detach,omitempty"`
-	Grant  []Grant  `json:"grant,omitempty"`  // replaces an earlier grant for the same bucket
-	Revoke []string `json:"revoke,omitempty"` // buckets
-
-	// For users only.
-	Join         []string        `json:"join,omitempty"` // groups
-	Leave        []string        `json:"leave,omitempty"`
-	Disabled     *bool           `json:"disabled,omitempty"`
-	RDMANetworks *[]netip.Prefix `json:"rdma_networks,omitempty"`
-}
-
-// KeyRequest describes a new access key.
-type KeyRequest struct {
-	// AccessKey and Secret import an existing key. Both are generated if empty.
-	AccessKey string    `json:"access_key,omitempty"`
-	Secret    string    `json:"secret_key,omitempty"`
-	Expires   time.Time `json:"expires,omitzero"`
-}
-
 // CreateUser creates a user with the rights in change and a first access key, all or nothing.
 func (a *Authority) CreateUser(ctx context.Context, name string, change Change, key KeyRequest) (User, Key, error) {
 	var id [32]byte
 	_, _ = rand.Read(id[:]) // it never fails
-	args := change.arguments(name)
+	args := arguments(name, change)
 	args.UserID = hex.EncodeToString(id[:])
 	created, err := a.createKey(ctx, cluster.OpCreateUser, args, key)
 	if err != nil {
@@ -57,7 +35,7 @@ func (a *Authority) CreateUser(ctx context.Context, name string, change Change, 
 
 // UpdateUser changes a user.
 func (a *Authority) UpdateUser(ctx context.Context, name string, change Change) (User, error) {
-	if err := a.change(ctx, cluster.OpUpdateUser, change.arguments(name)); err != nil {
+	if err := a.change(ctx, cluster.OpUpdateUser, arguments(name, change)); err != nil {
 		return User{}, err
 	}
 	return a.user(name)
@@ -128,9 +106,6 @@ func (a *Authority) checkNotBuiltIn(name string) error {
 	return nil
 }
 
-// IsRootName reports whether the methods of an Authority take name to mean root.
-func IsRootName(name string) bool { return foldName(name) == RootName }
-
 func foldName(name string) string { return cluster.FoldName(strings.TrimSpace(name)) }
 
 func named(name string) *cluster.IAMChange { return &cluster.IAMChange{Name: strings.TrimSpace(name)} }
@@ -143,8 +118,8 @@ func trimAll(names []string) []string {
 	return trimmed
 }
 
-// arguments returns the change as the arguments of a command.
-func (c Change) arguments(name string) *cluster.IAMChange {
+// arguments returns a change as the arguments of a command.
+func arguments(name string, c Change) *cluster.IAMChange {
 	args := named(name)
 	args.Attach, args.Detach, args.Revoke = trimAll(c.Attach), trimAll(c.Detach), trimAll(c.Revoke)
 	args.Join, args.Leave, args.Disabled = trimAll(c.Join), trimAll(c.Leave), c.Disabled
@@ -176,7 +151,7 @@ func (a *Authority) user(name string) (User, error) {
 }
 
 func (a *Authority) putGroup(ctx context.Context, op cluster.Op, name string, change Change) (Group, error) {
-	if err := a.change(ctx, op, change.arguments(name)); err != nil {
+	if err := a.change(ctx, op, arguments(name, change)); err != nil {
 		return Group{}, err
 	}
 	v := a.cfg.Source.View()

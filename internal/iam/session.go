@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"objstore/cluster"
+	"objstore/internal/iam/iamapi"
 	"objstore/internal/oerr"
 	"objstore/internal/policy"
 )
@@ -29,17 +30,6 @@ const (
 	MaxSessionPolicyNames = 10
 	MaxSessionPolicy      = 2048 // bytes of the policy without white space, and of the policy names, together
 )
-
-const sessionKeyPrefix = "ASIA" // as in AWS
-
-// TokenFor returns the session token that a client should send with an access key. A permanent key gets none, because
-// the environment often still has the token of an earlier session.
-func TokenFor(accessKey, token string) string {
-	if !strings.HasPrefix(accessKey, sessionKeyPrefix) {
-		return ""
-	}
-	return token
-}
 
 // SessionRequest asks for temporary credentials.
 type SessionRequest struct {
@@ -81,7 +71,7 @@ func (a *Authority) NewSession(ctx context.Context, who *Identity, req *SessionR
 	if c.Expires != 0 {
 		claims.expires = min(claims.expires, c.Expires/1000)
 	}
-	accessKey := sessionKeyPrefix + rand.Text()[:20]
+	accessKey := iamapi.SessionKeyPrefix + rand.Text()[:20]
 	token, err := sealToken(a.cfg.SealKey, v.ClusterID, accessKey, claims)
 	if err != nil {
 		return Session{}, oerr.Wrap(op, err)

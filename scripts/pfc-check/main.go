@@ -18,7 +18,7 @@ import (
 	"objstore/internal/config"
 	"objstore/internal/fabric"
 	"objstore/internal/fabric/cli"
-	"objstore/internal/iam"
+	"objstore/internal/iam/iamapi"
 	"objstore/internal/oerr"
 	"objstore/internal/parse"
 )
@@ -69,7 +69,7 @@ func adminClient(endpoint, dir string) (*admin.Client, error) {
 		if _, err := parse.Secret(w.SecretKey); err != nil {
 			return nil, oerr.Errorf(op, oerr.InvalidArgument, "AWS_SECRET_ACCESS_KEY: %w", err)
 		}
-		w.Admin, token = strings.Split(endpoint, ","), iam.TokenFor(w.AccessKey, get("AWS_SESSION_TOKEN"))
+		w.Admin, token = strings.Split(endpoint, ","), iamapi.TokenFor(w.AccessKey, get("AWS_SESSION_TOKEN"))
 	}
 	c, err := admin.NewClient(w.Admin, w.AccessKey, w.SecretKey, cmp.Or(w.Region, config.Default().Region()))
 	if err != nil {

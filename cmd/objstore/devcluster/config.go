@@ -7,16 +7,15 @@ import (
 	"net"
 	"path/filepath"
 	"time"
-
-	"objstore/metadata/host"
 )
 
 // Limits.
 const (
 	// Deprecated: Validate allows host.MaxMembers nodes.
 	MaxNodes     = 32
-	MaxDrives    = 16 // for each node
-	portsPerNode = 10 // node i uses BasePort + 10*(i-1) and the three ports after it
+	MaxDrives    = 16  // for each node
+	portsPerNode = 10  // node i uses BasePort + 10*(i-1) and the three ports after it
+	maxMembers   = 255 // host.MaxMembers; pfc-check imports this package, and must not link Raft
 
 	readyTimeout = 5 * time.Minute  // from the start to all nodes ready: seconds, but after a crash on a busy machine minutes
 	stopGrace    = 7 * time.Second  // from SIGTERM to SIGKILL; the whole stop is over within 10 s
@@ -46,8 +45,8 @@ func (c *Config) Validate() error {
 	if c.Dir == "" {
 		p = append(p, errors.New("dir: none given"))
 	}
-	if c.Nodes < 1 || c.Nodes > host.MaxMembers {
-		p = append(p, fmt.Errorf("nodes: invalid value %d; use 1 to %d", c.Nodes, host.MaxMembers))
+	if c.Nodes < 1 || c.Nodes > maxMembers {
+		p = append(p, fmt.Errorf("nodes: invalid value %d; use 1 to %d", c.Nodes, maxMembers))
 	}
 	if c.Drives < 1 || c.Drives > MaxDrives {
 		p = append(p, fmt.Errorf("drives: invalid value %d; use 1 to %d", c.Drives, MaxDrives))

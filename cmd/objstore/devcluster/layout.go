@@ -13,7 +13,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"objstore/internal/parse"
-	"objstore/metadata/host"
 )
 
 // layout is layout.json: what the folder was made with, and what has changed since.
@@ -46,7 +45,7 @@ func (c *Config) readLayout() (layout, error) {
 // Size returns the number of nodes and drives that a start with c runs.
 func (c *Config) Size() (nodes, drives int) {
 	l, _ := c.readLayout() // Run reports the error
-	for i := 1; i <= min(c.Nodes+l.AddedNodes, host.MaxMembers); i++ {
+	for i := 1; i <= min(c.Nodes+l.AddedNodes, maxMembers); i++ {
 		if name := c.spec(i).name; !slices.Contains(l.Removed, name) {
 			nodes, drives = nodes+1, drives+c.Drives+l.AddedDrives[name]
 		}

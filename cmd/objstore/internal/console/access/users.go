@@ -8,6 +8,7 @@ import (
 	"objstore/admin"
 	"objstore/cmd/objstore/internal/console/ui"
 	"objstore/internal/iam"
+	"objstore/internal/iam/iamapi"
 )
 
 type userRow struct {
@@ -89,7 +90,7 @@ type userPage struct {
 }
 
 func showUser(c *ui.Call) error {
-	if iam.IsRootName(c.Query("name")) && c.Problem == nil {
+	if iamapi.IsRootName(c.Query("name")) && c.Problem == nil {
 		return c.Redirect(ui.URL("keys", "filter", iam.RootName), "") // root has only keys
 	}
 	all, f, err := load(c, "users")

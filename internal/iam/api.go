@@ -1,0 +1,15 @@
+package iam
+
+import "objstore/internal/iam/iamapi"
+
+// The requests and results of an Authority's methods.
+type (
+	User       = iamapi.User
+	Grant      = iamapi.Grant
+	Group      = iamapi.Group
+	Key        = iamapi.Key
+	Policy     = iamapi.Policy
+	Directory  = iamapi.Directory
+	Change     = iamapi.Change
+	KeyRequest = iamapi.KeyRequest
+)
