@@ -53,7 +53,11 @@ func (p *planner) byRedundancy() []*cluster.PG {
 			}
 		}
 	}
-	slices.SortStableFunc(pgs, func(a, b *cluster.PG) int { return cmp.Compare(spare[a.ID], spare[b.ID]) })
+	// Sets that are spread alike get the same estimate, although the older one may have all the data.
+	// Mixing them keeps the sum right when there is room for only some of the slots.
+	slices.SortFunc(pgs, func(a, b *cluster.PG) int {
+		return cmp.Or(cmp.Compare(spare[a.ID], spare[b.ID]), cmp.Compare(scatter(uint32(a.ID)), scatter(uint32(b.ID))))
+	})
 	return pgs
 }
 

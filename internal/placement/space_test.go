@@ -157,3 +157,19 @@ func TestBytesThatHaveArrivedAreNoLackOfSpace(t *testing.T) {
 		t.Fatalf("%d moves, blocked %v; want slots that wait for the other moves", len(res.Moves), res.Blocked)
 	}
 }
+
+func TestAnEmptySetDoesNotHideTheSizeOfAFullOne(t *testing.T) {
+	c := uniform(t, profile(2, 2), 4, 1)
+	empty := slices.Clone(c.view().PGs)
+	for i := range empty {
+		empty[i].ID, empty[i].Set = ident.PG(len(empty)+i), ident.PG(len(empty))
+	}
+	c.exec(cluster.Command{Op: cluster.OpAddPGs, PGs: empty})
+	spare := c.drivesOf(c.addNode(100 * slotSize))[0]
+	c.setOut(true, 1)
+	c.start(c.plan().Moves)
+	c.finish(all)
+	if used := c.used()[spare]; used < 85*slotSize || used > 95*slotSize {
+		t.Fatalf("the spare got %d MiB, and has room for 90", used>>20)
+	}
+}
