@@ -78,6 +78,11 @@ func finishCreate(ctx context.Context, deps BucketDeps, b *Bucket) (*Bucket, err
 				return nil, err
 			}
 		}
+		if deps.Source.View().Format >= format.PGIndex { // the span is empty, so this completes its index
+			if err := span(ctx, deps, sp.Group, spanCommand(deps, metadata.OpIndexBlobs, b, sp)); err != nil {
+				return nil, err
+			}
+		}
 	}
 	res, err := exec(ctx, deps.Source, bucketCommand(OpBucketState, b, BucketActive))
 	if err != nil {

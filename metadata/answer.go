@@ -71,6 +71,8 @@ func (q *Query) Append(b []byte) []byte {
 		b = q.Target.append(q.Select.append(b))
 	case QueryVersions:
 		b = appendBool(q.Target.append(b), q.WithTags)
+	case QueryPGBlobs:
+		b = appendList(b, q.PGs, appendPG)
 	}
 	return b
 }
@@ -89,6 +91,8 @@ func DecodeQuery(b []byte) (*Query, error) {
 		q.Select, q.Target = readSelection(d), readVersionID(d)
 	case QueryVersions:
 		q.Target, q.WithTags = readVersionID(d), d.bool()
+	case QueryPGBlobs:
+		q.PGs = list(d, 1, readPG)
 	}
 	if err := d.end(); err != nil {
 		return nil, err

@@ -3,7 +3,6 @@ package metadata
 import (
 	"math/bits"
 
-	"objstore/internal/ident"
 	"objstore/internal/oerr"
 )
 
@@ -43,7 +42,7 @@ func (t *txn) checkBlob(x *Blob) error {
 
 // addBlob writes the b/ row of a blob and an r/ row for each shard that its commit lists as missing.
 func (t *txn) addBlob(x *Blob, ref refRow) error {
-	if err := t.setRef(x.ID, ref); err != nil || x.Missing == 0 {
+	if err := t.setRef(x, ref); err != nil || x.Missing == 0 {
 		return err
 	}
 	var rows repairRows
@@ -53,15 +52,21 @@ func (t *txn) addBlob(x *Blob, ref refRow) error {
 	return t.putRepairs(x, x.Missing, &rows)
 }
 
-func (t *txn) setRef(blob ident.ID, ref refRow) error {
+func (t *txn) setRef(x *Blob, ref refRow) error {
 	t.buf = ref.append(t.buf[:0])
-	return t.rw.Set(t.k.byID(tagBlob, blob), t.buf)
+	if err := t.rw.Set(t.k.byID(tagBlob, x.ID), t.buf); err != nil {
+		return err
+	}
+	return t.setIndexRow(x, &ref)
 }
 
-// dropBlob turns a referenced blob into garbage: its b/ and r/ rows go, a g/ row comes. The caller removes or
+// dropBlob turns a referenced blob into garbage: its b/, i/ and r/ rows go, a g/ row comes. The caller removes or
 // overwrites the row that referenced it.
 func (t *txn) dropBlob(x *Blob, key string) error {
 	if err := t.rw.Delete(t.k.byID(tagBlob, x.ID)); err != nil {
+		return err
+	}
+	if err := t.deleteIndexRow(x); err != nil {
 		return err
 	}
 	if x.Missing != 0 {
@@ -149,6 +154,9 @@ func (t *txn) count(lost bool, n int) {
 
 // rewrite writes the row that at's part stands in.
 func (t *txn) rewrite(at *place) error {
+	if err := t.setIndexRow(at.part.Blob, &at.ref); err != nil {
+		return err
+	}
 	switch {
 	case !at.ref.UploadID.IsZero():
 		t.buf = appendPartRow(t.buf[:0], at.part)

@@ -156,7 +156,7 @@ func (t *txn) completeUpload() error {
 	for i := range listed {
 		if x := listed[i].Blob; x != nil {
 			ref := refRow{Key: c.Key, Part: listed[i].Number, Version: v.ID, Seq: v.Seq, Pos: uint16(i)}
-			if err := t.setRef(x.ID, ref); err != nil {
+			if err := t.setRef(x, ref); err != nil {
 				return err
 			}
 		}

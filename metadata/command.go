@@ -26,7 +26,7 @@ func newestVersion(op Op) byte {
 	switch op {
 	case OpCreateSpan, OpSealSpan, OpDropSpan, OpSetMinEpoch, OpPut, OpDelete, OpCreateUpload, OpPutPart, OpAbortUpload,
 		OpReportBad, OpRepairDone, OpGarbageDone,
-		OpDeleteVersion, OpSetTags, OpSetRetention, OpSetLegalHold, OpConfigure, OpExpire, OpCountUsage:
+		OpDeleteVersion, OpSetTags, OpSetRetention, OpSetLegalHold, OpConfigure, OpExpire, OpCountUsage, OpIndexBlobs:
 		return commandVersion
 	case OpLanded, OpAbandon:
 		return secondVersion
@@ -95,7 +95,7 @@ func GrowthOf(data []byte) Growth {
 			return GrowsBody
 		}
 		return GrowsRows
-	case OpCreateUpload, OpPutPart, OpSetTags:
+	case OpCreateUpload, OpPutPart, OpSetTags, OpIndexBlobs:
 		return GrowsRows
 	}
 	return GrowsNot
@@ -147,6 +147,8 @@ func (c *Command) appendOp(b []byte) []byte {
 		b = c.Settings.append(append(b, byte(c.Setting)))
 	case OpExpire:
 		b = appendList(append(b, c.LifecycleID[:]...), c.Expirations, appendExpiration)
+	case OpIndexBlobs:
+		b = binary.AppendUvarint(b, uint64(c.Count))
 	}
 	return b
 }
@@ -249,6 +251,8 @@ func (c *Command) readOp(d *dec) {
 		c.Setting, c.Settings = readSetting(d), readBucketSettings(d)
 	case OpExpire:
 		c.LifecycleID, c.Expirations = d.id(), list(d, minExpiration, readExpiration)
+	case OpIndexBlobs:
+		c.Count = int(d.num(MaxListKeys))
 	default:
 		d.unknownf("read op %d, expected one of version %d", c.Op, commandVersion)
 	}

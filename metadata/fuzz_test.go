@@ -45,6 +45,7 @@ func FuzzDecodeQuery(f *testing.F) {
 	for _, q := range versionQueries() {
 		f.Add(q.Append(nil))
 	}
+	f.Add(pgQuery().Append(nil))
 	f.Add(selectedQuery().Append(nil))
 	f.Add((&Query{Op: QuerySpans}).Append(nil))
 	f.Fuzz(func(t *testing.T, b []byte) {
@@ -102,6 +103,9 @@ func FuzzDecodeRows(f *testing.F) {
 	f.Add(repairState{Created: 1, Checked: true}.append(nil))
 	sp := spanState{Span: a.Spans[0], Pending: 1}
 	f.Add(sp.append(nil))
+	for _, row := range indexRows() {
+		f.Add(row)
+	}
 	f.Add(appendKeyPart(nil, "a\x00b"))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		same := func(name string, err error, again func() []byte) {
@@ -132,6 +136,10 @@ func FuzzDecodeRows(f *testing.F) {
 		same("g", err, func() []byte { return appendGarbageRow(nil, &g) })
 		ref, err := decodeRef(b)
 		same("b", err, func() []byte { return ref.append(nil) })
+		if indexed, err := decodeIndexRow(b, bucketA); err == nil {
+			ref := readRef(rowDec(b))
+			same("i", nil, func() []byte { return appendBlob(ref.append(nil), &indexed.Blob) })
+		}
 		st, err := decodeRepairState(b)
 		same("r", err, func() []byte { return st.append(nil) })
 		if sp, err := decodeSpanState(b); err == nil {

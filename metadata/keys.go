@@ -24,6 +24,7 @@ const (
 	tagDoneAt    = 'e' // <completed at 8> <upload> → nothing: the order in which f rows are trimmed
 	tagDone      = 'f' // <upload> → a completed upload
 	tagGarbage   = 'g' // <blob>
+	tagPGIndex   = 'i' // <PG 4> <blob> → the b row and the blob
 	tagCurrent   = 'l' // <key as it is>
 	tagParts     = 'm' // <version> <chunk 2> → part list
 	tagNull      = 'n' // <key as it is> → sequence number of the null version

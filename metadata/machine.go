@@ -271,6 +271,8 @@ func (t *txn) dispatch() error {
 		return t.expire()
 	case OpCountUsage:
 		return t.countUsage()
+	case OpIndexBlobs:
+		return t.indexBlobs()
 	}
 	return refuse(oerr.InvalidArgument, "op %d is none that apply knows", t.c.Op)
 }

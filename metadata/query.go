@@ -45,6 +45,10 @@ func ask(r host.Reader, q *Query, a *Answer) error {
 		return askRepair(r, q, a)
 	case QueryGarbage, QueryBlobs:
 		return askRows(r, q, a)
+	case QueryPGBlobs:
+		return askPGBlobs(r, q, a)
+	case QueryUnindexed:
+		return askUnindexed(r, q, a)
 	case QueryBlobOrder:
 		return askBlobOrder(r, q, a)
 	case QuerySpans, QueryRepairCount:
@@ -291,21 +295,25 @@ func (x *reader) addRow(a *Answer, tag byte, key, value []byte) error {
 		a.Garbage = append(a.Garbage, g)
 		return err
 	}
-	id, err := trailingID(key, 0)
+	at, err := x.follow(key, value)
 	if err != nil {
 		return err
+	}
+	a.Blobs = append(a.Blobs, at.ref.blobRef(*at.part.Blob, x.sp.Bucket))
+	return nil
+}
+
+// follow reads the part that a b/ row leads to.
+func (x *reader) follow(key, value []byte) (*place, error) {
+	id, err := trailingID(key, 0)
+	if err != nil {
+		return nil, err
 	}
 	ref, err := decodeRef(value)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	at, err := x.find(id, ref)
-	if err != nil {
-		return err
-	}
-	a.Blobs = append(a.Blobs, BlobRef{Blob: *at.part.Blob, Bucket: x.sp.Bucket, Key: ref.Key, Version: ref.Version,
-		Part: ref.Part, UploadID: ref.UploadID})
-	return nil
+	return x.find(id, ref)
 }
 
 // LostRepairsCursor is the Query.After at which QueryRepair skips the pending rows and returns only lost ones. Every

@@ -168,6 +168,7 @@ type spanState struct {
 	Garbage   uint64 // g/ rows
 	TrimEpoch uint64 // dedup epoch at which a command of this span last trimmed the window
 	spanSettings
+	Index pgIndex // left out while it is zero
 }
 
 func (s *spanState) append(b []byte) []byte {
@@ -180,14 +181,20 @@ func (s *spanState) append(b []byte) []byte {
 	if s.spanSettings != (spanSettings{}) {
 		b = s.spanSettings.append(b)
 	}
+	if s.Index != (pgIndex{}) {
+		b = s.Index.append(b)
+	}
 	return b
 }
 
 func decodeSpanState(b []byte) (*spanState, error) {
 	d := rowDec(b)
 	s := &spanState{Span: readSpan(d), Dropped: d.bool(), Pending: d.uv(), Lost: d.uv(), Garbage: d.uv(), TrimEpoch: d.uv()}
-	if d.left() > 0 {
+	if d.left() > 0 && d.b[d.pos] != pgIndexBlock {
 		s.spanSettings = readSpanSettings(d)
+	}
+	if d.left() > 0 {
+		s.Index = readPGIndex(d)
 	}
 	return s, d.end()
 }
@@ -215,8 +222,17 @@ func (r *refRow) append(b []byte) []byte {
 	return binary.AppendUvarint(b, uint64(r.Pos))
 }
 
-func decodeRef(b []byte) (r refRow, err error) {
+func decodeRef(b []byte) (refRow, error) {
 	d := rowDec(b)
+	r := readRef(d)
+	return r, d.end()
+}
+
+func (r *refRow) blobRef(x Blob, bucket ident.ID) BlobRef {
+	return BlobRef{Blob: x, Bucket: bucket, Key: r.Key, Version: r.Version, Part: r.Part, UploadID: r.UploadID}
+}
+
+func readRef(d *dec) (r refRow) {
 	upload := d.bool()
 	r.Key = d.str()
 	r.Part = d.u16()
@@ -224,12 +240,12 @@ func decodeRef(b []byte) (r refRow, err error) {
 		if r.UploadID = d.id(); r.UploadID.IsZero() {
 			d.failf("read upload id 0, expected another")
 		}
-		return r, d.end()
+		return r
 	}
 	r.Version = d.id()
 	r.Seq = d.uv()
 	r.Pos = d.u16()
-	return r, d.end()
+	return r
 }
 
 // repairState is the value of an r/ row; the rest of a RepairRow is read through the blob's b/ row.

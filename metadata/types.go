@@ -122,6 +122,7 @@ const (
 	OpConfigure      Op = 20 // Setting, Settings
 	OpExpire         Op = 21 // LifecycleID, Expirations
 	OpCountUsage     Op = 22 // extends an incomplete Usage by one page of rows
+	OpIndexBlobs     Op = 23 // Count: extends the span's index of blobs by placement group. It needs format.PGIndex
 )
 
 // Command is one log entry of a metadata group. Only the fields that Op names are encoded.
@@ -167,6 +168,8 @@ type Command struct {
 	Settings         BucketSettings
 	LifecycleID      ident.ID // of the rules that Expirations follow
 	Expirations      []Expiration
+
+	Count int // the most blobs that OpIndexBlobs adds, ≤ MaxListKeys
 
 	first bool // version 1 of an op that has a second one: it has the effect of that time
 }
@@ -340,6 +343,7 @@ type Query struct {
 	Select      PartSelection
 	Target      VersionID
 	WithTags    bool
+	PGs         []ident.PG // ascending
 }
 
 // Answer holds what the query asked for; the rest is zero.

@@ -54,7 +54,7 @@ func (c *Command) validateOp() error {
 	switch c.Op {
 	case OpCreateSpan:
 		return c.validateSpan()
-	case OpSealSpan, OpDropSpan, OpSetMinEpoch, OpDelete, OpCountUsage:
+	case OpSealSpan, OpDropSpan, OpSetMinEpoch, OpDelete, OpCountUsage, OpIndexBlobs:
 		return nil
 	case OpPut:
 		return c.validatePut()
@@ -83,7 +83,7 @@ func (c *Command) validateOp() error {
 	case OpExpire:
 		return c.validateExpire()
 	}
-	return invalid("read op %d, expected 1 to %d", c.Op, OpCountUsage)
+	return invalid("read op %d, expected 1 to %d", c.Op, OpIndexBlobs)
 }
 
 func validKey(key string) error {
@@ -332,8 +332,8 @@ func (c *Command) validateBatch() error {
 // Validate checks limits and that Op has what it names. The error is InvalidArgument.
 func (q *Query) Validate() error {
 	switch {
-	case q.Op < QueryGet || q.Op > QueryBlobVersions:
-		return invalid("read query %d, expected %d to %d", q.Op, QueryGet, QueryBlobVersions)
+	case q.Op < QueryGet || q.Op > QueryUnindexed:
+		return invalid("read query %d, expected %d to %d", q.Op, QueryGet, QueryUnindexed)
 	case q.Max < 0 || q.Max > MaxListKeys:
 		return invalid("query %d: at most %d rows asked for, expected 0 to %d", q.Op, q.Max, MaxListKeys)
 	case len(q.Key) > MaxKeyLen:
@@ -350,6 +350,8 @@ func (q *Query) Validate() error {
 	switch q.Op {
 	case QueryGet, QueryGetSelected, QueryGetVersion, QueryUpload, QueryParts:
 		return validKey(q.Key)
+	case QueryPGBlobs:
+		return q.validatePGs()
 	}
 	return nil
 }

@@ -32,7 +32,7 @@ func TestValidateRefusesWhatBreaksALimit(t *testing.T) {
 	for name, c := range map[string]*Command{
 		"no op":               {},
 		"op 16":               {Op: OpDeleteVersion, Key: "k"},
-		"op 23":               {Op: 23, Key: "k"},
+		"op 24":               {Op: 24, Key: "k"},
 		"no key":              {Op: OpDelete},
 		"long key":            {Op: OpDelete, Key: long},
 		"long key in a batch": {Op: OpAbandon, Key: long, Blobs: []ident.ID{id}},
@@ -106,7 +106,7 @@ func TestValidateRefusesWhatBreaksALimit(t *testing.T) {
 func TestValidateRefusesBadQueries(t *testing.T) {
 	for name, q := range map[string]*Query{
 		"op 0":      {},
-		"op 20":     {Op: 20, Key: "k"},
+		"op 22":     {Op: 22, Key: "k"},
 		"selection": {Op: QueryGetSelected, Key: "k", Select: PartSelection{By: SelectPositions + 1}},
 		"start":     {Op: QueryGetSelected, Key: "k", Select: PartSelection{By: SelectBytes, Start: -1}},
 		"count":     {Op: QueryGetSelected, Key: "k", Select: PartSelection{By: SelectSuffix, Count: -1}},

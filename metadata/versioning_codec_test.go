@@ -32,6 +32,7 @@ func versioningCommands() []*Command {
 		{Op: OpConfigure, Setting: SetLock, Settings: sampleSettings},
 		{Op: OpExpire, LifecycleID: testID('L', 1), Expirations: []Expiration{{ExpireNoncurrent, "k", testID('V', 1), 300, 5, TagsHash(sampleTags), 2, 301}}},
 		{Op: OpCountUsage},
+		{Op: OpIndexBlobs, Count: 300},
 	}
 }
 
@@ -66,7 +67,7 @@ func versioningEncodings() string {
 	span := spanState{spanSettings: spanSettings{sampleSettings.Lock, 9, testID('L', 1), sampleUsage, "lk"}}
 	fmt.Fprintf(&out, "result-versioned %x\nanswer-versioned %x\nl-versioned %x\nv-versioned %x\ns-settings %x\nversion-id %s\n",
 		versionedResult().Append(nil), a.Append(nil), current.append(nil), appendVersionRow(nil, a.Version), span.append(nil), sampleTarget)
-	return out.String()
+	return out.String() + indexEncodings()
 }
 
 func TestVersionedMessagesComeBackFromTheirEncodings(t *testing.T) {

@@ -326,8 +326,12 @@ func TestVersionedBucketsFollowTheModel(t *testing.T) {
 			rows := hosttest.NewRows()
 			b := &versionedBucket{group: newGroup(t, rows), rand: rand.New(rand.NewPCG(seed, 1)), now: 1000, keys: map[string][]*modelVersion{}, seen: seen}
 			b.lifecycle = b.setLifecycle("rules")
-			for range 300 {
+			for i := range 300 {
 				b.step()
+				if i > 50 && i%10 == 0 {
+					b.must(&Command{Op: OpIndexBlobs, Count: 2})
+				}
+				checkIndex(t, rows)
 				b.checkReads()
 				b.checkListing()
 				b.checkRows(rows)

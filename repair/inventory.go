@@ -144,7 +144,8 @@ func (w *Worker) inventory(ctx context.Context, x *inventory) (Tally, error) {
 
 func (x *inventory) group(ctx context.Context, at Place) error {
 	for {
-		a, err := x.w.groupQuery(ctx, at.Group, &metadata.Query{Op: metadata.QueryBlobs, After: string(at.After), Max: pageRows})
+		v := x.w.deps.Source.View()
+		a, err := x.w.groupQuery(ctx, at.Group, blobsQuery(v, selectPGs(v, x.hasDrive), at.After, pageRows))
 		if err != nil {
 			return err
 		}
@@ -160,6 +161,12 @@ func (x *inventory) group(ctx context.Context, at Place) error {
 			return nil
 		}
 	}
+}
+
+// hasDrive reports whether the drive is a holder of one of a PG's slots.
+func (x *inventory) hasDrive(pg *cluster.PG) bool {
+	return slices.Contains(pg.Drives, x.drive) ||
+		slices.ContainsFunc(pg.Moves, func(m cluster.Move) bool { return slices.Contains(m.Sources, x.drive) })
 }
 
 // page checks the drive's shards of some blobs and reports the bad ones, bucket by bucket.

@@ -22,6 +22,9 @@ type LifecycleStats struct {
 	Unreadable int           // buckets whose rules this node cannot read
 	// PassAge is the longest time that a bucket with rules has been without a complete pass on this node.
 	PassAge time.Duration
+	// Unindexed is how many spans lack a complete index by placement group, if UnindexedKnown.
+	Unindexed      int
+	UnindexedKnown bool
 
 	// These count since the start of the process.
 	Current, Noncurrent, Markers, Uploads int64 // expirations
@@ -66,6 +69,7 @@ func (w *Worker) LifecycleStats() LifecycleStats {
 	done := &w.expiries.done
 	st := LifecycleStats{Current: done[metadata.ExpireCurrent].Load(), Noncurrent: done[metadata.ExpireNoncurrent].Load(),
 		Markers: done[metadata.ExpireMarker].Load(), Uploads: done[metadata.ExpireUpload].Load(), Errors: w.expiries.errors.Load()}
+	st.Unindexed, st.UnindexedKnown = w.unindexed()
 	v := w.deps.Source.View()
 	w.bucketScanners.each(func(s *bucketScanner) {
 		r := s.report.Load()

@@ -27,7 +27,7 @@ func TestADrainCopiesFromItsSourceInOneScan(t *testing.T) {
 		r.fill("large", 1, 5<<20)
 		var scans atomic.Int64
 		r.router.AfterQuery(func(q *metadata.Query) {
-			if q.Op == metadata.QueryBlobs {
+			if q.Op == metadata.QueryPGBlobs {
 				scans.Add(1)
 			}
 		})

@@ -20,6 +20,8 @@ const (
 
 // census is the size of one metadata group's data. Its memory depends on the number of PGs only.
 type census struct {
+	only       []ident.PG // the PGs that were counted, unless all were
+	all        bool
 	shardBytes map[ident.PG]int64 // in one slot
 	profiles   map[erasure.Profile]ProfileUsage
 	ended      time.Time
@@ -28,8 +30,23 @@ type census struct {
 
 func (c *census) life() time.Duration { return max(minCountLife, scanShare*c.took) }
 
+// covers reports whether the census has the PGs that a count would need under v.
+func (c *census) covers(v *cluster.View) bool {
+	if c == nil {
+		return false
+	}
+	return c.all || !hasOtherProfiles(v) && !slices.ContainsFunc(movingPGs(v), func(pg ident.PG) bool {
+		_, counted := slices.BinarySearch(c.only, pg)
+		return !counted
+	})
+}
+
+func movingPGs(v *cluster.View) []ident.PG {
+	return selectPGs(v, func(pg *cluster.PG) bool { return len(pg.Moves) > 0 })
+}
+
 // counter keeps the census of a group that this node leads. It counts on request, and now and then while the cluster
-// has several profiles.
+// has several profiles. With one profile, only the moving PGs are needed.
 type counter struct {
 	w      *Worker
 	group  ident.Group
@@ -42,7 +59,7 @@ func (m *mover) newCounter(group ident.Group) *counter { return &counter{w: m.w,
 // request asks for a new count if the latest is old, and reports whether it is.
 func (c *counter) request() bool {
 	last := c.latest.Load()
-	old := last == nil || time.Since(last.ended) > last.life()
+	old := !last.covers(c.w.deps.Source.View()) || time.Since(last.ended) > last.life()
 	if old {
 		c.wanted.Store(true)
 	}
@@ -56,10 +73,17 @@ func (c *counter) round(ctx context.Context) {
 	}
 	defer c.wanted.Store(false)
 	next := &census{shardBytes: map[ident.PG]int64{}, profiles: map[erasure.Profile]ProfileUsage{}}
+	v := c.w.deps.Source.View()
+	next.only = movingPGs(v)
+	q := blobsQuery(v, next.only, nil, metadata.MaxListKeys)
+	if hasOtherProfiles(v) {
+		q.Op, q.PGs = metadata.QueryBlobs, nil
+	}
+	next.all = q.Op == metadata.QueryBlobs
 	began := time.Now()
-	for after := []byte(nil); ; {
+	for {
 		var took time.Duration
-		a, err := c.w.query(ctx, c.group, &metadata.Query{Op: metadata.QueryBlobs, After: string(after), Max: metadata.MaxListKeys}, &took)
+		a, err := c.w.query(ctx, c.group, q, &took)
 		if err != nil {
 			sleep(ctx, roundInterval)
 			return
@@ -69,7 +93,7 @@ func (c *counter) round(ctx context.Context) {
 			next.shardBytes[b.PG] += shardLength(b)
 			addUsage(next.profiles, ProfileUsage{Profile: erasure.Profile{K: b.K, M: b.M}, Blobs: 1, Bytes: b.Size})
 		}
-		if after = nextPage(a); len(after) == 0 {
+		if q.After = a.Next; !a.Truncated {
 			break
 		}
 		sleep(ctx, max(countPause*took, c.w.mover.throttle.scanPause(took)))

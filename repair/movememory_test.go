@@ -24,7 +24,7 @@ type generatedGroup struct {
 }
 
 func (g generatedGroup) GroupQuery(ctx context.Context, group ident.Group, q *metadata.Query) (*metadata.Answer, error) {
-	if q.Op != metadata.QueryBlobs {
+	if q.Op != metadata.QueryPGBlobs {
 		return g.API.GroupQuery(ctx, group, q)
 	}
 	first, _ := strconv.Atoi(q.After)

@@ -159,14 +159,15 @@ func (p *movePass) read(ctx context.Context) (shards []moveShard, next []byte, e
 	for id := range p.mu.moves {
 		byPG[id.PG] = append(byPG[id.PG], id)
 	}
-	op := metadata.QueryBlobs
-	if p.phase == phaseGarbage {
-		op = metadata.QueryGarbage
-	}
+	pgs := slices.Sorted(maps.Keys(byPG))
 	next = p.after
 	for left := p.rows; left > 0 && len(shards) < maxStepShards; left -= metadata.MaxListKeys {
 		began := time.Now()
-		a, err := p.g.w.groupQuery(ctx, p.g.group, &metadata.Query{Op: op, After: string(next), Max: min(left, metadata.MaxListKeys)})
+		q := blobsQuery(p.g.w.deps.Source.View(), pgs, next, min(left, metadata.MaxListKeys))
+		if p.phase == phaseGarbage { // these rows need no lookup, and do not grow with the stored data
+			q.Op, q.PGs = metadata.QueryGarbage, nil
+		}
+		a, err := p.g.w.groupQuery(ctx, p.g.group, q)
 		if err != nil {
 			return nil, nil, err
 		}

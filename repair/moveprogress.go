@@ -144,7 +144,7 @@ func (m *mover) counts(ctx context.Context) map[ident.Group]*census {
 func (g *groupMover) progress(v *cluster.View, count *census) groupProgress {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	p := groupProgress{Group: g.group, Done: g.mu.finished, Total: g.mu.finished, Counted: count != nil}
+	p := groupProgress{Group: g.group, Done: g.mu.finished, Total: g.mu.finished, Counted: count.covers(v)}
 	if count == nil {
 		count = &census{}
 	}
@@ -164,7 +164,7 @@ func (g *groupMover) progress(v *cluster.View, count *census) groupProgress {
 	if g.mu.waiting != "" {
 		p.Waiting = append(p.Waiting, g.mu.waiting)
 	}
-	if p.Waiting = firstReasons(p.Waiting); hasOtherProfiles(v) {
+	if p.Waiting = firstReasons(p.Waiting); hasOtherProfiles(v) && count.all {
 		p.Profiles = slices.Collect(maps.Values(count.profiles))
 	}
 	return p

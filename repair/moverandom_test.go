@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"objstore/cluster"
+	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/shard"
 	"objstore/shard/shardtest"
@@ -19,7 +20,7 @@ import (
 func TestRandomMovesNeitherLoseNorLeakAShard(t *testing.T) {
 	for seed := range uint64(8) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
-			inMoveRig(t, rigOptions{}, func(r *moveRig) {
+			inMoveRig(t, rigOptions{level: format.Moves + uint32(seed%2)}, func(r *moveRig) {
 				r.config.GarbageGrace, r.config.CommitAge = 0, 0
 				r.restart(1)
 				r.fill("first", 30, small)

@@ -1,6 +1,7 @@
 package repair
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -57,6 +58,7 @@ type rigWorker struct {
 type rigOptions struct {
 	groups int // with 2, keys that start with "2" are in group 2
 	rate   int64
+	level  uint32 // the cluster's format level; 0 is the newest
 }
 
 func inMoveRig(t *testing.T, o rigOptions, f func(r *moveRig)) {
@@ -64,7 +66,7 @@ func inMoveRig(t *testing.T, o rigOptions, f func(r *moveRig)) {
 	inBubble(t, options{spare: rigNodes - profile22.N()}, func(h *harness) {
 		r := &moveRig{harness: h, state: cluster.NewState(), bodies: map[string][]byte{}, cursors: NewFileCursors(func() []string { return nil }),
 			config: Config{Concurrency: 4, CommitAge: time.Hour, GarbageGrace: time.Hour, MoveRate: o.rate}}
-		r.form(max(o.groups, 1))
+		r.form(max(o.groups, 1), cmp.Or(o.level, format.Newest))
 		for node := range ident.Node(rigNodes) {
 			r.restart(node + 1)
 		}
@@ -77,11 +79,11 @@ func inMoveRig(t *testing.T, o rigOptions, f func(r *moveRig)) {
 	})
 }
 
-func (r *moveRig) form(groups int) {
+func (r *moveRig) form(groups int, level uint32) {
 	bucket := r.bucket()
 	r.exec(cluster.Command{Op: cluster.OpInit, ClusterID: ident.New(), Format: cluster.FormatVersion, Expect: 1, AccessKey: "root-access", Secret: "root-secret-value",
 		CACert: []byte("cert"), CAKey: []byte("key"), GossipKey: make([]byte, 32)})
-	r.exec(cluster.Command{Op: cluster.OpRaiseFormat, Format: format.Moves})
+	r.exec(cluster.Command{Op: cluster.OpRaiseFormat, Format: level})
 	for i := 1; i <= rigNodes; i++ {
 		addr := fmt.Sprintf("127.0.0.%d:", i)
 		join := cluster.Command{Op: cluster.OpAddNode, Node: &cluster.Node{Name: fmt.Sprint("n", i), S3: addr + "1", Admin: addr + "2",

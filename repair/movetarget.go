@@ -258,9 +258,18 @@ func (b *moveBatch) write(ctx context.Context, s *targetShard) error {
 	case unfit(r.targetErr):
 		return targetError{fmt.Errorf("drive %d takes no shards: %w", s.drive.ID, r.targetErr)}
 	case r.targetErr == nil && oerr.Is(err, oerr.Unavailable):
-		return oerr.Errorf("repair.move", oerr.Unavailable, "too few drives of placement group %d answer", s.Blob.PG)
+		// The key goes only to admin rebalance status. An error of this kind is not logged.
+		return oerr.Errorf("repair.move", oerr.Unavailable, "too few drives of placement group %d answer (object %q in bucket %s)",
+			s.Blob.PG, s.Key, w.bucketName(s.Bucket))
 	}
 	return err
+}
+
+func (w *Worker) bucketName(id ident.ID) string {
+	if b := w.deps.Source.View().ByID[id]; b != nil {
+		return b.Name
+	}
+	return id.String()
 }
 
 // collected reports whether garbage collection may be past the shard's blob.

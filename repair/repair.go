@@ -7,7 +7,7 @@
 // health.go remembers the drives that do not answer. scan.go runs the scrub, orphan and garbage passes and resumes them
 // from cursors (cursorfile.go). readers.go asks the gateways for their read leases, and peers.go for their status.
 // move*.go carry out the moves of placement group slots; move.go has their map. lifecycle*.go count the usage of
-// buckets and apply their lifecycle rules.
+// buckets and apply their lifecycle rules. pgindex.go indexes the blobs of older buckets by placement group.
 //
 // For each metadata group the node that leads it does the work, driven by rows in the group itself, so a change of
 // leader loses nothing. Every loop is bounded and every call has a deadline. It
@@ -132,6 +132,7 @@ type Worker struct {
 
 	mover *mover
 
+	indexers       scanners[ident.Group, *indexer]
 	bucketScanners scanners[ident.Group, *bucketScanner]
 	schedules      lifecycle.Cache
 	expiries       expiryCounters
@@ -207,6 +208,7 @@ func (w *Worker) Run(ctx context.Context) {
 	defer w.orphans.wait()
 	defer w.sweepers.wait()
 	defer w.bucketScanners.wait()
+	defer w.indexers.wait()
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	jobs := make(chan *job)
@@ -226,6 +228,7 @@ func (w *Worker) Run(ctx context.Context) {
 		wg.Go(func() { w.loop(ctx, nil, w.lifecycleRound) })
 	}
 	wg.Go(func() { w.loop(ctx, nil, w.sweepRound) })
+	wg.Go(func() { w.loop(ctx, nil, w.indexRound) })
 	wg.Go(func() { w.orphanLoop(ctx) })
 }
 

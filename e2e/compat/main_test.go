@@ -2,6 +2,7 @@ package compat
 
 import (
 	"errors"
+	"flag"
 	"fmt"
 	"os"
 	"os/exec"
@@ -44,6 +45,9 @@ func TestMain(m *testing.M) {
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "compat:", err)
 		os.Exit(1)
+	}
+	if flag.Parse(); flag.Lookup("test.bench").Value.String() != "" { // benchmarks reserve their own addresses; pass -run '^$'
+		os.Exit(m.Run())
 	}
 	os.Exit(testcluster.RunIsolated(nil))
 }

@@ -41,6 +41,9 @@ func inspect(t *testing.T, patterns []string, visit func(ast.Node) bool) {
 	}
 }
 
+// unreleasedOps are the metadata ops of format level 3, which no release can have logged.
+var unreleasedOps = []metadata.Op{metadata.OpIndexBlobs}
+
 func TestLogsHoldEveryCommand(t *testing.T) {
 	accepted := map[string]bool{} // by the op's value as Go source
 	versions := map[[2]byte]bool{}
@@ -57,6 +60,9 @@ func TestLogsHoldEveryCommand(t *testing.T) {
 				versions[[2]byte(e.Command)] = true
 			}
 		}
+	}
+	for _, op := range unreleasedOps {
+		accepted[fmt.Sprint(byte(op))], versions[[2]byte{1, byte(op)}] = true, true
 	}
 	inspect(t, []string{"metadata/*.go", "cluster/*.go"}, func(node ast.Node) bool {
 		spec, ok := node.(*ast.ValueSpec)

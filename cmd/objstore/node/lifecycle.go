@@ -18,7 +18,7 @@ type lifecycleCollector struct {
 	stats func() repair.LifecycleStats
 
 	objects, versions, markers, bytes, uploadBytes, quota, omitted *prometheus.Desc
-	expirations, errors, unreadable, passAge                       *prometheus.Desc
+	expirations, errors, unreadable, passAge, unindexed            *prometheus.Desc
 }
 
 func newLifecycleCollector(stats func() repair.LifecycleStats) *lifecycleCollector {
@@ -36,6 +36,7 @@ func newLifecycleCollector(stats func() repair.LifecycleStats) *lifecycleCollect
 		expirations: desc("objstore_lifecycle_expirations_total", "Versions, delete markers and uploads that lifecycle rules expired.", "kind"),
 		errors:      desc("objstore_lifecycle_errors_total", "Failed steps of lifecycle scans and usage counts."),
 		unreadable:  desc("objstore_lifecycle_unreadable_buckets", "Buckets in which nothing expires, because this node cannot read their rules."),
+		unindexed:   desc("objstore_repair_unindexed_buckets", "Buckets led by this node that rebuilds must still scan fully."),
 		passAge:     desc("objstore_lifecycle_pass_age_seconds", "Longest time that a bucket with rules has been without a complete scan on this node."),
 	}
 }
@@ -43,7 +44,7 @@ func newLifecycleCollector(stats func() repair.LifecycleStats) *lifecycleCollect
 // Describe implements prometheus.Collector.
 func (c *lifecycleCollector) Describe(out chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{c.objects, c.versions, c.markers, c.bytes, c.uploadBytes, c.quota, c.omitted,
-		c.expirations, c.errors, c.unreadable, c.passAge} {
+		c.expirations, c.errors, c.unreadable, c.passAge, c.unindexed} {
 		out <- d
 	}
 }
@@ -78,6 +79,9 @@ func (c *lifecycleCollector) Collect(out chan<- prometheus.Metric) {
 	counter(c.errors, st.Errors)
 	gauge(c.unreadable, int64(st.Unreadable))
 	gauge(c.passAge, int64(st.PassAge.Seconds()))
+	if st.UnindexedKnown {
+		gauge(c.unindexed, int64(st.Unindexed))
+	}
 }
 
 // byInterest puts the buckets first that use more than half of their quota, fullest first, and then the largest.
