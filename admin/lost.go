@@ -23,6 +23,8 @@ type LostLister interface {
 // LostReport lists objects that have lost shards. An object can appear on several pages; Add merges them.
 type LostReport struct {
 	Objects []LostObject `json:"objects"`
+	// Unreadable lists the objects that cannot be read until drives return. They follow the last of Objects.
+	Unreadable []UnreadableObject `json:"unreadable,omitempty"`
 	// Unanswered lists the metadata groups that could not be read. They may have more lost objects.
 	Unanswered []UnansweredGroup `json:"unanswered"`
 	// PendingShards counts the shards that wait for repair, which may still find them lost. Only the first page has it.
@@ -76,6 +78,7 @@ func (r *LostReport) Add(page LostReport) {
 		slices.Sort(r.Objects[i].Parts)
 		r.Objects[i].Parts = slices.Compact(r.Objects[i].Parts)
 	}
+	r.Unreadable = mergeUnreadable(slices.Concat(r.Unreadable, page.Unreadable))
 	r.Unanswered = append(append([]UnansweredGroup{}, r.Unanswered...), page.Unanswered...)
 	r.PendingShards += page.PendingShards
 	r.Next = page.Next
@@ -90,16 +93,11 @@ func (r *LostReport) WriteTable(w io.Writer) error {
 		fmt.Fprintln(tw, "BUCKET\tKEY\tSIZE\tLOST PARTS\tLOST SHARDS\tMISSING SINCE\tVERSION ID")
 	case len(r.Objects) > 0:
 		fmt.Fprintln(tw, "BUCKET\tKEY\tSIZE\tLOST PARTS\tLOST SHARDS\tMISSING SINCE")
-	case len(r.Unanswered) == 0 && r.Next == "":
+	case len(r.Unanswered)+len(r.Unreadable) == 0 && r.Next == "":
 		fmt.Fprintln(tw, "No lost objects were found.")
 	}
 	for _, o := range r.Objects {
-		size, since := "?", "?"
-		if o.UploadID != "" {
-			size = "open upload"
-		} else if o.Size != nil {
-			size = strconv.FormatInt(*o.Size, 10)
-		}
+		size, since := sizeCell(o.UploadID, o.Size), "?"
 		if !o.MissingSince.IsZero() {
 			since = o.MissingSince.UTC().Format(time.RFC3339)
 		}
@@ -114,6 +112,7 @@ func (r *LostReport) WriteTable(w io.Writer) error {
 	if slices.ContainsFunc(r.Objects, func(o LostObject) bool { return o.Noncurrent || o.VersionID != "" && o.VersionID != "null" }) {
 		fmt.Fprintln(tw, "In a versioned bucket, a lost version stays until it is deleted by its version ID. A locked one cannot be deleted until its lock ends.")
 	}
+	r.writeUnreadable(tw)
 	for _, g := range r.Unanswered {
 		fmt.Fprintf(tw, "Metadata group %d did not answer, so its lost objects are unknown: %s\n", g.Group, g.Error)
 	}
@@ -124,6 +123,16 @@ func (r *LostReport) WriteTable(w io.Writer) error {
 		fmt.Fprintf(tw, "The list continues. Run the command again with --after %s\n", r.Next)
 	}
 	return tw.Flush()
+}
+
+func sizeCell(uploadID string, size *int64) string {
+	switch {
+	case uploadID != "":
+		return "open upload"
+	case size == nil:
+		return "?"
+	}
+	return strconv.FormatInt(*size, 10)
 }
 
 // terminalSafe returns s as a Go string literal if it has a space, quote, backslash or unprintable character.

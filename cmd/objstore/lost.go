@@ -28,7 +28,10 @@ List the objects and open uploads with shards that repair could not rebuild. All
 bytes, and LOST PARTS gives part numbers of a multipart upload. Keys with spaces or special characters are quoted and escaped.
 In a versioned bucket each lost version has its own line. Pass its VERSION ID to objstore admin object --version-id.
 
-This command reads no shards, so it shows a loss only after a read or a check has found it and repair has failed.
+A second table lists what cannot be read until drives that are down return, and names those drives. Removing them with
+--abandon-shards would destroy it.
+
+This command reads no shards, so it knows of damage only after a read or a check has found it.
 A long list ends with the value to pass to --after. An object with several lost parts can appear in more than one run.`,
 			"0  every metadata group answered, whether or not objects are lost", "1  no node answered, or the request was refused",
 			"2  invalid flags or missing credentials", "3  a metadata group did not answer, so the list may be incomplete"),
@@ -52,7 +55,7 @@ func runAdminLost(ctx context.Context, e env, o *lostOptions) error {
 		return err
 	}
 	report := admin.LostReport{Next: o.after}
-	for more := true; more; more = report.Next != "" && len(report.Objects) < o.limit {
+	for more := true; more; more = report.Next != "" && len(report.Objects)+len(report.Unreadable) < o.limit {
 		page, err := c.Lost(ctx, report.Next)
 		if oerr.Is(err, oerr.NotImplemented) {
 			return fmt.Errorf("%w; pass --endpoint with a node that has been upgraded", err)

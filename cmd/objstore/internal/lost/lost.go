@@ -1,14 +1,11 @@
-// Package lost lists the objects whose shards repair could not rebuild. It reads only metadata, at any format level.
-// A Lister is safe for concurrent use.
+// Package lost lists the objects whose shards repair could not rebuild, and those that cannot be read until a
+// drive returns (finder.go). It reads no shard data, and works at any format level. A Lister is safe for concurrent use.
 package lost
 
 import (
 	"context"
-	"encoding/base64"
 	"maps"
 	"slices"
-	"strconv"
-	"strings"
 	"sync"
 	"time"
 
@@ -39,45 +36,69 @@ type Router interface {
 
 // Lister implements admin.LostLister.
 type Lister struct {
-	router Router
-	source cluster.Source
+	*Finder
+	outage func(context.Context) Outage
 }
 
 var _ admin.LostLister = (*Lister)(nil)
 
-// New returns a Lister.
-func New(router Router, source cluster.Source) *Lister { return &Lister{router, source} }
+// NewLister returns a Lister. outage tells it which drives are down now.
+func NewLister(f *Finder, outage func(context.Context) Outage) *Lister { return &Lister{f, outage} }
 
-// Lost returns one page, made from up to metadata.MaxListKeys repair rows of one group. The first page also asks every
-// group whether it has lost shards, so a group that is down delays only that page.
+// New returns a Lister that lists only lost objects.
+func New(router Router, source cluster.Source) *Lister {
+	return NewLister(NewFinder(router, source, nil), func(context.Context) Outage { return Outage{} })
+}
+
+// Lost returns one page: first the lost objects, made from up to metadata.MaxListKeys repair rows of one group, and
+// then the unreadable ones. The first page also asks every group whether it has lost shards, so a group that is down
+// delays only that page.
 func (l *Lister) Lost(ctx context.Context, after string) (admin.LostReport, error) {
 	var page, merged admin.LostReport
-	at := cursor{row: metadata.LostRepairsCursor}
+	var at cursor
+	var s *search
 	var err error
 	if after == "" {
-		at.groups, err = l.survey(ctx, &page)
-	} else {
-		at, err = parseCursor(after)
+		at, s, err = l.survey(ctx, &page)
+	} else if at, err = parseCursor(after); err == nil && at.steps[0].kind != lostRows {
+		s = l.searchNow(ctx)
 	}
-	if err != nil {
+	switch {
+	case err != nil:
 		return merged, err
-	}
-	if len(at.groups) > 0 {
-		page.Next = l.readPage(ctx, at, &page).String()
+	case len(at.steps) == 0:
+	case at.steps[0].kind == lostRows:
+		page.Next = l.readLost(ctx, at, &page).String()
+	case s != nil: // otherwise the drives have returned
+		page.Next = l.readUnreadable(ctx, s, at, &page).String()
 	}
 	merged.Add(page)
 	return merged, nil
 }
 
-// survey returns the groups that have lost shards. It adds pending repairs and unanswered groups to page.
-func (l *Lister) survey(ctx context.Context, page *admin.LostReport) ([]ident.Group, error) {
+func (l *Lister) searchNow(ctx context.Context) *search {
+	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
+	defer cancel()
+	return l.newSearch(l.outage(ctx))
+}
+
+func metadataGroups(v *cluster.View) []ident.Group {
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(v.Groups)), func(g ident.Group) bool { return g == 0 })
+}
+
+func addUnanswered(page *admin.LostReport, g ident.Group, err error) {
+	page.Unanswered = append(page.Unanswered, admin.UnansweredGroup{Group: uint32(g), Error: oerr.Message(err)})
+}
+
+// survey returns the start of a listing. It adds pending repairs and unanswered groups to page.
+func (l *Lister) survey(ctx context.Context, page *admin.LostReport) (cursor, *search, error) {
 	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
 	defer cancel()
 	view := l.source.View()
 	if !view.Formed {
-		return nil, oerr.Errorf(op, oerr.Unavailable, "this node has not seen the cluster form; check objstore admin info")
+		return cursor{}, nil, oerr.Errorf(op, oerr.Unavailable, "this node has not seen the cluster form; check objstore admin info")
 	}
-	groups := slices.DeleteFunc(slices.Sorted(maps.Keys(view.Groups)), func(g ident.Group) bool { return g == 0 })
+	groups := metadataGroups(view)
 	answers, errs := make([]*metadata.Answer, len(groups)), make([]error, len(groups))
 	var queries sync.WaitGroup // all at once, so that groups that are down do not use up the others' time
 	for i, g := range groups {
@@ -85,35 +106,81 @@ func (l *Lister) survey(ctx context.Context, page *admin.LostReport) ([]ident.Gr
 			answers[i], errs[i] = l.router.GroupQuery(ctx, g, &metadata.Query{Op: metadata.QueryRepairCount})
 		})
 	}
+	s := l.searchNow(ctx)
 	queries.Wait()
-	var withLoss []ident.Group
+	var withLoss, atRisk []step
 	for i, g := range groups {
 		if errs[i] != nil {
-			page.Unanswered = append(page.Unanswered, admin.UnansweredGroup{Group: uint32(g), Error: oerr.Message(errs[i])})
+			addUnanswered(page, g, errs[i])
 			continue
 		}
 		page.PendingShards += answers[i].Pending
 		if answers[i].Lost > 0 {
-			withLoss = append(withLoss, g)
+			withLoss = append(withLoss, step{lostRows, g})
+		}
+		if s != nil {
+			atRisk = append(atRisk, s.steps(g)...)
 		}
 	}
-	return withLoss, nil
+	return startOf(append(withLoss, atRisk...)), s, nil
 }
 
-// readPage adds the objects at a cursor to page and returns the next cursor.
-func (l *Lister) readPage(ctx context.Context, at cursor, page *admin.LostReport) cursor {
-	next := cursor{at.groups[1:], metadata.LostRepairsCursor}
+// readLost adds the lost objects at a cursor to page and returns the next cursor.
+func (l *Lister) readLost(ctx context.Context, at cursor, page *admin.LostReport) cursor {
 	rowsCtx, cancel := context.WithTimeout(ctx, stepTimeout)
 	defer cancel()
-	answer, err := l.router.GroupQuery(rowsCtx, at.groups[0], &metadata.Query{Op: metadata.QueryRepair, After: at.row, Max: metadata.MaxListKeys})
+	answer, err := l.router.GroupQuery(rowsCtx, at.steps[0].group, &metadata.Query{Op: metadata.QueryRepair, After: at.row, Max: metadata.MaxListKeys})
 	if err != nil {
-		page.Unanswered = append(page.Unanswered, admin.UnansweredGroup{Group: uint32(at.groups[0]), Error: oerr.Message(err)})
-		return next
+		addUnanswered(page, at.steps[0].group, err)
+		return at.advance("")
 	}
-	versions := l.describe(ctx, answer.Repairs)
+	blobs := make([]metadata.BlobRef, len(answer.Repairs))
+	for i := range answer.Repairs {
+		blobs[i] = blobOf(&answer.Repairs[i])
+	}
+	page.Objects = l.objects(ctx, blobs)
+	for i, row := range answer.Repairs {
+		page.Objects[i].Shards, page.Objects[i].MissingSince = 1, time.UnixMilli(row.Created).UTC()
+	}
+	return at.advance(answer.Next)
+}
+
+// readUnreadable is readLost for the other steps. Most of their rows add nothing, so it reads several pages of them.
+func (l *Lister) readUnreadable(ctx context.Context, s *search, at cursor, page *admin.LostReport) cursor {
+	rowsCtx, cancel := context.WithTimeout(ctx, stepTimeout)
+	defer cancel()
+	var all []unreadable
+	for began := time.Now(); len(at.steps) > 0 && len(all) < scanRows && time.Since(began) < stepTimeout/4; {
+		found, next, err := s.page(rowsCtx, at.steps[0], at.row)
+		if err != nil {
+			g := at.steps[0].group
+			addUnanswered(page, g, err)
+			at = startOf(slices.DeleteFunc(at.steps, func(other step) bool { return other.group == g }))
+			continue
+		}
+		all, at = append(all, found...), at.advance(next)
+	}
+	blobs := make([]metadata.BlobRef, len(all))
+	for i := range all {
+		blobs[i] = all[i].BlobRef
+	}
+	for i, o := range l.objects(ctx, blobs) {
+		page.Unreadable = append(page.Unreadable, admin.UnreadableObject{Bucket: o.Bucket, Key: o.Key, Version: o.Version,
+			UploadID: o.UploadID, Size: o.Size, Parts: o.Parts, VersionInfo: o.VersionInfo, Drives: all[i].drives, Needed: all[i].needed})
+	}
+	return at
+}
+
+func blobOf(r *metadata.RepairRow) metadata.BlobRef {
+	return metadata.BlobRef{Blob: r.Blob, Bucket: r.Bucket, Key: r.Key, Version: r.Version, Part: r.Part, UploadID: r.UploadID}
+}
+
+// objects returns the object of each blob.
+func (l *Lister) objects(ctx context.Context, blobs []metadata.BlobRef) (objects []admin.LostObject) {
+	versions := l.describe(ctx, blobs)
 	buckets := l.source.View().ByID // after the lookups, which refresh an old view
-	for _, row := range answer.Repairs {
-		o := admin.LostObject{Bucket: row.Bucket.String(), Key: row.Key, Shards: 1, MissingSince: time.UnixMilli(row.Created).UTC()}
+	for _, row := range blobs {
+		o := admin.LostObject{Bucket: row.Bucket.String(), Key: row.Key}
 		if b := buckets[row.Bucket]; b != nil {
 			o.Bucket = b.Name
 		}
@@ -125,22 +192,19 @@ func (l *Lister) readPage(ctx context.Context, at cursor, page *admin.LostReport
 		if row.Part != 0 {
 			o.Parts = []int{int(row.Part)}
 		}
-		page.Objects = append(page.Objects, o)
+		objects = append(objects, o)
 	}
-	if answer.Truncated {
-		return cursor{at.groups, answer.Next}
-	}
-	return next
+	return objects
 }
 
-// description is what a repair row does not say about its version.
+// description is what a blob's row does not say about its version.
 type description struct {
 	size *int64
 	admin.VersionInfo
 }
 
 // describe looks up each row's version, by its internal ID. A version is missing if the lookup failed or it has been removed.
-func (l *Lister) describe(ctx context.Context, rows []metadata.RepairRow) map[ident.ID]description {
+func (l *Lister) describe(ctx context.Context, rows []metadata.BlobRef) map[ident.ID]description {
 	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
 	defer cancel()
 	hasVersions := l.source.View().Format >= format.Versioning
@@ -173,40 +237,4 @@ func (l *Lister) describe(ctx context.Context, rows []metadata.RepairRow) map[id
 		}
 	}
 	return found
-}
-
-// cursor is the rest of a listing: the groups still to be read, and the row in the first of them to continue after.
-type cursor struct {
-	groups []ident.Group
-	row    string
-}
-
-// String returns the groups and the row in base64, separated by dots. It is empty at the end of the listing.
-func (c cursor) String() string {
-	if len(c.groups) == 0 {
-		return ""
-	}
-	var text []byte
-	for _, g := range c.groups {
-		text = append(strconv.AppendUint(text, uint64(g), 10), '.')
-	}
-	return string(base64.RawURLEncoding.AppendEncode(text, []byte(c.row)))
-}
-
-func parseCursor(text string) (cursor, error) {
-	invalid := oerr.Errorf(op, oerr.InvalidArgument, "after: invalid value %.100q; use the value that the previous page gave", text)
-	fields := strings.Split(text, ".")
-	row, err := base64.RawURLEncoding.DecodeString(fields[len(fields)-1])
-	c := cursor{row: string(row)}
-	if err != nil || len(fields) < 2 || len(row) > metadata.MaxQueryText || !strings.HasPrefix(c.row, metadata.LostRepairsCursor) {
-		return cursor{}, invalid
-	}
-	for _, field := range fields[:len(fields)-1] {
-		g, err := strconv.ParseUint(field, 10, 32)
-		if err != nil || g == 0 {
-			return cursor{}, invalid
-		}
-		c.groups = append(c.groups, ident.Group(g))
-	}
-	return c, nil
 }

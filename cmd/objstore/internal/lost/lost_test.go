@@ -25,6 +25,12 @@ type rig struct {
 	t      *testing.T
 	source *objecttest.Source
 	hangs  func(*metadata.Query) bool
+	outage Outage
+	shards map[ident.ID]ident.Drive // where Stat finds a blob's shards
+}
+
+func (r *rig) lister() *Lister {
+	return NewLister(NewFinder(r, r.source, r), func(context.Context) Outage { return r.outage })
 }
 
 func newRig(t *testing.T, groups ...ident.Group) *rig {
@@ -35,7 +41,7 @@ func newRig(t *testing.T, groups ...ident.Group) *rig {
 			v.Groups[g] = &cluster.Group{ID: g}
 		}
 	})
-	return &rig{objecttest.NewRouter(source), t, source, func(*metadata.Query) bool { return false }}
+	return &rig{Router: objecttest.NewRouter(source), t: t, source: source, hangs: func(*metadata.Query) bool { return false }}
 }
 
 func (r *rig) GroupQuery(ctx context.Context, g ident.Group, q *metadata.Query) (*metadata.Answer, error) {
@@ -99,7 +105,7 @@ func (r *rig) uploadLosing(key string, parts int) metadata.Command {
 func (r *rig) list() (all admin.LostReport, pages int) {
 	r.t.Helper()
 	for pages == 0 || all.Next != "" {
-		page, err := New(r, r.source).Lost(r.t.Context(), all.Next)
+		page, err := r.lister().Lost(r.t.Context(), all.Next)
 		if err != nil {
 			r.t.Fatal(err)
 		}
@@ -162,13 +168,13 @@ func TestWhatDoesNotAnswerIsReportedAsUnknown(t *testing.T) {
 func TestAnUnformedViewIsNotAnEmptyList(t *testing.T) {
 	r := newRig(t)
 	r.source.Edit(func(v *cluster.View) { v.Formed = false })
-	if _, err := New(r, r.source).Lost(t.Context(), ""); !oerr.Is(err, oerr.Unavailable) {
+	if _, err := r.lister().Lost(t.Context(), ""); !oerr.Is(err, oerr.Unavailable) {
 		t.Errorf("got %v, want Unavailable", err)
 	}
 }
 
 func FuzzParseCursor(f *testing.F) {
-	for _, text := range []string{cursor{[]ident.Group{3, 12}, metadata.LostRepairsCursor + "row"}.String(), "", ".", "_w", "0._w", "1.", "1.AA", "x._w"} {
+	for _, text := range []string{cursor{[]step{{lostRows, 3}, {exposedRows, 12}}, metadata.LostRepairsCursor + "row"}.String(), "", ".", "_w", "0._w", "1.", "1.AA", "x._w", "r1.b1.", "b."} {
 		f.Add(text)
 	}
 	f.Fuzz(func(t *testing.T, text string) {
@@ -180,7 +186,8 @@ func FuzzParseCursor(f *testing.F) {
 			return
 		}
 		again, err := parseCursor(c.String())
-		if err != nil || !reflect.DeepEqual(again, c) || slices.Contains(c.groups, 0) || c.row[:1] != metadata.LostRepairsCursor {
+		if err != nil || !reflect.DeepEqual(again, c) || slices.ContainsFunc(c.steps, func(s step) bool { return s.group == 0 }) ||
+			c.steps[0].kind == lostRows && c.row[:1] != metadata.LostRepairsCursor {
 			t.Fatalf("%q parses as %+v, and then as %+v, %v", text, c, again, err)
 		}
 	})
