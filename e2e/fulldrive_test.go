@@ -269,11 +269,14 @@ func TestADriveThatItsOwnMetadataFilledGivesItsReplicasUp(t *testing.T) {
 		}
 		return err
 	})
-	c.await("the drive to have room for rows", func() error {
-		if _, free := usage(); free < reserve/2 {
-			return fmt.Errorf("%d MiB are free", free>>20)
+	c.await("its rows and log entries to be freed", func() error { // Pebble keeps its WAL files for reuse
+		tables, err := filepath.Glob(filepath.Join(m.Data[0], "meta", "*", "*.sst"))
+		for _, table := range tables {
+			if st, err := os.Stat(table); err == nil && st.Size() > 1<<20 {
+				return fmt.Errorf("%s has %d bytes", table, st.Size())
+			}
 		}
-		return nil
+		return err
 	})
 	l.verify(c.all...)
 }
