@@ -22,6 +22,7 @@ type Finding struct {
 type Step struct {
 	Text    string `json:"text"`              // sentences; the last has no full stop if a command follows
 	Command string `json:"command,omitempty"` // a word in capitals, such as NEW_FOLDER, is to be filled in
+	Rebuild bool   `json:"rebuild,omitempty"` // it is about the automatic rebuild
 }
 
 // FindingKind says what a Finding is about. Later releases may add kinds.
@@ -33,7 +34,6 @@ const (
 	KindRecovery       FindingKind = "recovery_open"
 	KindNodeDown       FindingKind = "node_down"
 	KindLink           FindingKind = "link_broken"
-	KindTwin           FindingKind = "twin_refused"
 	KindLost           FindingKind = "data_lost"
 	KindUnreadable     FindingKind = "objects_unreadable"
 	KindReplicaStopped FindingKind = "replica_stopped"
@@ -52,10 +52,11 @@ const (
 
 // The kinds of notice.
 const (
-	KindUnneeded   FindingKind = "unneeded"    // a node or drive is down, but holds nothing
-	KindNearlyFull FindingKind = "nearly_full" // see DriveInfo.LowOnSpace
-	KindLayout     FindingKind = "layout"      // standby, maintenance, a pause, or a drain that is held or finished
-	KindFolder     FindingKind = "folder"      // a data folder holds no drive
+	KindUnneeded   FindingKind = "unneeded"     // a node or drive is down, but holds nothing
+	KindNearlyFull FindingKind = "nearly_full"  // see DriveInfo.LowOnSpace
+	KindLayout     FindingKind = "layout"       // standby, maintenance, a pause, or a drain that is held or finished
+	KindTwin       FindingKind = "twin_refused" // a second process with a node's identity was refused
+	KindFolder     FindingKind = "folder"       // a data folder holds no drive
 )
 
 // Notice reports whether a healthy cluster can have the finding.
@@ -72,6 +73,35 @@ func (f Finding) Advice() string {
 		}
 	}
 	return strings.TrimSpace(text.String())
+}
+
+// Warnings returns the finding's lines in Info.Warnings: what the health line, the next action and
+// the table of drives do not show.
+func (f Finding) Warnings() []string {
+	switch {
+	case f.Kind == KindUnneeded || f.Kind == KindDrive || f.Kind == KindDriveFull:
+		return nil
+	case !f.Notice():
+		return f.Causes
+	case len(f.Steps) == 0:
+		return []string{f.Text}
+	}
+	return []string{f.Text + ". " + f.Advice()}
+}
+
+// warningsOf returns the warnings of one kind. Without findings, it recognises them by the wording of release 0.2.
+func (i *Info) warningsOf(kind FindingKind, wording ...string) (warnings []string) {
+	for _, f := range i.Health.All() {
+		if f.Kind == kind {
+			warnings = append(warnings, f.Warnings()...)
+		}
+	}
+	for _, w := range i.Warnings {
+		if i.Health.Findings == nil && slices.ContainsFunc(wording, func(text string) bool { return strings.Contains(w, text) }) {
+			warnings = append(warnings, w)
+		}
+	}
+	return warnings
 }
 
 // All returns a copy of the findings: first the faults, in the order in which to resolve them, and

@@ -55,9 +55,11 @@ func writeReport(w io.Writer, write func(io.Writer)) error {
 func nextLine(action string) string { return "Next: " + strings.TrimPrefix(action, "Run: ") }
 
 func (i *Info) write(w io.Writer, verbose bool) {
-	health := cmp.Or(i.Health, i.Assess())
+	health := i.Assess()
 	healthy := health.Status == HealthHealthy // i.Survives assumes that nothing has failed yet
-	fmt.Fprintf(w, "%s: %s\n%s\n\n", strings.ToUpper(string(health.Status)), health.Summary, nextLine(health.NextAction))
+	fmt.Fprintf(w, "%s: %s\n%s\n", strings.ToUpper(string(health.Status)), health.Summary, nextLine(health.NextAction))
+	writeLaterSteps(w, health)
+	fmt.Fprintln(w)
 	i.writeSummary(w, healthy)
 	fmt.Fprintln(w)
 	i.writeNodes(w)
@@ -70,6 +72,16 @@ func (i *Info) write(w io.Writer, verbose bool) {
 	}
 	if len(i.Warnings) > 0 {
 		fmt.Fprintf(w, "\nwarning: %s\n", strings.Join(i.Warnings, "\nwarning: "))
+	}
+}
+
+// writeLaterSteps prints the commands of the findings that are neither the next action nor a warning.
+func writeLaterSteps(w io.Writer, h Health) {
+	advised := slices.DeleteFunc(h.All(), func(f Finding) bool { return len(f.Steps) == 0 || f.Notice() && f.Kind != KindUnneeded })
+	for _, f := range advised[min(len(advised), 1):] {
+		if !strings.Contains(h.NextAction, f.Command) { // also if it has none
+			fmt.Fprintf(w, "Later (%s): %s\n", f.Subject, f.Advice())
+		}
 	}
 }
 
@@ -91,6 +103,7 @@ func (i *Info) writeSummary(w io.Writer, healthy bool) {
 		row("racks", i.rackTolerance())
 	}
 	row("buckets", strconv.Itoa(i.Buckets))
+	row("stored", i.Stored.text())
 	if i.Format != 0 && i.Format < i.NewestFormat {
 		row("upgrade", fmt.Sprintf("not finalized, format level %d of %d; see objstore admin upgrade status", i.Format, i.NewestFormat))
 	}
@@ -194,4 +207,37 @@ func (i *Info) writeDrives(w io.Writer) {
 		fmt.Fprintf(w, "%d\t%d\t%s\t%s\t%s\t%s\t%s\n", d.ID, d.Node, state,
 			human(d.CapacityBytes), human(d.FreeBytes), shards, terminalSafe(d.Path))
 	}
+}
+
+// text describes the totals, or returns "" if they are unknown.
+func (s *Stored) text() string {
+	if s == nil {
+		return ""
+	}
+	text := fmt.Sprintf("%s in %s", size(uint64(max(s.Bytes, 0))), plural(int(s.Objects), "object"))
+	if !s.Complete {
+		return "at least " + text
+	}
+	return text
+}
+
+func (i *Info) nodeName(id uint32) string {
+	for _, n := range i.Nodes {
+		if n.ID == id {
+			return n.Name
+		}
+	}
+	return fmt.Sprint(id)
+}
+
+// enumerate returns, for example, "node a", "nodes a and b" or "nodes a, b, c and 5 more". names must not be empty.
+func enumerate(noun string, names []string) string {
+	const shown = 3
+	switch last := len(names) - 1; {
+	case last == 0:
+		return noun + " " + names[0]
+	case last <= shown:
+		return noun + "s " + strings.Join(names[:last], ", ") + " and " + names[last]
+	}
+	return fmt.Sprintf("%ss %s and %d more", noun, strings.Join(names[:shown], ", "), len(names)-shown)
 }

@@ -60,8 +60,10 @@ func TestInfoRows(t *testing.T) {
 		"degraded 90 of 128 placement groups, because of 3 unavailable drives; all still have enough drives to be read\n": down(0),
 		"; too few drives remain to read 7 of them\n": down(7),
 
-		"\nNext: objstore admin recovery report\n": func(i *Info) { i.Recovering = true },
-		" v9\n2 n2 alive":                          func(i *Info) { i.Nodes[0].Version = "v9" },
+		"\nNext: objstore admin recovery report\n": func(i *Info) {
+			i.Health = Health{Status: HealthDegraded, NextAction: "Run: objstore admin recovery report"}
+		},
+		" v9\n2 n2 alive": func(i *Info) { i.Nodes[0].Version = "v9" },
 	} {
 		info := healthyInfo(4, "2+2")
 		change(&info)

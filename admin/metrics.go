@@ -33,6 +33,7 @@ type Metrics struct {
 	s3Active atomic.Int64 // requests in flight
 	s3Ended  atomic.Int64 // when the last one ended, in nanoseconds after started
 	started  time.Time
+	failures failureRun
 
 	s3Cache    sync.Map // s3Labels → *s3Counters
 	shardCache sync.Map // shardLabels → *ShardCounter
@@ -121,6 +122,7 @@ func (m *Metrics) S3(op string, code int, in, out int64, took time.Duration) {
 	c := v.(*s3Counters)
 	c.requests.Inc()
 	m.meter.Request(op, code, took)
+	m.failures.note(code)
 	c.seconds.Observe(took.Seconds())
 	if in > 0 {
 		c.in.Add(float64(in))

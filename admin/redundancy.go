@@ -5,6 +5,13 @@ import (
 	"slices"
 )
 
+// Values of DriveInfo.State, besides StateMissing and StateUnknown.
+const (
+	driveActive  = "active"
+	driveFailed  = "failed"
+	driveRemoved = "removed"
+)
+
 // nearlyFullShare is the share of a drive's capacity below which its free space is reported. The alert rules use it too.
 const nearlyFullShare = 0.15
 
@@ -28,19 +35,13 @@ func (d DriveInfo) LowOnSpace() bool {
 	return !d.offline() && d.CapacityBytes > 0 && float64(d.FreeBytes) < nearlyFullShare*float64(d.CapacityBytes)
 }
 
-// SpaceWarnings names the drives that are nearly full, but still accept writes.
-func (i *Info) SpaceWarnings() []string {
-	var ids []string
-	for _, d := range i.Drives {
-		if d.NearlyFull && d.State != driveFull {
-			ids = append(ids, fmt.Sprint(d.ID))
-		}
-	}
-	if len(ids) == 0 {
-		return nil
-	}
-	return []string{fmt.Sprintf("%s, with less than %.0f %% free: delete objects or make room in the file system", describe("drive", ids, "nearly full"), 100*nearlyFullShare)}
+// offline reports whether the drive's shards cannot be read. A fenced drive still serves reads.
+func (d DriveInfo) offline() bool {
+	return d.AwaitsRestart || d.Unreadable || d.State == StateMissing || d.State == StateUnknown || d.State == driveFailed || d.State == driveRemoved
 }
+
+// SpaceWarnings returns those of i.Warnings that name drives that are nearly full, but still accept writes.
+func (i *Info) SpaceWarnings() []string { return i.warningsOf(KindNearlyFull, " nearly full, ") }
 
 // redundancyRow returns the table row that describes i.Redundancy, or "" if there is nothing to report.
 func (i *Info) redundancyRow() string {

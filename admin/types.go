@@ -91,6 +91,8 @@ type DriveInfo struct {
 	NearlyFull    bool   `json:"nearly_full,omitempty"`    // LowOnSpace
 	Unverified    bool   `json:"unverified,omitempty"`     // its node has not yet found out whether it is an old copy
 
+	PermanentFence bool `json:"permanent_fence,omitempty"` // a metadata write failed, so its fence cannot be lifted
+
 	Mode      string    `json:"mode,omitempty"`      // standby or drain; empty if it holds its share of the data
 	Out       bool      `json:"out,omitempty"`       // the cluster has stopped waiting for it, and rebuilds its data elsewhere
 	RebuildAt time.Time `json:"rebuild_at,omitzero"` // when it goes out, unless it works again by then

@@ -108,7 +108,7 @@ func (c *cluster) saysMissing(t *testing.T, dir string, id int) {
 	want := fmt.Sprintf("objstore admin drive replace %d", id)
 	poll(t, time.Now().Add(patience.Limit), "the drive to be missing", func() error {
 		info, err := c.try("admin", "info", "--dir", dir)
-		if err == nil && !(strings.Contains(string(info), fmt.Sprintf("warning: drive %d is missing", id)) && strings.Contains(string(info), want)) {
+		if err == nil && !(strings.Contains(string(info), fmt.Sprintf("DEGRADED: drive %d is missing", id)) && strings.Contains(string(info), want)) {
 			err = fmt.Errorf("admin info: %s", info)
 		}
 		return err

@@ -146,6 +146,12 @@ type Health interface {
 	Cluster(ctx context.Context) error
 }
 
+// ReadHealth is an optional extension of Health. It answers MinIO's cluster/read probe, which
+// otherwise equals /-/cluster.
+type ReadHealth interface {
+	ClusterReads(ctx context.Context) error
+}
+
 // Metrics hears of each request once, after its last byte. It must not block.
 type Metrics interface {
 	ObserveRequest(op string, status int, code string, in, out int64, d time.Duration)

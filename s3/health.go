@@ -57,6 +57,12 @@ func (h *Handler) serveHealth(w http.ResponseWriter, r *http.Request, path strin
 		err = h.deps.Health.Ready(r.Context())
 	case "/-/cluster":
 		err = h.deps.Health.Cluster(r.Context())
+	case minioReadCheck:
+		if reads, ok := h.deps.Health.(ReadHealth); ok {
+			err = reads.ClusterReads(r.Context())
+		} else {
+			err = h.deps.Health.Cluster(r.Context())
+		}
 	default:
 		http.Error(w, "not found", http.StatusNotFound)
 		return

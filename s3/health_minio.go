@@ -7,6 +7,8 @@ import (
 	"objstore/s3/auth"
 )
 
+const minioReadCheck = "/minio/health/cluster/read"
+
 // serveMinIOHealth answers MinIO's health checks and reports whether the request was one. Only anonymous path-style reads
 // qualify. S3 would deny those, so no object in a bucket named "minio" is hidden.
 func (h *Handler) serveMinIOHealth(w http.ResponseWriter, r *http.Request, path, rawQuery string) bool {
@@ -16,8 +18,10 @@ func (h *Handler) serveMinIOHealth(w http.ResponseWriter, r *http.Request, path,
 		check = "/-/live"
 	case "/minio/health/ready":
 		check = "/-/ready"
-	case "/minio/health/cluster", "/minio/health/cluster/read":
+	case "/minio/health/cluster":
 		check = "/-/cluster"
+	case minioReadCheck:
+		check = minioReadCheck
 	default:
 		return false
 	}
@@ -28,7 +32,7 @@ func (h *Handler) serveMinIOHealth(w http.ResponseWriter, r *http.Request, path,
 	if err != nil || !auth.Anonymous(r.Header, query) {
 		return false
 	}
-	if check == "/-/cluster" && query.Has("maintenance") && !strings.EqualFold(query.Get("maintenance"), "false") {
+	if (check == "/-/cluster" || check == minioReadCheck) && query.Has("maintenance") && !strings.EqualFold(query.Get("maintenance"), "false") {
 		// 200 would promise that stopping this node costs no quorum, which no check establishes. 412 is MinIO's "do not stop".
 		hurry(w)
 		w.Header().Set("Cache-Control", "no-store")

@@ -43,3 +43,13 @@ func TestMinIOHealthPathsHideNoObject(t *testing.T) {
 		t.Errorf("anonymous virtual-host request: %s", a.code())
 	}
 }
+
+func TestTheReadProbePassesWhileOnlyWritesFail(t *testing.T) {
+	ts := start(t, Config{})
+	ts.health.err = errWritesFail
+	for path, want := range map[string]int{"cluster": 503, "cluster/read": 200, "cluster/read?maintenance=true": 412} {
+		if a := ts.send(t, ts.request(t, http.MethodGet, "/minio/health/"+path, nil)); a.StatusCode != want {
+			t.Errorf("%s: %d, want %d", path, a.StatusCode, want)
+		}
+	}
+}

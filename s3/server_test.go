@@ -3,6 +3,7 @@ package s3
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -25,6 +26,15 @@ type fakeHealth struct {
 func (h *fakeHealth) Live(context.Context) error    { return nil }
 func (h *fakeHealth) Ready(context.Context) error   { h.ready.Add(1); return h.err }
 func (h *fakeHealth) Cluster(context.Context) error { return h.err }
+
+var errWritesFail = errors.New("writes fail")
+
+func (h *fakeHealth) ClusterReads(context.Context) error {
+	if errors.Is(h.err, errWritesFail) {
+		return nil
+	}
+	return h.err
+}
 
 // observed is what the metrics hook was told.
 type observed struct {

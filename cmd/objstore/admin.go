@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -60,7 +59,7 @@ func newAdminInfo(e env) *cobra.Command {
 Show the cluster as seen by the first node that answers. The first line gives its health, and the second the next action.
 
   HEALTHY   no fault was reported, and every node or drive that is down holds nothing any more
-  DEGRADED  a node, drive, metadata replica or RDMA port has a fault, or repairs or a rebuild are unfinished
+  DEGRADED  a node, link, drive, metadata replica or RDMA port has a fault, or repairs or a rebuild are unfinished
   CRITICAL  data is lost, or some reads or writes may fail
   UNKNOWN   no fault was reported, but some state could not be read
   FORMING   the cluster is waiting for its first nodes
@@ -69,7 +68,7 @@ The rest shows what may be down without an outage, the repair queue, the last sc
 counts the metadata groups that a node leads. Each group is scrubbed separately; the one furthest behind is shown.
 
 An unreachable node is listed as unknown or dead. This command reads no shards, so it shows damage only after a read
-or a check has found it. In scripts, use --json and test health.status.`,
+or a check has found it. In scripts, use --json: test health.status, and read health.findings.`,
 			"0  the report was printed, whatever the health", helpNoAnswer, helpBadFlags),
 		Example: `  objstore admin info --dir /mnt/drive1
   objstore admin info --endpoint http://10.0.0.1:9001 --json`,
@@ -94,14 +93,20 @@ func runAdminInfo(ctx context.Context, e env, o *adminOptions, verbose bool) err
 	if err != nil {
 		return err
 	}
-	info.Health = cmp.Or(info.Health, info.Assess()) // older nodes report none
-	if command := o.devStartCommand(info.Nodes); command != "" && info.Repair.Lost == 0 && info.Health.Status != admin.HealthHealthy {
+	info.Health = info.Assess() // older nodes report none
+	if command := o.devStartCommand(info.Nodes); command != "" && info.Repair.Lost == 0 && startsWithNodeDown(info.Health) {
 		info.Health.NextAction = strings.TrimSpace("Run: " + command + "\n" + info.RebuildAdvice())
 	}
 	if verbose && !o.json {
 		return info.WriteVerbose(e.out)
 	}
 	return show(e.out, o.json, &info)
+}
+
+// startsWithNodeDown reports whether the first thing to resolve is a node that no other reaches.
+func startsWithNodeDown(h admin.Health) bool {
+	findings := h.All()
+	return len(findings) > 0 && findings[0].Kind == admin.KindNodeDown
 }
 
 // devStartCommand returns the command that starts a stopped node of a dev cluster, or "" if there is none.

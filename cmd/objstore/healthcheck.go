@@ -35,8 +35,8 @@ func newHealthcheck(e env) *cobra.Command {
 Run a health check against one node's S3 port. It needs no credentials and does not verify the TLS certificate.
 
   live     the process responds
-  ready    the node can serve requests; this tests the write path
-  cluster  enough nodes and drives are up to read and write
+  ready    the node can serve requests, although full drives may refuse writes
+  cluster  enough nodes and drives are up, and have room, to read and write
 
 A degraded cluster can pass all three. Use objstore admin info to see whether it needs attention.`,
 			"0  the check passed", "1  the check failed or timed out", "2  invalid flags"),

@@ -101,6 +101,7 @@ func (p *process) newServices(ports *ports, s *storage) (*services, error) {
 	p.onClose(v.s3rdma.Close)
 	v.admin = adminsvc.New(adminsvc.Deps{Self: self.ID, Version: cfg.Version, TokenTTL: cfg.Settings.TokenTTL, Source: s.group0, Caller: caller,
 		Router: s.router, Members: s.member, Replicas: s.hosts, Drives: s.drives, Tasks: v.tasks, Repair: v.repair,
+		Scheme: ports.http.Scheme(), Links: s.transport.Links, S3Failing: ports.metrics.S3Failing,
 		RebuildAfter: cfg.Settings.RebuildAfter, RDMA: ports.rdma.Info, S3RDMA: v.s3rdma.Info, Metrics: ports.registry, Log: cfg.Log})
 	v.reports = nodereport.New(nodereport.Deps{Self: self.ID, Version: cfg.Version, Settings: cfg.Settings, View: s.group0.View, Caller: caller,
 		Metrics: ports.registry, RDMA: ports.rdma.Info, S3RDMA: v.s3rdma.Info, RDMALog: &ports.rdmaLog})
@@ -195,8 +196,8 @@ func (p *process) serveClients(ctx context.Context, ports *ports, s *storage, v 
 		p.cfg.Log.Warn("cannot save the node's addresses; commands that use this folder need --endpoint", "error", err)
 	}
 	checker := health.New(ctx, health.Deps{Self: self.ID, StartID: self.StartID, Source: s.group0, Router: s.router, Store: s.shards.Store,
-		Pool: s.transport.RepairPool(), Drives: s.drives.Open, Registered: s.member.Registered, Alive: s.member.Alive})
-	scaler := scaling.New(scaling.Config{Self: self.ID, Scheme: scheme, Source: s.group0, Survey: v.admin.Survey, Progress: v.repair.MoveProgress,
+		Pool: s.transport.RepairPool(), Drives: s.drives.Open, Registered: s.member.Registered, Condition: v.admin.Recent})
+	scaler := scaling.New(scaling.Config{Self: self.ID, Source: s.group0, Observe: v.admin.Observe, Progress: v.repair.MoveProgress,
 		RebuildAfter: p.cfg.Settings.RebuildAfter})
 	return ports.http.Start(httpserver.Deps{Settings: p.cfg.Settings, NodeName: self.Name, MaxFiles: ports.openFiles, Engine: v.engine,
 		Authority: v.authority, Audit: ports.audit.Record,

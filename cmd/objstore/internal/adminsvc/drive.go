@@ -104,7 +104,7 @@ func (s *Service) ownDrive(ctx context.Context, d *cluster.Drive, req admin.Driv
 		err = s.deps.Tasks.Lift(ctx, d)
 	case admin.DriveReplace:
 		added, err = s.deps.Tasks.Replace(ctx, d, req.Path, func() error {
-			return s.canSpare(ctx, s.deps.Source.View(), fmt.Sprintf("drive %d", d.ID), map[ident.Drive]bool{d.ID: true})
+			return s.CanReplaceDrive(ctx, s.deps.Source.View(), d.ID)
 		})
 	default:
 		err = oerr.Errorf("admin.drive", oerr.NotImplemented, "this node does not support the drive task %q", req.Op)
@@ -145,11 +145,6 @@ func nodeName(v *cluster.View, id ident.Node) string {
 		return nd.Name
 	}
 	return fmt.Sprint(id)
-}
-
-// restartAdvice is the step that follows a drive replacement on an older node.
-func restartAdvice(v *cluster.View, d *cluster.Drive) string {
-	return fmt.Sprintf("restart node %s with --existing and the new folder %s in place of the old one", nodeName(v, d.Node), d.Path)
 }
 
 // driveCallError explains a failed call to the node of d. A refusal and a failed dial can have the same kind, so it pings the node.

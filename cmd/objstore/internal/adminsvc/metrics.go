@@ -26,19 +26,16 @@ func (s *Service) Run(ctx context.Context) {
 		}
 		s.pending.Store(pending)
 		s.lost.Store(lost)
-		s.health.Store(s.assess(ctx))
+		s.health.Store(s.healthStats(ctx))
 	}
 }
 
-// assess returns the cluster's condition if this node leads group 0. One node is enough, because it has to ask all others.
-func (s *Service) assess(ctx context.Context) *admin.HealthStats {
+// healthStats returns the cluster's condition if this node leads group 0. One node is enough, because it has to ask all others.
+func (s *Service) healthStats(ctx context.Context) *admin.HealthStats {
 	if !s.deps.Replicas.LeadsConfig() {
 		return nil
 	}
-	info, err := s.Info(ctx)
-	if err != nil {
-		return nil
-	}
+	info := s.assess(ctx, s.deps.Source.View())
 	stats := &admin.HealthStats{Status: info.Health.Status, Redundancy: *info.Redundancy, Moves: info.Moves, Holds: info.Holds}
 	for _, d := range info.Drives {
 		if d.NearlyFull {

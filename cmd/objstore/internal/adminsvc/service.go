@@ -12,13 +12,15 @@ import (
 
 	"objstore/admin"
 	"objstore/cluster"
+	"objstore/cmd/objstore/internal/condition"
 	"objstore/cmd/objstore/internal/drives"
 	"objstore/cmd/objstore/internal/replicas"
+	"objstore/cmd/objstore/internal/transport"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/internal/wire"
+	"objstore/metadata"
 	"objstore/metadata/host"
-	"objstore/metadata/router"
 	"objstore/repair"
 )
 
@@ -36,15 +38,22 @@ type Replicas interface {
 	LeadsConfig() bool
 }
 
+// Router asks metadata groups.
+type Router interface {
+	Query(ctx context.Context, bucket string, q *metadata.Query) (*metadata.Answer, error)
+	GroupQuery(ctx context.Context, g ident.Group, q *metadata.Query) (*metadata.Answer, error)
+}
+
 // Deps is what a Service needs.
 type Deps struct {
 	Self         ident.Node
 	Version      string
+	Scheme       string        // of the admin ports, such as "http://"
 	TokenTTL     time.Duration // the default
 	RebuildAfter time.Duration // OBJ_REBUILD_AFTER
 	Source       cluster.Source
 	Caller       wire.Caller
-	Router       *router.Router
+	Router       Router
 	Members      Members
 	Replicas     Replicas
 	Drives       *drives.Manager
@@ -52,6 +61,8 @@ type Deps struct {
 	Repair       *repair.Worker
 	RDMA         func() (info admin.RDMAInfo, on bool)
 	S3RDMA       func() admin.S3RDMAInfo
+	Links        func() []transport.Link
+	S3Failing    func() int
 	Metrics      prometheus.Gatherer
 	Log          *slog.Logger
 }
@@ -61,6 +72,7 @@ type Service struct {
 	deps          Deps
 	pending, lost atomic.Int64                      // the repair rows of the groups that this node leads, as last counted
 	health        atomic.Pointer[admin.HealthStats] // nil unless this node leads group 0
+	survey        atomic.Pointer[condition.Input]   // the last one
 }
 
 // New returns a service. Run keeps its metrics current.
@@ -78,7 +90,8 @@ func (s *Service) Token(ctx context.Context, ttl time.Duration, replaces string)
 	if replaces != "" {
 		v, err := s.deps.Source.Sync(ctx)
 		if err != nil {
-			return admin.Token{}, err
+			return admin.Token{}, oerr.Errorf("admin.token", oerr.KindOf(err), "a node can be replaced only while the cluster map has a quorum; start what is down, or, %s\ncause: %w",
+				condition.RecoverHint, err)
 		}
 		for id, n := range v.Nodes {
 			if n.Name == replaces && !n.Removed {

@@ -3,11 +3,10 @@ package adminsvc
 import (
 	"context"
 	"encoding/json"
-	"sync"
 	"time"
 
 	"objstore/admin"
-	"objstore/cluster"
+	"objstore/cmd/objstore/internal/condition"
 	"objstore/cmd/objstore/internal/s3rdma"
 	"objstore/internal/ident"
 	"objstore/internal/verbs"
@@ -18,24 +17,11 @@ import (
 // statusTimeout is how long one node may take to report its status.
 const statusTimeout = 2 * time.Second
 
-// nodeStatus is a node's report to the node that answers admin info.
-type nodeStatus struct {
-	Drives    []admin.DriveInfo `json:"drives"`
-	RDMA      *admin.RDMAInfo   `json:"rdma,omitempty"`
-	Groups    []admin.GroupInfo `json:"groups"`              // those that it leads, and those whose replica has stopped
-	Addresses []string          `json:"addresses,omitempty"` // of its interfaces, for OBJ_S3_RDMA_LOCAL
-	S3RDMA    admin.S3RDMAInfo  `json:"s3_rdma"`
-	Replaced  []ident.Drive     `json:"replaced,omitempty"` // only from older nodes: drives that wait for a restart
-	Warnings  []string          `json:"warnings,omitempty"` // about data folders that hold no drive
-
-	EmulatedRDMA bool   `json:"emulated_rdma,omitempty"`
-	Version      string `json:"version,omitempty"`
-}
-
-func (s *Service) ownStatus() nodeStatus {
-	st := nodeStatus{Addresses: s3rdma.InterfaceAddresses(), S3RDMA: s.deps.S3RDMA(), EmulatedRDMA: verbs.EmulatedSysfs(),
-		Version: s.deps.Version}
+func (s *Service) ownStatus() condition.Report {
+	st := condition.Report{Addresses: s3rdma.InterfaceAddresses(), S3RDMA: s.deps.S3RDMA(), EmulatedRDMA: verbs.EmulatedSysfs(),
+		Version: s.deps.Version, Failing: s.deps.S3Failing()}
 	st.Drives, st.Warnings = s.deps.Drives.Status()
+	st.Reaches, st.Broken = describeLinks(s.deps.Links(), time.Now())
 	if r, on := s.deps.RDMA(); on {
 		st.RDMA = &r
 	}
@@ -66,10 +52,10 @@ func (s *Service) handleAdmin(ctx context.Context, _ wire.Peer, req []byte) ([]b
 	return json.Marshal(s.ownStatus())
 }
 
-func statusOf(ctx context.Context, caller wire.Caller, id ident.Node) (nodeStatus, error) {
+func statusOf(ctx context.Context, caller wire.Caller, id ident.Node) (condition.Report, error) {
 	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
-	var st nodeStatus
+	var st condition.Report
 	reply, err := caller.Call(ctx, id, wire.MethodAdmin, nil)
 	if err == nil {
 		err = json.Unmarshal(reply, &st)
@@ -81,30 +67,6 @@ func statusOf(ctx context.Context, caller wire.Caller, id ident.Node) (nodeStatu
 func Addresses(ctx context.Context, caller wire.Caller, id ident.Node) ([]string, error) {
 	st, err := statusOf(ctx, caller, id)
 	return st.Addresses, err
-}
-
-// allStatus asks all members in parallel.
-func (s *Service) allStatus(ctx context.Context, v *cluster.View) (map[ident.Node]nodeStatus, map[ident.Node]error) {
-	var mu sync.Mutex
-	var wg sync.WaitGroup
-	states, errs := map[ident.Node]nodeStatus{}, map[ident.Node]error{}
-	for id, nd := range v.Nodes {
-		if nd.Removed {
-			continue
-		}
-		wg.Go(func() {
-			st, err := statusOf(ctx, s.deps.Caller, id)
-			mu.Lock()
-			defer mu.Unlock()
-			if err != nil {
-				errs[id] = err
-				return
-			}
-			states[id] = st
-		})
-	}
-	wg.Wait()
-	return states, errs
 }
 
 // groupInfo describes a group from one replica's status; only its leader knows how far the others are.

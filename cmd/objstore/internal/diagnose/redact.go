@@ -1,7 +1,6 @@
 package diagnose
 
 import (
-	"cmp"
 	"slices"
 	"strings"
 	"syscall"
@@ -56,9 +55,16 @@ func ownMetrics(text string) string {
 
 // redactInfo cuts the details from errors of drives and replicas, which can quote the key of a row, and so an object's name.
 func redactInfo(info admin.Info) *admin.Info {
-	info.Health = cmp.Or(info.Health, info.Assess()) // older nodes report none
+	info.Health = info.Assess() // older nodes report none
 	var faults []string
 	texts := []*string{&info.Health.Summary, &info.Health.NextAction}
+	if info.Health.Findings != nil {
+		for _, f := range *info.Health.Findings { // only their causes quote errors
+			for i := range f.Causes {
+				texts = append(texts, &f.Causes[i])
+			}
+		}
+	}
 	for i := range info.StoppedReplicas {
 		faults, texts = append(faults, info.StoppedReplicas[i].Reason), append(texts, &info.StoppedReplicas[i].Reason)
 	}

@@ -32,7 +32,8 @@ func TestMetadataFaultsLoseTheKeysThatTheyQuote(t *testing.T) {
 	const quoted, bare = `apply entry 7 of "payroll.xlsx" failed`, "open the store: pebble: bad key payroll.xlsx#3,SET: input/output error"
 	current := admin.Info{Formed: true, StoppedReplicas: []admin.StoppedReplica{{Node: 1, Drive: 1, Group: 2, Reason: quoted}},
 		Groups: []admin.GroupInfo{{Stopped: "raft: payroll.xlsx"}}, Drives: []admin.DriveInfo{{MetadataFault: bare}, {Cause: "sync: payroll.xlsx"}, {Cause: "sync /mnt/d1: read-only file system"}}}
-	current.Warnings = current.ReplicaWarnings()
+	current.Warnings = []string{"node 1 stopped its replica of group 2 on drive 1: " + quoted + ". Wait."}
+	current.Health = admin.Health{Status: admin.HealthDegraded, Findings: &[]admin.Finding{{Causes: []string{"drive 1: " + bare, "group 2: " + quoted}}}}
 	released := admin.Info{Formed: true, Warnings: []string{"node 1 stopped its replica of group 2: " + quoted}}
 	for _, tc := range []struct {
 		info admin.Info

@@ -40,6 +40,7 @@ func (a *Archive) summary() string {
 	section(&s, "MISSING", a.GapLines())
 	if a.info != nil {
 		section(&s, "WARNINGS (cluster/info.txt)", limited(a.info.Warnings))
+		section(&s, "ADVICE (cluster/info.json)", limited(adviceLines(a.info.Health)))
 	}
 	section(&s, "NODES (nodes/*/node.json)", nodeTable(all))
 	section(&s, "ADAPTERS", byNode(all, adapterLines))
@@ -49,6 +50,16 @@ func (a *Archive) summary() string {
 	section(&s, "PFC-CHECK (*/pfc-check.txt)", slices.Concat(a.checkLines(), byNode(all, savedCheckLines)))
 	section(&s, "SPEED TEST (cluster/speedtest.json)", slices.Concat(a.speedLines(), byNode(a.nodes, aftermathLines)))
 	return printable(s.String())
+}
+
+// adviceLines returns the steps for each fault. The warnings have those of the notices.
+func adviceLines(h admin.Health) (lines []string) {
+	for _, f := range h.All() {
+		if !f.Notice() && len(f.Steps) > 0 {
+			lines = append(lines, fmt.Sprintf("%s (%s): %s", f.Subject, f.Kind, f.Advice()))
+		}
+	}
+	return lines
 }
 
 // section writes a heading and its lines. Tabs in the lines separate columns.

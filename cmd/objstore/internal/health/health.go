@@ -1,4 +1,5 @@
-// Package health answers the liveness, readiness and cluster probes of the S3 port by trying real operations.
+// Package health answers the liveness, readiness and cluster probes of the S3 port from real operations and from the
+// cluster's condition. The same state always gives the same answer.
 package health
 
 import (
@@ -6,20 +7,18 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
-	"maps"
-	mathrand "math/rand/v2"
-	"slices"
 	"sync"
 	"time"
 
 	"github.com/dustin/go-humanize/english"
 
+	"objstore/admin"
 	"objstore/cluster"
+	"objstore/cmd/objstore/internal/condition"
 	"objstore/cmd/objstore/internal/folder"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/metadata"
-	"objstore/metadata/router"
 	"objstore/s3"
 	"objstore/shard"
 )
@@ -30,24 +29,29 @@ const (
 	probeBytes   = 4 << 10
 )
 
+// Router asks metadata groups.
+type Router interface {
+	GroupQuery(ctx context.Context, g ident.Group, q *metadata.Query) (*metadata.Answer, error)
+}
+
 // Deps is what a Checker needs.
 type Deps struct {
 	Self       ident.Node
 	StartID    ident.ID
 	Source     cluster.Source
-	Router     *router.Router
+	Router     Router
 	Store      shard.Endpoint
 	Pool       *shard.Pool
 	Drives     func() []folder.Folder // the open drives
 	Registered func() bool
-	Alive      func(ident.Node) bool
+	Condition  func(context.Context, *cluster.View) *condition.Cluster // may be a few seconds old
 }
 
 // Checker implements s3.Health.
 type Checker struct {
-	deps           Deps
-	life           context.Context
-	ready, cluster probed
+	deps                  Deps
+	life                  context.Context
+	ready, cluster, reads probed
 }
 
 // New returns a checker whose checks end with ctx.
@@ -106,7 +110,9 @@ func (p *probed) run(life context.Context, limit time.Duration, check func(conte
 // Live implements s3.Health: the process answers.
 func (c *Checker) Live(context.Context) error { return nil }
 
-// Ready implements s3.Health: this node can take a write now. It is tried, not inferred.
+// Ready implements s3.Health: a load balancer should send requests to this node. What fails through
+// every node alike, such as full drives or a few groups without a quorum, does not count: taking all
+// nodes out would also stop the reads and deletes that still work.
 func (c *Checker) Ready(ctx context.Context) error {
 	return c.ready.ask(ctx, c.life, probeTimeout, c.probe)
 }
@@ -141,11 +147,14 @@ func (c *Checker) probe(ctx context.Context) error {
 	if err := c.probeShard(ctx, v); err != nil {
 		return because("a shard could not be written", err)
 	}
-	return because("a metadata group did not answer", c.probeMetadata(ctx, v))
+	if _, err := c.deps.Source.Sync(ctx); err != nil {
+		return because("the cluster's configuration did not answer", err)
+	}
+	return because("most metadata groups did not answer", c.askGroups(ctx, v, (len(v.Groups)-1)/2+1))
 }
 
 // probeShard writes, syncs and removes a shard on the first drive here that takes writes. A node whose drives are all
-// full or fenced is ready as long as others' drives take what clients write through it.
+// full or fenced still serves requests from the drives of the others.
 func (c *Checker) probeShard(ctx context.Context, v *cluster.View) error {
 	for _, d := range c.deps.Drives() {
 		cd := v.Drives[d.Drive]
@@ -158,7 +167,7 @@ func (c *Checker) probeShard(ctx context.Context, v *cluster.View) error {
 		}
 		return err
 	}
-	return c.writable(v)
+	return nil
 }
 
 func (c *Checker) probeDrive(ctx context.Context, d *cluster.Drive, epoch uint64) error {
@@ -184,27 +193,46 @@ func (c *Checker) probeDrive(ctx context.Context, d *cluster.Drive, epoch uint64
 	return c.deps.Store.Delete(ctx, []shard.Ref{ref})[0]
 }
 
-// probeMetadata commits an entry that changes nothing in one metadata group, and reads another.
-func (c *Checker) probeMetadata(ctx context.Context, v *cluster.View) error {
-	groups := slices.Sorted(maps.Keys(v.Groups))
-	pick := func() ident.Group { return groups[mathrand.IntN(len(groups))] }
-	write, read := pick(), pick()
-	if write == 0 || read == 0 {
-		write, read = groups[len(groups)-1], groups[len(groups)-1]
+// askGroups reads from all groups that hold objects at once, and returns as soon as enough have answered.
+func (c *Checker) askGroups(ctx context.Context, v *cluster.View, enough int) error {
+	var asking sync.WaitGroup
+	defer asking.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	results := make(chan error, len(v.Groups))
+	for g := range v.Groups {
+		if g != 0 {
+			asking.Go(func() {
+				_, err := c.deps.Router.GroupQuery(ctx, g, &metadata.Query{Op: metadata.QueryRepairCount})
+				if err != nil {
+					err = fmt.Errorf("group %d: %w", g, err)
+				}
+				results <- err
+			})
+		}
 	}
-	if _, err := c.deps.Router.GroupCommand(ctx, write, &metadata.Command{Op: metadata.OpGarbageDone, Bucket: ident.New(), Blobs: []ident.ID{ident.New()}}); err != nil && !oerr.Is(err, oerr.NoSuchBucket) {
-		return err
+	var failure error
+	for range len(v.Groups) - 1 {
+		if err := <-results; err != nil {
+			failure = err
+		} else if enough--; enough == 0 {
+			return nil
+		}
 	}
-	_, err := c.deps.Router.GroupQuery(ctx, read, &metadata.Query{Op: metadata.QueryRepairCount})
-	return err
+	return failure
 }
 
 // Cluster implements s3.Health: enough of the cluster is there to read and write everything.
 func (c *Checker) Cluster(ctx context.Context) error {
-	return c.cluster.ask(ctx, c.life, 2*probeTimeout, c.probeCluster)
+	return c.cluster.ask(ctx, c.life, 2*probeTimeout, func(ctx context.Context) error { return c.probeCluster(ctx, true) })
 }
 
-func (c *Checker) probeCluster(ctx context.Context) error {
+// ClusterReads implements s3.ReadHealth: it is Cluster, but passes if only writes fail.
+func (c *Checker) ClusterReads(ctx context.Context) error {
+	return c.reads.ask(ctx, c.life, 2*probeTimeout, func(ctx context.Context) error { return c.probeCluster(ctx, false) })
+}
+
+func (c *Checker) probeCluster(ctx context.Context, writes bool) error {
 	v, err := c.deps.Source.Sync(ctx)
 	if err != nil {
 		return because("the cluster's configuration has no quorum", err)
@@ -212,32 +240,8 @@ func (c *Checker) probeCluster(ctx context.Context) error {
 	if !v.Formed {
 		return forming(v)
 	}
-	if err := c.writable(v); err != nil {
-		return err
+	if outage := c.deps.Condition(ctx, v).Outage(); outage != nil && (writes || outage.Kind != admin.KindWrites) {
+		return &s3.Unwell{Reason: outage.Text}
 	}
-	for _, g := range slices.Sorted(maps.Keys(v.Groups)) {
-		if g == 0 {
-			continue
-		}
-		if _, err := c.deps.Router.GroupQuery(ctx, g, &metadata.Query{Op: metadata.QueryRepairCount}); err != nil {
-			return because(fmt.Sprintf("metadata group %d did not answer", g), err)
-		}
-	}
-	return nil
-}
-
-// writable says whether some placement group for new writes has a write quorum of working drives on nodes not known down.
-func (c *Checker) writable(v *cluster.View) error {
-	for i := range v.PGs {
-		up := 0
-		for _, id := range v.PGs[i].Drives {
-			if d := v.Drives[id]; d != nil && !d.Failed() && c.deps.Alive(d.Node) {
-				up++
-			}
-		}
-		if v.PGs[i].Profile == v.Profile && up >= v.PGs[i].Profile.WriteQuorum() {
-			return nil
-		}
-	}
-	return &s3.Unwell{Reason: "no placement group has enough drives up to accept a write"}
+	return because("a metadata group did not answer", c.askGroups(ctx, v, len(v.Groups)-1))
 }

@@ -3,14 +3,20 @@ package health
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"objstore/admin"
+	"objstore/cluster"
+	"objstore/cmd/objstore/internal/condition"
+	"objstore/cmd/objstore/internal/folder"
 	"objstore/cmd/objstore/internal/viewtest"
 	"objstore/internal/ident"
+	"objstore/metadata"
 )
 
 func TestManyAskersCostOneCheckWhateverItFinds(t *testing.T) {
@@ -86,15 +92,61 @@ func TestAnAskerThatGoesAwayEndsNobodysCheck(t *testing.T) {
 	})
 }
 
-func TestOnlyWorkingDrivesOfTheDefaultProfileMakeAClusterWritable(t *testing.T) {
-	c := New(t.Context(), Deps{Alive: func(ident.Node) bool { return true }})
-	out, older := viewtest.New(2, 2), viewtest.New(2, 2)
-	out.Drives[1].Out = true
-	if err := c.writable(out); err != nil {
-		t.Error(err)
+// fourNodes is a 2+2 cluster with three metadata groups, whose drives all have one state.
+type fourNodes struct {
+	cluster.Source
+	driveState string
+	silent     []ident.Group
+}
+
+func (f fourNodes) View() *cluster.View {
+	v := viewtest.New(2, 2)
+	v.Groups[0], v.Groups[2], v.Groups[3] = v.Groups[1], v.Groups[1], v.Groups[1]
+	return v
+}
+
+func (f fourNodes) Sync(ctx context.Context) (*cluster.View, error) {
+	_, err := f.GroupQuery(ctx, 0, nil)
+	return f.View(), err
+}
+
+func (f fourNodes) GroupQuery(ctx context.Context, g ident.Group, _ *metadata.Query) (*metadata.Answer, error) {
+	if slices.Contains(f.silent, g) {
+		<-ctx.Done()
 	}
-	out.Drives[2].Out, older.Profile.K = true, 4
-	if c.writable(out) == nil || c.writable(older) == nil {
-		t.Errorf("with two drives out: %v; with only an older profile: %v", c.writable(out), c.writable(older))
+	return &metadata.Answer{}, ctx.Err()
+}
+
+func (f fourNodes) condition(_ context.Context, v *cluster.View) *condition.Cluster {
+	reports := map[ident.Node]condition.Report{}
+	for id, d := range v.Drives {
+		reports[d.Node] = condition.Report{Drives: []admin.DriveInfo{{ID: uint32(id), Incarnation: 1, State: f.driveState}}}
+	}
+	return condition.New(condition.Input{View: v, Reports: reports})
+}
+
+func TestANodeStaysReadyWhileItServesWhatTheOthersDo(t *testing.T) {
+	for name, tc := range map[string]struct {
+		fourNodes
+		want [3]bool // ready, reads, cluster
+	}{
+		"all is well":            {fourNodes{driveState: "active"}, [3]bool{true, true, true}},
+		"every drive is full":    {fourNodes{driveState: "full"}, [3]bool{true, true, false}},
+		"every drive has failed": {fourNodes{driveState: "failed"}, [3]bool{true, false, false}},
+		"one group is silent":    {fourNodes{driveState: "active", silent: []ident.Group{3}}, [3]bool{true, false, false}},
+		"most groups are silent": {fourNodes{driveState: "active", silent: []ident.Group{1, 2}}, [3]bool{}},
+		"group 0 is silent":      {fourNodes{driveState: "active", silent: []ident.Group{0}}, [3]bool{}},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			c := New(t.Context(), Deps{Source: tc.fourNodes, Router: tc.fourNodes, Condition: tc.condition,
+				Registered: func() bool { return true }, Drives: func() []folder.Folder { return nil }})
+			for range 10 { // the answers must not depend on chance
+				ready, reads, all := c.Ready(t.Context()), c.ClusterReads(t.Context()), c.Cluster(t.Context())
+				if [3]bool{ready == nil, reads == nil, all == nil} != tc.want {
+					t.Fatalf("%s: ready: %v; reads: %v; cluster: %v", name, ready, reads, all)
+				}
+				<-time.After(probeEvery)
+			}
+		})
 	}
 }

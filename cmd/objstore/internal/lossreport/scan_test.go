@@ -3,6 +3,7 @@ package lossreport
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -13,6 +14,7 @@ import (
 
 	"objstore/admin"
 	"objstore/cluster"
+	"objstore/cmd/objstore/internal/condition"
 	"objstore/erasure"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
@@ -34,6 +36,7 @@ type world struct {
 	saved, lost *object.Engine
 	groupErr    error
 	commands    []*cluster.Command
+	reported    string // the recovery that was marked as reported
 }
 
 type noBuckets struct{}
@@ -89,7 +92,11 @@ func (w *world) restore(source cluster.RecoverySource, lost ...ident.Node) {
 
 // Exec records the command. The tests of package cluster apply it.
 func (w *world) Exec(_ context.Context, cmd *cluster.Command) (cluster.CommandResult, error) {
-	w.commands = append(w.commands, cmd)
+	if began, ok := cmd.Settings[condition.SettingReported]; ok {
+		w.reported = began
+	} else {
+		w.commands = append(w.commands, cmd)
+	}
 	return cluster.CommandResult{}, nil
 }
 
@@ -169,7 +176,7 @@ func (w *world) misplace(b metadata.Blob) ident.Drive {
 func (w *world) run(pageSize int, confirm ...string) (admin.RecoverySummary, string) {
 	w.t.Helper()
 	s := New(w, w, w.drives)
-	s.pageSize, w.commands = pageSize, nil
+	s.pageSize, w.commands, w.reported = pageSize, nil, ""
 	var lines []string
 	o := admin.RecoveryObserver{Progress: func(admin.RecoveryProgress) {}, Finding: func(f admin.RecoveryFinding) error {
 		lines = append(lines, strings.TrimSpace(fmt.Sprintf("%s %s/%s#%d %dB %d/%d %s", f.Kind, f.Bucket, f.Key, f.Part, f.Size, f.Shards, f.Needed, f.Current)))
@@ -369,5 +376,17 @@ func TestAGroupThatLostNothingListsOnlyTheUnreadablePartsOfOpenUploads(t *testin
 	w.restore(cluster.SourceMajority)
 	if s, got := w.run(8); got != "unreadable bucket/short#3 100B 1/2" || s.OpenUploadParts != 1 {
 		t.Errorf("%+v\n%s", s, got)
+	}
+}
+
+func TestOnlyAReportWithoutBlockersMovesTheAdviceOn(t *testing.T) {
+	w := newWorld(t)
+	w.restore(cluster.SourceSurvivor)
+	if w.run(8); w.reported == "" || w.reported != w.View().Setting[cluster.SettingRecovery] {
+		t.Errorf("marked %q", w.reported)
+	}
+	w.groupErr = errors.New("down")
+	if w.run(8); w.reported != "" {
+		t.Errorf("with a group that is down, marked %q", w.reported)
 	}
 }

@@ -15,6 +15,7 @@ import (
 
 	"objstore/admin"
 	"objstore/cluster"
+	"objstore/cmd/objstore/internal/condition"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/metadata"
@@ -98,7 +99,13 @@ func nodeName(v *cluster.View, id ident.Node) string {
 
 // RecoveryReport implements admin.Recoverer.
 func (s *Service) RecoveryReport(ctx context.Context, o admin.RecoveryObserver) (admin.RecoverySummary, error) {
-	return s.compare(ctx, true, o)
+	began := s.source.View().Setting[cluster.SettingRecovery]
+	summary, err := s.compare(ctx, true, o)
+	if err == nil && len(summary.Blockers) == 0 {
+		// This only moves the advice of admin info on. If it fails, that asks for the report again.
+		_ = s.exec(ctx, &cluster.Command{Op: cluster.OpSetSetting, Settings: map[string]string{condition.SettingReported: began}})
+	}
+	return summary, err
 }
 
 // FinishRecovery implements admin.Recoverer.

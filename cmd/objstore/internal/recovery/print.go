@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"objstore/cluster"
+	"objstore/cmd/objstore/internal/condition"
 	"objstore/metadata/host"
 )
 
@@ -122,23 +123,19 @@ func (p *Plan) notes() []string {
 			add("Bucket %s has LOST all its objects, and is recreated empty.", b.Name)
 		}
 	}
-	short := 0
-	for _, pg := range p.view.PGs {
-		left := 0
-		for slot := range pg.Drives {
-			for _, id := range pg.Holders(uint8(slot)) {
-				if !p.view.GivenUp(p.view.Drives[id]) {
-					left++
-					break
-				}
-			}
-		}
-		if left < int(pg.Profile.K) {
-			short++
+	after, gone, moving := condition.Recovered(p.view), 0, 0
+	for i := range p.view.PGs {
+		if pg := &p.view.PGs[i]; after.Gone(pg) > int(pg.Profile.M) {
+			gone++
+		} else if after.Lacking(pg) > int(pg.Profile.M) {
+			moving++
 		}
 	}
-	if short > 0 {
-		add("%d of %d placement groups have too few drives left. Their objects are LOST, except those of up to 8 KiB.", short, len(p.view.PGs))
+	if gone > 0 {
+		add("%d of %d placement groups have too few drives left. Their objects are LOST, except those of up to 8 KiB.", gone, len(p.view.PGs))
+	}
+	if moving > 0 {
+		add("%d of %d placement groups were moving to or from a lost drive. Some of their objects may be LOST.", moving, len(p.view.PGs))
 	}
 	if p.level < p.view.Format {
 		add("The format level rises from %d to %d. The previous release can no longer open the data folders.", p.level, p.view.Format)

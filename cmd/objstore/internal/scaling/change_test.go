@@ -247,3 +247,13 @@ func FuzzParseProfile(f *testing.F) {
 		}
 	})
 }
+
+func TestRemovingTheFirstNodeWarnsOfItsRootKey(t *testing.T) {
+	c := newCluster(t, 5, 1)
+	c.cfg.Self = 2
+	c.apply(cluster.Command{Op: cluster.OpSetReplicas, Group: 0, Replicas: c.View().Groups[1].Replicas})
+	c.accepts(onNodes(admin.LayoutDrain, "n1"))
+	c.moveShards()
+	c.dropReplicas()
+	c.accepts(onNodes(admin.LayoutRemove, "n1"), "credentials.json")
+}

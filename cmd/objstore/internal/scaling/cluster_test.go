@@ -11,12 +11,12 @@ import (
 
 	"objstore/admin"
 	"objstore/cluster"
+	"objstore/cmd/objstore/internal/condition"
 	"objstore/cmd/objstore/internal/rebalance"
 	"objstore/erasure"
 	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
-	"objstore/internal/placement"
 	"objstore/repair"
 )
 
@@ -45,7 +45,7 @@ func newCluster(t *testing.T, nodes, drives int) *testCluster {
 
 func newClusterAt(t *testing.T, level uint32, profile erasure.Profile, nodes, drives int) *testCluster {
 	c := &testCluster{t: t, state: cluster.NewState(), down: map[ident.Drive]bool{}, used: 1 << 30}
-	c.Service = New(Config{Self: 1, Scheme: "http://", Source: c, Survey: c.survey, RebuildAfter: rebuildAfter,
+	c.Service = New(Config{Self: 1, Source: c, Observe: c.observe, RebuildAfter: rebuildAfter,
 		Progress: func(context.Context) (repair.MoveProgress, error) { return c.progress, nil }})
 	c.apply(cluster.Command{Op: cluster.OpInit, ClusterID: ident.ID{1}, Format: cluster.FormatVersion, Expect: nodes, AccessKey: "root-access", Secret: "root-secret-value",
 		CACert: []byte("cert"), CAKey: []byte("key"), GossipKey: make([]byte, 32)})
@@ -76,15 +76,16 @@ func (c *testCluster) Exec(_ context.Context, cmd *cluster.Command) (cluster.Com
 	return res, res.Err()
 }
 
-func (c *testCluster) survey(_ context.Context, v *cluster.View) rebalance.Survey {
-	survey, loads := rebalance.Survey{}, v.Loads()
+func (c *testCluster) observe(_ context.Context, v *cluster.View) *condition.Cluster {
+	reports, loads := map[ident.Node]condition.Report{}, v.Loads()
 	for id, d := range v.Drives {
-		if d.State == cluster.DriveActive && !c.down[id] {
-			used := c.used * uint64(min(loads[id].Slots, 1))
-			survey[id] = placement.Space{Used: used, Free: capacity - used}
+		if r, used := reports[d.Node], c.used*uint64(min(loads[id].Slots, 1)); !c.down[id] {
+			r.Drives = append(r.Drives, admin.DriveInfo{ID: uint32(id), Incarnation: uint32(d.Incarnation), State: "active",
+				ShardBytes: used, FreeBytes: capacity - used})
+			reports[d.Node] = r
 		}
 	}
-	return survey
+	return condition.New(condition.Input{View: v, Self: c.cfg.Self, Scheme: "http://", Reports: reports})
 }
 
 func (c *testCluster) apply(cmd cluster.Command) cluster.CommandResult {
@@ -118,7 +119,7 @@ func (c *testCluster) markOut(id ident.Drive) {
 func (c *testCluster) startMoves() {
 	c.t.Helper()
 	now := time.Now()
-	controller := rebalance.NewController(rebalance.Config{Source: c, Survey: c.survey, Log: slog.New(slog.DiscardHandler), Now: func() time.Time { return now }})
+	controller := rebalance.NewController(rebalance.Config{Source: c, Survey: c.cfg.Survey, Log: slog.New(slog.DiscardHandler), Now: func() time.Time { return now }})
 	for range 2 {
 		if err := controller.Pass(c.t.Context()); err != nil {
 			c.t.Fatal(err)

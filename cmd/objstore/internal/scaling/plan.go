@@ -20,13 +20,14 @@ func (s *Service) RebalancePlan(ctx context.Context, drain admin.Selection) (adm
 	if err != nil {
 		return plan, err
 	}
-	survey := s.cfg.Survey(ctx, v)
+	observed := s.cfg.Observe(ctx, v)
+	survey := observed.Survey()
 	if len(drain.Nodes)+len(drain.Drives) > 0 {
 		sel, err := resolve(v, drain)
 		if err != nil {
 			return plan, err
 		}
-		if err := checkDrain(v, survey, sel.drives); err != nil {
+		if _, err := observed.CheckDrain(sel.drives); err != nil {
 			plan.Refusal = oerr.Message(err)
 		} else {
 			v = withDrain(v, sel.drives)

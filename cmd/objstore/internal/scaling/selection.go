@@ -11,6 +11,7 @@ import (
 
 	"objstore/admin"
 	"objstore/cluster"
+	"objstore/cmd/objstore/internal/condition"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 )
@@ -111,15 +112,7 @@ func presentDrives(v *cluster.View) []*cluster.Drive {
 	return drives
 }
 
-func drivesOf(v *cluster.View, node ident.Node) []ident.Drive {
-	var ids []ident.Drive
-	for _, d := range presentDrives(v) {
-		if d.Node == node {
-			ids = append(ids, d.ID)
-		}
-	}
-	return ids
-}
+func drivesOf(v *cluster.View, node ident.Node) []ident.Drive { return condition.DrivesOf(v, node) }
 
 // where returns the selected drives that match.
 func (s selection) where(v *cluster.View, match func(*cluster.Drive) bool) []ident.Drive {
@@ -142,14 +135,7 @@ func driveName(v *cluster.View, id ident.Drive) string {
 	return fmt.Sprintf("%d (%s)", id, v.Nodes[v.Drives[id].Node].Name)
 }
 
-// nameDrives returns text such as "drives 3 (n2) and 4 (n2)".
-func nameDrives(v *cluster.View, ids []ident.Drive) string {
-	names := make([]string, len(ids))
-	for i, id := range ids {
-		names[i] = driveName(v, id)
-	}
-	return list("drive", names)
-}
+func nameDrives(v *cluster.View, ids []ident.Drive) string { return condition.NameDrives(v, ids) }
 
 // list returns text such as "nodes a and b", or "" for no names.
 func list(noun string, names []string) string {

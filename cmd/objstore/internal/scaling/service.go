@@ -11,8 +11,8 @@ import (
 
 	"objstore/admin"
 	"objstore/cluster"
+	"objstore/cmd/objstore/internal/condition"
 	"objstore/cmd/objstore/internal/rebalance"
-	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/internal/placement"
@@ -27,11 +27,15 @@ const (
 // Config is what a Service needs. Every field is required.
 type Config struct {
 	Self         ident.Node
-	Scheme       string // of the admin ports, such as "http://"
 	Source       cluster.Source
-	Survey       func(context.Context, *cluster.View) rebalance.Survey
+	Observe      func(context.Context, *cluster.View) *condition.Cluster
 	Progress     func(context.Context) (repair.MoveProgress, error)
 	RebuildAfter time.Duration // OBJ_REBUILD_AFTER
+}
+
+// Survey asks every member for its drives.
+func (c Config) Survey(ctx context.Context, v *cluster.View) rebalance.Survey {
+	return c.Observe(ctx, v).Survey()
 }
 
 // Service implements admin.Scaler.
@@ -49,11 +53,8 @@ func (s *Service) view(ctx context.Context) (*cluster.View, error) {
 	if err != nil {
 		return nil, oerr.Errorf(op, oerr.Unavailable, "cannot read the cluster map; check objstore admin info: %w", err)
 	}
-	if !v.Formed {
-		return nil, oerr.Errorf(op, oerr.Unavailable, "the cluster has not formed yet: %d of %d nodes have joined", len(v.Nodes), v.Expect)
-	}
-	if err := v.Require(format.Moves, "moving data"); err != nil {
-		return nil, oerr.E(op, oerr.PreconditionFailed, err) // NotImplemented would mean that this node is not upgraded
+	if err := condition.CheckMoves(v); err != nil {
+		return nil, err
 	}
 	return v, nil
 }

@@ -13,6 +13,7 @@ import (
 
 	"objstore/admin"
 	"objstore/cluster"
+	"objstore/cmd/objstore/internal/condition"
 	"objstore/cmd/objstore/internal/rebalance"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
@@ -224,7 +225,7 @@ func idleAction(v *cluster.View, r *admin.Rebalance) string {
 			sel, unit, name = own, "node", v.Nodes[d.Node].Name
 		}
 		command := fmt.Sprintf("objstore admin %s remove %s", unit, name)
-		if needsDrain(v, sel) {
+		if condition.NeedsDrain(v, sel.drives) {
 			command = fmt.Sprintf("objstore admin %s drain %s, and then: %s", unit, name, command)
 		}
 		if d.Mode != cluster.ModeDrain {

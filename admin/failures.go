@@ -1,0 +1,50 @@
+package admin
+
+import (
+	"net/http"
+	"sync"
+	"time"
+)
+
+const (
+	failureGap   = 12 * time.Second // between two failures of a run; a request may take 10 s to fail
+	failureCount = 3
+	failureSpan  = 2 * time.Second // an election's failures come at once, and are no run
+	failureAge   = 5 * time.Second // of the last failure, for the run to be reported
+)
+
+// failureRun notices S3 requests that keep failing. Status knows the causes that somebody has thought
+// of; this keeps it from saying healthy for any other.
+type failureRun struct {
+	mu struct {
+		sync.Mutex
+		first, last time.Time
+		count       int
+	}
+}
+
+func (r *failureRun) note(code int) {
+	if code != http.StatusInternalServerError && code != http.StatusServiceUnavailable && code != http.StatusInsufficientStorage {
+		return
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	now := time.Now()
+	if now.Sub(r.mu.last) > failureGap {
+		r.mu.first, r.mu.count = now, 0
+	}
+	r.mu.last = now
+	r.mu.count++
+}
+
+// S3Failing returns how many S3 requests have failed through the node's fault since such failures
+// began to repeat. It returns 0 for single failures, and a few seconds after the last one.
+func (m *Metrics) S3Failing() int {
+	r := &m.failures
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.mu.count < failureCount || r.mu.last.Sub(r.mu.first) < failureSpan || time.Since(r.mu.last) > failureAge {
+		return 0
+	}
+	return r.mu.count
+}

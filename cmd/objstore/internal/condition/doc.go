@@ -1,0 +1,20 @@
+// Package condition decides what a cluster can serve and what it can do without.
+//
+// Status, probes, drains, replacements and recovery all ask such questions. With rules of their own
+// they disagree: a probe passes while every write fails, or status advises a command that the node
+// refuses. So they all ask a Cluster, which New derives from the map and the nodes' reports.
+//
+// Invariants: what no report confirms is neither healthy nor there to rebuild from; each problem is
+// in one finding; and a finding names a command only if the check that its handler calls passes.
+//
+// The package is pure: no clock, no I/O and no goroutine. A Cluster is immutable.
+//
+//	input.go     what is known: the map, the reports and the repair queues
+//	cluster.go   the state of each drive, and what follows for placement groups and quorums
+//	replace.go   the checks of the commands that give up a drive or a node, or lift a fence
+//	layout.go    the checks of drains and removals
+//	info.go      admin.Info, and the protection verdict
+//	health.go    the order of the findings, the status and the outages
+//	nodes.go, links.go, drives.go, replicas.go, rebuild.go, recovery.go, notices.go  the findings
+//	text.go      names and lists
+package condition

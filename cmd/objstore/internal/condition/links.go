@@ -1,0 +1,125 @@
+package condition
+
+import (
+	"fmt"
+	"slices"
+
+	"objstore/admin"
+	"objstore/internal/ident"
+)
+
+const maxLinkCauses = 12
+
+// pair is the two ends of a link, the lower one first.
+type pair [2]ident.Node
+
+// brokenLinks is the links on one port that fail in at least one direction.
+type brokenLinks struct {
+	pairs     []pair
+	causes    []string
+	unrelayed bool
+}
+
+// linkFaults names the broken links between nodes that answered; a silent node has its own finding.
+// The gossip port counts only where the internode port works, because one cut breaks both.
+func (a *advisor) linkFaults() (faults []finding) {
+	seen := map[pair]bool{}
+	for _, port := range []string{PortInternode, "gossip"} {
+		b := a.brokenOn(port, seen)
+		if len(b.pairs) == 0 {
+			continue
+		}
+		for _, p := range b.pairs {
+			seen[p] = true
+		}
+		subject, verb := a.nameLinks(b.pairs), "is"
+		if len(b.pairs) > 1 {
+			verb = "are"
+		}
+		advice := say("Check the network and the firewalls there. Until then, other nodes relay the traffic, which is slower.")
+		if port != PortInternode {
+			advice = say("Check the network and the firewalls there, for both TCP and UDP. Until then, nodes may be taken for dead.")
+		} else if b.unrelayed {
+			advice = say("Check the network and the firewalls there. Not all of the traffic is relayed, so requests through those nodes may fail.")
+		}
+		f := degraded(admin.KindLink, subject, fmt.Sprintf("%s %s broken on the %s port", subject, verb, port), advice)
+		f.Causes = b.causes
+		faults = append(faults, f)
+	}
+	return faults
+}
+
+func (a *advisor) brokenOn(port string, skip map[pair]bool) (b brokenLinks) {
+	found := map[pair]bool{}
+	for _, from := range sortedKeys(a.in.Reports) {
+		for _, l := range a.in.Reports[from].Broken {
+			p := pair{min(from, l.Peer), max(from, l.Peer)}
+			if (l.Port == PortInternode) != (port == PortInternode) || !a.answered(l.Peer) || skip[p] {
+				continue
+			}
+			if !found[p] {
+				found[p], b.pairs = true, append(b.pairs, p)
+			}
+			b.unrelayed = b.unrelayed || !l.Relayed
+			if len(b.causes) < maxLinkCauses {
+				b.causes = append(b.causes, fmt.Sprintf("node %s does not reach node %s directly (%s): %s", a.name(from), a.name(l.Peer), l.Port, l.Why))
+			}
+		}
+	}
+	return b
+}
+
+// nameLinks names the ends. If all links share one, that is the node to look at.
+func (a *advisor) nameLinks(pairs []pair) string {
+	first := enumerate("node", a.names(pairs[0][:]))
+	if len(pairs) == 1 {
+		return "the link between " + first
+	}
+	for _, hub := range pairs[0] {
+		var others []ident.Node
+		for _, p := range pairs {
+			if at := slices.Index(p[:], hub); at >= 0 {
+				others = append(others, p[1-at])
+			}
+		}
+		if len(others) == len(pairs) {
+			return fmt.Sprintf("the links between node %s and %s", a.name(hub), enumerate("node", a.names(others)))
+		}
+	}
+	return fmt.Sprintf("the link between %s and %s", first, count(len(pairs)-1, "other link"))
+}
+
+// rdmaFaults names the first fault and counts the rest, because the RDMA tables list them all.
+func (a *advisor) rdmaFaults() []finding {
+	var faults []finding
+	add := func(id uint32, what string) {
+		node := "node " + a.name(ident.Node(id))
+		faults = append(faults, degraded(admin.KindRDMA, node, what+" on "+node, offer("On "+node+", run", "objstore pfc-check host")...))
+	}
+	for _, n := range a.info.RDMA {
+		for _, r := range n.Rails {
+			if !r.Up {
+				add(n.Node, "RDMA rail "+r.Rail+" is down")
+			}
+		}
+		for _, p := range n.Peers {
+			if p.State == "circuit_open" && a.answered(ident.Node(p.Node)) {
+				add(n.Node, "RDMA to node "+a.name(ident.Node(p.Node))+" is failing")
+			}
+		}
+		if n.Check != nil && n.Check.Verdict == "FAIL" {
+			add(n.Node, "the last pfc-check failed")
+		}
+	}
+	for _, n := range a.info.S3RDMA {
+		for _, p := range n.Ports {
+			if p.FailedSelfTest() {
+				add(n.Node, "RDMA port "+p.Name+" failed its self-test")
+			}
+		}
+	}
+	if len(faults) > 1 {
+		faults[0].Text += ", and " + count(len(faults)-1, "more RDMA fault")
+	}
+	return faults[:min(len(faults), 1)]
+}

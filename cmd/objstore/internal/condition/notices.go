@@ -1,0 +1,112 @@
+package condition
+
+import (
+	"fmt"
+	"slices"
+
+	"objstore/admin"
+	"objstore/cluster"
+	"objstore/internal/format"
+	"objstore/internal/ident"
+)
+
+// unneeded names the nodes and drives that are down, but hold nothing.
+func (a *advisor) unneeded() (notices []finding) {
+	nodes := slices.DeleteFunc(a.members(), func(id ident.Node) bool { return a.answered(id) || a.needed(id) })
+	if len(nodes) > 0 {
+		id, names := nodes[0], a.names(nodes)
+		f := notice(admin.KindUnneeded, enumerate("node", names), describe("node", names, "down but no longer needed"))
+		if !a.v.Excluded(id) && len(a.witnesses(id)) == 0 {
+			f.Steps = []step{say("Start node %s to use it again.", a.name(id))}
+		}
+		if _, err := a.CheckRemoveNode(id, false); err == nil && a.movable() {
+			f.Steps = append(f.Steps, offer("If it will not return, remove it", "objstore admin node remove "+a.word(id))...)
+		}
+		notices = append(notices, f)
+	}
+	drives := a.drivesWhere(func(id ident.Drive, d admin.DriveInfo) bool {
+		return driveCondition(d) != stateActive && !slices.Contains(nodes, ident.Node(d.Node)) && a.vacated(id)
+	})
+	if len(drives) > 0 {
+		notices = append(notices, notice(admin.KindUnneeded, enumerate("drive", numbers(drives)),
+			describe("drive", numbers(drives), "out of service but no longer needed"),
+			append([]step{say("Fix or replace drive %d to use it again.", drives[0])}, offer("Or remove it", a.RemoveCommand(drives[0]))...)...))
+	}
+	return notices
+}
+
+// drivesWhere returns the matching drives that are not removed, in order.
+func (c *Cluster) drivesWhere(match func(ident.Drive, admin.DriveInfo) bool) []ident.Drive {
+	return slices.DeleteFunc(sortedKeys(c.drives), func(id ident.Drive) bool {
+		return c.drives[id].State == stateRemoved || !match(id, c.drives[id])
+	})
+}
+
+// notices returns what needs attention without being a fault.
+func (a *advisor) notices() (notices []finding) {
+	twins := map[ident.Node]bool{}
+	for _, id := range sortedKeys(a.in.Reports) {
+		for _, w := range a.in.Reports[id].Warnings {
+			notices = append(notices, notice(admin.KindFolder, "node "+a.name(id), fmt.Sprintf("node %s: %s", a.name(id), w)))
+		}
+		for _, t := range a.in.Reports[id].Twins {
+			if node := "node " + a.name(t.Node); !twins[t.Node] {
+				twins[t.Node] = true
+				notices = append(notices, notice(admin.KindTwin, node, fmt.Sprintf("a second process of %s was refused at %s, because the node runs at %s", node, t.Refused, t.Running),
+					say("It uses a copy of the node's data folders: keep it stopped, or empty them.")))
+			}
+		}
+	}
+	if ids := numbers(a.drivesWhere(func(_ ident.Drive, d admin.DriveInfo) bool { return d.NearlyFull && d.State != stateFull })); len(ids) > 0 {
+		notices = append(notices, notice(admin.KindNearlyFull, enumerate("drive", ids), describe("drive", ids, "nearly full, with less than 15 % free"),
+			say("Delete objects, or make room in the file system.")))
+	}
+	return append(notices, a.layoutNotices()...)
+}
+
+// layoutNotices describes the operator's choices that keep data from moving, and the drains that have ended.
+func (a *advisor) layoutNotices() (notices []finding) {
+	add := func(subject, text, advice, command string) {
+		f := notice(admin.KindLayout, subject, text)
+		if a.movable() {
+			f.Steps = offer(advice, command)
+		}
+		notices = append(notices, f)
+	}
+	nodesWhere := func(match func(ident.Node) bool) ([]ident.Node, []string) {
+		ids := slices.DeleteFunc(a.members(), func(id ident.Node) bool { return !match(id) })
+		return ids, a.names(ids)
+	}
+	hasDrive := func(node ident.Node, match func(ident.Drive) bool) bool {
+		return slices.ContainsFunc(DrivesOf(a.v, node), match)
+	}
+	if ids, names := nodesWhere(func(id ident.Node) bool {
+		return a.v.Formed && a.v.Format < format.Moves && !hasDrive(id, func(d ident.Drive) bool { return !a.drives[d].Unplaced })
+	}); len(ids) > 0 {
+		notices = append(notices, notice(admin.KindLayout, enumerate("node", names), describe("node", names, "without shards"),
+			say("To move data there, finalize the upgrade, and then activate the node.")))
+	}
+	if ids, names := nodesWhere(func(id ident.Node) bool {
+		return hasDrive(id, func(d ident.Drive) bool { return a.v.Drives[d].Mode == cluster.ModeStandby })
+	}); len(ids) > 0 {
+		add(enumerate("node", names), describe("node", names, "on standby"), "To move data there", "objstore admin node activate "+a.word(ids[0]))
+	}
+	if ids, names := nodesWhere(func(id ident.Node) bool { return a.v.Nodes[id].Maintenance }); len(ids) > 0 {
+		add(enumerate("node", names), describe("node", names, "in maintenance, which suspends the automatic rebuild"),
+			"Afterwards", "objstore admin node maintenance "+a.word(ids[0])+" off")
+	}
+	if ids := a.drivesWhere(func(id ident.Drive, d admin.DriveInfo) bool {
+		return a.v.Drives[id].Mode == cluster.ModeDrain && driveCondition(d) == stateActive && a.vacated(id)
+	}); len(ids) > 0 {
+		add(enumerate("drive", numbers(ids)), describe("drive", numbers(ids), "drained"), "Run", a.RemoveCommand(ids[0]))
+	}
+	if a.v.Paused() {
+		add("cluster", "drains and balancing are paused", "To continue", "objstore admin rebalance resume")
+	}
+	for _, h := range a.holds {
+		if !h.Rebuild {
+			notices = append(notices, notice(admin.KindLayout, enumerate("drive", numbers(h.Drives)), h.Cause, a.holdSteps(h)...))
+		}
+	}
+	return notices
+}

@@ -1,0 +1,145 @@
+package condition
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"objstore/admin"
+	"objstore/cluster"
+	"objstore/cmd/objstore/internal/rebalance"
+	"objstore/internal/ident"
+)
+
+// unfinishedMoves counts the moves in the cluster map.
+func unfinishedMoves(v *cluster.View) admin.UnfinishedMoves {
+	moves := admin.UnfinishedMoves{Paused: v.Paused()}
+	for i := range v.PGs {
+		for _, m := range v.PGs[i].Moves {
+			if moves.ByReason == nil {
+				moves.ByReason = map[string]int{}
+			}
+			moves.ByReason[m.Reason.String()]++
+			if v.Rebuilds(&m) {
+				moves.Rebuilding++
+			}
+		}
+	}
+	return moves
+}
+
+// planRebuilds finds when each drive that is down will be rebuilt, and what holds up the moves.
+func (a *advisor) planRebuilds() {
+	survey := a.Survey()
+	leaving := slices.ContainsFunc(sortedKeys(a.drives), func(id ident.Drive) bool {
+		_, works := survey[id]
+		return !a.drives[id].Unplaced && (!works || a.v.Drives[id].Mode == cluster.ModeDrain)
+	})
+	if !leaving && len(a.info.Moves.ByReason) == 0 { // planning reads the whole table
+		return
+	}
+	now := rebalance.Assess(a.v, survey, a.in.RebuildAfter, a.in.Now)
+	// A rebuild that is still waiting is planned as if it were due, so that none is promised that has nowhere to go.
+	future := *a.v
+	future.Drives = maps.Clone(a.v.Drives)
+	a.holds, a.due = now.Holds, map[ident.Drive]time.Time{}
+	for _, w := range now.Waiting {
+		if !w.Held {
+			out := *a.v.Drives[w.Drive]
+			out.Out, a.due[w.Drive] = true, w.Due
+			future.Drives[w.Drive] = &out
+		}
+	}
+	if len(a.due) > 0 {
+		a.holds = rebalance.Assess(&future, survey, a.in.RebuildAfter, a.in.Now).Holds
+	}
+}
+
+// holdSteps returns the ways to end a hold.
+func (c *Cluster) holdSteps(h rebalance.Hold) (steps []step) {
+	switch h.Kind {
+	case rebalance.HoldFormat:
+		return []step{say("Finalize the upgrade when every node is running.")}
+	case rebalance.HoldMaintenance:
+		if c.movable() {
+			steps = offer("To end it", "objstore admin node maintenance "+c.word(c.v.Drives[h.Drives[0]].Node)+" off")
+		}
+		return steps
+	}
+	if h.Fix != "" {
+		steps = []step{{Text: sentence(h.Fix)}}
+	}
+	if h.Rebuild && h.Kind != rebalance.HoldSpace {
+		steps = append(steps, offer("If what is down is permanently lost, rebuild it on the other drives", c.DrainCommand(h.Drives))...)
+	}
+	return steps
+}
+
+// HoldMessage returns the cause of a hold and its fixes.
+func (c *Cluster) HoldMessage(h rebalance.Hold) string {
+	if advice := (finding{Steps: c.holdSteps(h)}).Advice(); advice != "" {
+		return h.Cause + ". " + advice
+	}
+	return h.Cause
+}
+
+// rebuildSteps says when the data of drives that are down is rebuilt elsewhere, or why it is not.
+func (a *advisor) rebuildSteps(drives []ident.Drive) (steps []step) {
+	if a.Quorum(0).Reads() { // without it, nothing is rebuilt
+		steps = a.rebuildOutlook(drives)
+	}
+	for i := range steps {
+		steps[i].Rebuild = true
+	}
+	return steps
+}
+
+func (a *advisor) rebuildOutlook(drives []ident.Drive) []step {
+	placed := slices.DeleteFunc(slices.Clone(drives), func(id ident.Drive) bool { return a.drives[id].Unplaced })
+	for _, h := range a.holds {
+		if h.Rebuild && slices.ContainsFunc(placed, func(id ident.Drive) bool { return slices.Contains(h.Drives, id) }) {
+			return append([]step{{Text: sentence(h.Cause)}}, a.holdSteps(h)...)
+		}
+	}
+	var due time.Time
+	for _, id := range placed {
+		if a.drives[id].Out {
+			return offer("The automatic rebuild is running", a.progressCommand())
+		}
+		if at := a.due[id]; !at.IsZero() && (due.IsZero() || at.Before(due)) {
+			due = at
+		}
+	}
+	switch wait := due.Sub(a.in.Now).Round(time.Second); {
+	case !due.IsZero() && wait <= 0:
+		return []step{say("The automatic rebuild is about to start.")}
+	case !due.IsZero():
+		return []step{say("The automatic rebuild starts in %s.", wait)}
+	case len(placed) == 0 && slices.ContainsFunc(drives, func(id ident.Drive) bool { return a.drives[id].Out }):
+		return append([]step{say("The shards are rebuilt, but the metadata replicas move only to a spare node.")},
+			offer("If what is down is permanently lost, drain it, so that it can be removed", a.DrainCommand(drives))...)
+	}
+	return nil
+}
+
+func (c *Cluster) progressCommand() string {
+	if !c.movable() {
+		return ""
+	}
+	return "objstore admin rebalance status"
+}
+
+func (a *advisor) rebuildFaults() []finding {
+	if a.info.Moves.Rebuilding == 0 {
+		return nil
+	}
+	f := degraded(admin.KindRebuild, "objects", "the rebuild of "+count(a.info.Moves.Rebuilding, "placement group slot")+" is unfinished")
+	at := slices.IndexFunc(a.holds, func(h rebalance.Hold) bool { return h.Rebuild })
+	switch {
+	case at < 0:
+		f.Steps = offer("Wait for the rebuild. To see its progress", a.progressCommand())
+	case !slices.ContainsFunc(a.holds[at].Drives, func(id ident.Drive) bool { return !a.states[id].Writable }): // else their finding has it
+		f.Steps = append([]step{{Text: sentence(a.holds[at].Cause)}}, a.holdSteps(a.holds[at])...)
+	}
+	return []finding{f}
+}
