@@ -16,7 +16,6 @@ import (
 	"objstore/internal/config"
 	"objstore/internal/fabric"
 	"objstore/internal/format"
-	"objstore/internal/iam"
 	"objstore/internal/oerr"
 	"objstore/internal/parse"
 )
@@ -64,9 +63,9 @@ type Config struct {
 	// Authorize replaces Authenticate if it is set. It verifies the signature and that the caller may perform the action,
 	// such as "admin:GetInfo". It must not read the body. With an error, it returns what it knows of the caller.
 	Authorize func(r *http.Request, action string) (Caller, error)
-	Audit     audit.Recorder // optional; receives changes and denials
-	Authority *iam.Authority // optional; serves the routes for users, groups, keys and policies, and needs Authorize
-	Buckets   BucketManager  // optional; serves the bucket routes
+	Audit     audit.Recorder  // optional; receives changes and denials
+	Authority IdentityManager // optional; serves the routes for users, groups, keys and policies, and needs Authorize
+	Buckets   BucketManager   // optional; serves the bucket routes
 }
 
 // Validate returns every problem at once.
