@@ -40,7 +40,7 @@ type DriveTask struct {
 	Began   time.Time `json:"began,omitzero"`
 	Running bool      `json:"running"`
 	Checked int64     `json:"checked"` // shards
-	Bad     int64     `json:"bad"`     // of them missing or corrupt; each waits for repair
+	Bad     int64     `json:"bad"`     // of them found missing or corrupt, and queued; repair does not lower it
 	Unknown int64     `json:"unknown"` // of them not found out
 	Error   string    `json:"error,omitempty"`
 	Note    string    `json:"note,omitempty"` // what to do next
@@ -72,7 +72,7 @@ func (t *DriveTask) WriteTable(w io.Writer) error {
 		}
 		fmt.Fprintf(tw, "%s\t%s\n", t.Op, state)
 		if t.Op != DriveReplace { // formatting checks no shards
-			fmt.Fprintf(tw, "shards\t%d checked, %d missing or corrupt, %d unknown (shards already queued for repair are skipped)\n", t.Checked, t.Bad, t.Unknown)
+			fmt.Fprintf(tw, "shards\t%d checked, %s, %d unknown (shards already queued for repair are skipped)\n", t.Checked, t.bad(), t.Unknown)
 		}
 	}
 	if t.Repair != nil {
@@ -82,6 +82,17 @@ func (t *DriveTask) WriteTable(w io.Writer) error {
 		fmt.Fprintf(tw, "next\t%s\n", t.Note)
 	}
 	return tw.Flush()
+}
+
+// bad describes the shards that the task found missing or corrupt, and what has become of them.
+func (t *DriveTask) bad() string {
+	switch r := t.Repair; {
+	case t.Bad == 0:
+		return "0 missing or corrupt"
+	case r != nil && r.Known && !r.Incomplete && r.Pending == 0 && r.Lost == 0:
+		return fmt.Sprintf("%d repaired", t.Bad)
+	}
+	return fmt.Sprintf("%d found missing or corrupt and queued for repair", t.Bad)
 }
 
 func (a *api) drive(ctx context.Context, r *http.Request) (any, error) {
