@@ -144,7 +144,8 @@ type groupMover struct {
 // stuckMove is a move whose last pass failed.
 type stuckMove struct {
 	retry
-	why string
+	why     string
+	handled int64 // the most shard bytes that a failed pass has found on the target
 }
 
 func (m *mover) newGroup(group ident.Group) *groupMover {
@@ -278,6 +279,7 @@ func (g *groupMover) backOff(id moveID, why string, took time.Duration) {
 		took = 0
 	}
 	s.delay = min(max(2*s.delay, holdMin), holdMax)
+	s.handled = max(s.handled, g.mu.handled[id])
 	s.at, s.why = time.Now().Add(max(s.delay, took)), why
 	g.mu.stuck[id] = s
 }

@@ -139,8 +139,10 @@ func (p *movePass) noteHandled(s *moveShard) {
 	if s.garbage {
 		return
 	}
-	p.g.rate.total.Add(s.length())
 	p.g.mu.Lock()
 	defer p.g.mu.Unlock()
 	p.g.mu.handled[s.move()] += s.length()
+	if p.g.mu.handled[s.move()] > p.g.mu.stuck[s.move()].handled { // a retry that gets no further is no progress
+		p.g.rate.total.Add(s.length())
+	}
 }
