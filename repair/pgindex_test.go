@@ -109,7 +109,7 @@ func TestAPassContinuesAcrossTheUpgrade(t *testing.T) {
 			if sent.Add(int64(len(shards))) == int64(len(shards)) {
 				r.exec(cluster.Command{Op: cluster.OpRaiseFormat, Format: format.PGIndex})
 				for !r.indexed() {
-					sleep(t.Context(), roundInterval/4)
+					sleep(context.Background(), roundInterval/4)
 				}
 			}
 		}
