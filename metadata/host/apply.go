@@ -16,6 +16,8 @@ type applyTask struct {
 	entries []*pb.Entry
 	resp    []*pb.Message
 	install *stagedSnapshot
+	// verified says that the rows are no longer an unverified copy. Such a task has no entries.
+	verified bool
 
 	// The applier fills in:
 	applied  entryID
@@ -69,6 +71,11 @@ func (a *applier) run(tasks []*applyTask) error {
 				return err
 			}
 			continue
+		}
+		if t.verified {
+			if err := a.state.clearCopyMark(t.r.group); err != nil {
+				return err
+			}
 		}
 		lo := 0
 		for i, e := range t.entries {

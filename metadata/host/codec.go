@@ -16,6 +16,8 @@ const (
 	batchHeader  = 13
 
 	recHashReport = 0xf0 // group, from, to, index, hash
+	// copiedBit in a hash report's sender marks an unverified copy. No replica ID has it.
+	copiedBit = 1 << 63
 
 	flagReject  = 1 << 0
 	flagContext = 1 << 1
@@ -93,9 +95,15 @@ func appendMessage(dst []byte, g ident.Group, m *pb.Message, hint uint64) []byte
 type hashReport struct {
 	from, to    uint64
 	index, hash uint64
+	copied      bool // the rows are an unverified copy
 }
 
+// appendHashReport writes a copy's report twice, first with copiedBit. This version counts only a sender's first report.
+// Releases 0.1 and 0.2 count the second, because the first seems to come from no member.
 func appendHashReport(dst []byte, g ident.Group, r hashReport) []byte {
+	if r.copied {
+		dst = appendHashReport(dst, g, hashReport{from: r.from | copiedBit, to: r.to, index: r.index, hash: r.hash})
+	}
 	dst = append(binary.AppendUvarint(dst, uint64(g)), recHashReport)
 	dst = binary.AppendUvarint(dst, r.from)
 	dst = binary.AppendUvarint(dst, r.to)
@@ -181,6 +189,7 @@ func (r *batchReader) next() (record, error) {
 		ok = false
 	case t == recHashReport:
 		rec.hash = hashReport{from: r.uvarint(&ok), to: r.uvarint(&ok), index: r.uvarint(&ok)}
+		rec.hash.from, rec.hash.copied = rec.hash.from&^copiedBit, rec.hash.from&copiedBit != 0
 		if h := r.bytes(8, &ok); ok {
 			rec.hash.hash = binary.LittleEndian.Uint64(h)
 		}

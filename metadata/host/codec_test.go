@@ -53,7 +53,7 @@ func TestABatchComesBackAsItWasSent(t *testing.T) {
 		}
 	}
 	rec, err := r.next()
-	if err != nil || rec.msg != nil || rec.hash != (hashReport{1, 2, 77, 0xfeedfacecafebeef}) || r.more() {
+	if err != nil || rec.msg != nil || rec.hash != (hashReport{1, 2, 77, 0xfeedfacecafebeef, false}) || r.more() {
 		t.Fatalf("report: %+v %v", rec, err)
 	}
 }

@@ -97,7 +97,7 @@ func (c *core) nextNonce() uint64 {
 func (c *core) start(g ident.Group, id uint64, log *groupLog, meta appliedMeta) (*replica, error) {
 	r := &replica{
 		group: g, id: id, log: log, sm: c.cfg.StateMachines(g), nodes: make(map[uint64]ident.Node),
-		reports: make(map[uint64]map[uint64]uint64), sending: make(map[uint64]bool), holds: make(map[uint64]hold),
+		reports: make(map[uint64]map[uint64]hashReport), sending: make(map[uint64]bool), holds: make(map[uint64]hold),
 		matches: make(map[uint64]uint64),
 		commits: make(map[uint64]outMsg), full: make(map[uint64]fullness),
 	}
@@ -253,6 +253,13 @@ func (c *core) step(r *replica, from ident.Node, m *pb.Message, hint uint64) {
 	if id := m.GetFrom(); r.nodes[id] == 0 && len(r.nodes) < 2*maxReplicas {
 		r.nodes[id] = from
 	}
+	if !c.stepStartCheck(r, m) {
+		return
+	}
+	if r.contradicts(m) {
+		c.stop(r, StopDamaged, overwritten)
+		return
+	}
 	switch m.GetType() {
 	case pb.MsgApp, pb.MsgHeartbeat, pb.MsgSnap:
 		if m.GetTerm() >= r.term {
@@ -284,11 +291,16 @@ func (c *core) tick(nowMS int64) {
 		if r.stopped {
 			continue
 		}
+		c.tickStartCheck(r)
 		c.guard(r, func() {
 			r.ticked = true
 			r.rn.Tick()
-			if !r.leader && r.electionDue() {
+			if r.lead != 0 {
+				r.campaigns = 0
+			}
+			if !r.leader && r.electionDue(c) {
 				r.resetElection(c)
+				r.campaigns++
 				if m := r.member(r.id); m != nil && !m.Learner {
 					_ = r.rn.Campaign()
 				}
@@ -309,8 +321,13 @@ func (r *replica) resetElection(c *core) {
 	r.electAfter = c.cfg.ElectionTicks + 1 + c.rng.IntN(5)
 }
 
-func (r *replica) electionDue() bool {
+// electionDue retries the first campaign early, so that a split vote does not cost another whole timeout. Later ones get the
+// whole timeout, which slow drives need.
+func (r *replica) electionDue(c *core) bool {
 	r.sinceLeader++
+	if r.campaigns == 1 {
+		return r.sinceLeader >= r.electAfter-c.cfg.ElectionTicks+c.cfg.ElectionTicks/5
+	}
 	return r.sinceLeader >= r.electAfter
 }
 

@@ -8,7 +8,8 @@ import (
 
 // Replicas at equal applied index are byte-identical. The leader has them compared from time to time: it proposes a
 // hash check, every replica hashes its rows as of that very entry and reports, and when a majority of the voters had
-// the same hash the leader proposes it for verification. A replica that had another one stops.
+// the same hash the leader proposes it for verification. A replica that had another one stops. Fresh copies of
+// one replica are no such majority; see witness.go.
 //
 // With Config.RangeHashes, a check covers one range of keys, and a pass over all rows takes as many checks as it needs.
 // The next range begins when a majority has reported. Each replica stores where the last check began, so a restart or a
@@ -59,7 +60,7 @@ func (c *core) hashComputed(r *replica, res hashResult) {
 		return
 	}
 	h := res.hashAt
-	r.hashes = keepLast(append(r.hashes, h))
+	r.hashes = keepLast(append(r.hashes, res))
 	if r.rangeSince == 0 || !bytes.Equal(res.from, r.lastHash.from) {
 		r.rangeSince = res.index
 	}
@@ -70,7 +71,7 @@ func (c *core) hashComputed(r *replica, res hashResult) {
 	if r.stopped || r.lead == 0 {
 		return
 	}
-	rep := hashReport{from: r.id, to: r.lead, index: h.index, hash: h.hash}
+	rep := hashReport{from: r.id, to: r.lead, index: h.index, hash: h.hash, copied: r.copied != nil}
 	if r.leader {
 		c.hashReported(r, rep)
 		return
@@ -98,34 +99,36 @@ func (c *core) hashReported(r *replica, rep hashReport) {
 			}
 			delete(r.reports, oldest)
 		}
-		at = make(map[uint64]uint64)
+		at = make(map[uint64]hashReport)
 		r.reports[rep.index] = at
 	}
 	if _, twice := at[rep.from]; twice {
 		return
 	}
-	at[rep.from] = rep.hash
-	if len(at) > r.voters()/2 { // also if they disagree: the other ranges still need their turn
-		r.rangeCompared(rep.index)
+	before := r.verifies(at, rep.hash)
+	at[rep.from] = rep
+	if len(at) <= r.voters()/2 {
+		return
 	}
-	same := 0
-	for _, h := range at {
-		if h == rep.hash {
-			same++
-		}
+	r.rangeCompared(rep.index) // also if they disagree: the other ranges still need their turn
+	hashes, differ, verified := make(map[uint64]uint64, len(at)), false, false
+	for id, other := range at {
+		hashes[id] = other.hash
+		differ, verified = differ || other.hash != rep.hash, verified || r.verifies(at, other.hash)
 	}
-	switch majority := r.voters()/2 + 1; {
-	case same == majority:
+	switch {
+	case !before && r.verifies(at, rep.hash):
 		c.proposeOwn(r, hashVerifyData(c.nextNonce(), rep.index, rep.hash))
-	case len(at) == majority: // the other voters may never report
+	case differ && !verified: // the other voters may never report
 		c.event(EventHashDisagreement, r, rep.index, fmt.Sprintf(
-			"replicas have different rows at index %d, and no majority agrees yet (hashes by replica: %x): bring all replicas of the group online", rep.index, at))
+			"replicas have different rows at index %d, and no majority of independent replicas agrees yet (hashes by replica: %x): "+
+				"bring all replicas of the group online; if this repeats, fence the drive whose hardware is suspect", rep.index, hashes))
 	}
 }
 
 // hashVerify compares what a majority had with our own; our own may still be under way.
 func (c *core) hashVerify(r *replica, v hashAt) {
-	own := slices.IndexFunc(r.hashes, func(h hashAt) bool { return h.index == v.index })
+	own := slices.IndexFunc(r.hashes, func(h hashResult) bool { return h.index == v.index })
 	r.verify = slices.DeleteFunc(r.verify, func(h hashAt) bool { return h.index == v.index })
 	if own < 0 {
 		r.verify = keepLast(append(r.verify, v))
@@ -133,6 +136,7 @@ func (c *core) hashVerify(r *replica, v hashAt) {
 	}
 	if r.hashes[own].hash == v.hash {
 		r.rangeCompared(v.index)
+		c.rangeVerified(r, r.hashes[own])
 		return
 	}
 	if !r.stopped { // a batch may hold several comparisons
@@ -144,7 +148,7 @@ func (c *core) hashVerify(r *replica, v hashAt) {
 // condemned is why a replica is stopped for good, over restarts too: its log is as it should be, so that it could lead.
 const condemned = "hash mismatch: this replica's rows differ from a majority's"
 
-func keepLast(hs []hashAt) []hashAt {
+func keepLast[T any](hs []T) []T {
 	if n := len(hs) - maxHashesKept; n > 0 {
 		hs = slices.Delete(hs, 0, n)
 	}

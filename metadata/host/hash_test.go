@@ -234,7 +234,7 @@ func TestADisagreementWithoutAMajorityIsReported(t *testing.T) {
 		l := c.leader()
 		_ = l.CheckHashes(c.ctx(), c.group)
 		return c.onLoop(l, func(r *replica) bool {
-			return slices.ContainsFunc(r.hashes, func(h hashAt) bool { return len(r.reports[h.index]) == 2 })
+			return slices.ContainsFunc(r.hashes, func(h hashResult) bool { return len(r.reports[h.index]) == 2 })
 		})
 	})
 	if reported() {

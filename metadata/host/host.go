@@ -111,32 +111,45 @@ func (h *Host) startAll() error {
 		if id.destroyed {
 			continue
 		}
-		meta, err := h.stores.state.meta(g)
+		r, err := h.core.restart(h.stores, g, id)
 		if err != nil {
 			return fmt.Errorf("host: group %d: %w", g, err)
-		}
-		log, err := h.stores.log.load(g, meta.index)
-		if err != nil {
-			return fmt.Errorf("host: group %d: %w", g, err)
-		}
-		r, err := h.core.start(g, id.replica, log, meta)
-		if err != nil {
-			return fmt.Errorf("host: group %d: %w", g, err)
-		}
-		r.ap.meta = meta
-		if r.hashFrom, err = h.stores.state.hashCursor(g); err != nil {
-			return fmt.Errorf("host: group %d: %w", g, err)
-		}
-		if id.condemned {
-			cause, why, err := h.stores.log.condemnedFor(g)
-			if err != nil {
-				return fmt.Errorf("host: group %d: %w", g, err)
-			}
-			h.core.stop(r, cause, why)
 		}
 		h.publish(g, r)
 	}
 	return nil
+}
+
+// restart starts a replica that the stores hold.
+func (c *core) restart(s *stores, g ident.Group, id identity) (*replica, error) {
+	meta, err := s.state.meta(g)
+	if err != nil {
+		return nil, err
+	}
+	log, err := s.log.load(g, meta.index)
+	if err != nil {
+		return nil, err
+	}
+	r, err := c.start(g, id.replica, log, meta)
+	if err != nil {
+		return nil, err
+	}
+	r.ap.meta = meta
+	if r.hashFrom, err = s.state.hashCursor(g); err != nil {
+		return nil, err
+	}
+	if r.copied, err = s.state.copyMark(g); err != nil {
+		return nil, err
+	}
+	if id.condemned {
+		cause, why, err := s.log.condemnedFor(g)
+		if err != nil {
+			return nil, err
+		}
+		c.stop(r, cause, why)
+	}
+	c.beginStartCheck(r)
+	return r, nil
 }
 
 // publish makes a replica findable, or not any more when r is nil.

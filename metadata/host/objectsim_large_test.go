@@ -9,16 +9,17 @@ import (
 	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
+	"objstore/internal/testcluster"
 	"objstore/metadata"
 	"objstore/metadata/host"
 )
 
-// TestA128NodeClusterFormsAndServes lets the real controller add every node to group 0 and form the cluster.
-func TestA128NodeClusterFormsAndServes(t *testing.T) {
+// TestALargeClusterFormsAndServes lets the real controller add every node to group 0 and form the cluster.
+func TestALargeClusterFormsAndServes(t *testing.T) {
 	if testing.Short() {
-		t.Skip("simulates 128 nodes")
+		t.Skip("simulates many nodes")
 	}
-	const nodes = 128
+	nodes := testcluster.SoakSize(48, 128)
 	l, closed := newObjects(1, nodes)
 	defer closed()
 	first := []host.Member{{Replica: host.ReplicaOn(1), Node: 1}}

@@ -121,6 +121,12 @@ func (c *core) send(r *replica, m *pb.Message) {
 		}
 	case pb.MsgHeartbeatResp:
 		o.hint = uint64(c.cfg.Full())
+	case pb.MsgPreVote, pb.MsgVote:
+		if !c.maySupport(r, m.GetTerm(), entryID{m.GetIndex(), m.GetLogTerm()}) {
+			return
+		}
+	case pb.MsgPreVoteResp:
+		m.LogTerm = new(r.log.last.term) // or a start check would take it for an older release's answer
 	}
 	if m.GetType() == pb.MsgApp && r.group != 0 && c.delay(r, o) {
 		return
@@ -189,6 +195,7 @@ func (c *core) snapshotSent(r *replica, to uint64, err error) {
 		c.metrics.snapshotsFailed.Add(1)
 		c.event(EventSnapshotFailed, r, 0, fmt.Sprintf("to %#x: %v", to, err))
 	} else {
+		r.hashTicks, r.hashApplied = 1, 0 // have the copy verified while the other replicas are still there
 		c.metrics.snapshotsOut.Add(1)
 		c.event(EventSnapshotSent, r, 0, fmt.Sprintf("to %#x", to))
 	}
@@ -277,6 +284,9 @@ func (c *core) applyDone(tasks []*applyTask) {
 			c.installed(r, t.install)
 			continue
 		}
+		if t.verified {
+			continue
+		}
 		r.applied = t.applied
 		for _, cc := range t.confs {
 			c.confApplied(r, cc)
@@ -297,7 +307,7 @@ func (c *core) applyDone(tasks []*applyTask) {
 func (c *core) installed(r *replica, st *stagedSnapshot) {
 	r.applied = st.meta.entryID
 	r.setMembers(st.meta.members)
-	r.hashes, r.verify = nil, nil
+	r.hashes, r.verify, r.copied = nil, nil, &copyMark{after: st.meta.index}
 	for _, t := range r.held {
 		if t.reset != nil {
 			r.resets++

@@ -36,11 +36,15 @@ type replica struct {
 
 	sinceLeader int // ticks without a leader, for the election jitter
 	electAfter  int
+	campaigns   int    // since it last knew a leader
 	ledTicks    int    // ticks since it became the leader, for the clock rule
 	minMatch    uint64 // leader: what every member has; follower: what the leader said
 	confNonce   uint64 // a configuration change of ours without an outcome
 	keeping     int    // writes of keepCommit under way
 	settled     bool   // leader: it has written that all changes of the members are applied
+
+	check  startCheck
+	copied *copyMark // nil unless the rows are an unverified copy
 
 	reads     []*waiter // waiting for the next ReadIndex
 	inflight  []*waiter // of the ReadIndex under way
@@ -50,12 +54,12 @@ type replica struct {
 	held       []*appendTask // writes that wait for a snapshot's install
 	resets     int           // log resets on their way to the store, which the log in memory does not show yet
 	staged     *stagedSnapshot
-	hashes     []hashAt   // own, newest last
-	verify     []hashAt   // what a majority had, waiting for our own
-	lastHash   hashResult // own, newest
-	rangeSince uint64     // the first of the checks in a row that began where lastHash did; 0: none yet
-	hashFrom   []byte     // where the next range check begins; empty: a new pass
-	reports    map[uint64]map[uint64]uint64
+	hashes     []hashResult // own, newest last
+	verify     []hashAt     // what a majority had, waiting for our own
+	lastHash   hashResult   // own, newest
+	rangeSince uint64       // the first of the checks in a row that began where lastHash did; 0: none yet
+	hashFrom   []byte       // where the next range check begins; empty: a new pass
+	reports    map[uint64]map[uint64]hashReport
 	// Leader: when the next comparison is due.
 	hashTicks   int
 	hashApplied uint64              // the applied index at which nothing was written since the pass began

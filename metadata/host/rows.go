@@ -38,6 +38,9 @@ func groupEnd(g ident.Group) []byte { return binary.BigEndian.AppendUint32(nil, 
 // hashCursorKey lies between the applied row and the state machine's rows, so it is in no hash and no snapshot.
 func hashCursorKey(g ident.Group) []byte { return append(prefix(g, stateMeta), 1) }
 
+// copyMarkKey exists while the rows are an unverified copy. Releases 0.1 and 0.2 never read it, and delete it with the rows.
+func copyMarkKey(g ident.Group) []byte { return append(prefix(g, stateMeta), 2) }
+
 // rolledBackKey exists if a replica was condemned for a rollback. The first release never reads it, and deletes it with the replica.
 func rolledBackKey(g ident.Group) []byte { return append(prefix(g, logIdentity), 1) }
 

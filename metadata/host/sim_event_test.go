@@ -28,6 +28,9 @@ func (w *world) pickGroup() ident.Group { return w.groups[w.rng.IntN(len(w.group
 func (w *world) schedule() error {
 	faults := w.rng.IntN(4) // 0: none, 1: network, 2: crashes, 3: both
 	network, crashes := faults&1 != 0, faults&2 != 0
+	if w.faults {
+		w.fault()
+	}
 	if network && w.rng.IntN(2) == 0 {
 		w.isolate()
 	}
@@ -48,9 +51,7 @@ func (w *world) isolate() {
 	if l := w.leader(g); l != nil && w.rng.IntN(2) == 0 {
 		x = l
 	}
-	for _, y := range w.nodes {
-		w.cut[[2]ident.Node{x.id, y.id}], w.cut[[2]ident.Node{y.id, x.id}] = true, true
-	}
+	w.cutOff(x)
 	if w.rng.IntN(2) == 0 {
 		return
 	}
@@ -96,13 +97,13 @@ func (w *world) read(x *simNode, g ident.Group) {
 }
 
 func (w *world) readIndex(x *simNode, g ident.Group, f func(Applied, error)) {
-	op := &simOp{w: newWaiter(), node: x.id, g: g, read: true, f: f}
+	op := &simOp{w: newWaiter(), node: x, g: g, read: true, f: f}
 	w.ops = append(w.ops, op)
 	x.core.readIndex(g, op.w)
 }
 
 func (w *world) propose(x *simNode, g ident.Group, data []byte, f func(Applied, error)) {
-	op := &simOp{w: newWaiter(), node: x.id, g: g, f: f}
+	op := &simOp{w: newWaiter(), node: x, g: g, f: f}
 	w.ops = append(w.ops, op)
 	w.stats.Proposed++
 	x.core.propose(g, []proposal{{data, op.w}})
@@ -195,10 +196,13 @@ func (w *world) deliver(network bool) {
 	if !network || w.rng.IntN(20) > 0 { // else: delivered twice
 		w.net = slices.Delete(w.net, i, i+1)
 	}
-	if network && w.rng.IntN(12) == 0 || w.cut[[2]ident.Node{m.from, m.to}] {
+	if network && w.rng.IntN(12) == 0 {
 		return
 	}
-	to := w.nodes[m.to-1]
+	to := w.receiver(m.from, m.to)
+	if to == nil {
+		return
+	}
 	b, err := decodeBatch(m.batch)
 	if err != nil {
 		w.failf("node %d: %v", m.to, err)
@@ -255,6 +259,12 @@ func (w *world) partition() {
 		clear(w.cut)
 		return
 	}
+	if w.rng.IntN(2) == 0 {
+		for range 1 + w.rng.IntN(3) {
+			w.cutLink(w.pick(), w.pick())
+		}
+		return
+	}
 	side := w.rng.IntN(1 << min(len(w.nodes), 30))
 	for _, a := range w.nodes {
 		for _, b := range w.nodes {
@@ -268,21 +278,29 @@ func (w *world) partition() {
 	}
 }
 
+// cutLink cuts one link, in one direction or in both.
+func (w *world) cutLink(from, to *simNode) {
+	w.cut[[2]ident.Node{from.id, to.id}] = true
+	if w.rng.IntN(2) == 0 {
+		w.cut[[2]ident.Node{to.id, from.id}] = true
+	}
+}
+
 // changeMembers adds the nodes that are not members yet, as learners and then as voters; of group 0 all are members.
 func (w *world) changeMembers() {
 	g := w.groups[len(w.groups)-1]
 	l := w.leader(g)
-	if l == nil {
+	if l == nil || w.fixedMembers {
 		return
 	}
 	x := w.nodes[w.rng.IntN(len(w.nodes))]
-	wt := newWaiter()
-	m := l.replica(g).member(replicaOf(x.id))
+	id, wt := x.replica(g).id, newWaiter()
+	m := l.replica(g).member(id)
 	switch {
 	case m == nil:
-		l.core.changeMember(g, pb.ConfChangeAddLearnerNode, Member{Replica: replicaOf(x.id), Node: x.id}, wt)
+		l.core.changeMember(g, pb.ConfChangeAddLearnerNode, Member{Replica: id, Node: x.id}, wt)
 	case m.Learner:
-		l.core.changeMember(g, pb.ConfChangeAddNode, Member{Replica: replicaOf(x.id)}, wt)
+		l.core.changeMember(g, pb.ConfChangeAddNode, Member{Replica: id}, wt)
 	default:
 		return
 	}
@@ -292,7 +310,7 @@ func (w *world) changeMembers() {
 func (w *world) transfer() {
 	g := w.pickGroup()
 	if l := w.leader(g); l != nil {
-		l.core.transfer(g, replicaOf(w.pick().id), newWaiter())
+		l.core.transfer(g, w.pick().replica(g).id, newWaiter())
 	}
 }
 
@@ -307,7 +325,8 @@ func (w *world) settle(rounds int) {
 func (w *world) quiet() {
 	for range 200 {
 		idle := len(w.net) == 0
-		for len(w.net) > 0 {
+		// Bounded, because a restored follower and its leader repeat one rejection until the next heartbeat.
+		for n := 4 * len(w.net); n > 0 && len(w.net) > 0; n-- {
 			w.deliver(false)
 		}
 		for _, x := range w.nodes {
@@ -337,6 +356,7 @@ const maxHealRounds = 120
 // heal ends all faults, waits until one leader of each group has everybody up to date, and checks the invariants.
 func (w *world) heal(crashes bool) error {
 	clear(w.cut)
+	w.endTwins()
 	for round := 0; ; round++ {
 		w.settle(1)
 		for _, x := range w.nodes {
@@ -351,7 +371,12 @@ func (w *world) heal(crashes bool) error {
 			return w.err
 		}
 		if w.converged() && w.load.Idle() && len(w.ops) == 0 {
-			break
+			if !w.fixedMembers {
+				break
+			}
+			if err := w.endFault(); err != nil {
+				return err
+			}
 		}
 		if round > maxHealRounds {
 			return fmt.Errorf("not converged after %d rounds: %d operations without an outcome%s", round, len(w.ops), w.describe())
@@ -375,6 +400,9 @@ func (w *world) converged() bool {
 		lr := l.replica(g)
 		for _, m := range lr.members {
 			r := w.nodes[nodeOf(m.Replica)-1].replica(g)
+			if r.stopped && w.fixedMembers {
+				continue
+			}
 			if r.applied.index != lr.hs.commit || r.lead != lr.id || r.applied.index != lr.log.last.index {
 				return false
 			}
@@ -393,7 +421,7 @@ func (w *world) describe() string {
 		}
 	}
 	for _, op := range w.ops {
-		s += fmt.Sprintf("\n  operation of group %d on node %d, read %t", op.g, op.node, op.read)
+		s += fmt.Sprintf("\n  operation of group %d on node %d, read %t", op.g, op.node.id, op.read)
 	}
 	return s
 }

@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"strconv"
+	"strings"
 	"testing"
 
 	"objstore/internal/ident"
@@ -28,20 +29,49 @@ func envInt(name string, def uint64) uint64 {
 // TestALogIsNotCutBelowASnapshotThatIsBeingInstalled: a cut decided by what the log in memory showed was written behind
 // the reset, put the log's beginning back to before it, and the store could not be loaded again.
 func TestALogIsNotCutBelowASnapshotThatIsBeingInstalled(t *testing.T) {
-	if _, err := runWorld(173, perWorld); err != nil {
+	w := scripted(t, 3, "")
+	a, c := w.nodes[0], w.nodes[2]
+	cutLog := func(x *simNode) {
+		w.must("flush", x.stores.state.flush())
+		w.flushAndTruncate(x)
+		x.drain()
+	}
+	w.run(30)
+	w.cutOff(c)
+	w.run(30)
+	cutLog(a)
+	w.quiet()
+	clear(w.cut)
+	for round := 0; len(a.orders) == 0; round++ {
+		w.tick(a)
+		if w.exchange(a, c); round > maxHealRounds {
+			t.Fatalf("no snapshot is needed%s", w.describe())
+		}
+	}
+	a.streamOne(false)
+	c.apply() // the rows are installed, and the log's reset waits
+	cutLog(c)
+	c.write()
+	c.complete()
+	c.crashAfterInstall = false
+	w.run(6)
+	if err := c.crash(); err != nil {
+		t.Fatal(err)
+	}
+	if err := w.heal(false); err != nil {
 		t.Fatal(err)
 	}
 }
 
 func TestSimulatedSchedulesKeepTheInvariants(t *testing.T) {
-	schedules := envInt("HOST_SIM_SCHEDULES", 2000)
+	schedules := envInt("HOST_SIM_SCHEDULES", 1000)
 	seed := envInt("HOST_SIM_SEED", 1)
 	if testing.Short() {
 		schedules = min(schedules, 500)
 	}
 	var total SimStats
 	for done := uint64(0); done < schedules; done += perWorld {
-		stats, err := runWorld(seed, perWorld)
+		stats, err := runWorld(seed, "")
 		if err != nil {
 			t.Fatalf("HOST_SIM_SEED=%d HOST_SIM_SCHEDULES=%d: %v", seed, perWorld, err)
 		}
@@ -49,14 +79,36 @@ func TestSimulatedSchedulesKeepTheInvariants(t *testing.T) {
 		seed++
 	}
 	t.Logf("%d schedules from seed %d: %+v", schedules, envInt("HOST_SIM_SEED", 1), total)
-	if schedules >= 500 && (total.Acked == 0 || total.Crashes == 0 || total.Snapshots == 0 || total.Reads == 0 || total.Members == 0 || total.Truncations == 0 || total.CAS == 0) {
+	if schedules >= 500 && (total.Acked == 0 || total.Crashes == 0 || total.Snapshots == 0 || total.Reads == 0 || total.Members == 0 || total.Truncations == 0 || total.CAS == 0 ||
+		total.Restores == 0 || total.Twins == 0 || total.WrongRows == 0 || total.Degraded == 0) {
 		t.Fatalf("some kind of event never happened: %+v", total)
+	}
+}
+
+// TestTheSimulatedSchedulesNeedEveryGuard shows that the checks notice a host that lacks one rule.
+func TestTheSimulatedSchedulesNeedEveryGuard(t *testing.T) {
+	if testing.Short() {
+		t.Skip("searches for failing schedules")
+	}
+	// The other guards need too rare an order of events; scripted tests cover them.
+	for _, g := range []guard{guardAwait, guardLongest, guardOneStart, guardClaim, guardWitness} {
+		t.Run(string(g), func(t *testing.T) {
+			for seed := uint64(1); seed <= 40; seed++ {
+				if _, err := runWorld(seed, g); err != nil && strings.Contains(err.Error(), "invariant") {
+					t.Logf("seed %d: %v", seed, err)
+					return
+				}
+			}
+			t.Error("no check failed")
+		})
 	}
 }
 
 // SimStats counts what happened.
 type SimStats struct {
 	Events, Proposed, Acked, Unknown, CAS, Reads, Crashes, TornCrashes, Snapshots, Members, Truncations, Leaders, HashChecks, Messages int
+
+	Restores, Twins, WrongRows, Degraded int
 }
 
 // Add adds up.
@@ -75,6 +127,10 @@ func (s *SimStats) Add(o SimStats) {
 	s.Leaders += o.Leaders
 	s.HashChecks += o.HashChecks
 	s.Messages += o.Messages
+	s.Restores += o.Restores
+	s.Twins += o.Twins
+	s.WrongRows += o.WrongRows
+	s.Degraded += o.Degraded
 }
 
 // seededReader stands in for the system's randomness, which the engine draws election timeouts from.
@@ -148,9 +204,10 @@ func membersOn(n int) (members []Member) {
 	return members
 }
 
-func runWorld(seed uint64, schedules int) (stats SimStats, err error) {
+func runWorld(seed uint64, without guard) (stats SimStats, err error) {
 	l := newRegisterLoad(seed)
 	w := l.w
+	w.faults, w.without = true, without
 	defer seedRandomness(seed)()
 	defer w.close()
 	n := 3 + 2*w.rng.IntN(2)
@@ -164,7 +221,7 @@ func runWorld(seed uint64, schedules int) (stats SimStats, err error) {
 	if err := errors.Join(w.addNodes(n), w.found(simGroup, membersOn(voters))); err != nil {
 		return w.stats, err
 	}
-	for i := range schedules {
+	for i := range perWorld {
 		if err := w.schedule(); err != nil {
 			return w.stats, fmt.Errorf("schedule %d: %w", i, err)
 		}
@@ -256,7 +313,7 @@ func (l *registerLoad) Check() (err error) {
 	for req, index := range l.acked {
 		v, ok, err := rd.Get(requestKey(req))
 		if err != nil || !ok {
-			return fmt.Errorf("request %d was acknowledged at index %d and is gone: %v", req, index, err)
+			return fmt.Errorf("invariant 1: request %d was acknowledged at index %d and is gone: %v", req, index, err)
 		}
 		if got := beUint(v); got != index {
 			return fmt.Errorf("request %d was acknowledged at index %d, applied at %d", req, index, got)

@@ -39,6 +39,7 @@ type simNode struct {
 	promises map[ident.Group]*promises
 	// A crash between two steps of a snapshot's install.
 	crashAfterInstall bool
+	restored          bool // from an old copy in this schedule, so it may have broken its promises
 }
 
 // promises is what a replica told others for good, over all crashes.
@@ -50,14 +51,15 @@ type promises struct {
 }
 
 type simMsg struct {
-	from, to ident.Node
-	batch    []byte
+	from  *simNode
+	to    ident.Node
+	batch []byte
 }
 
 // simOp is a proposal or a read without an outcome yet.
 type simOp struct {
 	w    *waiter
-	node ident.Node
+	node *simNode
 	g    ident.Group
 	read bool
 	f    func(Applied, error)
@@ -92,6 +94,11 @@ type world struct {
 	ops    []*simOp
 	stats  SimStats
 	trace  func(string, ...any)
+
+	faults       bool   // those of sim_fault_test.go happen
+	fixedMembers bool   // one of them is under way
+	twins        *twins // nil unless a node has two processes
+	without      guard  // left out in this run
 
 	ticks   int64
 	applied map[groupIndex]uint64     // → hash of the command and its result
@@ -141,6 +148,7 @@ func (w *world) tick(nodes ...*simNode) {
 	w.ticks++
 	for _, x := range nodes {
 		x.core.monotonicMS = w.ticks * tickMS
+		x.keepAssumptions()
 		x.core.tick(w.nowMS(x))
 	}
 }
@@ -167,13 +175,22 @@ func (w *world) found(g ident.Group, members []Member) error {
 				meta = &appliedMeta{entryID: entryID{bootstrapIndex, bootstrapTerm}, members: members}
 			}
 		}
-		if err := x.stores.create(g, replicaOf(x.id), meta); err != nil {
-			return err
-		}
-		if err := x.startGroup(g, identity{replica: replicaOf(x.id)}); err != nil {
+		if err := x.create(g, replicaOf(x.id), meta); err != nil {
 			return fmt.Errorf("node %d: group %d: %w", x.id, g, err)
 		}
 	}
+	return nil
+}
+
+// create makes a new replica, which needs no start check.
+func (x *simNode) create(g ident.Group, id uint64, meta *appliedMeta) error {
+	if err := x.stores.create(g, id, meta); err != nil {
+		return err
+	}
+	if err := x.startGroup(g, identity{replica: id}); err != nil {
+		return err
+	}
+	x.replica(g).check = startCheck{}
 	return nil
 }
 
@@ -201,14 +218,12 @@ func (x *simNode) open() error {
 		case EventLeader:
 			x.w.stats.Leaders++
 			at := groupIndex{e.Group, e.Term}
-			if other, ok := x.w.leaders[at]; ok && other != x.id {
+			if other, ok := x.w.leaders[at]; ok {
 				x.w.failf("invariant 11: nodes %d and %d both lead group %d in term %d", other, x.id, e.Group, e.Term)
 			}
 			x.w.leaders[at] = x.id
 		case EventStopped:
-			if e.Text != "removed from the group" {
-				x.w.failf("node %d: replica stopped: %s", x.id, e.Text)
-			}
+			x.stopped(e.Group, e.Text)
 		}
 		if x.w.trace != nil {
 			x.w.trace("node %d: %s group %d term %d index %d %s", x.id, e.Kind, e.Group, e.Term, e.Index, e.Text)
@@ -250,7 +265,7 @@ func (x *simNode) start() error {
 }
 
 func (x *simNode) startGroup(g ident.Group, id identity) error {
-	if id.replica != replicaOf(x.id) {
+	if nodeOf(id.replica) != x.id || id.destroyed {
 		return fmt.Errorf("identity row is %+v", id)
 	}
 	meta, err := x.stores.state.meta(g)
@@ -262,6 +277,9 @@ func (x *simNode) startGroup(g ident.Group, id identity) error {
 		return err
 	}
 	p := x.promised(g)
+	if x.restored {
+		p = &promises{durable: p.durable}
+	}
 	if d := p.durable; log.hs.term < d.term || (log.hs.term == d.term && d.vote != 0 && log.hs.vote != d.vote) || log.hs.commit < d.commit {
 		return fmt.Errorf("invariant 11: hard state went back from %+v to %+v", d, log.hs)
 	}
@@ -271,11 +289,10 @@ func (x *simNode) startGroup(g ident.Group, id identity) error {
 	if a := p.acked; log.hs.term == a.term && max(log.last.index, meta.index) < a.index {
 		return fmt.Errorf("invariant 11: acknowledged entry %d in term %d, came back with %d", a.index, a.term, log.last.index)
 	}
-	r, err := x.core.start(g, id.replica, log, meta)
+	r, err := x.core.restart(x.stores, g, id)
 	if err != nil {
 		return err
 	}
-	r.ap.meta = meta
 	if r.applied.index > r.hs.commit || r.hs.commit > r.log.last.index {
 		return fmt.Errorf("invariant 11: applied %d, commit %d, last %d", r.applied.index, r.hs.commit, r.log.last.index)
 	}
@@ -309,14 +326,23 @@ func (x *simNode) crash() error {
 		w.stats.TornCrashes++
 		cfg = vfs.CrashCloneCfg{UnsyncedDataPercent: w.rng.IntN(100), RNG: rand.New(rand.NewPCG(w.rng.Uint64(), 1))}
 	}
-	clone := x.fs.CrashClone(cfg)
+	return x.reboot(x.fs.CrashClone(cfg))
+}
+
+func (x *simNode) kill() {
 	x.abandon()
-	for _, op := range w.ops {
-		if op.node == x.id {
+	for _, op := range x.w.ops {
+		if op.node == x {
 			op.w.done(Applied{}, oerr.Errorf("sim", oerr.OutcomeUnknown, "node %d crashed", x.id))
 		}
 	}
-	x.fs = clone
+}
+
+// reboot kills the node and starts it on another disk.
+func (x *simNode) reboot(disk *vfs.MemFS) error {
+	w := x.w
+	x.kill()
+	x.fs = disk
 	x.appends, x.applies, x.written, x.orders, x.crashAfterInstall = nil, nil, nil, nil, false
 	if err := errors.Join(x.open(), x.start()); err != nil {
 		return err
@@ -328,6 +354,7 @@ func (x *simNode) crash() error {
 // drain takes what the core wants.
 func (x *simNode) drain() {
 	for range 1000 {
+		x.dropGuard()
 		out := x.core.ready()
 		if out.empty() {
 			return
@@ -347,7 +374,7 @@ func (x *simNode) drain() {
 				b = appendMessage(b, m.group, m.m, m.hint)
 			}
 			x.w.stats.Messages++
-			x.w.net = append(x.w.net, simMsg{x.id, m.node, b})
+			x.w.net = append(x.w.net, simMsg{x, m.node, b})
 		}
 	}
 	x.w.failf("node %d: the core never comes to rest", x.id)
@@ -438,8 +465,8 @@ func (x *simNode) stream(o snapshotOrder, lossy bool) error {
 	if o.node == 0 {
 		return errors.New("no node")
 	}
-	to := w.nodes[o.node-1]
-	if !to.up || w.cut[[2]ident.Node{x.id, to.id}] {
+	to := w.receiver(x, o.node)
+	if to == nil {
 		return errors.New("unreachable")
 	}
 	src, err := newSnapshotSource(x.stores.state, chunkInfo{

@@ -257,6 +257,9 @@ func (r *receiver) stageLocked(cur *incoming, h chunkInfo) (*stagedSnapshot, err
 		if err := r.writeLocked(cur, prefix(cur.group, stateMeta), body[2:2+n]); err != nil {
 			return nil, err
 		}
+		if err := r.writeLocked(cur, copyMarkKey(cur.group), []byte{rowVersion}); err != nil {
+			return nil, err
+		}
 		body = body[2+n:]
 	}
 	var sum []byte
