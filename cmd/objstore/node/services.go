@@ -48,6 +48,7 @@ type services struct {
 	fabric     *fabricwatch.Watcher
 	s3rdma     *s3rdma.Service
 	admin      *adminsvc.Service
+	unreadable *lost.Finder
 	traffic    *traffic.Service
 	reports    *nodereport.Service
 	upgrade    *upgrade.Service
@@ -99,6 +100,7 @@ func (p *process) newServices(ports *ports, s *storage) (*services, error) {
 		Caller: caller, Handle: handle, Store: s.shards.Store, Buffers: ports.rdma.Memory(), Metrics: ports.metrics, Log: ports.rdmaLog.Tee(cfg.Log),
 		Addresses: func(ctx context.Context, id ident.Node) ([]string, error) { return adminsvc.Addresses(ctx, caller, id) }})
 	p.onClose(v.s3rdma.Close)
+	v.unreadable = lost.NewFinder(s.router, s.group0, s.transport.Dialer())
 	v.admin = adminsvc.New(adminsvc.Deps{Self: self.ID, Version: cfg.Version, TokenTTL: cfg.Settings.TokenTTL, Source: s.group0, Caller: caller,
 		Router: s.router, Members: s.member, Replicas: s.hosts, Drives: s.drives, Tasks: v.tasks, Repair: v.repair,
 		Scheme: ports.http.Scheme(), Links: s.transport.Links, S3Failing: ports.metrics.S3Failing,
@@ -202,7 +204,7 @@ func (p *process) serveClients(ctx context.Context, ports *ports, s *storage, v 
 	return ports.http.Start(httpserver.Deps{Settings: p.cfg.Settings, NodeName: self.Name, MaxFiles: ports.openFiles, Engine: v.engine,
 		Authority: v.authority, Audit: ports.audit.Record,
 		Buckets: &bucketsvc.Service{Source: s.group0, Router: s.router, Engine: v.engine, UserName: v.authority.UserName},
-		Health:  checker, Admin: adminAPI{v.admin, s.transport, v.fabric, lost.New(s.router, s.group0), scaler, v.backup,
+		Health:  checker, Admin: adminAPI{v.admin, s.transport, v.fabric, lost.NewLister(v.unreadable, v.admin.Outage), scaler, v.backup,
 			lossreport.New(s.router, s.group0, s.transport.Dialer()), v.traffic, v.reports}, Upgrader: v.upgrade, RDMA: overRDMA,
 		Metrics: ports.metrics, Registry: ports.registry, Fatal: p.fatal})
 }

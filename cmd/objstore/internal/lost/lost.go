@@ -45,11 +45,6 @@ var _ admin.LostLister = (*Lister)(nil)
 // NewLister returns a Lister. outage tells it which drives are down now.
 func NewLister(f *Finder, outage func(context.Context) Outage) *Lister { return &Lister{f, outage} }
 
-// New returns a Lister that lists only lost objects.
-func New(router Router, source cluster.Source) *Lister {
-	return NewLister(NewFinder(router, source, nil), func(context.Context) Outage { return Outage{} })
-}
-
 // Lost returns one page: first the lost objects, made from up to metadata.MaxListKeys repair rows of one group, and
 // then the unreadable ones. The first page also asks every group whether it has lost shards, so a group that is down
 // delays only that page.
