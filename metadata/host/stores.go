@@ -234,6 +234,9 @@ func (s *stores) destroy(g ident.Group, id uint64) error {
 	if err != nil {
 		return fmt.Errorf("host: log store: %w", err)
 	}
+	if _, err := s.log.db.AsyncFlush(); s.fs.check(err) != nil { // Pebble frees the entries' tables only after a flush
+		return fmt.Errorf("host: log store: %w", s.fs.err())
+	}
 	return s.state.put(g, nil)
 }
 
