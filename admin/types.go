@@ -45,6 +45,8 @@ type Info struct {
 
 	Recovering bool `json:"recovering,omitempty"` // a disaster recovery is open, so nothing is deleted
 
+	Unreadable *UnreadableObjects `json:"unreadable,omitempty"` // nil if no drive is down, and from release 0.2 and older
+
 	Protection Protection `json:"protection,omitzero"` // zero from release 0.2 and older
 	Stored     *Stored    `json:"stored,omitempty"`    // nil from those releases, and at format level 1, which keeps no counts
 }

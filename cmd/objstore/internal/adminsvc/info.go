@@ -31,7 +31,11 @@ func (s *Service) Info(ctx context.Context) (admin.Info, error) {
 // assess reads the queues after the reports. A drive whose inventory has ended then has all its rows counted.
 func (s *Service) assess(ctx context.Context, v *cluster.View) admin.Info {
 	in := s.gather(ctx, v)
+	outage := outageOf(v, condition.New(in))
+	var counted sync.WaitGroup
+	counted.Go(func() { in.Unreadable = s.deps.Unreadable(ctx, outage) })
 	in.Queues = askGroups(ctx, v, s.readQueue)
+	counted.Wait()
 	return condition.New(in).Info()
 }
 

@@ -14,6 +14,7 @@ import (
 	"objstore/cluster"
 	"objstore/cmd/objstore/internal/condition"
 	"objstore/cmd/objstore/internal/drives"
+	"objstore/cmd/objstore/internal/lost"
 	"objstore/cmd/objstore/internal/replicas"
 	"objstore/cmd/objstore/internal/transport"
 	"objstore/internal/ident"
@@ -62,6 +63,7 @@ type Deps struct {
 	RDMA         func() (info admin.RDMAInfo, on bool)
 	S3RDMA       func() admin.S3RDMAInfo
 	Links        func() []transport.Link
+	Unreadable   func(context.Context, lost.Outage) *admin.UnreadableObjects
 	S3Failing    func() int
 	Metrics      prometheus.Gatherer
 	Log          *slog.Logger

@@ -55,7 +55,7 @@ func (a *advisor) faults() []finding {
 	if !a.v.Formed {
 		return append([]finding{a.forming()}, a.nodeFaults()...)
 	}
-	faults := slices.Concat(a.nodeFaults(), a.lostFaults(), a.replicaFaults(), a.driveFaults())
+	faults := slices.Concat(a.nodeFaults(), a.unreadableFaults(), a.lostFaults(), a.replicaFaults(), a.driveFaults())
 	if len(faults) == 0 { // otherwise those explain the missing voters
 		faults = a.voterFaults()
 	}
@@ -209,6 +209,33 @@ func (a *advisor) requestFaults() []finding {
 	nodes := enumerate("node", a.names(failing))
 	return []finding{degraded(admin.KindRequests, nodes, "requests through "+nodes+" are failing",
 		say("No other fault is known. If this lasts, check the log of %s for the cause.", nodes))}
+}
+
+func (c *Cluster) unreadable() int64 {
+	if c.in.Unreadable == nil {
+		return 0
+	}
+	return c.in.Unreadable.Objects
+}
+
+func (c *Cluster) unreadableText() string {
+	u := c.in.Unreadable
+	text := count(u.Objects, "object") + " cannot be read"
+	if !u.Complete {
+		text = "at least " + text
+	}
+	if len(u.Drives) > 0 {
+		text += " without " + enumerate("drive", numbers(u.Drives))
+	}
+	return text
+}
+
+func (a *advisor) unreadableFaults() []finding {
+	if a.unreadable() == 0 {
+		return nil
+	}
+	return []finding{critical(admin.KindUnreadable, "objects", a.unreadableText(),
+		step{Text: "Do not replace, remove or wipe what is down. List the objects, with the drives that would save them", Command: "objstore admin lost"})}
 }
 
 func (a *advisor) lostFaults() []finding {

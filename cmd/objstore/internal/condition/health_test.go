@@ -121,6 +121,8 @@ var statusCases = []struct {
 
 	{func(s *sim) { s.damage(0) }, "DEGRADED: repair is pending for 1 shard", []string{"Next: Wait"}},
 	{func(s *sim) { s.kill(4); s.damage(0, 1, 2) }, "CRITICAL: node n4 is down; 1 shard cannot be rebuilt, so some objects are unreadable", []string{"Do not replace", "objstore admin lost\n"}},
+	{func(s *sim) { s.kill(4); s.unreadable = &admin.UnreadableObjects{Objects: 4, Drives: []uint32{4}} },
+		"CRITICAL: node n4 is down; at least 4 objects cannot be read without drive 4", []string{"objstore admin lost\n", "!--replace"}},
 	{func(s *sim) { s.voteOn(1, 2) }, "DEGRADED: fewer than 3 voters in 3 of 3 metadata groups", []string{"Keep all nodes running"}},
 	{func(s *sim) { s.reform(2, 5, 2, 2); s.voteOn(1, 2, 3) }, "DEGRADED: fewer than 5 voters in 3 of 3 metadata groups", nil},
 

@@ -14,7 +14,8 @@ func (c *Cluster) Info() admin.Info {
 	v, redundancy := c.v, c.redundancy()
 	info := admin.Info{ClusterID: v.ClusterID.String(), Format: v.Format, Formed: v.Formed, Expect: v.Expect, MapEpoch: v.Epoch,
 		PGs: len(v.PGs), AnsweredBy: uint32(c.in.Self), Buckets: len(v.Buckets), Recovering: v.Recovering(), Time: c.in.Now,
-		Moves: unfinishedMoves(v), StoppedReplicas: slices.Clone(c.stopped), Repair: c.repairs(), Redundancy: &redundancy}
+		Moves: unfinishedMoves(v), StoppedReplicas: slices.Clone(c.stopped), Repair: c.repairs(), Redundancy: &redundancy,
+		Unreadable: c.in.Unreadable}
 	if v.Formed {
 		info.Profile, info.Survives = v.Profile.String(), cluster.DescribeLayout(v)
 	}
@@ -80,6 +81,8 @@ func (a *advisor) protection() admin.Protection {
 		return is(admin.ProtectionUnknown, "The erasure profile is chosen when the cluster forms.")
 	case i.Repair.Lost > 0:
 		return is(admin.ProtectionLost, "%s cannot be rebuilt.", count(i.Repair.Lost, "shard"))
+	case a.unreadable() > 0:
+		return is(admin.ProtectionInsufficient, "%s", sentence(a.unreadableText()))
 	case i.Redundancy.UnreadablePGs > 0:
 		return is(admin.ProtectionInsufficient, "%d of %s cannot be read.", i.Redundancy.UnreadablePGs, groups)
 	case i.Redundancy.DegradedPGs > 0:

@@ -19,7 +19,8 @@ type Input struct {
 	Silent  map[ident.Node]Silence // of the other members
 	// Queues has the metadata groups that answered. Only Info needs it.
 	Queues       map[ident.Group]Queue
-	RebuildAfter time.Duration // OBJ_REBUILD_AFTER
+	Unreadable   *admin.UnreadableObjects // nil if no drive is down
+	RebuildAfter time.Duration            // OBJ_REBUILD_AFTER
 }
 
 // Report is a node's account of itself. It is sent between nodes, and older releases omit fields.

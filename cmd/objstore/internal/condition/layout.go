@@ -152,7 +152,7 @@ func (c *Cluster) checkRemove(drives []ident.Drive, name, drainCommand string, a
 		return nil, refusef("cannot remove %s: it holds %s. %s", name, count(replicas, "metadata replica"), fix)
 	case outgoing > 0 && !abandon:
 		return nil, refusef("cannot remove %s: the rebuild of %s is unfinished and may need its shards. Wait for it: %s\n"+
-			"If the rebuild cannot finish and the shards will never return, add --abandon-shards. Objects that have too few other shards are then lost permanently.",
+			"If the rebuild cannot finish and the shards will never return, add --abandon-shards. Objects that have too few other shards are then lost permanently; objstore admin lost lists them.",
 			name, count(outgoing, "slot"), watch)
 	case outgoing > 0:
 		notes = []string{fmt.Sprintf("Gave up its shards of %s. Objects that have too few other shards are lost; objstore admin lost lists them once repair has found them.",

@@ -16,6 +16,7 @@ import (
 	"objstore/cluster"
 	"objstore/cmd/objstore/internal/adminsvc"
 	"objstore/cmd/objstore/internal/condition"
+	"objstore/cmd/objstore/internal/lost"
 	"objstore/cmd/objstore/internal/rebalance"
 	"objstore/erasure"
 	"objstore/internal/format"
@@ -42,6 +43,8 @@ type sim struct {
 	rows    []metadata.RepairRow // of group 1, in order
 	mute    ident.Group          // it does not answer, although it has a quorum
 	usage   metadata.Usage       // of each bucket
+
+	unreadable *admin.UnreadableObjects
 }
 
 type layout struct {
@@ -57,7 +60,8 @@ func newSim(t *testing.T, l layout) *sim {
 	s := &sim{t: t, state: cluster.NewState(), silent: map[ident.Node]string{}, missing: map[ident.Drive]bool{},
 		drives: map[ident.Drive]func(*admin.DriveInfo){}, reports: map[ident.Node]func(*condition.Report){}}
 	s.Service = adminsvc.New(adminsvc.Deps{Self: 1, Scheme: "http://", TokenTTL: time.Hour, RebuildAfter: time.Hour, Source: s, Caller: s, Router: s,
-		Members: s, Metrics: prometheus.NewRegistry(), Log: slog.New(slog.DiscardHandler)})
+		Unreadable: func(context.Context, lost.Outage) *admin.UnreadableObjects { return s.unreadable },
+		Members:    s, Metrics: prometheus.NewRegistry(), Log: slog.New(slog.DiscardHandler)})
 	s.apply(cluster.Command{Op: cluster.OpInit, ClusterID: ident.ID{1}, Format: cluster.FormatVersion, Expect: l.nodes, AccessKey: "root-access",
 		Secret: "root-secret-value", CACert: []byte("cert"), CAKey: []byte("key"), GossipKey: make([]byte, 32)})
 	if l.level > format.Oldest {
