@@ -5,15 +5,16 @@
 //
 // Every process therefore has a Start, which it shows on each connection. A peer remembers the newest start of each node,
 // and talks to no other (Accepts). A restart in place continues its predecessor's claim, because the address or the folder
-// lock shows that the predecessor has ended. Any other start makes a new claim, and stays silent until enough peers have
-// durably accepted it (Missing).
+// lock shows that the predecessor has ended. Any other start makes a new claim, and stays silent until the other members of
+// its groups have durably accepted it (Missing).
 //
-// Invariant: once a start with a new claim takes part in a group, every majority that includes the node also includes a
-// peer that refuses all earlier claims. docs/decisions/0018-one-process-per-node.md has the reasons and the limits.
+// Invariant: once a start with a new claim takes part in a group, no other voter of that group counts a process
+// of an earlier claim. docs/decisions/0018-one-process-per-node.md has the reasons and the limits.
 package claim
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 
 	"objstore/internal/ident"
@@ -29,6 +30,17 @@ type Start struct {
 	Address  string   `json:"address"`
 	// Lock identifies a data folder's lock file in one boot of one machine. It is zero if that is unknown.
 	Lock ident.ID `json:"lock,omitzero"`
+}
+
+// maxAddressBytes is the longest HOST:PORT.
+const maxAddressBytes = 262
+
+// Validate checks a start that another process sent.
+func (s Start) Validate() error {
+	if s.ID.IsZero() || s.Address == "" || len(s.Address) > maxAddressBytes {
+		return fmt.Errorf("start %s at %.80q, expected a random ID and HOST:PORT", s.ID, s.Address)
+	}
+	return nil
 }
 
 // SameClaim reports whether both starts belong to one claim.
@@ -64,16 +76,12 @@ func Accepts(known, s Start) bool {
 }
 
 // Missing lists the peers for which a new claim of self still has to wait, in ascending order. groups has the node of
-// each voter in each group. A group is safe when self and the peers that have not accepted are no majority of it.
-// If self is a majority alone, no peer can stop its earlier process; the claim then waits for all other voters.
+// each member of each group that self belongs to.
+//
+// A majority of them would not do. Only a leader or candidate counts acknowledgements and votes, so one member that still
+// accepts the earlier process can count it, together with members that refuse it.
 func Missing(self ident.Node, groups [][]ident.Node, accepted func(ident.Node) bool) []ident.Node {
-	var missing []ident.Node
-	for _, voters := range groups {
-		open := slices.DeleteFunc(slices.Clone(voters), func(n ident.Node) bool { return n != self && accepted(n) })
-		if 2*len(open) > len(voters) {
-			missing = append(missing, slices.DeleteFunc(open, func(n ident.Node) bool { return n == self })...)
-		}
-	}
+	missing := slices.DeleteFunc(slices.Concat(groups...), func(n ident.Node) bool { return n == self || accepted(n) })
 	slices.Sort(missing)
 	return slices.Compact(missing)
 }

@@ -45,24 +45,13 @@ func TestInPlaceNeedsTheAddressOrAKnownLock(t *testing.T) {
 	}
 }
 
-// Every set of peers is tried as the one that accepted the claim. The others still count the old process as node 1.
-func TestAClaimWaitsExactlyWhileTheOldProcessCanFormAMajority(t *testing.T) {
-	for _, voters := range [][]ident.Node{{1, 2}, {1, 2, 3}, {1, 2, 3, 4}, {1, 2, 3, 4, 5}, {1, 1, 2, 2, 3}, {2, 3, 4}} {
-		for set := range 1 << 6 {
-			accepted := func(n ident.Node) bool { return n != 1 && set&(1<<n) != 0 }
-			oldSide := 0
-			for _, n := range voters {
-				if !accepted(n) {
-					oldSide++
-				}
-			}
-			missing := Missing(1, [][]ident.Node{voters}, accepted)
-			if waits := len(missing) > 0; waits != (oldSide >= len(voters)/2+1) || slices.ContainsFunc(missing, accepted) {
-				t.Errorf("voters %v, accepted %06b: waits for %v", voters, set, missing)
-			}
-		}
+func TestAClaimWaitsForEveryOtherMember(t *testing.T) {
+	groups := [][]ident.Node{{1, 2, 3, 4, 5}, {1, 1, 6}, {6, 5, 1}}
+	accepted := func(n ident.Node) bool { return n >= 2 && n <= 4 }
+	if missing := Missing(1, groups, accepted); !slices.Equal(missing, []ident.Node{5, 6}) {
+		t.Errorf("waits for %v, want nodes 5 and 6", missing)
 	}
-	if missing := Missing(1, [][]ident.Node{{1}, {1, 1, 2}}, func(ident.Node) bool { return false }); !slices.Equal(missing, []ident.Node{2}) {
-		t.Errorf("a node that is a majority alone waits for %v, want node 2", missing)
+	if missing := Missing(1, [][]ident.Node{{1}, {1, 2, 3}}, accepted); len(missing) > 0 {
+		t.Errorf("waits for %v, although all have accepted", missing)
 	}
 }
