@@ -33,6 +33,8 @@ type Credentials struct {
 	ca   *x509.Certificate
 	pair *atomic.Pointer[tls.Certificate] // the current certificate
 
+	start *atomic.Pointer[startState] // holds nil until ShowStart
+
 	initial *x509.Certificate // the leaf of pair until Renew replaces it
 	now     func() time.Time
 }
@@ -67,7 +69,7 @@ func NewCredentials(cluster ident.ID, node ident.Node, caCert, cert, key, sealKe
 	}
 	c := &Credentials{
 		Cluster: cluster, Node: node, CACert: caCert, Cert: cert, SealKey: sealKey, Gossip: gossip, key: key, ca: ca, now: time.Now,
-		pair: new(atomic.Pointer[tls.Certificate]), initial: leaf,
+		pair: new(atomic.Pointer[tls.Certificate]), initial: leaf, start: new(atomic.Pointer[startState]),
 	}
 	// The CA goes along: a joiner has only its fingerprint.
 	c.pair.Store(&tls.Certificate{Certificate: [][]byte{cert, caCert}, PrivateKey: priv, Leaf: leaf})
@@ -87,15 +89,15 @@ func (c *Credentials) GoString() string { return c.String() }
 func (c *Credentials) ServerConfig(allow func(ident.Node) bool) *tls.Config {
 	return &tls.Config{
 		MinVersion:             tls.VersionTLS13,
-		GetCertificate:         func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return c.pair.Load(), nil },
-		NextProtos:             []string{ProtoRPC, ProtoShard, ProtoRelay, ProtoJoin},
+		GetCertificate:         c.serverCertificate,
+		NextProtos:             []string{ProtoRPC, ProtoShard, ProtoRelay, ProtoClaim, ProtoJoin},
 		ClientAuth:             tls.RequestClientCert, // VerifyConnection decides: it knows the protocol
 		SessionTicketsDisabled: true,                  // connections are long-lived, and each is to be verified anew
 		VerifyConnection: func(cs tls.ConnectionState) error {
 			switch cs.NegotiatedProtocol {
 			case ProtoJoin:
 				return nil
-			case ProtoRPC, ProtoShard, ProtoRelay:
+			case ProtoRPC, ProtoShard, ProtoRelay, ProtoClaim:
 				peer, err := c.verify(cs, x509.ExtKeyUsageClientAuth)
 				if err == nil && allow != nil && !allow(peer.Node) {
 					err = oerr.Errorf("pki.server", oerr.PermissionDenied, "node %d is not allowed in this cluster any more", peer.Node)
@@ -122,13 +124,17 @@ func (c *Credentials) ClientConfig(node ident.Node, proto string) *tls.Config {
 // certificate of this cluster. accept receives its number during the handshake and may refuse it.
 // The configuration holds the current certificate, so make a new one for each connection.
 func (c *Credentials) MemberConfig(proto string, accept func(ident.Node) error) *tls.Config {
+	cert, silent := c.certificateFor(proto)
 	return &tls.Config{
 		MinVersion:             tls.VersionTLS13,
-		Certificates:           []tls.Certificate{*c.pair.Load()},
+		Certificates:           []tls.Certificate{*cert},
 		NextProtos:             []string{proto},
 		SessionTicketsDisabled: true,
 		InsecureSkipVerify:     true, // there are no host names in it: VerifyConnection checks chain, cluster and node
 		VerifyConnection: func(cs tls.ConnectionState) error {
+			if silent != nil { // the client's certificate has not been sent yet
+				return silent
+			}
 			if cs.NegotiatedProtocol != proto {
 				return oerr.Errorf("pki.client", oerr.PermissionDenied, "the peer speaks protocol %.60q, expected %q", cs.NegotiatedProtocol, proto)
 			}
@@ -153,7 +159,7 @@ func (c *Credentials) PeerOf(cs tls.ConnectionState) (wire.Peer, error) {
 	return c.verify(cs, x509.ExtKeyUsageAny)
 }
 
-// verify checks the peer's certificate against the cluster CA and returns whom it names.
+// verify checks the peer's certificate against the cluster CA, and its start, and returns whom it names.
 func (c *Credentials) verify(cs tls.ConnectionState, usage x509.ExtKeyUsage) (wire.Peer, error) {
 	const op = "pki.verify"
 	if len(cs.PeerCertificates) == 0 {
@@ -169,6 +175,9 @@ func (c *Credentials) verify(cs tls.ConnectionState, usage x509.ExtKeyUsage) (wi
 	}
 	if cluster != c.Cluster {
 		return wire.Peer{}, oerr.Errorf(op, oerr.PermissionDenied, "peer certificate of cluster %s, expected cluster %s", cluster, c.Cluster)
+	}
+	if err := c.checkStart(cs, peer.Node); err != nil {
+		return wire.Peer{}, err
 	}
 	return peer, nil
 }

@@ -84,6 +84,7 @@ type Server struct {
 		closed     bool
 		listeners  map[net.Listener]struct{}
 		conns      map[net.Conn]struct{}
+		members    map[net.Conn]*memberConn // those of conns that have shown a member's certificate
 		handlers   map[string]func(context.Context, net.Conn, Peer)
 		plainMagic string
 		plain      func(context.Context, net.Conn)
@@ -109,6 +110,7 @@ func NewServer(cfg ServerConfig) (*Server, error) {
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	s.mu.listeners = map[net.Listener]struct{}{}
 	s.mu.conns = map[net.Conn]struct{}{}
+	s.mu.members = map[net.Conn]*memberConn{}
 	s.mu.handlers = map[string]func(context.Context, net.Conn, Peer){}
 	return s, nil
 }
@@ -272,6 +274,9 @@ func (s *Server) serveConn(c net.Conn) {
 	}
 	state := t.ConnectionState()
 	alpn := state.NegotiatedProtocol
+	if alpn != ALPNJoin && alpn != ALPNClaim {
+		defer s.track(c, state)() // before PeerOf, so that Recheck misses no connection
+	}
 	peer, err := s.cfg.PeerOf(state)
 	if err == nil && alpn == ALPNJoin {
 		peer = Peer{} // whoever it is, on this protocol it may join and nothing else
@@ -284,6 +289,9 @@ func (s *Server) serveConn(c net.Conn) {
 	}
 	c.SetDeadline(time.Time{})
 	s.mu.Lock()
+	if m := s.mu.members[c]; m != nil {
+		m.node = peer.Node
+	}
 	handler := s.mu.handlers[alpn]
 	s.mu.Unlock()
 	switch {
@@ -293,6 +301,10 @@ func (s *Server) serveConn(c net.Conn) {
 	case alpn == ALPNJoin: // stays pending: nobody is authenticated
 		c.SetDeadline(time.Now().Add(joinTimeout))
 		s.refuse(c, s.serveRPC(t, peer), nil)
+	case alpn == ALPNClaim:
+		authenticated()
+		c.SetDeadline(time.Now().Add(joinTimeout))
+		s.refuse(c, s.serveRPC(t, Peer{Node: peer.Node, Role: RoleNone}), nil)
 	case handler != nil && s.nearlyFull():
 		s.refuse(c, ReasonTooMany, nil)
 	case handler != nil:

@@ -32,6 +32,7 @@ const (
 	FencedFile         = "fenced.json"       // the node's drives that failed a metadata write
 	RefillFile         = "refill.json"       // the progress of an unfinished inventory
 	StartsFile         = "starts.json"       // the last starts of the node in which the drive took part
+	ClaimsFile         = "claims.json"       // the newest start of this node, and of each other one
 	ReplacementsFile   = "replacements.json" // added and replacement folders that the command line does not name
 	AddedFile          = "added.json"        // the identity of a drive that was added to a running node, without its number
 	RemovedFile        = "removed.json"      // the cluster has removed the node

@@ -1,0 +1,191 @@
+package startguard
+
+import (
+	"encoding/json"
+	"slices"
+	"testing"
+
+	"objstore/cluster"
+	"objstore/internal/claim"
+	"objstore/internal/ident"
+)
+
+func TestARestartInPlaceNeedsNoPeer(t *testing.T) {
+	n1, n2, n3 := startAll(t)
+	n1.stop()
+	n2.stop()
+	n3.stop()
+	rebooted := n1.copied().start().joined()       // the same address, and another lock
+	n2 = n2.readdressed().start().joined(rebooted) // the same lock, and another address
+	if rebooted.inventories.Load()+n2.inventories.Load() > 0 {
+		t.Error("a restart has begun an inventory")
+	}
+}
+
+func TestACopyYieldsToTheRunningNode(t *testing.T) {
+	n1, n2, n3 := startAll(t)
+	twin := n3.copied().readdressed().start()
+	twin.wantEnd(TwinError{Name: "n3", Address: n3.addr})
+	if twin.isReady() || twin.ping(1) == nil {
+		t.Error("the copy has acted as the node")
+	}
+	n3.joined(n1, n2)
+	seen := slices.Concat(n1.guard.Twins(), n2.guard.Twins(), n3.guard.Twins())
+	if len(seen) == 0 || seen[0].Node != 3 || seen[0].Refused != twin.addr || seen[0].Running != n3.addr {
+		t.Errorf("the nodes have seen %+v", seen)
+	}
+}
+
+func TestAClaimEndsTheOpenConnectionsOfTheEarlierProcess(t *testing.T) {
+	n1, n2, n3 := startAll(t)
+	must(t, n3.listener.Close()) // it answers no probe, but keeps its connections
+	twin := n3.copied().readdressed().start()
+	eventually(t, "the claim", twin.isReady)
+	if n3.ping(1) == nil || n3.ping(2) == nil || n1.ping(3) == nil {
+		t.Error("the earlier process still talks to a peer")
+	}
+	twin.joined(n1, n2)
+	n3.wantEnd(TwinError{Name: "n3", Address: twin.addr, Superseded: true})
+	eventually(t, "the inventories", func() bool { return twin.inventories.Load() >= 2 })
+
+	t.Log("a peer remembers the claim, and the earlier folders cannot start beside their successor")
+	n1.stop()
+	n1 = n1.site.start().joined()
+	if n3.ping(1) == nil {
+		t.Error("the restarted peer accepts the earlier process")
+	}
+	n3.stop()
+	n3 = n3.site.start()
+	n3.wantEnd(TwinError{Name: "n3", Address: twin.addr})
+	n3.stop()
+
+	t.Log("they can take the node back when the successor has stopped")
+	twin.stop()
+	back := n3.site.start().joined(n1, n2)
+	eventually(t, "an inventory", func() bool { return back.inventories.Load() > 0 })
+}
+
+func TestAClaimWaitsForAPeer(t *testing.T) {
+	for name, fault := range map[string]func(*process) (mend func() *process){
+		"that is down": func(p *process) func() *process {
+			p.stop()
+			return func() *process { return p.site.start() }
+		},
+		"that cannot store it": func(p *process) func() *process {
+			p.full.Store(true)
+			return func() *process { p.full.Store(false); return p }
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			n1, n2, n3 := startAll(t)
+			n3.stop()
+			mend := fault(n2)
+			moved := n3.copied().readdressed().start()
+			eventually(t, "the warning", func() bool { return moved.waiting.Load() || moved.isReady() })
+			if moved.isReady() || moved.ping(1) == nil {
+				t.Fatal("it acts as the node")
+			}
+			moved.stop()
+			if moved = moved.site.start(); moved.ping(1) == nil {
+				t.Fatal("a restart has completed the claim")
+			}
+			moved.joined(n1, mend())
+		})
+	}
+}
+
+func TestTheOperatorCanVouchForAMove(t *testing.T) {
+	n1, n2, n3 := startAll(t)
+	n2.stop()
+	vouch := func(c *Config) { c.Moved = true }
+	n3.copied().readdressed().start(vouch).wantEnd(TwinError{Name: "n3", Address: n3.addr})
+	n3.stop()
+	moved := n3.copied().readdressed().start(vouch).joined(n1)
+	eventually(t, "the claim's inventories", func() bool { return moved.inventories.Load() == 2 })
+	moved.joined(n2.site.start())
+	eventually(t, "an inventory after the absent peer is back", func() bool { return moved.inventories.Load() == 3 })
+}
+
+func TestAllNodesMoveAtOnce(t *testing.T) {
+	n1, n2, n3 := startAll(t)
+	var sites []site
+	for _, p := range []*process{n1, n2, n3} {
+		p.stop()
+		sites = append(sites, p.copied().readdressed())
+	}
+	join := func(c *Config) { c.Member = sites[2].addr }
+	for _, p := range []*process{sites[0].start(join), sites[1].start(join), sites[2].start()} {
+		p.joined()
+	}
+}
+
+func TestFoldersThatWereRestoredInPlaceStart(t *testing.T) {
+	n1, n2, n3 := startAll(t)
+	n3.stop()
+	snapshot := n3.copied()
+	for range 2 {
+		n3.site.start().joined(n1, n2).stop()
+	}
+	n2.stop()
+	restored := snapshot.start()
+	restored.joined(n1)
+}
+
+func TestOfTwoCopiesThatStartAtOnceOneRemains(t *testing.T) {
+	n1, n2, n3 := startAll(t)
+	n3.stop()
+	a, b := n3.copied().readdressed().start(), n3.copied().readdressed().start()
+	eventually(t, "one to end", func() bool { return closed(a.ended) || closed(b.ended) })
+	if closed(a.ended) {
+		a, b = b, a
+	}
+	b.stop()
+	a.joined(n1, n2)
+}
+
+func TestAReleaseWithoutStartsIsAPeerAndARival(t *testing.T) {
+	t.Parallel()
+	sites := newSites(t, 3)
+	sites[0].release, sites[2].release = true, true
+	n1, n2, n3 := sites[0].start(), sites[1].start(), sites[2].start()
+	n2.joined(n1, n3)
+	must(t, n1.ping(2))
+	upgraded := n3.copied().readdressed()
+	upgraded.release = false
+	twin := upgraded.start()
+	twin.wantEnd(TwinError{Name: "n3", Address: n3.addr})
+	twin.stop()
+	n3.stop()
+	upgraded.start().joined(n1, n2).stop()
+	must(t, sites[2].start().ping(2)) // rolled back
+}
+
+func TestPartnersAreTheMembersOfSharedGroups(t *testing.T) {
+	v := &cluster.View{Groups: map[ident.Group]*cluster.Group{
+		0: {Replicas: []cluster.Replica{{Node: 1}, {Node: 2, Learner: true}, {Node: 9, Learner: true}}},
+		1: {Replicas: []cluster.Replica{{Node: 3}, {Node: 4, Learner: true}, {Node: 9, Learner: true}}},
+		2: {Replicas: []cluster.Replica{{Node: 5}, {Node: 6}}},
+	}}
+	if got := partners(v, 9); !slices.Equal(got, []ident.Node{1, 3, 4, 9}) {
+		t.Errorf("got %v", got)
+	}
+}
+
+func FuzzDecode(f *testing.F) {
+	s := claim.Start{ID: ident.New(), Address: "a:1"}.Takeover(claim.Start{})
+	for _, v := range []any{request{Op: opClaim, Start: s}, reply{Self: s, Known: s, Partners: []ident.Node{1}, Addresses: map[ident.Node]string{1: "b:1"}}} {
+		data, err := json.Marshal(v)
+		if err != nil {
+			f.Fatal(err)
+		}
+		f.Add(data)
+	}
+	f.Fuzz(func(t *testing.T, data []byte) {
+		if r, err := decodeRequest(data); err == nil && r.Start.ID.IsZero() {
+			t.Errorf("accepted %+v", r)
+		}
+		if r, err := decodeReply(data); err == nil && (r.Self.ID.IsZero() || len(r.Addresses) > cluster.MaxNodes) {
+			t.Errorf("accepted %+v", r)
+		}
+	})
+}
