@@ -112,7 +112,9 @@ func ReadWhere(dir string) (*Where, error) {
 	}
 	c, err := ReadCredentials(dir)
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil, fmt.Errorf("%s has no %s, and no dev cluster is running there; use a data folder of the cluster's first node: %w", dir, credentialFile, fs.ErrNotExist)
+		return nil, fmt.Errorf("%s has no %s, and no dev cluster is running there; use a data folder of the cluster's first node; "+
+			"a node that replaced it lacks the file, so then use a folder with your copy of it and --endpoint, "+
+			"or AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY without --dir: %w", dir, credentialFile, fs.ErrNotExist)
 	}
 	if err != nil {
 		return nil, err

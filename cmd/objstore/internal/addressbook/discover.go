@@ -26,7 +26,7 @@ const (
 	maxWarningGap  = 10 * time.Minute
 	noPeersWarning = "no other node is reachable: start the other nodes and check the network; if their addresses have changed, " +
 		"restart this node with --existing --join HOST:PORT, the current internode address of any other node; " +
-		"if objstore admin info on another node does not list this node, it was removed: empty its data folders and join again with a new token"
+		"if objstore admin info on another node does not list this node, it was removed: keep any credentials.json, empty its data folders and join again with a new token"
 )
 
 // Run exchanges addresses with other nodes until ctx ends. It makes no calls while this node is registered, the map

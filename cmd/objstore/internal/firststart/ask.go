@@ -31,7 +31,7 @@ func (e *refusedError) Unwrap() error { return e.error }
 
 // ask sends the request until the member admits or refuses it, or ctx ends.
 func ask(ctx context.Context, cfg Config, token pki.Token, req pki.JoinRequest) (*pki.JoinReply, error) {
-	logged, wait := "", time.Second
+	wait := time.Second
 	for {
 		if err := checkAdvertised(ctx, cfg.Member, token); err != nil {
 			return nil, err
@@ -50,10 +50,9 @@ func ask(ctx context.Context, cfg Config, token pki.Token, req pki.JoinRequest) 
 			return nil, &refusedError{error: explain(cfg.Member, err), byMember: true}
 		case !retry.Transient(err):
 			return nil, explain(cfg.Member, err) // the node may have been added, so the request stays saved
-		case err.Error() != logged:
-			logged = err.Error()
-			cfg.Log.Warn("join failed; retrying until it succeeds", "member", cfg.Member, "error", err)
 		}
+		cfg.Log.Warn("join failed; retrying until it succeeds: if that member is down, start it, or give --join the address of another",
+			"member", cfg.Member, "error", err)
 		if !retry.Pause(ctx, wait) {
 			return nil, context.Cause(ctx)
 		}

@@ -8,6 +8,7 @@
 //	found.go  the plan of a founder
 //	join.go   the saved request, and the plan of a joiner
 //	ask.go    calling the member
+//	self.go   recognizing the node's own address in --join
 package firststart
 
 import (
@@ -15,6 +16,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net/netip"
 	"slices"
 
 	"objstore/cluster"
@@ -28,9 +30,10 @@ type Config struct {
 	Self      cluster.Node // name, start ID and advertised addresses
 	Dirs      []string     // absolute
 	Settings  *config.Settings
-	Expect    int    // for Found: the number of nodes that formation waits for
-	Member    string // for Join: a member's internode HOST:PORT; if set, Resume refuses to found a cluster
-	TokenFile string // for Join
+	Expect    int            // for Found: the number of nodes that formation waits for
+	Member    string         // for Join: a member's internode HOST:PORT; if set, Resume refuses to found a cluster
+	TokenFile string         // for Join
+	Listener  netip.AddrPort // for Join: where this node's internode port is bound
 	Log       *slog.Logger
 }
 

@@ -58,7 +58,7 @@ func (m *Member) WatchExclusion(ctx context.Context, drives Drives) error {
 		cancel()
 		if len(found) > 0 {
 			r := folder.Recovery{Began: <-found, Exclusion: cluster.Exclusion{LastNode: max(m.id.Node.ID, m.id.Recovery.LastNode)}}
-			return errors.Join(drives.Share(ctx, folder.RecoveryFile, r), r.Refusal(m.id.Node.ID))
+			return errors.Join(drives.Share(ctx, folder.RecoveryFile, r), withRootKey(r.Refusal(m.id.Node.ID), m.id.dirs))
 		}
 		if !retry.Pause(ctx, exclusionInterval) {
 			return nil

@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"log/slog"
 	"maps"
+	"net/netip"
 	"os"
 
 	"objstore/cluster"
@@ -26,6 +27,7 @@ type Options struct {
 	BootstrapExpect int
 	Join            string
 	TokenFile       string
+	Listener        netip.AddrPort // where the internode port is bound
 	Settings        *config.Settings
 	Log             *slog.Logger
 }
@@ -38,8 +40,8 @@ type Identity struct {
 	Recovery    folder.Recovery        // the last disaster recovery that the folders took part in
 	First       bool                   // this start formatted the folders
 	Root        *folder.RootCredential // set only by the start that creates the cluster
+	Member      string                 // the address in --join, if it is valid
 
-	member      string             // the address in --join, if it is valid
 	founding    []*cluster.Command // the first commands of group 0, if they may not have been applied
 	foundingDir string
 	dirs        []string // the folders that belonged to the node at its start
@@ -91,7 +93,8 @@ func Establish(ctx context.Context, o Options) (*Identity, *folder.Set, error) {
 
 // formatEmpty joins or creates a cluster.
 func formatEmpty(ctx context.Context, o *Options) (_ *firststart.Result, err error) {
-	cfg := firststart.Config{Self: o.Node, Dirs: o.Folders.Dirs, Settings: o.Settings, Expect: o.BootstrapExpect, TokenFile: o.TokenFile, Log: o.Log}
+	cfg := firststart.Config{Self: o.Node, Dirs: o.Folders.Dirs, Settings: o.Settings, Expect: o.BootstrapExpect, TokenFile: o.TokenFile,
+		Listener: o.Listener, Log: o.Log}
 	if cfg.Self.Name == "" {
 		if cfg.Self.Name, err = os.Hostname(); err != nil {
 			return nil, fmt.Errorf("--name is required because the host name cannot be read: %w", err)
@@ -126,14 +129,14 @@ func load(o *Options, set *folder.Set) (*Identity, error) {
 		return nil, err
 	}
 	if err := set.Recovery.Refusal(creds.Node); err != nil {
-		return nil, err
+		return nil, withRootKey(err, o.Folders.Dirs)
 	}
 	if set.Recovery.Pending {
 		return nil, errors.New("objstore recover was interrupted: stop all nodes and run it again with the same arguments (docs/operations/recovery.md)")
 	}
 	id := &Identity{Node: o.Node, Credentials: creds, Seeds: folder.Seeds{}, Recovery: set.Recovery, rack: o.Settings.Rack}
 	id.Node.ID = creds.Node
-	id.member, _ = memberAddress(o.Join) // a member ignores a malformed address
+	id.Member, _ = memberAddress(o.Join) // a member ignores a malformed address
 	for _, f := range set.Members() {
 		id.dirs = append(id.dirs, f.Dir)
 		if id.Node.Name == "" {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path/filepath"
 	"time"
 
 	"objstore/cluster"
@@ -29,8 +30,19 @@ type removalNote struct {
 func (id *Identity) removalNote() removalNote { return removalNote{id.Credentials.Cluster, id.Node.ID} }
 
 func (id *Identity) removedError() error {
-	return fmt.Errorf("node %s (number %d) was removed from the cluster, and its data folders are no longer used; "+
-		"to add this machine again, empty them and join with a new token (objstore cluster token)", id.Node.Name, id.Node.ID)
+	return withRootKey(fmt.Errorf("node %s (number %d) was removed from the cluster, and its data folders are no longer used; "+
+		"to add this machine again, empty them and join with a new token (objstore cluster token)", id.Node.Name, id.Node.ID), id.dirs)
+}
+
+// withRootKey adds a warning to the advice to empty the folders, if one of them has the root key.
+func withRootKey(advice error, dirs []string) error {
+	for _, dir := range dirs {
+		if advice != nil && folder.Has(dir, folder.RootCredentialFile) {
+			return fmt.Errorf("%w; first copy %s to a safe place: it may be the only copy of the cluster's root key",
+				advice, filepath.Join(dir, folder.RootCredentialFile))
+		}
+	}
+	return advice
 }
 
 // checkNotRemoved refuses a node that has learned of its removal in an earlier run.
