@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"objstore/cmd/objstore/internal/startguard"
 	"objstore/cmd/objstore/node"
 	"objstore/internal/config"
 	"objstore/internal/ident"
@@ -22,6 +23,9 @@ import (
 const maxFolders = 64
 
 // serverOptions are the flags of objstore server.
+// exitTwin tells the service manager not to start the process again: it would take over when the other one restarts.
+const exitTwin = 3
+
 type serverOptions struct {
 	name                         string
 	s3, admin, internode, gossip parse.Addr
@@ -29,7 +33,7 @@ type serverOptions struct {
 	join, tokenFile              string
 	tlsCert, tlsKey              string
 	sharedDevice, existing       bool
-	devNode                      bool
+	devNode, moved               bool
 	forsake                      []int
 	dirs                         []string
 }
@@ -61,6 +65,12 @@ CHANGED ADDRESSES
 A node may start with new addresses. If every node's address has changed, start each with --existing --join HOST[:9002], the
 new internode address of any one node. No token is needed. That node may name itself or omit --join.
 
+ONE PROCESS FOR EACH NODE
+A process that is started on a copy of a running node's folders exits, and names that node's address. If the node cannot be
+reached, the copy takes its place, and the earlier process exits when it is back. To rule out that both take part, a node with
+a new address waits for the nodes that share its metadata groups, unless its folders stayed on one running machine. If some
+of those are down, and you are sure that no other copy of this node runs, start it once with --moved.
+
 LOSING ONE OF TWO DRIVES OR NODES
 Metadata needs a majority of its replicas, so a cluster with two replicas stops when one is lost. If the loss is permanent,
 start the surviving node with --forsake DRIVE and without the lost folder. For a lost node, list all its drives. The surviving
@@ -72,7 +82,8 @@ TLS, SETTINGS AND SIGNALS
 With --tls-cert and --tls-key, the S3 and admin ports serve HTTPS. Both files are reloaded when they change.
 Settings are OBJ_ environment variables; objstore config lists them. An unknown or invalid setting is reported and stops the start.
 SIGTERM and SIGINT shut the node down cleanly. Under systemd, the node reports readiness as soon as its ports answer.`,
-			"0  clean shutdown", "1  the node failed; the last message gives the cause", "2  invalid flags, folders or settings"),
+			"0  clean shutdown", "1  the node failed; the last message gives the cause", "2  invalid flags, folders or settings",
+			"3  another process runs as this node"),
 		Example: `  objstore server --bootstrap-expect 4 /mnt/drive1 /mnt/drive2
   objstore server --join 10.0.0.1 --token-file token /mnt/drive1 /mnt/drive2
   objstore server --existing /mnt/drive1 /mnt/drive2`,
@@ -101,6 +112,7 @@ SIGTERM and SIGINT shut the node down cleanly. Under systemd, the node reports r
 	parse.Var(f, &o.tlsKey, "tls-key", "", parse.Path, "PEM `file` with the key of --tls-cert")
 	parse.BoolVar(f, &o.sharedDevice, "allow-shared-device", false, "accept two data folders on one device")
 	parse.BoolVar(f, &o.existing, "existing", false, "never format empty data folders: their drives may not be mounted")
+	parse.BoolVar(f, &o.moved, "moved", false, "no other copy of this node runs: take its new address without waiting for nodes that are down")
 	parse.RepeatedVar(f, &o.forsake, "forsake", parse.Int[int], "continue without permanently lost drive `N`; only for metadata with two replicas")
 	parse.BoolVar(f, &o.devNode, "dev-node", false, "set by objstore dev: accept settings that are unsafe for real data")
 	f.Lookup("dev-node").Hidden = true
@@ -219,10 +231,13 @@ func runServer(ctx context.Context, e env, o *serverOptions) error {
 		Settings: settings, Name: o.name, Dirs: o.dirs,
 		S3: o.s3.HostPort(), Admin: o.admin.HostPort(), Internode: o.internode.HostPort(), Gossip: o.gossip.HostPort(),
 		BootstrapExpect: o.expect, Join: o.join, TokenFile: o.tokenFile, AllowSharedDevice: o.sharedDevice, Existing: o.existing, TLSCert: o.tlsCert, TLSKey: o.tlsKey,
-		Forsake: forsake, Version: version, Out: e.out, Log: log,
+		Forsake: forsake, Moved: o.moved, Version: version, Out: e.out, Log: log,
 	})
 	if refused := (node.Refused{}); errors.As(err, &refused) {
 		return usage(err)
+	}
+	if twin := (*startguard.TwinError)(nil); errors.As(err, &twin) {
+		return &exitError{exitTwin, err}
 	}
 	return err
 }

@@ -23,6 +23,7 @@ type Config struct {
 	TokenFile                    string
 	AllowSharedDevice            bool
 	Existing                     bool          // refuse folders that are empty
+	Moved                        bool          // the node's earlier process has ended, wherever it ran
 	Forsake                      []ident.Drive // lost for good: groups of two voters go on without them
 	TLSCert, TLSKey              string        // PEM files for the S3 and the admin port; "" is plain HTTP
 	Version                      string

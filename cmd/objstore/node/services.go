@@ -130,6 +130,7 @@ func (p *process) newServices(ports *ports, s *storage) (*services, error) {
 	handle(wire.MethodRepairStatus, wire.RoleNode, v.repair.ServeStatus)
 	v.repair.ServeMoves(handle)
 	s.member.Serve(handle)
+	s.guard.Attach(s.guardDeps(v), handle)
 	v.mirror.Serve(handle)
 	v.admin.Serve(handle)
 	v.reports.Serve(handle)
@@ -150,6 +151,9 @@ func (p *process) startServices(ctx context.Context, ports *ports, s *storage) e
 		return err
 	}
 	s.transport.Start(ports.internode, p.fatal)
+	if err := p.awaitTurn(ctx, s); err != nil {
+		return err
+	}
 	if s.id.Founding() {
 		if err := s.hosts.FoundConfig(ctx); err != nil {
 			return err
@@ -168,9 +172,7 @@ func (p *process) startServices(ctx context.Context, ports *ports, s *storage) e
 	p.onClose(gossip.Close)
 	p.background(ctx, func(ctx context.Context) { s.transport.WatchPorts(ctx, gossip) })
 	p.essential(ctx, func(ctx context.Context) error { return s.member.Run(ctx, s.group0, s.drives, p.cfg.Forsake) })
-	p.essential(ctx, func(ctx context.Context) error { return s.member.WatchExclusion(ctx, s.drives) })
 	p.essential(ctx, v.controller.Run)
-	p.background(ctx, func(ctx context.Context) { s.member.StopIfRemoved(ctx, s.group0, p.fatal) })
 	p.background(ctx, s.keeper.Run, v.mirror.Run, v.tasks.Run, v.repair.Run, v.cursors.Run, v.admin.Run, v.fabric.Run, v.renewer.Run, v.rebalancer.Run, v.authority.Run,
 		v.traffic.Run, func(ctx context.Context) { s.hosts.Balance(ctx, s.group0, s.member.Alive) })
 	if err := p.serveClients(ctx, ports, s, v); err != nil {

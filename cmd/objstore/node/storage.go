@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"runtime/debug"
 	"sync"
 	"time"
@@ -13,6 +14,7 @@ import (
 	"objstore/cmd/objstore/internal/folder"
 	"objstore/cmd/objstore/internal/membership"
 	"objstore/cmd/objstore/internal/replicas"
+	"objstore/cmd/objstore/internal/startguard"
 	"objstore/cmd/objstore/internal/transport"
 	"objstore/internal/config"
 	"objstore/internal/ident"
@@ -34,7 +36,8 @@ func (p *process) claimFolders(ctx context.Context, ports *ports) (*owner, error
 	cfg := p.cfg
 	id, set, err := membership.Establish(ctx, membership.Options{Node: ports.addresses,
 		Folders: folder.Options{Dirs: cfg.Dirs, Existing: cfg.Existing, AllowSharedDevice: cfg.AllowSharedDevice}, Forsake: len(cfg.Forsake) > 0,
-		BootstrapExpect: cfg.BootstrapExpect, Join: cfg.Join, TokenFile: cfg.TokenFile, Settings: cfg.Settings, Log: cfg.Log})
+		BootstrapExpect: cfg.BootstrapExpect, Join: cfg.Join, TokenFile: cfg.TokenFile, Listener: ports.internode.Addr().(*net.TCPAddr).AddrPort(),
+		Settings: cfg.Settings, Log: cfg.Log})
 	if err != nil {
 		return nil, Refused{err}
 	}
@@ -52,6 +55,7 @@ func (p *process) claimFolders(ctx context.Context, ports *ports) (*owner, error
 type storage struct {
 	id        *membership.Identity
 	member    *membership.Member
+	guard     *startguard.Guard
 	shards    drives.Shards
 	transport *transport.Transport
 	hosts     *replicas.Hosts
@@ -73,6 +77,9 @@ func (p *process) openStorage(ctx context.Context, ports *ports, o *owner) (*sto
 	view := func() *cluster.View { return s.group0.View() }
 	s.member = membership.New(o.Identity, view, func(moved ident.Node) { s.transport.Reset(moved) }, cfg.Log)
 	var err error
+	if s.guard, err = newGuard(cfg, o); err != nil {
+		return nil, err
+	}
 	if s.shards, err = drives.OpenShards(o.Credentials.Cluster, cfg.Settings, count); err != nil {
 		return nil, err
 	}
