@@ -65,6 +65,7 @@ func TestShardsAreRebuiltWheneverEachRowHasKGoodBlocks(t *testing.T) {
 				t.Errorf("%d shards were reported lost: %s", n, h.events.text())
 			}
 			h.expect("key", body)
+			pass(0) // the reads that were not waited for give their memory back
 		})
 	})
 }

@@ -107,7 +107,7 @@ func (p *process) newServices(ports *ports, s *storage) (*services, error) {
 		RebuildAfter: cfg.Settings.RebuildAfter, RDMA: ports.rdma.Info, S3RDMA: v.s3rdma.Info, Metrics: ports.registry, Log: cfg.Log})
 	v.reports = nodereport.New(nodereport.Deps{Self: self.ID, Version: cfg.Version, Settings: cfg.Settings, View: s.group0.View, Caller: caller,
 		Metrics: ports.registry, RDMA: ports.rdma.Info, S3RDMA: v.s3rdma.Info, RDMALog: &ports.rdmaLog})
-	v.traffic = traffic.New(traffic.Config{Self: self.ID, View: s.group0.View, Alive: s.member.Alive, Caller: caller, Meter: ports.metrics.Meter(),
+	v.traffic = traffic.New(traffic.Config{Self: self.ID, View: s.group0.View, Alive: s.liveness().Alive, Caller: caller, Meter: ports.metrics.Meter(),
 		ClientRDMA: v.s3rdma.ClientBytes, MovedBytes: v.repair.Metrics.MovedBytes.Load})
 	v.rebalancer = rebalance.NewController(rebalance.Config{Source: s.group0, Survey: v.admin.Survey, Leading: s.hosts.LeadsConfig,
 		After: cfg.Settings.RebuildAfter, Log: cfg.Log})
@@ -174,7 +174,7 @@ func (p *process) startServices(ctx context.Context, ports *ports, s *storage) e
 	p.essential(ctx, func(ctx context.Context) error { return s.member.Run(ctx, s.group0, s.drives, p.cfg.Forsake) })
 	p.essential(ctx, v.controller.Run)
 	p.background(ctx, s.keeper.Run, v.mirror.Run, v.tasks.Run, v.repair.Run, v.cursors.Run, v.admin.Run, v.fabric.Run, v.renewer.Run, v.rebalancer.Run, v.authority.Run,
-		v.traffic.Run, func(ctx context.Context) { s.hosts.Balance(ctx, s.group0, s.member.Alive) })
+		v.traffic.Run, func(ctx context.Context) { s.hosts.Balance(ctx, s.group0, s.liveness().Alive) })
 	if err := p.serveClients(ctx, ports, s, v); err != nil {
 		return err
 	}
