@@ -60,6 +60,7 @@ func (o overviewTest) idle() {
 	o.b.Await("#tile-up", "4 of 4")
 	o.b.Await("#tile-protection", "With any 1 node down, all reads and writes work.")
 	o.b.Await("#tile-usable", "free")
+	o.b.Await("#tile-stored", "0 objects")
 	o.b.Await(`#tile-rdma:has(a[href="/console/rdma"])`, "Off")
 	o.b.Await("#chart-throughput .idle", "No uploads or downloads")
 	o.b.Screenshot("overview-idle")
@@ -89,6 +90,7 @@ func (o overviewTest) underLoad() {
 	for i := range 150 { // each takes a second to rebuild
 		o.put(o.t, "load", fmt.Sprint("stored/", i), make([]byte, 256<<10))
 	}
+	o.b.Await("#tile-stored", "MiB")
 }
 
 func (o overviewTest) putAndGet(ctx context.Context, key string) error {
@@ -109,21 +111,24 @@ func (o overviewTest) nodeDown() {
 	o.addUser(o.t, "trainer", "read-only")
 	o.kill("n3")
 	o.b.Await("#health h2", "Degraded")
-	o.b.Await("#health p", "Node n3 is down")
+	o.b.Await("#problems h4", "Node n3 is down")
 	o.b.Await("#nodes tbody tr:first-child", "n3")
 	o.b.Await("#nodes tbody tr:first-child .badge", "Down")
 	o.b.Await("#drives tbody tr:first-child .usage", "Unknown")
 	o.b.Await("#tile-protection", "Reduced")
 	o.b.Await("#tile-usable", "without 1 drive")
 	o.b.Await("#traffic .note", "n3")
-	o.b.Await("#next code", "objstore cluster token --replace n3")
+	o.b.Await("#problems code", "objstore cluster token --replace n3")
+	if text := o.b.Text(".health"); strings.Count(text, "n3 is down") != 1 {
+		o.t.Errorf("the problem is not stated exactly once: %s", text)
+	}
 	o.b.Screenshot("overview-degraded")
 
 	// Headless Chromium may deny the clipboard, so the test records what the page writes to it.
 	copied := browser.Eval[string](o.b, `() => new Promise((resolve) => {
 		navigator.clipboard.writeText = async (text) => resolve(text);
 		const click = () => {
-			const command = [...document.querySelectorAll("#next .command")].find((c) => c.textContent.includes("--replace"));
+			const command = [...document.querySelectorAll("#problems .command")].find((c) => c.textContent.includes("--replace"));
 			command ? command.querySelector("button").click() : setTimeout(click, 50); // a slow node changes the advice for a moment
 		};
 		click();
@@ -183,7 +188,7 @@ func (o overviewTest) noQuorum() {
 	o.kill("n3")
 	o.kill("n4")
 	o.b.Await("#health h2", "Critical")
-	o.b.Await("#health p", "no quorum")
+	o.b.Await("#problems .bad h4", "no quorum")
 	o.b.Await("#tile-up", "1 of 4")
 	if status := o.b.Open(o.page("users")); status != http.StatusServiceUnavailable {
 		o.t.Errorf("without a quorum, the list of users has status %d: %s", status, o.b.Text("main"))

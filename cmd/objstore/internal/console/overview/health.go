@@ -3,79 +3,119 @@ package overview
 import (
 	"cmp"
 	"fmt"
-	"regexp"
-	"slices"
 	"strings"
 	"unicode"
 	"unicode/utf8"
 
 	"objstore/admin"
+	"objstore/cmd/objstore/internal/console/ui"
 )
 
 const (
-	shownWarnings = 4 // the others are folded
-	maxWarnings   = 100
+	shownFindings = 4 // of each list; the others are folded, unless they are critical
+	maxFindings   = 100
+	maxCauses     = 3 // of one finding
 )
 
-// health is the card at the top of the page.
+// health is the card at the top of the page. It prints the node's findings, and judges nothing itself.
 type health struct {
 	Tone, Status, Summary string
-	Next                  []prose // empty if no action is needed
-	Warnings, Folded      []prose
-	Omitted               int // warnings beyond maxWarnings
+	Problems, Notices     findings
 	Survives              []string
 }
 
-// prose is a message in which commands are marked.
-type prose []span
+// findings is one list of the card.
+type findings struct {
+	ID, Title     string
+	Shown, Folded []finding
+	Omitted       int // beyond maxFindings
+}
 
-// span is text, or a command if it has an ID.
-type span struct{ Text, ID string }
+// finding is an admin.Finding, ready to print.
+type finding struct {
+	Tone, Text string
+	Causes     []string
+	Steps      []step
+	RDMA       bool // the RDMA page has the details
+}
+
+// step is an admin.Step. ID names the element with its command.
+type step struct{ Text, Command, ID string }
+
+func toneOf(status admin.HealthStatus) string {
+	tones := map[admin.HealthStatus]string{admin.HealthHealthy: good, admin.HealthForming: neutral,
+		admin.HealthDegraded: warning, admin.HealthCritical: bad}
+	return cmp.Or(tones[status], unknown)
+}
 
 func newHealth(info *admin.Info) health {
 	state := cmp.Or(info.Health, info.Assess())
-	tones := map[admin.HealthStatus]string{admin.HealthHealthy: good, admin.HealthForming: neutral, admin.HealthDegraded: warning, admin.HealthCritical: bad}
-	h := health{Tone: cmp.Or(tones[state.Status], unknown), Status: capitalize(string(state.Status)), Summary: sentence(state.Summary), Survives: info.Survives}
-	if state.NextAction != "No action needed." {
-		next := strings.ReplaceAll(state.NextAction, "the RDMA tables below", "the RDMA page")
-		h.Next = markAll("next", strings.Split(next, "\n"))
+	h := emptyHealth(toneOf(state.Status), capitalize(string(state.Status)), sentence(state.Summary))
+	h.Survives = info.Survives
+	for _, f := range append(state.All(), otherNotices(info)...) {
+		if f.Notice() {
+			h.Notices.add(f)
+		} else {
+			h.Problems.add(f)
+		}
 	}
-	all := warningsOf(info)
-	h.Omitted = max(len(all)-maxWarnings, 0)
-	marked := markAll("warning", all[:len(all)-h.Omitted])
-	shown := min(len(marked), shownWarnings)
-	h.Warnings, h.Folded = marked[:shown], marked[shown:]
+	if n := h.Problems.len(); n > 0 { // the summary would repeat them
+		h.Summary = ui.Plural(int64(n), "problem") + "."
+	}
 	return h
 }
 
-func unreadableHealth(problem string) health {
-	return health{Tone: unknown, Status: "Unknown", Summary: "This node cannot report the cluster's state. " + problem,
-		Next: markAll("next", []string{"Check this node's log, or open the console of another node."})}
+func emptyHealth(tone, status, summary string) health {
+	return health{Tone: tone, Status: status, Summary: summary,
+		Problems: findings{ID: "problems", Title: "Problems"}, Notices: findings{ID: "notices", Title: "Notices"}}
 }
 
-func warningsOf(info *admin.Info) []string {
-	var all []string
+func unreadableHealth(problem string) health {
+	h := emptyHealth(unknown, "Unknown", "This node cannot report the cluster's state.")
+	h.Problems.add(admin.Finding{Status: admin.HealthUnknown, Text: problem,
+		Steps: []admin.Step{{Text: "Check this node's log, or open the console of another node."}}})
+	return h
+}
+
+// otherNotices returns what Info has in other fields than its findings.
+func otherNotices(info *admin.Info) (all []admin.Finding) {
 	if info.Format != 0 && info.Format < info.NewestFormat {
-		all = append(all, fmt.Sprintf("An upgrade is open: the cluster is at format level %d of %d. To see the next step: objstore admin upgrade status",
-			info.Format, info.NewestFormat))
-	}
-	for _, text := range info.Warnings {
-		all = append(all, withoutNodeIDs(text))
+		all = append(all, admin.Finding{Status: admin.HealthHealthy,
+			Text:  fmt.Sprintf("an upgrade is open: the cluster is at format level %d of %d", info.Format, info.NewestFormat),
+			Steps: []admin.Step{{Text: "To see the next step", Command: "objstore admin upgrade status"}}})
 	}
 	names := nodeNames(info)
 	for _, r := range info.RDMA {
 		for _, doubt := range r.Fabric {
-			all = append(all, fmt.Sprintf("RDMA on node %s: %s", names[r.Node], doubt))
+			all = append(all, admin.Finding{Kind: admin.KindRDMA, Status: admin.HealthHealthy,
+				Text: fmt.Sprintf("RDMA on node %s: %s", names[r.Node], doubt)})
 		}
 	}
 	return all
 }
 
-// nodeIDs matches what each layer of an internode call puts before the cause of its failure.
-var nodeIDs = regexp.MustCompile(`: (node \d+(, not tried again yet)?: )+`)
+func (l *findings) len() int { return len(l.Shown) + len(l.Folded) + l.Omitted }
 
-// withoutNodeIDs shortens a message that already names its node.
-func withoutNodeIDs(message string) string { return nodeIDs.ReplaceAllString(message, ": ") }
+func (l *findings) add(f admin.Finding) {
+	out := finding{Tone: toneOf(f.Status), Text: sentence(f.Text), RDMA: f.Kind == admin.KindRDMA}
+	for _, cause := range f.Causes[:min(len(f.Causes), maxCauses)] {
+		out.Causes = append(out.Causes, sentence(cause))
+	}
+	if more := len(f.Causes) - maxCauses; more > 0 {
+		out.Causes = append(out.Causes, fmt.Sprintf("And %d more.", more))
+	}
+	for i, s := range f.Steps {
+		out.Steps = append(out.Steps, step{s.Text, s.Command, fmt.Sprint(l.ID, "-", l.len(), "-", i)})
+	}
+	switch {
+	case len(l.Shown) < shownFindings || f.Status == admin.HealthCritical && len(l.Shown) < maxFindings:
+		l.Shown = append(l.Shown, out)
+	case l.len() < maxFindings:
+		l.Folded = append(l.Folded, out)
+	default:
+		l.Omitted++
+	}
+}
 
 func nodeNames(info *admin.Info) map[uint32]string {
 	names := make(map[uint32]string, len(info.Nodes))
@@ -83,42 +123,6 @@ func nodeNames(info *admin.Info) map[uint32]string {
 		names[n.ID] = n.Name
 	}
 	return names
-}
-
-// markAll finds the commands in messages. Their IDs start with prefix.
-func markAll(prefix string, messages []string) []prose {
-	marked := make([]prose, len(messages))
-	for i, message := range messages {
-		marked[i] = markCommands(fmt.Sprint(prefix, "-", i), capitalize(message))
-	}
-	return marked
-}
-
-var (
-	commandStart = regexp.MustCompile(`\bobjstore (admin|cluster|pfc-check|recover|server)\b`)
-	// commandWord is a shell word. A full stop, colon or comma belongs to it only if more follows.
-	commandWord = regexp.MustCompile(`^ (?:[.:,]*(?:'[^']*'|\\.|[^\s'\\.:,;()]))+`)
-)
-
-// markCommands splits a message of the admin API. A command ends at punctuation, or at a word that continues the sentence.
-func markCommands(prefix, message string) prose {
-	var p prose
-	for {
-		found := commandStart.FindStringIndex(message)
-		if found == nil {
-			return append(p, span{Text: message})
-		}
-		start, end := found[0], found[1]
-		for {
-			word := commandWord.FindString(message[end:])
-			if word == "" || slices.Contains([]string{" again", " and", " for", " lists", " or", " says", " to"}, word) {
-				break
-			}
-			end += len(word)
-		}
-		p = append(p, span{Text: message[:start]}, span{Text: message[start:end], ID: fmt.Sprint(prefix, "-", len(p))})
-		message = message[end:]
-	}
 }
 
 func capitalize(text string) string {

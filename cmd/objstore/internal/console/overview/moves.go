@@ -22,7 +22,7 @@ type moves struct {
 	Progress *meter
 	Amount   string // describes Progress
 	Facts    []fact
-	Notes    []prose // why data does not move, or why the progress is unknown
+	Notes    []string // why data does not move or the progress is unknown, unless a finding says it
 }
 
 type fact struct{ Name, Value string }
@@ -49,17 +49,16 @@ func newMoves(info *admin.Info, r *admin.Rebalance, problem string) *moves {
 		m.Title = "Rebalance"
 	}
 	var notes []string
-	for _, h := range info.Holds {
-		notes = append(notes, h.Message)
-	}
 	switch {
 	case r != nil:
 		m.addProgress(r)
-		notes = append(notes, slices.DeleteFunc(slices.Clone(r.Holds), func(h string) bool { return slices.Contains(notes, h) })...)
+		notes = slices.DeleteFunc(slices.Clone(r.Holds), func(message string) bool { // each of info.Holds is in a finding
+			return slices.ContainsFunc(info.Holds, func(h admin.MoveHold) bool { return h.Message == message })
+		})
 	case hasDataToMove(info):
 		m.State = badge{"Progress unknown", unknown}
 		m.addSlots(info.Moves.ByReason)
-		notes = slices.Insert(notes, 0, problem)
+		notes = []string{problem}
 	case len(info.Holds) > 0:
 		m.State = badge{"Blocked", warning}
 	case !due.IsZero():
@@ -77,8 +76,8 @@ func newMoves(info *admin.Info, r *admin.Rebalance, problem string) *moves {
 	}
 	m.add("Pending repairs", shardCount(info.Repair.Pending, info.Repair.Known, info.Repair.Incomplete))
 	m.add("Lost shards", shardCount(info.Repair.Lost, info.Repair.Known, false))
-	for i, note := range notes[:min(len(notes), maxHolds)] {
-		m.Notes = append(m.Notes, markCommands(fmt.Sprint("hold-", i), sentence(note)))
+	for _, note := range notes[:min(len(notes), maxHolds)] {
+		m.Notes = append(m.Notes, sentence(note))
 	}
 	return m
 }

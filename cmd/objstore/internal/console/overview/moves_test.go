@@ -2,6 +2,7 @@ package overview
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -27,7 +28,7 @@ func TestMoves(t *testing.T) {
 		{func(i *admin.Info) {
 			due(i)
 			i.Holds = []admin.MoveHold{{Rebuild: true, Drives: []uint32{1}, Message: "no spare node"}}
-		}, nil, "Rebuild|Blocked||[{Pending repairs None queued} {Lost shards 0}]|No spare node."},
+		}, nil, "Rebuild|Blocked||[{Pending repairs None queued} {Lost shards 0}]|"},
 		{drain, &admin.Rebalance{State: admin.RebalanceMoving, MovedBytes: gib, RemainingBytes: 3 * gib, BytesPerSecond: 1 << 20, ETASeconds: 3072,
 			Moves: []admin.MoveCount{{Reason: "drain", Started: 2, Queued: 5}}},
 			"Rebalance|Moving|1.0 GiB of about 4.0 GiB moved (25%)|" +
@@ -39,7 +40,7 @@ func TestMoves(t *testing.T) {
 		info, got := testInfo(5, 1), ""
 		c.change(info)
 		if m := newMoves(info, c.rebalance, "Denied."); m != nil {
-			got = fmt.Sprintf("%s|%s|%s|%v|%s", m.Title, m.State.Text, m.Amount, m.Facts, marked(m.Notes...))
+			got = fmt.Sprintf("%s|%s|%s|%v|%s", m.Title, m.State.Text, m.Amount, m.Facts, strings.Join(m.Notes, ""))
 		}
 		if got != c.want {
 			t.Errorf("got  %s\nwant %s", got, c.want)

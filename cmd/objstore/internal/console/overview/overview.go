@@ -1,7 +1,7 @@
 // Package overview is the console's first page: health, capacity, traffic, data movement, nodes and drives. It changes nothing.
 //
 //	overview.go   asks the admin API, and assembles the page
-//	health.go     the status, the next action and the warnings
+//	health.go     the status and the node's findings
 //	tiles.go      the row of key figures
 //	capacity.go   raw and usable space
 //	moves.go      repairs, rebuilds, drains and balancing

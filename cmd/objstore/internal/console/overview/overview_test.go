@@ -134,7 +134,7 @@ func TestPageShowsWhatItCouldFindOut(t *testing.T) {
 					t.Fatalf("error %v after %v, want %v; asked for %v", err, took, c.took, api.asked)
 				}
 				// A refresh can only fill in a part that the first page had.
-				for _, want := range append(c.want, `data-poll="2"`, `id="next"`, `id="warnings"`, `id="tiles"`, `id="moves"`, `id="nodes"`, `id="drives"`) {
+				for _, want := range append(c.want, `data-poll="2"`, `id="problems"`, `id="notices"`, `id="tiles"`, `id="moves"`, `id="nodes"`, `id="drives"`) {
 					if !strings.Contains(html, want) {
 						t.Errorf("the page lacks %q", want)
 					}
@@ -154,11 +154,14 @@ func TestRefusedInfoRefusesThePage(t *testing.T) {
 func TestLargeClusterWithMarkupInItsNamesStaysSmallAndText(t *testing.T) {
 	const markup = "<b>\u202e"
 	info := testInfo(255, 24)
+	var findings []admin.Finding
 	for id := range uint32(200) {
 		stopNode(info, id+1)
 		info.Nodes[id].Name, info.Nodes[id].Rack = fmt.Sprint(markup, id), markup
-		info.Warnings = append(info.Warnings, markup+": run objstore admin node drain '"+markup+"'")
+		findings = append(findings, admin.Finding{Status: admin.HealthDegraded, Text: markup, Causes: []string{markup},
+			Steps: []admin.Step{{Text: markup, Command: markup}}})
 	}
+	info.Health = admin.Health{Status: admin.HealthDegraded, Findings: &findings}
 	info.Drives[0].Path, info.Drives[0].Cause = markup, markup
 	info.Holds = []admin.MoveHold{{Message: markup}}
 	traffic := testTraffic(150, func(i int, s *admin.TrafficSample) { s.Requests = float64(i) })

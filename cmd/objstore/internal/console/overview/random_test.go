@@ -111,8 +111,8 @@ func TestBothPagesRenderAnyAnswersAndAgree(t *testing.T) {
 			if (tone == bad) != has(bad) || (tone == bad || tone == warning) != (has(bad) || has(warning)) || tone == good && (!has(good) || has(unknown)) {
 				t.Errorf("the tile is %q, but the RDMA page says %q", tone, regexp.MustCompile(`card verdict \w+`).FindAllString(details, -1))
 			}
-			if strings.Contains(overview, ">Full</strong>") && (!info.Formed || !info.Repair.Known || info.Repair.Incomplete) {
-				t.Errorf("the protection is full with %#v, formed %v", info.Repair, info.Formed)
+			if strings.Contains(overview, ">Full</strong>") && info.Protection.State != admin.ProtectionFull {
+				t.Errorf("the protection is full with %#v", info.Protection)
 			}
 		})
 	}

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"net"
-	"slices"
 
 	"github.com/dustin/go-humanize"
 
@@ -40,7 +39,7 @@ func newTiles(info *admin.Info, t *admin.Traffic) []tile {
 	for _, d := range presentDrives(info) {
 		s.add(d)
 	}
-	return []tile{usableTile(info, s), rawTile(s), nodesTile(info), protectionTile(info), rdmaTile(info, t)}
+	return []tile{storedTile(info.Stored), usableTile(info, s), rawTile(s), nodesTile(info), protectionTile(info), rdmaTile(info, t)}
 }
 
 func usableTile(info *admin.Info, s space) tile {
@@ -123,33 +122,36 @@ func count[T any](items []T, match func(T) bool) (n int) {
 	return n
 }
 
-// protectionTile promises what the cluster survives only if nothing is known to be lacking.
+// protectionTile prints the node's verdict.
 func protectionTile(info *admin.Info) tile {
-	t := tile{ID: "protection", Title: "Protection", Unit: info.Profile}
-	data, parity, ok := parseProfile(info.Profile)
-	r, groups := info.Redundancy, ui.Plural(int64(info.PGs), "placement group")
-	switch {
-	case !ok || !info.Formed:
-		t.Value, t.Tone, t.Detail = "Unknown", unknown, "The erasure profile is chosen when the cluster forms."
-	case info.Repair.Lost > 0:
-		t.Value, t.Tone, t.Detail = "Data lost", bad, ui.Plural(info.Repair.Lost, "shard")+" cannot be rebuilt."
-	case r != nil && r.UnreadablePGs > 0:
-		t.Value, t.Tone, t.Detail = "Insufficient", bad, fmt.Sprintf("%d of %s cannot be read.", r.UnreadablePGs, groups)
-	case r != nil && r.DegradedPGs > 0:
-		t.Value, t.Tone, t.Detail = "Reduced", warning, fmt.Sprintf("%d of %s lack shards.", r.DegradedPGs, groups)
-	case info.Repair.Pending > 0:
-		t.Value, t.Tone, t.Detail = "Reduced", warning, "Repair is pending for "+ui.Plural(info.Repair.Pending, "shard")+"."
-	case !info.Repair.Known || info.Repair.Incomplete || slices.ContainsFunc(info.Drives, admin.DriveInfo.LacksShards):
-		t.Value, t.Tone, t.Detail = "Unknown", unknown, "Some shards could not be counted."
-	case slices.ContainsFunc(info.Drives, func(d admin.DriveInfo) bool { return d.Unverified && !d.Unplaced }):
-		t.Value, t.Tone, t.Detail = "Unknown", unknown, "A drive is not verified yet, and may be an old copy."
-	case parity == 0:
-		t.Value, t.Tone, t.Detail = "None", warning, "Losing a drive loses the objects on it."
+	p := info.Protection
+	t := tile{ID: "protection", Title: "Protection", Unit: info.Profile, Detail: p.Text,
+		Value: capitalize(string(cmp.Or(p.State, admin.ProtectionUnknown)))}
+	switch p.State {
+	case admin.ProtectionFull:
+	case admin.ProtectionNone, admin.ProtectionReduced:
+		t.Tone = warning
+	case admin.ProtectionInsufficient:
+		t.Tone = bad
+	case admin.ProtectionLost:
+		t.Value, t.Tone = "Data lost", bad
 	default:
-		t.Value, t.Detail = "Full", fmt.Sprintf("Objects have %d data and %d parity shards.", data, parity)
-		if tolerance := info.Tolerance(); tolerance != "" && info.Health.Status == admin.HealthHealthy {
-			t.Detail = sentence(tolerance)
-		}
+		t.Tone = unknown
+	}
+	return t
+}
+
+// storedTile shows the totals of all buckets. s is nil if they are unknown.
+func storedTile(s *admin.Stored) tile {
+	t := tile{ID: "stored", Title: "Stored", Value: "Unknown", Tone: unknown, Detail: "The buckets' usage was not reported."}
+	switch {
+	case s == nil:
+	case s.Complete:
+		t.Value, t.Tone = ui.Bytes(float64(s.Bytes)), ""
+		t.Detail = ui.Plural(s.Objects, "object") + ". The size includes old versions, but no parity."
+	case s.Objects > 0 || s.Bytes > 0:
+		t.Value, t.Unit, t.Tone = ui.Bytes(float64(s.Bytes)), "or more", ""
+		t.Detail = "At least " + ui.Plural(s.Objects, "object") + ". Some buckets are not counted."
 	}
 	return t
 }

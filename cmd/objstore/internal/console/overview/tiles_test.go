@@ -64,7 +64,10 @@ func TestFillableAgreesWithStoringObjects(t *testing.T) {
 }
 
 func TestTiles(t *testing.T) {
-	const survives = "Overall, from a healthy state: with any 1 node down, all reads and writes work. With more down, buckets may be unavailable."
+	protection := func(state admin.ProtectionState) func(*admin.Info) {
+		return func(i *admin.Info) { i.Protection = admin.Protection{State: state, Text: "Because."} }
+	}
+	stored := func(s admin.Stored) func(*admin.Info) { return func(i *admin.Info) { i.Stored = &s } }
 	rdmaOn := turnOnRDMA
 	pathDown := func(i *admin.Info) {
 		turnOnRDMA(i)
@@ -89,16 +92,15 @@ func TestTiles(t *testing.T) {
 		{func(i *admin.Info) { stopNode(i, 1) }, nil, "usable: 82.5 GiB: Estimate after parity, without 1 drive"},
 		{func(i *admin.Info) { i.Nodes[1].Internode = "10.0.0.1:9012" }, nil, "usable: 110 GiB: After parity. Too high if"},
 		{func(i *admin.Info) { stopNode(i, 1) }, nil, "up: 3 of 4: 3 of 4 drives"},
-		{func(*admin.Info) {}, nil, "protection: Full: With any 1 node down, all reads and writes work.\n"},
-		{func(i *admin.Info) { i.Drives[0].State = "full" }, nil, "protection: Full: Objects have 2 data and 2 parity shards."},
-		{func(i *admin.Info) { i.Profile = "1+0" }, nil, "protection: None"},
-		{func(i *admin.Info) { i.Redundancy.DegradedPGs = 5 }, nil, "protection: Reduced: 5 of 128"},
-		{func(i *admin.Info) { i.Repair.Pending = 5 }, nil, "protection: Reduced"},
-		{func(i *admin.Info) { i.Redundancy.UnreadablePGs = 5 }, nil, "protection: Insufficient"},
-		{func(i *admin.Info) { i.Repair.Lost = 5 }, nil, "protection: Data lost"},
-		{func(i *admin.Info) { i.Drives[0].Unverified = true }, nil, "protection: Unknown"},
-		{func(i *admin.Info) { i.Repair.Known = false }, nil, "protection: Unknown"},
-		{func(i *admin.Info) { stopNode(i, 1); i.Redundancy = nil }, nil, "protection: Unknown"},
+		{protection(admin.ProtectionFull), nil, "protection: Full: Because.\n"},
+		{protection(admin.ProtectionReduced), nil, "protection: Reduced: Because."},
+		{protection(admin.ProtectionLost), nil, "protection: Data lost"},
+		{func(*admin.Info) {}, nil, "protection: Unknown"},
+		{stored(admin.Stored{Objects: 1200, Bytes: 3 * gib, Complete: true}), nil, "stored: 3.0 GiB: 1,200 objects."},
+		{stored(admin.Stored{Complete: true}), nil, "stored: 0 B: 0 objects."},
+		{stored(admin.Stored{Objects: 1, Bytes: gib}), nil, "stored: 1.0 GiB: At least 1 object."},
+		{stored(admin.Stored{}), nil, "stored: Unknown"},
+		{func(*admin.Info) {}, nil, "stored: Unknown"},
 		{func(*admin.Info) {}, peer(0, 9), "rdma: Off: TCP carries all data."},
 		{func(i *admin.Info) { stopNode(i, 1) }, peer(0, 9), "rdma: Off: No node that answered uses it."},
 		{rdmaOn, nil, "rdma: Unknown"},
@@ -119,7 +121,6 @@ func TestTiles(t *testing.T) {
 	} {
 		info := testInfo(4, 1)
 		c.change(info)
-		info.Health, info.Survives = info.Assess(), []string{survives}
 		var traffic *admin.Traffic
 		if c.traffic != nil {
 			traffic = &admin.Traffic{Nodes: []admin.NodeTraffic{*c.traffic, {Node: 2}, {Node: 3}, {Node: 4}}}
