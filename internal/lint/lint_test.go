@@ -15,7 +15,8 @@ func TestTheTreeFollowsTheRules(t *testing.T) {
 	for _, rule := range []struct {
 		name  string
 		check func([]*File) []Problem
-	}{{"imports", CheckImports}, {"state", CheckState}, {"style", CheckStyle}, {"settings", CheckSettings}, {"text", CheckText}, {"names", CheckNamedFiles}} {
+	}{{"imports", CheckImports}, {"linking", CheckLinking},
+		{"state", CheckState}, {"style", CheckStyle}, {"settings", CheckSettings}, {"text", CheckText}, {"names", CheckNamedFiles}} {
 		t.Run(rule.name, func(t *testing.T) {
 			for _, p := range rule.check(files) {
 				t.Error(p)

@@ -102,3 +102,22 @@ func TestAKnownSettingMayBeNamed(t *testing.T) {
 		t.Errorf("got %v", got)
 	}
 }
+
+func TestAClientMayNotLinkAnEngineThroughOtherPackages(t *testing.T) {
+	var files []*File
+	for path, imported := range map[string]string{
+		"admin/a.go":         "objstore/internal/iam",
+		"client/a_test.go":   "objstore/internal/iam",
+		"internal/iam/a.go":  "objstore/metadata/host",
+		"metadata/host/a.go": "go.etcd.io/raft/v3",
+	} {
+		f, err := NewFile(path, fmt.Appendf(nil, "%s\nimport _ %q\n", doc, imported))
+		if err != nil {
+			t.Fatal(err)
+		}
+		files = append(files, f)
+	}
+	if got := CheckLinking(files); len(got) != 1 || got[0].Path != "admin/a.go" || !strings.Contains(got[0].Text, "metadata/host") {
+		t.Errorf("got %v", got)
+	}
+}
