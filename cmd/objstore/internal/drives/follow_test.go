@@ -197,3 +197,13 @@ func TestForgettingAnOldReplacementKeepsTheNewOne(t *testing.T) {
 		t.Errorf("saved %v, %v", saved, err)
 	}
 }
+
+func TestStatusSaysThatAFenceCannotBeLifted(t *testing.T) {
+	r := newRig(t)
+	r.start()
+	before := r.info().PermanentFence
+	r.fencePermanently(t.Context(), r.folder, os.ErrInvalid)
+	if after := r.info().PermanentFence; before || !after {
+		t.Errorf("before the failed metadata write: %t, after it: %t", before, after)
+	}
+}

@@ -56,7 +56,8 @@ func (m *Manager) Status() (drives []admin.DriveInfo, warnings []string) {
 			continue
 		}
 		info := admin.DriveInfo{ID: uint32(f.Drive), Node: uint32(m.cfg.Self), Incarnation: uint32(f.Incarnation), Path: f.Dir,
-			State: stateFailed, Unreadable: true, Cause: message(s.fault()), Refilling: s.refilling}
+			State: stateFailed, Unreadable: true, Cause: message(s.fault()), Refilling: s.refilling,
+			PermanentFence: m.permanentFence(f.Drive, f.Incarnation) != ""}
 		if st, ok := open[f.Drive]; ok && s.shardsOpen {
 			info.State, info.Unreadable, info.Cause = st.State, false, cmp.Or(info.Cause, st.Cause)
 			info.CapacityBytes, info.FreeBytes, info.Unverified = uint64(max(st.Capacity, 0)), uint64(max(st.Free, 0)), !s.startNoted && s.broken() == nil
