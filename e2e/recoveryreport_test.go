@@ -216,6 +216,8 @@ func TestTheRecoveryReportListsWhatChangedSinceTheBackup(t *testing.T) {
 	}
 	s.read(c.Nodes[1])
 
+	n1.waitHealth(t, n1.dir, `\w+: a disaster recovery is open.*\nNext: [A-Z]`) // a sentence, and no longer the report's command
+
 	s.write("PUT", "garbage", reportSmall)
 	s.write("DELETE", "garbage", 0)
 	n1.expectFailure("finishing needs --confirm "+summary.Confirm, "admin", "recovery", "finish", "--dir", n1.dir)

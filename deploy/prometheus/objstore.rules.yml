@@ -22,6 +22,12 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "no node reports the cluster's health: group 0 has no leader, or its leader is not scraped"
+      - alert: ObjstoreCritical
+        expr: max by (job) (objstore_cluster_health{status="critical"}) == 1
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "objects are unreadable, or requests fail: objstore admin info gives the cause and the next action"
       - alert: ObjstoreNotHealthy
         expr: max by (job) (objstore_cluster_health{status="healthy"}) == 0
         for: 30m
