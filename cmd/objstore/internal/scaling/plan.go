@@ -27,10 +27,14 @@ func (s *Service) RebalancePlan(ctx context.Context, drain admin.Selection) (adm
 		if err != nil {
 			return plan, err
 		}
-		if _, err := observed.CheckDrain(sel.drives); err != nil {
+		crowded, err := observed.CheckDrain(sel.drives)
+		if err != nil {
 			plan.Refusal = oerr.Message(err)
 		} else {
 			v = withDrain(v, sel.drives)
+		}
+		if err == nil && crowded {
+			plan.Notes = append(plan.Notes, rebalance.RackWarning)
 		}
 	}
 	in := everything(v, survey)
@@ -45,7 +49,7 @@ func (s *Service) RebalancePlan(ctx context.Context, drain admin.Selection) (adm
 		plan.Notes = append(plan.Notes, "balance moves do not start until objstore admin rebalance resume, because balancing was cancelled")
 	}
 	for _, h := range s.assess(v, survey).Holds {
-		plan.Notes = append(plan.Notes, h.Message)
+		plan.Notes = append(plan.Notes, observed.HoldMessage(h))
 	}
 	return plan, nil
 }

@@ -23,11 +23,11 @@ func (s *Service) Profiles(ctx context.Context) (admin.Profiles, error) {
 	if err != nil {
 		return admin.Profiles{}, err
 	}
-	survey, progress, err := s.observe(ctx, v)
+	c, progress, err := s.observe(ctx, v)
 	if err != nil {
 		return admin.Profiles{}, oerr.Wrap(op, err)
 	}
-	return admin.Profiles{Default: v.Profile.String(), Profiles: profileUse(v, slotBytes(v, survey), progress),
+	return admin.Profiles{Default: v.Profile.String(), Profiles: profileUse(v, slotBytes(v, c.Survey()), progress),
 		Survives: cluster.DescribeLayout(v)}, nil
 }
 

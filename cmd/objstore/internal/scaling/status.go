@@ -34,12 +34,12 @@ type work struct {
 }
 
 // observe asks the nodes for their drives, and the metadata groups for their progress.
-func (s *Service) observe(ctx context.Context, v *cluster.View) (survey rebalance.Survey, progress repair.MoveProgress, err error) {
+func (s *Service) observe(ctx context.Context, v *cluster.View) (c *condition.Cluster, progress repair.MoveProgress, err error) {
 	var asked sync.WaitGroup
 	asked.Go(func() { progress, err = s.cfg.Progress(ctx) })
-	survey = s.cfg.Survey(ctx, v)
+	c = s.cfg.Observe(ctx, v)
 	asked.Wait()
-	return survey, progress, cmp.Or(err, ctx.Err()) // after the deadline, every drive seems to be down
+	return c, progress, cmp.Or(err, ctx.Err()) // after the deadline, every drive seems to be down
 }
 
 func (s *Service) assess(v *cluster.View, survey rebalance.Survey) rebalance.Assessment {
@@ -52,14 +52,14 @@ func (s *Service) Rebalance(ctx context.Context) (admin.Rebalance, error) {
 	if err != nil {
 		return admin.Rebalance{}, err
 	}
-	survey, progress, err := s.observe(ctx, v)
+	c, progress, err := s.observe(ctx, v)
 	if err != nil {
 		return admin.Rebalance{}, oerr.Wrap(op, err)
 	}
-	a, perSlot := s.assess(v, survey), slotBytes(v, survey)
+	a, perSlot := s.assess(v, c.Survey()), slotBytes(v, c.Survey())
 	r := admin.Rebalance{Paused: v.Paused(), Cancelled: cancelled(v), Profiles: profileUse(v, perSlot, progress)}
 	for _, h := range a.Holds {
-		r.Holds = append(r.Holds, h.Message)
+		r.Holds = append(r.Holds, c.HoldMessage(h))
 	}
 	var w work
 	w.addMoves(&r, a, startedMoves(v, perSlot), progress)
@@ -69,7 +69,7 @@ func (s *Service) Rebalance(ctx context.Context) (admin.Rebalance, error) {
 			r.Maintenance = append(r.Maintenance, n.Name)
 		}
 	}
-	r.State, r.Summary, r.NextAction = w.judge(v, &r)
+	r.State, r.Summary, r.NextAction = w.judge(v, c, &r)
 	return r, nil
 }
 
@@ -174,7 +174,7 @@ func (w *work) addDrives(r *admin.Rebalance, a rebalance.Assessment) {
 }
 
 // judge returns the state, its summary and the next action.
-func (w *work) judge(v *cluster.View, r *admin.Rebalance) (state admin.RebalanceState, summary, next string) {
+func (w *work) judge(v *cluster.View, c *condition.Cluster, r *admin.Rebalance) (state admin.RebalanceState, summary, next string) {
 	undrained := slices.ContainsFunc(r.Draining, func(d admin.DrainingDrive) bool { return !d.Drained })
 	switch {
 	case w.running > 0 && !w.stalled:
@@ -186,8 +186,11 @@ func (w *work) judge(v *cluster.View, r *admin.Rebalance) (state admin.Rebalance
 	case w.newPGs > 0 && !w.stalled:
 		return admin.RebalanceMoving, fmt.Sprintf("adding %s.", count(w.newPGs, "placement group")), actionWatch
 	case len(w.due) > 0:
-		return admin.RebalanceWaiting, fmt.Sprintf("%s %s down.", nameDrives(v, w.due), english.PluralWord(len(w.due), "is", "are")),
-			"Start what is down, or let the rebuild start by itself. To rebuild now, drain it."
+		next = "Start what is down, or let the rebuild start by itself."
+		if drain := c.DrainCommand(w.due); drain != "" {
+			next += " To rebuild now, run: " + drain
+		}
+		return admin.RebalanceWaiting, fmt.Sprintf("%s %s down.", nameDrives(v, w.due), english.PluralWord(len(w.due), "is", "are")), next
 	case len(w.returned) > 0:
 		return admin.RebalanceWaiting, fmt.Sprintf("%s returned, and must keep working for a moment to be used again.", nameDrives(v, w.returned)), actionWatch
 	case w.full: // the planner sees room, but a single shard can be larger than the mean slot
@@ -202,7 +205,7 @@ func (w *work) judge(v *cluster.View, r *admin.Rebalance) (state admin.Rebalance
 	case undrained:
 		return admin.RebalanceBlocked, "a drain is unfinished, but nothing can move.", "Check objstore admin info, or run: objstore admin rebalance cancel"
 	}
-	return admin.RebalanceIdle, "no data needs to move.", idleAction(v, r)
+	return admin.RebalanceIdle, "no data needs to move.", idleAction(v, c, r)
 }
 
 // describeMoves returns text such as "12 slots to rebuild, 3 slots to drain."
@@ -214,24 +217,35 @@ func describeMoves(r *admin.Rebalance) string {
 	return strings.Join(parts, ", ") + "."
 }
 
-func idleAction(v *cluster.View, r *admin.Rebalance) string {
-	leaves := func(d *cluster.Drive) bool { return d.Mode == cluster.ModeDrain || d.Out }
+// retireCommand returns what takes an empty drive, or its node, out of the cluster. It returns "" if that would be refused.
+func retireCommand(v *cluster.View, c *condition.Cluster, d *cluster.Drive) string {
+	drives, remove := drivesOf(v, d.Node), "objstore admin node remove "+v.Nodes[d.Node].Name
+	if slices.ContainsFunc(drives, func(id ident.Drive) bool { return !leaves(v.Drives[id]) }) {
+		drives, remove = []ident.Drive{d.ID}, fmt.Sprint("objstore admin drive remove ", uint32(d.ID))
+	}
+	if !condition.NeedsDrain(v, drives) {
+		return c.RemoveCommand(d.ID)
+	}
+	if drain := c.DrainCommand(drives); drain != "" {
+		return drain + ", and then: " + remove
+	}
+	return ""
+}
+
+func leaves(d *cluster.Drive) bool { return d.Mode == cluster.ModeDrain || d.Out }
+
+func idleAction(v *cluster.View, c *condition.Cluster, r *admin.Rebalance) string {
 	for _, d := range presentDrives(v) {
 		if !leaves(d) {
 			continue
 		}
-		sel, unit, name := selection{drives: []ident.Drive{d.ID}}, "drive", fmt.Sprint(d.ID)
-		if own := (selection{drives: drivesOf(v, d.Node)}); len(own.where(v, leaves)) == len(own.drives) {
-			sel, unit, name = own, "node", v.Nodes[d.Node].Name
-		}
-		command := fmt.Sprintf("objstore admin %s remove %s", unit, name)
-		if condition.NeedsDrain(v, sel.drives) {
-			command = fmt.Sprintf("objstore admin %s drain %s, and then: %s", unit, name, command)
-		}
-		if d.Mode != cluster.ModeDrain {
+		switch command := retireCommand(v, c, d); {
+		case command == "":
+		case d.Mode == cluster.ModeDrain:
+			return "Run: " + command
+		default:
 			return fmt.Sprintf("The data of drive %s was rebuilt. If the drive will not return, run: %s", driveName(v, d.ID), command)
 		}
-		return "Run: " + command
 	}
 	switch {
 	case r.Paused || r.Cancelled:

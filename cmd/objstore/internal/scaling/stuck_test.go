@@ -1,10 +1,13 @@
 package scaling
 
 import (
+	"slices"
+	"strings"
 	"testing"
 
 	"objstore/admin"
 	"objstore/cluster"
+	"objstore/cmd/objstore/internal/rebalance"
 	"objstore/erasure"
 	"objstore/internal/format"
 	"objstore/repair"
@@ -23,7 +26,7 @@ func TestMovesToFullDrivesAreBlockedAndHaveNoETA(t *testing.T) {
 		c.progress = repair.MoveProgress{Counted: true, TotalBytes: 700 << 20, BytesPerSecond: 10 << 20}
 		c.reports(admin.RebalanceMoving, "ETA")
 		c.used = capacity
-		if r := c.reports(admin.RebalanceBlocked, text, "add a drive or a node"); r.ETASeconds != 0 {
+		if r := c.reports(admin.RebalanceBlocked, text, "a drive or a node"); r.ETASeconds != 0 {
 			t.Errorf("%s: the ETA is %v s", text, r.ETASeconds)
 		}
 	}
@@ -44,9 +47,13 @@ func TestALostRackIsDrainedNodeByNodeAndRemoved(t *testing.T) {
 	}
 	c.moveShards()
 	c.down[2], c.down[5], c.down[8] = true, true, true
-	c.reports(admin.RebalanceBlocked, "3 nodes vanished")
+	c.reports(admin.RebalanceBlocked, "3 nodes vanished", "objstore admin node drain n2 n5 n8")
+	plan, err := c.RebalancePlan(t.Context(), admin.Selection{Nodes: []string{"n2", "n5", "n8"}})
+	if err != nil || !slices.Equal(plan.Notes, []string{rebalance.RackWarning}) {
+		t.Errorf("the preview: %+v, %v", plan, err)
+	}
 	for _, name := range []string{"n2", "n5", "n8"} {
-		c.accepts(onNodes(admin.LayoutDrain, name))
+		c.accepts(onNodes(admin.LayoutDrain, name), rebalance.RackWarning)
 	}
 	if r := c.reports(admin.RebalanceMoving); len(r.Holds) > 0 {
 		t.Errorf("holds: %q", r.Holds)
@@ -57,4 +64,14 @@ func TestALostRackIsDrainedNodeByNodeAndRemoved(t *testing.T) {
 		c.accepts(onNodes(admin.LayoutRemove, name))
 	}
 	c.reports(admin.RebalanceIdle, actionNone)
+}
+
+func TestStatusAdvisesNoDrainThatWouldBeRefused(t *testing.T) {
+	for nodes, advised := range map[int]bool{4: false, 5: true} {
+		c := newCluster(t, nodes, 1)
+		c.down[3] = true
+		if r := c.reports(admin.RebalanceWaiting); strings.Contains(r.NextAction, "node drain n3") != advised {
+			t.Errorf("%d nodes: %s", nodes, r.NextAction)
+		}
+	}
 }
