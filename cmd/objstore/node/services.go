@@ -103,7 +103,7 @@ func (p *process) newServices(ports *ports, s *storage) (*services, error) {
 	v.unreadable = lost.NewFinder(s.router, s.group0, s.transport.Dialer())
 	v.admin = adminsvc.New(adminsvc.Deps{Self: self.ID, Version: cfg.Version, TokenTTL: cfg.Settings.TokenTTL, Source: s.group0, Caller: caller,
 		Router: s.router, Members: s.member, Replicas: s.hosts, Drives: s.drives, Tasks: v.tasks, Repair: v.repair,
-		Scheme: ports.http.Scheme(), Links: s.transport.Links, S3Failing: ports.metrics.S3Failing, Unreadable: v.unreadable.Count,
+		Scheme: ports.http.Scheme(), Links: s.transport.Links, Twins: s.guard.Twins, S3Failing: ports.metrics.S3Failing, Unreadable: v.unreadable.Count,
 		RebuildAfter: cfg.Settings.RebuildAfter, RDMA: ports.rdma.Info, S3RDMA: v.s3rdma.Info, Metrics: ports.registry, Log: cfg.Log})
 	v.reports = nodereport.New(nodereport.Deps{Self: self.ID, Version: cfg.Version, Settings: cfg.Settings, View: s.group0.View, Caller: caller,
 		Metrics: ports.registry, RDMA: ports.rdma.Info, S3RDMA: v.s3rdma.Info, RDMALog: &ports.rdmaLog})

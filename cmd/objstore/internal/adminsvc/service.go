@@ -16,6 +16,7 @@ import (
 	"objstore/cmd/objstore/internal/drives"
 	"objstore/cmd/objstore/internal/lost"
 	"objstore/cmd/objstore/internal/replicas"
+	"objstore/cmd/objstore/internal/startguard"
 	"objstore/cmd/objstore/internal/transport"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
@@ -64,6 +65,7 @@ type Deps struct {
 	S3RDMA       func() admin.S3RDMAInfo
 	Links        func() []transport.Link
 	Unreadable   func(context.Context, lost.Outage) *admin.UnreadableObjects
+	Twins        func() []startguard.Twin
 	S3Failing    func() int
 	Metrics      prometheus.Gatherer
 	Log          *slog.Logger

@@ -22,6 +22,9 @@ func (s *Service) ownStatus() condition.Report {
 		Version: s.deps.Version, Failing: s.deps.S3Failing()}
 	st.Drives, st.Warnings = s.deps.Drives.Status()
 	st.Reaches, st.Broken = describeLinks(s.deps.Links(), time.Now())
+	for _, t := range s.deps.Twins() {
+		st.Twins = append(st.Twins, condition.Twin{Node: t.Node, Refused: t.Refused, Running: t.Running})
+	}
 	if r, on := s.deps.RDMA(); on {
 		st.RDMA = &r
 	}
