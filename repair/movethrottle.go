@@ -19,7 +19,7 @@ const (
 	// cpusPerStream sets the share of moves under full client load: a node with this many CPUs moves one shard at a
 	// time without a pause. A smaller node pauses between shards, and a larger one moves several.
 	cpusPerStream = 32
-	clientsMemory = 3 * time.Second        // older nodes take a request for full load during this time
+	clientsMemory = 3 * time.Second        // without a measurement, a request counts as full load for this long
 	maxPieceTime  = 100 * time.Millisecond // besides its bytes; a piece that took longer waited for a dead drive
 
 	// Client load is the part of the time in which an S3 request is in flight.
@@ -138,23 +138,18 @@ func fanIn(v *cluster.View, self ident.Node) float64 {
 
 // serveYield is the handler of wire.MethodMoveYield.
 func (m *mover) serveYield(context.Context, wire.Peer, []byte) ([]byte, error) {
-	reply := []byte{0, 0}
-	if m.w.deps.ClientsIdle == nil {
-		return reply, nil
-	}
-	idle := m.w.deps.ClientsIdle()
-	if idle < clientsMemory {
+	reply := []byte{0}
+	if idle := m.w.deps.ClientsIdle; idle != nil && idle() < clientsMemory {
 		reply[0] = 1
 	}
 	if load := m.throttle.ownLoad.Load(); load >= 0 {
-		reply[1] = byte(load)
-	} else if idle == 0 {
-		reply[1] = fullLoad
+		reply = append(reply, byte(load))
 	}
 	return reply, nil
 }
 
-// loadOf reads a reply of serveYield. An older node says only whether it has clients.
+// loadOf reads a reply of serveYield. An older node, or one that has not measured its load yet,
+// says only whether it has clients.
 func loadOf(reply []byte) int32 {
 	switch {
 	case len(reply) > 1:

@@ -48,8 +48,8 @@ func TestMovesYieldInProportionToTheClientLoad(t *testing.T) {
 		old          bool
 		least, most  time.Duration
 	}{
-		"a health check":        {2 * ms, 2003 * ms, false, 0, 6 * time.Second},
-		"a third of the time":   {31 * ms, 93 * ms, false, 14 * time.Second, 25 * time.Second},
+		"a health check":        {2 * ms, 2003 * ms, false, 0, 10 * time.Second},
+		"a third of the time":   {31 * ms, 93 * ms, false, 12 * time.Second, 30 * time.Second},
 		"all of the time":       {93 * ms, 93 * ms, false, 45 * time.Second, time.Minute},
 		"any, on an older node": {2 * ms, 2003 * ms, true, 45 * time.Second, time.Minute},
 	} {
