@@ -154,7 +154,7 @@ func (r *race) widen() {
 // silent a while after its answer, which proves that the peer is running and the fault is in the link.
 func (w *watcher) search(ctx context.Context) (found *probe, whyNotDirect error) {
 	late := w.ps.cfg.Interval / 2
-	ctx, cancel := context.WithTimeout(ctx, late+max(w.ps.cfg.DialTimeout, DefaultTLSTimeout))
+	ctx, cancel := context.WithCancel(ctx)
 	r := &race{ps: w.ps, p: w.p, ctx: ctx, results: make(chan raceResult)}
 	defer func() {
 		cancel()
@@ -165,14 +165,15 @@ func (w *watcher) search(ctx context.Context) (found *probe, whyNotDirect error)
 	whyNotDirect = oerr.Errorf("wire.probe", oerr.Unavailable, "no answer")
 	tick := time.NewTicker(late)
 	defer tick.Stop()
-	var graceOver <-chan time.Time
+	end := time.NewTimer(late + max(w.ps.cfg.DialTimeout, DefaultTLSTimeout))
+	defer end.Stop()
 	for r.start(w.current); r.running > 0; {
 		select {
 		case <-tick.C:
 			if found == nil {
 				r.widen()
 			}
-		case <-graceOver:
+		case <-end.C:
 			return found, whyNotDirect
 		case res := <-r.results:
 			r.running--
@@ -188,8 +189,10 @@ func (w *watcher) search(ctx context.Context) (found *probe, whyNotDirect error)
 				found.close()
 				return res.probe, whyNotDirect
 			case found == nil:
-				found, graceOver = res.probe, time.After(max(late, 2*res.took))
-				r.start(&probe{}) // the peer may have started after the last direct attempt
+				// The peer may have started only now, so the direct path gets a new try and its full time.
+				found = res.probe
+				end.Reset(max(late, 2*res.took))
+				r.start(&probe{})
 			default:
 				res.probe.close()
 			}
