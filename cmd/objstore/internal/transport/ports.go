@@ -18,6 +18,7 @@ const (
 	portIntervalEach = 250 * time.Millisecond // for each peer, if that is longer
 	portTries        = 3                      // failures in a row that make a port unreachable
 	portTryTime      = time.Second            // for one try, and between the starts of two
+	promptAnswer     = 100 * time.Millisecond // well within the 250 ms that gossip waits for a UDP answer
 	maxPortProbes    = 32                     // at a time
 )
 
@@ -28,7 +29,20 @@ type GossipProber interface {
 }
 
 // WatchPorts keeps the gossip and RDMA entries of Links current until ctx ends.
-func (t *Transport) WatchPorts(ctx context.Context, g GossipProber) {
+func (t *Transport) WatchPorts(ctx context.Context, g GossipProber) { t.watchPorts(ctx, g, t.slow) }
+
+// slow reports whether a peer answers, but so late that a port probe would time out too.
+func (t *Transport) slow(ctx context.Context, id ident.Node) bool {
+	if t.Path(id).State == wire.PathUnreachable {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(ctx, promptAnswer)
+	defer cancel()
+	_, _ = t.client.Call(ctx, id, wire.MethodPing, nil) // only its duration matters
+	return ctx.Err() != nil
+}
+
+func (t *Transport) watchPorts(ctx context.Context, g GossipProber, slow func(context.Context, ident.Node) bool) {
 	pings := map[string]func(context.Context, ident.Node, string) error{PortGossipTCP: g.PingTCP, PortGossipUDP: g.PingUDP}
 	for pause := portTryTime; ; { // the first pause lets nodes that start together open their ports
 		select {
@@ -47,8 +61,9 @@ func (t *Transport) WatchPorts(ctx context.Context, g GossipProber) {
 			}
 			for port, ping := range pings {
 				probes.Go(func() error {
-					path := probePort(ctx, func(ctx context.Context) error { return ping(ctx, id, n.Gossip) })
-					if l := (Link{Peer: id, Port: port, Path: path}); ctx.Err() == nil {
+					path := probePort(ctx, func(ctx context.Context) error { return ping(ctx, id, n.Gossip) },
+						func() bool { return slow(ctx, id) })
+					if l := (Link{Peer: id, Port: port, Path: path}); path.State != wire.PathUnknown && ctx.Err() == nil {
 						t.logChange(t.ports.setGossip(l), l)
 					}
 					return nil
@@ -60,18 +75,23 @@ func (t *Transport) WatchPorts(ctx context.Context, g GossipProber) {
 	}
 }
 
-// probePort pings until one try succeeds. The tries are spaced, so that a lost packet or a short pause of
-// either process is not reported.
-func probePort(ctx context.Context, ping func(context.Context) error) wire.Path {
+// probePort pings until one try succeeds. The tries are spaced, so that a lost packet or a short pause is
+// not reported. If either machine is overloaded, a failure says nothing about the port: the result is unknown.
+func probePort(ctx context.Context, ping func(context.Context) error, slow func() bool) wire.Path {
 	var err error
 	for range portTries {
 		try, cancel := context.WithTimeout(ctx, portTryTime)
-		if err = ping(try); err != nil {
+		err = ping(try)
+		overloaded := err != nil && slow()
+		if err != nil && !overloaded {
 			<-try.Done()
 		}
 		cancel()
-		if err == nil {
+		switch {
+		case err == nil:
 			return wire.Path{State: wire.PathDirect}
+		case overloaded:
+			return wire.Path{State: wire.PathUnknown}
 		}
 	}
 	return wire.Path{State: wire.PathUnreachable, Why: err.Error()}
