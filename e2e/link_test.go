@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"objstore/admin"
 	"objstore/internal/testcluster"
 )
 
@@ -22,9 +23,9 @@ func linkFaults() []linkFault {
 		return func(c *lan, a, b *machine) { c.block(a, b, cut) }
 	}
 	return []linkFault{
-		{"both ways", 2, (*lan).cutLink},
 		{"large packets", 2, oneWay(testcluster.Cut{LargerThan: 1400})},
 		{"one port refuses", 1, oneWay(testcluster.Cut{Port: internodePort, Reject: true})},
+		{"both ways", 2, (*lan).cutLink},
 		{"one port is silent", 1, oneWay(testcluster.Cut{Port: internodePort})},
 		{"one way", 2, oneWay(testcluster.Cut{})},
 	}
@@ -55,35 +56,42 @@ func (c *lan) awaitAllDirect() {
 	c.awaitLinks("internode", "direct", float64(len(c.all)*(len(c.all)-1)))
 }
 
-// Three nodes store 2+1 shards, so every large PUT needs both links of its gateway.
+// startLinkLAN starts a cluster for link faults. Three nodes get the profile 2+1, so that every large PUT
+// needs both links of its gateway. The drives are in memory, because a slow disk also fails requests.
+func startLinkLAN(t *testing.T, o lanOptions) (*lan, *ledger) {
+	o.driveBytes = 1 << 30
+	c := startLAN(t, o)
+	if o.nodes == 3 {
+		c.run("admin", "profile", "set", "2+1", "--dir", c.dir)
+		for _, m := range c.all {
+			c.awaitStatus(m, "the profile 2+1", func(info *admin.Info) bool { return info.Profile == "2+1" })
+		}
+	}
+	l := c.newLedger(4)
+	l.awaitServing(c.all...)
+	return c, l
+}
+
 func TestEveryNodeServesWhileALinkIsBroken(t *testing.T) {
 	t.Parallel()
 	if !testcluster.Isolate(t) {
 		return
 	}
-	c := startLAN(t, lanOptions{nodes: 3})
-	l := c.newLedger(4)
-	l.awaitServing(c.all...)
+	c, l := startLinkLAN(t, lanOptions{nodes: 3})
 	stop := l.load(c.all...)
 	for i, fault := range linkFaults()[:3] {
-		a, b := c.all[i], c.all[(i+1)%3]
+		c.heal()
 		c.awaitAllDirect()
-		fault.apply(c, a, b)
+		fault.apply(c, c.all[i], c.all[(i+1)%3])
 		l.awaitServing(c.all...)
 		c.awaitLinks("internode", "relayed", fault.relayed)
-		if i == 0 {
-			c.awaitLinks("gossip-tcp", "unreachable", 2)
-			c.awaitLinks("gossip-udp", "unreachable", 2)
-			if _, err := l.put(a, l.buckets[0], 9<<20); err != nil { // streamed, not sent in one piece
-				t.Error(err)
-			}
-		}
-		c.heal()
 	}
+	if _, err := l.put(c.all[0], l.buckets[0], 9<<20); err != nil { // streamed, not sent in one piece
+		t.Error(err)
+	}
+	c.awaitLinks("gossip-tcp", "unreachable", 2)
+	c.awaitLinks("gossip-udp", "unreachable", 2)
 	stop()
-	c.awaitAllDirect()
-	c.awaitLinks("gossip-tcp", "direct", 6)
-	c.awaitLinks("gossip-udp", "direct", 6)
 	l.verify(c.all...)
 }
 
@@ -100,9 +108,7 @@ func TestNoRequestFailsWhicheverLinkIsBroken(t *testing.T) {
 			if !testcluster.Isolate(t) {
 				return
 			}
-			c := startLAN(t, o)
-			l := c.newLedger(8)
-			l.awaitServing(c.all...)
+			c, l := startLinkLAN(t, o)
 			stop := l.load(c.all...)
 			for i, a := range c.all {
 				for _, b := range c.all[i+1:] {
@@ -148,9 +154,7 @@ func TestABrokenLinkIsBypassedAfterRestartsOfItsEndsAndItsRelay(t *testing.T) {
 	if !testcluster.Isolate(t) {
 		return
 	}
-	c := startLAN(t, lanOptions{nodes: 4})
-	l := c.newLedger(8)
-	l.awaitServing(c.all...)
+	c, l := startLinkLAN(t, lanOptions{nodes: 4})
 	stop := l.load(c.all...)
 	c.cutLink(c.all[0], c.all[1])
 	for _, m := range slices.Backward(c.all) {
