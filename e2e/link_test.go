@@ -80,8 +80,10 @@ func TestEveryNodeServesWhileALinkIsBroken(t *testing.T) {
 	c, l := startLinkLAN(t, lanOptions{nodes: 3})
 	stop := l.load(c.all...)
 	for i, fault := range linkFaults()[:3] {
-		c.heal()
-		c.awaitAllDirect()
+		if i > 0 {
+			c.heal()
+			c.awaitAllDirect()
+		}
 		fault.apply(c, c.all[i], c.all[(i+1)%3])
 		l.awaitServing(c.all...)
 		c.awaitLinks("internode", "relayed", fault.relayed)
