@@ -133,7 +133,7 @@ func (w *world) endTwins() {
 
 // Only the leader counts the original's acknowledgements, so it is not enough that most peers refuse it.
 func TestATwinWaitsForEveryOtherVoter(t *testing.T) {
-	for _, voters := range []int{3} {
+	for _, voters := range []int{3, 5} {
 		needsGuard(t, voters, guardClaim, func(w *world) {
 			a, original, others := w.nodes[0], w.nodes[1], w.nodes[2:]
 			w.copyNode(original, w.nodes)
