@@ -51,12 +51,17 @@ func TestStatusAndProbesAgreeOnACutLinkFullDrivesAndALostMajority(t *testing.T) 
 	c.heal()
 	c.awaitHealthy()
 
+	var frees []func()
 	for _, m := range c.all {
-		c.fillDrive(m.Data[0])
+		frees = append(frees, c.fillDrive(m.Data[0]))
 	}
 	c.awaitFinding(n1, admin.KindWrites, "all writes fail")
 	c.awaitProbe(n1, "cluster", "all writes fail")
 	c.awaitProbe(n1, "ready", "")
+	for _, free := range frees {
+		free()
+	}
+	c.awaitProbe(n1, "cluster", "")
 
 	n2.crash()
 	n3.crash()
