@@ -95,7 +95,7 @@ func (o fullRebuild) run(t *testing.T) {
 
 	dead := c.all[o.founders]
 	dead.crash()
-	c.fence(dead)
+	c.fenceNodes(dead)
 	c.awaitHeldForSpace()
 	if o.data > 0 {
 		info := c.awaitStatus(c.all[0], "an answer", func(*admin.Info) bool { return true })

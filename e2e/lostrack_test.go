@@ -34,8 +34,8 @@ func (c *lan) awaitMoves(what string, check func(*admin.Rebalance) bool) *admin.
 	return &status
 }
 
-// fence fences all drives of some machines.
-func (c *lan) fence(machines ...*machine) {
+// fenceNodes fences all drives of some machines.
+func (c *lan) fenceNodes(machines ...*machine) {
 	c.tb.Helper()
 	info := c.awaitStatus(c.all[0], "an answer", func(*admin.Info) bool { return true })
 	for _, d := range info.Drives {
@@ -100,7 +100,7 @@ func loseRack(t *testing.T, founders, nodes int, fence bool) {
 	c.awaitMoves("only the rack to be down", func(r *admin.Rebalance) bool { return len(r.Down) == len(lost) })
 	stop := l.load(c.running()...)
 	if fence {
-		c.fence(lost...)
+		c.fenceNodes(lost...)
 		l.awaitServing(c.running()...)
 		c.awaitMoves("the rebuild", isIdle)
 	}
