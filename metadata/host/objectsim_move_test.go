@@ -54,7 +54,7 @@ func TestTheSimulatedMovesNeedEveryGuard(t *testing.T) {
 		t.Run(string(g), func(t *testing.T) {
 			first := uint64(1)
 			if g == guardLanding {
-				first = 26 // the first seed that is known to need it; each seed takes most of a second
+				first = 45 // the first seed that is known to need it; each seed takes most of a second
 			}
 			for seed := first; seed < first+200; seed++ {
 				if err := runMoves(seed, &moveSim{did: map[moveEvent]int{}, without: g}); err != nil {
