@@ -52,10 +52,8 @@ func TestTheSimulatedMovesNeedEveryGuard(t *testing.T) {
 	}
 	for _, g := range []guard{guardMinEpoch, guardVerify, guardLanding, guardDeleteFence, guardSweep} {
 		t.Run(string(g), func(t *testing.T) {
-			first := uint64(1)
-			if g == guardLanding {
-				first = 45 // the first seed that is known to need it; each seed takes most of a second
-			}
+			// The first seed that is known to need it; each seed takes most of a second.
+			first := max(1, map[guard]uint64{guardMinEpoch: 5, guardVerify: 3, guardLanding: 45, guardSweep: 35}[g])
 			for seed := first; seed < first+200; seed++ {
 				if err := runMoves(seed, &moveSim{did: map[moveEvent]int{}, without: g}); err != nil {
 					if t.Logf("seed %d: %v", seed, err); !strings.Contains(err.Error(), "invariant") {
