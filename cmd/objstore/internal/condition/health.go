@@ -235,7 +235,7 @@ func (a *advisor) unreadableFaults() []finding {
 		return nil
 	}
 	return []finding{critical(admin.KindUnreadable, "objects", a.unreadableText(),
-		step{Text: "Do not replace, remove or wipe what is down. List the objects, with the drives that would save them", Command: "objstore admin lost"})}
+		step{Text: "Do not replace, remove or wipe a drive that can return. List the objects, with the drives that would save them", Command: "objstore admin lost"})}
 }
 
 func (a *advisor) lostFaults() []finding {
@@ -243,7 +243,7 @@ func (a *advisor) lostFaults() []finding {
 		return nil
 	}
 	return []finding{critical(admin.KindLost, "objects", count(a.info.Repair.Lost, "shard")+" cannot be rebuilt, so some objects are unreadable",
-		step{Text: "Do not replace or wipe any drive yet. List the objects", Command: "objstore admin lost"},
+		step{Text: "Do not replace or wipe any drive that can return. List the objects", Command: "objstore admin lost"},
 		step{Text: "Then inspect each", Command: "objstore admin object BUCKET/KEY"})}
 }
 

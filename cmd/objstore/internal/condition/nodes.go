@@ -86,7 +86,8 @@ func (a *advisor) nodeFaults() []finding {
 		names := a.names(excluded)
 		f := degraded(admin.KindNodeDown, enumerate("node", names), describe("node", names, "lost, and can never rejoin"))
 		if !a.awaitsReport() {
-			f.Steps = append(a.replaceNodeStep(excluded, "Replace node %s"), a.rebuildSteps(DrivesOf(a.v, excluded...))...)
+			f.Steps = append(a.replaceNodeStep(excluded, "Replace node %s"),
+				offer("Or rebuild on the other nodes", a.DrainCommand(DrivesOf(a.v, excluded...)))...)
 		}
 		faults = append(faults, f)
 	}
