@@ -307,13 +307,17 @@ func TestARelayConnectsOnlyToAnotherMemberThatItReachesDirectly(t *testing.T) {
 	mesh := newMesh(t, 4)
 	mesh[3].cables[4].fault.Store(refusing)
 	eventually(t, "node 3 needs a relay itself", func() bool { return mesh[3].paths.Path(4).State == wire.PathRelayed })
-	for target, want := range map[ident.Node]bool{0: false, 1: false, 2: true, 3: false, 4: false, 99: false} {
+	ask := func(target ident.Node) error {
 		c, err := mesh[1].paths.DialRelay(t.Context(), 3, target, patience)
 		if err == nil {
 			_ = c.Close()
 		}
-		if want && err != nil || !want && !oerr.Is(err, oerr.Unavailable) {
-			t.Errorf("node %d: %v", target, err)
+		return err
+	}
+	eventually(t, "node 3 relays to node 2", func() bool { return ask(2) == nil })
+	for _, target := range []ident.Node{0, 1, 3, 4, 99} {
+		if err := ask(target); !oerr.Is(err, oerr.Unavailable) {
+			t.Errorf("node %d: got %v, expected Unavailable", target, err)
 		}
 	}
 }

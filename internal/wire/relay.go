@@ -78,7 +78,7 @@ func (ps *Paths) dialRelay(ctx context.Context, via, target ident.Node, timeout 
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout+DefaultTLSTimeout)
 	defer cancel()
-	conn, err := DialTLS(ctx, addr, ps.cfg.TLS(via, ALPNRelay), ALPNRelay, timeout, DefaultTLSTimeout)
+	conn, err := DialTLS(ctx, addr, ps.cfg.TLS(via, ALPNRelay), ALPNRelay, timeout, max(timeout, DefaultTLSTimeout))
 	if err != nil {
 		return nil, fmt.Errorf("through node %d: %w", via, err)
 	}
