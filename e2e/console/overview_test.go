@@ -188,7 +188,7 @@ func (o overviewTest) noQuorum() {
 	o.kill("n3")
 	o.kill("n4")
 	o.b.Await("#health h2", "Critical")
-	o.b.Await("#problems .bad h4", "no quorum")
+	o.b.Await("#problems .bad h4", "No quorum")
 	o.b.Await("#tile-up", "1 of 4")
 	if status := o.b.Open(o.page("users")); status != http.StatusServiceUnavailable {
 		o.t.Errorf("without a quorum, the list of users has status %d: %s", status, o.b.Text("main"))
