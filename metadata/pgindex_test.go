@@ -322,12 +322,12 @@ func TestFindingTheBlobsOfAPGReadsAtMostTwiceAsManyRows(t *testing.T) {
 	}
 }
 
-// BenchmarkFindOnePG finds the blobs of one of 1,024 PGs among a million, or 50,000 with -short.
+// BenchmarkFindOnePG finds the blobs of one of 1,024 PGs among a million, or 10,000 with -short.
 func BenchmarkFindOnePG(b *testing.B) {
 	const pgs = 1024
 	blobs := 1_000_000
 	if testing.Short() {
-		blobs = 50_000
+		blobs = 10_000
 	}
 	r := storeWithBlobs(b, blobs, pgs)
 	for _, way := range []struct {

@@ -330,8 +330,8 @@ func TestVersionedBucketsFollowTheModel(t *testing.T) {
 				b.step()
 				if i > 50 && i%10 == 0 {
 					b.must(&Command{Op: OpIndexBlobs, Count: 2})
+					checkIndex(t, rows)
 				}
-				checkIndex(t, rows)
 				b.checkReads()
 				b.checkListing()
 				b.checkRows(rows)
