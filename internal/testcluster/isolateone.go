@@ -53,8 +53,10 @@ func Isolate(tb testing.TB) bool {
 	// The prefix keeps go test from taking the lines for results of this process.
 	quoted := "| " + strings.ReplaceAll(strings.TrimSpace(string(out)), "\n", "\n| ")
 	switch {
+	case cmd.ProcessState == nil:
+		tb.Fatalf("create a network namespace (run as root, or allow user namespaces): %v", err)
 	case err != nil:
-		tb.Fatalf("in a new network namespace, which needs root or user namespaces: %v\n%s", err, quoted)
+		tb.Fatalf("the test's process failed: %v\n%s", err, quoted)
 	case benchmark:
 		fmt.Printf("%s", out)
 		tb.SkipNow()
