@@ -32,6 +32,6 @@ func (g *Gossip) PingTCP(ctx context.Context, _ ident.Node, addr string) error {
 	if err != nil {
 		return err
 	}
-	defer c.Close()
+	defer func() { _ = c.Close() }()
 	return memberlist.AddLabelHeaderToStream(c, "objstore/"+g.cfg.Cluster.String())
 }

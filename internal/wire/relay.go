@@ -124,7 +124,7 @@ func (ps *Paths) serveRelay(ctx context.Context, c net.Conn, caller Peer) {
 	if near == nil || c.SetDeadline(time.Now().Add(DefaultHandshakeTimeout+ps.cfg.DialTimeout)) != nil {
 		return
 	}
-	defer near.Close() // before the server's TLS alert, which would end up in the stream
+	defer func() { _ = near.Close() }() // before the server's TLS alert, which would end up in the stream
 	var far *net.TCPConn
 	target, err := readRelayRequest(c)
 	if err == nil {
@@ -138,7 +138,7 @@ func (ps *Paths) serveRelay(ctx context.Context, c net.Conn, caller Peer) {
 		_, _ = c.Write(appendRelayReply(nil, err)) // the caller fails either way
 		return
 	}
-	defer far.Close()
+	defer func() { _ = far.Close() }()
 	defer context.AfterFunc(ctx, func() { _ = far.Close() })()
 	if _, err := c.Write(appendRelayReply(nil, nil)); err != nil || c.SetDeadline(time.Time{}) != nil {
 		return

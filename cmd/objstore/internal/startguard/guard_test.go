@@ -50,18 +50,18 @@ func TestAClaimEndsTheOpenConnectionsOfTheEarlierProcess(t *testing.T) {
 
 	t.Log("a peer remembers the claim, and the earlier folders cannot start beside their successor")
 	n1.stop()
-	n1 = n1.site.start().joined()
+	n1 = n1.start().joined()
 	if n3.ping(1) == nil {
 		t.Error("the restarted peer accepts the earlier process")
 	}
 	n3.stop()
-	n3 = n3.site.start()
+	n3 = n3.start()
 	n3.wantEnd(TwinError{Name: "n3", Address: twin.addr})
 	n3.stop()
 
 	t.Log("they can take the node back when the successor has stopped")
 	twin.stop()
-	back := n3.site.start().joined(n1, n2)
+	back := n3.start().joined(n1, n2)
 	eventually(t, "an inventory", func() bool { return back.inventories.Load() > 0 })
 }
 
@@ -69,7 +69,7 @@ func TestAClaimWaitsForAPeer(t *testing.T) {
 	for name, fault := range map[string]func(*process) (mend func() *process){
 		"that is down": func(p *process) func() *process {
 			p.stop()
-			return func() *process { return p.site.start() }
+			return func() *process { return p.start() }
 		},
 		"that cannot store it": func(p *process) func() *process {
 			p.full.Store(true)
@@ -86,7 +86,7 @@ func TestAClaimWaitsForAPeer(t *testing.T) {
 				t.Fatal("it acts as the node")
 			}
 			moved.stop()
-			if moved = moved.site.start(); moved.ping(1) == nil {
+			if moved = moved.start(); moved.ping(1) == nil {
 				t.Fatal("a restart has completed the claim")
 			}
 			moved.joined(n1, mend())
@@ -102,7 +102,7 @@ func TestTheOperatorCanVouchForAMove(t *testing.T) {
 	n3.stop()
 	moved := n3.copied().readdressed().start(vouch).joined(n1)
 	eventually(t, "the claim's inventories", func() bool { return moved.inventories.Load() == 2 })
-	moved.joined(n2.site.start())
+	moved.joined(n2.start())
 	eventually(t, "an inventory after the absent peer is back", func() bool { return moved.inventories.Load() == 3 })
 }
 
@@ -124,7 +124,7 @@ func TestFoldersThatWereRestoredInPlaceStart(t *testing.T) {
 	n3.stop()
 	snapshot := n3.copied()
 	for range 2 {
-		n3.site.start().joined(n1, n2).stop()
+		n3.start().joined(n1, n2).stop()
 	}
 	n2.stop()
 	restored := snapshot.start()
