@@ -180,7 +180,7 @@ type iterator struct {
 	p       []byte
 	started bool
 	seek    []byte
-	err     error // of a value that could not be read
+	err     error // of the first move or value that failed
 
 	lower, upper []byte // with the prefix
 	store        *stateStore
@@ -188,16 +188,25 @@ type iterator struct {
 
 func (i *iterator) Next() bool {
 	if i.started {
-		return i.it.Next()
+		return i.moved(i.it.Next())
 	}
 	i.started = true
-	return i.it.First()
+	return i.moved(i.it.First())
+}
+
+// moved keeps the error of a failed move for Close. Pebble forgets it at the next seek, and the
+// caller would take the rows that it skipped for absent.
+func (i *iterator) moved(ok bool) bool {
+	if !ok && i.err == nil {
+		i.err = i.it.Error()
+	}
+	return ok
 }
 
 func (i *iterator) SeekGE(key []byte) bool {
 	i.started = true
 	i.seek = append(append(i.seek[:0], i.p...), key...)
-	return i.it.SeekGE(i.seek)
+	return i.moved(i.it.SeekGE(i.seek))
 }
 
 func (i *iterator) Key() []byte { return i.it.Key()[prefixLen:] }
