@@ -31,5 +31,6 @@ const (
 
 // The features of level 3.
 const (
-	PGIndex = 3 // blobs are found by placement group
+	PGIndex   = 3 // blobs are found by placement group
+	CopyMarks = 3 // a replica remembers that its rows are an unverified copy
 )

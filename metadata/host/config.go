@@ -79,6 +79,9 @@ type Config struct {
 	// RangeHashes reports whether a comparison may cover one range of keys instead of all rows. That needs every member to
 	// know the entry (format.RangeHashes). It must not block; nil: never.
 	RangeHashes func() bool
+	// CopyMarks reports whether the state store may record that its rows are an unverified copy (format.CopyMarks).
+	// Otherwise a restart forgets that. It must not block; nil: never.
+	CopyMarks func() bool
 
 	StateMachines func(ident.Group) StateMachine
 	Sender        Sender
@@ -138,6 +141,9 @@ func (c *Config) setDefaults() {
 	}
 	if c.Full == nil {
 		c.Full = func() uint8 { return 0 }
+	}
+	if c.CopyMarks == nil {
+		c.CopyMarks = func() bool { return false }
 	}
 	if c.RangeHashes == nil {
 		c.RangeHashes = func() bool { return false }

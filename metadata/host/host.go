@@ -87,7 +87,7 @@ func Open(cfg Config) (*Host, error) {
 		return nil, err
 	}
 	h.applier = &applier{state: h.stores.state, metrics: &h.metrics, hash: h.hashes.push}
-	h.receiver = &receiver{fs: h.stores.fs, dir: h.stores.stageDir, state: h.stores.state, now: cfg.Now}
+	h.receiver = &receiver{fs: h.stores.fs, dir: h.stores.stageDir, state: h.stores.state, now: cfg.Now, marks: cfg.CopyMarks}
 	if err := h.stores.fs.check(h.startAll()); err != nil {
 		h.cancel()
 		h.stores.abandon(err)

@@ -38,7 +38,7 @@ func groupEnd(g ident.Group) []byte { return binary.BigEndian.AppendUint32(nil, 
 // hashCursorKey lies between the applied row and the state machine's rows, so it is in no hash and no snapshot.
 func hashCursorKey(g ident.Group) []byte { return append(prefix(g, stateMeta), 1) }
 
-// copyMarkKey exists while the rows are an unverified copy. Releases 0.1 and 0.2 never read it, and delete it with the rows.
+// copyMarkKey exists while the rows are an unverified copy. It needs Config.CopyMarks: release 0.1 would send it on as data.
 func copyMarkKey(g ident.Group) []byte { return append(prefix(g, stateMeta), 2) }
 
 // rolledBackKey exists if a replica was condemned for a rollback. The first release never reads it, and deletes it with the replica.

@@ -185,6 +185,7 @@ type receiver struct {
 	dir   string
 	state *stateStore
 	now   func() int64
+	marks func() bool // Config.CopyMarks
 	mu    struct {
 		sync.Mutex
 		cur   *incoming
@@ -257,8 +258,10 @@ func (r *receiver) stageLocked(cur *incoming, h chunkInfo) (*stagedSnapshot, err
 		if err := r.writeLocked(cur, prefix(cur.group, stateMeta), body[2:2+n]); err != nil {
 			return nil, err
 		}
-		if err := r.writeLocked(cur, copyMarkKey(cur.group), []byte{rowVersion}); err != nil {
-			return nil, err
+		if r.marks() {
+			if err := r.writeLocked(cur, copyMarkKey(cur.group), []byte{rowVersion}); err != nil {
+				return nil, err
+			}
 		}
 		body = body[2+n:]
 	}

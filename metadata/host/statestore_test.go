@@ -3,9 +3,13 @@ package host
 import (
 	"errors"
 	"fmt"
+	"strings"
+	"sync/atomic"
+	"syscall"
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
 	"objstore/internal/ident"
 )
@@ -38,8 +42,10 @@ func emptyStores(t *testing.T, fs vfs.FS) *stores {
 }
 
 // compactedStores returns stores that have the even rows of group 1 in the last level.
-func compactedStores(t *testing.T) *stores {
-	s := emptyStores(t, vfs.NewMem())
+func compactedStores(t *testing.T) *stores { return compactedStoresOn(t, vfs.NewMem()) }
+
+func compactedStoresOn(t *testing.T, fs vfs.FS) *stores {
+	s := emptyStores(t, fs)
 	mustSucceed(t, s.state.put(1, &appliedMeta{entryID: entryID{1, 1}}))
 	w := newTestWriter(t, s)
 	for i := range stateTestRows {
@@ -51,11 +57,11 @@ func compactedStores(t *testing.T) *stores {
 }
 
 // installSnapshot copies group 1 from one store to another.
-func installSnapshot(t *testing.T, from, to *stores, fs vfs.FS) {
+func installSnapshot(t *testing.T, from, to *stores, fs vfs.FS, marks bool) {
 	src, err := newSnapshotSource(from.state, chunkInfo{stream: ident.New(), group: 1, to: 2, from: 1, node: 1, term: 1}, 4<<10)
 	mustSucceed(t, err)
 	defer func() { mustSucceed(t, src.close()) }()
-	r := &receiver{fs: fs, dir: to.stageDir, state: to.state, now: func() int64 { return 0 }}
+	r := &receiver{fs: fs, dir: to.stageDir, state: to.state, now: func() int64 { return 0 }, marks: func() bool { return marks }}
 	var staged *stagedSnapshot
 	for staged == nil {
 		chunk, err := src.next()
@@ -90,13 +96,50 @@ func TestAnInstalledSnapshotHasFiltersAndIsVisibleToQueries(t *testing.T) {
 	fs := vfs.NewMem()
 	to := emptyStores(t, fs)
 	mustSucceed(t, to.state.views.acquire(to.state.db).release())
-	installSnapshot(t, compactedStores(t), to, fs)
+	installSnapshot(t, compactedStores(t), to, fs, true)
 	wantFilteredMisses(t, to)
 	v := to.state.views.acquire(to.state.db)
 	r := newReader(v.snapshot, 1)
 	_, ok, err := r.Get(stateTestKey(0))
 	if err = errors.Join(err, r.release(), v.release()); err != nil || !ok {
 		t.Errorf("query after the install: found %t, error %v", ok, err)
+	}
+}
+
+// Release 0.1 would send the mark on as a data row, so it must not be stored while a rollback is possible.
+func TestACopyMarkIsStoredOnlyIfTheFormatHasIt(t *testing.T) {
+	for _, marks := range []bool{false, true} {
+		fs := vfs.NewMem()
+		to := emptyStores(t, fs)
+		installSnapshot(t, compactedStores(t), to, fs, marks)
+		if mark, err := to.state.copyMark(1); err != nil || (mark != nil) != marks {
+			t.Errorf("marks %t: got %v, %v", marks, mark, err)
+		}
+	}
+}
+
+func TestAFailedMoveIsReportedAlthoughALaterSeekSucceeds(t *testing.T) {
+	for name, move := range map[string]func(Iterator) bool{
+		"Next":   Iterator.Next,
+		"SeekGE": func(it Iterator) bool { return it.SeekGE(stateTestKey(2)) },
+	} {
+		var failing atomic.Bool
+		s := compactedStoresOn(t, errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
+			if op.Kind == errorfs.OpFileReadAt && strings.HasSuffix(op.Path, ".sst") && failing.Load() {
+				return syscall.EMFILE
+			}
+			return nil
+		})))
+		r := newReader(s.state.db, 1)
+		it, err := r.Iter(nil, nil)
+		mustSucceed(t, err)
+		failing.Store(true)
+		first := move(it)
+		failing.Store(false)
+		second := it.SeekGE(stateTestKey(4))
+		if err := it.Close(); first || !second || !errors.Is(err, syscall.EMFILE) {
+			t.Errorf("%s found a row: %t; the later seek: %t; Close: %v", name, first, second, err)
+		}
 	}
 }
 

@@ -62,6 +62,7 @@ type Hosts struct {
 	rooms   sync.Map      // *metadataRoom by ident.Drive
 
 	rangeHashes atomic.Bool // the cluster has reached format.RangeHashes
+	copyMarks   atomic.Bool // the cluster has reached format.CopyMarks
 }
 
 // table is an immutable list of the open hosts, by drive number, in the three forms that callers need.
@@ -140,6 +141,9 @@ func (h *Hosts) open(f folder.Folder, damaged bool, failed func(error)) (*driveH
 		if v.Format >= format.RangeHashes {
 			h.rangeHashes.Store(true)
 		}
+		if v.Format >= format.CopyMarks {
+			h.copyMarks.Store(true)
+		}
 		h.cfg.OnView(v)
 	})
 	limits, cache := h.memoryFor(f.Drive)
@@ -147,6 +151,7 @@ func (h *Hosts) open(f folder.Folder, damaged bool, failed func(error)) (*driveH
 	d.Host, err = host.Open(host.Config{
 		Dir: filepath.Join(f.Dir, folder.MetaDir), Node: h.cfg.Self, TickInterval: tickInterval, HashTicks: hashTicks,
 		RangeHashes:   h.rangeHashes.Load,
+		CopyMarks:     h.copyMarks.Load,
 		ElectionTicks: max(int(s.MetaElectionTimeout/tickInterval), 6),
 		StateMachines: func(g ident.Group) host.StateMachine {
 			if g == 0 {
