@@ -40,8 +40,8 @@ type attempt struct {
 	acked uint32 // bitmap
 	errs  []error
 
-	movable bool // the body is at hand, and may still be written to another placement group
-	stalled bool // the attempt was ended for that
+	movable bool     // the body is at hand, and may still be written to another placement group
+	next    *attempt // not started; the attempt was ended in favour of this one
 
 	deleting []shard.Ref // old copies of moved shards whose deletes were not confirmed
 
@@ -138,6 +138,7 @@ func (a *attempt) digestSingle(s *slab, body *Body) (Sealed, error) {
 // await waits for all shards, or after the grace of those still open for the write quorum (PROTOCOLS D).
 func (a *attempt) await(ctx context.Context) error {
 	var timer *time.Timer
+	var lagging time.Time // when the shards after the first k count as stalled
 	stall := time.Now().Add(a.e.cfg.WriteIdle + a.e.cfg.GraceMax)
 	quorum := a.g.WriteQuorum()
 	for a.open > 0 && a.acks()+a.open >= quorum {
@@ -145,11 +146,14 @@ func (a *attempt) await(ctx context.Context) error {
 		if a.acks() >= quorum {
 			until = a.graceEnd()
 		} else if mayMove {
-			until = a.sent.Add(a.e.cfg.Laggard)
+			if lagging.IsZero() { // drives that are all slow are not stalled
+				lagging = time.Now().Add(max(a.e.cfg.Laggard, time.Since(a.sent)))
+			}
+			until = lagging
 		}
 		wait := time.Until(until)
 		if wait <= 0 && mayMove {
-			if a.movable, a.stalled = false, a.betterPlace(); !a.stalled {
+			if a.movable, a.next = false, a.betterPlace(); a.next == nil {
 				continue
 			}
 		}
@@ -189,17 +193,16 @@ func (a *attempt) await(ctx context.Context) error {
 	return nil
 }
 
-// betterPlace marks the drives that keep the attempt from its quorum as suspect, and reports whether another placement
-// group has a quorum without them. With 2+1, for example, one silent node would otherwise hold a put for WriteIdle.
-func (a *attempt) betterPlace() bool {
-	now, v := time.Now(), a.e.d.Cluster.View()
+// betterPlace marks the drives that keep the attempt from its quorum as suspect, and returns an attempt on a placement
+// group that has a quorum without them, or nil. With 2+1, for example, one silent node would otherwise hold a put for WriteIdle.
+func (a *attempt) betterPlace() *attempt {
+	now := time.Now()
 	for i := range a.targets {
 		if a.acked>>i&1 == 0 && a.errs[i] == nil {
 			a.targets[i].stat.failed(context.DeadlineExceeded, now)
 		}
 	}
-	pg, err := a.e.choosePG(v, a.blob.ID)
-	return err == nil && pg.Profile == a.g.Profile && a.g.N()-a.e.sick(v, pg, now) >= a.g.WriteQuorum()
+	return a.elsewhere()
 }
 
 func (a *attempt) acks() int { return bits.OnesCount32(a.acked) }

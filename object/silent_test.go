@@ -51,6 +51,24 @@ func TestAPutWithNoOtherPlaceWaitsForItsSlowDrive(t *testing.T) {
 	})
 }
 
+func TestAPutStaysOnDrivesThatAreAllSlow(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const shards, spare = 3, 5
+		h := newHarness(t, erasure.Profile{K: 2, M: 1}, spare, defaultTimes)
+		for node := range ident.Node(shards + spare) {
+			h.nodes.Node(node + 1).SetFault(shardtest.Delay(h.e.cfg.Laggard+time.Duration(node)*10*time.Millisecond, shardtest.OpCommit))
+		}
+		h.put("key", randomBody(1, 90<<10))
+		created := 0
+		for node := range ident.Node(shards + spare) {
+			created += int(h.nodes.Node(node + 1).Calls(shardtest.OpCreate))
+		}
+		if created != shards {
+			t.Errorf("%d shards were written, want %d", created, shards)
+		}
+	})
+}
+
 func TestRequestsSucceedWhileTheHintCallsEveryNodeDead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newHarness(t, erasure.Profile{K: 2, M: 2}, 1, defaultTimes)

@@ -63,10 +63,12 @@ func (e *Engine) writeSingle(ctx context.Context, a *attempt, body *Body) (*writ
 	if err == nil {
 		a.movable = true
 		err = a.await(ctx)
-		if err != nil && ctx.Err() == nil && (a.quorumLost() || a.stalled) {
+		if err != nil && ctx.Err() == nil && (a.quorumLost() || a.next != nil) {
 			if a, err = a.again(ctx, s, err); err != nil {
 				return nil, err
 			}
+		} else if a.next != nil {
+			a.next.drop()
 		}
 	}
 	if err != nil {
@@ -76,35 +78,42 @@ func (e *Engine) writeSingle(ctx context.Context, a *attempt, body *Body) (*writ
 	return &written{a, sealed}, nil
 }
 
+// elsewhere returns a new attempt in the memory of a, or nil if its drives would not make a quorum either.
+func (a *attempt) elsewhere() *attempt {
+	a.lease.retain() // for b, as long as a still holds it
+	b, err := a.e.place(a.spec, a.g, a.codec, a.lease, a.slots)
+	if err != nil {
+		a.lease.release()
+		return nil
+	}
+	sick := 0
+	for i := range b.targets {
+		if t := &b.targets[i]; !t.alive || t.stat.isSuspect(time.Now()) || t.stat.isFull(time.Now()) {
+			sick++
+		}
+	}
+	if b.g.N()-sick < b.g.WriteQuorum() {
+		b.drop()
+		return nil
+	}
+	return b
+}
+
 // again writes s to another placement group, under a new blob id and in the memory of the first attempt, which is
 // cleaned up.
 func (a *attempt) again(ctx context.Context, s *slab, cause error) (*attempt, error) {
-	e := a.e
-	if a.sawStale() {
-		if _, err := e.sync(ctx); err != nil {
-			a.refused(cause)
-			return nil, cause
-		}
-	}
-	a.lease.retain() // for b, as long as a still holds it
-	b, err := e.place(a.spec, a.g, a.codec, a.lease, a.slots)
-	if err != nil {
-		a.lease.release()
-	}
-	sick := 0
-	if err == nil {
-		for i := range b.targets {
-			if t := &b.targets[i]; !t.alive || t.stat.isSuspect(time.Now()) || t.stat.isFull(time.Now()) {
-				sick++
+	b := a.next
+	if b == nil {
+		if a.sawStale() {
+			if _, err := a.e.sync(ctx); err != nil {
+				a.refused(cause)
+				return nil, cause
 			}
 		}
-		if b.g.N()-sick < b.g.WriteQuorum() { // the same drives again: it would end the same
-			b.drop()
-			err = cause
-		}
+		b = a.elsewhere()
 	}
 	a.refused(cause)
-	if err != nil {
+	if b == nil {
 		return nil, cause
 	}
 	b.startSingle(ctx, s, s.checksum(b.blob.ID))
