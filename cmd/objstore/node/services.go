@@ -200,7 +200,8 @@ func (p *process) serveClients(ctx context.Context, ports *ports, s *storage, v 
 		p.cfg.Log.Warn("cannot save the node's addresses; commands that use this folder need --endpoint", "error", err)
 	}
 	checker := health.New(ctx, health.Deps{Self: self.ID, StartID: self.StartID, Source: s.group0, Router: s.router, Store: s.shards.Store,
-		Pool: s.transport.RepairPool(), Drives: s.drives.Open, Registered: s.member.Registered, Condition: v.admin.Recent})
+		Pool: s.transport.RepairPool(), Drives: s.drives.Open, Registered: s.member.Registered, Condition: v.admin.Recent,
+		StaleKeys: v.authority.Stale})
 	scaler := scaling.New(scaling.Config{Self: self.ID, Source: s.group0, Observe: v.admin.Observe, Progress: v.repair.MoveProgress,
 		RebuildAfter: p.cfg.Settings.RebuildAfter})
 	return ports.http.Start(httpserver.Deps{Settings: p.cfg.Settings, NodeName: self.Name, MaxFiles: ports.openFiles, Engine: v.engine,

@@ -44,6 +44,7 @@ type Deps struct {
 	Pool       *shard.Pool
 	Drives     func() []folder.Folder // the open drives
 	Registered func() bool
+	StaleKeys  func() error                                            // fails while the node refuses S3 requests because it cannot reach group 0
 	Condition  func(context.Context, *cluster.View) *condition.Cluster // may be a few seconds old
 }
 
@@ -147,8 +148,8 @@ func (c *Checker) probe(ctx context.Context) error {
 	if err := c.probeShard(ctx, v); err != nil {
 		return because("a shard could not be written", err)
 	}
-	if _, err := c.deps.Source.Sync(ctx); err != nil {
-		return because("the cluster's configuration did not answer", err)
+	if err := c.deps.StaleKeys(); err != nil {
+		return because("this node has not confirmed its access keys in time", err)
 	}
 	return because("most metadata groups did not answer", c.askGroups(ctx, v, (len(v.Groups)-1)/2+1))
 }

@@ -97,6 +97,7 @@ type fourNodes struct {
 	cluster.Source
 	driveState string
 	silent     []ident.Group
+	staleKeys  error
 }
 
 func (f fourNodes) View() *cluster.View {
@@ -135,10 +136,11 @@ func TestANodeStaysReadyWhileItServesWhatTheOthersDo(t *testing.T) {
 		"every drive has failed": {fourNodes{driveState: "failed"}, [3]bool{true, false, false}},
 		"one group is silent":    {fourNodes{driveState: "active", silent: []ident.Group{3}}, [3]bool{true, false, false}},
 		"most groups are silent": {fourNodes{driveState: "active", silent: []ident.Group{1, 2}}, [3]bool{}},
-		"group 0 is silent":      {fourNodes{driveState: "active", silent: []ident.Group{0}}, [3]bool{}},
+		"group 0 is silent":      {fourNodes{driveState: "active", silent: []ident.Group{0}}, [3]bool{true, false, false}},
+		"the keys are too old":   {fourNodes{driveState: "active", silent: []ident.Group{0}, staleKeys: errors.New("old")}, [3]bool{}},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			c := New(t.Context(), Deps{Source: tc.fourNodes, Router: tc.fourNodes, Condition: tc.condition,
+			c := New(t.Context(), Deps{Source: tc.fourNodes, Router: tc.fourNodes, Condition: tc.condition, StaleKeys: func() error { return tc.staleKeys },
 				Registered: func() bool { return true }, Drives: func() []folder.Folder { return nil }})
 			for range 10 { // the answers must not depend on chance
 				ready, reads, all := c.Ready(t.Context()), c.ClusterReads(t.Context()), c.Cluster(t.Context())
