@@ -61,7 +61,7 @@ func TestAPutStaysOnDrivesThatAreAllSlow(t *testing.T) {
 		h.put("key", randomBody(1, 90<<10))
 		created := 0
 		for node := range ident.Node(shards + spare) {
-			created += int(h.nodes.Node(node + 1).Calls(shardtest.OpCreate))
+			created += h.nodes.Node(node + 1).Calls(shardtest.OpCreate)
 		}
 		if created != shards {
 			t.Errorf("%d shards were written, want %d", created, shards)
