@@ -4,30 +4,25 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"time"
 
 	"objstore/admin"
 	"objstore/cluster"
 	"objstore/cluster/pki"
-	"objstore/cmd/objstore/internal/adminsvc"
 	"objstore/cmd/objstore/internal/backupsvc"
-	"objstore/cmd/objstore/internal/bucketsvc"
 	"objstore/cmd/objstore/internal/certrenew"
+	"objstore/cmd/objstore/internal/control"
 	"objstore/cmd/objstore/internal/drives"
 	"objstore/cmd/objstore/internal/fabricwatch"
 	"objstore/cmd/objstore/internal/folder"
-	"objstore/cmd/objstore/internal/health"
 	"objstore/cmd/objstore/internal/httpserver"
 	"objstore/cmd/objstore/internal/lossreport"
-	"objstore/cmd/objstore/internal/lost"
 	"objstore/cmd/objstore/internal/membership"
 	"objstore/cmd/objstore/internal/nodereport"
-	"objstore/cmd/objstore/internal/rebalance"
 	"objstore/cmd/objstore/internal/replicas"
 	"objstore/cmd/objstore/internal/s3rdma"
-	"objstore/cmd/objstore/internal/scaling"
 	"objstore/cmd/objstore/internal/traffic"
 	"objstore/cmd/objstore/internal/transport"
-	"objstore/cmd/objstore/internal/upgrade"
 	"objstore/internal/fabric"
 	"objstore/internal/iam"
 	"objstore/internal/ident"
@@ -42,16 +37,13 @@ type services struct {
 	repair     *repair.Worker
 	cursors    *repair.FileCursors
 	controller *cluster.Controller
-	rebalancer *rebalance.Controller
 	mirror     *replicas.Mirror
 	tasks      *drives.Tasks
 	fabric     *fabricwatch.Watcher
 	s3rdma     *s3rdma.Service
-	admin      *adminsvc.Service
-	unreadable *lost.Finder
+	control    *control.Service
 	traffic    *traffic.Service
 	reports    *nodereport.Service
-	upgrade    *upgrade.Service
 	backup     *backupsvc.Service
 	renewer    *certrenew.Renewer
 	authority  *iam.Authority
@@ -59,16 +51,20 @@ type services struct {
 
 // adminAPI implements admin.Node.
 type adminAPI struct {
-	*adminsvc.Service
+	*control.Service
 	speedTester
 	fabricChecker
-	admin.LostLister
-	admin.Scaler
 	admin.BackupWriter
 	admin.Recoverer
 	admin.TrafficReporter
 	admin.NodeReporter
 }
+
+// The admin API looks for these at run time.
+var _ interface {
+	admin.LostLister
+	admin.Scaler
+} = adminAPI{}
 
 type speedTester interface {
 	Speed(context.Context, admin.SpeedRequest) (admin.SpeedResult, error)
@@ -98,26 +94,24 @@ func (p *process) newServices(ports *ports, s *storage) (*services, error) {
 	p.onClose(v.fabric.Close)
 	v.s3rdma = s3rdma.New(s3rdma.Deps{Self: self.ID, StartID: self.StartID, Settings: cfg.Settings, View: s.group0.View,
 		Caller: caller, Handle: handle, Store: s.shards.Store, Buffers: ports.rdma.Memory(), Metrics: ports.metrics, Log: ports.rdmaLog.Tee(cfg.Log),
-		Addresses: func(ctx context.Context, id ident.Node) ([]string, error) { return adminsvc.Addresses(ctx, caller, id) }})
+		Addresses: func(ctx context.Context, id ident.Node) ([]string, error) { return control.Addresses(ctx, caller, id) }})
 	p.onClose(v.s3rdma.Close)
-	v.unreadable = lost.NewFinder(s.router, s.group0, s.transport.Dialer())
-	v.admin = adminsvc.New(adminsvc.Deps{Self: self.ID, Version: cfg.Version, TokenTTL: cfg.Settings.TokenTTL, Source: s.group0, Caller: caller,
-		Router: s.router, Members: s.member, Replicas: s.hosts, Drives: s.drives, Tasks: v.tasks, Repair: v.repair,
-		Scheme: ports.http.Scheme(), Links: s.transport.Links, Twins: s.guard.Twins, S3Failing: ports.metrics.S3Failing, Unreadable: v.unreadable.Count,
-		RebuildAfter: cfg.Settings.RebuildAfter, RDMA: ports.rdma.Info, S3RDMA: v.s3rdma.Info, Metrics: ports.registry, Log: cfg.Log})
+	v.authority = iam.New(iam.Config{Source: s.group0, SealKey: s.id.Credentials.SealKey, MaxAge: cfg.Settings.AuthMaxAge})
+	v.control = control.New(control.Deps{Self: self.ID, StartID: self.StartID, Version: cfg.Version, Scheme: ports.http.Scheme(),
+		TokenTTL: cfg.Settings.TokenTTL, RebuildAfter: cfg.Settings.RebuildAfter, Source: s.group0, Caller: caller, Router: s.router,
+		Members: s.member, Replicas: s.hosts, Drives: s.drives, Tasks: v.tasks, Store: s.shards.Store, Dialer: s.transport.Dialer(),
+		Pool: s.transport.RepairPool(), Engine: v.engine, Repair: v.repair, Progress: v.repair.MoveProgress,
+		StaleKeys: v.authority.Stale, UserName: v.authority.UserName, RDMA: ports.rdma.Info, S3RDMA: v.s3rdma.Info,
+		Links: s.transport.Links, Twins: s.guard.Twins, S3Failing: ports.metrics.S3Failing, Metrics: ports.registry, Log: cfg.Log})
 	v.reports = nodereport.New(nodereport.Deps{Self: self.ID, Version: cfg.Version, Settings: cfg.Settings, View: s.group0.View, Caller: caller,
 		Metrics: ports.registry, RDMA: ports.rdma.Info, S3RDMA: v.s3rdma.Info, RDMALog: &ports.rdmaLog})
 	v.traffic = traffic.New(traffic.Config{Self: self.ID, View: s.group0.View, Alive: s.liveness().Alive, Caller: caller, Meter: ports.metrics.Meter(),
 		ClientRDMA: v.s3rdma.ClientBytes, MovedBytes: v.repair.Metrics.MovedBytes.Load})
-	v.rebalancer = rebalance.NewController(rebalance.Config{Source: s.group0, Survey: v.admin.Survey, Leading: s.hosts.LeadsConfig,
-		After: cfg.Settings.RebuildAfter, Log: cfg.Log})
-	v.upgrade = upgrade.New(upgrade.Config{Version: cfg.Version, Source: s.group0, Caller: caller, RaiseFolders: s.drives.RaiseFormat, FolderFormat: s.drives.Format})
 	v.backup = backupsvc.New(backupsvc.Config{Source: s.group0, Caller: caller, Credentials: s.id.Credentials, Export: s.hosts.Export})
 	v.renewer = certrenew.New(certrenew.Config{Credentials: s.id.Credentials, View: s.group0.View, Log: cfg.Log,
 		Save: func(ctx context.Context, file json.RawMessage) error {
 			return s.drives.Share(ctx, pki.CredentialsFile, file)
 		}})
-	v.authority = iam.New(iam.Config{Source: s.group0, SealKey: s.id.Credentials.SealKey, MaxAge: cfg.Settings.AuthMaxAge})
 	ports.registry.MustRegister(v.renewer.Collectors()...)
 	ports.registry.MustRegister(transport.LinkCollector(s.transport.Links))
 
@@ -132,16 +126,15 @@ func (p *process) newServices(ports *ports, s *storage) (*services, error) {
 	s.member.Serve(handle)
 	s.guard.Attach(s.guardDeps(v), handle)
 	v.mirror.Serve(handle)
-	v.admin.Serve(handle)
+	v.control.Serve(handle)
 	v.reports.Serve(handle)
 	v.traffic.Serve(handle)
-	v.upgrade.Serve(handle)
 	v.backup.Serve(handle)
-	membership.NewAdmitter(s.member, s.group0, v.admin.CanReplace).Serve(handle)
+	membership.NewAdmitter(s.member, s.group0, v.control.CanReplace).Serve(handle)
 
 	return v, admin.Sources{Node: self.Name, Version: cfg.Version, Drives: s.drives.Stats, Groups: s.hosts.GroupStats, Hosts: s.hosts.HostStats,
-		Cluster: v.admin.ClusterStats, Repair: v.admin.RepairStats, Memory: s.transport.PoolStats, RDMA: ports.rdma.Info, S3RDMA: v.s3rdma.Stats,
-		Fabric: v.fabric.Stats, Health: v.admin.HealthStats}.Register(ports.registry)
+		Cluster: v.control.ClusterStats, Repair: v.control.RepairStats, Memory: s.transport.PoolStats, RDMA: ports.rdma.Info, S3RDMA: v.s3rdma.Stats,
+		Fabric: v.fabric.Stats, Health: v.control.HealthStats}.Register(ports.registry)
 }
 
 // startServices serves the other nodes, starts the background tasks, and then serves clients.
@@ -173,8 +166,8 @@ func (p *process) startServices(ctx context.Context, ports *ports, s *storage) e
 	p.background(ctx, func(ctx context.Context) { s.transport.WatchPorts(ctx, gossip) })
 	p.essential(ctx, func(ctx context.Context) error { return s.member.Run(ctx, s.group0, s.drives, p.cfg.Forsake) })
 	p.essential(ctx, v.controller.Run)
-	p.background(ctx, s.keeper.Run, v.mirror.Run, v.tasks.Run, v.repair.Run, v.cursors.Run, v.admin.Run, v.fabric.Run, v.renewer.Run, v.rebalancer.Run, v.authority.Run,
-		v.traffic.Run, func(ctx context.Context) { s.hosts.Balance(ctx, s.group0, s.liveness().Alive) })
+	p.background(ctx, s.keeper.Run, v.mirror.Run, v.tasks.Run, v.repair.Run, v.cursors.Run, v.control.Run, v.fabric.Run, v.renewer.Run, v.authority.Run,
+		control.NewRebalancer(v.control, time.Now).Run, v.traffic.Run, func(ctx context.Context) { s.hosts.Balance(ctx, s.group0, s.liveness().Alive) })
 	if err := p.serveClients(ctx, ports, s, v); err != nil {
 		return err
 	}
@@ -199,15 +192,9 @@ func (p *process) serveClients(ctx context.Context, ports *ports, s *storage, v 
 	if err := s.drives.Share(ctx, folder.EndpointsFile, folder.Endpoints{S3: scheme + self.S3, Admin: scheme + self.Admin}); err != nil {
 		p.cfg.Log.Warn("cannot save the node's addresses; commands that use this folder need --endpoint", "error", err)
 	}
-	checker := health.New(ctx, health.Deps{Self: self.ID, StartID: self.StartID, Source: s.group0, Router: s.router, Store: s.shards.Store,
-		Pool: s.transport.RepairPool(), Drives: s.drives.Open, Registered: s.member.Registered, Condition: v.admin.Recent,
-		StaleKeys: v.authority.Stale})
-	scaler := scaling.New(scaling.Config{Self: self.ID, Source: s.group0, Observe: v.admin.Observe, Progress: v.repair.MoveProgress,
-		RebuildAfter: p.cfg.Settings.RebuildAfter})
 	return ports.http.Start(httpserver.Deps{Settings: p.cfg.Settings, NodeName: self.Name, MaxFiles: ports.openFiles, Engine: v.engine,
 		Authority: v.authority, Audit: ports.audit.Record,
-		Buckets: &bucketsvc.Service{Source: s.group0, Router: s.router, Engine: v.engine, UserName: v.authority.UserName},
-		Health:  checker, Admin: adminAPI{v.admin, s.transport, v.fabric, lost.NewLister(v.unreadable, v.admin.Outage), scaler, v.backup,
-			lossreport.New(s.router, s.group0, s.transport.Dialer()), v.traffic, v.reports}, Upgrader: v.upgrade, RDMA: overRDMA,
+		Buckets: v.control, Upgrader: v.control, Health: control.NewProbes(ctx, v.control), RDMA: overRDMA,
+		Admin:   adminAPI{v.control, s.transport, v.fabric, v.backup, lossreport.New(s.router, s.group0, s.transport.Dialer()), v.traffic, v.reports},
 		Metrics: ports.metrics, Registry: ports.registry, Fatal: p.fatal})
 }

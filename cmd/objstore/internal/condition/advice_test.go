@@ -1,7 +1,6 @@
 package condition_test
 
 import (
-	"context"
 	"flag"
 	"fmt"
 	"math/rand/v2"
@@ -10,15 +9,12 @@ import (
 	"strconv"
 	"strings"
 	"testing"
-	"time"
 
 	"objstore/admin"
 	"objstore/cluster"
 	"objstore/cmd/objstore/internal/condition"
-	"objstore/cmd/objstore/internal/scaling"
 	"objstore/internal/format"
 	"objstore/internal/ident"
-	"objstore/repair"
 )
 
 var (
@@ -114,11 +110,6 @@ func (s *sim) dropVoters(r *rand.Rand) {
 	}
 }
 
-func (s *sim) scaler(self ident.Node) *scaling.Service {
-	return scaling.New(scaling.Config{Self: self, Source: s, Observe: s.Observe, RebuildAfter: time.Hour,
-		Progress: func(context.Context) (repair.MoveProgress, error) { return repair.MoveProgress{}, nil }})
-}
-
 // run passes a command to its handler, and returns the command's name.
 func (s *sim) run(command string) (name string, err error) {
 	ctx, self := s.t.Context(), ident.Node(1)
@@ -135,11 +126,11 @@ func (s *sim) run(command string) (name string, err error) {
 		}
 	}
 	change := func(op string, sel admin.Selection) {
-		_, err = s.scaler(self).ChangeLayout(ctx, admin.LayoutRequest{Op: op, Selection: sel})
+		_, err = s.node(self).ChangeLayout(ctx, admin.LayoutRequest{Op: op, Selection: sel})
 	}
 	switch name {
 	case "cluster token --replace":
-		_, err = s.Token(ctx, 0, args[0])
+		_, err = s.node(self).Token(ctx, 0, args[0])
 	case "admin node drain", "admin node remove", "admin node activate":
 		change(words[2], admin.Selection{Nodes: args})
 	case "admin drive drain", "admin drive remove":
@@ -149,9 +140,9 @@ func (s *sim) run(command string) (name string, err error) {
 	case "admin rebalance resume":
 		change(admin.LayoutResume, admin.Selection{})
 	case "admin rebalance status":
-		_, err = s.scaler(self).Rebalance(ctx)
+		_, err = s.node(self).Rebalance(ctx)
 	case "admin drive fence":
-		_, err = s.Drive(ctx, admin.DriveRequest{Op: admin.DriveFence, Drive: drives[0]})
+		_, err = s.node(self).Drive(ctx, admin.DriveRequest{Op: admin.DriveFence, Drive: drives[0]})
 	case "admin drive replace", "admin drive lift", "admin drive status":
 		err = s.driveTask(words[2], ident.Drive(drives[0]))
 	case "recover --help", "admin lost", "admin object BUCKET/KEY": // they only read
@@ -177,7 +168,7 @@ func (s *sim) driveTask(op string, id ident.Drive) error {
 	case op == "replace" && !fenced && len(own) > 0 && !own[0].Unreadable && own[0].MetadataFault == "":
 		return fmt.Errorf("drive %d is working", id)
 	case op == "replace":
-		return s.CanReplaceDrive(s.t.Context(), v, id)
+		return s.node(1).CanReplaceDrive(s.t.Context(), v, id)
 	}
 	return nil
 }

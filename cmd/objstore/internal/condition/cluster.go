@@ -3,11 +3,11 @@ package condition
 import (
 	"cmp"
 	"maps"
+	"math/bits"
 	"slices"
 
 	"objstore/admin"
 	"objstore/cluster"
-	"objstore/cmd/objstore/internal/rebalance"
 	"objstore/internal/ident"
 	"objstore/internal/placement"
 	"objstore/metadata/host"
@@ -142,8 +142,8 @@ func (c *Cluster) Without(drives []ident.Drive) *Cluster {
 
 // Survey returns the drives that the planner may count on: those that accept shards, or would if
 // they had room.
-func (c *Cluster) Survey() rebalance.Survey {
-	survey := rebalance.Survey{}
+func (c *Cluster) Survey() Survey {
+	survey := Survey{}
 	for id, d := range c.drives {
 		switch s := c.states[id]; {
 		case s.Writable:
@@ -164,14 +164,21 @@ func (c *Cluster) has(p *cluster.PG, slot int, good func(Drive) bool) bool {
 	return !slices.ContainsFunc(p.Holders(uint8(slot)), func(id ident.Drive) bool { return !good(c.states[id]) })
 }
 
-func (c *Cluster) lacking(p *cluster.PG, good func(Drive) bool) (slots int) {
+func (c *Cluster) lackingSlots(p *cluster.PG, good func(Drive) bool) (mask uint32) {
 	for slot := range p.Drives {
 		if !c.has(p, slot, good) {
-			slots++
+			mask |= 1 << slot
 		}
 	}
-	return slots
+	return mask
 }
+
+func (c *Cluster) lacking(p *cluster.PG, good func(Drive) bool) int {
+	return bits.OnesCount32(c.lackingSlots(p, good))
+}
+
+// LackingSlots returns the slots that Lacking counts, as a mask.
+func (c *Cluster) LackingSlots(p *cluster.PG) uint32 { return c.lackingSlots(p, complete) }
 
 // Lacking counts the slots of which some shards may be unavailable without having a repair row.
 // With more than the profile's parity, some objects may be unreadable.

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"objstore/admin"
-	"objstore/cmd/objstore/internal/rebalance"
 	"objstore/internal/ident"
 )
 
@@ -16,7 +15,7 @@ import (
 type advisor struct {
 	*Cluster
 	info  *admin.Info
-	holds []rebalance.Hold
+	holds []Hold
 	due   map[ident.Drive]time.Time // when each drive that is down goes out
 }
 

@@ -41,6 +41,11 @@ func (s *sim) stop(drive uint32, reason string) {
 	s.reports[ident.Node(drive)] = func(r *condition.Report) { r.Groups = []admin.GroupInfo{{ID: 1, Drive: drive, Stopped: reason}} }
 }
 
+// damageBesides queues the repair of a blob that lacks two shards, neither of which is on the drive.
+func (s *sim) damageBesides(drive ident.Drive) {
+	s.damage(slices.DeleteFunc([]int{0, 1, 2}, func(slot int) bool { return s.View().PGs[0].Drives[slot] == drive })[:2]...)
+}
+
 func (s *sim) cut(from ident.Node, links ...condition.Link) {
 	s.reports[from] = func(r *condition.Report) { r.Broken = links }
 }
@@ -121,8 +126,10 @@ var statusCases = []struct {
 
 	{func(s *sim) { s.damage(0) }, "DEGRADED: repair is pending for 1 shard", []string{"Next: Wait"}},
 	{func(s *sim) { s.kill(4); s.damage(0, 1, 2) }, "CRITICAL: node n4 is down; 1 shard cannot be rebuilt, so some objects are unreadable", []string{"Do not replace", "objstore admin lost\n"}},
-	{func(s *sim) { s.kill(4); s.unreadable = &admin.UnreadableObjects{Objects: 4, Drives: []uint32{4}} },
-		"CRITICAL: node n4 is down; at least 4 objects cannot be read without drive 4", []string{"objstore admin lost\n", "!--replace"}},
+	{func(s *sim) { s.kill(4); s.damageBesides(4) },
+		"CRITICAL: node n4 is down; 1 object cannot be read without drive 4; repair is pending for 1 shard", []string{"objstore admin lost\n", "!--replace"}},
+	{func(s *sim) { s.kill(4); s.damageBesides(4); s.mute = 2 }, "CRITICAL: node n4 is down; at least 1 object cannot be read without drive 4; " +
+		"repair is pending for 1 shard; a metadata group did not report its repair count", nil},
 	{func(s *sim) { s.voteOn(1, 2) }, "DEGRADED: fewer than 3 voters in 3 of 3 metadata groups", []string{"Keep all nodes running"}},
 	{func(s *sim) { s.reform(2, 5, 2, 2); s.voteOn(1, 2, 3) }, "DEGRADED: fewer than 5 voters in 3 of 3 metadata groups", nil},
 
@@ -244,9 +251,6 @@ func TestStatusStatesEachProblemOnceWithItsNextStep(t *testing.T) {
 func TestNoDestructiveStepIsAdvisedAtTheCostOfQuorumOrData(t *testing.T) {
 	destructive := regexp.MustCompile(`Stop it|--replace|--forsake|drive (fence|replace)`)
 	failed := func(d *admin.DriveInfo) { d.State, d.Unreadable, d.MetadataFault = "failed", true, "EIO" }
-	others := func(s *sim) []int { // two slots that drive 4 does not have
-		return slices.DeleteFunc([]int{0, 1, 2}, func(slot int) bool { return s.View().PGs[0].Drives[slot] == 4 })[:2]
-	}
 	for name, change := range map[string]func(*sim){
 		"stop with a node down":          func(s *sim) { s.stop(1, rolledBackLog); s.kill(3) },
 		"stop the only node":             func(s *sim) { s.reform(1, 1, 1, 0); s.stop(1, rolledBackLog) },
@@ -255,7 +259,7 @@ func TestNoDestructiveStepIsAdvisedAtTheCostOfQuorumOrData(t *testing.T) {
 		"fence a second drive":           func(s *sim) { s.stop(1, "hash"); s.fill(4) },
 		"replace with lost shards":       func(s *sim) { s.kill(4); s.damage(0, 1, 2) },
 		"replace with unknown repairs":   func(s *sim) { s.kill(4); s.mute = 1 },
-		"replace a source of repairs":    func(s *sim) { s.kill(4); s.damage(others(s)...) },
+		"replace a source of repairs":    func(s *sim) { s.kill(4); s.damageBesides(4) },
 		"replace the only, fenced drive": func(s *sim) { s.reform(1, 1, 1, 0); s.fence(1) },
 		"replace two failed voters":      func(s *sim) { s.drives[1], s.drives[2] = failed, failed },
 		"forsake the only full copy":     func(s *sim) { s.reform(1, 2, 1, 1); s.kill(2); s.drives[1] = refilling(1) },
@@ -311,7 +315,7 @@ func TestAReplacementWithoutAMajorityPointsToTheRecovery(t *testing.T) {
 	s := newSim(t, standard(4))
 	s.voteOn(1, 2, 3)
 	s.kill(2, 3)
-	if _, err := s.Token(t.Context(), 0, "n2"); !oerr.Is(err, oerr.Unavailable) || !strings.Contains(err.Error(), "objstore recover") {
+	if _, err := s.node(1).Token(t.Context(), 0, "n2"); !oerr.Is(err, oerr.Unavailable) || !strings.Contains(err.Error(), "objstore recover") {
 		t.Error(err)
 	}
 }

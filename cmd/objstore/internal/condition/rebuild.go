@@ -7,7 +7,6 @@ import (
 
 	"objstore/admin"
 	"objstore/cluster"
-	"objstore/cmd/objstore/internal/rebalance"
 	"objstore/internal/ident"
 )
 
@@ -38,7 +37,7 @@ func (a *advisor) planRebuilds() {
 	if !leaving && len(a.info.Moves.ByReason) == 0 { // planning reads the whole table
 		return
 	}
-	now := rebalance.Assess(a.v, survey, a.in.RebuildAfter, a.in.Now)
+	now := Assess(a.v, survey, a.in.RebuildAfter, a.in.Now)
 	// A rebuild that is still waiting is planned as if it were due, so that none is promised that has nowhere to go.
 	future := *a.v
 	future.Drives = maps.Clone(a.v.Drives)
@@ -51,16 +50,16 @@ func (a *advisor) planRebuilds() {
 		}
 	}
 	if len(a.due) > 0 {
-		a.holds = rebalance.Assess(&future, survey, a.in.RebuildAfter, a.in.Now).Holds
+		a.holds = Assess(&future, survey, a.in.RebuildAfter, a.in.Now).Holds
 	}
 }
 
 // holdSteps returns the ways to end a hold.
-func (c *Cluster) holdSteps(h rebalance.Hold) (steps []step) {
+func (c *Cluster) holdSteps(h Hold) (steps []step) {
 	switch h.Kind {
-	case rebalance.HoldFormat:
+	case HoldFormat:
 		return []step{say("Finalize the upgrade when every node is running.")}
-	case rebalance.HoldMaintenance:
+	case HoldMaintenance:
 		if c.movable() {
 			steps = offer("To end it", "objstore admin node maintenance "+c.word(c.v.Drives[h.Drives[0]].Node)+" off")
 		}
@@ -69,14 +68,14 @@ func (c *Cluster) holdSteps(h rebalance.Hold) (steps []step) {
 	if h.Fix != "" {
 		steps = []step{{Text: sentence(h.Fix)}}
 	}
-	if h.Rebuild && h.Kind != rebalance.HoldSpace {
+	if h.Rebuild && h.Kind != HoldSpace {
 		steps = append(steps, offer("If what is down is permanently lost, rebuild it on the other drives", c.DrainCommand(h.Drives))...)
 	}
 	return steps
 }
 
 // HoldMessage returns the cause of a hold and its fixes.
-func (c *Cluster) HoldMessage(h rebalance.Hold) string {
+func (c *Cluster) HoldMessage(h Hold) string {
 	if advice := (finding{Steps: c.holdSteps(h)}).Advice(); advice != "" {
 		return h.Cause + ". " + advice
 	}
@@ -134,7 +133,7 @@ func (a *advisor) rebuildFaults() []finding {
 		return nil
 	}
 	f := degraded(admin.KindRebuild, "objects", "the rebuild of "+count(a.info.Moves.Rebuilding, "placement group slot")+" is unfinished")
-	at := slices.IndexFunc(a.holds, func(h rebalance.Hold) bool { return h.Rebuild })
+	at := slices.IndexFunc(a.holds, func(h Hold) bool { return h.Rebuild })
 	switch {
 	case at < 0:
 		f.Steps = offer("Wait for the rebuild. To see its progress", a.progressCommand())

@@ -8,16 +8,15 @@ import (
 	"slices"
 	"strconv"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
 	"objstore/admin"
 	"objstore/cluster"
-	"objstore/cmd/objstore/internal/adminsvc"
 	"objstore/cmd/objstore/internal/condition"
-	"objstore/cmd/objstore/internal/lost"
-	"objstore/cmd/objstore/internal/rebalance"
+	"objstore/cmd/objstore/internal/control"
 	"objstore/erasure"
 	"objstore/internal/format"
 	"objstore/internal/ident"
@@ -25,14 +24,16 @@ import (
 	"objstore/internal/wire"
 	"objstore/metadata"
 	"objstore/metadata/host"
+	"objstore/repair"
 )
 
 const capacity = 1 << 40
 
-// sim is the real cluster map and the real admin service of node n1. It plays the layer below: the
+// sim is the real cluster map and the real control plane of node n1. It plays the layer below: the
 // other nodes' reports, gossip, and the metadata groups' answers.
 type sim struct {
-	*adminsvc.Service
+	control.Router
+	control.Members
 	t       *testing.T
 	state   *cluster.State
 	log     []cluster.Command     // that made state
@@ -43,8 +44,6 @@ type sim struct {
 	rows    []metadata.RepairRow // of group 1, in order
 	mute    ident.Group          // it does not answer, although it has a quorum
 	usage   metadata.Usage       // of each bucket
-
-	unreadable *admin.UnreadableObjects
 }
 
 type layout struct {
@@ -59,9 +58,6 @@ func standard(nodes int) layout {
 func newSim(t *testing.T, l layout) *sim {
 	s := &sim{t: t, state: cluster.NewState(), silent: map[ident.Node]string{}, missing: map[ident.Drive]bool{},
 		drives: map[ident.Drive]func(*admin.DriveInfo){}, reports: map[ident.Node]func(*condition.Report){}}
-	s.Service = adminsvc.New(adminsvc.Deps{Self: 1, Scheme: "http://", TokenTTL: time.Hour, RebuildAfter: time.Hour, Source: s, Caller: s, Router: s,
-		Unreadable: func(context.Context, lost.Outage) *admin.UnreadableObjects { return s.unreadable },
-		Members:    s, Metrics: prometheus.NewRegistry(), Log: slog.New(slog.DiscardHandler)})
 	s.apply(cluster.Command{Op: cluster.OpInit, ClusterID: ident.ID{1}, Format: cluster.FormatVersion, Expect: l.nodes, AccessKey: "root-access",
 		Secret: "root-secret-value", CACert: []byte("cert"), CAKey: []byte("key"), GossipKey: make([]byte, 32)})
 	if l.level > format.Oldest {
@@ -84,6 +80,13 @@ func newSim(t *testing.T, l layout) *sim {
 		s.finishMoves()
 	}
 	return s
+}
+
+// node returns a control plane that has cached nothing.
+func (s *sim) node(self ident.Node) *control.Service {
+	return control.New(control.Deps{Self: self, Scheme: "http://", TokenTTL: time.Hour, RebuildAfter: time.Hour, Source: s, Caller: s,
+		Router: s, Members: s, Metrics: prometheus.NewRegistry(), Log: slog.New(slog.DiscardHandler),
+		Progress: func(context.Context) (repair.MoveProgress, error) { return repair.MoveProgress{}, nil }})
 }
 
 func (s *sim) join(rack string, drives int) {
@@ -155,8 +158,7 @@ func (s *sim) set(name, value string) {
 // startMoves has the real controller make passes, a day apart, so that none of its delays applies.
 func (s *sim) startMoves() {
 	now := time.Now().Add(-100 * time.Hour)
-	controller := rebalance.NewController(rebalance.Config{Source: s, Survey: s.Survey, After: time.Hour, Log: slog.New(slog.DiscardHandler),
-		Now: func() time.Time { return now }})
+	controller := control.NewRebalancer(s.node(1), func() time.Time { return now })
 	for range 4 {
 		if err := controller.Pass(s.t.Context()); err != nil && s.quorum(0) {
 			s.t.Fatal(err)
@@ -269,10 +271,6 @@ func (s *sim) Call(_ context.Context, node ident.Node, _ wire.Method, _ []byte) 
 
 func (s *sim) Send(ident.Node, wire.Method, []byte) bool { return false }
 
-func (s *sim) Query(context.Context, string, *metadata.Query) (*metadata.Answer, error) {
-	return nil, errNoAnswer
-}
-
 func (s *sim) GroupQuery(_ context.Context, g ident.Group, q *metadata.Query) (*metadata.Answer, error) {
 	if !s.quorum(g) || g == s.mute {
 		return nil, errNoAnswer
@@ -283,7 +281,7 @@ func (s *sim) GroupQuery(_ context.Context, g ident.Group, q *metadata.Query) (*
 			a.Buckets = append(a.Buckets, metadata.BucketStatus{Bucket: b.ID, Usage: s.usage})
 		}
 	}
-	if g != 1 || q.Op == metadata.QueryBuckets {
+	if g != 1 || q.Op != metadata.QueryRepair && q.Op != metadata.QueryRepairCount {
 		return a, nil
 	}
 	for _, row := range s.rows {
@@ -294,15 +292,22 @@ func (s *sim) GroupQuery(_ context.Context, g ident.Group, q *metadata.Query) (*
 		}
 	}
 	from, _ := strconv.Atoi(q.After) // "" is the start
+	if q.After == metadata.LostRepairsCursor {
+		from = int(a.Pending)
+	}
 	to := min(len(s.rows), from+q.Max)
-	a.Repairs, a.Truncated, a.Next = s.rows[from:to], to < len(s.rows), strconv.Itoa(to)
+	if a.Repairs, a.Truncated = s.rows[from:to], to < len(s.rows); a.Truncated {
+		a.Next = strconv.Itoa(to)
+	}
 	return a, nil
 }
 
 // damage queues the repair of a blob of placement group 0 that lacks the shards of these slots.
 func (s *sim) damage(slots ...int) {
-	spare := int(s.View().PGs[0].Profile.M) - len(slots)
-	row := metadata.RepairRow{Priority: uint8(max(spare, 0)), Lost: spare < 0}
+	p := s.View().PGs[0].Profile
+	spare := int(p.M) - len(slots)
+	row := metadata.RepairRow{Priority: uint8(max(spare, 0)), Lost: spare < 0, Version: ident.New(), Index: uint8(slices.Min(slots)),
+		Blob: metadata.Blob{K: p.K, M: p.M}}
 	for _, slot := range slots {
 		row.Blob.Missing |= 1 << slot
 	}
@@ -316,12 +321,15 @@ func (s *sim) damage(slots ...int) {
 	slices.SortStableFunc(s.rows, func(a, b metadata.RepairRow) int { return rank(a) - rank(b) })
 }
 
-func (s *sim) info() admin.Info {
+// info stops the clock, so that no time limit of the node depends on the machine's speed.
+func (s *sim) info() (info admin.Info) {
 	s.t.Helper()
-	info, err := s.Info(s.t.Context())
-	if err != nil {
-		s.t.Fatal(err)
-	}
+	synctest.Test(s.t, func(t *testing.T) {
+		var err error
+		if info, err = s.node(1).Info(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+	})
 	return info
 }
 

@@ -13,7 +13,7 @@ import (
 
 	"objstore/admin"
 	"objstore/cluster"
-	"objstore/cmd/objstore/internal/versioninfo"
+	"objstore/cmd/objstore/internal/control"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/metadata"
@@ -161,7 +161,7 @@ func (x *scan) version(ctx context.Context, r *metadata.BlobRef) admin.VersionIn
 	if err != nil || len(a.Versions) != 1 { // a part of an open upload has none
 		return admin.VersionInfo{}
 	}
-	return versioninfo.Of(&a.Versions[0])
+	return control.DescribeVersion(&a.Versions[0])
 }
 
 // matches reports whether the entry is a complete shard of the committed blob.

@@ -1,0 +1,155 @@
+package control
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"objstore/admin"
+	"objstore/cluster"
+	"objstore/internal/format"
+	"objstore/internal/ident"
+	"objstore/internal/oerr"
+	"objstore/metadata"
+	"objstore/object"
+)
+
+// groupTimeout bounds the wait for the metadata groups, so that one that is down does not fail the whole list.
+const groupTimeout = 8 * time.Second
+
+// Buckets returns every bucket, with one query for each metadata group and page.
+func (s *Service) Buckets(ctx context.Context) (admin.BucketList, error) {
+	list := admin.BucketList{Buckets: []admin.Bucket{}}
+	view, err := s.deps.Source.Sync(ctx)
+	if err != nil {
+		return list, err
+	}
+	counted := view.Format >= format.Versioning
+	var statuses map[ident.ID]metadata.BucketStatus
+	if counted {
+		statuses, list.Unanswered = s.surveyBuckets(ctx, view)
+	}
+	for _, b := range view.Buckets {
+		if b.State == cluster.BucketCreating {
+			continue
+		}
+		bucket := s.describeBucket(object.BucketInfo{Name: b.Name, Created: b.Created, Owner: b.Owner})
+		if status, ok := statuses[b.ID]; ok || !counted {
+			bucket.Status = describeStatus(&status, counted)
+		}
+		list.Buckets = append(list.Buckets, bucket)
+	}
+	slices.SortFunc(list.Buckets, func(a, b admin.Bucket) int { return strings.Compare(a.Name, b.Name) })
+	return list, nil
+}
+
+// surveyBuckets asks all groups that have buckets at once.
+func (s *Service) surveyBuckets(ctx context.Context, view *cluster.View) (map[ident.ID]metadata.BucketStatus, []admin.UnansweredGroup) {
+	ctx, cancel := context.WithTimeout(ctx, groupTimeout)
+	defer cancel()
+	used := map[ident.Group]bool{}
+	for _, b := range view.Buckets {
+		for _, span := range b.Spans {
+			used[span.Group] = true
+		}
+	}
+	groups := slices.Sorted(maps.Keys(used))
+	answers, errs := make([][]metadata.BucketStatus, len(groups)), make([]error, len(groups))
+	var queries sync.WaitGroup
+	for i, g := range groups {
+		queries.Go(func() { answers[i], errs[i] = s.readBuckets(ctx, g) })
+	}
+	queries.Wait()
+	statuses := map[ident.ID]metadata.BucketStatus{}
+	var unanswered []admin.UnansweredGroup
+	for i, g := range groups {
+		if errs[i] != nil {
+			unanswered = append(unanswered, admin.UnansweredGroup{Group: uint32(g), Error: oerr.Message(errs[i])})
+		}
+		for _, status := range answers[i] {
+			statuses[status.Bucket] = status
+		}
+	}
+	return statuses, unanswered
+}
+
+func (s *Service) readBuckets(ctx context.Context, g ident.Group) (all []metadata.BucketStatus, err error) {
+	for after := ""; ; {
+		page, err := s.deps.Router.GroupQuery(ctx, g, &metadata.Query{Op: metadata.QueryBuckets, After: after, Max: metadata.MaxListKeys})
+		if err != nil {
+			return nil, err
+		}
+		if all, after = append(all, page.Buckets...), page.Next; !page.Truncated {
+			return all, nil
+		}
+	}
+}
+
+// Bucket returns one bucket.
+func (s *Service) Bucket(ctx context.Context, name string) (admin.Bucket, error) {
+	view, err := s.deps.Source.Sync(ctx)
+	if err != nil {
+		return admin.Bucket{}, err
+	}
+	info, err := s.deps.Engine.HeadBucket(ctx, name)
+	if err != nil {
+		return admin.Bucket{}, err
+	}
+	status, err := s.deps.Engine.BucketStatus(ctx, name)
+	if err != nil {
+		return admin.Bucket{}, err
+	}
+	bucket := s.describeBucket(info)
+	bucket.Status = describeStatus(&status, view.Format >= format.Versioning)
+	return bucket, nil
+}
+
+// SetQuota limits a bucket's size in bytes. Zero removes the limit.
+func (s *Service) SetQuota(ctx context.Context, name string, bytes int64) error {
+	return s.deps.Engine.ConfigureBucket(ctx, name, metadata.SetQuota, metadata.BucketSettings{QuotaBytes: bytes})
+}
+
+func (s *Service) describeBucket(b object.BucketInfo) admin.Bucket {
+	return admin.Bucket{Name: b.Name, Created: time.UnixMilli(b.Created).UTC(), Owner: s.deps.UserName(b.Owner), OwnerID: b.Owner}
+}
+
+func describeStatus(s *metadata.BucketStatus, counted bool) *admin.BucketStatus {
+	u := s.Usage
+	out := &admin.BucketStatus{Versioning: "off", ObjectLock: s.Settings.Lock.Enabled, DefaultRetention: describeRetention(s.Settings.Lock),
+		Lifecycle: s.LifecycleID != ident.ID{}, QuotaBytes: s.Settings.QuotaBytes, Usage: admin.UsageExact,
+		Objects: u.Objects, Versions: u.Versions, DeleteMarkers: u.DeleteMarkers, Bytes: u.Bytes, UploadBytes: u.UploadBytes}
+	switch s.Settings.Versioning {
+	case metadata.VersioningEnabled:
+		out.Versioning = "enabled"
+	case metadata.VersioningSuspended:
+		out.Versioning = "suspended"
+	}
+	switch {
+	case !counted:
+		out.Usage = admin.UsageUnavailable
+	case !u.Complete:
+		out.Usage = admin.UsageCounting
+	}
+	return out
+}
+
+func describeRetention(lock metadata.LockConfig) string {
+	if lock.Mode == metadata.NoRetention {
+		return ""
+	}
+	mode, count, unit := "governance", lock.Days, "day"
+	if lock.Mode == metadata.Compliance {
+		mode = "compliance"
+	}
+	if lock.Years > 0 {
+		count, unit = lock.Years, "year"
+	}
+	if count > 1 {
+		unit += "s"
+	}
+	return fmt.Sprintf("%s, %d %s", mode, count, unit)
+}
