@@ -4,9 +4,9 @@
 // run, one can acknowledge an entry while the other votes for a leader that lacks it, and a committed write is lost.
 //
 // Every process therefore has a Start, which it shows on each connection. A peer remembers the newest start of each node,
-// and talks to no other (Accepts). A restart in place continues its predecessor's claim, because the address or the folder
-// lock shows that the predecessor has ended. Any other start makes a new claim, and stays silent until the other members of
-// its groups have durably accepted it (Missing).
+// and talks to no other (Accepts). A restart continues its predecessor's claim, because the address or the folder lock shows
+// that the predecessor has ended. If one successor has the lock and another the address, the first is always the newer.
+// Any other start makes a new claim, and stays silent until the other members of its groups have durably accepted it (Missing).
 //
 // Invariant: once a start with a new claim takes part in a group, no other voter of that group counts a process
 // of an earlier claim. docs/decisions/0018-one-process-per-node.md has the reasons and the limits.
@@ -25,9 +25,11 @@ type Start struct {
 	// Claim counts the node's moves to another place. Claimant is the start that made the claim, and breaks ties.
 	Claim    uint64   `json:"claim,omitempty"`
 	Claimant ident.ID `json:"claimant,omitzero"`
-	Count    uint64   `json:"count"` // rises with each start
-	ID       ident.ID `json:"id"`    // the process's start ID
-	Address  string   `json:"address"`
+	// Readdressed counts the claim's restarts at a new address.
+	Readdressed uint64   `json:"readdressed,omitempty"`
+	Count       uint64   `json:"count"` // rises with each start
+	ID          ident.ID `json:"id"`    // the process's start ID
+	Address     string   `json:"address"`
 	// Lock identifies a data folder's lock file in one boot of one machine. It is zero if that is unknown.
 	Lock ident.ID `json:"lock,omitzero"`
 }
@@ -43,29 +45,34 @@ func (s Start) Validate() error {
 	return nil
 }
 
-// SameClaim reports whether both starts belong to one claim.
-func (s Start) SameClaim(o Start) bool { return s.Claim == o.Claim && s.Claimant == o.Claimant }
+// SamePlace reports whether only restarts at one address lie between both starts.
+func (s Start) SamePlace(o Start) bool {
+	return s.Claim == o.Claim && s.Claimant == o.Claimant && s.Readdressed == o.Readdressed
+}
 
 // Compare orders starts from old to new. Two starts from copies of one folder can compare as equal.
 func (s Start) Compare(o Start) int {
-	return cmp.Or(cmp.Compare(s.Claim, o.Claim), s.Claimant.Compare(o.Claimant), cmp.Compare(s.Count, o.Count))
+	return cmp.Or(cmp.Compare(s.Claim, o.Claim), s.Claimant.Compare(o.Claimant),
+		cmp.Compare(s.Readdressed, o.Readdressed), cmp.Compare(s.Count, o.Count))
 }
 
 // SameLock reports whether both starts locked the same file, so that they cannot run at once.
 func (s Start) SameLock(o Start) bool { return !s.Lock.IsZero() && s.Lock == o.Lock }
 
-// InPlaceOf reports whether s has the address or the folder lock that o had, so that o must have ended.
-func (s Start) InPlaceOf(o Start) bool { return s.Address == o.Address || s.SameLock(o) }
-
-// Restart returns s as the next start of last's claim. It is only valid if s is InPlaceOf last.
+// Restart returns s as the next start of last's claim. It is only valid if s has last's address or lock. It keeps a higher
+// Count of s.
 func (s Start) Restart(last Start) Start {
-	s.Claim, s.Claimant, s.Count = last.Claim, last.Claimant, last.Count+1
+	s.Claim, s.Claimant, s.Readdressed = last.Claim, last.Claimant, last.Readdressed
+	s.Count = max(s.Count, last.Count+1)
+	if last.Address != "" && last.Address != s.Address {
+		s.Readdressed++
+	}
 	return s
 }
 
 // Takeover returns s with a new claim that supersedes newest.
 func (s Start) Takeover(newest Start) Start {
-	s.Claim, s.Claimant, s.Count = newest.Claim+1, s.ID, newest.Count+1
+	s.Claim, s.Claimant, s.Readdressed, s.Count = newest.Claim+1, s.ID, 0, newest.Count+1
 	return s
 }
 

@@ -24,6 +24,9 @@ func TestAPeerAcceptsOnlyTheNewestStart(t *testing.T) {
 		{"a second restart from the same folders", second, sibling, false},
 		{"a new claim", at("a:1").Restart(second), moved, true},
 		{"any number of restarts at the old place", moved, at("a:1").Restart(at("a:1").Restart(second)), false},
+		{"a restart at a new address", at("a:1").Restart(second), at("c:1").Restart(first), true},
+		{"any number of restarts at the old address", at("c:1").Restart(first), at("a:1").Restart(second), false},
+		{"a new address that missed a claim", moved, at("c:1").Restart(second), false},
 		{"a restart at the new place", moved, at("b:1").Restart(moved), true},
 	} {
 		if got := Accepts(c.known, c.s); got != c.wantTaken {
@@ -35,13 +38,10 @@ func TestAPeerAcceptsOnlyTheNewestStart(t *testing.T) {
 	}
 }
 
-func TestInPlaceNeedsTheAddressOrAKnownLock(t *testing.T) {
-	lock := ident.New()
-	if !(Start{Address: "a:1"}).InPlaceOf(Start{Address: "a:1"}) || !(Start{Address: "a:1", Lock: lock}).InPlaceOf(Start{Address: "b:1", Lock: lock}) {
-		t.Error("the same address or lock is not in place")
-	}
-	if (Start{Address: "a:1"}).InPlaceOf(Start{Address: "b:1"}) {
-		t.Error("two unknown locks count as the same")
+func TestUnknownLocksAreNotTheSame(t *testing.T) {
+	known := Start{Lock: ident.New()}
+	if !known.SameLock(known) || (Start{}).SameLock(Start{}) {
+		t.Error("exactly the known lock must equal itself")
 	}
 }
 

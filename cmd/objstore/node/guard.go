@@ -18,7 +18,7 @@ func newGuard(cfg Config, o *owner) (*startguard.Guard, error) {
 		dirs = append(dirs, f.Dir)
 	}
 	return startguard.New(startguard.Config{Self: o.Node, Credentials: o.Credentials, Dirs: dirs, First: o.First, Member: o.Member,
-		Moved: cfg.Moved || len(cfg.Forsake) > 0, Settle: cfg.Settings.RetryDeadline + commitSlack, Log: cfg.Log})
+		Moved: cfg.Moved || len(cfg.Forsake) > 0, Settle: cfg.Settings.RetryDeadline + commitSlack, Now: time.Now, Log: cfg.Log})
 }
 
 func (s *storage) guardDeps(v *services) startguard.Deps {

@@ -61,7 +61,7 @@ func (g *Guard) handle(ctx context.Context, from wire.Peer, raw []byte) ([]byte,
 	}
 	g.mu.Lock()
 	r := reply{Self: g.mu.self, Active: g.mu.phase != seeking, Known: g.mu.saved.Peers[from.Node], Returned: g.mu.returned[from.Node]}
-	superseded := req.Op == opWatch && !own && !claim.Accepts(r.Known, req.Start)
+	superseded := req.Op == opWatch && !own && !claim.Accepts(r.Known, req.Start) && !req.Start.SameLock(r.Known)
 	if superseded {
 		g.mu.returned[from.Node] = req.Start.ID
 	}
@@ -78,7 +78,7 @@ func (g *Guard) handle(ctx context.Context, from wire.Peer, raw []byte) ([]byte,
 	case req.Op == opSurvey && !own:
 		v := g.deps.View()
 		r.Index, r.Partners, r.Addresses = v.Index, partners(v, from.Node), g.addresses()
-		r.Running = r.Known.Address != "" && !req.Start.InPlaceOf(r.Known) && g.runsAt(ctx, r.Known.Address, from.Node, req.Start.ID)
+		r.Running = r.Known.Address != "" && r.Known.Address != req.Start.Address && g.runsAt(ctx, r.Known.Address, from.Node, req.Start.ID)
 		if r.Running && req.Start.Compare(r.Known) <= 0 {
 			g.noteTwin(from.Node, req.Start, r.Known)
 		}

@@ -51,6 +51,7 @@ type Config struct {
 	Member      string   // HOST:PORT of any member, or empty
 	// Settle is how long a write may take from the acknowledgement of a shard to its commit.
 	Settle time.Duration
+	Now    func() time.Time
 	Log    *slog.Logger
 }
 
@@ -104,7 +105,7 @@ type Guard struct {
 		phase    phase
 		saved    saved
 		unsaved  bool
-		replaced map[ident.Node]bool     // nodes whose earlier start may have connections; true after a new claim
+		replaced map[ident.Node]bool     // nodes whose earlier start may have connections; true if it ran elsewhere
 		callers  map[ident.Node]string   // where each node that surveyed this one listens
 		returned map[ident.Node]ident.ID // a superseded process that called, until the node starts again
 		twins    map[ident.Node]Twin
@@ -119,10 +120,17 @@ func New(cfg Config) (*Guard, error) {
 	g.mu.returned, g.mu.twins = map[ident.Node]ident.ID{}, map[ident.Node]Twin{}
 	g.mu.saved = load(cfg.Dirs)
 	self, last := claim.Start{ID: cfg.Self.StartID, Address: cfg.Self.Internode, Lock: lockID(cfg.Dirs)}, g.mu.saved.Own
-	if cfg.First || self.InPlaceOf(last) {
-		return g, g.become(self.Restart(last), holding)
+	if cfg.First || self.Address == last.Address {
+		return g, g.become(g.restart(self, last), holding)
 	}
 	return g, g.become(self, seeking)
+}
+
+// restart returns self as the successor of last. Its count is at least the time, so that it also follows the starts that
+// the folders lack because they were restored or full.
+func (g *Guard) restart(self, last claim.Start) claim.Start {
+	self.Count = uint64(max(0, g.cfg.Now().UnixMilli()))
+	return self.Restart(last)
 }
 
 // Attach gives the guard the rest of the node, and registers its handler.
@@ -200,7 +208,7 @@ func (g *Guard) accept(node ident.Node, s claim.Start) error {
 		return oerr.Errorf(op, oerr.PermissionDenied, "the process of node %d at %s was superseded by a later start at %s", node, s.Address, known.Address)
 	case s != known:
 		g.mu.saved.Peers[node], g.mu.unsaved = s, true
-		g.mu.replaced[node] = g.mu.replaced[node] || !s.SameClaim(known)
+		g.mu.replaced[node] = g.mu.replaced[node] || !s.SamePlace(known)
 		delete(g.mu.returned, node)
 		retry.Signal(g.changed)
 	}

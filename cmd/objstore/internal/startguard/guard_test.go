@@ -4,8 +4,10 @@ import (
 	"encoding/json"
 	"slices"
 	"testing"
+	"time"
 
 	"objstore/cluster"
+	"objstore/cmd/objstore/internal/folder"
 	"objstore/internal/claim"
 	"objstore/internal/ident"
 )
@@ -19,6 +21,56 @@ func TestARestartInPlaceNeedsNoPeer(t *testing.T) {
 	n2 = n2.readdressed().start().joined(rebooted) // the same lock, and another address
 	if rebooted.inventories.Load()+n2.inventories.Load() > 0 {
 		t.Error("a restart has begun an inventory")
+	}
+}
+
+// The original has its predecessor's lock, and the copy its address.
+func TestACopyAtTheOldAddressYieldsToTheReaddressedNode(t *testing.T) {
+	n1, n2, n3 := startAll(t)
+	n3.stop()
+	copied := n3.copied()
+	n3 = n3.readdressed().start().joined(n1, n2)
+	for range 3 { // each start raises its count
+		twin := copied.start()
+		eventually(t, "one to end", func() bool { return closed(twin.ended) || closed(n3.ended) })
+		n3.joined(n1, n2)
+		twin.wantEnd(TwinError{Name: "n3", Address: n3.addr})
+		twin.stop()
+	}
+}
+
+func TestAReaddressedNodeYieldsToItsCopyAtTheOldAddress(t *testing.T) {
+	n1, n2, n3 := startAll(t)
+	n3.stop()
+	twin := n3.copied().start().joined(n1, n2)
+	readdressed := n3.readdressed()
+	for range 3 {
+		late := readdressed.start()
+		eventually(t, "one to end", func() bool { return closed(twin.ended) || closed(late.ended) })
+		twin.joined(n1, n2)
+		late.wantEnd(TwinError{Name: "n3", Address: twin.addr})
+		late.stop()
+	}
+
+	t.Log("its lock does not show that the copy has ended, so it makes a claim")
+	twin.stop()
+	back := readdressed.start().joined(n1, n2)
+	eventually(t, "an inventory", func() bool { return back.inventories.Load() > 0 })
+}
+
+func TestAReaddressedNodeCannotOutrankAClaimThatItMissed(t *testing.T) {
+	n1, n2, n3 := startAll(t)
+	n3.stop()
+	moved := n3.copied().readdressed().start().joined(n1, n2)
+	for _, p := range []*process{n1, n2, moved} {
+		p.stop()
+	}
+	for range 2 {
+		n3 = n3.readdressed().start().joined()
+		n3.stop()
+	}
+	if n1 = n1.start().joined(); n1.guard.accept(3, n3.guard.lastOwn()) == nil {
+		t.Error("a peer accepts the outdated folders")
 	}
 }
 
@@ -119,16 +171,45 @@ func TestAllNodesMoveAtOnce(t *testing.T) {
 	}
 }
 
+// Only n1 knows the starts that the restored folders lack.
 func TestFoldersThatWereRestoredInPlaceStart(t *testing.T) {
-	n1, n2, n3 := startAll(t)
-	n3.stop()
-	snapshot := n3.copied()
-	for range 2 {
-		n3.start().joined(n1, n2).stop()
+	for name, c := range map[string]struct{ rebooted, clockSetBack, peerIsLate bool }{
+		"after a reboot":                    {rebooted: true, peerIsLate: true},
+		"after the clock was set back":      {clockSetBack: true, peerIsLate: true},
+		"after both, if the peer is up now": {rebooted: true, clockSetBack: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			n1, n2, n3 := startAll(t)
+			n2.stop()
+			n3.stop()
+			snapshot := load([]string{n3.dir})
+			clock := func(hours time.Duration) func(*Config) {
+				return func(cfg *Config) { cfg.Now = func() time.Time { return time.Now().Add(hours * time.Hour) } }
+			}
+			for range 2 {
+				n3.start(clock(1)).joined(n1).stop()
+			}
+			must(t, folder.WriteState(n3.dir, folder.ClaimsFile, snapshot))
+			site, now := n3.site, clock(2)
+			if c.rebooted {
+				site = site.copied()
+			}
+			if c.clockSetBack {
+				now = clock(0)
+			}
+			if !c.peerIsLate {
+				site.start(now).joined(n1)
+				return
+			}
+			n1.stop()
+			restored := site.start(now).joined()
+			eventually(t, "the survey to end", restored.watching.Load)
+			n1 = n1.start()
+			if restored.joined(n1); len(n1.guard.Twins()) > 0 {
+				t.Errorf("the peer reports %+v", n1.guard.Twins())
+			}
+		})
 	}
-	n2.stop()
-	restored := snapshot.start()
-	restored.joined(n1)
 }
 
 func TestOfTwoCopiesThatStartAtOnceOneRemains(t *testing.T) {

@@ -113,6 +113,7 @@ type process struct {
 	full        atomic.Bool
 	inventories atomic.Int32
 	waiting     atomic.Bool // it has warned that it lacks peers
+	watching    atomic.Bool // its survey has ended
 }
 
 func (p *process) Client() *wire.Client { return p.client }
@@ -149,14 +150,14 @@ func (s site) start(options ...func(*Config)) *process {
 	must(t, err)
 	if !s.release {
 		cfg := Config{Self: cluster.Node{ID: s.id, Name: s.view.Nodes[s.id].Name, StartID: ident.New(), Internode: s.addr},
-			Credentials: creds, Dirs: []string{s.dir}, Log: slog.New(slog.NewTextHandler(p, nil))}
+			Credentials: creds, Dirs: []string{s.dir}, Now: time.Now, Log: slog.New(slog.NewTextHandler(p, nil))}
 		for _, o := range options {
 			o(&cfg)
 		}
 		p.guard, err = New(cfg)
 		must(t, err)
 		p.guard.Attach(Deps{View: func() *cluster.View { return s.view }, Peers: p.peers, Resolve: resolve, Network: p, Each: p.each,
-			Registered: p.isReady, Inventory: func(context.Context, string) error { p.inventories.Add(1); return nil }}, p.Handle)
+			Registered: p.registered, Inventory: func(context.Context, string) error { p.inventories.Add(1); return nil }}, p.Handle)
 	}
 	p.listener, err = net.Listen("tcp", s.addr)
 	must(t, err)
@@ -206,6 +207,12 @@ func closed(ch <-chan struct{}) bool {
 }
 
 func (p *process) isReady() bool { return closed(p.guard.Ready()) }
+
+// registered is first called when the guard watches its peers.
+func (p *process) registered() bool {
+	p.watching.Store(true)
+	return p.isReady()
+}
 
 // ping calls another node as a member.
 func (p *process) ping(to ident.Node) error {

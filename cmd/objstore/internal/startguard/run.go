@@ -23,7 +23,7 @@ const (
 
 	waitingWarning = "this node has a new address and waits for other nodes to confirm that its earlier process has ended: start them and check the network; " +
 		"if their addresses have changed too, restart this node with --join HOST:PORT, the current internode address of any other node; " +
-		"if they are down and you are sure that no other copy of this node runs, restart it with --moved"
+		"if they are down or unreachable and you are sure that no other copy of this node runs, restart it with --moved"
 )
 
 // TwinError is why a process ends when another one acts as its node.
@@ -71,7 +71,9 @@ func (g *Guard) Run(ctx context.Context) error {
 			return err
 		}
 		g.isReady()
-		if successor, refused := w.watch(ctx); refused && g.deps.Registered() {
+		successor, refused := w.watch(ctx)
+		// A "successor" with this process's lock is an earlier run that the folders did not record.
+		if self, _ := g.current(); refused && g.deps.Registered() && !self.SameLock(successor) {
 			return &TwinError{Name: g.cfg.Self.Name, Address: successor.Address, Superseded: true}
 		}
 	}
@@ -86,7 +88,7 @@ func (g *Guard) resumeUnrecorded() error {
 	if p != seeking || !g.lastOwn().ID.IsZero() || n != nil && n.Internode != self.Address {
 		return nil
 	}
-	return g.hold(self.Restart(claim.Start{}))
+	return g.hold(g.restart(self, claim.Start{}))
 }
 
 func (g *Guard) lastOwn() claim.Start {
@@ -146,13 +148,17 @@ func (w *watcher) attempt(ctx context.Context) (missing []ident.Node, last round
 		return nil, survey, nil
 	}
 	survey.answers = survey.peers(node)
-	newest, refused := survey.newest(newer(self, w.lastOwn())), survey.refuses(self)
+	own := w.lastOwn()
+	newest, refused := survey.newest(newer(self, own)), survey.refuses(self)
 	switch {
 	case p == holding && !refused:
 		return nil, survey, nil
-	case p == holding && self.SameClaim(newest) && self.InPlaceOf(newest): // the folders were restored, or were full
+	case p == holding && self.SamePlace(newest) && self.Address == newest.Address: // the folders were restored, or were full
 		w.cfg.Log.Info("other nodes know a later start of this node than its data folders do")
-		return nil, survey, w.hold(self.Restart(newest))
+		return nil, survey, w.hold(w.restart(self, newest))
+	case p == seeking && self.SameLock(own) && self.Address != own.Address && !survey.refuses(own):
+		// Only the address is new, and no peer that answers has met another successor.
+		return nil, survey, w.hold(w.restart(self, own))
 	case p == holding:
 		if err := w.become(self, seeking); err != nil {
 			return nil, survey, err
