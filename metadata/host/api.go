@@ -101,6 +101,9 @@ type GroupStatus struct {
 
 	Full   map[uint64]uint8 `json:",omitempty"` // leader only: Config.Full of the members at which it is above 0
 	Paused []uint64         `json:",omitempty"` // leader only: members that get no entries because they are at NoRoom
+
+	// Disputed is set on a leader that has seen EventHashDisagreement, until a majority agrees on those rows.
+	Disputed bool `json:",omitempty"`
 }
 
 // API is what the rest of objstore uses of a host; *Host implements it. Errors: oerr.NotLeader and oerr.DriveFull (nothing was

@@ -120,6 +120,9 @@ func (c *core) hashReported(r *replica, rep hashReport) {
 	case !before && r.verifies(at, rep.hash):
 		c.proposeOwn(r, hashVerifyData(c.nextNonce(), rep.index, rep.hash))
 	case differ && !verified: // the other voters may never report
+		if own := slices.IndexFunc(r.hashes, func(h hashResult) bool { return h.index == rep.index }); own >= 0 {
+			r.disputed = new(r.hashes[own])
+		}
 		c.event(EventHashDisagreement, r, rep.index, fmt.Sprintf(
 			"replicas have different rows at index %d, and no majority of independent replicas agrees yet (hashes by replica: %x): "+
 				"bring all replicas of the group online; if this repeats, fence the drive whose hardware is suspect", rep.index, hashes))
@@ -137,12 +140,21 @@ func (c *core) hashVerify(r *replica, v hashAt) {
 	if r.hashes[own].hash == v.hash {
 		r.rangeCompared(v.index)
 		c.rangeVerified(r, r.hashes[own])
+		if r.disputed != nil && r.hashes[own].repeats(r.disputed) {
+			r.disputed = nil
+		}
 		return
 	}
 	if !r.stopped { // a batch may hold several comparisons
 		c.metrics.hashMismatches.Add(1)
 	}
 	c.condemn(r, StopDamaged, condemned)
+}
+
+// repeats reports whether a check is no older than another, and covers its first row. Ranges shift
+// as rows change, so the rest may be in the next check, which then renews a dispute.
+func (h *hashResult) repeats(old *hashResult) bool {
+	return h.index >= old.index && bytes.Compare(h.from, old.from) <= 0 && (h.next == nil || bytes.Compare(old.from, h.next) < 0)
 }
 
 // condemned is why a replica is stopped for good, over restarts too: its log is as it should be, so that it could lead.

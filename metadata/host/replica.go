@@ -59,6 +59,7 @@ type replica struct {
 	lastHash   hashResult   // own, newest
 	rangeSince uint64       // the first of the checks in a row that began where lastHash did; 0: none yet
 	hashFrom   []byte       // where the next range check begins; empty: a new pass
+	disputed   *hashResult  // the last check on which the voters differed without a majority
 	reports    map[uint64]map[uint64]hashReport
 	// Leader: when the next comparison is due.
 	hashTicks   int
@@ -244,7 +245,7 @@ func (r *replica) publish() {
 	if p := r.shared.stopped.Load(); p != nil {
 		s.Stopped, s.Cause = *p, r.cause
 	} else if r.leader {
-		s.Settled = r.settled
+		s.Settled, s.Disputed = r.settled, r.disputed != nil
 		r.describeFull(s)
 		s.Progress = make(map[uint64]uint64, len(r.members))
 		r.rn.WithProgress(func(id uint64, _ raft.ProgressType, pr progress) {
