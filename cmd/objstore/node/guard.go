@@ -21,9 +21,9 @@ func newGuard(cfg Config, o *owner) (*startguard.Guard, error) {
 		Moved: cfg.Moved || len(cfg.Forsake) > 0, Settle: cfg.Settings.RetryDeadline + commitSlack, Now: time.Now, Log: cfg.Log})
 }
 
-func (s *storage) guardDeps(v *services) startguard.Deps {
+func (s *storage) guardDeps(*services) startguard.Deps {
 	return startguard.Deps{View: s.group0.View, Peers: s.member.Peers, Resolve: s.member.Resolve, Registered: s.member.Registered,
-		Network: s.transport, Each: s.drives.Each, Inventory: v.tasks.RestartInventories}
+		Network: s.transport, Each: s.drives.Each, Inventory: s.drives.RestartInventories}
 }
 
 // awaitTurn returns when this process may act as the node. Meanwhile it can also learn that the node is no member any more.

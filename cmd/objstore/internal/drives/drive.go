@@ -6,8 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
-	"path/filepath"
 	"sync/atomic"
 	"time"
 
@@ -38,6 +36,9 @@ type drive struct {
 	published atomic.Pointer[state]
 	format    atomic.Uint32 // of the identity file
 	unshared  atomic.Bool   // the folder had no space for a shared state file
+
+	doubt       atomic.Pointer[string] // the reason for an inventory that is not recorded yet
+	inventories atomic.Uint64          // counts the recorded requests for one
 
 	state
 	metaFailure *atomic.Pointer[error] // set by the open host; each host gets a new one
@@ -207,8 +208,9 @@ func (d *drive) openShards() {
 		return
 	}
 	d.shardsOpen = true
-	_, err := os.Stat(filepath.Join(d.dir, folder.RefillFile))
-	d.refilling = !errors.Is(err, fs.ErrNotExist)
+	var note folder.Refill
+	err := folder.ReadState(d.dir, folder.RefillFile, &note)
+	d.refilling, d.precaution = !errors.Is(err, fs.ErrNotExist), err == nil && note.Precaution
 	d.writeShared()
 }
 

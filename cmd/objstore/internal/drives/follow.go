@@ -40,7 +40,7 @@ func (d *drive) follow() (pending bool, err error) {
 		}
 	}
 	if d.Lock != nil && d.broken() == nil {
-		err = errors.Join(d.raiseFormat(d.ctx, max(v.Format, d.m.level.Load())), d.noteStart())
+		err = errors.Join(d.raiseFormat(d.ctx, max(v.Format, d.m.level.Load())), d.noteStart(), d.noteDoubt())
 	}
 	err = errors.Join(err, d.applyMap(v))
 	if !registered || d.obsolete() {
@@ -192,18 +192,4 @@ func (d *drive) noteStart() error {
 	})
 	d.startNoted = err == nil
 	return err
-}
-
-// requestInventory marks the drive as incomplete until an inventory has queued its missing shards for repair.
-func (d *drive) requestInventory(reason string) error {
-	if d.inventoried || !d.shardsOpen {
-		return nil
-	}
-	note := d.NewRefill()
-	if err := d.writeFile(d.ctx, func() error { return folder.WriteState(d.dir, folder.RefillFile, note) }); err != nil {
-		return err
-	}
-	d.inventoried, d.refilling = true, true
-	d.m.cfg.Log.Warn("a drive may have lost writes; checking it for missing shards", "drive", d.Drive, "reason", reason)
-	return nil
 }

@@ -3,7 +3,7 @@
 // Manager gives each data folder one goroutine, which owns the folder's lock, shard store and metadata store, so a drive that
 // fails or hangs delays no other. That goroutine opens and closes the stores (drive.go), follows the cluster map and reports
 // faults (follow.go), and has damaged metadata recreated (heal.go). Tasks runs the operator's commands and the inventories
-// (tasks.go, add.go, replace.go). Exported methods are safe for concurrent use.
+// (tasks.go, reinventory.go, add.go, replace.go). Exported methods are safe for concurrent use.
 package drives
 
 import (

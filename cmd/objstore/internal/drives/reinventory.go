@@ -1,35 +1,59 @@
 package drives
 
-import (
-	"context"
-	"errors"
+import "objstore/cmd/objstore/internal/folder"
 
-	"objstore/cmd/objstore/internal/retry"
-	"objstore/repair"
-)
+// An inventory finds the shards that a drive lacks, and queues them for repair. folder.RefillFile
+// exists from the request until the inventory has ended. A shard may go missing behind a running
+// inventory, so only one that began after the newest request may remove the file or advance its
+// position. drive.inventories numbers the requests for that purpose.
 
-// RestartInventories gives every usable drive an inventory from the beginning, also if it has had one or is having one.
-// It fails while a drive has another task.
-func (t *Tasks) RestartInventories(ctx context.Context, reason string) error {
-	defer retry.Signal(t.m.changed)
-	return t.m.each(func(d *drive) error {
-		id := d.snapshot().Drive
-		if t.Last(id).Op == opInventory {
-			t.stop(ctx, id)
+// RestartInventories gives every drive an inventory from the beginning, as a precaution. It does
+// not wait: a drive that is closed, full or slow keeps the request until it can record it.
+func (m *Manager) RestartInventories(reason string) {
+	for _, d := range m.all() {
+		d.doubt.Store(&reason)
+	}
+	m.Wake()
+}
+
+// noteDoubt records a request of RestartInventories.
+func (d *drive) noteDoubt() error {
+	reason := d.doubt.Load()
+	if reason == nil || !d.shardsOpen {
+		return nil
+	}
+	if err := d.resetInventory(*reason, !d.refilling || d.precaution); err != nil {
+		return err
+	}
+	d.publish() // Status must see the inventory before the doubt is gone
+	d.doubt.CompareAndSwap(reason, nil)
+	return nil
+}
+
+// requestInventory marks the drive as incomplete until an inventory has queued its missing shards for repair.
+func (d *drive) requestInventory(reason string) error {
+	if d.inventoried || !d.shardsOpen {
+		return nil
+	}
+	err := d.resetInventory(reason, false)
+	d.inventoried = err == nil
+	return err
+}
+
+func (d *drive) resetInventory(reason string, precaution bool) error {
+	note := d.NewRefill()
+	note.Precaution = precaution
+	err := d.writeFile(d.ctx, func() error {
+		err := folder.WriteState(d.dir, folder.RefillFile, note)
+		if err == nil {
+			d.inventories.Add(1)
 		}
-		// The request is the drive's task, so that no earlier inventory can finish after it and clear it.
-		requested := make(chan error, 1)
-		err := t.begin(id, opInventory, func(task context.Context, _ func(repair.Tally)) error {
-			err := d.do(ctx, func() error {
-				d.inventoried = false
-				return d.requestInventory(reason)
-			})
-			requested <- err
-			return errors.Join(err, task.Err())
-		})
-		if err != nil {
-			return err
-		}
-		return <-requested
+		return err
 	})
+	if err != nil {
+		return err
+	}
+	d.refilling, d.precaution = true, precaution
+	d.m.cfg.Log.Warn("a drive may have lost writes; checking it for missing shards", "drive", d.Drive, "reason", reason)
+	return nil
 }

@@ -21,6 +21,7 @@ type state struct {
 	damage     error // the corruption for which the metadata store will be erased
 	startNoted bool  // folder.StartsFile has this start
 	refilling  bool  // an inventory has to find the drive's missing shards
+	precaution bool  // that inventory has no evidence that any are missing
 	adding     bool  // Add has prepared the folder, which is not formatted yet
 	removed    bool  // the folder's drive was removed from the cluster, so the folder's condition does not matter
 }

@@ -37,6 +37,7 @@ func (m *Manager) Status() (drives []admin.DriveInfo, warnings []string) {
 	}
 	v := m.cfg.Source.View()
 	for _, d := range m.all() {
+		doubted := d.doubt.Load() != nil
 		s := d.snapshot()
 		if s.removed {
 			continue
@@ -56,11 +57,12 @@ func (m *Manager) Status() (drives []admin.DriveInfo, warnings []string) {
 			continue
 		}
 		info := admin.DriveInfo{ID: uint32(f.Drive), Node: uint32(m.cfg.Self), Incarnation: uint32(f.Incarnation), Path: f.Dir,
-			State: stateFailed, Unreadable: true, Cause: message(s.fault()), Refilling: s.refilling,
+			State: stateFailed, Unreadable: true, Cause: message(s.fault()), Refilling: s.refilling && !s.precaution,
 			PermanentFence: m.permanentFence(f.Drive, f.Incarnation) != ""}
 		if st, ok := open[f.Drive]; ok && s.shardsOpen {
 			info.State, info.Unreadable, info.Cause = st.State, false, cmp.Or(info.Cause, st.Cause)
-			info.CapacityBytes, info.FreeBytes, info.Unverified = uint64(max(st.Capacity, 0)), uint64(max(st.Free, 0)), !s.startNoted && s.broken() == nil
+			info.CapacityBytes, info.FreeBytes = uint64(max(st.Capacity, 0)), uint64(max(st.Free, 0))
+			info.Unverified = (!s.startNoted || doubted || s.refilling && s.precaution) && s.broken() == nil
 			info.ReserveBytes = uint64(max(st.Reserve, 0))
 			info.Shards, info.ShardBytes, info.DirectIO = uint64(max(st.Shards, 0)), uint64(max(st.Used, 0)), st.DirectIO
 		}

@@ -239,27 +239,44 @@ func (t *Tasks) refill(ctx context.Context, d *drive, f folder.Folder, note func
 	if !d.snapshot().refilling { // the previous task has just finished it
 		return nil
 	}
+	request := d.inventories.Load()
+	outdated := func() bool { return d.inventories.Load() != request }
+	scan, cancel := context.WithCancel(ctx)
+	defer cancel()
 	progress := f.NewRefill()
 	if folder.ReadState(f.Dir, folder.RefillFile, &progress) != nil || progress.Incarnation != f.Incarnation {
 		progress = f.NewRefill() // starting over is always safe
 	}
 	saved := time.Now()
-	sum, err := t.repairer.Refill(ctx, f.Drive, f.Incarnation, progress.From, func(s repair.Tally, at repair.Place) {
+	sum, err := t.repairer.Refill(scan, f.Drive, f.Incarnation, progress.From, func(s repair.Tally, at repair.Place) {
 		note(s)
-		if s.Unknown == 0 && time.Since(saved) >= inventorySaveTime {
+		if outdated() {
+			cancel()
+		} else if s.Unknown == 0 && time.Since(saved) >= inventorySaveTime {
 			next := progress
 			next.From, saved = at, time.Now()
-			_ = d.writeFile(ctx, func() error { return folder.WriteState(f.Dir, folder.RefillFile, next) }) // the old position stays valid
+			_ = d.writeFile(ctx, func() error { // after an error, the old position stays valid
+				if outdated() {
+					return nil
+				}
+				return folder.WriteState(f.Dir, folder.RefillFile, next)
+			})
 		}
 	})
 	note(sum)
 	t.repairer.Kick()
 	if err = allKnown(sum, err); err == nil {
 		err = d.do(ctx, func() error {
+			if outdated() {
+				return nil
+			}
 			err := d.writeFile(ctx, func() error { return folder.RemoveState(f.Dir, folder.RefillFile) })
 			d.refilling, d.inventoried = d.refilling && err != nil, true
 			return err
 		})
+	}
+	if outdated() {
+		return nil // Run starts the next one
 	}
 	if err != nil && ctx.Err() == nil {
 		t.m.cfg.Log.Warn("the inventory of a drive failed; retrying", "drive", f.Drive, "error", err)

@@ -51,6 +51,8 @@ type Refill struct {
 	UUID        ident.ID          `json:"uuid"`
 	Incarnation ident.Incarnation `json:"incarnation"`
 	From        repair.Place      `json:"from"` // where the inventory resumes
+	// Precaution means that the drive is not known to lack shards.
+	Precaution bool `json:"precaution,omitempty"`
 }
 
 // RootCredential is the content of RootCredentialFile.

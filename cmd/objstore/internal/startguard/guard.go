@@ -64,8 +64,8 @@ type Deps struct {
 	Network    Network
 	// Each calls write for every usable data folder.
 	Each func(ctx context.Context, write func(dir string) error) error
-	// Inventory makes every drive look for missing shards.
-	Inventory func(ctx context.Context, reason string) error
+	// Inventory makes every drive look for missing shards. It must not block.
+	Inventory func(reason string)
 }
 
 // Network is the node's connections; *transport.Transport implements it.

@@ -157,7 +157,7 @@ func (s site) start(options ...func(*Config)) *process {
 		p.guard, err = New(cfg)
 		must(t, err)
 		p.guard.Attach(Deps{View: func() *cluster.View { return s.view }, Peers: p.peers, Resolve: resolve, Network: p, Each: p.each,
-			Registered: p.registered, Inventory: func(context.Context, string) error { p.inventories.Add(1); return nil }}, p.Handle)
+			Registered: p.registered, Inventory: func(string) { p.inventories.Add(1) }}, p.Handle)
 	}
 	p.listener, err = net.Listen("tcp", s.addr)
 	must(t, err)

@@ -236,7 +236,7 @@ func (w *watcher) names(ids []ident.Node) []string {
 
 // watch asks one peer after the other, until one refuses this process or ctx ends. It also starts the inventories.
 func (w *watcher) watch(ctx context.Context) (successor claim.Start, refused bool) {
-	for w.startInventory(ctx); retry.Pause(ctx, watchInterval); w.startInventory(ctx) {
+	for w.startInventory(); retry.Pause(ctx, watchInterval); w.startInventory() {
 		peers := w.deps.Peers()
 		if len(peers) == 0 {
 			continue
@@ -287,15 +287,9 @@ func (w *watcher) ask(ctx context.Context, id ident.Node, self claim.Start) (rep
 	return a.reply, err == nil && a.node == id
 }
 
-func (w *watcher) startInventory(ctx context.Context) {
-	if len(w.inventory) == 0 || time.Now().Before(w.inventory[0]) {
-		return
+func (w *watcher) startInventory() {
+	if len(w.inventory) > 0 && !time.Now().Before(w.inventory[0]) {
+		w.deps.Inventory("the node's earlier process ran elsewhere, and may have stored shards there")
+		w.inventory = w.inventory[1:]
 	}
-	ctx, cancel := context.WithTimeout(ctx, callTimeout)
-	defer cancel()
-	if err := w.deps.Inventory(ctx, "the node's earlier process ran elsewhere, and may have stored shards there"); err != nil {
-		w.cfg.Log.Debug("could not start an inventory; retrying", "error", err)
-		return
-	}
-	w.inventory = w.inventory[1:]
 }
