@@ -79,7 +79,9 @@ type path struct {
 	node    ident.Node
 	recheck chan struct{} // holds one request for an early probe
 	dropped atomic.Bool   // the next probe must use a new connection
-	mu      struct {
+	// answerTime is how long the latest answered probe took, in nanoseconds, with any handshake.
+	answerTime atomic.Int64
+	mu         struct {
 		sync.Mutex
 		Path
 		heard   time.Time       // when the peer's last probe arrived
@@ -234,9 +236,9 @@ func (p *path) get() Path {
 	return p.mu.Path
 }
 
-// set records the result of a probe. If the peer answered, connections on other paths are closed, or
-// with drain only retired, so that the operations on them can finish.
-func (ps *Paths) set(p *path, to Path, drain bool) {
+// set records the result of a probe. If the peer answered through a relay, connections on other paths are
+// closed. If it answered directly, relayed ones may still work, so their operations can finish.
+func (ps *Paths) set(p *path, to Path) {
 	p.mu.Lock()
 	from := p.mu.Path
 	changed := from.State != to.State || from.Via != to.Via
@@ -257,7 +259,7 @@ func (ps *Paths) set(p *path, to Path, drain bool) {
 	}
 	p.mu.Unlock()
 	for _, c := range others {
-		if drain {
+		if to.State == PathDirect {
 			c.retired.Store(true)
 		} else {
 			c.abort()

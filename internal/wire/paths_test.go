@@ -31,12 +31,15 @@ const (
 	refusing          // new connections are closed, and nothing passes on the others
 	largeLostUp       // large writes of the caller do not pass
 	largeLostDown
+	slow // a round trip takes a probe interval
 )
 
 // cable carries the connections that one node opens to another.
 type cable struct {
-	addr  string
-	fault atomic.Int32
+	addr     string
+	fault    atomic.Int32
+	accepted atomic.Int32
+	paused   sync.RWMutex // nothing passes while it is locked, and nothing is lost
 }
 
 func newCable(t *testing.T, to string) *cable {
@@ -52,6 +55,7 @@ func newCable(t *testing.T, to string) *cable {
 			if err != nil {
 				return
 			}
+			c.accepted.Add(1)
 			far, err := net.Dial("tcp", to)
 			if err != nil {
 				_ = near.Close()
@@ -78,7 +82,12 @@ func (c *cable) carry(dst, src net.Conn, largeLost int32) {
 		if err != nil {
 			return
 		}
+		c.paused.RLock()
 		fault := c.fault.Load()
+		c.paused.RUnlock()
+		if fault == slow {
+			<-time.After(probeInterval / 2)
+		}
 		if lost = lost || fault == silent || fault == refusing || fault == largeLost && n > 4000; !lost {
 			if _, err := dst.Write(buf[:n]); err != nil {
 				return
@@ -299,6 +308,58 @@ func TestNobodyIsAskedToRelayToADeadNode(t *testing.T) {
 	awaitProbes(rounds)
 	if n := mesh[3].server.Metrics().Accepted - before; n >= rounds/2 { // a late probe also opens a connection
 		t.Errorf("node 3 accepted %d connections in %d rounds", n, rounds)
+	}
+}
+
+func TestANodeWhoseProbesAreAllSlowKeepsItsConnections(t *testing.T) {
+	t.Parallel()
+	mesh := newMesh(t, 3)
+	answered := make(chan struct{}, 1)
+	mesh[2].server.Handle(wire.MethodPing, wire.RoleNode, func(_ context.Context, from wire.Peer, _ []byte) ([]byte, error) {
+		if from.Node == 1 {
+			select {
+			case answered <- struct{}{}:
+			default:
+			}
+		}
+		return nil, nil
+	})
+	awaitProbes := func(n int) {
+		for range n {
+			select {
+			case <-answered:
+			case <-within(t, patience).Done():
+				t.Fatal("node 1 does not probe node 2")
+			}
+		}
+	}
+	for _, c := range mesh[1].cables {
+		c.fault.Store(slow)
+	}
+	awaitProbes(5)
+	const rounds = 20
+	before := mesh[1].cables[2].accepted.Load()
+	awaitProbes(rounds)
+	if n := mesh[1].cables[2].accepted.Load() - before; n >= rounds/2 { // a pause of the test also makes a probe late
+		t.Errorf("node 1 opened %d connections in %d rounds", n, rounds)
+	}
+}
+
+func TestALateRelayFinishesItsCallsWhenTheDirectPathIsBack(t *testing.T) {
+	t.Parallel()
+	mesh := newMesh(t, 3)
+	mesh[1].cables[2].fault.Store(refusing)
+	mesh[1].await(t, 2, wire.PathRelayed, 3)
+	mesh[1].awaitEcho(t)
+	release := holdCall(t, mesh)
+	mesh[3].cables[2].paused.Lock()
+	resume := sync.OnceFunc(mesh[3].cables[2].paused.Unlock)
+	defer resume()
+	mesh[1].cables[2].fault.Store(intact)
+	mesh[1].await(t, 2, wire.PathDirect, 0)
+	resume()
+	if err := release(); err != nil {
+		t.Error(err)
 	}
 }
 

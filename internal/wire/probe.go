@@ -37,6 +37,7 @@ func (pr *probe) close() {
 // ping connects if needed, exchanges one full-size packet in each direction, and records the peer's report.
 // A link with a wrong MTU passes small packets only, and would otherwise look healthy.
 func (ps *Paths) ping(ctx context.Context, p *path, pr *probe) error {
+	began := time.Now()
 	var frame []byte
 	if pr.conn == nil {
 		addr, ok := ps.cfg.Resolve(p.node)
@@ -47,7 +48,7 @@ func (ps *Paths) ping(ctx context.Context, p *path, pr *probe) error {
 		if err != nil {
 			return err
 		}
-		if pr.conn, err = Handshake(ctx, raw, ps.cfg.TLS(p.node, ALPNRPC), ALPNRPC, DefaultTLSTimeout); err != nil {
+		if pr.conn, err = Handshake(ctx, raw, ps.cfg.TLS(p.node, ALPNRPC), ALPNRPC, DefaultTLSTimeout+ps.slack()); err != nil {
 			return err
 		}
 		frame = []byte(preamble)
@@ -65,6 +66,7 @@ func (ps *Paths) ping(ctx context.Context, p *path, pr *probe) error {
 		pr.close()
 		return fmt.Errorf("ping of %d bytes: %w", size, err)
 	}
+	p.answerTime.Store(int64(time.Since(began)))
 	ps.recordReport(p, parseReport(reply))
 	return nil
 }

@@ -63,9 +63,8 @@ func (w *watcher) check(ctx context.Context) {
 	}
 	if before == 0 || w.current.via != before {
 		w.directSince = time.Time{}
-	} else if whyNotDirect = w.tryDirect(ctx); whyNotDirect == nil && w.current.via == 0 {
-		w.ps.set(w.p, Path{State: PathDirect}, true)
-		return
+	} else {
+		whyNotDirect = w.tryDirect(ctx)
 	}
 	to := Path{State: PathRelayed, Via: w.current.via}
 	switch {
@@ -73,19 +72,19 @@ func (w *watcher) check(ctx context.Context) {
 		return
 	case found == nil:
 		to.State = PathUnreachable
-	case found.via == 0:
+	case w.current.via == 0:
 		to.State, whyNotDirect = PathDirect, nil
 	}
 	if whyNotDirect != nil {
 		to.Why = oerr.Message(whyNotDirect)
 	}
-	w.ps.set(w.p, to, false)
+	w.ps.set(w.p, to)
 }
 
 // tryDirect probes the direct path while a relay works. It makes that probe the current one when the path
 // has worked for two intervals, so a flapping link stays relayed.
 func (w *watcher) tryDirect(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, healProbeTimeout)
+	ctx, cancel := context.WithTimeout(ctx, healProbeTimeout+w.ps.slack())
 	defer cancel()
 	direct := &probe{}
 	if err := w.ps.ping(ctx, w.p, direct); err != nil {
@@ -147,13 +146,34 @@ func (r *race) widen() {
 	}
 }
 
+// slack is added to every time limit of a probe. It is four times the median of the peers' latest answer
+// times, and at most four intervals.
+//
+// A late probe opens up to three TLS connections. On an overloaded node all probes are late, and those
+// handshakes would add to the load until none completes. A broken link delays only its own probes, so it
+// does not move the median and is found as fast as ever. Lifeguard (Dadgar et al., 2018) uses the same idea.
+func (ps *Paths) slack() time.Duration {
+	var times []time.Duration
+	for _, p := range ps.all() {
+		if took := p.answerTime.Load(); took > 0 {
+			times = append(times, time.Duration(took))
+		}
+	}
+	if len(times) == 0 {
+		return 0
+	}
+	slices.Sort(times)
+	return 4 * min(times[(len(times)-1)/2], ps.cfg.Interval)
+}
+
 // search returns a probe that the peer answered, or nil, and closes all others.
 //
 // Usually the current probe answers. If it fails or is late, a new direct connection and some relays are
 // tried as well. The current and the direct path win at once. Another relay wins only if they are still
 // silent a while after its answer, which proves that the peer is running and the fault is in the link.
 func (w *watcher) search(ctx context.Context) (found *probe, whyNotDirect error) {
-	late := w.ps.cfg.Interval / 2
+	began, late := time.Now(), w.ps.cfg.Interval/2
+	end := began.Add(late + max(w.ps.cfg.DialTimeout, DefaultTLSTimeout))
 	ctx, cancel := context.WithCancel(ctx)
 	r := &race{ps: w.ps, p: w.p, ctx: ctx, results: make(chan raceResult)}
 	defer func() {
@@ -163,18 +183,17 @@ func (w *watcher) search(ctx context.Context) (found *probe, whyNotDirect error)
 		}
 	}()
 	whyNotDirect = oerr.Errorf("wire.probe", oerr.Unavailable, "no answer")
-	tick := time.NewTicker(late)
+	tick := time.NewTicker(late / 4)
 	defer tick.Stop()
-	end := time.NewTimer(late + max(w.ps.cfg.DialTimeout, DefaultTLSTimeout))
-	defer end.Stop()
 	for r.start(w.current); r.running > 0; {
 		select {
 		case <-tick.C:
-			if found == nil {
+			switch now := time.Now().Add(-w.ps.slack()); {
+			case now.After(end):
+				return found, whyNotDirect
+			case found == nil && now.Sub(began) >= late:
 				r.widen()
 			}
-		case <-end.C:
-			return found, whyNotDirect
 		case res := <-r.results:
 			r.running--
 			switch via := res.probe.via; {
@@ -190,8 +209,7 @@ func (w *watcher) search(ctx context.Context) (found *probe, whyNotDirect error)
 				return res.probe, whyNotDirect
 			case found == nil:
 				// The peer may have started only now, so the direct path gets a new try and its full time.
-				found = res.probe
-				end.Reset(max(late, 2*res.took))
+				found, end = res.probe, time.Now().Add(max(late, 2*res.took))
 				r.start(&probe{})
 			default:
 				res.probe.close()
