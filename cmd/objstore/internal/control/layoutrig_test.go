@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -27,6 +28,7 @@ type testCluster struct {
 	*Service
 	t        *testing.T
 	state    *cluster.State
+	viewMu   sync.Mutex // a survey calls View concurrently, and State.View writes
 	down     map[ident.Drive]bool
 	used     uint64 // bytes on each drive
 	progress repair.MoveProgress
@@ -54,7 +56,11 @@ func newClusterAt(t *testing.T, level uint32, profile erasure.Profile, nodes, dr
 	return c
 }
 
-func (c *testCluster) View() *cluster.View { return c.state.View() }
+func (c *testCluster) View() *cluster.View {
+	c.viewMu.Lock()
+	defer c.viewMu.Unlock()
+	return c.state.View()
+}
 
 func (c *testCluster) Sync(context.Context) (*cluster.View, error) { return c.View(), c.syncErr }
 
