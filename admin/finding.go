@@ -37,6 +37,7 @@ const (
 	KindLost           FindingKind = "data_lost"
 	KindUnreadable     FindingKind = "objects_unreadable"
 	KindReplicaStopped FindingKind = "replica_stopped"
+	KindReplicasDiffer FindingKind = "replicas_differ"
 	KindDrive          FindingKind = "drive_fault"
 	KindDriveFull      FindingKind = "drive_full"
 	KindVoters         FindingKind = "voters_missing"

@@ -112,6 +112,7 @@ type GroupInfo struct {
 	Drive   uint32       `json:"drive,omitempty"`   // which has that replica
 
 	NeedsUpgrade bool `json:"needs_upgrade,omitempty"` // as in StoppedReplica
+	Disputed     bool `json:"disputed,omitempty"`      // its replicas differ, and no majority shows which are right
 
 	ScrubEnded time.Time `json:"scrub_ended,omitzero"` // of the last pass that its leader finished; zero if none is known
 }

@@ -54,7 +54,7 @@ func (a *advisor) faults() []finding {
 	if !a.v.Formed {
 		return append([]finding{a.forming()}, a.nodeFaults()...)
 	}
-	faults := slices.Concat(a.nodeFaults(), a.unreadableFaults(), a.lostFaults(), a.replicaFaults(), a.driveFaults())
+	faults := slices.Concat(a.nodeFaults(), a.unreadableFaults(), a.lostFaults(), a.replicaFaults(), a.disputeFaults(), a.driveFaults())
 	if len(faults) == 0 { // otherwise those explain the missing voters
 		faults = a.voterFaults()
 	}

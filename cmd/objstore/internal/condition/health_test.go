@@ -148,6 +148,12 @@ var statusCases = []struct {
 		[]string{"\nLater (drive 2): If the drive works, run: objstore admin drive lift 2\n"}},
 	{func(s *sim) { s.drives[2] = func(d *admin.DriveInfo) { d.FreeBytes = capacity / 10 } }, well, []string{"warning: drive 2 is nearly full"}},
 
+	{func(s *sim) {
+		s.reports[2] = func(r *condition.Report) {
+			r.Groups = []admin.GroupInfo{{ID: 1, Leader: 2, Term: 99, Disputed: true,
+				Members: []admin.MemberInfo{{Node: 1, Drive: 1}, {Node: 2, Drive: 2}, {Node: 3, Drive: 3}}}}
+		}
+	}, "DEGRADED: the replicas of metadata group 1 differ, and none is known to be right", []string{"hash_disagreement in the log of node n2"}},
 	{func(s *sim) { s.stop(2, "destroyed") }, well, []string{"!warning"}},
 	{func(s *sim) { s.stop(2, "hash mismatch") }, "DEGRADED: 1 metadata replica stopped", []string{"Next: Wait", "warning: node 2 stopped its replica of group 1 on drive 2: hash mismatch"}},
 	{func(s *sim) { s.reform(1, 4, 2, 2); s.stop(2, "hash mismatch") }, "DEGRADED: 1 metadata replica stopped", []string{"objstore admin drive fence 2"}},

@@ -78,6 +78,20 @@ func (a *advisor) replicaSteps(s admin.StoppedReplica) []step {
 	return append(steps, offer("To move the replicas to other drives", fmt.Sprint("objstore admin drive fence ", s.Drive))...)
 }
 
+// disputeFaults names no command, because only the operator can tell which drive is suspect.
+func (a *advisor) disputeFaults() []finding {
+	var faults []finding
+	for _, id := range sortedKeys(a.groups) {
+		if g := a.groups[id]; g.Disputed {
+			faults = append(faults, degraded(admin.KindReplicasDiffer, fmt.Sprint("group ", id),
+				fmt.Sprintf("the replicas of metadata group %d differ, and none is known to be right", id),
+				say("Find hash_disagreement in the log of node %s. Test the drives and the memory of the nodes that it names, and fence the faulty drive.",
+					a.name(ident.Node(g.Leader)))))
+		}
+	}
+	return faults
+}
+
 func (a *advisor) voterFaults() []finding {
 	want := a.v.WantedVoters()
 	short := a.countGroups(func(_ ident.Group, v Votes) bool { return v.Voters < want })

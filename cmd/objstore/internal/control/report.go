@@ -74,7 +74,8 @@ func Addresses(ctx context.Context, caller wire.Caller, id ident.Node) ([]string
 
 // groupInfo describes a group from one replica's status; only its leader knows how far the others are.
 func groupInfo(s host.GroupStatus, leading bool) admin.GroupInfo {
-	gi := admin.GroupInfo{ID: uint32(s.Group), Leader: uint32(s.LeaderOn), Term: s.Term, Applied: s.Applied, Settled: s.Settled, Stopped: s.Stopped}
+	gi := admin.GroupInfo{ID: uint32(s.Group), Leader: uint32(s.LeaderOn), Term: s.Term, Applied: s.Applied, Settled: s.Settled, Stopped: s.Stopped,
+		Disputed: s.Disputed}
 	if s.Stopped != "" {
 		gi.Drive, gi.NeedsUpgrade = uint32(host.ReplicaDrive(s.Replica)), s.Cause == host.StopUnknownEntry
 	}
