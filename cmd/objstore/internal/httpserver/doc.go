@@ -3,6 +3,6 @@
 // Listen binds the ports before the node writes anything, Start serves them, and Shutdown drains them. Call these from one
 // goroutine.
 //
-// server.go builds the handlers, auth.go looks up access keys, certificate.go reloads the TLS certificate, and listener.go
-// and linger.go wrap the listeners.
+// server.go builds the handlers, auth.go looks up access keys, certificate.go reloads the TLS certificate, failurelog.go
+// limits the log of failed requests, and listener.go and linger.go wrap the listeners.
 package httpserver

@@ -94,7 +94,7 @@ func (s *Server) Scheme() string {
 // Start builds the handlers and serves both ports in the background.
 func (s *Server) Start(d Deps) error {
 	set := d.Settings
-	var access *slog.Logger
+	access := newFailureLog(s.cfg.Log)
 	if set.AccessLog {
 		access = s.cfg.Log
 	}
