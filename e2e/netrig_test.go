@@ -38,6 +38,7 @@ type lan struct {
 	network  *testcluster.LAN
 	servers  testcluster.Cluster
 	root     string
+	mounts   []string
 	all      []*machine // in the order in which they were added
 }
 
@@ -58,6 +59,11 @@ func startLAN(tb testing.TB, o lanOptions) *lan {
 	c.must(err)
 	c.t, _ = tb.(*testing.T)
 	tb.Cleanup(network.Close)
+	tb.Cleanup(func() { // after all nodes have stopped, also those that are added later
+		for _, dir := range c.mounts {
+			c.must(syscall.Unmount(dir, syscall.MNT_DETACH))
+		}
+	})
 	c.env = testcluster.Settings(slices.Concat([]string{"OBJ_ROOT_ACCESS_KEY=" + c.AccessKey, "OBJ_ROOT_SECRET_KEY=" + c.SecretKey,
 		"OBJ_S3_RDMA=off", "OBJ_DRIVE_SEGMENT_BYTES=4MiB", "OBJ_DRIVE_BALLAST_BYTES=4MiB"}, o.env)...)
 	for i := range o.nodes {
@@ -93,7 +99,7 @@ func (c *lan) newMachine(name string) *machine {
 		c.must(os.MkdirAll(dir, 0o700))
 		if size := c.options.driveBytes; size > 0 {
 			c.must(syscall.Mount("none", dir, "tmpfs", 0, fmt.Sprint("mode=700,size=", size)))
-			c.tb.Cleanup(func() { c.must(syscall.Unmount(dir, syscall.MNT_DETACH)) })
+			c.mounts = append(c.mounts, dir)
 		}
 		s.Dirs = append(s.Dirs, dir)
 	}
