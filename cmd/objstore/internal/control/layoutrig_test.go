@@ -23,12 +23,20 @@ const (
 	rebuildAfter = 30 * time.Minute
 )
 
+var viewMu sync.Mutex
+
+// viewOf is State.View for a cluster.Source. A survey calls it concurrently, and State.View writes.
+func viewOf(s *cluster.State) *cluster.View {
+	viewMu.Lock()
+	defer viewMu.Unlock()
+	return s.View()
+}
+
 // testCluster is a cluster.Source on the real state machine. The test plays the drives, the controllers and the mover.
 type testCluster struct {
 	*Service
 	t        *testing.T
 	state    *cluster.State
-	viewMu   sync.Mutex // a survey calls View concurrently, and State.View writes
 	down     map[ident.Drive]bool
 	used     uint64 // bytes on each drive
 	progress repair.MoveProgress
@@ -56,11 +64,7 @@ func newClusterAt(t *testing.T, level uint32, profile erasure.Profile, nodes, dr
 	return c
 }
 
-func (c *testCluster) View() *cluster.View {
-	c.viewMu.Lock()
-	defer c.viewMu.Unlock()
-	return c.state.View()
-}
+func (c *testCluster) View() *cluster.View { return viewOf(c.state) }
 
 func (c *testCluster) Sync(context.Context) (*cluster.View, error) { return c.View(), c.syncErr }
 
