@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"slices"
 	"strconv"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -35,6 +36,7 @@ type sim struct {
 	control.Router
 	control.Members
 	t       *testing.T
+	viewMu  sync.Mutex
 	state   *cluster.State
 	log     []cluster.Command     // that made state
 	silent  map[ident.Node]string // what gossip says of each node that does not answer
@@ -225,7 +227,12 @@ func (s *sim) quorum(g ident.Group) bool { return s.leader(g) != 0 }
 
 var errNoAnswer = oerr.Errorf("test", oerr.Unavailable, "node 9: connection refused")
 
-func (s *sim) View() *cluster.View { return s.state.View() }
+// View locks because a survey calls it concurrently, and State.View writes.
+func (s *sim) View() *cluster.View {
+	s.viewMu.Lock()
+	defer s.viewMu.Unlock()
+	return s.state.View()
+}
 
 func (s *sim) Sync(context.Context) (*cluster.View, error) {
 	if !s.quorum(0) {
