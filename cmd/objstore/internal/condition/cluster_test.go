@@ -210,3 +210,31 @@ func TestAGivenUpDriveDoesNotExemptTheOtherDrivesOfItsNode(t *testing.T) {
 		t.Errorf("after the recovery, drive 3 is %+v and drive 4 is %+v", after.Drive(3), after.Drive(4))
 	}
 }
+
+// With 2+2, a blob that lacks two shards needs both of the others, also while neither is trusted.
+func TestADriveIsNotGivenUpThatABlobNeedsTogetherWithAnother(t *testing.T) {
+	for name, tc := range map[string]struct {
+		other   cluster.DriveState // of drive 3
+		down    ident.Node
+		givenUp bool
+		refused bool
+	}{
+		"the other is fenced, but readable": {other: cluster.DriveFenced, refused: true},
+		"the other may return":              {down: 3, refused: true},
+		"the other was removed":             {other: cluster.DriveRemoved},
+		"a recovery gave the other up":      {down: 3, givenUp: true},
+	} {
+		v := viewtest.New(2, 2)
+		v.Drives[3].State, v.Drives[3].UUID = tc.other, ident.New()
+		if tc.givenUp {
+			v.Recovery = &cluster.Recovery{Exclusion: cluster.Exclusion{LostDrives: []ident.ID{v.Drives[3].UUID}}}
+		}
+		loss, err := observed(v, nil, tc.down).ReplaceDrive(4)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _, err := loss.CheckRepairs([]metadata.RepairRow{{Blob: metadata.Blob{Missing: 0b0011}}}); err != nil != tc.refused {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+}

@@ -266,6 +266,7 @@ func TestNoDestructiveStepIsAdvisedAtTheCostOfQuorumOrData(t *testing.T) {
 		"replace with lost shards":       func(s *sim) { s.kill(4); s.damage(0, 1, 2) },
 		"replace with unknown repairs":   func(s *sim) { s.kill(4); s.mute = 1 },
 		"replace a source of repairs":    func(s *sim) { s.kill(4); s.damageBesides(4) },
+		"replace one of two last shards": func(s *sim) { s.fence(s.View().PGs[0].Drives[2:]...); s.damage(0, 1) },
 		"replace the only, fenced drive": func(s *sim) { s.reform(1, 1, 1, 0); s.fence(1) },
 		"replace two failed voters":      func(s *sim) { s.drives[1], s.drives[2] = failed, failed },
 		"forsake the only full copy":     func(s *sim) { s.reform(1, 2, 1, 1); s.kill(2); s.drives[1] = refilling(1) },

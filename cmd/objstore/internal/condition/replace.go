@@ -121,13 +121,17 @@ func (l *Loss) Unchecked(g ident.Group, cause error) error {
 	return oerr.Errorf(opReplace, oerr.Unavailable, "%s cannot be replaced yet: could not read the repair queue of metadata group %d: %w", l.what, g, cause)
 }
 
-// endangers reports whether a blob can be rebuilt with the lost drives, but not without them.
+// endangers reports whether a blob may need the lost drives: the trusted ones have too few of its
+// shards, but enough may exist. Those include the shards on drives that are fenced or may return.
 func (l *Loss) endangers(b *metadata.Blob) bool {
 	v := l.after.v
 	if int(b.PG) >= len(v.PGs) {
 		return false
 	}
-	p, kept, given := &v.PGs[b.PG], 0, 0
+	exists := func(id ident.Drive) bool {
+		return v.Drives[id].State != cluster.DriveRemoved && !v.GivenUp(v.Drives[id])
+	}
+	p, kept, given, doubtful := &v.PGs[b.PG], 0, 0, 0
 	for slot := range p.Drives {
 		switch {
 		case b.Missing&(1<<slot) != 0:
@@ -135,9 +139,11 @@ func (l *Loss) endangers(b *metadata.Blob) bool {
 			given++
 		case l.after.has(p, slot, trusted):
 			kept++
+		case slices.ContainsFunc(p.Holders(uint8(slot)), exists):
+			doubtful++
 		}
 	}
-	return kept < int(p.Profile.K) && kept+given >= int(p.Profile.K)
+	return given > 0 && kept < int(p.Profile.K) && kept+given+doubtful >= int(p.Profile.K)
 }
 
 // advisable reports whether the handler would accept a loss, as far as the heads of the queues
