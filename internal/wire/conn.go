@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"objstore/internal/ident"
+	"objstore/internal/oerr"
 )
 
 // unreachableDialTimeout limits a dial to a peer whose probes fail, so that callers do not wait long for
@@ -95,6 +96,10 @@ func (ps *Paths) dialCurrent(ctx context.Context, p *path, addr string, timeout 
 	defer context.AfterFunc(route, cancel)()
 	raw, err := ps.connect(ctx, p.node, current.Via, addr, timeout)
 	if err != nil {
+		// A busy relay still works, and a new probe through it would be refused too.
+		if ctx.Err() == nil && current.State != PathUnreachable && !oerr.Is(err, oerr.Busy) {
+			p.reprobe()
+		}
 		return nil, route.Err() != nil, err
 	}
 	if current.State == PathUnreachable {

@@ -189,6 +189,12 @@ func (ps *Paths) Drop(node ident.Node) {
 	for _, c := range conns {
 		c.abort()
 	}
+	p.reprobe()
+}
+
+// reprobe asks for an early probe on a new connection. After a failed dial the open one proves nothing:
+// a stateful firewall passes it and refuses all new ones.
+func (p *path) reprobe() {
 	p.dropped.Store(true)
 	signal(p.recheck)
 }

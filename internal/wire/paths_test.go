@@ -37,6 +37,7 @@ const (
 // cable carries the connections that one node opens to another.
 type cable struct {
 	addr     string
+	listener net.Listener
 	fault    atomic.Int32
 	accepted atomic.Int32
 	paused   sync.RWMutex // nothing passes while it is locked, and nothing is lost
@@ -47,7 +48,7 @@ func newCable(t *testing.T, to string) *cable {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := &cable{addr: l.Addr().String()}
+	c := &cable{addr: l.Addr().String(), listener: l}
 	var wg sync.WaitGroup
 	wg.Go(func() {
 		for {
@@ -70,6 +71,14 @@ func newCable(t *testing.T, to string) *cable {
 	})
 	t.Cleanup(func() { _ = l.Close(); wg.Wait() })
 	return c
+}
+
+// refuseDials acts like a stateful firewall: open connections go on working.
+func (c *cable) refuseDials(t *testing.T) {
+	t.Helper()
+	if err := c.listener.Close(); err != nil {
+		t.Fatal(err)
+	}
 }
 
 // carry copies one direction. After a loss nothing more passes, as in a TCP stream.
@@ -258,6 +267,35 @@ func TestASecondRelayReplacesOneThatFails(t *testing.T) {
 	mesh[first].cables[2].fault.Store(silent)
 	mesh[1].await(t, 2, wire.PathRelayed, 3+4-first)
 	mesh[1].awaitEcho(t)
+}
+
+func TestALinkThatRefusesOnlyNewConnectionsIsBypassed(t *testing.T) {
+	t.Parallel()
+	mesh := newMesh(t, 3)
+	mesh[1].cables[2].refuseDials(t)
+	mesh[1].awaitEcho(t)
+}
+
+func TestARelayThatRefusesOnlyNewConnectionsIsReplaced(t *testing.T) {
+	t.Parallel()
+	mesh := newMesh(t, 4)
+	mesh[1].cables[2].fault.Store(refusing)
+	var first ident.Node
+	eventually(t, "a relay is found", func() bool { first = mesh[1].paths.Path(2).Via; return first != 0 })
+	mesh[first].cables[2].refuseDials(t)
+	mesh[1].awaitEcho(t)
+}
+
+func TestARelayThatCannotDialItsTargetStopsOfferingIt(t *testing.T) {
+	t.Parallel()
+	mesh := newMesh(t, 3)
+	mesh[3].cables[2].refuseDials(t)
+	eventually(t, "node 3 gives up its direct path", func() bool {
+		if c, err := mesh[1].paths.DialRelay(t.Context(), 3, 2, patience); err == nil {
+			_ = c.Close()
+		}
+		return mesh[3].paths.Path(2).State != wire.PathDirect
+	})
 }
 
 func TestAnOlderReleaseIsReachedThroughARelayButIsNeverOne(t *testing.T) {

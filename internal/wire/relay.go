@@ -159,7 +159,9 @@ func (ps *Paths) dialTarget(ctx context.Context, caller, target ident.Node) (*ne
 	}
 	far, err := DialTCP(ctx, addr, ps.cfg.DialTimeout)
 	if err != nil {
-		ps.Recheck(target)
+		if p := ps.lookup(target); p != nil {
+			p.reprobe()
+		}
 		return nil, oerr.E(op, oerr.Unavailable, err)
 	}
 	return far, nil
