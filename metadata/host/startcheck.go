@@ -130,6 +130,13 @@ func (c *core) stepStartCheck(r *replica, m *pb.Message) bool {
 			k.committed = newest(k.committed, entryID{m.GetCommit(), m.GetRejectHint()})
 		}
 		return len(m.Context) == 0 || m.GetTerm() > r.term // an answer only passes on its term
+	case t == pb.MsgPreVote && m.GetTerm() <= k.term:
+		// Pre-votes raise no term, so without a rejection the candidate would ask for this one forever.
+		k.wanted = true
+		c.send(r, &pb.Message{
+			Type: pb.MsgPreVoteResp.Enum(), To: m.From, From: new(r.id), Reject: new(true), Term: new(k.term),
+		})
+		return false
 	case t == pb.MsgPreVote || t == pb.MsgVote:
 		k.wanted = true
 		return c.maySupport(r, m.GetTerm(), entryID{m.GetIndex(), m.GetLogTerm()})

@@ -210,6 +210,30 @@ func TestALongerLogBlocksNoElectionForGood(t *testing.T) {
 	}
 }
 
+// Only c can win, and only b can tell it of the term that a began before it died.
+func TestAReportedTermBlocksNoElectionForGood(t *testing.T) {
+	w := scripted(t, 3, "")
+	a, b, c := w.nodes[0], w.nodes[1], w.nodes[2]
+	w.cutOff(b)
+	w.serves(maxHealRounds, w.nodes...)
+	w.cutOff(w.nodes...)
+	w.settle(3 * a.core.cfg.ElectionTicks) // nobody leads
+	clear(w.cut)
+	a.core.campaign(simGroup, newWaiter())
+	w.exchange(a, c) // a wins the pre-vote
+	w.net = nil
+	w.must("crash", b.crash())
+	w.tick(b)
+	w.exchange(b, a)
+	if reported, known := b.replica(simGroup).check.term, c.replica(simGroup).term; reported != known+1 {
+		t.Fatalf("term %d was reported, and c is in term %d", reported, known)
+	}
+	w.cutOff(a)
+	if !w.serves(2*longestElections*a.core.cfg.ElectionTicks, b, c) {
+		t.Fatalf("nothing was committed: %v%s", w.err, w.describe())
+	}
+}
+
 func TestAReplicaThatIsAloneDoesNotUseUpItsWait(t *testing.T) {
 	w := scripted(t, 3, "")
 	b := w.nodes[1]
