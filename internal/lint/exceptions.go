@@ -18,7 +18,8 @@ func sleepingTests() map[string]string {
 		"e2e/s3rdma:cpuRate":   "the interval of a measurement",
 		"e2e/s3rdma:TestTwoRailsCarryBurstsWithoutReconnecting": "the idle time between bursts is the fault",
 		"internal/wire:TestRequestsInFlightAreBoundedInBytes":   "no event shows that a socket is not being read",
-		"shard/rdma:execute": latency,
+		"internal/wire:carry":                                  latency,
+		"shard/rdma:execute":                                   latency,
 		"shard/rdma:TestInFlightBytesNeverExceedTheBudget":     latency,
 		"shard/rdma:TestOneReaderOfThreeSendersKeepsItsBudget": latency,
 	}

@@ -184,7 +184,9 @@ func TestFoldersThatWereRestoredInPlaceStart(t *testing.T) {
 			n3.stop()
 			snapshot := load([]string{n3.dir})
 			clock := func(hours int) func(*Config) {
-				return func(cfg *Config) { cfg.Now = func() time.Time { return time.Now().Add(time.Duration(hours) * time.Hour) } }
+				return func(cfg *Config) {
+					cfg.Now = func() time.Time { return time.Now().Add(time.Duration(hours) * time.Hour) }
+				}
 			}
 			for range 2 {
 				n3.start(clock(1)).joined(n1).stop()
