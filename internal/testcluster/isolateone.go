@@ -41,7 +41,11 @@ func Isolate(tb testing.TB) bool {
 	args := []string{"-test.v", "-test.run=" + pattern}
 	_, benchmark := tb.(*testing.B)
 	if benchmark {
-		args = []string{"-test.v", "-test.run=^$", "-test.bench=" + pattern, "-test.benchtime=1x"}
+		rounds := testFlag("benchtime")
+		if !strings.HasSuffix(rounds, "x") { // a duration does not suit rounds that take many seconds
+			rounds = "1x"
+		}
+		args = []string{"-test.v", "-test.run=^$", "-test.bench=" + pattern, "-test.benchtime=" + rounds}
 	}
 	cmd := exec.Command("sh", slices.Concat([]string{"-c", `ip link set lo up && exec "$0" "$@"`, self,
 		"-test.timeout=" + testFlag("timeout")}, args)...)
