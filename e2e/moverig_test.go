@@ -16,6 +16,7 @@ import (
 
 	"objstore/admin"
 	"objstore/internal/patience"
+	"objstore/internal/testcluster"
 )
 
 // awaitRebalance returns the first answer of admin rebalance status that passes check.
@@ -107,7 +108,16 @@ func (s *stored) verifyAll(via node, n int, without ...string) {
 		s.t.Fatal(err)
 	}
 	s.inParallel(func(_ int, key string) error {
-		report, err := client.Object(s.t.Context(), s.bucket, key)
+		var report admin.ObjectReport
+		err := testcluster.Poll(s.t.Context(), patience.Limit, "every drive to report on "+key, func() (err error) {
+			report, err = client.Object(s.t.Context(), s.bucket, key)
+			for _, shard := range report.Shards {
+				if shard.State == admin.ShardUnknown && !slices.Contains(without, shard.Node) {
+					return fmt.Errorf("%+v", shard)
+				}
+			}
+			return err
+		})
 		nodes := map[string]bool{}
 		for _, shard := range report.Shards {
 			if shard.State == "ok" && !slices.Contains(without, shard.Node) {
