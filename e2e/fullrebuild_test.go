@@ -115,7 +115,15 @@ func (o fullRebuild) run(t *testing.T) {
 	c.options.driveBytes *= 2
 	addNode()
 	c.awaitMoves("the end of the rebuild", isIdle)
-	l.awaitServing(c.running()...)
+	c.awaitStatus(c.all[0], "every group to have replaced the dead voter", func(info *admin.Info) bool {
+		gone := nodeNamed(info, dead.Name).ID
+		return !slices.ContainsFunc(info.Groups, func(g admin.GroupInfo) bool {
+			return len(slices.DeleteFunc(g.Members, func(m admin.MemberInfo) bool { return m.Learner || m.Node == gone })) < 3
+		})
+	})
+	if o.founders > 3 { // three founders keep most of their shards, so they may stay at their reserve
+		l.awaitServing(c.running()...)
+	}
 	c.all[1].crash() // so that reads need the rebuilt shards
 	l.verify(c.running()...)
 }
