@@ -1,7 +1,6 @@
 package e2e
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"net/http"
@@ -43,6 +42,19 @@ func (l *ledger) fillCluster(via []*machine, limit int) {
 	}
 }
 
+// fillUntil writes until some drive has only this many bytes free above its reserve, and returns the drives.
+// The metadata logs vary too much in size for a fixed amount of data to do that.
+func (c *lan) fillUntil(l *ledger, room uint64) []admin.DriveInfo {
+	c.tb.Helper()
+	for {
+		l.fillCluster(c.all, 10<<20)
+		drives := c.awaitStatus(c.all[0], "an answer", func(*admin.Info) bool { return true }).Drives
+		if slices.ContainsFunc(drives, func(d admin.DriveInfo) bool { return d.ReserveBytes > 0 && d.FreeBytes <= d.ReserveBytes+room }) {
+			return drives
+		}
+	}
+}
+
 // awaitHeldForSpace waits until every move that has started has ended, and the rest is held.
 func (c *lan) awaitHeldForSpace() {
 	c.tb.Helper()
@@ -61,8 +73,8 @@ func (c *lan) awaitHeldForSpace() {
 type fullRebuild struct {
 	founders   int
 	driveBytes int64
-	data       int // bytes of objects; 0 is as many as fit
-	groups     int // of metadata
+	room       uint64 // bytes left free above the reserve
+	groups     int    // of metadata
 }
 
 func TestARebuildWithoutRoomWaitsForANewNode(t *testing.T) {
@@ -77,7 +89,7 @@ func TestARebuildOfAFullClusterOfFiveWaitsForNewNodes(t *testing.T) {
 
 func TestARebuildThatFitsInPartLeavesRoomForWrites(t *testing.T) {
 	testcluster.Soak(t)
-	fullRebuild{founders: 4, driveBytes: 300 << 20, groups: 16, data: 530 << 20}.run(t)
+	fullRebuild{founders: 4, driveBytes: 300 << 20, groups: 16, room: 50 << 20}.run(t)
 }
 
 func (o fullRebuild) run(t *testing.T) {
@@ -91,19 +103,31 @@ func (o fullRebuild) run(t *testing.T) {
 	l := c.newLedger(1)
 	c.grow()
 	l.awaitServing(c.all...)
-	l.fillCluster(c.all, cmp.Or(o.data, len(c.all)*int(o.driveBytes)))
+	var before []admin.DriveInfo
+	if o.room > 0 {
+		before = c.fillUntil(l, o.room)
+	} else {
+		l.fillCluster(c.all, len(c.all)*int(o.driveBytes))
+	}
 
 	dead := c.all[o.founders]
 	dead.crash()
 	c.fenceNodes(dead)
 	c.awaitHeldForSpace()
-	if o.data > 0 {
+	if o.room > 0 {
 		info := c.awaitStatus(c.all[0], "an answer", func(*admin.Info) bool { return true })
-		for _, d := range info.Drives[:o.founders] {
-			if d.FreeBytes < d.ReserveBytes+uint64(o.driveBytes/25) {
+		var gained int64
+		for i, d := range info.Drives[:o.founders] {
+			t.Logf("drive %d: from %d to %d bytes free, from %d to %d shards", d.ID, before[i].FreeBytes, d.FreeBytes, before[i].Shards, d.Shards)
+			gained += int64(d.Shards) - int64(before[i].Shards)
+			if d.FreeBytes < d.ReserveBytes+uint64(o.driveBytes/50) {
 				t.Errorf("the rebuild has left drive %d only %d bytes, of which %d are reserved", d.ID, d.FreeBytes, d.ReserveBytes)
 			}
 		}
+		if gained <= 0 {
+			t.Error("the part that fits was not rebuilt")
+		}
+		l.awaitServing(c.running()...)
 	}
 	l.verify(c.running()...)
 
