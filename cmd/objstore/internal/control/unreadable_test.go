@@ -21,7 +21,8 @@ import (
 	"objstore/shard"
 )
 
-// newOutageRig has 2+2 on seven drives. PG i has drives i+1 to i+4, counting round.
+// newOutageRig has 2+2 on seven drives. PG i has drives i+1 to i+4, counting round. Use it under synctest:
+// on the real clock, a busy machine cuts a count short at countTimeout.
 func newOutageRig(t *testing.T, level uint32, groups ...ident.Group) *lostRig {
 	r := newLostRig(t, groups...)
 	wide := objecttest.NewSource(erasure.Profile{K: 2, M: 2}, 7).View()
@@ -66,40 +67,42 @@ func (r *lostRig) expectUnreadable(want ...string) {
 }
 
 func TestRandomOutagesListExactlyTheObjectsWithTooFewShards(t *testing.T) {
-	for _, level := range []uint32{format.Oldest, format.Newest} {
-		r, rng := newOutageRig(t, level, 1), rand.New(rand.NewPCG(uint64(level), 0))
-		bad := make([]uint32, 400)
-		for i := range bad {
-			bad[i] = rng.Uint32() & rng.Uint32() & 15
-			blob := r.putIn(fmt.Sprintf("%03d", i), ident.PG(i%16), bad[i])
-			if bad[i]&1 != 0 && i%3 == 0 {
-				r.apply(metadata.Command{Op: metadata.OpRepairDone, Repairs: []metadata.RepairOutcome{{Blob: blob, State: metadata.RepairLost}}})
-			}
-		}
-		for down := range 8 {
-			r.outage.Down = nil
-			for _, d := range rng.Perm(7)[:down] {
-				r.outage.Down = append(r.outage.Down, ident.Drive(d+1))
-			}
-			var want []string
+	synctest.Test(t, func(t *testing.T) {
+		for _, level := range []uint32{format.Oldest, format.Newest} {
+			r, rng := newOutageRig(t, level, 1), rand.New(rand.NewPCG(uint64(level), 0))
+			bad := make([]uint32, 400)
 			for i := range bad {
-				good, away := 0, []ident.Drive{}
-				for slot, d := range r.source.View().PGs[i%16].Drives {
-					switch {
-					case bad[i]>>slot&1 != 0:
-					case slices.Contains(r.outage.Down, d):
-						away = append(away, d)
-					default:
-						good++
+				bad[i] = rng.Uint32() & rng.Uint32() & 15
+				blob := r.putIn(fmt.Sprintf("%03d", i), ident.PG(i%16), bad[i])
+				if bad[i]&1 != 0 && i%3 == 0 {
+					r.apply(metadata.Command{Op: metadata.OpRepairDone, Repairs: []metadata.RepairOutcome{{Blob: blob, State: metadata.RepairLost}}})
+				}
+			}
+			for down := range 8 {
+				r.outage.Down = nil
+				for _, d := range rng.Perm(7)[:down] {
+					r.outage.Down = append(r.outage.Down, ident.Drive(d+1))
+				}
+				var want []string
+				for i := range bad {
+					good, away := 0, []ident.Drive{}
+					for slot, d := range r.source.View().PGs[i%16].Drives {
+						switch {
+						case bad[i]>>slot&1 != 0:
+						case slices.Contains(r.outage.Down, d):
+							away = append(away, d)
+						default:
+							good++
+						}
+					}
+					if slices.Sort(away); good < 2 && len(away) > 0 {
+						want = append(want, fmt.Sprintf("%03d %d %d", i, away, min(2-good, len(away))))
 					}
 				}
-				if slices.Sort(away); good < 2 && len(away) > 0 {
-					want = append(want, fmt.Sprintf("%03d %d %d", i, away, min(2-good, len(away))))
-				}
+				r.expectUnreadable(want...)
 			}
-			r.expectUnreadable(want...)
 		}
-	}
+	})
 }
 
 // stores has the shards in a set. It fails the test if it is asked about a drive that is down.
@@ -121,30 +124,34 @@ func (d stores) Stat(_ context.Context, ref shard.Ref, _ bool) (shard.Info, erro
 }
 
 func TestDrivesAreAskedAboutSlotsThatAreBeingRebuilt(t *testing.T) {
-	r := newOutageRig(t, format.Newest, 1)
-	r.shards = map[ident.ID]ident.Drive{r.putIn("rebuilt", 0, 0b0011): 7, r.putIn("refilled", 7, 0b0010): 1}
-	r.putIn("waits", 0, 0b0011)
-	r.putIn("empty", 7, 0b0010)
-	r.source.Set(objecttest.Moved(r.source.View(), 0, 3, 7))
-	r.outage = outage{Down: []ident.Drive{4}}
-	r.expectUnreadable("waits [4] 1")
-	r.outage.Refilling = []ident.Drive{1}
-	r.expectUnreadable("waits [4] 1", "empty [4] 1")
-	r.outage = outage{Down: []ident.Drive{4, 7}} // either may have the shard
-	r.expectUnreadable("waits [4 7] 2", "rebuilt [4 7] 2")
-	r.source.Edit(func(v *cluster.View) { v.Drives[4].State = cluster.DriveRemoved })
-	r.expectUnreadable("waits [7] 1", "rebuilt [7] 1")
+	synctest.Test(t, func(t *testing.T) {
+		r := newOutageRig(t, format.Newest, 1)
+		r.shards = map[ident.ID]ident.Drive{r.putIn("rebuilt", 0, 0b0011): 7, r.putIn("refilled", 7, 0b0010): 1}
+		r.putIn("waits", 0, 0b0011)
+		r.putIn("empty", 7, 0b0010)
+		r.source.Set(objecttest.Moved(r.source.View(), 0, 3, 7))
+		r.outage = outage{Down: []ident.Drive{4}}
+		r.expectUnreadable("waits [4] 1")
+		r.outage.Refilling = []ident.Drive{1}
+		r.expectUnreadable("waits [4] 1", "empty [4] 1")
+		r.outage = outage{Down: []ident.Drive{4, 7}} // either may have the shard
+		r.expectUnreadable("waits [4 7] 2", "rebuilt [4 7] 2")
+		r.source.Edit(func(v *cluster.View) { v.Drives[4].State = cluster.DriveRemoved })
+		r.expectUnreadable("waits [7] 1", "rebuilt [7] 1")
+	})
 }
 
 func TestTheRepairRowsOfAnOutageAreSkipped(t *testing.T) {
-	r := newOutageRig(t, format.Newest, 1)
-	for i := range 3 * scanRows {
-		r.putIn(fmt.Sprint(i), 0, 0b1000)
-	}
-	before := r.Queries.Load()
-	if got := r.count(r.lister(), outage{Down: []ident.Drive{4}}); got.Objects != 0 || !got.Complete || r.Queries.Load() != before+2 {
-		t.Errorf("%+v after %d queries, want none after 2", got, r.Queries.Load()-before)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		r := newOutageRig(t, format.Newest, 1)
+		for i := range 3 * scanRows {
+			r.putIn(fmt.Sprint(i), 0, 0b1000)
+		}
+		before := r.Queries.Load()
+		if got := r.count(r.lister(), outage{Down: []ident.Drive{4}}); got.Objects != 0 || !got.Complete || r.Queries.Load() != before+2 {
+			t.Errorf("%+v after %d queries, want none after 2", got, r.Queries.Load()-before)
+		}
+	})
 }
 
 func TestACountIsReusedOnlyForTheSameOutageAndSaysWhenItIsIncomplete(t *testing.T) {
