@@ -131,6 +131,10 @@ var statusCases = []struct {
 	{func(s *sim) { s.kill(4); s.damageBesides(4); s.mute = 2 }, "CRITICAL: node n4 is down; at least 1 object cannot be read without drive 4; " +
 		"repair is pending for 1 shard; a metadata group did not report its repair count", nil},
 	{func(s *sim) { s.voteOn(1, 2) }, "DEGRADED: fewer than 3 voters in 3 of 3 metadata groups", []string{"Keep all nodes running"}},
+	{func(s *sim) { s.retire(1, 2) }, "DEGRADED: fewer than 3 voters in 1 of 3 metadata groups", nil},
+	{func(s *sim) {
+		s.apply(cluster.Command{Op: cluster.OpDriveState, Drive: &cluster.Drive{ID: 2, Incarnation: 2, UUID: ident.New(), Path: "/mnt/new", Capacity: capacity}})
+	}, "DEGRADED: fewer than 3 voters in 3 of 3 metadata groups", nil},
 	{func(s *sim) { s.reform(2, 5, 2, 2); s.voteOn(1, 2, 3) }, "DEGRADED: fewer than 5 voters in 3 of 3 metadata groups", nil},
 
 	{func(s *sim) { s.missing[2] = true }, "DEGRADED: drive 2 is missing", []string{"Mount /mnt/d0", "objstore admin drive replace 2 --path NEW_FOLDER\n", "!warning"}},

@@ -92,9 +92,12 @@ func (a *advisor) disputeFaults() []finding {
 	return faults
 }
 
+// voterFaults does not count a lost replica, which stays a member until the controller removes it.
 func (a *advisor) voterFaults() []finding {
 	want := a.v.WantedVoters()
-	short := a.countGroups(func(_ ident.Group, v Votes) bool { return v.Voters < want })
+	short := a.countGroups(func(g ident.Group, _ Votes) bool {
+		return countFunc(a.voters(g), func(m admin.MemberInfo) bool { return !a.replicaLost(g, m) }) < want
+	})
 	if short == 0 {
 		return nil
 	}

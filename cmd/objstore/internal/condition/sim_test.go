@@ -147,6 +147,13 @@ func (s *sim) fence(ids ...ident.Drive) {
 	}
 }
 
+// retire marks the replica of a group on a drive as lost. The map still lists it.
+func (s *sim) retire(g ident.Group, id ident.Drive) {
+	d := s.View().Drives[id]
+	s.apply(cluster.Command{Op: cluster.OpRetireReplicas, Drive: &cluster.Drive{ID: id, Incarnation: d.Incarnation},
+		Retire: []cluster.RetiredReplica{{Group: g, ID: replicaOn(d).ID}}})
+}
+
 func (s *sim) fill(ids ...ident.Drive) {
 	for _, id := range ids {
 		s.drives[id] = func(d *admin.DriveInfo) { d.State, d.FreeBytes = "full", 0 }
@@ -188,7 +195,8 @@ func (s *sim) report(node ident.Node) (r condition.Report) {
 	v := s.View()
 	for _, id := range condition.DrivesOf(v, node) {
 		const used = 1 << 30
-		d := admin.DriveInfo{ID: uint32(id), Incarnation: 1, State: "active", CapacityBytes: capacity, FreeBytes: capacity - used, ShardBytes: used}
+		d := admin.DriveInfo{ID: uint32(id), Incarnation: uint32(v.Drives[id].Incarnation), State: "active",
+			CapacityBytes: capacity, FreeBytes: capacity - used, ShardBytes: used}
 		if edit := s.drives[id]; edit != nil {
 			edit(&d)
 		}
