@@ -103,7 +103,7 @@ func (a *advisor) fencedSteps(id ident.Drive) []step {
 // orReplace adds to the steps that keep a drive those that give it up.
 func (a *advisor) orReplace(id ident.Drive, keep []step, text string) []step {
 	replace := []step{say("Keep the drive's contents: the cluster may still need them.")}
-	if !a.awaitsReport() && a.advisable(a.ReplaceDrive(id)) {
+	if a.advisable(a.ReplaceDrive(id)) {
 		replace = offer(text, fmt.Sprintf("objstore admin drive replace %d --path NEW_FOLDER", id))
 	}
 	return slices.Concat(keep, replace, a.rebuildSteps([]ident.Drive{id}))

@@ -225,6 +225,10 @@ var statusCases = []struct {
 		s.missing[4] = true
 	},
 		"DEGRADED: a disaster recovery is open, so nothing is deleted; drive 4 is missing", []string{"Next: Mount", "drive replace 4", "!recovery report"}},
+	{func(s *sim) { s.set(cluster.SettingRecovery, "a"); s.kill(4) },
+		"DEGRADED: a disaster recovery is open, so nothing is deleted; node n4 is down", []string{"Next: objstore admin recovery report\n", "!--replace"}},
+	{func(s *sim) { s.set(cluster.SettingRecovery, "a"); s.set(condition.SettingReported, "a"); s.kill(4) },
+		"DEGRADED: a disaster recovery is open, so nothing is deleted; node n4 is down", []string{"--replace n4\n"}},
 	{func(s *sim) { s.set(cluster.SettingRecovery, "a"); s.set(condition.SettingReported, "a") },
 		"DEGRADED: a disaster recovery is open, so nothing is deleted", []string{"objstore admin recovery finish --confirm"}},
 }

@@ -148,9 +148,9 @@ func (l *Loss) endangers(b *metadata.Blob) bool {
 
 // advisable reports whether the handler would accept a loss, as far as the heads of the queues
 // show. Advice is more careful than the handler: it gives up nothing while a drive might still
-// bring back an object.
+// bring back an object, or before the report of a recovery has looked for misplaced shards.
 func (c *Cluster) advisable(l *Loss, refusal error) bool {
-	if refusal != nil || !c.Quorum(0).Reads() {
+	if refusal != nil || !c.Quorum(0).Reads() || c.awaitsReport() {
 		return false
 	}
 	if l.Empty() {
