@@ -26,12 +26,14 @@ const (
 type Drive struct {
 	Readable bool // its node answered, and its shard store is open
 	Complete bool // it is readable, and has each of its shards that has no repair row
-	// Trusted is Complete, and neither fenced nor out. Such drives still serve reads, but no step
-	// that destroys another copy may depend on them.
+	// Trusted is Complete, and not fenced, out or unverified. Such drives still serve reads, but no
+	// step that destroys another copy may depend on them.
 	Trusted  bool
 	Writable bool // it accepts new shards
 	Metadata bool // its replicas can vote
 	Room     bool // they can also store new objects
+
+	inService bool // it is Trusted, or will be once it is verified
 }
 
 func stateOf(mapped *cluster.Drive, d *admin.DriveInfo) Drive {
@@ -41,7 +43,8 @@ func stateOf(mapped *cluster.Drive, d *admin.DriveInfo) Drive {
 	s := Drive{Metadata: d.MetadataFault == ""}
 	s.Readable = !d.Unreadable && (d.State == stateActive || d.State == stateFull || d.State == stateFenced)
 	s.Complete = s.Readable && !d.Refilling
-	s.Trusted = s.Complete && !mapped.Failed() && d.State != stateFenced
+	s.inService = s.Complete && !mapped.Failed() && d.State != stateFenced
+	s.Trusted = s.inService && !d.Unverified
 	s.Writable = s.Readable && d.State == stateActive
 	s.Room = s.Metadata && d.State != stateFull
 	return s
@@ -155,8 +158,9 @@ func (c *Cluster) Survey() Survey {
 	return survey
 }
 
-func complete(d Drive) bool { return d.Complete }
-func trusted(d Drive) bool  { return d.Trusted }
+func complete(d Drive) bool  { return d.Complete }
+func trusted(d Drive) bool   { return d.Trusted }
+func inService(d Drive) bool { return d.inService }
 
 // has reports whether a slot is sure to have its shards on good drives. While it moves, a shard may
 // be on any of its holders, so all of them must be good.

@@ -38,7 +38,7 @@ func TestWhatEachStateOfADriveIsGoodFor(t *testing.T) {
 	}{
 		"active":                   {report: &report{State: "active"}, want: "RCTWMSP"},
 		"draining":                 {cluster.Drive{Mode: cluster.ModeDrain}, &report{State: "active"}, "RCTWMSP"},
-		"not yet verified":         {report: &report{State: "active", Unverified: true}, want: "RCTWMSP"},
+		"not yet verified":         {report: &report{State: "active", Unverified: true}, want: "RC-WMSP"},
 		"full":                     {report: &report{State: "full"}, want: "RCT-M-P"},
 		"full, metadata closed":    {report: &report{State: "full", MetadataFault: "no space"}, want: "RCT---P"},
 		"under inventory":          {report: &report{State: "active", Refilling: true}, want: "R--WMSP"},
@@ -151,6 +151,8 @@ func TestADriveIsGivenUpOnlyWhenOthersMakeUpForIt(t *testing.T) {
 		"no redundancy":                         {k: 1, drive: 1, view: func(v *cluster.View) { v.Groups = nil }, want: "only 0 shards"},
 		"a mirror of two":                       {k: 1, m: 1, drive: 1, want: "metadata group 1 has 2 voters, and 1 would be left"},
 		"two others are being refilled":         {k: 2, m: 2, drive: 4, edit: refilling(1, 2), want: tooFewShards},
+		"two others may be old copies":          {k: 2, m: 2, drive: 4, edit: func(d *admin.DriveInfo) { d.Unverified = d.ID <= 2 }, want: tooFewShards},
+		"one other may be an old copy":          {k: 2, m: 2, drive: 4, edit: func(d *admin.DriveInfo) { d.Unverified = d.ID == 1 }},
 		"another's replicas are not back":       {k: 2, m: 2, drive: 1, view: func(v *cluster.View) { v.Drives[2].Incarnation = 2 }, want: tooFewVotes},
 		"another replica is retired":            {k: 2, m: 2, drive: 1, view: func(v *cluster.View) { v.Groups[1].Replicas[1].Retired = true }, want: tooFewVotes},
 		"a learner is no loss":                  {k: 2, m: 2, drive: 3, view: func(v *cluster.View) { v.Groups[1].Replicas[2].Learner = true }},

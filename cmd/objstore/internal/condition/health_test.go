@@ -102,6 +102,11 @@ var statusCases = []struct {
 	{func(s *sim) { s.kill(3, 4) }, "CRITICAL: nodes n3 and n4 are down; too few drives accept shards, so all writes above 8 KiB fail", []string{"!objstore recover"}},
 	{func(s *sim) { s.reform(2, 2, 1, 1); s.kill(2) }, "CRITICAL: node n2 is down; no quorum in any metadata group, so all reads and writes fail",
 		[]string{"power it off first, then restart node n1 with --forsake 2. Never use --forsake on both", "!objstore recover"}},
+	{func(s *sim) { // a survivor that has restarted cannot verify its drive without a quorum
+		s.reform(2, 2, 1, 1)
+		s.kill(2)
+		s.drives[1] = func(d *admin.DriveInfo) { d.Unverified = true }
+	}, "CRITICAL: node n2 is down; no quorum in any metadata group, so all reads and writes fail", []string{"--forsake 2", "!objstore recover"}},
 	{func(s *sim) { s.reform(2, 2, 1, 1); s.missing[2] = true }, "CRITICAL: drive 2 is missing; no quorum in any metadata group, so all reads and writes fail",
 		[]string{"only node n1 with --forsake 2"}},
 	{func(s *sim) { s.reform(2, 8, 5, 3); s.kill(4, 5, 6, 7, 8) },

@@ -180,7 +180,8 @@ func (c *Cluster) canTakeOffline(drives []ident.Drive) bool {
 }
 
 // survivor returns the node on which --forsake overcomes the loss of the drives, or 0. That needs
-// groups of two voters, which have no quorum now, so their repair queues are unknown.
+// groups of two voters, which have no quorum now, so their repair queues are unknown, and a node that
+// has restarted cannot verify its drives.
 func (c *Cluster) survivor(drives []ident.Drive) (node ident.Node) {
 	after := c.Without(drives)
 	for g := range c.groups {
@@ -194,7 +195,7 @@ func (c *Cluster) survivor(drives []ident.Drive) (node ident.Node) {
 		}
 	}
 	for i := range c.v.PGs {
-		if p := &c.v.PGs[i]; after.lacking(p, trusted) > int(p.Profile.M) {
+		if p := &c.v.PGs[i]; after.lacking(p, inService) > int(p.Profile.M) {
 			return 0
 		}
 	}
