@@ -339,3 +339,15 @@ func TestAReplacementWithoutAMajorityPointsToTheRecovery(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+func TestANodeThatOthersReachCannotBeReplaced(t *testing.T) {
+	s := caseSim(t, func(s *sim) { s.kill(4) })
+	s.reports[2] = func(r *condition.Report) { r.Reaches = []ident.Node{4} }
+	if _, err := s.node(1).Token(t.Context(), 0, "n4"); !oerr.Is(err, oerr.Unavailable) || !strings.Contains(err.Error(), "reached by node n2") {
+		t.Errorf("while n2 reaches it: %v", err)
+	}
+	s.reports = map[ident.Node]func(*condition.Report){1: s.reports[2]}
+	if _, err := s.node(1).Token(t.Context(), 0, "n4"); err != nil {
+		t.Errorf("the asking node's last probe outweighs its failed call: %v", err)
+	}
+}

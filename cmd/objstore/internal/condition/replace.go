@@ -23,8 +23,8 @@ type Loss struct {
 	away   int // the most slots of one placement group that are lost or cannot be rebuilt from
 }
 
-// ReplaceNode refuses to give up a node that still answers, or whose drives the other nodes cannot
-// rebuild. The caller must also pass the repair queues to CheckRepairs.
+// ReplaceNode refuses to give up a node that still answers any member, or whose drives the other
+// nodes cannot rebuild. The caller must also pass the repair queues to CheckRepairs.
 func (c *Cluster) ReplaceNode(id ident.Node) (*Loss, error) {
 	old := c.v.Nodes[id]
 	if old == nil || old.Removed {
@@ -32,6 +32,10 @@ func (c *Cluster) ReplaceNode(id ident.Node) (*Loss, error) {
 	}
 	if c.answered(id) || id == c.in.Self {
 		return nil, oerr.Errorf(opReplace, oerr.InvalidArgument, "node %s still answers: it can only be replaced when it is down", old.Name)
+	}
+	if witnesses := c.witnesses(id); len(witnesses) > 0 { // their probes are some seconds old
+		return nil, oerr.Errorf(opReplace, oerr.Unavailable, "node %s is still reached by %s: it can only be replaced when it is down; "+
+			"if it has just stopped, try again in a few seconds", old.Name, enumerate("node", c.names(witnesses)))
 	}
 	return c.lose("node "+old.Name, DrivesOf(c.v, id))
 }
