@@ -278,6 +278,7 @@ func TestNoDestructiveStepIsAdvisedAtTheCostOfQuorumOrData(t *testing.T) {
 		"fence a second drive":           func(s *sim) { s.stop(1, "hash"); s.fill(4) },
 		"replace with lost shards":       func(s *sim) { s.kill(4); s.damage(0, 1, 2) },
 		"replace with unknown repairs":   func(s *sim) { s.kill(4); s.mute = 1 },
+		"replace after a partial count":  func(s *sim) { s.kill(4); s.unlisted = true },
 		"replace a source of repairs":    func(s *sim) { s.kill(4); s.damageBesides(4) },
 		"replace one of two last shards": func(s *sim) { s.fence(s.View().PGs[0].Drives[2:]...); s.damage(0, 1) },
 		"replace the only, fenced drive": func(s *sim) { s.reform(1, 1, 1, 0); s.fence(1) },

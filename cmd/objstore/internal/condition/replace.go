@@ -173,8 +173,8 @@ func (c *Cluster) advisable(l *Loss, refusal error) bool {
 
 // nothingToSave reports whether every object is known to be readable.
 func (c *Cluster) nothingToSave() bool {
-	r := c.repairs()
-	return r.Known && r.Lost == 0 && c.unreadable() == 0 && c.redundancy().UnreadablePGs == 0
+	r, u := c.repairs(), c.in.Unreadable
+	return r.Known && r.Lost == 0 && (u == nil || u.Complete && u.Objects == 0) && c.redundancy().UnreadablePGs == 0
 }
 
 // canTakeOffline reports whether drives that still work can be stopped without failing a request.

@@ -35,17 +35,18 @@ const capacity = 1 << 40
 type sim struct {
 	control.Router
 	control.Members
-	t       *testing.T
-	viewMu  sync.Mutex
-	state   *cluster.State
-	log     []cluster.Command     // that made state
-	silent  map[ident.Node]string // what gossip says of each node that does not answer
-	missing map[ident.Drive]bool
-	drives  map[ident.Drive]func(*admin.DriveInfo)
-	reports map[ident.Node]func(*condition.Report)
-	rows    []metadata.RepairRow // of group 1, in order
-	mute    ident.Group          // it does not answer, although it has a quorum
-	usage   metadata.Usage       // of each bucket
+	t        *testing.T
+	viewMu   sync.Mutex
+	state    *cluster.State
+	log      []cluster.Command     // that made state
+	silent   map[ident.Node]string // what gossip says of each node that does not answer
+	missing  map[ident.Drive]bool
+	drives   map[ident.Drive]func(*admin.DriveInfo)
+	reports  map[ident.Node]func(*condition.Report)
+	rows     []metadata.RepairRow // of group 1, in order
+	mute     ident.Group          // it does not answer, although it has a quorum
+	unlisted bool                 // the groups count their repair rows, but do not list them
+	usage    metadata.Usage       // of each bucket
 }
 
 type layout struct {
@@ -287,7 +288,7 @@ func (s *sim) Call(_ context.Context, node ident.Node, _ wire.Method, _ []byte) 
 func (s *sim) Send(ident.Node, wire.Method, []byte) bool { return false }
 
 func (s *sim) GroupQuery(_ context.Context, g ident.Group, q *metadata.Query) (*metadata.Answer, error) {
-	if !s.quorum(g) || g == s.mute {
+	if !s.quorum(g) || g == s.mute || s.unlisted && q.Op == metadata.QueryRepair {
 		return nil, errNoAnswer
 	}
 	a := &metadata.Answer{}
