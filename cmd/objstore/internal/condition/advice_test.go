@@ -129,6 +129,8 @@ func (s *sim) run(command string) (name string, err error) {
 		_, err = s.node(self).ChangeLayout(ctx, admin.LayoutRequest{Op: op, Selection: sel})
 	}
 	switch name {
+	case "cluster token":
+		_, err = s.node(self).Token(ctx, 0, "")
 	case "cluster token --replace":
 		_, err = s.node(self).Token(ctx, 0, args[0])
 	case "admin node drain", "admin node remove", "admin node activate":

@@ -134,8 +134,10 @@ func (a *advisor) forming() finding {
 	}
 	f := finding{Kind: admin.KindForming, Status: admin.HealthForming, Subject: "cluster",
 		Text: fmt.Sprintf("%d of %s joined; S3 requests are not served yet", len(a.members()), count(a.v.Expect, "node"))}
-	switch {
+	switch votes := a.Quorum(0); {
 	case len(a.silent()) > 0: // their finding has the next action
+	case votes.Voters > 0 && !votes.Reads(): // it has none until the first drive is registered
+		f.Steps = []step{say("Metadata group 0 has no quorum, so no node can join. If this lasts, check the drives and the node logs.")}
 	case len(a.members()) < a.v.Expect:
 		f.Steps = offer("Start each remaining node with --join and --token-file. Create a token for each", "objstore cluster token")
 	default:

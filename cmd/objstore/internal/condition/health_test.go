@@ -37,6 +37,12 @@ func (s *sim) reform(level, nodes int, k, m uint8) {
 	}
 }
 
+// form starts over with a cluster that still waits for nodes.
+func (s *sim) form(joined, expected int) {
+	other := newSim(s.t, layout{level: format.Newest, nodes: joined, absent: expected - joined, drives: 1})
+	s.state, s.log = other.state, other.log
+}
+
 func (s *sim) stop(drive uint32, reason string) {
 	s.reports[ident.Node(drive)] = func(r *condition.Report) { r.Groups = []admin.GroupInfo{{ID: 1, Drive: drive, Stopped: reason}} }
 }
@@ -84,6 +90,9 @@ var statusCases = []struct {
 	{func(s *sim) { s.reform(2, 1, 1, 0) }, "HEALTHY: 1 node and 1 drive are up; no repairs are pending; profile 1+0 has no redundancy", nil},
 	{func(s *sim) { s.reform(2, 4, 0, 0) }, "FORMING: 4 of 4 nodes joined; S3 requests are not served yet", []string{"Next: Wait"}},
 	{func(s *sim) { s.reform(2, 4, 0, 0); s.kill(4) }, "FORMING: 4 of 4 nodes joined; S3 requests are not served yet; node n4 is down", []string{"Next: Start node n4"}},
+	{func(s *sim) { s.form(2, 4) }, "FORMING: 2 of 4 nodes joined; S3 requests are not served yet", []string{"objstore cluster token\n"}},
+	{func(s *sim) { s.form(2, 4); s.drives[1] = func(d *admin.DriveInfo) { d.MetadataFault = "EIO" } },
+		"FORMING: 2 of 4 nodes joined; S3 requests are not served yet", []string{"group 0 has no quorum", "!cluster token"}},
 	{func(s *sim) { s.state = cluster.NewState() }, "UNKNOWN: this node has not loaded the cluster configuration", []string{"--endpoint"}},
 	{func(s *sim) { s.mute = 2 }, "UNKNOWN: a metadata group did not report its repair count", []string{"again"}},
 	{func(s *sim) { s.drives[4] = func(d *admin.DriveInfo) { d.State = "novel" } }, "UNKNOWN: the state of drive 4 is novel", nil},

@@ -51,6 +51,7 @@ type sim struct {
 
 type layout struct {
 	level, nodes, drives, racks int
+	absent                      int // nodes that are expected, and have not joined
 	k, m                        uint8
 }
 
@@ -61,8 +62,8 @@ func standard(nodes int) layout {
 func newSim(t *testing.T, l layout) *sim {
 	s := &sim{t: t, state: cluster.NewState(), silent: map[ident.Node]string{}, missing: map[ident.Drive]bool{},
 		drives: map[ident.Drive]func(*admin.DriveInfo){}, reports: map[ident.Node]func(*condition.Report){}}
-	s.apply(cluster.Command{Op: cluster.OpInit, ClusterID: ident.ID{1}, Format: cluster.FormatVersion, Expect: l.nodes, AccessKey: "root-access",
-		Secret: "root-secret-value", CACert: []byte("cert"), CAKey: []byte("key"), GossipKey: make([]byte, 32)})
+	s.apply(cluster.Command{Op: cluster.OpInit, ClusterID: ident.ID{1}, Format: cluster.FormatVersion, Expect: l.nodes + l.absent,
+		AccessKey: "root-access", Secret: "root-secret-value", CACert: []byte("cert"), CAKey: []byte("key"), GossipKey: make([]byte, 32)})
 	if l.level > format.Oldest {
 		s.apply(cluster.Command{Op: cluster.OpRaiseFormat, Format: uint32(l.level)})
 	}
