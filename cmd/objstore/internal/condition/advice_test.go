@@ -66,7 +66,7 @@ func (s *sim) disturb(r *rand.Rand) {
 		permanent := r.IntN(2) == 0
 		s.drives[drive] = func(d *admin.DriveInfo) { d.PermanentFence = permanent }
 	case 6:
-		s.drives[drive] = func(d *admin.DriveInfo) { d.State, d.Unreadable, d.MetadataFault = "failed", true, "EIO" }
+		s.drives[drive] = failed
 	case 7:
 		s.fill(drive)
 	case 8:

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 
 	"objstore/admin"
 	"objstore/cluster"
@@ -67,9 +68,6 @@ func (a *advisor) driveSteps(id ident.Drive) []step {
 			return a.orReplace(id, nil, "The recovery gave the drive up, so replace it")
 		}
 		mount := []step{say("Mount %s, and make sure that the command line of node %s names it.", d.Path, node)}
-		if survivor := a.survivor([]ident.Drive{id}); survivor != 0 {
-			return append(mount, say("If the drive is permanently lost, restart only node %s with --forsake %d, and then replace the drive.", a.name(survivor), id))
-		}
 		return a.orReplace(id, mount, "If the drive is permanently lost, replace it")
 	case stateFailed:
 		return a.orReplace(id, []step{say("Fix the cause in %s on node %s.", d.Path, node)}, "Or replace the drive")
@@ -91,7 +89,8 @@ func (a *advisor) fencedSteps(id ident.Drive) []step {
 	d, lift := a.drives[id], fmt.Sprint("objstore admin drive lift ", uint32(id))
 	switch {
 	case a.v.Drives[id].State != cluster.DriveFenced || !a.Quorum(0).Reads():
-		return []step{say("Keep the drive's contents. Its fence can be lifted, or the drive replaced, once group 0 has a quorum and records the fence.")}
+		return append([]step{say("Keep the drive's contents. Its fence can be lifted, or the drive replaced, once group 0 has a quorum and records the fence.")},
+			a.forsakeSteps(id)...)
 	case d.PermanentFence:
 		return a.orReplace(id, []step{say("A metadata write failed, so the fence cannot be lifted.")}, "Replace the drive")
 	case d.Unreadable || d.MetadataFault != "":
@@ -105,6 +104,26 @@ func (a *advisor) orReplace(id ident.Drive, keep []step, text string) []step {
 	replace := []step{say("Keep the drive's contents: the cluster may still need them.")}
 	if a.advisable(a.ReplaceDrive(id)) {
 		replace = offer(text, fmt.Sprintf("objstore admin drive replace %d --path NEW_FOLDER", id))
+	} else if forsake := a.forsakeSteps(id); forsake != nil {
+		replace = forsake
 	}
 	return slices.Concat(keep, replace, a.rebuildSteps([]ident.Drive{id}))
+}
+
+// forsakeSteps says how to give up a broken drive that has one of only two voters, or returns nil.
+// A node accepts --forsake for another node's drive only if that node is stopped, and given up whole.
+func (a *advisor) forsakeSteps(id ident.Drive) []step {
+	if s := a.states[id]; s.Readable && s.Metadata {
+		return nil
+	}
+	d := a.v.Drives[id]
+	node, all := a.name(d.Node), DrivesOf(a.v, d.Node)
+	if a.survivor([]ident.Drive{id}) == d.Node {
+		return []step{say("If the drive is permanently lost, restart node %s with --forsake %d and without %s, and then replace the drive.", node, id, d.Path)}
+	}
+	if survivor := a.survivor(all); survivor != 0 && a.survivor([]ident.Drive{id}) == survivor {
+		return []step{say("If the drive is permanently lost, power off node %s first, then restart only node %s with --forsake %s, and replace node %s.",
+			node, a.name(survivor), strings.Join(numbers(all), ","), node)}
+	}
+	return nil
 }

@@ -43,6 +43,14 @@ func (s *sim) form(joined, expected int) {
 	s.state, s.log = other.state, other.log
 }
 
+// twoDrives starts over with one node that mirrors two drives.
+func (s *sim) twoDrives() {
+	other := newSim(s.t, layout{level: format.Newest, nodes: 1, drives: 2, k: 1, m: 1})
+	s.state, s.log = other.state, other.log
+}
+
+func failed(d *admin.DriveInfo) { d.State, d.Unreadable, d.MetadataFault = "failed", true, "EIO" }
+
 func (s *sim) stop(drive uint32, reason string) {
 	s.reports[ident.Node(drive)] = func(r *condition.Report) { r.Groups = []admin.GroupInfo{{ID: 1, Drive: drive, Stopped: reason}} }
 }
@@ -117,7 +125,13 @@ var statusCases = []struct {
 		s.drives[1] = func(d *admin.DriveInfo) { d.Unverified = true }
 	}, "CRITICAL: node n2 is down; no quorum in any metadata group, so all reads and writes fail", []string{"--forsake 2", "!objstore recover"}},
 	{func(s *sim) { s.reform(2, 2, 1, 1); s.missing[2] = true }, "CRITICAL: drive 2 is missing; no quorum in any metadata group, so all reads and writes fail",
-		[]string{"only node n1 with --forsake 2"}},
+		[]string{"power off node n2 first, then restart only node n1 with --forsake 2"}},
+	{func(s *sim) { s.reform(2, 2, 1, 1); s.drives[2] = failed }, "CRITICAL: drive 2 is unusable; no quorum in any metadata group, so all reads and writes fail",
+		[]string{"Fix the cause", "power off node n2 first, then restart only node n1 with --forsake 2, and replace node n2"}},
+	{func(s *sim) { s.twoDrives(); s.drives[2] = failed }, "CRITICAL: drive 2 is unusable; no quorum in any metadata group, so all reads and writes fail",
+		[]string{"restart node n1 with --forsake 2 and without /mnt/d1", "!power off"}},
+	{func(s *sim) { s.twoDrives(); s.drives[2] = func(d *admin.DriveInfo) { failed(d); d.State = "fenced" } },
+		"CRITICAL: drive 2 is fenced; no quorum in any metadata group, so all reads and writes fail", []string{"--forsake 2"}},
 	{func(s *sim) { s.reform(2, 8, 5, 3); s.kill(4, 5, 6, 7, 8) },
 		"CRITICAL: nodes n4, n5, n6 and 2 more are down; too few drives are available, so reads may fail and all writes above 8 KiB fail", nil},
 
@@ -278,7 +292,6 @@ func TestStatusStatesEachProblemOnceWithItsNextStep(t *testing.T) {
 
 func TestNoDestructiveStepIsAdvisedAtTheCostOfQuorumOrData(t *testing.T) {
 	destructive := regexp.MustCompile(`Stop it|--replace|--forsake|drive (fence|replace)`)
-	failed := func(d *admin.DriveInfo) { d.State, d.Unreadable, d.MetadataFault = "failed", true, "EIO" }
 	for name, change := range map[string]func(*sim){
 		"stop with a node down":          func(s *sim) { s.stop(1, rolledBackLog); s.kill(3) },
 		"stop the only node":             func(s *sim) { s.reform(1, 1, 1, 0); s.stop(1, rolledBackLog) },
@@ -293,12 +306,21 @@ func TestNoDestructiveStepIsAdvisedAtTheCostOfQuorumOrData(t *testing.T) {
 		"replace the only, fenced drive": func(s *sim) { s.reform(1, 1, 1, 0); s.fence(1) },
 		"replace two failed voters":      func(s *sim) { s.drives[1], s.drives[2] = failed, failed },
 		"forsake the only full copy":     func(s *sim) { s.reform(1, 2, 1, 1); s.kill(2); s.drives[1] = refilling(1) },
-		"forsake the only good replica":  func(s *sim) { s.reform(1, 2, 1, 1); s.kill(2); s.stop(1, "hash") },
+		"forsake an object's only shard": func(s *sim) {
+			s.twoDrives()
+			s.damage(slices.Index(s.View().PGs[0].Drives, 1))
+			s.drives[2] = func(d *admin.DriveInfo) { d.State, d.Unreadable = "failed", true }
+		},
+		"forsake the only good replica": func(s *sim) { s.reform(1, 2, 1, 1); s.kill(2); s.stop(1, "hash") },
 	} {
 		s := newSim(t, standard(4))
 		s.reform(format.Oldest, 4, 2, 2)
 		change(s)
-		if text := s.text(); destructive.MatchString(text) {
+		text := s.text()
+		for _, f := range s.info().Health.All() { // the table omits some steps
+			text += f.Advice() + "\n"
+		}
+		if destructive.MatchString(text) {
 			t.Errorf("%s:\n%s", name, text)
 		}
 	}

@@ -203,7 +203,7 @@ func (c *Cluster) survivor(drives []ident.Drive) (node ident.Node) {
 			return 0
 		}
 	}
-	if c.repairs().Lost > 0 {
+	if c.repairs().Lost > 0 || c.unreadable() > 0 {
 		return 0
 	}
 	return node
