@@ -133,7 +133,7 @@ func (s *Service) probeReady(ctx context.Context) error {
 }
 
 // probeShard writes, syncs and removes a shard on the first drive here that takes writes. A node whose drives are all
-// full or fenced still serves requests from the drives of the others.
+// full, fenced or closed still serves requests from the drives of the others.
 func (s *Service) probeShard(ctx context.Context, v *cluster.View) error {
 	for _, d := range s.deps.Drives.Open() {
 		cd := v.Drives[d.Drive]
