@@ -1,18 +1,22 @@
 package condition_test
 
 import (
+	"context"
 	"flag"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"objstore/admin"
 	"objstore/cluster"
 	"objstore/cmd/objstore/internal/condition"
+	"objstore/cmd/objstore/internal/lossreport"
 	"objstore/internal/format"
 	"objstore/internal/ident"
 )
@@ -30,10 +34,13 @@ func randomSim(t *testing.T, seed uint64) *sim {
 	if l.level = format.Newest; r.IntN(6) == 0 && l.racks == 0 {
 		l.level = format.Oldest
 	}
+	if r.IntN(20) == 0 {
+		l.absent, l.k = r.IntN(3), 0
+	}
 	s := newSim(t, l)
 	for range 1 + r.IntN(4) {
 		s.disturb(r)
-		if l.level < format.Moves || r.IntN(2) == 0 {
+		if v := s.View(); !v.Formed || v.Format < format.Moves || r.IntN(2) == 0 {
 			continue
 		}
 		if s.startMoves(); r.IntN(2) == 0 {
@@ -43,14 +50,28 @@ func randomSim(t *testing.T, seed uint64) *sim {
 			}
 		}
 	}
+	if v := s.View(); v.Formed && v.Format >= format.Recovery && r.IntN(4) == 0 {
+		s.openRecovery(r)
+	}
 	return s
+}
+
+// openRecovery may give up the silent nodes, and may already have had its report.
+func (s *sim) openRecovery(r *rand.Rand) {
+	s.set(cluster.SettingRecovery, "a")
+	if r.IntN(3) == 0 {
+		s.lost = slices.Collect(maps.Keys(s.silent))
+	}
+	if r.IntN(3) > 0 {
+		s.set(condition.SettingReported, "a")
+	}
 }
 
 func (s *sim) disturb(r *rand.Rand) {
 	v := s.View()
 	node, drive := ident.Node(1+r.IntN(len(v.Nodes))), ident.Drive(1+r.IntN(len(v.Drives)))
 	try := s.try // an old format level refuses some
-	switch r.IntN(16) {
+	switch r.IntN(20) {
 	case 0, 1, 2:
 		s.kill(node)
 	case 3:
@@ -72,10 +93,14 @@ func (s *sim) disturb(r *rand.Rand) {
 	case 8:
 		s.drives[drive] = refilling(uint32(drive))
 	case 9:
+		named := uint32(drive) * r.Uint32N(2) // an older node names no drive
 		s.reports[v.Drives[drive].Node] = func(r *condition.Report) {
-			r.Groups = []admin.GroupInfo{{ID: 1, Drive: uint32(drive), Stopped: "hash"}}
+			r.Groups = []admin.GroupInfo{{ID: 1, Drive: named, Stopped: "hash"}}
 		}
 	case 10, 11:
+		if !v.Formed {
+			break
+		}
 		lacking := min(1+r.IntN(2), v.Profile.N())
 		for range []int{1, 3, 200}[r.IntN(3)] {
 			s.damage(r.Perm(v.Profile.N())[:lacking]...)
@@ -88,6 +113,16 @@ func (s *sim) disturb(r *rand.Rand) {
 		s.set(cluster.SettingRebalance, cluster.RebalancePaused)
 	case 15:
 		s.join(v.Nodes[node].Rack, 1)
+	case 16:
+		try(cluster.Command{Op: cluster.OpDriveMode, Mode: cluster.ModeDrain, DriveIDs: []ident.Drive{drive}, Epoch: v.Epoch})
+	case 17:
+		s.drives[drive] = func(d *admin.DriveInfo) { d.Unverified = true }
+	case 18:
+		s.kill(node)
+		s.reports[v.Drives[drive].Node] = func(r *condition.Report) { r.Reaches = []ident.Node{node} }
+	case 19:
+		s.join(v.Nodes[node].Rack, 1)
+		try(cluster.Command{Op: cluster.OpRaiseFormat, Format: format.Newest}) // from the oldest level, this leaves it on standby
 	}
 	delete(s.silent, 1) // it answers the operator
 }
@@ -111,8 +146,8 @@ func (s *sim) dropVoters(r *rand.Rand) {
 }
 
 // run passes a command to its handler, and returns the command's name.
-func (s *sim) run(command string) (name string, err error) {
-	ctx, self := s.t.Context(), ident.Node(1)
+func (s *sim) run(ctx context.Context, command string) (name string, err error) {
+	self := ident.Node(1)
 	command, _, elsewhere := strings.Cut(command, " --endpoint ")
 	if elsewhere {
 		self = 0
@@ -144,19 +179,63 @@ func (s *sim) run(command string) (name string, err error) {
 	case "admin rebalance status":
 		_, err = s.node(self).Rebalance(ctx)
 	case "admin drive fence":
+		if args[0] == "DRIVE" {
+			name, drives = name+" DRIVE", []uint32{s.firstStoppedDrive()}
+		}
 		_, err = s.node(self).Drive(ctx, admin.DriveRequest{Op: admin.DriveFence, Drive: drives[0]})
 	case "admin drive replace", "admin drive lift", "admin drive status":
-		err = s.driveTask(words[2], ident.Drive(drives[0]))
-	case "recover --help", "admin lost", "admin object BUCKET/KEY": // they only read
+		err = s.driveTask(ctx, words[2], ident.Drive(drives[0]))
+	case "admin lost":
+		err = s.listLost(ctx)
+	case "admin object BUCKET/KEY":
+		s.createBucket("bucket")
+		_, err = s.node(self).Object(ctx, "bucket", "key")
+	case "admin recovery report": // its blockers are its result
+		_, err = lossreport.New(s, s, s).RecoveryReport(ctx, admin.RecoveryObserver{})
+	case "admin recovery finish":
+		err = s.finishRecovery(ctx)
+	case "recover --help", "pfc-check host": // they ask no node
 	default:
 		err = fmt.Errorf("the test cannot run %q", command)
 	}
 	return name, err
 }
 
+// firstStoppedDrive returns the drive that the operator finds in the log of a node that names none.
+func (s *sim) firstStoppedDrive() uint32 {
+	for _, id := range slices.Sorted(maps.Keys(s.reports)) {
+		if r := s.report(id); len(r.Groups) > 0 && s.silent[id] == "" {
+			return uint32(condition.DrivesOf(s.View(), id)[0])
+		}
+	}
+	return 0
+}
+
+func (s *sim) listLost(ctx context.Context) error {
+	for after := ""; ; {
+		page, err := s.node(1).Lost(ctx, after)
+		if after = page.Next; err != nil || after == "" {
+			return err
+		}
+	}
+}
+
+// finishRecovery asks for the confirmation, and gives it. The node refuses by leaving the recovery open.
+func (s *sim) finishRecovery(ctx context.Context) error {
+	node := lossreport.New(s, s, s)
+	summary, err := node.FinishRecovery(ctx, "", admin.RecoveryObserver{})
+	if err == nil {
+		summary, err = node.FinishRecovery(ctx, summary.Confirm, admin.RecoveryObserver{})
+	}
+	if err == nil && summary.Status.Open {
+		return fmt.Errorf("the recovery is still open: %q", summary.Blockers)
+	}
+	return err
+}
+
 // driveTask makes the checks of a task. Those of the drive's own node need its folder, and are restated here.
-func (s *sim) driveTask(op string, id ident.Drive) error {
-	v, err := s.Sync(s.t.Context())
+func (s *sim) driveTask(ctx context.Context, op string, id ident.Drive) error {
+	v, err := s.Sync(ctx)
 	if err != nil {
 		return err
 	}
@@ -170,7 +249,7 @@ func (s *sim) driveTask(op string, id ident.Drive) error {
 	case op == "replace" && !fenced && len(own) > 0 && !own[0].Unreadable && own[0].MetadataFault == "":
 		return fmt.Errorf("drive %d is working", id)
 	case op == "replace":
-		return s.node(1).CanReplaceDrive(s.t.Context(), v, id)
+		return s.node(1).CanReplaceDrive(ctx, v, id)
 	}
 	return nil
 }
@@ -184,10 +263,10 @@ func (s *sim) follow(ran map[string]int) error {
 			if commandInText.MatchString(f.Text + step.Text) {
 				return fmt.Errorf("a command that nothing has checked is in %q or %q", f.Text, step.Text)
 			}
-			if step.Command == "" || step.Command == "objstore pfc-check host" || strings.HasPrefix(step.Command, "objstore admin recovery ") {
+			if step.Command == "" {
 				continue
 			}
-			name, err := s.undoing(func() (string, error) { return s.run(step.Command) })
+			name, err := s.runAndUndo(step.Command)
 			if ran[name]++; err != nil {
 				return fmt.Errorf("%s: %w\n%s", step.Command, err, s.text())
 			}
@@ -196,8 +275,9 @@ func (s *sim) follow(ran map[string]int) error {
 	return nil
 }
 
-// undoing restores the map afterwards, so that each command meets the cluster that it was advised for.
-func (s *sim) undoing(do func() (string, error)) (string, error) {
+// runAndUndo restores the map afterwards, so that each command meets the cluster that it was advised
+// for. Like info, it stops the clock.
+func (s *sim) runAndUndo(command string) (name string, err error) {
 	before := slices.Clone(s.log)
 	defer func() {
 		if len(s.log) > len(before) {
@@ -207,7 +287,8 @@ func (s *sim) undoing(do func() (string, error)) (string, error) {
 			}
 		}
 	}()
-	return do()
+	synctest.Test(s.t, func(t *testing.T) { name, err = s.run(t.Context(), command) })
+	return name, err
 }
 
 // failsRequests judges the cluster without the package under test.
@@ -228,6 +309,16 @@ func (s *sim) failsRequests() bool {
 	})
 }
 
+// advised has every kind of command that status advises.
+var advised = []string{
+	"cluster token", "cluster token --replace",
+	"admin node activate", "admin node drain", "admin node maintenance", "admin node remove",
+	"admin drive drain", "admin drive fence", "admin drive fence DRIVE", "admin drive lift",
+	"admin drive remove", "admin drive replace", "admin drive status",
+	"admin rebalance resume", "admin rebalance status", "admin lost", "admin object BUCKET/KEY",
+	"admin recovery report", "admin recovery finish", "recover --help", "pfc-check host",
+}
+
 func TestTheNodeNeverRefusesAStepThatStatusAdvises(t *testing.T) {
 	ran := map[string]int{}
 	for _, tc := range statusCases {
@@ -237,7 +328,7 @@ func TestTheNodeNeverRefusesAStepThatStatusAdvises(t *testing.T) {
 	}
 	for seed := *firstSeed; seed < *firstSeed+*seeds; seed++ {
 		s := randomSim(t, seed)
-		if s.failsRequests() && s.info().Health.Status != admin.HealthCritical {
+		if s.View().Formed && s.failsRequests() && s.info().Health.Status != admin.HealthCritical {
 			t.Fatalf("seed %d: requests fail, but status says\n%s", seed, s.text())
 		}
 		if err := s.follow(ran); err != nil {
@@ -245,10 +336,14 @@ func TestTheNodeNeverRefusesAStepThatStatusAdvises(t *testing.T) {
 		}
 	}
 	t.Log(ran)
-	for _, name := range []string{"cluster token --replace", "admin node drain", "admin node remove", "admin node maintenance",
-		"admin drive replace", "admin drive lift", "admin drive fence", "admin rebalance status", "admin rebalance resume"} {
+	for _, name := range advised {
 		if ran[name] == 0 {
 			t.Errorf("no cluster advised %s", name)
+		}
+	}
+	for name := range ran {
+		if !slices.Contains(advised, name) {
+			t.Errorf("%s is advised, but nothing requires it to occur", name)
 		}
 	}
 }

@@ -189,6 +189,10 @@ var statusCases = []struct {
 	{func(s *sim) { s.stop(2, "destroyed") }, well, []string{"!warning"}},
 	{func(s *sim) { s.stop(2, "hash mismatch") }, "DEGRADED: 1 metadata replica stopped", []string{"Next: Wait", "warning: node 2 stopped its replica of group 1 on drive 2: hash mismatch"}},
 	{func(s *sim) { s.reform(1, 4, 2, 2); s.stop(2, "hash mismatch") }, "DEGRADED: 1 metadata replica stopped", []string{"objstore admin drive fence 2"}},
+	{func(s *sim) {
+		s.reform(1, 4, 2, 2)
+		s.reports[2] = func(r *condition.Report) { r.Groups = []admin.GroupInfo{{ID: 1, Stopped: "hash mismatch"}} } // an older node names no drive
+	}, "DEGRADED: 1 metadata replica stopped", []string{"objstore admin drive fence DRIVE\n"}},
 	{func(s *sim) { s.reform(1, 4, 2, 2); s.stop(2, rolledBackLog) }, "DEGRADED: 1 metadata replica stopped", []string{"Stop it", "!tocommit"}},
 	{func(s *sim) {
 		s.reports[2] = func(r *condition.Report) {
@@ -239,6 +243,22 @@ var statusCases = []struct {
 	{func(s *sim) { s.withSpare(); s.drain(1); s.startMoves(); s.finishMoves(); s.voteOn(2, 3, 4) }, "HEALTHY: 5 nodes and 5 drives are up; no repairs are pending",
 		[]string{"active, drained", "node remove n1 --endpoint http://10.0.0.2:9001"}},
 	{func(s *sim) { s.reform(1, 4, 2, 2); s.join("", 1) }, "HEALTHY: 5 nodes and 5 drives are up; no repairs are pending", []string{"warning: node n5 is without shards"}},
+	{func(s *sim) {
+		s.reform(1, 4, 2, 2)
+		s.join("", 1)
+		s.apply(cluster.Command{Op: cluster.OpRaiseFormat, Format: format.Newest})
+	}, "HEALTHY: 5 nodes and 5 drives are up; no repairs are pending", []string{"objstore admin node activate n5\n"}},
+	{func(s *sim) { s.join("", 2); s.voteOn(1, 2, 3, 4, 5); s.drain(6) }, "HEALTHY: 5 nodes and 6 drives are up; no repairs are pending",
+		[]string{"objstore admin drive remove 6\n"}},
+	{func(s *sim) {
+		s.join("", 2)
+		s.startMoves()
+		s.finishMoves()
+		s.voteOn(1, 2, 3, 4, 5)
+		s.fence(5)
+		s.startMoves()
+		s.finishMoves()
+	}, "DEGRADED: drive 5 is fenced", []string{"objstore admin drive drain 5\n"}},
 	{func(s *sim) { s.set(cluster.SettingRebalance, cluster.RebalancePaused) }, well, []string{"rebalance resume"}},
 
 	{func(s *sim) {
@@ -349,11 +369,8 @@ func TestProtectionIsFullOnlyIfNothingIsKnownToBeLacking(t *testing.T) {
 func TestTheStoredTotalsSayWhenTheyAreTooLow(t *testing.T) {
 	s := newSim(t, standard(4))
 	s.usage = metadata.Usage{Objects: 3, Bytes: 1 << 20, Complete: true}
-	for _, name := range []string{"one", "two"} {
-		id := ident.New()
-		s.apply(cluster.Command{Op: cluster.OpCreateBucket, Bucket: name, BucketID: id, Owner: cluster.RootID})
-		s.apply(cluster.Command{Op: cluster.OpBucketState, Bucket: name, BucketID: id, State: uint8(cluster.BucketActive)})
-	}
+	s.createBucket("one")
+	s.createBucket("two")
 	if got := *s.info().Stored; got != (admin.Stored{Objects: 6, Bytes: 2 << 20, Complete: true}) {
 		t.Errorf("got %+v", got)
 	}

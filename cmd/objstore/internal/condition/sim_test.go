@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"log/slog"
+	"maps"
 	"slices"
 	"strconv"
 	"sync"
@@ -26,6 +27,7 @@ import (
 	"objstore/metadata"
 	"objstore/metadata/host"
 	"objstore/repair"
+	"objstore/shard"
 )
 
 const capacity = 1 << 40
@@ -33,7 +35,6 @@ const capacity = 1 << 40
 // sim is the real cluster map and the real control plane of node n1. It plays the layer below: the
 // other nodes' reports, gossip, and the metadata groups' answers.
 type sim struct {
-	control.Router
 	control.Members
 	t        *testing.T
 	viewMu   sync.Mutex
@@ -46,6 +47,7 @@ type sim struct {
 	rows     []metadata.RepairRow // of group 1, in order
 	mute     ident.Group          // it does not answer, although it has a quorum
 	unlisted bool                 // the groups count their repair rows, but do not list them
+	lost     []ident.Node         // given up by a recovery
 	usage    metadata.Usage       // of each bucket
 }
 
@@ -89,7 +91,8 @@ func newSim(t *testing.T, l layout) *sim {
 // node returns a control plane that has cached nothing.
 func (s *sim) node(self ident.Node) *control.Service {
 	return control.New(control.Deps{Self: self, Scheme: "http://", TokenTTL: time.Hour, RebuildAfter: time.Hour, Source: s, Caller: s,
-		Router: s, Members: s, Metrics: prometheus.NewRegistry(), Log: slog.New(slog.DiscardHandler),
+		Router: s, Members: s, Dialer: s, Repair: repair.New(repair.Config{}, repair.Deps{Source: s, Dialer: s, Alive: s.Alive, Pool: new(shard.Pool)}),
+		Metrics: prometheus.NewRegistry(), Log: slog.New(slog.DiscardHandler),
 		Progress: func(context.Context) (repair.MoveProgress, error) { return repair.MoveProgress{}, nil }})
 }
 
@@ -241,7 +244,14 @@ var errNoAnswer = oerr.Errorf("test", oerr.Unavailable, "node 9: connection refu
 func (s *sim) View() *cluster.View {
 	s.viewMu.Lock()
 	defer s.viewMu.Unlock()
-	return s.state.View()
+	v := s.state.View()
+	if !v.Recovering() {
+		return v
+	}
+	recovered := *v // only objstore recover can write this row
+	recovered.Recovery = &cluster.Recovery{Lost: s.lost, Exclusion: cluster.Exclusion{LastNode: ident.Node(len(v.Nodes)),
+		Survivors: slices.DeleteFunc(slices.Collect(maps.Keys(v.Nodes)), func(id ident.Node) bool { return slices.Contains(s.lost, id) })}}
+	return &recovered
 }
 
 func (s *sim) Sync(context.Context) (*cluster.View, error) {
@@ -317,6 +327,49 @@ func (s *sim) GroupQuery(_ context.Context, g ident.Group, q *metadata.Query) (*
 		a.Next = strconv.Itoa(to)
 	}
 	return a, nil
+}
+
+// Query finds an object in placement group 0. Like the repair rows, it is in group 1.
+func (s *sim) Query(ctx context.Context, _ string, q *metadata.Query) (*metadata.Answer, error) {
+	a, err := s.GroupQuery(ctx, 1, q)
+	if err == nil {
+		p := s.View().PGs[0].Profile
+		a.Version = &metadata.Version{Parts: []metadata.Part{{Blob: &metadata.Blob{K: p.K, M: p.M, Digests: make([]uint64, p.N())}}}}
+	}
+	return a, err
+}
+
+func (s *sim) QueryByID(ctx context.Context, _ ident.ID, q *metadata.Query) (*metadata.Answer, error) {
+	return s.GroupQuery(ctx, 1, q)
+}
+
+// store is the shard store of a node. Its drives list nothing, and cannot judge a shard.
+type store struct {
+	shard.Endpoint
+	s    *sim
+	node ident.Node
+}
+
+func (s *sim) Endpoint(node ident.Node, _ uint64) (shard.Endpoint, string) {
+	return store{s: s, node: node}, "tcp"
+}
+
+func (e store) List(_ context.Context, id ident.Drive, _ ident.ID, _ uint8, _ int) ([]shard.Info, error) {
+	open := func(d admin.DriveInfo) bool { return d.ID == uint32(id) && !d.Unreadable }
+	if e.s.silent[e.node] != "" || !slices.ContainsFunc(e.s.report(e.node).Drives, open) {
+		return nil, errNoAnswer
+	}
+	return nil, nil
+}
+
+func (store) Stat(context.Context, shard.Ref, bool) (shard.Info, error) {
+	return shard.Info{}, errNoAnswer
+}
+
+func (s *sim) createBucket(name string) {
+	id := ident.New()
+	s.apply(cluster.Command{Op: cluster.OpCreateBucket, Bucket: name, BucketID: id, Owner: cluster.RootID})
+	s.apply(cluster.Command{Op: cluster.OpBucketState, Bucket: name, BucketID: id, State: uint8(cluster.BucketActive)})
 }
 
 // damage queues the repair of a blob of placement group 0 that lacks the shards of these slots.
