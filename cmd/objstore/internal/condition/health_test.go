@@ -279,6 +279,13 @@ var statusCases = []struct {
 		"DEGRADED: a disaster recovery is open, so nothing is deleted; node n4 is down", []string{"--replace n4\n"}},
 	{func(s *sim) { s.set(cluster.SettingRecovery, "a"); s.set(condition.SettingReported, "a") },
 		"DEGRADED: a disaster recovery is open, so nothing is deleted", []string{"objstore admin recovery finish --confirm"}},
+	{func(s *sim) {
+		s.join("", 1)
+		s.drain(5)
+		s.kill(5)
+		s.set(cluster.SettingRecovery, "a")
+		s.set(condition.SettingReported, "a")
+	}, "DEGRADED: a disaster recovery is open, so nothing is deleted; node n5 is down but no longer needed", []string{"objstore admin drive fence 5\n", "!recovery finish"}},
 }
 
 func caseSim(t *testing.T, change func(*sim)) *sim {

@@ -1,6 +1,7 @@
 package condition
 
 import (
+	"fmt"
 	"slices"
 
 	"objstore/admin"
@@ -37,7 +38,21 @@ func (a *advisor) withRecovery(faults []finding) []finding {
 	case a.awaitsReport():
 		open.Steps = offer("Run", "objstore admin recovery report")
 	case !slices.ContainsFunc(faults, func(f finding) bool { return f.Kind != admin.KindLost }):
-		open.Steps = offer("End the recovery, with the confirmation that its report printed", "objstore admin recovery finish --confirm CONFIRMATION")
+		open.Steps = a.finishSteps()
 	}
 	return append([]finding{open}, faults...)
+}
+
+// finishSteps ends a recovery. That waits for every drive that is not given up, even a drained one,
+// because it may hold shards that the restored map does not know of.
+func (a *advisor) finishSteps() []step {
+	awaited := a.drivesWhere(func(id ident.Drive, _ admin.DriveInfo) bool {
+		d := a.v.Drives[id]
+		return !a.states[id].Readable && !d.Failed() && !a.v.GivenUp(d)
+	})
+	if len(awaited) > 0 {
+		return offer("Before the recovery can end, bring back "+NameDrives(a.v, awaited[:1])+", or give it up",
+			fmt.Sprint("objstore admin drive fence ", uint32(awaited[0])))
+	}
+	return offer("End the recovery, with the confirmation that its report printed", "objstore admin recovery finish --confirm CONFIRMATION")
 }
