@@ -71,6 +71,11 @@ func (s *sim) disturb(r *rand.Rand) {
 	v := s.View()
 	node, drive := ident.Node(1+r.IntN(len(v.Nodes))), ident.Drive(1+r.IntN(len(v.Drives)))
 	try := s.try // an old format level refuses some
+	grow := func() {
+		if len(v.Nodes) > 1 || v.Format >= format.Moves { // before that, a single node stays single
+			s.join(v.Nodes[node].Rack, 1)
+		}
+	}
 	switch r.IntN(20) {
 	case 0, 1, 2:
 		s.kill(node)
@@ -112,7 +117,7 @@ func (s *sim) disturb(r *rand.Rand) {
 	case 14:
 		s.set(cluster.SettingRebalance, cluster.RebalancePaused)
 	case 15:
-		s.join(v.Nodes[node].Rack, 1)
+		grow()
 	case 16:
 		try(cluster.Command{Op: cluster.OpDriveMode, Mode: cluster.ModeDrain, DriveIDs: []ident.Drive{drive}, Epoch: v.Epoch})
 	case 17:
@@ -121,7 +126,7 @@ func (s *sim) disturb(r *rand.Rand) {
 		s.kill(node)
 		s.reports[v.Drives[drive].Node] = func(r *condition.Report) { r.Reaches = []ident.Node{node} }
 	case 19:
-		s.join(v.Nodes[node].Rack, 1)
+		grow()
 		try(cluster.Command{Op: cluster.OpRaiseFormat, Format: format.Newest}) // from the oldest level, this leaves it on standby
 	}
 	delete(s.silent, 1) // it answers the operator
