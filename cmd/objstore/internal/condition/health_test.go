@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"objstore/admin"
 	"objstore/cluster"
@@ -398,12 +400,24 @@ func TestAReplacementWithoutAMajorityPointsToTheRecovery(t *testing.T) {
 
 func TestANodeThatOthersReachCannotBeReplaced(t *testing.T) {
 	s := caseSim(t, func(s *sim) { s.kill(4) })
-	s.reports[2] = func(r *condition.Report) { r.Reaches = []ident.Node{4} }
-	if _, err := s.node(1).Token(t.Context(), 0, "n4"); !oerr.Is(err, oerr.Unavailable) || !strings.Contains(err.Error(), "reached by node n2") {
-		t.Errorf("while n2 reaches it: %v", err)
-	}
-	s.reports = map[ident.Node]func(*condition.Report){1: s.reports[2]}
-	if _, err := s.node(1).Token(t.Context(), 0, "n4"); err != nil {
-		t.Errorf("the asking node's last probe outweighs its failed call: %v", err)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		reaches := func(r *condition.Report) { r.Reaches = []ident.Node{4} }
+		s.reports[2] = reaches
+		if _, err := s.node(1).Token(t.Context(), 0, "n4"); !oerr.Is(err, oerr.Unavailable) || !strings.Contains(err.Error(), "reached by node n2") {
+			t.Errorf("while n2 reaches it: %v", err)
+		}
+		stopped := time.Now()
+		s.reports[2] = func(r *condition.Report) {
+			if time.Since(stopped) < 5*time.Second {
+				reaches(r)
+			}
+		}
+		if _, err := s.node(1).Token(t.Context(), 0, "n4"); err != nil {
+			t.Errorf("the request did not wait for the next probe of n2: %v", err)
+		}
+		s.reports = map[ident.Node]func(*condition.Report){1: reaches}
+		if _, err := s.node(1).Token(t.Context(), 0, "n4"); err != nil {
+			t.Errorf("the asking node's last probe outweighs its failed call: %v", err)
+		}
+	})
 }

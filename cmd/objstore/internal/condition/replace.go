@@ -1,6 +1,7 @@
 package condition
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 
@@ -23,6 +24,9 @@ type Loss struct {
 	away   int // the most slots of one placement group that are lost or cannot be rebuilt from
 }
 
+// ErrStillReached means that a node gave no answer, but passed the latest probe of another node.
+var ErrStillReached = errors.New("still reached")
+
 // ReplaceNode refuses to give up a node that still answers any member, or whose drives the other
 // nodes cannot rebuild. The caller must also pass the repair queues to CheckRepairs.
 func (c *Cluster) ReplaceNode(id ident.Node) (*Loss, error) {
@@ -34,8 +38,8 @@ func (c *Cluster) ReplaceNode(id ident.Node) (*Loss, error) {
 		return nil, oerr.Errorf(opReplace, oerr.InvalidArgument, "node %s still answers: it can only be replaced when it is down", old.Name)
 	}
 	if witnesses := c.witnesses(id); len(witnesses) > 0 { // their probes are some seconds old
-		return nil, oerr.Errorf(opReplace, oerr.Unavailable, "node %s is still reached by %s: it can only be replaced when it is down; "+
-			"if it has just stopped, try again in a few seconds", old.Name, enumerate("node", c.names(witnesses)))
+		return nil, oerr.Errorf(opReplace, oerr.Unavailable, "node %s is %w by %s: it can only be replaced when it is down",
+			old.Name, ErrStillReached, enumerate("node", c.names(witnesses)))
 	}
 	return c.lose("node "+old.Name, DrivesOf(c.v, id))
 }

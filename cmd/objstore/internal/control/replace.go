@@ -3,6 +3,7 @@ package control
 import (
 	"cmp"
 	"context"
+	"errors"
 	"maps"
 	"slices"
 	"sync"
@@ -18,6 +19,7 @@ import (
 
 const (
 	spareTimeout = 15 * time.Second // for all that is still to be rebuilt to be looked at
+	probeLag     = 10 * time.Second // for every node to notice that another has stopped
 	sparePage    = 1000             // rows of one answer
 )
 
@@ -38,7 +40,7 @@ func (s *Service) Token(ctx context.Context, ttl time.Duration, replaces string)
 		if old == 0 {
 			return admin.Token{}, oerr.Errorf("admin.token", oerr.InvalidArgument, "replace: no node is called %q (admin info lists them)", replaces)
 		}
-		if err := s.CanReplace(ctx, v, old); err != nil {
+		if err := s.awaitReplaceable(ctx, v, old); err != nil {
 			return admin.Token{}, err
 		}
 	}
@@ -51,6 +53,21 @@ func (s *Service) Token(ctx context.Context, ttl time.Duration, replaces string)
 		return admin.Token{}, err
 	}
 	return admin.Token{Token: t.Text(), Expires: now.Add(ttl)}, nil
+}
+
+// awaitReplaceable is CanReplace with time for the other nodes' probes to notice a node that has just stopped.
+func (s *Service) awaitReplaceable(ctx context.Context, v *cluster.View, id ident.Node) error {
+	for deadline := time.Now().Add(probeLag); ; {
+		err := s.CanReplace(ctx, v, id)
+		if !errors.Is(err, condition.ErrStillReached) || time.Now().After(deadline) {
+			return err
+		}
+		select {
+		case <-time.After(time.Second):
+		case <-ctx.Done():
+			return err
+		}
+	}
 }
 
 // CanReplace refuses to give up a node that still answers, or whose drives the other nodes cannot rebuild.
