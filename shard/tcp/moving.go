@@ -120,7 +120,15 @@ func (mv *moving) offer(ctx context.Context, buf *shard.Buf, data []byte) (shard
 func (w *writer) sendOffers(ctx context.Context, op string, batch []*offered, commit bool) error {
 	mv := w.mv
 	first, err := w.connect(ctx)
+	if first {
+		w.unbind() // closing the link would abandon the offers; canceled takes over below
+		if w.ctx.Err() != nil {
+			mv.end() // the link may be closed already
+		}
+	}
+	mv.send.Lock() // before add, so that an abort cannot overtake the offers that it is about
 	if err != nil || !mv.add(batch) {
+		mv.send.Unlock()
 		for _, x := range batch {
 			x.offer.Withdraw()
 		}
@@ -130,7 +138,6 @@ func (w *writer) sendOffers(ctx context.Context, op string, batch []*offered, co
 		return w.overtaken(ctx, op)
 	}
 	l := w.l
-	mv.send.Lock()
 	l.conn.SetWriteDeadline(time.Now().Add(min(w.p.c.cfg.OpTimeout, time.Duration(remaining(ctx, w.p.c.cfg.OpTimeout))*time.Millisecond) + farewellLimit))
 	l.out = l.out[:0]
 	if first {
@@ -151,7 +158,6 @@ func (w *writer) sendOffers(ctx context.Context, op string, batch []*offered, co
 	mv.send.Unlock()
 	if first {
 		l.conn.SetReadDeadline(time.Time{})
-		w.unbind()
 		w.unbind = context.AfterFunc(w.ctx, func() { mv.canceled(l) })
 		mv.gone = make(chan struct{})
 		w.listen()

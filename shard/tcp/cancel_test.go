@@ -1,0 +1,84 @@
+package tcp_test
+
+import (
+	"context"
+	"math/rand/v2"
+	"sync/atomic"
+	"testing"
+
+	"objstore/internal/oerr"
+	"objstore/shard"
+	"objstore/shard/shardtest"
+)
+
+// An abandoned offer costs the RDMA connections on both of its rails, so a write that is only
+// cancelled must have its offers answered or withdrawn.
+func wantNothingAbandoned(t *testing.T, mover *shardtest.Memory) {
+	t.Helper()
+	eventually(t, "the offers have ended", func() bool { return mover.Open() == 0 })
+	if _, offers, abandoned := mover.Moved(); abandoned != 0 {
+		t.Errorf("%d of %d offers were abandoned, expected none", abandoned, offers)
+	}
+}
+
+// appendAll writes zeros block by block. As in a PUT, the calls do not have Create's context.
+func appendAll(t *testing.T, w shard.Writer, s shard.Spec) error {
+	t.Helper()
+	buf, err := shard.NewPool(1<<20).Get(t.Context(), shard.BlockSize)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer buf.Release()
+	clear(buf.B)
+	defer w.Abort(nil)
+	for block := range s.Length / shard.BlockSize {
+		if err := w.Append(t.Context(), buf, buf.B, shard.AppendCRCs(nil, s.Blob, s.Index, block, buf.B)); err != nil {
+			return err
+		}
+	}
+	_, err = w.Commit(t.Context())
+	return err
+}
+
+func TestAWriteThatIsCancelledWhileItOffersAbandonsNothing(t *testing.T) {
+	for name, c := range map[string]struct {
+		offer      int64 // during which the context ends
+		concurrent bool
+	}{
+		"before its first offer is sent": {1, false},
+		"while its first offer is sent":  {1, true},
+		"while a later offer is sent":    {2, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			mover := shardtest.NewMemory()
+			n := start(t, shardtest.NewMem(3), options{mover: mover})
+			n.client.WaitForWord(patience)
+			rng := rand.New(rand.NewPCG(1, 1))
+			for range 20 {
+				ctx, cancel := context.WithCancel(t.Context())
+				var offers atomic.Int64
+				mover.SetFault(func(_ context.Context, pull bool, _ uint64, _ []byte) error {
+					switch {
+					case pull:
+						<-ctx.Done()
+					case offers.Add(1) != c.offer:
+					case c.concurrent:
+						go cancel()
+					default:
+						cancel()
+					}
+					return nil
+				})
+				s, _, _ := randomSpec(rng, 8*shard.BlockSize)
+				w, err := n.ep.Create(ctx, s)
+				if err != nil {
+					t.Fatal(err)
+				}
+				if err := appendAll(t, w, s); err == nil || !c.concurrent && !oerr.Is(err, oerr.Canceled) {
+					t.Fatalf("the write ended with %v", err)
+				}
+			}
+			wantNothingAbandoned(t, mover)
+		})
+	}
+}
