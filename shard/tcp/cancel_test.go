@@ -2,6 +2,7 @@ package tcp_test
 
 import (
 	"context"
+	"errors"
 	"math/rand/v2"
 	"sync/atomic"
 	"testing"
@@ -79,6 +80,62 @@ func TestAWriteThatIsCancelledWhileItOffersAbandonsNothing(t *testing.T) {
 				}
 			}
 			wantNothingAbandoned(t, mover)
+		})
+	}
+}
+
+func TestAnAbortBehindTheCommitCancelsThePulls(t *testing.T) {
+	for name, plain := range map[string]bool{"TLS": false, "plaintext": true} {
+		t.Run(name, func(t *testing.T) {
+			mover := shardtest.NewMemory()
+			n := start(t, shardtest.NewMem(3), options{mover: mover, plain: plain})
+			n.client.WaitForWord(patience)
+			ctx, cancel := context.WithCancel(t.Context())
+			defer cancel()
+			ended := make(chan error, 1)
+			mover.SetFault(func(pulling context.Context, pull bool, _ uint64, _ []byte) error {
+				if !pull {
+					return nil
+				}
+				cancel()
+				<-pulling.Done() // the rail is silent
+				ended <- pulling.Err()
+				return shard.Unmoved("test", shard.ReasonStalled, "injected")
+			})
+			s, data, crcs := randomSpec(rand.New(rand.NewPCG(1, 1)), 1<<20) // one offer, sent with the commit
+			if err := putShard(ctx, n.ep, s, data, crcs); !oerr.Is(err, oerr.Canceled) {
+				t.Fatalf("the write ended with %v", err)
+			}
+			if err := <-ended; !errors.Is(err, context.Canceled) {
+				t.Errorf("the pull ended with %v, expected that the abort cancels it", err)
+			}
+			wantNothingAbandoned(t, mover)
+		})
+	}
+}
+
+func TestWatchingForAnAbortLeavesTheConnectionUsable(t *testing.T) {
+	for name, plain := range map[string]bool{"TLS": false, "plaintext": true} {
+		t.Run(name, func(t *testing.T) {
+			mover := shardtest.NewMemory()
+			n := start(t, shardtest.NewMem(3), options{mover: mover, plain: plain})
+			n.server.WatchForAbortsAtOnce()
+			mover.SetFault(func(_ context.Context, pull bool, number uint64, _ []byte) error {
+				if pull && number%3 == 0 { // its cells then follow the commit
+					return shard.Unmoved("test", shard.ReasonTransport, "injected")
+				}
+				return nil
+			})
+			rng := rand.New(rand.NewPCG(1, 1))
+			for range 30 {
+				s, data, crcs := randomSpec(rng, 4*shard.BlockSize)
+				if err := putShard(within(t, patience), n.ep, s, data, crcs); err != nil {
+					t.Fatal(err)
+				}
+			}
+			if m := n.server.Metrics(); m.Broken != 0 {
+				t.Errorf("connections broke: %+v", m)
+			}
 		})
 	}
 }

@@ -9,6 +9,9 @@ import (
 // WaitForWord has c wait so long for what became of a given-up writer's offers, before it abandons them.
 func (c *Client) WaitForWord(d time.Duration) { c.word = d }
 
+// WatchForAbortsAtOnce has s treat every pull behind a commit as a slow one.
+func (s *Server) WatchForAbortsAtOnce() { s.abortWatchAfter = 0 }
+
 // EncodeWrite returns a write as a client sends it: create frame, header of the data frame, data, commit frame.
 func EncodeWrite(s shard.Spec, data []byte) [4][]byte {
 	create := appendSpec(openFrame(nil), &s)

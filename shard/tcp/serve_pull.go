@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"time"
 
 	"objstore/internal/oerr"
 	"objstore/shard"
@@ -198,9 +199,35 @@ func (p *pulling) close() {
 }
 
 // settled waits for the pulls of this write, if there are any.
-func (in *incoming) settled() {
-	if in.pulls != nil {
-		in.pulls.settle()
+func (in *incoming) settled(behindCommit bool) {
+	if in.pulls == nil {
+		return
+	}
+	if behindCommit && in.pulls.open > 0 {
+		defer in.pulls.watchForAbort()()
+	}
+	in.pulls.settle()
+}
+
+// watchForAbort cancels the pulls if a frame follows the commit. While offers are unanswered, that
+// can only be an abort. A pull on a silent rail may take longer than cancelWait unless it is
+// cancelled, and the client would then close the connections on its healthy backup rail too.
+//
+// Only slow pulls pay for the goroutine. The caller must not read from the link before stop returns.
+func (p *pulling) watchForAbort() (stop func()) {
+	c, done := p.in.c, make(chan struct{})
+	timer := time.AfterFunc(c.s.abortWatchAfter, func() {
+		defer close(done)
+		if _, err := c.l.br.Peek(1); err == nil {
+			p.cancel()
+		}
+	})
+	return func() {
+		if !timer.Stop() {
+			c.read = time.Unix(1, 0) // the next readDeadline replaces it
+			c.l.conn.SetReadDeadline(c.read)
+			<-done
+		}
 	}
 }
 

@@ -67,7 +67,7 @@ func (c *serverConn) write(h header) (err error) {
 				in.failed.Store(true)
 				in.pulls.cancel()
 			}
-			in.settled()
+			in.settled(h.kind == kindCommit)
 		}
 		switch h.kind {
 		case kindOffer:

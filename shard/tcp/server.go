@@ -38,6 +38,8 @@ type Server struct {
 	pool *shard.Pool
 	cfg  ServerConfig
 	n    counters
+
+	abortWatchAfter time.Duration // watchAfter, except in tests
 }
 
 // NewServer returns a server of ep. pool is the memory for cells on their way in or out; nothing else may hold buffers
@@ -57,7 +59,7 @@ func NewServer(ep shard.Endpoint, pool *shard.Pool, cfg ServerConfig) (*Server, 
 	def(&cfg.Idle, DefaultServerIdle)
 	def(&cfg.StreamIdle, DefaultStreamIdle)
 	def(&cfg.FrameLimit, DefaultFrameLimit)
-	return &Server{ep: ep, pool: pool, cfg: cfg}, nil
+	return &Server{ep: ep, pool: pool, cfg: cfg, abortWatchAfter: watchAfter}, nil
 }
 
 // Metrics returns a snapshot.
