@@ -171,7 +171,8 @@ func TestLosingARailLosesNoRequest(t *testing.T) {
 		t.Run(fallback, func(t *testing.T) {
 			c := startRails(t, twoRailsAndASparePort, 2, "OBJ_RDMA_FALLBACK="+fallback)
 			const healthy = `objstore_rdma_connections_total{rail="mlx5_0:1"}`
-			connections := c.sum(healthy)
+			const stalled = `objstore_rdma_stalls_total{rail="mlx5_0:1"}`
+			stalls, connections := c.sum(stalled), c.sum(healthy)
 			for _, fault := range []string{"down any 0 -1 mlx5_1", "blackhole any 0 -1 mlx5_1"} {
 				c.faults()
 				c.waitRails(2)
@@ -179,8 +180,11 @@ func TestLosingARailLosesNoRequest(t *testing.T) {
 				c.burst()
 				c.waitRails(1)
 			}
-			if n := c.sum(healthy) - connections; n != 0 || connections == 0 {
-				t.Errorf("the healthy rail had %v connections and made %v more", connections, n)
+			// An emulated device that gets no CPU for a second looks like a dead one. Both ends count the reconnect.
+			made := c.sum(healthy) - connections
+			if stalls = c.sum(stalled) - stalls; made > 2*stalls || connections == 0 {
+				t.Errorf("the healthy rail had %v connections and made %v more, after %v stalls and %v abandoned offers",
+					connections, made, stalls, c.sum(`objstore_rdma_abandoned_offers_total{rail="mlx5_0:1"}`))
 			}
 		})
 	}
