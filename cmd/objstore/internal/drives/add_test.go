@@ -256,3 +256,24 @@ func TestARemovedDriveIsClosedQuietlyAndItsPathCanBeReused(t *testing.T) {
 		r.expect(1, addedID+1)
 	}
 }
+
+func TestAnAddedDriveGetsTheClaimsAndOneCopyIsEnough(t *testing.T) {
+	dir := t.TempDir()
+	r := newAddRig(t)
+	share := func() error { return r.ShareAny(t.Context(), folder.ClaimsFile, "starts") }
+	r.must(share())
+	_, err := r.add(dir)
+	r.must(err)
+	if !folder.Has(dir, folder.ClaimsFile) {
+		t.Error("the added drive lacks the file")
+	}
+	r.must(os.Mkdir(filepath.Join(dir, folder.ClaimsFile+".tmp"), 0o700))
+	r.must(share())
+	r.must(os.Mkdir(r.path(folder.ClaimsFile+".tmp"), 0o700))
+	if share() == nil {
+		t.Error("success although no folder is writable")
+	}
+	if r.stop(); share() == nil {
+		t.Error("success although no folder is open")
+	}
+}

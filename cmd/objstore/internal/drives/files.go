@@ -58,24 +58,38 @@ func (m *Manager) each(f func(*drive) error) error {
 	return errors.Join(errs...)
 }
 
-// Each calls write for every usable folder, in parallel, and returns the errors.
-func (m *Manager) Each(ctx context.Context, write func(dir string) error) error {
-	return m.each(func(d *drive) error { return d.writeFile(ctx, func() error { return write(d.dir) }) })
-}
-
 // Share stores value as a state file in every usable folder, including those that open later. It takes value over.
 func (m *Manager) Share(ctx context.Context, name string, value any) error {
-	m.mu.Lock()
-	m.mu.shared[name] = value
-	m.mu.Unlock()
+	m.setShared(name, value)
 	return m.save(ctx, name)
+}
+
+// ShareAny is like Share, but succeeds exactly if at least one folder has stored the file.
+func (m *Manager) ShareAny(ctx context.Context, name string, value any) error {
+	m.setShared(name, value)
+	if stored, err := m.store(ctx, name); !stored {
+		return errors.Join(fmt.Errorf("no data folder could store %s", name), err)
+	}
+	return nil
+}
+
+func (m *Manager) setShared(name string, value any) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.mu.shared[name] = value
 }
 
 // save writes the newest value of a shared file. A full folder gets it later, and is an error only if no other has it.
 func (m *Manager) save(ctx context.Context, name string) error {
+	_, err := m.store(ctx, name)
+	return err
+}
+
+// store is save, and also reports whether any folder has the file.
+func (m *Manager) store(ctx context.Context, name string) (stored bool, err error) {
 	var saved atomic.Bool
 	var full atomic.Pointer[error]
-	err := m.each(func(d *drive) error {
+	err = m.each(func(d *drive) error {
 		err := d.writeFile(ctx, func() error { return folder.WriteState(d.dir, name, m.shared()[name]) })
 		if noSpace(err) {
 			full.Store(&err)
@@ -87,9 +101,9 @@ func (m *Manager) save(ctx context.Context, name string) error {
 		return err
 	})
 	if cause := full.Load(); cause != nil && !saved.Load() {
-		return errors.Join(err, *cause)
+		return false, errors.Join(err, *cause)
 	}
-	return err
+	return saved.Load(), err
 }
 
 func (m *Manager) shared() map[string]any {

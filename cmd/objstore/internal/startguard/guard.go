@@ -21,7 +21,6 @@ import (
 	"path/filepath"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -62,8 +61,9 @@ type Deps struct {
 	Resolve    func(ident.Node) (addr string, ok bool)
 	Registered func() bool // group 0 knows this start
 	Network    Network
-	// Each calls write for every usable data folder.
-	Each func(ctx context.Context, write func(dir string) error) error
+	// Share stores a state file in every data folder, including those that open later. It succeeds if any
+	// has it, so that one full or failing drive does not hold up another node's move. It takes value over.
+	Share func(ctx context.Context, name string, value any) error
 	// Inventory makes every drive look for missing shards. It must not block.
 	Inventory func(reason string)
 }
@@ -256,20 +256,11 @@ func (g *Guard) flush(ctx context.Context) error {
 	return err
 }
 
-// save succeeds if any folder has the file, so that one full or failing drive does not hold up another node's move.
 func (g *Guard) save(ctx context.Context, file saved) error {
-	var stored atomic.Bool
-	err := g.deps.Each(ctx, func(dir string) error {
-		err := folder.WriteState(dir, folder.ClaimsFile, file)
-		if err == nil {
-			stored.Store(true)
-		}
-		return err
-	})
-	if stored.Load() {
-		return nil
+	if err := g.deps.Share(ctx, folder.ClaimsFile, file); err != nil {
+		return oerr.Errorf("startguard.save", oerr.Unavailable, "node %s: %w", g.cfg.Self.Name, err)
 	}
-	return oerr.E("startguard.save", oerr.Unavailable, errors.Join(fmt.Errorf("node %s cannot write to any data folder", g.cfg.Self.Name), err))
+	return nil
 }
 
 // keepFlushed flushes after each change, until ctx ends.

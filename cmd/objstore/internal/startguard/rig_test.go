@@ -20,6 +20,7 @@ import (
 
 	"objstore/cluster"
 	"objstore/cluster/pki"
+	"objstore/cmd/objstore/internal/folder"
 	"objstore/internal/ident"
 	"objstore/internal/patience"
 	"objstore/internal/testport"
@@ -156,7 +157,7 @@ func (s site) start(options ...func(*Config)) *process {
 		}
 		p.guard, err = New(cfg)
 		must(t, err)
-		p.guard.Attach(Deps{View: func() *cluster.View { return s.view }, Peers: p.peers, Resolve: resolve, Network: p, Each: p.each,
+		p.guard.Attach(Deps{View: func() *cluster.View { return s.view }, Peers: p.peers, Resolve: resolve, Network: p, Share: p.share,
 			Registered: p.registered, Inventory: func(string) { p.inventories.Add(1) }}, p.Handle)
 	}
 	p.listener, err = net.Listen("tcp", s.addr)
@@ -190,11 +191,11 @@ func (p *process) peers() (ids []ident.Node) {
 	return ids
 }
 
-func (p *process) each(_ context.Context, write func(string) error) error {
+func (p *process) share(_ context.Context, name string, value any) error {
 	if p.full.Load() {
 		return errors.New("no space left on device")
 	}
-	return write(p.dir)
+	return folder.WriteState(p.dir, name, value)
 }
 
 func closed(ch <-chan struct{}) bool {
