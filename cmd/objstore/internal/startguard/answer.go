@@ -65,7 +65,7 @@ func (g *Guard) handle(ctx context.Context, from wire.Peer, raw []byte) ([]byte,
 	if superseded {
 		g.mu.returned[from.Node] = req.Start.ID
 	}
-	if req.Op == opSurvey && !own {
+	if !own && req.Start.ID == r.Known.ID { // replaces the address of a twin that has given up
 		g.mu.callers[from.Node] = req.Start.Address
 	}
 	g.mu.Unlock()
@@ -79,11 +79,19 @@ func (g *Guard) handle(ctx context.Context, from wire.Peer, raw []byte) ([]byte,
 		v := g.deps.View()
 		r.Index, r.Partners, r.Addresses = v.Index, partners(v, from.Node), g.addresses()
 		r.Running = r.Known.Address != "" && r.Known.Address != req.Start.Address && g.runsAt(ctx, r.Known.Address, from.Node, req.Start.ID)
-		if r.Running && req.Start.Compare(r.Known) <= 0 {
+		if !r.Running {
+			g.noteCaller(from.Node, req.Start.Address)
+		} else if req.Start.Compare(r.Known) <= 0 {
 			g.noteTwin(from.Node, req.Start, r.Known)
 		}
 	}
 	return json.Marshal(r)
+}
+
+func (g *Guard) noteCaller(node ident.Node, addr string) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.mu.callers[node] = addr
 }
 
 // addresses returns where the other nodes are believed to be. One that is not accepted yet is known only from its calls.

@@ -106,7 +106,7 @@ type Guard struct {
 		saved    saved
 		unsaved  bool
 		replaced map[ident.Node]bool     // nodes whose earlier start may have connections; true if it ran elsewhere
-		callers  map[ident.Node]string   // where each node that surveyed this one listens
+		callers  map[ident.Node]string   // where each node listens: its accepted process, or one that may succeed it
 		returned map[ident.Node]ident.ID // a superseded process that called, until the node starts again
 		twins    map[ident.Node]Twin
 	}

@@ -10,6 +10,7 @@ import (
 	"objstore/cmd/objstore/internal/folder"
 	"objstore/internal/claim"
 	"objstore/internal/ident"
+	"objstore/internal/wire"
 )
 
 func TestARestartInPlaceNeedsNoPeer(t *testing.T) {
@@ -271,4 +272,23 @@ func FuzzDecode(f *testing.F) {
 			t.Errorf("accepted %+v", r)
 		}
 	})
+}
+
+func TestPeersDoNotPassOnTheAddressOfATwin(t *testing.T) {
+	n1, _, n3 := startAll(t)
+	twin := claim.Start{ID: ident.New(), Address: n3.readdressed().addr}
+	survey := func() {
+		req, err := json.Marshal(request{Op: opSurvey, Start: twin})
+		must(t, err)
+		_, err = n1.guard.handle(t.Context(), wire.Peer{Node: 3}, req)
+		must(t, err)
+	}
+	if survey(); n1.guard.addresses()[3] == twin.Address {
+		t.Error("a refused twin has replaced the node's address")
+	}
+
+	t.Log("a peer that cannot probe the original corrects the address at the original's next call")
+	must(t, n3.listener.Close())
+	survey()
+	eventually(t, "the original's address", func() bool { return n1.guard.addresses()[3] == n3.addr })
 }
