@@ -292,3 +292,40 @@ func TestPeersDoNotPassOnTheAddressOfATwin(t *testing.T) {
 	survey()
 	eventually(t, "the original's address", func() bool { return n1.guard.addresses()[3] == n3.addr })
 }
+
+func TestFoldersWithoutStartsOrAMapAskTheirPeers(t *testing.T) {
+	n1, n2, n3 := startAll(t)
+	twin := n3.copied().readdressed().blank().start()
+	eventually(t, "the copy to end or act", func() bool { return closed(twin.ended) || twin.isReady() })
+	if twin.isReady() {
+		t.Fatal("the copy acts as the node beside the original")
+	}
+	twin.wantEnd(TwinError{Name: "n3", Address: n3.addr})
+	n3.joined(n1, n2)
+
+	t.Log("at the node's address, one peer's answer is enough")
+	n2.stop()
+	n3.stop()
+	n3 = n3.blank().start().joined(n1)
+	if n3.stop(); n3.guard.lastOwn().Claim != 0 {
+		t.Error("a restart has made a claim")
+	}
+
+	t.Log("at another address, they make a claim")
+	n2 = n2.start().joined(n1)
+	if moved := n3.copied().readdressed().blank().start().joined(n1, n2); moved.guard.lastOwn().Claim != 1 {
+		t.Error("a move has counted as a restart")
+	}
+}
+
+func TestFoldersWithoutStartsOrAMapWaitForAnAnswer(t *testing.T) {
+	t.Parallel()
+	sites := newSites(t, 3)
+	n1 := sites[0].blank().start()
+	eventually(t, "the warning", func() bool { return n1.waiting.Load() || n1.isReady() })
+	if n1.isReady() {
+		t.Fatal("it acts as the node")
+	}
+	n1.joined(sites[1].blank().start().joined())
+	newSites(t, 1)[0].blank().start().joined()
+}

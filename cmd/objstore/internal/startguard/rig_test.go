@@ -56,6 +56,7 @@ type site struct {
 	dir, addr string
 	view      *cluster.View
 	release   bool // it runs a release without starts
+	noMap     bool // it knows only its peers' addresses
 }
 
 // newSites returns the sites of a cluster that has not run yet. Node i is at index i-1.
@@ -91,6 +92,13 @@ func (s site) copied() site {
 		must(s.t, err)
 		must(s.t, os.WriteFile(filepath.Join(s.dir, filepath.Base(name)), data, 0o600))
 	}
+	return s
+}
+
+// blank removes the stored starts and the map.
+func (s site) blank() site {
+	must(s.t, folder.RemoveState(s.dir, folder.ClaimsFile))
+	s.noMap = true
 	return s
 }
 
@@ -157,7 +165,11 @@ func (s site) start(options ...func(*Config)) *process {
 		}
 		p.guard, err = New(cfg)
 		must(t, err)
-		p.guard.Attach(Deps{View: func() *cluster.View { return s.view }, Peers: p.peers, Resolve: resolve, Network: p, Share: p.share,
+		view := s.view
+		if s.noMap {
+			view = &cluster.View{}
+		}
+		p.guard.Attach(Deps{View: func() *cluster.View { return view }, Peers: p.peers, Resolve: resolve, Network: p, Share: p.share,
 			Registered: p.registered, Inventory: func(string) { p.inventories.Add(1) }}, p.Handle)
 	}
 	p.listener, err = net.Listen("tcp", s.addr)

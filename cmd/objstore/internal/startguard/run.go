@@ -80,12 +80,12 @@ func (g *Guard) Run(ctx context.Context) error {
 	return nil
 }
 
-// resumeUnrecorded treats folders without a stored start, as an earlier release leaves them, as a restart in place unless
-// their map has another address for the node.
+// resumeUnrecorded treats folders without a stored start, as an earlier release leaves them, as a restart in place if
+// their map has this address for the node. Without a map, the survey decides.
 func (g *Guard) resumeUnrecorded() error {
 	self, p := g.current()
 	n := g.deps.View().Nodes[g.cfg.Self.ID]
-	if p != seeking || !g.lastOwn().ID.IsZero() || n != nil && n.Internode != self.Address {
+	if p != seeking || !g.lastOwn().ID.IsZero() || n == nil || n.Internode != self.Address {
 		return nil
 	}
 	return g.hold(g.restart(self, claim.Start{}))
@@ -159,6 +159,8 @@ func (w *watcher) attempt(ctx context.Context) (missing []ident.Node, last round
 	case p == seeking && self.SameLock(own) && self.Address != own.Address && !survey.refuses(own):
 		// Only the address is new, and no peer that answers has met another successor.
 		return nil, survey, w.hold(w.restart(self, own))
+	case p == seeking && own.ID.IsZero() && self.SamePlace(newest) && self.Address == newest.Address && w.mayHaveRunHere(survey):
+		return nil, survey, w.hold(w.restart(self, newest))
 	case p == holding:
 		if err := w.become(self, seeking); err != nil {
 			return nil, survey, err
@@ -186,6 +188,15 @@ func (w *watcher) attempt(ctx context.Context) (missing []ident.Node, last round
 	w.unaware = slices.DeleteFunc(w.deps.Peers(), claimed.has)
 	w.inventory = []time.Time{time.Now(), time.Now().Add(w.cfg.Settle)}
 	return nil, claimed, w.hold(self)
+}
+
+// mayHaveRunHere reports whether folders without a stored start can count as restarted in place, given that
+// the survey has found no other process. Without a map, that takes an answer from a peer, if there is any.
+func (w *watcher) mayHaveRunHere(survey round) bool {
+	if n := w.deps.View().Nodes[w.cfg.Self.ID]; n != nil {
+		return n.Internode == w.cfg.Self.Internode
+	}
+	return len(survey.answers) > 0 || len(w.deps.Peers()) == 0
 }
 
 // rivalIn returns the address of a running process to which this one must yield, if the answer shows one. A process
