@@ -23,7 +23,7 @@ func newGuard(cfg Config, o *owner) (*startguard.Guard, error) {
 
 func (s *storage) guardDeps(*services) startguard.Deps {
 	return startguard.Deps{View: s.group0.View, Peers: s.member.Peers, Resolve: s.member.Resolve, Registered: s.member.Registered,
-		Network: s.transport, Share: s.drives.ShareAny, Inventory: s.drives.RestartInventories}
+		Network: s.transport, Share: s.drives.ShareAny, Inventory: s.drives.RestartInventories, InventoryRecorded: s.drives.InventoriesRecorded}
 }
 
 // awaitTurn returns when this process may act as the node. Meanwhile it can also learn that the node is no member any more.

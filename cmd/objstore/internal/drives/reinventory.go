@@ -1,6 +1,10 @@
 package drives
 
-import "objstore/cmd/objstore/internal/folder"
+import (
+	"slices"
+
+	"objstore/cmd/objstore/internal/folder"
+)
 
 // An inventory finds the shards that a drive lacks, and queues them for repair. folder.RefillFile
 // exists from the request until the inventory has ended. A shard may go missing behind a running
@@ -14,6 +18,14 @@ func (m *Manager) RestartInventories(reason string) {
 		d.doubt.Store(&reason)
 	}
 	m.Wake()
+}
+
+// InventoriesRecorded reports whether every usable drive has stored the requests of RestartInventories.
+func (m *Manager) InventoriesRecorded() bool {
+	return !slices.ContainsFunc(m.all(), func(d *drive) bool {
+		s := d.snapshot()
+		return d.doubt.Load() != nil && s.Lock != nil && s.broken() == nil
+	})
 }
 
 // noteDoubt records a request of RestartInventories.

@@ -82,8 +82,11 @@ func TestADriveKeepsARequestThatItCannotRecordYet(t *testing.T) {
 		t.Fatal("the obstacle has no effect")
 	}
 	r.wantInventory("while the file cannot be written", true, false)
+	if r.InventoriesRecorded() {
+		t.Error("the request counts as recorded")
+	}
 	r.must(os.RemoveAll(r.path(folder.RefillFile + ".tmp")))
-	if r.step(); !r.exists(folder.RefillFile) {
+	if r.step(); !r.exists(folder.RefillFile) || !r.InventoriesRecorded() {
 		t.Error("the request was lost")
 	}
 }

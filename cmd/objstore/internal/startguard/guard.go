@@ -66,6 +66,8 @@ type Deps struct {
 	Share func(ctx context.Context, name string, value any) error
 	// Inventory makes every drive look for missing shards. It must not block.
 	Inventory func(reason string)
+	// InventoryRecorded reports whether the drives would remember every call of Inventory after a crash.
+	InventoryRecorded func() bool
 }
 
 // Network is the node's connections; *transport.Transport implements it.
@@ -89,6 +91,13 @@ const (
 type saved struct {
 	Own   claim.Start                `json:"own,omitzero"` // the last start that acted as the node on this folder
 	Peers map[ident.Node]claim.Start `json:"peers,omitempty"`
+	pending
+}
+
+// pending is what remains to be done after a claim. It is stored with the start, so that a restart continues it.
+type pending struct {
+	Inventory bool         `json:"inventory,omitempty"` // one is planned, or not recorded on the drives yet
+	Unaware   []ident.Node `json:"unaware,omitempty"`   // see watcher.unaware; replaced, never modified
 }
 
 // Guard is one process's part in the protocol.
@@ -147,7 +156,13 @@ func load(dirs []string) saved {
 		if folder.ReadState(dir, folder.ClaimsFile, &one) != nil {
 			continue
 		}
-		all.Own = newer(all.Own, one.Own)
+		switch order := one.Own.Compare(all.Own); {
+		case order > 0:
+			all.Own, all.pending = one.Own, one.pending
+		case order == 0: // either may be the later one
+			all.Inventory = all.Inventory || one.Inventory
+			all.Unaware = slices.Compact(slices.Sorted(slices.Values(slices.Concat(all.Unaware, one.Unaware))))
+		}
 		for id, s := range one.Peers {
 			all.Peers[id] = newer(all.Peers[id], s)
 		}
@@ -227,7 +242,8 @@ func (g *Guard) flush(ctx context.Context) error {
 		return oerr.Errorf("startguard.flush", oerr.Unavailable, "a data folder is not responding: %w", ctx.Err())
 	}
 	g.mu.Lock()
-	file, unsaved := saved{Own: g.mu.saved.Own, Peers: maps.Clone(g.mu.saved.Peers)}, g.mu.unsaved
+	file, unsaved := g.mu.saved, g.mu.unsaved
+	file.Peers = maps.Clone(file.Peers)
 	replaced := g.mu.replaced
 	g.mu.unsaved, g.mu.replaced = false, map[ident.Node]bool{}
 	g.mu.Unlock()

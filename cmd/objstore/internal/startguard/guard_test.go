@@ -329,3 +329,57 @@ func TestFoldersWithoutStartsOrAMapWaitForAnAnswer(t *testing.T) {
 	n1.joined(sites[1].blank().start().joined())
 	newSites(t, 1)[0].blank().start().joined()
 }
+
+func TestARestartContinuesTheInventoriesOfAClaim(t *testing.T) {
+	for name, c := range map[string]struct {
+		settle    time.Duration
+		slowDrive bool
+		before    int32 // inventories
+	}{
+		"that are not due":            {settle: time.Hour, before: 1},
+		"that a drive has not stored": {slowDrive: true, before: 2},
+	} {
+		t.Run(name, func(t *testing.T) {
+			n1, n2, n3 := startAll(t)
+			n3.stop()
+			site := n3.copied().readdressed()
+			site.slowDrive = c.slowDrive
+			moved := site.start(func(cfg *Config) { cfg.Settle = c.settle }).joined(n1, n2)
+			eventually(t, "the claim's inventories", func() bool { return moved.inventories.Load() == c.before })
+			moved.stop()
+			site.slowDrive = false
+			moved = site.start().joined(n1, n2)
+			eventually(t, "the inventories after the restart", func() bool { return moved.inventories.Load() == 2 })
+			eventually(t, "nothing to be pending", func() bool { return !load([]string{site.dir}).Inventory })
+		})
+	}
+}
+
+func TestARestartRemembersThePeersThatMissedAClaim(t *testing.T) {
+	n1, n2, n3 := startAll(t)
+	n2.stop()
+	n3.stop()
+	moved := n3.copied().readdressed().start(func(c *Config) { c.Moved = true }).joined(n1)
+	eventually(t, "the claim's inventories", func() bool { return !load([]string{moved.dir}).Inventory })
+	moved.stop()
+	moved = moved.start().joined(n1, n2.start())
+	eventually(t, "an inventory after the absent peer is back", func() bool { return moved.inventories.Load() == 1 })
+}
+
+func TestPendingWorkComesFromTheFoldersWithTheNewestStart(t *testing.T) {
+	var dirs []string
+	for _, file := range []saved{
+		{Own: claim.Start{Count: 1}, pending: pending{Unaware: []ident.Node{1}}},
+		{Own: claim.Start{Count: 2}, pending: pending{Inventory: true, Unaware: []ident.Node{2, 3}}},
+		{Own: claim.Start{Count: 2}, pending: pending{Unaware: []ident.Node{3}}},
+	} {
+		dirs = append(dirs, t.TempDir())
+		must(t, folder.WriteState(dirs[len(dirs)-1], folder.ClaimsFile, file))
+	}
+	for range 2 {
+		if got := load(dirs); !got.Inventory || !slices.Equal(got.Unaware, []ident.Node{2, 3}) {
+			t.Errorf("got %+v", got.pending)
+		}
+		slices.Reverse(dirs)
+	}
+}

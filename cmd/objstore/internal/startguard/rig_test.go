@@ -57,6 +57,7 @@ type site struct {
 	view      *cluster.View
 	release   bool // it runs a release without starts
 	noMap     bool // it knows only its peers' addresses
+	slowDrive bool // its drive never records an inventory
 }
 
 // newSites returns the sites of a cluster that has not run yet. Node i is at index i-1.
@@ -170,7 +171,8 @@ func (s site) start(options ...func(*Config)) *process {
 			view = &cluster.View{}
 		}
 		p.guard.Attach(Deps{View: func() *cluster.View { return view }, Peers: p.peers, Resolve: resolve, Network: p, Share: p.share,
-			Registered: p.registered, Inventory: func(string) { p.inventories.Add(1) }}, p.Handle)
+			Registered: p.registered, Inventory: func(string) { p.inventories.Add(1) },
+			InventoryRecorded: func() bool { return !s.slowDrive }}, p.Handle)
 	}
 	p.listener, err = net.Listen("tcp", s.addr)
 	must(t, err)

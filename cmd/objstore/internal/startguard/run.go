@@ -56,7 +56,7 @@ func (g *Guard) Run(ctx context.Context) error {
 	if err := g.resumeUnrecorded(); err != nil {
 		return err
 	}
-	w := &watcher{Guard: g}
+	w := newWatcher(g)
 	if _, p := g.current(); p == holding {
 		// Peers refuse an outdated start by themselves, so a restart need not wait for those that are down.
 		hurry := time.AfterFunc(restartWait, func() {
@@ -113,6 +113,33 @@ type watcher struct {
 	unaware   []ident.Node // peers that missed this process's claim, and may still send shards to its predecessor
 	returned  []ident.ID   // superseded processes that an inventory has been planned for
 	inventory []time.Time  // when inventories are due, in ascending order
+}
+
+// newWatcher continues what the previous start left pending.
+func newWatcher(g *Guard) *watcher {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	w := &watcher{Guard: g, unaware: slices.Clone(g.mu.saved.Unaware)}
+	if g.mu.saved.Inventory {
+		w.planInventories()
+	}
+	return w
+}
+
+// planInventories plans one for now, and one for when the writes in flight have ended.
+func (w *watcher) planInventories() {
+	w.inventory = []time.Time{time.Now(), time.Now().Add(w.cfg.Settle)}
+}
+
+// notePending has the pending work stored if it has changed.
+func (w *watcher) notePending() {
+	inventory := len(w.inventory) > 0 || !w.deps.InventoryRecorded()
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if old := w.mu.saved.pending; old.Inventory != inventory || !slices.Equal(old.Unaware, w.unaware) {
+		w.mu.saved.pending, w.mu.unsaved = pending{Inventory: inventory, Unaware: slices.Clone(w.unaware)}, true
+		retry.Signal(w.changed)
+	}
 }
 
 // settle returns when this process holds a claim that no answering peer refuses, or ctx ends.
@@ -186,7 +213,8 @@ func (w *watcher) attempt(ctx context.Context) (missing []ident.Node, last round
 	}
 	w.cfg.Log.Info("this process has taken the place of the node's earlier one", "old", newest.Address, "new", self.Address)
 	w.unaware = slices.DeleteFunc(w.deps.Peers(), claimed.has)
-	w.inventory = []time.Time{time.Now(), time.Now().Add(w.cfg.Settle)}
+	w.planInventories()
+	w.notePending() // first, so that no file has the claim without it
 	return nil, claimed, w.hold(self)
 }
 
@@ -303,4 +331,5 @@ func (w *watcher) startInventory() {
 		w.deps.Inventory("the node's earlier process ran elsewhere, and may have stored shards there")
 		w.inventory = w.inventory[1:]
 	}
+	w.notePending()
 }
