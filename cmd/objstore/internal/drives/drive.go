@@ -45,7 +45,7 @@ type drive struct {
 	closedAt    time.Time              // the last failure, or failed attempt to open
 	logged      string                 // the last fault in the log
 	mapFenced   bool                   // the shard store copies a fence from the cluster map
-	inventoried bool                   // an inventory was requested since the drive was opened
+	inventoried bool                   // a whole inventory was requested or done since the drive was opened
 	erasures    []time.Time            // of the metadata store, within erasureWindow
 	closeErr    error
 }

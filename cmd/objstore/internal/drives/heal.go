@@ -69,6 +69,7 @@ func (d *drive) eraseStore(v *cluster.View) error {
 	if d.mustFence(v) != nil && !fencedIn(v, d.Folder) {
 		return nil // the fence comes first, or the next step would not know of the damage
 	}
+	d.inventoried = false // the damage may be newer than the last inventory
 	if err := d.requestInventory("its metadata was corrupt"); err != nil {
 		return err
 	}

@@ -43,6 +43,7 @@ func (d *drive) noteDoubt() error {
 }
 
 // requestInventory marks the drive as incomplete until an inventory has queued its missing shards for repair.
+// One inventory answers all evidence of writes that were lost before the drive was opened.
 func (d *drive) requestInventory(reason string) error {
 	if d.inventoried || !d.shardsOpen {
 		return nil

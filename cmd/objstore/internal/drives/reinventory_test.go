@@ -6,6 +6,7 @@ import (
 	"sync"
 	"testing"
 
+	"objstore/cluster"
 	"objstore/cmd/objstore/internal/folder"
 	"objstore/internal/ident"
 	"objstore/repair"
@@ -112,5 +113,44 @@ func TestAnInventoryDoesNotAnswerALaterRequest(t *testing.T) {
 	r.wantInventory("after the second", false, false)
 	if r.exists(folder.RefillFile) {
 		t.Error("the file is still there")
+	}
+}
+
+// finishInventory runs the drive's inventory to its end.
+func (r *rig) finishInventory() {
+	r.t.Helper()
+	gate := gatedRepairer{began: make(chan struct{}, 1), finish: make(chan struct{})}
+	close(gate.finish)
+	r.must(NewTasks(r.Manager, gate, "n1", nil).refill(r.t.Context(), r.all()[0], r.folder, func(repair.Tally) {}))
+	r.wantInventory("after the inventory", false, false)
+}
+
+func TestCorruptionAfterAnInventoryGetsAnother(t *testing.T) {
+	r := newRig(t)
+	r.startCurrent()
+	r.RestartInventories("test")
+	r.step()
+	r.finishInventory()
+	r.publish(withoutReplica)
+	d := r.all()[0]
+	r.must(d.do(t.Context(), func() error { return d.closeMetadata(nil) }))
+	r.corruptStore()
+	r.must(d.do(t.Context(), func() error { d.openMetadata(); return nil }))
+	r.step()
+	r.wantInventory("after the erasure", false, true)
+}
+
+func TestOnlyAWholeInventoryCoversALostReplica(t *testing.T) {
+	for name, from := range map[string]repair.Place{"whole": {}, "resumed": {Group: 2}} {
+		t.Run(name, func(t *testing.T) {
+			r := newRig(t)
+			note := r.folder.NewRefill()
+			note.From = from
+			r.must(folder.WriteState(r.folder.Dir, folder.RefillFile, note))
+			r.startCurrent()
+			r.finishInventory()
+			r.publish(func(v *cluster.View) { v.Groups[1].Founders = nil })
+			r.wantInventory("after a replica has turned out to be lost", false, name == "resumed")
+		})
 	}
 }

@@ -247,6 +247,8 @@ func (t *Tasks) refill(ctx context.Context, d *drive, f folder.Folder, note func
 	if folder.ReadState(f.Dir, folder.RefillFile, &progress) != nil || progress.Incarnation != f.Incarnation {
 		progress = f.NewRefill() // starting over is always safe
 	}
+	// A resumed inventory may have begun before the drive lost writes.
+	whole := progress.From.Group == 0 && len(progress.From.After) == 0
 	saved := time.Now()
 	sum, err := t.repairer.Refill(scan, f.Drive, f.Incarnation, progress.From, func(s repair.Tally, at repair.Place) {
 		note(s)
@@ -271,7 +273,7 @@ func (t *Tasks) refill(ctx context.Context, d *drive, f folder.Folder, note func
 				return nil
 			}
 			err := d.writeFile(ctx, func() error { return folder.RemoveState(f.Dir, folder.RefillFile) })
-			d.refilling, d.inventoried = d.refilling && err != nil, true
+			d.refilling, d.inventoried = d.refilling && err != nil, d.inventoried || whole
 			return err
 		})
 	}
