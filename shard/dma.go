@@ -13,3 +13,20 @@ type DMA interface {
 	// WriteFrom sends the pieces, in order, as the body's next bytes.
 	WriteFrom(buf *Buf, pieces [][]byte) error
 }
+
+// Span is a run of bytes inside a pool buffer.
+type Span struct {
+	Buf  *Buf
+	Data []byte
+}
+
+// GatherWriter is a DMA writer that sends from several buffers at once. A fast port is busy only
+// while more bytes are posted than one buffer holds.
+type GatherWriter interface {
+	DMA
+	// InFlightBytes returns how many bytes must be in flight to keep the client's port busy.
+	InFlightBytes() int64
+	// WriteSpans is WriteFrom for spans of any number of reachable buffers. It does not change
+	// the bytes, which other transfers may be sending too.
+	WriteSpans(spans []Span) error
+}
