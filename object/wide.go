@@ -9,8 +9,7 @@ import (
 // and wake-ups, which this halves. Four times the size was no cheaper, because of cache misses.
 const (
 	wideFactor = 2
-	wideLevel  = -1 // the level of a read window of that size
-	wideFrom   = 8  // slabs of a body; shorter bodies gain more from pipelining
+	wideFrom   = 8 // slabs of a body; shorter bodies gain more from pipelining
 )
 
 // wideWeight returns the memory of a wide slab, or 0 if the blob is too short or the slab too large for a buffer.
@@ -32,12 +31,3 @@ func (e *Engine) slabWidth(g erasure.Geometry, in *intake) int64 {
 
 // slabWeight is the memory of one of the attempt's slabs.
 func (a *attempt) slabWeight() int64 { return poolClass(int(a.width) * slabSize(a.g)) }
-
-// firstLevel returns the level of the largest window to try next. A wide window must leave room for rebuilding.
-func (r *reading) firstLevel(g erasure.Geometry) int {
-	_, rdma := r.w.(shard.DMA)
-	if weight := wideWeight(g); rdma && r.level == 0 && weight > 0 && weight <= r.e.admit.rebuild.size/2 {
-		return wideLevel
-	}
-	return r.level
-}
