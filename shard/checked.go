@@ -10,10 +10,15 @@ type CheckedReader interface {
 
 // ReadChecked fills dst and verifies every block once. A block that differs from its stored checksum is Corrupt.
 func ReadChecked(ctx context.Context, ep Endpoint, req ReadRequest, dst []byte) error {
+	return ReadBufChecked(ctx, ep, req, nil, dst)
+}
+
+// ReadBufChecked is ReadChecked under the rules of BufReader: dst lies inside buf, unless that is nil.
+func ReadBufChecked(ctx context.Context, ep Endpoint, req ReadRequest, buf *Buf, dst []byte) error {
 	if r, ok := ep.(CheckedReader); ok {
 		return r.ReadChecked(ctx, req, dst)
 	}
-	crcs, err := ep.Read(ctx, req, dst)
+	crcs, err := ReadBuf(ctx, ep, req, buf, dst)
 	if err != nil {
 		return err
 	}

@@ -30,8 +30,13 @@ type counted struct {
 
 // Read implements Endpoint.
 func (c *counted) Read(ctx context.Context, req ReadRequest, dst []byte) ([]uint32, error) {
+	return c.ReadBuf(ctx, req, nil, dst)
+}
+
+// ReadBuf implements BufReader.
+func (c *counted) ReadBuf(ctx context.Context, req ReadRequest, buf *Buf, dst []byte) ([]uint32, error) {
 	began := time.Now()
-	crcs, err := c.Endpoint.Read(ctx, req, dst)
+	crcs, err := ReadBuf(ctx, c.Endpoint, req, buf, dst)
 	if err == nil {
 		c.count(c.transport, len(dst), time.Since(began))
 	}
