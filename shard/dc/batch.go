@@ -77,9 +77,7 @@ func (o *Order) borrowInitiator(ctx context.Context, postBy time.Time) (*initiat
 	if err := staged.MayPost(ctx, postBy); err != nil {
 		return nil, err
 	}
-	wait, cancel := context.WithDeadline(ctx, postBy)
-	defer cancel()
-	in, err := o.on.takeInitiator(wait)
+	in, err := o.on.takeInitiator(ctx, postBy)
 	if err != nil {
 		if why := o.on.port.Status().Err; why != nil { // a port that is down restarts no initiator
 			return nil, clientport.DownBecause(why)
@@ -99,7 +97,7 @@ func (o *Order) run(ctx context.Context, in *initiator, wrs ...verbs.DCWR) error
 		return err
 	}
 	o.count.requests.Add(int64(len(wrs)))
-	var buf [sendDepth]verbs.Completion
+	var buf [pollDepth]verbs.Completion
 	for {
 		n, err := in.cq.Wait(ctx, buf[:])
 		if err != nil && ctx.Err() != nil {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"objstore/internal/verbs"
 	"objstore/shard/adapter"
@@ -30,6 +31,8 @@ type device struct {
 	handles *handles
 	epoch   atomic.Uint64 // grows when initiators have to be started anew
 	mender  sync.WaitGroup
+
+	inFlightBytes atomic.Int64 // of the port, at its last check
 }
 
 func (f *Fabric) newDevice(port *clientport.Port[*device], base *rdmadev.Device) *device {
@@ -93,6 +96,7 @@ func (d *device) takenProbes() map[int]bool {
 
 // PortChecked implements clientport.Device.
 func (d *device) PortChecked(old, now clientport.State, down error) {
+	d.inFlightBytes.Store(now.InFlightBytes())
 	if down != nil || now.Equal(old) {
 		return
 	}
@@ -155,19 +159,27 @@ func (d *device) mend() {
 	}
 }
 
-// takeInitiator waits for one that fits the port as it is now.
-func (d *device) takeInitiator(wait context.Context) (*initiator, error) {
-	for {
+// takeInitiator returns one that fits the port as it is now. It waits until the deadline at most.
+func (d *device) takeInitiator(ctx context.Context, deadline time.Time) (*initiator, error) {
+	for d.Context().Err() == nil {
+		var in *initiator
 		select {
-		case in := <-d.free:
-			if in.epoch == d.epoch.Load() {
-				return in, nil
+		case in = <-d.free: // nobody is waiting, and no timer is needed
+		default:
+			select {
+			case in = <-d.free:
+			case <-d.Context().Done():
+				continue
+			case <-ctx.Done():
+				return nil, ErrBusy
+			case <-time.After(time.Until(deadline)):
+				return nil, ErrBusy
 			}
-			d.broken <- in // the port has another MTU or address since
-		case <-d.Context().Done():
-			return nil, clientport.DownBecause(context.Cause(d.Context()))
-		case <-wait.Done():
-			return nil, ErrBusy
 		}
+		if in.epoch == d.epoch.Load() {
+			return in, nil
+		}
+		d.broken <- in // the port has another MTU or address since
 	}
+	return nil, clientport.DownBecause(context.Cause(d.Context()))
 }

@@ -12,7 +12,7 @@ import (
 
 var errOutsideBuffer = errors.New("a piece lies outside its buffer or the registered memory")
 
-var _ shard.DMA = (*Order)(nil)
+var _ shard.GatherWriter = (*Order)(nil)
 
 // registerBuffers registers Config.Buffers for local access only. After a failure the device stages every transfer.
 func (d *device) registerBuffers() {
@@ -43,6 +43,20 @@ func (o *Order) ReadInto(buf *shard.Buf, pieces [][]byte) error {
 // WriteFrom implements shard.DMA.
 func (o *Order) WriteFrom(buf *shard.Buf, pieces [][]byte) error {
 	return o.stream.WriteFrom(buf, pieces)
+}
+
+// WriteSpans implements shard.GatherWriter.
+func (o *Order) WriteSpans(spans []shard.Span) error { return o.stream.WriteSpans(spans) }
+
+// InFlightBytes implements shard.GatherWriter.
+func (o *Order) InFlightBytes() int64 { return o.on.inFlightBytes.Load() }
+
+// batchBytes returns the most bytes for the next unstaged batch. Two full batches keep a port busy.
+// More would only lengthen the wait for an initiator, so concurrent batches divide that amount.
+func (d *device) batchBytes() int64 {
+	const fullBatches = 2
+	batches := len(d.all) - len(d.free) + 1
+	return fullBatches * d.inFlightBytes.Load() / int64(max(batches, fullBatches))
 }
 
 // local returns this node's memory for a request.

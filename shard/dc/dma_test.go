@@ -2,6 +2,7 @@ package dc
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"io"
 	"slices"
@@ -9,6 +10,7 @@ import (
 
 	"objstore/internal/verbs"
 	"objstore/shard"
+	"objstore/shard/internal/staged"
 )
 
 // openWithBuffers returns a fabric, and a pool in memory that the fabric has registered.
@@ -30,7 +32,7 @@ func TestRegisteredBuffersAreTransferredWithoutStaging(t *testing.T) {
 	buf := must(pool.Get(t.Context(), n))(t)
 	defer buf.Release()
 	body := pattern(head+n, 1)
-	for _, size := range []int{70_001, n} { // several batches by count, then by bytes
+	for _, size := range []int{10_001, n} { // several batches by count, then by bytes
 		pieces := slices.Collect(slices.Chunk(buf.B, size))
 		copy(buf.B, body[head:])
 		clear(m.mem.Bytes())
@@ -105,4 +107,49 @@ func TestAStuckInitiatorKeepsItsBufferUntilItIsDestroyed(t *testing.T) {
 	}
 	faults(t)
 	await(t, "the buffer's release", func() bool { return pool.InUse() == 0 })
+}
+
+func TestSpansOfSeveralBuffersArriveInOrder(t *testing.T) {
+	m := clientMemory(t, "mlx5_1", 12<<20, everything)
+	f, pool := openWithBuffers(t)
+	body := pattern(11<<20, 3)
+	var spans []shard.Span
+	for part := range slices.Chunk(body, 3<<20+1) {
+		buf := must(pool.Get(t.Context(), 7+len(part)))(t)
+		defer buf.Release()
+		copy(buf.B[7:], part)
+		spans = append(spans, shard.Span{Buf: buf, Data: buf.B[7:]})
+	}
+	o := must(f.leased(t.Context(), m.spec(0, len(body))))(t)
+	if err := errors.Join(o.WriteSpans(spans), o.Close()); err != nil || !bytes.Equal(m.mem.Bytes()[:len(body)], body) {
+		t.Errorf("%v, or wrong bytes", err)
+	}
+}
+
+func TestTheLongestBatchCanBeStopped(t *testing.T) {
+	m := clientMemory(t, "mlx5_1", 1<<20, everything)
+	f, pool := openWithBuffers(t)
+	buf := must(pool.Get(t.Context(), staged.MaxBatch))(t)
+	defer buf.Release()
+	faults(t, "delay write 600000 -1")
+	ctx, hangUp := context.WithCancel(t.Context())
+	o, done := must(f.leased(ctx, m.spec(0, len(buf.B))))(t), make(chan error)
+	go func() { done <- errors.Join(o.WriteFrom(buf, slices.Collect(slices.Chunk(buf.B, 1))), o.Close()) }()
+	await(t, "the batch", func() bool { return f.Stats().Requests == staged.MaxBatch })
+	hangUp()
+	if err := <-done; !errors.Is(err, ErrStopped) || errors.Is(err, staged.ErrStuck) {
+		t.Errorf("%v, expected that it was stopped and drained", err)
+	}
+	await(t, "mending", f.pooled)
+}
+
+func TestConcurrentBatchesShareThePort(t *testing.T) {
+	d := must(openFabric(t, Config{Initiators: 4}).ports.Ports[0].Current())(t)
+	for busy, mib := range []int64{12, 12, 8, 6} { // at 100 Gb/s
+		if got := d.batchBytes(); got != mib<<20 {
+			t.Errorf("beside %d batches: %d bytes, expected %d MiB", busy, got, mib)
+		}
+		in := <-d.free
+		defer func() { d.free <- in }()
+	}
 }

@@ -8,11 +8,24 @@ import (
 
 	"objstore/internal/verbs"
 	"objstore/shard"
+	"objstore/shard/internal/staged"
 )
 
-// sendDepth is the work requests of one initiator: an order's slots, or the pieces of a placement, a probe, a mark, and
-// room.
-const sendDepth = 32
+const (
+	// stagedDepth is the send queue's depth for staged batches and placements, with room for a mark.
+	stagedDepth = 32
+	// pollDepth is how many completions are taken at a time. Only a failed batch has more than one.
+	pollDepth = 16
+)
+
+// sendDepth is the work requests of one initiator. Queues are pinned, so they are deep only if
+// unstaged batches need it.
+func (c *Config) sendDepth() int {
+	if c.Buffers == nil {
+		return stagedDepth
+	}
+	return staged.MaxBatch + 1 // and a mark
+}
 
 // initiator is a DC initiator with a completion queue of its own, so that whoever leases it waits for its completions
 // and nobody else's.
@@ -30,6 +43,7 @@ type initiator struct {
 
 func (in *initiator) build() error {
 	var err error
+	sendDepth := in.on.f.cfg.sendDepth()
 	if in.cq, err = in.on.dev.CreateCQ(sendDepth, in.on.dev.NextVector()); err != nil {
 		return err
 	}
@@ -58,7 +72,7 @@ func (in *initiator) drain(mark verbs.DCWR) error {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), drainTimeout)
 	defer cancel()
-	var buf [sendDepth]verbs.Completion
+	var buf [pollDepth]verbs.Completion
 	for {
 		n, err := in.cq.Wait(ctx, buf[:])
 		if err != nil {
@@ -107,7 +121,7 @@ func (in *initiator) mend() error {
 	err := in.dci.Reset()
 	if err == nil {
 		// What a reset left in the completion queue is of the past.
-		var buf [sendDepth]verbs.Completion
+		var buf [pollDepth]verbs.Completion
 		for n := len(buf); n == len(buf) && err == nil; {
 			n, err = in.cq.Poll(buf[:])
 		}

@@ -42,7 +42,8 @@ func newOrder(ctx context.Context, d *device, hold *rdmadev.Hold, h *handle, s S
 		end(nil)
 		unlimit()
 	}
-	o.stream = staged.New(ctx, staged.Config{Link: o.execute, Pool: o.f.Staging(), Guard: guard, Window: s.Window.Size, Chunk: slotSize, Repeatable: true})
+	o.stream = staged.New(ctx, staged.Config{Link: o.execute, Pool: o.f.Staging(), Guard: guard, Window: s.Window.Size, Chunk: slotSize,
+		Repeatable: true, BatchBytes: d.batchBytes})
 	return o
 }
 

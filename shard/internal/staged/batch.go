@@ -44,23 +44,29 @@ func (s *Stream) work() {
 }
 
 func (s *Stream) execute(batch []Request) error {
-	access := clientwait.Write
-	if batch[0].Op == verbs.OpRead {
-		access = clientwait.Read
+	return s.withPermit(accessOf(batch[0].Op), func(p clientwait.Permit) error { return s.attempt(p, batch) })
+}
+
+func accessOf(op verbs.Opcode) clientwait.Access {
+	if op == verbs.OpRead {
+		return clientwait.Read
 	}
-	return s.withPermit(access, func(p clientwait.Permit) error {
-		ctx, cancel := context.WithDeadline(s.ctx, p.StopAt)
-		defer cancel()
-		err := s.cfg.Link(ctx, p.PostBy, batch)
-		if err == nil && access == clientwait.Read && time.Now().After(p.StopAt) {
-			// The process was suspended, perhaps before it posted: the bytes may be those of the client's next request.
-			return fmt.Errorf("%w: a READ completed after its deadline", clientwait.ErrStopped)
-		}
-		if p.Brief && s.cfg.Repeatable && errors.Is(err, clientwait.ErrStopped) && !errors.Is(err, ErrStuck) {
-			return clientwait.ErrLate // the same bytes go to the same place again
-		}
-		return err
-	})
+	return clientwait.Write
+}
+
+// attempt executes a batch under one permit.
+func (s *Stream) attempt(p clientwait.Permit, batch []Request) error {
+	ctx, cancel := context.WithDeadline(s.ctx, p.StopAt)
+	defer cancel()
+	err := s.cfg.Link(ctx, p.PostBy, batch)
+	if err == nil && batch[0].Op == verbs.OpRead && time.Now().After(p.StopAt) {
+		// The process was suspended, perhaps before it posted: the bytes may be those of the client's next request.
+		return fmt.Errorf("%w: a READ completed after its deadline", clientwait.ErrStopped)
+	}
+	if p.Brief && s.cfg.Repeatable && errors.Is(err, clientwait.ErrStopped) && !errors.Is(err, ErrStuck) {
+		return clientwait.ErrLate // the same bytes go to the same place again
+	}
+	return err
 }
 
 // withPermit calls try, and again with a new permit each time that the permit ran out while try was waiting its turn.

@@ -1,20 +1,33 @@
 package staged
 
 import (
+	"time"
+
+	"objstore/internal/clientwait"
 	"objstore/internal/verbs"
 	"objstore/shard"
 )
 
-// MaxBatch is the most work requests in one batch.
-const MaxBatch = 16
-
-// WriteFrom sends pieces of buf without staging them, and waits for their completion. The Link must accept requests with
-// a Buf. It is not for streams with Immediate.
-func (s *Stream) WriteFrom(buf *shard.Buf, pieces [][]byte) error {
+// WriteSpans sends the spans without staging them, and waits for their completion. The Link must
+// accept requests with a Buf. It is not for streams with Immediate.
+func (s *Stream) WriteSpans(spans []shard.Span) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.flush()
-	return s.transfer(verbs.OpWrite, buf, pieces)
+	return s.transfer(verbs.OpWrite, spans)
+}
+
+// WriteFrom is WriteSpans for pieces of one buffer.
+func (s *Stream) WriteFrom(buf *shard.Buf, pieces [][]byte) error {
+	return s.WriteSpans(spansOf(buf, pieces))
+}
+
+func spansOf(buf *shard.Buf, pieces [][]byte) []shard.Span {
+	spans := make([]shard.Span, len(pieces))
+	for i, p := range pieces {
+		spans[i] = shard.Span{Buf: buf, Data: p}
+	}
+	return spans
 }
 
 // ReadInto fills pieces of buf without staging them. Bytes that Read has fetched ahead are read again. Like Read, it fails
@@ -22,7 +35,7 @@ func (s *Stream) WriteFrom(buf *shard.Buf, pieces [][]byte) error {
 func (s *Stream) ReadInto(buf *shard.Buf, pieces [][]byte) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if err := s.transfer(verbs.OpRead, buf, pieces); err != nil || s.offset < s.cfg.Window {
+	if err := s.transfer(verbs.OpRead, spansOf(buf, pieces)); err != nil || s.offset < s.cfg.Window {
 		return err
 	}
 	if err := s.cfg.Guard.Confirm(s.ctx); err != nil {
@@ -32,19 +45,18 @@ func (s *Stream) ReadInto(buf *shard.Buf, pieces [][]byte) error {
 	return nil
 }
 
-// transfer executes requests for the pieces on the caller's goroutine. A batch carries no more bytes than a staged one,
-// so it holds an initiator no longer.
-func (s *Stream) transfer(op verbs.Opcode, buf *shard.Buf, pieces [][]byte) error {
+// transfer executes requests for the spans on the caller's goroutine.
+func (s *Stream) transfer(op verbs.Opcode, spans []shard.Span) error {
 	s.dropPieces() // the Link takes one batch at a time
 	if err := s.failure(); err != nil {
 		return err
 	}
-	var requests []Request
+	requests := make([]Request, 0, len(spans))
 	end := s.offset
-	for _, p := range pieces {
-		for len(p) > 0 {
+	for _, span := range spans {
+		for p := span.Data; len(p) > 0; {
 			n := min(len(p), s.cfg.Chunk)
-			requests = append(requests, Request{Op: op, Buf: buf, Data: p[:n], Length: n, Offset: end})
+			requests = append(requests, Request{Op: op, Buf: span.Buf, Data: p[:n], Length: n, Offset: end})
 			p, end = p[n:], end+uint64(n)
 		}
 	}
@@ -52,23 +64,20 @@ func (s *Stream) transfer(op verbs.Opcode, buf *shard.Buf, pieces [][]byte) erro
 		return s.fail(ErrWindow)
 	}
 	for len(requests) > 0 {
-		n := s.batchLength(requests)
-		if err := s.execute(requests[:n]); err != nil {
+		err := s.withPermit(accessOf(op), func(p clientwait.Permit) error {
+			batch, bytes := s.nextBatch(requests) // for each attempt: a stopped batch is repeated smaller
+			began := time.Now()
+			err := s.attempt(p, batch)
+			s.recordPace(bytes, time.Since(began), err)
+			if err == nil {
+				requests = requests[len(batch):]
+			}
+			return err
+		})
+		if err != nil {
 			return s.fail(err)
 		}
-		requests = requests[n:]
 	}
 	s.offset = end
 	return nil
-}
-
-// batchLength returns how many of the requests go into the next batch.
-func (s *Stream) batchLength(requests []Request) int {
-	bytes := 0
-	for i, r := range requests {
-		if bytes += r.Length; i == MaxBatch || bytes > Depth*s.cfg.Chunk {
-			return i
-		}
-	}
-	return len(requests)
 }

@@ -20,7 +20,7 @@ func TestUnstagedBatchesAreBounded(t *testing.T) {
 			got = append(got, len(batch))
 			return nil
 		}
-		buf := &shard.Buf{B: make([]byte, 20*piece)}
+		buf := &shard.Buf{B: make([]byte, max(20*piece, staged.MaxBatch+4))}
 		s := staged.New(t.Context(), staged.Config{Link: link, Guard: clientwait.New(clientwait.Config{Began: time.Now(), Timeout: time.Hour}), Window: 1 << 20, Chunk: chunk})
 		if err := errors.Join(s.WriteFrom(buf, slices.Collect(slices.Chunk(buf.B, piece))), s.Close()); err != nil || !slices.Equal(got, want) {
 			t.Errorf("pieces of %d bytes: batches of %v, %v, expected %v", piece, got, err, want)

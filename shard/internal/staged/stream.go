@@ -11,7 +11,7 @@
 //	slots.go   borrowing and reclaiming slots
 //	read.go    PUT
 //	write.go   GET
-//	dma.go     transfers to and from the caller's registered buffers, without slots
+//	dma.go     transfers to and from the caller's registered buffers, without slots; batchsize.go sizes their batches
 package staged
 
 import (
@@ -26,7 +26,7 @@ import (
 	"objstore/shard"
 )
 
-// Depth is the most work requests, and so slots, that one stream has at a time.
+// Depth is the most staged work requests, and so slots, that one stream has at a time.
 const Depth = 4
 
 // Errors of streams and links.
@@ -83,6 +83,10 @@ type Config struct {
 	Chunk      int    // most bytes of one work request; at most one slot
 	Immediate  bool   // the last WRITE carries immediate data
 	Repeatable bool   // the link still works after it has stopped a batch
+
+	// BatchBytes returns the most bytes that an unstaged batch may carry now. Depth chunks are always
+	// allowed, and are the limit if it is nil.
+	BatchBytes func() int64
 }
 
 // piece is a Request on its way through the worker.
@@ -112,6 +116,8 @@ type Stream struct {
 	active  bool     // the owner has called since reclaim last looked
 	closed  bool
 	result  error
+
+	paceBytes int64 // what the link moves in batchTime, judging by the last unstaged batch
 }
 
 // New starts a stream, which the caller must close. When ctx ends, posted work is stopped.
