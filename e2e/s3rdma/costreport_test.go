@@ -1,15 +1,18 @@
 package s3rdma
 
 import (
+	"encoding/json"
 	"fmt"
 	"os"
 	"runtime"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
 	"golang.org/x/sys/unix"
 
+	"objstore/internal/benchprobe"
 	"objstore/internal/config"
 )
 
@@ -23,6 +26,10 @@ const costLegend = `- server: without the device's threads, whose work a real ad
 - spread: the range of server over the rounds. Above 25 %, other work disturbed the run.
 - idle: the part of server that Raft ticks, gossip and timers would have used anyway.
 - device: the device's threads.
+- streams: requests at once, if all go through one gateway.
+- from drive: the bytes that the nodes read from the drive, as a share of the bodies.
+- baseline: server for the baseline binary. ÷ baseline is the median ratio of adjacent slices.
+- ÷ floor: server divided by the floor, with O_DIRECT for cold GETs and from the page cache otherwise.
 
 Three costs are missing. The kernel charges packet reception to the process that it interrupts,
 often the client, so HTTP costs more than shown. A real adapter's completion interrupts are absent.
@@ -30,8 +37,72 @@ Overwritten objects are not removed during the run.
 
 `
 
-// costReport returns the Markdown table. Each slice is compared with the baseline's slice of the same round.
-func costReport(cells []costCell, samples map[costCell][]costSample, baseline *costPath) string {
+// costResults has one sample of each row, and one floor, for each round so far.
+type costResults struct {
+	rows           []costRow
+	ours, baseline map[costRow][]costSample
+	floors         []benchprobe.Floor // empty without GETs
+	idleCores      float64
+}
+
+func column[T any](rounds []T, value func(T) float64) (v []float64) {
+	for _, r := range rounds {
+		v = append(v, value(r))
+	}
+	return v
+}
+
+func serverTimes(rounds []costSample) []float64 {
+	return column(rounds, func(s costSample) float64 { return s.server })
+}
+
+// quotients divides round by round. It is empty if b was not measured.
+func quotients(a, b []float64) (q []float64) {
+	for i := range b {
+		q = append(q, a[i]/b[i])
+	}
+	return q
+}
+
+func formatMedian(format string, v []float64) string {
+	if len(v) == 0 {
+		return ""
+	}
+	return fmt.Sprintf(format, median(v))
+}
+
+func (r costRow) title() string {
+	op := map[string]string{"get": "GET %s, warm", "get-cold": "GET %s, cold", "put-fast": "PUT %s, no MD5", "put-md5": "PUT %s, MD5"}[r.op]
+	via := map[string]string{"http-tcp": "HTTP %s", "rdma-tcp": "RDMA %s, TCP between nodes", "rdma-rdma": "RDMA %s", "direct-rdma": "RDMA %s, direct placement"}[r.via]
+	size := config.FormatSize(r.size)
+	unit := strings.TrimLeft(size, "0123456789")
+	size = strings.TrimSpace(strings.TrimSuffix(size, unit) + " " + unit)
+	if r.streams > 0 {
+		size += fmt.Sprintf(" × %d, one gateway", r.streams)
+	}
+	data := costDataShards[*costNodes]
+	return fmt.Sprintf(via, fmt.Sprintf(op, size)) + fmt.Sprintf(", %d+%d", data, *costNodes-data)
+}
+
+// write saves the table. With a baseline, it saves the ratios next to it, as JSON for the -chart
+// flag of scripts/bench.
+func (res *costResults) write(path string) error {
+	if err := os.WriteFile(path, []byte(res.markdown()), 0o644); err != nil || len(res.baseline) == 0 {
+		return err
+	}
+	var ratios []map[string]any
+	for _, r := range res.rows {
+		cpu := median(quotients(serverTimes(res.ours[r]), serverTimes(res.baseline[r])))
+		ratios = append(ratios, map[string]any{"title": r.title(), "against": "baseline", "server_cpu": cpu, "valid": true})
+	}
+	text, err := json.MarshalIndent(map[string]any{"ratios": ratios}, "", "  ")
+	if err != nil {
+		return err
+	}
+	return os.WriteFile(strings.TrimSuffix(path, ".md")+".json", text, 0o644)
+}
+
+func (res *costResults) markdown() string {
 	var b strings.Builder
 	var u unix.Utsname
 	kernel := "unknown"
@@ -40,20 +111,34 @@ func costReport(cells []costCell, samples map[costCell][]costSample, baseline *c
 	}
 	load, _ := os.ReadFile("/proc/loadavg") // empty where it cannot be read
 	fmt.Fprintf(&b, "# Server CPU time with emulated RDMA, %s\n\n%d nodes and the client on one machine: %d cores, Linux %s, %s, load %.14s.\n",
-		time.Now().UTC().Format(time.DateTime), costNodes, runtime.NumCPU(), kernel, runtime.Version(), load)
-	fmt.Fprintf(&b, "Medians of %d slices of %s (GETs: %d times as much), %d requests at once. HTTP signs its payloads, and TCP is plaintext.\n",
-		*costRounds, *costVolume, costGetVolume, costWorkers)
-	b.WriteString("Times are CPU seconds of all nodes per GiB of bodies.\n\n" + costLegend +
-		"| op | size | client | shards | server | ratio | spread | idle | device |\n|---|---|---|---|---|---|---|---|---|\n")
-	for _, c := range cells {
-		var server, ratio, idle, device []float64
-		for round, s := range samples[c] {
-			server, idle, device = append(server, s.server), append(idle, s.idle), append(device, s.device)
-			ratio = append(ratio, s.server/samples[costCell{c.op, c.size, baseline}][round].server)
+		time.Now().UTC().Format(time.DateTime), *costNodes, runtime.NumCPU(), kernel, runtime.Version(), load)
+	fmt.Fprintf(&b, "Medians of %d slices of %s (cached GETs: %d times as much), %d requests at once. HTTP signs its payloads, and TCP is plaintext.\n",
+		len(res.ours[res.rows[0]]), *costVolume, costGetVolume, costWorkers)
+	fmt.Fprintf(&b, "Times are CPU seconds of all nodes per GiB of bodies. Without requests, all clusters together use %.2f cores.\n", res.idleCores)
+	floors := map[string][]float64{
+		"get":      column(res.floors, func(f benchprobe.Floor) float64 { return f.Cached }),
+		"get-cold": column(res.floors, func(f benchprobe.Floor) float64 { return f.Direct }),
+	}
+	if len(res.floors) > 0 {
+		fmt.Fprintf(&b, "The floor, one read and one CRC32C pass, is %.3f with O_DIRECT and %.3f from the page cache.\n", median(floors["get-cold"]), median(floors["get"]))
+	}
+	b.WriteString("\n" + costLegend + "| op | size | client | shards | server | ratio | spread | idle | device | streams | from drive | baseline | ÷ baseline | ÷ floor |\n" +
+		strings.Repeat("|---", 14) + "|\n")
+	for _, r := range res.rows {
+		mid := func(value func(costSample) float64) float64 { return median(column(res.ours[r], value)) }
+		server, baseline := serverTimes(res.ours[r]), serverTimes(res.baseline[r])
+		overHTTP := serverTimes(res.ours[costRow{r.op, r.size, "http-tcp", r.streams}])
+		edge, shards, _ := strings.Cut(r.via, "-")
+		streams := ""
+		if r.streams > 0 {
+			streams = strconv.Itoa(r.streams)
 		}
 		spread := (slices.Max(server) - slices.Min(server)) / median(server)
-		fmt.Fprintf(&b, "| %s | %s | %s | %s | %.3f | %.2f | %.0f %% | %.3f | %.2f |\n",
-			c.op, config.FormatSize(c.size), c.path.edge, c.path.shards, median(server), median(ratio), 100*spread, median(idle), median(device))
+		fmt.Fprintf(&b, "| %s | %s | %s | %s | %.3f | %s | %.0f %% | %.3f | %.2f | %s | %.0f %% | %s | %s | %s |\n",
+			r.op, config.FormatSize(r.size), edge, shards, median(server), formatMedian("%.2f", quotients(server, overHTTP)), 100*spread,
+			mid(func(s costSample) float64 { return s.idle }), mid(func(s costSample) float64 { return s.device }),
+			streams, 100*mid(func(s costSample) float64 { return s.fromDrive }), formatMedian("%.3f", baseline),
+			formatMedian("%.2f", quotients(server, baseline)), formatMedian("%.2f", quotients(server, floors[r.op])))
 	}
 	return b.String()
 }

@@ -102,17 +102,17 @@ func startEach(t *testing.T, n int, env func(i int) []string) *cluster {
 	return c
 }
 
-// startAnother starts a second, independent cluster of the same size in c's network namespace.
-func (c *cluster) startAnother(offset int, env func(i int) []string) *cluster {
+// startAnother starts an independent cluster of n nodes in c's network namespace.
+func (c *cluster) startAnother(n, offset int, env func(i int) []string) *cluster {
 	c.t.Helper()
 	other := &cluster{t: c.t, fabric: c.fabric, space: c.space, dir: c.t.TempDir(), bin: c.bin, offset: offset}
-	for i := range c.nodes {
+	for i := range n {
 		cmd := c.inside("ip", "addr", "add", other.address(i)+"/24", "dev", "servers")
 		if out, err := exec.Command(cmd[0], cmd[1:]...).CombinedOutput(); err != nil {
 			c.t.Fatalf("%v: %v: %s", cmd, err, out)
 		}
 	}
-	other.startNodes(len(c.nodes), env)
+	other.startNodes(n, env)
 	return other
 }
 
@@ -293,11 +293,20 @@ func (c *cluster) buffer(cl *client.Client, n int) *client.Buffer {
 // metric sums a series of one node's metrics.
 func (c *cluster) metric(i int, series string) float64 {
 	c.t.Helper()
-	var text string
+	return c.sumSeries(c.metricsText(i), series)
+}
+
+func (c *cluster) metricsText(i int) (text string) {
+	c.t.Helper()
 	c.poll("metrics of "+c.nodes[i].addr, func() (err error) {
 		text, err = httpGet(c.nodes[i].admin() + "/metrics")
 		return err
 	})
+	return text
+}
+
+func (c *cluster) sumSeries(text, series string) float64 {
+	c.t.Helper()
 	sum := 0.0
 	for line := range strings.Lines(text) {
 		name, value, _ := strings.Cut(strings.TrimSpace(line), " ")

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"objstore/internal/benchprobe"
 )
 
 func TestProcFilesAreRead(t *testing.T) {
@@ -16,7 +18,7 @@ func TestProcFilesAreRead(t *testing.T) {
 	if _, err := parseStatus("Name: x\n"); err == nil {
 		t.Error("a status without VmHWM was accepted")
 	}
-	if cpu, err := cpuSeconds(os.Getpid()); err != nil || cpu <= 0 {
+	if cpu, err := benchprobe.CPUSeconds(os.Getpid()); err != nil || cpu <= 0 {
 		t.Errorf("own CPU %v, %v", cpu, err)
 	}
 	if peak, err := peakBytes(os.Getpid()); err != nil || peak < 1<<20 {

@@ -3,7 +3,6 @@ package main
 import (
 	"crypto/rand"
 	"errors"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -11,6 +10,8 @@ import (
 
 	"golang.org/x/sync/errgroup"
 	"golang.org/x/sys/unix"
+
+	"objstore/internal/benchprobe"
 )
 
 const (
@@ -33,7 +34,7 @@ func measureDrive(parent string, fileBytes int) (speed driveSpeed, err error) {
 	if err != nil {
 		return speed, err
 	}
-	defer func() { err = errors.Join(err, os.RemoveAll(dir), syncFilesystem(parent)) }()
+	defer func() { err = errors.Join(err, os.RemoveAll(dir), benchprobe.Sync(parent)) }()
 	// O_DIRECT needs aligned memory, which mmap provides.
 	buf, err := unix.Mmap(-1, 0, rawStreams*rawBlockBytes, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_ANON|unix.MAP_PRIVATE)
 	if err != nil {
@@ -42,7 +43,7 @@ func measureDrive(parent string, fileBytes int) (speed driveSpeed, err error) {
 	defer func() { err = errors.Join(err, unix.Munmap(buf)) }()
 	_ = unix.Madvise(buf, unix.MADV_HUGEPAGE) // optional: contiguous memory allows larger requests to the drive
 	rand.Read(buf)
-	if err := syncFilesystem(dir); err != nil {
+	if err := benchprobe.Sync(dir); err != nil {
 		return speed, err
 	}
 
@@ -80,42 +81,14 @@ func measureDrive(parent string, fileBytes int) (speed driveSpeed, err error) {
 	return speed, nil
 }
 
-// syncFilesystem completes the pending writes of dir's file system, so that the next run does not pay for them.
-func syncFilesystem(dir string) error {
-	f, err := os.Open(dir)
-	if err != nil {
-		return err
-	}
-	defer func() { _ = f.Close() }()
-	return os.NewSyscallError("syncfs", unix.Syncfs(int(f.Fd())))
-}
-
-// evict removes the cluster's files from the page cache. Dirty pages stay, so call syncFilesystem first.
+// evict removes the cluster's files from the page cache. Dirty pages stay, so call benchprobe.Sync first.
 func (c *cluster) evict() error {
-	visit := func(path string, d fs.DirEntry, err error) error {
-		if err == nil && d.Type().IsRegular() {
-			err = evictFile(path)
-		}
-		if errors.Is(err, fs.ErrNotExist) { // the running store removed it
-			return nil
-		}
-		return err
-	}
 	for _, n := range c.Nodes {
 		for _, dir := range n.Data {
-			if err := filepath.WalkDir(dir, visit); err != nil {
+			if err := benchprobe.Evict(dir); err != nil {
 				return err
 			}
 		}
 	}
 	return nil
-}
-
-func evictFile(path string) error {
-	f, err := os.Open(path)
-	if err != nil {
-		return err
-	}
-	defer func() { _ = f.Close() }()
-	return os.NewSyscallError("fadvise", unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED))
 }

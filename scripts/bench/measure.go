@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"time"
 
+	"objstore/internal/benchprobe"
 	"objstore/internal/config"
 	"objstore/internal/loadgen"
 )
@@ -62,7 +63,7 @@ func (s *session) run(ctx context.Context, o *options) (err error) {
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, os.RemoveAll(dir), syncFilesystem(o.dir)) }()
+	defer func() { err = errors.Join(err, os.RemoveAll(dir), benchprobe.Sync(o.dir)) }()
 	c, err := s.start(ctx, o, dir)
 	if err != nil {
 		return fmt.Errorf("start %s: %w", s.store, err)
@@ -139,7 +140,7 @@ func (s *session) measure(ctx context.Context, o *options, c *cluster, cell *cel
 			hookErr = errors.Join(hookErr, err)
 			return
 		}
-		hookErr = errors.Join(syncFilesystem(o.dir), resetPeaks(c.State))
+		hookErr = errors.Join(benchprobe.Sync(o.dir), resetPeaks(c.State))
 		if l.Once {
 			hookErr = errors.Join(hookErr, c.evict())
 		}

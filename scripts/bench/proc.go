@@ -5,11 +5,11 @@ import (
 	"os"
 	"strconv"
 	"strings"
-	"time"
 
 	"golang.org/x/sys/unix"
 
 	"objstore/cmd/objstore/devcluster"
+	"objstore/internal/benchprobe"
 )
 
 // usage is what the processes have used so far.
@@ -22,7 +22,7 @@ type usage struct {
 func readUsage(s *devcluster.State) (usage, error) {
 	var u usage
 	for _, n := range s.Nodes {
-		cpu, err := cpuSeconds(n.PID)
+		cpu, err := benchprobe.CPUSeconds(n.PID)
 		if err != nil {
 			return u, err
 		}
@@ -30,7 +30,7 @@ func readUsage(s *devcluster.State) (usage, error) {
 		if err != nil {
 			return u, err
 		}
-		read, written, err := driveBytes(n.PID)
+		read, written, err := benchprobe.DriveBytes(n.PID)
 		if err != nil {
 			return u, err
 		}
@@ -41,19 +41,8 @@ func readUsage(s *devcluster.State) (usage, error) {
 		u.peakNode = max(u.peakNode, peak)
 	}
 	var err error
-	u.client, err = cpuSeconds(os.Getpid())
+	u.client, err = benchprobe.CPUSeconds(os.Getpid())
 	return u, err
-}
-
-// cpuSeconds returns a process's user and system time. It reads the CPU clock, because the 10 ms
-// ticks of /proc/PID/stat are too coarse to tell when a server is idle.
-func cpuSeconds(pid int) (float64, error) {
-	clock := int32(^pid<<3 | 2) // as clock_getcpuclockid(3) computes it
-	var t unix.Timespec
-	if err := unix.ClockGettime(clock, &t); err != nil {
-		return 0, fmt.Errorf("read the CPU time of process %d: %w", pid, err)
-	}
-	return time.Duration(t.Nano()).Seconds(), nil
 }
 
 // peakBytes reads VmHWM, the largest resident set since the start or the last resetPeaks.
@@ -73,20 +62,6 @@ func parseStatus(s string) (int64, error) {
 		}
 	}
 	return 0, fmt.Errorf("proc status: no VmHWM")
-}
-
-// driveBytes returns the bytes that a process has read from and written to storage (proc_pid_io(5)). Reads from the page
-// cache do not count.
-func driveBytes(pid int) (read, written int64, err error) {
-	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/io", pid))
-	if err != nil {
-		return 0, 0, err
-	}
-	_, rest, _ := strings.Cut(string(b), "\nread_bytes:")
-	if _, err := fmt.Sscanf(rest, "%d\nwrite_bytes: %d", &read, &written); err != nil {
-		return 0, 0, fmt.Errorf("proc io: %w", err)
-	}
-	return read, written, nil
 }
 
 // resetPeaks sets VmHWM to the present size (clear_refs, value 5).

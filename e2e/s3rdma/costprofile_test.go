@@ -1,0 +1,79 @@
+package s3rdma
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"objstore/internal/sigv4"
+)
+
+// profile begins to collect every node's CPU profile.
+func (p *costPath) profile(wg *sync.WaitGroup, name string) {
+	if err := os.MkdirAll(*costProfile, 0o755); err != nil {
+		p.t.Fatal(err)
+	}
+	for i, nd := range p.nodes {
+		wg.Go(func() {
+			if err := p.profileNode(nd, filepath.Join(*costProfile, fmt.Sprintf("%s-n%d.pprof", name, i+1))); err != nil {
+				p.t.Errorf("profile of %s: %v", nd.addr, err)
+			}
+		})
+	}
+}
+
+// profileSeconds is enough for most of a slice and short enough to wait for.
+const profileSeconds = "6"
+
+func (p *costPath) profileNode(nd *node, path string) error {
+	r, err := http.NewRequest(http.MethodGet, nd.admin()+"/debug/pprof/profile?seconds="+profileSeconds, nil)
+	if err != nil {
+		return err
+	}
+	date, auth := sigv4.New(p.accessKey, p.secretKey, "us-east-1", "s3").Sign(time.Now(), sigv4.Request{Method: r.Method, Host: r.URL.Host, Path: r.URL.Path,
+		Query: "seconds=" + profileSeconds, Hash: sigv4.UnsignedPayload})
+	r.Header.Set("X-Amz-Date", date)
+	r.Header.Set("X-Amz-Content-Sha256", sigv4.UnsignedPayload)
+	r.Header.Set("Authorization", auth)
+	cl := http.Client{Timeout: 30 * time.Second}
+	resp, err := cl.Do(r)
+	if err != nil {
+		return err
+	}
+	defer resp.Body.Close()
+	body, err := io.ReadAll(resp.Body)
+	if err != nil || resp.StatusCode != 200 {
+		return fmt.Errorf("status %d, %w: %.200s", resp.StatusCode, err, body)
+	}
+	return os.WriteFile(path, body, 0o644)
+}
+
+// perf records the nodes' user and kernel stacks while load runs.
+func (p *costPath) perf(name string, load func()) {
+	p.check(os.MkdirAll(*costPerf, 0o755))
+	var pids []string
+	for _, nd := range p.nodes {
+		pids = append(pids, strconv.Itoa(nd.Process.PID()))
+	}
+	// perf records while its command runs. This one prints a line, and ends when its input does.
+	cmd := exec.CommandContext(p.t.Context(), "perf", "record", "-g", "--no-buildid", "-o", filepath.Join(*costPerf, name+".perf"),
+		"-p", strings.Join(pids, ","), "--", "sh", "-c", "echo; cat")
+	cmd.Env, cmd.Stderr = []string{"PATH=" + os.Getenv("PATH")}, os.Stderr
+	in, err := cmd.StdinPipe()
+	p.check(err)
+	out, err := cmd.StdoutPipe()
+	p.check(err)
+	p.check(cmd.Start())
+	if _, err = out.Read(make([]byte, 1)); err == nil {
+		load()
+	}
+	p.check(errors.Join(err, in.Close(), cmd.Wait()))
+}

@@ -1,0 +1,35 @@
+package benchprobe
+
+import (
+	"fmt"
+	"os"
+	"strings"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// CPUSeconds returns a process's user and system time. It reads the CPU clock, because the 10 ms
+// ticks of /proc/PID/stat are too coarse to tell when a server is idle.
+func CPUSeconds(pid int) (float64, error) {
+	clock := int32(^pid<<3 | 2) // as clock_getcpuclockid(3) computes it
+	var t unix.Timespec
+	if err := unix.ClockGettime(clock, &t); err != nil {
+		return 0, fmt.Errorf("read the CPU time of process %d: %w", pid, err)
+	}
+	return time.Duration(t.Nano()).Seconds(), nil
+}
+
+// DriveBytes returns the bytes that a process has read from and written to storage (proc_pid_io(5)). Reads from the page
+// cache do not count.
+func DriveBytes(pid int) (read, written int64, err error) {
+	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/io", pid))
+	if err != nil {
+		return 0, 0, err
+	}
+	_, rest, _ := strings.Cut(string(b), "\nread_bytes:")
+	if _, err := fmt.Sscanf(rest, "%d\nwrite_bytes: %d", &read, &written); err != nil {
+		return 0, 0, fmt.Errorf("proc io: %w", err)
+	}
+	return read, written, nil
+}
