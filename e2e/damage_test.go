@@ -223,7 +223,7 @@ func (c *cluster) waitVerified(t *testing.T, shards int) {
 
 // TestRepairIsDoneSoonAfterANodeIsBack writes while a node is dead and expects its shards within 60 s of its return.
 func TestRepairIsDoneSoonAfterANodeIsBack(t *testing.T) {
-	c := startCluster(t, options{defaults: true})
+	c := startCluster(t, options{defaults: true, env: []string{"OBJ_GET_CACHE_BYTES=0"}})
 	s, cl := seed(t), c.sdk(c.node("n1"), 5)
 	createBucket(t, cl, "back")
 	c.kill("n3")

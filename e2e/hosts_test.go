@@ -36,7 +36,7 @@ func newHosts(t *testing.T) *hosts {
 	}
 	c := &hosts{network: testcluster.MustReserve(t), port: testcluster.BasePort, cluster: &cluster{t: t, bin: testcluster.MustBinary(t),
 		devFile: devFile{AccessKey: "hosts-test", SecretKey: "hosts-test-secret", Region: "us-east-1", Nodes: make([]node, 4)}}}
-	c.env = []string{"OBJ_ROOT_ACCESS_KEY=" + c.AccessKey, "OBJ_ROOT_SECRET_KEY=" + c.SecretKey, "OBJ_S3_RDMA=off", "OBJ_META_GROUPS=2",
+	c.env = []string{"OBJ_ROOT_ACCESS_KEY=" + c.AccessKey, "OBJ_ROOT_SECRET_KEY=" + c.SecretKey, "OBJ_S3_RDMA=off", "OBJ_META_GROUPS=2", "OBJ_GET_CACHE_BYTES=0",
 		"OBJ_DRIVE_SEGMENT_BYTES=4MiB", "OBJ_DRIVE_BALLAST_BYTES=4KiB", "OBJ_DRIVE_RESERVE_BYTES=1MiB", "OBJ_REPAIR_AGE=1s", "OBJ_VERIFY_INTERVAL=0"}
 	for i := range c.Nodes {
 		c.Nodes[i] = node{Name: fmt.Sprint("n", i+1), Data: []string{t.TempDir(), t.TempDir()}}

@@ -24,7 +24,7 @@ func startBenchCluster(b *testing.B, env ...string) *cluster {
 }
 
 func startBenchNodes(b *testing.B, nodes int, env ...string) *cluster {
-	return launchCluster(b, options{nodes: nodes, env: env, defaults: true})
+	return launchCluster(b, options{nodes: nodes, env: append(env, "OBJ_GET_CACHE_BYTES=0"), defaults: true})
 }
 
 func (c *cluster) benchLoad(b *testing.B, cfg loadgen.Config) loadgen.Result {

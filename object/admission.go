@@ -17,6 +17,7 @@ type gate struct {
 	size    int64
 	waiting atomic.Int32 // operations in the queue; written under mu
 	used    atomic.Int64 // bytes; written under mu
+	cache   *windowCache // holds admitted memory that it gives up on demand; may be nil
 	mu      struct {
 		sync.Mutex
 		queue []*waiter // who came first is first; no longer than there are requests
@@ -31,8 +32,26 @@ type waiter struct {
 
 func newGate(size int64) *gate { return &gate{size: size} }
 
-// acquire takes weight bytes if they are free and nobody waits.
+// busy returns the admitted bytes that eviction cannot free.
+func (g *gate) busy() int64 {
+	if g.cache == nil {
+		return g.used.Load()
+	}
+	return g.used.Load() - g.cache.idle.Load()
+}
+
+// acquire takes weight bytes if they are free or can be evicted, and nobody waits.
 func (g *gate) acquire(weight int64) bool {
+	for !g.acquireFree(weight) {
+		if g.busy()+weight > g.size || !g.cache.evict() {
+			return false
+		}
+	}
+	return true
+}
+
+// acquireFree takes weight bytes if they are free and nobody waits.
+func (g *gate) acquireFree(weight int64) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return g.acquireLocked(weight)
@@ -119,6 +138,11 @@ func (g *gate) enter(ctx context.Context, weight int64, timeout time.Duration) (
 	w := g.join(weight)
 	if w == nil {
 		return newLease(g, weight), nil
+	}
+	for g.waiting.Load() > 0 { // from now on the cache keeps no further window
+		if !g.cache.evict() {
+			break
+		}
 	}
 	timer := time.NewTimer(timeout)
 	defer timer.Stop()

@@ -1,6 +1,10 @@
 package object
 
-import "objstore/shard"
+import (
+	"slices"
+
+	"objstore/shard"
+)
 
 // readByDMA has the body's adapter fill a slab. It reports false if the slab has to be filled through Read.
 func (in *intake) readByDMA(s *slab) (bool, error) {
@@ -16,15 +20,44 @@ func (in *intake) readByDMA(s *slab) (bool, error) {
 	return true, dma.ReadInto(s.buf, pieces)
 }
 
-// send writes a window to the client, by DMA if all of it lies in one buffer that the client's adapter reaches.
-func (r *reading) send(f *fetch) error {
+// reaches reports whether all of a window lies in one buffer that the client's adapter reaches.
+func (r *reading) reaches(w *loaded) bool {
 	dma, ok := r.w.(shard.DMA)
-	if !ok || f.rebuild != nil || !dma.Reaches(f.main.buf) {
-		return f.writeTo(r)
+	return ok && w.rebuild == nil && dma.Reaches(w.main.buf)
+}
+
+// gather returns first, and the windows after it that have arrived and can go in the same transfer.
+func (r *reading) gather(first *claim) []*claim {
+	batch := []*claim{first}
+	for room := r.depth() - first.n; room > 0 && len(r.ahead) > 0 && r.reaches(first.w); {
+		if w := r.ahead[0].w; !w.ready() || !r.reaches(w) {
+			break
+		}
+		room -= r.ahead[0].n
+		batch = append(batch, r.takeAhead())
 	}
-	var pieces [][]byte
-	for p := range f.src.g.Plan(f.win.off, f.win.n) {
-		pieces = append(pieces, f.bytes(p))
+	return batch
+}
+
+// send writes a batch from gather to the client, by DMA if possible.
+func (r *reading) send(batch []*claim) error {
+	if len(batch) > 1 {
+		var spans []shard.Span
+		for _, c := range batch {
+			for p := range c.w.bytes(c.window) {
+				spans = append(spans, shard.Span{Buf: c.w.main.buf, Data: p})
+			}
+		}
+		return r.w.(shard.GatherWriter).WriteSpans(spans)
 	}
-	return dma.WriteFrom(f.main.buf, pieces)
+	c := batch[0]
+	if r.reaches(c.w) {
+		return r.w.(shard.DMA).WriteFrom(c.w.main.buf, slices.Collect(c.w.bytes(c.window)))
+	}
+	for p := range c.w.bytes(c.window) {
+		if _, err := r.Write(p); err != nil {
+			return err
+		}
+	}
+	return nil
 }

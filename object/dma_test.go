@@ -63,17 +63,17 @@ func (h *harness) expectByDMA(key string, off int, want []byte, dst *fakeDMA) {
 
 func TestBodiesMoveByDMAInSlabsThatSuitTheirSize(t *testing.T) {
 	for _, c := range []struct {
-		name          string
-		profile       erasure.Profile
-		size, largest int
-		unreachable   bool
+		name           string
+		profile        erasure.Profile
+		size, put, get int // the last two: the largest transfer
+		unreachable    bool
 	}{
-		{"one slab", erasure.Profile{K: 2, M: 2}, 300_001, 300_001, false},
-		{"small cells", erasure.Profile{K: 2, M: 2}, 5<<20 + 7, 2 << 20, false},
-		{"wide slabs", erasure.Profile{K: 2, M: 2}, 17<<20 + 7, 4 << 20, false},
-		{"wide slabs of copies", erasure.Profile{K: 1, M: 2}, 9 << 20, 2 << 20, false},
-		{"a wide slab would not fit a buffer", erasure.Profile{K: 3, M: 6}, 25 << 20, 3 << 20, false},
-		{"unregistered buffers", erasure.Profile{K: 2, M: 2}, 17<<20 + 7, 0, true},
+		{"one slab", erasure.Profile{K: 2, M: 2}, 300_001, 300_001, 300_001, false},
+		{"small cells", erasure.Profile{K: 2, M: 2}, 5<<20 + 7, 2 << 20, 5<<20 + 7, false},
+		{"wide slabs", erasure.Profile{K: 2, M: 2}, 17<<20 + 7, 4 << 20, 8 << 20, false},
+		{"wide slabs of copies", erasure.Profile{K: 1, M: 2}, 9 << 20, 2 << 20, 4 << 20, false},
+		{"a wide slab would not fit a buffer", erasure.Profile{K: 3, M: 6}, 25 << 20, 3 << 20, 3 << 20, false},
+		{"unregistered buffers", erasure.Profile{K: 2, M: 2}, 17<<20 + 7, 0, 0, true},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			h := newHarness(t, c.profile, 0)
@@ -81,9 +81,9 @@ func TestBodiesMoveByDMAInSlabsThatSuitTheirSize(t *testing.T) {
 			src, dst := &fakeDMA{t: t, unreachable: c.unreachable}, &fakeDMA{t: t, unreachable: c.unreachable}
 			h.putByDMA("key", body, src)
 			h.expectByDMA("key", 0, body, dst)
-			for _, d := range []*fakeDMA{src, dst} {
-				if d.largest != c.largest || !c.unreachable && d.total != c.size {
-					t.Errorf("%d bytes moved by DMA, at most %d at once; expected at most %d", d.total, d.largest, c.largest)
+			for d, largest := range map[*fakeDMA]int{src: c.put, dst: c.get} {
+				if d.largest != largest || !c.unreachable && d.total != c.size {
+					t.Errorf("%d bytes moved by DMA, at most %d at once; expected at most %d", d.total, d.largest, largest)
 				}
 			}
 			h.mem(h.blob("key"), 0).Drop(h.ref(h.blob("key"), 0))

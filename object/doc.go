@@ -25,8 +25,10 @@
 //	slab.go       slabs and digests
 //	dma.go        bodies that an adapter moves to and from slabs; wide.go: their larger slabs
 //	get.go        Open, ranges
-//	reading.go    one body on its way to its client: windows, read-ahead, slow clients
-//	fetch.go      one window of a blob: what is read when
+//	reading.go    one body on its way to its client: memory, slow clients
+//	parts.go      the blobs of a range; window.go: the sizes of their windows; readahead.go: which are fetched early
+//	cache.go      windows that readers share; loaded.go: one window in memory
+//	fetch.go      one window of a blob: what is read when; shardread.go: one read; hedge.go: late reads
 //	localparity.go  this node's parity shard in place of a remote data shard
 //	rebuild.go    what could not be read, out of what could
 //	salvage.go    a window in which more than m shards have bad blocks

@@ -75,6 +75,13 @@ func (s *driveStat) took(class latencyClass, d time.Duration) {
 	s.mu.slow, s.mu.suspect = 0, time.Time{}
 }
 
+// answered records a success whose latency is not typical.
+func (s *driveStat) answered() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.mu.slow = 0
+}
+
 // failed records an error of a request.
 func (s *driveStat) failed(err error, now time.Time) {
 	kind := oerr.KindOf(err)
@@ -88,11 +95,20 @@ func (s *driveStat) failed(err error, now time.Time) {
 	}
 }
 
-// wasLate records a read that was hedged. One may be chance; three in a row make the drive suspect.
+// slowAfter is how many reads in a row must lose against their hedges to show a slow drive. One may be chance.
+const slowAfter = 3
+
+func (s *driveStat) isSlow() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.mu.slow >= slowAfter
+}
+
+// wasLate records a read that lost against its hedge. A slow drive is suspect.
 func (s *driveStat) wasLate(now time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.mu.slow++; s.mu.slow >= 3 {
+	if s.mu.slow++; s.mu.slow >= slowAfter {
 		s.mu.suspect = now.Add(suspectFor)
 	}
 }

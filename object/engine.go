@@ -35,7 +35,7 @@ type Config struct {
 	LateCount int           // shards that may be late at one time; 256
 
 	HedgeMin    time.Duration // a read is late after at least this long; 20 ms
-	HedgeMax    time.Duration // and after this long whatever the drive's record; 1 s
+	HedgeMax    time.Duration // and after this long whatever the drive's record, within the budget of hedges; 1 s
 	HedgeCold   time.Duration // for a drive whose latency is not known yet; 100 ms
 	ReadTimeout time.Duration // for all shards of a window together; 5 s, or twice HedgeMin where that is more: time for those that stand in
 
@@ -52,6 +52,10 @@ type Config struct {
 	// MaxStreams limits concurrent puts of more than one slab. Each keeps its shards open, and so a connection to each of
 	// their nodes, for as long as its client sends. Zero or less leaves the limit to buffer memory.
 	MaxStreams int
+
+	// CacheBytes limits the read memory that keeps hot data between reads. With zero or less, nothing is kept
+	// and concurrent reads share no fetches.
+	CacheBytes int64
 }
 
 const (
@@ -152,6 +156,8 @@ type Engine struct {
 	d      Deps
 	codecs erasure.Codecs
 	drives driveStats
+	hedges hedgeBudget
+	cache  *windowCache
 	flight registry
 	leases readlease.Table
 	admit  struct {
@@ -208,6 +214,7 @@ func New(cfg Config, deps Deps) (*Engine, error) {
 	budget := deps.Pool.Budget()
 	e.admit.trial, e.admit.put = divide(budget / 2)
 	e.admit.read, e.admit.rebuild = newSplitGate(budget/16*5), newGate(budget/16*3)
+	e.cache = newWindowCache(max(cfg.CacheBytes, 0), e.admit.read)
 	e.late.max, e.late.maxBytes = e.cfg.LateCount, budget/4
 	e.bad.queue = make(chan badShard, maxReports)
 	e.ctx, e.cancel = context.WithCancel(context.Background())
@@ -224,6 +231,7 @@ func (e *Engine) Close() {
 	e.mu.Unlock()
 	e.cancel()
 	e.wg.Wait()
+	e.cache.close()
 }
 
 // background runs f on a goroutine that Close waits for; false when the engine is closed.

@@ -3,7 +3,6 @@ package object
 import (
 	"context"
 	"fmt"
-	"io"
 	"slices"
 	"time"
 
@@ -26,12 +25,13 @@ const (
 type shardRead struct {
 	state  readState
 	at     *target // the drive that is asked, or is next
-	late   bool    // open for longer than its drive should need
+	late   bool    // open for longer than its drive should need, and hedged
 	needed bool    // body bytes of the window are in it
 	lo, hi int64   // shard bytes that are needed, block-aligned; then those that were asked for
 	data   []byte
 	lease  *lease // that data is in
 	began  time.Time
+	due    time.Time // when to consider a hedge
 	err    error
 
 	corrupt bool // a holder had a bad block, so its other blocks may be good
@@ -63,6 +63,7 @@ type fetch struct {
 	ctx     context.Context
 	cancel  context.CancelFunc
 	open    int
+	overdue uint32 // a bit for each shard whose read took too long, hedged or not
 
 	degraded bool // a needed shard failed or is late: k shards must be read as widely as rebuilding needs
 }
@@ -100,8 +101,10 @@ func (f *fetch) fill(ctx context.Context, l *lease) error {
 	for i := range f.reads {
 		f.reads[i].at = &holders[i]
 	}
+	f.e.hedges.fetches.Add(1)
 	f.start()
 	err = f.run(ctx)
+	f.noteOvertaken()
 	if err == nil && f.beingRead(f.main) {
 		if _, missing := f.missing(); missing {
 			err = f.takeRebuild() // finish cannot decode into a region that an open read may still write to
@@ -222,6 +225,7 @@ func (f *fetch) ask(i int, l *lease, region int, lo, hi int64) {
 func (f *fetch) launch(i int) {
 	r := &f.reads[i]
 	r.state, r.late, r.began = readOpen, false, time.Now()
+	r.due = r.began.Add(f.patience(r.at))
 	f.open++
 	r.lease.retain()
 	go f.read(i, r.at, r.lease, r.lo, r.data, r.began)
@@ -287,8 +291,8 @@ func (f *fetch) handle(res readResult) {
 	r := &f.reads[res.i]
 	t := r.at
 	if res.err == nil {
+		f.noteSuccess(res)
 		r.state, r.late = readGood, false
-		t.stat.took(latencyRead, res.took)
 		if f.degraded {
 			f.more() // what it got may be too narrow to rebuild from
 		}
@@ -366,47 +370,6 @@ func (f *fetch) beingRead(l *lease) bool {
 		}
 	}
 	return false
-}
-
-// nextLate returns how long it is until the next open read is late.
-func (f *fetch) nextLate(now time.Time) time.Duration {
-	next := f.e.cfg.ReadTimeout
-	for i := range f.reads {
-		if r := &f.reads[i]; r.state == readOpen && !r.late {
-			next = min(next, f.patience(i)-now.Sub(r.began))
-		}
-	}
-	return max(next, 0)
-}
-
-func (f *fetch) patience(i int) time.Duration {
-	return f.reads[i].at.stat.limit(latencyRead, f.e.cfg.HedgeMin, f.e.cfg.HedgeMax, f.e.cfg.HedgeCold)
-}
-
-// markLate marks the open reads that are late now and reports whether there is a new one.
-func (f *fetch) markLate(now time.Time) bool {
-	found := false
-	for i := range f.reads {
-		r := &f.reads[i]
-		if r.state != readOpen || r.late || now.Sub(r.began) < f.patience(i) {
-			continue
-		}
-		r.late, found = true, true
-		t := r.at
-		t.stat.wasLate(now)
-		f.e.d.OnEvent(Event{Kind: EventHedged, Blob: f.src.blob.ID, Index: uint8(i), Drive: t.ref.Drive})
-	}
-	return found
-}
-
-// writeTo writes the window's body bytes in order.
-func (f *fetch) writeTo(w io.Writer) error {
-	for p := range f.src.g.Plan(f.win.off, f.win.n) {
-		if _, err := w.Write(f.bytes(p)); err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
 // bytes are one piece of the window, which has been read or rebuilt.

@@ -66,38 +66,8 @@ func (e *Engine) open(ctx context.Context, bucket string, q *metadata.Query) (*O
 // writeParts writes bytes [off, off+n) of an object that lives in blobs.
 func (e *Engine) writeParts(ctx context.Context, w io.Writer, bucket string, v *metadata.Version, off, n int64) error {
 	r := e.newReading(w)
-	return e.eachPart(ctx, bucket, v, off, n, func(src *source, from, n, _ int64) error {
-		return r.blob(ctx, src, from, n)
-	})
-}
-
-// eachPart calls f for each blob that bytes [off, off+n) of an object lie in: for bytes [from, from+n) of the blob, which
-// begin at at of the range.
-func (e *Engine) eachPart(ctx context.Context, bucket string, v *metadata.Version, off, n int64, f func(src *source, from, n, at int64) error) error {
-	at := v.Omitted.BytesBefore // of the part in the body
-	for i := range v.Parts {
-		p := &v.Parts[i]
-		begin := at
-		from, to := max(off, at)-at, min(off+n, at+p.Size)-at
-		at += p.Size
-		if from >= to {
-			continue
-		}
-		if p.Blob == nil || p.Blob.Size != p.Size {
-			return oerr.Errorf("object.read", oerr.Corrupt, "object %q part %d: %d bytes without a blob of that size", v.Key, p.Number, p.Size)
-		}
-		src, err := e.newSource(ctx, bucket, v.Key, v.ID, p.Blob)
-		if err != nil {
-			return err
-		}
-		if err := f(src, from, to-from, begin+from-off); err != nil {
-			return err
-		}
-	}
-	if at < off+n {
-		return oerr.Errorf("object.read", oerr.Corrupt, "object %q: its parts hold %d bytes, its row says %d", v.Key, at, v.Size)
-	}
-	return nil
+	r.parts = e.partsOf(bucket, v, off, n)
+	return r.run(ctx)
 }
 
 // source is a blob to read. It may be shared by reads of several windows, one after the other or at one time.

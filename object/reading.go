@@ -3,6 +3,7 @@ package object
 import (
 	"context"
 	"io"
+	"slices"
 	"sync"
 	"time"
 
@@ -20,7 +21,7 @@ const (
 // that holds memory, takes too little and has others waiting.
 type Interrupter interface{ Interrupt() }
 
-// reading brings a range of an object to one client, window by window. The next window is fetched beside the writing of
+// reading brings a range of an object to one client, window by window. The next windows are fetched beside the writing of
 // one when memory is not scarce. A client that takes its windows slowly gets small ones, one at a time, out of the share of
 // slow clients; when that is used up and others wait, it is given up.
 type reading struct {
@@ -29,14 +30,18 @@ type reading struct {
 	level int   // of the next window: how often the slab is halved
 	taken int64 // bytes, by the client
 
+	// The rest of the range, in order. While mu.writing is set, look may change it under mu.
+	ahead []*claim
+	todo  []extent
+	parts partCursor
+
 	mu struct {
 		sync.Mutex
-		main  *lease    // of the window that is being written; nil between windows
-		since time.Time // when its writing began
-		timer *time.Timer
-		ahead *ahead
-		slow  bool
-		given error // why the client was given up
+		writing []*claim  // nil between writes
+		since   time.Time // when the write began
+		timer   *time.Timer
+		slow    bool
+		given   error // why the client was given up
 	}
 }
 
@@ -44,41 +49,110 @@ func (e *Engine) newReading(w io.Writer) *reading { return &reading{e: e, w: w} 
 
 // blob writes body bytes [off, off+n) of a blob.
 func (r *reading) blob(ctx context.Context, src *source, off, n int64) error {
+	r.todo = []extent{{src, window{off, n}}}
+	return r.run(ctx)
+}
+
+// run writes the range.
+func (r *reading) run(ctx context.Context) error {
 	defer r.dropAhead()
-	for end := off + n; off < end; {
+	for {
+		if _, more := r.peek(ctx); !more && len(r.ahead) == 0 {
+			return r.parts.err
+		}
 		if err := ctx.Err(); err != nil {
 			return oerr.E("object.read", oerr.KindOf(err), err)
 		}
-		f, err := r.next(ctx, src, off, end)
+		first, err := r.next(ctx)
 		if err != nil {
 			return err
 		}
-		if off += f.win.n; off < end {
-			r.readAhead(ctx, src, off, end)
+		batch := r.gather(first)
+		r.readAhead(ctx)
+		err = r.write(batch)
+		for _, c := range batch {
+			if r.taken += c.n; c.joined && err == nil {
+				r.e.cache.hits.Add(c.n)
+			}
+			c.release()
 		}
-		err = r.write(f)
-		f.release()
 		if err != nil {
 			return err
 		}
 	}
-	return nil
 }
 
-// next returns the window at off: the one that was read ahead, or a fresh one.
-func (r *reading) next(ctx context.Context, src *source, off, end int64) (*fetch, error) {
-	return r.e.withNewestMap(ctx, func() (*fetch, error) {
-		if a := r.takeAhead(); a != nil {
-			<-a.done
-			a.cancel()
-			return a.f, a.err
+// next returns the next window, ready to be written.
+func (r *reading) next(ctx context.Context) (*claim, error) {
+	c, err := r.begin(ctx)
+	if err != nil {
+		return nil, err
+	}
+	select {
+	case <-c.w.done:
+	case <-ctx.Done():
+		c.release()
+		return nil, oerr.E("object.read", oerr.KindOf(ctx.Err()), ctx.Err())
+	}
+	if c.w.ready() {
+		return c, nil
+	}
+	r.dropAhead()
+	r.unclaim(c)
+	return r.retry(ctx, c)
+}
+
+// begin claims the next window: one that was read ahead, another reader's, or a new one. A slow client shares
+// nothing, because it would hold large windows for long.
+func (r *reading) begin(ctx context.Context) (*claim, error) {
+	if len(r.ahead) > 0 {
+		return r.takeAhead(), nil
+	}
+	x, share := r.todo[0], !r.isSlow()
+	if share {
+		if w := r.e.cache.join(x); w != nil {
+			return r.claim(w, true), nil
 		}
-		f, l, err := r.admit(ctx, src, off, end)
+	}
+	f, l, err := r.admit(ctx, x.src, x.off, x.off+x.n)
+	if err != nil {
+		return nil, err
+	}
+	var c *claim
+	if share {
+		c = r.claimShared(f, l)
+	} else {
+		c = r.claim(newLoaded(f.win), false)
+	}
+	if r.depth() > 0 {
+		r.readAhead(ctx)
+	}
+	if !c.joined {
+		c.fill(ctx, f, l)
+	}
+	return c, nil
+}
+
+// retry fetches the beginning of a failed claim for this reading alone. If the reading's own fetch failed, that
+// counts as the first try.
+func (r *reading) retry(ctx context.Context, c *claim) (*claim, error) {
+	f, err := r.e.withNewestMap(ctx, func() (*fetch, error) {
+		if f := c.failed; f != nil {
+			c.failed = nil
+			return f, c.err
+		}
+		f, l, err := r.admit(ctx, c.src, c.off, c.off+c.n)
 		if err != nil {
 			return nil, err
 		}
 		return f, f.fill(ctx, l)
 	})
+	if err != nil {
+		return nil, err
+	}
+	w := newLoaded(f.win)
+	w.complete(f)
+	return r.claim(w, false), nil
 }
 
 // admit takes the largest window there is memory for, or waits for that of the least. Where memory is scarce, large windows
@@ -106,10 +180,10 @@ func (r *reading) admit(ctx context.Context, src *source, off, end int64) (*fetc
 	return f, l, err
 }
 
-// write writes a window out, and judges the client by how it takes it.
-func (r *reading) write(f *fetch) error {
+// write writes windows out, and judges the client by how it takes them.
+func (r *reading) write(batch []*claim) error {
 	r.mu.Lock()
-	r.mu.main, r.mu.since = f.main, time.Now()
+	r.mu.writing, r.mu.since = batch, time.Now()
 	if check := r.e.cfg.WindowTime / 4; r.mu.timer == nil {
 		r.mu.timer = time.AfterFunc(check, r.look)
 	} else {
@@ -117,21 +191,20 @@ func (r *reading) write(f *fetch) error {
 	}
 	r.mu.Unlock()
 
-	err := r.send(f)
-	r.taken += f.win.n
+	err := r.send(batch)
 
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.mu.timer.Stop()
 	took := time.Since(r.mu.since)
-	r.mu.main = nil
+	r.mu.writing = nil
 	switch {
 	case r.mu.given != nil:
 		return r.mu.given
 	case took < quickWindow:
 		r.level, r.mu.slow = max(0, r.level-1), false
 	case r.mu.slow:
-		r.level = halvings(f.src.g)
+		r.level = halvings(batch[0].src.g)
 	}
 	return err
 }
@@ -151,25 +224,28 @@ func (r *reading) Write(p []byte) (int, error) {
 func (r *reading) look() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.mu.main == nil || r.mu.given != nil {
+	if r.mu.writing == nil || r.mu.given != nil {
 		return
 	}
 	limit, gate := r.e.cfg.WindowTime, r.e.admit.read
 	took := time.Since(r.mu.since)
-	if took >= limit/4 && r.mu.main.gate == gate.small {
-		gate.slowDown(r.mu.main) // leaves the small ones' share if it can
+	if took >= limit/4 {
+		for _, c := range r.mu.writing {
+			c.w.slowDown(gate, true) // leaves the small ones' share if it can
+		}
 	}
 	if took >= limit {
 		r.mu.slow = true
-		r.dropAheadLocked()
+		r.dropAhead()
 		// One look later, so that what slow clients just gave back is handed out first.
 		giveUp := limit + limit/4
 		if _, ok := r.w.(Interrupter); !ok { // an RDMA transfer also waits for this node: for its turn, and through pauses
 			giveUp = 3 * limit
 		}
-		if took >= giveUp && gate.wanted() && !gate.slowDown(r.mu.main) {
+		noRoom := func(c *claim) bool { return !c.w.slowDown(gate, false) }
+		if took >= giveUp && gate.wanted() && slices.ContainsFunc(r.mu.writing, noRoom) {
 			r.mu.given = oerr.Errorf("object.read", oerr.Busy, "the client takes too little (no window of %d bytes of memory within %s) while other reads wait for memory",
-				r.mu.main.weight, limit)
+				r.mu.writing[0].w.main.weight, limit)
 			if w, ok := r.w.(Interrupter); ok {
 				w.Interrupt()
 			}
@@ -183,60 +259,4 @@ func (r *reading) isSlow() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.mu.slow
-}
-
-// ahead is a window that is fetched beside the writing of another.
-type ahead struct {
-	cancel context.CancelFunc
-	done   chan struct{} // closed when f and err are set
-	f      *fetch
-	err    error
-}
-
-// readAhead begins to fetch the window at off if memory is not scarce.
-func (r *reading) readAhead(ctx context.Context, src *source, off, end int64) {
-	if r.isSlow() || r.e.admit.read.scarce() {
-		return
-	}
-	f := r.e.newFetch(src, windowAt(src.g, off, end, r.firstLevel(src.g)))
-	l := r.e.admit.read.bulk.try(f.weight())
-	if l == nil {
-		return
-	}
-	ctx, cancel := context.WithCancel(ctx)
-	a := &ahead{cancel: cancel, done: make(chan struct{})}
-	go func() {
-		defer close(a.done)
-		a.f, a.err = f, f.fill(ctx, l)
-	}()
-	r.mu.Lock()
-	r.mu.ahead = a
-	r.mu.Unlock()
-}
-
-func (r *reading) takeAhead() *ahead {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	a := r.mu.ahead
-	r.mu.ahead = nil
-	return a
-}
-
-func (r *reading) dropAhead() {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.dropAheadLocked()
-}
-
-// dropAheadLocked gives the memory of the window that was read ahead back. Fetches end soon after they are cancelled.
-func (r *reading) dropAheadLocked() {
-	a := r.mu.ahead
-	if r.mu.ahead = nil; a == nil {
-		return
-	}
-	a.cancel()
-	<-a.done
-	if a.err == nil {
-		a.f.release()
-	}
 }

@@ -123,7 +123,7 @@ func TestASlowReaderGetsSmallWindows(t *testing.T) {
 			h.eventually("the client counts as slow, and nothing is read ahead for it", func() bool {
 				r.mu.Lock()
 				defer r.mu.Unlock()
-				return r.mu.slow && r.mu.ahead == nil
+				return r.mu.slow && len(r.ahead) == 0
 			})
 			return len(b), nil
 		})
@@ -152,7 +152,7 @@ func TestNothingIsReadAheadWhileAnotherReadWaits(t *testing.T) {
 		r = h.e.newReading(writerFunc(func(b []byte) (int, error) {
 			r.mu.Lock()
 			defer r.mu.Unlock()
-			if windows++; r.mu.ahead != nil {
+			if windows++; len(r.ahead) > 0 {
 				ahead++
 			}
 			return len(b), nil

@@ -66,7 +66,7 @@ func (p *splitGate) enter(ctx context.Context, weight int64, slow bool, timeout 
 }
 
 // scarce reports whether memory runs short.
-func (p *splitGate) scarce() bool { return p.bulk.used.Load() > p.bulk.size-p.bulk.size/scarce }
+func (p *splitGate) scarce() bool { return p.bulk.busy() > p.bulk.size-p.bulk.size/scarce }
 
 // wanted reports whether somebody waits for memory of either share.
 func (p *splitGate) wanted() bool { return p.bulk.waiting.Load() > 0 || p.small.waiting.Load() > 0 }
@@ -84,14 +84,22 @@ func (p *splitGate) slowDown(l *lease) bool {
 	if under == nil {
 		return false
 	}
+	if !p.moveToBulk(l, p.bulk.acquire) {
+		under.release()
+		return false
+	}
+	l.under = under
+	return true
+}
+
+// moveToBulk takes l out of the share of small bodies, if acquire finds room for it in bulk.
+func (p *splitGate) moveToBulk(l *lease, acquire func(weight int64) bool) bool {
 	if l.gate == p.small {
-		if !p.bulk.acquire(l.weight) {
-			under.release()
+		if !acquire(l.weight) {
 			return false
 		}
 		p.small.put(l.weight, false)
 		l.gate = p.bulk
 	}
-	l.under = under
 	return true
 }

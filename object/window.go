@@ -5,8 +5,12 @@ import (
 	"objstore/shard"
 )
 
-// wideLevel is the level of a read window that is larger than a slab.
-const wideLevel = -1
+// A window at level n is a slab halved n times. Reads over RDMA also use negative levels, which double it:
+// their CPU cost is mostly messages and wake-ups for each window.
+const (
+	wideLevel = -2
+	maxWindow = 16 << 20 // body bytes
+)
 
 // window is a run of body bytes that is fetched at one time.
 type window struct{ off, n int64 }
@@ -40,8 +44,8 @@ func halvings(g erasure.Geometry) (n int) {
 // halvings leave.
 func windowAt(g erasure.Geometry, off, end int64, level int) window {
 	size, stripe := slabBody(g), g.StripeSize()
-	if level == wideLevel {
-		size *= wideFactor
+	if level < 0 {
+		size <<= -level
 	}
 	for range level {
 		size = halve(g, size)
@@ -60,9 +64,14 @@ func windowAt(g erasure.Geometry, off, end int64, level int) window {
 
 // firstLevel returns the level of the largest window to try next. A wide window must leave room for rebuilding.
 func (r *reading) firstLevel(g erasure.Geometry) int {
-	_, rdma := r.w.(shard.DMA)
-	if weight := wideWeight(g); rdma && r.level == 0 && weight > 0 && weight <= r.e.admit.rebuild.size/2 {
-		return wideLevel
+	if _, rdma := r.w.(shard.DMA); !rdma || r.level > 0 {
+		return r.level
 	}
-	return r.level
+	for level := wideLevel; level < 0; level++ {
+		rebuild := int64(shard.BufSize(slabSize(g) << -level))
+		if slabBody(g)<<-level <= maxWindow && rebuild > 0 && rebuild <= r.e.admit.rebuild.size/2 {
+			return level
+		}
+	}
+	return 0
 }

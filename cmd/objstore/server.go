@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"math"
 	"path/filepath"
+	"runtime"
 	"runtime/debug"
 
 	"github.com/spf13/cobra"
@@ -223,6 +224,7 @@ func runServer(ctx context.Context, e env, o *serverOptions) error {
 		log.Warn(warning)
 	}
 	limitMemory(e, settings)
+	runtime.SetMutexProfileFraction(settings.MutexProfile)
 	var forsake []ident.Drive
 	for _, id := range o.forsake {
 		forsake = append(forsake, ident.Drive(id))

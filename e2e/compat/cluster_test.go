@@ -122,6 +122,10 @@ func (c *testCluster) awaitJoined(n *node) {
 
 func (c *testCluster) start(n *node, v version, flags ...string) {
 	n.version, n.Binary = v, v.binary()
+	n.Env = slices.DeleteFunc(n.Env, func(kv string) bool { return kv == testcluster.NoCache })
+	if v == current { // a release would refuse the setting
+		n.Env = append(n.Env, testcluster.NoCache)
+	}
 	check(c.t, n.Start(flags...))
 }
 

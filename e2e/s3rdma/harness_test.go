@@ -176,6 +176,9 @@ func (c *cluster) addNode(i int, env []string) {
 	name := fmt.Sprint("n", i+1)
 	nd := &node{addr: c.address(i), dir: filepath.Join(c.dir, name)}
 	device := double.Env(nil, double.Lib(), c.fabric, lookup(env, double.EnvDevices, "mlx5_0@"+nd.addr))
+	if lookup(env, envBinary, "") == "" { // a release would refuse the setting
+		env = append([]string{testcluster.NoCache}, env...)
+	}
 	// LD_PRELOAD has to reach objstore through nsenter, which is not set-user-id.
 	nd.Node = &testcluster.Node{Name: name, Binary: lookup(env, envBinary, c.bin), Host: nd.addr, Dirs: []string{nd.dir}, Prefix: c.inside(),
 		Env: slices.Concat(device, []string{double.EnvFaults + "=" + nd.faults(), "OBJ_DRIVE_BALLAST_BYTES=4MiB", "OBJ_META_GROUPS=2",

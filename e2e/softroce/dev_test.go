@@ -22,7 +22,7 @@ const (
 const devScript = `set -e
 trap 'echo "failed in line $LINENO"; tail -n 30 /out/dev.log' ERR
 mkfs.ext4 -q /dev/vda; mkdir -p /data; mount /dev/vda /data
-export OBJ_META_GROUPS=2 OBJ_META_ELECTION_TIMEOUT=4s OBJ_PUT_GRACE=10s OBJ_RDMA_INTERNODE=on OBJ_MOVE_RATE_BYTES=0
+export OBJ_GET_CACHE_BYTES=0 OBJ_META_GROUPS=2 OBJ_META_ELECTION_TIMEOUT=4s OBJ_PUT_GRACE=10s OBJ_RDMA_INTERNODE=on OBJ_MOVE_RATE_BYTES=0
 %[1]s dev --dir /data/dev --host 10.77.0.1 >/out/dev.log 2>&1 & dev=$!
 until [ -e /data/dev/dev.json ]; do kill -0 $dev; sleep 0.2; done
 timeout 240 %[1]s bench --dir /data/dev --op put --size 4MiB --objects %[2]d --concurrency 1 --duration 1s --unsigned --keep --json

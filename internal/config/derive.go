@@ -101,6 +101,9 @@ func (s *Settings) Derive(m Machine) *Settings {
 	default:
 		p.fillPool()
 	}
+	if s.auto.getCache {
+		out.GetCacheBytes = out.GetBufferBytes / 2
+	}
 	if s.auto.inflight {
 		_, mbps := linkRates(p.rails)
 		out.RDMAInflightBytes = min(max(baseInflightBytes*mbps/100_000/mib*mib, baseInflightBytes), maxInflightBytes)

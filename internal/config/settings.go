@@ -46,6 +46,7 @@ type Settings struct {
 	// Memory.
 	PutBufferBytes   int64 // stripe buffers of puts in flight
 	GetBufferBytes   int64 // stripe buffers of gets in flight
+	GetCacheBytes    int64 // how much of them may keep hot data; 0 is off
 	ShardBufferBytes int64 // buffers of shards that other nodes write and read here
 	MetaCacheBytes   int64 // block caches and log entries of the metadata stores, and shard index caches, all drives
 	MemoryLimitBytes int64 // soft limit of the Go heap; 0 leaves it to GOMEMLIMIT
@@ -102,6 +103,7 @@ type Settings struct {
 	TokenTTL          time.Duration // life of a join token unless asked otherwise
 	ShutdownTimeout   time.Duration // how long requests in flight may take to end at a stop
 	Console           string        // on, off or insecure
+	MutexProfile      int           // one in so many lock contentions is sampled; 0 is off
 	AdminRuntime      bool          // the Go runtime on the admin port: its metrics, and profiling for the root credential
 }
 

@@ -52,6 +52,8 @@ func loggingTable(s *Settings) []entry {
 			"File for the audit log, as JSON lines. If empty, audit events go to the node's log."),
 		switchEntry("OBJ_ADMIN_RUNTIME", &s.AdminRuntime, "on",
 			"Add Go runtime and process metrics to the admin port, and serve profiles there to callers who may use admin:Profile."),
+		intEntry("OBJ_MUTEX_PROFILE_FRACTION", &s.MutexProfile, 0, 0, 1_000_000,
+			"Sample one in this many lock contentions for `/debug/pprof/mutex`. 0 samples none."),
 	}
 }
 
@@ -104,6 +106,8 @@ func memoryTable(s *Settings) []entry {
 			"Total stripe buffer memory for uploads.")),
 		s.derivable(&s.auto.get, bytesEntry("OBJ_GET_BUFFER_BYTES", &s.GetBufferBytes, baseGetBytes, 16*mib, maxBufferBytes,
 			"Total stripe buffer memory for downloads.")),
+		s.derivable(&s.auto.getCache, bytesEntry("OBJ_GET_CACHE_BYTES", &s.GetCacheBytes, baseGetBytes/2, 0, maxBufferBytes,
+			"Idle download buffers that may cache hot objects. 0 also stops concurrent downloads from sharing reads.")),
 		s.derivable(&s.auto.shard, bytesEntry("OBJ_SHARD_BUFFER_BYTES", &s.ShardBufferBytes, baseShardBytes, 16*mib, maxBufferBytes,
 			"Buffer memory for shards that other nodes read and write on this node.")),
 		s.derivable(&s.auto.metaCache, bytesEntry("OBJ_META_CACHE_BYTES", &s.MetaCacheBytes, baseMetaCacheBytes, 8*mib, maxMetaCacheBytes,

@@ -48,11 +48,14 @@ func MustReserve(tb testing.TB) *Network {
 	return network
 }
 
+// NoCache turns the gateway's cache off, so that every read shows what the drives hold.
+const NoCache = "OBJ_GET_CACHE_BYTES=0"
+
 // Settings returns the settings that tests start from, followed by overrides. They shorten the
 // waits for background work, and make a test independent of the free space on the machine.
 func Settings(overrides ...string) []string {
 	return slices.Concat([]string{"OBJ_META_GROUPS=2", "OBJ_GARBAGE_GRACE=1s", "OBJ_REPAIR_AGE=1s",
-		"OBJ_DRIVE_RESERVE_BYTES=16MiB"}, overrides)
+		"OBJ_DRIVE_RESERVE_BYTES=16MiB", NoCache}, overrides)
 }
 
 // Start starts d until the test ends. An empty Binary, Dir or Host gets the binary under test, a

@@ -69,10 +69,15 @@ func newEngine(cfg Config, ports *ports, s *storage) (*object.Engine, error) {
 	}
 	hint := s.liveness()
 	responsive := func(id ident.Node) bool { return hint.Alive(id) && !s.router.Silent(id) }
-	return object.New(object.Config{Node: s.id.Node.ID, StartID: s.id.Node.StartID, MaxInline: inline, GraceMin: set.PutGrace, HedgeMin: set.HedgeAfter,
-		MetadataTimeout: set.RetryDeadline + 2*time.Second, MaxStreams: transport.MaxStreamedUploads},
+	engine, err := object.New(object.Config{Node: s.id.Node.ID, StartID: s.id.Node.StartID, MaxInline: inline, GraceMin: set.PutGrace, HedgeMin: set.HedgeAfter,
+		MetadataTimeout: set.RetryDeadline + 2*time.Second, MaxStreams: transport.MaxStreamedUploads, CacheBytes: set.GetCacheBytes},
 		object.Deps{Router: s.router, Cluster: s.group0, Dialer: s.meteredDialer(ports), Buckets: buckets{s.bucketDeps()},
 			Pool: s.transport.ObjectPool(), Alive: responsive, CountShard: ports.metrics.CountShard, OnEvent: onEvent})
+	if err != nil {
+		return nil, err
+	}
+	ports.registry.MustRegister(cacheCollectors(engine.CacheStats)...)
+	return engine, nil
 }
 
 func newRepair(cfg Config, ports *ports, s *storage, engine *object.Engine, cursors *repair.FileCursors) *repair.Worker {

@@ -23,6 +23,7 @@ import (
 	"objstore/internal/fabric"
 	"objstore/internal/ident"
 	"objstore/internal/testdoc"
+	"objstore/object"
 	"objstore/repair"
 	"objstore/shard/rdma"
 )
@@ -88,6 +89,7 @@ func everyMetric(t *testing.T) string {
 	m.ConnectionRefused("a")
 	m.Event("a")
 	must(t, everySource().Register(registry))
+	registry.MustRegister(cacheCollectors(filled[func() object.CacheStats]())...)
 	must(t, registry.Register(newLifecycleCollector(filled[func() repair.LifecycleStats]())))
 	must(t, registry.Register(transport.LinkCollector(func() []transport.Link { return nil })))
 	audit, err := auditlog.Open("", "n1", slog.New(slog.DiscardHandler))

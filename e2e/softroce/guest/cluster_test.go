@@ -45,7 +45,7 @@ type cluster struct {
 // settings of every node. The machines are 10 to 20 times slower than real ones, and a put waits for all of its shards,
 // so that what each transport carried can be told exactly.
 func settings() []string {
-	env := []string{"OBJ_ROOT_ACCESS_KEY=" + accessKey, "OBJ_ROOT_SECRET_KEY=" + secretKey, "OBJ_META_GROUPS=1",
+	env := []string{"OBJ_ROOT_ACCESS_KEY=" + accessKey, "OBJ_ROOT_SECRET_KEY=" + secretKey, "OBJ_META_GROUPS=1", "OBJ_GET_CACHE_BYTES=0",
 		"OBJ_META_ELECTION_TIMEOUT=4s", "OBJ_RETRY_DEADLINE=20s", "OBJ_DIAL_TIMEOUT=5s", "OBJ_SHUTDOWN_TIMEOUT=30s", "OBJ_VERIFY_INTERVAL=0", "OBJ_PUT_GRACE=10s", "OBJ_REPAIR_AGE=1h", "OBJ_HEDGE_AFTER=10s",
 		"OBJ_META_CACHE_BYTES=8MiB", "OBJ_DRIVE_BALLAST_BYTES=16MiB", "OBJ_MEMORY_LIMIT_BYTES=256MiB",
 		"OBJ_ADMIN_RUNTIME=off",

@@ -1,0 +1,80 @@
+package object
+
+import (
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"objstore/erasure"
+	"objstore/shard/shardtest"
+)
+
+// hedging returns an 8+4 gateway with a node's default delays, which has seen only quick reads.
+func hedging(t *testing.T) (*harness, []byte) {
+	h := newHarness(t, erasure.Profile{K: 8, M: 4}, 0, func(c *Config) {
+		c.HedgeMin, c.HedgeCold, c.HedgeMax, c.ReadTimeout = 50*time.Millisecond, 0, 0, 0
+	})
+	body := randomBody(1, 112<<10)
+	h.put("key", body)
+	h.delayReads(time.Millisecond)
+	slowestOf(h, body, 24)
+	return h, body
+}
+
+// slowestOf reads with so many clients at once, and returns the simulated time that took.
+func slowestOf(h *harness, body []byte, clients int) time.Duration {
+	began := time.Now()
+	var wg sync.WaitGroup
+	for range clients {
+		wg.Go(func() { h.verify("key", 0, body) })
+	}
+	wg.Wait()
+	return time.Since(began)
+}
+
+func TestOverloadIsNotAmplifiedByHedges(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h, body := hedging(t)
+		for i, latency := range []time.Duration{400 * time.Millisecond, 1500 * time.Millisecond} {
+			h.delayReads(latency)
+			slowestOf(h, body, 200)
+			if hedges, gets := h.events.count(EventHedged), 200*(i+1); hedges == 0 || hedges*20 > gets {
+				t.Errorf("with every read taking %s: %d hedges in %d GETs", latency, hedges, gets)
+			}
+		}
+	})
+}
+
+func TestOneSlowDriveIsHedgedBeyondTheBudget(t *testing.T) {
+	for name, clients := range map[string]int{"one client": 1, "many clients": 10 * hedgeBurst} {
+		inBubble(t, name, func(t *testing.T) {
+			h, body := hedging(t)
+			h.mem(h.blob("key"), 0).SetFault(shardtest.Delay(800*time.Millisecond, shardtest.OpRead))
+			for range 2 * hedgeBurst {
+				if took := slowestOf(h, body, clients); took > 3*h.e.cfg.HedgeMin {
+					t.Fatalf("a GET waited %s for the slow drive", took)
+				}
+				<-time.After(suspectFor)
+			}
+		})
+	}
+}
+
+func TestAnEmptyBudgetNeitherFailsAReadNorHidesASlowDrive(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h, body := hedging(t)
+		drive := h.mem(h.blob("key"), 0)
+		h.e.hedges.mu.spent, h.e.hedges.mu.at = 1e6, time.Now()
+		drive.SetFault(shardtest.Delay(200*time.Millisecond, shardtest.OpRead))
+		slowestOf(h, body, 24)
+		drive.SetFault(shardtest.Hang(shardtest.OpRead))
+		if took := slowestOf(h, body, 1); took < h.e.cfg.HedgeMax || took >= 2*h.e.cfg.HedgeMax {
+			t.Errorf("without tokens, a hung drive was hedged after %s", took)
+		}
+		h.e.hedges.mu.spent = 0
+		if took := slowestOf(h, body, 1); took >= 2*h.e.cfg.HedgeMin {
+			t.Errorf("with tokens, it was hedged after %s", took)
+		}
+	})
+}

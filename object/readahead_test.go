@@ -1,0 +1,100 @@
+package object
+
+import (
+	"errors"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"objstore/erasure"
+	"objstore/internal/oerr"
+	"objstore/internal/verbs"
+	"objstore/metadata"
+	"objstore/shard"
+)
+
+// gatherer is an RDMA client. Each transfer to it takes delay.
+type gatherer struct {
+	verifier
+	inFlight int64
+	delay    time.Duration
+}
+
+func (g *gatherer) Reaches(*shard.Buf) bool             { return true }
+func (g *gatherer) InFlightBytes() int64                { return g.inFlight }
+func (g *gatherer) ReadInto(*shard.Buf, [][]byte) error { return errors.ErrUnsupported }
+
+func (g *gatherer) WriteFrom(buf *shard.Buf, pieces [][]byte) error {
+	var spans []shard.Span
+	for _, p := range pieces {
+		spans = append(spans, shard.Span{Buf: buf, Data: p})
+	}
+	return g.WriteSpans(spans)
+}
+
+func (g *gatherer) WriteSpans(spans []shard.Span) error {
+	<-time.After(g.delay)
+	for _, s := range spans {
+		if _, ok := verbs.OffsetIn(s.Buf.B, s.Data); !ok {
+			return errors.New("a span lies outside its buffer")
+		}
+		if _, err := g.Write(s.Data); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (h *harness) putParts(key string, body []byte, partSize int) {
+	h.t.Helper()
+	id := h.createUpload(key)
+	var parts []metadata.CompletePart
+	for part := range slices.Chunk(body, partSize) {
+		parts = append(parts, h.putPart(key, id, len(parts)+1, part))
+	}
+	if _, err := h.e.Complete(h.t.Context(), completeOf(key, id, parts...)); err != nil {
+		h.t.Fatal(err)
+	}
+}
+
+// Time is simulated, so the rounds are counted, not measured.
+func TestReadAheadCrossesPartsAsDeepAsThePortNeeds(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newHarness(t, erasure.Profile{K: 8, M: 4}, 0)
+		body := randomBody(1, 17<<20)
+		h.putParts("key", body, 1<<20)
+		h.delayReads(time.Millisecond - 1) // a read ends just before the transfer beside it
+		for _, c := range []struct{ inFlight, memory, least, most int64 }{
+			{0, 64 << 20, 18, 18},
+			{4 << 20, 64 << 20, 6, 6},
+			{8 << 20, 64 << 20, 4, 4},
+			{8 << 20, 8 << 20, 10, 18}, // one client gets only a share
+		} {
+			h.e.admit.read = newSplitGate(c.memory)
+			w, began := &gatherer{verifier{body}, c.inFlight, time.Millisecond}, time.Now()
+			if err := h.open("key").WriteRange(t.Context(), w, 0, int64(len(body))); err != nil || len(w.want) > 0 {
+				t.Fatalf("%d bytes are missing, %v", len(w.want), err)
+			}
+			if rounds := time.Since(began).Round(time.Millisecond).Milliseconds(); rounds < c.least || rounds > c.most {
+				t.Errorf("%+v: 17 parts took %d rounds", c, rounds)
+			}
+		}
+	})
+}
+
+func TestAnUnreadablePartFailsTheReadAfterThePartsBeforeIt(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newHarness(t, erasure.Profile{K: 2, M: 1}, 0, cacheOf(32<<20))
+		body := randomBody(1, 4<<20)
+		h.putParts("key", body, 1<<20)
+		o := h.open("key")
+		for i := range 2 {
+			h.mem(o.Parts[2].Blob, i).Drop(h.ref(o.Parts[2].Blob, i))
+		}
+		w := &gatherer{verifier{body}, 8 << 20, time.Millisecond}
+		if err := o.WriteRange(t.Context(), w, 0, int64(len(body))); !oerr.Is(err, oerr.Unavailable) || len(w.want) != 2<<20 {
+			t.Errorf("%d bytes are missing, %v; want two parts missing", len(w.want), err)
+		}
+	})
+}
