@@ -269,7 +269,7 @@ func (m *mixedClient) remove(i mixedIn) {
 // while transfers are delayed and then fail, and checks that what they saw is linearizable.
 func TestClientsOfBothKindsSeeOneHistory(t *testing.T) {
 	s := seed(t)
-	c := start(t, 4)
+	c := start(t, 4, "OBJ_GET_CACHE_BYTES=auto")
 	c.bucket(c.client(0, nil), "bucket")
 	rec := &mixedRecorder{began: time.Now(), count: map[string]int{}, size: map[uint64]int{}, etag: map[uint64]string{}, rdma: map[uint64]bool{}}
 	ctx, cancel := context.WithCancel(context.Background())
