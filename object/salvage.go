@@ -115,7 +115,7 @@ func (f *fetch) salvageRow(ctx context.Context, holders []target, lo, hi int64) 
 // salvageBlock reads one block from the first holder of its shard that has it.
 func (f *fetch) salvageBlock(ctx context.Context, t *target, lo int64, dst []byte) (err error) {
 	for ; t != nil; t = t.next {
-		if err = f.readFrom(ctx, t, lo, dst); err == nil || ctx.Err() != nil {
+		if err = f.readFrom(ctx, t, lo, nil, dst); err == nil || ctx.Err() != nil {
 			break
 		}
 		f.noteFailure(t, err)

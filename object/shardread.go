@@ -7,26 +7,34 @@ import (
 	"objstore/shard"
 )
 
-// read is the goroutine of one read.
+// read is the goroutine of one read. It keeps l, and sends no result, until nothing can write to dst.
 func (f *fetch) read(i int, t *target, l *lease, lo int64, dst []byte, began time.Time) {
-	err := f.readFrom(f.ctx, t, lo, dst)
+	var buf *shard.Buf
+	if l == f.main && l.weight > smallSlab { // a hung drive could pin all memory for rebuilding or for small windows
+		buf = l.buf
+	}
+	err := f.readFrom(f.ctx, t, lo, buf, dst)
 	l.release()
 	f.results <- readResult{i, err, time.Since(began)}
 }
 
-// readFrom fills dst from one drive, and checks it.
-func (f *fetch) readFrom(ctx context.Context, t *target, lo int64, dst []byte) error {
-	err := f.readOnce(ctx, t, lo, dst)
+// readFrom fills dst from one drive, and checks it. If buf is not nil, dst lies inside it, and a
+// local drive may read straight into it. The call then outlasts ctx for as long as that drive hangs.
+func (f *fetch) readFrom(ctx context.Context, t *target, lo int64, buf *shard.Buf, dst []byte) error {
+	err := f.readOnce(ctx, t, lo, buf, dst)
 	if err != nil && stale(err) { // this node's map is old: refresh it and try once more
 		if v, serr := f.e.d.Cluster.Sync(ctx); serr == nil && v.Drives[t.ref.Drive] != nil {
 			fresh := f.e.target(v, v.Drives[t.ref.Drive], t.ref.Blob, t.ref.Index)
-			err = f.readOnce(ctx, &fresh, lo, dst)
+			err = f.readOnce(ctx, &fresh, lo, buf, dst)
 		}
 	}
 	return err
 }
 
-func (f *fetch) readOnce(ctx context.Context, t *target, lo int64, dst []byte) error {
+func (f *fetch) readOnce(ctx context.Context, t *target, lo int64, buf *shard.Buf, dst []byte) error {
 	ep := f.e.endpoint(t.node, f.src.g.ShardLen(), "get")
-	return shard.ReadChecked(ctx, ep, shard.ReadRequest{Ref: t.ref, Offset: uint64(lo), Length: uint64(len(dst)), Digest: f.src.blob.Digests[t.ref.Index]}, dst)
+	req := shard.ReadRequest{Ref: t.ref, Offset: uint64(lo), Length: uint64(len(dst)), Digest: f.src.blob.Digests[t.ref.Index]}
+	err := shard.ReadBufChecked(ctx, ep, req, buf, dst)
+	shard.AwaitRead(err)
+	return err
 }

@@ -20,6 +20,7 @@ type Pool struct {
 	budget int64
 	region []byte // what buffers are cut from; nil: each is mapped
 	arena  arena  // provides the buffers outside region
+	pins   pins
 	mu     struct {
 		sync.Mutex
 		extents *extents // of region
@@ -61,7 +62,7 @@ type Buf struct {
 
 // NewPool returns a pool that never has more than budget bytes handed out.
 func NewPool(budget int64) *Pool {
-	return &Pool{budget: budget, arena: arena{limit: arenaLimit(budget)}}
+	return &Pool{budget: budget, arena: arena{limit: arenaLimit(budget)}, pins: pins{limit: budget / 2}}
 }
 
 // NewPoolIn returns a pool that cuts its buffers from region, which is page-aligned, outside the Go heap, and outlives

@@ -61,7 +61,7 @@ const (
 	deleteSegment   = 1 << 20   // bytes of a segment made on a full drive, for deletes
 	copyBytes       = 32 << 20  // bytes of appended data that had to be copied
 	segmentFraction = 64        // a segment is at most 1/64 of its drive
-	readPiece       = 1 << 20   // bytes in one device read
+	readPiece       = 1 << 20   // bytes in one device read through a bounce buffer
 	indexTableBytes = 4 << 20
 	statfsEvery     = time.Second
 	reclaimEvery    = 200 * time.Millisecond
@@ -102,6 +102,9 @@ type Config struct {
 	OnFence func(drive ident.Drive, cause error)
 	// FS is the file system; nil is the operating system's. The index does not go through it.
 	FS FS
+	// BufferedReads sends every read through the page cache. Otherwise large uncached ranges are read
+	// with O_DIRECT on the drives that use it for writes.
+	BufferedReads bool
 }
 
 // Validate returns every problem at once.

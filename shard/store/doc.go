@@ -23,9 +23,9 @@
 //     and a segment is unlinked only when the index, flushed, no longer needs a byte of it (reclaim.go).
 //
 // One operation at a time works on a shard: claims.go. Reads are served from the page cache in the caller's goroutine
-// (RWF_NOWAIT) and go to a bounded pool of goroutines with a bounce buffer when the device is needed, so a stuck drive
-// never holds a caller past its deadline and never writes into a buffer that was given back. lookup.go does nearly the same
-// for the index.
+// (RWF_NOWAIT) and go to a bounded pool of goroutines when the device is needed. These pin the caller's buffer or use a
+// bounce buffer, so a stuck drive never holds a caller past its deadline and never writes into a buffer that was given
+// back. lookup.go does nearly the same for the index. Large uncached ranges bypass the page cache: directread.go.
 //
 // All exported methods of Store are safe for concurrent use. The package logs nothing: it returns errors and calls
 // Config.OnFence. It must not import anything above shard.

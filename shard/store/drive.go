@@ -24,6 +24,8 @@ type drive struct {
 	root   placed // the superblock: it is there as long as the folder is
 	direct bool   // O_DIRECT is used here
 
+	bufferedReads bool // Config.BufferedReads
+
 	index   *index
 	claims  *claims
 	gate    gate

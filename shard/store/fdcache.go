@@ -20,6 +20,8 @@ type fdEntry struct {
 	crcs []uint32 // of a shard file, from its footer
 	refs int
 	elem *list.Element // nil once it is out of the cache
+
+	direct File // the same file with O_DIRECT, nil until it is needed; guarded by the cache's lock
 }
 
 // fdCache keeps descriptors (and the checksum tables of files) of what was read last.
@@ -27,10 +29,11 @@ type fdCache struct {
 	maxOpen, maxCRCs int
 	mu               struct {
 		sync.Mutex
-		byKey map[fdKey]*fdEntry
-		lru   *list.List // front is newest
-		crcs  int
-		gen   uint64 // counts forgets: what was opened before one is not cached after it
+		byKey  map[fdKey]*fdEntry
+		lru    *list.List // front is newest
+		crcs   int
+		direct int    // entries in lru that have a second descriptor
+		gen    uint64 // counts forgets: what was opened before one is not cached after it
 	}
 }
 
@@ -78,12 +81,40 @@ func (c *fdCache) add(key fdKey, gen uint64, f File, crcs []uint32) *fdEntry {
 		closing = append(closing, f)
 	}
 	e.refs++
-	for c.mu.lru.Len() > 1 && (c.mu.lru.Len() > c.maxOpen || c.mu.crcs > c.maxCRCs) {
-		closing = c.dropLocked(c.mu.lru.Back().Value.(*fdEntry), closing)
-	}
+	closing = c.evictLocked(closing)
 	c.mu.Unlock()
 	closeAll(closing)
 	return e
+}
+
+// direct returns e's O_DIRECT descriptor, or nil. It is valid while the caller holds e.
+func (c *fdCache) direct(e *fdEntry) File {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return e.direct
+}
+
+// addDirect makes f the O_DIRECT descriptor of e and returns it. If e has one already, that one is
+// returned and f closed.
+func (c *fdCache) addDirect(e *fdEntry, f File) File {
+	c.mu.Lock()
+	var closing []File
+	if e.direct != nil {
+		closing, f = append(closing, f), e.direct
+	} else if e.direct = f; e.elem != nil {
+		c.mu.direct++
+		closing = c.evictLocked(closing)
+	}
+	c.mu.Unlock()
+	closeAll(closing)
+	return f
+}
+
+func (c *fdCache) evictLocked(closing []File) []File {
+	for c.mu.lru.Len() > 1 && (c.mu.lru.Len()+c.mu.direct > c.maxOpen || c.mu.crcs > c.maxCRCs) {
+		closing = c.dropLocked(c.mu.lru.Back().Value.(*fdEntry), closing)
+	}
+	return closing
 }
 
 func (c *fdCache) dropLocked(e *fdEntry, closing []File) []File {
@@ -91,12 +122,18 @@ func (c *fdCache) dropLocked(e *fdEntry, closing []File) []File {
 	e.elem = nil
 	delete(c.mu.byKey, e.key)
 	c.mu.crcs -= len(e.crcs)
+	if e.direct != nil {
+		c.mu.direct--
+	}
 	return c.releaseLocked(e, closing)
 }
 
 func (c *fdCache) releaseLocked(e *fdEntry, closing []File) []File {
 	if e.refs--; e.refs == 0 {
 		closing = append(closing, e.f)
+		if e.direct != nil {
+			closing = append(closing, e.direct)
+		}
 	}
 	return closing
 }

@@ -17,6 +17,7 @@ func (s *Store) newDrive(dc DriveConfig) *drive {
 	d := &drive{cfg: dc, closing: make(chan struct{}), closed: make(chan struct{}), abandoned: make(chan struct{}), limits: l,
 		owner: owner{Cluster: cfg.Cluster, UUID: dc.UUID, Drive: dc.ID, Incarnation: dc.Incarnation}}
 	d.fs = revocableFS{cfg.FS, d.abandoned}
+	d.bufferedReads = cfg.BufferedReads
 	d.claims = newClaims(l.MaxWriters)
 	d.fds = newFDCache(l.OpenFiles, maxCachedCRCs)
 	d.reads = newIOPool(l.ReadWorkers, l.MaxWaiting)

@@ -18,15 +18,22 @@ import (
 // onDevice runs f, which may wait for the device, on a goroutine that holds one of pool's slots, and waits for it
 // until ctx ends. Then f is left to itself, and drop gets its result if that comes after all.
 func onDevice[T any](ctx context.Context, d *drive, pool *ioPool, f func() (T, error), drop func(T)) (T, error) {
+	slot, err := pool.acquire(ctx)
+	if err != nil {
+		var none T
+		return none, err
+	}
+	return inSlot(ctx, d, pool, slot, f, drop)
+}
+
+// inSlot is onDevice for a caller that has acquired the slot. It always runs f.
+func inSlot[T any](ctx context.Context, d *drive, pool *ioPool, slot int, f func() (T, error), drop func(T)) (T, error) {
 	type result struct {
 		v   T
 		err error
 	}
 	var none T
-	slot, err := pool.acquire(ctx)
-	if err != nil {
-		return none, err
-	}
+	var err error
 	answer := make(chan result, 1)
 	var settled atomic.Bool // whoever sets it decides: the job that its result is taken, the caller that it is not
 	d.jobs.Add(1)
@@ -55,8 +62,8 @@ func onDevice[T any](ctx context.Context, d *drive, pool *ioPool, f func() (T, e
 	return r.v, r.err
 }
 
-// read implements Store.Read for one drive.
-func (d *drive) read(ctx context.Context, req *shard.ReadRequest, dst []byte) ([]uint32, error) {
+// read implements Store.ReadBuf for one drive.
+func (d *drive) read(ctx context.Context, req *shard.ReadRequest, buf *shard.Buf, dst []byte) ([]uint32, error) {
 	const op = "store.read"
 	start := time.Now()
 	if uint64(len(dst)) != req.Length {
@@ -68,7 +75,7 @@ func (d *drive) read(ctx context.Context, req *shard.ReadRequest, dst []byte) ([
 	if err != nil {
 		return nil, err
 	}
-	table, err := d.readAt(ctx, key, &r, headerSize+int64(req.Offset), dst)
+	table, err := d.readAt(ctx, key, &r, headerSize+int64(req.Offset), buf, dst)
 	if err != nil {
 		return nil, oerr.Wrap(op, err)
 	}
@@ -109,29 +116,61 @@ func (d *drive) finishRead(req *shard.ReadRequest, table []uint32, start time.Ti
 	return append([]uint32(nil), table[first:first+shard.Blocks(req.Length)]...)
 }
 
+// readSource says where a shard is read from. Jobs get a copy, because they may outlive the call.
+type readSource struct {
+	file   fdKey
+	key    rowKey
+	row    row
+	direct bool // with O_DIRECT
+}
+
+func (s *readSource) path(d *drive) string {
+	if s.row.Kind == rowRecord {
+		return d.segmentPath(s.row.Segment)
+	}
+	return shardPath(d.cfg.Path, s.key)
+}
+
 // readAt fills dst from off bytes after the beginning of the shard's header: from the page cache right here, from the
-// device through a bounce buffer on another goroutine. It returns a file's checksum table.
-func (d *drive) readAt(ctx context.Context, key rowKey, r *row, off int64, dst []byte) (table []uint32, err error) {
-	fk := fdKey{shard: key}
+// device on another goroutine. That takes a bounce buffer, unless dst lies in a buf that can be pinned. It returns a
+// file's checksum table.
+func (d *drive) readAt(ctx context.Context, key rowKey, r *row, off int64, buf *shard.Buf, dst []byte) (table []uint32, err error) {
+	src := readSource{file: fdKey{shard: key}, key: key, row: *r}
 	if r.Kind == rowRecord {
-		fk = segmentFD(r.Segment)
+		src.file = segmentFD(r.Segment)
 		off += int64(r.Offset)
 	}
-	e := d.fds.get(fk)
+	e := d.fds.get(src.file)
+	if e == nil && len(dst) >= largeRead { // a hand-off just to open the file costs less than a copy
+		if e, err = d.openOnDevice(ctx, src); err != nil {
+			return nil, err
+		}
+	}
 	done := 0
 	if e != nil {
-		done = e.f.PreadCached(dst, off)
+		if src.direct = d.wantsDirect(e.f, off, len(dst)); !src.direct {
+			done = e.f.PreadCached(dst, off)
+		}
 		table = e.crcs
 		d.fds.release(e)
 	}
+	if d.pin(ctx, buf, dst[done:]) {
+		return d.readPinned(ctx, src, off+int64(done), buf, dst[done:])
+	}
 	for done < len(dst) {
 		n := min(len(dst)-done, readPiece)
-		if table, err = d.readDevice(ctx, fk, key, r, off+int64(done), dst[done:done+n]); err != nil {
+		if table, err = d.readDevice(ctx, src, off+int64(done), dst[done:done+n]); err != nil {
 			return nil, err
 		}
 		done += n
 	}
 	return table, nil
+}
+
+// openOnDevice is fileForRead for a caller that must not wait past the end of ctx.
+func (d *drive) openOnDevice(ctx context.Context, src readSource) (*fdEntry, error) {
+	open := func() (*fdEntry, error) { return d.fileForRead(src.file, src.key, &src.row) }
+	return onDevice(ctx, d, d.reads, open, d.fds.release)
 }
 
 // deviceRead is what a job brings back.
@@ -140,15 +179,15 @@ type deviceRead struct {
 	table []uint32
 }
 
-func (d *drive) readDevice(ctx context.Context, fk fdKey, key rowKey, r *row, pos int64, dst []byte) ([]uint32, error) {
-	rowCopy, n := *r, len(dst)
+func (d *drive) readDevice(ctx context.Context, src readSource, pos int64, dst []byte) ([]uint32, error) {
+	n := len(dst)
 	got, err := onDevice(ctx, d, d.reads, func() (deviceRead, error) {
 		// The job takes the buffer itself, so that it is released exactly once whoever sees the end.
 		buf, err := d.bounce.Get(ctx, n)
 		if err != nil {
 			return deviceRead{}, err
 		}
-		table, err := d.readInto(fk, key, &rowCopy, pos, buf.B)
+		table, err := d.readInto(&src, pos, buf.B)
 		if err != nil {
 			buf.Release()
 		}
@@ -159,18 +198,18 @@ func (d *drive) readDevice(ctx context.Context, fk fdKey, key rowKey, r *row, po
 	}
 	copy(dst, got.buf.B)
 	got.buf.Release()
-	d.met.deviceReads.Add(1)
 	return got.table, nil
 }
 
 // readInto runs on a job's goroutine: it opens the file if need be and reads.
-func (d *drive) readInto(fk fdKey, key rowKey, r *row, pos int64, b []byte) ([]uint32, error) {
-	e, err := d.fileForRead(fk, key, r)
+func (d *drive) readInto(src *readSource, pos int64, b []byte) ([]uint32, error) {
+	fk, key := src.file, src.key
+	e, err := d.fileForRead(fk, key, &src.row)
 	if err != nil {
 		return nil, err
 	}
 	defer d.fds.release(e)
-	n, err := e.f.Pread(b, pos)
+	n, err := d.pread(e, src, b, pos)
 	if err != nil {
 		return nil, d.readFailed(err)
 	}
@@ -178,6 +217,7 @@ func (d *drive) readInto(fk fdKey, key rowKey, r *row, pos int64, b []byte) ([]u
 		d.fds.forget(fk)
 		return nil, corrupt("shard %s.%d: read %d bytes at %d, expected %d: truncated", key.blob(), key.index(), n, pos, len(b))
 	}
+	d.met.deviceReads.Add(1)
 	return e.crcs, nil
 }
 

@@ -124,6 +124,8 @@ type Metrics struct {
 	SyncTime    time.Duration // total duration of Syncs
 	WriteErrors int64         // failed syncs, and writes that failed through the drive's fault
 	Rejected    int64         // operations refused because a queue was full
+
+	DirectReadBytes int64 // read with O_DIRECT by Read and ReadBuf
 }
 
 type meters struct {
@@ -131,7 +133,7 @@ type meters struct {
 	shardsWritten, writtenBytes, copiedBytes, deletes atomic.Int64
 	syncs, syncNanos, batches, batchOps               atomic.Int64
 	punched, segmentsRemoved, checkpoints             atomic.Int64
-	writeErrors, rejected                             atomic.Int64
+	writeErrors, rejected, directBytes                atomic.Int64
 	readLatency, writeLatency, commitLatency          latency
 }
 
@@ -158,7 +160,7 @@ func (s *Store) Metrics() []Metrics {
 			SegmentsRemoved: m.segmentsRemoved.Load(), Checkpoints: m.checkpoints.Load(), Fenced: d.fenceCause() != nil,
 			Stuck:       d.reads.older(d.limits.StuckAfter) + d.writes.older(d.limits.StuckAfter),
 			SyncTime:    time.Duration(m.syncNanos.Load()),
-			WriteErrors: m.writeErrors.Load(),
+			WriteErrors: m.writeErrors.Load(), DirectReadBytes: m.directBytes.Load(),
 			Rejected:    m.rejected.Load() + d.claims.rejected.Load() + d.reads.rejected.Load() + d.writes.rejected.Load() + d.lookups.rejected.Load(),
 			ReadLatency: m.readLatency.snapshot(), WriteLatency: m.writeLatency.snapshot(), CommitLatency: m.commitLatency.snapshot()})
 	}

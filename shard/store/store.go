@@ -241,12 +241,17 @@ func (d *drive) replaces(ctx context.Context, op string, spec *shard.Spec) (*row
 
 // Read implements shard.Endpoint.
 func (s *Store) Read(ctx context.Context, req shard.ReadRequest, dst []byte) ([]uint32, error) {
+	return s.ReadBuf(ctx, req, nil, dst)
+}
+
+// ReadBuf implements shard.BufReader.
+func (s *Store) ReadBuf(ctx context.Context, req shard.ReadRequest, buf *shard.Buf, dst []byte) ([]uint32, error) {
 	d, err := s.lookup(ctx, "store.read", &req.Ref)
 	if err != nil {
 		return nil, err
 	}
 	defer d.leave()
-	return d.read(ctx, &req, dst)
+	return d.read(ctx, &req, buf, dst)
 }
 
 // Stat implements shard.Endpoint. A shard that is not there is StateMissing, not an error.

@@ -45,7 +45,7 @@ func (c *serverConn) sendFrame(ctx context.Context, req shard.ReadRequest) (read
 		return err, nil
 	}
 	defer buf.Release()
-	crcs, err := c.s.ep.Read(ctx, req, buf.B)
+	crcs, err := shard.ReadBuf(ctx, c.s.ep, req, buf, buf.B)
 	if err != nil {
 		return err, nil
 	}

@@ -1,0 +1,110 @@
+package store
+
+import (
+	"context"
+	"errors"
+	"reflect"
+	"syscall"
+
+	"golang.org/x/sys/unix"
+
+	"objstore/shard"
+)
+
+// Large reads bypass the page cache unless they are likely to be repeated.
+//
+// A buffered read of uncached data costs ten times the CPU of an O_DIRECT read, which pays only if
+// the data is read again before it is evicted. The page cache itself predicts that. A direct read
+// leaves just the last page of its range there, as a marker. A read that finds its last page cached
+// is buffered: either the data is cached too, or it would have been. So the third read of a hot
+// range comes from memory, and a range whose marker is evicted between reads stays direct.
+
+// largeRead is the least number of bytes that is read with O_DIRECT, or into the caller's buffer.
+const largeRead = 256 << 10
+
+// probedFile is a File that can tell what the page cache lacks.
+type probedFile interface {
+	// uncached reports whether the page at off is known not to be cached. It does not wait for the
+	// device, but may start to read that page.
+	uncached(off int64) bool
+}
+
+// uncached needs two system calls, because each can mislead. cachestat(2) is missing before Linux
+// 6.5, and sees no pages on stacked file systems. RWF_NOWAIT starts the read of a missing page, and
+// succeeds if the device is quick enough.
+func (f *osFile) uncached(off int64) bool {
+	if f.cachestat(off) {
+		return false
+	}
+	var b [1]byte
+	_, err := unix.Preadv2(f.fd, [][]byte{b[:]}, off, unix.RWF_NOWAIT)
+	return errors.Is(err, unix.EAGAIN) || err == nil && f.cachestat(off)
+}
+
+// cachestat reports whether cachestat(2) works and finds the page at off.
+func (f *osFile) cachestat(off int64) bool {
+	var st unix.Cachestat_t
+	err := unix.Cachestat(uint(f.fd), &unix.CachestatRange{Off: uint64(off), Len: 1}, &st, 0)
+	return err == nil && st.Cache > 0
+}
+
+// wantsDirect reports whether n bytes at off are to be read with O_DIRECT.
+func (d *drive) wantsDirect(f File, off int64, n int) bool {
+	if n < largeRead || !d.direct || d.bufferedReads {
+		return false
+	}
+	p, ok := f.(probedFile)
+	return ok && p.uncached(off+int64(n)-1)
+}
+
+// pread reads from e, with O_DIRECT if src asks for it and it works. It may wait for the device.
+func (d *drive) pread(e *fdEntry, src *readSource, b []byte, pos int64) (int, error) {
+	if !src.direct {
+		return e.f.Pread(b, pos)
+	}
+	f := d.fds.direct(e)
+	if f == nil {
+		opened, err := d.fs.Open(src.path(d), syscall.O_RDONLY|unix.O_DIRECT)
+		if err != nil { // out of descriptors, or deleted since e was opened
+			return e.f.Pread(b, pos)
+		}
+		f = d.fds.addDirect(e, opened)
+	}
+	n, err := f.Pread(b, pos)
+	if errors.Is(err, syscall.EINVAL) || errors.Is(err, syscall.EFAULT) { // unsuitable alignment or memory
+		return e.f.Pread(b, pos)
+	}
+	if err == nil {
+		d.met.directBytes.Add(int64(n))
+		e.f.Fadvise(pos+int64(len(b))-1, 1, unix.FADV_WILLNEED) // before Linux 5.9 the probe leaves no marker
+	}
+	return n, err
+}
+
+// pin reports whether the device may read straight into dst. If so, readPinned must follow.
+func (d *drive) pin(ctx context.Context, buf *shard.Buf, dst []byte) bool {
+	return buf != nil && len(dst) >= largeRead && reflect.ValueOf(dst).Pointer()%shard.Align == 0 &&
+		buf.Pin(ctx, d.cfg.ID)
+}
+
+// readPinned fills dst with one system call, which the kernel splits into concurrent requests.
+// buf stays pinned until that call returns, even if the caller leaves earlier.
+func (d *drive) readPinned(ctx context.Context, src readSource, pos int64, buf *shard.Buf, dst []byte) ([]uint32, error) {
+	slot, err := d.reads.acquire(ctx)
+	if err != nil {
+		buf.Unpin(d.cfg.ID)
+		return nil, err
+	}
+	done := make(chan struct{})
+	table, err := inSlot(ctx, d, d.reads, slot, func() ([]uint32, error) {
+		defer close(done)
+		defer buf.Unpin(d.cfg.ID)
+		return d.readInto(&src, pos, dst)
+	}, nil)
+	select {
+	case <-done:
+		return table, err
+	default:
+		return nil, &shard.PendingRead{Err: err, Done: done}
+	}
+}
