@@ -1,7 +1,7 @@
 // Package crc32c computes CRC-32C (Castagnoli), with the same results as hash/crc32.
 //
-// hash/crc32 reads three interleaved ranges of its input, which defeats the hardware prefetcher. Shard data usually arrives
-// by DMA and is not in the cache, so on amd64 this package reads it in one sequential pass. BenchmarkUpdate compares both.
+// hash/crc32 reads three short interleaved ranges of its input, which defeats the hardware prefetcher. Shard data usually arrives
+// by DMA and is not in the cache, so on amd64 this package reads it in long sequential runs. BenchmarkUpdate compares both.
 package crc32c
 
 import "hash/crc32"
