@@ -1,6 +1,7 @@
 package loadgen
 
 import (
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"net/url"
@@ -42,6 +43,8 @@ type Config struct {
 	Once        bool // get: read each object once, in order, and end early after the last one
 	Keep        bool // leave the objects in place
 
+	// RootCAs verifies https endpoints; nil is the system's pool.
+	RootCAs *x509.CertPool
 	// Progress is called about once a second from one goroutine; nil is none.
 	Progress func(Progress)
 	// Measuring is called just before the first measured request and just after the last; nil is none.

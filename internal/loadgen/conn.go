@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"context"
 	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"io"
@@ -23,9 +24,10 @@ const (
 
 // target is where a connection goes.
 type target struct {
-	addr string // host:port
-	host string // Host header
-	tls  bool
+	addr  string // host:port
+	host  string // Host header
+	tls   bool
+	roots *x509.CertPool
 }
 
 func parseTarget(endpoint string) (target, error) {
@@ -70,7 +72,7 @@ func (c *conn) open(ctx context.Context) error {
 	var err error
 	if c.to.tls {
 		host, _, _ := net.SplitHostPort(c.to.addr)
-		td := tls.Dialer{NetDialer: &d, Config: &tls.Config{ServerName: host, NextProtos: []string{"http/1.1"}, MinVersion: tls.VersionTLS12}}
+		td := tls.Dialer{NetDialer: &d, Config: &tls.Config{ServerName: host, RootCAs: c.to.roots, NextProtos: []string{"http/1.1"}, MinVersion: tls.VersionTLS12}}
 		nc, err = td.DialContext(ctx, "tcp", c.to.addr)
 	} else {
 		nc, err = d.DialContext(ctx, "tcp", c.to.addr)

@@ -28,6 +28,7 @@ func Run(ctx context.Context, cfg Config) (Result, error) {
 		if err != nil {
 			return Result{}, err
 		}
+		to.roots = cfg.RootCAs
 		g.targets = append(g.targets, to)
 	}
 	if !cfg.NoPrepare || cfg.Op != "get" || cfg.Verify { // reading existing objects needs no payload

@@ -19,15 +19,18 @@ const (
 )
 
 const (
-	smallSize   = 4 << 10   // bytes; of head, delete
-	readSet     = 512 << 20 // bytes of the objects that gets read
-	deleteKeys  = 20_000    // enough for 4 s
-	bucket      = "bench"
-	opColdGet   = "get-cold"
-	presetLarge = "large"
+	smallSize      = 4 << 10   // bytes; of head, delete
+	readSet        = 512 << 20 // bytes of the objects that gets read
+	deleteRate     = 5000      // keys prepared for each second of a run
+	bucket         = "bench"
+	opColdGet      = "get-cold"
+	presetLarge    = "large"
+	presetParallel = "parallel"
+	wideNodes      = 12
 )
 
-// layout is the shape of a cluster and how clients reach it. Four drives in total use 2+2 erasure coding, and one drive uses none.
+// layout is the shape of a cluster and how clients reach it. Four drives in total use 2+2 erasure coding, twelve use 8+4,
+// and one uses none.
 type layout struct {
 	Nodes  int `json:"nodes"`
 	Drives int `json:"drives_per_node"`
@@ -38,10 +41,12 @@ type layout struct {
 // layouts returns the values of -layouts.
 func layouts() map[string]layout {
 	return map[string]layout{
-		"4x1":             {benchNodes, 1, benchNodes},
-		"4x1-one-gateway": {benchNodes, 1, 1},
-		"1x4":             {1, 4, 1},
-		"1x1":             {1, 1, 1},
+		"4x1":              {benchNodes, 1, benchNodes},
+		"4x1-one-gateway":  {benchNodes, 1, 1},
+		"12x1":             {wideNodes, 1, wideNodes},
+		"12x1-one-gateway": {wideNodes, 1, 1},
+		"1x4":              {1, 4, 1},
+		"1x1":              {1, 1, 1},
 	}
 }
 
@@ -65,6 +70,33 @@ type workload struct {
 	Size        int64  `json:"size"`
 	Concurrency int    `json:"concurrency"`
 	layout
+	security
+}
+
+// security is how requests and shards are protected.
+type security struct {
+	Unsigned bool   `json:"unsigned,omitempty"` // PUTs do not sign their payload
+	HTTPS    bool   `json:"https,omitempty"`    // the peer then also uses TLS between its nodes
+	onlyTLS  string // if set, the one value of OBJ_SHARD_TLS to measure, instead of -tls
+}
+
+func (s security) apply(group []workload) []workload {
+	for i := range group {
+		group[i].security = s
+	}
+	return group
+}
+
+// requests names the kind of requests, such as "http-signed".
+func (s security) requests() string {
+	scheme, payload := "http", "signed"
+	if s.HTTPS {
+		scheme = "https"
+	}
+	if s.Unsigned {
+		payload = "unsigned"
+	}
+	return scheme + "-" + payload
 }
 
 func (w workload) isGet() bool   { return w.Op == "get" || w.Op == opColdGet }
@@ -92,6 +124,16 @@ func (w workload) title() string {
 		s += ", one node with 4 drives"
 	case "1x1":
 		s += ", one node with 1 drive"
+	case "12x1":
+		s += ", 8+4"
+	case "12x1-one-gateway":
+		s += ", 8+4, one gateway"
+	}
+	if w.Unsigned && w.Op == "put" {
+		s += ", unsigned"
+	}
+	if w.HTTPS {
+		s += ", HTTPS"
 	}
 	return s
 }
@@ -102,16 +144,27 @@ type cell struct {
 	runs []sample
 }
 
-// session is the cells that run on one cluster. Each round starts the cluster anew and removes it afterwards, so that
-// the background work of one store never runs while another is measured.
+// session is the cells that run on one cluster. Without -reuse, each round starts the cluster anew and removes it
+// afterwards, so that the background work of one store never runs while another is measured.
 type session struct {
 	store string
-	tls   string // OBJ_SHARD_TLS; "off" for the peer
+	tls   string // OBJ_SHARD_TLS; for the peer, "on" only with HTTPS
 	cells []*cell
 }
 
 // groups returns the workloads, grouped by the cluster and the objects that they share.
 func (o *options) groups() [][]workload {
+	if o.preset == presetParallel {
+		group := func(name string, s security) []workload {
+			return s.apply(combine(layouts()[name], 64<<20, []string{"get", "put"}, []int{32}))
+		}
+		return [][]workload{
+			group("4x1", security{onlyTLS: "off"}),
+			group("4x1", security{onlyTLS: "on", Unsigned: true}),
+			group("4x1", security{onlyTLS: "on", Unsigned: true, HTTPS: true}),
+			group("12x1", security{onlyTLS: "off", Unsigned: true}),
+		}
+	}
 	if o.preset == presetLarge {
 		four := layouts()["4x1"]
 		return [][]workload{
@@ -129,7 +182,7 @@ func (o *options) groups() [][]workload {
 	add := func(l layout, size int64, conc []int, ops ...string) {
 		ops = slices.DeleteFunc(ops, func(op string) bool { return !slices.Contains(o.ops, op) })
 		if len(ops) > 0 {
-			groups = append(groups, combine(l, size, ops, conc))
+			groups = append(groups, o.security.apply(combine(l, size, ops, conc)))
 		}
 	}
 	for _, l := range o.layouts {
@@ -158,7 +211,11 @@ func combine(l layout, size int64, ops []string, conc []int) []workload {
 // plan returns, for each group of workloads, the sessions that are compared with each other.
 func (o *options) plan() [][]*session {
 	var plan [][]*session
-	for _, group := range o.groups() {
+	groups := o.groups()
+	if o.reuse {
+		groups = mergeGroups(groups)
+	}
+	for _, group := range groups {
 		var sessions []*session
 		add := func(store, tls string) {
 			s := &session{store: store, tls: tls}
@@ -168,6 +225,9 @@ func (o *options) plan() [][]*session {
 			sessions = append(sessions, s)
 		}
 		modes := o.tls
+		if only := group[0].onlyTLS; only != "" {
+			modes = []string{only}
+		}
 		if group[0].Nodes == 1 {
 			modes = []string{"off"} // a single node sends no shards
 		}
@@ -177,7 +237,9 @@ func (o *options) plan() [][]*session {
 				add(storeBaseline, tls)
 			}
 		}
-		if o.peer != "" {
+		if o.peer != "" && group[0].HTTPS {
+			add(storePeer, "on")
+		} else if o.peer != "" {
 			add(storePeer, "off")
 		}
 		plan = append(plan, sessions)
@@ -187,23 +249,27 @@ func (o *options) plan() [][]*session {
 
 // load returns the configuration of one run. It keeps its objects, because removing them would leave garbage to collect
 // during the next run.
-func (w workload) load(o *options, c *cluster) loadgen.Config {
+func (w workload) load(o *options, c *cluster, run int) loadgen.Config {
 	l := loadgen.Config{AccessKey: c.AccessKey, SecretKey: c.SecretKey, Region: c.Region, Bucket: bucket, Op: w.Op, Size: w.Size,
-		Concurrency: w.Concurrency, Duration: o.duration, Prefix: fmt.Sprintf("%s-%d/", w.Op, w.Concurrency), Keep: true}
+		Concurrency: w.Concurrency, Duration: o.duration, Prefix: fmt.Sprintf("%s-%d-%d-%d-%d/", w.Op, w.Size, w.Concurrency, w.Gateways, run),
+		Keep: true, Unsigned: w.Unsigned, RootCAs: c.roots}
 	for _, n := range c.Nodes[:w.Gateways] {
 		l.Endpoints = append(l.Endpoints, n.S3)
 	}
 	switch w.Op {
 	case "get", opColdGet, "head":
-		l.Prefix, l.NoPrepare = "read/", true
+		l.Prefix, l.NoPrepare = fmt.Sprintf("read-%d/", w.Size), true
 		l.Objects = int(max(16, min(1000, readSet/max(1, w.Size))))
+		if o.readSet > 0 {
+			l.Objects = int(max(1, min(1000, o.readSet/max(1, w.Size))))
+		}
 		if w.Op == opColdGet {
 			l.Op, l.Once = "get", true
 		}
 	case "list":
 		l.Prefix, l.Objects, l.NoPrepare = "list/", o.listKeys, true
 	case "delete":
-		l.Objects = deleteKeys
+		l.Objects = max(1, int(deleteRate*o.duration.Seconds()))
 	}
 	return l
 }

@@ -23,13 +23,15 @@ const (
 	tlsColor       = "#d9730d"
 )
 
+// svgHead is a format for the width, the height and the text color.
+const svgHead = `<svg xmlns="http://www.w3.org/2000/svg" width="%d" height="%d" viewBox="0 0 %[1]d %[2]d" role="img" font-family="sans-serif" font-size="12" fill="%s">` + "\n"
+
 // chart draws the ratios as SVG: throughput on the left, CPU time on the right, each with a line at 1.0.
 func (c comparison) chart() string {
 	var b strings.Builder
 	ws := c.workloads()
 	width, height := labelWidth+2*panelWidth, headHeight+len(ws)*rowHeight+24
-	fmt.Fprintf(&b, `<svg xmlns="http://www.w3.org/2000/svg" width="%d" height="%d" viewBox="0 0 %[1]d %[2]d" role="img" font-family="sans-serif" font-size="12" fill="%s">`+"\n",
-		width, height, textColor)
+	fmt.Fprintf(&b, svgHead, width, height, textColor)
 	fmt.Fprintf(&b, "<title>Throughput and server CPU time of objstore relative to %s</title>\n", c.against)
 	writeText(&b, labelWidth-10, 20, `text-anchor="end" font-weight="bold"`, "objstore ÷ "+c.against)
 	writeBar(&b, labelWidth, 9, barHeight, plaintextColor)
@@ -60,21 +62,12 @@ func (c comparison) writePanel(b *strings.Builder, left int, title string, value
 			if !ok {
 				continue
 			}
-			label := "invalid"
-			if r.Valid {
-				label = fmt.Sprintf("%.2f", value(r))
-			}
 			y, length := headHeight+i*rowHeight+j*(barHeight+2), pixels(value(r))
 			writeBar(b, left, y, length, series.color)
-			x := left + length
-			if x < one && x > one-34 { // keep the value clear of the line
-				x = one
-			}
-			writeText(b, x+5, y+barHeight-2, "", label)
+			writeValue(b, left+length, y, one, value(r), r.Valid)
 		}
 	}
-	fmt.Fprintf(b, `<line x1="%d" y1="%d" x2="%[1]d" y2="%[3]d" stroke="%s" stroke-width="1.5"/>`+"\n", one, headHeight-8, bottom, textColor)
-	writeText(b, one, bottom+15, `text-anchor="middle"`, "1.0 = "+c.against)
+	writeLineAtOne(b, one, headHeight-8, bottom, c.against)
 }
 
 func writeBar(b *strings.Builder, x, y, length int, color string) {
@@ -83,4 +76,21 @@ func writeBar(b *strings.Builder, x, y, length int, color string) {
 
 func writeText(b *strings.Builder, x, y int, attributes, text string) {
 	fmt.Fprintf(b, `<text x="%d" y="%d" %s>%s</text>`+"\n", x, y, attributes, html.EscapeString(text))
+}
+
+// writeValue labels the bar that ends at x. one is the position of the line at 1.0.
+func writeValue(b *strings.Builder, x, y, one int, value float64, valid bool) {
+	label := "invalid"
+	if valid {
+		label = fmt.Sprintf("%.2f", value)
+	}
+	if x < one && x > one-34 { // keep the value clear of the line
+		x = one
+	}
+	writeText(b, x+5, y+barHeight-2, "", label)
+}
+
+func writeLineAtOne(b *strings.Builder, one, top, bottom int, against string) {
+	fmt.Fprintf(b, `<line x1="%d" y1="%d" x2="%[1]d" y2="%[3]d" stroke="%s" stroke-width="1.5"/>`+"\n", one, top, bottom, textColor)
+	writeText(b, one, bottom+15, `text-anchor="middle"`, "1.0 = "+against)
 }

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"os"
@@ -21,7 +22,11 @@ const (
 // cluster is a running store.
 type cluster struct {
 	*devcluster.State
-	stop func() error
+	stop  func() error
+	roots *x509.CertPool // nil without HTTPS
+
+	prepared preparation // of the last load
+	stored   []string    // prefixes whose objects exist
 }
 
 // startObjstore runs objstore dev and waits until it is ready. The nodes get this process's

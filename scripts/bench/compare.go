@@ -16,7 +16,7 @@ type ratio struct {
 	Valid      bool    `json:"valid"`      // false if a request failed or the other store's median is 0
 }
 
-// ratios pairs each of our rows with the other store's row. The peer always uses plaintext, so both TLS settings are
+// ratios pairs each of our rows with the other store's row. The peer has one row per workload, so both TLS settings are
 // compared with the same row. The baseline is compared at the same setting.
 func ratios(ours, others []row, against string) []ratio {
 	var out []ratio

@@ -141,7 +141,7 @@ func TestPassesOfARunAddUp(t *testing.T) {
 }
 
 func TestContradictoryFlagsAreRefused(t *testing.T) {
-	for _, args := range []string{"-preset large -sizes 1MiB", "-preset small", "-layouts 2x2", "-ops put get"} {
+	for _, args := range []string{"-preset large -sizes 1MiB", "-preset small", "-layouts 2x2", "-ops put get", "-preset parallel -tls on", "-preset large -https"} {
 		if _, err := parseFlags(strings.Fields(args)); err == nil {
 			t.Errorf("%s: accepted", args)
 		}

@@ -6,6 +6,7 @@
 // main.go has the flags and the order of runs, cells.go the workloads, and measure.go one run. cluster.go and minio.go
 // start the servers, proc.go reads their resource use, and profile.go saves CPU profiles. drive.go measures the raw
 // drive and evicts files from the page cache. report.go, compare.go and chart.go write the results.
+// https.go starts objstore with a certificate, reuse.go is the order of runs for -reuse, and summary.go is -chart.
 // scale.go and scalebucket.go are -preset scale, which compares the cost of a request in a small and a large bucket.
 package main
 
@@ -29,23 +30,28 @@ import (
 
 // options are the flags.
 type options struct {
-	binary   string
-	dir      string
-	out      string
-	basePort int
-	sizes    []int64
-	conc     []int
-	ops      []string
-	tls      []string
-	runs     int
-	duration time.Duration
-	listKeys int
-	layouts  []layout
-	preset   string
-	peer     string
-	baseline string
-	profile  string
-	scale    scaleOptions
+	binary       string
+	dir          string
+	out          string
+	basePort     int
+	sizes        []int64
+	conc         []int
+	ops          []string
+	tls          []string
+	runs         int
+	duration     time.Duration
+	listKeys     int
+	layouts      []layout
+	preset       string
+	peer         string
+	baseline     string
+	profile      string
+	scale        scaleOptions
+	security     security
+	gatewayCache bool
+	reuse        bool
+	readSet      int64
+	chart        []string
 }
 
 func main() {
@@ -76,14 +82,21 @@ func parseFlags(args []string) (*options, error) {
 	parse.IntVar(fs, &o.runs, "runs", 3, "runs of each cell, interleaved; the median is reported")
 	parse.DurationVar(fs, &o.duration, "duration", 4*time.Second, "length of a run")
 	parse.IntVar(fs, &o.listKeys, "list-keys", 100_000, "keys of the bucket that is listed")
-	parse.Var(fs, &o.layouts, "layouts", "4x1", parse.List(parseLayout), "clusters, as nodes x drives per node: 4x1, 4x1-one-gateway, 1x4 or 1x1")
-	parse.Var(fs, &o.preset, "preset", "", parse.Choice(presetLarge, presetScale),
-		"large: the large-object workloads, instead of -sizes, -concurrency, -ops and -layouts. scale: CPU per request in a small and a large bucket")
+	parse.Var(fs, &o.layouts, "layouts", "4x1", parse.List(parseLayout), "clusters, as nodes x drives per node: 4x1, 4x1-one-gateway, 12x1, 12x1-one-gateway, 1x4 or 1x1")
+	parse.Var(fs, &o.preset, "preset", "", parse.Choice(presetLarge, presetParallel, presetScale),
+		"large: the large-object workloads, instead of -sizes, -concurrency, -ops and -layouts. "+
+			"parallel: 64 MiB over 32 connections, with and without TLS, at 2+2 and 8+4. scale: CPU per request in a small and a large bucket")
 	parse.Var(fs, &o.peer, "peer", "", parse.Path, "a MinIO server binary to compare with")
 	parse.Var(fs, &o.baseline, "baseline", "", parse.Path, "another objstore binary to compare with")
 	parse.Var(fs, &o.profile, "profile", "", parse.Path, "folder for a CPU profile of each node in each run of -binary")
+	parse.Var(fs, &o.readSet, "read-set", "0", parse.Size, "bytes of the objects that GETs read, in at most 1,000 objects; 0 is 512 MiB, in at least 16")
+	parse.Var(fs, &o.chart, "chart", "", parse.List(parse.Path), "measure nothing, and draw the ratios in these JSON results as summary.svg")
 	goFlags := flag.NewFlagSet("bench", flag.ContinueOnError) // accepts -name as well as --name
 	fs.VisitAll(func(f *pflag.Flag) { goFlags.Var(f.Value, f.Name, f.Usage) })
+	goFlags.BoolVar(&o.security.Unsigned, "unsigned", false, "do not sign the payloads of PUTs")
+	goFlags.BoolVar(&o.security.HTTPS, "https", false, "serve HTTPS; MinIO then also uses TLS between its nodes")
+	goFlags.BoolVar(&o.reuse, "reuse", false, "keep the compared clusters running side by side, instead of starting one for each run")
+	goFlags.BoolVar(&o.gatewayCache, "gateway-cache", false, "leave objstore's gateway cache on")
 	scaleOnly := o.scale.define(goFlags)
 	if err := goFlags.Parse(args); err != nil {
 		return nil, err
@@ -123,7 +136,8 @@ func (o *options) applyPreset(given, scaleOnly []string) error {
 		if slices.Contains(scaleOnly, name) {
 			return fmt.Errorf("-%s needs -preset scale", name)
 		}
-		if o.preset != "" && slices.Contains([]string{"sizes", "concurrency", "ops", "layouts"}, name) {
+		if o.preset != "" && slices.Contains([]string{"sizes", "concurrency", "ops", "layouts", "unsigned", "https"}, name) ||
+			o.preset == presetParallel && name == "tls" {
 			return fmt.Errorf("-preset selects the workloads; remove it or -%s", name)
 		}
 	}
@@ -134,6 +148,9 @@ func (o *options) applyPreset(given, scaleOnly []string) error {
 }
 
 func run(ctx context.Context, o *options) error {
+	if len(o.chart) > 0 {
+		return writeSummary(o.chart, o.out)
+	}
 	if o.preset == presetScale {
 		return runScale(ctx, o)
 	}
@@ -144,6 +161,19 @@ func run(ctx context.Context, o *options) error {
 	if err := os.MkdirAll(o.dir, 0o755); err != nil {
 		return err
 	}
+	measure := runFresh
+	if o.reuse {
+		measure = runReusing
+	}
+	if err := measure(ctx, o, rep); err != nil {
+		return err
+	}
+	fmt.Printf("%s\nwritten: %s\n", rep.comparisons(), filepath.Join(o.out, "bench.*"))
+	return nil
+}
+
+// runFresh runs one cluster at a time, and starts each anew in every round.
+func runFresh(ctx context.Context, o *options, rep *report) error {
 	plan := o.plan()
 	var drive []driveSpeed
 	for round := range o.runs {
@@ -166,6 +196,5 @@ func run(ctx context.Context, o *options) error {
 			return err
 		}
 	}
-	fmt.Printf("%s\nwritten: %s\n", rep.comparisons(), filepath.Join(o.out, "bench.*"))
 	return nil
 }

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"objstore/internal/benchprobe"
@@ -56,22 +57,11 @@ func (s *sample) add(res loadgen.Result, before, after usage) {
 
 // run starts the session's cluster, measures each cell once, and removes the cluster.
 func (s *session) run(ctx context.Context, o *options) (err error) {
-	if free := freeBytes(o.dir); free < minFreeBytes {
-		return fmt.Errorf("%s has %d MiB free, and needs %s; use -dir", o.dir, free>>20, config.FormatSize(minFreeBytes))
-	}
-	dir, err := os.MkdirTemp(o.dir, s.store+"-")
+	c, err := s.open(ctx, o, o.basePort)
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, os.RemoveAll(dir), benchprobe.Sync(o.dir)) }()
-	c, err := s.start(ctx, o, dir)
-	if err != nil {
-		return fmt.Errorf("start %s: %w", s.store, err)
-	}
 	defer func() { err = errors.Join(err, c.stop()) }()
-	if err := prepare(ctx, s.cells[0].load(o, c)); err != nil {
-		return fmt.Errorf("%s: prepare %s: %w", s.store, s.cells[0].title(), err)
-	}
 	for _, cell := range s.cells {
 		if err := s.measure(ctx, o, c, cell); err != nil {
 			return fmt.Errorf("%s: %s: %w", s.store, cell.title(), err)
@@ -80,29 +70,67 @@ func (s *session) run(ctx context.Context, o *options) (err error) {
 	return nil
 }
 
-func (s *session) start(ctx context.Context, o *options, dir string) (*cluster, error) {
-	l := s.cells[0].layout
-	// Measure a server's segments, not dev's small ones.
-	segment := cmp.Or(os.Getenv("OBJ_DRIVE_SEGMENT_BYTES"), "auto")
-	env := []string{"OBJ_DRIVE_SEGMENT_BYTES=" + segment, "OBJ_SHARD_TLS=" + s.tls}
-	switch s.store {
-	case storePeer:
-		return startMinIO(ctx, o.peer, dir, o.basePort, l)
-	case storeBaseline:
-		return startObjstore(ctx, o.baseline, dir, o.basePort, l, env...)
+// open starts the session's cluster in a new folder. Stopping the cluster removes the folder.
+func (s *session) open(ctx context.Context, o *options, basePort int) (*cluster, error) {
+	if err := checkFree(o.dir); err != nil {
+		return nil, err
 	}
-	return startObjstore(ctx, o.binary, dir, o.basePort, l, env...)
+	dir, err := os.MkdirTemp(o.dir, s.store+"-")
+	if err != nil {
+		return nil, err
+	}
+	c, err := s.start(ctx, o, dir, basePort)
+	if err != nil {
+		return nil, errors.Join(fmt.Errorf("start %s: %w", s.store, err), os.RemoveAll(dir))
+	}
+	stop := c.stop
+	c.stop = func() error { return errors.Join(stop(), os.RemoveAll(dir), benchprobe.Sync(o.dir)) }
+	return c, nil
 }
 
-// prepare creates the objects that l reads, and runs l briefly so that the nodes allocate their buffers and connect.
-func prepare(ctx context.Context, l loadgen.Config) error {
-	if l.Op == "delete" {
-		return nil // the run creates its own objects
+func checkFree(dir string) error {
+	if free := freeBytes(dir); free < minFreeBytes {
+		return fmt.Errorf("%s has %d MiB free, and needs %s; use -dir", dir, free>>20, config.FormatSize(minFreeBytes))
+	}
+	return nil
+}
+
+func (s *session) start(ctx context.Context, o *options, dir string, basePort int) (*cluster, error) {
+	w, binary := s.cells[0].workload, o.binary
+	switch s.store {
+	case storePeer:
+		return startMinIO(ctx, o.peer, dir, basePort, w.layout, w.HTTPS)
+	case storeBaseline:
+		binary = o.baseline
+	}
+	env, err := benchprobe.NoGatewayCache(ctx, binary)
+	if err != nil {
+		return nil, err
+	}
+	if o.gatewayCache {
+		env = nil
+	}
+	// Measure a server's segments, not dev's small ones.
+	segment := cmp.Or(os.Getenv("OBJ_DRIVE_SEGMENT_BYTES"), "auto")
+	env = append(env, "OBJ_DRIVE_SEGMENT_BYTES="+segment, "OBJ_SHARD_TLS="+s.tls)
+	if w.HTTPS {
+		return startHTTPS(ctx, binary, dir, basePort, w.layout, env)
+	}
+	return startObjstore(ctx, binary, dir, basePort, w.layout, env...)
+}
+
+// prepare creates the objects that l reads, and runs l briefly so that the nodes allocate their
+// buffers and connect. It does nothing if the cluster's previous load needed the same.
+func (c *cluster) prepare(ctx context.Context, l loadgen.Config) error {
+	need := preparation{l.Op, l.Size, l.Once, len(l.Endpoints)}
+	if l.Op == "delete" || c.prepared == need { // a run of deletes creates its own objects
+		return nil
 	}
 	if l.Op == "put" {
-		l.Prefix = "warm-up/"
+		l.Prefix = fmt.Sprintf("warm-up-%d/", len(c.stored))
 	}
-	l.NoPrepare, l.Duration, l.Concurrency = false, warmUp, 8
+	l.NoPrepare, l.Duration, l.Concurrency = slices.Contains(c.stored, l.Prefix), warmUp, 8
+	c.prepared, c.stored = need, append(c.stored, l.Prefix)
 	if err := runChecked(ctx, l); err != nil || l.Op != "get" || l.Once {
 		return err
 	}
@@ -110,11 +138,24 @@ func prepare(ctx context.Context, l loadgen.Config) error {
 	l.NoPrepare, l.Once, l.Duration = true, true, time.Hour
 	for _, endpoint := range l.Endpoints {
 		l.Endpoints = []string{endpoint}
-		if err := runChecked(ctx, l); err != nil {
+		if err := benchprobe.Warm(func() (requested, fromDrive int64, err error) {
+			before, beforeErr := readUsage(c.State)
+			err = runChecked(ctx, l)
+			after, afterErr := readUsage(c.State)
+			return int64(l.Objects) * l.Size, after.read - before.read, errors.Join(beforeErr, err, afterErr)
+		}); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// preparation is what distinguishes the loads that need their own warm-up.
+type preparation struct {
+	op       string
+	size     int64
+	cold     bool
+	gateways int
 }
 
 func runChecked(ctx context.Context, l loadgen.Config) error {
@@ -132,7 +173,10 @@ func (s *session) measure(ctx context.Context, o *options, c *cluster, cell *cel
 	var hookErr error
 	waitProfiles := func() error { return nil }
 	defer func() { err = errors.Join(err, waitProfiles()) }()
-	l := cell.load(o, c)
+	l := cell.load(o, c, len(cell.runs))
+	if err := c.prepare(ctx, l); err != nil {
+		return fmt.Errorf("prepare: %w", err)
+	}
 	l.Measuring = func(begins bool) {
 		var err error
 		if !begins {
@@ -146,6 +190,9 @@ func (s *session) measure(ctx context.Context, o *options, c *cluster, cell *cel
 		}
 		if o.profile != "" && s.store == storeOurs && got.Seconds == 0 {
 			name := fmt.Sprintf("%s-%s-c%d-%s-tls-%s-run%d", cell.Op, config.FormatSize(cell.Size), cell.Concurrency, cell.name(), s.tls, len(cell.runs)+1)
+			if cell.HTTPS {
+				name += "-https"
+			}
 			waitProfiles = c.startProfiles(ctx, filepath.Join(o.profile, name), o.duration)
 		}
 		before, err = readUsage(c.State)

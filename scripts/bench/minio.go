@@ -18,11 +18,19 @@ import (
 )
 
 // startMinIO runs one MinIO process per node on loopback, and waits until all drives are online.
-func startMinIO(ctx context.Context, binary, dir string, basePort int, l layout) (*cluster, error) {
+func startMinIO(ctx context.Context, binary, dir string, basePort int, l layout, https bool) (_ *cluster, err error) {
+	scheme := "http://"
+	var cert certificate
+	if https {
+		scheme = "https://"
+		if cert, err = newCertificate(filepath.Join(dir, "certs")); err != nil {
+			return nil, err
+		}
+	}
 	state := &devcluster.State{AccessKey: "bench", SecretKey: rand.Text(), Region: "us-east-1"}
 	var drives []string
 	for i := range l.Nodes {
-		n := devcluster.NodeState{Name: fmt.Sprintf("n%d", i+1), S3: fmt.Sprintf("http://127.0.0.1:%d", basePort+10*i)}
+		n := devcluster.NodeState{Name: fmt.Sprintf("n%d", i+1), S3: fmt.Sprintf("%s127.0.0.1:%d", scheme, basePort+10*i)}
 		for j := range l.Drives {
 			path := filepath.Join(dir, n.Name, fmt.Sprintf("d%d", j+1))
 			if err := os.MkdirAll(path, 0o700); err != nil {
@@ -45,7 +53,7 @@ func startMinIO(ctx context.Context, binary, dir string, basePort int, l layout)
 	// The data is discarded, so cancelling ctx simply kills the processes.
 	ctx, cancel := context.WithCancelCause(ctx)
 	var exits []chan struct{}
-	c := &cluster{State: state, stop: func() error {
+	c := &cluster{State: state, roots: cert.roots, stop: func() error {
 		cancel(nil)
 		for _, exited := range exits {
 			<-exited
@@ -53,10 +61,13 @@ func startMinIO(ctx context.Context, binary, dir string, basePort int, l layout)
 		return nil
 	}}
 	for i, n := range state.Nodes {
-		addr := strings.TrimPrefix(n.S3, "http://")
+		addr := strings.TrimPrefix(n.S3, scheme)
 		args := []string{"server", "--quiet", "--address", addr, "--certs-dir", filepath.Join(dir, "certs")}
 		cmd := exec.CommandContext(ctx, binary, append(args, drives...)...)
 		cmd.Env = minioEnv(state, dir, addr)
+		if l.Nodes == wideNodes {
+			cmd.Env = append(cmd.Env, "MINIO_STORAGE_CLASS_STANDARD=EC:4")
+		}
 		cmd.Stdout, cmd.Stderr = log, log
 		cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL, Setpgid: true}
 		if err := cmd.Start(); err != nil {
@@ -71,7 +82,7 @@ func startMinIO(ctx context.Context, binary, dir string, basePort int, l layout)
 			cancel(errors.Join(fmt.Errorf("node %s exited", n.Name), err))
 		}()
 	}
-	if err := awaitMinIO(ctx, state); err != nil {
+	if err := awaitMinIO(ctx, c); err != nil {
 		text, _ := os.ReadFile(log.Name())
 		return nil, errors.Join(fmt.Errorf("%w; its log ends with:\n%s", err, text[max(0, len(text)-2000):]), c.stop())
 	}
@@ -97,7 +108,7 @@ func minioEnv(s *devcluster.State, home, addr string) []string {
 
 // awaitMinIO waits until every node writes to every drive. MinIO reports that it is healthy before all of its nodes are
 // connected, and a run that started then would include refusals and the healing of missing shards.
-func awaitMinIO(ctx context.Context, s *devcluster.State) error {
+func awaitMinIO(ctx context.Context, s *cluster) error {
 	ctx, cancel := context.WithTimeout(ctx, upTimeout)
 	defer cancel()
 	for _, n := range s.Nodes {
@@ -117,11 +128,11 @@ func awaitMinIO(ctx context.Context, s *devcluster.State) error {
 }
 
 // probeMinIO writes through one node, and checks that each drive has a folder for the new keys.
-func probeMinIO(ctx context.Context, s *devcluster.State, endpoint string) error {
-	if _, err := httpGet(ctx, endpoint+"/minio/health/cluster", http.Header{}); err != nil {
+func probeMinIO(ctx context.Context, s *cluster, endpoint string) error {
+	if _, err := s.httpGet(ctx, endpoint+"/minio/health/cluster", http.Header{}); err != nil {
 		return err
 	}
-	l := loadgen.Config{Endpoints: []string{endpoint}, AccessKey: s.AccessKey, SecretKey: s.SecretKey, Region: s.Region,
+	l := loadgen.Config{Endpoints: []string{endpoint}, AccessKey: s.AccessKey, SecretKey: s.SecretKey, Region: s.Region, RootCAs: s.roots,
 		Bucket: "probe", Prefix: rand.Text() + "/", Op: "put", Size: 1, Concurrency: 1, Duration: 10 * time.Millisecond, Keep: true}
 	if err := runChecked(ctx, l); err != nil {
 		return err

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"crypto/tls"
 	"fmt"
 	"io"
 	"math"
@@ -25,10 +26,11 @@ func (c *cluster) startProfiles(ctx context.Context, prefix string, d time.Durat
 		g.Go(func() error {
 			ctx, cancel := context.WithTimeout(ctx, d+time.Minute)
 			defer cancel()
+			_, host, _ := strings.Cut(n.Admin, "://")
 			date, auth := sigv4.New(c.AccessKey, c.SecretKey, c.Region, "s3").Sign(time.Now(),
-				sigv4.Request{Method: http.MethodGet, Host: strings.TrimPrefix(n.Admin, "http://"), Path: path, Query: query, Hash: sigv4.UnsignedPayload})
+				sigv4.Request{Method: http.MethodGet, Host: host, Path: path, Query: query, Hash: sigv4.UnsignedPayload})
 			header := http.Header{"X-Amz-Date": {date}, "X-Amz-Content-Sha256": {sigv4.UnsignedPayload}, "Authorization": {auth}}
-			body, err := httpGet(ctx, n.Admin+path+"?"+query, header)
+			body, err := c.httpGet(ctx, n.Admin+path+"?"+query, header)
 			if err != nil {
 				return fmt.Errorf("profile %s: %w", n.Name, err)
 			}
@@ -42,13 +44,14 @@ func (c *cluster) startProfiles(ctx context.Context, prefix string, d time.Durat
 }
 
 // httpGet returns the body of a 200 response. Any other status is an error.
-func httpGet(ctx context.Context, url string, header http.Header) ([]byte, error) {
+func (c *cluster) httpGet(ctx context.Context, url string, header http.Header) ([]byte, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	if err != nil {
 		return nil, err
 	}
 	req.Header, req.Close = header, true
-	resp, err := http.DefaultClient.Do(req)
+	hc := http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: c.roots}}}
+	resp, err := hc.Do(req)
 	if err != nil {
 		return nil, err
 	}

@@ -104,7 +104,9 @@ func (r *report) summarize(plan [][]*session, drive []driveSpeed) {
 	rows := map[string][]row{}
 	for _, s := range slices.Concat(plan...) {
 		for _, c := range s.cells {
-			rows[s.store] = append(rows[s.store], c.row(s.tls))
+			if len(c.runs) > 0 {
+				rows[s.store] = append(rows[s.store], c.row(s.tls))
+			}
 		}
 	}
 	r.Cells, r.PeerCells, r.BaselineCells = rows[storeOurs], rows[storePeer], rows[storeBaseline]
@@ -206,8 +208,8 @@ func (r *report) writeRows(b *strings.Builder, store string, rows []row) {
 	}
 	fmt.Fprintf(b, "\n## %s\n\n%s\n\n", store, r.Versions[store])
 	b.WriteString("| shard TLS | op | size | conns | ops/s | MiB/s | p50 ms | p99 ms | CPU ms/op | CPU s/GiB | client ms/op | peak MiB, one node | all | spread | errors " +
-		"| layout | drive read MiB/s | drive write MiB/s |\n")
-	b.WriteString(strings.Repeat("|---", 18) + "|\n")
+		"| layout | drive read MiB/s | drive write MiB/s | requests |\n")
+	b.WriteString(strings.Repeat("|---", 19) + "|\n")
 	for _, c := range rows {
 		perGiB, size := "", config.FormatSize(c.Size)
 		if c.CPUSPerGiB > 0 {
@@ -217,8 +219,8 @@ func (r *report) writeRows(b *strings.Builder, store string, rows []row) {
 		if c.Op == "list" {
 			rate, size = fmt.Sprintf("%.0f (%.0f keys/s)", c.OpsPerS, c.KeysPerS), "-"
 		}
-		fmt.Fprintf(b, "| %s | %s | %s | %d | %s | %.1f | %.2f | %.2f | %.3f | %s | %.3f | %d | %d | %.0f %% | %d | %s | %.0f | %.0f |\n", c.TLS, c.Op, size, c.Concurrency, rate,
+		fmt.Fprintf(b, "| %s | %s | %s | %d | %s | %.1f | %.2f | %.2f | %.3f | %s | %.3f | %d | %d | %.0f %% | %d | %s | %.0f | %.0f | %s |\n", c.TLS, c.Op, size, c.Concurrency, rate,
 			c.MiBPerS, c.P50MS, c.P99MS, c.CPUMSPerOp, perGiB, c.ClientMSOp, c.PeakNodeByte>>20, c.PeakSumByte>>20, c.SpreadPct, c.Errors,
-			c.name(), c.DriveRead, c.DriveWrite)
+			c.name(), c.DriveRead, c.DriveWrite, c.requests())
 	}
 }
