@@ -8,7 +8,7 @@ import (
 )
 
 // MaxSettings bounds the table. A store with a thousand settings has none that anybody understands.
-const MaxSettings = 76
+const MaxSettings = 79
 
 const (
 	kib = int64(1) << 10
