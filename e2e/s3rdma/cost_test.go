@@ -87,7 +87,7 @@ func TestWhatServingCosts(t *testing.T) {
 	t.Logf("the clusters are ready after %.0f s", time.Since(began).Seconds())
 	res.idleCores = bed.measureIdle()
 	for _, c := range cells {
-		c.prepare(random(source, int(c.size)))
+		c.prepare(random(source, int(c.size)), volume)
 	}
 	for round := range *costRounds {
 		for _, c := range cells {

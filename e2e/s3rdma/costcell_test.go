@@ -44,7 +44,7 @@ func (c costCell) bufferKey(i int) costBufferKey {
 // objects is the number of keys that requests cycle over.
 func (c costCell) objects() int { return max(costObjects, c.streams) }
 
-// key returns the key of request i. Each cold GET has its own.
+// key returns the key of request i. Each cold GET of a slice has its own.
 func (c costCell) key(i int) string {
 	if c.op != "get-cold" {
 		i = i / len(c.gateways()) % c.objects()
@@ -53,7 +53,7 @@ func (c costCell) key(i int) string {
 }
 
 // prepare allocates the client's buffers, stores the objects that GETs read, and opens connections.
-func (c costCell) prepare(body []byte) {
+func (c costCell) prepare(body []byte, volume int64) {
 	p, count := c.path, max(c.workers(), len(c.gateways()))
 	for i := range count {
 		if k := c.bufferKey(i); p.buffers[k] == nil {
@@ -67,7 +67,7 @@ func (c costCell) prepare(body []byte) {
 			p.check(c.request(i*len(c.gateways()), false))
 		}
 	case "get-cold":
-		c.run(count, false)
+		c.run(c.requests(volume), false)
 	}
 	c.run(count, c.isGet())
 }
@@ -106,10 +106,6 @@ func (c costCell) request(i int, get bool) (err error) {
 // prepareSlice fills or empties the page cache for one slice, and returns its number of requests.
 func (c costCell) prepareSlice(volume int64) (count int) {
 	p := c.path
-	if c.op == "get" {
-		volume *= costGetVolume
-	}
-	count = max(costGatewayNodes, c.workers(), int(volume/c.size))
 	switch c.op {
 	case "get":
 		p.check(benchprobe.Warm(func() (requested, fromDrive int64, err error) {
@@ -118,12 +114,18 @@ func (c costCell) prepareSlice(volume int64) (count int) {
 			return int64(pass) * c.size, p.driveReads() - before, nil
 		}))
 	case "get-cold":
-		// Eviction alone is not enough, because a node treats data that it read recently as hot.
-		c.run(count, false)
 		p.check(benchprobe.Sync(p.dir))
 		p.check(benchprobe.Evict(p.dir))
 	}
-	return count
+	return c.requests(volume)
+}
+
+// requests returns the number of requests in a slice.
+func (c costCell) requests(volume int64) int {
+	if c.op == "get" {
+		volume *= costGetVolume
+	}
+	return max(costGatewayNodes, c.workers(), int(volume/c.size))
 }
 
 // measure runs one slice.
