@@ -64,6 +64,7 @@ func startHTTPS(ctx context.Context, binary, dir string, basePort int, l layout,
 		n := &testcluster.Node{Name: fmt.Sprintf("n%d", i+1), Binary: binary, Host: "127.0.0.1", Port: basePort + 10*i,
 			Env:    slices.Concat(defaults, os.Environ(), env),
 			Prefix: []string{"env", "SSL_CERT_FILE=" + cert.certFile}} // for the command that creates join tokens
+		n.Log = filepath.Join(dir, n.Name+".log")
 		for j := range l.Drives {
 			n.Dirs = append(n.Dirs, filepath.Join(dir, n.Name, fmt.Sprintf("d%d", j+1)))
 		}
