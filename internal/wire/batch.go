@@ -6,16 +6,22 @@ import (
 )
 
 // batchLimit is how many bytes a batch gathers before it goes out anyway.
-const batchLimit = 128 << 10
+const batchLimit = 256 << 10
+
+// batchBuffer has room for a batch and the TLS record that completes it.
+type batchBuffer [batchLimit + 24<<10]byte
+
+// batchBuffers are shared, so that an idle connection holds none and a busy one finds its own in the CPU's cache.
+var batchBuffers = sync.Pool{New: func() any { return new(batchBuffer) }}
 
 // BatchConn lies between crypto/tls and the socket. crypto/tls writes each 16 KiB record with a system call of its own;
-// between Begin and Flush the records are gathered, so that a megabyte takes 8 calls instead of 64 and a header does
+// between Begin and Flush the records are gathered, so that a megabyte takes 4 calls instead of 64 and a header does
 // not travel in a packet of its own. Outside of a batch writes pass straight through (handshakes, alerts).
 type BatchConn struct {
 	net.Conn
 	mu struct {
 		sync.Mutex
-		on  bool
+		mem *batchBuffer // nil outside of a batch
 		buf []byte
 	}
 }
@@ -23,7 +29,10 @@ type BatchConn struct {
 // Begin starts gathering.
 func (c *BatchConn) Begin() {
 	c.mu.Lock()
-	c.mu.on = true
+	if c.mu.mem == nil {
+		c.mu.mem = batchBuffers.Get().(*batchBuffer)
+		c.mu.buf = c.mu.mem[:0]
+	}
 	c.mu.Unlock()
 }
 
@@ -31,7 +40,7 @@ func (c *BatchConn) Begin() {
 func (c *BatchConn) Write(p []byte) (int, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if !c.mu.on {
+	if c.mu.mem == nil {
 		return c.Conn.Write(p)
 	}
 	c.mu.buf = append(c.mu.buf, p...)
@@ -48,8 +57,13 @@ func (c *BatchConn) Write(p []byte) (int, error) {
 func (c *BatchConn) Flush() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.mu.on = false
-	return c.flushLocked()
+	if c.mu.mem == nil {
+		return nil
+	}
+	err := c.flushLocked()
+	batchBuffers.Put(c.mu.mem)
+	c.mu.mem, c.mu.buf = nil, nil
+	return err
 }
 
 // flushLocked writes under the lock: the order of TLS records is the order of their numbers, and the only other
@@ -60,9 +74,6 @@ func (c *BatchConn) flushLocked() error {
 	}
 	_, err := c.Conn.Write(c.mu.buf)
 	c.mu.buf = c.mu.buf[:0]
-	if cap(c.mu.buf) > 2*batchLimit {
-		c.mu.buf = nil
-	}
 	return err
 }
 

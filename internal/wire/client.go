@@ -46,8 +46,8 @@ type ClientConfig struct {
 	MaxCalls    int
 }
 
-// Client calls other nodes. It keeps two connections to each: one for calls, one for one-way messages, so that Raft
-// never queues behind a list page. Both are dialled when first used.
+// Client calls other nodes. It keeps three connections to each: for calls, fetches and one-way messages, so that Raft
+// never queues behind a list page. They are dialled when first used.
 type Client struct {
 	cfg    ClientConfig
 	ctx    context.Context
@@ -63,9 +63,10 @@ type Client struct {
 	conns                                          atomic.Int64
 	dialErrors, dropped, ended                     counters
 	results                                        sync.Pool // *pending
+	pools                                          reqPools  // for the replies of fetches
 }
 
-type peer struct{ calls, oneWay *link }
+type peer struct{ calls, fetches, oneWay *link }
 
 type selfMessage struct {
 	m   Method
@@ -111,17 +112,26 @@ func (c *Client) Call(ctx context.Context, node ident.Node, m Method, req []byte
 	return reply, err
 }
 
-func (c *Client) call(ctx context.Context, node ident.Node, m Method, req []byte) ([]byte, error) {
+// check validates a call and returns its deadline.
+func (c *Client) check(ctx context.Context, m Method, req []byte) (time.Time, error) {
 	const op = "wire.call"
 	deadline, ok := ctx.Deadline()
 	if !ok {
-		return nil, oerr.Errorf(op, oerr.InvalidArgument, "call of method %d without a deadline", m)
+		return deadline, oerr.Errorf(op, oerr.InvalidArgument, "call of method %d without a deadline", m)
 	}
 	if len(req) > c.cfg.MaxFrame {
-		return nil, oerr.Errorf(op, oerr.InvalidArgument, "method %d: request of %d bytes, at most %d can be sent", m, len(req), c.cfg.MaxFrame)
+		return deadline, oerr.Errorf(op, oerr.InvalidArgument, "method %d: request of %d bytes, at most %d can be sent", m, len(req), c.cfg.MaxFrame)
 	}
 	if err := ctx.Err(); err != nil {
-		return nil, oerr.E(op, oerr.KindOf(err), err)
+		return deadline, oerr.E(op, oerr.KindOf(err), err)
+	}
+	return deadline, nil
+}
+
+func (c *Client) call(ctx context.Context, node ident.Node, m Method, req []byte) ([]byte, error) {
+	deadline, err := c.check(ctx, m, req)
+	if err != nil {
+		return nil, err
 	}
 	if node == c.cfg.Self {
 		return c.callSelf(ctx, m, req)
@@ -219,7 +229,7 @@ func (c *Client) peer(node ident.Node) (*peer, error) {
 		return nil, oerr.Errorf("wire.call", oerr.Closed, "the client was closed")
 	}
 	if p = c.mu.peers[node]; p == nil {
-		p = &peer{calls: newLink(c, node), oneWay: newLink(c, node)}
+		p = &peer{calls: newLink(c, node), fetches: &link{c: c, node: node, pooled: true}, oneWay: newLink(c, node)}
 		c.mu.peers[node] = p
 	}
 	return p, nil
@@ -268,6 +278,7 @@ func (c *Client) Reset(node ident.Node) {
 	c.mu.RUnlock()
 	if p != nil {
 		p.calls.reset()
+		p.fetches.reset()
 		p.oneWay.reset()
 	}
 }
@@ -277,7 +288,7 @@ func (c *Client) links() []*link {
 	defer c.mu.RUnlock()
 	var links []*link
 	for _, p := range c.mu.peers {
-		links = append(links, p.calls, p.oneWay)
+		links = append(links, p.calls, p.fetches, p.oneWay)
 	}
 	return links
 }

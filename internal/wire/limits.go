@@ -4,8 +4,8 @@ package wire
 // pending connections by it.
 const MaxShardDials = 8
 
-// rpcConnsPerMember is how many RPC connections a node keeps to another: for calls, Raft messages and probes.
-const rpcConnsPerMember = 3
+// rpcConnsPerMember is how many RPC connections a node keeps to another: for calls, fetches, Raft messages and probes.
+const rpcConnsPerMember = 4
 
 func (s *Server) members() int {
 	if s.cfg.Members == nil {

@@ -19,9 +19,10 @@ import (
 // link is the client's side of one connection to one peer. It is down, dialling, or up; a failed dial keeps it down
 // for a backoff during which calls fail at once.
 type link struct {
-	c    *Client
-	node ident.Node
-	mu   struct {
+	c      *Client
+	node   ident.Node
+	pooled bool // it carries fetches, whose replies are read into pooled memory
+	mu     struct {
 		sync.Mutex
 		up       *session
 		dialling *dialling
@@ -57,47 +58,59 @@ type session struct {
 
 // pending is a call that waits for its answer. done has room for it.
 type pending struct {
-	done chan struct{}
-	body []byte
-	err  error
+	done   chan struct{}
+	body   []byte
+	pooled *reqBuf // in place of body, for a fetch
+	err    error
 }
 
 func newLink(c *Client, node ident.Node) *link { return &link{c: c, node: node} }
 
+// started is a request that a session has queued.
+type started struct {
+	s        *session
+	p        *pending
+	id, seen uint64 // as register returned them
+	at       time.Time
+}
+
+// start queues a request. After an error only k.s is valid, and is nil if there was no connection.
+func (l *link) start(ctx context.Context, deadline time.Time, m Method, req []byte) (k started, err error) {
+	if k.s, err = l.session(ctx); err != nil {
+		return k, unsent{err}
+	}
+	k.at = time.Now()
+	ms := (deadline.Sub(k.at) + time.Millisecond - 1) / time.Millisecond
+	if ms <= 0 {
+		return k, unsent{oerr.E("wire.call", oerr.DeadlineExceeded, context.DeadlineExceeded)}
+	}
+	if k.p, _ = l.c.results.Get().(*pending); k.p == nil {
+		k.p = &pending{done: make(chan struct{}, 1)}
+	}
+	if k.id, k.seen, err = k.s.register(k.p); err != nil {
+		return k, unsent{err}
+	}
+	h := header{kind: kindRequest, method: m, id: k.id, deadline: uint32(min(ms, maxDeadline/time.Millisecond))}
+	if err := k.s.out.put(h, req, false, false); err != nil {
+		k.s.forget(k.id, k.p)
+		return k, l.unavailable(err)
+	}
+	return k, nil
+}
+
 // call sends one request and waits for its answer.
 func (l *link) call(ctx context.Context, deadline time.Time, m Method, req []byte) ([]byte, error) {
-	const op = "wire.call"
-	s, err := l.session(ctx)
+	k, err := l.start(ctx, deadline, m, req)
 	if err != nil {
-		return nil, unsent{err}
+		return nil, err
 	}
-	now := time.Now()
-	left := deadline.Sub(now)
-	ms := (left + time.Millisecond - 1) / time.Millisecond
-	if ms <= 0 {
-		return nil, unsent{oerr.E(op, oerr.DeadlineExceeded, context.DeadlineExceeded)}
-	}
-	p, _ := l.c.results.Get().(*pending)
-	if p == nil {
-		p = &pending{done: make(chan struct{}, 1)}
-	}
-	id, seen, err := s.register(p)
-	if err != nil {
-		return nil, unsent{err}
-	}
-	h := header{kind: kindRequest, method: m, id: id, deadline: uint32(min(ms, maxDeadline/time.Millisecond))}
-	if err := s.out.put(h, req, false, false); err != nil {
-		s.forget(id, p)
-		return nil, l.unavailable(err)
-	}
+	p := k.p
 	select {
 	case <-p.done:
 	case <-ctx.Done():
-		if s.forget(id, p) {
-			s.judge(seen, now)
-			l.c.cfg.Paths.Recheck(l.node)
-			err := ctx.Err()
-			return nil, oerr.E(op, oerr.KindOf(err), fmt.Errorf("node %d, method %d: %w", l.node, m, err))
+		if k.s.forget(k.id, p) {
+			k.s.judge(k.seen, k.at)
+			return nil, l.gaveUp(ctx, m)
 		}
 	}
 	body, err := p.body, p.err
@@ -415,7 +428,14 @@ func (s *session) deliver(br *bufio.Reader, h header) error {
 		_, err := br.Discard(int(h.length))
 		return err
 	}
-	body := make([]byte, h.length)
+	var body []byte
+	var pooled *reqBuf
+	if s.l.pooled && h.kind == kindReply {
+		pooled = s.l.c.pools.get(int(h.length))
+		body = pooled.b
+	} else {
+		body = make([]byte, h.length)
+	}
 	if _, err := io.ReadFull(br, body); err != nil {
 		return err
 	}
@@ -426,9 +446,12 @@ func (s *session) deliver(br *bufio.Reader, h header) error {
 	if !waiting {
 		return nil // given up meanwhile
 	}
-	if h.kind == kindError {
+	switch {
+	case h.kind == kindError:
 		p.err = ParseError("wire.call", body)
-	} else {
+	case pooled != nil:
+		p.pooled = pooled
+	default:
 		p.body = body
 	}
 	p.done <- struct{}{}

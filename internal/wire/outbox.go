@@ -3,6 +3,7 @@ package wire
 import (
 	"crypto/tls"
 	"net"
+	"runtime"
 	"sync"
 	"time"
 
@@ -39,8 +40,9 @@ type queue struct {
 }
 
 type external struct {
-	pos int // in buf
-	b   []byte
+	pos    int // in buf
+	b      []byte
+	pooled *reqBuf // holds b, and is freed after the write; may be nil
 }
 
 func newOutbox(limit int) *outbox {
@@ -62,35 +64,49 @@ func (o *outbox) put(h header, payload []byte, owned, wait bool) error {
 		payload, owned = append([]byte(nil), payload...), true
 	}
 	o.mu.Lock()
-	for o.mu.closed == nil && o.fullLocked(len(payload)) {
-		if !wait {
-			o.mu.Unlock()
-			return oerr.Errorf("wire.send", oerr.Busy, "%d bytes are queued, at most %d may be", o.limit, o.limit)
-		}
-		o.mu.room.Wait()
-	}
-	if err := o.mu.closed; err != nil {
-		o.mu.Unlock()
+	defer o.mu.Unlock()
+	if err := o.admitLocked(len(payload), wait); err != nil {
 		return err
 	}
 	q := &o.mu.q
-	first := q.frames == 0
 	var b [headerSize]byte
 	h.put(b[:])
 	q.buf = append(q.buf, b[:]...)
 	if len(payload) <= copyLimit {
 		q.buf = append(q.buf, payload...)
 	} else {
-		q.ext = append(q.ext, external{len(q.buf), payload})
+		q.ext = append(q.ext, external{pos: len(q.buf), b: payload})
 	}
-	q.bytes += headerSize + len(payload)
-	q.frames++
-	o.mu.Unlock()
-	if first {
-		select {
-		case o.wake <- struct{}{}:
-		default:
+	return nil
+}
+
+// putPooled queues a frame whose payload follows headerSize free bytes in frame, which is handed over. It waits
+// for room, and drops the frame if the connection is gone.
+func (o *outbox) putPooled(h header, frame *reqBuf) {
+	h.length = uint32(len(frame.b) - headerSize)
+	h.put(frame.b)
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if o.admitLocked(int(h.length), true) == nil {
+		q := &o.mu.q
+		q.ext = append(q.ext, external{len(q.buf), frame.b, frame})
+	}
+}
+
+// admitLocked counts a frame with a payload of n bytes, which the caller appends before it unlocks.
+func (o *outbox) admitLocked(n int, wait bool) error {
+	for o.mu.closed == nil && o.fullLocked(n) {
+		if !wait {
+			return oerr.Errorf("wire.send", oerr.Busy, "%d bytes are queued, at most %d may be", o.limit, o.limit)
 		}
+		o.mu.room.Wait()
+	}
+	if o.mu.closed != nil {
+		return o.mu.closed
+	}
+	o.mu.q.bytes += headerSize + n
+	if o.mu.q.frames++; o.mu.q.frames == 1 {
+		signal(o.wake)
 	}
 	return nil
 }
@@ -127,6 +143,8 @@ func (o *outbox) take(empty queue) (queue, error) {
 		}
 		o.mu.Unlock()
 		<-o.wake
+		// The scheduler runs a woken goroutine next, so it would find one frame. Let other ready senders add theirs.
+		runtime.Gosched()
 	}
 }
 
@@ -153,6 +171,9 @@ func (o *outbox) run(c net.Conn, lead string, sent func(frames, bytes int)) erro
 		empty = queue{}
 		if cap(q.buf) <= keepBuffer {
 			empty.buf = q.buf[:0]
+		}
+		for _, e := range q.ext {
+			e.pooled.free()
 		}
 		clear(q.ext)
 		empty.ext = q.ext[:0]

@@ -205,7 +205,8 @@ func (r *rpcConn) worker(k call) {
 }
 
 func (r *rpcConn) run(k call) {
-	ctx, cancel := context.WithTimeout(r.ctx, min(time.Duration(k.h.deadline)*time.Millisecond, maxDeadline))
+	timed, cancel := context.WithTimeout(r.ctx, min(time.Duration(k.h.deadline)*time.Millisecond, maxDeadline))
+	ctx := &callContext{Context: timed, pools: &r.s.pools}
 	reply, aliases, err := r.s.invoke(ctx, r.peer, k.h.method, k.buf.b)
 	cancel()
 	if aliases && len(reply) > 0 {
@@ -215,6 +216,10 @@ func (r *rpcConn) run(k call) {
 	r.unreserve(int(k.h.length))
 	if r.ctx.Err() != nil {
 		return // the connection ends, and that is the answer: Canceled would say that the caller went away
+	}
+	if ctx.isReplyBuffer(reply) && len(reply) <= r.maxFrame {
+		r.out.putPooled(header{kind: kindReply, method: k.h.method, id: k.h.id}, ctx.reply)
+		return
 	}
 	r.answer(k.h, reply, err)
 }
@@ -258,14 +263,15 @@ func overlaps(a, b []byte) bool {
 	return cap(a) > 0 && cap(b) > 0 && &a[:cap(a)][cap(a)-1] == &b[:cap(b)][cap(b)-1]
 }
 
-// reqBuf is a pooled request buffer.
+// reqBuf is a pooled buffer for a request, or for the reply of a fetch.
 type reqBuf struct {
 	b    []byte
 	pool *sync.Pool // nil: too large to keep
 }
 
 // reqClasses are the sizes in bytes of pooled request buffers: a metadata call, one with an inline body, a Raft batch.
-var reqClasses = [...]int{2 << 10, 16 << 10, 128 << 10}
+// The extra bytes let a fetched power of two fit with its header and checksums.
+var reqClasses = [...]int{2 << 10, 16<<10 + 64, 64<<10 + 64, 128<<10 + 64}
 
 // reqPools keeps request buffers between calls; larger ones are left to the collector.
 type reqPools [len(reqClasses)]sync.Pool
@@ -286,7 +292,7 @@ func (p *reqPools) get(n int) *reqBuf {
 }
 
 func (r *reqBuf) free() {
-	if r.pool != nil {
+	if r != nil && r.pool != nil {
 		r.pool.Put(r)
 	}
 }

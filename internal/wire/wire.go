@@ -14,6 +14,7 @@
 //	server.go   listeners, handshakes, refusals; rpc.go serves calls on one connection
 //	limits.go   how many connections may be pending, and how many are reserved for RPCs
 //	client.go   Client; link.go one connection to one peer; once.go a call without a Client (join)
+//	fetch.go    calls that read bulk data, on a connection of their own
 //	paths.go    Paths: how each peer is reached; conn.go dials on that path
 //	watch.go    chooses the path to one peer; probe.go the pings that it uses
 //	relay.go    a stream through a third member, both sides
@@ -48,6 +49,7 @@ const (
 	MethodReportShard   Method = 14 // a check found a shard bad: make a repair row (repair)
 	MethodQueryAt       Method = 15 // as MethodQuery, and says at which index it was answered (metadata/router)
 	MethodTraffic       Method = 16 // the called node's recent traffic (admin)
+	MethodShardRead     Method = 17 // read up to 128 KiB of a shard, as a Fetch (shard/tcp)
 	MethodRDMAHello     Method = 20 // make an RDMA connection: one side's queue pairs, reply the other's (shard/rdma)
 	MethodRDMAReady     Method = 21 // that connection may be used now (shard/rdma)
 	MethodSpeedRun      Method = 22 // measure the shard transport from the node that is called to another (shard/speed)
