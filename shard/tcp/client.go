@@ -45,6 +45,9 @@ type Config struct {
 	OpTimeout   time.Duration
 	// LeaveTimeout is how long a connection stays open after an abort, for the server to read it.
 	LeaveTimeout time.Duration
+	// SmallReads carries reads of up to 128 KiB on one shared TLS connection to each node that has
+	// Server.ServeSmallRead. They end when it is closed. nil: every read takes a connection for itself.
+	SmallReads *wire.Client
 
 	Mover    shard.Mover                    // carries the cells of Moved endpoints; nil: there are none
 	Require  bool                           // a Moved endpoint's cells never travel on the connection: the operation fails
@@ -157,6 +160,7 @@ func (c *Client) Reset(node ident.Node) {
 	p := c.mu.peers[node]
 	c.mu.Unlock()
 	if p != nil {
+		p.smallRefused.Store(nil)
 		p.mu.Lock()
 		p.mu.fails, p.mu.notUntil = 0, time.Time{}
 		p.mu.Unlock()

@@ -2,6 +2,7 @@ package tcp_test
 
 import (
 	"context"
+	"crypto/tls"
 	"io"
 	"net"
 	"sync/atomic"
@@ -141,5 +142,58 @@ func TestAWriteReplacesTicketsThatTheServerForgot(t *testing.T) {
 	}
 	if refused := n.server.Metrics().BadTickets; refused != 1 {
 		t.Errorf("the server refused %d tickets, want 1", refused)
+	}
+}
+
+// heldHandshakes returns a client whose handshakes each wait for their outcome from the channel.
+func heldHandshakes(t *testing.T, n *node) (*tcp.Client, chan<- error) {
+	outcomes, conf := make(chan error), n.pki.Client(1)
+	conf.VerifyConnection = func(tls.ConnectionState) error { return <-outcomes }
+	client, err := tcp.NewClient(tcp.Config{DialTimeout: patience, TLSTimeout: patience,
+		TLS: func(ident.Node) *tls.Config { return conf }, Resolve: func(ident.Node) (string, bool) { return n.addr, true }})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		close(outcomes)
+		client.Close()
+	})
+	return client, outcomes
+}
+
+func TestADialOutlivesItsCaller(t *testing.T) {
+	client, outcomes := heldHandshakes(t, start(t, newGatedDrives(), options{}))
+	ctx, cancel := context.WithCancel(t.Context())
+	result := make(chan error, 1)
+	go func() { result <- readBlock(ctx, client.Endpoint(2), 0, 1, make([]byte, 8)) }()
+	eventually(t, "the dial begins", func() bool { return client.Metrics().Dials == 1 })
+	cancel()
+	if err := <-result; !oerr.Is(err, oerr.Canceled) {
+		t.Errorf("got %v, want Canceled", err)
+	}
+	outcomes <- nil
+	eventually(t, "the connection joins the pool", func() bool { return client.Metrics().Conns == 1 })
+}
+
+func TestABurstUsesTheOpenConnectionWhileHandshakesTimeOut(t *testing.T) {
+	const burst = 4 * wire.MaxShardDials
+	drives := newGatedDrives()
+	client, outcomes := heldHandshakes(t, start(t, drives, options{}))
+	var reads errgroup.Group
+	read := func() error { return readBlock(t.Context(), client.Endpoint(2), 1, 1, make([]byte, 8)) }
+	reads.Go(read)
+	outcomes <- nil
+	drives.await(t, 1)
+	for range burst {
+		reads.Go(read)
+	}
+	eventually(t, "the dials begin", func() bool { return client.Metrics().Dials == 1+wire.MaxShardDials })
+	drives.open <- struct{}{}
+	drives.await(t, 2)
+	outcomes <- context.DeadlineExceeded
+	eventually(t, "the next dial begins", func() bool { return client.Metrics().Dials == 2+wire.MaxShardDials })
+	close(drives.open)
+	if err := reads.Wait(); err != nil {
+		t.Error(err)
 	}
 }

@@ -6,6 +6,7 @@ import (
 
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
+	"objstore/internal/wire"
 	"objstore/shard"
 )
 
@@ -25,7 +26,7 @@ func answer(l *link, kind byte) (header, error) {
 	return h, nil
 }
 
-// Read implements shard.Endpoint: one request, then frames of at most 1 MiB, each read straight into dst.
+// Read implements shard.Endpoint.
 func (p *peer) Read(ctx context.Context, req shard.ReadRequest, dst []byte) (crcs []uint32, err error) {
 	const op = "shard.tcp.read"
 	p.c.n.reads.Add(1)
@@ -33,7 +34,23 @@ func (p *peer) Read(ctx context.Context, req shard.ReadRequest, dst []byte) (crc
 	if uint64(len(dst)) != req.Length || req.Length == 0 || req.Offset%shard.BlockSize != 0 {
 		return nil, oerr.Errorf(op, oerr.InvalidArgument, "read of %d bytes at %d into %d", req.Length, req.Offset, len(dst))
 	}
-	err = p.do(ctx, op, func(l *link) error {
+	small := p.takesSmall(req.Length)
+	if small {
+		crcs, err = p.readSmall(ctx, &req, dst)
+	}
+	if !small || err != nil && wire.UnknownMethod(err) {
+		crcs, err = p.readFrames(ctx, req, dst)
+	}
+	if err != nil {
+		return nil, err
+	}
+	p.c.n.bytesRead.Add(req.Length)
+	return crcs, nil
+}
+
+// readFrames takes a connection for one request, and reads frames of at most 1 MiB straight into dst.
+func (p *peer) readFrames(ctx context.Context, req shard.ReadRequest, dst []byte) (crcs []uint32, err error) {
+	err = p.do(ctx, "shard.tcp.read", func(l *link) error {
 		l.open()
 		l.out = appendRead(l.out, &req)
 		if err := l.send(kindRead, remaining(ctx, p.c.cfg.OpTimeout), nil); err != nil {
@@ -57,11 +74,7 @@ func (p *peer) Read(ctx context.Context, req shard.ReadRequest, dst []byte) (crc
 		}
 		return nil
 	})
-	if err != nil {
-		return nil, err
-	}
-	p.c.n.bytesRead.Add(req.Length)
-	return crcs, nil
+	return crcs, err
 }
 
 // Stat implements shard.Endpoint.

@@ -3,6 +3,7 @@ package tcp
 import (
 	"time"
 
+	"objstore/internal/ident"
 	"objstore/shard"
 )
 
@@ -29,3 +30,15 @@ func EncodeAck(a shard.Ack) []byte {
 	sealFrame(b, 0, kindAck, 0, 0)
 	return b
 }
+
+// Limits of small reads.
+const (
+	SmallPerPeer  = smallPerPeer
+	SmallPerDrive = smallPerDrive
+)
+
+// OpenSmallReads returns how many small reads node has not answered.
+func (c *Client) OpenSmallReads(node ident.Node) int { return len(c.peer(node).smallSlots) }
+
+// EncodeRead returns the request of a read.
+func EncodeRead(r shard.ReadRequest) []byte { return appendRead(nil, &r) }

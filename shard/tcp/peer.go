@@ -4,8 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"objstore/internal/ident"
@@ -21,12 +21,19 @@ type peer struct {
 	who    string
 	slots  chan struct{}
 	dials  chan struct{} // one element per running dial
+	freed  chan struct{} // tells those in queueDial that a connection has become idle
 	wallet *wallet
-	mu     struct {
+
+	smallSlots   chan struct{} // one element per open small read
+	smallDrives  driveSlots
+	smallRefused atomic.Pointer[time.Time] // when the peer last said that it has no small reads
+
+	mu struct {
 		sync.Mutex
 		idle     []*link // the one used last is at the end
 		busy     map[*link]struct{}
 		reaper   *time.Timer // runs while there are idle connections
+		worked   time.Time   // when a connection last became idle
 		fails    int
 		notUntil time.Time
 		why      error
@@ -37,6 +44,8 @@ type peer struct {
 func newPeer(c *Client, node ident.Node) *peer {
 	p := &peer{c: c, node: node, who: fmt.Sprintf("node %d", node), slots: make(chan struct{}, c.cfg.MaxConns), wallet: newWallet()}
 	p.dials = make(chan struct{}, wire.MaxShardDials)
+	p.freed = make(chan struct{}, c.cfg.MaxConns)
+	p.smallSlots = make(chan struct{}, smallPerPeer)
 	p.mu.busy = map[*link]struct{}{}
 	return p
 }
@@ -84,24 +93,6 @@ func (p *peer) reuse() *link {
 	}
 }
 
-// queueDial dials once fewer than wire.MaxShardDials are running. Unless fresh is set, it prefers a connection that became idle
-// meanwhile. Closing the client cancels the running dials, which drains the queue.
-func (p *peer) queueDial(ctx context.Context, fresh bool) (*link, error) {
-	queued := time.Now()
-	select {
-	case p.dials <- struct{}{}:
-		defer func() { <-p.dials }()
-	case <-ctx.Done():
-		return nil, oerr.Errorf("shard.tcp.dial", oerr.KindOf(ctx.Err()), "%s: waiting to dial: %w", p.who, ctx.Err())
-	}
-	if !fresh {
-		if l := p.reuse(); l != nil {
-			return l, nil
-		}
-	}
-	return p.dial(ctx, queued)
-}
-
 // popIdle takes the most recently used idle connection; old says that it should be looked at.
 func (p *peer) popIdle() (l *link, old bool) {
 	p.mu.Lock()
@@ -117,60 +108,32 @@ func (p *peer) popIdle() (l *link, old bool) {
 	return l, time.Since(l.idleSince) > probeAfter
 }
 
-// dial opens a connection. It compares the backoff with the time when the caller queued, so one failed dial fails all
-// callers that were waiting behind it.
-func (p *peer) dial(ctx context.Context, queued time.Time) (*link, error) {
-	const op = "shard.tcp.dial"
-	p.mu.Lock()
-	wait, why, closed := queued.Before(p.mu.notUntil), p.mu.why, p.mu.closed
-	p.mu.Unlock()
-	switch {
-	case closed:
-		return nil, oerr.Errorf(op, oerr.Closed, "the client was closed")
-	case wait:
-		return nil, oerr.Errorf(op, oerr.Unavailable, "%s, not tried again yet: %w", p.who, why)
-	}
-	dctx, cancel := context.WithTimeout(ctx, p.c.cfg.DialTimeout+p.c.cfg.TLSTimeout)
-	defer cancel()
-	defer context.AfterFunc(p.c.ctx, cancel)()
-	l, err := p.c.dial(dctx, p)
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if err != nil {
-		if cerr := ended(ctx); cerr != nil { // the caller gave up: that says nothing about the node
-			return nil, oerr.Errorf(op, oerr.KindOf(cerr), "%s: %w", p.who, err)
-		}
-		p.mu.fails++
-		backoff := min(minBackoff<<min(p.mu.fails-1, 10), p.c.cfg.MaxBackoff)
-		p.mu.notUntil, p.mu.why = time.Now().Add(backoff/2+rand.N(backoff/2+1)), err
-		return nil, oerr.Errorf(op, oerr.Unavailable, "%s: %w", p.who, err)
-	}
-	p.mu.fails = 0
-	if p.mu.closed {
-		l.close()
-		return nil, oerr.Errorf(op, oerr.Closed, "the client was closed")
-	}
-	p.mu.busy[l] = struct{}{}
-	p.c.n.conns.Add(1)
-	return l, nil
-}
-
 // checkin gives back a connection on which nothing is under way.
 func (p *peer) checkin(l *link) {
+	p.park(l)
+	<-p.slots
+}
+
+// park makes a connection idle.
+func (p *peer) park(l *link) {
 	p.mu.Lock()
-	if p.mu.closed {
+	if p.mu.closed || len(p.mu.idle)+len(p.mu.busy) > cap(p.slots) {
 		p.mu.Unlock()
-		p.discard(l)
+		p.drop(l)
 		return
 	}
 	delete(p.mu.busy, l)
 	l.idleSince = time.Now()
+	p.mu.worked = l.idleSince
 	p.mu.idle = append(p.mu.idle, l)
 	if p.mu.reaper == nil {
 		p.mu.reaper = time.AfterFunc(p.c.cfg.IdleTimeout, p.reap)
 	}
 	p.mu.Unlock()
-	<-p.slots
+	select {
+	case p.freed <- struct{}{}:
+	default:
+	}
 }
 
 // discard closes a connection whose state is not known to be clean.

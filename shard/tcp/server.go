@@ -39,6 +39,8 @@ type Server struct {
 	cfg  ServerConfig
 	n    counters
 
+	smallDrives driveSlots
+
 	abortWatchAfter time.Duration // watchAfter, except in tests
 }
 

@@ -39,11 +39,13 @@ type node struct {
 }
 
 type options struct {
-	plain  bool
-	pool   int64
-	client tcp.Config
-	mover  *shardtest.Memory
-	server tcp.ServerConfig
+	plain    bool
+	small    bool // the client tries small reads
+	released bool // the server has none
+	pool     int64
+	client   tcp.Config
+	mover    *shardtest.Memory
+	server   tcp.ServerConfig
 }
 
 func start(t testing.TB, ep shard.Endpoint, o options) *node {
@@ -71,6 +73,9 @@ func start(t testing.TB, ep shard.Endpoint, o options) *node {
 	n.server, err = tcp.NewServer(ep, n.pool, o.server)
 	check(err)
 	n.wire.Handle(wire.MethodShardTicket, wire.RoleNode, n.tickets.Handler())
+	if !o.released {
+		n.wire.Handle(wire.MethodShardRead, wire.RoleNode, n.server.ServeSmallRead)
+	}
 	n.wire.HandleConn(wire.ALPNShard, n.server.ServeConn)
 	n.wire.HandlePlain(tcp.PlainMagic, n.server.ServePlain)
 	l, err := net.Listen("tcp", testport.Reserve(t))
@@ -88,6 +93,9 @@ func start(t testing.TB, ep shard.Endpoint, o options) *node {
 	o.client.DialTimeout, o.client.TLSTimeout = patience, patience
 	o.client.Resolve, o.client.PeerOf, o.client.Caller = resolve, wiretest.PeerOf, n.rpc
 	o.client.MaxBackoff = 50 * time.Millisecond
+	if o.small {
+		o.client.SmallReads = n.rpc
+	}
 	if !o.plain {
 		o.client.TLS = tlsOf
 	}
@@ -124,13 +132,13 @@ func start(t testing.TB, ep shard.Endpoint, o options) *node {
 	return n
 }
 
-func TestTLSPassesTheSuite(t *testing.T)       { suite(t, false) }
-func TestPlaintextPassesTheSuite(t *testing.T) { suite(t, true) }
+func TestTLSPassesTheSuite(t *testing.T)       { suite(t, options{}) }
+func TestPlaintextPassesTheSuite(t *testing.T) { suite(t, options{plain: true}) }
 
-func suite(t *testing.T, plain bool) {
+func suite(t *testing.T, o options) {
 	shardtest.Run(t, func(t *testing.T) shardtest.Subject {
 		m := shardtest.NewMem(3)
-		n := start(t, m, options{plain: plain})
+		n := start(t, m, o)
 		s := shardtest.MemSubject(m, 3)
 		s.Endpoint, s.Pools = n.ep, []*shard.Pool{n.pool}
 		return s

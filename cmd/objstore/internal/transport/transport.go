@@ -157,7 +157,7 @@ func (t *Transport) openShards() error {
 	tickets := tcp.NewTickets()
 	srvCfg := tcp.ServerConfig{}
 	cliCfg := tcp.Config{Resolve: t.cfg.Resolve, PeerOf: creds.PeerOf, Caller: t.client, DialTimeout: t.cfg.Settings.DialTimeout,
-		Paths: t.paths, MaxConns: peerConnLimit(t.cfg.Settings)}
+		Paths: t.paths, MaxConns: peerConnLimit(t.cfg.Settings), SmallReads: t.client}
 	t.cfg.RDMA.Configure(&srvCfg, &cliCfg, t.pools[rdmasetup.PoolOffers])
 	if t.cfg.Settings.ShardTLS {
 		cliCfg.TLS = func(id ident.Node) *tls.Config { return creds.ClientConfig(id, pki.ProtoShard) }
@@ -170,6 +170,7 @@ func (t *Transport) openShards() error {
 		return err
 	}
 	t.server.HandleConn(pki.ProtoShard, srv.ServeConn)
+	t.server.Handle(wire.MethodShardRead, wire.RoleNode, srv.ServeSmallRead)
 	if !t.cfg.Settings.ShardTLS {
 		t.server.HandlePlain(tcp.PlainMagic, srv.ServePlain)
 		t.server.Handle(wire.MethodShardTicket, wire.RoleNode, tickets.Handler())
