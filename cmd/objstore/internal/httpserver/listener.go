@@ -5,6 +5,8 @@ import (
 	"syscall"
 
 	"golang.org/x/net/netutil"
+
+	"objstore/internal/wire"
 )
 
 // limitListener is netutil.LimitListener with connections that still expose their socket, which the S3 edge needs to
@@ -36,12 +38,12 @@ func (l socketListener) Accept() (net.Conn, error) {
 	if err != nil || l.inner.last == nil {
 		return c, err
 	}
-	return socketConn{c, l.inner.last}, nil
+	return socketConn{&wire.BatchConn{Conn: c}, l.inner.last}, nil
 }
 
 type socketConn struct {
-	net.Conn
-	socket syscall.Conn
+	*wire.BatchConn // for gatherWrites
+	socket          syscall.Conn
 }
 
 func (c socketConn) SyscallConn() (syscall.RawConn, error) { return c.socket.SyscallConn() }

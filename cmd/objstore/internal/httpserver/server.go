@@ -118,7 +118,10 @@ func (s *Server) Start(d Deps) error {
 	if a, err = s.withConsole(&d, a, h); err != nil {
 		return err
 	}
-	s.s3Server = s.serve(s.s3Listener, h, d.MaxFiles/s3FileShare, s3.ConfigureServer, d.Fatal)
+	s.s3Server = s.serve(s.s3Listener, h, d.MaxFiles/s3FileShare, func(srv *http.Server) {
+		s3.ConfigureServer(srv)
+		gatherWrites(srv)
+	}, d.Fatal)
 	s.adminServer = s.serve(s.adminListener, a, d.MaxFiles/adminFileShare, func(srv *http.Server) {
 		srv.ReadHeaderTimeout, srv.IdleTimeout = headerTimeout, keepAlive
 		srv.ReadTimeout, srv.WriteTimeout = adminTime, adminTime
