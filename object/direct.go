@@ -5,9 +5,10 @@ import (
 	"errors"
 	"io"
 	"sync"
+	"sync/atomic"
 	"time"
 
-	"golang.org/x/sync/errgroup"
+	"golang.org/x/sync/semaphore"
 
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
@@ -16,7 +17,7 @@ import (
 )
 
 // placesPerRead bounds the placements of one read that are under way at one time. Each is at most slabBytes of one shard,
-// which is what shard.MaxPlacement allows.
+// which is what shard.MaxPlacement allows. A BatchPlacer may ask for more.
 const placesPerRead = 16
 
 // Placer is a writer whose bytes may be put where they belong by the nodes that hold them. WriteRange asks it for that
@@ -30,13 +31,18 @@ type Placer interface {
 	At(off int64) error
 }
 
-// placing is one read of which as much as possible is placed. One goroutine runs it; each placement has one of its own.
+// placing is one read of which as much as possible is placed. One goroutine runs it; each batch has one of its own.
 type placing struct {
-	e     *Engine
-	p     Placer
-	group *errgroup.Group
-	ctx   context.Context
-	mu    struct {
+	e   *Engine
+	p   Placer
+	ctx context.Context
+
+	batchSize int                       // 1 unless p is a BatchPlacer
+	batches   map[ident.Node][]placeJob // not full yet
+	room      *semaphore.Weighted       // placements under way
+	running   sync.WaitGroup
+
+	mu struct {
 		sync.Mutex
 		left []unplaced     // in the order in which they were found
 		at   map[leftAt]int // where in left
@@ -61,14 +67,23 @@ const allShards = 1<<32 - 1
 
 // placeParts is writeParts for a Placer.
 func (e *Engine) placeParts(ctx context.Context, p Placer, bucket string, v *metadata.Version, off, n int64) error {
-	x := &placing{e: e, p: p, group: &errgroup.Group{}, ctx: ctx}
-	x.group.SetLimit(placesPerRead)
+	x := &placing{e: e, p: p, ctx: ctx, batchSize: 1, batches: map[ident.Node][]placeJob{}}
+	inFlight := 0
+	if b, ok := p.(BatchPlacer); ok {
+		x.batchSize, inFlight = b.PlacementLimits()
+	}
+	x.room = semaphore.NewWeighted(int64(max(placesPerRead, inFlight, x.batchSize)))
 	x.mu.at = map[leftAt]int{}
 	err := e.eachPart(ctx, bucket, v, off, n, func(src *source, from, n, at int64) error {
 		x.blob(src, from, n, at)
 		return ctx.Err()
 	})
-	_ = x.group.Wait() // its functions return no errors
+	if err == nil {
+		for _, jobs := range x.batches {
+			x.start(jobs)
+		}
+	}
+	x.running.Wait()
 	if err == nil {
 		err = ctx.Err()
 	}
@@ -88,7 +103,7 @@ func (x *placing) blob(src *source, off, n, at int64) {
 		x.leave(unplaced{src, off, n, at, allShards})
 		return
 	}
-	var failed sync.Map // data shard → true: the rest of it is written
+	failed := make([]atomic.Bool, len(holders))
 	slab := slabBytes / int64(src.g.CellSize) * src.g.StripeSize()
 	for win := (window{off, 0}); win.off < off+n; win.off += win.n {
 		win.n = min(off+n, (win.off/slab+1)*slab) - win.off
@@ -99,15 +114,7 @@ func (x *placing) blob(src *source, off, n, at int64) {
 				continue
 			}
 			u := unplaced{src, win.off, win.n, at + win.off - off, 1 << i}
-			x.group.Go(func() error {
-				if _, bad := failed.Load(i); bad || x.ctx.Err() != nil {
-					x.leave(u)
-				} else if !x.place(src, h, p) {
-					failed.Store(i, true)
-					x.leave(u)
-				}
-				return nil
-			})
+			x.add(placeJob{p: p, holder: h, fallback: u, failed: &failed[i]})
 		}
 	}
 }

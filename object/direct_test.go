@@ -3,8 +3,11 @@ package object
 import (
 	"bytes"
 	"context"
+	"errors"
 	"math/rand/v2"
+	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 
@@ -48,6 +51,25 @@ func (m *memPlacer) Place(ctx context.Context, node ident.Node, p *shard.Placeme
 		m.placed += int(x.Len)
 	}
 	return nil
+}
+
+// batchPlacer is a memPlacer that takes batches, and refuses them as a whole.
+type batchPlacer struct {
+	*memPlacer
+	batches atomic.Int64
+}
+
+func (*batchPlacer) PlacementLimits() (batch, inFlight int) { return 4, 48 }
+
+func (b *batchPlacer) PlaceBatch(ctx context.Context, node ident.Node, ps []shard.Placement) (err error) {
+	b.batches.Add(1)
+	if b.refuse != nil && slices.ContainsFunc(ps, func(p shard.Placement) bool { return b.refuse(node, &p) }) {
+		return oerr.Errorf("test", oerr.Busy, "no")
+	}
+	for i := range ps {
+		err = errors.Join(err, b.Place(ctx, node, &ps[i]))
+	}
+	return err
 }
 
 func (m *memPlacer) put(at int64, b []byte) {
@@ -149,6 +171,28 @@ func TestPlacingEndsWithItsContext(t *testing.T) {
 		m.refuse = func(ident.Node, *shard.Placement) bool { cancel(); return true }
 		if err := h.open("key").WriteRange(ctx, m, 0, int64(len(body))); oerr.KindOf(err) != oerr.Canceled {
 			t.Errorf("%v, expected it cancelled", err)
+		}
+	})
+}
+
+func TestPlacementsForOneNodeAreBatchedAndARefusedBatchIsWritten(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newHarness(t, erasure.Profile{K: 2, M: 2}, 0)
+		body := make([]byte, 12<<20)
+		_, _ = rand.NewChaCha8([32]byte{}).Read(body)
+		h.put("key", body)
+		for placed, refuse := range map[int]func(ident.Node, *shard.Placement) bool{
+			12 << 20: nil,
+			6 << 20:  func(_ ident.Node, p *shard.Placement) bool { return p.Read.Index == 1 },
+		} {
+			b := &batchPlacer{memPlacer: &memPlacer{h: h, mem: make([]byte, len(body)), times: make([]uint8, len(body)), refuse: refuse}}
+			if err := h.open("key").WriteRange(t.Context(), b, 0, int64(len(body))); err != nil || b.placed != placed {
+				t.Fatalf("%d bytes were placed, %v, expected %d", b.placed, err, placed)
+			}
+			b.expect("batches", body)
+			if n := b.batches.Load(); refuse == nil && n != 4 {
+				t.Errorf("%d batches, expected two for each data shard", n)
+			}
 		}
 	})
 }

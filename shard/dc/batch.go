@@ -118,7 +118,7 @@ func (o *Order) run(ctx context.Context, in *initiator, wrs ...verbs.DCWR) error
 
 func (o *Order) countBytes(batch []staged.Request) {
 	for _, r := range batch {
-		if r.Buf != nil {
+		if r.Buf != nil && o.Reaches(r.Buf) {
 			o.count.unstaged.Add(int64(r.Length))
 		}
 		if r.Op == verbs.OpRead {

@@ -66,7 +66,14 @@ func (o *Order) local(r staged.Request) ([]byte, verbs.SGE, error) {
 		return o.f.staging.slot(r.Slot)[r.Start:][:r.Length], sge, err
 	}
 	// Only Buf is retained if the initiator gets stuck, so the bytes must be inside it.
-	if _, inside := verbs.OffsetIn(r.Buf.B, r.Data); !inside || !o.Reaches(r.Buf) {
+	if _, inside := verbs.OffsetIn(r.Buf.B, r.Data); !inside {
+		return nil, verbs.SGE{}, errOutsideBuffer
+	}
+	if at, ok := verbs.OffsetIn(o.f.staging.mem.Bytes(), r.Data); ok { // of the PlacementPool
+		sge, err := o.on.mr.SGE(at, r.Length)
+		return r.Data, sge, err
+	}
+	if !o.Reaches(r.Buf) {
 		return nil, verbs.SGE{}, errOutsideBuffer
 	}
 	at, _ := verbs.OffsetIn(o.f.cfg.Buffers.Bytes(), r.Data)

@@ -23,5 +23,6 @@
 //	batch.go      one batch of work requests on a borrowed initiator
 //	dma.go        transfers to and from registered pool buffers, without staging
 //	place.go      Place: pieces of a shard to their places in the window, for another node's GET
+//	placepool.go  staging memory that drives read into, for placements
 //	probe.go      reading back what was written
 package dc

@@ -130,7 +130,7 @@ func (f *Fabric) Close() error {
 	if err := f.ports.Close(); err != nil || f.staging == nil {
 		return err
 	}
-	return f.staging.mem.Close()
+	return f.staging.close()
 }
 
 // RailStats is one rail.
@@ -168,7 +168,7 @@ type Stats struct {
 // Stats returns the counts now.
 func (f *Fabric) Stats() Stats {
 	c := &f.count
-	s := Stats{StagingBytes: int64(f.staging.slots) * slotSize, StagedFree: int64(len(f.staging.free)) * slotSize, Leases: c.leases.Load(),
+	s := Stats{StagingBytes: int64(f.staging.slots) * slotSize, StagedFree: f.staging.freeBytes(), Leases: c.leases.Load(),
 		Busy: c.busy.Load(), Requests: c.requests.Load(), ReadBytes: c.read.Load(), WrittenBytes: c.written.Load(), Mended: c.mended.Load(),
 		Stuck: c.stuck.Load(), Handles: c.handles.Load(), Unreachable: c.unreachable.Load(), ProbeRight: c.probeRight.Load(),
 		ProbeWrong: c.probeWrong.Load(), ProbeRefused: c.probeRefused.Load(), UnstagedBytes: c.unstaged.Load()}
@@ -201,6 +201,15 @@ func (f *Fabric) MTU() int {
 		}
 	}
 	return least
+}
+
+// InFlightBytes returns how many bytes must be in flight to keep the fastest port busy.
+func (f *Fabric) InFlightBytes() (most int64) {
+	for _, p := range f.ports.Ports {
+		state, _ := p.Link() // a port that is down has its last rate
+		most = max(most, state.InFlightBytes())
+	}
+	return most
 }
 
 // InfiniBand reports whether a rail is on InfiniBand, where a GID is no IP address.

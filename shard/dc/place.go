@@ -4,15 +4,13 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"time"
 
 	"objstore/internal/clientwait"
 	"objstore/internal/verbs"
 	"objstore/shard"
 	"objstore/shard/internal/staged"
 )
-
-// placeDepth is how many pieces of a placement are in flight at one time: with a probe and a mark they fit sendDepth.
-const placeDepth = shard.MaxPieces
 
 // Ending is what became of a placement. Values are part of the wire format (shard/dc/direct): append, never reuse.
 type Ending uint8
@@ -42,15 +40,52 @@ func (e Ending) String() string {
 // has to read them, and to check them: after an error nothing is written. It returns when nothing of it is posted any
 // more, unless it says Unknown. The error is nil exactly when it says Completed. ctx stops it at any time.
 func (f *Fabric) Place(ctx context.Context, s Spec, n int, pieces []shard.Piece, fill func(ctx context.Context, dst []byte) error) (Ending, error) {
-	s.Window.Size = min(s.Window.Size, 1<<32-1)
 	if n <= 0 || n > slotSize {
 		return NonePosted, ErrWindow
 	}
+	return f.place(ctx, s, func(ctx context.Context, o *Order, postBy time.Time) error {
+		slots, err := f.staging.take(ctx, 1)
+		if err != nil {
+			return err
+		}
+		if err = fill(ctx, f.staging.slot(slots[0])[:n]); err == nil {
+			err = o.sendPieces(ctx, postBy, staged.Request{Slot: slots[0], Length: n}, pieces)
+		}
+		if !errors.Is(err, staged.ErrStuck) {
+			f.staging.put(slots)
+		}
+		return err
+	})
+}
+
+// SendFunc writes pieces of a PlacementPool buffer to their places in the window, and waits for
+// their completion. If the adapter cannot be stopped, it fails and retains buf.
+type SendFunc func(buf *shard.Buf, pieces []shard.Piece) error
+
+// PlaceFrom is Place for a caller that brings its own buffers. produce may call send several times,
+// one call after another, and must return its first error.
+func (f *Fabric) PlaceFrom(ctx context.Context, s Spec, produce func(ctx context.Context, send SendFunc) error) (Ending, error) {
+	return f.place(ctx, s, func(ctx context.Context, o *Order, postBy time.Time) error {
+		return produce(ctx, func(buf *shard.Buf, pieces []shard.Piece) error {
+			return o.sendPieces(ctx, postBy, staged.Request{Buf: buf, Length: len(buf.B)}, pieces)
+		})
+	})
+}
+
+// place runs work on a new order, under a single permit.
+func (f *Fabric) place(ctx context.Context, s Spec, work func(ctx context.Context, o *Order, postBy time.Time) error) (Ending, error) {
+	s.Window.Size = min(s.Window.Size, 1<<32-1)
 	o, err := f.Lease(ctx, s)
 	if err != nil {
 		return NonePosted, err
 	}
-	err = errors.Join(o.place(n, pieces, fill), o.Close())
+	permit, err := s.guard(o.ctx).Permit(o.ctx, clientwait.Write)
+	if err == nil {
+		ctx, cancel := context.WithDeadline(o.ctx, permit.StopAt)
+		err = work(ctx, o, permit.PostBy)
+		cancel()
+	}
+	err = errors.Join(err, o.Close())
 	if staged.Overloaded(err) {
 		f.count.busy.Add(1)
 	}
@@ -65,35 +100,20 @@ func (f *Fabric) Place(ctx context.Context, s Spec, n int, pieces []shard.Piece,
 	return NonePosted, err
 }
 
-// place fills one slot, posts its pieces and waits for all of them, under a single permit.
-func (o *Order) place(n int, pieces []shard.Piece, fill func(ctx context.Context, dst []byte) error) (err error) {
-	permit, err := o.spec.guard(o.ctx).Permit(o.ctx, clientwait.Write)
-	if err != nil {
-		return err
-	}
-	ctx, cancel := context.WithDeadline(o.ctx, permit.StopAt)
-	defer cancel()
-	slots, err := o.f.staging.take(ctx, 1)
-	if err != nil {
-		return err
-	}
-	defer func() {
-		if !errors.Is(err, staged.ErrStuck) {
-			o.f.staging.put(slots)
-		}
-	}()
-	if err := fill(ctx, o.f.staging.slot(slots[0])[:n]); err != nil {
-		return err
-	}
+// sendPieces writes pieces of the slot or buffer that from names, and waits for all of them.
+func (o *Order) sendPieces(ctx context.Context, postBy time.Time, from staged.Request, pieces []shard.Piece) error {
 	requests := make([]staged.Request, len(pieces))
 	for i, p := range pieces {
-		if uint64(p.At)+uint64(p.Len) > uint64(n) {
+		if uint64(p.At)+uint64(p.Len) > uint64(from.Length) {
 			return ErrWindow
 		}
-		requests[i] = staged.Request{Op: verbs.OpWrite, Slot: slots[0], Start: int(p.At), Length: int(p.Len), Offset: uint64(p.Window)}
+		requests[i] = staged.Request{Op: verbs.OpWrite, Slot: from.Slot, Start: int(p.At), Length: int(p.Len), Offset: uint64(p.Window)}
+		if from.Buf != nil {
+			requests[i].Buf, requests[i].Data = from.Buf, from.Buf.B[p.At:][:p.Len]
+		}
 	}
-	for batch := range slices.Chunk(requests, placeDepth) {
-		if err := o.execute(ctx, permit.PostBy, batch); err != nil {
+	for batch := range slices.Chunk(requests, o.f.cfg.sendDepth()-1) { // leaves room for a mark
+		if err := o.execute(ctx, postBy, batch); err != nil {
 			return err
 		}
 	}

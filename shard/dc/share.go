@@ -57,7 +57,7 @@ func (s *Staging) Memory() *verbs.Memory { return s.s.mem }
 
 // Bytes returns the size of all slots and of the free ones.
 func (s *Staging) Bytes() (all, free int64) {
-	return int64(s.s.slots) * slotSize, int64(len(s.s.free)) * slotSize
+	return int64(s.s.slots) * slotSize, s.s.freeBytes()
 }
 
 // Close unmaps memory that NewStaging made.

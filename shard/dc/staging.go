@@ -15,6 +15,8 @@ type staging struct {
 	free  chan int // numbers of free slots
 
 	waiting atomic.Int64 // calls of take that found no spare slot
+
+	placement atomic.Pointer[PlacementPool] // the last slots, if they are reserved
 }
 
 func newStaging(bytes int64, probes int, near ...verbs.DeviceInfo) (*staging, error) {
@@ -55,7 +57,11 @@ func (s *staging) take(ctx context.Context, most int) ([]int, error) {
 
 // takeSpare gets a slot without waiting. It leaves the last quarter to transfers that have none.
 func (s *staging) takeSpare() (slot int, ok bool) {
-	if len(s.free) > s.slots/4 {
+	slots := s.slots
+	if p := s.placement.Load(); p != nil {
+		slots -= p.Slots()
+	}
+	if len(s.free) > slots/4 {
 		select {
 		case slot = <-s.free:
 			return slot, true
@@ -76,3 +82,21 @@ func (s *staging) slot(i int) []byte {
 }
 
 func (s *staging) probeOffset(i int) int { return s.slots*slotSize + i*probeSize }
+
+func (s *staging) freeBytes() int64 {
+	free := int64(len(s.free)) * slotSize
+	if p := s.placement.Load(); p != nil {
+		free += p.pool.Budget() - p.pool.InUse()
+	}
+	return free
+}
+
+// close unmaps the memory, unless a drive that hangs in a read may still write to it.
+func (s *staging) close() error {
+	if p := s.placement.Load(); p != nil {
+		if p.pool.Close(); p.pool.InUse() > 0 {
+			return nil
+		}
+	}
+	return s.mem.Close()
+}

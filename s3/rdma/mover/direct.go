@@ -84,6 +84,14 @@ func (d *directGet) Place(ctx context.Context, node ident.Node, p *shard.Placeme
 	return d.orders.Place(ctx, node, p)
 }
 
+// PlaceBatch implements object.BatchPlacer.
+func (d *directGet) PlaceBatch(ctx context.Context, node ident.Node, ps []shard.Placement) error {
+	return d.orders.PlaceBatch(ctx, node, ps)
+}
+
+// PlacementLimits implements object.BatchPlacer.
+func (d *directGet) PlacementLimits() (batch, inFlight int) { return d.orders.PlacementLimits() }
+
 // At implements object.Placer.
 func (d *directGet) At(off int64) error {
 	d.at = uint64(off)

@@ -14,33 +14,39 @@ import (
 
 // Sizes of the wire format in bytes (docs/formats/internode.md).
 const (
-	version     = 1
-	orderFixed  = 160
-	pieceSize   = 12
-	answerFixed = 28
-	maxKeyLen   = 128 // of an access key; what is longer is cut
-	maxDetail   = 256 // of what a node says
-	maxTarget   = 1<<24 - 1
-	maxClock    = 1 << 53 // µs; 285 years
+	version      = 1
+	batchVersion = 2 // of an order with more than one placement
+	maxBatch     = 4 // placements of one order
+	orderFixed   = 160
+	readSize     = 56 // the last fields of orderFixed
+	pieceSize    = 12
+	answerFixed  = 28
+	maxKeyLen    = 128 // of an access key; what is longer is cut
+	maxDetail    = 256 // of what a node says
+	maxTarget    = 1<<24 - 1
+	maxClock     = 1 << 53 // µs; 285 years
 )
 
 // order is what a gateway asks of a node.
 type order struct {
-	transfer  ident.ID
-	remaining time.Duration // whole milliseconds, 1 ms to Budget
-	start     ident.ID      // of the node's process as the gateway knows it; zero: not known
-	clock     time.Duration // whole microseconds: what that process's clock showed at least when this was sent
-	requester netip.Addr    // whose memory this is, as the gateway has judged; IPv4 as such
-	accessKey string        // who signed the request
-	peer      dc.Peer
-	window    dc.Window
-	placement shard.Placement
+	transfer   ident.ID
+	remaining  time.Duration // whole milliseconds, 1 ms to Budget
+	start      ident.ID      // of the node's process as the gateway knows it; zero: not known
+	clock      time.Duration // whole microseconds: what that process's clock showed at least when this was sent
+	requester  netip.Addr    // whose memory this is, as the gateway has judged; IPv4 as such
+	accessKey  string        // who signed the request
+	peer       dc.Peer
+	window     dc.Window
+	placements []shard.Placement // 1 to maxBatch
 }
 
 func appendOrder(b []byte, o *order) []byte {
-	le, p, r := binary.LittleEndian, &o.placement, &o.placement.Read
+	le, p, v := binary.LittleEndian, &o.placements[0], byte(version)
+	if len(o.placements) > 1 {
+		v = batchVersion
+	}
 	key := o.accessKey[:min(len(o.accessKey), maxKeyLen)]
-	b = append(b, version, byte(len(p.Pieces)), byte(len(key)), flag(o.peer.Global))
+	b = append(b, v, byte(len(p.Pieces)), byte(len(key)), flag(o.peer.Global))
 	b = le.AppendUint32(b, uint32(o.remaining/time.Millisecond))
 	b = append(append(b, o.transfer[:]...), o.start[:]...)
 	b = le.AppendUint64(b, uint64(o.clock/time.Microsecond))
@@ -51,6 +57,15 @@ func appendOrder(b []byte, o *order) []byte {
 	b = le.AppendUint32(b, uint32(o.window.Key))
 	b = le.AppendUint32(b, o.peer.Target)
 	b = append(le.AppendUint16(b, o.peer.LID), 0, 0)
+	b = append(appendPlacement(b, p), key...)
+	for _, p := range o.placements[1:] {
+		b = appendPlacement(append(b, byte(len(p.Pieces))), &p)
+	}
+	return b
+}
+
+func appendPlacement(b []byte, p *shard.Placement) []byte {
+	le, r := binary.LittleEndian, &p.Read
 	b = le.AppendUint32(b, uint32(r.Drive))
 	b = le.AppendUint32(b, uint32(r.Incarnation))
 	b = le.AppendUint64(b, r.Epoch)
@@ -61,7 +76,7 @@ func appendOrder(b []byte, o *order) []byte {
 	for _, x := range p.Pieces {
 		b = le.AppendUint32(le.AppendUint32(le.AppendUint32(b, x.At), x.Len), x.Window)
 	}
-	return append(b, key...)
+	return b
 }
 
 // parseOrder reads an order and checks everything that can be told from it alone: that all pieces lie in what is read
@@ -69,14 +84,15 @@ func appendOrder(b []byte, o *order) []byte {
 func parseOrder(b []byte) (*order, error) {
 	const op = "direct.order"
 	le := binary.LittleEndian
-	if len(b) < orderFixed || b[0] != version {
-		return nil, oerr.Errorf(op, oerr.InvalidArgument, "read %d bytes, expected version %d and at least %d", len(b), version, orderFixed)
+	if len(b) < orderFixed || b[0] != version && b[0] != batchVersion {
+		return nil, oerr.Errorf(op, oerr.InvalidArgument, "read %d bytes, expected version %d or %d and at least %d", len(b), version, batchVersion, orderFixed)
 	}
 	pieces, key := int(b[1]), int(b[2])
-	if pieces > shard.MaxPieces || key > maxKeyLen || len(b) != orderFixed+pieces*pieceSize+key {
+	end := orderFixed + pieces*pieceSize + key
+	if key > maxKeyLen || len(b) < end || (len(b) > end) != (b[0] == batchVersion) {
 		return nil, oerr.Errorf(op, oerr.InvalidArgument, "read %d bytes with %d pieces and an access key of %d", len(b), pieces, key)
 	}
-	if b[3] > 1 || b[102]|b[103]|b[137]|b[138]|b[139] != 0 {
+	if b[3] > 1 || b[102]|b[103] != 0 {
 		return nil, oerr.Errorf(op, oerr.InvalidArgument, "reserved bytes are not zero")
 	}
 	ms, clock := le.Uint32(b[4:]), le.Uint64(b[40:])
@@ -84,19 +100,39 @@ func parseOrder(b []byte) (*order, error) {
 		return nil, oerr.Errorf(op, oerr.InvalidArgument, "read %d ms that remain and clock %d, expected 1 to %d ms", ms, clock, Budget/time.Millisecond)
 	}
 	o := &order{remaining: time.Duration(ms) * time.Millisecond, transfer: ident.ID(b[8:24]), start: ident.ID(b[24:40]),
-		clock: time.Duration(clock) * time.Microsecond, requester: netip.AddrFrom16([16]byte(b[48:64])).Unmap(), accessKey: string(b[len(b)-key:]),
+		clock: time.Duration(clock) * time.Microsecond, requester: netip.AddrFrom16([16]byte(b[48:64])).Unmap(), accessKey: string(b[end-key : end]),
 		peer:   dc.Peer{GID: verbs.GID(b[64:80]), Target: le.Uint32(b[96:]), LID: le.Uint16(b[100:]), Global: b[3] == 1},
 		window: dc.Window{Addr: le.Uint64(b[80:]), Size: uint64(le.Uint32(b[88:])), Key: verbs.RKey(le.Uint32(b[92:]))}}
 	if o.window.Addr+o.window.Size < o.window.Addr || o.peer.Target > maxTarget {
 		return nil, oerr.Errorf(op, oerr.InvalidArgument, "read a window of %d bytes at %#x and DC target %#x", o.window.Size, o.window.Addr, o.peer.Target)
 	}
-	o.placement.Read = shard.ReadRequest{Ref: shard.Ref{Drive: ident.Drive(le.Uint32(b[104:])), Incarnation: ident.Incarnation(le.Uint32(b[108:])),
-		Epoch: le.Uint64(b[112:]), Blob: ident.ID(b[120:136]), Index: b[136]},
-		Length: uint64(le.Uint32(b[140:])), Offset: le.Uint64(b[144:]), Digest: le.Uint64(b[152:])}
-	for x := b[orderFixed:]; pieces > 0; pieces, x = pieces-1, x[pieceSize:] {
-		o.placement.Pieces = append(o.placement.Pieces, shard.Piece{At: le.Uint32(x), Len: le.Uint32(x[4:]), Window: le.Uint32(x[8:])})
+	_, err := o.parsePlacement(b[orderFixed-readSize:], pieces)
+	for rest := b[end:]; len(rest) > 0 && err == nil; {
+		rest, err = o.parsePlacement(rest[1:], int(rest[0]))
 	}
-	return o, o.placement.Validate(o.window.Size)
+	return o, err
+}
+
+// parsePlacement adds the placement at the start of b to the order, and returns what follows it.
+func (o *order) parsePlacement(b []byte, pieces int) (rest []byte, err error) {
+	const op = "direct.order"
+	switch {
+	case len(o.placements) == maxBatch:
+		return nil, oerr.Errorf(op, oerr.InvalidArgument, "more than %d placements", maxBatch)
+	case len(b) < readSize+pieces*pieceSize:
+		return nil, oerr.Errorf(op, oerr.InvalidArgument, "read a placement of %d bytes with %d pieces", len(b), pieces)
+	case b[33]|b[34]|b[35] != 0:
+		return nil, oerr.Errorf(op, oerr.InvalidArgument, "reserved bytes are not zero")
+	}
+	le := binary.LittleEndian
+	ref := shard.Ref{Drive: ident.Drive(le.Uint32(b)), Incarnation: ident.Incarnation(le.Uint32(b[4:])),
+		Epoch: le.Uint64(b[8:]), Blob: ident.ID(b[16:32]), Index: b[32]}
+	p := shard.Placement{Read: shard.ReadRequest{Ref: ref, Length: uint64(le.Uint32(b[36:])), Offset: le.Uint64(b[40:]), Digest: le.Uint64(b[48:])}}
+	for b = b[readSize:]; pieces > 0; pieces, b = pieces-1, b[pieceSize:] {
+		p.Pieces = append(p.Pieces, shard.Piece{At: le.Uint32(b), Len: le.Uint32(b[4:]), Window: le.Uint32(b[8:])})
+	}
+	o.placements = append(o.placements, p)
+	return b, p.Validate(o.window.Size)
 }
 
 func flag(v bool) byte {

@@ -25,8 +25,8 @@ func sampleOrder() *order {
 		accessKey: "AKIA",
 		peer:      dc.Peer{GID: verbs.GIDFromAddr(netip.MustParseAddr("10.77.0.10")), Target: 0xabcdef, LID: 0x1122, Global: true},
 		window:    dc.Window{Addr: 0x7f0011223344, Size: 0x200000, Key: 0x55667788},
-		placement: shard.Placement{Read: shard.ReadRequest{Ref: shard.Ref{Drive: 3, Incarnation: 4, Epoch: 5, Blob: id(6), Index: 1}, Offset: 65536, Length: 131072,
-			Digest: 0x0102030405060708}, Pieces: []shard.Piece{{At: 7, Len: 100, Window: 4096}, {At: 65536, Len: 65536, Window: 0x100000}}}}
+		placements: []shard.Placement{{Read: shard.ReadRequest{Ref: shard.Ref{Drive: 3, Incarnation: 4, Epoch: 5, Blob: id(6), Index: 1}, Offset: 65536, Length: 131072,
+			Digest: 0x0102030405060708}, Pieces: []shard.Piece{{At: 7, Len: 100, Window: 4096}, {At: 65536, Len: 65536, Window: 0x100000}}}}}
 }
 
 func TestOrderAndAnswerBytesAreAsDocumented(t *testing.T) {
@@ -46,8 +46,9 @@ func TestOrderAndAnswerBytesAreAsDocumented(t *testing.T) {
 
 func FuzzOrdersStayInTheirWindow(f *testing.F) {
 	f.Add(appendOrder(nil, sampleOrder()))
+	f.Add(appendOrder(nil, sampleBatch(maxBatch)))
 	small := sampleOrder()
-	small.accessKey, small.window.Size, small.placement.Pieces = "", 4196, small.placement.Pieces[:1]
+	small.accessKey, small.window.Size, small.placements[0].Pieces = "", 4196, small.placements[0].Pieces[:1]
 	f.Add(appendOrder(nil, small))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		o, err := parseOrder(b)
@@ -57,10 +58,12 @@ func FuzzOrdersStayInTheirWindow(f *testing.F) {
 		if !bytes.Equal(appendOrder(nil, o), b) {
 			t.Fatalf("%x is written back as %x", b, appendOrder(nil, o))
 		}
-		for _, p := range o.placement.Pieces {
-			end := o.window.Addr + uint64(p.Window) + uint64(p.Len)
-			if end < o.window.Addr || end > o.window.Addr+o.window.Size || uint64(p.At)+uint64(p.Len) > o.placement.Read.Length || o.placement.Read.Length > shard.MaxPlacement {
-				t.Fatalf("a piece outside: %+v", o)
+		for _, run := range o.placements {
+			for _, p := range run.Pieces {
+				end := o.window.Addr + uint64(p.Window) + uint64(p.Len)
+				if end < o.window.Addr || end > o.window.Addr+o.window.Size || uint64(p.At)+uint64(p.Len) > run.Read.Length || run.Read.Length > shard.MaxPlacement {
+					t.Fatalf("a piece outside: %+v", o)
+				}
 			}
 		}
 		if o.remaining <= 0 || o.remaining > Budget {

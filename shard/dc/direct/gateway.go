@@ -16,20 +16,25 @@ const (
 	// AnswerGrace is how much longer a node's answer is waited for before the client is answered.
 	AnswerGrace = 2 * time.Second
 	// InFlight bounds the bytes that are ordered for one client, over all nodes and requests of this gateway.
+	// NewGatewayFor raises it for fast links.
 	InFlight = 4 << 20
 
 	leastBudget = 100 * time.Millisecond // an order with less is not sent
 	patience    = time.Second            // without an answer for this long, the bytes are had another way meanwhile
 	paceWait    = time.Second            // for room among the bytes in flight, and among a node's orders
 	nodeOrders  = 32                     // that one node has of this gateway at one time: calls of other kinds need room too
+
+	leastOrders = 3           // that fit in flight to a client, so that reads and writes overlap
+	batchRetry  = time.Minute // a node that refused a batch gets single placements for this long
 )
 
 // Gateway orders placements for the GETs that this node is asked.
 type Gateway struct {
-	caller wire.Caller
-	epoch  time.Time
-	pace   *pace
-	mu     struct {
+	caller   wire.Caller
+	epoch    time.Time
+	pace     *pace
+	inFlight func() int64
+	mu       struct {
 		sync.Mutex
 		nodes map[ident.Node]*remote
 	}
@@ -41,13 +46,20 @@ type Gateway struct {
 
 // remote is what a gateway knows of one node.
 type remote struct {
-	clock clock
-	slots chan struct{}
+	clock     clock
+	slots     chan struct{}
+	batchFrom atomic.Int64 // the Gateway.now from which batches are sent
 }
 
 // NewGateway returns a gateway that orders through caller, itself included.
 func NewGateway(caller wire.Caller) *Gateway {
-	g := &Gateway{caller: caller, epoch: time.Now(), pace: newPace()}
+	return NewGatewayFor(caller, func() int64 { return InFlight })
+}
+
+// NewGatewayFor is NewGateway with the bytes in flight to one client taken from inFlight, such as
+// dc.Fabric.InFlightBytes. Less than InFlight counts as InFlight.
+func NewGatewayFor(caller wire.Caller, inFlight func() int64) *Gateway {
+	g := &Gateway{caller: caller, epoch: time.Now(), pace: newPace(), inFlight: inFlight}
 	g.mu.nodes = map[ident.Node]*remote{}
 	return g
 }

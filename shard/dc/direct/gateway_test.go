@@ -160,12 +160,12 @@ func TestOrdersForOneClientArePaced(t *testing.T) {
 		now, most := int64(0), int64(0)
 		s.reply = func(ctx context.Context, o *order) (*answer, error) {
 			mu.Lock()
-			now += o.placement.Bytes()
+			now += placedBytes(o.placements)
 			most = max(most, now)
 			mu.Unlock()
 			err := after(ctx, 10*time.Millisecond)
 			mu.Lock()
-			now -= o.placement.Bytes()
+			now -= placedBytes(o.placements)
 			mu.Unlock()
 			return &answer{ending: dc.Completed, start: thisStart}, err
 		}

@@ -30,11 +30,12 @@ func newPace() *pace {
 }
 
 // take waits for n bytes, at most InFlight. Call the function once when nothing of them is in flight any more.
-func (p *pace) take(ctx context.Context, gid verbs.GID, n int64) (give func(), err error) {
+// The limit applies from when the client has nothing in flight.
+func (p *pace) take(ctx context.Context, gid verbs.GID, n, limit int64) (give func(), err error) {
 	p.mu.Lock()
 	x := p.mu.by[gid]
 	if x == nil {
-		x = &paced{bytes: semaphore.NewWeighted(InFlight)}
+		x = &paced{bytes: semaphore.NewWeighted(limit)}
 		p.mu.by[gid] = x // until its last user leaves
 	}
 	x.users++

@@ -17,6 +17,9 @@ import (
 // shareWait is how long an order waits for its gateway's share, at most.
 const shareWait = 500 * time.Millisecond
 
+// reserveWait bounds the wait for staging memory that a port's self-test is using.
+const reserveWait = 30 * time.Second
+
 // Failure is an order that an operator of this node should hear of: one that its own rule forbids although a gateway has
 // let the request pass (ReasonDenied), or one whose writes failed (ReasonDelivery, ReasonNoAnswer, ReasonAccess).
 type Failure struct {
@@ -33,7 +36,8 @@ type ServerConfig struct {
 	Start  ident.ID       // of this process
 	Fabric *dc.Fabric     // not owned
 	Shards shard.Endpoint // this node's drives
-	// Orders bounds those that are carried out at one time; each holds 1 MiB of the fabric's staging memory.
+	// Orders bounds the placements that are carried out at one time. NewServer reserves 1 MiB of the
+	// fabric's staging memory for each, but at most half of it.
 	Orders int
 	// Judge asks this node's own rule whether memory at peer may be touched for a requester. It must not block.
 	Judge  func(peer dc.Peer, requester netip.Addr) error
@@ -44,6 +48,7 @@ type ServerConfig struct {
 type Server struct {
 	cfg     ServerConfig
 	epoch   time.Time // the clock shows the time since
+	pool    *dc.PlacementPool
 	shares  *shares
 	running *running
 	n       struct {
@@ -61,7 +66,13 @@ func NewServer(cfg ServerConfig) (*Server, error) {
 	if cfg.Failed == nil {
 		cfg.Failed = func(Failure) {}
 	}
-	return &Server{cfg: cfg, epoch: time.Now(), shares: newShares(cfg.Orders), running: newRunning()}, nil
+	ctx, cancel := context.WithTimeout(context.Background(), reserveWait)
+	defer cancel()
+	pool, err := cfg.Fabric.ReservePlacementPool(ctx, cfg.Orders)
+	if err != nil {
+		return nil, oerr.E("direct.server", oerr.Unavailable, err)
+	}
+	return &Server{cfg: cfg, epoch: time.Now(), pool: pool, shares: newShares(pool.Slots()), running: newRunning()}, nil
 }
 
 // Handle registers the server's methods for members of the cluster.
@@ -85,7 +96,7 @@ func (s *Server) place(ctx context.Context, from wire.Peer, req []byte) ([]byte,
 		a.detail = oerr.Message(err)
 	}
 	if ending == dc.Completed {
-		s.n.bytes.Add(o.placement.Bytes())
+		s.n.bytes.Add(placedBytes(o.placements))
 	} else {
 		s.n.reasons[reason].Add(1)
 	}
@@ -119,32 +130,17 @@ func (s *Server) carryOut(ctx context.Context, from ident.Node, o *order, began 
 		if ctx.Err() != nil {
 			return dc.NonePosted, ReasonStopped, ctx.Err()
 		}
-		return dc.NonePosted, ReasonBusy, fmt.Errorf("%d orders are being carried out", s.cfg.Orders)
+		return dc.NonePosted, ReasonBusy, fmt.Errorf("the gateway's share of %d MiB of staging memory is in use", s.pool.Slots())
 	}
 	defer s.shares.give(from)
 	spec := dc.Spec{Peer: o.peer, Window: o.window, Began: began, Budget: budget}
-	ending, err := s.cfg.Fabric.Place(ctx, spec, int(o.placement.Read.Length), o.placement.Pieces, func(ctx context.Context, dst []byte) error {
-		return s.read(ctx, &o.placement.Read, dst)
+	ending, err := s.cfg.Fabric.PlaceFrom(ctx, spec, func(ctx context.Context, send dc.SendFunc) error {
+		return s.placeAll(ctx, from, o.placements, send)
 	})
 	if ending == dc.Completed {
 		return ending, ReasonNone, nil
 	}
 	return ending, reasonFor(err), err
-}
-
-// read reads whole blocks and checks them: nothing is written anywhere of a run in which one is wrong.
-func (s *Server) read(ctx context.Context, r *shard.ReadRequest, dst []byte) error {
-	crcs, err := s.cfg.Shards.Read(ctx, *r, dst)
-	if err == nil {
-		err = shard.CheckBlocks(r.Blob, r.Index, r.Offset/shard.BlockSize, dst, crcs)
-	}
-	switch {
-	case err == nil:
-		return nil
-	case ctx.Err() != nil:
-		return ctx.Err()
-	}
-	return fmt.Errorf("%w: %w", errShard, err)
 }
 
 // cancel is a one-way message: the transfer's id. It does not wait.

@@ -107,7 +107,7 @@ func newRig(t *testing.T, start ident.ID) *rig {
 		r.shard.data[i] = byte(1 + rng.IntN(255))
 	}
 	r.shard.crcs = shard.AppendCRCs(nil, r.shard.ref.Blob, 1, 0, r.shard.data)
-	r.Server, err = NewServer(ServerConfig{Start: start, Fabric: f, Shards: r.shard, Orders: 2, Judge: func(_ dc.Peer, requester netip.Addr) error {
+	r.Server, err = NewServer(ServerConfig{Start: start, Fabric: f, Shards: r.shard, Orders: 4, Judge: func(_ dc.Peer, requester netip.Addr) error {
 		if requester != netip.MustParseAddr(clientAddress) {
 			return errors.New("not the requester's")
 		}
@@ -117,8 +117,8 @@ func newRig(t *testing.T, start ident.ID) *rig {
 	r.order = order{transfer: ident.New(), remaining: Budget, start: start, clock: r.clock(), requester: netip.MustParseAddr(clientAddress), accessKey: "key",
 		peer:   dc.Peer{GID: gid.GID, Global: true, Target: dct.Num()},
 		window: dc.Window{Addr: mr.Addr(windowAt), Size: windowSize, Key: mr.RKey()},
-		placement: shard.Placement{Read: shard.ReadRequest{Ref: r.shard.ref, Offset: shard.BlockSize, Length: 2*shard.BlockSize + 4096},
-			Pieces: []shard.Piece{{At: 3, Len: 1000, Window: 0}, {At: shard.BlockSize - 5, Len: 69000, Window: windowSize - 69000}}}}
+		placements: []shard.Placement{{Read: shard.ReadRequest{Ref: r.shard.ref, Offset: shard.BlockSize, Length: 2*shard.BlockSize + 4096},
+			Pieces: []shard.Piece{{At: 3, Len: 1000, Window: 0}, {At: shard.BlockSize - 5, Len: 69000, Window: windowSize - 69000}}}}}
 	for end := time.Now().Add(time.Minute); ; { // an address may take longer to resolve than an order has
 		o, err := f.Lease(context.Background(), dc.Spec{Peer: r.order.peer, Window: r.order.window, Began: time.Now()})
 		if err == nil {
@@ -146,7 +146,7 @@ func (r *rig) send(t *testing.T, change func(o *order)) answer {
 func (r *rig) sendOnce(t *testing.T, change func(o *order)) answer {
 	t.Helper()
 	o := r.order
-	o.placement.Pieces = append([]shard.Piece(nil), o.placement.Pieces...)
+	o.placements = append([]shard.Placement(nil), o.placements...)
 	o.clock = r.clock()
 	if change != nil {
 		change(&o)
@@ -199,7 +199,7 @@ func TestOrdersThatMayNotBeCarriedOutWriteNothing(t *testing.T) {
 		{"of a process before this one", func(o *order) { o.start = ident.ID{9} }, ReasonClock},
 		{"sent before its budget began to run out", func(o *order) { o.clock = 0; o.remaining = time.Millisecond }, ReasonLate},
 		{"for somebody else's memory", func(o *order) { o.requester = netip.MustParseAddr("10.77.0.9") }, ReasonDenied},
-		{"for another shard", func(o *order) { o.placement.Read.Index = 2 }, ReasonShard},
+		{"for another shard", func(o *order) { o.placements[0].Read.Index = 2 }, ReasonShard},
 		{"for memory that does not let it", func(o *order) { o.window.Key ^= 0x100 }, ReasonAccess},
 		{"for a target that is not there", func(o *order) { o.peer.Target ^= 0x10000 }, ReasonNoAnswer},
 	} {

@@ -7,7 +7,7 @@ import (
 	"objstore/internal/ident"
 )
 
-// shares divides the orders that a node carries out at one time, each of which holds a piece of staging memory, among the
+// shares divides the slots of staging memory that a node has for orders among the
 // gateways that order: one that asks for much leaves the others as much.
 type shares struct {
 	limit int
@@ -42,7 +42,7 @@ func (s *shares) take(ctx context.Context, from ident.Node) bool {
 		h.waiting--
 		s.tidyLocked(from, h)
 	}()
-	for s.mu.total >= s.limit || h.have >= max(1, s.limit/len(s.mu.by)) {
+	for !s.fitsLocked(h, 1) {
 		changed := s.mu.changed
 		s.mu.Unlock()
 		select {
@@ -59,12 +59,34 @@ func (s *shares) take(ctx context.Context, from ident.Node) bool {
 	return true
 }
 
-func (s *shares) give(from ident.Node) {
+func (s *shares) fitsLocked(h *held, n int) bool {
+	return s.mu.total+n <= s.limit && h.have+n <= max(1, s.limit/len(s.mu.by))
+}
+
+// tryMore gets n more for a gateway that holds one, without waiting.
+func (s *shares) tryMore(from ident.Node, n int) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	h := s.mu.by[from]
-	h.have--
-	s.mu.total--
+	if !s.fitsLocked(h, n) {
+		return false
+	}
+	h.have += n
+	s.mu.total += n
+	return true
+}
+
+func (s *shares) give(from ident.Node) { s.giveMany(from, 1) }
+
+func (s *shares) giveMany(from ident.Node, n int) {
+	if n == 0 {
+		return
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	h := s.mu.by[from]
+	h.have -= n
+	s.mu.total -= n
 	s.tidyLocked(from, h)
 	close(s.mu.changed)
 	s.mu.changed = make(chan struct{})

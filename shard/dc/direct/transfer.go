@@ -2,6 +2,7 @@ package direct
 
 import (
 	"context"
+	"errors"
 	"net/netip"
 	"sync"
 	"sync/atomic"
@@ -30,6 +31,7 @@ type Transfer struct {
 	t      Target
 	id     ident.ID
 	postBy time.Time // other nodes cannot probe the client, so later bytes go through this node
+	limit  int64     // bytes in flight to the client
 	unhook func() bool
 	wg     sync.WaitGroup // orders of which it is not known that nothing is posted any more
 	placed atomic.Int64
@@ -45,6 +47,7 @@ type Transfer struct {
 // Begin starts the orders of a GET. When ctx ends, the nodes are told to stop. Close it.
 func (g *Gateway) Begin(ctx context.Context, t Target) *Transfer {
 	tr := &Transfer{g: g, t: t, id: ident.New(), postBy: clientwait.FromContext(ctx, t.Began).Deadline()}
+	tr.limit = max(g.inFlight(), InFlight)
 	tr.mu.open = map[ident.Node]int{}
 	tr.unhook = context.AfterFunc(ctx, tr.Stop)
 	return tr
@@ -56,10 +59,21 @@ func (tr *Transfer) Placed() int64 { return tr.placed.Load() }
 // Place has node read and place p, and returns nil when all of its pieces are where they belong. An error has a Reason; the
 // node may then still be writing the same bytes, until Close.
 func (tr *Transfer) Place(ctx context.Context, node ident.Node, p *shard.Placement) error {
-	err := tr.place(ctx, node, p)
+	return tr.PlaceBatch(ctx, node, []shard.Placement{*p})
+}
+
+// PlacementLimits returns how many placements a batch should have, and how many fit in flight.
+func (tr *Transfer) PlacementLimits() (batch, inFlight int) {
+	inFlight = int(tr.limit / shard.MaxPlacement)
+	return min(inFlight/leastOrders, maxBatch), inFlight
+}
+
+// PlaceBatch is Place for up to four placements in one order. It may use ps until Close.
+func (tr *Transfer) PlaceBatch(ctx context.Context, node ident.Node, ps []shard.Placement) error {
+	err := tr.place(ctx, node, ps)
 	if err == nil {
-		tr.placed.Add(p.Bytes())
-		tr.g.n.bytes.Add(p.Bytes())
+		tr.placed.Add(placedBytes(ps))
+		tr.g.n.bytes.Add(placedBytes(ps))
 		tr.g.n.orders.Add(1)
 	} else {
 		tr.g.n.reasons[ReasonOf(err)].Add(1)
@@ -67,12 +81,17 @@ func (tr *Transfer) Place(ctx context.Context, node ident.Node, p *shard.Placeme
 	return err
 }
 
-func (tr *Transfer) place(ctx context.Context, node ident.Node, p *shard.Placement) error {
-	if err := p.Validate(tr.t.Window.Size); err != nil {
-		return err
+func (tr *Transfer) place(ctx context.Context, node ident.Node, ps []shard.Placement) error {
+	if len(ps) == 0 || len(ps) > maxBatch {
+		return oerr.Errorf("direct.place", oerr.InvalidArgument, "%d placements, expected 1 to %d", len(ps), maxBatch)
+	}
+	for i := range ps {
+		if err := ps[i].Validate(tr.t.Window.Size); err != nil {
+			return err
+		}
 	}
 	r := tr.g.node(node)
-	release, err := tr.room(ctx, r, p.Bytes())
+	release, err := tr.room(ctx, r, placedBytes(ps))
 	if err != nil {
 		return err
 	}
@@ -84,7 +103,7 @@ func (tr *Transfer) place(ctx context.Context, node ident.Node, p *shard.Placeme
 	go func() {
 		defer tr.leave(node)
 		defer release()
-		tr.order(node, r, p, known)
+		tr.order(node, r, ps, known)
 	}()
 	timer := time.NewTimer(patience)
 	defer timer.Stop()
@@ -108,7 +127,7 @@ func (tr *Transfer) room(ctx context.Context, r *remote, n int64) (release func(
 	case <-wait.Done():
 		return nil, notPlaced(ReasonPace, "too many orders are with the node")
 	}
-	give, err := tr.g.pace.take(wait, tr.t.Peer.GID, n)
+	give, err := tr.g.pace.take(wait, tr.t.Peer.GID, n, tr.limit)
 	if err != nil {
 		<-r.slots
 		return nil, notPlaced(ReasonPace, "too many bytes are in flight to the client")
@@ -145,14 +164,8 @@ func (tr *Transfer) leave(node ident.Node) {
 
 // order sends the order, tells known what became of it as soon as that can be told, and returns when nothing of it is
 // posted any more.
-func (tr *Transfer) order(node ident.Node, r *remote, p *shard.Placement, known chan<- error) {
-	a, over, err := tr.send(node, r, p)
-	if err == nil && a.reason == ReasonClock { // nothing was posted; now the clock is known
-		a, over, err = tr.send(node, r, p)
-	}
-	if err == nil && a.ending != dc.Completed {
-		err = notPlaced(a.reason, a.detail)
-	}
+func (tr *Transfer) order(node ident.Node, r *remote, ps []shard.Placement, known chan<- error) {
+	over, err := tr.negotiate(node, r, ps)
 	known <- err
 	if wait := time.Until(over); wait > 0 {
 		timer := time.NewTimer(wait)
@@ -161,19 +174,62 @@ func (tr *Transfer) order(node ident.Node, r *remote, p *shard.Placement, known 
 	}
 }
 
+// errNoBatches means that a node refused an order's version, as releases without batches do.
+var errNoBatches = errors.New("the node takes one placement in an order")
+
+// negotiate sends the placements as one order, or one after another to a node that refuses that.
+func (tr *Transfer) negotiate(node ident.Node, r *remote, ps []shard.Placement) (over time.Time, err error) {
+	if int64(tr.g.now()) >= r.batchFrom.Load() {
+		if over, err = tr.exchange(node, r, ps); !errors.Is(err, errNoBatches) {
+			return over, err
+		}
+		r.batchFrom.Store(int64(tr.g.now() + batchRetry))
+	}
+	for i := range ps {
+		if tr.ended() {
+			return over, notPlaced(ReasonStopped, "the request has ended")
+		}
+		if over, err = tr.exchange(node, r, ps[i:i+1]); err != nil {
+			break
+		}
+	}
+	return over, err
+}
+
+func (tr *Transfer) ended() bool {
+	tr.mu.Lock()
+	defer tr.mu.Unlock()
+	return tr.mu.ended
+}
+
+// exchange sends one order, and fails unless the node completed it.
+func (tr *Transfer) exchange(node ident.Node, r *remote, ps []shard.Placement) (time.Time, error) {
+	a, over, err := tr.send(node, r, ps)
+	if err == nil && a.reason == ReasonClock { // nothing was posted; now the clock is known
+		a, over, err = tr.send(node, r, ps)
+	}
+	if err == nil && a.ending != dc.Completed {
+		err = notPlaced(a.reason, a.detail)
+	}
+	return over, err
+}
+
 // send makes one call. over is when nothing is posted any more: the zero time where the node has said so.
-func (tr *Transfer) send(node ident.Node, r *remote, p *shard.Placement) (a answer, over time.Time, err error) {
+func (tr *Transfer) send(node ident.Node, r *remote, ps []shard.Placement) (a answer, over time.Time, err error) {
 	g, sent := tr.g, time.Now()
 	budget := min(Budget, tr.postBy.Sub(sent)).Truncate(time.Millisecond)
 	if budget < leastBudget {
 		return a, over, notPlaced(ReasonLate, "")
 	}
-	o := order{transfer: tr.id, remaining: budget, requester: tr.t.Requester, accessKey: tr.t.AccessKey, peer: tr.t.Peer, window: tr.t.Window, placement: *p}
+	o := order{transfer: tr.id, remaining: budget, requester: tr.t.Requester, accessKey: tr.t.AccessKey, peer: tr.t.Peer, window: tr.t.Window, placements: ps}
 	o.start, o.clock = r.clock.at(g.now())
 	// Not the request's context: what was ordered is waited for, whoever has gone.
 	ctx, cancel := context.WithDeadline(context.Background(), sent.Add(budget+AnswerGrace))
 	defer cancel()
 	raw, err := g.caller.Call(ctx, node, wire.MethodDirectPlace, appendOrder(make([]byte, 0, 512), &o))
+	if len(ps) > 1 && oerr.Is(err, oerr.InvalidArgument) {
+		return a, over, errNoBatches
+	}
 	if err != nil {
 		reason, posted := failedCall(err)
 		if posted {

@@ -8,10 +8,10 @@ import (
 	"objstore/shard/dc/direct"
 )
 
-// Staging memory that is lent to gateways' orders; the rest is for the requests that this node is asked.
+// Staging memory that is reserved for gateways' orders; the rest is for the requests that this node is asked.
 const (
 	stagingShare = 2       // one part in so many
-	orderBytes   = 1 << 20 // what one order holds
+	orderBytes   = 1 << 20 // what one placement holds
 )
 
 // serveDirect lets other members order this node to place what it holds.

@@ -1,0 +1,143 @@
+package direct
+
+import (
+	"bytes"
+	"context"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"objstore/internal/oerr"
+	"objstore/shard"
+	"objstore/shard/dc"
+)
+
+func sampleBatch(n int) *order {
+	o := sampleOrder()
+	o.placements = slices.Repeat(o.placements, n)
+	return o
+}
+
+func TestBatchBytesAreAsDocumentedAndMalformedOnesAreRefused(t *testing.T) {
+	single, batch := appendOrder(nil, sampleOrder()), appendOrder(nil, sampleBatch(2))
+	if want := slices.Concat([]byte{2}, single[1:], []byte{2}, single[104:184]); !bytes.Equal(batch, want) {
+		t.Errorf("%x, expected\n%x", batch, want)
+	}
+	outside := sampleBatch(2)
+	outside.placements[1].Pieces = []shard.Piece{{Len: 1, Window: uint32(outside.window.Size)}}
+	bad := [][]byte{appendOrder(nil, outside), appendOrder(nil, sampleBatch(maxBatch+1)), append([]byte{1}, batch[1:]...)}
+	for n := range batch {
+		bad = append(bad, batch[:n])
+	}
+	for _, b := range bad {
+		if _, err := parseOrder(b); !oerr.Is(err, oerr.InvalidArgument) {
+			t.Errorf("%x: %v, expected a refusal", b, err)
+		}
+	}
+}
+
+func TestANodeThatRefusesBatchesGetsSinglePlacementsUntilItIsUpgraded(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var sizes []int
+		upgraded := false
+		g := NewGateway(&scripted{reply: func(_ context.Context, o *order) (*answer, error) {
+			if sizes = append(sizes, len(o.placements)); len(o.placements) > 1 && !upgraded {
+				return nil, oerr.Errorf("test", oerr.InvalidArgument, "expected version 1")
+			}
+			return done()
+		}})
+		place := func() {
+			tr := g.Begin(t.Context(), target())
+			defer tr.Close()
+			if err := tr.PlaceBatch(t.Context(), 2, sampleBatch(2).placements); err != nil {
+				t.Error(err)
+			}
+		}
+		place()
+		place()
+		upgraded = true
+		<-time.After(batchRetry)
+		place()
+		if want := []int{2, 1, 1, 1, 1, 2}; !slices.Equal(sizes, want) {
+			t.Errorf("orders of %v placements, expected %v", sizes, want)
+		}
+	})
+}
+
+func TestTheLinkBoundsTheBytesOrderedForAClient(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		release := make(chan struct{})
+		s := &scripted{reply: func(context.Context, *order) (*answer, error) { <-release; return done() }}
+		tr := NewGatewayFor(s, func() int64 { return 48 << 20 }).Begin(t.Context(), target())
+		defer tr.Close()
+		size, _ := tr.PlacementLimits()
+		var wg sync.WaitGroup
+		for range 20 {
+			wg.Go(func() {
+				if err := tr.PlaceBatch(t.Context(), 2, slices.Repeat([]shard.Placement{*placementOf(1 << 20)}, size)); err != nil {
+					t.Error(err)
+				}
+			})
+		}
+		synctest.Wait()
+		if size != 4 || len(s.orders) != 12 {
+			t.Errorf("%d orders of %d MiB, expected 12 of 4", len(s.orders), size)
+		}
+		close(release)
+		wg.Wait()
+	})
+}
+
+func TestABatchIsPlacedWhateverMemoryIsFree(t *testing.T) {
+	const run = 8 * shard.BlockSize
+	r := newRig(t, thisStart)
+	r.shard.data = make([]byte, 3*run)
+	_, _ = rand.NewChaCha8([32]byte{}).Read(r.shard.data)
+	r.shard.crcs = shard.AppendCRCs(nil, r.shard.ref.Blob, 1, 0, r.shard.data)
+	r.order.placements = nil
+	want := make([]byte, regionSize)
+	for i, from := range []uint64{run, 2 * run, 0} { // the first two are one read
+		r.order.placements = append(r.order.placements, shard.Placement{
+			Read:   shard.ReadRequest{Ref: r.shard.ref, Offset: from, Length: run},
+			Pieces: []shard.Piece{{At: 5, Len: run - 9, Window: uint32(i * run)}}})
+		copy(want[windowAt+i*run:], r.shard.data[from+5:][:run-9])
+	}
+	place := func(when string) {
+		if a := r.send(t, nil); a.ending != dc.Completed || !bytes.Equal(want, r.mem.Bytes()) {
+			t.Errorf("%s: %+v, or wrong bytes", when, a)
+		}
+	}
+	place("all memory free")
+
+	r.shard.data[0] ^= 1
+	if a := r.send(t, nil); a.ending != dc.NonePosted || a.reason != ReasonShard {
+		t.Errorf("a wrong block in the last placement: %+v", a)
+	}
+	r.untouched(t, "a wrong block")
+	r.shard.data[0] ^= 1
+
+	get := func() *shard.Buf {
+		buf, err := r.pool.Get(t.Context(), 1)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return buf
+	}
+	bufs := []*shard.Buf{get(), get(), get(), get()}
+	bufs[0].Release()
+	for range 3 {
+		r.shares.take(t.Context(), 9)
+	}
+	place("another gateway holds all slots but one")
+	r.shares.giveMany(9, 3)
+	bufs[2].Release()
+	place("no two adjacent slots")
+	bufs[1].Release()
+	bufs[3].Release()
+	if s := r.cfg.Fabric.Stats(); s.StagedFree != s.StagingBytes || r.shares.mu.total != 0 {
+		t.Errorf("%d of %d bytes are free, and %d shares held", s.StagedFree, s.StagingBytes, r.shares.mu.total)
+	}
+}
