@@ -82,7 +82,9 @@ func (a *fakeAdapter) Info() verbs.DeviceInfo {
 	return verbs.DeviceInfo{Name: "fake0", Transport: verbs.TransportIB}
 }
 
-func (a *fakeAdapter) Limits() verbs.Limits { return verbs.Limits{Ports: 1, MaxQPInitRdAtom: 8} }
+func (a *fakeAdapter) Limits() verbs.Limits {
+	return verbs.Limits{Ports: 1, MaxQPInitRdAtom: 8, MaxQP: 600, MaxCQ: 400}
+}
 
 func (a *fakeAdapter) Port(int) (verbs.Port, error) {
 	a.mu.Lock()

@@ -3,6 +3,7 @@ package rc
 import (
 	"context"
 	"errors"
+	"math"
 	"sync/atomic"
 
 	"objstore/internal/oerr"
@@ -99,6 +100,19 @@ func (s Side) dest() clientport.Dest {
 
 // Close ends all connections, waits for open transfers, which end by their deadlines, and gives everything back.
 func (f *Fabric) Close() error { return f.ports.Close() }
+
+// MaxConnections returns how many connections the smallest open adapter has room for. Each takes a
+// queue pair and a completion queue, and half of those are left to the adapter's other users.
+func (f *Fabric) MaxConnections() int {
+	most := math.MaxInt
+	for _, p := range f.ports.Ports {
+		if o, err := p.Current(); err == nil {
+			limits := o.Dev.Limits()
+			most = min(most, limits.MaxQP/2, limits.MaxCQ/2)
+		}
+	}
+	return most
+}
 
 // RailStats is one rail.
 type RailStats struct {

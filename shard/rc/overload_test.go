@@ -24,3 +24,11 @@ func TestAConnectionOutlivesAShortageOfStagingMemory(t *testing.T) {
 		}
 	})
 }
+
+func TestConnectionsLeaveHalfOfTheAdaptersQueues(t *testing.T) {
+	w := newWorld(t)
+	defer w.end()
+	if got, want := w.MaxConnections(), w.a.Limits().MaxCQ/2; got != want {
+		t.Errorf("%d connections, expected %d", got, want)
+	}
+}

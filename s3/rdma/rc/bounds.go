@@ -15,7 +15,7 @@ func (c *Connections) reserve(key string) error {
 	}
 	var eldest *entry
 	var id ident.ID
-	if c.mu.ofKey[key] >= maxOfKey {
+	if c.mu.ofKey[key] >= c.limit/2 {
 		for i, e := range c.mu.by {
 			if e.owner.AccessKey == key && e.busy == 0 && (eldest == nil || e.used.Before(eldest.used)) {
 				eldest, id = e, i
@@ -27,7 +27,7 @@ func (c *Connections) reserve(key string) error {
 		}
 		c.forgetLocked(id)
 	}
-	if c.mu.all >= maxAll {
+	if c.mu.all >= c.limit {
 		c.mu.Unlock()
 		return ErrTooMany
 	}

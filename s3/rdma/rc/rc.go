@@ -14,12 +14,10 @@ import (
 	"objstore/shard/rc"
 )
 
-// Limits.
-const (
-	maxOfKey   = 512  // connections of one access key, those being made included
-	maxAll     = 1024 // and of all
-	sweepEvery = 5 * time.Second
-)
+// DefaultLimit is how many connections New allows, those being made included.
+const DefaultLimit = 1024
+
+const sweepEvery = 5 * time.Second
 
 // What Lease and Connect refuse with, besides the errors of shard/rc and shard/dc.
 var (
@@ -58,11 +56,12 @@ type dialer func(ctx context.Context, p rc.Side) (link, rc.Side, error)
 
 // Connections are those of one node. Close ends them.
 type Connections struct {
-	node ident.Node
-	dial dialer
-	now  func() time.Time
-	stop context.CancelFunc
-	wg   sync.WaitGroup
+	node  ident.Node
+	limit int // of all connections; one access key may have half
+	dial  dialer
+	now   func() time.Time
+	stop  context.CancelFunc
+	wg    sync.WaitGroup
 
 	mu struct {
 		sync.Mutex
@@ -93,7 +92,13 @@ func (l fabricLink) begin(ctx context.Context, w dc.Window, began time.Time) (tr
 
 // New keeps connections over a fabric, which it does not own, for the node of this number.
 func New(ctx context.Context, node ident.Node, f *rc.Fabric) *Connections {
-	return newConnections(ctx, node, func(ctx context.Context, p rc.Side) (link, rc.Side, error) {
+	return NewWithLimit(ctx, node, f, DefaultLimit)
+}
+
+// NewWithLimit is New for up to limit connections, or as many as the fabric's adapters allow. One
+// access key may have half of them.
+func NewWithLimit(ctx context.Context, node ident.Node, f *rc.Fabric, limit int) *Connections {
+	return newConnections(ctx, node, max(min(limit, f.MaxConnections()), 2), func(ctx context.Context, p rc.Side) (link, rc.Side, error) {
 		c, side, err := f.Connect(ctx, p)
 		if err != nil {
 			return nil, side, err
@@ -102,8 +107,8 @@ func New(ctx context.Context, node ident.Node, f *rc.Fabric) *Connections {
 	}, time.Now)
 }
 
-func newConnections(ctx context.Context, node ident.Node, d dialer, now func() time.Time) *Connections {
-	c := &Connections{node: node, dial: d, now: now}
+func newConnections(ctx context.Context, node ident.Node, limit int, d dialer, now func() time.Time) *Connections {
+	c := &Connections{node: node, limit: limit, dial: d, now: now}
 	c.mu.by, c.mu.ofKey = map[ident.ID]*entry{}, map[string]int{}
 	run, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	c.stop = cancel

@@ -65,9 +65,12 @@ type world struct {
 	fail  error
 }
 
+// The limits of a world.
+const maxAll, maxOfKey = 2 * DefaultLimit, DefaultLimit
+
 func newWorld(t *testing.T) *world {
 	w := &world{t: t, now: time.Unix(1_000_000, 0)}
-	w.Connections = newConnections(t.Context(), self, func(_ context.Context, p rc.Side) (link, rc.Side, error) {
+	w.Connections = newConnections(t.Context(), self, maxAll, func(_ context.Context, p rc.Side) (link, rc.Side, error) {
 		if w.fail != nil {
 			return nil, rc.Side{}, w.fail
 		}

@@ -43,7 +43,11 @@ func (s *Service) openClientRDMA(ctx context.Context, c *clientRDMA, cfg dc.Conf
 		s.deps.Log.Warn("S3 over RDMA uses RC connections only: DC is unavailable", "reason", dcErr)
 	}
 	s.closing(c.conns.Close)
-	connections := s3rc.New(ctx, s.deps.Self, c.conns)
+	limit, err := readConnectionLimit()
+	if err != nil {
+		return nil, err
+	}
+	connections := s3rc.NewWithLimit(ctx, s.deps.Self, c.conns, limit)
 	s.closing(connections.Close)
 	return connections, nil
 }
