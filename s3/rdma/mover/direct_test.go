@@ -19,7 +19,7 @@ import (
 	"objstore/shard/dc/direct"
 )
 
-var _ object.Placer = (*directGet)(nil)
+var _ object.BatchPlacer = (*directGet)(nil)
 
 // refusing is a cluster of nodes that do not place.
 type refusing struct{}

@@ -28,13 +28,14 @@ const (
 )
 
 func TestMain(m *testing.M) {
-	os.Exit(double.Main(m, "mlx5_0@10.77.0.1,"+clientDevice+"@"+clientAddress))
+	os.Exit(double.Main(m, "mlx5_0@10.77.0.1/rate=400,"+clientDevice+"@"+clientAddress))
 }
 
 // rig is a server and a client's memory in one process. It lives as long as the process: a fuzz target opens it once.
 type rig struct {
 	fabric *dc.Fabric
 	mem    *verbs.Memory
+	pd     *verbs.PD
 	mr     *verbs.MR
 	token  string // of the window
 	dir    string
@@ -62,6 +63,7 @@ var newRig = sync.OnceValues(func() (*rig, error) {
 	if err != nil {
 		return nil, err
 	}
+	r.pd = pd
 	cq, err := dev.CreateCQ(1, 0)
 	if err != nil {
 		return nil, err
