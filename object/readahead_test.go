@@ -1,6 +1,7 @@
 package object
 
 import (
+	"context"
 	"errors"
 	"slices"
 	"testing"
@@ -12,6 +13,7 @@ import (
 	"objstore/internal/verbs"
 	"objstore/metadata"
 	"objstore/shard"
+	"objstore/shard/shardtest"
 )
 
 // gatherer is an RDMA client. Each transfer to it takes delay.
@@ -95,6 +97,35 @@ func TestAnUnreadablePartFailsTheReadAfterThePartsBeforeIt(t *testing.T) {
 		w := &gatherer{verifier{body}, 8 << 20, time.Millisecond}
 		if err := o.WriteRange(t.Context(), w, 0, int64(len(body))); !oerr.Is(err, oerr.Unavailable) || len(w.want) != 2<<20 {
 			t.Errorf("%d bytes are missing, %v; want two parts missing", len(w.want), err)
+		}
+	})
+}
+
+func TestAWindowThatWasReadAheadKeepsNoMemoryForRebuilding(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newHarness(t, erasure.Profile{K: 2, M: 2}, 0, cacheOf(32<<20), func(c *Config) {
+			c.WindowTime = time.Hour
+			c.Node = 99 // has no parity shard to read in place of the stuck one
+		})
+		body := randomBody(1, 2<<20)
+		h.putParts("key", body, 1<<20)
+		stuck, unstick := h.open("key").Parts[1].Blob.ID, make(chan struct{})
+		defer close(unstick)
+		h.nodes.SetFault(func(_ context.Context, c shardtest.Call) error {
+			if c.Ref.Blob == stuck && c.Ref.Index == 0 {
+				<-unstick // like a direct read, which cannot be cancelled
+			}
+			return nil
+		})
+		w := &gatherer{verifier{body}, 8 << 20, 3 * h.e.cfg.HedgeMax}
+		done := make(chan error, 1)
+		go func() { done <- h.open("key").WriteRange(t.Context(), w, 0, int64(len(body))) }()
+		<-time.After(2 * h.e.cfg.HedgeMax)
+		if held, rebuilt := h.e.admit.rebuild.used.Load(), h.events.count(EventDegraded); held != 0 || rebuilt != 1 {
+			t.Errorf("after %d windows were rebuilt ahead, %d bytes are held", rebuilt, held)
+		}
+		if err := <-done; err != nil || len(w.want) > 0 || h.e.admit.rebuild.used.Load() != 0 {
+			t.Errorf("%d bytes are missing, %v, or the cache holds memory for rebuilding", len(w.want), err)
 		}
 	})
 }
