@@ -12,6 +12,7 @@ package readlease
 
 import (
 	"context"
+	"math/rand/v2"
 	"sync"
 	"time"
 
@@ -32,19 +33,28 @@ type Blob struct {
 func HashKey(key string) uint32 { return crc32c.Update(0, []byte(key)) }
 
 // Table holds one gateway's leases, at most one for each admitted request. The zero value is ready.
+//
+// Every GET locks three times, so leases are spread over stripes. The choice is random, not by key,
+// because many clients often read one key. A lease never changes its stripe, so a scan of one stripe
+// after the other finds every lease that was acquired before the scan and is still held.
 type Table struct {
+	stripes [64]stripe
+}
+
+type stripe struct {
 	mu struct {
 		sync.Mutex
 		leases map[*Lease]struct{}
 	}
+	_ [112]byte // keeps the locks on separate cache lines
 }
 
 // Lease keeps the blobs of one read.
 type Lease struct {
-	table *Table
-	key   string
+	stripe *stripe
+	key    string
 
-	// Guarded by table.mu.
+	// Guarded by stripe.mu.
 	pending  bool          // the lookup is in flight, so any blob of key may be its result
 	resolved chan struct{} // closed when the lookup ends; nil unless an answer waits for that
 	blobs    []ident.ID
@@ -52,29 +62,30 @@ type Lease struct {
 
 // Acquire starts a lease. Call it before looking up key, and call Release when the read has ended.
 func (t *Table) Acquire(key string) *Lease {
-	l := &Lease{table: t, key: key, pending: true}
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.mu.leases == nil {
-		t.mu.leases = map[*Lease]struct{}{}
+	s := &t.stripes[rand.IntN(len(t.stripes))]
+	l := &Lease{stripe: s, key: key, pending: true}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.mu.leases == nil {
+		s.mu.leases = map[*Lease]struct{}{}
 	}
-	t.mu.leases[l] = struct{}{}
+	s.mu.leases[l] = struct{}{}
 	return l
 }
 
 // Hold narrows the lease to the blobs that the lookup returned. The caller must not change blobs afterwards.
 func (l *Lease) Hold(blobs []ident.ID) {
-	l.table.mu.Lock()
-	defer l.table.mu.Unlock()
+	l.stripe.mu.Lock()
+	defer l.stripe.mu.Unlock()
 	l.resolveLocked(blobs)
 }
 
 // Release ends the lease. It is idempotent.
 func (l *Lease) Release() {
-	l.table.mu.Lock()
-	defer l.table.mu.Unlock()
+	l.stripe.mu.Lock()
+	defer l.stripe.mu.Unlock()
 	l.resolveLocked(nil)
-	delete(l.table.mu.leases, l)
+	delete(l.stripe.mu.leases, l)
 }
 
 func (l *Lease) resolveLocked(blobs []ident.ID) {
@@ -93,7 +104,12 @@ func (t *Table) InUse(ctx context.Context, blobs []Blob) []bool {
 	for _, b := range blobs {
 		held[b.ID], keys[b.KeyHash] = false, true
 	}
-	leases, lookups := t.snapshot(keys)
+	var leases []*Lease
+	var lookups []chan struct{}
+	for i := range t.stripes {
+		found, pending := t.stripes[i].snapshot(keys)
+		leases, lookups = append(leases, found...), append(lookups, pending...)
+	}
 	ctx, cancel := context.WithTimeout(ctx, lookupWait)
 	defer cancel()
 	for _, resolved := range lookups {
@@ -104,9 +120,9 @@ func (t *Table) InUse(ctx context.Context, blobs []Blob) []bool {
 	}
 	pendingKeys := map[uint32]bool{}
 	for _, l := range leases {
-		t.mu.Lock()
+		l.stripe.mu.Lock()
 		pending, ids := l.pending, l.blobs
-		t.mu.Unlock()
+		l.stripe.mu.Unlock()
 		if pending {
 			pendingKeys[HashKey(l.key)] = true
 		}
@@ -124,10 +140,10 @@ func (t *Table) InUse(ctx context.Context, blobs []Blob) []bool {
 }
 
 // snapshot returns the leases that may concern these keys, and a channel for each of their lookups in flight.
-func (t *Table) snapshot(keys map[uint32]bool) (leases []*Lease, lookups []chan struct{}) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	for l := range t.mu.leases {
+func (s *stripe) snapshot(keys map[uint32]bool) (leases []*Lease, lookups []chan struct{}) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for l := range s.mu.leases {
 		if l.pending {
 			if !keys[HashKey(l.key)] {
 				continue

@@ -97,3 +97,33 @@ func BenchmarkLease(b *testing.B) {
 		l.Release()
 	}
 }
+
+func TestLeasesAreFoundInEveryStripe(t *testing.T) {
+	var table Table
+	blobs := make([]Blob, 20*len(table.stripes))
+	for i := range blobs {
+		blobs[i] = Blob{ID: ident.New(), KeyHash: HashKey("key")}
+		l := table.Acquire("key")
+		l.Hold([]ident.ID{blobs[i].ID})
+		if i%2 == 1 {
+			l.Release()
+		}
+	}
+	for i, used := range table.InUse(t.Context(), blobs) {
+		if used != (i%2 == 0) {
+			t.Fatalf("blob %d: in use is %v", i, used)
+		}
+	}
+}
+
+func BenchmarkParallelReadsOfOneKey(b *testing.B) {
+	var table Table
+	blobs := []ident.ID{ident.New()}
+	b.RunParallel(func(pb *testing.PB) {
+		for pb.Next() {
+			l := table.Acquire("key")
+			l.Hold(blobs)
+			l.Release()
+		}
+	})
+}
