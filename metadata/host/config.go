@@ -53,6 +53,7 @@ type Limits struct {
 	OpenTables        int    // table files that the state store keeps open (512)
 	LogMemTable       uint64 // (16 MiB; see NewCache for how many there are)
 	StateMemTable     uint64 // (8 MiB)
+	Compactions       int    // most that run at a time in each store (2)
 	LogKeepEntries    uint64 // entries of one group kept for followers that lag, below the flushed state (1,000,000)
 	LogKeepBytes      uint64 // the same in bytes (1 GiB); less on a drive with little free space
 	SnapshotChunk     int    // (512 KiB, at most 1 MiB)
@@ -171,6 +172,7 @@ func (l *Limits) setDefaults() {
 	def(&l.OpenTables, 512)
 	def(&l.LogMemTable, 16<<20)
 	def(&l.StateMemTable, 8<<20)
+	def(&l.Compactions, 2)
 	def(&l.LogKeepEntries, 1_000_000)
 	def(&l.LogKeepBytes, 1<<30)
 	def(&l.SnapshotChunk, 512<<10)

@@ -35,12 +35,12 @@ type pebbleMonitor struct {
 }
 
 // pebbleOptions returns what both stores have in common.
-func pebbleOptions(cache *pebble.Cache) *pebble.Options {
+func pebbleOptions(cache *pebble.Cache, l Limits) *pebble.Options {
 	o := &pebble.Options{
 		Cache: cache, FormatMajorVersion: pebbleFormat, EventListener: &pebble.EventListener{},
 		MemTableStopWritesThreshold: 4, L0CompactionThreshold: 8, L0StopWritesThreshold: 64, MaxOpenFiles: 512,
-		LBaseMaxBytes:              64 << 20,
-		CompactionConcurrencyRange: func() (int, int) { return 1, 2 },
+		LBaseMaxBytes:              max(64<<20, 8*int64(l.StateMemTable)), // grows with what L0 holds when it is compacted
+		CompactionConcurrencyRange: func() (int, int) { return 1, max(l.Compactions, 1) },
 	}
 	o.Experimental.FileCacheShards = fileCacheShards
 	o.Experimental.DisableIngestAsFlushable = func() bool { return true } // the state store has no WAL to put it in

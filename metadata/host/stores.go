@@ -70,7 +70,7 @@ func openStores(cfg *Config, hooks storeHooks) (s *stores, err error) {
 			return s, err
 		}
 	}
-	logOpts := pebbleOptions(s.cache)
+	logOpts := pebbleOptions(s.cache, cfg.Limits)
 	logOpts.ReadOnly = s.readOnly
 	logOpts.MemTableSize = cfg.Limits.LogMemTable
 	for i := range logOpts.Levels {
@@ -86,7 +86,7 @@ func openStores(cfg *Config, hooks storeHooks) (s *stores, err error) {
 	if err := s.checkFormat(); err != nil { // first: a newer format may have a state store that looks damaged
 		return s, err
 	}
-	stateOpts := pebbleOptions(s.cache)
+	stateOpts := pebbleOptions(s.cache, cfg.Limits)
 	stateOpts.ReadOnly = s.readOnly
 	stateOpts.MemTableSize = cfg.Limits.StateMemTable
 	stateOpts.DisableWAL = true

@@ -1,9 +1,12 @@
 package replicas
 
 import (
+	"cmp"
+	"runtime"
 	"slices"
 
 	"github.com/cockroachdb/pebble/v2"
+	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"objstore/internal/config"
 	"objstore/internal/ident"
@@ -18,15 +21,56 @@ const (
 	maxOpenTables  = 8192
 )
 
+// Memtables and compactions grow in steps. Each step needs memory, and space for the flushes and
+// compactions that are under way when the drive fills up: up to 96 MiB of memtables, and their log.
+const (
+	maxWriteScale      = 4
+	cachePerStep       = 512 << 20 // of one drive's share of OBJ_META_CACHE_BYTES
+	reservePerStep     = 4 << 30
+	ballastPerStep     = 256 << 20
+	logMemTableStep    = 16 << 20
+	stateMemTableStep  = 8 << 20
+	compactionsPerStep = 2
+	coresPerCompaction = 4
+)
+
+// withWriteScale returns l with the memtables and compactions of that many steps.
+func withWriteScale(l host.Limits, steps int64) host.Limits {
+	steps = min(max(steps, 1), maxWriteScale)
+	l.LogMemTable, l.StateMemTable = uint64(steps)*logMemTableStep, uint64(steps)*stateMemTableStep
+	l.Compactions = max(min(int(steps)*compactionsPerStep, runtime.GOMAXPROCS(0)/coresPerCompaction), compactionsPerStep)
+	return l
+}
+
+// fitToDrive lowers l to the steps that a drive of this size has space for.
+func fitToDrive(l host.Limits, s *config.Settings, driveBytes int64) host.Limits {
+	reserve := driveBytes / 20 // the default, on drives that are large enough to matter
+	reserve = min(reserve, cmp.Or(s.DriveReserveBytes, reserve))
+	steps := min(int64(l.StateMemTable/stateMemTableStep), reserve/reservePerStep)
+	if s.DriveBallastBytes != 0 {
+		steps = min(steps, s.DriveBallastBytes/ballastPerStep)
+	}
+	return withWriteScale(l, steps)
+}
+
+// driveSize returns the bytes of the file system that holds dir. An unknown size counts as small.
+func driveSize(dir string) int64 {
+	usage, err := vfs.Default.GetDiskUsage(dir)
+	if err != nil {
+		return 0
+	}
+	return int64(usage.TotalBytes)
+}
+
 // hostLimits returns one drive's share of the metadata cache and of the open file limit.
 func hostLimits(s *config.Settings, drives, openFiles int) host.Limits {
 	cache := s.MetaCacheBytes / int64(drives)
-	return host.Limits{
+	return withWriteScale(host.Limits{
 		LogKeepEntries: uint64(s.MetaLogEntries),
 		BlockCache:     max(cache/4, 8<<20),
 		EntryCache:     max(cache/8, 4<<20),
 		OpenTables:     min(max(openFiles/tableFileShare/drives, minOpenTables), maxOpenTables),
-	}
+	}, cache/cachePerStep)
 }
 
 // memoryFor returns a drive's limits and its shared cache. Pebble takes memtables out of the cache, which cannot grow, so a drive

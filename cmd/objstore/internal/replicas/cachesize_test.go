@@ -1,6 +1,7 @@
 package replicas
 
 import (
+	"runtime"
 	"testing"
 
 	"objstore/internal/config"
@@ -33,6 +34,33 @@ func TestAnAddedDriveTakesNothingFromTheSharedCache(t *testing.T) {
 		added, own := h.memoryFor(2)
 		if shared == nil || own != nil || first.EntryCache != 1<<30 || added.EntryCache != 4<<20 || added.OpenTables != minOpenTables {
 			t.Errorf("the first drive has %+v, and the added one %+v", first, added)
+		}
+	}
+}
+
+func TestMemtablesAndCompactionsGrowOnlyWithMemoryCoresAndSpace(t *testing.T) {
+	const gib, large = 1 << 30, 15 << 40
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(0))
+	for _, tc := range []struct {
+		name                           string
+		cache, drive, reserve, ballast int64
+		cores, stateMiB, compactions   int
+	}{
+		{"little memory", gib / 2, large, 0, 0, 64, 8, 2},
+		{"medium machine", gib, large, 0, 0, 32, 16, 4},
+		{"large machine", 2 * gib, large, 0, 0, 64, 32, 8},
+		{"upper limit", 20 * gib, large, 0, 0, 64, 32, 8},
+		{"few cores", 2 * gib, large, 0, 0, 2, 32, 2},
+		{"small drive", 2 * gib, 150 * gib, 0, 0, 64, 8, 2},
+		{"unknown drive", 2 * gib, driveSize(t.TempDir() + "/absent"), 0, 0, 64, 8, 2},
+		{"small reserve", 2 * gib, large, gib, 0, 64, 8, 2},
+		{"small ballast", 2 * gib, large, 0, 16 << 20, 64, 8, 2},
+	} {
+		runtime.GOMAXPROCS(tc.cores)
+		s := &config.Settings{MetaCacheBytes: 12 * tc.cache, DriveReserveBytes: tc.reserve, DriveBallastBytes: tc.ballast}
+		l := fitToDrive(hostLimits(s, 12, 0), s, tc.drive)
+		if int(l.StateMemTable>>20) != tc.stateMiB || l.LogMemTable != 2*l.StateMemTable || l.Compactions != tc.compactions {
+			t.Errorf("%s: got %+v", tc.name, l)
 		}
 	}
 }
