@@ -2,8 +2,27 @@ package object
 
 import (
 	"hash"
+	"slices"
 	"sync/atomic"
 )
+
+// batchedHash is a hash that is computed together with those of other uploads. It takes a whole slab
+// in one call, because each call may wait briefly for the others.
+type batchedHash interface {
+	// WriteBuffers hashes bufs in order. It neither changes nor retains them.
+	WriteBuffers(bufs [][]byte)
+}
+
+// digestSlab feeds a slab's body bytes to h.
+func digestSlab(h hash.Hash, s *slab) {
+	if b, ok := h.(batchedHash); ok {
+		b.WriteBuffers(slices.Collect(s.pieces()))
+		return
+	}
+	for p := range s.pieces() {
+		h.Write(p)
+	}
+}
 
 // digester feeds a body to its hashes, each on a goroutine of its own, from the slabs that are being written anyway.
 type digester struct {
@@ -24,9 +43,7 @@ func startDigests(hs []hash.Hash) *digester {
 func (d *digester) run(h hash.Hash, feed <-chan *slab) {
 	for s := range feed {
 		if !d.stop.Load() {
-			for p := range s.pieces() {
-				h.Write(p)
-			}
+			digestSlab(h, s)
 		}
 		s.release()
 	}

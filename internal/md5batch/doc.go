@@ -1,0 +1,15 @@
+// Package md5batch computes the MD5s of concurrent streams together (multi-buffer hashing).
+//
+// MD5 is one chain of dependent instructions, so vector instructions cannot speed up one stream.
+// They can hash eight streams, one in each lane, in about the time of one. That needs x86-64 with
+// AVX2 or AVX-512. Other processors, and streams without company, use crypto/md5.
+//
+// A Batcher is safe for concurrent use; a Hash is not. Data is hashed in place, and goroutines run
+// only while a write is in progress.
+//
+//	hash.go      Hash: one stream
+//	batcher.go   Batcher: which writes run together, and when
+//	activity.go  the count of active streams
+//	batch.go     one step of up to eight writes
+//	blocks_*     the vector kernels
+package md5batch
