@@ -58,6 +58,9 @@ type Config struct {
 	Timeout time.Duration
 	// Retries is how often a transfer is repeated after 503 SlowDown, first over RDMA and then over HTTP. 0 is 8; negative is never.
 	Retries int
+	// FastETag lets the server skip the MD5 in Put and PutPart. Bodies above 8 KiB then get a random ETag, and their
+	// CRC64NVME is still verified. An older objstore ignores this.
+	FastETag bool
 }
 
 // Transport is the way that servers reach a client's memory.

@@ -33,6 +33,9 @@ func (c *Client) put(ctx context.Context, op string, q call, b *Buffer, n int) (
 		return Result{}, oerr.Errorf(op, oerr.InvalidArgument, "%d bytes of a buffer of %d", n, b.n)
 	}
 	q.headers = append(q.headers, sigv4.Header{Name: crcHeader, Value: crc64NVME(b.Bytes()[:n])})
+	if c.cfg.FastETag {
+		q = q.with(etagHeader, "fast")
+	}
 	declined := ""
 	if b.mr != nil && n > 0 && !c.cfg.HTTPOnly {
 		out, err := c.overRDMA(ctx, q, b, n)

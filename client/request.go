@@ -28,6 +28,9 @@ const (
 	timeoutHeader = "x-amz-rdma-timeout" // rdma.HeaderTimeout, as it is signed
 )
 
+// etagHeader selects the kind of ETag that an upload gets.
+const etagHeader = "x-amz-objstore-etag"
+
 // noReason is the reason of a decline that came without any.
 const noReason = "unnamed"
 

@@ -56,7 +56,7 @@ var usedHeaders = []struct {
 	{only("PutObject", "CopyObject", "CompleteMultipartUpload"), patterns{"if-match", "if-none-match"}},
 	{only("DeleteObject"), patterns{"if-match"}},
 	{only("CreateBucket"), patterns{"x-amz-bucket-object-lock-enabled"}},
-	{only("PutObject", "CopyObject", "UploadPart", "UploadPartCopy"), patterns{"x-amz-copy-source"}},
+	{only("PutObject", "CopyObject", "UploadPart", "UploadPartCopy"), patterns{"x-amz-copy-source", "x-amz-objstore-etag"}},
 	{copyRequests, patterns{"x-amz-copy-source-if-match", "x-amz-copy-source-if-none-match", "x-amz-copy-source-if-modified-since",
 		"x-amz-copy-source-if-unmodified-since", "x-amz-source-expected-bucket-owner"}},
 	{objectCreations, patterns{"x-amz-tagging", "x-amz-object-lock-mode", "x-amz-object-lock-retain-until-date", "x-amz-object-lock-legal-hold"}},

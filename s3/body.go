@@ -129,8 +129,14 @@ func (q *request) openBody(limit int64, over apierr.Code, etag bool) (*payload, 
 	if p.length > limit {
 		return nil, apierr.New(over).With("ProposedSize", itoa(p.length)).With("MaxSizeAllowed", itoa(limit))
 	}
-	if p.wantMD5 != nil || etag && q.h.cfg.md5ETag(p.length) {
-		p.md5 = md5.New()
+	var fast bool
+	if etag {
+		if fast, err = q.fastETag(); err != nil {
+			return nil, err
+		}
+	}
+	if p.wantMD5 != nil || etag && md5ETag(fast, p.length) {
+		p.md5 = q.newMD5(p.length)
 	}
 	if p.algorithm != nil {
 		p.sum = p.algorithm.create()
@@ -155,7 +161,9 @@ func (q *request) attach(p *payload) error {
 	switch mode {
 	case auth.Literal:
 		p.wantSHA = q.grant.SHA256
-		if p.fused = p.md5 != nil && md5sha256.Supported(); p.fused {
+		// The fused hash costs as much as a lone MD5. SHA-256 plus a share of a full batch costs less.
+		batched := q.batchedMD5 != nil && q.h.md5.Busy()
+		if p.fused = p.md5 != nil && !batched && md5sha256.Supported(); p.fused {
 			p.md5, p.sha = md5sha256.New()
 		} else {
 			p.sha = sha256.New()

@@ -1,7 +1,6 @@
 package s3
 
 import (
-	"crypto/md5"
 	"errors"
 	"hash"
 	"net/http"
@@ -137,6 +136,10 @@ func copyObject(q *request) error {
 			return unknownAlgorithm(v)
 		}
 	}
+	fast, err := q.fastETag()
+	if err != nil {
+		return err
+	}
 	cond := req.SrcCondition
 	req.SrcCondition = func(v *metadata.Version) error {
 		switch err := cond(v); {
@@ -154,10 +157,10 @@ func copyObject(q *request) error {
 		if a == nil && len(src.Checksums) > 0 {
 			a = algorithmByID(src.Checksums[0].Algorithm)
 		}
-		if q.h.cfg.FastETag && isMD5(src.ETag) {
+		if fast && isMD5(src.ETag) {
 			return copyDigests(a, nil, src.ETag) // of the same bytes
 		}
-		return copyDigests(a, q.h.cfg.copyMD5(src.Size), "")
+		return copyDigests(a, q.copyMD5(fast, src.Size), "")
 	}
 	res, err := q.h.deps.Objects.Copy(q.ctx(), req)
 	if err := q.finishCopy(&res.Source, err); err != nil {
@@ -181,11 +184,11 @@ func unknownAlgorithm(name string) error {
 }
 
 // copyMD5 makes the MD5 of a copied body of n bytes, or nil where nobody needs it.
-func (c *Config) copyMD5(n int64) hash.Hash {
-	if !c.md5ETag(n) {
+func (q *request) copyMD5(fast bool, n int64) hash.Hash {
+	if !md5ETag(fast, n) {
 		return nil
 	}
-	return md5.New()
+	return q.newMD5(n)
 }
 
 // copyDigests makes the digests of a copied body: sum, which may be nil, for the ETag unless that is given, and, if there
@@ -229,6 +232,10 @@ func uploadPartCopy(q *request) error {
 		return err
 	}
 	req.SrcParts = rangeSelection(q.r.Header.Get("X-Amz-Copy-Source-Range")) // copyRange accepts a subset of Range's forms
+	fast, err := q.fastETag()
+	if err != nil {
+		return err
+	}
 	// The part gets the checksum that the upload was opened for.
 	up, err := q.h.deps.Uploads.ListParts(q.ctx(), q.bucket, q.key, id, 0, 1)
 	if err != nil {
@@ -237,7 +244,7 @@ func uploadPartCopy(q *request) error {
 	alg := algorithmByID(up.Upload.Algorithm)
 	req.UploadID, req.PartNumber = id, number
 	req.Digests = func(src *metadata.Version) ([]hash.Hash, func() (object.Sealed, error)) {
-		return copyDigests(alg, q.h.cfg.copyMD5(src.Size), "")
+		return copyDigests(alg, q.copyMD5(fast, src.Size), "")
 	}
 	res, err := q.h.deps.Parts.CopyPart(q.ctx(), req)
 	if err := q.finishCopy(&res.Source, err); err != nil {

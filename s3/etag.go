@@ -1,6 +1,7 @@
 package s3
 
 import (
+	"crypto/md5"
 	"crypto/rand"
 	"encoding/hex"
 	"hash"
@@ -15,8 +16,44 @@ const md5Always = 8 << 10
 // those that look further for that of an upload of one part.
 const opaqueSuffix = "-1"
 
+// etagHeader overrides Config.FastETag for one request. Its prefix makes every kind of signature cover it.
+const etagHeader = "X-Amz-Objstore-Etag"
+
+// minBatchedMD5 is the smallest body, in bytes, that is hashed together with others.
+const minBatchedMD5 = 1 << 20
+
+// fastETag reports whether the ETag of what the request stores may be opaque.
+func (q *request) fastETag() (bool, error) {
+	switch v := q.r.Header[etagHeader]; {
+	case v == nil || q.grant.AccessKey == "": // an anonymous request signs nothing
+		return q.h.cfg.FastETag, nil
+	case strings.EqualFold(v[0], "fast"):
+		return true, nil
+	case strings.EqualFold(v[0], "md5"):
+		return false, nil
+	}
+	return false, invalidHeader(etagHeader, "md5 or fast")
+}
+
 // md5ETag reports whether the ETag of a body of n bytes has to be its MD5.
-func (c *Config) md5ETag(n int64) bool { return !c.FastETag || n <= md5Always }
+func md5ETag(fast bool, n int64) bool { return !fast || n <= md5Always }
+
+// newMD5 returns the hash for a body of n bytes.
+func (q *request) newMD5(n int64) hash.Hash {
+	if n < minBatchedMD5 {
+		return md5.New()
+	}
+	q.closeMD5()
+	q.batchedMD5 = q.h.md5.NewHash()
+	return q.batchedMD5
+}
+
+// closeMD5 tells other uploads not to wait for this one.
+func (q *request) closeMD5() {
+	if q.batchedMD5 != nil {
+		q.batchedMD5.Close()
+	}
+}
 
 // etagOf is the ETag of a body with this MD5, or of one whose MD5 nobody computed: 128 random bits, so that no two
 // versions share it.

@@ -16,6 +16,7 @@ import (
 	"github.com/gorilla/mux"
 
 	"objstore/internal/bucketpin"
+	"objstore/internal/md5batch"
 	"objstore/internal/oerr"
 	"objstore/s3/apierr"
 	"objstore/s3/auth"
@@ -29,6 +30,7 @@ type Handler struct {
 	auth   *auth.Verifier
 	routes *router
 	rdma   *rdma.Gate
+	md5    *md5batch.Batcher
 	data   DataObserver  // may be nil
 	slots  chan struct{} // one for each request being served
 	now    func() time.Time
@@ -64,7 +66,7 @@ func New(cfg Config, deps Deps) (http.Handler, error) {
 	if err != nil {
 		return nil, err
 	}
-	h := &Handler{cfg: cfg, deps: deps, auth: v, routes: newRouter(operations()), now: deps.Now,
+	h := &Handler{cfg: cfg, deps: deps, auth: v, routes: newRouter(operations()), now: deps.Now, md5: md5batch.New(),
 		rdma:  rdma.NewGate(cfg.RDMA, deps.RDMA, deps.ObserveRDMA),
 		slots: make(chan struct{}, cfg.MaxRequests), rdmaQueue: make(chan struct{}, rdmaQueueLimit(cfg.MaxRequests)),
 		bufferedBodies: make(chan struct{}, bufferedBodyLimit(cfg.MaxRequests)),
@@ -92,7 +94,8 @@ type request struct {
 	rdma  overRDMA
 	err   error // what went wrong, for the log
 
-	buffered bool // it has a place in Handler.bufferedBodies
+	buffered   bool           // it has a place in Handler.bufferedBodies
+	batchedMD5 *md5batch.Hash // see newMD5; may be nil
 
 	access   accessState
 	pins     bucketpin.Context
@@ -138,6 +141,7 @@ func (h *Handler) serve(w http.ResponseWriter, r *http.Request) {
 	}
 	defer q.finish()
 	defer q.releaseBody()
+	defer q.closeMD5()
 	select {
 	case h.slots <- struct{}{}:
 	default:

@@ -68,7 +68,7 @@ func (u *formUpload) prepare(q *request) (err error) {
 	if err := p.readMD5(q.r.Header); err != nil {
 		return err
 	}
-	if p.wantMD5 != nil || q.h.cfg.md5ETag(u.form.MinSize) {
+	if p.wantMD5 != nil || md5ETag(q.h.cfg.FastETag, u.form.MinSize) {
 		p.md5 = md5.New()
 	}
 	if p.algorithm != nil {

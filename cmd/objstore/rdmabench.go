@@ -24,6 +24,7 @@ type rdmaBenchOptions struct {
 	adapter        []config.RDMAPort
 	dcKey          uint64
 	json, unsigned bool
+	fastETag       bool
 	path           rdmaBenchPath
 	cfg            bench.Config
 }
@@ -72,6 +73,7 @@ afterwards unless --keep is given.`,
 	parse.Var(f, &o.cfg.Memory, "memory", "auto", parse.OrAuto(config.Auto, parse.Size), "maximum total `size` of buffers; auto is half of RAM, at least 1GiB; registered memory is pinned")
 	parse.Var(f, &o.cfg.Bucket, "bucket", "objstore-bench", parse.Name, "bucket to use; created if it does not exist")
 	parse.Var(f, &o.cfg.Prefix, "prefix", "", parse.Verbatim, "prefix of all keys (default: unique to this run)")
+	parse.BoolVar(f, &o.fastETag, "fast-etag", false, "let the servers skip the MD5 of each PUT")
 	parse.BoolVar(f, &o.unsigned, "unsigned", false, "send UNSIGNED-PAYLOAD over HTTP instead of the body's SHA-256")
 	parse.BoolVar(f, &o.cfg.Verify, "verify", false, "verify every byte")
 	parse.BoolVar(f, &o.cfg.Keep, "keep", false, "do not delete the objects afterwards")
@@ -83,7 +85,7 @@ afterwards unless --keep is given.`,
 func (o *rdmaBenchOptions) config(r reached) (bench.Config, error) {
 	cfg := o.cfg
 	cfg.Endpoints = r.s3
-	cfg.Client = client.Config{AccessKey: r.accessKey, SecretKey: r.secretKey, Region: r.region, SignPayload: !o.unsigned, DCKey: o.dcKey}
+	cfg.Client = client.Config{AccessKey: r.accessKey, SecretKey: r.secretKey, Region: r.region, SignPayload: !o.unsigned, FastETag: o.fastETag, DCKey: o.dcKey}
 	var err error
 	if cfg.Memory, err = rdmaBenchMemory(cfg.Memory); err != nil {
 		return cfg, fmt.Errorf("--memory: %w", err)
