@@ -161,14 +161,13 @@ func (w *fileWriter) run() {
 			return
 		}
 		if state == writerQueued {
-			err := w.sync()
-			w.d.writes.release(slot)
-			if err != nil {
+			if err := w.sync(); err != nil {
 				w.fail(err)
 				w.cleanup()
-				return
+			} else {
+				w.seal()
 			}
-			w.seal()
+			w.d.writes.release(slot)
 			return
 		}
 		// A slot is for one write: long shards take turns with others.
@@ -211,11 +210,11 @@ func (w *fileWriter) write(pieces []piece, last bool) error {
 		w.wrote += int64(len(p.data))
 	}
 	if last {
-		b, err := newAligned(footerSize(w.spec.Length)) // rarely more than a page, one for each large shard
+		b, free, err := d.footerMemory(w.spec.Length)
 		if err != nil {
 			return oerr.E("store.write", oerr.Busy, err)
 		}
-		defer unix.Munmap(b)
+		defer free()
 		f := footer{owner: d.owner, Blob: w.spec.Blob, Index: w.spec.Index, Length: w.spec.Length, Digest: w.row.Digest,
 			Stripes: stripes(w.spec.Length, w.spec.CellSize), CRCs: w.crcs}
 		f.encode(b)
@@ -230,6 +229,17 @@ func (w *fileWriter) write(pieces []piece, last bool) error {
 	}
 	d.met.writtenBytes.Add(w.wrote - pos)
 	return nil
+}
+
+// footerMemory returns aligned memory for a shard's footer. Up to 62 MiB of cells, that is one pooled
+// block: unmapping memory interrupts every core that runs this process.
+func (d *drive) footerMemory(length uint64) (b []byte, free func(), err error) {
+	if footerSize(length) == headerSize {
+		b = d.headers.get()
+		return b, func() { d.headers.put(b) }, nil
+	}
+	b, err = newAligned(footerSize(length))
+	return b, func() { _ = unix.Munmap(b) }, err // fails only for a slice that is not a mapping
 }
 
 func (w *fileWriter) create() error {
@@ -255,7 +265,7 @@ func (w *fileWriter) create() error {
 	return nil
 }
 
-// sync makes the file durable under its own name; the directory is the filer's.
+// sync makes the file durable under its own name; seal syncs the directory.
 func (w *fileWriter) sync() error {
 	d := w.d
 	if err := d.met.timeSync(w.f.Fdatasync); err != nil {
@@ -278,12 +288,15 @@ func (w *fileWriter) sync() error {
 	return nil
 }
 
-// seal hands a durable file to the filer. Where the row that it replaces says something else of the shard, that is taken back in
+// seal syncs a durable file's directory, sets its row and ends the writer. Files rarely share one of the 256
+// directories, so queueing for the filer would save no sync and make each wait for all the others.
+//
+// Where the row that it replaces says something else of the shard, that is taken back in
 // the log first: the new row is not durable when the shard is acknowledged, and after a crash the old one would be
 // believed. A file without a row is read, and found to be whole.
 func (w *fileWriter) seal() {
 	if w.old == nil || !w.old.Torn && w.old.Length == w.row.Length && w.old.Digest == w.row.Digest {
-		w.d.filer.seal(w)
+		w.finish(w.d.filer.batch([]*fileWriter{w}, nil))
 		return
 	}
 	if err := w.d.commit.push(logOp{del: &deletion{d: w.d, key: w.key, old: *w.old, by: w}}); err != nil {

@@ -7,7 +7,7 @@ import (
 	"objstore/internal/oerr"
 )
 
-// filer ends what happens to shard files: one goroutine takes every file that was sealed or is to be unlinked meanwhile,
+// filer ends what the committer began for shard files: one goroutine takes every file that is to be replaced or unlinked,
 // syncs each directory once, sets the rows and answers everybody. Its queue holds claims, so it is as bounded as those.
 type filer struct {
 	d    *drive
@@ -80,6 +80,7 @@ func (f *filer) run() {
 	}
 }
 
+// batch makes the names durable and then sets the rows. Calls may be concurrent: each holds the claims of its shards.
 func (f *filer) batch(seals []*fileWriter, unlinks []*deletion) error {
 	d := f.d
 	if cause := d.fenceCause(); cause != nil {

@@ -18,7 +18,16 @@ type recordWriter struct {
 
 // Append implements shard.Writer.
 func (w *recordWriter) Append(ctx context.Context, buf *shard.Buf, data []byte, crcs []uint32) error {
-	b, held, have, end, err := w.admit(ctx, buf, data, crcs, false)
+	return w.append(ctx, buf, data, crcs, false)
+}
+
+// AppendChecked implements shard.CheckedAppender.
+func (w *recordWriter) AppendChecked(ctx context.Context, buf *shard.Buf, data []byte, crcs []uint32) error {
+	return w.append(ctx, buf, data, crcs, true)
+}
+
+func (w *recordWriter) append(ctx context.Context, buf *shard.Buf, data []byte, crcs []uint32, checked bool) error {
+	b, held, have, end, err := w.admit(ctx, buf, data, crcs, checked)
 	if err != nil {
 		if end {
 			w.cancel(err)
