@@ -49,6 +49,9 @@ type offered struct {
 
 func newMoving(m *moved) *moving { return &moving{m: m, changed: make(chan struct{}, 1)} }
 
+// maxBatch is the most bytes that are offered in one write.
+const maxBatch = maxOffers * maxData
+
 // tail is a shard's last cells. They are offered by Commit, in one write with the commit: a message less for each shard.
 type tail struct {
 	buf  *shard.Buf // retained
@@ -56,12 +59,12 @@ type tail struct {
 	crcs []uint32
 }
 
-// offerAll offers data, except for the shard's last piece, and returns what could not be offered.
+// offerAll offers data, except for the shard's last maxBatch bytes or fewer, and returns what could not be offered.
 func (w *writer) offerAll(ctx context.Context, op string, buf *shard.Buf, data []byte, crcs []uint32) ([]byte, []uint32, error) {
 	for len(data) > 0 {
 		end := len(data)
 		if w.done == w.spec.Length && buf != nil && !w.mv.refused() {
-			if end = (end - 1) / maxData * maxData; end == 0 {
+			if end = (end - 1) / maxBatch * maxBatch; end == 0 {
 				buf.Retain()
 				w.mv.tail = &tail{buf, data, crcs}
 				return nil, nil, nil
@@ -79,15 +82,16 @@ func (w *writer) offerAll(ctx context.Context, op string, buf *shard.Buf, data [
 	return nil, nil, nil
 }
 
-// offerNext offers as many pieces of data as the limit on open offers allows, in one write, and returns their bytes. Zero
-// means that nothing can be offered.
+// offerNext offers up to maxBatch bytes of data in one write, so that the server can pull them together, and returns how
+// many. Zero means that nothing can be offered. If commit is set and nothing is left, the commit follows in that write.
 func (w *writer) offerNext(ctx context.Context, op string, buf *shard.Buf, data []byte, crcs []uint32, commit bool) (n int, err error) {
 	mv := w.mv
-	if err := w.waitOffers(ctx, op, maxOffers-1); err != nil || mv.refused() {
+	size := min(len(data), maxBatch)
+	if err := w.waitOffers(ctx, op, (maxBatch-size)/maxData); err != nil || mv.refused() {
 		return 0, err
 	}
 	var batch []*offered
-	for piece := range slices.Chunk(data[:min(len(data), mv.room()*maxData)], maxData) {
+	for piece := range slices.Chunk(data[:size], maxData) {
 		o, err := mv.offer(ctx, buf, piece)
 		if err != nil && n == 0 {
 			mv.fellBack(shard.ReasonOf(err))
@@ -99,14 +103,7 @@ func (w *writer) offerNext(ctx context.Context, op string, buf *shard.Buf, data 
 		batch = append(batch, &offered{mv.number, o, buf, piece, crcs[n/shard.BlockSize:][:shard.Blocks(uint64(len(piece)))], time.Now()})
 		n += len(piece)
 	}
-	return n, w.sendOffers(ctx, op, batch, commit)
-}
-
-// room returns how many more offers may be open.
-func (mv *moving) room() int {
-	mv.mu.Lock()
-	defer mv.mu.Unlock()
-	return maxOffers - len(mv.mu.open)
+	return n, w.sendOffers(ctx, op, batch, commit && n == len(data))
 }
 
 func (mv *moving) offer(ctx context.Context, buf *shard.Buf, data []byte) (shard.Offer, error) {

@@ -115,8 +115,15 @@ func (w *writer) offerTail(ctx context.Context, op string) (said bool, err error
 	}
 	w.mv.tail = nil
 	defer t.buf.Release()
-	if n, err := w.offerNext(ctx, op, t.buf, t.data, t.crcs, true); n > 0 || err != nil {
-		return n > 0, err
+	for {
+		n, err := w.offerNext(ctx, op, t.buf, t.data, t.crcs, true)
+		if err != nil || n == len(t.data) {
+			return err == nil, err
+		}
+		if n == 0 {
+			break
+		}
+		t.data, t.crcs = t.data[n:], t.crcs[n/shard.BlockSize:]
 	}
 	began := time.Now()
 	if err := w.goInline(ctx, op); err != nil {

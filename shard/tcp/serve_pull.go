@@ -23,6 +23,7 @@ type pulling struct {
 	queue  chan *pull    // capacity maxOffers
 	idle   chan struct{} // one message for each answer
 	open   int           // the reader's: answers awaited
+	next   *pull         // the reader's: not started, because the next frame is an offer that joins it
 	closed chan struct{} // the goroutine has ended
 	reason shard.Reason  // the goroutine's: why nothing more is taken
 
@@ -30,15 +31,19 @@ type pulling struct {
 	unsent  int    // how many; less than maxOffers between offers
 }
 
-// pull is one offer being fetched.
+// pull is a run of offers that arrived together. They share one buffer, one transfer and one append.
 type pull struct {
 	h      header
-	o      offer
+	offers []offer
+	size   int    // bytes of all offers
 	first  uint64 // block
 	buf    *shard.Buf
-	reason shard.Reason
-	more   bool          // further frames arrived together with this offer
-	done   chan struct{} // closed when nothing writes to buf any more
+	ctx    context.Context // of the wait for buf and of the transfer
+	cancel context.CancelFunc
+	good   int           // how many offers, from the first, have arrived intact
+	reason shard.Reason  // why the others have not
+	more   bool          // further frames arrived together with these offers
+	done   chan struct{} // closed when nothing writes to buf any more; nil if run fetches it
 }
 
 func newPulling(in *incoming) *pulling {
@@ -59,7 +64,11 @@ func (in *incoming) offered(h header) error {
 		in.pulls = newPulling(in)
 	}
 	p := in.pulls
-	for p.open >= maxOffers || len(p.idle) > 0 { // an answer may have been read before it is counted here
+	x := p.next
+	if x == nil {
+		x = &pull{h: h, first: in.claimed / shard.BlockSize}
+	}
+	for p.open+len(x.offers) >= maxOffers || len(p.idle) > 0 { // an answer may have been read before it is counted here
 		<-p.idle
 		p.open--
 	}
@@ -71,15 +80,28 @@ func (in *incoming) offered(h header) error {
 	if n > in.spec.Length-in.claimed || in.claimed%shard.BlockSize != 0 {
 		return fmt.Errorf("%w: offer of %d bytes at %d of a shard of %d", errFrame, n, in.claimed, in.spec.Length)
 	}
-	x := &pull{h: h, o: o, first: in.claimed / shard.BlockSize, more: in.c.l.br.Buffered() > 0, done: make(chan struct{})}
 	in.claimed += n
-	p.open++
-	p.start(x)
-	p.queue <- x
+	x.offers, x.size = append(x.offers, o), x.size+int(n)
+	if p.next = x; !p.canGrow(x) {
+		p.next = nil
+		p.start(x)
+	}
 	return nil
 }
 
-// start fetches x on a goroutine of its own.
+// canGrow reports whether another offer has arrived that may join x. A pool that is half used may have
+// no long run of registered memory left, so each offer then gets a buffer of its own.
+func (p *pulling) canGrow(x *pull) bool {
+	br, pool := p.in.c.l.br, p.in.c.s.pool
+	if len(x.offers) == maxOffers || br.Buffered() < headerSize || pool.InUse()+maxBatch > pool.Budget()/2 {
+		return false
+	}
+	b, _ := br.Peek(headerSize) // cannot fail: the bytes are buffered
+	h, err := parseHeader(b)
+	return err == nil && h.kind == kindOffer
+}
+
+// start queues x with its buffer. It gets a goroutine of its own only if run is busy with earlier offers.
 func (p *pulling) start(x *pull) {
 	c := p.in.c
 	switch {
@@ -87,69 +109,109 @@ func (p *pulling) start(x *pull) {
 		x.reason = shard.ReasonPeer
 	case p.in.failed.Load():
 		x.reason = shard.ReasonEnded
-	}
-	if x.reason != shard.ReasonNone {
-		close(x.done)
-		return
-	}
-	ctx, cancel := c.context(p.ctx, x.h)
-	buf, err := c.s.pool.Get(ctx, int(x.o.n))
-	if err != nil {
-		cancel()
-		x.reason = shard.ReasonPermit
-		close(x.done)
-		return
-	}
-	x.buf = buf
-	go func() {
-		defer close(x.done)
-		defer cancel()
-		if err := c.s.cfg.Mover.Pull(ctx, c.node, x.o.descriptor, buf.B); err != nil {
-			x.reason = shard.ReasonOf(err)
-		} else if err := shard.CheckBlocks(p.in.spec.Blob, p.in.spec.Index, x.first, buf.B, x.o.crcs); err != nil {
-			x.reason = shard.ReasonChecksum // perhaps late or foreign bytes: the client sends them again
+	default:
+		x.ctx, x.cancel = c.context(p.ctx, x.h)
+		var err error
+		if x.buf, err = c.s.pool.Get(x.ctx, x.size); err != nil {
+			x.cancel()
+			x.reason = shard.ReasonPermit
 		}
-	}()
+	}
+	if x.buf != nil && p.open > 0 {
+		x.done = make(chan struct{})
+		go func() {
+			defer close(x.done)
+			p.fetch(x)
+		}()
+	}
+	x.more = c.l.br.Buffered() > 0
+	p.open += len(x.offers)
+	p.queue <- x
+}
+
+// fetch pulls and verifies x's offers.
+func (p *pulling) fetch(x *pull) {
+	defer x.cancel()
+	c, spec := p.in.c, &p.in.spec
+	pulls, rest := make([]shard.Pull, len(x.offers)), x.buf.B
+	for i, o := range x.offers {
+		pulls[i], rest = shard.Pull{Descriptor: o.descriptor, Dst: rest[:o.n]}, rest[o.n:]
+	}
+	arrived, err := shard.PullAll(x.ctx, c.s.cfg.Mover, c.node, pulls)
+	x.reason = shard.ReasonOf(err)
+	block := x.first
+	for i, o := range x.offers[:arrived] {
+		if shard.CheckBlocks(spec.Blob, spec.Index, block, pulls[i].Dst, o.crcs) != nil {
+			x.reason = shard.ReasonChecksum // perhaps late or foreign bytes: the client sends them again
+			return
+		}
+		x.good++
+		block += uint64(len(o.crcs))
+	}
 }
 
 // run answers the offers in order. While any is unanswered nobody else writes to the connection or uses the store.
 func (p *pulling) run() {
 	defer close(p.closed)
 	for x := range p.queue {
-		<-x.done
+		if x.done != nil {
+			<-x.done
+		} else if x.buf != nil {
+			p.fetch(x)
+		}
 		p.answer(x)
 		if x.buf != nil {
 			x.buf.Release()
 		}
 		// Offers that arrived together are answered together. Holding an answer for a later offer would stall the client.
-		if !x.more || len(p.queue) == 0 || p.unsent == maxOffers {
+		if !x.more || len(p.queue) == 0 || p.unsent >= maxOffers {
 			p.flush()
 		}
-		p.idle <- struct{}{}
+		for range x.offers {
+			p.idle <- struct{}{}
+		}
 	}
 }
 
+// answer stores the offers of x that arrived intact, and refuses the others.
 func (p *pulling) answer(x *pull) {
-	in, c := p.in, p.in.c
-	if p.reason == shard.ReasonNone && x.reason == shard.ReasonNone && !in.failed.Load() {
-		ctx, cancel := c.context(p.ctx, x.h)
-		err := shard.AppendChecked(ctx, in.w, x.buf, x.buf.B, x.o.crcs)
-		cancel()
-		if err == nil {
-			n := uint64(x.o.n)
-			in.done += n
-			c.s.n.bytesWritten.Add(n)
-			p.add(kindPulled, report{transfer: x.o.transfer})
-			return
-		}
+	if p.reason != shard.ReasonNone || p.in.failed.Load() {
+		x.good = 0
+	}
+	if err := p.store(x); err != nil {
 		p.flush()
-		p.broke(in.refuse(err)) // the one answer of this write; what it says about the offer follows
-		x.reason = shard.ReasonEnded
+		p.broke(p.in.refuse(err)) // the one answer of this write; what it says about the offers follows
+		x.good, x.reason = 0, shard.ReasonEnded
 	}
-	if p.reason == shard.ReasonNone {
-		p.reason = max(x.reason, shard.ReasonOther)
+	for _, o := range x.offers[:x.good] {
+		p.add(kindPulled, report{transfer: o.transfer})
 	}
-	p.add(kindRefused, report{x.o.transfer, p.reason})
+	for _, o := range x.offers[x.good:] {
+		if p.reason == shard.ReasonNone {
+			p.reason = max(x.reason, shard.ReasonOther)
+		}
+		p.add(kindRefused, report{o.transfer, p.reason})
+	}
+}
+
+// store appends the good offers of x to the shard.
+func (p *pulling) store(x *pull) error {
+	if x.good == 0 {
+		return nil
+	}
+	var n uint64
+	crcs := make([]uint32, 0, shard.Blocks(uint64(x.size)))
+	for _, o := range x.offers[:x.good] {
+		n, crcs = n+uint64(o.n), append(crcs, o.crcs...)
+	}
+	ctx, cancel := p.in.c.context(p.ctx, x.h)
+	defer cancel()
+	if err := shard.AppendChecked(ctx, p.in.w, x.buf, x.buf.B[:n], crcs); err != nil {
+		return err
+	}
+	p.in.done += n
+	p.in.c.s.n.bytesWritten.Add(n)
+	return nil
 }
 
 // add queues an answer for flush.

@@ -15,7 +15,7 @@ func TestTheLastCellsAreOfferedByTheCommitAndLetGoByAnAbort(t *testing.T) {
 	pool := shard.NewPool(16 << 20)
 	defer pool.Close()
 	for _, commit := range []bool{true, false} {
-		s, data, crcs := randomSpec(rand.New(rand.NewPCG(1, 1)), 3<<20)
+		s, data, crcs := randomSpec(rand.New(rand.NewPCG(1, 1)), 6<<20)
 		if !commit {
 			s.Blob[0]++
 			crcs = shard.AppendCRCs(nil, s.Blob, s.Index, 0, data)
@@ -35,20 +35,20 @@ func TestTheLastCellsAreOfferedByTheCommitAndLetGoByAnAbort(t *testing.T) {
 			t.Fatal(err)
 		}
 		b.Release()
-		if got := offers(); got != 2 {
-			t.Errorf("%d MiB were offered before the commit, expected 2 of 3", got)
+		if got := offers(); got != 4 {
+			t.Errorf("%d MiB were offered before the commit, expected 4 of 6", got)
 		}
 		if commit {
 			if _, err := w.Commit(within(t, patience)); err != nil {
 				t.Fatal(err)
 			}
-			if got := offers(); got != 3 {
-				t.Errorf("%d MiB were offered, expected 3", got)
+			if got := offers(); got != 6 {
+				t.Errorf("%d MiB were offered, expected 6", got)
 			}
 		} else {
 			w.Abort(errors.New("given up"))
-			if got := offers(); got != 2 {
-				t.Errorf("%d MiB were offered, expected 2: the last was let go", got)
+			if got := offers(); got != 4 {
+				t.Errorf("%d MiB were offered, expected 4: the rest was let go", got)
 			}
 		}
 		eventually(t, "all memory is back", func() bool { return pool.InUse()+n.pool.InUse() == 0 && mover.Open() == 0 })

@@ -90,17 +90,12 @@ func (w *writer) Append(ctx context.Context, buf *shard.Buf, data []byte, crcs [
 			return err
 		}
 	}
-	sent := len(data)
 	hold := w.spec.Length <= holdLimit || w.done == w.spec.Length
 	var ms uint32
 	if !hold {
 		ms = remaining(ctx, w.p.c.cfg.OpTimeout)
 	}
-	for len(data) > 0 {
-		k := min(len(data), maxData)
-		w.hold(data[:k], crcs[:shard.Blocks(uint64(k))], ms)
-		data, crcs = data[k:], crcs[shard.Blocks(uint64(k)):]
-	}
+	w.hold(data, crcs, ms)
 	if hold {
 		if buf != nil {
 			buf.Retain()
@@ -110,16 +105,21 @@ func (w *writer) Append(ctx context.Context, buf *shard.Buf, data []byte, crcs [
 		return err
 	}
 	if w.mv != nil {
-		w.mv.m.count("tcp", sent, time.Since(began))
+		w.mv.m.count("tcp", len(data), time.Since(began))
 	}
 	return nil
 }
 
+// hold cuts data into frames that the next write sends.
 func (w *writer) hold(data []byte, crcs []uint32, ms uint32) {
-	from := len(w.meta)
-	w.meta = appendCRCs(openFrame(w.meta), crcs)
-	sealFrame(w.meta[from:], 0, kindData, ms, len(data))
-	w.held = append(w.held, piece{from, len(w.meta), data})
+	for len(data) > 0 {
+		n, from := min(len(data), maxData), len(w.meta)
+		blocks := shard.Blocks(uint64(n))
+		w.meta = appendCRCs(openFrame(w.meta), crcs[:blocks])
+		sealFrame(w.meta[from:], 0, kindData, ms, n)
+		w.held = append(w.held, piece{from, len(w.meta), data[:n]})
+		data, crcs = data[n:], crcs[blocks:]
+	}
 }
 
 // early looks whether the server has given up already, and ends the writer if so.

@@ -1,0 +1,46 @@
+package shard
+
+import (
+	"context"
+	"sync"
+
+	"objstore/internal/ident"
+)
+
+// Pull is one offer and its destination, as Mover.Pull takes them.
+type Pull struct {
+	Descriptor []byte
+	Dst        []byte
+}
+
+// BatchMover is a Mover that can fetch several offers as one transfer, which wakes its caller once.
+type BatchMover interface {
+	// PullBatch is Mover.Pull for all of pulls, which succeed or fail together. If they cannot form
+	// one transfer, it does nothing and reports false.
+	PullBatch(ctx context.Context, node ident.Node, pulls []Pull) (batched bool, err error)
+}
+
+// PullAll fetches one or more offers concurrently. It returns how many arrived before the first that
+// failed, and that one's error. Nothing writes to any destination after it returns.
+func PullAll(ctx context.Context, m Mover, node ident.Node, pulls []Pull) (int, error) {
+	if b, ok := m.(BatchMover); ok && len(pulls) > 1 {
+		if batched, err := b.PullBatch(ctx, node, pulls); err != nil {
+			return 0, err
+		} else if batched {
+			return len(pulls), nil
+		}
+	}
+	errs := make([]error, len(pulls))
+	var others sync.WaitGroup
+	for i, p := range pulls[1:] {
+		others.Go(func() { errs[i+1] = m.Pull(ctx, node, p.Descriptor, p.Dst) })
+	}
+	errs[0] = m.Pull(ctx, node, pulls[0].Descriptor, pulls[0].Dst)
+	others.Wait()
+	for i, err := range errs {
+		if err != nil {
+			return i, err
+		}
+	}
+	return len(pulls), nil
+}
