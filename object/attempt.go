@@ -51,6 +51,7 @@ type attempt struct {
 	out     atomic.Int32  // slabs that exist
 	base    atomic.Bool   // the admitted memory is out; other slabs' have leases of their own
 	wake    chan struct{} // a stream failed
+	stalled bool          // the put has waited GraceMin for a slab
 }
 
 // outcome is how one shard ended.
@@ -62,10 +63,10 @@ type outcome struct {
 }
 
 // fillSingle reads a body of one slab and encodes it.
-func (a *attempt) fillSingle(ctx context.Context, body *Body) (*slab, error) {
+func (a *attempt) fillSingle(ctx context.Context, sum CRC) (*slab, error) {
 	wait, cancel := context.WithTimeout(ctx, a.e.cfg.AdmitTimeout)
 	defer cancel()
-	s, err := newSlab(wait, a.e.d.Pool, a.g, 0, 1)
+	s, err := newSlab(wait, a.e.d.Pool, a.g, 0, a.width)
 	if err != nil {
 		return nil, err
 	}
@@ -73,10 +74,10 @@ func (a *attempt) fillSingle(ctx context.Context, body *Body) (*slab, error) {
 	s.buf.OnFree(a.lease.release)
 	a.in.began = time.Now()
 	if err = s.fill(a.in); err == nil {
-		err = expectEOF(a.in, body.Length)
+		err = expectEOF(a.in, a.g.BodyLen)
 	}
 	if err == nil {
-		err = s.encode(a.codec, a.blob.ID)
+		err = s.encode(a.codec, a.blob.ID, sum)
 	}
 	if err != nil {
 		s.release()
@@ -89,6 +90,9 @@ func (a *attempt) fillSingle(ctx context.Context, body *Body) (*slab, error) {
 func (a *attempt) startSingle(ctx context.Context, s *slab, crcs [][]uint32) {
 	a.ctx, a.cancel = context.WithTimeout(context.WithoutCancel(ctx), a.e.cfg.WriteIdle)
 	a.class, a.sent, a.open = latencyShard, time.Now(), a.g.N()
+	if slabCount(a.g) > 1 { // a wide slab takes longer than a small shard
+		a.class = latencyTail
+	}
 	a.blob.Digests = make([]uint64, a.g.N())
 	for i := range a.targets {
 		a.blob.Digests[i] = shard.Digest(crcs[i])
@@ -106,7 +110,7 @@ func (a *attempt) single(i int, s *slab, crcs []uint32) {
 	var ack shard.Ack
 	w, err := ep.Create(a.ctx, a.shardSpec(i))
 	if err == nil {
-		if err = w.Append(a.ctx, s.buf, s.region(i), crcs); err == nil {
+		if err = shard.AppendChecked(a.ctx, w, s.bufOf(i), s.region(i), crcs); err == nil {
 			a.sealing.Or(1 << i)
 			ack, err = w.Commit(a.ctx)
 		}
@@ -120,19 +124,18 @@ func (a *attempt) single(i int, s *slab, crcs []uint32) {
 	a.results <- outcome{i, ack, err, took}
 }
 
-// digestSingle hashes the slab beside the writes and seals the body.
-func (a *attempt) digestSingle(s *slab, body *Body) (Sealed, error) {
-	if s.body <= inlineDigest || len(body.Digests) == 0 {
-		digestInline(body.Digests, s)
-		return seal(body.Seal)
+// digestSingle hashes the slab beside the writes.
+func digestSingle(digests []hash.Hash, s *slab) {
+	if s.body <= inlineDigest || len(digests) == 0 {
+		digestInline(digests, s)
+		return
 	}
 	// The last hash runs here, the others beside it.
-	last := len(body.Digests) - 1
-	d := startDigests(body.Digests[:last])
+	last := len(digests) - 1
+	d := startDigests(digests[:last])
 	d.feed(s)
-	digestInline([]hash.Hash{body.Digests[last]}, s)
+	digestSlab(digests[last], s)
 	d.finish(false)
-	return seal(body.Seal)
 }
 
 // await waits for all shards, or after the grace of those still open for the write quorum (PROTOCOLS D).

@@ -69,9 +69,9 @@ func TestBodiesMoveByDMAInSlabsThatSuitTheirSize(t *testing.T) {
 		unreachable    bool
 	}{
 		{"one slab", erasure.Profile{K: 2, M: 2}, 300_001, 300_001, 300_001, false},
-		{"small cells", erasure.Profile{K: 2, M: 2}, 5<<20 + 7, 2 << 20, 5<<20 + 7, false},
-		{"wide slabs", erasure.Profile{K: 2, M: 2}, 17<<20 + 7, 4 << 20, 8 << 20, false},
-		{"wide slabs of copies", erasure.Profile{K: 1, M: 2}, 9 << 20, 2 << 20, 4 << 20, false},
+		{"small cells", erasure.Profile{K: 2, M: 2}, 5<<20 + 7, 5<<20 + 7, 5<<20 + 7, false},
+		{"wide slabs", erasure.Profile{K: 2, M: 2}, 17<<20 + 7, 8 << 20, 8 << 20, false},
+		{"wide slabs of copies", erasure.Profile{K: 1, M: 2}, 9 << 20, 4 << 20, 4 << 20, false},
 		{"a wide slab would not fit a buffer", erasure.Profile{K: 3, M: 6}, 25 << 20, 3 << 20, 3 << 20, false},
 		{"unregistered buffers", erasure.Profile{K: 2, M: 2}, 17<<20 + 7, 0, 0, true},
 	} {

@@ -12,15 +12,16 @@ import (
 	"objstore/shard"
 )
 
-// slab is a run of whole stripes in one buffer: the n shards' parts of it one after the other, each contiguous, as it
-// will stand in the shard. Cells travel in slabs: one append carries up to slabBytes of a shard.
+// slab is a run of whole stripes: the n shards' parts of it one after the other, each contiguous, as it
+// will stand in the shard. Cells travel in slabs: one append carries a shard's part of one slab.
 type slab struct {
 	g       erasure.Geometry
-	buf     *shard.Buf
-	first   int64 // stripe
-	per     int   // bytes for each shard
-	bodyOff int64 // of its first body byte in the blob
-	body    int64 // body bytes
+	buf     *shard.Buf // is freed last
+	parity  *shard.Buf // holds the parity shards; nil if buf does
+	first   int64      // stripe
+	per     int        // bytes for each shard
+	bodyOff int64      // of its first body byte in the blob
+	body    int64      // body bytes
 	crcs    [][]uint32
 
 	refs  atomic.Int32 // of this node's goroutines that read buf. A writer that reads it for longer holds buf itself
@@ -42,7 +43,30 @@ func slabSize(g erasure.Geometry) int {
 	return g.N() * int(min(slabStripes(g)*int64(g.CellSize), g.ShardLen()))
 }
 
-// newSlab gets the buffer for slab number num, where each slab is as large as width ordinary ones. It has one reference.
+// splitSlabsAbove is the slab size, in bytes, above which the memory saved is worth a second buffer.
+const splitSlabsAbove = 8 << 20
+
+// slabBuffers returns the buffer sizes of a slab with per bytes of each shard. Parity gets a second buffer if
+// that takes less of the pool (8+4 MiB instead of 16), or if no buffer holds the whole slab.
+func slabBuffers(g erasure.Geometry, per int) (first, second int) {
+	data, parity := per*int(g.K), per*int(g.M)
+	whole := data + parity
+	if whole > splitSlabsAbove && (shard.BufSize(whole) == 0 || poolClass(data)+poolClass(parity) < poolClass(whole)) {
+		return data, parity
+	}
+	return whole, 0
+}
+
+// slabMemory returns what the largest slab of this width takes of the pool, and whether the pool has such buffers.
+func slabMemory(g erasure.Geometry, width int64) (weight int64, fits bool) {
+	first, second := slabBuffers(g, int(min(width*slabStripes(g)*int64(g.CellSize), g.ShardLen())))
+	if weight = poolClass(first); second > 0 {
+		weight += poolClass(second)
+	}
+	return weight, shard.BufSize(max(first, second)) > 0
+}
+
+// newSlab gets the memory for slab number num, where each slab is as large as width ordinary ones. It has one reference.
 func newSlab(ctx context.Context, pool *shard.Pool, g erasure.Geometry, num, width int64) (*slab, error) {
 	stripes := width * slabStripes(g)
 	s := &slab{g: g, first: num * stripes}
@@ -50,9 +74,18 @@ func newSlab(ctx context.Context, pool *shard.Pool, g erasure.Geometry, num, wid
 	s.per = int(min(stripes*int64(g.CellSize), g.ShardLen()-shardOff))
 	s.bodyOff = s.first * g.StripeSize()
 	s.body = min(stripes*g.StripeSize(), g.BodyLen-s.bodyOff)
+	first, second := slabBuffers(g, s.per)
 	var err error
-	if s.buf, err = pool.Get(ctx, s.per*g.N()); err != nil {
+	if s.buf, err = pool.Get(ctx, first); err != nil {
 		return nil, err
+	}
+	if second > 0 { // both were admitted together, so this cannot deadlock
+		if s.parity, err = pool.Get(ctx, second); err != nil {
+			s.buf.Release()
+			return nil, err
+		}
+		s.buf.Retain()
+		s.parity.OnFree(s.buf.Release)
 	}
 	s.refs.Store(1)
 	return s, nil
@@ -62,6 +95,9 @@ func (s *slab) release() {
 	if s.refs.Add(-1) > 0 {
 		return
 	}
+	if s.parity != nil {
+		s.parity.Release()
+	}
 	s.buf.Release()
 	if s.freed != nil {
 		s.freed()
@@ -70,7 +106,19 @@ func (s *slab) release() {
 
 // region is shard i's part.
 func (s *slab) region(i int) []byte {
-	return s.buf.B[i*s.per : (i+1)*s.per : (i+1)*s.per]
+	buf := s.bufOf(i)
+	if buf == s.parity {
+		i -= int(s.g.K)
+	}
+	return buf.B[i*s.per : (i+1)*s.per : (i+1)*s.per]
+}
+
+// bufOf returns the buffer that holds shard i's part.
+func (s *slab) bufOf(i int) *shard.Buf {
+	if s.parity != nil && i >= int(s.g.K) {
+		return s.parity
+	}
+	return s.buf
 }
 
 // pieces yields the slab's body bytes in order.
@@ -120,32 +168,6 @@ func (s *slab) fill(in *intake) error {
 	for i := range int(s.g.K) {
 		used := max(0, min(int64(cell), body-int64(i)*int64(cell)))
 		clear(s.region(i)[at+int(used) : at+cell])
-	}
-	return nil
-}
-
-// encodeStep is how much of each shard is encoded at one time, in bytes: whole blocks, few enough that they are in the
-// cache for their checksums, and enough to pay for the codec's allocation.
-const encodeStep = 2 * shard.BlockSize
-
-// encode computes the parity and all checksums.
-func (s *slab) encode(c *erasure.Codec, blob ident.ID) error {
-	n := s.g.N()
-	s.crcs = newCRCs(n, s.per)
-	first := uint64(s.first) * uint64(s.g.CellSize) / shard.BlockSize
-	var cells [erasure.MaxShards][]byte
-	for off := 0; off < s.per; off += encodeStep {
-		end := min(off+encodeStep, s.per)
-		for i := range n {
-			cells[i] = s.region(i)[off:end]
-		}
-		if err := c.Encode(cells[:n]); err != nil {
-			return oerr.E("object.encode", oerr.Internal, err)
-		}
-		for i := range n {
-			s.crcs[i] = shard.AppendCRCs(s.crcs[i], blob, uint8(i), first, cells[i])
-		}
-		first += encodeStep / shard.BlockSize
 	}
 	return nil
 }

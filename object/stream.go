@@ -27,8 +27,9 @@ type stream struct {
 // writeStream writes a body slab by slab.
 func (a *attempt) writeStream(ctx context.Context, body *Body) (Sealed, error) {
 	a.startStreams(ctx)
-	d := startDigests(body.Digests)
-	err := a.pump(ctx, d)
+	sum, digests := splitDigests(body.Digests)
+	d := startDigests(digests)
+	err := a.pump(ctx, d, sum)
 	if err != nil {
 		a.cancel()
 	}
@@ -70,7 +71,7 @@ func (a *attempt) endStreams() {
 }
 
 // pump reads, encodes and hands out all slabs.
-func (a *attempt) pump(ctx context.Context, d *digester) error {
+func (a *attempt) pump(ctx context.Context, d *digester, sum CRC) error {
 	count := (slabCount(a.g) + a.width - 1) / a.width
 	for num := range count {
 		extra, err := a.slot(ctx, num)
@@ -82,7 +83,7 @@ func (a *attempt) pump(ctx context.Context, d *digester) error {
 			return err
 		}
 		d.feed(s)
-		if err = s.encode(a.codec, a.blob.ID); err == nil && num == count-1 {
+		if err = s.encode(a.codec, a.blob.ID, sum); err == nil && num == count-1 {
 			err = expectEOF(a.in, a.g.BodyLen)
 		}
 		if err == nil {
@@ -185,7 +186,7 @@ func (a *attempt) room() (extra *lease, ok bool) {
 	case a.in.slow || int(a.out.Load()) >= a.slots:
 		return nil, false
 	default:
-		if extra = a.e.admit.put.bulk.try(a.slabWeight()); extra == nil {
+		if extra = a.extraSlab(); extra == nil {
 			return nil, false
 		}
 	}
@@ -222,6 +223,7 @@ func (a *attempt) slot(ctx context.Context, num int64) (*lease, error) {
 		case <-ctx.Done():
 			return nil, oerr.E("object.write", oerr.KindOf(ctx.Err()), ctx.Err())
 		case <-timer.C:
+			a.stalled = true
 			if extra, ok := a.room(); ok { // of others: nobody tells of that
 				return extra, nil
 			}
@@ -314,7 +316,7 @@ func (a *attempt) run(i int, st *stream) {
 func (a *attempt) append(st *stream, w shard.Writer, s *slab, i int) error {
 	ctx, cancel := context.WithTimeout(st.ctx, a.e.cfg.WriteIdle)
 	defer cancel()
-	return w.Append(ctx, s.buf, s.region(i), s.crcs[i])
+	return shard.AppendChecked(ctx, w, s.bufOf(i), s.region(i), s.crcs[i])
 }
 
 func (a *attempt) seal(st *stream, w shard.Writer, i int) (shard.Ack, error) {

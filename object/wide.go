@@ -1,33 +1,48 @@
 package object
 
-import (
-	"objstore/erasure"
-	"objstore/shard"
-)
+import "objstore/erasure"
 
-// Large bodies that travel by RDMA use slabs and read windows of twice the usual size. Their CPU cost is mostly messages
-// and wake-ups, which this halves. Four times the size was no cheaper, because of cache misses.
 const (
-	wideFactor = 2
-	wideFrom   = 8 // slabs of a body; shorter bodies gain more from pipelining
+	maxSlabWidth    = 4 // ordinary slabs: as much of a shard as a writer offers at once
+	wideSlabsPerPut = 2 // one is filled while the other is sent
 )
 
-// wideWeight returns the memory of a wide slab, or 0 if the blob is too short or the slab too large for a buffer.
-func wideWeight(g erasure.Geometry) int64 {
-	if slabCount(g) < wideFrom {
-		return 0
+// slabSlots returns how many slabs of this width a put may have at one time.
+func slabSlots(g erasure.Geometry, width int64) int {
+	if width == 1 {
+		return int(min(slabCount(g), slabsPerPut))
 	}
-	return int64(shard.BufSize(wideFactor * slabSize(g)))
+	return int(min((slabCount(g)+width-1)/width, wideSlabsPerPut))
 }
 
-// slabWidth returns the size of a put's slabs, in ordinary slabs. They are wide only while half the memory stays free.
+// slabWidth returns the size of a put's slabs, in ordinary slabs. Whatever its size, a slab costs each shard
+// an offer, an answer and a drive write. So a body that arrives by RDMA, at a pace that this node
+// sets, gets the widest slabs that fit, as long as more than half the memory is free.
 func (e *Engine) slabWidth(g erasure.Geometry, in *intake) int64 {
-	gate, weight := e.admit.put.bulk, wideWeight(g)
-	if !in.pulled || weight == 0 || gate.used.Load()+slabsPerPut*weight > gate.size/2 {
+	gate := e.admit.put.bulk
+	if !in.pulled || gate.used.Load() >= gate.size/2 {
 		return 1
 	}
-	return wideFactor
+	for width := int64(maxSlabWidth); width > 1; width /= 2 {
+		if weight, fits := slabMemory(g, width); fits && wideSlabsPerPut*weight < gate.size/2 {
+			return min(width, slabCount(g))
+		}
+	}
+	return 1
+}
+
+// extraSlab admits the memory of one more slab if it is free, and otherwise returns nil. Wide slabs
+// leave half the memory to other puts, unless a slow drive holds the slabs that this one has.
+func (a *attempt) extraSlab() *lease {
+	gate, weight := a.e.admit.put.bulk, a.slabWeight()
+	if a.width > 1 && !a.stalled && gate.used.Load()+weight >= gate.size/2 {
+		return nil
+	}
+	return gate.try(weight)
 }
 
 // slabWeight is the memory of one of the attempt's slabs.
-func (a *attempt) slabWeight() int64 { return poolClass(int(a.width) * slabSize(a.g)) }
+func (a *attempt) slabWeight() int64 {
+	weight, _ := slabMemory(a.g, a.width)
+	return weight
+}

@@ -38,7 +38,7 @@ func (e *Engine) writeBlob(ctx context.Context, spec blobSpec, body *Body) (*wri
 		return nil, err
 	}
 	a.in = in
-	if slabCount(a.g) == 1 {
+	if slabCount(a.g) == a.width {
 		return e.writeSingle(ctx, a, body)
 	}
 	sealed, err := a.writeStream(ctx, body)
@@ -52,14 +52,16 @@ func (e *Engine) writeBlob(ctx context.Context, spec blobSpec, body *Body) (*wri
 // writeSingle writes a body of one slab, all of which is at hand: when a placement group gives no quorum, another is
 // tried once.
 func (e *Engine) writeSingle(ctx context.Context, a *attempt, body *Body) (*written, error) {
-	s, err := a.fillSingle(ctx, body)
+	sum, digests := splitDigests(body.Digests)
+	s, err := a.fillSingle(ctx, sum)
 	if err != nil {
 		a.refused(err)
 		return nil, err
 	}
 	defer s.release()
 	a.startSingle(ctx, s, s.crcs)
-	sealed, err := a.digestSingle(s, body)
+	digestSingle(digests, s)
+	sealed, err := seal(body.Seal)
 	if err == nil {
 		a.movable = true
 		err = a.await(ctx)
@@ -86,6 +88,7 @@ func (a *attempt) elsewhere() *attempt {
 		a.lease.release()
 		return nil
 	}
+	b.width = a.width
 	sick := 0
 	for i := range b.targets {
 		if t := &b.targets[i]; !t.alive || t.stat.isSuspect(time.Now()) || t.stat.isFull(time.Now()) {
@@ -140,7 +143,7 @@ func (e *Engine) newAttempt(ctx context.Context, spec blobSpec, length int64, in
 		return nil, oerr.E("object.write", oerr.Internal, err)
 	}
 	width := e.slabWidth(g, in)
-	weight := poolClass(int(width) * slabSize(g))
+	weight, _ := slabMemory(g, width)
 	if weight > e.admit.put.bulk.size {
 		return nil, oerr.Errorf("object.admit", oerr.Unavailable, "profile %s needs %d bytes of buffers for a put, this node has %d",
 			g.Profile, weight, e.admit.put.bulk.size)
@@ -153,7 +156,7 @@ func (e *Engine) newAttempt(ctx context.Context, spec blobSpec, length int64, in
 	if err != nil {
 		return nil, err
 	}
-	a, err := e.place(spec, g, codec, lease, int(min(slabCount(g), slabsPerPut)))
+	a, err := e.place(spec, g, codec, lease, slabSlots(g, width))
 	if err != nil {
 		lease.release()
 		return nil, err

@@ -31,7 +31,7 @@ type CheckedAppender interface {
 	AppendChecked(ctx context.Context, buf *Buf, data []byte, crcs []uint32) error
 }
 
-// AppendChecked appends data that has passed CheckBlocks for its place in the shard.
+// AppendChecked appends data that has passed CheckBlocks for its place in the shard, or from which the caller computed crcs.
 func AppendChecked(ctx context.Context, w Writer, buf *Buf, data []byte, crcs []uint32) error {
 	if a, ok := w.(CheckedAppender); ok {
 		return a.AppendChecked(ctx, buf, data, crcs)

@@ -66,3 +66,13 @@ func (w *countedWriter) Append(ctx context.Context, buf *Buf, data []byte, crcs 
 	}
 	return err
 }
+
+// AppendChecked implements CheckedAppender.
+func (w *countedWriter) AppendChecked(ctx context.Context, buf *Buf, data []byte, crcs []uint32) error {
+	began := time.Now()
+	err := AppendChecked(ctx, w.Writer, buf, data, crcs)
+	if err == nil {
+		w.c.count(w.c.transport, len(data), time.Since(began))
+	}
+	return err
+}
