@@ -42,7 +42,7 @@ const (
 	pollFor      = 20 * time.Microsecond // that a queue is polled before its event is armed, where completions come as close
 	paceMost     = time.Millisecond      // a longer gap between completions counts as this
 	paceWeight   = 8                     // of the gaps before the last one
-	postBatch    = 8                     // READs posted in one go
+	postBatch    = 16                    // READs posted in one go
 	pollBatch    = 64                    // completions taken at one time
 	connectWait  = 2 * time.Second       // that an offer waits for a path that is connecting
 	youngFor     = 5 * time.Second       // a path that has not failed yet is worth waiting for

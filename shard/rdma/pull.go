@@ -4,6 +4,8 @@ import (
 	"context"
 	"time"
 
+	"golang.org/x/sync/semaphore"
+
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/internal/verbs"
@@ -76,21 +78,20 @@ func (e *endpoint) pull(ctx context.Context, rs []read) error {
 		n += int64(rs[i].local.Length)
 	}
 	count := int64(len(rs))
-	wait, cancel := context.WithTimeout(ctx, permitWait)
-	defer cancel()
-	if err := e.share.Acquire(wait, n); err != nil {
+	deadline := time.Now().Add(permitWait)
+	if err := acquire(ctx, deadline, e.share, n); err != nil {
 		return shard.Unmoved(op, shard.ReasonPermit, "no permit for %d bytes from node %d: %w", n, e.p.node, err)
 	}
 	defer e.share.Release(n)
-	if err := o.bytes.Acquire(wait, n); err != nil {
+	if err := acquire(ctx, deadline, o.bytes, n); err != nil {
 		return shard.Unmoved(op, shard.ReasonPermit, "no permit for %d bytes on %s: %w", n, r.cfg, err)
 	}
 	defer o.bytes.Release(n)
-	if err := o.slots.Acquire(wait, count); err != nil {
+	if err := acquire(ctx, deadline, o.slots, count); err != nil {
 		return shard.Unmoved(op, shard.ReasonPermit, "no permit for %d READs on %s: %w", count, r.cfg, err)
 	}
 	defer o.slots.Release(count)
-	if err := e.credits.Acquire(wait, count); err != nil {
+	if err := acquire(ctx, deadline, e.credits, count); err != nil {
 		return shard.Unmoved(op, shard.ReasonPermit, "no room for %d READs towards node %d: %w", count, e.p.node, err)
 	}
 	defer e.credits.Release(count)
@@ -106,6 +107,16 @@ func (e *endpoint) pull(ctx context.Context, rs []read) error {
 	}
 	r.n.pulled.Add(uint64(n))
 	return nil
+}
+
+// acquire takes n permits by the deadline. It sets a timer only if it has to wait.
+func acquire(ctx context.Context, deadline time.Time, permits *semaphore.Weighted, n int64) error {
+	if ctx.Err() == nil && permits.TryAcquire(n) {
+		return nil
+	}
+	wait, cancel := context.WithDeadline(ctx, deadline)
+	defer cancel()
+	return permits.Acquire(wait, n)
 }
 
 // await returns when nothing of tr is posted any more. An endpoint on which nothing completes for too long is given up;

@@ -11,14 +11,16 @@ import (
 	"objstore/shard"
 )
 
-// movedRead is one read whose cells are pulled. The goroutine that runs it reads the connection; each pull but the last
-// has a goroutine of its own. Pulls report their outcome to the server. What a pull could not fetch the server sends.
+// movedRead is one read whose cells are pulled. The goroutine that runs it reads the connection. Offers that arrive
+// together are pulled together, and each such pull but the last has a goroutine of its own. Pulls report their outcome
+// to the server. What a pull could not fetch the server sends.
 type movedRead struct {
 	m     *moved
 	req   shard.ReadRequest
 	dst   []byte
 	crcs  []uint32
-	seen  uint64 // transfers offered
+	seen  uint64        // transfers offered
+	batch []placedOffer // offered and not yet pulled
 	pulls sync.WaitGroup
 	mu    struct {
 		sync.Mutex
@@ -33,9 +35,15 @@ type movedRead struct {
 // span is bytes [at, end) of dst.
 type span struct{ at, end int }
 
+// placedOffer is an offer and its part of dst.
+type placedOffer struct {
+	offer
+	span
+}
+
 // run is one try. When it returns nothing writes to dst any more.
 func (r *movedRead) run(ctx context.Context, l *link) error {
-	r.crcs, r.seen = make([]uint32, shard.Blocks(r.req.Length)), 0
+	r.crcs, r.seen, r.batch = make([]uint32, shard.Blocks(r.req.Length)), 0, nil
 	r.mu.open, r.mu.last, r.mu.failed, r.mu.err = 0, false, nil, nil
 	l.open()
 	l.out = appendRead(l.out, &r.req)
@@ -65,6 +73,9 @@ func (r *movedRead) receive(ctx context.Context, l *link) error {
 			h, err := l.next()
 			if err != nil {
 				return unexpected(err)
+			}
+			if h.kind != kindOffered {
+				r.startPull(ctx, l)
 			}
 			switch h.kind {
 			case kindOffered:
@@ -98,7 +109,7 @@ func (r *movedRead) missing() int {
 	return len(r.mu.failed)
 }
 
-// offered starts the pull of an offer.
+// offered adds an offer to the batch, and starts the pull unless another frame has arrived.
 func (r *movedRead) offered(ctx context.Context, l *link, next int) (int, error) {
 	o, err := parseMeta(l.meta, (*dec).offer)
 	if err != nil {
@@ -120,43 +131,63 @@ func (r *movedRead) offered(ctx context.Context, l *link, next int) (int, error)
 	if open > maxOffers {
 		return next, fmt.Errorf("%w: %d offers are open, expected at most %d", errFrame, open, maxOffers)
 	}
-	if s.end == len(r.dst) { // no further offer can arrive, so this goroutine is free
-		r.pull(ctx, l, o, s)
-		return s.end, nil
-	}
 	o.descriptor = slices.Clone(o.descriptor)
-	r.pulls.Go(func() { r.pull(ctx, l, o, s) })
+	r.batch = append(r.batch, placedOffer{o, s})
+	if s.end == len(r.dst) { // no further offer can arrive, so this goroutine is free
+		r.pull(ctx, l, r.batch)
+		r.batch = nil
+	} else if l.br.Buffered() == 0 {
+		r.startPull(ctx, l)
+	}
 	return s.end, nil
 }
 
-// pull fetches one offer, checks it, and reports: bytes that a late or foreign transfer left are never called corrupt,
+// startPull pulls the batch, if there is one, in the background.
+func (r *movedRead) startPull(ctx context.Context, l *link) {
+	if batch := r.batch; len(batch) > 0 {
+		r.batch = nil
+		r.pulls.Go(func() { r.pull(ctx, l, batch) })
+	}
+}
+
+// pull fetches offers, checks them, and reports: bytes that a late or foreign transfer left are never called corrupt,
 // they are read again.
-func (r *movedRead) pull(ctx context.Context, l *link, o offer, s span) {
-	const op = "shard.tcp.pull"
+func (r *movedRead) pull(ctx context.Context, l *link, batch []placedOffer) {
 	began := time.Now()
-	dst := r.dst[s.at:s.end]
-	err := r.m.c.cfg.Mover.Pull(ctx, r.m.node, o.descriptor, dst)
-	if err == nil {
-		if cerr := shard.CheckBlocks(r.req.Blob, r.req.Index, r.block(s), dst, o.crcs); cerr != nil {
-			err = shard.Unmoved(op, shard.ReasonChecksum, "%w", cerr)
+	pulls := make([]shard.Pull, len(batch))
+	for i, o := range batch {
+		pulls[i] = shard.Pull{Descriptor: o.descriptor, Dst: r.dst[o.at:o.end]}
+	}
+	arrived, err := shard.PullAll(ctx, r.m.c.cfg.Mover, r.m.node, pulls)
+	for i, o := range batch {
+		reason := shard.ReasonNone
+		switch {
+		case i >= arrived:
+			reason = shard.ReasonOf(err)
+		case shard.CheckBlocks(r.req.Blob, r.req.Index, r.block(o.span), pulls[i].Dst, o.crcs) != nil:
+			reason = shard.ReasonChecksum
+		default:
+			r.m.count("rdma", int(o.n), time.Since(began))
 		}
+		r.report(l, o, reason)
 	}
-	if err == nil {
-		r.m.count("rdma", len(dst), time.Since(began))
-	}
+}
+
+// report tells the server what became of an offer.
+func (r *movedRead) report(l *link, o placedOffer, reason shard.Reason) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.mu.open--
-	kind, rep := kindDone, report{o.transfer, shard.ReasonOf(err)}
-	if err != nil {
+	kind := kindDone
+	if reason != shard.ReasonNone {
 		kind = kindFailed
-		r.noteLocked(rep.reason)
-		r.mu.failed = append(r.mu.failed, s)
+		r.noteLocked(reason)
+		r.mu.failed = append(r.mu.failed, o.span)
 	} else {
-		copy(r.crcs[s.at/shard.BlockSize:], o.crcs)
+		copy(r.crcs[o.at/shard.BlockSize:], o.crcs)
 	}
-	l.out = appendReport(l.out, kind, rep)
-	if err == nil && r.mu.last && r.mu.open > 0 {
+	l.out = appendReport(l.out, kind, report{o.transfer, reason})
+	if kind == kindDone && r.mu.last && r.mu.open > 0 {
 		return // the pull that ends last sends all reports in one write
 	}
 	if r.mu.err == nil {
