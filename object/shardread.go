@@ -9,6 +9,7 @@ import (
 
 // read is the goroutine of one read. It keeps l, and sends no result, until nothing can write to dst.
 func (f *fetch) read(i int, t *target, l *lease, lo int64, dst []byte, began time.Time) {
+	growStack(0)
 	var buf *shard.Buf
 	if l == f.main && l.weight > smallSlab { // a hung drive could pin all memory for rebuilding or for small windows
 		buf = l.buf
@@ -16,6 +17,16 @@ func (f *fetch) read(i int, t *target, l *lease, lo int64, dst []byte, began tim
 	err := f.readFrom(f.ctx, t, lo, buf, dst)
 	l.release()
 	f.results <- readResult{i, err, time.Since(began)}
+}
+
+// growStack extends a new goroutine's stack to 16 KiB while there are few frames to move. Otherwise
+// the runtime doubles it several times, deep inside each read. The index keeps the frame from being
+// optimized away.
+//
+//go:noinline
+func growStack(i int) byte {
+	var frame [10 << 10]byte
+	return frame[i]
 }
 
 // readFrom fills dst from one drive, and checks it. If buf is not nil, dst lies inside it, and a
