@@ -215,6 +215,7 @@ func New(cfg Config, deps Deps) (*Engine, error) {
 	e.admit.trial, e.admit.put = divide(budget / 2)
 	e.admit.read, e.admit.rebuild = newSplitGate(budget/16*5), newGate(budget/16*3)
 	e.cache = newWindowCache(max(cfg.CacheBytes, 0), e.admit.read)
+	deps.Pool.LimitPins(e.admit.read.bulk.size / 4 * 3) // drives read only into windows of this share
 	e.late.max, e.late.maxBytes = e.cfg.LateCount, budget/4
 	e.bad.queue = make(chan badShard, maxReports)
 	e.ctx, e.cancel = context.WithCancel(context.Background())
