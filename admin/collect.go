@@ -41,6 +41,8 @@ type DriveStats struct {
 	SyncSeconds   float64 // sum over syncs
 	Errors        uint64
 	Rejected      uint64 // refused because a queue was full
+
+	DirectReadBytes uint64
 }
 
 // GroupStats are one local replica's.
@@ -217,6 +219,7 @@ func (e emitter) drive(d DriveStats) {
 	e.gauge("drive_stuck_operations", "Operations that are past their deadline.", float64(d.Stuck), l...)
 	e.counter("drive_reads_total", "Reads.", float64(d.Reads), l...)
 	e.counter("drive_read_bytes_total", "Bytes read.", float64(d.ReadBytes), l...)
+	e.counter("drive_direct_read_bytes_total", "Bytes read with O_DIRECT, bypassing the page cache.", float64(d.DirectReadBytes), l...)
 	e.counter("drive_writes_total", "Writes.", float64(d.Writes), l...)
 	e.counter("drive_write_bytes_total", "Bytes written.", float64(d.WriteBytes), l...)
 	e.counter("drive_syncs_total", "Syncs.", float64(d.Syncs), l...)

@@ -88,6 +88,7 @@ type Settings struct {
 	DriveStuckTimeout time.Duration // a write or sync that takes longer fences its drive
 	DriveWorkers      int           // reads at once, and twice the writes of large shards
 	DirectIO          string        // auto, on, off
+	DirectReads       bool
 	VerifyInterval    time.Duration
 	VerifyRateBytes   int64 // bytes per second and drive
 	MoveRateBytes     int64 // bytes per second and node; 0 is no limit

@@ -156,6 +156,8 @@ func driveTable(s *Settings) []entry {
 			"Concurrent reads per drive. Half as many writes of large shards may run in addition."),
 		choiceEntry("OBJ_DRIVE_DIRECT_IO", &s.DirectIO, "auto",
 			"Write shards with O_DIRECT. `auto` uses it where it works. With `on`, the node refuses to start if a drive lacks it.", "auto", "on", "off"),
+		switchEntry("OBJ_DIRECT_READS", &s.DirectReads, "on",
+			"Read large uncached ranges with O_DIRECT, on drives that write with it. Data that is read repeatedly still enters the page cache."),
 	}
 }
 

@@ -50,6 +50,7 @@ type Shards struct {
 func OpenShards(clusterID ident.ID, s *config.Settings, drives int) (Shards, error) {
 	fenced := make(chan struct{}, 1)
 	st, err := store.Open(store.Config{Cluster: clusterID, OnFence: func(ident.Drive, error) { retry.Signal(fenced) },
+		BufferedReads: !s.DirectReads,
 		Limits: store.Limits{ReadWorkers: s.DriveWorkers, WriteWorkers: (s.DriveWorkers + 1) / 2, FenceAfter: s.DriveStuckTimeout,
 			CloseWithin: storeCloseTimeout, IndexCacheBytes: indexCacheBytes(s, drives), OpenFiles: openShardFiles(drives)}})
 	return Shards{st, fenced, drives}, err

@@ -100,7 +100,8 @@ func (m *Manager) Stats() []admin.DriveStats {
 		c := counters[ident.Drive(d.ID)]
 		out = append(out, admin.DriveStats{Drive: d.ID, Path: d.Path, CapacityBytes: d.CapacityBytes, FreeBytes: d.FreeBytes, Shards: d.Shards,
 			ShardBytes: d.ShardBytes, Fenced: c.Fenced || d.State == stateFailed, Stuck: c.Stuck, Reads: uint64(c.Reads), ReadBytes: uint64(c.ReadBytes),
-			Writes: uint64(c.ShardsWritten), WriteBytes: uint64(c.WrittenBytes), Syncs: uint64(c.Syncs), SyncSeconds: c.SyncTime.Seconds(),
+			DirectReadBytes: uint64(c.DirectReadBytes),
+			Writes:          uint64(c.ShardsWritten), WriteBytes: uint64(c.WrittenBytes), Syncs: uint64(c.Syncs), SyncSeconds: c.SyncTime.Seconds(),
 			Errors: uint64(c.ReadErrors + c.WriteErrors), Rejected: uint64(c.Rejected)})
 	}
 	return out
