@@ -31,7 +31,7 @@ type operation struct {
 
 const (
 	listParams     = "prefix delimiter max-keys encoding-type"
-	fastNote       = "The ETag is the MD5. With `OBJ_S3_ETAG=fast` it is usually opaque."
+	fastNote       = "The ETag is the MD5. With `OBJ_S3_ETAG=fast` or the signed header `x-amz-objstore-etag: fast` it is usually opaque."
 	responseParams = "response-content-type response-content-language response-expires response-cache-control response-content-disposition response-content-encoding"
 )
 
