@@ -29,7 +29,7 @@ import (
 const (
 	partBytes      = 8 << 20
 	multipartBytes = 10 * partBytes
-	wantInFlight   = 16 << 20
+	wantInFlight   = 16 << 20 // two parts, which a GET would reach whatever the port's rate
 )
 
 // The engine, the mover, direct placement, libmlx5 and the emulated 400 Gb/s port are those of a node.
@@ -58,7 +58,7 @@ func TestAMultipartGetKeeps16MiBInFlight(t *testing.T) {
 }
 
 // inFlightGate counts the bytes that drives were asked for and the client has not acknowledged. It
-// holds each read until wantInFlight of them are in flight, or the whole object has been requested.
+// holds each read until more than wantInFlight are in flight, or the whole object has been requested.
 // A GET therefore ends only if it keeps that much in flight, however fast the machine is.
 type inFlightGate struct {
 	delivered func() int64
@@ -73,7 +73,7 @@ func (g *inFlightGate) read(ctx context.Context, call shardtest.Call) error {
 	g.requested += int64(call.Length)
 	open, inFlight := g.open, g.requested-g.delivered()
 	g.peak = max(g.peak, inFlight)
-	if inFlight >= wantInFlight || g.requested == multipartBytes {
+	if inFlight > wantInFlight || g.requested == multipartBytes {
 		close(open)
 		g.open = make(chan struct{})
 	}
@@ -86,7 +86,8 @@ func (g *inFlightGate) read(ctx context.Context, call shardtest.Call) error {
 	}
 }
 
-// fastCluster holds one multipart object at 8+4. Its nodes share one port.
+// fastCluster holds one multipart object at 8+4. Its nodes share one port, and a quarter of the
+// staging memory that they would have together.
 type fastCluster struct {
 	refusing // drops one-way messages
 	fabric   *dc.Fabric
@@ -138,11 +139,11 @@ func newFastCluster(t *testing.T) *fastCluster {
 	c.token.Addr, c.token.Size, c.token.RKey = mr.Addr(0), multipartBytes, uint32(mr.RKey())
 
 	buffers := mapMemory(t, 320<<20) // the engine's default on two cores
-	c.fabric, err = dc.Open(context.Background(), dc.Config{Ports: []dc.Port{{Device: "mlx5_0"}}, Buffers: buffers}, nil)
+	c.fabric, err = dc.Open(context.Background(), dc.Config{Ports: []dc.Port{{Device: "mlx5_0"}}, Buffers: buffers, StagingBytes: 192 << 20}, nil)
 	check(t, err)
 	t.Cleanup(func() { check(t, c.fabric.Close()) })
 	server, err := direct.NewServer(direct.ServerConfig{Start: ident.New(), Fabric: c.fabric, Shards: allDrives{cluster: c.drives},
-		Orders: 32, Judge: func(dc.Peer, netip.Addr) error { return nil }})
+		Orders: 96, Judge: func(dc.Peer, netip.Addr) error { return nil }})
 	check(t, err)
 	server.Handle(func(m wire.Method, _ wire.Role, h wire.Handler) { c.handlers[m] = h })
 

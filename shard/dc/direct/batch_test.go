@@ -128,11 +128,11 @@ func TestABatchIsPlacedWhateverMemoryIsFree(t *testing.T) {
 	}
 	bufs := []*shard.Buf{get(), get(), get(), get()}
 	bufs[0].Release()
-	for range 3 {
-		r.shares.take(t.Context(), 9)
-	}
-	place("another gateway holds all slots but one")
-	r.shares.giveMany(9, 3)
+	r.shares.take(t.Context(), 8, 2)
+	r.shares.take(t.Context(), 9, 1)
+	place("other gateways leave a share of one slot")
+	r.shares.give(8, 2)
+	r.shares.give(9, 1)
 	bufs[2].Release()
 	place("no two adjacent slots")
 	bufs[1].Release()
@@ -140,4 +140,21 @@ func TestABatchIsPlacedWhateverMemoryIsFree(t *testing.T) {
 	if s := r.cfg.Fabric.Stats(); s.StagedFree != s.StagingBytes || r.shares.mu.total != 0 {
 		t.Errorf("%d of %d bytes are free, and %d shares held", s.StagedFree, s.StagingBytes, r.shares.mu.total)
 	}
+}
+
+func TestAWaitingBatchGetsAllItsSlotsAtOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, got := newShares(4), make(chan int, 1)
+		s.take(t.Context(), 1, 4)
+		go func() { got <- s.take(t.Context(), 1, 4) }()
+		for free := range 4 {
+			if synctest.Wait(); len(got) > 0 {
+				t.Fatalf("it began with %d free slots", free)
+			}
+			s.give(1, 1)
+		}
+		if n := <-got; n != 4 {
+			t.Errorf("%d slots, expected 4", n)
+		}
+	})
 }

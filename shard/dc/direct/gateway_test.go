@@ -263,22 +263,22 @@ func TestAGatewayThatOrdersMuchLeavesOthersTheirShare(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newShares(4)
 		for range 4 {
-			if !s.take(t.Context(), 1) {
+			if s.take(t.Context(), 1, 1) != 1 {
 				t.Fatal("refused alone")
 			}
 		}
 		soon, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
-		if s.take(soon, 1) {
+		if s.take(soon, 1, 1) > 0 {
 			t.Fatal("more than there is")
 		}
 		other := make(chan bool, 1)
 		mine := make(chan bool, 1)
 		long, stop := context.WithCancel(t.Context())
-		go func() { mine <- s.take(long, 1) }()
-		go func() { other <- s.take(t.Context(), 2) }()
+		go func() { mine <- s.take(long, 1, 1) > 0 }()
+		go func() { other <- s.take(t.Context(), 2, 1) > 0 }()
 		synctest.Wait()
-		s.give(1)
+		s.give(1, 1)
 		synctest.Wait()
 		select {
 		case <-mine:
@@ -292,9 +292,9 @@ func TestAGatewayThatOrdersMuchLeavesOthersTheirShare(t *testing.T) {
 		if <-mine {
 			t.Fatal("given to somebody who had left")
 		}
-		s.give(2)
+		s.give(2, 1)
 		for range 3 {
-			s.give(1)
+			s.give(1, 1)
 		}
 		if len(s.mu.by) != 0 || s.mu.total != 0 {
 			t.Errorf("left: %v, %d", s.mu.by, s.mu.total)

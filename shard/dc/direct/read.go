@@ -7,19 +7,15 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"objstore/internal/ident"
 	"objstore/shard"
 	"objstore/shard/dc"
 )
 
-// placeAll reads and sends an order's placements; the caller holds a share of one slot. They go
-// together if the memory for that is free now, and otherwise one by one. So an order never waits
-// for a share while it holds one.
-func (s *Server) placeAll(ctx context.Context, from ident.Node, ps []shard.Placement, send dc.SendFunc) error {
-	if extra := s.pool.SlotsFor(readBytes(ps)) - 1; s.shares.tryMore(from, extra) {
-		err := s.placeTogether(ctx, ps, send)
-		s.shares.giveMany(from, extra)
-		if !errors.Is(err, dc.ErrFragmented) {
+// placeAll reads and sends an order's placements within a share of that many slots. They go together
+// if one buffer can hold them, and otherwise one by one.
+func (s *Server) placeAll(ctx context.Context, slots int, ps []shard.Placement, send dc.SendFunc) error {
+	if readBytes(ps) <= slots*dc.SlotSize {
+		if err := s.placeTogether(ctx, ps, send); !errors.Is(err, dc.ErrFragmented) {
 			return err
 		}
 	}

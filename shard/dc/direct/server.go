@@ -124,18 +124,18 @@ func (s *Server) carryOut(ctx context.Context, from ident.Node, o *order, began 
 	ctx, leave := s.running.enter(ctx, transferKey{from, o.transfer})
 	defer leave()
 	wait, cancel := context.WithTimeout(ctx, min(shareWait, budget))
-	got := s.shares.take(wait, from)
+	slots := s.shares.take(wait, from, s.pool.SlotsFor(readBytes(o.placements)))
 	cancel()
-	if !got {
+	if slots == 0 {
 		if ctx.Err() != nil {
 			return dc.NonePosted, ReasonStopped, ctx.Err()
 		}
 		return dc.NonePosted, ReasonBusy, fmt.Errorf("the gateway's share of %d MiB of staging memory is in use", s.pool.Slots())
 	}
-	defer s.shares.give(from)
+	defer s.shares.give(from, slots)
 	spec := dc.Spec{Peer: o.peer, Window: o.window, Began: began, Budget: budget}
 	ending, err := s.cfg.Fabric.PlaceFrom(ctx, spec, func(ctx context.Context, send dc.SendFunc) error {
-		return s.placeAll(ctx, from, o.placements, send)
+		return s.placeAll(ctx, slots, o.placements, send)
 	})
 	if ending == dc.Completed {
 		return ending, ReasonNone, nil

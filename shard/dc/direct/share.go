@@ -28,8 +28,9 @@ func newShares(limit int) *shares {
 	return s
 }
 
-// take gets one for a gateway, waiting until ctx ends. Give it back.
-func (s *shares) take(ctx context.Context, from ident.Node) bool {
+// take gets want slots at once for a gateway, or one if want exceeds its whole share. It returns how
+// many to give back, which is 0 if ctx ended first.
+func (s *shares) take(ctx context.Context, from ident.Node, want int) int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	h := s.mu.by[from]
@@ -42,7 +43,16 @@ func (s *shares) take(ctx context.Context, from ident.Node) bool {
 		h.waiting--
 		s.tidyLocked(from, h)
 	}()
-	for !s.fitsLocked(h, 1) {
+	for {
+		n, share := want, max(1, s.limit/len(s.mu.by))
+		if n > share {
+			n = 1
+		}
+		if s.mu.total+n <= s.limit && h.have+n <= share {
+			h.have += n
+			s.mu.total += n
+			return n
+		}
 		changed := s.mu.changed
 		s.mu.Unlock()
 		select {
@@ -51,37 +61,12 @@ func (s *shares) take(ctx context.Context, from ident.Node) bool {
 		}
 		s.mu.Lock()
 		if ctx.Err() != nil {
-			return false
+			return 0
 		}
 	}
-	h.have++
-	s.mu.total++
-	return true
 }
 
-func (s *shares) fitsLocked(h *held, n int) bool {
-	return s.mu.total+n <= s.limit && h.have+n <= max(1, s.limit/len(s.mu.by))
-}
-
-// tryMore gets n more for a gateway that holds one, without waiting.
-func (s *shares) tryMore(from ident.Node, n int) bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	h := s.mu.by[from]
-	if !s.fitsLocked(h, n) {
-		return false
-	}
-	h.have += n
-	s.mu.total += n
-	return true
-}
-
-func (s *shares) give(from ident.Node) { s.giveMany(from, 1) }
-
-func (s *shares) giveMany(from ident.Node, n int) {
-	if n == 0 {
-		return
-	}
+func (s *shares) give(from ident.Node, n int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	h := s.mu.by[from]
