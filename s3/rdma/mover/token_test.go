@@ -157,6 +157,8 @@ func (r *rig) check(t *testing.T, text string, token rdma.Token, d rdma.Directio
 
 func TestForgedTokensTouchNothingOutsideTheirWindow(t *testing.T) {
 	r := need(t)
+	earlier, err := double.Accesses(r.dir) // other tests have regions of their own
+	check(t, err)
 	r.transfer(t, r.token)
 	seed := rand.Uint64()
 	t.Logf("seed %d", seed)
@@ -173,16 +175,15 @@ func TestForgedTokensTouchNothingOutsideTheirWindow(t *testing.T) {
 		}
 		r.transfer(t, string(token))
 	}
-	r.onlyInside(t)
+	r.onlyInside(t, len(earlier))
 }
 
-// onlyInside expects that no access that succeeded has been outside of the client's region.
-func (r *rig) onlyInside(t *testing.T) {
+// onlyInside expects that no successful access after the earlier ones has been outside of the client's region.
+func (r *rig) onlyInside(t *testing.T, earlier int) {
 	t.Helper()
 	all, err := double.Accesses(r.dir)
-	if err != nil {
-		t.Fatal(err)
-	}
+	check(t, err)
+	all = all[earlier:]
 	moved := 0
 	for _, a := range all {
 		if a.Bytes == 0 {
