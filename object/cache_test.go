@@ -131,18 +131,20 @@ func TestTheCacheKeepsOnlyHotWindowsAndYieldsItsMemory(t *testing.T) {
 	})
 }
 
-func TestAReaderOutlivesTheOneWhoseFetchItJoined(t *testing.T) {
+func TestReadersOutliveTheOneWhoseFetchTheyJoined(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newHarness(t, erasure.Profile{K: 2, M: 2}, 0, cacheOf(32<<20))
-		body := randomBody(1, 300<<10)
+		body := randomBody(1, 256<<10)
 		h.put("key", body)
-		h.delayReads(time.Second)
+		asked := h.delayReads(time.Second)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
 		defer cancel()
 		first := make(chan error, 1)
 		go func() { first <- h.open("key").WriteRange(ctx, io.Discard, 0, int64(len(body))) }()
 		synctest.Wait()
-		h.verify("key", 7, body[7:])
+		if slowestOf(h, body, 16); asked.Load() != 2*int64(len(body)) {
+			t.Errorf("%d bytes were fetched, want the body twice", asked.Load())
+		}
 		if err := <-first; err == nil {
 			t.Error("the first reader was not cancelled")
 		}

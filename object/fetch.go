@@ -114,6 +114,9 @@ func (f *fetch) fill(ctx context.Context, l *lease) error {
 	if err == nil {
 		err = f.finish()
 	}
+	if err == nil && f.rebuild != nil {
+		f.relocate(ctx)
+	}
 	f.dropParity()
 	if err != nil {
 		f.release()
@@ -233,7 +236,8 @@ func (f *fetch) launch(i int) {
 
 // run takes results in until the window can be had, or cannot.
 func (f *fetch) run(parent context.Context) error {
-	deadline := time.Now().Add(f.e.cfg.ReadTimeout)
+	began := time.Now()
+	deadline := began.Add(f.e.cfg.ReadTimeout)
 	timer := time.NewTimer(f.e.cfg.ReadTimeout)
 	defer timer.Stop()
 	for !f.complete() {
@@ -244,7 +248,7 @@ func (f *fetch) run(parent context.Context) error {
 			return f.failure("")
 		}
 		now := time.Now()
-		if !now.Before(deadline) {
+		if !now.Before(deadline) && len(f.results) == 0 {
 			return f.failure(fmt.Sprintf(" within %s", f.e.cfg.ReadTimeout))
 		}
 		timer.Reset(min(f.nextLate(now), deadline.Sub(now)))
@@ -252,7 +256,7 @@ func (f *fetch) run(parent context.Context) error {
 		case res := <-f.results:
 			f.handle(res)
 		case <-timer.C:
-			if f.markLate(time.Now()) {
+			if f.markLate(began, time.Now()) {
 				f.more()
 			}
 		case <-parent.Done():

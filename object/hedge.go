@@ -16,7 +16,7 @@ const (
 //
 // A hedge helps when one drive is slow. Under overload every read is late, and hedging them all
 // adds to the load that made them late. So a hedge needs a token, with two exceptions that keep the
-// budget from ever failing a read: the drive has lost against several hedges in a row, or the read
+// budget from ever failing a read: the drive has lost against several hedges in a row, or the fetch
 // has waited for so long that little time is left to read another shard.
 type hedgeBudget struct {
 	fetches atomic.Int64 // since the last take
@@ -60,7 +60,8 @@ func (f *fetch) nextLate(now time.Time) time.Duration {
 }
 
 // markLate marks the overdue reads that may be hedged, and reports whether there is a new one.
-func (f *fetch) markLate(now time.Time) bool {
+// began is the start of the fetch, whose reads share one deadline.
+func (f *fetch) markLate(began, now time.Time) bool {
 	cfg, found := &f.e.cfg, false
 	for i := range f.reads {
 		r := &f.reads[i]
@@ -70,7 +71,7 @@ func (f *fetch) markLate(now time.Time) bool {
 		t := r.at
 		f.overdue |= 1 << i
 		longest := t.stat.limit(latencyRead, min(cfg.HedgeMax, cfg.ReadTimeout/2), cfg.ReadTimeout/2, 0)
-		if left := longest - now.Sub(r.began); left > 0 && !t.stat.isSlow() && !f.e.hedges.take(now) {
+		if left := longest - now.Sub(began); left > 0 && !t.stat.isSlow() && !f.e.hedges.take(now) {
 			r.due = now.Add(min(left, f.patience(t)))
 			continue
 		}

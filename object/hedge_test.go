@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"objstore/erasure"
+	"objstore/internal/ident"
 	"objstore/shard/shardtest"
 )
 
@@ -76,5 +77,21 @@ func TestAnEmptyBudgetNeitherFailsAReadNorHidesASlowDrive(t *testing.T) {
 		if took := slowestOf(h, body, 1); took >= 2*h.e.cfg.HedgeMin {
 			t.Errorf("with tokens, it was hedged after %s", took)
 		}
+	})
+}
+
+func TestTwoHungDrivesFailNoReadUnderOverload(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h, body := hedging(t)
+		for drive := range ident.Drive(12) {
+			for range 64 {
+				h.e.drives.get(drive+1).took(latencyRead, 700*time.Millisecond)
+			}
+		}
+		h.e.hedges.mu.spent, h.e.hedges.mu.at = 1e6, time.Now()
+		for _, shard := range []int{0, 8} {
+			h.mem(h.blob("key"), shard).SetFault(shardtest.Hang(shardtest.OpRead))
+		}
+		h.expect("key", body)
 	})
 }

@@ -101,31 +101,64 @@ func TestAnUnreadablePartFailsTheReadAfterThePartsBeforeIt(t *testing.T) {
 	})
 }
 
-func TestAWindowThatWasReadAheadKeepsNoMemoryForRebuilding(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		h := newHarness(t, erasure.Profile{K: 2, M: 2}, 0, cacheOf(32<<20), func(c *Config) {
-			c.WindowTime = time.Hour
-			c.Node = 99 // has no parity shard to read in place of the stuck one
-		})
-		body := randomBody(1, 2<<20)
-		h.putParts("key", body, 1<<20)
-		stuck, unstick := h.open("key").Parts[1].Blob.ID, make(chan struct{})
-		defer close(unstick)
-		h.nodes.SetFault(func(_ context.Context, c shardtest.Call) error {
-			if c.Ref.Blob == stuck && c.Ref.Index == 0 {
-				<-unstick // like a direct read, which cannot be cancelled
-			}
-			return nil
-		})
-		w := &gatherer{verifier{body}, 8 << 20, 3 * h.e.cfg.HedgeMax}
-		done := make(chan error, 1)
-		go func() { done <- h.open("key").WriteRange(t.Context(), w, 0, int64(len(body))) }()
-		<-time.After(2 * h.e.cfg.HedgeMax)
-		if held, rebuilt := h.e.admit.rebuild.used.Load(), h.events.count(EventDegraded); held != 0 || rebuilt != 1 {
-			t.Errorf("after %d windows were rebuilt ahead, %d bytes are held", rebuilt, held)
+// stuckPart stores two parts. Reads of the first shard of one hang, and like direct reads cannot be cancelled.
+func stuckPart(t *testing.T, part int) (*harness, []byte) {
+	h := newHarness(t, erasure.Profile{K: 2, M: 2}, 0, cacheOf(32<<20), func(c *Config) {
+		c.WindowTime = time.Hour
+		c.Node = 99 // has no parity shard to read in place of the stuck one
+	})
+	body := randomBody(1, 4<<20)
+	h.putParts("key", body, 2<<20)
+	stuck := h.open("key").Parts[part].Blob.ID
+	h.nodes.SetFault(func(_ context.Context, c shardtest.Call) error {
+		if c.Ref.Blob == stuck && c.Ref.Index == 0 {
+			<-t.Context().Done()
 		}
-		if err := <-done; err != nil || len(w.want) > 0 || h.e.admit.rebuild.used.Load() != 0 {
-			t.Errorf("%d bytes are missing, %v, or the cache holds memory for rebuilding", len(w.want), err)
+		return nil
+	})
+	return h, body
+}
+
+// exhaustReadMemory takes what the waiting reads have left.
+func (h *harness) exhaustReadMemory() *lease {
+	synctest.Wait()
+	bulk := h.e.admit.read.bulk
+	return bulk.try(bulk.size - bulk.used.Load())
+}
+
+func TestAStuckReadLeavesTheMemoryForRebuildingFree(t *testing.T) {
+	for part, name := range []string{"the window is copied", "without room for a copy, read-ahead is dropped"} {
+		inBubble(t, name, func(t *testing.T) {
+			h, body := stuckPart(t, part)
+			w := &gatherer{verifier{body[9:]}, 8 << 20, 3 * h.e.cfg.HedgeMax}
+			done := make(chan error, 1)
+			go func() { done <- h.open("key").WriteRange(t.Context(), w, 9, int64(len(body)-9)) }()
+			if part == 1 {
+				defer h.exhaustReadMemory().release()
+			}
+			<-time.After(2 * h.e.cfg.HedgeMax)
+			if len(done) > 0 {
+				t.Error("the window was not sent by DMA from one buffer")
+			}
+			if held, rebuilt := h.e.admit.rebuild.used.Load(), h.events.count(EventDegraded); held != 0 || rebuilt != 1 {
+				t.Errorf("after %d windows were rebuilt, %d bytes are held", rebuilt, held)
+			}
+			if err := <-done; err != nil || len(w.want) > 0 || h.e.admit.rebuild.used.Load() != 0 {
+				t.Errorf("%d bytes are missing, %v, or the cache holds memory for rebuilding", len(w.want), err)
+			}
+		})
+	}
+}
+
+func TestAStalledClientYieldsTheMemoryForRebuilding(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h, body := stuckPart(t, 0)
+		_, end := slowClients(h, 1, 0, "key", int64(len(body)))
+		defer h.exhaustReadMemory().release()
+		<-time.After(2 * h.e.cfg.HedgeMax)
+		l, err := h.e.admit.rebuild.enter(t.Context(), h.e.admit.rebuild.size, 2*h.e.cfg.WindowTime)
+		if l.drop(); end() != 1 || err != nil {
+			t.Errorf("the client was not given up: %v", err)
 		}
 	})
 }

@@ -82,24 +82,28 @@ func (r *reading) run(ctx context.Context) error {
 	}
 }
 
-// next returns the next window, ready to be written.
+// next returns the next window, ready to be written. If another reader's fetch fails, its readers share one more.
 func (r *reading) next(ctx context.Context) (*claim, error) {
-	c, err := r.begin(ctx)
-	if err != nil {
-		return nil, err
+	for again := true; ; again = false {
+		c, err := r.begin(ctx)
+		if err != nil {
+			return nil, err
+		}
+		select {
+		case <-c.w.done:
+		case <-ctx.Done():
+			c.release()
+			return nil, oerr.E("object.read", oerr.KindOf(ctx.Err()), ctx.Err())
+		}
+		if c.w.ready() {
+			return c, nil
+		}
+		r.dropAhead()
+		r.unclaim(c)
+		if !c.joined || !again {
+			return r.retry(ctx, c)
+		}
 	}
-	select {
-	case <-c.w.done:
-	case <-ctx.Done():
-		c.release()
-		return nil, oerr.E("object.read", oerr.KindOf(ctx.Err()), ctx.Err())
-	}
-	if c.w.ready() {
-		return c, nil
-	}
-	r.dropAhead()
-	r.unclaim(c)
-	return r.retry(ctx, c)
 }
 
 // begin claims the next window: one that was read ahead, another reader's, or a new one. A slow client shares
@@ -242,8 +246,10 @@ func (r *reading) look() {
 		if _, ok := r.w.(Interrupter); !ok { // an RDMA transfer also waits for this node: for its turn, and through pauses
 			giveUp = 3 * limit
 		}
-		noRoom := func(c *claim) bool { return !c.w.slowDown(gate, false) }
-		if took >= giveUp && gate.wanted() && slices.ContainsFunc(r.mu.writing, noRoom) {
+		blocksOthers := func(c *claim) bool {
+			return c.w.rebuild != nil && c.w.rebuild.wanted() || gate.wanted() && !c.w.slowDown(gate, false)
+		}
+		if took >= giveUp && slices.ContainsFunc(r.mu.writing, blocksOthers) {
 			r.mu.given = oerr.Errorf("object.read", oerr.Busy, "the client takes too little (no window of %d bytes of memory within %s) while other reads wait for memory",
 				r.mu.writing[0].w.main.weight, limit)
 			if w, ok := r.w.(Interrupter); ok {

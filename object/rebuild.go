@@ -1,6 +1,7 @@
 package object
 
 import (
+	"context"
 	"time"
 
 	"objstore/erasure"
@@ -28,6 +29,30 @@ func (f *fetch) dropRebuild() {
 		f.rebuild.release()
 		f.rebuild = nil
 	}
+}
+
+// relocate copies a finished window into one new buffer, if there is room. A hung direct read keeps its region, so
+// its shard was rebuilt elsewhere; without the copy, the client would hold the memory for rebuilding.
+func (f *fetch) relocate(ctx context.Context) {
+	l := f.e.admit.read.try(f.weight())
+	if l == nil {
+		return
+	}
+	var err error
+	if l.buf, err = f.e.d.Pool.Get(ctx, f.regions*f.size()); err != nil {
+		l.release()
+		return
+	}
+	for i := range f.reads {
+		if r := &f.reads[i]; r.needed {
+			if r.kept != nil {
+				r.data, r.lo, r.kept = r.kept, r.keptLo, nil
+			}
+			r.data = append(f.region(l, f.mainRegion(i))[:0], r.data...)
+		}
+	}
+	f.release()
+	f.main, f.rebuild = l, nil
 }
 
 // missing says which needed shards are not at hand.
