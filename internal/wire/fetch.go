@@ -9,6 +9,9 @@ import (
 	"objstore/internal/oerr"
 )
 
+// fetchReadBuffer is small, so that most of a reply bypasses it.
+const fetchReadBuffer = 512
+
 // Fetch is a call that only reads, and whose reply is bulk data.
 //
 // Fetches have their own connection to each peer, so their replies never delay Raft or a metadata
@@ -109,13 +112,6 @@ func ReplyBuffer(ctx context.Context, n int) []byte {
 	}
 	c.reply = c.pools.get(headerSize + n)
 	return c.reply.b[headerSize:]
-}
-
-// callContext is the context of a handler that serves a remote call.
-type callContext struct {
-	context.Context
-	pools *reqPools
-	reply *reqBuf // room for a header, then the ReplyBuffer; nil if none was taken
 }
 
 // isReplyBuffer reports whether b is what ReplyBuffer returned.

@@ -207,6 +207,7 @@ func (l *link) dialLocked() *dialling {
 		return l.mu.dialling
 	}
 	d := &dialling{done: make(chan struct{}), early: newOutbox(l.c.cfg.MaxQueued)}
+	d.early.yields.Store(l.pooled)
 	l.mu.dialling = d
 	l.c.wg.Add(1)
 	go func() {
@@ -376,7 +377,11 @@ func (s *session) write() {
 
 func (s *session) read() {
 	defer s.l.c.wg.Done()
-	br := bufio.NewReaderSize(s.conn, readBuffer)
+	size := readBuffer
+	if s.l.pooled {
+		size = fetchReadBuffer
+	}
+	br := bufio.NewReaderSize(s.conn, size)
 	var renewed time.Time
 	for {
 		if now := time.Now(); now.Sub(renewed) > readRenew {

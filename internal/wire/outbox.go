@@ -5,6 +5,7 @@ import (
 	"net"
 	"runtime"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"objstore/internal/oerr"
@@ -23,7 +24,10 @@ const (
 type outbox struct {
 	limit int // bytes queued at most, but always one frame
 	wake  chan struct{}
-	mu    struct {
+	// yields is set for fetches. The scheduler runs a woken writer next, so it would find only one frame unless it
+	// lets other ready senders go first. Raft and metadata calls do not accept that delay.
+	yields atomic.Bool
+	mu     struct {
 		sync.Mutex
 		q      queue
 		room   *sync.Cond
@@ -85,6 +89,7 @@ func (o *outbox) put(h header, payload []byte, owned, wait bool) error {
 func (o *outbox) putPooled(h header, frame *reqBuf) {
 	h.length = uint32(len(frame.b) - headerSize)
 	h.put(frame.b)
+	o.yields.Store(true)
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.admitLocked(int(h.length), true) == nil {
@@ -143,8 +148,9 @@ func (o *outbox) take(empty queue) (queue, error) {
 		}
 		o.mu.Unlock()
 		<-o.wake
-		// The scheduler runs a woken goroutine next, so it would find one frame. Let other ready senders add theirs.
-		runtime.Gosched()
+		if o.yields.Load() {
+			runtime.Gosched()
+		}
 	}
 }
 

@@ -205,10 +205,10 @@ func (r *rpcConn) worker(k call) {
 }
 
 func (r *rpcConn) run(k call) {
-	timed, cancel := context.WithTimeout(r.ctx, min(time.Duration(k.h.deadline)*time.Millisecond, maxDeadline))
-	ctx := &callContext{Context: timed, pools: &r.s.pools}
+	deadline := time.Now().Add(min(time.Duration(k.h.deadline)*time.Millisecond, maxDeadline))
+	ctx := &callContext{parent: r.ctx, deadline: deadline, pools: &r.s.pools}
 	reply, aliases, err := r.s.invoke(ctx, r.peer, k.h.method, k.buf.b)
-	cancel()
+	ctx.end()
 	if aliases && len(reply) > 0 {
 		reply = append([]byte(nil), reply...)
 	}

@@ -12,6 +12,7 @@
 //	batch.go    BatchConn: many TLS records in one system call
 //	outbox.go   the coalescing writer of a connection
 //	server.go   listeners, handshakes, refusals; rpc.go serves calls on one connection
+//	context.go  the context of a handler
 //	limits.go   how many connections may be pending, and how many are reserved for RPCs
 //	client.go   Client; link.go one connection to one peer; once.go a call without a Client (join)
 //	fetch.go    calls that read bulk data, on a connection of their own

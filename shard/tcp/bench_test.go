@@ -39,14 +39,21 @@ func BenchmarkShard(b *testing.B) {
 		for _, op := range []string{"write", "read"} {
 			for _, size := range []int{4 << 10, 64 << 10, 1 << 20, 32 << 20} {
 				name := fmt.Sprintf("plain=%v/%s/%dKiB", plain, op, size>>10)
-				b.Run(name, func(b *testing.B) { bench(b, plain, op, size) })
+				b.Run(name, func(b *testing.B) { bench(b, options{plain: plain}, op, size) })
 			}
 		}
 	}
 }
 
-func bench(b *testing.B, plain bool, op string, size int) {
-	n := start(b, &sink{crcs: make([]uint32, 1024)}, options{plain: plain})
+// BenchmarkSmallRead is the counterpart of BenchmarkShard's reads on the shared connection.
+func BenchmarkSmallRead(b *testing.B) {
+	for _, size := range []int{4 << 10, 64 << 10} {
+		b.Run(fmt.Sprintf("%dKiB", size>>10), func(b *testing.B) { bench(b, options{small: true}, "read", size) })
+	}
+}
+
+func bench(b *testing.B, o options, op string, size int) {
+	n := start(b, &sink{crcs: make([]uint32, 1024)}, o)
 	s := spec(1, uint64(size))
 	pool := shard.NewPool(256 << 20)
 	defer pool.Close()

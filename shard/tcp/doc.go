@@ -7,6 +7,8 @@
 // are received into pooled buffers of that size. Checksums travel with the cells; the store checks them before it keeps
 // anything, the reader of the object checks them on its side.
 //
+// With Config.SmallReads, reads of up to 128 KiB bypass that pool and share one connection to each peer.
+//
 // Connections are TLS 1.3 with both certificates (wire.ALPNShard), or, when configured so, plaintext, authenticated by
 // one-time tickets that were fetched over the mutual TLS of internal/wire. docs/formats/internode.md has the byte tables.
 //
