@@ -157,10 +157,11 @@ func (t *Transport) openShards() error {
 	tickets := tcp.NewTickets()
 	srvCfg := tcp.ServerConfig{}
 	cliCfg := tcp.Config{Resolve: t.cfg.Resolve, PeerOf: creds.PeerOf, Caller: t.client, DialTimeout: t.cfg.Settings.DialTimeout,
-		Paths: t.paths, MaxConns: peerConnLimit(t.cfg.Settings), SmallReads: t.client}
+		Paths: t.paths, MaxConns: peerConnLimit(t.cfg.Settings)}
 	t.cfg.RDMA.Configure(&srvCfg, &cliCfg, t.pools[rdmasetup.PoolOffers])
 	if t.cfg.Settings.ShardTLS {
 		cliCfg.TLS = func(id ident.Node) *tls.Config { return creds.ClientConfig(id, pki.ProtoShard) }
+		cliCfg.SmallReads = t.client // always encrypted, which costs more than a plaintext connection does
 	} else {
 		srvCfg.Tickets = tickets
 	}
