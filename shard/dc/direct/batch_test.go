@@ -158,3 +158,41 @@ func TestAWaitingBatchGetsAllItsSlotsAtOnce(t *testing.T) {
 		}
 	})
 }
+
+func TestSinglePlacementsDoNotOvertakeAWaitingBatch(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, got := newShares(4), make(chan int, 3)
+		s.take(t.Context(), 1, 1)
+		for _, want := range []int{4, 1, 4} {
+			go func() { got <- s.take(t.Context(), 1, want) }()
+			synctest.Wait()
+		}
+		s.give(1, 1)
+		for _, want := range []int{4, 1, 4} {
+			if n := <-got; n != want {
+				t.Fatalf("the next waiter got %d slots, expected %d", n, want)
+			}
+			s.give(1, want)
+		}
+	})
+}
+
+func TestWaitersThatGiveUpLeaveTheQueue(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newShares(4)
+		s.take(t.Context(), 1, 1)
+		for _, limit := range []time.Duration{2 * time.Second, time.Second} {
+			ctx, cancel := context.WithTimeout(t.Context(), limit)
+			defer cancel()
+			go s.take(ctx, 1, 4)
+			synctest.Wait()
+		}
+		began := time.Now()
+		if n := s.take(t.Context(), 1, 1); n != 1 || time.Since(began) != 2*time.Second {
+			t.Fatalf("got %d slots after %s, expected 1 when the first waiter left", n, time.Since(began))
+		}
+		if s.give(1, 2); len(s.mu.by) != 0 {
+			t.Error("an idle gateway still has a share")
+		}
+	})
+}

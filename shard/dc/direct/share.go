@@ -4,6 +4,8 @@ import (
 	"context"
 	"sync"
 
+	"golang.org/x/sync/semaphore"
+
 	"objstore/internal/ident"
 )
 
@@ -19,7 +21,12 @@ type shares struct {
 	}
 }
 
-type held struct{ have, waiting int }
+// held is one gateway's slots and waiters. The waiters are served in order of arrival: otherwise
+// single placements would take each slot as it frees, and starve a batch that needs several.
+type held struct {
+	have, waiting int
+	turn          *semaphore.Weighted // held by the oldest waiter, which alone may take slots
+}
 
 func newShares(limit int) *shares {
 	s := &shares{limit: limit}
@@ -35,7 +42,7 @@ func (s *shares) take(ctx context.Context, from ident.Node, want int) int {
 	defer s.mu.Unlock()
 	h := s.mu.by[from]
 	if h == nil {
-		h = &held{}
+		h = &held{turn: semaphore.NewWeighted(1)}
 		s.mu.by[from] = h
 	}
 	h.waiting++
@@ -43,6 +50,15 @@ func (s *shares) take(ctx context.Context, from ident.Node, want int) int {
 		h.waiting--
 		s.tidyLocked(from, h)
 	}()
+	if !h.turn.TryAcquire(1) {
+		s.mu.Unlock()
+		err := h.turn.Acquire(ctx, 1)
+		s.mu.Lock()
+		if err != nil {
+			return 0
+		}
+	}
+	defer h.turn.Release(1)
 	for {
 		n, share := want, max(1, s.limit/len(s.mu.by))
 		if n > share {
