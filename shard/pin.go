@@ -17,20 +17,31 @@ const pinWait = 500 * time.Millisecond
 //
 // A read that hangs keeps its whole buffer out of the pool, perhaps for ever, and nobody can tell
 // beforehand which read will hang. So all drives together pin at most limit bytes, and one drive
-// half of that. The rest of the pool stays usable whatever the drives do.
+// half of that. The rest of the pool stays usable whatever the drives do. A buffer is charged once
+// to each drive that reads into it and once to the total, however many reads share it.
 type pins struct {
 	limit int64
 	mu    struct {
 		sync.Mutex
 		bytes  int64
+		bufs   map[*Buf]int // how many drives are charged for each buffer
 		drives map[ident.Drive]*drivePins
 	}
 }
 
 // drivePins is one drive's share of a pool.
 type drivePins struct {
-	room *semaphore.Weighted
-	last time.Time // of the latest successful Pin; guarded by pins.mu
+	room    *semaphore.Weighted
+	last    time.Time           // of the latest granted charge; guarded by pins.mu
+	charges map[*Buf]*pinCharge // guarded by pins.mu
+}
+
+// pinCharge is one buffer's claim on one drive's share. The first read asks for the room, and the
+// others wait for its result.
+type pinCharge struct {
+	reads   int  // that hold or await the charge; guarded by pins.mu
+	granted bool // final once decided is closed
+	decided chan struct{}
 }
 
 // LimitPins sets how many bytes of the pool drives may pin. The default is half of the budget.
@@ -45,49 +56,93 @@ func (b *Buf) Pin(ctx context.Context, drive ident.Drive) bool {
 	if size > p.limit/2 {
 		return false
 	}
-	d, stalled := p.of(drive)
-	if !d.room.TryAcquire(size) {
-		if stalled {
-			return false
-		}
-		wait, cancel := context.WithTimeout(ctx, pinWait)
-		defer cancel()
-		if d.room.Acquire(wait, size) != nil {
-			return false
-		}
-	}
 	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.mu.bytes+size > p.limit { // never wait for other drives
-		d.room.Release(size)
-		return false
+	d := p.driveLocked(drive)
+	stalled := time.Since(d.last) >= pinWait
+	c, shared := d.charges[b]
+	if !shared {
+		c = &pinCharge{decided: make(chan struct{})}
+		d.charges[b] = c
 	}
-	p.mu.bytes += size
-	d.last = time.Now()
-	b.Retain()
-	return true
+	c.reads++
+	p.mu.Unlock()
+	if !shared {
+		c.granted = d.acquire(ctx, size, stalled) && p.addToTotal(d, b)
+		close(c.decided)
+	}
+	select {
+	case <-c.decided:
+		if c.granted {
+			b.Retain()
+			return true
+		}
+	case <-ctx.Done():
+	}
+	p.leave(drive, b)
+	return false
 }
 
 // Unpin ends a successful Pin.
 func (b *Buf) Unpin(drive ident.Drive) {
-	p, size := &b.pool.pins, int64(len(b.mem))
+	b.pool.pins.leave(drive, b)
 	b.Release()
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.mu.bytes -= size
-	p.mu.drives[drive].room.Release(size)
 }
 
-// of returns a drive's share, and whether the drive has pinned nothing new for pinWait.
-func (p *pins) of(drive ident.Drive) (d *drivePins, stalled bool) {
+// acquire takes size bytes of the drive's share. It does not wait for a stalled drive.
+func (d *drivePins) acquire(ctx context.Context, size int64, stalled bool) bool {
+	if ok := d.room.TryAcquire(size); ok || stalled {
+		return ok
+	}
+	wait, cancel := context.WithTimeout(ctx, pinWait)
+	defer cancel()
+	return d.room.Acquire(wait, size) == nil
+}
+
+// addToTotal counts b in the total. If b does not fit, it releases the room that d acquired for it.
+func (p *pins) addToTotal(d *drivePins, b *Buf) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if d = p.mu.drives[drive]; d == nil {
-		if p.mu.drives == nil {
-			p.mu.drives = map[ident.Drive]*drivePins{}
+	if size := int64(len(b.mem)); p.mu.bufs[b] == 0 {
+		if p.mu.bytes+size > p.limit { // never wait for other drives
+			d.room.Release(size)
+			return false
 		}
-		d = &drivePins{room: semaphore.NewWeighted(p.limit / 2), last: time.Now()}
+		p.mu.bytes += size
+	}
+	p.mu.bufs[b]++
+	d.last = time.Now()
+	return true
+}
+
+// leave removes one read from the drive's charge for b. The last read ends the charge.
+func (p *pins) leave(drive ident.Drive, b *Buf) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	d, size := p.mu.drives[drive], int64(len(b.mem))
+	c := d.charges[b]
+	if c.reads--; c.reads > 0 {
+		return
+	}
+	delete(d.charges, b)
+	if !c.granted {
+		return
+	}
+	d.room.Release(size)
+	if p.mu.bufs[b]--; p.mu.bufs[b] == 0 {
+		delete(p.mu.bufs, b)
+		p.mu.bytes -= size
+	}
+}
+
+// driveLocked returns a drive's share.
+func (p *pins) driveLocked(drive ident.Drive) *drivePins {
+	d := p.mu.drives[drive]
+	if d == nil {
+		if p.mu.drives == nil {
+			p.mu.drives, p.mu.bufs = map[ident.Drive]*drivePins{}, map[*Buf]int{}
+		}
+		d = &drivePins{room: semaphore.NewWeighted(p.limit / 2), last: time.Now(), charges: map[*Buf]*pinCharge{}}
 		p.mu.drives[drive] = d
 	}
-	return d, time.Since(d.last) >= pinWait
+	return d
 }

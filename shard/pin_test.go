@@ -66,3 +66,60 @@ func TestAPinWaitsForTheDrivesEarlierReads(t *testing.T) {
 		}
 	})
 }
+
+func TestABufferIsChargedOncePerDriveAndOnceInTheTotal(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := NewPool(16 << 20)
+		defer p.Close()
+		b, drives := pinNew(t, p, 1, 4<<20), []ident.Drive{1, 1, 1, 2, 2, 3}
+		for i, drive := range drives {
+			if !b.Pin(t.Context(), drive) {
+				t.Fatalf("pin %d, for drive %d, was refused", i, drive)
+			}
+		}
+		if pinNew(t, p, 3, 4<<20) != nil {
+			t.Fatal("a drive was not charged for a buffer that another had pinned first")
+		}
+		for _, drive := range drives {
+			b.Unpin(drive)
+		}
+		if pinNew(t, p, 1, 4<<20) != nil || p.pins.mu.bytes != 4<<20 {
+			t.Fatal("the charge ended before the last read")
+		}
+		if b.Unpin(1); p.pins.mu.bytes != 0 || p.InUse() != 0 {
+			t.Fatalf("%d bytes are still pinned, and %d in use", p.pins.mu.bytes, p.InUse())
+		}
+	})
+}
+
+func TestReadsIntoOneBufferWaitForOneCharge(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := NewPool(16 << 20)
+		defer p.Close()
+		b, err := p.Get(t.Context(), 4<<20)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer b.Release()
+		for _, answers := range []bool{false, true} {
+			earlier, got := pinNew(t, p, 1, 4<<20), make(chan bool, 4)
+			for range 4 {
+				go func() { got <- b.Pin(t.Context(), 1) }()
+			}
+			if synctest.Wait(); answers {
+				earlier.Unpin(1)
+			}
+			for i := range 4 {
+				if ok := <-got; ok != answers {
+					t.Fatalf("pin %d reported %t, want %t", i, ok, answers)
+				}
+			}
+			if !answers {
+				earlier.Unpin(1)
+			}
+		}
+		for range 4 {
+			b.Unpin(1)
+		}
+	})
+}
