@@ -2,6 +2,8 @@ package replicas
 
 import (
 	"cmp"
+	"os"
+	"path/filepath"
 	"runtime"
 	"slices"
 
@@ -42,14 +44,11 @@ func withWriteScale(l host.Limits, steps int64) host.Limits {
 	return l
 }
 
-// fitToDrive lowers l to the steps that a drive of this size has space for.
-func fitToDrive(l host.Limits, s *config.Settings, driveBytes int64) host.Limits {
+// fitToDrive lowers l to the steps that a drive of this size and ballast has space for.
+func fitToDrive(l host.Limits, s *config.Settings, driveBytes, ballastBytes int64) host.Limits {
 	reserve := driveBytes / 20 // the default, on drives that are large enough to matter
 	reserve = min(reserve, cmp.Or(s.DriveReserveBytes, reserve))
-	steps := min(int64(l.StateMemTable/stateMemTableStep), reserve/reservePerStep)
-	if s.DriveBallastBytes != 0 {
-		steps = min(steps, s.DriveBallastBytes/ballastPerStep)
-	}
+	steps := min(int64(l.StateMemTable/stateMemTableStep), reserve/reservePerStep, ballastBytes/ballastPerStep)
 	return withWriteScale(l, steps)
 }
 
@@ -60,6 +59,16 @@ func driveSize(dir string) int64 {
 		return 0
 	}
 	return int64(usage.TotalBytes)
+}
+
+// ballastSize returns the bytes of the ballast file in dir, or 0 if it is released or unreadable.
+// The size was fixed when the drive was formatted, so it may differ from the current setting.
+func ballastSize(dir string) int64 {
+	info, err := os.Stat(filepath.Join(dir, "ballast"))
+	if err != nil {
+		return 0
+	}
+	return info.Size()
 }
 
 // hostLimits returns one drive's share of the metadata cache and of the open file limit.

@@ -5,6 +5,8 @@ import (
 	"testing"
 
 	"objstore/internal/config"
+	"objstore/internal/ident"
+	"objstore/shard/store"
 )
 
 func TestCachesAndOpenTablesAreDividedAmongTheDrives(t *testing.T) {
@@ -46,21 +48,30 @@ func TestMemtablesAndCompactionsGrowOnlyWithMemoryCoresAndSpace(t *testing.T) {
 		cache, drive, reserve, ballast int64
 		cores, stateMiB, compactions   int
 	}{
-		{"little memory", gib / 2, large, 0, 0, 64, 8, 2},
-		{"medium machine", gib, large, 0, 0, 32, 16, 4},
-		{"large machine", 2 * gib, large, 0, 0, 64, 32, 8},
-		{"upper limit", 20 * gib, large, 0, 0, 64, 32, 8},
-		{"few cores", 2 * gib, large, 0, 0, 2, 32, 2},
-		{"small drive", 2 * gib, 150 * gib, 0, 0, 64, 8, 2},
-		{"unknown drive", 2 * gib, driveSize(t.TempDir() + "/absent"), 0, 0, 64, 8, 2},
-		{"small reserve", 2 * gib, large, gib, 0, 64, 8, 2},
+		{"little memory", gib / 2, large, 0, gib, 64, 8, 2},
+		{"medium machine", gib, large, 0, gib, 32, 16, 4},
+		{"large machine", 2 * gib, large, 0, gib, 64, 32, 8},
+		{"upper limit", 20 * gib, large, 0, gib, 64, 32, 8},
+		{"few cores", 2 * gib, large, 0, gib, 2, 32, 2},
+		{"small drive", 2 * gib, 150 * gib, 0, gib, 64, 8, 2},
+		{"unknown drive", 2 * gib, driveSize(t.TempDir() + "/absent"), 0, gib, 64, 8, 2},
+		{"small reserve", 2 * gib, large, gib, gib, 64, 8, 2},
 		{"small ballast", 2 * gib, large, 0, 16 << 20, 64, 8, 2},
+		{"no ballast", 2 * gib, large, 0, ballastSize(t.TempDir()), 64, 8, 2},
 	} {
 		runtime.GOMAXPROCS(tc.cores)
-		s := &config.Settings{MetaCacheBytes: 12 * tc.cache, DriveReserveBytes: tc.reserve, DriveBallastBytes: tc.ballast}
-		l := fitToDrive(hostLimits(s, 12, 0), s, tc.drive)
+		s := &config.Settings{MetaCacheBytes: 12 * tc.cache, DriveReserveBytes: tc.reserve}
+		l := fitToDrive(hostLimits(s, 12, 0), s, tc.drive, tc.ballast)
 		if int(l.StateMemTable>>20) != tc.stateMiB || l.LogMemTable != 2*l.StateMemTable || l.Compactions != tc.compactions {
 			t.Errorf("%s: got %+v", tc.name, l)
 		}
+	}
+}
+
+func TestTheBallastSizeIsThatOfTheFormattedDrive(t *testing.T) {
+	cfg := store.DriveConfig{ID: 1, Incarnation: 1, UUID: ident.New(), Path: t.TempDir(), Ballast: 1 << 20, SegmentSize: 16 << 20}
+	must(t, store.Format(nil, ident.New(), cfg))
+	if got := ballastSize(cfg.Path); got != cfg.Ballast {
+		t.Errorf("got %d bytes, want %d", got, cfg.Ballast)
 	}
 }

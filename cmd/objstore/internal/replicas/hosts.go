@@ -147,7 +147,7 @@ func (h *Hosts) open(f folder.Folder, damaged bool, failed func(error)) (*driveH
 		h.cfg.OnView(v)
 	})
 	limits, cache := h.memoryFor(f.Drive)
-	limits = fitToDrive(limits, s, driveSize(f.Dir))
+	limits = fitToDrive(limits, s, driveSize(f.Dir), ballastSize(f.Dir))
 	var err error
 	d.Host, err = host.Open(host.Config{
 		Dir: filepath.Join(f.Dir, folder.MetaDir), Node: h.cfg.Self, TickInterval: tickInterval, HashTicks: hashTicks,
