@@ -25,7 +25,7 @@ const minBatchedMD5 = 1 << 20
 // fastETag reports whether the ETag of what the request stores may be opaque.
 func (q *request) fastETag() (bool, error) {
 	switch v := q.r.Header[etagHeader]; {
-	case v == nil || q.grant.AccessKey == "": // an anonymous request signs nothing
+	case v == nil || q.anonymous(): // only a signed header counts
 		return q.h.cfg.FastETag, nil
 	case strings.EqualFold(v[0], "fast"):
 		return true, nil

@@ -78,7 +78,8 @@ func TestOnlyASignedETagHeaderCounts(t *testing.T) {
 	checkETag(t, "presigned", s.expectOf("(200)", r).Header.Get("Etag"), body, true)
 
 	s.setBucketPolicy(allowing("s3:PutObject", "bucket/*", toEveryone))
-	checkETag(t, "anonymous", s.expect(nil, "(200)", "PUT /bucket/key", string(body), etagHeader, "fast").Header.Get("Etag"), body, false)
+	r = s.request(t, "PUT", "/bucket/key", body, etagHeader, "fast") // build would add Content-MD5
+	checkETag(t, "anonymous", s.expectOf("(200)", r).Header.Get("Etag"), body, false)
 }
 
 func TestTheSDKCompletesAnUploadWithBothKindsOfETag(t *testing.T) {
