@@ -10,8 +10,6 @@ import (
 	"net/http"
 	"strings"
 
-	"github.com/minio/crc64nvme"
-
 	"objstore/metadata"
 	"objstore/s3/apierr"
 )
@@ -27,9 +25,9 @@ type algorithm struct {
 }
 
 var algorithms = [...]algorithm{
-	1: {1, "CRC32", "X-Amz-Checksum-Crc32", 4, crc32.IEEE, func() hash.Hash { return crc32.NewIEEE() }},
-	2: {2, "CRC32C", "X-Amz-Checksum-Crc32c", 4, crc32.Castagnoli, func() hash.Hash { return crc32.New(crc32.MakeTable(crc32.Castagnoli)) }},
-	3: {3, "CRC64NVME", "X-Amz-Checksum-Crc64nvme", 8, 0x9a6c9329ac4bc9b5, func() hash.Hash { return crc64nvme.New() }},
+	1: {1, "CRC32", "X-Amz-Checksum-Crc32", 4, crc32.IEEE, newCRC32},
+	2: {2, "CRC32C", "X-Amz-Checksum-Crc32c", 4, crc32.Castagnoli, newCRC32C},
+	3: {3, "CRC64NVME", "X-Amz-Checksum-Crc64nvme", 8, polyNVME, newCRC64NVME},
 	4: {4, "SHA1", "X-Amz-Checksum-Sha1", sha1.Size, 0, sha1.New},
 	5: {5, "SHA256", "X-Amz-Checksum-Sha256", sha256.Size, 0, sha256.New},
 }

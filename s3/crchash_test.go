@@ -1,0 +1,33 @@
+package s3
+
+import (
+	"bytes"
+	"hash"
+	"hash/crc32"
+	"hash/crc64"
+	"math/rand/v2"
+	"testing"
+
+	"objstore/object"
+)
+
+func TestCRCsOfCombinedRangesEqualTheStandardLibrary(t *testing.T) {
+	data := make([]byte, 1<<20+77)
+	_, _ = rand.NewChaCha8([32]byte{}).Read(data) // never fails
+	for name, want := range map[string]hash.Hash{
+		"CRC32":     crc32.NewIEEE(),
+		"CRC32C":    crc32.New(crc32.MakeTable(crc32.Castagnoli)),
+		"CRC64NVME": crc64.New(crc64.MakeTable(polyNVME)),
+	} {
+		want.Write(data)
+		for _, n := range []int{0, 1, 4097, 1 << 20} {
+			h, middle := algorithmByName(name).create().(object.CRC), data[9:][:n]
+			h.Write(data[:9])
+			h.Combine(h.Update(h.Update(0, middle[:n/2]), middle[n/2:]), int64(n))
+			h.Write(data[9+n:])
+			if !bytes.Equal(h.Sum(nil), want.Sum(nil)) {
+				t.Errorf("%s with a range of %d bytes: %x, expected %x", name, n, h.Sum(nil), want.Sum(nil))
+			}
+		}
+	}
+}
