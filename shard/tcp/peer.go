@@ -25,6 +25,7 @@ type peer struct {
 	wallet *wallet
 
 	smallSlots   chan struct{} // one element per open small read
+	smallReserve chan struct{} // the same, for those that found smallSlots full
 	smallDrives  driveSlots
 	smallRefused atomic.Pointer[time.Time] // when the peer last said that it has no small reads
 
@@ -45,6 +46,7 @@ func newPeer(c *Client, node ident.Node) *peer {
 	p := &peer{c: c, node: node, who: fmt.Sprintf("node %d", node), slots: make(chan struct{}, c.cfg.MaxConns), wallet: newWallet()}
 	p.dials = make(chan struct{}, wire.MaxShardDials)
 	p.freed = make(chan struct{}, c.cfg.MaxConns)
+	p.smallReserve = make(chan struct{}, smallReserve)
 	p.smallSlots = make(chan struct{}, smallPerPeer)
 	p.mu.busy = map[*link]struct{}{}
 	return p

@@ -20,9 +20,10 @@ type driveSlots struct {
 }
 
 type driveQueue struct {
-	drive ident.Drive
-	slots chan struct{}
-	users int // holders and waiters; guarded by driveSlots.mu
+	drive   ident.Drive
+	slots   chan struct{}
+	reserve chan struct{} // client: full while the drive has a slot of smallReserve
+	users   int           // holders and waiters; guarded by driveSlots.mu
 }
 
 // acquire waits for one of a drive's slots. All callers must pass the same limit.
@@ -33,7 +34,7 @@ func (s *driveSlots) acquire(ctx context.Context, drive ident.Drive, limit int) 
 		if s.mu.queues == nil {
 			s.mu.queues = map[ident.Drive]*driveQueue{}
 		}
-		q = &driveQueue{drive: drive, slots: make(chan struct{}, limit)}
+		q = &driveQueue{drive: drive, slots: make(chan struct{}, limit), reserve: make(chan struct{}, 1)}
 		s.mu.queues[drive] = q
 	}
 	q.users++

@@ -14,8 +14,10 @@ const (
 	maxSmallRead = 128 << 10 // bytes; part of the wire format
 	// The reads that a client has open on one connection, and those of them for one drive. The margin
 	// is for the server's workers that have answered, but are not ready for the next call yet.
-	smallPerPeer  = wire.DefaultMaxConcurrent * 3 / 4
+	smallPerPeer  = wire.DefaultMaxConcurrent / 2
 	smallPerDrive = 32
+	// smallReserve is further slots, of which a drive gets one. Several hung drives can fill the others.
+	smallReserve = wire.DefaultMaxConcurrent / 4
 	// servedPerDrive bounds the reply buffers that wait for one drive, over all connections.
 	servedPerDrive = 64
 	// askAgainAfter is how long a peer without small reads is not asked for them. It may be upgraded.
@@ -30,12 +32,13 @@ const (
 // Invariant: a read holds its slots until the server has answered, even if its caller has left. A hung
 // drive thus occupies at most smallPerDrive of the connection's workers, and a burst waits here.
 type smallRead struct {
-	p     *peer
-	drive *driveQueue
-	dst   []byte
-	crcs  []uint32
-	room  [maxSmallRead / shard.BlockSize]uint32 // backs crcs
-	req   [64]byte                               // backs the encoded request
+	p        *peer
+	drive    *driveQueue
+	reserved bool // its slot is from the reserve
+	dst      []byte
+	crcs     []uint32
+	room     [maxSmallRead / shard.BlockSize]uint32 // backs crcs
+	req      [64]byte                               // backs the encoded request
 }
 
 // takesSmall reports whether a read of this length should use the shared connection.
@@ -61,17 +64,38 @@ func (p *peer) readSmall(ctx context.Context, req *shard.ReadRequest, dst []byte
 	if err != nil {
 		return nil, err
 	}
-	if err := acquireSlot(ctx, p.smallSlots); err != nil {
+	r := &smallRead{p: p, drive: drive, dst: dst}
+	if err := r.acquire(ctx); err != nil {
 		p.smallDrives.release(drive)
 		return nil, err
 	}
-	r := &smallRead{p: p, drive: drive, dst: dst}
 	err = p.c.cfg.SmallReads.Fetch(ctx, p.node, wire.MethodShardRead, appendRead(r.req[:0], req), r)
 	if err != nil && wire.UnknownMethod(err) {
 		now := time.Now()
 		p.smallRefused.Store(&now)
 	}
 	return r.crcs, err
+}
+
+// acquire waits for a common slot of the connection, or for the drive's slot in the reserve.
+func (r *smallRead) acquire(ctx context.Context) error {
+	select {
+	case r.p.smallSlots <- struct{}{}:
+		return nil
+	default:
+	}
+	select {
+	case r.p.smallSlots <- struct{}{}:
+		return nil
+	case r.drive.reserve <- struct{}{}:
+		err := acquireSlot(ctx, r.p.smallReserve)
+		if r.reserved = err == nil; !r.reserved {
+			<-r.drive.reserve
+		}
+		return err
+	case <-ctx.Done():
+		return oerr.Errorf("shard.tcp.read", oerr.KindOf(ctx.Err()), "%s: waiting behind %d open reads: %w", r.p.who, smallPerPeer, ctx.Err())
+	}
 }
 
 // smallReplySize returns the size of the reply to a read of n bytes: the data, then its checksums.
@@ -88,7 +112,12 @@ func (r *smallRead) Receive(reply []byte) error {
 
 // Done implements wire.Fetch.
 func (r *smallRead) Done() {
-	<-r.p.smallSlots
+	if r.reserved {
+		<-r.p.smallReserve
+		<-r.drive.reserve
+	} else {
+		<-r.p.smallSlots
+	}
 	r.p.smallDrives.release(r.drive)
 }
 

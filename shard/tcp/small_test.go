@@ -82,6 +82,11 @@ func TestABurstOfSmallReadsWaitsOnOneConnection(t *testing.T) {
 	}
 	eventually(t, "all reads have begun", func() bool { return n.client.Metrics().Reads == burst })
 	drives.await(t, tcp.SmallPerPeer)
+	for block := range 2 {
+		if err := readBlock(t.Context(), n.ep, 0, block, make([]byte, 8)); err != nil {
+			t.Errorf("a healthy drive beside 16 hung ones: %v", err)
+		}
+	}
 	close(drives.open)
 	if err, conns := reads.Wait(), n.wire.Metrics().Accepted; err != nil || conns != 1 {
 		t.Errorf("%d connections: %v", conns, err)
