@@ -4,12 +4,15 @@ import (
 	"context"
 	"errors"
 	"math/rand/v2"
+	"runtime"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"objstore/internal/oerr"
 	"objstore/shard"
 	"objstore/shard/shardtest"
+	"objstore/shard/tcp"
 )
 
 // An abandoned offer costs the RDMA connections on both of its rails, so a write that is only
@@ -138,4 +141,32 @@ func TestWatchingForAnAbortLeavesTheConnectionUsable(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestTheReportsOfAReaderThatHungUpAreStillRead(t *testing.T) {
+	mover := shardtest.NewMemory()
+	n := start(t, shardtest.NewMem(3), options{mover: mover, client: tcp.Config{LeaveTimeout: time.Millisecond}})
+	s, data, crcs := randomSpec(rand.New(rand.NewPCG(1, 1)), 5<<20) // offered part by part
+	if err := putShard(within(t, patience), n.ep, s, data, crcs); err != nil {
+		t.Fatal(err)
+	}
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	var offers atomic.Int32
+	noticed := make(chan struct{})
+	mover.SetFault(func(serving context.Context, pull bool, _ uint64, _ []byte) error {
+		if pull || offers.Add(1) == 1 {
+			return nil
+		}
+		cancel()
+		<-serving.Done() // the server has noticed that the client is gone
+		close(noticed)
+		runtime.Gosched() // lets whatever that triggers come first
+		return shard.Unmoved("test", shard.ReasonEnded, "injected")
+	})
+	if _, err := n.ep.Read(ctx, shard.ReadRequest{Ref: s.Ref, Length: s.Length}, make([]byte, s.Length)); !oerr.Is(err, oerr.Canceled) {
+		t.Fatalf("the read ended with %v", err)
+	}
+	<-noticed
+	wantNothingAbandoned(t, mover)
 }

@@ -32,10 +32,11 @@ type serverConn struct {
 
 // serve runs operations until the connection ends. On a plaintext connection it first sends the proof of the ticket.
 func (s *Server) serve(ctx context.Context, l *link, node ident.Node, proof []byte) {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
 	defer l.close()
 	defer context.AfterFunc(ctx, l.close)()
+	// A hang-up leaves the connection open, because unread reports may still end offers.
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
 	s.n.conns.Add(1)
 	defer s.n.conns.Add(-1)
 	c := &serverConn{s: s, l: l, node: node, ctx: ctx}
