@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"reflect"
+	"slices"
 	"syscall"
 
 	"golang.org/x/sys/unix"
@@ -22,11 +23,26 @@ import (
 // largeRead is the least number of bytes that is read with O_DIRECT, or into the caller's buffer.
 const largeRead = 256 << 10
 
+// fillStep is the size of the reads that bring a shard file into the page cache. Short sequential reads
+// make the kernel read ahead into large folios, which are a quarter cheaper to copy than single pages.
+const fillStep = 64 << 10
+
+// readMode says how a range is read.
+type readMode uint8
+
+const (
+	readBuffered readMode = iota // from the page cache, or through it with one call
+	readDirect
+	readFilling // through the page cache, in steps of fillStep
+)
+
 // probedFile is a File that can tell what the page cache lacks.
 type probedFile interface {
 	// uncached reports whether the page at off is known not to be cached. It does not wait for the
 	// device, but may start to read that page.
 	uncached(off int64) bool
+	// cachestat reports whether the page at off is known to be cached.
+	cachestat(off int64) bool
 }
 
 // uncached needs two system calls, because each can mislead. cachestat(2) is missing before Linux
@@ -48,19 +64,26 @@ func (f *osFile) cachestat(off int64) bool {
 	return err == nil && st.Cache > 0
 }
 
-// wantsDirect reports whether n bytes at off are to be read with O_DIRECT.
-func (d *drive) wantsDirect(f File, off int64, n int) bool {
-	if n < largeRead || !d.direct || d.bufferedReads {
-		return false
-	}
+// readModeOf chooses how to read n bytes at off. Segments are opened without read-ahead.
+func (d *drive) readModeOf(f File, r *row, off int64, n int) readMode {
 	p, ok := f.(probedFile)
-	return ok && p.uncached(off+int64(n)-1)
+	switch last := off + int64(n) - 1; {
+	case !ok || n < largeRead || !d.direct || d.bufferedReads:
+	case p.uncached(last):
+		return readDirect
+	case r.Kind != rowRecord && !p.cachestat(off+int64(n)/2) && p.cachestat(last):
+		return readFilling
+	}
+	return readBuffered
 }
 
 // pread reads from e, with O_DIRECT if src asks for it and it works. It may wait for the device.
 func (d *drive) pread(e *fdEntry, src *readSource, b []byte, pos int64) (int, error) {
-	if !src.direct {
+	switch src.mode {
+	case readBuffered:
 		return e.f.Pread(b, pos)
+	case readFilling:
+		return preadInSteps(e.f, b, pos)
 	}
 	f := d.fds.direct(e)
 	if f == nil {
@@ -81,14 +104,24 @@ func (d *drive) pread(e *fdEntry, src *readSource, b []byte, pos int64) (int, er
 	return n, err
 }
 
+func preadInSteps(f File, b []byte, pos int64) (done int, err error) {
+	for step := range slices.Chunk(b, fillStep) {
+		n, err := f.Pread(step, pos+int64(done))
+		if done += n; err != nil || n < len(step) {
+			return done, err
+		}
+	}
+	return done, nil
+}
+
 // pin reports whether the device may read straight into dst. If so, readPinned must follow.
 func (d *drive) pin(ctx context.Context, buf *shard.Buf, dst []byte) bool {
 	return buf != nil && len(dst) >= largeRead && reflect.ValueOf(dst).Pointer()%shard.Align == 0 &&
 		buf.Pin(ctx, d.cfg.ID)
 }
 
-// readPinned fills dst with one system call, which the kernel splits into concurrent requests.
-// buf stays pinned until that call returns, even if the caller leaves earlier.
+// readPinned fills dst. The kernel splits a direct read into concurrent requests.
+// buf stays pinned until the read returns, even if the caller leaves earlier.
 func (d *drive) readPinned(ctx context.Context, src readSource, pos int64, buf *shard.Buf, dst []byte) ([]uint32, error) {
 	slot, err := d.reads.acquire(ctx)
 	if err != nil {

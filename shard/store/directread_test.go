@@ -22,6 +22,8 @@ func (f *faultFile) uncached(off int64) bool {
 	return f.fs.do("cached", f.path) != nil || f.File.(probedFile).uncached(off)
 }
 
+func (f *faultFile) cachestat(off int64) bool { return f.File.(probedFile).cachestat(off) }
+
 // readBuf reads a whole shard into a new pool buffer, compares it and releases the buffer.
 func (r *rig) readBuf(ctx context.Context, spec *shard.Spec) error {
 	buf, err := r.pool.Get(ctx, int(spec.Length))
@@ -96,6 +98,9 @@ func TestOnlyRangesThatAreReadAgainEnterThePageCache(t *testing.T) {
 			if f.cachestat(marker - int64(length)/2) {
 				t.Fatal("a direct read filled the page cache")
 			}
+		}
+		if mode := d.readModeOf(f, &row, marker+1-int64(length), int(length)); (mode == readFilling) == (row.Kind == rowRecord) {
+			t.Errorf("the repeated read of %d bytes has mode %d", length, mode)
 		}
 		d.bounce = shard.NewPool(defaultBounceBytes) // read-ahead may leave only a small rest
 		r.wantRead(&spec, "buffered")

@@ -118,10 +118,10 @@ func (d *drive) finishRead(req *shard.ReadRequest, table []uint32, start time.Ti
 
 // readSource says where a shard is read from. Jobs get a copy, because they may outlive the call.
 type readSource struct {
-	file   fdKey
-	key    rowKey
-	row    row
-	direct bool // with O_DIRECT
+	file fdKey
+	key  rowKey
+	row  row
+	mode readMode
 }
 
 func (s *readSource) path(d *drive) string {
@@ -148,7 +148,7 @@ func (d *drive) readAt(ctx context.Context, key rowKey, r *row, off int64, buf *
 	}
 	done := 0
 	if e != nil {
-		if src.direct = d.wantsDirect(e.f, off, len(dst)); !src.direct {
+		if src.mode = d.readModeOf(e.f, r, off, len(dst)); src.mode == readBuffered {
 			done = e.f.PreadCached(dst, off)
 		}
 		table = e.crcs
