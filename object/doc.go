@@ -22,7 +22,7 @@
 //	trial.go      large bodies that wait for memory show first that they come
 //	settle.go     after the commit: late shards, abandoned blobs
 //	rebase.go     a blob whose slots moved or whose drives were replaced before its commit
-//	slab.go       slabs and digests
+//	slab.go       slabs; encode.go: their parity and checksums; digest.go: the body's digests
 //	dma.go        bodies that an adapter moves to and from slabs; wide.go: their larger slabs
 //	get.go        Open, ranges
 //	reading.go    one body on its way to its client: memory, slow clients

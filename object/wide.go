@@ -17,14 +17,14 @@ func slabSlots(g erasure.Geometry, width int64) int {
 
 // slabWidth returns the size of a put's slabs, in ordinary slabs. Whatever its size, a slab costs each shard
 // an offer, an answer and a drive write. So a body that arrives by RDMA, at a pace that this node
-// sets, gets the widest slabs that fit, as long as more than half the memory is free.
+// sets, gets the widest slabs that leave half the memory free, even if a hung drive keeps them.
 func (e *Engine) slabWidth(g erasure.Geometry, in *intake) int64 {
 	gate := e.admit.put.bulk
-	if !in.pulled || gate.used.Load() >= gate.size/2 {
+	if !in.pulled {
 		return 1
 	}
 	for width := int64(maxSlabWidth); width > 1; width /= 2 {
-		if weight, fits := slabMemory(g, width); fits && wideSlabsPerPut*weight < gate.size/2 {
+		if weight, fits := slabMemory(g, width); fits && wideSlabsPerPut*weight < gate.size/2 && gate.used.Load()+weight <= gate.size/2 {
 			return min(width, slabCount(g))
 		}
 	}
