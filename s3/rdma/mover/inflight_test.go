@@ -13,6 +13,7 @@ import (
 
 	"objstore/erasure"
 	"objstore/internal/ident"
+	"objstore/internal/testcluster"
 	"objstore/internal/verbs"
 	"objstore/internal/verbs/double"
 	"objstore/internal/wire"
@@ -35,6 +36,7 @@ const (
 // The engine, the mover, direct placement, libmlx5 and the emulated 400 Gb/s port are those of a node.
 // The drives and the calls between nodes are in memory.
 func TestAMultipartGetKeeps16MiBInFlight(t *testing.T) {
+	testcluster.Soak(t) // beside other tests, the emulated port can miss the deadlines of a transfer
 	c := newFastCluster(t)
 	check(t, double.SetFaults(double.Need(t), "delay any 1 -1"))
 	defer func() { check(t, double.SetFaults(double.Need(t))) }()
@@ -43,13 +45,7 @@ func TestAMultipartGetKeeps16MiBInFlight(t *testing.T) {
 		"with direct placement": direct.NewGatewayFor(c, c.fabric.InFlightBytes),
 	} {
 		t.Run(name, func(t *testing.T) {
-			// A stalled machine can miss the deadlines of a transfer. No attempt can pass by luck.
-			err := c.get(t, gateway)
-			for end := time.Now().Add(time.Minute); err != nil && time.Now().Before(end); {
-				t.Log(err)
-				err = c.get(t, gateway)
-			}
-			check(t, err)
+			check(t, c.get(t, gateway))
 			if !bytes.Equal(c.client.Bytes()[:multipartBytes], c.body) {
 				t.Error("wrong bytes")
 			}
