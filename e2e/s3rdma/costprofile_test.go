@@ -50,7 +50,7 @@ func (p *costPath) profileNode(nd *node, path string) error {
 	}
 	defer resp.Body.Close()
 	body, err := io.ReadAll(resp.Body)
-	if err != nil || resp.StatusCode != 200 {
+	if err != nil || resp.StatusCode != http.StatusOK {
 		return fmt.Errorf("status %d, %w: %.200s", resp.StatusCode, err, body)
 	}
 	return os.WriteFile(path, body, 0o644)
