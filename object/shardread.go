@@ -8,12 +8,8 @@ import (
 )
 
 // read is the goroutine of one read. It keeps l, and sends no result, until nothing can write to dst.
-func (f *fetch) read(i int, t *target, l *lease, lo int64, dst []byte, began time.Time) {
+func (f *fetch) read(i int, t *target, l *lease, lo int64, buf *shard.Buf, dst []byte, began time.Time) {
 	growStack(0)
-	var buf *shard.Buf
-	if l == f.main && l.weight > smallSlab { // a hung drive could pin all memory for rebuilding or for small windows
-		buf = l.buf
-	}
 	err := f.readFrom(f.ctx, t, lo, buf, dst)
 	l.release()
 	f.results <- readResult{i, err, time.Since(began)}
