@@ -19,6 +19,12 @@ func (k *keeper) Create(_ context.Context, spec shard.Spec) (shard.Writer, error
 	return &keeperWriter{sinkWriter{spec}, k}, nil
 }
 
+// Read fills all of dst. With the race detector, released buffers are poisoned and would fail their checksums.
+func (k *keeper) Read(ctx context.Context, req shard.ReadRequest, dst []byte) ([]uint32, error) {
+	clear(dst)
+	return k.sink.Read(ctx, req, dst)
+}
+
 type keeperWriter struct {
 	sinkWriter
 	k *keeper
