@@ -3,6 +3,7 @@ package s3rdma
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"os"
@@ -10,6 +11,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"golang.org/x/sys/unix"
 
 	"objstore/internal/verbs/double"
 	"objstore/shard/dc"
@@ -22,6 +25,22 @@ const answeredBy = 9 * time.Second
 func (c *cluster) nodeFaults(i int, lines ...string) {
 	c.t.Helper()
 	if err := double.SetFaultsOf(c.fabric, c.nodes[i].faults(), lines...); err != nil {
+		c.t.Fatal(err)
+	}
+}
+
+// freeze stops a process and waits for that. Its threads run on until one of them is scheduled to take the signal.
+func (c *cluster) freeze(p *os.Process) {
+	c.t.Helper()
+	if err := p.Signal(syscall.SIGSTOP); err != nil {
+		c.t.Fatal(err)
+	}
+	var info unix.Siginfo
+	var err error = unix.EINTR
+	for errors.Is(err, unix.EINTR) {
+		err = unix.Waitid(unix.P_PID, p.Pid, &info, unix.WSTOPPED, nil)
+	}
+	if err != nil {
 		c.t.Fatal(err)
 	}
 }
@@ -215,9 +234,7 @@ func (c *placedCluster) takeOver(t *testing.T, r *rand.ChaCha8) {
 		for declined := 0; ; declined++ {
 			c.healthy(t, gateway, "there", body, 0, n)
 			unanswered := c.notPlaced(gateway, "silent")
-			if err := p.Signal(syscall.SIGSTOP); err != nil {
-				t.Fatal(err)
-			}
+			c.freeze(p)
 			g = <-c.begin(gateway, "there", n)
 			p.Signal(syscall.SIGCONT)
 			// After an election, the gateway either declines or serves the body without sending the stopped node an order.
@@ -233,9 +250,12 @@ func (c *placedCluster) takeOver(t *testing.T, r *rand.ChaCha8) {
 		}
 		c.whole(t, g, body)
 		c.reused(n, 1500*time.Millisecond)
-		if c.metric(victim, `objstore_s3_rdma_direct_served_not_placed_total{reason="late"}`) == 0 {
-			t.Error("the node did not find that its orders were too old")
-		}
+		c.poll("the node to find that its orders were too old", func() error {
+			if c.metric(victim, `objstore_s3_rdma_direct_served_not_placed_total{reason="late"}`) == 0 {
+				return errorf("it has counted none")
+			}
+			return nil
+		})
 	})
 	t.Run("it is stopped in the middle", func(t *testing.T) {
 		c.healthy(t, gateway, "there", body, 0, n)
