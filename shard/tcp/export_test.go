@@ -33,8 +33,9 @@ func EncodeAck(a shard.Ack) []byte {
 
 // Limits of small reads.
 const (
-	SmallPerPeer  = smallPerPeer
-	SmallPerDrive = smallPerDrive
+	SmallPerPeer   = smallPerPeer
+	SmallPerDrive  = smallPerDrive
+	ServedPerDrive = servedPerDrive
 )
 
 // OpenSmallReads returns how many small reads node has not answered.

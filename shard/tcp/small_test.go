@@ -129,6 +129,32 @@ func TestCancelledReadsOfAHungDriveLeaveTheConnectionToOthers(t *testing.T) {
 	}
 }
 
+func TestAServerBoundsTheSmallReadsOfOneDriveOverAllPeers(t *testing.T) {
+	drives := newGatedDrives()
+	n := start(t, drives, options{small: true})
+	serve := func(ctx context.Context, drive ident.Drive) error {
+		_, err := n.server.ServeSmallRead(ctx, wire.Peer{}, tcp.EncodeRead(shard.ReadRequest{Ref: shard.Ref{Drive: drive}, Length: 8}))
+		return err
+	}
+	var reads errgroup.Group
+	for range tcp.ServedPerDrive {
+		reads.Go(func() error { return serve(t.Context(), 1) })
+	}
+	drives.await(t, tcp.ServedPerDrive)
+	cannotWait, cancel := context.WithCancel(t.Context())
+	cancel()
+	if err := serve(cannotWait, 1); err == nil || drives.arrived.Load() != tcp.ServedPerDrive {
+		t.Errorf("the hung drive has %d reads, want %d: %v", drives.arrived.Load(), tcp.ServedPerDrive, err)
+	}
+	if err := serve(cannotWait, 0); err != nil {
+		t.Errorf("the healthy drive: %v", err)
+	}
+	close(drives.open)
+	if err := reads.Wait(); err != nil {
+		t.Error(err)
+	}
+}
+
 func TestAReleasedPeerIsAskedForSmallReadsOnceUntilItReturns(t *testing.T) {
 	n := start(t, shardtest.NewMem(3), options{small: true, released: true})
 	s := spec(1, 16<<10)
