@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"testing"
 
+	"objstore/client"
 	"objstore/internal/config"
 	"objstore/internal/machine"
 )
@@ -12,11 +13,19 @@ const unstagedBytes = "objstore_s3_rdma_unstaged_bytes_total"
 
 func TestWithRDMABetweenNodesBodiesAreNotStaged(t *testing.T) {
 	c := startRails(t, "mlx5_0@10.77.0.N", 1, "OBJ_S3_RDMA=on")
+	c.expectUnstaged(client.TransportDC)
+	c.expectUnstaged(client.TransportRC)
+}
+
+func (c *cluster) expectUnstaged(transport client.Transport) {
+	t := c.t
 	r := seed(t)
+	use := func(cfg *client.Config) { cfg.Transport = transport }
+	putBefore, getBefore := c.metric(0, unstagedBytes), c.metric(1, unstagedBytes)
 	total := 0
 	for _, n := range []int{100_001, 5<<20 + 1, 19<<20 + 11} {
 		body := random(r, n)
-		writer, reader := c.client(0, nil), c.client(1, nil)
+		writer, reader := c.client(0, use), c.client(1, use)
 		src, dst := c.buffer(writer, n), c.buffer(reader, n)
 		copy(src.Bytes(), body)
 		if res, err := writer.Put(t.Context(), "bucket", "key", src, n); err != nil || !res.RDMA {
@@ -28,11 +37,11 @@ func TestWithRDMABetweenNodesBodiesAreNotStaged(t *testing.T) {
 		total += n
 	}
 	// A window that is rebuilt after a slow read may be staged, so only the PUTs are counted exactly.
-	put, get := c.metric(0, unstagedBytes), c.metric(1, unstagedBytes)
+	put, get := c.metric(0, unstagedBytes)-putBefore, c.metric(1, unstagedBytes)-getBefore
 	if machine.MemlockBytes() != config.Unlimited {
 		total = 0
 	}
 	if put != float64(total) || (get > 0) != (total > 0) {
-		t.Errorf("%v bytes of PUTs and %v of GETs were not staged, expected %d of each", put, get, total)
+		t.Errorf("%v: %v bytes of PUTs and %v of GETs were not staged, expected %d of each", transport, put, get, total)
 	}
 }

@@ -141,7 +141,7 @@ func (o *Order) abort(in *initiator) bool {
 // quarantine keeps the memory of an initiator that could not be stopped out of use until it is destroyed with its device.
 func (o *Order) quarantine(in *initiator, batch []staged.Request, cause error) error {
 	in.stuck.Store(true)
-	in.keep(batch)
+	in.kept.Add(batch)
 	o.f.count.stuck.Add(1)
 	o.on.event(EventStuck, cause)
 	return fmt.Errorf("%w; %w", cause, staged.ErrStuck)

@@ -11,6 +11,7 @@ import (
 	"objstore/shard/adapter"
 	"objstore/shard/internal/clientport"
 	"objstore/shard/internal/rdmadev"
+	"objstore/shard/internal/staged"
 )
 
 var errAllStuck = errors.New("every initiator of the device before could not be stopped; restart the node")
@@ -24,7 +25,7 @@ type device struct {
 	dev     *verbs.Device // Dev and PD, as DC needs them; set by Start
 	pd      *verbs.PD
 	mr      adapter.Region
-	buffers adapter.Region // of Config.Buffers; nil: every transfer is staged
+	buffers staged.Buffers // Config.Buffers; zero: every transfer is staged
 	all     []*initiator
 	free    chan *initiator // ready
 	broken  chan *initiator // to be mended

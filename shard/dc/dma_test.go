@@ -67,8 +67,8 @@ func TestAnUnstagedTransferStaysInsideItsWindowAndItsBuffer(t *testing.T) {
 		want  error
 	}{
 		"past the window":     {buf, buf.B, ErrWindow},
-		"another buffer":      {buf, other.B, errOutsideBuffer},
-		"unregistered memory": {outside, outside.B, errOutsideBuffer},
+		"another buffer":      {buf, other.B, staged.ErrOutsideBuffer},
+		"unregistered memory": {outside, outside.B, staged.ErrOutsideBuffer},
 	} {
 		o := must(f.leased(t.Context(), m.spec(0, 4999)))(t)
 		if err := o.WriteFrom(c.buf, [][]byte{c.piece}); !errors.Is(err, c.want) {

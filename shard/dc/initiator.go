@@ -7,7 +7,6 @@ import (
 	"sync/atomic"
 
 	"objstore/internal/verbs"
-	"objstore/shard"
 	"objstore/shard/internal/staged"
 )
 
@@ -34,11 +33,9 @@ type initiator struct {
 	index int // its probe buffer
 	cq    *verbs.CQ
 	dci   *verbs.DCI
-	epoch uint64      // of the device, when it was started
-	stuck atomic.Bool // it could not be stopped: until it is destroyed it may touch memory
-	kept  []int       // slots of staging memory that it may touch until then
-
-	keptBuffers []*shard.Buf // likewise, retained
+	epoch uint64            // of the device, when it was started
+	stuck atomic.Bool       // it could not be stopped: until it is destroyed it may touch memory
+	kept  staged.Quarantine // memory that it may touch until then
 }
 
 func (in *initiator) build() error {
@@ -108,7 +105,7 @@ func (in *initiator) Close() error {
 	if err := in.destroy(); err != nil {
 		return err
 	}
-	in.releaseKept()
+	in.kept.Release(in.on.f.Staging())
 	in.stuck.Store(false)
 	return nil
 }

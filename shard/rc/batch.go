@@ -1,6 +1,7 @@
 package rc
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -25,10 +26,13 @@ func (t *Transfer) execute(ctx context.Context, postBy time.Time, batch []staged
 	if err := staged.MayPost(ctx, postBy); err != nil {
 		return err
 	}
-	outstanding, err := c.qp.Post(wrs...)
-	c.count.requests.Add(int64(outstanding))
+	c.o.batches.Add(1)
+	defer c.o.batches.Add(-1)
+	posted, err := c.qp.Post(wrs...)
+	c.count.requests.Add(int64(posted))
+	done := 0
 	if err == nil {
-		outstanding, err = t.await(ctx, outstanding)
+		done, err = t.await(ctx, posted)
 	}
 	if err == nil {
 		t.countBytes(batch)
@@ -38,13 +42,11 @@ func (t *Transfer) execute(ctx context.Context, postBy time.Time, batch []staged
 		err = fmt.Errorf("%w: %w", ErrGone, why)
 	}
 	c.Retire(err)
-	if t.drain(ctx, outstanding) {
+	if t.drain(ctx, done, posted) {
 		return err
 	}
 	c.reportStuck(err)
-	for _, r := range batch {
-		c.keep([]int{r.Slot})
-	}
+	c.keep(batch)
 	return fmt.Errorf("%w; %w", err, staged.ErrStuck)
 }
 
@@ -54,11 +56,12 @@ func (t *Transfer) workRequests(batch []staged.Request) ([]verbs.SendWR, error) 
 		if !r.Within(t.win.Size) {
 			return nil, dc.ErrWindow
 		}
-		sge, err := t.c.o.mr.SGE(t.c.f.staging.Offset(r.Slot)+r.Start, r.Length)
+		sge, err := t.local(r)
 		if err != nil {
 			return nil, err
 		}
 		wrs[i] = verbs.SendWR{ID: uint64(i), Op: r.Op, Local: []verbs.SGE{sge}, Remote: verbs.Remote{Addr: t.win.Addr + r.Offset, Key: t.win.Key}}
+		wrs[i].Unsignaled = i < len(batch)-1
 		if r.Op == verbs.OpWriteImm {
 			wrs[i].Imm = uint32(r.Offset) + uint32(r.Length) // bytes of the whole body
 		}
@@ -66,28 +69,27 @@ func (t *Transfer) workRequests(batch []staged.Request) ([]verbs.SendWR, error) 
 	return wrs, nil
 }
 
-// await waits for completions until the first error, and returns how many are still outstanding.
-func (t *Transfer) await(ctx context.Context, outstanding int) (int, error) {
+// await waits for the last posted request or the first error, and returns how many requests have ended.
+// They end in order, and a request's ID is its index.
+func (t *Transfer) await(ctx context.Context, posted int) (done int, err error) {
 	var buf [sendDepth]verbs.Completion
-	for outstanding > 0 {
-		n, err := t.c.cq.Wait(ctx, buf[:])
-		if err != nil && ctx.Err() != nil {
-			return outstanding, clientwait.Stopped(ctx)
-		} else if err != nil {
-			return outstanding, err
+	for done < posted && err == nil {
+		var n int
+		if n, err = t.c.cq.Wait(ctx, buf[:]); err != nil && ctx.Err() != nil {
+			return done, clientwait.Stopped(ctx)
 		}
-		outstanding -= n
 		for _, c := range buf[:n] {
-			if err := c.Err(); err != nil {
-				return outstanding, err
-			}
+			done, err = int(c.ID)+1, cmp.Or(err, c.Err())
 		}
 	}
-	return 0, nil
+	return done, err
 }
 
 func (t *Transfer) countBytes(batch []staged.Request) {
 	for _, r := range batch {
+		if r.Buf != nil {
+			t.c.count.unstaged.Add(int64(r.Length))
+		}
 		if r.Op == verbs.OpRead {
 			t.c.count.read.Add(int64(r.Length))
 		} else {
@@ -98,16 +100,18 @@ func (t *Transfer) countBytes(batch []staged.Request) {
 
 // drain waits for the flushed completions of a queue pair in ERR, and reports whether the adapter has let go of the
 // memory. A queue pair that does not flush is destroyed.
-func (t *Transfer) drain(ctx context.Context, outstanding int) bool {
+func (t *Transfer) drain(ctx context.Context, done, posted int) bool {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), drainLimit)
 	defer cancel()
 	var buf [sendDepth]verbs.Completion
-	for outstanding > 0 {
+	for done < posted {
 		n, err := t.c.cq.Wait(ctx, buf[:])
 		if err != nil {
 			return t.c.qp.Close() == nil
 		}
-		outstanding -= n
+		for _, c := range buf[:n] {
+			done = int(c.ID) + 1
+		}
 	}
 	return true
 }

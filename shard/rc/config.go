@@ -38,6 +38,10 @@ type Config struct {
 	// RetryPause is the time between checks of a port, and before the first retry after a failed
 	// self-test or device. A failed destroy is retried after half of it. 0 is adapter.FirstPause.
 	RetryPause time.Duration
+
+	// Buffers, if not nil, holds the pool buffers that transfers may use without staging (shard.DMA). Every port pins it
+	// once more. It outlives the Fabric.
+	Buffers *verbs.Memory
 }
 
 func (c *Config) fill() {

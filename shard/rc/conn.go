@@ -11,6 +11,7 @@ import (
 	"objstore/shard/dc"
 	"objstore/shard/internal/clientport"
 	"objstore/shard/internal/rdmadev"
+	"objstore/shard/internal/staged"
 )
 
 // Conn is one connection: a queue pair with a completion queue of its own.
@@ -32,7 +33,7 @@ type Conn struct {
 		busy    bool // carries a transfer
 		retired bool
 		why     error
-		kept    []int // slots of staging memory that are free when the queue pair is destroyed
+		kept    staged.Quarantine // memory that is free when the queue pair is destroyed
 	}
 }
 
@@ -127,10 +128,10 @@ func (c *Conn) build(p Side) error {
 		return err
 	}
 	path := c.port.Path(gid, p.dest(), cfg.HopLimit)
-	if c.cq, err = c.o.Dev.CreateQueue(sendDepth); err != nil {
+	if c.cq, err = c.o.Dev.CreateQueue(c.o.queueDepth()); err != nil {
 		return err
 	}
-	if c.qp, err = c.o.PD.CreatePair(c.cq, sendDepth); err != nil {
+	if c.qp, err = c.o.PD.CreatePair(c.cq, c.o.queueDepth()); err != nil {
 		return err
 	}
 	if err = c.qp.Init(verbs.InitAttr{Port: c.o.port.Name.Number, PKeyIndex: c.port.PKeyIndex, Access: 0}); err != nil { // the client has no right to anything here
@@ -194,11 +195,11 @@ func (c *Conn) claim() error {
 	return nil
 }
 
-// keep keeps slots that the adapter might still touch until the queue pair is destroyed.
-func (c *Conn) keep(slots []int) {
+// keep keeps memory that the adapter might still touch until the queue pair is destroyed.
+func (c *Conn) keep(batch []staged.Request) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.mu.kept = append(c.mu.kept, slots...)
+	c.mu.kept.Add(batch)
 }
 
 func (c *Conn) release() {
@@ -226,8 +227,7 @@ func (c *Conn) bury(ctx context.Context) {
 		}
 	}
 	c.mu.Lock()
-	c.f.staging.Put(c.mu.kept)
-	c.mu.kept = nil
+	c.mu.kept.Release(c.f.staging)
 	c.mu.Unlock()
 	c.o.remove(c)
 	c.hold.Release()

@@ -5,10 +5,12 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"objstore/shard/adapter"
 	"objstore/shard/internal/clientport"
 	"objstore/shard/internal/rdmadev"
+	"objstore/shard/internal/staged"
 )
 
 // What is used of a device. Tests put adapters in memory there.
@@ -28,6 +30,9 @@ type opened struct {
 	port *clientport.Port[*opened]
 	mr   region
 
+	buffers staged.Buffers // Config.Buffers; zero: every transfer is staged
+	batches atomic.Int64   // posted and not complete
+
 	mu struct {
 		sync.Mutex
 		conns map[*Conn]struct{}
@@ -44,7 +49,9 @@ func (f *Fabric) newDevice(port *clientport.Port[*opened], base *rdmadev.Device)
 func (o *opened) Pin() (err error) {
 	if o.mr == nil {
 		mem := o.f.staging.Memory()
-		o.mr, err = o.Register(mem, 0, mem.Len(), clientport.LocalAccess)
+		if o.mr, err = o.Register(mem, 0, mem.Len(), clientport.LocalAccess); err == nil {
+			o.registerBuffers()
+		}
 	}
 	return err
 }

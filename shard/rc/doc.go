@@ -20,5 +20,6 @@
 //	selftest.go  a port moves bytes to itself before it serves
 //	conn.go      one connection: made, used, ended
 //	transfer.go  Transfer as a reader and a writer of the window
+//	dma.go       transfers to and from pool buffers, without staging
 //	batch.go     one batch of work requests: posting, waiting, stopping
 package rc

@@ -15,12 +15,14 @@ import (
 const (
 	clientBase = uint64(1) << 40 // address of the client's memory
 	clientKey  = verbs.RKey(77)
+	buffersKey = verbs.LKey(1)
 	nodeQPN    = 100
 )
 
 // fakeAdapter is a device in memory, with one port, and the memory of one client behind it.
 type fakeAdapter struct {
 	staging *dc.Staging
+	buffers *verbs.Memory // the only other memory that it can register
 	client  []byte
 	events  chan verbs.AsyncEvent
 
@@ -117,8 +119,8 @@ func (a *fakeAdapter) NextEvent(ctx context.Context) (verbs.AsyncEvent, error) {
 	}
 }
 
-func (a *fakeAdapter) CreateQueue(int) (queue, error) {
-	return &fakeQueue{done: make(chan verbs.Completion, 2*sendDepth)}, nil
+func (a *fakeAdapter) CreateQueue(depth int) (queue, error) {
+	return &fakeQueue{done: make(chan verbs.Completion, 2*depth)}, nil
 }
 func (a *fakeAdapter) AllocDomain() (domain, error) { return fakeDomain{a}, nil }
 
@@ -135,13 +137,19 @@ func (d fakeDomain) Register(mem *verbs.Memory, offset, length int, access verbs
 	if access&(verbs.AccessRemoteRead|verbs.AccessRemoteWrite) != 0 || offset != 0 || length != mem.Len() {
 		return nil, errors.New("a client would have a right to the staging memory")
 	}
-	return fakeRegion{length: length}, nil
+	switch mem {
+	case d.a.staging.Memory():
+		return fakeRegion{length: length}, nil
+	case d.a.buffers:
+		return fakeRegion{length: length, key: buffersKey}, nil
+	}
+	return nil, errors.New("cannot allocate memory")
 }
 
-func (d fakeDomain) CreatePair(cq queue, _ int) (pair, error) {
+func (d fakeDomain) CreatePair(cq queue, depth int) (pair, error) {
 	d.a.mu.Lock()
 	defer d.a.mu.Unlock()
-	p := &fakePair{a: d.a, cq: cq.(*fakeQueue), num: nodeQPN + uint32(len(d.a.mu.pairs))}
+	p := &fakePair{a: d.a, depth: depth, cq: cq.(*fakeQueue), num: nodeQPN + uint32(len(d.a.mu.pairs))}
 	d.a.mu.pairs = append(d.a.mu.pairs, p)
 	return p, nil
 }
@@ -152,13 +160,14 @@ func (fakeDomain) Close() error { return nil }
 type fakeRegion struct {
 	adapter.Region // nothing else of it is called
 	length         int
+	key            verbs.LKey
 }
 
 func (r fakeRegion) SGE(offset, length int) (verbs.SGE, error) {
 	if offset < 0 || length < 0 || offset+length > r.length {
 		return verbs.SGE{}, errors.New("outside the region")
 	}
-	return verbs.SGE{Addr: uint64(offset), Length: uint32(length)}, nil
+	return verbs.SGE{Addr: uint64(offset), Length: uint32(length), Key: r.key}, nil
 }
 
 func (fakeRegion) Close() error { return nil }
@@ -185,6 +194,7 @@ type fakePair struct {
 	a            *fakeAdapter
 	cq           *fakeQueue
 	num          uint32
+	depth        int
 
 	mu struct {
 		sync.Mutex
@@ -257,6 +267,9 @@ func (p *fakePair) Close() error {
 func (p *fakePair) Post(wrs ...verbs.SendWR) (int, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	if len(wrs) > p.depth {
+		return 0, errors.New("the send queue is full")
+	}
 	for _, wr := range wrs {
 		p.mu.posted = append(p.mu.posted, wr)
 		switch {
@@ -265,7 +278,9 @@ func (p *fakePair) Post(wrs ...verbs.SendWR) (int, error) {
 		case p.mu.hold:
 			p.mu.held = append(p.mu.held, wr)
 		default:
-			p.cq.done <- p.execute(wr)
+			if c := p.execute(wr); !wr.Unsignaled || c.Err() != nil {
+				p.cq.done <- c
+			}
 		}
 	}
 	return len(wrs), nil
@@ -277,7 +292,11 @@ func (p *fakePair) execute(wr verbs.SendWR) verbs.Completion {
 	if wr.Remote.Key != clientKey || wr.Remote.Addr < clientBase || at+n > uint64(len(p.a.client)) {
 		return verbs.Completion{ID: wr.ID, Status: verbs.StatusRemoteAccess, QPN: p.num}
 	}
-	here := p.a.staging.Memory().Bytes()[wr.Local[0].Addr:][:n]
+	mem := p.a.staging.Memory()
+	if wr.Local[0].Key == buffersKey {
+		mem = p.a.buffers
+	}
+	here := mem.Bytes()[wr.Local[0].Addr:][:n]
 	if wr.Op == verbs.OpRead {
 		copy(here, p.a.client[at:at+n])
 	} else {

@@ -18,8 +18,9 @@ type EventKind uint8
 
 // The kinds.
 const (
-	EventRail  EventKind = iota + 1 // a port went up or down, or failed its self-test
-	EventStuck                      // a queue pair could not be destroyed; its memory is not used until it could
+	EventRail    EventKind = iota + 1 // a port went up or down, or failed its self-test
+	EventStuck                        // a queue pair could not be destroyed; its memory is not used until it could
+	EventBuffers                      // Config.Buffers could not be registered, so the port stages every transfer
 )
 
 // Event is something an operator should hear of.
@@ -42,7 +43,7 @@ type Fabric struct {
 }
 
 type counts struct {
-	made, failed, ended, open, transfers, busy, requests, read, written, stuck atomic.Int64
+	made, failed, ended, open, transfers, busy, requests, read, written, unstaged, stuck atomic.Int64
 }
 
 // Open opens the ports and registers the staging memory with each. onEvent may be nil; it must not block. Errors wrap
@@ -141,13 +142,14 @@ type Stats struct {
 	Requests                  int64 // work requests posted
 	ReadBytes, WrittenBytes   int64 // of clients' memory, completed
 	Stuck                     int64 // times that a queue pair could not be destroyed
+	UnstagedBytes             int64 // of ReadBytes and WrittenBytes, transferred without staging memory
 }
 
 // Stats returns the counts now.
 func (f *Fabric) Stats() Stats {
 	c := &f.count
 	s := Stats{Open: c.open.Load(), Made: c.made.Load(), Failed: c.failed.Load(), Ended: c.ended.Load(), Transfers: c.transfers.Load(), Busy: c.busy.Load(),
-		Requests: c.requests.Load(), ReadBytes: c.read.Load(), WrittenBytes: c.written.Load(), Stuck: c.stuck.Load()}
+		Requests: c.requests.Load(), ReadBytes: c.read.Load(), WrittenBytes: c.written.Load(), Stuck: c.stuck.Load(), UnstagedBytes: c.unstaged.Load()}
 	s.StagingBytes, s.StagingFree = f.staging.Bytes()
 	for _, p := range f.ports.Ports {
 		s.Rails = append(s.Rails, railStats(p))

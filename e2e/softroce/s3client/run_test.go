@@ -21,6 +21,11 @@ func TestS3OverConnections(t *testing.T) {
 		f    func(t *testing.T)
 	}{
 		{"bodies of all sizes arrive as they were sent", false, n.bodies},
+		{"with RDMA between nodes they are not staged", true, func(t *testing.T) {
+			if unstaged := n.metric(t, "objstore_s3_rdma_unstaged_bytes_total"); unstaged <= max(n.metric(t, putBytes), n.metric(t, getBytes)) {
+				t.Errorf("%v unstaged bytes, expected more than those of one direction", unstaged)
+			}
+		}},
 		{"an empty object moves nothing", false, n.empty},
 		{"an object is put in parts", false, n.parts},
 		{"requests at the same time have connections of their own", false, n.together},

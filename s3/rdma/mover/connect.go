@@ -115,7 +115,11 @@ func (s *Server) acceptConnection(ctx context.Context, t *rdma.Transfer) (rdma.M
 	named := *t
 	named.Token.GID = gid // for events
 	s.markDirect(ctx, &named)
-	return &transfer{s: s, o: lease, t: named, hungUp: ctx.Done()}, nil
+	m := &transfer{s: s, o: lease, t: named, hungUp: ctx.Done()}
+	if l, ok := lease.(*rc.Lease); ok {
+		m.dma = l.DMA()
+	}
+	return m, nil
 }
 
 func ownerOf(accessKey, remote string) (rc.Owner, error) {

@@ -21,9 +21,11 @@ import (
 	"objstore/object"
 	"objstore/object/objecttest"
 	"objstore/s3/rdma"
+	"objstore/s3/rdma/rc"
 	"objstore/shard"
 	"objstore/shard/dc"
 	"objstore/shard/dc/direct"
+	shardrc "objstore/shard/rc"
 	"objstore/shard/shardtest"
 )
 
@@ -40,12 +42,17 @@ func TestAMultipartGetKeeps16MiBInFlight(t *testing.T) {
 	c := newFastCluster(t)
 	check(t, double.SetFaults(double.Need(t), "delay any 1 -1"))
 	defer func() { check(t, double.SetFaults(double.Need(t))) }()
-	for name, gateway := range map[string]*direct.Gateway{
-		"through the gateway":   nil,
-		"with direct placement": direct.NewGatewayFor(c, c.fabric.InFlightBytes),
+	connections, rcToken := c.connect(t)
+	for name, path := range map[string]struct {
+		deps  Deps
+		token rdma.Token
+	}{
+		"through the gateway":   {Deps{}, c.token},
+		"with direct placement": {Deps{Direct: direct.NewGatewayFor(c, c.fabric.InFlightBytes)}, c.token},
+		"over RC":               {Deps{Connections: connections}, rcToken},
 	} {
 		t.Run(name, func(t *testing.T) {
-			check(t, c.get(t, gateway))
+			check(t, c.get(t, path.deps, path.token))
 			if !bytes.Equal(c.client.Bytes()[:multipartBytes], c.body) {
 				t.Error("wrong bytes")
 			}
@@ -87,6 +94,7 @@ func (g *inFlightGate) read(ctx context.Context, call shardtest.Call) error {
 type fastCluster struct {
 	refusing // drops one-way messages
 	fabric   *dc.Fabric
+	conns    *shardrc.Fabric
 	drives   *shardtest.Cluster
 	engine   *object.Engine
 	handlers map[wire.Method]wire.Handler
@@ -138,6 +146,9 @@ func newFastCluster(t *testing.T) *fastCluster {
 	c.fabric, err = dc.Open(context.Background(), dc.Config{Ports: []dc.Port{{Device: "mlx5_0"}}, Buffers: buffers, StagingBytes: 192 << 20}, nil)
 	check(t, err)
 	t.Cleanup(func() { check(t, c.fabric.Close()) })
+	c.conns, err = shardrc.Open(context.Background(), shardrc.Config{Ports: []dc.Port{{Device: "mlx5_0"}}, Buffers: buffers}, c.fabric.Staging(), nil)
+	check(t, err)
+	t.Cleanup(func() { check(t, c.conns.Close()) })
 	server, err := direct.NewServer(direct.ServerConfig{Start: ident.New(), Fabric: c.fabric, Shards: allDrives{cluster: c.drives},
 		Orders: 96, Judge: func(dc.Peer, netip.Addr) error { return nil }})
 	check(t, err)
@@ -175,11 +186,33 @@ func (c *fastCluster) upload(t *testing.T) {
 	check(t, err)
 }
 
+// connect makes an RC connection that is ready for one GET, and returns its token.
+func (c *fastCluster) connect(t *testing.T) (*rc.Connections, rdma.Token) {
+	r, token := need(t), c.token
+	qp, err := r.pd.CreateQP(verbs.QPConfig{SendCQ: r.cq, RecvCQ: r.cq, SendWR: 1, RecvWR: 1, SendSGE: 1})
+	check(t, err)
+	connections := rc.New(context.Background(), 1, c.conns)
+	t.Cleanup(func() { check(t, errors.Join(connections.Close(), qp.Close())) })
+	var server shardrc.Side
+	token.Kind = rdma.RC
+	token.Node, token.Conn, server, err = connections.Connect(t.Context(), rc.Owner{Source: netip.MustParseAddr(clientAddress)},
+		shardrc.Side{GID: r.gid.GID, QPN: qp.Num(), MTU: verbs.MTUOf(4096), RdAtomic: 1})
+	check(t, err)
+	check(t, qp.Init(verbs.InitAttr{Port: 1, Access: verbs.AccessRemoteWrite}))
+	check(t, qp.RTR(verbs.RTRAttr{Path: verbs.Path{Port: 1, GIDIndex: r.gid.Index, DGID: server.GID, Global: true, HopLimit: 1},
+		MTU: server.MTU, DestQPN: server.QPN, RecvPSN: server.PSN, MaxDestRdAtomic: 1}))
+	_, err = qp.PostRecv(verbs.RecvWR{})
+	check(t, err)
+	return connections, token
+}
+
 // get reads the object through an inFlightGate. It fails if a byte is read twice or takes another path.
-func (c *fastCluster) get(t *testing.T, gateway *direct.Gateway) error {
+func (c *fastCluster) get(t *testing.T, deps Deps, token rdma.Token) error {
 	clear(c.client.Bytes())
-	before := c.fabric.Stats()
-	gate := &inFlightGate{open: make(chan struct{}), delivered: func() int64 { return c.fabric.Stats().WrittenBytes - before.WrittenBytes }}
+	written := func() int64 { return c.fabric.Stats().WrittenBytes + c.conns.Stats().WrittenBytes }
+	unstaged := func() int64 { return c.fabric.Stats().UnstagedBytes + c.conns.Stats().UnstagedBytes }
+	writtenBefore, unstagedBefore := written(), unstaged()
+	gate := &inFlightGate{open: make(chan struct{}), delivered: func() int64 { return written() - writtenBefore }}
 	c.drives.SetFault(gate.read)
 	ctx, cancel := context.WithTimeout(t.Context(), dc.KillAfter)
 	defer cancel()
@@ -187,13 +220,14 @@ func (c *fastCluster) get(t *testing.T, gateway *direct.Gateway) error {
 	if err != nil {
 		return err
 	}
-	s := New(Rule{}, Deps{Fabric: c.fabric, Direct: gateway, Node: func(netip.Addr) bool { return false }})
-	m, err := s.Accept(ctx, &rdma.Transfer{Direction: rdma.Get, Token: c.token, Remote: clientAddress + ":1", Began: time.Now()})
+	deps.Fabric, deps.Node = c.fabric, func(netip.Addr) bool { return false }
+	s := New(Rule{}, deps)
+	m, err := s.Accept(ctx, &rdma.Transfer{Direction: rdma.Get, Token: token, Remote: clientAddress + ":1", Began: time.Now()})
 	if err != nil {
 		return err
 	}
 	err = errors.Join(obj.WriteRange(ctx, m, 0, multipartBytes), m.Close())
-	sent := c.fabric.Stats().UnstagedBytes - before.UnstagedBytes
+	sent := unstaged() - unstagedBefore
 	if stats, on := s.DirectStats(); on {
 		sent = stats.PlacedBytes
 	}

@@ -121,7 +121,7 @@ func (s *Server) lease(ctx context.Context, t *rdma.Transfer) (*transfer, error)
 	if err != nil {
 		return nil, refusal(leaseReason(err), err)
 	}
-	return &transfer{s: s, o: o, dc: o, t: *t, hungUp: ctx.Done()}, nil
+	return &transfer{s: s, o: o, dc: o, dma: o, t: *t, hungUp: ctx.Done()}, nil
 }
 
 // specOf describes an accepted transfer. Only InfiniBand ports serve a peer with a LID.

@@ -36,6 +36,8 @@ type rig struct {
 	fabric *dc.Fabric
 	mem    *verbs.Memory
 	pd     *verbs.PD
+	cq     *verbs.CQ
+	gid    verbs.GIDEntry
 	mr     *verbs.MR
 	token  string // of the window
 	dir    string
@@ -64,7 +66,7 @@ var newRig = sync.OnceValues(func() (*rig, error) {
 		return nil, err
 	}
 	r.pd = pd
-	cq, err := dev.CreateCQ(1, 0)
+	cq, err := dev.CreateCQ(2, 0)
 	if err != nil {
 		return nil, err
 	}
@@ -79,6 +81,7 @@ var newRig = sync.OnceValues(func() (*rig, error) {
 	if err != nil {
 		return nil, err
 	}
+	r.cq, r.gid = cq, gid
 	dct, err := direct.CreateDCT(pd, verbs.DCTConfig{CQ: cq, Access: access, Key: dc.DefaultKey, MTU: verbs.MTUOf(4096),
 		Path: verbs.Path{Port: 1, GIDIndex: gid.Index, Global: true}})
 	if err != nil {

@@ -9,6 +9,7 @@ import (
 	"objstore/internal/oerr"
 	"objstore/internal/verbs"
 	"objstore/s3/rdma"
+	"objstore/shard"
 	"objstore/shard/dc"
 	shardrc "objstore/shard/rc"
 )
@@ -90,7 +91,8 @@ type order interface {
 type transfer struct {
 	s      *Server
 	o      order
-	dc     *dc.Order // the same, when it is one
+	dc     *dc.Order          // the same, when it is one
+	dma    shard.GatherWriter // the same, unless it has no bytes
 	t      rdma.Transfer
 	hungUp <-chan struct{} // closed when the client has left
 	closed bool

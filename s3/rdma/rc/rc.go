@@ -10,6 +10,7 @@ import (
 
 	"objstore/internal/ident"
 	"objstore/s3/rdma"
+	"objstore/shard"
 	"objstore/shard/dc"
 	"objstore/shard/rc"
 )
@@ -260,6 +261,12 @@ func (l *Lease) Close() error {
 		l.c.unuse(l.e)
 	}
 	return err
+}
+
+// DMA returns the transfer as one that can use pool buffers, or nil if it has no bytes.
+func (l *Lease) DMA() shard.GatherWriter {
+	dma, _ := l.transfer.(shard.GatherWriter)
+	return dma
 }
 
 // nothing is the transfer of an empty object.

@@ -13,6 +13,14 @@ const (
 	batchTime = 250 * time.Millisecond
 )
 
+// BatchShare returns the most bytes for a new batch on a port that needs inFlightBytes and is running
+// others. Two full batches keep a port busy. More would only lengthen its queues, so concurrent
+// batches divide that amount.
+func BatchShare(inFlightBytes int64, others int) int64 {
+	const fullBatches = 2
+	return fullBatches * inFlightBytes / int64(max(others+1, fullBatches))
+}
+
 // nextBatch returns the first requests, as many as one batch may carry now, and their bytes.
 func (s *Stream) nextBatch(requests []Request) (batch []Request, bytes int64) {
 	limit := int64(Depth * s.cfg.Chunk)

@@ -9,7 +9,7 @@ import (
 )
 
 // WriteSpans sends the spans without staging them, and waits for their completion. The Link must
-// accept requests with a Buf. It is not for streams with Immediate.
+// accept requests with a Buf.
 func (s *Stream) WriteSpans(spans []shard.Span) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -62,6 +62,13 @@ func (s *Stream) transfer(op verbs.Opcode, spans []shard.Span) error {
 	}
 	if end > s.cfg.Window {
 		return s.fail(ErrWindow)
+	}
+	if op == verbs.OpWrite && s.cfg.Immediate && len(requests) > 0 {
+		if last := &requests[len(requests)-1]; end == s.cfg.Window {
+			last.Op, s.last = verbs.OpWriteImm, nil
+		} else { // more may follow, so Close sends the immediate data
+			s.last = append(s.last[:0], last.Data[last.Length-1])
+		}
 	}
 	for len(requests) > 0 {
 		err := s.withPermit(accessOf(op), func(p clientwait.Permit) error {

@@ -12,6 +12,7 @@
 //	read.go    PUT
 //	write.go   GET
 //	dma.go     transfers to and from the caller's registered buffers, without slots; batchsize.go sizes their batches
+//	buffers.go those buffers as a Link sees them, and the memory of a stuck Link
 package staged
 
 import (
@@ -111,7 +112,7 @@ type Stream struct {
 	pieces  []*piece // submitted, oldest first; at most Depth
 	filling *Request // the WRITE being filled, or nil
 	offset  uint64   // in the window, of the owner's next byte
-	last    []byte   // the last byte written, if any
+	last    []byte   // the last byte written, unless it has carried the immediate data
 	started bool     // the goroutines run; a stream that borrows no slot needs none
 	active  bool     // the owner has called since reclaim last looked
 	closed  bool

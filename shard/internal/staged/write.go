@@ -79,7 +79,7 @@ func (s *Stream) finishWriting() error {
 		return err
 	}
 	if s.cfg.Immediate {
-		if s.filling == nil { // reclaimed: repeat the last byte to carry the immediate data
+		if s.filling == nil { // reclaimed or unstaged: repeat the last byte to carry the immediate data
 			s.offset--
 			if _, err := s.write(s.last); err != nil {
 				return err

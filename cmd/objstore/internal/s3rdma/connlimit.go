@@ -10,8 +10,8 @@ import (
 	s3rc "objstore/s3/rdma/rc"
 )
 
-// An RC connection takes some tens of KiB, partly pinned, and two file descriptors. The machine must
-// have this much for each, so that all of them use about 1 % of its memory and 1/32 of the open files.
+// An RC connection takes up to about 100 KiB, partly pinned, and two file descriptors. The machine must
+// have this much for each, so that all of them use under 3 % of its memory and 1/32 of the open files.
 const (
 	memoryPerConnection = 4 << 20
 	filesPerConnection  = 64

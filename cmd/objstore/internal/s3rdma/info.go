@@ -92,6 +92,7 @@ func (s *Service) Stats() *admin.S3RDMAStats {
 		out.Requests += st.Requests
 		out.ReadBytes += st.ReadBytes
 		out.WrittenBytes += st.WrittenBytes
+		out.UnstagedBytes += st.UnstagedBytes
 		out.Stuck += st.Stuck
 		out.Connections, out.ConnectionsMade, out.ConnectionsFailed, out.ConnectionsEnded = st.Open, st.Made, st.Failed, st.Ended
 	}

@@ -48,6 +48,8 @@ func (s *Service) connectionEvent(e rc.Event) {
 	switch e.Kind {
 	case rc.EventRail:
 		s.logPortChange("RDMA port changed (RC transport)", "rc", e.Rail, e.Err)
+	case rc.EventBuffers:
+		s.deps.Log.Warn("shard buffers could not be registered; RC transfers copy through staging memory", "port", e.Rail, "err", e.Err)
 	case rc.EventStuck:
 		s.deps.Log.Error("queue pair could not be destroyed; its memory is quarantined until that succeeds", "port", e.Rail, "err", e.Err)
 	}
