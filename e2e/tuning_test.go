@@ -1,0 +1,62 @@
+package e2e
+
+import (
+	"io"
+	"net/http"
+	"strings"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"objstore/admin"
+	"objstore/internal/sigv4"
+)
+
+func TestTheSettingsForDirectReadsAndMutexProfilesReachTheNode(t *testing.T) {
+	t.Parallel()
+	for name, want := range map[string]struct {
+		env    []string
+		direct bool
+		period string
+	}{
+		"defaults": {nil, true, "0"},
+		"changed":  {[]string{"OBJ_DIRECT_READS=off", "OBJ_MUTEX_PROFILE_FRACTION=7"}, false, "7"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			c := startCluster(t, options{nodes: 1, env: want.env})
+			cl, body := c.sdk(c.Nodes[0], 3), randomBytes(1, 1, 4<<20)
+			createBucket(t, cl, "bucket")
+			must(t, putObject(t, cl, "bucket", "key", body))
+			must(t, readBack(t, cl, "bucket", "key", digestBytes(body)))
+			direct, err := nodeMetric(c.Nodes[0], "objstore_drive_direct_read_bytes_total")
+			if err != nil || (direct > 0) != want.direct && readsDirectly(t) {
+				t.Errorf("%v bytes were read with O_DIRECT: %v", direct, err)
+			}
+			if profile := c.mutexProfile(t); !strings.Contains(profile, "sampling period="+want.period+"\n") {
+				t.Errorf("want a sampling period of %s in:\n%.200s", want.period, profile)
+			}
+		})
+	}
+}
+
+// readsDirectly reports whether the temporary folder's file system can tell what is cached, and has O_DIRECT.
+func readsDirectly(t *testing.T) bool {
+	var fs unix.Statfs_t
+	must(t, unix.Statfs(t.TempDir(), &fs))
+	return fs.Type == unix.EXT4_SUPER_MAGIC || fs.Type == unix.XFS_SUPER_MAGIC
+}
+
+func (c *cluster) mutexProfile(t *testing.T) string {
+	r, err := http.NewRequestWithContext(t.Context(), http.MethodGet, c.Nodes[0].Admin+"/debug/pprof/mutex?debug=1", nil)
+	must(t, err)
+	date, signature := sigv4.New(c.AccessKey, c.SecretKey, c.Region, admin.Service).Sign(time.Now(),
+		sigv4.Request{Method: r.Method, Host: r.Host, Path: r.URL.Path, Query: r.URL.RawQuery, Hash: sigv4.EmptyPayload})
+	r.Header = http.Header{"X-Amz-Date": {date}, "Authorization": {signature}, "X-Amz-Content-Sha256": {sigv4.EmptyPayload}}
+	resp, err := http.DefaultClient.Do(r)
+	must(t, err)
+	defer resp.Body.Close()
+	text, err := io.ReadAll(resp.Body)
+	must(t, err)
+	return string(text)
+}
