@@ -124,6 +124,9 @@ func (q *request) servesRDMA() bool {
 // declined before anything moves.
 func (q *request) writeRDMA(write func(m rdma.Mover) error, n int64, status int) error {
 	if n > 0 {
+		if m, ok := q.rdma.verdict.Mover.(rdma.LengthSetter); ok {
+			m.SetLength(n)
+		}
 		if err := write(q.rdma.verdict.Mover); err != nil {
 			return err
 		}

@@ -18,6 +18,7 @@ func TestWithRDMABetweenNodesBodiesAreNotStaged(t *testing.T) {
 }
 
 func (c *cluster) expectUnstaged(transport client.Transport) {
+	const writtenBytes = `objstore_s3_rdma_bytes_total{direction="get"}`
 	t := c.t
 	r := seed(t)
 	use := func(cfg *client.Config) { cfg.Transport = transport }
@@ -31,8 +32,12 @@ func (c *cluster) expectUnstaged(transport client.Transport) {
 		if res, err := writer.Put(t.Context(), "bucket", "key", src, n); err != nil || !res.RDMA {
 			t.Fatalf("PUT of %d bytes: %+v, %v", n, res, err)
 		}
-		if res, err := reader.Get(t.Context(), "bucket", "key", dst, 7, int64(n-7)); err != nil || !res.RDMA || !bytes.Equal(dst.Bytes()[:n-7], body[7:]) {
+		written := c.metric(1, writtenBytes)
+		if res, err := reader.Get(t.Context(), "bucket", "key", dst, 7, 0); err != nil || !res.RDMA || !bytes.Equal(dst.Bytes()[:n-7], body[7:]) {
 			t.Fatalf("GET of %d bytes: %+v, %v, or wrong bytes", n, res, err)
+		}
+		if written = c.metric(1, writtenBytes) - written; written != float64(n-7) && machine.MemlockBytes() == config.Unlimited {
+			t.Errorf("%v: wrote %v bytes for a body of %d in a larger buffer", transport, written, n-7)
 		}
 		total += n
 	}

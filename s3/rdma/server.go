@@ -39,6 +39,12 @@ type Server interface {
 	Accept(ctx context.Context, t *Transfer) (Mover, error)
 }
 
+// LengthSetter is a Mover that wants to know the length of a GET's body, which may be less than the token's size.
+type LengthSetter interface {
+	// SetLength is called before the first write.
+	SetLength(n int64)
+}
+
 // Mover is one accepted transfer. Its methods are called by one goroutine. The caller owns every slice before and after
 // a call; none has to be registered memory.
 type Mover interface {

@@ -12,7 +12,7 @@ import (
 )
 
 const (
-	sendDepth    = 8 // work requests of one connection: more than a transfer's slots
+	sendDepth    = 8 // work requests of a connection that only stages: more than a transfer's slots
 	maxRdAtomic  = 16
 	minRNRTimer  = 12              // 0.64 ms; nothing is received here, the attribute has to have a value
 	builders     = 8               // connections being made at once: a silent address blocks the kernel for a second

@@ -51,6 +51,10 @@ func (t *Transfer) WriteSpans(spans []shard.Span) error { return t.stream.WriteS
 // InFlightBytes implements shard.GatherWriter.
 func (t *Transfer) InFlightBytes() int64 { return t.c.port.InFlightBytes() }
 
+// SetLength says how many bytes will be written. Without it, an unstaged body that is shorter than
+// the window needs one more WRITE for the byte count.
+func (t *Transfer) SetLength(n int64) { t.stream.SetLength(uint64(n)) }
+
 // batchBytes returns the most bytes for the next unstaged batch.
 func (t *Transfer) batchBytes() int64 {
 	return staged.BatchShare(t.InFlightBytes(), int(t.c.o.batches.Load()))

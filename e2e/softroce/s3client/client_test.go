@@ -190,7 +190,7 @@ func token(t *testing.T, k *client.Connection, b *client.Buffer, n int) string {
 // node's deadline.
 const (
 	putSize = 16 << 20
-	getSize = 6 << 20
+	getSize = 8 << 20
 )
 
 // victim is a client in a process of its own: it puts bytes that are all 1, or gets them and looks at them.

@@ -25,7 +25,7 @@ func nodeHandler() *http.ServeMux {
 	server := &testcluster.Node{Name: "n1", Binary: os.Getenv(binaryEnv), Host: nodeAddr,
 		Dirs: []string{"/data/n1"}, Log: "/out/node.log",
 		Env: []string{"OBJ_META_GROUPS=2", "OBJ_META_ELECTION_TIMEOUT=4s", "OBJ_DRIVE_BALLAST_BYTES=4MiB",
-			"OBJ_DRIVE_RESERVE_BYTES=16MiB", "OBJ_S3_RDMA_BUFFER_BYTES=32MiB", "OBJ_S3_RDMA_TIMEOUT=16"}}
+			"OBJ_DRIVE_RESERVE_BYTES=16MiB", "OBJ_S3_RDMA_BUFFER_BYTES=32MiB", "OBJ_S3_RDMA_TIMEOUT=16", testcluster.NoCache}}
 	if !two() { // the client is on the node's machine; and a port may be named
 		server.Env = append(server.Env, "OBJ_S3_RDMA_LOCAL=allow", "OBJ_S3_RDMA_DEVICES=rxe0:1@"+nodeAddr)
 	} else { // so that the faults hit transfers without staging
@@ -103,9 +103,11 @@ func (n *node) is(t *testing.T, limit time.Duration, prefix string, want float64
 	})
 }
 
-// quiet waits until no staging memory is lent.
+// quiet waits until no request is being served, and no buffer or staging memory is lent.
 func (n *node) quiet(t *testing.T, limit time.Duration) {
 	t.Helper()
+	n.is(t, limit, "objstore_s3_requests_in_flight", 0)
+	n.is(t, limit, "objstore_shard_buffer_in_use_bytes", 0)
 	poll(t, limit, "staging memory to be given back", func() error {
 		if all, free := n.metric(t, "objstore_s3_rdma_staging_bytes"), n.metric(t, "objstore_s3_rdma_staging_free_bytes"); all != free || all == 0 {
 			return fmt.Errorf("%v of %v bytes are free", free, all)

@@ -1,6 +1,9 @@
 package mover
 
-import "objstore/shard"
+import (
+	"objstore/s3/rdma"
+	"objstore/shard"
+)
 
 var _ shard.GatherWriter = (*transfer)(nil)
 
@@ -26,4 +29,11 @@ func (m *transfer) InFlightBytes() int64 {
 		return 0
 	}
 	return m.dma.InFlightBytes()
+}
+
+// SetLength implements rdma.LengthSetter.
+func (m *transfer) SetLength(n int64) {
+	if to, ok := m.dma.(rdma.LengthSetter); ok {
+		to.SetLength(n)
+	}
 }

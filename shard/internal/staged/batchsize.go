@@ -11,6 +11,8 @@ const (
 	MaxBatch = 255
 	// batchTime is a quarter of the least time that a permit leaves between posting and stopping.
 	batchTime = 250 * time.Millisecond
+	// safeTime is what a permit must leave for a large batch that could not be repeated if it was stopped.
+	safeTime = 3 * time.Second
 )
 
 // BatchShare returns the most bytes for a new batch on a port that needs inFlightBytes and is running
@@ -22,9 +24,9 @@ func BatchShare(inFlightBytes int64, others int) int64 {
 }
 
 // nextBatch returns the first requests, as many as one batch may carry now, and their bytes.
-func (s *Stream) nextBatch(requests []Request) (batch []Request, bytes int64) {
+func (s *Stream) nextBatch(requests []Request, stopAt time.Time) (batch []Request, bytes int64) {
 	limit := int64(Depth * s.cfg.Chunk)
-	if s.cfg.BatchBytes != nil {
+	if s.cfg.BatchBytes != nil && (s.cfg.Repeatable || time.Until(stopAt) >= safeTime) {
 		limit = max(limit, min(s.paceBytes, s.cfg.BatchBytes()))
 	}
 	for i, r := range requests {

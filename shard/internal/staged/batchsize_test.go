@@ -59,3 +59,23 @@ func TestUnstagedBatchesFollowTheClientsSpeed(t *testing.T) {
 		})
 	}
 }
+
+func TestBatchesThatCannotBeRepeatedStaySmallBeforeAPause(t *testing.T) {
+	for age, want := range map[time.Duration][]int{0: {4, 8}, 6 * time.Second: {4, 4, 4}} {
+		synctest.Test(t, func(t *testing.T) {
+			var got []int
+			link := func(_ context.Context, _ time.Time, batch []staged.Request) error {
+				got = append(got, len(batch))
+				return nil
+			}
+			guard := clientwait.New(clientwait.Config{Began: time.Now().Add(-age), Connection: waitingClient{}})
+			guard.MarkDirect()
+			s := staged.New(t.Context(), staged.Config{Link: link, Guard: guard, Window: 1 << 20, Chunk: chunk,
+				BatchBytes: func() int64 { return 16 * chunk }})
+			buf := &shard.Buf{B: make([]byte, 12*chunk)}
+			if err := errors.Join(s.WriteFrom(buf, [][]byte{buf.B}), s.Close()); err != nil || !slices.Equal(got, want) {
+				t.Errorf("after %v: batches of %v, %v, expected %v", age, got, err, want)
+			}
+		})
+	}
+}

@@ -72,7 +72,7 @@ func (s *Stream) transfer(op verbs.Opcode, spans []shard.Span) error {
 	}
 	for len(requests) > 0 {
 		err := s.withPermit(accessOf(op), func(p clientwait.Permit) error {
-			batch, bytes := s.nextBatch(requests) // for each attempt: a stopped batch is repeated smaller
+			batch, bytes := s.nextBatch(requests, p.StopAt) // for each attempt: a stopped batch is repeated smaller
 			began := time.Now()
 			err := s.attempt(p, batch)
 			s.recordPace(bytes, time.Since(began), err)

@@ -73,6 +73,13 @@ func (s *Stream) At(offset uint64) error {
 	return nil
 }
 
+// SetLength shrinks the window to a body of n bytes, so that the last unstaged WRITE is known as such.
+func (s *Stream) SetLength(n uint64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.cfg.Window = min(s.cfg.Window, max(n, s.offset))
+}
+
 // finishWriting sends the rest and waits for every WRITE.
 func (s *Stream) finishWriting() error {
 	if err := s.failure(); err != nil || len(s.last) == 0 {
