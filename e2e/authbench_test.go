@@ -85,14 +85,7 @@ func BenchmarkAuthorizedGet(b *testing.B) {
 // cpuPerGet repeats a GET on two connections, and returns the cluster's CPU seconds for one.
 func (c *cluster) cpuPerGet(b *testing.B, url string) float64 {
 	const connections, each = 2, 2000
-	cpu := func() float64 {
-		seconds, err := c.metric("process_cpu_seconds_total")
-		if err != nil {
-			b.Fatal(err)
-		}
-		return seconds
-	}
-	before := cpu()
+	before := c.benchCPU(b)
 	var g errgroup.Group
 	for range connections {
 		g.Go(func() error {
@@ -110,5 +103,5 @@ func (c *cluster) cpuPerGet(b *testing.B, url string) float64 {
 	if err := g.Wait(); err != nil {
 		b.Fatal(err)
 	}
-	return (cpu() - before) / (connections * each)
+	return (c.benchCPU(b) - before) / (connections * each)
 }

@@ -54,6 +54,15 @@ func (c *cluster) benchMoved(b *testing.B) float64 {
 	return moved
 }
 
+// benchCPU returns the CPU seconds that the running nodes have used.
+func (c *cluster) benchCPU(b *testing.B) float64 {
+	seconds, err := c.metric("process_cpu_seconds_total")
+	if err != nil {
+		b.Fatal(err)
+	}
+	return seconds
+}
+
 // BenchmarkRebuildAgainstPut compares the object bytes per second of an unthrottled rebuild with those of the PUTs that
 // wrote the objects. The rebuild is timed from the last sample before its first shard to the first one after its last.
 func BenchmarkRebuildAgainstPut(b *testing.B) {
@@ -63,15 +72,15 @@ func BenchmarkRebuildAgainstPut(b *testing.B) {
 			put := c.benchLoad(b, loadgen.Config{Op: "put", Size: size, Concurrency: 16, Duration: 15 * time.Second})
 			c.benchKill(b)
 			var began, ended time.Time
-			var moved float64
+			var moved, cpuBefore, cpuAfter float64
 			for killed, tick := time.Now(), time.Tick(200*time.Millisecond); moved == 0 || time.Since(ended) < 10*time.Second; <-tick {
 				switch now := c.benchMoved(b); {
 				case now == 0 && time.Since(killed) > patience.Limit:
 					b.Fatal("the rebuild does not start")
 				case now == 0:
-					began = time.Now()
+					began, cpuBefore = time.Now(), c.benchCPU(b)
 				case now > moved:
-					moved, ended = now, time.Now()
+					moved, ended, cpuAfter = now, time.Now(), c.benchCPU(b)
 				}
 			}
 			objectBytes := moved * benchDataShards
@@ -82,6 +91,7 @@ func BenchmarkRebuildAgainstPut(b *testing.B) {
 			b.ReportMetric(0, "ns/op")
 			b.ReportMetric(put.MiBPerS, "put-MiB/s")
 			b.ReportMetric(rebuild, "rebuild-MiB/s")
+			b.ReportMetric((cpuAfter-cpuBefore)/(objectBytes/(1<<30)), "rebuild-cpu-s/GiB")
 			b.ReportMetric(rebuild/put.MiBPerS, "rebuild/put")
 		})
 	}
