@@ -30,6 +30,8 @@ type fault struct {
 	end     func(*testing.T, *cluster) error
 	// falls says that shards must have gone by TCP meanwhile, for a reason that was counted.
 	falls bool
+	// fewerRegions is the number of memory regions that the nodes no longer register after this fault.
+	fewerRegions int
 }
 
 // link is the interface whose packets are lost or late. A rehearsal without RDMA takes the other one, for faults that
@@ -90,7 +92,7 @@ func withoutLock(bytes int64) string {
 	return fmt.Sprintf("prlimit --memlock=%d:%d setpriv --bounding-set -ipc_lock", bytes, bytes)
 }
 
-// holdsLimit checks that a node runs under that limit and has pinned what it registers: all that it would without.
+// holdsLimit checks that a node runs under that limit and has pinned its shard buffers and staging memory.
 func holdsLimit(i int, bytes int64) func(*testing.T, *cluster) error {
 	return func(_ *testing.T, c *cluster) error {
 		n := c.nodes[i]
@@ -133,7 +135,8 @@ func faults() []fault {
 			begin: end(3, syscall.SIGKILL), end: start(3, unlimitedCap)},
 		{name: "one node restarted", sizes: large, workers: fewWorkers, down: []int{2},
 			begin: both(end(2, syscall.SIGTERM), start(2, unlimitedCap)), end: nothing},
-		{name: "one node without the right to lock memory", sizes: large, workers: fewWorkers, down: []int{1},
+		// Under a memlock limit, S3 over RDMA does not register the shard buffers a second time.
+		{name: "one node without the right to lock memory", sizes: large, workers: fewWorkers, down: []int{1}, fewerRegions: 1,
 			begin: both(end(1, syscall.SIGTERM), both(start(1, withoutLock(enoughLock)), holdsLimit(1, enoughLock))), end: nothing},
 	}
 }
@@ -206,6 +209,7 @@ func (b *base) run(t *testing.T, f *fault) {
 		t.Errorf("during the fault: %v", err)
 	}
 	l.report(t)
+	b.mrs -= f.fewerRegions
 	b.settled(t)
 	steps.done("settled")
 	after := grown(before, c.each(t))
@@ -284,7 +288,7 @@ func (b *base) settled(t *testing.T) {
 		}
 		poll(t, settleLimit, "the devices to hold what they held", func() error {
 			if d := b.c.devices(t); d.qps != b.qps || d.mrs != b.mrs {
-				return fmt.Errorf("%d queue pairs and %d memory regions, before the fault %d and %d:\n%s", d.qps, d.mrs, b.qps, b.mrs, b.c.holders())
+				return fmt.Errorf("%d queue pairs and %d memory regions, expected %d and %d:\n%s", d.qps, d.mrs, b.qps, b.mrs, b.c.holders())
 			}
 			return nil
 		})
