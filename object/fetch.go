@@ -231,11 +231,7 @@ func (f *fetch) launch(i int) {
 	r.due = r.began.Add(f.patience(r.at))
 	f.open++
 	r.lease.retain()
-	var pinnable *shard.Buf
-	if r.lease == f.main && r.lease.weight > smallSlab { // a hung drive could pin all memory for rebuilding or for small windows
-		pinnable = r.lease.buf
-	}
-	go f.read(i, r.at, r.lease, r.lo, pinnable, r.data, r.began)
+	go f.read(i, r.at, r.lease, r.lo, f.pinnable(r), r.data, r.began)
 }
 
 // run takes results in until the window can be had, or cannot.

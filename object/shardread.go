@@ -7,6 +7,21 @@ import (
 	"objstore/shard"
 )
 
+// pinnable returns r's buffer if its drive may read straight into it, or nil. A hung drive must not
+// pin the memory for rebuilding or for small windows, so a small window first has to leave its share.
+func (f *fetch) pinnable(r *shardRead) *shard.Buf {
+	if r.lease != f.main {
+		return nil
+	}
+	if r.lease.weight <= smallSlab {
+		gate, savesCopy := f.e.admit.read, r.at.node == f.e.cfg.Node && len(r.data) >= shard.MinPinnedRead
+		if !savesCopy || gate.scarce() || !gate.moveToBulk(r.lease, gate.bulk.acquireFree) {
+			return nil
+		}
+	}
+	return r.lease.buf
+}
+
 // read is the goroutine of one read. It keeps l, and sends no result, until nothing can write to dst.
 func (f *fetch) read(i int, t *target, l *lease, lo int64, buf *shard.Buf, dst []byte, began time.Time) {
 	growStack(0)

@@ -53,25 +53,44 @@ func (e hungDriveEndpoint) ReadBuf(ctx context.Context, req shard.ReadRequest, b
 	return nil, &shard.PendingRead{Err: err, Done: done}
 }
 
+// readBesideHungDrive reads an object again and again while a local drive hangs.
+func readBesideHungDrive(t *testing.T, h *harness, size int) *hungDrive {
+	t.Helper()
+	body := randomBody(1, size)
+	h.put("key", body)
+	d := &hungDrive{Dialer: h.e.d.Dialer, drive: h.ref(h.blob("key"), 0).Drive, answer: make(chan struct{})}
+	t.Cleanup(func() { close(d.answer) })
+	h.e.d.Dialer, h.e.cfg.Node = d, h.e.d.Cluster.View().Drives[d.drive].Node
+	for range 16 {
+		h.expect("key", body)
+		<-time.After(time.Hour) // of fake time: the drive is no longer avoided
+	}
+	return d
+}
+
 func TestAHungDriveKeepsABoundedPartOfTheReadMemory(t *testing.T) {
+	for _, size := range []int{smallSlab, 2 * smallSlab} {
+		synctest.Test(t, func(t *testing.T) {
+			h := newHarness(t, erasure.Profile{K: 2, M: 2}, 0, impatient)
+			gate, pinned := h.e.admit.read, readBesideHungDrive(t, h, size).pinned.Load()
+			if pinned == 0 || pinned > gate.bulk.size/2 {
+				t.Errorf("size %d: the drive pins %d of %d bytes, want some and at most half", size, pinned, gate.bulk.size)
+			}
+			if used, small := gate.bulk.used.Load(), gate.small.used.Load(); used != pinned || small != 0 {
+				t.Errorf("size %d: %d bytes are pinned, but %d count as large windows and %d as small ones", size, pinned, used, small)
+			}
+			h.e.Close() // does not wait for the drive
+		})
+	}
+}
+
+func TestASmallWindowIsNotPinnedWhenMemoryIsScarce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newHarness(t, erasure.Profile{K: 2, M: 2}, 0, impatient)
-		body := randomBody(1, 2<<20)
-		h.put("key", body)
-		d := &hungDrive{Dialer: h.e.d.Dialer, drive: h.ref(h.blob("key"), 0).Drive, answer: make(chan struct{})}
-		defer close(d.answer)
-		h.e.d.Dialer = d
-		for range 16 {
-			h.expect("key", body)
-			<-time.After(time.Hour) // of fake time: the drive is no longer avoided
+		bulk := h.e.admit.read.bulk
+		defer bulk.try(bulk.size - smallSlab).release()
+		if pinned := readBesideHungDrive(t, h, smallSlab).pinned.Load(); pinned != 0 {
+			t.Errorf("the drive pins %d bytes, want none", pinned)
 		}
-		bulk, pinned := h.e.admit.read.bulk, d.pinned.Load()
-		if pinned == 0 || pinned > bulk.size/2 {
-			t.Errorf("the drive pins %d of %d bytes, want some and at most half", pinned, bulk.size)
-		}
-		if used := bulk.used.Load(); used != pinned {
-			t.Errorf("%d bytes are pinned, but %d count as taken", pinned, used)
-		}
-		h.e.Close() // does not wait for the drive
 	})
 }

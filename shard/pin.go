@@ -10,6 +10,9 @@ import (
 	"objstore/internal/ident"
 )
 
+// MinPinnedRead is the least number of bytes for which a drive pins the caller's buffer.
+const MinPinnedRead = 256 << 10
+
 // pinWait is how long Pin waits for a drive's earlier reads.
 const pinWait = 500 * time.Millisecond
 

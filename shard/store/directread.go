@@ -21,7 +21,7 @@ import (
 // range comes from memory, and a range whose marker is evicted between reads stays direct.
 
 // largeRead is the least number of bytes that is read with O_DIRECT, or into the caller's buffer.
-const largeRead = 256 << 10
+const largeRead = shard.MinPinnedRead
 
 // fillStep is the size of the reads that bring a shard file into the page cache. Short sequential reads
 // make the kernel read ahead into large folios, which are a quarter cheaper to copy than single pages.
