@@ -62,6 +62,10 @@ func NoGatewayCache(ctx context.Context, binary string) ([]string, error) {
 	return []string{setting + "=0"}, nil
 }
 
+// NoScrub turns the scrub off. Its first pass may find a benchmark's objects, and Warm would take
+// its reads for cache misses.
+const NoScrub = "OBJ_VERIFY_INTERVAL=0s"
+
 // maxWarmPasses bounds Warm where the data does not fit in memory.
 const maxWarmPasses = 12
 

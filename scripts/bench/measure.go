@@ -112,7 +112,7 @@ func (s *session) start(ctx context.Context, o *options, dir string, basePort in
 	}
 	// Measure a server's segments, not dev's small ones.
 	segment := cmp.Or(os.Getenv("OBJ_DRIVE_SEGMENT_BYTES"), "auto")
-	env = append(env, "OBJ_DRIVE_SEGMENT_BYTES="+segment, "OBJ_SHARD_TLS="+s.tls)
+	env = append(env, "OBJ_DRIVE_SEGMENT_BYTES="+segment, "OBJ_SHARD_TLS="+s.tls, benchprobe.NoScrub)
 	if w.HTTPS {
 		return startHTTPS(ctx, binary, dir, basePort, w.layout, env)
 	}
