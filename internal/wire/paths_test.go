@@ -112,6 +112,16 @@ type meshNode struct {
 	cables map[ident.Node]*cable // to the other nodes
 	addr   string
 	tls    *tls.Config
+
+	relaysAsked atomic.Int32
+}
+
+// pathTLS is PathsConfig.TLS, which is called once for each connection to a relay.
+func (m *meshNode) pathTLS(_ ident.Node, alpn string) *tls.Config {
+	if alpn == wire.ALPNRelay {
+		m.relaysAsked.Add(1)
+	}
+	return m.tls
 }
 
 // newMesh connects nodes 1 to n, and waits until all paths are direct. The old nodes behave like a release
@@ -143,7 +153,7 @@ func newMesh(t *testing.T, n ident.Node, old ...ident.Node) map[ident.Node]*mesh
 		}
 		var err error
 		if m.paths, err = wire.NewPaths(wire.PathsConfig{Self: id, Peers: func() []ident.Node { return peers }, Resolve: resolve,
-			TLS: func(ident.Node, string) *tls.Config { return m.tls }, Interval: probeInterval}); err != nil {
+			TLS: m.pathTLS, Interval: probeInterval}); err != nil {
 			t.Fatal(err)
 		}
 		if m.client, err = wire.NewClient(wire.ClientConfig{Self: id, Resolve: resolve, Paths: m.paths, PeerOf: wiretest.PeerOf,
@@ -335,17 +345,20 @@ func TestNobodyIsAskedToRelayToADeadNode(t *testing.T) {
 	}
 	mesh[1].await(t, 2, wire.PathUnreachable, 0)
 	mesh[3].await(t, 2, wire.PathUnreachable, 0)
-	awaitProbes := func(n uint64) {
-		probes := func() uint64 { return mesh[3].server.Metrics().Methods[wire.MethodPing].Calls }
-		end := probes() + n
-		eventually(t, "node 1 probes node 3", func() bool { return probes() >= end })
+	for range 5 { // a search sends up to two probes, so a whole one has brought node 3's new report
+		last := mesh[3].paths.Heard(1)
+		eventually(t, "node 1 probes node 3", func() bool { return mesh[3].paths.Heard(1).After(last) })
 	}
-	awaitProbes(3) // node 1 has the new report
-	before := mesh[3].server.Metrics().Accepted
-	const rounds = 10
-	awaitProbes(rounds)
-	if n := mesh[3].server.Metrics().Accepted - before; n >= rounds/2 { // a late probe also opens a connection
-		t.Errorf("node 3 accepted %d connections in %d rounds", n, rounds)
+	awaitSearches := func(n int32) {
+		dials := &mesh[1].cables[2].accepted
+		end := dials.Load() + n
+		eventually(t, "node 1 tries node 2 again", func() bool { return dials.Load() >= end })
+	}
+	awaitSearches(2) // the one that began with the old report has ended
+	before := mesh[1].relaysAsked.Load()
+	awaitSearches(5)
+	if n := mesh[1].relaysAsked.Load() - before; n > 0 {
+		t.Errorf("node 1 asked for a relay %d times", n)
 	}
 }
 
