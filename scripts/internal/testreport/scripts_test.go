@@ -14,7 +14,7 @@ const standIns = `mkdir -p scripts/internal fake e2e
 cp "$1/test" "$1/soak" scripts; cp "$1/internal/phases.sh" scripts/internal
 program() { printf '#!/bin/sh\n%s\n' "$2" >"$1"; chmod +x "$1"; }
 program fake/go 'if [ "$1" = list ]; then printf "objstore/s3\nobjstore/e2e\n"; exit; fi
-	echo "ran: $*"; ! echo "$*" | grep -qE -- "${FAIL:-never}"'
+	echo "ran: $*"; [ -z "$FAIL" ] || ! echo "$*" | grep -qE -- "$FAIL"'
 cp fake/go fake/make
 program fake/id 'echo 0'
 program fake/gotestsum 'while [ "$1" != -- ]; do shift; done; shift; exec "$@"'
@@ -22,7 +22,7 @@ program scripts/go-tool 'echo gotestsum'
 program scripts/test-tools true
 grep -ohE '\b(Test|Fuzz)[A-Z]\w+' scripts/test scripts/soak | sed 's/.*/func &() {}/' >e2e/a_test.go
 printf 'func FuzzOne() {}\nfunc TestLong() {\n\ttestcluster.%s(t)\n}\n' Soak >e2e/b_test.go
-unset GO RACE FUZZ FUZZ_TIME SIM_SCHEDULES POWER_CUTS; PATH=$PWD/fake:$PATH
+unset FAIL GO RACE FUZZ FUZZ_TIME SIM_SCHEDULES POWER_CUTS; PATH=$PWD/fake:$PATH
 `
 
 func TestScriptsReportEveryFailure(t *testing.T) {
@@ -36,7 +36,7 @@ func TestScriptsReportEveryFailure(t *testing.T) {
 		want    string // a regular expression in which " … " matches anything
 	}{
 		{"scripts/test all", 0, `lint … objstore/s3\n … -race … -run \^\(TestPower … -skip \^\(TestPower … PASS`},
-		{"FAIL='lint|-race -short' scripts/test all", 1, `objstore-race … fabric-short … FAIL: lint race\.`},
+		{"FAIL=' lint$|-race -short' scripts/test all", 1, `objstore-race … fabric-short … FAIL: lint race\.`},
 		{"FAIL=fabric-short scripts/test all", 1, `-skip \^\(TestPower … FAIL: alone\+fabric\.`},
 		{"FAIL='-p 1 ' scripts/test all", 1, `fabric-short … FAIL: alone\+fabric\.`},
 		{"FAIL='^build -race' scripts/test race demo", 1, `demo +0:\d\d +0:\d\d +ok … FAIL: race\.`},
