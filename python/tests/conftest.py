@@ -1,0 +1,48 @@
+"""Fixtures and rules for all test folders. docs/testing.md says how to run each folder."""
+
+import json
+import os
+import uuid
+
+import pytest
+
+from harness import Cluster
+
+
+def pytest_collection_modifyitems(config, items):
+    if not os.environ.get("E2E_SOAK"):
+        long = [item for item in items if item.get_closest_marker("soak")]
+        config.hook.pytest_deselected(items=long)
+        items[:] = [item for item in items if item not in long]
+
+
+def pytest_sessionfinish(session):
+    """CI has every tool, so a skip there is a test that runs nowhere."""
+    reporter = session.config.pluginmanager.get_plugin("terminalreporter")
+    if os.environ.get("CI") == "true" and reporter.stats.get("skipped"):
+        reporter.write_line("\nFAILED: CI=true allows no skipped test")
+        session.exitstatus = pytest.ExitCode.TESTS_FAILED
+
+
+@pytest.fixture(scope="session")
+def session_cluster():
+    """The cluster for fixtures that outlive a test. Tests use `cluster`."""
+    if "E2E_CLUSTER" not in os.environ:
+        pytest.exit("these tests need nodes; run: go test ./e2e/s3rdma -run TestPython", 2)
+    return Cluster(**json.loads(os.environ["E2E_CLUSTER"]))
+
+
+@pytest.fixture
+def cluster(session_cluster):
+    """Four healthy nodes. Nodes and adapters are restored after the test."""
+    session_cluster.forget_accesses()
+    yield session_cluster
+    session_cluster.restore()
+
+
+@pytest.fixture
+def bucket(cluster):
+    """The name of a new, empty bucket."""
+    name = f"test-{uuid.uuid4().hex[:12]}"
+    cluster.s3.create_bucket(Bucket=name)
+    return name
