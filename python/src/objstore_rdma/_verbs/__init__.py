@@ -1,0 +1,22 @@
+"""The passive side of S3 over RDMA: open ports, register memory and name it in tokens.
+
+This package knows nothing of HTTP. Rails and regions are thread-safe; a connection has one user
+at a time. A forked child opens its own rails, and closing an inherited object does nothing.
+
+    discovery   which ports to open, and in which order
+    rail        an open port and its DC target
+    region      memory registration and revocation
+    connection  RC connections
+    port        a port's addresses, and queue pair transitions
+    lossless    the host's lossless traffic class
+    device      the lifetime of a device context
+    fork        what makes os.fork safe
+    library     calls and their errors; abi has the C declarations
+"""
+
+from .connection import Connection
+from .discovery import open_rails
+from .rail import Rail
+from .region import Region
+
+__all__ = ["Connection", "Rail", "Region", "open_rails"]

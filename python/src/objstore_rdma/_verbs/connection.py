@@ -1,0 +1,194 @@
+"""The client's end of a reliable connection (RC), as in docs/formats/rc-token.md."""
+
+from __future__ import annotations
+
+import contextlib
+import errno
+import re
+import secrets
+import socket
+import threading
+import time
+from collections.abc import Iterator, Mapping
+from ctypes import byref, c_void_p
+from typing import NamedTuple
+
+from ..errors import RDMAUnavailableError
+from . import abi, library
+from .device import Device, Handles
+from .lossless import Marking
+from .port import Source, to_init, to_ready_to_receive
+from .region import Region
+
+ARRIVAL_SECONDS = 2.0
+_POLL_SECONDS = 0.0002
+_MAX_READS = 16
+_MTU_CODES = {128 << code: code for code in range(1, 6)}
+_ANSWER = re.compile(
+    rb"objrc1:(X{8}):(X{32}):(X{32}):(X{4}):(X{6}):(X{6}):(X{4}):(X{2})".replace(
+        b"X", b"[0-9a-fA-F]"
+    )
+)
+
+
+class Answer(NamedTuple):
+    """The server's end of a connection."""
+
+    node: int
+    connection: int
+    gid: int
+    lid: int
+    qp_number: int
+    psn: int
+    mtu_bytes: int
+    reads: int
+
+    @classmethod
+    def parse(cls, body: bytes) -> Answer:
+        """Read the response to a connect request."""
+        if match := _ANSWER.fullmatch(body):
+            answer = cls(*(int(field, 16) for field in match.groups()))
+            nonzero = (answer.node, answer.connection, answer.gid, answer.reads)
+            if all(nonzero) and answer.qp_number > 1 and answer.mtu_bytes in _MTU_CODES:
+                return answer
+        raise RDMAUnavailableError(
+            f"the answer to a connect request is malformed: {body[:120]!r}", "connection"
+        )
+
+
+def _path_option(headers: Mapping[str, str], name: str, highest: int) -> int:
+    """Read a path header. An absent or invalid one is 0."""
+    text = headers.get(f"x-amz-rdma-{name}", "")
+    return int(text) if re.fullmatch("[0-9]{1,3}", text) and int(text) <= highest else 0
+
+
+class Connection:
+    """A queue pair for one transfer at a time. Send `offer` to a node, then `accept` its answer."""
+
+    def __init__(self, device: Device, source: Source, marking: Marking) -> None:
+        self._device = device
+        self._source = source
+        self._marking = marking
+        self._psn = secrets.randbits(24)
+        self._reads = max(1, min(device.attributes.max_qp_rd_atom, _MAX_READS))
+        self._lock = threading.RLock()
+        self._handles = Handles()
+        self._token_prefix = ""
+        self._receive_posted = False
+        device.acquire(self)
+        try:
+            self._create_queues()
+        except BaseException:
+            self.close()
+            raise
+        operations = abi.Context.from_address(device.context).ops
+        self._poll_cq = abi.PollCQ(operations.poll_cq)
+        self._post_recv = abi.PostRecv(operations.post_recv)
+        number = abi.QP.from_address(self._qp).qp_num
+        self.offer = (
+            f"objrc1:{source.gid.packed.hex()}:{source.lid:04x}:{number:06x}:{self._psn:06x}"
+            f":{128 << source.mtu:04x}:{self._reads:02x}"
+        ).encode()
+        self.offer_headers = {"x-amz-rdma-grh": "1"} if source.lid and source.needs_grh else {}
+
+    def _create_queues(self) -> None:
+        create, device = self._handles.create, self._device
+        self._cq = create("ibv_create_cq", "ibv_destroy_cq", device.context, 2, None, None, 0)
+        attributes = abi.QPInitAttr(
+            send_cq=self._cq,
+            recv_cq=self._cq,
+            cap=abi.QPCap(max_send_wr=1, max_recv_wr=1, max_send_sge=1, max_recv_sge=1),
+            qp_type=abi.IBV_QPT_RC,
+        )
+        self._qp = create("ibv_create_qp", "ibv_destroy_qp", device.pd, byref(attributes))
+        to_init(self._qp, self._source)
+
+    @contextlib.contextmanager
+    def _using(self, action: str) -> Iterator[None]:
+        try:
+            if self._device.inherited:
+                raise OSError(errno.EBADF, "the connection was made before fork")
+            with self._lock:
+                if not self._qp:
+                    raise OSError(errno.EBADF, "the connection is closed")
+                yield
+        except OSError as error:
+            raise library.explain(error, f"{action} on {self._device.name}", "connection") from None
+
+    def accept(self, answer: bytes, headers: Mapping[str, str]) -> None:
+        """Connect to the server's end. Header names are in lower case."""
+        peer = Answer.parse(answer)
+        server = Marking(
+            _path_option(headers, "traffic-class", 255), _path_option(headers, "service-level", 15)
+        )
+        grh = bool(_path_option(headers, "grh", 1))
+        path = self._source.address_vector(self._marking.otherwise(server), grh=grh)
+        path.dlid = peer.lid
+        path.grh.dgid = abi.GID.from_buffer_copy(peer.gid.to_bytes(16, "big"))
+        attributes = abi.QPAttr(
+            ah_attr=path,
+            path_mtu=_MTU_CODES[peer.mtu_bytes],
+            dest_qp_num=peer.qp_number,
+            rq_psn=peer.psn,
+            max_dest_rd_atomic=self._reads,
+        )
+        with self._using("connect"):
+            if attributes.path_mtu > self._source.mtu or peer.reads > self._reads:
+                raise OSError(
+                    errno.EPROTO,
+                    f"the server wants an MTU of {peer.mtu_bytes} and {peer.reads} READs, "
+                    f"but was offered {128 << self._source.mtu} and {self._reads}",
+                )
+            mask = abi.IBV_QP_DEST_QPN | abi.IBV_QP_RQ_PSN | abi.IBV_QP_MAX_DEST_RD_ATOMIC
+            to_ready_to_receive(self._qp, attributes, mask)
+            self._to_ready_to_send()
+        self._token_prefix = f"objrc1:{peer.node:08x}:{peer.connection:032x}"
+
+    def _to_ready_to_send(self) -> None:
+        # This end sends no requests. But left in RTR, it would queue an event that nobody reads.
+        attributes = abi.QPAttr(qp_state=abi.IBV_QPS_RTS, sq_psn=self._psn, timeout=14)
+        mask = abi.IBV_QP_STATE | abi.IBV_QP_SQ_PSN | abi.IBV_QP_MAX_QP_RD_ATOMIC
+        mask |= abi.IBV_QP_TIMEOUT | abi.IBV_QP_RETRY_CNT | abi.IBV_QP_RNR_RETRY
+        library.call("ibv_modify_qp", self._qp, byref(attributes), mask)
+
+    def token(self, region: Region) -> str:
+        """Name a region of the same rail, for a request to the node that was accepted."""
+        return f"{self._token_prefix}:{region.window}"
+
+    def expect(self) -> None:
+        """Post the receive that a GET's last write consumes, unless one is left over."""
+        with self._using("post a receive"):
+            if self._receive_posted:
+                return
+            if result := self._post_recv(self._qp, byref(abi.RecvWR()), byref(c_void_p())):
+                raise library.failure("ibv_post_recv", abs(result))
+            self._receive_posted = True
+
+    def arrived(self) -> int:
+        """Wait until a GET's data is in memory, and return the server's count of its bytes.
+
+        Call it after a response that reports more than 0 bytes. The server responds after the
+        last write, so the first poll nearly always succeeds.
+        """
+        completion = abi.Completion()
+        deadline = time.monotonic() + ARRIVAL_SECONDS
+        with self._using("complete a read"):
+            while not (count := self._poll_cq(self._cq, 1, byref(completion))):
+                if time.monotonic() > deadline:
+                    raise OSError(errno.ETIMEDOUT, "the server's last write did not arrive")
+                time.sleep(_POLL_SECONDS)
+            self._receive_posted = False
+            if count < 0 or completion.status != abi.IBV_WC_SUCCESS:
+                raise OSError(errno.EIO, f"the receive failed with status {completion.status}")
+            if not completion.wc_flags & abi.IBV_WC_WITH_IMM:
+                raise OSError(errno.EPROTO, "the server sent no byte count")
+        return socket.ntohl(completion.imm_data)
+
+    def close(self) -> None:
+        """Destroy the queue pair. The server notices at its next transfer, or after a minute."""
+        if self._device.inherited:
+            return
+        with self._lock:
+            self._qp = 0
+            self._handles.close()
+        self._device.release(self)

@@ -1,0 +1,78 @@
+"""Keeps os.fork away from the moments at which it would do harm.
+
+libibverbs holds process-wide locks while it lists and opens devices, and a child would inherit
+them locked. Registered memory is a second hazard before Linux 5.12, which copies pinned pages for
+the child at once. Older kernels share them copy-on-write: when the parent next writes to such a
+page it gets a new one, and the adapter goes on writing to the old. The usual remedy,
+ibv_fork_init, removes whole pages from the child, along with any Python objects that share them.
+We never call it, but NCCL does.
+
+Registrations last for one request, so in these cases a fork simply waits until there are none.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import re
+import threading
+
+from . import abi, library
+
+MAX_WAIT_SECONDS = 30.0
+
+
+def endangers_regions() -> bool:
+    """Report whether forking while host memory is registered can harm the parent or the child."""
+    with contextlib.suppress(OSError):  # older libraries cannot tell
+        status = library.function("ibv_is_fork_initialized")()
+        if status in (abi.IBV_FORK_ENABLED, abi.IBV_FORK_UNNEEDED):
+            return status == abi.IBV_FORK_ENABLED
+        return [int(part) for part in re.findall(r"\d+", os.uname().release)[:2]] < [5, 12]
+    return True
+
+
+class _Gate:
+    """A readers-writer lock whose writer is os.fork, and gives up after MAX_WAIT_SECONDS."""
+
+    def __init__(self) -> None:
+        self.reset()
+
+    def reset(self) -> None:
+        self._changed = threading.Condition()
+        self._holders: set[object] = set()
+        self._forking: set[int] = set()
+
+    def enter(self, holder: object) -> None:
+        """Delay forks until `leave`."""
+        with self._changed:
+            self._changed.wait_for(lambda: not self._forking)
+            self._holders.add(holder)
+
+    def leave(self, holder: object) -> bool:
+        """Report whether every fork since `enter` has waited."""
+        with self._changed:
+            held = holder in self._holders
+            self._holders.discard(holder)
+            self._changed.notify_all()
+            return held
+
+    def before_fork(self) -> None:
+        with self._changed:
+            self._forking.add(threading.get_ident())
+            try:
+                self._changed.wait_for(lambda: not self._holders, MAX_WAIT_SECONDS)
+            finally:  # Python forks even if this hook is interrupted
+                self._holders.clear()
+
+    def after_fork(self) -> None:
+        with self._changed:
+            self._forking.discard(threading.get_ident())
+            self._changed.notify_all()
+
+
+gate = _Gate()
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(
+        before=gate.before_fork, after_in_parent=gate.after_fork, after_in_child=gate.reset
+    )

@@ -1,0 +1,147 @@
+"""An open port and its dynamically connected (DC) target."""
+
+from __future__ import annotations
+
+import contextlib
+import errno
+import threading
+from collections.abc import Iterator
+from ctypes import byref
+from dataclasses import dataclass
+
+from .._memory import Memory
+from ..errors import RDMAUnavailableError
+from . import abi, fork, library, lossless
+from .connection import Connection
+from .device import Handles
+from .port import Port, Source, gid_text, to_init, to_ready_to_receive
+from .region import Region
+
+
+@dataclass(frozen=True)
+class Options:
+    """The arguments of open_rails that apply to each rail."""
+
+    transport: str
+    dc_key: int
+    marking: lossless.Marking
+    pkey: int | None
+
+
+class Rail:
+    """One address of one port. It owns the port's device context."""
+
+    def __init__(self, port: Port, source: Source, options: Options) -> None:
+        self.name = f"{port.device.name}:{port.number}"
+        self.address = gid_text(source.gid) if port.is_roce else None
+        self.gbps = port.gbps()
+        self.has_dc = False
+        self._port = port
+        self._device = port.device
+        self._options = options
+        self._marking = lossless.resolve(port.netdev(source.gid_index), options.marking)
+        self._delay_forks = fork.endangers_regions()
+        self._lock = threading.RLock()  # guards the source and the target
+        self._source = source
+        self._target = Handles()
+        self._token_suffix = ""
+        if options.transport != "rc":
+            try:
+                self._create_target()
+                self.has_dc = True
+            except OSError as error:
+                self._target.close()
+                if options.transport == "dc" or error.errno in (errno.ENOMEM, errno.EPERM):
+                    fix = "DC needs ConnectX-5 or later; other adapters need transport='rc'"
+                    raise OSError(error.errno, f"{error.strerror} ({fix})") from None
+
+    def _create_target(self) -> None:
+        create, device, source = self._target.create, self._device, self._source
+        if not library.function("mlx5dv_is_supported")(device.pointer):
+            raise OSError(errno.EOPNOTSUPP, "not an mlx5 adapter")
+        # A target must have both queues, although READs and WRITEs use neither.
+        cq = create("ibv_create_cq", "ibv_destroy_cq", device.context, 1, None, None, 0)
+        receives = abi.SRQInitAttr(attr=abi.SRQAttr(max_wr=1, max_sge=1))
+        generic = abi.QPInitAttrEx(
+            send_cq=cq,
+            recv_cq=cq,
+            srq=create("ibv_create_srq", "ibv_destroy_srq", device.pd, byref(receives)),
+            qp_type=abi.IBV_QPT_DRIVER,
+            comp_mask=abi.IBV_QP_INIT_ATTR_PD,
+            pd=device.pd,
+        )
+        direct = abi.DirectQPInitAttr(
+            comp_mask=abi.MLX5DV_QP_INIT_ATTR_MASK_DC,
+            dc_init_attr=abi.DCInitAttr(abi.MLX5DV_DCTYPE_DCT, self._options.dc_key),
+        )
+        qp = create(
+            "mlx5dv_create_qp", "ibv_destroy_qp", device.context, byref(generic), byref(direct)
+        )
+        to_init(qp, source)
+        path = source.address_vector(self._marking)
+        to_ready_to_receive(qp, abi.QPAttr(ah_attr=path, path_mtu=source.mtu))
+        number = abi.QP.from_address(qp).qp_num  # assigned by the last transition
+        self._token_suffix = (
+            f"{source.lid:04x}:{number:06x}:{source.needs_grh:d}:{source.gid.packed.hex()}"
+        )
+
+    @contextlib.contextmanager
+    def _refreshed(self) -> Iterator[Source]:
+        """Lock the rail, and follow any change of the port's GID index, LID, P_Keys or MTU."""
+        if self._device.inherited:
+            raise OSError(errno.EBADF, "the adapter was opened before fork; open it again")
+        with self._lock:
+            self._device.acquire(self)
+            try:
+                previous = self._source
+                self._source = self._port.source(
+                    previous.gid, previous.gid_index, self._options.pkey
+                )
+                if self.has_dc and (self._source != previous or not self._token_suffix):
+                    self._token_suffix = ""
+                    self._target.close()
+                    self._create_target()
+                yield self._source
+            finally:
+                self._device.release(self)
+
+    def is_active(self) -> bool:
+        """Ask the adapter whether the rail can carry data, and adopt the port's new settings."""
+        try:
+            with self._refreshed():
+                return True
+        except OSError:
+            return False
+
+    def register(self, memory: Memory, *, writable: bool) -> Region:
+        """Let servers read, and perhaps write, memory for one request.
+
+        The reasons `gpu` and `memory` mean that the rail works, but cannot reach this buffer.
+        """
+        return Region(self._device, memory, writable=writable, delay_forks=self._delay_forks)
+
+    def dc_token(self, region: Region) -> str:
+        """Name a region of this rail, in the descriptor format of NVIDIA's cuObject."""
+        suffix = self._token_suffix
+        if not suffix or self._device.inherited:
+            raise RDMAUnavailableError(f"{self.name} has no DC target in this process", "adapter")
+        return f"{region.window}:{suffix}"
+
+    def create_connection(self) -> Connection:
+        """Create this end of an RC connection."""
+        try:
+            with self._refreshed() as source:
+                return Connection(self._device, source, self._marking)
+        except OSError as error:
+            reason = "port_down" if error.errno == errno.ENETDOWN else "adapter"
+            action = f"create a connection on {self.name}"
+            raise library.explain(error, action, reason, library.QUEUE_BYTES) from None
+
+    def close(self) -> None:
+        """Destroy the DC target. Regions and connections must still be closed by their owners."""
+        if self._device.inherited:
+            return
+        with self._lock:
+            self._token_suffix = ""
+            self._target.close()
+            self._device.close()

@@ -1,0 +1,172 @@
+"""Memory registration and revocation.
+
+Deregistering does not revoke a token for good: mlx5 hands the same memory key to the next region,
+and PyTorch hands the same address to the next tensor. A late write of an abandoned request would
+then fit both. So each region gets its own window of I/O addresses, and an old token is out of
+bounds. A window recurs after 2**30 registrations, hours after any request has timed out. Each
+process starts at a random one, because it may also get the key and DC target of a dead process.
+"""
+
+from __future__ import annotations
+
+import errno
+import itertools
+import os
+import secrets
+import threading
+
+from .._cuda import Allocation
+from .._memory import Memory
+from ..errors import Error, RDMAUnavailableError, RevocationError
+from . import abi, fork, library
+from .device import Device
+
+_SIZE_LIMIT = 1 << 32  # a token's size has 32 bits
+_WINDOW_BYTES = 2 * _SIZE_LIMIT
+_WINDOWS = (1 << 63) // _WINDOW_BYTES - 1
+
+# The server reads back the end of what it wrote, to learn that the data is in memory.
+_WRITABLE = abi.IBV_ACCESS_LOCAL_WRITE | abi.IBV_ACCESS_REMOTE_WRITE | abi.IBV_ACCESS_REMOTE_READ
+_UNPINNABLE = (errno.EFAULT, errno.EOPNOTSUPP)
+
+
+class _Windows:
+    def __init__(self) -> None:
+        self.restart()
+
+    def restart(self) -> None:
+        self._numbers = itertools.count(secrets.randbelow(_WINDOWS))
+
+    def place(self, address: int) -> int:
+        """Return a new I/O address with the same offset in a page of any size."""
+        return (1 + next(self._numbers) % _WINDOWS) * _WINDOW_BYTES + address % _SIZE_LIMIT
+
+
+_windows = _Windows()
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(after_in_child=_windows.restart)
+
+# A region that is dropped without close must not free memory that the adapter can reach.
+_registered: set[Region] = set()
+
+
+class Region:
+    """Memory that servers can reach until `close`. `window` is its part of a token."""
+
+    def __init__(
+        self, device: Device, memory: Memory, *, writable: bool, delay_forks: bool
+    ) -> None:
+        if not 0 < memory.size < _SIZE_LIMIT:
+            raise ValueError(f"a token covers 1 byte to less than 4 GiB, not {memory.size} bytes")
+        self._device = device
+        self._memory = Memory.of(memory, writable=writable)
+        self._writable = writable
+        self._access = _WRITABLE if writable else abi.IBV_ACCESS_REMOTE_READ
+        self._delays_forks = delay_forks and not memory.on_gpu
+        self._lock = threading.Lock()
+        self._revocation_failure = ""
+        self._io_address = _windows.place(memory.address)
+        self._mr = 0
+        try:
+            device.acquire(self)
+            if self._delays_forks:
+                fork.gate.enter(self)
+            self._mr = self._register_gpu(memory.gpu) if memory.gpu else self._register_host()
+        except OSError as error:
+            reason = "memory" if error.errno in _UNPINNABLE else "adapter"
+            action = f"register {memory.size} bytes with {device.name}"
+            raise library.explain(error, action, reason, memory.size) from None
+        finally:
+            if not self._mr:
+                fork.gate.leave(self)
+                device.release(self)
+        _registered.add(self)
+        key = abi.MR.from_address(self._mr).rkey
+        self.window = f"{self._io_address:016x}:{memory.size:08x}:{key:08x}"
+
+    def _register_address(self) -> int:
+        address, size = self._memory.address, self._memory.size
+        return library.create(
+            "ibv_reg_mr_iova", self._device.pd, address, size, self._io_address, self._access
+        )
+
+    def _register_host(self) -> int:
+        try:
+            return self._register_address()
+        except OSError as error:
+            if error.errno not in _UNPINNABLE:
+                raise
+            if self._writable:
+                fix = "the kernel cannot pin a mapped file for writing; read into ordinary memory"
+                raise OSError(error.errno, f"{error.strerror}: {fix}") from None
+        # Older kernels cannot pin a file that is mapped read-only and shared. Send a copy.
+        source, self._memory = self._memory, Memory.allocate(self._memory.size)
+        self._memory.copy_from(source)
+        self._io_address = _windows.place(self._memory.address)
+        return self._register_address()
+
+    def _register_gpu(self, gpu: Allocation) -> int:
+        if gpu.managed:
+            raise RDMAUnavailableError(
+                "RDMA cannot reach CUDA managed memory; allocate ordinary device memory", "gpu"
+            )
+        gpu.prepare_for_rdma()
+        pd, size = self._device.pd, self._memory.size
+        try:
+            with gpu.export(self._memory.address, size) as (fd, offset):
+                return library.create(
+                    "ibv_reg_dmabuf_mr", pd, offset, size, self._io_address, fd, self._access
+                )
+        except (Error, OSError) as error:
+            dmabuf_failure = str(error)
+        try:
+            return self._register_address()
+        except OSError as error:
+            raise RDMAUnavailableError(
+                f"{self._device.name} reaches GPU memory neither by dma-buf ({dmabuf_failure}) "
+                f"nor by peermem ({error.strerror}); use NVIDIA's open kernel modules with "
+                "Linux 5.12 or later, or run `modprobe nvidia-peermem`",
+                "gpu",
+            ) from None
+
+    def close(self) -> None:
+        """Revoke the region's tokens. The adapter does not touch the memory after this returns.
+
+        RDMAUnavailableError with the reason `fork` means that the tokens are revoked, but data
+        may be missing: repeat the request.
+        """
+        if self._device.inherited:
+            return
+        with self._lock:
+            mr, self._mr = self._mr, 0
+            if not mr:
+                if self._revocation_failure:
+                    raise RevocationError(self._revocation_failure)
+                return
+            try:
+                self._deregister(mr)
+            finally:
+                forked = self._delays_forks and not fork.gate.leave(self)
+                _registered.discard(self)
+                self._device.release(self)
+            gpu = self._memory.gpu
+            del self._memory  # the caller may now resize or unmap the buffer
+        if self._writable and gpu:
+            gpu.flush_rdma_writes()
+        if self._writable and forked:
+            raise RDMAUnavailableError(
+                "the process forked during a read, which can lose data before Linux 5.12", "fork"
+            )
+
+    def _deregister(self, mr: int) -> None:
+        try:
+            library.call("ibv_dereg_mr", mr)
+        except OSError as error:
+            if self._device.is_removed():
+                return
+            self._memory.quarantine()
+            self._revocation_failure = (
+                f"{self._device.name} cannot revoke access to {self._memory.size} bytes "
+                f"({error.strerror}); do not use that buffer again"
+            )
+            raise RevocationError(self._revocation_failure) from None
