@@ -242,6 +242,7 @@ extern struct object_list live_objects[KINDS];
 extern struct process *processes, *self;
 extern int fabric_dir;
 void fabric_attach(void);
+void fabric_detach(void);
 int process_count(void);
 bool process_alive(const struct process *process);
 struct process *owner_of(uint32_t id);
@@ -301,6 +302,7 @@ uint32_t settle_async_events(struct object *object);
 /* engine.c */
 void device_lock(void);
 void device_unlock(void);
+void device_unlock_in_child(void);
 void engine_start(void);
 void engine_wake(struct process *process);
 
@@ -332,6 +334,7 @@ void dma_fence(void);
 
 /* fault.c */
 void faults_refresh(void);
+void faults_reset(void);
 bool fault_active(const char *kind, const struct port *port, uint64_t *value);
 bool fault_take(const char *kind, const struct port *port, uint64_t *value);
 struct request_faults faults_for_request(const struct port *port, const struct request *request);

@@ -24,6 +24,13 @@ void device_unlock(void)
 	pthread_mutex_unlock(&mutex);
 }
 
+/* The threads that were waiting do not exist in a forked child. */
+void device_unlock_in_child(void)
+{
+	waiting_commands = 0;
+	device_unlock();
+}
+
 void engine_wake(struct process *process)
 {
 	process->wakeups++;

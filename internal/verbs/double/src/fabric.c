@@ -55,6 +55,16 @@ void fabric_attach(void)
 	prctl(PR_SET_PTRACER, PR_SET_PTRACER_ANY, 0, 0, 0); /* with Yama, only ancestors could otherwise copy our memory */
 }
 
+/* Makes a forked child forget its parent's entry, which stays as it is. */
+void fabric_detach(void)
+{
+	munmap(registry, sizeof *registry);
+	close(registry_fd);
+	close(fabric_dir);
+	memset(live_objects, 0, sizeof live_objects);
+	processes = self = NULL;
+}
+
 /* Returns how many entries may be in use, counting from 0. */
 int process_count(void)
 {

@@ -122,14 +122,23 @@ static void parse_fault(const char *line)
 	faults[fault_count++] = fault;
 }
 
+static FILE *fault_file; /* kept open, so that a replacement cannot get the same inode number */
+static bool faults_loaded;
+
+/* Makes a forked child load the faults again and count for itself. It abandons the stream: closing it could move the file
+ * offset, which the parent shares. */
+void faults_reset(void)
+{
+	fault_file = NULL;
+	faults_loaded = false;
+}
+
 /* Reloads the faults if their file has changed. */
 void faults_refresh(void)
 {
-	static FILE *file; /* kept open, so that a replacement cannot get the same inode number */
 	static struct stat loaded;
 	static const char *own_name;
-	static bool initialized;
-	if (!initialized)
+	if (!faults_loaded)
 		own_name = getenv("RDMA_DOUBLE_FAULTS");
 
 	struct stat current = {0};
@@ -138,19 +147,19 @@ void faults_refresh(void)
 		name = "faults";
 		fstatat(fabric_dir, name, &current, 0); /* no file means no faults */
 	}
-	if (initialized && current.st_ino == loaded.st_ino && current.st_size == loaded.st_size &&
+	if (faults_loaded && current.st_ino == loaded.st_ino && current.st_size == loaded.st_size &&
 	    !memcmp(&current.st_mtim, &loaded.st_mtim, sizeof current.st_mtim))
 		return;
 
-	if (file)
-		fclose(file);
-	file = fdopen(openat(fabric_dir, name, O_RDONLY | O_CLOEXEC), "r");
-	if (!file || fstat(fileno(file), &loaded))
+	if (fault_file)
+		fclose(fault_file);
+	fault_file = fdopen(openat(fabric_dir, name, O_RDONLY | O_CLOEXEC), "r");
+	if (!fault_file || fstat(fileno(fault_file), &loaded))
 		loaded = (struct stat){0};
 	fault_count = 0;
-	for (char line[256]; file && fgets(line, sizeof line, file);)
+	for (char line[256]; fault_file && fgets(line, sizeof line, fault_file);)
 		parse_fault(line);
 	for (int i = 0; i < port_count; i++)
-		update_port(&self->ports[i], &configured_ports[i], !initialized);
-	initialized = true;
+		update_port(&self->ports[i], &configured_ports[i], !faults_loaded);
+	faults_loaded = true;
 }

@@ -3,6 +3,7 @@
 #include "device.h"
 #include <dlfcn.h>
 #include <linux/netlink.h>
+#include <pthread.h>
 #include <stdarg.h>
 #include <sys/mman.h>
 #include <sys/stat.h>
@@ -12,6 +13,19 @@
 #define CM_NODE "/dev/infiniband/rdma_cm"
 
 static struct object *_Atomic files[1 << 20]; /* contexts and completion channels, by descriptor */
+static size_t files_end;                      /* above the highest descriptor ever bound */
+
+/* A forked child has no engine thread and does not own its parent's registry entry. It starts over, and joins the fabric
+ * when it first opens a device. */
+static void reset_after_fork(void)
+{
+	for (size_t fd = 0; fd < files_end; fd++)
+		files[fd] = NULL;
+	if (self)
+		fabric_detach();
+	faults_reset();
+	device_unlock_in_child();
+}
 
 __attribute__((constructor)) static void configure(void)
 {
@@ -20,9 +34,10 @@ __attribute__((constructor)) static void configure(void)
 		return;
 	parse_ports(description);
 	sysfs_create();
+	pthread_atfork(device_lock, device_unlock, reset_after_fork);
 }
 
-/* A forked child inherits the descriptors but does not own the objects. */
+/* vfork runs no fork handlers. Its child sees the table, but does not own the objects. */
 struct object *object_of_fd(int fd)
 {
 	struct object *object = (size_t)fd < LENGTH(files) ? files[fd] : NULL;
@@ -36,6 +51,7 @@ void bind_fd(int fd, struct object *object)
 	if (object)
 		object->file.fd = fd;
 	files[fd] = object;
+	files_end = MAX(files_end, (size_t)fd + 1);
 }
 
 static int fail_with(int error)
