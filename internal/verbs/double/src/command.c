@@ -50,6 +50,14 @@ static int alloc_pd(const struct command *command)
 	return 0;
 }
 
+/* Returns the errno that a fault injects into a command, or 0. */
+static int injected_error(const struct command *command, const char *kind)
+{
+	uint64_t error = 0;
+	fault_take(kind, &self->ports[port_index(command->context->file.device, 1)], &error);
+	return error;
+}
+
 static int reg_mr(const struct command *command)
 {
 	const struct ib_uverbs_reg_mr *in = command->in;
@@ -60,6 +68,9 @@ static int reg_mr(const struct command *command)
 		return EINVAL;
 	if (msync(POINTER(in->start - page_offset), in->length + page_offset, MS_ASYNC))
 		return EFAULT; /* part of the range is not mapped */
+	int error = injected_error(command, "nopin");
+	if (error)
+		return error;
 	struct object *region = create_in_pd(command, MR, in->pd_handle);
 	if (!region)
 		return EINVAL;
@@ -132,6 +143,13 @@ static int destroy(const struct command *command, enum kind kind, uint32_t handl
 	return 0;
 }
 
+static int dereg_mr(const struct command *command)
+{
+	const struct ib_uverbs_dereg_mr *in = command->in;
+	int error = injected_error(command, "nounpin");
+	return error ? error : destroy(command, MR, in->mr_handle);
+}
+
 #define PLAIN(name) IB_USER_VERBS_CMD_##name
 #define EXTENDED(name) (IB_USER_VERBS_CMD_FLAG_EXTENDED | IB_USER_VERBS_EX_CMD_##name)
 
@@ -169,7 +187,7 @@ static int dispatch(uint32_t number, const struct command *command)
 	case PLAIN(DEALLOC_PD):
 		return destroy(command, PD, ((const struct ib_uverbs_dealloc_pd *)command->in)->pd_handle);
 	case PLAIN(DEREG_MR):
-		return destroy(command, MR, ((const struct ib_uverbs_dereg_mr *)command->in)->mr_handle);
+		return dereg_mr(command);
 	case PLAIN(DESTROY_SRQ):
 		return destroy(command, SRQ, ((const struct ib_uverbs_destroy_srq *)command->in)->srq_handle);
 	case PLAIN(DESTROY_AH):

@@ -100,8 +100,8 @@ static void update_port(struct port *port, const struct port *configured, bool f
 
 static bool known_kind(const char *kind)
 {
-	static const char *const kinds[] = {"delay", "linger", "error", "drop", "lose", "noroute", "fatal",
-					    "gone",  "held",   "pause", "down", "lid",  "prefix",  "blackhole"};
+	static const char *const kinds[] = {"delay", "linger", "error", "drop", "lose", "noroute", "fatal",     "nopin",
+					    "gone",  "held",   "pause", "down", "lid",  "prefix",  "blackhole", "nounpin"};
 	for (size_t i = 0; i < LENGTH(kinds); i++)
 		if (!strcmp(kind, kinds[i]))
 			return true;

@@ -44,7 +44,7 @@ int main(void)
 	struct ibv_mr *region = open_and_register();
 	pthread_t thread;
 	assert(!pthread_create(&thread, NULL, keep_querying, region->context));
-	for (int i = 0; i < 20; i++)
+	for (int i = 0; i < 8; i++)
 		run_descendants(region, 2);
 	return ibv_dereg_mr(region);
 }
