@@ -13,6 +13,7 @@ from collections.abc import Iterator, Mapping
 from ctypes import byref, c_void_p
 from typing import NamedTuple
 
+from .._memory import Memory
 from ..errors import RDMAUnavailableError
 from . import abi, library
 from .device import Device, Handles
@@ -151,9 +152,9 @@ class Connection:
         mask |= abi.IBV_QP_TIMEOUT | abi.IBV_QP_RETRY_CNT | abi.IBV_QP_RNR_RETRY
         library.call("ibv_modify_qp", self._qp, byref(attributes), mask)
 
-    def token(self, region: Region) -> str:
-        """Name a region of the same rail, for a request to the node that was accepted."""
-        return f"{self._token_prefix}:{region.window}"
+    def token(self, region: Region, memory: Memory | None = None) -> str:
+        """Name a region of the same rail, or memory within it, for a request to this node."""
+        return f"{self._token_prefix}:{region.token_fields(memory)}"
 
     def expect(self) -> None:
         """Post the receive that a GET's last write consumes, unless one is left over."""

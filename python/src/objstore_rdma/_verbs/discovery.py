@@ -112,7 +112,7 @@ def _why_no_device() -> str:
     folder = Path(os.environ.get("SYSFS_PATH", "/sys"), "class/infiniband")
     if names := sorted(path.name for path in folder.glob("*")):
         return (
-            f"the kernel has {', '.join(names)}, but libibverbs finds no adapter; give this process "
+            f"the kernel has {', '.join(names)}, but libibverbs finds no adapter; give it "
             "/dev/infiniband (Docker: --device /dev/infiniband) and install ibverbs-providers"
         )
     return "this host has no RDMA adapter (see `rdma link`)"

@@ -7,7 +7,7 @@ page it gets a new one, and the adapter goes on writing to the old. The usual re
 ibv_fork_init, removes whole pages from the child, along with any Python objects that share them.
 We never call it, but NCCL does.
 
-Registrations last for one request, so in these cases a fork simply waits until there are none.
+In these cases a registration may last for only one request, and a fork waits until there is none.
 """
 
 from __future__ import annotations

@@ -113,19 +113,25 @@ class Rail:
         except OSError:
             return False
 
-    def register(self, memory: Memory, *, writable: bool) -> Region:
-        """Let servers read, and perhaps write, memory for one request.
+    def register(self, memory: Memory, *, writable: bool, lasting: bool = False) -> Region:
+        """Let servers read, and perhaps write, memory for one request or, if `lasting`, many.
 
         The reasons `gpu` and `memory` mean that the rail works, but cannot reach this buffer.
         """
+        if lasting and self._delay_forks and not memory.on_gpu:
+            raise RDMAUnavailableError(
+                "a fork would corrupt memory that stays registered; that is safe only with "
+                "Linux 5.12 and rdma-core 35 or later",
+                "fork",
+            )
         return Region(self._device, memory, writable=writable, delay_forks=self._delay_forks)
 
-    def dc_token(self, region: Region) -> str:
-        """Name a region of this rail, in the descriptor format of NVIDIA's cuObject."""
+    def dc_token(self, region: Region, memory: Memory | None = None) -> str:
+        """Name a region of this rail, or memory within it, in the format of NVIDIA's cuObject."""
         suffix = self._token_suffix
         if not suffix or self._device.inherited:
             raise RDMAUnavailableError(f"{self.name} has no DC target in this process", "adapter")
-        return f"{region.window}:{suffix}"
+        return f"{region.token_fields(memory)}:{suffix}"
 
     def create_connection(self) -> Connection:
         """Create this end of an RC connection."""

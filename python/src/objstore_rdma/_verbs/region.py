@@ -3,14 +3,13 @@
 Deregistering does not revoke a token for good: mlx5 hands the same memory key to the next region,
 and PyTorch hands the same address to the next tensor. A late write of an abandoned request would
 then fit both. So each region gets its own window of I/O addresses, and an old token is out of
-bounds. A window recurs after 2**30 registrations, hours after any request has timed out. Each
-process starts at a random one, because it may also get the key and DC target of a dead process.
+bounds. A window recurs after about 2**31 registrations, hours after any request has timed out.
+Each process starts at a random one, because it may get the key and DC target of a dead process.
 """
 
 from __future__ import annotations
 
 import errno
-import itertools
 import os
 import secrets
 import threading
@@ -22,8 +21,8 @@ from . import abi, fork, library
 from .device import Device
 
 _SIZE_LIMIT = 1 << 32  # a token's size has 32 bits
-_WINDOW_BYTES = 2 * _SIZE_LIMIT
-_WINDOWS = (1 << 63) // _WINDOW_BYTES - 1
+_WINDOW_BYTES = 1 << 32  # a multiple of every page size
+_WINDOWS = (1 << 63) // _WINDOW_BYTES
 
 # The server reads back the end of what it wrote, to learn that the data is in memory.
 _WRITABLE = abi.IBV_ACCESS_LOCAL_WRITE | abi.IBV_ACCESS_REMOTE_WRITE | abi.IBV_ACCESS_REMOTE_READ
@@ -35,11 +34,17 @@ class _Windows:
         self.restart()
 
     def restart(self) -> None:
-        self._numbers = itertools.count(secrets.randbelow(_WINDOWS))
+        self._lock = threading.Lock()
+        self._next = 1 + secrets.randbelow(_WINDOWS - 1)
 
-    def place(self, address: int) -> int:
-        """Return a new I/O address with the same offset in a page of any size."""
-        return (1 + next(self._numbers) % _WINDOWS) * _WINDOW_BYTES + address % _SIZE_LIMIT
+    def place(self, memory: Memory) -> int:
+        """Return a new I/O address at the same offset in its page, as the adapter requires."""
+        offset = memory.address % _WINDOW_BYTES
+        count = (offset + memory.size - 1) // _WINDOW_BYTES + 1
+        with self._lock:
+            first = self._next if self._next + count <= _WINDOWS else 1
+            self._next = first + count
+        return first * _WINDOW_BYTES + offset
 
 
 _windows = _Windows()
@@ -51,13 +56,14 @@ _registered: set[Region] = set()
 
 
 class Region:
-    """Memory that servers can reach until `close`. `window` is its part of a token."""
+    """Memory that servers can reach until `close`."""
 
     def __init__(
         self, device: Device, memory: Memory, *, writable: bool, delay_forks: bool
     ) -> None:
-        if not 0 < memory.size < _SIZE_LIMIT:
-            raise ValueError(f"a token covers 1 byte to less than 4 GiB, not {memory.size} bytes")
+        if memory.size == 0:
+            raise ValueError("empty memory cannot be registered")
+        self._address, self._size = memory.address, memory.size
         self._device = device
         self._memory = Memory.of(memory, writable=writable)
         self._writable = writable
@@ -65,7 +71,7 @@ class Region:
         self._delays_forks = delay_forks and not memory.on_gpu
         self._lock = threading.Lock()
         self._revocation_failure = ""
-        self._io_address = _windows.place(memory.address)
+        self._io_address = _windows.place(memory)
         self._mr = 0
         try:
             device.acquire(self)
@@ -81,8 +87,16 @@ class Region:
                 fork.gate.leave(self)
                 device.release(self)
         _registered.add(self)
-        key = abi.MR.from_address(self._mr).rkey
-        self.window = f"{self._io_address:016x}:{memory.size:08x}:{key:08x}"
+        self._key = abi.MR.from_address(self._mr).rkey
+
+    def token_fields(self, part: Memory | None) -> str:
+        """Format the address, size and key of a part of the region, or of all of it."""
+        offset, size = (part.address - self._address, part.size) if part else (0, self._size)
+        if not 0 <= offset <= self._size - size:
+            raise ValueError(f"{size} bytes at {offset} are outside a region of {self._size} bytes")
+        if size >= _SIZE_LIMIT:
+            raise ValueError(f"one request moves less than 4 GiB, not {size} bytes")
+        return f"{self._io_address + offset:016x}:{size:08x}:{self._key:08x}"
 
     def _register_address(self) -> int:
         address, size = self._memory.address, self._memory.size
@@ -102,7 +116,7 @@ class Region:
         # Older kernels cannot pin a file that is mapped read-only and shared. Send a copy.
         source, self._memory = self._memory, Memory.allocate(self._memory.size)
         self._memory.copy_from(source)
-        self._io_address = _windows.place(self._memory.address)
+        self._io_address = _windows.place(self._memory)
         return self._register_address()
 
     def _register_gpu(self, gpu: Allocation) -> int:
