@@ -54,6 +54,7 @@ type Memory struct {
 	backing Backing
 	bound   bool
 	node    node
+	unpin   func() // set by Borrow, instead of mapping
 }
 
 // NewMemory maps, binds and prefaults a region; pages are zero. It needs no library and no device. It takes about a
@@ -155,7 +156,9 @@ func (m *Memory) Close() error {
 	if !first {
 		return err
 	}
-	if err := unix.Munmap(m.mapping); err != nil {
+	if m.unpin != nil {
+		m.unpin()
+	} else if err := unix.Munmap(m.mapping); err != nil {
 		m.node.reopen()
 		return oerr.E(op, oerr.Internal, err)
 	}
