@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"net/url"
 	"slices"
-	"sync/atomic"
+	"sync"
 
 	"objstore/internal/fabric"
 	"objstore/internal/oerr"
@@ -21,21 +21,25 @@ const access = verbs.AccessLocalWrite | verbs.AccessRemoteWrite | verbs.AccessRe
 // server is connected to before bodies can be moved (connection.go).
 type adapter struct {
 	candidate
-	dev         *verbs.Device
-	pd          *verbs.PD
-	cq          *verbs.CQ
-	dct         *verbs.DCT // nil: without DC
-	class       class
-	revocations atomic.Uint64 // how often a buffer's tokens have been revoked
+	dev   *verbs.Device
+	pd    *verbs.PD
+	cq    *verbs.CQ
+	dct   *verbs.DCT // nil: without DC
+	class class
+
+	mu struct {
+		sync.RWMutex // read-locked during a registration
+		revocations  uint64
+	}
 }
 
 // openAdapter opens the port that fits the route to the endpoint best.
-func openAdapter(ctx context.Context, cfg Config, endpoint *url.URL) (*adapter, error) {
+func openAdapter(ctx context.Context, cfg Config, endpoints []*url.URL) (*adapter, error) {
 	lib, err := verbs.Load()
 	if err != nil {
 		return nil, err
 	}
-	candidates, reasons, err := findCandidates(lib, cfg, routeTo(ctx, endpoint))
+	candidates, reasons, err := findCandidates(lib, cfg, routeTo(ctx, endpoints))
 	if err != nil {
 		return nil, err
 	}
@@ -83,11 +87,21 @@ func (a *adapter) token(mr *verbs.MR, offset, n int) string {
 // addressBits is the width of the addresses that Linux gives a process which does not ask for more.
 const addressBits = 48
 
-// register registers the first n bytes of mem at I/O addresses that no revoked token names. A new registration alone does
+// register registers n bytes of mem at I/O addresses that no revoked token names. A new registration alone does
 // not revoke a token: mlx5 hands out the memory key that was freed last, unchanged (Linux, drivers/infiniband/hw/mlx5/mr.c).
 // So the upper 16 address bits count revocations, and an address repeats only after 65,536 of them.
-func (a *adapter) register(mem *verbs.Memory, n int) (*verbs.MR, error) {
-	return a.pd.RegisterShifted(mem, 0, n, access, a.revocations.Load()<<addressBits)
+func (a *adapter) register(mem *verbs.Memory, start, n int, rights verbs.Access) (*verbs.MR, error) {
+	a.mu.RLock()
+	defer a.mu.RUnlock()
+	return a.pd.RegisterShifted(mem, start, n, rights, a.mu.revocations<<addressBits)
+}
+
+// retireAddresses is called before a key is revoked. It waits for registrations in progress, which
+// could otherwise get that key together with the old addresses.
+func (a *adapter) retireAddresses() {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.mu.revocations++
 }
 
 func (a *adapter) close() error {

@@ -2,23 +2,41 @@ package client
 
 import (
 	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"syscall"
 
 	"objstore/internal/oerr"
 	"objstore/internal/verbs"
 )
 
-// MaxBuffer is the largest Buffer in bytes: tokens have 32 bits for a size, and known servers take less than all of
-// them.
+// MaxBuffer is the most bytes that Alloc returns and that one request moves: tokens have 32 bits for a size, and known
+// servers take less than all of them.
 const MaxBuffer = 4<<30 - 64<<10
 
-// Buffer is memory that bodies are put from and got into, registered where there is an adapter. It belongs to one
-// request at a time.
+// Buffer is memory that bodies are put from and got into, registered where there is an adapter. Each byte belongs to one
+// request at a time; use Slice for offsets and for concurrent requests.
 type Buffer struct {
-	c   *Client
-	mem *verbs.Memory
-	mr  *verbs.MR // nil: HTTP only
-	old *verbs.MR // could not be closed yet
-	n   int
+	region   *region
+	start, n int
+	isSlice  bool
+}
+
+// region is the memory that a Buffer shares with its slices.
+type region struct {
+	c        *Client
+	mem      *verbs.Memory
+	size     int
+	readOnly bool
+	closed   atomic.Bool
+	mr       atomic.Pointer[verbs.MR] // nil: HTTP only
+	leased   chan struct{}            // holds a token while a request uses mr
+
+	mu struct {
+		sync.Mutex
+		stuck []*verbs.MR // could not be closed yet
+	}
 }
 
 // Alloc makes a Buffer of n bytes, zeroed, and registers it: do it once and use it for many requests. Close it.
@@ -35,62 +53,135 @@ func (c *Client) Alloc(n int) (*Buffer, error) {
 	if err != nil {
 		return nil, oerr.Wrap(op, err)
 	}
-	b := &Buffer{c: c, mem: mem, n: n}
-	if c.adapter != nil {
-		if b.mr, err = c.adapter.register(mem, n); err != nil {
-			return nil, oerr.Wrap(op, errors.Join(err, mem.Close()))
-		}
-	}
-	return b, nil
+	return c.newBuffer(op, mem, n, false)
 }
 
-// Bytes is the memory. Using it after Close is a fault that cannot be recovered.
-func (b *Buffer) Bytes() []byte { return b.mem.Bytes()[:b.n:b.n] }
+// Register makes a Buffer of the caller's own memory, in the Go heap or mapped, without a copy. It
+// may be larger than MaxBuffer. Close the Buffer before unmapping the memory. Several clients may
+// register the same memory.
+func (c *Client) Register(memory []byte) (*Buffer, error) {
+	return c.borrow("client.Register", memory, false)
+}
+
+// RegisterReadOnly is Register for memory that is only uploaded, such as a mapped file.
+func (c *Client) RegisterReadOnly(memory []byte) (*Buffer, error) {
+	return c.borrow("client.RegisterReadOnly", memory, true)
+}
+
+func (c *Client) borrow(op string, memory []byte, readOnly bool) (*Buffer, error) {
+	if len(memory) == 0 {
+		return nil, oerr.Errorf(op, oerr.InvalidArgument, "the memory has length 0, expected at least 1 byte")
+	}
+	b, err := c.newBuffer(op, verbs.Borrow(memory), len(memory), readOnly)
+	if errors.Is(err, syscall.EFAULT) && !readOnly {
+		err = fmt.Errorf("%w; use RegisterReadOnly for read-only memory or a shared mapping of a file", err)
+	}
+	return b, err
+}
+
+func (c *Client) newBuffer(op string, mem *verbs.Memory, n int, readOnly bool) (*Buffer, error) {
+	r := &region{c: c, mem: mem, size: n, readOnly: readOnly, leased: make(chan struct{}, 1)}
+	if c.adapter != nil {
+		mr, err := r.register(0, n)
+		if err != nil {
+			return nil, oerr.Wrap(op, errors.Join(err, mem.Close()))
+		}
+		r.mr.Store(mr)
+	}
+	return &Buffer{region: r, n: n}, nil
+}
+
+func (r *region) register(start, n int) (*verbs.MR, error) {
+	rights := access
+	if r.readOnly {
+		rights = verbs.AccessRemoteRead
+	}
+	return r.c.adapter.register(r.mem, start, n, rights)
+}
+
+// deregister closes a registration, or saves it for Buffer.Close.
+func (r *region) deregister(mr *verbs.MR) error {
+	err := mr.Close()
+	if err != nil {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		r.mu.stuck = append(r.mu.stuck, mr)
+	}
+	return err
+}
+
+// Slice returns n bytes from offset as a Buffer that shares b's memory and needs no Close. Requests
+// on disjoint slices may run concurrently. All but one of them then register their slice for their
+// duration, so separate Buffers are faster for small concurrent requests.
+func (b *Buffer) Slice(offset, n int) (*Buffer, error) {
+	if offset < 0 || n < 0 || offset > b.n-n {
+		return nil, oerr.Errorf("client.Slice", oerr.InvalidArgument, "%d bytes at %d of a buffer of %d", n, offset, b.n)
+	}
+	return &Buffer{region: b.region, start: b.start + offset, n: n, isSlice: true}, nil
+}
+
+// Bytes is the memory. If it is from Alloc, using it after Close is a fault that cannot be recovered.
+func (b *Buffer) Bytes() []byte { return b.region.mem.Bytes()[b.start:][:b.n:b.n] }
+
+// checkTransfer checks that one request can move n bytes at offset.
+func (b *Buffer) checkTransfer(op string, offset, n int) error {
+	if b.region.closed.Load() {
+		return oerr.Errorf(op, oerr.InvalidArgument, "the buffer is closed")
+	}
+	if offset < 0 || n < 0 || offset > b.n-n {
+		return oerr.Errorf(op, oerr.InvalidArgument, "%d bytes at %d of a buffer of %d", n, offset, b.n)
+	}
+	if n > MaxBuffer {
+		return oerr.Errorf(op, oerr.InvalidArgument, "%d bytes in one request, expected at most %d; use ranges or parts", n, MaxBuffer)
+	}
+	return nil
+}
+
+// destination returns the part of b that one request may write to.
+func (b *Buffer) destination(op string) (*Buffer, error) {
+	if b.region.readOnly {
+		return nil, oerr.Errorf(op, oerr.InvalidArgument, "the buffer is read-only; use Register or Alloc")
+	}
+	n := min(b.n, MaxBuffer)
+	if err := b.checkTransfer(op, 0, n); err != nil {
+		return nil, err
+	}
+	return b.Slice(0, n)
+}
 
 // Token names n bytes of the Buffer from offset for x-amz-rdma-token, for programs that make their own requests. The
 // server may read and write them until the Buffer is closed. Unavailable: there is no adapter, or it has no DC (Connect makes
 // connections, which have tokens of their own).
 func (b *Buffer) Token(offset, n int) (string, error) {
 	const op = "client.Token"
-	if b.mr == nil {
-		return "", oerr.E(op, oerr.Unavailable, b.c.noRDMA)
+	c, mr := b.region.c, b.region.mr.Load()
+	if mr == nil {
+		return "", oerr.E(op, oerr.Unavailable, c.noRDMA)
 	}
-	if offset < 0 || n < 0 || offset > b.n-n {
-		return "", oerr.Errorf(op, oerr.InvalidArgument, "%d bytes at %d of a buffer of %d", n, offset, b.n)
+	if err := b.checkTransfer(op, offset, n); err != nil {
+		return "", err
 	}
-	if b.c.adapter.dct == nil {
+	if c.adapter.dct == nil {
 		return "", oerr.Errorf(op, oerr.Unavailable, "the adapter has no DC: Connect, and take the connection's tokens")
 	}
-	return b.c.adapter.token(b.mr, offset, n), nil
+	return c.adapter.token(mr, b.start+offset, n), nil
 }
 
-// renew revokes all tokens of the Buffer: after a request that ended without an answer the server may be
-// reading or writing yet.
-func (b *Buffer) renew() error {
-	if b.mr == nil {
+// Close ends the registration, and frees memory that is from Alloc. It does nothing for a slice.
+func (b *Buffer) Close() error {
+	if b.isSlice {
 		return nil
 	}
-	b.c.adapter.revocations.Add(1)
-	if err := b.mr.Close(); err != nil {
-		b.mr, b.old = nil, b.mr // a key that somebody may still use is never given out again: what follows goes over HTTP
-		return err
-	}
-	mr, err := b.c.adapter.register(b.mem, b.n)
-	if err != nil {
-		b.mr = nil // what follows goes over HTTP
-		return err
-	}
-	b.mr = mr
-	return nil
-}
-
-// Close gives the memory back.
-func (b *Buffer) Close() error {
+	r := b.region
+	r.mu.Lock()
+	open := append([]*verbs.MR{r.mr.Load()}, r.mu.stuck...)
+	r.mu.Unlock()
 	var errs []error
-	for _, mr := range []*verbs.MR{b.mr, b.old} {
+	for _, mr := range open {
 		if mr != nil {
 			errs = append(errs, mr.Close())
 		}
 	}
-	return errors.Join(append(errs, b.mem.Close())...)
+	r.closed.Store(true)
+	return errors.Join(append(errs, r.mem.Close())...)
 }

@@ -6,14 +6,11 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"net/http"
 	"net/netip"
-	"net/url"
-	"strings"
+	"slices"
 	"time"
 
 	"objstore/internal/oerr"
-	"objstore/internal/parse"
 	"objstore/internal/sigv4"
 	"objstore/internal/verbs"
 	"objstore/s3/rdma"
@@ -34,9 +31,9 @@ const DefaultTimeout = 10 * time.Minute
 
 var errSwitchedOff = errors.New("switched off")
 
-// Config says where the server is and which adapter to use.
+// Config says where the nodes are and which adapter to use.
 type Config struct {
-	Endpoint  string // [http[s]://]HOST:PORT
+	Endpoint  string // [http[s]://]HOST:PORT, or several nodes of one cluster separated by commas
 	Region    string // "" is us-east-1
 	AccessKey string
 	SecretKey string
@@ -61,6 +58,17 @@ type Config struct {
 	// FastETag lets the server skip the MD5 in Put and PutPart. Bodies above 8 KiB then get a random ETag, and their
 	// CRC64NVME is still verified. An older objstore ignores this.
 	FastETag bool
+
+	// AllAddresses treats each address of an endpoint's name as a node, and looks the name up again
+	// every 30 s. Certificates are still checked against the name.
+	AllAddresses bool
+	// RepeatWrites repeats a Put or Delete on another node even if the first attempt's outcome is
+	// unknown. That attempt may then take effect after the call has succeeded, and undo a later write
+	// of the key or add a version. Set it if each key is written only once.
+	RepeatWrites bool
+
+	SessionToken string            // of a temporary AccessKey
+	Credentials  *CredentialSource // instead of AccessKey, SecretKey and SessionToken
 }
 
 // Transport is the way that servers reach a client's memory.
@@ -75,16 +83,13 @@ const (
 
 func (t Transport) String() string { return [...]string{"any", "DC", "RC"}[min(t, TransportRC)] }
 
-// Client speaks to one server.
+// Client speaks to the nodes of one cluster through one adapter.
 type Client struct {
-	cfg     Config
-	base    *url.URL
-	signer  *sigv4.Signer
-	http    *http.Client
-	adapter *adapter     // nil: HTTP only
-	noRDMA  error        // why
-	conns   *connections // for RC
-	server  *serverLimits
+	cfg         Config
+	credentials *sigv4.Source
+	nodes       *nodeSet
+	adapter     *adapter // nil: HTTP only
+	noRDMA      error    // why
 }
 
 // New makes a client. That RDMA cannot be used is no error: NoRDMA tells.
@@ -103,40 +108,41 @@ func New(cfg Config) (*Client, error) {
 	if level := orAuto(cfg.ServiceLevel); level > maxServiceLevel {
 		return nil, oerr.Errorf(op, oerr.InvalidArgument, "service level %d, expected 0 to %d", level, maxServiceLevel)
 	}
-	if endpoint, err := parse.Endpoint("9000")(cfg.Endpoint); err == nil { // otherwise it must be a URL as it stands
-		cfg.Endpoint = endpoint
-	}
-	base, err := url.Parse(cfg.Endpoint)
-	if err != nil || base.Host == "" || base.Scheme != "http" && base.Scheme != "https" || strings.Trim(base.Path, "/") != "" {
-		return nil, oerr.Errorf(op, oerr.InvalidArgument, "endpoint %q, expected http://HOST:PORT", cfg.Endpoint)
+	endpoints, err := parseEndpoints(cfg.Endpoint)
+	if err != nil {
+		return nil, oerr.E(op, oerr.InvalidArgument, err)
 	}
 	if cfg.Transport > TransportRC {
 		return nil, oerr.Errorf(op, oerr.InvalidArgument, "transport %d, expected any, DC or RC", cfg.Transport)
 	}
-	if cfg.AccessKey == "" || cfg.SecretKey == "" {
-		return nil, oerr.Errorf(op, oerr.InvalidArgument, "an access key and a secret key are required")
+	c := &Client{cfg: cfg}
+	if c.credentials, err = newSource(cfg); err != nil {
+		return nil, oerr.E(op, oerr.InvalidArgument, err)
 	}
-	c := &Client{cfg: cfg, base: base, server: &serverLimits{}, signer: sigv4.New(cfg.AccessKey, cfg.SecretKey, cfg.Region, "s3")}
 	if cfg.HTTPOnly {
 		c.noRDMA = errSwitchedOff
-	} else if c.adapter, err = openAdapter(context.Background(), cfg, base); err != nil {
+	} else if c.adapter, err = openAdapter(context.Background(), cfg, endpoints); err != nil {
 		c.noRDMA = err
 	}
-	c.conns = newConnections(c)
-	d := &dialer{}
+	var source netip.Addr
 	if c.adapter != nil && c.adapter.port.LinkLayer == verbs.LinkEthernet {
-		d.rdmaSource = &net.TCPAddr{IP: c.adapter.gid.GID.Addr().AsSlice()}
+		source = c.adapter.gid.GID.Addr()
 	}
-	c.http = &http.Client{Transport: &http.Transport{DisableCompression: true, MaxIdleConnsPerHost: idleConns, DialContext: d.dial}}
+	var lookup lookupFunc
+	if cfg.AllAddresses {
+		lookup = net.DefaultResolver.LookupNetIP
+	}
+	c.nodes = newNodeSet(endpoints, lookup, source)
 	return c, nil
 }
 
 // Transport is how servers reach this client's memory: TransportDC, TransportRC, or TransportAny when they do not.
+// It is TransportDC as long as any node may use DC.
 func (c *Client) Transport() Transport {
 	switch {
 	case c.adapter == nil:
 		return TransportAny
-	case c.adapter.dct == nil || c.server.noDC.isSet():
+	case !slices.ContainsFunc(c.nodes.all(), c.usesDC):
 		return TransportRC
 	}
 	return TransportDC
@@ -163,11 +169,11 @@ func (c *Client) Adapter() string {
 
 // Close closes the adapter. All buffers are closed before.
 func (c *Client) Close() error {
-	c.http.CloseIdleConnections()
-	if c.adapter == nil {
-		return nil
+	err := c.nodes.close()
+	if c.adapter != nil {
+		err = errors.Join(err, c.adapter.close())
 	}
-	if err := errors.Join(c.conns.close(), c.adapter.close()); err != nil {
+	if err != nil {
 		return fmt.Errorf("client.Close: %w", err)
 	}
 	return nil

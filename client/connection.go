@@ -40,6 +40,9 @@ type Connection struct {
 	id      ident.ID
 	waiting bool      // a receive is posted
 	used    time.Time // last
+
+	endpoint  string
+	accessKey string // that made it
 }
 
 // Connect makes a connection. Errors: Unavailable wrapping ErrDeclined; Unavailable when there is no adapter or the server
@@ -49,14 +52,27 @@ func (c *Client) Connect(ctx context.Context) (*Connection, error) {
 	if c.adapter == nil {
 		return nil, oerr.E(op, oerr.Unavailable, c.noRDMA)
 	}
-	k := &Connection{c: c, used: time.Now()}
-	if err := k.make(ctx); err != nil {
-		return nil, oerr.Wrap(op, errors.Join(err, k.Close()))
+	var k *Connection
+	err := c.withFailover(ctx, call{reads: true}, func(ctx context.Context, q call) (err error) {
+		k, err = c.connect(ctx, q)
+		return err
+	})
+	return k, err
+}
+
+// connect makes a connection with the node and the identity of q.
+func (c *Client) connect(ctx context.Context, q call) (*Connection, error) {
+	k := &Connection{c: c, used: time.Now(), endpoint: q.node.String(), accessKey: q.identity.AccessKey}
+	if err := k.make(ctx, q); err != nil {
+		return nil, oerr.Wrap("client.Connect", errors.Join(err, k.Close()))
 	}
 	return k, nil
 }
 
-func (k *Connection) make(ctx context.Context) error {
+// Endpoint is the node that accepts the connection's tokens, as in NodeStatus.
+func (k *Connection) Endpoint() string { return k.endpoint }
+
+func (k *Connection) make(ctx context.Context, q call) error {
 	a := k.c.adapter
 	port, err := a.dev.Port(a.port.Number)
 	if err != nil {
@@ -84,7 +100,7 @@ func (k *Connection) make(ctx context.Context) error {
 	if port.LinkLayer == verbs.LinkInfiniBand {
 		mine.LID = port.LID
 	}
-	answer, err := k.c.askConnection(ctx, mine.Offer(), rdma.PathOptions{GRH: mine.LID != 0 && port.GRHRequired})
+	answer, err := k.c.askConnection(ctx, q, mine.Offer(), rdma.PathOptions{GRH: mine.LID != 0 && port.GRHRequired})
 	if err != nil {
 		return err
 	}
@@ -110,12 +126,12 @@ func (k *Connection) enter(port verbs.Port, gidIndex int, mine, peer rdma.Side, 
 }
 
 // askConnection asks the server, with a signature that covers the body.
-func (c *Client) askConnection(ctx context.Context, offer string, path rdma.PathOptions) (rdma.Answer, error) {
+func (c *Client) askConnection(ctx context.Context, q call, offer string, path rdma.PathOptions) (rdma.Answer, error) {
 	const op = "client.connection"
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	sum := sha256.Sum256([]byte(offer))
-	q := call{method: http.MethodPost, path: rdma.ConnectPath, body: []byte(offer), hash: hex.EncodeToString(sum[:])}
+	q = call{node: q.node, identity: q.identity, method: http.MethodPost, path: rdma.ConnectPath, body: []byte(offer), hash: hex.EncodeToString(sum[:])}
 	for name, value := range path.Headers() {
 		q = q.with(name, value)
 	}
@@ -147,13 +163,18 @@ func (c *Client) askConnection(ctx context.Context, offer string, path rdma.Path
 // the Connection or the Buffer is closed.
 func (k *Connection) Token(b *Buffer, offset, n int) (string, error) {
 	const op = "client.Connection.Token"
-	if b.mr == nil || b.c != k.c {
+	mr := b.region.mr.Load()
+	if mr == nil || b.region.c.adapter != k.c.adapter {
 		return "", oerr.Errorf(op, oerr.InvalidArgument, "the buffer is not registered with the connection's adapter")
 	}
-	if offset < 0 || n < 0 || offset > b.n-n {
-		return "", oerr.Errorf(op, oerr.InvalidArgument, "%d bytes at %d of a buffer of %d", n, offset, b.n)
+	if err := b.checkTransfer(op, offset, n); err != nil {
+		return "", err
 	}
-	return rdma.Token{Kind: rdma.RC, Node: k.node, Conn: k.id, Addr: b.mr.Addr(offset), Size: uint32(n), RKey: uint32(b.mr.RKey())}.String(), nil
+	return k.token(mr, b.start+offset, n), nil
+}
+
+func (k *Connection) token(mr *verbs.MR, offset, n int) string {
+	return rdma.Token{Kind: rdma.RC, Node: k.node, Conn: k.id, Addr: mr.Addr(offset), Size: uint32(n), RKey: uint32(mr.RKey())}.String()
 }
 
 // QPN is the number of this end's queue pair.

@@ -4,11 +4,19 @@
 // Where there is no adapter, and where the server declines, the same call goes over HTTP; Result.RDMA says
 // which way it went.
 //
-// A Client is safe for concurrent use; a Buffer belongs to one request at a time. A request that ended without an
+// A Client is safe for concurrent use; each byte of a Buffer belongs to one request at a time. A request that ended without an
 // answer may still be running at the server, so the Buffer's tokens are revoked, or the connection is closed, before the call
 // returns: what lands late lands nowhere.
 //
+// With several endpoints, requests are spread over the nodes and repeated on another one after a failure. A Client uses one
+// adapter; make one Client for each, and Register the same memory with all of them.
+//
 //	config.go      Config and New
+//	credentials.go fixed and refreshed credentials
+//	endpoints.go   from endpoints and DNS to nodes
+//	nodes.go       spreading requests over nodes
+//	health.go      avoiding dead and hung nodes
+//	failover.go    which requests are repeated on another node
 //	adapter.go     the adapter: DC target, address, tokens
 //	port.go        choosing the port and GID by route
 //	class.go       traffic class and service level
@@ -18,8 +26,11 @@
 //	connection.go  a reliable connection: making it, its tokens
 //	pool.go        those that a Client keeps, and requests over them
 //	buffer.go      registered memory
+//	lease.go       one memory key for each request, and its revocation
 //	request.go     signed requests, with and without a token
-//	object.go      Put and Get
+//	object.go      Put, Get and Head
+//	batch.go       batched GET and existence checks
+//	manifest.go    reading and checking a batch's response
 //	upload.go      multipart uploads
 //	errors.go      classifying errors
 //	checksum.go    CRC64NVME

@@ -12,10 +12,13 @@ import (
 func IsInvalidArgument(err error) bool { return oerr.Is(err, oerr.InvalidArgument) }
 
 // IsOutcomeUnknown reports whether a write that failed with err may have taken effect, or may still do so. It is false only
-// if err is nil or the write was certainly refused.
+// if err is nil or the write was certainly refused, by every node that received it.
 func IsOutcomeUnknown(err error) bool {
 	if oerr.Is(err, oerr.OutcomeUnknown) {
 		return true
+	}
+	if errors.Is(err, errNoCredentials) {
+		return false
 	}
 	if e, ok := errors.AsType[*Error](err); ok {
 		// A status without an S3 code may come from a proxy, which does not know what the server did.

@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"objstore/internal/oerr"
 	"objstore/s3/rdma"
 )
 
@@ -31,11 +32,25 @@ func (f *expiringFlag) isSet() bool {
 }
 
 // overRDMA transfers the first n bytes of b, and retries while the server is overloaded. The caller falls back to HTTP if
-// the outcome is a decline.
+// the outcome is a decline. It has no reason if the node was not asked.
 func (c *Client) overRDMA(ctx context.Context, q call, b *Buffer, n int) (out outcome, err error) {
+	if c.cfg.HTTPOnly || n == 0 || b.region.mr.Load() == nil {
+		return outcome{declined: true}, nil
+	}
+	if b.region.c.adapter != c.adapter {
+		return outcome{}, oerr.Errorf("client.request", oerr.InvalidArgument, "the buffer belongs to another client; Register its Bytes with this one")
+	}
+	l, err := b.lease(ctx, n)
+	if err != nil {
+		return outcome{}, err
+	}
+	defer l.release()
+	if l.mr == nil {
+		return outcome{declined: true}, nil
+	}
 	stopped := retrySlowDown(ctx, c.cfg.Retries, func() *Error {
-		out, err = c.overBestTransport(ctx, q, b, n)
-		if b.mr == nil { // it could not be registered again
+		out, err = c.overBestTransport(ctx, q, l)
+		if l.mr == nil { // it could not be registered again
 			return nil
 		}
 		if slowDown := cmp.Or(out.slowDown, slowDownIn(err)); worthRetrying(slowDown) {
@@ -52,22 +67,24 @@ func worthRetrying(slowDown *Error) bool {
 	return slowDown != nil && slowDown.Reason != "limit" && slowDown.Reason != "late"
 }
 
+func (c *Client) usesDC(n *node) bool { return c.adapter.dct != nil && !n.limits.noDC.isSet() }
+
 // overBestTransport uses DC if both sides have it, and RC otherwise.
-func (c *Client) overBestTransport(ctx context.Context, q call, b *Buffer, n int) (outcome, error) {
-	if c.Transport() == TransportRC {
-		return c.overConnection(ctx, q, b, n)
+func (c *Client) overBestTransport(ctx context.Context, q call, l *lease) (outcome, error) {
+	if !c.usesDC(q.node) {
+		return c.overConnection(ctx, q, l)
 	}
-	out, err := c.overDC(ctx, q, b, n)
+	out, err := c.overDC(ctx, q, l)
 	if c.cfg.Transport == TransportDC || out.reason != reasonSelfTest && out.reason != rdma.ReasonNoDevice {
 		return out, err
 	}
-	second, err := c.overConnection(ctx, q, b, n)
+	second, err := c.overConnection(ctx, q, l)
 	if second.unsent && second.slowDown == nil {
 		return out, nil // the first decline stands, with its body if it has one
 	}
 	out.discardBody()
 	if second.result.RDMA {
-		c.server.noDC.set()
+		q.node.limits.noDC.set()
 	}
 	return second, err
 }
@@ -77,13 +94,13 @@ func (c *Client) overBestTransport(ctx context.Context, q call, b *Buffer, n int
 // OBJ_S3_RDMA_DECLINE=ok. It has touched no memory then, and gets the request again without the header.
 func (c *Client) withToken(ctx context.Context, q call, token string, n int) (out outcome, known bool, err error) {
 	q = q.with(tokenHeader, token)
-	if !c.server.noTimeoutHeader.isSet() {
+	if !q.node.limits.noTimeoutHeader.isSet() {
 		out, known, err = c.sendToken(ctx, q.with(timeoutHeader, wholeSeconds(c.cfg.Timeout)), n)
 		if out.reason != rdma.ReasonForeignHeaders && out.reason != "NotImplemented" && out.reason != noReason {
 			return out, known, err
 		}
 		out.discardBody()
-		c.server.noTimeoutHeader.set()
+		q.node.limits.noTimeoutHeader.set()
 	}
 	return c.sendToken(ctx, q, n)
 }

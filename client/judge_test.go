@@ -82,7 +82,10 @@ func TestARequestThatNamesMemoryIsNotSentAgainByItself(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer c.Close()
-	get := call{method: http.MethodGet, bucket: "b", key: "k"}
+	get := call{method: http.MethodGet, bucket: "b", key: "k", node: c.nodes.all()[0]}
+	if get.identity, err = c.credentials.Current(t.Context()); err != nil {
+		t.Fatal(err)
+	}
 	for _, once := range []bool{false, true} {
 		most := 0
 		for range 20 { // on a busy machine net/http does not use every idle connection again

@@ -6,7 +6,10 @@ import (
 	"encoding/hex"
 	"fmt"
 	"io"
+	"math"
 	"net/http"
+	"strings"
+	"unicode"
 
 	"objstore/internal/oerr"
 	"objstore/internal/sigv4"
@@ -16,36 +19,43 @@ import (
 type Result struct {
 	ETag  string
 	Bytes int64 // moved
-	Size  int64 // of the whole object, where a range was asked for; otherwise −1
+	Size  int64 // of the whole object, after Head or where a range was asked for; otherwise −1
 	RDMA  bool  // the body went over RDMA
 	// Declined is why a server that was asked for RDMA answered over HTTP, as it says: a reason such as busy, or "" where
 	// it was not asked or did not decline.
 	Declined string
+
+	VersionID string // "" in a bucket without versioning
 }
 
 // Put stores the first n bytes of b. After an error, IsOutcomeUnknown says whether they may have been stored.
 func (c *Client) Put(ctx context.Context, bucket, key string, b *Buffer, n int) (Result, error) {
-	return c.put(ctx, "client.Put", call{method: http.MethodPut, bucket: bucket, key: key}, b, n)
+	return c.put(ctx, "client.Put", call{method: http.MethodPut, bucket: bucket, key: key, overwrites: true}, b, n)
 }
 
-func (c *Client) put(ctx context.Context, op string, q call, b *Buffer, n int) (Result, error) {
-	if n < 0 || n > b.n {
-		return Result{}, oerr.Errorf(op, oerr.InvalidArgument, "%d bytes of a buffer of %d", n, b.n)
+func (c *Client) put(ctx context.Context, op string, q call, b *Buffer, n int) (res Result, err error) {
+	if err := b.checkTransfer(op, 0, n); err != nil {
+		return Result{}, err
 	}
 	q.headers = append(q.headers, sigv4.Header{Name: crcHeader, Value: crc64NVME(b.Bytes()[:n])})
 	if c.cfg.FastETag {
 		q = q.with(etagHeader, "fast")
 	}
-	declined := ""
-	if b.mr != nil && n > 0 && !c.cfg.HTTPOnly {
-		out, err := c.overRDMA(ctx, q, b, n)
-		if err != nil {
-			return Result{}, oerr.Wrap(op, err)
-		}
-		if !out.declined {
-			return out.result, nil
-		}
-		declined = out.reason
+	err = c.withFailover(ctx, q, func(ctx context.Context, q call) (err error) {
+		res, err = c.putAt(ctx, op, q, b, n)
+		return err
+	})
+	return res, err
+}
+
+// putAt uploads to one node, over RDMA or else HTTP.
+func (c *Client) putAt(ctx context.Context, op string, q call, b *Buffer, n int) (Result, error) {
+	out, err := c.overRDMA(ctx, q, b, n)
+	if err != nil {
+		return Result{}, oerr.Wrap(op, err)
+	}
+	if !out.declined {
+		return out.result, nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, c.cfg.Timeout)
 	defer cancel()
@@ -60,36 +70,95 @@ func (c *Client) put(ctx context.Context, op string, q call, b *Buffer, n int) (
 	}
 	defer r.Body.Close()
 	res := resultOf(r)
-	res.Bytes, res.Declined = int64(n), declined
+	res.Bytes, res.Declined = int64(n), out.reason
 	return res, nil
 }
 
 // Get writes an object, or length bytes of it from offset, to the start of b; length 0 is everything from offset on. It
 // never writes more than b has room for: what does not fit is an error.
 func (c *Client) Get(ctx context.Context, bucket, key string, b *Buffer, offset, length int64) (Result, error) {
+	return c.GetVersion(ctx, bucket, key, Version{}, b, offset, length)
+}
+
+// Version selects what a read may return, so that several ranges come from one object. The zero
+// Version is the current one.
+type Version struct {
+	ETag string // sent as If-Match: with another ETag the read fails with status 412
+	ID   string // reads this version even if it is not current; needs s3:GetObjectVersion
+}
+
+// GetVersion is Get for one version. Take its ETag or ID from the Result of Head, Get or Put.
+func (c *Client) GetVersion(ctx context.Context, bucket, key string, v Version, b *Buffer, offset, length int64) (res Result, err error) {
 	const op = "client.Get"
-	if offset < 0 || length < 0 || length > int64(b.n) {
+	if b, err = b.destination(op); err != nil {
+		return Result{}, err
+	}
+	if offset < 0 || length < 0 || length > int64(b.n) || offset > math.MaxInt64-length {
 		return Result{}, oerr.Errorf(op, oerr.InvalidArgument, "%d bytes from %d into a buffer of %d", length, offset, b.n)
 	}
-	q := call{method: http.MethodGet, bucket: bucket, key: key}
+	if strings.ContainsFunc(v.ETag, unicode.IsControl) {
+		return Result{}, oerr.Errorf(op, oerr.InvalidArgument, "the ETag %q has a control character", v.ETag)
+	}
+	q := call{method: http.MethodGet, bucket: bucket, key: key, reads: true}
+	if v.ETag != "" {
+		q = q.with("if-match", `"`+strings.Trim(v.ETag, `"`)+`"`)
+	}
+	if v.ID != "" {
+		q.query = "versionId=" + sigv4.EscapeQuery(v.ID)
+	}
 	switch {
 	case length > 0:
 		q.headers = append(q.headers, sigv4.Header{Name: "range", Value: fmt.Sprintf("bytes=%d-%d", offset, offset+length-1)})
 	case offset > 0:
 		q.headers = append(q.headers, sigv4.Header{Name: "range", Value: fmt.Sprintf("bytes=%d-", offset)})
 	}
+	err = c.download(ctx, op, q, b, func(head Result, body io.Reader) (err error) {
+		if res = head; !res.RDMA {
+			res, err = readInto(op, b, body, head)
+		}
+		return err
+	})
+	return res, err
+}
+
+// Head returns an object's ETag, Size and VersionID. If the key or the bucket does not exist, the
+// error is an *Error with the Code NotFound.
+func (c *Client) Head(ctx context.Context, bucket, key string) (res Result, err error) {
+	const op = "client.Head"
+	if bucket == "" || key == "" { // that would be another operation
+		return Result{}, oerr.Errorf(op, oerr.InvalidArgument, "a bucket and a key are required")
+	}
+	q := call{method: http.MethodHead, bucket: bucket, key: key, reads: true}
+	err = c.download(ctx, op, q, nil, func(head Result, _ io.Reader) error {
+		res = Result{ETag: head.ETag, VersionID: head.VersionID, Size: head.Bytes}
+		return nil
+	})
+	return res, err
+}
+
+// receiver takes a successful response. The body is nil for a GET that RDMA served.
+type receiver func(head Result, body io.Reader) error
+
+// download runs a read with failover. Each attempt starts from the beginning, so the bytes of two
+// versions never mix. b is nil if no object data moves.
+func (c *Client) download(ctx context.Context, op string, q call, b *Buffer, receive receiver) error {
+	return c.withFailover(ctx, q, func(ctx context.Context, q call) error {
+		return c.downloadAt(ctx, op, q, b, receive)
+	})
+}
+
+// downloadAt reads from one node, over RDMA or else HTTP.
+func (c *Client) downloadAt(ctx context.Context, op string, q call, b *Buffer, receive receiver) error {
 	declined := ""
-	if b.mr != nil && !c.cfg.HTTPOnly {
+	if b != nil {
 		out, err := c.overRDMA(ctx, q, b, b.n)
-		switch {
-		case err != nil:
-			return Result{}, oerr.Wrap(op, err)
-		case out.body != nil:
-			defer out.body.Close()
+		if err != nil {
+			return oerr.Wrap(op, err)
+		}
+		if !out.declined || out.body != nil {
+			defer out.discardBody()
 			out.result.Declined = out.reason
-			return readInto(op, b, out.body, out.result)
-		case !out.declined:
-			return out.result, nil
+			return receive(out.result, out.body)
 		}
 		declined = out.reason
 	}
@@ -97,17 +166,17 @@ func (c *Client) Get(ctx context.Context, bucket, key string, b *Buffer, offset,
 	defer cancel()
 	r, err := c.sendBody(ctx, op, q, oerr.Unavailable)
 	if err != nil {
-		return Result{}, err
+		return err
 	}
 	defer r.Body.Close()
 	res := resultOf(r)
 	res.Declined = declined
-	return readInto(op, b, r.Body, res)
+	return receive(res, r.Body)
 }
 
 // Delete removes an object. That there is none is no error.
 func (c *Client) Delete(ctx context.Context, bucket, key string) error {
-	return c.plain(ctx, "client.Delete", call{method: http.MethodDelete, bucket: bucket, key: key}, nil)
+	return c.plain(ctx, "client.Delete", call{method: http.MethodDelete, bucket: bucket, key: key, overwrites: true}, nil)
 }
 
 // readInto takes a body that came over HTTP.

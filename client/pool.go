@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/http"
 	"sync"
 	"time"
 
@@ -14,14 +13,13 @@ import (
 )
 
 const (
-	maxConnections = 32                                   // requests over RDMA at one time; more wait for each other
+	maxConnections = 32                                   // requests to one node at one time; more wait for each other
 	idleLimit      = rdma.ConnectionIdle - 15*time.Second // an older one may be gone at the server
 	declineWait    = 10 * time.Second                     // after a server declined to connect, requests go over HTTP for so long
 )
 
-// connections are the RC connections of a Client: made when a request needs one, and kept for the next.
+// connections are the RC connections with one node: made when a request needs one, and kept for the next.
 type connections struct {
-	c     *Client
 	slots chan struct{} // one for each connection in a request
 
 	mu struct {
@@ -33,20 +31,20 @@ type connections struct {
 	}
 }
 
-func newConnections(c *Client) *connections {
-	return &connections{c: c, slots: make(chan struct{}, maxConnections)}
+func newConnections() *connections {
+	return &connections{slots: make(chan struct{}, maxConnections)}
 }
 
 // take returns a connection for one request; the error wraps ErrDeclined when the server makes none for now. Call put.
-func (p *connections) take(ctx context.Context) (*Connection, error) {
+func (p *connections) take(ctx context.Context, c *Client, q call) (*Connection, error) {
 	select {
 	case p.slots <- struct{}{}:
 	case <-ctx.Done():
 		return nil, oerr.E("client.connection", oerr.KindOf(ctx.Err()), ctx.Err())
 	}
-	k, err := p.look()
+	k, err := p.look(q.identity.AccessKey)
 	if k == nil && err == nil {
-		if k, err = p.c.Connect(ctx); errors.Is(err, ErrDeclined) && !worthRetrying(slowDownIn(err)) {
+		if k, err = c.connect(ctx, q); errors.Is(err, ErrDeclined) && !worthRetrying(slowDownIn(err)) {
 			p.mu.Lock()
 			p.mu.declined, p.mu.decline = time.Now(), err
 			p.mu.Unlock()
@@ -59,13 +57,14 @@ func (p *connections) take(ctx context.Context) (*Connection, error) {
 }
 
 // look returns a free connection. Without one, it returns the server's last decline if it is too early to ask again.
-func (p *connections) look() (k *Connection, decline error) {
+// A connection serves only the access key that made it.
+func (p *connections) look(accessKey string) (k *Connection, decline error) {
 	p.mu.Lock()
 	var old []*Connection
 	for n := len(p.mu.free); n > 0 && k == nil; n-- {
 		last := p.mu.free[n-1]
 		p.mu.free = p.mu.free[:n-1]
-		if time.Since(last.used) < idleLimit {
+		if time.Since(last.used) < idleLimit && last.accessKey == accessKey {
 			k = last
 		} else {
 			old = append(old, last)
@@ -99,11 +98,18 @@ func (p *connections) put(k *Connection, good bool) error {
 	return k.Close()
 }
 
-// close closes what is free. No request is running.
+// close closes the free connections, and the others when they are given back.
 func (p *connections) close() error {
 	p.mu.Lock()
+	p.mu.closed = true
+	p.mu.Unlock()
+	return p.closeFree()
+}
+
+func (p *connections) closeFree() error {
+	p.mu.Lock()
 	free := p.mu.free
-	p.mu.free, p.mu.closed = nil, true
+	p.mu.free = nil
 	p.mu.Unlock()
 	var errs []error
 	for _, k := range free {
@@ -114,8 +120,8 @@ func (p *connections) close() error {
 
 // overConnection is overDC over a connection. A connection over which something went wrong is closed before it returns,
 // so that nothing is written late; the next request makes another.
-func (c *Client) overConnection(ctx context.Context, q call, b *Buffer, n int) (outcome, error) {
-	k, err := c.conns.take(ctx)
+func (c *Client) overConnection(ctx context.Context, q call, l *lease) (outcome, error) {
+	k, err := q.node.conns.take(ctx, c, q)
 	if errors.Is(err, ErrDeclined) {
 		out := outcome{declined: true, unsent: true, reason: noReason, slowDown: slowDownIn(err)}
 		if e, ok := errors.AsType[*Error](err); ok {
@@ -124,29 +130,24 @@ func (c *Client) overConnection(ctx context.Context, q call, b *Buffer, n int) (
 		return out, nil
 	}
 	if err != nil {
-		return outcome{unsent: true}, err
+		return outcome{unsent: true}, unsentError{err}
 	}
-	out, good, err := k.request(ctx, q, b, n)
-	if closeErr := c.conns.put(k, good); closeErr != nil { // the queue pair may still lead to the buffer
+	out, good, err := k.request(ctx, q, l)
+	if closeErr := q.node.conns.put(k, good); closeErr != nil { // the queue pair may still lead to the buffer
 		out.discardBody()
-		return outcome{}, errors.Join(err, closeErr, b.renew())
+		return outcome{}, errors.Join(err, closeErr, l.renew())
 	}
 	return out, err
 }
 
 // request sends one request with a token of the connection; good says that the connection can be used again.
-func (k *Connection) request(ctx context.Context, q call, b *Buffer, n int) (out outcome, good bool, err error) {
-	get := q.method == http.MethodGet
-	if get {
+func (k *Connection) request(ctx context.Context, q call, l *lease) (out outcome, good bool, err error) {
+	if q.reads {
 		if err := k.Expect(); err != nil {
 			return outcome{}, false, err
 		}
 	}
-	token, err := k.Token(b, 0, n)
-	if err != nil {
-		return outcome{}, true, err
-	}
-	out, known, err := k.c.withToken(ctx, q, token, n)
+	out, known, err := k.c.withToken(ctx, q, k.token(l.mr, l.offset(), l.n), l.n)
 	var refused *Error
 	switch {
 	case !known:
@@ -155,12 +156,13 @@ func (k *Connection) request(ctx context.Context, q call, b *Buffer, n int) (out
 		return out, errors.As(err, &refused) && refused.Status < 500, err
 	case out.declined:
 		return out, keeps(out.reason), nil
-	case get && out.result.Bytes > 0:
+	case q.reads && out.result.Bytes > 0:
 		wrote, err := k.Arrived(ctx)
 		if err == nil && int64(wrote) != out.result.Bytes {
 			err = oerr.Errorf("client.request", oerr.Unavailable, "the server wrote %d bytes, expected %d", wrote, out.result.Bytes)
 		}
 		if err != nil {
+			out.discardBody()
 			return outcome{}, false, fmt.Errorf("the answer says done, and the memory does not have it: %w", err)
 		}
 	}

@@ -113,13 +113,14 @@ func hasAddress(netdevs []string, address netip.Addr) bool {
 	return false
 }
 
-// routeTo looks the endpoint up in the kernel's routes. The Route is zero if the name does not resolve.
-func routeTo(ctx context.Context, endpoint *url.URL) routing.Route {
+// routeTo looks the first endpoint that resolves up in the kernel's routes. The Route is zero if none does.
+func routeTo(ctx context.Context, endpoints []*url.URL) routing.Route {
 	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
-	addrs, err := net.DefaultResolver.LookupNetIP(ctx, "ip", endpoint.Hostname())
-	if err != nil || len(addrs) == 0 {
-		return routing.Route{}
+	for _, endpoint := range endpoints {
+		if addrs, err := net.DefaultResolver.LookupNetIP(ctx, "ip", endpoint.Hostname()); err == nil && len(addrs) > 0 {
+			return routing.RouteTo(verbs.GIDFromAddr(addrs[0]))
+		}
 	}
-	return routing.RouteTo(verbs.GIDFromAddr(addrs[0]))
+	return routing.Route{}
 }

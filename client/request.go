@@ -8,10 +8,12 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"net/http/httptrace"
 	"net/url"
 	"slices"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"objstore/internal/oerr"
@@ -61,6 +63,11 @@ type call struct {
 	hash                string // "" is UNSIGNED-PAYLOAD
 	path                string // "" is the bucket's and key's; escaped
 	once                bool   // it names memory: what the server may still do for one sending, another must not be answered for
+	reads               bool   // it changes nothing in the store
+	overwrites          bool   // a late duplicate of it could undo a later write
+
+	node     *node           // of this attempt
+	identity *sigv4.Identity // of this attempt
 }
 
 // with returns a copy of the call with one more signed header. name is in lower case.
@@ -80,10 +87,12 @@ func (c *Client) send(ctx context.Context, q call) (*http.Response, error) {
 			path += "/" + sigv4.Escape(q.key)
 		}
 	}
-	target := c.base.Scheme + "://" + c.base.Host + path
+	target := q.node.base.Scheme + "://" + q.node.base.Host + path
 	if q.query != "" {
 		target += "?" + q.query
 	}
+	var connected atomic.Bool
+	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { connected.Store(true) }})
 	r, err := http.NewRequestWithContext(ctx, q.method, target, bytes.NewReader(q.body))
 	if err != nil {
 		return nil, err
@@ -93,18 +102,28 @@ func (c *Client) send(ctx context.Context, q call) (*http.Response, error) {
 	if q.once && q.method == http.MethodGet {
 		r.Body, r.GetBody = io.NopCloser(bytes.NewReader(q.body)), nil
 	}
+	if q.reads && !q.once && q.method == http.MethodPost {
+		r.Header["Idempotency-Key"] = nil // not sent; lets net/http replace a stale connection, as for a GET
+	}
+	if token := q.identity.SessionToken; token != "" {
+		q = q.with(sigv4.TokenHeader, token)
+	}
 	hash := q.hash
 	if hash == "" {
 		hash = sigv4.UnsignedPayload
 	}
-	date, auth := c.signer.Sign(time.Now(), sigv4.Request{Method: q.method, Host: c.base.Host, Path: path, Query: q.query, Hash: hash, Extra: q.headers})
+	date, auth := q.identity.Sign(time.Now(), sigv4.Request{Method: q.method, Host: q.node.base.Host, Path: path, Query: q.query, Hash: hash, Extra: q.headers})
 	for _, h := range q.headers {
 		r.Header.Set(h.Name, h.Value)
 	}
 	r.Header.Set("X-Amz-Date", date)
 	r.Header.Set("X-Amz-Content-Sha256", hash)
 	r.Header.Set("Authorization", auth)
-	return c.http.Do(r)
+	response, err := q.node.http.Do(r)
+	if err != nil && !connected.Load() {
+		err = unsentError{err}
+	}
+	return response, err
 }
 
 // failure reads an S3 error.
@@ -115,6 +134,11 @@ func failure(r *http.Response) *Error {
 	if unmarshalResponse(text, &x) == nil {
 		e.Code, e.Message, e.Reason = x.Code, x.Message, x.Reason
 	}
+	// The answer to a HEAD has no body. Like the SDKs, name the status, but only if S3 gave it.
+	if r.Request != nil && r.Request.Method == http.MethodHead && r.Header.Get("X-Amz-Request-Id") != "" {
+		e.Message = http.StatusText(e.Status)
+		e.Code = strings.ReplaceAll(e.Message, " ", "")
+	}
 	return e
 }
 
@@ -123,7 +147,7 @@ type outcome struct {
 	result   Result
 	declined bool
 	reason   string        // of declining; "" when the server did not say
-	body     io.ReadCloser // a GET that was declined and answered over HTTP all the same
+	body     io.ReadCloser // a GET that was declined and answered over HTTP all the same, or a batch's manifest
 	slowDown *Error        // the decline was for overload
 	unsent   bool          // no RC connection could be made, so the request was not sent
 }
@@ -134,16 +158,16 @@ func (o outcome) discardBody() {
 	}
 }
 
-// overDC sends a request with a DC token for n bytes of b at its start.
-func (c *Client) overDC(ctx context.Context, q call, b *Buffer, n int) (outcome, error) {
-	for again := q.method == http.MethodGet; ; again = false {
-		out, known, err := c.withToken(ctx, q, c.adapter.token(b.mr, 0, n), n)
+// overDC sends a request with a DC token.
+func (c *Client) overDC(ctx context.Context, q call, l *lease) (outcome, error) {
+	for again := q.reads; ; again = false {
+		out, known, err := c.withToken(ctx, q, c.adapter.token(l.mr, l.offset(), l.n), l.n)
 		if known {
 			return out, err
 		}
-		err = errors.Join(err, b.renew()) // nobody knows whether the server is still at it
+		err = errors.Join(err, l.renew()) // nobody knows whether the server is still at it
 		var broken *url.Error             // a connection that had been idle for too long, as a rule
-		if !again || b.mr == nil || ctx.Err() != nil || !errors.As(err, &broken) || broken.Timeout() {
+		if !again || l.mr == nil || ctx.Err() != nil || !errors.As(err, &broken) || broken.Timeout() {
 			return out, err
 		}
 	}
@@ -158,7 +182,10 @@ func (c *Client) sendToken(ctx context.Context, q call, n int) (out outcome, kno
 		cancel()
 		return outcome{}, false, oerr.E("client.request", oerr.OutcomeUnknown, err)
 	}
-	out, err = judge(r, q.method == http.MethodGet, n)
+	out, err = judge(r, q.reads, n)
+	if out.result.RDMA && q.method == http.MethodPost {
+		out.body = r.Body
+	}
 	if out.body != nil {
 		out.body = &bodyOf{r.Body, cancel}
 		return out, true, err
@@ -210,7 +237,7 @@ func judge(r *http.Response, get bool, n int) (outcome, error) {
 }
 
 func resultOf(r *http.Response) Result {
-	res := Result{ETag: strings.Trim(r.Header.Get("Etag"), `"`), Size: -1, Bytes: r.ContentLength}
+	res := Result{ETag: strings.Trim(r.Header.Get("Etag"), `"`), VersionID: r.Header.Get("X-Amz-Version-Id"), Size: -1, Bytes: r.ContentLength}
 	if _, total, ok := strings.Cut(r.Header.Get("Content-Range"), "/"); ok {
 		if n, err := strconv.ParseInt(total, 10, 64); err == nil {
 			res.Size = n

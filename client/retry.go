@@ -55,7 +55,7 @@ func retrySlowDown(ctx context.Context, retries int, attempt func() *Error) erro
 	}
 }
 
-// sendBody sends a PUT or GET whose body travels over HTTP, and retries SlowDown. lost is the kind of a transport error.
+// sendBody sends a request whose body travels over HTTP, and retries SlowDown. lost is the kind of a transport error.
 // The caller closes the response's body.
 func (c *Client) sendBody(ctx context.Context, op string, q call, lost oerr.Kind) (r *http.Response, err error) {
 	stopped := retrySlowDown(ctx, c.cfg.Retries, func() *Error {

@@ -54,6 +54,9 @@ func (c *Client) Complete(ctx context.Context, bucket, key, upload string, parts
 	}
 	var x struct{ ETag string }
 	err = c.plain(ctx, "client.Complete", call{method: http.MethodPost, bucket: bucket, key: key, query: "uploadId=" + sigv4.EscapeQuery(upload), body: body}, &x)
+	if err == nil && x.ETag == "" { // S3 may report a failure in the body of a 200
+		err = oerr.Errorf("client.Complete", oerr.OutcomeUnknown, "the answer has no ETag")
+	}
 	return x.ETag, err
 }
 
@@ -69,6 +72,10 @@ func (c *Client) CreateBucket(ctx context.Context, bucket string) error {
 
 // plain sends a request over HTTP and reads the answer's XML into x.
 func (c *Client) plain(ctx context.Context, op string, q call, x any) error {
+	return c.withFailover(ctx, q, func(ctx context.Context, q call) error { return c.plainAt(ctx, op, q, x) })
+}
+
+func (c *Client) plainAt(ctx context.Context, op string, q call, x any) error {
 	const maxAnswer = 1 << 20 // bytes
 	ctx, cancel := context.WithTimeout(ctx, httpTimeout)
 	defer cancel()

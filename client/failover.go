@@ -1,0 +1,100 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"net/http"
+
+	"objstore/internal/oerr"
+)
+
+// maxSends is how many nodes may receive one request. It bounds the load that an unreadable object
+// causes. Nodes that cannot be reached do not count.
+const maxSends = 4
+
+// attempt runs a whole operation on q.node, including the response's body. When it returns, that
+// node no longer accesses the buffer, unless the error wraps ErrNotRevoked.
+type attempt func(ctx context.Context, q call) error
+
+// unsentError marks a failure that came before any byte of the request left.
+type unsentError struct{ error }
+
+func (e unsentError) Unwrap() error { return e.error }
+
+// withFailover runs an operation on one node after another until one gives a final answer.
+//
+// A write without an answer may take effect at any later time. Suppose that a PUT of A hangs on one
+// node, is repeated on another, and the caller then stores B. The first node could still replace B
+// with A. So a request that overwrites moves on only if it certainly had no effect, unless
+// Config.RepeatWrites accepts that risk. The other writes are safe to repeat: Complete names the
+// ETag of each part, and a completed upload gives the same answer again.
+//
+// Once the outcome of an attempt is unknown, no later refusal makes the operation's outcome known.
+func (c *Client) withFailover(ctx context.Context, q call, try attempt) error {
+	var (
+		tried    []*node
+		suspects []*node // answered with a server error
+		unknown  error   // the first attempt that may still take effect
+		err      error
+	)
+	for sends := 0; sends < maxSends; {
+		if q.node = c.nodes.pick(tried); q.node == nil {
+			break
+		}
+		tried = append(tried, q.node)
+		previous := err
+		err = c.tryNode(ctx, q, try)
+		if ctx.Err() != nil {
+			break
+		}
+		if !failedAtNode(err) {
+			c.nodes.avoid(suspects...) // this node shows that the request was not the cause
+			break
+		}
+		if c.nodes.recordFailure(q.node, err) {
+			suspects = append(suspects, q.node)
+		}
+		if errors.Is(err, ErrNotRevoked) {
+			break
+		}
+		if _, unsent := errors.AsType[unsentError](err); unsent || errors.Is(err, ErrNoBatches) {
+			if previous != nil && (unsent || sends > 0) {
+				err = previous // it says more about the request
+			}
+			continue
+		}
+		sends++
+		if !q.reads && slowDownIn(err) == nil && unknown == nil {
+			unknown = err
+		}
+		if unknown != nil && q.overwrites && !c.cfg.RepeatWrites {
+			c.nodes.avoid(suspects...)
+			break
+		}
+	}
+	if err != nil && unknown != nil && !IsOutcomeUnknown(err) {
+		return oerr.Errorf("client.request", oerr.OutcomeUnknown, "%w; an earlier attempt may have taken effect: %w", err, unknown)
+	}
+	return err
+}
+
+// tryNode runs one attempt on the node that was picked for it.
+func (c *Client) tryNode(ctx context.Context, q call, try attempt) (err error) {
+	defer func() { c.nodes.release(q.node, err == nil) }()
+	return c.withCredentials(ctx, q, func(ctx context.Context, q call) error {
+		ctx, stop := c.nodes.watch(ctx, q.node)
+		defer stop()
+		return try(ctx, q)
+	})
+}
+
+// failedAtNode reports whether another node might succeed.
+func failedAtNode(err error) bool {
+	if err == nil || IsInvalidArgument(err) || errors.Is(err, errNoCredentials) {
+		return false
+	}
+	if e, ok := errors.AsType[*Error](err); ok && !errors.Is(err, ErrNoBatches) {
+		return e.Status >= http.StatusInternalServerError && e.Status != http.StatusNotImplemented
+	}
+	return true
+}

@@ -1,0 +1,151 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/url"
+	"time"
+)
+
+// healthTiming says how soon a hung node is found, and a failed one is checked again.
+type healthTiming struct {
+	checkEvery   time.Duration // while a request waits
+	checkTimeout time.Duration
+	firstBackoff time.Duration // doubles until a request succeeds on the node
+	maxBackoff   time.Duration
+}
+
+func defaultHealthTiming() healthTiming {
+	return healthTiming{checkEvery: 2 * time.Second, checkTimeout: 8 * time.Second, firstBackoff: time.Second, maxBackoff: 30 * time.Second}
+}
+
+// recordFailure counts a failed attempt, and avoids a node that did not answer. A server error
+// makes the node only a suspect, because the cause may be the object or the whole cluster.
+func (s *nodeSet) recordFailure(n *node, err error) (suspect bool) {
+	if errors.Is(err, ErrNoBatches) {
+		return false
+	}
+	s.mu.Lock()
+	n.status.Failures++
+	n.status.LastError = err.Error()
+	s.mu.Unlock()
+	if !ownError(err) {
+		s.avoid(n)
+	}
+	return ownError(err)
+}
+
+// avoid makes nodes a last resort. A health check brings them back, so that no request has to wait
+// to find out that a node is still down.
+func (s *nodeSet) avoid(nodes ...*node) {
+	for _, n := range nodes {
+		s.mu.Lock()
+		first := !n.status.Avoided && len(s.mu.nodes) > 1
+		if first {
+			n.status.Avoided = true
+			s.backOffLocked(n)
+		}
+		s.mu.Unlock()
+		if first {
+			_ = n.conns.closeFree() // a restarted node would decline them; nothing is posted on them
+		}
+	}
+}
+
+func (s *nodeSet) backOffLocked(n *node) {
+	n.backoff = min(max(2*n.backoff, s.timing.firstBackoff), s.timing.maxBackoff)
+	n.recheckAt = time.Now().Add(n.backoff)
+}
+
+// recheck ends the avoidance of a node that is ready. Other S3 servers answer the check with 4xx.
+func (s *nodeSet) recheck(n *node) {
+	status, err := s.check(n, "/-/ready")
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if err == nil && status < http.StatusInternalServerError {
+		n.status.Avoided = false
+	} else {
+		s.backOffLocked(n)
+	}
+}
+
+func (s *nodeSet) check(n *node, path string) (status int, err error) {
+	ctx, cancel := context.WithTimeout(s.ctx, s.timing.checkTimeout)
+	defer cancel()
+	request, err := http.NewRequestWithContext(ctx, http.MethodHead, n.base.Scheme+"://"+n.base.Host+path, nil)
+	if err != nil {
+		return 0, err
+	}
+	r, err := n.http.Do(request)
+	if err != nil {
+		return 0, err
+	}
+	return r.StatusCode, r.Body.Close()
+}
+
+// watch returns a context that ends if the node hangs and there are others.
+//
+// A healthy node may queue a request for minutes, and the kernel of a hung one still answers TCP
+// keepalives. So neither a timeout nor TCP tells them apart. The liveness check does, because a
+// node answers it without queueing.
+func (s *nodeSet) watch(ctx context.Context, n *node) (_ context.Context, stop func()) {
+	if len(s.all()) == 1 {
+		return ctx, func() {}
+	}
+	ctx, cancel := context.WithCancelCause(ctx)
+	timer := time.AfterFunc(s.timing.checkEvery, func() {
+		for !s.hangs(ctx, n) {
+			select {
+			case <-time.After(s.timing.checkEvery):
+			case <-ctx.Done():
+				return
+			}
+		}
+		cancel(fmt.Errorf("%s does not answer health checks: %w", n.target, context.DeadlineExceeded))
+	})
+	return ctx, func() {
+		timer.Stop()
+		cancel(nil)
+	}
+}
+
+// livenessCheck is shared by all requests that wait for one node.
+type livenessCheck struct {
+	done  chan struct{}
+	hung  bool      // valid after done
+	ended time.Time // guarded by nodeSet.mu
+}
+
+func (s *nodeSet) hangs(ctx context.Context, n *node) bool {
+	s.mu.Lock()
+	check := n.liveness
+	if check == nil || !check.ended.IsZero() && time.Since(check.ended) >= s.timing.checkEvery {
+		check = &livenessCheck{done: make(chan struct{})}
+		n.liveness = check
+		if s.ctx.Err() == nil {
+			s.background.Go(func() { s.checkLiveness(n, check) })
+		}
+	}
+	s.mu.Unlock()
+	select {
+	case <-check.done:
+		return check.hung
+	case <-ctx.Done():
+		return false
+	}
+}
+
+func (s *nodeSet) checkLiveness(n *node, check *livenessCheck) {
+	defer close(check.done)
+	_, err := s.check(n, "/-/live")
+	if err != nil {
+		s.avoid(n)
+	}
+	// A node that is shutting down refuses connections, but finishes its requests.
+	failure, failed := errors.AsType[*url.Error](err)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	check.hung, check.ended = failed && failure.Timeout(), time.Now()
+}

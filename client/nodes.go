@@ -1,0 +1,167 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"math/rand/v2"
+	"net"
+	"net/http"
+	"net/netip"
+	"net/url"
+	"slices"
+	"sync"
+	"time"
+)
+
+// node is one server, with its connections and what the client has learned about it.
+type node struct {
+	target
+	http   *http.Client
+	conns  *connections // for RC
+	limits serverLimits
+
+	// The rest is guarded by nodeSet.mu.
+	status    NodeStatus
+	running   int           // attempts
+	removed   bool          // from DNS
+	backoff   time.Duration // 0 after a success
+	recheckAt time.Time     // of an avoided node; zero during the check
+	liveness  *livenessCheck
+}
+
+// NodeStatus is what a Client has seen of one node.
+type NodeStatus struct {
+	Endpoint  string `json:"endpoint"` // with Config.AllAddresses, its host is the IP address
+	Requests  int64  `json:"requests"` // operations that were tried on it
+	Failures  int64  `json:"failures"` // those that got no answer or a server error
+	Avoided   bool   `json:"avoided"`  // it is only a last resort until a health check passes
+	LastError string `json:"last_error,omitempty"`
+}
+
+// Nodes reports on each node. Failover hides failures from the caller, and this shows them.
+func (c *Client) Nodes() []NodeStatus {
+	c.nodes.mu.Lock()
+	defer c.nodes.mu.Unlock()
+	var all []NodeStatus
+	for _, n := range c.nodes.mu.nodes {
+		all = append(all, n.status)
+	}
+	return all
+}
+
+// nodeSet spreads requests over the nodes. Each goes to the node with the fewest requests in
+// progress, so a slow node gets less work. The set is never empty. Only requests start background
+// work, and close waits for it.
+type nodeSet struct {
+	endpoints []*url.URL
+	lookup    lookupFunc // nil: an endpoint is one node
+	source    netip.Addr // of the RoCE port, if there is one
+	timing    healthTiming
+
+	ctx        context.Context // of background work
+	cancel     context.CancelFunc
+	background sync.WaitGroup
+
+	mu struct {
+		sync.Mutex
+		nodes     []*node   // replaced, never modified
+		next      int       // breaks ties in turn
+		resolveAt time.Time // zero during a lookup, and without lookups
+	}
+}
+
+func newNodeSet(endpoints []*url.URL, lookup lookupFunc, source netip.Addr) *nodeSet {
+	s := &nodeSet{endpoints: endpoints, lookup: lookup, source: source, timing: defaultHealthTiming()}
+	s.ctx, s.cancel = context.WithCancel(context.Background())
+	s.resolve()
+	s.mu.next = rand.N(len(s.mu.nodes)) // the ranks of a job must not all start on one node
+	return s
+}
+
+func (s *nodeSet) newNode(t target) *node {
+	d := &dialer{}
+	if s.source.IsValid() {
+		d.rdmaSource = &net.TCPAddr{IP: s.source.AsSlice()}
+	}
+	dial := func(ctx context.Context, network, address string) (net.Conn, error) {
+		return d.dial(ctx, network, t.dialAddress(address))
+	}
+	transport := &http.Transport{DisableCompression: true, MaxIdleConnsPerHost: idleConns, DialContext: dial, TLSHandshakeTimeout: time.Minute}
+	return &node{target: t, http: &http.Client{Transport: transport}, conns: newConnections(), status: NodeStatus{Endpoint: t.String()}}
+}
+
+func (s *nodeSet) all() []*node {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.mu.nodes
+}
+
+// pick returns the best node that has not been tried, or nil. Call release.
+func (s *nodeSet) pick(tried []*node) *node {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.startIfDueLocked(&s.mu.resolveAt, s.resolve)
+	var best *node
+	first := s.mu.next
+	for i := range s.mu.nodes {
+		at := (first + i) % len(s.mu.nodes)
+		n := s.mu.nodes[at]
+		if n.status.Avoided {
+			s.startIfDueLocked(&n.recheckAt, func() { s.recheck(n) })
+		}
+		if !slices.Contains(tried, n) && (best == nil || n.betterLocked(best)) {
+			best, s.mu.next = n, at+1
+		}
+	}
+	if best != nil {
+		best.running++
+		best.status.Requests++
+	}
+	return best
+}
+
+func (n *node) betterLocked(other *node) bool {
+	if n.status.Avoided != other.status.Avoided {
+		return other.status.Avoided
+	}
+	return n.running < other.running
+}
+
+// startIfDueLocked starts a task whose time has come, and clears the time so that it starts once.
+func (s *nodeSet) startIfDueLocked(due *time.Time, task func()) {
+	if !due.IsZero() && !time.Now().Before(*due) && s.ctx.Err() == nil {
+		*due = time.Time{}
+		s.background.Go(task)
+	}
+}
+
+func (s *nodeSet) release(n *node, succeeded bool) {
+	s.mu.Lock()
+	n.running--
+	if succeeded {
+		n.backoff, n.status.Avoided = 0, false
+	}
+	removed := n.removed
+	s.mu.Unlock()
+	if removed {
+		n.http.CloseIdleConnections()
+	}
+}
+
+// close closes idle connections. Requests in progress finish.
+func (n *node) close() error {
+	n.http.CloseIdleConnections()
+	return n.conns.close()
+}
+
+func (s *nodeSet) close() error {
+	s.mu.Lock()
+	s.cancel() // under the lock, so that no task starts during Wait
+	s.mu.Unlock()
+	s.background.Wait()
+	var errs []error
+	for _, n := range s.all() {
+		errs = append(errs, n.close())
+	}
+	return errors.Join(errs...)
+}
