@@ -30,3 +30,14 @@ type GatherWriter interface {
 	// the bytes, which other transfers may be sending too.
 	WriteSpans(spans []Span) error
 }
+
+// Destination is a run of bytes in a client's memory window.
+type Destination struct{ Offset, Length uint64 }
+
+// Scatterer is a body's writer that can spread the body over a client's memory window.
+type Scatterer interface {
+	// Scatter makes the body fill the destinations in order, and leave the rest of the window
+	// untouched. Call it at most once, before the first write. It fails if a destination lies
+	// outside the window. The caller must rule out overlaps, and keeps the slice.
+	Scatter(destinations []Destination) error
+}

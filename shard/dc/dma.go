@@ -39,6 +39,11 @@ func (o *Order) WriteFrom(buf *shard.Buf, pieces [][]byte) error {
 // WriteSpans implements shard.GatherWriter.
 func (o *Order) WriteSpans(spans []shard.Span) error { return o.stream.WriteSpans(spans) }
 
+// Scatter implements shard.Scatterer.
+func (o *Order) Scatter(destinations []shard.Destination) error {
+	return o.stream.Scatter(destinations)
+}
+
 // InFlightBytes implements shard.GatherWriter.
 func (o *Order) InFlightBytes() int64 { return o.on.inFlightBytes.Load() }
 

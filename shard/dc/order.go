@@ -43,7 +43,7 @@ func newOrder(ctx context.Context, d *device, hold *rdmadev.Hold, h *handle, s S
 		unlimit()
 	}
 	o.stream = staged.New(ctx, staged.Config{Link: o.execute, Pool: o.f.Staging(), Guard: guard, Window: s.Window.Size, Chunk: slotSize,
-		Repeatable: true, BatchBytes: d.batchBytes})
+		Repeatable: true, BatchBytes: d.batchBytes, QueueDepth: o.f.cfg.sendDepth() - 1}) // leaves room for a mark
 	return o
 }
 

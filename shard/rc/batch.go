@@ -63,7 +63,7 @@ func (t *Transfer) workRequests(batch []staged.Request) ([]verbs.SendWR, error) 
 		wrs[i] = verbs.SendWR{ID: uint64(i), Op: r.Op, Local: []verbs.SGE{sge}, Remote: verbs.Remote{Addr: t.win.Addr + r.Offset, Key: t.win.Key}}
 		wrs[i].Unsignaled = i < len(batch)-1
 		if r.Op == verbs.OpWriteImm {
-			wrs[i].Imm = uint32(r.Offset) + uint32(r.Length) // bytes of the whole body
+			wrs[i].Imm = r.Total
 		}
 	}
 	return wrs, nil

@@ -48,6 +48,11 @@ func (t *Transfer) WriteFrom(buf *shard.Buf, pieces [][]byte) error {
 // WriteSpans implements shard.GatherWriter.
 func (t *Transfer) WriteSpans(spans []shard.Span) error { return t.stream.WriteSpans(spans) }
 
+// Scatter implements shard.Scatterer.
+func (t *Transfer) Scatter(destinations []shard.Destination) error {
+	return t.stream.Scatter(destinations)
+}
+
 // InFlightBytes implements shard.GatherWriter.
 func (t *Transfer) InFlightBytes() int64 { return t.c.port.InFlightBytes() }
 

@@ -45,7 +45,7 @@ func (c *Conn) Begin(ctx context.Context, w dc.Window, began time.Time) (*Transf
 	c.count.transfers.Add(1)
 	t := &Transfer{c: c, win: w}
 	t.stream = staged.New(ctx, staged.Config{Link: t.execute, Pool: c.f.staging, Guard: guard, Window: w.Size, Chunk: c.chunk, Immediate: true,
-		BatchBytes: t.batchBytes})
+		BatchBytes: t.batchBytes, QueueDepth: c.o.queueDepth()})
 	return t, nil
 }
 

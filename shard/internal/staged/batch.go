@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"objstore/internal/clientwait"
@@ -29,13 +30,13 @@ func (s *Stream) work() {
 			p := <-s.queue
 			pieces, batch = append(pieces, p), append(batch, p.Request)
 		}
-		err := s.execute(batch)
+		stuck, err := s.execute(batch)
 		if err != nil {
 			_ = s.fail(err)
 		}
 		for _, p := range pieces {
 			p.held = err == nil && p.Op == verbs.OpRead
-			if !p.held && !errors.Is(err, ErrStuck) {
+			if !p.held && !slices.ContainsFunc(stuck, func(r Request) bool { return r.Slot == p.Slot }) {
 				s.release(p.Slot)
 			}
 			close(p.done)
@@ -43,8 +44,18 @@ func (s *Stream) work() {
 	}
 }
 
-func (s *Stream) execute(batch []Request) error {
-	return s.withPermit(accessOf(batch[0].Op), func(p clientwait.Permit) error { return s.attempt(p, batch) })
+// execute runs staged requests. Scattered ones may need several batches, each with its own permit.
+// After ErrStuck it returns the batch whose slots the Link now owns.
+func (s *Stream) execute(requests []Request) (stuck []Request, err error) {
+	for batch := range slices.Chunk(s.scatter(requests), max(Depth, s.cfg.QueueDepth)) {
+		err := s.withPermit(accessOf(batch[0].Op), func(p clientwait.Permit) error { return s.attempt(p, batch) })
+		if errors.Is(err, ErrStuck) {
+			return batch, err
+		} else if err != nil {
+			return nil, err
+		}
+	}
+	return nil, nil
 }
 
 func accessOf(op verbs.Opcode) clientwait.Access {

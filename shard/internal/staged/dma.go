@@ -9,10 +9,13 @@ import (
 )
 
 // WriteSpans sends the spans without staging them, and waits for their completion. The Link must
-// accept requests with a Buf.
+// accept requests with a Buf. A scattered stream treats small spans as Write does.
 func (s *Stream) WriteSpans(spans []shard.Span) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if s.extents != nil && cheaperToStage(spans) {
+		return s.stageSpans(spans)
+	}
 	s.flush()
 	return s.transfer(verbs.OpWrite, spans)
 }
@@ -65,11 +68,12 @@ func (s *Stream) transfer(op verbs.Opcode, spans []shard.Span) error {
 	}
 	if op == verbs.OpWrite && s.cfg.Immediate && len(requests) > 0 {
 		if last := &requests[len(requests)-1]; end == s.cfg.Window {
-			last.Op, s.last = verbs.OpWriteImm, nil
+			last.Op, last.Total, s.last = verbs.OpWriteImm, uint32(end), nil
 		} else { // more may follow, so Close sends the immediate data
 			s.last = append(s.last[:0], last.Data[last.Length-1])
 		}
 	}
+	requests = s.scatter(requests)
 	for len(requests) > 0 {
 		err := s.withPermit(accessOf(op), func(p clientwait.Permit) error {
 			batch, bytes := s.nextBatch(requests, p.StopAt) // for each attempt: a stopped batch is repeated smaller

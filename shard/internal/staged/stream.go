@@ -11,6 +11,7 @@
 //	slots.go   borrowing and reclaiming slots
 //	read.go    PUT
 //	write.go   GET
+//	scatter.go batched GET: one body for many destinations
 //	dma.go     transfers to and from the caller's registered buffers, without slots; batchsize.go sizes their batches
 //	buffers.go those buffers as a Link sees them, and the memory of a stuck Link
 package staged
@@ -47,6 +48,7 @@ type Request struct {
 	Start  int    // of the bytes in the slot
 	Length int    // bytes
 	Offset uint64 // in the client's window
+	Total  uint32 // with OpWriteImm, the bytes of the whole body
 
 	Buf  *shard.Buf // if not nil, the request has no slot
 	Data []byte     // its Length bytes, inside Buf
@@ -84,6 +86,7 @@ type Config struct {
 	Chunk      int    // most bytes of one work request; at most one slot
 	Immediate  bool   // the last WRITE carries immediate data
 	Repeatable bool   // the link still works after it has stopped a batch
+	QueueDepth int    // most work requests in a staged batch; Depth are always allowed
 
 	// BatchBytes returns the most bytes that an unstaged batch may carry now. Depth chunks are always
 	// allowed, and are the limit if it is nil.
@@ -106,6 +109,7 @@ type Stream struct {
 	queue   chan *piece   // to the worker; a subset of pieces, so a send never blocks
 	closing chan struct{} // closed by Close
 	worker  sync.WaitGroup
+	extents []extent // nil unless scattered; set before the worker starts
 
 	// The owner holds mu for the whole of each call. reclaim only tries the lock, so nothing waits behind a transfer.
 	mu      sync.Mutex

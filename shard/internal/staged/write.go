@@ -58,7 +58,7 @@ func (s *Stream) flush() {
 	}
 }
 
-// At sets the window offset of the next byte written. It is not for streams with Immediate.
+// At sets the window offset of the next byte written. It is not for streams with Immediate or Scatter.
 func (s *Stream) At(offset uint64) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -92,7 +92,7 @@ func (s *Stream) finishWriting() error {
 				return err
 			}
 		}
-		s.filling.Op = verbs.OpWriteImm
+		s.filling.Op, s.filling.Total = verbs.OpWriteImm, uint32(s.offset)
 	}
 	s.flush()
 	s.dropPieces()
