@@ -20,6 +20,7 @@ type Metrics struct {
 	s3In, s3Out *prometheus.CounterVec
 	inFlight    prometheus.Gauge
 	s3RDMA      *prometheus.CounterVec
+	s3Entries   *prometheus.CounterVec
 	s3RDMAFail  *prometheus.CounterVec
 
 	shardBytes *prometheus.CounterVec
@@ -81,6 +82,7 @@ func NewMetrics(reg prometheus.Registerer, runtime bool) (*Metrics, error) {
 		s3In:        counter("s3_received_bytes_total", "Body bytes received from S3 clients.", "op"),
 		s3Out:       counter("s3_sent_bytes_total", "Body bytes sent to S3 clients.", "op"),
 		inFlight:    prometheus.NewGauge(prometheus.GaugeOpts{Namespace: "objstore", Name: "s3_requests_in_flight", Help: "S3 requests being served."}),
+		s3Entries:   counter("s3_batch_entries_total", "Entries of answered batched GETs, by status.", "code"),
 		s3RDMAFail:  counter("s3_rdma_failures_total", "Failed RDMA transfers, by likely cause (docs/operations/s3-rdma.md#failed-transfers).", "cause"),
 		s3RDMA:      counter("s3_rdma_requests_total", "S3 requests that asked for RDMA, by outcome and reason.", "op", "outcome", "reason"),
 		shardBytes:  counter("shard_bytes_total", "Shard bytes moved, each counted once, at the gateway.", "transport", "op"),
@@ -91,7 +93,7 @@ func NewMetrics(reg prometheus.Registerer, runtime bool) (*Metrics, error) {
 		events:      counter("cluster_events_total", "Events of the engines, by name.", "event"),
 	}
 	all := []prometheus.Collector{m.s3Requests, m.s3Seconds, m.s3In, m.s3Out, m.inFlight, m.s3RDMA, m.s3RDMAFail, m.shardBytes, m.shardOps, m.shardTime, m.fallbacks,
-		m.wireRefused, m.events}
+		m.wireRefused, m.events, m.s3Entries}
 	if runtime {
 		all = append(all, collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	}
@@ -104,6 +106,9 @@ func NewMetrics(reg prometheus.Registerer, runtime bool) (*Metrics, error) {
 		for _, op := range []string{"put", "get", "repair"} {
 			m.Shard(transport, op) // a rate over a series that begins with the first byte misses that byte
 		}
+	}
+	for _, code := range []int{200, 500, 503} {
+		m.S3BatchEntries(code, 0)
 	}
 	return m, nil
 }
@@ -130,6 +135,11 @@ func (m *Metrics) S3(op string, code int, in, out int64, took time.Duration) {
 	if out > 0 {
 		c.out.Add(float64(out))
 	}
+}
+
+// S3BatchEntries counts n entries of a batched GET that have this status.
+func (m *Metrics) S3BatchEntries(code, n int) {
+	m.s3Entries.WithLabelValues(strconv.Itoa(code)).Add(float64(n))
 }
 
 // S3RDMA counts one S3 request that asked for RDMA. The labels come from the code, never from a request.

@@ -62,7 +62,7 @@ func (q *request) checkAnonymous() error {
 			return apierr.Errorf(apierr.InvalidRequest, "Request specific response headers cannot be used for anonymous GET requests.")
 		}
 	}
-	if q.op.name != "DeleteObjects" {
+	if !q.op.keysInBody() {
 		return nil
 	}
 	if bucket := q.h.deps.Authority.CachedBucket(q.bucket); bucket == nil || bucket.Policy == "" {

@@ -11,7 +11,6 @@ import (
 	"objstore/internal/policy"
 	"objstore/metadata"
 	"objstore/s3/apierr"
-	"objstore/s3/rdma"
 )
 
 // This file decides which actions a request needs. docs/authentication.md lists them for users.
@@ -70,8 +69,8 @@ func (q *request) authorizeAgain() error {
 }
 
 func (q *request) authorizeActions() error {
-	if q.op.name == "DeleteObjects" {
-		return nil // authorizeDelete decides for each key
+	if q.op.keysInBody() {
+		return nil // the handler decides for each key
 	}
 	own := q.ownPermission(q.op.action)
 	if q.op.level == onObject && !q.op.storesObject() && q.op.name != "DeleteObject" && q.op.query != "uploadId" {
@@ -105,7 +104,7 @@ func (q *request) authorizeActions() error {
 	if copyRequests.includes(&q.op.operation) {
 		return q.authorizeSource()
 	}
-	if h := q.r.Header; h[rdma.HeaderToken] != nil || h[rdma.HeaderInfo] != nil { // other protocols are always declined
+	if q.hasRDMAToken() { // other protocols are always declined
 		return q.requireAll(own, policy.ActionUseRDMA)
 	}
 	return nil
@@ -261,11 +260,15 @@ func (q *request) hideMissingKey(err error) error {
 	if err == nil || q.h.deps.Authority == nil || q.op.level != onObject {
 		return err
 	}
+	return q.hideMissing(q.access.subject.target, err)
+}
+
+// hideMissing is hideMissingKey for an error about any object.
+func (q *request) hideMissing(subject target, err error) error {
 	code := apierr.From(err).Code
 	if code != apierr.NoSuchKey && code != apierr.NoSuchVersion {
 		return err
 	}
-	subject := &q.access.subject
 	list := permission{action: "s3:ListBucket", target: target{bucket: subject.bucket}, prefix: subject.key}
 	if code == apierr.NoSuchVersion {
 		if allowed, _ := q.may(list.with("s3:ListBucketVersions")); allowed {
@@ -326,6 +329,9 @@ func (q *request) decide(p *permission) error {
 	c.q, c.permission = q, *p
 	c.request = iam.Request{Action: p.action, Bucket: p.bucket, Key: p.key, Context: c, Creating: q.op.name == "CreateBucket",
 		Arrived: q.access.arrived, Optional: p.optional, IgnorePublic: q.op.name == "ListBuckets"}
+	if q.batch != nil {
+		return q.batch.decideEntry(&c.request)
+	}
 	return q.h.deps.Authority.Authorize(q.ctx(), q.grant.Identity, &c.request)
 }
 
@@ -378,3 +384,6 @@ func (t target) arn() string {
 
 // storesObject reports whether the operation writes a new object or a part of one.
 func (op *operation) storesObject() bool { return op.action == "s3:PutObject" }
+
+// keysInBody reports whether the operation's body lists the objects that it is about.
+func (op *operation) keysInBody() bool { return op.name == "DeleteObjects" || op.name == opBatchGet }

@@ -40,6 +40,8 @@ func sampleRequests(uploadID string) []sampleRequest {
 		switch op.name {
 		case "CopyObject", "UploadPartCopy", "GetObjectAttributes":
 			s.actions = append(s.actions, "s3:GetObject")
+		case opBatchGet:
+			s.body = `{"entries":[{"key":"key"}]}`
 		case "DeleteObjects":
 			s.body = "<Delete><Object><Key>key</Key></Object></Delete>"
 		}
@@ -100,9 +102,9 @@ func TestEveryOperationNeedsExactlyItsActions(t *testing.T) {
 	}
 }
 
-// isRefusal also covers HEAD, which has no error code, and DeleteObjects, which has one for each key.
+// isRefusal also covers HEAD, which has no error code, and DeleteObjects and batches, which have one for each key.
 func isRefusal(a answer) bool {
-	return a.code() == "AccessDenied" || a.StatusCode == http.StatusForbidden
+	return a.code() == "AccessDenied" || a.StatusCode == http.StatusForbidden || strings.Contains(string(a.body), `"code":"AccessDenied"`)
 }
 
 func TestNoHandlerRunsWithoutAuthorization(t *testing.T) {

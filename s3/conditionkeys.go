@@ -36,6 +36,8 @@ type objectTags struct {
 	used    bool     // a decision depended on them
 	version ident.ID // zero if there is no such object
 	pairs   []metadata.Pair
+
+	deferred bool // the caller looks them up, if a decision returns errTagsDeferred
 }
 
 // Values implements policy.Context.
@@ -213,6 +215,9 @@ func (c *conditionKeys) existingTag(name string) ([]string, error) {
 }
 
 func (c *conditionKeys) lookUpTags() error {
+	if c.tags.deferred {
+		return errTagsDeferred
+	}
 	var id metadata.VersionID
 	if c.version != "" {
 		var err error
@@ -225,11 +230,16 @@ func (c *conditionKeys) lookUpTags() error {
 	if err == nil {
 		obj.Close()
 		c.tags.version, c.tags.pairs = obj.ID, obj.Tags
-	} else if !slices.Contains([]oerr.Kind{oerr.NoSuchBucket, oerr.NoSuchKey, oerr.NoSuchVersion, oerr.IsDeleteMarker}, oerr.KindOf(err)) {
+	} else if !isAbsent(err) {
 		return err
 	}
 	c.tags.known = true
 	return nil
+}
+
+// isAbsent reports whether a lookup has established that there is no such object.
+func isAbsent(err error) bool {
+	return slices.Contains([]oerr.Kind{oerr.NoSuchBucket, oerr.NoSuchKey, oerr.NoSuchVersion, oerr.IsDeleteMarker}, oerr.KindOf(err))
 }
 
 // newTags returns the keys for the tags that an object gets. It is the last case of Values, so any other key is an error.

@@ -18,6 +18,8 @@
 //	lifecycle.go                     lifecycle rules and the headers that they cause
 //	cors.go corsrules.go             CORS; its rules and their cache
 //	post.go poststore.go             form uploads, which internal/form parses
+//	batch.go batchauthorize.go       batched GET; the decisions on its entries
+//	batchbudget.go batchsend.go      its memory; its response by HTTP or RDMA
 //	sts.go stserror.go               the STS API
 //	features.go                      the engine's optional interfaces
 //	unsupported.go                   the headers and parameters that get 501

@@ -40,6 +40,8 @@ type Handler struct {
 	bufferedBodies chan struct{} // one for each request whose body is read to verify a known key's signature
 	unsignedBodies chan struct{} // one for each form, or anonymous XML body, that is being read
 
+	batchText, batchState *budget // the memory of batched GETs
+
 	keysPool  sync.Pool // of *conditionKeys
 	cors      corsCache
 	lifecycle lifecycleCache
@@ -71,6 +73,8 @@ func New(cfg Config, deps Deps) (http.Handler, error) {
 		slots: make(chan struct{}, cfg.MaxRequests), rdmaQueue: make(chan struct{}, rdmaQueueLimit(cfg.MaxRequests)),
 		bufferedBodies: make(chan struct{}, bufferedBodyLimit(cfg.MaxRequests)),
 		unsignedBodies: make(chan struct{}, bufferedBodyLimit(cfg.MaxRequests))}
+	requests := int64(max(cfg.MaxRequests, minBudgetRequests))
+	h.batchText, h.batchState = newBudget(requests*batchTextPerRequest), newBudget(requests*batchStatePerRequest)
 	h.data, _ = deps.Metrics.(DataObserver)
 	// One catch-all. Without SkipClean and UseEncodedPath keys with "//", ".." or "%2F" would be redirected or changed.
 	m := mux.NewRouter().SkipClean(true).UseEncodedPath()
@@ -102,6 +106,7 @@ type request struct {
 	tagging  taggingState
 	lock     lockState
 	creation *createBucketXML // the body of CreateBucket, once read
+	batch    *batch           // of a batched GET, once its body is read
 }
 
 func (q *request) ctx() context.Context { return &q.pins }
@@ -203,8 +208,10 @@ func (q *request) run(path, raw string) error {
 	if err := q.checkAccess(); err != nil {
 		return err
 	}
-	if err := q.askRDMA(); err != nil {
-		return err
+	if q.opName() != opBatchGet { // a batch asks once it has authorized its keys
+		if err := q.askRDMA(); err != nil {
+			return err
+		}
 	}
 	if q.op == nil {
 		return apierr.New(apierr.MethodNotAllowed).With("Method", printable(q.r.Method))
@@ -285,7 +292,8 @@ func (q *request) log(status int, code string, in int64, d time.Duration) {
 	}
 	lv := slog.LevelInfo
 	aborted := q.err != nil && status < 300 && !q.rdma.asOK
-	if status >= 500 && status != http.StatusNotImplemented || aborted {
+	entryFailed := q.batch != nil && q.batch.fault != nil
+	if status >= 500 && status != http.StatusNotImplemented || aborted || entryFailed {
 		lv = slog.LevelError
 	}
 	if !log.Enabled(context.Background(), lv) {
@@ -300,6 +308,12 @@ func (q *request) log(status int, code string, in int64, d time.Duration) {
 		slog.Float64("duration_ms", float64(d.Microseconds())/1000), slog.String("remote", q.r.RemoteAddr))
 	if q.servesRDMA() {
 		attrs = append(attrs, slog.String("transport", "rdma"))
+	}
+	if q.batch != nil {
+		attrs = append(attrs, slog.Int("entries", len(q.batch.Entries)))
+	}
+	if entryFailed {
+		attrs = append(attrs, slog.String("entry_err", q.batch.fault.Error()))
 	}
 	if code != "" {
 		attrs = append(attrs, slog.String("code", code))

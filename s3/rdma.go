@@ -30,6 +30,8 @@ func (q *request) askRDMA() error {
 	switch r.Op {
 	case "GetObject":
 		r.Direction = rdma.Get
+	case opBatchGet:
+		r.Direction, r.Scattered, r.Ignore = rdma.Get, true, q.batch.Head
 	case "PutObject", "UploadPart":
 		r.Direction = rdma.Put
 	case "HeadObject", "HeadBucket":
@@ -53,6 +55,11 @@ func (q *request) askRDMA() error {
 		return q.queueRDMA()
 	}
 	return nil
+}
+
+// hasRDMAToken reports whether the request names client memory in one of the protocols that are served.
+func (q *request) hasRDMAToken() bool {
+	return q.r.Header[rdma.HeaderToken] != nil || q.r.Header[rdma.HeaderInfo] != nil
 }
 
 // rdmaNetworks returns the networks to which the caller's memory is limited, or nil.

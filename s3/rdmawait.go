@@ -19,12 +19,11 @@ func rdmaQueueLimit(maxRequests int) int { return maxRequests - maxRequests/4 }
 
 // guardRDMA returns the context for an RDMA transfer, which tells the transport how long the client waits.
 func (q *request) guardRDMA() (context.Context, error) {
-	h := q.r.Header
-	if h[rdma.HeaderToken] == nil && h[rdma.HeaderInfo] == nil {
+	if !q.hasRDMAToken() {
 		return q.ctx(), nil
 	}
 	cfg := clientwait.Config{Began: q.start, Timeout: q.h.cfg.RDMA.ClientTimeout, Connection: clientConnection(q.r)}
-	if values := h[rdma.HeaderTimeout]; values != nil {
+	if values := q.r.Header[rdma.HeaderTimeout]; values != nil {
 		timeout, err := rdma.ParseTimeout(values)
 		if err != nil {
 			return nil, apierr.Errorf(apierr.InvalidArgument, "%s", err).With("ArgumentName", "x-amz-rdma-timeout")
@@ -54,16 +53,21 @@ func admitWait(g *clientwait.Guard) time.Duration {
 	return min(max(time.Until(g.Deadline()), time.Millisecond), maxRDMAAdmitWait)
 }
 
-// writeRangeInTime writes a GET's body to the mover. It stops waiting for the engine once nothing may be posted any more,
-// so that the client gets its decline before it times out.
+// writeRangeInTime writes a GET's body to the mover.
 func (q *request) writeRangeInTime(obj *object.Object, m rdma.Mover, s span) error {
+	return q.writeInTime(func(ctx context.Context) error { return obj.WriteRange(ctx, m, s.off, s.n) })
+}
+
+// writeInTime runs a write to the mover. It stops waiting for the engine once nothing may be posted any more,
+// so that the client gets its decline before it times out.
+func (q *request) writeInTime(write func(context.Context) error) error {
 	ctx, cancel := context.WithCancel(q.ctx()) // not a deadline, which the engine would hold against a drive
 	defer cancel()
 	guard := q.rdma.guard
 	if !guard.Extensible() {
 		defer time.AfterFunc(guard.Deadline().Sub(q.h.now()), cancel).Stop()
 	}
-	err := obj.WriteRange(ctx, m, s.off, s.n)
+	err := write(ctx)
 	if oerr.Is(err, oerr.Canceled) && q.ctx().Err() == nil && ctx.Err() != nil {
 		return rdma.Late(err)
 	}

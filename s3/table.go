@@ -1,6 +1,10 @@
 package s3
 
-import "net/http"
+import (
+	"net/http"
+
+	"objstore/internal/batchget"
+)
 
 // level says what an operation is about.
 type level uint8
@@ -107,6 +111,7 @@ func operations() []operation {
 		{name: "CreateBucket", method: put, level: onBucket, action: "s3:CreateBucket", body: true, handle: createBucket},
 
 		{name: "DeleteObjects", method: post, level: onBucket, query: "delete", action: "s3:DeleteObject", body: true, handle: deleteObjects},
+		{name: opBatchGet, method: post, level: onBucket, query: batchget.Query, action: "s3:GetObject", body: true, handle: batchGetObjects, note: "An [objstore extension](formats/batch-get.md)."},
 		{name: "CreateBucketMetadataConfiguration", method: post, level: onBucket, query: "metadataConfiguration", action: "s3:CreateBucketMetadataTableConfiguration"},
 		{name: "CreateBucketMetadataTableConfiguration", method: post, level: onBucket, query: "metadataTable", action: "s3:CreateBucketMetadataTableConfiguration"},
 		{name: "WriteGetObjectResponse", method: post, level: onBucket, header: "X-Amz-Request-Route", action: "s3-object-lambda:WriteGetObjectResponse"},

@@ -17,7 +17,7 @@ type scope struct {
 
 var (
 	allRequests    = scope{"all requests", func(*operation) bool { return true }}
-	objectRequests = scope{"object requests", func(op *operation) bool { return op.level == onObject }}
+	objectRequests = scope{"object requests", func(op *operation) bool { return op.level == onObject || op.name == opBatchGet }}
 	writeRequests  = scope{"PUT, POST, DELETE", (*operation).writes}
 	bodyRequests   = scope{"operations with a body", func(op *operation) bool { return op.body }}
 	storeRequests  = scope{"uploads, copies, CreateBucket", func(op *operation) bool {
@@ -35,7 +35,7 @@ func only(names ...string) scope {
 }
 
 func (op *operation) writes() bool {
-	return op.method != http.MethodGet && op.method != http.MethodHead
+	return op.method != http.MethodGet && op.method != http.MethodHead && op.name != opBatchGet
 }
 
 // patterns match text in any letter case. A final * matches any suffix.
@@ -97,6 +97,7 @@ var unsupportedHeaders = []unsupportedFeature{
 	{"ETag conditions", unconditionalWrites, patterns{"if-match", "if-none-match"}, nil},
 	{"deleting unless an ETag matches", only("DeleteObject"), patterns{"if-none-match"}, nil},
 	{"date conditions", writeRequests, patterns{"if-modified-since", "if-unmodified-since"}, nil},
+	{"conditions and ranges outside the entries", only(opBatchGet), patterns{"if-*", "range"}, nil},
 	{"other write conditions", writeRequests, patterns{"x-amz-if-*", "x-amz-object-if-*", "x-goog-if-*"}, nil},
 	{"other vendors' overwrite protection", storeRequests, patterns{"x-amz-forbid-overwrite", "x-cos-forbid-overwrite", "x-oss-forbid-overwrite"}, patterns{"false"}},
 	{"other checksum algorithms", bodyRequests, patterns{"x-amz-checksum-*"}, nil},

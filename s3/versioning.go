@@ -190,9 +190,17 @@ func (q *request) updateVersion(req *object.UpdateRequest) (err error) {
 // setVersionID adds x-amz-version-id for a version that was read or written, if its bucket has versioning. As in S3,
 // only reads name the null version.
 func (q *request) setVersionID(v *metadata.Version) {
-	if v.Versioned || v.Bucket.Versioning != metadata.VersioningOff && !q.op.writes() {
-		q.w.set("X-Amz-Version-Id", v.VersionID().String())
+	if id := q.shownVersionID(v); id != "" {
+		q.w.set("X-Amz-Version-Id", id)
 	}
+}
+
+// shownVersionID returns the ID that setVersionID sends, or "".
+func (q *request) shownVersionID(v *metadata.Version) string {
+	if v.Versioned || v.Bucket.Versioning != metadata.VersioningOff && !q.op.writes() {
+		return v.VersionID().String()
+	}
+	return ""
 }
 
 // setDeleteMarker adds the headers of the 404 or 405 response, if a delete marker caused the error.

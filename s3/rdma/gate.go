@@ -25,7 +25,7 @@ const (
 	ReasonNoDevice       = "no_device"
 	ReasonForeignToken   = "foreign_token"
 	ReasonForeignHeaders = "foreign_headers"
-	ReasonOperation      = "operation" // only GetObject, PutObject and UploadPart move bodies over RDMA
+	ReasonOperation      = "operation" // only GetObject, BatchGetObjects, PutObject and UploadPart move bodies over RDMA
 	ReasonBody           = "body"      // the request brings a body of its own as well
 	ReasonWindow         = "window"    // more bytes than the client's memory has room for
 	ReasonToken          = "token"
@@ -80,7 +80,8 @@ type Request struct {
 	InfoSigned bool // the signature covers HeaderInfo
 	SigV2      bool // the request has a Version 2 signature, which is declined
 
-	Networks *Networks // as in Transfer
+	Networks  *Networks // as in Transfer
+	Scattered bool      // as in Transfer; the HTTP body lists the destinations
 }
 
 // TokenHeader returns the lower-case name of the header that carries the request's token.
@@ -151,7 +152,7 @@ func (g *Gate) judge(ctx context.Context, r *Request) Verdict {
 		return decline(ReasonForeignHeaders, fmt.Errorf("header %s", foreign))
 	case r.Direction == 0:
 		return decline(ReasonOperation, nil)
-	case !r.EmptyBody:
+	case !r.EmptyBody && !r.Scattered:
 		return refused(&Refusal{Reason: ReasonBody, Advice: "the HTTP body must be empty and not aws-chunked; in NIXL, set req_checksum=required"})
 	case g.server == nil:
 		return decline(ReasonNoDevice, nil)
@@ -161,7 +162,7 @@ func (g *Gate) judge(ctx context.Context, r *Request) Verdict {
 
 func (g *Gate) accept(ctx context.Context, r *Request, t Token) Verdict {
 	m, err := g.server.Accept(ctx, &Transfer{Direction: r.Direction, Token: t, Remote: r.Remote, Proxied: proxied(r.Header), AccessKey: r.AccessKey, Began: r.Began,
-		Networks: r.Networks})
+		Networks: r.Networks, Scattered: r.Scattered})
 	if err == nil {
 		return Verdict{Outcome: Served, Size: int64(t.Size), Mover: m}
 	}

@@ -26,6 +26,7 @@ type Transfer struct {
 	AccessKey string    // who signed
 	Began     time.Time // when the request's headers had been read: all deadlines count from here
 	Networks  *Networks // nil: the signer has no limit of its own
+	Scattered bool      // a batched GET, which is declined unless the Mover is a shard.Scatterer
 }
 
 // Networks limits the memory that one user may name. It narrows the server's own rules and never widens them.

@@ -37,3 +37,12 @@ func (m *transfer) SetLength(n int64) {
 		to.SetLength(n)
 	}
 }
+
+// Scatter implements shard.Scatterer.
+func (m *transfer) Scatter(destinations []shard.Destination) error {
+	to, ok := m.dma.(shard.Scatterer)
+	if !ok {
+		return &rdma.Refusal{Reason: rdma.ReasonOperation}
+	}
+	return m.s.failed(to.Scatter(destinations))
+}

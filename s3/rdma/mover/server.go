@@ -98,7 +98,7 @@ func (s *Server) Accept(ctx context.Context, t *rdma.Transfer) (rdma.Mover, erro
 		t = &routed
 	}
 	// A LID is valid in one subnet only, and an order for direct placement names neither subnet nor partition.
-	if s.deps.Direct != nil && t.Direction == rdma.Get && t.Token.LID == 0 {
+	if s.deps.Direct != nil && t.Direction == rdma.Get && t.Token.LID == 0 && !t.Scattered {
 		return s.direct(ctx, t), nil
 	}
 	return s.lease(ctx, t)

@@ -8,7 +8,9 @@ import (
 	"net/http"
 	"runtime"
 	"strconv"
+	"strings"
 
+	"objstore/internal/batchget"
 	"objstore/internal/wire"
 )
 
@@ -43,7 +45,7 @@ func gatherWrites(srv *http.Server) {
 	slots := make(chan struct{}, batchesPerCore*runtime.GOMAXPROCS(0))
 	srv.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		conn, ok := r.Context().Value(batchKey{}).(socketConn)
-		if !ok || r.Method != http.MethodGet {
+		if !ok || r.Method != http.MethodGet && !strings.HasPrefix(r.URL.RawQuery, batchget.Query) {
 			next.ServeHTTP(w, r)
 			return
 		}

@@ -170,3 +170,8 @@ func (s s3Metrics) ObserveRequest(op string, status int, _ string, in, out int64
 	s.m.S3(op, status, in, out, d)
 	s.m.S3End()
 }
+
+var _ s3.BatchObserver = s3Metrics{}
+
+// ObserveBatchEntries implements s3.BatchObserver.
+func (s s3Metrics) ObserveBatchEntries(status, n int) { s.m.S3BatchEntries(status, n) }

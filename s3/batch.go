@@ -1,0 +1,217 @@
+package s3
+
+import (
+	"cmp"
+	"context"
+	"io"
+	"net/http"
+
+	"objstore/internal/batchget"
+	"objstore/metadata"
+	"objstore/object"
+	"objstore/s3/apierr"
+	"objstore/s3/auth"
+)
+
+const opBatchGet = "BatchGetObjects"
+
+// BatchOpener is an optional extension of Objects. Without it, a batched GET answers 501.
+type BatchOpener interface {
+	OpenBatch(ctx context.Context, bucket string, entries []object.BatchEntry, withBody bool) (*object.Batch, error)
+}
+
+var _ BatchOpener = (*object.Engine)(nil)
+
+// BatchObserver is an optional extension of Metrics. It must not block.
+type BatchObserver interface {
+	// ObserveBatchEntries counts n entries of an answered batched GET that have this status.
+	ObserveBatchEntries(status, n int)
+}
+
+// batch is one batched GET (docs/formats/batch-get.md). A small GET spends most of its time on the
+// signature, the metadata query and system calls, so a batch shares them among its entries.
+//
+// Invariant: an entry reveals no more than a GET of it would. It passes the same checks in the same
+// order, and once it has failed, nothing about its object reaches the manifest or the layout.
+type batch struct {
+	*batchget.Request
+	q       *request
+	engine  BatchOpener
+	items   []batchItem       // one for each entry
+	results []batchget.Result // one for each entry
+
+	opened *object.Batch       // nil if no entry was looked up
+	ranges []object.BatchRange // the bodies to send
+	total  int64               // their bytes
+
+	undecided error // see decideEntry
+	fault     error // the first entry's error that is the server's, for the log
+}
+
+// batchItem is the state of one entry.
+type batchItem struct {
+	version metadata.VersionID
+	tags    objectTags
+	err     error
+}
+
+func batchGetObjects(q *request) error {
+	engine, ok := q.h.deps.Objects.(BatchOpener)
+	if !ok {
+		return q.notBuilt()
+	}
+	var text, state reservation
+	defer text.release()
+	defer state.release()
+	req, err := q.readBatch(&text)
+	if err != nil {
+		return err
+	}
+	if state, err = q.reserveForBatch(q.h.batchState, batchStateBytes(req, len(req.Entries))); err != nil {
+		return err
+	}
+	if err := q.authorizeAgain(); err != nil {
+		return err
+	}
+	n := len(req.Entries)
+	b := &batch{Request: req, q: q, engine: engine, items: make([]batchItem, n), results: make([]batchget.Result, n)}
+	q.batch = b
+	allowed, err := b.authorize()
+	if err != nil {
+		return err
+	}
+	if len(allowed) > 0 {
+		if err := q.askRDMA(); err != nil {
+			return err
+		}
+		if b.opened, err = b.lookUp(allowed, !b.Head); err != nil {
+			return err
+		}
+		defer b.opened.Close()
+		state.shrink(batchStateBytes(req, inlineBodies(b.opened)))
+		for position, i := range allowed {
+			b.items[i].err = b.resolve(i, position)
+		}
+	}
+	if err := b.recordFailures(); err != nil {
+		return err
+	}
+	if err := b.respond(); err != nil {
+		return err
+	}
+	b.countEntries()
+	return nil
+}
+
+// readBatch reads, verifies and parses the body. It stores the reservation for it in memory.
+func (q *request) readBatch(memory *reservation) (*batchget.Request, error) {
+	if q.hasRDMAToken() && q.grant.Mode != auth.Literal { // the body says where to write
+		return nil, apierr.Errorf(apierr.InvalidRequest,
+			"With an RDMA token, x-amz-content-sha256 must be the SHA-256 of the batch's JSON body.")
+	}
+	if q.anonymous() {
+		release, err := reserve(q.h.unsignedBodies)
+		if err != nil {
+			return nil, err
+		}
+		defer release()
+	}
+	p, err := q.openBody(batchget.MaxRequestBytes, apierr.MaxMessageLengthExceeded, false)
+	if err != nil {
+		return nil, err
+	}
+	defer p.close()
+	if *memory, err = q.reserveForBatch(q.h.batchText, p.length); err != nil {
+		return nil, err
+	}
+	body, err := io.ReadAll(p.tee())
+	if err != nil {
+		return nil, err
+	}
+	if err := p.verify(); err != nil {
+		return nil, err
+	}
+	req, err := batchget.ParseRequest(body)
+	if err != nil {
+		return nil, invalidBatch(err)
+	}
+	return req, nil
+}
+
+func invalidBatch(cause error) error {
+	return apierr.Errorf(apierr.InvalidArgument, "Invalid batch: %v.", cause)
+}
+
+// lookUp opens the entries with these indexes.
+func (b *batch) lookUp(indexes []int, withBody bool) (*object.Batch, error) {
+	entries := make([]object.BatchEntry, len(indexes))
+	for position, i := range indexes {
+		e := &b.Entries[i]
+		entries[position] = object.BatchEntry{Key: e.Key, Version: b.items[i].version, Offset: e.Offset, Length: -1}
+		if e.Length != nil {
+			entries[position].Length = *e.Length
+		}
+	}
+	return b.engine.OpenBatch(b.q.ctx(), b.q.bucket, entries, withBody)
+}
+
+// resolve checks entry i against its lookup, which has the given position in b.opened. If the entry
+// passes, it gets its result and its range.
+func (b *batch) resolve(i, position int) error {
+	e, found := &b.Entries[i], b.opened.Results[position]
+	if found.Err != nil {
+		return found.Err
+	}
+	v := found.Version
+	if err := b.authorizeOpened(i, v); err != nil {
+		return err
+	}
+	if e.IfMatch != "" {
+		cond := conditions{match: []string{e.IfMatch}}
+		if err := cond.check(v, false); err != nil {
+			return err
+		}
+	}
+	length, ok := e.Clip(v.Size)
+	if !ok {
+		return apierr.Errorf(apierr.InvalidRange, "Offset %d is not inside the object's %d bytes.", e.Offset, v.Size)
+	}
+	b.results[i] = batchget.Result{Status: batchget.StatusOK, ETag: v.ETag, VersionID: b.q.shownVersionID(v), Size: v.Size}
+	if !b.Head && length > 0 {
+		b.results[i].Length = length
+		b.ranges = append(b.ranges, object.BatchRange{Entry: position, Offset: e.Offset, Length: length})
+	}
+	return nil
+}
+
+// recordFailures gives the failed entries their results. It returns an error that concerns them all.
+func (b *batch) recordFailures() error {
+	for i := range b.items {
+		if b.items[i].err == nil {
+			continue
+		}
+		e := apierr.From(b.q.hideMissing(target{b.q.bucket, b.Entries[i].Key}, b.items[i].err))
+		if e.Code == apierr.NoSuchBucket || e.Code == apierr.ClientClosed {
+			return e
+		}
+		b.results[i] = batchget.Result{Status: e.Code.Status(), Code: e.Code.String(), Message: e.Text()}
+		if e.Code.Status() >= http.StatusInternalServerError {
+			b.fault = cmp.Or(b.fault, error(e))
+		}
+	}
+	return nil
+}
+
+func (b *batch) countEntries() {
+	observer, ok := b.q.h.deps.Metrics.(BatchObserver)
+	if !ok {
+		return
+	}
+	counts := map[int]int{}
+	for i := range b.results {
+		counts[b.results[i].Status]++
+	}
+	for status, n := range counts {
+		observer.ObserveBatchEntries(status, n)
+	}
+}

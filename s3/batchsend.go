@@ -1,0 +1,134 @@
+package s3
+
+import (
+	"bufio"
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"net/http"
+	"sync"
+
+	"objstore/internal/batchget"
+	"objstore/object"
+	"objstore/s3/apierr"
+	"objstore/s3/rdma"
+	"objstore/shard"
+)
+
+// batchBufferBytes is how many bytes of small bodies share one write to the connection.
+const batchBufferBytes = 256 << 10
+
+var batchBuffers = sync.Pool{New: func() any { return bufio.NewWriterSize(nil, batchBufferBytes) }}
+
+// respond lays the bodies out, and sends them and the manifest.
+func (b *batch) respond() (err error) {
+	q := b.q
+	if !b.Head {
+		if b.total, err = batchget.Layout(b.Entries, b.results, b.limit()); err != nil {
+			return invalidBatch(err)
+		}
+	}
+	manifest, err := json.Marshal(batchget.Manifest{Results: b.results})
+	if err != nil {
+		return err
+	}
+	switch {
+	case b.Head:
+	case !q.hasRDMAToken() || q.rdma.declined:
+		return b.sendHTTP(manifest)
+	default:
+		err := b.writeRDMA()
+		if refusal, ok := errors.AsType[*rdma.Refusal](err); ok {
+			if err = q.declineLate(refusal); err == nil {
+				return b.sendHTTP(manifest)
+			}
+		}
+		if err != nil {
+			return err
+		}
+	}
+	q.send(http.StatusOK, batchget.ContentTypeManifest, manifest)
+	return nil
+}
+
+// limit returns the size of the client's buffer. A declined token counts too, so that the layout
+// does not depend on the transport.
+func (b *batch) limit() int64 {
+	limit := int64(batchget.NoLimit)
+	if b.Capacity != nil {
+		limit = *b.Capacity
+	}
+	h := b.q.r.Header
+	if token, err := rdma.ParseToken(cmp.Or(h.Get(rdma.HeaderToken), h.Get(rdma.HeaderInfo))); err == nil {
+		limit = min(limit, int64(token.Size))
+	}
+	return limit
+}
+
+// writeRDMA writes the bodies to their destinations and ends the transfer. If no entry was
+// authorized there is no transfer, and the reply reports 0 bytes.
+func (b *batch) writeRDMA() error {
+	q, mover := b.q, b.q.rdma.verdict.Mover
+	if b.total > 0 {
+		scatterer, ok := mover.(shard.Scatterer)
+		if !ok {
+			return &rdma.Refusal{Reason: rdma.ReasonOperation}
+		}
+		if err := scatterer.Scatter(b.destinations()); err != nil {
+			return err
+		}
+		err := q.writeInTime(func(ctx context.Context) error { return b.opened.WriteRanges(ctx, mover, b.ranges) })
+		if err != nil {
+			return err
+		}
+	}
+	return q.sentRDMA(http.StatusOK, b.total)
+}
+
+func (b *batch) destinations() []shard.Destination {
+	list := make([]shard.Destination, 0, len(b.ranges))
+	for i := range b.results {
+		if r := &b.results[i]; r.Length > 0 {
+			list = append(list, shard.Destination{Offset: uint64(r.At), Length: uint64(r.Length)})
+		}
+	}
+	return list
+}
+
+// sendHTTP sends the manifest and the bodies. An error aborts the connection, unless everything so
+// far is still in the buffer.
+func (b *batch) sendHTTP(manifest []byte) error {
+	q, framed := b.q, batchget.Frame(manifest)
+	if b.total == 0 {
+		q.send(http.StatusOK, batchget.ContentTypeBodies, framed)
+		return nil
+	}
+	length := int64(len(framed)) + b.total
+	q.w.set("Content-Type", batchget.ContentTypeBodies)
+	q.w.set("Content-Length", itoa(length))
+
+	body := &bodyWriter{q.w, http.StatusOK, q.h.data}
+	buffer := batchBuffers.Get().(*bufio.Writer)
+	buffer.Reset(body)
+	defer func() {
+		buffer.Reset(nil)
+		batchBuffers.Put(buffer)
+	}()
+	if _, err := buffer.Write(framed); err != nil {
+		return err
+	}
+	if err := b.opened.WriteRanges(q.ctx(), bufferedBody{buffer, body}, b.ranges); err != nil {
+		return err
+	}
+	if written := q.w.bytes + int64(buffer.Buffered()); written != length {
+		return apierr.Errorf(apierr.InternalError, "the engine wrote %d of %d bytes", written, length)
+	}
+	return buffer.Flush()
+}
+
+// bufferedBody lets the engine interrupt a write that is blocked behind the buffer.
+type bufferedBody struct {
+	*bufio.Writer
+	object.Interrupter
+}
