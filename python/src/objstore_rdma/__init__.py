@@ -1,1 +1,42 @@
-"""A client that moves buffers and tensors to and from objstore by RDMA."""
+"""A client that moves buffers and tensors to and from objstore by RDMA.
+
+Start with Client. The modules safetensors, checkpoint and dataset build on it and need PyTorch.
+
+Inside, _upload, _download and _batch_plan cut a call into requests, which _job runs on threads.
+_transport retries each on the routes that _routes picks. _attempt sends it once, on a channel from
+_pool and with memory from _registry. Only _memory, _cuda and _verbs call C libraries.
+"""
+
+from ._types import BatchEntry, BatchResult, ObjectInfo, Progress, Stats
+from .client import Client
+from .errors import (
+    Error,
+    FallbackWarning,
+    MemlockError,
+    NotFoundError,
+    PreconditionError,
+    ProtocolError,
+    RDMAUnavailableError,
+    RevocationError,
+    S3Error,
+    UnavailableError,
+)
+
+__all__ = [
+    "BatchEntry",
+    "BatchResult",
+    "Client",
+    "Error",
+    "FallbackWarning",
+    "MemlockError",
+    "NotFoundError",
+    "ObjectInfo",
+    "PreconditionError",
+    "Progress",
+    "ProtocolError",
+    "RDMAUnavailableError",
+    "RevocationError",
+    "S3Error",
+    "Stats",
+    "UnavailableError",
+]

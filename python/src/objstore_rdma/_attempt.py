@@ -1,0 +1,142 @@
+"""Sends a request once, by HTTP, DC or RC, and classifies the answer."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from http import HTTPStatus
+
+from ._http import Channel, Refusal, Request, Response, Signer
+from ._memory import Memory
+from ._registry import Lease
+from ._verbs import Connection, Rail
+from .errors import ProtocolError, RDMAUnavailableError
+
+_REPLY = "x-amz-rdma-reply"
+_UNSUPPORTED = ("the store does not support RDMA", "unsupported")
+
+
+class RefusedError(Exception):
+    """The node answered with an error that another transport would get too."""
+
+    def __init__(self, refusal: Refusal) -> None:
+        super().__init__(str(refusal))
+        self.refusal = refusal
+
+
+class DeclinedError(RDMAUnavailableError):
+    """The node will not use RDMA on this route. It has not touched the memory."""
+
+
+class DeniedError(DeclinedError):
+    """The node does not accept that the memory is ours."""
+
+
+@dataclass
+class Attempt:
+    """One request on one channel. Its methods return only successful responses."""
+
+    channel: Channel
+    signer: Signer
+    request: Request
+    timeout: int
+
+    def over_http(self) -> Response:
+        memory = self.request.memory
+        if memory is None or self.request.method != "PUT":
+            response = self.channel.send(self.signer, self.request, {})
+        elif memory.on_gpu:
+            with memory.staging() as host:
+                host.copy_from(memory)
+                response = self.channel.send(self.signer, self.request, {}, host.view)
+        else:
+            response = self.channel.send(self.signer, self.request, {}, memory.view)
+        if not response.ok:
+            raise RefusedError(response.read_refusal())
+        return response
+
+    def over_dc(self, rail: Rail, lease: Lease, memory: Memory) -> Response:
+        return self._send_token(rail.dc_token(lease.region, memory), lease, memory)
+
+    def over_rc(self, rail: Rail, lease: Lease, memory: Memory) -> Response:
+        if self.channel.rc is not None and self.channel.rc_access_key == self.signer.access_key:
+            try:
+                return self._over_connection(self.channel.rc, lease, memory)
+            except DeclinedError as error:
+                if error.reason != "connection":  # at its limit, a node evicts idle connections
+                    raise
+        lease.answered = True  # no token is out
+        return self._over_connection(self._connect(rail), lease, memory)
+
+    def _connect(self, rail: Rail) -> Connection:
+        self.channel.close_rc()
+        rc = self.channel.rc = rail.create_connection()
+        self.channel.rc_access_key = None
+        response = self.channel.send(
+            self.signer, Request("POST", "/-/rdma/connect", body=rc.offer), rc.offer_headers
+        )
+        if not response.ok:
+            error = _classify(response, response.read_refusal())
+            if (
+                isinstance(error, RefusedError)
+                and response.status < HTTPStatus.BAD_GATEWAY
+                and not knows_tokens(response)
+            ):
+                raise DeclinedError(*_UNSUPPORTED)
+            raise error
+        rc.accept(response.read_document(), response.headers)
+        self.channel.rc_access_key = self.signer.access_key
+        return rc
+
+    def _over_connection(self, rc: Connection, lease: Lease, memory: Memory) -> Response:
+        reads = self.request.method != "PUT"
+        if reads:
+            rc.expect()
+        response = self._send_token(rc.token(lease.region, memory), lease, memory)
+        if reads and response.rdma_bytes and (arrived := rc.arrived()) != response.rdma_bytes:
+            raise ProtocolError(
+                f"the node reports {response.rdma_bytes} bytes, but {arrived} arrived"
+            )
+        return response
+
+    def _send_token(self, token: str, lease: Lease, memory: Memory) -> Response:
+        headers = {"x-amz-rdma-token": token, "x-amz-rdma-timeout": str(self.timeout)}
+        lease.answered = False
+        response = self.channel.send(self.signer, self.request, headers)
+        reply = response.headers.get(_REPLY)
+        if not response.ok:
+            refusal = response.read_refusal()
+            lease.answered = bool(refusal.code)  # otherwise a proxy may have given up first
+            if refusal.status in (
+                HTTPStatus.BAD_REQUEST,
+                HTTPStatus.NOT_IMPLEMENTED,
+            ) and not knows_tokens(response):
+                raise DeclinedError(*_UNSUPPORTED)  # such as a checksum error for the empty body
+            raise _classify(response, refusal)
+        lease.answered = True
+        if reply is None:
+            raise DeclinedError(*_UNSUPPORTED)
+        if reply != str(response.status):  # OBJ_S3_RDMA_DECLINE=ok
+            reason = response.headers.get("x-amz-rdma-reason", "declined")
+            raise DeclinedError(f"the node declined RDMA ({reason!r})", reason)
+        moved = response.rdma_bytes = response.number("x-amz-rdma-bytes-transferred")
+        if moved > memory.size or (self.request.method == "PUT" and moved != memory.size):
+            raise ProtocolError(f"the node moved {moved} bytes of a buffer of {memory.size}")
+        return response
+
+
+def knows_tokens(response: Response) -> bool:
+    """Report whether the response proves that the store serves or declines every token."""
+    return _REPLY in response.headers or response.headers.get("server") == "objstore"
+
+
+def _classify(response: Response, refusal: Refusal) -> Exception:
+    reply, reason = response.headers.get(_REPLY), refusal.reason
+    if refusal.status == HTTPStatus.FORBIDDEN and reason:
+        return DeniedError(str(refusal), reason)
+    if reason == "operation":  # an older node lacks batches, which says nothing about the route
+        return RefusedError(refusal)
+    if reason == "late" or (reply == "500" and reason != "internal"):
+        return RDMAUnavailableError(str(refusal), reason or "failed")
+    if reply == "501" and (refusal.code != "SlowDown" or reason == "limit"):
+        return DeclinedError(str(refusal), reason or "declined")
+    return RefusedError(refusal)

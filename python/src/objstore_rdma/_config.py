@@ -1,0 +1,137 @@
+"""A Client's settings, and the checks of its arguments."""
+
+from __future__ import annotations
+
+import operator
+import os
+from collections.abc import Iterable
+from dataclasses import dataclass, field
+from typing import Literal, SupportsIndex, get_args
+from urllib.parse import urlsplit
+
+from botocore.credentials import Credentials
+
+TransportName = Literal["auto", "dc", "rc", "http"]
+
+MIN_PART_BYTES = 5 << 20  # S3's minimum for every part but the last
+MAX_PART_BYTES = 1 << 30
+MAX_TOKEN_BYTES = (4 << 30) - (64 << 10)
+
+
+@dataclass(frozen=True)
+class Endpoint:
+    """The S3 address of a node, or a name with one address for each node."""
+
+    tls: bool
+    host: str
+    port: int
+
+    @property
+    def authority(self) -> str:
+        host = f"[{self.host}]" if ":" in self.host else self.host
+        return host if self.port == (443 if self.tls else 80) else f"{host}:{self.port}"
+
+    def __str__(self) -> str:
+        return f"{'https' if self.tls else 'http'}://{self.authority}"
+
+
+@dataclass(frozen=True)
+class Config:
+    """The checked arguments of Client, which documents them."""
+
+    endpoints: tuple[Endpoint, ...]
+    require_rdma: bool
+    transport: TransportName
+    devices: tuple[str, ...]
+    threads: int
+    part_size: int
+    timeout: int
+    checksum: bool
+    credentials: Credentials | None = field(repr=False)
+    profile: str | None
+    region: str | None
+    ca_bundle: str | None
+    dc_key: int
+    traffic_class: int | None
+    service_level: int | None
+    pkey: int | None
+
+
+def split_list(value: str | Iterable[str]) -> tuple[str, ...]:
+    """Return the distinct items of a list, or of a string with commas or spaces."""
+    text = value if isinstance(value, str) else ",".join(value)
+    return tuple(dict.fromkeys(text.replace(",", " ").split()))
+
+
+def parse_endpoints(value: str | Iterable[str] | None) -> tuple[Endpoint, ...]:
+    if value is None:
+        value = os.environ.get("AWS_ENDPOINT_URL_S3") or os.environ.get("AWS_ENDPOINT_URL", "")
+    endpoints = tuple(map(_parse_endpoint, split_list(value)))
+    if not endpoints:
+        raise ValueError(
+            'no endpoint: pass a URL such as "http://n1:9000", or set AWS_ENDPOINT_URL'
+        )
+    return endpoints
+
+
+def _parse_endpoint(text: str) -> Endpoint:
+    if "@" in text:
+        raise ValueError("an endpoint contains credentials; pass them as `credentials`")
+    problem = f'endpoint {text!r}: expected http:// or https://, a host and a port, as in "http://n1:9000"'
+    try:
+        url = urlsplit(text)
+        host, port = (url.hostname or "").encode("idna").decode(), url.port
+    except ValueError:
+        raise ValueError(problem) from None
+    extra = url.path.strip("/") or url.query or url.fragment
+    if (
+        url.scheme not in ("http", "https")
+        or not host
+        or not host.isprintable()
+        or extra
+        or port == 0
+    ):
+        raise ValueError(problem)
+    tls = url.scheme == "https"
+    return Endpoint(tls, host, port or (443 if tls else 80))
+
+
+def parse_transport(text: str) -> TransportName:
+    names: tuple[TransportName, ...] = get_args(TransportName)
+    for name in names:
+        if name == str(text).strip().lower():
+            return name
+    raise ValueError(f"transport is {text!r}; expected one of {', '.join(names)}")
+
+
+def check_integer(
+    name: str, value: SupportsIndex | float, low: int = 0, high: int = (1 << 63) - 1
+) -> int:
+    """Return value as an int. It may be a NumPy or PyTorch integer, or a whole float."""
+    if isinstance(value, float) and value.is_integer():
+        value = int(value)
+    if isinstance(value, float) or not hasattr(value, "__index__"):
+        raise TypeError(f"{name} is {value!r}; expected an integer")
+    number = operator.index(value)
+    if not low <= number <= high:
+        bound = f"at least {low}" if number < low else f"at most {high}"
+        raise ValueError(f"{name} is {number}; expected {bound}")
+    return number
+
+
+def check_bucket(bucket: object) -> str:
+    """Return the bucket's name, which may be written as s3://name."""
+    if not isinstance(bucket, str):
+        raise TypeError(f"the bucket is a {type(bucket).__name__}; expected a str")
+    name = bucket.removeprefix("s3://").rstrip("/")
+    if not name or "/" in name:
+        raise ValueError(f"the bucket is {bucket!r}; pass its name alone, and the path as the key")
+    return name
+
+
+def check_key(key: object) -> str:
+    if not isinstance(key, str):
+        raise TypeError(f"the key is a {type(key).__name__}; expected a str")
+    if not key:  # the request would address the bucket itself
+        raise ValueError("the key is empty; pass the object's name")
+    return key

@@ -1,0 +1,249 @@
+"""Reads ranges of one version of an object."""
+
+from __future__ import annotations
+
+import re
+import time
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from functools import partial
+from http import HTTPStatus
+from typing import TypeVar
+
+from ._batch import MAX_ENTRIES, BatchesUnsupportedError, send_batch
+from ._http import Request, Response, object_path
+from ._job import Job
+from ._memory import Memory
+from ._transport import NeedsStagingError, Transport
+from ._types import BatchEntry, ObjectInfo, Progress
+from .errors import NotFoundError, PreconditionError, ProtocolError, S3Error
+
+T = TypeVar("T")
+Range = tuple[int, Memory]  # an offset in the object, and the memory to fill from there
+
+_SMALL_BYTES = 256 << 10  # below this, a copy is much cheaper than a request
+_SCRATCH_BYTES = 2 << 20
+_NO_BATCHES_SECONDS = 60
+
+
+def plan_reads(ranges: Sequence[Range], part_size: int) -> list[list[Range]]:
+    """Return the ranges of each request. Large ranges are cut, and small ones grouped."""
+    large: list[list[Range]] = []
+    small: list[list[Range]] = []
+    room = 0
+    for offset, memory in sorted(ranges, key=lambda item: item[0]):
+        if memory.size >= _SMALL_BYTES:
+            large += [
+                [(offset + at, memory.slice(at, min(part_size, memory.size - at)))]
+                for at in range(0, memory.size, part_size)
+            ]
+        elif memory.size:
+            if memory.size > room or len(small[-1]) == MAX_ENTRIES:
+                small.append([])
+                room = _SCRATCH_BYTES
+            small[-1].append((offset, memory))
+            room -= memory.size
+    return large + small
+
+
+class Download:
+    """Reads from one object.
+
+    The object may be replaced between two requests. So all requests of a call carry one ETag in
+    If-Match. If that fails and the bucket keeps versions, they name the old version instead. They
+    do not do so at first, because it takes the further permission s3:GetObjectVersion.
+    """
+
+    def __init__(
+        self, transport: Transport, bucket: str, key: str, version: ObjectInfo | None
+    ) -> None:
+        if not isinstance(version, (ObjectInfo, type(None))):
+            raise TypeError("version must be an ObjectInfo, such as head() returns")
+        self._transport = transport
+        self._bucket = bucket
+        self._key = key
+        self._path = object_path(bucket, key)
+        self._version = version
+        self._job = Job()
+
+    def head(self) -> ObjectInfo:
+        """Return the version that this download reads."""
+        if self._version is None:
+            try:
+                self._version, _, _ = self._transport.request(
+                    self._job, Request("HEAD", self._path), self._describe
+                )
+            except S3Error:
+                self.read_bytes(0, 1)  # unlike the answer to a HEAD, this one says why
+                raise
+        return self._version
+
+    def read_bytes(self, offset: int, length: int | None) -> bytes:
+        """Return at most length bytes by HTTP."""
+        if length == 0:
+            self.head()
+            return b""
+
+        def receive(response: Response) -> bytes:
+            data = bytearray(self._check_range(response, offset, length))
+            response.read_into(Memory.of(data, writable=True))
+            return bytes(data)
+
+        try:
+            return self._pinned(
+                lambda version_id: self._transport.request(
+                    self._job, self._request(offset, length, version_id), receive
+                )
+            )
+        except S3Error as error:
+            if error.status != HTTPStatus.REQUESTED_RANGE_NOT_SATISFIABLE:
+                raise
+        return b""
+
+    def read_ranges(
+        self, ranges: Sequence[Range], progress: Progress | None, *, whole: bool
+    ) -> ObjectInfo:
+        """Fill every range. With whole, they must end where the object does."""
+        config = self._transport.config
+        self._job = Job(config.threads, sum(memory.size for _, memory in ranges), progress)
+        end = max((offset + memory.size for offset, memory in ranges), default=0)
+        plan = plan_reads(ranges, config.part_size)
+        # The size is checked first, so that a wrong key does not destroy the buffer's contents.
+        size = self.head().size
+        if whole and end != size:
+            fix = "pass offset=0 to read only its start" if end < size else "pass a slice of it"
+            raise ValueError(
+                f"{self._key!r} has {size} bytes, but the buffer has {end}; allocate head(bucket, "
+                f"key).size bytes, or {fix}"
+            )
+        if end > size:
+            raise ValueError(
+                f"{self._key!r} has {size} bytes, but the offset plus the buffer's size is {end}; "
+                "pass a smaller buffer or offset"
+            )
+        self._job.run([partial(self._pinned, partial(self._read, group)) for group in plan])
+        return self.head()
+
+    def _pinned(self, read: Callable[[str | None], T]) -> T:
+        try:
+            return read(None)
+        except (PreconditionError, NotFoundError) as error:
+            if self._version is not None and self._version.version_id is not None:
+                with suppress(S3Error):
+                    return read(self._version.version_id)
+            if isinstance(error, NotFoundError):
+                raise
+            raise PreconditionError(
+                f"{self._key!r} was replaced while it was being read; read it again",
+                error.status,
+                error.code,
+            ) from None
+
+    def _read(self, group: list[Range], version_id: str | None) -> None:
+        size = sum(memory.size for _, memory in group)
+        if len(group) == 1:
+            self._get(*group[0], version_id)
+        else:
+            scratch, at = Memory.allocate(size), 0
+            self._get_runs(_merge(group), scratch, version_id)
+            for _, memory in group:
+                memory.copy_from(scratch.slice(at, memory.size))
+                at += memory.size
+        self._job.advance(size)
+
+    def _get_runs(
+        self, runs: list[tuple[int, int, int]], scratch: Memory, version_id: str | None
+    ) -> None:
+        transport = self._transport
+        if len(runs) > 1 and transport.store_lacks_batches_until <= time.monotonic():
+            entries = [BatchEntry(self._key, *run, version_id, self.head().etag) for run in runs]
+            try:
+                results = send_batch(transport, self._job, self._bucket, entries, scratch)
+            except BatchesUnsupportedError:
+                transport.store_lacks_batches_until = time.monotonic() + _NO_BATCHES_SECONDS
+            else:
+                for result in results:
+                    result.check()
+                    self._check_version(result.etag, result.size)
+                return
+        for offset, length, at in runs:
+            self._get(offset, scratch.slice(at, length), version_id)
+
+    def _get(self, offset: int, memory: Memory, version_id: str | None) -> None:
+        try:
+            self._get_in_place(offset, memory, version_id)
+        except NeedsStagingError:
+            with memory.staging() as host:
+                self._get_in_place(offset, host, version_id)
+                memory.copy_from(host)
+
+    def _get_in_place(self, offset: int, memory: Memory, version_id: str | None) -> None:
+        def receive(response: Response) -> None:
+            self._check_range(response, offset, memory.size)
+            if response.rdma_bytes is None:
+                response.read_into(memory)
+
+        request = replace(self._request(offset, memory.size, version_id), memory=memory)
+        self._transport.transfer(self._job, request, receive)
+
+    def _request(self, offset: int, length: int | None, version_id: str | None) -> Request:
+        headers = {}
+        if offset or length is not None:
+            headers["range"] = f"bytes={offset}-{'' if length is None else offset + length - 1}"
+        if self._version is not None:
+            headers["if-match"] = f'"{self._version.etag}"'
+        return Request("GET", self._path, {"versionId": version_id} if version_id else {}, headers)
+
+    def _describe(self, response: Response) -> tuple[ObjectInfo, int, int]:
+        """Return the object, and the offset and length of the bytes that the response brings."""
+        length = (
+            response.number("content-length")
+            if response.rdma_bytes is None
+            else response.rdma_bytes
+        )
+        start, size = 0, length
+        if response.status == HTTPStatus.PARTIAL_CONTENT:
+            text = response.headers.get("content-range", "")
+            match = re.fullmatch(r"bytes ([0-9]{1,19})-[0-9]+/([0-9]{1,19})", text)
+            if match is None:
+                raise ProtocolError(f"the response's Content-Range is {text!r}")
+            start, size = int(match[1]), int(match[2])
+        etag = response.headers.get("etag", "").strip('"')
+        if not etag:
+            raise ProtocolError("the response has no ETag; check that the endpoint is the S3 port")
+        return (
+            ObjectInfo(self._key, size, etag, response.headers.get("x-amz-version-id")),
+            start,
+            length,
+        )
+
+    def _check_range(self, response: Response, offset: int, length: int | None) -> int:
+        """Return the length of the response's data, if it is the requested range."""
+        info, start, count = self._describe(response)
+        self._check_version(info.etag, info.size)
+        expected = info.size - offset if length is None else min(length, info.size - offset)
+        if (start, count) != (offset, expected):
+            raise ProtocolError(
+                f"{self._key!r}: got {count} bytes at {start}, expected {expected} at {offset}"
+            )
+        return count
+
+    def _check_version(self, etag: str, size: int) -> None:
+        if self._version is not None and (etag, size) != (self._version.etag, self._version.size):
+            raise PreconditionError(
+                "another version", HTTPStatus.PRECONDITION_FAILED, "PreconditionFailed"
+            )
+
+
+def _merge(group: list[Range]) -> list[tuple[int, int, int]]:
+    """Join adjacent ranges. Return each run's offset, length and position in the scratch memory."""
+    runs: list[tuple[int, int, int]] = []
+    at = 0
+    for offset, memory in group:
+        if runs and runs[-1][0] + runs[-1][1] == offset:
+            runs[-1] = (runs[-1][0], runs[-1][1] + memory.size, runs[-1][2])
+        else:
+            runs.append((offset, memory.size, at))
+        at += memory.size
+    return runs

@@ -1,0 +1,290 @@
+"""Signed HTTP requests over one connection.
+
+This uses http.client and not botocore's client, which cannot choose a source address, copies every
+body, and would repeat a request without revoking its token.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import http.client
+import select
+import socket
+import ssl
+import time
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass, field
+from http import HTTPStatus
+from urllib.parse import quote
+from xml.etree import ElementTree as ET
+
+from botocore.auth import S3SigV4Auth
+from botocore.awsrequest import AWSRequest
+from botocore.credentials import ReadOnlyCredentials
+
+from ._config import Endpoint, check_bucket, check_key
+from ._job import shut_down
+from ._memory import Memory
+from ._types import printable
+from ._verbs import Connection
+from .errors import ProtocolError
+
+MAX_DOCUMENT_BYTES = 16 << 20
+_IDLE_SECONDS = 45  # a node ends an RC connection after 60
+_KEEPALIVE_SECONDS = 5
+_KEEPALIVE_PROBES = 2
+_SLICE_BYTES = 8 << 20
+
+
+class NoAnswerError(Exception):
+    """The connection failed or timed out before the whole response had arrived."""
+
+
+@contextmanager
+def _network() -> Iterator[None]:
+    try:
+        yield
+    except (OSError, http.client.HTTPException) as error:
+        raise NoAnswerError(printable(str(error) or type(error).__name__)) from error
+
+
+@dataclass(frozen=True)
+class Request:
+    """An S3 request. Header names are in lower case."""
+
+    method: str
+    path: str
+    query: Mapping[str, str] = field(default_factory=dict)
+    headers: Mapping[str, str] = field(default_factory=dict)
+    body: bytes = b""  # a document, which the signature covers
+    memory: Memory | None = None  # the object data: the source of a PUT, otherwise the destination
+    commits: bool = False  # it changes what readers see
+
+    def __str__(self) -> str:
+        return f"{self.method} {self.path!r}"
+
+
+def bucket_path(bucket: str) -> str:
+    return f"/{check_bucket(bucket)}"
+
+
+def object_path(bucket: str, key: str) -> str:
+    return f"{bucket_path(bucket)}/{check_key(key)}"
+
+
+class Signer(S3SigV4Auth):
+    """Signature Version 4, with a payload hash that the caller supplies."""
+
+    def __init__(self, credentials: ReadOnlyCredentials, region: str) -> None:
+        super().__init__(credentials, "s3", region)
+        self.access_key = credentials.access_key
+
+    def payload(self, request: AWSRequest) -> str:
+        return str(request.context["sha256"])
+
+    def sign(
+        self, method: str, url: str, headers: Mapping[str, str], sha256: str
+    ) -> dict[str, str]:
+        request = AWSRequest(method, url, headers)
+        request.context["sha256"] = sha256
+        self.add_auth(request)
+        return dict(request.headers.items())
+
+
+@dataclass(frozen=True)
+class Refusal:
+    """An error response. `reason` is set if the cause concerns RDMA."""
+
+    status: int
+    code: str
+    message: str
+    reason: str
+    retry_after: int
+
+    def __str__(self) -> str:
+        return printable(f"{self.status} {self.code}: {self.message}")
+
+
+class Response:
+    """A response whose body has not been read yet."""
+
+    def __init__(self, raw: http.client.HTTPResponse) -> None:
+        self._raw = raw
+        self.status = raw.status
+        self.ok = HTTPStatus.OK <= raw.status < HTTPStatus.MULTIPLE_CHOICES
+        self.headers = {name.lower(): value for name, value in raw.getheaders()}
+        self.rdma_bytes: int | None = None  # set if RDMA moved the object data
+        self.http_bytes = 0  # object data that read_into has taken
+
+    def number(self, header: str) -> int:
+        return parse_number(header, self.headers.get(header, ""))
+
+    def read_into(self, memory: Memory) -> None:
+        """Fill memory with object data."""
+        if not memory.on_gpu:
+            self._fill(memory.view)
+            self.http_bytes += memory.size
+            return
+        for start in range(0, memory.size, _SLICE_BYTES):
+            piece = memory.slice(start, min(_SLICE_BYTES, memory.size - start))
+            with piece.staging() as host:
+                self.read_into(host)
+                piece.copy_from(host)
+
+    def read_exactly(self, size: int) -> bytes:
+        data = bytearray(size)
+        self._fill(memoryview(data))
+        return bytes(data)
+
+    def _fill(self, view: memoryview) -> None:
+        with _network():
+            while view:
+                count = self._raw.readinto(view)
+                if count == 0:
+                    raise NoAnswerError("the response ended early")
+                view = view[count:]
+
+    def read_document(self) -> bytes:
+        """Return the rest of the body."""
+        with _network():
+            data = self._raw.read(MAX_DOCUMENT_BYTES + 1)
+        if len(data) > MAX_DOCUMENT_BYTES:
+            raise ProtocolError(f"the response is longer than {MAX_DOCUMENT_BYTES} bytes")
+        if self._raw.length:
+            raise NoAnswerError("the response ended early")
+        return data
+
+    def read_xml(self) -> ET.Element:
+        return parse_xml(self.read_document())
+
+    def read_refusal(self) -> Refusal:
+        fields: dict[str, str] = {}
+        message = self._raw.reason
+        try:
+            if body := self.read_document():
+                fields = {child.tag: child.text or "" for child in parse_xml(body)}
+        except ProtocolError as error:
+            message = str(error)
+        retry_after = 0
+        with suppress(ProtocolError):
+            retry_after = self.number("retry-after")
+        return Refusal(
+            self.status,
+            fields.get("Code", ""),
+            fields.get("Message", message),
+            fields.get("Reason", ""),
+            retry_after,
+        )
+
+
+def parse_number(name: str, text: str) -> int:
+    if not (text.isascii() and text.isdigit() and len(text) < len(str(1 << 64))):
+        raise ProtocolError(f"the response's {name} is {text!r}; expected a number")
+    return int(text)
+
+
+def parse_xml(data: bytes) -> ET.Element:
+    try:
+        return ET.fromstring(data)
+    except (ET.ParseError, LookupError, ValueError) as error:
+        raise ProtocolError(
+            "the response is not S3's XML; check that the endpoint is the S3 port, and any proxy"
+        ) from error
+
+
+def xml_field(parent: ET.Element, name: str) -> str:
+    text = parent.findtext("{*}" + name)
+    if not text:
+        raise ProtocolError(f"the response lacks the element {name}")
+    return text
+
+
+def dial(address: str, port: int, source: str | None, seconds: float) -> socket.socket:
+    with _network():
+        return socket.create_connection((address, port), seconds, (source, 0) if source else None)
+
+
+class Channel:
+    """An HTTP connection, and the RC connection that was made over it. One thread owns it.
+
+    An RC connection works only at its node and from its source address. Keeping the two together
+    guarantees both, even behind a TCP load balancer.
+    """
+
+    def __init__(
+        self, sock: socket.socket, endpoint: Endpoint, tls: ssl.SSLContext | None, timeout: int
+    ) -> None:
+        with _network():
+            sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+            _set_tcp_option(sock, "TCP_KEEPIDLE", _KEEPALIVE_SECONDS)
+            _set_tcp_option(sock, "TCP_KEEPINTVL", _KEEPALIVE_SECONDS)
+            _set_tcp_option(sock, "TCP_KEEPCNT", _KEEPALIVE_PROBES)
+            if tls is not None:
+                sock = tls.wrap_socket(sock, server_hostname=endpoint.host)
+            sock.settimeout(timeout)
+        self.socket = sock
+        self.endpoint = endpoint
+        self.rc: Connection | None = None
+        self.rc_access_key: str | None = None
+        self._http = http.client.HTTPConnection(endpoint.host, endpoint.port)
+        self._http.sock, self._http.auto_open = sock, 0
+        self._response: http.client.HTTPResponse | None = None
+        self._last_used = time.monotonic()
+
+    def send(
+        self,
+        signer: Signer,
+        request: Request,
+        headers: Mapping[str, str],
+        data: memoryview | None = None,
+    ) -> Response:
+        """Send the request once, with more headers, and with object data as its body."""
+        target = quote(request.path)
+        if request.query:
+            target += "?" + "&".join(f"{k}={quote(v, safe='')}" for k, v in request.query.items())
+        sha256 = hashlib.sha256(request.body).hexdigest() if data is None else "UNSIGNED-PAYLOAD"
+        headers = {"host": self.endpoint.authority, **request.headers, **headers}
+        headers = signer.sign(request.method, f"{self.endpoint}{target}", headers, sha256)
+        headers["user-agent"] = "objstore-rdma"
+        body = memoryview(request.body) if data is None else data
+        if request.method in ("PUT", "POST"):
+            headers["content-length"] = str(len(body))
+        # Keepalive does not run while a request is unacknowledged, so a user timeout covers that
+        # case. It would also end an upload that a busy node has not begun to read.
+        silence_ms = _KEEPALIVE_SECONDS * (_KEEPALIVE_PROBES + 1) * 1000 if data is None else 0
+        with _network():
+            _set_tcp_option(self.socket, "TCP_USER_TIMEOUT", silence_ms)
+            self._http.request(request.method, target, headers=headers)
+            with suppress(ConnectionError, ssl.SSLEOFError):  # a refusal may have come first
+                for start in range(0, len(body), _SLICE_BYTES):  # the timeout is for each slice
+                    self.socket.sendall(body[start : start + _SLICE_BYTES])
+            self._response = self._http.getresponse()
+        self._last_used = time.monotonic()
+        return Response(self._response)
+
+    def is_reusable(self) -> bool:
+        """Report whether the last response was read whole, and the node has not hung up since."""
+        if self._http.sock is None or self._response is None or not self._response.isclosed():
+            return False
+        poll = select.poll()
+        poll.register(self.socket, select.POLLIN)
+        return time.monotonic() - self._last_used < _IDLE_SECONDS and not poll.poll(0)
+
+    def close_rc(self) -> None:
+        rc, self.rc = self.rc, None
+        if rc is not None:
+            rc.close()
+
+    def close(self) -> None:
+        shut_down(self.socket)
+        if self._response is not None:
+            self._response.close()
+        self._http.close()
+        self.close_rc()
+
+
+def _set_tcp_option(sock: socket.socket, name: str, value: int) -> None:
+    if hasattr(socket, name):  # macOS lacks some
+        sock.setsockopt(socket.IPPROTO_TCP, getattr(socket, name), value)

@@ -1,0 +1,237 @@
+"""Chooses the node and the rail for each attempt."""
+
+from __future__ import annotations
+
+import math
+import random
+import socket
+import threading
+import time
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass, field
+
+from ._config import Endpoint
+from ._verbs import Rail
+from .errors import RDMAUnavailableError, UnavailableError
+
+_TRIES_PER_ROUTE = 2
+_FAILED_TRANSFERS_PER_RAIL = 4
+_DECLINE_SECONDS = 10
+_MAX_BACKOFF_SECONDS = 300
+_RESOLVE_SECONDS = 60
+
+
+@dataclass
+class Backoff:
+    """When to try something that has failed again.
+
+    The delay doubles with each failure, and is at least five times what the failure took. A hung
+    node is thus tried much less often than one that refuses connections.
+    """
+
+    failures: int = 0
+    delay: float = 0
+    until: float = 0
+    failed_at: float = -math.inf
+
+    def fail(self, began: float, minimum: float = 1) -> None:
+        if began < self.failed_at:  # concurrent attempts count once
+            return
+        self.failures += 1
+        self.failed_at = now = time.monotonic()
+        self.delay = min(max(minimum, 2 * self.delay, 5 * (now - began)), _MAX_BACKOFF_SECONDS)
+        self.until = now + self.delay
+
+
+@dataclass(eq=False)
+class Node:
+    """One address of an endpoint."""
+
+    endpoint: Endpoint
+    address: str
+    source: str  # the local address that the kernel picks for it
+    backoff: Backoff = field(default_factory=Backoff)
+    routes: dict[Rail | None, Route] = field(default_factory=dict)
+
+    def route(self, rail: Rail | None) -> Route:
+        return self.routes.get(rail) or self.routes.setdefault(rail, Route(self, rail))
+
+    def __str__(self) -> str:
+        return str(self.endpoint) + (
+            "" if self.address == self.endpoint.host else f" ({self.address})"
+        )
+
+
+@dataclass(eq=False)
+class Route:
+    """A node, reached by RDMA over a rail, or by HTTP alone."""
+
+    node: Node = field(repr=False)
+    rail: Rail | None
+    backoff: Backoff = field(default_factory=Backoff)
+    problem: tuple[str, str] | None = None  # message and reason, once RDMA is known not to work
+    no_dc_until: float = 0  # the node serves only RC
+
+
+@dataclass
+class History:
+    """What has failed during one request."""
+
+    failures: Counter[Node | Rail | Route | None] = field(default_factory=Counter)
+    unavailable: set[Node] = field(default_factory=set)
+    failed_transfers: int = 0
+    problem: tuple[str, str] | None = None
+
+
+def resolve(endpoints: Sequence[Endpoint]) -> list[Node]:
+    """Return the endpoints' routable addresses. Of a dual-stack name, only the IPv4 ones count."""
+    nodes: list[Node] = []
+    problems: list[str] = []
+    for endpoint in endpoints:
+        found: list[Node] = []
+        try:
+            addresses = socket.getaddrinfo(endpoint.host, endpoint.port, type=socket.SOCK_DGRAM)
+        except OSError as error:
+            problems.append(f"{endpoint}: {error}")
+            continue
+        for family, kind, _, _, address in addresses:
+            try:
+                with socket.socket(family, kind) as probe:
+                    probe.connect(address)  # looks up the route and sends nothing
+                    found.append(Node(endpoint, str(address[0]), probe.getsockname()[0]))
+            except OSError as error:
+                problems.append(f"{endpoint}: {error}")
+        nodes += [node for node in found if ":" not in node.address] or found
+    if not nodes:
+        raise UnavailableError("cannot reach any endpoint; check the names: " + "; ".join(problems))
+    random.SystemRandom().shuffle(nodes)  # ranks share a seed, but must not share their first node
+    return nodes
+
+
+class Router:
+    """Spreads attempts over nodes and rails, and steers them away from failures.
+
+    A failed transfer does not say whether the node's port or ours is at fault. So health is kept
+    for each pair, and a retry changes both if it can. Among equally healthy routes the least
+    loaded wins, and then the least recently used.
+    """
+
+    def __init__(
+        self, endpoints: Sequence[Endpoint], nodes: list[Node], rails: Sequence[Rail]
+    ) -> None:
+        self.nodes = nodes
+        self._endpoints = endpoints
+        self._rails = list(rails)
+        self._lock = threading.Lock()
+        self._load: Counter[Node | Rail | None] = Counter()
+        self._resolved_at = time.monotonic()
+
+    @contextmanager
+    def pick(self, history: History, *, rdma: bool, insist: bool) -> Iterator[Route]:
+        """Lend the best route, or raise RDMAUnavailableError if no route for RDMA is left.
+
+        With insist, a route is ruled out only after it has failed for this very request.
+        """
+        self._refresh()
+        with self._lock:
+            now = time.monotonic()
+            nodes = [n for n in self.nodes if n not in history.unavailable] or self.nodes
+            if not insist:
+                nodes = [n for n in nodes if n.backoff.until <= now] or nodes
+            if rdma:
+                routes = self._rdma_routes(nodes, history, math.inf if insist else now)
+            else:
+                routes = [node.route(None) for node in nodes]
+            route = min(routes, key=lambda route: self._cost(route, history, now))
+            self._take_turn(route, now)
+            self._load.update((route.node, route.rail))
+        try:
+            yield route
+        finally:
+            with self._lock:
+                self._load.subtract((route.node, route.rail))
+
+    def _rdma_routes(self, nodes: list[Node], history: History, now: float) -> list[Route]:
+        routes = [node.route(rail) for node in nodes for rail in self._rails]
+        usable = [
+            route
+            for route in routes
+            if history.failures[route] < _TRIES_PER_ROUTE
+            and (route.problem is None or route.backoff.until <= now)
+        ]
+        if usable and history.failed_transfers < _FAILED_TRANSFERS_PER_RAIL * len(self._rails):
+            return usable
+        raise RDMAUnavailableError(
+            *(history.problem or next(r.problem for r in routes if r.problem))
+        )
+
+    def _cost(self, route: Route, history: History, now: float) -> tuple[bool, int, int, float]:
+        node, rail = route.node, route.rail
+        return (
+            max(node.backoff.until, route.backoff.until) > now,
+            history.failures[node] + history.failures[rail],
+            self._load[node],
+            (self._load[rail] + 1) / max(rail.gbps, 1) if rail else 0,
+        )
+
+    def _take_turn(self, route: Route, now: float) -> None:
+        self.nodes = sorted(self.nodes, key=lambda node: node is route.node)
+        self._rails.sort(key=lambda rail: rail is route.rail)
+        for backoff in (route.node.backoff, route.backoff):
+            if backoff.failures and backoff.until <= now:  # one attempt finds out for all
+                backoff.until = now + backoff.delay
+
+    def _refresh(self) -> None:
+        """Follow changes in DNS. If that fails, the known addresses stay."""
+        with self._lock:
+            if time.monotonic() - self._resolved_at < _RESOLVE_SECONDS:
+                return
+            self._resolved_at = time.monotonic()
+        with suppress(UnavailableError):
+            fresh = resolve(self._endpoints)
+            resolved = {node.endpoint for node in fresh}
+            with self._lock:
+                known = {(node.endpoint, node.address): node for node in self.nodes}
+                kept = [node for node in self.nodes if node.endpoint not in resolved]
+                self.nodes = kept + [known.get((n.endpoint, n.address), n) for n in fresh]
+
+    def succeeded(self, route: Route) -> None:
+        with self._lock:
+            route.node.backoff, route.backoff, route.problem = Backoff(), Backoff(), None
+
+    def node_answered(self, route: Route) -> None:
+        with self._lock:
+            route.node.backoff = Backoff()
+
+    def node_failed(self, route: Route, history: History, began: float) -> None:
+        history.failures.update((route.node, route.rail))
+        history.unavailable.add(route.node)
+        with self._lock:
+            route.node.backoff.fail(began)
+
+    def rdma_failed(
+        self,
+        route: Route,
+        history: History,
+        began: float,
+        error: RDMAUnavailableError,
+        *,
+        declined: bool,
+    ) -> None:
+        """Record that the node declined RDMA, which it would do again, or that a transfer broke."""
+        rail = route.rail
+        where = f"{rail.name if rail else 'HTTP'} to {route.node}"
+        routes, history.problem = [route], (f"{where}: {error}", error.reason)
+        if rail is not None and not rail.is_active():
+            routes, declined = [node.route(rail) for node in self.nodes], True
+            history.problem = (f"the port {rail.name} of this host is down", "port_down")
+        history.failures.update((route.node, rail))
+        history.failed_transfers += not declined
+        with self._lock:
+            for failed in routes:
+                history.failures[failed] += _TRIES_PER_ROUTE if declined else 1
+                failed.backoff.fail(began, _DECLINE_SECONDS if declined else 1)
+                if declined or failed.backoff.failures >= _TRIES_PER_ROUTE:
+                    failed.problem = history.problem

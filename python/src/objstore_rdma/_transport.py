@@ -1,0 +1,313 @@
+"""Carries a request through retries, failover and fallback."""
+
+from __future__ import annotations
+
+import random
+import ssl
+import threading
+import time
+import warnings
+from collections import Counter
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from http import HTTPStatus
+from typing import TypeVar
+
+import botocore.session
+
+from ._attempt import Attempt, DeclinedError, DeniedError, RefusedError, knows_tokens
+from ._config import Config
+from ._http import NoAnswerError, Request, Response, Signer
+from ._job import Job
+from ._memory import Memory
+from ._pool import ChannelPool
+from ._registry import Lease, Registry
+from ._routes import History, Route, Router, resolve
+from ._types import Stats, error_for
+from ._verbs import Rail, open_rails
+from .errors import (
+    Error,
+    FallbackWarning,
+    PreconditionError,
+    ProtocolError,
+    RDMAUnavailableError,
+    RevocationError,
+    UnavailableError,
+)
+
+T = TypeVar("T")
+
+_RETRIED_STATUSES = (408, 429, 500, 502, 503, 504)
+_MIN_NODES_TRIED = 4
+_FIRST_PAUSE_SECONDS = 0.05
+_MAX_PAUSE_SECONDS = 4
+_NO_DC_SECONDS = 60
+
+
+class NeedsStagingError(Error):
+    """The adapter cannot register this GPU memory or mapped file. Use ordinary host memory."""
+
+
+class _NoDCError(Exception):
+    """The node declined DC, but may serve RC."""
+
+
+@dataclass
+class _Retries:
+    """The state of one request between its attempts."""
+
+    seconds: float  # how long to go on after the first failure
+    history: History = field(default_factory=History)
+    deadline: float | None = None
+    count: int = 0
+    pause: float = _FIRST_PAUSE_SECONDS
+    outcome_unknown: bool = False
+
+
+class Transport:
+    """One process's credentials, adapters, connections and counters."""
+
+    def __init__(self, config: Config) -> None:
+        self.config = config
+        self.registry = Registry()
+        self.store_knows_tokens = False
+        self.store_lacks_batches_until = 0.0
+        self._ever_connected = False
+        self._lock = threading.Lock()  # guards the counters
+        self._counts: Counter[str] = Counter()
+        self._fallbacks: Counter[str] = Counter()
+
+        session = botocore.session.Session(profile=config.profile)
+        credentials = config.credentials or session.get_credentials()
+        if credentials is None:
+            raise Error(
+                "no credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, "
+                "or pass `profile` or `credentials`"
+            )
+        self._credentials = credentials
+        self._region: str = config.region or session.get_config_variable("region") or "us-east-1"
+        tls = None
+        if any(endpoint.tls for endpoint in config.endpoints):
+            tls = _tls_context(config.ca_bundle or session.get_config_variable("ca_bundle"))
+        self._pool = ChannelPool(tls, config.timeout)
+
+        nodes = resolve(config.endpoints)
+        self.rails: list[Rail] = []
+        self._no_rails: tuple[str, str] | None = None  # message and reason
+        if config.transport != "http":
+            try:
+                self.rails = open_rails(
+                    config.devices,
+                    transport=config.transport,
+                    dc_key=config.dc_key,
+                    traffic_class=config.traffic_class,
+                    service_level=config.service_level,
+                    pkey=config.pkey,
+                    near=[node.source for node in nodes],
+                )
+            except RDMAUnavailableError as error:
+                if config.require_rdma:
+                    raise
+                self._no_rails = (str(error), error.reason)
+        self._router = Router(config.endpoints, nodes, self.rails)
+
+    def request(
+        self,
+        job: Job,
+        request: Request,
+        receive: Callable[[Response], T],
+        *,
+        retry_seconds: float | None = None,
+    ) -> T:
+        """Send a request by HTTP, and return what receive makes of its successful response."""
+        retries = _Retries(self.config.timeout if retry_seconds is None else retry_seconds)
+        return self._send(job, request, receive, retries, rdma=False)
+
+    def transfer(self, job: Job, request: Request, receive: Callable[[Response], T]) -> T:
+        """Do as `request`, but move the object data by RDMA if possible."""
+        rdma = (
+            self.config.transport != "http"
+            and request.memory is not None
+            and request.memory.size > 0
+        )
+        return self._send(job, request, receive, _Retries(self.config.timeout), rdma=rdma)
+
+    def _send(
+        self,
+        job: Job,
+        request: Request,
+        receive: Callable[[Response], T],
+        retries: _Retries,
+        *,
+        rdma: bool,
+    ) -> T:
+        try:
+            if rdma:
+                try:
+                    return self._retry(job, request, receive, retries, rdma=True)
+                except RDMAUnavailableError as error:
+                    if self.config.require_rdma:
+                        raise
+                    self.fall_back(error, "using HTTP instead of RDMA")
+            return self._retry(job, request, receive, retries, rdma=False)
+        except (NeedsStagingError, PreconditionError, RevocationError):
+            raise
+        except Error as error:
+            if request.commits and retries.outcome_unknown:
+                raise UnavailableError(f"{error} (the write may still take effect)") from error
+            raise
+
+    def _retry(
+        self,
+        job: Job,
+        request: Request,
+        receive: Callable[[Response], T],
+        retries: _Retries,
+        *,
+        rdma: bool,
+    ) -> T:
+        if rdma and self._no_rails:
+            raise RDMAUnavailableError(*self._no_rails)
+        again = False
+        while True:
+            with self._router.pick(
+                retries.history, rdma=rdma, insist=self.config.require_rdma
+            ) as route:
+                self._count("retries", again)
+                began, again = time.monotonic(), True
+                try:
+                    try:
+                        result = self._attempt(job, route, request, receive)
+                    except _NoDCError:
+                        result = self._attempt(job, route, request, receive)
+                except (NoAnswerError, RefusedError, RDMAUnavailableError) as error:
+                    job.pause()  # a cancellation is not the node's fault
+                    pause = self._after_failure(request, route, retries, began, error)
+                else:
+                    self._router.succeeded(route)
+                    return result
+            job.pause(pause)
+
+    def _after_failure(
+        self, request: Request, route: Route, retries: _Retries, began: float, error: Exception
+    ) -> float:
+        """Return the pause before the next attempt, or raise if there should be none."""
+        history = retries.history
+        if isinstance(error, RDMAUnavailableError):
+            if error.reason in ("gpu", "memory"):
+                self.fall_back(error, "copying data through a buffer in host memory")
+                raise NeedsStagingError(str(error)) from error
+            if isinstance(error, DeniedError):
+                self._pool.bind_again(route)
+            self._router.rdma_failed(
+                route, history, began, error, declined=isinstance(error, DeclinedError)
+            )
+            return 0
+        refusal = error.refusal if isinstance(error, RefusedError) else None
+        if refusal and refusal.status not in _RETRIED_STATUSES and refusal.code != "RequestTimeout":
+            self._router.node_answered(route)
+            raise error_for(str(request), refusal.status, refusal.code, refusal.message) from None
+        overloaded = refusal and (
+            refusal.code == "SlowDown" or refusal.status == HTTPStatus.TOO_MANY_REQUESTS
+        )
+        if not overloaded:
+            retries.outcome_unknown |= not isinstance(
+                error.__cause__, (ConnectionRefusedError, ssl.SSLCertVerificationError)
+            )
+            self._router.node_failed(route, history, began)
+
+        now, nodes = time.monotonic(), self._router.nodes
+        retries.count += 1
+        retries.deadline = retries.deadline or now + retries.seconds
+        all_failed = history.unavailable.issuperset(nodes)
+        if all_failed and not self._ever_connected:
+            raise UnavailableError(
+                f"{request}: cannot connect; check the endpoints, and for TLS `ca_bundle`. "
+                f"{route.node}: {error}"
+            ) from error
+        if now >= retries.deadline and retries.count >= min(len(nodes), _MIN_NODES_TRIED):
+            raise UnavailableError(
+                f"{request} failed {retries.count} times, last at {route.node}: {error}"
+            ) from error
+        if not overloaded and not all_failed:
+            return 0
+        pause = max(retries.pause, refusal.retry_after if refusal else 0)
+        retries.pause = min(2 * retries.pause, _MAX_PAUSE_SECONDS)
+        return max(0, min(pause * random.SystemRandom().uniform(1, 1.5), retries.deadline - now))
+
+    def _attempt(
+        self, job: Job, route: Route, request: Request, receive: Callable[[Response], T]
+    ) -> T:
+        signer = Signer(self._credentials.get_frozen_credentials(), self._region)
+        memory, writes = request.memory, request.method == "PUT"
+        with self._pool.lend(route) as channel, job.watching(channel.socket):
+            self._ever_connected = True
+            attempt = Attempt(channel, signer, request, self.config.timeout)
+            if route.rail is None or memory is None:
+                carrier, response = "http", attempt.over_http()
+            else:
+                with self.registry.lease(route.rail, memory, writable=not writes) as lease:
+                    try:
+                        carrier, response = self._over_rdma(
+                            attempt, route, route.rail, lease, memory
+                        )
+                    except BaseException as error:
+                        # Hang up before revoking, or the node would count a bad token against us.
+                        if not (isinstance(error, RefusedError) and lease.answered):
+                            channel.close()
+                        raise
+            if knows_tokens(response):
+                self.store_knows_tokens = True
+            result = receive(response)
+            if response.read_document():
+                raise ProtocolError(f"{request}: the response has more data than expected")
+        self._count(
+            carrier,
+            memory.size if memory and writes else response.rdma_bytes or response.http_bytes,
+        )
+        return result
+
+    def _over_rdma(
+        self, attempt: Attempt, route: Route, rail: Rail, lease: Lease, memory: Memory
+    ) -> tuple[str, Response]:
+        if rail.has_dc and route.no_dc_until <= time.monotonic():
+            try:
+                return "dc", attempt.over_dc(rail, lease, memory)
+            except DeclinedError as error:
+                if self.config.transport == "dc" or error.reason not in ("no_device", "self_test"):
+                    raise
+                route.no_dc_until = time.monotonic() + _NO_DC_SECONDS
+                raise _NoDCError from error
+        return "rc", attempt.over_rc(rail, lease, memory)
+
+    def fall_back(self, cause: RDMAUnavailableError, action: str) -> None:
+        """Count a fallback, and warn of the first for each reason."""
+        with self._lock:
+            self._fallbacks[cause.reason] += 1
+            first = self._fallbacks[cause.reason] == 1
+        if first:
+            warnings.warn(f"objstore is {action}: {cause}", FallbackWarning, stacklevel=1)
+
+    def _count(self, name: str, amount: int) -> None:
+        with self._lock:
+            self._counts[name] += amount
+
+    def stats(self) -> Stats:
+        with self._lock:
+            counts = self._counts
+            return Stats(
+                counts["dc"], counts["rc"], counts["http"], counts["retries"], dict(self._fallbacks)
+            )
+
+    def close(self) -> None:
+        self._pool.trim(0)
+        self.registry.close()
+        for rail in self.rails:
+            rail.close()
+
+
+def _tls_context(ca_bundle: str | None) -> ssl.SSLContext:
+    try:
+        return ssl.create_default_context(cafile=ca_bundle)
+    except OSError as error:
+        raise ValueError(f"cannot load the CA bundle {ca_bundle!r}: {error}") from error

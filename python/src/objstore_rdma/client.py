@@ -1,0 +1,330 @@
+"""The Client: its arguments, its life across processes, and its public calls."""
+
+from __future__ import annotations
+
+import os
+import weakref
+from collections.abc import Iterable, Iterator
+from contextlib import AbstractContextManager, ExitStack, contextmanager
+from http import HTTPStatus
+from urllib.parse import unquote_plus
+
+from botocore.credentials import Credentials
+
+from . import _batch_plan
+from ._config import (
+    MAX_PART_BYTES,
+    MIN_PART_BYTES,
+    Config,
+    TransportName,
+    check_integer,
+    parse_endpoints,
+    parse_transport,
+    split_list,
+)
+from ._download import Download
+from ._http import Request, Response, bucket_path, object_path, parse_number, xml_field
+from ._job import Job
+from ._memory import Memory
+from ._process import ProcessLocal
+from ._transport import Transport
+from ._types import BatchEntry, BatchResult, ObjectInfo, Progress, Stats
+from ._upload import Upload
+from .errors import ProtocolError, RDMAUnavailableError, S3Error
+
+
+class Client:
+    """Moves contiguous buffers, arrays and tensors to and from an objstore cluster.
+
+    A Client is safe for concurrent use, can be pickled, and works after a fork: each process opens
+    its own adapters and connections on first use. When a call has ended, with or without an error,
+    no node accesses its buffers any more. After a failed read their contents are undefined.
+
+    Args:
+        endpoints: Node URLs, as a list or separated by commas. Every address of a name is used.
+            The default is AWS_ENDPOINT_URL_S3, or else AWS_ENDPOINT_URL.
+        require_rdma: Raise RDMAUnavailableError instead of falling back to HTTP.
+        transport: "auto" prefers DC to RC. "http" opens no adapter and gives no warning.
+        devices: The ports to use, each as "mlx5_0", "mlx5_0:2" or an IP address. Default: all.
+        threads: The most requests that one call has in flight.
+        part_size: Bytes per request, from 5 MiB to 1 GiB.
+        timeout: Seconds to wait for an answer, and to retry after a request's first failure.
+        checksum: Send a CRC32 with uploads. This takes GPU data through host memory.
+        credentials: botocore credentials, or (access key, secret key[, session token]). By
+            default botocore finds and refreshes them.
+        profile: A profile in the AWS configuration files.
+        region: The default is AWS_REGION, then botocore's, then us-east-1.
+        ca_bundle: A PEM file of trusted CAs. The default is AWS_CA_BUNDLE, then the system's.
+        dc_key: The nodes' OBJ_S3_RDMA_DC_KEY.
+        traffic_class: The RoCE traffic class of this host's packets.
+        service_level: Their service level.
+        pkey: The InfiniBand partition.
+    """
+
+    def __init__(
+        self,
+        endpoints: str | Iterable[str] | None = None,
+        *,
+        require_rdma: bool = False,
+        transport: TransportName = "auto",
+        devices: str | Iterable[str] = (),
+        threads: int = 16,
+        part_size: int = 32 << 20,
+        timeout: int = 60,
+        checksum: bool = True,
+        credentials: Credentials | tuple[str, str] | tuple[str, str, str] | None = None,
+        profile: str | None = None,
+        region: str | None = None,
+        ca_bundle: str | os.PathLike[str] | None = None,
+        dc_key: int = 0xFFEEDDCC,
+        traffic_class: int | None = None,
+        service_level: int | None = None,
+        pkey: int | None = None,
+    ) -> None:
+        transport = parse_transport(transport)
+        if require_rdma and transport == "http":
+            raise ValueError('require_rdma contradicts transport="http"; drop one of them')
+        if isinstance(credentials, (tuple, list)):
+            credentials = Credentials(*credentials)
+        if not isinstance(credentials, (Credentials, type(None))):
+            raise TypeError(
+                "credentials must be (access key, secret key), or a session's get_credentials()"
+            )
+        self.__setstate__(
+            Config(
+                endpoints=parse_endpoints(endpoints),
+                require_rdma=require_rdma,
+                transport=transport,
+                devices=split_list(devices),
+                threads=check_integer("threads", threads, 1, 1024),
+                part_size=check_integer("part_size", part_size, MIN_PART_BYTES, MAX_PART_BYTES),
+                timeout=check_integer("timeout", timeout, 10, 86400),
+                checksum=checksum,
+                credentials=credentials,
+                profile=profile,
+                region=region or os.environ.get("AWS_REGION"),
+                ca_bundle=None if ca_bundle is None else os.fspath(ca_bundle),
+                dc_key=dc_key,
+                traffic_class=traffic_class,
+                service_level=service_level,
+                pkey=pkey,
+            )
+        )
+
+    def put_from(
+        self,
+        bucket: str,
+        key: str,
+        source: object,
+        *,
+        overwrite: bool = True,
+        if_match: str | None = None,
+        progress: Progress | None = None,
+    ) -> ObjectInfo:
+        """Store a buffer, or a list of buffers one after another, as one object.
+
+        Do not change the buffers during the call. PreconditionError means that an object exists
+        although `overwrite` is false, or that its ETag is not `if_match`.
+        """
+        sources = _memories(
+            source if isinstance(source, (list, tuple)) else [source], writable=False
+        )
+        with self._open() as transport:
+            return Upload(transport, object_path(bucket, key), sources, progress, rdma=True).run(
+                key, overwrite=overwrite, if_match=if_match
+            )
+
+    def get_into(
+        self,
+        bucket: str,
+        key: str,
+        buffer: object,
+        offset: int | None = None,
+        *,
+        version: ObjectInfo | None = None,
+        progress: Progress | None = None,
+    ) -> ObjectInfo:
+        """Fill the buffer from byte `offset` of an object. Without one, their sizes must be equal.
+
+        `version`, as returned by an earlier call, reads that version and saves a HEAD request.
+        """
+        (memory,) = _memories([buffer], writable=True)
+        start = 0 if offset is None else check_integer("offset", offset)
+        with self._open() as transport:
+            return Download(transport, bucket, key, version).read_ranges(
+                [(start, memory)], progress, whole=offset is None
+            )
+
+    def get_ranges(
+        self,
+        bucket: str,
+        key: str,
+        ranges: Iterable[tuple[int, object]],
+        *,
+        version: ObjectInfo | None = None,
+        progress: Progress | None = None,
+    ) -> ObjectInfo:
+        """Fill each (offset, buffer) from one version of an object. No other byte is read."""
+        ranges = list(ranges)
+        offsets = [check_integer("offset", offset) for offset, _ in ranges]
+        memories = _memories([buffer for _, buffer in ranges], writable=True)
+        with self._open() as transport:
+            return Download(transport, bucket, key, version).read_ranges(
+                list(zip(offsets, memories, strict=True)), progress, whole=False
+            )
+
+    def get_batch(
+        self, bucket: str, entries: Iterable[str | BatchEntry], buffer: object
+    ) -> list[BatchResult]:
+        """Read many objects or ranges into one buffer, and return a result for each.
+
+        Destinations that overlap or do not fit raise ValueError before anything is written.
+        """
+        checked = _batch_plan.check_entries(entries)
+        (memory,) = _memories([buffer], writable=True)
+        with self._open() as transport:
+            return _batch_plan.get_batch(transport, bucket, checked, memory)
+
+    def head_batch(self, bucket: str, keys: Iterable[str | BatchEntry]) -> list[BatchResult]:
+        """Look up many objects without reading them."""
+        checked = _batch_plan.check_entries(keys)
+        with self._open() as transport:
+            return _batch_plan.head_batch(transport, bucket, checked)
+
+    def exists(self, bucket: str, keys: Iterable[str]) -> list[bool]:
+        """Report which keys exist. If that is unknown or forbidden for a key, raise its error."""
+        results = self.head_batch(bucket, keys)
+        for result in results:
+            if result.status != HTTPStatus.NOT_FOUND:
+                result.check()
+        return [result.ok for result in results]
+
+    @contextmanager
+    def register(self, buffer: object) -> Iterator[None]:
+        """Keep a writable buffer registered during a `with` block, for all transfers within it.
+
+        Otherwise each request registers the bytes that it moves. Do not resize or free the
+        buffer's storage during the block.
+        """
+        memory = Memory.of(buffer, writable=True)
+        with self._open() as transport, ExitStack() as stack:
+            try:
+                stack.enter_context(
+                    transport.registry.keep(memory, transport.rails if memory.size else ())
+                )
+            except RDMAUnavailableError as error:
+                transport.fall_back(error, "not keeping the buffer registered")
+            yield
+
+    def head(self, bucket: str, key: str) -> ObjectInfo:
+        """Describe an object's current version."""
+        with self._open() as transport:
+            return Download(transport, bucket, key, None).head()
+
+    def get_bytes(
+        self,
+        bucket: str,
+        key: str,
+        offset: int = 0,
+        length: int | None = None,
+        *,
+        version: ObjectInfo | None = None,
+    ) -> bytes:
+        """Return at most `length` bytes from `offset`. This is for small data, and uses HTTP."""
+        offset = check_integer("offset", offset)
+        length = None if length is None else check_integer("length", length)
+        with self._open() as transport:
+            return Download(transport, bucket, key, version).read_bytes(offset, length)
+
+    def put_bytes(
+        self,
+        bucket: str,
+        key: str,
+        data: bytes | bytearray | memoryview,
+        *,
+        overwrite: bool = True,
+        if_match: str | None = None,
+    ) -> ObjectInfo:
+        """Do as put_from. This is for small data, and uses HTTP."""
+        sources = _memories([data], writable=False)
+        with self._open() as transport:
+            return Upload(transport, object_path(bucket, key), sources, None, rdma=False).run(
+                key, overwrite=overwrite, if_match=if_match
+            )
+
+    def list_objects(self, bucket: str, prefix: str = "") -> Iterator[ObjectInfo]:
+        """Yield the objects whose keys start with the prefix, in the order of their keys."""
+        query = {"list-type": "2", "encoding-type": "url", "prefix": prefix}
+        while True:
+            with self._open() as transport:
+                page = transport.request(
+                    Job(), Request("GET", bucket_path(bucket), query), Response.read_xml
+                )
+            for item in page.iterfind("{*}Contents"):
+                size = parse_number("Size", xml_field(item, "Size"))
+                yield ObjectInfo(
+                    unquote_plus(xml_field(item, "Key")), size, xml_field(item, "ETag").strip('"')
+                )
+            if xml_field(page, "IsTruncated") == "false":
+                return
+            token = xml_field(page, "NextContinuationToken")
+            if token == query.get("continuation-token"):
+                raise ProtocolError("the listing does not advance")
+            query["continuation-token"] = token
+
+    def delete(self, bucket: str, key: str) -> None:
+        """Delete an object, if it exists."""
+        with self._open() as transport:
+            transport.request(
+                Job(),
+                Request("DELETE", object_path(bucket, key), commits=True),
+                Response.read_document,
+            )
+
+    def create_bucket(self, bucket: str) -> None:
+        """Create a bucket, unless it exists."""
+        try:
+            with self._open() as transport:
+                transport.request(
+                    Job(), Request("PUT", bucket_path(bucket), commits=True), Response.read_document
+                )
+        except S3Error as error:
+            if error.code != "BucketAlreadyOwnedByYou":
+                raise
+
+    def stats(self) -> Stats:
+        """Return the bytes that each transport has carried, and the retries and fallbacks."""
+        transport = self._local.transport
+        return Stats() if transport is None else transport.stats()
+
+    def close(self) -> None:
+        """Refuse new calls, and release adapters and connections once running calls have ended."""
+        self._local.close()
+
+    def _open(self) -> AbstractContextManager[Transport]:
+        return self._local.use(self._config)
+
+    def __enter__(self) -> Client:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def __getstate__(self) -> Config:
+        return self._config
+
+    def __setstate__(self, config: Config) -> None:
+        self._config = config
+        self._local = ProcessLocal()
+        # Not at exit, when a background save may still run. The stubs lack this property.
+        weakref.finalize(self, self._local.close).atexit = False  # type: ignore[misc]
+
+    def __repr__(self) -> str:
+        return f"Client({[str(endpoint) for endpoint in self._config.endpoints]})"
+
+
+def _memories(buffers: Iterable[object], *, writable: bool) -> list[Memory]:
+    memories = [Memory.of(buffer, writable=writable) for buffer in buffers]
+    for memory in memories:
+        memory.synchronize()
+    return memories
