@@ -83,7 +83,11 @@ func TestUnknownNeverCountsAsAbsent(t *testing.T) {
 
 func TestABatchSkipsNodesThatLackBatches(t *testing.T) {
 	old := refuse(http.StatusNotImplemented, "NotImplemented")
-	if _, err := clientOf(t, Config{HTTPOnly: true}, old, nil).Exists(t.Context(), "bucket", []string{"key"}); !errors.Is(err, ErrNoBatches) {
+	withForms := func(w http.ResponseWriter, _ *http.Request) {
+		const answer = "<Error><Code>InvalidRequest</Code><Message>A POST upload has its credentials in the form.</Message></Error>"
+		http.Error(w, answer, http.StatusBadRequest)
+	}
+	if _, err := clientOf(t, Config{HTTPOnly: true}, withForms, nil).Exists(t.Context(), "bucket", []string{"key"}); !errors.Is(err, ErrNoBatches) {
 		t.Errorf("got %v, expected ErrNoBatches", err)
 	}
 	c := clientOf(t, Config{HTTPOnly: true}, old, old, old, old, old, manifestOf(`{"status":200}`))

@@ -35,8 +35,8 @@ const (
 
 // Config is one run.
 type Config struct {
-	Client      client.Config // Endpoint is replaced by each of Endpoints
-	Endpoints   []string      // workers are spread over them
+	Client      client.Config // Endpoint is replaced by Endpoints
+	Endpoints   []string      // requests are spread over them, and fail over between those behind one adapter
 	Bucket      string        // made when it is not there
 	Prefix      string        // of every key
 	Op          string        // Put or Get
@@ -49,6 +49,9 @@ type Config struct {
 	Verify      bool          // compare every byte: what is got, and what was put, by a get over HTTP
 	Keep        bool          // leave the objects in place
 	Memory      int64         // bytes that buffers may take
+
+	// SharedBuffer gives the workers slices of one allocation in the Go heap, instead of a buffer each.
+	SharedBuffer bool
 
 	// Slice is called before and after each slice that is measured, from one goroutine; nil is none.
 	Slice func(s Slice, begins bool)

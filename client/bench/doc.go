@@ -7,6 +7,7 @@
 //
 //	config.go   what to measure, and its limits
 //	pattern.go  bodies that show where they come from
+//	clients.go  clients, workers and their buffers
 //	run.go      preparing, slices in turns, cleaning up
 //	worker.go   one operation after another
 //	report.go   what was measured

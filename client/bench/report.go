@@ -1,6 +1,10 @@
 package bench
 
-import "time"
+import (
+	"time"
+
+	"objstore/client"
+)
 
 // Report is what was measured.
 type Report struct {
@@ -13,6 +17,8 @@ type Report struct {
 	Rows        []Row  `json:"rows"`
 
 	ClassWarning string `json:"class_warning,omitempty"` // see client.Client.ClassWarning
+
+	Nodes []client.NodeStatus `json:"nodes"` // over the whole run, including preparation
 }
 
 // Row is one size and way. Rates are over the time of its slices.

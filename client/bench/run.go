@@ -33,6 +33,11 @@ func Run(ctx context.Context, cfg Config) (rep Report, err error) {
 	if warning := b.clients[0].ClassWarning(); warning != nil {
 		rep.ClassWarning = warning.Error()
 	}
+	defer func() {
+		for _, c := range b.clients {
+			rep.Nodes = append(rep.Nodes, c.Nodes()...)
+		}
+	}()
 	for _, size := range cfg.Sizes {
 		cells, err := b.size(ctx, size)
 		for _, c := range cells {
@@ -51,48 +56,13 @@ type bencher struct {
 	pattern *pattern
 	clients []*client.Client
 	workers []*worker
-}
-
-// open makes clients and workers. Where RDMA is to be measured and cannot be used it says why.
-func (b *bencher) open() error {
-	for _, e := range b.cfg.Endpoints {
-		cfg := b.cfg.Client
-		cfg.Endpoint, cfg.HTTPOnly = e, !slices.Contains(b.cfg.Via, RDMA)
-		c, err := client.New(cfg)
-		if err != nil {
-			return err
-		}
-		b.clients = append(b.clients, c)
-		if !cfg.HTTPOnly && c.NoRDMA() != nil {
-			return fmt.Errorf("RDMA is unavailable (--via http measures HTTP alone): %w", c.NoRDMA())
-		}
-	}
-	n := int(slices.Max(b.cfg.Sizes))
-	for i := range b.cfg.Concurrency {
-		w := &worker{b: b, id: i, c: b.clients[i%len(b.clients)]}
-		b.workers = append(b.workers, w)
-		var err error
-		if w.buf, err = w.c.Alloc(n); err != nil {
-			return fmt.Errorf("buffer %d of %d: %w", i+1, b.cfg.Concurrency, err)
-		}
-		b.pattern.fill(w.buf.Bytes())
-		if b.cfg.Op == Put && b.cfg.Verify {
-			if w.back, err = w.c.Alloc(n); err != nil {
-				return fmt.Errorf("buffer %d of %d: %w", i+1, b.cfg.Concurrency, err)
-			}
-		}
-	}
-	return nil
+	buffers []*client.Buffer
 }
 
 func (b *bencher) close() error {
 	var errs []error
-	for _, w := range b.workers {
-		for _, buf := range []*client.Buffer{w.buf, w.back} {
-			if buf != nil {
-				errs = append(errs, buf.Close())
-			}
-		}
+	for _, buf := range b.buffers {
+		errs = append(errs, buf.Close())
 	}
 	for _, c := range b.clients {
 		errs = append(errs, c.Close())

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -13,6 +14,7 @@ import (
 	"objstore/cmd/objstore/devcluster"
 	"objstore/internal/iam/iamapi"
 	"objstore/internal/parse"
+	"objstore/internal/sigv4"
 )
 
 // access says how a command reaches a cluster and as whom.
@@ -20,6 +22,10 @@ type access struct {
 	endpoint string
 	dir      string
 	port     string // which one endpoint names
+
+	// Only for the S3 port:
+	allAddresses      bool
+	credentialCommand string
 }
 
 // reached is what access resolves to.
@@ -28,6 +34,8 @@ type reached struct {
 	accessKey, secretKey string
 	sessionToken         string
 	region               string
+
+	fetch func(context.Context) (sigv4.Credentials, error) // replaces the keys and the token; may be nil
 }
 
 const (
@@ -47,6 +55,11 @@ func (a *access) flags(c *cobra.Command, port string) {
 	}
 	parse.Var(c.Flags(), &a.endpoint, "endpoint", "", parse.Joined(endpoint), "`URL` of the "+port+" port, or a comma-separated list; credentials come from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY")
 	parse.Var(c.Flags(), &a.dir, "dir", "", parse.Path, "`folder` of a running dev cluster, or a data folder that contains credentials.json"+where)
+	if port != adminPort {
+		parse.BoolVar(c.Flags(), &a.allAddresses, "all-addresses", false, "use every address of an endpoint's name as a node")
+		parse.Var(c.Flags(), &a.credentialCommand, "credential-process", "", parse.Verbatim,
+			"shell `command` that prints credentials as JSON, such as 'aws configure export-credentials'; run again before they expire")
+	}
 }
 
 // resolve looks at the flags first, then at the folder, then at the environment.
@@ -65,8 +78,8 @@ func (a *access) resolve(e env) (reached, error) {
 	} else if _, err := parse.Secret(r.secretKey); err != nil {
 		return r, usage(fmt.Errorf("AWS_SECRET_ACCESS_KEY: %w", err))
 	}
-	if r.sessionToken != "" && a.port != adminPort {
-		return r, usage(errors.New("this command cannot use temporary credentials (AWS_SESSION_TOKEN); set a permanent access key, or pass --dir"))
+	if a.credentialCommand != "" {
+		r.accessKey, r.secretKey, r.sessionToken, r.fetch = "", "", "", credentialProcess(a.credentialCommand, e.err)
 	}
 	if a.endpoint != "" {
 		list := strings.Split(a.endpoint, ",")
@@ -85,7 +98,7 @@ func (a *access) resolve(e env) (reached, error) {
 	if len(r.admin) == 0 {
 		r.admin = []string{defaultAdmin}
 	}
-	if r.accessKey == "" || r.secretKey == "" {
+	if r.fetch == nil && (r.accessKey == "" || r.secretKey == "") {
 		return r, usage(errors.New("no credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or pass --dir with a data folder or the folder of a running dev cluster"))
 	}
 	return r, nil

@@ -175,12 +175,4 @@ func TestASessionTokenIsUsedOnlyWithATemporaryKey(t *testing.T) {
 			t.Errorf("%s was sent with the token %q", key, got)
 		}
 	}
-	refuser := httptest.NewServer(http.NotFoundHandler())
-	defer refuser.Close()
-	for _, line := range []string{"bench --op put", "rdma-bench --op put"} {
-		code, _, errs := run(t, environ("ASIATEMPORARY"), strings.Fields(line+" --duration 1s --endpoint "+refuser.URL)...)
-		if code != exitUsage || !strings.Contains(errs, "temporary credentials") {
-			t.Errorf("%s: exit status %d: %s", line, code, errs)
-		}
-	}
 }

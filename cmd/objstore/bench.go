@@ -28,14 +28,15 @@ func newBench(e env) *cobra.Command {
 		Use:   "bench",
 		Short: "benchmark an S3 endpoint over HTTP",
 		Long: help(`
-Benchmark one operation against any S3 endpoint. Each connection sends one request at a time.
+Benchmark one operation against any S3 endpoint. Each connection sends one request at a time. Connections are spread
+over the endpoints. If one breaks, its request is repeated on another endpoint.
 
 The objects that get, head, list, delete and mixed need are created first. All objects created are deleted afterwards unless
 --keep is given; the bucket is never deleted. mixed is 45 % get, 30 % head, 15 % put and 10 % delete.
 
 The reported rate is the sum of each connection's operations divided by its running time. Latency is measured from the
 first byte sent to the last byte read.`,
-			"0  all operations succeeded", "1  nothing could be measured", "2  invalid flags or missing credentials", "3  results were printed, but some operations failed"),
+			"0  all operations succeeded", "1  nothing could be measured", "2  invalid flags or missing credentials", "3  results were printed, but some operations failed or were repeated"),
 		Example: `  objstore bench --endpoint http://10.0.0.1:9000 --op get --size 1MiB --duration 30s`,
 		Args:    noArguments,
 		RunE:    func(c *cobra.Command, _ []string) error { return runBench(c.Context(), e, o) },
@@ -68,6 +69,8 @@ func runBench(ctx context.Context, e env, o *benchOptions) error {
 	}
 	cfg := o.cfg
 	cfg.Endpoints, cfg.AccessKey, cfg.SecretKey, cfg.Region = r.s3, r.accessKey, r.secretKey, r.region
+	cfg.SessionToken, cfg.FetchCredentials = r.sessionToken, r.fetch
+	cfg.Failover, cfg.AllAddresses = true, o.allAddresses
 	if cfg.Prefix == "" {
 		cfg.Prefix = fmt.Sprintf("bench-%d/", time.Now().UnixNano())
 	}
@@ -89,6 +92,9 @@ func runBench(ctx context.Context, e env, o *benchOptions) error {
 	}
 	if err == nil && res.Errors > 0 {
 		return &exitError{exitAbsent, fmt.Errorf("%d operations failed; first error: %s", res.Errors, res.FirstError)}
+	}
+	if err == nil && res.Failovers > 0 {
+		return &exitError{exitNotAsAsked, fmt.Errorf("%d requests were repeated on another endpoint; first cause: %s", res.Failovers, res.FirstFailover)}
 	}
 	return err
 }

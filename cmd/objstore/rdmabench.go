@@ -46,6 +46,7 @@ access key as the servers.
 
 CARRIED BY shows the transport actually used, according to the server's replies. If a server declines RDMA, the request is
 repeated over HTTP, as an application would do, and the reason is counted. 503 SlowDown is retried first.
+Each request goes to the least busy endpoint. If that fails, it is repeated on another one behind the same adapter.
 
 HTTP bodies are signed with their SHA-256 unless --unsigned is given; RDMA requests have no body to sign. Every PUT carries
 a CRC64NVME. --verify checks every byte. It reads each PUT back over HTTP, which counts towards the measured time.
@@ -53,7 +54,7 @@ a CRC64NVME. --verify checks every byte. It reads each PUT back over HTTP, which
 Objects for GETs are created and read once beforehand. PUTs overwrite a few keys per connection. All objects are deleted
 afterwards unless --keep is given.`,
 			"0  all operations succeeded over the requested transport", "1  nothing could be measured: the message says why", "2  invalid flags or missing credentials",
-			"3  results were printed, but some operations failed or used another transport"),
+			"3  results were printed, but some operations failed, were repeated on another node or used another transport"),
 		Example: `  objstore rdma-bench --endpoint http://10.0.0.1:9000 --op get --verify`,
 		Args:    noArguments,
 		RunE:    func(c *cobra.Command, _ []string) error { return runRDMABench(c.Context(), e, o) },
@@ -73,6 +74,7 @@ afterwards unless --keep is given.`,
 	parse.Var(f, &o.cfg.Memory, "memory", "auto", parse.OrAuto(config.Auto, parse.Size), "maximum total `size` of buffers; auto is half of RAM, at least 1GiB; registered memory is pinned")
 	parse.Var(f, &o.cfg.Bucket, "bucket", "objstore-bench", parse.Name, "bucket to use; created if it does not exist")
 	parse.Var(f, &o.cfg.Prefix, "prefix", "", parse.Verbatim, "prefix of all keys (default: unique to this run)")
+	parse.BoolVar(f, &o.cfg.SharedBuffer, "shared-buffer", false, "use slices of one ordinary allocation as buffers, which adds the cost of registering them per request")
 	parse.BoolVar(f, &o.fastETag, "fast-etag", false, "let the servers skip the MD5 of each PUT")
 	parse.BoolVar(f, &o.unsigned, "unsigned", false, "send UNSIGNED-PAYLOAD over HTTP instead of the body's SHA-256")
 	parse.BoolVar(f, &o.cfg.Verify, "verify", false, "verify every byte")
@@ -86,6 +88,14 @@ func (o *rdmaBenchOptions) config(r reached) (bench.Config, error) {
 	cfg := o.cfg
 	cfg.Endpoints = r.s3
 	cfg.Client = client.Config{AccessKey: r.accessKey, SecretKey: r.secretKey, Region: r.region, SignPayload: !o.unsigned, FastETag: o.fastETag, DCKey: o.dcKey}
+	cfg.Client.SessionToken, cfg.Client.AllAddresses = r.sessionToken, o.allAddresses
+	cfg.Client.RepeatWrites = true // the objects are disposable
+	if r.fetch != nil {
+		cfg.Client.Credentials = &client.CredentialSource{Fetch: func(ctx context.Context) (client.Credentials, error) {
+			c, err := r.fetch(ctx)
+			return client.Credentials(c), err
+		}}
+	}
 	var err error
 	if cfg.Memory, err = rdmaBenchMemory(cfg.Memory); err != nil {
 		return cfg, fmt.Errorf("--memory: %w", err)
@@ -145,6 +155,11 @@ func judgeRDMABench(r *bench.Report) error {
 			errs = append(errs, fmt.Errorf("%s over %s: %d operations failed; first error: %s", config.FormatSize(x.Size), x.Via, x.Errors, x.FirstError))
 		case !x.AsAsked():
 			errs = append(errs, fmt.Errorf("%s over %s: %d bytes went over RDMA and %d over HTTP%s", config.FormatSize(x.Size), x.Via, x.RDMABytes, x.HTTPBytes, declines(x)))
+		}
+	}
+	for _, n := range r.Nodes {
+		if n.Failures > 0 && len(r.Nodes) > 1 {
+			errs = append(errs, fmt.Errorf("%s failed %d of %d requests; last error: %s", n.Endpoint, n.Failures, n.Requests, n.LastError))
 		}
 	}
 	switch {

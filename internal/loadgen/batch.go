@@ -41,7 +41,8 @@ func (b Batch) Send(ctx context.Context) error {
 			if err != nil {
 				return err
 			}
-			c := newClient(to, b.Signer)
+			c := newClient(to)
+			c.identity = &sigv4.Identity{Signer: b.Signer}
 			defer c.shut()
 			for ctx.Err() == nil {
 				i := int(next.Add(1)) - 1

@@ -1,12 +1,15 @@
 package loadgen
 
 import (
+	"context"
 	"crypto/x509"
 	"errors"
 	"fmt"
 	"net/url"
 	"strings"
 	"time"
+
+	"objstore/internal/sigv4"
 )
 
 // Ops are the operations of Config.Op.
@@ -42,6 +45,12 @@ type Config struct {
 	Warm        bool // read every object once before a get is measured
 	Once        bool // get: read each object once, in order, and end early after the last one
 	Keep        bool // leave the objects in place
+
+	Failover     bool   // repeat a request on another endpoint if its connection fails
+	AllAddresses bool   // each address of an endpoint's name is an endpoint
+	SessionToken string // of a temporary AccessKey
+	// FetchCredentials replaces the keys and the token, and is called again before they expire.
+	FetchCredentials func(context.Context) (sigv4.Credentials, error)
 
 	// RootCAs verifies https endpoints; nil is the system's pool.
 	RootCAs *x509.CertPool
@@ -80,6 +89,9 @@ type Result struct {
 	PrepareS     float64 `json:"prepare_s,omitempty"`
 	CleanErrors  int64   `json:"clean_errors,omitempty"` // objects that could not be removed afterwards
 	EndpointsRun int     `json:"endpoints"`
+
+	Failovers     int64  `json:"failovers,omitempty"` // repeated requests, including those of the preparation
+	FirstFailover string `json:"first_failover,omitempty"`
 }
 
 // Validate returns every problem at once.
@@ -95,7 +107,7 @@ func (c *Config) Validate() error {
 			bad("endpoint: invalid value %q; use http://HOST:PORT or https://HOST[:PORT]", e)
 		}
 	}
-	if c.AccessKey == "" || c.SecretKey == "" {
+	if c.FetchCredentials == nil && (c.AccessKey == "" || c.SecretKey == "") {
 		bad("credentials: AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY are not set")
 	}
 	known := false

@@ -26,6 +26,7 @@ const (
 type target struct {
 	addr  string // host:port
 	host  string // Host header
+	name  string // in the certificate
 	tls   bool
 	roots *x509.CertPool
 }
@@ -35,7 +36,7 @@ func parseTarget(endpoint string) (target, error) {
 	if err != nil {
 		return target{}, err
 	}
-	t := target{addr: u.Host, host: u.Host, tls: u.Scheme == "https"}
+	t := target{addr: u.Host, host: u.Host, name: u.Hostname(), tls: u.Scheme == "https"}
 	if u.Port() == "" {
 		port := "80"
 		if t.tls {
@@ -71,8 +72,7 @@ func (c *conn) open(ctx context.Context) error {
 	var nc net.Conn
 	var err error
 	if c.to.tls {
-		host, _, _ := net.SplitHostPort(c.to.addr)
-		td := tls.Dialer{NetDialer: &d, Config: &tls.Config{ServerName: host, RootCAs: c.to.roots, NextProtos: []string{"http/1.1"}, MinVersion: tls.VersionTLS12}}
+		td := tls.Dialer{NetDialer: &d, Config: &tls.Config{ServerName: c.to.name, RootCAs: c.to.roots, NextProtos: []string{"http/1.1"}, MinVersion: tls.VersionTLS12}}
 		nc, err = td.DialContext(ctx, "tcp", c.to.addr)
 	} else {
 		nc, err = d.DialContext(ctx, "tcp", c.to.addr)

@@ -17,7 +17,7 @@ const (
 
 // prepare makes the bucket and the objects that the run reads.
 func (g *generator) prepare(ctx context.Context) error {
-	c := newClient(g.targets[0], g.signer)
+	c := g.client(0)
 	defer c.shut()
 	err := c.send(ctx, call{method: "PUT", path: "/" + g.cfg.Bucket, hash: sigv4.EmptyPayload})
 	var se *statusError

@@ -15,15 +15,17 @@ import (
 // client issues signed requests over one connection.
 type client struct {
 	conn
-	signer *sigv4.Signer
-	head   []byte
-	buf    []byte // response bodies are read through it
+	route
+	credentials *sigv4.Source // nil: identity is fixed
+	identity    *sigv4.Identity
+	head        []byte
+	buf         []byte // response bodies are read through it
 }
 
 const bodyBuffer = 256 << 10 // bytes
 
-func newClient(to target, signer *sigv4.Signer) *client {
-	return &client{conn: conn{to: to}, signer: signer, buf: make([]byte, bodyBuffer)}
+func newClient(to target) *client {
+	return &client{conn: conn{to: to}, buf: make([]byte, bodyBuffer)}
 }
 
 // call is one request. path and query are escaped already.
@@ -33,9 +35,12 @@ type call struct {
 	sink                      func(answer, io.Reader) error // for a 2xx answer
 }
 
-// send issues the call; an answer other than 2xx is a *statusError.
-func (c *client) send(ctx context.Context, q call) error {
-	date, auth := c.signer.Sign(time.Now(), sigv4.Request{Method: q.method, Host: c.to.host, Path: q.path, Query: q.query, Hash: q.hash})
+func (c *client) sendOnce(ctx context.Context, q call) error {
+	request := sigv4.Request{Method: q.method, Host: c.to.host, Path: q.path, Query: q.query, Hash: q.hash}
+	if token := c.identity.SessionToken; token != "" {
+		request.Extra = []sigv4.Header{{Name: sigv4.TokenHeader, Value: token}}
+	}
+	date, auth := c.identity.Sign(time.Now(), request)
 	h := append(c.head[:0], q.method...)
 	h = append(append(h, ' '), q.path...)
 	if q.query != "" {
@@ -45,6 +50,9 @@ func (c *client) send(ctx context.Context, q call) error {
 	h = append(append(h, "\r\nX-Amz-Content-Sha256: "...), q.hash...)
 	h = append(append(h, "\r\nX-Amz-Date: "...), date...)
 	h = append(append(h, "\r\nAuthorization: "...), auth...)
+	for _, extra := range request.Extra {
+		h = fmt.Appendf(h, "\r\n%s: %s", extra.Name, extra.Value)
+	}
 	if q.body != nil || q.method == "PUT" || q.method == "POST" {
 		h = strconv.AppendInt(append(h, "\r\nContent-Length: "...), int64(len(q.body)), 10)
 	}
@@ -53,7 +61,7 @@ func (c *client) send(ctx context.Context, q call) error {
 	_, err := c.do(ctx, c.head, q.body, q.method == "HEAD", func(a answer, r io.Reader) error {
 		if a.status/100 != 2 {
 			text, _ := io.ReadAll(io.LimitReader(r, maxErrorBody))
-			failed = &statusError{method: q.method, path: q.path, status: a.status, text: errorText(text)}
+			failed = &statusError{method: q.method, path: q.path, status: a.status, code: element(text, "Code"), text: errorText(text)}
 			return nil
 		}
 		if q.sink != nil {
@@ -84,7 +92,7 @@ func (c *client) drain(r io.Reader) error {
 type statusError struct {
 	method, path string
 	status       int
-	text         string
+	code, text   string
 }
 
 func (e *statusError) Error() string {

@@ -7,6 +7,7 @@ import (
 	"encoding/hex"
 	"fmt"
 	mrand "math/rand/v2"
+	"slices"
 	"sync"
 	"time"
 
@@ -22,15 +23,12 @@ func Run(ctx context.Context, cfg Config) (Result, error) {
 	if cfg.Objects == 0 {
 		cfg.Objects = cfg.defaultObjects()
 	}
-	g := &generator{cfg: &cfg, signer: sigv4.New(cfg.AccessKey, cfg.SecretKey, cfg.Region, "s3")}
-	for _, e := range cfg.Endpoints {
-		to, err := parseTarget(e)
-		if err != nil {
-			return Result{}, err
-		}
-		to.roots = cfg.RootCAs
-		g.targets = append(g.targets, to)
+	targets, err := resolveTargets(ctx, &cfg)
+	if err != nil {
+		return Result{}, err
 	}
+	fixed := sigv4.Credentials{AccessKey: cfg.AccessKey, SecretKey: cfg.SecretKey, SessionToken: cfg.SessionToken}
+	g := &generator{cfg: &cfg, targets: targets, credentials: sigv4.NewSource(cfg.Region, fixed, cfg.FetchCredentials)}
 	if !cfg.NoPrepare || cfg.Op != "get" || cfg.Verify { // reading existing objects needs no payload
 		g.body = make([]byte, cfg.Size)
 	}
@@ -49,6 +47,9 @@ func Run(ctx context.Context, cfg Config) (Result, error) {
 	if err != nil {
 		return res, err
 	}
+	if first := g.failovers.first.Load(); first != nil {
+		res.Failovers, res.FirstFailover = g.failovers.count.Load(), (*first).Error()
+	}
 	res.PrepareS = prepared.Seconds()
 	if !cfg.Keep {
 		res.CleanErrors = g.clean(ctx)
@@ -59,11 +60,26 @@ func Run(ctx context.Context, cfg Config) (Result, error) {
 // generator is one Run.
 type generator struct {
 	cfg     *Config
-	signer  *sigv4.Signer
 	targets []target
 	body    []byte
 	hash    string
 	puts    int64 // keys that the measured puts made
+
+	credentials *sigv4.Source
+	failovers   failovers
+}
+
+// client returns the connection of worker i.
+func (g *generator) client(i int) *client {
+	own := i % len(g.targets)
+	c := newClient(g.targets[own])
+	c.credentials = g.credentials
+	if g.cfg.Failover {
+		c.route = route{targets: slices.Concat(g.targets[own:], g.targets[:own]), failovers: &g.failovers}
+		spares := c.targets[1:] // shuffled, so that a failed endpoint's load spreads
+		mrand.Shuffle(len(spares), func(a, b int) { spares[a], spares[b] = spares[b], spares[a] })
+	}
+	return c
 }
 
 func (g *generator) newRun() *run {
@@ -78,7 +94,7 @@ func (g *generator) workers(ctx context.Context, r *run, n int, deadline time.Ti
 	stop := g.progress(r, phase)
 	var wg sync.WaitGroup
 	for i := range ws {
-		w := &worker{run: r, id: i, c: newClient(g.targets[i%len(g.targets)], g.signer), rng: mrand.New(mrand.NewPCG(uint64(i), uint64(time.Now().UnixNano())))}
+		w := &worker{run: r, id: i, c: g.client(i), rng: mrand.New(mrand.NewPCG(uint64(i), uint64(time.Now().UnixNano())))}
 		ws[i] = w
 		wg.Go(func() { w.loop(ctx, deadline, op(w)) })
 	}

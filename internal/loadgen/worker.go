@@ -140,6 +140,7 @@ func (w *worker) get(ctx context.Context) (int64, error) {
 func (w *worker) getKey(ctx context.Context, key string) (int64, error) {
 	var n int64
 	err := w.c.send(ctx, call{method: "GET", path: w.path(key), hash: sigv4.EmptyPayload, sink: func(_ answer, r io.Reader) error {
+		n = 0 // after a failover the body starts again
 		for {
 			m, err := r.Read(w.c.buf)
 			if w.cfg.Verify && (n+int64(m) > int64(len(w.body)) || !bytes.Equal(w.c.buf[:m], w.body[n:n+int64(m)])) {
@@ -182,8 +183,8 @@ func (w *worker) list(ctx context.Context) (int64, error) {
 	if w.token != "" {
 		q = "continuation-token=" + sigv4.EscapeQuery(w.token) + "&" + q
 	}
-	w.page = w.page[:0]
 	err := w.c.send(ctx, call{method: "GET", path: "/" + w.cfg.Bucket, query: q, hash: sigv4.EmptyPayload, sink: func(_ answer, r io.Reader) error {
+		w.page = w.page[:0]
 		for len(w.page) <= maxListBody {
 			m, err := r.Read(w.c.buf)
 			w.page = append(w.page, w.c.buf[:m]...)
