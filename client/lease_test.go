@@ -1,8 +1,12 @@
 package client
 
 import (
+	"context"
+	"errors"
 	"net/http"
 	"testing"
+
+	"objstore/internal/verbs/double"
 )
 
 func TestARetryElsewhereRevokesOnlyItsOwnKey(t *testing.T) {
@@ -32,6 +36,42 @@ func TestARetryElsewhereRevokesOnlyItsOwnKey(t *testing.T) {
 		if kept := b.region.mr.Load() == shared; kept != concurrent {
 			t.Errorf("with a concurrent request: %t; the buffer's key was kept: %t", concurrent, kept)
 		}
+	}
+}
+
+func injectFault(t *testing.T, fault string) {
+	fabric := double.Need(t)
+	must(t, double.SetFaults(fabric, fault))
+	t.Cleanup(func() { must(t, double.SetFaults(fabric)) })
+}
+
+func TestARequestMovesOnOnlyIfItsKeyWasRevoked(t *testing.T) {
+	for fault, want := range map[string]string{"nounpin any 16 -1": "unknown a-", "nopin any 12 -1": "done at"} {
+		t.Run(fault, func(t *testing.T) {
+			c := clientOf(t, Config{}, hangUp, succeed)
+			b := bufferOf(t, c, 100)
+			injectFault(t, fault)
+			res, err := c.Get(t.Context(), "bucket", "key", b, 0, 0)
+			if got := summarize(c, err); got != want || res.RDMA || err != nil && !errors.Is(err, ErrNotRevoked) {
+				t.Errorf("got %q, expected %q: %+v, %v", got, want, res, err)
+			}
+		})
+	}
+}
+
+func TestAtTheMemlockLimitRequestsWaitForTheBuffersKey(t *testing.T) {
+	b := bufferOf(t, clientOf(t, Config{}, succeed), 100)
+	injectFault(t, "nopin any 12 -1")
+	first, err := b.lease(t.Context(), 1)
+	must(t, err)
+	cancelled, cancel := context.WithCancel(t.Context())
+	cancel()
+	if _, err := b.lease(cancelled, 1); !errors.Is(err, context.Canceled) {
+		t.Errorf("a second request did not wait: %v", err)
+	}
+	go first.release()
+	if second, err := b.lease(t.Context(), 1); err != nil || second.mr != first.mr {
+		t.Errorf("after the first request: %+v, %v", second, err)
 	}
 }
 
