@@ -1,0 +1,255 @@
+"""Transfers while nodes, rails and connections fail."""
+
+import random
+import signal
+import threading
+import warnings
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import nullcontext
+
+import pytest
+
+from harness import PATIENCE_SECONDS, wait_until
+from objstore_rdma import (
+    Client,
+    FallbackWarning,
+    ProtocolError,
+    RDMAUnavailableError,
+    S3Error,
+    Stats,
+    UnavailableError,
+)
+from proxy import RAIL, Answer, proxy
+
+MIB = 1 << 20
+DATA = random.Random(2).randbytes(20 * MIB)
+SMALL = DATA[:10_000]
+
+
+def round_trip(client, bucket, data):
+    client.put_from(bucket, "key", data)
+    buffer = bytearray(len(data))
+    client.get_into(bucket, "key", buffer)
+    assert buffer == data
+
+
+def test_transfers_survive_a_node_that_dies_while_it_serves_them(cluster, bucket):
+    def requests():
+        return cluster.metric("objstore_s3_requests_in_flight", node=3)
+
+    writer = Client(cluster.endpoints, require_rdma=True, part_size=5 * MIB, transport="rc")
+    reader = Client(cluster.endpoints, require_rdma=True, part_size=5 * MIB)
+    old, buffer = writer.put_from(bucket, "old", DATA), bytearray(len(DATA))
+    cluster.faults("pause any 0 -1", node=3)
+    with writer, reader, ThreadPoolExecutor() as pool:
+        calls = [
+            pool.submit(round_trip, writer, bucket, DATA),
+            pool.submit(reader.get_into, bucket, "old", buffer, version=old),
+        ]
+        wait_until(lambda: requests() >= 2 or any(call.done() for call in calls), "both transfers")
+        cluster.kill(3)
+        for call in calls:
+            call.result()
+    assert buffer == DATA
+    assert writer.stats().retries > 0
+    assert reader.stats().retries > 0
+
+
+@pytest.mark.soak
+def test_transfers_survive_a_node_that_hangs(cluster, bucket):
+    cluster.pause(3)
+    with Client(cluster.endpoints, require_rdma=True, part_size=5 * MIB, timeout=20) as client:
+        round_trip(client, bucket, DATA)
+    assert client.stats().retries > 0
+
+
+@pytest.mark.parametrize(("transport", "fault"), [("dc", "blackhole"), ("rc", "down")])
+def test_transfers_survive_the_loss_of_a_rail(cluster, bucket, transport, fault):
+    with Client(cluster.endpoints, transport=transport, part_size=5 * MIB) as client:
+        round_trip(client, bucket, SMALL)
+        cluster.client_faults(f"{fault} any 0 -1 mlx5_0")
+        round_trip(client, bucket, DATA[: 10 * MIB])
+    assert client.stats().retries > 0
+    assert client.stats().fallbacks == {}
+
+
+def test_one_failed_transfer_is_repeated_by_rdma(cluster, bucket):
+    cluster.faults("error read 12 1", "error write 12 1", node=0)
+    with Client(transport="rc", devices=RAIL) as client:
+        round_trip(client, bucket, SMALL)
+    assert client.stats() == Stats(rc_bytes=2 * len(SMALL), retries=2)
+
+
+def test_a_fallback_is_counted_and_warned_of_once(cluster, bucket):
+    cluster.faults("error any 12 -1", node=0)
+    with Client() as client, warnings.catch_warnings(record=True) as caught:
+        warnings.simplefilter("always")
+        round_trip(client, bucket, SMALL)
+    assert [warning.category for warning in caught].count(FallbackWarning) == 1
+    assert client.stats().fallbacks == {"no_answer": 2}
+    assert client.stats().http_bytes == 2 * len(SMALL)
+
+    with Client(require_rdma=True) as client:
+        with pytest.raises(RDMAUnavailableError, match="mlx5_") as error:
+            client.put_from(bucket, "other", SMALL)
+        assert error.value.reason == "no_answer"
+        assert client.exists(bucket, ["other"]) == [False]
+        cluster.faults()
+        round_trip(client, bucket, SMALL)
+
+
+def test_a_node_without_batches_still_serves_ranges_by_rdma(cluster, bucket):
+    def no_batches(call):
+        call.path = call.path.replace("objstore-batch", "unknown")
+        return call.forward()
+
+    ranges = [(0, bytearray(1)), (2, bytearray(1))]
+    cluster.s3.put_object(Bucket=bucket, Key="key", Body=b"old")
+    with proxy(cluster.endpoints[0], no_batches) as url, Client(url, devices=RAIL) as client:
+        client.get_ranges(bucket, "key", ranges)
+        with pytest.raises(S3Error, match="batches need"):
+            client.exists(bucket, ["key"])
+    assert ranges == [(0, b"o"), (2, b"d")]
+    assert client.stats() == Stats(dc_bytes=2)
+
+
+def test_a_node_without_dc_gets_rc(cluster, bucket):
+    def no_dc(call):
+        if call.has_token and not call.headers["x-amz-rdma-token"].startswith("objrc1"):
+            return Answer(
+                501,
+                {"x-amz-rdma-reply": "501"},
+                b"<Error><Code>NotImplemented</Code><Reason>no_device</Reason></Error>",
+            )
+        return call.forward()
+
+    with proxy(cluster.endpoints[0], no_dc) as url, Client(url, devices=RAIL) as client:
+        round_trip(client, bucket, SMALL)
+    assert client.stats() == Stats(rc_bytes=2 * len(SMALL))
+
+
+@pytest.mark.parametrize("registered", [False, True])
+@pytest.mark.parametrize(
+    ("transport", "ending"),
+    [("dc", "hang-up"), ("dc", "proxy error"), ("dc", "interrupt"), ("rc", "hang-up")],
+)
+def test_an_unanswered_request_cannot_write_later(cluster, bucket, transport, ending, registered):
+    held, ended = [], threading.Event()
+
+    def hold_first(call):
+        if held or not call.has_token:
+            return call.forward()
+        held.append(call)
+        if ending == "interrupt":
+            signal.pthread_kill(threading.main_thread().ident, signal.SIGINT)
+            ended.wait(PATIENCE_SECONDS)
+        return Answer(504, {}, b"<html>timeout</html>") if ending == "proxy error" else None
+
+    buffer = bytearray(len(SMALL))
+    signal.signal(signal.SIGINT, signal.default_int_handler)  # a background job starts without it
+    cluster.s3.put_object(Bucket=bucket, Key="key", Body=SMALL)
+    # Each node gets at most two bad tokens, which is below its threshold for a penalty.
+    node = cluster.endpoints[1 + ["hang-up", "proxy error", "interrupt"].index(ending)]
+    with (
+        proxy(node, hold_first) as url,
+        Client(url, transport=transport, devices=RAIL, require_rdma=True) as client,
+        client.register(buffer) if registered else nullcontext(),
+    ):
+        with pytest.raises(KeyboardInterrupt) if ending == "interrupt" else nullcontext():
+            client.get_into(bucket, "key", buffer)
+            assert buffer == SMALL
+        ended.set()
+        buffer[:] = bytes(len(SMALL))
+        assert held[0].forward().headers["x-amz-rdma-reply"] == "500"
+        assert buffer == bytes(len(SMALL))
+
+
+def test_a_buffer_that_changes_during_an_upload_is_refused(cluster, bucket):
+    buffer = bytearray(SMALL)
+
+    def change(call):
+        buffer[0] ^= call.has_token
+        return call.forward()
+
+    with proxy(cluster.endpoints[0], change) as url, Client(url, devices=RAIL) as client:
+        with pytest.raises(S3Error, match="BadDigest"):
+            client.put_from(bucket, "key", buffer)
+        assert client.exists(bucket, ["key"]) == [False]
+    assert "Uploads" not in cluster.s3.list_multipart_uploads(Bucket=bucket)
+
+
+@pytest.mark.parametrize("checksum", [True, False])
+def test_a_store_that_ignores_tokens_never_stores_an_empty_object(cluster, bucket, checksum):
+    def plain_s3(call):
+        call.headers = {k: v for k, v in call.headers.items() if "rdma" not in k}
+        call.path = call.path.replace("objstore-batch", "unknown")
+        answer = call.forward()
+        del answer.headers["server"]
+        return answer
+
+    cluster.s3.put_object(Bucket=bucket, Key="key", Body=b"old")
+    with proxy(cluster.endpoints[0], plain_s3) as url:
+        with pytest.raises(RDMAUnavailableError, match="does not support RDMA"):
+            Client(url, require_rdma=True, checksum=checksum).put_from(bucket, "key", SMALL)
+        ranges = [(0, bytearray(1)), (2, bytearray(1))]
+        with pytest.warns(FallbackWarning):
+            Client(url).get_ranges(bucket, "key", ranges)
+        assert ranges == [(0, b"o"), (2, b"d")]
+        with pytest.warns(FallbackWarning):
+            round_trip(Client(url, checksum=checksum), bucket, SMALL)
+
+
+@pytest.mark.parametrize("failure", ["lost", "cut", "SlowDown"])
+def test_every_request_may_fail_once(cluster, bucket, failure):
+    seen = set()
+
+    def fail_first(call):
+        if (call.method, call.path) in seen:
+            return call.forward()
+        seen.add((call.method, call.path))
+        if failure == "SlowDown":
+            return Answer(503, {"connection": "close"}, b"<Error><Code>SlowDown</Code></Error>")
+        answer = call.forward()
+        answer.body = answer.body[:-1]
+        return answer if failure == "cut" and answer.body else None
+
+    with proxy(cluster.endpoints[0], fail_first) as url, Client(url, transport="http") as client:
+        client.put_from(bucket, "key", SMALL, overwrite=False)
+        buffer = bytearray(len(SMALL))
+        client.get_into(bucket, "key", buffer)
+    assert buffer == SMALL
+    assert client.stats().retries == len(seen) == 5
+
+
+def test_a_refusal_after_a_lost_answer_is_not_reported_as_final(cluster, bucket):
+    answers = [None, Answer(403, {}, b"<Error><Code>AccessDenied</Code></Error>")]
+    with (
+        proxy(cluster.endpoints[0], lambda _: answers.pop(0)) as url,
+        pytest.raises(UnavailableError, match=r"AccessDenied.*may still take effect"),
+    ):
+        Client(url).put_bytes(bucket, "key", SMALL)
+
+
+@pytest.mark.parametrize(
+    ("header", "value"),
+    [
+        ("x-amz-rdma-bytes-transferred", "9"),
+        ("x-amz-rdma-bytes-transferred", ""),
+        ("content-range", "bytes 1-10/10000"),
+        ("etag", ""),
+    ],
+)
+def test_an_answer_that_contradicts_the_request_is_an_error(cluster, bucket, header, value):
+    def falsify(call):
+        answer = call.forward()
+        if call.has_token:
+            answer.headers[header] = value
+        return answer
+
+    cluster.s3.put_object(Bucket=bucket, Key="key", Body=SMALL)
+    with proxy(cluster.endpoints[0], falsify) as url, Client(url, devices=RAIL) as client:
+        with pytest.raises(ProtocolError):
+            client.get_into(bucket, "key", bytearray(10), 0)
+        if header != "content-range":
+            with pytest.raises(ProtocolError):
+                client.put_from(bucket, "key", SMALL)

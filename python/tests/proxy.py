@@ -1,0 +1,84 @@
+"""An HTTP proxy in front of a real node, through which tests change or lose messages."""
+
+import http.client
+import os
+import threading
+from contextlib import closing, contextmanager, suppress
+from dataclasses import dataclass
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from urllib.parse import urlsplit
+
+from botocore.auth import S3SigV4Auth
+from botocore.awsrequest import AWSRequest
+from botocore.credentials import Credentials
+
+RAIL = "mlx5_0"  # the client's rail that has the proxy's source address
+
+
+@dataclass
+class Answer:
+    status: int
+    headers: dict
+    body: bytes
+
+
+@dataclass
+class Call:
+    node: str
+    method: str
+    path: str
+    headers: dict
+    body: bytes
+
+    @property
+    def has_token(self):
+        return "x-amz-rdma-token" in self.headers
+
+    def forward(self):
+        """Signs the call again, as it now is, and returns the node's answer."""
+        keys = Credentials(os.environ["AWS_ACCESS_KEY_ID"], os.environ["AWS_SECRET_ACCESS_KEY"])
+        request = AWSRequest(self.method, self.node + self.path, self.headers, self.body)
+        S3SigV4Auth(keys, "s3", "us-east-1").add_auth(request)
+        with closing(http.client.HTTPConnection(urlsplit(self.node).netloc)) as connection:
+            connection.request(self.method, self.path, self.body or None, dict(request.headers))
+            response = connection.getresponse()
+            headers, body = {k.lower(): v for k, v in response.getheaders()}, response.read()
+        if headers.pop("transfer-encoding", None):
+            headers["content-length"] = str(len(body))
+        return Answer(response.status, headers, body)
+
+
+@contextmanager
+def proxy(node, handle, tls=None):
+    """Yields a URL. `handle(call)` returns an Answer, or None to hang up."""
+
+    class Handler(BaseHTTPRequestHandler):
+        protocol_version = "HTTP/1.1"
+        disable_nagle_algorithm = True
+
+        def serve(self):
+            headers = {k.lower(): v for k, v in self.headers.items() if k.lower() != "host"}
+            body = self.rfile.read(int(headers.get("content-length", 0)))
+            answer = handle(Call(node, self.command, self.path, headers, body))
+            if answer is None:
+                self.close_connection = True
+                return
+            length = int(answer.headers.setdefault("content-length", str(len(answer.body))))
+            self.send_response_only(answer.status)
+            for name, value in answer.headers.items():
+                self.send_header(name, value)
+            with suppress(ConnectionError):
+                self.end_headers()
+                self.wfile.write(answer.body)
+            self.close_connection |= self.command != "HEAD" and len(answer.body) < length
+
+        do_GET = do_PUT = do_POST = do_HEAD = do_DELETE = serve  # noqa: N815
+
+    with ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
+        if tls:
+            server.socket = tls.wrap_socket(server.socket, server_side=True)
+        threading.Thread(target=server.serve_forever, args=(0.01,)).start()
+        try:
+            yield f"{'https' if tls else 'http'}://127.0.0.1:{server.server_port}"
+        finally:
+            server.shutdown()
