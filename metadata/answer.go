@@ -2,6 +2,7 @@ package metadata
 
 import (
 	"encoding/binary"
+	"slices"
 
 	"objstore/internal/oerr"
 )
@@ -73,6 +74,8 @@ func (q *Query) Append(b []byte) []byte {
 		b = appendBool(q.Target.append(b), q.WithTags)
 	case QueryPGBlobs:
 		b = appendList(b, q.PGs, appendPG)
+	case QueryGetMany:
+		b = appendList(b, q.Lookups, appendLookup)
 	}
 	return b
 }
@@ -93,6 +96,8 @@ func DecodeQuery(b []byte) (*Query, error) {
 		q.Target, q.WithTags = readVersionID(d), d.bool()
 	case QueryPGBlobs:
 		q.PGs = list(d, 1, readPG)
+	case QueryGetMany:
+		q.Lookups = list(d, minLookup, readLookup)
 	}
 	if err := d.end(); err != nil {
 		return nil, err
@@ -107,7 +112,8 @@ const (
 	answerOmitsParts     // only in answers to QueryGetSelected
 	answerHasBucketState // after the version
 	answerHasListings    // Versions and Buckets, at the end
-	answerFlags          = answerHasVersion | answerTruncated | answerHasUpload | answerOmitsParts | answerHasBucketState | answerHasListings
+	answerHasFound       // after those
+	answerFlags          = answerHasVersion | answerTruncated | answerHasUpload | answerOmitsParts | answerHasBucketState | answerHasListings | answerHasFound
 )
 
 // countsSize is the fixed place of the two counts that a listing fills in after its scan.
@@ -115,7 +121,11 @@ const countsSize = 8
 
 // Append encodes a: version, body, the listing (counts, entries with their l/ rows as they are, prefixes), the rest.
 func (a *Answer) Append(b []byte) []byte {
-	b = append(b, answerVersion)
+	size := 0
+	for i := range a.Found {
+		size += a.Found[i].Footprint()
+	}
+	b = append(slices.Grow(b, size), answerVersion)
 	b = appendBytes(b, a.Body)
 	at := len(b)
 	b = append(b, make([]byte, countsSize)...)
@@ -152,6 +162,7 @@ func (a *Answer) appendRest(b []byte) []byte {
 		flags |= flagIf(a.Version.Bucket != BucketState{}, answerHasBucketState)
 	}
 	flags |= flagIf(len(a.Versions)+len(a.Buckets) > 0, answerHasListings)
+	flags |= flagIf(len(a.Found) > 0, answerHasFound)
 	if a.Truncated {
 		flags |= answerTruncated
 	}
@@ -185,6 +196,9 @@ func (a *Answer) appendRest(b []byte) []byte {
 	b = appendInt(appendInt(b, a.Pending), a.Lost)
 	if flags&answerHasListings != 0 {
 		b = appendList(appendList(b, a.Versions, appendVersionEntry), a.Buckets, appendBucketStatus)
+	}
+	if flags&answerHasFound != 0 {
+		b = appendList(b, a.Found, appendLookupResult)
 	}
 	return b
 }
@@ -234,6 +248,9 @@ func DecodeAnswer(b []byte) (*Answer, error) {
 	a.Lost = d.int()
 	if flags&answerHasListings != 0 {
 		a.Versions, a.Buckets = list(d, minVersionEntry, readVersionEntry), list(d, minBucketStatus, readBucketStatus)
+	}
+	if flags&answerHasFound != 0 {
+		a.Found = readLookupResults(d, a.Body)
 	}
 	if err := d.end(); err != nil {
 		return nil, err

@@ -45,6 +45,7 @@ func FuzzDecodeQuery(f *testing.F) {
 	for _, q := range versionQueries() {
 		f.Add(q.Append(nil))
 	}
+	f.Add(manyQuery("a", "b").Append(nil))
 	f.Add(pgQuery().Append(nil))
 	f.Add(selectedQuery().Append(nil))
 	f.Add((&Query{Op: QuerySpans}).Append(nil))
@@ -72,6 +73,7 @@ func FuzzDecodeQuery(f *testing.F) {
 func FuzzDecodeAnswer(f *testing.F) {
 	f.Add(bigAnswer().Append(nil))
 	f.Add(versionedAnswer().Append(nil))
+	f.Add(manyAnswer().Append(nil))
 	f.Add(selectedAnswer().Append(nil))
 	f.Add((&Answer{}).Append(nil))
 	f.Fuzz(func(t *testing.T, b []byte) {

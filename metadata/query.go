@@ -63,6 +63,8 @@ func ask(r host.Reader, q *Query, a *Answer) error {
 	switch q.Op {
 	case QueryGet, QueryGetSelected, QueryGetVersion:
 		return x.get(q, a)
+	case QueryGetMany:
+		return x.getMany(q, a)
 	case QueryVersions:
 		return x.listVersions(q, a)
 	case QueryBucket:

@@ -344,6 +344,7 @@ type Query struct {
 	Target      VersionID
 	WithTags    bool
 	PGs         []ident.PG // ascending
+	Lookups     []Lookup
 }
 
 // Answer holds what the query asked for; the rest is zero.
@@ -366,6 +367,7 @@ type Answer struct {
 	Lost       int64
 	Versions   []VersionEntry
 	Buckets    []BucketStatus
+	Found      []LookupResult
 }
 
 // BlobRef is a blob and the row that references it.

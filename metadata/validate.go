@@ -332,8 +332,8 @@ func (c *Command) validateBatch() error {
 // Validate checks limits and that Op has what it names. The error is InvalidArgument.
 func (q *Query) Validate() error {
 	switch {
-	case q.Op < QueryGet || q.Op > QueryUnindexed:
-		return invalid("read query %d, expected %d to %d", q.Op, QueryGet, QueryUnindexed)
+	case q.Op < QueryGet || q.Op > QueryGetMany:
+		return invalid("read query %d, expected %d to %d", q.Op, QueryGet, QueryGetMany)
 	case q.Max < 0 || q.Max > MaxListKeys:
 		return invalid("query %d: at most %d rows asked for, expected 0 to %d", q.Op, q.Max, MaxListKeys)
 	case len(q.Key) > MaxKeyLen:
@@ -350,6 +350,8 @@ func (q *Query) Validate() error {
 	switch q.Op {
 	case QueryGet, QueryGetSelected, QueryGetVersion, QueryUpload, QueryParts:
 		return validKey(q.Key)
+	case QueryGetMany:
+		return q.validateLookups()
 	case QueryPGBlobs:
 		return q.validatePGs()
 	}

@@ -67,7 +67,7 @@ func versioningEncodings() string {
 	span := spanState{spanSettings: spanSettings{sampleSettings.Lock, 9, testID('L', 1), sampleUsage, "lk"}}
 	fmt.Fprintf(&out, "result-versioned %x\nanswer-versioned %x\nl-versioned %x\nv-versioned %x\ns-settings %x\nversion-id %s\n",
 		versionedResult().Append(nil), a.Append(nil), current.append(nil), appendVersionRow(nil, a.Version), span.append(nil), sampleTarget)
-	return out.String() + indexEncodings()
+	return out.String() + indexEncodings() + manyEncodings()
 }
 
 func TestVersionedMessagesComeBackFromTheirEncodings(t *testing.T) {

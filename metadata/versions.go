@@ -93,36 +93,42 @@ func (x *reader) resolve(key string, id VersionID) (s summary, ok bool, err erro
 
 // get answers the queries for one version. A delete marker is returned like any other version.
 func (x *reader) get(q *Query, a *Answer) error {
+	v, body, err := x.lookup(q)
+	a.Version, a.Body = v, bytes.Clone(body)
+	return err
+}
+
+// lookup returns the version that q names, and its inline body, which is valid until the next read.
+func (x *reader) lookup(q *Query) (v *Version, body []byte, err error) {
 	s, ok, err := x.resolve(q.Key, q.Target)
 	switch {
 	case err != nil:
-		return err
+		return nil, nil, err
 	case !ok && q.Target.IsZero():
-		return oerr.Errorf(askOp, oerr.NoSuchKey, "key %q has no current version", q.Key)
+		return nil, nil, oerr.Errorf(askOp, oerr.NoSuchKey, "key %q has no current version", q.Key)
 	case !ok:
-		return oerr.Errorf(askOp, oerr.NoSuchVersion, "key %q has no version %s", q.Key, q.Target)
+		return nil, nil, oerr.Errorf(askOp, oerr.NoSuchVersion, "key %q has no version %s", q.Key, q.Target)
 	}
 	if q.Op == QueryGet || q.Select.By == SelectAll && q.Op == QueryGetVersion {
-		a.Version, err = x.version(q.Key, s.Seq)
+		v, err = x.version(q.Key, s.Seq)
 	} else {
-		a.Version, err = x.selectedVersion(q.Key, s.Seq, q.Select)
+		v, err = x.selectedVersion(q.Key, s.Seq, q.Select)
 	}
 	if err != nil {
-		return err
+		return nil, nil, err
 	}
-	a.Version.Bucket = x.sp.bucketState()
+	v.Bucket = x.sp.bucketState()
 	if !q.WithBody || !s.Inline {
-		return nil
+		return v, nil, nil
 	}
-	body, ok, err := x.r.Get(x.k.byID(tagBody, s.Version))
+	body, ok, err = x.r.Get(x.k.byID(tagBody, s.Version))
 	if err != nil {
-		return err
+		return nil, nil, err
 	}
 	if !ok || int64(len(body)) != s.Size {
-		return oerr.Errorf(askOp, oerr.Corrupt, "body of key %q: read %d bytes, expected %d", q.Key, len(body), s.Size)
+		return nil, nil, oerr.Errorf(askOp, oerr.Corrupt, "body of key %q: read %d bytes, expected %d", q.Key, len(body), s.Size)
 	}
-	a.Body = bytes.Clone(body)
-	return nil
+	return v, body, nil
 }
 
 // change is what a new version does to the versions that its key has.

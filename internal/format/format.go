@@ -31,6 +31,7 @@ const (
 
 // The features of level 3.
 const (
-	PGIndex   = 3 // blobs are found by placement group
-	CopyMarks = 3 // a replica remembers that its rows are an unverified copy
+	PGIndex      = 3 // blobs are found by placement group
+	CopyMarks    = 3 // a replica remembers that its rows are an unverified copy
+	BatchLookups = 3 // one query looks up many keys
 )
