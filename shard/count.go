@@ -43,6 +43,18 @@ func (c *counted) ReadBuf(ctx context.Context, req ReadRequest, buf *Buf, dst []
 	return crcs, err
 }
 
+// ReadBatch implements BatchReader. Each read counts with an equal share of the time.
+func (c *counted) ReadBatch(ctx context.Context, reads []*BatchRead) {
+	began := time.Now()
+	ReadBatch(ctx, c.Endpoint, reads)
+	took := time.Since(began)
+	for _, r := range reads {
+		if r.Err == nil {
+			c.count(c.transport, len(r.Dst), took/time.Duration(len(reads)))
+		}
+	}
+}
+
 // Create implements Endpoint.
 func (c *counted) Create(ctx context.Context, spec Spec) (Writer, error) {
 	w, err := c.Endpoint.Create(ctx, spec)

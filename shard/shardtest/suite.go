@@ -62,6 +62,8 @@ func Run(t *testing.T, f Factory, only ...string) {
 		{"a shard of any length comes back with the checksums it was written with", testRoundTrip},
 		{"reads at every block boundary", testReadRanges},
 		{"reads that do not fit are refused", testBadReads},
+		{"the reads of a batch succeed and fail separately", testReadBatch},
+		{"a batch on a hung drive ends with its context", testHungBatch},
 		{"a sealed shard is not written again", testExists},
 		{"a second writer of one shard is refused", testInProgress},
 		{"a short commit is refused", testShortCommit},

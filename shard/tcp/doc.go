@@ -25,6 +25,7 @@
 //	client.go   Client and its configuration; peer.go connections to one node; dial.go opens them
 //	endpoint.go Read, Stat, Delete, List; writer.go Create
 //	small.go    reads of up to 128 KiB, which share a connection of internal/wire; slots.go their limits
+//	pipeline.go the reads of a batch, which share writes; both sides
 //	server.go   Server; serve.go one connection's operations; serve_read.go its reads
 //	ticket.go   tickets for plaintext connections
 //	offer.go    offers on the wire; moved.go an endpoint whose cells travel beside the connection (shard.Mover)

@@ -26,13 +26,19 @@ func answer(l *link, kind byte) (header, error) {
 	return h, nil
 }
 
+func checkRead(req *shard.ReadRequest, dst []byte) error {
+	if uint64(len(dst)) != req.Length || req.Length == 0 || req.Offset%shard.BlockSize != 0 {
+		return oerr.Errorf("shard.tcp.read", oerr.InvalidArgument, "read of %d bytes at %d into %d", req.Length, req.Offset, len(dst))
+	}
+	return nil
+}
+
 // Read implements shard.Endpoint.
 func (p *peer) Read(ctx context.Context, req shard.ReadRequest, dst []byte) (crcs []uint32, err error) {
-	const op = "shard.tcp.read"
 	p.c.n.reads.Add(1)
 	defer func() { p.c.n.count(err) }()
-	if uint64(len(dst)) != req.Length || req.Length == 0 || req.Offset%shard.BlockSize != 0 {
-		return nil, oerr.Errorf(op, oerr.InvalidArgument, "read of %d bytes at %d into %d", req.Length, req.Offset, len(dst))
+	if err := checkRead(&req, dst); err != nil {
+		return nil, err
 	}
 	small := p.takesSmall(req.Length)
 	if small {
@@ -56,25 +62,31 @@ func (p *peer) readFrames(ctx context.Context, req shard.ReadRequest, dst []byte
 		if err := l.send(kindRead, remaining(ctx, p.c.cfg.OpTimeout), nil); err != nil {
 			return err
 		}
-		crcs = make([]uint32, 0, shard.Blocks(req.Length))
-		for done := 0; done < len(dst); {
-			h, err := answer(l, kindCells)
-			if err != nil {
-				return err
-			}
-			end := done + int(h.data)
-			if end > len(dst) || (h.data%shard.BlockSize != 0 && end != len(dst)) {
-				return fmt.Errorf("%w: read %d bytes of cells at %d of %d", errFrame, h.data, done, len(dst))
-			}
-			crcs = parseCRCs(crcs, l.meta)
-			if err := l.cells(dst[done:end]); err != nil {
-				return err
-			}
-			done = end
-		}
-		return nil
+		crcs, err = l.receiveCells(dst)
+		return err
 	})
 	return crcs, err
+}
+
+// receiveCells takes the answer to one read.
+func (l *link) receiveCells(dst []byte) ([]uint32, error) {
+	crcs := make([]uint32, 0, shard.Blocks(uint64(len(dst))))
+	for done := 0; done < len(dst); {
+		h, err := answer(l, kindCells)
+		if err != nil {
+			return nil, err
+		}
+		end := done + int(h.data)
+		if end > len(dst) || (h.data%shard.BlockSize != 0 && end != len(dst)) {
+			return nil, fmt.Errorf("%w: read %d bytes of cells at %d of %d", errFrame, h.data, done, len(dst))
+		}
+		crcs = parseCRCs(crcs, l.meta)
+		if err := l.cells(dst[done:end]); err != nil {
+			return nil, err
+		}
+		done = end
+	}
+	return crcs, nil
 }
 
 // Stat implements shard.Endpoint.

@@ -223,6 +223,7 @@ func FuzzServe(f *testing.F) {
 	f.Add(bytes.Join([][]byte{frames[0], sealed(kindOffer, 0, offered), sealed(kindAbort, 0, nil)}, nil))
 	f.Add(append(append([]byte(nil), all...), append(sealed(kindReadMoved, 0, appendRead(nil, &shard.ReadRequest{Ref: s.Ref, Length: 8 << 10})),
 		sealed(kindDone, 0, []byte{1, 0, 0, 0, 0, 0, 0, 0})...)...))
+	f.Add(append(bytes.Clone(all), bytes.Repeat(sealed(kindRead, 0, appendRead(nil, &shard.ReadRequest{Ref: s.Ref, Length: s.Length})), 3)...))
 	f.Add([]byte("garbage"))
 	f.Fuzz(func(t *testing.T, in []byte) {
 		m := shardtest.NewMem(3)

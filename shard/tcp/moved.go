@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"objstore/internal/ident"
-	"objstore/internal/oerr"
 	"objstore/shard"
 )
 
@@ -70,8 +69,8 @@ func (m *moved) read(ctx context.Context, req shard.ReadRequest, dst []byte) (cr
 	const op = "shard.tcp.read"
 	m.c.n.reads.Add(1)
 	defer func() { m.c.n.count(err) }()
-	if uint64(len(dst)) != req.Length || req.Length == 0 || req.Offset%shard.BlockSize != 0 {
-		return nil, false, oerr.Errorf(op, oerr.InvalidArgument, "read of %d bytes at %d into %d", req.Length, req.Offset, len(dst))
+	if err := checkRead(&req, dst); err != nil {
+		return nil, false, err
 	}
 	if err := m.c.cfg.Mover.Usable(m.node); err != nil {
 		crcs, err = m.readInline(ctx, req, dst, shard.ReasonOf(err))

@@ -208,6 +208,11 @@ func TestInRequireModeAShardThatIsNotMovedFails(t *testing.T) {
 		if !oerr.Is(err, oerr.Unavailable) || shard.ReasonOf(err) != shard.ReasonTransport {
 			t.Errorf("failing %s: read: %v", where, err)
 		}
+		block := shard.ReadRequest{Ref: s.Ref, Length: shard.BlockSize}
+		batch := []*shard.BatchRead{{ReadRequest: block, Dst: make([]byte, block.Length)}, {ReadRequest: block, Dst: make([]byte, block.Length)}}
+		if shard.ReadBatch(within(t, patience), n.ep, batch); !oerr.Is(batch[0].Err, oerr.Unavailable) {
+			t.Errorf("failing %s: batch: %v", where, batch[0].Err)
+		}
 		s2, data, crcs := randomSpec(rng, 3<<20)
 		if err := putShard(within(t, patience), n.ep, s2, data, crcs); !oerr.Is(err, oerr.Unavailable) || shard.ReasonOf(err) != shard.ReasonTransport {
 			t.Errorf("failing %s: write: %v", where, err)

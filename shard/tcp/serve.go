@@ -126,7 +126,7 @@ func (c *serverConn) operation(h header) error {
 		if h.kind == kindReadMoved {
 			return c.offerCells(ctx, req)
 		}
-		return c.cells(ctx, req)
+		return c.serveReads(ctx, req)
 	case kindStat:
 		n.stats.Add(1)
 		return c.stat(ctx)
