@@ -185,6 +185,21 @@ type lease struct {
 
 func (l *lease) retain() { l.refs.Add(1) }
 
+// resize changes the weight of a lease that has one user and no buffer. It reports false if it would
+// have to wait. It passes the queue, which may be waiting for this lease to end.
+func (l *lease) resize(weight int64) bool {
+	g := l.gate
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.used.Load()+weight-l.weight > g.size {
+		return false
+	}
+	g.used.Add(weight - l.weight)
+	l.weight = weight
+	g.admitLocked(false)
+	return true
+}
+
 func (l *lease) release() {
 	if l.refs.Add(-1) > 0 {
 		return

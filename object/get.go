@@ -30,28 +30,18 @@ func (e *Engine) open(ctx context.Context, bucket string, q *metadata.Query) (*O
 		return nil, oerr.Wrap(op, err)
 	}
 	v := ans.Version
-	if v != nil && v.DeleteMarker {
-		return nil, deleteMarkerError(v, q.Target)
-	}
 	if v == nil {
 		return nil, oerr.Errorf(op, oerr.NoSuchKey, "no object %q in bucket %q", key, bucket)
 	}
-	if v.Inline && withBody && int64(len(ans.Body)) != v.Size {
-		return nil, oerr.Errorf(op, oerr.Corrupt, "object %q has an inline body of %d bytes, its row says %d", key, len(ans.Body), v.Size)
+	if err := checkReadable(v, q.Target, withBody, ans.Body); err != nil {
+		return nil, err
 	}
 	o := &Object{Version: *v, Close: release}
 	o.WriteRange = func(ctx context.Context, w io.Writer, off, n int64) error {
-		if off < 0 || n < 0 || off > v.Size || n > v.Size-off {
-			return oerr.Errorf("object.read", oerr.InvalidRange, "bytes %d+%d of a body of %d", off, n, v.Size)
+		if err := checkRange(v, withBody, off, n); err != nil || n == 0 {
+			return err
 		}
-		switch {
-		case n == 0:
-			return nil
-		case !v.HasPartsFor(off, n):
-			return oerr.Errorf("object.read", oerr.Internal, "object %q was opened without the parts for bytes %d+%d", key, off, n)
-		case v.Inline && !withBody:
-			return oerr.Errorf("object.read", oerr.InvalidArgument, "object %q was opened without its body", key)
-		case v.Inline:
+		if v.Inline {
 			_, err := w.Write(ans.Body[off : off+n])
 			return err
 		}
@@ -61,6 +51,32 @@ func (e *Engine) open(ctx context.Context, bucket string, q *metadata.Query) (*O
 		return e.writeParts(ctx, w, bucket, v, off, n)
 	}
 	return o, nil
+}
+
+// checkReadable fails if a lookup of target found a delete marker, or an incomplete inline body.
+func checkReadable(v *metadata.Version, target metadata.VersionID, withBody bool, body []byte) error {
+	if v.DeleteMarker {
+		return deleteMarkerError(v, target)
+	}
+	if v.Inline && withBody && int64(len(body)) != v.Size {
+		return oerr.Errorf("object.open", oerr.Corrupt, "object %q has an inline body of %d bytes, its row says %d", v.Key, len(body), v.Size)
+	}
+	return nil
+}
+
+// checkRange fails unless v was opened with what is needed to read bytes [off, off+n).
+func checkRange(v *metadata.Version, withBody bool, off, n int64) error {
+	const op = "object.read"
+	switch {
+	case off < 0 || n < 0 || off > v.Size || n > v.Size-off:
+		return oerr.Errorf(op, oerr.InvalidRange, "bytes %d+%d of a body of %d", off, n, v.Size)
+	case n == 0:
+	case !v.HasPartsFor(off, n):
+		return oerr.Errorf(op, oerr.Internal, "object %q was opened without the parts for bytes %d+%d", v.Key, off, n)
+	case v.Inline && !withBody:
+		return oerr.Errorf(op, oerr.InvalidArgument, "object %q was opened without its body", v.Key)
+	}
+	return nil
 }
 
 // writeParts writes bytes [off, off+n) of an object that lives in blobs.

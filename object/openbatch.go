@@ -3,6 +3,7 @@ package object
 import (
 	"context"
 	"io"
+	"sync"
 
 	"objstore/internal/oerr"
 	"objstore/metadata"
@@ -37,37 +38,47 @@ type Batch struct {
 	Close       func()
 }
 
-// OpenBatch is OpenVersion for many entries of one bucket. Each lookup is linearizable, but the batch
-// is not a snapshot. An error that concerns only one entry is that entry's result.
+// OpenBatch is OpenVersion for up to metadata.MaxLookups entries of one bucket. Each lookup is
+// linearizable, but the batch is not a snapshot. An error that concerns one entry is its result.
 func (e *Engine) OpenBatch(ctx context.Context, bucket string, entries []BatchEntry, withBody bool) (*Batch, error) {
-	objects := make([]*Object, len(entries))
-	b := &Batch{Results: make([]BatchResult, len(entries))}
-	b.Close = func() {
-		for _, o := range objects {
-			if o != nil {
-				o.Close()
-			}
+	const op = "object.open_batch"
+	if len(entries) > metadata.MaxLookups {
+		return nil, oerr.Errorf(op, oerr.InvalidArgument, "%d entries, expected at most %d", len(entries), metadata.MaxLookups)
+	}
+	if _, err := e.bucket(ctx, bucket); err != nil {
+		return nil, oerr.Wrap(op, err)
+	}
+	b := &batchLookup{e: e, bucket: bucket, withBody: withBody}
+	b.plan(entries)
+	if err := b.run(ctx); err != nil {
+		b.close()
+		return nil, oerr.Wrap(op, err)
+	}
+	results := make([]BatchResult, len(entries))
+	for i, at := range b.ofEntry {
+		results[i] = BatchResult{b.found[at].Version, b.found[at].Err}
+	}
+	return &Batch{Results: results, WriteRanges: b.writeRanges, Close: sync.OnceFunc(b.close)}, nil
+}
+
+// writeRanges checks all ranges before it writes any, and joins those that continue each other.
+func (b *batchLookup) writeRanges(ctx context.Context, w io.Writer, ranges []BatchRange) error {
+	joined := make([]bodyRange, 0, len(ranges))
+	for _, r := range ranges {
+		if !b.withBody || r.Entry < 0 || r.Entry >= len(b.ofEntry) || b.found[b.ofEntry[r.Entry]].Err != nil {
+			return oerr.Errorf("object.read", oerr.InvalidArgument, "entry %d was not opened with a body", r.Entry)
+		}
+		found := &b.found[b.ofEntry[r.Entry]]
+		if err := checkRange(found.Version, true, r.Offset, r.Length); err != nil {
+			return err
+		}
+		if i := len(joined) - 1; i >= 0 && joined[i].v == found.Version && joined[i].off+joined[i].n == r.Offset {
+			joined[i].n += r.Length
+		} else if r.Length > 0 {
+			joined = append(joined, bodyRange{found.Version, found.Body, window{r.Offset, r.Length}})
 		}
 	}
-	for i, entry := range entries {
-		o, err := e.OpenVersion(ctx, bucket, entry.Key, entry.Version, withBody, metadata.PartSelection{})
-		switch {
-		case err == nil:
-			objects[i], b.Results[i].Version = o, &o.Version
-		case oerr.Is(err, oerr.NoSuchKey), oerr.Is(err, oerr.NoSuchVersion), oerr.Is(err, oerr.IsDeleteMarker):
-			b.Results[i].Err = err
-		default:
-			b.Close()
-			return nil, err
-		}
-	}
-	b.WriteRanges = func(ctx context.Context, w io.Writer, ranges []BatchRange) error {
-		for _, r := range ranges {
-			if err := objects[r.Entry].WriteRange(ctx, struct{ io.Writer }{w}, r.Offset, r.Length); err != nil {
-				return err
-			}
-		}
-		return nil
-	}
-	return b, nil
+	reading := batchReading{reading: b.e.newReading(w), bucket: b.bucket, limit: maxWindow}
+	reading.lookups = b.memory
+	return reading.writeRanges(ctx, joined)
 }

@@ -22,6 +22,8 @@ type partCursor struct {
 	part     int   // index of the next part
 	at       int64 // where that part begins in the body
 	err      error // why the walk ended early
+
+	later []bodyRange // further ranges, of a batch
 }
 
 func (e *Engine) partsOf(bucket string, v *metadata.Version, off, n int64) partCursor {
@@ -30,6 +32,11 @@ func (e *Engine) partsOf(bucket string, v *metadata.Version, off, n int64) partC
 
 // next returns the range's extent in the next blob. It reports false at the end and after an error.
 func (c *partCursor) next(ctx context.Context) (x extent, ok bool) {
+	if c.err == nil && c.off == c.end && len(c.later) > 0 {
+		first, later := c.later[0], c.later[1:]
+		*c = c.e.partsOf(c.bucket, first.v, first.off, first.n)
+		c.later = later
+	}
 	for c.err == nil && c.off < c.end {
 		v := c.v
 		if c.part == len(v.Parts) {

@@ -25,10 +25,11 @@ type Interrupter interface{ Interrupt() }
 // one when memory is not scarce. A client that takes its windows slowly gets small ones, one at a time, out of the share of
 // slow clients; when that is used up and others wait, it is given up.
 type reading struct {
-	e     *Engine
-	w     io.Writer
-	level int   // of the next window: how often the slab is halved
-	taken int64 // bytes, by the client
+	e       *Engine
+	w       io.Writer
+	level   int    // of the next window: how often the slab is halved
+	taken   int64  // bytes, by the client
+	lookups *lease // the memory of a batch's metadata, or nil
 
 	// The rest of the range, in order. While mu.writing is set, look may change it under mu.
 	ahead []*claim
@@ -174,14 +175,20 @@ func (r *reading) admit(ctx context.Context, src *source, off, end int64) (*fetc
 		}
 	}
 	f := r.e.newFetch(src, windowAt(src.g, off, end, least))
+	l, err := r.awaitMemory(ctx, f.weight(), slow)
+	return f, l, err
+}
+
+// awaitMemory waits for read memory. The reading must hold none.
+func (r *reading) awaitMemory(ctx context.Context, weight int64, slow bool) (*lease, error) {
+	gate := r.e.admit.read
 	if slow { // the share of slow clients matters where memory is wanted
-		if l := gate.bulk.try(f.weight()); l != nil {
+		if l := gate.bulk.try(weight); l != nil {
 			gate.slowDown(l)
-			return f, l, nil
+			return l, nil
 		}
 	}
-	l, err := gate.enter(ctx, f.weight(), slow, r.e.cfg.AdmitTimeout)
-	return f, l, err
+	return gate.enter(ctx, weight, slow, r.e.cfg.AdmitTimeout)
 }
 
 // write writes windows out, and judges the client by how it takes them.
@@ -207,7 +214,7 @@ func (r *reading) write(batch []*claim) error {
 		return r.mu.given
 	case took < quickWindow:
 		r.level, r.mu.slow = max(0, r.level-1), false
-	case r.mu.slow:
+	case r.mu.slow && batch[0].src != nil: // a slice has no single source
 		r.level = halvings(batch[0].src.g)
 	}
 	return err
@@ -249,7 +256,7 @@ func (r *reading) look() {
 		blocksOthers := func(c *claim) bool {
 			return c.w.rebuild != nil && c.w.rebuild.wanted() || gate.wanted() && !c.w.slowDown(gate, false)
 		}
-		if took >= giveUp && slices.ContainsFunc(r.mu.writing, blocksOthers) {
+		if took >= giveUp && (slices.ContainsFunc(r.mu.writing, blocksOthers) || r.lookups != nil && r.lookups.wanted()) {
 			r.mu.given = oerr.Errorf("object.read", oerr.Busy, "the client takes too little (no window of %d bytes of memory within %s) while other reads wait for memory",
 				r.mu.writing[0].w.main.weight, limit)
 			if w, ok := r.w.(Interrupter); ok {

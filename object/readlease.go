@@ -7,6 +7,7 @@ import (
 
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
+	"objstore/internal/readlease"
 	"objstore/internal/wire"
 	"objstore/metadata"
 )
@@ -23,18 +24,27 @@ func (e *Engine) lookup(ctx context.Context, bucket string, q *metadata.Query) (
 	}
 	lease := e.leases.Acquire(q.Key)
 	ans, err = e.query(ctx, bucket, q)
-	if err != nil || ans.Version == nil || ans.Version.DeleteMarker || ans.Version.Inline {
+	if err != nil {
 		lease.Release()
 		return ans, func() {}, err
 	}
-	blobs := make([]ident.ID, 0, len(ans.Version.Parts))
-	for i := range ans.Version.Parts {
-		if b := ans.Version.Parts[i].Blob; b != nil {
+	holdBlobs(lease, ans.Version)
+	return ans, lease.Release, nil
+}
+
+// holdBlobs narrows a lease to the blobs of v, or releases it if there are none. v may be nil.
+func holdBlobs(lease *readlease.Lease, v *metadata.Version) {
+	if v == nil || v.DeleteMarker || v.Inline {
+		lease.Release()
+		return
+	}
+	blobs := make([]ident.ID, 0, len(v.Parts))
+	for i := range v.Parts {
+		if b := v.Parts[i].Blob; b != nil {
 			blobs = append(blobs, b.ID)
 		}
 	}
 	lease.Hold(blobs)
-	return ans, lease.Release, nil
 }
 
 // ServeReadLeases is the handler of wire.MethodReadLeases. It tells a garbage collector which blobs are being read here.

@@ -32,7 +32,7 @@ type Blob struct {
 // HashKey hashes an object key. A collision only delays a delete.
 func HashKey(key string) uint32 { return crc32c.Update(0, []byte(key)) }
 
-// Table holds one gateway's leases, at most one for each admitted request. The zero value is ready.
+// Table holds one gateway's leases, at most one for each key of an admitted request. The zero value is ready.
 //
 // Every GET locks three times, so leases are spread over stripes. The choice is random, not by key,
 // because many clients often read one key. A lease never changes its stripe, so a scan of one stripe

@@ -1,0 +1,190 @@
+package object
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"math"
+	"slices"
+	"testing"
+	"time"
+
+	"objstore/cluster"
+	"objstore/erasure"
+	"objstore/internal/format"
+	"objstore/internal/oerr"
+	"objstore/internal/readlease"
+	"objstore/metadata"
+)
+
+func (h *harness) atLevel(level uint32) *harness {
+	h.source.Edit(func(v *cluster.View) { v.Format = level })
+	return h
+}
+
+// openBatch also returns the clipped range of each entry that was found.
+func (h *harness) openBatch(entries []BatchEntry) (b *Batch, ranges []BatchRange) {
+	h.t.Helper()
+	b, err := h.e.OpenBatch(h.t.Context(), testBucket, entries, true)
+	if err != nil {
+		h.t.Fatal(err)
+	}
+	for i, entry := range entries {
+		if v := b.Results[i].Version; v != nil {
+			ranges = append(ranges, BatchRange{i, entry.Offset, int64(min(uint64(entry.Length), uint64(v.Size-entry.Offset)))})
+		}
+	}
+	return b, ranges
+}
+
+func (h *harness) writeBatch(w io.Writer, entries []BatchEntry) error {
+	b, ranges := h.openBatch(entries)
+	defer b.Close()
+	return b.WriteRanges(h.t.Context(), w, ranges)
+}
+
+func (h *harness) expectBatch(entries []BatchEntry, want []byte) {
+	h.t.Helper()
+	rest := &verifier{want}
+	if err := h.writeBatch(rest, entries); err != nil || len(rest.want) > 0 {
+		h.t.Fatalf("batch of %d entries: %v, with %d of %d bytes left", len(entries), err, len(rest.want), len(want))
+	}
+}
+
+// putMany stores n objects, which take the sizes in turn.
+func (h *harness) putMany(n int, sizes ...int) (entries []BatchEntry, bodies []byte) {
+	for i := range n {
+		body := randomBody(uint64(i), sizes[i%len(sizes)])
+		h.put(fmt.Sprint(i), body)
+		entries, bodies = append(entries, BatchEntry{Key: fmt.Sprint(i), Length: -1}), append(bodies, body...)
+	}
+	return entries, bodies
+}
+
+func TestABatchFindsWhatSingleLookupsFindAtEachFormatLevel(t *testing.T) {
+	for level := uint32(format.Oldest); level <= format.Newest; level++ {
+		h := newHarness(t, erasure.Profile{K: 2, M: 2}, 0).atLevel(level)
+		h.router.AfterQuery(func(q *metadata.Query) {
+			if q.Op == metadata.QueryGetMany && level <= format.Frozen {
+				t.Errorf("a leader at level %d may not know query %d", level, q.Op)
+			}
+		})
+		entries, want := h.putMany(20, 100, 20_000, 0)
+		entries = append(entries, BatchEntry{Key: "absent"}, BatchEntry{Key: "1", Version: metadata.VersionID{Seq: 999, ID: [16]byte{1}}},
+			BatchEntry{Key: "0", Version: metadata.VersionID{Null: true}, Offset: 1, Length: math.MaxInt64})
+		want = append(want, want[1:100]...)
+		if level >= format.Versioning {
+			err := h.e.ConfigureBucket(t.Context(), testBucket, metadata.SetVersioning, metadata.BucketSettings{Versioning: metadata.VersioningEnabled})
+			old := h.put("deleted", []byte("old")).Version
+			marker, err2 := h.e.DeleteVersion(t.Context(), &DeleteRequest{Bucket: testBucket, Key: "deleted"})
+			if err != nil || err2 != nil {
+				t.Fatal(err, err2)
+			}
+			entries = append(entries, BatchEntry{Key: "deleted"}, BatchEntry{Key: "deleted", Version: marker.Version}, BatchEntry{"deleted", old.VersionID(), 0, -1})
+			want = append(want, "old"...)
+		}
+		h.expectBatch(entries, want)
+		b, err := h.e.OpenBatch(t.Context(), testBucket, entries, false)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for i, got := range b.Results {
+			o, err := h.e.OpenVersion(t.Context(), testBucket, entries[i].Key, entries[i].Version, false, metadata.PartSelection{})
+			var marker *DeleteMarkerError
+			if oerr.KindOf(got.Err) != oerr.KindOf(err) || errors.As(got.Err, &marker) != errors.As(err, &marker) ||
+				err == nil && (got.Version.ID != o.ID || got.Version.Bucket != o.Bucket) {
+				t.Errorf("level %d, %+v: got %+v, want %+v and %v", level, entries[i], got, o, err)
+			}
+		}
+		b.Close()
+	}
+}
+
+func TestABatchLooksUpEachKeyOnceAndNeverTakesUnknownForAbsent(t *testing.T) {
+	for level, queries := range map[uint32]int64{format.Frozen: 150, format.BatchLookups: 2} {
+		inBubble(t, fmt.Sprint(level), func(t *testing.T) {
+			h := newHarness(t, erasure.Profile{K: 2, M: 2}, 0).atLevel(level)
+			entries, want := h.putMany(150, metadata.MaxInline)
+			h.router.Queries.Store(0)
+			if h.expectBatch(slices.Repeat(entries, 2), bytes.Repeat(want, 2)); h.router.Queries.Load() != queries {
+				t.Errorf("%d queries, want %d", h.router.Queries.Load(), queries)
+			}
+			h.router.AfterQuery(func(*metadata.Query) { h.router.QueryDelay.Store(int64(time.Hour)) })
+			if _, err := h.e.OpenBatch(t.Context(), testBucket, entries, true); !oerr.Is(err, oerr.Unavailable) {
+				t.Errorf("without a leader for the second page: %v", err)
+			}
+			leased := h.e.leases.InUse(t.Context(), []readlease.Blob{{KeyHash: readlease.HashKey("99")}})[0]
+			if used := h.e.admit.lookup.used.Load(); used != 0 || leased {
+				t.Errorf("%d bytes are still admitted; a lease remains: %t", used, leased)
+			}
+		})
+	}
+}
+
+func TestABatchLeasesItsBlobsFromBeforeTheLookupUntilClose(t *testing.T) {
+	for _, level := range []uint32{format.Frozen, format.BatchLookups} {
+		inBubble(t, fmt.Sprint(level), func(t *testing.T) {
+			h := newHarness(t, erasure.Profile{K: 2, M: 2}, 0).atLevel(level)
+			entries, _ := h.putMany(2, 100, 20_000)
+			blobs := []readlease.Blob{{ID: h.blob("1").ID, KeyHash: readlease.HashKey("1")}}
+			expect := func(when string, want bool) {
+				if got := h.e.leases.InUse(context.Background(), blobs)[0]; got != want {
+					t.Errorf("leased %s: %t", when, got)
+				}
+			}
+			h.router.AfterQuery(func(*metadata.Query) { expect("during the lookup", true) })
+			b, _ := h.openBatch(entries)
+			expect("while open", true)
+			b.Close()
+			b.Close()
+			expect("after Close", false)
+		})
+	}
+}
+
+func TestABatchChecksAllRangesBeforeItWrites(t *testing.T) {
+	h := newHarness(t, erasure.Profile{K: 2, M: 2}, 0).atLevel(format.Newest)
+	entries, _ := h.putMany(1, 100)
+	b, good := h.openBatch(append(entries, BatchEntry{Key: "absent"}))
+	defer b.Close()
+	for _, bad := range []BatchRange{{-1, 0, 1}, {1, 0, 1}, {2, 0, 1}, {0, -1, 1}, {0, 1, 100}, {0, 1, -1}} {
+		var w bytes.Buffer
+		if err := b.WriteRanges(t.Context(), &w, append(good, bad)); err == nil || w.Len() > 0 {
+			t.Errorf("%+v: %v after %d bytes", bad, err, w.Len())
+		}
+	}
+}
+
+func TestTheMetadataOfBatchesIsBounded(t *testing.T) {
+	inBubble(t, "part lists", func(t *testing.T) {
+		h := newHarness(t, erasure.Profile{K: 2, M: 2}, 0)
+		h.e.admit.lookup = newGate(maxBatchMemory * 3 / 2)
+		page := []metadata.LookupResult{{Version: &metadata.Version{Parts: make([]metadata.Part, metadata.MaxParts)}}}
+		for _, want := range []oerr.Kind{oerr.InvalidArgument, oerr.Busy} { // the first keeps its memory
+			b := &batchLookup{e: h.e, memory: h.e.admit.lookup.try(1)}
+			defer b.close()
+			var err error
+			for i := 0; i < 20 && err == nil; i++ {
+				err = b.keep(page)
+			}
+			if !oerr.Is(err, want) {
+				t.Errorf("got %v, want %s", err, want)
+			}
+		}
+	})
+	inBubble(t, "a stalled client is given up for a waiting batch", func(t *testing.T) {
+		h := newHarness(t, erasure.Profile{K: 2, M: 2}, 0).atLevel(format.Newest)
+		h.e.admit.lookup = newGate(100 << 10)
+		entries, want := h.putMany(8, metadata.MaxInline)
+		b, ranges := h.openBatch(entries)
+		go func() {
+			defer b.Close()
+			if err := b.WriteRanges(t.Context(), &slowClient{ctx: t.Context(), cut: make(chan struct{})}, ranges); !oerr.Is(err, oerr.Busy) {
+				t.Errorf("the stalled batch: %v", err)
+			}
+		}()
+		h.expectBatch(entries, want)
+	})
+}
