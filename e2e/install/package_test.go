@@ -6,6 +6,8 @@ import (
 	"runtime"
 	"strings"
 	"testing"
+
+	"objstore/internal/testcluster"
 )
 
 const repository = "../.."
@@ -24,12 +26,15 @@ func managers() []manager {
 }
 
 // buildReleases runs make dist for two versions, into the folders old and new. Their environment files differ.
+// Compression takes most of the time, so the old packages have little.
 func buildReleases(t *testing.T) string {
 	t.Helper()
 	dir := t.TempDir()
 	mustShell(t, repository, `make dist ARCHES=$2 DIST_DIR="$1/new" VERSION=v1.0.0
 		{ cat deploy/systemd/objstore.env; echo '# An older comment.'; } >"$1/old.env"
+		sed 's/^rpm:$/deb: {compression: none}\n&\n  compression: gzip:1/' deploy/package/nfpm.yaml >"$1/old.yaml"
 		unshare --mount sh -ec 'mount --bind "$1/old.env" deploy/systemd/objstore.env
+			mount --bind "$1/old.yaml" deploy/package/nfpm.yaml
 			make dist ARCHES=$2 DIST_DIR="$1/old" VERSION=v1.0.0-rc1' sh "$@"
 		chmod 755 "$1"`, dir, runtime.GOARCH)
 	return dir
@@ -38,10 +43,11 @@ func buildReleases(t *testing.T) string {
 func TestPackages(t *testing.T) {
 	requireContainers(t)
 	requirePrograms(t, "rpm")
+	testcluster.Python(t, "setuptools", "wheel")
 	t.Parallel()
 	releases := buildReleases(t)
-	if sums := mustShell(t, filepath.Join(releases, "new"), "sha256sum -c SHA256SUMS"); strings.Count(sums, ": OK") != 3 {
-		t.Errorf("want checksums of three files, got:\n%s", sums)
+	if sums := mustShell(t, filepath.Join(releases, "new"), "sha256sum -c SHA256SUMS"); strings.Count(sums, ": OK") != 4 {
+		t.Errorf("want checksums of the deb, rpm, tar.gz and wheel, got:\n%s", sums)
 	}
 	for _, m := range managers() {
 		t.Run(m.name+" installs, upgrades and removes without touching data", func(t *testing.T) {
