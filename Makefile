@@ -1,6 +1,6 @@
 # make build           build bin/objstore and bin/pfc-check; GOFLAGS=-tags=nordma makes them static, without RDMA
 # make install         install under PREFIX (default /usr/local), staged in DESTDIR if set; make uninstall reverses it
-# make dist            build deb, rpm and tar.gz for ARCHES (default amd64 arm64) in DIST_DIR (default dist)
+# make dist            build deb, rpm and tar.gz for ARCHES (default amd64 arm64), and the Python wheel, in DIST_DIR (default dist)
 # make dev             run a four-node cluster on this machine
 # make demo-rdma       store files over emulated RDMA, kill a node, and read them back
 # make double DEST=DIR build the emulated RDMA device
@@ -9,15 +9,16 @@
 # make test            the quick tests: under ten minutes, no root needed
 # make test-all        what CI runs: lint and every test; needs root. make test-slow leaves out lint.
 # make soak            long and random tests; SOAK selects some of sim, fuzz, race, power, softroce and cluster
-# make lint            go vet, golangci-lint on the Go files added since 0.1, and apidiff against 0.2
+# make lint            go vet, golangci-lint on the Go files added since 0.1, apidiff against 0.2, ruff and mypy
 # make check           every build variant, go vet and gofmt
-# make unit, race, e2e, test-s3rdma, test-softroce, test-fabric   one layer each
+# make unit, race, e2e, test-s3rdma, test-python, test-softroce, test-fabric   one layer each
 #
 # Benchmarks (docs/performance.md):
 # make bench           S3 over HTTP, into bench.json and bench.md
 # make bench-peer      large objects compared with MinIO (PEER=path of its binary), into bench.json, bench.md and bench.svg
 # make bench-scale     CPU per request at 200,000 and at 2 million objects
 # make bench-s3rdma    CPU cost of S3 over emulated RDMA and over HTTP, into bench-s3rdma.md
+# make bench-python    the Python client's CPU time against boto3's, and the bytes and memory of a checkpoint load
 # make bench-softroce  shard transport compared with ib_read_bw, and the cost of incast control, on Soft-RoCE
 
 SHELL   := bash
@@ -40,7 +41,7 @@ DEMO_ARGS ?=
 # Per package. It only ends a run that hangs.
 export TEST_TIMEOUT ?= 40m
 
-.PHONY: build binary install uninstall dist dev test test-all test-slow soak tools vet lint unit race e2e demo-rdma test-softroce test-s3rdma double check bench bench-peer bench-scale bench-s3rdma bench-softroce clean
+.PHONY: build binary install uninstall dist dev test test-all test-slow soak tools vet lint unit race e2e demo-rdma test-softroce test-s3rdma test-python double check bench bench-peer bench-scale bench-s3rdma bench-python bench-softroce clean
 
 build: binary
 	$(BUILD) -o bin/pfc-check ./scripts/pfc-check
@@ -85,6 +86,7 @@ vet:
 
 lint: vet
 	scripts/lint
+	scripts/lint-python
 
 unit:
 	@scripts/test packages
@@ -108,6 +110,11 @@ test-s3rdma:
 	scripts/test-tools quick
 	$(GO) test -count=1 -timeout $(TEST_TIMEOUT) ./internal/verbs/double ./shard/dc ./shard/rc ./s3/rdma/... ./client
 	$(GO) test -count=1 -timeout $(TEST_TIMEOUT) -v ./e2e/s3rdma
+
+test-python:
+	scripts/test-tools quick
+	scripts/test-apps-tools python
+	$(GO) test -count=1 -timeout $(TEST_TIMEOUT) -v ./e2e/s3rdma -run Python
 
 double:
 	@test -n "$(DEST)" || { echo "make double DEST=folder" >&2; exit 2; }
@@ -133,6 +140,12 @@ bench-scale: binary
 # Needs root for network namespaces of its own, and a machine with nothing else to do (docs/performance.md).
 bench-s3rdma:
 	$(GO) test -count=1 -timeout $(TEST_TIMEOUT) -v ./e2e/s3rdma -run TestWhatServingCosts -args -cost $(abspath bench-s3rdma.md) $(BENCH_ARGS)
+
+# Needs the same, and micromamba or E2E_PYTHON. With CI=true, a missing tool is a failure.
+bench-python:
+	scripts/test-tools demo
+	[ -n "$$E2E_PYTHON" ] || scripts/test-apps-tools python
+	CI=true $(GO) test -count=1 -timeout $(TEST_TIMEOUT) -v ./e2e/s3rdma -run TestWhatPythonClientsCost -args -python-bench client_cpu,checkpoint_load $(BENCH_ARGS)
 
 # Needs a machine with nothing else to do.
 bench-softroce:

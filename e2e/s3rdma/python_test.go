@@ -12,9 +12,11 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strconv"
+	"strings"
 	"sync"
 	"syscall"
 	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -22,41 +24,99 @@ import (
 	"objstore/internal/verbs/double"
 )
 
-var pytestArgs = flag.String("pytest", "", "pytest's arguments in TestPythonPackage, quoted as for a shell")
+var (
+	pytestArgs       = flag.String("pytest", "", "pytest's arguments instead of a whole folder, quoted as for a shell")
+	pythonBenchmarks = flag.String("python-bench", "", "modules of python/benchmarks, separated by commas")
+)
 
 const (
-	pythonDir = "../../python"
+	pythonDir   = "../../python"
+	pythonLimit = 20 * time.Minute // only ends a run that hangs
 	// Two working rails, on the two addresses of the clients' interface.
 	pythonDevices = "mlx5_0@" + clientAddr + ",mlx5_1@" + mismatched
 )
 
-func TestPythonPackage(t *testing.T) {
-	python := testcluster.Python(t, "pytest", "botocore")
-	start(t, 4).pytest(python, cmp.Or(*pytestArgs, "tests/cluster"))
+func TestPythonUnits(t *testing.T) {
+	cmd := exec.Command(testcluster.Python(t, "pytest", "botocore", "numpy"), "-m", "pytest", "tests/unit")
+	double.Need(t) // the ABI tests need the same compiler and headers
+	cmd.Dir = pythonDir
+	cmd.Env = append(withoutAdapter(t, testcluster.Environ()), "AWS_EC2_METADATA_DISABLED=true", pythonPath(t))
+	runLogged(t, cmd)
 }
 
-// pytest runs tests of the Python package against c. It fails unless all pass.
-func (c *cluster) pytest(python, args string) {
-	c.t.Helper()
-	source, err := filepath.Abs(pythonDir)
-	c.check(err)
-	cmd := exec.Command("sh", "-c", `exec "$0" -m pytest `+args, python)
-	cmd.Dir = source
-	cmd.Env = append(double.Env(c.pythonEnv(), double.Lib(), c.fabric, pythonDevices),
-		double.EnvFaults+"=faults-python", "PYTHONPATH="+source+"/src:"+source+"/tests",
-		"E2E_CLUSTER="+c.serveControl())
-	process, err := testcluster.StartProcess(cmd, filepath.Join(c.t.TempDir(), "pytest.log"))
-	c.check(err)
-	<-process.Exited()
-	c.t.Log("\n" + process.Output())
-	if !cmd.ProcessState.Success() {
-		c.t.Fatalf("pytest %s: %s", args, cmd.ProcessState)
+func TestPythonPackage(t *testing.T) {
+	python := testcluster.Python(t, "pytest", "botocore", "numpy")
+	start(t, 4).runPython(python, "-m pytest "+cmp.Or(*pytestArgs, "tests/cluster"))
+}
+
+func TestPythonWithPyTorch(t *testing.T) {
+	python := testcluster.Python(t, "pytest", "botocore", "torch", "safetensors")
+	start(t, 4).runPython(python, "-m pytest "+cmp.Or(*pytestArgs, "tests/pytorch"))
+}
+
+// TestPythonSoak adds the tests that are marked soak, and gives all the newer Python and botocore.
+func TestPythonSoak(t *testing.T) {
+	testcluster.Soak(t)
+	python := testcluster.Python(t, "pytest", "botocore", "torch", "safetensors")
+	start(t, 4).runPython(python, "-m pytest tests/cluster tests/pytorch")
+}
+
+// TestWhatPythonClientsCost does not judge the figures. It fails if a transfer brings wrong bytes.
+func TestWhatPythonClientsCost(t *testing.T) {
+	if *pythonBenchmarks == "" {
+		t.Skip("a measurement; make bench-python runs it")
 	}
+	python := testcluster.Python(t, "boto3", "s3fs", "torch")
+	c := start(t, 4, "OBJ_GARBAGE_GRACE=1s")
+	for name := range strings.SplitSeq(*pythonBenchmarks, ",") {
+		c.runPython(python, "benchmarks/"+name+".py")
+	}
+}
+
+// runPython runs Python in the package's folder, with control of c. A shell splits args.
+func (c *cluster) runPython(python, args string) {
+	c.t.Helper()
+	cmd := exec.Command("sh", "-c", `exec "$0" `+args, python)
+	cmd.Dir = pythonDir
+	cmd.Env = append(c.pythonEnv(), pythonPath(c.t), "E2E_CLUSTER="+c.serveControl())
+	runLogged(c.t, cmd)
+}
+
+// runLogged runs a command that must succeed, and logs its output.
+func runLogged(t *testing.T, cmd *exec.Cmd) {
+	t.Helper()
+	process, err := testcluster.StartProcess(cmd, filepath.Join(t.TempDir(), "output"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	select {
+	case <-process.Exited():
+	case <-time.After(pythonLimit):
+		process.Kill()
+	}
+	t.Log("\n" + process.Output())
+	if !cmd.ProcessState.Success() {
+		t.Fatalf("%s: %s", cmd, cmd.ProcessState)
+	}
+}
+
+func pythonPath(t *testing.T) string {
+	dir, err := filepath.Abs(pythonDir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return "PYTHONPATH=" + dir + "/src:" + dir + "/tests"
+}
+
+// withoutAdapter removes the emulated device from env.
+func withoutAdapter(t *testing.T, env []string) []string {
+	return append(env, "LD_PRELOAD=", "SYSFS_PATH="+t.TempDir())
 }
 
 // pythonEnv is the environment of a client of node 0 that ignores the user's AWS configuration.
 func (c *cluster) pythonEnv() []string {
-	return append(testcluster.Environ(), "AWS_ENDPOINT_URL="+c.nodes[0].url(),
+	return append(double.Env(testcluster.Environ(), double.Lib(), c.fabric, pythonDevices),
+		double.EnvFaults+"=faults-python", "AWS_ENDPOINT_URL="+c.nodes[0].url(),
 		"AWS_ACCESS_KEY_ID="+c.accessKey, "AWS_SECRET_ACCESS_KEY="+c.secretKey,
 		"AWS_CONFIG_FILE="+os.DevNull, "AWS_SHARED_CREDENTIALS_FILE="+os.DevNull,
 		"AWS_EC2_METADATA_DISABLED=true", "no_proxy=*", "TMPDIR="+c.t.TempDir(),

@@ -1,6 +1,5 @@
 """Fixtures and rules for all test folders. docs/testing.md says how to run each folder."""
 
-import json
 import os
 import uuid
 
@@ -29,7 +28,7 @@ def session_cluster():
     """The cluster for fixtures that outlive a test. Tests use `cluster`."""
     if "E2E_CLUSTER" not in os.environ:
         pytest.exit("these tests need nodes; run: go test ./e2e/s3rdma -run TestPython", 2)
-    return Cluster(**json.loads(os.environ["E2E_CLUSTER"]))
+    return Cluster.from_environment()
 
 
 @pytest.fixture

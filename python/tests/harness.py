@@ -50,6 +50,10 @@ class Cluster:
         self._disturbed = False
         self._accesses_offset = 0
 
+    @classmethod
+    def from_environment(cls):
+        return cls(**json.loads(os.environ["E2E_CLUSTER"]))
+
     def kill(self, node):
         self._act("kill", node)
         self._killed.add(node)
