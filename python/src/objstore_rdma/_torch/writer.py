@@ -1,0 +1,152 @@
+"""The StorageWriter for `torch.distributed.checkpoint`."""
+
+from __future__ import annotations
+
+import io
+import os
+import pickle
+import threading
+import uuid
+from collections.abc import Iterator
+
+import torch
+from torch.distributed.checkpoint import storage
+from torch.distributed.checkpoint.metadata import Metadata, StorageMeta
+from torch.distributed.checkpoint.planner import SavePlan, SavePlanner, WriteItem
+from torch.distributed.checkpoint.storage import WriteResult
+from torch.futures import Future
+
+from .. import Client
+from .._memory import Memory
+from ..errors import PreconditionError
+from . import archive, commit
+from .folder import Folder
+from .index import storage_info
+from .tensors import StoredTensor, is_plain, row_major_bytes
+
+# A file ends with the value that reaches this size. This bounds the number of its parts, and the
+# memory for tensors that have to be copied.
+_FILE_BYTES = 2 << 30
+_FORMAT_VERSION = "1.0.0"
+
+
+class _Save(threading.local):
+    """The state of one save. Overlapping `async_save` calls use one writer from several threads."""
+
+    requested: Folder | None = None
+    folder: Folder
+    rank: int
+    replaces: str | None
+
+    def __reduce__(self) -> tuple[object, ...]:
+        return _Save, ()
+
+
+class StorageWriter(storage.StorageWriter):
+    """Saves a checkpoint under `path`, which is "s3://bucket/prefix", or under `checkpoint_id`.
+
+    A save is atomic: until it commits, readers see the previous checkpoint or none. Of concurrent
+    saves to one path, the first to finish wins and the others fail. With `overwrite=False`, a save
+    fails if the path has a checkpoint. `client` defaults to `Client()`.
+    """
+
+    def __init__(
+        self,
+        path: str | os.PathLike[str] | None = None,
+        client: Client | None = None,
+        *,
+        overwrite: bool = True,
+    ) -> None:
+        self._folder = None if path is None else Folder.parse(path)
+        self.client = Client() if client is None else client
+        self._overwrite = overwrite
+        self._save = _Save()
+
+    @property
+    def checkpoint_id(self) -> str | None:
+        return None if self._folder is None else str(self._folder)
+
+    @classmethod
+    def validate_checkpoint_id(cls, checkpoint_id: str | os.PathLike[str]) -> bool:
+        return Folder.is_valid(checkpoint_id)
+
+    def reset(self, checkpoint_id: str | os.PathLike[str] | None = None) -> None:
+        if checkpoint_id is not None:
+            self._folder = self._save.requested = Folder.parse(checkpoint_id)
+
+    def set_up_storage_writer(self, is_coordinator: bool, *args: object, **kwargs: object) -> None:
+        folder, self._save.requested = self._save.requested or self._folder, None
+        if folder is None:
+            raise ValueError("pass s3://bucket/prefix to StorageWriter, or as checkpoint_id")
+        if not kwargs.get("use_collectives", True):
+            raise ValueError("an atomic save needs all ranks' results; use use_collectives=True")
+        rank = kwargs.get("rank")
+        self._save.folder = folder
+        self._save.rank = rank if isinstance(rank, int) else 0
+
+    def prepare_local_plan(self, plan: SavePlan) -> SavePlan:
+        return plan
+
+    def prepare_global_plan(self, plans: list[SavePlan]) -> list[SavePlan]:
+        self._save.replaces = commit.current_etag(self.client, self._save.folder)
+        if self._save.replaces is not None and not self._overwrite:
+            raise PreconditionError(
+                f"{self._save.folder} already has a checkpoint; pass overwrite=True to replace it",
+                412,
+                "PreconditionFailed",
+            )
+        # File names stay out of the plans, which a planner may cache and reuse for later saves.
+        return plans
+
+    def write_data(self, plan: SavePlan, planner: SavePlanner) -> Future[list[WriteResult]]:
+        results: list[WriteResult] = []
+        items = iter(plan.items)
+        while len(results) < len(plan.items):
+            results += self._write_file(items, planner)
+        future: Future[list[WriteResult]] = Future()
+        future.set_result(results)
+        return future
+
+    def finish(self, metadata: Metadata, results: list[list[WriteResult]]) -> None:
+        folder = self._save.folder
+        entries = {result.index: result.storage_data for rank in results for result in rank}
+        metadata.storage_data = entries
+        metadata.storage_meta = StorageMeta(checkpoint_id=str(folder), save_id=str(uuid.uuid4()))
+        metadata.version = _FORMAT_VERSION
+        files = {entry.relative_path for entry in entries.values()}
+        commit.commit(self.client, folder, self._save.replaces, pickle.dumps(metadata), files)
+
+    def _write_file(self, items: Iterator[WriteItem], planner: SavePlanner) -> list[WriteResult]:
+        name = commit.new_data_file(self._save.rank)
+        contents: list[Memory] = []
+        results = []
+        size = 0
+        for item in items:
+            pieces, tensor = _serialize(planner.resolve_data(item), size)
+            length = sum(piece.size for piece in pieces)
+            info = storage_info(name, size, length, tensor)
+            results.append(WriteResult(item.index, length, info))
+            contents += pieces
+            size += length
+            if size >= _FILE_BYTES:
+                break
+        self.client.put_from(self._save.folder.bucket, self._save.folder.prefix + name, contents)
+        return results
+
+
+def _serialize(
+    value: torch.Tensor | io.BytesIO, offset: int
+) -> tuple[list[Memory], StoredTensor | None]:
+    """Returns the bytes to store at `offset` and, for a plain tensor, where its elements are."""
+    if isinstance(value, torch.Tensor):
+        tensor = value.detach()
+        if is_plain(tensor):
+            head, tail = (
+                Memory.of(part, writable=False)
+                for part in archive.frame(tensor.dtype, tensor.shape)
+            )
+            stored = StoredTensor.contiguous(offset + head.size, tensor.dtype, tensor.shape)
+            return [head, row_major_bytes(tensor), tail], stored
+        value = io.BytesIO()
+        torch.save(tensor.cpu(), value)
+    return [Memory.of(value.getvalue(), writable=False)], None

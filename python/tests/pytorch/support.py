@@ -1,0 +1,114 @@
+"""Sample tensors, copies between folders and buckets, and forked ranks."""
+
+import datetime
+import math
+import multiprocessing
+import os
+import pickle
+import socket
+import tempfile
+from pathlib import Path
+
+import torch
+import torch.distributed as dist
+
+from harness import PATIENCE_SECONDS
+
+SINGLE_PROCESS = "ignore:torch.distributed is disabled"
+
+
+def noise(dtype, *shape):
+    """A tensor of random bits."""
+    count = math.prod(shape) * dtype.itemsize
+    if count == 0:
+        return torch.empty(shape, dtype=dtype)
+    bits = torch.randint(2 if dtype == torch.bool else 256, (count,), dtype=torch.uint8)
+    return bits.view(dtype).reshape(shape)
+
+
+def samples(dtypes):
+    """Tensors of each named type: odd-sized, empty and without dimensions."""
+    return {
+        f"{name}{shape}": noise(getattr(torch, name), *shape)
+        for name in dtypes.split()
+        for shape in [(3, 5), (2, 0), ()]
+    }
+
+
+def blank(tensors):
+    return {name: noise(tensor.dtype, *tensor.shape) for name, tensor in tensors.items()}
+
+
+def assert_same(actual, expected, path="state"):
+    """Compares nested values, and tensors bit by bit."""
+    if isinstance(expected, dict):
+        assert actual.keys() == expected.keys(), path
+        for name in expected:
+            assert_same(actual[name], expected[name], f"{path}.{name}")
+    elif isinstance(expected, torch.Tensor):
+        assert (actual.dtype, actual.shape) == (expected.dtype, expected.shape), path
+        assert expected.numel() == 0 or torch.equal(_bits(actual), _bits(expected)), path
+    else:
+        assert actual == expected, path
+
+
+def _bits(tensor):
+    return torch.empty(tensor.numel(), dtype=tensor.dtype).copy_(tensor.flatten()).view(torch.uint8)
+
+
+def mutations(data, rng, count):
+    """Yields copies of `data` with a few bytes replaced, inserted or removed."""
+    for _ in range(count):
+        mutant = bytearray(data)
+        for _ in range(rng.randint(1, 3)):
+            at = rng.randrange(len(mutant))
+            new = rng.choice([b"", rng.randbytes(1), bytes([rng.choice(data)])])
+            mutant[at : at + rng.choice([0, 1, 1, 1])] = new
+        yield bytes(mutant)
+
+
+def moved(client):
+    stats = client.stats()
+    return stats.dc_bytes + stats.rc_bytes + stats.http_bytes
+
+
+def upload(cluster, folder, bucket, prefix=""):
+    for file in folder.iterdir():
+        cluster.s3.put_object(Bucket=bucket, Key=prefix + file.name, Body=file.read_bytes())
+
+
+def download(cluster, bucket, prefix, folder):
+    for entry in cluster.s3.list_objects_v2(Bucket=bucket, Prefix=prefix)["Contents"]:
+        body = cluster.s3.get_object(Bucket=bucket, Key=entry["Key"])["Body"]
+        (folder / entry["Key"].removeprefix(prefix)).write_bytes(body.read())
+
+
+def run_ranks(count, work, exit_codes=None):
+    """Returns `work(rank)` of each process of a gloo group. Forking saves importing PyTorch."""
+    with (
+        tempfile.TemporaryDirectory() as folder,
+        socket.create_server(("127.0.0.1", 0)) as listener,
+    ):
+        results = [Path(folder, str(rank)) for rank in range(count)]
+        ranks = [
+            multiprocessing.get_context("fork").Process(
+                target=_rank, args=(rank, count, listener, work, results[rank])
+            )
+            for rank in range(count)
+        ]
+        for process in ranks:
+            process.start()
+        for process in ranks:
+            process.join(PATIENCE_SECONDS)
+            process.kill()
+        assert [process.exitcode for process in ranks] == (exit_codes or [0] * count)
+        return [pickle.loads(result.read_bytes()) for result in results if result.exists()]
+
+
+def _rank(rank, count, listener, work, result):
+    host, port = listener.getsockname()
+    os.environ.update(MASTER_ADDR=host, MASTER_PORT=str(port), DCP_USE_PREFIX_STORE="1")
+    timeout = datetime.timedelta(seconds=PATIENCE_SECONDS)
+    store = dist.TCPStore(host, port, count, rank == 0, timeout, master_listen_fd=listener.fileno())
+    dist.init_process_group("gloo", store=store, rank=rank, world_size=count, timeout=timeout)
+    result.write_bytes(pickle.dumps(work(rank)))
