@@ -27,6 +27,8 @@ func TestS3OverConnections(t *testing.T) {
 			}
 		}},
 		{"an empty object moves nothing", false, n.empty},
+		{"a batch lands in a slice of the Go heap", false, n.batch},
+		{"read-only memory is uploaded from concurrent slices", false, n.readOnlySlices},
 		{"an object is put in parts", false, n.parts},
 		{"requests at the same time have connections of their own", false, n.together},
 		{"tokens of others are refused", false, n.tokens},
