@@ -7,6 +7,7 @@ import (
 	"net/http"
 
 	"objstore/internal/batchget"
+	"objstore/internal/oerr"
 	"objstore/metadata"
 	"objstore/object"
 	"objstore/s3/apierr"
@@ -121,8 +122,10 @@ func (q *request) readBatch(memory *reservation) (*batchget.Request, error) {
 		return nil, err
 	}
 	defer p.close()
-	if *memory, err = q.reserveForBatch(q.h.batchText, p.length); err != nil {
-		return nil, err
+	if p.length > smallBatchText {
+		if *memory, err = q.reserveForBatch(q.h.batchText, p.length); err != nil {
+			return nil, err
+		}
 	}
 	body, err := io.ReadAll(p.tee())
 	if err != nil {
@@ -139,7 +142,7 @@ func (q *request) readBatch(memory *reservation) (*batchget.Request, error) {
 }
 
 func invalidBatch(cause error) error {
-	return apierr.Errorf(apierr.InvalidArgument, "Invalid batch: %v.", cause)
+	return apierr.Errorf(apierr.InvalidArgument, "Invalid batch: %s.", oerr.Message(cause))
 }
 
 // lookUp opens the entries with these indexes.
@@ -152,7 +155,11 @@ func (b *batch) lookUp(indexes []int, withBody bool) (*object.Batch, error) {
 			entries[position].Length = *e.Length
 		}
 	}
-	return b.engine.OpenBatch(b.q.ctx(), b.q.bucket, entries, withBody)
+	opened, err := b.engine.OpenBatch(b.q.ctx(), b.q.bucket, entries, withBody)
+	if oerr.Is(err, oerr.InvalidArgument) { // its text says which limit the batch exceeds
+		return nil, invalidBatch(err)
+	}
+	return opened, err
 }
 
 // resolve checks entry i against its lookup, which has the given position in b.opened. If the entry

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"net/http"
 	"net/http/httptest"
+	"slices"
 
 	"objstore/internal/batchget"
 	"objstore/internal/iam"
@@ -72,4 +73,11 @@ func (s *teamServer) batch(who *iam.Identity, req batchget.Request, headers ...s
 		s.t.Fatalf("%d bytes follow the last body", rest.Len())
 	}
 	return a
+}
+
+func (s *teamServer) expectStatuses(a batchAnswer, want ...int) {
+	s.t.Helper()
+	if !slices.Equal(a.statuses, want) {
+		s.t.Errorf("got %+v, want the statuses %v", a.results, want)
+	}
 }

@@ -5,13 +5,17 @@ import (
 	"net/http"
 	"net/url"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 
+	"objstore/internal/audit"
 	"objstore/internal/batchget"
 	"objstore/internal/iam"
+	"objstore/internal/oerr"
 	"objstore/internal/policy"
+	"objstore/metadata"
 )
 
 // singleGet reads an entry with GetObject, and returns the answer as a result without At and Message.
@@ -121,5 +125,79 @@ func TestEachBatchEntryIsAnsweredLikeASingleGet(t *testing.T) {
 	compare("root under a bucket policy", s.root)
 	if len(seen) != 8 {
 		t.Errorf("the cases produced %v, expected success and 7 error codes", seen)
+	}
+}
+
+func TestADeniedEntryRevealsNothingThroughTheLayout(t *testing.T) {
+	s := startTeam(t)
+	who := s.user(allowing("s3:GetObject", "bucket/key"), allowing("s3:GetObject", "*", tagged("public")))
+	req := batchOf("hidden", "key", "hidden")
+	req.Capacity, req.Entries[2].At = new(int64(4)), new(int64(1))
+	absent := s.batch(who, req)
+	s.expectStatuses(absent, 403, 200, 403)
+	s.expect(s.root, "(200)", "PUT /bucket/hidden", "too long for the buffer")
+	if present := s.batch(who, req); string(present.body) != string(absent.body) {
+		t.Errorf("the response changed from %q to %q", absent.body, present.body)
+	}
+}
+
+func TestABatchDecidesAgainOnAReplacedObject(t *testing.T) {
+	s := startTeam(t)
+	who := s.user(allowing("s3:GetObject", "*", tagged("public")))
+	s.expect(s.root, "(200)", "PUT /bucket/key", "data", "x-amz-tagging", "class=public")
+	var replaced atomic.Bool
+	s.router.AfterQuery(func(*metadata.Query) {
+		if !replaced.Swap(true) {
+			s.expect(s.root, "(200)", "PUT /bucket/key", "secret", "x-amz-tagging", "class=secret")
+		}
+	})
+	s.expectStatuses(s.batch(who, batchOf("key")), 403)
+}
+
+func TestABatchWaitsOnlyOnceForAnUnknownDecision(t *testing.T) {
+	s := startTeam(t)
+	who := s.user(allowing("s3:GetObject", "bucket/k*"))
+	s.cluster.Source.Fail(oerr.E("test", oerr.Unavailable, nil))
+	before := s.cluster.Source.Syncs()
+	s.expectStatuses(s.batch(who, batchOf("key", "k-absent", "a", "b", "c")), 200, 503, 503, 503, 503)
+	if reads := s.cluster.Source.Syncs() - before; reads != 1 {
+		t.Errorf("group 0 was read %d times", reads)
+	}
+}
+
+func TestABatchWritesNothingAndIsAuditedAsARead(t *testing.T) {
+	s := startTeam(t)
+	who := s.user(allowing("s3:GetObject", "bucket/key"))
+	before := s.router.Commands.Load()
+	if s.batch(who, batchOf("key")); s.router.Commands.Load() != before {
+		t.Error("the batch changed metadata")
+	}
+	s.batch(who, batchOf("key", "a", "b"))
+	e := s.takeEvents()
+	if len(e) != 1 || e[0].Outcome != audit.Denied || e[0].Resource != "arn:aws:s3:::bucket/a" ||
+		!strings.Contains(e[0].Detail, "1 more") {
+		t.Errorf("audited %+v", e)
+	}
+}
+
+func TestABatchStartsRDMAOnlyForAuthorizedBodies(t *testing.T) {
+	s := startTeam(t)
+	s.setBucketPolicy(allowing("s3:GetObject", "bucket/*", toEveryone))
+	req := batchOf("key")
+	s.expect(nil, accessDenied, postBatch, s.encode(req), withToken...)
+
+	unsigned := s.build(nil, postBatch, s.encode(req), withToken...)
+	signerOf(s.root).Sign(unsigned, "UNSIGNED-PAYLOAD")
+	s.expectOf("InvalidRequest", unsigned)
+
+	denied := s.batch(s.user(denying(policy.ActionUseRDMA, "*")), req, withToken...)
+	s.expectStatuses(denied, 403)
+	if r := denied.rdma(); r.reply != "200" || r.count != "0" {
+		t.Errorf("a batch without bodies got %+v", r)
+	}
+	req.Head = true
+	s.expectStatuses(s.batch(s.root, req, withToken...), 200)
+	if asked := s.nic.take(); len(asked) > 0 {
+		t.Errorf("%d transfers were started", len(asked))
 	}
 }

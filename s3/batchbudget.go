@@ -22,6 +22,7 @@ const (
 	batchStatePerRequest = 96 << 10
 	minBudgetRequests    = 512
 
+	smallBatchText  = 64 << 10        // a request slot covers this much text
 	batchEntryBytes = 1 << 10         // a typical entry's metadata and result
 	batchAdmitWait  = 2 * time.Second // for each budget; an RDMA transfer must start within 5 s
 )

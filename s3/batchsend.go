@@ -4,7 +4,6 @@ import (
 	"bufio"
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"net/http"
 	"sync"
@@ -29,7 +28,7 @@ func (b *batch) respond() (err error) {
 			return invalidBatch(err)
 		}
 	}
-	manifest, err := json.Marshal(batchget.Manifest{Results: b.results})
+	manifest, err := (&batchget.Manifest{Results: b.results}).Encode()
 	if err != nil {
 		return err
 	}

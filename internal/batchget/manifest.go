@@ -1,6 +1,7 @@
 package batchget
 
 import (
+	"bytes"
 	"encoding/binary"
 	"encoding/json"
 	"fmt"
@@ -40,6 +41,16 @@ type Result struct {
 
 // OK reports whether the entry succeeded.
 func (r *Result) OK() bool { return r.Status == StatusOK }
+
+// Encode returns the manifest's JSON. Unlike json.Marshal it does not escape HTML, which could make
+// a key that a message quotes six times as long as it was in the request.
+func (m *Manifest) Encode() ([]byte, error) {
+	var text bytes.Buffer
+	e := json.NewEncoder(&text)
+	e.SetEscapeHTML(false)
+	err := e.Encode(m)
+	return bytes.TrimSpace(text.Bytes()), err
+}
 
 // Frame returns an encoded manifest with its length before it, as ReadManifest expects.
 func Frame(manifest []byte) []byte {

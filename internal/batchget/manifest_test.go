@@ -2,19 +2,18 @@ package batchget
 
 import (
 	"bytes"
-	"encoding/json"
 	"reflect"
 	"testing"
 )
 
 const golden = "\x00\x00\x00\x00\x00\x00\x00\x83" +
 	`{"results":[{"status":200,"etag":"e","versionId":"v","size":9,"at":64,"length":4},` +
-	`{"status":404,"code":"NoSuchKey","message":"m"}]}`
+	`{"status":404,"code":"NoSuchKey","message":"<"}]}`
 
 func TestManifestEncodingIsStable(t *testing.T) {
 	want := &Manifest{[]Result{{Status: 200, ETag: "e", VersionID: "v", Size: 9, At: 64, Length: 4},
-		{Status: 404, Code: "NoSuchKey", Message: "m"}}}
-	if text, err := json.Marshal(want); err != nil || string(Frame(text)) != golden {
+		{Status: 404, Code: "NoSuchKey", Message: "<"}}}
+	if text, err := want.Encode(); err != nil || string(Frame(text)) != golden {
 		t.Errorf("encoded %q, %v", Frame(text), err)
 	}
 	r := bytes.NewBufferString(golden + "body")

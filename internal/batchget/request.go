@@ -20,6 +20,8 @@ const (
 	MaxEntries = 1024
 	// MaxRequestBytes holds MaxEntries keys of the greatest length with every byte escaped.
 	MaxRequestBytes = 8 << 20
+
+	maxConditionBytes = 1024 // of a version ID or a list of ETags
 )
 
 // Request is the JSON body of a batched GET.
@@ -79,6 +81,8 @@ func (e *Entry) Validate() error {
 		return errors.New(`"key" is missing or empty`)
 	case !utf8.ValidString(e.Key):
 		return errors.New(`"key" is not valid UTF-8`)
+	case max(len(e.VersionID), len(e.IfMatch)) > maxConditionBytes:
+		return fmt.Errorf(`"versionId" or "ifMatch" exceeds %d bytes`, maxConditionBytes)
 	case e.Offset < 0:
 		return errors.New(`"offset" is negative; it counts from the start of the object`)
 	case negative(e.Length):

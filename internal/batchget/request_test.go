@@ -45,6 +45,7 @@ var badRequests = []struct{ body, want string }{
 	{withEntries(`{"key":"\udc80"}`), "unpaired surrogate"},
 	{withEntries(`{"key":"\ud83dx"}`), "unpaired surrogate"},
 	{withEntries("{\"key\":\"\xff\"}"), "invalid UTF-8"},
+	{withEntries(`{"key":"a","ifMatch":"` + strings.Repeat(",", 1025) + `"}`), "exceeds 1024 bytes"},
 	{withEntries(strings.Repeat("{},", MaxEntries) + "never parsed"), "at most 1024"},
 }
 
