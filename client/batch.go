@@ -154,6 +154,8 @@ func lacksBatches(e *Error) bool {
 	switch e.Code {
 	case "NotImplemented", "MethodNotAllowed", "MalformedPOSTRequest", "PreconditionFailed":
 		return true
+	case "AccessDenied": // for a user who may only read
+		return strings.Contains(e.Message, "perform s3:PutObject")
 	}
 	return e.Code == "InvalidRequest" && strings.Contains(e.Message, "POST upload")
 }

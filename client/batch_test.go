@@ -90,7 +90,11 @@ func TestABatchSkipsNodesThatLackBatches(t *testing.T) {
 	if _, err := clientOf(t, Config{HTTPOnly: true}, withForms, nil).Exists(t.Context(), "bucket", []string{"key"}); !errors.Is(err, ErrNoBatches) {
 		t.Errorf("got %v, expected ErrNoBatches", err)
 	}
-	c := clientOf(t, Config{HTTPOnly: true}, old, old, old, old, old, manifestOf(`{"status":200}`))
+	toReader := func(w http.ResponseWriter, _ *http.Request) {
+		const answer = "<Error><Code>AccessDenied</Code><Message>not allowed to perform s3:PutObject on bucket</Message></Error>"
+		http.Error(w, answer, http.StatusForbidden)
+	}
+	c := clientOf(t, Config{HTTPOnly: true}, toReader, old, old, old, old, manifestOf(`{"status":200}`))
 	if _, err := c.Exists(t.Context(), "bucket", []string{"key"}); err != nil || c.Nodes()[0].Avoided {
 		t.Errorf("during an upgrade: %v, %+v", err, c.Nodes())
 	}
