@@ -39,6 +39,7 @@ class Attempt:
     signer: Signer
     request: Request
     timeout: int
+    store_knows_tokens: bool
 
     def over_http(self) -> Response:
         memory = self.request.memory
@@ -75,14 +76,9 @@ class Attempt:
             self.signer, Request("POST", "/-/rdma/connect", body=rc.offer), rc.offer_headers
         )
         if not response.ok:
-            error = _classify(response, response.read_refusal())
-            if (
-                isinstance(error, RefusedError)
-                and response.status < HTTPStatus.BAD_GATEWAY
-                and not knows_tokens(response)
-            ):
-                raise DeclinedError(*_UNSUPPORTED)
-            raise error
+            if response.status < HTTPStatus.BAD_GATEWAY:
+                self._check_support(response)
+            raise _classify(response, response.read_refusal())
         rc.accept(response.read_document(), response.headers)
         self.channel.rc_access_key = self.signer.access_key
         return rc
@@ -106,11 +102,8 @@ class Attempt:
         if not response.ok:
             refusal = response.read_refusal()
             lease.answered = bool(refusal.code)  # otherwise a proxy may have given up first
-            if refusal.status in (
-                HTTPStatus.BAD_REQUEST,
-                HTTPStatus.NOT_IMPLEMENTED,
-            ) and not knows_tokens(response):
-                raise DeclinedError(*_UNSUPPORTED)  # such as a checksum error for the empty body
+            if refusal.status in (HTTPStatus.BAD_REQUEST, HTTPStatus.NOT_IMPLEMENTED):
+                self._check_support(response)  # it may be a checksum error for the empty body
             raise _classify(response, refusal)
         lease.answered = True
         if reply is None:
@@ -122,6 +115,10 @@ class Attempt:
         if moved > memory.size or (self.request.method == "PUT" and moved != memory.size):
             raise ProtocolError(f"the node moved {moved} bytes of a buffer of {memory.size}")
         return response
+
+    def _check_support(self, refusal: Response) -> None:
+        if not self.store_knows_tokens and not knows_tokens(refusal):
+            raise DeclinedError(*_UNSUPPORTED)
 
 
 def knows_tokens(response: Response) -> bool:

@@ -94,7 +94,10 @@ def _send_in_place(
     except S3Error as error:
         if error.code == "InvalidArgument":
             raise ValueError(str(error)) from None
-        if error.status in (400, 405, 412, 501) and error.code not in _CALLER_ERRORS:
+        taken_for_upload = error.code == "AccessDenied" and "s3:PutObject" in str(error)
+        if taken_for_upload or (
+            error.status in (400, 405, 412, 501) and error.code not in _CALLER_ERRORS
+        ):
             raise BatchesUnsupportedError(
                 f"{error} (batches need a release of objstore after 0.2 on every endpoint)",
                 error.status,

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import hashlib
 import http.client
+import re
 import select
 import socket
 import ssl
@@ -35,18 +36,24 @@ _IDLE_SECONDS = 45  # a node ends an RC connection after 60
 _KEEPALIVE_SECONDS = 5
 _KEEPALIVE_PROBES = 2
 _SLICE_BYTES = 8 << 20
+# S3 repeats keys in its documents, even with characters that XML 1.0 forbids.
+_NOT_XML = re.compile(rb"&#x0*(1?[0-9a-f]|fff[ef]);|\xef\xbf[\xbe\xbf]", re.IGNORECASE)
 
 
 class NoAnswerError(Exception):
     """The connection failed or timed out before the whole response had arrived."""
 
 
+class ConnectError(NoAnswerError):
+    """No connection could be made, so nothing was sent."""
+
+
 @contextmanager
-def _network() -> Iterator[None]:
+def _network(kind: type[NoAnswerError] = NoAnswerError) -> Iterator[None]:
     try:
         yield
     except (OSError, http.client.HTTPException) as error:
-        raise NoAnswerError(printable(str(error) or type(error).__name__)) from error
+        raise kind(printable(str(error) or type(error).__name__)) from error
 
 
 @dataclass(frozen=True)
@@ -60,6 +67,7 @@ class Request:
     body: bytes = b""  # a document, which the signature covers
     memory: Memory | None = None  # the object data: the source of a PUT, otherwise the destination
     commits: bool = False  # it changes what readers see
+    timeout: int | None = None  # seconds, instead of the client's
 
     def __str__(self) -> str:
         return f"{self.method} {self.path!r}"
@@ -115,6 +123,7 @@ class Response:
         self.ok = HTTPStatus.OK <= raw.status < HTTPStatus.MULTIPLE_CHOICES
         self.headers = {name.lower(): value for name, value in raw.getheaders()}
         self.rdma_bytes: int | None = None  # set if RDMA moved the object data
+        self.repeated = False  # an earlier attempt may still take effect
         self.http_bytes = 0  # object data that read_into has taken
 
     def number(self, header: str) -> int:
@@ -186,7 +195,7 @@ def parse_number(name: str, text: str) -> int:
 
 def parse_xml(data: bytes) -> ET.Element:
     try:
-        return ET.fromstring(data)
+        return ET.fromstring(_NOT_XML.sub(b"?", data))
     except (ET.ParseError, LookupError, ValueError) as error:
         raise ProtocolError(
             "the response is not S3's XML; check that the endpoint is the S3 port, and any proxy"
@@ -201,7 +210,7 @@ def xml_field(parent: ET.Element, name: str) -> str:
 
 
 def dial(address: str, port: int, source: str | None, seconds: float) -> socket.socket:
-    with _network():
+    with _network(ConnectError):
         return socket.create_connection((address, port), seconds, (source, 0) if source else None)
 
 
@@ -215,7 +224,7 @@ class Channel:
     def __init__(
         self, sock: socket.socket, endpoint: Endpoint, tls: ssl.SSLContext | None, timeout: int
     ) -> None:
-        with _network():
+        with _network(ConnectError):
             sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
             _set_tcp_option(sock, "TCP_KEEPIDLE", _KEEPALIVE_SECONDS)
@@ -223,7 +232,7 @@ class Channel:
             _set_tcp_option(sock, "TCP_KEEPCNT", _KEEPALIVE_PROBES)
             if tls is not None:
                 sock = tls.wrap_socket(sock, server_hostname=endpoint.host)
-            sock.settimeout(timeout)
+        self._timeout = timeout
         self.socket = sock
         self.endpoint = endpoint
         self.rc: Connection | None = None
@@ -254,7 +263,9 @@ class Channel:
         # Keepalive does not run while a request is unacknowledged, so a user timeout covers that
         # case. It would also end an upload that a busy node has not begun to read.
         silence_ms = _KEEPALIVE_SECONDS * (_KEEPALIVE_PROBES + 1) * 1000 if data is None else 0
+        self._response = None
         with _network():
+            self.socket.settimeout(request.timeout or self._timeout)
             _set_tcp_option(self.socket, "TCP_USER_TIMEOUT", silence_ms)
             self._http.request(request.method, target, headers=headers)
             with suppress(ConnectionError, ssl.SSLEOFError):  # a refusal may have come first

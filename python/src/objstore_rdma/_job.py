@@ -52,7 +52,7 @@ class Job:
         def work() -> None:
             while True:
                 with self._changed:
-                    if not queue or self._error is not None:
+                    if not queue or self._cancelled.is_set():
                         return
                     index, task = queue.popleft()
                 results[index] = task()
@@ -66,7 +66,10 @@ class Job:
             self._fail(error)
         self._wait_for_workers()
         if self._error is not None:
-            raise self._error
+            try:
+                raise self._error
+            finally:
+                self._error = None  # a cycle through its traceback would keep the buffers alive
         return [results[index] for index in range(len(tasks))]
 
     def _worker(self, work: Callable[[], None]) -> None:

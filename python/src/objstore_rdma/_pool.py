@@ -5,6 +5,7 @@ from __future__ import annotations
 import socket
 import ssl
 import threading
+import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 
@@ -15,6 +16,7 @@ from ._verbs import Rail
 _MAX_IDLE = 256  # a quarter of the usual limit on open files
 _CONNECT_SECONDS = 5
 _BOUND_CONNECT_SECONDS = 2  # long enough for one lost SYN
+_REBIND_SECONDS = 300
 
 
 class ChannelPool:
@@ -26,6 +28,7 @@ class ChannelPool:
         self._lock = threading.Lock()
         self._idle: list[tuple[Route, Channel]] = []  # the oldest first
         self._unbound: set[Rail] = set()  # their addresses do not reach the endpoints
+        self._next_rebind: dict[Rail, float] = {}
 
     @contextmanager
     def lend(self, route: Route) -> Iterator[Channel]:
@@ -72,8 +75,10 @@ class ChannelPool:
 
     def bind_again(self, route: Route) -> None:
         """Try the rail's address for the next connection, because the node refused another."""
-        if route.rail is not None:
-            self._unbound.discard(route.rail)
+        rail, now = route.rail, time.monotonic()
+        if rail in self._unbound and self._next_rebind.get(rail, 0) <= now:
+            self._next_rebind[rail] = now + _REBIND_SECONDS
+            self._unbound.discard(rail)
 
     def trim(self, keep: int) -> None:
         """Close the oldest idle channels."""

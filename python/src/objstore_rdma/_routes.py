@@ -17,8 +17,10 @@ from ._verbs import Rail
 from .errors import RDMAUnavailableError, UnavailableError
 
 _TRIES_PER_ROUTE = 2
-_FAILED_TRANSFERS_PER_RAIL = 4
+_TRIES_PER_RAIL = 4
+_NODES_TO_BLAME_RAIL = 3
 _DECLINE_SECONDS = 10
+_UNPROVEN_SECONDS = 60
 _MAX_BACKOFF_SECONDS = 300
 _RESOLVE_SECONDS = 60
 
@@ -71,8 +73,17 @@ class Route:
     node: Node = field(repr=False)
     rail: Rail | None
     backoff: Backoff = field(default_factory=Backoff)
-    problem: tuple[str, str] | None = None  # message and reason, once RDMA is known not to work
+    broken: bool = False  # RDMA was declined, or failed repeatedly
     no_dc_until: float = 0  # the node serves only RC
+
+
+@dataclass
+class _RailHealth:
+    """What has happened on a rail since it last carried a transfer."""
+
+    worked_at: float = -math.inf
+    failed_nodes: set[Node] = field(default_factory=set)
+    backoff: Backoff = field(default_factory=Backoff)
 
 
 @dataclass
@@ -80,9 +91,9 @@ class History:
     """What has failed during one request."""
 
     failures: Counter[Node | Rail | Route | None] = field(default_factory=Counter)
-    unavailable: set[Node] = field(default_factory=set)
-    failed_transfers: int = 0
-    problem: tuple[str, str] | None = None
+    unavailable: Counter[Node] = field(default_factory=Counter)
+    rail_failures: Counter[Rail | None] = field(default_factory=Counter)  # it may be the cause
+    problem: tuple[str, str] | None = None  # the message and reason of the last RDMA failure
 
 
 def resolve(endpoints: Sequence[Endpoint]) -> list[Node]:
@@ -114,8 +125,9 @@ class Router:
     """Spreads attempts over nodes and rails, and steers them away from failures.
 
     A failed transfer does not say whether the node's port or ours is at fault. So health is kept
-    for each pair, and a retry changes both if it can. Among equally healthy routes the least
-    loaded wins, and then the least recently used.
+    for each pair, and a retry changes both if it can. A rail that fails at several nodes in a row
+    is set aside as a whole: GPU hosts have many that lead only to other GPUs. Among equally healthy
+    routes the least loaded wins, and then the least recently used.
     """
 
     def __init__(
@@ -126,6 +138,8 @@ class Router:
         self._rails = list(rails)
         self._lock = threading.Lock()
         self._load: Counter[Node | Rail | None] = Counter()
+        self._health: dict[Rail | None, _RailHealth] = {r: _RailHealth() for r in (None, *rails)}
+        self._last_problem = ("no route is usable", "unreachable")
         self._resolved_at = time.monotonic()
 
     @contextmanager
@@ -137,7 +151,9 @@ class Router:
         self._refresh()
         with self._lock:
             now = time.monotonic()
-            nodes = [n for n in self.nodes if n not in history.unavailable] or self.nodes
+            nodes = [
+                n for n in self.nodes if history.unavailable[n] < _TRIES_PER_ROUTE
+            ] or self.nodes
             if not insist:
                 nodes = [n for n in nodes if n.backoff.until <= now] or nodes
             if rdma:
@@ -154,24 +170,30 @@ class Router:
                 self._load.subtract((route.node, route.rail))
 
     def _rdma_routes(self, nodes: list[Node], history: History, now: float) -> list[Route]:
-        routes = [node.route(rail) for node in nodes for rail in self._rails]
+        rails = [
+            rail
+            for rail in self._rails
+            if history.rail_failures[rail] < _TRIES_PER_RAIL
+            and self._health[rail].backoff.until <= now
+        ]
         usable = [
             route
-            for route in routes
+            for route in (node.route(rail) for node in nodes for rail in rails)
             if history.failures[route] < _TRIES_PER_ROUTE
-            and (route.problem is None or route.backoff.until <= now)
+            and (not route.broken or route.backoff.until <= now)
         ]
-        if usable and history.failed_transfers < _FAILED_TRANSFERS_PER_RAIL * len(self._rails):
-            return usable
-        raise RDMAUnavailableError(
-            *(history.problem or next(r.problem for r in routes if r.problem))
-        )
+        if not usable:
+            raise RDMAUnavailableError(*(history.problem or self._last_problem))
+        return usable
 
-    def _cost(self, route: Route, history: History, now: float) -> tuple[bool, int, int, float]:
-        node, rail = route.node, route.rail
+    def _cost(self, route: Route, history: History, now: float) -> tuple[float, ...]:
+        node, rail, health = route.node, route.rail, self._health[route.rail]
+        doubts = route.backoff.failures + len(health.failed_nodes) + math.isinf(health.worked_at)
         return (
-            max(node.backoff.until, route.backoff.until) > now,
+            history.unavailable[node],
+            max(node.backoff.until, route.backoff.until, health.backoff.until) > now,
             history.failures[node] + history.failures[rail],
+            doubts if history.failures else 0,  # only first attempts explore
             self._load[node],
             (self._load[rail] + 1) / max(rail.gbps, 1) if rail else 0,
         )
@@ -179,7 +201,7 @@ class Router:
     def _take_turn(self, route: Route, now: float) -> None:
         self.nodes = sorted(self.nodes, key=lambda node: node is route.node)
         self._rails.sort(key=lambda rail: rail is route.rail)
-        for backoff in (route.node.backoff, route.backoff):
+        for backoff in (route.node.backoff, route.backoff, self._health[route.rail].backoff):
             if backoff.failures and backoff.until <= now:  # one attempt finds out for all
                 backoff.until = now + backoff.delay
 
@@ -199,7 +221,8 @@ class Router:
 
     def succeeded(self, route: Route) -> None:
         with self._lock:
-            route.node.backoff, route.backoff, route.problem = Backoff(), Backoff(), None
+            route.node.backoff, route.backoff, route.broken = Backoff(), Backoff(), False
+            self._health[route.rail] = _RailHealth(time.monotonic())
 
     def node_answered(self, route: Route) -> None:
         with self._lock:
@@ -207,7 +230,7 @@ class Router:
 
     def node_failed(self, route: Route, history: History, began: float) -> None:
         history.failures.update((route.node, route.rail))
-        history.unavailable.add(route.node)
+        history.unavailable[route.node] += 1
         with self._lock:
             route.node.backoff.fail(began)
 
@@ -219,19 +242,24 @@ class Router:
         error: RDMAUnavailableError,
         *,
         declined: bool,
+        suspect_rail: bool,
     ) -> None:
         """Record that the node declined RDMA, which it would do again, or that a transfer broke."""
         rail = route.rail
-        where = f"{rail.name if rail else 'HTTP'} to {route.node}"
-        routes, history.problem = [route], (f"{where}: {error}", error.reason)
-        if rail is not None and not rail.is_active():
-            routes, declined = [node.route(rail) for node in self.nodes], True
+        assert rail is not None
+        history.problem = (f"{rail.name} to {route.node}: {error}", error.reason)
+        if down := not rail.is_active():
             history.problem = (f"the port {rail.name} of this host is down", "port_down")
         history.failures.update((route.node, rail))
-        history.failed_transfers += not declined
+        history.failures[route] += _TRIES_PER_ROUTE if declined else 1
+        history.rail_failures[rail] += _TRIES_PER_RAIL if down else suspect_rail
         with self._lock:
-            for failed in routes:
-                history.failures[failed] += _TRIES_PER_ROUTE if declined else 1
-                failed.backoff.fail(began, _DECLINE_SECONDS if declined else 1)
-                if declined or failed.backoff.failures >= _TRIES_PER_ROUTE:
-                    failed.problem = history.problem
+            self._last_problem = history.problem
+            route.backoff.fail(began, _DECLINE_SECONDS if declined else 1)
+            route.broken = declined or route.backoff.failures >= _TRIES_PER_ROUTE
+            health = self._health[rail]
+            if suspect_rail and health.worked_at < began:
+                health.failed_nodes.add(route.node)
+            if down or len(health.failed_nodes) >= _NODES_TO_BLAME_RAIL:
+                never_worked = math.isinf(health.worked_at)
+                health.backoff.fail(began, _UNPROVEN_SECONDS if never_worked else _DECLINE_SECONDS)

@@ -17,7 +17,7 @@ import botocore.session
 
 from ._attempt import Attempt, DeclinedError, DeniedError, RefusedError, knows_tokens
 from ._config import Config
-from ._http import NoAnswerError, Request, Response, Signer
+from ._http import ConnectError, NoAnswerError, Request, Response, Signer
 from ._job import Job
 from ._memory import Memory
 from ._pool import ChannelPool
@@ -31,7 +31,6 @@ from .errors import (
     PreconditionError,
     ProtocolError,
     RDMAUnavailableError,
-    RevocationError,
     UnavailableError,
 )
 
@@ -70,7 +69,7 @@ class Transport:
     def __init__(self, config: Config) -> None:
         self.config = config
         self.registry = Registry()
-        self.store_knows_tokens = False
+        self._store_knows_tokens = False
         self.store_lacks_batches_until = 0.0
         self._ever_connected = False
         self._lock = threading.Lock()  # guards the counters
@@ -111,16 +110,9 @@ class Transport:
                 self._no_rails = (str(error), error.reason)
         self._router = Router(config.endpoints, nodes, self.rails)
 
-    def request(
-        self,
-        job: Job,
-        request: Request,
-        receive: Callable[[Response], T],
-        *,
-        retry_seconds: float | None = None,
-    ) -> T:
+    def request(self, job: Job, request: Request, receive: Callable[[Response], T]) -> T:
         """Send a request by HTTP, and return what receive makes of its successful response."""
-        retries = _Retries(self.config.timeout if retry_seconds is None else retry_seconds)
+        retries = _Retries(request.timeout or self.config.timeout)
         return self._send(job, request, receive, retries, rdma=False)
 
     def transfer(self, job: Job, request: Request, receive: Callable[[Response], T]) -> T:
@@ -150,7 +142,7 @@ class Transport:
                         raise
                     self.fall_back(error, "using HTTP instead of RDMA")
             return self._retry(job, request, receive, retries, rdma=False)
-        except (NeedsStagingError, PreconditionError, RevocationError):
+        except PreconditionError:
             raise
         except Error as error:
             if request.commits and retries.outcome_unknown:
@@ -177,9 +169,9 @@ class Transport:
                 began, again = time.monotonic(), True
                 try:
                     try:
-                        result = self._attempt(job, route, request, receive)
+                        result = self._attempt(job, route, request, receive, retries)
                     except _NoDCError:
-                        result = self._attempt(job, route, request, receive)
+                        result = self._attempt(job, route, request, receive, retries)
                 except (NoAnswerError, RefusedError, RDMAUnavailableError) as error:
                     job.pause()  # a cancellation is not the node's fault
                     pause = self._after_failure(request, route, retries, began, error)
@@ -199,8 +191,14 @@ class Transport:
                 raise NeedsStagingError(str(error)) from error
             if isinstance(error, DeniedError):
                 self._pool.bind_again(route)
+            declined = isinstance(error, DeclinedError)
+            suspect_rail = (
+                not declined
+                or isinstance(error, DeniedError)
+                or error.reason in ("lid", "unreachable")
+            )
             self._router.rdma_failed(
-                route, history, began, error, declined=isinstance(error, DeclinedError)
+                route, history, began, error, declined=declined, suspect_rail=suspect_rail
             )
             return 0
         refusal = error.refusal if isinstance(error, RefusedError) else None
@@ -211,15 +209,16 @@ class Transport:
             refusal.code == "SlowDown" or refusal.status == HTTPStatus.TOO_MANY_REQUESTS
         )
         if not overloaded:
-            retries.outcome_unknown |= not isinstance(
-                error.__cause__, (ConnectionRefusedError, ssl.SSLCertVerificationError)
-            )
+            retries.outcome_unknown |= not isinstance(error, ConnectError)
             self._router.node_failed(route, history, began)
+        if request.method == "DELETE" and request.commits and retries.outcome_unknown:
+            # After a successful retry, this attempt could still delete the key's next object.
+            raise UnavailableError(f"{request} failed at {route.node}: {error}") from error
 
         now, nodes = time.monotonic(), self._router.nodes
         retries.count += 1
         retries.deadline = retries.deadline or now + retries.seconds
-        all_failed = history.unavailable.issuperset(nodes)
+        all_failed = all(history.unavailable[node] for node in nodes)
         if all_failed and not self._ever_connected:
             raise UnavailableError(
                 f"{request}: cannot connect; check the endpoints, and for TLS `ca_bundle`. "
@@ -229,20 +228,27 @@ class Transport:
             raise UnavailableError(
                 f"{request} failed {retries.count} times, last at {route.node}: {error}"
             ) from error
-        if not overloaded and not all_failed:
+        if refusal is None and not all_failed and history.unavailable[route.node] == 1:
             return 0
         pause = max(retries.pause, refusal.retry_after if refusal else 0)
         retries.pause = min(2 * retries.pause, _MAX_PAUSE_SECONDS)
         return max(0, min(pause * random.SystemRandom().uniform(1, 1.5), retries.deadline - now))
 
     def _attempt(
-        self, job: Job, route: Route, request: Request, receive: Callable[[Response], T]
+        self,
+        job: Job,
+        route: Route,
+        request: Request,
+        receive: Callable[[Response], T],
+        retries: _Retries,
     ) -> T:
         signer = Signer(self._credentials.get_frozen_credentials(), self._region)
         memory, writes = request.memory, request.method == "PUT"
         with self._pool.lend(route) as channel, job.watching(channel.socket):
             self._ever_connected = True
-            attempt = Attempt(channel, signer, request, self.config.timeout)
+            attempt = Attempt(
+                channel, signer, request, self.config.timeout, self._store_knows_tokens
+            )
             if route.rail is None or memory is None:
                 carrier, response = "http", attempt.over_http()
             else:
@@ -257,7 +263,8 @@ class Transport:
                             channel.close()
                         raise
             if knows_tokens(response):
-                self.store_knows_tokens = True
+                self._store_knows_tokens = True
+            response.repeated = retries.outcome_unknown
             result = receive(response)
             if response.read_document():
                 raise ProtocolError(f"{request}: the response has more data than expected")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import base64
 import zlib
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
@@ -16,9 +16,10 @@ from ._job import Job
 from ._memory import Memory
 from ._transport import NeedsStagingError, Transport
 from ._types import ObjectInfo, Progress
-from .errors import Error, ProtocolError
+from .errors import Error, ProtocolError, S3Error
 
 _MAX_PARTS = 10_000
+_ABORT_SECONDS = 3  # the caller may have pressed Ctrl-C
 
 
 def plan_parts(
@@ -48,14 +49,19 @@ def plan_parts(
 
 
 @dataclass(frozen=True)
-class _Stored:
+class _Part:
     etag: str
-    version_id: str | None
-    crc32: str | None = None
+    crc32: str | None
+    repeated: bool
 
 
 class Upload:
-    """One object on its way to the store. It appears whole or not at all."""
+    """One object on its way to the store. It appears whole, and at most once.
+
+    A node that did not answer may still commit a PutObject, even after its retry and a later write
+    have succeeded. And a store without RDMA takes a PutObject with a token for an empty object.
+    So every upload is multipart: parts are invisible, and a repeated completion changes nothing.
+    """
 
     def __init__(
         self,
@@ -79,19 +85,6 @@ class Upload:
             if not overwrite:
                 raise ValueError("if_match contradicts overwrite=False; drop one of them")
             conditions["if-match"] = '"' + if_match.strip('"') + '"'
-        # A store without RDMA takes a PUT with a token for an empty object, whereas an empty part
-        # harms nothing. And only CompleteMultipartUpload can be repeated after a lost answer
-        # without failing its own condition.
-        may_ignore_token = (
-            self._rdma and self._transport.rails and not self._transport.store_knows_tokens
-        )
-        if len(self._parts) == 1 and not conditions and not may_ignore_token:
-            stored = self._put(Request("PUT", self._path, commits=True), self._parts[0])
-        else:
-            stored = self._put_parts(conditions)
-        return ObjectInfo(key, self._size, stored.etag, stored.version_id)
-
-    def _put_parts(self, conditions: dict[str, str]) -> _Stored:
         transport, path = self._transport, self._path
         headers = {"x-amz-checksum-algorithm": "CRC32"} if transport.config.checksum else {}
         created = transport.request(
@@ -99,26 +92,43 @@ class Upload:
         )
         upload = {"uploadId": xml_field(created, "UploadId")}
         try:
-            stored = self._job.run(
-                [
-                    partial(
-                        self._put,
-                        Request("PUT", path, {"partNumber": str(number), **upload}),
-                        pieces,
-                    )
-                    for number, pieces in enumerate(self._parts, 1)
-                ]
-            )
-            complete = Request("POST", path, upload, conditions, _part_list(stored), commits=True)
-            return transport.request(self._job, complete, _read_completion)
+            etag, version_id = self._put_and_complete(upload, conditions)
         except BaseException:
             with suppress(Error):  # the first error is the one to report
-                transport.request(
-                    Job(), Request("DELETE", path, upload), Response.read_document, retry_seconds=0
-                )
+                abort = Request("DELETE", path, upload, timeout=_ABORT_SECONDS)
+                transport.request(Job(), abort, Response.read_document)
             raise
+        return ObjectInfo(key, self._size, etag, version_id)
 
-    def _put(self, request: Request, pieces: list[Memory]) -> _Stored:
+    def _put_and_complete(
+        self, upload: dict[str, str], conditions: dict[str, str]
+    ) -> tuple[str, str | None]:
+        def put(index: int) -> _Part:
+            query = {"partNumber": str(index + 1), **upload}
+            return self._put(Request("PUT", self._path, query), self._parts[index])
+
+        def put_and_report(index: int) -> _Part:
+            part = put(index)
+            self._job.advance(sum(piece.size for piece in self._parts[index]))
+            return part
+
+        def complete() -> tuple[str, str | None]:
+            request = Request(
+                "POST", self._path, upload, conditions, _part_list(parts), commits=True
+            )
+            return self._transport.request(self._job, request, _read_completion)
+
+        parts = self._job.run([partial(put_and_report, i) for i in range(len(self._parts))])
+        try:
+            return complete()
+        except S3Error as error:
+            if error.code != "InvalidPart":
+                raise
+        # An unanswered attempt arrived late, and gave its part another ETag.
+        parts = [put(index) if part.repeated else part for index, part in enumerate(parts)]
+        return complete()
+
+    def _put(self, request: Request, pieces: list[Memory]) -> _Part:
         memory = pieces[0] if len(pieces) == 1 else _gather(pieces)
         if not (memory.on_gpu and self._transport.config.checksum):  # the CPU computes checksums
             with suppress(NeedsStagingError):
@@ -127,24 +137,19 @@ class Upload:
             host.copy_from(memory)
             return self._send(request, host)
 
-    def _send(self, request: Request, memory: Memory) -> _Stored:
+    def _send(self, request: Request, memory: Memory) -> _Part:
         headers, crc32 = {"x-amz-objstore-etag": "fast"}, None
         if self._transport.config.checksum:
             crc32 = base64.b64encode(zlib.crc32(memory.view).to_bytes(4, "big")).decode()
             headers["x-amz-checksum-crc32"] = crc32
 
-        def receive(response: Response) -> _Stored:
+        def receive(response: Response) -> _Part:
             if not response.headers.get("etag"):
                 raise ProtocolError(f"{request}: the response has no ETag")
-            return _Stored(
-                response.headers["etag"].strip('"'), response.headers.get("x-amz-version-id"), crc32
-            )
+            return _Part(response.headers["etag"], crc32, response.repeated)
 
-        send: Callable[[Job, Request, Callable[[Response], _Stored]], _Stored]
         send = self._transport.transfer if self._rdma else self._transport.request
-        stored = send(self._job, replace(request, headers=headers, memory=memory), receive)
-        self._job.advance(memory.size)
-        return stored
+        return send(self._job, replace(request, headers=headers, memory=memory), receive)
 
 
 def _gather(pieces: list[Memory]) -> Memory:
@@ -155,19 +160,20 @@ def _gather(pieces: list[Memory]) -> Memory:
     return whole
 
 
-def _part_list(parts: list[_Stored]) -> bytes:
+def _part_list(parts: list[_Part]) -> bytes:
     document = ET.Element("CompleteMultipartUpload")
     for number, stored in enumerate(parts, 1):
         part = ET.SubElement(document, "Part")
         ET.SubElement(part, "PartNumber").text = str(number)
-        ET.SubElement(part, "ETag").text = f'"{stored.etag}"'
+        ET.SubElement(part, "ETag").text = stored.etag
         if stored.crc32:
             ET.SubElement(part, "ChecksumCRC32").text = stored.crc32
     return ET.tostring(document, encoding="unicode").encode()
 
 
-def _read_completion(response: Response) -> _Stored:
+def _read_completion(response: Response) -> tuple[str, str | None]:
+    """Return the object's ETag and version."""
     document = response.read_xml()
     if document.tag == "Error":  # S3 may report a failure after it has sent status 200
         raise NoAnswerError(repr(document.findtext("Message")))
-    return _Stored(xml_field(document, "ETag").strip('"'), response.headers.get("x-amz-version-id"))
+    return xml_field(document, "ETag").strip('"'), response.headers.get("x-amz-version-id")

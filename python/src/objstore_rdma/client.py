@@ -9,7 +9,7 @@ from contextlib import AbstractContextManager, ExitStack, contextmanager
 from http import HTTPStatus
 from urllib.parse import unquote_plus
 
-from botocore.credentials import Credentials
+from botocore.credentials import Credentials, RefreshableCredentials
 
 from . import _batch_plan
 from ._config import (
@@ -273,7 +273,7 @@ class Client:
             query["continuation-token"] = token
 
     def delete(self, bucket: str, key: str) -> None:
-        """Delete an object, if it exists."""
+        """Delete an object, if it exists. This is not retried once its outcome is unknown."""
         with self._open() as transport:
             transport.request(
                 Job(),
@@ -311,6 +311,11 @@ class Client:
         self.close()
 
     def __getstate__(self) -> Config:
+        if isinstance(self._config.credentials, RefreshableCredentials):
+            raise TypeError(
+                "refreshable credentials cannot be passed to another process; "
+                "omit `credentials` or use `profile`, so that each process finds its own"
+            )
         return self._config
 
     def __setstate__(self, config: Config) -> None:

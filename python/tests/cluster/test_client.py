@@ -1,7 +1,6 @@
 """Transfers with healthy nodes."""
 
 import gc
-import hashlib
 import multiprocessing
 import os
 import pickle
@@ -16,6 +15,7 @@ import botocore.session
 import pytest
 from botocore.credentials import RefreshableCredentials
 
+from harness import PATIENCE_SECONDS
 from objstore_rdma import Client, NotFoundError, PreconditionError, S3Error, Stats, UnavailableError
 from proxy import Call, proxy
 
@@ -62,12 +62,8 @@ def test_a_large_transfer_uses_every_address_of_a_name_and_every_rail(cluster, b
 
 def test_uploads_carry_a_checksum_and_waive_md5(cluster, bucket):
     with Client(require_rdma=True) as client:
-        for key in "multipart", "single":
-            etag = client.put_from(bucket, key, DATA[:MIB]).etag
-            assert cluster.s3.head_object(Bucket=bucket, Key=key, ChecksumMode="ENABLED")[
-                "ChecksumCRC32"
-            ]
-        assert etag != hashlib.md5(DATA[:MIB]).hexdigest()
+        assert len({client.put_from(bucket, "key", DATA[:MIB]).etag for _ in range(2)}) == 2
+    assert cluster.s3.head_object(Bucket=bucket, Key="key", ChecksumMode="ENABLED")["ChecksumCRC32"]
 
 
 @every_transport
@@ -138,7 +134,7 @@ def test_conditional_writes(cluster, bucket):
 
 def test_keys_stay_text_across_pages(cluster, bucket):
     keys = sorted(
-        ["a b+c", "a/../b", "/lead", "x//y/", "100%2F", "?q=1#f", "\x01\r\n<&>", "é漢😀~"]
+        ["a b+c", "a/../b", "/lead", "x//y/", "100%2F", "?q=1#f", "\x01\uffff\r\n<&>", "é漢😀~"]
     )
 
     def small_pages(call):
@@ -200,6 +196,8 @@ def test_rc_follows_refreshed_credentials(cluster, bucket):
     with Client(transport="rc", devices="mlx5_0", credentials=credentials) as client:
         for _ in range(3):
             client.put_from(bucket, "key", b"data")
+    with pytest.raises(TypeError, match="profile"):
+        pickle.dumps(client)
     assert len(set(issued)) > 3
     assert client.stats() == Stats(rc_bytes=12)
 
@@ -239,7 +237,8 @@ def test_a_forked_child_and_a_copy_leave_the_parent_working(bucket, transport):
     client.put_from(bucket, "key", DATA[:MIB])
     child = multiprocessing.get_context("fork").Process(target=read_back, args=(client, bucket))
     child.start()
-    child.join()
+    child.join(PATIENCE_SECONDS)
+    child.kill()
     assert child.exitcode == 0
     read_back(pickle.loads(pickle.dumps(client)), bucket)
     read_back(client, bucket)

@@ -1,11 +1,12 @@
 """Transfers while nodes, rails and connections fail."""
 
+import gc
 import random
 import signal
 import threading
 import warnings
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import nullcontext
+from contextlib import nullcontext, suppress
 
 import pytest
 
@@ -24,6 +25,26 @@ from proxy import RAIL, Answer, proxy
 MIB = 1 << 20
 DATA = random.Random(2).randbytes(20 * MIB)
 SMALL = DATA[:10_000]
+
+
+@pytest.fixture
+def interrupt():
+    """A function that presses Ctrl-C, and blocks until the test has ended."""
+    ended, handled = threading.Event(), threading.Event()
+
+    def handle(*_):
+        if not handled.is_set():
+            handled.set()
+            raise KeyboardInterrupt
+
+    def press():
+        while not handled.wait(0.05):  # a signal just before a system call does not end that call
+            signal.pthread_kill(threading.main_thread().ident, signal.SIGUSR1)
+        ended.wait(PATIENCE_SECONDS)
+
+    signal.signal(signal.SIGUSR1, handle)
+    yield press
+    ended.set()
 
 
 def round_trip(client, bucket, data):
@@ -133,20 +154,20 @@ def test_a_node_without_dc_gets_rc(cluster, bucket):
     ("transport", "ending"),
     [("dc", "hang-up"), ("dc", "proxy error"), ("dc", "interrupt"), ("rc", "hang-up")],
 )
-def test_an_unanswered_request_cannot_write_later(cluster, bucket, transport, ending, registered):
-    held, ended = [], threading.Event()
+def test_an_unanswered_request_cannot_write_later(
+    cluster, bucket, transport, ending, registered, interrupt
+):
+    held = []
 
     def hold_first(call):
         if held or not call.has_token:
             return call.forward()
         held.append(call)
         if ending == "interrupt":
-            signal.pthread_kill(threading.main_thread().ident, signal.SIGINT)
-            ended.wait(PATIENCE_SECONDS)
+            interrupt()
         return Answer(504, {}, b"<html>timeout</html>") if ending == "proxy error" else None
 
     buffer = bytearray(len(SMALL))
-    signal.signal(signal.SIGINT, signal.default_int_handler)  # a background job starts without it
     cluster.s3.put_object(Bucket=bucket, Key="key", Body=SMALL)
     # Each node gets at most two bad tokens, which is below its threshold for a penalty.
     node = cluster.endpoints[1 + ["hang-up", "proxy error", "interrupt"].index(ending)]
@@ -158,7 +179,6 @@ def test_an_unanswered_request_cannot_write_later(cluster, bucket, transport, en
         with pytest.raises(KeyboardInterrupt) if ending == "interrupt" else nullcontext():
             client.get_into(bucket, "key", buffer)
             assert buffer == SMALL
-        ended.set()
         buffer[:] = bytes(len(SMALL))
         assert held[0].forward().headers["x-amz-rdma-reply"] == "500"
         assert buffer == bytes(len(SMALL))
@@ -227,7 +247,65 @@ def test_a_refusal_after_a_lost_answer_is_not_reported_as_final(cluster, bucket)
         proxy(cluster.endpoints[0], lambda _: answers.pop(0)) as url,
         pytest.raises(UnavailableError, match=r"AccessDenied.*may still take effect"),
     ):
-        Client(url).put_bytes(bucket, "key", SMALL)
+        Client(url).create_bucket(bucket)
+
+
+def test_unanswered_writes_that_arrive_late_do_no_harm(cluster, bucket):
+    held = {}
+
+    def hold_first(call):
+        if held.setdefault((call.method, call.path), call) is call:
+            return None
+        return call.forward()
+
+    with proxy(cluster.endpoints[0], hold_first) as url, Client(url) as client:
+        client.put_bytes(bucket, "key", b"old")
+        cluster.s3.put_object(Bucket=bucket, Key="key", Body=b"new")
+        for call in held.values():
+            call.forward()
+        assert client.get_bytes(bucket, "key") == b"new"
+        with pytest.raises(UnavailableError, match="may still take effect"):
+            client.delete(bucket, "key")
+
+
+def test_a_part_that_arrives_after_its_retry_does_not_fail_the_upload(cluster, bucket):
+    parts = []
+
+    def overtake(call):
+        if call.method != "PUT":
+            return call.forward()
+        parts.append(call)
+        answer = call.forward() if len(parts) > 1 else None
+        if len(parts) == 2:
+            parts[0].forward()
+        return answer
+
+    with proxy(cluster.endpoints[0], overtake) as url, Client(url, transport="http") as client:
+        round_trip(client, bucket, SMALL)
+    assert len(parts) == 3
+
+
+def test_an_interrupted_connection_is_not_reused(cluster, bucket, interrupt):
+    def interrupt_heads(call):
+        return interrupt() if call.method == "HEAD" else call.forward()
+
+    with proxy(cluster.endpoints[0], interrupt_heads) as url, Client(url, timeout=10) as client:
+        client.put_bytes(bucket, "key", SMALL)
+        with pytest.raises(KeyboardInterrupt):
+            client.head(bucket, "key")
+        assert client.get_bytes(bucket, "key") == SMALL
+    assert client.stats().retries == 0
+
+
+def test_a_failed_call_lets_go_of_its_buffer(bucket, request):
+    gc.disable()
+    request.addfinalizer(gc.enable)
+    buffer = bytearray(10 * MIB)
+    with Client(part_size=5 * MIB, threads=1) as client:
+        with suppress(ZeroDivisionError):
+            client.put_from(bucket, "key", buffer, progress=lambda *_: 1 / 0)
+        buffer.clear()  # BufferError if a view of it still exists
+        assert client.exists(bucket, ["key"]) == [False]
 
 
 @pytest.mark.parametrize(
