@@ -82,6 +82,14 @@ static int reg_mr(const struct command *command)
 	return 0;
 }
 
+/* The kernel pins a queue's buffer too, but it is ordinary memory: only the memlock limit can refuse it. */
+static int pin_and_create_cq(const struct command *command)
+{
+	uint64_t error = 0;
+	fault_active("nopin", &self->ports[port_index(command->context->file.device, 1)], &error);
+	return error == ENOMEM || error == EPERM ? injected_error(command, "nopin") : create_cq(command);
+}
+
 static int create_channel(const struct command *command)
 {
 	struct event_file events;
@@ -166,7 +174,7 @@ static int dispatch(uint32_t number, const struct command *command)
 		{PLAIN(ALLOC_PD), alloc_pd},
 		{PLAIN(REG_MR), reg_mr},
 		{PLAIN(CREATE_COMP_CHANNEL), create_channel},
-		{PLAIN(CREATE_CQ), create_cq},
+		{PLAIN(CREATE_CQ), pin_and_create_cq},
 		{PLAIN(CREATE_SRQ), create_srq},
 		{PLAIN(CREATE_AH), create_ah},
 		{PLAIN(CREATE_QP), create_qp},
