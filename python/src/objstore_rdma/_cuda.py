@@ -131,7 +131,7 @@ class Allocation:
             raise ValueError(f"CUDA has no memory at {address:#x}; pass an array that is allocated")
         self.managed = bool(managed)
         # Memory pools and PyTorch's expandable segments belong to no context.
-        self._context = context or _driver().primary_context(ordinal.value)
+        self._context = context if context.value else _driver().primary_context(ordinal.value)
 
     @contextlib.contextmanager
     def _current(self) -> Iterator[_Driver]:

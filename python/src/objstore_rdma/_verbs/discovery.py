@@ -8,12 +8,13 @@ import errno
 import os
 import re
 import sys
+import warnings
 from collections.abc import Iterator, Sequence
 from ipaddress import IPv6Address, ip_address
 from pathlib import Path
 from typing import Literal, NamedTuple
 
-from ..errors import MemlockError, RDMAUnavailableError
+from ..errors import FallbackWarning, MemlockError, RDMAUnavailableError
 from . import abi, fork, library
 from .device import Device
 from .lossless import Marking
@@ -74,14 +75,17 @@ def open_rails(
     selectors = [_Selector.parse(name) for name in names.replace(",", " ").split()]
     options = Options(transport, dc_key, Marking(traffic_class, service_level), pkey)
     search = _Search(options, [_gid_of(address) for address in near])
-    with contextlib.ExitStack() as on_failure, _device_list() as present:
+    with contextlib.ExitStack() as on_failure:
         on_failure.callback(search.close)
-        for selector in selectors or [_Selector()]:
-            search.add(selector, present)
+        with _device_list() as present:
+            for selector in selectors or [_Selector()]:
+                search.add(selector, present)
+        problems = "; ".join(search.problems)
         if not search.rails:
-            raise RDMAUnavailableError(
-                f"no RDMA port is usable: {'; '.join(search.problems)}", "no_device"
-            )
+            raise RDMAUnavailableError(f"no RDMA port is usable: {problems}", "no_device")
+        if problems:
+            message = f"objstore is using only some of `devices`: {problems}"
+            warnings.warn(message, FallbackWarning, stacklevel=1)
         on_failure.pop_all()
     return sorted(search.rails.values(), key=search.rank)
 
@@ -102,9 +106,9 @@ def _device_list() -> Iterator[dict[str, int]]:
         array = library.function("ibv_get_device_list")(ctypes.byref(count))
         if array:
             stack.callback(library.function("ibv_free_device_list"), array)
-        if not array or not count:
+        if not array or not count.value:
             raise RDMAUnavailableError(_why_no_device(), "no_device")
-        pointers = (ctypes.c_void_p * count.value).from_address(array)
+        pointers = (ctypes.c_size_t * count.value).from_address(array)
         yield dict(sorted((os.fsdecode(abi.Device.from_address(p).name), p) for p in pointers))
 
 
@@ -119,7 +123,7 @@ def _why_no_device() -> str:
 
 
 class _Search:
-    """The rails opened so far, and why other ports are unusable."""
+    """The rails opened so far, and why some selectors have none."""
 
     def __init__(self, options: Options, near: list[IPv6Address]) -> None:
         self._options = options
@@ -143,6 +147,7 @@ class _Search:
             self.problems.append(
                 f"found no {selector.text or 'port'} (RoCE and InfiniBand ports: {known})"
             )
+        failures = []
         for name, number in chosen:
             try:
                 self._open(present[name], number, selector.gid)
@@ -153,7 +158,9 @@ class _Search:
                     raise problem from None
                 denied = isinstance(error, PermissionError | FileNotFoundError)
                 fix = " (give this process access to /dev/infiniband/uverbs*)" if denied else ""
-                self.problems.append(f"{problem}{fix}")
+                failures.append(f"{problem}{fix}")
+        if len(failures) == len(chosen):
+            self.problems += failures
 
     def _open(self, pointer: int, number: int, wanted: IPv6Address | None) -> None:
         with contextlib.ExitStack() as unless_used:
@@ -189,7 +196,7 @@ class _Search:
 
     def rank(self, rail: Rail) -> tuple[int, ...]:
         """Order rails. RoCE precedes InfiniBand, which servers serve only if configured to."""
-        is_near = rail.address in map(gid_text, self._near)
+        is_near = rail.address in {gid_text(gid) for gid in self._near}
         return not is_near, rail.address is None, not rail.has_dc, -rail.gbps
 
     def close(self) -> None:

@@ -69,18 +69,23 @@ def explain(
     error: OSError, action: str, reason: str, pinning: int = 0
 ) -> MemlockError | RDMAUnavailableError:
     """Return the public error for a failed action that had to pin `pinning` bytes."""
-    # The kernel answers EPERM if the limit is 0, and ENOMEM if it is exceeded.
-    if pinning and error.errno in (errno.ENOMEM, errno.EPERM):
-        limit = _memlock_limit()
-        if limit == 0 or (limit is not None and error.errno == errno.ENOMEM):
-            return MemlockError(
-                f"cannot {action}: it needs {-(-pinning // 1024)} KiB of locked memory in addition "
-                f"to other transfers, and the memlock limit is {limit // 1024} KiB. Raise it with "
-                "`ulimit -l unlimited` (shell), `--ulimit memlock=-1` (Docker), "
-                "LimitMEMLOCK=infinity (systemd, also for slurmd) or "
-                "PropagateResourceLimitsExcept=MEMLOCK (Slurm), or grant the IPC_LOCK capability"
-            )
+    if pinning and (limit := exceeded_memlock(error)) is not None:
+        return MemlockError(
+            f"cannot {action}: it needs {-(-pinning // 1024)} KiB of locked memory in addition "
+            f"to other transfers, and the memlock limit is {limit // 1024} KiB. Raise it with "
+            "`ulimit -l unlimited` (shell), `--ulimit memlock=-1` (Docker), "
+            "LimitMEMLOCK=infinity (systemd, also for slurmd) or "
+            "PropagateResourceLimitsExcept=MEMLOCK (Slurm), or grant the IPC_LOCK capability"
+        )
     return RDMAUnavailableError(f"cannot {action}: {error.strerror}", reason)
+
+
+def exceeded_memlock(error: OSError) -> int | None:
+    """Return the memlock limit in bytes, if it can have caused the error."""
+    limit = _memlock_limit()
+    if error.errno == errno.ENOMEM or (error.errno == errno.EPERM and limit == 0):
+        return limit
+    return None
 
 
 def _memlock_limit() -> int | None:

@@ -51,7 +51,7 @@ class Rail:
                 self.has_dc = True
             except OSError as error:
                 self._target.close()
-                if options.transport == "dc" or error.errno in (errno.ENOMEM, errno.EPERM):
+                if options.transport == "dc" or library.exceeded_memlock(error) is not None:
                     fix = "DC needs ConnectX-5 or later; other adapters need transport='rc'"
                     raise OSError(error.errno, f"{error.strerror} ({fix})") from None
 

@@ -159,9 +159,9 @@ class Region:
                 return
             try:
                 self._deregister(mr)
+                _registered.discard(self)
             finally:
                 forked = self._delays_forks and not fork.gate.leave(self)
-                _registered.discard(self)
                 self._device.release(self)
             gpu = self._memory.gpu
             del self._memory  # the caller may now resize or unmap the buffer
