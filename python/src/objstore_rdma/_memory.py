@@ -41,11 +41,11 @@ class Memory:
     @classmethod
     def of(cls, obj: object, *, writable: bool) -> Memory:
         """Return the bytes of a buffer, array or tensor, without copying them."""
-        memory = obj if isinstance(obj, Memory) else _from_object(obj)
+        memory = obj if isinstance(obj, Memory) else _from_object(obj, writable)
         if writable and memory.readonly:
             raise ValueError(
                 f"the destination ({type(obj).__name__}) is read-only; "
-                "pass a writable buffer, such as bytearray(size) or a copy of the array"
+                "pass a writable buffer, such as bytearray(size) or numpy.empty_like(array)"
             )
         return memory
 
@@ -120,12 +120,19 @@ class Memory:
         _quarantined.append(self)
 
 
-def _from_object(obj: object) -> Memory:
+def _use_copy(expression: str, writable: bool) -> str:
+    """Advise a copy. As a destination, a temporary one would silently lose the data."""
+    if writable:
+        return f"read into `temp = {expression}`, then copy `temp` back to the original"
+    return f"pass {expression}"
+
+
+def _from_object(obj: object, writable: bool) -> Memory:
     # Whoever has a tensor or an array has imported its library already.
     if isinstance(obj, getattr(sys.modules.get("torch"), "Tensor", ())):
-        return _from_tensor(cast("torch.Tensor", obj))
+        return _from_tensor(cast("torch.Tensor", obj), writable)
     if isinstance(obj, getattr(sys.modules.get("numpy"), "ndarray", ())):
-        return _from_array(cast("NDArray[np.generic]", obj))
+        return _from_array(cast("NDArray[np.generic]", obj), writable)
     try:
         view = memoryview(cast("bytes", obj))
     except (TypeError, BufferError):
@@ -137,8 +144,11 @@ def _from_object(obj: object) -> Memory:
                 f"not {type(obj).__name__}{fix}"
             ) from None
     else:
+        if view.nbytes and not view.c_contiguous:
+            fix = _use_copy("bytearray(buffer)", writable)
+            raise ValueError(f"the buffer is not contiguous; {fix}")
         return _from_view(view)
-    return _from_cuda_array(obj, interface)
+    return _from_cuda_array(obj, interface, writable)
 
 
 class _PyBuffer(ctypes.Structure):
@@ -158,8 +168,6 @@ _release_buffer = ctypes.PYFUNCTYPE(None, ctypes.POINTER(_PyBuffer))(
 def _from_view(view: memoryview) -> Memory:
     if view.nbytes == 0:
         return Memory(0, 0, memoryview(bytearray()), readonly=False)
-    if not view.c_contiguous:
-        raise ValueError("the buffer is not contiguous; pass a copy, such as bytearray(buffer)")
     if "O" in view.format and "O" in re.sub(":[^:]*:", "", view.format):  # without field names
         raise TypeError("the buffer holds Python objects; serialize them to bytes first")
     view = view.cast("B")
@@ -184,23 +192,24 @@ def _from_address(address: int, size: int, owner: object) -> Memory:
     return Memory(address, size, memoryview(window).cast("B")[:size], readonly=False)
 
 
-def _from_array(array: NDArray[np.generic]) -> Memory:
+def _from_array(array: NDArray[np.generic], writable: bool) -> Memory:
     if array.dtype.hasobject:
         raise TypeError(
             f"an array of dtype {array.dtype} holds pointers; "
             "convert it to a numeric or fixed-width dtype with astype()"
         )
     if isinstance(array, getattr(sys.modules.get("numpy.ma"), "MaskedArray", ())):
-        raise TypeError("a masked array would lose its mask; pass array.filled() or array.data")
+        raise TypeError("a masked array would lose its mask; pass array.data and array.mask")
     if not array.flags.c_contiguous:
-        raise ValueError("the array is not C-contiguous; pass numpy.ascontiguousarray(array)")
+        fix = _use_copy("numpy.ascontiguousarray(array)", writable)
+        raise ValueError(f"the array is not C-contiguous; {fix}")
     if array.nbytes == 0:
         return Memory.allocate(0)
     # The buffer protocol has no format for some dtypes, such as datetime64 and bfloat16.
     return _from_view(array.__array__().reshape(-1).view("u1").data)
 
 
-def _check_tensor(tensor: torch.Tensor) -> None:
+def _check_tensor(tensor: torch.Tensor, writable: bool) -> None:
     """Refuse a tensor whose values are not simply the bytes at its data pointer."""
     library = sys.modules["torch"]
     kind = type(tensor).__name__
@@ -208,36 +217,35 @@ def _check_tensor(tensor: torch.Tensor) -> None:
         raise TypeError("a nested tensor has no single buffer; pass each of tensor.unbind()")
     if hasattr(tensor, "to_local"):
         raise TypeError(
-            f"a {kind} is spread over ranks; pass tensor.to_local() or tensor.full_tensor(), "
+            f"a {kind} is spread over ranks; pass tensor.to_local(), "
             "or use objstore_rdma.checkpoint"
         )
     if type(tensor).__torch_dispatch__ is not library.Tensor.__torch_dispatch__:
         raise TypeError(f"a {kind} wraps other tensors; pass the plain tensor that holds its data")
     if tensor.layout != library.strided:
-        raise TypeError(f"a {tensor.layout} tensor has no single buffer; pass tensor.to_dense()")
+        fix = _use_copy("tensor.to_dense()", writable)
+        raise TypeError(f"a {tensor.layout} tensor has no single buffer; {fix}")
     if tensor.is_quantized:
-        raise TypeError(
-            "a quantized tensor would lose its scale; pass tensor.dequantize() or tensor.int_repr()"
-        )
+        fix = _use_copy("tensor.dequantize()", writable)
+        raise TypeError(f"a quantized tensor would lose its scale; {fix}")
     if tensor.is_meta:
         raise ValueError(
             "a meta tensor has no memory; allocate it with "
             "torch.empty_like(tensor, device=...) or module.to_empty(device=...)"
         )
     if not (tensor.is_cpu or (tensor.is_cuda and not library.version.hip)):
-        raise ValueError(
-            f"{tensor.device} is neither host memory nor an NVIDIA GPU; pass tensor.cpu()"
-        )
+        fix = _use_copy("tensor.cpu()", writable)
+        raise ValueError(f"{tensor.device} is neither host memory nor an NVIDIA GPU; {fix}")
     if tensor.is_conj() or tensor.is_neg():
-        raise ValueError(
-            "the tensor is a conjugated or negated view; pass tensor.resolve_conj().resolve_neg()"
-        )
+        fix = _use_copy("tensor.resolve_conj().resolve_neg()", writable)
+        raise ValueError(f"the tensor is a conjugated or negated view; {fix}")
     if not tensor.is_contiguous():
-        raise ValueError("the tensor is not contiguous; pass tensor.contiguous()")
+        fix = _use_copy("tensor.contiguous()", writable)
+        raise ValueError(f"the tensor is not contiguous; {fix}")
 
 
-def _from_tensor(tensor: torch.Tensor) -> Memory:
-    _check_tensor(tensor)
+def _from_tensor(tensor: torch.Tensor, writable: bool) -> Memory:
+    _check_tensor(tensor, writable)
     size = tensor.numel() * tensor.element_size()
     if size == 0:
         return Memory.allocate(0)
@@ -267,7 +275,7 @@ class _CudaArrayInterface(TypedDict, total=False):
     stream: int | None
 
 
-def _from_cuda_array(owner: object, interface: _CudaArrayInterface) -> Memory:
+def _from_cuda_array(owner: object, interface: _CudaArrayInterface, writable: bool) -> Memory:
     shape, typestr = interface["shape"], interface["typestr"]
     element = re.fullmatch(r"[<>|=][biufcmMSV](\d+)(\[\w+\])?", typestr)
     if element is None:
@@ -281,10 +289,8 @@ def _from_cuda_array(owner: object, interface: _CudaArrayInterface) -> Memory:
     if strides := interface.get("strides"):
         for count, stride in zip(reversed(shape), reversed(strides), strict=True):
             if count > 1 and stride != step:
-                raise ValueError(
-                    "the CUDA array is not C-contiguous; pass a copy, "
-                    "such as cupy.ascontiguousarray(array)"
-                )
+                fix = _use_copy("cupy.ascontiguousarray(array)", writable)
+                raise ValueError(f"the CUDA array is not C-contiguous; {fix}")
             step *= count
     address, readonly = interface["data"]
     allocation = _cuda.Allocation(address, owner, lambda: interface.get("stream"))

@@ -49,7 +49,7 @@ def cuda_array(**fields):
         (np.ones((2, 3)).T, "ascontiguousarray"),
         (np.array([None]), "astype"),
         (np.zeros(1, "i4,O"), "astype"),
-        (np.ma.ones(2), "filled"),
+        (np.ma.ones(2), "array.data"),
         ((ctypes.py_object * 2)(), "serialize"),
         ("text", "encode"),
         (None, "not NoneType"),
@@ -61,6 +61,12 @@ def cuda_array(**fields):
 def test_an_unusable_destination_is_refused_with_the_fix(destination, fix):
     with pytest.raises((TypeError, ValueError), match=fix):
         Memory.of(destination, writable=True)
+
+
+@pytest.mark.parametrize(("writable", "fix"), [(False, "pass numpy"), (True, "copy `temp` back")])
+def test_only_a_source_may_be_a_temporary_copy(writable, fix):
+    with pytest.raises(ValueError, match=fix):
+        Memory.of(np.ones(4)[::2], writable=writable)
 
 
 def test_a_buffer_cannot_move_while_a_slice_lives():
