@@ -98,7 +98,11 @@ func newProxy(t *testing.T, addr func() string) *proxy {
 }
 
 func (p *proxy) cut() {
-	p.conns.Range(func(c, _ any) bool { c.(net.Conn).Close(); return true })
+	var open []net.Conn // listed first, or a quick reconnection would be cut too
+	p.conns.Range(func(c, _ any) bool { open = append(open, c.(net.Conn)); return true })
+	for _, c := range open {
+		c.Close()
+	}
 }
 
 func (p *proxy) pump(dst, src net.Conn, flip *atomic.Int64) {
