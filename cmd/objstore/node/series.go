@@ -12,7 +12,7 @@ import (
 // deploy/ see that one too. S3 operations that are not listed here appear with their first request.
 // Cluster events must not be declared: the alert ObjstoreClockOff fires when its series appears.
 func declareSeries(m *admin.Metrics) {
-	for _, op := range []string{"GetObject", "HeadObject", "PutObject", "UploadPart", "CompleteMultipartUpload", "DeleteObject", "ListObjectsV2"} {
+	for _, op := range []string{"GetObject", "BatchGetObjects", "HeadObject", "PutObject", "UploadPart", "CompleteMultipartUpload", "DeleteObject", "ListObjectsV2"} {
 		for _, code := range []int{http.StatusInternalServerError, http.StatusServiceUnavailable} {
 			m.DeclareS3(op, code)
 		}
