@@ -20,7 +20,7 @@ var (
 	costOut      = flag.String("cost", "", "measure what serving costs and write the table into this `file`")
 	costRounds   = flag.Int("cost-rounds", 3, "rounds, of which the median is reported")
 	costSizes    = flag.String("cost-sizes", "1MiB,8MiB,64MiB", "object sizes")
-	costOps      = flag.String("cost-ops", "get,put-fast,put-md5", "operations: get, get-cold, and put-fast or put-md5, by kind of ETag")
+	costOps      = flag.String("cost-ops", "get,put-fast,put-md5", "operations: get, get-cold, get-each, get-batch, and put-fast or put-md5, by kind of ETag")
 	costVolume   = flag.String("cost-volume", "512MiB", "bytes of each slice of PUTs or cold GETs")
 	costProfile  = flag.String("cost-profile", "", "leave each node's CPU profiles of the first round in this `folder`")
 	costPerf     = flag.String("cost-perf", "", "run one more slice of each row under perf record, into this `folder`")
@@ -45,7 +45,8 @@ const (
 
 // costGateways lists the nodes that serve each operation. Every object is read through four nodes, so at 2+2 the share of local
 // shards does not depend on its placement. The nodes differ only in their kind of ETag.
-var costGateways = map[string][]int{"get": {0, 1, 2, 3}, "get-cold": {0, 1, 2, 3}, "put-md5": {0, 2}, "put-fast": {1, 3}}
+var costGateways = map[string][]int{"get": {0, 1, 2, 3}, "get-cold": {0, 1, 2, 3}, "put-md5": {0, 2}, "put-fast": {1, 3},
+	"get-each": {0, 1, 2, 3}, "get-batch": {0, 1, 2, 3}}
 
 // costRow is one row of the report.
 type costRow struct {
@@ -80,7 +81,7 @@ func TestWhatServingCosts(t *testing.T) {
 	var cells []costCell
 	for _, r := range res.rows {
 		cells = append(cells, costCell{r, bed.path(r.via, "")})
-		if *costBaseline != "" {
+		if *costBaseline != "" && r.op != "get-batch" { // no release has batches
 			cells = append(cells, costCell{r, bed.path(r.via, *costBaseline)})
 		}
 	}

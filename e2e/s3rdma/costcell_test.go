@@ -11,6 +11,7 @@ import (
 
 	"objstore/client"
 	"objstore/internal/benchprobe"
+	"objstore/metadata"
 )
 
 // costCell is one row on one binary.
@@ -27,10 +28,10 @@ type costSample struct {
 	fromDrive float64 // bytes read from the drive per byte of bodies
 }
 
-func (c costCell) workers() int { return cmp.Or(c.streams, costWorkers) }
+func (r costRow) workers() int { return cmp.Or(r.streams, costWorkers) }
 
 func (c costCell) gateways() []int {
-	if c.streams > 0 {
+	if c.streams > 0 && !c.readsSet() {
 		return costGateways[c.op][:1]
 	}
 	return costGateways[c.op]
@@ -38,7 +39,7 @@ func (c costCell) gateways() []int {
 
 // bufferKey returns the gateway and the worker of request i.
 func (c costCell) bufferKey(i int) costBufferKey {
-	return costBufferKey{c.gateways()[i%len(c.gateways())], i % c.workers(), c.size}
+	return costBufferKey{c.gateways()[i/c.requestsPerPass()%len(c.gateways())], i % c.workers(), c.requestBytes()}
 }
 
 // objects is the number of keys that requests cycle over.
@@ -46,6 +47,9 @@ func (c costCell) objects() int { return max(costObjects, c.streams) }
 
 // key returns the key of request i. Each cold GET of a slice has its own.
 func (c costCell) key(i int) string {
+	if c.readsSet() {
+		return c.setKey(i)
+	}
 	if c.op != "get-cold" {
 		i = i / len(c.gateways()) % c.objects()
 	}
@@ -54,14 +58,11 @@ func (c costCell) key(i int) string {
 
 // prepare allocates the client's buffers, stores the objects that GETs read, and opens connections.
 func (c costCell) prepare(body []byte, volume int64) {
-	p, count := c.path, max(c.workers(), len(c.gateways()))
-	for i := range count {
-		if k := c.bufferKey(i); p.buffers[k] == nil {
-			p.buffers[k] = p.buffer(p.clients[k.node], int(c.size))
-			copy(p.buffers[k].Bytes(), body)
-		}
-	}
+	p, count := c.path, max(c.workers(), len(c.gateways())*c.requestsPerPass())
+	c.allocate(body, max(count, c.requests(volume)))
 	switch c.op {
+	case "get-each", "get-batch":
+		c.storeSet(body)
 	case "get":
 		for i := range c.objects() {
 			p.check(c.request(i*len(c.gateways()), false))
@@ -70,6 +71,17 @@ func (c costCell) prepare(body []byte, volume int64) {
 		c.run(c.requests(volume), false)
 	}
 	c.run(count, c.isGet())
+}
+
+// allocate makes the buffers of the first count requests.
+func (c costCell) allocate(body []byte, count int) {
+	p := c.path
+	for i := range count {
+		if k := c.bufferKey(i); p.buffers[k] == nil {
+			p.buffers[k] = p.buffer(p.clients[k.node], int(k.size))
+			copy(p.buffers[k].Bytes(), body)
+		}
+	}
 }
 
 // run sends count GETs or PUTs, spread evenly over the gateways.
@@ -92,12 +104,15 @@ func (c costCell) request(i int, get bool) (err error) {
 	k := c.bufferKey(i)
 	cl, buf := c.path.clients[k.node], c.path.buffers[k]
 	var res client.Result
-	if get {
+	switch {
+	case c.op == "get-batch":
+		res, err = c.getSet(cl, buf)
+	case get:
 		res, err = cl.Get(context.Background(), "bucket", c.key(i), buf, 0, 0)
-	} else {
+	default:
 		res, err = cl.Put(context.Background(), "bucket", c.key(i), buf, int(c.size))
 	}
-	if err == nil && (res.Bytes != c.size || res.RDMA == (c.path.edge == "http")) {
+	if err == nil && (res.Bytes != c.requestBytes() || res.RDMA == (c.path.edge == "http")) {
 		err = fmt.Errorf("unexpected result %+v", res)
 	}
 	return err
@@ -122,6 +137,9 @@ func (c costCell) prepareSlice(volume int64) (count int) {
 
 // requests returns the number of requests in a slice.
 func (c costCell) requests(volume int64) int {
+	if c.readsSet() {
+		return c.setRequests(volume)
+	}
 	if c.op == "get" {
 		volume *= costGetVolume
 	}
@@ -144,11 +162,11 @@ func (c costCell) measure(volume int64, profile bool) costSample {
 	c.run(count, c.isGet())
 	took := time.Since(began)
 	serverAfter, deviceAfter := p.cpu()
-	bodies := float64(count) * float64(c.size)
+	bodies := float64(count) * float64(c.requestBytes())
 	fromDrive := float64(p.driveReads()-read) / bodies
 	profiles.Wait()
 	c.checkTransport(carried, p.carried(), bodies)
-	if c.op == "get" && fromDrive > 0.05 || c.op == "get-cold" && fromDrive < 0.99 {
+	if (c.op == "get" || c.readsSet()) && fromDrive > 0.05 || c.op == "get-cold" && fromDrive < 0.99 {
 		p.t.Errorf("%s on %s: %.0f %% of the bytes came from the drive", c.name(), p.nodes[0].Binary, 100*fromDrive)
 	}
 	gib := bodies / (1 << 30)
@@ -174,6 +192,9 @@ func (p *costPath) carried() (b carriedBytes) {
 
 // checkTransport fails unless the nodes' metrics show that the path's transport carried the slice.
 func (c costCell) checkTransport(before, after carriedBytes, bodies float64) {
+	if c.size <= metadata.MaxInline {
+		return // no shards
+	}
 	rdmaFrom := int64(costDataShards[*costNodes]) << 20 // object bytes: the default OBJ_RDMA_MIN_SIZE for each data shard
 	got := carriedBytes{after.tcp - before.tcp, after.rdma - before.rdma, after.direct - before.direct, after.unstaged - before.unstaged}
 	expected := got.tcp

@@ -72,7 +72,8 @@ func formatMedian(format string, v []float64) string {
 }
 
 func (r costRow) title() string {
-	op := map[string]string{"get": "GET %s, warm", "get-cold": "GET %s, cold", "put-fast": "PUT %s, no MD5", "put-md5": "PUT %s, MD5"}[r.op]
+	op := map[string]string{"get": "GET %s, warm", "get-cold": "GET %s, cold", "get-each": "GET %s, many objects",
+		"put-fast": "PUT %s, no MD5", "put-md5": "PUT %s, MD5"}[r.op]
 	via := map[string]string{"http-tcp": "HTTP %s", "rdma-tcp": "RDMA %s, TCP between nodes", "rdma-rdma": "RDMA %s", "direct-rdma": "RDMA %s, direct placement"}[r.via]
 	size := config.FormatSize(r.size)
 	unit := strings.TrimLeft(size, "0123456789")
@@ -92,6 +93,9 @@ func (res *costResults) write(path string) error {
 	}
 	var ratios []map[string]any
 	for _, r := range res.rows {
+		if len(res.baseline[r]) == 0 {
+			continue
+		}
 		cpu := median(quotients(serverTimes(res.ours[r]), serverTimes(res.baseline[r])))
 		ratios = append(ratios, map[string]any{"title": r.title(), "against": "baseline", "server_cpu": cpu, "valid": true})
 	}
@@ -114,6 +118,9 @@ func (res *costResults) markdown() string {
 		time.Now().UTC().Format(time.DateTime), *costNodes, runtime.NumCPU(), kernel, runtime.Version(), load)
 	fmt.Fprintf(&b, "Medians of %d slices of %s (cached GETs: %d times as much), %d requests at once. HTTP signs its payloads, and TCP is plaintext.\n",
 		len(res.ours[res.rows[0]]), *costVolume, costGetVolume, costWorkers)
+	if *costEnv != "" {
+		fmt.Fprintf(&b, "These settings override that for the binary under test: %s.\n", *costEnv)
+	}
 	fmt.Fprintf(&b, "Times are CPU seconds of all nodes per GiB of bodies. Without requests, all clusters together use %.2f cores.\n", res.idleCores)
 	floors := map[string][]float64{
 		"get":      column(res.floors, func(f benchprobe.Floor) float64 { return f.Cached }),
@@ -140,5 +147,5 @@ func (res *costResults) markdown() string {
 			streams, 100*mid(func(s costSample) float64 { return s.fromDrive }), formatMedian("%.3f", baseline),
 			formatMedian("%.2f", quotients(server, baseline)), formatMedian("%.2f", quotients(server, floors[r.op])))
 	}
-	return b.String()
+	return b.String() + res.batchTable()
 }
