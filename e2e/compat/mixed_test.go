@@ -46,6 +46,7 @@ func mixInPlaintext(t *testing.T, old version) {
 	for _, n := range c.nodes {
 		m.verify(t, n)
 	}
+	m.verifyBatches(t, c.nodes[1])
 	c.checkMixedTraffic()
 	c.checkMixedDiagnosis(old)
 }
@@ -104,6 +105,9 @@ func (c *testCluster) exerciseMixed(m manifest) {
 		m.writer(t, n, "deleted").put("object", segmentSize)
 		m.deleteBucket(t, c.nodes[1-i], "deleted")
 		m.verify(t, n)
+		if n.version == current {
+			m.verifyBatches(t, n)
+		}
 	}
 	c.compareReplicas()
 }

@@ -1,0 +1,41 @@
+package compat
+
+import (
+	"errors"
+	"strconv"
+	"testing"
+
+	"objstore/client"
+)
+
+// verifyBatches reads each bucket with one batched GET, through a node of the current version. The
+// ranges are small and in reverse order, so the nodes of a release get pipelined shard reads.
+func (m manifest) verifyBatches(t *testing.T, via *node) {
+	const step = 200_000
+	c, err := client.New(client.Config{Endpoint: via.S3(), Region: region, AccessKey: accessKey, SecretKey: secretKey, HTTPOnly: true})
+	check(t, err)
+	defer c.Close()
+	for bucket, contents := range m {
+		entries, places, total := []client.BatchEntry{{Key: "absent"}}, map[string][2]int{}, 0
+		for key, o := range contents.Objects {
+			size, err := strconv.Atoi(o.Headers["Content-Length"])
+			check(t, err)
+			for off := (size - 1) / step * step; off >= 0; off -= step {
+				entries = append(entries, client.BatchEntry{Key: key, Offset: int64(off), Length: step, At: new(total + off)})
+			}
+			places[key], total = [2]int{total, total + size}, total+size
+		}
+		buf, err := c.Alloc(total)
+		check(t, err)
+		results, _, err := c.GetBatch(t.Context(), bucket, entries, buf)
+		check(t, err)
+		if e, ok := errors.AsType[*client.Error](results[0].Err); !ok || e.Code != "NoSuchKey" {
+			t.Errorf("an absent key of %s: %v", bucket, results[0].Err)
+		}
+		for key, at := range places {
+			if digest(buf.Bytes()[at[0]:at[1]]) != contents.Objects[key].SHA256 {
+				t.Errorf("a batch through %s returned wrong bytes of %s/%s", via.Name, bucket, key)
+			}
+		}
+	}
+}
