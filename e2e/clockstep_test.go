@@ -179,10 +179,8 @@ func (r *clockRig) checkTimes(bucket, key *string) {
 }
 
 func TestALockedVersionSurvivesAClockStepOnItsLeader(t *testing.T) {
+	testcluster.Soak(t) // builds its own binary; metadata/host tests clock steps in CI
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("builds a binary and starts a cluster")
-	}
 	const tenYears = 10 * 365 * 24 * time.Hour
 	r, ctx := startClockRig(t), t.Context()
 	vault, young, key := new("vault"), new("young"), new("locked")

@@ -36,7 +36,8 @@ func TestScriptsReportEveryFailure(t *testing.T) {
 		want    string // a regular expression in which " … " matches anything
 	}{
 		{"scripts/test all", 0, `lint … objstore/s3\n … -race … -run \^\(TestPower … -skip \^\(TestPower … PASS`},
-		{"FAIL=' lint$|-race -short' scripts/test all", 1, `objstore-race … fabric-short … FAIL: lint race\.`},
+		{"FAIL=' lint$|-race -short' scripts/test all", 1, `objstore-race … fabric-short … FAIL: tools\+lint race\.`},
+		{"FAIL=' tools$' scripts/test all", 1, `FAIL: tools\+lint\.`},
 		{"FAIL=fabric-short scripts/test all", 1, `-skip \^\(TestPower … FAIL: alone\+fabric\.`},
 		{"FAIL='-p 1 ' scripts/test all", 1, `fabric-short … FAIL: alone\+fabric\.`},
 		{"FAIL='^build -race' scripts/test race demo", 1, `demo +0:\d\d +0:\d\d +ok … FAIL: race\.`},
