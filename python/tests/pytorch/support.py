@@ -5,7 +5,6 @@ import math
 import multiprocessing
 import os
 import pickle
-import socket
 import tempfile
 from pathlib import Path
 
@@ -85,14 +84,11 @@ def download(cluster, bucket, prefix, folder):
 
 def run_ranks(count, work, exit_codes=None):
     """Returns `work(rank)` of each process of a gloo group. Forking saves importing PyTorch."""
-    with (
-        tempfile.TemporaryDirectory() as folder,
-        socket.create_server(("127.0.0.1", 0)) as listener,
-    ):
+    with tempfile.TemporaryDirectory() as folder:
         results = [Path(folder, str(rank)) for rank in range(count)]
         ranks = [
             multiprocessing.get_context("fork").Process(
-                target=_rank, args=(rank, count, listener, work, results[rank])
+                target=_rank, args=(rank, count, work, results[rank])
             )
             for rank in range(count)
         ]
@@ -101,14 +97,15 @@ def run_ranks(count, work, exit_codes=None):
         for process in ranks:
             process.join(PATIENCE_SECONDS)
             process.kill()
-        assert [process.exitcode for process in ranks] == (exit_codes or [0] * count)
+        codes = [process.exitcode for process in ranks]
+        assert codes == (exit_codes or [0] * count), codes
         return [pickle.loads(result.read_bytes()) for result in results if result.exists()]
 
 
-def _rank(rank, count, listener, work, result):
-    host, port = listener.getsockname()
-    os.environ.update(MASTER_ADDR=host, MASTER_PORT=str(port), DCP_USE_PREFIX_STORE="1")
+def _rank(rank, count, work, result):
+    os.environ["MASTER_ADDR"] = "127.0.0.1"  # for the process that async_save starts
     timeout = datetime.timedelta(seconds=PATIENCE_SECONDS)
-    store = dist.TCPStore(host, port, count, rank == 0, timeout, master_listen_fd=listener.fileno())
+    store = dist.FileStore(str(result.with_name("store")))
     dist.init_process_group("gloo", store=store, rank=rank, world_size=count, timeout=timeout)
+    dist.barrier()
     result.write_bytes(pickle.dumps(work(rank)))

@@ -105,12 +105,6 @@ def test_a_late_commit_that_takes_effect_is_complete(run, previous):
     assert run.step() == 2
 
 
-def test_a_repeated_commit_succeeds(run, previous):
-    run.intercept("put_bytes", lambda call: (call(), call()))
-    run.save(2)
-    assert (run.step(), len(run.keys())) == (2, 2)
-
-
 @pytest.mark.parametrize("method", ["put_from", "list_objects", "put_bytes"])
 def test_an_overtaken_save_fails(run, previous, method):
     run.intercept(method, lambda call: (run.save(3), call())[1])

@@ -61,9 +61,7 @@ def commit(
             folder.bucket, key, metadata, overwrite=replaces is not None, if_match=replaces
         )
     except PreconditionError:
-        # If an answer was lost, the retry conflicts with this save's own first attempt.
-        if client.get_bytes(folder.bucket, key) != metadata:
-            raise _conflict(folder) from None
+        raise _conflict(folder) from None
     _delete(client, folder, filter(_DATA_FILE.fullmatch, listed - files))
 
 
