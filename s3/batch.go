@@ -3,7 +3,6 @@ package s3
 import (
 	"cmp"
 	"context"
-	"io"
 	"net/http"
 
 	"objstore/internal/batchget"
@@ -122,12 +121,7 @@ func (q *request) readBatch(memory *reservation) (*batchget.Request, error) {
 		return nil, err
 	}
 	defer p.close()
-	if p.length > smallBatchText {
-		if *memory, err = q.reserveForBatch(q.h.batchText, p.length); err != nil {
-			return nil, err
-		}
-	}
-	body, err := io.ReadAll(p.tee())
+	body, err := q.readBatchText(p, memory)
 	if err != nil {
 		return nil, err
 	}

@@ -2,6 +2,7 @@ package s3
 
 import (
 	"context"
+	"io"
 	"sync"
 	"time"
 
@@ -22,7 +23,8 @@ const (
 	batchStatePerRequest = 96 << 10
 	minBudgetRequests    = 512
 
-	smallBatchText  = 64 << 10        // a request slot covers this much text
+	smallBatchText  = 256 << 10       // a request slot covers this much text
+	batchTextTime   = 5 * time.Second // for longer text to arrive
 	batchEntryBytes = 1 << 10         // a typical entry's metadata and result
 	batchAdmitWait  = 2 * time.Second // for each budget; an RDMA transfer must start within 5 s
 )
@@ -43,6 +45,24 @@ func inlineBodies(opened *object.Batch) (n int) {
 		}
 	}
 	return n
+}
+
+// readBatchText reads the body. A long one reserves memory before any key is authorized, so it may
+// not arrive as slowly as an upload.
+func (q *request) readBatchText(p *payload, memory *reservation) (text []byte, err error) {
+	if p.length <= smallBatchText {
+		return io.ReadAll(p.tee())
+	}
+	if *memory, err = q.reserveForBatch(q.h.batchText, p.length); err != nil {
+		return nil, err
+	}
+	timeout := time.AfterFunc(batchTextTime, p.cut)
+	text, err = io.ReadAll(p.tee())
+	if !timeout.Stop() {
+		return nil, apierr.Errorf(apierr.RequestTimeout,
+			"A batch of more than %d KiB of JSON must arrive within %v. Split it.", smallBatchText>>10, batchTextTime)
+	}
+	return text, err
 }
 
 // reserveForBatch waits briefly for memory, and then answers 503 SlowDown.

@@ -1,8 +1,14 @@
 package s3
 
 import (
+	"bufio"
+	"bytes"
 	"context"
+	"io"
+	"net"
+	"net/http"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -73,4 +79,46 @@ func TestOneUsersBatchesLeaveMemoryForOthers(t *testing.T) {
 	for range admitted + 1 {
 		s.batch(s.root, full("key"))
 	}
+}
+
+// stallBatch announces a body that it never sends, and waits until the server begins to read it.
+// The returned function reads the final response.
+func (s *teamServer) stallBatch(length int) func() []byte {
+	r := s.build(nil, postBatch, "", "Expect", "100-continue")
+	signerOf(s.user()).Sign(r, "UNSIGNED-PAYLOAD")
+	r.Header.Set("Content-Length", itoa(int64(length)))
+	head := bytes.NewBufferString(postBatch + " HTTP/1.1\r\nHost: " + r.Host + "\r\n")
+	s.check(nil, r.Header.Write(head))
+	conn, err := new(net.Dialer).DialContext(s.t.Context(), "tcp", r.Host)
+	s.check(conn, err)
+	s.t.Cleanup(func() { conn.Close() })
+	s.check(io.WriteString(conn, head.String()+"\r\n"))
+	responses := bufio.NewReader(conn)
+	next := func() []byte {
+		res, err := http.ReadResponse(responses, r)
+		s.check(res, err)
+		defer res.Body.Close()
+		body, err := io.ReadAll(res.Body)
+		s.check(body, err)
+		return body
+	}
+	if body := next(); len(body) > 0 {
+		s.t.Fatalf("expected 100 Continue, got %s", body)
+	}
+	return next
+}
+
+func TestStalledBatchBodiesDoNotKeepTheirMemory(t *testing.T) {
+	const half = minBudgetRequests * batchTextPerRequest / 2
+	s := startTeam(t)
+	s.restart(Config{MaxRequests: 16}, func(*Deps) {})
+	stalled := []func() []byte{s.stallBatch(half), s.stallBatch(half)}
+	usual := s.encode(batchOf(slices.Repeat([]string{strings.Repeat("k", 200)}, batchget.MaxEntries)...))
+	s.expect(s.root, "(200)", postBatch, usual)
+	for _, response := range stalled {
+		if got := response(); !bytes.Contains(got, []byte("must arrive within")) {
+			t.Errorf("a stalled body got %s", got)
+		}
+	}
+	s.expect(s.root, "(200)", postBatch, usual+strings.Repeat(" ", smallBatchText))
 }
