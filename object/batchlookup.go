@@ -2,6 +2,7 @@ package object
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"math"
 	"slices"
@@ -15,13 +16,14 @@ import (
 	"objstore/metadata"
 )
 
-// An open batch keeps its versions and inline bodies on the heap, up to a thousand times as much as
-// a GET. That memory has its own gate. A batch waits there once, while it holds nothing.
 const (
-	minLookupMemory = 56 << 20 // bytes, for all batches
-	maxBatchMemory  = 24 << 20 // bytes, for one
-	usualFootprint  = 2 << 10  // bytes admitted for each lookup, apart from an inline body
-	singleLookups   = 16       // at a time, below format.BatchLookups
+	usualFootprint  = 2 << 10   // bytes admitted for each lookup, apart from an inline body
+	entryFootprint  = 1 << 10   // bytes for each entry's request and result, here and in the caller
+	writerFootprint = 256 << 10 // bytes for the caller's buffer of bodies
+	singleLookups   = 16        // at a time, below format.BatchLookups
+	// maxLookupGap is the most unwanted body bytes between two ranges that share a lookup. Otherwise
+	// the header and footer of a large object would cost its whole part list.
+	maxLookupGap = 32 << 20
 )
 
 // batchLookup finds the versions of a batch, and holds their read leases and memory.
@@ -30,40 +32,74 @@ type batchLookup struct {
 	bucket   string
 	withBody bool
 
-	lookups []metadata.Lookup       // distinct and in key order, so that those of one span are adjacent
+	lookups []metadata.Lookup       // by key, version and offset, so those of one span are adjacent
 	ofEntry []int                   // each entry's index in lookups
 	found   []metadata.LookupResult // of the first lookups
 	leases  []*readlease.Lease      // one for each lookup, if withBody
-	memory  *lease
+	memory  *batchMemory
 	used    int64 // bytes of memory
 }
 
-// plan makes one lookup for each key and version, which selects the parts for all of its entries.
-func (b *batchLookup) plan(entries []BatchEntry) {
-	type name struct {
-		key     string
-		version metadata.VersionID
+// lookUpBatch finds the entries. All entries of one key and version ID get the same version.
+func (e *Engine) lookUpBatch(ctx context.Context, bucket string, entries []BatchEntry, withBody bool) (*batchLookup, error) {
+	for gap := int64(maxLookupGap); ; gap = math.MaxInt64 { // the second plan cannot be torn
+		b := &batchLookup{e: e, bucket: bucket, withBody: withBody}
+		b.plan(entries, gap)
+		err := b.run(ctx)
+		if err == nil && !b.torn() {
+			return b, nil
+		}
+		if b.close(); err != nil {
+			return nil, err
+		}
 	}
+}
+
+// plan makes one lookup for each key and version, and another after each gap of more than maxGap
+// bytes between its ranges.
+func (b *batchLookup) plan(entries []BatchEntry, maxGap int64) {
 	order := make([]int, len(entries))
 	for i := range order {
 		order[i] = i
 	}
-	slices.SortFunc(order, func(i, j int) int { return strings.Compare(entries[i].Key, entries[j].Key) })
-	known := make(map[name]int, len(entries))
+	slices.SortFunc(order, func(i, j int) int { return compareEntries(&entries[i], &entries[j]) })
 	b.ofEntry, b.lookups = make([]int, len(entries)), make([]metadata.Lookup, 0, len(entries))
+	var last *metadata.Lookup
 	for _, i := range order {
 		entry := entries[i]
-		at, ok := known[name{entry.Key, entry.Version}]
-		if !ok {
-			at = len(b.lookups)
-			known[name{entry.Key, entry.Version}] = at
+		if last == nil || last.Key != entry.Key || last.Target != entry.Version ||
+			b.withBody && max(entry.Offset, 0)-(last.Select.Start+last.Select.Count) > maxGap {
 			none := metadata.PartSelection{By: metadata.SelectNone}
 			b.lookups = append(b.lookups, metadata.Lookup{Key: entry.Key, Target: entry.Version, Select: none})
+			last = &b.lookups[len(b.lookups)-1]
 		}
-		if b.ofEntry[i] = at; b.withBody {
-			b.lookups[at].Select = widen(b.lookups[at].Select, entry)
+		if b.ofEntry[i] = len(b.lookups) - 1; b.withBody {
+			last.Select = widen(last.Select, entry)
 		}
 	}
+}
+
+func compareEntries(a, b *BatchEntry) int {
+	switch {
+	case a.Key != b.Key:
+		return strings.Compare(a.Key, b.Key)
+	case a.Version != b.Version:
+		return strings.Compare(a.Version.String(), b.Version.String())
+	}
+	return cmp.Compare(a.Offset, b.Offset)
+}
+
+// torn reports whether a key changed between two of its lookups, which were in different queries.
+func (b *batchLookup) torn() bool {
+	for i := 1; i < len(b.lookups); i++ {
+		if b.lookups[i].Key != b.lookups[i-1].Key || b.lookups[i].Target != b.lookups[i-1].Target {
+			continue
+		}
+		if v, w := b.found[i-1].Version, b.found[i].Version; (v == nil) != (w == nil) || v != nil && v.ID != w.ID {
+			return true
+		}
+	}
+	return false
 }
 
 // widen returns the smallest selection that has the bytes of both s and entry.
@@ -81,10 +117,12 @@ func widen(s metadata.PartSelection, entry BatchEntry) metadata.PartSelection {
 // run does the lookups. Call close whatever it returns.
 func (b *batchLookup) run(ctx context.Context) (err error) {
 	e, each := b.e, int64(usualFootprint)
+	b.used = entryFootprint * int64(len(b.ofEntry))
 	if b.withBody {
+		b.used += writerFootprint
 		each += metadata.MaxInline
 	}
-	if b.memory, err = e.admit.lookup.enter(ctx, each*int64(len(b.lookups)), e.cfg.AdmitTimeout); err != nil {
+	if b.memory, err = e.admit.lookup.enter(ctx, b.used+each*int64(len(b.lookups))); err != nil {
 		return err
 	}
 	if b.withBody {
@@ -169,10 +207,10 @@ func (b *batchLookup) keep(page []metadata.LookupResult) error {
 		b.used += int64(r.Footprint())
 	}
 	if b.used > maxBatchMemory {
-		return oerr.Errorf(op, oerr.InvalidArgument, "the part lists of the batch's first %d objects exceed %d MiB; "+
-			"ask for fewer objects or narrower ranges", len(b.found), maxBatchMemory>>20)
+		return oerr.Errorf(op, oerr.InvalidArgument, "its ranges cover so many parts that their metadata exceeds %d MiB; "+
+			"split it into several batches", maxBatchMemory>>20)
 	}
-	if b.used > b.memory.weight && !b.memory.resize(b.used) {
+	if b.used > b.memory.all.weight && !b.memory.resize(b.used) {
 		return oerr.Errorf(op, oerr.Busy, "no %d bytes of memory for the metadata of a batch", b.used)
 	}
 	return nil

@@ -40,6 +40,7 @@ type Batch struct {
 
 // OpenBatch is OpenVersion for up to metadata.MaxLookups entries of one bucket. Each lookup is
 // linearizable, but the batch is not a snapshot. An error that concerns one entry is its result.
+// The batch's memory counts against the share of the user that WithCaller names.
 func (e *Engine) OpenBatch(ctx context.Context, bucket string, entries []BatchEntry, withBody bool) (*Batch, error) {
 	const op = "object.open_batch"
 	if len(entries) > metadata.MaxLookups {
@@ -48,10 +49,8 @@ func (e *Engine) OpenBatch(ctx context.Context, bucket string, entries []BatchEn
 	if _, err := e.bucket(ctx, bucket); err != nil {
 		return nil, oerr.Wrap(op, err)
 	}
-	b := &batchLookup{e: e, bucket: bucket, withBody: withBody}
-	b.plan(entries)
-	if err := b.run(ctx); err != nil {
-		b.close()
+	b, err := e.lookUpBatch(ctx, bucket, entries, withBody)
+	if err != nil {
 		return nil, oerr.Wrap(op, err)
 	}
 	results := make([]BatchResult, len(entries))

@@ -8,6 +8,7 @@ import (
 	"io"
 	"math"
 	"slices"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -116,7 +117,7 @@ func TestABatchLooksUpEachKeyOnceAndNeverTakesUnknownForAbsent(t *testing.T) {
 				t.Errorf("without a leader for the second page: %v", err)
 			}
 			leased := h.e.leases.InUse(t.Context(), []readlease.Blob{{KeyHash: readlease.HashKey("99")}})[0]
-			if used := h.e.admit.lookup.used.Load(); used != 0 || leased {
+			if used := h.e.admit.lookup.all.used.Load(); used != 0 || len(h.e.admit.lookup.mu.shares) > 0 || leased {
 				t.Errorf("%d bytes are still admitted; a lease remains: %t", used, leased)
 			}
 		})
@@ -144,6 +145,32 @@ func TestABatchLeasesItsBlobsFromBeforeTheLookupUntilClose(t *testing.T) {
 	}
 }
 
+func TestDistantRangesOfABatchSkipThePartsBetweenAndShareAVersion(t *testing.T) {
+	h := newHarness(t, erasure.Profile{K: 1}, 0).atLevel(format.Newest)
+	body := randomBody(1, maxLookupGap+300)
+	h.putParts("key", body, 5<<20)
+	entries := []BatchEntry{{Key: "key", Offset: maxLookupGap + 200, Length: -1}, {Key: "key", Length: 100}}
+	h.expectBatch(entries, slices.Concat(body[maxLookupGap+200:], body[:100]))
+	b, _ := h.openBatch(entries)
+	if footer, header := b.Results[0].Version, b.Results[1].Version; len(footer.Parts) != 1 || len(header.Parts) != 1 {
+		t.Errorf("the footer has %d parts and the header %d, want one each", len(footer.Parts), len(header.Parts))
+	}
+	b.Close()
+
+	before, _ := h.atLevel(format.Frozen).putMany(singleLookups-1, 1) // the header's lookup ends a page
+	var overwritten atomic.Bool
+	h.router.AfterQuery(func(q *metadata.Query) {
+		if q.Key == "key" && !overwritten.Swap(true) {
+			h.put("key", []byte("new"))
+		}
+	})
+	b, _ = h.openBatch(append(entries, before...))
+	defer b.Close()
+	if footer, header := b.Results[0].Version, b.Results[1].Version; footer.ID != header.ID {
+		t.Errorf("the footer is from version %s and the header from %s", footer.ID, header.ID)
+	}
+}
+
 func TestABatchChecksAllRangesBeforeItWrites(t *testing.T) {
 	h := newHarness(t, erasure.Profile{K: 2, M: 2}, 0).atLevel(format.Newest)
 	entries, _ := h.putMany(1, 100)
@@ -160,12 +187,11 @@ func TestABatchChecksAllRangesBeforeItWrites(t *testing.T) {
 func TestTheMetadataOfBatchesIsBounded(t *testing.T) {
 	inBubble(t, "part lists", func(t *testing.T) {
 		h := newHarness(t, erasure.Profile{K: 2, M: 2}, 0)
-		h.e.admit.lookup = newGate(maxBatchMemory * 3 / 2)
 		page := []metadata.LookupResult{{Version: &metadata.Version{Parts: make([]metadata.Part, metadata.MaxParts)}}}
 		for _, want := range []oerr.Kind{oerr.InvalidArgument, oerr.Busy} { // the first keeps its memory
-			b := &batchLookup{e: h.e, memory: h.e.admit.lookup.try(1)}
+			memory, err := h.e.admit.lookup.enter(t.Context(), 1)
+			b := &batchLookup{e: h.e, memory: memory}
 			defer b.close()
-			var err error
 			for i := 0; i < 20 && err == nil; i++ {
 				err = b.keep(page)
 			}
@@ -173,10 +199,22 @@ func TestTheMetadataOfBatchesIsBounded(t *testing.T) {
 				t.Errorf("got %v, want %s", err, want)
 			}
 		}
+		var largest []BatchEntry
+		for i := range metadata.MaxLookups {
+			largest = append(largest, BatchEntry{Key: fmt.Sprint(i)})
+		}
+		if _, err := h.e.OpenBatch(t.Context(), testBucket, largest, true); !oerr.Is(err, oerr.Busy) {
+			t.Errorf("a further batch of the same user: %v", err)
+		}
+		other, err := h.e.OpenBatch(WithCaller(t.Context(), "other"), testBucket, largest, true)
+		if err != nil {
+			t.Fatalf("another user's batch: %v", err)
+		}
+		other.Close()
 	})
 	inBubble(t, "a stalled client is given up for a waiting batch", func(t *testing.T) {
 		h := newHarness(t, erasure.Profile{K: 2, M: 2}, 0).atLevel(format.Newest)
-		h.e.admit.lookup = newGate(100 << 10)
+		h.e.admit.lookup = newBatchGate(600 << 10)
 		entries, want := h.putMany(8, metadata.MaxInline)
 		b, ranges := h.openBatch(entries)
 		go func() {
@@ -185,6 +223,7 @@ func TestTheMetadataOfBatchesIsBounded(t *testing.T) {
 				t.Errorf("the stalled batch: %v", err)
 			}
 		}()
+		<-time.After(h.e.cfg.WindowTime)
 		h.expectBatch(entries, want)
 	})
 }

@@ -27,9 +27,9 @@ type Interrupter interface{ Interrupt() }
 type reading struct {
 	e       *Engine
 	w       io.Writer
-	level   int    // of the next window: how often the slab is halved
-	taken   int64  // bytes, by the client
-	lookups *lease // the memory of a batch's metadata, or nil
+	level   int          // of the next window: how often the slab is halved
+	taken   int64        // bytes, by the client
+	lookups *batchMemory // the memory of a batch's metadata, or nil
 
 	// The rest of the range, in order. While mu.writing is set, look may change it under mu.
 	ahead []*claim
