@@ -169,6 +169,7 @@ func (c *Client) Adapter() string {
 
 // Close closes the adapter. All buffers are closed before.
 func (c *Client) Close() error {
+	c.credentials.Close()
 	err := c.nodes.close()
 	if c.adapter != nil {
 		err = errors.Join(err, c.adapter.close())

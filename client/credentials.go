@@ -20,7 +20,8 @@ type Credentials struct {
 type CredentialSource struct {
 	// Fetch is called before the first request, five minutes before the credentials expire (or
 	// halfway, if that is later), and when a node refuses them. A Client makes one call at a time,
-	// and allows it 30 s. After a failure, it uses the old credentials for as long as they are valid.
+	// in the background, and uses the old credentials for as long as they are valid. The context
+	// ends after 30 s or at Close, which waits for the call.
 	Fetch func(context.Context) (Credentials, error)
 }
 

@@ -30,3 +30,21 @@ func TestRefusedCredentialsAreReplacedOnce(t *testing.T) {
 		}
 	}
 }
+
+func TestCloseEndsAFetchThatOutlivedItsRequest(t *testing.T) {
+	request, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	var ended error
+	source := &CredentialSource{Fetch: func(ctx context.Context) (Credentials, error) {
+		cancel()
+		<-ctx.Done()
+		ended = ctx.Err()
+		return Credentials{}, ended
+	}}
+	c := clientOf(t, Config{HTTPOnly: true, Credentials: source}, succeed)
+	err := c.Delete(request, "bucket", "key")
+	must(t, c.Close())
+	if !errors.Is(err, context.Canceled) || !errors.Is(ended, context.Canceled) {
+		t.Errorf("the request ended with %v, and the fetch with %v", err, ended)
+	}
+}

@@ -10,6 +10,7 @@ import (
 	"os/exec"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -158,7 +159,7 @@ func (c *cluster) newSession() (session *types.Credentials) {
 // checkGoClientSessions gives each client a session that the node refuses, one that is about to
 // expire, and a lasting one. An RC connection belongs to the session that made it.
 func (c *cluster) checkGoClientSessions() {
-	lasting := 0
+	var lasting atomic.Int64
 	clients := c.goClients(func(cfg *client.Config) {
 		fetches := 0
 		cfg.AccessKey, cfg.SecretKey = "", ""
@@ -170,18 +171,19 @@ func (c *cluster) checkGoClientSessions() {
 			case 2:
 				s.Expiration = new(time.Now().Add(time.Second))
 			default:
-				lasting++
+				lasting.Add(1)
 			}
 			return client.Credentials{AccessKey: *s.AccessKeyId, SecretKey: *s.SecretAccessKey, SessionToken: *s.SessionToken, Expires: *s.Expiration}, nil
 		}}
 	})
 	c.poll("refreshed sessions", func() error {
+		refreshed := int(lasting.Load()) // before the reads, which then use the new sessions
 		for _, cl := range clients {
 			res, err := cl.Get(c.t.Context(), "bucket", "small", c.registered(cl.Register(make([]byte, 100))), 0, 0)
 			c.check(servedAsAsked(cl, res, err))
 		}
-		if lasting != len(clients) {
-			return fmt.Errorf("%d clients have refreshed", lasting)
+		if refreshed != len(clients) {
+			return fmt.Errorf("%d clients have refreshed", refreshed)
 		}
 		return nil
 	})

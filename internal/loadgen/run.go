@@ -29,6 +29,7 @@ func Run(ctx context.Context, cfg Config) (Result, error) {
 	}
 	fixed := sigv4.Credentials{AccessKey: cfg.AccessKey, SecretKey: cfg.SecretKey, SessionToken: cfg.SessionToken}
 	g := &generator{cfg: &cfg, targets: targets, credentials: sigv4.NewSource(cfg.Region, fixed, cfg.FetchCredentials)}
+	defer g.credentials.Close()
 	if !cfg.NoPrepare || cfg.Op != "get" || cfg.Verify { // reading existing objects needs no payload
 		g.body = make([]byte, cfg.Size)
 	}

@@ -32,7 +32,7 @@ type Identity struct {
 // Source caches the credentials that S3 requests are signed with. Safe for concurrent use.
 //
 // A job outlives its temporary credentials, and their issuer may be slow or down for a while. So
-// one caller fetches new ones well before the expiry, while the others keep using the old ones.
+// one goroutine fetches new ones well before the expiry, while callers keep using the old ones.
 // A failed fetch is an error only when no valid credentials are left.
 type Source struct {
 	region   string
@@ -40,6 +40,9 @@ type Source struct {
 	fetching chan struct{}                              // holds a token during a fetch
 	state    atomic.Pointer[sourceState]
 	replaced time.Time // the last fetch for a refusal; guarded by fetching
+
+	ctx    context.Context // of fetches
+	cancel context.CancelFunc
 }
 
 type sourceState struct {
@@ -59,10 +62,18 @@ func passed(t time.Time) bool { return !t.IsZero() && !time.Now().Before(t) }
 // NewSource returns a Source that calls fetch, one call at a time, or uses fixed if fetch is nil.
 func NewSource(region string, fixed Credentials, fetch func(context.Context) (Credentials, error)) *Source {
 	s := &Source{region: region, fetch: fetch, fetching: make(chan struct{}, 1)}
+	s.ctx, s.cancel = context.WithCancel(context.Background())
 	if fetch == nil {
 		s.state.Store(&sourceState{identity: s.identify(fixed)})
 	}
 	return s
+}
+
+// Close cancels a fetch in progress and waits for it.
+func (s *Source) Close() {
+	s.cancel()
+	s.fetching <- struct{}{}
+	s.unlock()
 }
 
 func (s *Source) identify(c Credentials) *Identity {
@@ -72,11 +83,12 @@ func (s *Source) identify(c Credentials) *Identity {
 // Current returns the identity to sign with now.
 func (s *Source) Current(ctx context.Context) (*Identity, error) {
 	state := s.state.Load()
-	if state.due() && s.lock(ctx, !state.valid()) {
-		defer s.unlock()
-		if s.state.Load().due() {
-			s.refreshLocked(ctx)
-		}
+	if state.due() {
+		s.update(ctx, !state.valid(), func() {
+			if s.state.Load().due() {
+				s.refreshLocked()
+			}
+		})
 		state = s.state.Load()
 	}
 	switch {
@@ -92,14 +104,15 @@ func (s *Source) Current(ctx context.Context) (*Identity, error) {
 
 // Replace returns another identity for one that a server has refused, or nil if there is none.
 func (s *Source) Replace(ctx context.Context, refused *Identity) *Identity {
-	if s.fetch == nil || !s.lock(ctx, true) {
+	if s.fetch == nil {
 		return nil
 	}
-	defer s.unlock()
-	if s.state.Load().identity == refused && time.Since(s.replaced) >= fetchPause {
-		s.refreshLocked(ctx)
-		s.replaced = time.Now()
-	}
+	s.update(ctx, true, func() {
+		if s.state.Load().identity == refused && time.Since(s.replaced) >= fetchPause {
+			s.refreshLocked()
+			s.replaced = time.Now()
+		}
+	})
 	if current := s.state.Load().identity; current.Credentials != refused.Credentials {
 		return current
 	}
@@ -113,6 +126,26 @@ func RefusesCredentials(code string) bool {
 		return true
 	}
 	return false
+}
+
+// update runs task under the lock in a goroutine, so that ctx limits only the wait for it. Without
+// wait, it returns at once, and skips the task if another is running.
+func (s *Source) update(ctx context.Context, wait bool, task func()) {
+	if !s.lock(ctx, wait) {
+		return
+	}
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		defer s.unlock()
+		task()
+	}()
+	if wait {
+		select {
+		case <-done:
+		case <-ctx.Done():
+		}
+	}
 }
 
 func (s *Source) lock(ctx context.Context, wait bool) bool {
@@ -134,24 +167,21 @@ func (s *Source) lock(ctx context.Context, wait bool) bool {
 
 func (s *Source) unlock() { <-s.fetching }
 
-func (s *Source) refreshLocked(ctx context.Context) {
-	limited, cancel := context.WithTimeout(ctx, fetchTimeout)
+func (s *Source) refreshLocked() {
+	limited, cancel := context.WithTimeout(s.ctx, fetchTimeout)
 	defer cancel()
 	c, err := s.fetch(limited)
 	if err == nil && (c.AccessKey == "" || c.SecretKey == "") {
 		err = errors.New("the access key or the secret key is empty")
 	}
 	next := &sourceState{}
-	switch {
-	case err == nil:
+	if err == nil {
 		next.identity = s.identify(c)
 		if !c.Expires.IsZero() {
 			left := max(0, time.Until(c.Expires))
 			next.refreshAt = time.Now().Add(max(left-refreshMargin, left/2, fetchPause))
 		}
-	case ctx.Err() != nil:
-		return // one caller's cancellation must not fail the others
-	default:
+	} else {
 		next.err, next.refreshAt = fmt.Errorf("fetch credentials: %w", err), time.Now().Add(fetchPause)
 		if old := s.state.Load(); old != nil {
 			next.identity = old.identity
