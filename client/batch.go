@@ -145,7 +145,7 @@ func batchCall(bucket string, request *batchget.Request) (call, error) {
 	}
 	body, err := json.Marshal(request)
 	sum := sha256.Sum256(body)
-	q := call{method: http.MethodPost, bucket: bucket, query: batchget.Query + "=", body: body, hash: hex.EncodeToString(sum[:]), reads: true}
+	q := call{method: http.MethodPost, bucket: bucket, query: batchget.Query + "=", body: body, hash: hex.EncodeToString(sum[:]), reads: true, batch: true}
 	return q.with("content-type", "application/json"), err
 }
 

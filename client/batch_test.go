@@ -99,3 +99,18 @@ func TestABatchSkipsNodesThatLackBatches(t *testing.T) {
 		t.Errorf("during an upgrade: %v, %+v", err, c.Nodes())
 	}
 }
+
+func TestANodeThatLacksBatchesIsAskedForThemLast(t *testing.T) {
+	old := refuse(http.StatusNotImplemented, "NotImplemented")
+	c := clientOf(t, Config{HTTPOnly: true}, old, manifestOf(`{"status":200}`))
+	for range 3 {
+		_, err := c.Exists(t.Context(), "bucket", []string{"key"})
+		must(t, err)
+	}
+	if n := c.Nodes()[0].Requests; n != 1 {
+		t.Fatalf("the old node got %d batches", n)
+	}
+	if err := runOperation(t, c, "head"); c.Nodes()[0].Requests != 2 {
+		t.Errorf("the old node lost its turn for another request: %v, %+v", err, c.Nodes())
+	}
+}

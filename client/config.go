@@ -54,6 +54,7 @@ type Config struct {
 	// DefaultTimeout. Use the context for a shorter limit.
 	Timeout time.Duration
 	// Retries is how often a transfer is repeated after 503 SlowDown, first over RDMA and then over HTTP. 0 is 8; negative is never.
+	// Before that, it moves on to as many untried healthy nodes without a pause.
 	Retries int
 	// FastETag lets the server skip the MD5 in Put and PutPart. Bodies above 8 KiB then get a random ETag, and their
 	// CRC64NVME is still verified. An older objstore ignores this.

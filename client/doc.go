@@ -15,6 +15,7 @@
 //	credentials.go fixed and refreshed credentials
 //	endpoints.go   from endpoints and DNS to nodes
 //	nodes.go       spreading requests over nodes
+//	route.go       the order of nodes for one operation
 //	health.go      avoiding dead and hung nodes
 //	failover.go    which requests are repeated on another node
 //	adapter.go     the adapter: DC target, address, tokens

@@ -72,7 +72,7 @@ func TestNodesFollowDNSAndSurviveItsFailure(t *testing.T) {
 		{"::1", "[::1]"},
 	} {
 		records, s.mu.resolveAt = step[0], s.mu.resolveAt.Add(-resolveEvery)
-		s.release(s.pick(nil), true)
+		s.release(s.pick(&route{}), true)
 		s.background.Wait()
 		var hosts []string
 		for _, n := range s.all() {

@@ -4,12 +4,13 @@ import (
 	"context"
 	"errors"
 	"net/http"
+	"slices"
 
 	"objstore/internal/oerr"
 )
 
 // maxSends is how many nodes may receive one request. It bounds the load that an unreadable object
-// causes. Nodes that cannot be reached do not count.
+// causes. Nodes that cannot be reached, or are postponed (see route), do not count.
 const maxSends = 4
 
 // attempt runs a whole operation on q.node, including the response's body. When it returns, that
@@ -32,16 +33,17 @@ func (e unsentError) Unwrap() error { return e.error }
 // Once the outcome of an attempt is unknown, no later refusal makes the operation's outcome known.
 func (c *Client) withFailover(ctx context.Context, q call, try attempt) error {
 	var (
-		tried    []*node
 		suspects []*node // answered with a server error
 		unknown  error   // the first attempt that may still take effect
 		err      error
 	)
+	r := &route{batch: q.batch, retries: c.cfg.Retries}
+	q.route = r
 	for sends := 0; sends < maxSends; {
-		if q.node = c.nodes.pick(tried); q.node == nil {
+		if q.node = c.nodes.pick(r); q.node == nil {
 			break
 		}
-		tried = append(tried, q.node)
+		r.tried = append(r.tried, q.node)
 		previous := err
 		err = c.tryNode(ctx, q, try)
 		if ctx.Err() != nil {
@@ -49,13 +51,22 @@ func (c *Client) withFailover(ctx context.Context, q call, try attempt) error {
 		}
 		if !failedAtNode(err) {
 			c.nodes.avoid(suspects...) // this node shows that the request was not the cause
+			for _, n := range r.postponed {
+				if n != q.node {
+					c.nodes.markAvoided(n)
+				}
+			}
 			break
 		}
-		if c.nodes.recordFailure(q.node, err) {
-			suspects = append(suspects, q.node)
-		}
+		suspect := c.nodes.recordFailure(q.node, err)
 		if errors.Is(err, ErrNotRevoked) {
 			break
+		}
+		if !slices.Contains(r.tried, q.node) { // postponed
+			continue
+		}
+		if suspect {
+			suspects = append(suspects, q.node)
 		}
 		if _, unsent := errors.AsType[unsentError](err); unsent || errors.Is(err, ErrNoBatches) {
 			if previous != nil && (unsent || sends > 0) {
@@ -64,7 +75,9 @@ func (c *Client) withFailover(ctx context.Context, q call, try attempt) error {
 			continue
 		}
 		sends++
-		if !q.reads && slowDownIn(err) == nil && unknown == nil {
+		if slowDownIn(err) != nil {
+			r.retries = 0 // they are used up
+		} else if !q.reads && unknown == nil {
 			unknown = err
 		}
 		if unknown != nil && q.overwrites && !c.cfg.RepeatWrites {

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -40,7 +41,7 @@ func clientOf(t *testing.T, cfg Config, handlers ...http.HandlerFunc) *Client {
 	for _, server := range down {
 		server.Close()
 	}
-	if cfg.Retries = -1; cfg.Credentials == nil {
+	if cfg.Retries = cmp.Or(cfg.Retries, -1); cfg.Credentials == nil {
 		cfg.AccessKey, cfg.SecretKey = "a", "b"
 	}
 	c, err := New(cfg)
@@ -186,11 +187,32 @@ func TestAFailedNodeGetsNoRequestUntilItIsReady(t *testing.T) {
 	eventually(t, "the node to be used again", func() bool { return requestsToFirst() > 1 })
 }
 
-func TestAHungNodeIsLeft(t *testing.T) {
-	hang := func(_ http.ResponseWriter, r *http.Request) {
-		_, _ = io.Copy(io.Discard, r.Body)
-		<-r.Context().Done()
+func hang(_ http.ResponseWriter, r *http.Request) {
+	_, _ = io.Copy(io.Discard, r.Body)
+	<-r.Context().Done()
+}
+
+func TestAMissedDeadlineAvoidsAHungNodeButNotASlowOne(t *testing.T) {
+	for _, hung := range []bool{true, false} {
+		c := clientOf(t, Config{HTTPOnly: true}, func(w http.ResponseWriter, r *http.Request) {
+			if hung || r.URL.Path != "/-/live" {
+				hang(w, r)
+			}
+		}, succeed)
+		if hung {
+			c.nodes.timing.checkTimeout = 10 * time.Millisecond
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
+		_, err := c.Head(ctx, "bucket", "key")
+		cancel()
+		c.nodes.background.Wait()
+		if !errors.Is(err, context.DeadlineExceeded) || c.Nodes()[0].Avoided != hung {
+			t.Errorf("hung=%t: %v, %+v", hung, err, c.Nodes())
+		}
 	}
+}
+
+func TestAHungNodeIsLeft(t *testing.T) {
 	c := clientOf(t, Config{HTTPOnly: true}, hang, hang)
 	c.nodes.timing.checkEvery, c.nodes.timing.checkTimeout = time.Millisecond, 10*time.Millisecond
 	err := runOperation(t, c, "get")
@@ -240,7 +262,7 @@ func TestLimitsAreRememberedForEachNode(t *testing.T) {
 
 func TestRequestsGoToTheLeastBusyNodesInTurn(t *testing.T) {
 	c := clientOf(t, Config{HTTPOnly: true}, succeed, succeed, succeed)
-	defer c.nodes.release(c.nodes.pick(nil), true)
+	defer c.nodes.release(c.nodes.pick(&route{}), true)
 	for range 6 {
 		must(t, runOperation(t, c, "head"))
 	}

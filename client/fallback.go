@@ -19,6 +19,7 @@ const (
 type serverLimits struct {
 	noDC            expiringFlag // it serves RC only
 	noTimeoutHeader expiringFlag // it is an older version that declines rdma.HeaderTimeout
+	noBatches       expiringFlag // it gave ErrNoBatches
 }
 
 // expiringFlag is true for rememberFor after each set.
@@ -48,7 +49,7 @@ func (c *Client) overRDMA(ctx context.Context, q call, b *Buffer, n int) (out ou
 	if l.mr == nil {
 		return outcome{declined: true}, nil
 	}
-	stopped := retrySlowDown(ctx, c.cfg.Retries, func() *Error {
+	stopped := c.retryOrLeave(ctx, q.route, func() *Error {
 		out, err = c.overBestTransport(ctx, q, l)
 		if l.mr == nil { // it could not be registered again
 			return nil

@@ -25,6 +25,7 @@ func defaultHealthTiming() healthTiming {
 // makes the node only a suspect, because the cause may be the object or the whole cluster.
 func (s *nodeSet) recordFailure(n *node, err error) (suspect bool) {
 	if errors.Is(err, ErrNoBatches) {
+		n.limits.noBatches.set()
 		return false
 	}
 	s.mu.Lock()
@@ -41,17 +42,22 @@ func (s *nodeSet) recordFailure(n *node, err error) (suspect bool) {
 // to find out that a node is still down.
 func (s *nodeSet) avoid(nodes ...*node) {
 	for _, n := range nodes {
-		s.mu.Lock()
-		first := !n.status.Avoided && len(s.mu.nodes) > 1
-		if first {
-			n.status.Avoided = true
-			s.backOffLocked(n)
-		}
-		s.mu.Unlock()
-		if first {
+		if s.markAvoided(n) {
 			_ = n.conns.closeFree() // a restarted node would decline them; nothing is posted on them
 		}
 	}
+}
+
+// markAvoided avoids a node but keeps its connections. It reports whether that is a change.
+func (s *nodeSet) markAvoided(n *node) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if n.status.Avoided || len(s.mu.nodes) == 1 {
+		return false
+	}
+	n.status.Avoided = true
+	s.backOffLocked(n)
+	return true
 }
 
 func (s *nodeSet) backOffLocked(n *node) {
@@ -107,6 +113,9 @@ func (s *nodeSet) watch(ctx context.Context, n *node) (_ context.Context, stop f
 	})
 	return ctx, func() {
 		timer.Stop()
+		if errors.Is(ctx.Err(), context.DeadlineExceeded) {
+			s.startLivenessCheck(n) // the caller's deadlines may all be shorter than checkEvery
+		}
 		cancel(nil)
 	}
 }
@@ -118,8 +127,10 @@ type livenessCheck struct {
 	ended time.Time // guarded by nodeSet.mu
 }
 
-func (s *nodeSet) hangs(ctx context.Context, n *node) bool {
+// startLivenessCheck returns a running or recent check, or else starts one.
+func (s *nodeSet) startLivenessCheck(n *node) *livenessCheck {
 	s.mu.Lock()
+	defer s.mu.Unlock()
 	check := n.liveness
 	if check == nil || !check.ended.IsZero() && time.Since(check.ended) >= s.timing.checkEvery {
 		check = &livenessCheck{done: make(chan struct{})}
@@ -128,7 +139,11 @@ func (s *nodeSet) hangs(ctx context.Context, n *node) bool {
 			s.background.Go(func() { s.checkLiveness(n, check) })
 		}
 	}
-	s.mu.Unlock()
+	return check
+}
+
+func (s *nodeSet) hangs(ctx context.Context, n *node) bool {
+	check := s.startLivenessCheck(n)
 	select {
 	case <-check.done:
 		return check.hung

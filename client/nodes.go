@@ -97,7 +97,7 @@ func (s *nodeSet) all() []*node {
 }
 
 // pick returns the best node that has not been tried, or nil. Call release.
-func (s *nodeSet) pick(tried []*node) *node {
+func (s *nodeSet) pick(r *route) *node {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.startIfDueLocked(&s.mu.resolveAt, s.resolve)
@@ -109,7 +109,7 @@ func (s *nodeSet) pick(tried []*node) *node {
 		if n.status.Avoided {
 			s.startIfDueLocked(&n.recheckAt, func() { s.recheck(n) })
 		}
-		if !slices.Contains(tried, n) && (best == nil || n.betterLocked(best)) {
+		if !slices.Contains(r.tried, n) && (best == nil || r.prefersLocked(n, best)) {
 			best, s.mu.next = n, at+1
 		}
 	}
@@ -118,13 +118,6 @@ func (s *nodeSet) pick(tried []*node) *node {
 		best.status.Requests++
 	}
 	return best
-}
-
-func (n *node) betterLocked(other *node) bool {
-	if n.status.Avoided != other.status.Avoided {
-		return other.status.Avoided
-	}
-	return n.running < other.running
 }
 
 // startIfDueLocked starts a task whose time has come, and clears the time so that it starts once.

@@ -44,6 +44,7 @@ type Error struct {
 	Reason  string // why an RDMA transfer was refused or failed, such as mtu; "" when the server did not say
 
 	retryAfter time.Duration
+	bodiless   bool // it answers a HEAD, so the S3 code is unknown
 }
 
 func (e *Error) Error() string {
@@ -65,7 +66,9 @@ type call struct {
 	once                bool   // it names memory: what the server may still do for one sending, another must not be answered for
 	reads               bool   // it changes nothing in the store
 	overwrites          bool   // a late duplicate of it could undo a later write
+	batch               bool   // older nodes cannot serve it
 
+	route    *route          // of this operation
 	node     *node           // of this attempt
 	identity *sigv4.Identity // of this attempt
 }
@@ -135,7 +138,8 @@ func failure(r *http.Response) *Error {
 		e.Code, e.Message, e.Reason = x.Code, x.Message, x.Reason
 	}
 	// The answer to a HEAD has no body. Like the SDKs, name the status, but only if S3 gave it.
-	if r.Request != nil && r.Request.Method == http.MethodHead && r.Header.Get("X-Amz-Request-Id") != "" {
+	e.bodiless = r.Request != nil && r.Request.Method == http.MethodHead
+	if e.bodiless && r.Header.Get("X-Amz-Request-Id") != "" {
 		e.Message = http.StatusText(e.Status)
 		e.Code = strings.ReplaceAll(e.Message, " ", "")
 	}

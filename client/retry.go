@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -20,9 +21,10 @@ const (
 )
 
 // slowDownIn returns the 503 SlowDown that err wraps, or nil. The server has stored nothing for such a request.
+// Any 503 for a HEAD counts, because it cannot name its code.
 func slowDownIn(err error) *Error {
 	var e *Error
-	if errors.As(err, &e) && e.Status == http.StatusServiceUnavailable && e.Code == "SlowDown" {
+	if errors.As(err, &e) && e.Status == http.StatusServiceUnavailable && (e.Code == "SlowDown" || e.bodiless) {
 		return e
 	}
 	return nil
@@ -55,10 +57,24 @@ func retrySlowDown(ctx context.Context, retries int, attempt func() *Error) erro
 	}
 }
 
+// retryOrLeave is retrySlowDown, but fails with the SlowDown as soon as another node should be tried.
+func (c *Client) retryOrLeave(ctx context.Context, r *route, attempt func() *Error) error {
+	var left error
+	stopped := retrySlowDown(ctx, r.retries, func() *Error {
+		slowDown := attempt()
+		if slowDown != nil && c.nodes.postpone(r) {
+			left = slowDown
+			return nil
+		}
+		return slowDown
+	})
+	return cmp.Or(stopped, left)
+}
+
 // sendBody sends a request whose body travels over HTTP, and retries SlowDown. lost is the kind of a transport error.
 // The caller closes the response's body.
 func (c *Client) sendBody(ctx context.Context, op string, q call, lost oerr.Kind) (r *http.Response, err error) {
-	stopped := retrySlowDown(ctx, c.cfg.Retries, func() *Error {
+	stopped := c.retryOrLeave(ctx, q.route, func() *Error {
 		if r, err = c.send(ctx, q); err != nil {
 			err = oerr.E(op, lost, err)
 			return nil
