@@ -233,7 +233,7 @@ def read_back(client, bucket):
 
 @pytest.mark.parametrize("transport", ["dc", "rc"])
 def test_a_forked_child_and_a_copy_leave_the_parent_working(bucket, transport):
-    client = Client(transport=transport, devices="mlx5_0")
+    client = Client(transport=transport, devices="mlx5_0", require_rdma=True)
     client.put_from(bucket, "key", DATA[:MIB])
     child = multiprocessing.get_context("fork").Process(target=read_back, args=(client, bucket))
     child.start()
