@@ -60,14 +60,10 @@ func batchGetObjects(q *request) error {
 	if !ok {
 		return q.notBuilt()
 	}
-	var text, state reservation
+	var text reservation
 	defer text.release()
-	defer state.release()
 	req, err := q.readBatch(&text)
 	if err != nil {
-		return err
-	}
-	if state, err = q.reserveForBatch(q.h.batchState, batchStateBytes(req, len(req.Entries))); err != nil {
 		return err
 	}
 	if err := q.authorizeAgain(); err != nil {
@@ -80,6 +76,11 @@ func batchGetObjects(q *request) error {
 	if err != nil {
 		return err
 	}
+	if bytes := int64(n-len(allowed)) * refusalBytes; bytes > smallBatchText && text.bytes == 0 {
+		if text, err = q.reserveText(bytes); err != nil {
+			return err
+		}
+	}
 	if len(allowed) > 0 {
 		if err := q.askRDMA(); err != nil {
 			return err
@@ -88,7 +89,6 @@ func batchGetObjects(q *request) error {
 			return err
 		}
 		defer b.opened.Close()
-		state.shrink(batchStateBytes(req, inlineBodies(b.opened)))
 		for position, i := range allowed {
 			b.items[i].err = b.resolve(i, position)
 		}
@@ -149,7 +149,7 @@ func (b *batch) lookUp(indexes []int, withBody bool) (*object.Batch, error) {
 			entries[position].Length = *e.Length
 		}
 	}
-	opened, err := b.engine.OpenBatch(b.q.ctx(), b.q.bucket, entries, withBody)
+	opened, err := b.engine.OpenBatch(object.WithCaller(b.q.ctx(), b.q.callerName()), b.q.bucket, entries, withBody)
 	if oerr.Is(err, oerr.InvalidArgument) { // its text says which limit the batch exceeds
 		return nil, invalidBatch(err)
 	}

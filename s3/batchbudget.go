@@ -8,44 +8,22 @@ import (
 
 	"golang.org/x/sync/semaphore"
 
-	"objstore/internal/batchget"
-	"objstore/metadata"
-	"objstore/object"
 	"objstore/s3/apierr"
 )
 
-// A batched GET takes one request slot, but up to a thousand times the memory of a GET. So it also
-// reserves memory: first for its JSON text, then for the state of its entries. The two budgets are
-// separate so that a batch never waits for one of which it holds a part.
+// A batched GET takes one request slot, but up to a thousand times the memory of a GET. The engine
+// admits the entries that it looks up. The budget here covers the text that the engine never sees:
+// a long request, or the messages of many refused entries. A batch reserves from it at most once.
 const (
-	// The budgets grow with Config.MaxRequests. At their smallest, each admits the largest batch.
-	batchTextPerRequest  = 24 << 10
-	batchStatePerRequest = 96 << 10
-	minBudgetRequests    = 512
+	// The budget grows with Config.MaxRequests. At its smallest, it admits the longest request.
+	batchTextPerRequest = 24 << 10
+	minBudgetRequests   = 512
 
-	smallBatchText  = 256 << 10       // a request slot covers this much text
-	batchTextTime   = 5 * time.Second // for longer text to arrive
-	batchEntryBytes = 1 << 10         // a typical entry's metadata and result
-	batchAdmitWait  = 2 * time.Second // for each budget; an RDMA transfer must start within 5 s
+	smallBatchText = 256 << 10       // a request slot covers this much text
+	refusalBytes   = 1 << 10         // a refused entry's error and result
+	batchTextTime  = 5 * time.Second // for a longer request to arrive
+	batchAdmitWait = 2 * time.Second // an RDMA transfer must start within 5 s
 )
-
-// batchStateBytes estimates the memory of a batch that has up to this many inline bodies.
-func batchStateBytes(req *batchget.Request, inline int) int64 {
-	bytes := len(req.Entries) * batchEntryBytes
-	if !req.Head {
-		bytes += batchBufferBytes + inline*metadata.MaxInline
-	}
-	return int64(bytes)
-}
-
-func inlineBodies(opened *object.Batch) (n int) {
-	for _, r := range opened.Results {
-		if r.Err == nil && r.Version.Inline {
-			n++
-		}
-	}
-	return n
-}
 
 // readBatchText reads the body. A long one reserves memory before any key is authorized, so it may
 // not arrive as slowly as an upload.
@@ -53,7 +31,7 @@ func (q *request) readBatchText(p *payload, memory *reservation) (text []byte, e
 	if p.length <= smallBatchText {
 		return io.ReadAll(p.tee())
 	}
-	if *memory, err = q.reserveForBatch(q.h.batchText, p.length); err != nil {
+	if *memory, err = q.reserveText(p.length); err != nil {
 		return nil, err
 	}
 	timeout := time.AfterFunc(batchTextTime, p.cut)
@@ -65,15 +43,20 @@ func (q *request) readBatchText(p *payload, memory *reservation) (text []byte, e
 	return text, err
 }
 
-// reserveForBatch waits briefly for memory, and then answers 503 SlowDown.
-func (q *request) reserveForBatch(from *budget, bytes int64) (reservation, error) {
-	caller := q.grant.AccessKey // all anonymous requests are one caller
+// callerName names whose share of memory a batch takes. All keys and sessions of a user are one
+// caller, and so are all anonymous requests.
+func (q *request) callerName() string {
 	if who := q.grant.Identity; who != nil {
-		caller = who.Name // and so are all keys and sessions of a user
+		return who.Name
 	}
+	return q.grant.AccessKey
+}
+
+// reserveText waits briefly for memory, and then answers 503 SlowDown.
+func (q *request) reserveText(bytes int64) (reservation, error) {
 	ctx, cancel := context.WithTimeout(q.ctx(), batchAdmitWait)
 	defer cancel()
-	r, ok := from.reserve(ctx, caller, bytes)
+	r, ok := q.h.batchText.reserve(ctx, q.callerName(), bytes)
 	switch {
 	case ok:
 		return r, nil
@@ -146,18 +129,10 @@ type reservation struct {
 	bytes  int64
 }
 
-// shrink gives back all but this many bytes.
-func (r *reservation) shrink(bytes int64) {
-	if surplus := r.bytes - bytes; surplus > 0 {
-		r.budget.all.Release(surplus)
-		r.share.Release(surplus)
-		r.bytes = bytes
-	}
-}
-
 func (r *reservation) release() {
 	if r.budget != nil {
-		r.shrink(0)
+		r.budget.all.Release(r.bytes)
+		r.share.Release(r.bytes)
 		r.budget.leave(r.share)
 		*r = reservation{}
 	}

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"objstore/internal/batchget"
-	"objstore/object"
+	"objstore/metadata"
 )
 
 func TestABudgetLimitsEachCallerAndTheirSum(t *testing.T) {
@@ -35,14 +35,12 @@ func TestABudgetLimitsEachCallerAndTheirSum(t *testing.T) {
 		take("alice", 1, false)
 		second := take("bob", 25, true)
 		take("bob", 50, false)
-		var shrinking sync.WaitGroup
-		shrinking.Go(func() {
+		go func() {
 			synctest.Wait()
-			first.shrink(25)
-		})
+			first.release()
+		}()
 		take("bob", 50, true).release()
-		shrinking.Wait()
-		first.release()
+		synctest.Wait()
 		second.release()
 		if len(b.mu.shares) > 0 || !b.all.TryAcquire(100) {
 			t.Errorf("bytes or %d shares remain", len(b.mu.shares))
@@ -54,25 +52,25 @@ func TestOneUsersBatchesLeaveMemoryForOthers(t *testing.T) {
 	const admitted = 3 // full batches of one user on the smallest node
 	s := startTeam(t)
 	opened, resume := make(chan struct{}), make(chan struct{})
-	s.restart(Config{MaxRequests: 16}, func(d *Deps) {
-		d.Objects = alteredBatches{s.store, func(b *object.Batch) {
-			if b.Results[0].Err != nil {
-				opened <- struct{}{}
-				<-resume
-			}
-		}}
+	s.router.AfterQuery(func(q *metadata.Query) {
+		if q.Key == "absent0" {
+			opened <- struct{}{}
+			<-resume
+		}
 	})
-	full := func(key string) batchget.Request {
-		return batchOf(slices.Repeat([]string{key}, batchget.MaxEntries)...)
+	full := func(prefix string) batchget.Request {
+		keys := make([]string, batchget.MaxEntries)
+		for i := range keys {
+			keys[i] = prefix + itoa(int64(i))
+		}
+		return batchOf(keys...)
 	}
 	var running sync.WaitGroup
 	for range admitted {
 		running.Go(func() { s.expect(s.root, "(200)", postBatch, s.encode(full("absent"))) })
 		<-opened
 	}
-	if r := s.expect(s.root, "SlowDown", postBatch, s.encode(full("key")), withToken...).rdma(); r.reply != "501" {
-		t.Errorf("overload was answered with %+v", r)
-	}
+	s.expect(s.root, "SlowDown", postBatch, s.encode(full("key")))
 	s.expect(s.user(allowing("s3:*", "*")), "(200)", postBatch, s.encode(full("key")))
 	close(resume)
 	running.Wait()
@@ -121,4 +119,29 @@ func TestStalledBatchBodiesDoNotKeepTheirMemory(t *testing.T) {
 		}
 	}
 	s.expect(s.root, "(200)", postBatch, usual+strings.Repeat(" ", smallBatchText))
+}
+
+func TestManyRefusedEntriesNeedMemory(t *testing.T) {
+	s := startTeam(t)
+	s.restart(Config{MaxRequests: 16}, func(*Deps) {})
+	resume := make(chan struct{})
+	opened := make(chan struct{})
+	s.router.AfterQuery(func(*metadata.Query) {
+		opened <- struct{}{}
+		<-resume
+	})
+	who := s.user(allowing("s3:GetObject", "bucket/key"))
+	req := batchOf(slices.Repeat([]string{"denied"}, batchget.MaxEntries)...)
+	allDenied := s.encode(req)
+	req.Entries[0].Key = "key"
+	var running sync.WaitGroup
+	for range minBudgetRequests * batchTextPerRequest * 3 / 4 / (batchget.MaxEntries * refusalBytes) {
+		running.Go(func() { s.expect(who, "(200)", postBatch, s.encode(req)) })
+		<-opened
+	}
+	if r := s.expect(who, "SlowDown", postBatch, allDenied, withToken...).rdma(); r.reply != "501" {
+		t.Errorf("overload was answered with %+v", r)
+	}
+	close(resume)
+	running.Wait()
 }

@@ -40,7 +40,7 @@ type Handler struct {
 	bufferedBodies chan struct{} // one for each request whose body is read to verify a known key's signature
 	unsignedBodies chan struct{} // one for each form, or anonymous XML body, that is being read
 
-	batchText, batchState *budget // the memory of batched GETs
+	batchText *budget // memory for the text of batched GETs
 
 	keysPool  sync.Pool // of *conditionKeys
 	cors      corsCache
@@ -73,8 +73,7 @@ func New(cfg Config, deps Deps) (http.Handler, error) {
 		slots: make(chan struct{}, cfg.MaxRequests), rdmaQueue: make(chan struct{}, rdmaQueueLimit(cfg.MaxRequests)),
 		bufferedBodies: make(chan struct{}, bufferedBodyLimit(cfg.MaxRequests)),
 		unsignedBodies: make(chan struct{}, bufferedBodyLimit(cfg.MaxRequests))}
-	requests := int64(max(cfg.MaxRequests, minBudgetRequests))
-	h.batchText, h.batchState = newBudget(requests*batchTextPerRequest), newBudget(requests*batchStatePerRequest)
+	h.batchText = newBudget(int64(max(cfg.MaxRequests, minBudgetRequests)) * batchTextPerRequest)
 	h.data, _ = deps.Metrics.(DataObserver)
 	// One catch-all. Without SkipClean and UseEncodedPath keys with "//", ".." or "%2F" would be redirected or changed.
 	m := mux.NewRouter().SkipClean(true).UseEncodedPath()
