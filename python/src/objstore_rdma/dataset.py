@@ -36,10 +36,10 @@ class ObjectDataset(Dataset[_Sample]):
         path: str | os.PathLike[str],
         client: Client | None = None,
         *,
-        keys: Iterable[str] | None = None,
+        keys: Iterable[str | os.PathLike[str]] | None = None,
         transform: Callable[[str, memoryview], _Sample] | None = None,
     ) -> None:
-        if isinstance(keys, str):
+        if isinstance(keys, str | os.PathLike):
             raise TypeError(f"keys must be a list, such as [{keys!r}]")
         self._folder = Folder.parse(path)
         self.client = Client() if client is None else client
@@ -73,13 +73,18 @@ class ObjectDataset(Dataset[_Sample]):
             if info.size or not info.key.endswith("/"):  # Skip folder markers.
                 yield info.key, info.etag, info.size
 
-    def _look_up(self, keys: Iterable[str]) -> Iterator[tuple[str, str, int]]:
-        full_keys = [self._folder.prefix + key for key in keys]
+    def _look_up(self, keys: Iterable[str | os.PathLike[str]]) -> Iterator[tuple[str, str, int]]:
+        full_keys = [self._folder.prefix + os.fspath(key) for key in keys]
         for result in self.client.head_batch(self._folder.bucket, full_keys):
             result.check()
             yield result.key, result.etag, result.size
 
     def _position(self, index: int) -> int:
+        if not hasattr(index, "__index__"):
+            raise TypeError(
+                f"the index must be an integer, not {type(index).__name__}; "
+                "select several samples with torch.utils.data.Subset"
+            )
         if not -len(self._sizes) <= index < len(self._sizes):
             raise IndexError(f"index {index} is outside a dataset of {len(self._sizes)} samples")
         return range(len(self._sizes))[index]

@@ -65,6 +65,7 @@ def load_file(
     """Returns all tensors, or only those in `names`. An unknown name raises KeyError.
 
     Neighbouring tensors may share an allocation of up to 32 MiB, which is freed with the last.
+    Their storages cannot be resized; clone() a tensor first if that is needed.
     """
     device = torch.device(device)
     direct = device.type == "cuda" and torch.version.hip is None
@@ -98,6 +99,7 @@ def load_into(
     """Fills existing tensors, such as `model.state_dict()`, and ignores the file's others.
 
     Names and shapes are checked before any tensor changes. Types are converted as by `copy_`.
+    Tied tensors keep the value of their last name.
     After a failed transfer the tensors' contents are undefined.
     """
     targets = _detach(tensors)
@@ -110,8 +112,8 @@ def load_into(
                 f"but its destination has {tuple(targets[name].shape)}"
             )
     loader = Loader(client, bucket, version, sum(target.nbytes for target in targets.values()))
-    for name, source in sources.items():
-        loader.add(source, targets[name])
+    for name, target in targets.items():
+        loader.add(sources[name], target)
     loader.flush()
     return version
 

@@ -3,7 +3,6 @@
 import datetime
 import math
 import multiprocessing
-import os
 import pickle
 import tempfile
 from pathlib import Path
@@ -103,7 +102,6 @@ def run_ranks(count, work, exit_codes=None):
 
 
 def _rank(rank, count, work, result):
-    os.environ["MASTER_ADDR"] = "127.0.0.1"  # for the process that async_save starts
     timeout = datetime.timedelta(seconds=PATIENCE_SECONDS)
     store = dist.FileStore(str(result.with_name("store")))
     dist.init_process_group("gloo", store=store, rank=rank, world_size=count, timeout=timeout)

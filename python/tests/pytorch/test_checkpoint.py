@@ -14,7 +14,7 @@ from torch.distributed.checkpoint.format_utils import dcp_to_torch_save
 from objstore_rdma import Client
 from objstore_rdma._torch import writer
 from objstore_rdma.checkpoint import StorageReader, StorageWriter
-from objstore_rdma.errors import NotFoundError
+from objstore_rdma.errors import NotFoundError, S3Error
 
 pytestmark = pytest.mark.filterwarnings(SINGLE_PROCESS)
 
@@ -80,7 +80,8 @@ class Tagged(torch.Tensor):
 
 def test_tensor_subclasses_go_through_pytorch(client, bucket):
     path, a, b = f"s3://{bucket}", torch.rand(3), torch.rand(3)
-    dcp.save({"a": a.as_subclass(Tagged), "b": b}, storage_writer=StorageWriter(path, client))
+    with pytest.warns(RuntimeWarning, match="loading 'a' will need"):
+        dcp.save({"a": a.as_subclass(Tagged), "b": b}, storage_writer=StorageWriter(path, client))
     with torch.serialization.safe_globals([Tagged]):
         state = load({"a": torch.zeros(3), "b": torch.zeros(3).as_subclass(Tagged)}, path, client)
     assert_same(state, {"a": a, "b": b})
@@ -104,7 +105,8 @@ def test_a_planner_may_reuse_one_temporary_tensor(client, bucket):
 
 def test_other_classes_load_only_from_trusted_checkpoints(client, bucket):
     path, third = f"s3://{bucket}", fractions.Fraction(1, 3)
-    metadata = dcp.save({"value": third}, storage_writer=StorageWriter(path, client))
+    with pytest.warns(RuntimeWarning, match="loading 'value' will need"):
+        metadata = dcp.save({"value": third}, storage_writer=StorageWriter(path, client))
     with pytest.raises(dcp.CheckpointException, match="weights_only=False to StorageReader"):
         load({"value": None}, path, client)
     metadata.planner_data = third
@@ -141,3 +143,40 @@ def test_hugging_face_folders(client, bucket):
     client.put_bytes(bucket, f"hf/{index}", b"{")
     with pytest.raises(ValueError, match="no valid weight_map"):
         StorageReader(path, client).read_metadata()
+
+
+def test_the_weight_map_decides_unless_a_single_file_competes(client, bucket):
+    def put_map(**files):
+        text = json.dumps({"weight_map": files})
+        client.put_bytes(bucket, "model.safetensors.index.json", text.encode())
+
+    path, first = f"s3://{bucket}", {"a": torch.rand(2), "b": torch.rand(2)}
+    second = blank(first)
+    client.put_bytes(bucket, "1", safetensors_bytes(first))
+    client.put_bytes(bucket, "2", safetensors_bytes(second))
+    put_map(a="1", b="2")
+    assert_same(load(blank(first), path, client), {"a": first["a"], "b": second["b"]})
+    put_map(c="1")
+    with pytest.raises(ValueError, match="lacks 'c'"):
+        StorageReader(path, client).read_metadata()
+    client.put_bytes(bucket, "model.safetensors", safetensors_bytes(first))
+    with pytest.raises(ValueError, match="several models"):
+        StorageReader(path, client).read_metadata()
+
+
+def test_partial_folders_are_no_checkpoint(client, bucket):
+    reader = StorageReader(f"s3://{bucket}", client)
+    client.put_bytes(bucket, "m-00001-of-00002.safetensors", safetensors_bytes(samples("int8")))
+    with pytest.raises(NotFoundError, match="1 of the 2 files"):
+        reader.read_metadata()
+    client.put_bytes(bucket, "m-00002-of-00002.safetensors", safetensors_bytes(samples("bool")))
+    reader.read_metadata()
+    client.put_bytes(bucket, "__0_0.distcp", b"interrupted")
+    with pytest.raises(NotFoundError, match="distcp files"):
+        reader.read_metadata()
+
+
+def test_a_missing_bucket_is_not_a_missing_checkpoint(client):
+    with pytest.raises(S3Error, match="bucket") as caught:
+        StorageReader("s3://misspelled/run", client).read_metadata()
+    assert not isinstance(caught.value, NotFoundError)

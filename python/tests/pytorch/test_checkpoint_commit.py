@@ -1,5 +1,7 @@
 """Interrupted, concurrent and late saves."""
 
+import pickle
+
 import pytest
 import torch
 import torch.distributed.checkpoint as dcp
@@ -170,3 +172,36 @@ def test_refused_saves_write_nothing(run):
     with pytest.raises(ValueError, match="use_collectives=True"):
         run.save(2, use_collectives=False)
     assert (run.step(), run.keys()) == (1, before)
+
+
+def test_overlapping_saves_can_share_cached_plans(run, monkeypatch):
+    class Planner(dcp.DefaultSavePlanner):
+        """PyTorch keeps one cache per class name."""
+
+    def save(step):
+        run.save(
+            step, checkpoint_id=f"{run.path}/{step}", planner=Planner(enable_plan_caching=True)
+        )
+
+    def dumps_after_another_save(metadata):
+        monkeypatch.undo()
+        save(2)
+        return pickle.dumps(metadata)
+
+    monkeypatch.setattr(pickle, "dumps", dumps_after_another_save)
+    save(1)
+    assert (run.step("/1"), run.step("/2")) == (1, 2)
+
+
+def test_a_writer_never_guesses_between_paths(run):
+    writer = StorageWriter(run.path, run.client)
+    dcp.save(state_at(1), storage_writer=writer, checkpoint_id=run.path + "/best")
+    with pytest.raises(dcp.CheckpointException, match="checkpoint_id to every save"):
+        dcp.save(state_at(2), storage_writer=writer)
+    writer.reset(run.path + "/best")
+    with pytest.raises(dcp.CheckpointException, match="checkpoint_id to every save"):
+        dcp.async_save(state_at(3), storage_writer=writer).result()
+    dcp.async_save(state_at(4), storage_writer=writer, checkpoint_id=run.path).result()
+    with pytest.raises(dcp.CheckpointException, match="checkpoint_id to every save"):
+        dcp.save(state_at(5), storage_writer=writer)
+    assert (run.step("/best"), run.step()) == (1, 4)

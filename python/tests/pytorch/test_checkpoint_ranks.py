@@ -180,11 +180,19 @@ def test_ranks_must_agree_on_the_checkpoint(client, bucket):
     run_ranks(2, work)
 
 
-@pytest.mark.parametrize(("kind", "ranks"), [("thread", 2), ("process", 1)])
+@pytest.mark.parametrize(
+    ("kind", "ranks"), [("thread", 2), pytest.param("process", 1, marks=pytest.mark.soak)]
+)
 def test_async_save_stores_the_state_at_the_call(client, bucket, kind, ranks):
     path, weight = f"s3://{bucket}", torch.rand(100, 100)
 
     def save(rank):
+        if kind == "process":
+            # Otherwise PyTorch picks a free port, which another process may take before it binds.
+            store = torch.distributed.TCPStore("127.0.0.1", 0, is_master=True)
+            os.environ.update(
+                DCP_USE_PREFIX_STORE="1", MASTER_ADDR="127.0.0.1", MASTER_PORT=str(store.port)
+            )
         sharded, writer = shard(weight.clone(), 1), StorageWriter(path, client)
         for step in range(2):
             future = dcp.async_save(

@@ -1,4 +1,5 @@
 import random
+from pathlib import Path
 from unittest import mock
 
 import pytest
@@ -33,7 +34,9 @@ def with_counter(key, data):
     return key, bytes(data), get_worker_info().dataset.client.stats().dc_bytes
 
 
-@pytest.mark.parametrize(("start", "workers"), [("fork", 2), ("spawn", 1)])
+@pytest.mark.parametrize(
+    ("start", "workers"), [("fork", 2), pytest.param("spawn", 1, marks=pytest.mark.soak)]
+)
 def test_workers_use_rdma_after_their_parent(client, path, start, workers):
     assert client.stats().dc_bytes > 0
     dataset = ObjectDataset(path, client, transform=with_counter)
@@ -85,3 +88,10 @@ def test_missing_and_changed_objects_are_named(client, bucket, path):
     client.put_bytes(bucket, "train/é 0/1", bytes(10_000))
     with pytest.raises(PreconditionError, match="0/1"):
         dataset[1]
+
+
+def test_keys_may_be_paths_and_slices_are_refused(client, path):
+    dataset = ObjectDataset(path, client, keys=[Path("é 0/1")])
+    assert dataset[0] == OBJECTS["é 0/1"]
+    with pytest.raises(TypeError, match="Subset"):
+        dataset[:1]

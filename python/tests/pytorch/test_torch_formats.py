@@ -2,23 +2,26 @@
 
 import io
 import json
+import pickle
 import random
 import types
 import zipfile
 from pathlib import Path
 
+import numpy as np
 import pytest
 import safetensors.torch
 import torch
 from support import assert_same, mutations, noise
 
-from objstore_rdma._torch import archive, loader, safetensors_header
+from objstore_rdma._torch import archive, loader, safetensors_header, values
 from objstore_rdma._torch.folder import Folder
 from objstore_rdma._torch.tensors import StoredTensor
 
 
 @pytest.mark.parametrize("path", ["s3://b/x/y", "s3://b/x/y/", "S3://b/x/y", Path("s3://b/x/y")])
 def test_spellings_of_a_path(path):
+    assert Folder.parse(f"{path}//./z") == ("b", "x/y/z/")
     assert Folder.parse(path) == ("b", "x/y/")
 
 
@@ -181,3 +184,20 @@ def test_conversion_reuses_bounded_scratch_memory():
     assert_same(target, tensor.bfloat16())
     used = [memory for ranges in client.calls for _, memory in ranges]
     assert max(m.address + m.size for m in used) - min(m.address for m in used) <= 1 << 20
+
+
+def test_a_damaged_value_loads_as_plain_data_or_fails():
+    def load(data):
+        return values._DataUnpickler(io.BytesIO(data)).load()
+
+    data = pickle.dumps([np.arange(2), np.cos(1), io.BytesIO(b"a"), {1}], protocol=2)
+    loaded = 0
+    for mutant in mutations(data, random.Random(0), 2000):
+        try:
+            value = load(mutant)
+        except Exception:  # noqa: BLE001 - a damaged pickle can raise anything
+            continue
+        loaded += 1
+        for item in value if isinstance(value, list) else [value]:
+            assert not isinstance(item, np.ndarray) or item.dtype.kind in "biufc", mutant
+    assert 0 < loaded < 2000

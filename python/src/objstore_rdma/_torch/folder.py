@@ -15,12 +15,12 @@ class Folder(NamedTuple):
 
     @classmethod
     def parse(cls, path: str | os.PathLike[str]) -> Folder:
-        # pathlib turns "s3://" into "s3:/".
+        # pathlib turns "s3://" into "s3:/", and drops empty and "." components.
         match = re.fullmatch(r"s3a?://?([\w.-]+)(?:/(.*))?", os.fspath(path), re.I | re.S)
         if match is None:
             raise ValueError(f"{path!r} is not an S3 path; write it as s3://bucket/prefix")
-        prefix = (match[2] or "").rstrip("/")
-        return cls(match[1], prefix and prefix + "/")
+        parts = (match[2] or "").split("/")
+        return cls(match[1], "".join(f"{part}/" for part in parts if part not in ("", ".")))
 
     @classmethod
     def is_valid(cls, path: str | os.PathLike[str]) -> bool:

@@ -6,7 +6,8 @@ import hashlib
 import io
 import json
 import pickle
-from collections.abc import Iterable
+import re
+from collections.abc import Iterable, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 from typing import NamedTuple
@@ -22,25 +23,27 @@ from torch.distributed.checkpoint.metadata import (
 )
 
 from .. import Client, ObjectInfo
-from ..errors import NotFoundError
+from ..errors import NotFoundError, S3Error
 from . import safetensors_header
 from .commit import METADATA_FILE
 from .folder import Folder
 from .tensors import StoredTensor
+from .values import PATH_CLASSES
 
 TRUST_HINT = "if you trust this checkpoint, pass weights_only=False to StorageReader"
 
 _SAFETENSORS = ".safetensors"
 _WEIGHT_MAP = ".safetensors.index.json"
+# HuggingFaceStorageWriter puts "shard-RANK-" before the name.
+_NUMBERED_FILE = re.compile(r"(?:shard-\d+-)?(.+)-(\d+)-of-(\d+)\.safetensors")
 _HEADER_THREADS = 8
 # An extra attribute of _StorageInfo, which PyTorch ignores. It saves reading the archive's head.
 _LAYOUT = "objstore_layout"
 
-_PATH_CLASSES = {"Path", "PosixPath", "PurePosixPath"}
 _METADATA_GLOBALS = {
     "collections": {"OrderedDict"},
-    "pathlib": _PATH_CLASSES,
-    "pathlib._local": _PATH_CLASSES,
+    "pathlib": PATH_CLASSES,
+    "pathlib._local": PATH_CLASSES,
     "torch": {"Size"} | {name for name, value in vars(torch).items() if type(value) is torch.dtype},
     "torch.serialization": {"_get_layout"},
     "torch.distributed.checkpoint.filesystem": {"_StorageInfo"},
@@ -102,7 +105,13 @@ class Index:
 def read_index(client: Client, folder: Folder, *, weights_only: bool) -> Index:
     try:
         data = client.get_bytes(folder.bucket, folder.prefix + METADATA_FILE)
-    except NotFoundError:
+    except NotFoundError as error:
+        if error.code == "NoSuchBucket":  # Callers take NotFoundError to mean "start from scratch".
+            raise S3Error(
+                f"the bucket of {folder} does not exist; check its name, or create it",
+                error.status,
+                error.code,
+            ) from error
         return _index_safetensors(client, folder)
     try:
         metadata = (_MetadataUnpickler if weights_only else pickle.Unpickler)(
@@ -123,14 +132,7 @@ class _MetadataUnpickler(pickle.Unpickler):
 
 
 def _index_safetensors(client: Client, folder: Folder) -> Index:
-    files = _find_safetensors(client, folder)
-    if not files:
-        raise NotFoundError(
-            f"{folder} holds no complete checkpoint: it has neither {METADATA_FILE} nor "
-            f"{_SAFETENSORS} files",
-            404,
-            "NoSuchKey",
-        )
+    files, weight_map = _find_safetensors(client, folder)
     with ThreadPoolExecutor(_HEADER_THREADS) as pool:
         headers = list(pool.map(lambda f: safetensors_header.read(client, folder.bucket, f), files))
 
@@ -138,6 +140,8 @@ def _index_safetensors(client: Client, folder: Folder) -> Index:
     shards: dict[str, dict[torch.Size, StoredTensor]] = {}
     for file, header in zip(files, headers, strict=True):
         for name, offsets in _shard_offsets(header, file.key):
+            if weight_map and weight_map.get(name) != file.key:
+                continue
             entry = header.tensors[name]
             tensor = safetensors_header.stored_tensor(name, entry)
             index = MetadataIndex(name, offsets)
@@ -150,20 +154,31 @@ def _index_safetensors(client: Client, folder: Folder) -> Index:
                 )
             extents[index] = Extent(file.key, entry.start, entry.end - entry.start, tensor)
             shards.setdefault(name, {})[offsets] = tensor
+    if missing := weight_map.keys() - shards.keys():
+        name = min(missing)
+        raise ValueError(f"{weight_map[name]} lacks {name!r}, which the weight_map places there")
     metadata = Metadata(
         {name: _join_shards(name, parts) for name, parts in shards.items()},
         planner_data={name: (name,) for name in shards},
         storage_data=extents,
     )
-    digest = hashlib.sha256(json.dumps([(f.key, f.etag) for f in files]).encode()).digest()
+    identity = json.dumps([weight_map, [(file.key, file.etag) for file in files]])
+    digest = hashlib.sha256(identity.encode()).digest()
     return Index(folder, metadata, digest, {file.key: file for file in files})
 
 
-def _find_safetensors(client: Client, folder: Folder) -> list[ObjectInfo]:
+class _Model(NamedTuple):
+    """Safetensors files and, if they have an index, the object key for each tensor name."""
+
+    files: list[ObjectInfo]
+    weight_map: Mapping[str, str]
+
+
+def _find_safetensors(client: Client, folder: Folder) -> _Model:
     """Returns the files meant by the path of a file, a Hugging Face weight map, or a folder."""
     path = folder.prefix.removesuffix("/")
     if path.endswith(_SAFETENSORS):
-        return [client.head(folder.bucket, path)]
+        return _Model([client.head(folder.bucket, path)], {})
     if path.endswith(_WEIGHT_MAP):
         return _read_weight_map(client, folder.bucket, path)
     children = [
@@ -171,19 +186,44 @@ def _find_safetensors(client: Client, folder: Folder) -> list[ObjectInfo]:
         for info in client.list_objects(folder.bucket, folder.prefix)
         if "/" not in info.key.removeprefix(folder.prefix)
     ]
+    if any(info.key.endswith(".distcp") for info in children):
+        raise _incomplete(folder, f"it has .distcp files, but no {METADATA_FILE}")
+    files = [info for info in children if info.key.endswith(_SAFETENSORS)]
     maps = [info.key for info in children if info.key.endswith(_WEIGHT_MAP)]
     if len(maps) > 1:
         raise ValueError(f"{folder} holds several models; give the path of one of {maps}")
-    if maps:
-        return _read_weight_map(client, folder.bucket, maps[0])
-    return [info for info in children if info.key.endswith(_SAFETENSORS)]
+    if not maps:
+        _check_complete(folder, files)
+        return _Model(files, {})
+    model = _read_weight_map(client, folder.bucket, maps[0])
+    single = maps[0].removesuffix(_WEIGHT_MAP) + _SAFETENSORS
+    if single in {file.key for file in files} - {file.key for file in model.files}:
+        raise ValueError(f"{folder} holds several models; give the path of {single} or {maps[0]}")
+    return model
 
 
-def _read_weight_map(client: Client, bucket: str, key: str) -> list[ObjectInfo]:
+def _check_complete(folder: Folder, files: list[ObjectInfo]) -> None:
+    if not files:
+        raise _incomplete(folder, f"it has neither {METADATA_FILE} nor {_SAFETENSORS} files")
+    series: dict[tuple[str, int], set[int]] = {}
+    for file in files:
+        if match := _NUMBERED_FILE.fullmatch(file.key.removeprefix(folder.prefix)):
+            series.setdefault((match[1], int(match[3])), set()).add(int(match[2]))
+    for (name, count), numbers in series.items():
+        if len(numbers) < count:
+            raise _incomplete(folder, f"it has {len(numbers)} of the {count} files of {name!r}")
+
+
+def _incomplete(folder: Folder, reason: str) -> NotFoundError:
+    return NotFoundError(f"{folder} holds no complete checkpoint: {reason}", 404, "NoSuchKey")
+
+
+def _read_weight_map(client: Client, bucket: str, key: str) -> _Model:
     match _parse_json(client.get_bytes(bucket, key)):
-        case {"weight_map": files} if safetensors_header.is_string_map(files):
+        case {"weight_map": files} if safetensors_header.is_string_map(files) and files:
             prefix = key[: key.rfind("/") + 1]
-            return [client.head(bucket, prefix + name) for name in sorted(set(files.values()))]
+            keys = {name: prefix + file for name, file in files.items()}
+            return _Model([client.head(bucket, file) for file in sorted(set(keys.values()))], keys)
     raise ValueError(f"s3://{bucket}/{key} has no valid weight_map")
 
 

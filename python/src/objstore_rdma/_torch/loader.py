@@ -8,6 +8,7 @@ pieces, so that a load never holds a second copy of a large tensor.
 
 from __future__ import annotations
 
+import bisect
 import math
 
 import torch
@@ -40,26 +41,34 @@ class Loader:
         self._used = 0
         self._ranges: list[tuple[int, Memory]] = []
         self._copies: list[tuple[torch.Tensor, torch.Tensor]] = []
+        # The address ranges of the queued targets, sorted and disjoint.
+        self._spans: list[tuple[int, int]] = []
 
     def add(self, source: StoredTensor, target: torch.Tensor) -> None:
-        """Queues a read into a detached tensor of the same shape."""
+        """Queues a read into a detached tensor of the same shape. The last tied target wins."""
         if target.numel() == 0:
             return
+        start, end = _address_range(target)
+        before = bisect.bisect_left(self._spans, (end, 0))
+        if before and self._spans[before - 1][1] > start:
+            self.flush()
         order = sorted(range(target.dim()), key=lambda dim: -source.strides[dim])
         source = source._replace(
             shape=tuple(source.shape[dim] for dim in order),
             strides=tuple(source.strides[dim] for dim in order),
         )
         self._add_in_storage_order(source, target.permute(order))
+        bisect.insort(self._spans, (start, end))
 
     def flush(self) -> None:
         if self._ranges:
+            self._ranges.sort(key=lambda pair: pair[0])
             self._client.get_ranges(
                 self._bucket, self._version.key, self._ranges, version=self._version
             )
         for target, scratch in self._copies:
             target.copy_(scratch)
-        self._ranges, self._copies, self._used = [], [], 0
+        self._ranges, self._copies, self._spans, self._used = [], [], [], 0
 
     def _add_in_storage_order(self, source: StoredTensor, target: torch.Tensor) -> None:
         grid, run_length, dense = _find_runs(source)
@@ -100,6 +109,11 @@ class Loader:
         for half in target.chunk(2, dim):
             self._add_in_storage_order(source.narrow(starts, half.shape), half)
             starts[dim] += half.shape[dim]
+
+
+def _address_range(tensor: torch.Tensor) -> tuple[int, int]:
+    last = sum((n - 1) * stride for n, stride in zip(tensor.shape, tensor.stride(), strict=True))
+    return tensor.data_ptr(), tensor.data_ptr() + (last + 1) * tensor.itemsize
 
 
 def _find_runs(source: StoredTensor) -> tuple[tuple[int, ...], int, bool]:

@@ -18,11 +18,11 @@ from torch.futures import Future
 
 from .. import Client, ObjectInfo
 from ..errors import NotFoundError, PreconditionError
-from . import archive
+from . import archive, values
 from .folder import Folder
 from .index import TRUST_HINT, Extent, Index, read_index
 from .loader import Loader
-from .tensors import StoredTensor, is_plain
+from .tensors import StoredTensor, check_dense, is_plain
 
 # Non-tensor values and the heads of archives are fetched in groups of about this size.
 _GROUP_BYTES = 1 << 20
@@ -98,7 +98,6 @@ class StorageReader(storage.StorageReader):
             if isinstance(saved, TensorStorageMetadata):
                 load_bytes += math.prod(item.lengths) * saved.properties.dtype.itemsize
         for key, items in files.items():
-            items.sort(key=lambda pair: pair[1].offset)
             try:
                 self._read_file(key, items, planner, load_bytes)
             except NotFoundError as error:
@@ -188,7 +187,9 @@ class StorageReader(storage.StorageReader):
 
     def _load(self, item: ReadItem, body: io.BytesIO, device: str | None) -> object:
         try:
-            return torch.load(body, map_location=device, weights_only=self._weights_only)
+            if self._weights_only:
+                return values.load_restricted(body.getvalue(), device)
+            return torch.load(body, map_location=device, weights_only=False)
         except (pickle.UnpicklingError, RuntimeError, EOFError) as error:
             hint = f" ({TRUST_HINT})" if self._weights_only else ""
             raise ValueError(f"cannot load {item.storage_index.fqn!r}{hint}: {error}") from error
@@ -196,6 +197,7 @@ class StorageReader(storage.StorageReader):
 
 def _resolve(planner: LoadPlanner, item: ReadItem) -> torch.Tensor:
     target = planner.resolve_tensor(item).detach()
+    check_dense(item.dest_index.fqn, target)
     if target.shape != tuple(item.lengths):
         raise ValueError(
             f"the planner asks for {tuple(item.lengths)} elements of {item.storage_index.fqn!r}, "

@@ -40,6 +40,12 @@ def row_major_strides(shape: Sequence[int]) -> tuple[int, ...]:
     return tuple(math.prod(shape[dim + 1 :]) for dim in range(len(shape)))
 
 
+def check_dense(name: str, tensor: torch.Tensor) -> None:
+    """Refuses sparse tensors, which a checkpoint load cannot fill in place."""
+    if tensor.layout != torch.strided:
+        raise ValueError(f"{name!r} has the layout {tensor.layout}; convert it with to_dense()")
+
+
 def is_plain(tensor: torch.Tensor) -> bool:
     """Reports whether a detached tensor consists only of a dtype, a shape and its elements."""
     return (
@@ -59,8 +65,8 @@ def is_transferable(tensor: torch.Tensor) -> bool:
     )
 
 
-def row_major_bytes(tensor: torch.Tensor) -> Memory:
-    """Returns a plain tensor's own memory if possible, and otherwise a copy in host memory."""
-    if not is_transferable(tensor):
+def row_major_bytes(tensor: torch.Tensor, *, copy: bool = False) -> Memory:
+    """Returns a plain tensor's own memory, or a copy in host memory if needed or requested."""
+    if copy or not is_transferable(tensor):
         tensor = torch.empty(tensor.shape, dtype=tensor.dtype, device="cpu").copy_(tensor)
     return Memory.of(tensor, writable=False)

@@ -2,27 +2,31 @@
 
 from __future__ import annotations
 
+import copy
 import io
 import os
 import pickle
 import threading
 import uuid
+import warnings
 from collections.abc import Iterator
 
 import torch
 from torch.distributed.checkpoint import storage
+from torch.distributed.checkpoint.default_planner import DefaultSavePlanner
 from torch.distributed.checkpoint.metadata import Metadata, StorageMeta
 from torch.distributed.checkpoint.planner import SavePlan, SavePlanner, WriteItem
+from torch.distributed.checkpoint.staging import AsyncStager
 from torch.distributed.checkpoint.storage import WriteResult
 from torch.futures import Future
 
 from .. import Client
 from .._memory import Memory
 from ..errors import PreconditionError
-from . import archive, commit
+from . import archive, commit, staging, values
 from .folder import Folder
 from .index import storage_info
-from .tensors import StoredTensor, is_plain, row_major_bytes
+from .tensors import StoredTensor, check_dense, is_plain, row_major_bytes
 
 # A file ends with the value that reaches this size. This bounds the number of its parts, and the
 # memory for tensors that have to be copied.
@@ -42,13 +46,18 @@ class _Save(threading.local):
         return _Save, ()
 
 
-class StorageWriter(storage.StorageWriter):
+class StorageWriter(storage.StorageWriter, AsyncStager):
     """Saves a checkpoint under `path`, which is "s3://bucket/prefix", or under `checkpoint_id`.
 
     A save is atomic: until it commits, readers see the previous checkpoint or none. Of concurrent
     saves to one path, the first to finish wins and the others fail. With `overwrite=False`, a save
     fails if the path has a checkpoint. `client` defaults to `Client()`.
+
+    Once a writer has been given a second path, each save needs a `checkpoint_id`. `reset(path)`
+    stands in for it only in the same thread's next `dcp.save`.
     """
+
+    _synchronize_after_execute = False
 
     def __init__(
         self,
@@ -64,7 +73,8 @@ class StorageWriter(storage.StorageWriter):
 
     @property
     def checkpoint_id(self) -> str | None:
-        return None if self._folder is None else str(self._folder)
+        folder = self._save.requested or self._folder
+        return None if folder is None else str(folder)
 
     @classmethod
     def validate_checkpoint_id(cls, checkpoint_id: str | os.PathLike[str]) -> bool:
@@ -72,12 +82,21 @@ class StorageWriter(storage.StorageWriter):
 
     def reset(self, checkpoint_id: str | os.PathLike[str] | None = None) -> None:
         if checkpoint_id is not None:
-            self._folder = self._save.requested = Folder.parse(checkpoint_id)
+            self._save.requested = Folder.parse(checkpoint_id)
+            if self._save.requested != self._folder:
+                self._folder = None  # A save without checkpoint_id could now mean either path.
+
+    def stage(self, state_dict: dict[str, object]) -> dict[str, object]:
+        self._save.requested = None  # This save continues on another thread.
+        return staging.snapshot(state_dict)
 
     def set_up_storage_writer(self, is_coordinator: bool, *args: object, **kwargs: object) -> None:
         folder, self._save.requested = self._save.requested or self._folder, None
         if folder is None:
-            raise ValueError("pass s3://bucket/prefix to StorageWriter, or as checkpoint_id")
+            raise ValueError(
+                "this StorageWriter was given no path, or several; pass s3://bucket/prefix as "
+                "checkpoint_id to every save, or create one writer per path"
+            )
         if not kwargs.get("use_collectives", True):
             raise ValueError("an atomic save needs all ranks' results; use use_collectives=True")
         rank = kwargs.get("rank")
@@ -110,11 +129,13 @@ class StorageWriter(storage.StorageWriter):
     def finish(self, metadata: Metadata, results: list[list[WriteResult]]) -> None:
         folder = self._save.folder
         entries = {result.index: result.storage_data for rank in results for result in rank}
-        metadata.storage_data = entries
-        metadata.storage_meta = StorageMeta(checkpoint_id=str(folder), save_id=str(uuid.uuid4()))
-        metadata.version = _FORMAT_VERSION
+        saved = copy.copy(metadata)  # With plan caching, overlapping saves share `metadata`.
+        saved.storage_data = entries
+        saved.storage_meta = StorageMeta(checkpoint_id=str(folder), save_id=str(uuid.uuid4()))
+        saved.version = _FORMAT_VERSION
         files = {entry.relative_path for entry in entries.values()}
-        commit.commit(self.client, folder, self._save.replaces, pickle.dumps(metadata), files)
+        commit.commit(self.client, folder, self._save.replaces, pickle.dumps(saved), files)
+        vars(metadata).update(vars(saved))  # dcp.save returns it.
 
     def _write_file(self, items: Iterator[WriteItem], planner: SavePlanner) -> list[WriteResult]:
         name = commit.new_data_file(self._save.rank)
@@ -122,7 +143,7 @@ class StorageWriter(storage.StorageWriter):
         results = []
         size = 0
         for item in items:
-            pieces, tensor = _serialize(planner.resolve_data(item), size)
+            pieces, tensor = _serialize(planner, item, size)
             length = sum(piece.size for piece in pieces)
             info = storage_info(name, size, length, tensor)
             results.append(WriteResult(item.index, length, info))
@@ -135,10 +156,12 @@ class StorageWriter(storage.StorageWriter):
 
 
 def _serialize(
-    value: torch.Tensor | io.BytesIO, offset: int
+    planner: SavePlanner, item: WriteItem, offset: int
 ) -> tuple[list[Memory], StoredTensor | None]:
     """Returns the bytes to store at `offset` and, for a plain tensor, where its elements are."""
+    name, value = item.index.fqn, planner.resolve_data(item)
     if isinstance(value, torch.Tensor):
+        check_dense(name, value)
         tensor = value.detach()
         if is_plain(tensor):
             head, tail = (
@@ -146,7 +169,29 @@ def _serialize(
                 for part in archive.frame(tensor.dtype, tensor.shape)
             )
             stored = StoredTensor.contiguous(offset + head.size, tensor.dtype, tensor.shape)
-            return [head, row_major_bytes(tensor), tail], stored
+            return [head, row_major_bytes(tensor, copy=_may_reuse_buffers(planner)), tail], stored
         value = io.BytesIO()
         torch.save(tensor.cpu(), value)
-    return [Memory.of(value.getvalue(), writable=False)], None
+    data = value.getvalue()
+    _warn_if_refused(name, data)
+    return [Memory.of(data, writable=False)], None
+
+
+def _may_reuse_buffers(planner: SavePlanner) -> bool:
+    """Reports whether resolving an item might overwrite the tensor of the previous one."""
+    return any(
+        getattr(type(planner), method, None) is not getattr(DefaultSavePlanner, method)
+        for method in ("resolve_data", "lookup_object", "transform_object")
+    )
+
+
+def _warn_if_refused(name: str, data: bytes) -> None:
+    try:
+        values.load_restricted(data, "cpu")
+    except Exception:  # noqa: BLE001 - a planner's own format can raise anything
+        warnings.warn(
+            f"loading {name!r} will need StorageReader(weights_only=False); "
+            "to avoid that, save it as tensors, numbers, strings, lists or dicts",
+            RuntimeWarning,
+            stacklevel=2,
+        )
