@@ -31,7 +31,7 @@ func pythonMachine(t *testing.T, command ...string) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), sideLimit+extraLimit)
 	defer cancel()
-	args := []string{"-d", fmt.Sprint(s3DiskMiB), "-t", fmt.Sprint(int(sideLimit.Seconds())),
+	args := []string{"-s", "-d", fmt.Sprint(s3DiskMiB), "-t", fmt.Sprint(int(sideLimit.Seconds())),
 		"-o", filepath.Join(t.TempDir(), "out"), "--", "bash", "-c", pythonScript, "bash", testcluster.MustBinary(t)}
 	out, err := machines(ctx, t, root(t), append(args, command...)...)
 	if err != nil {
