@@ -18,6 +18,7 @@ from botocore.config import Config
 
 from harness import Cluster
 from objstore_rdma import Client
+from objstore_rdma._checksum import ALGORITHM
 
 BUCKET, KEY = "client-cpu", "object"
 MIB, GIB = 1 << 20, 1 << 30
@@ -89,9 +90,9 @@ def compare_puts(s3, connect, body):
         s3.delete_object(Bucket=BUCKET, Key="put")
 
     clients = {
-        "DC with CRC32": connect("dc"),
+        f"DC with {ALGORITHM}": connect("dc"),
         "DC": connect("dc", checksum=False),
-        "HTTP with CRC32": connect("http"),
+        f"HTTP with {ALGORITHM}": connect("http"),
     }
     transfers = {name: partial(c.put_from, BUCKET, "put", body) for name, c in clients.items()}
     transfers["boto3"] = lambda: s3.put_object(Bucket=BUCKET, Key="put", Body=io.BytesIO(body))

@@ -47,7 +47,7 @@ FUNCTIONS = {
     "cuMemGetHandleForAddressRange": (c_void_p, c_ulonglong, c_size_t, c_int, c_ulonglong),
 }
 
-MAX_PINNED_BYTES = 512 << 20
+MAX_PINNED_BYTES = 1 << 30
 _MIN_BLOCK_BYTES = 1 << 20
 _MAX_BLOCK_BYTES = 128 << 20
 

@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-import base64
-import zlib
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
 from xml.etree import ElementTree as ET
 
+from ._checksum import ALGORITHM, checksum
 from ._config import MIN_PART_BYTES
 from ._http import NoAnswerError, Request, Response, xml_field
 from ._job import Job
@@ -51,7 +50,7 @@ def plan_parts(
 @dataclass(frozen=True)
 class _Part:
     etag: str
-    crc32: str | None
+    crc: str | None
     repeated: bool
 
 
@@ -86,7 +85,7 @@ class Upload:
                 raise ValueError("if_match contradicts overwrite=False; drop one of them")
             conditions["if-match"] = '"' + if_match.strip('"') + '"'
         transport, path = self._transport, self._path
-        headers = {"x-amz-checksum-algorithm": "CRC32"} if transport.config.checksum else {}
+        headers = {"x-amz-checksum-algorithm": ALGORITHM} if transport.config.checksum else {}
         created = transport.request(
             self._job, Request("POST", path, {"uploads": ""}, headers), Response.read_xml
         )
@@ -138,15 +137,15 @@ class Upload:
             return self._send(request, host)
 
     def _send(self, request: Request, memory: Memory) -> _Part:
-        headers, crc32 = {"x-amz-objstore-etag": "fast"}, None
+        headers, crc = {"x-amz-objstore-etag": "fast"}, None
         if self._transport.config.checksum:
-            crc32 = base64.b64encode(zlib.crc32(memory.view).to_bytes(4, "big")).decode()
-            headers["x-amz-checksum-crc32"] = crc32
+            crc = checksum(memory.view)
+            headers[f"x-amz-checksum-{ALGORITHM.lower()}"] = crc
 
         def receive(response: Response) -> _Part:
             if not response.headers.get("etag"):
                 raise ProtocolError(f"{request}: the response has no ETag")
-            return _Part(response.headers["etag"], crc32, response.repeated)
+            return _Part(response.headers["etag"], crc, response.repeated)
 
         send = self._transport.transfer if self._rdma else self._transport.request
         return send(self._job, replace(request, headers=headers, memory=memory), receive)
@@ -166,8 +165,8 @@ def _part_list(parts: list[_Part]) -> bytes:
         part = ET.SubElement(document, "Part")
         ET.SubElement(part, "PartNumber").text = str(number)
         ET.SubElement(part, "ETag").text = stored.etag
-        if stored.crc32:
-            ET.SubElement(part, "ChecksumCRC32").text = stored.crc32
+        if stored.crc:
+            ET.SubElement(part, f"Checksum{ALGORITHM}").text = stored.crc
     return ET.tostring(document, encoding="unicode").encode()
 
 

@@ -49,7 +49,7 @@ class Client:
         threads: The most requests that one call has in flight.
         part_size: Bytes per request, from 5 MiB to 1 GiB.
         timeout: Seconds to wait for an answer, and to retry after a request's first failure.
-        checksum: Send a CRC32 with uploads. This takes GPU data through host memory.
+        checksum: Send a CRC with uploads. This takes GPU data through host memory.
         credentials: botocore credentials, or (access key, secret key[, session token]). By
             default botocore finds and refreshes them.
         profile: A profile in the AWS configuration files.
@@ -69,7 +69,7 @@ class Client:
         transport: TransportName = "auto",
         devices: str | Iterable[str] = (),
         threads: int = 16,
-        part_size: int = 32 << 20,
+        part_size: int = 64 << 20,
         timeout: int = 60,
         checksum: bool = True,
         credentials: Credentials | tuple[str, str] | tuple[str, str, str] | None = None,

@@ -1,6 +1,7 @@
 """Transfers with healthy nodes."""
 
 import gc
+import importlib.util
 import multiprocessing
 import os
 import pickle
@@ -63,7 +64,8 @@ def test_a_large_transfer_uses_every_address_of_a_name_and_every_rail(cluster, b
 def test_uploads_carry_a_checksum_and_waive_md5(cluster, bucket):
     with Client(require_rdma=True) as client:
         assert len({client.put_from(bucket, "key", DATA[:MIB]).etag for _ in range(2)}) == 2
-    assert cluster.s3.head_object(Bucket=bucket, Key="key", ChecksumMode="ENABLED")["ChecksumCRC32"]
+    head = cluster.s3.head_object(Bucket=bucket, Key="key", ChecksumMode="ENABLED")
+    assert head["ChecksumCRC32C" if importlib.util.find_spec("awscrt") else "ChecksumCRC32"]
 
 
 @every_transport
