@@ -134,7 +134,8 @@ def test_a_staging_block_is_reused_unless_its_key_may_still_work(cluster, bucket
     assert next_block() != block
 
 
-def test_staging_is_pageable_beyond_the_pinned_limit():
+def test_staging_is_pageable_beyond_the_pinned_limit(monkeypatch):
+    monkeypatch.setattr(_cuda, "MAX_PINNED_BYTES", 512 << 20)
     memory = Memory.of(gpu_array(8 << 20), writable=True)
     with contextlib.ExitStack() as stack:
         lent = [stack.enter_context(memory.staging()) for _ in range(80)]
