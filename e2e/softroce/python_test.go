@@ -56,7 +56,8 @@ func TestPythonPackageOnARealKernel(t *testing.T) {
 	python := testcluster.Python(t, "pytest", "botocore")
 	needMachines(t)
 	cacheBytecode(t, python, "-m", "pytest", "--collect-only", "tests/softroce")
-	pythonMachine(t, "env", "CI=true", python, "-m", "pytest", "-v", "--color=no", "tests/softroce")
+	// RDMAV_FORK_SAFE calls ibv_fork_init, as NCCL does in a training job.
+	pythonMachine(t, "env", "CI=true", "RDMAV_FORK_SAFE=1", python, "-m", "pytest", "-v", "--color=no", "tests/softroce")
 }
 
 func TestInstalledPythonPackageMovesATensorByRC(t *testing.T) {

@@ -28,15 +28,17 @@ from ._verbs import Rail, open_rails
 from .errors import (
     Error,
     FallbackWarning,
-    PreconditionError,
     ProtocolError,
     RDMAUnavailableError,
+    S3Error,
     UnavailableError,
 )
 
 T = TypeVar("T")
 
 _RETRIED_STATUSES = (408, 429, 500, 502, 503, 504)
+# A completion gets these only if no earlier attempt has taken effect.
+_FINAL_CODES = ("InvalidPart", "PreconditionFailed")
 _MIN_NODES_TRIED = 4
 _FIRST_PAUSE_SECONDS = 0.05
 _MAX_PAUSE_SECONDS = 4
@@ -55,9 +57,10 @@ class _NoDCError(Exception):
 class _Retries:
     """The state of one request between its attempts."""
 
-    seconds: float  # how long to go on after the first failure
+    seconds: float  # how long to go on, not counting the longest attempt: one node may hang
     history: History = field(default_factory=History)
-    deadline: float | None = None
+    started: float | None = None
+    longest: float = 0
     count: int = 0
     pause: float = _FIRST_PAUSE_SECONDS
     outcome_unknown: bool = False
@@ -142,10 +145,9 @@ class Transport:
                         raise
                     self.fall_back(error, "using HTTP instead of RDMA")
             return self._retry(job, request, receive, retries, rdma=False)
-        except PreconditionError:
-            raise
         except Error as error:
-            if request.commits and retries.outcome_unknown:
+            final = isinstance(error, S3Error) and error.code in _FINAL_CODES
+            if request.commits and retries.outcome_unknown and not final:
                 raise UnavailableError(f"{error} (the write may still take effect)") from error
             raise
 
@@ -186,20 +188,7 @@ class Transport:
         """Return the pause before the next attempt, or raise if there should be none."""
         history = retries.history
         if isinstance(error, RDMAUnavailableError):
-            if error.reason in ("gpu", "memory"):
-                self.fall_back(error, "copying data through a buffer in host memory")
-                raise NeedsStagingError(str(error)) from error
-            if isinstance(error, DeniedError):
-                self._pool.bind_again(route)
-            declined = isinstance(error, DeclinedError)
-            suspect_rail = (
-                not declined
-                or isinstance(error, DeniedError)
-                or error.reason in ("lid", "unreachable")
-            )
-            self._router.rdma_failed(
-                route, history, began, error, declined=declined, suspect_rail=suspect_rail
-            )
+            self._after_rdma_failure(request, route, history, began, error)
             return 0
         refusal = error.refusal if isinstance(error, RefusedError) else None
         if refusal and refusal.status not in _RETRIED_STATUSES and refusal.code != "RequestTimeout":
@@ -217,14 +206,16 @@ class Transport:
 
         now, nodes = time.monotonic(), self._router.nodes
         retries.count += 1
-        retries.deadline = retries.deadline or now + retries.seconds
+        retries.started = retries.started or began
+        retries.longest = max(retries.longest, now - began)
+        deadline = retries.started + retries.longest + retries.seconds
         all_failed = all(history.unavailable[node] for node in nodes)
         if all_failed and not self._ever_connected:
             raise UnavailableError(
                 f"{request}: cannot connect; check the endpoints, and for TLS `ca_bundle`. "
                 f"{route.node}: {error}"
             ) from error
-        if now >= retries.deadline and retries.count >= min(len(nodes), _MIN_NODES_TRIED):
+        if now >= deadline and retries.count >= min(len(nodes), _MIN_NODES_TRIED):
             raise UnavailableError(
                 f"{request} failed {retries.count} times, last at {route.node}: {error}"
             ) from error
@@ -232,7 +223,37 @@ class Transport:
             return 0
         pause = max(retries.pause, refusal.retry_after if refusal else 0)
         retries.pause = min(2 * retries.pause, _MAX_PAUSE_SECONDS)
-        return max(0, min(pause * random.SystemRandom().uniform(1, 1.5), retries.deadline - now))
+        return max(0, min(pause * random.SystemRandom().uniform(1, 1.5), deadline - now))
+
+    def _after_rdma_failure(
+        self,
+        request: Request,
+        route: Route,
+        history: History,
+        began: float,
+        error: RDMAUnavailableError,
+    ) -> None:
+        memory = request.memory
+        # PCIe may not connect an adapter with a GPU whose memory it has registered. A region that
+        # the caller keeps fails in the same way when another request revokes it.
+        if (
+            memory
+            and memory.on_gpu
+            and error.reason in ("remote_access", "other")
+            and not self.registry.covers(memory)
+        ):
+            advice = "name the adapters next to this GPU in `devices`"
+            error = RDMAUnavailableError(f"{error} ({advice})", "gpu")
+        if error.reason in ("gpu", "memory"):
+            self.fall_back(error, "copying data through a buffer in host memory")
+            raise NeedsStagingError(str(error)) from error
+        denied, declined = isinstance(error, DeniedError), isinstance(error, DeclinedError)
+        if denied:
+            self._pool.bind_again(route)
+        suspect_rail = denied or not declined or error.reason in ("lid", "unreachable")
+        self._router.rdma_failed(
+            route, history, began, error, declined=declined, suspect_rail=suspect_rail
+        )
 
     def _attempt(
         self,

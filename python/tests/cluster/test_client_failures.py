@@ -4,9 +4,11 @@ import gc
 import random
 import signal
 import threading
+import time
 import warnings
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import nullcontext, suppress
+from types import SimpleNamespace
 
 import pytest
 
@@ -184,7 +186,8 @@ def test_an_unanswered_request_cannot_write_later(
         assert buffer == bytes(len(SMALL))
 
 
-def test_a_buffer_that_changes_during_an_upload_is_refused(cluster, bucket):
+def test_a_buffer_that_changes_during_an_upload_is_refused(cluster, bucket, monkeypatch):
+    monkeypatch.setattr("objstore_rdma._upload._ABORT_SECONDS", PATIENCE_SECONDS)
     buffer = bytearray(SMALL)
 
     def change(call):
@@ -241,6 +244,22 @@ def test_every_request_may_fail_once(cluster, bucket, failure):
     assert client.stats().retries == len(seen) == 5
 
 
+def test_one_hung_attempt_does_not_use_up_the_time_for_retries(cluster, bucket, monkeypatch):
+    seconds, clock = [0, 60], [time.monotonic()]
+    monkeypatch.setattr(
+        "objstore_rdma._transport.time", SimpleNamespace(monotonic=lambda: clock[0])
+    )
+
+    def fail_then_hang(call):
+        if not seconds:
+            return call.forward()
+        clock[0] += seconds.pop(0)
+        return None
+
+    with proxy(cluster.endpoints[0], fail_then_hang) as url:
+        assert list(Client(url).list_objects(bucket)) == []
+
+
 def test_a_refusal_after_a_lost_answer_is_not_reported_as_final(cluster, bucket):
     answers = [None, Answer(403, {}, b"<Error><Code>AccessDenied</Code></Error>")]
     with (
@@ -269,9 +288,11 @@ def test_unanswered_writes_that_arrive_late_do_no_harm(cluster, bucket):
 
 
 def test_a_part_that_arrives_after_its_retry_does_not_fail_the_upload(cluster, bucket):
-    parts = []
+    parts, lost = [], []
 
     def overtake(call):
+        if b"CompleteMultipartUpload" in call.body and not lost:
+            return lost.append(call)
         if call.method != "PUT":
             return call.forward()
         parts.append(call)
@@ -289,7 +310,7 @@ def test_an_interrupted_connection_is_not_reused(cluster, bucket, interrupt):
     def interrupt_heads(call):
         return interrupt() if call.method == "HEAD" else call.forward()
 
-    with proxy(cluster.endpoints[0], interrupt_heads) as url, Client(url, timeout=10) as client:
+    with proxy(cluster.endpoints[0], interrupt_heads) as url, Client(url) as client:
         client.put_bytes(bucket, "key", SMALL)
         with pytest.raises(KeyboardInterrupt):
             client.head(bucket, "key")

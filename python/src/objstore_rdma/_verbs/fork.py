@@ -13,6 +13,8 @@ In these cases a registration may last for only one request, and a fork waits un
 from __future__ import annotations
 
 import contextlib
+import ctypes
+import mmap
 import os
 import re
 import threading
@@ -20,6 +22,10 @@ import threading
 from . import abi, library
 
 MAX_WAIT_SECONDS = 30.0
+
+_madvise = ctypes.CFUNCTYPE(ctypes.c_int, ctypes.c_void_p, ctypes.c_size_t, ctypes.c_int)(
+    ("madvise", ctypes.CDLL(None))
+)
 
 
 def endangers_regions() -> bool:
@@ -30,6 +36,16 @@ def endangers_regions() -> bool:
             return status == abi.IBV_FORK_ENABLED
         return [int(part) for part in re.findall(r"\d+", os.uname().release)[:2]] < [5, 12]
     return True
+
+
+def keep_in_children(address: int, size: int) -> None:
+    """Let children inherit registered memory, on a kernel that copies it for them.
+
+    After ibv_fork_init, older libraries remove such pages from children even there, although they
+    report that this is unneeded. Where madvise fails, their own call has failed too.
+    """
+    offset = address % mmap.PAGESIZE
+    _madvise(address - offset, size + offset, mmap.MADV_DOFORK)
 
 
 class _Gate:

@@ -75,16 +75,18 @@ class Region:
         self._mr = 0
         try:
             device.acquire(self)
-            if self._delays_forks:
-                fork.gate.enter(self)
+            fork.gate.enter(self)
             self._mr = self._register_gpu(memory.gpu) if memory.gpu else self._register_host()
+            if not delay_forks and not memory.on_gpu:
+                fork.keep_in_children(self._memory.address, memory.size)
         except OSError as error:
             reason = "memory" if error.errno in _UNPINNABLE else "adapter"
             action = f"register {memory.size} bytes with {device.name}"
             raise library.explain(error, action, reason, memory.size) from None
         finally:
-            if not self._mr:
+            if not (self._mr and self._delays_forks):
                 fork.gate.leave(self)
+            if not self._mr:
                 device.release(self)
         _registered.add(self)
         self._key = abi.MR.from_address(self._mr).rkey

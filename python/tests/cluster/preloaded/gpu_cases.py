@@ -88,6 +88,15 @@ def test_unreachable_memory_is_staged(cluster, bucket, settings, advice):
     assert (stats.dc_bytes, set(stats.fallbacks)) == (2 * (PART + 1), {"gpu"})
 
 
+def test_memory_that_registers_but_faults_is_staged(cluster, bucket):
+    enable("has_dmabuf")
+    cluster.faults("error write 11 1", node=0)  # a remote operation error
+    one_node = SimpleNamespace(endpoints=cluster.endpoints[:1])
+    with pytest.warns(FallbackWarning, match="devices"):
+        stats = round_trip(one_node, bucket, 300_000, require_rdma=True)
+    assert stats.fallbacks == {"gpu": 1}
+
+
 def test_http_stages_gpu_memory(cluster, bucket):
     assert round_trip(cluster, bucket, 300_000, transport="http").http_bytes == 600_000
 
