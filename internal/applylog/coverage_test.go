@@ -109,7 +109,7 @@ func applyFiles(t *testing.T) []string {
 }
 
 // outsideApply lists the functions in those files that apply does not call, besides the methods of Query.
-var outsideApply = []string{"Encode", "String", "get", "SealSecret", "CheckEntry", "Require"}
+var outsideApply = []string{"Encode", "String", "lookup", "SealSecret", "CheckEntry", "Require"}
 
 // applyTexts returns the messages in the code that apply runs: every string literal with a space.
 func applyTexts(t *testing.T) []string {
