@@ -1,0 +1,79 @@
+package limits
+
+import (
+	"bufio"
+	"net"
+	"net/http"
+	"sync"
+	"testing"
+
+	"objstore/internal/testcluster"
+)
+
+// promisedMiB is the memory of a dev node in docs/configuration.md.
+const promisedMiB = 512
+
+// flood sends count requests at once, from the users in turn. It reads only the head of each
+// answer, and keeps every connection open until the last has one. It counts them by status; 0
+// stands for a connection that the node closed.
+func flood(t *testing.T, send sender, users []user, count int) map[int]int {
+	t.Helper()
+	requests, conns, statuses := make([]*http.Request, count), make([]net.Conn, count), make([]int, count)
+	var writers, readers sync.WaitGroup
+	defer writers.Wait()
+	for i := range requests {
+		requests[i] = send(users[i%len(users)])
+	}
+	for i, req := range requests {
+		conn, err := dial(req)
+		check(t, err)
+		defer conn.Close()
+		conns[i] = conn
+	}
+	for i, req := range requests {
+		writers.Go(func() { _ = req.Write(conns[i]) }) // the node may refuse it half-way
+		readers.Go(func() {
+			if res, err := http.ReadResponse(bufio.NewReader(conns[i]), req); err == nil {
+				statuses[i] = res.StatusCode
+			}
+		})
+	}
+	readers.Wait()
+	counts := map[int]int{}
+	for _, status := range statuses {
+		counts[status]++
+	}
+	return counts
+}
+
+// checkMemory floods each route in turn. The node must serve some of the requests, may turn the
+// others away, and must stay below promisedMiB.
+func checkMemory(t *testing.T, n *node, users []user, routes []route) {
+	for _, r := range routes {
+		t.Run(r.name, func(t *testing.T) {
+			if !r.inCI {
+				testcluster.Soak(t)
+			}
+			send := r.prepare(t, n)
+			counts := flood(t, send, users, testcluster.SoakSize(96, 480))
+			peak := n.peakMiB(t)
+			t.Logf("peak of %d MiB; answers by status: %v", peak, counts)
+			if peak >= promisedMiB {
+				t.Errorf("the node used %d MiB, expected less than %d", peak, promisedMiB)
+			}
+			served := counts[r.status]
+			for _, status := range []int{r.status, 0, http.StatusServiceUnavailable, http.StatusTooManyRequests} {
+				delete(counts, status)
+			}
+			if served == 0 || len(counts) > 0 {
+				status, body, err := n.do(send(users[0]))
+				t.Errorf("expected status %d; one more request got %d, %v: %.400s", r.status, status, err, body)
+			}
+		})
+	}
+}
+
+func TestS3RoutesStayWithinTheNodesMemory(t *testing.T) {
+	n := startNode(t)
+	checkMemory(t, n, n.addUsers(t, "team", 16, "s3-admin"), s3Routes(t))
+}

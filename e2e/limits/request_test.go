@@ -1,0 +1,123 @@
+package limits
+
+import (
+	"bytes"
+	"cmp"
+	"crypto/md5"
+	"crypto/sha256"
+	"encoding/base64"
+	"encoding/hex"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/url"
+	"strings"
+	"testing"
+	"time"
+
+	"objstore/internal/patience"
+	"objstore/internal/sigv4"
+)
+
+// route is one case of a route table, on any port.
+type route struct {
+	name   string
+	status int  // of the answer, when the node has room for the request
+	inCI   bool // the others run only in soak
+	// prepare stores what the route's largest request or answer needs.
+	prepare func(t *testing.T, n *node) sender
+}
+
+// sender makes a new request from a user. It is safe for concurrent use.
+type sender func(user) *http.Request
+
+// request describes a request that is signed with Signature Version 4.
+type request struct {
+	endpoint     string // default: the S3 port
+	service      string // default: s3
+	method, path string // path is not escaped
+	query        string // as in a URL, in any order
+	header       map[string]string
+	body         []byte
+	anonymous    bool
+}
+
+// signed returns the sender of r. It hashes the body only once.
+func (n *node) signed(r request) sender {
+	query, err := url.ParseQuery(r.query)
+	if err != nil {
+		panic(err)
+	}
+	sha, sum := sha256.Sum256(r.body), md5.Sum(r.body)
+	return func(u user) *http.Request {
+		s := sigv4.Request{Method: r.method, Path: sigv4.Escape(r.path), Query: sigv4.CanonicalQuery(query),
+			Hash: hex.EncodeToString(sha[:])}
+		target := strings.TrimSuffix(cmp.Or(r.endpoint, n.Nodes[0].S3)+s.Path+"?"+s.Query, "?")
+		req, err := http.NewRequest(r.method, target, bytes.NewReader(r.body))
+		if err != nil {
+			panic(err)
+		}
+		for name, value := range r.header {
+			req.Header.Set(name, value)
+			if name = strings.ToLower(name); strings.HasPrefix(name, "x-amz-") {
+				s.Extra = append(s.Extra, sigv4.Header{Name: name, Value: value})
+			}
+		}
+		if r.anonymous {
+			return req
+		}
+		if len(r.body) > 0 {
+			req.Header.Set("Content-Md5", base64.StdEncoding.EncodeToString(sum[:]))
+		}
+		s.Host = req.Host
+		signer := sigv4.New(u.accessKey, u.secretKey, n.Region, cmp.Or(r.service, "s3"))
+		date, authorization := signer.Sign(time.Now(), s)
+		req.Header.Set("X-Amz-Date", date)
+		req.Header.Set("X-Amz-Content-Sha256", s.Hash)
+		req.Header.Set("Authorization", authorization)
+		return req
+	}
+}
+
+// do sends a request once, and reads the whole answer.
+func (n *node) do(req *http.Request) (status int, body []byte, err error) {
+	res, err := n.client.Do(req)
+	if err != nil {
+		return 0, nil, err
+	}
+	defer res.Body.Close()
+	body, err = io.ReadAll(res.Body)
+	return res.StatusCode, body, err
+}
+
+// try is do for a request that has to succeed.
+func (n *node) try(u user, r request) ([]byte, error) {
+	status, body, err := n.do(n.signed(r)(u))
+	if err == nil && status >= http.StatusMultipleChoices {
+		err = fmt.Errorf("%s %.60s?%s: status %d: %.400s", r.method, r.path, r.query, status, body)
+	}
+	return body, err
+}
+
+// must is try that ends the test on a failure.
+func (n *node) must(t *testing.T, u user, r request) []byte {
+	t.Helper()
+	body, err := n.try(u, r)
+	check(t, err)
+	return body
+}
+
+// dial opens a connection for req. Its buffer is small, so that an unread answer stays in the node.
+func dial(req *http.Request) (net.Conn, error) {
+	conn, err := net.DialTimeout("tcp", req.URL.Host, patience.Limit)
+	if err != nil {
+		return nil, err
+	}
+	err = cmp.Or(conn.(*net.TCPConn).SetReadBuffer(16<<10), conn.SetDeadline(time.Now().Add(2*patience.Limit)))
+	if err != nil {
+		conn.Close()
+		return nil, err
+	}
+	return conn, nil
+}
