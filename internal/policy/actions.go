@@ -1,6 +1,7 @@
 package policy
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 )
@@ -53,6 +54,8 @@ func Actions() []string {
 	return append(append(all, ActionAssumeRole, ActionUseRDMA), AdminActions()...)
 }
 
+var errUnknownAction = errors.New("matches no known action")
+
 // parseAction parses an action or a pattern of actions, and reports whether it matches an S3 action.
 func (ps *parser) parseAction(name string) (p pattern, s3 bool, err error) {
 	if name != "*" && !strings.Contains(name, ":") {
@@ -70,7 +73,7 @@ func (ps *parser) parseAction(name string) (p pattern, s3 bool, err error) {
 	}
 	switch {
 	case !known:
-		return nil, false, fmt.Errorf("action %q matches no known action; docs/authentication.md lists them", name)
+		return nil, false, fmt.Errorf("action %q %w; docs/authentication.md lists them", name, errUnknownAction)
 	case ps.kind == Bucket && !s3:
 		return nil, false, fmt.Errorf("action %q is not an S3 action; put it in an identity policy", name)
 	}

@@ -12,6 +12,8 @@ type condition struct {
 	set      setOperator
 	ifExists bool
 	key      string
+	keyName  string    // as written
+	anyCase  string    // for a tag, the key that asks for its name in any case
 	operands []operand // alternatives
 }
 
@@ -44,6 +46,9 @@ func (ps *parser) parseConditions(v any) ([]condition, error) {
 			if c.key, err = parseKey(key); err != nil {
 				return nil, err
 			}
+			if c.keyName = key; strings.Contains(key, "/") {
+				c.anyCase = c.key + anyCaseMark
+			}
 			if err := c.parseOperands(keys[key], ps.variables); err != nil {
 				return nil, fmt.Errorf("%s %q: %w", name, key, err)
 			}
@@ -75,7 +80,8 @@ func (c *condition) parseOperands(v any, variables bool) error {
 	if err != nil {
 		return err
 	}
-	for _, text := range texts {
+	for _, written := range texts {
+		text := written
 		if c.key == KeyPrincipalARN {
 			text = iamAccount.ReplaceAllString(text, "arn:aws:iam:::")
 		}
@@ -83,18 +89,47 @@ func (c *condition) parseOperands(v any, variables bool) error {
 		if err != nil {
 			return err
 		}
+		o.text, o.fold = written, c.comparesUser(o.patterns)
+		for _, p := range o.patterns {
+			for i := 0; o.fold && i < len(p); i++ {
+				p[i].text, p[i].fold = lower(p[i].text), true
+			}
+		}
 		c.operands = append(c.operands, o)
 	}
 	return nil
 }
 
-// holds evaluates the condition of a statement with the given effect.
+// comparesUser reports whether the key is the caller's name, or a tag that is compared with just
+// that name. A name inside a prefix is part of an object's key, where case matters.
+func (c *condition) comparesUser(operand []pattern) bool {
+	key := c.key
+	if c.anyCase != "" && len(operand) == 1 && len(operand[0]) == 1 {
+		key = operand[0][0].key
+	}
+	return key == KeyUsername || key == KeyPrincipalARN
+}
+
+// holds evaluates the condition of a statement with the given effect. A Deny on a tag also holds
+// if it does for that tag's name in any case. So another spelling never gains access.
 func (c *condition) holds(e *evaluation, effect Decision) (bool, error) {
 	values, err := e.lookup(c.key)
 	if err != nil {
 		return false, err
 	}
+	ok, err := c.holdsFor(e, effect, values)
+	if ok || err != nil || effect != Deny || c.anyCase == "" {
+		return ok, err
+	}
+	if values, err = e.lookup(c.anyCase); err != nil || len(values) == 0 {
+		return false, err
+	}
+	return c.holdsFor(e, effect, values)
+}
+
+func (c *condition) holdsFor(e *evaluation, effect Decision, values []string) (_ bool, err error) {
 	if c.family == null {
+		e.steps -= len(c.operands)
 		for i := range c.operands {
 			if c.operands[i].truth == (len(values) == 0) {
 				return true, nil
@@ -127,8 +162,20 @@ func (c *condition) holds(e *evaluation, effect Decision) (bool, error) {
 
 // matches reports whether a request's value matches any operand, before negation.
 func (c *condition) matches(e *evaluation, text string, v *scalar) (bool, error) {
+	e.steps -= len(c.operands)
+	if err := e.checkSteps(); err != nil {
+		return false, err
+	}
+	folded := ""
 	for i := range c.operands {
-		if ok, err := c.compare(e, text, v, &c.operands[i]); ok || err != nil {
+		value := text
+		if c.operands[i].fold {
+			if folded == "" {
+				folded = lower(text)
+			}
+			value = folded
+		}
+		if ok, err := c.compare(e, value, v, &c.operands[i]); ok || err != nil {
 			return ok, err
 		}
 	}

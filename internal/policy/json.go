@@ -8,29 +8,47 @@ import (
 	"maps"
 	"slices"
 	"strconv"
+	"strings"
 	"unicode/utf8"
 )
 
 // object is a JSON object. Its values are object, []any, string, json.Number, bool or nil.
 type object map[string]any
 
-// maxDepth bounds nesting. A list of condition values is at depth 6.
-const maxDepth = 8
+// maxDepth bounds nesting. A list of condition values is at depth 6, or 8 in a wrapper.
+const maxDepth = 9
 
 // decodeJSON decodes a document. Unlike json.Unmarshal it refuses duplicate keys, of which one would be ignored.
 func decodeJSON(document []byte) (any, error) {
 	document = bytes.TrimPrefix(document, []byte("\uFEFF")) // some editors start a file with a byte order mark
 	if !utf8.Valid(document) {
-		return nil, errors.New("the policy is not valid UTF-8")
+		return nil, errors.New("the policy is not valid UTF-8; save the file in that encoding")
 	}
 	var syntaxErr *json.SyntaxError
 	if err := json.Unmarshal(document, new(json.RawMessage)); errors.As(err, &syntaxErr) {
-		line := 1 + bytes.Count(document[:min(int(syntaxErr.Offset), len(document))], []byte("\n"))
-		return nil, fmt.Errorf("the policy is not valid JSON: line %d: %w", line, err)
+		return nil, describeSyntax(document, syntaxErr)
 	}
 	dec := json.NewDecoder(bytes.NewReader(document))
 	dec.UseNumber()
 	return decodeValue(dec, 1)
+}
+
+// describeSyntax adds the place to an error, and names a whole character instead of its first byte.
+func describeSyntax(document []byte, err *json.SyntaxError) error {
+	at := max(0, min(int(err.Offset), len(document))-1)
+	before := document[:at]
+	line := 1 + bytes.Count(before, []byte("\n"))
+	column := 1 + utf8.RuneCount(before[bytes.LastIndexByte(before, '\n')+1:])
+	cause := err.Error()
+	if r, size := utf8.DecodeRune(document[at:]); size > 1 {
+		cause = "found " + describeRune(r)
+		if strings.ContainsRune(curlyQuotes, r) {
+			cause += `; use a straight one (")`
+		} else if invisible(r) {
+			cause += "; remove it"
+		}
+	}
+	return fmt.Errorf("the policy is not valid JSON: line %d, column %d: %s", line, column, cause)
 }
 
 func decodeValue(dec *json.Decoder, depth int) (any, error) {

@@ -88,6 +88,18 @@ func RequestKeys() []string {
 // Keys returns every key that a policy may use.
 func Keys() []string { return append(CallerKeys(), RequestKeys()...) }
 
+// anyCaseMark follows a tag's name in a key that ignores its case. No policy can write it there.
+const anyCaseMark = "*"
+
+// MatchesTag reports whether the part of a key after its slash asks for the tag with this name.
+// Several tags of one object may match.
+func MatchesTag(asked, name string) bool {
+	if base, anyCase := strings.CutSuffix(asked, anyCaseMark); anyCase {
+		return strings.EqualFold(base, name)
+	}
+	return asked == name
+}
+
 // parseKey returns a key as Context.Values expects it.
 func parseKey(name string) (string, error) {
 	key, tag, tagged := strings.Cut(name, "/")

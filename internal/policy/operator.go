@@ -89,6 +89,8 @@ type operand struct {
 	scalar
 	patterns []pattern // one for a string, and arnParts for an ARN
 	network  netip.Prefix
+	text     string // as written
+	fold     bool   // it names a user, so patterns and values are compared in lower case
 }
 
 func (f family) parseOperand(text string, variables bool) (operand, error) {

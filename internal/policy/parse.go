@@ -95,6 +95,9 @@ func (ps *parser) parseStatement(s *statement, v any) error {
 	if err != nil {
 		return err
 	}
+	if len(s.actions) == 0 && !s.notAction && ps.kind == Identity {
+		return nil // it matches no request, and its resources and conditions are another product's
+	}
 	if err := ps.parseResources(s, o, s3); err != nil {
 		return err
 	}
@@ -182,10 +185,17 @@ func (ps *parser) parseActions(s *statement, o object) (s3 bool, other string, e
 	s.notAction = negated
 	for _, name := range names {
 		p, inS3, err := ps.parseAction(name)
+		if errors.Is(err, errUnknownAction) && isForeign(name, ps.kind) {
+			if err := s.addForeign(name); err != nil {
+				return false, "", err
+			}
+			s3 = s3 || negated
+			continue
+		}
 		if err != nil {
 			return false, "", err
 		}
-		s.actions = append(s.actions, p)
+		s.actions, s.actionNames = append(s.actions, p), append(s.actionNames, name)
 		if inS3 || negated {
 			s3 = true
 		} else {
@@ -222,6 +232,8 @@ func (ps *parser) parseResources(s *statement, o object, required bool) error {
 		case name == "*":
 			s.anyResource = true
 			continue
+		case path == "" && len(s.foreign) > 0 && s.effect == Allow && !negated && isForeignResource(name):
+			continue
 		case path == "":
 			return fmt.Errorf(`resource %q is not supported; use "*", arn:aws:s3:::BUCKET or arn:aws:s3:::BUCKET/KEY`, name)
 		}
@@ -229,7 +241,7 @@ func (ps *parser) parseResources(s *statement, o object, required bool) error {
 		if err != nil {
 			return err
 		}
-		s.resources = append(s.resources, p)
+		s.resources, s.paths = append(s.resources, p), append(s.paths, path)
 	}
 	return nil
 }

@@ -46,7 +46,7 @@ func refusals() map[string]string {
 		allowing(`"Action":"GetObject"`):                 "service prefix",
 		allowing(`"Action":"s3:GetObjects"`):             `"s3:GetObjects" matches no`,
 		allowing(`"NotAction":"admin:Nothing*"`):         `"admin:Nothing*" matches no`,
-		allowing(`"Action":"kms:*"`):                     `"kms:*" matches no`,
+		allowing(`"NotAction":"kms:*"`):                  `"kms:*" matches no`,
 		allowing(`"Action":"admin:*","NotResource":"b"`): `resource "b"`,
 
 		allowing(`"Action":["s3:*","admin:*"],"Resource":"arn:aws:s3:::*"`): `"admin:*" has no resource`,
@@ -125,9 +125,13 @@ func FuzzParse(f *testing.F) {
 	for _, doc := range append(documentedPolicies(f), mcPublic) {
 		f.Add(doc, "alice")
 	}
+	for _, slip := range slips() {
+		f.Add(document(`"Effect":"Deny",`+slip.statement), "k")
+	}
+	f.Add(`{"Policy":`+mcPublic+`}`, "k")
 	f.Fuzz(func(t *testing.T, doc, value string) {
 		for _, kind := range []policy.Kind{policy.Identity, policy.Bucket} {
-			p, err := policy.Parse([]byte(doc), kind, "b")
+			p, err := policy.Parse(policy.Unwrap([]byte(doc)), kind, "b")
 			if err != nil {
 				if !oerr.Is(err, oerr.InvalidArgument) {
 					t.Fatal(err)
@@ -135,6 +139,7 @@ func FuzzParse(f *testing.F) {
 				continue
 			}
 			p.Public()
+			p.Check(func(policy.Principal) bool { return false })
 			for _, bucket := range []string{"b", "other"} {
 				got, err := p.Evaluate(request(alice, "s3:GetObject", bucket+"/"+value, sameValue(value)))
 				negated := strings.Contains(doc, "NotResource") || strings.Contains(doc, `\u`)

@@ -15,6 +15,7 @@ type pattern []token
 type token struct {
 	kind       tokenKind
 	hasDefault bool
+	fold       bool   // a variable's value is put in lower case
 	text       string // a literal, or the default of a variable
 	key        string // of a variable
 }
@@ -101,10 +102,34 @@ func (p pattern) fixed() bool {
 	return !slices.ContainsFunc(p, func(t token) bool { return t.kind != literal })
 }
 
+func (p pattern) has(kind tokenKind) bool {
+	return slices.ContainsFunc(p, func(t token) bool { return t.kind == kind })
+}
+
+// head returns a text that every match starts with.
+func (p pattern) head() string {
+	if len(p) == 0 || p[0].kind != literal {
+		return ""
+	}
+	return p[0].text
+}
+
+// literals returns p without its wildcards and variables.
+func (p pattern) literals() string {
+	var b strings.Builder
+	for _, t := range p {
+		if t.kind == literal {
+			b.WriteString(t.text)
+		}
+	}
+	return b.String()
+}
+
 // resolve returns p with literals in place of its variables, using buf if it has any. It returns false if a variable
 // has no value and no default: such a pattern matches nothing.
 func (p pattern) resolve(e *evaluation, buf pattern) (pattern, bool, error) {
-	if !slices.ContainsFunc(p, func(t token) bool { return t.kind == variable }) {
+	e.steps -= len(p) / tokensPerStep
+	if !p.has(variable) {
 		return p, true, nil
 	}
 	for _, t := range p {
@@ -118,7 +143,9 @@ func (p pattern) resolve(e *evaluation, buf pattern) (pattern, bool, error) {
 			case len(values) > 1 || !t.hasDefault:
 				return nil, false, nil
 			}
-			t.kind = literal
+			if t.kind = literal; t.fold {
+				t.text = lower(t.text)
+			}
 		}
 		buf = append(buf, t)
 	}

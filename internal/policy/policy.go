@@ -1,8 +1,16 @@
 // Package policy parses and evaluates access policies in the AWS IAM policy language. It is pure: it has no clock and
 // does no I/O. A parsed Policy is immutable and safe for concurrent use.
+//
+//	parse.go   the grammar; json.go reads the text, and foreign.go what was written for other products
+//	policy.go  Evaluate; index.go selects its statements, and budget.go bounds its work
+//	check.go   Check: what parses, but cannot mean what its author intended
 package policy
 
-import "objstore/internal/oerr"
+import (
+	"strings"
+
+	"objstore/internal/oerr"
+)
 
 // Kind says where a policy is attached, which decides the elements that it may have.
 type Kind uint8
@@ -19,7 +27,10 @@ const MaxSize = 20 << 10
 // Policy is a parsed policy document.
 type Policy struct {
 	kind       Kind
+	bucket     string // of a Bucket policy
+	size       int    // of the document, in bytes
 	statements []statement
+	index      index
 }
 
 // Parse parses a document. It refuses, by name, every element that Evaluate would not enforce. For a Bucket policy,
@@ -29,7 +40,7 @@ func Parse(document []byte, kind Kind, bucket string) (*Policy, error) {
 	if err != nil {
 		return nil, oerr.E("policy.parse", oerr.InvalidArgument, err)
 	}
-	return &Policy{kind: kind, statements: statements}, nil
+	return &Policy{kind: kind, bucket: bucket, size: len(document), statements: statements, index: newIndex(kind, statements)}, nil
 }
 
 // Principal is the caller, as a bucket policy sees it. The zero value is anonymous.
@@ -44,9 +55,9 @@ type Principal struct {
 func (p Principal) ARN() string {
 	switch {
 	case p.Root:
-		return "arn:aws:iam:::root"
+		return rootARN
 	case p.Name != "":
-		return "arn:aws:iam:::user/" + p.Name
+		return userPrefix + p.Name
 	}
 	return ""
 }
@@ -54,7 +65,8 @@ func (p Principal) ARN() string {
 // Context supplies the values of condition keys and policy variables.
 type Context interface {
 	// Values returns the values of a key, or none if the request does not have it. The key is in lower case, except for
-	// the tag name after a slash. An error means that the value is unknown, and ends the evaluation.
+	// the tag name after a slash, which is for MatchesTag. An error means that the value is unknown,
+	// and ends the evaluation.
 	Values(key string) ([]string, error)
 }
 
@@ -65,6 +77,10 @@ type Request struct {
 	Bucket, Key string // both empty if the action has no resource; Key is empty for an action on a bucket
 	// Context may be nil, if the request has no condition keys.
 	Context Context
+	// Budget is shared by all evaluations for one client request. With nil, each has its own.
+	Budget *Budget
+	// Survey marks a question about a bucket that the caller did not choose, as in ListBuckets.
+	Survey bool
 }
 
 // Decision is a policy's answer.
@@ -79,7 +95,7 @@ const (
 
 // Evaluate returns the policy's decision. A matching Deny statement wins over every Allow. It asks the Context only for
 // the keys of statements whose principal and action match. Only S3 actions have a resource. With an error, the decision
-// is Deny. The error is PermissionDenied if comparing the request with the policy takes too much work.
+// is Deny. The error is the Context's, or PermissionDenied with the cause ErrTooMuchWork.
 func (p *Policy) Evaluate(req *Request) (Decision, error) {
 	var buf [64]byte
 	action := appendLower(buf[:0], req.Action)
@@ -87,34 +103,16 @@ func (p *Policy) Evaluate(req *Request) (Decision, error) {
 	if p.kind == Bucket && !s3 {
 		return NotApplicable, nil
 	}
-	e := &evaluation{ctx: req.Context, steps: maxSteps}
-	decision := NotApplicable
-	for i := range p.statements {
-		s := &p.statements[i]
-		if s.effect <= decision || !s.hasPrincipal(req.Principal) || !s.hasAction(action) {
-			continue
-		}
-		ok, err := s.hasResource(e, req, s3)
-		for j := 0; ok && err == nil && j < len(s.conditions); j++ {
-			ok, err = s.conditions[j].holds(e, s.effect)
-		}
-		if err != nil {
-			return Deny, oerr.Wrap("policy.evaluate", err)
-		}
-		if ok {
-			decision = s.effect
-		}
+	granted := req.Budget.grant(p, req)
+	e := &evaluation{ctx: req.Context, steps: granted - callSteps - len(p.index.lengths)}
+	var lists [4][]candidate
+	decision, err := e.decide(p.index.appendCandidates(lists[:0], req.Bucket), req, action)
+	req.Budget.spend(p, req, granted-e.steps)
+	if err != nil {
+		return Deny, oerr.Wrap("policy.evaluate", err)
 	}
 	return decision, nil
 }
-
-const (
-	// maxSteps bounds the work of one Evaluate to a few milliseconds. A caller can choose both a session policy and the
-	// headers that it is compared with, and DeleteObjects evaluates it 1,000 times.
-	maxSteps = 1 << 20
-	// bytesPerStep is how much of a literal is compared in the time of one step.
-	bytesPerStep = 64
-)
 
 // evaluation is the state of one Evaluate.
 type evaluation struct {
@@ -122,16 +120,45 @@ type evaluation struct {
 	steps int     // that remain
 }
 
-func (e *evaluation) lookup(key string) ([]string, error) {
-	if e.ctx == nil {
-		return nil, nil
+func (e *evaluation) decide(lists [][]candidate, req *Request, action []byte) (Decision, error) {
+	decision := NotApplicable
+	for _, list := range lists {
+		for _, c := range list {
+			s := c.statement
+			e.steps -= 1 + len(s.principals.users) + len(s.principals.ids)
+			if e.steps < 0 || s.effect <= decision || !s.hasPrincipal(req.Principal) || !s.hasAction(&e.steps, action) {
+				continue
+			}
+			ok, err := c.hasResource(e, req, isS3(action))
+			for j := 0; ok && err == nil && j < len(s.conditions); j++ {
+				ok, err = s.conditions[j].holds(e, s.effect)
+			}
+			if err != nil {
+				return Deny, err
+			}
+			if ok {
+				decision = s.effect
+			}
+		}
 	}
-	return e.ctx.Values(key)
+	return decision, e.checkSteps()
+}
+
+func (e *evaluation) lookup(key string) ([]string, error) {
+	if err := e.checkSteps(); err != nil || e.ctx == nil {
+		return nil, err
+	}
+	values, err := e.ctx.Values(key)
+	e.steps -= callSteps
+	for _, v := range values {
+		e.steps -= 1 + len(v)/valueBytesPerStep
+	}
+	return values, err
 }
 
 func (e *evaluation) checkSteps() error {
 	if e.steps < 0 {
-		return oerr.Errorf("policy.match", oerr.PermissionDenied, "comparing the request with a policy takes too long; use fewer wildcards or shorter values")
+		return oerr.E("policy.match", oerr.PermissionDenied, ErrTooMuchWork)
 	}
 	return nil
 }
@@ -148,4 +175,9 @@ func appendLower(dst []byte, s string) []byte {
 	return dst
 }
 
-func lower(s string) string { return string(appendLower(nil, s)) }
+func lower(s string) string {
+	if !strings.ContainsFunc(s, func(r rune) bool { return 'A' <= r && r <= 'Z' }) {
+		return s
+	}
+	return string(appendLower(make([]byte, 0, len(s)), s))
+}

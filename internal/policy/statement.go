@@ -1,6 +1,9 @@
 package policy
 
-import "slices"
+import (
+	"slices"
+	"strings"
+)
 
 // statement is one entry of a policy's Statement list.
 type statement struct {
@@ -9,12 +12,15 @@ type statement struct {
 	principals   principals
 	notPrincipal bool
 
-	actions   []pattern // in lower case
-	notAction bool
+	actions     []pattern // in lower case
+	notAction   bool
+	actionNames []string // each of actions, as written
+	foreign     []string // actions of other products, which match no request
 
 	anyResource bool      // the list has "*", the only resource of actions outside S3
 	resources   []pattern // for "bucket" or "bucket/key"
 	notResource bool
+	paths       []string // each of resources, as written
 
 	conditions []condition
 }
@@ -33,13 +39,19 @@ func (s *statement) hasPrincipal(who Principal) bool {
 	wholeAccount := s.effect == Deny && !s.notPrincipal
 	listed := p.everyone ||
 		p.account && (who.Root || wholeAccount && who != Principal{}) ||
-		slices.Contains(p.users, who.Name) || slices.Contains(p.ids, who.ID)
+		slices.ContainsFunc(p.users, who.hasName) || slices.Contains(p.ids, who.ID)
 	return listed != s.notPrincipal
 }
 
-func (s *statement) hasAction(action []byte) bool {
+// hasName ignores the case of ASCII letters, as every comparison of user names does.
+func (p Principal) hasName(name string) bool {
+	return len(name) == len(p.Name) && strings.EqualFold(name, p.Name)
+}
+
+// hasAction's result means nothing if it leaves steps negative.
+func (s *statement) hasAction(steps *int, action []byte) bool {
 	for _, p := range s.actions {
-		if match(p, action) {
+		if matchWithin(steps, p, action) {
 			return !s.notAction
 		}
 	}
@@ -49,7 +61,8 @@ func (s *statement) hasAction(action []byte) bool {
 // maxResource is the length of the longest bucket name, a slash and the longest key.
 const maxResource = 63 + 1 + 1024
 
-func (s *statement) hasResource(e *evaluation, req *Request, s3 bool) (bool, error) {
+func (c candidate) hasResource(e *evaluation, req *Request, s3 bool) (bool, error) {
+	s := c.statement
 	if s.anyResource || !s3 {
 		return s.anyResource != s.notResource, nil
 	}
@@ -58,7 +71,7 @@ func (s *statement) hasResource(e *evaluation, req *Request, s3 bool) (bool, err
 	if req.Key != "" {
 		name = append(append(name, '/'), req.Key...)
 	}
-	for _, p := range s.resources {
+	for _, p := range c.resources {
 		if ok, err := matchIn(e, p, name); ok || err != nil {
 			return !s.notResource, err
 		}
