@@ -3,6 +3,7 @@ package s3
 import (
 	"cmp"
 	"fmt"
+	"net/http"
 	"strings"
 	"sync/atomic"
 
@@ -27,7 +28,8 @@ func (d *denials) add(p *permission, reason error) {
 	}
 }
 
-// audit records a finished request if it was denied, or if it changed a bucket. A request makes at most one event.
+// audit records a finished request if it was denied, or if it changed a bucket. It makes at most one event.
+// auditdetail.go adds those for locks and sessions.
 func (q *request) audit() {
 	if q.h.deps.Audit == nil {
 		return
@@ -52,6 +54,18 @@ func (q *request) audit() {
 	default:
 		e = q.event(audit.Changed, nil)
 	}
+	if failure == nil || failure.Code.Status() == http.StatusServiceUnavailable {
+		e.Detail += q.access.document.detail() // a refused body may be anything, even a credential
+	}
+	e.AccessKey = claimedKey(failure)
+	q.record(e)
+}
+
+// record adds the caller to an event, and logs it. It is safe for concurrent use.
+func (q *request) record(e audit.Event) {
+	if q.h.deps.Audit == nil {
+		return
+	}
 	e.Time, e.API, e.Remote, e.RequestID = q.start, "s3", q.r.RemoteAddr, q.id
 	if strings.HasPrefix(e.Action, "sts:") {
 		e.API = "sts"
@@ -59,7 +73,7 @@ func (q *request) audit() {
 	if q.grant != nil && q.grant.Identity != nil {
 		e.User = q.grant.Identity.Name
 	}
-	if e.AccessKey = claimedKey(failure); !q.anonymous() {
+	if !q.anonymous() {
 		e.AccessKey = q.grant.AccessKey
 	}
 	q.h.deps.Audit(e)

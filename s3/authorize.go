@@ -23,6 +23,7 @@ type accessState struct {
 	subject    permission // the operation's own action, or for a copy the read of its source
 	tags       objectTags // of the subject's object
 	denials    denials
+	document   *auditedBody // nil unless the body configures a bucket
 	owner      *bucketOwner // of the request's bucket, once a response has needed it
 }
 

@@ -104,13 +104,15 @@ type payload struct {
 	uploadSum       hash.Hash
 	uploadAlgorithm uint8
 
+	audited *auditedBody // may be nil
+
 	admitWait time.Duration // over RDMA, how long the body may wait for buffers; otherwise 0
 }
 
 // openBody checks everything that can be known of a body before it is read. etag says that the body gets one, which may
 // be an MD5 that nobody promised. Call close.
 func (q *request) openBody(limit int64, over apierr.Code, etag bool) (*payload, error) {
-	p := &payload{}
+	p := &payload{audited: q.auditBody()}
 	var err error
 	if q.op.body || q.r.ContentLength != 0 { // otherwise checksum headers are irrelevant
 		if p.promise, err = readPromise(q.r.Header); err != nil {
@@ -318,7 +320,7 @@ func (p *payload) seal() (object.Sealed, error) {
 
 // tee is a reader over the payload that feeds the digests itself, for bodies that the edge reads.
 func (p *payload) tee() io.Reader {
-	r := p.r
+	r := p.audited.tee(p.r)
 	for _, h := range p.digests() {
 		r = io.TeeReader(r, h)
 	}

@@ -37,7 +37,9 @@ func deleteObject(q *request) error {
 
 func (q *request) deleteVersion(req *object.DeleteRequest) (object.DeleteResult, error) {
 	if versions, ok := q.h.deps.Objects.(Versions); ok {
-		return versions.DeleteVersion(q.ctx(), req)
+		res, err := versions.DeleteVersion(q.ctx(), req)
+		q.auditDelete(req, res, err)
+		return res, err
 	}
 	if err := q.checkAddressable(req.Version); err != nil {
 		return object.DeleteResult{}, err

@@ -166,6 +166,7 @@ func assumeRole(q *request, params auth.Query) error {
 	case err != nil:
 		return err
 	}
+	q.auditSession(req, session.AccessKey, session.Expires)
 	q.w.set("Cache-Control", "no-store")
 	return q.sendSTS(func(x *xmlBuf) {
 		x.open("Credentials")

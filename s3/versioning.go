@@ -176,6 +176,7 @@ func (q *request) updateVersion(req *object.UpdateRequest) (err error) {
 	}
 	req.Bucket, req.Key, req.Expect = q.bucket, q.key, q.authorizedVersion()
 	id, err := versions.UpdateVersion(q.ctx(), req)
+	q.auditUpdate(req, id, err)
 	if oerr.Is(err, oerr.PreconditionFailed) { // the client set no condition, and a retry is authorized anew
 		return apierr.Errorf(apierr.ServiceUnavailable, "The object was replaced during the request. Try again.")
 	}

@@ -21,6 +21,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"objstore/internal/audit"
+	"objstore/internal/terminal"
 )
 
 const (
@@ -43,6 +44,7 @@ type Log struct {
 	anonymous, authenticated *rate.Limiter
 	denials                  chan audit.Event
 	unreported               atomic.Int64 // denials dropped since the last line that counted them
+	denied                   sync.Map     // the users that were denied in this reportInterval
 	stop                     context.CancelFunc
 	writer                   sync.WaitGroup
 
@@ -100,7 +102,8 @@ func (l *Log) Record(e audit.Event) {
 			e.AccessKey = e.AccessKey[:4] + "..."
 		}
 	}
-	if limit.Allow() {
+	// One user's flood must not hide another user, so each has one more line in every interval.
+	if _, seen := l.denied.LoadOrStore(e.User, true); limit.Allow() || !seen && e.User != "" {
 		select {
 		case l.denials <- clip(e, maxDenialField):
 			return
@@ -129,6 +132,7 @@ func (l *Log) writeDenials(ctx context.Context) {
 		case e := <-l.denials:
 			l.write(e)
 		case <-reports.C:
+			l.denied.Clear()
 			l.reportDropped()
 		case <-ctx.Done():
 			for range len(l.denials) {
@@ -173,10 +177,13 @@ func (l *Log) write(e audit.Event) {
 
 // appendLine opens the file for each line, so that it can be renamed, removed or truncated at any time.
 func (l *Log) appendLine(e audit.Event) error {
-	line, err := json.Marshal(e)
-	if err != nil {
+	var text strings.Builder
+	encoder := json.NewEncoder(&text)
+	encoder.SetEscapeHTML(false) // details quote XML
+	if err := encoder.Encode(e); err != nil {
 		return err
 	}
+	line := []byte(terminal.Text(text.String()))
 	f, err := openFile(l.path)
 	if err != nil {
 		return err
@@ -185,7 +192,7 @@ func (l *Log) appendLine(e audit.Event) error {
 	if l.torn {
 		line = append([]byte{'\n'}, line...)
 	}
-	n, err := f.Write(append(line, '\n'))
+	n, err := f.Write(line)
 	if n > 0 {
 		l.torn = err != nil
 	}

@@ -165,3 +165,29 @@ func TestASecretSentAsAnAccessKeyIsNotLogged(t *testing.T) {
 		t.Errorf("the node's log has %q", got)
 	}
 }
+
+func TestOneUsersDenialsDoNotHideAnothers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		path := filepath.Join(t.TempDir(), "audit.jsonl")
+		l, _ := open(t, path)
+		for range 2 * denialBurst {
+			l.Record(audit.Event{Outcome: audit.Denied, User: "alice"})
+		}
+		l.Record(audit.Event{Outcome: audit.Denied, User: "bob"})
+		_ = l.Close()
+		if got := read(t, path)[denialBurst]; got.User != "bob" {
+			t.Errorf("the burst is followed by %+v", got)
+		}
+	})
+}
+
+func TestTheFileHasNoControlCharacters(t *testing.T) {
+	const controls = "\x1b\x7f\u009b\u202e"
+	path := filepath.Join(t.TempDir(), "audit.jsonl")
+	l, _ := open(t, path)
+	l.Record(change(controls))
+	text, err := os.ReadFile(path)
+	if err != nil || bytes.ContainsAny(text, controls) || read(t, path)[0].Resource != controls {
+		t.Errorf("the file has %q: %v", text, err)
+	}
+}
