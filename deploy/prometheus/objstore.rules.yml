@@ -64,8 +64,9 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "the cluster has stopped waiting for {{ $value }} drives: fix, replace or remove them (objstore admin info)"
+      # A day has 288 steps of 5 minutes. Without most of them, nothing is known about progress.
       - alert: ObjstoreMovesStalled
-        expr: max by (job) (objstore_cluster_moves_paused) == 0 and on (job) (sum by (job) (max by (job, reason) (objstore_cluster_moves_unfinished)) > 0) unless on (job) (changes(sum by (job) (max by (job, reason) (objstore_cluster_moves_unfinished))[24h:5m]) > 0)
+        expr: max by (job) (objstore_cluster_moves_paused) == 0 and on (job) (sum by (job) (max by (job, reason) (objstore_cluster_moves_unfinished)) > 0) unless on (job) (changes(sum by (job) (max by (job, reason) (objstore_cluster_moves_unfinished))[24h:5m]) > 0) and on (job) (count_over_time(max by (job) (objstore_cluster_moves_unfinished)[24h:5m]) > 275)
         for: 1h
         labels: {severity: warning}
         annotations:
@@ -115,9 +116,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "port {{ $labels.port }} of {{ $labels.instance }} fails its self-test and serves no S3 over {{ $labels.transport }}: objstore admin info shows the cause"
-      # The series appears with the first event, which increase() does not count.
+      # The series appears with the first event, which increase() does not count. Its absence 10 minutes ago proves
+      # an event only if that scrape succeeded. Any event of a node that started since then is recent too.
       - alert: ObjstoreClockOff
-        expr: increase(objstore_cluster_events_total{event="raft_clock"}[10m]) > 0 or (objstore_cluster_events_total{event="raft_clock"} unless objstore_cluster_events_total{event="raft_clock"} offset 10m)
+        expr: >-
+          increase(objstore_cluster_events_total{event="raft_clock"}[10m]) > 0
+          or objstore_cluster_events_total{event="raft_clock"} and on (job, instance) (
+            up offset 10m == 1 unless on (job, instance) objstore_cluster_events_total{event="raft_clock"} offset 10m
+            or time() - process_start_time_seconds < 600)
         labels: {severity: warning}
         annotations:
           summary: "the clock of {{ $labels.instance }} is more than 5 s off the other nodes' median"
