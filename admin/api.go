@@ -120,7 +120,7 @@ func New(cfg Config, node Node) (http.Handler, error) {
 		return nil, err
 	}
 	mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
-		writeError(w, oerr.Errorf("admin", oerr.NotImplemented, "no such admin call: %s %s", r.Method, r.URL.Path))
+		writeError(w, oerr.Errorf("admin", oerr.NotImplemented, "no such admin call: %s %s", r.Method, r.URL.EscapedPath()))
 	})
 	return mux, nil
 }

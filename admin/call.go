@@ -12,6 +12,7 @@ import (
 
 	"objstore/internal/audit"
 	"objstore/internal/oerr"
+	"objstore/internal/terminal"
 )
 
 // Caller is the sender of a request.
@@ -48,7 +49,7 @@ func (a *api) guard(rt route) http.Handler {
 			writeError(w, err)
 			return
 		}
-		c.detail = r.URL.RawQuery // only now: the query of a refused request may be a presigned credential
+		c.detail = terminal.Redact(r.URL.RawQuery, nil) // only now: the query of a refused request may be a presigned credential
 		rt.handler(w, c)
 	})
 }

@@ -49,6 +49,7 @@ func NewClient(endpoints []string, accessKey, secretKey, region string) (*Client
 		if endpoints[i], err = parse.Endpoint("9001")(e); err != nil {
 			p = append(p, fmt.Errorf("endpoint: %w", err))
 		}
+		endpoints[i] = parse.WithoutUser(endpoints[i]) // the signature takes its header
 	}
 	if len(endpoints) == 0 {
 		p = append(p, errors.New("endpoint: none given"))

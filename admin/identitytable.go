@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"objstore/internal/terminal"
 )
 
 // Lists that print as tables.
@@ -100,7 +102,7 @@ func (l KeyList) WriteTable(w io.Writer) error {
 		if !k.Expires.IsZero() && !time.Now().Before(k.Expires) {
 			status = "expired"
 		}
-		return []string{terminalSafe(k.AccessKey), k.User, status, timeText(k.Created, "-"), timeText(k.Expires, "never")}
+		return []string{terminal.Quote(k.AccessKey), k.User, status, timeText(k.Created, "-"), timeText(k.Expires, "never")}
 	})
 }
 
@@ -132,7 +134,7 @@ func grantsText(grants []Grant) string {
 		if g.Write {
 			access = " (read-write)"
 		}
-		list = append(list, terminalSafe(g.Bucket)+access)
+		list = append(list, terminal.Quote(g.Bucket)+access)
 	}
 	return listText(list)
 }

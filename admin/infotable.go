@@ -10,6 +10,8 @@ import (
 	"text/tabwriter"
 	"time"
 	"unicode"
+
+	"objstore/internal/terminal"
 )
 
 const awaitsRestart = "replaced, waiting for a node restart"
@@ -176,14 +178,14 @@ func (i *Info) writeNodes(w io.Writer) {
 		if !racks {
 			return ""
 		}
-		return "\t" + cmp.Or(terminalSafe(text), "-")
+		return "\t" + cmp.Or(terminal.Quote(text), "-")
 	}
 	fmt.Fprintf(w, "NODE\tNAME\tSTATE\tLEADS\tS3\tADMIN\tINTERNODE\tVERSION%s\n", rack("RACK"))
 	for _, n := range i.Nodes {
 		if n.Maintenance {
 			n.State += ", maintenance"
 		}
-		fmt.Fprintf(w, "%d\t%s\t%s\t%d\t%s\t%s\t%s\t%s%s\n", n.ID, terminalSafe(n.Name), n.State, n.Leaders,
+		fmt.Fprintf(w, "%d\t%s\t%s\t%d\t%s\t%s\t%s\t%s%s\n", n.ID, terminal.Quote(n.Name), n.State, n.Leaders,
 			n.S3, n.Admin, n.Internode, tableCell(cmp.Or(n.Version, "?")), rack(n.Rack))
 	}
 }
@@ -205,7 +207,7 @@ func (i *Info) writeDrives(w io.Writer) {
 			shards = "?"
 		}
 		fmt.Fprintf(w, "%d\t%d\t%s\t%s\t%s\t%s\t%s\n", d.ID, d.Node, state,
-			human(d.CapacityBytes), human(d.FreeBytes), shards, terminalSafe(d.Path))
+			human(d.CapacityBytes), human(d.FreeBytes), shards, terminal.Quote(d.Path))
 	}
 }
 

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"objstore/internal/sigv4"
+	"objstore/internal/terminal"
 )
 
 // LostLister is an optional extension of Node. It serves GET /v1/lost.
@@ -101,7 +102,7 @@ func (r *LostReport) WriteTable(w io.Writer) error {
 		if !o.MissingSince.IsZero() {
 			since = o.MissingSince.UTC().Format(time.RFC3339)
 		}
-		fmt.Fprintf(tw, "%s\t%s\t%s\t%s\t%d\t%s", o.Bucket, terminalSafe(o.Key), size, partRanges(o.Parts), o.Shards, since)
+		fmt.Fprintf(tw, "%s\t%s\t%s\t%s\t%d\t%s", o.Bucket, terminal.Quote(o.Key), size, partRanges(o.Parts), o.Shards, since)
 		if versions && o.UploadID != "" {
 			fmt.Fprint(tw, "\t-")
 		} else if versions {
@@ -133,14 +134,6 @@ func sizeCell(uploadID string, size *int64) string {
 		return "?"
 	}
 	return strconv.FormatInt(*size, 10)
-}
-
-// terminalSafe returns s as a Go string literal if it has a space, quote, backslash or unprintable character.
-func terminalSafe(s string) string {
-	if quoted := strconv.Quote(s); quoted[1:len(quoted)-1] != s || strings.Contains(s, " ") {
-		return quoted
-	}
-	return s
 }
 
 // partRanges formats sorted part numbers as in "1-3,7". A long list is cut short.

@@ -6,6 +6,8 @@ import (
 	"io"
 	"slices"
 	"strings"
+
+	"objstore/internal/terminal"
 )
 
 // UnreadableObjects counts the entries that LostReport.Unreadable would have.
@@ -73,7 +75,7 @@ func (r *LostReport) writeUnreadable(w io.Writer) {
 		if o.Needed < len(o.Drives) {
 			drives = fmt.Sprintf("any %d of %s", o.Needed, drives)
 		}
-		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\n", o.Bucket, terminalSafe(o.Key), sizeCell(o.UploadID, o.Size),
+		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\n", o.Bucket, terminal.Quote(o.Key), sizeCell(o.UploadID, o.Size),
 			partRanges(o.Parts), drives, cmp.Or(o.describe(), "-"))
 	}
 }

@@ -9,6 +9,8 @@ import (
 	"strings"
 	"text/tabwriter"
 	"time"
+
+	"objstore/internal/terminal"
 )
 
 // WriteTable prints the state of the recovery, the next action, and the time that each group may have lost.
@@ -75,7 +77,7 @@ func WriteFindings(w io.Writer, list []RecoveryFinding) error {
 		if f.Part != 0 {
 			part = strconv.Itoa(f.Part)
 		}
-		fmt.Fprintf(tw, "%s\t%s\t%s\t%s\t%d\t%d\t%d\t%s\n", f.Kind, cmp.Or(f.Bucket, "?"), cmp.Or(terminalSafe(f.Key), "?"), part, f.Size, f.Shards, f.Needed, f.note())
+		fmt.Fprintf(tw, "%s\t%s\t%s\t%s\t%d\t%d\t%d\t%s\n", f.Kind, cmp.Or(f.Bucket, "?"), cmp.Or(terminal.Quote(f.Key), "?"), part, f.Size, f.Shards, f.Needed, f.note())
 	}
 	fmt.Fprintln(tw)
 	return tw.Flush()

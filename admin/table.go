@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"text/tabwriter"
+
+	"objstore/internal/terminal"
 )
 
 const uncountedShards = "; shards on drives that are unavailable or still being inventoried are not counted"
@@ -25,7 +27,8 @@ func (r RepairInfo) String() string {
 // WriteTable prints the object for people.
 func (o *ObjectReport) WriteTable(w io.Writer) error {
 	tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-	fmt.Fprintf(tw, "object\t%s/%s\nversion\t%s\nsize\t%d bytes\netag\t%s\nprofile\t%s\n", o.Bucket, o.Key, o.Version, o.Size, o.ETag, o.Profile)
+	fmt.Fprintf(tw, "object\t%s\nversion\t%s\nsize\t%d bytes\netag\t%s\nprofile\t%s\n",
+		terminal.Quote(o.Bucket+"/"+o.Key), o.Version, o.Size, o.ETag, o.Profile)
 	if o.VersionID != "" {
 		fmt.Fprintf(tw, "version ID\t%s\n", o.VersionID)
 	}
@@ -36,7 +39,7 @@ func (o *ObjectReport) WriteTable(w io.Writer) error {
 		fmt.Fprintln(tw, "\nPART\tBLOB\tINDEX\tNODE\tDRIVE\tSTATE\tPATH\tOFFSET\tLENGTH")
 	}
 	for _, s := range o.Shards {
-		fmt.Fprintf(tw, "%d\t%s\t%d\t%s\t%d\t%s\t%s\t%d\t%d\n", s.Part, s.Blob, s.Index, s.Node, s.Drive, s.State, s.Path, s.Offset, s.Length)
+		fmt.Fprintf(tw, "%d\t%s\t%d\t%s\t%d\t%s\t%s\t%d\t%d\n", s.Part, s.Blob, s.Index, s.Node, s.Drive, s.State, terminal.Line(s.Path), s.Offset, s.Length)
 	}
 	return tw.Flush()
 }

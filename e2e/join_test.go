@@ -98,7 +98,7 @@ func TestInterruptedFirstStartsFinishAndCertificatesRenew(t *testing.T) {
 	c.interrupt(n1, "objstore.json", 11, "--bootstrap-expect", "4")
 	ca := plannedCA(t, n1.Data[0])
 	c.launch(n1, 11, "--bootstrap-expect", "4")
-	c.awaitLog(n1, "root secret key: "+c.SecretKey)
+	c.awaitLog(n1, "root secret key: as given in OBJ_ROOT_SECRET_KEY")
 
 	t.Log("a joiner is admitted and loses its folders; the next ones do not wait for it")
 	c.killBeforeReply(n2, 12, c.token())

@@ -83,6 +83,9 @@ func (a *access) resolve(e env) (reached, error) {
 	}
 	if a.endpoint != "" {
 		list := strings.Split(a.endpoint, ",")
+		for i := range list {
+			list[i] = parse.WithoutUser(list[i]) // signed requests cannot use it, and reports name endpoints
+		}
 		r.s3, r.admin = list, list
 	}
 	if len(r.s3) == 0 && a.port != adminPort {

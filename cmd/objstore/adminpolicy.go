@@ -70,7 +70,8 @@ func runPolicyShow(ctx context.Context, s *session, args []string) error {
 	if s.options.json {
 		return writeJSON(s.out, p)
 	}
-	_, err = fmt.Fprintln(s.out, strings.TrimSpace(p.Document))
+	// An escaped carriage return between two tokens would not be JSON.
+	_, err = fmt.Fprintln(s.out, strings.ReplaceAll(strings.TrimSpace(p.Document), "\r", ""))
 	return err
 }
 

@@ -3,16 +3,16 @@ package main
 import (
 	"context"
 	"fmt"
-	"os"
+	"io"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
-	"golang.org/x/term"
 
 	"objstore/internal/config"
 	"objstore/internal/loadgen"
 	"objstore/internal/parse"
+	"objstore/internal/terminal"
 )
 
 // benchOptions are the flags of objstore bench.
@@ -77,9 +77,9 @@ func runBench(ctx context.Context, e env, o *benchOptions) error {
 	if err := cfg.Validate(); err != nil {
 		return usage(err)
 	}
-	if f, ok := e.err.(*os.File); ok && term.IsTerminal(int(f.Fd())) {
-		cfg.Progress = progressLine(e)
-		defer fmt.Fprint(e.err, "\r\x1b[K")
+	if screen := terminal.Screen(e.err); screen != nil {
+		cfg.Progress = progressLine(screen)
+		defer fmt.Fprint(screen, "\r\x1b[K")
 	}
 	res, err := loadgen.Run(ctx, cfg)
 	if err != nil {
@@ -100,10 +100,10 @@ func runBench(ctx context.Context, e env, o *benchOptions) error {
 }
 
 // progressLine overwrites one line of a terminal.
-func progressLine(e env) func(loadgen.Progress) {
+func progressLine(screen io.Writer) func(loadgen.Progress) {
 	return func(p loadgen.Progress) {
 		s := max(p.Elapsed.Seconds(), 0.001)
-		fmt.Fprintf(e.err, "\r\x1b[K%s %4.0f s  %d ops (%.0f/s)  %.1f MiB/s  %d errors", p.Phase, s, p.Ops, float64(p.Ops)/s, float64(p.Bytes)/s/(1<<20), p.Errors)
+		fmt.Fprintf(screen, "\r\x1b[K%s %4.0f s  %d ops (%.0f/s)  %.1f MiB/s  %d errors", p.Phase, s, p.Ops, float64(p.Ops)/s, float64(p.Bytes)/s/(1<<20), p.Errors)
 	}
 }
 

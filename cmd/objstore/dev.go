@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -12,6 +13,7 @@ import (
 	"objstore/cmd/objstore/devcluster"
 	"objstore/internal/config"
 	"objstore/internal/parse"
+	"objstore/internal/shellword"
 )
 
 // devOptions are the flags of objstore dev.
@@ -145,7 +147,12 @@ func greet(e env, dir string, s *devcluster.State) {
 	for _, n := range s.Nodes {
 		fmt.Fprintf(e.out, "  %s  S3 %s  admin %s  pid %d\n", n.Name, n.S3, n.Admin, n.PID)
 	}
-	self := os.Args[0]
+	self, secret := shellword.Quote(os.Args[0]), s.SecretKey
+	if set, err := config.Load(e.environ); err != nil || set.SuppliedRootSecret(secret) {
+		secret = `"$OBJ_ROOT_SECRET_KEY"`
+		fmt.Fprintf(e.out, "\nThe secret key that you supplied is not shown. It is saved in %s.\n",
+			filepath.Join(dir, "credentials.json"))
+	}
 	fmt.Fprintf(e.out, "\nConsole: %s/console/ (sign in with the two keys below)\n", s.Nodes[0].Admin)
 	fmt.Fprintf(e.out, `
 Paste into another shell:
@@ -162,7 +169,7 @@ Paste into another shell:
   %[5]s dev start %[7]s --dir %[6]s
 
 Ctrl-C stops the cluster; the data stays in %[6]s.
-`, s.AccessKey, s.SecretKey, s.Region, s.Nodes[0].S3, self, dir, s.Nodes[min(1, len(s.Nodes)-1)].Name)
+`, s.AccessKey, secret, s.Region, s.Nodes[0].S3, self, shellword.Quote(dir), s.Nodes[min(1, len(s.Nodes)-1)].Name)
 }
 
 // newDevNode makes dev kill and dev start.

@@ -90,6 +90,6 @@ func runHealthcheck(ctx context.Context, e env, o *healthOptions) error {
 	if o.check == "cluster" {
 		result = "cluster can read and write"
 	}
-	_, err = fmt.Fprintf(e.out, "%s: %s\n", o.endpoint, result)
+	_, err = fmt.Fprintf(e.out, "%s: %s\n", parse.WithoutUser(o.endpoint), result)
 	return err
 }

@@ -329,7 +329,7 @@ func TestADevFolderRemembersWhatItWasMadeWith(t *testing.T) {
 
 func TestTheGreetingCanBePasted(t *testing.T) {
 	for nodes, kill := range map[int]string{1: "n1", 4: "n2"} {
-		s := &devcluster.State{AccessKey: "AK", SecretKey: "SK", Region: "us-east-1"}
+		s := &devcluster.State{AccessKey: "AK", SecretKey: strings.Repeat("SK", 20), Region: "us-east-1"}
 		for i := range nodes {
 			s.Nodes = append(s.Nodes, devcluster.NodeState{Name: fmt.Sprintf("n%d", i+1), S3: fmt.Sprintf("http://127.0.0.1:%d", 9000+10*i)})
 		}

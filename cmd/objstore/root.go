@@ -12,6 +12,7 @@ import (
 	"objstore/internal/oerr"
 	"objstore/internal/parse"
 	"objstore/internal/subcommand"
+	"objstore/internal/terminal"
 )
 
 // Exit statuses that every command shares; each help text lists the ones that it has.
@@ -56,6 +57,7 @@ func usage(err error) error {
 
 // execute runs the command line and returns the exit status. Every error is printed here, once.
 func execute(ctx context.Context, args []string, e env) int {
+	e.out, e.err = terminal.NewWriter(e.out), terminal.NewWriter(e.err)
 	root := newRoot(e)
 	if len(args) > 0 && args[0] == cobra.ShellCompRequestCmd {
 		unquoteFlagHelp(root)
@@ -67,7 +69,7 @@ func execute(ctx context.Context, args []string, e env) int {
 	if err == nil {
 		return exitOK
 	}
-	for line := range strings.Lines(oerr.Message(err)) {
+	for line := range strings.Lines(terminal.Redact(oerr.Message(err), e.environ)) {
 		fmt.Fprintf(e.err, "objstore: %s\n", strings.TrimRight(line, "\n"))
 	}
 	var ee *exitError

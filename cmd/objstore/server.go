@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"runtime"
 	"runtime/debug"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -131,6 +132,10 @@ func (o *serverOptions) validate() error {
 	}
 	seen := map[string]bool{}
 	for i, d := range o.dirs {
+		if strings.HasPrefix(d, "#") { // systemd passes a comment after OBJSTORE_DIRS on as arguments
+			return fmt.Errorf("data folder %q looks like a comment: put comments in the environment "+
+				"file on lines of their own, or start the folder with ./", d)
+		}
 		abs, err := dataFolder(d)
 		if err != nil {
 			p = append(p, fmt.Errorf("data folder: %w", err))

@@ -83,6 +83,12 @@ func secretEntry(name string, p *string, read parse.Func[string], help string) e
 	return bind(entry{name: name, kind: "secret", secret: true, help: help}, p, read, formatText)
 }
 
+// hidden keeps every value but the default out of output.
+func (e entry) hidden() entry {
+	e.secret = true
+	return e
+}
+
 func intEntry(name string, p *int, def, lo, hi int, help string) entry {
 	e := entry{name: name, kind: "number", def: strconv.Itoa(def), bounds: fmt.Sprintf("%d..%d", lo, hi), help: help}
 	return bind(e, p, parse.IntIn(lo, hi), strconv.Itoa)

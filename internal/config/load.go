@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"strings"
@@ -50,7 +51,7 @@ func Load(environ []string) (*Settings, error) {
 			problems = append(problems, unknown(name, rows))
 			continue
 		}
-		if err := e.set(value); err != nil {
+		if err := cmp.Or(refuseComment(value), e.set(value)); err != nil {
 			if parse.Trim(value) == "" {
 				err = fmt.Errorf("%w; unset the variable to get the default", err)
 			}
@@ -63,6 +64,15 @@ func Load(environ []string) (*Settings, error) {
 		return nil, errors.Join(problems...)
 	}
 	return s, nil
+}
+
+// refuseComment finds a comment after a value, which a shell drops but systemd and Docker keep.
+// No release has accepted a secret with a space. The error omits the value, which may be one.
+func refuseComment(value string) error {
+	if strings.Contains(value, " #") || strings.Contains(value, "\t#") {
+		return errors.New(`the value contains " #"; put the comment on a line of its own`)
+	}
+	return nil
 }
 
 // check finds what no single row can see. A setting whose value was refused is not also reported as missing.

@@ -1,6 +1,7 @@
 package config
 
 import (
+	"errors"
 	"fmt"
 	"net/netip"
 	"strconv"
@@ -86,7 +87,7 @@ func ParseNetworks(v string) ([]netip.Prefix, error) {
 func ParseDCKey(v string) (uint64, error) {
 	n, err := strconv.ParseUint(parse.Trim(v), 0, 64)
 	if err != nil || n == 0 {
-		return 0, expected(v, "a nonzero 64-bit number, such as 0xffeeddcc")
+		return 0, errors.New("invalid key: use a nonzero 64-bit number, such as 0xffeeddcc")
 	}
 	return n, nil
 }

@@ -30,12 +30,19 @@ func (s *Settings) Rows() []Row {
 	rows := make([]Row, 0, len(entries))
 	for _, e := range entries {
 		v := e.show()
-		if e.secret && v != "" {
+		if e.secret && v != e.def {
 			v = "**redacted**"
 		}
 		rows = append(rows, Row{e.name, v, e.def, e.kind, e.bounds, e.help, e.derived})
 	}
 	return rows
+}
+
+// SuppliedRootSecret reports whether the operator chose root's secret, which no output may then
+// show. The setting may be gone at a later start, so a secret also counts as supplied unless it has
+// the form of a generated one.
+func (s *Settings) SuppliedRootSecret(secret string) bool {
+	return secret == s.RootSecretKey || !within(secret, 40, 40, "ABCDEFGHIJKLMNOPQRSTUVWXYZ234567")
 }
 
 // WriteTable prints the settings for people; those that differ from their default carry a star.

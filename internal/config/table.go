@@ -223,7 +223,7 @@ func s3RDMATable(s *Settings) []entry {
 		choiceEntry("OBJ_S3_RDMA_LOCAL", &s.S3RDMALocal, "deny",
 			"Whether clients may run on the cluster's nodes. `deny` refuses tokens that point to memory on a node.", "deny", "allow"),
 		textEntry("OBJ_S3_RDMA_DC_KEY", &s.S3RDMADCKey, "0xffeeddcc", readDCKey,
-			"Access key of the dynamically connected (DC) transport. Tokens do not carry it, so clients must be given the same key."),
+			"Access key of the dynamically connected (DC) transport. Tokens do not carry it, so clients must be given the same key.").hidden(),
 		autoIntEntry("OBJ_S3_RDMA_TRAFFIC_CLASS", &s.S3RDMATrafficClass, 255,
 			"Traffic class (DSCP × 4, plus 2 for ECN). `auto` is the host's lossless class, or 0 with a warning if it has none."),
 		autoIntEntry("OBJ_S3_RDMA_SERVICE_LEVEL", &s.S3RDMAServiceLevel, 15,

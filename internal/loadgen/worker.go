@@ -156,7 +156,7 @@ func (w *worker) getKey(ctx context.Context, key string) (int64, error) {
 		}
 	}})
 	if err == nil && n != w.cfg.Size {
-		err = fmt.Errorf("GET %s: read %d bytes, expected %d", key, n, w.cfg.Size)
+		err = fmt.Errorf("GET %q: read %d bytes, expected %d", key, n, w.cfg.Size)
 	}
 	return n, err
 }

@@ -162,3 +162,12 @@ func Endpoint(defaultPort string) Func[string] {
 		return u.String(), nil
 	}
 }
+
+// WithoutUser returns a result of Endpoint without its user name and password, for display.
+func WithoutUser(endpoint string) string {
+	scheme, rest, ok := strings.Cut(endpoint, "://")
+	if !ok {
+		return endpoint
+	}
+	return scheme + "://" + rest[strings.LastIndex(rest, "@")+1:]
+}

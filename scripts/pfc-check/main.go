@@ -21,6 +21,7 @@ import (
 	"objstore/internal/iam/iamapi"
 	"objstore/internal/oerr"
 	"objstore/internal/parse"
+	"objstore/internal/terminal"
 )
 
 // version is set at link time.
@@ -28,7 +29,7 @@ var version = "devel"
 
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	at := cli.Live(os.Stdout, os.Stderr)
+	at := cli.Live(terminal.NewWriter(os.Stdout), terminal.NewWriter(os.Stderr))
 	at.Environ, at.Nodes, at.Saved = os.Environ(), nodes, saved
 	c := cli.New(at)
 	c.Version = version
@@ -83,7 +84,7 @@ func status(err error) int {
 	if err == nil {
 		return 0
 	}
-	for line := range strings.Lines(err.Error()) {
+	for line := range strings.Lines(terminal.Text(terminal.Redact(err.Error(), os.Environ()))) {
 		fmt.Fprintf(os.Stderr, "pfc-check: %s\n", strings.TrimRight(line, "\n"))
 	}
 	var s *cli.Status

@@ -12,7 +12,7 @@ import (
 	"objstore/cmd/objstore/internal/membership"
 )
 
-// showStart prints all settings at the first start, and the changed ones later. It prints a new root credential once.
+// showStart prints all settings at the first start, and the changed ones later. It prints a generated root secret once.
 func showStart(cfg Config, id *membership.Identity, set *folder.Set) error {
 	if !id.First {
 		return cfg.Settings.WriteChanged(cfg.Out)
@@ -20,8 +20,12 @@ func showStart(cfg Config, id *membership.Identity, set *folder.Set) error {
 	if err := cfg.Settings.WriteTable(cfg.Out); err != nil || id.Root == nil {
 		return err
 	}
+	secret := id.Root.SecretKey
+	if cfg.Settings.SuppliedRootSecret(secret) {
+		secret = "as given in OBJ_ROOT_SECRET_KEY"
+	}
 	fmt.Fprintf(cfg.Out, "root access key: %s\nroot secret key: %s\nsaved in %s/%s (mode 0600); they are not shown again\n",
-		id.Root.AccessKey, id.Root.SecretKey, set.Entries[0].Dir, folder.RootCredentialFile)
+		id.Root.AccessKey, secret, set.Entries[0].Dir, folder.RootCredentialFile)
 	return nil
 }
 

@@ -48,7 +48,7 @@ func (s *Service) inspect(ctx context.Context, bucket string, q *metadata.Query)
 		return admin.ObjectReport{}, err
 	}
 	if a.Version == nil {
-		return admin.ObjectReport{}, oerr.Errorf("admin.object", oerr.NoSuchKey, "no object %s in bucket %s", key, bucket)
+		return admin.ObjectReport{}, oerr.Errorf("admin.object", oerr.NoSuchKey, "no object %q in bucket %s", key, bucket)
 	}
 	if a.Version.DeleteMarker {
 		return admin.ObjectReport{}, oerr.Errorf("admin.object", oerr.NoSuchKey,

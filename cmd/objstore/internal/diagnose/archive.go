@@ -12,10 +12,10 @@ import (
 	"regexp"
 	"strings"
 	"time"
-	"unicode"
 
 	"objstore/admin"
 	"objstore/internal/fabric"
+	"objstore/internal/terminal"
 )
 
 // schema is the version of the archive's layout. Files and fields may be added without changing it.
@@ -92,7 +92,7 @@ func (w *writer) render(name string, write func(io.Writer) error) {
 	if err := write(&content); err != nil {
 		w.err = errors.Join(w.err, fmt.Errorf("%s: %w", name, err))
 	}
-	w.text(name, printable(content.String()))
+	w.text(name, terminal.Text(content.String()))
 }
 
 func (w *writer) json(name string, v any) {
@@ -126,7 +126,7 @@ func (w *writer) node(dir string, n *node) {
 	}
 	w.text(dir+"metrics.txt", report.Metrics)
 	if len(report.RDMALog) > 0 {
-		w.text(dir+"rdma.log", printable(strings.Join(report.RDMALog, "\n")+"\n"))
+		w.text(dir+"rdma.log", terminal.Text(strings.Join(report.RDMALog, "\n")+"\n"))
 	}
 	report.Settings, report.Metrics, report.RDMALog = nil, "", nil
 	if report.Machine != nil {
@@ -139,14 +139,4 @@ func (w *writer) node(dir string, n *node) {
 		w.json(dir+"fabric.json", n.member.Host)
 	}
 	w.info(dir, n.view)
-}
-
-// printable replaces the control characters that could act on a reader's terminal.
-func printable(text string) string {
-	return strings.Map(func(r rune) rune {
-		if unicode.IsControl(r) && r != '\n' && r != '\t' {
-			return '?'
-		}
-		return r
-	}, text)
 }

@@ -12,6 +12,7 @@ import (
 
 	"objstore/admin"
 	"objstore/internal/fabric"
+	"objstore/internal/terminal"
 )
 
 const (
@@ -49,7 +50,7 @@ func (a *Archive) summary() string {
 	section(&s, "SETTINGS THAT DIFFER FROM THE DEFAULTS (nodes/*/settings.json)", byNode(all, settingLines))
 	section(&s, "PFC-CHECK (*/pfc-check.txt)", slices.Concat(a.checkLines(), byNode(all, savedCheckLines)))
 	section(&s, "SPEED TEST (cluster/speedtest.json)", slices.Concat(a.speedLines(), byNode(a.nodes, aftermathLines)))
-	return printable(s.String())
+	return terminal.Text(s.String())
 }
 
 // adviceLines returns the steps for each fault. The warnings have those of the notices.
@@ -127,7 +128,7 @@ func byNode(nodes []*node, describe func(*node) []string) []string {
 func (a *Archive) GapLines() []string {
 	var g grouped
 	for _, gap := range a.Gaps() {
-		g.add(gap.Node, printable(strings.ReplaceAll(gap.What+": "+gap.Why, "\n", "; ")))
+		g.add(gap.Node, terminal.Text(strings.ReplaceAll(gap.What+": "+gap.Why, "\n", "; ")))
 	}
 	if a.info == nil || slices.ContainsFunc(a.nodes, func(n *node) bool { return n.unreachable != nil }) {
 		g.add("", "the log of each node that does not answer: read and attach the output of journalctl -u objstore -n 500 from its machine")

@@ -11,6 +11,7 @@ import (
 
 	"objstore/admin"
 	"objstore/internal/oerr"
+	"objstore/internal/terminal"
 )
 
 const (
@@ -44,7 +45,7 @@ type note struct {
 
 // NewDisplay returns a display. With quiet, it writes only to a terminal. termName is the value of TERM.
 func NewDisplay(out io.Writer, termName string, quiet bool) *Display {
-	if f, ok := out.(*os.File); ok && term.IsTerminal(int(f.Fd())) && termName != "dumb" {
+	if f := terminal.Screen(out); f != nil && termName != "dumb" {
 		return &Display{out: out, terminal: f}
 	}
 	if quiet {
@@ -97,7 +98,7 @@ func (d *Display) draw(withBar bool, share float64, text string) {
 		full := int(share * float64(cells))
 		text = "[" + strings.Repeat("#", full) + strings.Repeat("-", cells-full) + "] " + text
 	}
-	fmt.Fprintf(d.out, "%s%.*s", eraseLine, width-1, text)
+	fmt.Fprintf(d.terminal, "%s%.*s", eraseLine, width-1, terminal.Line(text))
 	d.drawn = true
 }
 
@@ -122,7 +123,7 @@ func (d *Display) note(lines ...string) (lasted bool) {
 
 func (d *Display) clear() {
 	if d.drawn {
-		fmt.Fprint(d.out, eraseLine)
+		fmt.Fprint(d.terminal, eraseLine)
 		d.drawn = false
 	}
 }
