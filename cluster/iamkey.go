@@ -21,9 +21,8 @@ type NewKey struct {
 
 // SealSecret encrypts the secret of an access key. The result opens only in that cluster and for that access key.
 func SealSecret(sealKey []byte, cluster ident.ID, accessKey, secret string) (Bytes, error) {
-	if len(secret) < minSecret || len(secret) > maxSecret || !printable(secret) {
-		return "", oerr.Errorf("cluster.seal_secret", oerr.InvalidArgument,
-			"invalid secret key: use %d to %d printable ASCII characters without spaces", minSecret, maxSecret)
+	if err := CheckSecret(secret); err != nil {
+		return "", err
 	}
 	key, err := pki.DeriveKey(sealKey, pki.PurposeSecret, accessKey)
 	if err != nil {
@@ -75,7 +74,7 @@ func (s *State) addKey(cmd *Command, user string) CommandResult {
 	switch {
 	case k == nil || k.Sealed == "" || len(k.Sealed) > maxSealed:
 		return refuse(oerr.InvalidArgument, "an access key needs a sealed secret of 1 to %d bytes", maxSealed)
-	case len(k.AccessKey) < minAccessKey || len(k.AccessKey) > maxAccessKey || !onlyAlnumOr(k.AccessKey, "-_."):
+	case !validAccessKey(k.AccessKey, s.head.Format):
 		// The text is not repeated: it may be a secret in the wrong place.
 		return refuse(oerr.InvalidArgument, "invalid access key: use %d to %d letters, digits, hyphens, dots and underscores", minAccessKey, maxAccessKey)
 	case s.view.Keys[k.AccessKey] != nil:

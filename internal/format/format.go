@@ -31,6 +31,8 @@ const (
 
 // The features of level 3.
 const (
+	WideAccessKeys = 3 // access keys may have @, + and :
+
 	PGIndex      = 3 // blobs are found by placement group
 	CopyMarks    = 3 // a replica remembers that its rows are an unverified copy
 	BatchLookups = 3 // one query looks up many keys

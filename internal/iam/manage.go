@@ -178,6 +178,14 @@ func (a *Authority) createKey(ctx context.Context, op cluster.Op, args *cluster.
 	if secret == "" {
 		secret = newSecret()
 	}
+	if v.CheckAccessKey(accessKey) != nil {
+		if v, err = a.current(ctx); err != nil { // the upgrade may just have been finalized
+			return Key{}, err
+		}
+		if err := v.CheckAccessKey(accessKey); err != nil {
+			return Key{}, err
+		}
+	}
 	args.Key = &cluster.NewKey{AccessKey: accessKey}
 	if !req.Expires.IsZero() {
 		if !req.Expires.After(a.cfg.Now()) || req.Expires.UTC().Year() > 9999 { // JSON cannot hold a later year
