@@ -1,0 +1,309 @@
+package minioiam
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+
+	"objstore/admin"
+	"objstore/internal/oerr"
+)
+
+// applier brings the cluster to a plan.
+//
+// That takes many commands, and a mixture of old and new may allow more than either: a Deny moves
+// from one policy to another, or an old secret meets a wider policy. So it first disables each
+// imported user that a change touches, then writes policies, groups and keys, and last sets a user's
+// rights and enables it in one command. Wherever it stops, an enabled user has all of its old rights
+// and keys, or the new ones. A user stays disabled or absent if one of its policies was refused.
+type applier struct {
+	plan
+	*Report
+	client *admin.Client
+	s3     *http.Client
+	export *Export
+	have   *inventory
+	opts   Options
+
+	repeat    bool            // an earlier import has run
+	changing  map[string]bool // policies and groups, by subject
+	refused   map[string]bool // by subject
+	suspended map[string]bool // users that this run has disabled
+	deleted   map[string]bool // access keys
+	err       error           // the first failure, after which nothing is sent
+}
+
+// change makes one change, and reports whether it took effect. A refusal becomes a note.
+func (a *applier) change(about string, send func() error) bool {
+	if a.err != nil {
+		return false
+	}
+	var err error
+	if !a.opts.DryRun {
+		err = send()
+	}
+	switch {
+	case err == nil:
+		a.Changes++
+	case oerr.Is(err, oerr.InvalidArgument), oerr.Is(err, oerr.Conflict):
+		a.refused[about] = true
+		a.Notes = append(a.Notes, skipped(about, err))
+	default:
+		a.err = fmt.Errorf("import %s: %w", about, err)
+	}
+	return err == nil
+}
+
+// mustChange is change for a step that the safety of later ones depends on.
+func (a *applier) mustChange(about string, send func() error) {
+	if !a.change(about, send) && a.err == nil {
+		a.err = oerr.Errorf("minioiam.import", oerr.Conflict, "import %s: %s", about, a.Notes[len(a.Notes)-1].Text)
+	}
+}
+
+func errorOf[T any](_ T, err error) error { return err }
+
+// anyOf reports whether a set of subjects has one of the named entities.
+func anyOf(set map[string]bool, kind string, names []string) bool {
+	return slices.ContainsFunc(names, func(name string) bool { return set[subject(kind, name)] })
+}
+
+func (a *applier) run(ctx context.Context) error {
+	a.changing, a.refused = map[string]bool{}, map[string]bool{}
+	a.suspended, a.deleted = map[string]bool{}, map[string]bool{}
+	_, a.repeat = a.have.policies[a.have.marker]
+	a.putMarkers(ctx)
+	a.findChanges()
+	for _, name := range sortedKeys(a.have.users) {
+		if u := a.have.users[name]; a.have.ownsUser(u.Name) {
+			a.revoke(ctx, u)
+		}
+	}
+	for _, name := range sortedKeys(a.policies) {
+		about := subject("policy", name)
+		put := func() error { return a.client.PutPolicy(ctx, name, []byte(a.policies[name])) }
+		if !a.changing[about] || a.change(about, put) {
+			a.Policies++
+		}
+	}
+	for _, name := range sortedKeys(a.groups) {
+		if a.putGroup(ctx, name) {
+			a.Groups++
+		}
+	}
+	for _, name := range sortedKeys(a.users) {
+		a.putUser(ctx, name)
+	}
+	a.removeUnused(ctx)
+	return a.err
+}
+
+func (a *applier) putMarkers(ctx context.Context) {
+	// Every user has this right anyway.
+	document := encode("marker of objstore migrate", statement{Effect: allow, Action: texts{"sts:AssumeRole"}})
+	for _, name := range []string{disabledMarker, a.have.marker} {
+		switch old, exists := a.have.policies[name]; {
+		case !exists:
+			a.mustChange(subject("policy", name), func() error { return a.client.PutPolicy(ctx, name, document) })
+		case old.Name != name || old.Document != string(document):
+			a.err = oerr.Errorf("minioiam.import", oerr.Conflict,
+				"policy %s marks imported users and must give no rights; set it to %s", name, document)
+		}
+	}
+}
+
+func (a *applier) findChanges() {
+	for _, name := range sortedKeys(a.policies) {
+		about := subject("policy", name)
+		if a.have.ownsPolicy(name) && a.have.edited(name) {
+			a.skip(about, "it was edited here, and is left alone; detach and remove it to import it again")
+			continue
+		}
+		a.changing[about] = a.have.policies[fold(name)].Document != a.policies[name]
+	}
+	for name, policies := range a.groups {
+		c := a.difference(a.have.groups[fold(name)].Policies, nil, &user{policies: policies})
+		a.changing[subject("group", name)] = !isEmpty(c) || anyOf(a.changing, "policy", policies)
+	}
+}
+
+// difference returns the change from some policies and groups to the planned ones. It leaves those
+// that were made here.
+func (a *applier) difference(policies, groups []string, want *user) admin.AccessChange {
+	return admin.AccessChange{
+		Attach: without(append([]string{a.have.marker}, want.policies...), policies),
+		Detach: filter(without(policies, want.policies), a.have.ownsPolicy),
+		Join:   without(want.groups, groups),
+		Leave:  filter(without(groups, want.groups), a.have.ownsGroup),
+	}
+}
+
+func isEmpty(c admin.AccessChange) bool {
+	return len(c.Attach)+len(c.Detach)+len(c.Join)+len(c.Leave) == 0 && c.Disabled == nil
+}
+
+// noteUpdate reports a change of a repeated import, because it may undo one that was made here.
+func (a *applier) noteUpdate(about, what string, names ...string) {
+	if a.repeat && a.err == nil && len(names) > 0 {
+		a.note(about, "to match the archive, %s %s", what, strings.Join(names, ", "))
+	}
+}
+
+func (a *applier) noteDifference(about string, c admin.AccessChange) {
+	a.noteUpdate(about, "it gets the policies", without(c.Attach, []string{a.have.marker})...)
+	a.noteUpdate(about, "it loses the policies", c.Detach...)
+	a.noteUpdate(about, "it joins", c.Join...)
+	a.noteUpdate(about, "it leaves", c.Leave...)
+}
+
+// revoke takes away an imported user's outdated keys, and disables it if its rights will change.
+func (a *applier) revoke(ctx context.Context, u admin.User) {
+	about, want := subject("user", u.Name), a.users[u.Name]
+	if want == nil { // it stays, because it may own buckets
+		want = &user{disabled: true}
+		a.users[u.Name] = want
+	}
+	if a.have.disabledHere(u.Name) && !want.disabled {
+		a.note(about, "it was disabled here, and stays disabled")
+	}
+	touched := !isEmpty(a.difference(u.Policies, u.Groups, want)) ||
+		anyOf(a.changing, "policy", u.Policies) || anyOf(a.changing, "group", u.Groups)
+	for _, k := range a.have.keysOf[fold(u.Name)] {
+		a.revokeKey(ctx, u, k)
+	}
+	if !u.Disabled && (touched || want.disabled) {
+		c := admin.AccessChange{Disabled: new(true), Attach: []string{disabledMarker}}
+		a.mustChange(about, func() error { return errorOf(a.client.UpdateUser(ctx, u.Name, c)) })
+		a.suspended[u.Name] = true
+		if want.disabled {
+			a.noteUpdate(about, "it is", "disabled")
+		}
+	}
+}
+
+// revokeKey deletes a key that has changed or belongs elsewhere now. putUser creates it again.
+func (a *applier) revokeKey(ctx context.Context, u admin.User, k admin.Key) {
+	about, want := subject("access key", k.AccessKey), a.users[u.Name]
+	i := slices.IndexFunc(want.keys, func(w admin.KeyRequest) bool { return w.AccessKey == k.AccessKey })
+	exported := a.export.hasKey(k.AccessKey)
+	switch {
+	case a.err != nil, !exported && (k.Disabled || generatedKey.MatchString(k.AccessKey)):
+		return
+	case k.Disabled:
+		a.note(about, "it is disabled here, and is left alone; remove it to import it again")
+		return
+	case !exported, i < 0 && a.have.disabledHere(u.Name):
+		// An operator may have added the first kind, and the second would work under its next user.
+		a.mustChange(about, func() error { return a.client.SetKeyDisabled(ctx, k.AccessKey, true) })
+		a.noteUpdate(about, "it is", "disabled")
+		return
+	case i < 0 || !want.keys[i].Expires.Equal(k.Expires):
+	case u.Disabled:
+		// Its secret cannot be tested, so it is written again. That does not count as a change.
+		defer func(changes int) { a.Changes = changes }(a.Changes)
+		a.mustChange(about, func() error { return a.client.DeleteKey(ctx, k.AccessKey) })
+		a.change(about, func() error { return errorOf(a.client.CreateKey(ctx, u.Name, want.keys[i])) })
+		return
+	default:
+		var same bool
+		if same, a.err = a.signs(ctx, want.keys[i]); same {
+			return
+		}
+	}
+	a.mustChange(about, func() error { return a.client.DeleteKey(ctx, k.AccessKey) })
+	a.deleted[k.AccessKey] = true
+}
+
+func (a *applier) putGroup(ctx context.Context, name string) bool {
+	about := subject("group", name)
+	if anyOf(a.refused, "policy", a.groups[name]) {
+		a.refused[about] = true
+		a.skip(about, "one of its policies was refused")
+		return false
+	}
+	old, exists := a.have.groups[fold(name)]
+	c, put := a.difference(old.Policies, nil, &user{policies: a.groups[name]}), a.client.CreateGroup
+	if exists {
+		put = a.client.UpdateGroup
+	}
+	a.noteDifference(about, c)
+	return isEmpty(c) || a.change(about, func() error { return errorOf(put(ctx, name, c)) })
+}
+
+func (a *applier) putUser(ctx context.Context, name string) {
+	about, want := subject("user", name), a.users[name]
+	if anyOf(a.refused, "policy", want.policies) || anyOf(a.refused, "group", want.groups) {
+		a.skip(about, "one of its policies or groups was refused")
+		return
+	}
+	missing := filter(want.keys, func(k admin.KeyRequest) bool {
+		_, exists := a.have.keys[k.AccessKey]
+		return !exists || a.deleted[k.AccessKey]
+	})
+	if old, exists := a.have.users[fold(name)]; exists {
+		if !a.updateUser(ctx, old) {
+			return
+		}
+	} else {
+		if len(missing) == 0 || !a.createUser(ctx, name, missing[0]) {
+			return
+		}
+		missing = missing[1:]
+	}
+	if len(want.keys) > 0 {
+		a.Users++
+	}
+	a.Keys += len(want.keys) - len(missing)
+	for _, k := range missing {
+		if a.change(subject("access key", k.AccessKey), func() error { return errorOf(a.client.CreateKey(ctx, name, k)) }) {
+			a.Keys++
+			a.noteUpdate(about, "it gets the new or changed key", k.AccessKey)
+		}
+	}
+}
+
+func (a *applier) createUser(ctx context.Context, name string, key admin.KeyRequest) bool {
+	about := subject("user", name)
+	req := admin.UserRequest{AccessChange: a.difference(nil, nil, a.users[name]), Key: key}
+	if a.users[name].disabled {
+		req.Disabled, req.Attach = new(true), append(req.Attach, disabledMarker)
+	}
+	if !a.change(about, func() error { return errorOf(a.client.CreateUser(ctx, name, req)) }) {
+		return false
+	}
+	a.noteUpdate(about, "it is", "created")
+	return true
+}
+
+func (a *applier) updateUser(ctx context.Context, u admin.User) bool {
+	about, want := subject("user", u.Name), a.users[u.Name]
+	c := a.difference(u.Policies, u.Groups, want)
+	a.noteDifference(about, c)
+	if !want.disabled && (a.suspended[u.Name] || slices.Contains(u.Policies, disabledMarker)) {
+		c.Disabled, c.Detach = new(false), append(c.Detach, disabledMarker)
+		if u.Disabled {
+			a.noteUpdate(about, "it is", "enabled")
+		}
+	}
+	return isEmpty(c) || a.change(about, func() error { return errorOf(a.client.UpdateUser(ctx, u.Name, c)) })
+}
+
+// removeUnused deletes the imported groups and policies that MinIO no longer has. The cluster
+// refuses that for one that an operator's user still has.
+func (a *applier) removeUnused(ctx context.Context) {
+	for _, key := range sortedKeys(a.have.groups) {
+		name := a.have.groups[key].Name
+		if _, wanted := a.groups[name]; !wanted && a.have.ownsGroup(name) &&
+			a.change(subject("removal of group", name), func() error { return a.client.DeleteGroup(ctx, name) }) {
+			a.noteUpdate(subject("group", name), "it is", "removed")
+		}
+	}
+	for _, name := range sortedKeys(a.have.imported) {
+		if a.policies[name] == "" && !a.have.edited(name) &&
+			a.change(subject("removal of policy", name), func() error { return a.client.DeletePolicy(ctx, name) }) {
+			a.noteUpdate(subject("policy", name), "it is", "removed")
+		}
+	}
+}

@@ -1,0 +1,121 @@
+package minioiam
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"strings"
+	"time"
+
+	"objstore/admin"
+	"objstore/cluster"
+	"objstore/internal/format"
+	"objstore/internal/oerr"
+	"objstore/internal/sigv4"
+	"objstore/internal/terminal"
+)
+
+// Options are the choices of Import.
+type Options struct {
+	DryRun bool
+	// Source is MinIO's address. An import changes only what imports from the same address made.
+	Source string
+	// SourceKey is an access key that MinIO has accepted. The archive does not name root, so a parent
+	// of service accounts counts as root only if it has this key and is no user.
+	SourceKey string
+	// Endpoint and Region are those of objstore's S3 port.
+	Endpoint, Region string
+}
+
+// Report says what an import has carried over, or would in a dry run. It has no secrets.
+type Report struct {
+	Users    int    `json:"users"`
+	Groups   int    `json:"groups"`
+	Keys     int    `json:"keys"`
+	Policies int    `json:"policies"`
+	Changes  int    `json:"changes"` // 0 if the cluster was up to date
+	Notes    []Note `json:"notes,omitempty"`
+}
+
+// Note describes something that changes its meaning or, if Skipped, is not carried over.
+type Note struct {
+	Subject string `json:"subject"`
+	Text    string `json:"text"`
+	Skipped bool   `json:"skipped,omitempty"`
+}
+
+func subject(kind, name string) string { return fmt.Sprintf("%s %.200q", kind, name) }
+
+func message(err error) string { return terminal.Line(oerr.Message(err)) }
+
+func skipped(about string, err error) Note { return Note{about, message(err), true} }
+
+func (r *Report) note(about, format string, args ...any) {
+	r.Notes = append(r.Notes, Note{about, fmt.Sprintf(format, args...), false})
+}
+
+func (r *Report) skip(about, format string, args ...any) {
+	r.Notes = append(r.Notes, Note{about, fmt.Sprintf(format, args...), true})
+}
+
+// Import creates or updates the users, groups, keys and policies of an archive. It can be repeated,
+// also after a failure. The report is valid even with an error.
+func Import(ctx context.Context, c *admin.Client, e *Export, opts Options) (Report, error) {
+	info, err := c.Info(ctx)
+	if err != nil {
+		return Report{}, err
+	}
+	view := cluster.View{Format: info.Format}
+	if err := view.Require(format.Identities, "importing users"); err != nil {
+		return Report{}, err
+	}
+	all, err := c.Identities(ctx)
+	if err != nil {
+		return Report{}, err
+	}
+	report, have := new(Report), newInventory(all, opts.Source)
+	p := planner{Report: report, export: e, have: have, sourceKey: opts.SourceKey, format: info.Format, now: time.Now()}
+	p.build()
+	if len(p.users) > 0 {
+		report.note("identities", "unlike in MinIO, ListBuckets shows only the buckets that a user may list or locate, "+
+			"copying tags needs s3:GetObjectTagging, and s3:PutBucketPolicy can give users rights")
+	}
+	s3 := &http.Client{Transport: new(http.Transport), Timeout: 30 * time.Second}
+	defer s3.CloseIdleConnections()
+	a := applier{plan: p.plan, Report: report, client: c, s3: s3, export: e, have: have, opts: opts}
+	if err = a.run(ctx); err != nil && len(a.suspended) > 0 && !opts.DryRun {
+		err = fmt.Errorf("%w; some imported users may be disabled until the command is repeated", err)
+	}
+	return *report, err
+}
+
+// signs reports whether the cluster accepts a key's secret. The admin API never returns secrets, and
+// a stored digest would let its readers guess them. GetCallerIdentity needs no right.
+func (a *applier) signs(ctx context.Context, k admin.KeyRequest) (bool, error) {
+	const query = "Action=GetCallerIdentity"
+	r, err := http.NewRequestWithContext(ctx, http.MethodPost, strings.TrimSuffix(a.opts.Endpoint, "/")+"/?"+query, nil)
+	if err != nil {
+		return false, err
+	}
+	date, auth := sigv4.New(k.AccessKey, k.Secret, a.opts.Region, "sts").Sign(time.Now(),
+		sigv4.Request{Method: r.Method, Host: r.URL.Host, Path: "/", Query: query, Hash: sigv4.EmptyPayload})
+	r.Header.Set("X-Amz-Date", date)
+	r.Header.Set("X-Amz-Content-Sha256", sigv4.EmptyPayload)
+	r.Header.Set("Authorization", auth)
+	resp, err := a.s3.Do(r)
+	if err != nil {
+		return false, fmt.Errorf("test access key %s: %w", k.AccessKey, err)
+	}
+	defer resp.Body.Close()
+	body, err := io.ReadAll(io.LimitReader(resp.Body, 64<<10))
+	switch {
+	case bytes.Contains(body, []byte("<GetCallerIdentityResult")):
+		return true, nil
+	case bytes.Contains(body, []byte("<Code>SignatureDoesNotMatch<")):
+		return false, nil
+	}
+	return false, errors.Join(fmt.Errorf("test access key %s: %s answered %d", k.AccessKey, r.URL.Host, resp.StatusCode), err)
+}
