@@ -2,10 +2,12 @@ package metadata
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"math"
 
 	"objstore/internal/oerr"
+	"objstore/metadata/host"
 )
 
 // A key's versions are its v/ rows, newest first. The l/ row describes the newest unless that is a delete marker, so a
@@ -33,10 +35,16 @@ func (x *reader) newest(key string, f func(summary) bool) error {
 func (x *reader) newestFrom(key string, seq uint64, f func(summary) bool) error {
 	lower := bytes.Clone(x.k.version(key, seq))
 	_, upper := x.k.bounds(tagVersion, appendKeyPart(nil, key)...)
-	return scan(x.r, lower, upper, func(_, value []byte) (bool, error) {
-		v, index, err := decodeVersionRow(value, key)
-		return err == nil && f(summarize(&v, index)), err
-	})
+	it, err := x.r.Iter(lower, upper)
+	if err != nil {
+		return err
+	}
+	for more := true; more && it.Next(); {
+		v, index, bad := decodeVersionRow(it.Value(), key)
+		more, err = bad == nil && f(summarize(&v, index)), bad
+	}
+	host.CompactIfSparse(it)
+	return cmp.Or(err, it.Close())
 }
 
 // latest returns a key's newest version, which may be a delete marker.

@@ -129,6 +129,7 @@ func (a *applier) install(t *applyTask) error {
 		return nil // a snapshot must not take it past the entry at which it stopped
 	}
 	r.shared.view.Lock()
+	r.shared.gaps.Store(nil)
 	err := t.install.ingest(a.state)
 	if err == nil {
 		r.ap.meta = t.install.meta
@@ -185,6 +186,7 @@ type applyBatch struct {
 type applyPart struct {
 	t        *applyTask
 	meta     appliedMeta
+	gaps     gaps
 	confs    []confApplied
 	verifies []hashAt
 	entries  int
@@ -204,12 +206,15 @@ func (b *applyBatch) add(units []unit) (failed *replica, err error) {
 			continue
 		}
 		p := applyPart{t: u.t, meta: r.ap.meta}
+		if known := r.shared.gaps.Load(); known != nil {
+			p.gaps = *known
+		}
 		if n := len(b.parts); n > 0 && b.parts[n-1].t.r == r {
-			p.meta = b.parts[n-1].meta
+			p.meta, p.gaps = b.parts[n-1].meta, b.parts[n-1].gaps
 		} else {
 			for _, q := range b.parts { // another task of the same group earlier in this batch
 				if q.t.r == r {
-					p.meta = q.meta
+					p.meta, p.gaps = q.meta, q.gaps
 				}
 			}
 		}
@@ -231,7 +236,9 @@ func (b *applyBatch) add(units []unit) (failed *replica, err error) {
 func (b *applyBatch) addPart(p *applyPart, entries []*pb.Entry) (err error) {
 	r := p.t.r
 	w := &writer{reader: newReader(b.b, r.group), b: b.b}
+	w.gaps = p.gaps
 	defer func() {
+		p.gaps = w.gaps
 		if x := recover(); x != nil {
 			err = oerr.Errorf("host.apply", oerr.Internal, "group %d: apply panicked: %v", r.group, x)
 		}
@@ -291,7 +298,18 @@ func (b *applyBatch) commit(state *stateStore) error {
 	if len(b.parts) == 0 {
 		return nil
 	}
-	return state.commit(b.b)
+	for i := range b.parts {
+		b.parts[i].t.r.shared.gaps.Store(nil)
+	}
+	if err := state.commit(b.b); err != nil {
+		return err
+	}
+	for i := len(b.parts) - 1; i >= 0; i-- { // a replica's last part has its gaps, and they never become empty
+		if p := &b.parts[i]; len(p.gaps) > 0 {
+			p.t.r.shared.gaps.CompareAndSwap(nil, new(p.gaps))
+		}
+	}
+	return nil
 }
 
 // finish tells everybody who waits for the batch.

@@ -96,6 +96,8 @@ type replicaShared struct {
 	status   atomic.Pointer[GroupStatus]
 	// view is held for reading by View and for writing while a snapshot replaces the rows.
 	view sync.RWMutex
+	// gaps holds for the committed rows. It is nil during each commit, and a new pointer afterwards.
+	gaps atomic.Pointer[gaps]
 
 	mu struct {
 		sync.Mutex

@@ -131,6 +131,7 @@ type reader struct {
 	key     []byte // the group's row prefix; Get appends to it
 	closers []io.Closer
 	store   *stateStore // set for queries; see CompactIfSparse
+	gaps    gaps
 }
 
 func newReader(src source, g ident.Group) reader {
@@ -140,6 +141,9 @@ func newReader(src source, g ident.Group) reader {
 // Get implements Reader.
 func (r *reader) Get(key []byte) ([]byte, bool, error) {
 	r.key = append(r.key[:prefixLen], key...)
+	if r.gaps.contains(r.key) {
+		return nil, false, nil
+	}
 	v, c, err := r.src.Get(r.key)
 	if errors.Is(err, pebble.ErrNotFound) {
 		return nil, false, nil
@@ -153,11 +157,20 @@ func (r *reader) Get(key []byte) ([]byte, bool, error) {
 
 // Iter implements Reader.
 func (r *reader) Iter(lower, upper []byte) (Iterator, error) {
+	it, err := r.iter(lower, upper)
+	if err != nil {
+		return nil, err
+	}
+	return it, nil
+}
+
+func (r *reader) iter(lower, upper []byte) (*iterator, error) {
 	p := r.key[:prefixLen:prefixLen]
 	opts := &pebble.IterOptions{LowerBound: slices.Concat(p, lower), UpperBound: groupEnd(r.group)}
 	if upper != nil {
 		opts.UpperBound = slices.Concat(p, upper)
 	}
+	opts.LowerBound, opts.UpperBound = r.gaps.trim(opts.LowerBound, opts.UpperBound)
 	it, err := r.src.NewIter(opts)
 	if err != nil {
 		return nil, fmt.Errorf("state store: %w", err)
@@ -179,6 +192,7 @@ type iterator struct {
 	it      *pebble.Iterator
 	p       []byte
 	started bool
+	atFirst bool // it was moved to its first row before the first Next
 	seek    []byte
 	err     error // of the first move or value that failed
 
@@ -191,6 +205,9 @@ func (i *iterator) Next() bool {
 		return i.moved(i.it.Next())
 	}
 	i.started = true
+	if i.atFirst {
+		return i.it.Valid()
+	}
 	return i.moved(i.it.First())
 }
 
@@ -234,6 +251,10 @@ type writer struct {
 // Get implements Reader. Most lookups of apply are for rows that do not exist. It uses an iterator, because Pebble's
 // Get ignores the Bloom filters of the last level and so reads a block for each of them.
 func (w *writer) Get(key []byte) (value []byte, ok bool, err error) {
+	w.key = append(w.key[:prefixLen], key...)
+	if w.gaps.contains(w.key) {
+		return nil, false, nil
+	}
 	opts := pebble.IterOptions{UseL6Filters: true}
 	if w.lookup == nil {
 		if w.lookup, err = w.b.NewIter(&opts); err != nil {
@@ -243,7 +264,7 @@ func (w *writer) Get(key []byte) (value []byte, ok bool, err error) {
 		w.lookup.SetOptions(&opts)
 	}
 	w.stale = false
-	w.key = append(w.key[:prefixLen], key...)
+	before := stepsOf(w.lookup)
 	if ok = w.lookup.SeekPrefixGE(w.key); ok { // with the default comparer, the prefix is the whole key
 		value, err = w.lookup.ValueAndErr()
 	} else {
@@ -253,11 +274,28 @@ func (w *writer) Get(key []byte) (value []byte, ok bool, err error) {
 		return nil, false, fmt.Errorf("state store: %w", err)
 	}
 	if !ok {
+		w.gaps = w.gaps.foundAbsent(w.key, stepsOf(w.lookup)-before)
 		return nil, false, nil
 	}
 	start := len(w.values)
 	w.values = append(w.values, value...)
 	return slices.Clip(w.values[start:]), true, nil
+}
+
+// Iter implements Reader. It finds the first row at once, so that no write comes before it notes the gap.
+func (w *writer) Iter(lower, upper []byte) (Iterator, error) {
+	i, err := w.iter(lower, upper)
+	if err != nil {
+		return nil, err
+	}
+	end := i.upper
+	if i.atFirst = true; i.moved(i.it.First()) {
+		end = i.it.Key()
+	}
+	if i.err == nil {
+		w.gaps = w.gaps.foundEmpty(i.lower, end, stepsOf(i.it))
+	}
+	return i, nil
 }
 
 // release closes the iterator of Get.
@@ -277,12 +315,16 @@ func (w *writer) write(key []byte) []byte {
 
 // Set implements ReadWriter.
 func (w *writer) Set(key, value []byte) error {
-	return w.b.Set(w.write(key), value, nil)
+	key = w.write(key)
+	w.gaps = w.gaps.written(key)
+	return w.b.Set(key, value, nil)
 }
 
 // Delete implements ReadWriter.
 func (w *writer) Delete(key []byte) error {
-	return w.b.Delete(w.write(key), nil)
+	key = w.write(key)
+	w.gaps = w.gaps.foundAbsent(key, 0)
+	return w.b.Delete(key, nil)
 }
 
 // DeleteRange implements ReadWriter.
