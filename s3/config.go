@@ -58,6 +58,8 @@ type Config struct {
 	RelaxedV4 bool // see auth.Config.RelaxedV4
 
 	LifecycleDay time.Duration // the length of a day in lifecycle rules; 0 is 24 hours
+	// LifecycleCacheBytes limits the memory of parsed lifecycle rules, to no less than 16 MiB.
+	LifecycleCacheBytes int64
 }
 
 // Validate names every problem at once.

@@ -75,6 +75,7 @@ func New(cfg Config, deps Deps) (http.Handler, error) {
 		unsignedBodies: make(chan struct{}, bufferedBodyLimit(cfg.MaxRequests))}
 	h.batchText = newBudget(int64(max(cfg.MaxRequests, minBudgetRequests)) * batchTextPerRequest)
 	h.data, _ = deps.Metrics.(DataObserver)
+	h.lifecycle.MaxBytes = cfg.LifecycleCacheBytes
 	// One catch-all. Without SkipClean and UseEncodedPath keys with "//", ".." or "%2F" would be redirected or changed.
 	m := mux.NewRouter().SkipClean(true).UseEncodedPath()
 	m.PathPrefix("/").HandlerFunc(h.serve)

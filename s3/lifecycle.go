@@ -130,7 +130,7 @@ func (q *request) lifecycleSchedule(id ident.ID) *lifecycle.Schedule {
 		return cached.Schedule
 	}
 	settings, ok := q.h.deps.Buckets.(BucketSettings)
-	if !ok {
+	if !ok || !q.h.lifecycle.ShouldLoad(id, time.Now()) {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(q.ctx(), lifecycleWait)

@@ -60,7 +60,7 @@ func (e *Expiry) offer(r *Rule, due int64) {
 
 // Schedule returns the schedule of a valid configuration. day is the length of a day, from a millisecond to Day.
 func (c *Config) Schedule(day time.Duration) *Schedule {
-	s := &Schedule{dayMS: day.Milliseconds()}
+	s := &Schedule{dayMS: day.Milliseconds(), rules: make([]Rule, 0, len(c.Rules))}
 	for _, r := range c.Rules {
 		if !r.Enabled {
 			continue

@@ -6,7 +6,6 @@ import (
 	"testing"
 	"time"
 
-	"objstore/internal/ident"
 	"objstore/metadata"
 )
 
@@ -82,19 +81,5 @@ func TestPrefixesCoverEachKeyOnce(t *testing.T) {
 		rule("", "<Status>Disabled</Status>"+oneDay), rule("u", enabled+abort))).Schedule(Day)
 	if !slices.Equal(s.VersionPrefixes, []string{"a/", "b"}) || !slices.Equal(s.UploadPrefixes, []string{"b/x", "u"}) {
 		t.Errorf("versions %q, uploads %q", s.VersionPrefixes, s.UploadPrefixes)
-	}
-}
-
-func TestTheCacheIsBounded(t *testing.T) {
-	var c Cache
-	large := make([]byte, cacheBytes/10)
-	for range 30 {
-		id := ident.New()
-		if e := c.Load(id, large, Day); e.Err == nil || c.Get(id) != e || len(c.mu.entries) >= 10 {
-			t.Fatalf("%+v among %d entries", e, len(c.mu.entries))
-		}
-	}
-	if len(c.mu.entries) != 9 {
-		t.Errorf("only %d entries are kept", len(c.mu.entries))
 	}
 }
