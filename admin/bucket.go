@@ -51,6 +51,10 @@ type BucketStatus struct {
 	DeleteMarkers int64  `json:"delete_markers"`
 	Bytes         int64  `json:"bytes"`        // of all versions
 	UploadBytes   int64  `json:"upload_bytes"` // of unfinished multipart uploads
+
+	// A BucketList leaves these out.
+	PolicyBytes      int64  `json:"policy_bytes,omitempty"`      // of the policy and the CORS rules
+	LifecycleWarning string `json:"lifecycle_warning,omitempty"` // about rules that probably expire nothing
 }
 
 // The values of BucketStatus.Usage.
@@ -125,8 +129,14 @@ func (b *Bucket) WriteTable(w io.Writer) error {
 			lock += " (default retention: " + s.DefaultRetention + ")"
 		}
 		fmt.Fprintf(&out, "versioning\t%s\nobject lock\t%s\nlifecycle\t%s\n", s.Versioning, lock, onOff(s.Lifecycle))
+		if s.PolicyBytes > 0 {
+			fmt.Fprintf(&out, "policy and CORS\t%s\n", human(uint64(s.PolicyBytes)))
+		}
 		fmt.Fprintf(&out, "objects\t%s\nversions\t%s\ndelete markers\t%s\n", s.count(s.Objects), s.count(s.Versions), s.count(s.DeleteMarkers))
 		fmt.Fprintf(&out, "size\t%s\nunfinished uploads\t%s\nquota\t%s\n%s", s.size(s.Bytes), s.size(s.UploadBytes), s.quotaText(), s.note())
+		if s.LifecycleWarning != "" {
+			fmt.Fprintf(&out, "Warning: %s\n", s.LifecycleWarning)
+		}
 	}
 	return writeColumns(w, out.String())
 }

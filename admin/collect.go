@@ -76,6 +76,8 @@ type ClusterStats struct {
 	Nodes      int
 	NodesAlive int
 	Buckets    int
+	// PolicyBytes is the size of all bucket policies and CORS rules.
+	PolicyBytes int64
 }
 
 // RepairStats are what the repair worker last knew of the rows of the groups that this node leads, and what it has done
@@ -141,6 +143,7 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 		e.gauge("cluster_nodes", "Nodes of the cluster.", float64(v.Nodes))
 		e.gauge("cluster_nodes_alive", "Nodes that gossip considers alive.", float64(v.NodesAlive))
 		e.gauge("cluster_buckets", "Buckets.", float64(v.Buckets))
+		e.gauge("cluster_bucket_policy_bytes", "Size of all bucket policies and CORS rules.", float64(v.PolicyBytes))
 	}
 	if c.s.Repair != nil {
 		v := c.s.Repair()

@@ -55,6 +55,7 @@ const (
 const (
 	KindUnneeded   FindingKind = "unneeded"     // a node or drive is down, but holds nothing
 	KindNearlyFull FindingKind = "nearly_full"  // see DriveInfo.LowOnSpace
+	KindNearLimit  FindingKind = "near_limit"   // of all buckets, or of their policies
 	KindLayout     FindingKind = "layout"       // standby, maintenance, a pause, or a drain that is held or finished
 	KindTwin       FindingKind = "twin_refused" // a second process with a node's identity was refused
 	KindFolder     FindingKind = "folder"       // a data folder holds no drive

@@ -63,7 +63,7 @@ func (u *UserDetail) WriteTable(w io.Writer) error {
 	}
 	err := writeColumns(w, fmt.Sprintf("user\t%s\nid\t%s\nstatus\t%s\ncreated\t%s\ngroups\t%s\npolicies\t%s\nbuckets\t%s\nrdma networks\t%s\n",
 		u.Name, u.ID, enabledText(u.Disabled), timeText(u.Created, "-"), listText(u.Groups), listText(u.Policies), grantsText(u.Grants),
-		cmp.Or(strings.Join(networks, ", "), "any")))
+		cmp.Or(strings.Join(networks, ", "), "any"))+ownershipRows(u.Owns))
 	if err != nil || len(u.Keys) == 0 {
 		return err
 	}

@@ -27,6 +27,9 @@ func (s *State) applyCreateBucket(cmd *Command) CommandResult {
 	if s.view.ByID[cmd.BucketID] != nil || s.retired.has(cmd.BucketID) {
 		return refuse(oerr.InvalidArgument, "create bucket %s: the id %s was used before", cmd.Bucket, cmd.BucketID)
 	}
+	if res := s.checkBucketRoom(cmd.Owner); res.Code != 0 {
+		return res
+	}
 	if len(s.view.Buckets) >= MaxBuckets {
 		return refuse(oerr.Busy, "create bucket %s: there are %d buckets, no more are allowed", cmd.Bucket, len(s.view.Buckets))
 	}
@@ -34,9 +37,10 @@ func (s *State) applyCreateBucket(cmd *Command) CommandResult {
 	if !ok {
 		return refuse(oerr.Unavailable, "create bucket %s: there is no metadata group", cmd.Bucket)
 	}
+	limits, _ := s.view.LimitsOf(cmd.Owner)
 	b := &Bucket{
 		ID: cmd.BucketID, Name: cmd.Bucket, State: BucketCreating, Created: cmd.Now, Owner: cmd.Owner,
-		Spans: []SpanRef{{Generation: 1, Group: g}}, CreateLocked: cmd.CreateLocked,
+		Spans: []SpanRef{{Generation: 1, Group: g}}, CreateLocked: cmd.CreateLocked, CreateQuota: limits.BucketQuota,
 	}
 	s.bumpSpanEpoch()
 	s.putBucket(b)

@@ -45,6 +45,9 @@ func createBucket(ctx context.Context, deps BucketDeps, name, owner string, lock
 		return nil, oerr.Wrap(op, err)
 	}
 	res, err := exec(ctx, deps.Source, &Command{Op: OpCreateBucket, Bucket: name, BucketID: ident.New(), Owner: owner, CreateLocked: locked})
+	if oerr.Is(res.Err(), oerr.Busy) { // apply's frozen refusal, which clients would retry
+		return nil, oerr.Errorf(op, oerr.TooManyBuckets, "a cluster can have at most %d buckets: delete unused ones", MaxBuckets)
+	}
 	if err != nil {
 		return nil, oerr.Wrap(op, err)
 	}
@@ -75,6 +78,14 @@ func finishCreate(ctx context.Context, deps BucketDeps, b *Bucket) (*Bucket, err
 			}
 		} else if deps.Source.View().Format >= format.Versioning { // the lock's command starts the usage count too
 			if err := span(ctx, deps, sp.Group, spanCommand(deps, metadata.OpCountUsage, b, sp)); err != nil {
+				return nil, err
+			}
+		}
+		if b.CreateQuota > 0 {
+			quota := spanCommand(deps, metadata.OpConfigure, b, sp)
+			quota.Setting, quota.Settings.QuotaBytes = metadata.SetQuota, b.CreateQuota
+			quota.RequestID = b.ID // a late repetition must not undo an administrator's change
+			if err := span(ctx, deps, sp.Group, quota); err != nil {
 				return nil, err
 			}
 		}

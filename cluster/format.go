@@ -26,6 +26,9 @@ var opLevels = map[Op]uint32{
 
 // level returns the lowest cluster format level at which every member understands the command.
 func (c *Command) level() uint32 {
+	if c.IAM != nil && (c.IAM.ByRoot || c.IAM.Limits != OwnerLimitsChange{}) {
+		return format.OwnerLimits
+	}
 	hasGeneration := func(d Drive) bool { return d.Generation != 0 }
 	if len(c.Retire) > 0 || c.LastNode != 0 && c.Op != OpRaiseFormat ||
 		c.Drive != nil && hasGeneration(*c.Drive) || slices.ContainsFunc(c.Drives, hasGeneration) ||

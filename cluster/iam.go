@@ -74,6 +74,7 @@ type User struct {
 	Groups   []string `json:"groups,omitempty"` // by FoldName, sorted
 	Rights
 	RDMANetworks []netip.Prefix `json:"rdma_networks,omitempty"`
+	Limits       OwnerLimits    `json:"limits,omitzero"`
 }
 
 // UserGroup gives its rights to the users that name it.
@@ -125,6 +126,10 @@ type IAMChange struct {
 	Document Bytes              `json:"document,omitempty"` // a policy, or CORS rules
 	Public   bool               `json:"public,omitempty"`   // the bucket policy in Document is public
 	Block    *PublicAccessBlock `json:"block,omitempty"`
+
+	// These need format.OwnerLimits.
+	Limits OwnerLimitsChange `json:"limits,omitzero"`
+	ByRoot bool              `json:"by_root,omitempty"` // root changes the bucket's setting
 }
 
 // applyIAM applies the commands that take an IAMChange. Each one checks everything before it changes anything.

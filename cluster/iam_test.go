@@ -72,7 +72,8 @@ func TestIdentityRowsReproduceTheState(t *testing.T) {
 			continue
 		}
 		loaded, _, err := loadState(rows)
-		if err != nil || describe(&loaded.view) != describe(&s.view) || loaded.directoryBytes != s.directoryBytes || loaded.accessBytes != s.accessBytes {
+		if err != nil || describe(&loaded.view) != describe(&s.view) || loaded.directoryBytes != s.directoryBytes || loaded.accessBytes != s.accessBytes ||
+			!reflect.DeepEqual(loaded.view.Owned, s.view.Owned) {
 			t.Fatalf("step %d: the rows differ from the state: %v", step, err)
 		}
 	}

@@ -63,6 +63,9 @@ func (s *State) applyBucketAccess(cmd *Command) CommandResult {
 	default:
 		next.CORS = c.Document
 	}
+	if res := s.checkAccessRoom(b, c, next.size()-old.size()); res.Code != 0 {
+		return res
+	}
 	switch {
 	case len(next.Policy) > MaxPolicyBytes:
 		return refuse(oerr.InvalidArgument, "a policy may have at most %d bytes", MaxPolicyBytes)

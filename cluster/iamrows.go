@@ -113,6 +113,7 @@ func (s *State) dropPolicy(p *Policy) {
 func (s *State) putAccess(a *BucketAccess) {
 	s.own(partAccess)
 	s.accessBytes += a.size() - s.view.Access[a.Bucket].size()
+	s.charge(s.view.ByID[a.Bucket], 0, a.size()-s.view.Access[a.Bucket].size())
 	s.view.Access[a.Bucket] = a
 	s.put(textKey(rowAccess, string(a.Bucket[:])), a)
 }
@@ -125,6 +126,7 @@ func (s *State) dropAccess(bucket ident.ID) {
 	}
 	s.own(partAccess)
 	s.accessBytes -= a.size()
+	s.charge(s.view.ByID[bucket], 0, -a.size())
 	delete(s.view.Access, bucket)
 	s.del(textKey(rowAccess, string(bucket[:])))
 }

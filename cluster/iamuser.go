@@ -83,6 +83,9 @@ func (s *State) editUser(u User, c *IAMChange) (*User, CommandResult) {
 	if u.Rights, res = s.editRights(u.Rights, c); res.Code != 0 {
 		return nil, res
 	}
+	if u.Limits, res = u.Limits.edit(c.Limits); res.Code != 0 {
+		return nil, res
+	}
 	for _, name := range c.Join {
 		if s.view.UserGroups[FoldName(name)] == nil {
 			return nil, noSuchEntity("group", name)
@@ -188,7 +191,7 @@ func (s *State) applyPutGroup(cmd *Command) CommandResult {
 	}
 	g, old := UserGroup{Name: c.Name}, s.view.UserGroups[FoldName(c.Name)]
 	switch {
-	case len(c.Join)+len(c.Leave) > 0 || c.Disabled != nil || c.RDMANetworks != nil:
+	case len(c.Join)+len(c.Leave) > 0 || c.Disabled != nil || c.RDMANetworks != nil || c.Limits != OwnerLimitsChange{}:
 		return refuse(oerr.InvalidArgument, "a group has only policies and grants: make this change to a user")
 	case cmd.Op == OpUpdateGroup && old == nil:
 		return noSuchEntity("group", c.Name)

@@ -64,6 +64,7 @@ const (
 	partUserGroups
 	partPolicies
 	partAccess
+	partOwned
 	partAll = 1<<iota - 1
 )
 
@@ -74,7 +75,7 @@ func NewState() *State {
 			Nodes: map[ident.Node]*Node{}, Drives: map[ident.Drive]*Drive{}, Groups: map[ident.Group]*Group{},
 			Buckets: map[string]*Bucket{}, ByID: map[ident.ID]*Bucket{}, Keys: map[string]*Credential{}, Setting: map[string]string{},
 			Users: map[string]*User{}, UsersByID: map[string]*User{}, UserGroups: map[string]*UserGroup{},
-			Policies: map[string]*Policy{}, Access: map[ident.ID]*BucketAccess{},
+			Policies: map[string]*Policy{}, Access: map[ident.ID]*BucketAccess{}, Owned: map[string]OwnerUse{},
 		},
 		tokens:  map[string]tokenRow{},
 		uuids:   map[ident.ID]ident.Drive{},
@@ -200,6 +201,9 @@ func (s *State) own(want parts) {
 	if todo&partAccess != 0 {
 		v.Access = maps.Clone(v.Access)
 	}
+	if todo&partOwned != 0 {
+		v.Owned = maps.Clone(v.Owned)
+	}
 }
 
 // setHead stores the counters and copies them into the view.
@@ -248,6 +252,7 @@ func (s *State) putBucket(b *Bucket) {
 	s.own(partBuckets)
 	if s.view.Buckets[b.Name] == nil {
 		s.countSpans(b, +1)
+		s.charge(b, +1, s.view.Access[b.ID].size())
 	}
 	s.view.Buckets[b.Name] = b
 	s.view.ByID[b.ID] = b
@@ -257,6 +262,7 @@ func (s *State) putBucket(b *Bucket) {
 func (s *State) dropBucket(b *Bucket) {
 	s.own(partBuckets)
 	s.countSpans(b, -1)
+	s.charge(b, -1, -s.view.Access[b.ID].size())
 	delete(s.view.Buckets, b.Name)
 	delete(s.view.ByID, b.ID)
 	s.del(textKey(rowBucket, b.Name))

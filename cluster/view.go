@@ -46,6 +46,7 @@ type View struct {
 	UserGroups map[string]*UserGroup      // by FoldName
 	Policies   map[string]*Policy         // by FoldName
 	Access     map[ident.ID]*BucketAccess // by bucket ID; only buckets that have such settings
+	Owned      map[string]OwnerUse        // by Bucket.Owner
 
 	Recovery *Recovery // the last disaster recovery; nil if there was none
 
@@ -164,6 +165,8 @@ type Bucket struct {
 	Attempt uint64 `json:",omitempty"`
 	// CreateLocked means that object lock is enabled in the span before the bucket becomes active.
 	CreateLocked bool `json:",omitempty"`
+	// CreateQuota is the quota in bytes that the span gets before the bucket becomes active; 0 is none.
+	CreateQuota int64 `json:",omitempty"`
 }
 
 // SpanRef maps a key range to its metadata group.

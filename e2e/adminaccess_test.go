@@ -102,6 +102,7 @@ func TestAccessIsManagedWithTheAdminCommands(t *testing.T) {
 	step("groups and policies", manageGroupsAndPolicies)
 	step("temporary credentials", administerWithASession)
 	step("quota", manageQuota)
+	step("owner limits", limitAnOwner)
 	step("root key", rotateRootKey)
 	step("audit log", func(o operator) { checkAuditLog(o, log) })
 }

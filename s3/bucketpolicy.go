@@ -69,7 +69,7 @@ func putBucketPolicy(q *request) error {
 	if err != nil {
 		return err
 	}
-	switch err := a.SetBucketPolicy(q.ctx(), q.bucket, document); {
+	switch err := a.SetBucketPolicy(iam.OnBehalfOf(q.ctx(), q.grant.Identity), q.bucket, document); {
 	case err == nil:
 		return q.sendEmpty(http.StatusNoContent)
 	case oerr.Is(err, oerr.InvalidArgument):

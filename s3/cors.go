@@ -43,7 +43,7 @@ func putBucketCORS(q *request) error {
 	if len(document) > iam.MaxCORS {
 		return apierr.Errorf(apierr.MaxMessageLengthExceeded, "The CORS configuration is larger than %d bytes.", iam.MaxCORS)
 	}
-	if err := q.h.deps.Authority.SetCORS(q.ctx(), q.bucket, document); err != nil {
+	if err := q.h.deps.Authority.SetCORS(iam.OnBehalfOf(q.ctx(), q.grant.Identity), q.bucket, document); err != nil {
 		return err
 	}
 	return q.sendEmpty(http.StatusOK)

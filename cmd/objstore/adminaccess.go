@@ -170,7 +170,8 @@ func (f *rightsFlags) resolve() (admin.AccessChange, error) {
 // resolveEdit is resolve for a command that must change something.
 func (f *rightsFlags) resolveEdit() (admin.AccessChange, error) {
 	c, err := f.resolve()
-	if err == nil && len(c.Attach)+len(c.Detach)+len(c.Grant)+len(c.Revoke)+len(c.Join)+len(c.Leave) == 0 && c.RDMANetworks == nil {
+	if err == nil && len(c.Attach)+len(c.Detach)+len(c.Grant)+len(c.Revoke)+len(c.Join)+len(c.Leave) == 0 && c.RDMANetworks == nil &&
+		c.Limits == (admin.LimitsChange{}) {
 		err = usage(errors.New("nothing to change; --help lists the flags"))
 	}
 	return c, err

@@ -66,6 +66,7 @@ func runBucketQuota(ctx context.Context, s *session, args []string) error {
 	if bytes == 0 {
 		return s.report("Bucket %s has no quota.", name)
 	}
+	defer s.noteUnboundOwner(ctx, name)
 	return s.report("Bucket %s has a quota of %d bytes.", name, bytes)
 }
 

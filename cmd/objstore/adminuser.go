@@ -35,6 +35,7 @@ A user has its own access keys. It may do only what its buckets, policies and gr
 
 func registerUserFlags(c *cobra.Command, f *rightsFlags) {
 	f.register(c)
+	registerLimitFlags(c, &f.change.Limits)
 	parse.RepeatedVar(c.Flags(), &f.change.Join, "group", parse.Name, "join the group with this `name`; may be repeated")
 	parse.Var(c.Flags(), &f.change.RDMANetworks, "rdma-networks", "", readRDMANetworks,
 		"the only `networks` that the user's RDMA tokens may name, such as 10.1.0.0/16,10.2.0.7; \"any\" leaves only the node's own rules")
@@ -76,7 +77,7 @@ Without --bucket, --policy or --group, the user has no rights yet.`,
 
 func userSetCommand() accessCommand {
 	var rights rightsFlags
-	return accessCommand{use: "set NAME", short: "change a user's buckets, policies, groups or RDMA networks",
+	return accessCommand{use: "set NAME", short: "change a user's buckets, policies, groups, limits or RDMA networks",
 		long:    "Change a user, all at once or not at all. What no flag names stays as it is.",
 		example: "user set alice --bucket logs --access read --remove-bucket photos", absent: noSuchRight,
 		flags: func(c *cobra.Command) {
@@ -110,6 +111,9 @@ func (s *session) updateUser(ctx context.Context, name string, change admin.Acce
 		return err
 	}
 	defer s.noteMissingBuckets(ctx, change)
+	if change.Limits.BucketQuota != nil && user.Owns.Buckets > 0 {
+		defer s.say("Note: existing buckets keep their quota, or none. Change it with objstore admin bucket quota.")
+	}
 	return s.show(&admin.UserDetail{User: user})
 }
 

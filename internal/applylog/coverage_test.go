@@ -88,6 +88,9 @@ func TestLogsHoldEveryCommand(t *testing.T) {
 	}
 }
 
+// unreleasedFiles refuse commands only from format level 3 on.
+var unreleasedFiles = []string{"cluster/owner.go"}
+
 // applyFiles returns the source files of the code that apply runs: the decoders, and every file that refuses a command.
 func applyFiles(t *testing.T) []string {
 	files := []string{
@@ -100,7 +103,7 @@ func applyFiles(t *testing.T) []string {
 		for _, path := range paths {
 			source, err := os.ReadFile(path)
 			check(t, err)
-			if bytes.Contains(source, []byte("refuse(")) {
+			if bytes.Contains(source, []byte("refuse(")) && !slices.Contains(unreleasedFiles, dir+"/"+filepath.Base(path)) {
 				files = append(files, dir+"/"+filepath.Base(path))
 			}
 		}

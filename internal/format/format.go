@@ -36,4 +36,5 @@ const (
 	PGIndex      = 3 // blobs are found by placement group
 	CopyMarks    = 3 // a replica remembers that its rows are an unverified copy
 	BatchLookups = 3 // one query looks up many keys
+	OwnerLimits  = 3 // users have limits on their buckets, and root has room of its own
 )

@@ -5,6 +5,7 @@ import (
 
 	"objstore/cluster"
 	"objstore/internal/bucketpin"
+	"objstore/internal/format"
 	"objstore/internal/oerr"
 	"objstore/internal/policy"
 )
@@ -90,7 +91,12 @@ func (a *Authority) setAccess(ctx context.Context, op cluster.Op, feature, bucke
 		}
 		change.Public = p.Public()
 	}
-	return a.exec(ctx, &cluster.Command{Op: op, Bucket: b.Name, BucketID: b.ID, IAM: change})
+	change.ByRoot = v.Format >= format.OwnerLimits && ctx.Value(rootKey{}) != nil
+	err = a.exec(ctx, &cluster.Command{Op: op, Bucket: b.Name, BucketID: b.ID, IAM: change})
+	if oerr.Is(err, oerr.InvalidArgument) { // the document is valid, so there is no room for it
+		return oerr.E("iam.set_access", oerr.LimitExceeded, err)
+	}
+	return err
 }
 
 // bucketIn returns a bucket that clients can see, or nil.

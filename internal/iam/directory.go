@@ -43,6 +43,7 @@ func (a *Authority) Directory(ctx context.Context) (Directory, error) {
 func userOf(v *cluster.View, u *cluster.User) User {
 	user := User{Name: u.Name, ID: u.ID, Created: timeOf(u.Created), Disabled: u.Disabled, RDMANetworks: slices.Clone(u.RDMANetworks)}
 	user.Policies, user.Grants = rightsOf(v, u.Rights)
+	user.Owns = ownershipOf(v, u)
 	for _, name := range u.Groups {
 		if g := v.UserGroups[name]; g != nil {
 			name = g.Name

@@ -123,6 +123,7 @@ func arguments(name string, c Change) *cluster.IAMChange {
 	args := named(name)
 	args.Attach, args.Detach, args.Revoke = trimAll(c.Attach), trimAll(c.Detach), trimAll(c.Revoke)
 	args.Join, args.Leave, args.Disabled = trimAll(c.Join), trimAll(c.Leave), c.Disabled
+	args.Limits = cluster.OwnerLimitsChange{Buckets: c.Limits.MaxBuckets, AccessBytes: c.Limits.MaxPolicyBytes, BucketQuota: c.Limits.BucketQuota}
 	for _, name := range args.Attach {
 		if builtIn(foldName(name)) != "" {
 			args.BuiltIn = append(args.BuiltIn, name)
@@ -248,6 +249,15 @@ func (a *Authority) viewFor(ctx context.Context, feature string) (*cluster.View,
 func (a *Authority) exec(ctx context.Context, cmd *cluster.Command) error {
 	if err := a.Stale(); err != nil {
 		return err
+	}
+	if cmd.IAM != nil && cmd.IAM.Limits != (cluster.OwnerLimitsChange{}) {
+		v, err := a.current(ctx)
+		if err != nil {
+			return err
+		}
+		if err := v.Require(format.OwnerLimits, "a limit for a user"); err != nil {
+			return err
+		}
 	}
 	cmd.RequestID = ident.New()
 	if _, err := cmd.Encode(); err != nil { // too large

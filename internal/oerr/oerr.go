@@ -55,6 +55,8 @@ const (
 	QuotaExceeded                  // the write would take the bucket above its quota
 	NoSuchEntity                   // the user, group, access key or policy does not exist
 	Conflict                       // the user, group or policy exists already, or is in use
+	TooManyBuckets                 // the owner or the cluster has no room for another bucket; the message is for the client
+	LimitExceeded                  // a setting does not fit a fixed limit; the message is for the client
 )
 
 var kindNames = [...]string{
@@ -64,6 +66,7 @@ var kindNames = [...]string{
 	"shard_missing", "corrupt", "stale_epoch", "wrong_incarnation", "drive_fenced", "drive_full", "busy", "not_leader",
 	"exists", "in_progress", "abandoned", "permission_denied", "not_implemented", "closed",
 	"object_locked", "lock_not_enabled", "invalid_bucket_state", "is_delete_marker", "quota_exceeded", "no_such_entity", "conflict",
+	"too_many_buckets", "limit_exceeded",
 }
 
 // String returns the kind's name as it stands in metrics labels and logs.

@@ -83,6 +83,7 @@ const (
 	NoSuchTagSet
 	ObjectLockConfigurationNotFound
 	QuotaExceeded
+	TooManyBuckets
 
 	numCodes
 )
@@ -165,6 +166,7 @@ var table = [numCodes]info{
 	NoSuchTagSet:                         {"NoSuchTagSet", http.StatusNotFound, "The TagSet does not exist."},
 	ObjectLockConfigurationNotFound:      {"ObjectLockConfigurationNotFoundError", http.StatusNotFound, "Object Lock configuration does not exist for this bucket."},
 	QuotaExceeded:                        {"QuotaExceeded", http.StatusForbidden, "The upload would exceed the bucket's quota. Delete objects or old versions, or ask an administrator to raise it."},
+	TooManyBuckets:                       {"TooManyBuckets", http.StatusBadRequest, "You have attempted to create more buckets than allowed."},
 }
 
 // String is the code as it stands in the XML.

@@ -117,6 +117,8 @@ var kinds = [...]Code{
 	oerr.QuotaExceeded:      QuotaExceeded,
 	oerr.NoSuchEntity:       InternalError,
 	oerr.Conflict:           InternalError,
+	oerr.TooManyBuckets:     TooManyBuckets,
+	oerr.LimitExceeded:      InvalidRequest,
 }
 
 // From turns any error into what the client will see: an *Error anywhere in the chain as it is, everything else by
@@ -130,7 +132,7 @@ func From(err error) *Error {
 	if k := oerr.KindOf(err); int(k) < len(kinds) {
 		code = kinds[k]
 	}
-	return &Error{Code: code, Detail: cmp.Or(formatLevelMessage(err), kindMessage(oerr.KindOf(err))), Err: err}
+	return &Error{Code: code, Detail: cmp.Or(formatLevelMessage(err), kindMessage(err)), Err: err}
 }
 
 // formatLevelMessage returns the text of cluster.View.Require's error, which tells how to enable the feature, or "".
@@ -144,8 +146,10 @@ func formatLevelMessage(err error) string {
 }
 
 // kindMessage returns the text for a kind that its code's own text does not explain, or "".
-func kindMessage(kind oerr.Kind) string {
-	switch kind {
+func kindMessage(err error) string {
+	switch oerr.KindOf(err) {
+	case oerr.TooManyBuckets, oerr.LimitExceeded:
+		return "Limit exceeded: " + oerr.Message(err) + "."
 	case oerr.ObjectLocked:
 		return "Access Denied because object protected by object lock."
 	case oerr.LockNotEnabled:

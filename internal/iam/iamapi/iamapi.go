@@ -36,6 +36,23 @@ type User struct {
 	Policies     []string       `json:"policies,omitempty"`
 	Grants       []Grant        `json:"grants,omitempty"`
 	RDMANetworks []netip.Prefix `json:"rdma_networks,omitempty"`
+	Owns         Ownership      `json:"owns,omitzero"`
+}
+
+// Ownership is what the buckets that a user has created take. Its limits are zero below format level 3.
+type Ownership struct {
+	Buckets        int64 `json:"buckets"`
+	PolicyBytes    int64 `json:"policy_bytes"` // of their policies and CORS rules
+	MaxBuckets     int64 `json:"max_buckets,omitempty"`
+	MaxPolicyBytes int64 `json:"max_policy_bytes,omitempty"`
+	BucketQuota    int64 `json:"bucket_quota_bytes,omitempty"` // each new bucket starts with it; 0 is none
+}
+
+// LimitsChange sets the limits of an Ownership that are not nil. Zero restores the default.
+type LimitsChange struct {
+	MaxBuckets     *int64 `json:"max_buckets,omitempty"`
+	MaxPolicyBytes *int64 `json:"max_policy_bytes,omitempty"`
+	BucketQuota    *int64 `json:"bucket_quota_bytes,omitempty"`
 }
 
 // Grant gives access to the objects of one bucket, without a policy document.
@@ -91,6 +108,7 @@ type Change struct {
 	Leave        []string        `json:"leave,omitempty"`
 	Disabled     *bool           `json:"disabled,omitempty"`
 	RDMANetworks *[]netip.Prefix `json:"rdma_networks,omitempty"`
+	Limits       LimitsChange    `json:"limits,omitzero"`
 }
 
 // KeyRequest describes a new access key.

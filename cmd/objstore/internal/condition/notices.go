@@ -44,6 +44,7 @@ func (c *Cluster) drivesWhere(match func(ident.Drive, admin.DriveInfo) bool) []i
 
 // notices returns what needs attention without being a fault.
 func (a *advisor) notices() (notices []finding) {
+	notices = a.roomNotices()
 	twins := map[ident.Node]bool{}
 	for _, id := range sortedKeys(a.in.Reports) {
 		for _, w := range a.in.Reports[id].Warnings {

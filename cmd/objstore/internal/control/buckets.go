@@ -13,6 +13,7 @@ import (
 	"objstore/cluster"
 	"objstore/internal/format"
 	"objstore/internal/ident"
+	"objstore/internal/lifecycle"
 	"objstore/internal/oerr"
 	"objstore/metadata"
 	"objstore/object"
@@ -105,7 +106,27 @@ func (s *Service) Bucket(ctx context.Context, name string) (admin.Bucket, error)
 	}
 	bucket := s.describeBucket(info)
 	bucket.Status = describeStatus(&status, view.Format >= format.Versioning)
+	bucket.Status.LifecycleWarning = lifecycleWarning(status.Settings.Lifecycle)
+	if access := view.Access[status.Bucket]; access != nil {
+		bucket.Status.PolicyBytes = int64(len(access.Policy) + len(access.CORS))
+	}
 	return bucket, nil
+}
+
+// lifecycleWarning returns the first warning about stored rules, and counts the others.
+func lifecycleWarning(stored []byte) string {
+	if len(stored) == 0 {
+		return ""
+	}
+	config, err := lifecycle.Decode(stored)
+	if err != nil {
+		return err.Error()
+	}
+	warnings := config.Warnings()
+	if len(warnings) > 1 {
+		return fmt.Sprintf("%s (the first of %d such rules)", warnings[0], len(warnings))
+	}
+	return strings.Join(warnings, "")
 }
 
 // SetQuota limits a bucket's size in bytes. Zero removes the limit.

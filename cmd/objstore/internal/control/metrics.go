@@ -54,7 +54,7 @@ func (s *Service) HealthStats() *admin.HealthStats { return s.health.Load() }
 // ClusterStats returns the metrics of the cluster map.
 func (s *Service) ClusterStats() admin.ClusterStats {
 	v := s.deps.Source.View()
-	st := admin.ClusterStats{Formed: v.Formed, MapEpoch: v.Epoch, Buckets: len(v.Buckets)}
+	st := admin.ClusterStats{Formed: v.Formed, MapEpoch: v.Epoch, Buckets: len(v.Buckets), PolicyBytes: v.AccessBytes()}
 	for id, n := range v.Nodes {
 		if n.Removed {
 			continue

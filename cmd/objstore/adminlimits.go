@@ -1,0 +1,52 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"objstore/admin"
+	"objstore/internal/parse"
+	"objstore/internal/shellword"
+)
+
+func registerLimitFlags(c *cobra.Command, l *admin.LimitsChange) {
+	parse.Var(c.Flags(), &l.MaxBuckets, "max-buckets", "", readLimit(parse.Int[int64]),
+		"the `number` of buckets that the user may own; \"default\" is 1000")
+	parse.Var(c.Flags(), &l.MaxPolicyBytes, "max-policy-bytes", "", readLimit(parse.Size),
+		"the `size` of the policies and CORS rules of all its buckets; \"default\" is 1MiB")
+	parse.Var(c.Flags(), &l.BucketQuota, "bucket-quota", "", func(text string) (*int64, error) {
+		bytes, err := readQuota(parse.Trim(text))
+		return &bytes, err
+	}, "the quota `size` of each bucket that it creates from now on, or \"none\"")
+}
+
+// readLimit reads a number above zero, or "default" as zero.
+func readLimit(read parse.Func[int64]) parse.Func[*int64] {
+	return func(text string) (*int64, error) {
+		if strings.EqualFold(parse.Trim(text), "default") {
+			return new(int64), nil
+		}
+		n, err := read(text)
+		if err == nil && n <= 0 {
+			err = fmt.Errorf("invalid limit %q; use a value above zero, or default; to allow nothing, use a policy", text)
+		}
+		return &n, err
+	}
+}
+
+// noteUnboundOwner points out that the owner of a bucket can get around its quota. It is silent if
+// the caller may not read users.
+func (s *session) noteUnboundOwner(ctx context.Context, name string) {
+	bucket, err := s.Bucket(ctx, name)
+	if err != nil || bucket.Owner == "root" {
+		return
+	}
+	all, _ := s.Identities(ctx)
+	if u, err := findUser(all, bucket.Owner); err == nil && u.Owns.MaxBuckets > 0 && u.Owns.BucketQuota == 0 {
+		s.say("Note: buckets that %s creates get no quota, even under this name. To change that: objstore admin user set %s --bucket-quota SIZE",
+			u.Name, shellword.Quote(u.Name))
+	}
+}
