@@ -25,10 +25,15 @@ func (c condition) negated() bool { return strings.Contains(c.operator, "Not") }
 
 func present(key string) condition { return condition{"Null", key, []string{"false"}} }
 
-// fixedValues is a policy.Context in which every key has the same values.
+// fixedValues is a policy.Context with the values of aws:UserAgent, for a caller with a name.
 type fixedValues []string
 
-func (v fixedValues) Values(string) ([]string, error) { return v, nil }
+func (v fixedValues) Values(key string) ([]string, error) {
+	if key == policy.KeyUsername {
+		return []string{"name"}, nil
+	}
+	return v, nil
+}
 
 // holds evaluates the condition for a key with these values, which are compared exactly.
 func (c condition) holds(values ...string) bool {
@@ -83,7 +88,12 @@ func (t *translator) setConditions(r *rule, block map[string]map[string]texts) b
 				continue
 			}
 			conditions := forMissingKey(c)
-			probe.deny, probe.conditions = r.deny, conditions
+			if ok && r.deny && slices.ContainsFunc(conditions, func(c condition) bool { return !c.holds() }) {
+				if r.actions = t.actionsWithKey(*r, c.key); len(r.actions) == 0 {
+					return false
+				}
+			}
+			probe.deny, probe.actions, probe.conditions = r.deny, r.actions, conditions
 			if ok && len(conditions) > 0 && t.storable(probe) && r.require(conditions...) {
 				continue
 			}
@@ -95,6 +105,19 @@ func (t *translator) setConditions(r *rule, block map[string]map[string]texts) b
 		}
 	}
 	return true
+}
+
+// actionsWithKey returns the actions of a Deny whose requests can have a condition key.
+func (t *translator) actionsWithKey(r rule, key string) []string {
+	r.resources, r.except, r.conditions = []string{t.everything(r.level)}, false, []condition{present(key)}
+	if t.storable(r) {
+		return r.actions
+	}
+	t.note("a Deny that depends on %.80q is left out for the actions that never have that key", key)
+	return filter(r.actions, func(action string) bool {
+		r.actions = []string{action}
+		return t.storable(r)
+	})
 }
 
 // condition translates the operator, key and values of a condition, whose values it overwrites.
@@ -123,7 +146,7 @@ func (t *translator) condition(r rule, c condition) (translated condition, ok bo
 		c.key = "s3:RequestObjectTag/" + tag
 	case c.key == "aws:userid":
 		c.key = nameKey
-	case c.key == "aws:principaltype": // MinIO gives service accounts a type of their own
+	case strings.EqualFold(c.key, policy.KeyPrincipalType): // MinIO gives service accounts a type of their own
 		return c, false
 	case c.key == "aws:SourceIp":
 		t.note("aws:SourceIp is the address of the connection, even if that is a proxy; " +

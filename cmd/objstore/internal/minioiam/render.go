@@ -1,6 +1,7 @@
 package minioiam
 
 import (
+	"bytes"
 	"encoding/json"
 	"reflect"
 	"slices"
@@ -59,8 +60,11 @@ func (t *translator) check(document []byte) error {
 	if t.bucket != "" {
 		kind = policy.Bucket
 	}
-	_, err := policy.Parse(document, kind, t.bucket)
-	return err
+	p, err := policy.Parse(document, kind, t.bucket)
+	if err != nil || !bytes.Contains(document, []byte(deny)) {
+		return err
+	}
+	return policy.Refusal(p.Check(nil))
 }
 
 func (t *translator) storable(r rule) bool {

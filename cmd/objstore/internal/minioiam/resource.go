@@ -4,6 +4,8 @@ import (
 	"regexp"
 	"strings"
 	"unicode"
+
+	"objstore/cluster"
 )
 
 const (
@@ -12,10 +14,18 @@ const (
 )
 
 var (
-	variable = regexp.MustCompile(`\$\{[^}]*\}?`)
-	// impossibleBucket matches a pattern that starts as no bucket's name does.
-	impossibleBucket = regexp.MustCompile(`^(?:/|[a-z0-9.-]*[^a-z0-9.*?/$-]|[a-z0-9.-]{0,2}(?:/|$))`)
+	variable      = regexp.MustCompile(`\$\{[^}]*\}?`)
+	bucketPattern = regexp.MustCompile(`^(?:[a-z0-9.*?-]|\$\{aws:username\})*$`)
 )
+
+// namesBucket reports whether a pattern starts as the name of a bucket can.
+func namesBucket(p string) bool {
+	bucket, _, _ := strings.Cut(p, "/")
+	if i := strings.IndexAny(bucket, "*?$"); i >= 0 {
+		return bucketPattern.MatchString(bucket[:i])
+	}
+	return cluster.ValidateBucketName(bucket) == nil
+}
 
 // match reports whether a pattern with the wildcards * and ? matches all of an ASCII text.
 func match(pattern, text string) bool {
@@ -63,7 +73,7 @@ func (t *translator) setResources(r *rule, arns []string) bool {
 			continue
 		}
 		pattern, exact := t.substitute(text)
-		if impossibleBucket.MatchString(pattern) {
+		if !namesBucket(pattern) {
 			t.note("the resource %.200q matches no bucket, and is left out", arn)
 			continue
 		}
@@ -113,15 +123,19 @@ func (t *translator) patternsAt(l level, p string) (patterns []string, exact boo
 	case l == onBucket:
 		return filter([]string{t.bucket}, func(name string) bool { return match(p, name) }), true
 	}
-	if patterns, exact = intersectPatterns(p, t.everything(l)); !exact {
+	all := t.everything(l)
+	if all == "*" && !strings.ContainsAny(p, "*/") {
+		all = "*/*" // one of its ? must be the slash
+	}
+	if patterns, exact = intersectPatterns(p, all); !exact {
 		return []string{t.everything(l)}, false
 	}
-	return filter(patterns, matchesObjects), true
+	return filter(filter(patterns, namesBucket), matchesObjects), true
 }
 
 func matchesObjects(p string) bool {
-	_, key, _ := strings.Cut(p, "/")
-	return key != "" || strings.Contains(p, "*") || strings.Contains(p[:max(0, len(p)-1)], "?")
+	_, key, hasSlash := strings.Cut(p, "/")
+	return key != "" || strings.Contains(p, "*") || !hasSlash && strings.Contains(p, "?")
 }
 
 // bucketPatterns translates a resource of an identity policy for the actions on buckets. MinIO
@@ -136,7 +150,7 @@ func bucketPatterns(p string) []string {
 	if strings.HasSuffix(stem, "/") || strings.HasSuffix(stem, "?") {
 		patterns = append(patterns, stem[:len(stem)-1])
 	}
-	return filter(patterns, func(p string) bool { return p != "" && !strings.Contains(p, "/") })
+	return filter(patterns, func(p string) bool { return namesBucket(p) && bucketPattern.MatchString(p) })
 }
 
 // storablePattern returns p, or the nearest wider pattern that a new policy may have. A Deny is
