@@ -16,6 +16,7 @@
 # Benchmarks (docs/performance.md):
 # make bench           S3 over HTTP, into bench.json and bench.md
 # make bench-peer      large objects compared with MinIO (PEER=path of its binary), into bench.json, bench.md and bench.svg
+# make bench-migrate   objstore migrate compared with mc mirror: time and peak memory
 # make bench-scale     CPU per request at 200,000 and at 2 million objects
 # make bench-s3rdma    CPU cost of S3 over emulated RDMA and over HTTP, into bench-s3rdma.md
 # make bench-python    the Python client's CPU time against boto3's, and the bytes and memory of a checkpoint load
@@ -41,7 +42,7 @@ DEMO_ARGS ?=
 # Per package. It only ends a run that hangs.
 export TEST_TIMEOUT ?= 40m
 
-.PHONY: build binary install uninstall dist dev test test-all test-slow soak tools vet lint unit race e2e demo-rdma test-softroce test-s3rdma test-python double check bench bench-peer bench-scale bench-s3rdma bench-python bench-softroce clean
+.PHONY: build binary install uninstall dist dev test test-all test-slow soak tools vet lint unit race e2e demo-rdma test-softroce test-s3rdma test-python double check bench bench-peer bench-migrate bench-scale bench-s3rdma bench-python bench-softroce clean
 
 build: binary
 	$(BUILD) -o bin/pfc-check ./scripts/pfc-check
@@ -132,6 +133,10 @@ bench: binary
 
 bench-peer: binary
 	$(GO) run ./scripts/bench -binary bin/objstore -preset large -peer '$(or $(PEER),$(error set PEER to the path of a MinIO server binary))' $(BENCH_ARGS)
+
+bench-migrate:
+	scripts/test-apps-tools
+	CI=true $(GO) test -count=1 -timeout $(TEST_TIMEOUT) -v ./e2e/migrate -run TestCompareWithMirror -args -mirror 5000x4KiB,50000x4KiB,16x64MiB $(BENCH_ARGS)
 
 bench-scale: binary
 	$(GO) run ./scripts/bench -binary bin/objstore -preset scale $(BENCH_ARGS)

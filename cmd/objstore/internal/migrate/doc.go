@@ -1,0 +1,18 @@
+// Package migrate copies buckets from another S3 store, with their settings and the whole history
+// of every key.
+//
+// It keeps no local state. Each run compares the two stores and does what is missing, so resuming,
+// retrying and catching up are the same operation. What it must remember is stored with the data:
+// a stamp on each copy, and a record in each bucket's tags.
+//
+//	migrate.go     a run: the choice of buckets, and progress
+//	bucket.go      the order of work in one bucket
+//	settings.go    bucket settings and the record; document.go compares and translates them
+//	listing.go     listings, grouped by key and merged
+//	plan.go        what to do with one key, as a pure function; key.go does it
+//	stamp.go       how a copy names its original
+//	copy.go        one version's bytes; multipart.go for those in parts
+//	attributes.go  tags, retention and legal holds
+//	store.go       requests to either store; transport.go bounds them
+//	report.go      the result
+package migrate

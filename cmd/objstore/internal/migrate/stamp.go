@@ -1,0 +1,70 @@
+package migrate
+
+import (
+	"cmp"
+	"crypto/rand"
+	"crypto/sha256"
+	"encoding/hex"
+	"fmt"
+	"net/url"
+	"strings"
+)
+
+const (
+	stampHeader = "X-Amz-Meta-Objstore-Source"
+	timeLayout  = "2006-01-02T15:04:05.000Z"
+)
+
+// stamp is the metadata entry that ties a copy to its original.
+//
+// A copy gets a new version ID and time, and two versions may have the same bytes. Listings
+// therefore cannot say which original a version here stands for, or whether a user wrote it. The
+// stamp can, and is committed together with the copy.
+//
+// Clients carry metadata along when they copy or edit an object. So a stamp ends with a digest of
+// the copy's bucket, key and ETag, and is void on any other object.
+type stamp struct {
+	modified, id string // of the original, readable for people
+	origin       string // see version.origin
+	attributes   string // digest of the tags and lock when the copy was made
+	attempt      string // random: tells a second write of ours from a user's CopyObject
+}
+
+func digest(parts ...string) string {
+	sum := sha256.Sum256(fmt.Appendf(nil, "%q", parts))
+	return hex.EncodeToString(sum[:8])
+}
+
+// origin identifies a version of a key at the source. The null version can be replaced, so its
+// time counts too.
+func (v version) origin() string {
+	if v.null() {
+		return digest(v.modified.UTC().Format(timeLayout), v.etag)
+	}
+	return digest(v.id, v.etag)
+}
+
+func (v version) null() bool { return v.id == "" || v.id == nullVersion }
+
+func newStamp(original version, a attributes) stamp {
+	return stamp{modified: original.modified.UTC().Format(timeLayout), id: cmp.Or(original.id, nullVersion),
+		origin: original.origin(), attributes: a.digest(), attempt: rand.Text()[:8]}
+}
+
+func (s stamp) format(bucket, key, etag string) string {
+	return strings.Join([]string{s.modified, url.QueryEscape(s.id), s.origin, s.attributes, s.attempt,
+		digest(bucket, key, etag)}, " ")
+}
+
+// parseStamp returns zero unless text was written for this object.
+func parseStamp(text, bucket, key, etag string) stamp {
+	f := strings.Split(text, " ")
+	if len(f) != 6 || f[5] != digest(bucket, key, etag) {
+		return stamp{}
+	}
+	id, err := url.QueryUnescape(f[1])
+	if err != nil {
+		return stamp{}
+	}
+	return stamp{f[0], id, f[2], f[3], f[4]}
+}

@@ -1,0 +1,115 @@
+package migrate
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/minio/minio-go/v7"
+)
+
+const (
+	stallTimeout     = 2 * time.Minute
+	maxDocumentBytes = 32 << 20 // of a listing page or a setting
+	rawExpiresHeader = "X-Objstore-Raw-Expires"
+)
+
+// transport carries every request to one store. The source's is read-only, so that no mistake
+// elsewhere can change the source.
+type transport struct {
+	*http.Transport
+	readOnly bool
+	sawMinIO atomic.Bool
+}
+
+func newTransport(secure, readOnly bool, stall time.Duration) (*transport, error) {
+	t, err := minio.DefaultTransport(secure) // which leaves Content-Encoding: gzip alone
+	if err != nil {
+		return nil, err
+	}
+	dial := t.DialContext
+	t.DialContext = func(ctx context.Context, network, addr string) (net.Conn, error) {
+		c, err := dial(ctx, network, addr)
+		if err != nil {
+			return nil, err
+		}
+		return &stallConn{c, stall}, nil
+	}
+	t.MaxIdleConnsPerHost, t.ResponseHeaderTimeout = t.MaxIdleConns, 0
+	return &transport{Transport: t, readOnly: readOnly}, nil
+}
+
+func (t *transport) RoundTrip(r *http.Request) (*http.Response, error) {
+	if t.readOnly && r.Method != http.MethodGet && r.Method != http.MethodHead {
+		return nil, permanentf("refused to send %s to a store that is only read", r.Method)
+	}
+	resp, err := t.Transport.RoundTrip(r)
+	if err != nil {
+		return nil, err
+	}
+	if servedByMinIO(resp.Header) {
+		t.sawMinIO.Store(true)
+	}
+	// minio-go cannot read an object whose Expires is no date, such as the common "0".
+	if v := resp.Header["Expires"]; v != nil {
+		resp.Header[rawExpiresHeader] = v
+		delete(resp.Header, "Expires")
+	}
+	// It also repeats a listing request only if it fails here, not while the page is decoded.
+	if r.URL.Query().Has("encoding-type") {
+		page, err := readDocument(resp.Body)
+		if err != nil {
+			return nil, err
+		}
+		resp.Body = io.NopCloser(bytes.NewReader(page))
+	}
+	return resp, nil
+}
+
+// readDocument reads and closes a response body that is not object data.
+func readDocument(body io.ReadCloser) ([]byte, error) {
+	defer body.Close()
+	doc, err := io.ReadAll(io.LimitReader(body, maxDocumentBytes+1))
+	if len(doc) > maxDocumentBytes {
+		return nil, fmt.Errorf("the response exceeds %d bytes", maxDocumentBytes)
+	}
+	return doc, err
+}
+
+// stallConn fails when nothing has moved in either direction for a time. A limit on the whole
+// request would have to allow for 5 GiB over a slow link.
+type stallConn struct {
+	net.Conn
+	timeout time.Duration
+}
+
+func (c *stallConn) Read(p []byte) (int, error) {
+	if err := c.SetDeadline(time.Now().Add(c.timeout)); err != nil {
+		return 0, err
+	}
+	return c.Conn.Read(p)
+}
+
+func (c *stallConn) Write(p []byte) (int, error) {
+	if err := c.SetDeadline(time.Now().Add(c.timeout)); err != nil {
+		return 0, err
+	}
+	return c.Conn.Write(p)
+}
+
+type copyBuffer [256 << 10]byte
+
+var copyBuffers = sync.Pool{New: func() any { return new(copyBuffer) }}
+
+// ReadFrom sends a request body with fewer system calls than io.Copy's 32 KiB buffer needs.
+func (c *stallConn) ReadFrom(r io.Reader) (int64, error) {
+	buf := copyBuffers.Get().(*copyBuffer)
+	defer copyBuffers.Put(buf)
+	return io.CopyBuffer(struct{ io.Writer }{c}, r, buf[:])
+}

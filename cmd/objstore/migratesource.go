@@ -1,0 +1,85 @@
+package main
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"path/filepath"
+	"strings"
+
+	"objstore/cmd/objstore/internal/migrate"
+	"objstore/internal/parse"
+)
+
+const sourceKeyAdvice = "set SOURCE_ACCESS_KEY_ID and SOURCE_SECRET_ACCESS_KEY, or name an alias of mc"
+
+// resolveSource reads the argument of migrate: an alias of mc or an address, and maybe a bucket.
+func resolveSource(e env, text string) (s migrate.Endpoint, buckets []string, err error) {
+	if strings.Contains(text, "@") {
+		return s, nil, errors.New("other users can see keys on the command line: " + sourceKeyAdvice)
+	}
+	text = strings.TrimRight(parse.Trim(text), "/")
+	host := 0
+	if i := strings.Index(text, "://"); i >= 0 {
+		host = i + len("://")
+	}
+	if name, bucket, found := strings.Cut(text[host:], "/"); found {
+		if strings.Contains(bucket, "/") {
+			return s, nil, fmt.Errorf("%q names a folder, but only whole buckets can be migrated", text)
+		}
+		text, buckets = text[:host]+name, []string{bucket}
+	}
+	if !strings.ContainsAny(text, ":.") {
+		if s, err = mcAlias(e, text); err != nil {
+			return s, nil, err
+		}
+	}
+	if s.URL == "" {
+		s.URL, s.AccessKey = text, parse.Trim(e.get("SOURCE_ACCESS_KEY_ID"))
+		s.SecretKey, s.SessionToken = e.get("SOURCE_SECRET_ACCESS_KEY"), parse.Trim(e.get("SOURCE_SESSION_TOKEN"))
+	}
+	if s.AccessKey == "" || s.SecretKey == "" {
+		return s, nil, fmt.Errorf("no credentials for the source %q: %s", text, sourceKeyAdvice)
+	}
+	if _, err := parse.Secret(s.SecretKey); err != nil {
+		return s, nil, fmt.Errorf("the source's secret key: %w", err)
+	}
+	if s.URL, err = parse.Endpoint("9000")(s.URL); err != nil {
+		return s, nil, fmt.Errorf("the source's address: %w", err)
+	}
+	s.Region = parse.Trim(e.get("SOURCE_REGION"))
+	return s, buckets, nil
+}
+
+// mcAlias looks for an alias where mc does. It returns zero if there is none.
+func mcAlias(e env, name string) (s migrate.Endpoint, err error) {
+	if value := parse.Trim(e.get("MC_HOST_" + name)); value != "" {
+		// The keys are not URL-encoded, and a secret may contain / and @.
+		scheme, rest, _ := strings.Cut(value, "://")
+		at := strings.LastIndex(rest, "@")
+		if at < 0 {
+			return s, fmt.Errorf("MC_HOST_%s must have the form https://ACCESS_KEY:SECRET_KEY@HOST", name)
+		}
+		s.URL = scheme + "://" + rest[at+1:]
+		s.AccessKey, rest, _ = strings.Cut(rest[:at], ":")
+		s.SecretKey, s.SessionToken, _ = strings.Cut(rest, ":")
+		return s, nil
+	}
+	path := filepath.Join(first(e.get("MC_CONFIG_DIR"), filepath.Join(e.get("HOME"), ".mc")), "config.json")
+	text, err := parse.TextFile(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return s, nil
+	} else if err != nil {
+		return s, err
+	}
+	var config struct {
+		Aliases map[string]struct{ URL, AccessKey, SecretKey, SessionToken string }
+	}
+	if err := json.Unmarshal(text, &config); err != nil {
+		return s, fmt.Errorf("%s: %w", path, err)
+	}
+	a := config.Aliases[name]
+	s.URL, s.AccessKey, s.SecretKey, s.SessionToken = a.URL, a.AccessKey, a.SecretKey, a.SessionToken
+	return s, nil
+}

@@ -1,0 +1,349 @@
+package migrate
+
+import (
+	"bytes"
+	"encoding/base64"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"net/http"
+	"strings"
+	"testing"
+
+	"github.com/minio/minio-go/v7"
+	"github.com/minio/minio-go/v7/pkg/credentials"
+	"github.com/minio/minio-go/v7/pkg/signer"
+
+	"objstore/internal/testcluster"
+)
+
+const (
+	complianceDefault = `<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled><Rule>
+<DefaultRetention><Mode>COMPLIANCE</Mode><Days>3000</Days></DefaultRetention></Rule></ObjectLockConfiguration>`
+	expireAfter = `<LifecycleConfiguration><Rule><ID>logs</ID><Status>Enabled</Status>
+<Filter><Prefix>logs/</Prefix></Filter><Expiration><Days>%d</Days></Expiration></Rule>%s</LifecycleConfiguration>`
+	publicRead = `{"Version":"2012-10-17","Statement":[{"Effect":"Allow","Principal":{"AWS":["*"]},
+"Action":["s3:GetObject"],"Resource":["arn:aws:s3:::%s/*"]}]}`
+)
+
+// The cases share two servers, and each has its own buckets.
+func TestFromMinIO(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, "MINIO_KMS_SECRET_KEY=test:"+base64.StdEncoding.EncodeToString(noise(32)))
+	for name, test := range map[string]func(*rig){
+		"odd objects arrive unchanged":          oddObjects,
+		"histories arrive and catch up":         histories,
+		"locks are the source's":                locks,
+		"changes made here survive":             changesHere,
+		"settings follow the source":            settings,
+		"an unrelated bucket is left alone":     unrelatedBucket,
+		"a kill at every write loses nothing":   killedAtEveryWrite,
+		"lost responses add nothing twice":      lostResponses,
+		"a write that arrives late is undone":   lateWrite,
+		"a concurrent write is not overwritten": concurrentWrite,
+		"a faulty source harms no copy":         faultySource,
+		"listings span pages":                   manyPages,
+	} {
+		t.Run(name, func(t *testing.T) { test(r.with(t)) })
+	}
+}
+
+func oddObjects(r *rig) {
+	r.put(r.old, "odd", "")
+	for _, key := range []string{"a-b", "a.b/c", "a/b", "a/A", "a0", "a b+c%20&d?#", "日本語/ü", "tab\tesc\x1b", "<x>"} {
+		r.put(r.old, "odd/"+key, key)
+	}
+	for _, key := range []string{"a/", "a.b/", "folder/", "empty"} {
+		r.put(r.old, "odd/"+key, "")
+	}
+	r.put(r.old, "odd/headers", "not really gzip", "Content-Encoding", "gzip", "Content-Type", "text/css",
+		"Cache-Control", "max-age=1,  public", "Content-Disposition", `attachment; filename="ü.css"`,
+		"Expires", "Wed, 21 Oct 2037 07:28:00 GMT", "X-Amz-Meta-Who", "Zoë", "X-Amz-Meta-Content-Type", "x",
+		"X-Amz-Tagging", "a=b%20c&d=e%2Bf")
+	r.put(r.old, "odd/full", "x", "X-Amz-Meta-Big", strings.Repeat("m", 2000))
+	r.put(r.old, "odd/opaque-encrypted", string(noise(100_000)), "X-Amz-Server-Side-Encryption", "aws:kms")
+	r.put(r.old, "odd/reduced", "x", "X-Amz-Storage-Class", "REDUCED_REDUNDANCY")
+	r.putParts("odd", "parts", 5<<20+1, 5<<20, 7)
+	r.putParts("odd", "one-part", 7)
+	r.putParts("odd", "opaque-gaps", 0, 5<<20, 0, 7)
+	summing, err := minio.New(r.old.EndpointURL().Host, &minio.Options{TrailingHeaders: true,
+		Creds: credentials.NewStaticV4(r.old.accessKey, r.old.secretKey, "")})
+	r.check(err)
+	summed := map[string]int{"summed": 9, "summed-parts": 5<<20 + 9}
+	for key, size := range summed {
+		_, err := summing.PutObject(r.Context(), "odd", key, bytes.NewReader(noise(size)), int64(size),
+			minio.PutObjectOptions{PartSize: 5 << 20, Checksum: minio.ChecksumCRC32C})
+		r.check(err)
+	}
+
+	planned := r.counted(0, "--bucket=odd", "--dry-run")
+	if exists, err := r.new.BucketExists(r.Context(), "odd"); exists || err != nil {
+		r.Fatalf("after a dry run, the bucket exists: %t, %v", exists, err)
+	}
+	if done := r.counted(0, "--bucket=odd"); done != planned || done.Versions != 22 {
+		r.Errorf("did %+v, planned %+v, want 22 versions", done, planned)
+	}
+	r.same("odd")
+	for key := range summed {
+		want, _ := r.call(r.old, http.MethodHead, "odd/"+key, "", "", "X-Amz-Checksum-Mode", "ENABLED")
+		got, _ := r.call(r.new, http.MethodHead, "odd/"+key, "", "", "X-Amz-Checksum-Mode", "ENABLED")
+		if name := "X-Amz-Checksum-Crc32c"; got.Get(name) == "" || got.Get(name) != want.Get(name) {
+			r.Errorf("%s has the checksum %q, want %q", key, got.Get(name), want.Get(name))
+		}
+	}
+	r.mentions(r.migrate(0, "--bucket=odd", "--verify"), "versions 0 ", "Read back     22",
+		"stored unencrypted", "REDUCED_REDUNDANCY", "CORS", "new version IDs")
+
+	r.put(r.old, "odd/a0", "a0", "X-Amz-Meta-Only", "the metadata is new")
+	r.put(r.old, "odd/a/b", "new")
+	r.remove(r.old, "odd/a-b", "")
+	r.mentions(r.migrate(3, "--bucket=odd"), "odd/a-b", "--delete")
+	r.migrate(0, "--bucket=odd", "--delete", "--dry-run")
+	r.holds("odd/a-b", "", "a-b")
+	r.migrate(0, "--bucket=odd", "--delete")
+	r.same("odd")
+}
+
+func histories(r *rig) {
+	r.put(r.old, "history", "")
+	r.put(r.old, "history/k", "from before versioning")
+	r.migrate(0, "--bucket=history")
+	r.check(r.old.EnableVersioning(r.Context(), "history"))
+	older := r.put(r.old, "history/k", "twin", "X-Amz-Tagging", "n=1")
+	newer := r.put(r.old, "history/k", "twin", "X-Amz-Tagging", "n=2")
+	r.remove(r.old, "history/k", "")
+	r.put(r.old, "history/k", "twin")
+	r.put(r.old, "history/k2/", "")
+	only := r.put(r.old, "history/marker", "x")
+	r.remove(r.old, "history/marker", "")
+	r.remove(r.old, "history/marker", only)
+	r.migrate(0, "--bucket=history")
+	r.same("history")
+
+	r.remove(r.old, "history/k", older)
+	r.set(r.old, "history/k", "tagging&"+newer, tagSet("n", "3"))
+	r.remove(r.old, "history/k", "")
+	r.put(r.old, "history/marker", "back")
+	want := counts{Versions: 1, Markers: 1, Updated: 1, Removed: 1}
+	for _, dry := range []string{"--dry-run", "--dry-run=false"} {
+		if got := r.counted(0, "--bucket=history", "--delete", dry); got != want {
+			r.Errorf("%s: %+v, want %+v", dry, got, want)
+		}
+	}
+	r.same("history")
+
+	r.check(r.old.SuspendVersioning(r.Context(), "history"))
+	for _, body := range []string{"null", "null again"} {
+		r.put(r.old, "history/k", body)
+		r.migrate(0, "--bucket=history")
+		r.same("history")
+	}
+	r.remove(r.old, "history/k", "")
+	r.migrate(0, "--bucket=history", "--delete")
+	r.same("history")
+	r.settled(0, "--bucket=history")
+	r.holds("history", "versioning", "Suspended")
+}
+
+func locks(r *rig) {
+	r.lockedBucket("locks")
+	r.put(r.old, "locks/free", "x")
+	r.put(r.old, "locks/compliance", "x", retained("COMPLIANCE")...)
+	r.put(r.old, "locks/governance", "x", retained("GOVERNANCE")...)
+	r.put(r.old, "locks/held", "x", "X-Amz-Object-Lock-Legal-Hold", "ON")
+	r.set(r.old, "locks", "object-lock", complianceDefault)
+	r.put(r.old, "locks/default", "x")
+	r.migrate(0, "--bucket=locks")
+	r.same("locks")
+	r.holds("locks", "object-lock", "<Days>3000</Days>")
+
+	// The default is now in force here, and must not reach a version whose retention has ended.
+	r.put(r.old, "locks/expired", "x")
+	r.set(r.old, "locks/held", "legal-hold", "<LegalHold><Status>OFF</Status></LegalHold>")
+	r.set(r.old, "locks/compliance", "retention",
+		"<Retention><Mode>COMPLIANCE</Mode><RetainUntilDate>2090-01-01T00:00:00Z</RetainUntilDate></Retention>")
+	r.viaSource(func(w http.ResponseWriter, q *http.Request, pass http.Handler) {
+		edit(w, q, pass, func(h http.Header, _ []byte) {
+			if q.URL.Path == "/locks/expired" {
+				h.Set("X-Amz-Object-Lock-Retain-Until-Date", "2020-01-01T00:00:00Z")
+			}
+		})
+	}).migrate(0, "--bucket=locks")
+	if got := r.contents(r.new, "locks")["expired"]; got == "" || strings.Contains(got, "ANCE") {
+		r.Errorf("the copy of a version with an expired retention is %q", got)
+	}
+	r.migrate(0, "--bucket=locks")
+	r.same("locks")
+	r.settled(0, "--bucket=locks")
+}
+
+func changesHere(r *rig) {
+	r.versionedBucket("both")
+	for _, key := range []string{"written", "deleted", "tagged", "restored", "gap", "edited"} {
+		r.put(r.old, "both/"+key, "1", "X-Amz-Tagging", "by=them")
+	}
+	r.migrate(0, "--bucket=both")
+	header := func(key, name string) string {
+		h, _ := r.call(r.new, http.MethodHead, "both/"+key, "", "")
+		return h.Get(name)
+	}
+	gap, restored := header("gap", "X-Amz-Version-Id"), header("restored", "X-Amz-Version-Id")
+	r.put(r.old, "both/gap", "2")
+	r.put(r.old, "both/restored", "2")
+	r.migrate(0, "--bucket=both")
+
+	const stamp = "X-Amz-Meta-Objstore-Source"
+	r.put(r.new, "both/written", "ours")
+	r.put(r.new, "both/edited", "2", stamp, header("edited", stamp))
+	r.put(r.new, "both/restored", "", "X-Amz-Copy-Source", "both/restored?versionId="+restored)
+	own := r.put(r.new, "both/own", "", "X-Amz-Copy-Source", "both/tagged")
+	r.remove(r.new, "both/deleted", "")
+	r.remove(r.new, "both/gap", "versionId="+gap)
+	r.set(r.new, "both/tagged", "tagging", tagSet("by", "us"))
+	r.put(r.old, "both/written", "2")
+	r.put(r.old, "both/deleted", "2")
+	before := fmt.Sprint(r.contents(r.new, "both"))
+	r.mentions(r.migrate(1, "--bucket=both", "--delete"), "both/deleted, both/written", "both/gap",
+		"both/tagged", "both/edited, both/restored", "Keep the source")
+	if after := fmt.Sprint(r.contents(r.new, "both")); after != before {
+		r.Fatalf("the bucket changed from\n%s\nto\n%s", before, after)
+	}
+	r.migrate(0, "--bucket=both", "--delete", "--overwrite")
+	r.holds("both/own", "", "1")
+	r.remove(r.new, "both/own", own)
+	r.same("both")
+}
+
+func settings(r *rig) {
+	r.versionedBucket("settings")
+	r.put(r.old, "settings/k", "x")
+	r.set(r.old, "settings", "policy", fmt.Sprintf(publicRead, "settings"))
+	for days := 30; days < 33; days++ {
+		r.set(r.old, "settings", "tagging", tagSet("days", fmt.Sprint(days)))
+		r.set(r.old, "settings", "lifecycle", fmt.Sprintf(expireAfter, days, ""))
+		r.mentions(r.migrate(0, "--bucket=settings"), "expire later")
+		r.holds("settings", "lifecycle", fmt.Sprintf("<Days>%d<", days))
+		r.holds("settings", "tagging", fmt.Sprintf("<Value>%d<", days))
+	}
+	r.settled(0, "--bucket=settings")
+	anonymous := r.connect(r.new.url, "", "")
+	_, err := anonymous.StatObject(r.Context(), "settings", "k", minio.StatObjectOptions{})
+	r.check(err)
+
+	r.remove(r.old, "settings", "policy")
+	r.set(r.new, "settings", "lifecycle", fmt.Sprintf(expireAfter, 99, ""))
+	r.set(r.old, "settings", "lifecycle", fmt.Sprintf(expireAfter, 7, `<Rule><ID>vendor</ID><Status>Enabled</Status>
+<Filter/><DelMarkerExpiration><Days>1</Days></DelMarkerExpiration></Rule>`))
+	r.mc("quota", "set", "old/settings", "--size", "1GiB")
+	r.mc("encrypt", "set", "sse-s3", "old/settings")
+	r.mc("version", "enable", "old/settings", "--excluded-prefixes", "tmp/")
+	report := r.migrate(3, "--bucket=settings")
+	r.Log(report)
+	r.mentions(report, "lifecycle setting was changed here", "DelMarkerExpiration",
+		"quota settings 1073741824", "encryption", "ExcludedPrefixes")
+	r.holds("settings", "lifecycle", "<Days>99<")
+	if policy, err := r.new.GetBucketPolicy(r.Context(), "settings"); policy != "" || err != nil {
+		r.Errorf("a policy that the source dropped is still here: %s, %v", policy, err)
+	}
+	r.migrate(3, "--bucket=settings", "--overwrite")
+	r.holds("settings", "lifecycle", "<Days>7<")
+}
+
+func unrelatedBucket(r *rig) {
+	for _, s := range []server{r.old, r.new} {
+		r.put(s, "taken", "")
+		r.put(s, "taken/equal", "x")
+		r.put(s, "taken/other-metadata", "x", "X-Amz-Meta-Store", s.url)
+	}
+	r.mentions(r.migrate(1, "--bucket=taken,missing"), "was not migrated from this source", "does not exist")
+	if c := r.counted(0, "--bucket=taken", "--overwrite"); c.Versions != 1 {
+		r.Errorf("%+v, want only the object that differs", c)
+	}
+	r.same("taken")
+}
+
+func manyPages(r *rig) {
+	r.versionedBucket("pages")
+	for i := range 24 {
+		r.put(r.old, fmt.Sprint("pages/", i%3, "/", i%4), fmt.Sprint(i))
+		r.put(r.old, fmt.Sprint("pages/", i%3, "-x"), fmt.Sprint(i))
+		r.put(r.old, fmt.Sprint("pages/", i%3, "/"), "")
+	}
+	paged := r.viaSource(func(w http.ResponseWriter, q *http.Request, pass http.Handler) {
+		if query := q.URL.Query(); query.Has("versions") {
+			query.Set("max-keys", "5")
+			q.URL.RawQuery = query.Encode()
+			q = signer.SignV4(*q, r.old.accessKey, r.old.secretKey, "", "us-east-1")
+		}
+		pass.ServeHTTP(w, q)
+	})
+	paged.migrate(0, "--bucket=pages")
+	paged.settled(0, "--bucket=pages", "--delete")
+	r.same("pages")
+}
+
+func TestFromAnotherS3Store(t *testing.T) {
+	t.Parallel()
+	r := &rig{T: t, home: t.TempDir()}
+	source, old := r.startCluster("OBJ_S3_ETAG=fast")
+	r.old = old
+	r.cluster, r.new = r.startCluster("OBJ_S3_ETAG=fast")
+	r.lockedBucket("any")
+	for _, key := range []string{" ", "a", "a/b", "a//b", "/lead", "../up", "./", "line\nfeed", strings.Repeat("k", 1024)} {
+		r.put(r.old, "any/"+key, key, "Expires", "0", "X-Amz-Meta-Who", "Zoë")
+	}
+	r.put(r.old, "any/a", "2", append(retained("COMPLIANCE"), "X-Amz-Tagging", "a=b")...)
+	r.remove(r.old, "any/markers", "")
+	r.remove(r.old, "any/markers", "")
+	r.putParts("any", "opaque-parts", 5<<20, 9)
+	_, err := r.old.PutObject(r.Context(), "any", "opaque", bytes.NewReader(noise(20_000)), 20_000, minio.PutObjectOptions{})
+	r.check(err)
+	r.set(r.old, "any", "cors", `<CORSConfiguration><CORSRule><AllowedOrigin>https://app.example</AllowedOrigin>
+<AllowedMethod>GET</AllowedMethod></CORSRule></CORSConfiguration>`)
+	r.set(r.old, "any", "policy", fmt.Sprintf(publicRead, "any"))
+	r.set(r.old, "any", "publicAccessBlock", `<PublicAccessBlockConfiguration><BlockPublicPolicy>true</BlockPublicPolicy>
+<RestrictPublicBuckets>true</RestrictPublicBuckets></PublicAccessBlockConfiguration>`)
+	r.mentions(r.migrate(0), "another ETag")
+	r.same("any")
+	r.holds("any", "cors", "app.example")
+	r.holds("any", "publicAccessBlock", "<RestrictPublicBuckets>true")
+	r.settled(0, "--verify")
+
+	t.Run("a bucket stays empty without its Deny", func(t *testing.T) {
+		r := r.with(t)
+		addUser := func(d *testcluster.Dev) {
+			r.run(0, r.command(d.Binary, "admin", "user", "add", "eve", "--dir", d.Dir))
+		}
+		addUser(source)
+		r.put(r.old, "guarded", "")
+		r.put(r.old, "guarded/k", "secret")
+		r.set(r.old, "guarded", "policy", `{"Version":"2012-10-17","Statement":[{"Effect":"Deny",
+"Principal":{"AWS":"arn:aws:iam:::user/eve"},"Action":"s3:*","Resource":"arn:aws:s3:::guarded/*"}]}`)
+		r.mentions(r.migrate(1, "--bucket=guarded"), "restricts access")
+		if got := r.contents(r.new, "guarded"); len(got) > 0 {
+			r.Fatalf("copied %v", got)
+		}
+		addUser(r.cluster)
+		r.migrate(0, "--bucket=guarded")
+		r.same("guarded")
+	})
+	t.Run("the cluster is not its own source", func(t *testing.T) {
+		r := r.with(t)
+		r.old = r.new
+		r.migrate(2)
+		r.viaSource(func(w http.ResponseWriter, q *http.Request, pass http.Handler) {
+			pass.ServeHTTP(w, q)
+		}).migrate(2, "--overwrite")
+	})
+}
+
+func TestAnObjectTooLargeForOnePut(t *testing.T) {
+	testcluster.Soak(t)
+	r := newRig(t)
+	r.put(r.old, "large", "")
+	const size = 5<<30 + 1
+	_, err := r.old.PutObject(r.Context(), "large", "k", io.LimitReader(rand.NewChaCha8([32]byte{}), size), size,
+		minio.PutObjectOptions{DisableContentSha256: true})
+	r.check(err)
+	r.mentions(r.migrate(0, "--verify"), "versions 1 (5.0 GiB)", "Read back     1")
+}
