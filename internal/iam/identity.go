@@ -40,6 +40,13 @@ type keyRef struct {
 	userID     string
 }
 
+// SameKey reports whether two identities come from the same access key, and neither that key nor
+// its user was disabled or removed in between. A session lasts only while this holds between its
+// first identity and the current one.
+func (who *Identity) SameKey(other *Identity) bool {
+	return who != nil && other != nil && who.key == other.key
+}
+
 // The causes of Identify's PermissionDenied errors.
 var (
 	ErrUnknownKey   = errors.New("the access key does not exist, is disabled or has expired")

@@ -24,6 +24,12 @@ func TestSessionsAreBoundedForEachUserAndInAll(t *testing.T) {
 		t.Errorf("after many sign-ins of one user, %d sessions exist, or the wrong ones", len(table.mu.byID))
 	}
 	for i := range maxSessions {
+		start(fmt.Sprint("team", i/maxUserSessions))
+	}
+	if table.find(alice, now) == nil {
+		t.Error("users with many sessions pushed out a user's only one")
+	}
+	for i := range maxSessions {
 		start(fmt.Sprint(i))
 	}
 	if table.find(alice, now) != nil || len(table.mu.byID) != maxSessions {
@@ -38,7 +44,7 @@ func TestManyAddressesGetNoMoreAttempts(t *testing.T) {
 	}{"IPv4": {"10.0.0.0", maxClients + failureBurst}, "one IPv6 network": {"2001:db8::", failureBurst}} {
 		l, now, addr, allowed := newLimiter(), time.Now(), netip.MustParseAddr(c.first), 0
 		for range maxClients + 100 {
-			if _, wait := l.take(addr, now); wait == 0 {
+			if wait := l.admit(addr, "alice", true, now); wait == 0 {
 				allowed++
 			}
 			addr = addr.Next()
@@ -46,7 +52,10 @@ func TestManyAddressesGetNoMoreAttempts(t *testing.T) {
 		if allowed != c.want || len(l.mu.recovered) > maxClients+1 {
 			t.Errorf("%s: %d attempts were allowed, want %d; %d clients are tracked", name, allowed, c.want, len(l.mu.recovered))
 		}
-		if _, wait := l.take(addr, now.Add(failureInterval)); wait != 0 {
+		if wait := l.admit(addr, "bob", false, now); wait != 0 {
+			t.Errorf("%s: another user must wait %s", name, wait)
+		}
+		if wait := l.admit(addr, "alice", true, now.Add(failureInterval)); wait != 0 {
 			t.Errorf("%s: one interval later, a client must wait %s", name, wait)
 		}
 	}

@@ -16,6 +16,7 @@ import (
 	"objstore/cmd/objstore/internal/console/transfer"
 	"objstore/cmd/objstore/internal/console/ui"
 	"objstore/internal/audit"
+	"objstore/internal/fair"
 	"objstore/internal/iam"
 	"objstore/internal/oerr"
 )
@@ -24,8 +25,9 @@ import (
 var files embed.FS
 
 const (
-	maxFormBytes  = 1 << 20 // enough for a page of selected keys
-	contentPolicy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; " +
+	minMemoryBytes = 48 << 20 // enough for one user to open the largest listing or lifecycle rules
+	maxFormBytes   = 1 << 20  // enough for a page of selected keys
+	contentPolicy  = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; " +
 		"form-action 'self'; base-uri 'none'; frame-ancestors 'none'"
 )
 
@@ -33,6 +35,8 @@ const (
 type Config struct {
 	Backend   ui.Backend
 	AllowHTTP bool // other machines may sign in without TLS
+	// MemoryBytes is the budget for all forms, API answers and pages. It is raised to minMemoryBytes.
+	MemoryBytes int64
 	// Identify is iam.Authority.Identify.
 	Identify func(ctx context.Context, accessKey, sessionToken string) (*iam.Identity, error)
 	// Can reports whether who may perform an action when it is sent like r.
@@ -46,6 +50,7 @@ type console struct {
 	site     *ui.Site
 	sessions *sessionTable
 	failures *limiter
+	memory   *fair.Pool
 	origins  *http.CrossOriginProtection
 }
 
@@ -60,7 +65,8 @@ func New(cfg Config) (http.Handler, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &console{cfg: cfg, site: site, sessions: newSessionTable(), failures: newLimiter(), origins: http.NewCrossOriginProtection()}
+	c := &console{cfg: cfg, site: site, sessions: newSessionTable(), failures: newLimiter(), origins: http.NewCrossOriginProtection(),
+		memory: fair.New(max(cfg.MemoryBytes, minMemoryBytes))}
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /console/static/{name}", site.ServeStatic)
 	mux.Handle("GET /console/sign-in", c.public(c.signInPage))
@@ -106,6 +112,7 @@ func notFound(*ui.Call) error {
 func (c *console) public(handle func(*ui.Call) error) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		call := &ui.Call{W: w, R: r, Site: c.site, Backend: &c.cfg.Backend}
+		defer func() { call.Memory.Release() }()
 		var err error
 		switch {
 		case !c.cfg.AllowHTTP && !encrypted(r) && !local(r):
@@ -113,6 +120,8 @@ func (c *console) public(handle func(*ui.Call) error) http.Handler {
 			err = call.Render("https.html", "HTTPS is required", adminPort(r))
 		case c.origins.Check(r) != nil:
 			err = &ui.Error{Status: http.StatusForbidden, Message: "Another site sent this request, so nothing was changed. Behind a proxy, pass the Host header on unchanged."}
+		case strings.Count(r.URL.RawQuery, "&") >= ui.MaxFields:
+			err = ui.Invalid("The address has more than %d parameters.", ui.MaxFields)
 		default:
 			err = handle(call)
 		}
@@ -126,10 +135,7 @@ func (c *console) public(handle func(*ui.Call) error) http.Handler {
 func (c *console) private(section string, route ui.Route) http.Handler {
 	return c.public(func(call *ui.Call) error {
 		call.Section = section
-		err := c.authenticate(call)
-		if err == nil {
-			err = checkToken(call, route.Script)
-		}
+		err := c.admit(call, route)
 		if err == nil {
 			err = route.Handle(call)
 		}
@@ -146,29 +152,36 @@ func (c *console) private(section string, route ui.Route) http.Handler {
 	})
 }
 
-// checkToken refuses a change that lacks the session's CSRF token. SameSite cookies are not enough: a page on the S3 port is
-// on the same site.
-func checkToken(call *ui.Call, script bool) error {
+// admit makes the checks before a private route's handler, and reserves the request's memory.
+func (c *console) admit(call *ui.Call, route ui.Route) error {
+	if err := c.authenticate(call); err != nil {
+		return err
+	}
+	call.Memory = ui.NewReservation(c.memory, call.Viewer.UserID)
+	if err := call.Memory.Grow(ui.RequestCost); err != nil {
+		return err
+	}
 	if call.R.Method == http.MethodGet || call.R.Method == http.MethodHead {
 		return nil
 	}
+	if err := checkToken(call, route.Script); err != nil {
+		return err
+	}
+	return c.authenticate(call) // the session may have ended while the form arrived
+}
+
+// checkToken refuses a change that lacks the session's CSRF token. SameSite cookies are not enough: a page on the S3 port is
+// on the same site.
+func checkToken(call *ui.Call, script bool) error {
 	token := call.R.Header.Get("X-CSRF-Token")
 	if !script {
-		if err := parseForm(call, maxFormBytes); err != nil {
+		if err := call.ReadForm(maxFormBytes); err != nil {
 			return err
 		}
 		token = call.Field("csrf")
 	}
 	if subtle.ConstantTimeCompare([]byte(token), []byte(call.Viewer.CSRFToken)) != 1 {
 		return &ui.Error{Status: http.StatusForbidden, Message: "The page belongs to an earlier session, so nothing was changed. Reload it and try again."}
-	}
-	return nil
-}
-
-func parseForm(call *ui.Call, limit int64) error {
-	call.R.Body = http.MaxBytesReader(call.W, call.R.Body, limit)
-	if err := call.R.ParseForm(); err != nil {
-		return ui.Invalid("The form cannot be read: %v.", err)
 	}
 	return nil
 }

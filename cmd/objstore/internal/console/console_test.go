@@ -33,12 +33,17 @@ type fixture struct {
 	requests atomic.Int64 // a page may send several at once
 	status   int          // of the backend's responses
 	body     string
+	serve    http.HandlerFunc // if set, it answers instead
 }
 
 func newFixture(t *testing.T, allowHTTP bool) *fixture {
 	f := &fixture{T: t, iam: iamtest.New(t, iamtest.Options{}), now: time.Now(), status: http.StatusTeapot}
-	backend := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+	backend := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		f.requests.Add(1)
+		if f.serve != nil {
+			f.serve(w, r)
+			return
+		}
 		w.WriteHeader(f.status)
 		_, _ = w.Write([]byte(f.body))
 	})
@@ -187,15 +192,21 @@ func TestFailedSignInsAreLimitedAndAudited(t *testing.T) {
 	if status := try(iamtest.RootSecret, from("192.0.2.7:1")); status != http.StatusSeeOther {
 		t.Errorf("another address got status %d", status)
 	}
+	f.signIn(f.iam.AddUser("neighbor", iam.Change{})) // behind the same proxy
+	for i := range failureBurst + 1 {                 // keys that do not exist share one allowance
+		if status := f.trySignIn(fmt.Sprint(iamtest.RootSecret, i), "swapped").Code; (status == http.StatusTooManyRequests) != (i == failureBurst) {
+			t.Errorf("unknown key %d got status %d", i, status)
+		}
+	}
 	f.now = f.now.Add(failureInterval)
-	if first, second := f.trySignIn(iamtest.RootSecret, "swapped").Code, try("wrong"); first != http.StatusForbidden || second != http.StatusTooManyRequests {
+	if first, second := try("wrong"), try("wrong"); first != http.StatusForbidden || second != http.StatusTooManyRequests {
 		t.Errorf("after one interval, two attempts got status %d and %d", first, second)
 	}
 	outcomes := map[audit.Outcome]int{}
 	for _, e := range f.events {
 		outcomes[e.Outcome]++
 	}
-	if outcomes[audit.Allowed] != 2*failureBurst+1 || outcomes[audit.Denied] != failureBurst+1 || strings.Contains(fmt.Sprint(f.events), iamtest.RootSecret) {
+	if outcomes[audit.Allowed] != 2*failureBurst+2 || outcomes[audit.Denied] != 2*failureBurst+1 || strings.Contains(fmt.Sprint(f.events), iamtest.RootSecret) {
 		t.Errorf("the audit log has %v", f.events)
 	}
 }
@@ -311,6 +322,20 @@ func TestSessionsEnd(t *testing.T) {
 		},
 		"with their key": func(f *fixture, who *iam.Identity, _ option, _ string) error {
 			return f.iam.Authority.SetKeyDisabled(f.Context(), who.AccessKey, true)
+		},
+		"although their key is enabled again": func(f *fixture, who *iam.Identity, _ option, _ string) error {
+			return errors.Join(f.iam.Authority.SetKeyDisabled(f.Context(), who.AccessKey, true),
+				f.iam.Authority.SetKeyDisabled(f.Context(), who.AccessKey, false))
+		},
+		"although their user is enabled again": func(f *fixture, who *iam.Identity, _ option, _ string) error {
+			_, disable := f.iam.Authority.UpdateUser(f.Context(), who.Name, iam.Change{Disabled: new(true)})
+			_, enable := f.iam.Authority.UpdateUser(f.Context(), who.Name, iam.Change{Disabled: new(false)})
+			return errors.Join(disable, enable)
+		},
+		"although their key is imported again": func(f *fixture, who *iam.Identity, _ option, _ string) error {
+			remove := f.iam.Authority.DeleteKey(f.Context(), who.AccessKey)
+			_, add := f.iam.Authority.CreateKey(f.Context(), who.Name, iam.KeyRequest{AccessKey: who.AccessKey, Secret: string(who.Secret)})
+			return errors.Join(remove, add)
 		},
 		"when another user gets their key": func(f *fixture, who *iam.Identity, _ option, _ string) error {
 			if err := f.iam.Authority.DeleteUser(f.Context(), who.Name); err != nil {

@@ -11,46 +11,49 @@ import (
 const (
 	failureBurst    = 5
 	failureInterval = 12 * time.Second
-	maxClients      = 4096 // that are tracked separately; all others share one allowance
+	maxClients      = 4096 // that are tracked separately; all others share one allowance for each user
 )
 
-// limiter limits failed sign-ins by client address, with the generic cell rate algorithm. It does not count by access key,
-// because anyone could then lock a user out.
+// client is whom a failed sign-in counts against. By user alone, anyone could lock a user out. By
+// address alone, one user's mistakes would lock out everyone behind the same proxy or tunnel.
+type client struct {
+	network netip.Prefix
+	user    string // the ID of the key's user, or "" for all keys that are not valid
+}
+
+// limiter limits failed sign-ins, with the generic cell rate algorithm.
 type limiter struct {
 	mu struct {
 		sync.Mutex
-		recovered map[netip.Prefix]time.Time // when each client has its whole allowance again
+		recovered map[client]time.Time // when each client has its whole allowance again
 	}
 }
 
 func newLimiter() *limiter {
 	l := &limiter{}
-	l.mu.recovered = map[netip.Prefix]time.Time{}
+	l.mu.recovered = map[client]time.Time{}
 	return l
 }
 
-// take charges a client for one failure before the attempt, so that parallel attempts count too. It returns a function that
-// undoes the charge, or how long the client must wait.
-func (l *limiter) take(addr netip.Addr, now time.Time) (refund func(), wait time.Duration) {
-	client, _ := addr.Prefix(min(addr.BitLen(), 64)) // an IPv6 host can choose among a whole /64
+// admit records an attempt, or returns how long the client must wait. The wait does not depend on
+// whether the attempt failed, so a client over its limit learns nothing about the secret.
+func (l *limiter) admit(addr netip.Addr, user string, failed bool, now time.Time) time.Duration {
+	network, _ := addr.Prefix(min(addr.BitLen(), 64)) // an IPv6 host can choose among a whole /64
+	who := client{network, user}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if _, known := l.mu.recovered[client]; !known && len(l.mu.recovered) >= maxClients {
-		maps.DeleteFunc(l.mu.recovered, func(_ netip.Prefix, t time.Time) bool { return !t.After(now) })
+	if _, known := l.mu.recovered[who]; !known && len(l.mu.recovered) >= maxClients {
+		maps.DeleteFunc(l.mu.recovered, func(_ client, t time.Time) bool { return !t.After(now) })
 		if len(l.mu.recovered) >= maxClients {
-			client = netip.Prefix{}
+			who.network = netip.Prefix{}
 		}
 	}
-	debt := max(l.mu.recovered[client].Sub(now), 0) + failureInterval
+	debt := max(l.mu.recovered[who].Sub(now), 0) + failureInterval
 	if wait := debt - failureBurst*failureInterval; wait > 0 {
-		return nil, wait
+		return wait
 	}
-	l.mu.recovered[client] = now.Add(debt)
-	return func() {
-		l.mu.Lock()
-		defer l.mu.Unlock()
-		if t, ok := l.mu.recovered[client]; ok {
-			l.mu.recovered[client] = t.Add(-failureInterval)
-		}
-	}, 0
+	if failed {
+		l.mu.recovered[who] = now.Add(debt)
+	}
+	return 0
 }

@@ -3,6 +3,7 @@ package console
 import (
 	"crypto/rand"
 	"crypto/sha256"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -14,6 +15,7 @@ const (
 	sessionLifetime = 12 * time.Hour
 	maxSessions     = 4096
 	maxUserSessions = 32 // so that one user cannot push out the others
+	maxNoticeBytes  = 2 << 10
 )
 
 // session is one sign-in. It is never written to disk.
@@ -29,6 +31,9 @@ type session struct {
 type sessionID [sha256.Size]byte
 
 func (s *session) swapNotice(notice string) string {
+	if len(notice) > maxNoticeBytes {
+		notice = strings.ToValidUTF8(notice[:maxNoticeBytes], "") + "…"
+	}
 	if old := s.notice.Swap(&notice); old != nil {
 		return *old
 	}
@@ -48,24 +53,29 @@ func newSessionTable() *sessionTable {
 	return t
 }
 
-// start adds a session and returns its cookie value. At a limit, the oldest session ends.
+// start adds a session and returns its cookie value. At a limit, the user with the most
+// sessions loses its oldest.
 func (t *sessionTable) start(who *iam.Identity, now time.Time) string {
 	cookie := rand.Text()
 	added := &session{id: sha256.Sum256([]byte(cookie)), who: who, csrfToken: rand.Text(), expires: now.Add(sessionLifetime)}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	var oldest, oldestOwn *session
-	own := 0
-	for _, s := range t.mu.byID {
-		oldest = older(oldest, s)
-		if s.who.ID == who.ID {
-			oldestOwn = older(oldestOwn, s)
-			own++
+	counts, most := map[string]int{who.ID: 1}, 1
+	for id, s := range t.mu.byID {
+		if !now.Before(s.expires) {
+			delete(t.mu.byID, id)
+			continue
 		}
+		counts[s.who.ID]++
+		most = max(most, counts[s.who.ID])
 	}
-	if own >= maxUserSessions {
-		delete(t.mu.byID, oldestOwn.id)
-	} else if len(t.mu.byID) >= maxSessions {
+	if most > maxUserSessions || len(t.mu.byID) >= maxSessions {
+		var oldest *session
+		for _, s := range t.mu.byID {
+			if counts[s.who.ID] == most {
+				oldest = older(oldest, s)
+			}
+		}
 		delete(t.mu.byID, oldest.id)
 	}
 	t.mu.byID[added.id] = added

@@ -36,7 +36,7 @@ func (c *console) signInPage(call *ui.Call) error {
 }
 
 func (c *console) signIn(call *ui.Call) error {
-	if err := parseForm(call, maxSignInBytes); err != nil {
+	if err := call.ReadForm(maxSignInBytes); err != nil {
 		return err
 	}
 	accessKey := parse.Trim(call.Field("access-key"))
@@ -53,18 +53,20 @@ func (c *console) signIn(call *ui.Call) error {
 
 // verify returns the holder of a key, within the limit on failures.
 func (c *console) verify(call *ui.Call, accessKey, secret string) (*iam.Identity, error) {
-	refund, wait := c.failures.take(peer(call.R), c.cfg.Now())
-	if wait > 0 {
+	who, err := c.identify(call.R.Context(), accessKey)
+	if err != nil {
+		return nil, err
+	}
+	user, right := "", false
+	if who != nil {
+		user, right = who.ID, hasSecret(who, secret)
+	}
+	if wait := c.failures.admit(peer(call.R), user, !right, c.cfg.Now()); wait > 0 {
 		seconds := int(math.Ceil(wait.Seconds()))
 		call.W.Header().Set("Retry-After", strconv.Itoa(seconds))
 		return nil, &ui.Error{Status: http.StatusTooManyRequests, Message: fmt.Sprintf("Too many sign-ins from your address have failed. Try again in %d s.", seconds)}
 	}
-	who, err := c.identify(call.R.Context(), accessKey, secret)
-	switch {
-	case err != nil:
-		return nil, err
-	case who != nil:
-		refund()
+	if right {
 		return who, nil
 	}
 	// The access key is not logged: it may be a secret that was typed into the wrong field.
@@ -72,22 +74,20 @@ func (c *console) verify(call *ui.Call, accessKey, secret string) (*iam.Identity
 	return nil, errWrongKey
 }
 
-// identify returns the holder of a key, or nil if the key or its secret is not valid. An error means that this is unknown.
-func (c *console) identify(ctx context.Context, accessKey, secret string) (*iam.Identity, error) {
+// identify returns the holder of a key, or nil if the key is not valid. An error means that this is unknown.
+func (c *console) identify(ctx context.Context, accessKey string) (*iam.Identity, error) {
 	ctx, cancel := context.WithTimeout(ctx, identifyTimeout)
 	defer cancel()
 	who, err := c.cfg.Identify(ctx, accessKey, "")
-	if err != nil {
-		if oerr.Is(err, oerr.PermissionDenied) {
-			err = nil
-		}
-		return nil, err
-	}
-	given, stored := sha256.Sum256([]byte(secret)), sha256.Sum256([]byte(who.Secret))
-	if subtle.ConstantTimeCompare(given[:], stored[:]) != 1 {
+	if oerr.Is(err, oerr.PermissionDenied) {
 		return nil, nil
 	}
-	return who, nil
+	return who, err
+}
+
+func hasSecret(who *iam.Identity, secret string) bool {
+	given, stored := sha256.Sum256([]byte(secret)), sha256.Sum256([]byte(who.Secret))
+	return subtle.ConstantTimeCompare(given[:], stored[:]) == 1
 }
 
 func (c *console) record(r *http.Request, e audit.Event) {
@@ -95,7 +95,8 @@ func (c *console) record(r *http.Request, e audit.Event) {
 	c.cfg.Audit(e)
 }
 
-// authenticate sets call.Viewer. It checks the session's key at every request, so revoking the key ends the session.
+// authenticate sets call.Viewer. It checks the session's key at every request, so revoking the key ends the session,
+// even if the key is valid again by then.
 func (c *console) authenticate(call *ui.Call) error {
 	cookies := call.R.CookiesNamed(cookieName(call.R))
 	if len(cookies) > 1 { // a page on another port of this host can add a cookie, to put the user into another session
@@ -108,15 +109,15 @@ func (c *console) authenticate(call *ui.Call) error {
 	if s == nil {
 		return errSignedOut
 	}
-	who, err := c.identify(call.R.Context(), s.who.AccessKey, string(s.who.Secret))
+	who, err := c.identify(call.R.Context(), s.who.AccessKey)
 	if err != nil {
 		return err
 	}
-	if who == nil || who.ID != s.who.ID {
+	if !who.SameKey(s.who) || !hasSecret(who, string(s.who.Secret)) {
 		c.endSessions(call.R)
 		return errSignedOut
 	}
-	call.Viewer = &ui.Viewer{User: who.Name, AccessKey: who.AccessKey, Secret: string(who.Secret), CSRFToken: s.csrfToken, SwapNotice: s.swapNotice,
+	call.Viewer = &ui.Viewer{User: who.Name, UserID: who.ID, AccessKey: who.AccessKey, Secret: string(who.Secret), CSRFToken: s.csrfToken, SwapNotice: s.swapNotice,
 		Can: func(action, bucket, key string) bool { return c.cfg.Can(call.R, who, action, bucket, key) }}
 	return nil
 }

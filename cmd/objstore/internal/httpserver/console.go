@@ -13,15 +13,19 @@ import (
 	"objstore/internal/oerr"
 )
 
+// consoleBytesPerRequest sizes the console's memory by OBJ_MAX_REQUESTS, which follows the machine.
+const consoleBytesPerRequest = 96 << 10
+
 // withConsole returns the handler of the admin port, with the console unless it is off.
 func (s *Server) withConsole(d *Deps, adminAPI, s3API http.Handler) (http.Handler, error) {
 	if d.Settings.Console == "off" {
 		return adminAPI, nil
 	}
 	return console.New(console.Config{
-		Backend:   ui.Backend{Admin: adminAPI, S3: s3API, Region: d.Settings.Region(), Node: d.NodeName, Version: s.cfg.Version, S3URL: s.s3URL},
-		AllowHTTP: d.Settings.Console == "insecure",
-		Identify:  d.Authority.Identify,
+		Backend:     ui.Backend{Admin: adminAPI, S3: s3API, Region: d.Settings.Region(), Node: d.NodeName, Version: s.cfg.Version, S3URL: s.s3URL},
+		AllowHTTP:   d.Settings.Console == "insecure",
+		MemoryBytes: int64(d.Settings.MaxRequests) * consoleBytesPerRequest,
+		Identify:    d.Authority.Identify,
 		Can: func(r *http.Request, who *iam.Identity, action, bucket, key string) bool {
 			err := d.Authority.Authorize(r.Context(), who, &iam.Request{Action: action, Bucket: bucket, Key: key, Context: requestContext{r}, Optional: true})
 			return !oerr.Is(err, oerr.PermissionDenied) // if it is unknown, the API will say why

@@ -4,14 +4,18 @@ import (
 	"bytes"
 	"encoding/json"
 	"encoding/xml"
+	"io"
 	"net/http"
 	"net/url"
 
 	"objstore/cmd/objstore/internal/console/ui"
 )
 
-// maxPartList bounds the list of a multipart upload's 10,000 ETags, in bytes.
-const maxPartList = 1 << 20
+// Limits of the list that completes a multipart upload.
+const (
+	maxParts    = 10_000
+	maxPartList = 1 << 20 // bytes
+)
 
 var errExists = &ui.Error{Status: http.StatusPreconditionFailed, Message: "An object with this name exists."}
 
@@ -126,10 +130,20 @@ func completeUpload(c *ui.Call) error {
 	if err != nil {
 		return err
 	}
-	var etags []string
-	if err := json.NewDecoder(http.MaxBytesReader(c.W, c.R.Body, maxPartList)).Decode(&etags); err != nil {
-		return ui.Invalid("The list of parts cannot be read: %v.", err)
+	etags, err := c.ReadBody(maxPartList)
+	if err != nil {
+		return err
 	}
+	list := c.NewBuffer()
+	if err := writePartList(list, etags); err != nil {
+		return err
+	}
+	req.Body, req.Length = bytes.NewReader(list.Bytes()), int64(len(list.Bytes()))
+	return commit(c, req)
+}
+
+// writePartList turns a JSON array of ETags into the body of CompleteMultipartUpload.
+func writePartList(w io.Writer, etags []byte) error {
 	type part struct {
 		PartNumber int
 		ETag       string
@@ -138,15 +152,25 @@ func completeUpload(c *ui.Call) error {
 		XMLName xml.Name `xml:"CompleteMultipartUpload"`
 		Part    []part
 	}
-	for i, etag := range etags {
-		list.Part = append(list.Part, part{i + 1, etag})
+	malformed := ui.Invalid("The list of parts must be a JSON array of ETags.")
+	d := json.NewDecoder(bytes.NewReader(etags))
+	if start, err := d.Token(); err != nil || start != json.Delim('[') {
+		return malformed
 	}
-	body, err := xml.Marshal(list)
-	if err != nil {
-		return err
+	for d.More() {
+		next := part{PartNumber: len(list.Part) + 1}
+		if next.PartNumber > maxParts {
+			return ui.Invalid("An upload has at most %d parts.", maxParts)
+		}
+		if d.Decode(&next.ETag) != nil {
+			return malformed
+		}
+		list.Part = append(list.Part, next)
 	}
-	req.Body, req.Length = bytes.NewReader(body), int64(len(body))
-	return commit(c, req)
+	if _, err := d.Token(); err != nil { // a list that was cut short would complete a shorter object
+		return malformed
+	}
+	return xml.NewEncoder(w).Encode(list)
 }
 
 func abortUpload(c *ui.Call) error {

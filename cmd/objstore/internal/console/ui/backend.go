@@ -15,9 +15,6 @@ import (
 // localHost is the Host of the requests that the console makes. It is an address, so it never names a bucket.
 const localHost = "127.0.0.1"
 
-// maxResponse bounds a buffered response in bytes.
-const maxResponse = 64 << 20
-
 // Backend is the node that serves the console.
 type Backend struct {
 	Admin, S3     http.Handler // the handlers of the two ports
@@ -51,11 +48,27 @@ type handlerTransport struct {
 	handler http.Handler
 }
 
-// RoundTrip implements http.RoundTripper. Like http.Server, it survives a panic in the handler: a page may call it from a
-// goroutine of its own.
-func (t handlerTransport) RoundTrip(r *http.Request) (_ *http.Response, err error) {
+// RoundTrip implements http.RoundTripper.
+func (t handlerTransport) RoundTrip(r *http.Request) (*http.Response, error) {
+	w, err := t.exchange(r)
+	if err != nil {
+		return nil, err
+	}
+	body := io.NopCloser(bytes.NewReader(w.body.Bytes()))
+	return &http.Response{StatusCode: w.status, Header: Canonical(w.header), Body: body, Request: r}, nil
+}
+
+// exchange returns the handler's response. It starts nothing after the browser has gone. Like
+// http.Server, it survives a panic in the handler: a page may call it from a goroutine of its own.
+func (t handlerTransport) exchange(r *http.Request) (w *responseBuffer, err error) {
+	if r.Context().Err() != nil {
+		return nil, errCanceled
+	}
+	w = &responseBuffer{header: http.Header{}, body: t.call.newBuffer(DecodedCost)}
 	defer func() {
-		if cause := recover(); cause != nil {
+		if cause := recover(); w.err != nil { // a handler may abort after a failed write
+			err = w.err
+		} else if cause != nil {
 			err = fmt.Errorf("panic serving %s: %v", r.URL.Path, cause)
 			if server, ok := r.Context().Value(http.ServerContextKey).(*http.Server); ok && server.ErrorLog != nil {
 				server.ErrorLog.Printf("%v\n%s", err, debug.Stack())
@@ -65,16 +78,12 @@ func (t handlerTransport) RoundTrip(r *http.Request) (_ *http.Response, err erro
 	if trace := httptrace.ContextClientTrace(r.Context()); trace != nil && trace.WroteHeaders != nil {
 		trace.WroteHeaders() // admin.Client then knows that a change may have taken effect
 	}
-	w := &responseBuffer{header: http.Header{}}
 	if r.Body == t.call.R.Body {
 		w.browser = http.NewResponseController(t.call.W)
 	}
 	t.call.serve(t.handler, w, r)
-	if w.err != nil {
-		return nil, w.err
-	}
 	w.WriteHeader(http.StatusOK)
-	return &http.Response{StatusCode: w.status, Header: Canonical(w.header), Body: io.NopCloser(&w.body), Request: r}, nil
+	return w, nil
 }
 
 // Canonical returns a handler's response header as a client would read it. The S3 handler writes names such as ETag in
@@ -91,7 +100,7 @@ func Canonical(written http.Header) http.Header {
 type responseBuffer struct {
 	header  http.Header
 	status  int
-	body    bytes.Buffer
+	body    *Buffer
 	err     error
 	browser *http.ResponseController // nil unless the request's body comes from the browser
 }
@@ -106,11 +115,11 @@ func (b *responseBuffer) WriteHeader(status int) {
 
 func (b *responseBuffer) Write(p []byte) (int, error) {
 	b.WriteHeader(http.StatusOK)
-	if b.body.Len()+len(p) > maxResponse {
-		b.err = fmt.Errorf("the response is larger than %d bytes", maxResponse)
-		return 0, b.err
+	n, err := b.body.Write(p)
+	if err != nil {
+		b.err = err
 	}
-	return b.body.Write(p)
+	return n, err
 }
 
 // Flush lets a handler send keep-alive bytes during a long request.

@@ -1,7 +1,6 @@
 package ui
 
 import (
-	"bytes"
 	"cmp"
 	"errors"
 	"fmt"
@@ -19,7 +18,7 @@ const writeTimeout = time.Minute
 
 // Viewer is a signed-in user.
 type Viewer struct {
-	User              string
+	User, UserID      string
 	AccessKey, Secret string
 	CSRFToken         string
 	// Can reports whether the user's policies allow an action. It only decides what a page offers; the API decides what happens.
@@ -34,8 +33,9 @@ type Call struct {
 	R       *http.Request
 	Site    *Site
 	Backend *Backend
-	Section string  // the name of the route's section
-	Viewer  *Viewer // nil before sign-in
+	Section string       // the name of the route's section
+	Viewer  *Viewer      // nil before sign-in
+	Memory  *Reservation // nil before sign-in, when all forms and pages are small
 
 	// Problem is shown at the top of the page that Render sends, and sets its status. A handler sets it to show a form again.
 	Problem error
@@ -116,8 +116,8 @@ func (c *Call) Render(file, title string, data any) error {
 	if c.Problem != nil {
 		view.Problem, status = c.Message(c.Problem), StatusOf(c.Problem)
 	}
-	var html bytes.Buffer
-	if err := page.ExecuteTemplate(&html, "layout.html", view); err != nil {
+	html := c.NewBuffer()
+	if err := page.ExecuteTemplate(html, "layout.html", view); err != nil {
 		return err
 	}
 	c.Send(status, "text/html; charset=utf-8", html.Bytes())
@@ -153,19 +153,22 @@ func (c *Call) Redirect(target, notice string) error {
 func (c *Call) Fail(err error) {
 	c.Problem = err
 	page, again := "error.html", ""
-	if StatusOf(err) == http.StatusServiceUnavailable {
+	if StatusOf(err) == http.StatusServiceUnavailable && !errors.Is(err, errBusy) {
 		page = "unavailable.html"
 	}
 	if c.R.Method == http.MethodGet { // a link cannot repeat a form
 		again = c.R.URL.RequestURI()
 	}
 	if failure := c.Render(page, http.StatusText(StatusOf(err)), again); failure != nil {
-		http.Error(c.W, failure.Error(), http.StatusInternalServerError)
+		http.Error(c.W, failure.Error(), StatusOf(failure))
 	}
 }
 
 // Message returns an error's text for the user.
 func (c *Call) Message(err error) string {
+	if e, ok := errors.AsType[*Error](err); ok && (e == errBusy || e == errTooLarge) {
+		return e.Message // without the request that admin.Client names
+	}
 	return strings.TrimPrefix(oerr.Message(err), "http://"+localHost+": ")
 }
 

@@ -3,6 +3,8 @@
 //
 //	site.go      sections, their templates and their static files
 //	call.go      one browser request: rendering, redirects and errors
+//	body.go      reading its body or form
+//	memory.go    its part of the console's memory
 //	backend.go   hands a signed request to the node's own handlers
 //	s3.go        S3 requests
 //	pager.go     the links between the pages of a list

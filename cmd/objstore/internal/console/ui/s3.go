@@ -31,8 +31,8 @@ func (c *Call) Object() (bucket, key string, err error) {
 	return bucket, key, err
 }
 
-// S3 sends a request as the viewer, and decodes the XML response into result unless that is nil. A refusal is an [*Error].
-// After an outage, it sends no more reads.
+// S3 sends a request as the viewer, and decodes the XML response into result unless that is nil. A *[]byte gets the
+// response as it is. A refusal is an [*Error]. After an outage, it sends no more reads.
 func (c *Call) S3(req *S3Request, result any) (http.Header, error) {
 	if c.Outage != nil && (req.Method == http.MethodGet || req.Method == http.MethodHead) {
 		return nil, c.Outage
@@ -41,20 +41,20 @@ func (c *Call) S3(req *S3Request, result any) (http.Header, error) {
 	if err != nil {
 		return nil, err
 	}
-	response, err := handlerTransport{c, c.Backend.S3}.RoundTrip(r)
+	response, err := handlerTransport{c, c.Backend.S3}.exchange(r)
 	if err != nil {
 		return nil, err
 	}
-	defer response.Body.Close()
-	body, err := io.ReadAll(response.Body)
-	if err != nil {
-		return nil, err
+	header, body := Canonical(response.header), response.body.Bytes()
+	if raw, ok := result.(*[]byte); ok && response.status == http.StatusOK {
+		*raw = body // a policy may contain text that looks like an XML error
+		return header, nil
 	}
-	if err := S3Error(response.StatusCode, body); err != nil || result == nil {
+	if err := S3Error(response.status, body); err != nil || result == nil {
 		c.NoteOutage(err)
-		return response.Header, err
+		return header, err
 	}
-	return response.Header, xml.Unmarshal(body, result)
+	return header, xml.Unmarshal(body, result)
 }
 
 // StreamS3 sends a request as the viewer, and writes the response to w as it arrives.

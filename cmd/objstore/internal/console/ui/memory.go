@@ -1,0 +1,114 @@
+package ui
+
+import (
+	"bytes"
+	"context"
+	"net/http"
+	"sync"
+
+	"objstore/internal/fair"
+)
+
+const (
+	// RequestCost is what every signed-in request reserves, in bytes. It pays for the start of its
+	// buffers, so that the answer to a change, or an error page, is never refused.
+	RequestCost = 256 << 10
+	// DecodedCost is the memory per byte of a document that is buffered and then decoded.
+	DecodedCost = 4
+
+	bufferedCost = 2        // per byte of a buffer that grows by doubling
+	bufferStep   = 64 << 10 // bytes that a buffer reserves for at a time
+)
+
+var (
+	errBusy = &Error{Status: http.StatusServiceUnavailable,
+		Message: "Your share of this node's console is in use. Let your other pages and transfers finish, and try again."}
+	errTooLarge = &Error{Status: http.StatusInsufficientStorage,
+		Message: "This page needs more memory than this node's console has. Use objstore admin or an S3 client."}
+	errCanceled = &Error{Status: http.StatusServiceUnavailable, Message: "The request was canceled."}
+)
+
+// Reservation is one request's part of the console's memory. A page's size is unknown until the
+// API has answered, so the reservation grows before each buffer does. It never waits: requests
+// that hold memory while they wait for more would block each other.
+//
+// It is safe for concurrent use. A nil Reservation cannot grow.
+type Reservation struct {
+	pool *fair.Pool
+	user string
+	mu   struct {
+		sync.Mutex
+		leases []fair.Lease
+		bytes  int64
+	}
+}
+
+// NewReservation returns an empty reservation in a user's share of pool.
+func NewReservation(pool *fair.Pool, user string) *Reservation {
+	return &Reservation{pool: pool, user: user}
+}
+
+// Grow reserves n more bytes.
+func (r *Reservation) Grow(n int64) error {
+	if r == nil {
+		return errTooLarge
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.mu.bytes+n > r.pool.Largest() {
+		return errTooLarge
+	}
+	lease, ok := r.pool.TryAcquire(r.user, n)
+	if !ok {
+		return errBusy
+	}
+	r.mu.leases, r.mu.bytes = append(r.mu.leases, lease), r.mu.bytes+n
+	return nil
+}
+
+// Release returns everything that was reserved.
+func (r *Reservation) Release() {
+	if r == nil {
+		return
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for i := range r.mu.leases {
+		r.mu.leases[i].Release()
+	}
+	r.mu.leases, r.mu.bytes = nil, 0
+}
+
+// Buffer collects bytes within a request's reservation. It stops growing when the browser has gone.
+type Buffer struct {
+	ctx    context.Context
+	memory *Reservation
+	cost   int64 // per byte
+	limit  int   // the length that is paid for
+	data   bytes.Buffer
+}
+
+// NewBuffer returns a buffer for something that the request will send.
+func (c *Call) NewBuffer() *Buffer { return c.newBuffer(bufferedCost) }
+
+func (c *Call) newBuffer(cost int64) *Buffer {
+	return &Buffer{ctx: c.R.Context(), memory: c.Memory, cost: cost, limit: bufferStep}
+}
+
+// Write implements io.Writer.
+func (b *Buffer) Write(p []byte) (int, error) {
+	if missing := b.data.Len() + len(p) - b.limit; missing > 0 {
+		if b.ctx.Err() != nil {
+			return 0, errCanceled
+		}
+		step := max(missing, bufferStep)
+		if err := b.memory.Grow(int64(step) * b.cost); err != nil {
+			return 0, err
+		}
+		b.limit += step
+	}
+	return b.data.Write(p)
+}
+
+// Bytes returns what was written, without copying it.
+func (b *Buffer) Bytes() []byte { return b.data.Bytes() }
