@@ -43,7 +43,7 @@ const crawlScript = `async () => {
 	const found = [];
 	for (const folders = [location.href]; folders.length > 0; ) {
 		const folder = folders.pop(), listing = await load(folder);
-		folders.push(...[...listing.querySelectorAll(".folder a")].map((a) => a.href));
+		folders.push(...[...listing.querySelectorAll(".folder .key a")].map((a) => a.href));
 		for (const [row, a] of [...listing.querySelectorAll(".object .key a")].entries()) {
 			const page = await load(a.href);
 			found.push({ Folder: folder, Row: row, Key: new URL(a.href).searchParams.get("key"), Shown: page.getElementById("key")?.textContent,

@@ -61,7 +61,8 @@ func TestAReadOnlyUserCanChangeNothing(t *testing.T) {
 	uploadID := c.addOneOfEverything(t)
 	reader := c.addUser(t, "reader", "read-only", "monitor")
 	b := c.signIn(t, c.root())
-	posts := browser.Eval[[]post](b, collectForms, map[string]string{"name": "new-name", "bucket": "other", "quota": "1 GiB", "user": "reader"})
+	posts := browser.Eval[[]post](b, collectForms, map[string]string{"name": "new-name", "bucket": "other", "quota": "1 GiB", "user": "reader",
+		"rule": "new-rule", "abort-days": "3", "confirm": "delete"})
 	const object = "?bucket=data&name=new"
 	posts = append(posts, post{"/console/upload/begin" + object + "&multipart=true", ""}, post{"/console/upload/object" + object, "text"},
 		post{"/console/upload/part" + object + "&part=1&upload=" + uploadID, "text"},
@@ -121,11 +122,13 @@ func (c *cluster) addOneOfEverything(t *testing.T) string {
 	c.addBucket(t, "empty")
 	_, err := client.PutBucketVersioning(ctx, &s3.PutBucketVersioningInput{Bucket: bucket, VersioningConfiguration: &types.VersioningConfiguration{Status: "Enabled"}})
 	check(t, err)
-	for _, key := range []string{"kept", "kept", "deleted"} {
+	for _, key := range []string{"kept", "kept", "deleted", "folder/file"} {
 		c.put(t, "data", key, []byte(key))
 	}
 	_, err = client.DeleteObject(ctx, &s3.DeleteObjectInput{Bucket: bucket, Key: aws.String("deleted")})
 	check(t, err)
+	c.putPolicy(t, "data", statement("Deny", "s3:PutObjectTagging", "data/*"))
+	c.putRules(t, "data", abortRule())
 	check(t, api.PutPolicy(ctx, "unused", []byte(`{"Version":"2012-10-17","Statement":[{"Effect":"Allow","Action":"s3:GetObject","Resource":"*"}]}`)))
 	for _, group := range []string{"team", "vacant"} {
 		_, err = api.CreateGroup(ctx, group, admin.AccessChange{Attach: []string{"read-only"}})

@@ -245,7 +245,8 @@ func TestAPageStopsAskingAfterAServerError(t *testing.T) {
 	f.status = http.StatusServiceUnavailable
 	form := url.Values{"csrf": {token}, "quota": {"1 GiB"}, "status": {"Enabled"}, "target": {":k", ":l"}, "name": {"photos"}, "attach": {"admin"}}
 	for _, route := range []string{"GET bucket", "GET objects", "GET object", "POST bucket/quota", "POST bucket/versioning", "POST bucket/delete",
-		"POST objects/delete", "GET buckets", "POST buckets", "POST user"} {
+		"POST objects/delete", "GET buckets", "POST buckets", "POST user", "GET bucket/policy", "POST bucket/policy", "POST bucket/policy/delete",
+		"GET bucket/lifecycle", "POST bucket/lifecycle/rule", "POST bucket/lifecycle/delete"} {
 		method, page, _ := strings.Cut(route, " ")
 		f.requests.Store(0)
 		w := f.send(method, ui.URL(page, "bucket", "photos", "key", "k", "name", "n"), form, cookie)

@@ -3,6 +3,7 @@ package console
 import (
 	"crypto/rand"
 	"crypto/sha256"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -43,50 +44,52 @@ func (s *session) swapNotice(notice string) string {
 type sessionTable struct {
 	mu struct {
 		sync.Mutex
-		byID map[sessionID]*session
+		byID   map[sessionID]*session
+		byUser map[string][]*session // oldest first; none is empty
 	}
 }
 
 func newSessionTable() *sessionTable {
 	t := &sessionTable{}
-	t.mu.byID = map[sessionID]*session{}
+	t.mu.byID, t.mu.byUser = map[sessionID]*session{}, map[string][]*session{}
 	return t
 }
 
-// start adds a session and returns its cookie value. At a limit, the user with the most
-// sessions loses its oldest.
+// start adds a session and returns its cookie value. At a limit, another session ends.
 func (t *sessionTable) start(who *iam.Identity, now time.Time) string {
 	cookie := rand.Text()
 	added := &session{id: sha256.Sum256([]byte(cookie)), who: who, csrfToken: rand.Text(), expires: now.Add(sessionLifetime)}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	counts, most := map[string]int{who.ID: 1}, 1
-	for id, s := range t.mu.byID {
-		if !now.Before(s.expires) {
-			delete(t.mu.byID, id)
-			continue
-		}
-		counts[s.who.ID]++
-		most = max(most, counts[s.who.ID])
+	if own := t.mu.byUser[who.ID]; len(own) >= maxUserSessions {
+		t.removeLocked(own[0])
+	} else if len(t.mu.byID) >= maxSessions {
+		t.removeLocked(t.victimLocked(now))
 	}
-	if most > maxUserSessions || len(t.mu.byID) >= maxSessions {
-		var oldest *session
-		for _, s := range t.mu.byID {
-			if counts[s.who.ID] == most {
-				oldest = older(oldest, s)
-			}
-		}
-		delete(t.mu.byID, oldest.id)
-	}
-	t.mu.byID[added.id] = added
+	t.mu.byID[added.id], t.mu.byUser[who.ID] = added, append(t.mu.byUser[who.ID], added)
 	return cookie
 }
 
-func older(a, b *session) *session {
-	if a == nil || b.expires.Before(a.expires) {
-		return b
+// victimLocked returns an expired session, or else the oldest of the users who have the most.
+func (t *sessionTable) victimLocked(now time.Time) *session {
+	var most []*session
+	for _, own := range t.mu.byUser {
+		if !now.Before(own[0].expires) {
+			return own[0]
+		}
+		if len(own) > len(most) || len(own) == len(most) && own[0].expires.Before(most[0].expires) {
+			most = own
+		}
 	}
-	return a
+	return most[0]
+}
+
+func (t *sessionTable) removeLocked(s *session) {
+	delete(t.mu.byID, s.id)
+	own := slices.DeleteFunc(t.mu.byUser[s.who.ID], func(other *session) bool { return other == s })
+	if t.mu.byUser[s.who.ID] = own; len(own) == 0 {
+		delete(t.mu.byUser, s.who.ID)
+	}
 }
 
 // find returns the session of a cookie value, or nil.
@@ -102,5 +105,7 @@ func (t *sessionTable) find(cookie string, now time.Time) *session {
 func (t *sessionTable) end(cookie string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	delete(t.mu.byID, sha256.Sum256([]byte(cookie)))
+	if s := t.mu.byID[sha256.Sum256([]byte(cookie))]; s != nil {
+		t.removeLocked(s)
+	}
 }

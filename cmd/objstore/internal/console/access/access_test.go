@@ -19,6 +19,7 @@ import (
 	"objstore/cmd/objstore/internal/console/ui"
 	"objstore/internal/audit"
 	"objstore/internal/config"
+	"objstore/internal/fair"
 	"objstore/internal/iam"
 	"objstore/internal/iam/iamtest"
 	"objstore/internal/oerr"
@@ -54,7 +55,8 @@ func newFixture(t *testing.T, options iamtest.Options) *fixture {
 	for _, route := range Section().Routes {
 		f.mux.HandleFunc(route.Pattern, func(w http.ResponseWriter, r *http.Request) {
 			f.must(r.ParseForm())
-			c := &ui.Call{W: w, R: r, Site: site, Backend: backend, Viewer: viewer}
+			c := &ui.Call{Memory: ui.NewReservation(fair.New(48<<20), ""),
+				W: w, R: r, Site: site, Backend: backend, Viewer: viewer}
 			if err := route.Handle(c); err != nil {
 				c.Fail(err)
 			}

@@ -3,10 +3,10 @@ package access
 import (
 	"crypto/sha256"
 	"fmt"
-	"strings"
 
 	"objstore/admin"
 	"objstore/cmd/objstore/internal/console/ui"
+	"objstore/internal/policy"
 )
 
 // examplePolicy is the text that a new policy starts with.
@@ -46,6 +46,7 @@ type policyPage struct {
 	frame
 	Policy        admin.Policy
 	Summary, Text string
+	Warnings      []string
 	Holders       []holder // on this page
 	Pager         pager
 }
@@ -66,15 +67,6 @@ func holdersOf(all admin.Identities, p admin.Policy) []holder {
 	return holders
 }
 
-// visibleDocument is ui.Visible for a text whose line breaks and tabs are only layout.
-func visibleDocument(document string) string {
-	lines := strings.Split(strings.NewReplacer("\r\n", "\n", "\t", "    ").Replace(strings.TrimSpace(document)), "\n")
-	for i := range lines {
-		lines[i] = ui.Visible(lines[i])
-	}
-	return strings.Join(lines, "\n")
-}
-
 // loadPolicy is load for the page of the policy that the URL names.
 func loadPolicy(c *ui.Call) (p admin.Policy, all admin.Identities, f frame, err error) {
 	if all, f, err = load(c, "policies"); err == nil {
@@ -88,7 +80,10 @@ func showPolicy(c *ui.Call) error {
 	if err != nil {
 		return err
 	}
-	page := policyPage{frame: f, Policy: p, Summary: summary(p), Text: visibleDocument(p.Document)}
+	page := policyPage{frame: f, Policy: p, Summary: summary(p), Text: ui.VisibleLines(p.Document)}
+	if !p.BuiltIn {
+		page.Warnings = policy.Warnings([]byte(p.Document), policy.Identity, "", nil)
+	}
 	page.Holders, page.Pager = paginate("policy", c.R.URL.Query(), holdersOf(all, p), func(h holder) []string { return []string{h.Name} })
 	return c.Render("policy.html", "Policy "+p.Name, page)
 }
@@ -111,11 +106,6 @@ func (e editorPage) render(c *ui.Call) error {
 
 func versionOf(p admin.Policy) string { return fmt.Sprintf("%x", sha256.Sum256([]byte(p.Document))) }
 
-// postedDocument undoes the browser's conversion of line breaks, which would count toward the size limit.
-func postedDocument(c *ui.Call) string {
-	return strings.ReplaceAll(c.R.PostForm.Get("document"), "\r\n", "\n")
-}
-
 func showNewPolicy(c *ui.Call) error {
 	all, f, err := load(c, "policies")
 	if err != nil {
@@ -131,7 +121,7 @@ func showNewPolicy(c *ui.Call) error {
 }
 
 func createPolicy(c *ui.Call) error {
-	e := editorPage{frame: newFrame(c, "policies"), New: true, Name: c.Field("name"), Document: postedDocument(c)}
+	e := editorPage{frame: newFrame(c, "policies"), New: true, Name: c.Field("name"), Document: c.Text("document")}
 	all, err := c.Admin().Identities(c.R.Context())
 	if err != nil {
 		return refuse(c, err, e.render)
@@ -154,7 +144,7 @@ func showPolicyEditor(c *ui.Call) error {
 }
 
 func updatePolicy(c *ui.Call) error {
-	e := editorPage{frame: newFrame(c, "policies"), Name: c.Query("name"), Document: postedDocument(c), Version: c.Field("version")}
+	e := editorPage{frame: newFrame(c, "policies"), Name: c.Query("name"), Document: c.Text("document"), Version: c.Field("version")}
 	all, err := c.Admin().Identities(c.R.Context())
 	if err != nil {
 		return refuse(c, err, e.render)
@@ -164,7 +154,7 @@ func updatePolicy(c *ui.Call) error {
 		e.Version = ""
 		return refuse(c, conflict("Someone else has deleted this policy, so your text was not saved. Save again to create it."), e.render)
 	case err == nil && e.Version != versionOf(p):
-		e.Version, e.Current = versionOf(p), visibleDocument(p.Document)
+		e.Version, e.Current = versionOf(p), ui.VisibleLines(p.Document)
 		return refuse(c, conflict("Someone else has changed this policy, so your text was not saved. "+
 			"Compare it with the current version, and save again to replace that."), e.render)
 	}

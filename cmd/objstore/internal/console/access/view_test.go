@@ -71,7 +71,7 @@ func TestEveryBuiltInPolicyHasASummary(t *testing.T) {
 }
 
 func TestADocumentShowsHiddenCharactersButKeepsItsLayout(t *testing.T) {
-	if got, want := visibleDocument("{\r\n\t\"a\u202eb\"\n}\n"), "{\n    \"a\\u202eb\"\n}"; got != want {
+	if got, want := ui.VisibleLines("{\r\n\t\"a\u202eb\"\n}\n"), "{\n    \"a\\u202eb\"\n}"; got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }

@@ -12,12 +12,15 @@ import (
 
 // deleteReport is the outcome of deleting a selection, and the data of delete-failed.html.
 type deleteReport struct {
-	permanent, marked, suspended, versions, markers int64
+	deleteCounts
 
 	Failures []deleteFailure
 	status   int // of the first failure
 	Back     string
 }
+
+// deleteCounts counts successful deletes by their effect.
+type deleteCounts struct{ Permanent, Marked, Suspended, Versions, Markers int64 }
 
 type deleteFailure struct{ Key, Version, Reason string }
 
@@ -65,7 +68,7 @@ func checkStillVersioned(c *ui.Call, bucket string) error {
 	}
 	state, err := getVersioning(c, bucket)
 	if err == nil && state != versioningEnabled {
-		return &ui.Error{Status: http.StatusConflict, Message: "Versioning is no longer on in this bucket, so nothing was changed. Reload the page and try again."}
+		return &ui.Error{Status: http.StatusConflict, Message: "Versioning is no longer on in this bucket, so this request changed nothing. Reload the page and try again."}
 	}
 	return err
 }
@@ -119,34 +122,34 @@ func deleteEach(targets []entry, message func(error) string, remove func(*entry)
 	return report
 }
 
-func (r *deleteReport) count(target *entry, response http.Header) {
+func (r *deleteCounts) count(target *entry, response http.Header) {
 	switch marker := response.Get("X-Amz-Delete-Marker") == "true"; {
 	case target.Version != "" && marker:
-		r.markers++
+		r.Markers++
 	case target.Version != "":
-		r.versions++
+		r.Versions++
 	case !marker:
-		r.permanent++
+		r.Permanent++
 	case response.Get("X-Amz-Version-Id") == nullVersion:
-		r.suspended++
+		r.Suspended++
 	default:
-		r.marked++
+		r.Marked++
 	}
 }
 
 // Summary says what was deleted, and whether it can be restored.
-func (r *deleteReport) Summary() string {
+func (r *deleteCounts) Summary() string {
 	var sentences []string
 	add := func(n int64, noun, format string) {
 		if n > 0 {
 			sentences = append(sentences, fmt.Sprintf(format, ui.Plural(n, noun)))
 		}
 	}
-	add(r.permanent, "object", "Permanently deleted %s.")
-	add(r.marked, "object", "Marked %s as deleted. The versions remain and can be restored.")
-	add(r.suspended, "object", "Marked %s as deleted. Only versions that were written while versioning was on remain.")
-	add(r.versions, "version", "Permanently deleted %s.")
-	add(r.markers, "delete marker", "Removed %s.")
+	add(r.Permanent, "object", "Permanently deleted %s.")
+	add(r.Marked, "object", "Marked %s as deleted. The versions remain and can be restored.")
+	add(r.Suspended, "object", "Marked %s as deleted. Only versions that were written while versioning was on remain.")
+	add(r.Versions, "version", "Permanently deleted %s.")
+	add(r.Markers, "delete marker", "Removed %s.")
 	return strings.Join(sentences, " ")
 }
 

@@ -3,17 +3,22 @@
 //	section.go    the routes
 //	buckets.go    the list of buckets; creating one and opening one by name
 //	settings.go   one bucket's settings; changing them and deleting the bucket
+//	policy.go     the bucket's policy
+//	lifecycle.go  its lifecycle rules; ruletext.go puts one into words
+//	rule.go       the editor of one rule; ruleform.go has its fields
+//	edit.go       what the two editors share
 //	usage.go      usage figures, which may be incomplete or unknown
 //	objects.go    a folder's listing
 //	object.go     one object's details and versions
 //	entry.go      a row of either page, and the actions that it offers
 //	delete.go     deleting and restoring objects
+//	folder.go     deleting a folder; folderstep.go does the work
 //	list.go       S3 listings
 //	pager.go      the links between the pages of an S3 listing
 //
 // A browser changes line breaks in form fields, so a key travels either in a URL or URL-encoded in a field.
 //
-// A page has 100 rows and costs one list request, whatever the bucket's size. A delete covers at most
-// one page, and never bypasses governance retention. Restore copies an old version of up to 5 GiB.
+// A page has 100 rows and costs one list request, whatever the bucket's size. A selection covers at most
+// one page. No delete bypasses governance retention. Restore copies an old version of up to 5 GiB.
 // Names show control characters as escapes, and spaces at their ends as a visible symbol.
 package buckets

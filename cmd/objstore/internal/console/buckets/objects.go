@@ -16,8 +16,15 @@ const maxCrumbs = 8
 // folder is a link to a prefix that ends in a slash.
 type folder struct{ Name, URL string }
 
+// folderRow is a folder in a listing.
+type folderRow struct {
+	folder
+	DeleteURL string // empty if that is not offered
+}
+
 // objectsView is the data of objects.html.
 type objectsView struct {
+	Tabs   tabs
 	Bucket string
 	Prefix string // the folder, which receives uploads
 	Filter string // the rest of the listed prefix
@@ -28,10 +35,12 @@ type objectsView struct {
 	SwitchURL  string // shows or hides the versions; empty if that is not offered
 
 	Denied    bool
-	Folders   []folder
+	Folders   []folderRow
 	Rows      []row
 	Pager     ui.Pager
 	DeleteURL string
+
+	DeleteFolderURL string // empty if that is not offered
 
 	CanUpload, CanDelete bool
 }
@@ -76,13 +85,17 @@ func showObjects(c *ui.Call, bucket string) error {
 		v.SwitchURL = listingURL("objects", bucket, prefix, !versions)
 	}
 	for _, name := range page.folders {
-		v.Folders = append(v.Folders, folder{markSpaces(strings.TrimSuffix(strings.TrimPrefix(name, v.Prefix), "/")) + "/",
-			listingURL("objects", bucket, name, versions)})
+		v.Folders = append(v.Folders, folderRow{folder{markSpaces(strings.TrimSuffix(strings.TrimPrefix(name, v.Prefix), "/")) + "/",
+			listingURL("objects", bucket, name, versions)}, deleteFolderURL(c, bucket, name, versions)})
 	}
 	for _, e := range page.entries {
 		v.Rows = append(v.Rows, newRow(c.Viewer, bucket, e, v.Versioning))
 	}
 	v.CanDelete = slices.ContainsFunc(v.Rows, func(r row) bool { return r.CanDelete })
+	if v.Filter == "" && len(v.Folders)+len(v.Rows) > 0 { // beside a filtered list, it would seem to delete only that
+		v.DeleteFolderURL = deleteFolderURL(c, bucket, v.Prefix, versions)
+	}
+	v.Tabs = newTabs(c, bucket, "objects")
 	return c.Render("objects.html", bucket+"/"+prefix, v)
 }
 

@@ -20,12 +20,32 @@ func Section() ui.Section {
 		{Pattern: "POST /console/bucket/quota", Handle: inBucket(setQuota)},
 		{Pattern: "POST /console/bucket/versioning", Handle: inBucket(setVersioning)},
 		{Pattern: "POST /console/bucket/delete", Handle: inBucket(deleteBucket)},
+		{Pattern: "GET /console/bucket/policy", Handle: inBucket(showPolicy)},
+		{Pattern: "POST /console/bucket/policy", Handle: inBucket(savePolicy)},
+		{Pattern: "POST /console/bucket/policy/delete", Handle: inBucket(deletePolicy)},
+		{Pattern: "GET /console/bucket/lifecycle", Handle: inBucket(showLifecycle)},
+		{Pattern: "GET /console/bucket/lifecycle/rule", Handle: inBucket(showRule)},
+		{Pattern: "POST /console/bucket/lifecycle/rule", Handle: inBucket(saveRule)},
+		{Pattern: "POST /console/bucket/lifecycle/delete", Handle: inBucket(deleteRule)},
+		{Pattern: "GET /console/folder/delete", Handle: inBucket(confirmDeleteFolder)},
+		{Pattern: "POST /console/folder/delete", Handle: inBucket(deleteFolder)},
 		{Pattern: "GET /console/objects", Handle: inBucket(showObjects)},
 		{Pattern: "GET /console/objects/open", Handle: inBucket(openPrefix)},
 		{Pattern: "POST /console/objects/delete", Handle: inBucket(deleteObjects)},
 		{Pattern: "GET /console/object", Handle: inBucket(showObject)},
 		{Pattern: "POST /console/object/restore", Handle: inBucket(restoreObject)},
 	}}
+}
+
+// tabs is the data of the template "bucket-tabs".
+type tabs struct {
+	Bucket, Current   string
+	Policy, Lifecycle bool // the viewer may open them
+}
+
+func newTabs(c *ui.Call, bucket, current string) tabs {
+	return tabs{bucket, current, c.Viewer.Can("s3:GetBucketPolicy", bucket, ""),
+		c.Viewer.Can("s3:GetLifecycleConfiguration", bucket, "")}
 }
 
 // inBucket passes the URL's parameter "bucket" to a handler, if it is a valid name.

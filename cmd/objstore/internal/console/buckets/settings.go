@@ -15,6 +15,7 @@ import (
 
 // settingsView is the data of bucket.html.
 type settingsView struct {
+	Tabs    tabs
 	Bucket  string
 	Owner   string
 	Created time.Time
@@ -47,6 +48,7 @@ func showSettings(c *ui.Call, bucket string) error {
 	if c.R.PostForm.Has("quota") {
 		v.Quota = c.R.PostForm.Get("quota")
 	}
+	v.Tabs = newTabs(c, bucket, "settings")
 	return c.Render("bucket.html", bucket, v)
 }
 
@@ -104,7 +106,7 @@ func getSetting(c *ui.Call, bucket, name, action string) error {
 	if !c.Viewer.Can(action, bucket, "") {
 		return &ui.Error{Status: http.StatusForbidden}
 	}
-	_, err := c.S3(subresource(http.MethodGet, bucket, name), nil)
+	_, err := c.S3(subresource(http.MethodGet, bucket, name), new([]byte))
 	return err
 }
 
@@ -180,9 +182,7 @@ func setVersioning(c *ui.Call, bucket string) error {
 		return ui.Invalid("The versioning status must be Enabled or Suspended.")
 	}
 	body := "<VersioningConfiguration><Status>" + status + "</Status></VersioningConfiguration>"
-	request := subresource(http.MethodPut, bucket, "versioning")
-	request.Body, request.Length = strings.NewReader(body), int64(len(body))
-	_, err := c.S3(request, nil)
+	_, err := c.S3(putSetting(bucket, "versioning", []byte(body)), nil)
 	return finishChange(c, bucket, err, "Versioning is "+strings.ToLower(versioning(strings.ToLower(status)).Label())+".")
 }
 

@@ -14,6 +14,7 @@ import (
 
 	"objstore/admin"
 	"objstore/cmd/objstore/internal/console/ui"
+	"objstore/internal/fair"
 	"objstore/internal/oerr"
 )
 
@@ -95,7 +96,8 @@ func (a *adminAPI) render(t *testing.T) (string, error) {
 
 func (a *adminAPI) call(t *testing.T, w http.ResponseWriter, site *ui.Site, s ui.Section) *ui.Call {
 	t.Helper()
-	return &ui.Call{W: w, R: httptest.NewRequestWithContext(t.Context(), http.MethodGet, s.Path, nil), Site: site, Section: s.Name,
+	return &ui.Call{Memory: ui.NewReservation(fair.New(48<<20), ""),
+		W: w, R: httptest.NewRequestWithContext(t.Context(), http.MethodGet, s.Path, nil), Site: site, Section: s.Name,
 		Backend: &ui.Backend{Admin: a, Region: "us-east-1"},
 		Viewer: &ui.Viewer{User: "ann", AccessKey: "key", Secret: "secret", SwapNotice: func(string) string { return "" },
 			Can: func(action, _, _ string) bool { return action != a.denied }}}

@@ -10,6 +10,7 @@ import (
 
 	"objstore/admin"
 	"objstore/cmd/objstore/internal/console/ui"
+	"objstore/internal/fair"
 )
 
 // answers is what the admin API returns.
@@ -202,7 +203,8 @@ func render(t *testing.T, file string, data any) string {
 		t.Fatal(err)
 	}
 	w := httptest.NewRecorder()
-	call := &ui.Call{W: w, R: httptest.NewRequestWithContext(t.Context(), http.MethodGet, "/", nil), Site: site, Backend: &ui.Backend{}, Section: "rdma",
+	call := &ui.Call{Memory: ui.NewReservation(fair.New(48<<20), ""),
+		W: w, R: httptest.NewRequestWithContext(t.Context(), http.MethodGet, "/", nil), Site: site, Backend: &ui.Backend{}, Section: "rdma",
 		Viewer: &ui.Viewer{User: "root", Can: func(_, _, _ string) bool { return true }, SwapNotice: func(string) string { return "" }}}
 	if err := call.Render(file, "RDMA", data); err != nil {
 		t.Fatal(err)

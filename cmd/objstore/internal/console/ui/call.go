@@ -61,6 +61,12 @@ func (c *Call) Query(name string) string { return c.R.URL.Query().Get(name) }
 // Field returns a field of the posted form, without surrounding white space.
 func (c *Call) Field(name string) string { return strings.TrimSpace(c.R.PostForm.Get(name)) }
 
+// Text returns a text area of the posted form. It undoes the browser's conversion of line breaks,
+// which would count toward a size limit.
+func (c *Call) Text(name string) string {
+	return strings.ReplaceAll(c.R.PostForm.Get(name), "\r\n", "\n")
+}
+
 // View is the data of a page's template.
 type View struct {
 	Title string

@@ -89,3 +89,12 @@ func Visible(name string) string {
 	}
 	return b.String()
 }
+
+// VisibleLines is Visible for a text whose line breaks and tabs are only layout.
+func VisibleLines(text string) string {
+	var b strings.Builder
+	for line := range strings.SplitSeq(strings.NewReplacer("\r\n", "\n", "\t", "    ").Replace(strings.TrimSpace(text)), "\n") {
+		b.WriteString(Visible(line) + "\n")
+	}
+	return strings.TrimSuffix(b.String(), "\n")
+}
