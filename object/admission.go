@@ -2,11 +2,11 @@ package object
 
 import (
 	"context"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"objstore/internal/fair"
 	"objstore/internal/oerr"
 	"objstore/shard"
 )
@@ -14,23 +14,26 @@ import (
 // gate admits operations by the buffer memory they will need, before they take any of it: who has passed never waits
 // for memory that a waiter holds (shard.Pool's deadlock rule).
 type gate struct {
-	size    int64
-	waiting atomic.Int32 // operations in the queue; written under mu
-	used    atomic.Int64 // bytes; written under mu
-	cache   *windowCache // holds admitted memory that it gives up on demand; may be nil
-	mu      struct {
+	size        int64
+	heldPerFree int64        // see gatequeue.go; 0 sets no limit for a caller
+	waiting     atomic.Int32 // operations in the queue; written under mu
+	used        atomic.Int64 // bytes; written under mu
+	cache       *windowCache // holds admitted memory that it gives up on demand; may be nil
+	mu          struct {
 		sync.Mutex
-		queue []*waiter // who came first is first; no longer than there are requests
-		last  bool      // whose turn it is when forfeited memory comes back: the last one's, or the first one's
+		held   map[string]int64 // bytes by caller; no entry is zero
+		queues []*callerQueue   // none is empty; no more waiters than there are requests
 	}
 }
 
-type waiter struct {
-	weight   int64
-	admitted chan struct{} // closed when it is
-}
+// newGate returns a gate of which one caller may hold everything.
+func newGate(size int64) *gate { return newSharedGate(size, 0) }
 
-func newGate(size int64) *gate { return &gate{size: size} }
+func newSharedGate(size, heldPerFree int64) *gate {
+	g := &gate{size: size, heldPerFree: heldPerFree}
+	g.mu.held = map[string]int64{}
+	return g
+}
 
 // busy returns the admitted bytes that eviction cannot free.
 func (g *gate) busy() int64 {
@@ -40,93 +43,41 @@ func (g *gate) busy() int64 {
 	return g.used.Load() - g.cache.idle.Load()
 }
 
-// acquire takes weight bytes if they are free or can be evicted, and nobody waits.
-func (g *gate) acquire(weight int64) bool {
-	for !g.acquireFree(weight) {
-		if g.busy()+weight > g.size || !g.cache.evict() {
+// acquire is acquireFree, but evicts cached windows if that helps.
+func (g *gate) acquire(caller string, weight int64) bool {
+	for !g.acquireFree(caller, weight) {
+		if g.used.Load()+weight <= g.size || g.busy()+weight > g.size || !g.cache.evict() {
 			return false
 		}
 	}
 	return true
 }
 
-// acquireFree takes weight bytes if they are free and nobody waits.
-func (g *gate) acquireFree(weight int64) bool {
+// acquireFree takes weight bytes if the caller need not wait for them.
+func (g *gate) acquireFree(caller string, weight int64) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	return g.acquireLocked(weight)
+	return g.acquireLocked(caller, weight)
 }
 
-func (g *gate) acquireLocked(weight int64) bool {
-	if len(g.mu.queue) > 0 || g.used.Load()+weight > g.size {
+func (g *gate) acquireLocked(caller string, weight int64) bool {
+	if g.wantedFromLocked(caller) || !g.admitsLocked(caller, weight) {
 		return false
 	}
-	g.used.Add(weight)
+	g.addLocked(caller, weight)
 	return true
 }
 
-// join acquires weight bytes, and returns nil, or stands in the queue for them.
-func (g *gate) join(weight int64) *waiter {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	if g.acquireLocked(weight) {
+// try admits weight bytes if the caller need not wait for them; nil otherwise.
+func (g *gate) try(caller string, weight int64) *lease {
+	if !g.acquire(caller, weight) {
 		return nil
 	}
-	w := &waiter{weight, make(chan struct{})}
-	g.mu.queue = append(g.mu.queue, w)
-	g.waiting.Add(1)
-	return w
+	return newLease(g, caller, weight)
 }
 
-// leave takes w out of the queue; false when it was admitted before.
-func (g *gate) leave(w *waiter) bool {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	i := slices.Index(g.mu.queue, w)
-	if i < 0 {
-		return false
-	}
-	g.removeLocked(i)
-	g.admitLocked(false) // those whom w was in the way of
-	return true
-}
-
-func (g *gate) removeLocked(i int) {
-	g.mu.queue = slices.Delete(g.mu.queue, i, i+1)
-	g.waiting.Add(-1)
-}
-
-// admitLocked admits who has room, first come first served. Memory that was forfeited goes to the first and the last in turn:
-// clients that stall come in crowds, and who comes after a crowd must not wait until each of it has been found out.
-func (g *gate) admitLocked(forfeited bool) {
-	for len(g.mu.queue) > 0 {
-		i := 0
-		if forfeited && g.mu.last {
-			i = len(g.mu.queue) - 1
-		}
-		w := g.mu.queue[i]
-		if g.used.Load()+w.weight > g.size {
-			return
-		}
-		if forfeited {
-			g.mu.last = !g.mu.last
-		}
-		g.removeLocked(i)
-		g.used.Add(w.weight)
-		close(w.admitted)
-	}
-}
-
-// try admits weight bytes if they are free and nobody waits; nil otherwise.
-func (g *gate) try(weight int64) *lease {
-	if !g.acquire(weight) {
-		return nil
-	}
-	return newLease(g, weight)
-}
-
-func newLease(g *gate, weight int64) *lease {
-	l := &lease{gate: g, weight: weight}
+func newLease(g *gate, caller string, weight int64) *lease {
+	l := &lease{gate: g, caller: caller, weight: weight}
 	l.refs.Store(1)
 	return l
 }
@@ -135,9 +86,10 @@ func newLease(g *gate, weight int64) *lease {
 // the whole gate.
 func (g *gate) enter(ctx context.Context, weight int64, timeout time.Duration) (*lease, error) {
 	weight = min(weight, g.size)
-	w := g.join(weight)
+	caller := fair.Caller(ctx)
+	w := g.join(caller, weight)
 	if w == nil {
-		return newLease(g, weight), nil
+		return newLease(g, caller, weight), nil
 	}
 	for g.waiting.Load() > 0 { // from now on the cache keeps no further window
 		if !g.cache.evict() {
@@ -148,12 +100,12 @@ func (g *gate) enter(ctx context.Context, weight int64, timeout time.Duration) (
 	defer timer.Stop()
 	select {
 	case <-w.admitted:
-		return newLease(g, weight), nil
+		return newLease(g, caller, weight), nil
 	case <-ctx.Done():
 	case <-timer.C:
 	}
 	if !g.leave(w) {
-		return newLease(g, weight), nil // just in time
+		return newLease(g, caller, weight), nil // just in time
 	}
 	if ctx.Err() != nil {
 		return nil, oerr.E("object.admit", oerr.KindOf(ctx.Err()), ctx.Err())
@@ -162,12 +114,10 @@ func (g *gate) enter(ctx context.Context, weight int64, timeout time.Duration) (
 }
 
 // put gives weight bytes back.
-func (g *gate) put(weight int64, forfeited bool) {
+func (g *gate) put(caller string, weight int64, forfeited bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.used.Add(-weight) < 0 {
-		panic("object: more buffer memory came back than was admitted")
-	}
+	g.addLocked(caller, -weight)
 	g.admitLocked(forfeited)
 }
 
@@ -175,6 +125,7 @@ func (g *gate) put(weight int64, forfeited bool) {
 // keeps it out of circulation, never gets it overwritten under its hands.
 type lease struct {
 	gate   *gate
+	caller string
 	weight int64
 	refs   atomic.Int32
 	buf    *shard.Buf
@@ -185,19 +136,31 @@ type lease struct {
 
 func (l *lease) retain() { l.refs.Add(1) }
 
-// resize changes the weight of a lease that has one user and no buffer. It reports false if it would
+// resize changes the weight of a shared gate's lease that has one user and no buffer. It reports false if it would
 // have to wait. It passes the queue, which may be waiting for this lease to end.
 func (l *lease) resize(weight int64) bool {
 	g := l.gate
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.used.Load()+weight-l.weight > g.size {
+	more := weight - l.weight
+	if more > 0 && g.mu.held[l.caller]+more > g.heldPerFree*(g.size-g.used.Load()-more) {
 		return false
 	}
-	g.used.Add(weight - l.weight)
+	g.addLocked(l.caller, more)
 	l.weight = weight
 	g.admitLocked(false)
 	return true
+}
+
+// transfer counts the lease towards another caller's share, whatever that one holds.
+func (l *lease) transfer(caller string) {
+	g := l.gate
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.chargeLocked(l.caller, -l.weight)
+	g.chargeLocked(caller, l.weight)
+	l.caller = caller
+	g.admitLocked(false)
 }
 
 func (l *lease) release() {
@@ -207,7 +170,7 @@ func (l *lease) release() {
 	if l.buf != nil {
 		l.buf.Release()
 	}
-	l.gate.put(l.weight, l.forfeited.Load())
+	l.gate.put(l.caller, l.weight, l.forfeited.Load())
 	if l.under != nil {
 		l.under.release()
 	}

@@ -36,7 +36,7 @@ type batchLookup struct {
 	ofEntry []int                   // each entry's index in lookups
 	found   []metadata.LookupResult // of the first lookups
 	leases  []*readlease.Lease      // one for each lookup, if withBody
-	memory  *batchMemory
+	memory  *lease
 	used    int64 // bytes of memory
 }
 
@@ -122,7 +122,7 @@ func (b *batchLookup) run(ctx context.Context) (err error) {
 		b.used += writerFootprint
 		each += metadata.MaxInline
 	}
-	if b.memory, err = e.admit.lookup.enter(ctx, b.used+each*int64(len(b.lookups))); err != nil {
+	if b.memory, err = e.admitBatch(ctx, b.used+each*int64(len(b.lookups))); err != nil {
 		return err
 	}
 	if b.withBody {
@@ -210,7 +210,7 @@ func (b *batchLookup) keep(page []metadata.LookupResult) error {
 		return oerr.Errorf(op, oerr.InvalidArgument, "its ranges cover so many parts that their metadata exceeds %d MiB; "+
 			"split it into several batches", maxBatchMemory>>20)
 	}
-	if b.used > b.memory.all.weight && !b.memory.resize(b.used) {
+	if b.used > b.memory.weight && !b.memory.resize(b.used) {
 		return oerr.Errorf(op, oerr.Busy, "no %d bytes of memory for the metadata of a batch", b.used)
 	}
 	return nil

@@ -67,18 +67,21 @@ func slotOf(src *source, off int64) blobOffset {
 }
 
 // join returns a window that contains the first byte of x, or nil. The caller releases it.
-func (c *windowCache) join(x extent) *loaded {
+func (c *windowCache) join(caller string, x extent) *loaded {
 	if c.limit == 0 {
 		return nil
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.joinLocked(slotOf(x.src, x.off), x.off)
+	return c.joinLocked(caller, slotOf(x.src, x.off), x.off)
 }
 
-func (c *windowCache) joinLocked(slot blobOffset, off int64) *loaded {
+func (c *windowCache) joinLocked(caller string, slot blobOffset, off int64) *loaded {
 	for _, w := range c.mu.slots[slot] {
 		if w.off <= off && off < w.off+w.n {
+			if w.lru != nil {
+				w.main.transfer(caller)
+			}
 			c.unparkLocked(w)
 			w.users++
 			w.hot = true
@@ -90,14 +93,14 @@ func (c *windowCache) joinLocked(slot blobOffset, off int64) *loaded {
 
 // add lists w, which the caller is about to fetch. If another reader was quicker, it joins and returns
 // that reader's window instead.
-func (c *windowCache) add(src *source, w *loaded) *loaded {
+func (c *windowCache) add(caller string, src *source, w *loaded) *loaded {
 	if c.limit == 0 {
 		return w
 	}
 	slot, ghost := slotOf(src, w.off), blobOffset{src.blob.ID, w.off}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if other := c.joinLocked(slot, w.off); other != nil {
+	if other := c.joinLocked(caller, slot, w.off); other != nil {
 		return other
 	}
 	if len(c.mu.slots[slot]) == windowsPerSlot {
@@ -144,6 +147,7 @@ func (c *windowCache) parkLocked(w *loaded) bool {
 			return false
 		}
 	}
+	w.main.transfer("") // an idle window counts towards nobody's share
 	w.lru, w.aged = c.mu.lru.PushBack(w), false
 	c.idle.Add(w.main.weight)
 	c.scheduleLocked()

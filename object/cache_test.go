@@ -106,7 +106,7 @@ func TestTheCacheKeepsOnlyHotWindowsAndYieldsItsMemory(t *testing.T) {
 		}
 		scan(0)
 		scan(limit)
-		all := gate.bulk.try(gate.bulk.size)
+		all := gate.bulk.try("", gate.bulk.size)
 		if all == nil {
 			t.Fatal("the cache made the gate refuse a read")
 		}

@@ -94,7 +94,7 @@ func TestBodiesMoveByDMAInSlabsThatSuitTheirSize(t *testing.T) {
 
 func TestSlabsAreNotWideWhenMemoryIsShort(t *testing.T) {
 	h := newHarness(t, erasure.Profile{K: 2, M: 2}, 0)
-	defer h.e.admit.put.bulk.try(h.e.admit.put.bulk.size/2 - 4<<20).release()
+	defer h.e.admit.put.bulk.try("", h.e.admit.put.bulk.size/2-4<<20).release()
 	h.e.admit.rebuild = newGate(4 << 20)
 	body, src, dst := randomBody(1, 17<<20), &fakeDMA{t: t}, &fakeDMA{t: t}
 	h.putByDMA("key", body, src)

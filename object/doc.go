@@ -26,7 +26,8 @@
 //	dma.go        bodies that an adapter moves to and from slabs; wide.go: their larger slabs
 //	get.go        Open, ranges
 //	openbatch.go  OpenBatch; batchlookup.go: its lookups; batchread.go: its ranges on their way to the client
-//	batchmemory.go  the heap memory of open batches, and each user's share
+//	batchmemory.go  the heap memory of open batches
+//	gatequeue.go  each user's share of memory, and whose turn it is
 //	slice.go      small ranges of a batch that share a buffer; slicefill.go: their reads, node by node
 //	reading.go    one body on its way to its client: memory, slow clients
 //	parts.go      the blobs of a range; window.go: the sizes of their windows; readahead.go: which are fetched early

@@ -99,7 +99,7 @@ func TestAWidePutContinuesWhileADriveHoldsItsOnlySlab(t *testing.T) {
 			}
 		}()
 		gate := h.e.admit.put.bulk
-		defer gate.try(gate.size/2 - 16<<20).release()
+		defer gate.try("", gate.size/2-16<<20).release()
 		body, src := randomBody(1, 9<<20), &fakeDMA{t: t}
 		h.putByDMA("key", body, src)
 		if src.largest != 8<<20 {

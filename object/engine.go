@@ -163,8 +163,8 @@ type Engine struct {
 	admit  struct {
 		put, read *splitGate
 		rebuild   *gate
-		trial     *gate      // for the beginnings of large bodies that wait for put's memory
-		lookup    *batchGate // for the metadata of open batches, which is on the heap
+		trial     *gate // for the beginnings of large bodies that wait for put's memory
+		lookup    *gate // for the metadata of open batches, which is on the heap
 	}
 
 	heads sync.Pool // *[headBytes]byte: beginnings of bodies
@@ -215,7 +215,7 @@ func New(cfg Config, deps Deps) (*Engine, error) {
 	budget := deps.Pool.Budget()
 	e.admit.trial, e.admit.put = divide(budget / 2)
 	e.admit.read, e.admit.rebuild = newSplitGate(budget/16*5), newGate(budget/16*3)
-	e.admit.lookup = newBatchGate(max(minLookupMemory, budget/8))
+	e.admit.lookup = newSharedGate(max(minLookupMemory, budget/8), lookupsHeldPerFree)
 	e.cache = newWindowCache(max(cfg.CacheBytes, 0), e.admit.read)
 	deps.Pool.LimitPins(e.admit.read.bulk.size / 4 * 3) // drives read only into windows of this share
 	e.late.max, e.late.maxBytes = e.cfg.LateCount, budget/4

@@ -345,7 +345,7 @@ func TestReadsWaitForMemoryAndAreBusyAfterAWhile(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		holdSmall := read.small.try(read.small.size)
+		holdSmall := read.small.try("", read.small.size)
 		if _, err := h.read("key", 0, 100); !oerr.Is(err, oerr.Busy) {
 			t.Errorf("%v, expected %s", err, oerr.Busy)
 		}

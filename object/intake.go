@@ -167,7 +167,7 @@ func (in *intake) pace(quiet time.Duration) error {
 		}
 		return nil
 	}
-	if in.pulled || in.lease == nil || !in.lease.wanted() || !in.late(quiet) {
+	if in.pulled || in.lease == nil || !in.late(quiet) || !in.lease.wanted() {
 		return nil
 	}
 	if in.lease == in.trial || !in.e.admit.put.slowDown(in.lease) {

@@ -1,6 +1,10 @@
 package object
 
-import "time"
+import (
+	"time"
+
+	"objstore/internal/fair"
+)
 
 // startWithLocalParity starts a healthy read of whole stripes with this node's parity shard in place of one remote data shard.
 // Decoding a cell costs much less than receiving it over TCP. It reports false, having started nothing, if that does not apply.
@@ -62,7 +66,7 @@ func (f *fetch) takeParityBuffer() bool {
 	if gate.scarce() {
 		return false
 	}
-	l := gate.bulk.try(poolClass(f.size()))
+	l := gate.bulk.try(fair.Caller(f.ctx), poolClass(f.size()))
 	if l == nil {
 		return false
 	}

@@ -90,7 +90,7 @@ func TestLocalParityIsNotUsedWhereItCostsMore(t *testing.T) {
 		{"suspect drive", 0, 2 * cell, func(h *harness) { h.dead.Store(ident.Node(1), true) }, map[string]int{"tcp get": 2 * cell}},
 		{"scarce memory", 0, 2 * cell, func(h *harness) {
 			bulk := h.e.admit.read.bulk
-			h.t.Cleanup(bulk.try(bulk.size - bulk.size/scarce).release)
+			h.t.Cleanup(bulk.try("", bulk.size-bulk.size/scarce).release)
 		}, map[string]int{"tcp get": 2 * cell}},
 	} {
 		inBubble(t, c.name, func(t *testing.T) {
@@ -154,7 +154,7 @@ func TestAHedgeForLocalParityNeedsNoRebuildMemory(t *testing.T) {
 		h := newHarness(t, erasure.Profile{K: 2, M: 2}, 0, impatient)
 		body := randomBody(1, oneSlab)
 		key, _ := putWithLocalParity(h, body)
-		defer h.e.admit.rebuild.try(h.e.admit.rebuild.size).release()
+		defer h.e.admit.rebuild.try("", h.e.admit.rebuild.size).release()
 		h.nodes.Node(1).SetFault(shardtest.Hang(shardtest.OpRead))
 		h.expect(key, body)
 	})

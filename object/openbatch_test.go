@@ -117,7 +117,7 @@ func TestABatchLooksUpEachKeyOnceAndNeverTakesUnknownForAbsent(t *testing.T) {
 				t.Errorf("without a leader for the second page: %v", err)
 			}
 			leased := h.e.leases.InUse(t.Context(), []readlease.Blob{{KeyHash: readlease.HashKey("99")}})[0]
-			if used := h.e.admit.lookup.all.used.Load(); used != 0 || len(h.e.admit.lookup.mu.shares) > 0 || leased {
+			if used := h.e.admit.lookup.used.Load(); used != 0 || len(h.e.admit.lookup.mu.held) > 0 || leased {
 				t.Errorf("%d bytes are still admitted; a lease remains: %t", used, leased)
 			}
 		})
@@ -189,7 +189,7 @@ func TestTheMetadataOfBatchesIsBounded(t *testing.T) {
 		h := newHarness(t, erasure.Profile{K: 2, M: 2}, 0)
 		page := []metadata.LookupResult{{Version: &metadata.Version{Parts: make([]metadata.Part, metadata.MaxParts)}}}
 		for _, want := range []oerr.Kind{oerr.InvalidArgument, oerr.Busy} { // the first keeps its memory
-			memory, err := h.e.admit.lookup.enter(t.Context(), 1)
+			memory, err := h.e.admitBatch(t.Context(), 1)
 			b := &batchLookup{e: h.e, memory: memory}
 			defer b.close()
 			for i := 0; i < 20 && err == nil; i++ {
@@ -214,7 +214,7 @@ func TestTheMetadataOfBatchesIsBounded(t *testing.T) {
 	})
 	inBubble(t, "a stalled client is given up for a waiting batch", func(t *testing.T) {
 		h := newHarness(t, erasure.Profile{K: 2, M: 2}, 0).atLevel(format.Newest)
-		h.e.admit.lookup = newBatchGate(600 << 10)
+		h.e.admit.lookup = newSharedGate(600<<10, lookupsHeldPerFree)
 		entries, want := h.putMany(8, metadata.MaxInline)
 		b, ranges := h.openBatch(entries)
 		go func() {

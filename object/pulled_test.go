@@ -13,7 +13,7 @@ import (
 func TestAPulledBodyQueuesUnreadForItsOwnTimeout(t *testing.T) {
 	inBubble(t, "no free buffer", func(t *testing.T) {
 		h := newHarness(t, erasure.Profile{K: 2, M: 2}, 0, func(c *Config) { c.AdmitTimeout = time.Second })
-		all := h.e.admit.put.bulk.try(h.e.admit.put.bulk.size)
+		all := h.e.admit.put.bulk.try("", h.e.admit.put.bulk.size)
 		body := randomBody(1, 5<<20)
 		req, reader, began := h.request("key", body), bytes.NewReader(body), time.Now()
 		req.Body.Reader, req.Body.Pulled, req.Body.AdmitTimeout = reader, true, time.Minute

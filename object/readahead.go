@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 
+	"objstore/internal/fair"
 	"objstore/shard"
 )
 
@@ -79,7 +80,7 @@ func (r *reading) unclaim(c *claim) {
 // releases l and joins that reader.
 func (r *reading) claimShared(f *fetch, l *lease) *claim {
 	own := newLoaded(f.win)
-	w := r.e.cache.add(f.src, own)
+	w := r.e.cache.add(l.caller, f.src, own)
 	if w != own {
 		l.release()
 	}
@@ -112,11 +113,11 @@ func (r *reading) startNext(ctx context.Context) *claim {
 	if !ok {
 		return nil
 	}
-	if w := r.e.cache.join(x); w != nil {
+	if w := r.e.cache.join(fair.Caller(ctx), x); w != nil {
 		return r.claim(w, true)
 	}
 	f := r.e.newFetch(x.src, windowAt(x.src.g, x.off, x.off+x.n, r.firstLevel(x.src.g)))
-	l := r.e.admit.read.bulk.try(f.weight())
+	l := r.e.admit.read.bulk.try(fair.Caller(ctx), f.weight())
 	if l == nil {
 		return nil
 	}

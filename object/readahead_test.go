@@ -128,7 +128,7 @@ func stuckPart(t *testing.T, part int) (*harness, []byte) {
 func (h *harness) exhaustReadMemory() *lease {
 	synctest.Wait()
 	bulk := h.e.admit.read.bulk
-	return bulk.try(bulk.size - bulk.used.Load())
+	return bulk.try("", bulk.size-bulk.used.Load())
 }
 
 func TestAStuckReadLeavesTheMemoryForRebuildingFree(t *testing.T) {

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"objstore/internal/fair"
 	"objstore/internal/oerr"
 )
 
@@ -27,9 +28,9 @@ type Interrupter interface{ Interrupt() }
 type reading struct {
 	e       *Engine
 	w       io.Writer
-	level   int          // of the next window: how often the slab is halved
-	taken   int64        // bytes, by the client
-	lookups *batchMemory // the memory of a batch's metadata, or nil
+	level   int    // of the next window: how often the slab is halved
+	taken   int64  // bytes, by the client
+	lookups *lease // the memory of a batch's metadata, or nil
 
 	// The rest of the range, in order. While mu.writing is set, look may change it under mu.
 	ahead []*claim
@@ -115,7 +116,7 @@ func (r *reading) begin(ctx context.Context) (*claim, error) {
 	}
 	x, share := r.todo[0], !r.isSlow()
 	if share {
-		if w := r.e.cache.join(x); w != nil {
+		if w := r.e.cache.join(fair.Caller(ctx), x); w != nil {
 			return r.claim(w, true), nil
 		}
 	}
@@ -170,7 +171,7 @@ func (r *reading) admit(ctx context.Context, src *source, off, end int64) (*fetc
 		if all := f.win.n == end-off && f.weight() <= smallSlab; sparing && !all && f.win.n > r.taken/earned {
 			continue
 		}
-		if l := gate.try(min(f.weight(), gate.bulk.size)); l != nil {
+		if l := gate.try(fair.Caller(ctx), min(f.weight(), gate.bulk.size)); l != nil {
 			return f, l, nil
 		}
 	}
@@ -183,7 +184,7 @@ func (r *reading) admit(ctx context.Context, src *source, off, end int64) (*fetc
 func (r *reading) awaitMemory(ctx context.Context, weight int64, slow bool) (*lease, error) {
 	gate := r.e.admit.read
 	if slow { // the share of slow clients matters where memory is wanted
-		if l := gate.bulk.try(weight); l != nil {
+		if l := gate.bulk.try(fair.Caller(ctx), weight); l != nil {
 			gate.slowDown(l)
 			return l, nil
 		}
@@ -254,7 +255,7 @@ func (r *reading) look() {
 			giveUp = 3 * limit
 		}
 		blocksOthers := func(c *claim) bool {
-			return c.w.rebuild != nil && c.w.rebuild.wanted() || gate.wanted() && !c.w.slowDown(gate, false)
+			return c.w.rebuild != nil && c.w.rebuild.wanted() || gate.wantedFrom(c.w.main.caller) && !c.w.slowDown(gate, false)
 		}
 		if took >= giveUp && (slices.ContainsFunc(r.mu.writing, blocksOthers) || r.lookups != nil && r.lookups.wanted()) {
 			r.mu.given = oerr.Errorf("object.read", oerr.Busy, "the client takes too little (no window of %d bytes of memory within %s) while other reads wait for memory",

@@ -166,8 +166,8 @@ func TestALateShardOfAMovedSlotDoesNotLand(t *testing.T) {
 func TestAPutKeepsItsProfileWhenTheDefaultChanges(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h, body := newHarness(t, erasure.Profile{K: 2, M: 1}, 3), randomBody(1, oneSlab)
-		held := h.e.admit.put.bulk.try(h.e.admit.put.bulk.size)
-		small := h.e.admit.put.small.try(h.e.admit.put.small.size)
+		held := h.e.admit.put.bulk.try("", h.e.admit.put.bulk.size)
+		small := h.e.admit.put.small.try("", h.e.admit.put.small.size)
 		go func() {
 			<-time.After(time.Second) // the put has its geometry and waits for memory
 			h.source.Edit(func(v *cluster.View) {

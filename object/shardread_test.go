@@ -88,7 +88,7 @@ func TestASmallWindowIsNotPinnedWhenMemoryIsScarce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newHarness(t, erasure.Profile{K: 2, M: 2}, 0, impatient)
 		bulk := h.e.admit.read.bulk
-		defer bulk.try(bulk.size - smallSlab).release()
+		defer bulk.try("", bulk.size-smallSlab).release()
 		if pinned := readBesideHungDrive(t, h, smallSlab).pinned.Load(); pinned != 0 {
 			t.Errorf("the drive pins %d bytes, want none", pinned)
 		}

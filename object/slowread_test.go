@@ -165,7 +165,7 @@ func TestNothingIsReadAheadWhileAnotherReadWaits(t *testing.T) {
 				hold.release()
 			}
 		}()
-		h.eventually("all memory is held", func() bool { l := bulk.try(1); l.drop(); return l == nil })
+		h.eventually("all memory is held", func() bool { l := bulk.try("", 1); l.drop(); return l == nil })
 		go func() {
 			if l, err := bulk.enter(ctx, 1, time.Minute); err == nil {
 				l.release()
@@ -229,7 +229,7 @@ func TestReadsGoOnWithTheLeastMemory(t *testing.T) {
 		for _, p := range []erasure.Profile{{K: 1, M: 2}, {K: 2, M: 2}, {K: 8, M: 4}} {
 			h := newHarness(t, p, 0)
 			read := h.e.admit.read
-			hold := read.bulk.try(read.bulk.size)
+			hold := read.bulk.try("", read.bulk.size)
 			for _, size := range []int{oneSlab, 3 << 20, 9<<20 + 12345} {
 				body := randomBody(1, size)
 				h.put("key", body)
@@ -276,7 +276,7 @@ func TestASlowClientKeepsNoMemoryForRebuilding(t *testing.T) {
 			var got bytes.Buffer
 			w := writerFunc(func(p []byte) (int, error) {
 				h.eventually("the memory for rebuilding is free while the client is written to", func() bool {
-					l := gate.try(gate.size)
+					l := gate.try("", gate.size)
 					l.drop()
 					return l != nil
 				})
@@ -295,7 +295,7 @@ func TestASlowClientIsGivenUpOnlyWhenOthersWait(t *testing.T) {
 		body := randomBody(1, 3*slab22)
 		h.put("key", body)
 		read := h.e.admit.read
-		share := read.slow.try(read.slow.size) // other slow clients have all of their share
+		share := read.slow.try("", read.slow.size) // other slow clients have all of their share
 		defer share.release()
 		clients, end := slowClients(h, 1, 0, "key", int64(len(body)))
 		h.eventually("the client is written to", clients[0].began.Load)

@@ -3,6 +3,8 @@ package object
 import (
 	"context"
 	"time"
+
+	"objstore/internal/fair"
 )
 
 // Shares of the memory for puts, and of that for reads. All are starting values.
@@ -24,19 +26,23 @@ type splitGate struct {
 
 func newSplitGate(size int64) *splitGate {
 	small := size / smallShare
-	return &splitGate{bulk: newGate(size - small), small: newGate(small), slow: newGate((size - small) / slowShare)}
+	return &splitGate{
+		bulk:  newSharedGate(size-small, buffersHeldPerFree),
+		small: newSharedGate(small, buffersHeldPerFree),
+		slow:  newSharedGate((size-small)/slowShare, buffersHeldPerFree),
+	}
 }
 
 func (p *splitGate) isSmall(weight int64) bool { return weight <= smallSlab && weight <= p.small.size }
 
 // try admits weight bytes of a client that is not slow if they are free and nobody waits; nil otherwise.
-func (p *splitGate) try(weight int64) *lease {
+func (p *splitGate) try(caller string, weight int64) *lease {
 	if p.isSmall(weight) {
-		if l := p.small.try(weight); l != nil {
+		if l := p.small.try(caller, weight); l != nil {
 			return l
 		}
 	}
-	return p.bulk.try(weight)
+	return p.bulk.try(caller, weight)
 }
 
 // enter waits for weight bytes at most timeout: Busy then.
@@ -59,7 +65,7 @@ func (p *splitGate) enter(ctx context.Context, weight int64, slow bool, timeout 
 	case !p.isSmall(weight):
 		return p.bulk.enter(ctx, weight, timeout)
 	}
-	if l := p.try(weight); l != nil {
+	if l := p.try(fair.Caller(ctx), weight); l != nil {
 		return l, nil
 	}
 	return p.small.enter(ctx, weight, timeout)
@@ -71,8 +77,13 @@ func (p *splitGate) scarce() bool { return p.bulk.busy() > p.bulk.size-p.bulk.si
 // wanted reports whether somebody waits for memory of either share.
 func (p *splitGate) wanted() bool { return p.bulk.waiting.Load() > 0 || p.small.waiting.Load() > 0 }
 
-// wanted reports whether somebody waits for memory that l is a part of.
-func (l *lease) wanted() bool { return l.gate.waiting.Load() > 0 }
+// wantedFrom is gate.wantedFrom for either share.
+func (p *splitGate) wantedFrom(caller string) bool {
+	return p.bulk.wantedFrom(caller) || p.small.wantedFrom(caller)
+}
+
+// wanted reports whether l must give way to a waiter.
+func (l *lease) wanted() bool { return l.gate.wantedFrom(l.caller) }
 
 // slowDown counts l against the share of slow clients from now on, and no longer against that of small bodies; false when
 // there is no room for it. It must not run beside another call for l, nor beside the release of the caller's reference.
@@ -80,7 +91,7 @@ func (p *splitGate) slowDown(l *lease) bool {
 	if l.under != nil {
 		return true
 	}
-	under := p.slow.try(min(l.weight, p.slow.size))
+	under := p.slow.try(l.caller, min(l.weight, p.slow.size))
 	if under == nil {
 		return false
 	}
@@ -93,12 +104,12 @@ func (p *splitGate) slowDown(l *lease) bool {
 }
 
 // moveToBulk takes l out of the share of small bodies, if acquire finds room for it in bulk.
-func (p *splitGate) moveToBulk(l *lease, acquire func(weight int64) bool) bool {
+func (p *splitGate) moveToBulk(l *lease, acquire func(caller string, weight int64) bool) bool {
 	if l.gate == p.small {
-		if !acquire(l.weight) {
+		if !acquire(l.caller, l.weight) {
 			return false
 		}
-		p.small.put(l.weight, false)
+		p.small.put(l.caller, l.weight, false)
 		l.gate = p.bulk
 	}
 	return true

@@ -67,7 +67,7 @@ func TestForfeitedMemoryGoesToTheFirstAndTheLastInTurn(t *testing.T) {
 	}{"forfeited": {true, []int{0, 4, 1, 3, 2}}, "given back": {false, []int{0, 1, 2, 3, 4}}} {
 		inBubble(t, name, func(t *testing.T) {
 			g := newGate(1)
-			l := g.try(1)
+			l := g.try("", 1)
 			var got []int // by whoever holds the gate
 			var wg sync.WaitGroup
 			for i := range 5 {
@@ -96,7 +96,7 @@ func TestForfeitedMemoryGoesToTheFirstAndTheLastInTurn(t *testing.T) {
 func TestWhoLeavesTheQueueLetsOthersIn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newGate(2)
-		defer g.try(1).release()
+		defer g.try("", 1).release()
 		var wg sync.WaitGroup
 		wg.Go(func() {
 			if _, err := g.enter(t.Context(), 2, time.Second); err == nil {

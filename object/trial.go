@@ -4,6 +4,8 @@ import (
 	"context"
 	"io"
 	"time"
+
+	"objstore/internal/fair"
 )
 
 // How bodies show that they come, when there is no memory for their slab. Starting values.
@@ -14,7 +16,7 @@ const (
 
 // divide makes the gates of the memory for puts.
 func divide(size int64) (trial *gate, put *splitGate) {
-	return newGate(size / trialShare), newSplitGate(size - size/trialShare)
+	return newSharedGate(size/trialShare, buffersHeldPerFree), newSplitGate(size - size/trialShare)
 }
 
 // admitPut admits one slab of weight bytes for the body that comes through in. Where there is no memory at once, a large body
@@ -24,7 +26,7 @@ func divide(size int64) (trial *gate, put *splitGate) {
 func (e *Engine) admitPut(ctx context.Context, weight int64, in *intake) (*lease, error) {
 	put, timeout := e.admit.put, in.admitTimeout
 	if !in.slow && !in.lazy && !in.pulled && !put.isSmall(weight) {
-		if l := put.bulk.try(weight); l != nil {
+		if l := put.bulk.try(fair.Caller(ctx), weight); l != nil {
 			return l, nil
 		}
 		began := time.Now()

@@ -198,7 +198,7 @@ func TestAnUploadHoldsNoBufferBetweenItsSlabs(t *testing.T) {
 		h.eventually("the first slab was taken", func() bool { return h.nodes.Writers() == 4 })
 		h.eventually("no buffer is in use", func() bool { return h.pool.InUse() == 0 })
 		bulk := h.e.admit.put.bulk
-		if l := bulk.try(bulk.size - slab22); l == nil {
+		if l := bulk.try("", bulk.size-slab22); l == nil {
 			t.Error("an upload between its slabs holds the memory of more than one")
 		} else {
 			l.release()
@@ -244,7 +244,7 @@ func TestAnUploadThatTurnsSlowGivesBackWhatItHadBesides(t *testing.T) {
 		})
 		bulk := h.e.admit.put.bulk
 		free := func(n int64) bool {
-			l := bulk.try(n)
+			l := bulk.try("", n)
 			l.drop()
 			return l != nil
 		}

@@ -38,7 +38,7 @@ func (a *attempt) extraSlab() *lease {
 	if a.width > 1 && !a.stalled && gate.used.Load()+weight >= gate.size/2 {
 		return nil
 	}
-	return gate.try(weight)
+	return gate.try(a.lease.caller, weight)
 }
 
 // slabWeight is the memory of one of the attempt's slabs.

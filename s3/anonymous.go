@@ -13,7 +13,7 @@ import (
 var credentialParams = patterns{"x-amz-algorithm", "x-amz-credential", "x-amz-signature", "x-amz-signedheaders", "x-amz-date",
 	"x-amz-expires", "x-amz-security-token", "awsaccesskeyid", "signature"}
 
-// identify sets q.grant for a signed or an anonymous request.
+// identify sets q.grant for a signed or an anonymous request, and takes a request slot.
 func (q *request) identify(path string) error {
 	if !auth.Anonymous(q.r.Header, q.query) || q.r.Header["X-Amz-Security-Token"] != nil ||
 		slices.ContainsFunc(q.query, func(p auth.Param) bool { return credentialParams.match(p.Name) }) {
@@ -33,7 +33,7 @@ func (q *request) identify(path string) error {
 		}
 	}
 	q.grant = grant
-	return nil
+	return q.takeSlot()
 }
 
 // servesAnonymous reports whether a bucket policy could allow the request.
@@ -69,14 +69,4 @@ func (q *request) checkAnonymous() error {
 		return q.require(q.ownPermission(q.op.action)) // no key can be allowed, so the body is not worth reading
 	}
 	return nil
-}
-
-// reserve takes one of the places that limit how many unverified callers may keep a request slot while they send a body.
-func reserve(places chan struct{}) (release func(), err error) {
-	select {
-	case places <- struct{}{}:
-		return func() { <-places }, nil
-	default:
-		return nil, apierr.Errorf(apierr.SlowDown, "Too many callers without verified credentials are sending a request. Retry.")
-	}
 }

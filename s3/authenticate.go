@@ -5,21 +5,22 @@ import (
 	"crypto/sha256"
 	"io"
 	"slices"
-	"time"
 
 	"objstore/s3/apierr"
 	"objstore/s3/auth"
 )
 
-// bufferedBodyLimit is how many requests may hold a body that was read before authentication. Each takes up to
-// auth.MaxHashedBody and a request slot, so most slots stay free for others.
+// bufferedBodyLimit is how many long bodies may be read before authentication, and how many may be
+// kept after it. Each takes up to auth.MaxHashedBody.
 func bufferedBodyLimit(maxRequests int) int { return min(32, max(1, maxRequests/4)) }
 
-// authenticate verifies the request's signature and sets q.grant.
+// authenticate verifies the request's signature, sets q.grant and takes a request slot.
 func (q *request) authenticate(path string) error {
 	var err error
 	q.grant, err = q.h.auth.VerifyRequest(q.ctx(), &auth.Request{HTTP: q.r, Path: path, Query: q.query,
 		VirtualBucket: virtualBucket(q.r.Host, q.h.cfg.Domain), HashBody: q.hashBody})
+	body := q.hashed
+	q.hashed = nil // a refusal can take long, and must not keep it
 	if err != nil {
 		if q.grant != nil { // the key exists, but the caller is not its user
 			q.grant = &auth.Grant{AccessKey: q.grant.AccessKey}
@@ -27,36 +28,38 @@ func (q *request) authenticate(path string) error {
 		return err
 	}
 	q.grant.RestoreContentHeaders(q.r.Header)
-	return nil
+	if err := q.takeSlot(); err != nil || body == nil {
+		return err
+	}
+	return q.keepBody(body)
 }
 
-// hashBody reads the whole body, leaves a copy for the handler and returns its SHA-256.
+// hashBody reads the whole body into q.hashed and returns its SHA-256.
 func (q *request) hashBody() (sum [sha256.Size]byte, err error) {
-	select {
-	case q.h.bufferedBodies <- struct{}{}:
-		q.buffered = true
-	default:
-		return sum, apierr.Errorf(apierr.SlowDown, "Too many uploads without x-amz-content-sha256 are in progress. Retry, or send that header.")
-	}
 	wire := &bodyReader{body: q.r.Body, w: q.w, idle: q.h.cfg.IdleTimeout}
-	timeout := time.AfterFunc(strangerTime, wire.Interrupt)
-	body := make([]byte, q.r.ContentLength)
-	_, err = io.ReadFull(wire, body)
-	if !timeout.Stop() {
-		return sum, apierr.Errorf(apierr.RequestTimeout, "A body without x-amz-content-sha256 must arrive within %v. Send that header.", strangerTime)
-	}
+	err = q.readUnverified(wire, "A body without x-amz-content-sha256", func(r io.Reader) (err error) {
+		q.hashed, err = io.ReadAll(io.LimitReader(r, q.r.ContentLength))
+		return err
+	})
 	if err != nil {
+		q.body = wire // the refusal does not wait for the rest of an interrupted body
 		return sum, err
 	}
-	q.r.Body = io.NopCloser(bytes.NewReader(body))
-	return sha256.Sum256(body), nil
+	return sha256.Sum256(q.hashed), nil
 }
 
-// releaseBody undoes hashBody's reservation, if there is one.
-func (q *request) releaseBody() {
-	if q.buffered {
-		<-q.h.bufferedBodies
+// keepBody lets the handler read a body that hashBody has consumed.
+func (q *request) keepBody(body []byte) error {
+	if len(body) > shortBody {
+		var ok bool
+		if q.buffered, ok = q.h.bufferedBodies.TryAcquire(q.caller.Caller, 1); !ok {
+			return apierr.Errorf(apierr.SlowDown,
+				"Too many uploads without x-amz-content-sha256 are in progress. Retry, or send that header.")
+		}
 	}
+	q.r = q.r.WithContext(q.r.Context()) // a copy, because net/http keeps the original for longer
+	q.r.Body = io.NopCloser(bytes.NewReader(body))
+	return nil
 }
 
 // checkV2Operation refuses a Signature V2 request whose operation was selected by a parameter outside the signature.

@@ -113,7 +113,7 @@ func TestBodiesReadBeforeAuthenticationAreBounded(t *testing.T) {
 		p := newPipes()
 		ts := startOn(t, Config{RelaxedV4: true, MaxRequests: 4}, p)
 		forged := func() *http.Request {
-			r := ts.request(t, http.MethodPut, "/bucket/k", []byte("body"))
+			r := ts.request(t, http.MethodPut, "/bucket/k", []byte(strings.Repeat("body", shortBody)))
 			signer().Sign(r, auth.EmptySHA256)
 			r.Header.Del("X-Amz-Content-Sha256")
 			return r
@@ -122,17 +122,14 @@ func TestBodiesReadBeforeAuthenticationAreBounded(t *testing.T) {
 		if err := forged().Write(&wire); err != nil {
 			t.Fatal(err)
 		}
-		stalled, err := p.dial(t.Context(), "", "")
-		if err != nil {
-			t.Fatal(err)
+		stall := func() io.Reader {
+			_, response := dial(t, ts, strings.TrimSuffix(wire.String(), "dy"))
+			synctest.Wait()
+			return response
 		}
-		defer stalled.Close()
-		if _, err := io.WriteString(stalled, strings.TrimSuffix(wire.String(), "dy")); err != nil {
-			t.Fatal(err)
-		}
-		synctest.Wait()
-		if a := ts.send(t, forged()); a.code() != "SlowDown" {
-			t.Errorf("beyond the limit: %s", a.code())
+		evicted, stalled := stall(), stall()
+		if response, err := io.ReadAll(evicted); !strings.Contains(string(response), "SlowDown") {
+			t.Errorf("the oldest upload beyond the limit: %s, %v", response, err)
 		}
 		if a := ts.do(t, http.MethodPut, "/bucket/other", []byte("x")); a.StatusCode != http.StatusOK {
 			t.Errorf("an ordinary upload: %s", a.code())

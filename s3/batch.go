@@ -109,13 +109,6 @@ func (q *request) readBatch(memory *reservation) (*batchget.Request, error) {
 		return nil, apierr.Errorf(apierr.InvalidRequest,
 			"With an RDMA token, x-amz-content-sha256 must be the SHA-256 of the batch's JSON body.")
 	}
-	if q.anonymous() {
-		release, err := reserve(q.h.unsignedBodies)
-		if err != nil {
-			return nil, err
-		}
-		defer release()
-	}
 	p, err := q.openBody(batchget.MaxRequestBytes, apierr.MaxMessageLengthExceeded, false)
 	if err != nil {
 		return nil, err
@@ -149,7 +142,7 @@ func (b *batch) lookUp(indexes []int, withBody bool) (*object.Batch, error) {
 			entries[position].Length = *e.Length
 		}
 	}
-	opened, err := b.engine.OpenBatch(object.WithCaller(b.q.ctx(), b.q.callerName()), b.q.bucket, entries, withBody)
+	opened, err := b.engine.OpenBatch(b.q.ctx(), b.q.bucket, entries, withBody)
 	if oerr.Is(err, oerr.InvalidArgument) { // its text says which limit the batch exceeds
 		return nil, invalidBatch(err)
 	}

@@ -5,12 +5,13 @@
 // to the goroutine that serves it.
 //
 // Every operation is a row of one table (table.go): routing, metric labels, IAM actions and docs/s3-matrix.md come
-// from it, and what is not built answers 501 with its name. A request passes, in this order: limit of concurrent
-// requests, path and query, operation, signature (s3/auth), names, authorization, RDMA, parameters, headers, handler.
+// from it, and what is not built answers 501 with its name. A request passes, in this order: path and query,
+// operation, signature (s3/auth), request slot, names, authorization, RDMA, parameters, headers, handler.
 //
 //	config.go handler.go server.go   what a Handler needs; the way of a request; settings for http.Server
 //	table.go match.go admit.go       operations; choosing one; checking its parameters and headers
 //	authorize.go conditionkeys.go    the actions that a request needs; the values of condition keys
+//	slots.go                         request slots; bodies whose sender is not verified yet
 //	anonymous.go audit.go            requests without credentials; audit events
 //	bucketpolicy.go acl.go owner.go  bucket policies and the public access block; disabled ACLs; bucket owners
 //	versioning.go tagging.go         versioning and version IDs; tags

@@ -16,7 +16,9 @@ import (
 	"github.com/gorilla/mux"
 
 	"objstore/internal/bucketpin"
+	"objstore/internal/fair"
 	"objstore/internal/md5batch"
+	"objstore/internal/newcomers"
 	"objstore/internal/oerr"
 	"objstore/s3/apierr"
 	"objstore/s3/auth"
@@ -31,14 +33,14 @@ type Handler struct {
 	routes *router
 	rdma   *rdma.Gate
 	md5    *md5batch.Batcher
-	data   DataObserver  // may be nil
-	slots  chan struct{} // one for each request being served
+	data   DataObserver // may be nil
+	slots  *fair.Pool   // one for each request being served
 	now    func() time.Time
 	told   atomic.Int64 // when a failed check was last logged, Unix nanoseconds
 
-	rdmaQueue      chan struct{} // one for each RDMA transfer that runs or waits
-	bufferedBodies chan struct{} // one for each request whose body is read to verify a known key's signature
-	unsignedBodies chan struct{} // one for each form, or anonymous XML body, that is being read
+	rdmaQueue      *fair.Pool      // one for each RDMA transfer that runs or waits
+	unverified     *newcomers.List // the long bodies that are being read to verify their requests
+	bufferedBodies *fair.Pool      // one for each verified request that keeps such a body
 
 	batchText *budget // memory for the text of batched GETs
 
@@ -70,9 +72,9 @@ func New(cfg Config, deps Deps) (http.Handler, error) {
 	}
 	h := &Handler{cfg: cfg, deps: deps, auth: v, routes: newRouter(operations()), now: deps.Now, md5: md5batch.New(),
 		rdma:  rdma.NewGate(cfg.RDMA, deps.RDMA, deps.ObserveRDMA),
-		slots: make(chan struct{}, cfg.MaxRequests), rdmaQueue: make(chan struct{}, rdmaQueueLimit(cfg.MaxRequests)),
-		bufferedBodies: make(chan struct{}, bufferedBodyLimit(cfg.MaxRequests)),
-		unsignedBodies: make(chan struct{}, bufferedBodyLimit(cfg.MaxRequests))}
+		slots: fair.New(int64(cfg.MaxRequests)), rdmaQueue: fair.New(int64(rdmaQueueLimit(cfg.MaxRequests))),
+		unverified:     newcomers.New(bufferedBodyLimit(cfg.MaxRequests)),
+		bufferedBodies: fair.New(int64(bufferedBodyLimit(cfg.MaxRequests)))}
 	h.batchText = newBudget(int64(max(cfg.MaxRequests, minBudgetRequests)) * batchTextPerRequest)
 	h.data, _ = deps.Metrics.(DataObserver)
 	h.lifecycle.MaxBytes = cfg.LifecycleCacheBytes
@@ -98,7 +100,10 @@ type request struct {
 	rdma  overRDMA
 	err   error // what went wrong, for the log
 
-	buffered   bool           // it has a place in Handler.bufferedBodies
+	caller     fair.Context   // named by takeSlot
+	slot       fair.Lease     // of Handler.slots
+	hashed     []byte         // see hashBody
+	buffered   fair.Lease     // of Handler.bufferedBodies
 	batchedMD5 *md5batch.Hash // see newMD5; may be nil
 
 	access   accessState
@@ -135,7 +140,8 @@ func (h *Handler) serve(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	q := &request{h: h, r: r, id: requestID(), start: h.now(), access: accessState{arrived: time.Now()}}
-	q.pins.Context = r.Context()
+	q.caller.Context = r.Context()
+	q.pins.Context = &q.caller
 	q.w = newResponseWriter(w, r, h.cfg.IdleTimeout)
 	header := w.Header()
 	header["X-Amz-Request-Id"] = []string{q.id}
@@ -145,20 +151,14 @@ func (h *Handler) serve(w http.ResponseWriter, r *http.Request) {
 		h.deps.ObserveStart()
 	}
 	defer q.finish()
-	defer q.releaseBody()
+	defer q.buffered.Release()
 	defer q.closeMD5()
-	select {
-	case h.slots <- struct{}{}:
-	default:
-		q.fail(q.tooManyRequests(own, raw))
-		return
-	}
 	run := q.run
 	if own {
 		run = q.connectRDMA
 	}
 	err := func() error {
-		defer func() { <-h.slots }()
+		defer q.slot.Release()
 		return run(path, raw)
 	}()
 	if err != nil { // without the slot: a refusal may take as long as its client likes, who may be anybody
@@ -301,6 +301,9 @@ func (q *request) log(status int, code string, in int64, d time.Duration) {
 	}
 	attrs := make([]slog.Attr, 0, 14)
 	attrs = append(attrs, slog.String("request_id", q.id), slog.String("op", q.opName()), slog.String("bucket", printable(q.bucket)))
+	if q.caller.Caller != "" {
+		attrs = append(attrs, slog.String("user", q.caller.Caller))
+	}
 	if q.key != "" {
 		attrs = append(attrs, slog.String("key_hash", strconv.FormatUint(xxhash.Sum64String(q.key), 16)))
 	}

@@ -2,10 +2,10 @@ package s3
 
 import (
 	"cmp"
+	"io"
 	"net/http"
 	"net/url"
 	"strings"
-	"time"
 
 	"golang.org/x/net/http/httpguts"
 
@@ -46,14 +46,18 @@ func (q *request) serveForm() error {
 		return err
 	}
 	var upload formUpload
-	err := q.readUnauthenticated(q.h.unsignedBodies, func() (err error) {
-		upload.form, err = form.Open(q.body, q.r.ContentLength, q.r.Header.Get("Content-Type"))
+	q.body = q.newBodyReader()
+	err := q.readUnverified(q.body, "The fields of the form", func(body io.Reader) (err error) {
+		upload.form, err = form.Open(body, q.r.ContentLength, q.r.Header.Get("Content-Type"))
 		return err
 	})
 	if err != nil {
 		return err
 	}
 	if upload.minSize, upload.maxSize, err = q.authenticateForm(upload.form.Fields); err != nil {
+		return err
+	}
+	if err := q.takeSlot(); err != nil {
 		return err
 	}
 	if err := q.adoptForm(upload.form.Fields); err != nil {
@@ -88,24 +92,6 @@ func (q *request) checkFormRequest() error {
 
 func noFormRDMA() error {
 	return apierr.Errorf(apierr.InvalidRequest, "A POST upload cannot use RDMA. Use PutObject.")
-}
-
-// readUnauthenticated opens q.body and calls read, which reads the start of it. The sender is unknown until then, so
-// the time and the number of such requests are limited.
-func (q *request) readUnauthenticated(places chan struct{}, read func() error) error {
-	release, err := reserve(places)
-	if err != nil {
-		return err
-	}
-	defer release()
-	q.body = q.newBodyReader()
-	timeout := time.AfterFunc(strangerTime, q.body.Interrupt)
-	err = read()
-	if !timeout.Stop() {
-		q.body.Interrupt() // the timer's own call may still be running
-		return apierr.Errorf(apierr.RequestTimeout, "The fields of the form must arrive within %v.", strangerTime)
-	}
-	return err
 }
 
 // authenticateForm verifies the form's signature and policy, sets q.grant, and returns the allowed sizes of the file.

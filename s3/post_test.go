@@ -424,7 +424,7 @@ func TestFormsAreBoundedBeforeAuthentication(t *testing.T) {
 		inFile, inFields := stallAt("the file"), stallAt("filename")
 		defer inFile.Close()
 		defer inFields.Close()
-		s.expectPost(t, "SlowDown", fields, "data")
+		s.expectPost(t, "(204)", fields, "data")
 		s.expectOK(t, "PUT", "/bucket/other", "data")
 		if response, err := io.ReadAll(inFields); !bytes.Contains(response, []byte("must arrive within")) {
 			t.Errorf("the form that stalled in its fields: %s, %v", response, err)

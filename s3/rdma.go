@@ -4,6 +4,7 @@ import (
 	"crypto/sha256"
 
 	"objstore/internal/clientwait"
+	"objstore/internal/fair"
 	"objstore/s3/apierr"
 	"objstore/s3/auth"
 	"objstore/s3/rdma"
@@ -12,11 +13,11 @@ import (
 // overRDMA is what a request that asks for RDMA has been told.
 type overRDMA struct {
 	verdict  rdma.Verdict
-	declined bool   // the answer says so in x-amz-rdma-reply
-	reason   string // of the decline
-	asOK     bool   // and is HTTP 200 although it is an error: the form from which some clients go on over HTTP
-	failure  string // the reason of an accepted transfer's 500
-	queued   bool   // it has a place in Handler.rdmaQueue
+	declined bool       // the answer says so in x-amz-rdma-reply
+	reason   string     // of the decline
+	asOK     bool       // and is HTTP 200 although it is an error: the form from which some clients go on over HTTP
+	failure  string     // the reason of an accepted transfer's 500
+	queued   fair.Lease // of Handler.rdmaQueue
 	guard    *clientwait.Guard
 }
 
@@ -76,10 +77,7 @@ func (q *request) closeRDMA() error {
 		return nil
 	}
 	err := q.rdma.verdict.Mover.Close()
-	if q.rdma.queued {
-		q.rdma.queued = false
-		<-q.h.rdmaQueue
-	}
+	q.rdma.queued.Release()
 	return err
 }
 

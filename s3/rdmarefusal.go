@@ -73,7 +73,7 @@ func (q *request) declineOverload(err error) error {
 	return err
 }
 
-// tooManyRequests is the error for a request beyond Config.MaxRequests, which has been neither parsed nor authenticated.
+// tooManyRequests is the error for a request beyond its caller's share of the node.
 func (q *request) tooManyRequests(connect bool, rawQuery string) error {
 	presigned := strings.Contains(strings.ToLower(rawQuery), "x-amz-rdma-token=")
 	if !connect && !presigned && !rdma.Requested(q.r.Header) {

@@ -36,13 +36,11 @@ func (q *request) guardRDMA() (context.Context, error) {
 
 // queueRDMA takes a place in the queue for an accepted transfer; closeRDMA gives it back.
 func (q *request) queueRDMA() error {
-	select {
-	case q.h.rdmaQueue <- struct{}{}:
-		q.rdma.queued = true
+	var ok bool
+	if q.rdma.queued, ok = q.h.rdmaQueue.TryAcquire(q.caller.Caller, 1); ok {
 		return nil
-	default:
-		return q.declineRDMA(rdma.ReasonQueue, &rdma.Refusal{Reason: rdma.ReasonQueue, Overload: true}, 0)
 	}
+	return q.declineRDMA(rdma.ReasonQueue, &rdma.Refusal{Reason: rdma.ReasonQueue, Overload: true}, 0)
 }
 
 // admitWait is how long a PUT may wait for the engine's buffers: for as long as its body could still be read.

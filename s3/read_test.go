@@ -195,7 +195,7 @@ func TestAFailingReadAbortsTheConnection(t *testing.T) {
 }
 
 func TestTooManyRequestsAreRefusedAtOnce(t *testing.T) {
-	ts := start(t, Config{MaxRequests: 2})
+	ts := start(t, Config{MaxRequests: 3}) // two for one user
 	ts.do(t, "PUT", "/bucket/k", []byte("x"))
 	entered, block := make(chan struct{}, 2), make(chan struct{})
 	release := sync.OnceFunc(func() { close(block) })

@@ -51,8 +51,9 @@ func (q *request) runSTS(path string) error {
 	}
 	var body []byte
 	hashBody := func() ([sha256.Size]byte, error) {
-		err := q.readUnauthenticated(q.h.bufferedBodies, func() (err error) {
-			body, err = io.ReadAll(io.LimitReader(q.body, maxSTSBody+1))
+		q.body = q.newBodyReader()
+		err := q.readUnverified(q.body, "The fields of the form", func(r io.Reader) (err error) {
+			body, err = io.ReadAll(io.LimitReader(r, maxSTSBody+1))
 			return err
 		})
 		if err == nil && len(body) > maxSTSBody {
@@ -62,6 +63,9 @@ func (q *request) runSTS(path string) error {
 	}
 	var err error
 	if q.grant, err = q.h.auth.VerifySTS(q.ctx(), &auth.Request{HTTP: q.r, Path: path, Query: q.query, HashBody: hashBody}); err != nil {
+		return err
+	}
+	if err := q.takeSlot(); err != nil {
 		return err
 	}
 	action, params, err := parseSTSParams(q.query, string(body))

@@ -16,13 +16,6 @@ import (
 // v keeps; nothing is done with it before every promise about the body has been verified. digest says that the body
 // must come with an MD5 or a checksum. present is false for an empty body.
 func (q *request) readXML(limit int64, digest bool, v any) (present bool, err error) {
-	if q.anonymous() { // the policy may not have been asked yet, because it can depend on the body
-		release, err := reserve(q.h.unsignedBodies)
-		if err != nil {
-			return false, err
-		}
-		defer release()
-	}
 	p, err := q.openBody(limit, apierr.MaxMessageLengthExceeded, false)
 	if err != nil {
 		return false, err

@@ -67,7 +67,7 @@ func (c *cluster) moveAllAtOnce(method string, buffers []*client.Buffer) {
 }
 
 func TestAFullQueueAnswersSlowDownAndLeavesRoomForHTTP(t *testing.T) {
-	const limit = 6 // three quarters of OBJ_MAX_REQUESTS
+	const limit = 4 // one user's three quarters of the queue, which is three quarters of OBJ_MAX_REQUESTS
 	c := start(t, 1, "OBJ_MAX_REQUESTS=8", "OBJ_S3_RDMA_DECLINE=ok")
 	cl := c.client(0, nil)
 	c.bucket(cl, "bucket")

@@ -11,6 +11,12 @@ import (
 
 const net6 = 64 // bits of an IPv6 address that one newcomer may have many of
 
+// Conn is a connection, or a request on one. It must be comparable.
+type Conn interface {
+	RemoteAddr() net.Addr
+	Close() error
+}
+
 // List has the connections. It is safe for concurrent use.
 type List struct {
 	mu struct {
@@ -35,14 +41,14 @@ func (l *List) SetMax(max int) {
 }
 
 type newcomer struct {
-	conn net.Conn
+	conn Conn
 	from netip.Prefix
 }
 
 // Add takes a connection in. Where there are too many, it closes another one and returns that.
-func (l *List) Add(c net.Conn) (out net.Conn) {
+func (l *List) Add(c Conn) (out Conn) {
 	l.mu.Lock()
-	l.mu.open = append(l.mu.open, newcomer{c, origin(c.RemoteAddr())})
+	l.mu.open = append(l.mu.open, newcomer{c, Origin(c.RemoteAddr())})
 	if len(l.mu.open) > l.mu.max {
 		at := l.crowderLocked()
 		out = l.mu.open[at].conn
@@ -78,7 +84,7 @@ func (l *List) crowderLocked() int {
 }
 
 // Remove forgets a connection that has shown who it is, or has ended. One that is not in the list is no error.
-func (l *List) Remove(c net.Conn) {
+func (l *List) Remove(c Conn) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for i, x := range l.mu.open {
@@ -89,8 +95,8 @@ func (l *List) Remove(c net.Conn) {
 	}
 }
 
-// origin is who a connection comes from.
-func origin(a net.Addr) netip.Prefix {
+// Origin is who a connection comes from: its IPv4 address or its IPv6 network.
+func Origin(a net.Addr) netip.Prefix {
 	tcp, ok := a.(*net.TCPAddr)
 	if !ok {
 		return netip.Prefix{}

@@ -227,7 +227,7 @@ func (s *Server) accept(c net.Conn) {
 	}
 	s.unproved.SetMax(s.pendingLimit())
 	if out := s.unproved.Add(c); out != nil {
-		s.refuse(out, ReasonTooManyNew, nil)
+		s.refuse(out.(net.Conn), ReasonTooManyNew, nil)
 	}
 	go func() {
 		defer s.wg.Done()

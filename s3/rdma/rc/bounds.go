@@ -1,69 +1,45 @@
 package rc
 
 import (
+	"objstore/internal/fair"
 	"objstore/internal/ident"
 	"objstore/shard/dc"
 )
 
-// reserve makes room for one more connection of a key. At the key's limit, the one that it has not used for longest gives
-// way: clients that were restarted leave theirs behind. At the limit of all, nobody's does.
-func (c *Connections) reserve(key string) error {
+// reserve makes room for one more connection of a user. At the end of its share, the one that it
+// has not used for longest gives way: clients that were restarted leave theirs behind.
+func (c *Connections) reserve(user string) (fair.Lease, error) {
 	c.mu.Lock()
 	if c.mu.closed {
 		c.mu.Unlock()
-		return dc.ErrDown
+		return fair.Lease{}, dc.ErrDown
+	}
+	if place, ok := c.places.TryAcquire(user, 1); ok {
+		c.mu.Unlock()
+		return place, nil
 	}
 	var eldest *entry
 	var id ident.ID
-	if c.mu.ofKey[key] >= c.limit/2 {
-		for i, e := range c.mu.by {
-			if e.owner.AccessKey == key && e.busy == 0 && (eldest == nil || e.used.Before(eldest.used)) {
-				eldest, id = e, i
-			}
+	for i, e := range c.mu.by {
+		if e.user == user && e.busy == 0 && (eldest == nil || e.used.Before(eldest.used)) {
+			eldest, id = e, i
 		}
-		if eldest == nil {
-			c.mu.Unlock()
-			return ErrTooMany
-		}
-		c.forgetLocked(id)
 	}
-	if c.mu.all >= c.limit {
-		c.mu.Unlock()
-		return ErrTooMany
-	}
-	c.mu.ofKey[key]++
-	c.mu.all++
+	delete(c.mu.by, id)
 	c.mu.Unlock()
-	if eldest != nil {
-		eldest.link.Retire(errRoom)
+	if eldest == nil {
+		return fair.Lease{}, ErrTooMany
 	}
-	return nil
-}
-
-// unreserve gives the room of a connection back that was not made.
-func (c *Connections) unreserve(key string) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.unreserveLocked(key)
-}
-
-func (c *Connections) unreserveLocked(key string) {
-	c.mu.all--
-	if c.mu.ofKey[key]--; c.mu.ofKey[key] == 0 {
-		delete(c.mu.ofKey, key)
-	}
+	eldest.link.Retire(errRoom)
+	return eldest.place, nil
 }
 
 // forget takes a connection that has ended off the list.
 func (c *Connections) forget(id ident.ID) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.forgetLocked(id)
-}
-
-func (c *Connections) forgetLocked(id ident.ID) {
 	if e := c.mu.by[id]; e != nil {
 		delete(c.mu.by, id)
-		c.unreserveLocked(e.owner.AccessKey)
+		e.place.Release()
 	}
 }

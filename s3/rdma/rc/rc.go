@@ -1,6 +1,7 @@
 package rc
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -8,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"objstore/internal/fair"
 	"objstore/internal/ident"
 	"objstore/s3/rdma"
 	"objstore/shard"
@@ -28,7 +30,7 @@ var (
 	ErrTooMany   = errors.New("there are too many connections")
 
 	errIdle  = errors.New("it was idle")
-	errRoom  = errors.New("the access key has made newer ones, up to its limit")
+	errRoom  = errors.New("its user has made newer ones, up to its limit")
 	errClose = errors.New("the node is stopping")
 )
 
@@ -57,25 +59,25 @@ type dialer func(ctx context.Context, p rc.Side) (link, rc.Side, error)
 
 // Connections are those of one node. Close ends them.
 type Connections struct {
-	node  ident.Node
-	limit int // of all connections; one access key may have half
-	dial  dialer
-	now   func() time.Time
-	stop  context.CancelFunc
-	wg    sync.WaitGroup
+	node   ident.Node
+	places *fair.Pool // one for each connection, those being made included
+	dial   dialer
+	now    func() time.Time
+	stop   context.CancelFunc
+	wg     sync.WaitGroup
 
 	mu struct {
 		sync.Mutex
 		closed bool
 		by     map[ident.ID]*entry
-		ofKey  map[string]int // with those being made
-		all    int
 	}
 }
 
 type entry struct {
 	link  link
 	owner Owner
+	user  string
+	place fair.Lease
 	gid   [16]byte
 	used  time.Time // when its last transfer ended
 	busy  int       // transfers, and requests for one
@@ -97,7 +99,7 @@ func New(ctx context.Context, node ident.Node, f *rc.Fabric) *Connections {
 }
 
 // NewWithLimit is New for up to limit connections, or as many as the fabric's adapters allow. One
-// access key may have half of them.
+// user may have three quarters of them.
 func NewWithLimit(ctx context.Context, node ident.Node, f *rc.Fabric, limit int) *Connections {
 	return newConnections(ctx, node, max(min(limit, f.MaxConnections()), 2), func(ctx context.Context, p rc.Side) (link, rc.Side, error) {
 		c, side, err := f.Connect(ctx, p)
@@ -109,8 +111,8 @@ func NewWithLimit(ctx context.Context, node ident.Node, f *rc.Fabric, limit int)
 }
 
 func newConnections(ctx context.Context, node ident.Node, limit int, d dialer, now func() time.Time) *Connections {
-	c := &Connections{node: node, limit: limit, dial: d, now: now}
-	c.mu.by, c.mu.ofKey = map[ident.ID]*entry{}, map[string]int{}
+	c := &Connections{node: node, places: fair.New(int64(limit)), dial: d, now: now}
+	c.mu.by = map[ident.ID]*entry{}
 	run, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	c.stop = cancel
 	c.wg.Go(func() { c.sweep(run) })
@@ -119,19 +121,21 @@ func newConnections(ctx context.Context, node ident.Node, limit int, d dialer, n
 
 // Connect makes a connection for an owner and returns its name and this node's end of it.
 func (c *Connections) Connect(ctx context.Context, o Owner, p rc.Side) (ident.Node, ident.ID, rc.Side, error) {
-	if err := c.reserve(o.AccessKey); err != nil {
+	user := cmp.Or(fair.Caller(ctx), o.AccessKey)
+	place, err := c.reserve(user)
+	if err != nil {
 		return 0, ident.ID{}, rc.Side{}, err
 	}
 	l, side, err := c.dial(ctx, p)
 	if err != nil {
-		c.unreserve(o.AccessKey)
+		place.Release()
 		return 0, ident.ID{}, rc.Side{}, err
 	}
 	id := ident.New()
 	c.mu.Lock()
 	closed := c.mu.closed
 	if !closed {
-		c.mu.by[id] = &entry{link: l, owner: o, gid: p.GID, used: c.now()}
+		c.mu.by[id] = &entry{link: l, owner: o, user: user, place: place, gid: p.GID, used: c.now()}
 		c.wg.Go(func() { // ends with the connection, which Close ends
 			<-l.Ended()
 			c.forget(id)
@@ -139,7 +143,7 @@ func (c *Connections) Connect(ctx context.Context, o Owner, p rc.Side) (ident.No
 	}
 	c.mu.Unlock()
 	if closed {
-		c.unreserve(o.AccessKey)
+		place.Release()
 		l.Retire(errClose)
 		return 0, ident.ID{}, rc.Side{}, dc.ErrDown
 	}

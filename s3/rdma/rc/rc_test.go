@@ -12,6 +12,7 @@ import (
 
 	"go.uber.org/goleak"
 
+	"objstore/internal/fair"
 	"objstore/internal/ident"
 	"objstore/s3/rdma"
 	"objstore/shard/dc"
@@ -66,7 +67,7 @@ type world struct {
 }
 
 // The limits of a world.
-const maxAll, maxOfKey = 2 * DefaultLimit, DefaultLimit
+const maxAll, maxOfKey = DefaultLimit, DefaultLimit / 4 * 3
 
 func newWorld(t *testing.T) *world {
 	w := &world{t: t, now: time.Unix(1_000_000, 0)}
@@ -226,7 +227,7 @@ func TestAtItsLimitAKeysEldestConnectionGivesWay(t *testing.T) {
 		t.Errorf("the first was ended with %v, the third with %v", w.links[0].why, w.links[2].why)
 	}
 	for i := range maxAll - maxOfKey { // other keys have room, up to the limit of all
-		w.connect(owner(fmt.Sprintf("other%d", i%2), "10.0.0.3"))
+		w.connect(owner(fmt.Sprintf("other%d", i), "10.0.0.3"))
 	}
 	if _, _, _, err := w.Connect(t.Context(), owner("third", "10.0.0.4"), rc.Side{}); !errors.Is(err, ErrTooMany) {
 		t.Errorf("one more than all: %v", err)
@@ -234,6 +235,20 @@ func TestAtItsLimitAKeysEldestConnectionGivesWay(t *testing.T) {
 	if err := held.Close(); err != nil {
 		t.Error(err)
 	}
+}
+
+func TestAUsersSessionsShareItsConnections(t *testing.T) {
+	w := newWorld(t)
+	ctx := &fair.Context{Context: t.Context(), Caller: "greedy"}
+	for i := range maxAll {
+		if _, _, _, err := w.Connect(ctx, owner(fmt.Sprint("session", i), "10.0.0.2"), rc.Side{}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if used := w.places.Used(); used != maxOfKey {
+		t.Errorf("one user has %d connections, want %d", used, maxOfKey)
+	}
+	w.connect(owner("other", "10.0.0.2"))
 }
 
 func TestAConnectionThatIsNotMadeTakesNoRoom(t *testing.T) {

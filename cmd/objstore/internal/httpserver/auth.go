@@ -7,6 +7,7 @@ import (
 	"strconv"
 
 	"objstore/admin"
+	"objstore/internal/fair"
 	"objstore/internal/iam"
 	"objstore/internal/oerr"
 	"objstore/s3/apierr"
@@ -35,6 +36,7 @@ func (g adminGuard) authorize(r *http.Request, action string) (admin.Caller, err
 		return unauthenticated(apierr.From(err))
 	}
 	who := grant.Identity
+	fair.ClaimConnection(r.Context(), who.Name)
 	caller := admin.Caller{User: who.Name, AccessKey: grant.AccessKey, Root: who.Root && !who.Temporary}
 	if grant.Mode == auth.Literal {
 		caller.BodySHA256 = grant.SHA256

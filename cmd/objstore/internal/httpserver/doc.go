@@ -4,5 +4,6 @@
 // goroutine.
 //
 // server.go builds the handlers, auth.go looks up access keys, certificate.go reloads the TLS certificate, failurelog.go
-// limits the log of failed requests, and listener.go and linger.go wrap the listeners.
+// limits the log of failed requests, listener.go shares a port's connections among clients, headerlimit.go
+// bounds their headers, and linger.go closes them.
 package httpserver

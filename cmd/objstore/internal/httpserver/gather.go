@@ -3,7 +3,6 @@ package httpserver
 import (
 	"cmp"
 	"context"
-	"crypto/tls"
 	"net"
 	"net/http"
 	"runtime"
@@ -24,7 +23,7 @@ const (
 
 type batchKey struct{}
 
-// gatherWrites makes srv send the bodies of GETs with fewer system calls. Its listener must be a limitListener.
+// gatherWrites makes srv send the bodies of GETs with fewer system calls. Its listener must be a fairListener.
 //
 // A small object reaches the ResponseWriter in one piece per shard, and crypto/tls cuts a large one into
 // records of 16 KiB. Each would be a system call and a wake-up of the client.
@@ -37,19 +36,16 @@ func gatherWrites(srv *http.Server) {
 		if outer != nil {
 			ctx = outer(ctx, c)
 		}
-		if secure, ok := c.(*tls.Conn); ok {
-			c = secure.NetConn()
-		}
-		return context.WithValue(ctx, batchKey{}, c)
+		return context.WithValue(ctx, batchKey{}, fairConnOf(c))
 	}
 	slots := make(chan struct{}, batchesPerCore*runtime.GOMAXPROCS(0))
 	srv.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		conn, ok := r.Context().Value(batchKey{}).(socketConn)
+		conn, ok := r.Context().Value(batchKey{}).(*fairConn)
 		if !ok || r.Method != http.MethodGet && !strings.HasPrefix(r.URL.RawQuery, batchget.Query) {
 			next.ServeHTTP(w, r)
 			return
 		}
-		g := &gatherWriter{ResponseWriter: w, conn: conn.BatchConn, slots: slots, secure: r.TLS != nil}
+		g := &gatherWriter{ResponseWriter: w, conn: &conn.BatchConn, slots: slots, secure: r.TLS != nil}
 		defer g.end() // also if the handler aborts
 		next.ServeHTTP(g, r)
 		if g.end(); g.err != nil {

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"crypto/rand"
 	"io"
+	"log/slog"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -45,7 +46,7 @@ func getGathered(t *testing.T, secure bool, h http.HandlerFunc) ([]byte, int64, 
 		writes.Store(0)
 		h(w, r)
 	}))
-	srv.Listener = limitListener(countingListener{srv.Listener, &writes}, 4)
+	srv.Listener = newFairListener(countingListener{srv.Listener, &writes}, 4, slog.New(slog.DiscardHandler))
 	gatherWrites(srv.Config)
 	if secure {
 		srv.StartTLS()

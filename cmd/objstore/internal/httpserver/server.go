@@ -118,11 +118,12 @@ func (s *Server) Start(d Deps) error {
 	if a, err = s.withConsole(&d, a, h); err != nil {
 		return err
 	}
-	s.s3Server = s.serve(s.s3Listener, h, d.MaxFiles/s3FileShare, func(srv *http.Server) {
+	s3Conns := min(d.MaxFiles/s3FileShare, max(minS3Conns, connsPerRequest*set.MaxRequests))
+	s.s3Server = s.serve(s.s3Listener, h, s3Conns, func(srv *http.Server) {
 		s3.ConfigureServer(srv)
 		gatherWrites(srv)
 	}, d.Fatal)
-	s.adminServer = s.serve(s.adminListener, a, d.MaxFiles/adminFileShare, func(srv *http.Server) {
+	s.adminServer = s.serve(s.adminListener, a, min(d.MaxFiles/adminFileShare, maxAdminConns), func(srv *http.Server) {
 		srv.ReadHeaderTimeout, srv.IdleTimeout = headerTimeout, keepAlive
 		srv.ReadTimeout, srv.WriteTimeout = adminTime, adminTime
 	}, d.Fatal)
@@ -143,17 +144,26 @@ func (s *Server) Shutdown(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// Of the files that the process may have open, the connections of one listener take 1/share at most; others wait to be accepted. The
+// Of the files that the process may have open, the connections of one listener take 1/share at most. The
 // rest is for drives, metadata and other nodes: a store that can open no file stands still.
 const (
 	s3FileShare    = 2
 	adminFileShare = 16
 )
 
+// Connections also take memory, for their buffers and headers.
+const (
+	connsPerRequest = 4 // S3 connections for each of OBJ_MAX_REQUESTS
+	minS3Conns      = 2048
+	maxAdminConns   = 1024
+)
+
 func (s *Server) serve(l net.Listener, h http.Handler, connections int, limits func(*http.Server), fatal func(error)) *http.Server {
 	srv := &http.Server{Handler: h, MaxHeaderBytes: s3.MaxHeaderBytes, ErrorLog: slog.NewLogLogger(s.cfg.Log.Handler(), slog.LevelDebug)}
 	limits(srv)
-	l = s.certificate.wrap(limitListener(newLingerListener(l), connections))
+	trackRequests(srv)
+	l = newFairListener(newLingerListener(l), connections, s.cfg.Log)
+	l = limitHeaders(srv, s.certificate.wrap(l))
 	s.serving.Go(func() {
 		if err := srv.Serve(l); !errors.Is(err, http.ErrServerClosed) {
 			fatal(err)

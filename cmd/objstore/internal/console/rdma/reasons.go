@@ -50,7 +50,7 @@ var explanations = map[eventKind]map[string]explanation{
 		"self_test":       {"The port failed its self-test.", "Check the adapter's driver and firmware, and the node's log. The node repeats the test at least once a minute."},
 		"penalty":         {"The client sent several tokens for memory that it had not registered.", "Make the client keep its buffer registered until the response. The block ends within 10 minutes."},
 		"queue":           {"Too many RDMA transfers were waiting.", "Lower the clients' concurrency, or spread them over more nodes."},
-		"requests":        {"The node reached `OBJ_MAX_REQUESTS`.", "Lower the clients' concurrency, or raise the setting."},
+		"requests":        {"A user reached its share of `OBJ_MAX_REQUESTS`.", "Lower the clients' concurrency, or raise the setting."},
 		"limit":           {"The limit on RDMA connections was reached.", "Make clients reuse or close their connections, or spread them over more nodes."},
 		"busy":            {"The adapter, or the client's connection, was busy with other transfers.", "Lower the clients' concurrency. Send one request at a time on each connection."},
 		"staging":         {"No staging memory became free in time.", "Raise `OBJ_S3_RDMA_BUFFER_BYTES`, or lower the clients' concurrency."},

@@ -1,0 +1,173 @@
+package httpserver
+
+import (
+	"bufio"
+	"context"
+	"crypto/tls"
+	"fmt"
+	"io"
+	"log/slog"
+	"net"
+	"net/http"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"objstore/internal/fair"
+)
+
+// pipeListener accepts connections in memory, which all have one address.
+type pipeListener struct {
+	backlog chan net.Conn
+	open    context.Context
+	cancel  context.CancelFunc
+}
+
+func (l *pipeListener) Addr() net.Addr { return &net.TCPAddr{} }
+func (l *pipeListener) Close() error   { l.cancel(); return nil }
+
+func (l *pipeListener) Accept() (net.Conn, error) {
+	select {
+	case c := <-l.backlog:
+		return c, nil
+	case <-l.open.Done():
+		return nil, net.ErrClosed
+	}
+}
+
+// servePipes serves 16 connections without timeouts. A request's query is its verified user. The
+// returned function opens a connection and sends text on it.
+func servePipes(t *testing.T, log io.Writer) (dial func(text string) net.Conn) {
+	l := &pipeListener{backlog: make(chan net.Conn, 100)}
+	l.open, l.cancel = context.WithCancel(context.Background())
+	s := &Server{cfg: Config{Log: slog.New(slog.NewTextHandler(log, nil))}}
+	server := s.serve(l, http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		if user := r.URL.RawQuery; user != "" {
+			fair.ClaimConnection(r.Context(), user)
+		}
+		_, _ = io.Copy(io.Discard, r.Body)
+	}), 16, func(*http.Server) {}, func(err error) { t.Error(err) })
+	t.Cleanup(func() { server.Close(); <-time.After(time.Second) }) // net/http pauses after an unread body
+	return func(text string) net.Conn {
+		client, accepted := net.Pipe()
+		t.Cleanup(func() { client.Close() })
+		l.backlog <- accepted
+		send(client, text)
+		synctest.Wait()
+		return client
+	}
+}
+
+func send(c net.Conn, text string) { go func() { fmt.Fprint(c, text) }() }
+
+// putHead is a request that lacks its one byte of body.
+func putHead(user string) string {
+	return "PUT /?" + user + " HTTP/1.1\r\nHost: h\r\nContent-Length: 1\r\n\r\n"
+}
+
+func expectStatus(t *testing.T, c net.Conn, want int) (body string) {
+	t.Helper()
+	response, err := http.ReadResponse(bufio.NewReader(c), nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer response.Body.Close()
+	text, err := io.ReadAll(response.Body)
+	if err != nil || response.StatusCode != want {
+		t.Fatalf("%s: %q, %v; want %d", response.Status, text, err, want)
+	}
+	return string(text)
+}
+
+func TestAFullListenerEvictsOnlyTheGreedyClient(t *testing.T) {
+	for name, sent := range map[string]string{
+		"silent": "", "in headers": "PUT / HTTP/1.1\r\n", "unverified": putHead(""),
+		"in a body": putHead("greedy"), "answer unread": putHead("greedy") + "x",
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				var log strings.Builder
+				dial := servePipes(t, &log)
+				uploading, idle := dial(putHead("other")), dial(putHead("other")+"x")
+				expectStatus(t, idle, http.StatusOK)
+				for range 50 {
+					dial(sent)
+				}
+				expectStatus(t, dial(putHead("root")+"x"), http.StatusOK)
+				send(uploading, "x")
+				expectStatus(t, uploading, http.StatusOK)
+				send(idle, putHead("other")+"x")
+				expectStatus(t, idle, http.StatusOK)
+				if !strings.Contains(log.String(), "too many connections") {
+					t.Errorf("the log has %q", log.String())
+				}
+			})
+		})
+	}
+}
+
+func TestAUserLosesIdleConnectionsBeforeRunningRequests(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		dial := servePipes(t, io.Discard)
+		var uploads []net.Conn
+		for range 3 {
+			uploads = append(uploads, dial(putHead("user")))
+			for range 20 {
+				expectStatus(t, dial(putHead("user")+"x"), http.StatusOK)
+				synctest.Wait()
+			}
+		}
+		for _, c := range uploads {
+			send(c, "x")
+			expectStatus(t, c, http.StatusOK)
+		}
+	})
+}
+
+func TestABurstOfHealthyClientsWaitsForTheListener(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		dial := servePipes(t, io.Discard)
+		var burst []net.Conn
+		for range 50 {
+			burst = append(burst, dial(putHead("user")+"x"))
+		}
+		for _, c := range burst {
+			expectStatus(t, c, http.StatusOK)
+			c.Close()
+		}
+	})
+}
+
+func TestTheNumberOfHeadersIsLimited(t *testing.T) {
+	head := func(headers int) string {
+		text := "PUT / HTTP/1.1\r\nHost: h\r\nContent-Length: 9000\r\n"
+		for i := range headers - 2 {
+			text += fmt.Sprintf("%d:\r\n", i)
+		}
+		return text
+	}
+	rest := "\r\n" + strings.Repeat("\n", 9000) // a body's lines do not count
+	for _, secure := range []bool{false, true} {
+		for _, excess := range []string{head(maxHeaders + 1), head(maxHeaders+2) + rest} {
+			c := dialS3Listener(t, secure)
+			for range 2 {
+				fmt.Fprint(c, head(maxHeaders)+rest)
+				expectStatus(t, c, http.StatusNotFound)
+			}
+			fmt.Fprint(c, excess)
+			body := expectStatus(t, c, http.StatusRequestHeaderFieldsTooLarge)
+			if !strings.Contains(body, fmt.Sprint(maxHeaders)) {
+				t.Errorf("%q does not name the limit", body)
+			}
+		}
+	}
+}
+
+func TestPlainHTTPToATLSPortIsExplained(t *testing.T) {
+	c := dialS3Listener(t, true).(*tls.Conn).NetConn()
+	fmt.Fprint(c, putHead(""))
+	if body := expectStatus(t, c, http.StatusBadRequest); !strings.Contains(body, "HTTPS") {
+		t.Errorf("the answer is %q", body)
+	}
+}

@@ -1,0 +1,44 @@
+package fair
+
+import "context"
+
+type (
+	callerKey struct{}
+	claimKey  struct{}
+)
+
+// Context names the caller whose shares a request takes. A request can embed it, and set Caller
+// after authentication, before it shares the context with another goroutine.
+type Context struct {
+	context.Context
+	Caller string
+}
+
+// Value implements context.Context.
+func (c *Context) Value(key any) any {
+	if key == (callerKey{}) {
+		return c
+	}
+	return c.Context.Value(key)
+}
+
+// Caller returns the caller of the nearest Context, or "".
+func Caller(ctx context.Context) string {
+	if c, ok := ctx.Value(callerKey{}).(*Context); ok {
+		return c.Caller
+	}
+	return ""
+}
+
+// OnClaim returns the context of a connection, which exists before its caller is known.
+// ClaimConnection calls claim, possibly from several goroutines.
+func OnClaim(ctx context.Context, claim func(caller string)) context.Context {
+	return context.WithValue(ctx, claimKey{}, claim)
+}
+
+// ClaimConnection counts the request's connection, if it has one, towards a verified caller.
+func ClaimConnection(ctx context.Context, caller string) {
+	if claim, ok := ctx.Value(claimKey{}).(func(string)); ok {
+		claim(caller)
+	}
+}

@@ -1,0 +1,120 @@
+package object
+
+import (
+	"bytes"
+	"context"
+	"io"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"objstore/erasure"
+)
+
+// crowd runs 200 requests of the user "greedy" until end is called.
+func crowd(t *testing.T, request func(context.Context)) (end func()) {
+	ctx, cancel := context.WithCancel(WithCaller(t.Context(), "greedy"))
+	var running sync.WaitGroup
+	for range 200 {
+		running.Go(func() { request(ctx) })
+	}
+	synctest.Wait()
+	return func() { cancel(); running.Wait() }
+}
+
+func (h *harness) stalledPut(length int64, sent int) func(context.Context) {
+	return func(ctx context.Context) {
+		r := &trickle{ctx: ctx, burst: sent, cut: make(chan struct{})}
+		body := Body{Reader: r, Length: length, Interrupt: func() { close(r.cut) }}
+		if _, err := h.e.Put(ctx, &PutRequest{Bucket: testBucket, Key: "stalled", Body: body}); err == nil {
+			h.t.Error("an incomplete upload succeeded")
+		}
+	}
+}
+
+// roundTrip puts and gets a body as a user, and fails if that takes longer than limit.
+func (h *harness) roundTrip(user string, body []byte, limit time.Duration) {
+	h.t.Helper()
+	ctx, began := WithCaller(h.t.Context(), user), time.Now()
+	var got bytes.Buffer
+	_, err := h.e.Put(ctx, h.request(user, body))
+	if err == nil {
+		err = h.open(user).WriteRange(ctx, &got, 0, int64(len(body)))
+	}
+	if took := time.Since(began); err != nil || took > limit || !bytes.Equal(got.Bytes(), body) {
+		h.t.Errorf("%s read %d of %d bytes after %v: %v", user, got.Len(), len(body), took, err)
+	}
+}
+
+func TestOneUsersStalledRequestsDelayNoOtherUser(t *testing.T) {
+	body := randomBody(1, 5<<20)
+	for name, stall := range map[string]func(*harness) func(context.Context){
+		"small uploads":        func(h *harness) func(context.Context) { return h.stalledPut(400<<10, 100<<10) },
+		"in the first slab":    func(h *harness) func(context.Context) { return h.stalledPut(large, 1<<20) },
+		"after the first slab": func(h *harness) func(context.Context) { return h.stalledPut(large, 3<<20) },
+		"downloads": func(h *harness) func(context.Context) {
+			h.put("key", body)
+			o := h.open("key")
+			return func(ctx context.Context) {
+				_ = o.WriteRange(ctx, &slowClient{ctx: ctx, cut: make(chan struct{})}, 0, o.Size)
+			}
+		},
+	} {
+		inBubble(t, name, func(t *testing.T) {
+			h := newHarness(t, erasure.Profile{K: 2, M: 2}, 0, func(c *Config) { c.CacheBytes = 0 })
+			defer crowd(t, stall(h))()
+			for range 2 { // before and after the engine detects the stalls
+				h.roundTrip("other", body, 0)
+				h.roundTrip("other", body[:small], 0)
+				<-time.After(7 * time.Second)
+			}
+		})
+	}
+}
+
+func TestAUsersStalledUploadsGiveWayToItsHealthyOnes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newHarness(t, erasure.Profile{K: 2, M: 2}, 0)
+		defer crowd(t, h.stalledPut(large, 100<<10))()
+		h.roundTrip("greedy", randomBody(1, 5<<20), 3*time.Second)
+	})
+}
+
+func TestAGreedyUsersWaitersEvictNoOtherUsersSlowUpload(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newHarness(t, erasure.Profile{K: 2, M: 2}, 0, func(c *Config) { c.AdmitTimeout = time.Hour })
+		slow := h.e.admit.put.slow
+		defer slow.try("", slow.size).release()
+		defer crowd(t, h.stalledPut(large, 3<<20))()
+		body, resume := randomBody(1, 5<<20), make(pausedBody)
+		time.AfterFunc(2*h.e.cfg.SlabTime+time.Second, func() { close(resume) })
+		req := h.request("key", body)
+		req.Body.Reader = io.MultiReader(bytes.NewReader(body[:small]), resume, bytes.NewReader(body[small:]))
+		if _, err := h.e.Put(WithCaller(t.Context(), "other"), req); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+func TestACachedWindowCountsOnlyTowardsItsReader(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newHarness(t, erasure.Profile{K: 2, M: 2}, 0, func(c *Config) { c.CacheBytes = 8 << 20 })
+		h.put("key", randomBody(1, 2<<20))
+		held := h.e.admit.read.bulk.mu.held
+		for _, user := range []string{"cold", "warm", "cached"} {
+			err := h.open("key").WriteRange(WithCaller(t.Context(), user), writerFunc(func(p []byte) (int, error) {
+				if synctest.Wait(); len(held) != 1 || held[user] == 0 {
+					t.Errorf("while %s reads, the shares are %v", user, held)
+				}
+				return len(p), nil
+			}), 0, 2<<20)
+			if synctest.Wait(); err != nil || len(held) > 0 {
+				t.Errorf("after %s has read, the shares are %v: %v", user, held, err)
+			}
+		}
+		if h.e.CacheStats().HitBytes == 0 {
+			t.Error("no read used the cache")
+		}
+	})
+}

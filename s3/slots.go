@@ -1,0 +1,103 @@
+package s3
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"net"
+	"net/netip"
+	"sync"
+	"time"
+
+	"objstore/internal/fair"
+	"objstore/s3/apierr"
+	"objstore/s3/rdma"
+)
+
+const (
+	anonymousCaller = "(anonymous)" // no user can have this name
+
+	// shortBody is how many bytes any connection may send before its signature is verified. It is
+	// enough for the usual STS request, and for the fields of the usual form.
+	shortBody = 8 << 10
+)
+
+// takeSlot admits a request whose caller has just been verified, or is anonymous. Before that, a
+// request must take nothing from a user's share: anybody can name the user's access key.
+func (q *request) takeSlot() error {
+	name := cmp.Or(q.callerName(), anonymousCaller)
+	q.caller.Caller = name
+	fair.ClaimConnection(q.r.Context(), name)
+	var ok bool
+	if q.slot, ok = q.h.slots.TryAcquire(name, 1); ok {
+		return nil
+	}
+	path, query := wirePath(q.r)
+	busiest, held := q.h.slots.Busiest()
+	return fmt.Errorf("user %q holds %d of the %d request slots (OBJ_MAX_REQUESTS): %w",
+		busiest, held, q.h.cfg.MaxRequests, q.tooManyRequests(path == rdma.ConnectPath, query))
+}
+
+// unverifiedBody is a body that must be read to verify its request. Its sender is unknown, so it
+// has no share, and refusing newcomers would let stalled senders lock everyone out. Instead, a body
+// that outgrows shortBody joins Handler.unverified, which makes room by evicting an older one.
+type unverifiedBody struct {
+	q      *request
+	wire   *bodyReader
+	listed bool
+	mu     struct {
+		sync.Mutex
+		done bool  // written only by the request's goroutine
+		err  error // why it was interrupted
+	}
+}
+
+// readUnverified calls read, which reads as much of wire as verifying the request takes. It limits
+// the time and the memory of that. Afterwards, the reader continues without these limits.
+func (q *request) readUnverified(wire *bodyReader, what string, read func(io.Reader) error) error {
+	b := &unverifiedBody{q: q, wire: wire}
+	timeout := time.AfterFunc(strangerTime, func() {
+		b.interrupt(apierr.Errorf(apierr.RequestTimeout, "%s must arrive within %v.", what, strangerTime))
+	})
+	defer timeout.Stop()
+	defer q.h.unverified.Remove(b)
+	err := read(b)
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.mu.done = true
+	return cmp.Or(b.mu.err, err)
+}
+
+func (b *unverifiedBody) Read(p []byte) (int, error) {
+	switch {
+	case b.mu.done || b.listed:
+	case b.wire.n < shortBody:
+		p = p[:min(int64(len(p)), shortBody-b.wire.n)]
+	default:
+		b.listed = true
+		b.q.h.unverified.Add(b)
+	}
+	return b.wire.Read(p)
+}
+
+func (b *unverifiedBody) interrupt(why error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if !b.mu.done {
+		b.mu.err = why
+		b.wire.Interrupt()
+	}
+}
+
+// Close implements newcomers.Conn.
+func (b *unverifiedBody) Close() error {
+	b.interrupt(apierr.Errorf(apierr.SlowDown,
+		"Too many callers without verified credentials are sending a request. Retry."))
+	return nil
+}
+
+// RemoteAddr implements newcomers.Conn.
+func (b *unverifiedBody) RemoteAddr() net.Addr {
+	addr, _ := netip.ParseAddrPort(b.q.r.RemoteAddr) // senders without an address count as one
+	return net.TCPAddrFromAddrPort(addr)
+}
