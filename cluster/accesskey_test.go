@@ -31,7 +31,7 @@ func TestWideAccessKeysNeedLevel3(t *testing.T) {
 
 func TestASecretMayBeAPassphrase(t *testing.T) {
 	for secret, valid := range map[string]bool{"12345678": true, "pass wörd": true, "1234567": false,
-		"password ": false, "pass\nword": false, "pass\xffword": false, strings.Repeat("x", 129): false} {
+		"password ": false, "pass\nword": false, "pass\xffword": false, strings.Repeat("x", maxSecret+1): false} {
 		if err := CheckSecret(secret); (err == nil) != valid {
 			t.Errorf("%q: %v", secret, err)
 		}
