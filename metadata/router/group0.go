@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 
 	"objstore/cluster"
+	"objstore/internal/fair"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/internal/wire"
@@ -21,6 +22,7 @@ type Group0 struct {
 	deps    Group0Deps
 	view    atomic.Pointer[cluster.View]
 	leaders leaders
+	changes *fair.Pool // see admit
 	mu      struct {
 		sync.Mutex
 		changed chan struct{} // closed and replaced with each view
@@ -37,7 +39,7 @@ type Group0Deps struct {
 
 // NewGroup0 returns a source that shows view until Publish is called.
 func NewGroup0(deps Group0Deps, view *cluster.View) *Group0 {
-	g := &Group0{deps: deps}
+	g := &Group0{deps: deps, changes: fair.New(changeBytes)}
 	g.leaders = leaders{replicas: deps.Replicas, members: g.candidates, probe: g.probe, onFollow: deps.OnFollow}
 	g.view.Store(view)
 	g.mu.changed = make(chan struct{})
@@ -98,6 +100,11 @@ func (g *Group0) Sync(ctx context.Context) (*cluster.View, error) {
 
 // Exec implements cluster.Source. A refusal comes back as an error of its oerr.Kind.
 func (g *Group0) Exec(ctx context.Context, cmd *cluster.Command) (cluster.CommandResult, error) {
+	done, err := g.admit(ctx, cmd)
+	if err != nil {
+		return cluster.CommandResult{}, err
+	}
+	defer done()
 	ctx, cancel := context.WithTimeout(ctx, retryWindow)
 	defer cancel()
 	if cmd.RequestID.IsZero() {
