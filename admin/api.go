@@ -2,11 +2,12 @@ package admin
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"io"
 	"net/http"
+	"runtime"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -22,14 +23,13 @@ import (
 
 const (
 	requestTimeout  = 30 * time.Second // of one admin request; profiles take as long as they were asked for
-	maxConcurrent   = 32               // admin requests at once
-	scrapeTimeout   = 10 * time.Second
-	maxScrapes      = 4
 	maxTokenTTL     = 7 * 24 * time.Hour
 	minTokenTTL     = time.Minute
 	maxProfileTime  = 2 * time.Minute
 	maxSpeedTime    = 15 * time.Second // of one measurement: it must end within requestTimeout
 	maxAdminBody    = 64 << 10         // bytes; a policy document has at most 20 KiB
+	stackDumpBytes  = 4 << 10          // of one goroutine in a profile
+	pageBytes       = 4 << 20          // of a page of lost objects, or a plan of moves
 	retryAfterSecs  = "1"
 	contentTypeJSON = "application/json"
 )
@@ -88,9 +88,10 @@ func (c *Config) Validate() error {
 
 // api serves the admin port.
 type api struct {
-	cfg   Config
-	node  Node
-	slots chan struct{}
+	cfg  Config
+	node Node
+
+	root, users *budget
 
 	// The optional extensions of node. Each may be nil.
 	lister    LostLister
@@ -106,7 +107,7 @@ func New(cfg Config, node Node) (http.Handler, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, err
 	}
-	a := &api{cfg: cfg, node: node, slots: make(chan struct{}, maxConcurrent)}
+	a := &api{cfg: cfg, node: node, root: newBudget(), users: newBudget()}
 	a.lister, _ = node.(LostLister)
 	a.adder, _ = node.(DriveAdder)
 	a.scaler, _ = node.(Scaler)
@@ -114,7 +115,7 @@ func New(cfg Config, node Node) (http.Handler, error) {
 	a.recoverer, _ = node.(Recoverer)
 	a.reporter, _ = node.(TrafficReporter)
 	mux := http.NewServeMux()
-	mux.Handle("GET /metrics", promhttp.HandlerFor(cfg.Metrics, promhttp.HandlerOpts{Timeout: scrapeTimeout, MaxRequestsInFlight: maxScrapes, ErrorHandling: promhttp.ContinueOnError}))
+	mux.Handle("GET /metrics", admitScrapes(promhttp.HandlerFor(cfg.Metrics, promhttp.HandlerOpts{ErrorHandling: promhttp.ContinueOnError})))
 	mux.HandleFunc("GET /-/live", func(w http.ResponseWriter, _ *http.Request) { w.Write([]byte("ok\n")) })
 	if err := a.register(mux, a.routes()); err != nil {
 		return nil, err
@@ -122,10 +123,15 @@ func New(cfg Config, node Node) (http.Handler, error) {
 	mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
 		writeError(w, oerr.Errorf("admin", oerr.NotImplemented, "no such admin call: %s %s", r.Method, r.URL.EscapedPath()))
 	})
-	return mux, nil
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.ContentLength != 0 { // net/http lifts the deadline at the end of the body
+			_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(stallTimeout))
+		}
+		mux.ServeHTTP(w, r)
+	}), nil
 }
 
-// reply serves f's result as JSON, for a bounded number of requests at once, each with a deadline.
+// reply serves f's result as JSON, under a deadline.
 func (a *api) reply(f func(context.Context, *http.Request) (any, error)) handler {
 	return a.replyTo(func(ctx context.Context, c *call) (any, error) { return f(ctx, c.Request) })
 }
@@ -133,13 +139,6 @@ func (a *api) reply(f func(context.Context, *http.Request) (any, error)) handler
 // replyTo is reply for a function that needs the caller or the body.
 func (a *api) replyTo(f func(context.Context, *call) (any, error)) handler {
 	return func(w http.ResponseWriter, c *call) {
-		select {
-		case a.slots <- struct{}{}:
-			defer func() { <-a.slots }()
-		default:
-			c.fail(w, oerr.Errorf("admin", oerr.Busy, "%d admin requests are in progress", maxConcurrent))
-			return
-		}
 		ctx, cancel := context.WithTimeout(c.Context(), requestTimeout)
 		defer cancel()
 		v, err := f(ctx, c)
@@ -237,20 +236,17 @@ func profile(h http.HandlerFunc) handler {
 				return
 			}
 		}
+		err := c.admission.admitStream()
+		if err == nil && strings.HasSuffix(c.URL.Path, "/goroutine") {
+			err = Reserve(c.Context(), runtime.NumGoroutine()*stackDumpBytes)
+		}
+		if err != nil {
+			c.fail(w, err)
+			return
+		}
 		c.finish(nil)
-		h(w, c.Request)
+		h(newStallWriter(w), c.Request)
 	}
-}
-
-func writeJSON(w http.ResponseWriter, status int, v any) {
-	b, err := json.MarshalIndent(v, "", "  ")
-	if err != nil {
-		status, b = http.StatusInternalServerError, []byte(`{"kind":"internal","message":"the answer has no JSON form"}`)
-	}
-	w.Header().Set("Content-Type", contentTypeJSON)
-	w.Header().Set("Cache-Control", "no-store")
-	w.WriteHeader(status)
-	w.Write(append(b, '\n'))
 }
 
 func writeError(w http.ResponseWriter, err error) {

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"io"
 	"net/http"
+	"os"
 	"strings"
 	"time"
 
@@ -22,6 +23,14 @@ type Caller struct {
 	Root      bool // the request is signed with one of root's own keys, not with temporary credentials
 	// BodySHA256 is the hash of the body that the signature covers. It is zero if the signature covers no body.
 	BodySHA256 [sha256.Size]byte
+	// Permit, if set, ends a stream when its caller loses the right to it.
+	Permit Permit
+}
+
+// Permit is the authorization of a request. Unlike the request's signature, it does not age.
+type Permit interface {
+	// Revoked returns a PermissionDenied error if the caller has lost the right, and otherwise nil.
+	Revoked() error
 }
 
 // call is one request to a route.
@@ -31,7 +40,8 @@ type call struct {
 	route  route
 	audit  audit.Recorder // may be nil
 
-	authorize func(r *http.Request, action string) (Caller, error)
+	admission admission
+	received  []byte // the body; see call.body
 
 	resource, detail string // for the audit log; never a secret
 }
@@ -40,9 +50,9 @@ type call struct {
 func (a *api) guard(rt route) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		r.Body = http.MaxBytesReader(w, r.Body, maxAdminBody)
-		c := &call{Request: r, route: rt, audit: a.cfg.Audit, authorize: a.authorize}
-		var err error
-		if c.caller, err = a.authorize(r, rt.action); err != nil {
+		c := &call{Request: r, route: rt, audit: a.cfg.Audit}
+		defer c.admission.release()
+		if err := a.accept(c); err != nil {
 			if oerr.Is(err, oerr.PermissionDenied) {
 				c.finish(err)
 			}
@@ -52,6 +62,28 @@ func (a *api) guard(rt route) http.Handler {
 		c.detail = terminal.Redact(r.URL.RawQuery, nil) // only now: the query of a refused request may be a presigned credential
 		rt.handler(w, c)
 	})
+}
+
+// accept authorizes and admits a call, and reads its body. Routes that need no body read it too,
+// because net/http notices only after the body that a client has left.
+func (a *api) accept(c *call) (err error) {
+	const op = "admin.body"
+	if c.caller, err = a.authorize(c.Request, c.route.action); err != nil {
+		return err
+	}
+	if err := a.admit(c); err != nil || c.ContentLength == 0 {
+		return err
+	}
+	switch c.received, err = io.ReadAll(c.Body); {
+	case errors.As(err, new(*http.MaxBytesError)):
+		return oerr.Errorf(op, oerr.InvalidArgument, "the body is larger than %d bytes", maxAdminBody)
+	case errors.Is(err, os.ErrDeadlineExceeded):
+		return oerr.Errorf(op, oerr.Unavailable, "the body did not arrive within %s", stallTimeout)
+	case err != nil:
+		return oerr.Errorf(op, oerr.InvalidArgument, "cannot read the body: %w", err)
+	}
+	_, err = a.authorize(c.Request, c.route.action) // the caller may have lost its rights meanwhile
+	return err
 }
 
 func (a *api) authorize(r *http.Request, action string) (Caller, error) {
@@ -93,23 +125,12 @@ func (c *call) target(kind string) string {
 	return name
 }
 
-// body returns the request's body if the signature covers it. The body may take minutes to arrive, so the caller is
-// authorized again.
+// body returns the request's body if the signature covers it.
 func (c *call) body() ([]byte, error) {
-	const op = "admin.body"
-	b, err := io.ReadAll(c.Body)
-	switch {
-	case errors.As(err, new(*http.MaxBytesError)):
-		return nil, oerr.Errorf(op, oerr.InvalidArgument, "the body is larger than %d bytes", maxAdminBody)
-	case err != nil:
-		return nil, oerr.Errorf(op, oerr.InvalidArgument, "cannot read the body: %w", err)
-	case sha256.Sum256(b) != c.caller.BodySHA256:
-		return nil, oerr.Errorf(op, oerr.PermissionDenied, "the signature does not cover the body; send its SHA-256 as x-amz-content-sha256")
+	if sha256.Sum256(c.received) != c.caller.BodySHA256 {
+		return nil, oerr.Errorf("admin.body", oerr.PermissionDenied, "the signature does not cover the body; send its SHA-256 as x-amz-content-sha256")
 	}
-	if _, err := c.authorize(c.Request, c.route.action); err != nil {
-		return nil, err
-	}
-	return b, nil
+	return c.received, nil
 }
 
 // decode reads a signed JSON body into v. An unknown field is an error, because ignoring it could grant too much.
@@ -120,8 +141,8 @@ func (c *call) decode(v any) error {
 	}
 	d := json.NewDecoder(bytes.NewReader(b))
 	d.DisallowUnknownFields()
-	if !json.Valid(b) {
-		return oerr.Errorf("admin.body", oerr.InvalidArgument, "the body must be one JSON object")
+	if err := checkJSON(b); err != nil {
+		return oerr.E("admin.body", oerr.InvalidArgument, err)
 	}
 	if err := d.Decode(v); err != nil {
 		return oerr.Errorf("admin.body", oerr.InvalidArgument, "invalid body: %w", err)

@@ -54,6 +54,12 @@ type IdentityManager interface {
 	DeletePolicy(ctx context.Context, name string) error
 }
 
+// identityIndex is an optional extension of IdentityManager, for directories that are large.
+type identityIndex interface {
+	KeyOwner(ctx context.Context, accessKey string) (string, error) // "" if there is no such key
+	DirectoryBytes() int
+}
+
 // UserRequest describes a new user and its first access key.
 type UserRequest struct {
 	AccessChange
@@ -70,6 +76,11 @@ type NewUser struct {
 type done struct{}
 
 func (a *api) identities(ctx context.Context, _ *call) (any, error) {
+	if index, ok := a.cfg.Authority.(identityIndex); ok {
+		if err := Reserve(ctx, index.DirectoryBytes()); err != nil {
+			return nil, err
+		}
+	}
 	return a.cfg.Authority.Directory(ctx)
 }
 
@@ -160,18 +171,29 @@ func (a *api) deleteKey(ctx context.Context, c *call) (any, error) {
 // of errors and the audit log, because it may be a secret that was pasted by mistake.
 func (a *api) changeableKey(ctx context.Context, c *call) (string, error) {
 	c.detail = ""
-	all, err := a.cfg.Authority.Directory(ctx)
+	name := c.URL.Query().Get("name")
+	user, err := a.keyOwner(ctx, name)
 	if err != nil {
 		return "", err
 	}
-	name := c.URL.Query().Get("name")
-	for _, key := range all.Keys {
-		if key.AccessKey == name {
-			c.resource, c.detail = "key/"+name, "user="+key.User
-			return name, c.mayChangeKeysOf(key.User)
-		}
+	if user != "" {
+		c.resource, c.detail = "key/"+name, "user="+user
+		return name, c.mayChangeKeysOf(user)
 	}
 	return "", oerr.Errorf("admin.key", oerr.NoSuchEntity, "no such access key; check the list of keys in the console or with objstore admin key list")
+}
+
+func (a *api) keyOwner(ctx context.Context, accessKey string) (string, error) {
+	if index, ok := a.cfg.Authority.(identityIndex); ok {
+		return index.KeyOwner(ctx, accessKey)
+	}
+	all, err := a.cfg.Authority.Directory(ctx)
+	for _, key := range all.Keys {
+		if key.AccessKey == accessKey {
+			return key.User, err
+		}
+	}
+	return "", err
 }
 
 func (c *call) mayChangeKeysOf(user string) error {

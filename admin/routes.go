@@ -49,7 +49,7 @@ func (a *api) routes() []route {
 		a.nodeReportRoute(),
 		{"GET /v1/traffic", "admin:GetTraffic", unlogged, a.reporter != nil, a.reply(a.traffic)},
 		{"GET /v1/object", "admin:CheckObject", unlogged, true, a.reply(a.object)},
-		{"GET /v1/lost", "admin:ListLostObjects", unlogged, a.lister != nil, a.reply(a.lost)},
+		{"GET /v1/lost", "admin:ListLostObjects", unlogged, a.lister != nil, reserving(pageBytes, a.reply(a.lost))},
 		{"POST /v1/speedtest/net", "admin:RunSpeedtest", unlogged, true, a.reply(a.speed)},
 		{"POST /v1/pfc-check", "admin:RunPFCCheck", unlogged, true, a.reply(a.pfcCheck)},
 
@@ -60,7 +60,7 @@ func (a *api) routes() []route {
 		{"GET /v1/upgrade", "admin:GetUpgrade", unlogged, upgrades, a.reply(a.upgradeStatus)},
 		{"POST /v1/upgrade/finalize", "admin:FinalizeUpgrade", audit.Changed, upgrades, a.reply(a.finalizeUpgrade)},
 		{"GET /v1/rebalance", "admin:GetRebalance", unlogged, scales, a.reply(a.rebalance)},
-		{"GET /v1/rebalance/plan", "admin:GetRebalance", unlogged, scales, a.reply(a.rebalancePlan)},
+		{"GET /v1/rebalance/plan", "admin:GetRebalance", unlogged, scales, reserving(pageBytes, a.reply(a.rebalancePlan))},
 		{"GET /v1/profiles", "admin:GetRebalance", unlogged, scales, a.reply(a.erasureProfiles)},
 		{"POST /v1/layout", "admin:ChangeLayout", audit.Changed, scales, a.reply(a.changeLayout)},
 

@@ -6,13 +6,10 @@ import (
 	"io"
 	"net/http"
 	"time"
-
-	"objstore/internal/oerr"
 )
 
 // A stream has no time limit as a whole. Each side gives up when the other stalls.
 const (
-	maxStreams         = 4
 	streamWriteTimeout = time.Minute
 	streamReadTimeout  = 2 * time.Minute
 )
@@ -20,18 +17,14 @@ const (
 // stream serves a response of any length to an authenticated request. An error from f becomes the response if f has written
 // nothing. After that, the stream's own format must tell the client whether it is complete.
 func stream(contentType string, f func(*http.Request, io.Writer) error) handler {
-	slots := make(chan struct{}, maxStreams)
 	return func(w http.ResponseWriter, c *call) {
-		select {
-		case slots <- struct{}{}:
-			defer func() { <-slots }()
-		default:
-			c.fail(w, oerr.Errorf("admin", oerr.Busy, "%d such requests are in progress", maxStreams))
+		if err := c.admission.admitStream(); err != nil {
+			c.fail(w, err)
 			return
 		}
 		w.Header().Set("Content-Type", contentType)
 		w.Header().Set("Cache-Control", "no-store")
-		out := &streamWriter{w: w}
+		out := &streamWriter{w: w, permit: c.caller.Permit}
 		err := f(c.Request, out)
 		c.finish(err)
 		_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(streamWriteTimeout)) // for the end of the response
@@ -44,10 +37,16 @@ func stream(contentType string, f func(*http.Request, io.Writer) error) handler 
 // streamWriter sends each write at once, under its own deadline.
 type streamWriter struct {
 	w       http.ResponseWriter
+	permit  Permit // may be nil
 	started bool
 }
 
 func (s *streamWriter) Write(p []byte) (int, error) {
+	if s.permit != nil {
+		if err := s.permit.Revoked(); err != nil {
+			return 0, err
+		}
+	}
 	s.started = true
 	control := http.NewResponseController(s.w)
 	if err := control.SetWriteDeadline(time.Now().Add(streamWriteTimeout)); err != nil {

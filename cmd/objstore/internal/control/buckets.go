@@ -22,6 +22,9 @@ import (
 // groupTimeout bounds the wait for the metadata groups, so that one that is down does not fail the whole list.
 const groupTimeout = 8 * time.Second
 
+// bucketBytes is the memory of one bucket in a list, or in a page of a metadata group.
+const bucketBytes = 320
+
 // Buckets returns every bucket, with one query for each metadata group and page.
 func (s *Service) Buckets(ctx context.Context) (admin.BucketList, error) {
 	list := admin.BucketList{Buckets: []admin.Bucket{}}
@@ -29,8 +32,12 @@ func (s *Service) Buckets(ctx context.Context) (admin.BucketList, error) {
 	if err != nil {
 		return list, err
 	}
+	if err := admin.Reserve(ctx, len(view.Buckets)*bucketBytes+pagesBytes(view)); err != nil {
+		return list, err
+	}
+	list.Buckets = slices.Grow(list.Buckets, len(view.Buckets))
 	counted := view.Format >= format.Versioning
-	var statuses map[ident.ID]metadata.BucketStatus
+	var statuses map[ident.ID]*admin.BucketStatus
 	if counted {
 		statuses, list.Unanswered = s.surveyBuckets(ctx, view)
 	}
@@ -39,8 +46,8 @@ func (s *Service) Buckets(ctx context.Context) (admin.BucketList, error) {
 			continue
 		}
 		bucket := s.describeBucket(object.BucketInfo{Name: b.Name, Created: b.Created, Owner: b.Owner})
-		if status, ok := statuses[b.ID]; ok || !counted {
-			bucket.Status = describeStatus(&status, counted)
+		if bucket.Status = statuses[b.ID]; !counted {
+			bucket.Status = describeStatus(&metadata.BucketStatus{}, false)
 		}
 		list.Buckets = append(list.Buckets, bucket)
 	}
@@ -49,7 +56,7 @@ func (s *Service) Buckets(ctx context.Context) (admin.BucketList, error) {
 }
 
 // surveyBuckets asks all groups that have buckets at once.
-func (s *Service) surveyBuckets(ctx context.Context, view *cluster.View) (map[ident.ID]metadata.BucketStatus, []admin.UnansweredGroup) {
+func (s *Service) surveyBuckets(ctx context.Context, view *cluster.View) (map[ident.ID]*admin.BucketStatus, []admin.UnansweredGroup) {
 	ctx, cancel := context.WithTimeout(ctx, groupTimeout)
 	defer cancel()
 	used := map[ident.Group]bool{}
@@ -59,35 +66,48 @@ func (s *Service) surveyBuckets(ctx context.Context, view *cluster.View) (map[id
 		}
 	}
 	groups := slices.Sorted(maps.Keys(used))
-	answers, errs := make([][]metadata.BucketStatus, len(groups)), make([]error, len(groups))
+	statuses, errs := make(map[ident.ID]*admin.BucketStatus, len(view.Buckets)), make([]error, len(groups))
+	var mu sync.Mutex
 	var queries sync.WaitGroup
 	for i, g := range groups {
-		queries.Go(func() { answers[i], errs[i] = s.readBuckets(ctx, g) })
+		queries.Go(func() {
+			errs[i] = s.eachBucket(ctx, g, func(b *metadata.BucketStatus) {
+				mu.Lock()
+				defer mu.Unlock()
+				statuses[b.Bucket] = describeStatus(b, true)
+			})
+		})
 	}
 	queries.Wait()
-	statuses := map[ident.ID]metadata.BucketStatus{}
 	var unanswered []admin.UnansweredGroup
 	for i, g := range groups {
 		if errs[i] != nil {
 			unanswered = append(unanswered, admin.UnansweredGroup{Group: uint32(g), Error: oerr.Message(errs[i])})
 		}
-		for _, status := range answers[i] {
-			statuses[status.Bucket] = status
-		}
 	}
 	return statuses, unanswered
 }
 
-func (s *Service) readBuckets(ctx context.Context, g ident.Group) (all []metadata.BucketStatus, err error) {
-	for after := ""; ; {
+// eachBucket visits the buckets of a group. It holds one page at a time.
+func (s *Service) eachBucket(ctx context.Context, g ident.Group, visit func(*metadata.BucketStatus)) error {
+	for after := ""; ctx.Err() == nil; {
 		page, err := s.deps.Router.GroupQuery(ctx, g, &metadata.Query{Op: metadata.QueryBuckets, After: after, Max: metadata.MaxListKeys})
 		if err != nil {
-			return nil, err
+			return err
 		}
-		if all, after = append(all, page.Buckets...), page.Next; !page.Truncated {
-			return all, nil
+		for i := range page.Buckets {
+			visit(&page.Buckets[i])
+		}
+		if after = page.Next; !page.Truncated {
+			return nil
 		}
 	}
+	return ctx.Err()
+}
+
+// pagesBytes is the memory of eachBucket for all groups at once.
+func pagesBytes(v *cluster.View) int {
+	return min(len(v.Buckets), len(v.Groups)*metadata.MaxListKeys) * bucketBytes
 }
 
 // Bucket returns one bucket.

@@ -19,6 +19,10 @@ const queueHead = 128
 // Info implements admin.Node. Every node is asked at the same time; who does not answer is reported as it is known.
 func (s *Service) Info(ctx context.Context) (admin.Info, error) {
 	v := s.deps.Source.View()
+	const driveBytes = 1 << 10
+	if err := admin.Reserve(ctx, len(v.Drives)*driveBytes+pagesBytes(v)); err != nil {
+		return admin.Info{}, err
+	}
 	var stored *admin.Stored
 	var counted sync.WaitGroup
 	counted.Go(func() { stored = s.countStored(ctx, v) })
@@ -81,17 +85,28 @@ func (s *Service) countStored(ctx context.Context, v *cluster.View) *admin.Store
 	if !v.Formed || v.Format < format.Versioning {
 		return nil
 	}
-	usage := map[ident.ID]metadata.Usage{}
-	for _, buckets := range askGroups(ctx, v, s.readBuckets) {
-		for _, b := range buckets {
-			usage[b.Bucket] = b.Usage
-		}
-	}
-	total := &admin.Stored{Complete: true}
+	type sum struct{ objects, bytes, complete int64 }
+	sums := askGroups(ctx, v, func(ctx context.Context, g ident.Group) (n sum, err error) {
+		err = s.eachBucket(ctx, g, func(status *metadata.BucketStatus) {
+			if b := v.ByID[status.Bucket]; b == nil || b.State == cluster.BucketCreating {
+				return
+			}
+			n.objects, n.bytes = n.objects+status.Usage.Objects, n.bytes+status.Usage.Bytes
+			if status.Usage.Complete {
+				n.complete++
+			}
+		})
+		return n, err
+	})
+	total, incomplete := new(admin.Stored), int64(0)
 	for _, b := range v.Buckets {
-		if u := usage[b.ID]; b.State != cluster.BucketCreating {
-			total.Objects, total.Bytes, total.Complete = total.Objects+u.Objects, total.Bytes+u.Bytes, total.Complete && u.Complete
+		if b.State != cluster.BucketCreating {
+			incomplete++
 		}
 	}
+	for _, n := range sums {
+		total.Objects, total.Bytes, incomplete = total.Objects+n.objects, total.Bytes+n.bytes, incomplete-n.complete
+	}
+	total.Complete = incomplete == 0
 	return total
 }

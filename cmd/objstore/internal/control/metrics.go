@@ -85,6 +85,8 @@ func (s *Service) RepairStats() admin.RepairStats {
 
 // shardBytes returns this node's shard bytes by transport, from its metrics.
 func (s *Service) shardBytes() map[string]int64 {
+	s.gathering.Lock()
+	defer s.gathering.Unlock()
 	out := map[string]int64{}
 	families, err := s.deps.Metrics.Gather()
 	if err != nil {

@@ -2,7 +2,9 @@ package control
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -12,7 +14,10 @@ import (
 	"objstore/metadata"
 )
 
-const objectTimeout = 25 * time.Second
+const (
+	objectTimeout    = 25 * time.Second
+	shardReportBytes = 320 // the memory of an admin.ShardReport and its texts
+)
 
 // Object implements admin.Node: every shard of the current version is read on its drive, and repair of what is found
 // missing or corrupt is queued.
@@ -64,11 +69,25 @@ func (s *Service) inspect(ctx context.Context, bucket string, q *metadata.Query)
 	if ver.Bucket.Versioning != metadata.VersioningOff || !q.Target.IsZero() {
 		rep.VersionID = ver.VersionID().String()
 	}
+	shards := 0
+	for _, p := range ver.Parts {
+		if p.Blob != nil {
+			shards += int(p.Blob.K) + int(p.Blob.M)
+		}
+	}
+	if err := admin.Reserve(ctx, shards*shardReportBytes); err != nil {
+		return admin.ObjectReport{}, err
+	}
+	rep.Shards = slices.Grow(rep.Shards, shards)
 	var reports []metadata.Report
 	var mu sync.Mutex
 	var wg sync.WaitGroup
 	slots := make(chan struct{}, 8)
 	for _, p := range ver.Parts {
+		if errors.Is(ctx.Err(), context.Canceled) { // the client has left
+			wg.Wait()
+			return admin.ObjectReport{}, ctx.Err()
+		}
 		if p.Blob == nil {
 			continue
 		}

@@ -3,6 +3,7 @@ package control
 import (
 	"context"
 	"log/slog"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -94,6 +95,7 @@ type Service struct {
 	health        atomic.Pointer[admin.HealthStats] // nil unless this node leads group 0
 	survey        atomic.Pointer[condition.Input]   // the last one
 	counts        chan counted                      // holds the latest count of unreadable objects, except while it is used or renewed
+	gathering     sync.Mutex                        // admits one copy of all metrics, which takes megabytes
 }
 
 // New returns a service. Run keeps its metrics current.

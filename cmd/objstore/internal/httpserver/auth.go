@@ -44,7 +44,24 @@ func (g adminGuard) authorize(r *http.Request, action string) (admin.Caller, err
 	if grant.Presigned { // it was made for whoever has the URL, who is no administrator
 		return caller, oerr.Errorf(op, oerr.PermissionDenied, "a presigned URL may not administer")
 	}
+	caller.Permit = adminPermit{g.authority, who, r, action}
 	return caller, g.authority.Authorize(r.Context(), who, &iam.Request{Action: action, Context: requestContext{r}})
+}
+
+// adminPermit implements admin.Permit with this node's copy of group 0.
+type adminPermit struct {
+	authority *iam.Authority
+	who       *iam.Identity
+	r         *http.Request
+	action    string
+}
+
+func (p adminPermit) Revoked() error {
+	req := &iam.Request{Action: p.action, Context: requestContext{p.r}, Optional: true}
+	if err := p.authority.Authorize(p.r.Context(), p.who, req); oerr.Is(err, oerr.PermissionDenied) {
+		return err
+	}
+	return nil
 }
 
 // unauthenticated returns the access key that a refused request claimed, and the error for its sender.

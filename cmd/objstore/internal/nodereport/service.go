@@ -56,6 +56,11 @@ func (s *Service) Serve(handle func(wire.Method, wire.Role, wire.Handler)) {
 // NodeReport implements admin.NodeReporter.
 func (s *Service) NodeReport(ctx context.Context, node uint32) (admin.NodeReport, error) {
 	const op = "admin.node"
+	// Most of a report is its metrics, which cover up to 1,000 buckets.
+	const baseBytes, bucketBytes = 1 << 20, 5 << 10
+	if err := admin.Reserve(ctx, baseBytes+min(len(s.deps.View().Buckets), 1000)*bucketBytes); err != nil {
+		return admin.NodeReport{}, err
+	}
 	id := ident.Node(node)
 	if id == s.deps.Self {
 		return s.own(ctx), nil
