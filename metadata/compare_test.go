@@ -115,8 +115,11 @@ func compareUploads(t *testing.T, r host.Reader, s *modelSpan) {
 		t.Fatalf("read %d open uploads, expected %d", len(got), len(s.uploads))
 	}
 	for id, u := range s.uploads {
-		if !reflect.DeepEqual(got[id], u.u) {
-			t.Fatalf("upload %+v, expected %+v", got[id], u.u)
+		listed := u.u
+		listed.Headers, listed.Tags = nil, nil
+		whole := both(t, r, &Query{Op: QueryUpload, Bucket: s.span.Bucket, Generation: 7, Key: u.u.Key, UploadID: id}).Upload
+		if !reflect.DeepEqual(got[id], listed) || !reflect.DeepEqual(*whole, u.u) {
+			t.Fatalf("upload %+v, listed as %+v, expected %+v", whole, got[id], u.u)
 		}
 		var parts []Part
 		for after := uint16(0); ; {

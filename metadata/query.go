@@ -133,6 +133,7 @@ func (x *reader) uploads(q *Query, a *Answer) error {
 			return false, nil
 		}
 		u, err := decodeUploadRow(value)
+		u.Headers, u.Tags = nil, nil // no listing shows them, and a page of them can take 60 MiB
 		a.Uploads = append(a.Uploads, u)
 		return true, err
 	})

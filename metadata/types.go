@@ -307,7 +307,7 @@ type QueryOp uint8
 const (
 	QueryGet         QueryOp = 1 // Key: the newest version, which may be a delete marker, with its inline body if WithBody
 	QueryList        QueryOp = 2 // Prefix, Delimiter, After, Max
-	QueryUploads     QueryOp = 3 // Prefix, After (key), AfterUpload, Max
+	QueryUploads     QueryOp = 3 // Prefix, After (key), AfterUpload, Max; the uploads have no Headers and Tags
 	QueryUpload      QueryOp = 4 // Key, UploadID
 	QueryParts       QueryOp = 5 // Key, UploadID, AfterPart, Max
 	QueryRepair      QueryOp = 6 // group-wide: After (opaque cursor), Max

@@ -85,3 +85,6 @@ func (e *Engine) ListBuckets(ctx context.Context) ([]BucketInfo, error) {
 	slices.SortFunc(infos, func(a, b BucketInfo) int { return strings.Compare(a.Name, b.Name) })
 	return infos, nil
 }
+
+// BucketCount estimates the length of ListBuckets from this node's copy of the map, without I/O.
+func (e *Engine) BucketCount() int { return len(e.d.Cluster.View().Buckets) }

@@ -29,7 +29,7 @@ func (e *Engine) List(ctx context.Context, req *ListRequest) (ListResult, error)
 const uploadPages = 16
 
 // ListUploads returns one page of open uploads in (key, id) order. With a delimiter, uploads below one common prefix
-// count as one.
+// count as one. The uploads come without their headers and tags.
 func (e *Engine) ListUploads(ctx context.Context, req *ListUploadsRequest) (ListUploadsResult, error) {
 	var out ListUploadsResult
 	if req.Max <= 0 {
@@ -61,7 +61,7 @@ func (e *Engine) ListUploads(ctx context.Context, req *ListUploadsRequest) (List
 			out.NextKey, out.NextID = u.Key, u.ID
 			if common {
 				given = p
-				out.Prefixes = append(out.Prefixes, p)
+				out.Prefixes = append(out.Prefixes, strings.Clone(p))
 			} else {
 				out.Uploads = append(out.Uploads, *u)
 			}

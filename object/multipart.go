@@ -179,8 +179,9 @@ func (e *Engine) listedParts(ctx context.Context, req *CompleteRequest) ([]metad
 	}
 	parts := make([]metadata.Part, 0, min(len(req.Parts), metadata.MaxParts))
 	want := req.Parts
+	pageSize := min(max(len(want), metadata.MaxListKeys/4), metadata.MaxListKeys) // a short list takes little memory
 	for after := 0; len(want) > 0; {
-		page, err := e.parts(ctx, req.Bucket, req.Key, req.UploadID, after, metadata.MaxListKeys)
+		page, err := e.parts(ctx, req.Bucket, req.Key, req.UploadID, after, pageSize)
 		if err != nil {
 			return nil, err
 		}

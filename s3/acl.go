@@ -111,7 +111,7 @@ func putObjectACL(q *request) error {
 	var in aclXML
 	present, err := q.readXML(MaxConfigXML, false, &in)
 	if err != nil && apierr.From(err).Code == apierr.MalformedXML {
-		return apierr.New(apierr.MalformedACL)
+		return apierr.Errorf(apierr.MalformedACL, "%s", apierr.From(err).Text())
 	} else if err != nil {
 		return err
 	}
@@ -152,5 +152,5 @@ func putOwnershipControls(q *request) error {
 			return apierr.Errorf(apierr.NotImplemented, "ACLs are not implemented, so ObjectOwnership must be %s.", ownerEnforced)
 		}
 	}
-	return apierr.New(apierr.MalformedXML)
+	return apierr.Errorf(apierr.MalformedXML, "OwnershipControls needs one Rule, whose ObjectOwnership is %s.", ownerEnforced)
 }

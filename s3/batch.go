@@ -60,9 +60,7 @@ func batchGetObjects(q *request) error {
 	if !ok {
 		return q.notBuilt()
 	}
-	var text reservation
-	defer text.release()
-	req, err := q.readBatch(&text)
+	req, err := q.readBatch()
 	if err != nil {
 		return err
 	}
@@ -76,10 +74,8 @@ func batchGetObjects(q *request) error {
 	if err != nil {
 		return err
 	}
-	if bytes := int64(n-len(allowed)) * refusalBytes; bytes > smallBatchText && text.bytes == 0 {
-		if text, err = q.reserveText(bytes); err != nil {
-			return err
-		}
+	if err := q.hold(int64(n-len(allowed)) * refusalBytes); err != nil {
+		return err
 	}
 	if len(allowed) > 0 {
 		if err := q.askRDMA(); err != nil {
@@ -90,6 +86,9 @@ func batchGetObjects(q *request) error {
 		}
 		defer b.opened.Close()
 		for position, i := range allowed {
+			if err := q.checkClient(); err != nil {
+				return err
+			}
 			b.items[i].err = b.resolve(i, position)
 		}
 	}
@@ -103,8 +102,8 @@ func batchGetObjects(q *request) error {
 	return nil
 }
 
-// readBatch reads, verifies and parses the body. It stores the reservation for it in memory.
-func (q *request) readBatch(memory *reservation) (*batchget.Request, error) {
+// readBatch reads, verifies and parses the body.
+func (q *request) readBatch() (*batchget.Request, error) {
 	if q.hasRDMAToken() && q.grant.Mode != auth.Literal { // the body says where to write
 		return nil, apierr.Errorf(apierr.InvalidRequest,
 			"With an RDMA token, x-amz-content-sha256 must be the SHA-256 of the batch's JSON body.")
@@ -114,7 +113,7 @@ func (q *request) readBatch(memory *reservation) (*batchget.Request, error) {
 		return nil, err
 	}
 	defer p.close()
-	body, err := q.readBatchText(p, memory)
+	body, err := q.readBatchText(p)
 	if err != nil {
 		return nil, err
 	}
@@ -183,6 +182,9 @@ func (b *batch) recordFailures() error {
 	for i := range b.items {
 		if b.items[i].err == nil {
 			continue
+		}
+		if err := b.q.checkClient(); err != nil {
+			return err
 		}
 		e := apierr.From(b.q.hideMissing(target{b.q.bucket, b.Entries[i].Key}, b.items[i].err))
 		if e.Code == apierr.NoSuchBucket || e.Code == apierr.ClientClosed {

@@ -20,6 +20,9 @@ var errTagsDeferred = errors.New("the object's tags have not been looked up")
 func (b *batch) authorize() (allowed []int, err error) {
 	var needTags []int
 	for i := range b.items {
+		if err := b.q.checkClient(); err != nil {
+			return nil, err
+		}
 		e, item := &b.Entries[i], &b.items[i]
 		if item.err = checkKey(e.Key); item.err != nil {
 			continue
@@ -55,6 +58,9 @@ func (b *batch) authorizeByTags(indexes []int) error {
 	}
 	defer found.Close()
 	for position, i := range indexes {
+		if err := b.q.checkClient(); err != nil {
+			return err
+		}
 		item, r := &b.items[i], found.Results[position]
 		if r.Err == nil {
 			item.tags.pairs = r.Version.Tags

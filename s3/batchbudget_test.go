@@ -3,7 +3,6 @@ package s3
 import (
 	"bufio"
 	"bytes"
-	"context"
 	"io"
 	"net"
 	"net/http"
@@ -11,42 +10,10 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
-	"time"
 
 	"objstore/internal/batchget"
 	"objstore/metadata"
 )
-
-func TestABudgetLimitsEachCallerAndTheirSum(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		b := newBudget(100)
-		take := func(caller string, bytes int64, want bool) *reservation {
-			t.Helper()
-			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
-			defer cancel()
-			r, ok := b.reserve(ctx, caller, bytes)
-			if ok != want {
-				t.Fatalf("%d bytes for %s: got %v", bytes, caller, ok)
-			}
-			return &r
-		}
-		first := take("alice", 75, true)
-		take("alice", 1, false)
-		second := take("bob", 25, true)
-		take("bob", 50, false)
-		go func() {
-			synctest.Wait()
-			first.release()
-		}()
-		take("bob", 50, true).release()
-		synctest.Wait()
-		second.release()
-		if len(b.mu.shares) > 0 || !b.all.TryAcquire(100) {
-			t.Errorf("bytes or %d shares remain", len(b.mu.shares))
-		}
-	})
-}
 
 func TestOneUsersBatchesLeaveMemoryForOthers(t *testing.T) {
 	const admitted = 3 // full batches of one user on the smallest node
@@ -107,7 +74,7 @@ func (s *teamServer) stallBatch(length int) func() []byte {
 }
 
 func TestStalledBatchBodiesDoNotKeepTheirMemory(t *testing.T) {
-	const half = minBudgetRequests * batchTextPerRequest / 2
+	const half = batchget.MaxRequestBytes * 3 / 4 // takes almost half of the budget
 	s := startTeam(t)
 	s.restart(Config{MaxRequests: 16}, func(*Deps) {})
 	stalled := []func() []byte{s.stallBatch(half), s.stallBatch(half)}
@@ -118,12 +85,13 @@ func TestStalledBatchBodiesDoNotKeepTheirMemory(t *testing.T) {
 			t.Errorf("a stalled body got %s", got)
 		}
 	}
-	s.expect(s.root, "(200)", postBatch, usual+strings.Repeat(" ", smallBatchText))
+	s.expect(s.root, "(200)", postBatch, usual+strings.Repeat(" ", half))
 }
 
 func TestManyRefusedEntriesNeedMemory(t *testing.T) {
+	const admitted = 3
 	s := startTeam(t)
-	s.restart(Config{MaxRequests: 16}, func(*Deps) {})
+	s.restart(Config{MemoryBytes: (admitted + 1) * (batchget.MaxEntries*refusalBytes - slotBytes)}, func(*Deps) {})
 	resume := make(chan struct{})
 	opened := make(chan struct{})
 	s.router.AfterQuery(func(*metadata.Query) {
@@ -135,7 +103,7 @@ func TestManyRefusedEntriesNeedMemory(t *testing.T) {
 	allDenied := s.encode(req)
 	req.Entries[0].Key = "key"
 	var running sync.WaitGroup
-	for range minBudgetRequests * batchTextPerRequest * 3 / 4 / (batchget.MaxEntries * refusalBytes) {
+	for range admitted {
 		running.Go(func() { s.expect(who, "(200)", postBatch, s.encode(req)) })
 		<-opened
 	}

@@ -15,6 +15,9 @@ const maxBucketsPage = 10000
 
 // listBuckets answers GET /. Without max-buckets all buckets come in one page.
 func listBuckets(q *request) error {
+	if err := q.holdBucketList(); err != nil {
+		return err
+	}
 	all, err := q.h.deps.Buckets.ListBuckets(q.ctx())
 	if err != nil {
 		return err
@@ -58,6 +61,7 @@ func listBuckets(q *request) error {
 		x.time("CreationDate", page[i].Created)
 		x.elem("BucketRegion", q.h.cfg.Region)
 		x.raw("</Bucket>")
+		q.sendSoFar(x)
 	}
 	x.raw("</Buckets>")
 	x.opt("ContinuationToken", next)

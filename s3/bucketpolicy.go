@@ -89,6 +89,9 @@ func (q *request) readPolicy() (string, error) {
 		return "", err
 	}
 	defer p.close()
+	if err := q.hold(parsedPerByte * p.length); err != nil {
+		return "", err
+	}
 	document, err := io.ReadAll(p.tee())
 	if err != nil {
 		return "", err
@@ -152,7 +155,7 @@ func putPublicAccessBlock(q *request) error {
 	case err != nil:
 		return err
 	case !present:
-		return apierr.New(apierr.MalformedXML)
+		return apierr.Errorf(apierr.MalformedXML, "PutPublicAccessBlock needs an XML body.")
 	case len(in.Other) > 0: // a misspelled setting would leave the bucket open
 		return apierr.Errorf(apierr.MalformedXML, "PublicAccessBlockConfiguration has no element %s.", printable(in.Other[0].XMLName.Local))
 	}

@@ -31,9 +31,7 @@ const (
 	DefaultIdleTimeout = 60 * time.Second
 	DefaultRegion      = "us-east-1"
 
-	maxXMLDepth  = 16                     // elements inside each other; no body of S3 has more than 5
-	maxXMLTokens = 32 * metadata.MaxParts // tags, texts and comments of one body: 10,000 parts with white space and room
-	maxDrain     = 16 << 20               // of a refused body that is read all the same, so that its sender gets to see the answer
+	maxDrain = 16 << 20 // of a refused body that is read all the same, so that its sender gets to see the answer
 
 	deleteWorkers = 16        // keys of one DeleteObjects in flight
 	writePiece    = 128 << 10 // a body is written in pieces of at least this size, each under its own deadline
@@ -60,6 +58,9 @@ type Config struct {
 	LifecycleDay time.Duration // the length of a day in lifecycle rules; 0 is 24 hours
 	// LifecycleCacheBytes limits the memory of parsed lifecycle rules, to no less than 16 MiB.
 	LifecycleCacheBytes int64
+
+	// MemoryBytes is the budget that requests share for large bodies and answers, other than object data. 0 is 64 MiB.
+	MemoryBytes int64
 }
 
 // Validate names every problem at once.
@@ -67,6 +68,9 @@ func (c *Config) Validate() error {
 	var errs []error
 	if c.MaxRequests < 0 {
 		errs = append(errs, fmt.Errorf("s3: MaxRequests is %d, expected 0 or more", c.MaxRequests))
+	}
+	if c.MemoryBytes < 0 {
+		errs = append(errs, fmt.Errorf("s3: MemoryBytes is %d, expected 0 or more", c.MemoryBytes))
 	}
 	if c.IdleTimeout < 0 {
 		errs = append(errs, fmt.Errorf("s3: IdleTimeout is %v, expected 0 or more", c.IdleTimeout))
@@ -86,6 +90,9 @@ func (c *Config) fill() {
 	}
 	if c.MaxRequests == 0 {
 		c.MaxRequests = DefaultMaxRequests
+	}
+	if c.MemoryBytes == 0 {
+		c.MemoryBytes = defaultMemoryBytes
 	}
 	if c.IdleTimeout == 0 {
 		c.IdleTimeout = DefaultIdleTimeout

@@ -48,6 +48,9 @@ func parseSourceName(v string) (target, error) {
 	return t, t.checkNames()
 }
 
+// maxCopyParts is the most parts that a source of MaxPutSize can have. The last may be empty.
+const maxCopyParts = MaxPutSize/MinPartSize + 1
+
 // copyRequest reads what CopyObject and UploadPartCopy share.
 func (q *request) copyRequest() (*object.CopyRequest, error) {
 	src, version, err := q.copySource()
@@ -61,11 +64,15 @@ func (q *request) copyRequest() (*object.CopyRequest, error) {
 		}
 	}
 	return &object.CopyRequest{SrcBucket: src.bucket, SrcKey: src.key, SrcVersion: version, DstBucket: q.bucket, DstKey: q.key,
+		SrcParts: atMost(maxCopyParts, metadata.PartSelection{}),
 		SrcCondition: func(v *metadata.Version) error {
 			if err := q.authorizeOpened(src.bucket, v); err != nil {
 				return err
 			}
-			return cond.check(v, true)
+			if err := cond.check(v, true); err != nil {
+				return err
+			}
+			return q.hold(int64(len(v.Parts)) * partBytes)
 		}}, nil
 }
 
@@ -231,7 +238,8 @@ func uploadPartCopy(q *request) error {
 	if req.Range, err = copyRange(q.r.Header.Get("X-Amz-Copy-Source-Range")); err != nil {
 		return err
 	}
-	req.SrcParts = rangeSelection(q.r.Header.Get("X-Amz-Copy-Source-Range")) // copyRange accepts a subset of Range's forms
+	// copyRange accepts a subset of Range's forms.
+	req.SrcParts = atMost(maxCopyParts, rangeSelection(q.r.Header.Get("X-Amz-Copy-Source-Range")))
 	fast, err := q.fastETag()
 	if err != nil {
 		return err

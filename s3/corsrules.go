@@ -46,7 +46,8 @@ func (c *corsConfig) normalize() error {
 	}
 	for i := range c.Rules {
 		if err := c.Rules[i].normalize(); err != nil {
-			return err
+			e := apierr.From(err)
+			return apierr.Errorf(e.Code, "%s (CORSRule %d)", e.Text(), i+1)
 		}
 	}
 	return nil

@@ -54,8 +54,8 @@ func deleteObjects(q *request) error {
 	if err != nil {
 		return err
 	}
-	if !present || len(in.Objects) == 0 || len(in.Objects) > MaxDeleteKeys {
-		return apierr.New(apierr.MalformedXML)
+	if !present || len(in.Objects) == 0 {
+		return apierr.Errorf(apierr.MalformedXML, "DeleteObjects needs an XML body with at least one Object.")
 	}
 	results := make([]object.DeleteResult, len(in.Objects))
 	errs := make([]error, len(in.Objects))
@@ -64,6 +64,9 @@ func deleteObjects(q *request) error {
 	for _, sequence := range deleteSequences(in.Objects) {
 		g.Go(func() error {
 			for _, i := range sequence {
+				if err := q.checkClient(); err != nil {
+					return err
+				}
 				if results[i], errs[i] = q.deleteOne(&in.Objects[i]); oerr.Is(errs[i], oerr.NoSuchBucket) {
 					return errs[i]
 				}
@@ -77,6 +80,7 @@ func deleteObjects(q *request) error {
 	x := newXML()
 	x.raw("<DeleteResult" + xmlNS + ">")
 	for i := range in.Objects {
+		q.sendSoFar(x)
 		o := &in.Objects[i]
 		if errs[i] == nil {
 			if !in.Quiet {

@@ -32,6 +32,8 @@
 //	meta.go condition.go httprange.go  stored headers; If-*; Range and partNumber
 //	response.go fail.go              writing with deadlines; errors as XML
 //	xmlout.go xmlin.go               XML written by hand; XML bodies read
+//	xmldecode.go xmlsource.go        the limits and errors of an XML body; its encodings
+//	memory.go listmemory.go          the memory budget of bodies and answers; what listings take of it
 //	bucket.go list.go get.go put.go delete.go copy.go upload.go uploads.go versions.go attributes.go   the operations
 //	health.go                        /-/live, /-/ready, /-/cluster
 package s3

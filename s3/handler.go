@@ -42,7 +42,7 @@ type Handler struct {
 	unverified     *newcomers.List // the long bodies that are being read to verify their requests
 	bufferedBodies *fair.Pool      // one for each verified request that keeps such a body
 
-	batchText *budget // memory for the text of batched GETs
+	memory *fair.Pool // bytes; see memory.go
 
 	keysPool  sync.Pool // of *conditionKeys
 	cors      corsCache
@@ -75,7 +75,7 @@ func New(cfg Config, deps Deps) (http.Handler, error) {
 		slots: fair.New(int64(cfg.MaxRequests)), rdmaQueue: fair.New(int64(rdmaQueueLimit(cfg.MaxRequests))),
 		unverified:     newcomers.New(bufferedBodyLimit(cfg.MaxRequests)),
 		bufferedBodies: fair.New(int64(bufferedBodyLimit(cfg.MaxRequests)))}
-	h.batchText = newBudget(int64(max(cfg.MaxRequests, minBudgetRequests)) * batchTextPerRequest)
+	h.memory = fair.New(cfg.MemoryBytes)
 	h.data, _ = deps.Metrics.(DataObserver)
 	h.lifecycle.MaxBytes = cfg.LifecycleCacheBytes
 	// One catch-all. Without SkipClean and UseEncodedPath keys with "//", ".." or "%2F" would be redirected or changed.
@@ -112,6 +112,7 @@ type request struct {
 	lock     lockState
 	creation *createBucketXML // the body of CreateBucket, once read
 	batch    *batch           // of a batched GET, once its body is read
+	memory   fair.Lease       // see hold
 }
 
 func (q *request) ctx() context.Context { return &q.pins }
@@ -150,6 +151,7 @@ func (h *Handler) serve(w http.ResponseWriter, r *http.Request) {
 	if h.deps.ObserveStart != nil {
 		h.deps.ObserveStart()
 	}
+	defer q.memory.Release()
 	defer q.finish()
 	defer q.buffered.Release()
 	defer q.closeMD5()

@@ -16,6 +16,8 @@ import (
 
 const (
 	maxLifecycleXML = 2 << 20 // bytes
+	// lifecycleAnswerBytes covers the largest rules as stored, as decoded, and as escaped XML.
+	lifecycleAnswerBytes = 16 * metadata.MaxLifecycle
 	// lifecycleWait is how long a response waits for the rules before it goes without its expiry headers.
 	lifecycleWait = 2 * time.Second
 	// transitionSizeHeader has no effect, but Terraform waits until it reads the value that it sent.
@@ -27,6 +29,9 @@ type lifecycleCache = lifecycle.Cache
 
 func getBucketLifecycle(q *request) error {
 	if err := q.requireFeature("lifecycle"); err != nil {
+		return err
+	}
+	if err := q.hold(lifecycleAnswerBytes); err != nil {
 		return err
 	}
 	status, err := q.bucketStatus()
@@ -42,7 +47,9 @@ func getBucketLifecycle(q *request) error {
 			Detail: "This node cannot read the bucket's lifecycle rules. Upgrade it, or put the rules again."}
 	}
 	q.w.set(transitionSizeHeader, config.TransitionHeader())
-	q.send(http.StatusOK, "application/xml", config.XML())
+	document := config.XML()
+	q.shrink(int64(cap(document)))
+	q.send(http.StatusOK, "application/xml", document)
 	return nil
 }
 

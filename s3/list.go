@@ -73,7 +73,13 @@ func (q *request) page(l *listing) (object.ListResult, error) {
 	if l.Max == 0 {
 		return object.ListResult{}, q.needBucket()
 	}
-	return q.h.deps.Objects.List(q.ctx(), &l.ListRequest)
+	return readPage(q, l.Max, func(limit int) (object.ListResult, pageSize, error) {
+		req := l.ListRequest
+		req.Max = limit
+		page, err := q.h.deps.Objects.List(q.ctx(), &req)
+		key := func(e *metadata.Entry) string { return e.Key }
+		return page, sizeOfPage(page.Entries, key, page.Prefixes, page.Truncated), err
+	})
 }
 
 func listObjectsV2(q *request) error {
@@ -144,9 +150,11 @@ func (q *request) listBody(x *xmlBuf, l *listing, res *object.ListResult, owner 
 	x.pageFields(l, res.Truncated)
 	for i := range res.Entries {
 		q.entry(x, &res.Entries[i], owner)
+		q.sendSoFar(x)
 	}
 	for _, p := range res.Prefixes {
 		x.commonPrefix(p)
+		q.sendSoFar(x)
 	}
 	x.raw("</ListBucketResult>")
 }

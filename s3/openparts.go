@@ -15,8 +15,49 @@ type PartOpener interface {
 
 var _ PartOpener = (*object.Engine)(nil)
 
-// open opens the version that the request addresses, with at least the selected parts, and authorizes it.
+const (
+	partBytes = 512                   // a part in memory, with its blob and checksum
+	fewParts  = slotBytes / partBytes // a request slot covers this many
+)
+
+// atMost cuts a selection down to about this many parts. All parts but the last have MinPartSize.
+func atMost(count int64, parts metadata.PartSelection) metadata.PartSelection {
+	switch parts.By {
+	case metadata.SelectAll:
+		return metadata.PartSelection{By: metadata.SelectPositions, Count: count}
+	case metadata.SelectBytes, metadata.SelectSuffix:
+		count *= MinPartSize
+	}
+	parts.Count = min(parts.Count, count)
+	return parts
+}
+
+// open opens the version that the request addresses, with at least the selected parts, and authorizes it. A list of
+// 10,000 parts takes 5 MiB, so it asks for a few first. If there are more, it holds memory for them and starts again.
 func (q *request) open(withBody bool, parts metadata.PartSelection) (*object.Object, error) {
+	few := atMost(fewParts, parts)
+	obj, err := q.openSelected(withBody, few)
+	if err != nil || few == parts {
+		return obj, err
+	}
+	complete := obj.Size-few.Start <= few.Count || obj.Omitted == metadata.OmittedParts{}
+	if few.By == metadata.SelectPositions {
+		complete = int64(obj.PartCount())-few.Start <= few.Count || obj.Omitted.After == 0
+	}
+	if complete {
+		return obj, nil
+	}
+	obj.Close()
+	if err := q.hold(int64(obj.PartCount()) * partBytes); err != nil {
+		return nil, err
+	}
+	if obj, err = q.openSelected(withBody, parts); err == nil {
+		q.shrink(int64(len(obj.Parts)) * partBytes)
+	}
+	return obj, err
+}
+
+func (q *request) openSelected(withBody bool, parts metadata.PartSelection) (*object.Object, error) {
 	id, err := q.versionID()
 	if err != nil {
 		return nil, err
@@ -70,5 +111,6 @@ func (q *request) openForRead(body bool, part int) (*object.Object, error) {
 	// If-Range failed, so the response is the whole object. Start again and use nothing from the first answer, because
 	// the key may have been overwritten in between.
 	obj.Close()
+	q.shrink(0)
 	return q.open(true, metadata.PartSelection{})
 }

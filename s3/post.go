@@ -187,7 +187,7 @@ func formHeaders(fields map[string]string) (http.Header, error) {
 
 // taggingHeader converts the XML of the tagging field to the format of x-amz-tagging.
 func taggingHeader(document string) (string, error) {
-	var in taggingXML
+	in := taggingXML{limit: metadata.MaxObjectTags}
 	if err := decodeXML(strings.NewReader(document), &in); err != nil {
 		return "", err
 	}

@@ -40,7 +40,10 @@ func (u *formUpload) store(q *request) (metadata.Version, error) {
 	if u.form.MinSize > maxBufferedFile {
 		return u.storeParts(q)
 	}
-	var err error
+	err := q.hold(2 * q.r.ContentLength) // the buffer is copied as it grows
+	if err != nil {
+		return metadata.Version{}, err
+	}
 	if u.put.Body, err = u.readRest(0); err != nil {
 		return metadata.Version{}, err
 	}

@@ -111,7 +111,11 @@ func (q *request) send(status int, contentType string, body []byte) {
 
 // sendXML writes a buffer made by newXML and gives it back.
 func (q *request) sendXML(status int, x *xmlBuf) error {
-	q.send(status, "application/xml", x.b)
+	if x.begun {
+		_, _ = q.w.Write(x.b) // as in send
+	} else {
+		q.send(status, "application/xml", x.b)
+	}
 	x.release()
 	return nil
 }

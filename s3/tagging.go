@@ -60,6 +60,9 @@ func parseTagHeader(header string) ([]metadata.Pair, error) {
 		if field == "" {
 			continue
 		}
+		if len(tags) == metadata.MaxObjectTags {
+			return nil, apierr.Errorf(apierr.InvalidTag, "x-amz-tagging has too many tags. The limit is %d.", metadata.MaxObjectTags)
+		}
 		key, value, _ := strings.Cut(field, "=")
 		key, keyErr := url.QueryUnescape(key)
 		value, valueErr := url.QueryUnescape(value)
@@ -80,6 +83,8 @@ type taggingXML struct {
 		} `xml:"Tag"`
 		Other []unknownXML `xml:",any"`
 	} `xml:"TagSet"`
+
+	limit int // of tags, at which decoding stops; 0 is that of a bucket
 }
 
 // tags returns the document's tags, of which there may be up to limit.
@@ -90,7 +95,7 @@ func (in *taggingXML) tags(limit int) ([]metadata.Pair, error) {
 	var tags []metadata.Pair
 	for _, tag := range in.Sets[0].Tags {
 		if tag.Key == nil {
-			return nil, apierr.Errorf(apierr.MalformedXML, "A Tag has no Key.")
+			return nil, apierr.Errorf(apierr.MalformedXML, "Tag %d has no Key.", len(tags)+1)
 		}
 		tags = append(tags, metadata.Pair{Name: *tag.Key, Value: tag.Value})
 	}
@@ -101,7 +106,7 @@ func (q *request) readTaggingXML(limit int) ([]metadata.Pair, error) {
 	if err := q.requireFeature("tagging"); err != nil {
 		return nil, err
 	}
-	var in taggingXML
+	in := taggingXML{limit: limit}
 	if err := q.readRequiredXML(MaxTaggingXML, false, &in); err != nil {
 		return nil, err
 	}

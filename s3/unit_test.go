@@ -215,6 +215,8 @@ func FuzzXMLBodies(f *testing.F) {
 	f.Add([]byte(`<CompleteMultipartUpload xmlns="x"><Part><PartNumber>1</PartNumber><ETag>"a"</ETag><ChecksumCRC32>AAAAAA==</ChecksumCRC32></Part></CompleteMultipartUpload>`))
 	f.Add([]byte("<CreateBucketConfiguration><LocationConstraint>us-east-1</LocationConstraint></CreateBucketConfiguration>"))
 	f.Add([]byte("<!DOCTYPE a [<!ENTITY b \"c\">]><Delete><Object><Key>&b;</Key></Object></Delete>"))
+	f.Add([]byte("<?xml version='1.0' encoding='latin1'?><Delete><Object><Key>\xe9</Key></Object></Delete>"))
+	f.Add([]byte("\xff\xfe<\x00a\x00>\x00\x3d\xd8\x00\xde"))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		var d deleteXML
 		if err := decodeXML(bytes.NewReader(b), &d); err == nil && d.XMLName.Local != "Delete" {

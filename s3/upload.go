@@ -162,8 +162,8 @@ func completeMultipartUpload(q *request) error {
 	if err != nil {
 		return err
 	}
-	if !present || len(in.Parts) == 0 || len(in.Parts) > metadata.MaxParts {
-		return apierr.New(apierr.MalformedXML)
+	if !present || len(in.Parts) == 0 {
+		return apierr.Errorf(apierr.MalformedXML, "CompleteMultipartUpload needs an XML body with at least one Part.")
 	}
 	if err := s.readParts(in.Parts); err != nil {
 		return err
@@ -258,7 +258,7 @@ func (s *stitch) readParts(in []completePartXML) error {
 		}
 		etag := strings.Trim(strings.TrimSpace(p.ETag), `"`)
 		if etag == "" {
-			return apierr.New(apierr.MalformedXML)
+			return apierr.Errorf(apierr.MalformedXML, "Part %d has no ETag.", p.Number)
 		}
 		a, sum, err := p.checksum()
 		if err != nil {

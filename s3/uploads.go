@@ -25,7 +25,10 @@ func listParts(q *request) error {
 			return err
 		}
 	}
-	res, err := q.h.deps.Uploads.ListParts(q.ctx(), q.bucket, q.key, id, after, max(limit, 1))
+	res, err := readPage(q, max(limit, 1), func(limit int) (object.ListPartsResult, pageSize, error) {
+		page, err := q.h.deps.Uploads.ListParts(q.ctx(), q.bucket, q.key, id, after, limit)
+		return page, pageSize{int64(len(page.Parts)) * partBytes, page.Truncated}, err
+	})
 	if err != nil {
 		return err
 	}
@@ -50,6 +53,7 @@ func listParts(q *request) error {
 	uploadChecksumXML(x, &res.Upload)
 	for i := range res.Parts {
 		partXML(x, &res.Parts[i])
+		q.sendSoFar(x)
 	}
 	x.raw("</ListPartsResult>")
 	return q.sendXML(http.StatusOK, x)
@@ -100,7 +104,12 @@ func listMultipartUploads(q *request) error {
 			return apierr.Errorf(apierr.InvalidArgument, "Invalid uploadId marker").With("ArgumentName", "upload-id-marker")
 		}
 	}
-	res, err := q.h.deps.Uploads.ListUploads(q.ctx(), req)
+	res, err := readPage(q, req.Max, func(limit int) (object.ListUploadsResult, pageSize, error) {
+		req.Max = limit
+		page, err := q.h.deps.Uploads.ListUploads(q.ctx(), req)
+		key := func(u *metadata.Upload) string { return u.Key }
+		return page, sizeOfPage(page.Uploads, key, page.Prefixes, page.Truncated), err
+	})
 	if err != nil {
 		return err
 	}
@@ -139,9 +148,11 @@ func listMultipartUploads(q *request) error {
 		x.time("Initiated", up.Created)
 		uploadChecksumXML(x, up)
 		x.raw("</Upload>")
+		q.sendSoFar(x)
 	}
 	for _, p := range res.Prefixes {
 		x.commonPrefix(p)
+		q.sendSoFar(x)
 	}
 	x.raw("</ListMultipartUploadsResult>")
 	return q.sendXML(http.StatusOK, x)

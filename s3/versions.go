@@ -47,9 +47,11 @@ func listObjectVersions(q *request) error {
 	x.pageFields(&l, page.Truncated)
 	for i := range page.Versions {
 		q.versionEntry(x, &page.Versions[i])
+		q.sendSoFar(x)
 	}
 	for _, prefix := range page.Prefixes {
 		x.commonPrefix(prefix)
+		q.sendSoFar(x)
 	}
 	x.close("ListVersionsResult")
 	return q.sendXML(http.StatusOK, x)
@@ -58,7 +60,13 @@ func listObjectVersions(q *request) error {
 // versionsPage returns one page. With an engine that has no versions, each object is its key's null version.
 func (q *request) versionsPage(l *listing, after metadata.VersionID) (object.ListVersionsResult, error) {
 	if versions, ok := q.h.deps.Objects.(Versions); ok && l.Max > 0 {
-		return versions.ListVersions(q.ctx(), &object.ListVersionsRequest{ListRequest: l.ListRequest, AfterVersion: after})
+		return readPage(q, l.Max, func(limit int) (object.ListVersionsResult, pageSize, error) {
+			req := object.ListVersionsRequest{ListRequest: l.ListRequest, AfterVersion: after}
+			req.Max = limit
+			page, err := versions.ListVersions(q.ctx(), &req)
+			key := func(e *metadata.VersionEntry) string { return e.Key }
+			return page, sizeOfPage(page.Versions, key, page.Prefixes, page.Truncated), err
+		})
 	}
 	current, err := q.page(l)
 	page := object.ListVersionsResult{Prefixes: current.Prefixes, Truncated: current.Truncated, NextKey: current.Next}

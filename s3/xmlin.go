@@ -1,10 +1,8 @@
 package s3
 
 import (
-	"bytes"
 	"cmp"
 	"encoding/xml"
-	"errors"
 	"io"
 	"strconv"
 	"strings"
@@ -12,8 +10,8 @@ import (
 	"objstore/s3/apierr"
 )
 
-// readXML decodes a body of at most limit bytes into v. The document is read as it comes, so memory is bounded by what
-// v keeps; nothing is done with it before every promise about the body has been verified. digest says that the body
+// readXML decodes a body of at most limit bytes into v. It holds memory for what the request makes of the
+// document; nothing is done with it before every promise about the body has been verified. digest says that the body
 // must come with an MD5 or a checksum. present is false for an empty body.
 func (q *request) readXML(limit int64, digest bool, v any) (present bool, err error) {
 	p, err := q.openBody(limit, apierr.MaxMessageLengthExceeded, false)
@@ -28,7 +26,12 @@ func (q *request) readXML(limit int64, digest bool, v any) (present bool, err er
 	if p.length == 0 {
 		return false, p.verify()
 	}
-	decodeErr := decodeXML(r, v)
+	document := boundedXML{xmlLimits: limitsOf(v)}
+	if err := q.hold(document.memory(p.length, document.maxItems, document.maxElements)); err != nil {
+		return false, err
+	}
+	decodeErr := document.decode(r, v)
+	q.shrink(document.memory(p.length, document.items, document.elements))
 	if _, err := io.Copy(io.Discard, r); err != nil {
 		return false, err
 	}
@@ -60,65 +63,6 @@ func refuseUnknown(parent string, elements []unknownXML) error {
 		return nil
 	}
 	return apierr.Errorf(apierr.NotImplemented, "%s in %s is not implemented.", printable(elements[0].XMLName.Local), parent)
-}
-
-// boundedXML hands a document's tokens on until it has too many or goes too deep: a decoder spends far more on them than
-// a client on writing them.
-type boundedXML struct {
-	d             *xml.Decoder
-	tokens, depth int
-}
-
-// Token implements xml.TokenReader. Raw tokens, because the decoder above matches elements and names.
-func (b *boundedXML) Token() (xml.Token, error) {
-	t, err := b.d.RawToken()
-	if err != nil {
-		return t, err
-	}
-	switch t.(type) {
-	case xml.StartElement:
-		b.depth++
-	case xml.EndElement:
-		b.depth--
-	}
-	if b.tokens++; b.tokens > maxXMLTokens || b.depth > maxXMLDepth {
-		return nil, apierr.Errorf(apierr.MalformedXML, "The XML you provided has more than %d tokens or is nested deeper than %d elements.", maxXMLTokens, maxXMLDepth)
-	}
-	return t, nil
-}
-
-// decodeXML reads one document and refuses what follows it.
-func decodeXML(r io.Reader, v any) error {
-	d := xml.NewTokenDecoder(&boundedXML{d: xml.NewDecoder(r)})
-	if err := d.Decode(v); err != nil {
-		return xmlError(err)
-	}
-	for {
-		switch t, err := d.Token(); {
-		case err == io.EOF:
-			return nil
-		case err != nil:
-			return xmlError(err)
-		default:
-			switch t := t.(type) {
-			case xml.StartElement:
-				return apierr.New(apierr.MalformedXML)
-			case xml.CharData:
-				if len(bytes.TrimSpace(t)) > 0 {
-					return apierr.New(apierr.MalformedXML)
-				}
-			}
-		}
-	}
-}
-
-// xmlError keeps an error of the body's reader, which is not the document's fault.
-func xmlError(err error) error {
-	var e *apierr.Error
-	if errors.As(err, &e) {
-		return e
-	}
-	return &apierr.Error{Code: apierr.MalformedXML, Err: err}
 }
 
 // createBucketXML is the body of CreateBucket. What is in it beyond a location is refused by name.

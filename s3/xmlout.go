@@ -11,8 +11,8 @@ import (
 const (
 	xmlHeader = `<?xml version="1.0" encoding="UTF-8"?>` + "\n"
 	xmlNS     = ` xmlns="http://s3.amazonaws.com/doc/2006-03-01/"`
-	// maxXMLBuf is the largest buffer that is kept: a page of 1,000 entries has about 300 KiB.
-	maxXMLBuf = 1 << 20
+	xmlPiece  = 64 << 10     // bytes; see sendSoFar
+	maxXMLBuf = 2 * xmlPiece // the largest buffer that is kept
 )
 
 var xmlBufs = sync.Pool{New: func() any { return &xmlBuf{b: make([]byte, 0, 4<<10)} }}
@@ -24,12 +24,14 @@ type xmlBuf struct {
 	url bool // encoding-type=url: names are percent-encoded
 	day int64
 	ymd [11]byte // "2006-01-02T" of day
+
+	begun bool // sendSoFar has sent the start of the document
 }
 
 func newXML() *xmlBuf {
 	x := xmlBufs.Get().(*xmlBuf)
 	x.b = append(x.b[:0], xmlHeader...)
-	x.url, x.day = false, -1<<62
+	x.url, x.begun, x.day = false, false, -1<<62
 	return x
 }
 
@@ -37,6 +39,20 @@ func (x *xmlBuf) release() {
 	if cap(x.b) <= maxXMLBuf {
 		xmlBufs.Put(x)
 	}
+}
+
+// sendSoFar sends what x holds, with status 200, once that is worth a write. A handler that can no longer fail calls it
+// after each entry of a list, and sendXML at the end. Escaped, a page of keys can take 6 MiB.
+func (q *request) sendSoFar(x *xmlBuf) {
+	if len(x.b) < xmlPiece {
+		return
+	}
+	if !x.begun {
+		x.begun = true
+		q.w.set("Content-Type", "application/xml")
+	}
+	_, _ = q.w.Write(x.b) // after an error, net/http fails all writes and closes the connection
+	x.b = x.b[:0]
 }
 
 // raw appends markup.

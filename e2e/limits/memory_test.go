@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"net"
 	"net/http"
+	"strings"
 	"sync"
 	"testing"
 
@@ -76,4 +77,25 @@ func checkMemory(t *testing.T, n *node, users []user, routes []route) {
 func TestS3RoutesStayWithinTheNodesMemory(t *testing.T) {
 	n := startNode(t)
 	checkMemory(t, n, n.addUsers(t, "team", 16, "s3-admin"), s3Routes(t))
+}
+
+// These bodies are read before any key in them can be authorized.
+func TestUsersWithoutRightsCannotExhaustMemory(t *testing.T) {
+	post := func(query, body string) func(*testing.T, *node) sender {
+		return func(t *testing.T, n *node) sender {
+			return n.signed(request{method: http.MethodPost, path: n.emptyBucket(t, "private"), query: query, body: []byte(body)})
+		}
+	}
+	const refused, answered = http.StatusBadRequest, http.StatusOK
+	n := startNode(t)
+	checkMemory(t, n, n.addUsers(t, "nobody", 4), []route{
+		{name: "attributes", status: refused, inCI: true,
+			prepare: post("delete", "<Delete "+strings.Repeat(`a="" `, 400_000)+"/>")},
+		{name: "empty objects", status: refused, inCI: true,
+			prepare: post("delete", "<Delete>"+strings.Repeat("<Object/>", 159_000)+"</Delete>")},
+		{name: "denied deletions", status: answered, prepare: post("delete", deleteXML())},
+		{name: "denied batch", status: answered, prepare: post("objstore-batch", batchJSON(`\u0001`))},
+		{name: "batch of one long key", status: answered,
+			prepare: post("objstore-batch", `{"entries":[{"key":"`+strings.Repeat("k", 8_000_000)+`"}]}`)},
+	})
 }

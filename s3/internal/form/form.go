@@ -5,6 +5,7 @@
 //
 //	form.go    the fields and the file
 //	policy.go  the POST policy
+//	headerlimit.go  the bound on a part's header
 package form
 
 import (
@@ -52,14 +53,15 @@ func Open(body io.Reader, length int64, contentType string) (*Form, error) {
 	if err != nil || params["boundary"] == "" {
 		return nil, apierr.Errorf(apierr.MalformedPOSTRequest, "The Content-Type of a POST upload needs a boundary.")
 	}
-	f := &Form{Fields: map[string]string{}, body: &io.LimitedReader{R: bufio.NewReaderSize(body, readSize), N: MaxFields}}
+	fields := &headerLimit{Reader: body, delimiter: "--" + params["boundary"]}
+	f := &Form{Fields: map[string]string{}, body: &io.LimitedReader{R: fields, N: MaxFields}}
 	filename, err := f.readFields(multipart.NewReader(f.body, params["boundary"]))
 	if err != nil {
 		return nil, err
 	}
 	// The parser may have read ahead, so the file starts at or before this offset.
 	offset := MaxFields - f.body.N
-	f.body.N = length - offset
+	f.body.R, f.body.N = bufio.NewReaderSize(body, readSize), length-offset
 	f.MinSize = max(0, length-offset-MaxTrailer)
 	return f, f.expand(filename)
 }

@@ -49,6 +49,9 @@ func TestMalformedFormsAreRefused(t *testing.T) {
 	for _, c := range [][2]string{
 		{"MalformedPOSTRequest", ""},
 		{"MalformedPOSTRequest", "key=a"},
+		{"MalformedPOSTRequest", strings.Replace(upload, "\r\n", strings.Repeat("\r\na: b", maxHeaderLines)+"\r\n", 1)},
+		{"", strings.Replace(upload, "\r\n", strings.Repeat("\r\na: b", maxHeaderLines-1)+"\r\n", 1)},
+		{"", field("text", strings.Repeat("--bb\r\n", 100)) + upload},
 		{"MalformedPOSTRequest", field("key", "a")},
 		{"MalformedPOSTRequest", field("", "a") + upload},
 		{"InvalidArgument", field("key", "a") + end},

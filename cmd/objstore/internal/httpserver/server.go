@@ -100,7 +100,8 @@ func (s *Server) Start(d Deps) error {
 	}
 	h, err := s3.New(s3.Config{Region: set.Region(), Domain: set.S3Domain, HostID: d.NodeName, MaxRequests: set.MaxRequests, IdleTimeout: set.IdleTimeout, FastETag: set.S3ETag == "fast",
 		AnyRegion: set.S3Region == "", SigV2: set.S3SigV2, RelaxedV4: true, LifecycleDay: set.LifecycleDay, LifecycleCacheBytes: set.MemoryLimitBytes / 8,
-		RDMA: rdma.Config{Off: set.S3RDMA == "off", DeclineOK: set.S3RDMADecline == "ok", ClientTimeout: set.S3RDMAClientTimeout}},
+		RDMA:        rdma.Config{Off: set.S3RDMA == "off", DeclineOK: set.S3RDMADecline == "ok", ClientTimeout: set.S3RDMAClientTimeout},
+		MemoryBytes: set.RequestBudgetBytes()},
 		s3.Deps{Buckets: d.Engine, Objects: d.Engine, Uploads: d.Engine, Parts: d.Engine, Authority: d.Authority, Audit: d.Audit, Health: d.Health,
 			Logger: access, Metrics: s3Metrics{d.Metrics}, RDMA: d.RDMA, ObserveRDMA: d.Metrics.S3RDMA, ObserveStart: d.Metrics.S3Begin})
 	if err != nil {
