@@ -119,7 +119,7 @@ func (x *reader) listVersions(q *Query, a *Answer) (err error) {
 			return err
 		}
 		if prefix, common := q.commonPrefix(key); common {
-			a.Prefixes, last = append(a.Prefixes, prefix), prefix
+			a.Prefixes, last = append(a.Prefixes, strings.Clone(prefix)), prefix
 			_, end := x.versionsUnder(prefix)
 			ok = bytes.Compare(end, upper) < 0 && it.SeekGE(end)
 			continue
@@ -132,6 +132,7 @@ func (x *reader) listVersions(q *Query, a *Answer) (err error) {
 			Latest: key != last && (key != q.After || v.Seq == resumed.Seq)}
 		row := currentOf(&v)
 		row.fill(&e.Entry)
+		e.ETag = strings.Clone(e.ETag) // or it would keep the whole row in memory
 		if q.WithTags {
 			e.Tags = v.Tags
 			for _, tag := range v.Tags {

@@ -2,6 +2,7 @@ package metadata
 
 import (
 	"bytes"
+	"strings"
 
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
@@ -133,7 +134,8 @@ func (x *reader) uploads(q *Query, a *Answer) error {
 			return false, nil
 		}
 		u, err := decodeUploadRow(value)
-		u.Headers, u.Tags = nil, nil // no listing shows them, and a page of them can take 60 MiB
+		// No listing shows headers and tags, and a page of them can take 60 MiB. The key would keep them in memory.
+		u.Key, u.Headers, u.Tags = strings.Clone(u.Key), nil, nil
 		a.Uploads = append(a.Uploads, u)
 		return true, err
 	})

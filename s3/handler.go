@@ -42,7 +42,8 @@ type Handler struct {
 	unverified     *newcomers.List // the long bodies that are being read to verify their requests
 	bufferedBodies *fair.Pool      // one for each verified request that keeps such a body
 
-	memory *fair.Pool // bytes; see memory.go
+	memory      *fair.Pool // bytes; see memory.go
+	statusReads *fair.Pool // see readStatus
 
 	keysPool  sync.Pool // of *conditionKeys
 	cors      corsCache
@@ -76,6 +77,7 @@ func New(cfg Config, deps Deps) (http.Handler, error) {
 		unverified:     newcomers.New(bufferedBodyLimit(cfg.MaxRequests)),
 		bufferedBodies: fair.New(int64(bufferedBodyLimit(cfg.MaxRequests)))}
 	h.memory = fair.New(cfg.MemoryBytes)
+	h.statusReads = fair.New(int64(max(4, cfg.MaxRequests/slotsPerStatusRead)))
 	h.data, _ = deps.Metrics.(DataObserver)
 	h.lifecycle.MaxBytes = cfg.LifecycleCacheBytes
 	// One catch-all. Without SkipClean and UseEncodedPath keys with "//", ".." or "%2F" would be redirected or changed.

@@ -1,9 +1,11 @@
 package s3
 
 import (
+	"cmp"
 	"context"
 	"time"
 
+	"objstore/metadata"
 	"objstore/s3/apierr"
 )
 
@@ -81,6 +83,23 @@ func (q *request) hold(bytes int64) (err error) {
 
 // shrink returns what the request holds beyond this many bytes.
 func (q *request) shrink(bytes int64) { q.memory.Shrink(bytes - slotBytes) }
+
+// slotsPerStatusRead is how many request slots share the memory of one readStatus.
+const slotsPerStatusRead = 16
+
+// readStatus reads the settings of the request's bucket. They can take 2 MiB on their way, but only
+// briefly, and small requests need them. So such reads take turns outside the budget, where no slow
+// client can hold them up.
+func (q *request) readStatus(ctx context.Context, settings BucketSettings) (metadata.BucketStatus, error) {
+	waiting, cancel := context.WithTimeout(ctx, memoryWait)
+	defer cancel()
+	turn, err := q.h.statusReads.Acquire(waiting, q.callerName(), 1)
+	if err != nil {
+		return metadata.BucketStatus{}, cmp.Or(q.checkClient(), error(apierr.New(apierr.SlowDown)))
+	}
+	defer turn.Release()
+	return settings.BucketStatus(ctx, q.bucket)
+}
 
 // checkClient fails once the client has left. Loops over the items of a request call it.
 func (q *request) checkClient() error {

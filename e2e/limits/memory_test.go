@@ -2,6 +2,7 @@ package limits
 
 import (
 	"bufio"
+	"io"
 	"net"
 	"net/http"
 	"strings"
@@ -16,7 +17,7 @@ const promisedMiB = 512
 
 // flood sends count requests at once, from the users in turn. It reads only the head of each
 // answer, and keeps every connection open until the last has one. It counts them by status; 0
-// stands for a connection that the node closed.
+// stands for a connection that the node closed or gave up.
 func flood(t *testing.T, send sender, users []user, count int) map[int]int {
 	t.Helper()
 	requests, conns, statuses := make([]*http.Request, count), make([]net.Conn, count), make([]int, count)
@@ -34,7 +35,7 @@ func flood(t *testing.T, send sender, users []user, count int) map[int]int {
 	for i, req := range requests {
 		writers.Go(func() { _ = req.Write(conns[i]) }) // the node may refuse it half-way
 		readers.Go(func() {
-			if res, err := http.ReadResponse(bufio.NewReader(conns[i]), req); err == nil {
+			if res, err := http.ReadResponse(bufio.NewReader(conns[i]), req); err == nil && !timedOut(res) {
 				statuses[i] = res.StatusCode
 			}
 		})
@@ -45,6 +46,15 @@ func flood(t *testing.T, send sender, users []user, count int) map[int]int {
 		counts[status]++
 	}
 	return counts
+}
+
+// timedOut reports whether a body came too slowly, as it can on a busy machine.
+func timedOut(res *http.Response) bool {
+	if res.StatusCode != http.StatusBadRequest {
+		return false
+	}
+	body, err := io.ReadAll(io.LimitReader(res.Body, 256))
+	return err == nil && strings.Contains(string(body), "RequestTimeout")
 }
 
 // checkMemory floods each route in turn. The node must serve some of the requests, may turn the

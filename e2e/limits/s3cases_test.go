@@ -67,7 +67,7 @@ func s3BucketCases() map[string]s3Case {
 		}},
 		"ListObjects":        {enlarge: listing("")},
 		"ListObjectsV2":      {enlarge: listing("list-type=2&fetch-owner=true"), inCI: true},
-		"ListObjectVersions": {enlarge: listing("versions")},
+		"ListObjectVersions": {enlarge: listing("versions"), inCI: true},
 		"ListMultipartUploads": {enlarge: func(t *testing.T, n *node, r *request) {
 			r.path = n.emptyBucket(t, "uploads")
 			n.fill(t, pageItems, func(i int) request {
