@@ -8,6 +8,7 @@ import (
 	"net"
 	"net/http"
 	"os"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -190,4 +191,20 @@ func TestStalledStrangersLeaveRoomForOthers(t *testing.T) {
 			checkStall(t, n, c.addr, []byte(c.sent))
 		})
 	}
+}
+
+func TestTheLogNamesTheUserThatHoldsTheSlots(t *testing.T) {
+	n := startNode(t, "OBJ_MAX_REQUESTS=8")
+	put := n.signed(request{method: http.MethodPut, path: n.emptyBucket(t, "bucket") + "/key", body: []byte("body")})
+	raw := wireForm(t, put(n.addUser(t, "staller", "s3-admin")))
+	stall(t, n.Nodes[0].S3, stallsOf(raw)["early"], 7)
+	line := regexp.MustCompile(`staller\W+ holds 6 of the 8 request slots`)
+	check(t, testcluster.Poll(t.Context(), patience.Limit, "the refusal's log line", func() error {
+		for _, path := range n.Logs() {
+			if log, err := os.ReadFile(path); err == nil && line.Match(log) {
+				return nil
+			}
+		}
+		return fmt.Errorf("no log matches %s", line)
+	}))
 }
