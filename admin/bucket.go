@@ -35,6 +35,8 @@ type Bucket struct {
 	Owner   string        `json:"owner,omitempty"` // the user who created it; empty if that user was removed
 	OwnerID string        `json:"owner_id"`
 	Status  *BucketStatus `json:"status,omitempty"` // nil is unknown
+	// PolicyWarnings has a line for each problem of the bucket's policy. A BucketList leaves it out.
+	PolicyWarnings string `json:"policy_warnings,omitempty"`
 }
 
 // BucketStatus is a bucket's settings and usage. Sizes are before erasure coding.
@@ -137,6 +139,9 @@ func (b *Bucket) WriteTable(w io.Writer) error {
 		if s.LifecycleWarning != "" {
 			fmt.Fprintf(&out, "Warning: %s\n", s.LifecycleWarning)
 		}
+	}
+	for line := range strings.Lines(b.PolicyWarnings) {
+		fmt.Fprintf(&out, "Warning: policy %s\n", strings.TrimSpace(line))
 	}
 	return writeColumns(w, out.String())
 }

@@ -59,6 +59,7 @@ const (
 	KindLayout     FindingKind = "layout"       // standby, maintenance, a pause, or a drain that is held or finished
 	KindTwin       FindingKind = "twin_refused" // a second process with a node's identity was refused
 	KindFolder     FindingKind = "folder"       // a data folder holds no drive
+	KindVoidPolicy FindingKind = "void_policy"  // a stored policy has an entry that cannot match
 )
 
 // Notice reports whether a healthy cluster can have the finding.

@@ -1,6 +1,7 @@
 package s3
 
 import (
+	"errors"
 	"slices"
 	"strings"
 	"time"
@@ -23,6 +24,7 @@ type accessState struct {
 	subject    permission // the operation's own action, or for a copy the read of its source
 	tags       objectTags // of the subject's object
 	denials    denials
+	budget     policy.Budget
 	document   *auditedBody // nil unless the body configures a bucket
 	owner      *bucketOwner // of the request's bucket, once a response has needed it
 }
@@ -297,6 +299,7 @@ type permission struct {
 	inherited []metadata.Pair // the tags that a copy takes from its source
 	prefix    string          // s3:prefix, when asking whether a key could be listed
 	optional  bool            // as in iam.Request
+	implied   bool            // as in iam.Request
 }
 
 // with returns the permission for another action on the same resource, in its form for versions if p names one.
@@ -318,6 +321,9 @@ func (q *request) decide(p *permission) error {
 	if q.h.deps.Authority == nil {
 		return nil
 	}
+	if q.access.authorized && q.ctx().Err() != nil { // a handler may have thousands more to ask
+		return q.ctx().Err()
+	}
 	c, ok := q.h.keysPool.Get().(*conditionKeys)
 	if !ok {
 		c = new(conditionKeys)
@@ -329,7 +335,8 @@ func (q *request) decide(p *permission) error {
 	}()
 	c.q, c.permission = q, *p
 	c.request = iam.Request{Action: p.action, Bucket: p.bucket, Key: p.key, Context: c, Creating: q.op.name == "CreateBucket",
-		Arrived: q.access.arrived, Optional: p.optional, IgnorePublic: q.op.name == "ListBuckets"}
+		Arrived: q.access.arrived, Optional: p.optional, Implied: p.implied,
+		Survey: q.op.name == "ListBuckets", Budget: &q.access.budget}
 	if q.batch != nil {
 		return q.batch.decideEntry(&c.request)
 	}
@@ -339,6 +346,9 @@ func (q *request) decide(p *permission) error {
 // may reports whether the caller has a permission that the request can do without.
 func (q *request) may(p permission) (bool, error) {
 	err := q.decide(&p)
+	if errors.Is(err, policy.ErrTooMuchWork) { // unknown, so no reason to shorten an answer
+		return false, tooMuchWork()
+	}
 	if oerr.Is(err, oerr.PermissionDenied) {
 		return false, nil
 	}
@@ -348,6 +358,9 @@ func (q *request) may(p permission) (bool, error) {
 // require fails unless the caller has a permission. As in AWS, a missing bucket is 404 for everyone.
 func (q *request) require(p permission) error {
 	err := q.decide(&p)
+	if p.tags != nil && errors.Is(err, iam.ErrNoAllow) {
+		err = q.reconsiderRead(p, err)
+	}
 	if !oerr.Is(err, oerr.PermissionDenied) {
 		return err
 	}
@@ -356,10 +369,18 @@ func (q *request) require(p permission) error {
 		return apierr.New(apierr.NoSuchBucket)
 	}
 	q.access.denials.add(&p, err)
+	if errors.Is(err, policy.ErrTooMuchWork) {
+		return tooMuchWork()
+	}
 	if q.anonymous() {
 		return apierr.New(apierr.AccessDenied)
 	}
 	return apierr.Errorf(apierr.AccessDenied, "Access Denied: user %s is not allowed to perform %s on %s.", q.grant.Identity.Name, p.action, p.arn())
+}
+
+func tooMuchWork() error {
+	cause := policy.ErrTooMuchWork
+	return &apierr.Error{Code: apierr.AccessDenied, Detail: "Access Denied: " + cause.Error() + ".", Err: cause}
 }
 
 func (q *request) requireAll(p permission, actions ...string) error {

@@ -76,7 +76,11 @@ func TestEveryOperationNeedsExactlyItsActions(t *testing.T) {
 		}
 		for _, action := range sample.actions {
 			if known {
-				refused["a user without "+action] = s.user(strings.Replace(allowing(action, "*"), "Action", "NotAction", 1))
+				without := action
+				if strings.HasPrefix(action, "s3:GetObject") { // and without what reconsiderRead accepts instead
+					without += " s3:ListBucket " + strings.Replace(action, "Version", "", 1)
+				}
+				refused["a user without "+action] = s.user(strings.Replace(allowing(without, "*"), "Action", "NotAction", 1))
 			}
 		}
 		for name, who := range refused {

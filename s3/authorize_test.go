@@ -76,7 +76,7 @@ func TestACopyReadsItsSourceWithTheCallersRights(t *testing.T) {
 	upload, err := c.CreateMultipartUpload(ctx, &awss3.CreateMultipartUploadInput{Bucket: new("bucket"), Key: new("mine/a")})
 	s.check(upload, err)
 	for source, code := range map[string]string{"bucket/open/plain": "<nil>", "bucket/key": accessDenied, "bucket/open/../key": accessDenied,
-		"bucket%2Fkey": accessDenied, "bucket/open/plain?versionId=null": accessDenied} {
+		"bucket%2Fkey": accessDenied, "bucket/open/plain?versionId=null": "<nil>", "bucket/key?versionId=null": accessDenied} {
 		s.fails(code)(c.CopyObject(ctx, &awss3.CopyObjectInput{Bucket: upload.Bucket, Key: upload.Key, CopySource: &source}))
 		s.fails(code)(c.UploadPartCopy(ctx, &awss3.UploadPartCopyInput{Bucket: upload.Bucket, Key: upload.Key, CopySource: &source,
 			UploadId: upload.UploadId, PartNumber: new(int32(1))}))
@@ -233,7 +233,8 @@ func TestAnonymousCallersGetOnlyWhatTheBucketPolicyNames(t *testing.T) {
 	s.expect(nil, "(200)", "GET /bucket/new", "")
 	s.expect(nil, "(200)", "POST /bucket?delete", "<Delete><Object><Key>new</Key></Object></Delete>")
 	s.expect(nil, "NoSuchKey", "GET /bucket/new", "")
-	s.expect(nil, accessDenied, "GET /bucket/key?versionId=null", "")
+	s.expect(nil, "(200)", "GET /bucket/key?versionId=null", "") // the current version
+	s.expect(nil, accessDenied, "DELETE /bucket/key?versionId=null", "")
 	s.expect(nil, "InvalidRequest", "GET /bucket/key?response-content-type=text/html", "")
 	s.expect(nil, "XAmzContentSHA256Mismatch", "PUT /bucket/new", "x", "x-amz-content-sha256", strings.Repeat("0", 64))
 	s.expect(nil, accessDenied, "PUT /bucket/new", "x", "x-amz-content-sha256", "STREAMING-AWS4-HMAC-SHA256-PAYLOAD")

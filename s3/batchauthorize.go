@@ -39,6 +39,9 @@ func (b *batch) authorize() (allowed []int, err error) {
 	if err := b.authorizeByTags(needTags); err != nil {
 		return nil, err
 	}
+	if err := b.authorizeByCurrent(); err != nil {
+		return nil, err
+	}
 	allowed = make([]int, 0, len(b.items))
 	for i := range b.items {
 		if b.items[i].err == nil {
@@ -90,7 +93,7 @@ func (b *batch) authorizeOpened(i int, v *metadata.Version) error {
 	if !tags.used || slices.Equal(tags.pairs, v.Tags) {
 		return nil
 	}
-	tags.pairs = v.Tags
+	tags.pairs, tags.deferred = v.Tags, false
 	return b.authorizeEntry(i)
 }
 

@@ -37,7 +37,9 @@ type objectTags struct {
 	version ident.ID // zero if there is no such object
 	pairs   []metadata.Pair
 
-	deferred bool // the caller looks them up, if a decision returns errTagsDeferred
+	current *metadata.VersionID // of the key, once reconsiderRead has needed it; zero if there is none
+
+	deferred bool // the caller does the lookup, if a decision returns errTagsDeferred or errCurrentDeferred
 }
 
 // Values implements policy.Context.
@@ -265,13 +267,13 @@ func (c *conditionKeys) newTags(key string) ([]string, error) {
 	return names, nil
 }
 
-func tagValue(tags []metadata.Pair, name string) []string {
+func tagValue(tags []metadata.Pair, name string) (values []string) {
 	for _, tag := range tags {
-		if tag.Name == name {
-			return []string{tag.Value}
+		if policy.MatchesTag(name, tag.Name) {
+			values = append(values, tag.Value)
 		}
 	}
-	return nil
+	return values
 }
 
 func lockKey(key string, lock metadata.Lock, now time.Time) string {

@@ -13,7 +13,6 @@ import (
 
 	"objstore/internal/iam"
 	"objstore/internal/oerr"
-	"objstore/internal/policy"
 	"objstore/s3/apierr"
 	"objstore/s3/auth"
 )
@@ -112,12 +111,16 @@ func parseSTSParams(query auth.Query, body string) (action string, params auth.Q
 
 var sessionName = regexp.MustCompile(`^[\w+=,.@-]{2,64}$`)
 
-// parseAssumeRole refuses every parameter that it cannot honour, because most of them restrict the session.
+// inertParam matches the parameters that restrict nothing here. There are no roles or trust
+// policies, and no policy can refer to a session's tags or source.
+var inertParam = regexp.MustCompile(`^(RoleArn|ExternalId|SourceIdentity|Tags\.member\.\d+\.(Key|Value)|TransitiveTagKeys\.member\.\d+)$`)
+
+// parseAssumeRole refuses every parameter that asks for more than it does, such as an MFA code.
 func parseAssumeRole(params auth.Query) (*iam.SessionRequest, error) {
 	req := &iam.SessionRequest{}
 	for _, p := range params {
 		switch {
-		case p.Name == "RoleArn": // there are no roles
+		case inertParam.MatchString(p.Name):
 		case p.Name == "RoleSessionName":
 			if req.Name = p.Value; !sessionName.MatchString(p.Value) {
 				return nil, stsInvalid("RoleSessionName must have 2 to 64 letters, digits or characters of _+=,.@-")
@@ -125,10 +128,11 @@ func parseAssumeRole(params auth.Query) (*iam.SessionRequest, error) {
 		case p.Name == "DurationSeconds":
 			seconds, err := strconv.ParseInt(p.Value, 10, 32)
 			if req.Duration = time.Duration(seconds) * time.Second; err != nil || req.Duration < iam.MinSession || req.Duration > iam.MaxSession {
-				return nil, stsInvalid("DurationSeconds must be between %.0f and %.0f.", iam.MinSession.Seconds(), iam.MaxSession.Seconds())
+				return nil, stsInvalid("DurationSeconds must be between %.0f and %.0f. For longer work, renew the session or use an access key that expires.",
+					iam.MinSession.Seconds(), iam.MaxSession.Seconds())
 			}
 		case p.Name == "Policy":
-			if _, err := policy.Parse([]byte(p.Value), policy.Identity, ""); err != nil {
+			if _, err := iam.ParseSessionPolicy(p.Value); err != nil {
 				return nil, stsErrorf("MalformedPolicyDocument", apierr.MalformedPolicy, "%s", causeText(err))
 			}
 			req.Policy = p.Value

@@ -133,6 +133,17 @@ func TestAPolicyCanDenyAssumeRole(t *testing.T) {
 	}
 }
 
+func TestAssumeRoleAcceptsWhatTableCatalogsSend(t *testing.T) {
+	s := startBrowserServer(t, Config{}, format.Newest)
+	document := policyWith(allowing("s3:PutObject", "bucket/table/*"),
+		`{"Effect":"Allow","Action":"kms:Decrypt","Resource":"arn:aws:kms:us-east-1:123456789012:key/*"}`)
+	session := s.assume(t, s.rootKey(), url.Values{"Policy": {document}, "ExternalId": {"catalog-1"}, "SourceIdentity": {"spark"},
+		"Tags.member.1.Key": {"table"}, "Tags.member.1.Value": {"t"}, "TransitiveTagKeys.member.1": {"table"}})
+	if inside, outside := s.putAs(t, session, "table/k"), s.putAs(t, session, "k"); inside != nil || apiCode(outside) != "AccessDenied" {
+		t.Errorf("inside the table: %v; outside: %v", inside, outside)
+	}
+}
+
 func TestSTSRefusesParametersByName(t *testing.T) {
 	s := startBrowserServer(t, Config{}, format.Newest)
 	const assume = "Action=AssumeRole&"
@@ -147,9 +158,9 @@ func TestSTSRefusesParametersByName(t *testing.T) {
 		{"", assume + "DurationSeconds=899", "ValidationError", "DurationSeconds"},
 		{"", assume + "DurationSeconds=43201", "ValidationError", "DurationSeconds"},
 		{"", assume + "RoleSessionName=a+b", "ValidationError", "RoleSessionName"},
-		{"", assume + "ExternalId=1", "ValidationError", "ExternalId"},
+		{"", assume + "DurationSeconds=604800", "ValidationError", "renew"},
 		{"", assume + "SerialNumber=1&TokenCode=1", "ValidationError", "SerialNumber"},
-		{"", assume + "Tags.member.1.Key=a", "ValidationError", "Tags"},
+		{"", assume + "Policy=" + url.QueryEscape(policyWith(denying("s3:GetObject", "bucket"))), "MalformedPolicyDocument", "bucket/*"},
 		{"", assume + "policy=x", "ValidationError", "policy"},
 		{"", assume + "Policy=", "MalformedPolicyDocument", ""},
 		{"", assume + "Policy=" + url.QueryEscape(allowOn("s3:*", strings.Repeat("b", 3000))), "ValidationError", "limit"},

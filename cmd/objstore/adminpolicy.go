@@ -4,11 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
+	"sync"
 
 	"github.com/spf13/cobra"
 
 	"objstore/admin"
+	"objstore/cluster"
 	"objstore/internal/parse"
 	"objstore/internal/policy"
 )
@@ -19,6 +22,7 @@ func newAdminPolicy(e env) *cobra.Command {
 A policy is a JSON document in the AWS IAM policy language. For bucket policies, use an S3 client.`,
 		accessCommand{use: "put NAME FILE", short: "create or replace a policy", long: `
 Store the policy in FILE, or in standard input if FILE is -. An element that objstore cannot enforce is refused.
+So is a Deny that cannot match; such an Allow gets a warning. FILE may be the output of mc admin policy info.
 A replaced policy applies at once to everyone who has it.`,
 			example: "policy put uploaders uploaders.json", run: runPolicyPut},
 		accessCommand{use: "list", short: "list the policies", long: "List the built-in and custom policies, and who has them.", example: "policy list", run: runPolicyList},
@@ -47,7 +51,23 @@ func runPolicyPut(ctx context.Context, s *session, args []string) error {
 	if err := s.PutPolicy(ctx, args[0], document); err != nil {
 		return err
 	}
+	s.warnOfPolicy(policy.Unwrap(document), sync.OnceValues(func() (admin.Identities, error) { return s.Identities(ctx) }))
 	return s.report("Stored policy %s.", args[0])
+}
+
+// warnOfPolicy prints a policy's findings to standard error. It asks for the identities only if the
+// policy names a user, and does without them if the caller may not list them.
+func (s *session) warnOfPolicy(document []byte, identities func() (admin.Identities, error)) {
+	exists := func(who policy.Principal) bool {
+		all, err := identities()
+		is := func(u admin.User) bool {
+			return u.ID == who.ID || cluster.FoldName(u.Name) == cluster.FoldName(who.Name)
+		}
+		return err != nil || is(admin.User{Name: cluster.RootName, ID: cluster.RootID}) || slices.ContainsFunc(all.Users, is)
+	}
+	for _, line := range policy.Warnings(document, policy.Identity, "", exists) {
+		fmt.Fprintln(s.err, "Warning:", line)
+	}
 }
 
 func runPolicyList(ctx context.Context, s *session, _ []string) error {
@@ -67,6 +87,7 @@ func runPolicyShow(ctx context.Context, s *session, args []string) error {
 	if err != nil {
 		return err
 	}
+	defer s.warnOfPolicy([]byte(p.Document), func() (admin.Identities, error) { return all, nil })
 	if s.options.json {
 		return writeJSON(s.out, p)
 	}

@@ -31,6 +31,7 @@ const (
 
 // The features of level 3.
 const (
+	OtherActions   = 3 // a policy may name the actions of MinIO and of other AWS services
 	WideAccessKeys = 3 // access keys may have @, + and :
 
 	PGIndex      = 3 // blobs are found by placement group

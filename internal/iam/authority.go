@@ -23,8 +23,9 @@ type Authority struct {
 	cfg   Config
 	fresh *freshness
 
-	// Reads of group 0 that requests may wait for. Anyone can cause the first two kinds, so they get few places.
-	unknownKeys, anonymous, callers limiter
+	// Reads of group 0 that requests may wait for. Anyone can cause these, so they get few places.
+	// Known callers need none: the request slots of each port bound them, and do so fairly.
+	unknownKeys, anonymous limiter
 
 	identities     cache[string, keyIdentity] // by access key
 	sessions       cache[string, *session]    // by token
@@ -40,7 +41,7 @@ func New(cfg Config) *Authority {
 		cfg.Now = time.Now
 	}
 	a := &Authority{cfg: cfg, fresh: newFreshness(cfg.Source), grantActions: grantActions(),
-		unknownKeys: make(limiter, 16), anonymous: make(limiter, 16), callers: make(limiter, 1024)}
+		unknownKeys: make(limiter, 16), anonymous: make(limiter, 16)}
 	// The caches of rows have room for all that group 0 can hold.
 	a.identities.limit = 2 * cluster.MaxKeys
 	a.policies.limit = 2 * cluster.MaxDirectoryBytes

@@ -2,6 +2,7 @@ package iam
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"strings"
 	"time"
@@ -26,9 +27,25 @@ type Request struct {
 	Optional bool
 	// Creating marks the actions of a CreateBucket request. If the bucket does not exist, its owner is the caller.
 	Creating bool
-	// IgnorePublic leaves out what a public bucket policy allows.
-	IgnorePublic bool
+	// Survey marks a question that ListBuckets asks about every bucket. It leaves out what a public
+	// bucket policy allows. A bucket policy that takes too much work counts as a Deny, which its
+	// author could have written as well.
+	Survey bool
+	// Implied marks an action that needs no Allow, because the caller was allowed another that gives
+	// the same. A Deny still refuses it.
+	Implied bool
+	// Budget is shared by all decisions of one client request. With nil, this one has its own.
+	Budget *policy.Budget
 }
+
+// ErrNoAllow is the cause of a denial for lack of an Allow. A session policy may have a Deny as well.
+var ErrNoAllow = errors.New("nothing allows the action")
+
+// noAllow is ErrNoAllow with its details. ListBuckets discards many, so the text is built late.
+type noAllow struct{ what, action string }
+
+func (e noAllow) Error() string { return "no " + e.what + " allows " + e.action }
+func (e noAllow) Unwrap() error { return ErrNoAllow }
 
 // Authorize is the one place that decides on access. It returns nil, PermissionDenied with the reason, or another kind
 // if the decision is unknown. It does not report whether the bucket exists.
@@ -52,7 +69,7 @@ func (a *Authority) Authorize(ctx context.Context, who *Identity, req *Request) 
 	if since == never {
 		since = a.fresh.now()
 	}
-	places := a.callers
+	var places limiter
 	if who == nil {
 		places = a.anonymous
 	}
@@ -118,7 +135,9 @@ func (a *Authority) decide(v *cluster.View, who *Identity, req *Request) error {
 			}
 		}
 	}
-	e.requireAllow("no policy or grant allows")
+	e.requireAllow("policy or grant")
+	// The caller writes its session policy. So that is evaluated only after the user's Allow, or its
+	// cost would reveal the tags of objects that the user may not read.
 	if who != nil && who.session != nil {
 		e.applySession(who.session)
 	}
@@ -132,7 +151,8 @@ type evaluation struct {
 	who       *Identity
 	bucket    *cluster.Bucket // nil if there is none
 	creating  bool
-	private   bool // Request.IgnorePublic
+	implied   bool
+	budget    policy.Budget // unless the request has one
 	request   policy.Request
 	outer     policy.Context // the request's own keys; may be nil
 	values    [contextKeys]string
@@ -151,9 +171,9 @@ func (e *evaluation) deny(format string, args ...any) {
 	e.fail(oerr.Errorf("iam.authorize", oerr.PermissionDenied, format, args...))
 }
 
-func (e *evaluation) requireAllow(reason string) {
-	if !e.allowed && e.err == nil {
-		e.deny("%s %s", reason, e.request.Action)
+func (e *evaluation) requireAllow(what string) {
+	if !e.allowed && !e.implied && e.err == nil {
+		e.err = oerr.E("iam.authorize", oerr.PermissionDenied, noAllow{what, e.request.Action})
 	}
 }
 
@@ -194,7 +214,11 @@ func (e *evaluation) applyBucketPolicy() {
 		return
 	}
 	e.apply(compile(&e.authority.bucketPolicies, e.bucket.ID, string(access.Policy), policy.Bucket, e.bucket.Name), "the policy of bucket", e.bucket.Name)
-	if e.private && access.Public {
+	if e.request.Survey && errors.Is(e.err, policy.ErrTooMuchWork) {
+		e.err = nil
+		e.deny("the policy of bucket %s takes too much work", e.bucket.Name)
+	}
+	if e.request.Survey && access.Public {
 		e.allowed = false
 	}
 }
@@ -229,7 +253,7 @@ func (e *evaluation) applySession(s *session) {
 		}
 		e.apply(compile(&e.authority.policies, name, document, policy.Identity, ""), "session policy", name)
 	}
-	e.requireAllow("no session policy allows")
+	e.requireAllow("session policy")
 }
 
 // compiled is a document and the result of parsing it.

@@ -156,8 +156,8 @@ func TestOnlyTheAuthoritySuppliesCallerKeys(t *testing.T) {
 	c := withBucket(t, iamtest.Options{})
 	unknown := errors.New("unknown value")
 	for _, key := range append(policy.CallerKeys(), policy.KeySourceIP) {
-		must(t, c.Authority.SetBucketPolicy(t.Context(), "data",
-			document(`"Effect":"Deny","Principal":"*","Action":"*","Resource":"arn:aws:s3:::data/*","Condition":{"Null":{"`+key+`":"true"}}`)))
+		storeUnchecked(c, "data",
+			document(`"Effect":"Deny","Principal":"*","Action":"*","Resource":"arn:aws:s3:::data/*","Condition":{"Null":{"`+key+`":"true"}}`))
 		req := request("s3:GetObject data/k")
 		req.Context = failingContext{unknown}
 		if err := c.Authority.Authorize(t.Context(), c.Root(), req); key == policy.KeySourceIP && !errors.Is(err, unknown) || key != policy.KeySourceIP && err != nil {

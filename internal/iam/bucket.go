@@ -45,7 +45,7 @@ func (a *Authority) CachedBucket(name string) *BucketAccess {
 	return nil
 }
 
-// SetBucketPolicy stores a bucket policy, or removes it if document is empty. A document that policy.Parse refuses is
+// SetBucketPolicy stores a bucket policy, or removes it if document is empty. A document that admitPolicy refuses is
 // InvalidArgument. A public one is PermissionDenied if the bucket blocks public policies.
 func (a *Authority) SetBucketPolicy(ctx context.Context, bucket, document string) error {
 	return a.setAccess(ctx, cluster.OpSetBucketPolicy, "a bucket policy", bucket, &cluster.IAMChange{Document: cluster.Bytes(document)})
@@ -85,7 +85,7 @@ func (a *Authority) setAccess(ctx context.Context, op cluster.Op, feature, bucke
 		return err
 	}
 	if op == cluster.OpSetBucketPolicy && change.Document != "" {
-		p, err := policy.Parse([]byte(change.Document), policy.Bucket, bucket)
+		p, err := a.admitPolicy(ctx, string(change.Document), policy.Bucket, bucket)
 		if err != nil {
 			return err
 		}

@@ -1,6 +1,7 @@
 package iam
 
 import (
+	"cmp"
 	"strconv"
 	"sync"
 	"time"
@@ -18,8 +19,9 @@ func (p *evaluationPool) get(a *Authority, v *cluster.View, who *Identity, req *
 		e = new(evaluation)
 	}
 	e.authority, e.view, e.who, e.bucket, e.outer = a, v, who, v.Buckets[req.Bucket], req.Context
-	e.request = policy.Request{Action: req.Action, Bucket: req.Bucket, Key: req.Key, Context: e}
-	e.creating, e.private = req.Creating, req.IgnorePublic
+	e.request = policy.Request{Action: req.Action, Bucket: req.Bucket, Key: req.Key, Context: e,
+		Survey: req.Survey, Budget: cmp.Or(req.Budget, &e.budget)}
+	e.creating, e.implied = req.Creating, req.Implied
 	if who != nil {
 		e.request.Principal = who.Principal
 	}

@@ -7,5 +7,6 @@
 //	fresh.go      how recent this node's copy of group 0 is
 //	manage.go     changes to users, groups, keys and policies; directory.go lists them
 //	api.go        their requests and results, which package iamapi defines
+//	review.go     refuses new policies that cannot work, and finds stored ones
 //	bucket.go     bucket policies, public access blocks and CORS rules
 package iam

@@ -127,7 +127,11 @@ func (f *freshness) retrying() bool {
 type limiter chan struct{}
 
 // confirm is freshness.confirm with a place in the limiter. It is Busy if there is none.
+// A nil limiter has no bound.
 func (a *Authority) confirm(ctx context.Context, places limiter, since time.Duration) error {
+	if places == nil {
+		return a.fresh.confirm(ctx, since)
+	}
 	select {
 	case places <- struct{}{}:
 		defer func() { <-places }()
@@ -153,13 +157,13 @@ func (a *Authority) refresh(ctx context.Context, dispensable bool) error {
 	if err := a.Stale(); err == nil || a.fresh.retrying() || dispensable && a.fresh.failing.Load() {
 		return err
 	}
-	_ = a.confirm(ctx, a.callers, a.fresh.now()-a.cfg.MaxAge) // Stale reports a failure
+	_ = a.confirm(ctx, nil, a.fresh.now()-a.cfg.MaxAge) // Stale reports a failure
 	return a.Stale()
 }
 
 // current returns the view as of the call.
 func (a *Authority) current(ctx context.Context) (*cluster.View, error) {
-	if err := a.confirm(ctx, a.callers, a.fresh.now()); err != nil {
+	if err := a.confirm(ctx, nil, a.fresh.now()); err != nil {
 		return nil, err
 	}
 	return a.cfg.Source.View(), nil

@@ -83,7 +83,8 @@ func (a *Authority) PutPolicy(ctx context.Context, name, document string) error 
 	if err := a.checkNotBuiltIn(name); err != nil {
 		return err
 	}
-	if _, err := policy.Parse([]byte(document), policy.Identity, ""); err != nil {
+	document = string(policy.Unwrap([]byte(document)))
+	if _, err := a.admitPolicy(ctx, document, policy.Identity, ""); err != nil {
 		return err
 	}
 	args := named(name)

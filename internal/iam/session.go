@@ -93,7 +93,7 @@ func (a *Authority) sessionClaims(ctx context.Context, req *SessionRequest) (*cl
 	}
 	c := &claims{name: req.Name, expires: a.cfg.Now().Add(duration).Unix(), policy: req.Policy}
 	if req.Policy != "" {
-		if _, err := policy.Parse([]byte(req.Policy), policy.Identity, ""); err != nil {
+		if err := a.admitSessionPolicy(ctx, req.Policy); err != nil {
 			return nil, oerr.Wrap(op, err)
 		}
 		if compact := new(bytes.Buffer); json.Compact(compact, []byte(req.Policy)) == nil {

@@ -67,8 +67,8 @@ func documentedPolicies(t testing.TB) (docs []string) {
 
 func TestTheDocumentedExamplesDoWhatTheySay(t *testing.T) {
 	docs := documentedPolicies(t)
-	if len(docs) != 3 {
-		t.Fatalf("%d examples, expected 3", len(docs))
+	if len(docs) != 4 {
+		t.Fatalf("%d examples, expected 4", len(docs))
 	}
 	home, network, tls := docs[0], docs[1], docs[2]
 	ctx := keys{policy.KeyUsername: {"alice"}, policy.KeyPrefix: {"home/alice/"}, policy.KeySourceIP: {"192.0.2.1"}, policy.KeySecureTransport: {"true"}}
@@ -80,6 +80,7 @@ func TestTheDocumentedExamplesDoWhatTheySay(t *testing.T) {
 		{home, "s3:PutObject", "b/home/alice/k", allow, none},
 		{home, "s3:ListBucket", "b", allow, none},
 		{network, "s3:GetObject", "b/k", allow, none},
+		{docs[3], "s3:GetObjectVersion", "b/private/k", deny, deny},
 		{tls, "s3:GetObject", "b/k", none, deny},
 	} {
 		expect(t, tt.doc, request(alice, tt.action, tt.resource, ctx), tt.want)

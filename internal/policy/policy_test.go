@@ -145,6 +145,7 @@ func TestPrincipalsMatchAsInAWS(t *testing.T) {
 		{`"Effect":"Allow","Principal":{"AWS":["*"]}`, [4]policy.Decision{allow, allow, allow, allow}},
 		{`"Effect":"Allow","Principal":{"AWS":"arn:aws:iam::111122223333:user/alice"}`, [4]policy.Decision{1: allow}},
 		{`"Effect":"Allow","Principal":{"AWS":"arn:aws:iam:::user/alice","CanonicalUser":"b0b"}`, [4]policy.Decision{1: allow, allow}},
+		{`"Effect":"Allow","Principal":{"AWS":"arn:aws:iam:::user/Alice"}`, [4]policy.Decision{1: allow}},
 		{`"Effect":"Allow","Principal":{"AWS":"arn:aws:iam:::root"}`, [4]policy.Decision{allow}},
 		{`"Effect":"Allow","Principal":{"AWS":"111122223333"}`, [4]policy.Decision{allow}},
 		{`"Effect":"Deny","Principal":{"AWS":"arn:aws:iam:::root"}`, [4]policy.Decision{deny, deny, deny}},

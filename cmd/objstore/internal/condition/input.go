@@ -5,6 +5,7 @@ import (
 
 	"objstore/admin"
 	"objstore/cluster"
+	"objstore/internal/iam"
 	"objstore/internal/ident"
 	"objstore/metadata"
 )
@@ -20,7 +21,8 @@ type Input struct {
 	// Queues has the metadata groups that answered. Only Info needs it.
 	Queues       map[ident.Group]Queue
 	Unreadable   *admin.UnreadableObjects // nil if no drive is down
-	RebuildAfter time.Duration            // OBJ_REBUILD_AFTER
+	Policies     iam.Review
+	RebuildAfter time.Duration // OBJ_REBUILD_AFTER
 }
 
 // Report is a node's account of itself. It is sent between nodes, and older releases omit fields.

@@ -62,7 +62,7 @@ func (a *advisor) notices() (notices []finding) {
 		notices = append(notices, notice(admin.KindNearlyFull, enumerate("drive", ids), describe("drive", ids, "nearly full, with less than 15 % free"),
 			say("Delete objects, or make room in the file system.")))
 	}
-	return append(notices, a.layoutNotices()...)
+	return slices.Concat(notices, a.layoutNotices(), a.policyNotices())
 }
 
 // layoutNotices describes the operator's choices that keep data from moving, and the drains that have ended.

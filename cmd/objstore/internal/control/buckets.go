@@ -12,6 +12,7 @@ import (
 	"objstore/admin"
 	"objstore/cluster"
 	"objstore/internal/format"
+	"objstore/internal/iam"
 	"objstore/internal/ident"
 	"objstore/internal/lifecycle"
 	"objstore/internal/oerr"
@@ -125,6 +126,7 @@ func (s *Service) Bucket(ctx context.Context, name string) (admin.Bucket, error)
 		return admin.Bucket{}, err
 	}
 	bucket := s.describeBucket(info)
+	bucket.PolicyWarnings = strings.Join(iam.BucketWarnings(view, name), "\n")
 	bucket.Status = describeStatus(&status, view.Format >= format.Versioning)
 	bucket.Status.LifecycleWarning = lifecycleWarning(status.Settings.Lifecycle)
 	if access := view.Access[status.Bucket]; access != nil {

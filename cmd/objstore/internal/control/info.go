@@ -3,6 +3,7 @@ package control
 import (
 	"context"
 	"sync"
+	"time"
 
 	"objstore/admin"
 	"objstore/cluster"
@@ -15,6 +16,9 @@ import (
 // queueHead is how many rows of a repair queue the advice sees. If they do not show that a drive can
 // be replaced, that is not advised.
 const queueHead = 128
+
+// reviewTime is how long one status may spend on policies that it has not seen before.
+const reviewTime = time.Second
 
 // Info implements admin.Node. Every node is asked at the same time; who does not answer is reported as it is known.
 func (s *Service) Info(ctx context.Context) (admin.Info, error) {
@@ -38,6 +42,7 @@ func (s *Service) assess(ctx context.Context, v *cluster.View) admin.Info {
 	observed := condition.New(in)
 	var counted sync.WaitGroup
 	counted.Go(func() { in.Unreadable = s.countUnreadable(ctx, v, observed) })
+	counted.Go(func() { in.Policies = s.policies.Review(v, time.Now().Add(reviewTime)) })
 	in.Queues = askGroups(ctx, v, s.readQueue)
 	counted.Wait()
 	return condition.New(in).Info()

@@ -17,6 +17,7 @@ import (
 	"objstore/cmd/objstore/internal/replicas"
 	"objstore/cmd/objstore/internal/startguard"
 	"objstore/cmd/objstore/internal/transport"
+	"objstore/internal/iam"
 	"objstore/internal/ident"
 	"objstore/internal/wire"
 	"objstore/metadata"
@@ -90,6 +91,8 @@ type Deps struct {
 
 // Service implements most of admin.Node, and admin.Scaler, LostLister, BucketManager and Upgrader.
 type Service struct {
+	policies iam.Reviewer
+
 	deps          Deps
 	pending, lost atomic.Int64                      // the repair rows of the groups that this node leads, as last counted
 	health        atomic.Pointer[admin.HealthStats] // nil unless this node leads group 0

@@ -1,6 +1,8 @@
 package httpserver
 
 import (
+	"context"
+	"errors"
 	"net"
 	"net/http"
 	"net/url"
@@ -11,6 +13,7 @@ import (
 	"objstore/cmd/objstore/internal/console/ui"
 	"objstore/internal/iam"
 	"objstore/internal/oerr"
+	"objstore/internal/policy"
 )
 
 // consoleBytesPerRequest sizes the console's memory by OBJ_MAX_REQUESTS, which follows the machine.
@@ -21,18 +24,40 @@ func (s *Server) withConsole(d *Deps, adminAPI, s3API http.Handler) (http.Handle
 	if d.Settings.Console == "off" {
 		return adminAPI, nil
 	}
-	return console.New(console.Config{
+	pages, err := console.New(console.Config{
 		Backend:     ui.Backend{Admin: adminAPI, S3: s3API, Region: d.Settings.Region(), Node: d.NodeName, Version: s.cfg.Version, S3URL: s.s3URL},
 		AllowHTTP:   d.Settings.Console == "insecure",
 		MemoryBytes: int64(d.Settings.MaxRequests) * consoleBytesPerRequest,
 		Identify:    d.Authority.Identify,
-		Can: func(r *http.Request, who *iam.Identity, action, bucket, key string) bool {
-			err := d.Authority.Authorize(r.Context(), who, &iam.Request{Action: action, Bucket: bucket, Key: key, Context: requestContext{r}, Optional: true})
-			return !oerr.Is(err, oerr.PermissionDenied) // if it is unknown, the API will say why
-		},
-		Audit: d.Audit,
-		Now:   time.Now,
+		Can:         offeredBy(d.Authority),
+		Audit:       d.Audit,
+		Now:         time.Now,
 	})
+	if err != nil {
+		return nil, err
+	}
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { pages.ServeHTTP(w, withPolicyBudget(r)) }), nil
+}
+
+type policyBudgetKey struct{}
+
+// withPolicyBudget makes the questions of one page, which has several for each row, share a budget.
+func withPolicyBudget(r *http.Request) *http.Request {
+	return r.WithContext(context.WithValue(r.Context(), policyBudgetKey{}, new(policy.Budget)))
+}
+
+// offeredBy returns console.Config.Can. It offers an action whose decision is unknown, because the
+// API decides again and says why it refuses.
+func offeredBy(a *iam.Authority) func(r *http.Request, who *iam.Identity, action, bucket, key string) bool {
+	return func(r *http.Request, who *iam.Identity, action, bucket, key string) bool {
+		if r.Context().Err() != nil {
+			return true
+		}
+		budget, _ := r.Context().Value(policyBudgetKey{}).(*policy.Budget)
+		err := a.Authorize(r.Context(), who, &iam.Request{Action: action, Bucket: bucket, Key: key,
+			Context: requestContext{r}, Optional: true, Budget: budget})
+		return !oerr.Is(err, oerr.PermissionDenied) || errors.Is(err, policy.ErrTooMuchWork)
+	}
 }
 
 // s3URL returns the S3 endpoint for a browser. It keeps the browser's name for this node if that reaches the S3 port too.
