@@ -122,6 +122,9 @@ func (a *applier) findChanges() {
 			continue
 		}
 		a.changing[about] = a.have.policies[fold(name)].Document != a.policies[name]
+		if a.changing[about] {
+			a.noteUpdate(about, "it is", "written")
+		}
 	}
 	for name, policies := range a.groups {
 		c := a.difference(a.have.groups[fold(name)].Policies, nil, &user{policies: policies})

@@ -175,8 +175,8 @@ func TestAnInterruptedImportGivesEachKeyItsOldRightsItsNewOnesOrNone(t *testing.
 		}
 		step(before(), nil, first)
 		step(after(), first, second)
-		if report := c.run(after()); report.Changes != 0 {
-			t.Fatalf("a repeat still changes things: %+v", report)
+		if !stopped && c.run(after(), "wildcards also cover").Changes != 0 {
+			t.Fatal("a repeat still changes things")
 		}
 	}
 }

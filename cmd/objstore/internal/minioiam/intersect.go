@@ -7,8 +7,8 @@ import (
 )
 
 const (
-	maxPatternSteps = 10_000    // for intersecting two patterns
-	maxPatternPairs = 1_000_000 // for intersecting two policies
+	maxPatternSteps = 10_000  // for intersecting two patterns
+	maxPatternPairs = 100_000 // for intersecting two policies
 )
 
 // intersect returns rules that allow what both a and b allow. A service account with its own policy

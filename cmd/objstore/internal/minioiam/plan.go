@@ -129,6 +129,9 @@ func (p *planner) addPolicy(t *translator, name string, rules []rule) (names []s
 			break
 		}
 	}
+	if slices.ContainsFunc(rules, rule.allowsUnnamedBuckets) {
+		t.note("its wildcards also cover buckets here that do not come from MinIO")
+	}
 	if len(parts) == 0 {
 		t.note("it neither allows nor denies anything here")
 	}

@@ -1,6 +1,7 @@
 package minioiam
 
 import (
+	"bytes"
 	"cmp"
 	"slices"
 	"strings"
@@ -29,12 +30,21 @@ func (p *planner) allPolicies(name string) []string {
 	return filter(sortedSet(policies), func(name string) bool { return p.export.policies[name] != nil })
 }
 
+// namesUser reports whether a policy uses aws:username or aws:userid.
+func (p *planner) namesUser(policy string) bool {
+	return bytes.Contains(p.export.policies[policy], []byte("aws:user"))
+}
+
 // rulesOf returns all rules of a user in a form that does not depend on the holder's name.
 func (p *planner) rulesOf(name string) []rule {
 	t := translator{user: name} // planPolicies has reported the notes
 	var rules []rule
 	for _, policy := range p.allPolicies(name) {
-		rules = append(rules, t.rules(p.export.policies[policy])...)
+		if p.namesUser(policy) {
+			rules = append(rules, t.rules(p.export.policies[policy])...)
+		} else {
+			rules = append(rules, p.rules[policy]...)
+		}
 	}
 	return rules
 }
@@ -69,9 +79,8 @@ func (p *planner) usable(about string, k admin.KeyRequest) bool {
 // false if they do not fit, or would mean something else under that name.
 func (p *planner) shareRights(u *user, name, here string) bool {
 	for _, policy := range p.allPolicies(name) {
-		namesUser := strings.Contains(string(p.export.policies[policy]), "aws:user")
 		confuses := func(r rule) bool { return r.confusesName(name) }
-		if here != name && namesUser || slices.ContainsFunc(p.rules[policy], confuses) {
+		if here != name && p.namesUser(policy) || slices.ContainsFunc(p.rules[policy], confuses) {
 			return false
 		}
 	}
@@ -118,7 +127,8 @@ func (a *serviceAccount) restricted() bool {
 	if len(a.SessionPolicy) == 0 || string(a.SessionPolicy) == "null" {
 		return a.Claims.Kind != "inherited-policy" // the policy is unknown, not absent
 	}
-	return !blank
+	// MinIO ignores a blank policy, unless the account expires: then that allows nothing.
+	return !blank || a.Expiration.Unix() > 0
 }
 
 // planAccount makes a service account a key of its parent if it can be one, and otherwise a user.

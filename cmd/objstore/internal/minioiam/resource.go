@@ -2,6 +2,7 @@ package minioiam
 
 import (
 	"regexp"
+	"slices"
 	"strings"
 	"unicode"
 
@@ -103,6 +104,13 @@ func (t *translator) setResources(r *rule, arns []string) bool {
 	return len(without([]string{all}, r.resources)) > 0
 }
 
+func (r rule) allowsUnnamedBuckets() bool {
+	return !r.deny && len(r.ourActions()) > 0 && (r.except || slices.ContainsFunc(r.resources, func(p string) bool {
+		bucket, _, _ := strings.Cut(p, "/")
+		return strings.ContainsAny(bucket, "*?")
+	}))
+}
+
 // everything returns the pattern for all resources of a level.
 func (t *translator) everything(l level) string {
 	switch {
@@ -156,6 +164,9 @@ func bucketPatterns(p string) []string {
 // storablePattern returns p, or the nearest wider pattern that a new policy may have. A Deny is
 // refused if it looks like a slip, such as a final space, although it may match some key.
 func (t *translator) storablePattern(r rule, p string) string {
+	if !r.deny {
+		return p
+	}
 	masked := strings.Map(func(c rune) rune {
 		if c == ' ' || !unicode.IsPrint(c) {
 			return '?'
