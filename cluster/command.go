@@ -54,6 +54,7 @@ const (
 	OpSetBucketPolicy      Op = "set_bucket_policy"
 	OpSetPublicAccessBlock Op = "set_public_access_block"
 	OpSetCORS              Op = "set_cors"
+	OpSetOwnership         Op = "set_ownership" // Disabled says whether the ownership controls are deleted
 )
 
 // Command is one group-0 entry. Only the fields that Op names are set. Now is stamped by the leader.

@@ -22,6 +22,7 @@ var opLevels = map[Op]uint32{
 	OpCreateKey: format.Identities, OpUpdateKey: format.Identities, OpDeleteKey: format.Identities,
 	OpPutPolicy: format.Identities, OpDeletePolicy: format.Identities,
 	OpSetBucketPolicy: format.Identities, OpSetPublicAccessBlock: format.Identities, OpSetCORS: format.Identities,
+	OpSetOwnership: format.Ownership,
 }
 
 // level returns the lowest cluster format level at which every member understands the command.

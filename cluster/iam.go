@@ -104,6 +104,8 @@ type BucketAccess struct {
 	Public bool               `json:"public,omitempty"` // the proposer found Policy to be public
 	Block  *PublicAccessBlock `json:"block,omitempty"`
 	CORS   Bytes              `json:"cors,omitempty"`
+
+	NoOwnershipControls bool `json:"no_ownership_controls,omitempty"` // from format.Ownership
 }
 
 // IAMChange holds the arguments of the commands for identities and access settings. Fields that are not set change nothing.

@@ -3,6 +3,7 @@ package cluster
 import (
 	"slices"
 
+	"objstore/internal/format"
 	"objstore/internal/oerr"
 )
 
@@ -60,6 +61,11 @@ func (s *State) applyBucketAccess(cmd *Command) CommandResult {
 		}
 	case OpSetPublicAccessBlock:
 		next.Block = c.Block
+	case OpSetOwnership:
+		if s.head.Format < format.Ownership {
+			return refuse(oerr.NotImplemented, "%s needs cluster format level %d", cmd.Op, format.Ownership)
+		}
+		next.NoOwnershipControls = c.Disabled != nil && *c.Disabled
 	default:
 		next.CORS = c.Document
 	}

@@ -154,7 +154,7 @@ func (s *State) dispatch(cmd *Command) CommandResult {
 	case OpStartMoves, OpFinishMoves, OpCancelMoves, OpDriveMode, OpDriveHealth, OpSetRack, OpSetMaintenance, OpAddPGs, OpSetProfile, OpAddSources, OpRestorePGs:
 		return s.applyLayout(cmd)
 	case OpCreateUser, OpUpdateUser, OpDeleteUser, OpCreateGroup, OpUpdateGroup, OpDeleteGroup, OpCreateKey, OpUpdateKey, OpDeleteKey,
-		OpPutPolicy, OpDeletePolicy, OpSetBucketPolicy, OpSetPublicAccessBlock, OpSetCORS:
+		OpPutPolicy, OpDeletePolicy, OpSetBucketPolicy, OpSetPublicAccessBlock, OpSetCORS, OpSetOwnership:
 		return s.applyIAM(cmd)
 	}
 	return refuse(oerr.InvalidArgument, "unknown group-0 command %s", quoteShort(string(cmd.Op)))

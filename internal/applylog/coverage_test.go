@@ -64,6 +64,7 @@ func TestLogsHoldEveryCommand(t *testing.T) {
 	for _, op := range unreleasedOps {
 		accepted[fmt.Sprint(byte(op))], versions[[2]byte{1, byte(op)}] = true, true
 	}
+	accepted[strconv.Quote(string(cluster.OpSetOwnership))] = true // level 3
 	inspect(t, []string{"metadata/*.go", "cluster/*.go"}, func(node ast.Node) bool {
 		spec, ok := node.(*ast.ValueSpec)
 		if !ok || spec.Type == nil || types.ExprString(spec.Type) != "Op" || len(spec.Values) == 0 {

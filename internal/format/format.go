@@ -38,4 +38,5 @@ const (
 	CopyMarks    = 3 // a replica remembers that its rows are an unverified copy
 	BatchLookups = 3 // one query looks up many keys
 	OwnerLimits  = 3 // users have limits on their buckets, and root has room of its own
+	Ownership    = 3 // a bucket remembers that its ownership controls were deleted
 )

@@ -22,6 +22,8 @@ type BucketAccess struct {
 	Public bool               // Policy is public
 	Block  *PublicAccessBlock // nil is none
 	CORS   string             // the rules, which this package does not read; "" is none
+
+	NoOwnershipControls bool // they were deleted, which changes no right
 }
 
 // MaxCORS is the size limit of a bucket's stored CORS rules in bytes.
@@ -66,6 +68,26 @@ func (a *Authority) SetCORS(ctx context.Context, bucket, rules string) error {
 		return oerr.Errorf("iam.set_cors", oerr.InvalidArgument, "the CORS rules have %d bytes, but the limit is %d", len(rules), MaxCORS)
 	}
 	return a.setAccess(ctx, cluster.OpSetCORS, "CORS", bucket, &cluster.IAMChange{Document: cluster.Bytes(rules)})
+}
+
+// HasCORS reports whether this node's copy has CORS rules for a bucket. It neither blocks nor allocates.
+func (a *Authority) HasCORS(bucket string) bool {
+	v := a.cfg.Source.View()
+	b := bucketIn(v, bucket)
+	return b != nil && v.Access[b.ID] != nil && v.Access[b.ID].CORS != ""
+}
+
+// SetOwnershipControls records whether a bucket has ownership controls. A new bucket has them.
+func (a *Authority) SetOwnershipControls(ctx context.Context, bucket string, present bool) error {
+	const feature = "deleting ownership controls"
+	v, b, err := a.currentBucket(ctx, bucket)
+	if err != nil || accessOf(v, b).NoOwnershipControls != present {
+		return err
+	}
+	if err := v.Require(format.Ownership, feature); err != nil {
+		return err
+	}
+	return a.setAccess(ctx, cluster.OpSetOwnership, feature, bucket, &cluster.IAMChange{Disabled: new(!present)})
 }
 
 // setAccess changes the bucket that the name means in this node's copy, because that is the one the caller was authorized
@@ -124,6 +146,7 @@ func accessOf(v *cluster.View, b *cluster.Bucket) *BucketAccess {
 	if row := v.Access[b.ID]; row != nil {
 		access.Policy, access.Public, access.CORS = string(row.Policy), row.Public, string(row.CORS)
 		access.Block = (*PublicAccessBlock)(row.Block)
+		access.NoOwnershipControls = row.NoOwnershipControls
 	}
 	return access
 }
