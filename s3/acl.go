@@ -3,11 +3,9 @@ package s3
 import (
 	"encoding/xml"
 	"net/http"
-	"slices"
 	"strings"
 
 	"objstore/s3/apierr"
-	"objstore/s3/auth"
 )
 
 // Every bucket behaves as an AWS bucket with ACLs disabled: its owner owns all objects, and only policies grant access.
@@ -20,29 +18,55 @@ var ownerOnlyACLs = patterns{"private", "bucket-owner-read", "bucket-owner-full-
 // takesACL reports whether the operation honours or refuses the ACL headers. Others ignore them.
 func (op *operation) takesACL() bool { return storeRequests.includes(op) || op.storesObject() }
 
-// checkACLHeaders refuses an upload, copy or new bucket that asks for an ACL. In a cluster without policies, checkHeaders
-// answers 501 instead.
+// aclHeaders carry an ACL.
+var aclHeaders = patterns{"x-amz-acl", "x-amz-grant-*"}
+
+// checkACLHeaders refuses an ACL that grants more than the bucket's policy does. In a cluster without policies,
+// checkHeaders answers 501 instead.
 func (q *request) checkACLHeaders() error {
+	if !q.op.takesACL() {
+		return nil
+	}
+	var public, other bool
+	classify := func(name, value string) {
+		if value == "" || !aclHeaders.match(name) {
+			return
+		}
+		switch {
+		case !strings.EqualFold(name, "x-amz-acl"):
+			other = other || !q.namesOwner(value)
+		case strings.EqualFold(value, "public-read"), strings.EqualFold(value, "authenticated-read"):
+			public = true
+		case !ownerOnlyACLs.match(value):
+			other = true
+		}
+	}
+	for name, values := range q.r.Header {
+		for _, value := range values {
+			classify(name, value)
+		}
+	}
+	for _, p := range q.query {
+		classify(p.Name, p.Value)
+	}
 	switch {
-	case !q.op.takesACL() || !q.asksForACL() || !q.hasPolicies():
+	case !public && !other || !q.hasPolicies():
 		return nil
 	case q.op.name == "CreateBucket":
 		return apierr.New(apierr.InvalidBucketACLWithObjectOwnership)
+	case other:
+		return aclsDisabled()
 	}
-	return aclsDisabled()
+	return q.requirePublic()
 }
 
-func (q *request) asksForACL() bool {
-	for name, values := range q.r.Header {
-		if slices.ContainsFunc(values, func(value string) bool { return grantsAccess(name, value) }) {
-			return true
-		}
+// namesOwner reports whether the only grantee in an x-amz-grant header is the bucket's owner.
+func (q *request) namesOwner(grantees string) bool {
+	owner := q.callerID()
+	if q.op.name != "CreateBucket" {
+		owner = q.bucketOwner().id
 	}
-	return slices.ContainsFunc(q.query, func(p auth.Param) bool { return grantsAccess(p.Name, p.Value) })
-}
-
-func grantsAccess(header, value string) bool {
-	return value != "" && (patterns{"x-amz-grant-*"}.match(header) || strings.EqualFold(header, "x-amz-acl") && !ownerOnlyACLs.match(value))
+	return owner != "" && (grantees == "id="+owner || grantees == `id="`+owner+`"`)
 }
 
 func aclsDisabled() error {
@@ -82,13 +106,6 @@ func (q *request) needPolicies() error {
 	return q.needBucket()
 }
 
-func putBucketACL(q *request) error {
-	if err := q.needPolicies(); err != nil {
-		return err
-	}
-	return aclsDisabled()
-}
-
 type aclXML struct {
 	XMLName xml.Name `xml:"AccessControlPolicy"`
 	Owner   string   `xml:"Owner>ID"`
@@ -103,8 +120,9 @@ func (a *aclXML) isFullControlOf(owner string) bool {
 	return (a.Owner == "" || a.Owner == owner) && len(a.Grants) == 1 && a.Grants[0].Grantee == owner && a.Grants[0].Permission == "FULL_CONTROL"
 }
 
-// putObjectACL accepts only the ACL that every object has. s3cmd writes it back after each copy.
-func putObjectACL(q *request) error {
+// putACL accepts an ACL that changes nothing for a bucket or an object. checkACLHeaders has refused the headers
+// that grant more. A document must be the one that sendACL writes, which s3cmd puts back after each copy.
+func putACL(q *request) error {
 	if err := q.needPolicies(); err != nil {
 		return err
 	}
@@ -115,18 +133,32 @@ func putObjectACL(q *request) error {
 	} else if err != nil {
 		return err
 	}
-	if err := q.needObject(); err != nil {
-		return err
+	if q.key != "" {
+		if err := q.needObject(); err != nil {
+			return err
+		}
 	}
-	if present && in.isFullControlOf(q.bucketOwner().id) || !present && strings.EqualFold(q.r.Header.Get("X-Amz-Acl"), "bucket-owner-full-control") {
-		return q.sendEmpty(http.StatusOK)
+	canned := q.r.Header.Get("X-Amz-Acl")
+	switch {
+	case present && !in.isFullControlOf(q.bucketOwner().id),
+		!present && canned == "" && q.r.Header.Get("X-Amz-Grant-Full-Control") == "":
+		return aclsDisabled()
+	case strings.EqualFold(canned, "private"):
+		// Uploads are not checked so: some clients send private with each of them, and mean "no grants".
+		if err := q.requirePrivate(); err != nil {
+			return err
+		}
 	}
-	return aclsDisabled()
+	return q.sendEmpty(http.StatusOK)
 }
 
 func getOwnershipControls(q *request) error {
-	if err := q.needPolicies(); err != nil {
+	access, err := q.currentAccess()
+	if err != nil {
 		return err
+	}
+	if access.NoOwnershipControls {
+		return apierr.New(apierr.OwnershipControlsNotFound)
 	}
 	x := newXML()
 	x.raw("<OwnershipControls" + xmlNS + "><Rule><ObjectOwnership>" + ownerEnforced + "</ObjectOwnership></Rule></OwnershipControls>")
@@ -147,10 +179,27 @@ func putOwnershipControls(q *request) error {
 	if len(in.Ownership) == 1 {
 		switch strings.TrimSpace(in.Ownership[0]) {
 		case ownerEnforced:
-			return q.sendEmpty(http.StatusOK)
+			return q.setOwnershipControls(true, http.StatusOK)
 		case "BucketOwnerPreferred", "ObjectWriter":
 			return apierr.Errorf(apierr.NotImplemented, "ACLs are not implemented, so ObjectOwnership must be %s.", ownerEnforced)
 		}
 	}
 	return apierr.Errorf(apierr.MalformedXML, "OwnershipControls needs one Rule, whose ObjectOwnership is %s.", ownerEnforced)
+}
+
+func deleteOwnershipControls(q *request) error {
+	return q.setOwnershipControls(false, http.StatusNoContent)
+}
+
+// setOwnershipControls records whether the bucket has ownership controls. That changes no right, but
+// Terraform waits until deleted controls read as absent.
+func (q *request) setOwnershipControls(present bool, status int) error {
+	a, err := q.policyAuthority()
+	if err != nil {
+		return err
+	}
+	if err := a.SetOwnershipControls(q.ctx(), q.bucket, present); err != nil {
+		return err
+	}
+	return q.sendEmpty(status)
 }

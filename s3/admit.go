@@ -69,6 +69,9 @@ var usedHeaders = []struct {
 	{only("GetObjectAttributes"), patterns{"x-amz-object-attributes", "x-amz-max-parts", "x-amz-part-number-marker"}},
 }
 
+// snowballHeader looks like user metadata, but asks MinIO to store the files of an archive.
+const snowballHeader = "X-Amz-Meta-Snowball-Auto-Extract"
+
 var listHeaders = patterns{"x-amz-meta-*", "x-amz-object-attributes", "if-match", "if-none-match"}
 
 func (op *operation) usesHeader(name string) bool {
@@ -101,7 +104,7 @@ func (q *request) checkHeaders() error {
 }
 
 func (q *request) checkHeader(name string, values []string) error {
-	if !q.op.usesHeader(name) {
+	if !q.op.usesHeader(name) || name == snowballHeader {
 		for _, value := range values {
 			if err := q.checkUnusedHeader(name, value); err != nil {
 				return err
@@ -133,7 +136,7 @@ func (q *request) checkUnusedHeader(name, value string) error {
 		return nil
 	}
 	feature := requestedFeature(unsupportedHeaders, &q.op.operation, name, value)
-	if feature == "" {
+	if feature == "" || aclHeaders.match(name) && q.hasPolicies() { // checkACLHeaders has accepted the ACL
 		return nil
 	}
 	name = printable(strings.ToLower(name)) // the value is not quoted: it may be an encryption key

@@ -50,7 +50,7 @@ func TestGetObjectAttributesSelectsFieldsAndChecksConditions(t *testing.T) {
 		ts.expectOK(t, "GET", target, "", attributes, "objectsize, OBJECTPARTS,Checksum", "If-Match", etag),
 		ts.doPresigned(t, "GET", target+"&"+attributes+"=Checksum&"+attributes+"=ObjectSize", ""),
 	} {
-		if !strings.HasSuffix(string(a.body), `"><ObjectSize>4</ObjectSize></GetObjectAttributesResponse>`) || a.Header.Get("Last-Modified") == "" {
+		if !strings.HasSuffix(string(a.body), `</Checksum><ObjectSize>4</ObjectSize></GetObjectAttributesResponse>`) || a.element("ETag") != "" || a.Header.Get("Last-Modified") == "" {
 			t.Errorf("%v %s", a.Header, a.body)
 		}
 	}

@@ -99,6 +99,7 @@ type payload struct {
 	wantMD5       []byte
 	wantSHA       [32]byte
 	fused         bool // md5 and sha share one state: writing to md5 feeds both
+	defaultSum    bool // sum is only stored, because the request promised no value
 
 	// The checksum that a part's upload needs, if the request does not bring it.
 	uploadSum       hash.Hash
@@ -275,7 +276,7 @@ func (p *payload) verify() error {
 				With("CalculatedDigest", base64.StdEncoding.EncodeToString(got))
 		}
 	}
-	if p.sum != nil && subtle.ConstantTimeCompare(p.sum.Sum(nil), p.value) != 1 {
+	if p.sum != nil && !p.defaultSum && subtle.ConstantTimeCompare(p.sum.Sum(nil), p.value) != 1 {
 		return apierr.Errorf(apierr.BadDigest, "The %s you specified did not match the calculated checksum.", p.algorithm.name)
 	}
 	return nil

@@ -110,9 +110,16 @@ func createBucket(q *request) error {
 		return apierr.Errorf(apierr.IllegalLocationConstraint, "The %s location constraint is incompatible for the region specific endpoint this request was sent to.", printable(location)).
 			With("Region", q.h.cfg.Region)
 	}
+	tags, err := q.newBucketTags()
+	if err != nil {
+		return err
+	}
 	err = q.addBucket()
 	if oerr.Is(err, oerr.BucketExists) {
 		err = q.createAgain(q.h.cfg.Region == DefaultRegion && !otherRegion)
+	}
+	if err == nil && len(tags) > 0 {
+		err = q.tagNewBucket(tags)
 	}
 	if err != nil {
 		return err

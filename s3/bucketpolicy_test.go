@@ -82,7 +82,7 @@ func TestACLsAreDisabled(t *testing.T) {
 	for _, canned := range ownerOnlyACLs {
 		s.expect(s.root, "(200)", "PUT /bucket/new", "", "x-amz-acl", canned)
 	}
-	s.fails(unsupported)(c.PutBucketAcl(ctx, &awss3.PutBucketAclInput{Bucket: bucket, ACL: types.BucketCannedACLPrivate}))
+	s.check(c.PutBucketAcl(ctx, &awss3.PutBucketAclInput{Bucket: bucket, ACL: types.BucketCannedACLPrivate}))
 	s.check(c.PutObjectAcl(ctx, &awss3.PutObjectAclInput{Bucket: bucket, Key: key, ACL: types.ObjectCannedACLBucketOwnerFullControl}))
 	acl, err := c.GetObjectAcl(ctx, &awss3.GetObjectAclInput{Bucket: bucket, Key: key})
 	s.check(acl, err)

@@ -164,6 +164,9 @@ func copyObject(q *request) error {
 		if a == nil && len(src.Checksums) > 0 {
 			a = algorithmByID(src.Checksums[0].Algorithm)
 		}
+		if a == nil {
+			a = defaultChecksum(src.Size, !fast)
+		}
 		if fast && isMD5(src.ETag) {
 			return copyDigests(a, nil, src.ETag) // of the same bytes
 		}

@@ -13,6 +13,8 @@ import (
 // maxPreflightHeaders bounds the header names of a preflight request. Each is compared with every AllowedHeader.
 const maxPreflightHeaders = 128
 
+const corsVary = "Origin, Access-Control-Request-Headers, Access-Control-Request-Method"
+
 func getBucketCORS(q *request) error {
 	if err := q.requireIAM("CORS"); err != nil {
 		return err
@@ -43,6 +45,9 @@ func putBucketCORS(q *request) error {
 	if len(document) > iam.MaxCORS {
 		return apierr.Errorf(apierr.MaxMessageLengthExceeded, "The CORS configuration is larger than %d bytes.", iam.MaxCORS)
 	}
+	if err := config.checkOrigins(); err != nil {
+		return err
+	}
 	if err := q.h.deps.Authority.SetCORS(iam.OnBehalfOf(q.ctx(), q.grant.Identity), q.bucket, document); err != nil {
 		return err
 	}
@@ -61,12 +66,18 @@ func deleteBucketCORS(q *request) error {
 
 // serveCORS adds the CORS headers of the bucket's rules to the response. It answers a preflight request itself.
 func (q *request) serveCORS() (answered bool, err error) {
-	preflight := q.r.Method == http.MethodOptions
-	if !preflight && q.r.Header["Origin"] == nil || q.h.deps.Authority == nil {
+	if q.h.deps.Authority == nil {
 		return false, nil
 	}
-	if preflight {
+	// Also without Origin: a browser would otherwise reuse the cached response for a script, and block it.
+	if q.bucket != "" && q.h.deps.Authority.HasCORS(q.bucket) {
+		q.w.set("Vary", corsVary)
+	}
+	if q.r.Method == http.MethodOptions {
 		return true, q.servePreflight()
+	}
+	if q.r.Header["Origin"] == nil {
+		return false, nil
 	}
 	// S3 honours Access-Control-Request-Method on every request. Scripts in a browser cannot set it.
 	q.applyCORS(cmp.Or(q.r.Header.Get("Access-Control-Request-Method"), q.r.Method), nil)
@@ -102,7 +113,7 @@ func (q *request) applyCORS(method string, headers []string) bool {
 	if access == nil || access.CORS == "" || origin == "" {
 		return false
 	}
-	q.w.set("Vary", "Origin, Access-Control-Request-Headers, Access-Control-Request-Method")
+	q.w.set("Vary", corsVary) // the rules may be newer than serveCORS saw
 	rules := q.h.cors.rules(q.bucket, access.CORS)
 	i := slices.IndexFunc(rules, func(rule corsRule) bool { return rule.allows(origin, method, headers) })
 	if i < 0 {

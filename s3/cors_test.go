@@ -249,8 +249,8 @@ func TestResponsesAndErrorsHaveCORSHeaders(t *testing.T) {
 		}
 	}
 	plain := s.expectOK(t, "GET", "/bucket/key", "")
-	if plain.Header.Get("Vary") != "" {
-		t.Error("a request without Origin has Vary")
+	if plain.Header.Get("Vary") != corsVary {
+		t.Error("a request without Origin has no Vary")
 	}
 	unmatched := []answer{plain, s.expectOK(t, "GET", "/bucket/key", "", "Origin", "https://other.example"), s.expectOK(t, "PUT", "/bucket/key", "", "Origin", origin)}
 	s.expectOK(t, "PUT", "/bucket?cors", corsXML(corsAllow("https://new.example", "GET")))
@@ -279,8 +279,9 @@ func TestCORSCacheParsesOnceAndIsBounded(t *testing.T) {
 }
 
 func TestRequestsWithoutOriginAllocateNothingForCORS(t *testing.T) {
-	q := &request{h: &Handler{deps: Deps{Authority: new(iam.Authority)}}, r: httptest.NewRequestWithContext(t.Context(), "GET", "/bucket/key", nil)}
-	if allocs := testing.AllocsPerRun(10, func() { _, _ = q.serveCORS() }); allocs != 0 { // the empty Authority panics if it is asked
+	q := &request{h: &Handler{deps: Deps{Authority: startTeam(t).cluster.Authority}}, target: target{"bucket", "key"},
+		r: httptest.NewRequestWithContext(t.Context(), "GET", "/bucket/key", nil)}
+	if allocs := testing.AllocsPerRun(10000, func() { _, _ = q.serveCORS() }); allocs != 0 {
 		t.Fatalf("%v allocations", allocs)
 	}
 }

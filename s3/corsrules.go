@@ -92,6 +92,18 @@ func (r *corsRule) normalize() error {
 	return nil
 }
 
+// checkOrigins refuses a new configuration with an origin that no browser can send.
+func (c *corsConfig) checkOrigins() error {
+	for i := range c.Rules {
+		for _, origin := range c.Rules[i].Origins {
+			if _, err := browserOrigin(origin); err != nil {
+				return apierr.Errorf(apierr.InvalidRequest, "AllowedOrigin %q can never match: %v.", printable(origin), err)
+			}
+		}
+	}
+	return nil
+}
+
 func isCORSMethod(method string) bool {
 	return slices.Contains([]string{"GET", "PUT", "HEAD", "POST", "DELETE"}, method)
 }
@@ -174,6 +186,13 @@ func (c *corsCache) rules(bucket, document string) []corsRule {
 		return entry.rules
 	}
 	rules, _ := parseCORS(document) // PutBucketCors has validated it
+	for _, rule := range rules {
+		for i, given := range rule.Origins {
+			if origin, err := browserOrigin(given); err == nil { // earlier releases stored any text
+				rule.Origins[i] = origin
+			}
+		}
+	}
 	c.store(strings.Clone(bucket), corsEntry{document, rules})
 	return rules
 }

@@ -17,6 +17,7 @@ const refusalWait = 5 * time.Second
 // fail answers with an error. When part of a body has gone out already there is no honest answer left, and the
 // connection is aborted: never short with 200.
 func (q *request) fail(err error) {
+	err = q.explainMinIOAdmin(err)
 	q.err = err
 	if q.w.status != 0 {
 		panic(http.ErrAbortHandler)

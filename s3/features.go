@@ -31,7 +31,7 @@ var (
 // bucketStatus returns the settings of a bucket. With an engine that has none, they are zero.
 func (q *request) bucketStatus() (metadata.BucketStatus, error) {
 	if settings, ok := q.h.deps.Buckets.(BucketSettings); ok {
-		return q.readStatus(q.ctx(), settings)
+		return q.readStatus(q.ctx(), settings, q.bucket)
 	}
 	return metadata.BucketStatus{}, q.needBucket()
 }

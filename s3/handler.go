@@ -115,6 +115,8 @@ type request struct {
 	creation *createBucketXML // the body of CreateBucket, once read
 	batch    *batch           // of a batched GET, once its body is read
 	memory   fair.Lease       // see hold
+
+	described descriptions // of a listing with metadata=true
 }
 
 func (q *request) ctx() context.Context { return &q.pins }
@@ -193,6 +195,9 @@ func (q *request) run(path, raw string) error {
 	q.op = q.h.routes.match(q.level(), q.r.Method, q.query, q.r.Header)
 	if answered, err := q.serveCORS(); answered || err != nil {
 		return err
+	}
+	if q.isMinIOAdminCall() {
+		return q.serveMinIOAdmin(path)
 	}
 	if q.isSTS() {
 		return q.serveSTS(path)

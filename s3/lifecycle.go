@@ -142,7 +142,7 @@ func (q *request) lifecycleSchedule(id ident.ID) *lifecycle.Schedule {
 	}
 	ctx, cancel := context.WithTimeout(q.ctx(), lifecycleWait)
 	defer cancel()
-	status, err := q.readStatus(ctx, settings)
+	status, err := q.readStatus(ctx, settings, q.bucket)
 	if err != nil || status.LifecycleID.IsZero() {
 		return nil
 	}

@@ -100,7 +100,7 @@ func listObjectsV2(q *request) error {
 	if err != nil {
 		return err
 	}
-	res, err := q.page(&l)
+	res, err := describedPage(q, &l, func() (object.ListResult, error) { return q.page(&l) }, listedObjects)
 	if err != nil {
 		return err
 	}
@@ -199,6 +199,7 @@ func (q *request) entryFields(x *xmlBuf, e *metadata.Entry, owner bool) {
 		q.owner(x, "Owner")
 	}
 	x.raw("<StorageClass>STANDARD</StorageClass>")
+	x.raw(q.described[e])
 }
 
 func (q *request) boolParam(name string) (bool, error) {

@@ -28,7 +28,7 @@ func featureRows(table []unsupportedFeature) (rows []string) {
 type matrixPage struct {
 	SupportedCount                             int
 	Supported, Unsupported, Conditional, Notes []string
-	Headers, Params                            []string
+	AlwaysOff, Headers, Params                 []string
 	Subresources, Checksums, Options           string
 }
 
@@ -39,6 +39,10 @@ func (p *matrixPage) addOperations(ops []operation) {
 	for _, op := range ops {
 		if op.handle == nil {
 			p.Unsupported = append(p.Unsupported, op.name)
+			continue
+		}
+		if op.note == absentNote || op.note == offNote {
+			p.AlwaysOff = append(p.AlwaysOff, op.name)
 			continue
 		}
 		p.SupportedCount++
@@ -61,6 +65,7 @@ func (p *matrixPage) addOperations(ops []operation) {
 	for note, names := range noted {
 		p.Notes = append(p.Notes, strings.Join(names, ", ")+": "+note)
 	}
+	slices.Sort(p.AlwaysOff)
 	slices.Sort(p.Notes)
 	slices.Sort(p.Unsupported)
 }

@@ -87,10 +87,10 @@ func (q *request) shrink(bytes int64) { q.memory.Shrink(bytes - slotBytes) }
 // slotsPerStatusRead is how many request slots share the memory of one readStatus.
 const slotsPerStatusRead = 16
 
-// readStatus reads the settings of the request's bucket. They can take 2 MiB on their way, but only
+// readStatus reads the settings of a bucket. They can take 2 MiB on their way, but only
 // briefly, and small requests need them. So such reads take turns outside the budget, where no slow
 // client can hold them up.
-func (q *request) readStatus(ctx context.Context, settings BucketSettings) (metadata.BucketStatus, error) {
+func (q *request) readStatus(ctx context.Context, settings BucketSettings, bucket string) (metadata.BucketStatus, error) {
 	waiting, cancel := context.WithTimeout(ctx, memoryWait)
 	defer cancel()
 	turn, err := q.h.statusReads.Acquire(waiting, q.callerName(), 1)
@@ -98,7 +98,7 @@ func (q *request) readStatus(ctx context.Context, settings BucketSettings) (meta
 		return metadata.BucketStatus{}, cmp.Or(q.checkClient(), error(apierr.New(apierr.SlowDown)))
 	}
 	defer turn.Release()
-	return settings.BucketStatus(ctx, q.bucket)
+	return settings.BucketStatus(ctx, bucket)
 }
 
 // checkClient fails once the client has left. Loops over the items of a request call it.

@@ -159,7 +159,8 @@ func TestEveryModelHeaderAndParameterIsClassified(t *testing.T) {
 	// There is no billing, MFA delete or transition, and no object has annotations or a restore status. Object lock needs
 	// no token, and no bucket policy can lock root out.
 	irrelevant := patterns{"x-amz-request-payer", "x-amz-mfa", "x-amz-transition-default-minimum-object-size", "x-amz-object-annotation-directive",
-		"x-amz-optional-object-attributes", "x-amz-bucket-object-lock-token", "x-amz-confirm-remove-self-bucket-access"}
+		"x-amz-optional-object-attributes", "x-amz-bucket-object-lock-token", "x-amz-confirm-remove-self-bucket-access",
+		"x-amz-skip-destination-validation"}
 	conditionalReads, routes := only("GetObject", "HeadObject"), newRouter(operations())
 	for name, r := range modelRequests(t) {
 		row := routeOf(t, routes, r)

@@ -123,7 +123,6 @@ func TestInvalidLocksChangeNothing(t *testing.T) {
 	s.call("NotImplemented", "PUT", "/bucket/key?retention", "<Retention><EventHold>ON</EventHold></Retention>")
 	s.call("MalformedXML", "PUT", "/bucket/key?legal-hold", legalHoldDoc("abc"))
 	// These lack a checksum.
-	s.expectCode(t, "InvalidRequest", "PUT", "/bucket/key", "other", legalHoldHeader, "ON")
 	s.expectCode(t, "InvalidRequest", "PUT", "/bucket/key?retention", retentionDoc("GOVERNANCE", farFuture))
 	s.expectCode(t, "InvalidRequest", "PUT", "/bucket/key?legal-hold", legalHoldDoc("ON"))
 	if n := s.router.Commands.Load() - commands; n != 0 {

@@ -157,7 +157,7 @@ func formHeaders(fields map[string]string) (http.Header, error) {
 	for field, value := range fields {
 		name := field
 		switch {
-		case patterns{"if-*", "x-amz-copy-source*", "x-amz-trailer", "x-amz-decoded-content-length", "x-amz-content-sha256"}.match(field):
+		case patterns{"if-*", "x-minio-fanout-list", "x-minio-meta-*", "x-amz-copy-source*", "x-amz-trailer", "x-amz-decoded-content-length", "x-amz-content-sha256"}.match(field):
 			return nil, apierr.Errorf(apierr.NotImplemented, "The field %s is not implemented for POST uploads.", printable(field))
 		case auth.IsFormCredential(field), value == "" && !strings.HasPrefix(field, "x-amz-meta-"): // browsers send empty inputs too
 			continue

@@ -77,6 +77,7 @@ func (u *formUpload) prepare(q *request) (err error) {
 	if p.algorithm != nil {
 		p.sum = p.algorithm.create()
 	}
+	p.addDefaultChecksum(q.r.ContentLength) // the file is no larger
 	return u.checkMaxSize(u.form.MinSize)
 }
 

@@ -7,6 +7,7 @@ import (
 	"objstore/metadata"
 	"objstore/object"
 	"objstore/s3/apierr"
+	"objstore/s3/auth"
 )
 
 func putObject(q *request) error {
@@ -27,11 +28,14 @@ func putObject(q *request) error {
 		return err
 	}
 	defer p.close()
-	if lock != (metadata.Lock{}) && p.wantMD5 == nil && p.algorithm == nil && q.op.name == "PutObject" {
-		return apierr.Errorf(apierr.InvalidRequest, "Content-MD5 OR x-amz-checksum- HTTP header is required for Put Object requests with Object Lock parameters")
+	if lock != (metadata.Lock{}) && !q.verifiesBody(p) {
+		return apierr.Errorf(apierr.InvalidRequest, "Content-MD5, an x-amz-checksum- header or a signed payload is required for Put Object requests with Object Lock parameters")
 	}
 	if v := q.r.Header.Get("Content-Range"); v != "" && !strings.EqualFold(v, span{0, p.length}.contentRange(p.length)) {
 		return apierr.Errorf(apierr.NotImplemented, "Content-Range must cover the whole object. Use a multipart upload to send it in pieces.").With("Header", "content-range")
+	}
+	if !q.servesRDMA() { // an SDK that reads it back over RDMA would compare it with the empty HTTP body
+		p.addDefaultChecksum(p.length)
 	}
 	body := p.engineBody()
 	if p.length <= metadata.MaxInline { // the engine reads such a body before it finds the bucket
@@ -56,6 +60,14 @@ func putObject(q *request) error {
 	setChecksums(q.w, res.Version.Checksums, 0)
 	q.setWritten(&res.Version)
 	return q.sendEmpty(http.StatusOK)
+}
+
+// verifiesBody reports whether damage to the body in transit would be detected. The signature of an
+// RDMA request covers only its empty HTTP body.
+func (q *request) verifiesBody(p *payload) bool {
+	mode := q.grant.Mode
+	signed := mode == auth.Literal || mode == auth.StreamSigned || mode == auth.StreamSignedTrailer
+	return p.wantMD5 != nil || p.algorithm != nil || signed && !q.servesRDMA()
 }
 
 // setWritten adds the version ID and the expiration of a version that the request created.

@@ -68,7 +68,7 @@ func TestBadRequestsGetTheCodeAWSDocuments(t *testing.T) {
 		{"bucket name with dots together", "GET", "/a..b", nil, nil, "InvalidBucketName"},
 		{"bucket name that is an address", "GET", "/192.168.5.4/k", nil, nil, "InvalidBucketName"},
 		{"bucket elsewhere", "PUT", "/bucket2", []byte("<CreateBucketConfiguration><LocationConstraint>mars</LocationConstraint></CreateBucketConfiguration>"), nil, "IllegalLocationConstraintException"},
-		{"bucket with tags", "PUT", "/bucket2", []byte("<CreateBucketConfiguration><Tags><Tag/></Tags></CreateBucketConfiguration>"), nil, "NotImplemented"},
+		{"bucket with an empty tag", "PUT", "/bucket2", []byte("<CreateBucketConfiguration><Tags><Tag/></Tags></CreateBucketConfiguration>"), nil, "MalformedXML"},
 		{"bucket with broken XML", "PUT", "/bucket2", []byte("<CreateBucketConfiguration>"), nil, "MalformedXML"},
 		{"bucket with object lock", "PUT", "/bucket2", nil, []string{"x-amz-bucket-object-lock-enabled", "true"}, "NotImplemented"},
 		{"bucket that is absent", "GET", "/absent?list-type=2", nil, nil, "NoSuchBucket"},

@@ -180,7 +180,7 @@ func TestAWSSDKBucketLife(t *testing.T) {
 	if _, err := c.DeleteBucket(ctx, &awss3.DeleteBucketInput{Bucket: aws.String("second")}); err != nil {
 		t.Error(err)
 	}
-	if _, err := c.GetBucketWebsite(ctx, &awss3.GetBucketWebsiteInput{Bucket: aws.String("bucket")}); apiCode(err) != "NotImplemented" || !strings.Contains(err.Error(), "GetBucketWebsite") {
+	if _, err := c.GetObjectTorrent(ctx, &awss3.GetObjectTorrentInput{Key: aws.String("key"), Bucket: aws.String("bucket")}); apiCode(err) != "NotImplemented" || !strings.Contains(err.Error(), "GetObjectTorrent") {
 		t.Errorf("an operation that is not built: %v", err)
 	}
 }

@@ -75,16 +75,18 @@ func parseTagHeader(header string) ([]metadata.Pair, error) {
 }
 
 type taggingXML struct {
-	XMLName xml.Name `xml:"Tagging"`
-	Sets    []struct {
-		Tags []struct {
-			Key   *string `xml:"Key"`
-			Value string  `xml:"Value"`
-		} `xml:"Tag"`
-		Other []unknownXML `xml:",any"`
-	} `xml:"TagSet"`
+	XMLName xml.Name    `xml:"Tagging"`
+	Sets    []tagSetXML `xml:"TagSet"`
 
 	limit int // of tags, at which decoding stops; 0 is that of a bucket
+}
+
+type tagSetXML struct {
+	Tags []struct {
+		Key   *string `xml:"Key"`
+		Value string  `xml:"Value"`
+	} `xml:"Tag"`
+	Other []unknownXML `xml:",any"`
 }
 
 // tags returns the document's tags, of which there may be up to limit.

@@ -84,7 +84,7 @@ var unsupportedHeaders = []unsupportedFeature{
 	{"grants", storeRequests, patterns{"x-amz-grant-*"}, nil},
 	{"ownership controls", only("CreateBucket"), patterns{"x-amz-object-ownership"}, patterns{"BucketOwnerEnforced"}},
 	{"bucket namespaces", only("CreateBucket"), patterns{"x-amz-bucket-namespace"}, patterns{"global"}},
-	{"other storage classes", storeRequests, patterns{"x-amz-storage-class"}, patterns{"STANDARD"}},
+	{"other storage classes", storeRequests, patterns{"x-amz-storage-class"}, patterns{"STANDARD", "REDUCED_REDUNDANCY"}},
 	{"website redirects", storeRequests, patterns{"x-amz-website-redirect-location"}, nil},
 	{"appending", storeRequests, patterns{"x-amz-write-offset-bytes"}, nil},
 	{"writing at an offset", only("PutObject"), patterns{"content-range"}, patterns{"bytes 0-*"}},
@@ -100,6 +100,11 @@ var unsupportedHeaders = []unsupportedFeature{
 	{"conditions and ranges outside the entries", only(opBatchGet), patterns{"if-*", "range"}, nil},
 	{"other write conditions", writeRequests, patterns{"x-amz-if-*", "x-amz-object-if-*", "x-goog-if-*"}, nil},
 	{"other vendors' overwrite protection", storeRequests, patterns{"x-amz-forbid-overwrite", "x-cos-forbid-overwrite", "x-oss-forbid-overwrite"}, patterns{"false"}},
+	{"unpacking an archive", only("PutObject", "CreateMultipartUpload"), patterns{"x-amz-meta-snowball-auto-extract"}, patterns{"false"}},
+	{"reading inside a ZIP file", only("GetObject", "HeadObject", "ListObjects", "ListObjectsV2"), patterns{"x-minio-extract"}, patterns{"false"}},
+	{"purging a prefix", only("DeleteObject", "DeleteObjects"), patterns{"x-minio-force-delete"}, patterns{"false"}},
+	{"MinIO's replication", writeRequests, patterns{"x-minio-source-*"}, patterns{"false"}},
+	{"MinIO's metadata prefix", objectCreations, patterns{"x-minio-meta-*"}, nil},
 	{"other checksum algorithms", bodyRequests, patterns{"x-amz-checksum-*"}, nil},
 }
 

@@ -52,10 +52,12 @@ func (q *request) requireForHeaders(feature string, names ...string) error {
 }
 
 type versioningXML struct {
-	XMLName   xml.Name     `xml:"VersioningConfiguration"`
-	Status    string       `xml:"Status"`
-	MFADelete string       `xml:"MfaDelete"`
-	Other     []unknownXML `xml:",any"`
+	XMLName        xml.Name     `xml:"VersioningConfiguration"`
+	Status         string       `xml:"Status"`
+	MFADelete      string       `xml:"MfaDelete"`
+	MinIOMFA       string       `xml:"MFADelete"`      // as minio-py and minio-java spell it
+	ExcludeFolders xmlBool      `xml:"ExcludeFolders"` // a MinIO extension
+	Other          []unknownXML `xml:",any"`
 }
 
 // state returns the value for metadata.BucketSettings.Versioning.
@@ -63,11 +65,18 @@ func (in *versioningXML) state() (uint8, error) {
 	if err := refuseUnknown("VersioningConfiguration", in.Other); err != nil {
 		return 0, err
 	}
+	for _, mfa := range []string{in.MFADelete, in.MinIOMFA} {
+		switch mfa {
+		case "", "Disabled":
+		case "Enabled":
+			return 0, apierr.Errorf(apierr.NotImplemented, "MFA delete is not implemented. Use object lock, or deny s3:DeleteObjectVersion in a policy.")
+		default:
+			return 0, apierr.Errorf(apierr.MalformedXML, "MfaDelete must be Enabled or Disabled.")
+		}
+	}
 	switch {
-	case in.MFADelete == "Enabled":
-		return 0, apierr.Errorf(apierr.NotImplemented, "MFA delete is not implemented. Use object lock, or deny s3:DeleteObjectVersion in a policy.")
-	case in.MFADelete != "" && in.MFADelete != "Disabled":
-		return 0, apierr.Errorf(apierr.MalformedXML, "MfaDelete must be Enabled or Disabled.")
+	case bool(in.ExcludeFolders):
+		return 0, apierr.Errorf(apierr.NotImplemented, "ExcludeFolders in VersioningConfiguration is not implemented.")
 	case in.Status == "Enabled":
 		return metadata.VersioningEnabled, nil
 	case in.Status == "Suspended":

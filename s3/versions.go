@@ -28,7 +28,7 @@ func listObjectVersions(q *request) error {
 			return apierr.Errorf(apierr.InvalidArgument, "version-id-marker must be null or a version ID from a listing.").With("ArgumentName", "version-id-marker")
 		}
 	}
-	page, err := q.versionsPage(&l, after)
+	page, err := describedPage(q, &l, func() (object.ListVersionsResult, error) { return q.versionsPage(&l, after) }, listedVersions)
 	if err != nil {
 		return err
 	}

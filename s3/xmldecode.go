@@ -52,6 +52,8 @@ func limitsOf(v any) xmlLimits {
 		l.itemBytes, l.tooMany = 2048, apierr.InvalidRequest
 	case *corsConfig:
 		l.item, l.maxItems = "CORSRule", maxCORSRules
+	case *createBucketXML:
+		l.item, l.maxItems, l.tooMany = "Tag", metadata.MaxBucketTags, apierr.InvalidTag
 	case *taggingXML:
 		l.item, l.maxItems, l.tooMany = "Tag", cmp.Or(v.limit, metadata.MaxBucketTags), apierr.InvalidTag
 	}

@@ -65,10 +65,11 @@ func refuseUnknown(parent string, elements []unknownXML) error {
 	return apierr.Errorf(apierr.NotImplemented, "%s in %s is not implemented.", printable(elements[0].XMLName.Local), parent)
 }
 
-// createBucketXML is the body of CreateBucket. What is in it beyond a location is refused by name.
+// createBucketXML is the body of CreateBucket. What is in it beyond a location and tags is refused by name.
 type createBucketXML struct {
-	XMLName  xml.Name `xml:"CreateBucketConfiguration"`
-	Location string   `xml:"LocationConstraint"`
+	XMLName  xml.Name    `xml:"CreateBucketConfiguration"`
+	Location string      `xml:"LocationConstraint"`
+	Tags     []tagSetXML `xml:"Tags"`
 	Other    []struct {
 		XMLName xml.Name
 	} `xml:",any"`

@@ -16,6 +16,7 @@ import (
 func s3Cases() map[string]s3Case {
 	cases := s3BucketCases()
 	maps.Copy(cases, s3ObjectCases())
+	maps.Copy(cases, s3AbsentCases())
 	// For these, the plain request already gets the largest answer.
 	for status, names := range map[int]string{
 		http.StatusOK: `GetBucketLocation GetBucketVersioning GetBucketAcl GetBucketCors GetBucketOwnershipControls

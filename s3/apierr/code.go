@@ -84,6 +84,12 @@ const (
 	ObjectLockConfigurationNotFound
 	QuotaExceeded
 	TooManyBuckets
+	EncryptionConfigurationNotFound
+	MetadataConfigurationNotFound
+	NoSuchConfiguration
+	NoSuchWebsiteConfiguration
+	OwnershipControlsNotFound
+	ReplicationConfigurationNotFound
 
 	numCodes
 )
@@ -167,6 +173,13 @@ var table = [numCodes]info{
 	ObjectLockConfigurationNotFound:      {"ObjectLockConfigurationNotFoundError", http.StatusNotFound, "Object Lock configuration does not exist for this bucket."},
 	QuotaExceeded:                        {"QuotaExceeded", http.StatusForbidden, "The upload would exceed the bucket's quota. Delete objects or old versions, or ask an administrator to raise it."},
 	TooManyBuckets:                       {"TooManyBuckets", http.StatusBadRequest, "You have attempted to create more buckets than allowed."},
+
+	EncryptionConfigurationNotFound:  {"ServerSideEncryptionConfigurationNotFoundError", http.StatusNotFound, "The server side encryption configuration was not found."},
+	MetadataConfigurationNotFound:    {"MetadataConfigurationNotFound", http.StatusNotFound, "The metadata configuration was not found."},
+	NoSuchConfiguration:              {"NoSuchConfiguration", http.StatusNotFound, "The specified configuration does not exist."},
+	NoSuchWebsiteConfiguration:       {"NoSuchWebsiteConfiguration", http.StatusNotFound, "The specified bucket does not have a website configuration."},
+	OwnershipControlsNotFound:        {"OwnershipControlsNotFoundError", http.StatusNotFound, "The bucket ownership controls were not found."},
+	ReplicationConfigurationNotFound: {"ReplicationConfigurationNotFoundError", http.StatusNotFound, "The replication configuration was not found."},
 }
 
 // String is the code as it stands in the XML.

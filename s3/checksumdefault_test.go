@@ -1,0 +1,50 @@
+package s3
+
+import (
+	"encoding/base64"
+	"hash/crc64"
+	"io"
+	"strings"
+	"testing"
+
+	awss3 "github.com/aws/aws-sdk-go-v2/service/s3"
+	"github.com/aws/aws-sdk-go-v2/service/s3/types"
+
+	"objstore/internal/format"
+)
+
+func TestOnlyCheapUploadsGetADefaultChecksum(t *testing.T) {
+	const header, mode = "X-Amz-Checksum-Crc64nvme", "X-Amz-Checksum-Mode"
+	s := startSDKServer(t, format.Oldest) // every release can store and serve it
+	for _, c := range []struct {
+		size int
+		etag string
+		sum  bool
+	}{
+		{0, "md5", true}, {maxDefaultTableCRC, "fast", true}, {maxDefaultCRC, "fast", hasFastCRC()},
+		{maxDefaultCRC + 1, "fast", false}, {minBatchedMD5 - 1, "md5", hasFastCRC()}, {minBatchedMD5, "md5", false},
+	} {
+		body, want := strings.Repeat("1234567", c.size)[:c.size], ""
+		if c.sum {
+			reference := crc64.New(crc64.MakeTable(polyNVME))
+			reference.Write([]byte(body))
+			want = base64.StdEncoding.EncodeToString(reference.Sum(nil))
+		}
+		s.expectHeaders(s.expectOK(t, "PUT", "/bucket/key", body, etagHeader, c.etag), header, want)
+		s.expectHeaders(s.expectOK(t, "HEAD", "/bucket/key", "", mode, "ENABLED"), header, want)
+		s.expectHeaders(s.do(t, "GET", "/bucket/key", nil, mode, "ENABLED", "Range", "bytes=0-1"), header, "")
+		out, err := s.client.GetObject(t.Context(), &awss3.GetObjectInput{Bucket: new("bucket"), Key: new("key"),
+			ChecksumMode: types.ChecksumModeEnabled})
+		s.check(out, err)
+		s.check(io.Copy(io.Discard, out.Body)) // the SDK verifies it
+		out.Body.Close()
+
+		s.uploadParts(t, "/bucket/source", "", []byte(body)) // which has no checksum to inherit
+		copied := s.expectOK(t, "PUT", "/bucket/copy", "", "x-amz-copy-source", "bucket/source", etagHeader, c.etag)
+		if got := copied.element("ChecksumCRC64NVME"); got != want {
+			t.Errorf("%+v: the copy has the checksum %q, expected %q", c, got, want)
+		}
+	}
+	s.expectHeaders(s.expectOK(t, "PUT", "/bucket/key", "", "x-amz-checksum-crc32", "AAAAAA=="), header, "")
+	s.expectCode(t, "BadDigest", "PUT", "/bucket/key", "data", header, "AAAAAAAAAAA=")
+}
