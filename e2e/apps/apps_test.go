@@ -19,6 +19,8 @@ func TestApplicationsWorkWithDefaultSettings(t *testing.T) {
 		{"s5cmd", testS5cmd},
 		{"restic", testRestic},
 		{"minio-mc", testMinioClient},
+		{"minio", testMinioExtensions},
+		{"rclone", func(f *fixture) { testRclone(f, f.systemProgram("rclone")) }},
 		{"curl", testCurl},
 	} {
 		t.Run(app.name, func(t *testing.T) {

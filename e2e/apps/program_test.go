@@ -54,17 +54,32 @@ func (f *fixture) script(name string) string {
 // run runs a program in the fixture's directory, requires success and returns the standard output.
 func (f *fixture) run(program string, args ...string) []byte {
 	f.Helper()
+	out, stderr, err := f.try(program, args...)
+	if err != nil {
+		f.Fatalf("%s %q: %v\n%.2000s\n%s", program, args, err, out, stderr)
+	}
+	return out
+}
+
+// refused is run for a program that must fail. It returns the standard error.
+func (f *fixture) refused(program string, args ...string) []byte {
+	f.Helper()
+	out, stderr, err := f.try(program, args...)
+	if err == nil {
+		f.Fatalf("%s %q succeeded:\n%.2000s", program, args, out)
+	}
+	return stderr
+}
+
+func (f *fixture) try(program string, args ...string) (out, errOut []byte, err error) {
 	ctx, cancel := context.WithTimeout(f.Context(), patience.Limit)
 	defer cancel()
 	var stderr bytes.Buffer
 	cmd := exec.CommandContext(ctx, program, args...)
 	cmd.Dir, cmd.Env, cmd.Stderr = f.dir, f.env, &stderr
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	out, err := cmd.Output()
-	if err != nil {
-		f.Fatalf("%q: %v\n%.2000s\n%s", cmd.Args, err, out, &stderr)
-	}
-	return out
+	out, err = cmd.Output()
+	return out, stderr.Bytes(), err
 }
 
 // startDaemon starts cmd, polls ready until it succeeds, and stops the process when the test ends.

@@ -1,0 +1,37 @@
+package apps
+
+import (
+	"os"
+	"testing"
+
+	"github.com/aws/aws-sdk-go-v2/service/s3"
+
+	"objstore/internal/testcluster"
+)
+
+func TestOpenTofuCreatesChangesAndDestroysABucket(t *testing.T) {
+	testcluster.Soak(t)
+	if !testcluster.Isolate(t) { // the provider has default endpoints for hundreds of AWS services
+		return
+	}
+	f := newFixture(t, startCluster(t), "opentofu")
+	tofu := f.cachedTool("opentofu/bin/tofu")
+	config, err := os.ReadFile(f.script("bucket.tf"))
+	f.check(err)
+	f.writeTree(".", tree{"bucket.tf": config})
+	f.becomeUser("--policy", "own-buckets")
+	f.env = append(f.env, "CHECKPOINT_DISABLE=1", "TF_CLI_ARGS=-no-color -input=false", "AWS_ENDPOINT_URL="+f.endpoint,
+		"TF_VAR_endpoint="+f.endpoint, "TF_VAR_bucket="+f.bucket)
+	f.run(tofu, "init", "-plugin-dir", f.cachedTool("opentofu/plugins"))
+	for _, team := range []string{"vision", "speech"} {
+		f.run(tofu, "apply", "-auto-approve", "-var", "team="+team)
+		tags, err := f.verifier.GetBucketTagging(f.Context(), &s3.GetBucketTaggingInput{Bucket: &f.bucket})
+		if f.check(err); len(tags.TagSet) != 1 || *tags.TagSet[0].Value != team {
+			t.Fatalf("the bucket has the tags %+v, want team=%s", tags.TagSet, team)
+		}
+		f.run(tofu, "plan", "-detailed-exitcode", "-var", "team="+team) // fails unless the plan is empty
+	}
+	f.requireTree(f.readObjects(""), tree{"public/hello": []byte("hello")})
+	f.run(tofu, "destroy", "-auto-approve")
+	f.requireBucketDeleted()
+}
