@@ -76,7 +76,10 @@ func (p *Policy) Check(exists func(Principal) bool) []Finding {
 		}
 	}
 	for i := range p.statements {
-		c.number, c.s = i+1, &p.statements[i]
+		c.number, c.s, c.listed = i+1, &p.statements[i], 0
+		for _, resource := range c.s.resources {
+			c.listed |= resource.scope()
+		}
 		c.checkPrincipals()
 		if c.checkActions(); len(c.entries) == 0 {
 			continue
@@ -114,6 +117,7 @@ type checker struct {
 	number  int
 	s       *statement
 	entries []actionEntry
+	listed  scope // of its resources, apart from "*"
 }
 
 type knownAction struct {
@@ -178,12 +182,17 @@ func (c *checker) checkActions() {
 
 func (c *checker) addEntry(name string, matches func(action string) bool) {
 	entry := actionEntry{name: name}
+	var fitting carrier // s3:* on b/* includes no listing
 	for _, a := range c.known {
 		if matches(a.name) {
 			entry.scope |= a.scope
 			entry.carries |= carrierOf(a)
+			if a.scope&c.listed != 0 && !c.s.anyResource && !c.s.notResource {
+				fitting |= carrierOf(a)
+			}
 		}
 	}
+	entry.carries = cmp.Or(fitting, entry.carries)
 	if entry.scope != 0 {
 		c.entries = append(c.entries, entry)
 	}

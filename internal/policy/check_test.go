@@ -94,6 +94,7 @@ func slips() []slip {
 		{provided("s3:ListBucket "+get, like, "s3:prefix", "secret/*"), `never holds for "s3:GetObject"`},
 		{provided(get+" s3:DeleteObject", equals, "s3:ExistingObjectTag/keep", "yes"), `never holds for "s3:DeleteObject"`},
 		{provided(get, equals, "s3:RequestObjectTag/class", "secret"), "s3:ExistingObjectTag"},
+		{acting("s3:*", "data/*") + `,"Condition":{"StringLike":{"s3:prefix":"secret/*"}}`, "only listings"},
 		{provided(get, equals, "s3:VersionId", "null"), "s3:GetObjectVersion"},
 	}
 }

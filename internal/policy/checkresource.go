@@ -161,11 +161,9 @@ func (c *checker) whollyListed() (all scope) {
 // checkScopes requires a resource for each action, and an action for each bucket. Listing both b and
 // b/* is usual, even where only one of them is needed.
 func (c *checker) checkScopes(needed scope) {
-	s := c.s
-	var offered scope
+	s, offered := c.s, c.listed
 	byBucket := map[string]scope{}
 	for i, p := range s.resources {
-		offered |= p.scope()
 		byBucket[bucketOf(s.paths[i])] |= p.scope()
 	}
 	for _, path := range s.paths {
