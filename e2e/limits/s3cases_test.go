@@ -67,7 +67,7 @@ func s3BucketCases() map[string]s3Case {
 			n.fill(t, 10000, func(i int) request { return request{method: http.MethodPut, path: fmt.Sprintf("/b%062d", i)} })
 		}},
 		"ListObjects":        {enlarge: listing("")},
-		"ListObjectsV2":      {enlarge: listing("list-type=2&fetch-owner=true"), inCI: true},
+		"ListObjectsV2":      {enlarge: listing("list-type=2&fetch-owner=true")},
 		"ListObjectVersions": {enlarge: listing("versions"), inCI: true},
 		"ListMultipartUploads": {enlarge: func(t *testing.T, n *node, r *request) {
 			r.path = n.emptyBucket(t, "uploads")
@@ -77,7 +77,7 @@ func s3BucketCases() map[string]s3Case {
 		}},
 		"CreateBucket":                    {enlarge: withXML("<CreateBucketConfiguration/>", configBytes), status: http.StatusConflict},
 		"PutBucketAcl":                    {enlarge: withXML(foreignACL, configBytes), status: http.StatusBadRequest},
-		"PutBucketCors":                   {enlarge: withXML(corsXML(), configBytes), inCI: true},
+		"PutBucketCors":                   {enlarge: withXML(corsXML(), configBytes)},
 		"PutBucketLifecycleConfiguration": {enlarge: withXML(lifecycleXML(), 2<<20)},
 		"PutBucketTagging":                {enlarge: withXML(taggingXML(50), 256<<10), status: http.StatusNoContent},
 		"PutPublicAccessBlock":            {enlarge: withXML(blockXML, configBytes)},

@@ -115,10 +115,11 @@ func (n *node) configuredBucket(t *testing.T, name string) string {
 	})
 }
 
-// fullBucket returns the path of a bucket with a page of objects, each as large as metadata holds.
+// fullBucket returns the path of a bucket with a page of objects that have the largest metadata.
+// Their bodies are short enough for one batch to read them all.
 func (n *node) fullBucket(t *testing.T) string {
 	return n.once("full page", func() string {
-		bucket, header, body := n.emptyBucket(t, "full"), largestMetadata(), make([]byte, 8<<10)
+		bucket, header, body := n.emptyBucket(t, "full"), largestMetadata(), make([]byte, 2<<10)
 		n.fill(t, pageItems, func(i int) request {
 			return request{method: http.MethodPut, path: bucket + "/" + longKey(i), header: header, body: body}
 		})
