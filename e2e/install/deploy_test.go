@@ -74,7 +74,7 @@ func TestNoAlertTakesMissingHistoryForAnEvent(t *testing.T) {
 		for series, value := range values {
 			h[series] = strings.ReplaceAll(shape, "V", fmt.Sprint(value))
 		}
-		expectAlerts(t, h, "1m", "3h")
+		expectAlerts(t, h, "2m", "3h")
 	}
 }
 

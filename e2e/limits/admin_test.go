@@ -1,0 +1,172 @@
+package limits
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+
+	"objstore/admin"
+	"objstore/internal/backup"
+	"objstore/internal/oerr"
+	"objstore/internal/testcluster"
+)
+
+// policyOfSize returns an identity policy of exactly this many bytes.
+func policyOfSize(size int) []byte {
+	const document = `{"Statement":{"Effect":"Allow","Action":"s3:GetObject","Resource":"*"}`
+	return []byte(document + strings.Repeat("\n", size-len(document)-1) + "}")
+}
+
+// fillDirectory stores 14 MiB of policies, and in soak nearly as many users as are allowed.
+func (n *node) fillDirectory(t *testing.T) {
+	n.once("directory", func() string {
+		n.fill(t, 700, func(i int) request {
+			return request{endpoint: n.Nodes[0].Admin, method: http.MethodPut, path: "/v1/policy",
+				query: fmt.Sprint("name=p", i), body: policyOfSize(20 << 10)}
+		})
+		n.fill(t, testcluster.SoakSize(0, 9970), func(i int) request {
+			return request{endpoint: n.Nodes[0].Admin, method: http.MethodPost, path: "/v1/user",
+				query: fmt.Sprintf("name=u%063d", i), body: []byte("{}")}
+		})
+		return ""
+	})
+}
+
+func (n *node) fillBuckets(t *testing.T) {
+	n.once("buckets", func() string {
+		n.fill(t, 99_990, func(i int) request {
+			return request{method: http.MethodPut, path: fmt.Sprintf("/b%062d", i)}
+		})
+		return ""
+	})
+}
+
+// adminRoutes returns a route for each call of the admin port, for users with the policy admin.
+// Each request has the largest body, whether or not its route reads one. The expected status is
+// what one such request gets, so a route that needs no parameters needs no case.
+func adminRoutes(t *testing.T, n *node) (routes []route) {
+	key, _, err := backup.GenerateKey()
+	check(t, err)
+	n.must(t, n.root, request{method: http.MethodPut, path: n.emptyBucket(t, "subject") + "/key", body: make([]byte, 1<<20)})
+	queries := map[string]string{
+		"/v1/node":             "node=1",
+		"/v1/drive":            "drive=1",
+		"/v1/object":           "bucket=subject&key=key",
+		"/v1/backup":           "rate=0&key=" + url.QueryEscape(key.Public().String()),
+		"/v1/key":              "disabled=false&name=" + n.addUser(t, "subject").accessKey,
+		"/v1/bucket/quota":     "bytes=0&name=subject",
+		"/debug/pprof/":        "debug=2",
+		"/debug/pprof/profile": "seconds=x", // the runtime serves one at a time, and fails the others
+		"/debug/pprof/trace":   "seconds=x",
+	}
+	var change admin.AccessChange
+	for i := range 100 {
+		change.Grant = append(change.Grant, admin.Grant{Bucket: fmt.Sprintf("b%062d", i)})
+	}
+	grants, err := json.Marshal(change)
+	check(t, err)
+	_, err = n.admin.CreateGroup(t.Context(), "subject", change)
+	check(t, err)
+	for _, row := range append(admin.Routes(), admin.Route{Pattern: "GET /metrics"}, admin.Route{Pattern: "GET /-/live"}) {
+		r := request{endpoint: n.Nodes[0].Admin, query: "name=subject", anonymous: row.Action == "",
+			header: map[string]string{"User-Agent": strings.Repeat("u", 8<<10)},
+			body:   fmt.Appendf(nil, "%-65536s", grants)}
+		r.method, r.path, _ = strings.Cut(row.Pattern, " ")
+		if query, ok := queries[r.path]; ok {
+			r.query = query
+		}
+		switch {
+		case r.anonymous:
+			r.body = nil
+		case r.method == http.MethodDelete:
+			r.query = "name=absent"
+		case r.path == "/v1/policy":
+			r.body = policyOfSize(20 << 10)
+		case r.path == "/debug/pprof/":
+			r.path += "goroutine"
+		}
+		status, body, err := n.do(n.signed(r)(n.root))
+		if err != nil || status == http.StatusForbidden || status >= http.StatusInternalServerError {
+			t.Errorf("%s needs a case: status %d, %v: %s", row.Pattern, status, err, body)
+		}
+		routes = append(routes, route{name: strings.NewReplacer(" ", "", "/", "_").Replace(row.Pattern), status: status,
+			inCI:    r.path == "/v1/identities" || r.method == http.MethodPatch,
+			prepare: func(*testing.T, *node) sender { return n.signed(r) }})
+	}
+	return routes
+}
+
+func TestAdminRoutesStayWithinTheNodesMemory(t *testing.T) {
+	n := startNode(t)
+	routes, users := adminRoutes(t, n), append(n.addUsers(t, "operator", 15, "admin"), n.root)
+	n.fillDirectory(t)
+	t.Run("full directory", func(t *testing.T) { checkMemory(t, n, users, routes) })
+	t.Run("and all buckets", func(t *testing.T) {
+		testcluster.Soak(t)
+		n.fillBuckets(t)
+		t.Logf("peak of %d MiB while the buckets were created", n.peakMiB(t))
+		checkMemory(t, n, users, slices.DeleteFunc(routes, func(r route) bool {
+			return !strings.HasPrefix(r.name, "GET") && r.name != "POST_v1_recovery_report"
+		}))
+	})
+}
+
+func TestStalledAdminRoutesLeaveRoomForOthers(t *testing.T) {
+	n := startNode(t)
+	routes, staller, other := adminRoutes(t, n), n.addUser(t, "staller", "admin"), n.addUser(t, "operator", "admin")
+	for _, r := range routes {
+		for name := range stallsOf(wireForm(t, r.prepare(t, n)(staller))) {
+			t.Run(r.name+"/"+name, func(t *testing.T) {
+				if r.name+"/"+name != "PATCH_v1_user/early" {
+					testcluster.Soak(t)
+					n.fillDirectory(t)
+				}
+				sent := stallsOf(wireForm(t, r.prepare(t, n)(staller)))[name]
+				checkStall(t, n, n.Nodes[0].Admin, sent, func() {
+					for _, path := range []string{"/v1/info", "/v1/identities", "/metrics"} {
+						n.must(t, other, request{endpoint: n.Nodes[0].Admin, method: http.MethodGet, path: path})
+					}
+				})
+			})
+		}
+	}
+}
+
+func TestRootDisablesAUserThatFloodsAFullGroup0(t *testing.T) {
+	testcluster.Soak(t)
+	n := startNode(t)
+	flooder := n.addUser(t, "flooder", "own-buckets")
+	n.must(t, flooder, request{method: http.MethodPut, path: "/flooded"})
+	n.fillDirectory(t)
+	for i, size := 0, 20<<10; size >= 80; i++ {
+		err := n.admin.PutPolicy(t.Context(), fmt.Sprint("rest", i), policyOfSize(size))
+		if err != nil && strings.Contains(oerr.Message(err), "would exceed") {
+			size, err = size/2, nil
+		}
+		check(t, err)
+	}
+
+	send := n.signed(request{method: http.MethodPut, path: "/flooded", query: "cors", body: []byte(corsXML())})
+	var flooding, senders sync.WaitGroup
+	t.Cleanup(senders.Wait)
+	for range 600 {
+		flooding.Add(1)
+		senders.Go(func() {
+			began := sync.OnceFunc(flooding.Done)
+			for status := 0; status != http.StatusForbidden && t.Context().Err() == nil; began() {
+				status, _, _ = n.do(send(flooder))
+			}
+		})
+	}
+	flooding.Wait()
+	if out, err := n.Run(t.Context(), "admin", "user", "disable", "flooder", "--dir", n.Dir); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+	senders.Wait() // each ends with its first refusal
+	n.must(t, n.root, request{method: http.MethodGet, path: "/flooded", query: "cors"})
+}
