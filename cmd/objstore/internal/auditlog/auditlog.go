@@ -21,6 +21,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"objstore/internal/audit"
+	"objstore/internal/iam/iamapi"
 	"objstore/internal/terminal"
 )
 
@@ -31,6 +32,10 @@ const (
 
 	maxDenialField = 256      // bytes of each text in a denial
 	maxChangeField = 64 << 10 // bytes of each text in a change, which may hold a policy
+
+	// Each user's allowance for the documents of bucket settings, in bytes.
+	documentBurst      = 8 << 20
+	documentsPerSecond = 4 << 10
 
 	generatedKeyLength = 20
 	reportInterval     = 10 * time.Second
@@ -45,6 +50,7 @@ type Log struct {
 	denials                  chan audit.Event
 	unreported               atomic.Int64 // denials dropped since the last line that counted them
 	denied                   sync.Map     // the users that were denied in this reportInterval
+	documents                sync.Map     // a *rate.Limiter for each user that has used some of its allowance
 	stop                     context.CancelFunc
 	writer                   sync.WaitGroup
 
@@ -92,7 +98,7 @@ func (l *Log) Close() error {
 func (l *Log) Record(e audit.Event) {
 	l.events.WithLabelValues(string(e.Outcome)).Inc()
 	if e.Outcome != audit.Denied {
-		l.write(clip(e, maxChangeField))
+		l.write(l.rationDetail(clip(e, maxChangeField)))
 		return
 	}
 	limit := l.authenticated
@@ -114,6 +120,19 @@ func (l *Log) Record(e audit.Event) {
 	l.dropped.Inc()
 }
 
+// rationDetail shortens a bucket's document once its user has spent the allowance. An owner that
+// stores the same rules in a loop would otherwise write megabytes per second.
+func (l *Log) rationDetail(e audit.Event) audit.Event {
+	if e.API != "s3" || e.User == iamapi.RootName || len(e.Detail) <= maxDenialField {
+		return e
+	}
+	limit, _ := l.documents.LoadOrStore(e.User, rate.NewLimiter(documentsPerSecond, documentBurst))
+	if !limit.(*rate.Limiter).AllowN(time.Now(), len(e.Detail)) {
+		e.Detail = clip(e, maxDenialField).Detail + " (shortened: this user sends too many documents)"
+	}
+	return e
+}
+
 // clip bounds the texts that a caller controls.
 func clip(e audit.Event, limit int) audit.Event {
 	for _, text := range []*string{&e.Action, &e.Resource, &e.AccessKey, &e.Detail} {
@@ -133,6 +152,11 @@ func (l *Log) writeDenials(ctx context.Context) {
 			l.write(e)
 		case <-reports.C:
 			l.denied.Clear()
+			for user, limit := range l.documents.Range {
+				if limit.(*rate.Limiter).Tokens() >= documentBurst {
+					l.documents.Delete(user)
+				}
+			}
 			l.reportDropped()
 		case <-ctx.Done():
 			for range len(l.denials) {

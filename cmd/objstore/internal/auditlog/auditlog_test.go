@@ -191,3 +191,23 @@ func TestTheFileHasNoControlCharacters(t *testing.T) {
 		t.Errorf("the file has %q: %v", text, err)
 	}
 }
+
+func TestAFloodOfDocumentsShortensOnlyItsUsers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l, out := open(t, "")
+		document := strings.Repeat("d", 32<<10)
+		complete := func(user string) bool {
+			out.Reset()
+			l.Record(audit.Event{API: "s3", Outcome: audit.Changed, User: user, Detail: document})
+			return out.Len() > len(document)
+		}
+		for i := range documentBurst / len(document) {
+			if !complete("alice") {
+				t.Fatalf("document %d was shortened", i)
+			}
+		}
+		if !complete("bob") || complete("alice") || !strings.Contains(out.String(), "shortened") {
+			t.Errorf("after the burst: %.400s", out)
+		}
+	})
+}
