@@ -48,6 +48,8 @@ func TestEditABucketPolicy(t *testing.T) {
 	b.Screenshot("bucket-policy-warning")
 	save("\n"+statement("Deny", "s3:GetObjekt", bucket+"/</textarea><b>"), http.StatusBadRequest)
 	requireShown(t, b, "#problem", "Nothing was changed", "s3:GetObjekt")
+	save(statement("Deny", "s3:GetObject", bucket), http.StatusBadRequest)
+	requireShown(t, b, "#problem", bucket+"/*")
 	save("", http.StatusBadRequest)
 
 	mine, theirs := statement("Allow", "s3:GetObject", bucket+"/<Error></Error>*"), statement("Deny", "s3:PutObject", bucket+"/*")

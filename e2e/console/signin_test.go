@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"objstore/admin"
 	"objstore/e2e/internal/browser"
 )
 
@@ -40,4 +41,22 @@ func TestSignInAndOut(t *testing.T) {
 	if b.Open(c.page("buckets")); b.Count(".sign-in") != 1 {
 		t.Errorf("after signing out, the page shows: %s", b.Text("main"))
 	}
+}
+
+func TestDisablingAUserEndsItsSessionForGood(t *testing.T) {
+	c := sharedCluster(t)
+	key := c.addUser(t, "on-leave", "monitor")
+	b := c.signIn(t, key)
+	page := c.page("user?name=on-leave") // it does not poll, so the session is idle while disabled
+	b.Open(page)
+	for _, disabled := range []bool{true, false} {
+		_, err := c.admin(t).UpdateUser(t.Context(), "on-leave", admin.AccessChange{Disabled: &disabled})
+		check(t, err)
+	}
+	if b.Open(page); b.Count(".sign-in") != 1 {
+		t.Errorf("the old session shows: %s", b.Text("main"))
+	}
+	b.SignIn(c.Nodes[0].Admin, key.AccessKey, key.Secret)
+	b.Open(page)
+	requireShown(t, b, "#owns", "Owns 0 of at most")
 }

@@ -15,8 +15,8 @@ import (
 
 // Limits of one step of a folder's deletion.
 const (
-	stepEntries   = 1000 // of one listing
-	stepTime      = 5 * time.Second
+	stepEntries   = 1000            // of one listing
+	stepTime      = 2 * time.Second // also how long stopping takes
 	deleteWorkers = 16
 	maxRefusals   = 50 // that are named; the rest is counted
 )

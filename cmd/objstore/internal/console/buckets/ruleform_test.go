@@ -33,7 +33,7 @@ func TestARuleSaysWhatItDeletes(t *testing.T) {
 		"days=30+Days":                    "The whole bucket: Permanently deletes objects 30 days after they were written.",
 		"days=1d&prefix=+":                "starts with “␣”",
 		"date=2001-2-3":                   "now, however new they are",
-		"keep=2&tag-key-4=k&larger=1+MiB": "“k” = “” and larger than 1.0 MiB: Permanently deletes old versions, except the newest 2",
+		"keep=2&tag-key-4=k&larger=1+MiB": "“k” = “” and larger than 1.0 MiB (1,048,576 bytes): Permanently deletes old versions, except the newest 2",
 		"days=3+months":                   "whole number of days",
 		"days=1.5":                        "whole number of days",
 		"date=01/02/2030":                 "year, month and day",

@@ -63,10 +63,10 @@ func conditions(f *lifecycle.Filter) (all []string) {
 		all = append(all, "with the tag “"+markSpaces(tag.Key)+"” = “"+markSpaces(tag.Value)+"”")
 	}
 	if f.LargerThan != nil {
-		all = append(all, "larger than "+quotaText(*f.LargerThan))
+		all = append(all, "larger than "+exactSize(*f.LargerThan))
 	}
 	if f.SmallerThan != nil {
-		all = append(all, "smaller than "+quotaText(*f.SmallerThan))
+		all = append(all, "smaller than "+exactSize(*f.SmallerThan))
 	}
 	return all
 }
