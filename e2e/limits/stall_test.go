@@ -98,6 +98,7 @@ func checkStall(t *testing.T, n *node, addr string, sent []byte, also ...func())
 	n.client.CloseIdleConnections()
 	n.useS3(t, other, bucket)
 	n.useS3(t, n.root, bucket)
+	n.signIn(t, other)
 	for _, command := range []string{"disable", "enable"} {
 		if out, err := n.Run(t.Context(), "admin", "user", command, "bystander", "--dir", n.Dir); err != nil {
 			t.Fatalf("admin user %s: %v: %s", command, err, out)
