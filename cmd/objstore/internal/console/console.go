@@ -16,7 +16,6 @@ import (
 	"objstore/cmd/objstore/internal/console/transfer"
 	"objstore/cmd/objstore/internal/console/ui"
 	"objstore/internal/audit"
-	"objstore/internal/fair"
 	"objstore/internal/iam"
 	"objstore/internal/oerr"
 )
@@ -50,7 +49,7 @@ type console struct {
 	site     *ui.Site
 	sessions *sessionTable
 	failures *limiter
-	memory   *fair.Pool
+	memory   *ui.Budget
 	origins  *http.CrossOriginProtection
 }
 
@@ -66,7 +65,7 @@ func New(cfg Config) (http.Handler, error) {
 		return nil, err
 	}
 	c := &console{cfg: cfg, site: site, sessions: newSessionTable(), failures: newLimiter(), origins: http.NewCrossOriginProtection(),
-		memory: fair.New(max(cfg.MemoryBytes, minMemoryBytes))}
+		memory: ui.NewBudget(max(cfg.MemoryBytes, minMemoryBytes))}
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /console/static/{name}", site.ServeStatic)
 	mux.Handle("GET /console/sign-in", c.public(c.signInPage))
@@ -157,7 +156,7 @@ func (c *console) admit(call *ui.Call, route ui.Route) error {
 	if err := c.authenticate(call); err != nil {
 		return err
 	}
-	call.Memory = ui.NewReservation(c.memory, call.Viewer.UserID)
+	call.Memory = c.memory.Reserve(call.R.Context(), call.Viewer.UserID)
 	if err := call.Memory.Grow(ui.RequestCost); err != nil {
 		return err
 	}

@@ -81,6 +81,7 @@ func TestARequestPastALimitIsToldTheLimit(t *testing.T) {
 	for limit, c := range map[string]struct{ page, body string }{
 		"1.0 MiB":         {"buckets", strings.Repeat("a", maxFormBytes+1)},
 		"4.0 KiB":         {"sign-in", strings.Repeat("a", maxSignInBytes+1)},
+		"32.0 KiB":        {"object/restore?bucket=data", "csrf=" + token + "&target=null:" + strings.Repeat("k", 32<<10)},
 		"1000 fields":     {"buckets", strings.Repeat("a&", ui.MaxFields)},
 		"1000 parameters": {"buckets?" + strings.Repeat("a&", ui.MaxFields), ""},
 		"10000 parts":     {"upload/complete?bucket=data&name=n&upload=u", "[" + strings.Repeat(`"",`, 10_001) + "not read"},

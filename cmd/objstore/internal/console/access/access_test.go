@@ -1,6 +1,7 @@
 package access
 
 import (
+	"context"
 	"encoding/hex"
 	"fmt"
 	"html"
@@ -19,7 +20,6 @@ import (
 	"objstore/cmd/objstore/internal/console/ui"
 	"objstore/internal/audit"
 	"objstore/internal/config"
-	"objstore/internal/fair"
 	"objstore/internal/iam"
 	"objstore/internal/iam/iamtest"
 	"objstore/internal/oerr"
@@ -55,7 +55,7 @@ func newFixture(t *testing.T, options iamtest.Options) *fixture {
 	for _, route := range Section().Routes {
 		f.mux.HandleFunc(route.Pattern, func(w http.ResponseWriter, r *http.Request) {
 			f.must(r.ParseForm())
-			c := &ui.Call{Memory: ui.NewReservation(fair.New(48<<20), ""),
+			c := &ui.Call{Memory: ui.NewBudget(48<<20).Reserve(context.Background(), ""),
 				W: w, R: r, Site: site, Backend: backend, Viewer: viewer}
 			if err := route.Handle(c); err != nil {
 				c.Fail(err)

@@ -1,6 +1,7 @@
 package overview
 
 import (
+	"context"
 	"encoding/json"
 	"fmt"
 	"net/http"
@@ -14,7 +15,6 @@ import (
 
 	"objstore/admin"
 	"objstore/cmd/objstore/internal/console/ui"
-	"objstore/internal/fair"
 	"objstore/internal/oerr"
 )
 
@@ -96,7 +96,7 @@ func (a *adminAPI) render(t *testing.T) (string, error) {
 
 func (a *adminAPI) call(t *testing.T, w http.ResponseWriter, site *ui.Site, s ui.Section) *ui.Call {
 	t.Helper()
-	return &ui.Call{Memory: ui.NewReservation(fair.New(48<<20), ""),
+	return &ui.Call{Memory: ui.NewBudget(48<<20).Reserve(context.Background(), ""),
 		W: w, R: httptest.NewRequestWithContext(t.Context(), http.MethodGet, s.Path, nil), Site: site, Section: s.Name,
 		Backend: &ui.Backend{Admin: a, Region: "us-east-1"},
 		Viewer: &ui.Viewer{User: "ann", AccessKey: "key", Secret: "secret", SwapNotice: func(string) string { return "" },

@@ -1,6 +1,7 @@
 package rdma
 
 import (
+	"context"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -10,7 +11,6 @@ import (
 
 	"objstore/admin"
 	"objstore/cmd/objstore/internal/console/ui"
-	"objstore/internal/fair"
 )
 
 // answers is what the admin API returns.
@@ -203,7 +203,7 @@ func render(t *testing.T, file string, data any) string {
 		t.Fatal(err)
 	}
 	w := httptest.NewRecorder()
-	call := &ui.Call{Memory: ui.NewReservation(fair.New(48<<20), ""),
+	call := &ui.Call{Memory: ui.NewBudget(48<<20).Reserve(context.Background(), ""),
 		W: w, R: httptest.NewRequestWithContext(t.Context(), http.MethodGet, "/", nil), Site: site, Backend: &ui.Backend{}, Section: "rdma",
 		Viewer: &ui.Viewer{User: "root", Can: func(_, _, _ string) bool { return true }, SwapNotice: func(string) string { return "" }}}
 	if err := call.Render(file, "RDMA", data); err != nil {

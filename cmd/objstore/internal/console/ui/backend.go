@@ -15,6 +15,21 @@ import (
 // localHost is the Host of the requests that the console makes. It is an address, so it never names a bucket.
 const localHost = "127.0.0.1"
 
+// maxHeadBytes bounds the URL and headers of a request. The handlers rely on their ports for that
+// limit, but the console's requests pass no port.
+const maxHeadBytes = 32 << 10
+
+var errLongHead = &Error{Status: http.StatusBadRequest,
+	Message: "A name is too long: the request for it would exceed " + Bytes(maxHeadBytes) + "."}
+
+func headBytes(r *http.Request) int {
+	size := len(r.URL.Path) + len(r.URL.RawQuery)
+	for name := range r.Header {
+		size += len(name) + len(r.Header.Get(name))
+	}
+	return size
+}
+
 // Backend is the node that serves the console.
 type Backend struct {
 	Admin, S3     http.Handler // the handlers of the two ports
@@ -63,6 +78,9 @@ func (t handlerTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 func (t handlerTransport) exchange(r *http.Request) (w *responseBuffer, err error) {
 	if r.Context().Err() != nil {
 		return nil, errCanceled
+	}
+	if headBytes(r) > maxHeadBytes {
+		return nil, errLongHead
 	}
 	w = &responseBuffer{header: http.Header{}, body: t.call.newBuffer(DecodedCost)}
 	defer func() {

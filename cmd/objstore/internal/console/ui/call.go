@@ -172,7 +172,7 @@ func (c *Call) Fail(err error) {
 
 // Message returns an error's text for the user.
 func (c *Call) Message(err error) string {
-	if e, ok := errors.AsType[*Error](err); ok && (e == errBusy || e == errTooLarge) {
+	if e, ok := errors.AsType[*Error](err); ok && errors.As(err, new(*url.Error)) {
 		return e.Message // without the request that admin.Client names
 	}
 	return strings.TrimPrefix(oerr.Message(err), "http://"+localHost+": ")

@@ -5,6 +5,7 @@ import (
 	"context"
 	"net/http"
 	"sync"
+	"time"
 
 	"objstore/internal/fair"
 )
@@ -18,34 +19,45 @@ const (
 
 	bufferedCost = 2        // per byte of a buffer that grows by doubling
 	bufferStep   = 64 << 10 // bytes that a buffer reserves for at a time
+	growTimeout  = 10 * time.Second
 )
 
 var (
 	errBusy = &Error{Status: http.StatusServiceUnavailable,
-		Message: "Your share of this node's console is in use. Let your other pages and transfers finish, and try again."}
+		Message: "This node's console is busy. Let your other pages and transfers finish, and try again."}
 	errTooLarge = &Error{Status: http.StatusInsufficientStorage,
 		Message: "This page needs more memory than this node's console has. Use objstore admin or an S3 client."}
 	errCanceled = &Error{Status: http.StatusServiceUnavailable, Message: "The request was canceled."}
 )
 
-// Reservation is one request's part of the console's memory. A page's size is unknown until the
-// API has answered, so the reservation grows before each buffer does. It never waits: requests
-// that hold memory while they wait for more would block each other.
-//
-// It is safe for concurrent use. A nil Reservation cannot grow.
+// Budget is the console's memory, shared fairly among users. A page's size is unknown until the API
+// has answered, so a request reserves more before each buffer grows. If all requests waited for
+// more, they would block each other; if none did, they could all fail half-way. So one may wait,
+// and the others fail and free their memory.
+type Budget struct {
+	pool   *fair.Pool
+	waiter sync.Mutex // held by the request that waits
+}
+
+// NewBudget returns a budget of size bytes.
+func NewBudget(size int64) *Budget { return &Budget{pool: fair.New(size)} }
+
+// Reservation is one request's part of a Budget. It is safe for concurrent use. A nil Reservation
+// cannot grow.
 type Reservation struct {
-	pool *fair.Pool
-	user string
-	mu   struct {
+	ctx    context.Context
+	budget *Budget
+	user   string
+	mu     struct {
 		sync.Mutex
 		leases []fair.Lease
 		bytes  int64
 	}
 }
 
-// NewReservation returns an empty reservation in a user's share of pool.
-func NewReservation(pool *fair.Pool, user string) *Reservation {
-	return &Reservation{pool: pool, user: user}
+// Reserve returns an empty reservation in a user's share, for the request of ctx.
+func (b *Budget) Reserve(ctx context.Context, user string) *Reservation {
+	return &Reservation{ctx: ctx, budget: b, user: user}
 }
 
 // Grow reserves n more bytes.
@@ -55,15 +67,30 @@ func (r *Reservation) Grow(n int64) error {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.mu.bytes+n > r.pool.Largest() {
+	if r.mu.bytes+n > r.budget.pool.Largest() {
 		return errTooLarge
 	}
-	lease, ok := r.pool.TryAcquire(r.user, n)
+	lease, ok := r.budget.pool.TryAcquire(r.user, n)
+	if !ok && r.mu.bytes > 0 {
+		lease, ok = r.await(n)
+	}
 	if !ok {
 		return errBusy
 	}
 	r.mu.leases, r.mu.bytes = append(r.mu.leases, lease), r.mu.bytes+n
 	return nil
+}
+
+// await waits for n bytes, unless another request is waiting.
+func (r *Reservation) await(n int64) (fair.Lease, bool) {
+	if !r.budget.waiter.TryLock() {
+		return fair.Lease{}, false
+	}
+	defer r.budget.waiter.Unlock()
+	ctx, cancel := context.WithTimeout(r.ctx, growTimeout)
+	defer cancel()
+	lease, err := r.budget.pool.Acquire(ctx, r.user, n)
+	return lease, err == nil
 }
 
 // Release returns everything that was reserved.
