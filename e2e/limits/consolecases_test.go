@@ -100,7 +100,7 @@ func consoleCases() map[string]consoleCase {
 		"POST folder/delete":           {query: inFullFolder, body: `confirm=delete&state={"Cutoff":"2001-01-01T00:00:00Z"}&`},
 		"GET objects":                  {inCI: true, query: inFullFolder},
 		"GET objects/open":             {status: moved, query: inEmptyBucket},
-		"POST objects/delete":          {status: invalid, query: inConfiguredBucket, body: repeat(99, "target=bad:%01024d&") + "target=:"},
+		"POST objects/delete":          {status: missing, query: inConfiguredBucket, body: repeat(99, "target=bad:%01024d&") + "target=:"},
 		"GET object":                   {query: inConfiguredBucket},
 		"POST object/restore":          {status: invalid, query: inEmptyBucket, body: "target=null:"},
 
