@@ -7,6 +7,8 @@ import (
 	"io"
 	"math/rand/v2"
 	"net/http"
+	"os"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -43,6 +45,7 @@ func TestFromMinIO(t *testing.T) {
 		"a concurrent write is not overwritten": concurrentWrite,
 		"a faulty source harms no copy":         faultySource,
 		"listings span pages":                   manyPages,
+		"the manual finds unlisted keys":        hiddenKeys,
 	} {
 		t.Run(name, func(t *testing.T) { test(r.with(t)) })
 	}
@@ -238,7 +241,6 @@ func settings(r *rig) {
 	r.mc("encrypt", "set", "sse-s3", "old/settings")
 	r.mc("version", "enable", "old/settings", "--excluded-prefixes", "tmp/")
 	report := r.migrate(3, "--bucket=settings")
-	r.Log(report)
 	r.mentions(report, "lifecycle setting was changed here", "DelMarkerExpiration",
 		"quota settings 1073741824", "encryption", "ExcludedPrefixes")
 	r.holds("settings", "lifecycle", "<Days>99<")
@@ -260,6 +262,21 @@ func unrelatedBucket(r *rig) {
 		r.Errorf("%+v, want only the object that differs", c)
 	}
 	r.same("taken")
+}
+
+func hiddenKeys(r *rig) {
+	r.put(r.old, "hidden", "")
+	for _, key := range []string{"a", "a-b", "a/b", "c/d"} {
+		r.put(r.old, "hidden/"+key, "x")
+	}
+	r.mentions(r.migrate(0, "--bucket=hidden"), "versions 3 ", "does not list a key")
+	page, err := os.ReadFile("../../docs/operations/migrate.md")
+	r.check(err)
+	line := string(regexp.MustCompile(`(?m)^find .*`).Find(page))
+	out, _ := r.run(0, r.command("sh", "-c", strings.Replace(line, "/mnt/minio1", `"$0"`, 1), r.minioDrive))
+	if out != r.minioDrive+"/hidden/a/b/\n" {
+		r.Errorf("%s printed %q", line, out)
+	}
 }
 
 func manyPages(r *rig) {
@@ -326,6 +343,8 @@ func TestFromAnotherS3Store(t *testing.T) {
 		addUser(r.cluster)
 		r.migrate(0, "--bucket=guarded")
 		r.same("guarded")
+		r.remove(r.new, "guarded", "policy")
+		r.mentions(r.migrate(1, "--bucket=guarded"), "no such restriction")
 	})
 	t.Run("the cluster is not its own source", func(t *testing.T) {
 		r := r.with(t)

@@ -27,9 +27,10 @@ type server struct {
 // rig is a source and a destination. mc and objstore migrate know them as "old" and "new".
 type rig struct {
 	*testing.T
-	old, new server
-	cluster  *testcluster.Dev
-	home     string // the home and working folder of commands
+	old, new   server
+	cluster    *testcluster.Dev
+	home       string // the home and working folder of commands
+	minioDrive string
 }
 
 // newRig starts MinIO, with more environment variables if given, and a cluster of one node.
@@ -78,9 +79,10 @@ func (r *rig) connect(url, accessKey, secretKey string) server {
 
 func (r *rig) startMinIO(env ...string) server {
 	dir := r.TempDir()
+	r.minioDrive = dir + "/data"
 	addr := fmt.Sprintf("%s:%d", testcluster.MustReserve(r.T).Host(1), testcluster.BasePort)
 	s := r.connect("http://"+addr, "minio-root", rand.Text())
-	cmd := exec.Command(r.tool("minio"), "server", "--quiet", "--address", addr, dir+"/data")
+	cmd := exec.Command(r.tool("minio"), "server", "--quiet", "--address", addr, r.minioDrive)
 	cmd.Env = append([]string{"HOME=" + dir,
 		"MINIO_ROOT_USER=" + s.accessKey, "MINIO_ROOT_PASSWORD=" + s.secretKey,
 		"MINIO_UPDATE=off", "MINIO_CALLHOME_ENABLE=off", "MINIO_BROWSER=off"}, env...)

@@ -3,6 +3,7 @@ package migrate
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"maps"
 	"net/http"
@@ -10,7 +11,10 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/minio/minio-go/v7"
+
 	"objstore/cmd/objstore/internal/minioiam"
+	"objstore/internal/policy"
 	"objstore/metadata"
 )
 
@@ -158,7 +162,7 @@ func (b *bucketSync) apply(ctx context.Context, s *setting) error {
 		return err
 	}
 	if s.guards {
-		return fmt.Errorf("no objects were copied, because the %s setting restricts access and was refused; "+
+		return fmt.Errorf("no objects were copied, because the %s setting restricts access and is not in force; "+
 			"set an equivalent one here: %w", s.name, err)
 	}
 	level := Failed
@@ -178,7 +182,15 @@ func (b *bucketSync) write(ctx context.Context, s *setting) (err error) {
 	}
 	have, want := fingerprint(s.have), fingerprint(s.want)
 	if !b.follows(s.name, have, want) {
+		if s.guards && !mayDeny(s.have) {
+			return errors.New("the bucket here has no such restriction")
+		}
 		return nil
+	}
+	if b.DryRun && s.name == "policy" && s.want != nil && have != want {
+		if err := checkPolicy(b.name, s.want); err != nil {
+			return err
+		}
 	}
 	if have != want && !b.DryRun {
 		if err := b.dst.setDocument(ctx, b.dst.self(), s.name, s.want); err != nil {
@@ -198,6 +210,18 @@ func (b *bucketSync) write(ctx context.Context, s *setting) (err error) {
 	}
 	b.record[s.name] = want
 	return b.saveRecord(ctx, nil)
+}
+
+// checkPolicy predicts the destination's answer to a policy. Its users need not exist yet.
+func checkPolicy(bucket string, doc []byte) error {
+	p, err := policy.Parse(doc, policy.Bucket, bucket)
+	if err == nil {
+		err = policy.Refusal(p.Check(nil))
+	}
+	if err != nil {
+		return minio.ErrorResponse{StatusCode: http.StatusBadRequest, Message: err.Error()}
+	}
+	return nil
 }
 
 // noteUnsupported reports what the source's bucket has that is not copied.
@@ -225,6 +249,8 @@ func (b *bucketSync) noteUnsupported(ctx context.Context) {
 		b.note(Changed, "object ACLs, the bucket's owner and its quota, if any, are neither read nor copied")
 		return
 	}
+	b.note(Changed, "MinIO does not list a key below another object, such as a/b beside a, so any such "+
+		"keys are not copied; docs/operations/migrate.md shows how to find them")
 	var quota struct{ Quota, Size int64 }
 	doc, _, err := b.src.send(ctx, request{method: http.MethodGet,
 		to: address{bucket: "minio", key: "admin/v3/get-bucket-quota"}, query: url.Values{"bucket": {b.name}}})

@@ -1,0 +1,55 @@
+package migrate
+
+import (
+	"maps"
+	"net/http"
+	"strings"
+	"testing"
+)
+
+const vendorRules = `<LifecycleConfiguration xmlns="x"><ExpiryUpdatedAt>now</ExpiryUpdatedAt>
+<Rule><ID>cold</ID><Transition><Days>1</Days></Transition></Rule>
+<Rule><Filter><Unknown> a&amp;</Unknown></Filter><Expiration><Days>2</Days>
+<ExpiredObjectAllVersions>true</ExpiredObjectAllVersions></Expiration></Rule></LifecycleConfiguration>`
+
+func TestLifecycleRulesLoseActionsButNeverConditions(t *testing.T) {
+	got, dropped, err := translateLifecycle([]byte(vendorRules))
+	want := "<LifecycleConfiguration><Rule><Filter><Unknown> a&amp;</Unknown></Filter>" +
+		"<Expiration><Days>2</Days></Expiration></Rule></LifecycleConfiguration>"
+	if string(got) != want || len(dropped) != 2 || err != nil {
+		t.Errorf("got %s, %q, %v", got, dropped, err)
+	}
+}
+
+func TestADryRunForeseesTheRefusalOfAVoidDeny(t *testing.T) {
+	b := &bucketSync{name: "data", dst: storedBucket{absent: true}, record: record{},
+		migration: &migration{Options: Options{DryRun: true}, log: newRecorder(nil)}}
+	doc := []byte(`{"Version":"2012-10-17","Statement":
+{"Effect":"Deny","Principal":"*","Action":"s3:GetObject","Resource":"arn:aws:s3:::data"}}`)
+	if err := b.apply(t.Context(), &setting{name: "policy", want: doc, guards: mayDeny(doc)}); err == nil {
+		t.Error("the bucket would be copied")
+	}
+}
+
+func TestMetadataIsNeverShortened(t *testing.T) {
+	k := &keySync{bucketSync: &bucketSync{}}
+	o := &original{header: http.Header{"X-Amz-Meta-A": {strings.Repeat("x", 2048)}}}
+	if _, err := k.creationHeaders(o, ""); err == nil || transient(err) {
+		t.Errorf("got %v, want a permanent failure", err)
+	}
+}
+
+func FuzzDocuments(f *testing.F) {
+	f.Add(vendorRules)
+	f.Add("from=1 policy= cors=2")
+	f.Fuzz(func(t *testing.T, text string) {
+		if r := parseRecord(text); !maps.Equal(r, parseRecord(r.String())) {
+			t.Errorf("the record %q does not survive", r)
+		}
+		once, _, _ := translateLifecycle([]byte(text))
+		twice, dropped, err := translateLifecycle(once)
+		if err == nil && (dropped != nil || fingerprint(once) != fingerprint(twice)) {
+			t.Errorf("%s became %s", once, twice)
+		}
+	})
+}
