@@ -38,7 +38,13 @@ func check(t *testing.T, err error) {
 // startNode starts a node with dev's own sizes and these settings.
 func startNode(t *testing.T, settings ...string) *node {
 	t.Helper()
-	dev := testcluster.Start(t, &testcluster.Dev{Args: []string{"--nodes", "1", "--drives", "1"},
+	return startFirstOf(t, 1, settings...)
+}
+
+// startFirstOf is startNode for the first node of a cluster.
+func startFirstOf(t *testing.T, nodes int, settings ...string) *node {
+	t.Helper()
+	dev := testcluster.Start(t, &testcluster.Dev{Args: []string{"--nodes", fmt.Sprint(nodes), "--drives", "1"},
 		Env: append([]string{"OBJ_DRIVE_RESERVE_BYTES=16MiB"}, settings...)})
 	limit := unix.Rlimit{Cur: memoryCap, Max: memoryCap}
 	check(t, unix.Prlimit(dev.Nodes[0].PID, unix.RLIMIT_DATA, &limit, nil))

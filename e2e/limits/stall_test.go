@@ -162,6 +162,14 @@ func TestStalledS3RoutesLeaveRoomForOthers(t *testing.T) {
 		"PutObject/early", "DeleteObjects/early", "AssumeRole/late")
 }
 
+// Stalled transfers also hold connections to other nodes, and buffers there.
+func TestStalledTransfersLeaveRoomInACluster(t *testing.T) {
+	testcluster.Soak(t)
+	n := startFirstOf(t, 4, "OBJ_IDLE_TIMEOUT=1h")
+	transfers := slices.DeleteFunc(s3Routes(t), func(r route) bool { return r.name != "PutObject" && r.name != "GetObject" })
+	checkStalls(t, n, n.addUser(t, "staller", "s3-admin"), transfers)
+}
+
 func TestStalledStrangersLeaveRoomForOthers(t *testing.T) {
 	n := startNode(t, "OBJ_IDLE_TIMEOUT=1h")
 	s3, admin := n.Nodes[0].S3, n.Nodes[0].Admin
