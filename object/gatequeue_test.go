@@ -54,6 +54,7 @@ func TestOneUsersStalledRequestsDelayNoOtherUser(t *testing.T) {
 		"in the first slab":    func(h *harness) func(context.Context) { return h.stalledPut(large, 1<<20) },
 		"after the first slab": func(h *harness) func(context.Context) { return h.stalledPut(large, 3<<20) },
 		"downloads": func(h *harness) func(context.Context) {
+			h.e.admit.read = newSplitGate(16 << 20)
 			h.put("key", body)
 			o := h.open("key")
 			return func(ctx context.Context) {
@@ -86,11 +87,11 @@ func TestAGreedyUsersWaitersEvictNoOtherUsersSlowUpload(t *testing.T) {
 		h := newHarness(t, erasure.Profile{K: 2, M: 2}, 0, func(c *Config) { c.AdmitTimeout = time.Hour })
 		slow := h.e.admit.put.slow
 		defer slow.try("", slow.size).release()
-		defer crowd(t, h.stalledPut(large, 3<<20))()
+		defer crowd(t, h.stalledPut(large, 1<<20))()
 		body, resume := randomBody(1, 5<<20), make(pausedBody)
 		time.AfterFunc(2*h.e.cfg.SlabTime+time.Second, func() { close(resume) })
 		req := h.request("key", body)
-		req.Body.Reader = io.MultiReader(bytes.NewReader(body[:small]), resume, bytes.NewReader(body[small:]))
+		req.Body.Reader = io.MultiReader(bytes.NewReader(body[:1<<20]), resume, bytes.NewReader(body[1<<20:]))
 		if _, err := h.e.Put(WithCaller(t.Context(), "other"), req); err != nil {
 			t.Error(err)
 		}
