@@ -40,13 +40,14 @@ func (f *level2) writeIdentities(t *testing.T, via *node) {
 	f.Identities = storedIdentities(t, via)
 }
 
-// storedIdentities leaves out the built-in policies, which belong to the binary.
+// storedIdentities leaves out the built-in policies and default limits, which belong to the binary.
 func storedIdentities(t *testing.T, via *node) admin.Identities {
 	all, err := via.admin.Identities(t.Context())
 	check(t, err)
 	all.Policies = slices.DeleteFunc(all.Policies, func(p admin.Policy) bool { return p.BuiltIn })
 	for i := range all.Users {
 		all.Users[i].Created = all.Users[i].Created.UTC()
+		all.Users[i].Owns = admin.Ownership{}
 	}
 	for i := range all.Keys {
 		all.Keys[i].Created, all.Keys[i].Expires = all.Keys[i].Created.UTC(), all.Keys[i].Expires.UTC()
