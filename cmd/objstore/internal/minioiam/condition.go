@@ -98,10 +98,10 @@ func (t *translator) setConditions(r *rule, block map[string]map[string]texts) b
 				continue
 			}
 			if !r.deny {
-				t.note("the condition %.40q on %.80q cannot be translated, so its Allow is left out", operator, key)
+				t.skip("the condition %.40q on %.80q cannot be translated, so its Allow is left out", operator, key)
 				return false
 			}
-			t.note("the condition %.40q on %.80q cannot be translated, so its Deny applies without it", operator, key)
+			t.skip("the condition %.40q on %.80q cannot be translated, so its Deny applies without it", operator, key)
 		}
 	}
 	return true

@@ -22,7 +22,7 @@ func (t *translator) intersect(a, b []rule) []rule {
 	for _, x := range a {
 		for _, y := range b {
 			if pairs += len(x.resources) * len(y.resources); pairs > maxPatternPairs {
-				t.note("its policy and its parent's are too large to combine, so it gets fewer rights")
+				t.skip("its policy and its parent's are too large to combine, so it gets fewer rights")
 				return rules
 			}
 			r := rule{level: x.level, actions: filter(x.actions, y.has), conditions: x.conditions}
@@ -36,7 +36,7 @@ func (t *translator) intersect(a, b []rule) []rule {
 				exact = false
 			}
 			if !exact {
-				t.note("an Allow cannot be combined exactly with its parent's, so it gets fewer rights")
+				t.skip("an Allow cannot be combined exactly with its parent's, so it gets fewer rights")
 			}
 		}
 	}

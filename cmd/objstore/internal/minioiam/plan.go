@@ -124,7 +124,7 @@ func (p *planner) addPolicy(t *translator, name string, rules []rule) (names []s
 	parts := pack(t.statements(rules))
 	for _, part := range parts {
 		if err := t.check([]byte(p.have.policyDocument(name, part))); err != nil {
-			t.note("its translation cannot be stored, so it denies everything: %s", message(err))
+			t.skip("its translation cannot be stored, so it denies everything: %s", message(err))
 			parts = pack(t.statements(t.allRules(deny)))
 			break
 		}

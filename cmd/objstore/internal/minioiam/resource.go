@@ -84,9 +84,9 @@ func (t *translator) setResources(r *rule, arns []string) bool {
 			switch {
 			case exact && complete && stored == p:
 			case mayGrow:
-				t.note("the resource %.200q cannot be translated; more is refused in its place: %.200q", arn, stored)
+				t.skip("the resource %.200q cannot be translated; more is refused in its place: %.200q", arn, stored)
 			default:
-				t.note("the resource %.200q cannot be translated, and is left out", arn)
+				t.skip("the resource %.200q cannot be translated, and is left out", arn)
 				continue
 			}
 			r.resources = append(r.resources, stored)

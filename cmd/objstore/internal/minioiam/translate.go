@@ -86,9 +86,14 @@ type translator struct {
 	notes   []Note
 }
 
-func (t *translator) note(format string, args ...any) {
+func (t *translator) note(format string, args ...any) { t.record(false, format, args...) }
+
+// skip notes that the subject loses rights that objstore could give.
+func (t *translator) skip(format string, args ...any) { t.record(true, format, args...) }
+
+func (t *translator) record(skipped bool, format string, args ...any) {
 	const maxNotes = 100
-	n := Note{Subject: t.subject, Text: fmt.Sprintf(format, args...)}
+	n := Note{Subject: t.subject, Text: fmt.Sprintf(format, args...), Skipped: skipped}
 	if len(t.notes) >= maxNotes {
 		n.Text = "there are more differences than are listed"
 	}
@@ -105,7 +110,7 @@ func (t *translator) allRules(effect string) []rule {
 func (t *translator) rules(data []byte) []rule {
 	doc, ok := decode(data)
 	if !ok {
-		t.note("the policy has an unknown form and may hold a Deny, so it denies everything")
+		t.skip("the policy has an unknown form and may hold a Deny, so it denies everything")
 		return t.allRules(deny)
 	}
 	var rules []rule
