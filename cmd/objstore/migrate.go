@@ -53,12 +53,13 @@ Use root's keys on both sides. All writes go through the first node of --endpoin
 	parse.RepeatedVar(f, &o.buckets, "bucket", parse.List(parse.Bucket), "copy only these `buckets` (default: all)")
 	parse.Var(f, &o.iam, "iam", "", parse.Path, "import identities from this `file` of 'mc admin cluster iam export'")
 	parse.Var(f, &o.adminEndpoint, "admin-endpoint", "", parse.Endpoint("9001"),
-		"`URL` of the admin port, for --iam without --dir")
+		"`URL` of the admin port, for --iam and quotas without --dir")
 	parse.Var(f, &o.run.Concurrency, "concurrency", "16", parse.IntIn(1, 256), "`number` of keys to copy at a time")
 	parse.BoolVar(f, &o.run.DryRun, "dry-run", false, "report what would be done, and write nothing")
 	parse.BoolVar(f, &o.run.Verify, "verify", false, "also read every version from both stores and compare the bytes")
 	parse.BoolVar(f, &o.run.Delete, "delete", false, "remove the copies of versions that the source no longer has")
 	parse.BoolVar(f, &o.run.Overwrite, "overwrite", false, "discard changes made here to the source's keys and settings")
+	parse.BoolVar(f, &o.run.ListedOnly, "listed-only", false, "do not search for keys that MinIO leaves out of listings")
 	parse.BoolVar(f, &o.verbose, "verbose", false, "print every finding as it is made, not only failures")
 	parse.BoolVar(f, &o.json, "json", false, "print JSON")
 	return c
@@ -76,21 +77,26 @@ func (o *migrateOptions) complete(e env, source string) (err error) {
 	}
 	o.run.Destination = migrate.Endpoint{URL: r.s3[0], Region: r.region, Fetch: r.fetch,
 		Credentials: sigv4.Credentials{AccessKey: r.accessKey, SecretKey: r.secretKey, SessionToken: r.sessionToken}}
+	if o.adminEndpoint != "" {
+		r.admin = []string{o.adminEndpoint}
+	}
+	if r.fetch == nil && (o.adminEndpoint != "" || o.dir != "" && o.endpoint == "") {
+		if o.run.Admin, err = r.client(); err != nil {
+			return err
+		}
+	}
 	switch {
 	case o.iam == "":
 		return nil
 	case r.fetch != nil:
 		return errors.New("--iam needs an administrator's key, not --credential-process")
-	case o.adminEndpoint != "":
-		r.admin = []string{o.adminEndpoint}
-	case o.dir == "" || o.endpoint != "":
+	case o.run.Admin == nil:
 		return errors.New("--iam needs the admin port: add --admin-endpoint URL")
 	}
 	if o.run.Identities, err = minioiam.ReadFile(o.iam); err != nil {
 		return fmt.Errorf("--iam: %w", err)
 	}
-	o.run.Admin, err = r.client()
-	return err
+	return nil
 }
 
 func runMigrate(ctx context.Context, e env, o *migrateOptions, source string) error {

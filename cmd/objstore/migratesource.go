@@ -1,10 +1,12 @@
 package main
 
 import (
+	"crypto/x509"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
+	"os"
 	"path/filepath"
 	"strings"
 
@@ -35,6 +37,9 @@ func resolveSource(e env, text string) (s migrate.Endpoint, buckets []string, er
 			return s, nil, err
 		}
 	}
+	if strings.HasPrefix(s.URL, "https:") {
+		s.RootCAs = mcAuthorities(e)
+	}
 	if s.URL == "" {
 		s.URL, s.AccessKey = text, parse.Trim(e.get("SOURCE_ACCESS_KEY_ID"))
 		s.SecretKey, s.SessionToken = e.get("SOURCE_SECRET_ACCESS_KEY"), parse.Trim(e.get("SOURCE_SESSION_TOKEN"))
@@ -52,6 +57,26 @@ func resolveSource(e env, text string) (s migrate.Endpoint, buckets []string, er
 	return s, buckets, nil
 }
 
+func mcFolder(e env) string {
+	return first(e.get("MC_CONFIG_DIR"), filepath.Join(e.get("HOME"), ".mc"))
+}
+
+// mcAuthorities returns the CAs that mc trusts. One that cannot be read shows in the handshake's error.
+func mcAuthorities(e env) *x509.CertPool {
+	pool, err := x509.SystemCertPool()
+	if err != nil {
+		pool = x509.NewCertPool()
+	}
+	dir := filepath.Join(mcFolder(e), "certs", "CAs")
+	files, _ := os.ReadDir(dir)
+	for _, f := range files {
+		if pem, err := parse.TextFile(filepath.Join(dir, f.Name())); err == nil {
+			pool.AppendCertsFromPEM(pem)
+		}
+	}
+	return pool
+}
+
 // mcAlias looks for an alias where mc does. It returns zero if there is none.
 func mcAlias(e env, name string) (s migrate.Endpoint, err error) {
 	if value := parse.Trim(e.get("MC_HOST_" + name)); value != "" {
@@ -66,7 +91,7 @@ func mcAlias(e env, name string) (s migrate.Endpoint, err error) {
 		s.SecretKey, s.SessionToken, _ = strings.Cut(rest, ":")
 		return s, nil
 	}
-	path := filepath.Join(first(e.get("MC_CONFIG_DIR"), filepath.Join(e.get("HOME"), ".mc")), "config.json")
+	path := filepath.Join(mcFolder(e), "config.json")
 	text, err := parse.TextFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return s, nil

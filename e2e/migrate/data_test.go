@@ -3,12 +3,14 @@ package migrate
 import (
 	"bytes"
 	"encoding/base64"
+	"encoding/pem"
 	"fmt"
 	"io"
 	"math/rand/v2"
 	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
 	"os"
-	"regexp"
 	"strings"
 	"testing"
 
@@ -45,7 +47,10 @@ func TestFromMinIO(t *testing.T) {
 		"a concurrent write is not overwritten": concurrentWrite,
 		"a faulty source harms no copy":         faultySource,
 		"listings span pages":                   manyPages,
-		"the manual finds unlisted keys":        hiddenKeys,
+		"an HTTPS source needs a trusted CA":    httpsSource,
+		"quotas follow the source":              quotas,
+		"policies can be stored by hand":        policiesByHand,
+		"keys that MinIO does not list arrive":  hiddenKeys,
 	} {
 		t.Run(name, func(t *testing.T) { test(r.with(t)) })
 	}
@@ -237,12 +242,11 @@ func settings(r *rig) {
 	r.set(r.new, "settings", "lifecycle", fmt.Sprintf(expireAfter, 99, ""))
 	r.set(r.old, "settings", "lifecycle", fmt.Sprintf(expireAfter, 7, `<Rule><ID>vendor</ID><Status>Enabled</Status>
 <Filter/><DelMarkerExpiration><Days>1</Days></DelMarkerExpiration></Rule>`))
-	r.mc("quota", "set", "old/settings", "--size", "1GiB")
 	r.mc("encrypt", "set", "sse-s3", "old/settings")
 	r.mc("version", "enable", "old/settings", "--excluded-prefixes", "tmp/")
 	report := r.migrate(3, "--bucket=settings")
 	r.mentions(report, "lifecycle setting was changed here", "DelMarkerExpiration",
-		"quota settings 1073741824", "encryption", "ExcludedPrefixes")
+		"encryption", "ExcludedPrefixes")
 	r.holds("settings", "lifecycle", "<Days>99<")
 	if policy, err := r.new.GetBucketPolicy(r.Context(), "settings"); policy != "" || err != nil {
 		r.Errorf("a policy that the source dropped is still here: %s, %v", policy, err)
@@ -264,19 +268,51 @@ func unrelatedBucket(r *rig) {
 	r.same("taken")
 }
 
-func hiddenKeys(r *rig) {
-	r.put(r.old, "hidden", "")
-	for _, key := range []string{"a", "a-b", "a/b", "c/d"} {
-		r.put(r.old, "hidden/"+key, "x")
+func quotas(r *rig) {
+	r.put(r.old, "quota", "")
+	r.put(r.old, "quota/over", "12345")
+	administer := func(args ...string) string {
+		out, _ := r.run(0, r.command(r.cluster.Binary,
+			append([]string{"admin", "bucket", "--dir", r.cluster.Dir}, args...)...))
+		return out
 	}
-	r.mentions(r.migrate(0, "--bucket=hidden"), "versions 3 ", "does not list a key")
-	page, err := os.ReadFile("../../docs/operations/migrate.md")
-	r.check(err)
-	line := string(regexp.MustCompile(`(?m)^find .*`).Find(page))
-	out, _ := r.run(0, r.command("sh", "-c", strings.Replace(line, "/mnt/minio1", `"$0"`, 1), r.minioDrive))
-	if out != r.minioDrive+"/hidden/a/b/\n" {
-		r.Errorf("%s printed %q", line, out)
-	}
+	has := func(bytes string) { r.mentions(administer("show", "quota", "--json"), `"quota_bytes": `+bytes+",") }
+	r.mc("quota", "set", "old/quota", "--size", "3")
+	r.migrate(0, "--bucket=quota")
+	has("3")
+
+	r.mc("quota", "set", "old/quota", "--size", "1000")
+	r.mentions(r.migrate(3, "--bucket=quota", "--endpoint", r.new.url), "--admin-endpoint")
+	r.put(r.old, "quota/more", "12345")
+	r.migrate(0, "--bucket=quota", "--dry-run")
+	has("3")
+	r.migrate(0, "--bucket=quota")
+	has("1000")
+
+	administer("quota", "quota", "1MiB")
+	r.mentions(r.migrate(3, "--bucket=quota"), "quota setting was changed here")
+	has("1048576")
+}
+
+func httpsSource(r *rig) {
+	r.put(r.old, "tls", "")
+	r.put(r.old, "tls/k", "x")
+	front := httptest.NewTLSServer(httputil.NewSingleHostReverseProxy(r.old.EndpointURL()))
+	defer front.Close()
+	r.old.url, r.home = front.URL, r.TempDir()
+	_, refusal := r.run(1, r.migrateCommand("--bucket=tls"))
+	r.mentions(refusal, "SSL_CERT_FILE")
+
+	ca := r.home + "/ca.crt"
+	r.check(os.WriteFile(ca, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: front.Certificate().Raw}), 0o600))
+	cmd := r.migrateCommand("--bucket=tls")
+	cmd.Env = append(cmd.Env, "SSL_CERT_FILE="+ca)
+	r.run(0, cmd)
+	r.holds("tls/k", "", "x")
+
+	r.check(os.MkdirAll(r.home+"/.mc/certs/CAs", 0o700))
+	r.check(os.Rename(ca, r.home+"/.mc/certs/CAs/old.crt"))
+	r.settled(0, "--bucket=tls")
 }
 
 func manyPages(r *rig) {

@@ -239,7 +239,8 @@ func faultySource(r *rig) {
 			pass.ServeHTTP(w, q)
 		}
 	})
-	r.mentions(forgetful.migrate(1, "--bucket=faulty", "--delete"), "does not list")
+	r.mentions(forgetful.migrate(0, "--bucket=faulty", "--delete"), "Already here  2;")
+	r.mentions(forgetful.migrate(1, "--bucket=faulty", "--delete", "--listed-only"), "does not list")
 	r.same("faulty")
 	r.holds("faulty", "lifecycle", "<Days>30<")
 }

@@ -27,10 +27,10 @@ type server struct {
 // rig is a source and a destination. mc and objstore migrate know them as "old" and "new".
 type rig struct {
 	*testing.T
-	old, new   server
-	cluster    *testcluster.Dev
-	home       string // the home and working folder of commands
-	minioDrive string
+	old, new    server
+	cluster     *testcluster.Dev
+	home        string // the home and working folder of commands
+	minioDrives string // such as {1...4}; empty for one
 }
 
 // newRig starts MinIO, with more environment variables if given, and a cluster of one node.
@@ -79,10 +79,9 @@ func (r *rig) connect(url, accessKey, secretKey string) server {
 
 func (r *rig) startMinIO(env ...string) server {
 	dir := r.TempDir()
-	r.minioDrive = dir + "/data"
 	addr := fmt.Sprintf("%s:%d", testcluster.MustReserve(r.T).Host(1), testcluster.BasePort)
 	s := r.connect("http://"+addr, "minio-root", rand.Text())
-	cmd := exec.Command(r.tool("minio"), "server", "--quiet", "--address", addr, r.minioDrive)
+	cmd := exec.Command(r.tool("minio"), "server", "--quiet", "--address", addr, dir+"/data"+r.minioDrives)
 	cmd.Env = append([]string{"HOME=" + dir,
 		"MINIO_ROOT_USER=" + s.accessKey, "MINIO_ROOT_PASSWORD=" + s.secretKey,
 		"MINIO_UPDATE=off", "MINIO_CALLHOME_ENABLE=off", "MINIO_BROWSER=off"}, env...)
@@ -108,8 +107,8 @@ func (r *rig) command(program string, args ...string) *exec.Cmd {
 	cmd.Dir, cmd.SysProcAttr = r.home, &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	cmd.Env = []string{"HOME=" + r.home, "PATH=" + os.Getenv("PATH"), "MC_UPDATE=off"}
 	for alias, s := range map[string]server{"old": r.old, "new": r.new} {
-		cmd.Env = append(cmd.Env, fmt.Sprintf("MC_HOST_%s=http://%s:%s@%s",
-			alias, s.accessKey, s.secretKey, strings.TrimPrefix(s.url, "http://")))
+		withKeys := strings.Replace(s.url, "://", "://"+s.accessKey+":"+s.secretKey+"@", 1)
+		cmd.Env = append(cmd.Env, "MC_HOST_"+alias+"="+withKeys)
 	}
 	return cmd
 }

@@ -3,16 +3,14 @@ package migrate
 import (
 	"encoding/json"
 	"strings"
-	"testing"
 
 	"github.com/minio/minio-go/v7"
 
 	"objstore/admin"
 )
 
-func TestMinIOsPoliciesCanBeStoredByHand(t *testing.T) {
-	t.Parallel()
-	r := newRig(t)
+func policiesByHand(r *rig) {
+	t := r.T
 	// administer runs objstore admin, requires a text in its output, and returns its standard output.
 	administer := func(status int, line, input, want string) string {
 		t.Helper()

@@ -21,6 +21,7 @@ type bucketSync struct {
 	created  string // digest of the creation time at the source; empty if unknown
 	src, dst storedBucket
 	record   record
+	search   *hiddenSearch // nil if there is none
 
 	minio            bool // the source is MinIO
 	suspend          bool // versioning must be suspended at the end
@@ -57,8 +58,15 @@ func (b *bucketSync) run(ctx context.Context) error {
 			}
 		}
 	}
+	hasQuota := b.record["quota"] != ""
+	if hasQuota { // the new objects may need a raised one
+		b.syncQuota(ctx)
+	}
 	if err := b.copyKeys(ctx); err != nil {
 		return err
+	}
+	if !hasQuota && !b.failed.Load() { // MinIO lets a bucket exceed its quota
+		b.syncQuota(ctx)
 	}
 	for _, s := range settings {
 		switch {
@@ -181,6 +189,40 @@ func (b *bucketSync) copyKeys(ctx context.Context) error {
 			return err
 		}
 	}
+	var err, searchErr error
+	if b.minio && b.ListedOnly {
+		b.note(Changed, "with --listed-only, any key below another object, such as a/b beside a, may be missing")
+	} else if b.minio {
+		b.search, searchErr = startHiddenSearch(ctx, &b.src)
+	}
+	b.copyAll(ctx, func(enqueue func(pair)) {
+		err = merge(b.src.histories(ctx), b.dst.histories(ctx), func(p pair) {
+			if enqueue(p); b.search != nil && p.src != nil {
+				b.search.below(p.key)
+			}
+		})
+	})
+	if b.search != nil { // afterwards, so that no two workers have the same key
+		var keys []string
+		keys, searchErr = b.search.finish()
+		b.copyAll(ctx, func(enqueue func(pair)) {
+			for _, key := range keys {
+				enqueue(pair{key: key, unsure: true, hidden: true})
+			}
+		})
+	}
+	switch {
+	case err != nil:
+		return fmt.Errorf("list: %w", err)
+	case searchErr != nil:
+		return fmt.Errorf("could not search for keys that MinIO does not list, such as a/b beside a; "+
+			"use root's key, or --listed-only if there are none: %w", searchErr)
+	}
+	return context.Cause(ctx)
+}
+
+// copyAll copies the keys that produce enqueues, and waits for them.
+func (b *bucketSync) copyAll(ctx context.Context, produce func(enqueue func(pair))) {
 	var workers sync.WaitGroup
 	pairs := make(chan pair, 1000) // a page, so that the next one is listed meanwhile
 	for range b.Concurrency {
@@ -190,17 +232,13 @@ func (b *bucketSync) copyKeys(ctx context.Context) error {
 			}
 		})
 	}
-	err := merge(b.src.histories(ctx), b.dst.histories(ctx), func(p pair) {
+	produce(func(p pair) {
 		if b.queued.Acquire(ctx, queueWeight(p)) == nil {
 			pairs <- p
 		}
 	})
 	close(pairs)
 	workers.Wait()
-	if err != nil {
-		return fmt.Errorf("list: %w", err)
-	}
-	return context.Cause(ctx)
 }
 
 // queueWeight is a key's share of maxQueuedVersions.

@@ -7,6 +7,7 @@ import (
 	"crypto/sha256"
 	"encoding/base64"
 	"encoding/hex"
+	"errors"
 	"fmt"
 	"hash"
 	"io"
@@ -255,7 +256,7 @@ func (r *sourceReader) Read(p []byte) (int, error) {
 	r.key.read.Add(int64(n))
 	r.key.progress.bytes.Add(int64(n))
 	r.key.progress.done.Add(int64(n))
-	if err != nil && err != io.EOF {
+	if err != nil && !errors.Is(err, io.EOF) {
 		err = fmt.Errorf("read from the source: %w", err)
 	}
 	return n, err

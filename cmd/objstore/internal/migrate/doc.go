@@ -8,7 +8,9 @@
 //	migrate.go     a run: the choice of buckets, and progress
 //	bucket.go      the order of work in one bucket
 //	settings.go    bucket settings and the record; document.go compares and translates them
+//	quota.go       MinIO's bucket quota
 //	listing.go     listings, grouped by key and merged
+//	hidden.go      keys that MinIO does not list, with patterns.go and inspect.go
 //	plan.go        what to do with one key, as a pure function; key.go does it
 //	stamp.go       how a copy names its original
 //	copy.go        one version's bytes; multipart.go for those in parts

@@ -36,11 +36,11 @@ func (k *keySync) run(ctx context.Context) error {
 	for round := 1; ; round++ {
 		err := withRetries(ctx, func() (err error) {
 			if k.pair.unsure {
-				if k.pair.src, err = k.src.lookup(ctx, k.key); err != nil {
+				if k.pair.src, err = k.lookupSource(ctx); err != nil {
 					return err
 				}
-				if !listed && k.pair.src != nil {
-					return nil // the source's listing has it elsewhere, or it is new
+				if !listed && !k.pair.hidden && k.pair.src != nil {
+					return nil // it is listed elsewhere, hidden or new
 				}
 				if k.pair.dst, err = k.dst.lookup(ctx, k.key); err != nil {
 					return err
@@ -63,6 +63,17 @@ func (k *keySync) run(ctx context.Context) error {
 		}
 		return err
 	}
+}
+
+func (k *keySync) lookupSource(ctx context.Context) ([]version, error) {
+	versions, err := k.src.lookup(ctx, k.key)
+	if err != nil || versions != nil || k.search == nil {
+		return versions, err
+	}
+	if versions, err = k.search.lookup(ctx, k.key); versions != nil {
+		err = k.search.found(k.key)
+	}
+	return versions, err
 }
 
 func (k *keySync) sync(ctx context.Context) error {

@@ -138,6 +138,7 @@ type pair struct {
 	key      string
 	src, dst []version
 	unsure   bool // the listings do not settle it: look the key up
+	hidden   bool // found by a hiddenSearch
 }
 
 // merge visits every key of either listing, holding one key of each. The destination's is sorted.

@@ -39,8 +39,10 @@ type Options struct {
 	Delete    bool // remove the copies of what the source no longer has
 	Overwrite bool // the source wins over changes made here
 
+	ListedOnly bool // do not search for the keys that MinIO hides
+
 	Identities *minioiam.Export // may be nil
-	Admin      *admin.Client    // needed for Identities
+	Admin      *admin.Client    // needed for Identities and quotas
 
 	// These are called one at a time, and may be nil. share is 0 until the source has been counted.
 	OnProgress func(share float64, bytes int64)
@@ -191,7 +193,10 @@ func (m *migration) count(ctx context.Context, buckets []string) {
 	for _, name := range buckets {
 		b := storedBucket{store: m.source, bucket: name}
 		if _, _, err := b.load(ctx); err == nil {
-			for h := range b.histories(ctx) {
+			for h, err := range b.histories(ctx) {
+				if err != nil {
+					break
+				}
 				total += work(h.versions)
 			}
 		}

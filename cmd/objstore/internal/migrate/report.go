@@ -115,7 +115,7 @@ func (r *Report) WriteTable(w io.Writer) error {
 	case !r.Complete:
 		b.WriteString("The migration is incomplete. Keep the source.\n")
 	default:
-		b.WriteString("Every version that the source listed is here. Later writes need another run.\n")
+		b.WriteString("Every version found at the source is here. Later writes need another run.\n")
 	}
 	_, err := io.WriteString(w, b.String())
 	return err

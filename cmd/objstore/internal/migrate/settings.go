@@ -2,12 +2,10 @@ package migrate
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
 	"net/http"
-	"net/url"
 	"slices"
 	"strings"
 
@@ -247,19 +245,5 @@ func (b *bucketSync) noteUnsupported(ctx context.Context) {
 	}
 	if !b.minio {
 		b.note(Changed, "object ACLs, the bucket's owner and its quota, if any, are neither read nor copied")
-		return
-	}
-	b.note(Changed, "MinIO does not list a key below another object, such as a/b beside a, so any such "+
-		"keys are not copied; docs/operations/migrate.md shows how to find them")
-	var quota struct{ Quota, Size int64 }
-	doc, _, err := b.src.send(ctx, request{method: http.MethodGet,
-		to: address{bucket: "minio", key: "admin/v3/get-bucket-quota"}, query: url.Values{"bucket": {b.name}}})
-	if err == nil {
-		err = json.Unmarshal(doc, &quota)
-	}
-	if size := max(quota.Quota, quota.Size); size > 0 {
-		b.note(Skipped, fmt.Sprintf("the quota is not copied; run: objstore admin bucket quota %s %d", b.name, size))
-	} else if err != nil && response(err).StatusCode != http.StatusNotFound {
-		unknown("a quota", err)
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/md5"
+	"crypto/x509"
 	"encoding/base64"
 	"encoding/xml"
 	"errors"
@@ -29,8 +30,9 @@ const (
 
 // Endpoint says how to reach a store.
 type Endpoint struct {
-	URL    string
-	Region string // if empty, the store is asked
+	URL     string
+	Region  string         // if empty, the store is asked
+	RootCAs *x509.CertPool // nil for the system's
 	sigv4.Credentials
 	Fetch func(context.Context) (sigv4.Credentials, error) // replaces Credentials; may be nil
 }
@@ -53,6 +55,9 @@ func openStore(ctx context.Context, name string, e Endpoint, readOnly bool) (*st
 	s, secure := &store{name: name, url: u}, u.Scheme == "https"
 	if s.transport, err = newTransport(secure, readOnly, stallTimeout); err != nil {
 		return nil, err
+	}
+	if secure && e.RootCAs != nil {
+		s.transport.TLSClientConfig.RootCAs = e.RootCAs
 	}
 	s.identity = sigv4.NewSource(cmp.Or(e.Region, "us-east-1"), e.Credentials, e.Fetch)
 	s.client, err = minio.NewCore(u.Host, &minio.Options{Secure: secure, Region: e.Region,
@@ -90,6 +95,9 @@ func (s *store) wrap(err error) error {
 	}
 	if e, ok := errors.AsType[*url.Error](err); ok {
 		err = e.Err
+	}
+	if errors.As(err, new(x509.UnknownAuthorityError)) {
+		err = permanentf("%w; set SSL_CERT_FILE to the certificate of its CA", err)
 	}
 	return fmt.Errorf("%s: %w", s.name, err)
 }
@@ -222,6 +230,16 @@ func (q request) withDocument(doc []byte) request {
 }
 
 func (s *store) send(ctx context.Context, q request) ([]byte, http.Header, error) {
+	body, header, err := s.stream(ctx, q)
+	if err != nil {
+		return nil, nil, err
+	}
+	doc, err := readDocument(body)
+	return doc, header, s.wrap(err)
+}
+
+// stream is send for an answer of any size.
+func (s *store) stream(ctx context.Context, q request) (io.ReadCloser, http.Header, error) {
 	id, err := s.identity.Current(ctx)
 	if err != nil {
 		return nil, nil, s.wrap(err)
@@ -254,12 +272,7 @@ func (s *store) send(ctx context.Context, q request) ([]byte, http.Header, error
 	r.Header.Set("X-Amz-Date", date)
 	r.Header.Set("X-Amz-Content-Sha256", signed.Hash)
 	r.Header.Set("Authorization", authorization)
-	body, header, err := s.roundTrip(r)
-	if err != nil {
-		return nil, nil, err
-	}
-	doc, err := readDocument(body)
-	return doc, header, s.wrap(err)
+	return s.roundTrip(r)
 }
 
 // setDocument replaces a subresource, or deletes it if doc is nil. Both can be repeated safely.
