@@ -2,7 +2,9 @@ package limits
 
 import (
 	"bufio"
+	"cmp"
 	"io"
+	"maps"
 	"net"
 	"net/http"
 	"strings"
@@ -15,17 +17,14 @@ import (
 // promisedMiB is the memory of a dev node in docs/configuration.md.
 const promisedMiB = 512
 
-// flood sends count requests at once, from the users in turn. It reads only the head of each
-// answer, and keeps every connection open until the last has one. It counts them by status; 0
-// stands for a connection that the node closed or gave up.
-func flood(t *testing.T, send sender, users []user, count int) map[int]int {
+// flood sends the requests at once. It reads only the head of each answer, and keeps every
+// connection open until the last has one. It returns their statuses; 0 stands for a connection that
+// the node closed or gave up.
+func flood(t *testing.T, requests []*http.Request) []int {
 	t.Helper()
-	requests, conns, statuses := make([]*http.Request, count), make([]net.Conn, count), make([]int, count)
+	conns, statuses := make([]net.Conn, len(requests)), make([]int, len(requests))
 	var writers, readers sync.WaitGroup
 	defer writers.Wait()
-	for i := range requests {
-		requests[i] = send(users[i%len(users)])
-	}
 	for i, req := range requests {
 		conn, err := dial(req)
 		check(t, err)
@@ -41,11 +40,20 @@ func flood(t *testing.T, send sender, users []user, count int) map[int]int {
 		})
 	}
 	readers.Wait()
-	counts := map[int]int{}
-	for _, status := range statuses {
-		counts[status]++
+	return statuses
+}
+
+func turnedAway(status int) bool {
+	return status == 0 || status == http.StatusServiceUnavailable || status == http.StatusTooManyRequests
+}
+
+// checkPeak fails if the node has reached promisedMiB since the last call.
+func (n *node) checkPeak(t *testing.T) {
+	t.Helper()
+	peak := n.peakMiB(t)
+	if t.Logf("peak of %d MiB", peak); peak >= promisedMiB {
+		t.Errorf("the node used %d MiB, expected less than %d", peak, promisedMiB)
 	}
-	return counts
 }
 
 // timedOut reports whether a body came too slowly, as it can on a busy machine.
@@ -66,17 +74,20 @@ func checkMemory(t *testing.T, n *node, users []user, routes []route) {
 				testcluster.Soak(t)
 			}
 			send := r.prepare(t, n)
-			counts := flood(t, send, users, testcluster.SoakSize(96, 480))
-			peak := n.peakMiB(t)
-			t.Logf("peak of %d MiB; answers by status: %v", peak, counts)
-			if peak >= promisedMiB {
-				t.Errorf("the node used %d MiB, expected less than %d", peak, promisedMiB)
+			// Nearly one for each request slot, or enough that their bodies alone would break the promise.
+			count := testcluster.SoakSize(96, cmp.Or(r.callers, 480))
+			requests := make([]*http.Request, min(count, 1+promisedMiB<<20/int(1+send(users[0]).ContentLength)))
+			for i := range requests {
+				requests[i] = send(users[i%len(users)])
 			}
-			served := counts[r.status]
-			for _, status := range []int{r.status, 0, http.StatusServiceUnavailable, http.StatusTooManyRequests} {
-				delete(counts, status)
+			counts := map[int]int{}
+			for _, status := range flood(t, requests) {
+				counts[status]++
 			}
-			if served == 0 || len(counts) > 0 {
+			t.Logf("answers by status: %v", counts)
+			n.checkPeak(t)
+			maps.DeleteFunc(counts, func(status, _ int) bool { return status != r.status && turnedAway(status) })
+			if counts[r.status] == 0 || len(counts) > 1 {
 				status, body, err := n.do(send(users[0]))
 				t.Errorf("expected status %d; one more request got %d, %v: %.400s", r.status, status, err, body)
 			}
@@ -85,12 +96,14 @@ func checkMemory(t *testing.T, n *node, users []user, routes []route) {
 }
 
 func TestS3RoutesStayWithinTheNodesMemory(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	checkMemory(t, n, n.addUsers(t, "team", 16, "s3-admin"), s3Routes(t))
 }
 
 // These bodies are read before any key in them can be authorized.
 func TestUsersWithoutRightsCannotExhaustMemory(t *testing.T) {
+	t.Parallel()
 	post := func(query, body string) func(*testing.T, *node) sender {
 		return func(t *testing.T, n *node) sender {
 			return n.signed(request{method: http.MethodPost, path: n.emptyBucket(t, "private"), query: query, body: []byte(body)})

@@ -25,6 +25,9 @@ type route struct {
 	name   string
 	status int  // of the answer, when the node has room for the request
 	inCI   bool // the others run only in soak
+	// callers, if set, limits the requests to a route that costs much time. It must be enough to
+	// fill the pools that the route uses.
+	callers int
 	// prepare stores what the route's largest request or answer needs.
 	prepare func(t *testing.T, n *node) sender
 }

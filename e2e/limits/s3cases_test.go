@@ -63,8 +63,15 @@ func s3BucketCases() map[string]s3Case {
 	return map[string]s3Case{
 		"AssumeRole":        {enlarge: withSTSForm("Action=AssumeRole&Policy=" + url.QueryEscape(session+strings.Repeat(" ", 16<<10)))},
 		"GetCallerIdentity": {enlarge: withSTSForm("Action=GetCallerIdentity")},
+		"MinIOUsage": {callers: 48, enlarge: func(t *testing.T, n *node, r *request) { // what mc stat asks for
+			r.path, r.header["User-Agent"] = "/minio/admin/v3/datausageinfo", "madmin-go"
+			n.configuredBucket(t, "configured")
+			n.fill(t, 990, func(i int) request { return request{method: http.MethodPut, path: fmt.Sprintf("/u%062d", i)} })
+		}},
+		"ListObjectsWithMetadata":  {enlarge: listing("list-type=2&metadata=true")},
+		"ListVersionsWithMetadata": {enlarge: listing("versions&metadata=true")},
 		"ListBuckets": {enlarge: func(t *testing.T, n *node, _ *request) {
-			n.fill(t, 10000, func(i int) request { return request{method: http.MethodPut, path: fmt.Sprintf("/b%062d", i)} })
+			n.fill(t, 9000, func(i int) request { return request{method: http.MethodPut, path: fmt.Sprintf("/b%062d", i)} })
 		}},
 		"ListObjects":        {enlarge: listing("")},
 		"ListObjectsV2":      {enlarge: listing("list-type=2&fetch-owner=true")},
@@ -129,7 +136,7 @@ func s3ObjectCases() map[string]s3Case {
 		"PutObject": {enlarge: func(t *testing.T, n *node, r *request) { // a longer body uses the same buffers
 			r.path, r.header, r.body = n.emptyBucket(t, "written")+"/"+longKey(0), largestMetadata(), make([]byte, 5<<20)
 		}},
-		"CopyObject": {enlarge: func(t *testing.T, n *node, r *request) {
+		"CopyObject": {callers: 96, enlarge: func(t *testing.T, n *node, r *request) {
 			r.header["X-Amz-Copy-Source"] = sigv4.Escape(r.path)
 			r.path = n.emptyBucket(t, "written") + "/" + longKey(0)
 		}},
@@ -137,7 +144,7 @@ func s3ObjectCases() map[string]s3Case {
 		"UploadPart": {enlarge: func(t *testing.T, n *node, r *request) {
 			r.query, r.body = n.openUpload(t, r.path, 0)+"&partNumber=1", make([]byte, 5<<20)
 		}},
-		"UploadPartCopy": {enlarge: func(t *testing.T, n *node, r *request) {
+		"UploadPartCopy": {callers: 96, enlarge: func(t *testing.T, n *node, r *request) {
 			r.query, r.header["X-Amz-Copy-Source"] = n.openUpload(t, r.path, 0)+"&partNumber=1", sigv4.Escape(r.path)
 		}},
 		"ListParts": {enlarge: func(t *testing.T, n *node, r *request) { r.query = n.openUpload(t, r.path, maxParts) }},

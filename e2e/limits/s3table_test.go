@@ -44,14 +44,21 @@ func s3Table(t *testing.T) (rows []s3Row) {
 type s3Case struct {
 	status  int // default 200
 	inCI    bool
+	callers int                                     // see route
 	enlarge func(t *testing.T, n *node, r *request) // nil if request and answer are always small
 }
 
 // s3Routes returns a route for each operation of the S3 port, for users with the policy s3-admin.
 func s3Routes(t *testing.T) (routes []route) {
 	cases := s3Cases()
-	rows := append(s3Table(t), s3Row{"AssumeRole", http.MethodPost, "onService", ""},
-		s3Row{"GetCallerIdentity", http.MethodPost, "onService", ""}, s3Row{"Preflight", http.MethodOptions, "onObject", ""})
+	rows := append([]s3Row{
+		{"MinIOUsage", http.MethodGet, "onService", ""}, // before ListBuckets creates too many buckets
+		{"ListObjectsWithMetadata", http.MethodGet, "onBucket", ""},
+		{"ListVersionsWithMetadata", http.MethodGet, "onBucket", ""},
+		{"AssumeRole", http.MethodPost, "onService", ""},
+		{"GetCallerIdentity", http.MethodPost, "onService", ""},
+		{"Preflight", http.MethodOptions, "onObject", ""},
+	}, s3Table(t)...)
 	for _, row := range rows {
 		c, ok := cases[row.name]
 		if !ok {
@@ -59,7 +66,7 @@ func s3Routes(t *testing.T) (routes []route) {
 			continue
 		}
 		delete(cases, row.name)
-		routes = append(routes, route{name: row.name, status: cmp.Or(c.status, http.StatusOK), inCI: c.inCI,
+		routes = append(routes, route{name: row.name, status: cmp.Or(c.status, http.StatusOK), inCI: c.inCI, callers: c.callers,
 			prepare: func(t *testing.T, n *node) sender {
 				r := row.plainRequest(t, n)
 				if c.enlarge != nil {

@@ -4,10 +4,10 @@ import (
 	"bytes"
 	"cmp"
 	"fmt"
-	"maps"
 	"net"
 	"net/http"
 	"os"
+	"path"
 	"regexp"
 	"slices"
 	"strings"
@@ -42,17 +42,16 @@ func stallsOf(raw []byte) map[string][]byte {
 	return stalls
 }
 
-// stall opens connections that send the same bytes and never read, until end is called.
-func stall(t *testing.T, addr string, sent []byte, count int) (end func()) {
+// stall opens connections that send the same bytes and never read, until the test ends.
+func stall(t *testing.T, addr string, sent []byte, count int) {
 	var conns []*net.TCPConn
 	var writers sync.WaitGroup
-	end = func() {
+	t.Cleanup(func() {
 		for _, conn := range conns {
 			conn.Close()
 		}
 		writers.Wait()
-	}
-	t.Cleanup(end)
+	})
 	for range count {
 		conn, err := net.DialTimeout("tcp", strings.TrimPrefix(addr, "http://"), patience.Limit)
 		check(t, err)
@@ -61,7 +60,6 @@ func stall(t *testing.T, addr string, sent []byte, count int) (end func()) {
 		check(t, cmp.Or(tcp.SetReadBuffer(4<<10), tcp.SetWriteBuffer(64<<10), tcp.SetLinger(0)))
 		writers.Go(func() { _, _ = tcp.Write(sent) }) // the node may refuse it half-way
 	}
-	return end
 }
 
 // awaitQuiet waits until the node has taken in what it will of the stalled requests.
@@ -86,13 +84,34 @@ func (n *node) awaitQuiet(t *testing.T) {
 // checkStall stalls connections to addr after the bytes sent. Meanwhile, another user's requests,
 // root's commands and the further checks must succeed at once, within the node's memory.
 func checkStall(t *testing.T, n *node, addr string, sent []byte, also ...func()) {
+	checkBystanders(t, n, func() { stall(t, addr, sent, stalledConnections) }, also)
+}
+
+// checkEveryStall is checkStall for all stalls of a route at once. Those that make the node work
+// come first, and are enough to fill the user's slots or, with long bodies, its buffers.
+func checkEveryStall(t *testing.T, n *node, r route, staller user, also ...func()) {
+	req := r.prepare(t, n)(staller)
+	stalls, rest := stallsOf(wireForm(t, req)), stalledConnections
+	count := min(cmp.Or(r.callers, 400), max(48, 8<<20/len(stalls["unread"])))
+	checkBystanders(t, n, func() {
+		for _, name := range []string{"unread", "late"} {
+			if sent, ok := stalls[name]; ok {
+				stall(t, req.URL.Host, sent, count)
+				rest -= count
+			}
+		}
+		stall(t, req.URL.Host, stalls["early"], rest)
+	}, also)
+}
+
+func checkBystanders(t *testing.T, n *node, beginStalls func(), also []func()) {
 	var other user
 	other.accessKey, other.secretKey, _ = strings.Cut(n.once("the bystander", func() string {
 		u := n.addUser(t, "bystander", "s3-admin")
 		return u.accessKey + " " + u.secretKey
 	}), " ")
 	bucket := n.emptyBucket(t, "bystander")
-	defer stall(t, addr, sent, stalledConnections)()
+	beginStalls()
 	n.awaitQuiet(t)
 
 	n.client.CloseIdleConnections()
@@ -107,10 +126,7 @@ func checkStall(t *testing.T, n *node, addr string, sent []byte, also ...func())
 	for _, further := range also {
 		further()
 	}
-	peak := n.peakMiB(t)
-	if t.Logf("peak of %d MiB", peak); peak >= promisedMiB {
-		t.Errorf("the node used %d MiB, expected less than %d", peak, promisedMiB)
-	}
+	n.checkPeak(t)
 }
 
 // useS3 sends requests that need every pool of the S3 port. It retries none.
@@ -134,62 +150,67 @@ func (n *node) useS3(t *testing.T, u user, bucket string) {
 	}
 }
 
-// checkStalls runs checkStall for each way in which a user can stall each route. inCI names those
-// that also run outside soak, as ROUTE/STALL.
+// checkStalls stalls each route in every way. Outside soak it tries only the stalls that inCI names,
+// as ROUTE/STALL.
 func checkStalls(t *testing.T, n *node, staller user, routes []route, inCI ...string) {
-	for _, r := range routes {
-		t.Run(r.name, func(t *testing.T) {
-			if !slices.ContainsFunc(inCI, func(name string) bool { return strings.HasPrefix(name, r.name+"/") }) {
-				testcluster.Soak(t)
+	for _, name := range inCI {
+		t.Run(name, func(t *testing.T) {
+			i := slices.IndexFunc(routes, func(r route) bool { return r.name == path.Dir(name) })
+			if i < 0 {
+				t.Fatal("there is no such route")
 			}
-			req := r.prepare(t, n)(staller)
-			stalls := stallsOf(wireForm(t, req))
-			for _, name := range slices.Sorted(maps.Keys(stalls)) {
-				t.Run(name, func(t *testing.T) {
-					if !slices.Contains(inCI, r.name+"/"+name) {
-						testcluster.Soak(t)
-					}
-					checkStall(t, n, req.URL.Host, stalls[name])
-				})
-			}
+			req := routes[i].prepare(t, n)(staller)
+			checkStall(t, n, req.URL.Host, stallsOf(wireForm(t, req))[path.Base(name)])
 		})
 	}
+	t.Run("every", func(t *testing.T) {
+		testcluster.Soak(t)
+		for _, r := range routes {
+			t.Run(r.name, func(t *testing.T) { checkEveryStall(t, n, r, staller) })
+		}
+	})
 }
 
 func TestStalledS3RoutesLeaveRoomForOthers(t *testing.T) {
+	t.Parallel()
 	n := startNode(t, "OBJ_IDLE_TIMEOUT=1h")
-	checkStalls(t, n, n.addUser(t, "staller", "s3-admin"), s3Routes(t),
-		"PutObject/early", "DeleteObjects/early", "AssumeRole/late")
+	checkStalls(t, n, n.addUser(t, "staller", "s3-admin"), s3Routes(t), "PutObject/early", "DeleteObjects/early")
 }
 
 // Stalled transfers also hold connections to other nodes, and buffers there.
 func TestStalledTransfersLeaveRoomInACluster(t *testing.T) {
 	testcluster.Soak(t)
+	t.Parallel()
 	n := startFirstOf(t, 4, "OBJ_IDLE_TIMEOUT=1h")
 	transfers := slices.DeleteFunc(s3Routes(t), func(r route) bool { return r.name != "PutObject" && r.name != "GetObject" })
 	checkStalls(t, n, n.addUser(t, "staller", "s3-admin"), transfers)
 }
 
+// openHead is the head of a request, without its end.
+const openHead = "POST /bystander HTTP/1.1\r\nHost: h\r\nContent-Length: 99999\r\n"
+
+func largestHead() string { return openHead + repeat(390, "%080d:\n") }
+
 func TestStalledStrangersLeaveRoomForOthers(t *testing.T) {
+	t.Parallel()
 	n := startNode(t, "OBJ_IDLE_TIMEOUT=1h")
 	s3, admin := n.Nodes[0].S3, n.Nodes[0].Admin
 	forged := n.signed(request{method: http.MethodPut, path: "/bystander/key", body: make([]byte, 1<<20)})(
 		user{accessKey: n.root.accessKey, secretKey: "wrong"})
 	forged.Header.Del("X-Amz-Content-Sha256") // so that only the body can disprove the signature
 	forged.Header.Set("Authorization", strings.Replace(forged.Header.Get("Authorization"), "x-amz-content-sha256;", "", 1))
-	const head = "POST /bystander HTTP/1.1\r\nHost: h\r\nContent-Length: 99999\r\n"
 	for _, c := range []struct {
 		name, addr, sent string
 		inCI             bool
 	}{
 		{"silent", s3, "", true},
-		{"silent on the admin port", admin, "", true},
+		{"silent on the admin port", admin, "", false},
 		{"idle", s3, "GET /-/live HTTP/1.1\r\nHost: h\r\n\r\n", false},
-		{"refused", s3, head + "\r\n", false},
-		{"tiny headers", s3, head + repeat(5000, "%x:\n"), false},
-		{"largest headers", s3, head + repeat(390, "%080d:\n"), false},
+		{"refused", s3, openHead + "\r\n", false},
+		{"tiny headers", s3, openHead + repeat(5000, "%x:\n"), false},
+		{"largest headers", s3, largestHead(), false},
 		{"tiny headers in a form", s3,
-			head + "Content-Type: multipart/form-data; boundary=b\r\n\r\n--b\r\n" + repeat(1600, "%x:\n"), false},
+			openHead + "Content-Type: multipart/form-data; boundary=b\r\n\r\n--b\r\n" + repeat(1600, "%x:\n"), false},
 		{"naming root's key", s3, string(stallsOf(wireForm(t, forged))["late"]), false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -203,14 +224,15 @@ func TestStalledStrangersLeaveRoomForOthers(t *testing.T) {
 }
 
 func TestTheLogNamesTheUserThatHoldsTheSlots(t *testing.T) {
+	t.Parallel()
 	n := startNode(t, "OBJ_MAX_REQUESTS=8")
 	put := n.signed(request{method: http.MethodPut, path: n.emptyBucket(t, "bucket") + "/key", body: []byte("body")})
 	raw := wireForm(t, put(n.addUser(t, "staller", "s3-admin")))
 	stall(t, n.Nodes[0].S3, stallsOf(raw)["early"], 7)
 	line := regexp.MustCompile(`staller\W+ holds 6 of the 8 request slots`)
 	check(t, testcluster.Poll(t.Context(), patience.Limit, "the refusal's log line", func() error {
-		for _, path := range n.Logs() {
-			if log, err := os.ReadFile(path); err == nil && line.Match(log) {
+		for _, file := range n.Logs() {
+			if log, err := os.ReadFile(file); err == nil && line.Match(log) {
 				return nil
 			}
 		}
