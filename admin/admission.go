@@ -4,6 +4,7 @@ import (
 	"context"
 	"net"
 	"net/http"
+	"sync"
 	"time"
 
 	"objstore/internal/fair"
@@ -108,6 +109,19 @@ func reserving(bytes int, next handler) handler {
 			c.fail(w, err)
 			return
 		}
+		next(w, c)
+	}
+}
+
+// exclusive wraps a profile that the runtime takes only one of at a time.
+func exclusive(next handler) handler {
+	var running sync.Mutex
+	return func(w http.ResponseWriter, c *call) {
+		if !running.TryLock() {
+			c.fail(w, oerr.Errorf("admin", oerr.Busy, "another such profile is in progress; try again"))
+			return
+		}
+		defer running.Unlock()
 		next(w, c)
 	}
 }

@@ -88,9 +88,9 @@ func (a *api) routes() []route {
 
 		{"GET /debug/pprof/", "admin:Profile", audit.Allowed, a.cfg.Pprof, profile(pprof.Index)},
 		{"GET /debug/pprof/cmdline", "admin:Profile", audit.Allowed, a.cfg.Pprof, profile(pprof.Cmdline)},
-		{"GET /debug/pprof/profile", "admin:Profile", audit.Allowed, a.cfg.Pprof, profile(pprof.Profile)},
+		{"GET /debug/pprof/profile", "admin:Profile", audit.Allowed, a.cfg.Pprof, exclusive(profile(pprof.Profile))},
 		{"GET /debug/pprof/symbol", "admin:Profile", audit.Allowed, a.cfg.Pprof, profile(pprof.Symbol)},
-		{"GET /debug/pprof/trace", "admin:Profile", audit.Allowed, a.cfg.Pprof, profile(pprof.Trace)},
+		{"GET /debug/pprof/trace", "admin:Profile", audit.Allowed, a.cfg.Pprof, exclusive(profile(pprof.Trace))},
 	}
 }
 
