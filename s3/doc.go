@@ -11,6 +11,7 @@
 //	config.go handler.go server.go   what a Handler needs; the way of a request; settings for http.Server
 //	table.go match.go admit.go       operations; choosing one; checking its parameters and headers
 //	authorize.go conditionkeys.go    the actions that a request needs; the values of condition keys
+//	changes.go                       each user's limits on changes of buckets
 //	slots.go                         request slots; bodies whose sender is not verified yet
 //	anonymous.go audit.go            requests without credentials; audit events
 //	bucketpolicy.go acl.go owner.go  bucket policies and the public access block; disabled ACLs; bucket owners

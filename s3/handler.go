@@ -46,6 +46,7 @@ type Handler struct {
 	statusReads *fair.Pool // see readStatus
 
 	keysPool  sync.Pool // of *conditionKeys
+	changes   changeLimits
 	cors      corsCache
 	lifecycle lifecycleCache
 }
@@ -213,6 +214,13 @@ func (q *request) run(path, raw string) error {
 			return err
 		}
 		q.op = q.h.routes.match(q.level(), q.r.Method, q.query, q.r.Header)
+	}
+	if q.op != nil && q.op.changesBucket() {
+		done, err := q.admitChange()
+		if err != nil {
+			return err
+		}
+		defer done()
 	}
 	if err := q.checkAccess(); err != nil {
 		return err
