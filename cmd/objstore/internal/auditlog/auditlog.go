@@ -1,7 +1,8 @@
 // Package auditlog writes a node's audit events to a file or to the node's log.
 //
 // A change is written before Record returns, and is never dropped. Anyone can cause a denial, so denials are
-// rate-limited and queued: they neither block requests nor fill the disk. A Log is safe for concurrent use.
+// rate-limited and queued: they neither block requests nor fill the disk. Any user can start sessions, so
+// those are rate-limited too. A Log is safe for concurrent use.
 package auditlog
 
 import (
@@ -37,6 +38,10 @@ const (
 	documentBurst      = 8 << 20
 	documentsPerSecond = 4 << 10
 
+	// Each user's allowance for new sessions. What a session does is logged under its user anyway.
+	sessionBurst      = 10_000
+	sessionsPerSecond = 1
+
 	generatedKeyLength = 20
 	reportInterval     = 10 * time.Second
 )
@@ -49,8 +54,9 @@ type Log struct {
 	anonymous, authenticated *rate.Limiter
 	denials                  chan audit.Event
 	unreported               atomic.Int64 // denials dropped since the last line that counted them
-	denied                   sync.Map     // the users that were denied in this reportInterval
-	documents                sync.Map     // a *rate.Limiter for each user that has used some of its allowance
+	unreportedSessions       atomic.Int64
+	denied                   sync.Map // the users that were denied in this reportInterval
+	documents, sessions      sync.Map // a *rate.Limiter for each user that has used some of its allowance
 	stop                     context.CancelFunc
 	writer                   sync.WaitGroup
 
@@ -72,7 +78,7 @@ func Open(path, node string, log *slog.Logger) (*Log, error) {
 	l := &Log{path: path, node: node, log: log, stop: stop, denials: make(chan audit.Event, 2*denialBurst),
 		anonymous: rate.NewLimiter(denialsPerSecond, denialBurst), authenticated: rate.NewLimiter(denialsPerSecond, denialBurst),
 		events:  prometheus.NewCounterVec(prometheus.CounterOpts{Name: "objstore_audit_events_total", Help: "Audit events, including dropped ones."}, []string{"outcome"}),
-		dropped: prometheus.NewCounter(prometheus.CounterOpts{Name: "objstore_audit_dropped_total", Help: "Denials left out of the audit log by its rate limit."}),
+		dropped: prometheus.NewCounter(prometheus.CounterOpts{Name: "objstore_audit_dropped_total", Help: "Denials and new sessions left out of the audit log by its rate limit."}),
 		failed: prometheus.NewCounter(prometheus.CounterOpts{Name: "objstore_audit_write_errors_total",
 			Help: "Audit events that went to the node's log because the audit file could not be written."})}
 	for _, outcome := range []audit.Outcome{audit.Changed, audit.Allowed, audit.Denied, audit.Failed} {
@@ -97,6 +103,12 @@ func (l *Log) Close() error {
 // Record is an audit.Recorder.
 func (l *Log) Record(e audit.Event) {
 	l.events.WithLabelValues(string(e.Outcome)).Inc()
+	isSession := e.Outcome == audit.Allowed && (e.API == "sts" || e.API == "console")
+	if isSession && !allowance(&l.sessions, e.User, sessionsPerSecond, sessionBurst).Allow() {
+		l.unreportedSessions.Add(1)
+		l.dropped.Inc()
+		return
+	}
 	if e.Outcome != audit.Denied {
 		l.write(l.rationDetail(clip(e, maxChangeField)))
 		return
@@ -126,11 +138,24 @@ func (l *Log) rationDetail(e audit.Event) audit.Event {
 	if e.API != "s3" || e.User == iamapi.RootName || len(e.Detail) <= maxDenialField {
 		return e
 	}
-	limit, _ := l.documents.LoadOrStore(e.User, rate.NewLimiter(documentsPerSecond, documentBurst))
-	if !limit.(*rate.Limiter).AllowN(time.Now(), len(e.Detail)) {
+	if !allowance(&l.documents, e.User, documentsPerSecond, documentBurst).AllowN(time.Now(), len(e.Detail)) {
 		e.Detail = clip(e, maxDenialField).Detail + " (shortened: this user sends too many documents)"
 	}
 	return e
+}
+
+func allowance(byUser *sync.Map, user string, perSecond rate.Limit, burst int) *rate.Limiter {
+	limit, _ := byUser.LoadOrStore(user, rate.NewLimiter(perSecond, burst))
+	return limit.(*rate.Limiter)
+}
+
+// pruneAllowances forgets the users that have their whole allowance again.
+func pruneAllowances(byUser *sync.Map) {
+	for user, value := range byUser.Range {
+		if limit := value.(*rate.Limiter); limit.Tokens() >= float64(limit.Burst()) {
+			byUser.Delete(user)
+		}
+	}
 }
 
 // clip bounds the texts that a caller controls.
@@ -152,11 +177,8 @@ func (l *Log) writeDenials(ctx context.Context) {
 			l.write(e)
 		case <-reports.C:
 			l.denied.Clear()
-			for user, limit := range l.documents.Range {
-				if limit.(*rate.Limiter).Tokens() >= documentBurst {
-					l.documents.Delete(user)
-				}
-			}
+			pruneAllowances(&l.documents)
+			pruneAllowances(&l.sessions)
 			l.reportDropped()
 		case <-ctx.Done():
 			for range len(l.denials) {
@@ -169,8 +191,10 @@ func (l *Log) writeDenials(ctx context.Context) {
 }
 
 func (l *Log) reportDropped() {
-	if n := l.unreported.Swap(0); n > 0 {
-		l.write(audit.Event{Time: time.Now(), API: "audit", Outcome: audit.Dropped, Detail: fmt.Sprintf("%d denials were not logged", n)})
+	for what, count := range map[string]*atomic.Int64{"denials": &l.unreported, "new sessions": &l.unreportedSessions} {
+		if n := count.Swap(0); n > 0 {
+			l.write(audit.Event{Time: time.Now(), API: "audit", Outcome: audit.Dropped, Detail: fmt.Sprintf("%d %s were not logged", n, what)})
+		}
 	}
 }
 

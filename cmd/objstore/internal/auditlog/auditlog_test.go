@@ -211,3 +211,23 @@ func TestAFloodOfDocumentsShortensOnlyItsUsers(t *testing.T) {
 		}
 	})
 }
+
+func TestAFloodOfSessionsIsCountedAndHidesNothingElse(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l, out := open(t, "")
+		for range sessionBurst {
+			l.Record(audit.Event{API: "sts", Outcome: audit.Allowed, User: "alice"})
+		}
+		out.Reset()
+		for _, api := range []string{"sts", "console", "admin"} {
+			l.Record(audit.Event{API: api, Outcome: audit.Allowed, User: "alice"})
+			l.Record(audit.Event{API: api, Outcome: audit.Allowed, User: "bob"})
+		}
+		_ = l.Close()
+		for text, want := range map[string]int{"alice": 1, "bob": 3, "2 new sessions were not logged": 1} {
+			if strings.Count(out.String(), text) != want {
+				t.Errorf("want %q %d times in:\n%s", text, want, out)
+			}
+		}
+	})
+}
