@@ -33,7 +33,8 @@ var (
 // Budget is the console's memory, shared fairly among users. A page's size is unknown until the API
 // has answered, so a request reserves more before each buffer grows. If all requests waited for
 // more, they would block each other; if none did, they could all fail half-way. So one may wait,
-// and the others fail and free their memory.
+// and the others fail and free their memory. A request that has failed gets no more: an error page
+// that repeats its form would take the memory that the waiting request needs.
 type Budget struct {
 	pool   *fair.Pool
 	waiter sync.Mutex // held by the request that waits
@@ -50,8 +51,9 @@ type Reservation struct {
 	user   string
 	mu     struct {
 		sync.Mutex
-		leases []fair.Lease
-		bytes  int64
+		leases  []fair.Lease
+		bytes   int64
+		refused bool
 	}
 }
 
@@ -70,11 +72,15 @@ func (r *Reservation) Grow(n int64) error {
 	if r.mu.bytes+n > r.budget.pool.Largest() {
 		return errTooLarge
 	}
+	if r.mu.refused {
+		return errBusy
+	}
 	lease, ok := r.budget.pool.TryAcquire(r.user, n)
 	if !ok && r.mu.bytes > 0 {
 		lease, ok = r.await(n)
 	}
 	if !ok {
+		r.mu.refused = true
 		return errBusy
 	}
 	r.mu.leases, r.mu.bytes = append(r.mu.leases, lease), r.mu.bytes+n

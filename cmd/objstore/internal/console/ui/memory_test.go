@@ -19,6 +19,9 @@ func TestOfTwoRequestsThatOutgrowTheBudgetOneFinishes(t *testing.T) {
 		if err := second.Grow(30); !errors.Is(err, errBusy) {
 			t.Errorf("the second request got %v", err)
 		}
+		if err := second.Grow(1); !errors.Is(err, errBusy) {
+			t.Errorf("the second request's error page got %v", err)
+		}
 		second.Release()
 		if err := <-grown; err != nil {
 			t.Errorf("the first request got %v", err)
