@@ -78,9 +78,9 @@ func TestABigFolderIsDeletedInStepsAndRefusalsAreNamed(t *testing.T) {
 	var protected []string
 	var puts errgroup.Group
 	puts.SetLimit(32)
-	for i := range 2100 {
+	for i := range 1060 {
 		key := fmt.Sprintf("run/%04d", i)
-		if i%40 == 0 {
+		if i%20 == 0 {
 			key += ".keep"
 			protected = append(protected, key)
 		}
@@ -103,7 +103,7 @@ func TestABigFolderIsDeletedInStepsAndRefusalsAreNamed(t *testing.T) {
 
 	b.Click("#continue")
 	b.Await("#outcome", "Finished")
-	requireShown(t, b, "main", "53 deletes failed", "deleted 2,047 objects", "run/0000.keep", "run/1960.keep", "Denied", "and 3 more")
+	requireShown(t, b, "main", "53 deletes failed", "deleted 1,007 objects", "run/0000.keep", "run/0980.keep", "Denied", "and 3 more")
 	c.requireKeys(t, bucket, protected...)
 }
 

@@ -76,14 +76,13 @@ func checkStillVersioned(c *ui.Call, bucket string) error {
 var errReplaced = &ui.Error{Status: http.StatusConflict, Message: "A new object has replaced this version, so nothing was changed. Reload the page."}
 
 // deleteEntry sends one DELETE. Unless versioning is on, a write takes over the ID of the null version or marker. The DELETE
-// must not remove such a write.
+// must not remove such a write, nor one that has replaced a listed object.
 func deleteEntry(c *ui.Call, bucket string, e *entry) (http.Header, error) {
 	request := e.request(http.MethodDelete, bucket)
 	switch {
-	case e.Version != nullVersion:
 	case e.ETag != "" && c.Viewer.Can("s3:GetObject", bucket, e.Key): // If-Match needs that action
 		request.Header = http.Header{"If-Match": {e.ETag}}
-	default: // unlike If-Match, this check is not atomic
+	case e.Version == nullVersion: // unlike If-Match, this check is not atomic
 		page, err := listVersions(c, bucket, e.Key, "", pageSize)
 		if err != nil {
 			return nil, err

@@ -84,7 +84,7 @@ type entry struct {
 	Modified time.Time
 	Latest   bool
 	Marker   bool
-	ETag     string // only of the null version, whose ID passes to the next write
+	ETag     string // only of an object or a null version, which the next write replaces
 }
 
 // The optional last parts of a Target. An encoded key has no colon.
@@ -99,7 +99,7 @@ func (e *entry) Target() string {
 	if e.Marker {
 		target += markerSuffix
 	}
-	if e.ETag != "" {
+	if e.ETag != "" && e.Version != "" {
 		target += etagSeparator + e.ETag
 	}
 	return target

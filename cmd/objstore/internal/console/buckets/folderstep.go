@@ -3,6 +3,7 @@ package buckets
 import (
 	"cmp"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net/http"
 	"slices"
@@ -130,7 +131,11 @@ func (d *folderDeletion) run(batch []deletion) (unknown error) {
 	var workers sync.WaitGroup
 	for i := range batch {
 		if p := &batch[i]; !p.skipped && !p.newer && p.err == nil {
-			workers.Go(func() { p.response, p.err = d.remove(p.entry) })
+			workers.Go(func() {
+				p.response, p.err = d.remove(p.entry)
+				// Someone may have written or deleted the key since the listing.
+				p.newer, p.skipped = errors.Is(p.err, errReplaced), errorCode(p.err) == "NoSuchKey"
+			})
 		}
 	}
 	workers.Wait()
@@ -149,7 +154,7 @@ func (d *folderDeletion) run(batch []deletion) (unknown error) {
 	for _, p := range batch {
 		if p.newer {
 			d.Newer++
-		} else if p.err != nil {
+		} else if p.err != nil && !p.skipped {
 			d.refuse(p)
 		}
 	}

@@ -91,7 +91,7 @@ func (r *listResult) page(prefix string) (page listPage, err error) {
 	}
 	for _, e := range r.Elements {
 		if kind := e.XMLName.Local; kind == "Contents" || kind == "Version" || kind == "DeleteMarker" {
-			if e.Version != nullVersion {
+			if e.Version != nullVersion && e.Version != "" {
 				e.ETag = ""
 			}
 			page.entries = append(page.entries, entry{Key: decode(e.Key), Version: e.Version, ETag: e.ETag, Size: e.Size, Modified: e.LastModified,
