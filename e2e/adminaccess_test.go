@@ -162,7 +162,8 @@ func manageUsersAndKeys(o operator) {
 	o.put(403, alice, "photos")
 	o.admin(0, "user enable alice")
 
-	imported := o.input("AWS_ACCESS_KEY_ID=IMPORTEDKEY\nAWS_SECRET_ACCESS_KEY="+importedSecret).newKey("key create alice --key-file - --expires 30d", "It expires at")
+	imported := admin.Key{AccessKey: "IMPORTEDKEY", Secret: importedSecret}
+	o.input("AWS_ACCESS_KEY_ID=IMPORTEDKEY\nAWS_SECRET_ACCESS_KEY="+importedSecret).admin(0, "key create alice --key-file - --expires 30d", "It expires at")
 	o.put(200, imported, "photos")
 	o.admin(0, "key disable IMPORTEDKEY")
 	o.put(403, imported, "photos")

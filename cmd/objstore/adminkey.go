@@ -36,7 +36,7 @@ Add an access key to a user, or to root, and print it as shell commands. The sec
 				if err != nil {
 					return err
 				}
-				return s.printKey(key)
+				return s.printKey(key, req)
 			}},
 		accessCommand{use: "list [USER]", short: "list access keys", long: "List the access keys of one user or of everyone, without secrets.",
 			example: "key list alice", absent: noSuchUser, run: runKeyList},
@@ -56,7 +56,7 @@ Add an access key to a user, or to root, and print it as shell commands. The sec
 }
 
 func keySwitchCommand(disabled bool) accessCommand {
-	verb, short, long := "enable", "let a disabled access key work again", "Enable an access key. An expired key stays expired."
+	verb, short, long := "enable", "let a disabled access key work again", "Enable an access key and its presigned URLs. An expired key stays expired."
 	if disabled {
 		verb, short, long = "disable", "stop an access key until it is enabled", "Disable an access key and its presigned URLs, and end its sessions."
 	}
@@ -67,6 +67,9 @@ func keySwitchCommand(disabled bool) accessCommand {
 			}
 			if err := s.SetKeyDisabled(ctx, args[0], disabled); err != nil {
 				return err
+			}
+			if disabled {
+				defer s.say("Note: enabling the key also restores its presigned URLs and shared links. Removing it ends them.")
 			}
 			return s.report("Access key %s is %sd.", args[0], verb)
 		}}
@@ -99,15 +102,23 @@ func keysOf(all admin.Identities, user string) admin.KeyList {
 }
 
 // printKey prints a new key in a form that a shell can evaluate and that --key-file can read.
-func (s *session) printKey(key admin.Key) error {
+// It leaves out a secret that the request supplied, because the output may be a job's log.
+func (s *session) printKey(key admin.Key, req admin.KeyRequest) error {
+	advice := "Save it now: the secret is not shown again."
+	if req.Secret != "" {
+		key.Secret, advice = "", "The imported secret is not shown."
+	}
 	if s.options.json {
 		return writeJSON(s.out, key)
 	}
-	text := fmt.Sprintf("# Access key of %s. Save it now: the secret is not shown again.\n", key.User)
+	text := fmt.Sprintf("# Access key of %s. %s\n", key.User, advice)
 	if !key.Expires.IsZero() {
 		text += "# It expires at " + key.Expires.UTC().Format(time.RFC3339) + ".\n"
 	}
-	text += "export AWS_ACCESS_KEY_ID=" + shellword.Quote(key.AccessKey) + "\nexport AWS_SECRET_ACCESS_KEY=" + shellword.Quote(key.Secret) + "\n"
+	text += "export AWS_ACCESS_KEY_ID=" + shellword.Quote(key.AccessKey) + "\n"
+	if key.Secret != "" {
+		text += "export AWS_SECRET_ACCESS_KEY=" + shellword.Quote(key.Secret) + "\n"
+	}
 	if s.options.endpoint == "" && len(s.reached.s3) > 0 { // only a folder says where the S3 port is
 		text += "export AWS_ENDPOINT_URL=" + shellword.Quote(s.reached.s3[0]) + "\nexport AWS_REGION=" + shellword.Quote(s.reached.region) + "\n"
 	}

@@ -54,7 +54,7 @@ func (r *rotation) run(ctx context.Context, s *session, _ []string) error {
 	}
 	old, renewed := s.reached.accessKey, s.reached
 	renewed.accessKey, renewed.secretKey = key.AccessKey, key.Secret
-	client, all, err := s.adoptKey(ctx, key, &renewed, folders)
+	client, all, err := s.adoptKey(ctx, key, req, &renewed, folders)
 	if err != nil {
 		return fmt.Errorf("%w\nthe old root key %s still works, and the new key %s exists too; fix the cause and run the command again, "+
 			"then remove the unused keys with objstore admin key remove", err, old, key.AccessKey)
@@ -77,9 +77,10 @@ func (r *rotation) run(ctx context.Context, s *session, _ []string) error {
 }
 
 // adoptKey prints a new key, proves that it works, and saves it. It returns a client that uses the key.
-func (s *session) adoptKey(ctx context.Context, key admin.Key, renewed *reached, folders []string) (*admin.Client, admin.Identities, error) {
+func (s *session) adoptKey(ctx context.Context, key admin.Key, req admin.KeyRequest, renewed *reached,
+	folders []string) (*admin.Client, admin.Identities, error) {
 	var all admin.Identities
-	if err := s.printKey(key); err != nil {
+	if err := s.printKey(key, req); err != nil {
 		return nil, all, fmt.Errorf("cannot print the new key: %w", err)
 	}
 	client, err := renewed.client()

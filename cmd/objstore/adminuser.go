@@ -71,7 +71,7 @@ Without --bucket, --policy or --group, the user has no rights yet.`,
 			if u := created.User; len(u.Policies)+len(u.Grants)+len(u.Groups) == 0 {
 				defer s.say("Note: %s has no rights yet. Give some with objstore admin user set and --bucket, --policy or --group.", u.Name)
 			}
-			return s.printKey(created.Key)
+			return s.printKey(created.Key, req.Key)
 		}}
 }
 

@@ -2,6 +2,11 @@ package main
 
 import (
 	"encoding/json"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -101,5 +106,28 @@ func TestACommentAfterAValueIsRefused(t *testing.T) {
 	_, _, errs := run(t, nil, "server", "--tls-cert", "without-key", t.TempDir(), "#", "drives")
 	if !strings.Contains(errs, "looks like a comment") {
 		t.Errorf("a comment among the data folders: %s", errs)
+	}
+}
+
+func TestAnImportedSecretIsNotPrinted(t *testing.T) {
+	const key = `{"access_key":"IMPORTED","secret_key":"imported-secret"}`
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/v1/user" {
+			fmt.Fprint(w, `{"key":`+key+`}`)
+		} else {
+			fmt.Fprint(w, key)
+		}
+	}))
+	defer server.Close()
+	file := filepath.Join(t.TempDir(), "key")
+	if err := os.WriteFile(file, []byte(key), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	for _, command := range []string{"key create alice", "key create alice --json", "user add alice"} {
+		code, out, errs := run(t, []string{"AWS_ACCESS_KEY_ID=a", "AWS_SECRET_ACCESS_KEY=b"},
+			append(strings.Fields("admin "+command), "--key-file", file, "--endpoint", server.URL)...)
+		if code != exitOK || !strings.Contains(out, "IMPORTED") || strings.Contains(out+errs, "imported-secret") {
+			t.Errorf("%s: status %d: %s%s", command, code, out, errs)
+		}
 	}
 }
