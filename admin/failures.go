@@ -39,8 +39,19 @@ func (r *failureRun) note(code int) {
 
 // S3Failing returns how many S3 requests have failed through the node's fault since such failures
 // began to repeat. It returns 0 for single failures, and a few seconds after the last one.
-func (m *Metrics) S3Failing() int {
-	r := &m.failures
+func (m *Metrics) S3Failing() int { return m.failures.length() }
+
+// S3Throttled is S3Failing for the requests of S3SlowDown.
+func (m *Metrics) S3Throttled() int { return m.slowDowns.length() }
+
+// S3SlowDown is S3 for a request that got 503 SlowDown. Any user can cause that by exceeding its
+// share, so it is not the node's fault.
+func (m *Metrics) S3SlowDown(op string, in, out int64, took time.Duration) {
+	m.slowDowns.note(http.StatusServiceUnavailable)
+	m.countS3(op, http.StatusServiceUnavailable, in, out, took)
+}
+
+func (r *failureRun) length() int {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.mu.count < failureCount || r.mu.last.Sub(r.mu.first) < failureSpan || time.Since(r.mu.last) > failureAge {

@@ -59,6 +59,7 @@ const (
 	KindLayout     FindingKind = "layout"       // standby, maintenance, a pause, or a drain that is held or finished
 	KindTwin       FindingKind = "twin_refused" // a second process with a node's identity was refused
 	KindFolder     FindingKind = "folder"       // a data folder holds no drive
+	KindThrottled  FindingKind = "throttled"    // a node keeps answering 503 SlowDown
 	KindVoidPolicy FindingKind = "void_policy"  // a stored policy has an entry that cannot match
 )
 

@@ -31,10 +31,11 @@ type Metrics struct {
 	wireRefused *prometheus.CounterVec
 	events      *prometheus.CounterVec
 
-	s3Active atomic.Int64 // requests in flight
-	s3Ended  atomic.Int64 // when the last one ended, in nanoseconds after started
-	started  time.Time
-	failures failureRun
+	s3Active  atomic.Int64 // requests in flight
+	s3Ended   atomic.Int64 // when the last one ended, in nanoseconds after started
+	started   time.Time
+	failures  failureRun
+	slowDowns failureRun
 
 	s3Cache    sync.Map // s3Labels → *s3Counters
 	shardCache sync.Map // shardLabels → *ShardCounter
@@ -118,6 +119,11 @@ func (m *Metrics) Meter() *meter.Meter { return &m.meter }
 
 // S3 counts one answered request.
 func (m *Metrics) S3(op string, code int, in, out int64, took time.Duration) {
+	m.failures.note(code)
+	m.countS3(op, code, in, out, took)
+}
+
+func (m *Metrics) countS3(op string, code int, in, out int64, took time.Duration) {
 	l := s3Labels{op, code}
 	v, ok := m.s3Cache.Load(l)
 	if !ok {
@@ -127,7 +133,6 @@ func (m *Metrics) S3(op string, code int, in, out int64, took time.Duration) {
 	c := v.(*s3Counters)
 	c.requests.Inc()
 	m.meter.Request(op, code, took)
-	m.failures.note(code)
 	c.seconds.Observe(took.Seconds())
 	if in > 0 {
 		c.in.Add(float64(in))

@@ -102,7 +102,8 @@ func (p *process) newServices(ports *ports, s *storage) (*services, error) {
 		Members: s.member, Replicas: s.hosts, Drives: s.drives, Tasks: v.tasks, Store: s.shards.Store, Dialer: s.transport.Dialer(),
 		Pool: s.transport.RepairPool(), Engine: v.engine, Repair: v.repair, Progress: v.repair.MoveProgress,
 		StaleKeys: v.authority.Stale, UserName: v.authority.UserName, RDMA: ports.rdma.Info, S3RDMA: v.s3rdma.Info,
-		Links: s.transport.Links, Twins: s.guard.Twins, S3Failing: ports.metrics.S3Failing, Metrics: ports.registry, Log: cfg.Log})
+		Links: s.transport.Links, Twins: s.guard.Twins, S3Failing: ports.metrics.S3Failing, S3Throttled: ports.metrics.S3Throttled,
+		Metrics: ports.registry, Log: cfg.Log})
 	v.reports = nodereport.New(nodereport.Deps{Self: self.ID, Version: cfg.Version, Settings: cfg.Settings, View: s.group0.View, Caller: caller,
 		Metrics: ports.registry, RDMA: ports.rdma.Info, S3RDMA: v.s3rdma.Info, RDMALog: &ports.rdmaLog})
 	v.traffic = traffic.New(traffic.Config{Self: self.ID, View: s.group0.View, Alive: s.liveness().Alive, Caller: caller, Meter: ports.metrics.Meter(),

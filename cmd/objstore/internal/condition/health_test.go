@@ -147,6 +147,7 @@ var statusCases = []struct {
 	{func(s *sim) { s.kill(4); s.cut(2, condition.Link{Peer: 4, Port: condition.PortInternode}) }, "DEGRADED: node n4 is down", []string{"!link"}},
 	{func(s *sim) { s.reports[2] = func(r *condition.Report) { r.Failing = 3 } }, "DEGRADED: requests through node n2 are failing", []string{"log of node n2"}},
 	{func(s *sim) { s.kill(4); s.reports[2] = func(r *condition.Report) { r.Failing = 3 } }, "DEGRADED: node n4 is down", nil},
+	{func(s *sim) { s.reports[2] = func(r *condition.Report) { r.Throttled = 3 } }, well, []string{"warning: requests through node n2 get 503 SlowDown"}},
 	{func(s *sim) {
 		s.reports[2] = func(r *condition.Report) {
 			r.Twins = []condition.Twin{{Node: 4, Refused: "10.0.0.9:9002", Running: "10.0.0.4:9002"}}

@@ -43,6 +43,8 @@ type Report struct {
 	Twins   []Twin       `json:"twins,omitempty"`
 	// Failing is the number of S3 requests in a run of failures that has not ended, or 0.
 	Failing int `json:"failing,omitempty"`
+	// Throttled is the same for 503 SlowDown, which Failing leaves out.
+	Throttled int `json:"throttled,omitempty"`
 }
 
 // PortInternode is the Link.Port that carries calls, Raft and shards.

@@ -42,9 +42,20 @@ func (c *Cluster) drivesWhere(match func(ident.Drive, admin.DriveInfo) bool) []i
 	})
 }
 
+// throttling names the nodes that keep turning requests away.
+func (a *advisor) throttling() []finding {
+	busy := slices.DeleteFunc(a.members(), func(id ident.Node) bool { return a.in.Reports[id].Throttled == 0 })
+	if len(busy) == 0 {
+		return nil
+	}
+	nodes := enumerate("node", a.names(busy))
+	return []finding{notice(admin.KindThrottled, nodes, "requests through "+nodes+" get 503 SlowDown",
+		say("If this lasts, check the log of %s for the user and the limit.", nodes))}
+}
+
 // notices returns what needs attention without being a fault.
 func (a *advisor) notices() (notices []finding) {
-	notices = a.roomNotices()
+	notices = append(a.roomNotices(), a.throttling()...)
 	twins := map[ident.Node]bool{}
 	for _, id := range sortedKeys(a.in.Reports) {
 		for _, w := range a.in.Reports[id].Warnings {

@@ -85,6 +85,7 @@ type Deps struct {
 	Links        func() []transport.Link
 	Twins        func() []startguard.Twin
 	S3Failing    func() int
+	S3Throttled  func() int
 	Metrics      prometheus.Gatherer
 	Log          *slog.Logger
 }

@@ -4,9 +4,12 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"net/http"
 	"net/http/httptest"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -79,4 +82,22 @@ func TestAStreamEndsWithItsUser(t *testing.T) {
 	if got, _ := io.ReadAll(body); string(got) != "before" {
 		t.Errorf("received %q", got)
 	}
+}
+
+func TestSlowDownIsNotTheNodesFault(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m, err := admin.NewMetrics(prometheus.NewRegistry(), false)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for range 3 {
+			<-time.After(time.Second)
+			for _, code := range []string{"SlowDown", "SlowDown", "ServiceUnavailable"} {
+				s3Metrics{m}.ObserveRequest("GetObject", http.StatusServiceUnavailable, code, 0, 0, 0)
+			}
+		}
+		if m.S3Failing() != 3 || m.S3Throttled() != 6 {
+			t.Errorf("%d failed and %d were throttled, want 3 and 6", m.S3Failing(), m.S3Throttled())
+		}
+	})
 }

@@ -18,6 +18,7 @@ import (
 	"objstore/internal/iam"
 	"objstore/object"
 	"objstore/s3"
+	"objstore/s3/apierr"
 	"objstore/s3/auth"
 	"objstore/s3/rdma"
 )
@@ -177,8 +178,12 @@ func (s *Server) serve(l net.Listener, h http.Handler, connections int, limits f
 type s3Metrics struct{ m *admin.Metrics }
 
 // ObserveRequest implements s3.Metrics.
-func (s s3Metrics) ObserveRequest(op string, status int, _ string, in, out int64, d time.Duration) {
-	s.m.S3(op, status, in, out, d)
+func (s s3Metrics) ObserveRequest(op string, status int, code string, in, out int64, d time.Duration) {
+	if status == http.StatusServiceUnavailable && code == apierr.SlowDown.String() {
+		s.m.S3SlowDown(op, in, out, d)
+	} else {
+		s.m.S3(op, status, in, out, d)
+	}
 	s.m.S3End()
 }
 
