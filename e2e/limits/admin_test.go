@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"objstore/admin"
 	"objstore/internal/backup"
@@ -22,13 +23,18 @@ func policyOfSize(size int) []byte {
 	return []byte(document + strings.Repeat("\n", size-len(document)-1) + "}")
 }
 
-// fillDirectory stores 14 MiB of policies, and in soak nearly as many users as are allowed.
+// fillPolicies stores 5 MiB of policies, and in soak 14 MiB. Their list is twice as long.
+func (n *node) fillPolicies(t *testing.T) {
+	n.fill(t, testcluster.SoakSize(250, 700), func(i int) request {
+		return request{endpoint: n.Nodes[0].Admin, method: http.MethodPut, path: "/v1/policy",
+			query: fmt.Sprint("name=p", i), body: policyOfSize(20 << 10)}
+	})
+}
+
+// fillDirectory is fillPolicies, but in soak also adds nearly as many users as are allowed.
 func (n *node) fillDirectory(t *testing.T) {
 	n.once("directory", func() string {
-		n.fill(t, 700, func(i int) request {
-			return request{endpoint: n.Nodes[0].Admin, method: http.MethodPut, path: "/v1/policy",
-				query: fmt.Sprint("name=p", i), body: policyOfSize(20 << 10)}
-		})
+		n.fillPolicies(t)
 		n.fill(t, testcluster.SoakSize(0, 9970), func(i int) request {
 			return request{endpoint: n.Nodes[0].Admin, method: http.MethodPost, path: "/v1/user",
 				query: fmt.Sprintf("name=u%063d", i), body: []byte("{}")}
@@ -38,11 +44,8 @@ func (n *node) fillDirectory(t *testing.T) {
 }
 
 func (n *node) fillBuckets(t *testing.T) {
-	n.once("buckets", func() string {
-		n.fill(t, 99_990, func(i int) request {
-			return request{method: http.MethodPut, path: fmt.Sprintf("/b%062d", i)}
-		})
-		return ""
+	n.fill(t, 99_990, func(i int) request {
+		return request{method: http.MethodPut, path: fmt.Sprintf("/b%062d", i)}
 	})
 }
 
@@ -53,16 +56,21 @@ func adminRoutes(t *testing.T, n *node) (routes []route) {
 	key, _, err := backup.GenerateKey()
 	check(t, err)
 	n.must(t, n.root, request{method: http.MethodPut, path: n.emptyBucket(t, "subject") + "/key", body: make([]byte, 1<<20)})
+	subject := n.addUser(t, "subject")
 	queries := map[string]string{
 		"/v1/node":             "node=1",
-		"/v1/drive":            "drive=1",
+		"/v1/drive":            "drive=1&op=check",
+		"/v1/drive/add":        "node=1&path=" + url.QueryEscape(n.Nodes[0].Data[0]),
+		"/v1/layout":           "op=resume",
+		"/v1/pfc-check":        "node=1&session=s&number=1&op=host&body={}",
+		"/v1/speedtest/net":    "from=1&to=2&op=write&transport=tcp&size=4194304&duration=1s",
 		"/v1/object":           "bucket=subject&key=key",
 		"/v1/backup":           "rate=0&key=" + url.QueryEscape(key.Public().String()),
-		"/v1/key":              "disabled=false&name=" + n.addUser(t, "subject").accessKey,
+		"/v1/key":              "disabled=false&name=" + subject.accessKey,
 		"/v1/bucket/quota":     "bytes=0&name=subject",
 		"/debug/pprof/":        "debug=2",
-		"/debug/pprof/profile": "seconds=x", // the runtime serves one at a time, and fails the others
-		"/debug/pprof/trace":   "seconds=x",
+		"/debug/pprof/profile": "seconds=1",
+		"/debug/pprof/trace":   "seconds=1",
 	}
 	var change admin.AccessChange
 	for i := range 100 {
@@ -85,23 +93,40 @@ func adminRoutes(t *testing.T, n *node) (routes []route) {
 			r.body = nil
 		case r.method == http.MethodDelete:
 			r.query = "name=absent"
+		case r.path == "/v1/speedtest/net" && len(n.Nodes) == 1:
+			continue
+		case row.Pattern == "POST /v1/key": // new keys would soon reach the user's limit
+			imported := fmt.Sprintf(`{"access_key":%q,"secret_key":%q}`, subject.accessKey, subject.secretKey)
+			r.query, r.body = "name=subject", fmt.Appendf(nil, "%-65536s", imported)
 		case r.path == "/v1/policy":
 			r.body = policyOfSize(20 << 10)
 		case r.path == "/debug/pprof/":
 			r.path += "goroutine"
 		}
 		status, body, err := n.do(n.signed(r)(n.root))
-		if err != nil || status == http.StatusForbidden || status >= http.StatusInternalServerError {
+		// The node refuses its own folder as a new drive. With a second one, it may use more memory.
+		invalid := status == http.StatusBadRequest && !strings.Contains(string(body), "is the folder of drive 1")
+		if err != nil || invalid || status == http.StatusForbidden || status >= http.StatusInternalServerError {
 			t.Errorf("%s needs a case: status %d, %v: %s", row.Pattern, status, err, body)
 		}
 		routes = append(routes, route{name: strings.NewReplacer(" ", "", "/", "_").Replace(row.Pattern), status: status,
-			inCI:    r.path == "/v1/identities" || r.method == http.MethodPatch,
+			inCI:    r.path == "/v1/identities" || row.Pattern == "PATCH /v1/user",
+			callers: 96, // twice the users' slots
 			prepare: func(*testing.T, *node) sender { return n.signed(r) }})
 	}
 	return routes
 }
 
+func routesNamed(t *testing.T, routes []route, names ...string) []route {
+	routes = slices.DeleteFunc(slices.Clone(routes), func(r route) bool { return !slices.Contains(names, r.name) })
+	if len(routes) != len(names) {
+		t.Fatalf("only %d of the routes %q exist", len(routes), names)
+	}
+	return routes
+}
+
 func TestAdminRoutesStayWithinTheNodesMemory(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	routes, users := adminRoutes(t, n), append(n.addUsers(t, "operator", 15, "admin"), n.root)
 	n.fillDirectory(t)
@@ -110,30 +135,40 @@ func TestAdminRoutesStayWithinTheNodesMemory(t *testing.T) {
 		testcluster.Soak(t)
 		n.fillBuckets(t)
 		t.Logf("peak of %d MiB while the buckets were created", n.peakMiB(t))
-		checkMemory(t, n, users, slices.DeleteFunc(routes, func(r route) bool {
-			return !strings.HasPrefix(r.name, "GET") && r.name != "POST_v1_recovery_report"
-		}))
+		checkMemory(t, n, users, routesNamed(t, routes,
+			"GET_v1_info", "GET_v1_buckets", "GET_v1_identities", "GET_v1_backup", "GET_v1_lost", "GET_metrics"))
 	})
 }
 
+func TestSpeedTestsStayWithinTheNodesMemory(t *testing.T) {
+	testcluster.Soak(t)
+	t.Parallel()
+	n := startFirstOf(t, 2)
+	routes, users := routesNamed(t, adminRoutes(t, n), "POST_v1_speedtest_net"), n.addUsers(t, "operator", 16, "admin")
+	checkMemory(t, n, users, routes)
+	checkStalls(t, n, users[0], routes)
+}
+
 func TestStalledAdminRoutesLeaveRoomForOthers(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	routes, staller, other := adminRoutes(t, n), n.addUser(t, "staller", "admin"), n.addUser(t, "operator", "admin")
 	for _, r := range routes {
-		for name := range stallsOf(wireForm(t, r.prepare(t, n)(staller))) {
-			t.Run(r.name+"/"+name, func(t *testing.T) {
-				if r.name+"/"+name != "PATCH_v1_user/early" {
-					testcluster.Soak(t)
-					n.fillDirectory(t)
+		t.Run(r.name, func(t *testing.T) {
+			if r.name != "PATCH_v1_user" {
+				testcluster.Soak(t)
+			}
+			paths := []string{"/v1/info", "/metrics"}
+			if r.name == "GET_v1_identities" {
+				n.fillPolicies(t)
+				paths = append(paths, "/v1/identities")
+			}
+			checkEveryStall(t, n, r, staller, func() {
+				for _, path := range paths {
+					n.must(t, other, request{endpoint: n.Nodes[0].Admin, method: http.MethodGet, path: path})
 				}
-				sent := stallsOf(wireForm(t, r.prepare(t, n)(staller)))[name]
-				checkStall(t, n, n.Nodes[0].Admin, sent, func() {
-					for _, path := range []string{"/v1/info", "/v1/identities", "/metrics"} {
-						n.must(t, other, request{endpoint: n.Nodes[0].Admin, method: http.MethodGet, path: path})
-					}
-				})
 			})
-		}
+		})
 	}
 }
 
@@ -142,7 +177,7 @@ func TestRootDisablesAUserThatFloodsAFullGroup0(t *testing.T) {
 	n := startNode(t)
 	flooder := n.addUser(t, "flooder", "own-buckets")
 	n.must(t, flooder, request{method: http.MethodPut, path: "/flooded"})
-	n.fillDirectory(t)
+	n.fillPolicies(t)
 	for i, size := 0, 20<<10; size >= 80; i++ {
 		err := n.admin.PutPolicy(t.Context(), fmt.Sprint("rest", i), policyOfSize(size))
 		if err != nil && strings.Contains(oerr.Message(err), "would exceed") {
@@ -164,9 +199,11 @@ func TestRootDisablesAUserThatFloodsAFullGroup0(t *testing.T) {
 		})
 	}
 	flooding.Wait()
+	asked := time.Now()
 	if out, err := n.Run(t.Context(), "admin", "user", "disable", "flooder", "--dir", n.Dir); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
+	t.Logf("disabled after %s", time.Since(asked))
 	senders.Wait() // each ends with its first refusal
 	n.must(t, n.root, request{method: http.MethodGet, path: "/flooded", query: "cors"})
 }

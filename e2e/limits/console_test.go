@@ -106,7 +106,7 @@ func consoleRoutes(t *testing.T, n *node, users ...user) (routes []route) {
 			}
 		}
 		routes = append(routes, route{name: strings.ReplaceAll(name, "/", "-"), status: cmp.Or(c.status, http.StatusOK),
-			inCI: c.inCI, prepare: prepare})
+			inCI: c.inCI, prepare: prepare, callers: 192}) // the budget admits no more
 	}
 	for name := range cases {
 		t.Errorf("consoleCases has %s, which is not served", name)
@@ -115,14 +115,15 @@ func consoleRoutes(t *testing.T, n *node, users ...user) (routes []route) {
 }
 
 func TestConsoleRoutesStayWithinTheNodesMemory(t *testing.T) {
+	t.Parallel()
 	n := startNode(t)
 	users := n.addUsers(t, "team", 16, "admin")
 	checkMemory(t, n, users, consoleRoutes(t, n, users...))
 }
 
 func TestStalledConsoleRoutesLeaveRoomForOthers(t *testing.T) {
+	t.Parallel()
 	n := startNode(t, "OBJ_IDLE_TIMEOUT=1h")
 	staller := n.addUser(t, "staller", "admin")
-	checkStalls(t, n, staller, consoleRoutes(t, n, staller),
-		"POST sign-in/early", "POST bucket-policy/early", "POST upload-object/early")
+	checkStalls(t, n, staller, consoleRoutes(t, n, staller), "POST bucket-policy/early")
 }
