@@ -304,10 +304,8 @@ func (b *applyBatch) commit(state *stateStore) error {
 	if err := state.commit(b.b); err != nil {
 		return err
 	}
-	for i := len(b.parts) - 1; i >= 0; i-- { // a replica's last part has its gaps, and they never become empty
-		if p := &b.parts[i]; len(p.gaps) > 0 {
-			p.t.r.shared.gaps.CompareAndSwap(nil, new(p.gaps))
-		}
+	for i := len(b.parts) - 1; i >= 0; i-- { // only the gaps of a replica's last part still hold
+		b.parts[i].t.r.shared.gaps.CompareAndSwap(nil, new(b.parts[i].gaps))
 	}
 	return nil
 }

@@ -95,6 +95,17 @@ func (g gaps) replace(i, end int, with ...gap) gaps {
 	return next
 }
 
+// gapsDuring returns the gaps that hold for a snapshot which acquire takes. There are none if a
+// commit overlaps the call, because the snapshot may be from before or after it.
+func (s *replicaShared) gapsDuring(acquire func()) gaps {
+	known := s.gaps.Load()
+	acquire()
+	if known == nil || known != s.gaps.Load() {
+		return nil
+	}
+	return *known
+}
+
 // stepsOf returns how many entries, live or dead, an iterator has stepped over.
 func stepsOf(it *pebble.Iterator) int {
 	return it.Stats().ForwardStepCount[pebble.InternalIterCall]

@@ -264,13 +264,10 @@ func (h *Host) View(g ident.Group, f func(Reader) error) error {
 	if r.shared.stopped.Load() != nil { // it may have been destroyed while we waited for the lock
 		return r.stoppedError(op)
 	}
-	known := r.shared.gaps.Load()
-	v := h.stores.state.views.acquire(h.stores.state.db)
+	var v *view
+	known := r.shared.gapsDuring(func() { v = h.stores.state.views.acquire(h.stores.state.db) })
 	rd := newReader(v.snapshot, g)
-	rd.store = h.stores.state
-	if known != nil && known == r.shared.gaps.Load() { // no commit came between
-		rd.gaps = *known
-	}
+	rd.store, rd.gaps = h.stores.state, known
 	err := f(&rd)
 	err = errors.Join(err, rd.release(), v.release())
 	if h.failure() != nil {
