@@ -109,10 +109,22 @@ func TestAnOwnerLeavesRoomForBucketsOfOthers(t *testing.T) {
 	expectLimit(RootID, 2, MaxBuckets)
 }
 
-func TestOwnerLimitsNeedLevelThree(t *testing.T) {
+func TestOwnerLimitsAndOwnershipNeedLevelThree(t *testing.T) {
 	o := newOwners(t, format.Identities)
 	if _, err := o.fill(testToken(0)); o.s.view.AccessBytes() != MaxAccessBytes {
 		t.Errorf("level 2 refused early: %v", err)
+	}
+	for o.buckets <= DefaultOwnerBuckets {
+		if err := o.create(testToken(0)).Err(); err != nil {
+			t.Fatalf("level 2 refused bucket %d: %v", o.buckets, err)
+		}
+	}
+	b := o.s.view.Buckets["bucket1"]
+	ownership := Command{Op: OpSetOwnership, Bucket: b.Name, BucketID: b.ID, IAM: &IAMChange{Disabled: new(true)}}
+	for _, err := range []error{o.s.view.CheckEntry(encoded(t, ownership)), o.apply(ownership).Err()} {
+		if !oerr.Is(err, oerr.NotImplemented) {
+			t.Errorf("%s: got %v", ownership.Op, err)
+		}
 	}
 	for _, change := range []IAMChange{{ByRoot: true}, {Limits: OwnerLimitsChange{Buckets: new(int64)}}} {
 		if err := o.s.view.CheckEntry(encoded(t, Command{Op: OpUpdateUser, IAM: &change})); !oerr.Is(err, oerr.NotImplemented) {
