@@ -115,16 +115,22 @@ func startTeamWith(t testing.TB, cfg Config, options iamtest.Options) *teamServe
 	s := &teamServer{t: t, cluster: iamtest.New(t, options), router: objecttest.NewRouter(source), nic: &recordingRDMA{}}
 	s.root = s.cluster.Root()
 	s.store = teamEngine{newEngine(t, source, s.router, shardtest.NewCluster(profile.N())), source, cluster.BucketDeps{Source: s.cluster.Source, Spans: teamSpans{s.router}}}
-	deps := s.deps()
-	deps.Authority = s.cluster.Authority
-	handler, err := New(cfg, deps)
-	s.check(handler, err)
-	s.testServer = &testServer{Server: httptest.NewServer(handler)}
-	t.Cleanup(s.Close)
+	s.serve(cfg, func(*Deps) {})
 	s.expect(s.root, "(200)", "PUT /bucket", "")
 	s.expect(s.root, "(200)", "PUT /bucket/key", "data")
 	s.takeEvents()
 	return s
+}
+
+// serve sends later requests to a new handler for the same cluster.
+func (s *teamServer) serve(cfg Config, edit func(*Deps)) {
+	deps := s.deps()
+	deps.Authority = s.cluster.Authority
+	edit(&deps)
+	handler, err := New(cfg, deps)
+	s.check(handler, err)
+	s.testServer = &testServer{Server: httptest.NewServer(handler)}
+	s.t.Cleanup(s.Close)
 }
 
 func (s *teamServer) deps() Deps {

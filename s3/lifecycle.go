@@ -137,13 +137,16 @@ func (q *request) lifecycleSchedule(id ident.ID) *lifecycle.Schedule {
 		return cached.Schedule
 	}
 	settings, ok := q.h.deps.Buckets.(BucketSettings)
-	if !ok || !q.h.lifecycle.ShouldLoad(id, time.Now()) {
+	if !ok || !q.h.lifecycle.ShouldLoad(id, q.h.now()) {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(q.ctx(), lifecycleWait)
 	defer cancel()
 	status, err := q.readStatus(ctx, settings, q.bucket)
 	if err != nil || status.LifecycleID.IsZero() {
+		return nil
+	}
+	if status.LifecycleID != id && !q.h.lifecycle.ShouldLoad(status.LifecycleID, q.h.now()) {
 		return nil
 	}
 	return q.h.lifecycle.Load(status.LifecycleID, status.Settings.Lifecycle, cmp.Or(q.h.cfg.LifecycleDay, lifecycle.Day)).Schedule

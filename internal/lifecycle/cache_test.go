@@ -18,12 +18,13 @@ func TestRulesThatDoNotFitAreReloadedAtALimitedRate(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	decoded := new(Cache).Load(ident.ID{1}, stored, Day)
 	const buckets, devNode = 100, 26 << 20
 	for size, mostLoads := range map[int64]int{minCacheBytes: buckets + 30, devNode: buckets} {
 		c, now, loads := Cache{MaxBytes: size}, time.Unix(1, 0), 0
 		for request := range 20 * buckets {
 			if id := (ident.ID{1, byte(request % buckets)}); c.Get(id) == nil && c.ShouldLoad(id, now) {
-				c.Load(id, stored, Day)
+				c.insert(id, decoded)
 				loads++
 			}
 		}
