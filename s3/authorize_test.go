@@ -302,6 +302,7 @@ func TestTheHolderOfAV2URLStaysWithinTheSignersRights(t *testing.T) {
 	who := s.user(list)
 	presign(who, "(200)", "home/b")
 	presign(who, accessDenied, "k")
+	presign(s.root, accessDenied, "k&list-type=2&metadata=true")
 	presign(s.user(list, denying("s3:*", "*", onCondition("StringEquals", policy.KeySignatureVersion, "AWS"))), accessDenied, "home/a")
 	presign(s.user(list, denying("s3:*", "*", onCondition("NumericGreaterThan", policy.KeySignatureAge, "600000"))), accessDenied, "home/a")
 }

@@ -10,6 +10,7 @@ import (
 
 	"objstore/metadata"
 	"objstore/object"
+	"objstore/s3/apierr"
 )
 
 // With metadata=true, MinIO lists each object's headers and tags, and `mc find` filters by them. mc
@@ -37,6 +38,11 @@ func describedPage[P any](q *request, l *listing, list func() (P, error), entrie
 	engine, ok := q.h.deps.Objects.(BatchOpener)
 	if !ok || !strings.EqualFold(q.query.Get("metadata"), "true") {
 		return list()
+	}
+	if q.grant.SigV2 && q.grant.Presigned { // whoever holds the URL could have added the parameter
+		var none P
+		return none, apierr.Errorf(apierr.AccessDenied,
+			"Signature Version 2 does not cover metadata=true; use Version 4.")
 	}
 	for l.Max = min(l.Max, maxDescribedKeys); ; l.Max = max(1, l.Max/4) {
 		page, err := list()
