@@ -1,6 +1,7 @@
 package s3
 
 import (
+	"context"
 	"fmt"
 	"net/http"
 	"reflect"
@@ -81,6 +82,7 @@ func TestDeletedOwnershipControlsReadAsAbsent(t *testing.T) {
 
 	old := startTeamWith(t, Config{}, iamtest.Options{Format: format.Frozen})
 	old.expect(old.root, "(200)", "PUT"+target, controls)
+	old.expect(old.root, "(200)", "PUT /bucket?cors", corsDocument("*")) // root's change needs no new field
 	if a := old.expect(old.root, "NotImplemented", "DELETE"+target, ""); !strings.Contains(a.element("Message"), "finalize") {
 		t.Errorf("the refusal does not give the fix: %s", a.body)
 	}
@@ -107,4 +109,15 @@ func TestCreateBucketStoresTagsForACallerWhoMayTag(t *testing.T) {
 			t.Errorf("%s has the tags %s", bucket, a.body)
 		}
 	}
+
+	s.serve(Config{}, func(deps *Deps) { deps.Buckets = takenOver{s.store} })
+	s.fails("BucketAlreadyExists")(create(owner, "taken", "team"))
+	s.expect(s.root, "NoSuchTagSet", "GET /taken?tagging", "")
+}
+
+// takenOver is an engine in which each new bucket's name has already passed to root.
+type takenOver struct{ teamEngine }
+
+func (e takenOver) CreateBucket(ctx context.Context, name, _ string) error {
+	return e.teamEngine.CreateBucket(ctx, name, iam.RootID)
 }

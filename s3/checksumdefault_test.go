@@ -11,6 +11,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
 
 	"objstore/internal/format"
+	"objstore/s3/auth/authtest"
 )
 
 func TestOnlyCheapUploadsGetADefaultChecksum(t *testing.T) {
@@ -47,4 +48,20 @@ func TestOnlyCheapUploadsGetADefaultChecksum(t *testing.T) {
 	}
 	s.expectHeaders(s.expectOK(t, "PUT", "/bucket/key", "", "x-amz-checksum-crc32", "AAAAAA=="), header, "")
 	s.expectCode(t, "BadDigest", "PUT", "/bucket/key", "data", header, "AAAAAAAAAAA=")
+}
+
+func TestAnRDMAUploadHasNoDefaultChecksumAndNoSignedPayload(t *testing.T) {
+	s := startTeam(t)
+	s.serve(Config{}, func(deps *Deps) { deps.RDMA = &memory{b: []byte("data")} })
+	s.expect(s.root, "(200)", "PUT /locked", "", lockEnabledHeader, "true")
+	put := func(code string, headers ...string) answer {
+		headers = append(headers, "X-Amz-Rdma-Token", tokenOf(4))
+		r := s.request(t, "PUT", "/locked/key", nil, headers...)
+		signerOf(s.root).Sign(r, authtest.Hash(nil))
+		return s.expectOf(code, r)
+	}
+	if sum := put("(200)").Header.Get("X-Amz-Checksum-Crc64nvme"); sum != "" {
+		t.Errorf("the object has the checksum %s", sum)
+	}
+	put("InvalidRequest", "x-amz-object-lock-legal-hold", "ON")
 }

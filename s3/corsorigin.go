@@ -26,8 +26,8 @@ func browserOrigin(origin string) (string, error) {
 	switch {
 	case path != "" && path != "*" || strings.ContainsAny(host, "?#@,;\"'\\%"):
 		return "", errors.New("give only one scheme, host and port, as in https://app.example:8443")
-	case !hasScheme && host == "null": // sandboxed pages and local files
-		return host, nil
+	case scheme+host == "null" || scheme+host == "file://": // sandboxed pages, local files and web views
+		return scheme + host, nil
 	case !hasScheme && (!wildcard || !mayStartOrigin(host)):
 		return "", errors.New("it needs a scheme, as in https://" + printable(host))
 	case !wildcard:

@@ -14,7 +14,7 @@ var typedOrigins = map[string]string{
 	"capacitor://localhost": "capacitor://localhost", "http://localhost:*": "http://localhost:3000",
 	"app.example": "", "localhost:3000": "", "localhost:*": "", "app.*": "", "https://app.example/page": "",
 	"https://": "", "https://a.example,b.example": "", "https://me@app.example": "", "https://*:443": "",
-	"https://app.example:99999": "", "https://app.example?": "",
+	"https://app.example:99999": "", "https://app.example?": "", "file://": "file://",
 }
 
 func corsDocument(origins ...string) string {

@@ -33,6 +33,7 @@ func TestMinIOExtensionsGetNoFalseSuccess(t *testing.T) {
 	files <- minio.SnowballObject{Key: "snow/a", Size: 1, Content: strings.NewReader("a")}
 	close(files)
 	before := s.router.Commands.Load()
+	//nolint:staticcheck // deprecated, but applications still call it
 	_, fanOut := c.PutObjectFanOut(ctx, "bucket", strings.NewReader("a"),
 		minio.PutObjectFanOutRequest{Entries: []minio.PutObjectFanOutEntry{{Key: "a"}}})
 	if fanOut == nil {
