@@ -53,7 +53,6 @@ const (
 	heapBaseBytes     = 64 * mib
 	heapDriveBytes    = 96 * mib                  // memtables and indexes, with room for garbage
 	heapRequestBytes  = 384 * kib                 // a request and its connections to the client and to peers
-	heapBudgetBytes   = 128 * kib                 // per request: see RequestBudgetBytes
 	queueBytes        = 16 * mib                  // pinned queues, per port and use
 	poolOverheadBytes = RepairBufferBytes + 2*mib // repair, and the RDMA transport's probe buffers
 
@@ -196,11 +195,6 @@ func (s *Settings) MemoryLimitFor(drives int) int64 {
 	return s.MemoryLimitBytes + int64(max(drives-s.machine.Drives, 0))*(heapDriveBytes+baseMetaCacheBytes/4*3)
 }
 
-// RequestBudgetBytes is the heap that S3 requests share for large bodies and answers, other than object data.
-func (s *Settings) RequestBudgetBytes() int64 {
-	return heapBudgetBytes * max(int64(s.MaxRequests), minScale.times(baseRequests))
-}
-
 // trimPool cuts a derived pool that explicit buffers made too large. The node then shrinks the buffers in proportion.
 func (p plan) trimPool(budget int64) {
 	rails := int64(len(p.rails))
@@ -229,8 +223,7 @@ func (p plan) explicitHeapLimit() int64 {
 
 // heapDemandBytes counts the metadata cache at twice the 3/8 of it that a node allocates, to leave room for garbage.
 func (p plan) heapDemandBytes() int64 {
-	requests := heapRequestBytes*int64(p.MaxRequests) + p.RequestBudgetBytes()
-	return roundUp(heapBaseBytes+heapDriveBytes*int64(p.machine.Drives)+p.MetaCacheBytes/4*3+requests, mib)
+	return roundUp(heapBaseBytes+heapDriveBytes*int64(p.machine.Drives)+p.MetaCacheBytes/4*3+p.portBytes(), mib)
 }
 
 // poolDemandBytes counts the shard buffers twice: received and offered shards have separate pools.

@@ -16,9 +16,6 @@ import (
 	"objstore/internal/policy"
 )
 
-// consoleBytesPerRequest sizes the console's memory by OBJ_MAX_REQUESTS, which follows the machine.
-const consoleBytesPerRequest = 96 << 10
-
 // withConsole returns the handler of the admin port, with the console unless it is off.
 func (s *Server) withConsole(d *Deps, adminAPI, s3API http.Handler) (http.Handler, error) {
 	if d.Settings.Console == "off" {
@@ -27,7 +24,7 @@ func (s *Server) withConsole(d *Deps, adminAPI, s3API http.Handler) (http.Handle
 	pages, err := console.New(console.Config{
 		Backend:     ui.Backend{Admin: adminAPI, S3: s3API, Region: d.Settings.Region(), Node: d.NodeName, Version: s.cfg.Version, S3URL: s.s3URL},
 		AllowHTTP:   d.Settings.Console == "insecure",
-		MemoryBytes: int64(d.Settings.MaxRequests) * consoleBytesPerRequest,
+		MemoryBytes: d.Settings.ConsoleBudgetBytes(),
 		Identify:    d.Authority.Identify,
 		Can:         offeredBy(d.Authority),
 		Audit:       d.Audit,

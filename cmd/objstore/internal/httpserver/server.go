@@ -120,7 +120,7 @@ func (s *Server) Start(d Deps) error {
 	if a, err = s.withConsole(&d, a, h); err != nil {
 		return err
 	}
-	s3Conns := min(d.MaxFiles/s3FileShare, max(minS3Conns, connsPerRequest*set.MaxRequests))
+	s3Conns := min(d.MaxFiles/s3FileShare, set.MaxS3Connections())
 	s.s3Server = s.serve(s.s3Listener, h, s3Conns, func(srv *http.Server) {
 		s3.ConfigureServer(srv)
 		gatherWrites(srv)
@@ -153,12 +153,8 @@ const (
 	adminFileShare = 16
 )
 
-// Connections also take memory, for their buffers and headers.
-const (
-	connsPerRequest = 4 // S3 connections for each of OBJ_MAX_REQUESTS
-	minS3Conns      = 2048
-	maxAdminConns   = 1024
-)
+// maxAdminConns bounds the memory that connections take for their buffers and headers.
+const maxAdminConns = 1024
 
 func (s *Server) serve(l net.Listener, h http.Handler, connections int, limits func(*http.Server), fatal func(error)) *http.Server {
 	srv := &http.Server{Handler: h, MaxHeaderBytes: s3.MaxHeaderBytes, ErrorLog: slog.NewLogLogger(s.cfg.Log.Handler(), slog.LevelDebug)}

@@ -1,0 +1,28 @@
+package config
+
+import (
+	"strings"
+	"testing"
+)
+
+func TestLimitsOnClientsGrowWithSpareMemoryAndAreInThePlan(t *testing.T) {
+	for _, c := range []struct {
+		memory             int64
+		env                string
+		connections        int
+		budgetMiB, heapMiB int64
+	}{
+		{gib, "", 2048, 64, 440},
+		{2 * gib, "", 2048, 64, 464 + 64 + 48},
+		{2 * gib, "OBJ_CONSOLE=off", 2048, 64, 464 + 64},
+		{16 * gib, "", 10240, 64 + 768, 576 + 2*768},
+		{512 * gib, "", 45738, 64 + 4096, 576 + 2*4096},
+		{512 * gib, "OBJ_MEMORY_LIMIT_BYTES=208MiB", 2048, 64, 208},
+	} {
+		s := derive(t, server(c.memory, 2, 1), strings.Fields(c.env)...)
+		connections, budget, heap := s.MaxS3Connections(), s.RequestBudgetBytes()/mib, s.MemoryLimitBytes/mib
+		if connections != c.connections || budget != c.budgetMiB || heap != c.heapMiB {
+			t.Errorf("%d connections, a budget of %d MiB and a heap of %d MiB; want %+v", connections, budget, heap, c)
+		}
+	}
+}
