@@ -199,6 +199,7 @@ func TestStalledStrangersLeaveRoomForOthers(t *testing.T) {
 		user{accessKey: n.root.accessKey, secretKey: "wrong"})
 	forged.Header.Del("X-Amz-Content-Sha256") // so that only the body can disprove the signature
 	forged.Header.Set("Authorization", strings.Replace(forged.Header.Get("Authorization"), "x-amz-content-sha256;", "", 1))
+	withTarget := func(target string) string { return strings.Replace(openHead, "/bystander", target, 1) + "\r\n" }
 	for _, c := range []struct {
 		name, addr, sent string
 		inCI             bool
@@ -209,6 +210,10 @@ func TestStalledStrangersLeaveRoomForOthers(t *testing.T) {
 		{"refused", s3, openHead + "\r\n", false},
 		{"tiny headers", s3, openHead + repeat(5000, "%x:\n"), false},
 		{"largest headers", s3, largestHead(), false},
+		{"many trailers", s3,
+			openHead + "Transfer-Encoding: chunked\r\nTrailer: " + repeat(7000, "%x,") + "\r\n\r\n", false},
+		{"empty parameters", s3, withTarget("/bystander?" + strings.Repeat("&", 30_000)), false},
+		{"longest key", s3, withTarget("/bystander/" + strings.Repeat("'", 30_000)), false},
 		{"tiny headers in a form", s3,
 			openHead + "Content-Type: multipart/form-data; boundary=b\r\n\r\n--b\r\n" + repeat(1600, "%x:\n"), false},
 		{"naming root's key", s3, string(stallsOf(wireForm(t, forged))["late"]), false},

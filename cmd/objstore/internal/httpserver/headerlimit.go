@@ -15,6 +15,9 @@ const (
 	maxHeaders     = 400
 	tooManyHeaders = "A request may have at most 400 headers."
 	refusalTimeout = 5 * time.Second // to write a refusal that net/http does not know of
+
+	placeBytes = 16 << 10 // of a head's memory, for each of its places in the listener
+	lineBytes  = 96       // the memory of a header, without its text
 )
 
 // limitHeaders bounds the number of a request's headers, and returns the listener to serve. Call it
@@ -32,16 +35,17 @@ func limitHeaders(srv *http.Server, l net.Listener) net.Listener {
 	srv.ConnState = func(c net.Conn, state http.ConnState) {
 		head := c.(wrapper).head()
 		if state == http.StateActive || state == http.StateIdle { // no Read is running
-			head.inBody, head.lines = state == http.StateActive, 0
+			head.inBody, head.lines, head.unpaid = state == http.StateActive, 0, 0
 		}
 		connState(head.Conn, state)
 	}
 	srv.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if len(r.Header) <= maxHeaders {
+		if len(r.Header)+len(r.Trailer) <= maxHeaders {
 			next.ServeHTTP(w, r)
 			return
 		}
-		// The last Read passed the limit and also ended the head.
+		// The last Read passed the limit and also ended the head, or one line announced many trailers.
+		r.Trailer = nil // the refusal waits for the body
 		rc, deadline := http.NewResponseController(w), time.Now().Add(refusalTimeout)
 		_, _ = rc.SetReadDeadline(deadline), rc.SetWriteDeadline(deadline) // they fail only once closed
 		w.Header().Set("Connection", "close")
@@ -66,11 +70,12 @@ func (l headListener) Accept() (net.Conn, error) {
 	return &headConn{Conn: c}, nil
 }
 
-// headConn counts the lines of each request's head.
+// headConn measures each request's head, and takes places in the listener for it.
 type headConn struct {
 	net.Conn
 	inBody bool
 	lines  int
+	unpaid int   // bytes of memory since the last place was taken
 	err    error // of every further Read
 }
 
@@ -84,9 +89,14 @@ func (c *headConn) Read(p []byte) (int, error) {
 	if c.err != nil {
 		return 0, c.err
 	}
+	for ; c.unpaid > placeBytes; c.unpaid -= placeBytes {
+		fairConnOf(c.Conn).grow()
+	}
 	n, err := c.Conn.Read(p)
 	if !c.inBody {
-		c.lines += bytes.Count(p[:n], []byte{'\n'})
+		lines := bytes.Count(p[:n], []byte{'\n'})
+		c.lines += lines
+		c.unpaid += n + lines*lineBytes
 	}
 	return n, err
 }

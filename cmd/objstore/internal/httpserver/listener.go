@@ -29,27 +29,37 @@ const newConnGrace = time.Second
 // It is protected during such a request, within the user's share. Otherwise it is evictable: idle,
 // sending headers, or unverified. The owner with the most evictable connections loses its oldest.
 //
-// Invariant: a quarter of a full listener's connections are evictable. Only one goroutine may call
-// Accept, as http.Server does.
+// The limit stands for memory, so a connection takes further places while its request has a long head.
+//
+// Invariant: a quarter of a full listener's places are evictable.
 type fairListener struct {
 	net.Listener
 	log       *slog.Logger
 	warn      rate.Sometimes
-	open      chan struct{} // one for each connection
+	open      chan struct{} // one for each place that is taken
 	protected *fair.Pool
 	closed    context.Context
 	cancel    context.CancelFunc
 	mu        struct {
 		sync.Mutex
-		evictable map[string]*list.List // of *fairConn, by owner, oldest first; none is empty
+		owners map[string]*connOwner // by name; each has a connection
 	}
+}
+
+// connOwner holds the connections of a user or an address. They are in one list, so that a request
+// moves its connection without allocating.
+type connOwner struct {
+	name      string
+	conns     list.List // the evictable ones, oldest first; divider; the protected ones
+	divider   *list.Element
+	evictable int // places
 }
 
 func newFairListener(inner net.Listener, connections int, log *slog.Logger) *fairListener {
 	l := &fairListener{Listener: inner, log: log, warn: rate.Sometimes{Interval: failureEvery},
 		open: make(chan struct{}, connections), protected: fair.New(int64(connections * 3 / 4))}
 	l.closed, l.cancel = context.WithCancel(context.Background())
-	l.mu.evictable = map[string]*list.List{}
+	l.mu.owners = map[string]*connOwner{}
 	return l
 }
 
@@ -63,19 +73,22 @@ func (l *fairListener) Accept() (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	if !l.makeRoom() {
+	if !l.makeRoom(nil) {
 		abort(socket)
 		return nil, net.ErrClosed
 	}
-	c := &fairConn{BatchConn: wire.BatchConn{Conn: socket}, listener: l, accepted: time.Now(),
-		owner: newcomers.Origin(socket.RemoteAddr()).String()}
-	c.unprotect()
+	c := &fairConn{BatchConn: wire.BatchConn{Conn: socket}, listener: l, accepted: time.Now(), places: 1}
+	address := newcomers.Origin(socket.RemoteAddr()).String()
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	c.attachLocked(address)
 	return c, nil
 }
 
-// makeRoom takes a place for one connection. It reports false once the listener is closed.
-func (l *fairListener) makeRoom() bool {
-	for {
+// makeRoom takes a place for c, which is nil for a new connection. It reports false once the
+// listener or c is closed.
+func (l *fairListener) makeRoom(c *fairConn) bool {
+	for c == nil || !c.removed() {
 		select {
 		case l.open <- struct{}{}:
 			return true
@@ -86,7 +99,7 @@ func (l *fairListener) makeRoom() bool {
 			abort(victim.Conn)
 			l.warn.Do(func() {
 				l.log.Warn("too many connections; closing idle and stalled ones of the client that has the most",
-					"listener", l.Addr().String(), "limit", cap(l.open), "client", victim.owner)
+					"listener", l.Addr().String(), "limit", cap(l.open), "client", victim.owner.name)
 			})
 			continue
 		}
@@ -98,6 +111,7 @@ func (l *fairListener) makeRoom() bool {
 		case <-time.After(wait):
 		}
 	}
+	return false
 }
 
 // removeVictim frees the place of the connection to evict, or says when to try again.
@@ -105,9 +119,9 @@ func (l *fairListener) removeVictim() (victim *fairConn, wait time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	most := 0
-	for _, conns := range l.mu.evictable {
-		if conns.Len() > most {
-			victim, most = conns.Front().Value.(*fairConn), conns.Len()
+	for _, o := range l.mu.owners {
+		if o.evictable > most {
+			victim, most = o.conns.Front().Value.(*fairConn), o.evictable
 		}
 	}
 	if victim == nil { // they have just been closed
@@ -135,10 +149,10 @@ type fairConn struct {
 	accepted       time.Time
 
 	// Guarded by listener.mu.
-	owner      string
-	evictable  *list.Element // nil while protected, and once removed
-	protection fair.Lease
-	removed    bool
+	owner      *connOwner
+	element    *list.Element // in owner.conns; nil once removed
+	places     int
+	protection fair.Lease // empty while evictable
 }
 
 // SyscallConn exposes the socket, which the S3 edge needs to probe RDMA clients.
@@ -150,7 +164,7 @@ func (c *fairConn) SyscallConn() (syscall.RawConn, error) {
 }
 
 func (c *fairConn) Close() error {
-	c.unprotect() // closing may linger
+	c.endRequest() // closing may linger
 	err := c.Conn.Close()
 	c.listener.mu.Lock()
 	defer c.listener.mu.Unlock()
@@ -158,57 +172,100 @@ func (c *fairConn) Close() error {
 	return err
 }
 
+func (c *fairConn) removed() bool {
+	c.listener.mu.Lock()
+	defer c.listener.mu.Unlock()
+	return c.element == nil
+}
+
+// grow waits for one more place, which the connection keeps until its request ends. It returns
+// without one if the connection or the listener is closed.
+func (c *fairConn) grow() {
+	if !c.listener.makeRoom(c) {
+		return
+	}
+	c.listener.mu.Lock()
+	defer c.listener.mu.Unlock()
+	if c.element == nil {
+		<-c.listener.open
+		return
+	}
+	c.unprotectLocked()
+	c.places++
+	c.owner.evictable++
+}
+
 // claim gives the connection to the user of its current request.
 func (c *fairConn) claim(user string) {
 	c.listener.mu.Lock()
 	defer c.listener.mu.Unlock()
-	if c.evictable == nil {
+	if c.element == nil || c.protection.Size() > 0 {
 		return
 	}
-	c.detachLocked()
-	c.owner = user
-	var ok bool
-	if c.protection, ok = c.listener.protected.TryAcquire(user, 1); !ok {
-		c.enlistLocked()
+	if c.owner.name != user {
+		c.detachLocked()
+		c.attachLocked(user)
 	}
+	var ok bool
+	if c.protection, ok = c.listener.protected.TryAcquire(user, int64(c.places)); !ok {
+		c.unprotectLocked()
+		return
+	}
+	c.owner.evictable -= c.places
+	c.owner.conns.MoveToBack(c.element)
 }
 
-// unprotect makes the connection its owner's newest evictable one.
-func (c *fairConn) unprotect() {
+// endRequest makes the connection its owner's newest evictable one, with a single place.
+func (c *fairConn) endRequest() {
 	c.listener.mu.Lock()
 	defer c.listener.mu.Unlock()
-	if !c.removed {
-		c.detachLocked()
-		c.enlistLocked()
+	if c.element != nil {
+		c.unprotectLocked()
+		c.shrinkLocked(1)
 	}
 }
 
-func (c *fairConn) enlistLocked() {
-	owners := c.listener.mu.evictable
-	if owners[c.owner] == nil {
-		owners[c.owner] = list.New()
+func (c *fairConn) shrinkLocked(places int) {
+	for ; c.places > places; c.places-- {
+		c.owner.evictable--
+		<-c.listener.open
 	}
-	c.evictable = owners[c.owner].PushBack(c)
 }
 
+func (c *fairConn) unprotectLocked() {
+	if c.protection.Size() > 0 {
+		c.protection.Release()
+		c.owner.evictable += c.places
+	}
+	c.owner.conns.MoveBefore(c.element, c.owner.divider)
+}
+
+func (c *fairConn) attachLocked(name string) {
+	o := c.listener.mu.owners[name]
+	if o == nil {
+		o = &connOwner{name: name}
+		o.divider = o.conns.PushBack(nil)
+		c.listener.mu.owners[name] = o
+	}
+	c.owner, c.element = o, o.conns.InsertBefore(c, o.divider)
+	o.evictable += c.places
+}
+
+// detachLocked takes an evictable connection from its owner.
 func (c *fairConn) detachLocked() {
-	c.protection.Release()
-	if c.evictable == nil {
-		return
-	}
-	conns := c.listener.mu.evictable[c.owner]
-	conns.Remove(c.evictable)
-	c.evictable = nil
-	if conns.Len() == 0 {
-		delete(c.listener.mu.evictable, c.owner)
+	c.owner.evictable -= c.places
+	c.owner.conns.Remove(c.element)
+	c.element = nil
+	if c.owner.conns.Len() == 1 {
+		delete(c.listener.mu.owners, c.owner.name)
 	}
 }
 
 func (c *fairConn) removeLocked() {
-	if !c.removed {
-		c.removed = true
+	if c.element != nil {
+		c.unprotectLocked()
+		c.shrinkLocked(0)
 		c.detachLocked()
-		<-c.listener.open
 	}
 }
 
@@ -231,7 +288,7 @@ func trackRequests(srv *http.Server) {
 	}
 	srv.ConnState = func(c net.Conn, state http.ConnState) {
 		if state == http.StateIdle {
-			fairConnOf(c).unprotect()
+			fairConnOf(c).endRequest()
 		}
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"net"
 	"net/http"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -83,7 +84,8 @@ func expectStatus(t *testing.T, c net.Conn, want int) (body string) {
 func TestAFullListenerEvictsOnlyTheGreedyClient(t *testing.T) {
 	for name, sent := range map[string]string{
 		"silent": "", "in headers": "PUT / HTTP/1.1\r\n", "unverified": putHead(""),
-		"in a body": putHead("greedy"), "answer unread": putHead("greedy") + "x",
+		"in long headers": longHead(),
+		"in a body":       putHead("greedy"), "answer unread": putHead("greedy") + "x",
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -139,6 +141,52 @@ func TestABurstOfHealthyClientsWaitsForTheListener(t *testing.T) {
 	})
 }
 
+// longHead is the start of a request that takes four places.
+func longHead() string {
+	return "GET / HTTP/1.1\r\nHost: h\r\n" + strings.Repeat(strings.Repeat("h", 80)+":\r\n", 300)
+}
+
+func TestALongHeadTakesSeveralPlacesUntilItsRequestEnds(t *testing.T) {
+	for end, want := range map[string]int{"": 4, "\r\n": 12} {
+		synctest.Test(t, func(t *testing.T) {
+			dial := servePipes(t, io.Discard)
+			var open atomic.Int32
+			for range 12 {
+				c := dial(longHead() + end)
+				open.Add(1)
+				go func() { _, _ = io.Copy(io.Discard, c); open.Add(-1) }()
+				<-time.After(2 * newConnGrace)
+			}
+			if got := int(open.Load()); got != want {
+				t.Errorf("with the ending %q, %d connections are open, want %d", end, got, want)
+			}
+		})
+	}
+}
+
+func TestTrackingARequestAllocatesNothingAndLeavesNothing(t *testing.T) {
+	pipes := &pipeListener{backlog: make(chan net.Conn, 1), open: t.Context()}
+	_, accepted := net.Pipe()
+	pipes.backlog <- accepted
+	l := newFairListener(pipes, 16, slog.New(slog.DiscardHandler))
+	conn, err := l.Accept()
+	if err != nil {
+		t.Fatal(err)
+	}
+	c := fairConnOf(conn)
+	if n := testing.AllocsPerRun(100, func() { c.claim("user"); c.endRequest() }); n != 0 {
+		t.Errorf("%v allocations", n)
+	}
+	c.grow()
+	c.claim("other")
+	c.Close()
+	c.grow()
+	c.claim("late")
+	if len(l.mu.owners) > 0 || len(l.open) > 0 || l.protected.Used() > 0 {
+		t.Errorf("owners %v, %d open, %d protected", l.mu.owners, len(l.open), l.protected.Used())
+	}
+}
+
 func TestTheNumberOfHeadersIsLimited(t *testing.T) {
 	head := func(headers int) string {
 		text := "PUT / HTTP/1.1\r\nHost: h\r\nContent-Length: 9000\r\n"
@@ -148,8 +196,13 @@ func TestTheNumberOfHeadersIsLimited(t *testing.T) {
 		return text
 	}
 	rest := "\r\n" + strings.Repeat("\n", 9000) // a body's lines do not count
+	trailers := "PUT / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\nTrailer: t"
+	for i := range maxHeaders {
+		trailers += fmt.Sprint(",", i)
+	}
+	trailers += "\r\n\r\n0\r\n\r\n"
 	for _, secure := range []bool{false, true} {
-		for _, excess := range []string{head(maxHeaders + 1), head(maxHeaders+2) + rest} {
+		for _, excess := range []string{head(maxHeaders + 1), head(maxHeaders+2) + rest, trailers} {
 			c := dialS3Listener(t, secure)
 			for range 2 {
 				fmt.Fprint(c, head(maxHeaders)+rest)
