@@ -54,7 +54,7 @@ func TestOneUsersStalledRequestsDelayNoOtherUser(t *testing.T) {
 		"in the first slab":    func(h *harness) func(context.Context) { return h.stalledPut(large, 1<<20) },
 		"after the first slab": func(h *harness) func(context.Context) { return h.stalledPut(large, 3<<20) },
 		"downloads": func(h *harness) func(context.Context) {
-			h.e.admit.read = newSplitGate(16 << 20)
+			h.e.admit.read = newSplitGate(8 << 20)
 			h.put("key", body)
 			o := h.open("key")
 			return func(ctx context.Context) {
@@ -65,6 +65,9 @@ func TestOneUsersStalledRequestsDelayNoOtherUser(t *testing.T) {
 		inBubble(t, name, func(t *testing.T) {
 			h := newHarness(t, erasure.Profile{K: 2, M: 2}, 0, func(c *Config) { c.CacheBytes = 0 })
 			defer crowd(t, stall(h))()
+			if !h.e.admit.put.wanted() && !h.e.admit.read.wanted() {
+				t.Fatal("the stalled requests have not used up their memory")
+			}
 			for range 2 { // before and after the engine detects the stalls
 				h.roundTrip("other", body, 0)
 				h.roundTrip("other", body[:small], 0)
@@ -82,17 +85,37 @@ func TestAUsersStalledUploadsGiveWayToItsHealthyOnes(t *testing.T) {
 	})
 }
 
-func TestAGreedyUsersWaitersEvictNoOtherUsersSlowUpload(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		h := newHarness(t, erasure.Profile{K: 2, M: 2}, 0, func(c *Config) { c.AdmitTimeout = time.Hour })
-		slow := h.e.admit.put.slow
-		defer slow.try("", slow.size).release()
-		defer crowd(t, h.stalledPut(large, 1<<20))()
-		body, resume := randomBody(1, 5<<20), make(pausedBody)
-		time.AfterFunc(2*h.e.cfg.SlabTime+time.Second, func() { close(resume) })
+// besiege leaves no room for slow clients, and lets a user hold its share and wait for more.
+func besiege(t *testing.T, g *splitGate) {
+	t.Cleanup(g.slow.try("", g.slow.size).release)
+	t.Cleanup(crowd(t, func(ctx context.Context) {
+		if l, err := g.bulk.enter(ctx, g.bulk.size/16, time.Hour); err == nil {
+			<-ctx.Done()
+			l.release()
+		}
+	}))
+}
+
+func TestAGreedyUsersWaitersEvictNoOtherUsersSlowClient(t *testing.T) {
+	body := randomBody(1, 5<<20)
+	inBubble(t, "upload", func(t *testing.T) {
+		h, resume := newHarness(t, erasure.Profile{K: 2, M: 2}, 0), make(pausedBody)
+		besiege(t, h.e.admit.put)
+		time.AfterFunc(2*h.e.cfg.SlabTime, func() { close(resume) })
 		req := h.request("key", body)
 		req.Body.Reader = io.MultiReader(bytes.NewReader(body[:1<<20]), resume, bytes.NewReader(body[1<<20:]))
+		req.Body.Interrupt = func() { t.Error("the upload was interrupted") }
 		if _, err := h.e.Put(WithCaller(t.Context(), "other"), req); err != nil {
+			t.Error(err)
+		}
+	})
+	inBubble(t, "download", func(t *testing.T) {
+		h := newHarness(t, erasure.Profile{K: 2, M: 2}, 0)
+		h.put("key", body)
+		besiege(t, h.e.admit.read)
+		pause := sync.OnceFunc(func() { <-time.After(4 * h.e.cfg.WindowTime) })
+		client := writerFunc(func(p []byte) (int, error) { pause(); return len(p), nil })
+		if err := h.open("key").WriteRange(WithCaller(t.Context(), "other"), client, 0, 5<<20); err != nil {
 			t.Error(err)
 		}
 	})

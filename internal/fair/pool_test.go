@@ -85,6 +85,47 @@ func TestSmallRequestsDoNotStarveALargeOne(t *testing.T) {
 	}
 }
 
+func TestALargeFirstLeaseLeavesTheReserveToSmallRequests(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := New(512)
+		fill(p, "greedy")
+		if start(t, p, "large", 128).lease.Size() > 0 {
+			t.Error("a first lease took everything that was left")
+		}
+		if got := len(fill(p, "other")); got != 96 {
+			t.Errorf("beside the waiting lease, another caller got %d, want 96", got)
+		}
+	})
+}
+
+func TestWaitingCallersTakeTurns(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := New(1)
+		a1, a2, a3, b := start(t, p, "a", 1), start(t, p, "a", 1), start(t, p, "a", 1), start(t, p, "b", 1)
+		for turn, c := range []*call{a1, a2, b, a3} {
+			if synctest.Wait(); c.lease.Size() == 0 {
+				t.Fatalf("turn %d did not go to %s", turn, c.caller)
+			}
+			c.lease.Release()
+		}
+	})
+}
+
+func TestAWaiterThatIsGrantedAsItLeavesLosesNoUnit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := New(1)
+		holder, waiter := start(t, p, "a", 1), start(t, p, "b", 1)
+		p.mu.Lock()
+		waiter.cancel()
+		p.addLocked(holder.caller, -1)
+		p.grantLocked()
+		p.mu.Unlock()
+		if synctest.Wait(); p.Used() != waiter.lease.Size() {
+			t.Errorf("the pool counts %d, and the waiter holds %d", p.Used(), waiter.lease.Size())
+		}
+	})
+}
+
 func TestAcquiringAllocatesNothing(t *testing.T) {
 	p := New(8)
 	if n := testing.AllocsPerRun(100, func() {

@@ -248,7 +248,12 @@ func TestAUsersSessionsShareItsConnections(t *testing.T) {
 	if used := w.places.Used(); used != maxOfKey {
 		t.Errorf("one user has %d connections, want %d", used, maxOfKey)
 	}
-	w.connect(owner("other", "10.0.0.2"))
+	id, l := w.connect(owner("other", "10.0.0.2"))
+	l.Retire(errIdle)
+	w.gone(id)
+	if used := w.places.Used(); used != maxOfKey {
+		t.Errorf("%d places are taken after the other user has left, want %d", used, maxOfKey)
+	}
 }
 
 func TestAConnectionThatIsNotMadeTakesNoRoom(t *testing.T) {
