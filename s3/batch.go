@@ -74,7 +74,7 @@ func batchGetObjects(q *request) error {
 	if err != nil {
 		return err
 	}
-	if err := q.hold(int64(n-len(allowed)) * refusalBytes); err != nil {
+	if err := q.holdRefusals(n - len(allowed)); err != nil {
 		return err
 	}
 	if len(allowed) > 0 {

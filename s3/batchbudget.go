@@ -37,3 +37,11 @@ func (q *request) readBatchText(p *payload) ([]byte, error) {
 	}
 	return text, err
 }
+
+// holdRefusals holds memory for the refused entries, and returns what readBatchText took for the
+// others. A data loader has hundreds of full batches open, and none of their entries is refused.
+func (q *request) holdRefusals(refused int) error {
+	bytes := int64(refused) * refusalBytes
+	q.shrink(batchTextCopies*q.body.n + bytes)
+	return q.hold(bytes)
+}

@@ -88,6 +88,25 @@ func TestStalledBatchBodiesDoNotKeepTheirMemory(t *testing.T) {
 	s.expect(s.root, "(200)", postBatch, usual+strings.Repeat(" ", half))
 }
 
+func TestAnAuthorizedBatchKeepsNoMemoryForRefusals(t *testing.T) {
+	s := startTeam(t)
+	s.restart(Config{MemoryBytes: 2 * batchget.MaxEntries * refusalBytes}, func(*Deps) {})
+	opened, resume := make(chan struct{}), make(chan struct{})
+	s.router.AfterQuery(func(q *metadata.Query) {
+		if q.Key == "slow" {
+			close(opened)
+			<-resume
+		}
+	})
+	padding := strings.Repeat(" ", 100*batchget.MaxEntries)
+	var running sync.WaitGroup
+	defer running.Wait()
+	defer close(resume)
+	running.Go(func() { s.expect(s.root, "(200)", postBatch, s.encode(batchOf("slow"))+padding) })
+	<-opened
+	s.expect(s.root, "(200)", postBatch, s.encode(batchOf("key"))+padding)
+}
+
 func TestManyRefusedEntriesNeedMemory(t *testing.T) {
 	const admitted = 3
 	s := startTeam(t)

@@ -95,7 +95,7 @@ func (b *boundedXML) decode(r io.Reader, v any) (err error) {
 		t, err := d.Token()
 		_, element := t.(xml.StartElement)
 		switch text, _ := t.(xml.CharData); {
-		case err == io.EOF:
+		case err == io.EOF: //nolint:errorlint // a wrapped EOF is a broken body
 			return nil
 		case err != nil:
 			return b.explain(err)
@@ -115,7 +115,7 @@ func (b *boundedXML) Token() (xml.Token, error) {
 	case xml.EndElement:
 		b.open, b.closed = b.open[:max(len(b.open)-1, 0)], t.Name.Local
 	}
-	if err == io.EOF && len(b.open) > 0 {
+	if err == io.EOF && len(b.open) > 0 { //nolint:errorlint // a wrapped EOF is a broken body
 		err = fmt.Errorf("the body ends before </%s>", printable(b.open[len(b.open)-1]))
 	}
 	if err != nil {

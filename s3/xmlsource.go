@@ -79,7 +79,7 @@ func (s *xmlSource) readUTF16(order binary.ByteOrder) (rune, error) {
 	}
 	second, err := unit()
 	r := utf16.DecodeRune(first, second)
-	if err == io.EOF || err == nil && r == utf8.RuneError {
+	if errors.Is(err, io.EOF) || err == nil && r == utf8.RuneError {
 		err = errors.New("invalid UTF-16")
 	}
 	return r, err

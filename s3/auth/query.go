@@ -21,7 +21,7 @@ func ParseQuery(raw string) (Query, error) {
 	if raw == "" {
 		return nil, nil
 	}
-	q := make(Query, 0, strings.Count(raw, "&")+1)
+	q := make(Query, 0, min(strings.Count(raw, "&")+1, MaxQueryParams))
 	for part := range strings.SplitSeq(raw, "&") {
 		if part == "" {
 			continue
