@@ -251,7 +251,7 @@ func (b *bucketSync) copyKey(ctx context.Context, p pair) {
 	}
 	k := &keySync{bucketSync: b, pair: p, key: p.key, known: map[string]*local{}, wrote: map[string]attributes{}}
 	err := k.run(ctx)
-	b.progress.done.Add(work(p.src) - k.read.Load())
+	b.progress.done.Add(work(p.src) - k.done.Load())
 	if err != nil && ctx.Err() == nil {
 		b.failed.Store(true)
 		k.note(Failed, err.Error())

@@ -253,9 +253,8 @@ type sourceReader struct {
 
 func (r *sourceReader) Read(p []byte) (int, error) {
 	n, err := r.body.Read(p)
-	r.key.read.Add(int64(n))
+	r.key.advance(int64(n))
 	r.key.progress.bytes.Add(int64(n))
-	r.key.progress.done.Add(int64(n))
 	if err != nil && !errors.Is(err, io.EOF) {
 		err = fmt.Errorf("read from the source: %w", err)
 	}

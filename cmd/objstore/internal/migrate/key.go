@@ -26,10 +26,15 @@ type keySync struct {
 	known  map[string]*local     // by origin of the local version
 	wrote  map[string]attributes // by stamp.attempt: the originals' attributes
 	copied int64
-	read   atomic.Int64 // bytes, which already count as progress
+	done   atomic.Int64 // the work that already counts as progress
 }
 
 func (k *keySync) note(level Level, text string) { k.log.note(level, k.name+"/"+k.key, text) }
+
+func (k *keySync) advance(workBytes int64) {
+	k.done.Add(workBytes)
+	k.progress.done.Add(workBytes)
+}
 
 func (k *keySync) run(ctx context.Context) error {
 	listed := k.pair.src != nil
@@ -185,6 +190,9 @@ func (k *keySync) compare(ctx context.Context, v version, l *local) error {
 	if same && !l.written {
 		k.noteChanges(o, l.etag)
 	}
+	if !l.written {
+		k.advance(versionWorkBytes)
+	}
 	l.original, l.checked, l.differs = o.attrs, true, !same
 	return nil
 }
@@ -225,6 +233,7 @@ func (k *keySync) append(ctx context.Context, missing []version) (err error) {
 			return err
 		}
 		k.log.add(done)
+		k.advance(versionWorkBytes)
 		k.copied++
 	}
 	return nil
