@@ -136,7 +136,7 @@ bench-peer: binary
 
 bench-migrate:
 	scripts/test-apps-tools
-	CI=true $(GO) test -count=1 -timeout $(TEST_TIMEOUT) -v ./e2e/migrate -run TestCompareWithMirror -args -mirror 5000x4KiB,50000x4KiB,16x64MiB $(BENCH_ARGS)
+	CI=true $(GO) test -count=1 -timeout $(TEST_TIMEOUT) -v ./e2e/migrate -run TestCompareWithMirror -args -mirror 5000x4KiB,20000x4KiB,16x64MiB $(BENCH_ARGS)
 
 bench-scale: binary
 	$(GO) run ./scripts/bench -binary bin/objstore -preset scale $(BENCH_ARGS)
