@@ -32,6 +32,7 @@ func TestWhatCannotBeTranslatedFailsClosedAndIsReported(t *testing.T) {
 		{doc("Allow GetObject data/${jwt:sub}"), "", "a", "", "is left out"},
 		{doc("Allow GetObject !data/a${jwt:sub}"), "", "ax", "b", "more is refused"},
 		{doc(all, `Deny GetObject data/a*\u0020`), "", "ax ", "b", "more is refused"},
+		{doc(`Allow GetObject !data/a*\u0020`), "", "ax ", "b", "more is refused"},
 		{doc(all, "Deny GetObject Data/*"), "", "", "a", "matches no bucket"},
 		{doc(all, "Deny GetObject data?a"), "", "a", "b", ""},
 		{doc(all, "Deny !PutObject data/a", "Deny !GetObject data/b"), "", "a", "b", ""},
@@ -55,6 +56,10 @@ func TestWhatCannotBeTranslatedFailsClosedAndIsReported(t *testing.T) {
 			if err != nil || key != "" && (got == policy.Allow) != want {
 				t.Errorf("%s\nbecame %s\nwhich says %v, %v for %q", c.policy, document, got, err, key)
 			}
+		}
+		exact := slices.Contains([]string{"", "matches no bucket", "never have that key"}, c.note)
+		if slices.ContainsFunc(tr.notes, func(n Note) bool { return n.Skipped }) == exact {
+			t.Errorf("%s: notes %v, but only lost rights count as not carried over", c.policy, tr.notes)
 		}
 		if !strings.Contains(fmt.Sprint(tr.notes), c.note) || c.note == "" && len(tr.notes) > 0 {
 			t.Errorf("%s: notes %v, want %q", c.policy, tr.notes, c.note)
