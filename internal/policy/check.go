@@ -30,7 +30,6 @@ type Finding struct {
 	Statement int // counted from 1
 	Effect    Decision
 	Severity  Severity
-	Exception bool   // the entry is a value of NotResource, NotPrincipal or a negated operator
 	Text      string // what is wrong and what was probably meant, with the author's text quoted
 }
 
@@ -42,9 +41,8 @@ func (f Finding) String() string {
 	return fmt.Sprintf("statement %d (%s): %s", f.Statement, effect, f.Text)
 }
 
-// Refused reports whether a new policy must not have the finding. An exception from an Allow protects
-// data as a Deny does, and PutBucketPolicy has no way to show a warning.
-func (f Finding) Refused() bool { return (f.Effect == Deny || f.Exception) && f.Severity >= Slip }
+// Refused reports whether a new policy must not have the finding.
+func (f Finding) Refused() bool { return f.Effect == Deny && f.Severity >= Slip }
 
 // Compare orders findings by importance: refused ones first, and then by falling severity.
 func (f Finding) Compare(other Finding) int {
@@ -146,10 +144,11 @@ func problemf(severity Severity, format string, args ...any) problem {
 }
 
 func (c *checker) add(severity Severity, format string, args ...any) {
-	c.findings = append(c.findings, Finding{c.number, c.s.effect, severity, false, fmt.Sprintf(format, args...)})
+	c.findings = append(c.findings, Finding{c.number, c.s.effect, severity, fmt.Sprintf(format, args...)})
 }
 
-// report adds the problem of a value, if it has one.
+// report adds the problem of a value, if it has one. An exception is a value of NotResource,
+// NotPrincipal or a negated operator.
 func (c *checker) report(element, value string, exception bool, p problem) bool {
 	if p.text == "" {
 		return false
@@ -157,8 +156,7 @@ func (c *checker) report(element, value string, exception bool, p problem) bool 
 	if exception {
 		p.text += " (it is an exception, so the statement covers more than it seems to)"
 	}
-	text := fmt.Sprintf("%s %.200q %s", element, value, p.text)
-	c.findings = append(c.findings, Finding{c.number, c.s.effect, p.severity, exception, text})
+	c.add(p.severity, "%s %.200q %s", element, value, p.text)
 	return true
 }
 

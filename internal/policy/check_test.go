@@ -58,6 +58,7 @@ func slips() []slip {
 		{acting(get, "data/*,arn:aws:s3:::logs/*"), "several resources"},
 		{acting(get, "data/{aws:username}/*"), "write ${aws:username}"},
 		{acting(get, "data/"+strings.Repeat("k", 1100)), "longer than any key"},
+		{negate("Resource", acting(get, "data")), "covers more than it seems"},
 		{negate("Resource", acting(get, "*")), "leaves no resource"},
 		{negate("Resource", acting("s3:*", "b", "b/*")) + `,"Principal":"*"`, "leaves no resource"},
 		{negate("Action", acting("*", "*")), "leaves no action"},
@@ -115,23 +116,6 @@ func TestASlipRefusesADenyAndWarnsOfAnAllow(t *testing.T) {
 	check(document(`"Effect":"Deny",`+negate("Principal", naming("AWS", "*"))), "leaves nobody")
 	many := `"Effect":"Allow",` + acting("s3:*", strings.Fields(strings.Repeat("X ", 100))...)
 	check(document(many, `"Effect":"Deny",`+acting("s3:*", "data/* ")), "statement 2 (Deny)")
-}
-
-func TestAVoidExceptionRefusesAnAllowToo(t *testing.T) {
-	for _, statement := range []string{
-		negate("Resource", acting("s3:GetObject", "data")),
-		negate("Resource", acting("s3:*", "Secret/*")),
-		negate("Resource", acting("s3:GetObject", "b/secret/* ")) + `,"Principal":"*"`,
-		provided("s3:ListBucket", "StringNotEquals", "s3:prefix", "secret/*"),
-		provided("s3:GetObject", "StringNotEquals", "s3:ExistingObjectTag/class ", "secret"),
-	} {
-		for _, effect := range []string{`"Effect":"Deny",`, `"Effect":"Allow",`} {
-			err := policy.Refusal(parse(t, document(effect+statement)).Check(onlyCarol))
-			if err == nil || !strings.Contains(err.Error(), "covers more than it seems") {
-				t.Errorf("%s%s: got %v", effect, statement, err)
-			}
-		}
-	}
 }
 
 func TestADoubtfulDenyIsOnlyWarnedOf(t *testing.T) {

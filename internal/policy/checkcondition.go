@@ -110,8 +110,7 @@ var keySamples = map[string]string{
 
 func (c *checker) checkCondition(cond *condition) {
 	_, tag, _ := strings.Cut(cond.key, "/")
-	if c.report("condition key", cond.keyName, cond.negated, strayCharacter(tag)) ||
-		c.report("condition key", cond.keyName, false, operatorProblem(cond)) {
+	if c.report("condition key", cond.keyName, cond.negated, cmp.Or(strayCharacter(tag), operatorProblem(cond))) {
 		return
 	}
 	c.checkCarried(cond)

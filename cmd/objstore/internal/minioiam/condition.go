@@ -80,7 +80,7 @@ func (t *translator) setConditions(r *rule, block map[string]map[string]texts) b
 			c, ok := t.condition(*r, condition{operator, key, sortedSet(block[operator][key])})
 			probe := *r // an Allow has to parse, but may be void
 			probe.deny, probe.conditions, probe.resources = false, []condition{c}, r.resources[:1]
-			ok = ok && t.parses(probe)
+			ok = ok && t.storable(probe)
 			if ok && c.key == nameKey && (t.user != "" || t.bucket != "") {
 				if !c.holds(t.user) {
 					return false

@@ -1,6 +1,7 @@
 package minioiam
 
 import (
+	"bytes"
 	"encoding/json"
 	"reflect"
 	"slices"
@@ -53,25 +54,17 @@ func (t *translator) render(r rule, actions ...string) statement {
 	return s
 }
 
-func (t *translator) parse(document []byte) (*policy.Policy, error) {
-	if t.bucket != "" {
-		return policy.Parse(document, policy.Bucket, t.bucket)
-	}
-	return policy.Parse(document, policy.Identity, "")
-}
-
 // check returns the error that storing the document would get.
 func (t *translator) check(document []byte) error {
-	p, err := t.parse(document)
-	if err != nil {
+	kind := policy.Identity
+	if t.bucket != "" {
+		kind = policy.Bucket
+	}
+	p, err := policy.Parse(document, kind, t.bucket)
+	if err != nil || !bytes.Contains(document, []byte(deny)) {
 		return err
 	}
 	return policy.Refusal(p.Check(nil))
-}
-
-func (t *translator) parses(r rule) bool {
-	actions := r.ourActions()
-	return len(actions) == 0 || errorOf(t.parse(encode("", t.render(r, actions...)))) == nil
 }
 
 func (t *translator) storable(r rule) bool {

@@ -161,10 +161,10 @@ func bucketPatterns(p string) []string {
 	return filter(patterns, func(p string) bool { return namesBucket(p) && bucketPattern.MatchString(p) })
 }
 
-// storablePattern returns p, or the nearest wider pattern that a new policy may have. A Deny or an
-// exception is refused if it looks like a slip, such as a final space, although it may match some key.
+// storablePattern returns p, or the nearest wider pattern that a new policy may have. A Deny is
+// refused if it looks like a slip, such as a final space, although it may match some key.
 func (t *translator) storablePattern(r rule, p string) string {
-	if !r.deny && !r.except {
+	if !r.deny {
 		return p
 	}
 	masked := strings.Map(func(c rune) rune {

@@ -32,7 +32,6 @@ func TestWhatCannotBeTranslatedFailsClosedAndIsReported(t *testing.T) {
 		{doc("Allow GetObject data/${jwt:sub}"), "", "a", "", "is left out"},
 		{doc("Allow GetObject !data/a${jwt:sub}"), "", "ax", "b", "more is refused"},
 		{doc(all, `Deny GetObject data/a*\u0020`), "", "ax ", "b", "more is refused"},
-		{doc(`Allow GetObject !data/a*\u0020`), "", "ax ", "b", "more is refused"},
 		{doc(all, "Deny GetObject Data/*"), "", "", "a", "matches no bucket"},
 		{doc(all, "Deny GetObject data?a"), "", "a", "b", ""},
 		{doc(all, "Deny !PutObject data/a", "Deny !GetObject data/b"), "", "a", "b", ""},
