@@ -19,8 +19,7 @@ func (q *request) authenticate(path string) error {
 	var err error
 	q.grant, err = q.h.auth.VerifyRequest(q.ctx(), &auth.Request{HTTP: q.r, Path: path, Query: q.query,
 		VirtualBucket: virtualBucket(q.r.Host, q.h.cfg.Domain), HashBody: q.hashBody})
-	body := q.hashed
-	q.hashed = nil // a refusal can take long, and must not keep it
+	defer func() { q.hashed = nil }() // a refusal can take long, and must not keep it
 	if err != nil {
 		if q.grant != nil { // the key exists, but the caller is not its user
 			q.grant = &auth.Grant{AccessKey: q.grant.AccessKey}
@@ -28,10 +27,10 @@ func (q *request) authenticate(path string) error {
 		return err
 	}
 	q.grant.RestoreContentHeaders(q.r.Header)
-	if err := q.takeSlot(); err != nil || body == nil {
+	if err := q.takeSlot(); err != nil || q.hashed == nil {
 		return err
 	}
-	return q.keepBody(body)
+	return q.keepBody(q.hashed)
 }
 
 // hashBody reads the whole body into q.hashed and returns its SHA-256.

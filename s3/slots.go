@@ -20,6 +20,10 @@ const (
 	// shortBody is how many bytes any connection may send before its signature is verified. It is
 	// enough for the usual STS request, and for the fields of the usual form.
 	shortBody = 8 << 10
+
+	// refusalPause delays the 503 for a request without a slot. Clients that retry at once would
+	// otherwise take the node's CPU from everyone else, including the command that disables them.
+	refusalPause = 250 * time.Millisecond
 )
 
 // takeSlot admits a request whose caller has just been verified, or is anonymous. Before that, a
@@ -34,8 +38,16 @@ func (q *request) takeSlot() error {
 	}
 	path, query := wirePath(q.r)
 	busiest, held := q.h.slots.Busiest()
+	err := q.tooManyRequests(path == rdma.ConnectPath, query)
+	// RDMA clients have deadlines, and a body that has been read holds memory.
+	if !q.rdma.declined && q.body == nil && q.hashed == nil {
+		select {
+		case <-time.After(refusalPause):
+		case <-q.ctx().Done():
+		}
+	}
 	return fmt.Errorf("user %q holds %d of the %d request slots (OBJ_MAX_REQUESTS): %w",
-		busiest, held, q.h.cfg.MaxRequests, q.tooManyRequests(path == rdma.ConnectPath, query))
+		busiest, held, q.h.cfg.MaxRequests, err)
 }
 
 // unverifiedBody is a body that must be read to verify its request. Its sender is unknown, so it

@@ -57,8 +57,9 @@ func TestTricklingUploadsOfAUsersSessionsTakeOneShare(t *testing.T) {
 				t.Errorf("another user: %v", err)
 			}
 			synctest.Wait()
-			if err := s.putAs(t, greedy, "key"); apiCode(err) != "SlowDown" {
-				t.Errorf("the greedy user: %v", err)
+			began := time.Now()
+			if err := s.putAs(t, greedy, "key"); apiCode(err) != "SlowDown" || time.Since(began) < refusalPause {
+				t.Errorf("the greedy user, after %s: %v", time.Since(began), err)
 			}
 			for _, conn := range uploads[:6] {
 				fmt.Fprint(conn, "x")
