@@ -16,11 +16,12 @@ import (
 // With metadata=true, MinIO lists each object's headers and tags, and `mc find` filters by them. mc
 // sends the parameter for diff and mirror too, so it cannot be refused. An entry shows only what its
 // caller could read with HeadObject and GetObjectTagging. Such pages are short, so that they fit
-// into the memory that every request has.
+// into the memory that every request has once their versions have been read.
 
 const (
 	maxDescribedKeys  = 100
 	maxDescribedBytes = 128 << 10 // of XML for a page; one entry has at most about 100 KiB
+	maxVersionBytes   = 24 << 10  // with the most headers and tags, while it is looked up
 )
 
 // descriptions holds the additional XML for the entries of a page.
@@ -75,6 +76,10 @@ func (q *request) describeEntries(engine BatchOpener, entries []listedVersion) (
 	if len(entries) == 0 {
 		return true, nil
 	}
+	if err := q.hold(int64(len(entries)) * maxVersionBytes); err != nil {
+		return false, err
+	}
+	defer q.shrink(0)
 	lookups := make([]object.BatchEntry, len(entries))
 	for i, e := range entries {
 		lookups[i] = object.BatchEntry{Key: e.Key, Version: e.id}

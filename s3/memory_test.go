@@ -60,6 +60,7 @@ func TestOnlyLargeRequestsNeedTheBudget(t *testing.T) {
 		{"(200)", "GET /bucket", ""},
 		{"(200)", "GET /bucket?versions", ""},
 		{"(200)", "GET /bucket?uploads", ""},
+		{"(200)", "GET /bucket?prefix=page/&list-type=2&metadata=true", ""},
 		{"(200)", "GET " + open, ""},
 		{"(200)", "GET /bucket/parts", ""},
 		{"(200)", "GET /bucket/parts?attributes", "", "X-Amz-Object-Attributes", "ObjectParts"},
