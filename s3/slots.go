@@ -43,6 +43,9 @@ func (q *request) takeSlot() error {
 	if !q.rdma.declined && q.body == nil && q.hashed == nil {
 		select {
 		case <-time.After(refusalPause):
+			if q.slot, ok = q.h.slots.TryAcquire(name, 1); ok { // it was only a burst
+				return nil
+			}
 		case <-q.ctx().Done():
 		}
 	}

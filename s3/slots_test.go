@@ -66,6 +66,10 @@ func TestTricklingUploadsOfAUsersSessionsTakeOneShare(t *testing.T) {
 			}
 			<-time.After(DefaultIdleTimeout / 4)
 		}
+		time.AfterFunc(refusalPause/2, func() { uploads[0].Close() })
+		if err := s.putAs(t, greedy, "key"); err != nil {
+			t.Errorf("a slot became free during the pause: %v", err)
+		}
 	})
 }
 
