@@ -102,14 +102,14 @@ func keysOf(all admin.Identities, user string) admin.KeyList {
 }
 
 // printKey prints a new key in a form that a shell can evaluate and that --key-file can read.
-// It leaves out a secret that the request supplied, because the output may be a job's log.
+// The text leaves out a secret that the request supplied, because the output may be a job's log.
 func (s *session) printKey(key admin.Key, req admin.KeyRequest) error {
+	if s.options.json {
+		return writeJSON(s.out, key)
+	}
 	advice := "Save it now: the secret is not shown again."
 	if req.Secret != "" {
 		key.Secret, advice = "", "The imported secret is not shown."
-	}
-	if s.options.json {
-		return writeJSON(s.out, key)
 	}
 	text := fmt.Sprintf("# Access key of %s. %s\n", key.User, advice)
 	if !key.Expires.IsZero() {

@@ -126,7 +126,8 @@ func TestAnImportedSecretIsNotPrinted(t *testing.T) {
 	for _, command := range []string{"key create alice", "key create alice --json", "user add alice"} {
 		code, out, errs := run(t, []string{"AWS_ACCESS_KEY_ID=a", "AWS_SECRET_ACCESS_KEY=b"},
 			append(strings.Fields("admin "+command), "--key-file", file, "--endpoint", server.URL)...)
-		if code != exitOK || !strings.Contains(out, "IMPORTED") || strings.Contains(out+errs, "imported-secret") {
+		forProgram := strings.HasSuffix(command, "--json") // programs rely on the field
+		if code != exitOK || !strings.Contains(out, "IMPORTED") || strings.Contains(out+errs, "imported-secret") != forProgram {
 			t.Errorf("%s: status %d: %s%s", command, code, out, errs)
 		}
 	}
