@@ -20,6 +20,7 @@ program fake/id 'echo 0'
 program fake/gotestsum 'while [ "$1" != -- ]; do shift; done; shift; exec "$@"'
 program scripts/go-tool 'echo gotestsum'
 program scripts/test-tools true
+program scripts/test-apps-tools true
 grep -ohE '\b(Test|Fuzz)[A-Z]\w+' scripts/test scripts/soak | sed 's/.*/func &() {}/' >e2e/a_test.go
 printf 'func FuzzOne() {}\nfunc TestLong() {\n\ttestcluster.%s(t)\n}\n' Soak >e2e/b_test.go
 unset FAIL GO RACE FUZZ FUZZ_TIME SIM_SCHEDULES POWER_CUTS; PATH=$PWD/fake:$PATH
