@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"objstore/admin"
+	"objstore/internal/testcluster"
 )
 
 // scaling is a cluster whose size changes.
@@ -69,10 +70,8 @@ func (c scaling) crash(role, name string) {
 }
 
 func TestAClusterGrowsAndShrinksUnderLoadWhileNodesAreKilled(t *testing.T) {
+	testcluster.Soak(t)
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("starts eight nodes")
-	}
 	const objects, shards = 2000, 4 // enough that chance moves a share by about 2 %
 	// One metadata group, so that its leader drives every move. The orphan pass finds what killed gateways leave.
 	// The rate makes each step last several seconds. With fewer CPUs, moves would also pause for the clients.

@@ -59,5 +59,5 @@ func (c *container) property(name string) string {
 // snapshot describes the data folder: every name, owner, mode, time and checksum.
 func (c *container) snapshot() string {
 	c.Helper()
-	return c.run(`cd /mnt/drive1; find . -printf '%p %u %g %m %T@\n' | sort; find . -type f -exec sha256sum {} + | sort`)
+	return c.run(`cd /mnt/drive1; find . -printf '%p %u %g %m %T@\n' | sort; find . -type f -exec cksum {} + | sort`)
 }
