@@ -83,7 +83,8 @@ func Start(t *testing.T, addresses ...string) *Browser {
 
 func findChromium(t *testing.T) string {
 	t.Helper()
-	for _, name := range []string{"chromium", "chromium-browser", "google-chrome"} {
+	// The headless shell has the same engine, and spends no CPU time on the browser's own interface.
+	for _, name := range []string{"chromium-headless-shell", "chromium", "chromium-browser", "google-chrome"} {
 		if path, err := exec.LookPath(name); err == nil {
 			return path
 		}
