@@ -71,6 +71,8 @@ func consoleCases() map[string]consoleCase {
 	present, absent, data := inLargeDirectory("large0"), inLargeDirectory("absent"), strings.Repeat("d", 2<<20)
 	longNext := func(*testing.T, *node) string { return "next=" + strings.Repeat("'", 20_000) }
 	noUpload := func(t *testing.T, n *node) string { return inEmptyBucket(t, n) + "&upload=absent" }
+	// Deletions of one bucket turn each other away. Their largest page is that of a refused quota.
+	noBucket := func(*testing.T, *node) string { return "bucket=absent" }
 	return map[string]consoleCase{
 		"GET static/{name}": {},
 		"GET {$}":           {status: moved},
@@ -88,7 +90,7 @@ func consoleCases() map[string]consoleCase {
 		"GET bucket":                   {query: inConfiguredBucket},
 		"POST bucket/quota":            {status: invalid, query: inConfiguredBucket, body: "quota="},
 		"POST bucket/versioning":       {status: moved, query: inConfiguredBucket, body: "status=Enabled&"},
-		"POST bucket/delete":           {status: conflict, query: inConfiguredBucket, body: "quota="},
+		"POST bucket/delete":           {status: missing, query: noBucket, body: "quota="},
 		"GET bucket/policy":            {query: inConfiguredBucket},
 		"POST bucket/policy":           {status: invalid, inCI: true, query: inEmptyBucket, body: "document="},
 		"POST bucket/policy/delete":    {status: conflict, query: inConfiguredBucket},
