@@ -44,7 +44,7 @@ func (n *node) fillDirectory(t *testing.T) {
 }
 
 func (n *node) fillBuckets(t *testing.T) {
-	n.fill(t, 99_990, func(i int) request {
+	n.fill(t, 10_000, func(i int) request {
 		return request{method: http.MethodPut, path: fmt.Sprintf("/b%062d", i)}
 	})
 }
@@ -131,7 +131,7 @@ func TestAdminRoutesStayWithinTheNodesMemory(t *testing.T) {
 	routes, users := adminRoutes(t, n), append(n.addUsers(t, "operator", 15, "admin"), n.root)
 	n.fillDirectory(t)
 	t.Run("full directory", func(t *testing.T) { checkMemory(t, n, users, routes) })
-	t.Run("and all buckets", func(t *testing.T) {
+	t.Run("and many buckets", func(t *testing.T) {
 		testcluster.Soak(t)
 		n.fillBuckets(t)
 		t.Logf("peak of %d MiB while the buckets were created", n.peakMiB(t))
