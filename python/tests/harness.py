@@ -3,6 +3,7 @@
 internal/verbs/double/README.md describes the fault lines and the access records.
 """
 
+import contextlib
 import json
 import os
 import subprocess
@@ -23,6 +24,15 @@ def wait_until(condition, what="a condition"):
         assert time.monotonic() < deadline, f"timed out waiting for {what}"
         time.sleep(0.02)
     return value
+
+
+def open_files():
+    """Returns what each descriptor refers to. Other threads may close theirs meanwhile."""
+    targets = []
+    for descriptor in Path("/proc/self/fd").iterdir():
+        with contextlib.suppress(FileNotFoundError):
+            targets.append(str(descriptor.readlink()))
+    return targets
 
 
 def _fetch(url, data=None):

@@ -16,7 +16,7 @@ import botocore.session
 import pytest
 from botocore.credentials import RefreshableCredentials
 
-from harness import PATIENCE_SECONDS
+from harness import PATIENCE_SECONDS, open_files
 from objstore_rdma import Client, NotFoundError, PreconditionError, S3Error, Stats, UnavailableError
 from proxy import Call, proxy
 
@@ -256,7 +256,9 @@ def test_a_dropped_client_releases_its_descriptors_and_buffers(bucket):
         Client(transport="rc").put_from(bucket, "key", buffer)
         buffer.clear()  # BufferError if a view of it still exists
         gc.collect()
-        return len(os.listdir("/proc/self/fd"))
+        # The emulated adapter's thread opens files in these folders at any time.
+        adapter = (os.environ["RDMA_DOUBLE_DIR"], "/proc/")
+        return sum(not name.startswith(adapter) for name in open_files())
 
     assert descriptors_after_use() >= descriptors_after_use()
 

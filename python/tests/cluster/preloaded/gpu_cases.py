@@ -4,11 +4,11 @@ import contextlib
 import ctypes
 import errno
 import os
-from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
 
+from harness import open_files
 from objstore_rdma import Client, _cuda
 from objstore_rdma._memory import Memory
 from objstore_rdma.errors import Error, FallbackWarning, RevocationError
@@ -48,7 +48,7 @@ def _clean_driver():
         variable(name).value = 0
     yield
     assert variable("pushed_contexts").value == variable("live_streams").value == 0
-    assert not [fd for fd in Path("/proc/self/fd").iterdir() if "memfd:dmabuf" in str(fd.resolve())]
+    assert not [name for name in open_files() if "memfd:dmabuf" in name]
 
 
 def round_trip(cluster, bucket, size, **options):

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from harness import wait_until
+from harness import open_files, wait_until
 from objstore_rdma._memory import Memory
 from objstore_rdma._verbs import connection, fork, library, open_rails, region
 from objstore_rdma.errors import (
@@ -38,7 +38,7 @@ def faults(*lines):
 
 def open_contexts():
     """The device's nodes are /dev/null."""
-    return sum(os.path.realpath(fd) == os.devnull for fd in Path("/proc/self/fd").iterdir())
+    return open_files().count(os.devnull)
 
 
 @pytest.fixture
