@@ -30,6 +30,10 @@ const (
 	cannotRun    = 77 // the harness's status when no machine can run here
 )
 
+// clusterDilation slows the clocks of the machines that run two nodes each. At full rate, the nodes'
+// heartbeats and probes leave a slow host no processor time to form the cluster.
+const clusterDilation = 4
+
 // root is the tree that these tests belong to.
 func root(t *testing.T) string {
 	t.Helper()
@@ -118,8 +122,8 @@ func goCommand(t *testing.T, dir string, args ...string) {
 	}
 }
 
-// limits returns how long the two machines may run, and their driver. SOFTROCE_MINUTES gives them longer where other
-// work shares the processors.
+// limits returns how long the two machines may run, and their driver by its own clock. SOFTROCE_MINUTES gives them
+// longer where other work shares the processors.
 func limits(t *testing.T) (all, driver time.Duration) {
 	t.Helper()
 	all = clusterLimit
@@ -130,7 +134,7 @@ func limits(t *testing.T) (all, driver time.Duration) {
 		}
 		all = time.Duration(n) * time.Minute
 	}
-	return all, all - afterDriver
+	return all, (all - afterDriver) / clusterDilation
 }
 
 // TestShardsFallBackToTCPAndReturnToRDMA is the part of package guest that CI runs. Each node sends
@@ -162,12 +166,13 @@ func twoMachines(t *testing.T, run string) []result {
 	limit, driverLimit := limits(t)
 	driver := fmt.Sprintf("cd %s; export SOFTROCE_BINARY=%s SOFTROCE_TRANSPORT=%s\n", folder, binary, transport()) +
 		"if [ $NODE = 1 ]; then SOFTROCE_ROLE=driver exec timeout -k 5 " + fmt.Sprint(int(driverLimit.Seconds())) +
-		" ./guest.test -test.v -test.failfast=false -test.timeout=" + (driverLimit - 15*time.Second).String() + " -test.run '" + run + "'; fi\n" +
+		" ./guest.test -test.v -test.failfast=false -test.timeout=" + (driverLimit - 15*time.Second/clusterDilation).String() + " -test.run '" + run + "'; fi\n" +
 		"SOFTROCE_ROLE=agent ./guest.test & agent=$!\n" +
 		"until [ -e /out/rc.1 ]; do sleep 0.2; done; kill $agent; wait $agent\n"
 	ctx, cancel := context.WithTimeout(t.Context(), limit+extraLimit)
 	defer cancel()
-	out, err := machines(ctx, t, dir, "-n", "2", "-m", fmt.Sprint(machineMiB), "-d", fmt.Sprint(diskMiB), "-t", fmt.Sprint(int(limit.Seconds())), "-o", shared, "--", driver)
+	out, err := machines(ctx, t, dir, "-n", "2", "-m", fmt.Sprint(machineMiB), "-d", fmt.Sprint(diskMiB),
+		"-x", fmt.Sprint(clusterDilation), "-t", fmt.Sprint(int(limit.Seconds())), "-o", shared, "--", driver)
 	if keep := os.Getenv("SOFTROCE_KEEP"); keep != "" { // a folder that is not there yet
 		if cerr := os.CopyFS(keep, os.DirFS(shared)); cerr != nil {
 			t.Logf("SOFTROCE_KEEP: %v", cerr)

@@ -13,7 +13,7 @@ func TestTwoMachines(t *testing.T) {
 		c.stop(t)
 		if t.Failed() {
 			for _, n := range c.nodes {
-				t.Logf("%s:\n%s", n.name, n.tail())
+				t.Logf("%s:\n%s", n.server.Log, n.tail())
 			}
 		}
 	})
