@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"regexp"
+	"slices"
 	"strings"
 )
 
@@ -24,19 +25,28 @@ func (t test) String() string {
 // result is how a test ended in one go test command.
 type result struct {
 	test
-	run         string // the command's name
-	action      string // pass, fail or skip
-	seconds     float64
-	lastMessage string
+	run      string // the command's name
+	action   string // pass, fail or skip
+	seconds  float64
+	messages []message // the last ones, with those of failed subtests
 }
 
-// logLine matches the first line of a message from t.Log or t.Skip.
-var logLine = regexp.MustCompile(`^\s+\S+\.go:\d+: (.+)`)
+// message is the first line of a message from t.Log, t.Error or t.Skip.
+type message struct{ source, text string }
+
+const messagesKept = 5
+
+// logLine matches a message.
+var logLine = regexp.MustCompile(`^\s+(\S+\.go:\d+): (.+)`)
 
 // readResults reads the output of go test -json.
 func readResults(run string, events io.Reader) ([]result, error) {
 	var results []result
-	lastMessage := map[test]string{}
+	messages := map[test][]message{}
+	add := func(t test, more ...message) {
+		all := slices.Concat(messages[t], more)
+		messages[t] = all[max(0, len(all)-messagesKept):]
+	}
 	for decoder := json.NewDecoder(events); ; {
 		var e struct {
 			test
@@ -48,11 +58,15 @@ func readResults(run string, events io.Reader) ([]result, error) {
 		} else if err != nil {
 			return nil, err
 		}
-		if match := logLine.FindStringSubmatch(e.Output); match != nil {
-			lastMessage[e.test] = match[1]
+		// A failed cluster test ends by printing each node's log, whose headings would displace the reason.
+		if match := logLine.FindStringSubmatch(e.Output); match != nil && !strings.HasSuffix(match[2], "log:") {
+			add(e.test, message{match[1], match[2]})
+		}
+		if e.Action == "fail" && e.test != e.topLevel() {
+			add(e.topLevel(), messages[e.test]...)
 		}
 		if e.Action == "pass" || e.Action == "fail" || e.Action == "skip" {
-			results = append(results, result{e.test, run, e.Action, e.Elapsed, lastMessage[e.test]})
+			results = append(results, result{e.test, run, e.Action, e.Elapsed, messages[e.test]})
 		}
 	}
 }

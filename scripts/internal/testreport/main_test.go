@@ -28,6 +28,11 @@ Skipped: no reason given
 Skipped: runs in make soak (2)
 Failed: object (leak)
 Failed: scripts/internal/testreport/testdata/sample TestFailsIfShort (short)
+    sample_test.go:35: step 2
+    sample_test.go:35: step 3
+    sample_test.go:35: step 4
+    sample_test.go:35: step 5
+    sample_test.go:37: as intended
 `
 	got, err := report(folder)
 	if _, rest, _ := strings.Cut(got, "Skipped:"); err != nil || "Skipped:"+rest != want {

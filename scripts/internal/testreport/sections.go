@@ -53,7 +53,10 @@ func skipped(results []result) string {
 		if r.test != r.topLevel() {
 			name += " (subtests)"
 		}
-		reason := cmp.Or(r.lastMessage, "no reason given")
+		reason := "no reason given"
+		if n := len(r.messages); n > 0 {
+			reason = r.messages[n-1].text
+		}
 		byReason[reason] = append(byReason[reason], name)
 	}
 	var text strings.Builder
@@ -68,8 +71,9 @@ func skipped(results []result) string {
 	return text.String()
 }
 
-// failed lists the failed top-level tests. It lists a package that failed without one, which
-// happens on a build error, a timeout or a goroutine leak.
+// failed lists the failed top-level tests with their last messages, because CI systems often show
+// only the end of a log. It lists a package that failed without one, which happens on a build
+// error, a timeout or a goroutine leak.
 func failed(results []result) string {
 	var text strings.Builder
 	explained := map[[2]string]bool{} // a package's result comes after those of its tests
@@ -78,6 +82,9 @@ func failed(results []result) string {
 		if r.action == "fail" && r.test == r.topLevel() && (r.Test != "" || !explained[key]) {
 			explained[key] = true
 			fmt.Fprintf(&text, "Failed: %s (%s)\n", r.test, r.run)
+			for _, m := range r.messages {
+				fmt.Fprintf(&text, "    %s: %.300s\n", m.source, m.text)
+			}
 		}
 	}
 	return text.String()

@@ -31,7 +31,12 @@ func TestSkippedOnlyIfShort(t *testing.T) {
 func TestFailsIfShort(t *testing.T) {
 	t.Run("subtest", func(t *testing.T) {
 		if testing.Short() {
+			for i := range 6 {
+				t.Log("step", i)
+			}
 			t.Error("as intended")
 		}
 	})
+	t.Run("passes", func(t *testing.T) { t.Log("not a reason") })
+	t.Log("n1.log:\nstarted")
 }
