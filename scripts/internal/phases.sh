@@ -32,6 +32,10 @@ named() {
 # attempt COMMAND… runs a command. If it fails, the phase goes on, but has failed.
 attempt() { "$@" || failed=1; }
 
+# with_less_gc COMMAND… trades memory for a quarter of the compiler's and the simulators' time. Process tests must not use
+# it, because nodes would inherit the setting.
+with_less_gc() { GOGC=${GOGC:-400} "$@"; }
+
 # go_test NAME ARGUMENT… runs go test, and saves its events as NAME.json. The lint phase runs vet.
 go_test() {
   local gotestsum
@@ -46,7 +50,7 @@ export E2E_BINARY=$PWD/bin/objstore
 phase_build() {
   "$GO" mod download # gotestsum would report the download messages as errors
   rm -f "$E2E_BINARY" # no test may pass on an older one
-  make --no-print-directory binary
+  with_less_gc make --no-print-directory binary
 }
 
 # run_phases NAME… runs the phases and prints the report. It sets $failed_phases.
