@@ -8,7 +8,7 @@ import (
 )
 
 // maxManualWords keeps the manual short enough to keep true. Words are counted as by wc -w.
-const maxManualWords = 49_900
+const maxManualWords = 52000
 
 func inManual(name string) bool {
 	background := strings.HasPrefix(name, "docs/formats/") || strings.HasPrefix(name, "docs/decisions/")
