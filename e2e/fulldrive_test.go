@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"net/http"
@@ -18,7 +19,63 @@ import (
 	"objstore/internal/testcluster"
 )
 
-const smallDriveBytes = 256 << 20
+const (
+	smallDriveBytes = 256 << 20
+	lanBallastBytes = 4 << 20
+)
+
+// fillDrive keeps a drive full with a foreign file, until free is called. It needs
+// lanOptions.driveBytes. Filling it once is not enough: a node may delete a segment or a table at
+// any time, and then has room again. So the file keeps growing, and leaves only as much space as
+// the released ballast had.
+func (c *lan) fillDrive(dir string) (free func()) {
+	c.tb.Helper()
+	if c.options.driveBytes == 0 {
+		c.tb.Fatal("only a drive of a fixed size can be filled")
+	}
+	path := filepath.Join(dir, "foreign")
+	grow := func() error {
+		// In this order, a ballast that is released meanwhile never counts as space to take.
+		var st syscall.Statfs_t
+		if err := syscall.Statfs(dir, &st); err != nil {
+			return err
+		}
+		room := int64(st.Bavail) * st.Bsize
+		if _, err := os.Stat(filepath.Join(dir, "ballast")); err != nil {
+			room -= lanBallastBytes
+		}
+		return appendZeros(path, room)
+	}
+	c.must(grow())
+	ctx, cancel := context.WithCancel(c.tb.Context())
+	var g errgroup.Group
+	g.Go(func() (err error) {
+		for err == nil && ctx.Err() == nil {
+			err = grow()
+			waitUnlessDone(ctx, 100*time.Millisecond)
+		}
+		return err
+	})
+	stop := func() { cancel(); c.must(g.Wait()) }
+	c.tb.Cleanup(stop)
+	return func() { stop(); c.must(os.Remove(path)) }
+}
+
+// appendZeros appends n bytes to a file, or as many as fit.
+func appendZeros(path string, n int64) error {
+	file, err := os.OpenFile(path, os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
+	if err != nil {
+		return err
+	}
+	const size = 64 << 10
+	for block := make([]byte, size); n > 0 && err == nil; n -= size {
+		_, err = file.Write(block[:min(n, size)])
+	}
+	if errors.Is(err, syscall.ENOSPC) {
+		err = nil
+	}
+	return errors.Join(err, file.Close())
+}
 
 // exhaustDrive fills a drive, and then also the space that the node frees by releasing its ballast.
 func (c *lan) exhaustDrive(dir string) (free func()) {
@@ -26,9 +83,8 @@ func (c *lan) exhaustDrive(dir string) (free func()) {
 	freeFirst := c.fillDrive(dir)
 	c.awaitBallast(dir, false)
 	rest := filepath.Join(dir, "rest")
-	c.must(os.Mkdir(rest, 0o700))
-	c.fillDrive(rest)
-	return func() { freeFirst(); c.must(os.RemoveAll(rest)) }
+	c.must(appendZeros(rest, c.options.driveBytes))
+	return func() { freeFirst(); c.must(os.Remove(rest)) }
 }
 
 func (c *lan) awaitBallast(dir string, want bool) {

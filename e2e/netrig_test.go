@@ -2,7 +2,6 @@ package e2e
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -65,7 +64,7 @@ func startLAN(tb testing.TB, o lanOptions) *lan {
 		}
 	})
 	c.env = testcluster.Settings(slices.Concat([]string{"OBJ_ROOT_ACCESS_KEY=" + c.AccessKey, "OBJ_ROOT_SECRET_KEY=" + c.SecretKey,
-		"OBJ_S3_RDMA=off", "OBJ_DRIVE_SEGMENT_BYTES=4MiB", "OBJ_DRIVE_BALLAST_BYTES=4MiB"}, o.env)...)
+		"OBJ_S3_RDMA=off", "OBJ_DRIVE_SEGMENT_BYTES=4MiB", fmt.Sprint("OBJ_DRIVE_BALLAST_BYTES=", lanBallastBytes)}, o.env)...)
 	for i := range o.nodes {
 		c.newMachine(fmt.Sprint("n", i+1))
 	}
@@ -185,25 +184,6 @@ func (c *lan) heal() {
 			c.must(m.port.Filter())
 		}
 	}
-}
-
-// fillDrive uses all free space of a drive for a foreign file, until free is called. It needs
-// lanOptions.driveBytes.
-func (c *lan) fillDrive(dir string) (free func()) {
-	c.tb.Helper()
-	if c.options.driveBytes == 0 {
-		c.tb.Fatal("only a drive of a fixed size can be filled")
-	}
-	file, err := os.Create(filepath.Join(dir, "foreign"))
-	c.must(err)
-	for block := make([]byte, 1<<20); err == nil; {
-		_, err = file.Write(block)
-	}
-	if !errors.Is(err, syscall.ENOSPC) {
-		c.must(err)
-	}
-	c.must(file.Close())
-	return func() { c.must(os.Remove(file.Name())) }
 }
 
 // await polls f, and fails at once if a node ends that should be running.
