@@ -40,7 +40,7 @@ const (
 	// These take their arguments from Command.IAM.
 	OpCreateUser   Op = "create_user"   // with its rights and its first access key
 	OpUpdateUser   Op = "update_user"   // changes its rights, groups, state or RDMA networks
-	OpDeleteUser   Op = "delete_user"   // with its access keys
+	OpDeleteUser   Op = "delete_user"   // with its access keys and roles
 	OpCreateGroup  Op = "create_group"  // a group of users
 	OpUpdateGroup  Op = "update_group"  // changes its rights
 	OpDeleteGroup  Op = "delete_group"  // if it has no members
@@ -49,6 +49,11 @@ const (
 	OpDeleteKey    Op = "delete_key"    // the access key Name
 	OpPutPolicy    Op = "put_policy"    // creates or replaces a named policy
 	OpDeletePolicy Op = "delete_policy" // if it is not attached
+
+	OpPutProvider    Op = "put_provider"    // creates or replaces an OpenID Connect provider
+	OpDeleteProvider Op = "delete_provider" // if it has no roles, or with them
+	OpPutRole        Op = "put_role"        // creates or replaces a role
+	OpDeleteRole     Op = "delete_role"
 
 	// These also name a bucket by Bucket and BucketID. An empty value removes the setting.
 	OpSetBucketPolicy      Op = "set_bucket_policy"

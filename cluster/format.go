@@ -23,12 +23,16 @@ var opLevels = map[Op]uint32{
 	OpPutPolicy: format.Identities, OpDeletePolicy: format.Identities,
 	OpSetBucketPolicy: format.Identities, OpSetPublicAccessBlock: format.Identities, OpSetCORS: format.Identities,
 	OpSetOwnership: format.Ownership,
+	OpPutProvider:  format.WebIdentity, OpDeleteProvider: format.WebIdentity, OpPutRole: format.WebIdentity, OpDeleteRole: format.WebIdentity,
 }
 
 // level returns the lowest cluster format level at which every member understands the command.
 func (c *Command) level() uint32 {
 	if c.IAM != nil && (c.IAM.ByRoot || c.IAM.Limits != OwnerLimitsChange{}) {
 		return format.OwnerLimits
+	}
+	if c.IAM != nil && c.IAM.WebIdentityChange != (WebIdentityChange{}) {
+		return format.WebIdentity
 	}
 	hasGeneration := func(d Drive) bool { return d.Generation != 0 }
 	if len(c.Retire) > 0 || c.LastNode != 0 && c.Op != OpRaiseFormat ||

@@ -23,7 +23,7 @@ const (
 	MaxRDMANetworks   = 32  // of one user
 	MaxPolicyBytes    = 20 << 10
 	MaxCORSBytes      = 64 << 10
-	MaxDirectoryBytes = 16 << 20 // all users, groups and named policies
+	MaxDirectoryBytes = 16 << 20 // all users, groups, named policies, providers and roles
 	// MaxAccessBytes bounds all bucket policies and CORS rules. It is separate from MaxDirectoryBytes, so that the owners of
 	// buckets cannot use up the administrator's space.
 	MaxAccessBytes = 32 << 20
@@ -132,6 +132,8 @@ type IAMChange struct {
 	// These need format.OwnerLimits.
 	Limits OwnerLimitsChange `json:"limits,omitzero"`
 	ByRoot bool              `json:"by_root,omitempty"` // root changes the bucket's setting
+
+	WebIdentityChange
 }
 
 // applyIAM applies the commands that take an IAMChange. Each one checks everything before it changes anything.

@@ -15,7 +15,8 @@ import (
 
 func iamOps() []Op {
 	return []Op{OpCreateUser, OpUpdateUser, OpDeleteUser, OpCreateGroup, OpUpdateGroup, OpDeleteGroup, OpCreateKey, OpUpdateKey, OpDeleteKey,
-		OpPutPolicy, OpDeletePolicy, OpSetBucketPolicy, OpSetPublicAccessBlock, OpSetCORS}
+		OpPutPolicy, OpDeletePolicy, OpSetBucketPolicy, OpSetPublicAccessBlock, OpSetCORS,
+		OpPutProvider, OpDeleteProvider, OpPutRole, OpDeleteRole}
 }
 
 func randomIAMCommand(rng *rand.Rand, step int) Command {
@@ -30,6 +31,9 @@ func randomIAMCommand(rng *rand.Rand, step int) Command {
 		c.Disabled, c.Public, c.Block = new(rng.IntN(2) == 0), true, &PublicAccessBlock{BlockPublicPolicy: true}
 		c.RDMANetworks = new([]netip.Prefix{netip.MustParsePrefix("fd00::/8")}[:rng.IntN(2)])
 	}
+	c.Provider = &Provider{Name: name(), Issuer: name(), Audiences: []string{name()}, Keys: c.Document}
+	c.Role = &Role{Name: name(), Provider: name(), User: name(), Subjects: []string{name()}}
+	c.KeepSessions, c.WithRoles, c.NoKey = rng.IntN(4) == 0, rng.IntN(4) == 0, rng.IntN(4) == 0
 	return Command{Op: iamOps()[rng.IntN(len(iamOps()))], Bucket: "data", BucketID: testID(7), IAM: c}
 }
 
@@ -49,7 +53,7 @@ func TestIdentityRowsReproduceTheState(t *testing.T) {
 	}
 	describe := func(v *View) string {
 		var text strings.Builder
-		for _, table := range []any{v.Users, v.UsersByID, v.UserGroups, v.Policies, v.Keys} {
+		for _, table := range []any{v.Users, v.UsersByID, v.UserGroups, v.Policies, v.Keys, v.Providers, v.Roles} {
 			fmt.Fprintln(&text, flatten(table))
 		}
 		if a := v.Access[testID(7)]; a != nil {
@@ -57,7 +61,7 @@ func TestIdentityRowsReproduceTheState(t *testing.T) {
 		}
 		return text.String()
 	}
-	apply(Command{Op: OpRaiseFormat, Format: format.Identities})
+	apply(Command{Op: OpRaiseFormat, Format: format.Newest})
 	apply(Command{Op: OpCreateBucket, Bucket: "data", BucketID: testID(7), Owner: RootID})
 	succeeded := map[Op]bool{}
 	for step := range 1500 {
@@ -66,6 +70,11 @@ func TestIdentityRowsReproduceTheState(t *testing.T) {
 		s := m.mu.state
 		if describe(published) != before || !ok && describe(&s.view) != before {
 			t.Fatalf("step %d: %s changed a published view, or changed the state although it was refused", step, c.Op)
+		}
+		for _, r := range s.view.Roles {
+			if s.view.Users[r.User] == nil || s.view.Providers[r.Provider] == nil {
+				t.Fatalf("step %d: %s left role %s without its user or provider", step, c.Op, r.Name)
+			}
 		}
 		succeeded[c.Op] = succeeded[c.Op] || ok
 		if step%100 != 99 {
@@ -98,6 +107,15 @@ func TestIdentityCommandsNeedLevelTwo(t *testing.T) {
 	for _, op := range append(iamOps(), OpSetSetting) {
 		if err := v.CheckEntry(encoded(t, Command{Op: op, IAM: &IAMChange{}})); !oerr.Is(err, oerr.NotImplemented) {
 			t.Errorf("%s: got %v", op, err)
+		}
+	}
+}
+
+func TestWebIdentityCommandsNeedLevelThree(t *testing.T) {
+	for _, c := range []Command{{Op: OpPutProvider}, {Op: OpDeleteProvider}, {Op: OpPutRole}, {Op: OpDeleteRole},
+		{Op: OpCreateUser, IAM: &IAMChange{WebIdentityChange: WebIdentityChange{NoKey: true}}}} {
+		if err := (&View{Format: format.Frozen}).CheckEntry(encoded(t, c)); !oerr.Is(err, oerr.NotImplemented) {
+			t.Errorf("%s: got %v", c.Op, err)
 		}
 	}
 }

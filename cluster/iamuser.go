@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"objstore/internal/format"
 	"objstore/internal/oerr"
 )
 
@@ -30,8 +31,10 @@ func (s *State) applyCreateUser(cmd *Command) CommandResult {
 	if res.Code != 0 {
 		return res
 	}
-	if res := s.addKey(cmd, key); res.Code != 0 {
-		return res
+	if !c.NoKey || s.head.Format < format.WebIdentity {
+		if res := s.addKey(cmd, key); res.Code != 0 {
+			return res
+		}
 	}
 	s.putUser(u)
 	return CommandResult{}
@@ -53,6 +56,7 @@ func (s *State) applyUpdateUser(cmd *Command) CommandResult {
 			row.Generation = cmd.RequestID
 			s.putCredential(row)
 		}
+		s.endSessions(s.view.rolesOfUser(key), cmd.RequestID)
 	}
 	s.putUser(u)
 	return CommandResult{}
@@ -66,6 +70,7 @@ func (s *State) applyDeleteUser(name string) CommandResult {
 	for _, c := range s.view.KeysOf(FoldName(name)) {
 		s.dropCredential(c.AccessKey)
 	}
+	s.dropRoles(s.view.rolesOfUser(name)...)
 	s.dropUser(u)
 	return CommandResult{}
 }

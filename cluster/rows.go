@@ -35,6 +35,10 @@ const (
 	rowUserGroup = 'm'
 	rowPolicy    = 'y'
 	rowAccess    = 'w'
+
+	// From format level 3 on.
+	rowProvider = 'i'
+	rowRole     = 'o'
 )
 
 const (
@@ -218,6 +222,10 @@ func (s *State) loadRow(key, value []byte) error {
 		err = loadInto(value, s.putPolicy)
 	case rowAccess:
 		err = loadInto(value, s.putAccess)
+	case rowProvider:
+		err = loadInto(value, s.putProvider)
+	case rowRole:
+		err = loadInto(value, s.putRole)
 	case rowDedup, rowRetired:
 		err = s.loadWindowRow(key, value)
 	default:

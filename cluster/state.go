@@ -65,6 +65,7 @@ const (
 	partPolicies
 	partAccess
 	partOwned
+	partWebIdentity
 	partAll = 1<<iota - 1
 )
 
@@ -76,6 +77,7 @@ func NewState() *State {
 			Buckets: map[string]*Bucket{}, ByID: map[ident.ID]*Bucket{}, Keys: map[string]*Credential{}, Setting: map[string]string{},
 			Users: map[string]*User{}, UsersByID: map[string]*User{}, UserGroups: map[string]*UserGroup{},
 			Policies: map[string]*Policy{}, Access: map[ident.ID]*BucketAccess{}, Owned: map[string]OwnerUse{},
+			Providers: map[string]*Provider{}, Roles: map[string]*Role{},
 		},
 		tokens:  map[string]tokenRow{},
 		uuids:   map[ident.ID]ident.Drive{},
@@ -156,6 +158,8 @@ func (s *State) dispatch(cmd *Command) CommandResult {
 	case OpCreateUser, OpUpdateUser, OpDeleteUser, OpCreateGroup, OpUpdateGroup, OpDeleteGroup, OpCreateKey, OpUpdateKey, OpDeleteKey,
 		OpPutPolicy, OpDeletePolicy, OpSetBucketPolicy, OpSetPublicAccessBlock, OpSetCORS, OpSetOwnership:
 		return s.applyIAM(cmd)
+	case OpPutProvider, OpDeleteProvider, OpPutRole, OpDeleteRole:
+		return s.applyWebIdentity(cmd)
 	}
 	return refuse(oerr.InvalidArgument, "unknown group-0 command %s", quoteShort(string(cmd.Op)))
 }
@@ -203,6 +207,9 @@ func (s *State) own(want parts) {
 	}
 	if todo&partOwned != 0 {
 		v.Owned = maps.Clone(v.Owned)
+	}
+	if todo&partWebIdentity != 0 {
+		v.Providers, v.Roles = maps.Clone(v.Providers), maps.Clone(v.Roles)
 	}
 }
 

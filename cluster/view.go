@@ -47,6 +47,8 @@ type View struct {
 	Policies   map[string]*Policy         // by FoldName
 	Access     map[ident.ID]*BucketAccess // by bucket ID; only buckets that have such settings
 	Owned      map[string]OwnerUse        // by Bucket.Owner
+	Providers  map[string]*Provider       // by FoldName
+	Roles      map[string]*Role           // by FoldName
 
 	Recovery *Recovery // the last disaster recovery; nil if there was none
 

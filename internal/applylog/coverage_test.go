@@ -44,6 +44,12 @@ func inspect(t *testing.T, patterns []string, visit func(ast.Node) bool) {
 // unreleasedOps are the metadata ops of format level 3, which no release can have logged.
 var unreleasedOps = []metadata.Op{metadata.OpIndexBlobs}
 
+// unreleasedClusterOps are those of group 0.
+var unreleasedClusterOps = []cluster.Op{
+	cluster.OpSetOwnership,
+	cluster.OpPutProvider, cluster.OpDeleteProvider, cluster.OpPutRole, cluster.OpDeleteRole,
+}
+
 func TestLogsHoldEveryCommand(t *testing.T) {
 	accepted := map[string]bool{} // by the op's value as Go source
 	versions := map[[2]byte]bool{}
@@ -64,7 +70,9 @@ func TestLogsHoldEveryCommand(t *testing.T) {
 	for _, op := range unreleasedOps {
 		accepted[fmt.Sprint(byte(op))], versions[[2]byte{1, byte(op)}] = true, true
 	}
-	accepted[strconv.Quote(string(cluster.OpSetOwnership))] = true // level 3
+	for _, op := range unreleasedClusterOps {
+		accepted[strconv.Quote(string(op))] = true
+	}
 	inspect(t, []string{"metadata/*.go", "cluster/*.go"}, func(node ast.Node) bool {
 		spec, ok := node.(*ast.ValueSpec)
 		if !ok || spec.Type == nil || types.ExprString(spec.Type) != "Op" || len(spec.Values) == 0 {
@@ -90,7 +98,7 @@ func TestLogsHoldEveryCommand(t *testing.T) {
 }
 
 // unreleasedFiles refuse commands only from format level 3 on.
-var unreleasedFiles = []string{"cluster/owner.go"}
+var unreleasedFiles = []string{"cluster/owner.go", "cluster/iamrole.go"}
 
 // applyFiles returns the source files of the code that apply runs: the decoders, and every file that refuses a command.
 func applyFiles(t *testing.T) []string {

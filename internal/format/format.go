@@ -39,4 +39,5 @@ const (
 	BatchLookups = 3 // one query looks up many keys
 	OwnerLimits  = 3 // users have limits on their buckets, and root has room of its own
 	Ownership    = 3 // a bucket remembers that its ownership controls were deleted
+	WebIdentity  = 3 // OpenID Connect providers, roles, and users without an access key
 )
