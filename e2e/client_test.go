@@ -3,10 +3,9 @@ package e2e
 import (
 	"bytes"
 	"context"
-	"crypto/sha256"
-	"encoding/hex"
 	"errors"
 	"fmt"
+	"hash/maphash"
 	"io"
 	"math/rand/v2"
 	"net/http"
@@ -23,6 +22,7 @@ import (
 	smithyhttp "github.com/aws/smithy-go/transport/http"
 
 	"objstore/internal/patience"
+	"objstore/internal/testrand"
 )
 
 // sdk is an S3 client of one node. It tries each request attempts times.
@@ -76,18 +76,21 @@ func readDigest(t *testing.T, cl *s3.Client, bucket, key string) (digest, error)
 
 // digest stands for a body.
 type digest struct {
-	size   int64
-	sha256 string
+	size int64
+	sum  uint64
 }
 
 func (d digest) String() string {
-	return fmt.Sprintf("%d bytes with sha256 %.12s…", d.size, d.sha256)
+	return fmt.Sprintf("%d bytes with hash %016x", d.size, d.sum)
 }
 
+var digestSeed = maphash.MakeSeed()
+
 func digestOf(r io.Reader) (digest, error) {
-	h := sha256.New()
+	h := new(maphash.Hash) // many times faster than SHA-256
+	h.SetSeed(digestSeed)
 	n, err := io.Copy(h, r)
-	return digest{n, hex.EncodeToString(h.Sum(nil))}, err
+	return digest{n, h.Sum64()}, err
 }
 
 func digestBytes(b []byte) digest {
@@ -110,13 +113,7 @@ func seed(t *testing.T) uint64 {
 
 // randomBytes depend on both numbers only.
 func randomBytes(seed, stream uint64, n int) []byte {
-	var k [32]byte
-	for i := range 8 {
-		k[i], k[8+i] = byte(seed>>(8*i)), byte(stream>>(8*i))
-	}
-	b := make([]byte, n)
-	rand.NewChaCha8(k).Read(b)
-	return b
+	return testrand.Bytes(n, seed, stream)
 }
 
 // answer is what a failed request was answered with.

@@ -6,7 +6,7 @@ import (
 	"crypto/md5"
 	"encoding/hex"
 	"hash"
-	"math/rand/v2"
+	"runtime/debug"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -17,13 +17,17 @@ import (
 	"objstore/erasure"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
+	"objstore/internal/testrand"
 	"objstore/metadata"
 	"objstore/object/objecttest"
 	"objstore/shard"
 	"objstore/shard/shardtest"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) {
+	debug.SetGCPercent(100) // with the GOGC of scripts/test, shards in memory would take gigabytes
+	goleak.VerifyTestMain(m)
+}
 
 const testBucket = objecttest.Bucket
 
@@ -192,10 +196,7 @@ func (h *harness) pending() int64 {
 }
 
 func randomBody(seed uint64, n int) []byte {
-	b := make([]byte, n)
-	rng := rand.NewChaCha8([32]byte{byte(seed), byte(seed >> 8), byte(n)})
-	rng.Read(b)
-	return b
+	return testrand.Bytes(n, seed, n)
 }
 
 type eventLog struct {

@@ -6,7 +6,7 @@ import (
 	"crypto/md5"
 	"encoding/hex"
 	"hash"
-	"math/rand/v2"
+	"runtime/debug"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -19,6 +19,7 @@ import (
 	"objstore/cluster"
 	"objstore/erasure"
 	"objstore/internal/ident"
+	"objstore/internal/testrand"
 	"objstore/metadata"
 	"objstore/object"
 	"objstore/object/objecttest"
@@ -26,7 +27,10 @@ import (
 	"objstore/shard/shardtest"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) {
+	debug.SetGCPercent(100) // with the GOGC of scripts/test, shards in memory would take gigabytes
+	goleak.VerifyTestMain(m)
+}
 
 const testBucket = objecttest.Bucket
 
@@ -195,8 +199,7 @@ func (h *harness) put(key string, size int) []byte {
 }
 
 func (h *harness) tryPut(key string, size int) ([]byte, error) {
-	body := make([]byte, size)
-	rand.NewChaCha8([32]byte{byte(len(key)), byte(size)}).Read(body)
+	body := testrand.Bytes(size, len(key), size)
 	d := md5.New()
 	_, err := h.e.Put(context.Background(), &object.PutRequest{Bucket: testBucket, Key: key, Body: object.Body{Reader: bytes.NewReader(body),
 		Length: int64(size), Digests: []hash.Hash{d}, Seal: func() (object.Sealed, error) {

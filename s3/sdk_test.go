@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io"
-	"math/rand/v2"
 	"net/http"
 	"strings"
 	"testing"
@@ -24,6 +23,7 @@ import (
 	"github.com/minio/minio-go/v7"
 	miniocreds "github.com/minio/minio-go/v7/pkg/credentials"
 
+	"objstore/internal/testrand"
 	"objstore/metadata"
 )
 
@@ -35,10 +35,7 @@ func awsClient(t *testing.T, ts *testServer) *awss3.Client {
 }
 
 func random(n int) []byte {
-	b := make([]byte, n)
-	r := rand.NewChaCha8([32]byte{1})
-	r.Read(b)
-	return b
+	return testrand.Bytes(n)
 }
 
 func apiCode(err error) string {

@@ -13,6 +13,7 @@ import (
 
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
+	"objstore/internal/testrand"
 	"objstore/shard"
 )
 
@@ -162,8 +163,7 @@ func (s *suite) spec(length uint64) shard.Spec {
 
 // body returns length random bytes and their checksums.
 func (s *suite) body(spec shard.Spec) ([]byte, []uint32) {
-	data := make([]byte, spec.Length)
-	rand.NewChaCha8([32]byte(append(spec.Blob[:], spec.Version[:]...))).Read(data)
+	data := testrand.Bytes(int(spec.Length), spec.Blob, spec.Version)
 	return data, shard.AppendCRCs(nil, spec.Blob, spec.Index, 0, data)
 }
 

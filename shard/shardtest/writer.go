@@ -66,8 +66,12 @@ func (w *memWriter) Append(ctx context.Context, _ *shard.Buf, data []byte, crcs 
 		w.endLocked(oerr.Corrupt, err)
 		return oerr.Wrap(op, err)
 	}
-	if w.data == nil {
-		w.data = make([]byte, 0, w.spec.Length)
+	if have+add > uint64(cap(w.data)) {
+		size := w.spec.Length
+		if size > 8<<20 { // tests begin hundreds of large shards that they never finish
+			size = min(size, 2*(have+add))
+		}
+		w.data = append(make([]byte, 0, size), w.data...)
 	}
 	w.data = append(w.data, data...)
 	w.crcs = append(w.crcs, crcs...)

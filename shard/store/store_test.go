@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"os"
 	"sync"
 	"testing"
@@ -16,6 +15,7 @@ import (
 
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
+	"objstore/internal/testrand"
 	"objstore/shard"
 )
 
@@ -123,10 +123,7 @@ func specOf(drive ident.Drive, length uint64) shard.Spec {
 
 // content is the shard's cells: any bytes that depend on the blob.
 func content(spec *shard.Spec) []byte {
-	b := make([]byte, spec.Length)
-	c := rand.NewChaCha8([32]byte(append(append([]byte{}, spec.Blob[:]...), make([]byte, 16)...)))
-	c.Read(b)
-	return b
+	return testrand.Bytes(int(spec.Length), spec.Blob)
 }
 
 // put writes a shard in pieces of at most piece bytes.

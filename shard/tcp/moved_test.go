@@ -12,6 +12,7 @@ import (
 
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
+	"objstore/internal/testrand"
 	"objstore/shard"
 	"objstore/shard/shardtest"
 	"objstore/shard/tcp"
@@ -99,10 +100,7 @@ func randomSpec(rng *rand.Rand, length uint64) (shard.Spec, []byte, []uint32) {
 	for i := range s.Blob {
 		s.Blob[i] = byte(rng.Uint32())
 	}
-	data := make([]byte, length)
-	for i := range data {
-		data[i] = byte(rng.Uint32())
-	}
+	data := testrand.Bytes(int(length), s.Blob)
 	return s, data, shard.AppendCRCs(nil, s.Blob, s.Index, 0, data)
 }
 
