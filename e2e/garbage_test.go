@@ -150,13 +150,18 @@ func TestAFullClusterTakesWritesWithinAMinuteOfDeletes(t *testing.T) {
 	// A refusal may close the connection while the body is being sent, and settled then tries again.
 	put := func(i int) int { return rc.settled(t, url, "PUT", bucket, fmt.Sprint("k", i), body(i)).status }
 	full := 0
-	for ; put(full) == http.StatusOK; full++ {
+	for refusals := 0; refusals < 2; { // one refusal is not final: a node may free some space just then
+		switch status := put(full); status {
+		case http.StatusOK:
+			full, refusals = full+1, 0
+		case http.StatusInsufficientStorage:
+			refusals++
+		default:
+			t.Fatalf("status %d after %d objects, expected a full cluster", status, full)
+		}
 		if full*objectBytes > 4*driveBytes {
 			t.Fatal("the cluster never became full")
 		}
-	}
-	if status := put(full); status != http.StatusInsufficientStorage {
-		t.Fatalf("status %d after %d objects, expected a full cluster", status, full)
 	}
 
 	get := startSlowGet(t, c, c.Nodes[1], bucket, "in-use", inUse)
