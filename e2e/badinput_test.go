@@ -265,6 +265,7 @@ func TestSettingsAndFoldersThatAreWrongAreRefusedByName(t *testing.T) {
 
 // TestFullDrivesRefuseWritesAndServeReads fills two nodes' 256 MiB drives: a write needs three of four shards.
 func TestFullDrivesRefuseWritesAndServeReads(t *testing.T) {
+	testcluster.Soak(t)
 	t.Parallel()
 	if os.Geteuid() != 0 {
 		missing(t, "the right to mount", "run the test as root")

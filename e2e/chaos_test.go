@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
-	"os"
 	"slices"
 	"strings"
 	"sync"
@@ -18,7 +17,6 @@ import (
 const (
 	chaosSettle  = 10 * time.Second // for the nodes to notice a fault, and for the clients to meet it
 	chaosBackoff = 3 * time.Second  // of a client after a write of unknown outcome
-	chaosCISeed  = 1
 )
 
 // episode is a set of faults that begin and end together.
@@ -121,16 +119,14 @@ func chaosFaults() []func(*episode) {
 // they are, histories are linearizable, no acknowledged version is lost, and no node says HEALTHY
 // while requests keep failing. As long as they cost only one node, all others serve every request.
 func TestMixedFaultsLoseNothingAndStatusTellsTheTruth(t *testing.T) {
+	testcluster.Soak(t)
 	t.Parallel()
 	if !testcluster.Isolate(t) {
 		return
 	}
-	rounds, chosen := testcluster.SoakSize(1, 10), uint64(chaosCISeed)
-	if rounds > 1 || os.Getenv("OBJ_E2E_SEED") != "" {
-		chosen = seed(t)
-	}
-	rnd := rand.New(rand.NewPCG(chosen, 0))
-	c := startLAN(t, lanOptions{nodes: 5, driveBytes: testcluster.SoakSize[int64](384<<20, 1<<30)})
+	const rounds = 10
+	rnd := rand.New(rand.NewPCG(seed(t), 0))
+	c := startLAN(t, lanOptions{nodes: 5, driveBytes: 1 << 30})
 	l := c.newLedger(4)
 	for range rounds { // each has every kind of fault once
 		faults := chaosFaults()

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"objstore/internal/patience"
+	"objstore/internal/testcluster"
 )
 
 // shardInfo is one shard of `admin object --json`.
@@ -107,7 +108,7 @@ type victim struct {
 	digest
 }
 
-func victims() (list []victim) {
+func victims(fileSize, largeSize int) (list []victim) {
 	d := damages()
 	for _, of := range []struct {
 		size int
@@ -115,8 +116,8 @@ func victims() (list []victim) {
 	}{
 		{100 << 10, []string{"cell", "header"}}, // records in a segment
 		{1 << 20, []string{"cell", "header"}},
-		{8 << 20, []string{"cell", "header", "footer", "truncated", "deleted"}}, // files
-		{20 << 20, []string{"cell", "footer", "truncated"}},
+		{fileSize, []string{"cell", "header", "footer", "truncated", "deleted"}}, // files
+		{largeSize, []string{"cell", "footer", "truncated"}},
 	} {
 		for _, what := range of.what {
 			for _, index := range []int{0, 3} {
@@ -132,7 +133,8 @@ func victims() (list []victim) {
 func TestDamagedShardsReadRightAndHealByThemselves(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, options{env: []string{"OBJ_VERIFY_INTERVAL=2s", "OBJ_VERIFY_RATE_BYTES=1GiB", "OBJ_GARBAGE_GRACE=1s"}})
-	s, cl, list := seed(t), c.sdk(c.node("n1"), 5), victims()
+	s, cl := seed(t), c.sdk(c.node("n1"), 5)
+	list := victims(testcluster.SoakSize(3<<20, 8<<20), testcluster.SoakSize(9<<20, 20<<20))
 	createBucket(t, cl, "damage")
 	for i := range list {
 		v := &list[i]
@@ -223,6 +225,7 @@ func (c *cluster) waitVerified(t *testing.T, shards int) {
 
 // TestRepairIsDoneSoonAfterANodeIsBack writes while a node is dead and expects its shards within 60 s of its return.
 func TestRepairIsDoneSoonAfterANodeIsBack(t *testing.T) {
+	testcluster.Soak(t)
 	c := startCluster(t, options{defaults: true, env: []string{"OBJ_GET_CACHE_BYTES=0"}})
 	s, cl := seed(t), c.sdk(c.node("n1"), 5)
 	createBucket(t, cl, "back")

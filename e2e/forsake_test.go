@@ -10,13 +10,14 @@ import (
 	"time"
 
 	"objstore/internal/patience"
+	"objstore/internal/testcluster"
 )
 
 // TestEitherOfTwoDrivesMayBeLost takes both drives away from a node that has two, one after the other, each for good. Neither
 // has a majority of the metadata without the other; it has all of it.
 func TestEitherOfTwoDrivesMayBeLost(t *testing.T) {
 	t.Parallel()
-	for first := range 2 {
+	for first := range testcluster.SoakSize(1, 2) {
 		t.Run(fmt.Sprint("drive ", first+1, " first"), func(t *testing.T) {
 			c := startCluster(t, options{env: []string{"OBJ_REPAIR_AGE=1s", "OBJ_VERIFY_INTERVAL=0"}, args: []string{"--nodes", "1", "--drives", "2"}})
 			s := newStored(t, c, "two")
@@ -72,7 +73,7 @@ func TestEitherOfTwoDrivesMayBeLost(t *testing.T) {
 // TestEitherOfTwoNodesMayBeLost takes a node away from two, for good, and puts a new one in its place.
 func TestEitherOfTwoNodesMayBeLost(t *testing.T) {
 	t.Parallel()
-	for _, tc := range []struct{ lost, left string }{{"n1", "n2"}, {"n2", "n1"}} {
+	for _, tc := range []struct{ lost, left string }{{"n1", "n2"}, {"n2", "n1"}}[:testcluster.SoakSize(1, 2)] {
 		t.Run(tc.lost, func(t *testing.T) {
 			c := startCluster(t, options{env: []string{"OBJ_REPAIR_AGE=1s", "OBJ_VERIFY_INTERVAL=0"}, args: []string{"--nodes", "2", "--drives", "1"}})
 			s := newStored(t, c, "two")

@@ -3,9 +3,12 @@ package e2e
 import (
 	"fmt"
 	"testing"
+
+	"objstore/internal/testcluster"
 )
 
 func TestTwentyFourNodesFormAndServe(t *testing.T) {
+	testcluster.Soak(t)
 	const nodes = 24
 	c := startCluster(t, options{nodes: nodes, env: []string{"OBJ_META_GROUPS=8", "OBJ_REPAIR_AGE=1s"}})
 	var buckets []*stored

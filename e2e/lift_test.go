@@ -3,6 +3,8 @@ package e2e
 import (
 	"strconv"
 	"testing"
+
+	"objstore/internal/testcluster"
 )
 
 // A restarted node learns of a fence before it has registered. After a crash, it also replays fences that were lifted since.
@@ -13,7 +15,7 @@ func TestALiftedFenceStaysLiftedAroundRestarts(t *testing.T) {
 	data := c.node("n2").Data[0]
 	id := strconv.Itoa(c.waitDrive(t, data, "active"))
 
-	for round := range 3 {
+	for round := range testcluster.SoakSize(1, 3) {
 		c.run("admin", "drive", "fence", id, "--dir", c.dir)
 		c.kill("n2")
 		c.startNode("n2")

@@ -21,6 +21,7 @@ import (
 	"github.com/anishathalye/porcupine"
 
 	"objstore/internal/patience"
+	"objstore/internal/testcluster"
 )
 
 // Size of the history. Few keys make the clients meet; the pace keeps a key's history within what can be checked.
@@ -30,7 +31,6 @@ const (
 	linearClients      = 12
 	linearPinned       = 8                     // clients that keep to one node each: were all to roam, all would soon hang on the one that is paused
 	linearPace         = 50 * time.Millisecond // between two operations of one client, at least
-	linearFor          = 75 * time.Second      // at least: until the history has every outcome that it should prove something about
 	linearTimeout      = 20 * time.Second      // of one request: longer than a gateway rides over an election
 	linearPageKeys     = 4                     // a listing of all keys takes two pages
 	linearCheckTimeout = patience.Limit        // of porcupine, all keys together
@@ -275,13 +275,9 @@ func TestHistoriesAreLinearizableWhileNodesDieAndStall(t *testing.T) {
 	var wg sync.WaitGroup
 	defer func() { cancel(); wg.Wait() }()
 	versioned := startVersionClients(ctx, t, &wg, rc, endpoints, seed)
-	wg.Go(func() {
-		for waitUnlessDone(ctx, time.Second) {
-			if time.Since(rec.began) >= linearFor && len(rec.lacks())+len(versioned.lacks()) == 0 {
-				cancel()
-			}
-		}
-	})
+	enough := func(rounds int) bool {
+		return rounds >= testcluster.SoakSize(1, 4) && len(rec.lacks())+len(versioned.lacks()) == 0
+	}
 	var failed atomic.Int64
 	problem := func(f string, a ...any) {
 		if failed.Add(1) < 20 {
@@ -293,7 +289,8 @@ func TestHistoriesAreLinearizableWhileNodesDieAndStall(t *testing.T) {
 		wg.Go(func() { cl.run(ctx) })
 	}
 	late := &linearClient{id: linearClients, rc: rc, rec: rec, problem: problem}
-	nemesis(ctx, t, c, rand.New(rand.NewPCG(seed, math.MaxUint64)), late)
+	nemesis(ctx, t, c, rand.New(rand.NewPCG(seed, math.MaxUint64)), late, enough)
+	cancel()
 	wg.Wait()
 	for _, what := range slices.Sorted(maps.Keys(rec.count)) {
 		t.Logf("%6d × %s", rec.count[what], what)
@@ -305,10 +302,11 @@ func TestHistoriesAreLinearizableWhileNodesDieAndStall(t *testing.T) {
 	versioned.check()
 }
 
-// nemesis does one thing at a time to one node after the other until ctx ends, and leaves all nodes running.
-func nemesis(ctx context.Context, t *testing.T, c *cluster, rnd *rand.Rand, late *linearClient) {
+// nemesis does one thing at a time to one node after the other and leaves all nodes running. A round
+// has every kind of fault once. It stops when the completed rounds are enough, or when ctx ends.
+func nemesis(ctx context.Context, t *testing.T, c *cluster, rnd *rand.Rand, late *linearClient, enough func(rounds int) bool) {
 	acts := []string{"kill", "pause", "restart", "pause briefly"}
-	for n := 0; waitUnlessDone(ctx, 2*time.Second); n++ {
+	for n := 0; waitUnlessDone(ctx, 2*time.Second) && !enough(n/len(acts)); n++ {
 		if n%len(acts) == 0 {
 			rnd.Shuffle(len(acts), func(i, j int) { acts[i], acts[j] = acts[j], acts[i] })
 		}

@@ -25,8 +25,8 @@ func TestASyncSurvivesANodeThatIsKilledHalfWay(t *testing.T) {
 	need(t, "rclone", "rclone")
 	root, err := exec.Command("go", "env", "GOROOT").Output()
 	must(t, err)
-	tree := filepath.Join(strings.TrimSpace(string(root)), testcluster.SoakSize("src/crypto", ""))
-	rate := testcluster.SoakSize("200", "0") // requests per second: the small tree must last until the kill
+	tree := filepath.Join(strings.TrimSpace(string(root)), testcluster.SoakSize("src/net", ""))
+	rate := testcluster.SoakSize("80", "0") // requests per second: the small tree must last until the kill
 	c := startCluster(t, options{})
 	conf := c.rcloneConfig(t)
 	sync := exec.Command("rclone", "--config", conf, "sync", tree, "s:gotree", "--transfers", "8", "--checkers", "16", "--tpslimit", rate,

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"objstore/admin"
+	"objstore/internal/testcluster"
 )
 
 func TestADeadNodeIsRebuiltWithoutACommand(t *testing.T) {
@@ -14,7 +15,7 @@ func TestADeadNodeIsRebuiltWithoutACommand(t *testing.T) {
 	}
 	c := startCluster(t, options{nodes: 7, env: append(healingSettings(), "OBJ_REBUILD_AFTER=8s", "OBJ_MOVE_RATE_BYTES=0")})
 	s := newStored(t, c, "rebuild")
-	s.fill(200, c.Nodes)
+	s.fill(testcluster.SoakSize(40, 200), c.Nodes)
 	old := storeNoncurrent(t, c, largeVersion)
 	stop := s.keepWriting(c.Nodes[3:])
 

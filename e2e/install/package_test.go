@@ -64,6 +64,9 @@ func TestPackages(t *testing.T) {
 			checkRemoval(c, m)
 		})
 		t.Run(m.name+" leaves a manual installation running", func(t *testing.T) {
+			if m.name == "rpm" {
+				testcluster.Soak(t)
+			}
 			t.Parallel()
 			checkSwitchFromManualInstall(boot(t, releases), m)
 		})

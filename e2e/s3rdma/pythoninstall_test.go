@@ -16,6 +16,9 @@ func TestInstalledPythonPackageMovesATensor(t *testing.T) {
 	for source, python := range testcluster.InstallPythonPackage(t, "../..") {
 		for transport, env := range hosts {
 			t.Run(source+" by "+transport, func(t *testing.T) {
+				if (source == "wheel") != (transport == "dc") {
+					testcluster.Soak(t) // CI has each source and each transport once
+				}
 				cmd := exec.Command(python, "-I", script, transport, c.nodes[0].admin())
 				cmd.Dir, cmd.Env = t.TempDir(), env
 				runLogged(t, cmd)
