@@ -90,7 +90,7 @@ lint: vet
 	scripts/lint-python
 
 unit:
-	@scripts/test packages
+	@scripts/test packages sim
 
 # RACE=PACKAGE… checks only those packages.
 race:

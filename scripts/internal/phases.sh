@@ -6,6 +6,8 @@
 export GO=${GO:-go} PATH="$PATH:/usr/sbin:/sbin"
 # As in the shipped binary. Tests, binaries and linters then share one compilation, also between clones.
 export CGO_ENABLED=0 GOFLAGS="${GOFLAGS:-} -trimpath -buildvcs=false"
+# Container images often set this. Every Python process would then compile its modules again, even in emulated machines.
+unset PYTHONDONTWRITEBYTECODE
 trap 'exit 130' INT TERM
 
 # In Go 1.26, the race detector crashes at random in tests that use testing/synctest (https://go.dev/issue/78156), and the
