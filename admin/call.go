@@ -25,6 +25,8 @@ type Caller struct {
 	BodySHA256 [sha256.Size]byte
 	// Permit, if set, ends a stream when its caller loses the right to it.
 	Permit Permit
+	// Role and Subject are set if the caller signed in with a provider's token.
+	Role, Subject string
 }
 
 // Permit is the authorization of a request. Unlike the request's signature, it does not age.
@@ -109,7 +111,7 @@ func (c *call) finish(err error) {
 		detail = strings.TrimSuffix(oerr.Message(err)+"; "+detail, "; ")
 	}
 	c.audit(audit.Event{Time: time.Now(), API: "admin", Outcome: outcome, Action: c.route.action, Resource: c.resource,
-		User: c.caller.User, AccessKey: c.caller.AccessKey, Remote: c.RemoteAddr, Detail: detail})
+		User: c.caller.User, Role: c.caller.Role, Subject: c.caller.Subject, AccessKey: c.caller.AccessKey, Remote: c.RemoteAddr, Detail: detail})
 }
 
 // fail ends the call with an error response.

@@ -15,7 +15,7 @@ import (
 
 // The documents of the routes for users, groups, access keys and policies.
 type (
-	// Identities is every user, group, access key and policy. It has no secrets.
+	// Identities is every user, group, access key, policy, provider and role. It has no secrets.
 	Identities = iamapi.Directory
 	// User is a person or program with its own access keys.
 	User = iamapi.User
@@ -64,6 +64,8 @@ type identityIndex interface {
 type UserRequest struct {
 	AccessChange
 	Key KeyRequest `json:"key,omitzero"`
+	// NoKey creates a user that only roles act as. NewUser.Key is then zero.
+	NoKey bool `json:"no_key,omitempty"`
 }
 
 // NewUser is a user that was just created, with its first access key.
@@ -91,6 +93,9 @@ func (a *api) createUser(ctx context.Context, c *call) (any, error) {
 		return nil, err
 	}
 	c.detail = describeChange(req.AccessChange)
+	if req.NoKey {
+		return a.createUserWithoutKey(ctx, name, req)
+	}
 	user, key, err := a.cfg.Authority.CreateUser(ctx, name, req.AccessChange, req.Key)
 	if err == nil {
 		c.detail = strings.TrimSpace(describeKey(key) + " " + c.detail)

@@ -49,10 +49,11 @@ func PolicyUses(all Identities) PolicyList {
 	return list
 }
 
-// UserDetail is a user and its access keys.
+// UserDetail is a user, its access keys and the roles that act as it.
 type UserDetail struct {
 	User
-	Keys KeyList `json:"keys,omitempty"`
+	Keys  KeyList  `json:"keys,omitempty"`
+	Roles []string `json:"roles,omitempty"`
 }
 
 // WriteTable prints the user for people.
@@ -61,9 +62,13 @@ func (u *UserDetail) WriteTable(w io.Writer) error {
 	for _, n := range u.RDMANetworks {
 		networks = append(networks, n.String())
 	}
+	var roles string
+	if len(u.Roles) > 0 {
+		roles = "roles\t" + listText(u.Roles) + "\n"
+	}
 	err := writeColumns(w, fmt.Sprintf("user\t%s\nid\t%s\nstatus\t%s\ncreated\t%s\ngroups\t%s\npolicies\t%s\nbuckets\t%s\nrdma networks\t%s\n",
 		u.Name, u.ID, enabledText(u.Disabled), timeText(u.Created, "-"), listText(u.Groups), listText(u.Policies), grantsText(u.Grants),
-		cmp.Or(strings.Join(networks, ", "), "any"))+ownershipRows(u.Owns))
+		cmp.Or(strings.Join(networks, ", "), "any"))+roles+ownershipRows(u.Owns))
 	if err != nil || len(u.Keys) == 0 {
 		return err
 	}

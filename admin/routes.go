@@ -81,6 +81,11 @@ func (a *api) routes() []route {
 		{"DELETE /v1/key", "admin:DeleteKey", audit.Changed, identities, a.replyTo(a.deleteKey)},
 		{"PUT /v1/policy", "admin:PutPolicy", audit.Changed, identities, a.replyTo(a.putPolicy)},
 		{"DELETE /v1/policy", "admin:DeletePolicy", audit.Changed, identities, a.replyTo(a.deletePolicy)},
+		// A role lets someone act as a user, as a key does. So a policy that denies keys denies roles too.
+		{"PUT /v1/provider", "admin:CreateKey", audit.Changed, a.roles() != nil, a.replyTo(a.putProvider)},
+		{"DELETE /v1/provider", "admin:DeleteKey", audit.Changed, a.roles() != nil, a.replyTo(a.deleteProvider)},
+		{"PUT /v1/role", "admin:CreateKey", audit.Changed, a.roles() != nil, a.replyTo(a.putRole)},
+		{"DELETE /v1/role", "admin:DeleteKey", audit.Changed, a.roles() != nil, a.replyTo(a.deleteRole)},
 
 		{"GET /v1/buckets", "admin:ListBuckets", unlogged, buckets, a.replyTo(a.buckets)},
 		{"GET /v1/bucket", "admin:GetBucket", unlogged, buckets, a.replyTo(a.bucket)},

@@ -71,7 +71,8 @@ func (q *request) record(e audit.Event) {
 		e.API = "sts"
 	}
 	if q.grant != nil && q.grant.Identity != nil {
-		e.User = q.grant.Identity.Name
+		who := q.grant.Identity
+		e.User, e.Role, e.Subject = who.Name, who.Role, who.Subject
 	}
 	if !q.anonymous() {
 		e.AccessKey = q.grant.AccessKey

@@ -36,7 +36,7 @@ func (q *request) connectRDMA(path, raw string) error {
 	if err != nil {
 		return err
 	}
-	answer, v := q.h.rdma.ConnectWithin(q.ctx(), q.r.Header, string(body), q.r.RemoteAddr, q.grant.AccessKey, q.rdmaNetworks())
+	answer, v := q.h.rdma.ConnectWithin(q.ctx(), q.r.Header, string(body), q.r.RemoteAddr, q.rdmaHolder(), q.rdmaNetworks())
 	switch v.Outcome {
 	case rdma.Malformed:
 		return apierr.Errorf(apierr.InvalidRequest, "The body of a request for a connection: %s.", v.Err)

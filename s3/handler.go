@@ -44,6 +44,7 @@ type Handler struct {
 
 	memory      *fair.Pool // bytes; see memory.go
 	statusReads *fair.Pool // see readStatus
+	exchanges   *fair.Pool // see exchangePlaces
 
 	keysPool  sync.Pool // of *conditionKeys
 	changes   changeLimits
@@ -79,6 +80,7 @@ func New(cfg Config, deps Deps) (http.Handler, error) {
 		bufferedBodies: fair.New(int64(bufferedBodyLimit(cfg.MaxRequests)))}
 	h.memory = fair.New(cfg.MemoryBytes)
 	h.statusReads = fair.New(int64(max(4, cfg.MaxRequests/slotsPerStatusRead)))
+	h.exchanges = fair.New(exchangePlaces)
 	h.data, _ = deps.Metrics.(DataObserver)
 	h.lifecycle.MaxBytes = cfg.LifecycleCacheBytes
 	// One catch-all. Without SkipClean and UseEncodedPath keys with "//", ".." or "%2F" would be redirected or changed.

@@ -26,7 +26,7 @@ type overRDMA struct {
 // OBJ_S3_RDMA_DECLINE=ok goes on over HTTP.
 func (q *request) askRDMA() error {
 	r := rdma.Request{Op: q.opName(), Header: q.r.Header, EmptyBody: q.r.ContentLength == 0 && !q.grant.Mode.Streaming(),
-		Remote: q.r.RemoteAddr, AccessKey: q.grant.AccessKey, Began: q.start, InfoSigned: q.grant.Signed(rdma.HeaderInfo), SigV2: q.grant.SigV2,
+		Remote: q.r.RemoteAddr, AccessKey: q.rdmaHolder(), Began: q.start, InfoSigned: q.grant.Signed(rdma.HeaderInfo), SigV2: q.grant.SigV2,
 		Networks: q.rdmaNetworks()}
 	switch r.Op {
 	case "GetObject":

@@ -46,18 +46,11 @@ func (q *request) runSTS(path string) error {
 		return err
 	}
 	if auth.Anonymous(q.r.Header, q.query) {
-		return stsErrorf("MissingAuthenticationToken", apierr.AccessDenied, "The request must be signed with Signature Version 4 for the service sts.")
+		return q.runUnsignedSTS()
 	}
 	var body []byte
-	hashBody := func() ([sha256.Size]byte, error) {
-		q.body = q.newBodyReader()
-		err := q.readUnverified(q.body, "The fields of the form", func(r io.Reader) (err error) {
-			body, err = io.ReadAll(io.LimitReader(r, maxSTSBody+1))
-			return err
-		})
-		if err == nil && len(body) > maxSTSBody {
-			err = stsInvalid("The request is larger than %d bytes.", maxSTSBody)
-		}
+	hashBody := func() (_ [sha256.Size]byte, err error) {
+		body, err = q.readSTSBody()
 		return sha256.Sum256(body), err
 	}
 	var err error
@@ -75,15 +68,46 @@ func (q *request) runSTS(path string) error {
 	switch action {
 	case "AssumeRole":
 		handle = assumeRole
+	case opWebIdentity:
+		handle = assumeRoleWithWebIdentity
 	case "GetCallerIdentity":
 		handle = getCallerIdentity
 	case "":
 		return stsErrorf("MissingAction", apierr.InvalidArgument, "The request has no Action parameter.")
 	default:
-		return stsErrorf("InvalidAction", apierr.InvalidArgument, "The action %q is not supported. Use AssumeRole or GetCallerIdentity.", printable(action))
+		return stsErrorf("InvalidAction", apierr.InvalidArgument,
+			"The action %q is not supported. Use AssumeRole, AssumeRoleWithWebIdentity or GetCallerIdentity.", printable(action))
 	}
 	q.op = &route{operation: operation{name: strings.Clone(action), method: http.MethodPost, level: onService}}
 	return handle(q, params)
+}
+
+// runUnsignedSTS serves the one action that needs no signature.
+func (q *request) runUnsignedSTS() error {
+	body, err := q.readSTSBody()
+	if err != nil {
+		return err
+	}
+	action, params, err := parseSTSParams(q.query, string(body))
+	if err != nil {
+		return err
+	}
+	if action != opWebIdentity {
+		return stsErrorf("MissingAuthenticationToken", apierr.AccessDenied, "The request must be signed with Signature Version 4 for the service sts.")
+	}
+	return assumeRoleWithWebIdentity(q, params)
+}
+
+func (q *request) readSTSBody() (body []byte, err error) {
+	q.body = q.newBodyReader()
+	err = q.readUnverified(q.body, "The fields of the form", func(r io.Reader) (err error) {
+		body, err = io.ReadAll(io.LimitReader(r, maxSTSBody+1))
+		return err
+	})
+	if err == nil && len(body) > maxSTSBody {
+		err = stsInvalid("The request is larger than %d bytes.", maxSTSBody)
+	}
+	return body, err
 }
 
 // parseSTSParams merges the query and the form body. It returns the action and the action's own parameters.
@@ -111,8 +135,8 @@ func parseSTSParams(query auth.Query, body string) (action string, params auth.Q
 
 var sessionName = regexp.MustCompile(`^[\w+=,.@-]{2,64}$`)
 
-// inertParam matches the parameters that restrict nothing here. There are no roles or trust
-// policies, and no policy can refer to a session's tags or source.
+// inertParam matches the parameters that restrict nothing here. An access key cannot assume
+// a role, and no policy can refer to a session's tags or source.
 var inertParam = regexp.MustCompile(`^(RoleArn|ExternalId|SourceIdentity|Tags\.member\.\d+\.(Key|Value)|TransitiveTagKeys\.member\.\d+)$`)
 
 // parseAssumeRole refuses every parameter that asks for more than it does, such as an MFA code.
@@ -157,6 +181,11 @@ func unsupportedSTSParam(name string) error {
 }
 
 func assumeRole(q *request, params auth.Query) error {
+	return q.startSession(params, func(*xmlBuf) {})
+}
+
+// startSession answers with a new session of the caller. more adds to the result.
+func (q *request) startSession(params auth.Query, more func(*xmlBuf)) error {
 	if err := q.authorizeService("sts:AssumeRole"); err != nil {
 		return err
 	}
@@ -187,6 +216,7 @@ func assumeRole(q *request, params auth.Query) error {
 		x.elem("AssumedRoleId", who.ID+":"+cmp.Or(req.Name, session.AccessKey))
 		x.elem("Arn", callerARN(who))
 		x.close("AssumedRoleUser")
+		more(x)
 	})
 }
 

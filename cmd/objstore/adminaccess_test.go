@@ -34,6 +34,11 @@ func TestAccessCommandsRefuseMistakesBeforeAnyRequest(t *testing.T) {
 		"key remove MYKEY":                      "signed with that key",
 		"key disable MYKEY":                     "signed with that key",
 		"policy attach p":                       "either --user or --group",
+		"provider put p":                        "give --issuer",
+		"role put r --provider p --user u":      "at least one",
+		"role put r --service-account trainer":  "namespace/name",
+		"role put r --claim=":                   "name=value",
+		"role put r --max-session 1d":           "12h",
 		"bucket quota photos 0":                 "or none",
 	} {
 		code, _, errs := run(t, []string{"AWS_ACCESS_KEY_ID=MYKEY", "AWS_SECRET_ACCESS_KEY=secret"}, strings.Fields("admin "+line+" --endpoint "+server.URL)...)
@@ -101,10 +106,13 @@ func TestKeyFilesInEachUsualForm(t *testing.T) {
 }
 
 func FuzzAccessInput(f *testing.F) {
-	for _, seed := range []string{"30d", "2030-01-01", "it's", `{"access_key":"a"}`, "10.0.0.1,fd00::/8", "5 GiB"} {
+	for _, seed := range []string{"30d", "2030-01-01", "it's", `{"access_key":"a"}`, "10.0.0.1,fd00::/8", "5 GiB", "ml/trainer"} {
 		f.Add(seed)
 	}
 	f.Fuzz(func(t *testing.T, text string) {
+		if subject, err := readServiceAccount(text); err == nil && strings.Count(subject, ":") != 3 {
+			t.Errorf("%q is the subject %q", text, subject)
+		}
 		if when, err := parse.Expiry(text, time.Now()); err == nil && when.IsZero() && !strings.EqualFold(parse.Trim(text), "never") {
 			t.Errorf("%q never expires", text)
 		}

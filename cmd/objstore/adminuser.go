@@ -23,7 +23,7 @@ A user has its own access keys. It may do only what its buckets, policies and gr
 		accessCommand{use: "show NAME", short: "show a user and its access keys", long: "Show a user's rights and access keys, without secrets.",
 			example: "user show alice", absent: noSuchUser, run: runUserShow},
 		accessCommand{use: "remove NAME", short: "remove a user and its access keys",
-			long:    "Remove a user, its access keys and its sessions. Its buckets and objects stay.",
+			long:    "Remove a user, its access keys, its roles and its sessions. Its buckets and objects stay.",
 			example: "user remove alice", absent: noSuchUser,
 			run: func(ctx context.Context, s *session, args []string) error {
 				if err := s.DeleteUser(ctx, args[0]); err != nil {
@@ -50,13 +50,17 @@ func readRDMANetworks(text string) (*[]netip.Prefix, error) {
 func userAddCommand() accessCommand {
 	var rights rightsFlags
 	var key keyFlags
+	var req admin.UserRequest
 	return accessCommand{use: "add NAME", short: "create a user and print its access key", long: `
 Create a user with a first access key, and print the key as shell commands. The secret is shown only this once.
 Without --bucket, --policy or --group, the user has no rights yet.`,
 		example: "user add alice --bucket photos --access read-write", absent: "no such group or policy",
-		flags: func(c *cobra.Command) { registerUserFlags(c, &rights); key.register(c) },
+		flags: func(c *cobra.Command) {
+			registerUserFlags(c, &rights)
+			key.register(c)
+			parse.BoolVar(c.Flags(), &req.NoKey, "no-key", false, "create no access key, for a user that only roles act as")
+		},
 		run: func(ctx context.Context, s *session, args []string) (err error) {
-			var req admin.UserRequest
 			if req.AccessChange, err = rights.resolve(); err != nil {
 				return err
 			}
@@ -70,6 +74,9 @@ Without --bucket, --policy or --group, the user has no rights yet.`,
 			defer s.noteMissingBuckets(ctx, req.AccessChange)
 			if u := created.User; len(u.Policies)+len(u.Grants)+len(u.Groups) == 0 {
 				defer s.say("Note: %s has no rights yet. Give some with objstore admin user set and --bucket, --policy or --group.", u.Name)
+			}
+			if req.NoKey {
+				return s.show(&admin.UserDetail{User: created.User})
 			}
 			return s.printKey(created.Key, req.Key)
 		}}
@@ -134,7 +141,13 @@ func runUserShow(ctx context.Context, s *session, args []string) error {
 	if err != nil {
 		return err
 	}
-	return s.show(&admin.UserDetail{User: user, Keys: keysOf(all, user.Name)})
+	detail := &admin.UserDetail{User: user, Keys: keysOf(all, user.Name)}
+	for _, role := range all.Roles {
+		if role.User == user.Name {
+			detail.Roles = append(detail.Roles, role.Name)
+		}
+	}
+	return s.show(detail)
 }
 
 func findUser(all admin.Identities, name string) (admin.User, error) {

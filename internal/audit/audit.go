@@ -24,6 +24,8 @@ type Event struct {
 	Action    string    `json:"action"`
 	Resource  string    `json:"resource,omitempty"`
 	User      string    `json:"user,omitempty"` // empty if the caller is anonymous or not authenticated
+	Role      string    `json:"role,omitempty"`
+	Subject   string    `json:"subject,omitempty"` // of the token that assumed Role
 	AccessKey string    `json:"access_key,omitempty"`
 	Remote    string    `json:"remote"`
 	RequestID string    `json:"request_id,omitempty"`

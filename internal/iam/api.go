@@ -12,4 +12,9 @@ type (
 	Directory  = iamapi.Directory
 	Change     = iamapi.Change
 	KeyRequest = iamapi.KeyRequest
+
+	Provider        = iamapi.Provider
+	ProviderRequest = iamapi.ProviderRequest
+	Role            = iamapi.Role
+	RoleRequest     = iamapi.RoleRequest
 )

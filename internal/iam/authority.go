@@ -6,6 +6,7 @@ import (
 
 	"objstore/cluster"
 	"objstore/internal/ident"
+	"objstore/internal/oidc"
 )
 
 // Config is what an Authority needs.
@@ -31,6 +32,7 @@ type Authority struct {
 	sessions       cache[string, *session]    // by token
 	policies       cache[string, compiled]    // by folded name
 	bucketPolicies cache[ident.ID, compiled]
+	verifiers      verifiers
 	evaluations    evaluationPool
 	grantActions   map[string]bool
 }
@@ -47,6 +49,7 @@ func New(cfg Config) *Authority {
 	a.policies.limit = 2 * cluster.MaxDirectoryBytes
 	a.bucketPolicies.limit = 2 * cluster.MaxAccessBytes
 	a.sessions.limit = 4 << 20
+	a.verifiers.mu.byProvider = map[string]*oidc.Verifier{}
 	return a
 }
 

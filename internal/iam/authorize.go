@@ -109,11 +109,10 @@ func (a *Authority) decideAndPin(ctx context.Context, v *cluster.View, who *Iden
 func (a *Authority) decide(v *cluster.View, who *Identity, req *Request) error {
 	var user *cluster.User
 	if who != nil {
-		c, u := a.validKey(v, who.key.accessKey)
-		if c == nil || refOf(c, u) != who.key {
+		var valid bool
+		if user, valid = a.resolve(v, who.key); !valid {
 			return oerr.E("iam.authorize", oerr.PermissionDenied, ErrUnknownKey)
 		}
-		user = u
 	}
 	e := a.evaluations.get(a, v, who, req)
 	defer a.evaluations.put(e)

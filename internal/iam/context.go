@@ -92,7 +92,7 @@ func principalType(who *Identity) string {
 	switch {
 	case who == nil:
 		return "Anonymous"
-	case who.Temporary:
+	case who.Temporary || who.Role != "":
 		return "AssumedRole"
 	case who.Root:
 		return "Account"

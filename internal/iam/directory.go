@@ -37,6 +37,12 @@ func (a *Authority) Directory(ctx context.Context) (Directory, error) {
 		}
 	}
 	slices.SortFunc(d.Policies, func(a, b Policy) int { return strings.Compare(foldName(a.Name), foldName(b.Name)) })
+	for _, name := range slices.Sorted(maps.Keys(v.Providers)) {
+		d.Providers = append(d.Providers, providerOf(v.Providers[name]))
+	}
+	for _, name := range slices.Sorted(maps.Keys(v.Roles)) {
+		d.Roles = append(d.Roles, roleOf(v, v.Roles[name]))
+	}
 	return d, nil
 }
 

@@ -23,19 +23,23 @@ type Identity struct {
 	policy.Principal
 	AccessKey string
 	Secret    cluster.SecretString // what the caller signs with
-	// Temporary is set for credentials from AssumeRole. Even root's are limited by their session policy.
+	// Temporary is set for credentials from STS. Even root's are limited by their session policy.
 	Temporary bool
 	// RDMANetworks, unless empty, are the only networks that this caller's RDMA tokens may name. They narrow the
 	// node's own rules and never widen them.
 	RDMANetworks []netip.Prefix
+	// Role and Subject are set if the caller signed in with a provider's token.
+	Role, Subject string
 
-	key     keyRef   // the stored key that the caller's rights depend on
+	holder  string   // see Holder
+	key     keyRef   // the stored key or role that the caller's rights depend on
 	session *session // nil unless Temporary
 }
 
-// keyRef names one generation of a stored access key.
+// keyRef names one generation of a stored access key, or of a role.
 type keyRef struct {
 	accessKey  string
+	role       string // folded; set instead of accessKey
 	generation ident.ID
 	userID     string
 }
@@ -84,17 +88,28 @@ func (a *Authority) Identify(ctx context.Context, accessKey, sessionToken string
 func (a *Authority) lookup(accessKey string, s *session) (*Identity, error) {
 	v := a.cfg.Source.View()
 	if s != nil {
-		accessKey = s.key.accessKey
+		return a.sessionIdentity(v, s)
 	}
 	c, u := a.validKey(v, accessKey)
-	if c == nil || s != nil && s.key != refOf(c, u) {
+	if c == nil {
 		return nil, nil
 	}
-	owner, err := a.identityOf(v, c, u)
-	if s == nil || err != nil {
-		return owner, err
+	return a.identityOf(v, c, u)
+}
+
+// resolve is the one check of whether the key or role behind an identity is still valid. It returns
+// the user, which is nil for root. A role is valid only with a user, so it never acts as root.
+func (a *Authority) resolve(v *cluster.View, ref keyRef) (user *cluster.User, valid bool) {
+	if ref.role == "" {
+		c, u := a.validKey(v, ref.accessKey)
+		return u, c != nil && refOf(c, u) == ref
 	}
-	return s.identity(owner), nil
+	r := v.Roles[ref.role]
+	if r == nil || r.Generation != ref.generation {
+		return nil, false
+	}
+	u := v.Users[r.User]
+	return u, u != nil && !u.Disabled && u.ID == ref.userID
 }
 
 // validKey returns a key that may be used now, and its user. The user is nil for root.
@@ -114,9 +129,9 @@ func (a *Authority) validKey(v *cluster.View, accessKey string) (*cluster.Creden
 
 func refOf(c *cluster.Credential, u *cluster.User) keyRef {
 	if u == nil {
-		return keyRef{c.AccessKey, c.Generation, RootID}
+		return keyRef{accessKey: c.AccessKey, generation: c.Generation, userID: RootID}
 	}
-	return keyRef{c.AccessKey, c.Generation, u.ID}
+	return keyRef{accessKey: c.AccessKey, generation: c.Generation, userID: u.ID}
 }
 
 // keyIdentity is an identity and the key that it was built from. Rows are compared by value, because the views of one node

@@ -23,5 +23,8 @@ func (a *Authority) DirectoryBytes() int {
 	for _, g := range v.UserGroups {
 		items += len(g.Policies) + len(g.Grants)
 	}
-	return rowBytes*(len(v.Users)+len(v.UserGroups)+len(v.Keys)+len(v.Policies)) + itemBytes*items
+	for _, r := range v.Roles {
+		items += len(r.Subjects) + len(r.Claims)
+	}
+	return rowBytes*(len(v.Users)+len(v.UserGroups)+len(v.Keys)+len(v.Policies)+len(v.Providers)+len(v.Roles)) + itemBytes*items
 }

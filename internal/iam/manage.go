@@ -21,16 +21,20 @@ import (
 
 // CreateUser creates a user with the rights in change and a first access key, all or nothing.
 func (a *Authority) CreateUser(ctx context.Context, name string, change Change, key KeyRequest) (User, Key, error) {
-	var id [32]byte
-	_, _ = rand.Read(id[:]) // it never fails
 	args := arguments(name, change)
-	args.UserID = hex.EncodeToString(id[:])
+	args.UserID = newUserID()
 	created, err := a.createKey(ctx, cluster.OpCreateUser, args, key)
 	if err != nil {
 		return User{}, Key{}, err
 	}
 	user, err := a.user(name)
 	return user, created, err
+}
+
+func newUserID() string {
+	var id [32]byte
+	_, _ = rand.Read(id[:]) // it never fails
+	return hex.EncodeToString(id[:])
 }
 
 // UpdateUser changes a user.
@@ -41,7 +45,7 @@ func (a *Authority) UpdateUser(ctx context.Context, name string, change Change) 
 	return a.user(name)
 }
 
-// DeleteUser removes a user and its access keys. Its buckets and objects stay.
+// DeleteUser removes a user, its access keys and its roles. Its buckets and objects stay.
 func (a *Authority) DeleteUser(ctx context.Context, name string) error {
 	return a.change(ctx, cluster.OpDeleteUser, named(name))
 }

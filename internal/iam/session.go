@@ -34,14 +34,14 @@ const (
 // SessionRequest asks for temporary credentials.
 type SessionRequest struct {
 	Name     string
-	Duration time.Duration // 0 is DefaultSession
+	Duration time.Duration // 0 is DefaultSession, or the role's longest session if that is shorter
 	// Policy and the stored policies in PolicyNames are the session policies. If there are any, the session may do
 	// only what both they and its user allow.
 	Policy      string
 	PolicyNames []string
 }
 
-// Session is a set of temporary credentials. It ends when it expires, or with the access key that created it.
+// Session is a set of temporary credentials. It ends when it expires, or with the access key or role that created it.
 type Session struct {
 	AccessKey     string
 	Secret, Token cluster.SecretString
@@ -63,12 +63,16 @@ func (a *Authority) NewSession(ctx context.Context, who *Identity, req *SessionR
 	if err != nil {
 		return Session{}, err
 	}
-	c, u := a.validKey(v, who.key.accessKey)
-	if c == nil || refOf(c, u) != who.key {
+	if _, valid := a.resolve(v, who.key); !valid {
 		return Session{}, oerr.E(op, oerr.PermissionDenied, ErrUnknownKey)
 	}
 	claims.key, claims.secret = who.key, cluster.SecretString(newSecret())
-	if c.Expires != 0 {
+	if r := v.Roles[who.key.role]; r != nil {
+		if seconds(req.Duration) > r.MaxSession {
+			return Session{}, oerr.Errorf(op, oerr.InvalidArgument, "a session of role %s may last at most %d seconds", r.Name, r.MaxSession)
+		}
+		claims.subject, claims.expires = who.Subject, min(claims.expires, a.cfg.Now().Unix()+r.MaxSession)
+	} else if c := v.Keys[who.key.accessKey]; c.Expires != 0 {
 		claims.expires = min(claims.expires, c.Expires/1000)
 	}
 	accessKey := iamapi.SessionKeyPrefix + rand.Text()[:20]
@@ -132,15 +136,25 @@ type session struct {
 	last      atomic.Pointer[Identity]
 }
 
-// identity returns the session's identity, given the current one of its key.
-func (s *session) identity(owner *Identity) *Identity {
-	if who := s.last.Load(); who != nil && slices.Equal(who.RDMANetworks, owner.RDMANetworks) {
-		return who
+// sessionIdentity returns a session's identity, or nil if its key or role is no longer valid.
+func (a *Authority) sessionIdentity(v *cluster.View, s *session) (_ *Identity, err error) {
+	u, valid := a.resolve(v, s.key)
+	if !valid {
+		return nil, nil
+	}
+	if who := s.last.Load(); who != nil && (u == nil || slices.Equal(who.RDMANetworks, u.RDMANetworks)) {
+		return who, nil
+	}
+	var owner *Identity
+	if s.key.role != "" {
+		owner = roleIdentity(v.Roles[s.key.role], u, s.subject)
+	} else if owner, err = a.identityOf(v, v.Keys[s.key.accessKey], u); err != nil {
+		return nil, err
 	}
 	who := *owner
 	who.AccessKey, who.Secret, who.Temporary, who.session = s.accessKey, s.secret, true, s
 	s.last.Store(&who)
-	return &who
+	return &who, nil
 }
 
 // openSession returns the session of a token that this cluster issued for accessKey and that has not expired.

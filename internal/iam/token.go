@@ -12,6 +12,7 @@ import (
 
 const (
 	tokenVersion = 1
+	roleVersion  = 2    // has a role in place of the access key, and a subject before the policy names
 	maxToken     = 4096 // bytes
 	tokenFields  = 7    // before the policy names
 )
@@ -23,6 +24,7 @@ type claims struct {
 	expires     int64 // Unix seconds
 	name        string
 	policy      string
+	subject     string   // of a role's session
 	policyNames []string // folded
 }
 
@@ -30,6 +32,10 @@ func (c *claims) encode() []byte {
 	fields := []string{c.key.accessKey, string(c.key.generation[:]), c.key.userID, string(c.secret),
 		strconv.FormatInt(c.expires, 10), c.name, c.policy}
 	b := []byte{tokenVersion}
+	if c.key.role != "" {
+		b[0], fields[0] = roleVersion, c.key.role
+		fields = append(fields, c.subject)
+	}
 	for _, field := range append(fields, c.policyNames...) {
 		b = append(binary.AppendUvarint(b, uint64(len(field))), field...)
 	}
@@ -37,9 +43,10 @@ func (c *claims) encode() []byte {
 }
 
 func decodeClaims(b []byte) (*claims, bool) {
-	if len(b) == 0 || b[0] != tokenVersion {
+	if len(b) == 0 || b[0] != tokenVersion && b[0] != roleVersion {
 		return nil, false
 	}
+	version := b[0]
 	var fields []string
 	for b = b[1:]; len(b) > 0; {
 		size, n := binary.Uvarint(b)
@@ -53,8 +60,16 @@ func decodeClaims(b []byte) (*claims, bool) {
 		return nil, false
 	}
 	expires, err := strconv.ParseInt(fields[4], 10, 64)
-	return &claims{key: keyRef{fields[0], ident.ID([]byte(fields[1])), fields[2]}, secret: cluster.SecretString(fields[3]),
-		expires: expires, name: fields[5], policy: fields[6], policyNames: fields[tokenFields:]}, err == nil
+	c := &claims{key: keyRef{accessKey: fields[0], generation: ident.ID([]byte(fields[1])), userID: fields[2]},
+		secret: cluster.SecretString(fields[3]), expires: expires, name: fields[5], policy: fields[6], policyNames: fields[tokenFields:]}
+	if version == roleVersion {
+		if fields[0] == "" || len(fields) == tokenFields {
+			return nil, false
+		}
+		c.key.accessKey, c.key.role = "", fields[0]
+		c.subject, c.policyNames = fields[tokenFields], fields[tokenFields+1:]
+	}
+	return c, err == nil
 }
 
 // sealToken encrypts claims with a key that is derived for the session's access key, so the token fits no other.

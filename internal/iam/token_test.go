@@ -7,6 +7,7 @@ import (
 
 func FuzzDecodeClaims(f *testing.F) {
 	f.Add((&claims{key: keyRef{accessKey: "key", userID: RootID}, secret: "secret", expires: 1, policyNames: []string{"p"}}).encode())
+	f.Add((&claims{key: keyRef{role: "role"}, subject: "pod", policyNames: []string{"p"}}).encode())
 	f.Add([]byte{tokenVersion, 200})
 	f.Fuzz(func(t *testing.T, data []byte) {
 		if c, ok := decodeClaims(data); ok {

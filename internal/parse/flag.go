@@ -77,6 +77,15 @@ func RepeatedVar[T any](f *pflag.FlagSet, p *[]T, name string, read Func[T], usa
 	}}, name, usage)
 }
 
+// AppendVar is RepeatedVar for one item at each use. read gets the whole text, even an empty one.
+func AppendVar[T any](f *pflag.FlagSet, p *[]T, name string, read Func[T], usage string) {
+	f.Var(&Value{kind: "value", set: func(text string) error {
+		item, err := read(text)
+		*p = append(*p, item)
+		return err
+	}}, name, usage)
+}
+
 // FlagError shortens pflag's error for a refused value to "--name: cause". It returns other errors unchanged.
 func FlagError(err error) error {
 	if invalid, ok := errors.AsType[*pflag.InvalidValueError](err); ok {

@@ -67,6 +67,12 @@ func parsePattern(text string, syn syntax) (pattern, error) {
 	return p, nil
 }
 
+// Like reports whether s matches a pattern in which * is any text and ? is one character.
+func Like(wildcards, s string) bool {
+	p, err := parsePattern(wildcards, syntax{wildcards: true})
+	return err == nil && match(p, s)
+}
+
 // parseVariable parses the variable at the start of text, and returns its length.
 func parseVariable(text string) (token, int, error) {
 	end := strings.IndexAny(text, ",}")

@@ -92,6 +92,9 @@ type Directory struct {
 	Groups   []Group  `json:"groups"`
 	Keys     []Key    `json:"keys"`
 	Policies []Policy `json:"policies"`
+
+	Providers []Provider `json:"providers,omitempty"`
+	Roles     []Role     `json:"roles,omitempty"`
 	// NeedsUpgrade is set while the cluster's format level allows no changes to the entities.
 	NeedsUpgrade bool `json:"needs_upgrade,omitempty"`
 }

@@ -3,6 +3,7 @@ package iamtest
 
 import (
 	"context"
+	"errors"
 	"testing"
 	"time"
 
@@ -11,6 +12,7 @@ import (
 	"objstore/internal/format"
 	"objstore/internal/iam"
 	"objstore/internal/ident"
+	"objstore/internal/oidc/oidctest"
 )
 
 // Root's first key, unless Options has another.
@@ -112,6 +114,21 @@ func (c *Cluster) AddUser(name string, change iam.Change) *iam.Identity {
 		c.t.Fatalf("create user %s: %v", name, err)
 	}
 	return c.Identify(key.AccessKey, "")
+}
+
+// AddRole creates a user without a key, a provider and a role, all with one name. The role admits
+// the issuer's subjects that begin with "pod".
+func (c *Cluster) AddRole(name string, issuer *oidctest.Issuer, change iam.Change) iam.Role {
+	c.t.Helper()
+	ctx := context.Background()
+	_, userErr := c.Authority.CreateUserWithoutKey(ctx, name, change)
+	_, providerErr := c.Authority.PutProvider(ctx, name,
+		iam.ProviderRequest{Issuer: issuer.URL, Audiences: []string{oidctest.Audience}, Keys: issuer.Keys()})
+	role, err := c.Authority.PutRole(ctx, name, iam.RoleRequest{Provider: name, User: name, Subjects: []string{"pod*"}})
+	if err := errors.Join(userErr, providerErr, err); err != nil {
+		c.t.Fatalf("create role %s: %v", name, err)
+	}
+	return role
 }
 
 // Root returns the identity of root's first key.

@@ -209,6 +209,7 @@ func (l *Log) write(e audit.Event) {
 	}
 	record := slog.NewRecord(e.Time, slog.LevelInfo, "audit", 0)
 	for _, field := range [][2]string{{"api", e.API}, {"outcome", string(e.Outcome)}, {"action", e.Action}, {"resource", e.Resource}, {"user", e.User},
+		{"role", e.Role}, {"subject", e.Subject},
 		{"access_key", e.AccessKey}, {"remote", e.Remote}, {"request_id", e.RequestID}, {"detail", e.Detail}} {
 		if field[1] != "" {
 			record.AddAttrs(slog.String(field[0], field[1]))

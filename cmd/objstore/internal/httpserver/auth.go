@@ -37,7 +37,8 @@ func (g adminGuard) authorize(r *http.Request, action string) (admin.Caller, err
 	}
 	who := grant.Identity
 	fair.ClaimConnection(r.Context(), who.Name)
-	caller := admin.Caller{User: who.Name, AccessKey: grant.AccessKey, Root: who.Root && !who.Temporary}
+	caller := admin.Caller{User: who.Name, AccessKey: grant.AccessKey, Root: who.Root && !who.Temporary,
+		Role: who.Role, Subject: who.Subject}
 	if grant.Mode == auth.Literal {
 		caller.BodySHA256 = grant.SHA256
 	}
