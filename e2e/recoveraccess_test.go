@@ -6,15 +6,18 @@ import (
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/service/s3"
+	"github.com/aws/aws-sdk-go-v2/service/sts"
 
 	"objstore/admin"
+	"objstore/internal/oidc/oidctest"
 	"objstore/internal/patience"
 )
 
-// backedUpAccess is the part of a restore scenario that follows users, keys and policies. It uses the buckets of fillBuckets.
+// backedUpAccess is the part of a restore scenario that follows users, keys, policies and roles. It uses the buckets of fillBuckets.
 type backedUpAccess struct {
 	operator
 	root, alice, disabled, later admin.Key
+	issuer                       *oidctest.Issuer
 }
 
 // giveAccess lets alice write to one bucket by each kind of right. A bucket policy denies her the fourth.
@@ -31,6 +34,9 @@ func giveAccess(t *testing.T, c *cluster) *backedUpAccess {
 				`"Resource":"arn:aws:s3:::` + bucket + `/*"}}`)})
 		must(t, err)
 	}
+	a.issuer = oidctest.New(t)
+	a.input(a.issuer.Keys()).admin(0, "provider put k8s --keys-file - --issuer "+a.issuer.URL)
+	a.admin(0, "role put job --provider k8s --user alice --subject pod")
 	a.root = a.newKey("key rotate-root --keep-old") // the scenario's S3 clients have the old key
 	return a
 }
@@ -38,6 +44,7 @@ func giveAccess(t *testing.T, c *cluster) *backedUpAccess {
 // change makes the changes that the backup lacks.
 func (a *backedUpAccess) change() {
 	a.admin(0, "user remove alice")
+	a.admin(0, "provider remove k8s")
 	a.later = a.newKey("user add later --policy read-write")
 }
 
@@ -51,4 +58,8 @@ func (a *backedUpAccess) checkRestored(coordinator node) {
 	a.put(http.StatusForbidden, a.alice, "bucket-3")
 	a.put(http.StatusForbidden, a.disabled, "bucket-0")
 	a.put(http.StatusForbidden, a.later, "bucket-0")
+	_, err := sts.New(sts.Options{BaseEndpoint: &a.Nodes[0].S3, Region: a.Region}).AssumeRoleWithWebIdentity(
+		within(a.t, patience.Limit), &sts.AssumeRoleWithWebIdentityInput{
+			RoleArn: new("job"), RoleSessionName: new("restored"), WebIdentityToken: new(a.issuer.Token("pod", nil))})
+	must(a.t, err)
 }

@@ -13,6 +13,7 @@ func TestApplicationsWorkWithDefaultSettings(t *testing.T) {
 		{"boto3-regions", testBoto3Regions},
 		{"boto3-presigned", testBoto3Presigned},
 		{"boto3-forms", testBoto3Forms},
+		{"web-identity", testWebIdentity},
 		{"js-v2-presigned", func(f *fixture) { testJavaScriptPresigned(f, "v2") }},
 		{"js-v3-presigned", func(f *fixture) { testJavaScriptPresigned(f, "v3") }},
 		{"s3fs-fuse", testS3fsFuse},

@@ -14,6 +14,7 @@ import (
 	"objstore/admin"
 	"objstore/internal/backup"
 	"objstore/internal/oerr"
+	"objstore/internal/oidc/oidctest"
 	"objstore/internal/testcluster"
 )
 
@@ -98,6 +99,10 @@ func adminRoutes(t *testing.T, n *node) (routes []route) {
 		case row.Pattern == "POST /v1/key": // new keys would soon reach the user's limit
 			imported := fmt.Sprintf(`{"access_key":%q,"secret_key":%q}`, subject.accessKey, subject.secretKey)
 			r.query, r.body = "name=subject", fmt.Appendf(nil, "%-65536s", imported)
+		case r.path == "/v1/provider":
+			r.body = largestAdminBody(t, largestProvider(oidctest.New(t)))
+		case r.path == "/v1/role":
+			r.body = largestAdminBody(t, largestRole("subject"))
 		case r.path == "/v1/policy":
 			r.body = policyOfSize(20 << 10)
 		case r.path == "/debug/pprof/":

@@ -61,6 +61,8 @@ func s3BucketCases() map[string]s3Case {
 	session := `{"Version":"2012-10-17","Statement":[{"Effect":"Allow","Action":"s3:*","Resource":[` +
 		repeat(80, `"arn:aws:s3:::bkt%d/*",`) + `"*"]}]}`
 	return map[string]s3Case{
+		"AssumeRoleWithWebIdentity": {enlarge: withWebIdentity},
+
 		"AssumeRole":        {enlarge: withSTSForm("Action=AssumeRole&Policy=" + url.QueryEscape(session+strings.Repeat(" ", 16<<10)))},
 		"GetCallerIdentity": {enlarge: withSTSForm("Action=GetCallerIdentity")},
 		"MinIOUsage": {callers: 48, enlarge: func(t *testing.T, n *node, r *request) { // what mc stat asks for

@@ -56,6 +56,7 @@ func s3Routes(t *testing.T) (routes []route) {
 		{"ListObjectsWithMetadata", http.MethodGet, "onBucket", ""},
 		{"ListVersionsWithMetadata", http.MethodGet, "onBucket", ""},
 		{"AssumeRole", http.MethodPost, "onService", ""},
+		{"AssumeRoleWithWebIdentity", http.MethodPost, "onService", ""},
 		{"GetCallerIdentity", http.MethodPost, "onService", ""},
 		{"Preflight", http.MethodOptions, "onObject", ""},
 	}, s3Table(t)...)
