@@ -123,7 +123,7 @@ func (c *Client) batch(ctx context.Context, op, bucket string, request *batchget
 		}
 		return nil
 	}
-	err = c.withFailover(ctx, q, func(ctx context.Context, q call) error {
+	err = c.withFailover(ctx, c.cfg.Encryption.accessing(q), func(ctx context.Context, q call) error {
 		err := c.downloadAt(ctx, op, q, b, receive)
 		if e, ok := errors.AsType[*Error](err); ok && lacksBatches(e) && !errors.Is(err, ErrNotRevoked) {
 			return oerr.Errorf(op, oerr.NotImplemented, "%w (%s answered %w)", ErrNoBatches, q.node.target, e)

@@ -70,6 +70,9 @@ type Config struct {
 
 	SessionToken string            // of a temporary AccessKey
 	Credentials  *CredentialSource // instead of AccessKey, SecretKey and SessionToken
+	WebIdentity  *WebIdentity      // instead of all those; without any, it is read from the environment
+
+	Encryption *Encryption // nil is the bucket's default; see also Client.WithEncryption
 }
 
 // Transport is the way that servers reach a client's memory.
@@ -116,8 +119,11 @@ func New(cfg Config) (*Client, error) {
 	if cfg.Transport > TransportRC {
 		return nil, oerr.Errorf(op, oerr.InvalidArgument, "transport %d, expected any, DC or RC", cfg.Transport)
 	}
+	if err := cfg.Encryption.validate(endpoints); err != nil {
+		return nil, oerr.E(op, oerr.InvalidArgument, err)
+	}
 	c := &Client{cfg: cfg}
-	if c.credentials, err = newSource(cfg); err != nil {
+	if c.credentials, err = c.newSource(); err != nil {
 		return nil, oerr.E(op, oerr.InvalidArgument, err)
 	}
 	if cfg.HTTPOnly {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net/http"
+	"os"
 	"time"
 
 	"objstore/internal/oerr"
@@ -28,11 +29,18 @@ type CredentialSource struct {
 // errNoCredentials marks a request that was not sent because it could not be signed.
 var errNoCredentials = errors.New("no valid credentials")
 
-func newSource(cfg Config) (*sigv4.Source, error) {
+func (c *Client) newSource() (*sigv4.Source, error) {
+	cfg := c.cfg
 	fixed := sigv4.Credentials{AccessKey: cfg.AccessKey, SecretKey: cfg.SecretKey, SessionToken: cfg.SessionToken}
-	switch {
+	switch keyless := cfg.Credentials == nil && fixed == (sigv4.Credentials{}); {
+	case cfg.WebIdentity != nil && !keyless:
+		return nil, errors.New("set either WebIdentity or other credentials, not both")
+	case cfg.WebIdentity != nil:
+		return c.webIdentitySource(*cfg.WebIdentity)
+	case keyless && os.Getenv(envTokenFile) != "":
+		return c.webIdentitySource(WebIdentity{})
 	case cfg.Credentials == nil && (cfg.AccessKey == "" || cfg.SecretKey == ""):
-		return nil, errors.New("an access key and a secret key are required")
+		return nil, errors.New("an access key and a secret key are required, or AWS_ROLE_ARN and " + envTokenFile)
 	case cfg.Credentials == nil:
 		return sigv4.NewSource(cfg.Region, fixed, nil), nil
 	case fixed != sigv4.Credentials{}:

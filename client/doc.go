@@ -13,6 +13,8 @@
 //
 //	config.go      Config and New
 //	credentials.go fixed and refreshed credentials
+//	webidentity.go credentials for an OIDC token
+//	encryption.go  server-side encryption
 //	endpoints.go   from endpoints and DNS to nodes
 //	nodes.go       spreading requests over nodes
 //	route.go       the order of nodes for one operation

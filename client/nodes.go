@@ -87,7 +87,8 @@ func (s *nodeSet) newNode(t target) *node {
 		return d.dial(ctx, network, t.dialAddress(address))
 	}
 	transport := &http.Transport{DisableCompression: true, MaxIdleConnsPerHost: idleConns, DialContext: dial, TLSHandshakeTimeout: time.Minute}
-	return &node{target: t, http: &http.Client{Transport: transport}, conns: newConnections(), status: NodeStatus{Endpoint: t.String()}}
+	return &node{target: t, http: &http.Client{Transport: transport, CheckRedirect: checkRedirect},
+		conns: newConnections(), status: NodeStatus{Endpoint: t.String()}}
 }
 
 func (s *nodeSet) all() []*node {

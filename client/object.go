@@ -30,7 +30,8 @@ type Result struct {
 
 // Put stores the first n bytes of b. After an error, IsOutcomeUnknown says whether they may have been stored.
 func (c *Client) Put(ctx context.Context, bucket, key string, b *Buffer, n int) (Result, error) {
-	return c.put(ctx, "client.Put", call{method: http.MethodPut, bucket: bucket, key: key, overwrites: true}, b, n)
+	q := call{method: http.MethodPut, bucket: bucket, key: key, overwrites: true}
+	return c.put(ctx, "client.Put", c.cfg.Encryption.creating(q), b, n)
 }
 
 func (c *Client) put(ctx context.Context, op string, q call, b *Buffer, n int) (res Result, err error) {
@@ -142,7 +143,7 @@ type receiver func(head Result, body io.Reader) error
 // download runs a read with failover. Each attempt starts from the beginning, so the bytes of two
 // versions never mix. b is nil if no object data moves.
 func (c *Client) download(ctx context.Context, op string, q call, b *Buffer, receive receiver) error {
-	return c.withFailover(ctx, q, func(ctx context.Context, q call) error {
+	return c.withFailover(ctx, c.cfg.Encryption.accessing(q), func(ctx context.Context, q call) error {
 		return c.downloadAt(ctx, op, q, b, receive)
 	})
 }

@@ -133,9 +133,15 @@ func (c *Client) send(ctx context.Context, q call) (*http.Response, error) {
 func failure(r *http.Response) *Error {
 	e := &Error{Status: r.StatusCode, retryAfter: parseRetryAfter(r.Header.Get("Retry-After"))}
 	text, _ := io.ReadAll(io.LimitReader(r.Body, maxErrorBody)) // what is missing shows in an empty code
-	var x struct{ Code, Message, Reason string }
+	var x struct {
+		Code, Message, Reason string
+		Error                 struct{ Code, Message string } // of STS
+	}
 	if unmarshalResponse(text, &x) == nil {
-		e.Code, e.Message, e.Reason = x.Code, x.Message, x.Reason
+		e.Code, e.Message, e.Reason = cmp.Or(x.Code, x.Error.Code), cmp.Or(x.Message, x.Error.Message), x.Reason
+	}
+	if r.Request != nil {
+		e.Message = redact(e.Message, r.Request.Header.Get(customerKeyHeader))
 	}
 	// The answer to a HEAD has no body. Like the SDKs, name the status, but only if S3 gave it.
 	e.bodiless = r.Request != nil && r.Request.Method == http.MethodHead

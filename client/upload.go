@@ -24,14 +24,15 @@ type Part struct {
 // StartUpload starts a multipart upload and returns its id.
 func (c *Client) StartUpload(ctx context.Context, bucket, key string) (string, error) {
 	var x struct{ UploadId string }
-	err := c.plain(ctx, "client.StartUpload", call{method: http.MethodPost, bucket: bucket, key: key, query: "uploads="}, &x)
+	q := call{method: http.MethodPost, bucket: bucket, key: key, query: "uploads="}
+	err := c.plain(ctx, "client.StartUpload", c.cfg.Encryption.creating(q), &x)
 	return x.UploadId, err
 }
 
 // PutPart stores the first n bytes of b as a part, 1 to 10,000.
 func (c *Client) PutPart(ctx context.Context, bucket, key, upload string, number int, b *Buffer, n int) (Part, Result, error) {
 	q := call{method: http.MethodPut, bucket: bucket, key: key, query: "partNumber=" + strconv.Itoa(number) + "&uploadId=" + sigv4.EscapeQuery(upload)}
-	res, err := c.put(ctx, "client.PutPart", q, b, n)
+	res, err := c.put(ctx, "client.PutPart", c.cfg.Encryption.accessing(q), b, n)
 	return Part{Number: number, ETag: res.ETag}, res, err
 }
 
@@ -53,7 +54,8 @@ func (c *Client) Complete(ctx context.Context, bucket, key, upload string, parts
 		return "", err
 	}
 	var x struct{ ETag string }
-	err = c.plain(ctx, "client.Complete", call{method: http.MethodPost, bucket: bucket, key: key, query: "uploadId=" + sigv4.EscapeQuery(upload), body: body}, &x)
+	q := call{method: http.MethodPost, bucket: bucket, key: key, query: "uploadId=" + sigv4.EscapeQuery(upload), body: body}
+	err = c.plain(ctx, "client.Complete", c.cfg.Encryption.accessing(q), &x)
 	if err == nil && x.ETag == "" { // S3 may report a failure in the body of a 200
 		err = oerr.Errorf("client.Complete", oerr.OutcomeUnknown, "the answer has no ETag")
 	}
