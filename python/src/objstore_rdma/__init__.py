@@ -7,9 +7,11 @@ _transport retries each on the routes that _routes picks. _attempt sends it once
 _pool and with memory from _registry. Only _memory, _cuda and _verbs call C libraries.
 """
 
-from ._types import BatchEntry, BatchResult, ObjectInfo, Progress, Stats
+from ._encryption import Encryption
+from ._types import BatchEntry, BatchResult, ObjectInfo, Progress, Stats, TemporaryCredentials
 from .client import Client
 from .errors import (
+    CredentialsError,
     Error,
     FallbackWarning,
     MemlockError,
@@ -26,6 +28,8 @@ __all__ = [
     "BatchEntry",
     "BatchResult",
     "Client",
+    "CredentialsError",
+    "Encryption",
     "Error",
     "FallbackWarning",
     "MemlockError",
@@ -38,5 +42,6 @@ __all__ = [
     "RevocationError",
     "S3Error",
     "Stats",
+    "TemporaryCredentials",
     "UnavailableError",
 ]

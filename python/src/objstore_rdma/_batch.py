@@ -85,7 +85,7 @@ def _send_in_place(
         "POST",
         bucket_path(bucket),
         {"objstore-batch": ""},
-        {"content-type": "application/json"},
+        {"content-type": "application/json", **transport.config.encryption.access_headers},
         body.encode(),
         memory,
     )

@@ -4,13 +4,17 @@ from __future__ import annotations
 
 import operator
 import os
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 from typing import Literal, SupportsIndex, get_args
 from urllib.parse import urlsplit
 
 from botocore.credentials import Credentials
 
+from ._encryption import BUCKET_DEFAULT, CUSTOMER_KEY_HEADER, Encryption
+from ._types import TemporaryCredentials
+
+CredentialSource = Credentials | Callable[[], TemporaryCredentials]
 TransportName = Literal["auto", "dc", "rc", "http"]
 
 MIN_PART_BYTES = 5 << 20  # S3's minimum for every part but the last
@@ -47,7 +51,8 @@ class Config:
     part_size: int
     timeout: int
     checksum: bool
-    credentials: Credentials | None = field(repr=False)
+    encryption: Encryption
+    credentials: CredentialSource | None = field(repr=False)
     profile: str | None
     region: str | None
     ca_bundle: str | None
@@ -102,6 +107,17 @@ def parse_transport(text: str) -> TransportName:
         if name == str(text).strip().lower():
             return name
     raise ValueError(f"transport is {text!r}; expected one of {', '.join(names)}")
+
+
+def check_encryption(value: object, endpoints: Iterable[Endpoint]) -> Encryption:
+    if value is None:
+        return BUCKET_DEFAULT
+    if not isinstance(value, Encryption):  # not quoted, because it may be a key
+        raise TypeError("encryption must be Encryption.s3(), .kms(name) or .customer(key)")
+    for endpoint in endpoints:
+        if CUSTOMER_KEY_HEADER in value.access_headers and not endpoint.tls:
+            raise ValueError(f"SSE-C would send the key unencrypted to {endpoint}; use https://")
+    return value
 
 
 def check_integer(

@@ -65,6 +65,7 @@ class Download:
         self._key = key
         self._path = object_path(bucket, key)
         self._version = version
+        self._headers = transport.config.encryption.access_headers
         self._job = Job()
 
     def head(self) -> ObjectInfo:
@@ -72,7 +73,7 @@ class Download:
         if self._version is None:
             try:
                 self._version, _, _ = self._transport.request(
-                    self._job, Request("HEAD", self._path), self._describe
+                    self._job, Request("HEAD", self._path, {}, self._headers), self._describe
                 )
             except S3Error:
                 self.read_bytes(0, 1)  # unlike the answer to a HEAD, this one says why
@@ -188,7 +189,7 @@ class Download:
         self._transport.transfer(self._job, request, receive)
 
     def _request(self, offset: int, length: int | None, version_id: str | None) -> Request:
-        headers = {}
+        headers = dict(self._headers)
         if offset or length is not None:
             headers["range"] = f"bytes={offset}-{'' if length is None else offset + length - 1}"
         if self._version is not None:

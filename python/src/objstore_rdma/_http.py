@@ -25,6 +25,7 @@ from botocore.awsrequest import AWSRequest
 from botocore.credentials import ReadOnlyCredentials
 
 from ._config import Endpoint, check_bucket, check_key
+from ._encryption import CUSTOMER_KEY_HEADER
 from ._job import shut_down
 from ._memory import Memory
 from ._types import printable
@@ -36,6 +37,7 @@ _IDLE_SECONDS = 45  # a node ends an RC connection after 60
 _KEEPALIVE_SECONDS = 5
 _KEEPALIVE_PROBES = 2
 _SLICE_BYTES = 8 << 20
+_CREDENTIAL_CODES = ("ExpiredToken", "InvalidToken", "InvalidAccessKeyId", "SignatureDoesNotMatch")
 # S3 repeats keys in its documents, even with characters that XML 1.0 forbids.
 _NOT_XML = re.compile(rb"&#x0*(1?[0-9a-f]|fff[ef]);|\xef\xbf[\xbe\xbf]", re.IGNORECASE)
 
@@ -56,9 +58,9 @@ def _network(kind: type[NoAnswerError] = NoAnswerError) -> Iterator[None]:
         raise kind(printable(str(error) or type(error).__name__)) from error
 
 
-@dataclass(frozen=True)
+@dataclass(frozen=True, repr=False)
 class Request:
-    """An S3 request. Header names are in lower case."""
+    """An S3 request. Header names are in lower case. Headers and body may hold secrets."""
 
     method: str
     path: str
@@ -91,9 +93,18 @@ class Signer(S3SigV4Auth):
     def payload(self, request: AWSRequest) -> str:
         return str(request.context["sha256"])
 
+    def canonical_request(self, request: AWSRequest) -> str:
+        # botocore logs this text, which would contain the customer key and the session token.
+        return "[redacted]"
+
+    def string_to_sign(self, request: AWSRequest, canonical_request: str) -> str:
+        return super().string_to_sign(request, super().canonical_request(request))
+
     def sign(
         self, method: str, url: str, headers: Mapping[str, str], sha256: str
     ) -> dict[str, str]:
+        if not self.access_key:  # a web identity signs in without a key
+            return dict(headers)
         request = AWSRequest(method, url, headers)
         request.context["sha256"] = sha256
         self.add_auth(request)
@@ -110,6 +121,13 @@ class Refusal:
     reason: str
     retry_after: int
 
+    @property
+    def blames_credentials(self) -> bool:
+        """Whether newer credentials might help. The answer to a HEAD has no code."""
+        if not self.code:
+            return self.status in (HTTPStatus.BAD_REQUEST, HTTPStatus.FORBIDDEN)
+        return self.code in _CREDENTIAL_CODES
+
     def __str__(self) -> str:
         return printable(f"{self.status} {self.code}: {self.message}")
 
@@ -117,7 +135,8 @@ class Refusal:
 class Response:
     """A response whose body has not been read yet."""
 
-    def __init__(self, raw: http.client.HTTPResponse) -> None:
+    def __init__(self, raw: http.client.HTTPResponse, secret: str | None = None) -> None:
+        self._secret = secret  # of the request, which an error may quote
         self._raw = raw
         self.status = raw.status
         self.ok = HTTPStatus.OK <= raw.status < HTTPStatus.MULTIPLE_CHOICES
@@ -172,16 +191,18 @@ class Response:
         message = self._raw.reason
         try:
             if body := self.read_document():
-                fields = {child.tag: child.text or "" for child in parse_xml(body)}
+                # STS nests its error, and gives it a namespace.
+                fields = {e.tag.rpartition("}")[2]: e.text or "" for e in parse_xml(body).iter()}
         except ProtocolError as error:
             message = str(error)
+        message = fields.get("Message", message)
         retry_after = 0
         with suppress(ProtocolError):
             retry_after = self.number("retry-after")
         return Refusal(
             self.status,
             fields.get("Code", ""),
-            fields.get("Message", message),
+            message.replace(self._secret, "[redacted]") if self._secret else message,
             fields.get("Reason", ""),
             retry_after,
         )
@@ -273,7 +294,7 @@ class Channel:
                     self.socket.sendall(body[start : start + _SLICE_BYTES])
             self._response = self._http.getresponse()
         self._last_used = time.monotonic()
-        return Response(self._response)
+        return Response(self._response, request.headers.get(CUSTOMER_KEY_HEADER))
 
     def is_reusable(self) -> bool:
         """Report whether the last response was read whole, and the node has not hung up since."""

@@ -9,6 +9,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 
 from ._config import Config
+from ._credentials import CredentialCache
 from ._transport import Transport
 
 
@@ -21,6 +22,7 @@ class ProcessLocal:
 
     def __init__(self) -> None:
         self._closed = False
+        self._credentials = CredentialCache()
         self.forget()
         _instances.add(self)
 
@@ -34,7 +36,7 @@ class ProcessLocal:
         with self._lock:
             if self._closed:
                 raise ValueError("the client is closed; create a new one")
-            transport = self.transport = self.transport or Transport(config)
+            transport = self.transport = self.transport or Transport(config, self._credentials)
             self._users += 1
         try:
             yield transport

@@ -9,14 +9,18 @@ import time
 import warnings
 from collections import Counter
 from collections.abc import Callable
-from dataclasses import dataclass, field
+from contextlib import closing
+from dataclasses import dataclass, field, replace
+from functools import partial
 from http import HTTPStatus
 from typing import TypeVar
+from xml.etree import ElementTree as ET
 
-import botocore.session
+from botocore.credentials import Credentials, ReadOnlyCredentials
 
 from ._attempt import Attempt, DeclinedError, DeniedError, RefusedError, knows_tokens
 from ._config import Config
+from ._credentials import CredentialCache, Renewer
 from ._http import ConnectError, NoAnswerError, Request, Response, Signer
 from ._job import Job
 from ._memory import Memory
@@ -25,7 +29,9 @@ from ._registry import Lease, Registry
 from ._routes import History, Route, Router, resolve
 from ._types import Stats, error_for
 from ._verbs import Rail, open_rails
+from ._web_identity import BOTOCORE_METHOD, StoreSession, WebIdentity, sts_endpoints
 from .errors import (
+    CredentialsError,
     Error,
     FallbackWarning,
     ProtocolError,
@@ -37,6 +43,7 @@ from .errors import (
 T = TypeVar("T")
 
 _RETRIED_STATUSES = (408, 429, 500, 502, 503, 504)
+_RETRIED_CODES = ("RequestTimeout", "Throttling", "IDPCommunicationError")
 # A completion gets these only if no earlier attempt has taken effect.
 _FINAL_CODES = ("InvalidPart", "PreconditionFailed")
 _MIN_NODES_TRIED = 4
@@ -69,7 +76,7 @@ class _Retries:
 class Transport:
     """One process's credentials, adapters, connections and counters."""
 
-    def __init__(self, config: Config) -> None:
+    def __init__(self, config: Config, cache: CredentialCache) -> None:
         self.config = config
         self.registry = Registry()
         self._store_knows_tokens = False
@@ -79,14 +86,8 @@ class Transport:
         self._counts: Counter[str] = Counter()
         self._fallbacks: Counter[str] = Counter()
 
-        session = botocore.session.Session(profile=config.profile)
-        credentials = config.credentials or session.get_credentials()
-        if credentials is None:
-            raise Error(
-                "no credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, "
-                "or pass `profile` or `credentials`"
-            )
-        self._credentials = credentials
+        session = StoreSession(config)
+        self._credentials = _find_credentials(config, session, cache)
         self._region: str = config.region or session.get_config_variable("region") or "us-east-1"
         tls = None
         if any(endpoint.tls for endpoint in config.endpoints):
@@ -191,7 +192,7 @@ class Transport:
             self._after_rdma_failure(request, route, history, began, error)
             return 0
         refusal = error.refusal if isinstance(error, RefusedError) else None
-        if refusal and refusal.status not in _RETRIED_STATUSES and refusal.code != "RequestTimeout":
+        if refusal and not (refusal.status in _RETRIED_STATUSES or refusal.code in _RETRIED_CODES):
             self._router.node_answered(route)
             raise error_for(str(request), refusal.status, refusal.code, refusal.message) from None
         overloaded = refusal and (
@@ -263,7 +264,28 @@ class Transport:
         receive: Callable[[Response], T],
         retries: _Retries,
     ) -> T:
-        signer = Signer(self._credentials.get_frozen_credentials(), self._region)
+        """Send the request, and once more if its credentials are refused and can be replaced."""
+        source = self._credentials
+        send = partial(self._attempt_as, job, route, request, receive, retries)
+        keys = source.get_frozen_credentials()
+        try:
+            return send(keys)
+        except RefusedError as error:
+            blamed = error.refusal.blames_credentials
+            if not (blamed and isinstance(source, Renewer) and source.replace(keys)):
+                raise
+        return send(source.get_frozen_credentials())
+
+    def _attempt_as(
+        self,
+        job: Job,
+        route: Route,
+        request: Request,
+        receive: Callable[[Response], T],
+        retries: _Retries,
+        keys: ReadOnlyCredentials,
+    ) -> T:
+        signer = Signer(keys, self._region)
         memory, writes = request.memory, request.method == "PUT"
         with self._pool.lend(route) as channel, job.watching(channel.socket):
             self._ever_connected = True
@@ -332,6 +354,32 @@ class Transport:
         self.registry.close()
         for rail in self.rails:
             rail.close()
+
+
+def _find_credentials(
+    config: Config, session: StoreSession, cache: CredentialCache
+) -> Credentials | Renewer:
+    if isinstance(config.credentials, Credentials):
+        return config.credentials
+    if config.credentials is not None:
+        return Renewer(config.credentials, cache)
+    found = session.get_credentials()  # it sends no token before the first use
+    if found is None:
+        raise CredentialsError(
+            "no credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_ROLE_ARN and "
+            "AWS_WEB_IDENTITY_TOKEN_FILE, or pass `profile` or `credentials`"
+        )
+    if found.method != BOTOCORE_METHOD:
+        return found
+    anonymous = Credentials("", "")
+    sts = replace(config, endpoints=sts_endpoints(config), transport="http", credentials=anonymous)
+
+    def send(request: Request) -> ET.Element:
+        # A renewal has its own connections, because it may outlive the client.
+        with closing(Transport(sts, cache)) as transport:
+            return transport.request(Job(), request, Response.read_xml)
+
+    return Renewer(partial(WebIdentity.find(config, session).fetch, send), cache)
 
 
 def _tls_context(ca_bundle: str | None) -> ssl.SSLContext:

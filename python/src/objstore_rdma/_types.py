@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass, field
+from datetime import datetime
 from http import HTTPStatus
 
 from .errors import Error, NotFoundError, PreconditionError, S3Error, UnavailableError
@@ -71,6 +72,16 @@ class Stats:
     http_bytes: int = 0
     retries: int = 0
     fallbacks: dict[str, int] = field(default_factory=dict)
+
+
+@dataclass(frozen=True)
+class TemporaryCredentials:
+    """What a `credentials` function returns. `expires` needs a time zone; None is never."""
+
+    access_key: str
+    secret_key: str = field(repr=False)
+    session_token: str | None = field(default=None, repr=False)
+    expires: datetime | None = None
 
 
 def error_for(subject: str, status: int, code: str, message: str) -> Error:

@@ -86,6 +86,7 @@ class Upload:
             conditions["if-match"] = '"' + if_match.strip('"') + '"'
         transport, path = self._transport, self._path
         headers = {"x-amz-checksum-algorithm": ALGORITHM} if transport.config.checksum else {}
+        headers.update(transport.config.encryption.create_headers)
         created = transport.request(
             self._job, Request("POST", path, {"uploads": ""}, headers), Response.read_xml
         )
@@ -112,9 +113,8 @@ class Upload:
             return part
 
         def complete() -> tuple[str, str | None]:
-            request = Request(
-                "POST", self._path, upload, conditions, _part_list(parts), commits=True
-            )
+            headers = {**conditions, **self._transport.config.encryption.access_headers}
+            request = Request("POST", self._path, upload, headers, _part_list(parts), commits=True)
             return self._transport.request(self._job, request, _read_completion)
 
         parts = self._job.run([partial(put_and_report, i) for i in range(len(self._parts))])
@@ -138,6 +138,7 @@ class Upload:
 
     def _send(self, request: Request, memory: Memory) -> _Part:
         headers, crc = {"x-amz-objstore-etag": "fast"}, None
+        headers.update(self._transport.config.encryption.access_headers)
         if self._transport.config.checksum:
             crc = checksum(memory.view)
             headers[f"x-amz-checksum-{ALGORITHM.lower()}"] = crc

@@ -16,13 +16,16 @@ from ._config import (
     MAX_PART_BYTES,
     MIN_PART_BYTES,
     Config,
+    CredentialSource,
     TransportName,
+    check_encryption,
     check_integer,
     parse_endpoints,
     parse_transport,
     split_list,
 )
 from ._download import Download
+from ._encryption import Encryption
 from ._http import Request, Response, bucket_path, object_path, parse_number, xml_field
 from ._job import Job
 from ._memory import Memory
@@ -50,8 +53,11 @@ class Client:
         part_size: Bytes per request, from 5 MiB to 1 GiB.
         timeout: Seconds to wait for an answer, and to retry after a request's first failure.
         checksum: Send a CRC with uploads. This takes GPU data through host memory.
-        credentials: botocore credentials, or (access key, secret key[, session token]). By
-            default botocore finds and refreshes them.
+        encryption: An Encryption for all calls. The default is the bucket's.
+        credentials: botocore credentials, (access key, secret key[, session token]), or a function
+            that returns TemporaryCredentials. That is called five minutes before they expire and
+            after a refusal, on any thread, one call at a time. By default botocore finds them.
+            A web identity token goes to AWS_ENDPOINT_URL_STS, or else to `endpoints`.
         profile: A profile in the AWS configuration files.
         region: The default is AWS_REGION, then botocore's, then us-east-1.
         ca_bundle: A PEM file of trusted CAs. The default is AWS_CA_BUNDLE, then the system's.
@@ -72,7 +78,8 @@ class Client:
         part_size: int = 64 << 20,
         timeout: int = 60,
         checksum: bool = True,
-        credentials: Credentials | tuple[str, str] | tuple[str, str, str] | None = None,
+        encryption: Encryption | None = None,
+        credentials: CredentialSource | tuple[str, str] | tuple[str, str, str] | None = None,
         profile: str | None = None,
         region: str | None = None,
         ca_bundle: str | os.PathLike[str] | None = None,
@@ -86,13 +93,15 @@ class Client:
             raise ValueError('require_rdma contradicts transport="http"; drop one of them')
         if isinstance(credentials, (tuple, list)):
             credentials = Credentials(*credentials)
-        if not isinstance(credentials, (Credentials, type(None))):
+        if not isinstance(credentials, (Credentials, type(None))) and not callable(credentials):
             raise TypeError(
-                "credentials must be (access key, secret key), or a session's get_credentials()"
+                "credentials must be (access key, secret key), a session's get_credentials(), "
+                "or a function that returns TemporaryCredentials"
             )
+        nodes = parse_endpoints(endpoints)
         self.__setstate__(
             Config(
-                endpoints=parse_endpoints(endpoints),
+                endpoints=nodes,
                 require_rdma=require_rdma,
                 transport=transport,
                 devices=split_list(devices),
@@ -100,6 +109,7 @@ class Client:
                 part_size=check_integer("part_size", part_size, MIN_PART_BYTES, MAX_PART_BYTES),
                 timeout=check_integer("timeout", timeout, 10, 86400),
                 checksum=checksum,
+                encryption=check_encryption(encryption, nodes),
                 credentials=credentials,
                 profile=profile,
                 region=region or os.environ.get("AWS_REGION"),

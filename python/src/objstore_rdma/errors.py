@@ -32,6 +32,10 @@ class UnavailableError(Error):
     """No node served the request. A write that raises this may still take effect."""
 
 
+class CredentialsError(Error):
+    """There are no valid credentials, so the request was not sent."""
+
+
 class ProtocolError(Error):
     """A response is malformed or contradicts its request."""
 
