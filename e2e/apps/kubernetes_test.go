@@ -113,13 +113,12 @@ func TestKubernetesJobsNeedNoStoredKey(t *testing.T) {
 	aws, python := f.cachedTool("kubernetes/bin/aws"), f.cachedTool("conda/bin/python")
 	k := startKubernetes(f)
 	token, stored := k.token("trainer", "objstore"), tree{}
-	upload := func(prefix string) *fixture {
+	upload := func(prefix string) {
 		pod := f.pod(token)
 		pod.run(python, f.script("boto3_web_identity.py"), f.bucket, prefix+"boto3")
 		pod.run(aws, "s3", "cp", "model", "s3://models/"+prefix+"cli")
 		stored[prefix+"boto3"], stored[prefix+"cli"] = []byte("weights"), []byte("weights")
 		f.requireTree(f.readObjects(""), stored)
-		return pod
 	}
 
 	f.writeTree(".", tree{"jwks.json": k.await("/openid/v1/jwks", k.curlArgs)})
@@ -134,7 +133,8 @@ func TestKubernetesJobsNeedNoStoredKey(t *testing.T) {
 		"subjects": [{"kind": "Group", "name": "system:unauthenticated"}]}`)
 	k.await("/openid/v1/jwks", anonymousCurlArgs)
 	f.requireMatch(f.admin(discover), "fetched from the issuer")
-	pod := upload("discovered/")
+	upload("discovered/")
+	f.requireOurClientsRenew(token)
 
 	unsigned := base64.RawURLEncoding.EncodeToString([]byte(`{"alg":"none"}`)) + "." + strings.Split(token, ".")[1] + "."
 	for want, bad := range map[string]string{
@@ -147,6 +147,7 @@ func TestKubernetesJobsNeedNoStoredKey(t *testing.T) {
 		f.requireMatch(f.pod(bad).refused(aws, "s3", "ls", "models"), want)
 	}
 
+	pod := f.pod(token)
 	pod.run(aws, "s3", "ls", "models") // the CLI keeps its session in the pod's home
 	f.admin("role remove trainer")
 	f.requireMatch(pod.refused(aws, "s3", "ls", "models"), "InvalidToken.*ListObjectsV2")

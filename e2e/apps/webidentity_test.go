@@ -7,12 +7,17 @@ import (
 	"slices"
 	"strings"
 
+	"objstore/client"
 	"objstore/internal/iam/iamapi"
 	"objstore/internal/oidc/oidctest"
 	"objstore/internal/testcluster"
 )
 
-const trainerSubject = "system:serviceaccount:default:trainer"
+const (
+	trainerSubject = "system:serviceaccount:default:trainer"
+	putTrainerRole = "role put trainer --provider k8s --user trainer --service-account default/trainer " +
+		"--claim kubernetes.io.namespace=default"
+)
 
 func (f *fixture) adminArgs(line string) []string {
 	return append(strings.Fields("admin "+line), "--dir", f.cluster.Nodes[0].Data[0]+"/../..")
@@ -46,8 +51,33 @@ func (f *fixture) pod(token string) *fixture {
 func (f *fixture) addTrainer() {
 	f.createBucket()
 	f.admin("user add trainer --no-key --access read-write --bucket " + f.bucket)
-	f.admin("role put trainer --provider k8s --user trainer --service-account default/trainer " +
-		"--claim kubernetes.io.namespace=default")
+	f.admin(putTrainerRole)
+}
+
+// requireOurClientsRenew changes the role, which ends its sessions, between a write and a read of
+// the Python client and of the Go client.
+func (f *fixture) requireOurClientsRenew(token string) {
+	pod := f.pod(token)
+	sources, err := filepath.Abs("../../python/src")
+	f.check(err)
+	pod.env = append(pod.env, "PYTHONPATH="+sources, "PYTHONDONTWRITEBYTECODE=1")
+	args := []string{f.script("objstore_web_identity.py"), f.bucket, "python", testcluster.MustBinary(f)}
+	pod.run(f.cachedTool("conda/bin/python"), append(args, f.adminArgs(putTrainerRole+" --max-session 2h")...)...)
+
+	c, err := client.New(client.Config{Endpoint: f.endpoint, HTTPOnly: true, WebIdentity: &client.WebIdentity{
+		RoleARN: iamapi.RoleARNPrefix + "trainer", TokenFile: filepath.Join(pod.dir, "token"), Endpoint: f.endpoint}})
+	f.check(err)
+	defer c.Close()
+	b, err := c.Alloc(len("weights"))
+	f.check(err)
+	defer b.Close()
+	_, err = c.Put(f.Context(), f.bucket, "go", b, copy(b.Bytes(), "weights"))
+	f.check(err)
+	clear(b.Bytes())
+	f.admin(putTrainerRole)
+	_, err = c.Get(f.Context(), f.bucket, "go", b, 0, int64(len("weights")))
+	f.check(err)
+	f.requireMatch(b.Bytes(), "^weights$")
 }
 
 // requireAudited checks that the first node's log names the subject of a session, but not its token.
@@ -71,6 +101,7 @@ func testWebIdentity(f *fixture) {
 	f.pod(token).run(f.cachedTool("conda/bin/python"), f.script("boto3_web_identity.py"), f.bucket, "model")
 	f.requireTree(f.readObjects(""), tree{"model": []byte("weights")})
 	f.requireAudited(token)
+	f.requireOurClientsRenew(token)
 	for _, step := range [][2]string{
 		{"provider list", "k8s +" + issuer.URL + " +objstore"},
 		{"provider show K8S", `keys +stored: \w+`},
