@@ -79,7 +79,7 @@ func (p *planner) build() {
 func noteExternal[T any](r *Report, kind string, mappings map[string]mapping, local map[string]T) {
 	for _, name := range sortedKeys(mappings) {
 		if _, ok := local[name]; !ok && mappings[name].Policy != "" {
-			r.skip(subject(kind, name), "objstore has no LDAP or OpenID sign-in; create a %s with the policies %.200q",
+			r.skip(subject(kind, name), "LDAP and OpenID identities are not imported; create a %s with the policies %.200q",
 				kind, mappings[name].Policy)
 		}
 	}
