@@ -2,6 +2,7 @@ package s3
 
 import (
 	"errors"
+	"net"
 	"net/http"
 	"net/netip"
 	"regexp"
@@ -11,6 +12,7 @@ import (
 
 	"objstore/internal/iam"
 	"objstore/internal/iam/iamapi"
+	"objstore/internal/newcomers"
 	"objstore/internal/oerr"
 	"objstore/internal/oidc"
 	"objstore/s3/apierr"
@@ -21,7 +23,7 @@ const opWebIdentity = "AssumeRoleWithWebIdentity"
 
 // Anyone can send a token, and verifying one costs CPU. A quota of failures would let one broken
 // job lock out all others behind the same proxy. Instead, addresses share a pool of places, and a
-// refused token keeps its place for refusalPause.
+// refused token keeps its place for refusalPause. An IPv6 /64 counts as one address.
 //
 // Invariant: a node verifies at most exchangePlaces bad tokens in each refusalPause, and no
 // unverified token takes a request slot.
@@ -65,8 +67,9 @@ func assumeRoleWithWebIdentity(q *request, params auth.Query) error {
 
 func (q *request) identifyWeb(role, raw string) (*iam.Identity, *oidc.Token, error) {
 	remote, _ := netip.ParseAddrPort(q.r.RemoteAddr) // senders without an address count as one
+	origin := newcomers.Origin(net.TCPAddrFromAddrPort(remote))
 	size := q.body.n + int64(len(q.r.URL.RawQuery))
-	place, ok := q.h.exchanges.TryAcquire(remote.Addr().String(), 1+size/exchangePlaceBytes)
+	place, ok := q.h.exchanges.TryAcquire(origin.String(), 1+size/exchangePlaceBytes)
 	if !ok {
 		return nil, nil, apierr.Errorf(apierr.SlowDown, "Too many web identity tokens are being verified. Retry.")
 	}

@@ -1,6 +1,7 @@
 package s3
 
 import (
+	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"net/url"
@@ -98,6 +99,12 @@ func TestWebIdentityRefusalsHaveTheCodesOfAWS(t *testing.T) {
 }
 
 func TestBadTokensAreLimitedAndLeaveRoomForOtherAddresses(t *testing.T) {
+	t.Run("one IPv4 address", func(t *testing.T) { floodWithBadTokens(t, "192.0.2.1:%d") })
+	t.Run("one IPv6 network", func(t *testing.T) { floodWithBadTokens(t, "[2001:db8::%d]:1") })
+}
+
+// floodWithBadTokens formats each request's number with sender to get its remote address.
+func floodWithBadTokens(t *testing.T, sender string) {
 	synctest.Test(t, func(t *testing.T) {
 		s, issuer := newBrowserServer(t, Config{}, format.Newest), oidctest.New(t)
 		s.iam.AddRole("job", issuer, iam.Change{})
@@ -110,9 +117,9 @@ func TestBadTokensAreLimitedAndLeaveRoomForOtherAddresses(t *testing.T) {
 		var senders sync.WaitGroup
 		var verified atomic.Int32
 		began := time.Now()
-		for range exchangePlaces {
+		for i := range exchangePlaces {
 			senders.Go(func() {
-				if exchange("192.0.2.1:1", "bad") != http.StatusServiceUnavailable {
+				if exchange(fmt.Sprintf(sender, i), "bad") != http.StatusServiceUnavailable {
 					verified.Add(1)
 				}
 			})
@@ -125,7 +132,7 @@ func TestBadTokensAreLimitedAndLeaveRoomForOtherAddresses(t *testing.T) {
 		if n := verified.Load(); n == 0 || n == exchangePlaces {
 			t.Errorf("%d bad tokens were verified", n)
 		}
-		if status := exchange("192.0.2.1:1", issuer.Token("pod", nil)); status != http.StatusOK {
+		if status := exchange(fmt.Sprintf(sender, 1), issuer.Token("pod", nil)); status != http.StatusOK {
 			t.Errorf("afterwards, the same address got %d", status)
 		}
 	})
