@@ -148,8 +148,8 @@ func (s *State) applyPutRole(cmd *Command, r Role) CommandResult {
 		return refuse(oerr.Conflict, "role %s already exists: use that spelling to replace it", old.Name)
 	case old == nil && len(s.view.Roles) >= MaxRoles:
 		return tooMany("roles", MaxRoles)
-	case old != nil && cmd.IAM.KeepSessions && old.User != r.User:
-		return refuse(oerr.InvalidArgument, "role %s cannot keep its sessions when it gets another user", old.Name)
+	case old != nil && cmd.IAM.KeepSessions && (old.User != r.User || old.Provider != r.Provider):
+		return refuse(oerr.InvalidArgument, "role %s cannot keep its sessions when it gets another user or provider", old.Name)
 	}
 	if res := s.checkDirectoryRoom(r.size() - old.size()); res.Code != 0 {
 		return res

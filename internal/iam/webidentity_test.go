@@ -140,6 +140,16 @@ func TestSessionsOutlastTheSameTermsAndKeepSessions(t *testing.T) {
 	wantKind(t, r.putRole(), oerr.InvalidArgument)
 }
 
+// Removing the former provider would not end the sessions that its tokens started.
+func TestSessionsCannotMoveToAnotherProvider(t *testing.T) {
+	r := newWebRig(t, iamtest.Options{})
+	_, who := r.assume("pod", iam.SessionRequest{})
+	r.role.Provider, r.role.KeepSessions = r.AddRole("next", oidctest.New(t), iam.Change{}).Provider, true
+	wantKind(t, r.putRole(), oerr.InvalidArgument)
+	must(t, r.Authority.DeleteProvider(t.Context(), "job", true))
+	expect(t, r.Cluster, who, "!s3:GetObject data/k")
+}
+
 func TestUnsafeRolesAreRefused(t *testing.T) {
 	r, pod := newWebRig(t, iamtest.Options{}), []string{"pod"}
 	for want, role := range map[string]iam.RoleRequest{
