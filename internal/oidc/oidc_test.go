@@ -60,6 +60,20 @@ func TestOnlyAValidTokenIsAccepted(t *testing.T) {
 	}
 }
 
+func TestACustomClaimCannotReplaceARegisteredOne(t *testing.T) {
+	issuer := oidctest.New(t)
+	v := must(New(Config{Issuer: issuer.URL, Keys: issuer.Keys()}, time.Now))
+	for _, c := range []claims{
+		{"aud": nil, "AUD": oidctest.Audience},
+		{"exp": nil, "Exp": time.Now().Unix() + 600},
+		{"iss": "other", "i\u017fs": issuer.URL}, // a long s
+	} {
+		if _, err := v.Verify(t.Context(), issuer.Token("pod", c), audiences); !errors.Is(err, ErrInvalid) {
+			t.Errorf("%v: got %v", c, err)
+		}
+	}
+}
+
 func TestClaimsMatchExactly(t *testing.T) {
 	issuer := oidctest.New(t)
 	raw := issuer.Token("pod", claims{"groups": []string{"ml", "ops"}, "verified": true, "id": 9007199254740993,
@@ -145,6 +159,26 @@ func TestKeysAreFetchedRarelyAndOutlastAnOutage(t *testing.T) {
 		if n := p.fetches.Swap(0); n != step.fetches {
 			t.Errorf("%s: %d fetches, want %d", step.name, n, step.fetches)
 		}
+	}
+}
+
+func TestOnlyARecentOutageExcusesWaitingForAFetch(t *testing.T) {
+	p, issuer := startProvider(t), oidctest.New(t)
+	v, token := must(New(p.Config, func() time.Time { return p.now })), issuer.Token("pod", claims{"iss": p.Issuer})
+	for _, serves := range []string{issuer.Keys(), ""} {
+		p.now = p.now.Add(keysMaxAge)
+		p.keys.Store(serves)
+		must(v.Verify(t.Context(), token, audiences))
+	}
+	v.remote.fetching <- struct{}{} // another request's fetch
+	impatient, cancel := context.WithCancel(t.Context())
+	cancel()
+	if _, err := v.Verify(impatient, token, audiences); err != nil {
+		t.Errorf("during the outage: %v", err)
+	}
+	p.now = p.now.Add(keysMaxAge)
+	if _, err := v.Verify(impatient, token, audiences); !errors.Is(err, context.Canceled) {
+		t.Errorf("long after the outage, a key that may have been withdrawn gave %v", err)
 	}
 }
 

@@ -81,10 +81,9 @@ func checkURL(text string) error {
 func (r *remoteKeys) verify(ctx context.Context, signed *jose.JSONWebSignature) ([]byte, error) {
 	state := r.last.Load()
 	payload, err := state.keys.verify(signed)
-	current := state.err == nil && r.now().Sub(state.at) < keysMaxAge
+	recent := r.now().Sub(state.at) < keysMaxAge
 	// While the provider is down, only the request that tries it again waits for it.
-	retrying := state.err != nil && len(r.fetching) > 0
-	if err == nil && (current || retrying) {
+	if err == nil && recent && (state.err == nil || len(r.fetching) > 0) {
 		return payload, nil
 	}
 	next := r.refresh(ctx)

@@ -13,6 +13,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	gooidc "github.com/coreos/go-oidc/v3/oidc"
@@ -132,11 +133,27 @@ func (v *Verifier) Verify(ctx context.Context, raw string, audiences []string) (
 	if d.Decode(&t.claims) != nil {
 		return nil, invalid("its claims are not a JSON object")
 	}
+	if err := checkSpelling(t.claims); err != nil {
+		return nil, err
+	}
 	// id.Subject may come from a claim "Sub", because encoding/json ignores case.
 	if t.Subject, _ = t.claims["sub"].(string); t.Subject == "" || len(t.Subject) > MaxSubject {
 		return nil, invalid("it needs a subject of 1 to %d bytes", MaxSubject)
 	}
 	return t, nil
+}
+
+// checkSpelling refuses a custom claim such as "Aud". go-oidc decodes with encoding/json, which
+// ignores case, so it may have checked that claim in place of the registered one.
+func checkSpelling(claims map[string]any) error {
+	for name := range claims {
+		for _, registered := range []string{"iss", "aud", "exp", "nbf"} {
+			if name != registered && strings.EqualFold(name, registered) {
+				return invalid("its claim %q differs from %q only in case", name, registered)
+			}
+		}
+	}
+	return nil
 }
 
 // verified gives go-oidc a payload whose signature has been checked. It would turn a key set's
