@@ -38,7 +38,7 @@ func (c *Client) UpdateUser(ctx context.Context, name string, change AccessChang
 	return changeWith[User](ctx, c, "PATCH", "/v1/user", name, change)
 }
 
-// DeleteUser removes a user and its access keys.
+// DeleteUser removes a user, its access keys and its roles.
 func (c *Client) DeleteUser(ctx context.Context, name string) error {
 	return c.change(ctx, "DELETE", "/v1/user", nameQuery(name), nil, new(done))
 }

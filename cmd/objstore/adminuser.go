@@ -22,14 +22,14 @@ A user has its own access keys. It may do only what its buckets, policies and gr
 		accessCommand{use: "list", short: "list the users", long: "List the users with their groups, policies and buckets.", example: "user list", run: runUserList},
 		accessCommand{use: "show NAME", short: "show a user and its access keys", long: "Show a user's rights and access keys, without secrets.",
 			example: "user show alice", absent: noSuchUser, run: runUserShow},
-		accessCommand{use: "remove NAME", short: "remove a user and its access keys",
+		accessCommand{use: "remove NAME", short: "remove a user, its access keys and its roles",
 			long:    "Remove a user, its access keys, its roles and its sessions. Its buckets and objects stay.",
 			example: "user remove alice", absent: noSuchUser,
 			run: func(ctx context.Context, s *session, args []string) error {
 				if err := s.DeleteUser(ctx, args[0]); err != nil {
 					return err
 				}
-				return s.report("Removed user %s and its access keys.", args[0])
+				return s.report("Removed user %s, its access keys and its roles.", args[0])
 			}})
 }
 
@@ -104,7 +104,8 @@ func userSetCommand() accessCommand {
 func userSwitchCommand(disabled bool) accessCommand {
 	verb, short, long := "enable", "let a disabled user work again", "Enable a user. Keys that were disabled one by one stay disabled."
 	if disabled {
-		verb, short, long = "disable", "stop all of a user's access keys", "Disable a user. Its access keys stop working until it is enabled, and its sessions end."
+		verb, short = "disable", "stop all of a user's access keys and roles"
+		long = "Disable a user. Its access keys and roles stop working until it is enabled, and its sessions end."
 	}
 	return accessCommand{use: verb + " NAME", short: short, long: long, example: "user " + verb + " alice", absent: noSuchUser,
 		run: func(ctx context.Context, s *session, args []string) error {

@@ -23,6 +23,7 @@ import (
 	"objstore/internal/iam"
 	"objstore/internal/iam/iamtest"
 	"objstore/internal/oerr"
+	"objstore/internal/oidc/oidctest"
 )
 
 const allowRead = `{"Statement": {"Effect": "Allow", "Action": "s3:GetObject", "Resource": "*"}}`
@@ -252,4 +253,16 @@ func TestLongListsArePaged(t *testing.T) {
 	}
 	f.send("groups", nil, http.StatusOK, "and 48 more")
 	f.send("users?filter=nobody&page=9", nil, http.StatusOK, "Nothing matches")
+}
+
+func TestAUsersPageNamesItsRoles(t *testing.T) {
+	f := newFixture(t, iamtest.Options{})
+	f.AddRole("Job", oidctest.New(t), iam.Change{})
+	f.AddRole("other", oidctest.New(t), iam.Change{})
+	f.send("user?name=job", nil, http.StatusOK, `Roles that act as this user: <span class="name">Job</span></p>`,
+		"its access keys and its roles permanently", "Its keys and roles stop working", "Its roles work without one")
+	f.send("delete-user?name=Job", url.Values{}, http.StatusSeeOther)
+	if roles := f.directory().Roles; len(roles) != 1 || !strings.Contains(f.notice, "its roles") {
+		t.Errorf("%q left %v", f.notice, roles)
+	}
 }

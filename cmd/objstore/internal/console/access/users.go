@@ -87,6 +87,16 @@ type userPage struct {
 	Joinable []admin.UserGroup
 	Rights   rightsCard
 	Keys     keyTable
+	Roles    nameList
+}
+
+func rolesOf(all admin.Identities, user string) (names []string) {
+	for _, role := range all.Roles {
+		if role.User == user {
+			names = append(names, role.Name)
+		}
+	}
+	return names
 }
 
 func showUser(c *ui.Call) error {
@@ -114,6 +124,7 @@ func showUser(c *ui.Call) error {
 	}
 	keys := slices.DeleteFunc(slices.Clone(all.Keys), func(k admin.Key) bool { return k.User != u.Name })
 	page.Keys = keyTable{frame: f, User: u.Name, Rows: keyRows(all, keys, c.Viewer, time.Now())}
+	page.Roles = shorten("", rolesOf(all, u.Name))
 	return c.Render("user.html", "User "+u.Name, page)
 }
 
@@ -150,5 +161,5 @@ func deleteUser(c *ui.Call) error {
 	if err := c.Admin().DeleteUser(c.R.Context(), name); err != nil {
 		return refuse(c, err, showUser)
 	}
-	return c.Redirect(ui.URL("users"), "Deleted user "+name+" and its access keys.")
+	return c.Redirect(ui.URL("users"), "Deleted user "+name+", its access keys and its roles.")
 }
