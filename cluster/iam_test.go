@@ -120,6 +120,24 @@ func TestWebIdentityCommandsNeedLevelThree(t *testing.T) {
 	}
 }
 
+func TestApplyStoresNoWebIdentityBelowLevelThree(t *testing.T) {
+	d := formed(t, 1, 1)
+	d.ok(Command{Op: OpRaiseFormat, Format: format.Frozen})
+	c := &IAMChange{Name: "job", UserID: strings.Repeat("ab", 32), WebIdentityChange: WebIdentityChange{NoKey: true,
+		Provider: &Provider{Name: "job", Issuer: "i", Audiences: []string{"a"}},
+		Role:     &Role{Name: "job", Provider: "job", User: "job", Subjects: []string{"pod"}}}}
+	ops := []Op{OpCreateUser, OpPutProvider, OpPutRole}
+	for _, op := range ops {
+		if d.apply(Command{Op: op, IAM: c}).Code == 0 {
+			t.Errorf("%s was applied", op)
+		}
+	}
+	d.ok(Command{Op: OpRaiseFormat, Format: format.WebIdentity})
+	for _, op := range ops {
+		d.ok(Command{Op: op, IAM: c})
+	}
+}
+
 func TestBucketSettingsAndPoliciesHaveSeparateSizeLimits(t *testing.T) {
 	d := formed(t, 1, 1)
 	d.ok(Command{Op: OpRaiseFormat, Format: format.Identities})

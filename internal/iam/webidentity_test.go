@@ -191,5 +191,8 @@ func TestWebIdentityNeedsLevelThree(t *testing.T) {
 	for _, err := range []error{r.putProvider(), r.putRole(), r.try("pod", nil),
 		errorOf(r.Authority.CreateUserWithoutKey(t.Context(), "job", iam.Change{}))} {
 		wantKind(t, err, oerr.NotImplemented)
+		if !strings.Contains(err.Error(), "OpenID Connect") { // group 0 would name only its command
+			t.Errorf("the refusal does not name the feature: %v", err)
+		}
 	}
 }

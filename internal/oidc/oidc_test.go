@@ -60,6 +60,20 @@ func TestOnlyAValidTokenIsAccepted(t *testing.T) {
 	}
 }
 
+// No public key verifies such a token either, so only the reason shows that this check works.
+func TestUnsignedAndHMACTokensAreRefusedForTheirAlgorithm(t *testing.T) {
+	issuer := oidctest.New(t)
+	v := must(New(Config{Issuer: issuer.URL, Keys: issuer.Keys()}, time.Now))
+	_, rest, _ := strings.Cut(issuer.Token("pod", nil), ".")
+	for _, alg := range []string{"none", "None", "", "HS256", "HS384", "HS512"} {
+		header := base64.RawURLEncoding.EncodeToString(fmt.Appendf(nil, `{"alg":%q}`, alg))
+		_, err := v.Verify(t.Context(), header+"."+rest, audiences)
+		if !errors.Is(err, ErrInvalid) || !strings.Contains(err.Error(), "signed with RSA") {
+			t.Errorf("%q: got %v", alg, err)
+		}
+	}
+}
+
 func TestACustomClaimCannotReplaceARegisteredOne(t *testing.T) {
 	issuer := oidctest.New(t)
 	v := must(New(Config{Issuer: issuer.URL, Keys: issuer.Keys()}, time.Now))
