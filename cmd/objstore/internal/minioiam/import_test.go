@@ -246,8 +246,8 @@ func TestKeysThatCannotBeCarriedOverGetNothing(t *testing.T) {
 			`,"hidden":` + account("minio-root", `,"claims":{"sa-policy":"embedded-policy"}`) +
 			`,"expired":` + account("minio-root", `,"expiration":"2001-01-01T00:00:00Z"`) +
 			`,"valid":` + account("minio-root", `,"expiration":"2200-01-01T00:00:00Z"`),
-	}, "upgrade finalize", `\x1b" invalid access key`, "invalid secret key", `"uid=ann" objstore has no LDAP`,
-		`"cn=team" objstore has no LDAP`, "is not in the archive", "come from LDAP", "denies everything", "has expired")
+	}, "upgrade finalize", `\x1b" invalid access key`, "invalid secret key", `"uid=ann" LDAP and OpenID identities`,
+		`"cn=team" LDAP and OpenID identities`, "is not in the archive", "come from LDAP", "denies everything", "has expired")
 	c.wantReadable(map[string]string{"valid:hunter-1": "abcd"})
 	if c.Source.View().Keys["valid"].Expires != 7258118400000 {
 		t.Error("the expiry is lost")
