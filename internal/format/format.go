@@ -40,4 +40,5 @@ const (
 	OwnerLimits  = 3 // users have limits on their buckets, and root has room of its own
 	Ownership    = 3 // a bucket remembers that its ownership controls were deleted
 	WebIdentity  = 3 // OpenID Connect providers, roles, and users without an access key
+	Encryption   = 3 // encrypted bodies, bucket keys, default encryption and master keys
 )

@@ -57,6 +57,11 @@ const (
 	Conflict                       // the user, group or policy exists already, or is in use
 	TooManyBuckets                 // the owner or the cluster has no room for another bucket; the message is for the client
 	LimitExceeded                  // a setting does not fit a fixed limit; the message is for the client
+	KMSUnavailable                 // the master key cannot be used now (503); this and the next four messages are for the client
+	KMSRefused                     // the master key does not exist, is revoked, or none is configured
+	EncryptionMismatch             // a customer key is missing, or was sent for an object that has none
+	WrongCustomerKey               // the object was encrypted with another customer key
+	EncryptionChanged              // the bucket's default encryption or key changed during the write: try again (503)
 )
 
 var kindNames = [...]string{
@@ -67,6 +72,7 @@ var kindNames = [...]string{
 	"exists", "in_progress", "abandoned", "permission_denied", "not_implemented", "closed",
 	"object_locked", "lock_not_enabled", "invalid_bucket_state", "is_delete_marker", "quota_exceeded", "no_such_entity", "conflict",
 	"too_many_buckets", "limit_exceeded",
+	"kms_unavailable", "kms_refused", "encryption_mismatch", "wrong_customer_key", "encryption_changed",
 }
 
 // String returns the kind's name as it stands in metrics labels and logs.
