@@ -166,6 +166,12 @@ type Metrics interface {
 	ObserveRequest(op string, status int, code string, in, out int64, d time.Duration)
 }
 
+// KeyGrants decides who may name a master key other than the default one.
+type KeyGrants interface {
+	// MayUseKey fails with oerr.PermissionDenied if the caller may not. who is nil for anonymous callers.
+	MayUseKey(ctx context.Context, who *iam.Identity, name string) error
+}
+
 // Deps is what a Handler works with. Metrics, Logger, RDMA, ObserveRDMA and Now may be nil.
 type Deps struct {
 	Buckets     Buckets
@@ -184,6 +190,7 @@ type Deps struct {
 	// Authority identifies and authorizes callers. If it is nil, every key in Credentials has full access.
 	Authority *iam.Authority
 	Audit     audit.Recorder // may be nil
+	KeyGrants KeyGrants      // needs Authority; if nil, only root may name a master key
 }
 
 func (d *Deps) validate() error {

@@ -90,6 +90,7 @@ const (
 	NoSuchWebsiteConfiguration
 	OwnershipControlsNotFound
 	ReplicationConfigurationNotFound
+	KMSDisabled
 
 	numCodes
 )
@@ -180,6 +181,8 @@ var table = [numCodes]info{
 	NoSuchWebsiteConfiguration:       {"NoSuchWebsiteConfiguration", http.StatusNotFound, "The specified bucket does not have a website configuration."},
 	OwnershipControlsNotFound:        {"OwnershipControlsNotFoundError", http.StatusNotFound, "The bucket ownership controls were not found."},
 	ReplicationConfigurationNotFound: {"ReplicationConfigurationNotFoundError", http.StatusNotFound, "The replication configuration was not found."},
+
+	KMSDisabled: {"KMS.DisabledException", http.StatusBadRequest, "The master key cannot be used."},
 }
 
 // String is the code as it stands in the XML.

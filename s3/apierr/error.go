@@ -119,6 +119,11 @@ var kinds = [...]Code{
 	oerr.Conflict:           InternalError,
 	oerr.TooManyBuckets:     TooManyBuckets,
 	oerr.LimitExceeded:      InvalidRequest,
+	oerr.KMSUnavailable:     ServiceUnavailable,
+	oerr.KMSRefused:         KMSDisabled, // not KMS.NotFoundException, which tools could take for a missing object
+	oerr.EncryptionMismatch: InvalidRequest,
+	oerr.WrongCustomerKey:   AccessDenied,
+	oerr.EncryptionChanged:  ServiceUnavailable,
 }
 
 // From turns any error into what the client will see: an *Error anywhere in the chain as it is, everything else by
@@ -150,6 +155,8 @@ func kindMessage(err error) string {
 	switch oerr.KindOf(err) {
 	case oerr.TooManyBuckets, oerr.LimitExceeded:
 		return "Limit exceeded: " + oerr.Message(err) + "."
+	case oerr.KMSUnavailable, oerr.KMSRefused, oerr.EncryptionMismatch, oerr.WrongCustomerKey, oerr.EncryptionChanged:
+		return "Server-side encryption: " + oerr.Message(err) + "."
 	case oerr.ObjectLocked:
 		return "Access Denied because object protected by object lock."
 	case oerr.LockNotEnabled:
