@@ -22,8 +22,8 @@ var opLevels = map[Op]uint32{
 	OpCreateKey: format.Identities, OpUpdateKey: format.Identities, OpDeleteKey: format.Identities,
 	OpPutPolicy: format.Identities, OpDeletePolicy: format.Identities,
 	OpSetBucketPolicy: format.Identities, OpSetPublicAccessBlock: format.Identities, OpSetCORS: format.Identities,
-	OpSetOwnership: format.Ownership,
-	OpPutProvider:  format.WebIdentity, OpDeleteProvider: format.WebIdentity, OpPutRole: format.WebIdentity, OpDeleteRole: format.WebIdentity,
+	OpSetOwnership: format.Ownership, OpMarkEncrypted: format.Encryption,
+	OpPutProvider: format.WebIdentity, OpDeleteProvider: format.WebIdentity, OpPutRole: format.WebIdentity, OpDeleteRole: format.WebIdentity,
 }
 
 // level returns the lowest cluster format level at which every member understands the command.

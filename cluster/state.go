@@ -143,6 +143,8 @@ func (s *State) dispatch(cmd *Command) CommandResult {
 		return s.applyCreateBucket(cmd)
 	case OpBucketState:
 		return s.applyBucketState(cmd)
+	case OpMarkEncrypted:
+		return s.applyMarkEncrypted(cmd)
 	case OpRemoveBucket:
 		return s.applyRemoveBucket(cmd)
 	case OpAddToken:

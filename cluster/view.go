@@ -169,6 +169,9 @@ type Bucket struct {
 	CreateLocked bool `json:",omitempty"`
 	// CreateQuota is the quota in bytes that the span gets before the bucket becomes active; 0 is none.
 	CreateQuota int64 `json:",omitempty"`
+	// MayEncrypt is set before the span gets a default encryption, and is never cleared. Gateways need not
+	// ask the spans of other buckets.
+	MayEncrypt bool `json:",omitempty"`
 }
 
 // SpanRef maps a key range to its metadata group.

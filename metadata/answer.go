@@ -76,6 +76,8 @@ func (q *Query) Append(b []byte) []byte {
 		b = appendList(b, q.PGs, appendPG)
 	case QueryGetMany:
 		b = appendList(b, q.Lookups, appendLookup)
+	case QueryEncryption:
+		b = appendStr(b, q.KeyName)
 	}
 	return b
 }
@@ -98,6 +100,8 @@ func DecodeQuery(b []byte) (*Query, error) {
 		q.PGs = list(d, 1, readPG)
 	case QueryGetMany:
 		q.Lookups = list(d, minLookup, readLookup)
+	case QueryEncryption:
+		q.KeyName = d.str()
 	}
 	if err := d.end(); err != nil {
 		return nil, err
@@ -113,7 +117,7 @@ const (
 	answerHasBucketState // after the version
 	answerHasListings    // Versions and Buckets, at the end
 	answerHasFound       // after those
-	answerFlags          = answerHasVersion | answerTruncated | answerHasUpload | answerOmitsParts | answerHasBucketState | answerHasListings | answerHasFound
+	answerHasEncryption  // DefaultEncryption and Keys, last
 )
 
 // countsSize is the fixed place of the two counts that a listing fills in after its scan.
@@ -163,6 +167,7 @@ func (a *Answer) appendRest(b []byte) []byte {
 	}
 	flags |= flagIf(len(a.Versions)+len(a.Buckets) > 0, answerHasListings)
 	flags |= flagIf(len(a.Found) > 0, answerHasFound)
+	flags |= flagIf(len(a.Keys) > 0 || a.DefaultEncryption != DefaultEncryption{}, answerHasEncryption)
 	if a.Truncated {
 		flags |= answerTruncated
 	}
@@ -200,6 +205,9 @@ func (a *Answer) appendRest(b []byte) []byte {
 	if flags&answerHasFound != 0 {
 		b = appendList(b, a.Found, appendLookupResult)
 	}
+	if flags&answerHasEncryption != 0 {
+		b = appendList(a.DefaultEncryption.append(b), a.Keys, appendBucketKey)
+	}
 	return b
 }
 
@@ -218,9 +226,6 @@ func DecodeAnswer(b []byte) (*Answer, error) {
 	d := newDec(op, oerr.InvalidArgument, b[head.pos:])
 	a.readListing(d)
 	flags := d.u8()
-	if flags&^answerFlags != 0 {
-		d.failf("read answer flags %#x, expected none but %#x", flags, answerFlags)
-	}
 	a.Truncated = flags&answerTruncated != 0
 	a.Next = d.str()
 	if flags&answerHasVersion != 0 {
@@ -251,6 +256,9 @@ func DecodeAnswer(b []byte) (*Answer, error) {
 	}
 	if flags&answerHasFound != 0 {
 		a.Found = readLookupResults(d, a.Body)
+	}
+	if flags&answerHasEncryption != 0 {
+		a.DefaultEncryption, a.Keys = readDefaultEncryption(d), list(d, minBucketKey, readBucketKey)
 	}
 	if err := d.end(); err != nil {
 		return nil, err

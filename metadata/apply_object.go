@@ -37,6 +37,9 @@ func (t *txn) put() error {
 	if err := t.checkLockEnabled(v.Lock != Lock{}); err != nil {
 		return err
 	}
+	if err := t.checkEncryption(&v.Encryption); err != nil {
+		return err
+	}
 	change, err := t.planChange(t.c.Key)
 	if err != nil {
 		return err

@@ -36,6 +36,9 @@ func (t *txn) createUpload() error {
 	if err := t.checkLockEnabled(u.Lock != Lock{}); err != nil {
 		return err
 	}
+	if err := t.checkEncryption(&u.Encryption); err != nil {
+		return err
+	}
 	u.Key, u.Created = t.c.Key, t.c.Now
 	t.buf = appendUploadRow(t.buf[:0], u)
 	if err := t.rw.Set(t.k.upload(u.Key, u.ID), t.buf); err != nil {
@@ -47,12 +50,15 @@ func (t *txn) createUpload() error {
 
 func (t *txn) putPart() error {
 	p := t.c.Part
-	_, open, err := t.upload(t.c.Key, t.c.UploadID)
+	u, open, err := t.upload(t.c.Key, t.c.UploadID)
 	if err != nil {
 		return err
 	}
 	if !open {
 		return t.noUpload()
+	}
+	if err := checkPartEncryption(&u, p); err != nil {
+		return err
 	}
 	if p.Blob != nil {
 		if err := t.checkBlob(p.Blob); err != nil {
@@ -146,7 +152,8 @@ func (t *txn) completeUpload() error {
 	if err != nil {
 		return err
 	}
-	v := &Version{ID: c.Version.ID, ETag: c.ETag, Headers: u.Headers, Checksums: c.Checksums, Parts: listed, Tags: u.Tags, Lock: u.Lock}
+	v := &Version{ID: c.Version.ID, ETag: c.ETag, Headers: u.Headers, Checksums: c.Checksums, Parts: listed, Tags: u.Tags, Lock: u.Lock,
+		Encryption: u.Encryption}
 	for i := range listed {
 		v.Size += listed[i].Size
 	}

@@ -69,29 +69,40 @@ func readLock(d *dec) Lock {
 	return l
 }
 
-// A version or upload that has tags or a lock stores them in an attribute block. These are the block's flags.
+// A version or upload that has tags, a lock or encryption stores them in an attribute block. These are the block's flags.
 const (
 	attributeTags = 1 << iota
 	attributeLock
+	attributeEncryption
+	knownAttributes = attributeTags | attributeLock | attributeEncryption
 )
 
-func hasAttributes(tags []Pair, lock Lock) bool { return len(tags) > 0 || lock != Lock{} }
+func attributeFlags(tags []Pair, lock Lock, enc *Encryption) byte {
+	return flagIf(len(tags) > 0, attributeTags) | flagIf(lock != Lock{}, attributeLock) | flagIf(enc.Encrypted(), attributeEncryption)
+}
 
-func appendAttributes(b []byte, tags []Pair, lock Lock) []byte {
-	b = append(b, flagIf(len(tags) > 0, attributeTags)|flagIf(lock != Lock{}, attributeLock))
+func hasAttributes(tags []Pair, lock Lock, enc *Encryption) bool {
+	return attributeFlags(tags, lock, enc) != 0
+}
+
+func appendAttributes(b []byte, tags []Pair, lock Lock, enc *Encryption) []byte {
+	b = append(b, attributeFlags(tags, lock, enc))
 	if len(tags) > 0 {
 		b = appendList(b, tags, appendPair)
 	}
 	if lock != (Lock{}) {
 		b = lock.append(b)
 	}
+	if enc.Encrypted() {
+		b = enc.append(b)
+	}
 	return b
 }
 
-func readAttributes(d *dec) (tags []Pair, lock Lock) {
+func readAttributes(d *dec) (tags []Pair, lock Lock, enc Encryption) {
 	flags := d.u8()
-	if flags&^(attributeTags|attributeLock) != 0 {
-		d.unknownf("read attribute flags %#x, expected none but %#x", flags, attributeTags|attributeLock)
+	if flags&^knownAttributes != 0 {
+		d.unknownf("read attribute flags %#x, expected none but %#x", flags, knownAttributes)
 	}
 	if flags&attributeTags != 0 {
 		tags = list(d, minPair, readPair)
@@ -99,10 +110,13 @@ func readAttributes(d *dec) (tags []Pair, lock Lock) {
 	if flags&attributeLock != 0 {
 		lock = readLock(d)
 	}
-	if flags == 0 || flags != flagIf(len(tags) > 0, attributeTags)|flagIf(lock != Lock{}, attributeLock) {
+	if flags&attributeEncryption != 0 {
+		enc = readEncryption(d)
+	}
+	if flags == 0 || flags != attributeFlags(tags, lock, &enc) {
 		d.failf("read an empty attribute with flags %#x, expected none", flags)
 	}
-	return tags, lock
+	return tags, lock, enc
 }
 
 func flagIf(set bool, flag byte) byte {

@@ -26,7 +26,8 @@ func newestVersion(op Op) byte {
 	switch op {
 	case OpCreateSpan, OpSealSpan, OpDropSpan, OpSetMinEpoch, OpPut, OpDelete, OpCreateUpload, OpPutPart, OpAbortUpload,
 		OpReportBad, OpRepairDone, OpGarbageDone,
-		OpDeleteVersion, OpSetTags, OpSetRetention, OpSetLegalHold, OpConfigure, OpExpire, OpCountUsage, OpIndexBlobs:
+		OpDeleteVersion, OpSetTags, OpSetRetention, OpSetLegalHold, OpConfigure, OpExpire, OpCountUsage, OpIndexBlobs,
+		OpSetDefaultEncryption, OpSetBucketKey:
 		return commandVersion
 	case OpLanded, OpAbandon:
 		return secondVersion
@@ -149,6 +150,10 @@ func (c *Command) appendOp(b []byte) []byte {
 		b = appendList(append(b, c.LifecycleID[:]...), c.Expirations, appendExpiration)
 	case OpIndexBlobs:
 		b = binary.AppendUvarint(b, uint64(c.Count))
+	case OpSetDefaultEncryption:
+		b = c.DefaultEncryption.append(b)
+	case OpSetBucketKey:
+		b = appendBytes(appendBucketKey(b, orZero(c.BucketKey)), c.OldWrapped)
 	}
 	return b
 }
@@ -253,6 +258,10 @@ func (c *Command) readOp(d *dec) {
 		c.LifecycleID, c.Expirations = d.id(), list(d, minExpiration, readExpiration)
 	case OpIndexBlobs:
 		c.Count = int(d.num(MaxListKeys))
+	case OpSetDefaultEncryption:
+		c.DefaultEncryption = readDefaultEncryption(d)
+	case OpSetBucketKey:
+		c.BucketKey, c.OldWrapped = new(readBucketKey(d)), d.bytes()
 	default:
 		d.unknownf("read op %d, expected one of version %d", c.Op, commandVersion)
 	}

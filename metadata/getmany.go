@@ -42,7 +42,7 @@ func (r *LookupResult) Footprint() int {
 		return fixed + len(r.Err.Error())
 	}
 	v := r.Version
-	n := fixed + len(v.Key) + len(r.Body)
+	n := fixed + len(v.Key) + len(r.Body) + len(v.Encryption.KeyName) + len(v.Encryption.Context)
 	for _, pairs := range [...][]Pair{v.Headers, v.Tags} {
 		for _, p := range pairs {
 			n += perPair + len(p.Name) + len(p.Value)

@@ -25,6 +25,7 @@ const (
 	tagDone      = 'f' // <upload> → a completed upload
 	tagGarbage   = 'g' // <blob>
 	tagPGIndex   = 'i' // <PG 4> <blob> → the b row and the blob
+	tagBucketKey = 'k' // <master key's name>
 	tagCurrent   = 'l' // <key as it is>
 	tagParts     = 'm' // <version> <chunk 2> → part list
 	tagNull      = 'n' // <key as it is> → sequence number of the null version

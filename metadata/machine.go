@@ -273,6 +273,11 @@ func (t *txn) dispatch() error {
 		return t.countUsage()
 	case OpIndexBlobs:
 		return t.indexBlobs()
+	case OpSetDefaultEncryption:
+		sp.Encryption.Default, t.dirty = t.c.DefaultEncryption, true
+		return nil
+	case OpSetBucketKey:
+		return t.setBucketKey()
 	}
 	return refuse(oerr.InvalidArgument, "op %d is none that apply knows", t.c.Op)
 }

@@ -44,7 +44,7 @@ func ask(r host.Reader, q *Query, a *Answer) error {
 	switch q.Op {
 	case QueryRepair:
 		return askRepair(r, q, a)
-	case QueryGarbage, QueryBlobs:
+	case QueryGarbage, QueryBlobs, QueryBucketKeys:
 		return askRows(r, q, a)
 	case QueryPGBlobs:
 		return askPGBlobs(r, q, a)
@@ -70,6 +70,8 @@ func ask(r host.Reader, q *Query, a *Answer) error {
 		return x.listVersions(q, a)
 	case QueryBucket:
 		return x.askBucket(a)
+	case QueryEncryption:
+		return x.askEncryption(q, a)
 	case QueryUploads:
 		return x.uploads(q, a)
 	case QueryUpload:
@@ -135,7 +137,7 @@ func (x *reader) uploads(q *Query, a *Answer) error {
 		}
 		u, err := decodeUploadRow(value)
 		// No listing shows headers and tags, and a page of them can take 60 MiB. The key would keep them in memory.
-		u.Key, u.Headers, u.Tags = strings.Clone(u.Key), nil, nil
+		u.Key, u.Headers, u.Tags, u.Encryption = strings.Clone(u.Key), nil, nil, Encryption{}
 		a.Uploads = append(a.Uploads, u)
 		return true, err
 	})
@@ -253,8 +255,11 @@ func (q *Query) pageSize() int {
 // askRows pages through all g/ or b/ rows of the group. The cursor is the last row's key.
 func askRows(r host.Reader, q *Query, a *Answer) error {
 	tag := byte(tagBlob)
-	if q.Op == QueryGarbage {
+	switch q.Op {
+	case QueryGarbage:
 		tag = tagGarbage
+	case QueryBucketKeys:
+		tag = tagBucketKey
 	}
 	it, err := r.Iter([]byte{groupData}, []byte{groupData + 1})
 	if err != nil {
@@ -266,7 +271,7 @@ func askRows(r host.Reader, q *Query, a *Answer) error {
 	err = scanSpans(r, []byte{groupSpan}, func(sp *spanState) bool {
 		x.enter(sp)
 		lower, upper := x.k.bounds(tag)
-		if bytes.Compare(upper, last) <= 0 || tag == tagGarbage && sp.Garbage == 0 {
+		if bytes.Compare(upper, last) <= 0 || tag == tagGarbage && sp.Garbage == 0 || tag == tagBucketKey && (sp.Encryption.Keys == 0 || sp.Sealed) {
 			return true
 		}
 		if bytes.Compare(lower, last) < 0 {
@@ -295,6 +300,11 @@ func askRows(r host.Reader, q *Query, a *Answer) error {
 }
 
 func (x *reader) addRow(a *Answer, tag byte, key, value []byte) error {
+	if tag == tagBucketKey {
+		k, err := decodeBucketKeyRow(value)
+		a.Keys = append(a.Keys, k)
+		return err
+	}
 	if tag == tagGarbage {
 		g, err := decodeGarbageRow(value)
 		a.Garbage = append(a.Garbage, g)

@@ -168,7 +168,8 @@ type spanState struct {
 	Garbage   uint64 // g/ rows
 	TrimEpoch uint64 // dedup epoch at which a command of this span last trimmed the window
 	spanSettings
-	Index pgIndex // left out while it is zero
+	Index      pgIndex // left out while it is zero
+	Encryption spanEncryption
 }
 
 func (s *spanState) append(b []byte) []byte {
@@ -184,17 +185,23 @@ func (s *spanState) append(b []byte) []byte {
 	if s.Index != (pgIndex{}) {
 		b = s.Index.append(b)
 	}
+	if s.Encryption != (spanEncryption{}) {
+		b = s.Encryption.append(b)
+	}
 	return b
 }
 
 func decodeSpanState(b []byte) (*spanState, error) {
 	d := rowDec(b)
 	s := &spanState{Span: readSpan(d), Dropped: d.bool(), Pending: d.uv(), Lost: d.uv(), Garbage: d.uv(), TrimEpoch: d.uv()}
-	if d.left() > 0 && d.b[d.pos] != pgIndexBlock {
+	if d.left() > 0 && d.b[d.pos] == settingsBlock {
 		s.spanSettings = readSpanSettings(d)
 	}
-	if d.left() > 0 {
+	if d.left() > 0 && d.b[d.pos] == pgIndexBlock {
 		s.Index = readPGIndex(d)
+	}
+	if d.left() > 0 {
+		s.Encryption = readSpanEncryption(d)
 	}
 	return s, d.end()
 }

@@ -7,6 +7,7 @@ package metadata
 
 import (
 	"objstore/internal/ident"
+	"objstore/internal/sse"
 )
 
 // Limits, enforced in Validate of each command. All in bytes unless said otherwise.
@@ -53,7 +54,8 @@ type Part struct {
 	ETag     string // without quotes
 	ModTime  int64  // Unix milliseconds
 	Checksum *Checksum
-	Blob     *Blob // nil when Size is 0 or the body is inline
+	Blob     *Blob    // nil when Size is 0 or the body is inline
+	Salt     sse.Salt // zero unless Blob is encrypted
 }
 
 // Version is one object version: all that HEAD needs, and where the body is.
@@ -72,9 +74,10 @@ type Version struct {
 	// Omitted is set only in answers to QueryGetSelected. Use PartCount and PartAt where it may be.
 	Omitted OmittedParts
 
-	Versioned bool // it was written while versioning was enabled; otherwise it is its key's null version
-	Tags      []Pair
-	Lock      Lock
+	Versioned  bool // it was written while versioning was enabled; otherwise it is its key's null version
+	Tags       []Pair
+	Lock       Lock
+	Encryption Encryption
 	// Bucket is not stored with the version. Answers have it, and the object engine fills it in after a write.
 	Bucket BucketState
 }
@@ -123,6 +126,9 @@ const (
 	OpExpire         Op = 21 // LifecycleID, Expirations
 	OpCountUsage     Op = 22 // extends an incomplete Usage by one page of rows
 	OpIndexBlobs     Op = 23 // Count: extends the span's index of blobs by placement group. It needs format.PGIndex
+
+	OpSetDefaultEncryption Op = 24 // DefaultEncryption. This and the next need format.Encryption
+	OpSetBucketKey         Op = 25 // BucketKey, OldWrapped
 )
 
 // Command is one log entry of a metadata group. Only the fields that Op names are encoded.
@@ -171,6 +177,10 @@ type Command struct {
 
 	Count int // the most blobs that OpIndexBlobs adds, ≤ MaxListKeys
 
+	DefaultEncryption DefaultEncryption
+	BucketKey         *BucketKey
+	OldWrapped        []byte // the wrapping that BucketKey replaces; empty for a new key
+
 	first bool // version 1 of an op that has a second one: it has the effect of that time
 }
 
@@ -196,6 +206,8 @@ type Upload struct {
 	Done      *UploadDone
 	Tags      []Pair // for the object
 	Lock      Lock
+
+	Encryption Encryption
 }
 
 // UploadDone is left for 24 h after Complete, so that a repeated Complete gets the first answer.
@@ -307,7 +319,7 @@ type QueryOp uint8
 const (
 	QueryGet         QueryOp = 1 // Key: the newest version, which may be a delete marker, with its inline body if WithBody
 	QueryList        QueryOp = 2 // Prefix, Delimiter, After, Max
-	QueryUploads     QueryOp = 3 // Prefix, After (key), AfterUpload, Max; the uploads have no Headers and Tags
+	QueryUploads     QueryOp = 3 // Prefix, After (key), AfterUpload, Max; the uploads have no Headers, Tags and Encryption
 	QueryUpload      QueryOp = 4 // Key, UploadID
 	QueryParts       QueryOp = 5 // Key, UploadID, AfterPart, Max
 	QueryRepair      QueryOp = 6 // group-wide: After (opaque cursor), Max
@@ -345,6 +357,7 @@ type Query struct {
 	WithTags    bool
 	PGs         []ident.PG // ascending
 	Lookups     []Lookup
+	KeyName     string // of a master key
 }
 
 // Answer holds what the query asked for; the rest is zero.
@@ -368,6 +381,9 @@ type Answer struct {
 	Versions   []VersionEntry
 	Buckets    []BucketStatus
 	Found      []LookupResult
+
+	DefaultEncryption DefaultEncryption
+	Keys              []BucketKey
 }
 
 // BlobRef is a blob and the row that references it.

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"objstore/internal/oerr"
+	"objstore/internal/sse"
 )
 
 // More limits, enforced in Validate.
@@ -82,8 +83,12 @@ func (c *Command) validateOp() error {
 		return c.validateSettings()
 	case OpExpire:
 		return c.validateExpire()
+	case OpSetDefaultEncryption:
+		return c.DefaultEncryption.validate()
+	case OpSetBucketKey:
+		return orZero(c.BucketKey).validate()
 	}
-	return invalid("read op %d, expected 1 to %d", c.Op, OpIndexBlobs)
+	return invalid("read op %d, expected 1 to %d", c.Op, OpSetBucketKey)
 }
 
 func validKey(key string) error {
@@ -197,7 +202,11 @@ func (p *Part) validate() error {
 	if p.Blob == nil {
 		return nil
 	}
-	if p.Blob.Size != p.Size {
+	stored := p.Size
+	if p.encrypted() {
+		stored = sse.StoredSize(p.Size)
+	}
+	if p.Blob.Size != stored {
 		return invalid("part %d: %d bytes in a blob of %d", p.Number, p.Size, p.Blob.Size)
 	}
 	return p.Blob.validate()
@@ -214,7 +223,7 @@ func (c *Command) validatePut() error {
 		return invalid("put: a delete marker")
 	case len(v.ETag) > MaxETag:
 		return invalid("put: etag of %d bytes, expected at most %d", len(v.ETag), MaxETag)
-	case len(c.Body) > MaxInline:
+	case int64(len(c.Body)) > v.Encryption.StoredSize(MaxInline):
 		return invalid("put: inline body of %d bytes, expected at most %d", len(c.Body), MaxInline)
 	case len(v.Parts) > 1:
 		return invalid("put: %d parts, expected at most one", len(v.Parts))
@@ -238,13 +247,13 @@ func (c *Command) validatePut() error {
 			return err
 		}
 		if p.Blob != nil {
-			stored += p.Size
+			stored += p.Blob.Size
 		}
 	}
-	if stored != v.Size {
-		return invalid("put: %d bytes in body and blob, expected %d", stored, v.Size)
+	if want := v.Encryption.StoredSize(v.Size); stored != want {
+		return invalid("put: %d bytes in body and blob, expected %d", stored, want)
 	}
-	return nil
+	return c.validateEncryption()
 }
 
 func (c *Command) validateUpload() error {
@@ -260,6 +269,9 @@ func (c *Command) validateUpload() error {
 		return invalid("create upload: already done")
 	}
 	if err := validAttributes(u.Tags, u.Lock); err != nil {
+		return err
+	}
+	if err := u.Encryption.validate(); err != nil {
 		return err
 	}
 	return validHeaders(u.Headers)
@@ -332,8 +344,8 @@ func (c *Command) validateBatch() error {
 // Validate checks limits and that Op has what it names. The error is InvalidArgument.
 func (q *Query) Validate() error {
 	switch {
-	case q.Op < QueryGet || q.Op > QueryGetMany:
-		return invalid("read query %d, expected %d to %d", q.Op, QueryGet, QueryGetMany)
+	case q.Op < QueryGet || q.Op > QueryBucketKeys:
+		return invalid("read query %d, expected %d to %d", q.Op, QueryGet, QueryBucketKeys)
 	case q.Max < 0 || q.Max > MaxListKeys:
 		return invalid("query %d: at most %d rows asked for, expected 0 to %d", q.Op, q.Max, MaxListKeys)
 	case len(q.Key) > MaxKeyLen:

@@ -32,7 +32,7 @@ func TestValidateRefusesWhatBreaksALimit(t *testing.T) {
 	for name, c := range map[string]*Command{
 		"no op":               {},
 		"op 16":               {Op: OpDeleteVersion, Key: "k"},
-		"op 24":               {Op: 24, Key: "k"},
+		"op 26":               {Op: 26, Key: "k"},
 		"no key":              {Op: OpDelete},
 		"long key":            {Op: OpDelete, Key: long},
 		"long key in a batch": {Op: OpAbandon, Key: long, Blobs: []ident.ID{id}},

@@ -69,7 +69,9 @@ func readBlob(d *dec) (x Blob) {
 const (
 	partHasChecksum = 1 << iota
 	partHasBlob
-	partFlags = partHasChecksum | partHasBlob
+	_ // stays unknown
+	partHasSalt
+	partFlags = partHasChecksum | partHasBlob | partHasSalt
 )
 
 func appendPart(b []byte, p *Part) []byte {
@@ -80,7 +82,7 @@ func appendPart(b []byte, p *Part) []byte {
 	if p.Blob != nil {
 		flags |= partHasBlob
 	}
-	b = append(b, flags)
+	b = append(b, flags|flagIf(p.encrypted(), partHasSalt))
 	b = binary.AppendUvarint(b, uint64(p.Number))
 	b = appendInt(b, p.Size)
 	b = appendStr(b, p.ETag)
@@ -90,6 +92,9 @@ func appendPart(b []byte, p *Part) []byte {
 	}
 	if p.Blob != nil {
 		b = appendBlob(b, p.Blob)
+	}
+	if p.encrypted() {
+		b = append(b, p.Salt[:]...)
 	}
 	return b
 }
@@ -113,6 +118,9 @@ func readPart(d *dec) (p Part) {
 			p.Blob = new(x)
 		}
 	}
+	if flags&partHasSalt != 0 {
+		p.Salt = readSalt(d)
+	}
 	return p
 }
 
@@ -134,7 +142,7 @@ func appendVersionHead(b []byte, v *Version, flags byte) []byte {
 	if v.Inline {
 		flags |= versionInline
 	}
-	flags |= flagIf(v.Versioned, versionVersioned) | flagIf(hasAttributes(v.Tags, v.Lock), versionAttributes)
+	flags |= flagIf(v.Versioned, versionVersioned) | flagIf(hasAttributes(v.Tags, v.Lock, &v.Encryption), versionAttributes)
 	b = append(b, flags)
 	b = append(b, v.ID[:]...)
 	b = binary.AppendUvarint(b, v.Seq)
@@ -145,7 +153,7 @@ func appendVersionHead(b []byte, v *Version, flags byte) []byte {
 	b = appendList(b, v.Headers, appendPair)
 	b = appendList(b, v.Checksums, appendChecksum)
 	if flags&versionAttributes != 0 {
-		b = appendAttributes(b, v.Tags, v.Lock)
+		b = appendAttributes(b, v.Tags, v.Lock, &v.Encryption)
 	}
 	return b
 }
@@ -167,7 +175,7 @@ func readVersionHead(d *dec, known byte) (v Version, flags byte) {
 	v.Checksums = list(d, minChecksum, readChecksum)
 	v.Versioned = flags&versionVersioned != 0
 	if flags&versionAttributes != 0 {
-		v.Tags, v.Lock = readAttributes(d)
+		v.Tags, v.Lock, v.Encryption = readAttributes(d)
 	}
 	return v, flags
 }
@@ -192,9 +200,9 @@ func appendUpload(b []byte, u *Upload) []byte {
 	b = appendList(b, u.Headers, appendPair)
 	b = append(b, u.Algorithm)
 	b = appendBool(b, u.Composite)
-	b = append(b, flagIf(u.Done != nil, uploadDone)|flagIf(hasAttributes(u.Tags, u.Lock), uploadAttributes))
-	if hasAttributes(u.Tags, u.Lock) {
-		b = appendAttributes(b, u.Tags, u.Lock)
+	b = append(b, flagIf(u.Done != nil, uploadDone)|flagIf(hasAttributes(u.Tags, u.Lock, &u.Encryption), uploadAttributes))
+	if hasAttributes(u.Tags, u.Lock, &u.Encryption) {
+		b = appendAttributes(b, u.Tags, u.Lock, &u.Encryption)
 	}
 	if u.Done == nil {
 		return b
@@ -250,7 +258,7 @@ func readUpload(d *dec) (u Upload) {
 		d.unknownf("read upload flags %#x, expected none but %#x", flags, uploadDone|uploadAttributes)
 	}
 	if flags&uploadAttributes != 0 {
-		u.Tags, u.Lock = readAttributes(d)
+		u.Tags, u.Lock, u.Encryption = readAttributes(d)
 	}
 	if flags&uploadDone != 0 {
 		u.Done = &UploadDone{Version: d.id(), ETag: d.str(), At: d.int()}

@@ -33,6 +33,8 @@ func versioningCommands() []*Command {
 		{Op: OpExpire, LifecycleID: testID('L', 1), Expirations: []Expiration{{ExpireNoncurrent, "k", testID('V', 1), 300, 5, TagsHash(sampleTags), 2, 301}}},
 		{Op: OpCountUsage},
 		{Op: OpIndexBlobs, Count: 300},
+		{Op: OpSetDefaultEncryption, DefaultEncryption: DefaultEncryption{SSEKMS, "tenant", true, true}},
+		{Op: OpSetBucketKey, BucketKey: &BucketKey{Name: "tenant", ID: testID('K', 1), Wrapped: []byte("new")}, OldWrapped: []byte("old")},
 	}
 }
 

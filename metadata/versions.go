@@ -133,7 +133,7 @@ func (x *reader) lookup(q *Query) (v *Version, body []byte, err error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	if !ok || int64(len(body)) != s.Size {
+	if !ok || int64(len(body)) != v.Encryption.StoredSize(s.Size) {
 		return nil, nil, oerr.Errorf(askOp, oerr.Corrupt, "body of key %q: read %d bytes, expected %d", q.Key, len(body), s.Size)
 	}
 	return v, body, nil

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"objstore/internal/ident"
+	"objstore/internal/sse"
 	"objstore/metadata"
 )
 
@@ -52,6 +53,7 @@ type PutRequest struct {
 	Precondition metadata.Precondition
 	Tags         []metadata.Pair
 	Lock         metadata.Lock
+	Encryption   Encryption
 }
 
 // PutResult is the version that was committed.
@@ -66,6 +68,9 @@ type Object struct {
 	// error nothing may be concluded from what w got: the edge must abort the connection. w may be an Interrupter.
 	WriteRange func(ctx context.Context, w io.Writer, off, n int64) error
 	Close      func()
+	// Unlock is nil unless the object is encrypted. It fetches the key or checks the customer's, and adds the checksums
+	// that an opaque mode hides. WriteRange calls it if necessary, without a customer key. It must not run beside other calls.
+	Unlock func(ctx context.Context, customerKey *sse.Key) error
 }
 
 // ListRequest asks for one page.
@@ -102,6 +107,9 @@ type CopyRequest struct {
 	ReplaceTags bool // store Tags instead of the source's tags
 	Tags        []metadata.Pair
 	Lock        metadata.Lock // the source's lock is never copied
+
+	Encryption     Encryption // the source's is never copied; a part uses only CustomerKey
+	SrcCustomerKey *sse.Key
 }
 
 // CopyResult is the new version or part.
@@ -109,6 +117,8 @@ type CopyResult struct {
 	Source  metadata.Version
 	Version metadata.Version // CopyObject
 	Part    metadata.Part    // UploadPartCopy
+
+	Encryption metadata.Encryption // of the new version or the upload
 }
 
 // CreateUploadRequest opens a multipart upload.
@@ -119,6 +129,7 @@ type CreateUploadRequest struct {
 	Composite   bool
 	Tags        []metadata.Pair
 	Lock        metadata.Lock
+	Encryption  Encryption
 }
 
 // PutPartRequest stores one part.
@@ -130,6 +141,7 @@ type PutPartRequest struct {
 	// ExtraDigests, if set, is called with the open upload before the body is read. The hashes that it returns see every
 	// byte, like Body.Digests.
 	ExtraDigests func(upload *metadata.Upload) []hash.Hash
+	CustomerKey  *sse.Key // if the upload was created with one
 }
 
 // CompleteRequest stitches parts together.
@@ -141,6 +153,8 @@ type CompleteRequest struct {
 	Precondition metadata.Precondition
 	// Checksum computes the object's checksum and ETag from its parts, as the group has them; it may refuse (BadDigest).
 	Seal func(upload *metadata.Upload, parts []metadata.Part) (Sealed, error)
+	// CustomerKey is required only if the upload has a checksum algorithm. Without it, the object gets no checksum.
+	CustomerKey *sse.Key
 }
 
 // ListUploadsRequest asks for one page of open uploads.
@@ -166,6 +180,8 @@ type ListPartsResult struct {
 	Parts     []metadata.Part
 	Truncated bool
 	Next      int
+	// Unlock is nil unless the upload's encryption is opaque. It adds the checksums to Parts.
+	Unlock func(ctx context.Context, customerKey *sse.Key) error
 }
 
 // The engine's methods, in the groups the S3 edge consumes them in (it declares its own interfaces):

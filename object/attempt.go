@@ -74,7 +74,7 @@ func (a *attempt) fillSingle(ctx context.Context, sum CRC) (*slab, error) {
 	s.buf.OnFree(a.lease.release)
 	a.in.began = time.Now()
 	if err = s.fill(a.in); err == nil {
-		err = expectEOF(a.in, a.g.BodyLen)
+		err = expectEOF(a.in, a.in.length)
 	}
 	if err == nil {
 		err = s.encode(a.codec, a.blob.ID, sum)
@@ -134,7 +134,7 @@ func digestSingle(digests []hash.Hash, s *slab) {
 	last := len(digests) - 1
 	d := startDigests(digests[:last])
 	d.feed(s)
-	digestSlab(digests[last], s)
+	digestPieces(digests[last], s.pieces())
 	d.finish(false)
 }
 

@@ -36,6 +36,7 @@ type batchLookup struct {
 	ofEntry []int                   // each entry's index in lookups
 	found   []metadata.LookupResult // of the first lookups
 	leases  []*readlease.Lease      // one for each lookup, if withBody
+	locked  map[int]*lockedVersion  // the encrypted ones among found
 	memory  *lease
 	used    int64 // bytes of memory
 }
@@ -184,6 +185,9 @@ func (b *batchLookup) askSingly(ctx context.Context, lookups []metadata.Lookup) 
 				return err
 			}
 			defer o.Close()
+			if o.Unlock != nil {
+				return oerr.Errorf("object.query", oerr.Unavailable, "this node has not yet learned that the upgrade was finalized")
+			}
 			var body bytes.Buffer
 			if o.Inline && b.withBody {
 				err = o.WriteRange(ctx, &body, 0, o.Size)

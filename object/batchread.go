@@ -18,6 +18,7 @@ const minStreamed = 1 << 20
 type bodyRange struct {
 	v      *metadata.Version
 	inline []byte // the whole body, if v.Inline
+	key    *objectKey
 	window
 }
 
@@ -82,7 +83,7 @@ func (b *batchReading) writeSlice(ctx context.Context, ranges []bodyRange) error
 	}
 	defer l.release()
 	all, began := window{0, s.length}, time.Now()
-	err = b.write([]*claim{{extent: extent{window: all}, w: &loaded{window: all, pieces: s.bytes(l.buf.B), main: l}}})
+	err = b.write(ctx, []*claim{{extent: extent{window: all}, w: &loaded{window: all, pieces: s.bytes(l.buf.B), main: l}}})
 	b.taken += s.length
 	if b.isSlow() {
 		b.limit = leastWindow
@@ -124,12 +125,20 @@ func (b *batchReading) writeSingly(ctx context.Context, ranges []bodyRange, n in
 		x := ranges[0]
 		x.n = min(x.n, n)
 		if n -= x.n; x.v.Inline {
-			_, err = b.Write(x.inline[x.off:][:x.n])
+			err = b.writeInline(ctx, x.inline[x.off:][:x.n])
 			b.taken += x.n
 		} else {
 			b.parts = b.e.partsOf(b.bucket, x.v, x.off, x.n)
 			err = b.run(ctx)
 		}
 	}
+	return err
+}
+
+func (b *batchReading) writeInline(ctx context.Context, p []byte) error {
+	if b.decrypter != nil {
+		return b.decrypter.send(ctx, slices.Values([][]byte{p}), int64(len(p)))
+	}
+	_, err := b.Write(p)
 	return err
 }

@@ -2,6 +2,7 @@ package object
 
 import (
 	"context"
+	"hash"
 	"io"
 	"sync"
 
@@ -20,7 +21,8 @@ func (e *Engine) Copy(ctx context.Context, req *CopyRequest) (CopyResult, error)
 	if headers == nil {
 		headers = src.Headers
 	}
-	put := &PutRequest{Bucket: req.DstBucket, Key: req.DstKey, Headers: headers, Precondition: req.Precondition, Body: body.body(req, &src.Version)}
+	put := &PutRequest{Bucket: req.DstBucket, Key: req.DstKey, Headers: headers, Precondition: req.Precondition, Body: body.body(req, &src.Version),
+		Encryption: req.Encryption}
 	if put.Tags, put.Lock = src.Tags, req.Lock; req.ReplaceTags {
 		put.Tags = req.Tags
 	}
@@ -28,7 +30,7 @@ func (e *Engine) Copy(ctx context.Context, req *CopyRequest) (CopyResult, error)
 	if err != nil {
 		return CopyResult{}, oerr.Wrap("object.copy", err)
 	}
-	return CopyResult{Source: src.Version, Version: res.Version}, nil
+	return CopyResult{Source: src.Version, Version: res.Version, Encryption: res.Version.Encryption}, nil
 }
 
 // CopyPart makes a part of an open upload out of an existing object or a range of it.
@@ -38,12 +40,17 @@ func (e *Engine) CopyPart(ctx context.Context, req *CopyRequest) (CopyResult, er
 		return CopyResult{}, err
 	}
 	defer body.close()
+	var enc metadata.Encryption
+	noteUpload := func(u *metadata.Upload) []hash.Hash {
+		enc = u.Encryption
+		return nil
+	}
 	part, err := e.PutPart(ctx, &PutPartRequest{Bucket: req.DstBucket, Key: req.DstKey, UploadID: req.UploadID, Number: req.PartNumber,
-		Body: body.body(req, &src.Version)})
+		Body: body.body(req, &src.Version), CustomerKey: req.Encryption.CustomerKey, ExtraDigests: noteUpload})
 	if err != nil {
 		return CopyResult{}, oerr.Wrap("object.copy_part", err)
 	}
-	return CopyResult{Source: src.Version, Part: part}, nil
+	return CopyResult{Source: src.Version, Part: part, Encryption: enc}, nil
 }
 
 func (e *Engine) openCopy(ctx context.Context, req *CopyRequest) (_ *Object, _ *copyReader, err error) {
@@ -56,6 +63,12 @@ func (e *Engine) openCopy(ctx context.Context, req *CopyRequest) (_ *Object, _ *
 			src.Close()
 		}
 	}()
+	if err = checkCustomerKey(&src.Encryption, req.SrcCustomerKey); err == nil && src.Unlock != nil {
+		err = src.Unlock(ctx, req.SrcCustomerKey)
+	}
+	if err != nil {
+		return nil, nil, err
+	}
 	if req.SrcCondition != nil {
 		if err := req.SrcCondition(&src.Version); err != nil {
 			return nil, nil, err

@@ -2,6 +2,7 @@ package object
 
 import (
 	"hash"
+	"iter"
 	"slices"
 	"sync/atomic"
 )
@@ -13,13 +14,13 @@ type batchedHash interface {
 	WriteBuffers(bufs [][]byte)
 }
 
-// digestSlab feeds a slab's body bytes to h.
-func digestSlab(h hash.Hash, s *slab) {
+// digestPieces feeds a slab's body bytes to h.
+func digestPieces(h hash.Hash, pieces iter.Seq[[]byte]) {
 	if b, ok := h.(batchedHash); ok {
-		b.WriteBuffers(slices.Collect(s.pieces()))
+		b.WriteBuffers(slices.Collect(pieces))
 		return
 	}
-	for p := range s.pieces() {
+	for p := range pieces {
 		h.Write(p)
 	}
 }
@@ -43,7 +44,7 @@ func startDigests(hs []hash.Hash) *digester {
 func (d *digester) run(h hash.Hash, feed <-chan *slab) {
 	for s := range feed {
 		if !d.stop.Load() {
-			digestSlab(h, s)
+			digestPieces(h, s.pieces())
 		}
 		s.release()
 	}

@@ -1,29 +1,30 @@
 package object
 
 import (
+	"context"
+	"iter"
 	"slices"
 
 	"objstore/shard"
 )
 
-// readByDMA has the body's adapter fill a slab. It reports false if the slab has to be filled through Read.
-func (in *intake) readByDMA(s *slab) (bool, error) {
+// readByDMA has the body's adapter fill pieces of buf. It reports false if they have to be filled through Read.
+func (in *intake) readByDMA(buf *shard.Buf, pieces iter.Seq[[]byte]) (bool, error) {
 	dma, ok := in.r.(shard.DMA)
-	if in.dma = ok && dma.Reaches(s.buf); !in.dma || len(in.rest) > 0 || in.err != nil {
+	if in.dma = ok && dma.Reaches(buf); !in.dma || len(in.rest) > 0 || in.err != nil {
 		return false, nil
 	}
-	var pieces [][]byte
-	for p := range s.pieces() {
-		pieces = append(pieces, p)
+	list := slices.Collect(pieces)
+	for _, p := range list {
+		in.left -= int64(len(p))
 	}
-	in.left -= s.body
-	return true, dma.ReadInto(s.buf, pieces)
+	return true, dma.ReadInto(buf, list)
 }
 
-// reaches reports whether all of a window lies in one buffer that the client's adapter reaches.
+// reaches reports whether the client's adapter can send all of a window straight from its one buffer.
 func (r *reading) reaches(w *loaded) bool {
 	dma, ok := r.w.(shard.DMA)
-	return ok && w.rebuild == nil && dma.Reaches(w.main.buf)
+	return ok && r.decrypter == nil && w.rebuild == nil && dma.Reaches(w.main.buf)
 }
 
 // gather returns first, and the windows after it that have arrived and can go in the same transfer.
@@ -40,7 +41,10 @@ func (r *reading) gather(first *claim) []*claim {
 }
 
 // send writes a batch from gather to the client, by DMA if possible.
-func (r *reading) send(batch []*claim) error {
+func (r *reading) send(ctx context.Context, batch []*claim) error {
+	if r.decrypter != nil {
+		return r.decrypter.sendWindow(ctx, batch[0])
+	}
 	if len(batch) > 1 {
 		var spans []shard.Span
 		for _, c := range batch {

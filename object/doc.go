@@ -24,6 +24,9 @@
 //	rebase.go     a blob whose slots moved or whose drives were replaced before its commit
 //	slab.go       slabs; encode.go: their parity and checksums; digest.go: the body's digests
 //	dma.go        bodies that an adapter moves to and from slabs; wide.go: their larger slabs
+//	encrypt.go    slabs of ciphertext; decrypt.go: plaintext from windows; opaque.go: encrypted checksums
+//	objectkey.go  the key of a version or upload; unlock.go: versions that were opened without it
+//	bucketkeys.go keys from the KMS; defaultencryption.go: which mode a write gets; expiring.go: their caches
 //	get.go        Open, ranges
 //	openbatch.go  OpenBatch; batchlookup.go: its lookups; batchread.go: its ranges on their way to the client
 //	batchmemory.go  the heap memory of open batches

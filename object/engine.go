@@ -13,6 +13,7 @@ import (
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/internal/readlease"
+	"objstore/internal/sse"
 	"objstore/metadata"
 	"objstore/metadata/router"
 	"objstore/shard"
@@ -56,6 +57,9 @@ type Config struct {
 	// CacheBytes limits the read memory that keeps hot data between reads. With zero or less, nothing is kept
 	// and concurrent reads share no fetches.
 	CacheBytes int64
+
+	// KeyCacheTime is how long an unwrapped bucket key is used without asking the KMS; 5 min.
+	KeyCacheTime time.Duration
 }
 
 const (
@@ -89,6 +93,7 @@ func (c Config) withDefaults() Config {
 	def(&c.HeadTime, time.Second)
 	def(&c.SlabTime, 5*time.Second)
 	def(&c.WindowTime, 5*time.Second)
+	def(&c.KeyCacheTime, 5*time.Minute)
 	if c.LateCount == 0 {
 		c.LateCount = 256
 	}
@@ -116,7 +121,7 @@ func (c Config) Validate() error {
 	}
 	for _, d := range []time.Duration{c.GraceMin, c.GraceMax, c.GraceCold, c.Laggard, c.WriteIdle, c.LateMax,
 		c.HedgeMin, c.HedgeMax, c.HedgeCold, c.ReadTimeout, c.MetadataTimeout, c.AdmitTimeout, c.HeadTime, c.SlabTime,
-		c.WindowTime} {
+		c.WindowTime, c.KeyCacheTime} {
 		if d < 0 {
 			bad("negative duration %s", d)
 		}
@@ -142,6 +147,7 @@ type Deps struct {
 	// Pool is the engine's alone. Half of its budget is for puts, 5/16 for reads, 3/16 for rebuilding.
 	// A streamed put takes one to three stripes of n MiB each, rounded up to a power of two.
 	Pool *shard.Pool
+	KMS  sse.KMS // nil refuses SSE-S3 and SSE-KMS
 
 	Alive      func(ident.Node) bool                                     // a hint; nil: all nodes
 	CountShard func(transport, op string, bytes int, took time.Duration) // each shard byte once, as it travelled; op is put or get
@@ -166,6 +172,9 @@ type Engine struct {
 		trial     *gate // for the beginnings of large bodies that wait for put's memory
 		lookup    *gate // for the metadata of open batches, which is on the heap
 	}
+
+	keys     *expiring[bucketKeyRef, *unwrappedKey]
+	defaults *expiring[ident.ID, metadata.DefaultEncryption] // by bucket
 
 	heads sync.Pool // *[headBytes]byte: beginnings of bodies
 
@@ -219,6 +228,8 @@ func New(cfg Config, deps Deps) (*Engine, error) {
 	e.cache = newWindowCache(max(cfg.CacheBytes, 0), e.admit.read)
 	deps.Pool.LimitPins(e.admit.read.bulk.size / 4 * 3) // drives read only into windows of this share
 	e.late.max, e.late.maxBytes = e.cfg.LateCount, budget/4
+	e.keys = newExpiring[bucketKeyRef, *unwrappedKey](e, e.cfg.KeyCacheTime)
+	e.defaults = newExpiring[ident.ID, metadata.DefaultEncryption](e, defaultTTL)
 	e.bad.queue = make(chan badShard, maxReports)
 	e.ctx, e.cancel = context.WithCancel(context.Background())
 	e.wg.Add(2)

@@ -37,9 +37,16 @@ func (e *Engine) open(ctx context.Context, bucket string, q *metadata.Query) (*O
 		return nil, err
 	}
 	o := &Object{Version: *v, Close: release}
+	locked := e.lock(bucket, &o.Version, ans.Body)
+	if locked != nil {
+		o.Unlock = locked.unlock
+	}
 	o.WriteRange = func(ctx context.Context, w io.Writer, off, n int64) error {
 		if err := checkRange(v, withBody, off, n); err != nil || n == 0 {
 			return err
+		}
+		if locked != nil {
+			return locked.writeRange(ctx, w, off, n)
 		}
 		if v.Inline {
 			_, err := w.Write(ans.Body[off : off+n])
@@ -58,7 +65,7 @@ func checkReadable(v *metadata.Version, target metadata.VersionID, withBody bool
 	if v.DeleteMarker {
 		return deleteMarkerError(v, target)
 	}
-	if v.Inline && withBody && int64(len(body)) != v.Size {
+	if v.Inline && withBody && int64(len(body)) != v.Encryption.StoredSize(v.Size) {
 		return oerr.Errorf("object.open", oerr.Corrupt, "object %q has an inline body of %d bytes, its row says %d", v.Key, len(body), v.Size)
 	}
 	return nil

@@ -3,10 +3,12 @@ package object
 import (
 	"cmp"
 	"io"
+	"iter"
 	"sync"
 	"time"
 
 	"objstore/internal/oerr"
+	"objstore/shard"
 )
 
 // headBytes of a body are read before memory is asked for. A starting value.
@@ -34,8 +36,10 @@ type intake struct {
 	slowed func()
 	// admitTimeout bounds the wait for memory.
 	admitTimeout time.Duration
-	pulled       bool // Body.Pulled
-	dma          bool // the last slab was within reach of the body's adapter, so nothing is prefetched
+	pulled       bool       // Body.Pulled
+	dma          bool       // the last slab was within reach of the body's adapter, so nothing is prefetched
+	length       int64      // Body.Length
+	encrypter    *encrypter // or nil
 
 	// While a Read of r runs, look has lease, began, proven, slow and slowed, under mu; the put's goroutine has them otherwise.
 	mu struct {
@@ -47,7 +51,7 @@ type intake struct {
 }
 
 func (e *Engine) newIntake(body *Body) *intake {
-	in := &intake{e: e, r: body.Reader, cut: body.Interrupt, lazy: body.lazy, left: body.Length,
+	in := &intake{e: e, r: body.Reader, cut: body.Interrupt, lazy: body.lazy, left: body.Length, length: body.Length,
 		pulled: body.Pulled, admitTimeout: cmp.Or(body.AdmitTimeout, e.cfg.AdmitTimeout)}
 	if b, ok := e.heads.Get().(*[headBytes]byte); ok {
 		in.buf = b
@@ -115,6 +119,23 @@ func (in *intake) Read(p []byte) (int, error) {
 	n, err := watched{in}.Read(p)
 	in.left -= int64(n)
 	return n, err
+}
+
+// readPieces fills pieces of buf with the body's next bytes.
+func (in *intake) readPieces(buf *shard.Buf, pieces iter.Seq[[]byte]) error {
+	if done, err := in.readByDMA(buf, pieces); done {
+		return err
+	}
+	for p := range pieces {
+		_, err := io.ReadFull(in, p)
+		if err == io.EOF || err == io.ErrUnexpectedEOF { // a reader's own error may wrap these, and says more
+			return oerr.Errorf("object.body", oerr.InvalidArgument, "body ended after %d bytes, expected %d: %w", in.length-in.left, in.length, io.ErrUnexpectedEOF)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // watched reads the body under the eyes of look: a client that holds memory and sends nothing is found out while the Read

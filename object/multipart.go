@@ -15,9 +15,13 @@ func (e *Engine) CreateUpload(ctx context.Context, req *CreateUploadRequest) (id
 	if err := e.checkAttributes(ctx, req.Bucket, req.Tags, req.Lock); err != nil {
 		return ident.ID{}, err
 	}
+	enc, _, err := e.newObjectKey(ctx, req.Bucket, req.Encryption)
+	if err != nil {
+		return ident.ID{}, err
+	}
 	u := &metadata.Upload{ID: e.d.NewID(), Key: req.Key, Created: e.nowMS(), Headers: req.Headers, Algorithm: req.Algorithm, Composite: req.Composite,
-		Tags: req.Tags, Lock: req.Lock}
-	_, err := e.command(ctx, req.Bucket, &metadata.Command{Op: metadata.OpCreateUpload, Key: req.Key, Upload: u})
+		Tags: req.Tags, Lock: req.Lock, Encryption: enc}
+	_, err = e.command(ctx, req.Bucket, &metadata.Command{Op: metadata.OpCreateUpload, Key: req.Key, Upload: u})
 	if err != nil {
 		return ident.ID{}, oerr.Wrap("object.create_upload", err)
 	}
@@ -54,6 +58,10 @@ func (e *Engine) PutPart(ctx context.Context, req *PutPartRequest) (metadata.Par
 	if err != nil {
 		return metadata.Part{}, err
 	}
+	key, err := e.objectKeyOf(ctx, req.Bucket, &upload.Encryption, req.CustomerKey)
+	if err != nil {
+		return metadata.Part{}, err
+	}
 	if err := e.checkPartQuota(ctx, req); err != nil {
 		return metadata.Part{}, err
 	}
@@ -66,18 +74,20 @@ func (e *Engine) PutPart(ctx context.Context, req *PutPartRequest) (metadata.Par
 	cmd := &metadata.Command{Op: metadata.OpPutPart, Key: req.Key, UploadID: req.UploadID, Part: &part}
 	var res metadata.Result
 	if req.Body.Length == 0 {
-		res, err = e.putEmptyPart(ctx, req, cmd)
+		res, err = e.putEmptyPart(ctx, req, cmd, key)
 	} else {
-		res, err = e.putBlobPart(ctx, req, cmd, b.ID)
+		res, err = e.putBlobPart(ctx, req, cmd, b.ID, key)
 	}
 	if err != nil {
 		return metadata.Part{}, err
 	}
 	part.ModTime = res.ModTime
-	return part, nil
+	v := metadata.Version{Key: req.Key, Encryption: upload.Encryption, Parts: []metadata.Part{part}}
+	err = hideChecksums(&v).reveal(&v, key)
+	return v.Parts[0], err
 }
 
-func (e *Engine) putEmptyPart(ctx context.Context, req *PutPartRequest, cmd *metadata.Command) (metadata.Result, error) {
+func (e *Engine) putEmptyPart(ctx context.Context, req *PutPartRequest, cmd *metadata.Command, key *objectKey) (metadata.Result, error) {
 	if err := expectEOF(req.Body.Reader, 0); err != nil {
 		return metadata.Result{}, err
 	}
@@ -85,20 +95,20 @@ func (e *Engine) putEmptyPart(ctx context.Context, req *PutPartRequest, cmd *met
 	if err != nil {
 		return metadata.Result{}, err
 	}
-	setSealed(cmd.Part, sealed)
+	setSealed(cmd.Part, key.conceal(sealed, ""))
 	cmd.Epoch = e.d.Cluster.View().Epoch
 	res, err := e.command(ctx, req.Bucket, cmd)
 	return res, oerr.Wrap("object.put_part", err)
 }
 
-func (e *Engine) putBlobPart(ctx context.Context, req *PutPartRequest, cmd *metadata.Command, bucket ident.ID) (metadata.Result, error) {
-	spec := blobSpec{bucket: bucket, key: req.Key, version: req.UploadID, part: uint16(req.Number)}
+func (e *Engine) putBlobPart(ctx context.Context, req *PutPartRequest, cmd *metadata.Command, bucket ident.ID, key *objectKey) (metadata.Result, error) {
+	spec := blobSpec{bucket: bucket, key: req.Key, version: req.UploadID, part: uint16(req.Number), secret: key}
 	w, err := e.writeBlob(ctx, spec, &req.Body)
 	if err != nil {
 		return metadata.Result{}, err
 	}
-	setSealed(cmd.Part, w.sealed)
-	cmd.Part.Blob, cmd.Epoch = &w.blob, w.blob.Epoch
+	setSealed(cmd.Part, key.conceal(w.sealed, ""))
+	cmd.Part.Blob, cmd.Part.Salt, cmd.Epoch = &w.blob, w.spec.salt, w.blob.Epoch
 	return e.commitBlob(ctx, w, req.Bucket, cmd)
 }
 
@@ -120,19 +130,28 @@ func (e *Engine) Complete(ctx context.Context, req *CompleteRequest) (metadata.V
 	if u == nil {
 		return metadata.Version{}, oerr.Errorf(op, oerr.NoSuchUpload, "no upload %s of key %q", req.UploadID, req.Key)
 	}
+	var key *objectKey // only checksums need it
+	if mode := u.Encryption.Mode; req.CustomerKey != nil || mode == metadata.SSEKMS || mode == metadata.SSEC && u.Algorithm != 0 {
+		if key, err = e.objectKeyOf(ctx, req.Bucket, &u.Encryption, req.CustomerKey); err != nil {
+			return metadata.Version{}, err
+		}
+	}
 	if u.Done != nil {
-		return completedBefore(u, req)
+		return completedBefore(u, req, key)
 	}
 	parts, err := e.listedParts(ctx, req)
 	if oerr.Is(err, oerr.NoSuchUpload) { // another Complete of it may have been faster
 		if ans, again := e.query(ctx, req.Bucket, &metadata.Query{Op: metadata.QueryUpload, Key: req.Key, UploadID: req.UploadID}); again == nil && ans.Upload != nil && ans.Upload.Done != nil {
-			return completedBefore(ans.Upload, req)
+			return completedBefore(ans.Upload, req, key)
 		}
 	}
 	if err != nil {
 		return metadata.Version{}, err
 	}
-	v := metadata.Version{ID: e.d.NewID(), Key: req.Key, Headers: u.Headers, Parts: parts, Tags: u.Tags, Lock: u.Lock}
+	v := metadata.Version{ID: e.d.NewID(), Key: req.Key, Headers: u.Headers, Parts: parts, Tags: u.Tags, Lock: u.Lock, Encryption: u.Encryption}
+	if err := revealListed(&v, key, req.Parts); err != nil {
+		return metadata.Version{}, err
+	}
 	for i := range parts {
 		v.Size += parts[i].Size
 	}
@@ -143,30 +162,34 @@ func (e *Engine) Complete(ctx context.Context, req *CompleteRequest) (metadata.V
 		}
 		v.ETag, v.Checksums = sealed.ETag, sealed.Checksums
 	}
+	if u.Encryption.Mode.Opaque() && key == nil {
+		v.Checksums = nil
+	}
 	view := e.d.Cluster.View()
 	res, err := e.command(ctx, req.Bucket, &metadata.Command{Op: metadata.OpCompleteUpload, Key: req.Key, UploadID: req.UploadID,
-		Complete: req.Parts, MinPartSize: req.MinPartSize, Precondition: req.Precondition, Version: &metadata.Version{ID: v.ID},
-		Checksums: v.Checksums, ETag: v.ETag, Epoch: view.Epoch, IndexParts: view.Format >= format.PartIndex})
+		Complete: proposedParts(u, req.Parts), MinPartSize: req.MinPartSize, Precondition: req.Precondition, Version: &metadata.Version{ID: v.ID},
+		Checksums: key.encryptChecksums(v.Checksums), ETag: v.ETag, Epoch: view.Epoch, IndexParts: view.Format >= format.PartIndex})
 	if err != nil {
 		return metadata.Version{}, oerr.Wrap(op, err)
 	}
 	if res.ETag != "" {
 		v.ETag = res.ETag // another Complete was first
 	}
-	return settled(v, res), nil
+	return settled(v, res, v.Checksums), nil
 }
 
 // completedBefore answers a Complete of an upload that was completed: with what it became, when the parts are the same.
-func completedBefore(u *metadata.Upload, req *CompleteRequest) (metadata.Version, error) {
-	if !u.Done.SameList(req.Parts) {
+func completedBefore(u *metadata.Upload, req *CompleteRequest, key *objectKey) (metadata.Version, error) {
+	if !u.Done.SameList(proposedParts(u, req.Parts)) {
 		return metadata.Version{}, oerr.Errorf("object.complete", oerr.NoSuchUpload, "upload %s of key %q was completed with another list of parts", req.UploadID, req.Key)
 	}
 	v := metadata.Version{ID: u.Done.Version, Key: u.Key, ETag: u.Done.ETag, ModTime: u.Done.At, Headers: u.Headers,
-		Seq: u.Done.Seq, Versioned: u.Done.Seq != 0}
+		Seq: u.Done.Seq, Versioned: u.Done.Seq != 0, Encryption: u.Encryption}
 	if u.Done.Checksum != nil {
 		v.Checksums = []metadata.Checksum{*u.Done.Checksum}
 	}
-	return v, nil
+	err := hideChecksums(&v).reveal(&v, key)
+	return v, err
 }
 
 // listedParts returns the parts that req lists, as the group has them.
@@ -217,7 +240,11 @@ func (e *Engine) ListParts(ctx context.Context, bucket, key string, id ident.ID,
 	if max < 0 || after < 0 {
 		return ListPartsResult{}, oerr.Errorf("object.list_parts", oerr.InvalidArgument, "at most %d parts after number %d", max, after)
 	}
-	return e.parts(ctx, bucket, key, id, min(after, metadata.MaxParts), min(max, metadata.MaxListKeys))
+	page, err := e.parts(ctx, bucket, key, id, min(after, metadata.MaxParts), min(max, metadata.MaxListKeys))
+	if enc := page.Upload.Encryption; enc.Mode.Opaque() {
+		page.Unlock = e.lock(bucket, &metadata.Version{Key: key, Encryption: enc, Parts: page.Parts}, nil).unlock
+	}
+	return page, err
 }
 
 func (e *Engine) parts(ctx context.Context, bucket, key string, id ident.ID, after, max int) (ListPartsResult, error) {

@@ -6,6 +6,7 @@ import (
 	"sync"
 
 	"objstore/internal/oerr"
+	"objstore/internal/sse"
 	"objstore/metadata"
 )
 
@@ -36,6 +37,9 @@ type Batch struct {
 	// like Object.WriteRange, but it never uses direct placement.
 	WriteRanges func(ctx context.Context, w io.Writer, ranges []BatchRange) error
 	Close       func()
+	// Unlock is Object.Unlock for all encrypted entries. It changes the Results of those that fail. Entries
+	// that need no customer key ignore it.
+	Unlock func(ctx context.Context, customerKey *sse.Key)
 }
 
 // OpenBatch is OpenVersion for up to metadata.MaxLookups entries of one bucket. Each lookup is
@@ -53,11 +57,20 @@ func (e *Engine) OpenBatch(ctx context.Context, bucket string, entries []BatchEn
 	if err != nil {
 		return nil, oerr.Wrap(op, err)
 	}
-	results := make([]BatchResult, len(entries))
+	b.lockAll()
+	batch := &Batch{Results: make([]BatchResult, len(entries)), WriteRanges: b.writeRanges, Close: sync.OnceFunc(b.close)}
+	b.report(batch.Results)
+	batch.Unlock = func(ctx context.Context, customerKey *sse.Key) {
+		b.unlock(ctx, customerKey)
+		b.report(batch.Results)
+	}
+	return batch, nil
+}
+
+func (b *batchLookup) report(results []BatchResult) {
 	for i, at := range b.ofEntry {
 		results[i] = BatchResult{b.found[at].Version, b.found[at].Err}
 	}
-	return &Batch{Results: results, WriteRanges: b.writeRanges, Close: sync.OnceFunc(b.close)}, nil
 }
 
 // writeRanges checks all ranges before it writes any, and joins those that continue each other.
@@ -71,13 +84,20 @@ func (b *batchLookup) writeRanges(ctx context.Context, w io.Writer, ranges []Bat
 		if err := checkRange(found.Version, true, r.Offset, r.Length); err != nil {
 			return err
 		}
+		x := bodyRange{v: found.Version, inline: found.Body, window: window{r.Offset, r.Length}}
+		if l := b.locked[b.ofEntry[r.Entry]]; l != nil {
+			var err error
+			if x.key, err = l.unlocked(ctx); err != nil {
+				return err
+			}
+		}
 		if i := len(joined) - 1; i >= 0 && joined[i].v == found.Version && joined[i].off+joined[i].n == r.Offset {
 			joined[i].n += r.Length
 		} else if r.Length > 0 {
-			joined = append(joined, bodyRange{found.Version, found.Body, window{r.Offset, r.Length}})
+			joined = append(joined, x)
 		}
 	}
 	reading := batchReading{reading: b.e.newReading(w), bucket: b.bucket, limit: maxWindow}
 	reading.lookups = b.memory
-	return reading.writeRanges(ctx, joined)
+	return reading.writeRanges(ctx, reading.decrypt(joined))
 }

@@ -13,7 +13,8 @@ type extent struct {
 	window
 }
 
-// partCursor walks the blobs that hold a range of an object. The zero value is at its end.
+// partCursor walks the blobs that hold a range of an object. The zero value is at its end. Its offsets count
+// stored bytes, and the first part that the version lists begins at Omitted.BytesBefore.
 type partCursor struct {
 	e        *Engine
 	bucket   string
@@ -44,12 +45,13 @@ func (c *partCursor) next(ctx context.Context) (x extent, ok bool) {
 			break
 		}
 		p := &v.Parts[c.part]
-		x.window = window{c.off - c.at, min(c.end, c.at+p.Size) - c.off}
-		c.part, c.at = c.part+1, c.at+p.Size
+		size := v.Encryption.StoredSize(p.Size)
+		x.window = window{c.off - c.at, min(c.end, c.at+size) - c.off}
+		c.part, c.at = c.part+1, c.at+size
 		if x.n <= 0 {
 			continue
 		}
-		if p.Blob == nil || p.Blob.Size != p.Size {
+		if p.Blob == nil || p.Blob.Size != size {
 			c.err = oerr.Errorf("object.read", oerr.Corrupt, "object %q part %d: %d bytes without a blob of that size", v.Key, p.Number, p.Size)
 			break
 		}

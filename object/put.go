@@ -6,6 +6,7 @@ import (
 	"io"
 
 	"objstore/internal/oerr"
+	"objstore/internal/sse"
 	"objstore/metadata"
 )
 
@@ -19,10 +20,15 @@ func (e *Engine) Put(ctx context.Context, req *PutRequest) (PutResult, error) {
 	if err := e.checkAttributes(ctx, req.Bucket, req.Tags, req.Lock); err != nil {
 		return PutResult{}, err
 	}
-	v := metadata.Version{ID: e.d.NewID().WithTime(e.nowMS()), Key: req.Key, Size: req.Body.Length, Headers: req.Headers, Tags: req.Tags, Lock: req.Lock}
+	enc, key, err := e.newObjectKey(ctx, req.Bucket, req.Encryption)
+	if err != nil {
+		return PutResult{}, err
+	}
+	v := metadata.Version{ID: e.d.NewID().WithTime(e.nowMS()), Key: req.Key, Size: req.Body.Length, Headers: req.Headers, Tags: req.Tags, Lock: req.Lock,
+		Encryption: enc}
 	cmd := &metadata.Command{Op: metadata.OpPut, Key: req.Key, Version: &v, Precondition: req.Precondition}
 	if req.Body.Length <= e.cfg.MaxInline {
-		return e.putInline(ctx, req, cmd)
+		return e.putInline(ctx, req, cmd, key)
 	}
 	b, err := e.bucket(ctx, req.Bucket)
 	if err != nil {
@@ -31,23 +37,24 @@ func (e *Engine) Put(ctx context.Context, req *PutRequest) (PutResult, error) {
 	if err := e.checkPutQuota(ctx, req); err != nil {
 		return PutResult{}, err
 	}
-	w, err := e.writeBlob(ctx, blobSpec{bucket: b.ID, key: req.Key, version: v.ID}, &req.Body)
+	w, err := e.writeBlob(ctx, blobSpec{bucket: b.ID, key: req.Key, version: v.ID, secret: key}, &req.Body)
 	if err != nil {
 		return PutResult{}, err
 	}
-	v.ETag, v.Checksums = w.sealed.ETag, w.sealed.Checksums
-	v.Parts = []metadata.Part{{Size: v.Size, Blob: &w.blob}}
+	stored := key.conceal(w.sealed, singlePartSuffix)
+	v.ETag, v.Checksums = stored.ETag, stored.Checksums
+	v.Parts = []metadata.Part{{Size: v.Size, Blob: &w.blob, Salt: w.spec.salt}}
 	cmd.Epoch = w.blob.Epoch
 	res, err := e.commitBlob(ctx, w, req.Bucket, cmd)
 	if err != nil {
 		return PutResult{}, err
 	}
-	return PutResult{Version: settled(v, res)}, nil
+	return PutResult{Version: settled(v, res, w.sealed.Checksums)}, nil
 }
 
 // putInline stores a body that fits into the metadata row.
-func (e *Engine) putInline(ctx context.Context, req *PutRequest, cmd *metadata.Command) (PutResult, error) {
-	body := make([]byte, req.Body.Length)
+func (e *Engine) putInline(ctx context.Context, req *PutRequest, cmd *metadata.Command, key *objectKey) (PutResult, error) {
+	body := make([]byte, req.Body.Length, cmd.Version.Encryption.StoredSize(req.Body.Length))
 	if n, err := io.ReadFull(req.Body.Reader, body); err == io.EOF || err == io.ErrUnexpectedEOF {
 		return PutResult{}, oerr.Errorf("object.body", oerr.InvalidArgument, "body ended after %d bytes, expected %d: %w", n, len(body), io.ErrUnexpectedEOF)
 	} else if err != nil {
@@ -63,19 +70,23 @@ func (e *Engine) putInline(ctx context.Context, req *PutRequest, cmd *metadata.C
 	if err != nil {
 		return PutResult{}, err
 	}
-	v := cmd.Version
-	v.ETag, v.Checksums, v.Inline = sealed.ETag, sealed.Checksums, len(body) > 0
+	v, stored := cmd.Version, key.conceal(sealed, singlePartSuffix)
+	v.ETag, v.Checksums, v.Inline = stored.ETag, stored.Checksums, len(body) > 0
+	if key != nil && v.Inline { // one segment, and the only body of this key
+		body = key.Body(sse.Salt{}, v.Size).Seal(body[:0], body, 0)
+	}
 	cmd.Body = body
 	cmd.Epoch = e.d.Cluster.View().Epoch
 	res, err := e.command(ctx, req.Bucket, cmd)
 	if err != nil {
 		return PutResult{}, oerr.Wrap("object.put", err)
 	}
-	return PutResult{Version: settled(*v, res)}, nil
+	return PutResult{Version: settled(*v, res, sealed.Checksums)}, nil
 }
 
-// settled fills in what apply decided.
-func settled(v metadata.Version, res metadata.Result) metadata.Version {
+// settled fills in what apply decided, and the checksums in plaintext.
+func settled(v metadata.Version, res metadata.Result, sums []metadata.Checksum) metadata.Version {
+	v.Checksums = sums
 	v.Seq, v.ModTime, v.Versioned, v.Bucket = res.Seq, res.ModTime, res.Versioned, res.Bucket
 	if !res.Version.IsZero() {
 		v.ID = res.Version
@@ -126,7 +137,7 @@ func refused(k oerr.Kind) bool {
 	switch k {
 	case oerr.InvalidArgument, oerr.NoSuchBucket, oerr.NoSuchKey, oerr.NoSuchVersion, oerr.NoSuchUpload, oerr.PreconditionFailed,
 		oerr.InvalidPart, oerr.InvalidPartOrder, oerr.EntityTooSmall, oerr.StaleEpoch, oerr.Abandoned, oerr.PermissionDenied, oerr.DriveFull,
-		oerr.ObjectLocked, oerr.LockNotEnabled, oerr.QuotaExceeded:
+		oerr.ObjectLocked, oerr.LockNotEnabled, oerr.QuotaExceeded, oerr.EncryptionChanged, oerr.EncryptionMismatch:
 		return true
 	}
 	return false

@@ -32,6 +32,8 @@ type reading struct {
 	taken   int64  // bytes, by the client
 	lookups *lease // the memory of a batch's metadata, or nil
 
+	decrypter *decrypter // or nil. With one, all offsets and counts here are of stored bytes
+
 	// The rest of the range, in order. While mu.writing is set, look may change it under mu.
 	ahead []*claim
 	todo  []extent
@@ -71,7 +73,7 @@ func (r *reading) run(ctx context.Context) error {
 		}
 		batch := r.gather(first)
 		r.readAhead(ctx)
-		err = r.write(batch)
+		err = r.write(ctx, batch)
 		for _, c := range batch {
 			if r.taken += c.n; c.joined && err == nil {
 				r.e.cache.hits.Add(c.n)
@@ -193,7 +195,7 @@ func (r *reading) awaitMemory(ctx context.Context, weight int64, slow bool) (*le
 }
 
 // write writes windows out, and judges the client by how it takes them.
-func (r *reading) write(batch []*claim) error {
+func (r *reading) write(ctx context.Context, batch []*claim) error {
 	r.mu.Lock()
 	r.mu.writing, r.mu.since = batch, time.Now()
 	if check := r.e.cfg.WindowTime / 4; r.mu.timer == nil {
@@ -203,7 +205,7 @@ func (r *reading) write(batch []*claim) error {
 	}
 	r.mu.Unlock()
 
-	err := r.send(batch)
+	err := r.send(ctx, batch)
 
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -223,13 +225,16 @@ func (r *reading) write(batch []*claim) error {
 
 // Write passes one piece on, unless the client was given up.
 func (r *reading) Write(p []byte) (int, error) {
-	r.mu.Lock()
-	err := r.mu.given
-	r.mu.Unlock()
-	if err != nil {
+	if err := r.givenUp(); err != nil {
 		return 0, err
 	}
 	return r.w.Write(p)
+}
+
+func (r *reading) givenUp() error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.mu.given
 }
 
 // look is called from time to time while a window is being written.

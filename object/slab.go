@@ -134,27 +134,13 @@ func (s *slab) pieces() iter.Seq[[]byte] {
 	}
 }
 
-// read copies the slab's body bytes from r.
-func (s *slab) read(r io.Reader) error {
-	got := s.bodyOff
-	for p := range s.pieces() {
-		n, err := io.ReadFull(r, p)
-		got += int64(n)
-		if err == io.EOF || err == io.ErrUnexpectedEOF { // a reader's own error may wrap these, and says more
-			return oerr.Errorf("object.body", oerr.InvalidArgument, "body ended after %d bytes, expected %d: %w", got, s.g.BodyLen, io.ErrUnexpectedEOF)
-		}
-		if err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
 // fill reads the slab's body bytes and zero-fills the last stripe.
 func (s *slab) fill(in *intake) error {
-	done, err := in.readByDMA(s)
-	if !done {
-		err = s.read(in)
+	var err error
+	if in.encrypter != nil {
+		err = in.encrypter.fill(s, in)
+	} else {
+		err = in.readPieces(s.buf, s.pieces())
 	}
 	if err != nil {
 		return err

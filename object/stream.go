@@ -84,7 +84,7 @@ func (a *attempt) pump(ctx context.Context, d *digester, sum CRC) error {
 		}
 		d.feed(s)
 		if err = s.encode(a.codec, a.blob.ID, sum); err == nil && num == count-1 {
-			err = expectEOF(a.in, a.g.BodyLen)
+			err = expectEOF(a.in, a.in.length)
 		}
 		if err == nil {
 			a.hand(s)

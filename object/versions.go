@@ -30,22 +30,31 @@ func deleteMarkerError(marker *metadata.Version, target metadata.VersionID) erro
 }
 
 // hasVersioning reports whether the cluster's format level has versioning. Below it, every object is a null version.
-// A node whose view is older than the level asks group 0 first, because another node may already have enabled versioning.
 func (e *Engine) hasVersioning(ctx context.Context) (bool, error) {
-	if e.d.Cluster.View().Format >= format.Versioning {
+	return e.hasFormat(ctx, format.Versioning)
+}
+
+// hasFormat reports whether the cluster has reached a format level. A node whose view is below it asks group 0 first,
+// because another node may already use the level.
+func (e *Engine) hasFormat(ctx context.Context, level uint32) (bool, error) {
+	if e.d.Cluster.View().Format >= level {
 		return true, nil
 	}
 	v, err := e.sync(ctx)
-	return err == nil && v.Format >= format.Versioning, err
+	return err == nil && v.Format >= level, err
 }
 
 // RequireVersioning returns NotImplemented, with the fix, if the cluster's format level is too low for a feature that came
 // with versioning.
 func (e *Engine) RequireVersioning(ctx context.Context, feature string) error {
-	if ok, err := e.hasVersioning(ctx); ok || err != nil {
+	return e.requireFormat(ctx, format.Versioning, feature)
+}
+
+func (e *Engine) requireFormat(ctx context.Context, level uint32, feature string) error {
+	if ok, err := e.hasFormat(ctx, level); ok || err != nil {
 		return err
 	}
-	return e.d.Cluster.View().Require(format.Versioning, feature)
+	return e.d.Cluster.View().Require(level, feature)
 }
 
 // OpenVersion is OpenParts for any version. A version that does not exist is NoSuchVersion.

@@ -7,6 +7,7 @@ import (
 	"objstore/erasure"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
+	"objstore/internal/sse"
 	"objstore/metadata"
 	"objstore/shard"
 )
@@ -17,6 +18,8 @@ type blobSpec struct {
 	key     string
 	version ident.ID // or the upload's id, for a part
 	part    uint16
+	secret  *objectKey // encrypts the blob, unless nil
+	salt    sse.Salt   // chosen by writeBlob
 }
 
 // written is a blob whose shards are durable by the rule of PROTOCOLS D, and that nothing refers to yet. Exactly one of
@@ -32,6 +35,11 @@ func (e *Engine) writeBlob(ctx context.Context, spec blobSpec, body *Body) (*wri
 	defer in.done()
 	if !body.lazy && !body.Pulled {
 		in.first()
+	}
+	if spec.secret != nil { // from here on, body is the ciphertext
+		spec.salt = sse.NewSalt()
+		in.encrypter = newEncrypter(spec.secret.Body(spec.salt, body.Length), body.Digests)
+		body = &Body{Length: sse.StoredSize(body.Length), Seal: body.Seal}
 	}
 	a, err := e.newAttempt(ctx, spec, body.Length, in)
 	if err != nil {

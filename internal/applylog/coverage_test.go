@@ -42,11 +42,11 @@ func inspect(t *testing.T, patterns []string, visit func(ast.Node) bool) {
 }
 
 // unreleasedOps are the metadata ops of format level 3, which no release can have logged.
-var unreleasedOps = []metadata.Op{metadata.OpIndexBlobs}
+var unreleasedOps = []metadata.Op{metadata.OpIndexBlobs, metadata.OpSetDefaultEncryption, metadata.OpSetBucketKey}
 
 // unreleasedClusterOps are those of group 0.
 var unreleasedClusterOps = []cluster.Op{
-	cluster.OpSetOwnership,
+	cluster.OpSetOwnership, cluster.OpMarkEncrypted,
 	cluster.OpPutProvider, cluster.OpDeleteProvider, cluster.OpPutRole, cluster.OpDeleteRole,
 }
 
@@ -98,7 +98,7 @@ func TestLogsHoldEveryCommand(t *testing.T) {
 }
 
 // unreleasedFiles refuse commands only from format level 3 on.
-var unreleasedFiles = []string{"cluster/owner.go", "cluster/iamrole.go"}
+var unreleasedFiles = []string{"cluster/owner.go", "cluster/iamrole.go", "metadata/encryption.go", "metadata/bucketkeys.go"}
 
 // applyFiles returns the source files of the code that apply runs: the decoders, and every file that refuses a command.
 func applyFiles(t *testing.T) []string {

@@ -6,6 +6,7 @@ package objecttest
 
 import (
 	"context"
+	"maps"
 	"slices"
 	"sync/atomic"
 
@@ -112,7 +113,16 @@ func (s *Source) Sync(context.Context) (*cluster.View, error) {
 	return s.view.Load(), nil
 }
 
-// Exec refuses: nothing here changes the cluster.
-func (s *Source) Exec(context.Context, *cluster.Command) (cluster.CommandResult, error) {
+// Exec applies OpMarkEncrypted and refuses all other commands.
+func (s *Source) Exec(_ context.Context, cmd *cluster.Command) (cluster.CommandResult, error) {
+	if cmd.Op == cluster.OpMarkEncrypted {
+		s.Edit(func(v *cluster.View) {
+			b := *v.Buckets[cmd.Bucket]
+			b.MayEncrypt = true
+			v.Buckets, v.ByID = maps.Clone(v.Buckets), maps.Clone(v.ByID)
+			v.Buckets[b.Name], v.ByID[b.ID] = &b, &b
+		})
+		return cluster.CommandResult{}, nil
+	}
 	return cluster.CommandResult{}, oerr.Errorf("objecttest.exec", oerr.NotImplemented, "the map of a test takes no commands")
 }
