@@ -19,7 +19,7 @@ import (
 func TestEveryAbsentSettingCanBeReadAndDeleted(t *testing.T) {
 	s := startTeam(t)
 	const metadataCode, idCode = "MetadataConfigurationNotFound", "NoSuchConfiguration"
-	codes := map[string]string{"encryption": "ServerSideEncryptionConfigurationNotFoundError",
+	codes := map[string]string{
 		"replication": "ReplicationConfigurationNotFoundError", "website": "NoSuchWebsiteConfiguration",
 		"metadataTable": metadataCode, "metadataConfiguration": metadataCode,
 		"analytics id": idCode, "intelligent-tiering id": idCode, "inventory id": idCode, "metrics id": idCode}

@@ -50,6 +50,9 @@ var usedHeaders = []struct {
 	names patterns
 }{
 	{allRequests, patterns{"x-amz-expected-bucket-owner"}},
+	{objectRequests, ownKeyHeaders.names()},
+	{copyRequests, sourceKeyHeaders.names()},
+	{objectWrites, patterns{sseHeader, kmsKeyHeader, kmsContextHeader, bucketKeyHeader}},
 	{bodyRequests, patterns{"content-md5", "x-amz-decoded-content-length", "x-amz-trailer", "x-amz-sdk-checksum-algorithm", "x-amz-checksum-crc32",
 		"x-amz-checksum-crc32c", "x-amz-checksum-crc64nvme", "x-amz-checksum-sha1", "x-amz-checksum-sha256"}},
 	{only("PutObject", "CopyObject", "CreateMultipartUpload"), patterns{"x-amz-meta-*"}},

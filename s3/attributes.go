@@ -61,6 +61,9 @@ func getObjectAttributes(q *request) error {
 		return err
 	}
 	defer obj.Close()
+	if err := q.unlock(obj, false, req.checksum || req.parts); err != nil {
+		return err
+	}
 	v := &obj.Version
 	q.w.set("Last-Modified", seconds(v.ModTime).UTC().Format(http.TimeFormat))
 	q.setVersionID(v)

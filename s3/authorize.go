@@ -27,6 +27,8 @@ type accessState struct {
 	budget     policy.Budget
 	document   *auditedBody // nil unless the body configures a bucket
 	owner      *bucketOwner // of the request's bucket, once a response has needed it
+
+	upload *metadata.Encryption // see uploadEncryption
 }
 
 // requireAuthorization wraps a handler so that it cannot run for a request that authorizeRequest has not passed.

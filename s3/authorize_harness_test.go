@@ -21,6 +21,7 @@ import (
 	"objstore/internal/iam"
 	"objstore/internal/iam/iamtest"
 	"objstore/internal/ident"
+	"objstore/internal/sse/ssetest"
 	"objstore/metadata"
 	"objstore/object"
 	"objstore/object/objecttest"
@@ -38,6 +39,7 @@ type teamServer struct {
 	store   teamEngine
 	nic     *recordingRDMA
 	root    *iam.Identity
+	kms     ssetest.KMS
 	users   int
 
 	mu     sync.Mutex
@@ -114,7 +116,7 @@ func startTeamWith(t testing.TB, cfg Config, options iamtest.Options) *teamServe
 	source := objecttest.NewSource(profile, profile.N())
 	s := &teamServer{t: t, cluster: iamtest.New(t, options), router: objecttest.NewRouter(source), nic: &recordingRDMA{}}
 	s.root = s.cluster.Root()
-	s.store = teamEngine{newEngine(t, source, s.router, shardtest.NewCluster(profile.N())), source, cluster.BucketDeps{Source: s.cluster.Source, Spans: teamSpans{s.router}}}
+	s.store = teamEngine{newEngineWithKMS(t, source, s.router, shardtest.NewCluster(profile.N()), &s.kms), source, cluster.BucketDeps{Source: s.cluster.Source, Spans: teamSpans{s.router}}}
 	s.serve(cfg, func(*Deps) {})
 	s.expect(s.root, "(200)", "PUT /bucket", "")
 	s.expect(s.root, "(200)", "PUT /bucket/key", "data")

@@ -7,6 +7,7 @@ import (
 
 	"objstore/internal/batchget"
 	"objstore/internal/oerr"
+	"objstore/internal/sse"
 	"objstore/metadata"
 	"objstore/object"
 	"objstore/s3/apierr"
@@ -60,6 +61,10 @@ func batchGetObjects(q *request) error {
 	if !ok {
 		return q.notBuilt()
 	}
+	key, err := q.customerKey(ownKeyHeaders)
+	if err != nil {
+		return err
+	}
 	req, err := q.readBatch()
 	if err != nil {
 		return err
@@ -85,11 +90,8 @@ func batchGetObjects(q *request) error {
 			return err
 		}
 		defer b.opened.Close()
-		for position, i := range allowed {
-			if err := q.checkClient(); err != nil {
-				return err
-			}
-			b.items[i].err = b.resolve(i, position)
+		if err := b.resolveAll(allowed, key); err != nil {
+			return err
 		}
 	}
 	if err := b.recordFailures(); err != nil {
@@ -148,6 +150,30 @@ func (b *batch) lookUp(indexes []int, withBody bool) (*object.Batch, error) {
 	return opened, err
 }
 
+// resolveAll authorizes the versions that were found, and only then reports on their keys.
+func (b *batch) resolveAll(indexes []int, key *sse.Key) error {
+	locked := false
+	for position, i := range indexes {
+		if err := b.q.checkClient(); err != nil {
+			return err
+		}
+		if found := b.opened.Results[position]; found.Err == nil {
+			b.items[i].err = b.authorizeOpened(i, found.Version)
+			mode := found.Version.Encryption.Mode
+			locked = locked || mode == metadata.SSEC || mode != metadata.Unencrypted && !b.Head
+		}
+	}
+	if locked {
+		b.opened.Unlock(b.q.ctx(), key)
+	}
+	for position, i := range indexes {
+		if b.items[i].err == nil {
+			b.items[i].err = b.resolve(i, position)
+		}
+	}
+	return nil
+}
+
 // resolve checks entry i against its lookup, which has the given position in b.opened. If the entry
 // passes, it gets its result and its range.
 func (b *batch) resolve(i, position int) error {
@@ -156,9 +182,6 @@ func (b *batch) resolve(i, position int) error {
 		return found.Err
 	}
 	v := found.Version
-	if err := b.authorizeOpened(i, v); err != nil {
-		return err
-	}
 	if e.IfMatch != "" {
 		cond := conditions{match: []string{e.IfMatch}}
 		if err := cond.check(v, false); err != nil {

@@ -67,7 +67,7 @@ func (c *conditionKeys) Values(key string) ([]string, error) {
 	case policy.KeyVersionID:
 		return c.one(c.version)
 	case policy.KeySSECustomerAlgorithm:
-		return c.header(c.q.key != "", key, strings.ToUpper)
+		return c.encryption(key)
 	}
 	if name, ok := strings.CutPrefix(key, policy.KeyExistingObjectTag); ok {
 		return c.existingTag(name)
@@ -92,7 +92,7 @@ func (c *conditionKeys) ownValues(key string) ([]string, error) {
 	case policy.KeyGrantRead, policy.KeyGrantWrite, policy.KeyGrantReadACP, policy.KeyGrantWriteACP, policy.KeyGrantFullControl:
 		return c.header(q.op.takesACL(), key, nil)
 	case policy.KeySSE, policy.KeySSEKMSKeyID:
-		return c.header(q.op.storesObject(), key, nil)
+		return c.encryption(key)
 	case policy.KeyStorageClass:
 		return c.header(objectCreations.includes(&q.op.operation), key, strings.ToUpper)
 	case policy.KeyMetadataDirective:
@@ -129,6 +129,35 @@ func (c *conditionKeys) ownValues(key string) ([]string, error) {
 		return c.one(lockKey(key, lock, q.h.now()))
 	}
 	return c.newTags(key)
+}
+
+// encryption returns a key of server-side encryption. Parts and completions need not repeat their
+// upload's headers and cannot change its encryption, so the upload supplies their values.
+func (c *conditionKeys) encryption(key string) ([]string, error) {
+	op := c.q.op
+	switch {
+	case c.own && op.storesObject() && op.query == "uploadId":
+		return c.uploadEncryption(key)
+	case key == policy.KeySSE:
+		return c.header(op.storesObject(), key, canonicalSSEAlgorithm)
+	case key == policy.KeySSEKMSKeyID:
+		return c.header(op.storesObject(), key, policy.KMSKeyName)
+	}
+	return c.header(c.q.key != "" || op.name == opBatchGet, key, canonicalSSEAlgorithm)
+}
+
+func (c *conditionKeys) uploadEncryption(key string) ([]string, error) {
+	switch e, err := c.q.uploadEncryption(); {
+	case err != nil:
+		return nil, err
+	case key == policy.KeySSE:
+		return c.one(sseAlgorithm(e.Mode))
+	case key == policy.KeySSEKMSKeyID && e.Mode == metadata.SSEKMS:
+		return c.one(e.KeyName)
+	case key == policy.KeySSECustomerAlgorithm && e.Mode == metadata.SSEC:
+		return c.one(algorithmAES)
+	}
+	return nil, nil
 }
 
 // one returns a key's only value, or none if it is empty.

@@ -63,8 +63,12 @@ func (q *request) copyRequest() (*object.CopyRequest, error) {
 			return nil, apierr.Errorf(apierr.InvalidArgument, "The copy source condition %q is not a date. Use the form %q.", printable(date), http.TimeFormat)
 		}
 	}
+	key, err := q.customerKey(sourceKeyHeaders)
+	if err != nil {
+		return nil, err
+	}
 	return &object.CopyRequest{SrcBucket: src.bucket, SrcKey: src.key, SrcVersion: version, DstBucket: q.bucket, DstKey: q.key,
-		SrcParts: atMost(maxCopyParts, metadata.PartSelection{}),
+		SrcParts: atMost(maxCopyParts, metadata.PartSelection{}), SrcCustomerKey: key,
 		SrcCondition: func(v *metadata.Version) error {
 			if err := q.authorizeOpened(src.bucket, v); err != nil {
 				return err
@@ -132,19 +136,18 @@ func copyObject(q *request) error {
 			return err
 		}
 	}
-	// Copying a version onto its own key restores it. Any other copy onto itself must change the metadata.
-	ontoItself := !replace && req.SrcBucket == q.bucket && req.SrcKey == q.key
+	asked, resolved, err := q.newEncryption()
+	if err != nil {
+		return err
+	}
+	req.Encryption = asked
+	// Copying a version onto its own key restores it. Any other copy onto itself must change the metadata or the encryption.
+	rekeys := resolved.Mode != metadata.Unencrypted || req.SrcCustomerKey != nil
+	ontoItself := !replace && !rekeys && req.SrcBucket == q.bucket && req.SrcKey == q.key
 	if ontoItself && req.SrcVersion.IsZero() {
 		return copyChangesNothing()
 	}
-	var alg *algorithm
-	if v := q.r.Header.Get("X-Amz-Checksum-Algorithm"); v != "" {
-		if alg = algorithmByName(v); alg == nil {
-			return unknownAlgorithm(v)
-		}
-	}
-	fast, err := q.fastETag()
-	if err != nil {
+	if err := q.setCopyDigests(req, resolved.Mode); err != nil {
 		return err
 	}
 	cond := req.SrcCondition
@@ -159,6 +162,33 @@ func copyObject(q *request) error {
 		}
 		return nil
 	}
+	res, err := q.h.deps.Objects.Copy(q.ctx(), req)
+	if err := q.finishCopy(&res.Source, err); err != nil {
+		return err
+	}
+	q.setWritten(&res.Version)
+	x := newXML()
+	x.raw("<CopyObjectResult" + xmlNS + ">")
+	lastModified(x, res.Version.ModTime)
+	x.etag(res.Version.ETag)
+	checksumXML(x, res.Version.Checksums, 0)
+	x.raw("</CopyObjectResult>")
+	return q.sendXML(http.StatusOK, x)
+}
+
+// setCopyDigests chooses the ETag and the checksum of a copied object.
+func (q *request) setCopyDigests(req *object.CopyRequest, mode metadata.EncryptionMode) error {
+	var alg *algorithm
+	if v := q.r.Header.Get("X-Amz-Checksum-Algorithm"); v != "" {
+		if alg = algorithmByName(v); alg == nil {
+			return unknownAlgorithm(v)
+		}
+	}
+	fast, err := q.fastETag()
+	if err != nil {
+		return err
+	}
+	fast = fast || mode.Opaque()
 	req.Digests = func(src *metadata.Version) ([]hash.Hash, func() (object.Sealed, error)) {
 		a := alg
 		if a == nil && len(src.Checksums) > 0 {
@@ -172,18 +202,7 @@ func copyObject(q *request) error {
 		}
 		return copyDigests(a, q.copyMD5(fast, src.Size), "")
 	}
-	res, err := q.h.deps.Objects.Copy(q.ctx(), req)
-	if err := q.finishCopy(&res.Source, err); err != nil {
-		return err
-	}
-	q.setWritten(&res.Version)
-	x := newXML()
-	x.raw("<CopyObjectResult" + xmlNS + ">")
-	lastModified(x, res.Version.ModTime)
-	x.etag(res.Version.ETag)
-	checksumXML(x, res.Version.Checksums, 0)
-	x.raw("</CopyObjectResult>")
-	return q.sendXML(http.StatusOK, x)
+	return nil
 }
 
 func unknownAlgorithm(name string) error {
@@ -253,14 +272,19 @@ func uploadPartCopy(q *request) error {
 		return err
 	}
 	alg := algorithmByID(up.Upload.Algorithm)
+	if req.Encryption.CustomerKey, err = q.uploadKey(); err != nil {
+		return err
+	}
+	fast = fast || up.Upload.Encryption.Mode.Opaque()
 	req.UploadID, req.PartNumber = id, number
 	req.Digests = func(src *metadata.Version) ([]hash.Hash, func() (object.Sealed, error)) {
 		return copyDigests(alg, q.copyMD5(fast, src.Size), "")
 	}
 	res, err := q.h.deps.Parts.CopyPart(q.ctx(), req)
 	if err := q.finishCopy(&res.Source, err); err != nil {
-		return err
+		return uploadError(err)
 	}
+	q.setEncryption(&res.Encryption)
 	x := newXML()
 	x.raw("<CopyPartResult" + xmlNS + ">")
 	lastModified(x, res.Part.ModTime)

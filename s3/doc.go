@@ -17,6 +17,8 @@
 //	bucketpolicy.go acl.go owner.go  bucket policies and the public access block; disabled ACLs; bucket owners
 //	versioning.go tagging.go         versioning and version IDs; tags
 //	objectlock.go lockconfig.go      the lock of a version; of a bucket
+//	encryption.go                    which key a write uses and a read needs
+//	encryptionheaders.go bucketencryption.go   the headers of encryption; a bucket's default
 //	lifecycle.go                     lifecycle rules and the headers that they cause
 //	cors.go corsrules.go             CORS; its rules and their cache
 //	post.go poststore.go             form uploads, which internal/form parses

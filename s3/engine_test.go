@@ -11,6 +11,7 @@ import (
 
 	"objstore/erasure"
 	"objstore/internal/ident"
+	"objstore/internal/sse/ssetest"
 	metarouter "objstore/metadata/router"
 	"objstore/object"
 	"objstore/object/objecttest"
@@ -35,11 +36,16 @@ func startEngine(t *testing.T) *testServer {
 
 func newEngine(t testing.TB, source *objecttest.Source, routes metarouter.API, shards shard.Dialer) *object.Engine {
 	t.Helper()
+	return newEngineWithKMS(t, source, routes, shards, &ssetest.KMS{})
+}
+
+func newEngineWithKMS(t testing.TB, source *objecttest.Source, routes metarouter.API, shards shard.Dialer, kms *ssetest.KMS) *object.Engine {
+	t.Helper()
 	pool := shard.NewPool(192 << 20)
 	const wait = time.Minute // no healthy shard times out on an overloaded machine
 	engine, err := object.New(object.Config{Node: 1, StartID: ident.New(), GraceMin: wait, GraceCold: wait, GraceMax: wait, Laggard: wait,
 		WriteIdle: 2 * wait, LateMax: wait, HedgeMin: wait, HedgeCold: wait, HedgeMax: wait, ReadTimeout: 2 * wait, MetadataTimeout: wait, AdmitTimeout: 2 * wait},
-		object.Deps{Router: routes, Cluster: source, Dialer: shards, Pool: pool, Buckets: fixedBuckets{}})
+		object.Deps{Router: routes, Cluster: source, Dialer: shards, Pool: pool, Buckets: fixedBuckets{}, KMS: kms})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -3,9 +3,12 @@ package s3
 import (
 	"crypto/md5"
 	"crypto/rand"
+	"crypto/sha256"
 	"encoding/hex"
 	"hash"
 	"strings"
+
+	"objstore/metadata"
 )
 
 // md5Always is the largest body, in bytes, whose ETag is its MD5 with fast ETags too: that takes 12 µs, and empty
@@ -46,6 +49,19 @@ func (q *request) newMD5(n int64) hash.Hash {
 	q.closeMD5()
 	q.batchedMD5 = q.h.md5.NewHash()
 	return q.batchedMD5
+}
+
+// skipMD5 drops an MD5 that would serve only an ETag which encryption replaces. Call it before the
+// payload's digests are taken.
+func (q *request) skipMD5(p *payload, mode metadata.EncryptionMode) {
+	if !mode.Opaque() || p.wantMD5 != nil {
+		return
+	}
+	if p.fused {
+		p.sha, p.fused = sha256.New(), false
+	}
+	q.closeMD5()
+	p.md5, q.batchedMD5 = nil, nil
 }
 
 // closeMD5 tells other uploads not to wait for this one.

@@ -102,6 +102,10 @@ func clearEntityHeaders(h http.Header, code apierr.Code) {
 			if code != apierr.NotModified {
 				delete(h, name)
 			}
+		case ownKeyHeaders.algorithm: // it explains that a key is missing
+			if code != apierr.InvalidRequest {
+				delete(h, name)
+			}
 		case "Content-Range":
 			if code != apierr.InvalidRange && code != apierr.InvalidPartNumber {
 				delete(h, name)

@@ -16,7 +16,8 @@ func headObject(q *request) error { return q.read(false) }
 
 // read serves GetObject and HeadObject; they differ in the body only.
 func (q *request) read(body bool) error {
-	if mode := q.r.Header.Get("X-Amz-Checksum-Mode"); mode != "" && !strings.EqualFold(mode, "ENABLED") {
+	checksumMode := q.r.Header.Get("X-Amz-Checksum-Mode")
+	if checksumMode != "" && !strings.EqualFold(checksumMode, "ENABLED") {
 		return apierr.Errorf(apierr.InvalidArgument, "x-amz-checksum-mode must be ENABLED.")
 	}
 	part, err := q.partParam()
@@ -28,6 +29,9 @@ func (q *request) read(body bool) error {
 		return err
 	}
 	defer obj.Close()
+	if err := q.unlock(obj, body, checksumMode != ""); err != nil {
+		return err
+	}
 	v := &obj.Version
 	q.w.set("ETag", `"`+v.ETag+`"`)
 	q.w.set("Last-Modified", seconds(v.ModTime).UTC().Format(http.TimeFormat))
@@ -55,6 +59,7 @@ func (q *request) read(body bool) error {
 		return err
 	}
 	q.setReadChecksums(v, part, partial)
+	q.setEncryption(&v.Encryption)
 	q.setTagCount(v)
 	q.setLockHeaders(v.Lock)
 	if !q.query.Has("versionId") {

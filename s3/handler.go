@@ -46,6 +46,7 @@ type Handler struct {
 	statusReads *fair.Pool // see readStatus
 	exchanges   *fair.Pool // see exchangePlaces
 
+	encrypter Encrypter // may be nil
 	keysPool  sync.Pool // of *conditionKeys
 	changes   changeLimits
 	cors      corsCache
@@ -81,6 +82,7 @@ func New(cfg Config, deps Deps) (http.Handler, error) {
 	h.memory = fair.New(cfg.MemoryBytes)
 	h.statusReads = fair.New(int64(max(4, cfg.MaxRequests/slotsPerStatusRead)))
 	h.exchanges = fair.New(exchangePlaces)
+	h.encrypter = deps.encrypter()
 	h.data, _ = deps.Metrics.(DataObserver)
 	h.lifecycle.MaxBytes = cfg.LifecycleCacheBytes
 	// One catch-all. Without SkipClean and UseEncodedPath keys with "//", ".." or "%2F" would be redirected or changed.

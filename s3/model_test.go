@@ -113,7 +113,7 @@ func needsOptionalDeps(name string) bool {
 			return true
 		}
 	}
-	return slices.Contains([]string{"PutBucketVersioning", "PutBucketAcl", "PutObjectAcl", "PutObjectTagging", "DeleteObjectTagging"}, name)
+	return slices.Contains([]string{"PutBucketVersioning", "PutBucketEncryption", "PutBucketAcl", "PutObjectAcl", "PutObjectTagging", "DeleteObjectTagging"}, name)
 }
 
 func TestEveryModelOperationIsServedOrAnswered501(t *testing.T) {

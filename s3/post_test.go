@@ -212,8 +212,6 @@ func TestFormFieldsSetTheObjectsAttributes(t *testing.T) {
 func TestFormRefusesFieldsThatAPutWouldRefuse(t *testing.T) {
 	s := startBrowserServer(t, Config{}, format.Newest)
 	for _, c := range [][]string{
-		{"NotImplemented", "x-amz-server-side-encryption", "AES256"},
-		{"NotImplemented", "x-amz-server-side-encryption-customer-algorithm", "AES256"},
 		{"NotImplemented", "x-amz-storage-class", "GLACIER"},
 		{"NotImplemented", "x-amz-checksum-sha512", "AA=="},
 		{"NotImplemented", "x-amz-copy-source", "bucket/other"},

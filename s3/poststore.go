@@ -74,6 +74,12 @@ func (u *formUpload) prepare(q *request) (err error) {
 	if p.wantMD5 != nil || md5ETag(q.h.cfg.FastETag, u.form.MinSize) {
 		p.md5 = md5.New()
 	}
+	asked, resolved, err := q.newEncryption()
+	if err != nil {
+		return err
+	}
+	u.put.Encryption = asked
+	q.skipMD5(p, resolved.Mode)
 	if p.algorithm != nil {
 		p.sum = p.algorithm.create()
 	}
@@ -103,7 +109,8 @@ func (u *formUpload) readRest(offset int64) (object.Body, error) {
 
 func (u *formUpload) storeParts(q *request) (version metadata.Version, err error) {
 	uploads := q.h.deps.Uploads
-	id, err := uploads.CreateUpload(q.ctx(), &object.CreateUploadRequest{Bucket: q.bucket, Key: q.key, Headers: u.put.Headers, Tags: u.put.Tags, Lock: u.put.Lock})
+	id, err := uploads.CreateUpload(q.ctx(), &object.CreateUploadRequest{Bucket: q.bucket, Key: q.key, Headers: u.put.Headers,
+		Tags: u.put.Tags, Lock: u.put.Lock, Encryption: u.put.Encryption})
 	if err != nil {
 		return version, err
 	}
@@ -114,11 +121,12 @@ func (u *formUpload) storeParts(q *request) (version metadata.Version, err error
 			_ = uploads.AbortUpload(ctx, q.bucket, q.key, id) // if this fails, ListMultipartUploads shows the upload
 		}
 	}()
-	complete := object.CompleteRequest{Bucket: q.bucket, Key: q.key, UploadID: id}
+	complete := object.CompleteRequest{Bucket: q.bucket, Key: q.key, UploadID: id, CustomerKey: u.put.Encryption.CustomerKey}
 	putPart := func(body object.Body) error {
 		// A random ETag makes Complete fail if someone else replaces the part.
 		body.Seal = func() (object.Sealed, error) { return object.Sealed{ETag: etagOf(nil)}, nil }
-		part, err := q.h.deps.Parts.PutPart(q.ctx(), &object.PutPartRequest{Bucket: q.bucket, Key: q.key, UploadID: id, Number: len(complete.Parts) + 1, Body: body})
+		part, err := q.h.deps.Parts.PutPart(q.ctx(), &object.PutPartRequest{Bucket: q.bucket, Key: q.key, UploadID: id,
+			Number: len(complete.Parts) + 1, Body: body, CustomerKey: complete.CustomerKey})
 		complete.Parts = append(complete.Parts, metadata.CompletePart{Number: part.Number, ETag: part.ETag})
 		return err
 	}

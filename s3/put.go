@@ -34,6 +34,11 @@ func putObject(q *request) error {
 	if v := q.r.Header.Get("Content-Range"); v != "" && !strings.EqualFold(v, span{0, p.length}.contentRange(p.length)) {
 		return apierr.Errorf(apierr.NotImplemented, "Content-Range must cover the whole object. Use a multipart upload to send it in pieces.").With("Header", "content-range")
 	}
+	asked, resolved, err := q.newEncryption()
+	if err != nil {
+		return err
+	}
+	q.skipMD5(p, resolved.Mode)
 	if !q.servesRDMA() { // an SDK that reads it back over RDMA would compare it with the empty HTTP body
 		p.addDefaultChecksum(p.length)
 	}
@@ -47,7 +52,7 @@ func putObject(q *request) error {
 		}
 	}
 	res, err := q.h.deps.Objects.Put(q.ctx(), &object.PutRequest{Bucket: q.bucket, Key: q.key, Body: body, Headers: headers, Precondition: pre,
-		Tags: tags, Lock: lock})
+		Tags: tags, Lock: lock, Encryption: asked})
 	if err != nil {
 		return err
 	}
@@ -70,8 +75,9 @@ func (q *request) verifiesBody(p *payload) bool {
 	return p.wantMD5 != nil || p.algorithm != nil || signed && !q.servesRDMA()
 }
 
-// setWritten adds the version ID and the expiration of a version that the request created.
+// setWritten adds the version ID, expiration and encryption of a version that the request created.
 func (q *request) setWritten(v *metadata.Version) {
 	q.setVersionID(v)
 	q.setExpiration(v)
+	q.setEncryption(&v.Encryption)
 }

@@ -18,6 +18,7 @@ type scope struct {
 var (
 	allRequests    = scope{"all requests", func(*operation) bool { return true }}
 	objectRequests = scope{"object requests", func(op *operation) bool { return op.level == onObject || op.name == opBatchGet }}
+	objectWrites   = scope{"uploads, copies", (*operation).storesObject}
 	writeRequests  = scope{"PUT, POST, DELETE", (*operation).writes}
 	bodyRequests   = scope{"operations with a body", func(op *operation) bool { return op.body }}
 	storeRequests  = scope{"uploads, copies, CreateBucket", func(op *operation) bool {
@@ -74,9 +75,8 @@ func requestedFeature(table []unsupportedFeature, op *operation, name, value str
 
 // unsupportedHeaders applies to headers that have a value and that the operation does not read (see usedHeaders).
 var unsupportedHeaders = []unsupportedFeature{
-	{"encryption with a customer key", objectRequests, patterns{"x-amz-server-side-encryption-customer-*", "x-amz-copy-source-server-side-encryption*"}, nil},
-	{"bucket keys", storeRequests, patterns{"x-amz-server-side-encryption-bucket-key-enabled"}, patterns{"false"}},
-	{"server-side encryption", storeRequests, patterns{"x-amz-server-side-encryption*"}, nil},
+	{"other encryption options", objectWrites, patterns{"x-amz-server-side-encryption*", "x-amz-copy-source-server-side-encryption*"}, nil},
+	{"encryption in the headers of a new bucket", only("CreateBucket"), patterns{"x-amz-server-side-encryption*"}, patterns{"false"}},
 	{"event holds", objectCreations, patterns{"x-amz-object-lock-event-hold"}, patterns{"OFF"}},
 	{"other object lock options", objectCreations, patterns{"x-amz-object-lock-*"}, nil},
 	{"locks and tags in the headers of a new bucket", only("CreateBucket"), patterns{"x-amz-object-lock-*", "x-amz-tagging"}, patterns{"OFF"}},

@@ -24,7 +24,12 @@ func createMultipartUpload(q *request) error {
 	if err != nil {
 		return err
 	}
-	req := &object.CreateUploadRequest{Bucket: q.bucket, Key: q.key, Headers: headers, Tags: tags, Lock: lock}
+	asked, resolved, err := q.newEncryption()
+	if err != nil {
+		return err
+	}
+	req := &object.CreateUploadRequest{Bucket: q.bucket, Key: q.key, Headers: headers, Tags: tags, Lock: lock,
+		Encryption: asked}
 	alg, composite, err := uploadChecksum(q.r.Header)
 	if err != nil {
 		return err
@@ -40,6 +45,7 @@ func createMultipartUpload(q *request) error {
 		q.w.set("X-Amz-Checksum-Algorithm", alg.name)
 		q.w.set("X-Amz-Checksum-Type", typeName(composite))
 	}
+	q.setEncryption(&metadata.Encryption{Mode: resolved.Mode, KeyName: resolved.KeyName, Context: resolved.Context})
 	q.setAbortDate(q.h.now().UnixMilli())
 	x := newXML()
 	x.raw("<InitiateMultipartUploadResult" + xmlNS + ">")
@@ -109,15 +115,28 @@ func uploadPart(q *request) error {
 	if err != nil {
 		return err
 	}
+	key, err := q.uploadKey()
+	if err != nil {
+		return err
+	}
 	p, err := q.openBody(MaxPutSize, apierr.EntityTooLarge, true)
 	if err != nil {
 		return err
 	}
 	defer p.close()
-	part, err := q.h.deps.Parts.PutPart(q.ctx(), &object.PutPartRequest{Bucket: q.bucket, Key: q.key, UploadID: id, Number: number, Body: p.engineBody(),
-		ExtraDigests: p.uploadDigests})
+	req := &object.PutPartRequest{Bucket: q.bucket, Key: q.key, UploadID: id, Number: number, Body: p.engineBody(),
+		ExtraDigests: p.uploadDigests, CustomerKey: key}
+	if q.h.encrypter != nil { // only the upload tells whether the part needs an MD5
+		req.Body.Digests = nil
+		req.ExtraDigests = func(upload *metadata.Upload) []hash.Hash {
+			q.setEncryption(&upload.Encryption)
+			q.skipMD5(p, upload.Encryption.Mode)
+			return append(p.digests(), p.uploadDigests(upload)...)
+		}
+	}
+	part, err := q.h.deps.Parts.PutPart(q.ctx(), req)
 	if err != nil {
-		return err
+		return uploadError(err)
 	}
 	if q.servesRDMA() {
 		if err := q.sentRDMA(http.StatusOK, p.length); err != nil {
@@ -153,7 +172,11 @@ func completeMultipartUpload(q *request) error {
 	if err != nil {
 		return err
 	}
-	s := &stitch{}
+	key, err := q.uploadKey()
+	if err != nil {
+		return err
+	}
+	s := &stitch{hasKey: key != nil}
 	if err := s.readHeaders(q.r.Header); err != nil {
 		return err
 	}
@@ -169,9 +192,9 @@ func completeMultipartUpload(q *request) error {
 		return err
 	}
 	v, err := q.h.deps.Uploads.Complete(q.ctx(), &object.CompleteRequest{Bucket: q.bucket, Key: q.key, UploadID: id, Parts: s.parts,
-		MinPartSize: MinPartSize, Precondition: pre, Seal: s.seal})
+		MinPartSize: MinPartSize, Precondition: pre, Seal: s.seal, CustomerKey: key})
 	if err != nil {
-		return err
+		return uploadError(err)
 	}
 	q.setWritten(&v)
 	x := newXML()
@@ -214,6 +237,7 @@ type stitch struct {
 	value     string       // that checksum
 	kind      string       // x-amz-checksum-type
 	size      int64        // x-amz-mp-object-size, or -1
+	hasKey    bool         // the request has a customer key
 }
 
 func (s *stitch) readHeaders(h http.Header) error {
@@ -272,7 +296,11 @@ func (s *stitch) readParts(in []completePartXML) error {
 
 // seal computes the object's ETag and checksum from its parts as the group has them.
 func (s *stitch) seal(up *metadata.Upload, have []metadata.Part) (object.Sealed, error) {
-	listed, err := s.match(have)
+	hidden := up.Encryption.Mode == metadata.SSEC && !s.hasKey
+	if hidden && s.algorithm != nil {
+		return object.Sealed{}, apierr.Errorf(apierr.InvalidRequest, "Verifying the object's checksum needs the upload's customer key.")
+	}
+	listed, err := s.match(have, hidden)
 	if err != nil {
 		return object.Sealed{}, err
 	}
@@ -299,7 +327,8 @@ func (s *stitch) seal(up *metadata.Upload, have []metadata.Part) (object.Sealed,
 }
 
 // match finds the listed parts among those that are there, by number, and compares ETags and checksums.
-func (s *stitch) match(have []metadata.Part) ([]*metadata.Part, error) {
+// If encryption has hidden the checksums, the random ETags suffice to identify the parts.
+func (s *stitch) match(have []metadata.Part, hidden bool) ([]*metadata.Part, error) {
 	listed := make([]*metadata.Part, len(s.parts))
 	j := 0
 	for i := range s.parts {
@@ -316,7 +345,7 @@ func (s *stitch) match(have []metadata.Part) ([]*metadata.Part, error) {
 					want.Number, s.algs[i].name, stored.name).With("PartNumber", itoa(int64(want.Number)))
 			}
 		}
-		if c := have[j].Checksum; want.Checksum != nil && (c == nil || c.Algorithm != s.algs[i].id || !bytes.Equal(c.Value, want.Checksum)) {
+		if c := have[j].Checksum; want.Checksum != nil && !hidden && (c == nil || c.Algorithm != s.algs[i].id || !bytes.Equal(c.Value, want.Checksum)) {
 			return nil, apierr.New(apierr.InvalidPart).With("PartNumber", itoa(int64(want.Number)))
 		}
 		listed[i] = &have[j]

@@ -14,6 +14,10 @@ func listParts(q *request) error {
 	if err != nil {
 		return err
 	}
+	key, err := q.customerKey(ownKeyHeaders)
+	if err != nil {
+		return err
+	}
 	limit, after := metadata.MaxListKeys, 0
 	if q.query.Get("max-parts") != "" {
 		if limit, err = q.intParam("max-parts", 0, metadata.MaxListKeys); err != nil {
@@ -30,6 +34,9 @@ func listParts(q *request) error {
 		return page, pageSize{int64(len(page.Parts)) * partBytes, page.Truncated}, err
 	})
 	if err != nil {
+		return err
+	}
+	if err := q.unlockParts(&res, key); err != nil {
 		return err
 	}
 	if limit == 0 {

@@ -97,6 +97,9 @@ func (c *condition) parseOperands(v any, variables bool) error {
 		}
 		c.operands = append(c.operands, o)
 	}
+	if c.key == KeySSEKMSKeyID {
+		return c.reduceKeyIDs(variables)
+	}
 	return nil
 }
 

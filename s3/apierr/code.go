@@ -91,6 +91,7 @@ const (
 	OwnershipControlsNotFound
 	ReplicationConfigurationNotFound
 	KMSDisabled
+	InvalidEncryptionAlgorithm
 
 	numCodes
 )
@@ -182,7 +183,8 @@ var table = [numCodes]info{
 	OwnershipControlsNotFound:        {"OwnershipControlsNotFoundError", http.StatusNotFound, "The bucket ownership controls were not found."},
 	ReplicationConfigurationNotFound: {"ReplicationConfigurationNotFoundError", http.StatusNotFound, "The replication configuration was not found."},
 
-	KMSDisabled: {"KMS.DisabledException", http.StatusBadRequest, "The master key cannot be used."},
+	KMSDisabled:                {"KMS.DisabledException", http.StatusBadRequest, "The master key cannot be used."},
+	InvalidEncryptionAlgorithm: {"InvalidEncryptionAlgorithmError", http.StatusBadRequest, "The encryption request that you specified is not valid. The valid value is AES256."},
 }
 
 // String is the code as it stands in the XML.

@@ -66,6 +66,11 @@ func (v *Verifier) verifyV2(ctx context.Context, r *Request, presigned bool) (*G
 	if presigned && r.HTTP.Header.Get("Content-Type") != "" {
 		mismatch.Detail = mismatch.Text() + " A Signature Version 2 URL also signs Content-Type: send the type it was made for, or none."
 	}
+	for name := range headers {
+		if strings.HasSuffix(name, "-customer-key") { // clients log their errors
+			headers[name] = "…"
+		}
+	}
 	return nil, mismatch.With("StringToSign", v2StringToSign(r.HTTP.Method, credential.dates[0], headers, resources[0]))
 }
 

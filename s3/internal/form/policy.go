@@ -129,7 +129,7 @@ func (p *Policy) Check(fields map[string]string, now time.Time) error {
 	for _, c := range p.conditions {
 		if !c.holds(fields[c.field]) {
 			value := c.value
-			if c.field == "x-amz-security-token" {
+			if c.field == "x-amz-security-token" || strings.HasSuffix(c.field, "-customer-key") {
 				value = "…"
 			}
 			return denied("Policy Condition failed: [%q, %.64q, %.256q]", c.operator, "$"+c.field, value)
