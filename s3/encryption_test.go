@@ -57,7 +57,7 @@ func TestRDMACarriesThePlaintextOfEncryptedObjects(t *testing.T) {
 	content := strings.Repeat("weights ", 40_000)
 	transfer := func(method string, buffer []byte, headers []string) answer {
 		client.mu.Lock()
-		client.data = buffer
+		client.b = buffer
 		client.mu.Unlock()
 		r := s.request(t, method, "/bucket/key", nil, append(headers, "x-amz-rdma-token", tokenOf(len(content)))...)
 		signerOf(s.root).Sign(r, authtest.Hash(nil))
@@ -66,7 +66,7 @@ func TestRDMACarriesThePlaintextOfEncryptedObjects(t *testing.T) {
 	for name, mode := range sseModes {
 		s.expectStored(transfer("PUT", []byte(content), mode.create), "/bucket/key", content, mode)
 		s.expectEncryption(transfer("GET", make([]byte, len(content)), mode.access), mode.create)
-		if string(client.data) != content {
+		if string(client.b) != content {
 			t.Errorf("%s: the client's memory differs from the object", name)
 		}
 	}

@@ -12,6 +12,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/aws/aws-sdk-go-v2/credentials"
+	"github.com/aws/aws-sdk-go-v2/service/s3"
+
 	"objstore/e2e/internal/browser"
 	"objstore/internal/testcluster"
 )
@@ -70,4 +73,7 @@ func TestANodeWithACertificateServesTheConsole(t *testing.T) {
 	if link := b.Text("#link"); !strings.HasPrefix(link, "https://"+addr(0)+"/secure/a.txt?") {
 		t.Errorf("the link is %s", link)
 	}
+	sdk := s3.New(s3.Options{BaseEndpoint: new("https://" + addr(0)), Region: "us-east-1", UsePathStyle: true,
+		HTTPClient: client, Credentials: credentials.NewStaticCredentialsProvider(accessKey, secretKey, "")})
+	requireCustomerKeyExplained(t, b, sdk, "https://"+addr(1)+"/console/")
 }

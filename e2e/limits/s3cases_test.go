@@ -92,6 +92,13 @@ func s3BucketCases() map[string]s3Case {
 		"PutPublicAccessBlock":            {enlarge: withXML(blockXML, configBytes)},
 		"PutBucketOwnershipControls": {enlarge: withXML(
 			"<OwnershipControls><Rule><ObjectOwnership>BucketOwnerEnforced</ObjectOwnership></Rule></OwnershipControls>", configBytes)},
+		"DeleteBucketEncryption": {status: http.StatusNoContent},
+		"GetBucketEncryption":    {status: http.StatusNotFound},
+		"PutBucketEncryption": {enlarge: func(t *testing.T, n *node, r *request) {
+			r.path = n.emptyBucket(t, "encrypted")
+			r.body = padded("<ServerSideEncryptionConfiguration><Rule><ApplyServerSideEncryptionByDefault><SSEAlgorithm>AES256"+
+				"</SSEAlgorithm></ApplyServerSideEncryptionByDefault></Rule></ServerSideEncryptionConfiguration>", configBytes)
+		}},
 		"PutBucketVersioning": {enlarge: withXML(
 			"<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>", configBytes)},
 		"PutObjectLockConfiguration": {enlarge: withXML(

@@ -151,8 +151,6 @@ func (t *translator) condition(r rule, c condition) (translated condition, ok bo
 	case c.key == "aws:SourceIp":
 		t.note("aws:SourceIp is the address of the connection, even if that is a proxy; " +
 			"MinIO believes X-Forwarded-For")
-	case strings.HasPrefix(c.key, "s3:x-amz-server-side-encryption"):
-		t.note("objstore has no server-side encryption, so uploads that must ask for it are refused")
 	}
 	return c, true
 }

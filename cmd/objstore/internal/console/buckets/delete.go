@@ -192,7 +192,12 @@ func copyToCurrent(c *ui.Call, bucket string, version *entry) error {
 	if err := checkStillVersioned(c, bucket); err != nil {
 		return err
 	}
+	header, err := sameEncryption(c, bucket, version)
+	if err != nil {
+		return err
+	}
 	source := "/" + bucket + "/" + sigv4.Escape(version.Key) + "?versionId=" + sigv4.EscapeQuery(version.Version)
-	_, err := c.S3(&ui.S3Request{Method: http.MethodPut, Bucket: bucket, Key: version.Key, Header: http.Header{"X-Amz-Copy-Source": {source}}}, nil)
+	header.Set("X-Amz-Copy-Source", source)
+	_, err = c.S3(&ui.S3Request{Method: http.MethodPut, Bucket: bucket, Key: version.Key, Header: header}, nil)
 	return err
 }

@@ -10,6 +10,7 @@
 //	usage.go      usage figures, which may be incomplete or unknown
 //	objects.go    a folder's listing
 //	object.go     one object's details and versions
+//	encryption.go how objects and buckets are encrypted
 //	entry.go      a row of either page, and the actions that it offers
 //	delete.go     deleting and restoring objects
 //	folder.go     deleting a folder; folderstep.go does the work

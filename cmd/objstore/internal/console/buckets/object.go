@@ -49,20 +49,25 @@ func showObject(c *ui.Call, bucket string) error {
 		v.loadVersions(c)
 	}
 	request := v.Object.request(http.MethodHead, bucket)
-	request.Header = http.Header{"X-Amz-Checksum-Mode": {"ENABLED"}}
-	header, err := c.S3(request, nil)
-	if err != nil {
+	switch header, err := c.S3(request, nil); {
+	case ui.NeedsCustomerKey(header):
+		v.Missing = c.Message(err)
+	case err != nil:
 		marker := header.Get("X-Amz-Delete-Marker") == "true"
 		v.Missing = whyMissing(ui.StatusOf(err), marker, v.Object.Version)
 		if !marker && len(v.Versions) == 0 {
 			c.Problem, v.Missing = &ui.Error{Status: ui.StatusOf(err), Message: v.Missing}, ""
 		}
-	} else {
-		v.Facts = append(objectFacts(header), lockFacts(header, func(action string) bool { return c.Viewer.Can(action, bucket, key) }, time.Now())...)
-		v.Metadata = userMetadata(header)
+	default:
 		if header.Get("X-Amz-Tagging-Count") != "" {
 			v.loadTags(c)
 		}
+		request.Header = http.Header{"X-Amz-Checksum-Mode": {"ENABLED"}}
+		if withChecksums, err := c.S3(request, nil); err == nil { // only they can need the KMS
+			header = withChecksums
+		}
+		v.Facts = append(objectFacts(header), lockFacts(header, func(action string) bool { return c.Viewer.Can(action, bucket, key) }, time.Now())...)
+		v.Metadata = userMetadata(header)
 	}
 	return c.Render("object.html", bucket+"/"+key, v)
 }
@@ -134,6 +139,7 @@ func objectFacts(header http.Header) []fact {
 	for _, name := range []string{"Content-Type", "Content-Encoding", "Content-Disposition", "Content-Language", "Cache-Control", "Expires"} {
 		add(name, header.Get(name))
 	}
+	add("Encryption", describeEncryption(header.Get(sseHeader), header.Get(kmsKeyHeader)))
 	add("Lifecycle expiry", header.Get("X-Amz-Expiration"))
 	return facts
 }

@@ -25,6 +25,7 @@ type settingsView struct {
 	Versioning              versioning
 	Locked                  bool // versioning cannot be suspended
 	Policy, Lock, Lifecycle string
+	Encryption              string
 
 	CanSetQuota, CanSetVersioning, CanDelete bool
 }
@@ -45,6 +46,7 @@ func showSettings(c *ui.Call, bucket string) error {
 		return err
 	}
 	v.Policy = describe(getSetting(c, bucket, "policy", "s3:GetBucketPolicy"), "Set")
+	v.Encryption = defaultEncryption(c, bucket)
 	if c.R.PostForm.Has("quota") {
 		v.Quota = c.R.PostForm.Get("quota")
 	}

@@ -22,6 +22,9 @@ func download(c *ui.Call) error {
 	if err := c.StreamS3(w, req); err != nil || w.succeeded() {
 		return err
 	}
+	if ui.NeedsCustomerKey(w.header) {
+		return ui.ErrCustomerKey
+	}
 	return ui.S3Error(w.status, w.refusal.Bytes())
 }
 

@@ -62,7 +62,8 @@ func beginUpload(c *ui.Call) error {
 		return err
 	}
 	if !replacing(c) {
-		if _, err := c.S3(req, nil); err == nil { // after an error, the condition in commit decides
+		// After any other error, the condition in commit decides.
+		if header, err := c.S3(req, nil); err == nil || ui.NeedsCustomerKey(header) {
 			return errExists
 		}
 	}

@@ -46,6 +46,9 @@ func (c *Call) S3(req *S3Request, result any) (http.Header, error) {
 		return nil, err
 	}
 	header, body := Canonical(response.header), response.body.Bytes()
+	if NeedsCustomerKey(header) {
+		return header, ErrCustomerKey
+	}
 	if raw, ok := result.(*[]byte); ok && response.status == http.StatusOK {
 		*raw = body // a policy may contain text that looks like an XML error
 		return header, nil
@@ -64,6 +67,15 @@ func (c *Call) StreamS3(w http.ResponseWriter, req *S3Request) error {
 		c.serve(c.Backend.S3, w, r)
 	}
 	return err
+}
+
+// ErrCustomerKey explains why the console cannot read an SSE-C object.
+var ErrCustomerKey = &Error{Status: http.StatusBadRequest, Message: "The object is encrypted with a customer key (SSE-C), " +
+	"which the cluster does not store. Use an S3 client that has the key."}
+
+// NeedsCustomerKey reports whether a response is about an SSE-C object.
+func NeedsCustomerKey(header http.Header) bool {
+	return header.Get("X-Amz-Server-Side-Encryption-Customer-Algorithm") != ""
 }
 
 // S3Error returns the error in an S3 response, or nil. A long request can fail after its status 200 was sent.
