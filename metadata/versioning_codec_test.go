@@ -33,7 +33,8 @@ func versioningCommands() []*Command {
 		{Op: OpExpire, LifecycleID: testID('L', 1), Expirations: []Expiration{{ExpireNoncurrent, "k", testID('V', 1), 300, 5, TagsHash(sampleTags), 2, 301}}},
 		{Op: OpCountUsage},
 		{Op: OpIndexBlobs, Count: 300},
-		{Op: OpSetDefaultEncryption, DefaultEncryption: DefaultEncryption{SSEKMS, "tenant", true, true}},
+		{Op: OpSetDefaultEncryption, DefaultEncryption: sampleDefault},
+		{Op: OpPut, Key: "k", Version: &Version{ID: testID('V', 1), Encryption: sampleEncryption}},
 		{Op: OpSetBucketKey, BucketKey: &BucketKey{Name: "tenant", ID: testID('K', 1), Wrapped: []byte("new")}, OldWrapped: []byte("old")},
 	}
 }
@@ -46,6 +47,7 @@ func versionQueries() []*Query {
 	return []*Query{
 		{Op: QueryGetVersion, Key: "k", Target: sampleTarget, Select: PartSelection{By: SelectNone}},
 		{Op: QueryVersions, After: "k", Target: VersionID{Null: true}, WithTags: true, Max: 5},
+		{Op: QueryEncryption, KeyName: "tenant"},
 	}
 }
 
@@ -69,7 +71,7 @@ func versioningEncodings() string {
 	span := spanState{spanSettings: spanSettings{sampleSettings.Lock, 9, testID('L', 1), sampleUsage, "lk"}}
 	fmt.Fprintf(&out, "result-versioned %x\nanswer-versioned %x\nl-versioned %x\nv-versioned %x\ns-settings %x\nversion-id %s\n",
 		versionedResult().Append(nil), a.Append(nil), current.append(nil), appendVersionRow(nil, a.Version), span.append(nil), sampleTarget)
-	return out.String() + indexEncodings() + manyEncodings()
+	return out.String() + indexEncodings() + manyEncodings() + encryptionEncodings()
 }
 
 func TestVersionedMessagesComeBackFromTheirEncodings(t *testing.T) {
