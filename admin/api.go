@@ -100,6 +100,7 @@ type api struct {
 	backups   BackupWriter
 	recoverer Recoverer
 	reporter  TrafficReporter
+	keys      KeyManager
 }
 
 // New returns the handler of the admin port.
@@ -114,6 +115,7 @@ func New(cfg Config, node Node) (http.Handler, error) {
 	a.backups, _ = node.(BackupWriter)
 	a.recoverer, _ = node.(Recoverer)
 	a.reporter, _ = node.(TrafficReporter)
+	a.keys, _ = node.(KeyManager)
 	mux := http.NewServeMux()
 	mux.Handle("GET /metrics", admitScrapes(promhttp.HandlerFor(cfg.Metrics, promhttp.HandlerOpts{ErrorHandling: promhttp.ContinueOnError})))
 	mux.HandleFunc("GET /-/live", func(w http.ResponseWriter, _ *http.Request) { w.Write([]byte("ok\n")) })
@@ -261,19 +263,20 @@ func writeError(w http.ResponseWriter, err error) {
 // statusOf is the one table from kinds to HTTP status on this port.
 func statusOf(k oerr.Kind) int {
 	switch k {
-	case oerr.InvalidArgument:
+	case oerr.InvalidArgument, oerr.EncryptionMismatch:
 		return http.StatusBadRequest
-	case oerr.PermissionDenied:
+	case oerr.PermissionDenied, oerr.WrongCustomerKey:
 		return http.StatusForbidden
 	case oerr.NoSuchBucket, oerr.NoSuchKey, oerr.NoSuchVersion, oerr.NoSuchUpload, oerr.NoSuchEntity:
 		return http.StatusNotFound
 	case oerr.Conflict:
 		return http.StatusConflict
-	case oerr.PreconditionFailed:
+	case oerr.PreconditionFailed, oerr.KMSRefused:
 		return http.StatusPreconditionFailed
 	case oerr.NotImplemented:
 		return http.StatusNotImplemented
-	case oerr.Unavailable, oerr.Busy, oerr.DeadlineExceeded, oerr.OutcomeUnknown, oerr.NotLeader, oerr.StaleEpoch, oerr.Closed, oerr.Canceled:
+	case oerr.Unavailable, oerr.Busy, oerr.DeadlineExceeded, oerr.OutcomeUnknown, oerr.NotLeader, oerr.StaleEpoch, oerr.Closed, oerr.Canceled,
+		oerr.KMSUnavailable, oerr.EncryptionChanged:
 		return http.StatusServiceUnavailable
 	}
 	return http.StatusInternalServerError

@@ -2,12 +2,15 @@ package admin
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/sha256"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io"
 	"net/http"
 	"os"
+	"strconv"
 	"strings"
 	"time"
 
@@ -125,6 +128,17 @@ func (c *call) target(kind string) string {
 	name := c.URL.Query().Get("name")
 	c.resource, c.detail = kind+"/"+name, ""
 	return name
+}
+
+// flag returns an optional boolean parameter, and makes it the audit log's detail.
+func (c *call) flag(name string) (bool, error) {
+	text := cmp.Or(c.URL.Query().Get(name), "false")
+	on, err := strconv.ParseBool(text)
+	if err != nil {
+		return false, oerr.Errorf("admin", oerr.InvalidArgument, "%s: invalid value %.40q; use true or false", name, text)
+	}
+	c.detail = fmt.Sprintf("%s=%t", name, on)
+	return on, nil
 }
 
 // body returns the request's body if the signature covers it.

@@ -68,7 +68,7 @@ func (u *UserDetail) WriteTable(w io.Writer) error {
 	}
 	err := writeColumns(w, fmt.Sprintf("user\t%s\nid\t%s\nstatus\t%s\ncreated\t%s\ngroups\t%s\npolicies\t%s\nbuckets\t%s\nrdma networks\t%s\n",
 		u.Name, u.ID, enabledText(u.Disabled), timeText(u.Created, "-"), listText(u.Groups), listText(u.Policies), grantsText(u.Grants),
-		cmp.Or(strings.Join(networks, ", "), "any"))+roles+ownershipRows(u.Owns))
+		cmp.Or(strings.Join(networks, ", "), "any"))+roles+kmsKeysRow(u.KMSKeys)+ownershipRows(u.Owns))
 	if err != nil || len(u.Keys) == 0 {
 		return err
 	}
@@ -83,7 +83,15 @@ type UserGroupDetail struct{ UserGroup }
 
 // WriteTable prints the group for people.
 func (g *UserGroupDetail) WriteTable(w io.Writer) error {
-	return writeColumns(w, fmt.Sprintf("group\t%s\nmembers\t%s\npolicies\t%s\nbuckets\t%s\n", g.Name, listText(g.Members), listText(g.Policies), grantsText(g.Grants)))
+	return writeColumns(w, fmt.Sprintf("group\t%s\nmembers\t%s\npolicies\t%s\nbuckets\t%s\n",
+		g.Name, listText(g.Members), listText(g.Policies), grantsText(g.Grants))+kmsKeysRow(g.KMSKeys))
+}
+
+func kmsKeysRow(names []string) string {
+	if len(names) == 0 {
+		return ""
+	}
+	return "kms keys\t" + listText(names) + "\n"
 }
 
 // WriteTable prints the list for people.

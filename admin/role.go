@@ -1,12 +1,10 @@
 package admin
 
 import (
-	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/json"
 	"fmt"
-	"strconv"
 
 	"objstore/internal/iam/iamapi"
 	"objstore/internal/oerr"
@@ -69,12 +67,11 @@ func (a *api) putProvider(ctx context.Context, c *call) (any, error) {
 }
 
 func (a *api) deleteProvider(ctx context.Context, c *call) (any, error) {
-	name, text := c.target("provider"), cmp.Or(c.URL.Query().Get("with_roles"), "false")
-	withRoles, err := strconv.ParseBool(text)
+	name := c.target("provider")
+	withRoles, err := c.flag("with_roles")
 	if err != nil {
-		return nil, oerr.Errorf("admin.provider", oerr.InvalidArgument, "with_roles: invalid value %.40q; use true or false", text)
+		return nil, err
 	}
-	c.detail = fmt.Sprintf("with_roles=%t", withRoles)
 	return done{}, a.roles().DeleteProvider(ctx, name, withRoles)
 }
 

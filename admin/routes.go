@@ -87,6 +87,11 @@ func (a *api) routes() []route {
 		{"PUT /v1/role", "admin:CreateKey", audit.Changed, a.roles() != nil, a.replyTo(a.putRole)},
 		{"DELETE /v1/role", "admin:DeleteKey", audit.Changed, a.roles() != nil, a.replyTo(a.deleteRole)},
 
+		{"GET /v1/kms", "admin:GetInfo", unlogged, a.keys != nil, reserving(pageBytes, a.replyTo(a.kmsStatus))},
+		{"POST /v1/kms/key", "admin:CreateKey", audit.Changed, a.keys != nil, a.replyTo(a.addMasterKey)},
+		{"DELETE /v1/kms/key", "admin:DeleteKey", audit.Changed, a.keys != nil, a.replyTo(a.removeMasterKey)},
+		{"POST /v1/kms/rotate", "admin:UpdateKey", audit.Changed, a.keys != nil, reserving(pageBytes, a.replyTo(a.rotateMasterKeys))},
+
 		{"GET /v1/buckets", "admin:ListBuckets", unlogged, buckets, a.replyTo(a.buckets)},
 		{"GET /v1/bucket", "admin:GetBucket", unlogged, buckets, a.replyTo(a.bucket)},
 		{"PUT /v1/bucket/quota", "admin:SetBucketQuota", audit.Changed, buckets, a.replyTo(a.setQuota)},

@@ -55,6 +55,8 @@ const (
 	OpPutRole        Op = "put_role"        // creates or replaces a role
 	OpDeleteRole     Op = "delete_role"
 
+	OpSetMasterKey Op = "set_master_key" // adds, changes or removes Command.MasterKey
+
 	// These also name a bucket by Bucket and BucketID. An empty value removes the setting.
 	OpSetBucketPolicy      Op = "set_bucket_policy"
 	OpSetPublicAccessBlock Op = "set_public_access_block"
@@ -110,7 +112,8 @@ type Command struct {
 
 	CreateLocked bool `json:"create_locked,omitempty"` // OpCreateBucket: see Bucket.CreateLocked
 
-	IAM *IAMChange `json:"iam,omitempty"`
+	IAM       *IAMChange       `json:"iam,omitempty"`
+	MasterKey *MasterKeyChange `json:"master_key,omitempty"`
 }
 
 // CommandResult is what apply answers. Code 0 is success, else 1 + oerr.Kind.

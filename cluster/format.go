@@ -22,12 +22,15 @@ var opLevels = map[Op]uint32{
 	OpCreateKey: format.Identities, OpUpdateKey: format.Identities, OpDeleteKey: format.Identities,
 	OpPutPolicy: format.Identities, OpDeletePolicy: format.Identities,
 	OpSetBucketPolicy: format.Identities, OpSetPublicAccessBlock: format.Identities, OpSetCORS: format.Identities,
-	OpSetOwnership: format.Ownership, OpMarkEncrypted: format.Encryption,
+	OpSetOwnership: format.Ownership, OpMarkEncrypted: format.Encryption, OpSetMasterKey: format.Encryption,
 	OpPutProvider: format.WebIdentity, OpDeleteProvider: format.WebIdentity, OpPutRole: format.WebIdentity, OpDeleteRole: format.WebIdentity,
 }
 
 // level returns the lowest cluster format level at which every member understands the command.
 func (c *Command) level() uint32 {
+	if c.MasterKey != nil || c.IAM != nil && len(c.IAM.GrantKMSKeys)+len(c.IAM.RevokeKMSKeys) > 0 {
+		return format.Encryption
+	}
 	if c.IAM != nil && (c.IAM.ByRoot || c.IAM.Limits != OwnerLimitsChange{}) {
 		return format.OwnerLimits
 	}

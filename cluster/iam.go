@@ -57,6 +57,7 @@ func (b *Bytes) UnmarshalText(text []byte) error {
 type Rights struct {
 	Policies []string `json:"policies,omitempty"` // by FoldName, sorted
 	Grants   []Grant  `json:"grants,omitempty"`   // sorted by bucket
+	KMSKeys  []string `json:"kms_keys,omitempty"` // master keys that requests may name, sorted
 }
 
 // Grant gives access to the objects of the bucket with this name, whether or not it exists yet.
@@ -132,6 +133,10 @@ type IAMChange struct {
 	// These need format.OwnerLimits.
 	Limits OwnerLimitsChange `json:"limits,omitzero"`
 	ByRoot bool              `json:"by_root,omitempty"` // root changes the bucket's setting
+
+	// These need format.Encryption.
+	GrantKMSKeys  []string `json:"grant_kms_keys,omitempty"`
+	RevokeKMSKeys []string `json:"revoke_kms_keys,omitempty"`
 
 	WebIdentityChange
 }

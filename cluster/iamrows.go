@@ -21,7 +21,7 @@ func listSize(names []string) int {
 }
 
 func (r Rights) size() int {
-	n := listSize(r.Policies)
+	n := listSize(r.Policies) + listSize(r.KMSKeys)
 	for _, g := range r.Grants {
 		n += itemOverhead + len(g.Bucket)
 	}

@@ -154,7 +154,11 @@ func (s *State) editRights(r Rights, c *IAMChange) (Rights, CommandResult) {
 		}
 		delete(grants, bucket)
 	}
-	next := Rights{Policies: editNames(r.Policies, c.Attach, c.Detach)}
+	keys, res := s.editKeyGrants(r.KMSKeys, c)
+	if res.Code != 0 {
+		return r, res
+	}
+	next := Rights{Policies: editNames(r.Policies, c.Attach, c.Detach), KMSKeys: keys}
 	for _, bucket := range sortedKeys(grants) {
 		next.Grants = append(next.Grants, grants[bucket])
 	}

@@ -37,8 +37,9 @@ const (
 	rowAccess    = 'w'
 
 	// From format level 3 on.
-	rowProvider = 'i'
-	rowRole     = 'o'
+	rowProvider  = 'i'
+	rowRole      = 'o'
+	rowMasterKey = 'v'
 )
 
 const (
@@ -226,6 +227,8 @@ func (s *State) loadRow(key, value []byte) error {
 		err = loadInto(value, s.putProvider)
 	case rowRole:
 		err = loadInto(value, s.putRole)
+	case rowMasterKey:
+		err = loadInto(value, s.putMasterKey)
 	case rowDedup, rowRetired:
 		err = s.loadWindowRow(key, value)
 	default:

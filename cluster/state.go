@@ -66,6 +66,7 @@ const (
 	partAccess
 	partOwned
 	partWebIdentity
+	partMasterKeys
 	partAll = 1<<iota - 1
 )
 
@@ -77,7 +78,7 @@ func NewState() *State {
 			Buckets: map[string]*Bucket{}, ByID: map[ident.ID]*Bucket{}, Keys: map[string]*Credential{}, Setting: map[string]string{},
 			Users: map[string]*User{}, UsersByID: map[string]*User{}, UserGroups: map[string]*UserGroup{},
 			Policies: map[string]*Policy{}, Access: map[ident.ID]*BucketAccess{}, Owned: map[string]OwnerUse{},
-			Providers: map[string]*Provider{}, Roles: map[string]*Role{},
+			Providers: map[string]*Provider{}, Roles: map[string]*Role{}, MasterKeys: map[string]*MasterKey{},
 		},
 		tokens:  map[string]tokenRow{},
 		uuids:   map[ident.ID]ident.Drive{},
@@ -153,6 +154,8 @@ func (s *State) dispatch(cmd *Command) CommandResult {
 		return s.applySetSetting(cmd)
 	case OpRaiseFormat:
 		return s.applyRaiseFormat(cmd)
+	case OpSetMasterKey:
+		return s.applySetMasterKey(cmd)
 	case OpRetireReplicas:
 		return s.applyRetireReplicas(cmd)
 	case OpStartMoves, OpFinishMoves, OpCancelMoves, OpDriveMode, OpDriveHealth, OpSetRack, OpSetMaintenance, OpAddPGs, OpSetProfile, OpAddSources, OpRestorePGs:
@@ -209,6 +212,9 @@ func (s *State) own(want parts) {
 	}
 	if todo&partOwned != 0 {
 		v.Owned = maps.Clone(v.Owned)
+	}
+	if todo&partMasterKeys != 0 {
+		v.MasterKeys = maps.Clone(v.MasterKeys)
 	}
 	if todo&partWebIdentity != 0 {
 		v.Providers, v.Roles = maps.Clone(v.Providers), maps.Clone(v.Roles)

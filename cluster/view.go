@@ -8,7 +8,7 @@
 // layout survives; buckets.go and controller.go drive the protocols that span two groups; admit.go lets a node in;
 // format.go guards the format level; retire.go keeps replica IDs unique; replica.go plans membership changes
 // before formation and at format level 1, and meta*.go afterwards; tolerance.go counts what any layout survives;
-// iam*.go hold users, groups, access keys, policies and the access settings of buckets;
+// iam*.go hold users, groups, access keys, policies and the access settings of buckets; masterkey.go lists master keys;
 // identity.go, lock.go and device.go (the only ones that touch a disk) say whose data folder a folder is.
 //
 // A View is immutable and shared. A State belongs to one goroutine. Machine and Controller are safe for concurrent use.
@@ -49,6 +49,7 @@ type View struct {
 	Owned      map[string]OwnerUse        // by Bucket.Owner
 	Providers  map[string]*Provider       // by FoldName
 	Roles      map[string]*Role           // by FoldName
+	MasterKeys map[string]*MasterKey      // by name
 
 	Recovery *Recovery // the last disaster recovery; nil if there was none
 

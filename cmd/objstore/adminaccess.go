@@ -148,11 +148,13 @@ func (f *rightsFlags) register(c *cobra.Command) {
 		return level, err
 	}, "`level` of access to each --bucket: read or read-write (default read)")
 	parse.RepeatedVar(c.Flags(), &f.change.Attach, "policy", parse.Name, "attach the policy with this `name`; may be repeated")
+	parse.RepeatedVar(c.Flags(), &f.change.GrantKMSKeys, "kms-key", parse.Name, "allow requests to ask for the master key with this `name`; may be repeated")
 }
 
 func (f *rightsFlags) registerRemovals(c *cobra.Command) {
 	parse.RepeatedVar(c.Flags(), &f.change.Revoke, "remove-bucket", parse.Bucket, "undo --bucket for this `bucket`; may be repeated")
 	parse.RepeatedVar(c.Flags(), &f.change.Detach, "remove-policy", parse.Name, "detach the policy with this `name`; may be repeated")
+	parse.RepeatedVar(c.Flags(), &f.change.RevokeKMSKeys, "remove-kms-key", parse.Name, "undo --kms-key for this `name`; may be repeated")
 }
 
 // resolve returns the change that the flags describe.
@@ -171,7 +173,7 @@ func (f *rightsFlags) resolve() (admin.AccessChange, error) {
 func (f *rightsFlags) resolveEdit() (admin.AccessChange, error) {
 	c, err := f.resolve()
 	if err == nil && len(c.Attach)+len(c.Detach)+len(c.Grant)+len(c.Revoke)+len(c.Join)+len(c.Leave) == 0 && c.RDMANetworks == nil &&
-		c.Limits == (admin.LimitsChange{}) {
+		len(c.GrantKMSKeys)+len(c.RevokeKMSKeys) == 0 && c.Limits == (admin.LimitsChange{}) {
 		err = usage(errors.New("nothing to change; --help lists the flags"))
 	}
 	return c, err

@@ -48,6 +48,7 @@ var unreleasedOps = []metadata.Op{metadata.OpIndexBlobs, metadata.OpSetDefaultEn
 var unreleasedClusterOps = []cluster.Op{
 	cluster.OpSetOwnership, cluster.OpMarkEncrypted,
 	cluster.OpPutProvider, cluster.OpDeleteProvider, cluster.OpPutRole, cluster.OpDeleteRole,
+	cluster.OpSetMasterKey,
 }
 
 func TestLogsHoldEveryCommand(t *testing.T) {
@@ -98,7 +99,7 @@ func TestLogsHoldEveryCommand(t *testing.T) {
 }
 
 // unreleasedFiles refuse commands only from format level 3 on.
-var unreleasedFiles = []string{"cluster/owner.go", "cluster/iamrole.go", "metadata/encryption.go", "metadata/bucketkeys.go"}
+var unreleasedFiles = []string{"cluster/owner.go", "cluster/iamrole.go", "cluster/masterkey.go", "metadata/encryption.go", "metadata/bucketkeys.go"}
 
 // applyFiles returns the source files of the code that apply runs: the decoders, and every file that refuses a command.
 func applyFiles(t *testing.T) []string {

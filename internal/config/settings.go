@@ -57,6 +57,13 @@ type Settings struct {
 	PutGrace    time.Duration // least wait for the last shards before an early acknowledgement
 	HedgeAfter  time.Duration // least wait before a late shard read is hedged to parity
 
+	// Master keys.
+	KMSKeyFile        string
+	KMSVaultURL       string // of the transit engine's mount
+	KMSVaultTokenFile string
+	KMSVaultCAFile    string
+	KMSCacheTime      time.Duration
+
 	// Between nodes.
 	ShardTLS      bool
 	DialTimeout   time.Duration

@@ -8,7 +8,7 @@ import (
 )
 
 // MaxSettings bounds the table. A store with a thousand settings has none that anybody understands.
-const MaxSettings = 79
+const MaxSettings = 84
 
 const (
 	kib = int64(1) << 10
@@ -22,7 +22,7 @@ func table(s *Settings) []entry {
 	return slices.Concat(
 		topic("Logging and monitoring", loggingTable(s)),
 		topic("S3 API", s3Table(s)),
-		topic("Credentials and encryption", securityTable(s)),
+		topic("Credentials and encryption", append(securityTable(s), kmsTable(s)...)),
 		topic("Buffers and caches", memoryTable(s)),
 		topic("Objects and metadata", engineTable(s)),
 		topic("Placement", placementTable(s)),

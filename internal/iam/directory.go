@@ -49,7 +49,7 @@ func (a *Authority) Directory(ctx context.Context) (Directory, error) {
 func userOf(v *cluster.View, u *cluster.User) User {
 	user := User{Name: u.Name, ID: u.ID, Created: timeOf(u.Created), Disabled: u.Disabled, RDMANetworks: slices.Clone(u.RDMANetworks)}
 	user.Policies, user.Grants = rightsOf(v, u.Rights)
-	user.Owns = ownershipOf(v, u)
+	user.Owns, user.KMSKeys = ownershipOf(v, u), slices.Clone(u.KMSKeys)
 	for _, name := range u.Groups {
 		if g := v.UserGroups[name]; g != nil {
 			name = g.Name
@@ -60,7 +60,7 @@ func userOf(v *cluster.View, u *cluster.User) User {
 }
 
 func groupOf(v *cluster.View, g *cluster.UserGroup, members []string) Group {
-	group := Group{Name: g.Name, Members: members}
+	group := Group{Name: g.Name, Members: members, KMSKeys: slices.Clone(g.KMSKeys)}
 	group.Policies, group.Grants = rightsOf(v, g.Rights)
 	return group
 }

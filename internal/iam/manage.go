@@ -128,6 +128,7 @@ func arguments(name string, c Change) *cluster.IAMChange {
 	args := named(name)
 	args.Attach, args.Detach, args.Revoke = trimAll(c.Attach), trimAll(c.Detach), trimAll(c.Revoke)
 	args.Join, args.Leave, args.Disabled = trimAll(c.Join), trimAll(c.Leave), c.Disabled
+	args.GrantKMSKeys, args.RevokeKMSKeys = trimAll(c.GrantKMSKeys), trimAll(c.RevokeKMSKeys)
 	args.Limits = cluster.OwnerLimitsChange{Buckets: c.Limits.MaxBuckets, AccessBytes: c.Limits.MaxPolicyBytes, BucketQuota: c.Limits.BucketQuota}
 	for _, name := range args.Attach {
 		if builtIn(foldName(name)) != "" {

@@ -116,3 +116,16 @@ func Text(r io.Reader) ([]byte, error) {
 	lines := strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(string(text))
 	return []byte(strings.ReplaceAll(lines, "\n\ufeff", "\n")), nil
 }
+
+// PEMFile is TextFile without indentation, because encoding/pem silently skips an indented block.
+func PEMFile(path string) ([]byte, error) {
+	text, err := TextFile(path)
+	if err != nil {
+		return nil, fmt.Errorf("cannot read the PEM file: %w", err)
+	}
+	var pem []byte
+	for line := range strings.Lines(string(text)) {
+		pem = append(pem, Trim(line)+"\n"...)
+	}
+	return pem, nil
+}

@@ -1,10 +1,13 @@
 package testcluster
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
 	"testing"
+
+	"objstore/internal/sse"
 )
 
 // EnvSoak is set to 1 to run the tests that call Soak.
@@ -56,6 +59,16 @@ const NoCache = "OBJ_GET_CACHE_BYTES=0"
 func Settings(overrides ...string) []string {
 	return slices.Concat([]string{"OBJ_META_GROUPS=2", "OBJ_GARBAGE_GRACE=1s", "OBJ_REPAIR_AGE=1s",
 		"OBJ_DRIVE_RESERVE_BYTES=16MiB", NoCache}, overrides)
+}
+
+// MasterKey creates a key file, and returns the setting that gives it to a Node. A Dev has its own.
+func MasterKey(tb testing.TB) string {
+	tb.Helper()
+	path, key := filepath.Join(tb.TempDir(), "master.key"), sse.NewKey()
+	if err := os.WriteFile(path, fmt.Appendf(nil, "%x\n", key[:]), 0o600); err != nil {
+		tb.Fatal(err)
+	}
+	return "OBJ_KMS_KEY_FILE=" + path
 }
 
 // Start starts d until the test ends. An empty Binary, Dir or Host gets the binary under test, a

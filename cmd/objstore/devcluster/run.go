@@ -52,6 +52,9 @@ func Run(ctx context.Context, cfg Config, ready func(*State)) error {
 			return err
 		}
 	}
+	if cfg.Env, err = cfg.withMasterKey(); err != nil {
+		return err
+	}
 	c := &Cluster{cfg: cfg, http: &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}}
 	if c.cred, err = cfg.credentials(); err != nil {
 		return err

@@ -18,6 +18,7 @@ import (
 	"objstore/cmd/objstore/internal/rdmasetup"
 	"objstore/cmd/objstore/internal/s3rdma"
 	"objstore/internal/ident"
+	"objstore/internal/kms"
 )
 
 // ports is what a node acquires before it writes to its data folders. A first start that failed on any of it later would
@@ -33,6 +34,7 @@ type ports struct {
 	metrics    *admin.Metrics
 	audit      *auditlog.Log
 	rdmaLog    nodereport.Log
+	masterKeys kms.Backend // nil if none is configured
 }
 
 func (p *process) openPorts(ctx context.Context) (*ports, error) {
@@ -47,6 +49,10 @@ func (p *process) openPorts(ctx context.Context) (*ports, error) {
 		return nil, err
 	}
 	declareSeries(o.metrics)
+	if o.masterKeys, err = kms.Open(kms.Config{KeyFile: cfg.Settings.KMSKeyFile, VaultURL: cfg.Settings.KMSVaultURL,
+		VaultTokenFile: cfg.Settings.KMSVaultTokenFile, VaultCAFile: cfg.Settings.KMSVaultCAFile, DataDirs: cfg.Dirs}); err != nil {
+		return nil, Refused{err}
+	}
 	if o.audit, err = auditlog.Open(cfg.Settings.AuditLog, cfg.Name, cfg.Log); err != nil {
 		return nil, Refused{err}
 	}

@@ -26,6 +26,7 @@ import (
 	"objstore/internal/fabric"
 	"objstore/internal/iam"
 	"objstore/internal/ident"
+	"objstore/internal/kms"
 	"objstore/internal/wire"
 	"objstore/object"
 	"objstore/repair"
@@ -47,6 +48,7 @@ type services struct {
 	backup     *backupsvc.Service
 	renewer    *certrenew.Renewer
 	authority  *iam.Authority
+	keyring    *kms.Keyring
 }
 
 // adminAPI implements admin.Node.
@@ -77,7 +79,7 @@ type fabricChecker interface {
 // newServices constructs the services and registers their internode handlers. It starts nothing.
 func (p *process) newServices(ports *ports, s *storage) (*services, error) {
 	cfg, self, caller, handle := p.cfg, s.id.Node, s.transport.Client(), s.transport.Handle
-	v := &services{mirror: replicas.NewMirror(s.hosts, s.group0, s.member.Peers)}
+	v := &services{mirror: replicas.NewMirror(s.hosts, s.group0, s.member.Peers), keyring: kms.NewKeyring(ports.masterKeys, s.group0)}
 	var err error
 	if v.controller, err = newController(cfg, ports, s); err != nil {
 		return nil, err

@@ -37,6 +37,7 @@ type User struct {
 	Grants       []Grant        `json:"grants,omitempty"`
 	RDMANetworks []netip.Prefix `json:"rdma_networks,omitempty"`
 	Owns         Ownership      `json:"owns,omitzero"`
+	KMSKeys      []string       `json:"kms_keys,omitempty"` // master keys that it may name
 }
 
 // Ownership is what the buckets that a user has created take. Its limits are zero below format level 3.
@@ -67,6 +68,7 @@ type Group struct {
 	Members  []string `json:"members,omitempty"`
 	Policies []string `json:"policies,omitempty"`
 	Grants   []Grant  `json:"grants,omitempty"`
+	KMSKeys  []string `json:"kms_keys,omitempty"` // master keys that it may name
 }
 
 // Key is an access key. Secret is set only by the call that creates it.
@@ -105,6 +107,9 @@ type Change struct {
 	Detach []string `json:"detach,omitempty"`
 	Grant  []Grant  `json:"grant,omitempty"`  // replaces an earlier grant for the same bucket
 	Revoke []string `json:"revoke,omitempty"` // buckets
+
+	GrantKMSKeys  []string `json:"grant_kms_keys,omitempty"` // master keys
+	RevokeKMSKeys []string `json:"revoke_kms_keys,omitempty"`
 
 	// For users only.
 	Join         []string        `json:"join,omitempty"` // groups

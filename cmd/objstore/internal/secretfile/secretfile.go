@@ -35,26 +35,13 @@ func ReadToken(path string) (pki.Token, error) {
 
 // ReadKeyPair is tls.LoadX509KeyPair for PEM files in any encoding that parse.TextFile reads.
 func ReadKeyPair(certFile, keyFile string) (tls.Certificate, error) {
-	cert, err := readPEM(certFile)
+	cert, err := parse.PEMFile(certFile)
 	if err != nil {
 		return tls.Certificate{}, err
 	}
-	key, err := readPEM(keyFile)
+	key, err := parse.PEMFile(keyFile)
 	if err != nil {
 		return tls.Certificate{}, err
 	}
 	return tls.X509KeyPair(cert, key)
-}
-
-// readPEM removes indentation, because encoding/pem silently skips an indented block.
-func readPEM(path string) ([]byte, error) {
-	text, err := parse.TextFile(path)
-	if err != nil {
-		return nil, fmt.Errorf("cannot read the PEM file: %w", err)
-	}
-	var pem []byte
-	for line := range strings.Lines(string(text)) {
-		pem = append(pem, parse.Trim(line)+"\n"...)
-	}
-	return pem, nil
 }

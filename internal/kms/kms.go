@@ -1,0 +1,136 @@
+// Package kms wraps bucket keys with master keys that stay outside the cluster.
+// docs/formats/keys.md specifies what is stored. Everything here is safe for concurrent use.
+//
+//	kms.go      the choice of a backend, and errors
+//	file.go     master keys derived from a key file
+//	vault.go    master keys in the transit engine of Vault or OpenBao
+//	keyring.go  the keys that group 0 lists, and which version of each is in use
+package kms
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+
+	"objstore/internal/oerr"
+	"objstore/internal/parse"
+	"objstore/internal/sse"
+)
+
+// Backend holds master keys. The version "" is the newest. Vault always wraps with its newest
+// version, which all nodes can use at once.
+type Backend interface {
+	generate(ctx context.Context, name, version string) (sse.Key, []byte, error)
+	unwrap(ctx context.Context, name string, wrapped []byte) (sse.Key, error)
+	rewrap(ctx context.Context, name, version string, wrapped []byte) ([]byte, error)
+}
+
+// Config says where the master keys are.
+type Config struct {
+	KeyFile                               string
+	VaultURL, VaultTokenFile, VaultCAFile string
+	DataDirs                              []string // must hold neither the key file nor the token
+}
+
+// Open returns the configured backend, or nil if there is none. It does not contact Vault.
+func Open(cfg Config) (Backend, error) {
+	switch {
+	case cfg.VaultURL != "":
+		return openVault(cfg)
+	case cfg.KeyFile != "":
+		f := keyFile{newSecretFile("OBJ_KMS_KEY_FILE", cfg.KeyFile, cfg.DataDirs)}
+		_, err := f.keys()
+		return f, err
+	}
+	return nil, nil
+}
+
+var wrappedPrefix = regexp.MustCompile(`^(file:[0-9a-f]{16}|vault:v[0-9]{1,9}):`)
+
+const unknownVersion = "unknown"
+
+// Version names the version of the master key that a wrapped key needs, such as "vault:v2".
+func Version(wrapped []byte) string {
+	if m := wrappedPrefix.FindSubmatch(wrapped); m != nil {
+		return string(m[1])
+	}
+	return unknownVersion
+}
+
+// failure keeps paths, addresses and Vault's own words out of the text that S3 clients see.
+type failure struct {
+	public string
+	cause  error
+}
+
+func (f failure) Error() string { return f.public }
+
+func fail(kind oerr.Kind, cause error, format string, args ...any) error {
+	return oerr.E("kms", kind, failure{fmt.Sprintf(format, args...), cause})
+}
+
+// Explain returns the text of an error for administrators. It contains no secret.
+func Explain(err error) string {
+	if f, ok := errors.AsType[failure](err); ok && f.cause != nil {
+		return f.public + ": " + oerr.Message(f.cause)
+	}
+	return oerr.Message(err)
+}
+
+// secretFile is read at each use, so that a new key or token needs no restart.
+type secretFile struct {
+	setting, path string
+	dataDirs      map[string]os.FileInfo // as of the start, so that a drive that hangs blocks no read
+}
+
+func newSecretFile(setting, path string, dataDirs []string) secretFile {
+	f := secretFile{setting, path, map[string]os.FileInfo{}}
+	for _, dir := range dataDirs {
+		if info, err := os.Stat(dir); err == nil { // the node reports an unusable folder itself
+			f.dataDirs[dir] = info
+		}
+	}
+	return f
+}
+
+func (f secretFile) read() (string, error) {
+	var text []byte
+	err := f.checkPlace()
+	if err == nil {
+		text, err = parse.TextFile(f.path)
+	}
+	if err != nil {
+		return "", fmt.Errorf("%s: %w", f.setting, err)
+	}
+	return string(text), nil
+}
+
+// checkPlace refuses a file that would be stolen together with the data. It compares inodes,
+// because links and bind mounts give a folder several names.
+func (f secretFile) checkPlace() error {
+	if info, err := os.Stat(f.path); err != nil {
+		return err
+	} else if !info.Mode().IsRegular() {
+		return fmt.Errorf("%s is not a regular file", f.path)
+	}
+	path, err := filepath.EvalSymlinks(f.path)
+	if err != nil {
+		return err
+	}
+	var child os.FileInfo
+	for dir := filepath.Dir(path); ; dir += "/.." {
+		parent, err := os.Stat(dir)
+		if err != nil || os.SameFile(parent, child) {
+			return err
+		}
+		for data, info := range f.dataDirs {
+			if os.SameFile(parent, info) {
+				return fmt.Errorf("%s is in the data folder %s, where it protects nothing: move it off the data drives", f.path, data)
+			}
+		}
+		child = parent
+	}
+}
