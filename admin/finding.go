@@ -44,6 +44,7 @@ const (
 	KindRebuild        FindingKind = "rebuild_unfinished"
 	KindRepair         FindingKind = "repair_pending"
 	KindRDMA           FindingKind = "rdma_fault"
+	KindMasterKey      FindingKind = "master_key"
 	KindRequests       FindingKind = "requests_failing"
 	KindNoQuorum       FindingKind = "no_quorum"
 	KindReads          FindingKind = "reads_fail"

@@ -6,6 +6,7 @@ import (
 	"io"
 	"maps"
 	"slices"
+	"strings"
 )
 
 // WriteTable prints the keys for people.
@@ -42,4 +43,12 @@ func (r *KMSRotation) WriteTable(w io.Writer) error {
 				"Earlier backups still need them: make a new backup, and keep the old versions as long as the old backups.")
 		}
 	})
+}
+
+func masterKeysText(keys []string) string {
+	const shown = 3
+	if len(keys) > shown {
+		return fmt.Sprintf("%s and %d more; see objstore admin kms status", strings.Join(keys[:shown], ", "), len(keys)-shown)
+	}
+	return strings.Join(keys, ", ")
 }

@@ -49,6 +49,8 @@ type Info struct {
 
 	Protection Protection `json:"protection,omitzero"` // zero from release 0.2 and older
 	Stored     *Stored    `json:"stored,omitempty"`    // nil from those releases, and at format level 1, which keeps no counts
+
+	MasterKeys []string `json:"master_keys,omitempty"` // with the version in use, such as "default (vault:v2)"
 }
 
 // NodeInfo is one node.

@@ -7,6 +7,7 @@ import (
 	"io"
 	"io/fs"
 	"os"
+	"strings"
 	"time"
 
 	"github.com/dustin/go-humanize"
@@ -20,6 +21,7 @@ import (
 	"objstore/internal/backup"
 	"objstore/internal/oerr"
 	"objstore/internal/parse"
+	"objstore/internal/terminal"
 )
 
 type backupOptions struct {
@@ -244,12 +246,13 @@ type backupResult struct {
 	ClusterChecked bool                  `json:"cluster_checked"` // the CA was compared with a data folder's
 	Decrypted      bool                  `json:"decrypted"`
 	Groups         []backup.GroupSummary `json:"groups,omitempty"` // only if it was decrypted
+	MasterKeys     []string              `json:"master_keys,omitempty"`
 }
 
 func describeBackup(verb, path string, s *backup.Summary) *backupResult {
 	h := &s.Header
 	return &backupResult{verb: verb, File: path, Bytes: s.Bytes, ClusterID: h.Cluster.String(), CAFingerprint: h.Fingerprint(), Format: h.Format,
-		Time: h.Time, KeyID: h.KeyID, Decrypted: s.Snapshots != nil, Groups: s.Snapshots}
+		Time: h.Time, KeyID: h.KeyID, Decrypted: s.Snapshots != nil, Groups: s.Snapshots, MasterKeys: h.MasterKeys}
 }
 
 // WriteTable prints the result for people.
@@ -267,5 +270,9 @@ func (r *backupResult) WriteTable(w io.Writer) error {
 	}
 	_, err := fmt.Fprintf(w, "%s %s (%s).\nTaken    %s\nCluster  %s, format level %d\nCA       %s, %s\nKey      %.16s\nContent  %s\n",
 		r.verb, r.File, humanize.IBytes(uint64(r.Bytes)), r.Time.UTC().Format(time.RFC3339), r.ClusterID, r.Format, r.CAFingerprint, signer, r.KeyID, content)
+	if err == nil && len(r.MasterKeys) > 0 {
+		_, err = fmt.Fprintf(w, "Encrypted objects also need these master keys, which are not in the backup: %s\n",
+			terminal.Quote(strings.Join(r.MasterKeys, ", ")))
+	}
 	return err
 }

@@ -47,6 +47,8 @@ type Header struct {
 	Time   time.Time     `json:"time"`   // when the backup began
 	Groups []ident.Group `json:"groups"` // in file order: ascending, and then group 0
 	KeyID  string        `json:"key_id"` // PublicKey.ID; set by NewWriter
+	// MasterKeys names the master keys and versions that the cluster needed at Time.
+	MasterKeys []string `json:"master_keys,omitempty"`
 }
 
 func (h *Header) validate() error {

@@ -41,6 +41,11 @@ func spellings(t *testing.T, e entry) map[string]string {
 			"OBJ_S3_RDMA_NETWORKS":   {"10.0.0.0/8 , fd00::/8", "10.0.0.0/8,fd00::/8"},
 			"OBJ_RDMA_TRAFFIC_CLASS": {"0x68", "104"},
 			"OBJ_S3_RDMA_DC_KEY":     {"255", "0xff"},
+
+			"OBJ_KMS_KEY_FILE":         {"master.key", "master.key"},
+			"OBJ_KMS_VAULT_URL":        {"vault.example.net:8200/", "https://vault.example.net:8200/v1/transit"},
+			"OBJ_KMS_VAULT_TOKEN_FILE": {"token", "token"},
+			"OBJ_KMS_VAULT_CA_FILE":    {"ca.pem", "ca.pem"},
 		}[e.name]
 		if !ok {
 			t.Errorf("%s needs an example", e.name)

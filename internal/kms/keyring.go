@@ -14,7 +14,7 @@ import (
 )
 
 // maxStoreTime exceeds the time for which a node tries to store a new bucket key.
-const maxStoreTime = 2 * time.Minute
+const maxStoreTime = 3 * time.Minute
 
 // Keyring implements sse.KMS for the master keys that group 0 lists.
 //

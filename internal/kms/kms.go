@@ -4,6 +4,7 @@
 //	kms.go      the choice of a backend, and errors
 //	file.go     master keys derived from a key file
 //	vault.go    master keys in the transit engine of Vault or OpenBao
+//	version.go  the names of versions
 //	keyring.go  the keys that group 0 lists, and which version of each is in use
 package kms
 
@@ -13,7 +14,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"regexp"
 
 	"objstore/internal/oerr"
 	"objstore/internal/parse"
@@ -46,18 +46,6 @@ func Open(cfg Config) (Backend, error) {
 		return f, err
 	}
 	return nil, nil
-}
-
-var wrappedPrefix = regexp.MustCompile(`^(file:[0-9a-f]{16}|vault:v[0-9]{1,9}):`)
-
-const unknownVersion = "unknown"
-
-// Version names the version of the master key that a wrapped key needs, such as "vault:v2".
-func Version(wrapped []byte) string {
-	if m := wrappedPrefix.FindSubmatch(wrapped); m != nil {
-		return string(m[1])
-	}
-	return unknownVersion
 }
 
 // failure keeps paths, addresses and Vault's own words out of the text that S3 clients see.

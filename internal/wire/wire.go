@@ -83,6 +83,9 @@ const (
 	MethodExportOpen Method = 54 // take a snapshot of a group that the called node leads, for a backup
 	MethodExportRead Method = 55 // read the next rows of that snapshot, or release it
 
+	MethodKeyProbe  Method = 56 // the called node tries every master key (masterkey)
+	MethodKeySettle Method = 57 // wait until the called node has stored its new bucket keys (masterkey)
+
 	MethodExcluded     Method = 58 // whether a disaster recovery has shut a node out; open to a peer without a certificate
 	MethodRecover      Method = 59 // part of a request to objstore recover --wait; a running node does not have it
 	MethodRecoverReply Method = 60 // part of the reply to that request

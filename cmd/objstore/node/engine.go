@@ -9,6 +9,7 @@ import (
 	"objstore/cmd/objstore/internal/transport"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
+	"objstore/internal/sse"
 	"objstore/metadata"
 	"objstore/metadata/router"
 	"objstore/object"
@@ -54,7 +55,7 @@ func (s *storage) meteredDialer(ports *ports) traffic.Dialer {
 	return traffic.Dialer{Dialer: s.transport.Dialer(), Meter: ports.metrics.Meter()}
 }
 
-func newEngine(cfg Config, ports *ports, s *storage) (*object.Engine, error) {
+func newEngine(cfg Config, ports *ports, s *storage, keys sse.KMS) (*object.Engine, error) {
 	set := cfg.Settings
 	inline := set.InlineBytes
 	if inline == 0 {
@@ -70,8 +71,9 @@ func newEngine(cfg Config, ports *ports, s *storage) (*object.Engine, error) {
 	hint := s.liveness()
 	responsive := func(id ident.Node) bool { return hint.Alive(id) && !s.router.Silent(id) }
 	engine, err := object.New(object.Config{Node: s.id.Node.ID, StartID: s.id.Node.StartID, MaxInline: inline, GraceMin: set.PutGrace, HedgeMin: set.HedgeAfter,
-		MetadataTimeout: set.RetryDeadline + 2*time.Second, MaxStreams: transport.MaxStreamedUploads, CacheBytes: set.GetCacheBytes},
-		object.Deps{Router: s.router, Cluster: s.group0, Dialer: s.meteredDialer(ports), Buckets: buckets{s.bucketDeps()},
+		MetadataTimeout: set.RetryDeadline + 2*time.Second, MaxStreams: transport.MaxStreamedUploads, CacheBytes: set.GetCacheBytes,
+		KeyCacheTime: set.KMSCacheTime},
+		object.Deps{Router: s.router, Cluster: s.group0, Dialer: s.meteredDialer(ports), Buckets: buckets{s.bucketDeps()}, KMS: keys,
 			Pool: s.transport.ObjectPool(), Alive: responsive, CountShard: ports.metrics.CountShard, OnEvent: onEvent})
 	if err != nil {
 		return nil, err

@@ -18,10 +18,12 @@ import (
 	"objstore/cluster/pki"
 	"objstore/cmd/objstore/internal/auditlog"
 	"objstore/cmd/objstore/internal/certrenew"
+	"objstore/cmd/objstore/internal/masterkey"
 	"objstore/cmd/objstore/internal/rdmasetup"
 	"objstore/cmd/objstore/internal/transport"
 	"objstore/internal/fabric"
 	"objstore/internal/ident"
+	"objstore/internal/kms"
 	"objstore/internal/testdoc"
 	"objstore/object"
 	"objstore/repair"
@@ -33,7 +35,7 @@ var update = flag.Bool("update", false, "rewrite docs/metrics.md")
 // metricSections maps the sections of docs/metrics.md to the names in them. The first match wins.
 var metricSections = []struct{ name, prefixes string }{
 	{"s3-rdma", "s3_rdma"}, {"textfile", "pfc_check"}, {"fabric", "pfc"}, {"rdma", "rdma"}, {"requests", "s3|shard|audit"},
-	{"cluster", "cluster"}, {"drives", "drive"}, {"metadata", "meta"}, {"repair", "repair"}, {"buckets", "bucket|lifecycle"},
+	{"cluster", "cluster|kms"}, {"drives", "drive"}, {"metadata", "meta"}, {"repair", "repair"}, {"buckets", "bucket|lifecycle"},
 }
 
 func TestTheMetricsPageIsCurrent(t *testing.T) {
@@ -92,6 +94,7 @@ func everyMetric(t *testing.T) string {
 	registry.MustRegister(cacheCollectors(filled[func() object.CacheStats]())...)
 	must(t, registry.Register(newLifecycleCollector(filled[func() repair.LifecycleStats]())))
 	must(t, registry.Register(transport.LinkCollector(func() []transport.Link { return nil })))
+	registry.MustRegister(masterkey.New(masterkey.Deps{Keyring: kms.NewKeyring(nil, nil)}).Collectors()...)
 	audit, err := auditlog.Open("", "n1", slog.New(slog.DiscardHandler))
 	must(t, err)
 	defer audit.Close()

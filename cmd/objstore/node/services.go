@@ -17,6 +17,7 @@ import (
 	"objstore/cmd/objstore/internal/folder"
 	"objstore/cmd/objstore/internal/httpserver"
 	"objstore/cmd/objstore/internal/lossreport"
+	"objstore/cmd/objstore/internal/masterkey"
 	"objstore/cmd/objstore/internal/membership"
 	"objstore/cmd/objstore/internal/nodereport"
 	"objstore/cmd/objstore/internal/replicas"
@@ -48,7 +49,7 @@ type services struct {
 	backup     *backupsvc.Service
 	renewer    *certrenew.Renewer
 	authority  *iam.Authority
-	keyring    *kms.Keyring
+	masterKeys *masterkey.Service
 }
 
 // adminAPI implements admin.Node.
@@ -60,6 +61,7 @@ type adminAPI struct {
 	admin.Recoverer
 	admin.TrafficReporter
 	admin.NodeReporter
+	admin.KeyManager
 }
 
 // The admin API looks for these at run time.
@@ -79,15 +81,18 @@ type fabricChecker interface {
 // newServices constructs the services and registers their internode handlers. It starts nothing.
 func (p *process) newServices(ports *ports, s *storage) (*services, error) {
 	cfg, self, caller, handle := p.cfg, s.id.Node, s.transport.Client(), s.transport.Handle
-	v := &services{mirror: replicas.NewMirror(s.hosts, s.group0, s.member.Peers), keyring: kms.NewKeyring(ports.masterKeys, s.group0)}
+	v := &services{mirror: replicas.NewMirror(s.hosts, s.group0, s.member.Peers)}
 	var err error
 	if v.controller, err = newController(cfg, ports, s); err != nil {
 		return nil, err
 	}
-	if v.engine, err = newEngine(cfg, ports, s); err != nil {
+	keyring := kms.NewKeyring(ports.masterKeys, s.group0)
+	if v.engine, err = newEngine(cfg, ports, s, keyring); err != nil {
 		return nil, err
 	}
 	p.onClose(func() error { v.engine.Close(); return nil })
+	v.masterKeys = masterkey.New(masterkey.Deps{Keyring: keyring, Source: s.group0, Buckets: v.engine, Caller: caller,
+		Leading: s.hosts.LeadsConfig, Log: cfg.Log})
 	v.cursors = repair.NewFileCursors(func() []string { return repair.WritableFolders(s.shards.Status()) })
 	v.repair = newRepair(cfg, ports, s, v.engine, v.cursors)
 	v.tasks = drives.NewTasks(s.drives, v.repair, self.Name, func() *pki.Credentials { return s.id.Credentials })
@@ -105,17 +110,19 @@ func (p *process) newServices(ports *ports, s *storage) (*services, error) {
 		Pool: s.transport.RepairPool(), Engine: v.engine, Repair: v.repair, Progress: v.repair.MoveProgress,
 		StaleKeys: v.authority.Stale, UserName: v.authority.UserName, RDMA: ports.rdma.Info, S3RDMA: v.s3rdma.Info,
 		Links: s.transport.Links, Twins: s.guard.Twins, S3Failing: ports.metrics.S3Failing, S3Throttled: ports.metrics.S3Throttled,
-		Metrics: ports.registry, Log: cfg.Log})
+		KeyProblem: v.masterKeys.Problem, Metrics: ports.registry, Log: cfg.Log})
 	v.reports = nodereport.New(nodereport.Deps{Self: self.ID, Version: cfg.Version, Settings: cfg.Settings, View: s.group0.View, Caller: caller,
 		Metrics: ports.registry, RDMA: ports.rdma.Info, S3RDMA: v.s3rdma.Info, RDMALog: &ports.rdmaLog})
 	v.traffic = traffic.New(traffic.Config{Self: self.ID, View: s.group0.View, Alive: s.liveness().Alive, Caller: caller, Meter: ports.metrics.Meter(),
 		ClientRDMA: v.s3rdma.ClientBytes, MovedBytes: v.repair.Metrics.MovedBytes.Load})
-	v.backup = backupsvc.New(backupsvc.Config{Source: s.group0, Caller: caller, Credentials: s.id.Credentials, Export: s.hosts.Export})
+	v.backup = backupsvc.New(backupsvc.Config{Source: s.group0, Caller: caller, Credentials: s.id.Credentials, Export: s.hosts.Export,
+		MasterKeys: v.masterKeys.InUse})
 	v.renewer = certrenew.New(certrenew.Config{Credentials: s.id.Credentials, View: s.group0.View, Log: cfg.Log,
 		Save: func(ctx context.Context, file json.RawMessage) error {
 			return s.drives.Share(ctx, pki.CredentialsFile, file)
 		}})
 	ports.registry.MustRegister(v.renewer.Collectors()...)
+	ports.registry.MustRegister(v.masterKeys.Collectors()...)
 	ports.registry.MustRegister(transport.LinkCollector(s.transport.Links))
 
 	s.router.Serve(handle)
@@ -133,6 +140,7 @@ func (p *process) newServices(ports *ports, s *storage) (*services, error) {
 	v.reports.Serve(handle)
 	v.traffic.Serve(handle)
 	v.backup.Serve(handle)
+	v.masterKeys.Serve(handle)
 	membership.NewAdmitter(s.member, s.group0, v.control.CanReplace).Serve(handle)
 
 	return v, admin.Sources{Node: self.Name, Version: cfg.Version, Drives: s.drives.Stats, Groups: s.hosts.GroupStats, Hosts: s.hosts.HostStats,
@@ -170,7 +178,8 @@ func (p *process) startServices(ctx context.Context, ports *ports, s *storage) e
 	p.essential(ctx, func(ctx context.Context) error { return s.member.Run(ctx, s.group0, s.drives, p.cfg.Forsake) })
 	p.essential(ctx, v.controller.Run)
 	p.background(ctx, s.keeper.Run, v.mirror.Run, v.tasks.Run, v.repair.Run, v.cursors.Run, v.control.Run, v.fabric.Run, v.renewer.Run, v.authority.Run,
-		control.NewRebalancer(v.control, time.Now).Run, v.traffic.Run, func(ctx context.Context) { s.hosts.Balance(ctx, s.group0, s.liveness().Alive) })
+		control.NewRebalancer(v.control, time.Now).Run, v.traffic.Run, v.masterKeys.Run,
+		func(ctx context.Context) { s.hosts.Balance(ctx, s.group0, s.liveness().Alive) })
 	if err := p.serveClients(ctx, ports, s, v); err != nil {
 		return err
 	}
@@ -198,6 +207,7 @@ func (p *process) serveClients(ctx context.Context, ports *ports, s *storage, v 
 	return ports.http.Start(httpserver.Deps{Settings: p.cfg.Settings, NodeName: self.Name, MaxFiles: ports.openFiles, Engine: v.engine,
 		Authority: v.authority, Audit: ports.audit.Record,
 		Buckets: v.control, Upgrader: v.control, Health: control.NewProbes(ctx, v.control), RDMA: overRDMA,
-		Admin:   adminAPI{v.control, s.transport, v.fabric, v.backup, lossreport.New(s.router, s.group0, s.transport.Dialer()), v.traffic, v.reports},
+		Admin: adminAPI{v.control, s.transport, v.fabric, v.backup, lossreport.New(s.router, s.group0, s.transport.Dialer()),
+			v.traffic, v.reports, v.masterKeys},
 		Metrics: ports.metrics, Registry: ports.registry, Fatal: p.fatal})
 }

@@ -40,6 +40,8 @@ type Config struct {
 	Credentials *pki.Credentials
 	// Export is host.Export at the local replica that leads the group. Without one, the error is oerr.NotLeader.
 	Export func(ctx context.Context, g ident.Group, idle time.Duration) (*host.Export, error)
+	// MasterKeys returns backup.Header.MasterKeys.
+	MasterKeys func(context.Context) ([]string, error)
 }
 
 // Service implements admin.BackupWriter and serves this node's snapshots to other nodes.
@@ -72,6 +74,12 @@ func (s *Service) WriteBackup(ctx context.Context, req admin.BackupRequest, out 
 	}
 	header := backup.Header{Origin: backup.Origin{Cluster: v.ClusterID, CACert: s.cfg.Credentials.CACert},
 		Format: max(v.Format, format.Oldest), Time: time.Now().UTC(), Groups: groupsOf(v)}
+	if err := persist(ctx, func() (err error) {
+		header.MasterKeys, err = s.cfg.MasterKeys(ctx)
+		return err
+	}); err != nil {
+		return oerr.Wrap(op, err)
+	}
 	w, err := backup.NewWriter(out, header, backup.Keys{Seal: s.cfg.Credentials.SealKey, Gossip: v.Secrets().GossipKey}, to, ca)
 	if err != nil {
 		return oerr.Wrap(op, err)

@@ -82,6 +82,7 @@ func newNode(t *testing.T) *node {
 		}
 	}
 	n.Service = New(Config{Source: n, Caller: n, Credentials: &pki.Credentials{CACert: ca.Cert.Raw, SealKey: seal},
+		MasterKeys: func(context.Context) ([]string, error) { return nil, nil },
 		Export: func(ctx context.Context, g ident.Group, _ time.Duration) (*host.Export, error) {
 			e, err := h.Export(ctx, g, patience.Limit)
 			n.exports = append(n.exports, e)

@@ -7,6 +7,7 @@ import (
 	"objstore/admin"
 	"objstore/cluster"
 	"objstore/internal/ident"
+	"objstore/internal/kms"
 )
 
 // Info describes the cluster. The caller adds what only it knows, such as its version.
@@ -15,7 +16,7 @@ func (c *Cluster) Info() admin.Info {
 	info := admin.Info{ClusterID: v.ClusterID.String(), Format: v.Format, Formed: v.Formed, Expect: v.Expect, MapEpoch: v.Epoch,
 		PGs: len(v.PGs), AnsweredBy: uint32(c.in.Self), Buckets: len(v.Buckets), Recovering: v.Recovering(), Time: c.in.Now,
 		Moves: unfinishedMoves(v), StoppedReplicas: slices.Clone(c.stopped), Repair: c.repairs(), Redundancy: &redundancy,
-		Unreadable: c.in.Unreadable}
+		Unreadable: c.in.Unreadable, MasterKeys: kms.Labels(v, nil)}
 	if v.Formed {
 		info.Profile, info.Survives = v.Profile.String(), cluster.DescribeLayout(v)
 	}

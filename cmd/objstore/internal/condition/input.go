@@ -45,6 +45,8 @@ type Report struct {
 	Failing int `json:"failing,omitempty"`
 	// Throttled is the same for 503 SlowDown, which Failing leaves out.
 	Throttled int `json:"throttled,omitempty"`
+	// KeyProblem says why the node cannot use the default master key.
+	KeyProblem string `json:"key_problem,omitempty"`
 }
 
 // PortInternode is the Link.Port that carries calls, Raft and shards.

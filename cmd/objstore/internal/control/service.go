@@ -86,6 +86,7 @@ type Deps struct {
 	Twins        func() []startguard.Twin
 	S3Failing    func() int
 	S3Throttled  func() int
+	KeyProblem   func() string // why this node cannot use the default master key, or ""
 	Metrics      prometheus.Gatherer
 	Log          *slog.Logger
 }

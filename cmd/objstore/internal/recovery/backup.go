@@ -33,6 +33,8 @@ type backupFile struct {
 	spans  map[ident.Group][]metadata.Span
 	config []byte // the rows of group 0
 	view   *cluster.View
+
+	masterKeys []string // from the header
 }
 
 // openBackup verifies a backup. It must be signed by the CA in creds. Without creds, the operator must name the CA.
@@ -78,11 +80,11 @@ func openBackup(o BackupOptions, clusterID ident.ID, creds *pki.Credentials) (_ 
 
 // each calls f for every group in the file. The rows are authentic only if it returns nil.
 func (b *backupFile) each(f func(backup.Snapshot, *backup.Reader) error) error {
-	r, _, err := backup.Open(b.file, b.key, b.origin, nil)
+	r, summary, err := backup.Open(b.file, b.key, b.origin, nil)
 	if err != nil {
 		return err
 	}
-	b.keys = r.Keys()
+	b.keys, b.masterKeys = r.Keys(), summary.Header.MasterKeys
 	for {
 		s, err := r.NextGroup()
 		if errors.Is(err, io.EOF) {

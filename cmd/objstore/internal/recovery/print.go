@@ -9,6 +9,7 @@ import (
 
 	"objstore/cluster"
 	"objstore/cmd/objstore/internal/condition"
+	"objstore/internal/kms"
 	"objstore/metadata/host"
 )
 
@@ -113,7 +114,7 @@ func (p *Plan) notes() []string {
 	unused := p.unusedBackupNotes()
 	notes := append(p.damageNotes(), unused...)
 	add := func(format string, args ...any) { notes = append(notes, fmt.Sprintf(format, args...)) }
-	if p.self.backup != nil && len(unused) == 0 && !slices.ContainsFunc(p.groups, func(g groupPlan) bool { return g.source == cluster.SourceBackup }) {
+	if p.self.backup != nil && len(unused) == 0 && !p.usesBackup() {
 		add("The backup is not used, because the surviving replicas are at least as new.")
 	}
 	for _, b := range p.record.Buckets {
@@ -140,8 +141,24 @@ func (p *Plan) notes() []string {
 	if p.level < p.view.Format {
 		add("The format level rises from %d to %d. The previous release can no longer open the data folders.", p.level, p.view.Format)
 	}
+	if keys := p.masterKeys(); len(keys) > 0 {
+		add("To read encrypted objects, the nodes need these master keys: %s.", strings.Join(keys, ", "))
+	}
 	add("No shard is deleted until you run objstore admin recovery finish.")
 	return notes
+}
+
+func (p *Plan) masterKeys() []string {
+	keys := kms.Labels(p.view, nil)
+	if p.usesBackup() {
+		keys = append(keys, p.self.backup.masterKeys...)
+	}
+	slices.Sort(keys)
+	return slices.Compact(keys)
+}
+
+func (p *Plan) usesBackup() bool {
+	return slices.ContainsFunc(p.groups, func(g groupPlan) bool { return g.source == cluster.SourceBackup })
 }
 
 func listNames(names []string) string {

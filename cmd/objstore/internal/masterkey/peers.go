@@ -1,0 +1,130 @@
+package masterkey
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"objstore/cluster"
+	"objstore/internal/ident"
+	"objstore/internal/kms"
+	"objstore/internal/oerr"
+	"objstore/internal/parallel"
+	"objstore/internal/sse"
+	"objstore/internal/wire"
+)
+
+const (
+	peerTimeout = 8 * time.Second
+	workTimeout = peerTimeout - time.Second // leaves a node time to say what it was waiting for
+	concurrency = 8                         // calls to the backend, by one probe or rotation
+)
+
+// probe is a node's answer about one key. wire.MethodKeyProbe returns a list of them.
+type probe struct {
+	Name   string `json:"name"`
+	Newest string `json:"newest,omitempty"`
+	Error  string `json:"error,omitempty"`
+}
+
+// Serve registers the calls that other nodes make.
+func (s *Service) Serve(handle func(wire.Method, wire.Role, wire.Handler)) {
+	handle(wire.MethodKeyProbe, wire.RoleNode, s.handleProbe)
+	handle(wire.MethodKeySettle, wire.RoleNode, func(ctx context.Context, _ wire.Peer, _ []byte) ([]byte, error) {
+		ctx, cancel := context.WithTimeout(ctx, workTimeout)
+		defer cancel()
+		return nil, s.deps.Keyring.Settle(ctx)
+	})
+}
+
+func (s *Service) handleProbe(ctx context.Context, _ wire.Peer, _ []byte) ([]byte, error) {
+	ctx, cancel := context.WithTimeout(ctx, workTimeout)
+	defer cancel()
+	select {
+	case s.probing <- struct{}{}:
+		defer func() { <-s.probing }()
+	case <-ctx.Done():
+		return nil, oerr.Errorf("kms.probe", oerr.Busy, "another check of the master keys is still running")
+	}
+	v, err := s.view(ctx)
+	if err != nil {
+		return nil, err
+	}
+	keys := slices.Collect(maps.Values(v.MasterKeys))
+	probes := make([]probe, len(keys))
+	parallel.For(len(keys), concurrency, func(i int) {
+		newest, err := s.deps.Keyring.Newest(ctx, keys[i])
+		probes[i] = probe{keys[i].Name, newest, kms.Explain(err)}
+	})
+	return json.Marshal(probes)
+}
+
+// callAll calls every member, and passes each reply to use. It describes the calls that failed.
+func (s *Service) callAll(ctx context.Context, v *cluster.View, method wire.Method, use func(node string, reply []byte) error) (problems []string) {
+	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
+	defer cancel()
+	ids := members(v)
+	replies, errs := make([][]byte, len(ids)), make([]error, len(ids))
+	parallel.For(len(ids), len(ids), func(i int) { replies[i], errs[i] = s.deps.Caller.Call(ctx, ids[i], method, nil) })
+	for i, err := range errs {
+		name := v.Nodes[ids[i]].Name
+		if err == nil {
+			err = use(name, replies[i])
+		}
+		if err != nil {
+			problems = append(problems, fmt.Sprintf("node %s: %s", name, oerr.Message(err)))
+		}
+	}
+	return problems
+}
+
+func members(v *cluster.View) []ident.Node {
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(v.Nodes)), func(id ident.Node) bool { return v.Nodes[id].Removed })
+}
+
+// survey is what the members say about the keys.
+type survey struct {
+	newest   map[string]string // of the keys that every member can use, with the same newest version
+	problems []string
+}
+
+func (s *Service) survey(ctx context.Context, v *cluster.View) survey {
+	result := survey{newest: map[string]string{}}
+	if v.MasterKeys[sse.DefaultKeyName] == nil {
+		if _, err := s.deps.Keyring.Verify(ctx, sse.DefaultKeyName); err != nil {
+			result.problems = []string{kms.Explain(err)}
+		}
+	}
+	nodes := map[probe][]string{} // that gave each answer
+	result.problems = append(result.problems, s.callAll(ctx, v, wire.MethodKeyProbe, func(node string, reply []byte) error {
+		var probes []probe
+		err := json.Unmarshal(reply, &probes)
+		for _, p := range probes {
+			nodes[p] = append(nodes[p], node)
+		}
+		return err
+	})...)
+	versions, all := map[string][]string{}, len(members(v))
+	for p, names := range nodes {
+		switch where := strings.Join(names, ", "); {
+		case p.Error != "":
+			result.problems = append(result.problems, fmt.Sprintf("key %s on %s: %s", p.Name, where, p.Error))
+		case len(names) == all:
+			result.newest[p.Name] = p.Newest
+		default:
+			versions[p.Name] = append(versions[p.Name], p.Newest+" on "+where)
+		}
+	}
+	for name, list := range versions {
+		if slices.Sort(list); len(list) > 1 {
+			result.problems = append(result.problems, fmt.Sprintf("key %s: the newest version is %s; give every node the same keys",
+				name, strings.Join(list, " but ")))
+		}
+	}
+	slices.Sort(result.problems)
+	return result
+}

@@ -1,0 +1,37 @@
+package kms
+
+import (
+	"maps"
+	"regexp"
+	"slices"
+
+	"objstore/cluster"
+)
+
+var wrappedPrefix = regexp.MustCompile(`^(file:[0-9a-f]{16}|vault:v[0-9]{1,9}):`)
+
+const unknownVersion = "unknown"
+
+// Version names the version of the master key that a wrapped key needs, such as "vault:v2".
+func Version(wrapped []byte) string {
+	if m := wrappedPrefix.FindSubmatch(wrapped); m != nil {
+		return string(m[1])
+	}
+	return unknownVersion
+}
+
+// Labels names master keys with their versions, such as "default (vault:v2)". It has those that
+// group 0 lists, and those in uses, which is keyed by name and version.
+func Labels(v *cluster.View, uses map[string]map[string]int) []string {
+	set := map[string]bool{}
+	add := func(name, version string) { set[name+" ("+version+")"] = true }
+	for name, key := range v.MasterKeys {
+		add(name, Version([]byte(key.Check)))
+	}
+	for name, versions := range uses {
+		for version := range versions {
+			add(name, version)
+		}
+	}
+	return slices.Sorted(maps.Keys(set))
+}
