@@ -63,16 +63,16 @@ func (e *Engine) openCopy(ctx context.Context, req *CopyRequest) (_ *Object, _ *
 			src.Close()
 		}
 	}()
+	if req.SrcCondition != nil {
+		if err := req.SrcCondition(&src.Version); err != nil {
+			return nil, nil, err
+		}
+	}
 	if err = checkCustomerKey(&src.Encryption, req.SrcCustomerKey); err == nil && src.Unlock != nil {
 		err = src.Unlock(ctx, req.SrcCustomerKey)
 	}
 	if err != nil {
 		return nil, nil, err
-	}
-	if req.SrcCondition != nil {
-		if err := req.SrcCondition(&src.Version); err != nil {
-			return nil, nil, err
-		}
 	}
 	off, n := int64(0), src.Size
 	if req.Range != nil {

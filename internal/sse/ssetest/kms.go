@@ -1,4 +1,4 @@
-// Package ssetest has an in-memory KMS for tests of the layers above it.
+// Package ssetest has an in-memory KMS and forged ciphertext, for tests of the layers above package sse.
 package ssetest
 
 import (
