@@ -1,4 +1,4 @@
-// Package ssetest has an in-memory KMS and forged ciphertext, for tests of the layers above package sse.
+// Package ssetest has an in-memory KMS, forged ciphertext and a search for plaintext, for tests.
 package ssetest
 
 import (
