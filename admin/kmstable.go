@@ -38,10 +38,14 @@ func (r *KMSRotation) WriteTable(w io.Writer) error {
 	return writeReport(w, func(w io.Writer) {
 		r.write(w)
 		fmt.Fprintf(w, "\nRewrapped %s.\n", plural(r.Rewrapped, "bucket key"))
-		if r.Rotated() {
-			fmt.Fprintln(w, "The cluster needs only the versions shown above. You may retire all others.\n"+
-				"Earlier backups still need them: make a new backup, and keep the old versions as long as the old backups.")
+		if !r.Rotated() {
+			return
 		}
+		if len(r.Keys) > 0 && strings.HasPrefix(r.Keys[0].Version, "file:") {
+			fmt.Fprintln(w, "The version in use is the last line of the key file.")
+		}
+		fmt.Fprintln(w, "The cluster needs only the versions in the table. You may retire all others.\n"+
+			"Earlier backups still need them: make a new backup, and keep the old versions as long as the old backups.")
 	})
 }
 

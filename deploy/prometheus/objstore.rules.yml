@@ -133,6 +133,12 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "the {{ $labels.certificate }} certificate of {{ $labels.instance }} expires within a year: see the node's log and docs/operations/running.md"
+      - alert: ObjstoreMasterKeyUnusable
+        expr: objstore_kms_key_unusable == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} cannot use the master key: run objstore admin kms status"
       - alert: ObjstoreBucketNearQuota
         expr: max by (job, bucket) ((objstore_bucket_bytes + objstore_bucket_upload_bytes) / objstore_bucket_quota_bytes) > 0.9
         for: 15m

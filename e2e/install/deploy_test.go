@@ -89,3 +89,7 @@ func TestAlertsThatNeedHistoryFireOnRealEvents(t *testing.T) {
 	expectAlerts(t, history{"objstore_cluster_moves_paused{}": "0+0x1560",
 		"objstore_cluster_moves_unfinished{}": "5+0x599 stale 5+0x960"}, "30m", "26h", "ObjstoreMovesStalled")
 }
+
+func TestAnUnusableMasterKeyRaisesAnAlert(t *testing.T) {
+	expectAlerts(t, history{"objstore_kms_key_unusable{}": "0 1 1 1"}, "1m", "3m", "ObjstoreMasterKeyUnusable")
+}
