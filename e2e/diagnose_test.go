@@ -92,9 +92,10 @@ func TestDiagnoseWritesAnArchiveWithoutSecretsWhateverIsBroken(t *testing.T) {
 }
 
 func startDiagnosis(t *testing.T) *diagnosis {
-	d := &diagnosis{hosts: newHosts(t), cert: filepath.Join(t.TempDir(), "cert.pem"), secrets: map[string]string{}}
-	key := filepath.Join(t.TempDir(), "key.pem")
-	selfSigned(t, d.network.Host(1), d.cert, key)
+	d := &diagnosis{hosts: newHosts(t), secrets: map[string]string{}}
+	pair := testcluster.NewCertificate(t, d.network.Host(1))
+	d.cert = pair.File
+	key := pair.KeyFile
 	t.Setenv("SSL_CERT_FILE", d.cert)
 	d.AccessKey, d.SecretKey = "PLANTEDROOTACCESSKEY", "planted/root+secret=key"
 	planted := map[string]string{"OBJ_ROOT_ACCESS_KEY": d.AccessKey, "OBJ_ROOT_SECRET_KEY": d.SecretKey, "OBJ_S3_RDMA_DC_KEY": "0x5ec2e7dc0ffee123",

@@ -1,20 +1,14 @@
 package e2e
 
 import (
-	"crypto/ecdsa"
-	"crypto/elliptic"
-	"crypto/rand"
-	"crypto/x509"
-	"encoding/pem"
 	"errors"
-	"math/big"
-	"net"
 	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
+
+	"objstore/internal/testcluster"
 )
 
 // TestClientsSpeakHTTPS has awscli, the admin commands and a health check use a node that was given a certificate.
@@ -22,9 +16,9 @@ func TestClientsSpeakHTTPS(t *testing.T) {
 	t.Parallel()
 	need(t, "aws", "awscli")
 	dir := t.TempDir()
-	cert, key, data := filepath.Join(dir, "cert.pem"), filepath.Join(dir, "key.pem"), filepath.Join(dir, "data")
 	n := spareNode(t)
-	selfSigned(t, n.Host, cert, key)
+	pair := testcluster.NewCertificate(t, n.Host)
+	cert, key, data := pair.File, pair.KeyFile, filepath.Join(dir, "data")
 	bin := n.Binary
 	cred := []string{"OBJ_ROOT_ACCESS_KEY=tlskey", "OBJ_ROOT_SECRET_KEY=tlssecret"}
 	use := func(plain string) error {
@@ -64,25 +58,4 @@ func TestClientsSpeakHTTPS(t *testing.T) {
 	}
 	refusal(t, nil, []string{"--tls-cert", "--tls-key"}, "--tls-cert", cert, data)
 	refusal(t, nil, []string{"--tls-cert", cert}, "--tls-cert", cert, "--tls-key", cert, data)
-}
-
-// selfSigned writes a certificate for an address that is its own authority.
-func selfSigned(t *testing.T, address, certFile, keyFile string) {
-	t.Helper()
-	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	if err != nil {
-		t.Fatal(err)
-	}
-	c := &x509.Certificate{SerialNumber: big.NewInt(1), NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(time.Hour),
-		IPAddresses: []net.IP{net.ParseIP(address)}, IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign | x509.KeyUsageDigitalSignature}
-	der, err := x509.CreateCertificate(rand.Reader, c, c, key.Public(), key)
-	if err != nil {
-		t.Fatal(err)
-	}
-	raw, err := x509.MarshalPKCS8PrivateKey(key)
-	if err != nil {
-		t.Fatal(err)
-	}
-	writeFile(t, certFile, string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})))
-	writeFile(t, keyFile, string(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: raw})))
 }

@@ -10,6 +10,7 @@
 //	dev.go      Dev: a cluster run by `objstore dev`
 //	node.go     Node: one `objstore server`, with its own address, binary and environment
 //	cluster.go  Cluster: forms, awaits and stops Nodes
+//	certificate.go  Certificate: for a Node that serves HTTPS
 //	network.go  Network: a private loopback subnet
 //	isolate.go  RunIsolated: each test of a package in its own process and network namespace
 //	isolateone.go  Isolate: the same for one test

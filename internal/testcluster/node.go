@@ -26,6 +26,8 @@ type Node struct {
 	Prefix []string // a command that runs the binary, such as nsenter
 	Log    string   // default Dirs[0] + ".log"
 
+	TLS *Certificate // makes the S3 and admin ports serve HTTPS; may be nil
+
 	Process *Process // of the last Start
 	stopped bool     // on purpose
 }
@@ -37,11 +39,18 @@ func (n *Node) address(offset, standard int) string {
 	return net.JoinHostPort(n.Host, strconv.Itoa(n.Port+offset))
 }
 
+func (n *Node) scheme() string {
+	if n.TLS != nil {
+		return "https://"
+	}
+	return "http://"
+}
+
 // S3 returns the URL of the S3 port.
-func (n *Node) S3() string { return "http://" + n.address(0, 9000) }
+func (n *Node) S3() string { return n.scheme() + n.address(0, 9000) }
 
 // Admin returns the URL of the admin port.
-func (n *Node) Admin() string { return "http://" + n.address(1, 9001) }
+func (n *Node) Admin() string { return n.scheme() + n.address(1, 9001) }
 
 // Internode returns the address that other nodes join.
 func (n *Node) Internode() string { return n.address(2, 9002) }
@@ -52,6 +61,9 @@ func (n *Node) Argv(flags ...string) []string {
 		"--internode", n.Internode(), "--gossip", n.address(3, 7946)}
 	if n.Name != "" {
 		own = append(own, "--name", n.Name)
+	}
+	if n.TLS != nil {
+		own = append(own, "--tls-cert", n.TLS.File, "--tls-key", n.TLS.KeyFile)
 	}
 	return slices.Concat(n.Prefix, own, flags, n.Dirs)
 }
@@ -98,7 +110,7 @@ func (n *Node) Ready(ctx context.Context) error {
 		return err
 	}
 	request.Close = true
-	response, err := (&http.Client{Timeout: readyTimeout, Transport: &http.Transport{}}).Do(request)
+	response, err := (&http.Client{Timeout: readyTimeout, Transport: n.TLS.Transport()}).Do(request)
 	if err != nil {
 		return err
 	}
@@ -111,5 +123,9 @@ func (n *Node) Ready(ctx context.Context) error {
 
 // Run runs an objstore command with the node's binary and prefix, and returns its standard output.
 func (n *Node) Run(ctx context.Context, args ...string) ([]byte, error) {
-	return output(ctx, slices.Concat(n.Prefix, []string{n.Binary}, args), Environ())
+	env := Environ()
+	if n.TLS != nil {
+		env = append(env, "SSL_CERT_FILE="+n.TLS.File)
+	}
+	return output(ctx, slices.Concat(n.Prefix, []string{n.Binary}, args), env)
 }

@@ -91,6 +91,21 @@ func Start(tb testing.TB, d *Dev) *Dev {
 	return d
 }
 
+// StartHTTPS runs a cluster of one node that serves HTTPS, as SSE-C requires, until the test ends.
+func StartHTTPS(tb testing.TB, env ...string) *Node {
+	tb.Helper()
+	host := MustReserve(tb).Host(1)
+	n := &Node{Binary: MustBinary(tb), Host: host, Port: BasePort, TLS: NewCertificate(tb, host),
+		Dirs: []string{filepath.Join(tb.TempDir(), "drive")},
+		Env:  append(Settings("OBJ_DRIVE_BALLAST_BYTES=4MiB", "OBJ_RETRY_DEADLINE=1m"), env...)}
+	c := &Cluster{Nodes: []*Node{n}}
+	Manage(tb, c)
+	if err := c.Form(tb.Context()); err != nil {
+		tb.Fatal(err)
+	}
+	return n
+}
+
 // Managed is a Dev or a Cluster.
 type Managed interface {
 	Stop() error
