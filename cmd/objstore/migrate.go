@@ -32,8 +32,8 @@ func newMigrate(e env) *cobra.Command {
 		Short: "copy buckets and users from MinIO or another S3 store",
 		Long: help(`
 Copy buckets into this cluster: their settings, all versions and delete markers in order, tags,
-retention and legal holds. Each copy is checked before it is committed. The source is only read.
-Run the command again to resume, or to catch up with the source.
+retention, legal holds and encryption. Each copy is checked before it is committed. The source is
+only read. Run the command again to resume, or to catch up with the source.
 
 SOURCE is an alias of mc, or a URL. For a URL, set SOURCE_ACCESS_KEY_ID, SOURCE_SECRET_ACCESS_KEY
 and, if needed, SOURCE_SESSION_TOKEN and SOURCE_REGION. SOURCE/BUCKET selects one bucket.
@@ -60,6 +60,9 @@ Use root's keys on both sides. All writes go through the first node of --endpoin
 	parse.BoolVar(f, &o.run.Delete, "delete", false, "remove the copies of versions that the source no longer has")
 	parse.BoolVar(f, &o.run.Overwrite, "overwrite", false, "discard changes made here to the source's keys and settings")
 	parse.BoolVar(f, &o.run.ListedOnly, "listed-only", false, "do not search for keys that MinIO leaves out of listings")
+	parse.Var(f, &o.run.KMSKey, "kms-key", "", parse.Name, "use the master key of this `name` in place of the source's KMS keys")
+	parse.BoolVar(f, &o.run.IgnoreEncryption, "ignore-encryption", false,
+		"give all copies the default encryption of the bucket here, even if that is none")
 	parse.BoolVar(f, &o.verbose, "verbose", false, "print every finding as it is made, not only failures")
 	parse.BoolVar(f, &o.json, "json", false, "print JSON")
 	return c
@@ -67,6 +70,9 @@ Use root's keys on both sides. All writes go through the first node of --endpoin
 
 // complete fills in the endpoints, buckets and identities of o.run.
 func (o *migrateOptions) complete(e env, source string) (err error) {
+	if o.run.KMSKey != "" && o.run.IgnoreEncryption {
+		return errors.New("--kms-key has no effect with --ignore-encryption; pass only one")
+	}
 	if o.run.Source, o.run.Buckets, err = resolveSource(e, source); err != nil {
 		return err
 	}

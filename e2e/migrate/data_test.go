@@ -2,7 +2,6 @@ package migrate
 
 import (
 	"bytes"
-	"encoding/base64"
 	"encoding/pem"
 	"fmt"
 	"io"
@@ -33,7 +32,7 @@ const (
 // The cases share two servers, and each has its own buckets.
 func TestFromMinIO(t *testing.T) {
 	t.Parallel()
-	r := newRig(t, "MINIO_KMS_SECRET_KEY=test:"+base64.StdEncoding.EncodeToString(noise(32)))
+	r := newRig(t, minioKMS("default"))
 	for name, test := range map[string]func(*rig){
 		"odd objects arrive unchanged":          oddObjects,
 		"histories arrive and catch up":         histories,
@@ -93,14 +92,10 @@ func oddObjects(r *rig) {
 	}
 	r.same("odd")
 	for key := range summed {
-		want, _ := r.call(r.old, http.MethodHead, "odd/"+key, "", "", "X-Amz-Checksum-Mode", "ENABLED")
-		got, _ := r.call(r.new, http.MethodHead, "odd/"+key, "", "", "X-Amz-Checksum-Mode", "ENABLED")
-		if name := "X-Amz-Checksum-Crc32c"; got.Get(name) == "" || got.Get(name) != want.Get(name) {
-			r.Errorf("%s has the checksum %q, want %q", key, got.Get(name), want.Get(name))
-		}
+		r.sameChecksum("odd/"+key, "X-Amz-Checksum-Crc32c")
 	}
 	r.mentions(r.migrate(0, "--bucket=odd", "--verify"), "versions 0 ", "Read back     22",
-		"stored unencrypted", "REDUCED_REDUNDANCY", "CORS", "new version IDs")
+		"random ETag", "REDUCED_REDUNDANCY", "CORS", "new version IDs")
 
 	r.put(r.old, "odd/a0", "a0", "X-Amz-Meta-Only", "the metadata is new")
 	r.put(r.old, "odd/a/b", "new")
@@ -245,8 +240,8 @@ func settings(r *rig) {
 	r.mc("encrypt", "set", "sse-s3", "old/settings")
 	r.mc("version", "enable", "old/settings", "--excluded-prefixes", "tmp/")
 	report := r.migrate(3, "--bucket=settings")
-	r.mentions(report, "lifecycle setting was changed here", "DelMarkerExpiration",
-		"encryption", "ExcludedPrefixes")
+	r.mentions(report, "lifecycle setting was changed here", "DelMarkerExpiration", "ExcludedPrefixes")
+	r.holds("settings", "encryption", "AES256")
 	r.holds("settings", "lifecycle", "<Days>99<")
 	if policy, err := r.new.GetBucketPolicy(r.Context(), "settings"); policy != "" || err != nil {
 		r.Errorf("a policy that the source dropped is still here: %s, %v", policy, err)
@@ -373,9 +368,7 @@ func TestFromAnotherS3Store(t *testing.T) {
 		r.set(r.old, "guarded", "policy", `{"Version":"2012-10-17","Statement":[{"Effect":"Deny",
 "Principal":{"AWS":"arn:aws:iam:::user/eve"},"Action":"s3:*","Resource":"arn:aws:s3:::guarded/*"}]}`)
 		r.mentions(r.migrate(1, "--bucket=guarded"), "restricts access")
-		if got := r.contents(r.new, "guarded"); len(got) > 0 {
-			r.Fatalf("copied %v", got)
-		}
+		r.empty("guarded")
 		addUser(r.cluster)
 		r.migrate(0, "--bucket=guarded")
 		r.same("guarded")

@@ -9,11 +9,14 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"net/http/httputil"
+	"net/url"
 	"strings"
 	"sync"
 	"sync/atomic"
 
 	"github.com/minio/minio-go/v7"
+
+	"objstore/internal/testcluster"
 )
 
 // fault handles a request in place of a store. pass forwards it.
@@ -26,6 +29,17 @@ func (r *rig) proxy(s server, f fault) *httptest.Server {
 	p := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, q *http.Request) { f(w, q, pass) }))
 	r.Cleanup(p.Close)
 	return p
+}
+
+// withoutTLS returns the URL of a plain HTTP proxy to an HTTPS server.
+func (r *rig) withoutTLS(endpoint string, cert *testcluster.Certificate) string {
+	target, err := url.Parse(endpoint)
+	r.check(err)
+	pass := httputil.NewSingleHostReverseProxy(target)
+	pass.Transport = cert.Transport()
+	p := httptest.NewServer(pass)
+	r.Cleanup(p.Close)
+	return p.URL
 }
 
 // viaSource returns a rig whose commands reach the source through f, and may only read it.

@@ -31,6 +31,7 @@ type rig struct {
 	cluster     *testcluster.Dev
 	home        string // the home and working folder of commands
 	minioDrives string // such as {1...4}; empty for one
+	minioTLS    bool   // MinIO serves HTTPS, behind a proxy
 }
 
 // newRig starts MinIO, with more environment variables if given, and a cluster of one node.
@@ -79,9 +80,15 @@ func (r *rig) connect(url, accessKey, secretKey string) server {
 
 func (r *rig) startMinIO(env ...string) server {
 	dir := r.TempDir()
-	addr := fmt.Sprintf("%s:%d", testcluster.MustReserve(r.T).Host(1), testcluster.BasePort)
-	s := r.connect("http://"+addr, "minio-root", rand.Text())
-	cmd := exec.Command(r.tool("minio"), "server", "--quiet", "--address", addr, dir+"/data"+r.minioDrives)
+	host := testcluster.MustReserve(r.T).Host(1)
+	addr := fmt.Sprintf("%s:%d", host, testcluster.BasePort)
+	endpoint, args := "http://"+addr, []string{"server", "--quiet", "--address", addr}
+	if r.minioTLS {
+		cert := testcluster.NewCertificate(r.T, host)
+		endpoint, args = r.withoutTLS("https://"+addr, cert), append(args, "--certs-dir", filepath.Dir(cert.File))
+	}
+	s := r.connect(endpoint, "minio-root", rand.Text())
+	cmd := exec.Command(r.tool("minio"), append(args, dir+"/data"+r.minioDrives)...)
 	cmd.Env = append([]string{"HOME=" + dir,
 		"MINIO_ROOT_USER=" + s.accessKey, "MINIO_ROOT_PASSWORD=" + s.secretKey,
 		"MINIO_UPDATE=off", "MINIO_CALLHOME_ENABLE=off", "MINIO_BROWSER=off"}, env...)

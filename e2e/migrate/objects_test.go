@@ -166,6 +166,15 @@ func (r *rig) same(buckets ...string) {
 	}
 }
 
+func (r *rig) sameChecksum(path, header string) {
+	r.Helper()
+	want, _ := r.call(r.old, http.MethodHead, path, "", "", "X-Amz-Checksum-Mode", "ENABLED")
+	got, _ := r.call(r.new, http.MethodHead, path, "", "", "X-Amz-Checksum-Mode", "ENABLED")
+	if got.Get(header) == "" || got.Get(header) != want.Get(header) {
+		r.Errorf("%s has the checksum %q, want %q", path, got.Get(header), want.Get(header))
+	}
+}
+
 type counts struct {
 	Versions int `json:"copied_versions"`
 	Markers  int `json:"copied_markers"`

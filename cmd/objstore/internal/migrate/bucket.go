@@ -27,6 +27,9 @@ type bucketSync struct {
 	suspend          bool // versioning must be suspended at the end
 	defaultRetention bool // the bucket here has one
 	failed           atomic.Bool
+
+	defaultEncryption encryption // of the bucket here
+	probes            probes
 }
 
 func (b *bucketSync) note(level Level, text string) { b.log.note(level, b.name, text) }
@@ -49,6 +52,9 @@ func (b *bucketSync) run(ctx context.Context) error {
 	}
 	b.noteUnsupported(ctx)
 	if err := b.prepare(ctx, srcVersioning, dstVersioning); err != nil {
+		return err
+	}
+	if err := b.syncEncryption(ctx); err != nil {
 		return err
 	}
 	for _, s := range settings {

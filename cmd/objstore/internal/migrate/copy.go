@@ -2,6 +2,7 @@ package migrate
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/md5"
 	"crypto/sha256"
@@ -24,7 +25,6 @@ import (
 
 const (
 	metaPrefix     = "X-Amz-Meta-"
-	checksumPrefix = "X-Amz-Checksum-"
 	maxPutBytes    = 5 << 30
 	smallBodyBytes = 32 << 10 // read into memory, so that it is sent together with the headers
 )
@@ -34,26 +34,17 @@ type original struct {
 	version
 	header http.Header
 	attrs  attributes
+	target encryption // of a new copy
 }
 
 func etagOf(h http.Header) string { return strings.Trim(h.Get("Etag"), `"`) }
 
 func servedByMinIO(h http.Header) bool { return strings.HasPrefix(h.Get("Server"), "MinIO") }
 
-func (o *original) encrypted() bool { return o.header.Get("X-Amz-Server-Side-Encryption") != "" }
-
-// checksum returns the algorithm and value of the object's S3 checksum, if it has one.
-func (o *original) checksum() (algorithm, value string) {
-	for _, name := range []string{"Crc64nvme", "Crc32c", "Crc32", "Sha256", "Sha1"} {
-		if value := o.header.Get(checksumPrefix + name); value != "" {
-			return strings.ToUpper(name), value
-		}
-	}
-	return "", ""
-}
+func (o *original) encrypted() bool { return o.header.Get(sseHeader) != "" }
 
 func (k *keySync) describe(ctx context.Context, v version, h http.Header) (o *original, err error) {
-	o = &original{version: v, header: h}
+	o = &original{version: v, header: h, target: k.encryptionFor(h)}
 	size := h.Get("Content-Length")
 	if etagOf(h) != v.etag && !o.encrypted() || size != "" && size != strconv.FormatInt(v.size, 10) {
 		return nil, errChanged
@@ -112,18 +103,22 @@ func metadataBytes(h http.Header) (n int) {
 	return n
 }
 
-// creationHeaders returns the headers that create a copy whose ETag will be etag.
-func (k *keySync) creationHeaders(o *original, etag string) (http.Header, error) {
+// creationHeaders returns the headers that create a copy.
+func (k *keySync) creationHeaders(o *original, want expected) (http.Header, error) {
 	h, s := storedHeaders(o.header), newStamp(o.version, o.attrs)
-	h.Set(stampHeader, s.format(k.name, k.key, etag))
+	h.Set(stampHeader, s.format(k.name, k.key, cmp.Or(want.etag, want.checksum.value)))
 	if metadataBytes(h) > metadata.MaxUserMeta {
 		h.Del(stampHeader) // an equal ETag then identifies the copy
-		if metadataBytes(h) > metadata.MaxUserMeta || etag != o.etag {
+		if metadataBytes(h) > metadata.MaxUserMeta || want.etag != o.etag {
 			return nil, permanentf("its metadata does not fit into 2 KiB; shorten it at the source")
 		}
 		k.note(Changed, "its metadata has no room for the original time and version ID")
 	}
 	k.wrote[s.attempt] = o.attrs
+	maps.Copy(h, o.target.header())
+	if pairs := o.header.Get(kmsContextHeader); pairs != "" && o.target.opaque() && !k.IgnoreEncryption {
+		h.Set(kmsContextHeader, pairs)
+	}
 	if len(o.attrs.tags) > 0 {
 		tags := url.Values{}
 		for key, value := range o.attrs.tags {
@@ -146,11 +141,9 @@ func condition(current string) http.Header {
 	return http.Header{"If-Match": {`"` + current + `"`}}
 }
 
-func (k *keySync) noteChanges(o *original, etag string) {
-	if o.encrypted() {
-		k.note(Changed, "encrypted at the source, but stored unencrypted here")
-	}
-	if etag != o.etag {
+func (k *keySync) noteChanges(o *original, etag string, here encryption) {
+	k.noteEncryption(o, here)
+	if etag != o.etag && !here.opaque() {
 		k.note(Changed, "has another ETag here; the copy was checked against a second read")
 	}
 	if class := o.header.Get("X-Amz-Storage-Class"); class != "" && class != "STANDARD" {
@@ -168,7 +161,8 @@ func (k *keySync) noteChanges(o *original, etag string) {
 //
 // The copy's ETag is known before it is written, and other bytes are never committed. Usually it
 // is the source's ETag, which checks the whole way from the first upload at no cost here. Where
-// that is no MD5, a separate read computes it.
+// that is no MD5, a separate read computes it. SSE-KMS gives the copy a random ETag, so there the
+// destination checks the MD5 of each request, and a checksum identifies the copy.
 func (k *keySync) copy(ctx context.Context, v version, current string) (etag string, err error) {
 	var body io.ReadCloser
 	var h http.Header
@@ -185,46 +179,66 @@ func (k *keySync) copy(ctx context.Context, v version, current string) (etag str
 		defer body.Close()
 	}
 	o, err := k.describe(ctx, v, h)
+	if err == nil {
+		err = k.probeEncryption(ctx, o.target)
+	}
 	switch {
 	case err != nil:
 	case k.DryRun:
-		etag = o.etag
-		_, err = k.creationHeaders(o, etag)
+		if !o.target.opaque() {
+			etag = o.etag
+		}
+		_, err = k.creationHeaders(o, expected{etag: etag})
 	case inParts:
 		etag, err = k.copyParts(ctx, o, current)
 	default:
 		etag, err = k.copyWhole(ctx, o, body, current)
 	}
 	if err == nil {
-		k.noteChanges(o, etag)
+		k.noteChanges(o, etag, o.target)
 	}
 	return etag, err
 }
 
 func (k *keySync) copyWhole(ctx context.Context, o *original, body io.ReadCloser, current string,
 ) (string, error) {
+	var want expected
+	if c := checksumOf(o.header); !c.composite() {
+		want.checksum = c
+	}
 	sum, err := hex.DecodeString(o.etag)
-	if err != nil || len(sum) != md5.Size || o.encrypted() {
-		if sum, err = hashBody(md5.New(), body, o.size); err != nil {
+	needsMD5 := err != nil || len(sum) != md5.Size || o.encrypted()
+	needsChecksum := o.target.opaque() && want.checksum.value == ""
+	if needsMD5 || needsChecksum {
+		read, err := readSums(body, o.size)
+		if err != nil {
 			return "", k.src.wrap(err)
+		}
+		if needsMD5 {
+			sum = read.md5
+		}
+		if needsChecksum {
+			want.checksum = checksum{addedChecksum.String(), base64.StdEncoding.EncodeToString(read.added)}
 		}
 		if body, err = k.open(ctx, o, span{0, o.size}); err != nil {
 			return "", err
 		}
 		defer body.Close()
 	}
-	etag := hex.EncodeToString(sum)
-	h, err := k.creationHeaders(o, etag)
+	if !o.target.opaque() {
+		want.etag = hex.EncodeToString(sum)
+	}
+	h, err := k.creationHeaders(o, want)
 	if err != nil {
 		return "", err
 	}
 	maps.Copy(h, condition(current))
 	h.Set("Content-Md5", base64.StdEncoding.EncodeToString(sum))
-	if algorithm, value := o.checksum(); value != "" && !strings.Contains(value, "-") {
-		h.Set(checksumPrefix+algorithm, value)
+	if c := want.checksum; c.value != "" {
+		h.Set(checksumPrefix+c.algorithm, c.value)
 	}
-	stored, err := k.put(ctx, nil, h, body, o.size)
-	if err == nil && stored != etag {
+	etag, err := k.put(ctx, nil, h, body, o.size)
+	if err == nil && !want.confirmedBy(etag) {
 		err = permanentf("the destination stored it with a wrong ETag")
 	}
 	return etag, err

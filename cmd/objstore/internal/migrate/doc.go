@@ -14,6 +14,8 @@
 //	plan.go        what to do with one key, as a pure function; key.go does it
 //	stamp.go       how a copy names its original
 //	copy.go        one version's bytes; multipart.go for those in parts
+//	checksum.go    what a copy is checked against
+//	encryption.go  the encryption of buckets and copies
 //	attributes.go  tags, retention and legal holds
 //	store.go       requests to either store; transport.go bounds them
 //	report.go      the result

@@ -1,6 +1,8 @@
 package migrate
 
 import (
+	"encoding/xml"
+	"fmt"
 	"maps"
 	"net/http"
 	"strings"
@@ -34,7 +36,7 @@ func TestADryRunForeseesTheRefusalOfAVoidDeny(t *testing.T) {
 func TestMetadataIsNeverShortened(t *testing.T) {
 	k := &keySync{bucketSync: &bucketSync{}}
 	o := &original{header: http.Header{"X-Amz-Meta-A": {strings.Repeat("x", 2048)}}}
-	if _, err := k.creationHeaders(o, ""); err == nil || transient(err) {
+	if _, err := k.creationHeaders(o, expected{}); err == nil || transient(err) {
 		t.Errorf("got %v, want a permanent failure", err)
 	}
 }
@@ -52,4 +54,25 @@ func FuzzDocuments(f *testing.F) {
 			t.Errorf("%s became %s", once, twice)
 		}
 	})
+}
+
+func TestAWSEncryptionSettingsAreTranslated(t *testing.T) {
+	const (
+		config  = "<ServerSideEncryptionConfiguration><Rule>%s</Rule></ServerSideEncryptionConfiguration>"
+		blocked = "<BlockedEncryptionTypes><EncryptionType>%s</EncryptionType></BlockedEncryptionTypes>"
+		kms     = "<ApplyServerSideEncryptionByDefault><SSEAlgorithm>%s</SSEAlgorithm><KMSMasterKeyID>%s" +
+			"</KMSMasterKeyID></ApplyServerSideEncryptionByDefault><BucketKeyEnabled>true</BucketKeyEnabled>"
+	)
+	for _, c := range []struct{ rule, want string }{
+		{fmt.Sprintf(kms, "aws:kms:dsse", "arn:aws:kms:eu-west-1:1:key/a-1"), fmt.Sprintf(kms, "aws:kms", "a-1")},
+		{fmt.Sprintf(blocked, "SSE-C"), fmt.Sprintf(blocked, "SSE-C") + "<BucketKeyEnabled>false</BucketKeyEnabled>"},
+		{fmt.Sprintf(blocked, "NONE"), ""},
+	} {
+		var e element
+		err := xml.Unmarshal(fmt.Appendf(nil, config, c.rule), &e)
+		got := translateEncryption(e, "")
+		if err != nil || fingerprint(got) != fingerprint(fmt.Appendf(nil, config, c.want)) {
+			t.Errorf("%s became %s, %v", c.rule, got, err)
+		}
+	}
 }

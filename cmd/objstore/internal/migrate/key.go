@@ -151,6 +151,10 @@ func (k *keySync) inspect(ctx context.Context, v version) (*local, error) {
 	l := &local{version: v, checked: v.marker}
 	if !v.marker {
 		h, err := k.dst.head(ctx, k.dst.at(k.key, v), 0)
+		if errors.Is(err, errCustomerKey) {
+			k.known[v.origin()] = l // a user wrote it
+			return l, nil
+		}
 		if err != nil {
 			return nil, err
 		}
@@ -160,7 +164,11 @@ func (k *keySync) inspect(ctx context.Context, v version) (*local, error) {
 		if l.attrs, err = k.dst.attributes(ctx, k.dst.at(k.key, v), h, false); err != nil {
 			return nil, err
 		}
-		l.stamp, l.headers = parseStamp(h.Get(stampHeader), k.name, k.key, v.etag), headersDigest(h)
+		content := v.etag
+		if l.encryption = encryptionOf(h); l.encryption.opaque() {
+			content = checksumOf(h).value
+		}
+		l.stamp, l.headers = parseStamp(h.Get(stampHeader), k.name, k.key, content), headersDigest(h)
 		l.original, l.written = k.wrote[l.stamp.attempt]
 		l.checked = l.written && !k.Verify
 	}
@@ -182,13 +190,17 @@ func (k *keySync) compare(ctx context.Context, v version, l *local) error {
 		return err
 	}
 	same := l.size == v.size && l.headers == headersDigest(h)
+	exposed := o.encrypted() && l.encryption.algorithm == "" && !k.IgnoreEncryption
+	if exposed && k.Overwrite && !l.attrs.irremovable() {
+		same = false
+	}
 	if same && k.Verify {
 		if same, err = k.sameBytes(ctx, o, l); err != nil {
 			return err
 		}
 	}
 	if same && !l.written {
-		k.noteChanges(o, l.etag)
+		k.noteChanges(o, l.etag, l.encryption)
 	}
 	if !l.written {
 		k.advance(versionWorkBytes)

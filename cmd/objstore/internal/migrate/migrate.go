@@ -41,6 +41,9 @@ type Options struct {
 
 	ListedOnly bool // do not search for the keys that MinIO hides
 
+	KMSKey           string // if set, replaces each of the source's KMS keys
+	IgnoreEncryption bool   // copies get the default encryption of the bucket here, which may be none
+
 	Identities *minioiam.Export // may be nil
 	Admin      *admin.Client    // needed for Identities and quotas
 
@@ -115,6 +118,7 @@ func Run(ctx context.Context, o Options) (_ *Report, err error) {
 func (m *migration) migrateBucket(ctx context.Context, name string, created time.Time) {
 	b := &bucketSync{migration: m, name: name, src: storedBucket{store: m.source, bucket: name},
 		dst: storedBucket{store: m.destination, bucket: name}}
+	b.probes.results = map[encryption]error{}
 	if created.Unix() > 0 {
 		b.created = digest(created.UTC().Format(timeLayout))
 	}

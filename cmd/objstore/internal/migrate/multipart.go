@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/md5"
+	"encoding/base64"
 	"encoding/hex"
 	"encoding/xml"
 	"errors"
@@ -15,6 +16,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/minio/minio-go/v7"
 	"golang.org/x/sync/errgroup"
 
 	"objstore/metadata"
@@ -34,35 +36,55 @@ var errWrongParts = permanentf("two reads of the source gave different bytes")
 
 // copyParts copies an object with the parts that it was uploaded in, which keeps its ETag.
 func (k *keySync) copyParts(ctx context.Context, o *original, current string) (string, error) {
+	want := expected{checksum: checksumOf(o.header)}
+	if o.target.opaque() && strings.HasSuffix(o.etag, "-1") && o.size <= maxPutBytes && !want.checksum.composite() {
+		body, err := k.open(ctx, o, span{0, o.size}) // the ETag cannot be kept, and one PUT is cheaper
+		if err != nil {
+			return "", err
+		}
+		defer body.Close()
+		return k.copyWhole(ctx, o, body, current)
+	}
 	parts, err := k.originalParts(ctx, o)
 	if err != nil {
 		return "", err
 	}
-	if parts == nil {
+	sameParts := parts != nil
+	if !sameParts {
 		parts = evenParts(o.size)
-	} else if !o.encrypted() {
-		if err := k.upload(ctx, o, parts, o.etag, current); !errors.Is(err, errWrongParts) {
-			return o.etag, err
+	}
+	if c := want.checksum; c.value != "" && (c.uploadType() == "" || c.composite() && !sameParts && o.target.opaque()) {
+		k.note(Changed, "its "+c.algorithm+" checksum is not kept")
+		want.checksum = checksum{}
+	}
+	if sameParts && !o.encrypted() && !o.target.opaque() {
+		want.etag = o.etag
+		if etag, err := k.upload(ctx, o, parts, want, current); !errors.Is(err, errWrongParts) {
+			return etag, err
 		}
 	}
-	sums := make([][]byte, len(parts))
-	err = k.eachPart(ctx, len(parts), func(ctx context.Context, i int) error {
+	read, err := k.readParts(ctx, o, parts)
+	if err != nil {
+		return "", err
+	}
+	if o.target.opaque() {
+		want.parts, want.checksum = read, cmp.Or(want.checksum, multipartChecksum(read))
+	} else {
+		want.etag = multipartETag(read)
+	}
+	return k.upload(ctx, o, parts, want, current)
+}
+
+func (k *keySync) readParts(ctx context.Context, o *original, parts []span) ([]sums, error) {
+	read := make([]sums, len(parts))
+	return read, k.eachPart(ctx, len(parts), func(ctx context.Context, i int) error {
 		body, err := k.open(ctx, o, parts[i])
 		if err != nil {
 			return err
 		}
-		sums[i], err = hashBody(md5.New(), body, parts[i].size)
+		read[i], err = readSums(body, parts[i].size)
 		return k.src.wrap(err)
 	})
-	if err != nil {
-		return "", err
-	}
-	etag := multipartETag(sums)
-	return etag, k.upload(ctx, o, parts, etag, current)
-}
-
-func multipartETag(sums [][]byte) string {
-	return fmt.Sprintf("%x-%d", md5.Sum(slices.Concat(sums...)), len(sums))
 }
 
 // originalParts returns nil if the source does not reveal parts that can be uploaded here.
@@ -116,81 +138,88 @@ func (k *keySync) eachPart(ctx context.Context, n int, do func(context.Context, 
 	return cmp.Or(g.Wait(), ctx.Err())
 }
 
-// upload completes a multipart upload only if its parts add up to etag.
-func (k *keySync) upload(ctx context.Context, o *original, parts []span, etag, current string) (err error) {
-	id, err := k.createUpload(ctx, o, etag)
+// upload completes a multipart upload only if its parts are as expected, and returns its ETag.
+func (k *keySync) upload(ctx context.Context, o *original, parts []span, want expected, current string,
+) (etag string, err error) {
+	h, err := k.creationHeaders(o, want)
 	if err != nil {
-		return err
+		return "", err
+	}
+	c := want.checksum
+	if c.value != "" {
+		h.Set("X-Amz-Checksum-Algorithm", c.algorithm)
+		h.Set("X-Amz-Checksum-Type", c.uploadType())
+	}
+	id, err := k.startUpload(ctx, h)
+	if err != nil {
+		return "", err
 	}
 	defer func() {
 		if err != nil {
-			ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), abortTimeout)
-			defer cancel()
-			_ = k.dst.client.AbortMultipartUpload(ctx, k.name, k.key, id) // or the next run does
+			k.abortUpload(ctx, id)
 		}
 	}()
-	to := k.dst.at(k.key, version{})
-	part := func(n int) url.Values { return url.Values{"uploadId": {id}, "partNumber": {strconv.Itoa(n)}} }
-	mark := request{method: http.MethodPut, to: to, query: part(metadata.MaxParts)}
-	if _, _, err := k.dst.send(ctx, mark.withDocument([]byte(uploadMark))); err != nil {
-		return err
+	listed, err := k.putParts(ctx, o, id, parts, want)
+	if err != nil {
+		return "", err
 	}
-	sums, listed := make([][]byte, len(parts)), make([]element, len(parts))
-	err = k.eachPart(ctx, len(parts), func(ctx context.Context, i int) error {
+	q := request{method: http.MethodPost, to: k.dst.at(k.key, version{}), query: url.Values{"uploadId": {id}},
+		header: condition(current)}
+	if c.value != "" && (!c.composite() || want.etag == o.etag || want.etag == "") {
+		q.header.Set(checksumPrefix+c.algorithm, c.value)
+	}
+	doc, _, err := k.dst.send(ctx, q.withDocument(newElement("CompleteMultipartUpload", "", listed...).bytes()))
+	if err != nil {
+		return "", err
+	}
+	var completed struct{ ETag string }
+	err = xml.Unmarshal(doc, &completed)
+	if etag = strings.Trim(completed.ETag, `"`); err != nil || !want.confirmedBy(etag) {
+		return "", errors.New("the destination did not confirm the upload")
+	}
+	return etag, nil
+}
+
+// putParts sends the uploadMark and the parts, and returns the list for the completion.
+func (k *keySync) putParts(ctx context.Context, o *original, id string, parts []span, want expected,
+) ([]element, error) {
+	part := func(n int) url.Values { return url.Values{"uploadId": {id}, "partNumber": {strconv.Itoa(n)}} }
+	mark := request{method: http.MethodPut, to: k.dst.at(k.key, version{}), query: part(metadata.MaxParts)}
+	if _, _, err := k.dst.send(ctx, mark.withDocument([]byte(uploadMark))); err != nil {
+		return nil, err
+	}
+	stored, listed := make([]sums, len(parts)), make([]element, len(parts))
+	err := k.eachPart(ctx, len(parts), func(ctx context.Context, i int) error {
 		body, err := k.open(ctx, o, parts[i])
 		if err != nil {
 			return err
 		}
 		defer body.Close()
-		sum, err := k.put(ctx, part(i+1), http.Header{"X-Amz-Objstore-Etag": {"md5"}}, body, parts[i].size)
+		h := http.Header{"X-Amz-Objstore-Etag": {"md5"}}
+		if want.parts != nil {
+			h = http.Header{"Content-Md5": {base64.StdEncoding.EncodeToString(want.parts[i].md5)}}
+		}
+		etag, err := k.put(ctx, part(i+1), h, body, parts[i].size)
 		if err != nil {
 			return err
 		}
-		listed[i] = newElement("Part", "", newElement("PartNumber", strconv.Itoa(i+1)), newElement("ETag", sum))
-		sums[i], err = hex.DecodeString(sum)
+		listed[i] = newElement("Part", "", newElement("PartNumber", strconv.Itoa(i+1)), newElement("ETag", etag))
+		stored[i].md5, err = hex.DecodeString(etag)
 		return err
 	})
-	if err != nil {
-		return err
+	if err == nil && !want.confirmedBy(multipartETag(stored)) {
+		err = errWrongParts
 	}
-	if multipartETag(sums) != etag {
-		return errWrongParts
-	}
-	q := request{method: http.MethodPost, to: to, query: url.Values{"uploadId": {id}}, header: condition(current)}
-	// A checksum of the parts' checksums holds only for the same parts.
-	if algorithm, value := o.checksum(); value != "" && (etag == o.etag || !strings.Contains(value, "-")) &&
-		o.checksumType() != "" {
-		q.header.Set(checksumPrefix+algorithm, value)
-	}
-	doc, _, err := k.dst.send(ctx, q.withDocument(newElement("CompleteMultipartUpload", "", listed...).bytes()))
-	if err == nil && !strings.Contains(string(doc), etag) {
-		err = errors.New("the destination did not confirm the upload")
-	}
-	return err
+	return listed, err
 }
 
-// checksumType returns the type with which a multipart upload can keep the checksum, or "".
-func (o *original) checksumType() string {
-	switch algorithm, value := o.checksum(); {
-	case strings.Contains(value, "-") && algorithm != "CRC64NVME":
-		return "COMPOSITE"
-	case !strings.Contains(value, "-") && strings.HasPrefix(algorithm, "CRC"):
-		return "FULL_OBJECT"
-	}
-	return ""
+func (k *keySync) abortUpload(ctx context.Context, id string) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), abortTimeout)
+	defer cancel()
+	_ = k.dst.client.AbortMultipartUpload(ctx, k.name, k.key, id) // the next run frees any parts
 }
 
-func (k *keySync) createUpload(ctx context.Context, o *original, etag string) (string, error) {
-	h, err := k.creationHeaders(o, etag)
-	if err != nil {
-		return "", err
-	}
-	if algorithm, _ := o.checksum(); o.checksumType() != "" {
-		h.Set("X-Amz-Checksum-Algorithm", algorithm)
-		h.Set("X-Amz-Checksum-Type", o.checksumType())
-	} else if algorithm != "" {
-		k.note(Changed, "its "+algorithm+" checksum is not kept")
-	}
+func (k *keySync) startUpload(ctx context.Context, h http.Header) (string, error) {
 	to := k.dst.at(k.key, version{})
 	doc, _, err := k.dst.send(ctx, request{method: http.MethodPost, to: to, query: to.query("uploads"), header: h})
 	if err != nil {
@@ -203,9 +232,16 @@ func (k *keySync) createUpload(ctx context.Context, o *original, etag string) (s
 	return created.ID, k.dst.wrap(err)
 }
 
+// isUploadMark recognizes the part by its ETag or, where that is random, by its checksum.
+func isUploadMark(p minio.ObjectPart) bool {
+	return strings.Contains(p.ETag, fmt.Sprintf("%x", md5.Sum([]byte(uploadMark)))) ||
+		p.Size == int64(len(uploadMark)) && slices.ContainsFunc(checksumAlgorithms, func(a minio.ChecksumType) bool {
+			return p.Checksum(a) == a.EncodeToString([]byte(uploadMark))
+		})
+}
+
 // abortLeftovers frees the uploads of a killed run, which can then no longer complete either.
 func (b *bucketSync) abortLeftovers(ctx context.Context) error {
-	mark := fmt.Sprintf("%x", md5.Sum([]byte(uploadMark)))
 	for key, id := "", ""; ; {
 		page, err := b.dst.client.ListMultipartUploads(ctx, b.name, "", key, id, "", 0)
 		if err != nil {
@@ -213,7 +249,7 @@ func (b *bucketSync) abortLeftovers(ctx context.Context) error {
 		}
 		for _, u := range page.Uploads {
 			last, err := b.dst.client.ListObjectParts(ctx, b.name, u.Key, u.UploadID, metadata.MaxParts-1, 1)
-			if err == nil && len(last.ObjectParts) == 1 && strings.Contains(last.ObjectParts[0].ETag, mark) {
+			if err == nil && len(last.ObjectParts) == 1 && isUploadMark(last.ObjectParts[0]) {
 				err = b.dst.client.AbortMultipartUpload(ctx, b.name, u.Key, u.UploadID)
 			}
 			if err != nil && response(err).Code != "NoSuchUpload" {

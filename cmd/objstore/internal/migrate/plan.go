@@ -5,13 +5,14 @@ import "slices"
 // local is a version at the destination.
 type local struct {
 	version
-	stamp    stamp      // zero on markers, and on what users wrote
-	headers  string     // digest of the stored headers
-	attrs    attributes // as they are here
-	original attributes // as they are at the source, once checked
-	checked  bool       // compared with its original, or written, in this run
-	written  bool       // by this run
-	differs  bool       // the comparison failed
+	stamp      stamp  // zero on markers, and on what users wrote
+	headers    string // digest of the stored headers
+	encryption encryption
+	attrs      attributes // as they are here
+	original   attributes // as they are at the source, once checked
+	checked    bool       // compared with its original, or written, in this run
+	written    bool       // by this run
+	differs    bool       // the comparison failed
 }
 
 func (l *local) stamped() bool { return l.stamp != stamp{} }

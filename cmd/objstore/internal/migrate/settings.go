@@ -172,6 +172,7 @@ func (b *bucketSync) apply(ctx context.Context, s *setting) error {
 	return nil
 }
 
+// write makes a setting follow the source, if it may. s.have is then the one in force.
 func (b *bucketSync) write(ctx context.Context, s *setting) (err error) {
 	if !s.early && !b.dst.absent { // hours may have passed
 		if s.have, err = b.dst.document(ctx, b.dst.self(), s.name); err != nil {
@@ -200,7 +201,7 @@ func (b *bucketSync) write(ctx context.Context, s *setting) (err error) {
 		}
 		want = fingerprint(stored)
 	}
-	if have != want {
+	if s.have = s.want; have != want {
 		b.log.add(Counts{Settings: 1})
 	}
 	if b.record[s.name] == want {
@@ -227,7 +228,7 @@ func (b *bucketSync) noteUnsupported(ctx context.Context) {
 	unknown := func(what string, err error) {
 		b.note(Skipped, fmt.Sprintf("could not check for %s: %v", what, err))
 	}
-	for _, name := range []string{"encryption", "notification", "replication", "website", "logging", "acl"} {
+	for _, name := range []string{"notification", "replication", "website", "logging", "acl"} {
 		var e element
 		switch err := b.src.decode(ctx, b.src.self(), name, &e); {
 		case err != nil:

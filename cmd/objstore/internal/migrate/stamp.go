@@ -22,7 +22,8 @@ const (
 // stamp can, and is committed together with the copy.
 //
 // Clients carry metadata along when they copy or edit an object. So a stamp ends with a digest of
-// the copy's bucket, key and ETag, and is void on any other object.
+// the copy's bucket, key and ETag, and is void on any other object. With SSE-KMS the ETag is not
+// known before the write, and the copy's checksum takes its place.
 type stamp struct {
 	modified, id string // of the original, readable for people
 	origin       string // see version.origin
@@ -51,15 +52,15 @@ func newStamp(original version, a attributes) stamp {
 		origin: original.origin(), attributes: a.digest(), attempt: rand.Text()[:8]}
 }
 
-func (s stamp) format(bucket, key, etag string) string {
+func (s stamp) format(bucket, key, content string) string {
 	return strings.Join([]string{s.modified, url.QueryEscape(s.id), s.origin, s.attributes, s.attempt,
-		digest(bucket, key, etag)}, " ")
+		digest(bucket, key, content)}, " ")
 }
 
 // parseStamp returns zero unless text was written for this object.
-func parseStamp(text, bucket, key, etag string) stamp {
+func parseStamp(text, bucket, key, content string) stamp {
 	f := strings.Split(text, " ")
-	if len(f) != 6 || f[5] != digest(bucket, key, etag) {
+	if len(f) != 6 || f[5] != digest(bucket, key, content) {
 		return stamp{}
 	}
 	id, err := url.QueryUnescape(f[1])

@@ -127,17 +127,28 @@ func (s *store) get(ctx context.Context, a address, h http.Header) (io.ReadClose
 		opts.Set(name, h.Get(name))
 	}
 	body, _, header, err := s.client.GetObject(ctx, a.bucket, a.key, opts)
+	if strings.Contains(response(err).Message, "stored using a form of Server Side Encryption") { // S3 has no code for it
+		err = errCustomerKey
+	}
 	return body, header, s.wrap(err)
 }
 
 // head returns the headers of an object or, unless part is 0, of a part.
 func (s *store) head(ctx context.Context, a address, part int) (http.Header, error) {
 	if strings.TrimSpace(a.key) == "" {
-		_, header, err := s.presigned(ctx, http.MethodHead, a, a.query(""), nil)
+		_, header, err := s.presigned(ctx, http.MethodHead, a, a.query(""),
+			http.Header{"X-Amz-Checksum-Mode": {"ENABLED"}})
 		return header, err
 	}
 	info, err := s.client.StatObject(ctx, a.bucket, a.key,
 		minio.StatObjectOptions{VersionID: a.version, PartNumber: part, Checksum: part == 0})
+	if part == 0 && response(err).StatusCode == http.StatusBadRequest { // only a GET's answer says why
+		body, _, cause := s.get(ctx, a, nil)
+		if cause != nil {
+			return nil, cause
+		}
+		body.Close()
+	}
 	return info.Headers, s.wrap(err)
 }
 

@@ -1,0 +1,85 @@
+package migrate
+
+import (
+	"crypto/md5"
+	"fmt"
+	"io"
+	"net/http"
+	"strings"
+
+	"github.com/minio/minio-go/v7"
+)
+
+const (
+	checksumPrefix = "X-Amz-Checksum-"
+
+	// addedChecksum is given to a copy that has neither a predictable ETag nor its original's checksum.
+	addedChecksum = minio.ChecksumCRC32C
+)
+
+var checksumAlgorithms = []minio.ChecksumType{minio.ChecksumCRC64NVME, minio.ChecksumCRC32C,
+	minio.ChecksumCRC32, minio.ChecksumSHA256, minio.ChecksumSHA1}
+
+// checksum is an object's S3 checksum. Zero is none.
+type checksum struct{ algorithm, value string }
+
+func checksumOf(h http.Header) checksum {
+	for _, algorithm := range checksumAlgorithms {
+		if value := h.Get(algorithm.Key()); value != "" {
+			return checksum{algorithm.String(), value}
+		}
+	}
+	return checksum{}
+}
+
+// composite reports whether c is a checksum of the parts' checksums, which holds only for the same parts.
+func (c checksum) composite() bool { return strings.Contains(c.value, "-") }
+
+// uploadType returns the type with which a multipart upload can keep the checksum, or "".
+func (c checksum) uploadType() string {
+	switch {
+	case c.composite() && c.algorithm != "CRC64NVME":
+		return "COMPOSITE"
+	case !c.composite() && strings.HasPrefix(c.algorithm, "CRC"):
+		return "FULL_OBJECT"
+	}
+	return ""
+}
+
+// expected is what the destination must compute for a copy before it may be committed.
+type expected struct {
+	etag     string   // empty if it will be random
+	checksum checksum // has a value if etag is empty
+	parts    []sums   // set for a multipart upload if etag is empty
+}
+
+func (e expected) confirmedBy(etag string) bool {
+	return etag != "" && (e.etag == "" || e.etag == etag)
+}
+
+// sums are the MD5 and the addedChecksum of an object or a part.
+type sums struct{ md5, added []byte }
+
+// readSums reads and closes a body, which must have this size.
+func readSums(body io.ReadCloser, size int64) (sums, error) {
+	defer body.Close()
+	added := addedChecksum.Hasher()
+	sum, err := hashBody(md5.New(), io.NopCloser(io.TeeReader(body, added)), size)
+	return sums{sum, added.Sum(nil)}, err
+}
+
+func multipartETag(parts []sums) string {
+	h := md5.New()
+	for _, p := range parts {
+		h.Write(p.md5)
+	}
+	return fmt.Sprintf("%x-%d", h.Sum(nil), len(parts))
+}
+
+func multipartChecksum(parts []sums) checksum {
+	var all []byte
+	for _, p := range parts {
+		all = append(all, p.added...)
+	}
+	return checksum{addedChecksum.String(), fmt.Sprintf("%s-%d", addedChecksum.EncodeToString(all), len(parts))}
+}
