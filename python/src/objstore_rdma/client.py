@@ -53,7 +53,7 @@ class Client:
         part_size: Bytes per request, from 5 MiB to 1 GiB.
         timeout: Seconds to wait for an answer, and to retry after a request's first failure.
         checksum: Send a CRC with uploads. This takes GPU data through host memory.
-        encryption: An Encryption for all calls. objstore refuses encryption with 501.
+        encryption: An Encryption for all calls. The default is the bucket's.
         credentials: botocore credentials, (access key, secret key[, session token]), or a function
             that returns TemporaryCredentials. That is called five minutes before they expire and
             after a refusal, on any thread, one call at a time. By default botocore finds them.
