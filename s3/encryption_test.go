@@ -1,8 +1,11 @@
 package s3
 
 import (
+	"context"
+	"crypto/md5"
 	"crypto/tls"
 	"fmt"
+	"hash"
 	"net/http"
 	"net/url"
 	"slices"
@@ -17,6 +20,7 @@ import (
 	"objstore/internal/oerr"
 	"objstore/internal/policy"
 	"objstore/metadata"
+	"objstore/object"
 	"objstore/s3/auth/authtest"
 	"objstore/shard/shardtest"
 )
@@ -113,6 +117,41 @@ func TestEncryptedBodiesAreVerifiedAndKeepTheirChecksums(t *testing.T) {
 			if got := a.element("ChecksumCRC32") + a.Header.Get("X-Amz-Checksum-Crc32"); got != crc32OfData {
 				t.Errorf("%s: %s has the checksum %q", name, line, got)
 			}
+		}
+	}
+}
+
+// md5Refuser fails the uploads that would compute an MD5.
+type md5Refuser struct{ teamEngine }
+
+func refuseMD5(digests []hash.Hash) error {
+	if slices.ContainsFunc(digests, func(h hash.Hash) bool { return h.Size() == md5.Size }) {
+		return oerr.E("test", oerr.BadDigest, nil)
+	}
+	return nil
+}
+
+func (md5Refuser) Put(_ context.Context, req *object.PutRequest) (object.PutResult, error) {
+	return object.PutResult{}, refuseMD5(req.Body.Digests)
+}
+
+func (e md5Refuser) PutPart(ctx context.Context, req *object.PutPartRequest) (metadata.Part, error) {
+	open, err := e.ListParts(ctx, req.Bucket, req.Key, req.UploadID, 0, 1)
+	if err == nil {
+		err = refuseMD5(append(req.ExtraDigests(&open.Upload), req.Body.Digests...))
+	}
+	return metadata.Part{}, err
+}
+
+func TestARandomETagCostsNoMD5(t *testing.T) {
+	s := startTeam(t)
+	s.serveTLS(func(d *Deps) { d.Objects, d.Parts = md5Refuser{s.store}, md5Refuser{s.store} })
+	for name, code := range map[string]string{"s3": "BadDigest", "kms": "(200)", "customer": "(200)"} {
+		headers := sseModes[name].create
+		for _, target := range []string{"/bucket/new", s.beginUpload(s.root, headers...) + "&partNumber=1"} {
+			r := s.request(t, "PUT", target, []byte("data"), headers...)
+			signerOf(s.root).Sign(r, authtest.Hash([]byte("data")))
+			s.expectOf(code, r)
 		}
 	}
 }

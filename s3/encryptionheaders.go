@@ -32,13 +32,11 @@ const (
 // customerHeaders names the three headers that carry one SSE-C key.
 type customerHeaders struct{ algorithm, key, md5 string }
 
-func customerHeadersOf(prefix string) customerHeaders {
-	return customerHeaders{prefix + "-Customer-Algorithm", prefix + "-Customer-Key", prefix + "-Customer-Key-Md5"}
-}
-
 var (
-	ownKeyHeaders    = customerHeadersOf(sseHeader)
-	sourceKeyHeaders = customerHeadersOf(sourceSSEPrefix)
+	ownKeyHeaders = customerHeaders{
+		sseHeader + "-Customer-Algorithm", sseHeader + "-Customer-Key", sseHeader + "-Customer-Key-Md5"}
+	sourceKeyHeaders = customerHeaders{
+		sourceSSEPrefix + "-Customer-Algorithm", sourceSSEPrefix + "-Customer-Key", sourceSSEPrefix + "-Customer-Key-Md5"}
 
 	// All responses share these values.
 	aesValue = []string{algorithmAES}
