@@ -11,6 +11,7 @@ import (
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/service/s3"
+	"github.com/aws/aws-sdk-go-v2/service/s3/types"
 	"golang.org/x/sync/errgroup"
 
 	"objstore/internal/patience"
@@ -86,17 +87,18 @@ func TestADevNodeStaysUnder512MiB(t *testing.T) {
 	cl, body := c.sdk(c.Nodes[0], 10), randomBytes(1, 2, 8<<20)
 	createBucket(t, cl, "sizing")
 	want := digestBytes(body)
-	var clients errgroup.Group
-	for i := range 48 {
-		clients.Go(func() error {
-			if err := putObject(t, cl, "sizing", fmt.Sprint(i), body); err != nil {
-				return err
-			}
-			return readBack(t, cl, "sizing", fmt.Sprint(i), want)
-		})
-	}
-	if err := clients.Wait(); err != nil {
-		t.Fatal(err)
+	for _, mode := range []types.ServerSideEncryption{"", types.ServerSideEncryptionAes256} {
+		var clients errgroup.Group
+		for i := range 48 {
+			clients.Go(func() error {
+				put := &s3.PutObjectInput{Bucket: aws.String("sizing"), Key: aws.String(fmt.Sprint(i)), Body: bytes.NewReader(body), ServerSideEncryption: mode}
+				if _, err := cl.PutObject(t.Context(), put); err != nil {
+					return err
+				}
+				return readBack(t, cl, "sizing", *put.Key, want)
+			})
+		}
+		must(t, clients.Wait())
 	}
 	for _, n := range c.Nodes {
 		_, peak, _ := strings.Cut(string(readLog(fmt.Sprintf("/proc/%d/status", n.PID))), "VmHWM:")

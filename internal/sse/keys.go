@@ -22,7 +22,8 @@ const DefaultKeyName = "default"
 // KMS protects bucket keys with named master keys. It is safe for concurrent use. Its errors are
 // oerr.KMSRefused or oerr.KMSUnavailable, and their messages are shown to S3 clients.
 type KMS interface {
-	// Generate returns a new key, and that key wrapped by a master key.
+	// Generate returns a new key, and that key wrapped by a master key. The caller ends ctx once it has
+	// stored the key or given up, because a rotation waits for that.
 	Generate(ctx context.Context, name string) (key Key, wrapped []byte, err error)
 	// Unwrap returns the key that Generate or Rewrap wrapped.
 	Unwrap(ctx context.Context, name string, wrapped []byte) (Key, error)
