@@ -161,3 +161,13 @@ func TestTheCacheIsBoundedAndOutlivesACancelledCaller(t *testing.T) {
 		t.Errorf("%d entries", len(c.mu.entries))
 	}
 }
+
+func TestAnOutdatedViewDelaysEncryptedReads(t *testing.T) {
+	h, _ := newEncrypting(t, twoPlusTwo)
+	h.must(h.putWith(withKMS, "key", []byte("hello")))
+	ofDeletedBucket := h.open("key")
+	ofDeletedBucket.Encryption.KeyID = ident.New()
+	h.refuses(oerr.Unavailable, ofDeletedBucket.Unlock(t.Context(), nil))
+	_, err := h.atLevel(format.Frozen).e.OpenBatch(t.Context(), testBucket, []BatchEntry{{Key: "key"}}, true)
+	h.refuses(oerr.Unavailable, err)
+}
