@@ -78,7 +78,7 @@ type RecoveryFinding struct {
 	Bucket  string `json:"bucket"` // the ID in hex if the cluster no longer has the bucket
 	Key     string `json:"key"`
 	Part    int    `json:"part,omitempty"`
-	Size    int64  `json:"size"` // bytes of the object or part
+	Size    int64  `json:"size"` // stored bytes of the object or part
 	Blob    string `json:"blob"`
 	Shards  int    `json:"shards"` // different ones that were found
 	Needed  int    `json:"needed"`

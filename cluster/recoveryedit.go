@@ -159,11 +159,13 @@ func (e *RecoveryEditor) MatchBuckets(spans map[ident.Group][]metadata.Span, now
 		}
 	}
 	for _, name := range sortedKeys(s.view.Buckets) {
-		if b := *s.view.Buckets[name]; b.State == BucketActive && !present[b.ID] {
+		b := *s.view.Buckets[name]
+		if b.State == BucketActive && !present[b.ID] {
 			b.State = BucketCreating
-			s.putBucket(&b)
 			changed = append(changed, RecoveredBucket{ID: b.ID, Name: name})
 		}
+		b.MayEncrypt = true // the span's default encryption may be newer than these rows
+		s.putBucket(&b)
 	}
 	h.Epoch, h.SpanEpoch = h.Epoch+recoveryEpochGap, h.SpanEpoch+recoveryEpochGap
 	s.setHead(h)

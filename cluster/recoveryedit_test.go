@@ -149,6 +149,9 @@ func TestARecoveryMatchesBucketsWithSpans(t *testing.T) {
 	if v.ByID[both].State != BucketActive || v.ByID[spanless].State != BucketCreating || v.ByID[sealed] != nil || v.Epoch <= 50_000 {
 		t.Errorf("buckets %+v at epoch %d", v.Buckets, v.Epoch)
 	}
+	if !v.ByID[both].MayEncrypt || !v.ByID[deleted].MayEncrypt {
+		t.Error("gateways would not ask the spans for their default encryption")
+	}
 	if err := ValidateBucketName(renamed); err != nil || v.Buckets[renamed].Spans[0].Group != 2 {
 		t.Errorf("%+v: %v", v.Buckets[renamed], err)
 	}

@@ -3,8 +3,6 @@ package e2e
 import (
 	"bytes"
 	"crypto/rand"
-	"crypto/tls"
-	"crypto/x509"
 	"encoding/base64"
 	"encoding/hex"
 	"encoding/json"
@@ -43,9 +41,8 @@ type secureCluster struct {
 }
 
 func startSecureCluster(t *testing.T, masterKey string) *secureCluster {
-	secrets, network := t.TempDir(), testcluster.MustReserve(t)
-	c := &secureCluster{t: t, root: t.TempDir(), cert: filepath.Join(secrets, "cert")}
-	keyFile, tlsKey := filepath.Join(secrets, "master"), filepath.Join(secrets, "tls")
+	keyFile, network := filepath.Join(t.TempDir(), "master"), testcluster.MustReserve(t)
+	c := &secureCluster{t: t, root: t.TempDir()}
 	must(t, os.WriteFile(keyFile, []byte(hex.EncodeToString([]byte(masterKey))), 0o600))
 	env := testcluster.Settings(append(patientEnv(), "OBJ_KMS_KEY_FILE="+keyFile, "OBJ_LOG_LEVEL=debug", "OBJ_ACCESS_LOG=on",
 		"OBJ_ROOT_ACCESS_KEY=rootkey", "OBJ_ROOT_SECRET_KEY=rootsecret")...)
@@ -56,12 +53,11 @@ func startSecureCluster(t *testing.T, masterKey string) *secureCluster {
 	}
 	testcluster.Manage(t, c)
 	must(t, c.Form(t.Context()))
-	last, roots := c.Nodes[3], x509.NewCertPool()
-	selfSigned(t, last.Host, c.cert, tlsKey)
+	last := c.Nodes[3]
+	cert := testcluster.NewCertificate(t, last.Host)
 	must(t, testcluster.StopNodes(syscall.SIGTERM, last))
-	must(t, last.Start("--tls-cert", c.cert, "--tls-key", tlsKey))
-	roots.AppendCertsFromPEM(readLog(c.cert))
-	c.http = &http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}}}
+	must(t, last.Start("--tls-cert", cert.File, "--tls-key", cert.KeyFile))
+	c.cert, c.http = cert.File, &http.Client{Transport: cert.Transport()}
 	connect := func(n *testcluster.Node) *minio.Client {
 		cl, err := minio.New(strings.TrimPrefix(n.S3(), "http://"), &minio.Options{Secure: n == last, Transport: c.http.Transport,
 			Creds: credentials.NewStaticV4("rootkey", "rootsecret", ""), Region: "us-east-1", TrailingHeaders: true})

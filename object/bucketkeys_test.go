@@ -136,8 +136,8 @@ func TestEveryGatewayFollowsADefaultOnceItIsSet(t *testing.T) {
 		h.source.Set(unmarked)
 		h.refuses(oerr.EncryptionChanged, h.putWith(Encryption{}, "stale", randomBody(1, 50_000)))
 		h.eventually("the plaintext shards are removed", func() bool { return h.nodes.Shards() == 0 })
-		h.source.Edit(func(v *cluster.View) { v.Recovery = &cluster.Recovery{} })
-		h.put("recovered", nil)
+		h.e.d.ViewConfirmed = func(time.Duration) bool { return false }
+		h.put("cut off from group 0", nil)
 	})
 }
 

@@ -14,9 +14,13 @@ import (
 
 // A gateway must know a bucket's default encryption before it sends a byte anywhere: a refused commit
 // would leave plaintext in shards and Raft logs. Asking the span for every PUT would slow all buckets
-// down. So gateways ask only about buckets that group 0 marks, and cache the answer for defaultTTL.
-// A change returns after twice that time. Apply refuses the writes of a gateway that still missed it.
-const defaultTTL = time.Second
+// down. So gateways ask only about buckets that group 0 marks, or while their copy of it is
+// outdated. The invariant: a write follows every default that was set defaultDelay before it began, and
+// a change waits that long. Apply refuses an unencrypted write that began earlier.
+const (
+	defaultTTL   = time.Second // of a cached default
+	defaultDelay = 2 * defaultTTL
+)
 
 // Encryption is the encryption that a write asks for. The zero value is the bucket's default.
 type Encryption struct {
@@ -52,12 +56,12 @@ func (e *Engine) ResolveEncryption(ctx context.Context, bucket string, asked Enc
 }
 
 func (e *Engine) cachedDefault(ctx context.Context, bucket string) (metadata.DefaultEncryption, error) {
+	current := e.d.ViewConfirmed == nil || e.d.ViewConfirmed(defaultDelay)
 	b, err := e.bucket(ctx, bucket)
 	if err != nil {
 		return metadata.DefaultEncryption{}, err
 	}
-	// A recovery may have restored group 0 from before the mark.
-	if view := e.d.Cluster.View(); !b.MayEncrypt && (view.Recovery == nil || view.Format < format.Encryption) {
+	if !b.MayEncrypt && (current || e.d.Cluster.View().Format < format.Encryption) {
 		return metadata.DefaultEncryption{}, nil
 	}
 	return e.defaults.get(ctx, b.ID, func(ctx context.Context) (metadata.DefaultEncryption, error) {
@@ -105,7 +109,7 @@ func (e *Engine) SetDefaultEncryption(ctx context.Context, bucket string, def me
 		return oerr.Wrap(op, err)
 	}
 	select {
-	case <-time.After(2 * defaultTTL):
+	case <-time.After(defaultDelay):
 		return nil
 	case <-ctx.Done():
 		return oerr.Wrap(op, ctx.Err())

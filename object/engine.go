@@ -148,6 +148,8 @@ type Deps struct {
 	// A streamed put takes one to three stripes of n MiB each, rounded up to a power of two.
 	Pool *shard.Pool
 	KMS  sse.KMS // nil refuses SSE-S3 and SSE-KMS
+	// ViewConfirmed reports whether Cluster.View has every change that is older than age. If nil, it always has.
+	ViewConfirmed func(age time.Duration) bool
 
 	Alive      func(ident.Node) bool                                     // a hint; nil: all nodes
 	CountShard func(transport, op string, bytes int, took time.Duration) // each shard byte once, as it travelled; op is put or get

@@ -3,6 +3,7 @@ package object
 import (
 	"context"
 	"slices"
+	"strings"
 
 	"objstore/internal/format"
 	"objstore/internal/ident"
@@ -164,6 +165,9 @@ func (e *Engine) Complete(ctx context.Context, req *CompleteRequest) (metadata.V
 	}
 	if u.Encryption.Mode.Opaque() && key == nil {
 		v.Checksums = nil
+	}
+	if u.Encryption.Mode.Opaque() && !strings.Contains(v.ETag, "-") { // the MD5 of a form's whole body
+		v.ETag = randomETag() + singlePartSuffix
 	}
 	view := e.d.Cluster.View()
 	res, err := e.command(ctx, req.Bucket, &metadata.Command{Op: metadata.OpCompleteUpload, Key: req.Key, UploadID: req.UploadID,

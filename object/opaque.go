@@ -24,8 +24,12 @@ func (k *objectKey) conceal(s Sealed, suffix string) Sealed {
 	if !k.opaque() {
 		return s
 	}
+	return Sealed{randomETag() + suffix, k.encryptChecksums(s.Checksums)}
+}
+
+func randomETag() string {
 	random := sse.NewSalt()
-	return Sealed{hex.EncodeToString(random[:]) + suffix, k.encryptChecksums(s.Checksums)}
+	return hex.EncodeToString(random[:])
 }
 
 func (k *objectKey) encryptChecksums(sums []metadata.Checksum) []metadata.Checksum {

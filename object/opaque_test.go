@@ -69,7 +69,7 @@ func (h *harness) uploadTelltale(enc Encryption, algorithm uint8) *CompleteReque
 	id, err := h.e.CreateUpload(h.t.Context(), &CreateUploadRequest{Bucket: testBucket, Key: "key", Encryption: enc, Algorithm: algorithm})
 	h.must(err)
 	req := &CompleteRequest{Bucket: testBucket, Key: "key", UploadID: id, CustomerKey: enc.CustomerKey}
-	req.Seal = func(*metadata.Upload, []metadata.Part) (Sealed, error) { return Sealed{"e-3", telltaleSums}, nil }
+	req.Seal = func(*metadata.Upload, []metadata.Part) (Sealed, error) { return Sealed{telltale, telltaleSums}, nil }
 	for i, repeats := range []int{3000, 0, 1} {
 		var tries [2]metadata.Part
 		for try := range tries {

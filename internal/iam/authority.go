@@ -56,6 +56,11 @@ func New(cfg Config) *Authority {
 // Run confirms this node's copy of group 0 until ctx ends.
 func (a *Authority) Run(ctx context.Context) { a.fresh.run(ctx) }
 
+// ConfirmedWithin reports whether this node's copy of group 0 has every change that is older than age.
+func (a *Authority) ConfirmedWithin(age time.Duration) bool {
+	return a.fresh.confirmedAfter(a.fresh.now() - age)
+}
+
 // UserName returns the name of the user with a canonical ID, or "" if there is none.
 func (a *Authority) UserName(id string) string {
 	if id == RootID {

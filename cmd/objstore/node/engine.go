@@ -55,7 +55,7 @@ func (s *storage) meteredDialer(ports *ports) traffic.Dialer {
 	return traffic.Dialer{Dialer: s.transport.Dialer(), Meter: ports.metrics.Meter()}
 }
 
-func newEngine(cfg Config, ports *ports, s *storage, keys sse.KMS) (*object.Engine, error) {
+func newEngine(cfg Config, ports *ports, s *storage, keys sse.KMS, confirmed func(time.Duration) bool) (*object.Engine, error) {
 	set := cfg.Settings
 	inline := set.InlineBytes
 	if inline == 0 {
@@ -74,7 +74,7 @@ func newEngine(cfg Config, ports *ports, s *storage, keys sse.KMS) (*object.Engi
 		MetadataTimeout: set.RetryDeadline + 2*time.Second, MaxStreams: transport.MaxStreamedUploads, CacheBytes: set.GetCacheBytes,
 		KeyCacheTime: set.KMSCacheTime},
 		object.Deps{Router: s.router, Cluster: s.group0, Dialer: s.meteredDialer(ports), Buckets: buckets{s.bucketDeps()}, KMS: keys,
-			Pool: s.transport.ObjectPool(), Alive: responsive, CountShard: ports.metrics.CountShard, OnEvent: onEvent})
+			Pool: s.transport.ObjectPool(), Alive: responsive, CountShard: ports.metrics.CountShard, OnEvent: onEvent, ViewConfirmed: confirmed})
 	if err != nil {
 		return nil, err
 	}

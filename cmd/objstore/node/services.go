@@ -87,7 +87,8 @@ func (p *process) newServices(ports *ports, s *storage) (*services, error) {
 		return nil, err
 	}
 	keyring := kms.NewKeyring(ports.masterKeys, s.group0)
-	if v.engine, err = newEngine(cfg, ports, s, keyring); err != nil {
+	v.authority = iam.New(iam.Config{Source: s.group0, SealKey: s.id.Credentials.SealKey, MaxAge: cfg.Settings.AuthMaxAge})
+	if v.engine, err = newEngine(cfg, ports, s, keyring, v.authority.ConfirmedWithin); err != nil {
 		return nil, err
 	}
 	p.onClose(func() error { v.engine.Close(); return nil })
@@ -103,7 +104,6 @@ func (p *process) newServices(ports *ports, s *storage) (*services, error) {
 		Caller: caller, Handle: handle, Store: s.shards.Store, Buffers: ports.rdma.Memory(), Metrics: ports.metrics, Log: ports.rdmaLog.Tee(cfg.Log),
 		Addresses: func(ctx context.Context, id ident.Node) ([]string, error) { return control.Addresses(ctx, caller, id) }})
 	p.onClose(v.s3rdma.Close)
-	v.authority = iam.New(iam.Config{Source: s.group0, SealKey: s.id.Credentials.SealKey, MaxAge: cfg.Settings.AuthMaxAge})
 	v.control = control.New(control.Deps{Self: self.ID, StartID: self.StartID, Version: cfg.Version, Scheme: ports.http.Scheme(),
 		TokenTTL: cfg.Settings.TokenTTL, RebuildAfter: cfg.Settings.RebuildAfter, Source: s.group0, Caller: caller, Router: s.router,
 		Members: s.member, Replicas: s.hosts, Drives: s.drives, Tasks: v.tasks, Store: s.shards.Store, Dialer: s.transport.Dialer(),
