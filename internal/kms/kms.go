@@ -14,7 +14,9 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 
+	"objstore/cluster"
 	"objstore/internal/oerr"
 	"objstore/internal/parse"
 	"objstore/internal/sse"
@@ -71,14 +73,14 @@ func Explain(err error) string {
 // secretFile is read at each use, so that a new key or token needs no restart.
 type secretFile struct {
 	setting, path string
-	dataDirs      map[string]os.FileInfo // as of the start, so that a drive that hangs blocks no read
+	dataDirs      []os.FileInfo // as of the start, so that a drive that hangs blocks no read
 }
 
 func newSecretFile(setting, path string, dataDirs []string) secretFile {
-	f := secretFile{setting, path, map[string]os.FileInfo{}}
+	f := secretFile{setting: setting, path: path}
 	for _, dir := range dataDirs {
 		if info, err := os.Stat(dir); err == nil { // the node reports an unusable folder itself
-			f.dataDirs[dir] = info
+			f.dataDirs = append(f.dataDirs, info)
 		}
 	}
 	return f
@@ -114,11 +116,19 @@ func (f secretFile) checkPlace() error {
 		if err != nil || os.SameFile(parent, child) {
 			return err
 		}
-		for data, info := range f.dataDirs {
-			if os.SameFile(parent, info) {
-				return fmt.Errorf("%s is in the data folder %s, where it protects nothing: move it off the data drives", f.path, data)
-			}
+		if hasIdentity(dir) || slices.ContainsFunc(f.dataDirs, func(data os.FileInfo) bool { return os.SameFile(parent, data) }) {
+			return fmt.Errorf("%s is in the data folder %s, where it protects nothing: move it off the data drives",
+				f.path, filepath.Clean(dir))
 		}
 		child = parent
 	}
+}
+
+// hasIdentity recognizes an added drive, which is not on the node's command line.
+func hasIdentity(dir string) bool {
+	text, err := parse.TextFile(filepath.Join(dir, cluster.IdentityFile))
+	if err == nil {
+		_, err = cluster.DecodeIdentity(text)
+	}
+	return err == nil
 }

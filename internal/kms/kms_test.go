@@ -14,7 +14,9 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"objstore/cluster"
 	"objstore/internal/iam/iamtest"
+	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/internal/sse"
 )
@@ -97,6 +99,10 @@ func TestSecretsAreRefusedInADataFolder(t *testing.T) {
 		_, err := Open(Config{KeyFile: "data.key", DataDirs: dirs})
 		check(t, err)
 	}
+	check(t, cluster.WriteIdentity("data", cluster.Identity{ClusterID: ident.New(), DriveUUID: ident.New(),
+		Node: 1, NodeName: "n1", Drive: 2, Incarnation: 1}))
+	_, err := Open(Config{KeyFile: "key"})
+	wantError(t, err, oerr.Internal, "is in the data folder")
 }
 
 func TestANodeWithAnotherKeyGeneratesNothing(t *testing.T) {
