@@ -41,6 +41,14 @@ func (c *container) configure(firstStartFlags string) {
 		kill $!; wait $!`, firstStartFlags)
 }
 
+// configureMasterKey follows docs/operations/encryption.md.
+func (c *container) configureMasterKey() {
+	c.Helper()
+	c.run(`(umask 077; openssl rand -hex 32 >> /etc/objstore/master.key)
+		chown objstore /etc/objstore/master.key
+		sed -i 's|^#OBJ_KMS_KEY_FILE=|OBJ_KMS_KEY_FILE=/etc/objstore/master.key|' /etc/objstore/objstore.env`)
+}
+
 // startService starts the service. Its ports must answer at the first attempt, and it must not run as root.
 func (c *container) startService() {
 	c.Helper()
