@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from collections import Counter
 from collections.abc import Sequence
 from functools import partial
 from http import HTTPStatus
@@ -11,6 +12,7 @@ from typing import TypeVar
 from ._http import MAX_DOCUMENT_BYTES, Request, Response, bucket_path
 from ._job import Job
 from ._memory import Memory
+from ._routes import Node
 from ._transport import NeedsStagingError, Transport
 from ._types import BatchEntry, BatchResult
 from .errors import ProtocolError, S3Error
@@ -40,12 +42,13 @@ def send_batch(
     memory: Memory | None,
 ) -> list[BatchResult]:
     """Read the entries into memory. Without memory, only look them up."""
-    results = _send_once(transport, job, bucket, entries, memory)
-    for pause in _RETRY_PAUSES_SECONDS:  # another node may reach the metadata
+    answered: Counter[Node] = Counter()  # a node that fails quickly would be the least busy again
+    results = _send_once(transport, job, bucket, entries, memory, answered=answered)
+    for pause in _RETRY_PAUSES_SECONDS:  # another node may reach the metadata or the KMS
         if all(result.status != HTTPStatus.SERVICE_UNAVAILABLE for result in results):
             break
         job.pause(pause)
-        results = _send_once(transport, job, bucket, entries, memory)
+        results = _send_once(transport, job, bucket, entries, memory, answered=answered)
     return results
 
 
@@ -55,14 +58,16 @@ def _send_once(
     bucket: str,
     entries: Sequence[BatchEntry],
     memory: Memory | None,
+    *,
+    answered: Counter[Node],
 ) -> list[BatchResult]:
     try:
-        return _send_in_place(transport, job, bucket, entries, memory)
+        return _send_in_place(transport, job, bucket, entries, memory, answered=answered)
     except NeedsStagingError:
         if memory is None:
             raise
     with memory.staging() as host:
-        results = _send_in_place(transport, job, bucket, entries, host)
+        results = _send_in_place(transport, job, bucket, entries, host, answered=answered)
         for result in results:
             memory.slice(result.at, result.length).copy_from(host.slice(result.at, result.length))
         return results
@@ -74,6 +79,8 @@ def _send_in_place(
     bucket: str,
     entries: Sequence[BatchEntry],
     memory: Memory | None,
+    *,
+    answered: Counter[Node],
 ) -> list[BatchResult]:
     options = {"head": True} if memory is None else {"capacity": memory.size}
     body = json.dumps(
@@ -90,7 +97,7 @@ def _send_in_place(
         memory,
     )
     try:
-        return transport.transfer(job, request, partial(_receive, entries, memory))
+        return transport.transfer(job, request, partial(_receive, entries, memory), answered)
     except S3Error as error:
         if error.code == "InvalidArgument":
             raise ValueError(str(error)) from None

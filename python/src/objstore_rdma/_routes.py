@@ -93,6 +93,7 @@ class History:
     failures: Counter[Node | Rail | Route | None] = field(default_factory=Counter)
     unavailable: Counter[Node] = field(default_factory=Counter)
     rail_failures: Counter[Rail | None] = field(default_factory=Counter)  # it may be the cause
+    answered: Counter[Node] = field(default_factory=Counter)  # but the caller has asked again
     problem: tuple[str, str] | None = None  # the message and reason of the last RDMA failure
 
 
@@ -192,6 +193,7 @@ class Router:
         return (
             history.unavailable[node],
             max(node.backoff.until, route.backoff.until, health.backoff.until) > now,
+            history.answered[node],
             history.failures[node] + history.failures[rail],
             doubts if history.failures else 0,  # only first attempts explore
             self._load[node],

@@ -26,7 +26,7 @@ from ._job import Job
 from ._memory import Memory
 from ._pool import ChannelPool
 from ._registry import Lease, Registry
-from ._routes import History, Route, Router, resolve
+from ._routes import History, Node, Route, Router, resolve
 from ._types import Stats, error_for
 from ._verbs import Rail, open_rails
 from ._web_identity import BOTOCORE_METHOD, StoreSession, WebIdentity, sts_endpoints
@@ -119,14 +119,26 @@ class Transport:
         retries = _Retries(request.timeout or self.config.timeout)
         return self._send(job, request, receive, retries, rdma=False)
 
-    def transfer(self, job: Job, request: Request, receive: Callable[[Response], T]) -> T:
-        """Do as `request`, but move the object data by RDMA if possible."""
+    def transfer(
+        self,
+        job: Job,
+        request: Request,
+        receive: Callable[[Response], T],
+        answered: Counter[Node] | None = None,
+    ) -> T:
+        """Do as `request`, but move the object data by RDMA if possible.
+
+        Calls that share `answered` prefer different nodes.
+        """
+        retries = _Retries(self.config.timeout)
+        if answered is not None:
+            retries.history.answered = answered
         rdma = (
             self.config.transport != "http"
             and request.memory is not None
             and request.memory.size > 0
         )
-        return self._send(job, request, receive, _Retries(self.config.timeout), rdma=rdma)
+        return self._send(job, request, receive, retries, rdma=rdma)
 
     def _send(
         self,
@@ -180,6 +192,7 @@ class Transport:
                     pause = self._after_failure(request, route, retries, began, error)
                 else:
                     self._router.succeeded(route)
+                    retries.history.answered[route.node] += 1
                     return result
             job.pause(pause)
 
