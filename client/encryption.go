@@ -135,6 +135,18 @@ func checkRedirect(_ *http.Request, via []*http.Request) error {
 	return nil
 }
 
+// customerKeyHint explains the refusal of a HEAD, which has no message, if SSE-C may be the cause.
+func customerKeyHint(r *http.Response) string {
+	switch {
+	case r.StatusCode != http.StatusBadRequest && r.StatusCode != http.StatusForbidden:
+	case r.Request.Header.Get(customerKeyHeader) != "":
+		return "; check that the object was stored with this customer key"
+	case r.Header.Get(sseHeader+"-customer-algorithm") != "":
+		return "; the object needs its customer key (SSE-C)"
+	}
+	return ""
+}
+
 // redact removes a secret, which may be empty, from a message that quotes the request.
 func redact(message, secret string) string {
 	if secret == "" {

@@ -148,6 +148,7 @@ func failure(r *http.Response) *Error {
 	if e.bodiless && r.Header.Get("X-Amz-Request-Id") != "" {
 		e.Message = http.StatusText(e.Status)
 		e.Code = strings.ReplaceAll(e.Message, " ", "")
+		e.Message += customerKeyHint(r)
 	}
 	return e
 }
