@@ -32,6 +32,9 @@ func TestOpenTofuCreatesChangesAndDestroysABucket(t *testing.T) {
 		f.run(tofu, "plan", "-detailed-exitcode", "-var", "team="+team) // fails unless the plan is empty
 	}
 	f.requireTree(f.readObjects(""), tree{"public/hello": []byte("hello")})
+	if got := f.head("public/hello").ServerSideEncryption; got != "aws:kms" {
+		t.Errorf("the object has the encryption %q, want the bucket's", got)
+	}
 	f.run(tofu, "destroy", "-auto-approve")
 	f.requireBucketDeleted()
 }

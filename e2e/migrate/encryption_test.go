@@ -1,12 +1,8 @@
 package migrate
 
 import (
-	"bytes"
 	"encoding/base64"
-	"io/fs"
 	"net/http"
-	"os"
-	"path/filepath"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -15,6 +11,7 @@ import (
 	"github.com/minio/minio-go/v7/pkg/credentials"
 	"github.com/minio/minio-go/v7/pkg/encrypt"
 
+	"objstore/internal/sse/ssetest"
 	"objstore/internal/testcluster"
 )
 
@@ -69,20 +66,10 @@ func (r *rig) empty(bucket string) {
 	}
 }
 
-// markedFiles stops the destination, and returns its files that contain the marker.
-func (r *rig) markedFiles() (found []string) {
+// markedFile stops the destination, and returns one of its files with the marker, or "".
+func (r *rig) markedFile() string {
 	r.check(r.cluster.Stop())
-	r.check(filepath.WalkDir(r.cluster.Dir, func(path string, entry fs.DirEntry, err error) error {
-		if err != nil || !entry.Type().IsRegular() {
-			return err
-		}
-		data, err := os.ReadFile(path)
-		if bytes.Contains(data, []byte(marker)) {
-			found = append(found, path)
-		}
-		return err
-	}))
-	return found
+	return ssetest.Search(r.T, r.cluster.Dir, marker)[marker]
 }
 
 func TestEncryptedCopiesLeaveNoPlaintext(t *testing.T) {
@@ -98,7 +85,7 @@ func TestEncryptedCopiesLeaveNoPlaintext(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) { test(r.with(t)) })
 	}
-	if found := r.markedFiles(); found != nil {
+	if found := r.markedFile(); found != "" {
 		t.Errorf("plaintext in %q", found)
 	}
 }
@@ -240,7 +227,7 @@ func TestAClusterWithoutAKeyGetsPlaintextOnlyOnRequest(t *testing.T) {
 	r.empty("keyless")
 	r.mentions(r.migrate(0, "--ignore-encryption"), "stored unencrypted")
 	r.same("keyless")
-	if r.markedFiles() == nil {
+	if r.markedFile() == "" {
 		t.Error("the search misses plaintext")
 	}
 }

@@ -67,7 +67,8 @@ type cluster struct {
 	bin                  string
 	nodes                []*node
 	servers              testcluster.Cluster
-	offset               int // node i has the address 10.77.0.(offset+i+1)
+	tls                  *testcluster.Certificate // nil for plain HTTP
+	offset               int                      // node i has the address 10.77.0.(offset+i+1)
 	accessKey, secretKey string
 }
 
@@ -180,7 +181,7 @@ func (c *cluster) addNode(i int, env []string) {
 		env = append([]string{testcluster.NoCache}, env...)
 	}
 	// LD_PRELOAD has to reach objstore through nsenter, which is not set-user-id.
-	nd.Node = &testcluster.Node{Name: name, Binary: lookup(env, envBinary, c.bin), Host: nd.addr, Dirs: []string{nd.dir}, Prefix: c.inside(),
+	nd.Node = &testcluster.Node{Name: name, Binary: lookup(env, envBinary, c.bin), Host: nd.addr, Dirs: []string{nd.dir}, Prefix: c.inside(), TLS: c.tls,
 		Env: slices.Concat(device, []string{double.EnvFaults + "=" + nd.faults(), "OBJ_DRIVE_BALLAST_BYTES=4MiB", "OBJ_META_GROUPS=2",
 			"OBJ_DRIVE_RESERVE_BYTES=16MiB"}, env)}
 	c.nodes, c.servers.Nodes = append(c.nodes, nd), append(c.servers.Nodes, nd.Node)

@@ -79,6 +79,9 @@ func (c *cluster) runPython(python, args string) {
 	cmd := exec.Command("sh", "-c", `exec "$0" `+args, python)
 	cmd.Dir = pythonDir
 	cmd.Env = append(c.pythonEnv(), pythonPath(c.t), "E2E_CLUSTER="+c.serveControl())
+	if c.tls != nil {
+		cmd.Env = append(cmd.Env, "AWS_CA_BUNDLE="+c.tls.File)
+	}
 	runLogged(c.t, cmd)
 }
 

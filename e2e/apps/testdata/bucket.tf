@@ -44,6 +44,17 @@ resource "aws_s3_bucket_versioning" "b" {
   versioning_configuration { status = "Enabled" }
 }
 
+resource "aws_s3_bucket_server_side_encryption_configuration" "b" {
+  bucket = aws_s3_bucket.b.id
+  rule {
+    apply_server_side_encryption_by_default {
+      sse_algorithm     = "aws:kms"
+      kms_master_key_id = "default"
+    }
+    bucket_key_enabled = true
+  }
+}
+
 resource "aws_s3_bucket_public_access_block" "b" {
   bucket             = aws_s3_bucket.b.id
   ignore_public_acls = true
@@ -91,5 +102,5 @@ resource "aws_s3_object" "hello" {
   content    = "hello"
   acl        = "public-read"
   tags       = { team = var.team }
-  depends_on = [aws_s3_bucket_policy.b, aws_s3_bucket_versioning.b]
+  depends_on = [aws_s3_bucket_policy.b, aws_s3_bucket_versioning.b, aws_s3_bucket_server_side_encryption_configuration.b]
 }
