@@ -302,6 +302,8 @@ type permission struct {
 	prefix    string          // s3:prefix, when asking whether a key could be listed
 	optional  bool            // as in iam.Request
 	implied   bool            // as in iam.Request
+
+	upload *metadata.Encryption // stands in for that of the upload; see reconsiderUpload
 }
 
 // with returns the permission for another action on the same resource, in its form for versions if p names one.
@@ -362,6 +364,9 @@ func (q *request) require(p permission) error {
 	err := q.decide(&p)
 	if p.tags != nil && errors.Is(err, iam.ErrNoAllow) {
 		err = q.reconsiderRead(p, err)
+	}
+	if p.own && q.access.upload != nil {
+		err = q.reconsiderUpload(p, err)
 	}
 	if !oerr.Is(err, oerr.PermissionDenied) {
 		return err

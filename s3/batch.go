@@ -164,7 +164,13 @@ func (b *batch) resolveAll(indexes []int, key *sse.Key) error {
 		}
 	}
 	if locked {
-		b.opened.Unlock(b.q.ctx(), key)
+		err := b.q.unlockInTime(func(ctx context.Context) error {
+			b.opened.Unlock(ctx, key)
+			return ctx.Err()
+		})
+		if err != nil {
+			return err
+		}
 	}
 	for position, i := range indexes {
 		if b.items[i].err == nil {

@@ -27,6 +27,20 @@ func TestABucketsDefaultEncryptsUntilItIsDeleted(t *testing.T) {
 	s.expectEncryption(s.expect(user, "(200)", "PUT /bucket/key", "", withSSES3...), withSSES3)
 	s.expect(user, "AccessDenied", "PUT /bucket/key", "", withSSEC...)
 
+	otherKey := s.beginUpload(s.root, withKMSKey("models")...)
+	for _, forcesDefault := range []struct {
+		condition string
+		headers   []string
+	}{
+		{`"Condition":{"Null":{"s3:x-amz-server-side-encryption":true}}`, nil},
+		{`"Condition":{"Null":{"s3:x-amz-server-side-encryption":false,"s3:x-amz-server-side-encryption-aws-kms-key-id":true}}`, withKMSKey("")},
+	} {
+		forced := s.user(allowing("s3:PutObject", "*", forcesDefault.condition))
+		upload := s.beginUpload(forced, forcesDefault.headers...)
+		s.expect(forced, "(200)", "POST "+upload, listOfPart(s.expect(forced, "(200)", "PUT "+upload+"&partNumber=1", "data")))
+		s.expect(forced, "AccessDenied", "PUT "+otherKey+"&partNumber=1", "data")
+	}
+
 	s.expect(s.root, "(204)", "DELETE /bucket?encryption", "")
 	s.expect(s.root, "ServerSideEncryptionConfigurationNotFoundError", "GET /bucket?encryption", "")
 	s.expectEncryption(s.expect(user, "(200)", "PUT /bucket/key", ""), nil)

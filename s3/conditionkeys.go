@@ -1,6 +1,7 @@
 package s3
 
 import (
+	"cmp"
 	"crypto/tls"
 	"encoding/hex"
 	"math"
@@ -147,7 +148,8 @@ func (c *conditionKeys) encryption(key string) ([]string, error) {
 }
 
 func (c *conditionKeys) uploadEncryption(key string) ([]string, error) {
-	switch e, err := c.q.uploadEncryption(); {
+	stored, err := c.q.uploadEncryption()
+	switch e := cmp.Or(c.upload, stored); {
 	case err != nil:
 		return nil, err
 	case key == policy.KeySSE:

@@ -142,6 +142,27 @@ func (q *request) uploadEncryption() (*metadata.Encryption, error) {
 	return q.access.upload, err
 }
 
+// reconsiderUpload takes the decision on a part or a completion. An upload does not record which
+// headers created it, and a policy may forbid them in order to force the bucket's default. So a
+// denial is tried again with each shorter set of headers that gives the same encryption.
+func (q *request) reconsiderUpload(p permission, decision error) error {
+	actual := q.access.upload
+	for _, mode := range [...]metadata.EncryptionMode{metadata.Unencrypted, metadata.SSEKMS} {
+		if q.h.encrypter == nil || !actual.Mode.UsesKMS() || !oerr.Is(decision, oerr.PermissionDenied) {
+			break
+		}
+		resolved, err := q.h.encrypter.ResolveEncryption(q.ctx(), q.bucket, object.Encryption{Mode: mode})
+		if err != nil {
+			return err
+		}
+		if resolved.Mode == actual.Mode && resolved.KeyName == actual.KeyName {
+			p.upload = &metadata.Encryption{Mode: mode}
+			decision = q.decide(&p)
+		}
+	}
+	return decision
+}
+
 // uploadError translates the error of a part or a completion. As in AWS, a wrong customer key is
 // 400 there, and 403 on a read.
 func uploadError(err error) error {
@@ -169,7 +190,7 @@ func (q *request) unlock(obj *object.Object, body, checksums bool) error {
 		return apierr.Errorf(apierr.InvalidRequest, "The object was stored using a form of Server Side Encryption. "+
 			"The correct parameters must be provided to retrieve the object. Send its customer key (SSE-C).")
 	case obj.Unlock != nil && (body || mode == metadata.SSEC || checksums && mode.Opaque()):
-		return obj.Unlock(q.ctx(), key)
+		return q.unlockInTime(func(ctx context.Context) error { return obj.Unlock(ctx, key) })
 	}
 	return nil
 }

@@ -19,9 +19,11 @@ import (
 	"objstore/internal/format"
 	"objstore/internal/oerr"
 	"objstore/internal/policy"
+	"objstore/internal/sse"
 	"objstore/metadata"
 	"objstore/object"
 	"objstore/s3/auth/authtest"
+	"objstore/s3/rdma"
 	"objstore/shard/shardtest"
 )
 
@@ -256,6 +258,26 @@ func TestMetadataIsReadableWithoutTheKMS(t *testing.T) {
 	s.expectStatuses(s.batch(s.root, both), 200, 400)
 	both.Head = true
 	s.expectStatuses(s.batch(s.root, both), 200, 200)
+}
+
+// hangingKMS never unwraps a key.
+type hangingKMS struct{ sse.KMS }
+
+func (hangingKMS) Unwrap(ctx context.Context, _ string, _ []byte) (sse.Key, error) {
+	<-ctx.Done()
+	return sse.Key{}, ctx.Err()
+}
+
+func TestAnRDMAReadThatWaitsForTheKMSIsDeclined(t *testing.T) {
+	s := startTeam(t)
+	s.expect(s.root, "(200)", "PUT /bucket/key", "data", withSSES3...)
+	s.store.Engine = newEngineWithKMS(t, s.store.source, s.router, shardtest.NewCluster(3), hangingKMS{})
+	s.serve(Config{RDMA: rdma.Config{ClientTimeout: time.Second}}, func(d *Deps) { d.RDMA = &memory{} })
+	for line, body := range map[string]string{"GET /bucket/key": "", postBatch: s.encode(batchOf("key"))} {
+		if a := s.send(t, s.build(s.root, line, body, withToken...)); a.rdma().reply != "501" || !strings.Contains(fmt.Sprint(a.Header), "late") {
+			t.Errorf("%s: %d %v %s", line, a.StatusCode, a.Header, a.body)
+		}
+	}
 }
 
 func TestNamingAKeyNeedsAGrant(t *testing.T) {

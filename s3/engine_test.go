@@ -11,6 +11,7 @@ import (
 
 	"objstore/erasure"
 	"objstore/internal/ident"
+	"objstore/internal/sse"
 	"objstore/internal/sse/ssetest"
 	metarouter "objstore/metadata/router"
 	"objstore/object"
@@ -39,7 +40,7 @@ func newEngine(t testing.TB, source *objecttest.Source, routes metarouter.API, s
 	return newEngineWithKMS(t, source, routes, shards, &ssetest.KMS{})
 }
 
-func newEngineWithKMS(t testing.TB, source *objecttest.Source, routes metarouter.API, shards shard.Dialer, kms *ssetest.KMS) *object.Engine {
+func newEngineWithKMS(t testing.TB, source *objecttest.Source, routes metarouter.API, shards shard.Dialer, kms sse.KMS) *object.Engine {
 	t.Helper()
 	pool := shard.NewPool(192 << 20)
 	const wait = time.Minute // no healthy shard times out on an overloaded machine

@@ -71,3 +71,11 @@ func (q *request) writeInTime(write func(context.Context) error) error {
 	}
 	return err
 }
+
+// unlockInTime fetches the keys of a read. If the KMS is slow, an RDMA client is declined in time.
+func (q *request) unlockInTime(unlock func(context.Context) error) error {
+	if !q.servesRDMA() {
+		return unlock(q.ctx())
+	}
+	return q.writeInTime(unlock)
+}
