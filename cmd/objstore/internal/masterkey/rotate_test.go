@@ -146,7 +146,8 @@ func (r *rig) rotate(complete bool, want string) admin.KMSRotation {
 	if strings.Contains(text.String(), "may retire") != complete || !strings.Contains(text.String(), want) {
 		r.t.Fatalf("want complete=%t and %q:\n%s", complete, want, &text)
 	}
-	for key := range r.BucketKeys(r.t.Context()) {
+	for key, err := range r.BucketKeys(r.t.Context()) {
+		r.check(err)
 		for id, n := range r.nodes {
 			if got, err := n.deps.Keyring.Unwrap(r.t.Context(), key.Name, key.Wrapped); err != nil || got.ID() != key.ID {
 				r.t.Fatalf("node %d cannot unwrap a key: %v", id, err)
