@@ -22,6 +22,7 @@ type KeyManager interface {
 type KMSStatus struct {
 	Keys     []MasterKey `json:"keys"`
 	Problems []string    `json:"problems,omitempty"`
+	Untried  int         `json:"untried,omitempty"` // bucket keys that there was no time to unwrap
 }
 
 // MasterKey is one named key. A version has the form "file:ID" or "vault:v2".
@@ -39,7 +40,8 @@ type KMSRotation struct {
 	More      bool `json:"more,omitempty"` // time ran out; call again
 }
 
-// Rotated reports whether only the newest version of each key is needed. It ignores removed keys.
+// Rotated reports whether only the newest version of each key is needed. A rotation reports
+// the buckets of removed keys in Problems.
 func (s *KMSStatus) Rotated() bool {
 	for _, k := range s.Keys {
 		if k.Version != k.Newest {

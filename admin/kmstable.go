@@ -28,6 +28,9 @@ func (s *KMSStatus) write(w io.Writer) {
 		}
 		fmt.Fprintf(w, "%s\t%s\t%s\t%s\n", k.Name, cmp.Or(k.Version, "removed"), cmp.Or(k.Newest, "-"), listText(uses))
 	}
+	if s.Untried > 0 {
+		fmt.Fprintf(w, "warning: there was no time to try %s\n", plural(s.Untried, "bucket key"))
+	}
 	for _, p := range s.Problems {
 		fmt.Fprintln(w, "problem:", p)
 	}

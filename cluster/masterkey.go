@@ -10,6 +10,7 @@ import (
 // Limits of master keys. Apply enforces them.
 const (
 	MaxMasterKeys     = 1000
+	MaxFormerVersions = 256
 	maxMasterKeyCheck = 512
 )
 
@@ -18,6 +19,8 @@ type MasterKey struct {
 	Name string `json:"name"` // case-sensitive, as in Vault
 	// Check is a random value that the key has wrapped. A node that can unwrap it has the right key.
 	Check Bytes `json:"check,omitempty"`
+	// Former has the versions that rotations have replaced, oldest first.
+	Former []string `json:"former,omitempty"`
 }
 
 // MasterKeyChange replaces a key's check value if that is still Old. An empty Old adds the key, and
@@ -47,7 +50,7 @@ func (s *State) applySetMasterKey(cmd *Command) CommandResult {
 	switch {
 	case s.head.Format < format.Encryption:
 		return refuse(oerr.NotImplemented, "%s needs cluster format level %d", cmd.Op, format.Encryption)
-	case c == nil || c.Check == c.Old || len(c.Check) > maxMasterKeyCheck:
+	case c == nil || c.Check == c.Old || len(c.Check) > maxMasterKeyCheck || len(c.Former) > MaxFormerVersions:
 		return refuse(oerr.InvalidArgument, "%s: invalid check value", cmd.Op)
 	}
 	if res := checkMasterKeyName(c.Name); res.Code != 0 {

@@ -255,4 +255,6 @@ func TestVaultKeysSurviveRotationOutageAndRecovery(t *testing.T) {
 	v.write("objstore/keys/default", nil)
 	plain.awaitPut(n1, "refused", "default", 400, "wrong or revoked in Vault")
 	plain.awaitGet(n1, "refused", 404, "")
+	c.awaitAdmin("kms remove default --force", true)
+	c.awaitAdmin("kms status", false, "key default of bucket shared")
 }

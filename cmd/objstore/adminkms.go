@@ -42,7 +42,7 @@ func runKMSStatus(ctx context.Context, s *session, _ []string) error {
 	if err := s.show(&status); err != nil || len(status.Problems) == 0 {
 		return err
 	}
-	return errors.New("not every node has the same working master keys")
+	return errors.New("the master keys have problems")
 }
 
 func runKMSRotate(ctx context.Context, s *session, _ []string) error {

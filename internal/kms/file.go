@@ -69,7 +69,8 @@ func (f keyFile) cipher(name, version string) (cipher.AEAD, string, error) {
 		i = slices.IndexFunc(keys, func(k sse.Key) bool { return fileVersion(k) == version })
 	}
 	if i < 0 {
-		return nil, "", fail(oerr.KMSRefused, nil, "wrong master key: this node's key file lacks version %s", version)
+		return nil, "", fail(oerr.KMSRefused, nil,
+			"wrong master key: this node's key file lacks version %s; restore it above the current line", version)
 	}
 	derived, err := hkdf.Key(sha256.New, keys[i][:], nil, "objstore master key "+name, len(sse.Key{}))
 	if err != nil {

@@ -2,6 +2,7 @@ package kms
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -194,6 +195,10 @@ func (r *Keyring) renew(ctx context.Context, key *cluster.MasterKey, version str
 
 func (r *Keyring) replace(ctx context.Context, old *cluster.MasterKey, check []byte) error {
 	change := &cluster.MasterKeyChange{MasterKey: cluster.MasterKey{Name: old.Name, Check: cluster.Bytes(check)}, Old: old.Check}
+	if old.Name == sse.DefaultKeyName && old.Check != "" {
+		former := append(slices.Clone(old.Former), Version([]byte(old.Check)))
+		change.Former = former[max(0, len(former)-cluster.MaxFormerVersions):]
+	}
 	res, err := r.source.Exec(ctx, &cluster.Command{Op: cluster.OpSetMasterKey, RequestID: ident.New(), MasterKey: change})
 	if err != nil {
 		return err

@@ -4,8 +4,10 @@ import (
 	"maps"
 	"regexp"
 	"slices"
+	"strings"
 
 	"objstore/cluster"
+	"objstore/internal/sse"
 )
 
 var wrappedPrefix = regexp.MustCompile(`^(file:[0-9a-f]{16}|vault:v[0-9]{1,9}):`)
@@ -34,4 +36,11 @@ func Labels(v *cluster.View, uses map[string]map[string]int) []string {
 		}
 	}
 	return slices.Sorted(maps.Keys(set))
+}
+
+// Retired reports whether a rotation has replaced a version of the key file. An operator who appends
+// an archived line for a restore does not want to rotate back to it. Vault's versions only rise.
+func Retired(v *cluster.View, version string) bool {
+	key := v.MasterKeys[sse.DefaultKeyName]
+	return key != nil && strings.HasPrefix(version, "file:") && slices.Contains(key.Former, version)
 }

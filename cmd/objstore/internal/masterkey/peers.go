@@ -24,6 +24,12 @@ const (
 	concurrency = 8                         // calls to the backend, by one probe or rotation
 )
 
+// sample is a bucket key for a node to try. wire.MethodKeyProbe takes a list of them.
+type sample struct {
+	Name    string `json:"name"`
+	Wrapped []byte `json:"wrapped"`
+}
+
 // probe is a node's answer about one key. wire.MethodKeyProbe returns a list of them.
 type probe struct {
 	Name   string `json:"name"`
@@ -41,15 +47,17 @@ func (s *Service) Serve(handle func(wire.Method, wire.Role, wire.Handler)) {
 	})
 }
 
-func (s *Service) handleProbe(ctx context.Context, _ wire.Peer, _ []byte) ([]byte, error) {
+func (s *Service) handleProbe(ctx context.Context, _ wire.Peer, request []byte) ([]byte, error) {
+	var samples []sample
+	if err := json.Unmarshal(request, &samples); err != nil {
+		return nil, oerr.E("kms.probe", oerr.InvalidArgument, err)
+	}
 	ctx, cancel := context.WithTimeout(ctx, workTimeout)
 	defer cancel()
-	select {
-	case s.probing <- struct{}{}:
-		defer func() { <-s.probing }()
-	case <-ctx.Done():
-		return nil, oerr.Errorf("kms.probe", oerr.Busy, "another check of the master keys is still running")
+	if err := s.probing.take(ctx); err != nil {
+		return nil, err
 	}
+	defer s.probing.release()
 	v, err := s.view(ctx)
 	if err != nil {
 		return nil, err
@@ -58,18 +66,24 @@ func (s *Service) handleProbe(ctx context.Context, _ wire.Peer, _ []byte) ([]byt
 	probes := make([]probe, len(keys))
 	parallel.For(len(keys), concurrency, func(i int) {
 		newest, err := s.deps.Keyring.Newest(ctx, keys[i])
+		for _, b := range samples {
+			if err == nil && b.Name == keys[i].Name && kms.Version(b.Wrapped) != newest {
+				_, err = s.deps.Keyring.Unwrap(ctx, b.Name, b.Wrapped)
+			}
+		}
 		probes[i] = probe{keys[i].Name, newest, kms.Explain(err)}
 	})
 	return json.Marshal(probes)
 }
 
 // callAll calls every member, and passes each reply to use. It describes the calls that failed.
-func (s *Service) callAll(ctx context.Context, v *cluster.View, method wire.Method, use func(node string, reply []byte) error) (problems []string) {
+func (s *Service) callAll(ctx context.Context, v *cluster.View, method wire.Method, request []byte,
+	use func(node string, reply []byte) error) (problems []string) {
 	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
 	defer cancel()
 	ids := members(v)
 	replies, errs := make([][]byte, len(ids)), make([]error, len(ids))
-	parallel.For(len(ids), len(ids), func(i int) { replies[i], errs[i] = s.deps.Caller.Call(ctx, ids[i], method, nil) })
+	parallel.For(len(ids), len(ids), func(i int) { replies[i], errs[i] = s.deps.Caller.Call(ctx, ids[i], method, request) })
 	for i, err := range errs {
 		name := v.Nodes[ids[i]].Name
 		if err == nil {
@@ -92,7 +106,11 @@ type survey struct {
 	problems []string
 }
 
-func (s *Service) survey(ctx context.Context, v *cluster.View) survey {
+func (s *Service) survey(ctx context.Context, v *cluster.View, samples []sample) survey {
+	request, err := json.Marshal(samples)
+	if err != nil {
+		return survey{problems: []string{err.Error()}}
+	}
 	result := survey{newest: map[string]string{}}
 	if v.MasterKeys[sse.DefaultKeyName] == nil {
 		if _, err := s.deps.Keyring.Verify(ctx, sse.DefaultKeyName); err != nil {
@@ -100,7 +118,7 @@ func (s *Service) survey(ctx context.Context, v *cluster.View) survey {
 		}
 	}
 	nodes := map[probe][]string{} // that gave each answer
-	result.problems = append(result.problems, s.callAll(ctx, v, wire.MethodKeyProbe, func(node string, reply []byte) error {
+	result.problems = append(result.problems, s.callAll(ctx, v, wire.MethodKeyProbe, request, func(node string, reply []byte) error {
 		var probes []probe
 		err := json.Unmarshal(reply, &probes)
 		for _, p := range probes {
@@ -113,6 +131,9 @@ func (s *Service) survey(ctx context.Context, v *cluster.View) survey {
 		switch where := strings.Join(names, ", "); {
 		case p.Error != "":
 			result.problems = append(result.problems, fmt.Sprintf("key %s on %s: %s", p.Name, where, p.Error))
+		case kms.Retired(v, p.Newest):
+			result.problems = append(result.problems, fmt.Sprintf(
+				"key %s on %s: the key file ends with the retired version %s; move it above the current line", p.Name, where, p.Newest))
 		case len(names) == all:
 			result.newest[p.Name] = p.Newest
 		default:

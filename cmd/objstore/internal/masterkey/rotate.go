@@ -2,21 +2,13 @@ package masterkey
 
 import (
 	"context"
-	"fmt"
+	"errors"
 	"slices"
-	"sync"
-	"time"
-
-	"golang.org/x/sync/errgroup"
 
 	"objstore/admin"
 	"objstore/internal/kms"
 	"objstore/internal/wire"
-)
-
-const (
-	rewrapTime        = 10 * time.Second // of one call, which must end within the admin API's timeout
-	maxBucketProblems = 20
+	"objstore/metadata"
 )
 
 // RotateMasterKeys implements admin.KeyManager.
@@ -33,7 +25,7 @@ func (s *Service) RotateMasterKeys(ctx context.Context) (r admin.KMSRotation, _ 
 	if err != nil {
 		return r, err
 	}
-	nodes := s.survey(ctx, v)
+	nodes := s.survey(ctx, v, nil)
 	for name, newest := range nodes.newest {
 		if key := v.MasterKeys[name]; key != nil && kms.Version([]byte(key.Check)) != newest {
 			if err := s.deps.Keyring.Advance(ctx, key, newest); err != nil {
@@ -42,44 +34,31 @@ func (s *Service) RotateMasterKeys(ctx context.Context) (r admin.KMSRotation, _ 
 		}
 	}
 	if len(nodes.newest) > 0 {
-		unsettled := s.callAll(ctx, s.deps.Source.View(), wire.MethodKeySettle, func(string, []byte) error { return nil })
-		if err := s.rewrap(ctx, nodes.newest, &r); err != nil {
+		unsettled := s.callAll(ctx, s.deps.Source.View(), wire.MethodKeySettle, nil, func(string, []byte) error { return nil })
+		rewrapped, err := s.rewrap(ctx, nodes.newest)
+		if err != nil {
 			return r, err
 		}
-		nodes.problems = slices.Concat(nodes.problems, unsettled, r.Problems)
+		r.Rewrapped, r.More = rewrapped.done, rewrapped.left > 0
+		nodes.problems = slices.Concat(nodes.problems, unsettled, rewrapped.problems)
 	}
-	r.KMSStatus, err = s.status(ctx, nodes)
+	buckets, err := s.countBuckets(ctx)
+	r.KMSStatus = s.describe(nodes, buckets.uses)
 	return r, err
 }
 
-// rewrap brings bucket keys to the given versions. A key that fails does not hold up the others.
-func (s *Service) rewrap(ctx context.Context, versions map[string]string, r *admin.KMSRotation) error {
-	var mu sync.Mutex
-	var workers errgroup.Group
-	workers.SetLimit(concurrency)
-	defer workers.Wait() //nolint:errcheck // the workers report to r
-	began := time.Now()
-	for key, err := range s.deps.Buckets.BucketKeys(ctx) {
-		if err != nil {
-			return err
-		}
-		if want, ok := versions[key.Name]; !ok || kms.Version(key.Wrapped) == want {
-			continue
-		}
-		if r.More = time.Since(began) > rewrapTime; r.More {
-			break
-		}
-		workers.Go(func() error {
-			err := s.deps.Buckets.RewrapBucketKey(ctx, key)
-			mu.Lock()
-			defer mu.Unlock()
-			if err == nil {
-				r.Rewrapped++
-			} else if b := s.deps.Source.View().ByID[key.Bucket]; b != nil && len(r.Problems) < maxBucketProblems {
-				r.Problems = append(r.Problems, fmt.Sprintf("key %s of bucket %s: %s", key.Name, b.Name, kms.Explain(err)))
-			}
-			return nil
-		})
+// rewrap brings bucket keys to the given versions. Those of a removed key are problems, because
+// retiring their version would make the removal permanent.
+func (s *Service) rewrap(ctx context.Context, versions map[string]string) (*pass, error) {
+	removed := func(key metadata.BucketKey) bool { return s.deps.Source.View().MasterKeys[key.Name] == nil }
+	due := func(key metadata.BucketKey) bool {
+		want, agreed := versions[key.Name]
+		return removed(key) || agreed && kms.Version(key.Wrapped) != want
 	}
-	return nil
+	return s.eachKey(ctx, due, func(ctx context.Context, key metadata.BucketKey) error {
+		if removed(key) {
+			return errors.New("a removed key cannot be rotated: add it for the rotation, or delete the bucket")
+		}
+		return s.deps.Buckets.RewrapBucketKey(ctx, key)
+	})
 }

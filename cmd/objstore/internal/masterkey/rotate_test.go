@@ -93,15 +93,17 @@ func (r *rig) install(digits string, nodes ...ident.Node) {
 	}
 }
 
-func (r *rig) generate(id ident.Node) (store func()) {
+func (r *rig) generate(id ident.Node) (store func()) { return r.generateUnder("default", id) }
+
+func (r *rig) generateUnder(name string, id ident.Node) (store func()) {
 	ctx, cancel := context.WithCancel(r.t.Context())
-	key, wrapped, err := r.nodes[id].deps.Keyring.Generate(ctx, "default")
+	key, wrapped, err := r.nodes[id].deps.Keyring.Generate(ctx, name)
 	r.check(err)
 	return func() {
 		defer cancel()
 		r.mu.Lock()
 		defer r.mu.Unlock()
-		r.keys = append(r.keys, metadata.BucketKey{Bucket: r.bucket, Name: "default", ID: key.ID(), Wrapped: wrapped})
+		r.keys = append(r.keys, metadata.BucketKey{Bucket: r.bucket, Name: name, ID: key.ID(), Wrapped: wrapped})
 	}
 }
 
@@ -180,7 +182,7 @@ func TestAnInterruptedRotationContinues(t *testing.T) {
 		r.install("ab", 1, 2)
 		r.onRewrap = func() error { return errors.New("no quorum") }
 		r.rotate(false, "key default of bucket data: no quorum")
-		r.onRewrap = func() error { <-time.After(2 * rewrapTime); return nil }
+		r.onRewrap = func() error { <-time.After(2 * passTime); return nil }
 		part := r.rotate(false, "")
 		if !part.More || part.Rewrapped == 0 {
 			t.Fatalf("after the time ran out: %+v", part)
@@ -210,4 +212,34 @@ func TestANodeWithoutAKeyHasAProblemOnceABucketHasOne(t *testing.T) {
 	if err := s.check(t.Context(), row); !strings.Contains(kms.Explain(err), "has no master key") {
 		t.Error(err)
 	}
+}
+
+func TestARemovedKeyKeepsARotationIncomplete(t *testing.T) {
+	r := newRig(t, 1)
+	r.check(r.nodes[1].AddMasterKey(t.Context(), "finance"))
+	r.generateUnder("finance", 1)()
+	r.check(r.nodes[1].RemoveMasterKey(t.Context(), "finance", true))
+	r.install("ab", 1, 2)
+	got, err := r.nodes[1].RotateMasterKeys(t.Context())
+	if got.Rotated() || !strings.Contains(fmt.Sprint(got.Problems), "key finance of bucket data: a removed key") {
+		t.Errorf("%+v, %v", got, err)
+	}
+	r.check(r.nodes[1].AddMasterKey(t.Context(), "finance"))
+	r.rotate(true, "Rewrapped 1 bucket key")
+}
+
+func TestARestoredBucketGetsItsOldVersionWithoutARotationBack(t *testing.T) {
+	r := newRig(t, 1)
+	backup := slices.Clone(r.keys)
+	r.install("ab", 1, 2)
+	r.rotate(true, "")
+	r.install("b", 2)
+	r.keys = backup
+	if got, err := r.nodes[1].KMSStatus(t.Context()); !strings.Contains(fmt.Sprint(got.Problems), "on n2: wrong master key") {
+		t.Errorf("%+v, %v", got, err)
+	}
+	r.install("ba", 1, 2)
+	r.rotate(false, "move it above the current line")
+	r.install("ab", 1, 2)
+	r.rotate(true, "Rewrapped 1 bucket key")
 }

@@ -2,6 +2,7 @@
 //
 //	service.go  the status, and adding and removing keys
 //	peers.go    what all nodes are asked
+//	buckets.go  passes over all bucket keys
 //	rotate.go   rotation
 //	watch.go    the periodic check, its log messages and metrics
 package masterkey
@@ -47,14 +48,29 @@ type Deps struct {
 
 // Service implements admin.KeyManager. It is safe for concurrent use.
 type Service struct {
-	deps    Deps
-	probing chan struct{} // admits one probe, which leaves most connections to Vault for S3 requests
-	problem atomic.Value  // string; see Problem
+	deps Deps
+	// These admit one probe and one status, which leaves connections to Vault for S3 requests.
+	probing, checking turn
+	problem           atomic.Value // string; see Problem
 }
+
+// turn is a lock whose wait ends with a context.
+type turn chan struct{}
+
+func (t turn) take(ctx context.Context) error {
+	select {
+	case t <- struct{}{}:
+		return nil
+	case <-ctx.Done():
+		return oerr.Errorf("kms.check", oerr.Busy, "another check of the master keys is still running")
+	}
+}
+
+func (t turn) release() { <-t }
 
 // New returns a service. Run keeps Problem current.
 func New(deps Deps) *Service {
-	s := &Service{deps: deps, probing: make(chan struct{}, 1)}
+	s := &Service{deps: deps, probing: make(turn, 1), checking: make(turn, 1)}
 	s.problem.Store("")
 	return s
 }
@@ -67,20 +83,37 @@ func (s *Service) view(ctx context.Context) (*cluster.View, error) {
 	return v, v.Require(format.Encryption, "encryption")
 }
 
-// KMSStatus implements admin.KeyManager.
-func (s *Service) KMSStatus(ctx context.Context) (admin.KMSStatus, error) {
+// KMSStatus implements admin.KeyManager. Check values alone would miss a restored bucket that needs
+// a retired version. So every node tries one bucket key of each version, and this node tries all:
+// a key that was recreated in Vault reuses its version numbers.
+func (s *Service) KMSStatus(ctx context.Context) (status admin.KMSStatus, _ error) {
+	if err := s.checking.take(ctx); err != nil {
+		return status, err
+	}
+	defer s.checking.release()
 	v, err := s.view(ctx)
 	if err != nil {
-		return admin.KMSStatus{}, err
+		return status, err
 	}
-	return s.status(ctx, s.survey(ctx, v))
+	buckets, err := s.countBuckets(ctx)
+	if err != nil {
+		return status, err
+	}
+	nodes := s.survey(ctx, v, buckets.samples)
+	usable := func(key metadata.BucketKey) bool { return nodes.newest[key.Name] != "" }
+	tried, err := s.eachKey(ctx, usable, func(ctx context.Context, key metadata.BucketKey) error {
+		_, err := s.deps.Keyring.Unwrap(ctx, key.Name, key.Wrapped)
+		return err
+	})
+	if err != nil {
+		return status, err
+	}
+	status = s.describe(nodes, buckets.uses)
+	status.Problems, status.Untried = append(status.Problems, tried.problems...), tried.left
+	return status, nil
 }
 
-func (s *Service) status(ctx context.Context, nodes survey) (admin.KMSStatus, error) {
-	uses, err := s.countBuckets(ctx)
-	if err != nil {
-		return admin.KMSStatus{}, err
-	}
+func (s *Service) describe(nodes survey, uses map[string]map[string]int) admin.KMSStatus {
 	listed := s.deps.Source.View().MasterKeys
 	names := slices.AppendSeq(slices.Collect(maps.Keys(uses)), maps.Keys(listed))
 	slices.Sort(names)
@@ -92,28 +125,13 @@ func (s *Service) status(ctx context.Context, nodes survey) (admin.KMSStatus, er
 		}
 		status.Keys = append(status.Keys, key)
 	}
-	return status, nil
+	return status
 }
 
 // InUse names every version of a master key that the cluster needs. It works without the keys.
 func (s *Service) InUse(ctx context.Context) ([]string, error) {
-	uses, err := s.countBuckets(ctx)
-	return kms.Labels(s.deps.Source.View(), uses), err
-}
-
-// countBuckets counts the bucket keys by master key and version.
-func (s *Service) countBuckets(ctx context.Context) (map[string]map[string]int, error) {
-	uses := map[string]map[string]int{}
-	for key, err := range s.deps.Buckets.BucketKeys(ctx) {
-		if err != nil {
-			return nil, err
-		}
-		if uses[key.Name] == nil {
-			uses[key.Name] = map[string]int{}
-		}
-		uses[key.Name][kms.Version(key.Wrapped)]++
-	}
-	return uses, nil
+	buckets, err := s.countBuckets(ctx)
+	return kms.Labels(s.deps.Source.View(), buckets.uses), err
 }
 
 // AddMasterKey implements admin.KeyManager.
@@ -136,9 +154,9 @@ func (s *Service) RemoveMasterKey(ctx context.Context, name string, force bool) 
 		return oerr.Errorf(op, oerr.NoSuchEntity, "there is no master key %.80q: see objstore admin kms status", name)
 	}
 	if !force {
-		if uses, err := s.countBuckets(ctx); err != nil {
+		if buckets, err := s.countBuckets(ctx); err != nil {
 			return err
-		} else if len(uses[name]) > 0 {
+		} else if len(buckets.uses[name]) > 0 {
 			return oerr.Errorf(op, oerr.Conflict, "buckets need master key %s to read their objects: delete them, or pass --force", name)
 		}
 	}
