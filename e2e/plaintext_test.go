@@ -118,7 +118,8 @@ func (c *secureCluster) postForm(bucket, key string, fields http.Header, body []
 	}
 	file, err := w.CreateFormFile("file", "file")
 	must(c.t, err)
-	file.Write(body)
+	_, err = file.Write(body)
+	must(c.t, err)
 	must(c.t, w.Close())
 	c.send(http.MethodPost, c.secure.EndpointURL().String()+"/"+bucket, http.Header{"Content-Type": {w.FormDataContentType()}}, form.Bytes())
 }

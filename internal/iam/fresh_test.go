@@ -115,6 +115,9 @@ func TestAgeCountsFromTheStartOfARead(t *testing.T) {
 		must(t, a.Authorize(t.Context(), c.Root(), request("s3:ListAllMyBuckets")))
 		advance(time.Second)
 		wantKind(t, a.Stale(), oerr.Unavailable)
+		if a.ConfirmedWithin(4*time.Second) || !a.ConfirmedWithin(4*time.Second+1) {
+			t.Error("the copy is not exactly 4 s old")
+		}
 	})
 }
 
