@@ -10,6 +10,7 @@ import (
 )
 
 func TestABucketsDefaultEncryptsUntilItIsDeleted(t *testing.T) {
+	t.Parallel() // each change takes two seconds
 	s := startEncrypting(t)
 	user, mode := s.user(allowing("s3:PutObject s3:GetObject", "*")), sseMode{create: withKMSKey("payroll")}
 	s.expect(s.root, "(200)", "PUT /bucket?encryption",

@@ -23,7 +23,6 @@ import (
 	"objstore/metadata"
 	"objstore/object"
 	"objstore/s3/auth/authtest"
-	"objstore/s3/rdma"
 	"objstore/shard/shardtest"
 )
 
@@ -269,10 +268,11 @@ func (hangingKMS) Unwrap(ctx context.Context, _ string, _ []byte) (sse.Key, erro
 }
 
 func TestAnRDMAReadThatWaitsForTheKMSIsDeclined(t *testing.T) {
+	t.Parallel() // it waits for two deadlines
 	s := startTeam(t)
 	s.expect(s.root, "(200)", "PUT /bucket/key", "data", withSSES3...)
 	s.store.Engine = newEngineWithKMS(t, s.store.source, s.router, shardtest.NewCluster(3), hangingKMS{})
-	s.serve(Config{RDMA: rdma.Config{ClientTimeout: time.Second}}, func(d *Deps) { d.RDMA = &memory{} })
+	s.serve(Config{}, func(d *Deps) { d.RDMA = &memory{} })
 	for line, body := range map[string]string{"GET /bucket/key": "", postBatch: s.encode(batchOf("key"))} {
 		if a := s.send(t, s.build(s.root, line, body, withToken...)); a.rdma().reply != "501" || !strings.Contains(fmt.Sprint(a.Header), "late") {
 			t.Errorf("%s: %d %v %s", line, a.StatusCode, a.Header, a.body)
