@@ -123,8 +123,10 @@ func keptEncryption(r *rig) {
 		r.putMarked(r.old, "kept/opaque-kms", size, r.withKMS("tenant"))
 		r.putMarked(r.old, "kept/opaque-summed", max(size, 16), summed)
 	}
+	summed.Checksum = minio.ChecksumCRC64NVME // of the whole object
+	r.putMarked(r.old, "kept/opaque-crc", twoParts, summed)
 	r.put(r.old, "kept/plain", "x")
-	r.mentions(r.migrate(0, "--bucket=kept", "--verify"), "Read back     13", "no default encryption")
+	r.mentions(r.migrate(0, "--bucket=kept", "--verify"), "Read back     14", "no default encryption")
 	r.settled(0, "--bucket=kept", "--delete", "--overwrite")
 	check := func(r *rig) {
 		r.same("kept")
@@ -132,6 +134,7 @@ func keptEncryption(r *rig) {
 		r.encrypted("kept/opaque-kms", "aws:kms tenant")
 		r.encrypted("kept/plain", "")
 		r.sameChecksum("kept/opaque-summed", "X-Amz-Checksum-Sha256")
+		r.sameChecksum("kept/opaque-crc", "X-Amz-Checksum-Crc64nvme")
 	}
 	check(r)
 

@@ -20,12 +20,30 @@ import (
 
 const nodeWithoutKMS = 3
 
+// processCertificate serves every repetition of a test, because Go reads SSL_CERT_FILE only once.
+var processCertificate *testcluster.Certificate
+
+func (c *cluster) useTLS() {
+	if processCertificate == nil {
+		cert := testcluster.NewCertificate(c.t, c.address(0), c.address(1), c.address(2), c.address(3))
+		for _, file := range []*string{&cert.File, &cert.KeyFile} {
+			lasting := filepath.Join(c.fabric, filepath.Base(*file))
+			pem, err := os.ReadFile(*file)
+			c.check(err)
+			c.check(os.WriteFile(lasting, pem, 0o600))
+			*file = lasting
+		}
+		processCertificate = cert
+	}
+	c.tls = processCertificate
+	c.t.Setenv("SSL_CERT_FILE", c.tls.File)
+}
+
 // startForEncryption runs four nodes with HTTPS and the master key "tenant". The bucket "by-default"
 // encrypts with that key. nodeWithoutKMS has lost its key file, and answers as during an outage of Vault.
 func startForEncryption(t *testing.T) (*cluster, *minio.Client) {
 	c := &cluster{t: t, fabric: double.Need(t), dir: t.TempDir(), bin: testcluster.MustBinary(t)}
-	c.tls = testcluster.NewCertificate(t, c.address(0), c.address(1), c.address(2), c.address(3))
-	t.Setenv("SSL_CERT_FILE", c.tls.File)
+	c.useTLS()
 	key, link := testcluster.MasterKey(t), filepath.Join(t.TempDir(), "master.key")
 	setting, file, _ := strings.Cut(key, "=")
 	c.check(os.Link(file, link))
