@@ -14,7 +14,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
@@ -51,21 +50,18 @@ func startSecureCluster(t *testing.T, masterKey string) *secureCluster {
 		c.Nodes = append(c.Nodes, &testcluster.Node{Name: name, Binary: testcluster.MustBinary(t), Host: network.Host(i),
 			Port: testcluster.BasePort, Dirs: []string{filepath.Join(c.root, name)}, Env: env})
 	}
+	last := c.Nodes[3]
+	last.TLS = testcluster.NewCertificate(t, last.Host)
+	c.cert, c.http = last.TLS.File, &http.Client{Transport: last.TLS.Transport()}
 	testcluster.Manage(t, c)
 	must(t, c.Form(t.Context()))
-	last := c.Nodes[3]
-	cert := testcluster.NewCertificate(t, last.Host)
-	must(t, testcluster.StopNodes(syscall.SIGTERM, last))
-	must(t, last.Start("--tls-cert", cert.File, "--tls-key", cert.KeyFile))
-	c.cert, c.http = cert.File, &http.Client{Transport: cert.Transport()}
 	connect := func(n *testcluster.Node) *minio.Client {
-		cl, err := minio.New(strings.TrimPrefix(n.S3(), "http://"), &minio.Options{Secure: n == last, Transport: c.http.Transport,
+		cl, err := minio.New(fmt.Sprint(n.Host, ":", n.Port), &minio.Options{Secure: n == last, Transport: c.http.Transport,
 			Creds: credentials.NewStaticV4("rootkey", "rootsecret", ""), Region: "us-east-1", TrailingHeaders: true})
 		must(t, err)
 		return cl
 	}
 	c.plain, c.secure = connect(c.Nodes[0]), connect(last)
-	c.succeed("healthcheck", "--endpoint", c.secure.EndpointURL().String())
 	return c
 }
 

@@ -175,7 +175,7 @@ func uploadError(err error) error {
 // unlock checks a read's customer key, and fetches the key for a body or checksums that the
 // response will show. Other reads work while the KMS is down.
 func (q *request) unlock(obj *object.Object, body, checksums bool) error {
-	if headerValue(q.r.Header, sseHeader) != "" {
+	if headerValue(q.r.Header, sseHeader) != "" && obj.Encryption.Encrypted() { // releases ignored it
 		return invalidHeader(sseHeader, "omitted when reading")
 	}
 	key, err := q.customerKey(ownKeyHeaders)

@@ -165,7 +165,8 @@ func TestACustomerKeyMustFitItsObject(t *testing.T) {
 	s.expect(s.root, "InvalidRequest", "GET /bucket/secret?attributes", "", "x-amz-object-attributes", "ETag")
 	s.expect(s.root, "AccessDenied", "GET /bucket/secret", "", wrong...)
 	s.expect(s.root, "InvalidRequest", "GET /bucket/key", "", withSSEC...)
-	s.expect(s.root, "InvalidArgument", "GET /bucket/key", "", withSSES3...)
+	s.expect(s.root, "InvalidArgument", "GET /bucket/secret", "", withSSES3...)
+	s.expect(s.root, "(200)", "GET /bucket/key", "", withSSES3...)
 	s.expect(s.root, "InvalidRequest", "PUT /bucket/copy", "", "x-amz-copy-source", "bucket/secret")
 	s.expect(s.root, "InvalidRequest", "PUT /bucket/key", "", append(sourceKeyHeaders.with("a"), "x-amz-copy-source", "bucket/key")...)
 
