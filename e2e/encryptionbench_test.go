@@ -22,6 +22,9 @@ import (
 	"objstore/internal/sigv4"
 )
 
+// getWithChecksum is a GET as the AWS SDKs send it.
+const getWithChecksum = "GET+checksum"
+
 // BenchmarkEncryption compares the CPU time of all nodes for the same requests with and without
 // encryption. The two alternate in one bucket, together with a bare AES-GCM pass, and each figure is
 // the median of the rounds. Run it with -benchtime 1x.
@@ -33,7 +36,9 @@ func BenchmarkEncryption(b *testing.B) {
 				b.Fatal(err)
 			}
 			for _, mode := range []types.ServerSideEncryption{"AES256", "aws:kms"} {
-				b.Run(string(mode)+"/GET-4KiB", func(b *testing.B) { c.compareEncryption(b, mode, http.MethodGet, 4<<10, 8, 100, 101) })
+				for _, op := range []string{http.MethodGet, getWithChecksum} {
+					b.Run(fmt.Sprint(mode, "/", op, "-4KiB"), func(b *testing.B) { c.compareEncryption(b, mode, op, 4<<10, 8, 100, 101) })
+				}
 			}
 			b.Run("AES256/GET-64MiB", func(b *testing.B) { c.compareEncryption(b, "AES256", http.MethodGet, 64<<20, 1, 1, 61) })
 			b.Run("AES256/PUT-64MiB", func(b *testing.B) { c.compareEncryption(b, "AES256", http.MethodPut, 64<<20, 1, 1, 41) })
@@ -85,6 +90,10 @@ func (c *cluster) benchRequest(b *testing.B, mode types.ServerSideEncryption, me
 		req, err := http.NewRequestWithContext(b.Context(), method, url, nil)
 		if err != nil {
 			return err
+		}
+		if method == getWithChecksum {
+			req.Method = http.MethodGet
+			req.Header.Set("X-Amz-Checksum-Mode", "ENABLED")
 		}
 		if method == http.MethodPut {
 			if req.Body, req.ContentLength = io.NopCloser(bytes.NewReader(body)), int64(len(body)); mode != "" {

@@ -68,9 +68,9 @@ type Object struct {
 	// error nothing may be concluded from what w got: the edge must abort the connection. w may be an Interrupter.
 	WriteRange func(ctx context.Context, w io.Writer, off, n int64) error
 	Close      func()
-	// Unlock is nil unless the object is encrypted. It fetches the key or checks the customer's, and adds the checksums
+	// Unlock is nil unless the object is encrypted. It fetches the key or checks the customer's, and can add the checksums
 	// that an opaque mode hides. WriteRange calls it if necessary, without a customer key. It must not run beside other calls.
-	Unlock func(ctx context.Context, customerKey *sse.Key) error
+	Unlock func(ctx context.Context, customerKey *sse.Key, withChecksums bool) error
 }
 
 // ListRequest asks for one page.

@@ -22,7 +22,7 @@ type bucketKeyRef struct {
 
 type unwrappedKey struct {
 	id  ident.ID
-	key sse.Key
+	key *sse.Secret
 }
 
 // bucketKey returns a bucket's key under a master key. With create, it makes one on first use.
@@ -85,7 +85,7 @@ func (e *Engine) unwrap(ctx context.Context, row *metadata.BucketKey) (*unwrappe
 	if key.ID() != row.ID {
 		return nil, oerr.Errorf(bucketKeyOp, oerr.KMSUnavailable, "master key %q returned a different bucket key than it was given: check the KMS", row.Name)
 	}
-	return &unwrappedKey{row.ID, key}, nil
+	return &unwrappedKey{row.ID, sse.NewSecret(&key)}, nil
 }
 
 // BucketKeys yields the wrapped keys of all buckets. It ends after the first error.

@@ -167,7 +167,7 @@ func TestAnOutdatedViewDelaysEncryptedReads(t *testing.T) {
 	h.must(h.putWith(withKMS, "key", []byte("hello")))
 	ofDeletedBucket := h.open("key")
 	ofDeletedBucket.Encryption.KeyID = ident.New()
-	h.refuses(oerr.Unavailable, ofDeletedBucket.Unlock(t.Context(), nil))
+	h.refuses(oerr.Unavailable, ofDeletedBucket.Unlock(t.Context(), nil, true))
 	_, err := h.atLevel(format.Frozen).e.OpenBatch(t.Context(), testBucket, []BatchEntry{{Key: "key"}}, true)
 	h.refuses(oerr.Unavailable, err)
 }

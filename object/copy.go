@@ -69,7 +69,7 @@ func (e *Engine) openCopy(ctx context.Context, req *CopyRequest) (_ *Object, _ *
 		}
 	}
 	if err = checkCustomerKey(&src.Encryption, req.SrcCustomerKey); err == nil && src.Unlock != nil {
-		err = src.Unlock(ctx, req.SrcCustomerKey)
+		err = src.Unlock(ctx, req.SrcCustomerKey, true)
 	}
 	if err != nil {
 		return nil, nil, err

@@ -91,7 +91,7 @@ func TestShardsHoldExactlyTheSpecifiedCiphertext(t *testing.T) {
 				if byDMA && dma.total != size {
 					t.Errorf("%s: only %d bytes came by DMA", name, dma.total)
 				}
-				cipher := sse.NewObjectKey(withOwnKey.CustomerKey, res.Version.Encryption.Salt, "").Body(part.Salt, part.Size)
+				cipher := sse.NewSecret(withOwnKey.CustomerKey).Object(res.Version.Encryption.Salt, "").Body(part.Salt, part.Size)
 				var want []byte
 				for plain := range slices.Chunk(body, seg) {
 					want = cipher.Seal(want, plain, int64(len(want)/sse.StoredSegment))
@@ -234,6 +234,6 @@ func TestAForgedInlineBodyNeverReachesTheClient(t *testing.T) {
 	})
 	h.must(h.putWith(withS3, "key", []byte("hello")))
 	o := h.open("key")
-	h.refuses(oerr.Corrupt, o.Unlock(t.Context(), nil))
+	h.refuses(oerr.Corrupt, o.Unlock(t.Context(), nil, true))
 	h.refuses(oerr.Corrupt, o.WriteRange(t.Context(), &verifier{}, 0, 5))
 }

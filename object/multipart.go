@@ -8,6 +8,7 @@ import (
 	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
+	"objstore/internal/sse"
 	"objstore/metadata"
 )
 
@@ -246,7 +247,8 @@ func (e *Engine) ListParts(ctx context.Context, bucket, key string, id ident.ID,
 	}
 	page, err := e.parts(ctx, bucket, key, id, min(after, metadata.MaxParts), min(max, metadata.MaxListKeys))
 	if enc := page.Upload.Encryption; enc.Mode.Opaque() {
-		page.Unlock = e.lock(bucket, &metadata.Version{Key: key, Encryption: enc, Parts: page.Parts}, nil).unlock
+		locked := e.lock(bucket, &metadata.Version{Key: key, Encryption: enc, Parts: page.Parts}, nil)
+		page.Unlock = func(ctx context.Context, customerKey *sse.Key) error { return locked.unlock(ctx, customerKey, true) }
 	}
 	return page, err
 }

@@ -11,7 +11,7 @@ import (
 
 // objectKey is the key of one version or upload. It is nil for an unencrypted one.
 type objectKey struct {
-	*sse.ObjectKey
+	sse.ObjectKey
 	mode metadata.EncryptionMode
 }
 
@@ -23,7 +23,7 @@ func (e *Engine) newObjectKey(ctx context.Context, bucket string, asked Encrypti
 	}
 	enc := metadata.Encryption{Mode: asked.Mode, Salt: sse.NewSalt(), KeyName: asked.KeyName, Context: asked.Context}
 	if enc.Mode == metadata.SSEC {
-		key := deriveKey(asked.CustomerKey, &enc)
+		key := deriveKey(sse.NewSecret(asked.CustomerKey), &enc)
 		enc.KeyID = key.Verifier()
 		return enc, key, nil
 	}
@@ -32,7 +32,7 @@ func (e *Engine) newObjectKey(ctx context.Context, bucket string, asked Encrypti
 		return enc, nil, err
 	}
 	enc.KeyID = secret.id
-	return enc, deriveKey(&secret.key, &enc), nil
+	return enc, deriveKey(secret.key, &enc), nil
 }
 
 // objectKeyOf returns the key of an existing version or upload.
@@ -41,7 +41,7 @@ func (e *Engine) objectKeyOf(ctx context.Context, bucket string, enc *metadata.E
 		return nil, err
 	}
 	if enc.Mode == metadata.SSEC {
-		key := deriveKey(customer, enc)
+		key := deriveKey(sse.NewSecret(customer), enc)
 		if verifier := key.Verifier(); subtle.ConstantTimeCompare(verifier[:], enc.KeyID[:]) != 1 {
 			return nil, oerr.Errorf("object.key", oerr.WrongCustomerKey, "the object was encrypted with a different customer key")
 		}
@@ -54,7 +54,7 @@ func (e *Engine) objectKeyOf(ctx context.Context, bucket string, enc *metadata.E
 	if secret.id != enc.KeyID {
 		return nil, missingBucketKey(bucket, enc.KeyName)
 	}
-	return deriveKey(&secret.key, enc), nil
+	return deriveKey(secret.key, enc), nil
 }
 
 // checkCustomerKey fails unless a request has a customer key exactly if the object needs one.
@@ -69,6 +69,6 @@ func checkCustomerKey(enc *metadata.Encryption, customer *sse.Key) error {
 	return nil
 }
 
-func deriveKey(secret *sse.Key, enc *metadata.Encryption) *objectKey {
-	return &objectKey{sse.NewObjectKey(secret, enc.Salt, enc.Context), enc.Mode}
+func deriveKey(secret *sse.Secret, enc *metadata.Encryption) *objectKey {
+	return &objectKey{secret.Object(enc.Salt, enc.Context), enc.Mode}
 }

@@ -46,8 +46,8 @@ func (h *harness) expectUnlocks(key *sse.Key, repeats int) {
 	if len(o.Checksums) > 0 || len(o.Parts) > 0 && o.Parts[0].Checksum != nil {
 		h.t.Error("a locked object shows checksums")
 	}
-	h.must(o.Unlock(h.t.Context(), key))
-	h.must(o.Unlock(h.t.Context(), key))
+	h.must(o.Unlock(h.t.Context(), key, false))
+	h.must(o.Unlock(h.t.Context(), key, true))
 	h.expectSums(o.Checksums...)
 	h.must(o.WriteRange(h.t.Context(), &verifier{bytes.Repeat([]byte(telltale), repeats)}, 0, int64(repeats*len(telltale))))
 }
@@ -118,7 +118,7 @@ func TestCompletingNeedsTheCustomerKeyOnlyForAChecksum(t *testing.T) {
 	h.refuses(oerr.EncryptionMismatch, err)
 	_, err = h.e.Complete(t.Context(), without)
 	h.must(err)
-	h.must(h.open("key").Unlock(t.Context(), withOwnKey.CustomerKey))
+	h.must(h.open("key").Unlock(t.Context(), withOwnKey.CustomerKey, true))
 }
 
 func TestOnlyTheRightCustomerKeyIsAccepted(t *testing.T) {
@@ -130,7 +130,7 @@ func TestOnlyTheRightCustomerKeyIsAccepted(t *testing.T) {
 		return err
 	}
 	for key, kind := range map[*sse.Key]oerr.Kind{nil: oerr.EncryptionMismatch, {2}: oerr.WrongCustomerKey} {
-		h.refuses(kind, h.open("key").Unlock(ctx, key))
+		h.refuses(kind, h.open("key").Unlock(ctx, key, true))
 		h.refuses(kind, copyTo("plain", "key", key))
 		_, err := h.e.PutPart(ctx, &PutPartRequest{Bucket: testBucket, Key: "key", UploadID: upload, Number: 1, Body: bodyOf(body), CustomerKey: key})
 		h.refuses(kind, err)

@@ -37,7 +37,7 @@ type Batch struct {
 	// like Object.WriteRange, but it never uses direct placement.
 	WriteRanges func(ctx context.Context, w io.Writer, ranges []BatchRange) error
 	Close       func()
-	// Unlock is Object.Unlock for all encrypted entries. It changes the Results of those that fail. Entries
+	// Unlock is Object.Unlock for all encrypted entries, without checksums. It changes the Results of those that fail. Entries
 	// that need no customer key ignore it.
 	Unlock func(ctx context.Context, customerKey *sse.Key)
 }

@@ -29,12 +29,12 @@ func (e *Engine) lock(bucket string, v *metadata.Version, inline []byte) *locked
 	return &lockedVersion{e: e, bucket: bucket, v: v, sums: hideChecksums(v), inline: inline}
 }
 
-func (l *lockedVersion) unlock(ctx context.Context, customer *sse.Key) error {
+func (l *lockedVersion) unlock(ctx context.Context, customer *sse.Key, withChecksums bool) error {
 	key, err := l.e.objectKeyOf(ctx, l.bucket, &l.v.Encryption, customer)
-	if err != nil || l.key != nil {
-		return err
+	if err == nil && withChecksums {
+		err = l.sums.reveal(l.v, key)
 	}
-	if err := l.sums.reveal(l.v, key); err != nil {
+	if err != nil || l.key != nil {
 		return err
 	}
 	if len(l.inline) > 0 {
@@ -49,7 +49,7 @@ func (l *lockedVersion) unlock(ctx context.Context, customer *sse.Key) error {
 // unlocked returns the key for reading the body. Only a customer's key needs an earlier call of unlock.
 func (l *lockedVersion) unlocked(ctx context.Context) (key *objectKey, err error) {
 	if l.key == nil {
-		err = l.unlock(ctx, nil)
+		err = l.unlock(ctx, nil, false)
 	}
 	return l.key, err
 }
@@ -87,9 +87,9 @@ func (b *batchLookup) unlock(ctx context.Context, customer *sse.Key) {
 	for i, l := range b.locked {
 		err := unavailable
 		if l.v.Encryption.Mode == metadata.SSEC {
-			err = l.unlock(ctx, customer)
+			err = l.unlock(ctx, customer, false)
 		} else if err == nil {
-			if err = l.unlock(ctx, nil); oerr.Is(err, oerr.KMSUnavailable) {
+			if err = l.unlock(ctx, nil, false); oerr.Is(err, oerr.KMSUnavailable) {
 				unavailable = err
 			}
 		}

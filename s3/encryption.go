@@ -190,7 +190,7 @@ func (q *request) unlock(obj *object.Object, body, checksums bool) error {
 		return apierr.Errorf(apierr.InvalidRequest, "The object was stored using a form of Server Side Encryption. "+
 			"The correct parameters must be provided to retrieve the object. Send its customer key (SSE-C).")
 	case obj.Unlock != nil && (body || mode == metadata.SSEC || checksums && mode.Opaque()):
-		return q.unlockInTime(func(ctx context.Context) error { return obj.Unlock(ctx, key) })
+		return q.unlockInTime(func(ctx context.Context) error { return obj.Unlock(ctx, key, checksums) })
 	}
 	return nil
 }

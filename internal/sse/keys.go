@@ -9,11 +9,13 @@ import (
 	"context"
 	"crypto/aes"
 	"crypto/cipher"
-	"crypto/hkdf"
+	"crypto/hmac"
 	"crypto/rand"
 	"crypto/sha256"
 	"fmt"
+	"hash"
 	"io"
+	"sync/atomic"
 )
 
 // DefaultKeyName names the master key of SSE-S3, and of SSE-KMS requests that name none.
@@ -49,7 +51,43 @@ func NewKey() (k Key) {
 }
 
 // ID identifies a random key without revealing it.
-func (k Key) ID() [16]byte { return [16]byte(expand(k[:], "id")) }
+func (k Key) ID() [16]byte {
+	id := NewSecret(&k).expand("id")
+	return [16]byte(id[:])
+}
+
+// Secret derives keys from a bucket key or a customer's key. It is safe for concurrent use.
+//
+// Setting up an HMAC costs more than decrypting a small object, so a Secret keeps one for reuse.
+type Secret struct {
+	key  *Key
+	idle atomic.Pointer[keyedMAC]
+}
+
+type keyedMAC struct {
+	hash.Hash
+	buf []byte
+}
+
+// NewSecret returns a Secret, which keeps key.
+func NewSecret(key *Key) *Secret { return &Secret{key: key} }
+
+// expand is HKDF-Expand (RFC 5869) for one block of output, which is a single HMAC.
+func (s *Secret) expand(info ...string) Key {
+	mac := s.idle.Swap(nil)
+	if mac == nil {
+		mac = &keyedMAC{hmac.New(sha256.New, s.key[:]), make([]byte, 0, sha256.BlockSize)}
+	} else {
+		mac.Reset()
+	}
+	defer s.idle.Store(mac)
+	message := mac.buf
+	for _, part := range info {
+		message = append(message, part...)
+	}
+	mac.Write(append(message, 1))
+	return Key(mac.Sum(mac.buf))
+}
 
 // Salt makes a derived key unique. It is random and not secret.
 type Salt [16]byte
@@ -67,34 +105,34 @@ func NewSalt() (s Salt) {
 // uploaded twice, and ciphertext can get a new blob ID. The invariant: a body's key depends on a
 // salt that was drawn for this one pass over the plaintext.
 type ObjectKey struct {
-	prk     Key
+	secret  *Secret
+	salt    Salt
 	context string
 }
 
-// NewObjectKey derives from a bucket key or a customer's key. Context is the client's encryption context.
-func NewObjectKey(secret *Key, salt Salt, context string) *ObjectKey {
-	return &ObjectKey{Key(must(hkdf.Extract(sha256.New, secret[:], salt[:]))), context}
-}
+// Object returns the key for a salt and the client's encryption context.
+func (s *Secret) Object(salt Salt, context string) ObjectKey { return ObjectKey{s, salt, context} }
 
 // Verifier is stored to recognize a customer's key.
-func (k *ObjectKey) Verifier() [16]byte { return [16]byte(expand(k.prk[:], "verifier"+k.context)) }
+func (k ObjectKey) Verifier() [16]byte {
+	verifier := k.derive("verifier", nil)
+	return [16]byte(verifier[:])
+}
 
 // Body returns the cipher of one part of size plaintext bytes. An inline body has the zero salt.
-func (k *ObjectKey) Body(salt Salt, size int64) *Body {
-	return &Body{aead: must(cipher.NewGCM(k.block("body" + string(salt[:])))), size: size}
+func (k ObjectKey) Body(salt Salt, size int64) *Body {
+	key := k.derive("body", salt[:])
+	return &Body{aead: must(cipher.NewGCM(must(aes.NewCipher(key[:])))), size: size}
 }
 
 // Checksums returns the cipher for checksums of the plaintext. It draws and prepends its own nonces.
-func (k *ObjectKey) Checksums() cipher.AEAD {
-	return must(cipher.NewGCMWithRandomNonce(k.block("checksums")))
+func (k ObjectKey) Checksums() cipher.AEAD {
+	key := k.derive("checksums", nil)
+	return must(cipher.NewGCMWithRandomNonce(must(aes.NewCipher(key[:]))))
 }
 
-func (k *ObjectKey) block(label string) cipher.Block {
-	return must(aes.NewCipher(expand(k.prk[:], label+k.context)))
-}
-
-func expand(prk []byte, info string) []byte {
-	return must(hkdf.Expand(sha256.New, prk, info, len(Key{})))
+func (k ObjectKey) derive(label string, partSalt []byte) Key {
+	return k.secret.expand(label, string(k.salt[:]), string(partSalt), k.context)
 }
 
 // must is for calls that fail only on a wrong key length, which the types exclude.

@@ -2,12 +2,15 @@ package sse
 
 import (
 	"bytes"
+	"crypto/hkdf"
+	"crypto/sha256"
 	"encoding/json"
 	"fmt"
 	"log/slog"
 	"os"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 
 	"objstore/internal/oerr"
@@ -64,7 +67,7 @@ func TestTheFormatMatchesItsVectors(t *testing.T) {
 		t.Fatalf("%d vectors: %v", len(file.Vectors), err)
 	}
 	for _, v := range file.Vectors {
-		key := NewObjectKey((*Key)(v.Secret), Salt(v.Salt), v.Context)
+		key := NewSecret((*Key)(v.Secret)).Object(Salt(v.Salt), v.Context)
 		body := key.Body(Salt(v.PartSalt), v.Size)
 		if !bytes.Equal(sealAll(body, v.plain()), v.Stored) || StoredSize(v.Size) != int64(len(v.Stored)) {
 			t.Errorf("%s: the ciphertext differs", v.Name)
@@ -83,7 +86,7 @@ func TestTheFormatMatchesItsVectors(t *testing.T) {
 
 func TestASegmentOpensOnlyAtItsOwnPlace(t *testing.T) {
 	const size, s = 3 * PlainSegment, StoredSegment
-	key := NewObjectKey(&Key{1}, Salt{2}, "context")
+	key := NewSecret(&Key{1}).Object(Salt{2}, "context")
 	body := key.Body(Salt{3}, size)
 	stored := sealAll(body, testrand.Bytes(size, 1, 1))
 	for name, c := range map[string]struct {
@@ -96,9 +99,9 @@ func TestASegmentOpensOnlyAtItsOwnPlace(t *testing.T) {
 		"cut off, with its size": {key.Body(Salt{3}, 2*PlainSegment), stored[:2*s]},
 		"a smaller size":         {key.Body(Salt{3}, size-1), stored},
 		"another part":           {key.Body(Salt{4}, size), stored},
-		"another object":         {NewObjectKey(&Key{1}, Salt{4}, "context").Body(Salt{3}, size), stored},
-		"another context":        {NewObjectKey(&Key{1}, Salt{2}, "").Body(Salt{3}, size), stored},
-		"another secret":         {NewObjectKey(&Key{4}, Salt{2}, "context").Body(Salt{3}, size), stored},
+		"another object":         {NewSecret(&Key{1}).Object(Salt{4}, "context").Body(Salt{3}, size), stored},
+		"another context":        {NewSecret(&Key{1}).Object(Salt{2}, "").Body(Salt{3}, size), stored},
+		"another secret":         {NewSecret(&Key{4}).Object(Salt{2}, "context").Body(Salt{3}, size), stored},
 	} {
 		if plain, err := openAll(c.body, c.stored); !oerr.IsCorrupt(err) || plain != nil {
 			t.Errorf("%s: %d bytes, %v", name, len(plain), err)
@@ -117,7 +120,7 @@ func TestAKeyIsNeverPrinted(t *testing.T) {
 }
 
 func FuzzOpen(f *testing.F) {
-	key := NewObjectKey(&Key{1}, Salt{2}, "")
+	key := NewSecret(&Key{1}).Object(Salt{2}, "")
 	genuine := sealAll(key.Body(Salt{}, 5), []byte("hello"))
 	f.Add(genuine, int64(5), int64(0))
 	f.Fuzz(func(t *testing.T, stored []byte, size, segment int64) {
@@ -126,4 +129,21 @@ func FuzzOpen(f *testing.F) {
 			t.Fatalf("segment %d of %d bytes: %v", segment, size, err)
 		}
 	})
+}
+
+func TestConcurrentDerivationsAgreeWithTheStandardHKDF(t *testing.T) {
+	key := Key{1}
+	secret := NewSecret(&key)
+	var wg sync.WaitGroup
+	for range 4 {
+		wg.Go(func() {
+			for n := range 300 {
+				info := strings.Repeat("x", n)
+				if secret.expand(info[:n/2], info[n/2:]) != Key(must(hkdf.Expand(sha256.New, key[:], info, len(key)))) {
+					t.Errorf("wrong key for %d bytes of info", n)
+				}
+			}
+		})
+	}
+	wg.Wait()
 }

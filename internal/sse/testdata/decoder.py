@@ -5,7 +5,6 @@ those pages, never from the Go code.
 """
 
 import hashlib
-import hmac
 import json
 import re
 import unittest
@@ -51,16 +50,15 @@ class Part:
     context: bytes
     size: int
 
-    def key(self, label: bytes) -> bytes:
-        object_key = hmac.digest(self.salt, self.secret, "sha256")
-        return expand(object_key, label + self.context)
+    def key(self, label: bytes, part_salt: bytes = b"") -> bytes:
+        return expand(self.secret, label + self.salt + part_salt + self.context)
 
     def segments(self) -> Iterator[bytes]:
         """Yield the plaintext of each segment after verifying it."""
         count = (self.size + SEGMENT - 1) // SEGMENT
         if len(self.stored) != self.size + count * TAG:
             raise ValueError("the stored length does not fit the size")
-        cipher = AESGCM(self.key(b"body" + self.part_salt))
+        cipher = AESGCM(self.key(b"body", self.part_salt))
         for n in range(count):
             nonce = bytes(3) + n.to_bytes(8, "big") + bytes([n == count - 1])
             start = n * STORED_SEGMENT
