@@ -27,7 +27,7 @@ const getWithChecksum = "GET+checksum"
 
 // BenchmarkEncryption compares the CPU time of all nodes for the same requests with and without
 // encryption. The two alternate in one bucket, together with a bare AES-GCM pass, and each figure is
-// the median of the rounds. Run it with -benchtime 1x.
+// the median of the rounds. Run it with -benchtime 1x; it writes 30 GB.
 func BenchmarkEncryption(b *testing.B) {
 	for _, nodes := range []int{1, 4} {
 		b.Run(fmt.Sprint("nodes=", nodes), func(b *testing.B) {
@@ -40,15 +40,15 @@ func BenchmarkEncryption(b *testing.B) {
 					b.Run(fmt.Sprint(mode, "/", op, "-4KiB"), func(b *testing.B) { c.compareEncryption(b, mode, op, 4<<10, 8, 100, 101) })
 				}
 			}
-			b.Run("AES256/GET-64MiB", func(b *testing.B) { c.compareEncryption(b, "AES256", http.MethodGet, 64<<20, 1, 1, 61) })
-			b.Run("AES256/PUT-64MiB", func(b *testing.B) { c.compareEncryption(b, "AES256", http.MethodPut, 64<<20, 1, 1, 41) })
+			b.Run("AES256/GET-64MiB", func(b *testing.B) { c.compareEncryption(b, "AES256", http.MethodGet, 64<<20, 1, 1, 101) })
+			b.Run("AES256/PUT-64MiB", func(b *testing.B) { c.compareEncryption(b, "AES256", http.MethodPut, 64<<20, 1, 1, 81) })
 		})
 	}
 }
 
 func (c *cluster) compareEncryption(b *testing.B, mode types.ServerSideEncryption, method string, size, clients, requests, rounds int) {
 	body := randomBytes(1, 1, size)
-	send := [2]func() error{c.benchRequest(b, "", method, body), c.benchRequest(b, mode, method, body)}
+	var send [2]func() error
 	var pids []int
 	for _, n := range c.Nodes {
 		pids = append(pids, n.PID)
@@ -56,6 +56,9 @@ func (c *cluster) compareEncryption(b *testing.B, mode types.ServerSideEncryptio
 	var plain, added, bare []float64
 	pass := gcmPass(b, body)
 	for round := range rounds {
+		if round == 0 || method == http.MethodGet && requests == 1 && round%4 == 0 { // the cost depends on where the shards are
+			send = [2]func() error{c.benchRequest(b, "", method, body), c.benchRequest(b, mode, method, body)}
+		}
 		var cpu [2]float64
 		for _, i := range []int{round % 2, 1 - round%2} {
 			before := cpuSeconds(b, pids...)
