@@ -12,11 +12,9 @@ import (
 	"objstore/shard"
 )
 
-// Bytes of plaintext that go to the client together. They stay in a core's cache until then.
-const (
-	plainBuffer    = 288 << 10
-	plainBufferDMA = 1 << 20
-)
+// plainBuffer is the most plaintext that goes to the client together, in bytes. Less costs more wake-ups,
+// and more does not stay in a core's cache.
+const plainBuffer = 1 << 20
 
 // decrypter turns the stored bytes that a reading fetches into the plaintext of its ranges.
 //
@@ -100,15 +98,11 @@ func (d *decrypter) send(ctx context.Context, pieces iter.Seq[[]byte], n int64) 
 
 // borrow points out at read memory, if there is plenty. It cannot wait, because the reading holds a window.
 func (d *decrypter) borrow(ctx context.Context, n int64) *lease {
-	gate, limit := d.r.e.admit.read, int64(plainBuffer)
-	dma, isDMA := d.r.w.(shard.DMA)
-	if isDMA {
-		limit = plainBufferDMA
-	}
+	gate := d.r.e.admit.read
 	if gate.scarce() || d.r.isSlow() {
 		return nil
 	}
-	l := gate.bulk.try(fair.Caller(ctx), poolClass(int(min(max(n, sse.StoredSegment), limit))))
+	l := gate.bulk.try(fair.Caller(ctx), poolClass(int(min(max(n, sse.StoredSegment), plainBuffer))))
 	if l == nil {
 		return nil
 	}
@@ -117,7 +111,8 @@ func (d *decrypter) borrow(ctx context.Context, n int64) *lease {
 		l.release()
 		return nil
 	}
-	if d.out, d.dma = l.buf.B[:0:l.weight], nil; isDMA && dma.Reaches(l.buf) {
+	d.out, d.dma = l.buf.B[:0:l.weight], nil
+	if dma, ok := d.r.w.(shard.DMA); ok && dma.Reaches(l.buf) {
 		d.dma = l.buf
 	}
 	return l
