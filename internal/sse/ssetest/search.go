@@ -24,7 +24,7 @@ func Search(tb testing.TB, root string, texts ...string) map[string]string {
 		if err != nil {
 			return err
 		}
-		defer f.Close()
+		defer func() { _ = f.Close() }()
 		for at, n := int64(0), 0; err == nil; at += step {
 			if n, err = f.ReadAt(buf, at); bytes.Count(buf[:n], []byte{0}) == n { // preallocated
 				continue
