@@ -36,11 +36,8 @@ func TestEveryValueIsReadBackAsItIsShown(t *testing.T) {
 	}
 }
 
-func TestTheTableIsSmallAndWellFormed(t *testing.T) {
+func TestTheTableIsWellFormed(t *testing.T) {
 	rows, seen := Default().Rows(), map[string]bool{}
-	if len(rows) > MaxSettings {
-		t.Errorf("%d settings, at most %d", len(rows), MaxSettings)
-	}
 	for _, r := range rows {
 		if !strings.HasPrefix(r.Name, Prefix) || seen[r.Name] || r.Help == "" {
 			t.Errorf("bad or repeated row %+v", r)

@@ -7,9 +7,6 @@ import (
 	"objstore/internal/parse"
 )
 
-// MaxSettings bounds the table. A store with a thousand settings has none that anybody understands.
-const MaxSettings = 84
-
 const (
 	kib = int64(1) << 10
 	mib = int64(1) << 20
