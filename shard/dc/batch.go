@@ -8,7 +8,6 @@ import (
 
 	"objstore/internal/clientwait"
 	"objstore/internal/verbs"
-	"objstore/shard/internal/clientport"
 	"objstore/shard/internal/staged"
 )
 
@@ -70,25 +69,6 @@ func (o *Order) workRequests(batch []staged.Request) ([]verbs.DCWR, error) {
 func (o *Order) request(id uint64, op verbs.Opcode, local verbs.SGE, off uint64) verbs.DCWR {
 	return verbs.DCWR{ID: id, Op: op, Local: local, Remote: verbs.Remote{Addr: o.spec.Window.Addr + off, Key: o.spec.Window.Key}, AH: o.h.ah,
 		Target: o.spec.Peer.Target, Key: o.f.cfg.Key}
-}
-
-// borrowInitiator waits in arrival order for an initiator, and returns it only if posting is still permitted.
-func (o *Order) borrowInitiator(ctx context.Context, postBy time.Time) (*initiator, error) {
-	if err := staged.MayPost(ctx, postBy); err != nil {
-		return nil, err
-	}
-	in, err := o.on.takeInitiator(ctx, postBy)
-	if err != nil {
-		if why := o.on.port.Status().Err; why != nil { // a port that is down restarts no initiator
-			return nil, clientport.DownBecause(why)
-		}
-		return nil, err
-	}
-	if err := staged.MayPost(ctx, postBy); err != nil {
-		o.on.free <- in
-		return nil, err
-	}
-	return in, nil
 }
 
 // run posts work requests and waits for the completion of the last, which follows all others. After an error some may be outstanding.

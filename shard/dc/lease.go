@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"objstore/shard/internal/clientport"
+	"objstore/shard/internal/staged"
 )
 
 // Spec is what an order is for.
@@ -63,4 +64,23 @@ func (d *device) lease(ctx, wait context.Context, s Spec) (*Order, error) {
 		return nil, err
 	}
 	return newOrder(ctx, d, hold, h, s), nil
+}
+
+// borrowInitiator waits in arrival order for an initiator, and returns it only if posting is still permitted.
+func (o *Order) borrowInitiator(ctx context.Context, postBy time.Time) (*initiator, error) {
+	if err := staged.MayPost(ctx, postBy); err != nil {
+		return nil, err
+	}
+	in, err := o.on.takeInitiator(ctx, postBy)
+	if err != nil {
+		if why := o.on.port.Status().Err; why != nil { // a port that is down restarts no initiator
+			return nil, clientport.DownBecause(why)
+		}
+		return nil, err
+	}
+	if err := staged.MayPost(ctx, postBy); err != nil {
+		o.on.free <- in
+		return nil, err
+	}
+	return in, nil
 }
