@@ -29,7 +29,8 @@ LDFLAGS  = -s -w -X main.version=$(VERSION)
 BUILD    = $(GO) build -ldflags '$(LDFLAGS)'
 
 # The version comes from git describe above; stamping would fail where git distrusts the folder's owner.
-export GOFLAGS += -buildvcs=false -trimpath
+# Debug information takes a tenth of the compile time. The binaries are stripped, and stack traces do not use it.
+export GOFLAGS += -buildvcs=false -trimpath -gcflags=all=-dwarf=false
 # As in the shipped binary, so that builds, tests and linters share one compilation.
 export CGO_ENABLED = 0
 
