@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"objstore/internal/testenv"
 	"objstore/internal/verbs"
 	"objstore/internal/verbs/double"
 )
@@ -14,6 +15,7 @@ import (
 // The host has an InfiniBand adapter first, as many GPU hosts do.
 func TestMain(m *testing.M) {
 	const devices = "mlx5_0@/lid=5/rate=400,mlx5_1@10.1.0.1,mlx5_1:2@10.2.0.1+10.3.0.1,mlx5_2@10.4.0.1/nodc/rate=400,mlx5_3@10.5.0.1/rate=200"
+	testenv.Clear()
 	os.Exit(double.Main(m, devices, "10.1.0.1/24", "10.2.0.1/24", "10.3.0.1/24", "10.4.0.1/24", "10.5.0.1/24"))
 }
 

@@ -232,7 +232,7 @@ func TestBucketsSurviveFaultsAndRaces(t *testing.T) {
 	base := seedOf(t)
 	for i := range uint64(400) {
 		if err := bucketSchedule(t, base+i); err != nil {
-			t.Fatalf("OBJ_TEST_SEED=%d: %v", base+i, err)
+			t.Fatalf("CLUSTER_SEED=%d: %v", base+i, err)
 		}
 	}
 }

@@ -383,7 +383,7 @@ func TestReplicasOfFailedDrivesAreReplacedOneAtATime(t *testing.T) {
 		c := controllerOf(t, d, f, nil)
 		pass(t, c, f, 60)
 		if err := checkMembership(d.s.View(), f); err != nil {
-			t.Fatalf("OBJ_TEST_SEED=%d: at first: %v", base+i, err)
+			t.Fatalf("CLUSTER_SEED=%d: at first: %v", base+i, err)
 		}
 		bad := ident.Drive(1 + r.IntN(len(d.s.View().Drives)))
 		if r.IntN(2) == 0 {
@@ -396,7 +396,7 @@ func TestReplicasOfFailedDrivesAreReplacedOneAtATime(t *testing.T) {
 		f.faults = false
 		pass(t, c, f, 60)
 		if err := checkMembership(d.s.View(), f); err != nil {
-			t.Fatalf("OBJ_TEST_SEED=%d: drive %d failed: %v", base+i, bad, err)
+			t.Fatalf("CLUSTER_SEED=%d: drive %d failed: %v", base+i, bad, err)
 		}
 	}
 }
@@ -417,7 +417,7 @@ func TestAReplicaIDThatLeftNeverComesBack(t *testing.T) {
 				}
 				pass(t, c, f, 1)
 			}
-			t.Fatalf("OBJ_TEST_SEED=%d: %s drive %d: %v", base+i, what, id, checkMembership(d.s.View(), f))
+			t.Fatalf("CLUSTER_SEED=%d: %s drive %d: %v", base+i, what, id, checkMembership(d.s.View(), f))
 		}
 		settle("before", 0)
 		var tainted ident.Drive

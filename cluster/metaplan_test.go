@@ -55,7 +55,7 @@ func (s *simulation) rest() (moving int) {
 	before := s.raft.votes()
 	for quiet, n := 0, 0; quiet < 40; n++ {
 		if n == 5000 {
-			s.t.Fatalf("OBJ_TEST_SEED=%d: the groups never come to rest: %v", s.seed, layout(s.s.View()))
+			s.t.Fatalf("CLUSTER_SEED=%d: the groups never come to rest: %v", s.seed, layout(s.s.View()))
 		}
 		index, learners := s.s.View().Index, 0
 		for g, members := range s.raft.groups {
@@ -69,7 +69,7 @@ func (s *simulation) rest() (moving int) {
 				first[g], least[g] = voters, voters
 			}
 			if least[g] = min(least[g], voters); up <= voters/2 {
-				s.t.Fatalf("OBJ_TEST_SEED=%d: group %d has no live majority: %+v", s.seed, g, members)
+				s.t.Fatalf("CLUSTER_SEED=%d: group %d has no live majority: %+v", s.seed, g, members)
 			}
 		}
 		moving = max(moving, learners)
@@ -80,13 +80,13 @@ func (s *simulation) rest() (moving int) {
 	}
 	for id, g := range s.s.View().Groups {
 		if least[id] < min(first[id], countVoters(g.Replicas)) {
-			s.t.Fatalf("OBJ_TEST_SEED=%d: group %d was down to %d voters", s.seed, id, least[id])
+			s.t.Fatalf("CLUSTER_SEED=%d: group %d was down to %d voters", s.seed, id, least[id])
 		}
 	}
 	for g, votes := range s.raft.votes() {
 		for n, have := range votes {
 			if _, share := voteShare(s.s.View(), g); have > max(before[g][n], share) {
-				s.t.Fatalf("OBJ_TEST_SEED=%d: group %d went from votes %v to %v", s.seed, g, before[g], votes)
+				s.t.Fatalf("CLUSTER_SEED=%d: group %d went from votes %v to %v", s.seed, g, before[g], votes)
 			}
 		}
 	}
@@ -136,15 +136,15 @@ func (s *simulation) expect(voters int, without ...ident.Drive) {
 	v := s.s.View()
 	for id, g := range v.Groups {
 		if countVoters(g.Replicas) != voters || id != 0 && len(g.Replicas) != voters {
-			s.t.Fatalf("OBJ_TEST_SEED=%d: group %d has %+v, expected %d voters", s.seed, id, g.Replicas, voters)
+			s.t.Fatalf("CLUSTER_SEED=%d: group %d has %+v, expected %d voters", s.seed, id, g.Replicas, voters)
 		}
 	}
 	if n := v.ReplicasOn(without); n != 0 {
-		s.t.Fatalf("OBJ_TEST_SEED=%d: drives %v have %d replicas: %v", s.seed, without, n, layout(v))
+		s.t.Fatalf("CLUSTER_SEED=%d: drives %v have %d replicas: %v", s.seed, without, n, layout(v))
 	}
 	for id, n := range v.Nodes {
 		if hasReplica(v.Groups[0], id) == n.Removed {
-			s.t.Fatalf("OBJ_TEST_SEED=%d: node %d, removed %t: group 0 has %+v", s.seed, id, n.Removed, v.Groups[0].Replicas)
+			s.t.Fatalf("CLUSTER_SEED=%d: node %d, removed %t: group 0 has %+v", s.seed, id, n.Removed, v.Groups[0].Replicas)
 		}
 	}
 }
@@ -166,11 +166,11 @@ func (s *simulation) expectEven() {
 			leads += btoi(id != 0 && g.Replicas[0].Node == n)
 		}
 		if replicas, leaders = append(replicas, l.nodeLoad[n]), append(leaders, leads); width(drives) > 1 {
-			s.t.Errorf("OBJ_TEST_SEED=%d: the drives of node %d have %v replicas", s.seed, n, drives)
+			s.t.Errorf("CLUSTER_SEED=%d: the drives of node %d have %v replicas", s.seed, n, drives)
 		}
 	}
 	if width(replicas) > 1 || width(leaders) > 2 {
-		s.t.Errorf("OBJ_TEST_SEED=%d: the nodes have %v replicas and %v preferred leaders", s.seed, replicas, leaders)
+		s.t.Errorf("CLUSTER_SEED=%d: the nodes have %v replicas and %v preferred leaders", s.seed, replicas, leaders)
 	}
 }
 

@@ -64,7 +64,7 @@ func (s *simulation) expectShares() {
 	for g, votes := range s.raft.votes() {
 		for _, have := range votes {
 			if _, share := voteShare(s.s.View(), g); have > share {
-				s.t.Fatalf("OBJ_TEST_SEED=%d: group %d has votes %v", s.seed, g, votes)
+				s.t.Fatalf("CLUSTER_SEED=%d: group %d has votes %v", s.seed, g, votes)
 			}
 		}
 	}

@@ -159,7 +159,7 @@ func sameView(a, b *View) bool {
 }
 
 func seedOf(t *testing.T) uint64 {
-	if s := os.Getenv("OBJ_TEST_SEED"); s != "" {
+	if s := os.Getenv("CLUSTER_SEED"); s != "" {
 		n, err := strconv.ParseUint(s, 10, 64)
 		if err != nil {
 			t.Fatal(err)
@@ -177,7 +177,7 @@ func TestRandomCommandsKeepTheInvariants(t *testing.T) {
 	for run := range uint64(30) {
 		r := rand.New(rand.NewPCG(seed, run))
 		if err := runRandom(r, 400, &accepted); err != nil {
-			t.Fatalf("OBJ_TEST_SEED=%d, run %d: %v", seed, run, err)
+			t.Fatalf("CLUSTER_SEED=%d, run %d: %v", seed, run, err)
 		}
 	}
 	if accepted < 30*400/12 { // usually between an eighth and a sixth

@@ -48,7 +48,7 @@ func (s *simulation) settle(after string) {
 			return
 		}
 	}
-	s.t.Fatalf("OBJ_TEST_SEED=%d: after %s: %v", s.seed, after, checkMembership(s.s.View(), s.raft))
+	s.t.Fatalf("CLUSTER_SEED=%d: after %s: %v", s.seed, after, checkMembership(s.s.View(), s.raft))
 }
 
 // loseStore retires every recorded replica on a drive.

@@ -98,16 +98,16 @@ func digestBytes(b []byte) digest {
 	return d
 }
 
-// seed is random, or OBJ_E2E_SEED, and is printed.
+// seed is random, or E2E_SEED, and is printed.
 func seed(t *testing.T) uint64 {
 	s := rand.Uint64()
-	if text := os.Getenv("OBJ_E2E_SEED"); text != "" {
+	if text := os.Getenv("E2E_SEED"); text != "" {
 		var err error
 		if s, err = strconv.ParseUint(text, 10, 64); err != nil {
-			t.Fatalf("OBJ_E2E_SEED: %v", err)
+			t.Fatalf("E2E_SEED: %v", err)
 		}
 	}
-	t.Logf("OBJ_E2E_SEED=%d", s)
+	t.Logf("E2E_SEED=%d", s)
 	return s
 }
 

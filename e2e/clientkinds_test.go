@@ -19,6 +19,7 @@ import (
 	"github.com/minio/minio-go/v7/pkg/credentials"
 
 	"objstore/internal/patience"
+	"objstore/internal/testenv"
 )
 
 // awsCLI is awscli, version 1 or 2.
@@ -203,23 +204,18 @@ func nodeModules(t *testing.T) string {
 		switch {
 		case err == nil && !works():
 			t.Fatalf("node does not find @aws-sdk/client-s3 in %s", dir)
-		case err != nil && (time.Now().After(deadline) || maySkip()):
+		case err != nil && (time.Now().After(deadline) || !testenv.Strict()):
 			missing(t, "@aws-sdk/client-s3", fmt.Sprintf("npm install --prefix %s %s (tried: %v %s)", dir, sdkJS, err, out))
 		}
 	}
 	return dir
 }
 
-// missing fails, or skips when that is allowed: a test that quietly skips proves nothing.
+// missing ends a test that lacks a client.
 func missing(t *testing.T, what, how string) {
 	t.Helper()
-	if maySkip() {
-		t.Skipf("%s is not there and OBJ_E2E_ALLOW_SKIP=1", what)
-	}
-	t.Fatalf("%s is not there: %s, or set OBJ_E2E_ALLOW_SKIP=1", what, how)
+	testenv.Missing(t, "%s is not there: %s", what, how)
 }
-
-func maySkip() bool { return os.Getenv("OBJ_E2E_ALLOW_SKIP") == "1" }
 
 func writeFile(t *testing.T, path, text string) {
 	t.Helper()

@@ -253,13 +253,13 @@ func (c *linearClient) list(ctx context.Context, endpoint string) {
 func TestHistoriesAreLinearizableWhileNodesDieAndStall(t *testing.T) {
 	t.Parallel()
 	seed := uint64(time.Now().UnixNano())
-	if s := os.Getenv("OBJ_E2E_SEED"); s != "" {
+	if s := os.Getenv("E2E_SEED"); s != "" {
 		var err error
 		if seed, err = strconv.ParseUint(s, 10, 64); err != nil {
 			t.Fatal(err)
 		}
 	}
-	t.Logf("OBJ_E2E_SEED=%d", seed)
+	t.Logf("E2E_SEED=%d", seed)
 	c := startCluster(t, options{defaults: true, env: []string{"OBJ_META_GROUPS=1"}}) // one leader, which faults can aim at
 	rc := newRawClient(c, linearTimeout)
 	defer rc.close()

@@ -13,6 +13,7 @@ import (
 
 	"objstore/internal/patience"
 	"objstore/internal/testcluster"
+	"objstore/internal/testenv"
 )
 
 // syncLimit is for each step with the whole tree, which takes a minute where nothing else wants the processors.
@@ -136,9 +137,6 @@ func countFiles(t *testing.T, dir string) int {
 func need(t *testing.T, program, pkg string) {
 	t.Helper()
 	if _, err := exec.LookPath(program); err != nil {
-		if os.Getenv("OBJ_E2E_ALLOW_SKIP") == "1" {
-			t.Skipf("%s is not installed (Debian package %s) and OBJ_E2E_ALLOW_SKIP=1", program, pkg)
-		}
-		t.Fatalf("%s is not installed: apt-get install %s, or set OBJ_E2E_ALLOW_SKIP=1", program, pkg)
+		testenv.Missing(t, "%s is not installed: apt-get install %s", program, pkg)
 	}
 }

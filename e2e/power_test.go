@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"objstore/internal/patience"
+	"objstore/internal/testenv"
 )
 
 const (
@@ -238,8 +239,5 @@ func needRoot(t *testing.T) {
 	if os.Geteuid() == 0 {
 		return
 	}
-	if os.Getenv("OBJ_E2E_ALLOW_SKIP") == "1" {
-		t.Skip("mounting file systems needs root, and OBJ_E2E_ALLOW_SKIP=1")
-	}
-	t.Fatal("mounting file systems needs root; run as root, or set OBJ_E2E_ALLOW_SKIP=1")
+	testenv.Missing(t, "mounting file systems needs root")
 }

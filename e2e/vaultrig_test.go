@@ -15,6 +15,7 @@ import (
 
 	"objstore/internal/patience"
 	"objstore/internal/testcluster"
+	"objstore/internal/testenv"
 )
 
 // vaultServer is a real Vault with TLS and storage, set up as in docs/operations/encryption.md.
@@ -40,8 +41,8 @@ type vaultReply struct {
 func startVault(t *testing.T) *vaultServer {
 	cache, _ := os.UserCacheDir()
 	v := &vaultServer{t: t, binary: filepath.Join(cache, "objstore-e2e/apps/vault/bin/vault"), dir: t.TempDir()}
-	if _, err := os.Stat(v.binary); err != nil && os.Getenv("CI") != "true" {
-		t.Skipf("%v; run scripts/test-apps-tools vault", err)
+	if _, err := os.Stat(v.binary); err != nil {
+		testenv.Missing(t, "%v; run scripts/test-apps-tools vault", err)
 	}
 	host := testcluster.MustReserve(t).Host(1)
 	address := fmt.Sprint(host, ":", testcluster.BasePort)

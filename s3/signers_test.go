@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"objstore/internal/testenv"
 	"objstore/s3/auth"
 )
 
@@ -15,7 +16,7 @@ import (
 func runSigner(t *testing.T, program string, args ...string) string {
 	t.Helper()
 	if _, err := exec.LookPath(program); err != nil {
-		t.Skipf("%s is not installed", program)
+		testenv.Missing(t, "%s is not installed", program)
 	}
 	cmd := exec.CommandContext(t.Context(), program, args...)
 	cmd.Dir = t.TempDir()
@@ -23,7 +24,7 @@ func runSigner(t *testing.T, program string, args ...string) string {
 		"AWS_ACCESS_KEY_ID=" + testKey, "AWS_SECRET_ACCESS_KEY=" + testSecret}
 	out, err := cmd.CombinedOutput()
 	if strings.Contains(string(out), "No module named 'boto3'") {
-		t.Skip("python3-boto3 is not installed")
+		testenv.Missing(t, "python3-boto3 is not installed")
 	}
 	if err != nil {
 		t.Fatalf("%s %q: %v\n%s", program, args, err, out)

@@ -10,6 +10,8 @@ import (
 	"strings"
 
 	"golang.org/x/sys/unix"
+
+	"objstore/internal/testenv"
 )
 
 func testS3fsFuse(f *fixture) {
@@ -49,10 +51,10 @@ func (f *fixture) mountBucket() string {
 	s3fs, dir := f.systemProgram("s3fs"), f.TempDir()
 	const probe = `mount -i -t fuse -o fd=3,rootmode=40000,user_id=0,group_id=0 probe "$0" 3<>/dev/fuse`
 	if _, err := os.Stat("/dev/fuse"); err != nil {
-		f.Skipf("FUSE is unavailable: %v", err)
+		testenv.Missing(f, "FUSE is unavailable: %v", err)
 	}
 	if out, err := exec.Command("unshare", "--mount", "sh", "-c", probe, dir).CombinedOutput(); err != nil {
-		f.Skipf("cannot mount FUSE in a private mount namespace (needs root): %v: %s", err, out)
+		testenv.Missing(f, "cannot mount FUSE in a private mount namespace (needs root): %v: %s", err, out)
 	}
 	f.writeTree(".", tree{".passwd-s3fs": []byte(f.cluster.AccessKey + ":" + f.cluster.SecretKey + "\n")})
 	cmd := exec.Command("unshare", "--mount", s3fs, f.bucket, dir, "-f", "-o", "url="+f.endpoint, "-o", "use_path_request_style")

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"objstore/internal/patience"
+	"objstore/internal/testenv"
 )
 
 // systemProgram returns the path of a program that scripts/test-tools installs.
@@ -38,10 +39,7 @@ func (f *fixture) requireInstalled(err error, installer string) {
 	if err == nil {
 		return
 	}
-	if os.Getenv("CI") == "true" {
-		f.Fatalf("%v; run %s", err, installer)
-	}
-	f.Skipf("%v; run %s", err, installer)
+	testenv.Missing(f, "%v; run %s", err, installer)
 }
 
 // script returns the absolute path of a file in testdata.

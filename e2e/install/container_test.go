@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"objstore/internal/patience"
+	"objstore/internal/testenv"
 )
 
 // container is a running system with systemd as process 1.
@@ -29,10 +30,7 @@ func require(t *testing.T, err error) {
 	if err == nil {
 		return
 	}
-	if os.Getenv("CI") == "true" {
-		t.Fatal(err)
-	}
-	t.Skip(err)
+	testenv.Missing(t, "%v", err)
 }
 
 func requirePrograms(t *testing.T, names ...string) {
@@ -174,7 +172,7 @@ func shell(ctx context.Context, dir, script string, args ...string) (string, err
 	cmd := exec.CommandContext(ctx, "sh", append([]string{"-ec", script, "sh"}, args...)...)
 	cmd.Dir = dir
 	// An outer make must not pass on its variables.
-	cmd.Env = append(os.Environ(), "MAKEFLAGS=")
+	cmd.Env = append(testenv.Environ(), "MAKEFLAGS=")
 	return output(cmd)
 }
 

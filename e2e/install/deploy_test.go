@@ -8,6 +8,8 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"objstore/internal/testenv"
 )
 
 func TestTheUnitStartsAfterRDMAHardwareWithoutNeedingIt(t *testing.T) {
@@ -25,8 +27,8 @@ func expectAlerts(t *testing.T, h history, step, end string, alerts ...string) {
 	t.Helper()
 	cache, _ := os.UserCacheDir()
 	promtool := filepath.Join(cache, "objstore-e2e/apps/promtool/bin/promtool")
-	if _, err := os.Stat(promtool); err != nil && os.Getenv("CI") != "true" {
-		t.Skipf("%v; run scripts/test-apps-tools", err)
+	if _, err := os.Stat(promtool); err != nil {
+		testenv.Missing(t, "%v; run scripts/test-apps-tools", err)
 	}
 	type object = map[string]any
 	var input, fired []object

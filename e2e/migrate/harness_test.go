@@ -16,6 +16,7 @@ import (
 
 	"objstore/internal/patience"
 	"objstore/internal/testcluster"
+	"objstore/internal/testenv"
 )
 
 // server is an S3 endpoint with its root key, and a client that uses the key.
@@ -62,10 +63,7 @@ func (r *rig) tool(name string) string {
 	r.check(err)
 	path := filepath.Join(cache, "objstore-e2e", "apps", "conda", "bin", name)
 	if _, err := os.Stat(path); err != nil {
-		if os.Getenv("CI") == "true" {
-			r.Fatalf("%v; run scripts/test-apps-tools", err)
-		}
-		r.Skipf("%v; run scripts/test-apps-tools", err)
+		testenv.Missing(r, "%v; run scripts/test-apps-tools", err)
 	}
 	return path
 }

@@ -327,13 +327,13 @@ func (c *cluster) sumSeries(text, series string) float64 {
 
 func seed(t *testing.T) *rand.ChaCha8 {
 	s := rand.Uint64()
-	if text := os.Getenv("OBJ_E2E_SEED"); text != "" {
+	if text := os.Getenv("E2E_SEED"); text != "" {
 		var err error
 		if s, err = strconv.ParseUint(text, 10, 64); err != nil {
 			t.Fatal(err)
 		}
 	}
-	t.Logf("OBJ_E2E_SEED=%d", s)
+	t.Logf("E2E_SEED=%d", s)
 	var k [32]byte
 	for i := range 8 {
 		k[i] = byte(s >> (8 * i))

@@ -15,6 +15,7 @@ import (
 	"testing"
 
 	"objstore/internal/patience"
+	"objstore/internal/testenv"
 )
 
 // prometheusAddr is in the test's own network namespace.
@@ -28,10 +29,8 @@ func prometheusProgram(t *testing.T) string {
 	if err == nil {
 		_, err = os.Stat(path)
 	}
-	if err != nil && os.Getenv("CI") == "true" {
-		t.Fatalf("%v; run scripts/test-apps-tools", err)
-	} else if err != nil {
-		t.Skipf("%v; run scripts/test-apps-tools", err)
+	if err != nil {
+		testenv.Missing(t, "%v; run scripts/test-apps-tools", err)
 	}
 	return path
 }

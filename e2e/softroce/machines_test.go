@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"objstore/internal/testcluster"
+	"objstore/internal/testenv"
 )
 
 const (
@@ -82,7 +83,7 @@ func needMachines(t *testing.T) {
 	t.Helper()
 	out, err := prepared()
 	var exit *exec.ExitError
-	if errors.As(err, &exit) && exit.ExitCode() == cannotRun && os.Getenv("CI") != "true" {
+	if errors.As(err, &exit) && exit.ExitCode() == cannotRun && !testenv.Strict() {
 		lines := strings.Split(strings.TrimSpace(string(out)), "\n")
 		t.Skip(lines[len(lines)-1])
 	}

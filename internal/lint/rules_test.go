@@ -72,7 +72,7 @@ func TestEachRuleFindsItsExample(t *testing.T) {
 		{CheckText, "README.md", "a bucket/" + "root/x\n", ""},
 		{CheckText, "README.md", "set `OBJ_NO_SUCH=1`\n", "OBJ_NO_SUCH is no setting"},
 		{CheckText, "README.md", "the OBJ_META_… settings\n", ""},
-		{CheckText, "README.md", "OBJ_E2E_SEED=1 go test\n", ""},
+		{CheckText, "README.md", "OBJ_E2E_SEED=1 go test\n", "is no setting"},
 	} {
 		f, err := NewFile(c.path, []byte(c.src))
 		if err != nil {

@@ -9,8 +9,6 @@ import (
 
 var (
 	settingName = regexp.MustCompile(`\bOBJ_[A-Z0-9_]*[A-Z0-9]\b`)
-	// testVariable matches what the tests read themselves, and do not pass on to nodes.
-	testVariable = regexp.MustCompile(`^OBJ_(E2E|TEST)_`)
 	// machinePath finds folders of the machine that something was written on. The names are put together here, so that
 	// this file does not find itself.
 	machinePath = regexp.MustCompile("(^|[\\s\"'`(=:,])/(" + "work" + "|" + "root" + "|" + "home/[a-z]+" + ")/")
@@ -32,7 +30,7 @@ func CheckText(files []*File) []Problem {
 				continue
 			}
 			for _, name := range settingName.FindAllString(line, -1) {
-				if !known[name] && plannedSettings()[name] == "" && !testVariable.MatchString(name) {
+				if !known[name] && plannedSettings()[name] == "" {
 					out = append(out, Problem{f.Path, i + 1, name + " is no setting: a process would refuse it"})
 				}
 			}

@@ -1,16 +1,17 @@
 package sse_test
 
 import (
-	"os"
 	"os/exec"
 	"testing"
+
+	"objstore/internal/testenv"
 )
 
 func TestADecoderWrittenFromTheManualReadsTheVectors(t *testing.T) {
 	const python = "/usr/bin/python3"
 	err := exec.CommandContext(t.Context(), python, "-c", "import cryptography").Run()
-	if err != nil && os.Getenv("CI") != "true" {
-		t.Skipf("python3-cryptography: %v; run scripts/test-tools", err)
+	if err != nil {
+		testenv.Missing(t, "python3-cryptography: %v; run scripts/test-tools", err)
 	}
 	out, err := exec.CommandContext(t.Context(), python, "testdata/decoder.py").CombinedOutput()
 	if err != nil {

@@ -105,7 +105,7 @@ func runIsolated(env func(base []string, dir string) []string) error {
 // listTests returns the names of the tests that match pattern.
 func listTests(self, pattern string) ([]string, error) {
 	cmd := exec.Command(self, "-test.list=(?:"+pattern+")")
-	cmd.Env, cmd.Stderr = append(os.Environ(), envIsolated+"=1"), os.Stderr
+	cmd.Env, cmd.Stderr = append(Environ(), envIsolated+"=1"), os.Stderr
 	out, err := cmd.Output()
 	if err != nil {
 		return nil, fmt.Errorf("list the tests: %w", err)
@@ -125,7 +125,7 @@ func runOne(self, pattern string, env func(base []string, dir string) []string) 
 	args := slices.Concat([]string{"-c", `ip link set lo up && exec "$0" "$@"`, self}, os.Args[1:],
 		[]string{"-test.run=" + pattern, "-test.testlogfile="})
 	cmd := exec.Command("sh", args...)
-	cmd.Env = append(os.Environ(), envIsolated+"=1")
+	cmd.Env = append(Environ(), envIsolated+"=1")
 	if env != nil {
 		cmd.Env = env(cmd.Env, dir)
 	}

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"objstore/internal/testenv"
 	"objstore/internal/verbs/double"
 )
 
@@ -40,8 +41,8 @@ func TestFixture(t *testing.T) {
 func TestAnIsolatedTestHasItsOwnNetworkAndItsFailureCounts(t *testing.T) {
 	probe := exec.Command("ip", "link", "set", "lo", "up")
 	probe.SysProcAttr = double.Namespace()
-	if err := probe.Run(); err != nil && os.Getenv("CI") != "true" {
-		t.Skipf("needs iproute2, and root or user namespaces: %v", err)
+	if err := probe.Run(); err != nil {
+		testenv.Missing(t, "needs iproute2, and root or user namespaces: %v", err)
 	}
 	held, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

@@ -49,7 +49,7 @@ func Isolate(tb testing.TB) bool {
 	}
 	cmd := exec.Command("sh", slices.Concat([]string{"-c", `ip link set lo up && exec "$0" "$@"`, self,
 		"-test.timeout=" + testFlag("timeout")}, args)...)
-	cmd.Env = append(os.Environ(), envIsolated+"=1")
+	cmd.Env = append(Environ(), envIsolated+"=1")
 	cmd.SysProcAttr = double.Namespace()
 	cmd.SysProcAttr.Unshareflags = syscall.CLONE_NEWNS
 	cmd.WaitDelay = readyTimeout // a process that the test left behind may hold the pipe

@@ -6,12 +6,11 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
-	"slices"
-	"strings"
 	"syscall"
 	"time"
 
 	"objstore/internal/patience"
+	"objstore/internal/testenv"
 )
 
 const (
@@ -21,11 +20,7 @@ const (
 )
 
 // Environ returns this process's environment without the settings of objstore and of AWS clients.
-func Environ() []string {
-	return slices.DeleteFunc(os.Environ(), func(kv string) bool {
-		return strings.HasPrefix(kv, "OBJ_") || strings.HasPrefix(kv, "AWS_")
-	})
-}
+func Environ() []string { return testenv.Environ() }
 
 // Process is a child process that writes its output to a file and ends with its parent.
 type Process struct {

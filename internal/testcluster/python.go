@@ -5,6 +5,8 @@ import (
 	"os/exec"
 	"path/filepath"
 	"testing"
+
+	"objstore/internal/testenv"
 )
 
 // EnvPython names the interpreter for all tests of the Python package.
@@ -27,11 +29,7 @@ assert sys.version_info >= (3, 10) and all(map(importlib.util.find_spec, sys.arg
 			return python
 		}
 	}
-	report := tb.Skipf
-	if os.Getenv("CI") == "true" {
-		report = tb.Fatalf
-	}
-	report("none of %v has %v: run scripts/test-apps-tools python, or set %s", candidates, modules, EnvPython)
+	testenv.Missing(tb, "none of %v has %v: run scripts/test-apps-tools python, or set %s", candidates, modules, EnvPython)
 	return ""
 }
 

@@ -6,6 +6,8 @@ import (
 	"go/token"
 	"os"
 	"testing"
+
+	"objstore/internal/testenv"
 )
 
 func directLayout() []layoutEntry {
@@ -54,7 +56,7 @@ func directLayout() []layoutEntry {
 func TestDirectLayoutIsThatOfTheHeaders(t *testing.T) {
 	const vendor = "/usr/include/infiniband/mlx5dv.h"
 	if _, err := os.Stat(vendor); err != nil {
-		t.Skipf("%v: install libibverbs-dev (scripts/test-tools does)", err)
+		testenv.Missing(t, "%v: install libibverbs-dev (scripts/test-tools does)", err)
 	}
 	table := directLayout()
 	values, err := probe(t, []string{"cc", "-include", "stddef.h", "-include", vendor}, table)

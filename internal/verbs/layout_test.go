@@ -15,6 +15,8 @@ import (
 	"runtime"
 	"strings"
 	"testing"
+
+	"objstore/internal/testenv"
 )
 
 const header = "/usr/include/infiniband/verbs.h"
@@ -57,7 +59,7 @@ func probe(t *testing.T, compiler []string, table []layoutEntry) ([]int64, error
 
 func TestLayoutIsThatOfTheHeaders(t *testing.T) {
 	if _, err := os.Stat(header); err != nil {
-		t.Skipf("%v: install libibverbs-dev (scripts/test-tools does)", err)
+		testenv.Missing(t, "%v: install libibverbs-dev (scripts/test-tools does)", err)
 	}
 	// The genuine headers are the same for both; the cross compiler's own folders have none of them.
 	cross := t.TempDir()
@@ -74,7 +76,7 @@ func TestLayoutIsThatOfTheHeaders(t *testing.T) {
 	} {
 		t.Run(c.compiler[0]+" for "+c.arch, func(t *testing.T) {
 			if _, err := exec.LookPath(c.compiler[0]); err != nil {
-				t.Skip(err)
+				testenv.Missing(t, "%v; run scripts/test-tools", err)
 			}
 			table := layoutTable()
 			values, err := probe(t, c.compiler, table)

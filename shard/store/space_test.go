@@ -15,6 +15,7 @@ import (
 
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
+	"objstore/internal/testenv"
 	"objstore/shard"
 )
 
@@ -47,7 +48,7 @@ func loopFS(t *testing.T, fstype string, size int64) string {
 	}
 	mkfs, err := exec.LookPath("mkfs." + fstype)
 	if err != nil {
-		t.Skipf("no mkfs.%s: %v", fstype, err)
+		testenv.Missing(t, "no mkfs.%s: %v", fstype, err)
 	}
 	if out, err := exec.Command(mkfs, "-q", img).CombinedOutput(); err != nil {
 		t.Fatalf("%s: %v\n%s", mkfs, err, out)

@@ -21,10 +21,12 @@ import (
 	"time"
 
 	"go.uber.org/goleak"
+
+	"objstore/internal/testenv"
 )
 
 // patience is what a loaded machine may take for anything that has to happen.
-const patience = 2 * readyTimeout
+const patience = 2 * time.Minute
 
 // ownHost is an address of this machine that nobody else uses, so that ports which are free stay free.
 func ownHost() string {
@@ -63,7 +65,7 @@ func config(t *testing.T, dir string, env ...string) Config {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return Config{Dir: dir, Nodes: 3, Drives: 2, Host: ownHost(), BasePort: 21000, Region: "us-east-1", Exec: exe, Env: append(os.Environ(), env...)}
+	return Config{Dir: dir, Nodes: 3, Drives: 2, Host: ownHost(), BasePort: 21000, Region: "us-east-1", Exec: exe, Env: append(testenv.Environ(), env...)}
 }
 
 func up(t *testing.T, cfg Config) *running {
@@ -73,7 +75,7 @@ func up(t *testing.T, cfg Config) *running {
 	ctx, cancel := context.WithCancel(context.Background())
 	ready := make(chan struct{})
 	go func() { r.done <- Run(ctx, r.cfg, func(*State) { close(ready) }) }()
-	r.stop = sync.OnceValue(func() error { cancel(); return <-r.done })
+	r.stop = sync.OnceValue(func() error { cancel(); return result(r.done) })
 	t.Cleanup(func() {
 		if err := r.stop(); err != nil {
 			t.Errorf("stop: %v", err)
@@ -89,6 +91,16 @@ func up(t *testing.T, cfg Config) *running {
 		t.Fatalf("not ready after %s", patience)
 	}
 	return r
+}
+
+// result waits for the result of Run.
+func result(done <-chan error) error {
+	select {
+	case err := <-done:
+		return err
+	case <-time.After(patience):
+		return fmt.Errorf("the cluster did not stop within %s", patience)
+	}
 }
 
 func state(t *testing.T, dir string) *State {
@@ -217,12 +229,15 @@ func TestANodeThatEndsBeforeItIsWatchedIsToldOf(t *testing.T) {
 		})
 	}()
 	for end := time.Now().Add(patience); !strings.Contains(out.String(), "objstore dev start n2"); pause(ctx, 5*time.Millisecond) {
+		if len(done) > 0 {
+			t.Fatalf("the cluster ended with %v, and said %q", <-done, out)
+		}
 		if time.Now().After(end) {
 			t.Fatalf("said %q", out)
 		}
 	}
 	cancel()
-	if err := <-done; err != nil {
+	if err := result(done); err != nil {
 		t.Error(err)
 	}
 }
@@ -261,7 +276,7 @@ func TestAFailingNodeEndsTheStartWithItsLog(t *testing.T) {
 	if _, err := os.Stat(filepath.Join(dir, stateFile)); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("dev.json: %v", err)
 	}
-	cfg.Env = os.Environ() // n1 is a member already, n2 and n3 are not: the next start goes on from there
+	cfg.Env = testenv.Environ() // n1 is a member already, n2 and n3 are not: the next start goes on from there
 	up(t, cfg)
 }
 
@@ -273,14 +288,14 @@ func TestAnUnreadyNodeIsNotWrittenAsReady(t *testing.T) {
 	done := make(chan error, 1)
 	go func() { done <- Run(ctx, cfg, func(*State) { t.Error("ready was called") }) }()
 	deadline := time.Now().Add(patience)
-	for _, err := os.Stat(filepath.Join(dir, "n3", "d1", identityFile)); err != nil && time.Now().Before(deadline); _, err = os.Stat(filepath.Join(dir, "n3", "d1", identityFile)) {
+	for _, err := os.Stat(filepath.Join(dir, "n3", "d1", identityFile)); err != nil && len(done) == 0 && time.Now().Before(deadline); _, err = os.Stat(filepath.Join(dir, "n3", "d1", identityFile)) {
 		pause(ctx, 10*time.Millisecond)
 	}
 	if _, err := ReadState(dir); err == nil {
 		t.Error("dev.json is there")
 	}
 	cancel()
-	if err := <-done; err != nil {
+	if err := result(done); err != nil {
 		t.Errorf("stopped while it came up: %v", err)
 	}
 }

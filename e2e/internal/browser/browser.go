@@ -26,6 +26,7 @@ import (
 	"github.com/chromedp/chromedp"
 
 	"objstore/internal/patience"
+	"objstore/internal/testenv"
 )
 
 const width, height = 1280, 800
@@ -89,11 +90,7 @@ func findChromium(t *testing.T) string {
 			return path
 		}
 	}
-	const missing = "chromium is not on the PATH; run scripts/test-tools"
-	if os.Getenv("CI") == "true" {
-		t.Fatal(missing)
-	}
-	t.Skip(missing)
+	testenv.Missing(t, "chromium is not on the PATH; run scripts/test-tools")
 	return ""
 }
 

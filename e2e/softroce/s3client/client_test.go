@@ -64,13 +64,13 @@ func buffer(t *testing.T, c *client.Client, n int) *client.Buffer {
 func random(t *testing.T, n int) []byte {
 	t.Helper()
 	s := rand.Uint64()
-	if text := os.Getenv("OBJ_E2E_SEED"); text != "" {
+	if text := os.Getenv("E2E_SEED"); text != "" {
 		var err error
 		if s, err = strconv.ParseUint(text, 10, 64); err != nil {
 			t.Fatal(err)
 		}
 	}
-	t.Logf("OBJ_E2E_SEED=%d", s)
+	t.Logf("E2E_SEED=%d", s)
 	var k [32]byte
 	for i := range 8 {
 		k[i] = byte(s >> (8 * i))

@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"syscall"
 	"testing"
+
+	"objstore/internal/testenv"
 )
 
 // envSkip tells the tests of a process that has no double why.
@@ -49,7 +51,7 @@ func Prepare(lib string) error {
 
 // Absent runs m without the device, so that Need skips with the reason. With CI=true it fails.
 func Absent(m *testing.M, reason error) int {
-	if os.Getenv("CI") == "true" {
+	if testenv.Strict() {
 		fmt.Fprintln(os.Stderr, "double: CI requires the emulated device:", reason)
 		return 1
 	}

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"objstore/internal/patience"
+	"objstore/internal/testenv"
 )
 
 // withDevice prepares a command that gets the device from the wrapper alone.
@@ -41,10 +42,7 @@ func TestTheGenuineLibrariesAreLoaded(t *testing.T) {
 func runPerftest(t *testing.T, fabric string, port int, args ...string) {
 	t.Helper()
 	if _, err := exec.LookPath(args[0]); err != nil {
-		if os.Getenv("CI") == "true" {
-			t.Fatal(err)
-		}
-		t.Skipf("%v: install perftest", err)
+		testenv.Missing(t, "%v: install perftest", err)
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), patience.Limit)
 	defer cancel()
