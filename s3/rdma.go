@@ -104,6 +104,7 @@ func (q *request) sentRDMA(status int, n int64) error {
 	}
 	setRDMAHeader(q.w.Header(), rdma.HeaderReply, itoa(int64(status)))
 	setRDMAHeader(q.w.Header(), rdma.HeaderBytes, itoa(n))
+	setRDMAHeader(q.w.Header(), rdma.HeaderClosingRead, rdma.ClosingReadSupported)
 	return nil
 }
 

@@ -162,7 +162,7 @@ func (g *Gate) judge(ctx context.Context, r *Request) Verdict {
 
 func (g *Gate) accept(ctx context.Context, r *Request, t Token) Verdict {
 	m, err := g.server.Accept(ctx, &Transfer{Direction: r.Direction, Token: t, Remote: r.Remote, Proxied: proxied(r.Header), AccessKey: r.AccessKey, Began: r.Began,
-		Networks: r.Networks, Scattered: r.Scattered})
+		Networks: r.Networks, Scattered: r.Scattered, Relaxed: r.Header[HeaderClosingRead] != nil})
 	if err == nil {
 		return Verdict{Outcome: Served, Size: int64(t.Size), Mover: m}
 	}

@@ -17,6 +17,17 @@ const (
 	Put                      // the server reads from it
 )
 
+// HeaderClosingRead negotiates the READ that ends each batch of WRITEs over DC and proves that they
+// are in the client's memory (docs/formats/closing-read.md). A client whose memory has relaxed
+// ordering sends ClosingReadRequired. A node without the closing READ declines that request, as it
+// does any unknown x-amz-rdma- header, before it touches the memory. A node with it sends
+// ClosingReadSupported in the response to every transfer that it served.
+const (
+	HeaderClosingRead    = "X-Amz-Rdma-Closing-Read"
+	ClosingReadRequired  = "required"
+	ClosingReadSupported = "supported"
+)
+
 // Transfer is what a client asks for.
 type Transfer struct {
 	Direction Direction
@@ -27,6 +38,7 @@ type Transfer struct {
 	Began     time.Time // when the request's headers had been read: all deadlines count from here
 	Networks  *Networks // nil: the signer has no limit of its own
 	Scattered bool      // a batched GET, which is declined unless the Mover is a shard.Scatterer
+	Relaxed   bool      // the request has HeaderClosingRead: no WRITE counts without its closing READ
 }
 
 // Networks limits the memory that one user may name. It narrows the server's own rules and never widens them.
