@@ -62,7 +62,7 @@ func foreignHeader(h http.Header, empty bool) (string, bool) {
 	for name, values := range h {
 		switch {
 		case name == HeaderToken:
-		case name == HeaderTimeout && (h[HeaderToken] != nil || h[HeaderInfo] != nil):
+		case (name == HeaderTimeout || name == HeaderClosingRead) && (h[HeaderToken] != nil || h[HeaderInfo] != nil):
 		case name == headerAgent:
 			if len(values) != 1 || values[0] != agentCuObj {
 				return name, true
