@@ -20,6 +20,7 @@ type Access struct {
 	Target    uint32 // destination QP or DC target number
 	RKey      uint32
 	Addr      uint64
+	Relaxed   bool          // the responder's region has relaxed ordering
 	Bytes     uint64        // moved
 	Status    int           // of the completion
 	Copy      time.Duration // CPU time spent copying

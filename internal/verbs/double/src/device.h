@@ -1,7 +1,7 @@
 /* An emulated mlx5 adapter, preloaded below the genuine libibverbs and libmlx5. See internal/verbs/double/README.md.
  *
- * The kernel's part:   libc.c (intercepted calls), command.c, query.c, qp.c, cm.c, event.c, config.c, sysfs.c
- * The hardware's part: engine.c (the thread), requester.c, responder.c, route.c, cq.c, dma.c
+ * The kernel's part:   libc.c (intercepted calls), command.c, ioctl.c, query.c, qp.c, cm.c, event.c, config.c, sysfs.c
+ * The hardware's part: engine.c (the thread), requester.c, responder.c, route.c, cq.c, dma.c, late.c
  * For both:            fabric.c (shared memory), fault.c, report.c
  *
  * Each process owns one entry of a shared file, which its peers read. No lock is shared between processes.
@@ -47,6 +47,7 @@ enum {
 	MAX_QUEUE_DEPTH = 1 << 15,
 	MAX_SEGMENTS = 64, /* per WQE, 16 bytes each */
 	VECTORS = 8,
+	CHUNK_BYTES = 256 << 10, /* the most that one turn copies; between turns, other queues run and a request can be stopped */
 	CM_DEVICE = -1, /* the device number of a context that is an open rdma_cm file */
 };
 
@@ -88,7 +89,7 @@ struct scatter_list {
 /* The faults injected into one request. */
 struct request_faults {
 	uint64_t delay_ms, linger_ms;
-	bool drop, lose;
+	bool drop, lose, late;
 	int status;
 };
 
@@ -104,6 +105,7 @@ struct request {
 	uint8_t opcode;
 	enum operation operation;
 	bool dc, fetched, started, malformed, consumes_receive, loopback;
+	bool relaxed; /* the responder's region has relaxed ordering */
 	struct ib_uverbs_qp_dest path;
 	uint32_t target, rkey;
 	uint64_t dc_key, remote_address;
@@ -198,6 +200,7 @@ struct process {
 		_Atomic bool cancelled;
 		volatile struct iovec remote;
 	} dma;
+	_Atomic bool has_late_writes; /* see late.c; it stays set */
 	uint64_t serial;
 	struct port ports[MAX_PORTS]; /* the configured ports with faults applied */
 	struct object objects[MAX_OBJECTS];
@@ -261,6 +264,9 @@ void bind_fd(int fd, struct object *object);
 int context_open(int fd, int device);
 void file_close(struct object *file);
 int run_command(struct object *context, const void *message, size_t size);
+
+/* ioctl.c */
+int run_ioctl(struct object *context, unsigned long request, void *argument);
 
 /* cm.c */
 int run_cm_command(struct object *file, const void *message, size_t size);
@@ -331,6 +337,12 @@ void dma_begin(const struct process *peer);
 int dma_copy(enum direction direction, void *local, void *remote, size_t bytes);
 void dma_end(void);
 void dma_fence(void);
+
+/* late.c */
+void late_hold(uint32_t qp, const struct request *request, void *local, void *remote, size_t bytes);
+int late_land(uint32_t qp, const struct process *peer, uint32_t target);
+void late_land_after_failure(uint32_t qp);
+void late_land_in_region(uint32_t region);
 
 /* fault.c */
 void faults_refresh(void);

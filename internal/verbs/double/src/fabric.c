@@ -50,6 +50,7 @@ void fabric_attach(void)
 	for (uint64_t i = 0; i < MIN(self->serial, MAX_OBJECTS); i++)
 		self->objects[i].id = 0;
 	self->dma.window = 0;
+	self->has_late_writes = false;
 	memcpy(self->ports, configured_ports, sizeof self->ports);
 	self->pid = getpid();
 	prctl(PR_SET_PTRACER, PR_SET_PTRACER_ANY, 0, 0, 0); /* with Yama, only ancestors could otherwise copy our memory */
@@ -138,13 +139,15 @@ void object_use(struct object *user, int role, uint32_t id)
 /* After this call no peer touches memory through the object. */
 void object_destroy(struct object *object)
 {
-	object->id = 0;
+	uint32_t id = atomic_exchange(&object->id, 0);
 	LIST_REMOVE(object, link);
 	for (int role = 0; role < MAX_USES; role++)
 		if (object->uses[role])
 			object_at(object->uses[role])->users--;
 	if (object->kind == QP || object->kind == MR)
 		dma_fence();
+	if (object->kind == MR)
+		late_land_in_region(id);
 	if (object->kind == QP) {
 		free(object->qp.request);
 		free(object->qp.inbox);

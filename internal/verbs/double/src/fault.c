@@ -68,6 +68,8 @@ struct request_faults faults_for_request(const struct port *port, const struct r
 	if (request->wqe.control.fm_ce_se & MLX5_WQE_CTRL_CQ_UPDATE) /* others have no completion to lose */
 		out.drop = count_down(find("drop", port, request, NULL));
 	out.lose = count_down(find("lose", port, request, NULL));
+	if (request->operation == OP_WRITE && !request->consumes_receive)
+		out.late = count_down(find("late", port, request, NULL));
 	return out;
 }
 
@@ -101,7 +103,7 @@ static void update_port(struct port *port, const struct port *configured, bool f
 static bool known_kind(const char *kind)
 {
 	static const char *const kinds[] = {"delay", "linger", "error", "drop", "lose", "noroute", "fatal",     "nopin",
-					    "gone",  "held",   "pause", "down", "lid",  "prefix",  "blackhole", "nounpin"};
+					    "gone",  "held",   "pause", "down", "lid",  "prefix",  "blackhole", "nounpin", "late"};
 	for (size_t i = 0; i < LENGTH(kinds); i++)
 		if (!strcmp(kind, kinds[i]))
 			return true;

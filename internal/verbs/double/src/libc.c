@@ -1,10 +1,10 @@
-/* The C library calls that the device intercepts. A device node is really /dev/null: fstat finds a character device,
- * and ioctl fails with ENOTTY, after which libibverbs sends its commands with write. */
+/* The C library calls that the device intercepts. A device node is really /dev/null: fstat finds a character device. */
 #include "device.h"
 #include <dlfcn.h>
 #include <linux/netlink.h>
 #include <pthread.h>
 #include <stdarg.h>
+#include <sys/ioctl.h>
 #include <sys/mman.h>
 #include <sys/stat.h>
 
@@ -161,6 +161,23 @@ EXPORT ssize_t write(int fd, const void *buffer, size_t bytes)
 	device_unlock();
 	errno = saved_errno;
 	return error ? fail_with(error) : (ssize_t)bytes;
+}
+
+EXPORT int ioctl(int fd, unsigned long request, ...)
+{
+	va_list arguments;
+	va_start(arguments, request);
+	void *argument = va_arg(arguments, void *);
+	va_end(arguments);
+	struct object *context = object_of_fd(fd);
+	if (!context || context->kind != CONTEXT || context->file.device == CM_DEVICE)
+		return syscall(SYS_ioctl, fd, request, argument);
+	int saved_errno = errno;
+	device_lock();
+	int error = run_ioctl(context, request, argument);
+	device_unlock();
+	errno = saved_errno;
+	return error ? fail_with(error) : 0;
 }
 
 EXPORT int close(int fd)

@@ -98,10 +98,10 @@ void report_access(const struct object *qp, int status)
 	const struct request *r = qp->qp.request;
 	append(r->loopback ? loopbacks : accesses,
 	       "{\"Transport\":\"%s\",\"Op\":\"%s\",\"Bytes\":%" PRIu64 ",\"Status\":%d,\"By\":%d,\"Of\":%d,"
-	       "\"Target\":%u,\"RKey\":%u,\"Addr\":%" PRIu64 ",\"Copy\":%" PRIu64 ",\"CPU\":%" PRIu64 ","
+	       "\"Target\":%u,\"RKey\":%u,\"Addr\":%" PRIu64 ",\"Relaxed\":%s,\"Copy\":%" PRIu64 ",\"CPU\":%" PRIu64 ","
 	       "\"Requester\":%s,\"Responder\":%s}\n",
 	       transport_name(qp), operation_names[r->operation], r->moved, status, self->pid, r->responder_pid,
-	       r->target, r->rkey, r->remote_address, r->copy_ns, r->cpu_ns,
+	       r->target, r->rkey, r->remote_address, r->relaxed ? "true" : "false", r->copy_ns, r->cpu_ns,
 	       endpoint_json(endpoint_of(qp, &r->path)).text, endpoint_json(r->responder).text);
 }
 

@@ -166,8 +166,10 @@ static void finish(struct object *object, int status)
 	struct request *request = qp->request;
 	if (request->started)
 		report_access(object, status); /* first, so that whoever sees the completion finds the report */
-	if (status)
+	if (status) {
 		qp_fail(object);
+		late_land_after_failure(object->id);
+	}
 	struct completion completion = {
 		.cqe_opcode = MLX5_CQE_REQ,
 		.wqe_opcode = request->opcode,

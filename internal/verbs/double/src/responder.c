@@ -2,9 +2,6 @@
  * process still answers, as its adapter would. Only receive_queue_step runs in the responder's own process. */
 #include "device.h"
 
-/* The most that one turn copies. Between turns, other queues run and the request can be stopped. */
-enum { CHUNK_BYTES = 256 << 10 };
-
 /* Decodes the RNR timer: 0.01, 0.02, 0.03, 0.04, 0.06, 0.08, 0.12 ms and so on. Code 0 is the longest, 655.36 ms. */
 static uint64_t rnr_delay_ns(int code)
 {
@@ -79,7 +76,7 @@ static int resolve_receive(struct qp *requester, const struct object *responder,
 }
 
 /* Finds the memory for a READ or WRITE. The key of an empty request is not checked. */
-static int resolve_rkey(const struct request *request, const struct object *responder, size_t bytes, struct scatter_list *remote)
+static int resolve_rkey(struct request *request, const struct object *responder, size_t bytes, struct scatter_list *remote)
 {
 	const struct qp *qp = &responder->qp;
 	bool reads = request->operation == OP_READ;
@@ -89,18 +86,24 @@ static int resolve_rkey(const struct request *request, const struct object *resp
 	struct ibv_sge range = {.addr = request->remote_address, .length = bytes, .lkey = request->rkey};
 	if (bytes && !scatter_add_region(remote, responder, range, access))
 		return refuse(responder, IBV_WC_REM_ACCESS_ERR);
+	request->relaxed = bytes && object_at(request->rkey >> 8)->mr.access & IBV_ACCESS_RELAXED_ORDERING;
 	return IBV_WC_SUCCESS;
 }
 
-static int copy_chunk(struct request *request, const struct scatter_list *local, const struct scatter_list *remote)
+static int copy_chunk(const struct object *requester, const struct scatter_list *local, const struct scatter_list *remote)
 {
+	struct request *request = requester->qp.request;
 	if (request->moved == local->bytes)
 		return IBV_WC_SUCCESS;
 	struct iovec here = scatter_at(local, request->moved);
 	struct iovec there = scatter_at(remote, request->moved);
 	size_t bytes = MIN(MIN(here.iov_len, there.iov_len), CHUNK_BYTES);
 	uint64_t cpu_before = clock_ns(CLOCK_THREAD_CPUTIME_ID);
-	int error = dma_copy(request->operation == OP_READ ? FROM_PEER : TO_PEER, here.iov_base, there.iov_base, bytes);
+	int error = IBV_WC_SUCCESS;
+	if (request->faults.late)
+		late_hold(requester->id, request, here.iov_base, there.iov_base, bytes);
+	else
+		error = dma_copy(request->operation == OP_READ ? FROM_PEER : TO_PEER, here.iov_base, there.iov_base, bytes);
 	request->copy_ns += clock_ns(CLOCK_THREAD_CPUTIME_ID) - cpu_before;
 	if (error)
 		return error;
@@ -108,8 +111,9 @@ static int copy_chunk(struct request *request, const struct scatter_list *local,
 	return request->moved < local->bytes ? IN_PROGRESS : IBV_WC_SUCCESS;
 }
 
-static int serve(struct qp *requester, const struct object *responder, const struct scatter_list *local)
+static int serve(struct object *object, const struct object *responder, const struct scatter_list *local)
 {
+	struct qp *requester = &object->qp;
 	struct request *request = requester->request;
 	/* With unequal MTUs only single packets arrive. A longer DC WRITE gets the worst outcome: success without data. */
 	if (responder->qp.mtu != requester->mtu && local->bytes > 128u << MIN(responder->qp.mtu, requester->mtu))
@@ -125,8 +129,11 @@ static int serve(struct qp *requester, const struct object *responder, const str
 		status = resolve_receive(requester, responder, local->bytes, &remote);
 	else
 		status = resolve_rkey(request, responder, local->bytes, &remote);
+	/* An empty READ does not cross PCIe, so it orders nothing. */
+	if (!status && !request->faults.late && (local->bytes || request->consumes_receive))
+		status = late_land(object->id, owner_of(responder->id), responder->id);
 	if (!status)
-		status = copy_chunk(request, local, &remote);
+		status = copy_chunk(object, local, &remote);
 	if (!status && request->consumes_receive)
 		status = consume_receive(requester, responder, IBV_WC_SUCCESS);
 	return status;
@@ -143,7 +150,7 @@ int respond(struct object *requester, const struct scatter_list *local)
 	if (process_alive(peer) && object_snapshot(QP, request->target, &responder) && reaches(requester, &responder)) {
 		request->responder_pid = peer->pid;
 		request->responder = endpoint_of(&responder, &responder.qp.path);
-		status = serve(&requester->qp, &responder, local);
+		status = serve(requester, &responder, local);
 	}
 	dma_end();
 	return status;
