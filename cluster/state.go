@@ -3,6 +3,7 @@ package cluster
 import (
 	"maps"
 	"slices"
+	"sync/atomic"
 
 	"objstore/erasure"
 	"objstore/internal/ident"
@@ -10,10 +11,11 @@ import (
 )
 
 // State is the model of group 0: the newest view and what only apply needs (tokens, counters, the dedup window). It is
-// a pure state machine: what Apply does depends on the state and the command alone. It belongs to one goroutine.
+// a pure state machine: what Apply does depends on the state and the command alone. Calls of View may run
+// concurrently with each other. Every other method needs exclusive access.
 type State struct {
-	view   View // maps marked in shared belong to published views and are cloned before the next change
-	shared parts
+	view   View          // maps marked in shared belong to published views and are cloned before the next change
+	shared atomic.Uint32 // a set of parts
 	head   header
 	secret secretRow
 	tokens map[string]tokenRow // by hex SHA-256; views share it as they do the view's maps
@@ -93,7 +95,7 @@ func (s *State) View() *View {
 	v := s.view
 	secrets := Secrets{CACert: s.secret.CACert, CAKey: s.secret.CAKey, GossipKey: s.secret.GossipKey, tokens: s.tokens}
 	v.secrets = func() Secrets { return secrets }
-	s.shared = partAll
+	s.shared.Store(partAll)
 	return &v
 }
 
@@ -171,8 +173,7 @@ func (s *State) dispatch(cmd *Command) CommandResult {
 
 // own clones the maps in want that a published view shares, so that they may be changed.
 func (s *State) own(want parts) {
-	todo := s.shared & want
-	s.shared &^= todo
+	todo := parts(s.shared.And(^uint32(want))) & want
 	v := &s.view
 	if todo&partNodes != 0 {
 		v.Nodes = maps.Clone(v.Nodes)

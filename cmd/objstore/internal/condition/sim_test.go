@@ -8,7 +8,6 @@ import (
 	"maps"
 	"slices"
 	"strconv"
-	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -37,7 +36,6 @@ const capacity = 1 << 40
 type sim struct {
 	control.Members
 	t        *testing.T
-	viewMu   sync.Mutex
 	state    *cluster.State
 	log      []cluster.Command     // that made state
 	silent   map[ident.Node]string // what gossip says of each node that does not answer
@@ -240,10 +238,7 @@ func (s *sim) quorum(g ident.Group) bool { return s.leader(g) != 0 }
 
 var errNoAnswer = oerr.Errorf("test", oerr.Unavailable, "node 9: connection refused")
 
-// View locks because a survey calls it concurrently, and State.View writes.
 func (s *sim) View() *cluster.View {
-	s.viewMu.Lock()
-	defer s.viewMu.Unlock()
 	v := s.state.View()
 	if !v.Recovering() {
 		return v

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -22,15 +21,6 @@ const (
 	capacity     = 1 << 40
 	rebuildAfter = 30 * time.Minute
 )
-
-var viewMu sync.Mutex
-
-// viewOf is State.View for a cluster.Source. A survey calls it concurrently, and State.View writes.
-func viewOf(s *cluster.State) *cluster.View {
-	viewMu.Lock()
-	defer viewMu.Unlock()
-	return s.View()
-}
 
 // testCluster is a cluster.Source on the real state machine. The test plays the drives, the controllers and the mover.
 type testCluster struct {
@@ -64,7 +54,7 @@ func newClusterAt(t *testing.T, level uint32, profile erasure.Profile, nodes, dr
 	return c
 }
 
-func (c *testCluster) View() *cluster.View { return viewOf(c.state) }
+func (c *testCluster) View() *cluster.View { return c.state.View() }
 
 func (c *testCluster) Sync(context.Context) (*cluster.View, error) { return c.View(), c.syncErr }
 

@@ -27,8 +27,8 @@ type world struct {
 	controller *Rebalancer
 }
 
-func (w *world) View() *cluster.View                         { return viewOf(w.state) }
-func (w *world) Sync(context.Context) (*cluster.View, error) { return viewOf(w.state), nil }
+func (w *world) View() *cluster.View                         { return w.state.View() }
+func (w *world) Sync(context.Context) (*cluster.View, error) { return w.state.View(), nil }
 
 func (w *world) Exec(_ context.Context, cmd *cluster.Command) (cluster.CommandResult, error) {
 	cmd.RequestID = ident.New()

@@ -78,7 +78,7 @@ func (c *upgradeRig) join() {
 		Node: &cluster.Node{Name: fmt.Sprint("n", n), S3: addr, Admin: addr, Internode: addr, Gossip: addr}})
 }
 
-func (c *upgradeRig) View() *cluster.View                         { return viewOf(c.state) }
+func (c *upgradeRig) View() *cluster.View                         { return c.state.View() }
 func (c *upgradeRig) Sync(context.Context) (*cluster.View, error) { return c.View(), nil }
 func (c *upgradeRig) Send(ident.Node, wire.Method, []byte) bool   { return false }
 
