@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-var update = flag.Bool("update", false, "write golden files anew")
+var update = flag.Bool("update", false, "add the new texts of a release to the golden file")
 
 // TestTextsOfRefusalsStay: a replica keeps the answer to a command that it refused, text and all, among the rows that replicas
 // compare. Two binaries with other texts would have other rows, and the replicas in the minority be stopped for good.
@@ -42,18 +42,19 @@ func TestTextsOfRefusalsStay(t *testing.T) {
 			return true
 		})
 	}
-	slices.Sort(texts)
-	got := strings.Join(slices.Compact(texts), "\n") + "\n"
-	if *update {
-		if err := os.WriteFile(golden, []byte(got), 0o644); err != nil {
-			t.Fatal(err)
+	released, err := os.ReadFile(golden)
+	if err != nil || len(released) == 0 {
+		t.Fatalf("read %s: %d bytes, %v", golden, len(released), err)
+	}
+	for text := range strings.Lines(string(released)) {
+		if text = strings.TrimSpace(text); !slices.Contains(texts, text) {
+			t.Errorf("a released text is gone; it may change only with a new version of its command: %s", text)
 		}
 	}
-	want, err := os.ReadFile(golden)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if got != string(want) {
-		t.Errorf("the texts are not those of %s: a new one is added there (-update), one that is there may only change with a new version of its command\n%s", golden, got)
+	if *update && !t.Failed() { // when a release is frozen
+		slices.Sort(texts)
+		if err := os.WriteFile(golden, []byte(strings.Join(slices.Compact(texts), "\n")+"\n"), 0o644); err != nil {
+			t.Fatal(err)
+		}
 	}
 }
