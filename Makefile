@@ -2,14 +2,17 @@
 # make install         install under PREFIX (default /usr/local), staged in DESTDIR if set; make uninstall reverses it
 # make dist            build deb, rpm and tar.gz for ARCHES (default amd64 arm64), and the Python wheel, in DIST_DIR (default dist)
 # make dev             run a four-node cluster on this machine
-# make demo-rdma       store files over emulated RDMA, kill a node, and read them back
+# make demo-rdma       store files over emulated RDMA, silence a port, kill a node, and read them back
 # make double DEST=DIR build the emulated RDMA device
 #
 # Tests (docs/testing.md):
-# make test            the quick tests: under ten minutes, no root needed
-# make test-all        what CI runs: lint and every test; needs root. make test-slow leaves out lint.
-# make soak            long and random tests; SOAK selects some of sim, fuzz, race, power, softroce and cluster
-# make lint            go vet, golangci-lint on the Go files added since 0.1, apidiff against 0.2, ruff and mypy
+# make presubmit       the checks that most often fail in CI, on what has changed: about a minute
+# make generate        rewrite the generated parts of the manual
+# make test            the quick tests: no root needed
+# make test-all        lint and every test; needs root. make test-slow leaves out lint. CI runs make test, then make test-rest.
+# make test-nvidia     the tests with NVIDIA's client library, after you have accepted its licence
+# make soak            long and random tests; SOAK selects some of sim, fuzz, race, power, deadlines, softroce and cluster
+# make lint            go vet, golangci-lint on the Go files added since 0.1, the released APIs, ruff and mypy
 # make check           every build variant, go vet and gofmt
 # make unit, race, e2e, test-s3rdma, test-python, test-softroce, test-fabric   one layer each
 #
@@ -43,7 +46,7 @@ DEMO_ARGS ?=
 # Per package. It only ends a run that hangs.
 export TEST_TIMEOUT ?= 40m
 
-.PHONY: build binary install uninstall dist dev test test-all test-slow soak tools vet lint unit race e2e demo-rdma test-softroce test-s3rdma test-python double check bench bench-peer bench-migrate bench-scale bench-s3rdma bench-python bench-softroce clean
+.PHONY: build binary install uninstall dist dev presubmit generate test test-all test-slow test-rest test-nvidia soak tools vet lint unit race e2e demo-rdma test-softroce test-s3rdma test-python double check bench bench-peer bench-migrate bench-scale bench-s3rdma bench-python bench-softroce clean
 
 build: binary
 	$(BUILD) -o bin/pfc-check ./scripts/pfc-check
@@ -67,6 +70,12 @@ dist:
 dev: binary
 	exec bin/objstore dev --dir $(DEV_DIR) $(DEV_ARGS)
 
+presubmit:
+	@scripts/presubmit
+
+generate:
+	@scripts/presubmit generate
+
 test:
 	@scripts/test quick
 
@@ -75,6 +84,12 @@ test-all:
 
 test-slow:
 	@scripts/test slow
+
+test-rest:
+	@scripts/test rest
+
+test-nvidia:
+	@scripts/test-nvidia
 
 soak:
 	@scripts/soak $(SOAK)

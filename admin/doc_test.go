@@ -70,7 +70,7 @@ var routeSummaries = map[string]string{
 
 func checkAPIPage(t *testing.T, section, text string) {
 	t.Helper()
-	testdoc.Section{Page: "../docs/admin-api.md", Name: section, Command: "go test ./admin -update"}.Check(t, text, *update)
+	testdoc.Section{Page: "../docs/admin-api.md", Name: section, Command: "make generate"}.Check(t, text, *update)
 }
 
 func TestTheAPIPageListsEveryRoute(t *testing.T) {

@@ -5,7 +5,9 @@
 
 export GO=${GO:-go} PATH="$PATH:/usr/sbin:/sbin"
 # As in the shipped binary. Tests, binaries and linters then share one compilation, also between clones.
-export CGO_ENABLED=0 GOFLAGS="${GOFLAGS:-} -trimpath -buildvcs=false"
+export CGO_ENABLED=0 GOFLAGS="${GOFLAGS:-} -trimpath -buildvcs=false -gcflags=all=-dwarf=false"
+# The caller may have exported the settings and keys of a real cluster.
+unset "${!OBJ_@}" "${!AWS_@}"
 # Container images often set this. Every Python process would then compile its modules again, even in emulated machines.
 unset PYTHONDONTWRITEBYTECODE
 trap 'exit 130' INT TERM

@@ -65,7 +65,7 @@ func TestTheMetricsPageIsCurrent(t *testing.T) {
 	}
 	for _, s := range metricSections {
 		slices.Sort(sections[s.name])
-		testdoc.Section{Page: "../../../docs/metrics.md", Name: s.name, Command: "go test ./cmd/objstore/node -update"}.
+		testdoc.Section{Page: "../../../docs/metrics.md", Name: s.name, Command: "make generate"}.
 			Check(t, strings.Join(sections[s.name], ""), *update)
 	}
 }

@@ -9,27 +9,31 @@ import (
 )
 
 // standIns copies scripts/test and scripts/soak into the current folder. Their go and make print
-// their arguments, and fail if those match $FAIL. Their gotestsum only runs its command.
+// their arguments, and fail if those match $FAIL. Their gotestsum runs its command, and saves $EVENTS.
 const standIns = `mkdir -p scripts/internal fake e2e
 cp "$1/test" "$1/soak" scripts; cp "$1/internal/phases.sh" scripts/internal
 program() { printf '#!/bin/sh\n%s\n' "$2" >"$1"; chmod +x "$1"; }
 program fake/go 'if [ "$1" = list ]; then printf "objstore/s3\nobjstore/e2e\n"; exit; fi
-	echo "ran: $*"; [ -z "$FAIL" ] || ! echo "$*" | grep -qE -- "$FAIL"'
+	echo "ran: $*"; [ -z "$FAIL" ] || ! echo "$*${OBJ_TYPO:+ENV}${AWS_PROFILE:+ENV}" | grep -qE -- "$FAIL"'
 cp fake/go fake/make
 program fake/id 'echo 0'
-program fake/gotestsum 'while [ "$1" != -- ]; do shift; done; shift; exec "$@"'
+program fake/gotestsum 'while [ "$1" != -- ]; do [ "$1" != --jsonfile ] || echo "$EVENTS" >"$2"; shift; done; shift; exec "$@"'
 program scripts/go-tool 'echo gotestsum'
 program scripts/test-tools true
 program scripts/test-apps-tools true
 grep -ohE '\b(Test|Fuzz)[A-Z]\w+' scripts/test scripts/soak | sed 's/.*/func &() {}/' >e2e/a_test.go
 printf 'func FuzzOne() {}\nfunc TestLong() {\n\ttestcluster.%s(t)\n}\n' Soak >e2e/b_test.go
-unset FAIL GO RACE FUZZ FUZZ_TIME SIM_SCHEDULES POWER_CUTS; PATH=$PWD/fake:$PATH
+unset EVENTS QUICK_TIMEOUT FAIL GO RACE FUZZ FUZZ_TIME SIM_SCHEDULES POWER_CUTS; PATH=$PWD/fake:$PATH
 `
 
 func TestScriptsReportEveryFailure(t *testing.T) {
 	scripts, err := filepath.Abs("../..")
 	if err != nil {
 		t.Fatal(err)
+	}
+	const passed = `{"Action":"pass","Package":"objstore/s3","Elapsed":1}` + "\n"
+	quickThenRest := func(events string) string {
+		return "EVENTS='" + events + "' scripts/test quick >/dev/null; scripts/test rest"
 	}
 	for _, c := range []struct {
 		command string
@@ -39,9 +43,17 @@ func TestScriptsReportEveryFailure(t *testing.T) {
 		{"scripts/test all", 0, `lint … objstore/s3\n … -race … -run \^\(TestPower … -skip \^\(TestPower … PASS`},
 		{"FAIL=' lint$|-race -short' scripts/test all", 1, `objstore-race … fabric-short … FAIL: tools\+lint race\.`},
 		{"FAIL=' tools$' scripts/test all", 1, `FAIL: tools\+lint\.`},
-		{"FAIL=fabric-short scripts/test all", 1, `-skip \^\(TestPower … FAIL: alone\+idle\.`},
-		{"FAIL='-p 1 ' scripts/test all", 1, `fabric-short … FAIL: alone\+idle\.`},
-		{"FAIL='-run ..TestSimulated' scripts/test all", 1, `-skip \^\(TestSimulated … FAIL: alone\+idle\.`},
+		{"FAIL=fabric-short scripts/test all", 1, `-skip \^\(TestPower … FAIL: sim\+fabric\.`},
+		{"FAIL='-p 1 ' scripts/test all", 1, `fabric-short … FAIL: alone\.`},
+		{"FAIL='-run ..TestSimulated' scripts/test all", 1, `-skip \^\(TestSimulated … FAIL: sim\+fabric\.`},
+		{"FAIL=ENV OBJ_TYPO=1 AWS_PROFILE=x scripts/test quick", 0, `-timeout 9m .* -short … -timeout 9m .*TestPythonPackage … PASS`},
+		{"EVENTS='panic: test timed out' scripts/test quick", 1, `a test has hung … FAIL: smoke\.`},
+		{"scripts/test rest", 2, `Run that first`},
+		{quickThenRest(passed), 0, `-skip \S+ objstore/metadata/host\n … PASS`},
+		{quickThenRest(""), 0, `-skip \S+ objstore/metadata/host objstore/s3\n … PASS`},
+		{quickThenRest(passed + `{"Action":"skip","Package":"objstore/s3","Test":"T"}`), 0, `-skip \S+ objstore/metadata/host objstore/s3\n`},
+		{"mkdir s3; echo 'testing.Short()' >s3/a_test.go; " + quickThenRest(passed), 0, `-skip \S+ objstore/metadata/host objstore/s3\n`},
+		{"EVENTS='too busy to check a time limit' scripts/soak deadlines", 1, `on an idle machine\nFAIL: deadlines\.`},
 		{"FAIL='^build -race' scripts/test race demo", 1, `demo +0:\d\d +0:\d\d +ok … FAIL: race\.`},
 		{"sed -i /TestPowerLoss/d e2e/a_test.go; scripts/test alone", 1, `no test is named TestPowerLoss`},
 		{"scripts/test rase", 2, `unknown name 'rase'; choose from: .* race`},
