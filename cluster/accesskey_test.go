@@ -20,7 +20,7 @@ func TestWideAccessKeysNeedLevel3(t *testing.T) {
 		}
 	}
 	const wide = "corp:svc+backup@example.com"
-	d.ok(Command{Op: OpRaiseFormat, Format: format.Frozen})
+	d.ok(Command{Op: OpRaiseFormat, Format: format.WideAccessKeys - 1})
 	check(wide, oerr.NotImplemented)
 	d.ok(Command{Op: OpRaiseFormat, Format: format.WideAccessKeys})
 	d.ok(Command{Op: OpCreateKey, IAM: &IAMChange{Name: RootName, Key: &NewKey{AccessKey: wide, Sealed: "sealed"}}})

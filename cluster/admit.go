@@ -145,6 +145,9 @@ func joined(v *View, req *pki.JoinRequest) bool {
 	return false
 }
 
+// levelOfRelease02 may be named in an entry of any cluster. Release 0.2 was the first to stop at a level above its own.
+const levelOfRelease02 = 2
+
 // addNode consumes the token and returns the new node's number.
 func (a Admitter) addNode(ctx context.Context, v *View, now time.Time, req *pki.JoinRequest) (ident.Node, error) {
 	add := &Command{Op: OpAddNode, RequestID: req.StepID(0), Token: pki.HashSecret(req.Secret),
@@ -156,9 +159,9 @@ func (a Admitter) addNode(ctx context.Context, v *View, now time.Time, req *pki.
 	if req.Levels != nil {
 		add.Format = req.Levels.Newest
 	}
-	if add.Format > max(v.Format, format.Frozen) {
-		// A member that runs the last release would stop at this entry. The check is not needed
-		// either: the level cannot rise above what this member supports, and the joiner has that.
+	if add.Format > max(v.Format, levelOfRelease02) {
+		// A member that supports only the cluster's level would stop at this entry. The check is not
+		// needed either: recheck repeats it after the entry has committed.
 		add.Format = 0
 	}
 	token, unused := v.Secrets().tokens[add.Token]

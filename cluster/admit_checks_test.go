@@ -204,10 +204,10 @@ func TestAJoinerMustSupportTheClustersLevel(t *testing.T) {
 
 // Release 0.2 stops at an entry that names a level above its own.
 func TestAJoinNamesNoLevelThatAMemberMayLack(t *testing.T) {
-	for _, level := range []uint32{format.Oldest, format.Frozen} {
+	for _, level := range []uint32{1, 2} {
 		c := newJoinCluster(t, level, 3, 1)
 		c.onExec = func(cmd *Command) error {
-			if cmd.Format > format.Frozen {
+			if cmd.Format > 2 {
 				t.Errorf("at level %d, %s names level %d", level, cmd.Op, cmd.Format)
 			}
 			return nil

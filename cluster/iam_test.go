@@ -114,7 +114,7 @@ func TestIdentityCommandsNeedLevelTwo(t *testing.T) {
 func TestWebIdentityCommandsNeedLevelThree(t *testing.T) {
 	for _, c := range []Command{{Op: OpPutProvider}, {Op: OpDeleteProvider}, {Op: OpPutRole}, {Op: OpDeleteRole},
 		{Op: OpCreateUser, IAM: &IAMChange{WebIdentityChange: WebIdentityChange{NoKey: true}}}} {
-		if err := (&View{Format: format.Frozen}).CheckEntry(encoded(t, c)); !oerr.Is(err, oerr.NotImplemented) {
+		if err := (&View{Format: format.WebIdentity - 1}).CheckEntry(encoded(t, c)); !oerr.Is(err, oerr.NotImplemented) {
 			t.Errorf("%s: got %v", c.Op, err)
 		}
 	}
@@ -122,7 +122,7 @@ func TestWebIdentityCommandsNeedLevelThree(t *testing.T) {
 
 func TestApplyStoresNoWebIdentityBelowLevelThree(t *testing.T) {
 	d := formed(t, 1, 1)
-	d.ok(Command{Op: OpRaiseFormat, Format: format.Frozen})
+	d.ok(Command{Op: OpRaiseFormat, Format: format.WebIdentity - 1})
 	c := &IAMChange{Name: "job", UserID: strings.Repeat("ab", 32), WebIdentityChange: WebIdentityChange{NoKey: true,
 		Provider: &Provider{Name: "job", Issuer: "i", Audiences: []string{"a"}},
 		Role:     &Role{Name: "job", Provider: "job", User: "job", Subjects: []string{"pod"}}}}

@@ -109,7 +109,7 @@ func TestAWrappedKeyIsStoredOnlyIfItUnwraps(t *testing.T) {
 }
 
 func TestEncryptionNeedsAKMSAndItsFormatLevel(t *testing.T) {
-	h := newHarness(t, twoPlusTwo, 0).atLevel(format.Frozen)
+	h := newHarness(t, twoPlusTwo, 0).atLevel(format.Encryption - 1)
 	h.refuses(oerr.NotImplemented, h.putWith(withOwnKey, "key", nil))
 	h.refuses(oerr.NotImplemented, h.e.SetDefaultEncryption(t.Context(), testBucket, defaultToS3))
 	h.must(h.e.SetDefaultEncryption(t.Context(), testBucket, metadata.DefaultEncryption{}))
@@ -168,6 +168,6 @@ func TestAnOutdatedViewDelaysEncryptedReads(t *testing.T) {
 	ofDeletedBucket := h.open("key")
 	ofDeletedBucket.Encryption.KeyID = ident.New()
 	h.refuses(oerr.Unavailable, ofDeletedBucket.Unlock(t.Context(), nil, true))
-	_, err := h.atLevel(format.Frozen).e.OpenBatch(t.Context(), testBucket, []BatchEntry{{Key: "key"}}, true)
+	_, err := h.atLevel(format.Encryption-1).e.OpenBatch(t.Context(), testBucket, []BatchEntry{{Key: "key"}}, true)
 	h.refuses(oerr.Unavailable, err)
 }

@@ -68,7 +68,7 @@ func TestABatchFindsWhatSingleLookupsFindAtEachFormatLevel(t *testing.T) {
 	for level := uint32(format.Oldest); level <= format.Newest; level++ {
 		h := newHarness(t, erasure.Profile{K: 2, M: 2}, 0).atLevel(level)
 		h.router.AfterQuery(func(q *metadata.Query) {
-			if q.Op == metadata.QueryGetMany && level <= format.Frozen {
+			if q.Op == metadata.QueryGetMany && level < format.BatchLookups {
 				t.Errorf("a leader at level %d may not know query %d", level, q.Op)
 			}
 		})
@@ -104,7 +104,7 @@ func TestABatchFindsWhatSingleLookupsFindAtEachFormatLevel(t *testing.T) {
 }
 
 func TestABatchLooksUpEachKeyOnceAndNeverTakesUnknownForAbsent(t *testing.T) {
-	for level, queries := range map[uint32]int64{format.Frozen: 150, format.BatchLookups: 2} {
+	for level, queries := range map[uint32]int64{format.BatchLookups - 1: 150, format.BatchLookups: 2} {
 		inBubble(t, fmt.Sprint(level), func(t *testing.T) {
 			h := newHarness(t, erasure.Profile{K: 2, M: 2}, 0).atLevel(level)
 			entries, want := h.putMany(150, metadata.MaxInline)
@@ -125,7 +125,7 @@ func TestABatchLooksUpEachKeyOnceAndNeverTakesUnknownForAbsent(t *testing.T) {
 }
 
 func TestABatchLeasesItsBlobsFromBeforeTheLookupUntilClose(t *testing.T) {
-	for _, level := range []uint32{format.Frozen, format.BatchLookups} {
+	for _, level := range []uint32{format.BatchLookups - 1, format.BatchLookups} {
 		inBubble(t, fmt.Sprint(level), func(t *testing.T) {
 			h := newHarness(t, erasure.Profile{K: 2, M: 2}, 0).atLevel(level)
 			entries, _ := h.putMany(2, 100, 20_000)
@@ -157,7 +157,7 @@ func TestDistantRangesOfABatchSkipThePartsBetweenAndShareAVersion(t *testing.T) 
 	}
 	b.Close()
 
-	before, _ := h.atLevel(format.Frozen).putMany(singleLookups-1, 1) // the header's lookup ends a page
+	before, _ := h.atLevel(format.BatchLookups-1).putMany(singleLookups-1, 1) // the header's lookup ends a page
 	var overwritten atomic.Bool
 	h.router.AfterQuery(func(q *metadata.Query) {
 		if q.Key == "key" && !overwritten.Swap(true) {

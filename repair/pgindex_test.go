@@ -69,7 +69,7 @@ func TestAMoveItsProgressAndAnInventoryReadOnlyTheirPGs(t *testing.T) {
 }
 
 func TestIndexingStartsWithLevel3AndSurvivesFailures(t *testing.T) {
-	inMoveRig(t, rigOptions{level: format.Frozen}, func(r *moveRig) {
+	inMoveRig(t, rigOptions{level: format.PGIndex - 1}, func(r *moveRig) {
 		r.fill("key", indexStepBlobs+1, small)
 		var commands atomic.Int64
 		r.router.OnCommand(func(c *metadata.Command) error {
@@ -102,7 +102,7 @@ func TestIndexingStartsWithLevel3AndSurvivesFailures(t *testing.T) {
 
 // The pass keeps its cursor while the level rises and the index becomes complete.
 func TestAPassContinuesAcrossTheUpgrade(t *testing.T) {
-	inMoveRig(t, rigOptions{level: format.Frozen}, func(r *moveRig) {
+	inMoveRig(t, rigOptions{level: format.PGIndex - 1}, func(r *moveRig) {
 		r.fill("key", firstStepRows+100, small)
 		var sent atomic.Int64
 		upgrade := func(_ ident.Node, shards []moveShard) {

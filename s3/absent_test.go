@@ -80,7 +80,7 @@ func TestDeletedOwnershipControlsReadAsAbsent(t *testing.T) {
 	s.expect(s.root, "(200)", "PUT"+target, controls)
 	s.expect(s.root, "(200)", "GET"+target, "")
 
-	old := startTeamWith(t, Config{}, iamtest.Options{Format: format.Frozen})
+	old := startTeamWith(t, Config{}, iamtest.Options{Format: format.Ownership - 1})
 	old.expect(old.root, "(200)", "PUT"+target, controls)
 	old.expect(old.root, "(200)", "PUT /bucket?cors", corsDocument("*")) // root's change needs no new field
 	if a := old.expect(old.root, "NotImplemented", "DELETE"+target, ""); !strings.Contains(a.element("Message"), "finalize") {

@@ -44,7 +44,7 @@ func TestEveryKindOfPolicyRefusesAVoidDeny(t *testing.T) {
 }
 
 func TestForeignActionsWaitForTheUpgrade(t *testing.T) {
-	c := withBucket(t, iamtest.Options{Format: format.Frozen})
+	c := withBucket(t, iamtest.Options{Format: format.OtherActions - 1})
 	const statement = `"Effect":"Allow","Action":"s3:HeadBucket","Resource":"arn:aws:s3:::data"`
 	for _, err := range submit(t, c, statement) {
 		wantKind(t, err, oerr.NotImplemented)

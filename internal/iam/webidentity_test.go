@@ -187,7 +187,7 @@ func TestAnExchangeUsesTheCurrentRole(t *testing.T) {
 
 func TestWebIdentityNeedsLevelThree(t *testing.T) {
 	r := newWebRig(t, iamtest.Options{})
-	r.Cluster = iamtest.New(t, iamtest.Options{Format: format.Frozen})
+	r.Cluster = iamtest.New(t, iamtest.Options{Format: format.WebIdentity - 1})
 	for _, err := range []error{r.putProvider(), r.putRole(), r.try("pod", nil),
 		errorOf(r.Authority.CreateUserWithoutKey(t.Context(), "job", iam.Change{}))} {
 		wantKind(t, err, oerr.NotImplemented)

@@ -236,7 +236,7 @@ func TestNamesThatExistHereAreNotTakenOver(t *testing.T) {
 }
 
 func TestKeysThatCannotBeCarriedOverGetNothing(t *testing.T) {
-	c := newTarget(t, format.Frozen)
+	c := newTarget(t, format.WideAccessKeys-1)
 	c.run(files{
 		"users":            `"a@corp":` + on + `,"a b\u001b":` + on + `,"padded":{"secretKey":"hunter-1 ","status":"enabled"}`,
 		"stsuser_mappings": `"uid=ann":{"policy":"readonly"}`,
