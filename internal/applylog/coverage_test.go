@@ -2,6 +2,7 @@ package applylog
 
 import (
 	"bytes"
+	"encoding/json"
 	"fmt"
 	"go/ast"
 	"go/parser"
@@ -16,6 +17,8 @@ import (
 	"testing"
 
 	"objstore/cluster"
+	"objstore/internal/format"
+	"objstore/internal/oerr"
 	"objstore/metadata"
 )
 
@@ -41,14 +44,80 @@ func inspect(t *testing.T, patterns []string, visit func(ast.Node) bool) {
 	}
 }
 
-// unreleasedOps are the metadata ops of format level 3, which no release can have logged.
-var unreleasedOps = []metadata.Op{metadata.OpIndexBlobs, metadata.OpSetDefaultEncryption, metadata.OpSetBucketKey}
+// What the format level above format.Frozen adds, and no release can have logged. Freezing a release empties these lists.
+var (
+	unreleasedOps        []metadata.Op
+	unreleasedQueries    []metadata.QueryOp
+	unreleasedClusterOps []cluster.Op
+	unreleasedFields     []string // JSON paths in a cluster.Command, such as ".iam.role.name"
+	unreleasedFiles      []string // these refuse commands only at the new level, such as "cluster/owner.go"
+)
 
-// unreleasedClusterOps are those of group 0.
-var unreleasedClusterOps = []cluster.Op{
-	cluster.OpSetOwnership, cluster.OpMarkEncrypted,
-	cluster.OpPutProvider, cluster.OpDeleteProvider, cluster.OpPutRole, cluster.OpDeleteRole,
-	cluster.OpSetMasterKey,
+// lastReleasedQuery is the highest query that a leader at format.Frozen must answer.
+const lastReleasedQuery metadata.QueryOp = 24
+
+func TestAdditionsNeedANewLevel(t *testing.T) {
+	additions := len(unreleasedOps) + len(unreleasedQueries) + len(unreleasedClusterOps) + len(unreleasedFields) + len(unreleasedFiles)
+	if additions > 0 && format.Newest == format.Frozen {
+		t.Errorf("something is listed as unreleased, but format.Newest is frozen; %s", frozenAdvice)
+	}
+	for _, op := range unreleasedClusterOps {
+		data, err := (&cluster.Command{Op: op, RequestID: hexID(1)}).Encode()
+		check(t, err)
+		if err := (&cluster.View{Format: format.Frozen}).CheckEntry(data); !oerr.Is(err, oerr.NotImplemented) {
+			t.Errorf("a leader at level %d would propose %s (%v); %s", format.Frozen, op, err, frozenAdvice)
+		}
+	}
+	inspect(t, []string{"metadata/*.go"}, func(node ast.Node) bool {
+		if spec, ok := node.(*ast.ValueSpec); ok && spec.Type != nil && types.ExprString(spec.Type) == "QueryOp" && len(spec.Values) > 0 {
+			value, err := strconv.ParseUint(types.ExprString(spec.Values[0]), 0, 8)
+			check(t, err)
+			if op := metadata.QueryOp(value); op > lastReleasedQuery && !slices.Contains(unreleasedQueries, op) {
+				t.Errorf("no release answers %s; %s", spec.Names[0].Name, frozenAdvice)
+			}
+		}
+		return true
+	})
+}
+
+// jsonPaths returns the paths of all members of a command of group 0.
+func jsonPaths(t *testing.T, command []byte) (paths []string) {
+	var walk func(path string, value any)
+	walk = func(path string, value any) {
+		switch value := value.(type) {
+		case map[string]any:
+			for name, member := range value {
+				paths = append(paths, path+"."+name)
+				walk(path+"."+name, member)
+			}
+		case []any:
+			for _, element := range value {
+				walk(path, element)
+			}
+		}
+	}
+	var value any
+	check(t, json.Unmarshal(command, &value))
+	walk("", value)
+	return paths
+}
+
+// A release stops at a field that it does not know, just as it does at an unknown op.
+func TestLogsHoldEveryField(t *testing.T) {
+	known := slices.Clone(unreleasedFields)
+	for _, log := range frozenLogs(t) {
+		if strings.HasPrefix(log.Name, "cluster/every-field") {
+			known = append(known, jsonPaths(t, log.Entries[len(log.Entries)-1].Command)...)
+		}
+	}
+	command := fullCommand()
+	data, err := command.Encode()
+	check(t, err)
+	for _, path := range jsonPaths(t, data) {
+		if !slices.Contains(known, path) {
+			t.Errorf("no release knows the field %s of group 0's commands; %s", path, frozenAdvice)
+		}
+	}
 }
 
 func TestLogsHoldEveryCommand(t *testing.T) {
@@ -97,9 +166,6 @@ func TestLogsHoldEveryCommand(t *testing.T) {
 		}
 	}
 }
-
-// unreleasedFiles refuse commands only from format level 3 on.
-var unreleasedFiles = []string{"cluster/owner.go", "cluster/iamrole.go", "cluster/masterkey.go", "metadata/encryption.go", "metadata/bucketkeys.go"}
 
 // applyFiles returns the source files of the code that apply runs: the decoders, and every file that refuses a command.
 func applyFiles(t *testing.T) []string {
@@ -162,6 +228,7 @@ func TestLogsHoldEveryRefusal(t *testing.T) {
 		"unknown group-0 command %s: run the newer objstore": "stops the replica",
 		"%s has format level %d, but this objstore supports only %d to %d: run the newer objstore": "stops the replica",
 		"read empty span settings, expected none":                                                  "concerns rows, not commands",
+		"read an empty encryption block, expected none":                                            "concerns rows, not commands",
 		"read format version %d, expected %d":                                                      "concerns rows, not commands",
 		"op %d is none that apply knows":                                                           "decoding refuses the op first",
 		"read op %d, expected 1 to %d":                                                             "decoding refuses the op first",

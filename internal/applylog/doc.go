@@ -3,7 +3,7 @@
 //
 //	log_test.go             the file format
 //	replay_test.go          the replay
-//	coverage_test.go        the proof that the logs hold every command and refusal
+//	coverage_test.go        the proof that the logs hold every command, field and refusal
 //	freeze*_test.go         the generator, which scripts/freeze-release runs inside a release's source tree
-//	freeze_level2*_test.go  its part for format level 2, which is left out for an older release
+//	freeze_level*_test.go   its parts for format levels 2 and 3, which are left out for an older release
 package applylog

@@ -184,13 +184,17 @@ func (l metadataLog) invalidSettings() {
 		configure(metadata.SetLifecycle, metadata.BucketSettings{Lifecycle: make([]byte, metadata.MaxLifecycle+1)}))
 }
 
-// malformedLevel2 records entries that do not decode. Those with an unknown flag stop the replica, and are left out.
 func (l metadataLog) malformedLevel2() {
 	put, done := putBlob("k", 1), createUpload(1)
 	put.Version.Tags = someTags()
 	done.Upload.Done = &metadata.UploadDone{Seq: 1}
 	expire := metadata.Command{Op: metadata.OpExpire, Expirations: []metadata.Expiration{{Kind: metadata.ExpireMarker, Key: "k"}}}
-	for _, c := range []metadata.Command{put, done, expire, setTags(), deleteVersion(metadata.VersionID{Null: true}), versioning(1)} {
+	l.recordDamaged(put, done, expire, setTags(), deleteVersion(metadata.VersionID{Null: true}), versioning(1))
+}
+
+// recordDamaged records copies of the commands that do not decode. Those with an unknown flag stop the replica, and are left out.
+func (l metadataLog) recordDamaged(commands ...metadata.Command) {
+	for _, c := range commands {
 		valid := l.encode(c)
 		for at := 2; at < len(valid); at++ {
 			for _, value := range []byte{0, 0x80} {

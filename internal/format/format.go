@@ -2,9 +2,9 @@
 // it only rises. A node proposes an entry or writes a format only if the cluster's level has it, so the previous release
 // can read everything until the upgrade is finalized.
 //
-// Levels 1 and 2 are released, and therefore frozen: a binary that reports one of them must understand everything that
-// is written at it. A change to a stored format, a Raft command or its result goes into level 3: give the
-// feature a constant of that level. See docs/compatibility.md.
+// Levels 1 to 3 are released, and therefore frozen: a binary that reports one of them must understand everything that
+// is written at it. The next change to a stored format, a Raft command or its result goes into level 4: raise Newest,
+// and give the feature a constant of that level. See docs/compatibility.md.
 package format
 
 // The range of levels that this binary supports.
@@ -13,8 +13,9 @@ const (
 	Newest = 3 // new clusters start here
 )
 
-// Frozen is the newest level that has been released, in release 0.2. Nothing may be added to it or to a lower level.
-const Frozen = 2
+// Frozen is the newest level that has been released, in release 0.3. Nothing may be added to it or to a lower level.
+// It rises with releases, so code and tests that mean one particular level use a feature's constant.
+const Frozen = 3
 
 // The features of level 2. This list is closed.
 const (
@@ -29,7 +30,7 @@ const (
 	Identities      = 2 // users, groups, access keys, policies, CORS and public access blocks
 )
 
-// The features of level 3.
+// The features of level 3. This list is closed.
 const (
 	OtherActions   = 3 // a policy may name the actions of MinIO and of other AWS services
 	WideAccessKeys = 3 // access keys may have @, + and :
