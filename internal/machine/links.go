@@ -6,12 +6,14 @@ import (
 	"strconv"
 	"strings"
 
+	"objstore/internal/bond"
 	"objstore/internal/config"
 )
 
 const maxGbps = 100_000 // a higher rate counts as unknown
 
 // links lists the RDMA ports. Ports that are down are included, because a node registers memory with them too.
+// A hardware bond is one port with the rate of all its members.
 func links(sysfs fs.FS) []config.Link {
 	dirs, _ := fs.Glob(sysfs, "class/infiniband/*/ports/*") // fails only on a bad pattern
 	var out []config.Link
@@ -24,7 +26,7 @@ func links(sysfs fs.FS) []config.Link {
 		rate, _, _ := strings.Cut(readText(sysfs, dir+"/rate"), " ") // "100 Gb/sec (4X EDR)"
 		gbps, err := strconv.ParseFloat(rate, 64)
 		if err == nil && gbps > 0 && gbps <= maxGbps && readText(sysfs, dir+"/state") == "4: ACTIVE" {
-			link.Mbps = int64(gbps * 1000)
+			link.Mbps = max(int64(gbps*1000), int64(bond.Mbps(sysfs, link.Device, port)))
 		}
 		out = append(out, link)
 	}

@@ -80,3 +80,14 @@ func FuzzKernelFiles(f *testing.F) {
 		}
 	})
 }
+
+func TestAHardwareBondCountsAtItsFullRate(t *testing.T) {
+	const port, bond = "class/infiniband/mlx5_bond_0/ports/1/", "class/net/bond0/"
+	got := links(files{
+		port + "rate": "200 Gb/sec (2X NDR)", port + "state": "4: ACTIVE", port + "gid_attrs/ndevs/0": "bond0",
+		bond + "bonding/mode": "802.3ad 4", bond + "bonding/slaves": "eth0 eth1", bond + "speed": "400000",
+	}.fs())
+	if want := []config.Link{{Device: "mlx5_bond_0", Port: 1, Mbps: 400_000}}; !slices.Equal(got, want) {
+		t.Errorf("%+v, want %+v", got, want)
+	}
+}
