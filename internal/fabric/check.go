@@ -36,6 +36,7 @@ type Check struct {
 	iface func(*subject) answer // the interface that a port's GIDs belong to
 	phys  func(*subject) answer // each interface that frames leave by
 	s3    func(*subject) answer // each interface that serves S3 over RDMA
+	link  func(*subject) answer // each interface that carries RDMA of either kind
 }
 
 // answer is what a check says; the zero value is "does not apply".
@@ -201,7 +202,7 @@ func (h *Host) spare(o Options, p *Port) bool {
 
 // Checks is the whole table, in the order of the layers.
 func Checks() []Check {
-	return slices.Concat(deviceChecks(), limitChecks(), qosChecks(), markingChecks(), counterChecks(), clusterChecks(), peerChecks(), activeChecks(), watchChecks())
+	return slices.Concat(deviceChecks(), linkChecks(), limitChecks(), qosChecks(), markingChecks(), counterChecks(), clusterChecks(), peerChecks(), activeChecks(), watchChecks())
 }
 
 // Find returns the check of a name.
@@ -270,7 +271,7 @@ func Judge(h *Host, opt Options) []Result {
 			}
 		}
 	}
-	return judgeS3(out, table, h, opt)
+	return judgeS3(judgeLinks(out, table, h, opt), table, h, opt)
 }
 
 // class is that of the port's first interface that has one.

@@ -132,7 +132,7 @@ func (h *Host) tells(id string, opt Options) told {
 		case "cluster.link-layer":
 			t.add(who, p.LinkLayer)
 		case "cluster.rate":
-			t.add(who, p.Rate)
+			t.add(who, p.rate())
 		}
 		if p.IsInfiniBand() {
 			continue

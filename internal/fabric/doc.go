@@ -19,7 +19,8 @@
 //	fix.go       the values in a fix; dcbplan.go the ordered commands that make an interface lossless
 //	accept.go    names of findings, and --accept
 //	host.go      Host, Device, Port, Netdev: what was read; readdevice.go, readnetdev.go, readpci.go, readlimits.go fill it
-//	pci.go       PCI configuration space: read request size, ACS
+//	link.go      whether packets reach the right RDMA device; bond.go judges bonds, arp.go interfaces that share a subnet
+//	pci.go       PCI configuration space: read request size, relaxed ordering, ACS
 //	lldp.go      LLDP frames; listen.go on all interfaces, lldpsocket.go one from the wire
 //	profile.go   what each driver shows, as data; profiles.go the drivers
 //	verdict.go   Verdict and the order of verdicts; result.go Result and Report

@@ -20,7 +20,7 @@ func manualFixes() []string {
 		// Installing software and configuring services.
 		"device.present", "device.library", "device.driver", "limit.memlock", "limit.nofile", "qos.lldpad",
 		// A choice of addresses that only the operator can make.
-		"port.gid", "mlx5-class-override-rule port.class-override", "mlx5-s3-on-lossy-interface qos.s3-class",
+		"port.gid", "port.bond", "port.address", "mlx5-class-override-rule port.class-override", "mlx5-s3-on-lossy-interface qos.s3-class",
 		// Past events, which call for watching.
 		"counters.loss", "counters.discards", "counters.pause-sent", "counters.storm",
 	}

@@ -5,9 +5,12 @@ import (
 	"encoding/hex"
 	"fmt"
 	"io/fs"
+	"maps"
+	"net/netip"
 	"os"
 	"path"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -237,6 +240,7 @@ func (f *fixture) kernel(text string) error {
 func (f *fixture) system() System {
 	s := System{Root: NewRoot(faultFS{f}), Kernel: fakeKernel{f}, LLDP: fakeKernel{f}, Name: "host1",
 		Now: func() time.Time { return time.Date(2026, 3, 4, 5, 6, 7, 0, time.UTC) }}
+	s.Addresses = f.addresses
 	settings, err := config.Load(f.environ)
 	if err != nil {
 		panic(err)
@@ -248,6 +252,19 @@ func (f *fixture) system() System {
 		}
 	}
 	return s
+}
+
+// addresses returns what the "addr" lines say.
+func (f *fixture) addresses() ([]Address, error) {
+	f.mu.RLock()
+	defer f.mu.RUnlock()
+	var all []Address
+	for _, key := range slices.Sorted(maps.Keys(f.said)) {
+		if iface, ok := strings.CutSuffix(key, " addr"); ok {
+			all = append(all, Address{iface, netip.MustParsePrefix(f.said[key])})
+		}
+	}
+	return all, nil
 }
 
 type fakeVerbs struct{ root Root }

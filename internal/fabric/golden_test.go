@@ -93,7 +93,7 @@ func TestEveryCheckOfAHostCanGoWrong(t *testing.T) {
 		}
 	}
 	for _, c := range Checks() {
-		if (c.host != nil || c.port != nil || c.iface != nil || c.phys != nil || c.s3 != nil) && !wrong[c.ID] {
+		if (c.host != nil || c.port != nil || c.iface != nil || c.phys != nil || c.s3 != nil || c.link != nil) && !wrong[c.ID] {
 			t.Errorf("%s goes wrong in no case", c.ID)
 		}
 		if c.Why == "" || c.Fix == "" || c.Reads == "" || c.Rule == "" {

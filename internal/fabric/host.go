@@ -84,10 +84,11 @@ type PCI struct {
 	Width     Reading[int64]            `json:"width"` // lanes
 	MaxWidth  Reading[int64]            `json:"max_width"`
 	NUMANode  Reading[int64]            `json:"numa_node"`
-	IOMMU     Reading[string]           `json:"iommu"`        // type of the group: identity, DMA, DMA-FQ
-	ReadReq   Reading[int64]            `json:"read_request"` // bytes, of a memory read request
-	Redirect  Reading[[]string]         `json:"acs_redirect"` // bridges above that send peer-to-peer traffic up
-	AERErrors Reading[map[string]int64] `json:"aer_errors"`   // uncorrectable errors by name, those that are not zero
+	IOMMU     Reading[string]           `json:"iommu"`            // type of the group: identity, DMA, DMA-FQ
+	ReadReq   Reading[int64]            `json:"read_request"`     // bytes, of a memory read request
+	Relaxed   Reading[bool]             `json:"relaxed_ordering"` // the function may set the Relaxed Ordering attribute
+	Redirect  Reading[[]string]         `json:"acs_redirect"`     // bridges above that send peer-to-peer traffic up
+	AERErrors Reading[map[string]int64] `json:"aer_errors"`       // uncorrectable errors by name, those that are not zero
 }
 
 // Port is one port of an RDMA device.
@@ -96,7 +97,8 @@ type Port struct {
 	State     Reading[string]            `json:"state"` // "4: ACTIVE"
 	Phys      Reading[string]            `json:"phys_state"`
 	LinkLayer Reading[string]            `json:"link_layer"`
-	Rate      Reading[string]            `json:"rate"` // "200 Gb/sec (4X HDR)"
+	Rate      Reading[string]            `json:"rate"`                // "200 Gb/sec (4X HDR)"
+	BondMbps  int                        `json:"bond_mbps,omitempty"` // rate of a hardware bond; 0 for other ports
 	GIDs      []GID                      `json:"gids"`
 	ActiveMTU Reading[int64]             `json:"active_mtu"`     // bytes; only the verbs library can tell
 	Class     Reading[string]            `json:"class_override"` // sysfs tc/<port>/traffic_class
@@ -139,6 +141,9 @@ type Netdev struct {
 	Speed Reading[int64]  `json:"speed_mbps"`
 	VLAN  *VLAN           `json:"vlan,omitempty"`
 	Lower []*Netdev       `json:"lower,omitempty"`
+	Bond  Bond            `json:"bond,omitzero"`
+
+	Subnet Reading[[]ARP] `json:"subnet,omitzero"` // this interface and the others in its subnet; empty if it is alone
 
 	Driver    Reading[DriverInfo]        `json:"driver"`
 	DCB       Reading[DCB]               `json:"dcb"`

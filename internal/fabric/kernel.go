@@ -55,6 +55,8 @@ type System struct {
 	Now    func() time.Time // of the report's date
 	Name   string           // of the host in reports
 
+	Addresses func() ([]Address, error) // may be nil: subnets are not measured
+
 	LLDPWait time.Duration // to listen for; 0 is lldpWait
 	Settings *Settings     // nil stands for the defaults
 

@@ -36,6 +36,10 @@ func limitChecks() []Check {
 		{ID: "pcie.read-request", Layer: L2, Reads: "configuration space, Device Control (root)", Rule: "PASS at 512 bytes or more; WARN below",
 			Why: "small read requests starve the adapter of data to send",
 			Fix: "setpci -s {pci} CAP_EXP+8.w=5000:7000   # 4096 bytes", port: inSlot(checkReadReq)},
+		{ID: "pcie.relaxed-ordering", Layer: L2, Reads: "configuration space, Device Control (root)", Rule: "PASS when relaxed ordering is enabled; WARN otherwise",
+			Why:  "the adapter must write to memory in strict order, which can halve its throughput on some processors",
+			Fix:  "setpci -s {pci} CAP_EXP+8.w=0010:0010   # on the physical function; not if dmesg says that the kernel disabled Relaxed Ordering for this root port",
+			port: inSlot(checkRelaxedOrdering)},
 		{ID: "pcie.acs", Layer: L2, Reads: "configuration space of the bridges above (root)", Rule: "PASS without redirect; WARN with it",
 			Why: "peer-to-peer transfers between a GPU and the adapter detour through the root complex; shards are not affected",
 			Fix: "turn ACS off in the firmware setup, or after each boot: setpci -s BRIDGE ECAP_ACS+6.w=0000", port: inSlot(checkACS)},
@@ -194,6 +198,17 @@ func checkReadReq(_ *subject, p *PCI) answer {
 		return say(Warn, read, want)
 	}
 	return pass(read)
+}
+
+func checkRelaxedOrdering(_ *subject, p *PCI) answer {
+	const want = "enabled"
+	switch {
+	case !p.Relaxed.OK():
+		return unreadBut(p.Relaxed, want, "run as root, or: lspci -vv -s {pci} | grep RlxdOrd")
+	case !p.Relaxed.Value:
+		return say(Warn, "disabled", want)
+	}
+	return pass(want)
 }
 
 func checkACS(_ *subject, p *PCI) answer {

@@ -16,7 +16,7 @@ func Live() System {
 	if err != nil {
 		name = "localhost"
 	}
-	return System{Root: LiveRoot(), Kernel: liveKernel{}, LLDP: liveListener{}, Now: time.Now, Name: name}
+	return System{Root: LiveRoot(), Kernel: liveKernel{}, LLDP: liveListener{}, Now: time.Now, Name: name, Addresses: liveAddresses}
 }
 
 // liveKernel opens a descriptor for each question: there are few, and none is left behind.

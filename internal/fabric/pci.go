@@ -20,6 +20,7 @@ const (
 	acsCompletion  = 1 << 3
 	maxCaps        = 48
 	maxExtCaps     = 512
+	enableRelaxed  = 1 << 4
 	readReqShift   = 12
 	readReqMask    = 7
 	minReadRequest = 128 // bytes, of code 0
@@ -27,6 +28,17 @@ const (
 
 // readRequest is the size of a memory read request: Device Control, bits 14 to 12.
 func readRequest(dir string, config []byte) Reading[int64] {
+	return then(readDeviceControl(dir, config), func(control int64) Reading[int64] {
+		return measured(int64(minReadRequest) << (control >> readReqShift & readReqMask))
+	})
+}
+
+// relaxedOrdering is Enable Relaxed Ordering: Device Control, bit 4.
+func relaxedOrdering(dir string, config []byte) Reading[bool] {
+	return then(readDeviceControl(dir, config), func(control int64) Reading[bool] { return measured(control&enableRelaxed != 0) })
+}
+
+func readDeviceControl(dir string, config []byte) Reading[int64] {
 	if len(config) <= configHeader {
 		return Reading[int64]{State: Denied, Why: "/" + dir + "/config: only root reads more than the header"}
 	}
@@ -37,8 +49,7 @@ func readRequest(dir string, config []byte) Reading[int64] {
 	if at+deviceControl+2 > len(config) {
 		return failed[int64]("/%s/config: the Express capability at %#x ends after %d bytes", dir, at, len(config))
 	}
-	code := binary.LittleEndian.Uint16(config[at+deviceControl:]) >> readReqShift & readReqMask
-	return measured(int64(minReadRequest) << code)
+	return measured(int64(binary.LittleEndian.Uint16(config[at+deviceControl:])))
 }
 
 var errNoCapability = errors.New("no such capability")

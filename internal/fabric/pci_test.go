@@ -14,6 +14,7 @@ func FuzzPCIConfig(f *testing.F) {
 	}
 	f.Fuzz(func(_ *testing.T, b []byte) {
 		readRequest("x", b)
+		relaxedOrdering("x", b)
 		_, _ = acsRedirect(b)
 	})
 }

@@ -116,7 +116,7 @@ func checkActive(s *subject) answer {
 		}
 		return a
 	}
-	return pass(read + ", " + orReason(s.port.Rate))
+	return pass(read + ", " + orReason(s.port.rate()))
 }
 
 func checkLinkLayer(s *subject) answer {

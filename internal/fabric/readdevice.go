@@ -4,10 +4,13 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"io/fs"
 	"net/netip"
 	"slices"
 	"strconv"
 	"strings"
+
+	"objstore/internal/bond"
 )
 
 const (
@@ -24,6 +27,7 @@ const (
 func (s System) ReadHost(ctx context.Context, process int) *Host {
 	h := s.readDevices(ctx, maxGIDs)
 	h.Kernel, h.Library, h.Limits = s.Root.Text("proc/sys/kernel/osrelease"), s.library(), s.limits(process)
+	s.readSubnets(h)
 	if s.LLDP != nil {
 		s.listen(ctx, h)
 	}
@@ -87,6 +91,9 @@ func (s System) port(ctx context.Context, d *Device, number, gap int) *Port {
 		Class:    s.Root.Text(fmt.Sprintf("%s/%s/tc/%d/traffic_class", classRDMA, d.Name, number)),
 		Lifespan: s.Root.Int(dir + "/hw_counters/lifespan")}
 	p.GIDs = s.gids(dir, gap)
+	if sysfs, err := fs.Sub(s.Root.fsys, "sys"); err == nil {
+		p.BondMbps = bond.Mbps(sysfs, d.Name, number)
+	}
 	p.Counters = s.counters(dir + "/hw_counters")
 	if s.Verbs != nil {
 		p.ActiveMTU = ask(fmt.Sprintf("active MTU of %s/%d", d.Name, number), func() (int64, error) {
@@ -189,7 +196,7 @@ func (h *Host) denied() []Skipped {
 		}
 	}
 	for _, d := range h.Device {
-		note("PCIe read request size and ACS of "+d.Name, d.PCI.ReadReq.State, d.PCI.ReadReq.Why)
+		note("PCIe read request size, relaxed ordering and ACS of "+d.Name, d.PCI.ReadReq.State, d.PCI.ReadReq.Why)
 		for _, p := range d.Port {
 			for _, n := range p.Netdev {
 				if v := n.Tag(); v != nil {
@@ -235,6 +242,9 @@ func (h *Host) Facts() map[string]string {
 			out[port+"gids"] = strings.Join(slices.Compact(gids), " ")
 			for _, n := range p.Netdev {
 				out[n.Name+" mtu"] = fact(then(n.MTU, func(mtu int64) Reading[string] { return measured(strconv.FormatInt(mtu, 10)) }))
+				if b := n.bond(); b != nil {
+					out[b.Name+" bond"] = fact(b.Bond.Mode) + " " + fact(b.Bond.HashPolicy)
+				}
 				for _, phys := range n.Physical() {
 					phys.facts(out)
 				}

@@ -51,7 +51,7 @@ func (s System) netdevAt(ctx context.Context, name string, depth int) (*Netdev, 
 // lower names the interfaces below and says what kind of interface this is.
 func (s System) lower(n *Netdev, dir string) ([]string, error) {
 	if slaves := s.Root.Text(dir + "/bonding/slaves"); slaves.OK() {
-		n.Kind = KindBond
+		n.Kind, n.Bond = KindBond, s.readBond(dir+"/bonding")
 		if slaves.Value == "" {
 			return nil, fmt.Errorf("bond %s has no slaves", n.Name)
 		}

@@ -20,7 +20,8 @@ func (s System) pci(device string) PCI {
 	if !p.Address.OK() {
 		why := p.Address
 		return PCI{Address: why, Speed: why, MaxSpeed: why, IOMMU: why, Width: other[int64](why), MaxWidth: other[int64](why),
-			NUMANode: other[int64](why), ReadReq: other[int64](why), Redirect: other[[]string](why), AERErrors: other[map[string]int64](why)}
+			NUMANode: other[int64](why), ReadReq: other[int64](why), Relaxed: other[bool](why),
+			Redirect: other[[]string](why), AERErrors: other[map[string]int64](why)}
 	}
 	dir := pciDevices + "/" + p.Address.Value
 	p.Speed, p.MaxSpeed = s.Root.Text(dir+"/current_link_speed"), s.Root.Text(dir+"/max_link_speed")
@@ -36,6 +37,10 @@ func (s System) pci(device string) PCI {
 	p.AERErrors = s.aer(dir)
 	config := s.Root.Bytes(dir+"/config", configSpace)
 	p.ReadReq = then(config, func(b []byte) Reading[int64] { return readRequest(dir, b) })
+	if physical := s.Root.Bytes(dir+"/physfn/config", configSpace); physical.State != Absent {
+		config = physical // the bit is reserved in a virtual function, which follows its physical function
+	}
+	p.Relaxed = then(config, func(b []byte) Reading[bool] { return relaxedOrdering(dir, b) })
 	p.Redirect = s.redirect(dir)
 	return p
 }

@@ -58,6 +58,13 @@ func (f *fixture) command(w []string) error {
 		return f.writeSysfs(strings.TrimPrefix(w[3], "/"), w[1])
 	case w[0] == "ip" && w[1] == "link" && w[2] == "set":
 		return f.ipLink(w[3], w[4:])
+	case w[0] == "sysctl" && w[1] == "-w":
+		var errs []error
+		for _, assignment := range w[2:] {
+			name, value, _ := strings.Cut(assignment, "=")
+			errs = append(errs, f.writeSysfs("proc/sys/"+strings.ReplaceAll(name, ".", "/"), value))
+		}
+		return errors.Join(errs...)
 	case w[0] == "setpci" && w[1] == "-s":
 		return f.setpci(w[2], w[3])
 	}

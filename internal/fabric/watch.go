@@ -101,14 +101,12 @@ func portSample(h *Host, d *Device, p *Port, now time.Time, opt Options) PortSam
 	}
 	names := profileOf(d.Driver.Value).counts()
 	for _, n := range p.Netdev {
+		ps.LineMbps = max(ps.LineMbps, n.lineMbps())
 		for _, phys := range n.Physical() {
 			if slices.Contains(ps.Interfaces, phys.Name) {
 				continue // a VLAN and the interface below it have the same counters
 			}
 			ps.Sample.Eth, ps.Interfaces = append(ps.Sample.Eth, only(phys.Stats, names)), append(ps.Interfaces, phys.Name)
-			if phys.Speed.OK() && phys.Speed.Value > 0 {
-				ps.LineMbps += phys.Speed.Value
-			}
 		}
 	}
 	return ps
