@@ -5,5 +5,5 @@
 // other methods may be called concurrently.
 //
 // rdma.go opens the devices, pools.go divides the registered memory, kept.go reads the saved pfc-check result, info.go
-// reports status, and log.go logs events.
+// reports status, address.go warns of addresses on several ports, and log.go logs events.
 package rdmasetup

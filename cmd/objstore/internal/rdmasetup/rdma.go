@@ -7,6 +7,7 @@ import (
 	"io"
 	"log/slog"
 	"net/netip"
+	"os"
 	"strconv"
 	"sync"
 	"sync/atomic"
@@ -57,9 +58,11 @@ type RDMA struct {
 }
 
 // Open opens the devices and registers the memory. It returns nil if OBJ_RDMA_INTERNODE is off. If RDMA is on and cannot work,
-// the error names the setting: the node must not silently run without it.
+// the error names the setting: the node must not silently run without it. It also warns of addresses on several
+// ports, which concern S3 over RDMA too.
 func Open(ctx context.Context, cfg Config) (*RDMA, error) {
 	s := cfg.Settings
+	warnOfSharedAddresses(cfg.Out, os.DirFS(verbs.SysfsRoot()), s)
 	if !s.RDMAInternode {
 		return nil, nil
 	}
