@@ -21,9 +21,8 @@ const (
 
 type cluster struct {
 	testcluster.Cluster
-	dir            string
-	cuObjectDriver string // empty without libcuobjclient
-	credentials    struct {
+	dir         string
+	credentials struct {
 		AccessKey string `json:"access_key"`
 		SecretKey string `json:"secret_key"`
 	}
@@ -65,37 +64,21 @@ func (c *cluster) start(ctx context.Context, binary string, enter []string) erro
 	})
 }
 
-// session is a client of one node.
-type session interface {
-	upload(context.Context, file) error
-	verify(context.Context, file) error
-}
-
-// connect returns the Go client and, if it is installed, NVIDIA's.
-func (c *cluster) connect(ctx context.Context, n *testcluster.Node) ([]session, error) {
-	first, err := c.connectGo(ctx, n)
-	if err != nil || c.cuObjectDriver == "" {
-		return []session{first}, err
-	}
-	second, err := c.connectCuObject(ctx, n)
-	return []session{first, second}, err
-}
-
-// connectGo returns a Go client of a node, once the bucket's metadata group has a leader.
-func (c *cluster) connectGo(ctx context.Context, n *testcluster.Node) (goSession, error) {
+// connect returns a Go client of a node, once the bucket's metadata group has a leader.
+func (c *cluster) connect(ctx context.Context, n *testcluster.Node) (session, error) {
 	cl, err := client.New(client.Config{Endpoint: n.S3(), Transport: client.TransportDC,
 		AccessKey: c.credentials.AccessKey, SecretKey: c.credentials.SecretKey})
 	if err != nil {
-		return goSession{}, err
+		return session{}, err
 	}
 	if err := cl.NoRDMA(); err != nil {
-		return goSession{}, fmt.Errorf("the client cannot use RDMA: %w", err)
+		return session{}, fmt.Errorf("the client cannot use RDMA: %w", err)
 	}
 	buffer, err := cl.Alloc(partBytes)
 	if err != nil {
-		return goSession{}, err
+		return session{}, err
 	}
-	return goSession{cl, buffer}, c.Await(ctx, "the bucket", func() error {
+	return session{cl, buffer}, c.Await(ctx, "the bucket", func() error {
 		err := cl.Delete(ctx, bucket, "absent")
 		if s3Err, ok := errors.AsType[*client.Error](err); ok && s3Err.Code == "NoSuchBucket" {
 			return errors.Join(err, cl.CreateBucket(ctx, bucket))

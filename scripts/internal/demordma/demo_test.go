@@ -59,7 +59,7 @@ func TestVerifyRejectsWrongBytesAndHTTP(t *testing.T) {
 		must(t, err)
 		buffer, err := cl.Alloc(4096)
 		must(t, err)
-		if err := (goSession{cl, buffer}).verify(t.Context(), f); err == nil || !strings.Contains(err.Error(), want) {
+		if err := (session{cl, buffer}).verify(t.Context(), f); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("body %q: got %v, want %q", body, err, want)
 		}
 		must(t, buffer.Close(), cl.Close())

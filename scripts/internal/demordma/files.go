@@ -8,12 +8,10 @@ import (
 	"path/filepath"
 	"strings"
 	"unicode"
-
-	"objstore/internal/cuobject"
 )
 
 const (
-	partBytes      = cuobject.MaxBody // a larger file is a multipart upload
+	partBytes      = 16 << 20 // a larger file is a multipart upload
 	maxParts       = 10_000
 	largeBodyBytes = 2 << 20 // at 2+2, the smallest body whose shards reach the default OBJ_RDMA_MIN_SIZE
 )

@@ -8,13 +8,13 @@ import (
 	"objstore/client"
 )
 
-// goSession is a Go client of one node with a registered buffer of partBytes.
-type goSession struct {
+// session is a Go client of one node with a registered buffer of partBytes.
+type session struct {
 	client *client.Client
 	buffer *client.Buffer
 }
 
-func (s goSession) upload(ctx context.Context, f file) error {
+func (s session) upload(ctx context.Context, f file) error {
 	if f.size <= partBytes {
 		return f.eachPart(s.buffer.Bytes(), func(_ int64, body []byte) error {
 			return requireRDMA(s.client.Put(ctx, bucket, f.key, s.buffer, len(body)))
@@ -36,7 +36,7 @@ func (s goSession) upload(ctx context.Context, f file) error {
 	return err
 }
 
-func (s goSession) verify(ctx context.Context, f file) error {
+func (s session) verify(ctx context.Context, f file) error {
 	return f.eachPart(make([]byte, min(f.size, partBytes)), func(offset int64, want []byte) error {
 		got := s.buffer.Bytes()
 		for i, b := range want {

@@ -5,7 +5,6 @@
 //	cluster.go   the nodes
 //	files.go     listing and reading files
 //	goclient.go  uploading and comparing files with the Go client
-//	cuobject.go  the same with NVIDIA's libcuobjclient
 //	traffic.go   byte counts of the nodes and of the device
 package main
 
@@ -17,8 +16,6 @@ import (
 	"os"
 	"os/exec"
 	"strings"
-
-	"objstore/internal/cuobject"
 )
 
 func main() {
@@ -26,8 +23,7 @@ func main() {
 	flag.Usage = func() {
 		fmt.Fprintln(os.Stderr, "usage: scripts/demo-rdma [FOLDER|FILE…]\n\n"+
 			"Stores the files on four nodes over an emulated RDMA device, kills a node and reads them back.\n"+
-			"The default is files of the Go toolchain. The nodes' data goes to TMPDIR and is removed at the end.\n"+
-			"NVIDIA's libcuobjclient is used too if it is installed. With CI=true it must be.")
+			"The default is files of the Go toolchain. The nodes' data goes to TMPDIR and is removed at the end.")
 		flag.PrintDefaults()
 	}
 	flag.Parse()
@@ -53,13 +49,8 @@ func run(ctx context.Context, dir, binary string, paths []string) error {
 	if err != nil {
 		return err
 	}
-	c := &cluster{dir: dir, cuObjectDriver: os.Getenv(driverVariable)}
-	copies, clients := int64(1), "Client: the Go client. "+cuobject.ErrNotInstalled.Error()
-	if c.cuObjectDriver != "" {
-		copies = 2
-		clients = "Clients: the Go client and NVIDIA's libcuobjclient (cuObject). Each reads what the other stored."
-	}
-	if err := checkSpace(dir, copies*files.bytes); err != nil {
+	c := &cluster{dir: dir}
+	if err := checkSpace(dir, files.bytes); err != nil {
 		return err
 	}
 	enter, err := prepareSandbox()
@@ -67,7 +58,6 @@ func run(ctx context.Context, dir, binary string, paths []string) error {
 		return err
 	}
 	fmt.Println("The RDMA device is emulated, below the genuine libibverbs and libmlx5. This shows correctness, not speed.")
-	fmt.Println(clients)
 	fmt.Println("\n1. Start 4 nodes with OBJ_RDMA_INTERNODE=on (2 data + 2 parity shards)")
 	if err = c.start(ctx, binary, enter); err == nil {
 		fmt.Printf("2. PUT %s through n1, from %s\n", files, strings.Join(paths, ", "))
@@ -99,11 +89,8 @@ func demonstrate(ctx context.Context, c *cluster, files fileSet) error {
 
 	// A shard is half of a body. A PUT sends three shards to other nodes, and a GET fetches at least one.
 	shardBytes := files.largeBytes / 2
-	for i, put := range puts {
-		err := errors.Join(put.check("PUT", files.bytes, 3*shardBytes), gets[i].check("GET", files.bytes, shardBytes))
-		if err != nil {
-			return fmt.Errorf("%s: %w", clientName(i), err)
-		}
+	if err := errors.Join(puts.check("PUT", files.bytes, 3*shardBytes), gets.check("GET", files.bytes, shardBytes)); err != nil {
+		return err
 	}
 	if files.largeBytes == 0 {
 		fmt.Println("To see shards go by RDMA, include a file of 2 MiB or more.")

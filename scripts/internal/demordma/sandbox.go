@@ -13,13 +13,11 @@ import (
 	"strings"
 	"syscall"
 
-	"objstore/internal/cuobject"
 	"objstore/internal/verbs/double"
 )
 
 const (
 	sandboxVariable = "DEMO_RDMA_SANDBOX" // the sandbox's temporary folder
-	driverVariable  = "DEMO_RDMA_DRIVER"  // the cuObject driver, or empty
 	clientAddress   = "10.77.0.10"
 )
 
@@ -51,13 +49,9 @@ func runInSandbox() (err error) {
 	if err := double.Build(dir); err != nil {
 		return err
 	}
-	driver, err := cuobject.Build(dir)
-	if err != nil && (!errors.Is(err, cuobject.ErrNotInstalled) || os.Getenv("CI") == "true") {
-		return err
-	}
-	cmd, err := startSandbox(ctx, dir, driver, false)
+	cmd, err := startSandbox(ctx, dir, false)
 	if errors.Is(err, syscall.EPERM) {
-		cmd, err = startSandbox(ctx, dir, driver, true)
+		cmd, err = startSandbox(ctx, dir, true)
 	}
 	if err != nil {
 		return namespaceError(err)
@@ -68,9 +62,9 @@ func runInSandbox() (err error) {
 	return err
 }
 
-func startSandbox(ctx context.Context, dir, driver string, userNamespace bool) (*exec.Cmd, error) {
+func startSandbox(ctx context.Context, dir string, userNamespace bool) (*exec.Cmd, error) {
 	cmd := exec.CommandContext(ctx, "/proc/self/exe", os.Args[1:]...)
-	cmd.Env = append(deviceEnv(dir, clientAddress), sandboxVariable+"="+dir, driverVariable+"="+driver)
+	cmd.Env = append(deviceEnv(dir, clientAddress), sandboxVariable+"="+dir)
 	cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
 	cmd.SysProcAttr = &syscall.SysProcAttr{
 		Cloneflags: syscall.CLONE_NEWPID | syscall.CLONE_NEWNET | syscall.CLONE_NEWNS,

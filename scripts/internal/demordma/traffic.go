@@ -27,40 +27,31 @@ type snapshot struct {
 	accesses []double.Access
 }
 
-// measure has each client transfer every file through a gateway, and returns each client's traffic.
-// op is "put" or "get". Each client stores its own copy, and reads the next client's.
-func (c *cluster) measure(ctx context.Context, gateway *testcluster.Node, op string, files []file) ([]traffic, error) {
-	sessions, err := c.connect(ctx, gateway)
+// measure transfers every file through a gateway, and returns the traffic. op is "put" or "get".
+func (c *cluster) measure(ctx context.Context, gateway *testcluster.Node, op string, files []file) (traffic, error) {
+	s, err := c.connect(ctx, gateway)
 	if err != nil {
-		return nil, err
+		return traffic{}, err
 	}
 	before, err := c.snapshot(ctx)
 	if err != nil {
-		return nil, err
+		return traffic{}, err
 	}
-	var all []traffic
-	for i, s := range sessions {
-		transfer, writer := s.upload, i
-		if op == "get" {
-			transfer, writer = s.verify, (i+1)%len(sessions)
-		}
-		for _, f := range files {
-			f.key = fmt.Sprintf("client%d/%s", writer, f.key)
-			if err := transfer(ctx, f); err != nil {
-				return nil, fmt.Errorf("%s: %s %q: %w", clientName(i), op, f.path, err)
-			}
-		}
-		after, err := c.snapshot(ctx)
-		if err != nil {
-			return nil, err
-		}
-		all, before = append(all, trafficBetween(before, after, op)), after
+	transfer := s.upload
+	if op == "get" {
+		transfer = s.verify
 	}
-	return all, nil
+	for _, f := range files {
+		if err := transfer(ctx, f); err != nil {
+			return traffic{}, fmt.Errorf("%s %q: %w", op, f.path, err)
+		}
+	}
+	after, err := c.snapshot(ctx)
+	if err != nil {
+		return traffic{}, err
+	}
+	return trafficBetween(before, after, op), nil
 }
-
-// clientName names a client by its position in the result of connect.
-func clientName(i int) string { return [...]string{"Go client", "cuObject"}[i] }
 
 // snapshot waits until no transfer is in flight. A PUT's last shard may land after its response.
 func (c *cluster) snapshot(ctx context.Context) (s snapshot, err error) {
@@ -122,29 +113,13 @@ func (t traffic) check(op string, bodyBytes, shardBytes int64) error {
 	return nil
 }
 
-// sum adds up the counts that the table shows for all clients together.
-func sum(clients []traffic) (all traffic) {
-	for _, t := range clients {
-		all.clientHTTP += t.clientHTTP
-		all.shardRDMA += t.shardRDMA
-		all.shardTCP += t.shardTCP
-		all.shardLocal += t.shardLocal
-		all.deviceShard += t.deviceShard
-	}
-	return all
-}
-
-func printTable(w io.Writer, puts, gets []traffic) {
+func printTable(w io.Writer, put, get traffic) {
 	fmt.Fprintf(w, "\n%-16s%16s%16s%16s%16s\n", "bytes", "PUT", "GET", "total", "device's count")
 	row := func(name string, put, get int64, device string) {
 		fmt.Fprintf(w, "%-16s%16s%16s%16s%16s\n", name, grouped(put), grouped(get), grouped(put+get), device)
 	}
-	for i, put := range puts {
-		get := gets[i]
-		row(clientName(i)+", RDMA", put.clientRDMA, get.clientRDMA, grouped(put.deviceClient+get.deviceClient))
-	}
-	put, get := sum(puts), sum(gets)
-	row("clients, HTTP", put.clientHTTP, get.clientHTTP, "-")
+	row("client, RDMA", put.clientRDMA, get.clientRDMA, grouped(put.deviceClient+get.deviceClient))
+	row("client, HTTP", put.clientHTTP, get.clientHTTP, "-")
 	row("shards, RDMA", put.shardRDMA, get.shardRDMA, grouped(put.deviceShard+get.deviceShard))
 	row("shards, TCP", put.shardTCP, get.shardTCP, "-")
 	row("shards, local", put.shardLocal, get.shardLocal, "-")
