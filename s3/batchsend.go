@@ -2,7 +2,6 @@ package s3
 
 import (
 	"bufio"
-	"cmp"
 	"context"
 	"errors"
 	"net/http"
@@ -58,8 +57,7 @@ func (b *batch) limit() int64 {
 	if b.Capacity != nil {
 		limit = *b.Capacity
 	}
-	h := b.q.r.Header
-	if token, err := rdma.ParseToken(cmp.Or(h.Get(rdma.HeaderToken), h.Get(rdma.HeaderInfo))); err == nil {
+	if token, err := rdma.ReadToken(b.q.r.Header); err == nil {
 		limit = min(limit, int64(token.Size))
 	}
 	return limit

@@ -28,6 +28,8 @@ func (q *request) askRDMA() error {
 	r := rdma.Request{Op: q.opName(), Header: q.r.Header, EmptyBody: q.r.ContentLength == 0 && !q.grant.Mode.Streaming(),
 		Remote: q.r.RemoteAddr, AccessKey: q.rdmaHolder(), Began: q.start, InfoSigned: q.grant.Signed(rdma.HeaderInfo), SigV2: q.grant.SigV2,
 		Networks: q.rdmaNetworks()}
+	r.DescriptorSigned = q.grant.Signed(rdma.HeaderDescriptor) && q.grant.Signed(rdma.HeaderDescriptorSize) &&
+		q.grant.Signed(rdma.HeaderDescriptorAddress)
 	switch r.Op {
 	case "GetObject":
 		r.Direction = rdma.Get
@@ -60,7 +62,7 @@ func (q *request) askRDMA() error {
 
 // hasRDMAToken reports whether the request names client memory in one of the protocols that are served.
 func (q *request) hasRDMAToken() bool {
-	return q.r.Header[rdma.HeaderToken] != nil || q.r.Header[rdma.HeaderInfo] != nil
+	return rdma.HasToken(q.r.Header)
 }
 
 // rdmaNetworks returns the networks to which the caller's memory is limited, or nil.

@@ -146,7 +146,7 @@ func (ts *testServer) absent(t *testing.T, key string) {
 
 func TestAPutThatAsksForRDMAStoresNothingWithoutADevice(t *testing.T) {
 	foreign := [][]string{
-		{"X-CuObj-RDMA-Descr", rdmaToken, "X-CuObj-Content-Length", "4194304"},
+		{"X-CuObj-Remote-Buf-Start", "4096", "X-CuObj-Content-Length", "4194304"},
 		{"X-Rdma-Info", rdmaToken, "X-Amz-Rdma-Token", rdmaToken},
 		{"X-Amz-Rdma-Protocol", "hipobj-rc-v2", "X-Amz-Rdma-Op", "put"},
 		{"X-Amz-Meta-Rdma-Token", rdmaToken},

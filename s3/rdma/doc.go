@@ -10,10 +10,11 @@
 // malformed (400, no reply header) → declined (501: off, foreign, no device, window) → requester's address (403, the
 // Server's) → transfer.
 //
-//	token.go    the token of NVIDIA's cuObject and its variants; ours for connections (objrc1)
-//	foreign.go  headers and tokens of other protocols
-//	connect.go  bodies of the request for a connection and its answer; the verdict on it
-//	path.go     traffic class, service level and GRH in the headers of that exchange
-//	gate.go     the verdict on a request
-//	server.go   what a serving side implements
+//	token.go        the token of NVIDIA's cuObject and its variants; ours for connections (objrc1)
+//	tokenheader.go  the three headers in which clients send a token
+//	foreign.go      headers and tokens of other protocols
+//	connect.go      bodies of the request for a connection and its answer; the verdict on it
+//	path.go         traffic class, service level and GRH in the headers of that exchange
+//	gate.go         the verdict on a request
+//	server.go       what a serving side implements
 package rdma

@@ -38,7 +38,7 @@ const (
 	HeaderStatus    = "X-Amz-Rdma-Protocol-Status"
 	StatusUnsupport = "unsupported"
 	headerMetaToken = "X-Amz-Meta-Rdma-Token" // Dell's performance tool: the same token as user metadata
-	prefixCuObj     = "X-Cuobj-"              // versitygw's client before it took the token
+	prefixCuObj     = "X-Cuobj-"              // versitygw; only HeaderDescriptor and its two companions are served
 	headerRCToken   = "X-Amz-Rc-Rdma-Token"   // AMD hipObject, version 3
 	prefixRDMA      = "X-Amz-Rdma-"
 )
@@ -47,9 +47,9 @@ const (
 func Requested(h http.Header) bool { return h[HeaderToken] != nil || ForeignRequest(h) }
 
 // ForeignRequest reports whether request headers ask for RDMA by a protocol whose clients may not read HeaderReply. That
-// includes HeaderInfo. Such a client takes any 2xx status for a completed transfer.
+// includes HeaderInfo and HeaderDescriptor. Such a client takes any 2xx status for a completed transfer.
 func ForeignRequest(h http.Header) bool {
-	if _, foreign := foreignHeader(h, true); foreign || h[HeaderInfo] != nil {
+	if _, foreign := foreignHeader(h, true); foreign || h[HeaderInfo] != nil || h[HeaderDescriptor] != nil {
 		return true
 	}
 	_, err := one(h[HeaderToken])
@@ -59,15 +59,17 @@ func ForeignRequest(h http.Header) bool {
 // foreignHeader finds a header that asks for RDMA in a way that is not spoken here. empty says that the request's body is
 // empty: only then is a token in user metadata more than metadata.
 func foreignHeader(h http.Header, empty bool) (string, bool) {
+	carrier := tokenHeader(h)
 	for name, values := range h {
 		switch {
-		case name == HeaderToken:
-		case (name == HeaderTimeout || name == HeaderClosingRead) && (h[HeaderToken] != nil || h[HeaderInfo] != nil):
+		case name == carrier:
+		case (name == HeaderTimeout || name == HeaderClosingRead) && carrier != "":
+		case (name == HeaderDescriptorSize || name == HeaderDescriptorAddress) && carrier == HeaderDescriptor:
 		case name == headerAgent:
 			if len(values) != 1 || values[0] != agentCuObj {
 				return name, true
 			}
-		case name == HeaderInfo && h[HeaderToken] != nil, strings.HasPrefix(name, prefixCuObj), strings.HasPrefix(name, prefixRDMA):
+		case name == HeaderInfo, strings.HasPrefix(name, prefixCuObj), strings.HasPrefix(name, prefixRDMA):
 			return name, true
 		case name == headerRCToken:
 			return name, true

@@ -1,10 +1,12 @@
 package rdma
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"net/http"
+	"strings"
 	"time"
 )
 
@@ -30,7 +32,7 @@ const (
 	ReasonWindow         = "window"    // more bytes than the client's memory has room for
 	ReasonToken          = "token"
 	ReasonSize           = "size"     // a PUT of no bytes
-	ReasonUnsigned       = "unsigned" // the signature does not cover HeaderInfo
+	ReasonUnsigned       = "unsigned" // the signature does not cover HeaderInfo, or HeaderDescriptor and its two companions
 	ReasonSigV2          = "sigv2"    // the request has a Version 2 signature
 	ReasonRequests       = "requests" // overload: the node's request limit is reached
 	ReasonBuffers        = "buffers"  // overload: the object engine has no capacity
@@ -77,8 +79,9 @@ type Request struct {
 	AccessKey string
 	Began     time.Time
 
-	InfoSigned bool // the signature covers HeaderInfo
-	SigV2      bool // the request has a Version 2 signature, which is declined
+	InfoSigned       bool // the signature covers HeaderInfo
+	DescriptorSigned bool // it covers HeaderDescriptor, HeaderDescriptorSize and HeaderDescriptorAddress
+	SigV2            bool // the request has a Version 2 signature, which is declined
 
 	Networks  *Networks // as in Transfer
 	Scattered bool      // as in Transfer; the HTTP body lists the destinations
@@ -86,13 +89,8 @@ type Request struct {
 
 // TokenHeader returns the lower-case name of the header that carries the request's token.
 func (r *Request) TokenHeader() string {
-	if r.usesInfo() {
-		return "x-rdma-info"
-	}
-	return "x-amz-rdma-token"
+	return strings.ToLower(cmp.Or(tokenHeader(r.Header), HeaderToken))
 }
-
-func (r *Request) usesInfo() bool { return r.Header[HeaderInfo] != nil && r.Header[HeaderToken] == nil }
 
 // Verdict is the gate's answer. The zero Verdict is for a request that does not ask for RDMA.
 type Verdict struct {
@@ -119,13 +117,10 @@ func (g *Gate) Done(op, outcome, reason string) { g.observe(op, outcome, reason)
 func (g *Gate) DeclineOK() bool { return g.cfg.DeclineOK }
 
 func (g *Gate) judge(ctx context.Context, r *Request) Verdict {
-	tokens, has := r.Header[HeaderToken]
-	if r.usesInfo() && !r.Ignore {
-		if !r.InfoSigned && !r.SigV2 {
-			return refused(&Refusal{Reason: ReasonUnsigned, Advice: "x-rdma-info must be among the signed headers"})
-		}
-		tokens, has = r.Header[HeaderInfo], true
+	if advice := r.unsignedAdvice(); advice != "" && !r.Ignore && !r.SigV2 {
+		return refused(&Refusal{Reason: ReasonUnsigned, Advice: advice})
 	}
+	has := HasToken(r.Header)
 	foreign, isForeign := foreignHeader(r.Header, r.EmptyBody && r.Direction == Put)
 	if !has && !isForeign || r.Ignore {
 		return Verdict{}
@@ -136,7 +131,7 @@ func (g *Gate) judge(ctx context.Context, r *Request) Verdict {
 	var t Token
 	var err error
 	if has {
-		if t, err = one(tokens); err != nil && !IsForeign(err) {
+		if t, err = ReadToken(r.Header); err != nil && !IsForeign(err) {
 			return Verdict{Outcome: Malformed, Reason: ReasonToken, Err: fmt.Errorf("%s: %w", r.TokenHeader(), err)}
 		}
 		if err == nil && t.Size == 0 && r.Direction == Put {

@@ -82,7 +82,7 @@ func TestForeignHeadersAreRecognised(t *testing.T) {
 		name, value string
 		empty, want bool
 	}{
-		{"X-CuObj-RDMA-Descr", vector, false, true},
+		{"X-CuObj-RDMA-Descr", vector, false, false},
 		{"X-CuObj-Remote-Buf-Start", "1", false, true},
 		{"x-rdma-info", vector, true, false},
 		{"x-amz-rdma-protocol", "hipobj-rc-v2", true, true},

@@ -41,7 +41,7 @@ var explanations = map[eventKind]map[string]explanation{
 		"window":          {"The object or range is larger than the client's buffer.", "Use a larger buffer, or read in ranges."},
 		"connection":      {"The client's RDMA connection had closed, after a failure, an idle timeout or a restart.", "Let the client connect again."},
 		"other_node":      {"The client's RDMA connection belongs to another node.", "Send each client's requests to one node, not through a load balancer."},
-		"unsigned":        {"The signature does not cover `x-rdma-info`.", "Add that header to the client's signed headers."},
+		"unsigned":        {"The signature does not cover `x-rdma-info` or the three `x-cuobj-` headers.", "Add them to the client's signed headers."},
 		"sigv2":           {"The request has a Version 2 signature.", "Configure the client for Signature Version 4."},
 		"lid":             {"The client is on InfiniBand, which the node does not serve.", "If you trust every client in the partition, set `OBJ_S3_RDMA_INFINIBAND=trusted`. The node needs an InfiniBand port."},
 		"proxy":           {"The request came through a proxy, so the node cannot tell whose memory it names.", "Connect directly, or set `OBJ_S3_RDMA_PEER=network` and `OBJ_S3_RDMA_NETWORKS`."},
