@@ -3,7 +3,6 @@ package s3rdma
 import (
 	"bytes"
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -11,16 +10,21 @@ import (
 	"testing"
 
 	"objstore/internal/cuobject"
+	"objstore/internal/testcluster"
 	"objstore/internal/verbs/double"
 )
 
-// TestNVIDIAsClient runs the genuine libcuobjclient against a node with one port of each link layer.
-func TestNVIDIAsClient(t *testing.T) {
-	program, err := cuobject.Build(t.TempDir())
-	if errors.Is(err, cuobject.ErrNotInstalled) && os.Getenv("CI") != "true" {
-		t.Skip(err)
-	}
+// TestRequestsOfCuObjectClients needs nothing from NVIDIA: the Go client makes the tokens.
+// nvidia_test.go runs the same cases with the genuine library.
+func TestRequestsOfCuObjectClients(t *testing.T) {
+	double.Need(t)
+	program, err := testcluster.Build("objstore/internal/cuobject/tokendriver")
 	must(t, err)
+	runCuObjectCases(t, program)
+}
+
+// runCuObjectCases runs a driver of package cuobject against a node with one port of each link layer.
+func runCuObjectCases(t *testing.T, program string) {
 	c := start(t, 1, double.EnvDevices+"=mlx5_0@10.77.0.1,mlx5_1@/lid=1",
 		"OBJ_S3_RDMA_INFINIBAND=trusted", "OBJ_S3_RDMA_PROXIES=none")
 	c.bucket(c.client(0, nil), "bucket")

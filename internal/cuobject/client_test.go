@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"errors"
 	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 )
@@ -22,8 +23,23 @@ func TestTheManualShowsTheConfigurationThatIsTested(t *testing.T) {
 
 func TestAMissingLibraryIsReported(t *testing.T) {
 	t.Setenv("XDG_CACHE_HOME", t.TempDir())
-	if _, err := Build(t.TempDir()); !errors.Is(err, ErrNotInstalled) {
+	if _, err := Build(t.TempDir()); !errors.Is(err, errNotInstalled) {
 		t.Errorf("got %v", err)
+	}
+}
+
+func TestALibraryInTheCacheIsNotUsedWithoutAcceptance(t *testing.T) {
+	cache := t.TempDir()
+	t.Setenv("XDG_CACHE_HOME", cache)
+	include := filepath.Join(cache, "objstore-e2e/apps/cuobject/targets/x86_64-linux/include")
+	if err := errors.Join(os.MkdirAll(include, 0o700), os.WriteFile(include+"/cuobjclient.h", nil, 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	for _, answer := range []string{"", "no"} {
+		t.Setenv(envAccept, answer)
+		if _, err := Build(t.TempDir()); !errors.Is(err, errNotAccepted) {
+			t.Errorf("%s=%s: got %v", envAccept, answer, err)
+		}
 	}
 }
 

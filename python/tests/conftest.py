@@ -9,10 +9,12 @@ from harness import Cluster
 
 
 def pytest_collection_modifyitems(config, items):
-    if not os.environ.get("E2E_SOAK"):
-        long = [item for item in items if item.get_closest_marker("soak")]
-        config.hook.pytest_deselected(items=long)
-        items[:] = [item for item in items if item not in long]
+    wanted = {"soak": os.environ.get("E2E_SOAK"), "nvidia": config.getoption("-m") == "nvidia"}
+    for marker, is_wanted in wanted.items():
+        if not is_wanted:
+            unwanted = [item for item in items if item.get_closest_marker(marker)]
+            config.hook.pytest_deselected(items=unwanted)
+            items[:] = [item for item in items if item not in unwanted]
 
 
 def pytest_sessionfinish(session):

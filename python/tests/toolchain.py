@@ -9,10 +9,13 @@ import pytest
 
 
 def cuda_include():
+    """The folder of NVIDIA's cuda.h. Only tests with the marker `nvidia` may call this."""
+    if os.environ.get("ACCEPT_NVIDIA_LICENSE") != "yes":
+        pytest.fail("NVIDIA's licence has not been accepted; see make test-nvidia")
     cache = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache")
     headers = list(cache.glob("objstore-e2e/apps/cuobject/targets/*/include/cuda.h"))
     if not headers:
-        pytest.skip("no cuda.h; run scripts/test-apps-tools cuobject")
+        pytest.fail("NVIDIA's cuda.h is not installed; see make test-nvidia")
     return headers[0].parent
 
 

@@ -5,6 +5,8 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
 from toolchain import compile_c, cuda_include
 
 FOLDER = Path(__file__).parent / "preloaded"
@@ -33,8 +35,10 @@ def test_rails_on_every_kind_of_port(tmp_path):
     )
 
 
-def test_gpu_memory_with_an_emulated_driver(tmp_path):
+@pytest.mark.parametrize("header", ["own", pytest.param("genuine", marks=pytest.mark.nvidia)])
+def test_gpu_memory_with_an_emulated_driver(tmp_path, header):
+    include = cuda_include() if header == "genuine" else FOLDER / "include"
     library = tmp_path / "libcuda.so.1"
-    flags = ["-shared", "-fPIC", f"-Wl,-soname,{library.name}", "-I", cuda_include()]
+    flags = ["-shared", "-fPIC", f"-Wl,-soname,{library.name}", "-I", include]
     compile_c((FOLDER / "libcuda.c").read_text(), *flags, "-o", library, "-ldl")
     run_cases("gpu_cases.py", LD_PRELOAD=f"{library} {os.environ['LD_PRELOAD']}")

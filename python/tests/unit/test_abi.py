@@ -77,6 +77,7 @@ def test_verbs_declarations_match_the_headers(compiler):
     check(compiler, "/usr/include", headers, claims, functions)
 
 
+@pytest.mark.nvidia
 def test_cuda_declarations_match_the_header(compiler):
     functions = {name: (ctypes.c_int, types) for name, types in _cuda.FUNCTIONS.items()}
     check(compiler, cuda_include(), ["cuda.h"], [*constants(_cuda, "CU")], functions)

@@ -1,5 +1,6 @@
-/* An emulated CUDA driver with one allocation, compiled against the genuine cuda.h and preloaded
- * in front of the emulated RDMA device. It also plays the kernel's part in dma-buf and peermem.
+/* An emulated CUDA driver with one allocation, preloaded in front of the emulated RDMA device.
+ * It also plays the kernel's part in dma-buf and peermem. It is compiled against include/cuda.h,
+ * or by scripts/test-nvidia against NVIDIA's header.
  *
  * The CPU cannot touch `gpu_address`: the bytes are at `gpu_contents`. Work on a stream runs only
  * when the stream is synchronized, and a call without a current context aborts. */

@@ -1,0 +1,34 @@
+/* The names that ../libcuda.c needs, so that it compiles without NVIDIA's header. The values follow
+ * objstore_rdma/_cuda.py. Only scripts/test-nvidia can show that they agree with NVIDIA's. */
+#include <stdint.h>
+#include <stdlib.h>
+
+typedef int CUresult, CUdevice, CUpointer_attribute, CUmemRangeHandleType;
+typedef int CUflushGPUDirectRDMAWritesTarget, CUflushGPUDirectRDMAWritesScope;
+typedef unsigned long long CUdeviceptr;
+typedef struct CUctx_st *CUcontext;
+typedef struct CUstream_st *CUstream;
+
+enum {
+	CUDA_SUCCESS = 0,
+	CUDA_ERROR_NOT_SUPPORTED = 801,
+	CU_POINTER_ATTRIBUTE_CONTEXT = 1,
+	CU_POINTER_ATTRIBUTE_SYNC_MEMOPS = 6,
+	CU_POINTER_ATTRIBUTE_IS_MANAGED = 8,
+	CU_POINTER_ATTRIBUTE_DEVICE_ORDINAL = 9,
+	CU_MEM_RANGE_HANDLE_TYPE_DMA_BUF_FD = 1,
+	CU_MEMHOSTALLOC_PORTABLE = 1,
+	CU_STREAM_NON_BLOCKING = 1,
+	CU_FLUSH_GPU_DIRECT_RDMA_WRITES_TARGET_CURRENT_CTX = 0,
+	CU_FLUSH_GPU_DIRECT_RDMA_WRITES_TO_OWNER = 100,
+
+	/* The package does not depend on these values. */
+	CUDA_ERROR_INVALID_VALUE = 1,
+	CUDA_ERROR_UNKNOWN = 999,
+	CU_DEVICE_INVALID = -2,
+};
+
+/* The driver exports these functions with a version suffix. */
+#define cuCtxPushCurrent cuCtxPushCurrent_v2
+#define cuCtxPopCurrent cuCtxPopCurrent_v2
+#define cuStreamDestroy cuStreamDestroy_v2
