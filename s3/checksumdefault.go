@@ -1,6 +1,10 @@
 package s3
 
-import "github.com/klauspost/cpuid/v2"
+import (
+	"github.com/klauspost/cpuid/v2"
+
+	"objstore/metadata"
+)
 
 // S3 gives a CRC64NVME to every object that arrives without a checksum. We do so only where that
 // costs under 3 % of the PUT's CPU time, on a single node too. A small PUT is mostly fixed costs,
@@ -20,6 +24,13 @@ func defaultChecksum(n int64, withMD5 bool) *algorithm {
 		return algorithmByName("CRC64NVME")
 	}
 	return nil
+}
+
+// mayHaveDefaultChecksum reports whether defaultChecksum could have chosen v's checksum, on any node.
+// A version does not record who chose it, so this is also true of some that the uploader sent.
+func mayHaveDefaultChecksum(v *metadata.Version) bool {
+	return v.Size < minBatchedMD5 && !v.Multipart() && len(v.Checksums) == 1 &&
+		algorithmByID(v.Checksums[0].Algorithm) == algorithmByName("CRC64NVME")
 }
 
 // hasFastCRC repeats the conditions under which package crc64nvme uses its assembly.

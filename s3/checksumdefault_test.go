@@ -12,6 +12,7 @@ import (
 
 	"objstore/internal/format"
 	"objstore/s3/auth/authtest"
+	"objstore/s3/rdma"
 )
 
 func TestOnlyCheapUploadsGetADefaultChecksum(t *testing.T) {
@@ -64,4 +65,39 @@ func TestAnRDMAUploadHasNoDefaultChecksumAndNoSignedPayload(t *testing.T) {
 		t.Errorf("the object has the checksum %s", sum)
 	}
 	put("InvalidRequest", "x-amz-object-lock-legal-hold", "ON")
+}
+
+func TestAnRDMAReadOmitsOnlyAChecksumThatMayBeTheDefault(t *testing.T) {
+	const crc64Header, crc32Header, mode = "X-Amz-Checksum-Crc64nvme", "X-Amz-Checksum-Crc32", "X-Amz-Checksum-Mode"
+	s := startTeam(t)
+	s.serve(Config{RDMA: rdma.Config{DeclineOK: true}}, func(deps *Deps) { deps.RDMA = &memory{b: make([]byte, minBatchedMD5)} })
+	for _, c := range []struct {
+		size         int
+		header       string
+		byUploader   bool
+		sentWithRDMA bool
+	}{
+		{maxDefaultTableCRC, crc64Header, false, false},
+		{minBatchedMD5 - 1, crc64Header, true, false},
+		{minBatchedMD5, crc64Header, true, true},
+		{maxDefaultTableCRC, crc32Header, true, true},
+	} {
+		body, sum := make([]byte, c.size), crc64.New(crc64.MakeTable(polyNVME))
+		sum.Write(body)
+		want := map[string]string{crc64Header: base64.StdEncoding.EncodeToString(sum.Sum(nil)), crc32Header: crcB64(body)}[c.header]
+		var promise []string
+		if c.byUploader {
+			promise = []string{c.header, want}
+		}
+		s.expect(s.root, "(200)", "PUT /bucket/key", string(body), promise...)
+		read := func(method string, window int) string {
+			return s.expect(s.root, "(200)", method+" /bucket/key", "", mode, "ENABLED", rdma.HeaderToken, tokenOf(window)).Header.Get(c.header)
+		}
+		if got := read("GET", c.size); (got == want) != c.sentWithRDMA {
+			t.Errorf("%+v: a GET over RDMA has the checksum %q", c, got)
+		}
+		if head, declined := read("HEAD", c.size), read("GET", c.size-1); head != want || declined != want {
+			t.Errorf("%+v: a HEAD has the checksum %q, and a GET that went on over HTTP %q", c, head, declined)
+		}
+	}
 }

@@ -113,6 +113,9 @@ func (q *request) setReadChecksums(v *metadata.Version, part int, partial bool) 
 		return
 	}
 	switch {
+	case q.servesRDMA() && mayHaveDefaultChecksum(v):
+		// An SDK compares a checksum with the HTTP body, which is empty. One that the uploader
+		// never asked for must not make the read fail.
 	case part > 0 && v.Multipart():
 		if c := v.PartAt(part - 1).Checksum; c != nil {
 			setChecksums(q.w, []metadata.Checksum{*c}, 1)
