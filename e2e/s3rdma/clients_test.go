@@ -3,11 +3,13 @@ package s3rdma
 import (
 	"bytes"
 	"context"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
 
 	"objstore/internal/sigv4"
+	"objstore/s3/rdma"
 )
 
 // known is how a known client asks and what it takes for done.
@@ -16,6 +18,7 @@ type known struct {
 	headers      []string // besides the token, of every request
 	hash         string
 	suffix       bool // appends its window to the token
+	descriptor   bool // sends the three X-CuObj-* headers instead of x-amz-rdma-token
 	alwaysRanges bool
 	put, get     func(a answer, n int) bool
 }
@@ -48,7 +51,7 @@ func knownClients() []known {
 		{name: "NooBaa's s3perf", hash: sigv4.UnsignedPayload, headers: []string{"x-amz-rdma-agent", "cuobj"},
 			put: func(a answer, n int) bool { return strings.HasPrefix(a.reply, "2") && a.bytes() == n },
 			get: func(a answer, n int) bool { return strings.HasPrefix(a.reply, "2") && a.bytes() == n }},
-		{name: "versitygw's cuobjtest", hash: sigv4.EmptyPayload,
+		{name: "versitygw's cuobjtest", hash: sigv4.EmptyPayload, descriptor: true,
 			put: func(a answer, n int) bool { return a.is("200", "204") && a.bytes() == n },
 			get: func(a answer, n int) bool { return a.is("200", "204", "206") && a.bytes() == n }},
 	}
@@ -70,7 +73,11 @@ func TestEveryKnownClientIsServedAsItExpects(t *testing.T) {
 				token += ":" + token[:16] + ":00000000" + token[17:25]
 			}
 			ask := func(method string, more ...string) answer {
-				headers := append(append([]string{"x-amz-rdma-token", token}, k.headers...), more...)
+				headers := []string{"x-amz-rdma-token", token}
+				if k.descriptor {
+					headers = descriptorHeaders(t, token)
+				}
+				headers = slices.Concat(headers, k.headers, more)
 				a, err := c.raw(context.Background(), 0, clientAddr, method, "/bucket/key", "", k.hash, headers...)
 				if err != nil {
 					t.Fatal(err)
@@ -107,5 +114,36 @@ func TestEveryKnownClientIsServedAsItExpects(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+// descriptorHeaders names memory as versitygw 1.8.0's client does.
+func descriptorHeaders(t *testing.T, token string) []string {
+	t.Helper()
+	parsed, err := rdma.ParseToken(token)
+	must(t, err)
+	return []string{"x-cuobj-rdma-descr", token, "x-cuobj-content-length", strconv.Itoa(int(parsed.Size)),
+		"x-cuobj-remote-buf-start", strconv.FormatUint(parsed.Addr, 10)}
+}
+
+func TestADescriptorObeysTheAddressRuleAndStaysOutOfTheLog(t *testing.T) {
+	c := start(t, 1, "OBJ_LOG_LEVEL=debug")
+	cl := c.client(0, nil)
+	c.bucket(cl, "bucket")
+	token := c.token(c.buffer(cl, 4096), 0, 4096)
+	headers := descriptorHeaders(t, token)
+	put := func(from string, headers []string, status int) {
+		t.Helper()
+		if a, err := c.raw(t.Context(), 0, from, "PUT", "/bucket/key", "", sigv4.EmptyPayload, headers...); err != nil || a.status != status {
+			t.Errorf("from %s: %v, %v, expected %d", from, a, err, status)
+		}
+	}
+	put(mismatched, headers, 403)
+	put(clientAddr, slices.Replace(slices.Clone(headers), 3, 4, "4095"), 400)
+	put(clientAddr, headers[:4], 501)
+	c.absent("key")
+	put(clientAddr, headers, 200)
+	if log := c.nodes[0].said(); strings.Contains(log, token[:34]) || strings.Contains(log, headers[5]) {
+		t.Errorf("the log shows the buffer's address or key:\n%s", log)
 	}
 }
