@@ -72,6 +72,10 @@ type Config struct {
 	// self-test or device. An initiator is retried after half of it. 0 is adapter.FirstPause.
 	RetryPause time.Duration
 
+	// Paths remembers which ports get no answer from which clients. Give shard/rc the same one. With
+	// nil, the Fabric has its own.
+	Paths *PathHealth
+
 	// Buffers, if not nil, holds the pool buffers that transfers may use without staging (shard.DMA). Every port pins it
 	// once more. It outlives the Fabric.
 	Buffers *verbs.Memory

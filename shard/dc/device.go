@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"objstore/internal/fair"
 	"objstore/internal/verbs"
 	"objstore/shard/adapter"
 	"objstore/shard/internal/clientport"
@@ -29,6 +30,8 @@ type device struct {
 	all     []*initiator
 	free    chan *initiator // ready
 	broken  chan *initiator // to be mended
+	turns   *fair.Pool      // shares the initiators among clients' addresses; set by Start
+	probes  chan struct{}   // one for each running path probe
 	handles *handles
 	epoch   atomic.Uint64 // grows when initiators have to be started anew
 	mender  sync.WaitGroup
@@ -39,7 +42,7 @@ type device struct {
 func (f *Fabric) newDevice(port *clientport.Port[*device], base *rdmadev.Device) *device {
 	n := f.cfg.Initiators
 	d := &device{Device: base, f: f, port: port, free: make(chan *initiator, n), broken: make(chan *initiator, n)}
-	d.handles = newHandles(d)
+	d.handles, d.probes = newHandles(d), make(chan struct{}, maxPathProbes)
 	d.Own(rdmadev.Regions, d.handles)
 	return d
 }
@@ -78,6 +81,7 @@ func (d *device) Start(linkUp bool) error {
 	if len(d.all) == 0 {
 		return errAllStuck
 	}
+	d.turns = fair.New(int64(len(d.all)))
 	d.mender.Go(d.mend)
 	return nil
 }

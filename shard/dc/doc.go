@@ -18,7 +18,9 @@
 //	initiator.go  one DC initiator with its completion queue: start, drain, mend
 //	staging.go    memory that is registered once and lent in slots; share.go: the same for shard/rc
 //	handle.go     address handles, cached for each peer
-//	lease.go      starting an Order
+//	slotshare.go  one client's share of the staging memory
+//	lease.go      starting an Order on the best port; its client's share of the initiators
+//	pathprobe.go  testing a path that has failed, outside any request
 //	order.go      Order as a reader and a writer of the window
 //	batch.go      one batch of work requests on a borrowed initiator
 //	dma.go        transfers to and from registered pool buffers, without staging

@@ -27,6 +27,10 @@ type Window struct {
 	Addr uint64
 	Size uint64 // bytes; Addr+Size does not wrap
 	Key  verbs.RKey
+
+	// Relaxed says that the memory is registered with relaxed ordering. WRITEs to it then fail
+	// unless their closing READ succeeds.
+	Relaxed bool
 }
 
 // EventKind says what an Event is about.
@@ -55,6 +59,7 @@ type Fabric struct {
 	direct  *verbs.Direct
 	ports   *clientport.Set[*device]
 	staging *staging
+	shared  *Staging // the same
 	probed  *probed
 	event   func(Event)
 	count   counts
@@ -94,7 +99,7 @@ func Open(ctx context.Context, cfg Config, onEvent func(Event)) (*Fabric, error)
 		return nil, oerr.Wrap(op, err)
 	}
 	f.ports = clientport.NewSet(ctx, clientport.Config[*device]{
-		Library: adapter.Library{Library: f.lib}, PKey: cfg.PKey, Classes: cfg.Classes,
+		Library: adapter.Library{Library: f.lib}, PKey: cfg.PKey, Classes: cfg.Classes, Health: cfg.Paths,
 		Pause: cfg.RetryPause, Grace: closeWait, NewDevice: f.newDevice,
 		OnChange: func(port string, err error) { onEvent(Event{Kind: EventRail, Rail: port, Up: err == nil, Err: err}) },
 		OnStuck:  func(port string, err error) { onEvent(Event{Kind: EventStuck, Rail: port, Err: err}) },
@@ -118,6 +123,7 @@ func (f *Fabric) open() error {
 	if f.staging, err = newStaging(f.cfg.StagingBytes, len(ports)*f.cfg.Initiators, found.Active...); err != nil {
 		return err
 	}
+	f.shared = &Staging{s: f.staging}
 	return f.ports.Open(ports, len(f.cfg.Ports) > 0)
 }
 
@@ -147,6 +153,7 @@ type RailStats struct {
 	Unclosed       int   // devices that failed and could not be closed yet
 	Link           *Link
 	SelfTest       SelfTest
+	Bytes          int64 // moved to and from clients
 }
 
 // Stats counts since Open.
@@ -181,7 +188,7 @@ func (f *Fabric) Stats() Stats {
 func (f *Fabric) railStats(p *clientport.Port[*device]) RailStats {
 	now := p.Status()
 	s := RailStats{Name: p.Name.String(), Address: now.State.Address(), MTU: now.State.Port.ActiveMTU.Bytes(), Up: now.Err == nil,
-		Link: now.State.Link(), SelfTest: p.SelfTest(), Initiators: f.cfg.Initiators, Unclosed: len(p.Unclosed())}
+		Link: now.State.Link(), SelfTest: p.SelfTest(), Initiators: f.cfg.Initiators, Unclosed: len(p.Unclosed()), Bytes: p.Bytes.Load()}
 	s.DeviceFailures, s.Reopened = p.Counts()
 	if d, err := p.Current(); err == nil {
 		s.Firmware, s.Initiators, s.Free = d.dev.Limits().Firmware, len(d.all), len(d.free)

@@ -11,7 +11,7 @@ import (
 )
 
 const (
-	// stagedDepth is the send queue's depth for staged batches and placements, with room for a mark.
+	// stagedDepth is the send queue's depth for staged batches and placements, including reservedDepth.
 	stagedDepth = 32
 	// pollDepth is how many completions are taken at a time. Only a failed batch has more than one.
 	pollDepth = 16
@@ -23,7 +23,7 @@ func (c *Config) sendDepth() int {
 	if c.Buffers == nil {
 		return stagedDepth
 	}
-	return staged.MaxBatch + 1 // and a mark
+	return staged.MaxBatch + reservedDepth
 }
 
 // initiator is a DC initiator with a completion queue of its own, so that whoever leases it waits for its completions

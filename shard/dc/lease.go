@@ -3,6 +3,7 @@ package dc
 import (
 	"context"
 	"errors"
+	"math/rand/v2"
 	"time"
 
 	"objstore/shard/internal/clientport"
@@ -33,11 +34,7 @@ func (f *Fabric) Lease(ctx context.Context, s Spec) (*Order, error) {
 	}
 	wait, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	d, err := f.ports.Pick(s.Peer.dest())
-	if err != nil {
-		return nil, err
-	}
-	o, err := d.lease(ctx, wait, s)
+	o, err := f.leaseBestPort(ctx, wait, s)
 	if err != nil {
 		if errors.Is(err, ErrBusy) {
 			f.count.busy.Add(1)
@@ -46,6 +43,37 @@ func (f *Fabric) Lease(ctx context.Context, s Spec) (*Order, error) {
 	}
 	f.count.leases.Add(1)
 	return o, nil
+}
+
+// leaseBestPort takes one of the best ports at random: taking turns would pin each of two
+// alternating clients to one port. If a port cannot resolve the peer, it tries the next.
+func (f *Fabric) leaseBestPort(ctx, wait context.Context, s Spec) (*Order, error) {
+	to := s.Peer.dest()
+	var unresolved error
+	for range f.ports.Ports {
+		choice, err := f.ports.Choose(to)
+		if err != nil {
+			return nil, err
+		}
+		if unresolved != nil && choice.Failing {
+			break
+		}
+		for _, p := range choice.Avoided {
+			f.probePathIfDue(p, s)
+		}
+		p := choice.Best[rand.IntN(len(choice.Best))]
+		d, err := p.Current()
+		if err != nil {
+			return nil, clientport.DownBecause(err)
+		}
+		o, err := d.lease(ctx, wait, s)
+		if !clientport.Unresolved(err) {
+			return o, err
+		}
+		f.ports.Health.Failed(p.PathTo(to), s.Peer.Target)
+		unresolved = &PortError{Port: p.Name.String(), Err: err}
+	}
+	return nil, unresolved
 }
 
 func (d *device) lease(ctx, wait context.Context, s Spec) (*Order, error) {
@@ -66,6 +94,46 @@ func (d *device) lease(ctx, wait context.Context, s Spec) (*Order, error) {
 	return newOrder(ctx, d, hold, h, s), nil
 }
 
+// executeInTurn implements staged.Link.
+func (o *Order) executeInTurn(ctx context.Context, postBy time.Time, batch []staged.Request) error {
+	if o.spec.Peer.selfTest {
+		return o.execute(ctx, postBy, batch)
+	}
+	err := o.inTurn(ctx, postBy, func() error { return o.execute(ctx, postBy, batch) })
+	if err == nil {
+		o.on.port.Bytes.Add(clientport.BytesOf(batch))
+	}
+	return err
+}
+
+// inTurn calls run, which borrows one initiator, within the client's share of the initiators. An
+// unreachable client holds each of its initiators for half a second or more, so in a single queue
+// everybody would wait behind its whole burst.
+func (o *Order) inTurn(ctx context.Context, postBy time.Time, run func() error) error {
+	turn, ok := o.on.turns.TryAcquire(o.caller, 1)
+	if !ok {
+		if err := staged.MayPost(ctx, postBy); err != nil {
+			return err
+		}
+		wait, cancel := context.WithDeadline(ctx, postBy)
+		defer cancel()
+		var err error
+		if turn, err = o.on.turns.Acquire(wait, o.caller, 1); err != nil {
+			return o.on.downOr(ErrBusy)
+		}
+	}
+	defer turn.Release()
+	return o.f.ports.Health.Attempt(ctx, o.on.port.PathTo(o.spec.Peer.dest()), o.spec.Peer.Target, run)
+}
+
+// downOr explains a wait for an initiator that was in vain. A port that is down restarts none.
+func (d *device) downOr(err error) error {
+	if why := d.port.Status().Err; why != nil {
+		return clientport.DownBecause(why)
+	}
+	return err
+}
+
 // borrowInitiator waits in arrival order for an initiator, and returns it only if posting is still permitted.
 func (o *Order) borrowInitiator(ctx context.Context, postBy time.Time) (*initiator, error) {
 	if err := staged.MayPost(ctx, postBy); err != nil {
@@ -73,10 +141,7 @@ func (o *Order) borrowInitiator(ctx context.Context, postBy time.Time) (*initiat
 	}
 	in, err := o.on.takeInitiator(ctx, postBy)
 	if err != nil {
-		if why := o.on.port.Status().Err; why != nil { // a port that is down restarts no initiator
-			return nil, clientport.DownBecause(why)
-		}
-		return nil, err
+		return nil, o.on.downOr(err)
 	}
 	if err := staged.MayPost(ctx, postBy); err != nil {
 		o.on.free <- in

@@ -18,6 +18,8 @@ type Order struct {
 	hold   *rdmadev.Hold
 	h      *handle
 	spec   Spec
+	caller string // the peer's address, for its shares
+	slots  *StagingShare
 	count  *counts
 	stream *staged.Stream
 
@@ -30,6 +32,8 @@ type Order struct {
 
 func newOrder(ctx context.Context, d *device, hold *rdmadev.Hold, h *handle, s Spec) *Order {
 	o := &Order{f: d.f, on: d, hold: hold, h: h, spec: s, count: d.f.countsFor(s.Peer)}
+	o.caller = s.Peer.dest().Client().String()
+	o.slots = o.f.Staging().ShareOf(o.caller)
 	guard := s.guard(ctx)
 	unlimit := func() {}
 	if s.Budget > 0 {
@@ -42,8 +46,8 @@ func newOrder(ctx context.Context, d *device, hold *rdmadev.Hold, h *handle, s S
 		end(nil)
 		unlimit()
 	}
-	o.stream = staged.New(ctx, staged.Config{Link: o.execute, Pool: o.f.Staging(), Guard: guard, Window: s.Window.Size, Chunk: slotSize,
-		Repeatable: true, BatchBytes: d.batchBytes, QueueDepth: o.f.cfg.sendDepth() - 1}) // leaves room for a mark
+	o.stream = staged.New(ctx, staged.Config{Link: o.executeInTurn, Pool: o.slots, Guard: guard, Window: s.Window.Size, Chunk: slotSize,
+		Repeatable: true, BatchBytes: d.batchBytes, QueueDepth: o.f.cfg.sendDepth() - reservedDepth})
 	return o
 }
 
@@ -86,6 +90,7 @@ func (o *Order) Close() error {
 		o.count.busy.Add(1)
 	}
 	o.cancel()
+	o.slots.Close()
 	o.on.handles.release(o.h)
 	o.hold.Release()
 	o.f.ports.Leave()

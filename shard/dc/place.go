@@ -112,8 +112,8 @@ func (o *Order) sendPieces(ctx context.Context, postBy time.Time, from staged.Re
 			requests[i].Buf, requests[i].Data = from.Buf, from.Buf.B[p.At:][:p.Len]
 		}
 	}
-	for batch := range slices.Chunk(requests, o.f.cfg.sendDepth()-1) { // leaves room for a mark
-		if err := o.execute(ctx, postBy, batch); err != nil {
+	for batch := range slices.Chunk(requests, o.f.cfg.sendDepth()-reservedDepth) {
+		if err := o.executeInTurn(ctx, postBy, batch); err != nil {
 			return err
 		}
 	}

@@ -18,7 +18,16 @@ type (
 	SelfTest = clientport.SelfTest
 	// FoundPorts is the result of FindPorts.
 	FoundPorts = clientport.Found
+	// PathHealth remembers which ports get no answer from which clients.
+	PathHealth = clientport.Health
+	// PathEvent reports that a path is broken, or works again.
+	PathEvent = clientport.PathEvent
+	// PortError names the port on which a transfer failed.
+	PortError = clientport.PortError
 )
+
+// NewPathHealth returns a PathHealth for Config.Paths. onEvent may be nil; it must not block.
+func NewPathHealth(onEvent func(PathEvent)) *PathHealth { return clientport.NewHealth(0, onEvent) }
 
 // ErrInfiniBandOff is the reason for a port that Config.EthernetOnly excludes.
 var ErrInfiniBandOff = clientport.ErrInfiniBandOff

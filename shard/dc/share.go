@@ -3,7 +3,10 @@ package dc
 import (
 	"context"
 	"net/netip"
+	"sync"
+	"sync/atomic"
 
+	"objstore/internal/fair"
 	"objstore/internal/verbs"
 	"objstore/shard/adapter"
 	"objstore/shard/internal/staged"
@@ -17,7 +20,16 @@ const OrderSlots = staged.Depth
 
 // Staging is a node's staging memory: mapped once, lent in slots of SlotSize, one budget for all that moves bodies to and
 // from clients' memory. Whoever lends from it registers Memory with an adapter of its own. Safe for concurrent use.
-type Staging struct{ s *staging }
+type Staging struct {
+	s       *staging
+	waiting atomic.Int64 // transfers whose client has used up its share
+
+	mu struct {
+		sync.Mutex
+		shares *fair.Pool
+		slots  int // its capacity
+	}
+}
 
 // NewStaging maps memory for a node without a Fabric. The caller closes it, after all regions of it.
 func NewStaging(bytes int64) (*Staging, error) { return NewStagingNear(bytes) }
@@ -28,11 +40,11 @@ func NewStagingNear(bytes int64, near ...verbs.DeviceInfo) (*Staging, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Staging{s}, nil
+	return &Staging{s: s}, nil
 }
 
 // Staging is the Fabric's. It ends with the Fabric: regions of it are closed before.
-func (f *Fabric) Staging() *Staging { return &Staging{f.staging} }
+func (f *Fabric) Staging() *Staging { return f.shared }
 
 // Take gets one slot, waiting until ctx ends (ErrStaging), and up to most in all while nobody has to wait for them.
 func (s *Staging) Take(ctx context.Context, most int) ([]int, error) { return s.s.take(ctx, most) }

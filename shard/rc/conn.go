@@ -2,6 +2,7 @@ package rc
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -26,7 +27,8 @@ type Conn struct {
 	mtu   verbs.MTU        // of both sides the smaller
 	chunk int              // bytes of one work request
 	ended chan struct{}
-	count *counts // the fabric's, except in a self-test
+	count *counts     // the fabric's, except in a self-test
+	at    *assignment // nil in a self-test
 
 	mu struct {
 		sync.Mutex
@@ -43,29 +45,55 @@ type Conn struct {
 func (f *Fabric) Connect(ctx context.Context, p Side) (*Conn, Side, error) {
 	c, err := f.connect(ctx, p)
 	if err != nil {
-		f.count.failed.Add(1)
+		if !errors.Is(ctx.Err(), context.Canceled) { // a hang-up is no failure
+			f.count.failed.Add(1)
+		}
 		return nil, Side{}, err
 	}
 	f.count.made.Add(1)
 	return c, c.local, nil
 }
 
+// connect tries the next port if one cannot resolve the client.
 func (f *Fabric) connect(ctx context.Context, p Side) (*Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, connectLimit)
 	defer cancel()
+	var unresolved error
+	for range f.ports.Ports {
+		choice, err := f.ports.Choose(p.dest())
+		if err != nil {
+			return nil, err
+		}
+		if unresolved != nil && choice.Failing {
+			break
+		}
+		at := f.assign(choice, p.dest())
+		c, err := f.connectAt(ctx, at, p)
+		if err == nil {
+			return c, nil
+		}
+		at.release()
+		if !clientport.Unresolved(err) {
+			return nil, err
+		}
+		f.ports.Health.Failed(at.port.PathTo(at.to), anyTarget)
+		unresolved = &dc.PortError{Port: at.port.Name.String(), Err: err}
+	}
+	return nil, unresolved
+}
+
+func (f *Fabric) connectAt(ctx context.Context, at *assignment, p Side) (*Conn, error) {
+	o, err := at.port.Current()
+	if err != nil {
+		return nil, clientport.DownBecause(err)
+	}
 	if err := f.ports.Enter(); err != nil {
 		return nil, err
 	}
-	o, err := f.ports.Pick(p.dest())
+	turn, err := f.build.Acquire(ctx, at.caller, 1)
 	if err != nil {
 		f.ports.Leave()
-		return nil, err
-	}
-	select {
-	case f.build <- struct{}{}:
-	case <-ctx.Done():
-		f.ports.Leave()
-		return nil, fmt.Errorf("%w: %d connections are being made", dc.ErrBusy, builders)
+		return nil, fmt.Errorf("%w: too many connections are being made", dc.ErrBusy)
 	}
 	type made struct {
 		c   *Conn
@@ -74,8 +102,8 @@ func (f *Fabric) connect(ctx context.Context, p Side) (*Conn, error) {
 	done := make(chan made)
 	go func() { // the kernel may take its time over a silent address
 		defer f.ports.Leave()
-		c, err := o.connect(p, &f.count)
-		<-f.build
+		c, err := o.connect(p, at)
+		turn.Release()
 		select {
 		case done <- made{c, err}:
 		case <-ctx.Done():
@@ -92,14 +120,18 @@ func (f *Fabric) connect(ctx context.Context, p Side) (*Conn, error) {
 	}
 }
 
-// connect makes the queue pair and brings it into service.
-func (o *opened) connect(p Side, count *counts) (*Conn, error) {
+// connect makes the queue pair and brings it into service. at is nil in a self-test.
+func (o *opened) connect(p Side, at *assignment) (*Conn, error) {
+	count := &o.f.count
+	if at == nil {
+		count = new(counts)
+	}
 	hold, err := o.Hold()
 	if err != nil {
 		return nil, clientport.DownBecause(err)
 	}
 	state := o.port.Status().State
-	c := &Conn{f: o.f, o: o, hold: hold, port: state, count: count, ended: make(chan struct{}),
+	c := &Conn{f: o.f, o: o, hold: hold, port: state, count: count, at: at, ended: make(chan struct{}),
 		mtu: min(state.Port.ActiveMTU, p.MTU), chunk: int(min(dc.SlotSize, state.Port.MaxMsg))}
 	if err := c.build(p); err != nil {
 		c.discard()
@@ -112,7 +144,7 @@ func (o *opened) connect(p Side, count *counts) (*Conn, error) {
 	return c, nil
 }
 
-func (c *Conn) isSelfTest() bool { return c.count != &c.f.count }
+func (c *Conn) isSelfTest() bool { return c.at == nil }
 
 // fits reports whether the port still has the address, partition and MTU that the connection uses.
 func (c *Conn) fits(now clientport.State) bool {
@@ -164,6 +196,9 @@ func (c *Conn) Retire(why error) {
 	c.mu.Unlock()
 	close(c.ended)
 	c.count.ended.Add(1)
+	if !c.isSelfTest() {
+		c.at.release()
+	}
 	if busy {
 		_ = c.qp.Fail() // one that cannot be stopped is destroyed when the transfer is closed
 		return

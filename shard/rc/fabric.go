@@ -6,6 +6,7 @@ import (
 	"math"
 	"sync/atomic"
 
+	"objstore/internal/fair"
 	"objstore/internal/oerr"
 	"objstore/internal/verbs"
 	"objstore/shard/adapter"
@@ -38,7 +39,8 @@ type Fabric struct {
 	ports    *clientport.Set[*opened]
 	event    func(Event)
 	count    counts
-	build    chan struct{} // one for each connection being made
+	build    *fair.Pool // connections being made, by client address
+	spread   spread
 	selfTest selfTestFunc
 }
 
@@ -67,9 +69,10 @@ func open(ctx context.Context, lib opener, test selfTestFunc, cfg Config, stagin
 	if onEvent == nil {
 		onEvent = func(Event) {}
 	}
-	f := &Fabric{cfg: cfg, selfTest: test, staging: staging, event: onEvent, build: make(chan struct{}, builders)}
+	f := &Fabric{cfg: cfg, selfTest: test, staging: staging, event: onEvent, build: fair.New(builders)}
+	f.spread.mu.clients = map[clientport.Client]*clientLoad{}
 	f.ports = clientport.NewSet(ctx, clientport.Config[*opened]{
-		Library: lib, PKey: cfg.PKey, Classes: cfg.Classes,
+		Library: lib, PKey: cfg.PKey, Classes: cfg.Classes, Health: cfg.Paths,
 		Pause: cfg.RetryPause, Grace: closeWait, NewDevice: f.newDevice,
 		OnChange: func(port string, err error) { onEvent(Event{Kind: EventRail, Rail: port, Up: err == nil, Err: err}) },
 		OnStuck:  func(port string, err error) { onEvent(Event{Kind: EventStuck, Rail: port, Err: err}) },
@@ -129,6 +132,7 @@ type RailStats struct {
 	Unclosed       int   // devices that failed and could not be closed yet
 	Link           *dc.Link
 	SelfTest       dc.SelfTest
+	Bytes          int64 // moved to and from clients
 }
 
 // Stats counts since Open.
@@ -160,7 +164,7 @@ func (f *Fabric) Stats() Stats {
 func railStats(p *clientport.Port[*opened]) RailStats {
 	now, devices := p.Status(), p.Unclosed()
 	s := RailStats{Name: p.Name.String(), Address: now.State.Address(), MTU: now.State.Port.ActiveMTU.Bytes(), Up: now.Err == nil,
-		Link: now.State.Link(), SelfTest: p.SelfTest(), Unclosed: len(devices)}
+		Link: now.State.Link(), SelfTest: p.SelfTest(), Unclosed: len(devices), Bytes: p.Bytes.Load()}
 	s.DeviceFailures, s.Reopened = p.Counts()
 	if o, err := p.Current(); err == nil {
 		s.Firmware, s.Soft = o.Dev.Limits().Firmware, o.Dev.Info().Soft

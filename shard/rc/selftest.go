@@ -36,7 +36,7 @@ func (o *opened) exchangeWithSelf(ctx context.Context) error {
 	}
 	client.Own(qp)
 	self := state.Self()
-	c, err := o.connect(Side{GID: self.GID, LID: self.LID, QPN: qp.Num(), MTU: state.Port.ActiveMTU, RdAtomic: 1}, new(counts))
+	c, err := o.connect(Side{GID: self.GID, LID: self.LID, QPN: qp.Num(), MTU: state.Port.ActiveMTU, RdAtomic: 1}, nil)
 	if err != nil {
 		return err
 	}

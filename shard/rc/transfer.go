@@ -17,13 +17,15 @@ import (
 type Transfer struct {
 	c      *Conn
 	win    dc.Window
+	slots  *dc.StagingShare
 	stream *staged.Stream
 	closed bool
 }
 
 // Begin takes the connection for one transfer; staging memory is borrowed for each work request. began is when the request's
 // headers had been read: the deadlines count from there. Errors, having taken nothing: ErrGone, ErrInUse, dc.ErrLate,
-// dc.ErrDown. When ctx ends, the transfer stops and the connection with it.
+// dc.ErrDown. A connection that should move to another port ends here, with ErrGone.
+// When ctx ends, the transfer stops and the connection with it.
 func (c *Conn) Begin(ctx context.Context, w dc.Window, began time.Time) (*Transfer, error) {
 	if w.Size > maxWindow {
 		return nil, fmt.Errorf("%w: %d bytes, expected at most %d", dc.ErrWindow, w.Size, uint64(maxWindow))
@@ -42,9 +44,20 @@ func (c *Conn) Begin(ctx context.Context, w dc.Window, began time.Time) (*Transf
 		}
 		return nil, err
 	}
-	c.count.transfers.Add(1)
 	t := &Transfer{c: c, win: w}
-	t.stream = staged.New(ctx, staged.Config{Link: t.execute, Pool: c.f.staging, Guard: guard, Window: w.Size, Chunk: c.chunk, Immediate: true,
+	link, caller := t.execute, ""
+	if !c.isSelfTest() {
+		if err := t.checkPath(ctx); err != nil {
+			c.Retire(err)
+			c.release()
+			c.f.ports.Leave()
+			return nil, fmt.Errorf("%w: %w", ErrGone, err)
+		}
+		link, caller = t.executeOnPath, c.at.caller
+	}
+	c.count.transfers.Add(1)
+	t.slots = c.f.staging.ShareOf(caller)
+	t.stream = staged.New(ctx, staged.Config{Link: link, Pool: t.slots, Guard: guard, Window: w.Size, Chunk: c.chunk, Immediate: true,
 		BatchBytes: t.batchBytes, QueueDepth: c.o.queueDepth()})
 	return t, nil
 }
@@ -73,6 +86,7 @@ func (t *Transfer) Close() error {
 		return err
 	}
 	t.closed = true
+	t.slots.Close()
 	if staged.Overloaded(err) { // clients keep the connection after this decline
 		t.c.count.busy.Add(1)
 	} else if err != nil {

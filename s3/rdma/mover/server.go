@@ -28,6 +28,7 @@ type Event struct {
 	Kind      EventKind
 	Cause     Cause
 	Memory    netip.Addr // where the token's memory is
+	Port      string     // of EventFailed: this node's port, as device:port; empty if the failure came before any batch
 	Remote    string     // the HTTP connection's other end
 	AccessKey string
 	Err       error
@@ -128,7 +129,7 @@ func (s *Server) lease(ctx context.Context, t *rdma.Transfer) (*transfer, error)
 func specOf(t *rdma.Transfer) dc.Spec {
 	return dc.Spec{Began: t.Began,
 		Peer:   dc.Peer{GID: verbs.GID(t.Token.GID), LID: t.Token.LID, Global: t.Token.GRH, Target: t.Token.DCT},
-		Window: dc.Window{Addr: t.Token.Addr, Size: uint64(t.Token.Size), Key: verbs.RKey(t.Token.RKey)}}
+		Window: dc.Window{Addr: t.Token.Addr, Size: uint64(t.Token.Size), Key: verbs.RKey(t.Token.RKey), Relaxed: t.Relaxed}}
 }
 
 // refusal classifies a transport's refusal by its reason.

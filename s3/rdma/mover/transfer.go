@@ -129,6 +129,9 @@ func (m *transfer) ended(err error) {
 	}
 	e := m.s.event(EventFailed, &m.t, err)
 	e.Cause = causeOf(err)
+	if at, ok := errors.AsType[*dc.PortError](err); ok {
+		e.Port = at.Port
+	}
 	m.s.deps.Event(e)
 	if !m.badToken(e.Cause) {
 		return

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"sync"
+	"sync/atomic"
 
 	"objstore/internal/verbs"
 	"objstore/shard/internal/rdmadev"
@@ -34,10 +35,12 @@ type Device interface {
 type Port[D Device] struct {
 	*rdmadev.Supervisor[D]
 	Name     Name
-	Index    int      // in Set.Ports
-	Loopback Loopback // for Device.SelfTest
+	Index    int          // in Set.Ports
+	Loopback Loopback     // for Device.SelfTest
+	Bytes    atomic.Int64 // moved to and from clients
 
 	set      *Set[D]
+	label    string // Name as text
 	gate     Gate
 	reported error // the condition that the operator last heard of
 
@@ -49,7 +52,7 @@ type Port[D Device] struct {
 }
 
 func (s *Set[D]) newPort(name Name) *Port[D] {
-	p := &Port[D]{Name: name, Index: len(s.Ports), set: s}
+	p := &Port[D]{Name: name, Index: len(s.Ports), set: s, label: name.String()}
 	p.gate.pace.First = s.cfg.Pause
 	p.Supervisor = rdmadev.New(rdmadev.Config[D]{
 		Library: s.cfg.Library, Device: name.Device, Name: name.String(),
@@ -133,3 +136,6 @@ func (p *Port[D]) Status() Candidate {
 
 // SelfTest returns the port's self-test record.
 func (p *Port[D]) SelfTest() SelfTest { return p.gate.Result() }
+
+// PathTo names the way from this port to a client.
+func (p *Port[D]) PathTo(to Dest) Path { return Path{Port: p.label, Client: to.Client()} }

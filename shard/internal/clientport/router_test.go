@@ -2,7 +2,6 @@ package clientport
 
 import (
 	"errors"
-	"maps"
 	"net/netip"
 	"slices"
 	"strings"
@@ -32,7 +31,7 @@ func hostWith(specs []string) (ports []Candidate, subnets []netip.Prefix) {
 	return ports, subnets
 }
 
-func TestPickFollowsTheRoute(t *testing.T) {
+func TestTheBestPortsFollowTheRoute(t *testing.T) {
 	for _, c := range []struct {
 		name         string
 		ports        []string
@@ -48,16 +47,51 @@ func TestPickFollowsTheRoute(t *testing.T) {
 		{"no address of the family", []string{"10.1.0.1/24"}, "fd00::9", "fd00::1", nil},
 	} {
 		ports, subnets := hostWith(c.ports)
-		route := adapter.Route{Dest: netip.MustParseAddr(c.client), From: netip.MustParseAddr(c.from), Subnets: subnets}
-		picked := map[int]bool{}
-		for range 100 {
-			if i, err := pick(ports, Dest{GID: gid(c.client)}, route); err == nil {
-				picked[i] = true
+		best := adapter.Route{Dest: netip.MustParseAddr(c.client), From: netip.MustParseAddr(c.from), Subnets: subnets}
+		reach, _ := rate(ports, Dest{GID: gid(c.client)}, route{Route: best})
+		var got []int
+		for i, r := range reach {
+			if r == slices.Max(reach) {
+				got = append(got, i)
 			}
 		}
-		if got := slices.Sorted(maps.Keys(picked)); !slices.Equal(got, c.want) {
-			t.Errorf("%s: picked ports %v, expected %v", c.name, got, c.want)
+		if !slices.Equal(got, c.want) {
+			t.Errorf("%s: the best ports are %v, expected %v", c.name, got, c.want)
 		}
+	}
+}
+
+func TestEveryPortWithARouteIsRated(t *testing.T) {
+	const main, own = 254, 102
+	type routes = [2]*adapter.SourceRoute
+	for _, c := range []struct {
+		name, client string
+		routes       routes
+		want         []Reach
+	}{
+		{"two metrics", "10.50.0.9", routes{{Table: main, Bits: 16}, {Table: main, Bits: 16}}, []Reach{ReachBest, ReachBest}},
+		{"a rule by source address", "10.50.0.9", routes{{Table: main, Bits: 16}, {Table: own}}, []Reach{ReachBest, ReachBest}},
+		{"a less specific route", "10.50.0.9", routes{{Table: main, Bits: 16}, {Table: main}}, []Reach{ReachBest, ReachBackup}},
+		{"routed rails", "10.50.0.9", routes{{Table: main, Bits: 16}, nil}, []Reach{ReachBest, ReachNone}},
+		{"rails in subnets", "10.1.0.9", routes{{Table: main, Bits: 24}, nil}, []Reach{ReachBest, ReachNone}},
+		{"a gateway between rails", "10.1.0.9", routes{{Table: main, Bits: 24}, {Table: own}}, []Reach{ReachBest, ReachBackup}},
+	} {
+		ports, subnets := hostWith([]string{"10.1.0.1/24", "10.2.0.1/24"})
+		best := adapter.Route{Dest: netip.MustParseAddr(c.client), From: subnets[0].Addr(), Subnets: subnets}
+		from := func(source netip.Addr) *adapter.SourceRoute { return c.routes[source.As4()[1]-1] }
+		if got, err := rate(ports, Dest{GID: gid(c.client)}, route{best, from}); err != nil || !slices.Equal(got, c.want) {
+			t.Errorf("%s: %v, %v, expected %v", c.name, got, err, c.want)
+		}
+	}
+}
+
+func TestAPortSendsFromTheAddressThatHasTheRoute(t *testing.T) {
+	ports, subnets := hostWith([]string{"10.2.0.1/24 10.3.0.1/24 10.4.0.1/24"})
+	routes := map[netip.Addr]*adapter.SourceRoute{subnets[1].Addr(): {Bits: 16}, subnets[2].Addr(): {}}
+	r := route{adapter.Route{Dest: netip.MustParseAddr("10.50.0.9"), Subnets: subnets},
+		func(source netip.Addr) *adapter.SourceRoute { return routes[source] }}
+	if source, _, err := ports[0].State.source(Dest{GID: gid("10.50.0.9")}, r); err != nil || source.GID != gid("10.3.0.1") {
+		t.Errorf("the source is %v, %v", source.GID, err)
 	}
 }
 
@@ -66,8 +100,8 @@ func TestAClientWithALIDNeverGetsAnEthernetPort(t *testing.T) {
 	ports, _ := hostWith([]string{"10.1.0.1/24", "10.1.0.2/24 failed"})
 	var r Router
 	to := Dest{GID: gid("10.1.0.9"), LID: 7, Global: true}
-	if i, err := r.Pick(ports, to); err == nil || errors.Is(err, ErrSelfTest) {
-		t.Errorf("Pick = %d, %v; expected an error that is not about the Ethernet ports", i, err)
+	if i, err := r.Rate(ports, to); err == nil || errors.Is(err, ErrSelfTest) {
+		t.Errorf("Rate = %v, %v; expected an error that is not about the Ethernet ports", i, err)
 	}
 	if source, err := r.Source(ports[0].State, to); err == nil {
 		t.Errorf("Source = %v", source)
@@ -82,7 +116,7 @@ func TestAnInfiniBandPortRefusesWhatItCannotAddress(t *testing.T) {
 		"not in the InfiniBand subnet": {LID: 7, GID: gid("fec0:0:0:2::7")},
 		"no Ethernet port":             {GID: gid("fec0:0:0:1::7")},
 	} {
-		if _, err := new(Router).Pick(ports, to); err == nil || !strings.Contains(err.Error(), want) {
+		if _, err := new(Router).Rate(ports, to); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%+v: %v, expected %q", to, err, want)
 		}
 	}

@@ -1,7 +1,6 @@
 package clientport
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -28,6 +27,7 @@ type Config[D Device] struct {
 	Library adapter.Opener
 	PKey    uint16
 	Classes Classifier
+	Health  *Health       // nil: the Set has its own
 	Pause   time.Duration // between checks of a port, and before the first retry of anything
 	Grace   time.Duration // the longest that a transfer can last
 
@@ -40,6 +40,7 @@ type Config[D Device] struct {
 type Set[D Device] struct {
 	Ports  []*Port[D] // constant after Open
 	Router Router
+	Health *Health
 
 	cfg           Config[D]
 	run           context.Context // of all background work
@@ -60,7 +61,10 @@ type Set[D Device] struct {
 
 // NewSet returns a Set without ports. Call Close even if Open fails.
 func NewSet[D Device](ctx context.Context, cfg Config[D]) *Set[D] {
-	s := &Set[D]{cfg: cfg}
+	s := &Set[D]{cfg: cfg, Health: cfg.Health}
+	if s.Health == nil {
+		s.Health = NewHealth(cfg.Pause, nil)
+	}
 	s.mu.quiet = make(chan struct{})
 	s.run, s.cancel = context.WithCancel(context.WithoutCancel(ctx))
 	s.selfTests, s.stopSelfTests = context.WithCancel(s.run)
@@ -103,21 +107,17 @@ func (s *Set[D]) Open(names []Name, requireAll bool) error {
 // Go runs f in the background. Close ends its context and waits for it.
 func (s *Set[D]) Go(f func(context.Context)) { s.background.Go(func() { f(s.run) }) }
 
-// Pick returns the device of the best port for a client. A client with a LID is on InfiniBand, any
-// other on Ethernet. The error wraps ErrDown.
-func (s *Set[D]) Pick(to Dest) (none D, _ error) {
-	devices, ports := make([]D, len(s.Ports)), make([]Candidate, len(s.Ports))
-	for i, p := range s.Ports {
-		// The device is read first: if it is replaced in between, it refuses to be held.
-		d, closed := p.Current()
-		devices[i], ports[i] = d, p.Status()
-		ports[i].Err = cmp.Or(closed, ports[i].Err)
+// GoCheck runs a check of a path in the background, unless the Set is closing. Close ends its
+// context at once, and waits for it.
+func (s *Set[D]) GoCheck(f func(context.Context)) (started bool) {
+	if s.Enter() != nil {
+		return false
 	}
-	i, err := s.Router.Pick(ports, to)
-	if err != nil {
-		return none, DownBecause(err)
-	}
-	return devices[i], nil
+	s.background.Go(func() {
+		defer s.Leave()
+		f(s.selfTests)
+	})
+	return true
 }
 
 // Enter counts a user that Close waits for, until Leave. The error wraps ErrDown.

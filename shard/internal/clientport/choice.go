@@ -1,0 +1,54 @@
+package clientport
+
+import (
+	"cmp"
+	"slices"
+)
+
+// Choice says which ports should serve one client now.
+type Choice[D Device] struct {
+	// Best holds the ports that share the client's traffic. It is not empty.
+	Best []*Port[D]
+	// Avoided holds the ports that would be in Best, had they not failed. They need a retry.
+	Avoided []*Port[D]
+	// Failing means that every port with a route has failed. Best then has the one whose failure is
+	// the oldest, so that requests try the ports in turn.
+	Failing bool
+}
+
+// Choose ranks the ports in service by their Health first, and then by their routes. A client with
+// a LID is on InfiniBand, any other on Ethernet. The error wraps ErrDown.
+func (s *Set[D]) Choose(to Dest) (Choice[D], error) {
+	candidates := make([]Candidate, len(s.Ports))
+	for i, p := range s.Ports {
+		candidates[i] = p.Status()
+	}
+	reach, err := s.Router.Rate(candidates, to)
+	if err != nil {
+		return Choice[D]{}, DownBecause(err)
+	}
+	type rated struct {
+		port  *Port[D]
+		reach Reach
+		standing
+	}
+	usable := make([]rated, 0, len(s.Ports))
+	for i, p := range s.Ports {
+		if reach[i] != ReachNone {
+			usable = append(usable, rated{p, reach[i], s.Health.standing(p.PathTo(to))})
+		}
+	}
+	compare := func(a, b rated) int {
+		return cmp.Or(cmp.Compare(a.grade, b.grade), a.failed.Compare(b.failed), cmp.Compare(b.reach, a.reach))
+	}
+	best := slices.MinFunc(usable, compare)
+	choice := Choice[D]{Failing: best.grade == pathFailed}
+	for _, r := range usable {
+		if compare(r, best) == 0 {
+			choice.Best = append(choice.Best, r.port)
+		} else if r.grade > best.grade && r.reach >= best.reach {
+			choice.Avoided = append(choice.Avoided, r.port)
+		}
+	}
+	return choice, nil
+}
