@@ -27,7 +27,8 @@ type S3RDMAPort struct {
 	Reopened       int64 `json:"reopened"`        // times that it was opened again
 	Unclosed       int   `json:"unclosed"`        // devices that failed and could not be closed yet
 
-	Link *S3RDMALink `json:"link,omitempty"` // nil from a node of an older version
+	Link  *S3RDMALink  `json:"link,omitempty"`  // nil from a node of an older version
+	Paths *S3RDMAPaths `json:"paths,omitempty"` // likewise
 }
 
 // S3RDMAInfo is what one node does with S3 requests that ask for RDMA.
@@ -72,6 +73,9 @@ func (e emitter) s3RDMA(s *S3RDMAStats) {
 		e.gauge("s3_rdma_devices_unclosed", "Devices that failed and could not be closed yet; with five the port stays down until they close or the node restarts.", float64(p.Unclosed), l...)
 		if p.Link != nil {
 			e.s3RDMASelfTests(p.Name, p.Link.SelfTests)
+		}
+		if p.Paths != nil {
+			e.s3RDMAPaths(p.Name, p.Paths)
 		}
 	}
 	e.gauge("s3_rdma_staging_bytes", "Staging memory.", float64(s.StagingBytes))
@@ -132,6 +136,10 @@ func writeS3RDMA(w io.Writer, list []S3RDMAInfo, verbose bool) {
 				state = S3RDMADeclining // the reason is in the table of self-tests
 			} else if !p.Up {
 				state = strings.TrimSuffix("down: "+p.Reason, ": ")
+			} else if p.PathFault() != "" && p.Paths.Silent {
+				state = "silent"
+			} else if p.PathFault() != "" {
+				state = "partly silent"
 			}
 			name := p.Name
 			if p.Soft {
@@ -141,6 +149,7 @@ func writeS3RDMA(w io.Writer, list []S3RDMAInfo, verbose bool) {
 		}
 	}
 	writeS3RDMAReasons(w, list)
+	writeS3RDMAPaths(w, list)
 	writeS3RDMALinks(w, list)
 	writeS3RDMADirect(w, list)
 }

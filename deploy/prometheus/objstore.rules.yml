@@ -116,6 +116,12 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "port {{ $labels.port }} of {{ $labels.instance }} fails its self-test and serves no S3 over {{ $labels.transport }}: objstore admin info shows the cause"
+      - alert: ObjstoreS3RDMAPortSilent
+        expr: objstore_s3_rdma_port_silent == 1 or objstore_s3_rdma_port_broken_paths > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "port {{ $labels.port }} of {{ $labels.instance }} is up but does not reach its clients: objstore admin info names them"
       # The series appears with the first event, which increase() does not count. Its absence 10 minutes ago proves
       # an event only if that scrape succeeded. Any event of a node that started since then is recent too.
       - alert: ObjstoreClockOff

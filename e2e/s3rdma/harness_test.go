@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"flag"
 	"fmt"
 	"io"
 	"io/fs"
@@ -43,7 +44,10 @@ func TestMain(m *testing.M) {
 
 // isolate runs each test in a process with its own network, emulated device and fabric.
 func isolate(m *testing.M) int {
-	const devices = "mlx5_0@" + clientAddr + ",mlx5_1@" + mismatched + "/1024"
+	devices := "mlx5_0@" + clientAddr + ",mlx5_1@" + mismatched + "/1024"
+	if flag.Parse(); *isolationRounds > 0 {
+		devices += ",mlx5_2@" + burstAddr
+	}
 	lib, err := os.MkdirTemp("", "rdma-double-")
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)

@@ -224,6 +224,12 @@ var statusCases = []struct {
 			r.S3RDMA = admin.S3RDMAInfo{Node: 1, State: admin.S3RDMADeclining, Ports: []admin.S3RDMAPort{{Name: "mlx5_0:1", Link: link}}}
 		}
 	}, "DEGRADED: RDMA port mlx5_0:1 failed its self-test on node n1", nil},
+	{func(s *sim) {
+		port := admin.S3RDMAPort{Name: "mlx5_0:1", Up: true, Paths: &admin.S3RDMAPaths{Broken: 2, Clients: []string{"10.5.0.9"}}}
+		s.reports[1] = func(r *condition.Report) {
+			r.S3RDMA = admin.S3RDMAInfo{Node: 1, State: admin.S3RDMAServing, Ports: []admin.S3RDMAPort{port}}
+		}
+	}, "DEGRADED: RDMA port mlx5_0:1 does not reach client 10.5.0.9 and 1 more on node n1", nil},
 
 	{func(s *sim) { s.withSpare(); s.kill(5) }, "DEGRADED: node n5 is down", []string{"The automatic rebuild starts in 1h0m0s."}},
 	{func(s *sim) {

@@ -116,6 +116,9 @@ func (a *advisor) rdmaFaults() []finding {
 			if p.FailedSelfTest() {
 				add(n.Node, "RDMA port "+p.Name+" failed its self-test")
 			}
+			if fault := p.PathFault(); fault != "" {
+				add(n.Node, "RDMA port "+p.Name+" "+fault)
+			}
 		}
 	}
 	if len(faults) > 1 {

@@ -1,10 +1,12 @@
 package s3rdma
 
 import (
+	"errors"
 	"time"
 
 	"objstore/admin"
 	"objstore/s3/rdma/mover"
+	"objstore/shard/dc"
 	"objstore/shard/dc/direct"
 )
 
@@ -42,8 +44,12 @@ func (s *Service) directFailed(c *clientRDMA, f direct.Failure) {
 	case direct.ReasonAccess:
 		cause = mover.CauseAccess
 	}
-	if c.firstOf(loggedFailure{memory, cause}, time.Now()) {
-		s.deps.Log.Error("direct placement failed; the gateway node sends the data instead", "cause", cause, "client", memory, "gateway", f.Gateway,
+	port := ""
+	if at, ok := errors.AsType[*dc.PortError](f.Err); ok {
+		port = at.Port
+	}
+	if c.firstOf(loggedFailure{memory, port, cause}, time.Now()) {
+		s.deps.Log.Error("direct placement failed; the gateway node sends the data instead", "cause", cause, "client", memory, "port", port, "gateway", f.Gateway,
 			"err", f.Err, "hint", cause.Hint(c.fabric.MTU()))
 	}
 }

@@ -17,7 +17,7 @@ func (c *clientRDMA) ports() []admin.S3RDMAPort {
 			at[r.Name] = len(out)
 			out = append(out, admin.S3RDMAPort{Name: r.Name, Address: r.Address, MTUBytes: r.MTU, Firmware: r.Firmware, Up: r.Up, Reason: oerr.StripOps(r.Why),
 				Initiators: r.Initiators, Free: r.Free, DeviceFailures: r.DeviceFailures, Reopened: r.Reopened,
-				Unclosed: r.Unclosed, Link: linkInfo(r.Link, selfTestInfo("dc", r.SelfTest))})
+				Unclosed: r.Unclosed, Link: linkInfo(r.Link, selfTestInfo("dc", r.SelfTest)), Paths: c.pathsInfo(r.Name, r.Bytes)})
 		}
 	}
 	if c.conns != nil {
@@ -28,17 +28,23 @@ func (c *clientRDMA) ports() []admin.S3RDMAPort {
 				}
 				out[i].Link.SelfTests = append(out[i].Link.SelfTests, selfTestInfo("rc", r.SelfTest))
 				out[i].Connections = r.Connections
+				out[i].Paths.Bytes += r.Bytes
 				out[i].DeviceFailures += r.DeviceFailures
 				out[i].Reopened += r.Reopened
 				out[i].Unclosed += r.Unclosed
 				continue
 			}
 			out = append(out, admin.S3RDMAPort{Name: r.Name, Address: r.Address, MTUBytes: r.MTU, Firmware: r.Firmware, Up: r.Up, Reason: oerr.StripOps(r.Why),
-				Soft: r.Soft, Connections: r.Connections,
+				Soft: r.Soft, Connections: r.Connections, Paths: c.pathsInfo(r.Name, r.Bytes),
 				DeviceFailures: r.DeviceFailures, Reopened: r.Reopened, Unclosed: r.Unclosed, Link: linkInfo(r.Link, selfTestInfo("rc", r.SelfTest))})
 		}
 	}
 	return out
+}
+
+func (c *clientRDMA) pathsInfo(port string, bytes int64) *admin.S3RDMAPaths {
+	r := c.paths.Report(port)
+	return &admin.S3RDMAPaths{Silent: r.Silent, Broken: r.Broken, Clients: r.Clients, NoAnswers: r.NoAnswers, Bytes: bytes}
 }
 
 func linkInfo(l *dc.Link, test admin.S3RDMASelfTest) *admin.S3RDMALink {

@@ -14,6 +14,7 @@ import (
 
 type loggedFailure struct {
 	memory netip.Addr
+	port   string
 	cause  mover.Cause
 }
 
@@ -68,6 +69,15 @@ func (s *Service) fabricEvent(e dc.Event) {
 	}
 }
 
+func (s *Service) pathEvent(e dc.PathEvent) {
+	if e.Broken {
+		s.deps.Log.Warn("RDMA port gets no answer from a client that answers on another port; avoiding it for this client",
+			"port", e.Port, "client", e.Client.String(), "hint", "check the port's switch, its uplinks and the route to the client")
+		return
+	}
+	s.deps.Log.Info("RDMA port reaches the client again", "port", e.Port, "client", e.Client.String())
+}
+
 func (s *Service) moverEvent(e mover.Event) {
 	switch e.Kind {
 	case mover.EventPenalty:
@@ -78,8 +88,8 @@ func (s *Service) moverEvent(e mover.Event) {
 	case mover.EventFailed:
 		s.deps.Metrics.S3RDMAFailure(string(e.Cause))
 		c := s.active.Load()
-		if c != nil && c.firstOf(loggedFailure{e.Memory, e.Cause}, time.Now()) {
-			s.deps.Log.Error("RDMA transfer failed", "cause", e.Cause, "client", e.Memory, "err", e.Err, "hint", e.Cause.Hint(c.mtu()))
+		if c != nil && c.firstOf(loggedFailure{e.Memory, e.Port, e.Cause}, time.Now()) {
+			s.deps.Log.Error("RDMA transfer failed", "cause", e.Cause, "client", e.Memory, "port", e.Port, "err", e.Err, "hint", e.Cause.Hint(c.mtu()))
 		}
 	}
 }

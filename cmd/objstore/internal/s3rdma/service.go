@@ -29,14 +29,15 @@ import (
 
 const (
 	addressesEvery = 15 * time.Second // between looks at the addresses of all nodes
-	sameFailure    = 10 * time.Minute // a failure of one client and cause is logged once in this time
-	maxLogged      = 1024             // pairs of client and cause that are remembered
+	sameFailure    = 10 * time.Minute // a failure of one client, port and cause is logged once in this time
+	maxLogged      = 1024             // such failures that are remembered
 )
 
 // clientRDMA is what serves S3 over RDMA: by DC, over connections, or both.
 type clientRDMA struct {
-	fabric *dc.Fabric // nil: no adapter has DC
-	conns  *rc.Fabric // nil: no adapter can be connected to
+	fabric *dc.Fabric     // nil: no adapter has DC
+	conns  *rc.Fabric     // nil: no adapter can be connected to
+	paths  *dc.PathHealth // of both
 	server *mover.Server
 	direct *direct.Server                      // carries out other gateways' orders; nil: direct placement is off
 	nodes  atomic.Pointer[map[netip.Addr]bool] // addresses of the cluster's nodes
@@ -112,7 +113,8 @@ func (s *Service) Start(ctx context.Context) (rdma.Server, error) {
 	if err != nil {
 		return nil, ConfigError{err}
 	}
-	c := &clientRDMA{said: map[ident.Node][]string{}}
+	c := &clientRDMA{said: map[ident.Node][]string{}, paths: dc.NewPathHealth(s.pathEvent)}
+	cfg.Paths = c.paths
 	c.mu.logged = map[loggedFailure]time.Time{}
 	c.nodes.Store(&map[netip.Addr]bool{})
 	found, err := dc.FindPorts(cfg)

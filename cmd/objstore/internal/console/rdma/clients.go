@@ -51,6 +51,9 @@ func obstacle(nodes []*node) (judgement, bool) {
 		j.Meaning = prosef("The self-test failed on %s.", nodeNames(affected))
 	} else if affected, detail := withPort(nodes, portFailure); len(affected) > 0 {
 		j = judgement{warning, "A port is down", explanation{prosef("An RDMA port is down on %s.", nodeNames(affected)), railFix}, detail}
+	} else if affected, detail := withPort(nodes, pathFailure); len(affected) > 0 {
+		j = judgement{warning, "A port gets no answer", explanation{prosef("Clients do not answer on an RDMA port of %s.", nodeNames(affected)),
+			"Check the port's switch, its uplinks and the routes to the clients. The node prefers its other ports until this one works."}, detail}
 	} else if affected := filter(nodes, (*node).lacksAdapter); len(affected) > 0 {
 		j = judgement{normal, "", explanation{prosef("There is no usable RDMA adapter on %s.", nodeNames(affected)),
 			"Nothing, if your clients use HTTP. For RDMA, the network check lists what each node lacks."}, affected[0].s3.Reason}
@@ -91,6 +94,11 @@ func withPort(nodes []*node, failure func(admin.S3RDMAPort) (string, bool)) (aff
 }
 
 func portFailure(p admin.S3RDMAPort) (string, bool) { return p.Reason, !p.Up }
+
+func pathFailure(p admin.S3RDMAPort) (string, bool) {
+	fault := p.PathFault()
+	return p.Name + " " + fault, fault != ""
+}
 
 func selfTestFailure(p admin.S3RDMAPort) (string, bool) {
 	if p.Link != nil {

@@ -64,6 +64,12 @@ func clientPort(n *node, s admin.S3RDMAPort) port {
 			p.Detail = cmp.Or(p.Detail, source.Warning)
 		}
 	}
+	if why, failed := pathFailure(s); failed {
+		p.Tone, p.State, p.Detail = warning, "Partly silent", why
+		if s.Paths.Silent {
+			p.Tone, p.State = bad, "Silent"
+		}
+	}
 	if why, failed := selfTestFailure(s); failed {
 		p.Tone, p.State, p.Detail = warning, "Partly up", why
 	}

@@ -1,0 +1,64 @@
+package admin
+
+import (
+	"fmt"
+	"io"
+	"strings"
+)
+
+// S3RDMAPaths says whether clients answer on a port. A self-test cannot show that, because its
+// packets never leave the adapter.
+type S3RDMAPaths struct {
+	// Silent means that no client answers on the port: either a client that fails here answers on
+	// another port, or three clients have failed in a row. One dead client never causes it.
+	Silent    bool     `json:"silent"`
+	Broken    int      `json:"broken"`            // clients that answer on another port, but not on this one
+	Clients   []string `json:"clients,omitempty"` // the addresses of up to eight of those
+	NoAnswers int64    `json:"no_answers"`        // batches, path tests and address lookups, since the node started
+	Bytes     int64    `json:"bytes"`             // moved to and from clients, since the node started
+}
+
+// PathFault says what is wrong between the port and its clients, as a phrase that follows the
+// port's name. It is empty if nothing is known to be wrong, or if the port is down.
+func (p S3RDMAPort) PathFault() string {
+	switch {
+	case !p.Up || p.Paths == nil:
+	case p.Paths.Silent:
+		return "reaches no client"
+	case p.Paths.Broken > 0:
+		return "does not reach " + p.Paths.nameClients()
+	}
+	return ""
+}
+
+func (p *S3RDMAPaths) nameClients() string {
+	text := "client " + strings.Join(p.Clients, ", ")
+	if more := p.Broken - len(p.Clients); more > 0 {
+		text += fmt.Sprintf(" and %d more", more)
+	}
+	return text
+}
+
+func (e emitter) s3RDMAPaths(port string, p *S3RDMAPaths) {
+	l := []string{"port", port}
+	e.gauge("s3_rdma_port_silent", "1 while no client answers on the port, although its link is up.", flag(p.Silent), l...)
+	e.gauge("s3_rdma_port_broken_paths", "Clients that answer on another port, but not on this one.", float64(p.Broken), l...)
+	e.counter("s3_rdma_port_no_answer_total", "Batches, path tests and address lookups that got no answer on the port.", float64(p.NoAnswers), l...)
+	e.counter("s3_rdma_port_bytes_total", "Body bytes that the port moved to and from clients.", float64(p.Bytes), l...)
+}
+
+// writeS3RDMAPaths prints a line for each port that does not reach its clients.
+func writeS3RDMAPaths(w io.Writer, list []S3RDMAInfo) {
+	for _, i := range list {
+		for _, p := range i.Ports {
+			fault := p.PathFault()
+			if fault == "" {
+				continue
+			}
+			if p.Paths.Silent && p.Paths.Broken > 0 {
+				fault += "; another port reaches " + p.Paths.nameClients()
+			}
+			fmt.Fprintf(w, "port %s of node %d %s\n", p.Name, i.Node, fault)
+		}
+	}
+}
