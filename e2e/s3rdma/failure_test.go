@@ -244,7 +244,7 @@ func TestNothingLandsAfterTheAnswer(t *testing.T) {
 		c.quiet(b, 2*time.Second)
 	})
 	t.Run("a completion that is lost", func(t *testing.T) {
-		c.faults("drop write 0 1")
+		c.faults("drop read 0 1") // only the closing READ is signaled
 		a := c.do("GET", "/bucket/there", c.token(b, 0, n))
 		if a.status != 500 {
 			t.Errorf("%v, expected 500 within the client's time", a)

@@ -209,7 +209,7 @@ func (c *placedCluster) takeOver(t *testing.T, r *rand.ChaCha8) {
 		c.healthy(t, gateway, "there", body, 0, n)
 		before := c.notPlaced(gateway, "silent")
 		g := inTime(t, func() got {
-			c.nodeFaults(victim, "drop write 0 1")
+			c.nodeFaults(victim, "drop read 0 1") // only the closing READ is signaled
 			defer c.nodeFaults(victim)
 			return <-c.begin(gateway, "there", n)
 		})

@@ -17,6 +17,9 @@ const (
 	markID  = 1<<32 + 1
 )
 
+// reservedDepth is the room that a batch leaves in the send queue, for its closing READ and a mark.
+const reservedDepth = 2
+
 // execute implements staged.Link. The batch has an initiator to itself, because the only way to stop posted work is to
 // fail the whole queue.
 func (o *Order) execute(ctx context.Context, postBy time.Time, batch []staged.Request) error {
@@ -29,11 +32,7 @@ func (o *Order) execute(ctx context.Context, postBy time.Time, batch []staged.Re
 		return err
 	}
 	o.posted = true
-	if err = o.run(ctx, in, wrs...); err == nil {
-		o.countBytes(batch)
-		err = o.probe(ctx, in, batch)
-	}
-	if err == nil {
+	if err = o.runBatch(ctx, in, batch, wrs); err == nil {
 		o.on.free <- in
 		return nil
 	}
@@ -51,7 +50,7 @@ func (o *Order) execute(ctx context.Context, postBy time.Time, batch []staged.Re
 }
 
 func (o *Order) workRequests(batch []staged.Request) ([]verbs.DCWR, error) {
-	wrs := make([]verbs.DCWR, len(batch))
+	wrs := make([]verbs.DCWR, len(batch), len(batch)+1) // and the closing READ
 	for i, r := range batch {
 		if !r.Within(o.spec.Window.Size) {
 			return nil, ErrWindow
@@ -71,6 +70,35 @@ func (o *Order) request(id uint64, op verbs.Opcode, local verbs.SGE, off uint64)
 		Target: o.spec.Peer.Target, Key: o.f.cfg.Key}
 }
 
+// runBatch runs a batch's work requests, with a closing READ behind its WRITEs.
+func (o *Order) runBatch(ctx context.Context, in *initiator, batch []staged.Request, wrs []verbs.DCWR) error {
+	closing, err := o.closingReadFor(in, batch)
+	if err != nil {
+		return err
+	}
+	if closing != nil {
+		wrs[len(wrs)-1].Unsignaled = true
+		wrs = append(wrs, closing.wr)
+	}
+	err = o.run(ctx, in, wrs...)
+	if failed, ok := errors.AsType[requestError](err); err != nil && (!ok || failed.id != probeID) {
+		return err
+	}
+	o.countBytes(batch)
+	if closing == nil {
+		return nil
+	}
+	return o.judge(closing, err)
+}
+
+// requestError is the error of the first work request that failed. Those before it have succeeded.
+type requestError struct {
+	error
+	id uint64
+}
+
+func (e requestError) Unwrap() error { return e.error }
+
 // run posts work requests and waits for the completion of the last, which follows all others. After an error some may be outstanding.
 func (o *Order) run(ctx context.Context, in *initiator, wrs ...verbs.DCWR) error {
 	if err := in.dci.Post(wrs...); err != nil {
@@ -87,7 +115,7 @@ func (o *Order) run(ctx context.Context, in *initiator, wrs ...verbs.DCWR) error
 		}
 		for _, c := range buf[:n] {
 			if err := c.Err(); err != nil {
-				return err
+				return requestError{err, c.ID}
 			}
 			if c.ID == wrs[len(wrs)-1].ID {
 				return nil

@@ -337,7 +337,7 @@ func TestPostedWorkIsStoppedWhileItsOwnerIsElsewhere(t *testing.T) {
 	if _, err := o.Write(pattern(slotSize, 1)); err != nil { // a whole slot is sent at once
 		t.Fatal(err)
 	}
-	await(t, "the write to be posted", func() bool { return f.Stats().Requests == 1 })
+	await(t, "the write to be posted", func() bool { return f.Stats().Requests > 0 })
 	cancel()
 	await(t, "its initiator to be stopped and restarted", func() bool { return f.Stats().Mended == 1 })
 	if len(bytes.TrimLeft(m.mem.Bytes(), "\x00")) > 0 {
@@ -381,7 +381,7 @@ func TestAnOrderIsClosedOnlyWhenNothingOfItMovesAnyMore(t *testing.T) {
 func TestALostCompletionCostsItsOrderAndNothingElse(t *testing.T) {
 	m := clientMemory(t, "mlx5_1", 4<<20, everything)
 	f := openFabric(t, Config{})
-	faults(t, "drop write 0 1")
+	faults(t, "drop read 0 1") // only the closing READ is signaled
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
 	o := must(f.leased(ctx, m.spec(0, 2<<20)))(t)

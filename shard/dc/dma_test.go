@@ -135,7 +135,7 @@ func TestTheLongestBatchCanBeStopped(t *testing.T) {
 	ctx, hangUp := context.WithCancel(t.Context())
 	o, done := must(f.leased(ctx, m.spec(0, len(buf.B))))(t), make(chan error)
 	go func() { done <- errors.Join(o.WriteFrom(buf, slices.Collect(slices.Chunk(buf.B, 1))), o.Close()) }()
-	await(t, "the batch", func() bool { return f.Stats().Requests == staged.MaxBatch })
+	await(t, "the batch", func() bool { return f.Stats().Requests == staged.MaxBatch+1 })
 	hangUp()
 	if err := <-done; !errors.Is(err, ErrStopped) || errors.Is(err, staged.ErrStuck) {
 		t.Errorf("%v, expected that it was stopped and drained", err)

@@ -61,7 +61,7 @@ func TestAnOrderEndsWhenItsDeviceFails(t *testing.T) {
 	m := clientMemory(t, "mlx5_1", 1<<20, everything)
 	f := openFabric(t, Config{})
 	before := f.lib.Stats()
-	faults(t, "drop write 0 1", "fatal any 0 1")
+	faults(t, "drop read 0 1", "fatal any 0 1")
 	if err := f.write(t, m, 5000); !errors.Is(err, ErrStopped) || !strings.Contains(err.Error(), "device fatal") {
 		t.Errorf("%v, expected that the device's failure stopped it", err)
 	}
@@ -82,7 +82,7 @@ func TestAFailedDeviceThatCannotBeClosedKeepsOnlyWhatItMayTouch(t *testing.T) {
 	m := clientMemory(t, "mlx5_1", 1<<20, everything)
 	f := openFabric(t, Config{})
 	before := f.lib.Stats()
-	faults(t, "drop write 0 1", "held any 0 -1", "fatal any 0 1")
+	faults(t, "drop read 0 1", "held any 0 -1", "fatal any 0 1")
 	if err := f.write(t, m, 5000); !errors.Is(err, ErrStopped) {
 		t.Errorf("%v, expected that the device's failure stopped it", err)
 	}

@@ -27,6 +27,12 @@ const (
 	maxClock     = 1 << 53 // µs; 285 years
 )
 
+// The flags of an order. Releases without the closing READ refuse flagRelaxed as a reserved bit.
+const (
+	flagGlobal  = 1 << 0 // dc.Peer.Global
+	flagRelaxed = 1 << 1 // dc.Window.Relaxed
+)
+
 // order is what a gateway asks of a node.
 type order struct {
 	transfer   ident.ID
@@ -46,7 +52,7 @@ func appendOrder(b []byte, o *order) []byte {
 		v = batchVersion
 	}
 	key := o.accessKey[:min(len(o.accessKey), maxKeyLen)]
-	b = append(b, v, byte(len(p.Pieces)), byte(len(key)), flag(o.peer.Global))
+	b = append(b, v, byte(len(p.Pieces)), byte(len(key)), flag(o.peer.Global, flagGlobal)|flag(o.window.Relaxed, flagRelaxed))
 	b = le.AppendUint32(b, uint32(o.remaining/time.Millisecond))
 	b = append(append(b, o.transfer[:]...), o.start[:]...)
 	b = le.AppendUint64(b, uint64(o.clock/time.Microsecond))
@@ -92,7 +98,7 @@ func parseOrder(b []byte) (*order, error) {
 	if key > maxKeyLen || len(b) < end || (len(b) > end) != (b[0] == batchVersion) {
 		return nil, oerr.Errorf(op, oerr.InvalidArgument, "read %d bytes with %d pieces and an access key of %d", len(b), pieces, key)
 	}
-	if b[3] > 1 || b[102]|b[103] != 0 {
+	if b[3]&^(flagGlobal|flagRelaxed) != 0 || b[102]|b[103] != 0 {
 		return nil, oerr.Errorf(op, oerr.InvalidArgument, "reserved bytes are not zero")
 	}
 	ms, clock := le.Uint32(b[4:]), le.Uint64(b[40:])
@@ -101,8 +107,8 @@ func parseOrder(b []byte) (*order, error) {
 	}
 	o := &order{remaining: time.Duration(ms) * time.Millisecond, transfer: ident.ID(b[8:24]), start: ident.ID(b[24:40]),
 		clock: time.Duration(clock) * time.Microsecond, requester: netip.AddrFrom16([16]byte(b[48:64])).Unmap(), accessKey: string(b[end-key : end]),
-		peer:   dc.Peer{GID: verbs.GID(b[64:80]), Target: le.Uint32(b[96:]), LID: le.Uint16(b[100:]), Global: b[3] == 1},
-		window: dc.Window{Addr: le.Uint64(b[80:]), Size: uint64(le.Uint32(b[88:])), Key: verbs.RKey(le.Uint32(b[92:]))}}
+		peer:   dc.Peer{GID: verbs.GID(b[64:80]), Target: le.Uint32(b[96:]), LID: le.Uint16(b[100:]), Global: b[3]&flagGlobal != 0},
+		window: dc.Window{Addr: le.Uint64(b[80:]), Size: uint64(le.Uint32(b[88:])), Key: verbs.RKey(le.Uint32(b[92:])), Relaxed: b[3]&flagRelaxed != 0}}
 	if o.window.Addr+o.window.Size < o.window.Addr || o.peer.Target > maxTarget {
 		return nil, oerr.Errorf(op, oerr.InvalidArgument, "read a window of %d bytes at %#x and DC target %#x", o.window.Size, o.window.Addr, o.peer.Target)
 	}
@@ -135,9 +141,9 @@ func (o *order) parsePlacement(b []byte, pieces int) (rest []byte, err error) {
 	return b, p.Validate(o.window.Size)
 }
 
-func flag(v bool) byte {
-	if v {
-		return 1
+func flag(set bool, bit byte) byte {
+	if set {
+		return bit
 	}
 	return 0
 }

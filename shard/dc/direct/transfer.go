@@ -75,7 +75,7 @@ func (tr *Transfer) PlaceBatch(ctx context.Context, node ident.Node, ps []shard.
 		tr.placed.Add(placedBytes(ps))
 		tr.g.n.bytes.Add(placedBytes(ps))
 		tr.g.n.orders.Add(1)
-	} else {
+	} else if ctx.Err() == nil { // otherwise nobody wants the bytes any more, so there is no fallback
 		tr.g.n.reasons[ReasonOf(err)].Add(1)
 	}
 	return err
@@ -227,6 +227,9 @@ func (tr *Transfer) send(node ident.Node, r *remote, ps []shard.Placement) (a an
 	ctx, cancel := context.WithDeadline(context.Background(), sent.Add(budget+AnswerGrace))
 	defer cancel()
 	raw, err := g.caller.Call(ctx, node, wire.MethodDirectPlace, appendOrder(make([]byte, 0, 512), &o))
+	if o.window.Relaxed && oerr.Is(err, oerr.InvalidArgument) { // a node that knows the flag also knows batches
+		return a, over, notPlaced(ReasonOff, "the node's release lacks the closing READ, which the client requires")
+	}
 	if len(ps) > 1 && oerr.Is(err, oerr.InvalidArgument) {
 		return a, over, errNoBatches
 	}
