@@ -5,10 +5,12 @@ import (
 	"fmt"
 	"math/bits"
 	"net"
+	"os"
 	"strings"
 
 	"golang.org/x/sys/unix"
 
+	"objstore/internal/bond"
 	"objstore/internal/oerr"
 )
 
@@ -115,6 +117,9 @@ func (d *Device) Port(number int) (Port, error) {
 	}
 	if p.LinkLayer == linkUnspecified {
 		p.LinkLayer = LinkInfiniBand // drivers older than Ethernet
+	}
+	if p.LinkLayer == LinkEthernet && p.State == PortActive { // the port of a hardware bond reports one member's rate
+		p.Mbps = max(p.Mbps, bond.Mbps(os.DirFS(string(d.lib.sys)), d.info.Name, number))
 	}
 	return p, nil
 }
