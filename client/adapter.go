@@ -27,6 +27,8 @@ type adapter struct {
 	dct   *verbs.DCT // nil: without DC
 	class class
 
+	ordering ordering
+
 	mu struct {
 		sync.RWMutex // read-locked during a registration
 		revocations  uint64
@@ -47,6 +49,7 @@ func openAdapter(ctx context.Context, cfg Config, endpoints []*url.URL) (*adapte
 	slices.SortStableFunc(candidates, compareCandidates)
 	for _, c := range candidates {
 		a := &adapter{candidate: c, class: resolveClass(ctx, fabric.ResolveClass, cfg, c.gid)}
+		a.ordering.off = cfg.StrictOrdering
 		if err = a.open(lib, cfg); err == nil {
 			return a, nil
 		}

@@ -30,6 +30,7 @@ type region struct {
 	size     int
 	readOnly bool
 	closed   atomic.Bool
+	exported atomic.Bool              // the caller has a token for mr, which must stay strict
 	mr       atomic.Pointer[verbs.MR] // nil: HTTP only
 	leased   chan struct{}            // holds a token while a request uses mr
 
@@ -82,7 +83,7 @@ func (c *Client) borrow(op string, memory []byte, readOnly bool) (*Buffer, error
 func (c *Client) newBuffer(op string, mem *verbs.Memory, n int, readOnly bool) (*Buffer, error) {
 	r := &region{c: c, mem: mem, size: n, readOnly: readOnly, leased: make(chan struct{}, 1)}
 	if c.adapter != nil {
-		mr, err := r.register(0, n)
+		mr, err := r.register(0, n, r.wantsRelaxed())
 		if err != nil {
 			return nil, oerr.Wrap(op, errors.Join(err, mem.Close()))
 		}
@@ -91,10 +92,13 @@ func (c *Client) newBuffer(op string, mem *verbs.Memory, n int, readOnly bool) (
 	return &Buffer{region: r, n: n}, nil
 }
 
-func (r *region) register(start, n int) (*verbs.MR, error) {
+func (r *region) register(start, n int, relaxed bool) (*verbs.MR, error) {
 	rights := access
 	if r.readOnly {
 		rights = verbs.AccessRemoteRead
+	}
+	if relaxed {
+		rights |= verbs.AccessRelaxedOrdering
 	}
 	return r.c.adapter.register(r.mem, start, n, rights)
 }
@@ -152,10 +156,12 @@ func (b *Buffer) destination(op string) (*Buffer, error) {
 // Token names n bytes of the Buffer from offset for x-amz-rdma-token, for programs that make their own requests. The
 // server may read and write them until the Buffer is closed. Unavailable: there is no adapter, or it has no DC (Connect makes
 // connections, which have tokens of their own).
+//
+// The first token of a Buffer registers it again without relaxed ordering, and waits for a request that is using it.
 func (b *Buffer) Token(offset, n int) (string, error) {
 	const op = "client.Token"
-	c, mr := b.region.c, b.region.mr.Load()
-	if mr == nil {
+	c := b.region.c
+	if b.region.mr.Load() == nil {
 		return "", oerr.E(op, oerr.Unavailable, c.noRDMA)
 	}
 	if err := b.checkTransfer(op, offset, n); err != nil {
@@ -163,6 +169,10 @@ func (b *Buffer) Token(offset, n int) (string, error) {
 	}
 	if c.adapter.dct == nil {
 		return "", oerr.Errorf(op, oerr.Unavailable, "the adapter has no DC: Connect, and take the connection's tokens")
+	}
+	mr, err := b.region.export()
+	if err != nil {
+		return "", oerr.Wrap(op, err)
 	}
 	return c.adapter.token(mr, b.start+offset, n), nil
 }

@@ -50,6 +50,10 @@ type Config struct {
 	ServiceLevel *uint8 // 0 to 15; nil is the priority of the traffic class
 	PKey         uint16 // InfiniBand partition; 0 is the port's first full membership
 
+	// StrictOrdering registers memory without relaxed PCIe ordering. By default the client uses relaxed ordering, which is
+	// much faster on some hosts, whenever the nodes can prove that their writes are in memory.
+	StrictOrdering bool
+
 	// Timeout limits one request of Put, Get or UploadPart, including its time in the server's queue: 10 s to 24 h. 0 is
 	// DefaultTimeout. Use the context for a shorter limit.
 	Timeout time.Duration

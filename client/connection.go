@@ -160,15 +160,18 @@ func (c *Client) askConnection(ctx context.Context, q call, offer string, path r
 }
 
 // Token names n bytes of a Buffer from offset, for one request after the other. The server may read and write them until
-// the Connection or the Buffer is closed.
+// the Connection or the Buffer is closed. As with Buffer.Token, the Buffer loses relaxed ordering.
 func (k *Connection) Token(b *Buffer, offset, n int) (string, error) {
 	const op = "client.Connection.Token"
-	mr := b.region.mr.Load()
-	if mr == nil || b.region.c.adapter != k.c.adapter {
+	if b.region.mr.Load() == nil || b.region.c.adapter != k.c.adapter {
 		return "", oerr.Errorf(op, oerr.InvalidArgument, "the buffer is not registered with the connection's adapter")
 	}
 	if err := b.checkTransfer(op, offset, n); err != nil {
 		return "", err
+	}
+	mr, err := b.region.export()
+	if err != nil {
+		return "", oerr.Wrap(op, err)
 	}
 	return k.token(mr, b.start+offset, n), nil
 }

@@ -30,6 +30,7 @@
 //	pool.go        those that a Client keeps, and requests over them
 //	buffer.go      registered memory
 //	lease.go       one memory key for each request, and its revocation
+//	ordering.go    when memory has relaxed ordering
 //	request.go     signed requests, with and without a token
 //	object.go      Put, Get and Head
 //	batch.go       batched GET and existence checks

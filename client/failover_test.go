@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"objstore/internal/verbs/double"
+	"objstore/s3/rdma"
 )
 
 func must(t *testing.T, err error) {
@@ -73,6 +74,7 @@ func eventually(t *testing.T, what string, holds func() bool) {
 func succeed(w http.ResponseWriter, _ *http.Request) {
 	w.Header().Set(replyHeader, "200")
 	w.Header().Set(bytesHeader, "1")
+	w.Header().Set(closingReadHeader, rdma.ClosingReadSupported)
 	fmt.Fprint(w, "<Result><ETag>e</ETag></Result>")
 }
 

@@ -11,8 +11,9 @@ import (
 )
 
 const (
-	rememberFor    = time.Minute // after this, a feature that the server lacked is tried again
-	reasonSelfTest = "self_test"
+	rememberFor      = time.Minute // after this, a feature that the server lacked is tried again
+	reasonSelfTest   = "self_test"
+	reasonConnection = "connection"
 )
 
 // serverLimits records what the server has recently shown that it lacks.
@@ -91,13 +92,13 @@ func (c *Client) overBestTransport(ctx context.Context, q call, l *lease) (outco
 }
 
 // withToken sends a request with a token for n bytes. known says that the server answered, which it does only when no work
-// request is posted any more. An older server declines the timeout header as foreign, or without a reason under
-// OBJ_S3_RDMA_DECLINE=ok. It has touched no memory then, and gets the request again without the header.
+// request is posted any more. An older server declines the timeout header, and gets the request again without it.
+// With relaxed memory, the header for the closing READ is the likelier cause, and the caller drops that first.
 func (c *Client) withToken(ctx context.Context, q call, token string, n int) (out outcome, known bool, err error) {
-	q = q.with(tokenHeader, token)
+	q = q.with(tokenHeader, token).requireClosingRead()
 	if !q.node.limits.noTimeoutHeader.isSet() {
 		out, known, err = c.sendToken(ctx, q.with(timeoutHeader, wholeSeconds(c.cfg.Timeout)), n)
-		if out.reason != rdma.ReasonForeignHeaders && out.reason != "NotImplemented" && out.reason != noReason {
+		if q.relaxed || !out.declinedHeaders() {
 			return out, known, err
 		}
 		out.discardBody()

@@ -33,7 +33,7 @@ func (b *Buffer) lease(ctx context.Context, n int) (*lease, error) {
 	select {
 	case r.leased <- struct{}{}:
 	default:
-		if mr, err := r.register(b.start, n); err == nil {
+		if mr, err := r.register(b.start, n, r.wantsRelaxed()); err == nil {
 			l.mr, l.temporary = mr, true
 			return l, nil
 		}
@@ -56,7 +56,10 @@ func (l *lease) offset() int {
 }
 
 // renew revokes all tokens of the key, and registers the memory again.
-func (l *lease) renew() (err error) {
+func (l *lease) renew() error { return l.replace(l.mr.Relaxed()) }
+
+// replace is renew with a choice of ordering.
+func (l *lease) replace(relaxed bool) (err error) {
 	r, old := l.region, l.mr
 	start, n := l.start, l.n
 	if !l.temporary {
@@ -68,7 +71,7 @@ func (l *lease) renew() (err error) {
 	if err := r.deregister(old); err != nil {
 		return fmt.Errorf("%w: %w", ErrNotRevoked, err)
 	}
-	l.mr, err = r.register(start, n)
+	l.mr, err = r.register(start, n, relaxed)
 	return err
 }
 

@@ -35,14 +35,19 @@ func newConnections() *connections {
 	return &connections{slots: make(chan struct{}, maxConnections)}
 }
 
-// take returns a connection for one request; the error wraps ErrDeclined when the server makes none for now. Call put.
-func (p *connections) take(ctx context.Context, c *Client, q call) (*Connection, error) {
+// take returns a connection for one request; the error wraps ErrDeclined when the server makes none for now. With
+// fresh, it is a new one. Call put.
+func (p *connections) take(ctx context.Context, c *Client, q call, fresh bool) (*Connection, error) {
 	select {
 	case p.slots <- struct{}{}:
 	case <-ctx.Done():
 		return nil, oerr.E("client.connection", oerr.KindOf(ctx.Err()), ctx.Err())
 	}
-	k, err := p.look(q.identity.AccessKey)
+	var k *Connection
+	var err error
+	if !fresh {
+		k, err = p.look(q.identity.AccessKey)
+	}
 	if k == nil && err == nil {
 		if k, err = c.connect(ctx, q); errors.Is(err, ErrDeclined) && !worthRetrying(slowDownIn(err)) {
 			p.mu.Lock()
@@ -119,9 +124,19 @@ func (p *connections) closeFree() error {
 }
 
 // overConnection is overDC over a connection. A connection over which something went wrong is closed before it returns,
-// so that nothing is written late; the next request makes another.
+// so that nothing is written late; the next request makes another. A node may end idle connections, for example those
+// of a failed port. It then declines their tokens without touching the memory, and gets the request once more on a new one.
 func (c *Client) overConnection(ctx context.Context, q call, l *lease) (outcome, error) {
-	k, err := q.node.conns.take(ctx, c, q)
+	out, err := c.overOneConnection(ctx, q, l, false)
+	if out.reason != reasonConnection {
+		return out, err
+	}
+	out.discardBody()
+	return c.overOneConnection(ctx, q, l, true)
+}
+
+func (c *Client) overOneConnection(ctx context.Context, q call, l *lease, fresh bool) (outcome, error) {
+	k, err := q.node.conns.take(ctx, c, q, fresh)
 	if errors.Is(err, ErrDeclined) {
 		out := outcome{declined: true, unsent: true, reason: noReason, slowDown: slowDownIn(err)}
 		if e, ok := errors.AsType[*Error](err); ok {

@@ -27,7 +27,8 @@ const (
 	replyHeader = "x-amz-rdma-reply"
 	bytesHeader = "x-amz-rdma-bytes-transferred"
 
-	timeoutHeader = "x-amz-rdma-timeout" // rdma.HeaderTimeout, as it is signed
+	timeoutHeader     = "x-amz-rdma-timeout"      // rdma.HeaderTimeout, as it is signed
+	closingReadHeader = "x-amz-rdma-closing-read" // rdma.HeaderClosingRead
 )
 
 // etagHeader selects the kind of ETag that an upload gets.
@@ -67,6 +68,7 @@ type call struct {
 	reads               bool   // it changes nothing in the store
 	overwrites          bool   // a late duplicate of it could undo a later write
 	batch               bool   // older nodes cannot serve it
+	relaxed             bool   // it is a DC read into memory with relaxed ordering
 
 	route    *route          // of this operation
 	node     *node           // of this attempt
@@ -161,6 +163,14 @@ type outcome struct {
 	body     io.ReadCloser // a GET that was declined and answered over HTTP all the same, or a batch's manifest
 	slowDown *Error        // the decline was for overload
 	unsent   bool          // no RC connection could be made, so the request was not sent
+
+	closingRead bool // the node served the transfer, and has the closing READ
+}
+
+// declinedHeaders reports whether the node may have declined a header that it does not know. An older one gives no reason
+// under OBJ_S3_RDMA_DECLINE=ok. It has touched no memory.
+func (o outcome) declinedHeaders() bool {
+	return o.reason == rdma.ReasonForeignHeaders || o.reason == "NotImplemented" || o.reason == noReason
 }
 
 func (o outcome) discardBody() {
@@ -172,7 +182,7 @@ func (o outcome) discardBody() {
 // overDC sends a request with a DC token.
 func (c *Client) overDC(ctx context.Context, q call, l *lease) (outcome, error) {
 	for again := q.reads; ; again = false {
-		out, known, err := c.withToken(ctx, q, c.adapter.token(l.mr, l.offset(), l.n), l.n)
+		out, known, err := c.withDCToken(ctx, q, l)
 		if known {
 			return out, err
 		}
@@ -244,7 +254,7 @@ func judge(r *http.Response, get bool, n int) (outcome, error) {
 	}
 	res := resultOf(r)
 	res.Bytes, res.RDMA = moved, true
-	return outcome{result: res}, nil
+	return outcome{result: res, closingRead: r.Header.Get(closingReadHeader) == rdma.ClosingReadSupported}, nil
 }
 
 func resultOf(r *http.Response) Result {

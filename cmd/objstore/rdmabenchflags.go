@@ -20,6 +20,7 @@ type rdmaBenchPath struct {
 	trafficClass, serviceLevel int // or config.Auto
 	pkey                       uint16
 	timeout                    time.Duration
+	strictOrdering             bool
 }
 
 func (p *rdmaBenchPath) flags(c *cobra.Command) {
@@ -31,11 +32,13 @@ func (p *rdmaBenchPath) flags(c *cobra.Command) {
 	parse.Var(f, &p.pkey, "pkey", "auto", config.ParsePKey, "InfiniBand partition `key`, such as 0x8001; auto is the port's first full membership")
 	parse.Var(f, &p.timeout, "request-timeout", parse.FormatDuration(client.DefaultTimeout), parse.DurationIn(rdma.MinTimeout, rdma.MaxTimeout),
 		"`time` limit for one request, 10s to 24h")
+	parse.BoolVar(f, &p.strictOrdering, "strict-ordering", false, "register the buffers without relaxed PCIe ordering")
 }
 
 func (p *rdmaBenchPath) apply(cfg *client.Config) {
 	transports := map[string]client.Transport{"auto": client.TransportAny, "dc": client.TransportDC, "rc": client.TransportRC}
 	cfg.Transport, cfg.Timeout, cfg.PKey = transports[p.transport], p.timeout, p.pkey
+	cfg.StrictOrdering = p.strictOrdering
 	if p.trafficClass != config.Auto {
 		cfg.TrafficClass = new(uint8(p.trafficClass))
 	}

@@ -45,6 +45,7 @@ type MR struct {
 	offset int
 	length int
 	shift  uint64 // from virtual addresses to those in work requests
+	access Access
 	lkey   LKey
 	rkey   RKey
 	node   node
@@ -90,7 +91,8 @@ func (p *PD) RegisterShifted(mem *Memory, offset, length int, access Access, shi
 	}
 	lib.live.mrs.Add(1)
 	lib.live.pinned.Add(int64(length))
-	return &MR{pd: p, ptr: ptr, mem: mem, offset: offset, length: length, shift: shift, lkey: LKey(peek32(ptr + mrLKey)), rkey: RKey(peek32(ptr + mrRKey))}, nil
+	return &MR{pd: p, ptr: ptr, mem: mem, offset: offset, length: length, shift: shift, access: access,
+		lkey: LKey(peek32(ptr + mrLKey)), rkey: RKey(peek32(ptr + mrRKey))}, nil
 }
 
 // register uses the call that masks optional rights which the kernel does not take; the older one would be refused, so
@@ -113,6 +115,9 @@ func (m *MR) LKey() LKey { return m.lkey }
 
 // RKey is the key for peers; useless to them without remote rights.
 func (m *MR) RKey() RKey { return m.rkey }
+
+// Relaxed reports whether AccessRelaxedOrdering was asked for. Verbs cannot tell whether it is in effect.
+func (m *MR) Relaxed() bool { return m.access&AccessRelaxedOrdering != 0 }
 
 // Len is the length in bytes.
 func (m *MR) Len() int { return m.length }
