@@ -7,12 +7,16 @@ from http import HTTPStatus
 
 from ._http import Channel, Refusal, Request, Response, Signer
 from ._memory import Memory
+from ._ordering import Ordering
 from ._registry import Lease
 from ._verbs import Connection, Rail
 from .errors import ProtocolError, RDMAUnavailableError
 
 _REPLY = "x-amz-rdma-reply"
+_CLOSING_READ = "x-amz-rdma-closing-read"
 _UNSUPPORTED = ("the store does not support RDMA", "unsupported")
+# The reasons with which a node declines an unknown header. An older one may name none.
+_DECLINED_HEADERS = ("foreign_headers", "declined")
 
 
 class RefusedError(Exception):
@@ -24,11 +28,18 @@ class RefusedError(Exception):
 
 
 class DeclinedError(RDMAUnavailableError):
-    """The node will not use RDMA on this route. It has not touched the memory."""
+    """The node will not use RDMA on this route. It no longer touches the memory."""
 
 
 class DeniedError(DeclinedError):
     """The node does not accept that the memory is ours."""
+
+
+class NoClosingReadError(DeclinedError):
+    """The node cannot safely write to memory with relaxed ordering. Repeat with strict memory."""
+
+    def __init__(self) -> None:
+        super().__init__("the node does not support relaxed ordering", "unsupported")
 
 
 @dataclass
@@ -55,8 +66,21 @@ class Attempt:
             raise RefusedError(response.read_refusal())
         return response
 
-    def over_dc(self, rail: Rail, lease: Lease, memory: Memory) -> Response:
-        return self._send_token(rail.dc_token(lease.region, memory), lease, memory)
+    def over_dc(self, rail: Rail, lease: Lease, memory: Memory, ordering: Ordering) -> Response:
+        required = lease.region.relaxed and self.request.method != "PUT"
+        extra = {_CLOSING_READ: "required"} if required else {}
+        try:
+            response = self._send_token(rail.dc_token(lease.region, memory), lease, memory, extra)
+        except DeclinedError as error:
+            if not required or error.reason not in _DECLINED_HEADERS:
+                raise
+            ordering.observe(closing_read=False)
+            raise NoClosingReadError from error
+        confirmed = response.headers.get(_CLOSING_READ) == "supported"
+        ordering.observe(closing_read=confirmed)
+        if required and not confirmed:
+            raise NoClosingReadError
+        return response
 
     def over_rc(self, rail: Rail, lease: Lease, memory: Memory) -> Response:
         if self.channel.rc is not None and self.channel.rc_access_key == self.signer.access_key:
@@ -87,15 +111,17 @@ class Attempt:
         reads = self.request.method != "PUT"
         if reads:
             rc.expect()
-        response = self._send_token(rc.token(lease.region, memory), lease, memory)
+        response = self._send_token(rc.token(lease.region, memory), lease, memory, {})
         if reads and response.rdma_bytes and (arrived := rc.arrived()) != response.rdma_bytes:
             raise ProtocolError(
                 f"the node reports {response.rdma_bytes} bytes, but {arrived} arrived"
             )
         return response
 
-    def _send_token(self, token: str, lease: Lease, memory: Memory) -> Response:
-        headers = {"x-amz-rdma-token": token, "x-amz-rdma-timeout": str(self.timeout)}
+    def _send_token(
+        self, token: str, lease: Lease, memory: Memory, extra: dict[str, str]
+    ) -> Response:
+        headers = {"x-amz-rdma-token": token, "x-amz-rdma-timeout": str(self.timeout), **extra}
         lease.answered = False
         response = self.channel.send(self.signer, self.request, headers)
         reply = response.headers.get(_REPLY)

@@ -60,6 +60,7 @@ class Config:
     traffic_class: int | None
     service_level: int | None
     pkey: int | None
+    strict_ordering: bool = False  # absent from the pickles of older versions
 
 
 def split_list(value: str | Iterable[str]) -> tuple[str, ...]:

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import threading
+from collections import Counter
 from collections.abc import Iterator, Sequence
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, nullcontext
 from dataclasses import dataclass, field
 
 from ._memory import Memory
+from ._ordering import Ordering
 from ._verbs import Rail, Region
 
 
@@ -15,14 +17,35 @@ from ._verbs import Rail, Region
 class _Registration:
     memory: Memory
     regions: dict[Rail, Region] = field(default_factory=dict)
+    users: Counter[Region] = field(default_factory=Counter)
     lock: threading.Lock = field(default_factory=threading.Lock)
     closed: bool = False
 
-    def region(self, rail: Rail) -> Region | None:
+    @contextmanager
+    def use(self, rail: Rail, *, relaxed: bool) -> Iterator[Region | None]:
+        """Yield the rail's region, or None if it is closed or in use with the other ordering."""
         with self.lock:
-            if not self.closed and rail not in self.regions:
-                self.regions[rail] = rail.register(self.memory, writable=True, lasting=True)
-            return self.regions.get(rail)
+            region = self._region(rail, relaxed=relaxed)
+            if region:
+                self.users[region] += 1
+        try:
+            yield region
+        finally:
+            if region:
+                with self.lock:
+                    self.users -= Counter([region])
+
+    def _region(self, rail: Rail, *, relaxed: bool) -> Region | None:
+        current = self.regions.get(rail)
+        if current and current.relaxed != relaxed:
+            if self.users[current]:
+                return None
+            self.regions.pop(rail).close()
+        if not self.closed and rail not in self.regions:
+            self.regions[rail] = rail.register(
+                self.memory, writable=True, relaxed=relaxed, lasting=True
+            )
+        return self.regions.get(rail)
 
     def revoke(self, rail: Rail, region: Region) -> None:
         with self.lock:  # held throughout, so that a second caller waits for the revocation
@@ -55,7 +78,8 @@ class Registry:
     A registration holds a reference to its buffer, so its addresses cannot be recycled.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, ordering: Ordering) -> None:
+        self._ordering = ordering
         self._registrations: list[_Registration] = []
 
     @contextmanager
@@ -65,7 +89,8 @@ class Registry:
         self._registrations.append(registration)
         try:
             for rail in rails:
-                registration.region(rail)
+                with registration.use(rail, relaxed=self._ordering.relaxed):
+                    pass
             yield
         finally:
             self._registrations.remove(registration)
@@ -86,18 +111,18 @@ class Registry:
 
     @contextmanager
     def lease(self, rail: Rail, memory: Memory, *, writable: bool) -> Iterator[Lease]:
-        registration = self._find(memory)
-        shared = registration.region(rail) if registration else None
-        lease = Lease(shared or rail.register(memory, writable=writable))
-        try:
-            yield lease
-        finally:
-            if registration is None or shared is None:
-                lease.region.close()
-            elif not lease.answered:
-                registration.revoke(rail, shared)
-            elif writable and memory.gpu:  # closing a region does this too
-                memory.gpu.flush_rdma_writes()
+        registration, relaxed = self._find(memory), self._ordering.relaxed
+        with registration.use(rail, relaxed=relaxed) if registration else nullcontext() as shared:
+            lease = Lease(shared or rail.register(memory, writable=writable, relaxed=relaxed))
+            try:
+                yield lease
+            finally:
+                if registration is None or shared is None:
+                    lease.region.close()
+                elif not lease.answered:
+                    registration.revoke(rail, shared)
+                elif writable and memory.gpu:  # closing a region does this too
+                    memory.gpu.flush_rdma_writes()
 
     def close(self) -> None:
         for registration in self._registrations.copy():

@@ -9,7 +9,7 @@ import time
 import warnings
 from collections import Counter
 from collections.abc import Callable
-from contextlib import closing
+from contextlib import closing, suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
 from http import HTTPStatus
@@ -18,12 +18,20 @@ from xml.etree import ElementTree as ET
 
 from botocore.credentials import Credentials, ReadOnlyCredentials
 
-from ._attempt import Attempt, DeclinedError, DeniedError, RefusedError, knows_tokens
+from ._attempt import (
+    Attempt,
+    DeclinedError,
+    DeniedError,
+    NoClosingReadError,
+    RefusedError,
+    knows_tokens,
+)
 from ._config import Config
 from ._credentials import CredentialCache, Renewer
 from ._http import ConnectError, NoAnswerError, Request, Response, Signer
 from ._job import Job
 from ._memory import Memory
+from ._ordering import Ordering
 from ._pool import ChannelPool
 from ._registry import Lease, Registry
 from ._routes import History, Node, Route, Router, resolve
@@ -50,6 +58,7 @@ _MIN_NODES_TRIED = 4
 _FIRST_PAUSE_SECONDS = 0.05
 _MAX_PAUSE_SECONDS = 4
 _NO_DC_SECONDS = 60
+_NEGOTIATIONS = 2  # a node may lack the closing READ, and DC
 
 
 class NeedsStagingError(Error):
@@ -78,7 +87,8 @@ class Transport:
 
     def __init__(self, config: Config, cache: CredentialCache) -> None:
         self.config = config
-        self.registry = Registry()
+        self._ordering = Ordering(strict=config.strict_ordering)
+        self.registry = Registry(self._ordering)
         self._store_knows_tokens = False
         self.store_lacks_batches_until = 0.0
         self._ever_connected = False
@@ -183,10 +193,9 @@ class Transport:
                 self._count("retries", again)
                 began, again = time.monotonic(), True
                 try:
-                    try:
-                        result = self._attempt(job, route, request, receive, retries)
-                    except _NoDCError:
-                        result = self._attempt(job, route, request, receive, retries)
+                    result = _negotiate(
+                        partial(self._attempt, job, route, request, receive, retries)
+                    )
                 except (NoAnswerError, RefusedError, RDMAUnavailableError) as error:
                     job.pause()  # a cancellation is not the node's fault
                     pause = self._after_failure(request, route, retries, began, error)
@@ -335,7 +344,7 @@ class Transport:
     ) -> tuple[str, Response]:
         if rail.has_dc and route.no_dc_until <= time.monotonic():
             try:
-                return "dc", attempt.over_dc(rail, lease, memory)
+                return "dc", attempt.over_dc(rail, lease, memory, self._ordering)
             except DeclinedError as error:
                 if self.config.transport == "dc" or error.reason not in ("no_device", "self_test"):
                     raise
@@ -367,6 +376,14 @@ class Transport:
         self.registry.close()
         for rail in self.rails:
             rail.close()
+
+
+def _negotiate(attempt: Callable[[], T]) -> T:
+    """Repeat an attempt at once if it has shown what the node lacks. The next one does without."""
+    for _ in range(_NEGOTIATIONS):
+        with suppress(_NoDCError, NoClosingReadError):
+            return attempt()
+    return attempt()
 
 
 def _find_credentials(

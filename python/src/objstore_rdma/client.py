@@ -65,6 +65,8 @@ class Client:
         traffic_class: The RoCE traffic class of this host's packets.
         service_level: Their service level.
         pkey: The InfiniBand partition.
+        strict_ordering: Register memory without relaxed PCIe ordering, which is much faster on
+            some hosts. By default it is used if the nodes can prove that their writes arrived.
     """
 
     def __init__(
@@ -87,6 +89,7 @@ class Client:
         traffic_class: int | None = None,
         service_level: int | None = None,
         pkey: int | None = None,
+        strict_ordering: bool = False,
     ) -> None:
         transport = parse_transport(transport)
         if require_rdma and transport == "http":
@@ -118,6 +121,7 @@ class Client:
                 traffic_class=traffic_class,
                 service_level=service_level,
                 pkey=pkey,
+                strict_ordering=strict_ordering,
             )
         )
 

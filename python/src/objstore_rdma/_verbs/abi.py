@@ -12,6 +12,7 @@ from ctypes import (
     c_char,
     c_int,
     c_size_t,
+    c_uint,
     c_uint8,
     c_uint16,
     c_uint32,
@@ -28,6 +29,7 @@ IBV_FORK_UNNEEDED = 2
 IBV_ACCESS_LOCAL_WRITE = 1 << 0
 IBV_ACCESS_REMOTE_WRITE = 1 << 1
 IBV_ACCESS_REMOTE_READ = 1 << 2
+IBV_ACCESS_RELAXED_ORDERING = 1 << 20
 IBV_QPT_RC = 2
 IBV_QPT_DRIVER = 255
 IBV_QPS_INIT = 1
@@ -304,6 +306,7 @@ FUNCTIONS = {
     "ibv_alloc_pd": (c_void_p, (c_void_p,)),
     "ibv_dealloc_pd": (c_int, (c_void_p,)),
     "ibv_reg_mr_iova": (c_void_p, (c_void_p, c_void_p, c_size_t, c_uint64, c_int)),
+    "ibv_reg_mr_iova2": (c_void_p, (c_void_p, c_void_p, c_size_t, c_uint64, c_uint)),
     "ibv_reg_dmabuf_mr": (c_void_p, (c_void_p, c_uint64, c_size_t, c_uint64, c_int, c_int)),
     "ibv_dereg_mr": (c_int, (c_void_p,)),
     "ibv_create_cq": (c_void_p, (c_void_p, c_int, c_void_p, c_void_p, c_int)),

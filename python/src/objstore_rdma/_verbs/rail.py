@@ -113,7 +113,9 @@ class Rail:
         except OSError:
             return False
 
-    def register(self, memory: Memory, *, writable: bool, lasting: bool = False) -> Region:
+    def register(
+        self, memory: Memory, *, writable: bool, relaxed: bool = False, lasting: bool = False
+    ) -> Region:
         """Let servers read, and perhaps write, memory for one request or, if `lasting`, many.
 
         The reasons `gpu` and `memory` mean that the rail works, but cannot reach this buffer.
@@ -124,7 +126,9 @@ class Rail:
                 "Linux 5.12 and rdma-core 35 or later",
                 "fork",
             )
-        return Region(self._device, memory, writable=writable, delay_forks=self._delay_forks)
+        return Region(
+            self._device, memory, writable=writable, relaxed=relaxed, delay_forks=self._delay_forks
+        )
 
     def dc_token(self, region: Region, memory: Memory | None = None) -> str:
         """Name a region of this rail, or memory within it, in the format of NVIDIA's cuObject."""

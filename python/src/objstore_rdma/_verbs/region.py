@@ -24,9 +24,11 @@ _SIZE_LIMIT = 1 << 32  # a token's size has 32 bits
 _WINDOW_BYTES = 1 << 32  # a multiple of every page size
 _WINDOWS = (1 << 63) // _WINDOW_BYTES
 
-# The server reads back the end of what it wrote, to learn that the data is in memory.
+# Over DC, the server ends its writes with a READ, which proves that they are in memory.
 _WRITABLE = abi.IBV_ACCESS_LOCAL_WRITE | abi.IBV_ACCESS_REMOTE_WRITE | abi.IBV_ACCESS_REMOTE_READ
 _UNPINNABLE = (errno.EFAULT, errno.EOPNOTSUPP)
+# How an older library, kernel or driver refuses relaxed ordering.
+_UNKNOWN_FLAG = (errno.ENOSYS, errno.EINVAL, errno.EOPNOTSUPP)
 
 
 class _Windows:
@@ -56,13 +58,17 @@ _registered: set[Region] = set()
 
 
 class Region:
-    """Memory that servers can reach until `close`."""
+    """Memory that servers can reach until `close`.
+
+    `relaxed` says that relaxed ordering was asked for. Verbs cannot tell whether it is in effect.
+    """
 
     def __init__(
-        self, device: Device, memory: Memory, *, writable: bool, delay_forks: bool
+        self, device: Device, memory: Memory, *, writable: bool, relaxed: bool, delay_forks: bool
     ) -> None:
         if memory.size == 0:
             raise ValueError("empty memory cannot be registered")
+        self.relaxed = relaxed
         self._address, self._size = memory.address, memory.size
         self._device = device
         self._memory = Memory.of(memory, writable=writable)
@@ -100,11 +106,20 @@ class Region:
             raise ValueError(f"one request moves less than 4 GiB, not {size} bytes")
         return f"{self._io_address + offset:016x}:{size:08x}:{self._key:08x}"
 
+    def _create(self, strict: str, relaxed: str, *arguments: int) -> int:
+        """Call the function for the region's ordering, or `strict` if the other is refused."""
+        if self.relaxed:
+            access = self._access | abi.IBV_ACCESS_RELAXED_ORDERING
+            try:
+                return library.create(relaxed, self._device.pd, *arguments, access)
+            except OSError as error:
+                if error.errno not in _UNKNOWN_FLAG:
+                    raise
+        return library.create(strict, self._device.pd, *arguments, self._access)
+
     def _register_address(self) -> int:
         address, size = self._memory.address, self._memory.size
-        return library.create(
-            "ibv_reg_mr_iova", self._device.pd, address, size, self._io_address, self._access
-        )
+        return self._create("ibv_reg_mr_iova", "ibv_reg_mr_iova2", address, size, self._io_address)
 
     def _register_host(self) -> int:
         try:
@@ -127,12 +142,10 @@ class Region:
                 "RDMA cannot reach CUDA managed memory; allocate ordinary device memory", "gpu"
             )
         gpu.prepare_for_rdma()
-        pd, size = self._device.pd, self._memory.size
+        function, size = "ibv_reg_dmabuf_mr", self._memory.size
         try:
             with gpu.export(self._memory.address, size) as (fd, offset):
-                return library.create(
-                    "ibv_reg_dmabuf_mr", pd, offset, size, self._io_address, fd, self._access
-                )
+                return self._create(function, function, offset, size, self._io_address, fd)
         except (Error, OSError) as error:
             dmabuf_failure = str(error)
         try:
