@@ -57,7 +57,7 @@ func (p *path) dial(ctx context.Context) {
 		p.r.n.made.Add(1)
 		p.f.event(Event{Kind: "path_up", Rail: p.r.cfg.String(), Peer: p.node})
 	}
-	if err != nil && ctx.Err() == nil {
+	if reason != shard.ReasonNone && ctx.Err() == nil { // a hello that gave way to the peer's has not failed
 		p.r.n.dialFailed.Add(1)
 		p.f.event(Event{Kind: "path_failed", Rail: p.r.cfg.String(), Peer: p.node, Reason: reason, Err: err})
 	}

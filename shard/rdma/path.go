@@ -2,6 +2,7 @@ package rdma
 
 import (
 	"context"
+	"fmt"
 	"math/rand/v2"
 	"sync"
 	"time"
@@ -133,7 +134,7 @@ func (p *path) lost(e *endpoint, reason shard.Reason) {
 		if reason == shard.ReasonGeneration { // the other side made a new one
 			p.mu.until = time.Now()
 		} else {
-			p.failedLocked(reason, nil)
+			p.failedLocked(reason, fmt.Errorf("the connection was closed (%s)", reason))
 		}
 	}
 	if p.mu.building == e {

@@ -59,7 +59,7 @@ func (f *Fabric) waitPaths(ctx context.Context, node ident.Node, check func([]*p
 		case <-limit:
 			return shard.Unmoved(op, shard.ReasonConnecting, "node %d is not connected yet", node)
 		case <-ctx.Done():
-			return shard.Unmoved(op, shard.ReasonConnecting, "node %d is not connected yet: %w", node, ctx.Err())
+			return shard.Unmoved(op, shard.ReasonEnded, "node %d is not connected yet: %w", node, ctx.Err())
 		}
 	}
 }

@@ -69,7 +69,8 @@ func (e *endpoint) reads(d *descriptor, at int) []read {
 	return rs
 }
 
-// pull takes the permits, posts, and waits until nothing is posted any more.
+// pull takes the permits, posts, and waits until nothing is posted any more. The peer's own permits come first,
+// so that a pull which waits for a silent peer holds none of the rail's.
 func (e *endpoint) pull(ctx context.Context, rs []read) error {
 	const op = "rdma.pull"
 	r, o := e.r, e.o
@@ -80,21 +81,21 @@ func (e *endpoint) pull(ctx context.Context, rs []read) error {
 	count := int64(len(rs))
 	deadline := time.Now().Add(permitWait)
 	if err := acquire(ctx, deadline, e.share, n); err != nil {
-		return shard.Unmoved(op, shard.ReasonPermit, "no permit for %d bytes from node %d: %w", n, e.p.node, err)
+		return shard.Unmoved(op, unlessEnded(ctx, shard.ReasonPermit), "no permit for %d bytes from node %d: %w", n, e.p.node, err)
 	}
 	defer e.share.Release(n)
+	if err := acquire(ctx, deadline, e.credits, count); err != nil {
+		return shard.Unmoved(op, unlessEnded(ctx, shard.ReasonPermit), "no room for %d READs towards node %d: %w", count, e.p.node, err)
+	}
+	defer e.credits.Release(count)
 	if err := acquire(ctx, deadline, o.bytes, n); err != nil {
-		return shard.Unmoved(op, shard.ReasonPermit, "no permit for %d bytes on %s: %w", n, r.cfg, err)
+		return shard.Unmoved(op, unlessEnded(ctx, shard.ReasonPermit), "no permit for %d bytes on %s: %w", n, r.cfg, err)
 	}
 	defer o.bytes.Release(n)
 	if err := acquire(ctx, deadline, o.slots, count); err != nil {
-		return shard.Unmoved(op, shard.ReasonPermit, "no permit for %d READs on %s: %w", count, r.cfg, err)
+		return shard.Unmoved(op, unlessEnded(ctx, shard.ReasonPermit), "no permit for %d READs on %s: %w", count, r.cfg, err)
 	}
 	defer o.slots.Release(count)
-	if err := acquire(ctx, deadline, e.credits, count); err != nil {
-		return shard.Unmoved(op, shard.ReasonPermit, "no room for %d READs towards node %d: %w", count, e.p.node, err)
-	}
-	defer e.credits.Release(count)
 	defer r.n.inflight(o, n)()
 	tr := &transfer{done: make(chan struct{})}
 	if err := e.post(tr, rs); err != nil {
@@ -107,6 +108,14 @@ func (e *endpoint) pull(ctx context.Context, rs []read) error {
 	}
 	r.n.pulled.Add(uint64(n))
 	return nil
+}
+
+// unlessEnded returns reason, or ReasonEnded if the wait failed because the caller gave up.
+func unlessEnded(ctx context.Context, reason shard.Reason) shard.Reason {
+	if ctx.Err() != nil {
+		return shard.ReasonEnded
+	}
+	return reason
 }
 
 // acquire takes n permits by the deadline. It sets a timer only if it has to wait.

@@ -51,7 +51,7 @@ type Config struct {
 
 	Mover    shard.Mover                    // carries the cells of Moved endpoints; nil: there are none
 	Require  bool                           // a Moved endpoint's cells never travel on the connection: the operation fails
-	Fallback func(ident.Node, shard.Reason) // told once of each shard that was not moved as a whole; must not block
+	Fallback func(ident.Node, shard.Reason) // told once of each shard that was not moved as a whole and is still wanted; must not block
 }
 
 // Metrics is a snapshot of a client's or server's counters.

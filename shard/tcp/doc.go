@@ -30,5 +30,5 @@
 //	ticket.go   tickets for plaintext connections
 //	offer.go    offers on the wire; moved.go an endpoint whose cells travel beside the connection (shard.Mover)
 //	moving.go   a writer's offers; moved_read.go a read's
-//	serve_pull.go, serve_offer.go  the server's side of both
+//	serve_pull.go, serve_offer.go  the server's side of both; peershare.go each node's share of its buffers
 package tcp

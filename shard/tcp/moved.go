@@ -37,10 +37,10 @@ func (m *moved) Create(ctx context.Context, spec shard.Spec) (shard.Writer, erro
 	if err != nil {
 		return nil, err
 	}
-	w.mv = newMoving(m)
+	w.mv = newMoving(ctx, m)
 	if err := m.c.cfg.Mover.Usable(m.node); err != nil {
 		reason := shard.ReasonOf(err)
-		w.mv.fellBack(reason)
+		w.mv.fellBack(ctx, reason)
 		if m.c.cfg.Require {
 			return nil, m.required("shard.tcp.create", reason)
 		}
@@ -86,7 +86,7 @@ func (m *moved) read(ctx context.Context, req shard.ReadRequest, dst []byte) (cr
 
 // readInline reads on the connection what cannot be moved.
 func (m *moved) readInline(ctx context.Context, req shard.ReadRequest, dst []byte, reason shard.Reason) ([]uint32, error) {
-	m.fellBack(reason)
+	m.fellBack(ctx, reason)
 	if m.c.cfg.Require {
 		return nil, m.required("shard.tcp.read", reason)
 	}
@@ -103,9 +103,10 @@ func (m *moved) required(op string, reason shard.Reason) error {
 	return shard.Unmoved(op, reason, "%s: RDMA did not carry the shard, and nothing else is allowed (require)", m.who)
 }
 
-// fellBack tells of one shard that did not travel as it was meant to.
-func (m *moved) fellBack(reason shard.Reason) {
-	if m.c.cfg.Fallback != nil {
+// fellBack tells of one shard that did not travel as it was meant to. A shard that is no longer wanted travels
+// nowhere, and its failure says nothing about the fabric.
+func (m *moved) fellBack(ctx context.Context, reason shard.Reason) {
+	if m.c.cfg.Fallback != nil && ended(ctx) == nil {
 		m.c.cfg.Fallback(m.node, reason)
 	}
 }

@@ -83,7 +83,7 @@ func (r *movedRead) receive(ctx context.Context, l *link) error {
 			case kindCells:
 				next, err = r.cells(l, h, next)
 			case kindRefused:
-				err = r.refused(l)
+				err = r.refused(ctx, l)
 			case kindError:
 				err = &farError{remoteError(l.meta)}
 			default:
@@ -169,19 +169,19 @@ func (r *movedRead) pull(ctx context.Context, l *link, batch []placedOffer) {
 		default:
 			r.m.count("rdma", int(o.n), time.Since(began))
 		}
-		r.report(l, o, reason)
+		r.report(ctx, l, o, reason)
 	}
 }
 
 // report tells the server what became of an offer.
-func (r *movedRead) report(l *link, o placedOffer, reason shard.Reason) {
+func (r *movedRead) report(ctx context.Context, l *link, o placedOffer, reason shard.Reason) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.mu.open--
 	kind := kindDone
 	if reason != shard.ReasonNone {
 		kind = kindFailed
-		r.noteLocked(reason)
+		r.noteLocked(ctx, reason)
 		r.mu.failed = append(r.mu.failed, o.span)
 	} else {
 		copy(r.crcs[o.at/shard.BlockSize:], o.crcs)
@@ -230,7 +230,7 @@ func (r *movedRead) cells(l *link, h header, next int) (int, error) {
 }
 
 // refused hears that the server offers nothing more.
-func (r *movedRead) refused(l *link) error {
+func (r *movedRead) refused(ctx context.Context, l *link) error {
 	rep, err := parseMeta(l.meta, (*dec).failed)
 	if err == nil {
 		err = nextIs(rep.transfer, 0)
@@ -239,7 +239,7 @@ func (r *movedRead) refused(l *link) error {
 		return err
 	}
 	r.mu.Lock()
-	r.noteLocked(rep.reason)
+	r.noteLocked(ctx, rep.reason)
 	r.mu.Unlock()
 	if r.m.c.cfg.Require {
 		return r.m.required("shard.tcp.read", rep.reason)
@@ -248,9 +248,9 @@ func (r *movedRead) refused(l *link) error {
 }
 
 // noteLocked counts the first reason of this read.
-func (r *movedRead) noteLocked(reason shard.Reason) {
+func (r *movedRead) noteLocked(ctx context.Context, reason shard.Reason) {
 	if r.mu.reason == shard.ReasonNone {
 		r.mu.reason = reason
-		r.m.fellBack(reason)
+		r.m.fellBack(ctx, reason)
 	}
 }

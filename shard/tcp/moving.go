@@ -20,9 +20,10 @@ import (
 // when nothing reads that memory any more.
 type moving struct {
 	m      *moved
-	inline bool   // the writer's goroutine's: nothing more is offered
-	number uint64 // the writer's goroutine's: transfers offered
-	tail   *tail  // the writer's goroutine's: what Commit is still to offer
+	ctx    context.Context // the writer's
+	inline bool            // the writer's goroutine's: nothing more is offered
+	number uint64          // the writer's goroutine's: transfers offered
+	tail   *tail           // the writer's goroutine's: what Commit is still to offer
 
 	changed chan struct{} // capacity 1: an offer was answered, or the connection ended
 	gone    chan struct{} // closed when the answers' reader has ended; nil before it began
@@ -47,7 +48,9 @@ type offered struct {
 	began    time.Time
 }
 
-func newMoving(m *moved) *moving { return &moving{m: m, changed: make(chan struct{}, 1)} }
+func newMoving(ctx context.Context, m *moved) *moving {
+	return &moving{m: m, ctx: ctx, changed: make(chan struct{}, 1)}
+}
 
 // maxBatch is the most bytes that are offered in one write.
 const maxBatch = maxOffers * maxData
@@ -94,7 +97,7 @@ func (w *writer) offerNext(ctx context.Context, op string, buf *shard.Buf, data 
 	for piece := range slices.Chunk(data[:size], maxData) {
 		o, err := mv.offer(ctx, buf, piece)
 		if err != nil && n == 0 {
-			mv.fellBack(shard.ReasonOf(err))
+			mv.fellBack(ctx, shard.ReasonOf(err))
 			return 0, nil
 		} else if err != nil {
 			break // the next call tries this piece again
@@ -259,16 +262,16 @@ func (mv *moving) refused() bool {
 	return len(mv.mu.back) > 0
 }
 
-// fellBack counts the writer's first reason.
-func (mv *moving) fellBack(reason shard.Reason) {
+// fellBack counts the writer's first reason, unless the call or the writer has been cancelled.
+func (mv *moving) fellBack(ctx context.Context, reason shard.Reason) {
 	mv.mu.Lock()
 	first := mv.mu.reason == shard.ReasonNone
 	if first {
 		mv.mu.reason = reason
 	}
 	mv.mu.Unlock()
-	if first {
-		mv.m.fellBack(reason)
+	if first && ended(mv.ctx) == nil {
+		mv.m.fellBack(ctx, reason)
 	}
 }
 
@@ -298,7 +301,7 @@ func (mv *moving) answered(kind byte, rep report) error {
 	if kind == kindPulled {
 		mv.m.count("rdma", len(x.data), time.Since(x.began))
 	} else if keep {
-		mv.fellBack(rep.reason)
+		mv.fellBack(mv.ctx, rep.reason)
 	}
 	if !keep {
 		x.buf.Release()

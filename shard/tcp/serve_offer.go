@@ -52,7 +52,7 @@ func (c *serverConn) offerCells(ctx context.Context, req shard.ReadRequest) erro
 		window = offerWindow * maxData
 	}
 	wait, cancel := context.WithTimeout(ctx, offerWait)
-	buf, err := c.s.cfg.Offers.Get(wait, int(min(req.Length, window)))
+	buf, done, err := c.s.offered.get(wait, c.node, int(min(req.Length, window)))
 	cancel()
 	if err != nil { // clients that do not report hold what there is
 		if err := c.refuseAll(shard.ReasonPermit); err != nil {
@@ -60,6 +60,7 @@ func (c *serverConn) offerCells(ctx context.Context, req shard.ReadRequest) erro
 		}
 		return c.cells(ctx, req)
 	}
+	defer done()
 	defer buf.Release() // open offers keep it
 	out := &outgoing{c: c, ctx: ctx, req: req, buf: buf}
 	for at := 0; at < len(buf.B); at += maxData {

@@ -44,6 +44,8 @@ type pull struct {
 	reason shard.Reason  // why the others have not
 	more   bool          // further frames arrived together with these offers
 	done   chan struct{} // closed when nothing writes to buf any more; nil if run fetches it
+
+	fetched func() // returns buf's bytes to the client's share of the pool
 }
 
 func newPulling(in *incoming) *pulling {
@@ -112,7 +114,7 @@ func (p *pulling) start(x *pull) {
 	default:
 		x.ctx, x.cancel = c.context(p.ctx, x.h)
 		var err error
-		if x.buf, err = c.s.pool.Get(x.ctx, x.size); err != nil {
+		if x.buf, x.fetched, err = c.s.pulled.get(x.ctx, c.node, x.size); err != nil {
 			x.cancel()
 			x.reason = shard.ReasonPermit
 		}
@@ -132,6 +134,7 @@ func (p *pulling) start(x *pull) {
 // fetch pulls and verifies x's offers.
 func (p *pulling) fetch(x *pull) {
 	defer x.cancel()
+	defer x.fetched()
 	c, spec := p.in.c, &p.in.spec
 	pulls, rest := make([]shard.Pull, len(x.offers)), x.buf.B
 	for i, o := range x.offers {

@@ -40,6 +40,8 @@ type Server struct {
 	n    counters
 
 	smallDrives driveSlots
+	pulled      sharedPool // pool, for cells that are pulled
+	offered     sharedPool // cfg.Offers
 
 	abortWatchAfter time.Duration // watchAfter, except in tests
 }
@@ -61,7 +63,8 @@ func NewServer(ep shard.Endpoint, pool *shard.Pool, cfg ServerConfig) (*Server, 
 	def(&cfg.Idle, DefaultServerIdle)
 	def(&cfg.StreamIdle, DefaultStreamIdle)
 	def(&cfg.FrameLimit, DefaultFrameLimit)
-	return &Server{ep: ep, pool: pool, cfg: cfg, abortWatchAfter: watchAfter}, nil
+	return &Server{ep: ep, pool: pool, cfg: cfg, abortWatchAfter: watchAfter,
+		pulled: sharedPool{pool: pool}, offered: sharedPool{pool: cfg.Offers}}, nil
 }
 
 // Metrics returns a snapshot.

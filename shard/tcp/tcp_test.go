@@ -1,6 +1,7 @@
 package tcp_test
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"net"
@@ -68,7 +69,7 @@ func start(t testing.TB, ep shard.Endpoint, o options) *node {
 		o.server.FrameLimit = patience
 	}
 	if o.mover != nil {
-		o.server.Mover, o.server.Offers, o.client.Mover = o.mover, n.offers, o.mover
+		o.server.Mover, o.server.Offers, o.client.Mover = cmp.Or[shard.Mover](o.server.Mover, o.mover), n.offers, o.mover
 	}
 	n.server, err = tcp.NewServer(ep, n.pool, o.server)
 	check(err)
