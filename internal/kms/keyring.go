@@ -2,6 +2,7 @@ package kms
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -42,15 +43,16 @@ func (r *Keyring) Configured() bool { return r.backend != nil }
 // Failures returns the number of failed Generate and Unwrap calls.
 func (r *Keyring) Failures() uint64 { return r.failures.Load() }
 
-func (r *Keyring) count(err *error) {
-	if *err != nil {
+// count notes a failure, unless the caller cancelled the call.
+func (r *Keyring) count(ctx context.Context, err *error) {
+	if *err != nil && !errors.Is(ctx.Err(), context.Canceled) {
 		r.failures.Add(1)
 	}
 }
 
 // Generate implements sse.KMS. The caller must store the wrapped key under ctx, and then cancel it.
 func (r *Keyring) Generate(ctx context.Context, name string) (_ sse.Key, _ []byte, err error) {
-	defer r.count(&err)
+	defer r.count(ctx, &err)
 	ctx, cancel := context.WithTimeout(ctx, maxStoreTime)
 	r.storing.Store(ctx, nil)
 	context.AfterFunc(ctx, func() {
@@ -79,7 +81,7 @@ func (r *Keyring) Settle(ctx context.Context) error {
 
 // Unwrap implements sse.KMS. It refuses a named key that was removed.
 func (r *Keyring) Unwrap(ctx context.Context, name string, wrapped []byte) (_ sse.Key, err error) {
-	defer r.count(&err)
+	defer r.count(ctx, &err)
 	if r.backend == nil {
 		return sse.Key{}, notConfigured()
 	}

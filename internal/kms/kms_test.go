@@ -117,6 +117,11 @@ func TestANodeWithAnotherKeyGeneratesNothing(t *testing.T) {
 			wantError(t, err, oerr.KMSRefused, want)
 		}
 		wantError(t, r.Add(ctx, "more"), oerr.KMSRefused, want)
+		cancelled, cancel := context.WithCancel(ctx)
+		cancel()
+		if _, _, err := r.Generate(cancelled, "default"); err == nil {
+			t.Error("a cancelled call generated a key")
+		}
 		if r.Failures() != 2 {
 			t.Errorf("%d failures were counted", r.Failures())
 		}
