@@ -16,7 +16,6 @@ import (
 
 	"objstore/admin"
 	"objstore/internal/patience"
-	"objstore/internal/testcluster"
 )
 
 // healingSettings make repair and the comparison of replicas prompt. The scrub is off, so it cannot hide a missing inventory.
@@ -149,7 +148,6 @@ func (c *cluster) awaitMetric(t *testing.T, series string, ok func(float64) bool
 func positive(v float64) bool { return v > 0 }
 
 func TestANodeStartsWithFourBadDrivesAndGetsThemBack(t *testing.T) {
-	testcluster.Soak(t)
 	t.Parallel()
 	needRoot(t)
 	need(t, "mkfs.ext4", "e2fsprogs")
@@ -201,7 +199,6 @@ func TestANodeStartsWithFourBadDrivesAndGetsThemBack(t *testing.T) {
 
 // The node also loses its replica of group 0, and has no other drive for a new one.
 func TestTheOnlyDriveOfARunningNodeFailsAndIsReplaced(t *testing.T) {
-	testcluster.Soak(t)
 	t.Parallel()
 	needRoot(t)
 	need(t, "mkfs.ext4", "e2fsprogs")

@@ -10,14 +10,11 @@ import (
 	"syscall"
 	"testing"
 	"time"
-
-	"objstore/internal/testcluster"
 )
 
 // TestSmallObjectsFillADriveAndNothingBreaks fills a node with bodies that live in the metadata, until it refuses more. It
 // has to go on serving what it has, and take deletes.
 func TestSmallObjectsFillADriveAndNothingBreaks(t *testing.T) {
-	testcluster.Soak(t)
 	t.Parallel()
 	const bucket, size, clients = "full", 320 << 20, 16
 	dir := t.TempDir()

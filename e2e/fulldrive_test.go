@@ -262,7 +262,6 @@ func TestADriveWithoutInodesLeavesItsNodeWorking(t *testing.T) {
 }
 
 func TestADrainFinishesAfterADriveWasFull(t *testing.T) {
-	testcluster.Soak(t)
 	t.Parallel()
 	if !testcluster.Isolate(t) {
 		return

@@ -17,7 +17,6 @@ import (
 
 	"objstore/admin"
 	"objstore/internal/patience"
-	"objstore/internal/testcluster"
 )
 
 // recoveryReport runs admin recovery report until everything answers. It returns the findings as sorted lines.
@@ -173,7 +172,6 @@ func (s *reportScenario) checkLoad(findings []string) []string {
 }
 
 func TestTheRecoveryReportListsWhatChangedSinceTheBackup(t *testing.T) {
-	testcluster.Soak(t)
 	t.Parallel()
 	if testing.Short() {
 		t.Skip("grows, destroys and restores a cluster")

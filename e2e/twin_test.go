@@ -164,7 +164,6 @@ func TestAPausedNodeIsSupersededByItsCopy(t *testing.T) {
 }
 
 func TestStoppedNodesMoveToOtherMachines(t *testing.T) {
-	testcluster.Soak(t)
 	t.Parallel()
 	if !testcluster.Isolate(t) {
 		return
