@@ -17,6 +17,7 @@ import (
 const (
 	chaosSettle  = 10 * time.Second // for the nodes to notice a fault, and for the clients to meet it
 	chaosBackoff = 3 * time.Second  // of a client after a write of unknown outcome
+	chaosCISeed  = 1                // CI always runs the same faults; the soak tries others
 )
 
 // episode is a set of faults that begin and end together.
@@ -119,15 +120,19 @@ func chaosFaults() []func(*episode) {
 // they are, histories are linearizable, no acknowledged version is lost, and no node says HEALTHY
 // while requests keep failing. As long as they cost only one node, all others serve every request.
 func TestMixedFaultsLoseNothingAndStatusTellsTheTruth(t *testing.T) {
-	testcluster.Soak(t)
 	t.Parallel()
 	if !testcluster.Isolate(t) {
 		return
 	}
-	const rounds = 10
-	rnd := rand.New(rand.NewPCG(seed(t), 0))
-	c := startLAN(t, lanOptions{nodes: 5, driveBytes: 1 << 30})
+	rounds, chosen := testcluster.SoakSize(1, 10), uint64(chaosCISeed)
+	if rounds > 1 {
+		chosen = seed(t)
+	}
+	rnd := rand.New(rand.NewPCG(chosen, 0))
+	c := startLAN(t, lanOptions{nodes: 5, driveBytes: testcluster.SoakSize[int64](384<<20, 1<<30), env: []string{testcluster.MasterKey(t)}})
 	l := c.newLedger(4)
+	l.encrypt(c.all[0], l.buckets[0], "AES256")
+	l.encrypt(c.all[0], l.buckets[1], "aws:kms")
 	for range rounds { // each has every kind of fault once
 		faults := chaosFaults()
 		rnd.Shuffle(len(faults), func(i, j int) { faults[i], faults[j] = faults[j], faults[i] })
@@ -140,6 +145,8 @@ func TestMixedFaultsLoseNothingAndStatusTellsTheTruth(t *testing.T) {
 	}
 	c.awaitHealthy()
 	l.verify(c.all...)
+	c.must(c.servers.Stop())
+	c.expectNoSecretOnDrives(t)
 }
 
 func runEpisode(t *testing.T, e *episode, l *ledger, faults []func(*episode)) {
@@ -214,12 +221,7 @@ func startHistory(t *testing.T, c *lan, seed uint64) (check func()) {
 	stop := func() { cancel(); clients.Wait(); rc.close() }
 	t.Cleanup(stop)
 	return func() {
-		c.await("a history with every outcome", func() error {
-			if missing := rec.lacks(); len(missing) > 0 {
-				return fmt.Errorf("it has no %q", missing)
-			}
-			return nil
-		})
+		rec.awaitEveryOutcome(t)
 		stop()
 		checkLinear(t, c.cluster, rec)
 	}

@@ -36,6 +36,8 @@ type ledger struct {
 	tb      testing.TB
 	rc      *rawClient
 	buckets []string
+	// encrypted lists the buckets that have a default encryption.
+	encrypted []string
 
 	mu       sync.Mutex
 	writes   int
@@ -77,6 +79,17 @@ func (c *lan) newLedger(buckets int) *ledger {
 	return l
 }
 
+// encrypt gives a bucket a default encryption. Call it before the first write. The nodes need a master key.
+func (l *ledger) encrypt(via *machine, bucket, algorithm string) {
+	l.tb.Helper()
+	config := "<ServerSideEncryptionConfiguration><Rule><ApplyServerSideEncryptionByDefault><SSEAlgorithm>" + algorithm +
+		"</SSEAlgorithm></ApplyServerSideEncryptionByDefault></Rule></ServerSideEncryptionConfiguration>"
+	poll(l.tb, time.Now().Add(patience.Limit), "the default encryption of "+bucket, func() error {
+		return unlessOK(l.rc.do(l.tb.Context(), via.S3, http.MethodPut, bucket, "", "encryption=", []byte(config)))
+	})
+	l.encrypted = append(l.encrypted, bucket)
+}
+
 // statusError is an answer other than 200.
 type statusError struct {
 	status int
@@ -106,7 +119,8 @@ func (l *ledger) record(via *machine, began time.Time, what string, err error) e
 func (l *ledger) put(via *machine, bucket string, size int) (ledgerVersion, error) {
 	l.mu.Lock()
 	l.writes++
-	v := ledgerVersion{bucket: bucket, key: fmt.Sprint("key-", l.writes%ledgerKeys), name: fmt.Sprint("write-", l.writes), size: size}
+	name := marked(fmt.Sprint("write-", l.writes), slices.Contains(l.encrypted, bucket))
+	v := ledgerVersion{bucket: bucket, key: fmt.Sprint("key-", l.writes%ledgerKeys), name: name, size: size}
 	l.mu.Unlock()
 	began := time.Now()
 	a, err := l.rc.do(context.Background(), via.S3, http.MethodPut, bucket, v.key, "", rawBody(v.name, size))
@@ -119,7 +133,7 @@ func (l *ledger) put(via *machine, bucket string, size int) (ledgerVersion, erro
 	return v, l.record(via, began, fmt.Sprintf("PUT of %d bytes to %s/%s", size, bucket, v.key), err)
 }
 
-// get makes one attempt to read a version. A wrong body or a 404 also fails the test.
+// get makes one attempt to read a version. A wrong body, a wrong encryption or a 404 also fails the test.
 func (l *ledger) get(via *machine, v ledgerVersion) error {
 	began, what := time.Now(), fmt.Sprintf("GET of %s/%s, version %s", v.bucket, v.key, v.id)
 	a, err := l.rc.do(context.Background(), via.S3, http.MethodGet, v.bucket, v.key, "versionId="+url.QueryEscape(v.id), nil)
@@ -129,6 +143,10 @@ func (l *ledger) get(via *machine, v ledgerVersion) error {
 		return nil
 	case err == nil && a.status == http.StatusOK && !bytes.Equal(a.body, rawBody(v.name, v.size)):
 		l.tb.Errorf("%s through %s: the body differs", what, via.Name)
+	case err == nil && a.status == http.StatusOK:
+		if err := a.checkEncryption(); err != nil {
+			l.tb.Errorf("%s through %s: %v", what, via.Name, err)
+		}
 	}
 	return l.record(via, began, what, unlessOK(a, err))
 }

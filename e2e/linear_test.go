@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -70,11 +71,14 @@ func (r *linearRecorder) tally(what string) {
 	r.count[what]++
 }
 
+const encryptedGet = "get of an encrypted object"
+
 // lacks returns outcomes without which a history proves little.
 func (r *linearRecorder) lacks() (missing []string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for _, what := range []string{"put 200", "put if absent 200", "put if absent 412", "put if match 200", "put if match 412", "delete 204", "get 200", "get 404"} {
+	for _, what := range []string{"put 200", "put if absent 200", "put if absent 412", "put if match 200", "put if match 412", "delete 204", "get 200", "get 404",
+		encryptedGet} {
 		if r.count[what] == 0 {
 			missing = append(missing, what)
 		}
@@ -161,6 +165,11 @@ func (c *linearClient) get(ctx context.Context, endpoint string, i linearIn, met
 	case method == "GET" && rawETag(a.body) != a.etag:
 		c.problem("GET of %s via %s: the body of %d bytes has MD5 %s and ETag %s", linearKey(i.key), endpoint, len(a.body), rawETag(a.body), a.etag)
 		return
+	case method == "GET" && a.checkEncryption() != nil:
+		c.problem("GET of %s via %s: %v", linearKey(i.key), endpoint, a.checkEncryption())
+		return
+	case isSecret(a.body):
+		c.rec.tally(encryptedGet)
 	}
 	c.last[i.key] = a.etag
 	c.rec.add(c.id, call, ret, i, linearOut{a.status, a.etag})
@@ -177,7 +186,7 @@ func (c *linearClient) write(ctx context.Context, endpoint string, i linearIn) {
 		if c.rnd.IntN(3) == 0 {
 			size = 16<<10 + c.rnd.IntN(100<<10) // not inline
 		}
-		body = rawBody(fmt.Sprintf("c%d-%d", c.id, c.n), size)
+		body = rawBody(marked(fmt.Sprintf("c%d-%d", c.id, c.n), c.n%2 == 0), size)
 		i.etag = rawETag(body)
 	}
 	switch i.kind {
@@ -186,6 +195,7 @@ func (c *linearClient) write(ctx context.Context, endpoint string, i linearIn) {
 	case opPutIfMatch, opDeleteIfMatch:
 		header = []string{"If-Match", `"` + i.cond + `"`}
 	}
+	header = append(header, encryptionFor(body)...)
 	call := c.rec.now()
 	a, err := c.rc.do(ctx, endpoint, method, c.rec.bucket, linearKey(i.key), "", body, header...)
 	ret := c.rec.now()
@@ -300,6 +310,8 @@ func TestHistoriesAreLinearizableWhileNodesDieAndStall(t *testing.T) {
 	}
 	checkLinear(t, c, rec)
 	versioned.check()
+	c.stop()
+	c.expectNoSecretOnDrives(t)
 }
 
 // nemesis does one thing at a time to one node after the other and leaves all nodes running. A round
@@ -396,7 +408,8 @@ func waitUnlessDone(ctx context.Context, d time.Duration) bool {
 }
 
 // raceToCreate lets 64 puts with If-None-Match: * of one absent key start together through all nodes. A busy machine may leave
-// some without an answer; rounds in which every one had its own are counted.
+// some without an answer; rounds in which every one had its own are counted. Half of the bodies are encrypted, so in the
+// first round the nodes also race to create the bucket's key.
 func raceToCreate(t *testing.T, rc *rawClient, endpoints []string, rounds int) {
 	const racers = 64
 	deadline := time.Now().Add(patience.Limit)
@@ -409,6 +422,9 @@ func raceToCreate(t *testing.T, rc *rawClient, endpoints []string, rounds int) {
 		if round%2 == 1 {
 			size = 40 << 10 // not inline
 		}
+		body := func(racer int) []byte {
+			return rawBody(marked(fmt.Sprintf("%s-%d", key, racer), racer < racers/2), size)
+		}
 		var wg sync.WaitGroup
 		start := make(chan struct{})
 		answers, errs := make([]rawAnswer, racers), make([]error, racers)
@@ -416,7 +432,7 @@ func raceToCreate(t *testing.T, rc *rawClient, endpoints []string, rounds int) {
 			wg.Go(func() {
 				<-start
 				answers[i], errs[i] = rc.do(context.Background(), endpoints[i%len(endpoints)], "PUT", linearBucket, key, "",
-					rawBody(fmt.Sprintf("%s-%d", key, i), size), "If-None-Match", "*")
+					body(i), append(encryptionFor(body(i)), "If-None-Match", "*")...)
 			})
 		}
 		close(start)
@@ -443,7 +459,7 @@ func raceToCreate(t *testing.T, rc *rawClient, endpoints []string, rounds int) {
 		}
 		for _, e := range endpoints {
 			a := rc.settled(t, e, "GET", linearBucket, key, nil)
-			if won >= 0 && (a.status != 200 || string(a.body) != string(rawBody(fmt.Sprintf("%s-%d", key, won), size))) {
+			if won >= 0 && (a.status != 200 || !bytes.Equal(a.body, body(won))) {
 				t.Errorf("%s via %s: status %d, %d bytes; racer %d won", key, e, a.status, len(a.body), won)
 			}
 		}

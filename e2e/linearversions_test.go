@@ -73,7 +73,7 @@ func startVersionClients(ctx context.Context, t *testing.T, wg *sync.WaitGroup, 
 		rnd := rand.New(rand.NewPCG(seed, uint64(1000+id)))
 		wg.Go(func() {
 			for n := 0; waitUnlessDone(ctx, linearPace); n++ {
-				h.one(rnd, endpoints[id%len(endpoints)], fmt.Sprint(id, "-", n))
+				h.one(rnd, endpoints[id%len(endpoints)], marked(fmt.Sprint(id, "-", n), n%2 == 0))
 			}
 		})
 	}
@@ -168,7 +168,7 @@ func (h *versionHistory) do(endpoint string, k *versionedKey, in versionIn, body
 		key, query = "", "prefix="+k.name+"&versions="
 	}
 	if in.kind.puts() {
-		method = http.MethodPut
+		method, header = http.MethodPut, append(header, encryptionFor(body)...)
 	} else if !in.kind.reads() {
 		method = http.MethodDelete
 	}
@@ -189,6 +189,9 @@ func (h *versionHistory) do(endpoint string, k *versionedKey, in versionIn, body
 	h.count[fmt.Sprint(in.kind, " ", out.status)]++
 	if in.kind == versionPut && out.status == http.StatusOK && out.id == nullVersion {
 		h.count["put while suspended"]++
+	}
+	if isSecret(a.body) {
+		h.count[encryptedGet]++
 	}
 	switch {
 	case a.status == 0:
@@ -211,7 +214,7 @@ func readVersionOut(kind versionKind, a rawAnswer) (versionOut, error) {
 		if rawETag(a.body) != a.etag {
 			return out, fmt.Errorf("the body has MD5 %s and ETag %s", rawETag(a.body), a.etag)
 		}
-		return out, nil
+		return out, a.checkEncryption()
 	}
 	var page struct {
 		Elements []struct {
@@ -239,7 +242,7 @@ func (h *versionHistory) lacks() []string {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return slices.DeleteFunc([]string{"put 200", "put while suspended", "put if absent 200", "put if absent 412", "put if match 200", "put if match 412",
-		"delete 204", "delete by ID 204", "get 200", "get 404", "get by ID 200", "get by ID 404", "get by ID 405", "list 200"},
+		"delete 204", "delete by ID 204", "get 200", "get 404", "get by ID 200", "get by ID 404", "get by ID 405", "list 200", encryptedGet},
 		func(what string) bool { return h.count[what] > 0 })
 }
 

@@ -57,14 +57,18 @@ func (s *stored) inParallel(f func(i int, key string) error) {
 	}
 }
 
-// retrying repeats a request that gets no answer or a 503. It may be called from any goroutine.
+// retrying repeats a PUT or GET that gets no answer or a 503. A body is encrypted if it is marked
+// so. It may be called from any goroutine.
 func (s *stored) retrying(via node, method, key string, body []byte) (rawAnswer, error) {
 	ctx, cancel := context.WithTimeout(s.t.Context(), patience.Limit)
 	defer cancel()
 	for {
-		a, err := s.rc.do(ctx, via.S3, method, s.bucket, key, "", body)
+		a, err := s.rc.do(ctx, via.S3, method, s.bucket, key, "", body, encryptionFor(body)...)
 		if err == nil && a.status != http.StatusOK {
 			err = fmt.Errorf("%s %s through %s: status %d: %s", method, key, via.Name, a.status, tail(a.body, 400))
+		}
+		if err == nil && method == http.MethodGet {
+			return a, a.checkEncryption()
 		}
 		if err == nil || a.status > http.StatusOK && a.status != http.StatusServiceUnavailable || !waitUnlessDone(ctx, 100*time.Millisecond) {
 			return a, err
@@ -72,7 +76,7 @@ func (s *stored) retrying(via node, method, key string, body []byte) (rawAnswer,
 	}
 }
 
-// fill stores count small objects that have shards, and a few large ones.
+// fill stores count small objects that have shards, and a few large ones. Half of each are encrypted.
 func (s *stored) fill(count int, via []node) {
 	s.t.Helper()
 	for i := range count {
@@ -80,7 +84,7 @@ func (s *stored) fill(count int, via []node) {
 		if i < 4 {
 			size = 4 << 20
 		}
-		s.want[key] = rawBody(key, size)
+		s.want[key] = rawBody(marked(key, i%2 == 0), size)
 	}
 	s.inParallel(func(i int, key string) error {
 		_, err := s.retrying(via[i%len(via)], http.MethodPut, key, s.want[key])
@@ -139,7 +143,7 @@ func (s *stored) keepWriting(via []node) (stop func()) {
 	wg.Go(func() {
 		for i := 0; waitUnlessDone(ctx, 50*time.Millisecond); i++ {
 			key := fmt.Sprint("load-", i)
-			body := rawBody(key, 16<<10+i%5*100_000)
+			body := rawBody(marked(key, i%2 == 0), 16<<10+i%5*100_000)
 			a, err := s.retrying(via[i%len(via)], http.MethodPut, key, body)
 			if err == nil {
 				written[key] = body
@@ -179,16 +183,25 @@ func (c *cluster) recordHistory(t *testing.T, via []node) (check func()) {
 	}
 	t.Cleanup(func() { wg.Wait(); rc.close() })
 	return func() {
+		rec.awaitEveryOutcome(t)
 		cancel()
 		wg.Wait()
-		for _, what := range rec.lacks() {
-			t.Errorf("the history has no %q", what)
-		}
 		checkLinear(t, c, rec)
 		for k := range linearKeys {
 			rc.settled(t, via[0].S3, http.MethodDelete, linearBucket, linearKey(k), nil)
 		}
 	}
+}
+
+// awaitEveryOutcome waits until the running clients have made a history that proves something.
+func (r *linearRecorder) awaitEveryOutcome(t *testing.T) {
+	t.Helper()
+	poll(t, time.Now().Add(patience.Limit), "a history with every outcome", func() error {
+		if missing := r.lacks(); len(missing) > 0 {
+			return fmt.Errorf("it has no %q", missing)
+		}
+		return nil
+	})
 }
 
 // awaitExactShards waits until the drives hold this many shards, so that none is missing or has leaked.

@@ -66,6 +66,11 @@ func powerLoss(t *testing.T, fs string, cuts int, seed uint64) {
 		}
 	}
 	t.Logf("%d cuts, %d keys read back; acknowledged: %v", cuts, reads, acks)
+	if acks["encrypted"] == 0 {
+		t.Error("no encrypted object was acknowledged")
+	}
+	c.stop()
+	c.expectNoSecretOnDrives(t)
 }
 
 // cutPower lets the writers write, and cuts the power right after the given number of acknowledgements. That is when a
@@ -196,7 +201,7 @@ func (k *powerKey) read(t *testing.T, rc *rawClient, endpoint, key string) (*pow
 	}
 	for _, v := range []*powerVersion{k.now, k.open} {
 		if v != nil && err == nil && (v.deleted && a.status == 404 || !v.deleted && a.status == 200 && bytes.Equal(a.body, v.body())) {
-			return v, nil
+			return v, a.checkEncryption()
 		}
 	}
 	return nil, fmt.Errorf("GET via %s: status %d, error %v, %d bytes beginning %.400q; expected %s or (in doubt) %s", //nolint:errorlint // err may be nil

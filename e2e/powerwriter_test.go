@@ -23,7 +23,7 @@ type powerWriter struct {
 	rc      *rawClient
 	n       int
 	keys    map[string]*powerKey
-	acks    map[string]int // by kind of write
+	acks    map[string]int // by kind of write, and how many of all were "encrypted"
 	failure error          // of the last write that failed
 }
 
@@ -59,6 +59,8 @@ func (v *powerVersion) parts() (parts [][]byte) {
 
 func (v *powerVersion) body() []byte { return slices.Concat(v.parts()...) }
 
+func (v *powerVersion) encryption() []string { return encryptionFor([]byte(v.id)) }
+
 func (v *powerVersion) etag() string {
 	if v.kind != "multipart" {
 		return rawETag(v.body())
@@ -93,7 +95,9 @@ func (w *powerWriter) run(ctx context.Context, endpoints []string, acked chan<- 
 			waitUnlessDone(ctx, 100*time.Millisecond)
 			continue
 		}
-		w.acks[v.kind]++
+		if w.acks[v.kind]++; !v.deleted && v.encryption() != nil {
+			w.acks["encrypted"]++
+		}
 		select {
 		case acked <- struct{}{}:
 		default:
@@ -101,10 +105,10 @@ func (w *powerWriter) run(ctx context.Context, endpoints []string, acked chan<- 
 	}
 }
 
-// next makes the next state of a key.
+// next makes the next state of a key. Every second one is encrypted.
 func (w *powerWriter) next(key string) *powerVersion {
 	w.n++
-	v := &powerVersion{id: fmt.Sprintf("%s#%d", key, w.n)}
+	v := &powerVersion{id: marked(fmt.Sprintf("%s#%d", key, w.n), w.n%2 == 0)}
 	switch p := w.rnd.IntN(100); {
 	case p < 20:
 		v.kind, v.deleted = "delete", true
@@ -136,7 +140,7 @@ func (w *powerWriter) write(ctx context.Context, endpoint, key string, k *powerK
 		k.upload = nil
 		a, err = w.complete(ctx, endpoint, key, v)
 	default:
-		a, err = w.request(ctx, endpoint, "PUT", key, "", v.body())
+		a, err = w.request(ctx, endpoint, "PUT", key, "", v.body(), v.encryption()...)
 	}
 	switch {
 	case err == nil:
@@ -148,8 +152,8 @@ func (w *powerWriter) write(ctx context.Context, endpoint, key string, k *powerK
 }
 
 // request makes one attempt. Any answer but success is an error.
-func (w *powerWriter) request(ctx context.Context, endpoint, method, key, query string, body []byte) (rawAnswer, error) {
-	a, err := w.rc.do(ctx, endpoint, method, powerBucket, key, query, body)
+func (w *powerWriter) request(ctx context.Context, endpoint, method, key, query string, body []byte, header ...string) (rawAnswer, error) {
+	a, err := w.rc.do(ctx, endpoint, method, powerBucket, key, query, body, header...)
 	if err == nil && (a.status/100 != 2 || bytes.Contains(a.body, []byte("<Error>"))) {
 		err = fmt.Errorf("%s %s?%s via %s: status %d: %s", method, key, query, endpoint, a.status, tail(a.body, 400))
 	}
@@ -157,7 +161,7 @@ func (w *powerWriter) request(ctx context.Context, endpoint, method, key, query 
 }
 
 func (w *powerWriter) uploadParts(ctx context.Context, endpoint, key string, k *powerKey, v *powerVersion) error {
-	a, err := w.request(ctx, endpoint, "POST", key, "uploads=", nil)
+	a, err := w.request(ctx, endpoint, "POST", key, "uploads=", nil, v.encryption()...)
 	if err != nil {
 		return err
 	}

@@ -69,13 +69,17 @@ func (rc *rawClient) do(ctx context.Context, endpoint, method, bucket, key, quer
 	}
 	sum := sha256.Sum256(body)
 	hash := hex.EncodeToString(sum[:])
-	date, auth := rc.signer.Sign(time.Now(), sigv4.Request{Method: method, Host: req.URL.Host, Path: path, Query: query, Hash: hash})
+	signed := sigv4.Request{Method: method, Host: req.URL.Host, Path: path, Query: query, Hash: hash}
+	for i := 0; i+1 < len(header); i += 2 {
+		req.Header.Set(header[i], header[i+1])
+		if name := strings.ToLower(header[i]); strings.HasPrefix(name, "x-amz-") {
+			signed.Extra = append(signed.Extra, sigv4.Header{Name: name, Value: header[i+1]})
+		}
+	}
+	date, auth := rc.signer.Sign(time.Now(), signed)
 	req.Header.Set("X-Amz-Date", date)
 	req.Header.Set("X-Amz-Content-Sha256", hash)
 	req.Header.Set("Authorization", auth)
-	for i := 0; i+1 < len(header); i += 2 {
-		req.Header.Set(header[i], header[i+1])
-	}
 	res, err := rc.http.Do(req)
 	if err != nil {
 		var op *net.OpError
