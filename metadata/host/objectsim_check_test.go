@@ -361,7 +361,7 @@ func (l *objects) checkRepaired() error {
 	return err
 }
 
-// listed reads a bucket's keys at the leader; a bucket that is gone has none.
+// listed reads a bucket's keys at the leader, and checks that each version is whole. A bucket that is gone has none.
 func (l *objects) listed(bucket ident.ID) (map[string]string, error) {
 	a, err := l.answer(&metadata.Query{Op: metadata.QueryList, Bucket: bucket, Generation: 1, Max: metadata.MaxListKeys})
 	if oerr.Is(err, oerr.NoSuchBucket) && l.hist.gone[bucket] {
@@ -373,6 +373,11 @@ func (l *objects) listed(bucket ident.ID) (map[string]string, error) {
 	out := map[string]string{}
 	for _, e := range a.Entries {
 		out[e.Key] = e.ETag
+		got, err := l.answer(&metadata.Query{Op: metadata.QueryGet, Bucket: bucket, Generation: 1, Key: e.Key, WithBody: true})
+		if err != nil {
+			return nil, fmt.Errorf("invariant 3: key %q is listed: %w", e.Key, err)
+		}
+		l.whole(got)
 	}
 	return out, nil
 }

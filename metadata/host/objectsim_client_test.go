@@ -9,6 +9,7 @@ import (
 	"objstore/erasure"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
+	"objstore/internal/sse"
 	"objstore/metadata"
 )
 
@@ -26,6 +27,20 @@ type made struct {
 	headers []metadata.Pair
 	body    []byte
 	blobs   []ident.ID
+
+	encryption metadata.Encryption
+	salts      []sse.Salt // of the blobs
+}
+
+// encryptionOf makes half of the versions and uploads encrypted. Their rows then have a salt and a
+// key ID, each blob has a salt, and bodies are longer than the objects. The mode is SSE-C, which
+// needs no bucket key. The metadata machine accepts it whatever the format level of group 0.
+// Nothing is drawn from the generator, so each seed keeps its schedule.
+func encryptionOf(id ident.ID) metadata.Encryption {
+	if id[0]%2 == 0 {
+		return metadata.Encryption{}
+	}
+	return metadata.Encryption{Mode: metadata.SSEC, Salt: sse.Salt(id), KeyID: id}
 }
 
 func (l *objects) etag() string {
@@ -110,13 +125,21 @@ func (l *objects) whole(a *metadata.Answer) {
 	v := a.Version
 	m := l.hist.made[v.ETag]
 	var blobs []ident.ID
+	var salts []sse.Salt
 	for i := range v.Parts {
 		if v.Parts[i].Blob != nil {
-			blobs = append(blobs, v.Parts[i].Blob.ID)
+			blobs, salts = append(blobs, v.Parts[i].Blob.ID), append(salts, v.Parts[i].Salt)
 		}
 	}
 	if m == nil || m.size != v.Size || !slices.Equal(m.headers, v.Headers) || !bytes.Equal(m.body, a.Body) || !slices.Equal(m.blobs, blobs) {
 		l.w.Failf("invariant 4: key %q has etag %s, size %d, headers %v, blobs %v; its put wrote %+v", v.Key, v.ETag, v.Size, v.Headers, blobs, m)
+		return
+	}
+	if v.Encryption != m.encryption || !slices.Equal(salts, m.salts) {
+		l.w.Failf("invariant 4: key %q has encryption %+v and part salts %x; its put wrote %+v", v.Key, v.Encryption, salts, m)
+	}
+	if v.Encryption.Encrypted() {
+		l.did[didGetEncrypted]++
 	}
 }
 
@@ -169,6 +192,8 @@ type put struct {
 	b       *target
 	key     string
 	blob    metadata.Blob
+	size    int64    // of the plaintext
+	salt    sse.Salt // zero unless the blob is encrypted
 	disks   []*disk
 	incs    []ident.Incarnation // of disks
 	streams []streamState
@@ -181,11 +206,13 @@ func (l *objects) beginPut(gw *gateway, b *target, key string) {
 	kind, cond, pre := l.condition(k, opPut)
 	op := &operation{kind: kind, key: k, cond: cond, etag: l.etag(), node: gw.id, call: l.now()}
 	v := &metadata.Version{ID: l.id(), ETag: op.etag, Headers: []metadata.Pair{{Name: "x-amz-meta-n", Value: op.etag}}}
-	m := &made{headers: v.Headers}
+	v.Encryption = encryptionOf(v.ID)
+	m := &made{headers: v.Headers, encryption: v.Encryption}
 	cmd := &metadata.Command{Op: metadata.OpPut, Bucket: b.id, Generation: b.gen, Epoch: gw.view.Epoch, Key: key, Version: v, Precondition: pre}
 	if l.chance(30) {
-		cmd.Body = []byte(op.etag)
-		v.Size = int64(len(cmd.Body))
+		v.Size = int64(len(op.etag))
+		cmd.Body = make([]byte, v.Encryption.StoredSize(v.Size))
+		copy(cmd.Body, op.etag)
 		m.size, m.body = v.Size, cmd.Body
 		l.hist.write(op, m)
 		l.command(gw, op, cmd, func(res *metadata.Result, err error) {
@@ -194,16 +221,16 @@ func (l *objects) beginPut(gw *gateway, b *target, key string) {
 		})
 		return
 	}
-	p := l.newPut(gw, b, key)
+	p := l.newPut(gw, b, key, &v.Encryption)
 	if p == nil {
 		return
 	}
-	v.Size = p.blob.Size
-	m.size, m.blobs = v.Size, []ident.ID{p.blob.ID}
+	v.Size = p.size
+	m.size, m.blobs, m.salts = v.Size, []ident.ID{p.blob.ID}, []sse.Salt{p.salt}
 	l.hist.write(op, m)
 	p.refused = func() { l.hist.refuse(op) }
 	p.commit = func(p *put) {
-		v.Parts = []metadata.Part{{Size: v.Size, Blob: &p.blob}}
+		v.Parts = []metadata.Part{{Size: v.Size, Salt: p.salt, Blob: &p.blob}}
 		p.propose(op, cmd, func(res *metadata.Result, err error) {
 			l.did[didPut]++
 			l.settle(op, res, err)
@@ -212,7 +239,7 @@ func (l *objects) beginPut(gw *gateway, b *target, key string) {
 }
 
 // newPut chooses a placement group and opens a stream to each drive; nil when there is no place.
-func (l *objects) newPut(gw *gateway, b *target, key string) *put {
+func (l *objects) newPut(gw *gateway, b *target, key string, enc *metadata.Encryption) *put {
 	v := gw.view
 	id := l.id()
 	pg, err := v.ChoosePG(id, func(pg *cluster.PG) int {
@@ -229,14 +256,17 @@ func (l *objects) newPut(gw *gateway, b *target, key string) *put {
 		return nil
 	}
 	size := int64(1 + l.rng.IntN(1<<20))
-	geo, err := erasure.NewGeometry(pg.Profile, size)
+	geo, err := erasure.NewGeometry(pg.Profile, enc.StoredSize(size))
 	if err != nil {
 		l.w.Failf("geometry: %v", err)
 		return nil
 	}
 	gw.puts++
-	p := &put{l: l, gw: gw, b: b, key: key, streams: make([]streamState, geo.N()), disks: make([]*disk, geo.N())}
-	p.blob = metadata.Blob{ID: id, PG: pg.ID, Epoch: v.Epoch, K: geo.K, M: geo.M, CellSize: uint32(geo.CellSize), Size: size,
+	p := &put{l: l, gw: gw, b: b, key: key, size: size, streams: make([]streamState, geo.N()), disks: make([]*disk, geo.N())}
+	if enc.Encrypted() {
+		p.salt = sse.Salt(id)
+	}
+	p.blob = metadata.Blob{ID: id, PG: pg.ID, Epoch: v.Epoch, K: geo.K, M: geo.M, CellSize: uint32(geo.CellSize), Size: enc.StoredSize(size),
 		WriterNode: gw.id, WriterStart: gw.start, WriterPut: gw.puts}
 	gw.inflight[id] = true
 	for i := range p.streams {

@@ -90,6 +90,7 @@ const (
 	didDelete
 	didConflict
 	didGet
+	didGetEncrypted
 	didPage
 	didPart
 	didComplete
@@ -116,10 +117,11 @@ const (
 	stats
 )
 
-var statNames = [stats]string{"put", "inline put", "early ack", "late shard", "delete", "precondition failed", "get", "page", "part", "complete",
-	"complete again", "abort", "retry", "answer from the dedup window", "unknown outcome", "no quorum", "abandon", "commit of an abandoned blob refused",
-	"abandon found it live", "orphan removed", "garbage removed", "shard reported", "shard rebuilt", "landed", "lost", "drive wiped", "stale epoch",
-	"bucket made", "bucket not empty", "bucket dropped"}
+var statNames = [stats]string{"put", "inline put", "early ack", "late shard", "delete", "precondition failed", "get",
+	"encrypted get", "page", "part", "complete", "complete again", "abort", "retry", "answer from the dedup window",
+	"unknown outcome", "no quorum", "abandon", "commit of an abandoned blob refused", "abandon found it live", "orphan removed",
+	"garbage removed", "shard reported", "shard rebuilt", "landed", "lost", "drive wiped", "stale epoch", "bucket made",
+	"bucket not empty", "bucket dropped"}
 
 type objectStats [stats]int
 

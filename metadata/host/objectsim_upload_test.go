@@ -6,6 +6,7 @@ import (
 
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
+	"objstore/internal/sse"
 	"objstore/metadata"
 )
 
@@ -17,6 +18,7 @@ type upload struct {
 	id    ident.ID
 	b     *target
 	key   string
+	enc   metadata.Encryption
 	parts map[uint16]*part
 }
 
@@ -25,6 +27,7 @@ type part struct {
 	etag string
 	blob ident.ID
 	size int64
+	salt sse.Salt
 }
 
 func (l *objects) beginUploadStep(gw *gateway, b *target, key string) {
@@ -53,7 +56,9 @@ func (l *objects) forget(u *upload) {
 
 func (l *objects) createUpload(gw *gateway, b *target, key string) {
 	u := &upload{id: l.id(), b: b, key: key, parts: map[uint16]*part{}}
-	l.command(gw, nil, &metadata.Command{Op: metadata.OpCreateUpload, Bucket: b.id, Generation: b.gen, Key: key, Upload: &metadata.Upload{ID: u.id}},
+	u.enc = encryptionOf(u.id)
+	row := &metadata.Upload{ID: u.id, Encryption: u.enc}
+	l.command(gw, nil, &metadata.Command{Op: metadata.OpCreateUpload, Bucket: b.id, Generation: b.gen, Key: key, Upload: row},
 		func(res *metadata.Result, err error) {
 			if err != nil || res.Code != 0 {
 				return
@@ -66,16 +71,16 @@ func (l *objects) createUpload(gw *gateway, b *target, key string) {
 }
 
 func (l *objects) putPart(gw *gateway, u *upload) {
-	p := l.newPut(gw, u.b, u.key)
+	p := l.newPut(gw, u.b, u.key, &u.enc)
 	if p == nil {
 		return
 	}
 	number := uint16(1 + l.rng.IntN(3))
-	x := &part{etag: l.etag(), blob: p.blob.ID, size: p.blob.Size}
+	x := &part{etag: l.etag(), blob: p.blob.ID, size: p.size, salt: p.salt}
 	p.refused = func() {}
 	p.commit = func(p *put) {
 		p.propose(nil, &metadata.Command{Op: metadata.OpPutPart, Bucket: u.b.id, Generation: u.b.gen, Epoch: p.blob.Epoch, Key: u.key, UploadID: u.id,
-			Part: &metadata.Part{Number: number, Size: x.size, ETag: x.etag, Blob: &p.blob}}, func(res *metadata.Result, err error) {
+			Part: &metadata.Part{Number: number, Size: x.size, ETag: x.etag, Salt: x.salt, Blob: &p.blob}}, func(res *metadata.Result, err error) {
 			if err == nil && res.Code == 0 {
 				l.did[didPart]++
 				u.parts[number] = x
@@ -93,14 +98,14 @@ func (l *objects) complete(gw *gateway, u *upload) {
 	kind, cond, pre := l.condition(k, opPut)
 	op := &operation{kind: kind, key: k, cond: cond, etag: l.etag(), node: gw.id, call: l.now()}
 	cmd := metadata.Command{Op: metadata.OpCompleteUpload, Bucket: u.b.id, Generation: u.b.gen, Key: u.key, UploadID: u.id, ETag: op.etag, Precondition: pre}
-	m := &made{}
+	m := &made{encryption: u.enc}
 	for _, n := range slices.Sorted(maps.Keys(u.parts)) {
 		if len(m.blobs) > 0 && l.chance(15) {
 			continue
 		}
 		x := u.parts[n]
 		cmd.Complete = append(cmd.Complete, metadata.CompletePart{Number: n, ETag: x.etag})
-		m.blobs = append(m.blobs, x.blob)
+		m.blobs, m.salts = append(m.blobs, x.blob), append(m.salts, x.salt)
 		m.size += x.size
 	}
 	l.hist.write(op, m)
