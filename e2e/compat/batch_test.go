@@ -3,6 +3,7 @@ package compat
 import (
 	"errors"
 	"strconv"
+	"strings"
 	"testing"
 
 	"objstore/client"
@@ -18,6 +19,9 @@ func (m manifest) verifyBatches(t *testing.T, via *node) {
 	for bucket, contents := range m {
 		entries, places, total := []client.BatchEntry{{Key: "absent"}}, map[string][2]int{}, 0
 		for key, o := range contents.Objects {
+			if strings.HasPrefix(key, sseC) { // this client has no customer key
+				continue
+			}
 			size, err := strconv.Atoi(o.Headers["Content-Length"])
 			check(t, err)
 			for off := (size - 1) / step * step; off >= 0; off -= step {
@@ -25,7 +29,7 @@ func (m manifest) verifyBatches(t *testing.T, via *node) {
 			}
 			places[key], total = [2]int{total, total + size}, total+size
 		}
-		buf, err := c.Alloc(total)
+		buf, err := c.Alloc(max(total, 1))
 		check(t, err)
 		results, _, err := c.GetBatch(t.Context(), bucket, entries, buf)
 		check(t, err)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/aws/aws-sdk-go-v2/credentials"
 	"github.com/aws/aws-sdk-go-v2/service/s3"
+	"github.com/aws/smithy-go/middleware"
 
 	"objstore/admin"
 	"objstore/cluster"
@@ -31,7 +32,7 @@ const (
 type testCluster struct {
 	t       *testing.T
 	harness testcluster.Cluster
-	dir     string // holds the data folders and nothing else
+	dir     string // holds the data folders, and the other files of an archive
 	logs    string
 	nodes   []*node
 }
@@ -72,6 +73,7 @@ func (c *testCluster) addNode() *node {
 func (n *node) setHost(t *testing.T, host int) {
 	n.Host = fmt.Sprint("127.0.0.", host)
 	n.s3 = s3.New(s3.Options{BaseEndpoint: new(n.S3()), Region: region, UsePathStyle: true, RetryMaxAttempts: 5,
+		APIOptions:  []func(*middleware.Stack) error{encryptByPrefix},
 		Credentials: credentials.NewStaticCredentialsProvider(accessKey, secretKey, "")})
 	var err error
 	n.admin, err = admin.NewClient([]string{n.Admin()}, accessKey, secretKey, region)
@@ -123,7 +125,7 @@ func (c *testCluster) awaitJoined(n *node) {
 func (c *testCluster) start(n *node, v version, flags ...string) {
 	n.version, n.Binary = v, v.binary()
 	n.Env = slices.DeleteFunc(n.Env, func(kv string) bool { return kv == testcluster.NoCache })
-	if v == current { // a release would refuse the setting
+	if v == current || v == release03 { // an older release would refuse the setting
 		n.Env = append(n.Env, testcluster.NoCache)
 	}
 	check(c.t, n.Start(flags...))

@@ -8,6 +8,9 @@
 //     every kind of object, open uploads, garbage, missing shards, a lost object, a fenced drive and a replaced node.
 //   - Release 0.2: one cluster that is growing to five nodes, and a backup of it. It adds users, groups, keys, policies,
 //     versions, delete markers, locks, lifecycle rules, tags, CORS rules, a quota and unfinished moves.
+//   - Release 0.3: one cluster of four nodes, a backup of it, and its master keys. It adds objects and open uploads with
+//     SSE-S3, SSE-KMS, SSE-C and both bucket defaults, rotated and removed master keys, a provider, a role and owner limits.
+//     Ciphertext does not compress, so only one of its encrypted objects is large, and that lacks its parity shards.
 //
 // Tests that need a running cluster of release 0.1 are left to make soak, except for one short upgrade.
 package compat

@@ -2,15 +2,11 @@ package compat
 
 import (
 	"fmt"
-	"os"
-	"path/filepath"
 	"slices"
 	"syscall"
 	"testing"
 
 	"objstore/admin"
-	"objstore/cluster/pki"
-	"objstore/internal/backup"
 	"objstore/metadata"
 )
 
@@ -61,20 +57,10 @@ func TestFoldersOfRelease02Open(t *testing.T) {
 	features.verify(t, n5)
 }
 
-// The nodes have lost their metadata and their credentials, so all but the shards comes from the backup.
 func TestBackupOfRelease02Restores(t *testing.T) {
 	c, m, features := unpackMoving(t)
-	creds, err := pki.ReadCredentials(c.nodes[0].Dirs[0])
-	check(t, err)
-	origin := backup.Origin{CACert: creds.CACert}
-	for _, n := range c.nodes {
-		check(t, os.RemoveAll(filepath.Join(n.Dirs[0], "meta")))
-		check(t, os.Remove(filepath.Join(n.Dirs[0], "node.json")))
-	}
 	c.setenv("OBJ_LIFECYCLE_INTERVAL=off")
-	c.recover(c.nodes, []string{"--backup", filepath.Join(c.dir, backupFile), "--key-file", filepath.Join(c.dir, backupKeyFile),
-		"--ca-fingerprint", origin.Fingerprint()})
-	c.restart(current, c.nodes...)
+	c.restoreBackup()
 	m.verify(t, c.nodes[4])
 	features.verify(t, c.nodes[1])
 	m.writer(t, c.nodes[2], bucketName(1)).writeBasic("new/")

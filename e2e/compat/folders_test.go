@@ -15,6 +15,7 @@ import (
 
 	"objstore/admin"
 	"objstore/cluster/pki"
+	"objstore/internal/backup"
 	"objstore/metadata"
 )
 
@@ -22,6 +23,9 @@ import (
 const (
 	manifestFile  = "manifest.json"
 	level2File    = "level2.json"
+	level3File    = "level3.json"
+	kmsFile       = "kms.json"
+	masterKeyFile = "master.key"
 	backupFile    = "frozen.backup"
 	backupKeyFile = "backup.key"
 )
@@ -65,6 +69,21 @@ func (c *testCluster) renewCertificates() {
 		check(c.t, err)
 		check(c.t, creds.Write(n.Dirs[0]))
 	}
+}
+
+// restoreBackup starts an unpacked cluster from its backup. The nodes lose their metadata and their credentials first, so all
+// but the shards comes from the backup.
+func (c *testCluster) restoreBackup() {
+	creds, err := pki.ReadCredentials(c.nodes[0].Dirs[0])
+	check(c.t, err)
+	origin := backup.Origin{CACert: creds.CACert}
+	for _, n := range c.nodes {
+		check(c.t, os.RemoveAll(filepath.Join(n.Dirs[0], "meta")))
+		check(c.t, os.Remove(filepath.Join(n.Dirs[0], "node.json")))
+	}
+	c.recover(c.nodes, []string{"--backup", filepath.Join(c.dir, backupFile), "--key-file", filepath.Join(c.dir, backupKeyFile),
+		"--ca-fingerprint", origin.Fingerprint()})
+	c.restart(current, c.nodes...)
 }
 
 func TestStoppedFoldersOfRelease01Open(t *testing.T) { openUsed(t, "stopped") }

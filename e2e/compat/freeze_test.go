@@ -21,6 +21,48 @@ func onlyToFreeze(t *testing.T) {
 	}
 }
 
+// TestFreezeLevel3 archives a cluster that uses the features of levels 2 and 3, with a backup and its key file. One rotation
+// of the master keys is complete, the next has been prepared in the key file, and one master key has been removed.
+func TestFreezeLevel3(t *testing.T) {
+	onlyToFreeze(t)
+	c, m := newCluster(t), manifest{}
+	n1, n2 := c.nodes[0], c.nodes[1]
+	c.useEncryption()
+	c.setenv("OBJ_LIFECYCLE_INTERVAL=off")
+	c.bootstrap(release03, release03, release03, release03)
+	for i := range groupCount {
+		m.writer(t, n1, bucketName(i)).put("plain", segmentSize)
+	}
+	features := c.writeLevel3(m, n1)
+	m.writer(t, n2, encryptedBucket).put(largeKey, 2<<20+17) // just large enough for shards in files
+	c.addKeyVersion()
+	c.rotate(n1)
+
+	check(t, n1.admin.AddMasterKey(t.Context(), revokedKey))
+	revoked := m.writer(t, n1, revokedBucket)
+	revoked.encryptByDefault(revokedKey)
+	revoked.put("object", 100)
+	c.awaitHealthy()
+	m.verify(t, n2)
+	features.verify(t, n2)
+	check(t, n1.admin.RemoveMasterKey(t.Context(), revokedKey, true))
+	c.addKeyVersion()
+	status, err := n1.admin.KMSStatus(t.Context())
+	check(t, err)
+	large, err := n1.admin.Object(t.Context(), encryptedBucket, largeKey)
+	check(t, err)
+	c.saveBackup(n1)
+
+	c.stop(syscall.SIGTERM, n2)
+	c.stop(syscall.SIGKILL, c.running()...)
+	for _, parity := range large.Shards[2:] { // they would double the size of the archive
+		check(t, os.Remove(parity.Path))
+	}
+	c.save(level3File, features)
+	c.save(kmsFile, status)
+	c.archive(release03, "encrypted", m)
+}
+
 // TestFreezeLevel2 archives a cluster that uses the features of level 2, in the middle of its growth to five nodes. The
 // archive includes a backup.
 func TestFreezeLevel2(t *testing.T) {
@@ -50,10 +92,7 @@ func TestFreezeLevel2(t *testing.T) {
 	features.addVersions(m.writer(t, n5, historyBucket), "moving/")
 	c.awaitHealthy()
 
-	key := filepath.Join(c.dir, backupKeyFile)
-	check(t, run(".", release02.binary(), "admin", "backup", "keygen", key))
-	_, err = n1.Run(t.Context(), "admin", "backup", filepath.Join(c.dir, backupFile), "--key-file", key, "--dir", n1.Dirs[0])
-	check(t, err)
+	c.saveBackup(n1)
 	m.verify(t, n5)
 	features.verify(t, n5)
 	c.stop(syscall.SIGTERM, c.nodes[1])
@@ -112,6 +151,14 @@ func freezeEarly(t *testing.T) {
 	c.fence(c.nodes[3])
 	c.stop(syscall.SIGKILL, c.nodes...)
 	c.archive(release01, "killed-early", m)
+}
+
+// saveBackup has the node's binary take a backup for the archive.
+func (c *testCluster) saveBackup(via *node) {
+	key := filepath.Join(c.dir, backupKeyFile)
+	check(c.t, run(".", via.Binary, "admin", "backup", "keygen", key))
+	_, err := via.Run(c.t.Context(), "admin", "backup", filepath.Join(c.dir, backupFile), "--key-file", key, "--dir", via.Dirs[0])
+	check(c.t, err)
 }
 
 // save writes a JSON file for the archive.

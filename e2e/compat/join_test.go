@@ -35,7 +35,7 @@ func TestBothVersionsJoinAnOldClusterThroughEachOther(t *testing.T) {
 }
 
 func joinThroughEachOther(t *testing.T, old version) {
-	level := map[version]uint32{release01: 1, release02: 2}[old]
+	level := map[version]uint32{release01: 1, release02: 2, release03: 3}[old]
 	c := newCluster(t)
 	c.start(c.nodes[0], old, "--bootstrap-expect", "4")
 	for _, join := range []struct {

@@ -26,6 +26,8 @@ type load struct {
 	failed atomic.Pointer[error]
 }
 
+func loadBucket(client int) string { return fmt.Sprint("load-", client) }
+
 // balancedClient has the SDK's default retries. It connects as a client does to a name with one address for each node:
 // it takes them in turn and skips those that refuse.
 func (c *testCluster) balancedClient() *s3.Client {
@@ -39,7 +41,7 @@ func (c *testCluster) balancedClient() *s3.Client {
 		}
 		return conn, err
 	}
-	return s3.New(s3.Options{BaseEndpoint: new("http://127.0.0.1:9000"), Region: region, UsePathStyle: true,
+	return s3.New(s3.Options{BaseEndpoint: new(c.nodes[0].S3()), Region: region, UsePathStyle: true,
 		Credentials: c.nodes[0].s3.Options().Credentials,
 		HTTPClient:  &http.Client{Transport: &http.Transport{DialContext: dial, DisableKeepAlives: true}}})
 }
@@ -54,7 +56,7 @@ func (c *testCluster) underLoad(m manifest, f func(*load)) {
 	stop := sync.OnceFunc(func() { close(done); clients.Wait() })
 	defer stop()
 	for i := range groupCount {
-		writers[i], digests[i] = m.writer(c.t, c.nodes[0], fmt.Sprint("load-", i)), map[string]string{}
+		writers[i], digests[i] = m.writer(c.t, c.nodes[0], loadBucket(i)), map[string]string{}
 		for key, o := range writers[i].Objects {
 			digests[i][key] = o.SHA256
 		}

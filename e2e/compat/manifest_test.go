@@ -26,6 +26,10 @@ type contents struct {
 	Deleted []string
 }
 
+func newContents() *contents {
+	return &contents{Objects: map[string]object{}, Uploads: map[string]upload{}}
+}
+
 type object struct {
 	SHA256  string
 	Headers map[string]string
@@ -43,7 +47,7 @@ type part struct {
 	ETag, CRC32C string
 }
 
-var objectHeader = regexp.MustCompile(`^(Etag|Last-Modified|Cache-Control|Content-|X-Amz-Meta-|X-Amz-Checksum-)`)
+var objectHeader = regexp.MustCompile(`^(Etag|Last-Modified|Cache-Control|Content-|X-Amz-Meta-|X-Amz-Checksum-|X-Amz-Server-Side-Encryption)`)
 
 // objectHeaders returns the headers of a response that describe the object.
 func objectHeaders(result middleware.Metadata) map[string]string {

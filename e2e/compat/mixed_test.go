@@ -22,10 +22,9 @@ func mixOverRDMA(t *testing.T, old version) {
 		n.Env = append(double.Env(n.Env, lib, fabric, "mlx5_0@"+address),
 			"OBJ_RDMA_INTERNODE=on", "OBJ_RDMA_POOL_BYTES=64MiB", "OBJ_RDMA_TRAFFIC_CLASS=0")
 	}
-	c.bootstrap(old, current, old, current)
-	m := manifest{}
-	c.awaitHealthy()
+	m := c.bootstrapMixed(old)
 	c.awaitRDMA(m, fabric)
+	c.exchangeEncrypted(m, old)
 	c.rollingUpgrade(m, old)
 	c.awaitRDMA(m, fabric)
 }
@@ -36,12 +35,11 @@ func TestMixedClusterInPlaintext(t *testing.T) { eachRelease(t, mixInPlaintext) 
 func mixInPlaintext(t *testing.T, old version) {
 	c := newCluster(t)
 	c.setenv("OBJ_SHARD_TLS=off")
-	c.bootstrap(old, current, old, current)
-	c.awaitHealthy()
-	m := manifest{}
+	m := c.bootstrapMixed(old)
 	for i, n := range c.nodes {
 		m.writer(t, n, bucketName(i)).put("object", fileSize)
 	}
+	c.exchangeEncrypted(m, old)
 	c.verifyShards(m)
 	for _, n := range c.nodes {
 		m.verify(t, n)
@@ -49,6 +47,34 @@ func mixInPlaintext(t *testing.T, old version) {
 	m.verifyBatches(t, c.nodes[1])
 	c.checkMixedTraffic()
 	c.checkMixedDiagnosis(old)
+}
+
+// bootstrapMixed forms a healthy cluster in which the versions alternate. It can encrypt if the release can.
+func (c *testCluster) bootstrapMixed(old version) manifest {
+	if old == release03 {
+		c.useEncryption()
+	}
+	c.bootstrap(old, current, old, current)
+	c.awaitHealthy()
+	m := manifest{}
+	for i := range groupCount { // first, so that each group gets one
+		m.writer(c.t, c.nodes[0], bucketName(i))
+	}
+	return m
+}
+
+// exchangeEncrypted has each version read the large encrypted objects of the other, if the release can.
+func (c *testCluster) exchangeEncrypted(m manifest, old version) {
+	if old != release03 {
+		return
+	}
+	m.createEncryptedBuckets(c.t, c.nodes[0])
+	for _, n := range c.nodes[:2] {
+		m.writeLargeEncrypted(c.t, n, n.Name+"/")
+	}
+	for _, n := range c.nodes[:2] {
+		m.verify(c.t, n)
+	}
 }
 
 // awaitRDMA writes and reads through every node until the device has seen each process read shard data from each other one.

@@ -17,7 +17,58 @@ import (
 	"objstore/internal/testcluster"
 )
 
-// Nodes go to this version one by one. Halfway, one goes back, so the release also opens what this version wrote.
+// Nodes go to this version one by one. Halfway, one goes back, so the release also opens what this version wrote. Each
+// version reads the other's encrypted objects, completes its uploads and accepts its sessions.
+func TestRollingUpgradeFromRelease03UnderLoad(t *testing.T) {
+	c, m := newCluster(t), manifest{}
+	n1, n2, n3, n4 := c.nodes[0], c.nodes[1], c.nodes[2], c.nodes[3]
+	c.useEncryption()
+	c.setenv("OBJ_LIFECYCLE_INTERVAL=off")
+	c.bootstrap(release03, release03, release03, release03)
+	for i := range groupCount {
+		m.writer(t, n1, bucketName(i))
+	}
+	features := c.writeLevel3(m, n1)
+	m.writeLargeEncrypted(t, n1, "old/")
+	m.writer(t, n1, loadBucket(0)).encryptByDefault("")
+	m.writer(t, n1, loadBucket(1)).encryptByDefault(namedKey)
+	oldSession, err := assumeRole(t, n1, features.Tokens["valid"])
+	check(t, err)
+	c.awaitHealthy()
+
+	c.roll(m, current, n2, n4)
+	features.verify(t, n2)
+	verifySession(t, n2, oldSession)
+	newSession, err := assumeRole(t, n2, features.Tokens["valid"])
+	check(t, err)
+	verifySession(t, n1, newSession)
+	m.finishEncryptedUploads(t, n2)
+	m.writeSmallEncrypted(t, n2, "new/")
+	m.writeLargeEncrypted(t, n2, "new/")
+	m.finishEncryptedUploads(t, n1)
+	c.addKeyVersion()
+	c.rotate(n2)
+	c.exerciseMixed(m)
+	c.roll(m, release03, n2)
+	m.verify(t, n2) // its cache of bucket keys is empty
+	features.verify(t, n2)
+
+	c.roll(m, current, n1, n2, n3)
+	n3.expectOutput(t, fmt.Sprint("format level ", format.Newest), "upgrade", "finalize")
+	c.verifyShards(m)
+	m.verify(t, n1)
+	features.verify(t, n3)
+	c.stop(syscall.SIGTERM, n1)
+	if format.Newest > 3 {
+		c.start(n1, release03, "--existing")
+		c.expectExit(n1, "run the newer objstore")
+		return
+	}
+	c.restart(release03, n1) // there was nothing to finalize
+	features.verify(t, n1)
+}
+
+// As from release 0.3, one node goes back halfway.
 func TestRollingUpgradeFromRelease02UnderLoad(t *testing.T) {
 	c, m := newCluster(t), manifest{}
 	n1, n2, n3, n4 := c.nodes[0], c.nodes[1], c.nodes[2], c.nodes[3]
@@ -144,8 +195,11 @@ func (c *testCluster) expectRefusal(n *node, message string) {
 func (n *node) runAdmin(t *testing.T, args ...string) (string, error) {
 	ctx, cancel := context.WithTimeout(t.Context(), patience.Limit)
 	defer cancel()
-	cmd := exec.CommandContext(ctx, current.binary(), slices.Concat([]string{"admin"}, args, []string{"--endpoint", n.Host})...)
+	cmd := exec.CommandContext(ctx, current.binary(), slices.Concat([]string{"admin"}, args, []string{"--endpoint", n.Admin()})...)
 	cmd.Env = []string{"AWS_ACCESS_KEY_ID=" + accessKey, "AWS_SECRET_ACCESS_KEY=" + secretKey}
+	if n.TLS != nil {
+		cmd.Env = append(cmd.Env, "SSL_CERT_FILE="+n.TLS.File)
+	}
 	out, err := cmd.CombinedOutput()
 	return string(out), err
 }

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"hash/crc32"
 	"net/url"
+	"slices"
 	"strings"
 	"testing"
 
@@ -65,7 +66,7 @@ type writer struct {
 // writer creates the bucket if the manifest does not have it.
 func (m manifest) writer(t *testing.T, via *node, bucket string) writer {
 	if m[bucket] == nil {
-		m[bucket] = &contents{Objects: map[string]object{}, Uploads: map[string]upload{}}
+		m[bucket] = newContents()
 		if _, err := via.s3.CreateBucket(t.Context(), &s3.CreateBucketInput{Bucket: &bucket}); err != nil {
 			wantCode(t, err, "BucketAlreadyOwnedByYou") // the answer to a retry
 		}
@@ -129,13 +130,16 @@ func (w writer) openUpload(key string, checksum types.ChecksumType, sizes ...int
 	}
 }
 
-func (w writer) addPart(key string, size int) {
+func (w writer) addPart(key string, size int) { w.setPart(key, len(w.Uploads[key].Parts), size) }
+
+// setPart replaces the part at an index, or adds one after the last.
+func (w writer) setPart(key string, index, size int) {
 	u := w.Uploads[key]
-	seed := fmt.Sprint(key, len(u.Parts))
+	seed := fmt.Sprint(key, index)
 	out, err := w.s3.UploadPart(w.t.Context(), &s3.UploadPartInput{Bucket: w.bucket, Key: &key, UploadId: &u.ID,
-		PartNumber: new(int32(len(u.Parts) + 1)), Body: bytes.NewReader(body(seed, size)), ChecksumAlgorithm: types.ChecksumAlgorithmCrc32c})
+		PartNumber: new(int32(index + 1)), Body: bytes.NewReader(body(seed, size)), ChecksumAlgorithm: types.ChecksumAlgorithmCrc32c})
 	check(w.t, err)
-	u.Parts = append(u.Parts, part{seed, size, *out.ETag, *out.ChecksumCRC32C})
+	u.Parts = slices.Replace(u.Parts, index, min(index+1, len(u.Parts)), part{seed, size, *out.ETag, *out.ChecksumCRC32C})
 	w.Uploads[key] = u
 }
 
