@@ -12,6 +12,7 @@ import (
 
 	"objstore/client"
 	"objstore/internal/testcluster"
+	"objstore/internal/verbs/double"
 )
 
 const (
@@ -28,15 +29,15 @@ type cluster struct {
 	}
 }
 
-// start forms the cluster and waits until every pair of nodes has an RDMA connection. enter is the
-// command prefix that enters the nodes' network namespace.
+// start forms the cluster and waits until every pair of nodes has an RDMA connection on each port.
+// enter is the command prefix that enters the nodes' network namespace.
 func (c *cluster) start(ctx context.Context, binary string, enter []string) error {
 	for i := range nodeCount {
 		name := fmt.Sprint("n", i+1)
 		c.Nodes = append(c.Nodes, &testcluster.Node{
 			Name: name, Binary: binary, Prefix: enter,
 			Host: nodeAddress(i), Dirs: []string{filepath.Join(c.dir, name)},
-			Env: append(deviceEnv(c.dir, nodeAddress(i)), "OBJ_RDMA_INTERNODE=on",
+			Env: append(deviceEnv(c.dir, nodeDevices(i)), double.EnvFaults+"="+faultsFile(name), "OBJ_RDMA_INTERNODE=on",
 				// The emulated adapter has no PFC configuration to read the class from.
 				"OBJ_RDMA_TRAFFIC_CLASS=104",
 				// The nodes share one machine and one disk. Each sizes its memory for one core and
@@ -57,28 +58,35 @@ func (c *cluster) start(ctx context.Context, binary string, enter []string) erro
 	}
 	return c.Await(ctx, "the RDMA paths", func() error {
 		m, err := c.metrics(ctx)
-		if paths := m.sum("rdma_paths", `state="ready"`); err == nil && paths != nodeCount*(nodeCount-1) {
+		if paths := m.sum("rdma_paths", `state="ready"`); err == nil && int(paths) != len(ports)*nodeCount*(nodeCount-1) {
 			return fmt.Errorf("only %d are ready", paths)
 		}
 		return err
 	})
 }
 
+func faultsFile(node string) string { return "faults-" + node }
+
+// silence makes a node's port carry nothing while its link stays up, as when a switch loses its uplinks.
+func (c *cluster) silence(n *testcluster.Node, port string) error {
+	return double.SetFaultsOf(c.dir, faultsFile(n.Name), "blackhole any 0 -1 "+port)
+}
+
 // connect returns a Go client of a node, once the bucket's metadata group has a leader.
-func (c *cluster) connect(ctx context.Context, n *testcluster.Node) (session, error) {
+func (c *cluster) connect(ctx context.Context, n *testcluster.Node) (*session, error) {
 	cl, err := client.New(client.Config{Endpoint: n.S3(), Transport: client.TransportDC,
 		AccessKey: c.credentials.AccessKey, SecretKey: c.credentials.SecretKey})
 	if err != nil {
-		return session{}, err
+		return nil, err
 	}
 	if err := cl.NoRDMA(); err != nil {
-		return session{}, fmt.Errorf("the client cannot use RDMA: %w", err)
+		return nil, fmt.Errorf("the client cannot use RDMA: %w", err)
 	}
 	buffer, err := cl.Alloc(partBytes)
 	if err != nil {
-		return session{}, err
+		return nil, err
 	}
-	return session{cl, buffer}, c.Await(ctx, "the bucket", func() error {
+	return &session{client: cl, buffer: buffer}, c.Await(ctx, "the bucket", func() error {
 		err := cl.Delete(ctx, bucket, "absent")
 		if s3Err, ok := errors.AsType[*client.Error](err); ok && s3Err.Code == "NoSuchBucket" {
 			return errors.Join(err, cl.CreateBucket(ctx, bucket))

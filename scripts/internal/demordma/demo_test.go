@@ -31,7 +31,7 @@ func TestEveryRegularFileGetsADistinctValidKey(t *testing.T) {
 	}
 	set, err := listFiles([]string{"link"}, "in/own")
 	must(t, err)
-	if len(set.list) != 4 || set.skipped != 2 || set.bytes != partBytes+3 || set.largeBytes != partBytes {
+	if len(set.list) != 4 || set.bodies != 4 || set.skipped != 2 || set.bytes != partBytes+3 || set.largeBytes != partBytes {
 		t.Errorf("got %#v", set)
 	}
 	seen := map[string]bool{}
@@ -59,7 +59,7 @@ func TestVerifyRejectsWrongBytesAndHTTP(t *testing.T) {
 		must(t, err)
 		buffer, err := cl.Alloc(4096)
 		must(t, err)
-		if err := (session{cl, buffer}).verify(t.Context(), f); err == nil || !strings.Contains(err.Error(), want) {
+		if err := (&session{client: cl, buffer: buffer}).verify(t.Context(), f); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("body %q: got %v, want %q", body, err, want)
 		}
 		must(t, buffer.Close(), cl.Close())
@@ -67,19 +67,39 @@ func TestVerifyRejectsWrongBytesAndHTTP(t *testing.T) {
 }
 
 func TestCheckRejectsTrafficThatRDMADidNotCarry(t *testing.T) {
-	good := traffic{clientRDMA: 100, deviceClient: 100, shardRDMA: 150, deviceShard: 154, uncounted: 4}
-	must(t, good.check("PUT", 100, 150))
+	good := traffic{clientRDMA: 100, deviceClient: byPort{60, 40}, shardRDMA: 150, deviceShard: byPort{100, 54}, uncounted: 4}
+	repeated := good
+	repeated.clientHTTP, repeated.unanswered = 444, 1
+	must(t, good.check("PUT", 100, 150), repeated.check("GET", 100, 150))
 	for name, change := range map[string]func(*traffic){
-		"body bytes are missing":        func(x *traffic) { x.clientRDMA, x.deviceClient = 99, 99 },
-		"a body went over HTTP":         func(x *traffic) { x.clientHTTP = 1 },
-		"large shards went by TCP":      func(x *traffic) { x.shardRDMA, x.deviceShard = 99, 99 },
-		"the device missed body bytes":  func(x *traffic) { x.deviceClient = 99 },
-		"the device missed shard bytes": func(x *traffic) { x.deviceShard = 149 },
-		"the nodes missed shard bytes":  func(x *traffic) { x.deviceShard = 155 },
+		"body bytes are missing":          func(x *traffic) { x.clientRDMA, x.deviceClient = 99, byPort{99} },
+		"a body went over HTTP":           func(x *traffic) { x.clientHTTP = 1 },
+		"more than errors went over HTTP": func(x *traffic) { x.clientHTTP, x.unanswered = 2000, 1 },
+		"large shards went by TCP":        func(x *traffic) { x.shardRDMA, x.deviceShard = 99, byPort{99} },
+		"the device missed body bytes":    func(x *traffic) { x.deviceClient = byPort{99} },
+		"the device missed shard bytes":   func(x *traffic) { x.deviceShard = byPort{149} },
+		"the nodes missed shard bytes":    func(x *traffic) { x.deviceShard = byPort{155} },
 	} {
 		bad := good
 		change(&bad)
 		if bad.check("PUT", 100, 150) == nil {
+			t.Errorf("passed although %s", name)
+		}
+	}
+}
+
+func TestCheckPortsRequiresBothPortsAndAFailover(t *testing.T) {
+	put, get := traffic{deviceClient: byPort{1, 9}}, traffic{deviceClient: byPort{0, 10}, unanswered: 1, silentPorts: 1}
+	onOnePort := traffic{deviceClient: byPort{0, 10}}
+	must(t, checkPorts(put, get, manyBodies), checkPorts(onOnePort, onOnePort, manyBodies-1))
+	for name, err := range map[string]error{
+		"a healthy port stayed idle":     checkPorts(onOnePort, get, manyBodies),
+		"no GET met the silent port":     checkPorts(put, onOnePort, manyBodies),
+		"the port was not reported":      checkPorts(put, traffic{unanswered: 1}, 1),
+		"the silent port carried bodies": checkPorts(put, put, 1),
+		"the silent port carried shards": checkPorts(put, traffic{deviceShard: byPort{1, 0}}, 1),
+	} {
+		if err == nil {
 			t.Errorf("passed although %s", name)
 		}
 	}

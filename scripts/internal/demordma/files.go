@@ -25,6 +25,7 @@ type fileSet struct {
 	list       []file
 	bytes      int64
 	largeBytes int64 // in bodies whose shards go by RDMA
+	bodies     int   // requests that carry data, in each direction
 	skipped    int   // symbolic links and special files
 }
 
@@ -73,6 +74,7 @@ func (s *fileSet) add(path string, size int64) error {
 	f := file{path: path, size: size, key: objectKey(len(s.list), path)}
 	s.list = append(s.list, f)
 	s.bytes += size
+	s.bodies += int((size + partBytes - 1) / partBytes)
 	s.largeBytes += size
 	if tail := size % partBytes; tail < largeBodyBytes {
 		s.largeBytes -= tail

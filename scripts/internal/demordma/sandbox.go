@@ -8,7 +8,6 @@ import (
 	"os/exec"
 	"os/signal"
 	"path/filepath"
-	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -18,13 +17,10 @@ import (
 
 const (
 	sandboxVariable = "DEMO_RDMA_SANDBOX" // the sandbox's temporary folder
-	clientAddress   = "10.77.0.10"
 )
 
 // errReported means that the sandbox has already printed why it failed.
 var errReported = errors.New("the demo failed")
-
-func nodeAddress(i int) string { return fmt.Sprint("10.77.0.", i+1) }
 
 // runInSandbox runs this program again in new PID, network and mount namespaces. The end of that process ends everything
 // that it started, so only the temporary folder needs cleaning up.
@@ -64,7 +60,7 @@ func runInSandbox() (err error) {
 
 func startSandbox(ctx context.Context, dir string, userNamespace bool) (*exec.Cmd, error) {
 	cmd := exec.CommandContext(ctx, "/proc/self/exe", os.Args[1:]...)
-	cmd.Env = append(deviceEnv(dir, clientAddress), sandboxVariable+"="+dir)
+	cmd.Env = append(deviceEnv(dir, "mlx5_0@"+clientAddress), sandboxVariable+"="+dir)
 	cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
 	cmd.SysProcAttr = &syscall.SysProcAttr{
 		Cloneflags: syscall.CLONE_NEWPID | syscall.CLONE_NEWNET | syscall.CLONE_NEWNS,
@@ -83,10 +79,10 @@ func namespaceError(err error) error {
 	return fmt.Errorf("cannot set up namespaces: %w; run as root (in a container, with --privileged) or allow unprivileged user namespaces", err)
 }
 
-// deviceEnv is the environment of a process with one emulated adapter. It omits the user's OBJ_ settings and proxies.
-func deviceEnv(dir, address string) []string {
+// deviceEnv is the environment of a process with emulated adapters. It omits the user's OBJ_ settings and proxies.
+func deviceEnv(dir, devices string) []string {
 	base := []string{"PATH=" + os.Getenv("PATH"), double.EnvRDMACore + "=" + os.Getenv(double.EnvRDMACore)}
-	return double.Env(base, dir, dir, "mlx5_0@"+address)
+	return double.Env(base, dir, dir, devices)
 }
 
 // prepareSandbox mounts /proc and connects this process to a second network namespace for the nodes, because a node
@@ -106,24 +102,7 @@ func prepareSandbox() (enter []string, err error) {
 	pid := strconv.Itoa(holder.Process.Pid)
 	enter = []string{"nsenter", "--target", pid, "--net", "--"}
 
-	if err := runIP(nil, "link add client type veth peer name nodes netns "+pid, "address add "+clientAddress+"/24 dev client", "link set client up"); err != nil {
-		return nil, err
-	}
-	steps := []string{"link set lo up", "link set nodes up"}
-	for i := range nodeCount {
-		steps = append(steps, "address add "+nodeAddress(i)+"/24 dev nodes")
-	}
-	return enter, runIP(enter, steps...)
-}
-
-func runIP(prefix []string, steps ...string) error {
-	for _, step := range steps {
-		args := slices.Concat(prefix, strings.Fields("ip "+step))
-		if out, err := exec.Command(args[0], args[1:]...).CombinedOutput(); err != nil {
-			return fmt.Errorf("ip %s: %w: %s", step, err, out)
-		}
-	}
-	return nil
+	return enter, connectNetworks(pid, enter)
 }
 
 // checkSpace fails early if dir cannot hold the files with their parity.

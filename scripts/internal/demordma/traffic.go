@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -12,14 +13,24 @@ import (
 	"objstore/internal/verbs/double"
 )
 
+// manyBodies is enough requests that a fair choice never puts them all on one port.
+const manyBodies = 40
+
 // traffic counts the bytes of the PUTs or of the GETs.
 type traffic struct {
-	clientRDMA, clientHTTP, shardRDMA, shardTCP, shardLocal int64 // from the nodes' metrics
-	deviceClient, deviceShard                               int64 // from the device's log
+	clientRDMA, clientHTTP, shardRDMA, shardTCP, shardLocal int64  // from the nodes' metrics
+	deviceClient, deviceShard                               byPort // from the device's log
+	unanswered                                              int    // as in session
+	silentPorts                                             int64  // that the nodes report at the end
 
 	// uncounted bounds the bytes that the device moves but the nodes do not count: shard reads that failed midway.
 	uncounted int64
 }
+
+// byPort counts bytes by the port of the node that posted the work request.
+type byPort [len(ports)]int64
+
+func (b byPort) total() int64 { return b[0] + b[1] }
 
 // snapshot is the counters of an idle cluster.
 type snapshot struct {
@@ -50,7 +61,9 @@ func (c *cluster) measure(ctx context.Context, gateway *testcluster.Node, op str
 	if err != nil {
 		return traffic{}, err
 	}
-	return trafficBetween(before, after, op), nil
+	t := trafficBetween(before, after, op)
+	t.unanswered = s.unanswered
+	return t, nil
 }
 
 // snapshot waits until no transfer is in flight. A PUT's last shard may land after its response.
@@ -78,20 +91,22 @@ func trafficBetween(before, after snapshot, op string) traffic {
 		return after.metrics.sum(name, label) - before.metrics.sum(name, label)
 	}
 	t := traffic{
-		clientRDMA: delta("s3_rdma_bytes_total", `direction="`+op+`"`),
-		clientHTTP: delta("s3_sent_bytes_total", `op="GetObject"`) + delta("s3_received_bytes_total", `op="PutObject"`) + delta("s3_received_bytes_total", `op="UploadPart"`),
-		shardRDMA:  delta("rdma_pulled_bytes_total", ""),
-		shardTCP:   delta("shard_bytes_total", `transport="tcp"`),
-		shardLocal: delta("shard_bytes_total", `transport="local"`),
-		uncounted:  maxPullBytes * delta("rdma_failed_pulls_total", ""),
+		clientRDMA:  delta("s3_rdma_bytes_total", `direction="`+op+`"`),
+		clientHTTP:  delta("s3_sent_bytes_total", `op="GetObject"`) + delta("s3_received_bytes_total", `op="PutObject"`) + delta("s3_received_bytes_total", `op="UploadPart"`),
+		shardRDMA:   delta("rdma_pulled_bytes_total", ""),
+		shardTCP:    delta("shard_bytes_total", `transport="tcp"`),
+		shardLocal:  delta("shard_bytes_total", `transport="local"`),
+		silentPorts: after.metrics.sum("s3_rdma_port_silent", ""),
+		uncounted:   maxPullBytes * delta("rdma_failed_pulls_total", ""),
 	}
 	bodyVerb := map[string]string{"put": "read", "get": "write"}[op] // a READ during a GET is the node's path probe
 	for _, a := range after.accesses[len(before.accesses):] {
+		port := slices.Index(ports[:], a.Requester.Device)
 		switch {
 		case a.Transport == "dc" && a.Op == bodyVerb:
-			t.deviceClient += int64(a.Bytes)
+			t.deviceClient[port] += int64(a.Bytes)
 		case a.Transport == "rc" && a.Op == "read":
-			t.deviceShard += int64(a.Bytes)
+			t.deviceShard[port] += int64(a.Bytes)
 		}
 	}
 	return t
@@ -100,15 +115,33 @@ func trafficBetween(before, after snapshot, op string) traffic {
 // check fails unless RDMA carried the bodies and the large shards, and the device confirms it. Two thirds of shardBytes
 // suffice, because a PUT may leave one of its three remote shards to repair when the machine is busy.
 func (t traffic) check(op string, bodyBytes, shardBytes int64) error {
+	const maxErrorBytes = 1 << 10 // the nodes count an error's XML as an HTTP body
 	switch {
-	case t.clientRDMA != bodyBytes || t.clientHTTP != 0:
+	case t.clientRDMA != bodyBytes || t.clientHTTP > maxErrorBytes*int64(t.unanswered):
 		return fmt.Errorf("%s: of %d body bytes, RDMA carried %d and HTTP %d", op, bodyBytes, t.clientRDMA, t.clientHTTP)
 	case t.shardRDMA < shardBytes*2/3:
 		return fmt.Errorf("%s: RDMA carried only %d of %d bytes of large shards", op, t.shardRDMA, shardBytes)
-	case t.deviceClient != t.clientRDMA:
-		return fmt.Errorf("%s: the nodes counted %d body bytes, the device %d", op, t.clientRDMA, t.deviceClient)
-	case t.deviceShard < t.shardRDMA || t.deviceShard > t.shardRDMA+t.uncounted:
-		return fmt.Errorf("%s: the nodes counted %d shard bytes, the device %d", op, t.shardRDMA, t.deviceShard)
+	case t.deviceClient.total() != t.clientRDMA:
+		return fmt.Errorf("%s: the nodes counted %d body bytes, the device %d", op, t.clientRDMA, t.deviceClient.total())
+	case t.deviceShard.total() < t.shardRDMA || t.deviceShard.total() > t.shardRDMA+t.uncounted:
+		return fmt.Errorf("%s: the nodes counted %d shard bytes, the device %d", op, t.shardRDMA, t.deviceShard.total())
+	}
+	return nil
+}
+
+// checkPorts fails unless the PUTs used both ports, and the GETs met the silent first port and did
+// without it. Chance may keep a few requests on one port, so two of the rules need manyBodies.
+func checkPorts(put, get traffic, bodies int) error {
+	switch {
+	case get.deviceClient[0]+get.deviceShard[0] > 0:
+		return fmt.Errorf("GET: the silent port %s carried data", ports[0])
+	case get.unanswered > 0 && get.silentPorts != 1:
+		return fmt.Errorf("GET: the nodes report %d silent ports, expected 1", get.silentPorts)
+	case bodies < manyBodies:
+	case slices.Contains(put.deviceClient[:], 0):
+		return fmt.Errorf("PUT: a healthy port stayed idle; the ports carried %d body bytes", put.deviceClient)
+	case get.unanswered == 0:
+		return fmt.Errorf("GET: no request tried the silent port %s, so none showed the failover", ports[0])
 	}
 	return nil
 }
@@ -118,14 +151,24 @@ func printTable(w io.Writer, put, get traffic) {
 	row := func(name string, put, get int64, device string) {
 		fmt.Fprintf(w, "%-16s%16s%16s%16s%16s\n", name, grouped(put), grouped(get), grouped(put+get), device)
 	}
-	row("client, RDMA", put.clientRDMA, get.clientRDMA, grouped(put.deviceClient+get.deviceClient))
+	rdmaRows := func(name string, put, get int64, devicePut, deviceGet byPort) {
+		row(name, put, get, grouped(devicePut.total()+deviceGet.total()))
+		for i, port := range ports {
+			fmt.Fprintf(w, "  %-14s%16s%16s\n", "on "+port, grouped(devicePut[i]), grouped(deviceGet[i]))
+		}
+	}
+	rdmaRows("client, RDMA", put.clientRDMA, get.clientRDMA, put.deviceClient, get.deviceClient)
 	row("client, HTTP", put.clientHTTP, get.clientHTTP, "-")
-	row("shards, RDMA", put.shardRDMA, get.shardRDMA, grouped(put.deviceShard+get.deviceShard))
+	rdmaRows("shards, RDMA", put.shardRDMA, get.shardRDMA, put.deviceShard, get.deviceShard)
 	row("shards, TCP", put.shardTCP, get.shardTCP, "-")
 	row("shards, local", put.shardLocal, get.shardLocal, "-")
 	fmt.Fprintln(w, "\nShards under 1 MiB go by TCP (OBJ_RDMA_MIN_SIZE).")
-	if put.deviceShard+get.deviceShard > put.shardRDMA+get.shardRDMA {
+	if put.deviceShard.total()+get.deviceShard.total() > put.shardRDMA+get.shardRDMA {
 		fmt.Fprintln(w, "The device also counts shard reads that failed midway.")
+	}
+	if get.unanswered > 0 {
+		fmt.Fprintf(w, "%d GET(s) failed on the silent port and were repeated; HTTP carried only the error. n2 now avoids and reports the port.\n",
+			get.unanswered)
 	}
 }
 
