@@ -100,6 +100,18 @@ func (c *Config) route(dest verbs.GID) adapter.Route {
 	return adapter.RouteTo(dest)
 }
 
+// routeBits returns the prefix length of the route from a local address to dest, whatever its metric, or -1 if there is none.
+func (c *Config) routeBits(from, dest verbs.GID) int {
+	if c.subnets != nil || from.Addr().Is4() != dest.Addr().Is4() {
+		return -1
+	}
+	route, err := adapter.RouteFrom(from.Addr(), dest.Addr())
+	if err != nil {
+		return -1
+	}
+	return route.Bits
+}
+
 // readAddress reads the rail's current addresses. An InfiniBand GID is recognized by its GUID, because the subnet manager
 // can change the prefix at any time.
 func (r *railPlan) readAddress(dev device, port verbs.Port, pkey uint16) (portAddress, error) {
@@ -129,7 +141,8 @@ func (r *railPlan) readAddress(dev device, port verbs.Port, pkey uint16) (portAd
 }
 
 // sourceFor picks the address to send from. It follows the route to the first destination that this port has a route to or shares
-// a subnet with. Failing that, it takes an address of the same family, and then the first one.
+// a subnet with. If the kernel's best route leaves by another port, it takes the address with the most specific route of its own.
+// Failing that, it takes an address of the same family, and then the first one.
 func (a *portAddress) sourceFor(cfg *Config, dests []verbs.GID) source {
 	if len(a.sources) == 1 {
 		return a.sources[0]
@@ -144,7 +157,15 @@ func (a *portAddress) sourceFor(cfg *Config, dests []verbs.GID) source {
 			chosen, best = e.Index, match
 		}
 		if best >= adapter.MatchSubnet {
-			break
+			return a.sources[chosen]
+		}
+	}
+	longest := -1
+	for _, dest := range dests {
+		for i, s := range a.sources {
+			if bits := cfg.routeBits(s.gid, dest); bits > longest {
+				chosen, longest = i, bits
+			}
 		}
 	}
 	return a.sources[chosen]
