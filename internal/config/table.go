@@ -199,7 +199,7 @@ func rdmaTable(s *Settings) []entry {
 		pkeyEntry("OBJ_RDMA_PKEY", &s.RDMAPKey,
 			"InfiniBand partition key. `auto` is the first partition of which the port is a full member."),
 		choiceEntry("OBJ_RDMA_PLAINTEXT", &s.RDMAPlaintext, "warn",
-			"RDMA is not encrypted. With OBJ_SHARD_TLS=on, `warn` logs this at start and `refuse` prevents the start.", "warn", "refuse"),
+			"RDMA is not encrypted. With OBJ_SHARD_TLS=on, `warn` logs this at start and `refuse` prevents the start. This covers only shards; to keep client data off RDMA, set OBJ_S3_RDMA=off.", "warn", "refuse"),
 		s.derivable(&s.auto.pool, bytesEntry("OBJ_RDMA_POOL_BYTES", &s.RDMAPoolBytes, 512*mib, 64*mib, maxPoolBytes,
 			"Registered memory that holds all shard buffers of the node. The buffers shrink or grow to fit it.")),
 	}
