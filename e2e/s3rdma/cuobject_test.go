@@ -18,7 +18,7 @@ import (
 // nvidia_test.go runs the same cases with the genuine library.
 func TestRequestsOfCuObjectClients(t *testing.T) {
 	double.Need(t)
-	program, err := testcluster.Build("objstore/internal/cuobject/tokendriver")
+	program, err := testcluster.Build("objstore/e2e/internal/tokendriver")
 	must(t, err)
 	runCuObjectCases(t, program)
 }

@@ -2,14 +2,13 @@
 // The library registers memory and makes tokens, but sends no requests, so a small driver program
 // adds HTTP and the retry rules of real clients.
 //
-// There are two drivers with one protocol, so that the same cases run on both. The Go driver needs
-// nothing from NVIDIA and runs in CI. The C++ driver uses the genuine library, and only
-// scripts/test-nvidia runs it. None of NVIDIA's files are in this repository.
+// There are two drivers with one protocol, so that the same cases run on both. The Go driver,
+// e2e/internal/tokendriver, needs nothing from NVIDIA and runs in CI. The C++ driver uses the genuine
+// library, and only scripts/test-nvidia runs it. None of NVIDIA's files are in this repository.
 //
-//	build.go     finds the library and compiles the C++ driver
-//	client.go    runs a driver; a Client serves one request at a time
-//	tokendriver/ the Go driver
-//	src/         the C++ driver, and the cufile.json of docs/operations/s3-rdma-clients.md
+//	build.go   finds the library and compiles the C++ driver
+//	client.go  runs a driver; a Client serves one request at a time
+//	src/       the C++ driver, and the cufile.json of docs/operations/s3-rdma-clients.md
 package cuobject
 
 import (

@@ -30,7 +30,7 @@ var cufileJSON string
 
 // Config describes one client process.
 type Config struct {
-	Program string   // from Build, or the program in tokendriver/
+	Program string   // from Build, or e2e/internal/tokendriver
 	Dir     string   // an existing folder for the configuration and the logs
 	Env     []string // must provide an RDMA device, as double.Env does
 	Adapter string   // for rdma_dev_addr_list: an IP address on RoCE, a device name on InfiniBand

@@ -1,6 +1,6 @@
-// Tokendriver is the twin of ../src/driver.cpp that needs nothing from NVIDIA. It has the same
-// arguments, streams, requests and retry rules, which that file describes. The Go client registers
-// the memory and makes the tokens.
+// Tokendriver is the twin of internal/cuobject/src/driver.cpp that needs nothing from NVIDIA. It
+// has the same arguments, streams, requests and retry rules, which that file describes. The Go
+// client registers the memory and makes the tokens.
 package main
 
 import (
