@@ -100,6 +100,7 @@ tools:
 
 vet:
 	$(GO) vet ./...
+	$(GO) vet -tags nvidia ./e2e/s3rdma
 
 lint: vet
 	scripts/lint
