@@ -25,6 +25,34 @@ func TestAConnectionOutlivesAShortageOfStagingMemory(t *testing.T) {
 	})
 }
 
+func TestAClientThatCannotBeResolvedLeavesBuildersToOthers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		defer w.end()
+		resolve := func(wait chan struct{}) {
+			w.a.mu.Lock()
+			defer w.a.mu.Unlock()
+			w.a.mu.rtr = wait
+		}
+		stalled, silent := make(chan struct{}), clientSide()
+		silent.GID[15]++
+		resolve(stalled)
+		for range 3 * builders {
+			go func() { _, _, _ = w.Connect(t.Context(), silent) }()
+		}
+		synctest.Wait()
+		resolve(nil)
+		if _, _, err := w.Connect(t.Context(), clientSide()); err != nil {
+			t.Errorf("another client: %v", err)
+		}
+		close(stalled)
+		synctest.Wait()
+		if made := w.Stats().Made; made != 3*builders+1 {
+			t.Errorf("%d connections were made in the end, expected all", made)
+		}
+	})
+}
+
 func TestConnectionsLeaveHalfOfTheAdaptersQueues(t *testing.T) {
 	w := newWorld(t)
 	defer w.end()

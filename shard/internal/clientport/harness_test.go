@@ -92,7 +92,7 @@ func openServer(t *testing.T, transport string, cfg dc.Config, devices ...string
 	s.staging, err = dc.NewStaging(cfg.StagingBytes)
 	check(t, err)
 	s.rc, err = rc.Open(t.Context(), rc.Config{Ports: cfg.Ports, Classes: cfg.Classes, PKey: cfg.PKey, EthernetOnly: cfg.EthernetOnly,
-		RetryPause: cfg.RetryPause}, s.staging, nil)
+		RetryPause: cfg.RetryPause, Timeout: cfg.Timeout, Paths: cfg.Paths}, s.staging, nil)
 	check(t, err)
 	t.Cleanup(func() {
 		check(t, s.rc.Close())

@@ -3,7 +3,6 @@ package clientport_test
 import (
 	"errors"
 	"fmt"
-	"os/exec"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -18,16 +17,9 @@ import (
 func addRoutes(t *testing.T) {
 	t.Helper()
 	double.Need(t)
-	ip := func(args string) {
-		if out, err := exec.Command("ip", strings.Fields(args)...).CombinedOutput(); err != nil {
-			t.Fatalf("ip %s: %v: %s", args, err, out)
-		}
-	}
-	ip("link add port0 type veth peer name port1")
-	t.Cleanup(func() { ip("link del port0") })
-	for _, args := range []string{"link set port0 up", "link set port1 up", "addr add 10.1.0.1/24 dev port0", "addr add 10.2.0.1/24 dev port0", "addr add 10.1.0.2/24 dev port1"} {
-		ip(args)
-	}
+	ip(t, "link add port0 type veth peer name port1")
+	t.Cleanup(func() { ip(t, "link del port0") })
+	ip(t, "link set port0 up", "link set port1 up", "addr add 10.1.0.1/24 dev port0", "addr add 10.2.0.1/24 dev port0", "addr add 10.1.0.2/24 dev port1")
 }
 
 type classifier func(verbs.GIDEntry) dc.Class
