@@ -6,7 +6,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"objstore/internal/fair"
 	"objstore/internal/oerr"
 	"objstore/shard"
 )
@@ -21,7 +20,8 @@ type gate struct {
 	cache       *windowCache // holds admitted memory that it gives up on demand; may be nil
 	mu          struct {
 		sync.Mutex
-		held   map[string]int64 // bytes by caller; no entry is zero
+		held   map[string]int64 // bytes by user; no entry is zero
+		heldBy map[string]int64 // the same by caller
 		queues []*callerQueue   // none is empty; no more waiters than there are requests
 	}
 }
@@ -31,7 +31,7 @@ func newGate(size int64) *gate { return newSharedGate(size, 0) }
 
 func newSharedGate(size, heldPerFree int64) *gate {
 	g := &gate{size: size, heldPerFree: heldPerFree}
-	g.mu.held = map[string]int64{}
+	g.mu.held, g.mu.heldBy = map[string]int64{}, map[string]int64{}
 	return g
 }
 
@@ -86,7 +86,7 @@ func newLease(g *gate, caller string, weight int64) *lease {
 // the whole gate.
 func (g *gate) enter(ctx context.Context, weight int64, timeout time.Duration) (*lease, error) {
 	weight = min(weight, g.size)
-	caller := fair.Caller(ctx)
+	caller := callerOf(ctx)
 	w := g.join(caller, weight)
 	if w == nil {
 		return newLease(g, caller, weight), nil
@@ -143,7 +143,7 @@ func (l *lease) resize(weight int64) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	more := weight - l.weight
-	if more > 0 && g.mu.held[l.caller]+more > g.heldPerFree*(g.size-g.used.Load()-more) {
+	if more > 0 && g.mu.held[userOf(l.caller)]+more > g.heldPerFree*(g.size-g.used.Load()-more) {
 		return false
 	}
 	g.addLocked(l.caller, more)

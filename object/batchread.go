@@ -6,7 +6,6 @@ import (
 	"slices"
 	"time"
 
-	"objstore/internal/fair"
 	"objstore/internal/oerr"
 	"objstore/metadata"
 )
@@ -106,7 +105,7 @@ func (b *batchReading) admitSlice(ctx context.Context, ranges []bodyRange) (*sli
 		if err != nil {
 			return nil, nil, err
 		}
-		if l := gate.try(fair.Caller(ctx), s.weight()); l != nil {
+		if l := gate.try(callerOf(ctx), s.weight()); l != nil {
 			return s, l, nil
 		}
 	}

@@ -6,7 +6,6 @@ import (
 	"iter"
 	"slices"
 
-	"objstore/internal/fair"
 	"objstore/internal/oerr"
 	"objstore/internal/sse"
 	"objstore/shard"
@@ -102,7 +101,7 @@ func (d *decrypter) borrow(ctx context.Context, n int64) *lease {
 	if gate.scarce() || d.r.isSlow() {
 		return nil
 	}
-	l := gate.bulk.try(fair.Caller(ctx), poolClass(int(min(max(n, sse.StoredSegment), plainBuffer))))
+	l := gate.bulk.try(callerOf(ctx), poolClass(int(min(max(n, sse.StoredSegment), plainBuffer))))
 	if l == nil {
 		return nil
 	}

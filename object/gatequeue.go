@@ -1,16 +1,46 @@
 package object
 
-import "slices"
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strings"
+
+	"objstore/internal/fair"
+)
 
 // A gate is shared among callers by the rule of fair.Pool: each may hold a multiple of what stays
 // free. It is no fair.Pool because it also evicts cached windows and stalled clients for those who
 // wait. The caller "" is the engine itself, and has no limit.
 //
+// One user's hosts can be callers of their own, inside the user's share. The RDMA transfers of a
+// host that has become unreachable all stall at once, and its whole job usually has one user.
+//
 // Invariant: a request waits only behind those of callers that hold no more than its own.
 const (
 	buffersHeldPerFree = 7 // a lone user gets 7/8: buffers are throughput
 	lookupsHeldPerFree = 3
+	hostHeldPerFree    = 3
 )
+
+// hostMark encloses the host at the start of a caller's name. No user's name begins with it.
+const hostMark = "\x00"
+
+// callerOf names the caller of a request: its user, or one host of its user.
+func callerOf(ctx context.Context) string {
+	if host := fair.Host(ctx); host != "" {
+		return hostMark + host + hostMark + fair.Caller(ctx)
+	}
+	return fair.Caller(ctx)
+}
+
+// userOf returns the user whose share a caller is part of.
+func userOf(caller string) string {
+	if rest, isHost := strings.CutPrefix(caller, hostMark); isHost {
+		_, caller, _ = strings.Cut(rest, hostMark)
+	}
+	return caller
+}
 
 // callerQueue holds one caller's waiters in arrival order.
 type callerQueue struct {
@@ -31,8 +61,11 @@ func (g *gate) admitsLocked(caller string, weight int64) bool {
 	if g.used.Load()+weight > g.size {
 		return false
 	}
-	held, left := g.mu.held[caller], g.size-g.busy()-weight
-	return held == 0 || g.heldPerFree == 0 || left >= weight && held+weight <= g.heldPerFree*left
+	user, left := userOf(caller), g.size-g.busy()-weight
+	within := func(held, perFree int64) bool {
+		return held == 0 || g.heldPerFree == 0 || left >= weight && held+weight <= perFree*left
+	}
+	return within(g.mu.held[user], g.heldPerFree) && (user == caller || within(g.mu.heldBy[caller], hostHeldPerFree))
 }
 
 // addLocked admits weight bytes, or returns them if it is negative.
@@ -44,17 +77,30 @@ func (g *gate) addLocked(caller string, weight int64) {
 }
 
 func (g *gate) chargeLocked(caller string, weight int64) {
-	if held := g.mu.held[caller] + weight; held > 0 && caller != "" {
-		g.mu.held[caller] = held
+	charge(g.mu.held, userOf(caller), weight)
+	charge(g.mu.heldBy, caller, weight)
+}
+
+func charge(held map[string]int64, name string, weight int64) {
+	if sum := held[name] + weight; sum > 0 && name != "" {
+		held[name] = sum
 	} else {
-		delete(g.mu.held, caller)
+		delete(held, name)
 	}
+}
+
+// compareLocked orders callers by what their users hold, and one user's by what they hold.
+func (g *gate) compareLocked(a, b string) int {
+	if userA, userB := userOf(a), userOf(b); userA != userB {
+		return cmp.Compare(g.mu.held[userA], g.mu.held[userB])
+	}
+	return cmp.Compare(g.mu.heldBy[a], g.mu.heldBy[b])
 }
 
 // nextLocked returns the queue of the waiting caller that holds the least, or nil.
 func (g *gate) nextLocked() (next *callerQueue) {
 	for _, q := range g.mu.queues {
-		if next == nil || g.mu.held[q.caller] < g.mu.held[next.caller] {
+		if next == nil || g.compareLocked(q.caller, next.caller) < 0 {
 			next = q
 		}
 	}
@@ -74,7 +120,7 @@ func (g *gate) wantedFrom(caller string) bool {
 
 func (g *gate) wantedFromLocked(caller string) bool {
 	next := g.nextLocked()
-	return next != nil && (caller == "" || g.mu.held[next.caller] <= g.mu.held[caller])
+	return next != nil && (caller == "" || g.compareLocked(next.caller, caller) <= 0)
 }
 
 // join acquires weight bytes, and returns nil, or stands in the queue for them.

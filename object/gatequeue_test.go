@@ -4,12 +4,14 @@ import (
 	"bytes"
 	"context"
 	"io"
+	"slices"
 	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"objstore/erasure"
+	"objstore/internal/fair"
 )
 
 // crowd runs 200 requests of the user "greedy" until end is called.
@@ -75,6 +77,42 @@ func TestOneUsersStalledRequestsDelayNoOtherUser(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestOneHostLeavesItsUsersOtherHostsRoomInsideTheUsersShare(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := newSharedGate(64, buffersHeldPerFree)
+		from := func(user, host string) context.Context {
+			return &fair.Context{Context: t.Context(), Caller: user, Host: host}
+		}
+		var leases []*lease
+		// fill takes all that a host may have, and leaves one of its requests waiting.
+		fill := func(user, host string) (n int) {
+			for ctx := from(user, host); ; n++ {
+				l := g.try(callerOf(ctx), 1)
+				if l == nil {
+					go func() {
+						if l, err := g.enter(ctx, 1, time.Hour); err == nil {
+							l.release()
+						}
+					}()
+					synctest.Wait()
+					return n
+				}
+				leases = append(leases, l)
+			}
+		}
+		got := []int{fill("job", "10.0.0.1"), fill("job", "10.0.0.2"), fill("job", "10.0.0.3"), fill("other", "")}
+		if want := []int{48, 8, 0, 7}; !slices.Equal(got, want) {
+			t.Errorf("three hosts of one user and another user got %v, expected %v", got, want)
+		}
+		for _, l := range leases {
+			l.release()
+		}
+		if synctest.Wait(); g.waiting.Load() != 0 || len(g.mu.held)+len(g.mu.heldBy) != 0 {
+			t.Errorf("at the end %d wait, and %v are held", g.waiting.Load(), g.mu.heldBy)
+		}
+	})
 }
 
 func TestAUsersStalledUploadsGiveWayToItsHealthyOnes(t *testing.T) {

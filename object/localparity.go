@@ -2,8 +2,6 @@ package object
 
 import (
 	"time"
-
-	"objstore/internal/fair"
 )
 
 // startWithLocalParity starts a healthy read of whole stripes with this node's parity shard in place of one remote data shard.
@@ -66,7 +64,7 @@ func (f *fetch) takeParityBuffer() bool {
 	if gate.scarce() {
 		return false
 	}
-	l := gate.bulk.try(fair.Caller(f.ctx), poolClass(f.size()))
+	l := gate.bulk.try(callerOf(f.ctx), poolClass(f.size()))
 	if l == nil {
 		return false
 	}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"slices"
 
-	"objstore/internal/fair"
 	"objstore/shard"
 )
 
@@ -113,11 +112,11 @@ func (r *reading) startNext(ctx context.Context) *claim {
 	if !ok {
 		return nil
 	}
-	if w := r.e.cache.join(fair.Caller(ctx), x); w != nil {
+	if w := r.e.cache.join(callerOf(ctx), x); w != nil {
 		return r.claim(w, true)
 	}
 	f := r.e.newFetch(x.src, windowAt(x.src.g, x.off, x.off+x.n, r.firstLevel(x.src.g)))
-	l := r.e.admit.read.bulk.try(fair.Caller(ctx), f.weight())
+	l := r.e.admit.read.bulk.try(callerOf(ctx), f.weight())
 	if l == nil {
 		return nil
 	}

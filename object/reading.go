@@ -7,7 +7,6 @@ import (
 	"sync"
 	"time"
 
-	"objstore/internal/fair"
 	"objstore/internal/oerr"
 )
 
@@ -118,7 +117,7 @@ func (r *reading) begin(ctx context.Context) (*claim, error) {
 	}
 	x, share := r.todo[0], !r.isSlow()
 	if share {
-		if w := r.e.cache.join(fair.Caller(ctx), x); w != nil {
+		if w := r.e.cache.join(callerOf(ctx), x); w != nil {
 			return r.claim(w, true), nil
 		}
 	}
@@ -173,7 +172,7 @@ func (r *reading) admit(ctx context.Context, src *source, off, end int64) (*fetc
 		if all := f.win.n == end-off && f.weight() <= smallSlab; sparing && !all && f.win.n > r.taken/earned {
 			continue
 		}
-		if l := gate.try(fair.Caller(ctx), min(f.weight(), gate.bulk.size)); l != nil {
+		if l := gate.try(callerOf(ctx), min(f.weight(), gate.bulk.size)); l != nil {
 			return f, l, nil
 		}
 	}
@@ -186,7 +185,7 @@ func (r *reading) admit(ctx context.Context, src *source, off, end int64) (*fetc
 func (r *reading) awaitMemory(ctx context.Context, weight int64, slow bool) (*lease, error) {
 	gate := r.e.admit.read
 	if slow { // the share of slow clients matters where memory is wanted
-		if l := gate.bulk.try(fair.Caller(ctx), weight); l != nil {
+		if l := gate.bulk.try(callerOf(ctx), weight); l != nil {
 			gate.slowDown(l)
 			return l, nil
 		}

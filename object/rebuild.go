@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"objstore/erasure"
-	"objstore/internal/fair"
 	"objstore/internal/oerr"
 )
 
@@ -35,7 +34,7 @@ func (f *fetch) dropRebuild() {
 // relocate copies a finished window into one new buffer, if there is room. A hung direct read keeps its region, so
 // its shard was rebuilt elsewhere; without the copy, the client would hold the memory for rebuilding.
 func (f *fetch) relocate(ctx context.Context) {
-	l := f.e.admit.read.try(fair.Caller(ctx), f.weight())
+	l := f.e.admit.read.try(callerOf(ctx), f.weight())
 	if l == nil {
 		return
 	}

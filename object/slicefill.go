@@ -5,7 +5,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"objstore/internal/fair"
 	"objstore/internal/ident"
 	"objstore/internal/parallel"
 	"objstore/shard"
@@ -144,7 +143,7 @@ func (s *slice) askNodes(parent context.Context, l *lease, nodes []*nodeReads) b
 func (s *slice) refetch(ctx context.Context, r *sliceRead) bool {
 	g := r.src.g
 	f := s.e.newFetch(r.src, window{r.bodyOff, min(int64(r.Length), g.BodyLen-r.bodyOff)})
-	l := s.e.admit.read.try(fair.Caller(ctx), f.weight())
+	l := s.e.admit.read.try(callerOf(ctx), f.weight())
 	if l == nil || f.fill(ctx, l) != nil {
 		return false
 	}

@@ -3,8 +3,6 @@ package object
 import (
 	"context"
 	"time"
-
-	"objstore/internal/fair"
 )
 
 // Shares of the memory for puts, and of that for reads. All are starting values.
@@ -65,7 +63,7 @@ func (p *splitGate) enter(ctx context.Context, weight int64, slow bool, timeout 
 	case !p.isSmall(weight):
 		return p.bulk.enter(ctx, weight, timeout)
 	}
-	if l := p.try(fair.Caller(ctx), weight); l != nil {
+	if l := p.try(callerOf(ctx), weight); l != nil {
 		return l, nil
 	}
 	return p.small.enter(ctx, weight, timeout)

@@ -4,8 +4,6 @@ import (
 	"context"
 	"io"
 	"time"
-
-	"objstore/internal/fair"
 )
 
 // How bodies show that they come, when there is no memory for their slab. Starting values.
@@ -26,7 +24,7 @@ func divide(size int64) (trial *gate, put *splitGate) {
 func (e *Engine) admitPut(ctx context.Context, weight int64, in *intake) (*lease, error) {
 	put, timeout := e.admit.put, in.admitTimeout
 	if !in.slow && !in.lazy && !in.pulled && !put.isSmall(weight) {
-		if l := put.bulk.try(fair.Caller(ctx), weight); l != nil {
+		if l := put.bulk.try(callerOf(ctx), weight); l != nil {
 			return l, nil
 		}
 		began := time.Now()

@@ -31,6 +31,9 @@ const (
 func (q *request) takeSlot() error {
 	name := cmp.Or(q.callerName(), anonymousCaller)
 	q.caller.Caller = name
+	if q.hasRDMAToken() {
+		q.caller.Host, _, _ = net.SplitHostPort(q.r.RemoteAddr) // without one, only the user's share applies
+	}
 	fair.ClaimConnection(q.r.Context(), name)
 	var ok bool
 	if q.slot, ok = q.h.slots.TryAcquire(name, 1); ok {

@@ -21,6 +21,7 @@ import (
 	"time"
 
 	"objstore/client"
+	"objstore/e2e/internal/release"
 	"objstore/internal/patience"
 	"objstore/internal/testcluster"
 	"objstore/internal/verbs/double"
@@ -57,6 +58,7 @@ func isolate(m *testing.M) int {
 	if err := double.Prepare(lib); err != nil {
 		return double.Absent(m, err)
 	}
+	_, _ = release.Binary(release.V03) // the build may need the network; the tests that use it report an error
 	return testcluster.RunIsolated(func(base []string, fabric string) []string {
 		return double.Env(base, lib, fabric, devices)
 	})

@@ -12,6 +12,7 @@ type (
 type Context struct {
 	context.Context
 	Caller string
+	Host   string // if set, the caller's requests from this address get only a part of its buffers
 }
 
 // Value implements context.Context.
@@ -26,6 +27,14 @@ func (c *Context) Value(key any) any {
 func Caller(ctx context.Context) string {
 	if c, ok := ctx.Value(callerKey{}).(*Context); ok {
 		return c.Caller
+	}
+	return ""
+}
+
+// Host returns the host of the nearest Context, or "".
+func Host(ctx context.Context) string {
+	if c, ok := ctx.Value(callerKey{}).(*Context); ok {
+		return c.Host
 	}
 	return ""
 }
