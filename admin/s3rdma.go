@@ -75,7 +75,7 @@ func (e emitter) s3RDMA(s *S3RDMAStats) {
 			e.s3RDMASelfTests(p.Name, p.Link.SelfTests)
 		}
 		if p.Paths != nil {
-			e.s3RDMAPaths(p.Name, p.Paths)
+			e.s3RDMAPaths(p)
 		}
 	}
 	e.gauge("s3_rdma_staging_bytes", "Staging memory.", float64(s.StagingBytes))

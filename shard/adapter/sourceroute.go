@@ -32,7 +32,7 @@ func RouteFrom(source, dest netip.Addr) (SourceRoute, error) {
 	if err != nil {
 		return SourceRoute{}, fmt.Errorf("netlink socket: %w", err)
 	}
-	defer unix.Close(fd)
+	defer func() { _ = unix.Close(fd) }() // nothing is buffered
 	local, err := getRoute(fd, routeRequest(netip.Addr{}, source, 0))
 	if err != nil {
 		return SourceRoute{}, fmt.Errorf("looking up the interface of %s: %w", source, err)

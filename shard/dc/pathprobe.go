@@ -44,9 +44,9 @@ func (d *device) probePath(ctx context.Context, s Spec) {
 		}
 		return
 	}
-	defer o.Close()
 	postBy := s.Began.Add(s.Budget)
 	_ = o.inTurn(o.ctx, postBy, func() error { return o.writeNothing(o.ctx, postBy) }) // inTurn records the result
+	_ = o.Close()                                                                      // its stream was not used
 }
 
 func (o *Order) writeNothing(ctx context.Context, postBy time.Time) error {
