@@ -24,7 +24,7 @@ var (
 	costVolume   = flag.String("cost-volume", "512MiB", "bytes of each slice of PUTs or cold GETs")
 	costProfile  = flag.String("cost-profile", "", "leave each node's CPU profiles of the first round in this `folder`")
 	costPerf     = flag.String("cost-perf", "", "run one more slice of each row under perf record, into this `folder`")
-	costPaths    = flag.String("cost-paths", "http-tcp,rdma-tcp,rdma-rdma,direct-rdma", "transports, to the client and between nodes")
+	costPaths    = flag.String("cost-paths", "http-tcp,unsigned-tcp,rdma-tcp,rdma-rdma,direct-rdma", "transports, to the client and between nodes")
 	costStreams  = flag.Int("cost-streams", 0, "requests at once through one gateway; 0 spreads two over several")
 	costRows     = flag.String("cost-rows", "", "rows as OP:SIZE:PATH[:STREAMS], instead of all combinations of operations, sizes and paths")
 	costNodes    = flag.Int("cost-nodes", 4, "nodes of each cluster: 4 (2+2) or 12 (8+4)")
@@ -117,13 +117,14 @@ func TestWhatServingCosts(t *testing.T) {
 	}
 }
 
-// selectCostRows returns the rows that the flags ask for, without PUTs by direct placement.
+// selectCostRows returns the rows that the flags ask for, without PUTs by direct placement and unsigned GETs,
+// which equal other rows.
 func selectCostRows(t *testing.T) (rows []costRow) {
 	add := func(r costRow) {
 		if _, known := costSettings[r.via]; !known || costGateways[r.op] == nil || r.size < 1 || r.streams < 0 {
 			t.Fatalf("invalid row %+v; the operations are %v, and the paths %v", r, slices.Sorted(maps.Keys(costGateways)), slices.Sorted(maps.Keys(costSettings)))
 		}
-		if (r.isGet() || r.via != "direct-rdma") && !slices.Contains(rows, r) {
+		if (r.isGet() && r.via != "unsigned-tcp" || !r.isGet() && r.via != "direct-rdma") && !slices.Contains(rows, r) {
 			rows = append(rows, r)
 		}
 	}

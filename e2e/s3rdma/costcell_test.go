@@ -112,7 +112,7 @@ func (c costCell) request(i int, get bool) (err error) {
 	default:
 		res, err = cl.Put(context.Background(), "bucket", c.key(i), buf, int(c.size))
 	}
-	if err == nil && (res.Bytes != c.requestBytes() || res.RDMA == (c.path.edge == "http")) {
+	if err == nil && (res.Bytes != c.requestBytes() || res.RDMA == c.path.overHTTP()) {
 		err = fmt.Errorf("unexpected result %+v", res)
 	}
 	return err

@@ -20,10 +20,11 @@ import (
 
 // costSettings has the node settings of each path. Paths with equal settings share a cluster.
 var costSettings = map[string]string{
-	"http-tcp":    "",
-	"rdma-tcp":    "",
-	"rdma-rdma":   "OBJ_RDMA_INTERNODE=on",
-	"direct-rdma": "OBJ_RDMA_INTERNODE=on OBJ_S3_RDMA_DIRECT=on",
+	"http-tcp":     "",
+	"unsigned-tcp": "",
+	"rdma-tcp":     "",
+	"rdma-rdma":    "OBJ_RDMA_INTERNODE=on",
+	"direct-rdma":  "OBJ_RDMA_INTERNODE=on OBJ_S3_RDMA_DIRECT=on",
 }
 
 // costDataShards is the number of data shards in a cluster of each supported size.
@@ -32,7 +33,7 @@ var costDataShards = map[int]int{4: 2, 12: 8}
 // costPath is one combination of transports on one binary.
 type costPath struct {
 	*cluster
-	edge   string // http, rdma, or direct (RDMA with direct placement)
+	edge   string // http, unsigned (HTTP with UNSIGNED-PAYLOAD), rdma, or direct (RDMA with direct placement)
 	shards string // tcp or rdma
 
 	clients [costGatewayNodes]*client.Client
@@ -46,6 +47,8 @@ type costBufferKey struct {
 }
 
 func (p *costPath) String() string { return p.edge + "-" + p.shards }
+
+func (p *costPath) overHTTP() bool { return p.edge == "http" || p.edge == "unsigned" }
 
 // costTestbed starts each cluster when a row first needs it.
 type costTestbed struct {
@@ -75,7 +78,7 @@ func (b *costTestbed) path(name, baseline string) *costPath {
 		(&railCluster{cluster: p.cluster}).waitRails(1)
 	}
 	for i := range p.clients {
-		p.clients[i] = p.client(i, func(cfg *client.Config) { cfg.SignPayload, cfg.HTTPOnly = true, p.edge == "http" })
+		p.clients[i] = p.client(i, func(cfg *client.Config) { cfg.SignPayload, cfg.HTTPOnly = p.edge != "unsigned", p.overHTTP() })
 	}
 	b.paths[[2]string{name, baseline}] = p
 	return p

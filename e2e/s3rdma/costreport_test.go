@@ -22,7 +22,7 @@ func median(v []float64) float64 {
 }
 
 const costLegend = `- server: without the device's threads, whose work a real adapter does without the CPU.
-- ratio: server divided by that of HTTP with TCP in the same round.
+- ratio: server divided by that of signed HTTP with TCP in the same round.
 - spread: the range of server over the rounds. Above 25 %, other work disturbed the run.
 - idle: the part of server that Raft ticks, gossip and timers would have used anyway.
 - device: the device's threads.
@@ -74,7 +74,8 @@ func formatMedian(format string, v []float64) string {
 func (r costRow) title() string {
 	op := map[string]string{"get": "GET %s, warm", "get-cold": "GET %s, cold", "get-each": "GET %s, many objects",
 		"put-fast": "PUT %s, no MD5", "put-md5": "PUT %s, MD5"}[r.op]
-	via := map[string]string{"http-tcp": "HTTP %s", "rdma-tcp": "RDMA %s, TCP between nodes", "rdma-rdma": "RDMA %s", "direct-rdma": "RDMA %s, direct placement"}[r.via]
+	via := map[string]string{"http-tcp": "HTTP %s", "unsigned-tcp": "HTTP %s, unsigned",
+		"rdma-tcp": "RDMA %s, TCP between nodes", "rdma-rdma": "RDMA %s", "direct-rdma": "RDMA %s, direct placement"}[r.via]
 	size := config.FormatSize(r.size)
 	unit := strings.TrimLeft(size, "0123456789")
 	size = strings.TrimSpace(strings.TrimSuffix(size, unit) + " " + unit)
@@ -116,7 +117,7 @@ func (res *costResults) markdown() string {
 	load, _ := os.ReadFile("/proc/loadavg") // empty where it cannot be read
 	fmt.Fprintf(&b, "# Server CPU time with emulated RDMA, %s\n\n%d nodes and the client on one machine: %d cores, Linux %s, %s, load %.14s.\n",
 		time.Now().UTC().Format(time.DateTime), *costNodes, runtime.NumCPU(), kernel, runtime.Version(), load)
-	fmt.Fprintf(&b, "Medians of %d slices of %s (cached GETs: %d times as much), %d requests at once. HTTP signs its payloads, and TCP is plaintext.\n",
+	fmt.Fprintf(&b, "Medians of %d slices of %s (cached GETs: %d times as much), %d requests at once. The client http signs its payloads, and TCP is plaintext.\n",
 		len(res.ours[res.rows[0]]), *costVolume, costGetVolume, costWorkers)
 	if *costEnv != "" {
 		fmt.Fprintf(&b, "These settings override that for the binary under test: %s.\n", *costEnv)
