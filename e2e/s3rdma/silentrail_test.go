@@ -49,12 +49,25 @@ func startRoutedRails(t *testing.T) *railCluster {
 	return c
 }
 
+// burstUntil runs bursts until check succeeds. Each stores 64 MiB, so their number is limited.
+func (c *railCluster) burstUntil(what string, check func() error) {
+	c.t.Helper()
+	const maxBursts = 25
+	var err error
+	for range maxBursts {
+		c.burst()
+		if err = check(); err == nil {
+			return
+		}
+	}
+	c.t.Fatalf("%s, after %d bursts: %v", what, maxBursts, err)
+}
+
 // awaitFirstNodeUses runs PUTs and GETs until the first node has read and served shards at exactly these addresses.
 func (c *railCluster) awaitFirstNodeUses(addresses ...string) {
 	c.t.Helper()
 	c.earlier += len(c.shardReads())
-	c.poll("shards on "+strings.Join(addresses, " and "), func() error {
-		c.burst()
+	c.burstUntil("shards on "+strings.Join(addresses, " and "), func() error {
 		read, served := map[string]bool{}, map[string]bool{}
 		for _, a := range c.shardReads() {
 			read[a.Requester.GID.Unmap().String()], served[a.Responder.GID.Unmap().String()] = true, true
@@ -73,8 +86,7 @@ func (c *railCluster) awaitFirstNodeUses(addresses ...string) {
 func (c *railCluster) awaitBadPaths(bad func(from, to uint32, rail string) bool) {
 	c.t.Helper()
 	args := c.inside(c.bin, "admin", "info", "--json", "--dir", c.nodes[0].dir)
-	c.poll("the state of the paths", func() error {
-		c.burst()
+	c.burstUntil("the state of the paths", func() error {
 		out, err := exec.Command(args[0], args[1:]...).Output()
 		if err != nil {
 			return err
