@@ -62,7 +62,7 @@ const (
 
 // Derive returns a copy of s in which every size that the operator did not set is derived from m. It is a pure function.
 // If even the smallest sizes do not fit, it returns them, and Warnings says so.
-// docs/decisions/0016-memory-from-the-machine.md has the rules.
+// docs/operations/memory.md has the rules.
 func (s *Settings) Derive(m Machine) *Settings {
 	out := *s
 	m.MemoryBytes -= m.MemoryBytes % (2 * mib)                                                  // whole steps of the request limit keep the result monotonic
