@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net/http"
 	"os"
 	"path/filepath"
 	"slices"
@@ -61,7 +62,7 @@ func encryptByPrefix(stack *middleware.Stack) error {
 			r.Header.Set(header, "aws:kms")
 			r.Header.Set(header+"-Aws-Kms-Key-Id", namedKey)
 			r.Header.Set(header+"-Context", encode([]byte(`{"team":"storage"}`)))
-		case r.Method != "DELETE" && strings.Contains(r.URL.Path, sseC):
+		case r.Method != http.MethodDelete && strings.Contains(r.URL.Path, sseC):
 			setCustomerKey(header)
 		}
 		if strings.Contains(r.Header.Get("X-Amz-Copy-Source"), strings.TrimSuffix(sseC, "/")) {
