@@ -195,7 +195,7 @@ func TestRCAvoidsASilentPortUntilItHeals(t *testing.T) {
 func TestDirectPlacementAvoidsASilentPortUntilItHeals(t *testing.T) {
 	c := startTwoPorts(t, client.TransportDC, routesBySource, "OBJ_S3_RDMA_DIRECT=on")
 	c.checkSilentPort("GET")
-	if d := c.portReport().Direct; d.All == 0 || d.Partly+d.None > 3 {
+	if d := c.portReport().Direct; d.All <= 20*(d.Partly+d.None) {
 		t.Errorf("%+v, expected that nearly every GET was placed", d)
 	}
 }
