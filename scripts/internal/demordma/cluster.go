@@ -40,6 +40,8 @@ func (c *cluster) start(ctx context.Context, binary string, enter []string) erro
 			Env: append(deviceEnv(c.dir, nodeDevices(i)), double.EnvFaults+"="+faultsFile(name), "OBJ_RDMA_INTERNODE=on",
 				// The emulated adapter has no PFC configuration to read the class from.
 				"OBJ_RDMA_TRAFFIC_CLASS=104",
+				// A repeated GET would fill the cache, whose buffers look like a transfer in flight.
+				testcluster.NoCache,
 				// The nodes share one machine and one disk. Each sizes its memory for one core and
 				// claims little space.
 				"GOMAXPROCS=1", "OBJ_DRIVE_BALLAST_BYTES=16MiB", "OBJ_DRIVE_RESERVE_BYTES=64MiB",
