@@ -76,7 +76,7 @@ func (f *Fabric) connect(ctx context.Context, p Side) (*Conn, error) {
 		if !clientport.Unresolved(err) {
 			return nil, err
 		}
-		f.ports.Health.Failed(at.port.PathTo(at.to), anyTarget)
+		f.ports.Health.Failed(at.port.PathTo(at.to), clientport.AnyConnection)
 		unresolved = &dc.PortError{Port: at.port.Name.String(), Err: err}
 	}
 	return nil, unresolved

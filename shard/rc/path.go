@@ -14,8 +14,6 @@ import (
 )
 
 const (
-	// anyTarget stands for all connections of a client in clientport.Health.
-	anyTarget = 0
 	// transfersPerTrial is how many transfers must avoid a failed path before one tests it. A test
 	// can cost two declines, so fewer than 5 % of requests see one.
 	transfersPerTrial = 50
@@ -181,5 +179,5 @@ func (t *Transfer) executeOnPath(ctx context.Context, postBy time.Time, batch []
 
 func (t *Transfer) attempt(ctx context.Context, run func() error) error {
 	at := t.c.at
-	return t.c.f.ports.Health.Attempt(ctx, at.port.PathTo(at.to), anyTarget, run)
+	return t.c.f.ports.Health.Attempt(ctx, at.port.PathTo(at.to), clientport.AnyConnection, run)
 }

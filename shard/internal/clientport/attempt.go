@@ -35,8 +35,12 @@ func (e *PortError) Error() string { return "port " + e.Port + ": " + e.Err.Erro
 // Unwrap returns the cause.
 func (e *PortError) Unwrap() error { return e.Err }
 
-// target is a DC target, or with the number 0 all RC connections, at the end of a path. Each
-// process has its own DC target, so one with a wrong key does not affect others on its host.
+// AnyConnection is the target number of all RC connections. It never becomes silent: connections of
+// one address belong to different processes and users, and each ends with its first failure anyway.
+const AnyConnection = 0
+
+// target is a DC target at the end of a path. Each process has its own, so one with a wrong key
+// does not affect others on its host.
 type target struct {
 	Path
 	number uint32
@@ -69,7 +73,7 @@ func (h *Health) silenceLocked(t target, now time.Time) {
 // Attempt calls run, which posts one batch under ctx, and records what its result says about the
 // path. number is as for Failed. An error is a *PortError.
 //
-// A batch to a silent target holds its resources through all of the adapter's retries. So after
+// A batch to a silent DC target holds its resources through all of the adapter's retries. So after
 // such a failure only one batch at a time, the trial, may try the target. The others fail with
 // verbs.StatusRetryExceeded without running. The first answer ends the restriction.
 func (h *Health) Attempt(ctx context.Context, path Path, number uint32, run func() error) error {

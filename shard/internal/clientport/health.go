@@ -124,7 +124,7 @@ func (h *Health) newSchedule(now time.Time) schedule {
 }
 
 // Failed records that a target gave no answer on a path, or that its address was not resolved.
-// The target is a DC target's number, or 0 for RC.
+// The target is a DC target's number, or AnyConnection.
 func (h *Health) Failed(path Path, number uint32) {
 	now := time.Now()
 	h.mu.Lock()
@@ -144,7 +144,9 @@ func (h *Health) Failed(path Path, number uint32) {
 	if !p.suspect() && !slices.Contains(p.streak, path.Client) {
 		p.streak, p.retry = append(p.streak, path.Client), h.newSchedule(now)
 	}
-	h.silenceLocked(target{path, number}, now)
+	if number != AnyConnection {
+		h.silenceLocked(target{path, number}, now)
+	}
 }
 
 // evictFailureLocked forgets the path whose last failure is the oldest.

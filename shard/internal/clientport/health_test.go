@@ -210,6 +210,21 @@ func TestASilentTargetGetsOneBatchAtATime(t *testing.T) {
 	})
 }
 
+// One process keeps using RC connections whose queue pairs are gone, while another on its host is healthy.
+func TestADeadConnectionFailsNoOtherConnectionOfItsAddress(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h, path, retries := NewHealth(0, nil), pathOf("a", 1), make(chan error)
+		defer close(retries)
+		h.ends(path, AnyConnection, noAnswer)
+		h.expectGrade(t, path, pathFailed) // it still counts for the choice of a port
+		go func() { _ = h.Attempt(t.Context(), path, AnyConnection, func() error { return <-retries }) }()
+		synctest.Wait()
+		if err := h.Attempt(t.Context(), path, AnyConnection, func() error { return nil }); err != nil {
+			t.Errorf("the healthy connection: %v", err)
+		}
+	})
+}
+
 func TestHealthIsBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := NewHealth(0, nil)
