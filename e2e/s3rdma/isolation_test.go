@@ -26,7 +26,7 @@ const (
 // working or silent, while another sends one GET after the other. It compares the slowest of those.
 func TestHowABurstDelaysAnotherClient(t *testing.T) {
 	if *isolationRounds == 0 {
-		t.Skip("a measurement; -args -isolation 15 runs it")
+		t.Skip("a measurement; -args -isolation 81 runs it")
 	}
 	c := start(t, 1, "OBJ_MAX_REQUESTS=2048")
 	if out, err := exec.Command("ip", "addr", "add", burstAddr+"/24", "dev", "clients").CombinedOutput(); err != nil {
