@@ -203,8 +203,9 @@ func (w *worker) list(ctx context.Context) (int64, error) {
 	}
 	keys := int64(bytes.Count(w.page, []byte("<Key>")))
 	w.keys += keys
+	first := w.token == ""
 	w.token = element(w.page, "NextContinuationToken")
-	if keys == 0 {
+	if keys == 0 && first && w.token == "" { // S3 allows empty pages within a longer listing
 		return 0, fmt.Errorf("list: a page without keys: %.200s", w.page)
 	}
 	return int64(len(w.page)), nil
