@@ -216,9 +216,9 @@ func (e emitter) drive(d DriveStats) {
 	l := []string{"drive", id(d.Drive), "path", d.Path}
 	e.gauge("drive_capacity_bytes", "Size of the drive's file system.", float64(d.CapacityBytes), l...)
 	e.gauge("drive_free_bytes", "Free space of the drive's file system.", float64(d.FreeBytes), l...)
-	e.gauge("drive_shards", "Sealed shards on the drive.", float64(d.Shards), l...)
-	e.gauge("drive_shard_bytes", "Bytes of sealed shards on the drive.", float64(d.ShardBytes), l...)
-	e.gauge("drive_fenced", "1 when the drive is fenced and accepts no writes.", flag(d.Fenced), l...)
+	e.gauge("drive_shards", "Completely written shards on the drive.", float64(d.Shards), l...)
+	e.gauge("drive_shard_bytes", "Bytes of completely written shards on the drive.", float64(d.ShardBytes), l...)
+	e.gauge("drive_fenced", "1 when the drive is fenced and accepts no new shards.", flag(d.Fenced), l...)
 	e.gauge("drive_stuck_operations", "Operations that are past their deadline.", float64(d.Stuck), l...)
 	e.counter("drive_reads_total", "Reads.", float64(d.Reads), l...)
 	e.counter("drive_read_bytes_total", "Bytes read.", float64(d.ReadBytes), l...)

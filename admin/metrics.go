@@ -91,7 +91,7 @@ func NewMetrics(reg prometheus.Registerer, runtime bool) (*Metrics, error) {
 		shardTime:   counter("shard_seconds_total", "Total duration of shard transfers.", "transport", "op"),
 		fallbacks:   counter("shard_fallback_total", "Shards that fell back from RDMA to TCP, wholly or in part; each counted once, at the gateway.", "reason"),
 		wireRefused: counter("cluster_connections_refused_total", "Internode connections refused, by reason.", "reason"),
-		events:      counter("cluster_events_total", "Events of the engines, by name.", "event"),
+		events:      counter("cluster_events_total", "Internal events of this node, by name, such as drive_fenced or ballast_released.", "event"),
 	}
 	all := []prometheus.Collector{m.s3Requests, m.s3Seconds, m.s3In, m.s3Out, m.inFlight, m.s3RDMA, m.s3RDMAFail, m.shardBytes, m.shardOps, m.shardTime, m.fallbacks,
 		m.wireRefused, m.events, m.s3Entries}

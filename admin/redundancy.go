@@ -75,7 +75,7 @@ func (e emitter) health(h *HealthStats) {
 		e.gauge("cluster_health", "1 for the status that admin info reports. Only the leader of group 0 exports it.", flag(h.Status == status), "status", string(status))
 	}
 	e.gauge("cluster_drives_unavailable", "Drives whose shards cannot be read, or whose inventory is unfinished.", float64(h.UnavailableDrives))
-	e.gauge("cluster_drives_nearly_full", "Drives with less than 15 % of their capacity free.", float64(h.NearlyFullDrives))
+	e.gauge("cluster_drives_nearly_full", "Drives with less than 15 % of their capacity free. This threshold only causes a warning.", float64(h.NearlyFullDrives))
 	e.gauge("cluster_pgs_degraded", "Placement groups with an unavailable drive or an unfinished rebuild.", float64(h.DegradedPGs))
 	e.gauge("cluster_pgs_unreadable", "Placement groups with more unavailable drives than parity shards.", float64(h.UnreadablePGs))
 	e.gauge("cluster_drives_out", "Drives that the cluster has stopped waiting for, until they work again or are removed.", float64(h.OutDrives))

@@ -70,7 +70,7 @@ func (e emitter) s3RDMA(s *S3RDMAStats) {
 		e.gauge("s3_rdma_initiators_free", "DC initiators of the port that are idle and usable.", float64(p.Free), l...)
 		e.counter("s3_rdma_device_failures_total", "Times that the port's device failed and was closed; DC and RC count separately.", float64(p.DeviceFailures), l...)
 		e.counter("s3_rdma_device_reopened_total", "Times that the port's device was opened again after it failed.", float64(p.Reopened), l...)
-		e.gauge("s3_rdma_devices_unclosed", "Devices that failed and could not be closed yet; with five the port stays down until they close or the node restarts.", float64(p.Unclosed), l...)
+		e.gauge("s3_rdma_devices_unclosed", "Old handles of the port's device that could not be closed yet after a failure; with five the port stays down until they close or the node restarts.", float64(p.Unclosed), l...)
 		if p.Link != nil {
 			e.s3RDMASelfTests(p.Name, p.Link.SelfTests)
 		}

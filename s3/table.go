@@ -38,7 +38,7 @@ const (
 	listParams     = "prefix delimiter max-keys encoding-type"
 	aclNote        = "Accepts only an [ACL that changes nothing](#acls)."
 	metadataNote   = "MinIO's `metadata=true` adds the headers and tags that the caller may read, in pages of up to 100 keys."
-	fastNote       = "The ETag is the MD5. With `OBJ_S3_ETAG=fast` or the signed header `x-amz-objstore-etag: fast` it is usually opaque."
+	fastNote       = "The ETag is the MD5. With `OBJ_S3_ETAG=fast` or the signed header `x-amz-objstore-etag: fast` it is usually opaque. With SSE-KMS or SSE-C it is always random."
 	responseParams = "response-content-type response-content-language response-expires response-cache-control response-content-disposition response-content-encoding"
 )
 

@@ -24,7 +24,7 @@ var (
 	storeRequests  = scope{"uploads, copies, CreateBucket", func(op *operation) bool {
 		return op.method == http.MethodPut || op.method == http.MethodPost && op.level == onObject
 	}}
-	unconditionalWrites = scope{"writes that are not marked conditional", func(op *operation) bool { return op.writes() && !op.ifs }}
+	unconditionalWrites = scope{"writes other than the [conditional writes](#supported-operations)", func(op *operation) bool { return op.writes() && !op.ifs }}
 	copyRequests        = scope{"copies", func(op *operation) bool { return op.header == "X-Amz-Copy-Source" }}
 	objectCreations     = scope{"PutObject, PostObject, CopyObject, CreateMultipartUpload", func(op *operation) bool {
 		return op.name == "PutObject" || op.name == "PostObject" || op.name == "CopyObject" || op.name == "CreateMultipartUpload"

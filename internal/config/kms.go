@@ -24,7 +24,7 @@ func kmsTable(s *Settings) []entry {
 		textEntry("OBJ_KMS_VAULT_CA_FILE", &s.KMSVaultCAFile, "", parse.Path,
 			"PEM certificates that verify Vault, instead of the system's."),
 		durationEntry("OBJ_KMS_CACHE_TIME", &s.KMSCacheTime, 5*time.Minute, time.Second, 24*time.Hour,
-			"How long a node keeps unwrapped bucket keys."),
+			"How long a node keeps a bucket's encryption key in memory after the master key has decrypted it."),
 	}
 }
 

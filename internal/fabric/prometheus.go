@@ -16,7 +16,7 @@ func (r *Report) WritePrometheus(w io.Writer) error {
 	fmt.Fprintf(&b, "objstore_pfc_check_status %d\n", r.Exit)
 	b.WriteString("# HELP objstore_pfc_check_taken_seconds When the last run was, in seconds since 1970.\n# TYPE objstore_pfc_check_taken_seconds gauge\n")
 	fmt.Fprintf(&b, "objstore_pfc_check_taken_seconds %d\n", r.Taken.Unix())
-	b.WriteString("# HELP objstore_pfc_check_result One finding; its verdict is a label.\n# TYPE objstore_pfc_check_result gauge\n")
+	b.WriteString("# HELP objstore_pfc_check_result Always 1, with one series for each finding; its verdict is a label.\n# TYPE objstore_pfc_check_result gauge\n")
 	var lines []string
 	for _, x := range r.Results {
 		lines = append(lines, fmt.Sprintf("objstore_pfc_check_result{check=%s,layer=%s,host=%s,subject=%s,verdict=%s,accepted=\"%t\"} 1\n",

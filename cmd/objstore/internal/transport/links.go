@@ -91,7 +91,7 @@ func (t *Transport) logChange(from wire.PathState, l Link) {
 
 // LinkCollector returns a metric that counts links, usually those of Transport.Links.
 func LinkCollector(links func() []Link) prometheus.Collector {
-	desc := prometheus.NewDesc("objstore_cluster_links", "Links to other nodes.", []string{"port", "state"}, nil)
+	desc := prometheus.NewDesc("objstore_cluster_links", "Links to other nodes, by state. The port is internode, gossip-tcp, gossip-udp or rdma; rdma counts each RDMA path.", []string{"port", "state"}, nil)
 	return prometheus.CollectorFunc(func(out chan<- prometheus.Metric) {
 		count := map[[2]string]float64{{PortInternode, string(wire.PathRelayed)}: 0}
 		for _, port := range []string{PortInternode, PortGossipTCP, PortGossipUDP} {
