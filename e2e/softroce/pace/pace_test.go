@@ -152,12 +152,9 @@ func (n *node) able(t *testing.T) bool {
 }
 
 // streams is how many shards of a size are under way at one time, so that posted READs are. Each MiB is offered by itself,
-// up to 4 of a write and 2 of a read (shard/tcp), and is as many READs as there are queue pairs.
-func streams(dir direction, size int) int {
-	window := 4
-	if dir == get {
-		window = 2
-	}
+// up to 4 of a write or a read (shard/tcp), and is as many READs as there are queue pairs.
+func streams(size int) int {
+	const window = 4
 	return posted / min(size/appendOf, window)
 }
 
@@ -225,7 +222,7 @@ func (n *node) move(ctx context.Context, m *memory, dir direction, size int) (fl
 			b.Release()
 		}
 	}()
-	for range streams(dir, size) {
+	for range streams(size) {
 		b, err := n.put.Get(ctx, size)
 		if err != nil {
 			return 0, err
