@@ -48,7 +48,7 @@ shards are then rebuilt on it. It can receive metadata replicas again, unless th
 A drive that has failed is opened again first; its node needs no restart. A drive whose metadata had an I/O error while in use
 cannot be unfenced and must be replaced.`),
 		newDriveCommand(e, admin.DriveFence, "stop writes to a drive and rebuild its data elsewhere", `
-Stop all writes to the drive, move its metadata replicas to other drives, and rebuild its shards there at once. Its shards can
+Stop writing shards to the drive, move its metadata replicas to other drives, and rebuild its shards there at once. Its shards can
 still be read meanwhile. objstore admin info says so if the rebuild is held, as it is without a spare failure domain.
 
 Fence the drives of a lost node to start their rebuild before OBJ_REBUILD_AFTER. To retire a drive that works, drain it instead.

@@ -75,7 +75,7 @@ groups:
         expr: objstore_drive_fenced == 1
         labels: {severity: critical}
         annotations:
-          summary: "drive {{ $labels.drive }} ({{ $labels.path }}) of {{ $labels.instance }} is fenced and accepts no writes: objstore admin info shows the cause"
+          summary: "drive {{ $labels.drive }} ({{ $labels.path }}) of {{ $labels.instance }} is fenced and accepts no new shards: objstore admin info shows the cause"
       - alert: ObjstoreDriveStuck
         expr: objstore_drive_stuck_operations > 0
         for: 2m

@@ -113,7 +113,7 @@ func (d *drive) applyMap(v *cluster.View) error {
 	case fencedIn(v, d.Folder):
 		if !d.mapFenced && d.broken() == nil {
 			d.m.cfg.Event("drive_fenced")
-			d.m.cfg.Log.Error("drive is fenced: it accepts no writes until you lift the fence or replace it (objstore admin drive --help)", "drive", d.Drive)
+			d.m.cfg.Log.Error("drive is fenced: it accepts no new shards until you lift the fence or replace it (objstore admin drive --help)", "drive", d.Drive)
 		}
 		d.mapFenced = true
 		return shards.Fence(d.Drive, errMapFence)
