@@ -90,7 +90,7 @@ func TestTheAPIPageListsEveryRoute(t *testing.T) {
 
 func TestTheAPIPageListsEveryErrorStatus(t *testing.T) {
 	kinds := map[int][]string{}
-	for k := oerr.Internal; k <= oerr.Conflict; k++ {
+	for k := oerr.Internal; k <= oerr.EncryptionChanged; k++ {
 		kinds[statusOf(k)] = append(kinds[statusOf(k)], "`"+k.String()+"`")
 	}
 	kinds[statusOf(oerr.Internal)] = []string{"any other kind"}

@@ -210,7 +210,7 @@ func s3RDMATable(s *Settings) []entry {
 		choiceEntry("OBJ_S3_RDMA", &s.S3RDMA, "auto",
 			"`auto` (or `on`) serves RDMA requests if the node has an adapter, and declines them otherwise. `off` declines them all.", "auto", "off"),
 		choiceEntry("OBJ_S3_RDMA_DECLINE", &s.S3RDMADecline, "error",
-			"Status of a declined request: `error` is 501 and `ok` is 200. Use `ok` only for Cloudian's SDK: clients that ignore x-amz-rdma-reply see success although no data moved.", "error", "ok"),
+			"Status of a declined request: `error` is 501 and `ok` is 200. Overload gets 503 with either. Use `ok` only for Cloudian's SDK: clients that ignore x-amz-rdma-reply see success although no data moved.", "error", "ok"),
 		textEntry("OBJ_S3_RDMA_DEVICES", &s.S3RDMADevices, "", readList(ParseRDMAPorts),
 			"Ports that serve clients, as a list of `DEVICE[:PORT][@ADDRESS]`. The address selects the GID. If empty, every capable active port is used."),
 		choiceEntry("OBJ_S3_RDMA_PEER", &s.S3RDMAPeer, "address",
