@@ -3,14 +3,14 @@
 // can read everything until the upgrade is finalized.
 //
 // Levels 1 to 3 are released, and therefore frozen: a binary that reports one of them must understand everything that
-// is written at it. The next change to a stored format, a Raft command or its result goes into level 4: raise Newest,
-// and give the feature a constant of that level. See docs/compatibility.md.
+// is written at it. Every change to a stored format, a Raft command or its result goes into level 4, and gets a
+// constant of that level. See docs/compatibility.md.
 package format
 
 // The range of levels that this binary supports.
 const (
 	Oldest = 1 // release 0.1
-	Newest = 3 // new clusters start here
+	Newest = 4 // new clusters start here
 )
 
 // Frozen is the newest level that has been released, in release 0.3. Nothing may be added to it or to a lower level.
@@ -42,4 +42,12 @@ const (
 	Ownership    = 3 // a bucket remembers that its ownership controls were deleted
 	WebIdentity  = 3 // OpenID Connect providers, roles, and users without an access key
 	Encryption   = 3 // encrypted bodies, bucket keys, default encryption and master keys
+)
+
+// The features of level 4, which is not released yet.
+const (
+	StatedTimes   = 4 // a write may state the Last-Modified of its version or delete marker
+	MoreChecksums = 4 // objects have SHA-512, MD5 and xxHash checksums
+	SealedSecrets = 4 // the secrets on data drives are sealed with the node key
+	KeyRotation   = 4 // the cluster's CA, seal key and gossip key can be replaced
 )
