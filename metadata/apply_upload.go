@@ -211,6 +211,9 @@ func (d *UploadDone) SameList(parts []CompletePart) bool {
 
 func (t *txn) leaveDone(u Upload, v *Version) error {
 	u.Done = &UploadDone{Version: v.ID, ETag: v.ETag, At: t.c.Now, Seq: v.VersionID().Seq}
+	if t.c.statesTime() {
+		u.Done.At = v.ModTime // a repeated Complete reports it; the e/ row has the time of the commit
+	}
 	if len(v.Checksums) > 0 {
 		u.Done.Checksum = &v.Checksums[0]
 	}

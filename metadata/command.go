@@ -21,7 +21,7 @@ const secondVersion = 2
 const indexedVersion = 3
 
 // newestVersion declares the command versions of each op: this binary applies 1 up to the result. An op that is not
-// listed has none, so a replica stops at it.
+// listed has none, so a replica stops at it. Some ops also have statedVersion.
 func newestVersion(op Op) byte {
 	switch op {
 	case OpCreateSpan, OpSealSpan, OpDropSpan, OpSetMinEpoch, OpPut, OpDelete, OpCreateUpload, OpPutPart, OpAbortUpload,
@@ -40,6 +40,9 @@ func newestVersion(op Op) byte {
 func hasSecond(op Op) bool { return newestVersion(op) >= secondVersion }
 
 func (c *Command) version() byte {
+	if c.statesTime() {
+		return statedVersion
+	}
 	if c.Op == OpCompleteUpload && c.IndexParts {
 		return indexedVersion
 	}
@@ -73,7 +76,10 @@ func (c *Command) Append(b []byte) []byte {
 	b = binary.AppendUvarint(b, c.Generation)
 	b = binary.AppendUvarint(b, c.Epoch)
 	b = appendStr(b, c.Key)
-	return c.appendOp(b)
+	if b = c.appendOp(b); c.statesTime() {
+		b = appendInt(b, c.StatedTime)
+	}
+	return b
 }
 
 // Growth is what a command adds to the drives of its group.
@@ -178,7 +184,7 @@ func DecodeCommand(b []byte) (*Command, error) {
 		return nil, oerr.Errorf(commandOp, oerr.InvalidArgument, "read a command of %d bytes, expected at least %d", len(b), minHeader)
 	}
 	c := &Command{Op: Op(b[1]), first: b[0] == commandVersion && hasSecond(Op(b[1])), Now: int64(binary.BigEndian.Uint64(b[nowOffset:]))}
-	c.IndexParts = c.Op == OpCompleteUpload && b[0] == indexedVersion
+	c.IndexParts = c.Op == OpCompleteUpload && b[0] >= indexedVersion
 	// The body comes before all strings, so that their one copy does not hold it a second time.
 	head := dec{op: commandOp, kind: oerr.InvalidArgument, b: b, pos: minHeader}
 	n := head.num(uint64(head.left()))
@@ -198,7 +204,9 @@ func DecodeCommand(b []byte) (*Command, error) {
 	c.Generation = d.uv()
 	c.Epoch = d.uv()
 	c.Key = d.str()
-	c.readOp(d)
+	if c.readOp(d); b[0] == statedVersion {
+		c.StatedTime = readStatedTime(d)
+	}
 	if err := d.end(); err != nil {
 		return nil, err
 	}

@@ -66,7 +66,7 @@ type Version struct {
 	DeleteMarker bool
 	Size         int64
 	ETag         string // without quotes
-	ModTime      int64  // Unix milliseconds: max(leader's clock, this key's previous + 1), settled in apply
+	ModTime      int64  // Unix milliseconds: max(leader's clock or stated time, this key's previous + 1), settled in apply
 	Headers      []Pair
 	Checksums    []Checksum
 	Parts        []Part
@@ -164,6 +164,9 @@ type Command struct {
 	Abandoned []Blob
 	// IndexParts selects version 3 of OpCompleteUpload. Set it only in a cluster at format.PartIndex or higher.
 	IndexParts bool
+	// StatedTime, unless zero, is the ModTime that OpPut, OpDelete or OpCompleteUpload asks for, in Unix
+	// milliseconds. Set it only in a cluster at format.StatedTimes or higher. It implies IndexParts.
+	StatedTime int64
 
 	Target           VersionID
 	Expect           ident.ID // unless zero, Target must resolve to the version with this Version.ID

@@ -180,12 +180,16 @@ func (t *txn) addVersion(key string, v *Version, c change) error {
 			return err
 		}
 	}
+	modTime, err := t.versionTime(key, &c)
+	if err != nil {
+		return err
+	}
 	t.sp.Seq++
 	t.dirty = true
-	v.Key, v.Seq, v.ModTime = key, t.sp.Seq, t.modTime(c.hasLatest, c.latest.ModTime)
+	v.Key, v.Seq, v.ModTime = key, t.sp.Seq, modTime
 	v.Versioned = t.sp.Versioning == VersioningEnabled
 	if !v.DeleteMarker && v.Lock.Retention.Mode == NoRetention {
-		v.Lock.Retention = t.sp.Lock.retention(v.ModTime)
+		v.Lock.Retention = t.sp.Lock.retention(max(v.ModTime, t.c.Now)) // a stated time must not shorten it
 	}
 	if err := t.writeVersion(v); err != nil {
 		return err

@@ -54,6 +54,9 @@ type PutRequest struct {
 	Tags         []metadata.Pair
 	Lock         metadata.Lock
 	Encryption   Encryption
+	// StatedTime, unless zero, is the version's ModTime in Unix milliseconds. It is lowered to the
+	// cluster's clock, and raised above the time of every version that the key keeps.
+	StatedTime int64
 }
 
 // PutResult is the version that was committed.
@@ -110,6 +113,8 @@ type CopyRequest struct {
 
 	Encryption     Encryption // the source's is never copied; a part uses only CustomerKey
 	SrcCustomerKey *sse.Key
+
+	StatedTime int64 // as in PutRequest; a part has none
 }
 
 // CopyResult is the new version or part.
@@ -155,6 +160,7 @@ type CompleteRequest struct {
 	Seal func(upload *metadata.Upload, parts []metadata.Part) (Sealed, error)
 	// CustomerKey is required only if the upload has a checksum algorithm. Without it, the object gets no checksum.
 	CustomerKey *sse.Key
+	StatedTime  int64 // as in PutRequest
 }
 
 // ListUploadsRequest asks for one page of open uploads.

@@ -22,7 +22,7 @@ func (e *Engine) Copy(ctx context.Context, req *CopyRequest) (CopyResult, error)
 		headers = src.Headers
 	}
 	put := &PutRequest{Bucket: req.DstBucket, Key: req.DstKey, Headers: headers, Precondition: req.Precondition, Body: body.body(req, &src.Version),
-		Encryption: req.Encryption}
+		Encryption: req.Encryption, StatedTime: req.StatedTime}
 	if put.Tags, put.Lock = src.Tags, req.Lock; req.ReplaceTags {
 		put.Tags = req.Tags
 	}

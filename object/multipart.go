@@ -124,6 +124,9 @@ func setSealed(p *metadata.Part, s Sealed) {
 // Complete stitches the listed parts into the key's new version. A repeated Complete within a day gets the first answer.
 func (e *Engine) Complete(ctx context.Context, req *CompleteRequest) (metadata.Version, error) {
 	const op = "object.complete"
+	if err := e.checkStatedTime(ctx, req.StatedTime); err != nil {
+		return metadata.Version{}, err
+	}
 	ans, err := e.query(ctx, req.Bucket, &metadata.Query{Op: metadata.QueryUpload, Key: req.Key, UploadID: req.UploadID})
 	if err != nil {
 		return metadata.Version{}, oerr.Wrap(op, err)
@@ -150,7 +153,8 @@ func (e *Engine) Complete(ctx context.Context, req *CompleteRequest) (metadata.V
 	if err != nil {
 		return metadata.Version{}, err
 	}
-	v := metadata.Version{ID: e.d.NewID(), Key: req.Key, Headers: u.Headers, Parts: parts, Tags: u.Tags, Lock: u.Lock, Encryption: u.Encryption}
+	v := metadata.Version{ID: e.d.NewID().WithTime(e.nowMS()), Key: req.Key, Headers: u.Headers, Parts: parts, Tags: u.Tags, Lock: u.Lock,
+		Encryption: u.Encryption}
 	if err := revealListed(&v, key, req.Parts); err != nil {
 		return metadata.Version{}, err
 	}
@@ -173,7 +177,8 @@ func (e *Engine) Complete(ctx context.Context, req *CompleteRequest) (metadata.V
 	view := e.d.Cluster.View()
 	res, err := e.command(ctx, req.Bucket, &metadata.Command{Op: metadata.OpCompleteUpload, Key: req.Key, UploadID: req.UploadID,
 		Complete: proposedParts(u, req.Parts), MinPartSize: req.MinPartSize, Precondition: req.Precondition, Version: &metadata.Version{ID: v.ID},
-		Checksums: key.encryptChecksums(v.Checksums), ETag: v.ETag, Epoch: view.Epoch, IndexParts: view.Format >= format.PartIndex})
+		Checksums: key.encryptChecksums(v.Checksums), ETag: v.ETag, Epoch: view.Epoch, IndexParts: view.Format >= format.PartIndex,
+		StatedTime: req.StatedTime})
 	if err != nil {
 		return metadata.Version{}, oerr.Wrap(op, err)
 	}

@@ -20,13 +20,16 @@ func (e *Engine) Put(ctx context.Context, req *PutRequest) (PutResult, error) {
 	if err := e.checkAttributes(ctx, req.Bucket, req.Tags, req.Lock); err != nil {
 		return PutResult{}, err
 	}
+	if err := e.checkStatedTime(ctx, req.StatedTime); err != nil {
+		return PutResult{}, err
+	}
 	enc, key, err := e.newObjectKey(ctx, req.Bucket, req.Encryption)
 	if err != nil {
 		return PutResult{}, err
 	}
 	v := metadata.Version{ID: e.d.NewID().WithTime(e.nowMS()), Key: req.Key, Size: req.Body.Length, Headers: req.Headers, Tags: req.Tags, Lock: req.Lock,
 		Encryption: enc}
-	cmd := &metadata.Command{Op: metadata.OpPut, Key: req.Key, Version: &v, Precondition: req.Precondition}
+	cmd := &metadata.Command{Op: metadata.OpPut, Key: req.Key, Version: &v, Precondition: req.Precondition, StatedTime: req.StatedTime}
 	if req.Body.Length <= e.cfg.MaxInline {
 		return e.putInline(ctx, req, cmd, key)
 	}

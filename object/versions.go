@@ -88,17 +88,22 @@ type DeleteRequest struct {
 	Version          metadata.VersionID
 	Precondition     metadata.Precondition
 	BypassGovernance bool
+	StatedTime       int64 // of a new delete marker, as in PutRequest
 }
 
 // DeleteResult names the delete marker that was added, or the version that was removed.
 type DeleteResult struct {
 	Version      metadata.VersionID // zero if nothing existed, and for a key in a bucket that never had versioning
 	DeleteMarker bool
+	ModTime      int64 // of a delete marker that was added, in Unix milliseconds
 }
 
 // DeleteVersion is Delete for any version. A version that does not exist is a success, and a locked one is ObjectLocked.
 func (e *Engine) DeleteVersion(ctx context.Context, req *DeleteRequest) (DeleteResult, error) {
-	cmd := &metadata.Command{Op: metadata.OpDelete, Key: req.Key, Precondition: req.Precondition}
+	if err := e.checkStatedTime(ctx, req.StatedTime); err != nil {
+		return DeleteResult{}, err
+	}
+	cmd := &metadata.Command{Op: metadata.OpDelete, Key: req.Key, Precondition: req.Precondition, StatedTime: req.StatedTime}
 	if !req.Version.IsZero() {
 		switch ok, err := e.hasVersioning(ctx); {
 		case err != nil:
@@ -114,7 +119,7 @@ func (e *Engine) DeleteVersion(ctx context.Context, req *DeleteRequest) (DeleteR
 	if err != nil || req.Version.IsZero() && !res.DeleteMarker {
 		return DeleteResult{}, oerr.Wrap("object.delete", err)
 	}
-	return DeleteResult{Version: res.VersionID(), DeleteMarker: res.DeleteMarker}, nil
+	return DeleteResult{Version: res.VersionID(), DeleteMarker: res.DeleteMarker, ModTime: res.ModTime}, nil
 }
 
 // ListVersionsRequest asks for one page of versions. After and AfterVersion are S3's key and version ID markers.

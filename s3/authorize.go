@@ -29,6 +29,8 @@ type accessState struct {
 	owner      *bucketOwner // of the request's bucket, once a response has needed it
 
 	upload *metadata.Encryption // see uploadEncryption
+
+	statedTime int64 // that the write states and may state, in Unix milliseconds, or zero
 }
 
 // requireAuthorization wraps a handler so that it cannot run for a request that authorizeRequest has not passed.
@@ -52,6 +54,9 @@ func (q *request) authorizeRequest() error {
 		if err := q.authorizeActions(); err != nil {
 			return err
 		}
+	}
+	if err := q.authorizeStatedTime(); err != nil {
+		return err
 	}
 	if err := q.checkExpectedOwners(); err != nil {
 		return err

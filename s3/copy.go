@@ -140,7 +140,7 @@ func copyObject(q *request) error {
 	if err != nil {
 		return err
 	}
-	req.Encryption = asked
+	req.Encryption, req.StatedTime = asked, q.access.statedTime
 	// Copying a version onto its own key restores it. Any other copy onto itself must change the metadata or the encryption.
 	rekeys := resolved.Mode != metadata.Unencrypted || req.SrcCustomerKey != nil
 	ontoItself := !replace && !rekeys && req.SrcBucket == q.bucket && req.SrcKey == q.key

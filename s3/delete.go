@@ -22,7 +22,8 @@ func deleteObject(q *request) error {
 		return err
 	}
 	res, err := q.deleteVersion(&object.DeleteRequest{Bucket: q.bucket, Key: q.key, Version: id,
-		Precondition: metadata.Precondition{IfMatch: pre.IfMatch}, BypassGovernance: q.bypassesGovernance()})
+		Precondition: metadata.Precondition{IfMatch: pre.IfMatch}, BypassGovernance: q.bypassesGovernance(),
+		StatedTime: q.access.statedTime})
 	if err != nil {
 		return err
 	}
@@ -32,6 +33,7 @@ func deleteObject(q *request) error {
 	if res.DeleteMarker {
 		q.w.set("X-Amz-Delete-Marker", "true")
 	}
+	q.setStoredTime(res.ModTime)
 	return q.sendEmpty(http.StatusNoContent)
 }
 

@@ -52,7 +52,7 @@ func putObject(q *request) error {
 		}
 	}
 	res, err := q.h.deps.Objects.Put(q.ctx(), &object.PutRequest{Bucket: q.bucket, Key: q.key, Body: body, Headers: headers, Precondition: pre,
-		Tags: tags, Lock: lock, Encryption: asked})
+		Tags: tags, Lock: lock, Encryption: asked, StatedTime: q.access.statedTime})
 	if err != nil {
 		return err
 	}
@@ -75,9 +75,10 @@ func (q *request) verifiesBody(p *payload) bool {
 	return p.wantMD5 != nil || p.algorithm != nil || signed && !q.servesRDMA()
 }
 
-// setWritten adds the version ID, expiration and encryption of a version that the request created.
+// setWritten adds the version ID, time, expiration and encryption of a version that the request created.
 func (q *request) setWritten(v *metadata.Version) {
 	q.setVersionID(v)
+	q.setStoredTime(v.ModTime)
 	q.setExpiration(v)
 	q.setEncryption(&v.Encryption)
 }

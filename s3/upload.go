@@ -192,7 +192,7 @@ func completeMultipartUpload(q *request) error {
 		return err
 	}
 	v, err := q.h.deps.Uploads.Complete(q.ctx(), &object.CompleteRequest{Bucket: q.bucket, Key: q.key, UploadID: id, Parts: s.parts,
-		MinPartSize: MinPartSize, Precondition: pre, Seal: s.seal, CustomerKey: key})
+		MinPartSize: MinPartSize, Precondition: pre, Seal: s.seal, CustomerKey: key, StatedTime: q.access.statedTime})
 	if err != nil {
 		return uploadError(err)
 	}

@@ -47,6 +47,7 @@ func inspect(t *testing.T, patterns []string, visit func(ast.Node) bool) {
 // What the format level above format.Frozen adds, and no release can have logged. Freezing a release empties these lists.
 var (
 	unreleasedOps        []metadata.Op
+	unreleasedVersions   = map[metadata.Op]byte{metadata.OpPut: 4, metadata.OpDelete: 4, metadata.OpCompleteUpload: 4} // of released ops
 	unreleasedQueries    []metadata.QueryOp
 	unreleasedClusterOps []cluster.Op
 	unreleasedFields     []string // JSON paths in a cluster.Command, such as ".iam.role.name"
@@ -57,7 +58,7 @@ var (
 const lastReleasedQuery metadata.QueryOp = 24
 
 func TestAdditionsNeedANewLevel(t *testing.T) {
-	additions := len(unreleasedOps) + len(unreleasedQueries) + len(unreleasedClusterOps) + len(unreleasedFields) + len(unreleasedFiles)
+	additions := len(unreleasedOps) + len(unreleasedVersions) + len(unreleasedQueries) + len(unreleasedClusterOps) + len(unreleasedFields) + len(unreleasedFiles)
 	if additions > 0 && format.Newest == format.Frozen {
 		t.Errorf("something is listed as unreleased, but format.Newest is frozen; %s", frozenAdvice)
 	}
@@ -139,6 +140,9 @@ func TestLogsHoldEveryCommand(t *testing.T) {
 	}
 	for _, op := range unreleasedOps {
 		accepted[fmt.Sprint(byte(op))], versions[[2]byte{1, byte(op)}] = true, true
+	}
+	for op, version := range unreleasedVersions {
+		versions[[2]byte{version, byte(op)}] = true
 	}
 	for _, op := range unreleasedClusterOps {
 		accepted[strconv.Quote(string(op))] = true

@@ -1,0 +1,45 @@
+package metadata
+
+// A copy of another store's version keeps its original's time, because sync tools, lifecycle rules
+// and people decide by it. Command.StatedTime carries that time.
+//
+// It changes only Version.ModTime. Seq still orders the versions, and a default retention still
+// counts from the commit. Invariant: ModTime increases strictly along the versions that a key has,
+// so a client that sorts them by time finds the order of Seq.
+
+// statedVersion is the version of OpPut, OpDelete and OpCompleteUpload with a stated time, which
+// follows the op's other fields. Otherwise it has the effect of the op's newestVersion.
+const statedVersion = 4
+
+func canStateTime(op Op) bool { return op == OpPut || op == OpDelete || op == OpCompleteUpload }
+
+func (c *Command) statesTime() bool { return c.StatedTime != 0 && canStateTime(c.Op) }
+
+func readStatedTime(d *dec) int64 {
+	ms := d.int()
+	if ms <= 0 {
+		d.failf("read the stated time %d, expected a positive one", ms)
+	}
+	return ms
+}
+
+// versionTime returns the ModTime of a new version. Call it after the version that it replaces has
+// been removed: a stated time may be earlier than that version's.
+func (t *txn) versionTime(key string, c *change) (int64, error) {
+	if !t.c.statesTime() {
+		return t.modTime(c.hasLatest, c.latest.ModTime), nil
+	}
+	ms := min(t.c.StatedTime, t.c.Now)
+	var err error
+	switch {
+	case !c.hasLatest || t.sp.Versioning == VersioningOff:
+	case c.replaced == nil || c.replaced.Seq != c.latest.Seq:
+		ms = max(ms, c.latest.ModTime+1)
+	default:
+		err = t.newestFrom(key, c.latest.Seq-1, func(below summary) bool {
+			ms = max(ms, below.ModTime+1)
+			return false
+		})
+	}
+	return ms, err
+}
