@@ -51,6 +51,14 @@ type Role struct {
 type RoleClaim struct {
 	Name  string `json:"name"`
 	Value string `json:"value"`
+	// Pattern makes * and ? in Value wildcards. Earlier roles mean them literally, so it is a field
+	// of its own. It needs format.ClaimPatterns.
+	Pattern bool `json:"pattern,omitempty"`
+}
+
+// HasClaimPatterns reports whether the role needs format.ClaimPatterns. r may be nil.
+func (r *Role) HasClaimPatterns() bool {
+	return r != nil && slices.ContainsFunc(r.Claims, func(c RoleClaim) bool { return c.Pattern })
 }
 
 // WebIdentityChange is the part of an IAMChange that needs format.WebIdentity.

@@ -49,5 +49,6 @@ const (
 	StatedTimes   = 4 // a write may state the Last-Modified of its version or delete marker
 	MoreChecksums = 4 // objects have SHA-512, MD5 and xxHash checksums
 	SealedSecrets = 4 // the secrets on data drives are sealed with the node key
+	ClaimPatterns = 4 // a role may match a claim with wildcards
 	KeyRotation   = 4 // the cluster's CA, seal key and gossip key can be replaced
 )
