@@ -33,12 +33,14 @@ func Init(ca *pki.CA, sealKey, gossipKey []byte, expect int, accessKey, secret s
 // the place of the node replaces, unless that is 0.
 func NewJoinToken(ctx context.Context, src Source, now time.Time, ttl time.Duration, replaces ident.Node) (pki.Token, error) {
 	const op = "cluster.new_token"
-	cert := src.View().Secrets().CACert
+	v := src.View()
+	cert := v.Secrets().CACert
 	if len(cert) == 0 {
 		return pki.Token{}, oerr.Errorf(op, oerr.Unavailable, "this node has not read group 0 yet")
 	}
 	t := pki.NewToken(cert)
-	if _, err := exec(ctx, src, &Command{Op: OpAddToken, Token: t.Hash(), Expires: now.Add(ttl).UnixMilli(), Replaces: replaces}); err != nil {
+	if _, err := exec(ctx, src, &Command{Op: OpAddToken, Token: t.Hash(), Expires: now.Add(ttl).UnixMilli(), Replaces: replaces,
+		KeyGeneration: v.Rotation.Generation}); err != nil {
 		return pki.Token{}, oerr.Wrap(op, err)
 	}
 	return t, nil
@@ -51,12 +53,15 @@ func OpenCA(v *View, creds *pki.Credentials) (*pki.CA, error) {
 	if len(sec.CAKey) == 0 {
 		return nil, oerr.Errorf(op, oerr.Unavailable, "this node has not read group 0 yet")
 	}
-	key, err := pki.Unseal(creds.SealKey, v.ClusterID, sec.CAKey)
-	if err != nil {
-		return nil, oerr.Wrap(op, err)
+	var key []byte
+	var err error
+	for _, sealKey := range creds.Keyring().SealKeys() {
+		if key, err = pki.Unseal(sealKey, v.ClusterID, sec.CAKey); err == nil {
+			ca, err := pki.ParseCA(v.ClusterID, sec.CACert, key)
+			return ca, oerr.Wrap(op, err)
+		}
 	}
-	ca, err := pki.ParseCA(v.ClusterID, sec.CACert, key)
-	return ca, oerr.Wrap(op, err)
+	return nil, oerr.Wrap(op, err)
 }
 
 // Admit is Admitter.Admit with spare as CanReplace.
@@ -101,6 +106,10 @@ func (a Admitter) admit(ctx context.Context, now time.Time, req *pki.JoinRequest
 	if err != nil {
 		return nil, err
 	}
+	reply, err := replyWithKeys(v, a.Credentials.Keyring())
+	if err != nil {
+		return nil, err
+	}
 	if node == 0 {
 		if node, err = a.addNode(ctx, v, now, req); err != nil {
 			return nil, err
@@ -110,7 +119,7 @@ func (a Admitter) admit(ctx context.Context, now time.Time, req *pki.JoinRequest
 	if err := a.recheck(ctx, v, req, node); err != nil {
 		return nil, err
 	}
-	reply := &pki.JoinReply{ClusterID: v.ClusterID, Node: node, CACert: ca.Cert.Raw, SealKey: a.Credentials.SealKey, GossipKey: v.Secrets().GossipKey}
+	reply.Node = node
 	if req.Levels != nil {
 		reply.Format = v.Format
 	}
@@ -121,6 +130,28 @@ func (a Admitter) admit(ctx context.Context, now time.Time, req *pki.JoinRequest
 		return nil, err
 	}
 	fillMembers(reply, a.Source.View())
+	return reply, nil
+}
+
+// replyWithKeys starts a reply with the generation in use. It cannot be replaced before the joiner
+// runs: StepUse voids an unused token, and waits for a node that was added.
+func replyWithKeys(v *View, keys pki.Keyring) (*pki.JoinReply, error) {
+	r, sec := &v.Rotation, v.Secrets()
+	g := keys.Find(r.Generation)
+	if g == nil {
+		return nil, oerr.Errorf("cluster.join", oerr.Unavailable, "this node does not have key generation %d", r.Generation)
+	}
+	reply := &pki.JoinReply{ClusterID: v.ClusterID, CACert: sec.CACert, SealKey: g.SealKey, GossipKey: sec.GossipKey}
+	if len(reply.GossipKey) == 0 {
+		reply.GossipKey = g.GossipKey
+	}
+	if r.Generation == 0 {
+		return reply, nil
+	}
+	reply.Rotation = &pki.JoinRotation{Generation: r.Generation, CAKey: sec.CAKey, FormerCAs: r.Certificates()}
+	if old := keys.Find(r.Previous); old != nil && r.Phase == PhaseUse {
+		reply.Rotation.Previous = old.Replaced()
+	}
 	return reply, nil
 }
 

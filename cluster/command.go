@@ -114,6 +114,11 @@ type Command struct {
 
 	IAM       *IAMChange       `json:"iam,omitempty"`
 	MasterKey *MasterKeyChange `json:"master_key,omitempty"`
+
+	// These need format.KeyRotation. A new access key or join token names the generation that it was made with.
+	KeyGeneration uint32        `json:"key_generation,omitempty"`
+	KeyStep       KeyStep       `json:"key_step,omitempty"`
+	Resealed      []ResealedKey `json:"resealed,omitempty"`
 }
 
 // CommandResult is what apply answers. Code 0 is success, else 1 + oerr.Kind.

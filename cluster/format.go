@@ -24,10 +24,17 @@ var opLevels = map[Op]uint32{
 	OpSetBucketPolicy: format.Identities, OpSetPublicAccessBlock: format.Identities, OpSetCORS: format.Identities,
 	OpSetOwnership: format.Ownership, OpMarkEncrypted: format.Encryption, OpSetMasterKey: format.Encryption,
 	OpPutProvider: format.WebIdentity, OpDeleteProvider: format.WebIdentity, OpPutRole: format.WebIdentity, OpDeleteRole: format.WebIdentity,
+	OpRotateKeys: format.KeyRotation, OpResealKeys: format.KeyRotation,
 }
 
 // level returns the lowest cluster format level at which every member understands the command.
 func (c *Command) level() uint32 {
+	if c.IAM != nil && c.IAM.Role.HasClaimPatterns() {
+		return format.ClaimPatterns
+	}
+	if c.KeyGeneration != 0 || c.KeyStep != "" || len(c.Resealed) > 0 || opLevels[c.Op] == format.KeyRotation {
+		return format.KeyRotation
+	}
 	if c.MasterKey != nil || c.IAM != nil && len(c.IAM.GrantKMSKeys)+len(c.IAM.RevokeKMSKeys) > 0 {
 		return format.Encryption
 	}

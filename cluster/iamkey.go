@@ -24,6 +24,10 @@ func SealSecret(sealKey []byte, cluster ident.ID, accessKey, secret string) (Byt
 	if err := CheckSecret(secret); err != nil {
 		return "", err
 	}
+	return sealSecret(sealKey, cluster, accessKey, secret)
+}
+
+func sealSecret(sealKey []byte, cluster ident.ID, accessKey, secret string) (Bytes, error) {
 	key, err := pki.DeriveKey(sealKey, pki.PurposeSecret, accessKey)
 	if err != nil {
 		return "", err
@@ -86,8 +90,11 @@ func (s *State) addKey(cmd *Command, user string) CommandResult {
 	case len(s.view.KeysOf(user)) >= MaxKeysPerUser:
 		return tooMany("access keys for one user", MaxKeysPerUser)
 	}
+	if res := s.checkSealGeneration(cmd.KeyGeneration); res.Code != 0 {
+		return res
+	}
 	s.putCredential(credentialRow{AccessKey: k.AccessKey, Root: root, User: user, Sealed: k.Sealed, Created: cmd.Now, Expires: k.Expires,
-		Generation: cmd.RequestID})
+		Generation: cmd.RequestID, CreatedUnder: cmd.KeyGeneration, SealedUnder: cmd.KeyGeneration})
 	return CommandResult{}
 }
 

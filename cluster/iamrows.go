@@ -139,5 +139,6 @@ func (s *State) dropCredential(accessKey string) {
 
 func (c *Credential) row() credentialRow {
 	return credentialRow{AccessKey: c.AccessKey, Secret: string(c.Secret), Root: c.Root, Disabled: c.Disabled,
-		User: c.User, Sealed: c.Sealed, Created: c.Created, Expires: c.Expires, Generation: c.Generation}
+		User: c.User, Sealed: c.Sealed, Created: c.Created, Expires: c.Expires, Generation: c.Generation,
+		CreatedUnder: c.CreatedUnder, SealedUnder: c.SealedUnder}
 }

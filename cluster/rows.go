@@ -40,6 +40,9 @@ const (
 	rowProvider  = 'i'
 	rowRole      = 'o'
 	rowMasterKey = 'v'
+
+	// From format level 4 on.
+	rowRotation = 'z'
 )
 
 const (
@@ -48,6 +51,7 @@ const (
 	keySecret = string(rune(rowSecret))
 
 	keyRecovery = string(rune(rowRecovery))
+	keyRotation = string(rune(rowRotation))
 )
 
 // change is one row to write; a nil value deletes it.
@@ -75,6 +79,10 @@ type credentialRow struct {
 	Created    int64    `json:"created,omitempty"`
 	Expires    int64    `json:"expires,omitempty"`
 	Generation ident.ID `json:"generation,omitzero"`
+
+	// From format level 4 on.
+	CreatedUnder uint32 `json:"created_under,omitempty"`
+	SealedUnder  uint32 `json:"sealed_under,omitempty"`
 }
 
 func numKey(row byte, n uint32) string {
@@ -229,6 +237,8 @@ func (s *State) loadRow(key, value []byte) error {
 		err = loadInto(value, s.putRole)
 	case rowMasterKey:
 		err = loadInto(value, s.putMasterKey)
+	case rowRotation:
+		err = loadInto(value, s.putRotation)
 	case rowDedup, rowRetired:
 		err = s.loadWindowRow(key, value)
 	default:
@@ -270,6 +280,7 @@ func loadInto[T any](value []byte, use func(*T)) error {
 func (s *State) putCredential(c credentialRow) {
 	s.own(partKeys)
 	s.view.Keys[c.AccessKey] = &Credential{AccessKey: c.AccessKey, Secret: SecretString(c.Secret), Root: c.Root, Disabled: c.Disabled,
-		User: c.User, Sealed: c.Sealed, Created: c.Created, Expires: c.Expires, Generation: c.Generation}
+		User: c.User, Sealed: c.Sealed, Created: c.Created, Expires: c.Expires, Generation: c.Generation,
+		CreatedUnder: c.CreatedUnder, SealedUnder: c.SealedUnder}
 	s.put(textKey(rowKey, c.AccessKey), c)
 }

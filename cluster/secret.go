@@ -9,7 +9,7 @@ import (
 type Secrets struct {
 	CACert    []byte // DER of the cluster CA's certificate
 	CAKey     []byte // the CA's private key, sealed (pki.Seal)
-	GossipKey []byte // memberlist's primary key
+	GossipKey []byte // memberlist's first key; Reseal removes it, and nodes use the one in their credentials
 
 	tokens map[string]tokenRow // join tokens that were not used, by hex SHA-256
 }

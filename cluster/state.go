@@ -151,6 +151,9 @@ func (s *State) dispatch(cmd *Command) CommandResult {
 	case OpRemoveBucket:
 		return s.applyRemoveBucket(cmd)
 	case OpAddToken:
+		if cmd.KeyGeneration != s.view.Rotation.Generation { // the token names a replaced CA
+			return keysReplaced()
+		}
 		return s.applyAddToken(cmd)
 	case OpSetSetting:
 		return s.applySetSetting(cmd)
@@ -158,6 +161,10 @@ func (s *State) dispatch(cmd *Command) CommandResult {
 		return s.applyRaiseFormat(cmd)
 	case OpSetMasterKey:
 		return s.applySetMasterKey(cmd)
+	case OpRotateKeys:
+		return s.applyRotateKeys(cmd)
+	case OpResealKeys:
+		return s.applyResealKeys(cmd)
 	case OpRetireReplicas:
 		return s.applyRetireReplicas(cmd)
 	case OpStartMoves, OpFinishMoves, OpCancelMoves, OpDriveMode, OpDriveHealth, OpSetRack, OpSetMaintenance, OpAddPGs, OpSetProfile, OpAddSources, OpRestorePGs:

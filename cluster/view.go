@@ -9,6 +9,7 @@
 // format.go guards the format level; retire.go keeps replica IDs unique; replica.go plans membership changes
 // before formation and at format level 1, and meta*.go afterwards; tolerance.go counts what any layout survives;
 // iam*.go hold users, groups, access keys, policies and the access settings of buckets; masterkey.go lists master keys;
+// rotation.go and reseal.go replace the cluster's own keys;
 // identity.go, lock.go and device.go (the only ones that touch a disk) say whose data folder a folder is.
 //
 // A View is immutable and shared. A State belongs to one goroutine. Machine and Controller are safe for concurrent use.
@@ -52,6 +53,7 @@ type View struct {
 	MasterKeys map[string]*MasterKey      // by name
 
 	Recovery *Recovery // the last disaster recovery; nil if there was none
+	Rotation KeyRotation
 
 	secrets func() Secrets // a closure, so that no printer and no encoder follows it
 }
@@ -195,6 +197,9 @@ type Credential struct {
 	Expires int64  // Unix milliseconds; 0 is never
 	// Generation is random, and changes when the key or its user is disabled. A session is valid for one generation.
 	Generation ident.ID
+	// CreatedUnder and SealedUnder are the generations of the seal key (KeyRotation) that sealed the
+	// secret first and last.
+	CreatedUnder, SealedUnder uint32
 }
 
 // SecretString does not print itself.

@@ -15,7 +15,7 @@ import (
 	"objstore/internal/oerr"
 )
 
-// Lifetimes of certificates. Nodes renew theirs (renew.go). The CA cannot be renewed.
+// Lifetimes of certificates. Nodes renew theirs (renew.go). Only a key rotation replaces the CA.
 const (
 	caLifetime   = 30 * 365 * 24 * time.Hour
 	nodeLifetime = 10 * 365 * 24 * time.Hour

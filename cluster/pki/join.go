@@ -72,6 +72,25 @@ type JoinReply struct {
 	Nodes        []JoinNode          `json:"nodes"`   // where to reach the members
 	// Format is the cluster's format level. It is sent only if the request has Levels; 0 means level 1.
 	Format uint32 `json:"format,omitempty"`
+	// Rotation is sent only after a key rotation, and so only to a joiner that supports it.
+	Rotation *JoinRotation `json:"rotation,omitempty"`
+}
+
+// JoinRotation completes the keys of a JoinReply to a Keyring.
+type JoinRotation struct {
+	Generation uint32      `json:"generation"`
+	CAKey      []byte      `json:"ca_key"`
+	Previous   *Generation `json:"previous,omitempty"` // while it still opens secrets and sessions
+	FormerCAs  [][]byte    `json:"former_cas,omitempty"`
+}
+
+// Keyring returns the joiner's keys. key is the private key of its request.
+func (r *JoinReply) Keyring(key []byte) Keyring {
+	k := Keyring{Current: Generation{CACert: r.CACert, Cert: r.Cert, Key: key, SealKey: r.SealKey, GossipKey: r.GossipKey}}
+	if x := r.Rotation; x != nil {
+		k.Current.Number, k.Current.CAKey, k.Previous, k.FormerCAs = x.Generation, x.CAKey, x.Previous, x.FormerCAs
+	}
+	return k
 }
 
 // JoinMember is a replica of group 0.

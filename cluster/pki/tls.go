@@ -3,6 +3,8 @@ package pki
 import (
 	"crypto/tls"
 	"crypto/x509"
+	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -20,59 +22,48 @@ const (
 )
 
 // Credentials is a node's identity in its cluster, with its key and what the cluster shares with its nodes. Make it by
-// NewCredentials, or read it from disk.
+// NewCredentials, or read it from disk. The exported keys are those it was made with. Renewals and
+// key rotations do not change them, so a running node uses Keyring.
 type Credentials struct {
 	Cluster ident.ID
 	Node    ident.Node
 	CACert  []byte // DER
-	Cert    []byte // DER, as given to NewCredentials; Renew does not change it
+	Cert    []byte // DER
 	SealKey []byte // unseals the CA key in group 0
-	Gossip  []byte // memberlist's primary key at the time of the join
+	Gossip  []byte // memberlist's primary key
 
-	key  []byte // PKCS #8
-	ca   *x509.Certificate
-	pair *atomic.Pointer[tls.Certificate] // the current certificate
+	key      []byte      // PKCS #8, of Cert
+	updating *sync.Mutex // held while ring and pair are replaced
+	ring     *atomic.Pointer[ring]
+	pair     *atomic.Pointer[tls.Certificate] // the current certificate
 
 	start *atomic.Pointer[startState] // holds nil until ShowStart
 
-	initial *x509.Certificate // the leaf of pair until Renew replaces it
+	nodeKey atomic.Pointer[NodeKey] // seals the credentials file; nil leaves it in plaintext
+
+	initial *x509.Certificate // the leaf of pair until the keyring changes
 	now     func() time.Time
 }
 
 // NewCredentials checks that certificate, key and CA belong together.
 func NewCredentials(cluster ident.ID, node ident.Node, caCert, cert, key, sealKey, gossip []byte) (*Credentials, error) {
-	const op = "pki.credentials"
-	ca, err := parseCACert(cluster, caCert)
+	return NewCredentialsFrom(cluster, node, Keyring{Current: Generation{CACert: caCert, Cert: cert, Key: key, SealKey: sealKey, GossipKey: gossip}})
+}
+
+// NewCredentialsFrom is NewCredentials for a cluster whose keys may have been rotated.
+func NewCredentialsFrom(cluster ident.ID, node ident.Node, k Keyring) (*Credentials, error) {
+	r, err := newRing(cluster, node, k)
 	if err != nil {
-		return nil, oerr.Wrap(op, err)
+		return nil, err
 	}
-	leaf, err := x509.ParseCertificate(cert)
-	if err != nil {
-		return nil, oerr.Errorf(op, oerr.Corrupt, "node certificate: %w", err)
-	}
-	priv, err := parseKey(key)
-	if err != nil {
-		return nil, oerr.Wrap(op, err)
-	}
-	if !priv.PublicKey.Equal(leaf.PublicKey) {
-		return nil, oerr.Errorf(op, oerr.Corrupt, "the key is not that of the node certificate")
-	}
-	if err := leaf.CheckSignatureFrom(ca); err != nil {
-		return nil, oerr.Errorf(op, oerr.Corrupt, "node certificate: %w", err)
-	}
-	named, peer, err := peerOfCert(leaf)
-	if err != nil || named != cluster || peer.Node != node {
-		return nil, oerr.Errorf(op, oerr.Corrupt, "node certificate: read cluster %s and node %d, expected cluster %s and node %d", named, peer.Node, cluster, node)
-	}
-	if len(sealKey) != SealKeySize {
-		return nil, oerr.Errorf(op, oerr.Corrupt, "seal key of %d bytes, expected %d", len(sealKey), SealKeySize)
-	}
+	g := k.Current
 	c := &Credentials{
-		Cluster: cluster, Node: node, CACert: caCert, Cert: cert, SealKey: sealKey, Gossip: gossip, key: key, ca: ca, now: time.Now,
-		pair: new(atomic.Pointer[tls.Certificate]), initial: leaf, start: new(atomic.Pointer[startState]),
+		Cluster: cluster, Node: node, CACert: g.CACert, Cert: g.Cert, SealKey: g.SealKey, Gossip: g.GossipKey, key: g.Key, now: time.Now,
+		updating: new(sync.Mutex), ring: new(atomic.Pointer[ring]), pair: new(atomic.Pointer[tls.Certificate]),
+		initial: r.pair.Leaf, start: new(atomic.Pointer[startState]),
 	}
-	// The CA goes along: a joiner has only its fingerprint.
-	c.pair.Store(&tls.Certificate{Certificate: [][]byte{cert, caCert}, PrivateKey: priv, Leaf: leaf})
+	c.ring.Store(r)
+	c.pair.Store(r.pair)
 	return c, nil
 }
 
@@ -166,7 +157,12 @@ func (c *Credentials) verify(cs tls.ConnectionState, usage x509.ExtKeyUsage) (wi
 		return wire.Peer{}, oerr.Errorf(op, oerr.PermissionDenied, "the peer sent no certificate")
 	}
 	leaf := cs.PeerCertificates[0]
-	if err := verifyChain(leaf, c.ca, usage, c.now()); err != nil {
+	cas := c.ring.Load().cas
+	if err := verifyChain(leaf, cas, usage, c.now()); err != nil {
+		if len(cs.PeerCertificates) > 1 && !slices.ContainsFunc(cas, cs.PeerCertificates[1].Equal) && leaf.Issuer.CommonName == cas[0].Subject.CommonName {
+			return wire.Peer{}, oerr.Errorf(op, oerr.PermissionDenied, "the peer has another CA of this cluster: one of the two nodes runs on "+
+				"data folders from before a key rotation (docs/operations/cluster-keys.md)")
+		}
 		return wire.Peer{}, oerr.Errorf(op, oerr.PermissionDenied, "peer certificate: %w", err)
 	}
 	cluster, peer, err := peerOfCert(leaf)
@@ -182,9 +178,11 @@ func (c *Credentials) verify(cs tls.ConnectionState, usage x509.ExtKeyUsage) (wi
 	return peer, nil
 }
 
-func verifyChain(leaf, ca *x509.Certificate, usage x509.ExtKeyUsage, now time.Time) error {
+func verifyChain(leaf *x509.Certificate, cas []*x509.Certificate, usage x509.ExtKeyUsage, now time.Time) error {
 	roots := x509.NewCertPool()
-	roots.AddCert(ca)
+	for _, ca := range cas {
+		roots.AddCert(ca)
+	}
 	_, err := leaf.Verify(x509.VerifyOptions{Roots: roots, CurrentTime: now, KeyUsages: []x509.ExtKeyUsage{usage}})
 	return err
 }
@@ -207,9 +205,10 @@ func JoinConfig(t Token) *tls.Config {
 			}
 			leaf, ca := cs.PeerCertificates[0], cs.PeerCertificates[1]
 			if got := Fingerprint(ca.Raw); got != t.CA {
-				return oerr.Errorf(op, oerr.PermissionDenied, "the peer's CA has fingerprint %x, the token expects %x: another cluster answers at this address", got, t.CA)
+				return oerr.Errorf(op, oerr.PermissionDenied, "the peer's CA has fingerprint %x, the token expects %x: another cluster answers at this address, "+
+					"or the cluster's keys were rotated and you need a new token", got, t.CA)
 			}
-			if err := verifyChain(leaf, ca, x509.ExtKeyUsageServerAuth, time.Now()); err != nil {
+			if err := verifyChain(leaf, []*x509.Certificate{ca}, x509.ExtKeyUsageServerAuth, time.Now()); err != nil {
 				return oerr.Errorf(op, oerr.PermissionDenied, "peer certificate: %w", err)
 			}
 			_, _, err := peerOfCert(leaf)
