@@ -155,6 +155,7 @@ func (c *call) decode(v any) error {
 	if err != nil {
 		return err
 	}
+	b = bytes.TrimPrefix(b, []byte("\uFEFF")) // some editors start a file with a byte order mark
 	d := json.NewDecoder(bytes.NewReader(b))
 	d.DisallowUnknownFields()
 	if err := checkJSON(b); err != nil {

@@ -180,7 +180,7 @@ func TestEmptyContinuationTokenGivesTheFirstPage(t *testing.T) {
 }
 
 // curl -X PUT sends no Content-Length. Go's client always does, so the test writes the request itself.
-func TestOnlyObjectDataNeedsContentLength(t *testing.T) {
+func TestAnEmptyBodyNeedsNoContentLength(t *testing.T) {
 	ts := start(t, Config{})
 	for path, want := range map[string]int{"/second": http.StatusOK, "/bucket/key": http.StatusLengthRequired} {
 		r := ts.request(t, "PUT", path, nil)

@@ -322,9 +322,9 @@ func wireHead(t *testing.T, ts *testServer, method, path, payload string, header
 	return b.String()
 }
 
-func TestAPutWithoutALengthIsRefused(t *testing.T) {
+func TestAPutOfUnknownLengthIsRefused(t *testing.T) {
 	ts := start(t, Config{})
-	for name, rest := range map[string]string{"none": "\r\n", "chunked": "Transfer-Encoding: chunked\r\n\r\n0\r\n\r\n"} {
+	for name, rest := range map[string]string{"chunked": "Transfer-Encoding: chunked\r\n\r\n0\r\n\r\n"} {
 		_, br := dial(t, ts, wireHead(t, ts, "PUT", "/bucket/k", "UNSIGNED-PAYLOAD")+rest)
 		res, err := http.ReadResponse(br, nil)
 		if err != nil {

@@ -101,6 +101,7 @@ func ParseRequest(body []byte) (*Request, error) {
 	if len(body) > MaxRequestBytes {
 		return nil, fmt.Errorf("the body exceeds %d bytes", MaxRequestBytes)
 	}
+	body = bytes.TrimPrefix(body, []byte("\uFEFF")) // some editors start a file with a byte order mark
 	// encoding/json replaces both with U+FFFD, which names another key.
 	if !utf8.Valid(body) || hasLoneSurrogate(body) {
 		return nil, errors.New("the body has invalid UTF-8 or an unpaired surrogate escape")

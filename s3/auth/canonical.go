@@ -6,8 +6,6 @@ import (
 	"strconv"
 	"strings"
 	"sync"
-
-	"objstore/s3/apierr"
 )
 
 // scratch holds canonical requests while they are hashed; a buffer that a huge request made grow is not kept.
@@ -137,29 +135,6 @@ func appendTrimmed(b []byte, v string) []byte {
 		b = append(b, v[i])
 	}
 	return b
-}
-
-// checkSigned refuses a request with an x-amz-* header that its signature does not cover: unsigned, such a header
-// changes what the signer asked for (an added x-amz-copy-source turns a PUT into a read).
-func checkSigned(h http.Header, signed []string, found int) error {
-	present := 0
-	for name := range h {
-		if isAmz(name) {
-			present++
-		}
-	}
-	if present == found {
-		return nil
-	}
-	var missing []string
-	for name := range h {
-		if isAmz(name) && !slices.Contains(signed, strings.ToLower(name)) {
-			missing = append(missing, strings.ToLower(name))
-		}
-	}
-	slices.Sort(missing)
-	return apierr.Errorf(apierr.AccessDenied, "There were headers present in the request which were not signed").
-		With("HeadersNotSigned", strings.Join(missing, ", "))
 }
 
 func isAmz(name string) bool {

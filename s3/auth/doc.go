@@ -11,6 +11,7 @@
 //	query.go      the query string, parsed once for the signature and for the handlers
 //	credential.go the Authorization header and the presigned parameters
 //	canonical.go  the canonical request
+//	coverage.go   the headers that a signature must cover, and those that proxies add or remove
 //	key.go        derived signing keys and their bounded cache
 //	verify.go     the gate
 //	identify.go   the caller's secret and identity, and session tokens

@@ -54,11 +54,17 @@ func (v *Verifier) verifyV2(ctx context.Context, r *Request, presigned bool) (*G
 	if err != nil {
 		return nil, err
 	}
-	for _, date := range credential.dates {
-		for _, resource := range resources {
-			signature := signV2(secret, v2StringToSign(r.HTTP.Method, date, headers, resource))
-			if hmac.Equal([]byte(signature), []byte(credential.signature)) {
-				return grant, nil
+	for _, signed := range v2Coverages(r.HTTP, headers) {
+		for _, date := range credential.dates {
+			for _, resource := range resources {
+				signature := signV2(secret, v2StringToSign(r.HTTP.Method, date, signed, resource))
+				if hmac.Equal([]byte(signature), []byte(credential.signature)) {
+					grant.v2.headers = signed
+					if signed["x-amz-content-sha256"] == "" && grant.Mode == Literal { // a policy must not take the hash for signed
+						grant.Mode, grant.SHA256 = Unsigned, [32]byte{}
+					}
+					return grant, nil
+				}
 			}
 		}
 	}

@@ -80,7 +80,8 @@ type Grant struct {
 	v2        *v2Signed
 }
 
-// Signed reports whether the signature covers a header. Verify guarantees this only for the x-amz-* headers and, in V4, Host.
+// Signed reports whether the signature covers a header. Verify guarantees this only for the x-amz-* headers that can
+// change what a request does and, in V4, Host.
 func (g *Grant) Signed(header string) bool {
 	if g.v2 != nil {
 		_, ok := g.v2.headers[strings.ToLower(header)]
@@ -165,7 +166,10 @@ func (v *Verifier) claim(r *http.Request, q Query, query bool) (*claim, string, 
 		return nil, "", apierr.Errorf(apierr.InvalidArgument, "x-amz-content-sha256 and x-amz-date may be given once")
 	case query:
 		c, err := parseQuery(q, v.region)
-		return c, presignedPayload(r, q), err
+		if err != nil {
+			return nil, "", err
+		}
+		return c, c.presignedPayload(r, q), nil
 	}
 	c, err := parseHeader(r.Header.Get("Authorization"), v.region, service)
 	if err != nil {
@@ -184,9 +188,10 @@ func (v *Verifier) claim(r *http.Request, q Query, query bool) (*claim, string, 
 }
 
 // presignedPayload is UNSIGNED-PAYLOAD unless the signer said otherwise; a header that says so must be signed, which
-// the rule on x-amz-* headers sees to.
-func presignedPayload(r *http.Request, q Query) string {
-	if v := r.Header.Get("X-Amz-Content-Sha256"); v != "" {
+// checkSigned sees to. An unsigned one that promises nothing is ignored.
+func (c *claim) presignedPayload(r *http.Request, q Query) string {
+	ignored := isVacuousPayload(r) && !slices.Contains(c.signed, "x-amz-content-sha256")
+	if v := r.Header.Get("X-Amz-Content-Sha256"); v != "" && !ignored {
 		return v
 	}
 	for _, p := range q { // in any case of letters: it is taken for the header, whose name has none
@@ -254,7 +259,7 @@ func (c *claim) check(g *Grant, req *Request, payload string) error {
 	}()
 	wire, found := c.canonical((*buf)[:0], r, path, q, payload, false)
 	*buf = wire[:0]
-	if err := checkSigned(r.Header, c.signed, found); err != nil {
+	if err := c.checkSigned(r, found); err != nil {
 		return err
 	}
 	if g.matches(wire, c.signature) {
@@ -273,7 +278,10 @@ func (c *claim) check(g *Grant, req *Request, payload string) error {
 			return nil
 		}
 	}
-	return signatureMismatch(c.accessKey, c.signature)
+	if sent := c.beforeProxy(r); sent != nil {
+		return c.check(g, &Request{HTTP: sent, Path: path, Query: q}, payload)
+	}
+	return c.mismatch(r)
 }
 
 func signatureMismatch(accessKey, signature string) *apierr.Error {

@@ -141,6 +141,9 @@ func TestInvalidPoliciesAreRefused(t *testing.T) {
 			t.Errorf("%s: %v", document, err)
 		}
 	}
+	if _, err := ParsePolicy(base64.StdEncoding.EncodeToString([]byte("\uFEFF" + withConditions("")))); err != nil {
+		t.Errorf("with a byte order mark: %v", err)
+	}
 	if _, err := ParsePolicy(withConditions("")); code(err) != "InvalidPolicyDocument" {
 		t.Errorf("not base64: %v", err)
 	}

@@ -1,6 +1,7 @@
 package form
 
 import (
+	"bytes"
 	"encoding/base64"
 	"encoding/json"
 	"maps"
@@ -39,6 +40,7 @@ func ParsePolicy(encoded string) (*Policy, error) {
 	if err != nil {
 		return nil, invalidPolicy("The policy field is not valid base64.")
 	}
+	document = bytes.TrimPrefix(document, []byte("\uFEFF")) // some editors start a file with a byte order mark
 	// S3 has two escapes that JSON lacks. The first pair keeps an escaped backslash from starting one.
 	text := strings.NewReplacer(`\\`, `\\`, `\$`, `$`, `\v`, `\u000b`).Replace(string(document))
 	var elements map[string]json.RawMessage // a struct would match names in any letter case
