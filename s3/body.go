@@ -39,6 +39,7 @@ type bodyReader struct {
 // Interrupt makes a Read fail that is blocked in another goroutine, and all later ones.
 func (b *bodyReader) Interrupt() {
 	b.cut.Store(true)
+	b.w.readExpired.Store(true)
 	_ = b.w.rc.SetReadDeadline(time.Unix(1, 0))
 }
 
@@ -73,6 +74,7 @@ func (b *bodyReader) Read(p []byte) (int, error) {
 	code := apierr.IncompleteBody
 	if errors.As(err, &ne) && ne.Timeout() {
 		code = apierr.RequestTimeout
+		b.w.readExpired.Store(true)
 	}
 	return n, &apierr.Error{Code: code, Err: err}
 }
@@ -201,9 +203,7 @@ func (q *request) bodyLength() (int64, error) {
 		}
 		return int64(n), nil
 	}
-	// Without Content-Length the body is empty (RFC 9112 §6.3). S3 requires the header only for object data.
-	storesData := q.op.body && q.op.method == http.MethodPut && q.op.level == onObject
-	if q.r.ContentLength < 0 || storesData && q.r.ContentLength == 0 && q.r.ProtoMajor == 1 && q.r.Header["Content-Length"] == nil {
+	if q.r.ContentLength < 0 { // without Content-Length or Transfer-Encoding, the body is empty (RFC 9112 §6.3)
 		return 0, apierr.New(apierr.MissingContentLength)
 	}
 	return q.r.ContentLength, nil

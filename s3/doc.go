@@ -36,6 +36,7 @@
 //	etag.go                          ETags: MD5, or opaque
 //	meta.go condition.go httprange.go  stored headers; If-*; Range and partNumber
 //	response.go fail.go              writing with deadlines; errors as XML
+//	hangup.go                        which errors only mean that the client has left
 //	xmlout.go xmlin.go               XML written by hand; XML bodies read
 //	xmldecode.go xmlsource.go        the limits and errors of an XML body; its encodings
 //	memory.go listmemory.go          the memory budget of bodies and answers; what listings take of it

@@ -18,7 +18,7 @@ const refusalWait = 5 * time.Second
 // connection is aborted: never short with 200.
 func (q *request) fail(err error) {
 	err = q.explainMinIOAdmin(err)
-	q.err = err
+	q.err = q.attribute(err)
 	if q.w.status != 0 {
 		panic(http.ErrAbortHandler)
 	}

@@ -314,7 +314,7 @@ func (q *request) log(status int, code string, in int64, d time.Duration) {
 	lv := slog.LevelInfo
 	aborted := q.err != nil && status < 300 && !q.rdma.asOK
 	entryFailed := q.batch != nil && q.batch.fault != nil
-	if status >= 500 && status != http.StatusNotImplemented || aborted || entryFailed {
+	if status >= 500 && status != http.StatusNotImplemented || aborted && code != apierr.RequestTimeout.String() || entryFailed {
 		lv = slog.LevelError
 	}
 	if !log.Enabled(context.Background(), lv) {

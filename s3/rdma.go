@@ -92,7 +92,7 @@ func (q *request) countRDMA() {
 		q.h.rdma.Done(q.opName(), rdma.Declined, q.rdma.reason)
 	case q.err == nil:
 		q.h.rdma.Done(q.opName(), rdma.Served, rdma.ReasonNone)
-	case q.rdma.failure != "" || apierr.From(q.err).Code == apierr.ClientClosed:
+	case q.rdma.failure != "" && apierr.From(q.err).Code != apierr.ClientClosed:
 		q.h.rdma.Done(q.opName(), rdma.Failed, rdma.ReasonNone)
 	default:
 		q.h.rdma.Done(q.opName(), rdma.S3Error, rdma.ReasonNone)

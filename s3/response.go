@@ -1,6 +1,7 @@
 package s3
 
 import (
+	"errors"
 	"net/http"
 	"sync/atomic"
 	"time"
@@ -19,6 +20,11 @@ type responseWriter struct {
 	status int
 	bytes  int64
 	cut    atomic.Bool // Interrupt was called
+	err    error       // of the first write that the connection failed
+
+	// readExpired says that the node has stopped reading the body. net/http then cancels the
+	// request's context, just as it does when the client hangs up.
+	readExpired atomic.Bool
 
 	observer DataObserver // nil unless the body is object data
 }
@@ -71,6 +77,10 @@ func (w *responseWriter) Write(p []byte) (int, error) {
 		w.bytes += int64(n)
 		if w.observer != nil {
 			w.observer.ObserveSent(n)
+		}
+		// These two are mistakes of the handler.
+		if w.err == nil && !errors.Is(err, http.ErrContentLength) && !errors.Is(err, http.ErrBodyNotAllowed) {
+			w.err = err
 		}
 		if p = p[n:]; err != nil || len(p) == 0 {
 			return total, err

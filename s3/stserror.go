@@ -47,7 +47,7 @@ func stsStatus(e *apierr.Error) (code string, status int) {
 
 // failSTS is fail in the format of STS.
 func (q *request) failSTS(err error) {
-	q.err = err
+	q.err = q.attribute(err)
 	e := apierr.From(err)
 	q.hurryBody(e.Code)
 	code, status := stsStatus(e)

@@ -1,0 +1,41 @@
+package s3
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"os"
+
+	"objstore/internal/clientwait"
+	"objstore/s3/apierr"
+)
+
+// Clients hang up all the time: a reader seeks, or a user presses Ctrl-C. The handler then fails in
+// whatever it was doing, with a broken pipe, a short body, or a 503 for a wait that was cut short.
+// None of these says anything about the node, so logs, metrics and the audit log get 499 instead.
+//
+// Invariant: a fault that the node has found, such as a lost shard, is never put down to the client.
+
+// attribute returns the error that is recorded for a failed request. The client's answer does not
+// depend on it, because one that has closed only its sending side still reads.
+func (q *request) attribute(err error) error {
+	switch {
+	case q.w.cut.Load(): // the engine has given up on the client, and its error says why
+	case errors.Is(q.w.err, os.ErrDeadlineExceeded):
+		return &apierr.Error{Code: apierr.RequestTimeout, Err: err}
+	case q.w.err != nil || errors.Is(err, errClientClosed) && !errors.Is(err, clientwait.ErrPaused):
+		return &apierr.Error{Code: apierr.ClientClosed, Err: err}
+	case q.r.Context().Err() != nil && !q.w.readExpired.Load() && followsHangUp(err):
+		return &apierr.Error{Code: apierr.ClientClosed, Err: err}
+	}
+	return err
+}
+
+// followsHangUp reports whether the end of the request's context can explain an error.
+func followsHangUp(err error) bool {
+	if errors.Is(err, clientwait.ErrPaused) { // the node has kept an RDMA client waiting until it gave up
+		return false
+	}
+	code := apierr.From(err).Code
+	return code == apierr.IncompleteBody || code.Status() == http.StatusServiceUnavailable || errors.Is(err, context.Canceled)
+}
