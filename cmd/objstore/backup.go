@@ -19,6 +19,7 @@ import (
 	"objstore/cmd/objstore/internal/newfile"
 	"objstore/cmd/objstore/internal/watch"
 	"objstore/internal/backup"
+	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/internal/parse"
 	"objstore/internal/terminal"
@@ -50,7 +51,7 @@ this command also checks that the backup decrypts. FILE appears only when it is 
 	}
 	o.register(c)
 	parse.Var(c.Flags(), &o.key, "key-file", "", parse.Path, "public or secret key `file` from objstore admin backup keygen")
-	parse.BoolVar(c.Flags(), &o.force, "force", false, "replace FILE if it exists")
+	parse.BoolVar(c.Flags(), &o.force, "force", false, "replace FILE if it is a backup of the same cluster")
 	parse.Var(c.Flags(), &o.rateBytes, "rate", "32MiB", parse.Size, "read at most this `size` of metadata per second; 0 is no limit")
 	c.AddCommand(newBackupKeygen(e), newBackupVerify(e))
 	return c
@@ -65,8 +66,12 @@ func runBackup(ctx context.Context, e env, o *backupOptions, name string) error 
 		return usage(errors.New("--key-file is required; create a key with: objstore admin backup keygen FILE"))
 	case o.rateBytes != 0 && o.rateBytes < admin.MinBackupRateBytes:
 		return usage(fmt.Errorf("--rate: use at least %s, or 0 for no limit", parse.FormatSize(admin.MinBackupRateBytes)))
-	case o.force && !replaceable(path):
-		return usage(fmt.Errorf("%s is not a backup, so --force does not replace it; choose another name", path))
+	}
+	var replaces ident.ID
+	if o.force {
+		if replaces, err = clusterOfBackup(path); err != nil {
+			return usage(fmt.Errorf("%w, so --force does not replace it; choose another name", err))
+		}
 	}
 	key, public, err := backup.ReadKeyFile(o.key)
 	if err != nil {
@@ -92,6 +97,10 @@ func runBackup(ctx context.Context, e env, o *backupOptions, name string) error 
 		if err == nil && summary.Header.KeyID != public.ID() {
 			err = backup.ErrWrongKey
 		}
+		if err == nil && !replaces.IsZero() && replaces != summary.Header.Cluster {
+			err = fmt.Errorf("%s is a backup of cluster %s, and this is cluster %s, so --force does not replace it; choose another name, "+
+				"or move that file away", path, replaces, summary.Header.Cluster)
+		}
 		return err
 	})
 	meter.Close()
@@ -103,18 +112,25 @@ func runBackup(ctx context.Context, e env, o *backupOptions, name string) error 
 	return show(e.out, o.json, describeBackup("Saved", path, summary))
 }
 
-// replaceable reports whether path is absent or looks like a backup. A slip of the hand must not overwrite the key.
-func replaceable(path string) bool {
+// clusterOfBackup returns the cluster whose backup is at path, or zero if there is no file or it is too damaged to restore.
+// A slip of the hand must overwrite neither the key nor the last backup of a cluster that has been created anew.
+func clusterOfBackup(path string) (ident.ID, error) {
 	if info, err := os.Lstat(path); err != nil || !info.Mode().IsRegular() {
-		return true // newfile.Write decides
+		return ident.ID{}, nil //nolint:nilerr // newfile.Write decides
 	}
 	f, err := os.Open(path)
 	if err != nil {
-		return false
+		return ident.ID{}, err
 	}
 	defer f.Close() //nolint:errcheck // only read
-	_, err = backup.Verify(io.LimitReader(f, 64), backup.VerifyOptions{})
-	return !errors.Is(err, backup.ErrNotBackup)
+	switch header, err := backup.ReadHeader(f); {
+	case errors.Is(err, backup.ErrNotBackup):
+		return ident.ID{}, fmt.Errorf("%s is not a backup", path)
+	case err == nil, errors.Is(err, backup.ErrDamaged), errors.Is(err, backup.ErrTruncated):
+		return header.Cluster, nil
+	default:
+		return ident.ID{}, fmt.Errorf("%s: %w", path, err)
+	}
 }
 
 func newBackupKeygen(e env) *cobra.Command {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"time"
 
@@ -32,7 +33,8 @@ Benchmark one operation against any S3 endpoint. Each connection sends one reque
 over the endpoints. If one breaks, its request is repeated on another endpoint.
 
 The objects that get, head, list, delete and mixed need are created first. All objects created are deleted afterwards unless
---keep is given; the bucket is never deleted. mixed is 45 % get, 30 % head, 15 % put and 10 % delete.
+--keep is given; the bucket is never deleted. mixed is 45 % get, 30 % head, 15 % put and 10 % delete. In another bucket
+than the default, a --prefix is refused if the run could overwrite or delete objects that no benchmark wrote.
 
 The reported rate is the sum of each connection's operations divided by its running time. Latency is measured from the
 first byte sent to the last byte read.`,
@@ -47,7 +49,7 @@ first byte sent to the last byte read.`,
 	parse.Var(f, &o.cfg.Size, "size", "1MiB", parse.Size, "`size` of each object, such as 4KiB")
 	parse.IntVar(f, &o.cfg.Concurrency, "concurrency", 8, "number of connections")
 	parse.DurationVar(f, &o.cfg.Duration, "duration", 10*time.Second, "`time` to measure for")
-	parse.Var(f, &o.cfg.Bucket, "bucket", "objstore-bench", parse.Name, "bucket to use; created if it does not exist")
+	parse.Var(f, &o.cfg.Bucket, "bucket", benchBucket, parse.Name, "bucket to use; created if it does not exist")
 	parse.Var(f, &o.cfg.Prefix, "prefix", "", parse.Verbatim, "prefix of all keys (default: unique to this run)")
 	parse.IntVar(f, &o.cfg.Objects, "objects", 0, "number of objects to prepare; for put, the number of keys to overwrite (default: depends on --op)")
 	parse.BoolVar(f, &o.cfg.Unsigned, "unsigned", false, "send UNSIGNED-PAYLOAD instead of the body's SHA-256")
@@ -67,15 +69,19 @@ func runBench(ctx context.Context, e env, o *benchOptions) error {
 	if err != nil {
 		return err
 	}
-	cfg := o.cfg
-	cfg.Endpoints, cfg.AccessKey, cfg.SecretKey, cfg.Region = r.s3, r.accessKey, r.secretKey, r.region
-	cfg.SessionToken, cfg.FetchCredentials = r.sessionToken, r.fetch
-	cfg.Failover, cfg.AllAddresses = true, o.allAddresses
+	cfg := r.loadConfig(o.cfg, o.allAddresses)
 	if cfg.Prefix == "" {
 		cfg.Prefix = fmt.Sprintf("bench-%d/", time.Now().UnixNano())
 	}
 	if err := cfg.Validate(); err != nil {
 		return usage(err)
+	}
+	if onlyReads := cfg.NoPrepare && cfg.Keep && slices.Contains([]string{"get", "head", "list"}, cfg.Op); o.cfg.Prefix != "" && !onlyReads {
+		release, err := reservePrefix(ctx, e, cfg)
+		if err != nil {
+			return err
+		}
+		defer release()
 	}
 	if screen := terminal.Screen(e.err); screen != nil {
 		cfg.Progress = progressLine(screen)

@@ -15,6 +15,7 @@ import (
 	"objstore/client"
 	"objstore/client/bench"
 	"objstore/internal/config"
+	"objstore/internal/loadgen"
 	"objstore/internal/parse"
 )
 
@@ -52,7 +53,8 @@ HTTP bodies are signed with their SHA-256 unless --unsigned is given; RDMA reque
 a CRC64NVME. --verify checks every byte. It reads each PUT back over HTTP, which counts towards the measured time.
 
 Objects for GETs are created and read once beforehand. PUTs overwrite a few keys per connection. All objects are deleted
-afterwards unless --keep is given.`,
+afterwards unless --keep is given. In another bucket than the default, a --prefix is refused if the run could overwrite or
+delete objects that no benchmark wrote.`,
 			"0  all operations succeeded over the requested transport", "1  nothing could be measured: the message says why", "2  invalid flags or missing credentials",
 			"3  results were printed, but some operations failed, were repeated on another node or used another transport"),
 		Example: `  objstore rdma-bench --endpoint http://10.0.0.1:9000 --op get --verify`,
@@ -72,7 +74,7 @@ afterwards unless --keep is given.`,
 	parse.Var(f, &o.adapter, "adapter", "", config.ParseRDMAPorts, "local `DEVICE[:PORT][@ADDRESS]`, such as mlx5_0:1@10.0.0.7; the address selects the GID (default: from the route to the endpoint)")
 	parse.Var(f, &o.dcKey, "dc-key", "0xffeeddcc", config.ParseDCKey, "DC access `key`; must match the servers' OBJ_S3_RDMA_DC_KEY")
 	parse.Var(f, &o.cfg.Memory, "memory", "auto", parse.OrAuto(config.Auto, parse.Size), "maximum total `size` of buffers; auto is half of RAM, at least 1GiB; registered memory is pinned")
-	parse.Var(f, &o.cfg.Bucket, "bucket", "objstore-bench", parse.Name, "bucket to use; created if it does not exist")
+	parse.Var(f, &o.cfg.Bucket, "bucket", benchBucket, parse.Name, "bucket to use; created if it does not exist")
 	parse.Var(f, &o.cfg.Prefix, "prefix", "", parse.Verbatim, "prefix of all keys (default: unique to this run)")
 	parse.BoolVar(f, &o.cfg.SharedBuffer, "shared-buffer", false, "use slices of one ordinary allocation as buffers, which adds the cost of registering them per request")
 	parse.BoolVar(f, &o.fastETag, "fast-etag", false, "let the servers skip the MD5 of each PUT")
@@ -128,6 +130,14 @@ func runRDMABench(ctx context.Context, e env, o *rdmaBenchOptions) error {
 	cfg, err := o.config(r)
 	if err != nil {
 		return usage(err)
+	}
+	if o.cfg.Prefix != "" {
+		place := r.loadConfig(loadgen.Config{Bucket: cfg.Bucket, Prefix: cfg.Prefix}, o.allAddresses)
+		release, err := reservePrefix(ctx, e, place)
+		if err != nil {
+			return err
+		}
+		defer release()
 	}
 	rep, err := bench.Run(ctx, cfg)
 	if len(rep.Rows) > 0 {

@@ -4,6 +4,6 @@
 //
 // config.go says what to run, conn.go is the HTTP client, request.go makes signed requests, failover.go repeats them,
 // worker.go issues one operation after another, prepare.go makes and removes objects, run.go puts it together,
-// hist.go keeps latencies in bounded memory, batch.go sends a fixed number of requests.
+// hist.go keeps latencies in bounded memory, batch.go sends a fixed number of requests, reserve.go protects other objects.
 // Nothing here may import a server package.
 package loadgen

@@ -15,17 +15,24 @@ const (
 	prepareTries   = 5 // for each object
 )
 
-// prepare makes the bucket and the objects that the run reads.
-func (g *generator) prepare(ctx context.Context) error {
-	c := g.client(0)
-	defer c.shut()
-	err := c.send(ctx, call{method: "PUT", path: "/" + g.cfg.Bucket, hash: sigv4.EmptyPayload})
+func (c *client) makeBucket(ctx context.Context, bucket string) error {
+	err := c.send(ctx, call{method: "PUT", path: "/" + bucket, hash: sigv4.EmptyPayload})
 	var se *statusError
 	if errors.As(err, &se) && se.status == 409 {
 		err = nil // it is there; whether it is ours shows in the first operation
 	}
 	if err != nil {
-		return fmt.Errorf("make bucket %s: %w", g.cfg.Bucket, err)
+		return fmt.Errorf("make bucket %s: %w", bucket, err)
+	}
+	return nil
+}
+
+// prepare makes the bucket and the objects that the run reads.
+func (g *generator) prepare(ctx context.Context) error {
+	c := g.client(0)
+	defer c.shut()
+	if err := c.makeBucket(ctx, g.cfg.Bucket); err != nil {
+		return err
 	}
 	if g.cfg.Op == "put" {
 		return nil

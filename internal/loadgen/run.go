@@ -23,12 +23,10 @@ func Run(ctx context.Context, cfg Config) (Result, error) {
 	if cfg.Objects == 0 {
 		cfg.Objects = cfg.defaultObjects()
 	}
-	targets, err := resolveTargets(ctx, &cfg)
+	g, err := newGenerator(ctx, &cfg)
 	if err != nil {
 		return Result{}, err
 	}
-	fixed := sigv4.Credentials{AccessKey: cfg.AccessKey, SecretKey: cfg.SecretKey, SessionToken: cfg.SessionToken}
-	g := &generator{cfg: &cfg, targets: targets, credentials: sigv4.NewSource(cfg.Region, fixed, cfg.FetchCredentials)}
 	defer g.credentials.Close()
 	if !cfg.NoPrepare || cfg.Op != "get" || cfg.Verify { // reading existing objects needs no payload
 		g.body = make([]byte, cfg.Size)
@@ -68,6 +66,16 @@ type generator struct {
 
 	credentials *sigv4.Source
 	failovers   failovers
+}
+
+// newGenerator resolves the endpoints. The caller closes the generator's credentials.
+func newGenerator(ctx context.Context, cfg *Config) (*generator, error) {
+	targets, err := resolveTargets(ctx, cfg)
+	if err != nil {
+		return nil, err
+	}
+	fixed := sigv4.Credentials{AccessKey: cfg.AccessKey, SecretKey: cfg.SecretKey, SessionToken: cfg.SessionToken}
+	return &generator{cfg: cfg, targets: targets, credentials: sigv4.NewSource(cfg.Region, fixed, cfg.FetchCredentials)}, nil
 }
 
 // client returns the connection of worker i.

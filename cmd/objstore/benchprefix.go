@@ -1,0 +1,44 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"objstore/internal/loadgen"
+)
+
+const (
+	benchBucket    = "objstore-bench" // the default bucket, which holds only the objects of benchmarks
+	releaseTimeout = 30 * time.Second
+)
+
+// loadConfig returns what a benchmark needs to reach the store.
+func (r *reached) loadConfig(cfg loadgen.Config, allAddresses bool) loadgen.Config {
+	cfg.Endpoints, cfg.AccessKey, cfg.SecretKey, cfg.Region = r.s3, r.accessKey, r.secretKey, r.region
+	cfg.SessionToken, cfg.FetchCredentials = r.sessionToken, r.fetch
+	cfg.Failover, cfg.AllAddresses = true, allAddresses
+	return cfg
+}
+
+// reservePrefix refuses a prefix that the user chose if the benchmark could destroy other objects there. The caller
+// runs release when the benchmark has ended.
+func reservePrefix(ctx context.Context, e env, cfg loadgen.Config) (release func(), err error) {
+	if cfg.Bucket == benchBucket {
+		return func() {}, nil
+	}
+	free, err := loadgen.Reserve(ctx, cfg)
+	if errors.Is(err, loadgen.ErrPrefixInUse) {
+		return nil, usage(fmt.Errorf("--prefix: %w; choose another prefix, or omit the flag", err))
+	} else if err != nil {
+		return nil, fmt.Errorf("--prefix: %w", err)
+	}
+	return func() {
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), releaseTimeout)
+		defer cancel()
+		if err := free(ctx); err != nil {
+			_, _ = fmt.Fprintln(e.err, "Warning: the benchmark's marker object was not removed:", err) // the result stands
+		}
+	}, nil
+}
