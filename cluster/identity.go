@@ -113,7 +113,7 @@ func CheckFolder(dir string, also ...string) (FolderState, Identity, error) {
 			return 0, Identity{}, oerr.Errorf(op, oerr.NotImplemented, "%s: %w", path, err)
 		}
 		if err != nil {
-			return 0, Identity{}, oerr.Errorf(op, oerr.KindOf(err), "%s: %w: restore this file from a copy, or empty the folder and replace the drive", path, err)
+			return 0, Identity{}, oerr.Errorf(op, oerr.KindOf(err), "%s: %w: restore this file from a copy, or replace the drive with another, empty folder; keep this one until the rebuild has finished", path, err)
 		}
 		return FolderOurs, id, nil
 	case !errors.Is(err, fs.ErrNotExist):
@@ -128,6 +128,11 @@ func CheckFolder(dir string, also ...string) (FolderState, Identity, error) {
 		if !slices.Contains(tolerated[:], e.Name()) && !slices.Contains(also, e.Name()) {
 			foreign = append(foreign, e.Name())
 		}
+	}
+	if slices.Contains(foreign, "segments") {
+		return 0, Identity{}, oerr.Errorf(op, oerr.InvalidArgument,
+			"data folder %s contains %s but no %s: it looks like a drive that has lost that file. Restore the file, or replace the drive "+
+				"with another, empty folder; keep this one until the rebuild has finished", dir, firstOf(foreign), IdentityFile)
 	}
 	if len(foreign) > 0 {
 		return 0, Identity{}, oerr.Errorf(op, oerr.InvalidArgument,

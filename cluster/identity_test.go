@@ -32,6 +32,7 @@ func TestAFolderIsEmptyOursOrRefusedByName(t *testing.T) {
 		{"torn identity beside", write(IdentityFile+".tmp", "{"), FolderEmpty, 0, ""},
 		{"ours", func(dir string) error { return WriteIdentity(dir, testIdentity()) }, FolderOurs, 0, ""},
 		{"somebody's files", write("thesis.tex", "x"), 0, oerr.InvalidArgument, `"thesis.tex" but no objstore.json`},
+		{"shards without an identity", write("segments", ""), 0, oerr.InvalidArgument, "keep this one"},
 		{"damaged", write(IdentityFile, `{"format":1`), 0, oerr.Corrupt, "damaged identity"},
 		{"empty identity", write(IdentityFile, ""), 0, oerr.Corrupt, "damaged identity"},
 		{"later format", write(IdentityFile, `{"format":99,"new":1}`), 0, oerr.NotImplemented, "run the newer objstore"},

@@ -26,7 +26,7 @@ const (
 	maxWarningGap  = 10 * time.Minute
 	noPeersWarning = "no other node is reachable: start the other nodes and check the network; if their addresses have changed, " +
 		"restart this node with --existing --join HOST:PORT, the current internode address of any other node; " +
-		"if objstore admin info on another node does not list this node, it was removed: keep any credentials.json, empty its data folders and join again with a new token"
+		"if objstore admin info on another node shows the same cluster ID but does not list this node, it was removed: keep any credentials.json, empty its data folders and join again with a new token"
 )
 
 // Run exchanges addresses with other nodes until ctx ends. It makes no calls while this node is registered, the map
@@ -49,7 +49,7 @@ func (b *Book) Run(ctx context.Context, src cluster.Source) {
 		if r.answered || b.registered(v) || len(b.peers(v)) == 0 {
 			lastAnswer, warnAfter = time.Now(), firstWarning
 		} else if time.Since(lastAnswer) >= warnAfter && ctx.Err() == nil {
-			b.cfg.Log.Warn(noPeersWarning, "tried", targets[:min(len(targets), 8)], "error", r.err)
+			b.cfg.Log.Warn(noPeersWarning, "cluster", v.ClusterID, "tried", targets[:min(len(targets), 8)], "error", r.err)
 			warnAfter += min(warnAfter, maxWarningGap)
 		}
 		select {

@@ -161,17 +161,10 @@ func (t *Tasks) checkUnused(v *cluster.View, dir string, begun bool) error {
 	if begun && !folder.Has(dir, folder.MetaDir) {
 		state, id, err = folder.Check(dir)
 	}
-	switch mapped := v.Drives[id.Drive]; {
-	case err != nil || state == cluster.FolderEmpty:
+	if err != nil || state == cluster.FolderEmpty {
 		return err
-	case id.ClusterID != v.ClusterID:
-		return fmt.Errorf("data folder %s belongs to another cluster (%s): give another folder, or empty this one if its data is not needed", dir, id.ClusterID)
-	case mapped != nil && mapped.State == cluster.DriveRemoved:
-		return fmt.Errorf("data folder %s held drive %d, which was removed: empty it first", dir, id.Drive)
-	case v.Current(id.Drive, id.Incarnation):
-		return fmt.Errorf("data folder %s already holds drive %d: give an empty folder, or put this one on the command line of node %s", dir, id.Drive, id.NodeName)
 	}
-	return fmt.Errorf("data folder %s holds an old copy of drive %d: empty it first", dir, id.Drive)
+	return errOccupied(v, dir, id)
 }
 
 func (t *Tasks) checkExists(dir string) error {

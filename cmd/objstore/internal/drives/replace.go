@@ -44,7 +44,7 @@ func (t *Tasks) Replace(ctx context.Context, mapped *cluster.Drive, path string,
 		return false, oerr.Errorf(opReplace, oerr.InvalidArgument, "drive %d is working and in use at %s: to replace it anyway, first run objstore admin drive fence %d",
 			mapped.ID, d.dir, mapped.ID)
 	}
-	next, err := t.checkEmpty(mapped, dir)
+	next, err := t.checkEmpty(mapped, dir, canSpare)
 	if err != nil {
 		return false, oerr.E(opReplace, oerr.InvalidArgument, err)
 	}
@@ -77,7 +77,7 @@ func (t *Tasks) Replace(ctx context.Context, mapped *cluster.Drive, path string,
 }
 
 // checkEmpty checks the folder and returns its incarnation: the next one, or the one that an interrupted call began.
-func (t *Tasks) checkEmpty(mapped *cluster.Drive, dir string) (folder.Refill, error) {
+func (t *Tasks) checkEmpty(mapped *cluster.Drive, dir string, canSpare func() error) (folder.Refill, error) {
 	next := folder.Refill{Drive: mapped.ID, UUID: ident.New(), Incarnation: mapped.Incarnation + 1}
 	if err := t.checkExists(dir); err != nil {
 		return next, err
@@ -86,8 +86,10 @@ func (t *Tasks) checkEmpty(mapped *cluster.Drive, dir string) (folder.Refill, er
 	if err != nil {
 		return next, err
 	}
-	if state == cluster.FolderOurs {
-		return next, fmt.Errorf("data folder %s belongs to drive %d of node %d (incarnation %d): empty it, or give another folder", dir, id.Drive, id.Node, id.Incarnation)
+	if state == cluster.FolderOurs && id.DriveUUID == mapped.UUID {
+		return next, errStillHeld(dir, id, canSpare())
+	} else if state == cluster.FolderOurs {
+		return next, errOccupied(t.m.cfg.Source.View(), dir, id)
 	}
 	if err := t.checkDevice(dir, mapped.ID); err != nil {
 		return next, err

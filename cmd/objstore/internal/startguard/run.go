@@ -39,7 +39,8 @@ func (e *TwinError) Error() string {
 			"these data folders are an outdated copy, so do not start them again while that one is in use", e.Name, e.Address)
 	}
 	return fmt.Sprintf("node %s is already running at %s, and these data folders are a copy of its own: "+
-		"to move the node, stop that process first; to add a node, empty the folders and join with a new token", e.Name, e.Address)
+		"to move the node, stop that process first; to add a node, join with other, empty folders and a new token. "+
+		"Empty these folders only if they are the copy: if that process runs on the copy, these may have writes that it lacks", e.Name, e.Address)
 }
 
 // Ready is closed when this process may act as the node.
