@@ -2,12 +2,12 @@ package admin
 
 import (
 	"context"
-	"net"
 	"net/http"
 	"sync"
 	"time"
 
 	"objstore/internal/fair"
+	"objstore/internal/forwarded"
 	"objstore/internal/oerr"
 )
 
@@ -136,8 +136,7 @@ func admitScrapes(metrics http.Handler) http.Handler {
 		}
 		ctx, cancel := context.WithTimeout(r.Context(), roomTimeout)
 		defer cancel()
-		address, _, _ := net.SplitHostPort(r.RemoteAddr)
-		slot, err := scrapes.Acquire(ctx, address, 1)
+		slot, err := scrapes.Acquire(ctx, forwarded.Of(r).Addr.String(), 1)
 		if err != nil {
 			writeError(w, tooMany("scrapes", maxScrapes))
 			return

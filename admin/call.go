@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"objstore/internal/audit"
+	"objstore/internal/forwarded"
 	"objstore/internal/oerr"
 	"objstore/internal/terminal"
 )
@@ -114,7 +115,7 @@ func (c *call) finish(err error) {
 		detail = strings.TrimSuffix(oerr.Message(err)+"; "+detail, "; ")
 	}
 	c.audit(audit.Event{Time: time.Now(), API: "admin", Outcome: outcome, Action: c.route.action, Resource: c.resource,
-		User: c.caller.User, Role: c.caller.Role, Subject: c.caller.Subject, AccessKey: c.caller.AccessKey, Remote: c.RemoteAddr, Detail: detail})
+		User: c.caller.User, Role: c.caller.Role, Subject: c.caller.Subject, AccessKey: c.caller.AccessKey, Remote: forwarded.Of(c.Request).Remote, Detail: detail})
 }
 
 // fail ends the call with an error response.

@@ -3,6 +3,7 @@ package s3
 import (
 	"errors"
 
+	"objstore/internal/forwarded"
 	"objstore/internal/iam"
 	"objstore/internal/oerr"
 	"objstore/internal/policy"
@@ -87,7 +88,7 @@ func (q *request) requirePrivate() error {
 		if err != nil {
 			return err
 		}
-		if read.allowed || access.Public && (read.byReader || read.byTransport && q.r.TLS == nil) {
+		if read.allowed || access.Public && (read.byReader || read.byTransport && !forwarded.Of(q.r).Secure) {
 			return apierr.Errorf(apierr.AccessControlListNotSupported, "An ACL cannot make %s private, "+
 				"because the bucket policy admits anonymous callers. Change the policy.", q.arn())
 		}

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 
 	"objstore/internal/audit"
+	"objstore/internal/forwarded"
 	"objstore/s3/apierr"
 )
 
@@ -66,7 +67,7 @@ func (q *request) record(e audit.Event) {
 	if q.h.deps.Audit == nil {
 		return
 	}
-	e.Time, e.API, e.Remote, e.RequestID = q.start, "s3", q.r.RemoteAddr, q.id
+	e.Time, e.API, e.Remote, e.RequestID = q.start, "s3", forwarded.Of(q.r).Remote, q.id
 	if strings.HasPrefix(e.Action, "sts:") {
 		e.API = "sts"
 	}

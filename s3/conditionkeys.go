@@ -2,16 +2,15 @@ package s3
 
 import (
 	"cmp"
-	"crypto/tls"
 	"encoding/hex"
 	"math"
 	"net/http"
-	"net/netip"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
 
+	"objstore/internal/forwarded"
 	"objstore/internal/iam"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
@@ -48,17 +47,11 @@ func (c *conditionKeys) Values(key string) ([]string, error) {
 	r := c.q.r
 	switch key {
 	case policy.KeySecureTransport:
-		if r.TLS == nil {
-			return c.one("false")
-		}
-		return c.one("true")
+		return c.known(forwarded.Of(r).SecureTransport())
 	case policy.KeyTLSVersion:
-		if r.TLS == nil {
-			return nil, nil
-		}
-		return c.one(strings.TrimPrefix(tls.VersionName(r.TLS.Version), "TLS "))
+		return c.known(forwarded.Of(r).TLSVersion())
 	case policy.KeySourceIP:
-		return c.sourceIP()
+		return c.known(forwarded.Of(r).SourceIP())
 	case policy.KeyUserAgent:
 		return c.one(r.UserAgent())
 	case policy.KeyReferer:
@@ -171,16 +164,12 @@ func (c *conditionKeys) one(value string) ([]string, error) {
 	return slices.Clip(c.values[len(c.values)-1:]), nil
 }
 
-// sourceIP is the other end of the connection. A header such as X-Forwarded-For is the client's own claim.
-func (c *conditionKeys) sourceIP() ([]string, error) {
-	if host, _, ok := strings.Cut(c.q.r.RemoteAddr, ":"); ok && strings.Contains(host, ".") {
-		return c.one(host) // IPv4
-	}
-	remote, err := netip.ParseAddrPort(c.q.r.RemoteAddr)
+// known is one for a value that may be unknown.
+func (c *conditionKeys) known(value string, err error) ([]string, error) {
 	if err != nil {
-		return nil, oerr.E("s3.source_ip", oerr.Internal, err)
+		return nil, err
 	}
-	return c.one(remote.Addr().Unmap().WithZone("").String())
+	return c.one(value)
 }
 
 // header returns the header that a key is named after. applies says that the operation honours or refuses it. normalize,

@@ -8,6 +8,7 @@ import (
 	"regexp"
 	"strings"
 
+	"objstore/internal/forwarded"
 	"objstore/internal/policy"
 	"objstore/internal/sse"
 	"objstore/metadata"
@@ -62,9 +63,10 @@ func (c customerHeaders) parse(r *http.Request) (*sse.Key, error) {
 	switch {
 	case algorithm == "" && text == "" && digest == "":
 		return nil, nil
-	case r.TLS == nil:
+	case !forwarded.Of(r).Secure:
 		return nil, apierr.Errorf(apierr.InvalidArgument, "Requests specifying Server Side Encryption "+
-			"with Customer provided keys must be made over a secure connection. Use HTTPS.")
+			"with Customer provided keys must be made over a secure connection. Use HTTPS. "+
+			"A proxy that serves HTTPS must be in OBJ_TRUSTED_PROXIES, and set X-Forwarded-Proto.")
 	case algorithm == "":
 		return nil, invalidHeader(c.algorithm, algorithmAES)
 	case !strings.EqualFold(algorithm, algorithmAES):

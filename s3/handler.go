@@ -17,6 +17,7 @@ import (
 
 	"objstore/internal/bucketpin"
 	"objstore/internal/fair"
+	"objstore/internal/forwarded"
 	"objstore/internal/md5batch"
 	"objstore/internal/newcomers"
 	"objstore/internal/oerr"
@@ -329,7 +330,7 @@ func (q *request) log(status int, code string, in int64, d time.Duration) {
 		attrs = append(attrs, slog.String("key_hash", strconv.FormatUint(xxhash.Sum64String(q.key), 16)))
 	}
 	attrs = append(attrs, slog.Int("status", status), slog.Int64("bytes_in", in), slog.Int64("bytes_out", q.w.bytes),
-		slog.Float64("duration_ms", float64(d.Microseconds())/1000), slog.String("remote", q.r.RemoteAddr))
+		slog.Float64("duration_ms", float64(d.Microseconds())/1000), slog.String("remote", forwarded.Of(q.r).Remote))
 	if q.servesRDMA() {
 		attrs = append(attrs, slog.String("transport", "rdma"))
 	}

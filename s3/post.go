@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/net/http/httpguts"
 
+	"objstore/internal/forwarded"
 	"objstore/metadata"
 	"objstore/s3/apierr"
 	"objstore/s3/auth"
@@ -236,11 +237,7 @@ func escape(s string) string { return string(auth.AppendEscaped(nil, s, false)) 
 
 // formLocation returns the object's URL, in the style of the request.
 func (q *request) formLocation() string {
-	location := "http://"
-	if q.r.TLS != nil {
-		location = "https://"
-	}
-	location += q.r.Host + "/"
+	location := forwarded.Of(q.r).Scheme() + "://" + q.r.Host + "/"
 	if virtualBucket(q.r.Host, q.h.cfg.Domain) == "" {
 		location += q.bucket + "/"
 	}

@@ -5,11 +5,11 @@ import (
 	"fmt"
 	"io"
 	"net"
-	"net/netip"
 	"sync"
 	"time"
 
 	"objstore/internal/fair"
+	"objstore/internal/forwarded"
 	"objstore/s3/apierr"
 	"objstore/s3/rdma"
 )
@@ -32,7 +32,7 @@ func (q *request) takeSlot() error {
 	name := cmp.Or(q.callerName(), anonymousCaller)
 	q.caller.Caller = name
 	if q.hasRDMAToken() {
-		q.caller.Host, _, _ = net.SplitHostPort(q.r.RemoteAddr) // without one, only the user's share applies
+		q.caller.Host, _, _ = net.SplitHostPort(forwarded.Of(q.r).Remote) // without one, only the user's share applies
 	}
 	fair.ClaimConnection(q.r.Context(), name)
 	var ok bool
@@ -116,6 +116,5 @@ func (b *unverifiedBody) Close() error {
 
 // RemoteAddr implements newcomers.Conn.
 func (b *unverifiedBody) RemoteAddr() net.Addr {
-	addr, _ := netip.ParseAddrPort(b.q.r.RemoteAddr) // senders without an address count as one
-	return net.TCPAddrFromAddrPort(addr)
+	return &net.TCPAddr{IP: forwarded.Of(b.q.r).Addr.AsSlice()} // senders without an address count as one
 }

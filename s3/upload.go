@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 
+	"objstore/internal/forwarded"
 	"objstore/internal/ident"
 	"objstore/metadata"
 	"objstore/object"
@@ -68,7 +69,7 @@ func uploadChecksum(h http.Header) (*algorithm, bool, error) {
 	}
 	a := algorithmByName(name)
 	if a == nil {
-		return nil, false, unknownAlgorithm(name)
+		return nil, false, unknownAlgorithm()
 	}
 	composite := a.compositeByDefault()
 	switch kind {
@@ -221,12 +222,8 @@ func (q *request) readCompleteXML(in *completeXML) (bool, error) {
 
 // location is the object's URL as this client would write it.
 func (q *request) location() string {
-	scheme := "http://"
-	if q.r.TLS != nil {
-		scheme = "https://"
-	}
 	path, _ := wirePath(q.r)
-	return scheme + q.r.Host + path
+	return forwarded.Of(q.r).Scheme() + "://" + q.r.Host + path
 }
 
 // stitch is a CompleteMultipartUpload being judged.

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"objstore/internal/forwarded"
 	"objstore/internal/ident"
 )
 
@@ -57,7 +58,7 @@ type Answer struct {
 type ConnectRequest struct {
 	Side      Side   // the client's
 	Remote    string // address and port of the HTTP connection's other end: the client's GID must be there too
-	Proxied   bool   // the headers say that a proxy is at that end
+	Proxied   bool   // the headers or OBJ_TRUSTED_PROXIES say that a proxy is at that end
 	AccessKey string // who signed
 	GRH       bool   // the client's InfiniBand port requires a global route header
 
@@ -146,7 +147,8 @@ func (g *Gate) Connect(ctx context.Context, h http.Header, body, remote, accessK
 
 // ConnectWithin is Connect for a signer whose memory must be in networks, unless that is nil.
 func (g *Gate) ConnectWithin(ctx context.Context, h http.Header, body, remote, accessKey string, networks *Networks) (Answer, Verdict) {
-	a, v := g.connect(ctx, body, ConnectRequest{Remote: remote, Proxied: proxied(h), AccessKey: accessKey, GRH: ParsePathOptions(h).GRH, Networks: networks})
+	a, v := g.connect(ctx, body, ConnectRequest{Remote: remote, Proxied: forwarded.ThroughProxy(ctx, h),
+		AccessKey: accessKey, GRH: ParsePathOptions(h).GRH, Networks: networks})
 	g.observe(OpConnect, v.Outcome, v.Reason)
 	return a, v
 }

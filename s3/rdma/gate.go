@@ -8,6 +8,8 @@ import (
 	"net/http"
 	"strings"
 	"time"
+
+	"objstore/internal/forwarded"
 )
 
 // Outcomes, as the metric's label.
@@ -156,22 +158,12 @@ func (g *Gate) judge(ctx context.Context, r *Request) Verdict {
 }
 
 func (g *Gate) accept(ctx context.Context, r *Request, t Token) Verdict {
-	m, err := g.server.Accept(ctx, &Transfer{Direction: r.Direction, Token: t, Remote: r.Remote, Proxied: proxied(r.Header), AccessKey: r.AccessKey, Began: r.Began,
-		Networks: r.Networks, Scattered: r.Scattered, Relaxed: r.Header[HeaderClosingRead] != nil})
+	m, err := g.server.Accept(ctx, &Transfer{Direction: r.Direction, Token: t, Remote: r.Remote, AccessKey: r.AccessKey, Began: r.Began,
+		Proxied: forwarded.ThroughProxy(ctx, r.Header), Networks: r.Networks, Scattered: r.Scattered, Relaxed: r.Header[HeaderClosingRead] != nil})
 	if err == nil {
 		return Verdict{Outcome: Served, Size: int64(t.Size), Mover: m}
 	}
 	return refused(err)
-}
-
-// proxied reports whether a proxy has passed the request on, as far as it says so.
-func proxied(h http.Header) bool {
-	for _, name := range [...]string{"Via", "Forwarded", "X-Forwarded-For", "X-Real-Ip"} {
-		if len(h[name]) > 0 {
-			return true
-		}
-	}
-	return false
 }
 
 // refused is the verdict on what a Server or a Connector refuses.

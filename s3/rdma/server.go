@@ -33,7 +33,7 @@ type Transfer struct {
 	Direction Direction
 	Token     Token
 	Remote    string    // address and port of the HTTP connection's other end: the memory must be there too
-	Proxied   bool      // the headers say that a proxy is at that end
+	Proxied   bool      // the headers or OBJ_TRUSTED_PROXIES say that a proxy is at that end
 	AccessKey string    // who signed
 	Began     time.Time // when the request's headers had been read: all deadlines count from here
 	Networks  *Networks // nil: the signer has no limit of its own

@@ -48,7 +48,7 @@ func (r *Rule) judgeProxy(gid [16]byte, proxied bool) *rdma.Refusal {
 	if !proxied || r.Network && r.listed(netip.AddrFrom16(gid).Unmap()) {
 		return nil
 	}
-	return declined(ReasonProxy, "the headers name a proxy; send the request straight to the node, or list the clients' networks in OBJ_S3_RDMA_NETWORKS with OBJ_S3_RDMA_PEER=network")
+	return declined(ReasonProxy, "the headers or OBJ_TRUSTED_PROXIES name a proxy; send the request straight to the node, or list the clients' networks in OBJ_S3_RDMA_NETWORKS with OBJ_S3_RDMA_PEER=network")
 }
 
 // judge returns nil, or why the memory of a token may not be touched for a requester. node tells addresses of cluster

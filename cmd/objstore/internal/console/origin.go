@@ -8,11 +8,14 @@ import (
 	"strings"
 
 	"objstore/cmd/objstore/internal/console/ui"
+	"objstore/internal/forwarded"
 )
 
-// encrypted reports whether the browser uses HTTPS, with this node or with a proxy on this machine.
+// encrypted reports whether the browser uses HTTPS: with this node, with a trusted proxy, or with a
+// proxy on this machine. The last needs no listing, because it decides nothing about policies.
 func encrypted(r *http.Request) bool {
-	return r.TLS != nil || fromThisMachine(r) && strings.EqualFold(r.Header.Get("X-Forwarded-Proto"), "https")
+	client := forwarded.Of(r)
+	return client.Secure || !client.Proxied && fromThisMachine(r) && strings.EqualFold(r.Header.Get("X-Forwarded-Proto"), "https")
 }
 
 // local reports whether the browser is on this machine, or behind a tunnel to it. A proxy on this machine connects in the
@@ -26,18 +29,20 @@ func local(r *http.Request) bool {
 	return fromThisMachine(r) && ui.IsLoopback(browserHost(r).Hostname())
 }
 
-// fromThisMachine reports whether the connection stays off the network. A local connection to an address other than loopback
-// has that address at both ends.
+// fromThisMachine reports whether the request stays off the network, before and after any trusted proxy.
 func fromThisMachine(r *http.Request) bool {
-	addr, own := peer(r), adminPort(r)
+	connection, _ := netip.ParseAddrPort(r.RemoteAddr) // the zero value is not loopback
+	return isThisMachine(r, connection.Addr().Unmap().WithZone("")) && isThisMachine(r, peer(r))
+}
+
+// isThisMachine knows that a local connection to an address other than loopback has that address at both ends.
+func isThisMachine(r *http.Request, addr netip.Addr) bool {
+	own := adminPort(r)
 	return addr.IsLoopback() || own != nil && addr == own.AddrPort().Addr().Unmap().WithZone("")
 }
 
-// peer returns the address of the connection's other end, or the zero address.
-func peer(r *http.Request) netip.Addr {
-	addr, _ := netip.ParseAddrPort(r.RemoteAddr) // the zero value is not loopback
-	return addr.Addr().Unmap().WithZone("")
-}
+// peer returns the browser's address, or the zero address.
+func peer(r *http.Request) netip.Addr { return forwarded.Of(r).Addr }
 
 // browserHost returns the host and port in the browser's address bar.
 func browserHost(r *http.Request) *url.URL { return &url.URL{Host: r.Host} }

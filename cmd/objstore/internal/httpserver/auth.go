@@ -3,11 +3,10 @@ package httpserver
 import (
 	"errors"
 	"net/http"
-	"net/netip"
-	"strconv"
 
 	"objstore/admin"
 	"objstore/internal/fair"
+	"objstore/internal/forwarded"
 	"objstore/internal/iam"
 	"objstore/internal/oerr"
 	"objstore/s3/apierr"
@@ -90,10 +89,11 @@ type requestContext struct{ r *http.Request }
 func (c requestContext) Values(key string) ([]string, error) {
 	switch key {
 	case "aws:sourceip":
-		peer, err := netip.ParseAddrPort(c.r.RemoteAddr)
-		return []string{peer.Addr().Unmap().WithZone("").String()}, err
+		addr, err := forwarded.Of(c.r).SourceIP()
+		return []string{addr}, err
 	case "aws:securetransport":
-		return []string{strconv.FormatBool(c.r.TLS != nil)}, nil
+		secure, err := forwarded.Of(c.r).SecureTransport()
+		return []string{secure}, err
 	case "aws:useragent":
 		return c.r.Header.Values("User-Agent"), nil
 	case "aws:referer":

@@ -11,6 +11,7 @@ import (
 
 	"objstore/cmd/objstore/internal/console"
 	"objstore/cmd/objstore/internal/console/ui"
+	"objstore/internal/forwarded"
 	"objstore/internal/iam"
 	"objstore/internal/oerr"
 	"objstore/internal/policy"
@@ -58,12 +59,13 @@ func offeredBy(a *iam.Authority) func(r *http.Request, who *iam.Identity, action
 }
 
 // s3URL returns the S3 endpoint for a browser. It keeps the browser's name for this node if that reaches the S3 port too.
+// A trusted proxy is taken to serve S3 as it serves the console, on the node's port number.
 func (s *Server) s3URL(r *http.Request) string {
 	s3, _ := s.s3Listener.Addr().(*net.TCPAddr)
 	reached, _ := r.Context().Value(http.LocalAddrContextKey).(*net.TCPAddr)
-	host := s3.IP.String()
-	if s3.IP.IsUnspecified() || reached != nil && reached.IP.Equal(s3.IP) {
+	client, host := forwarded.Of(r), s3.IP.String()
+	if client.Proxied || s3.IP.IsUnspecified() || reached != nil && reached.IP.Equal(s3.IP) {
 		host = (&url.URL{Host: r.Host}).Hostname()
 	}
-	return s.Scheme() + net.JoinHostPort(host, strconv.Itoa(s3.Port))
+	return client.Scheme() + "://" + net.JoinHostPort(host, strconv.Itoa(s3.Port))
 }

@@ -10,6 +10,8 @@ import (
 	"runtime/debug"
 	"strings"
 	"time"
+
+	"objstore/internal/forwarded"
 )
 
 // localHost is the Host of the requests that the console makes. It is an address, so it never names a bucket.
@@ -48,7 +50,7 @@ func IsLoopback(host string) bool {
 // serve hands a request to one of the node's handlers. The request keeps the browser's address, TLS state and user agent,
 // so policy conditions and the audit log apply to the browser.
 func (c *Call) serve(h http.Handler, w http.ResponseWriter, r *http.Request) {
-	r = r.Clone(r.Context())
+	r = r.Clone(forwarded.NewContext(r.Context(), forwarded.Of(c.R)))
 	r.Host, r.RequestURI, r.RemoteAddr, r.TLS = localHost, r.URL.RequestURI(), c.R.RemoteAddr, c.R.TLS
 	r.Header.Set("User-Agent", c.R.UserAgent())
 	if r.Body == nil {
