@@ -138,6 +138,9 @@ func (t *txn) deleteCurrent(key string, marker ident.ID) error {
 	case err != nil:
 		return err
 	case t.sp.Versioning != VersioningOff:
+		if t.c.statesTime() {
+			marker = marker.WithTime(0) // see IsStatedMarker
+		}
 		return t.addVersion(key, &Version{ID: marker, DeleteMarker: true}, change)
 	case !change.hasLatest:
 		return nil

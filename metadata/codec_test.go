@@ -132,6 +132,7 @@ func oneOfEach() []*Command {
 		{Op: OpCompleteUpload, Key: "k", UploadID: testID('U', 1), Version: &Version{ID: testID('V', 9)}, Complete: complete, ETag: "e-2", IndexParts: true},
 	}
 	out = append(out, versioningCommands()...)
+	out = append(out, statedCommands()...)
 	for i, c := range out {
 		c.RequestID, c.Bucket, c.Generation, c.Epoch = testID('R', i), testID('b', 1), 7, 300
 		c.FirstIndex, c.Now = 1000, 1_700_000_000_000

@@ -103,7 +103,7 @@ func TestAnEntryOfANewerFormatStopsTheReplicaAndIsNeverProposed(t *testing.T) {
 		t.Error("applied an entry of a newer format")
 	}
 	complete := (&Command{Op: OpCompleteUpload}).Append(nil)
-	complete[0] = indexedVersion + 1
+	complete[0] = statedVersion + 1
 	if _, err := m.Apply(hosttest.NewRows(), 1, 1, complete); err == nil {
 		t.Error("applied a Complete of a newer format")
 	}

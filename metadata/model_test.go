@@ -29,6 +29,7 @@ type modelSpan struct {
 	objects   map[string]*modelObject
 	uploads   map[ident.ID]*modelUpload
 	done      map[ident.ID]*Upload
+	doneAt    map[ident.ID]int64 // when each was completed
 	garbage   map[ident.ID]GarbageRow
 	abandoned map[ident.ID]bool
 	repairs   map[shardOf]*repairFact
@@ -125,7 +126,8 @@ func (m *model) do(c *Command) Result {
 		switch {
 		case s == nil:
 			m.spans[c.Bucket] = &modelSpan{span: *c.Span, objects: map[string]*modelObject{}, uploads: map[ident.ID]*modelUpload{},
-				done: map[ident.ID]*Upload{}, garbage: map[ident.ID]GarbageRow{}, abandoned: map[ident.ID]bool{},
+				done: map[ident.ID]*Upload{}, doneAt: map[ident.ID]int64{},
+				garbage: map[ident.ID]GarbageRow{}, abandoned: map[ident.ID]bool{},
 				repairs: map[shardOf]*repairFact{}}
 			return Result{}
 		case s.span.Generation != c.Span.Generation:
@@ -371,6 +373,9 @@ func (s *modelSpan) replace(c *Command, v Version, body []byte) Result {
 			s.discard(o.v.Parts[i].Blob, c.Key, c.Now)
 		}
 	}
+	if c.StatedTime != 0 {
+		v.ModTime = min(c.StatedTime, c.Now)
+	}
 	s.span.Seq++
 	v.Seq, v.Key = s.span.Seq, c.Key
 	s.objects[c.Key] = &modelObject{v: v, body: body}
@@ -476,7 +481,10 @@ func (s *modelSpan) complete(c *Command) Result {
 	if len(v.Checksums) > 0 {
 		d.Done.Checksum = &v.Checksums[0]
 	}
-	s.done[d.ID] = &d
+	if c.StatedTime != 0 {
+		d.Done.At = r.ModTime
+	}
+	s.done[d.ID], s.doneAt[d.ID] = &d, c.Now
 	s.trim(c.Now)
 	return r
 }
@@ -484,13 +492,13 @@ func (s *modelSpan) complete(c *Command) Result {
 func (s *modelSpan) trim(now int64) {
 	all := slices.Collect(maps.Values(s.done))
 	sort.Slice(all, func(i, j int) bool {
-		if all[i].Done.At != all[j].Done.At {
-			return all[i].Done.At < all[j].Done.At
+		if a, b := s.doneAt[all[i].ID], s.doneAt[all[j].ID]; a != b {
+			return a < b
 		}
 		return all[i].ID.Compare(all[j].ID) < 0
 	})
 	for i, d := range all {
-		if i < doneTrim && d.Done.At+24*3600*1000 <= now {
+		if i < doneTrim && s.doneAt[d.ID]+24*3600*1000 <= now {
 			delete(s.done, d.ID)
 		}
 	}

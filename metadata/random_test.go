@@ -155,6 +155,9 @@ func (w *world) with(b ident.ID, c Command) *Command {
 	if (c.Op == OpRepairDone || c.Op == OpGarbageDone) && w.chance(50) {
 		c.Bucket = ident.ID{}
 	}
+	if canStateTime(c.Op) && w.ids%3 == 0 { // up to 7 s before the clock, or 2 s after it
+		c.StatedTime, c.IndexParts = w.now+int64(w.ids%10-7)*1000, c.Op == OpCompleteUpload
+	}
 	if c.Epoch == 0 {
 		c.Epoch = uint64(w.r.IntN(4)) + 3
 	}

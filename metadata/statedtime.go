@@ -15,6 +15,10 @@ func canStateTime(op Op) bool { return op == OpPut || op == OpDelete || op == Op
 
 func (c *Command) statesTime() bool { return c.StatedTime != 0 && canStateTime(c.Op) }
 
+// IsStatedMarker reports whether id belongs to a delete marker that stated its time. A marker has no
+// metadata, so this is how a migration tells its markers from a user's. It is false for the null ID.
+func (id VersionID) IsStatedMarker() bool { return id.Seq != 0 && id.ID == id.ID.WithTime(0) }
+
 func readStatedTime(d *dec) int64 {
 	ms := d.int()
 	if ms <= 0 {

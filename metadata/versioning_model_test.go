@@ -21,6 +21,7 @@ type modelVersion struct {
 	null   bool
 	marker bool
 	size   int64
+	time   int64
 	blob   ident.ID
 	tags   []Pair
 	lock   Lock
@@ -72,21 +73,38 @@ func (b *versionedBucket) remove(key string, match func(*modelVersion) bool) {
 	})
 }
 
-func (b *versionedBucket) add(key string, v *modelVersion) {
+// statedTime returns none, or a time from long before the clock to a little after it.
+func (b *versionedBucket) statedTime() int64 {
+	return []int64{0, 0, 1 + b.rand.Int64N(b.now), b.now - 20 + b.rand.Int64N(40)}[b.rand.IntN(4)]
+}
+
+func (b *versionedBucket) add(key string, v *modelVersion, stated int64) {
 	b.seq++
-	v.seq, v.null = b.seq, b.versioning != VersioningEnabled
+	v.seq, v.null, v.time = b.seq, b.versioning != VersioningEnabled, b.now
+	if stated != 0 {
+		v.time = min(stated, b.now)
+	} else if len(b.keys[key]) > 0 {
+		v.time = max(b.now, b.keys[key][0].time+1)
+	}
 	if v.null {
 		b.remove(key, func(old *modelVersion) bool { return old.null })
+	}
+	for _, kept := range b.keys[key] {
+		v.time = max(v.time, kept.time+1)
 	}
 	b.keys[key] = slices.Insert(b.keys[key], 0, v)
 }
 
-func (b *versionedBucket) deleteKey(key string, marker ident.ID) {
+func (b *versionedBucket) deleteKey(key string, c *Command) {
 	if b.versioning == VersioningOff {
 		b.remove(key, func(*modelVersion) bool { return true })
-	} else {
-		b.add(key, &modelVersion{raw: marker, marker: true})
+		return
 	}
+	v := &modelVersion{raw: c.RequestID, marker: true}
+	if c.StatedTime != 0 {
+		clear(v.raw[:6])
+	}
+	b.add(key, v, c.StatedTime)
 }
 
 func (b *versionedBucket) randomLock() (l Lock) {
@@ -110,10 +128,10 @@ func (b *versionedBucket) put(key string) {
 		v.lock = b.randomLock()
 	}
 	v.raw, v.size, c.Version.Tags, c.Version.Lock = c.Version.ID, c.Version.Size, v.tags, v.lock
-	c.Precondition.IfNoneMatchAny = b.rand.IntN(5) == 0
+	c.Precondition.IfNoneMatchAny, c.StatedTime = b.rand.IntN(5) == 0, b.statedTime()
 	exists := len(b.keys[key]) > 0 && !b.keys[key][0].marker
 	if res := b.expect("put", c, oerr.PreconditionFailed, exists && c.Precondition.IfNoneMatchAny); !res.Version.IsZero() {
-		if b.add(key, v); res.VersionID() != v.id() {
+		if b.add(key, v, c.StatedTime); res.VersionID() != v.id() {
 			b.t.Fatalf("put returned version %s, want %s", res.VersionID(), v.id())
 		}
 	}
@@ -183,7 +201,7 @@ func (b *versionedBucket) expire(key string, position int) {
 	}
 	switch {
 	case holds && e.Kind == ExpireCurrent:
-		b.deleteKey(key, c.RequestID)
+		b.deleteKey(key, c)
 	case holds:
 		b.remove(key, func(o *modelVersion) bool { return o == v })
 	}
@@ -211,9 +229,10 @@ func (b *versionedBucket) step() {
 	case n < 4:
 		b.configure()
 	case n < 16:
-		c := &Command{Op: OpDelete, Key: key}
+		c := &Command{Op: OpDelete, Key: key, StatedTime: b.statedTime(), RequestID: testID('D', int(b.now))}
+		c.RequestID[len(c.RequestID)-1] = 1 // a marker with a stated time keeps only the end
 		b.expect("delete", c, 0, false)
-		b.deleteKey(key, c.RequestID)
+		b.deleteKey(key, c)
 	case n < 40 || len(versions) == 0:
 		b.put(key)
 	case n < 60:
@@ -236,7 +255,7 @@ func (b *versionedBucket) checkReads() {
 		for _, v := range versions {
 			a := b.ask(&Query{Op: QueryGetVersion, Key: key, Target: v.id(), WithBody: true})
 			got := a.Version
-			if got.ID != v.raw || got.DeleteMarker != v.marker || got.Lock != v.lock || !slices.Equal(got.Tags, v.tags) ||
+			if got.ID != v.raw || got.ModTime != v.time || got.DeleteMarker != v.marker || got.Lock != v.lock || !slices.Equal(got.Tags, v.tags) ||
 				v.blob.IsZero() && int64(len(a.Body)) != v.size || got.Bucket != (BucketState{b.versioning, b.lifecycle}) {
 				b.t.Fatalf("version %s of %q is %+v, want %+v", v.id(), key, got, v)
 			}
@@ -260,7 +279,7 @@ func (b *versionedBucket) checkListing() {
 			if dir, _, nested := strings.Cut(rest, "/"); ok && nested && q.Delimiter != "" {
 				wantPrefixes = append(wantPrefixes, q.Prefix+dir+"/")
 			} else if ok {
-				want = append(want, fmt.Sprint(key, v.id(), v.marker, i == 0))
+				want = append(want, fmt.Sprint(key, v.id(), v.marker, i == 0, v.time))
 			}
 		}
 	}
@@ -268,7 +287,7 @@ func (b *versionedBucket) checkListing() {
 		a := b.ask(q)
 		more, q.After, q.Target, gotPrefixes = a.Truncated, a.Next, VersionID{}, append(gotPrefixes, a.Prefixes...)
 		for _, e := range a.Versions {
-			if got, q.Target = append(got, fmt.Sprint(e.Key, e.VersionID(), e.DeleteMarker, e.Latest)), (VersionID{}); e.Key == a.Next {
+			if got, q.Target = append(got, fmt.Sprint(e.Key, e.VersionID(), e.DeleteMarker, e.Latest, e.ModTime)), (VersionID{}); e.Key == a.Next {
 				q.Target = e.VersionID()
 			}
 		}

@@ -56,13 +56,9 @@ func (q *request) authorizeStatedTime() error {
 	if err := q.authorizeService(actionStateTime); err != nil {
 		return err
 	}
-	at, err := time.Parse(time.RFC3339, values[0])
-	ok := err == nil
-	if !ok {
-		at, ok = httpdate.Parse(values[0])
-	}
+	at, ok := httpdate.Parse(values[0])
 	if !ok || at.UnixMilli() <= 0 {
-		return invalidHeader(statedTimeHeader, "a time after 1970-01-01 with a zone, such as 2024-05-01T10:00:00.123Z")
+		return invalidHeader(statedTimeHeader, "a time after 1970-01-01, such as 2024-05-01T10:00:00.123Z")
 	}
 	q.access.statedTime = at.UnixMilli()
 	return q.requireStatedTimes()

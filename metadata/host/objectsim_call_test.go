@@ -76,6 +76,7 @@ type call struct {
 // command sends a metadata command. done gets the result, or an error when there is none: OutcomeUnknown or Unavailable.
 func (l *objects) command(gw *gateway, op *operation, cmd *metadata.Command, done func(res *metadata.Result, err error)) {
 	cmd.RequestID = l.id()
+	l.stateTime(cmd)
 	c := &call{l: l, gw: gw, g: metaGroup, request: cmd.RequestID, op: op, once: op != nil && l.chance(10)}
 	c.encode = func(first uint64) []byte {
 		cmd.FirstIndex = first

@@ -25,7 +25,7 @@ func TestVersionsSurviveSimulatedSchedules(t *testing.T) {
 		}
 	}
 	t.Log(did)
-	for _, e := range []moveEvent{markerAdded, nullReplaced, versionRemoved, versionRead, shardCopied} {
+	for _, e := range []moveEvent{markerAdded, nullReplaced, versionRemoved, versionRead, timeKept, timeRaised, shardCopied} {
 		if did[e] == 0 && schedules >= 500 {
 			t.Errorf("never happened: %s", e)
 		}
@@ -37,6 +37,8 @@ const (
 	nullReplaced   moveEvent = "null version replaced while suspended"
 	versionRemoved moveEvent = "version removed"
 	versionRead    moveEvent = "noncurrent version read"
+	timeKept       moveEvent = "stated time kept"
+	timeRaised     moveEvent = "stated time raised above an older version's"
 )
 
 // versionSim is the model of the first bucket's versions. It follows the log. Clients remove only noncurrent versions, so each
@@ -52,6 +54,31 @@ type versionSim struct {
 type simVersion struct {
 	id   metadata.VersionID
 	etag string
+	time int64
+}
+
+// stateTime gives some writes to the versioned bucket a time that is long past, or far ahead.
+func (l *objects) stateTime(cmd *metadata.Command) {
+	writes := cmd.Op == metadata.OpPut || cmd.Op == metadata.OpDelete || cmd.Op == metadata.OpCompleteUpload
+	if writes && l.versioning(cmd.Bucket) != nil && l.chance(40) {
+		cmd.StatedTime, _ = pick(l, []int64{1, 2, 50, 1000, 1 << 50})
+	}
+}
+
+// checkTime checks a new version's time against the newest version that its key keeps.
+func (l *objects) checkTime(cmd *metadata.Command, got int64, kept []simVersion) {
+	least, stated := int64(0), min(cmd.StatedTime, cmd.Now)
+	if len(kept) > 0 {
+		least = kept[0].time + 1
+	}
+	switch {
+	case got < least || cmd.StatedTime != 0 && got != max(stated, least):
+		l.w.Failf("invariant 7: key %q got time %d at %d, stated %d, above %v", cmd.Key, got, cmd.Now, cmd.StatedTime, kept)
+	case got == cmd.StatedTime:
+		l.count(timeKept)
+	case cmd.StatedTime != 0 && got > stated:
+		l.count(timeRaised)
+	}
 }
 
 // versioning returns the model if the world has one for this bucket.
@@ -73,7 +100,7 @@ func (l *objects) followVersions(cmd *metadata.Command, res *metadata.Result) (o
 		m.keys[k] = slices.DeleteFunc(m.keys[k], func(v simVersion) bool { return v.id == id })
 		return len(m.keys[k]) < before
 	}
-	added := simVersion{id: metadata.VersionID{Null: true}}
+	added := simVersion{id: metadata.VersionID{Null: true}, time: res.ModTime}
 	switch cmd.Op {
 	case metadata.OpConfigure:
 		m.state = cmd.Settings.Versioning
@@ -103,6 +130,7 @@ func (l *objects) followVersions(cmd *metadata.Command, res *metadata.Result) (o
 	} else if remove(added.id) && m.state == metadata.VersioningSuspended {
 		l.count(nullReplaced)
 	}
+	l.checkTime(cmd, added.time, m.keys[k])
 	m.made[res.Version], m.keys[k] = true, slices.Insert(m.keys[k], 0, added)
 	return false
 }
@@ -172,7 +200,9 @@ func (l *objects) checkVersions() error {
 		if err != nil {
 			return err
 		}
-		if !slices.EqualFunc(a.Versions, want, func(e metadata.VersionEntry, v simVersion) bool { return v == simVersion{e.VersionID(), e.ETag} }) {
+		if !slices.EqualFunc(a.Versions, want, func(e metadata.VersionEntry, v simVersion) bool {
+			return v == simVersion{e.VersionID(), e.ETag, e.ModTime}
+		}) {
 			return fmt.Errorf("invariant 7: key %q has versions %+v, expected %v", k.key, a.Versions, want)
 		}
 		for _, v := range want {

@@ -272,12 +272,17 @@ func (x *scan) lostNothing(g ident.Group, bucket ident.ID) bool {
 		!slices.ContainsFunc(x.recovery.Buckets, func(b cluster.RecoveredBucket) bool { return b.ID == bucket })
 }
 
-// writtenSince reports whether a shard was written after the recovery began. A version ID begins with its time; the random IDs
-// of the first release almost never fall into that period. A part has only its writer to show it.
+// madeSince reports whether a version ID was made after the recovery began. An ID begins with its time; the random IDs of the
+// first release almost never fall into that period.
+func (x *scan) madeSince(version ident.ID) bool {
+	began, now := ident.ID{}.WithTime(x.recovery.Began), ident.ID{}.WithTime(time.Now().Add(maxClockSkew).UnixMilli())
+	return version.Compare(began) > 0 && version.Compare(now) < 0
+}
+
+// writtenSince reports whether a shard was written after the recovery began. A part has only its writer to show it.
 func (x *scan) writtenSince(v *cluster.View, header *shard.Info) bool {
 	if header.Part == 0 {
-		began, now := ident.ID{}.WithTime(x.recovery.Began), ident.ID{}.WithTime(time.Now().Add(maxClockSkew).UnixMilli())
-		return header.Version.Compare(began) > 0 && header.Version.Compare(now) < 0
+		return x.madeSince(header.Version)
 	}
 	return x.running(v, header.Writer.Node, header.Writer.StartID)
 }
@@ -302,7 +307,7 @@ func (x *scan) current(ctx context.Context, header *shard.Info) string {
 		return admin.CurrentUnknown
 	case len(a.Entries) == 0 || a.Entries[0].Key != header.Key:
 		return admin.CurrentNone
-	case a.Entries[0].ModTime > x.recovery.Began:
+	case a.Entries[0].ModTime > x.recovery.Began || x.madeSince(a.Entries[0].Version): // it may have stated an older time
 		return admin.CurrentNewer
 	}
 	return admin.CurrentOlder
