@@ -62,6 +62,10 @@ const (
 	KindFolder     FindingKind = "folder"       // a data folder holds no drive
 	KindThrottled  FindingKind = "throttled"    // a node keeps answering 503 SlowDown
 	KindVoidPolicy FindingKind = "void_policy"  // a stored policy has an entry that cannot match
+
+	KindUnsealed     FindingKind = "unsealed"      // a node holds secrets in plaintext, although a node key is in use
+	KindRevealedKeys FindingKind = "revealed_keys" // a drive from before the sealing or a rotation reveals keys that still work
+	KindLostRight    FindingKind = "lost_right"    // a stored policy gives less than in an earlier release
 )
 
 // Notice reports whether a healthy cluster can have the finding.

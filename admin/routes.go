@@ -59,6 +59,8 @@ func (a *api) routes() []route {
 		{"POST /v1/drive/add", "admin:AddDrive", audit.Changed, a.adder != nil, a.reply(a.addDrive)},
 		{"GET /v1/upgrade", "admin:GetUpgrade", unlogged, upgrades, a.reply(a.upgradeStatus)},
 		{"POST /v1/upgrade/finalize", "admin:FinalizeUpgrade", audit.Changed, upgrades, a.reply(a.finalizeUpgrade)},
+		{"GET /v1/cluster-keys", "admin:GetInfo", unlogged, a.rotator != nil, a.replyTo(a.clusterKeys)},
+		{"POST /v1/cluster-keys/rotate", "admin:UpdateClusterKeys", audit.Changed, a.rotator != nil, reserving(pageBytes, a.replyTo(a.rotateClusterKeys))},
 		{"GET /v1/rebalance", "admin:GetRebalance", unlogged, scales, a.reply(a.rebalance)},
 		{"GET /v1/rebalance/plan", "admin:GetRebalance", unlogged, scales, reserving(pageBytes, a.reply(a.rebalancePlan))},
 		{"GET /v1/profiles", "admin:GetRebalance", unlogged, scales, a.reply(a.erasureProfiles)},
@@ -88,9 +90,9 @@ func (a *api) routes() []route {
 		{"DELETE /v1/role", "admin:DeleteKey", audit.Changed, a.roles() != nil, a.replyTo(a.deleteRole)},
 
 		{"GET /v1/kms", "admin:GetInfo", unlogged, a.keys != nil, reserving(pageBytes, a.replyTo(a.kmsStatus))},
-		{"POST /v1/kms/key", "admin:CreateKey", audit.Changed, a.keys != nil, a.replyTo(a.addMasterKey)},
-		{"DELETE /v1/kms/key", "admin:DeleteKey", audit.Changed, a.keys != nil, a.replyTo(a.removeMasterKey)},
-		{"POST /v1/kms/rotate", "admin:UpdateKey", audit.Changed, a.keys != nil, reserving(pageBytes, a.replyTo(a.rotateMasterKeys))},
+		{"POST /v1/kms/key", "admin:CreateMasterKeys", audit.Changed, a.keys != nil, a.replyTo(a.addMasterKey)},
+		{"DELETE /v1/kms/key", "admin:DeleteMasterKeys", audit.Changed, a.keys != nil, a.replyTo(a.removeMasterKey)},
+		{"POST /v1/kms/rotate", "admin:UpdateMasterKeys", audit.Changed, a.keys != nil, reserving(pageBytes, a.replyTo(a.rotateMasterKeys))},
 
 		{"GET /v1/buckets", "admin:ListBuckets", unlogged, buckets, a.replyTo(a.buckets)},
 		{"GET /v1/bucket", "admin:GetBucket", unlogged, buckets, a.replyTo(a.bucket)},

@@ -25,7 +25,8 @@ func TestARouteNeedsAKnownAction(t *testing.T) {
 
 func TestEveryActionHasARoute(t *testing.T) {
 	for _, action := range policy.AdminActions() {
-		if !slices.ContainsFunc(Routes(), func(r Route) bool { return r.Action == action }) {
+		const onS3Port = "admin:SetObjectTime"
+		if action != onS3Port && !slices.ContainsFunc(Routes(), func(r Route) bool { return r.Action == action }) {
 			t.Errorf("no route uses %s", action)
 		}
 	}

@@ -51,4 +51,6 @@ const (
 	SealedSecrets = 4 // the secrets on data drives are sealed with the node key
 	ClaimPatterns = 4 // a role may match a claim with wildcards
 	KeyRotation   = 4 // the cluster's CA, seal key and gossip key can be replaced
+	NewActions    = 4 // a policy may name the admin actions that release 0.3 lacks
+	AbandonedKeys = 4 // a bucket key is marked as given up
 )

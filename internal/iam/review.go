@@ -64,6 +64,9 @@ func (a *Authority) checkView(ctx context.Context, check func(*cluster.View) err
 }
 
 func requireFormat(v *cluster.View, p *policy.Policy) error {
+	if action := p.NewAction(); action != "" {
+		return v.Require(format.NewActions, fmt.Sprintf("a policy with the action %.80q", action))
+	}
 	if action := p.ForeignAction(); action != "" {
 		return v.Require(format.OtherActions, fmt.Sprintf("a policy with the action %.80q", action))
 	}
@@ -95,6 +98,8 @@ type VoidPolicy struct {
 type Review struct {
 	Void      []VoidPolicy // those with a void Deny first
 	Unchecked int          // policies that are left for a later call
+	// KeyRemoval is empty unless the cluster has a master key.
+	KeyRemoval LostKeyRemoval
 }
 
 // Reviewer checks the stored policies for the cluster's status. That is asked for every few seconds,
@@ -112,6 +117,7 @@ type checkedPolicy struct {
 	document cluster.Bytes
 	users    []checkedUser
 	worst    policy.Finding // zero if there is none
+	removal  policy.KeyRemoval
 }
 
 type checkedUser struct {
@@ -148,6 +154,9 @@ func (r *Reviewer) Review(v *cluster.View, deadline time.Time) (review Review) {
 			visit(PolicyName{policy.Bucket, b.Name}, access.Policy)
 		}
 	}
+	if len(v.MasterKeys) > 0 {
+		review.KeyRemoval = lostKeyRemoval(v, r.mu.checked)
+	}
 	slices.SortFunc(review.Void, func(a, b VoidPolicy) int {
 		return cmp.Or(a.Worst.Compare(b.Worst), cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Name, b.Name))
 	})
@@ -160,6 +169,7 @@ func checkStored(name PolicyName, document cluster.Bytes, exists func(policy.Pri
 	if err != nil {
 		return c // it is not void: every request that depends on it fails with the reason
 	}
+	c.removal = p.KeyRemoval()
 	findings := p.Check(func(who policy.Principal) bool {
 		c.users = append(c.users, checkedUser{who, exists(who)})
 		return exists(who)

@@ -62,7 +62,7 @@ func isForeignResource(name string) bool {
 }
 
 func (s *statement) addForeign(name string) error {
-	if restricts := (s.effect == Deny) != s.notAction; restricts && !listed(minioUnserved, name) {
+	if s.restricts() && !listed(minioUnserved, name) {
 		return fmt.Errorf("action %q %w, so it would restrict nothing; %s", name, errUnknownAction, foreignAdvice(name))
 	}
 	s.foreign = append(s.foreign, name)

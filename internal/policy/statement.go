@@ -55,8 +55,14 @@ func (s *statement) hasAction(steps *int, action []byte) bool {
 			return !s.notAction
 		}
 	}
+	if former, grants := formerAction(action); former != "" && (grants || s.restricts()) {
+		return s.hasAction(steps, []byte(former))
+	}
 	return s.notAction
 }
+
+// restricts reports whether the statement's list of actions takes rights away.
+func (s *statement) restricts() bool { return (s.effect == Deny) != s.notAction }
 
 // maxResource is the length of the longest bucket name, a slash and the longest key.
 const maxResource = 63 + 1 + 1024

@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"objstore/admin"
+	"objstore/internal/format"
 	"objstore/internal/policy"
 	"objstore/internal/shellword"
 )
@@ -35,5 +36,24 @@ func (a *advisor) policyNotices() (notices []finding) {
 		notices = append(notices, notice(admin.KindVoidPolicy, "cluster",
 			fmt.Sprintf("this node has yet to check %d of the policies for statements that cannot match", n)))
 	}
-	return notices
+	return append(notices, a.keyRemovalNotices()...)
+}
+
+// keyRemovalNotices names who can no longer remove master keys. It ends once each policy says what it means.
+func (a *advisor) keyRemovalNotices() []finding {
+	const shown = 20
+	lost := a.in.Policies.KeyRemoval
+	if len(lost.Policies) == 0 {
+		return nil
+	}
+	policies := list("policy", lost.Policies, shown)
+	text := "admin:DeleteKey no longer removes master keys, which affects " + policies
+	if len(lost.Users) > 0 {
+		text += ", and takes that right from " + list("user", lost.Users, shown)
+	}
+	advice := "Add an Allow or a Deny of admin:DeleteMasterKeys to each policy."
+	if a.v.Format < format.NewActions {
+		advice = "After you finalize the upgrade, add an Allow or a Deny of admin:DeleteMasterKeys to each policy."
+	}
+	return []finding{notice(admin.KindLostRight, policies, text, say("%s", advice))}
 }

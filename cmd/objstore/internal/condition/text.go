@@ -35,7 +35,7 @@ func list(noun string, names []string, limit int) string {
 	if len(names) == 1 {
 		return noun + " " + names[0]
 	}
-	return noun + "s " + english.WordSeries(names, "and")
+	return english.PluralWord(len(names), noun, "") + " " + english.WordSeries(names, "and")
 }
 
 // enumerate is list for the health line, which must stay short.
