@@ -65,7 +65,11 @@ func (r *RoleDetail) WriteTable(w io.Writer) error {
 func claimsText(claims []Claim) string {
 	var list []string
 	for _, c := range claims {
-		list = append(list, c.Name+"="+c.Value)
+		operator := "="
+		if c.Pattern {
+			operator = " like "
+		}
+		list = append(list, c.Name+operator+c.Value)
 	}
 	return quotedList(list)
 }

@@ -44,6 +44,8 @@ func assumeRoleWithWebIdentity(q *request, params auth.Query) error {
 	role := roleARN.FindStringSubmatch(strings.TrimSpace(params.Get("RoleArn")))
 	raw := strings.TrimSpace(params.Get("WebIdentityToken")) // SDKs send a file's final line break
 	switch {
+	case strings.TrimSpace(params.Get("RoleArn")) == "": // MinIO would take the rights from a claim
+		return stsInvalid("RoleArn is missing. Set AWS_ROLE_ARN, or the client's role, to %sNAME.", iamapi.RoleARNPrefix)
 	case role == nil:
 		return stsInvalid("RoleArn must have the form %sNAME.", iamapi.RoleARNPrefix)
 	case raw == "":
@@ -57,7 +59,8 @@ func assumeRoleWithWebIdentity(q *request, params auth.Query) error {
 	if err := q.takeSlot(); err != nil {
 		return err
 	}
-	params = slices.DeleteFunc(params, func(p auth.Param) bool { return p.Name == "WebIdentityToken" })
+	// MinIO uses the access token to ask the provider for more claims. Without them, a role can only refuse more.
+	params = slices.DeleteFunc(params, func(p auth.Param) bool { return p.Name == "WebIdentityToken" || p.Name == "WebIdentityAccessToken" })
 	return q.startSession(params, func(x *xmlBuf) {
 		x.elem("SubjectFromWebIdentityToken", token.Subject)
 		x.elem("Provider", token.Issuer)

@@ -53,7 +53,9 @@ func TestSDKsExchangeATokenForASession(t *testing.T) {
 	}
 
 	minio := &miniocreds.STSWebIdentity{STSEndpoint: s.URL, RoleARN: role.ARN,
-		GetWebIDTokenExpiry: func() (*miniocreds.WebIdentityToken, error) { return &miniocreds.WebIdentityToken{Token: token}, nil }}
+		GetWebIDTokenExpiry: func() (*miniocreds.WebIdentityToken, error) {
+			return &miniocreds.WebIdentityToken{Token: token, AccessToken: "unused"}, nil
+		}}
 	got, err := minio.RetrieveWithCredContext(&miniocreds.CredContext{Client: s.Client()})
 	if err != nil || s.iam.Identify(got.AccessKeyID, got.SessionToken).Subject != "pod<1>" {
 		t.Errorf("minio-go: %v", err)
@@ -73,7 +75,8 @@ func TestWebIdentityRefusalsHaveTheCodesOfAWS(t *testing.T) {
 	s.iam.Exec(&cluster.Command{Op: cluster.OpPutProvider, IAM: down})
 	good := issuer.Token("pod", nil)
 	for _, c := range []struct{ form, code, text string }{
-		{webIdentityForm("", good), "ValidationError", "RoleArn"},
+		{webIdentityForm("", good), "ValidationError", "AWS_ROLE_ARN"},
+		{webIdentityForm("job", good) + "&DurationSeconds=86400", "ValidationError", "43200"},
 		{webIdentityForm(good, "job"), "ValidationError", "RoleArn"},
 		{webIdentityForm("job", "\n"), "ValidationError", "WebIdentityToken"},
 		{webIdentityForm("job", good) + "&DurationSeconds=3601", "ValidationError", "at most 3600"},

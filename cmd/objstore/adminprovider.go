@@ -74,8 +74,15 @@ For Kubernetes, these commands print the issuer and the keys:
 			if err != nil {
 				return err
 			}
+			s.sayWarnings(p.Warnings)
 			return s.show(&admin.ProviderDetail{Provider: p})
 		}}
+}
+
+func (s *session) sayWarnings(warnings []string) {
+	for _, line := range warnings {
+		s.say("Warning: %s.", line)
+	}
 }
 
 func registerKeepSessions(c *cobra.Command, keep *bool) {

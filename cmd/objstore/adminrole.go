@@ -39,7 +39,7 @@ func rolePutCommand() accessCommand {
 	var longest time.Duration
 	return accessCommand{use: "put NAME", short: "create or replace a role", long: `
 Create a role, or replace all of its settings. A change ends its sessions.
-A token must match one --service-account or --subject, if there are any, and every --claim.
+A token must match one --service-account or --subject, if there are any, and every --claim and --claim-like.
 Its session has the rights of --user. Create that with objstore admin user add and --no-key.`,
 		example: "role put trainer --provider k8s --user trainer --service-account ml/trainer", absent: "no such provider or user",
 		flags: func(c *cobra.Command) {
@@ -53,6 +53,8 @@ Its session has the rights of --user. Create that with objstore admin user add a
 				"admit a sub claim that matches this `pattern`, with * and ?; may be repeated")
 			parse.AppendVar(f, &req.Claims, "claim", readClaim,
 				"require a claim to be or list a value, as `name=value`; may be repeated")
+			parse.AppendVar(f, &req.Claims, "claim-like", readClaimPattern,
+				"require a claim to match a pattern with * and ?, as `name=pattern`; may be repeated")
 			parse.Var(f, &longest, "max-session", "1h", parse.DurationIn(iam.MinSession, iam.MaxSession),
 				"the longest `duration` of a session, from 15m to 12h")
 			registerKeepSessions(c, &req.KeepSessions)
@@ -60,12 +62,13 @@ Its session has the rights of --user. Create that with objstore admin user add a
 		run: func(ctx context.Context, s *session, args []string) error {
 			req.MaxSessionSeconds = int64(longest / time.Second)
 			if req.Provider == "" || req.User == "" || len(req.Subjects)+len(req.Claims) == 0 {
-				return usage(errors.New("give --provider, --user, and at least one --service-account, --subject or --claim"))
+				return usage(errors.New("give --provider, --user, and at least one --service-account, --subject, --claim or --claim-like"))
 			}
 			role, err := s.PutRole(ctx, args[0], req)
 			if err != nil {
 				return err
 			}
+			s.sayWarnings(role.Warnings)
 			defer s.say("Clients need AWS_ROLE_ARN, AWS_WEB_IDENTITY_TOKEN_FILE and AWS_ENDPOINT_URL. " +
 				"Without the last, they send their token to AWS.")
 			return s.show(&admin.RoleDetail{Role: role})
@@ -78,6 +81,12 @@ func readClaim(text string) (admin.Claim, error) {
 		return admin.Claim{}, fmt.Errorf("invalid value %.80q; use name=value, such as groups=ml", text)
 	}
 	return admin.Claim{Name: name, Value: value}, nil
+}
+
+func readClaimPattern(text string) (admin.Claim, error) {
+	claim, err := readClaim(text)
+	claim.Pattern = true
+	return claim, err
 }
 
 var serviceAccount = regexp.MustCompile(`^(?:system:serviceaccount:)?([a-z0-9*?-]+)[/:]([a-z0-9.*?-]+)$`)
@@ -108,5 +117,6 @@ func runRoleShow(ctx context.Context, s *session, args []string) error {
 	if err != nil {
 		return err
 	}
+	s.sayWarnings(role.Warnings)
 	return s.show(&admin.RoleDetail{Role: role})
 }

@@ -4,6 +4,7 @@
 //	identity.go   Identify: who holds an access key
 //	session.go    temporary credentials; token.go is their format
 //	role.go       OpenID Connect providers and roles; webidentity.go admits their tokens
+//	              and provideroutage.go reports those whose keys cannot be fetched
 //	authorize.go  Authorize; context.go has its condition keys, and builtin.go the built-in policies
 //	fresh.go      how recent this node's copy of group 0 is
 //	manage.go     changes to users, groups, keys and policies; directory.go lists them

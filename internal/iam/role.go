@@ -3,6 +3,7 @@ package iam
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -26,12 +27,13 @@ func (a *Authority) PutProvider(ctx context.Context, name string, req ProviderRe
 	if len(p.Audiences) == 0 || slices.Contains(p.Audiences, "") {
 		return Provider{}, oerr.Errorf(op, oerr.InvalidArgument, "a provider needs an audience, and none may be empty")
 	}
+	var warnings []string
 	if req.Keys != "" {
-		keys, err := oidc.CompactKeys(req.Keys)
+		keys, skipped, err := oidc.CompactKeys(req.Keys)
 		if err != nil {
 			return Provider{}, oerr.E(op, oerr.InvalidArgument, err)
 		}
-		p.Keys = cluster.Bytes(keys)
+		p.Keys, warnings = cluster.Bytes(keys), skipped
 	}
 	if old := a.cfg.Source.View().Providers[foldName(name)]; old == nil || configOf(old) != configOf(p) {
 		verifier, err := oidc.New(configOf(p), a.cfg.Now)
@@ -41,10 +43,13 @@ func (a *Authority) PutProvider(ctx context.Context, name string, req ProviderRe
 		if err != nil {
 			return Provider{}, oerr.Errorf(op, oerr.InvalidArgument, "%s", err.Error())
 		}
+		warnings = append(warnings, verifier.Warnings()...)
 	}
 	args := new(cluster.IAMChange)
 	args.Provider, args.KeepSessions = p, req.KeepSessions
-	return providerOf(p), a.change(ctx, cluster.OpPutProvider, args)
+	stored := providerOf(p)
+	stored.Warnings = warnings
+	return stored, a.change(ctx, cluster.OpPutProvider, args)
 }
 
 // DeleteProvider removes a provider that has no roles, or removes those too.
@@ -59,13 +64,20 @@ func (a *Authority) PutRole(ctx context.Context, name string, req RoleRequest) (
 	r := &cluster.Role{Name: strings.TrimSpace(name), Provider: foldName(req.Provider), User: foldName(req.User),
 		Subjects: sortedSet(req.Subjects), MaxSession: cmp.Or(req.MaxSessionSeconds, seconds(DefaultSession))}
 	for _, c := range req.Claims {
-		r.Claims = append(r.Claims, cluster.RoleClaim{Name: strings.TrimSpace(c.Name), Value: strings.TrimSpace(c.Value)})
+		r.Claims = append(r.Claims, cluster.RoleClaim{Name: strings.TrimSpace(c.Name), Value: strings.TrimSpace(c.Value),
+			Pattern: c.Pattern && hasWildcard(c.Value)})
 	}
-	slices.SortFunc(r.Claims, func(a, b cluster.RoleClaim) int {
+	slices.SortStableFunc(r.Claims, func(a, b cluster.RoleClaim) int {
 		return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.Value, b.Value))
 	})
 	if err := checkRole(r); err != nil {
 		return Role{}, err
+	}
+	if r.HasClaimPatterns() {
+		require := func(v *cluster.View) error { return v.Require(format.ClaimPatterns, "a claim with wildcards") }
+		if err := a.checkView(ctx, require); err != nil {
+			return Role{}, err
+		}
 	}
 	args := new(cluster.IAMChange)
 	args.Role, args.KeepSessions = r, req.KeepSessions
@@ -77,6 +89,8 @@ func checkRole(r *cluster.Role) error {
 	const op = "iam.put_role"
 	matchesAll := func(pattern string) bool { return strings.Trim(pattern, "*?") == "" }
 	incomplete := func(c cluster.RoleClaim) bool { return c.Name == "" || c.Value == "" }
+	anySubject := len(r.Subjects) == 0 || slices.ContainsFunc(r.Subjects, matchesAll)
+	narrows := func(c cluster.RoleClaim) bool { return !c.Pattern || !matchesAll(c.Value) }
 	switch {
 	case r.MaxSession < seconds(MinSession) || r.MaxSession > seconds(MaxSession):
 		return oerr.Errorf(op, oerr.InvalidArgument, "a role's longest session must be %d to %d seconds",
@@ -86,8 +100,24 @@ func checkRole(r *cluster.Role) error {
 	case len(r.Claims) == 0 && slices.ContainsFunc(r.Subjects, matchesAll):
 		return oerr.Errorf(op, oerr.InvalidArgument,
 			"a subject of only wildcards would admit every token of the provider: narrow it, or add a claim")
+	case anySubject && len(r.Claims) > 0 && !slices.ContainsFunc(r.Claims, narrows):
+		return oerr.Errorf(op, oerr.InvalidArgument,
+			"a pattern of only wildcards would admit every token that has the claim: narrow it, or add a subject or another claim")
 	}
 	return nil
+}
+
+func hasWildcard(text string) bool { return strings.ContainsAny(text, "*?") }
+
+// claimWarning says why a condition will probably match no token, or returns "".
+func claimWarning(c cluster.RoleClaim) string {
+	switch text := c.Name + "=" + c.Value; {
+	case !c.Pattern && hasWildcard(c.Value):
+		return fmt.Sprintf("in the claim %.200q, * and ? are plain characters; for a pattern, use --claim-like", text)
+	case oidc.IsScope(c.Name) && strings.Contains(c.Value, " "):
+		return fmt.Sprintf("the claim %.200q matches only these scopes in this order; give --claim once for each scope", text)
+	}
+	return ""
 }
 
 // DeleteRole removes a role and ends its sessions.
@@ -138,6 +168,9 @@ func roleOf(v *cluster.View, r *cluster.Role) Role {
 	}
 	for _, c := range r.Claims {
 		role.Claims = append(role.Claims, iamapi.Claim(c))
+		if warning := claimWarning(c); warning != "" {
+			role.Warnings = append(role.Warnings, warning)
+		}
 	}
 	return role
 }

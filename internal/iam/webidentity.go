@@ -3,6 +3,7 @@ package iam
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"maps"
 	"slices"
 	"sync"
@@ -19,12 +20,7 @@ import (
 // alone selects the provider. A refusal is PermissionDenied, with one of package oidc's errors as
 // its cause if the token could not be verified.
 func (a *Authority) IdentifyWeb(ctx context.Context, role, token string) (*Identity, *oidc.Token, error) {
-	// A session from an outdated role would be invalid at once, and its client would keep it until
-	// it expires. Without group 0, the copy serves for as long as it does for access keys.
-	var unconfirmed error = oerr.Errorf("iam.identify_web", oerr.Unavailable, "cannot reach the configuration group (group 0)")
-	if !a.fresh.retrying() {
-		_, unconfirmed = a.current(ctx)
-	}
+	unconfirmed := a.confirmRoles(ctx)
 	if err := a.Stale(); err != nil {
 		return nil, nil, err
 	}
@@ -33,6 +29,17 @@ func (a *Authority) IdentifyWeb(ctx context.Context, role, token string) (*Ident
 		return nil, nil, cmp.Or(unconfirmed, err)
 	}
 	return who, verified, nil
+}
+
+// confirmRoles updates this node's copy of group 0. A session from an outdated role would be invalid
+// at once, and its client would keep it until it expires. After an error, the copy may still admit
+// tokens for as long as it does access keys, but a refusal is not certain.
+func (a *Authority) confirmRoles(ctx context.Context) error {
+	if a.fresh.retrying() {
+		return oerr.Errorf("iam.identify_web", oerr.Unavailable, "cannot reach the configuration group (group 0)")
+	}
+	_, err := a.current(ctx)
+	return err
 }
 
 func (a *Authority) identifyWeb(ctx context.Context, v *cluster.View, role, raw string) (*Identity, *oidc.Token, error) {
@@ -44,30 +51,90 @@ func (a *Authority) identifyWeb(ctx context.Context, v *cluster.View, role, raw 
 	if r == nil || v.Providers[r.Provider] == nil {
 		return nil, nil, oerr.Errorf(op, oerr.PermissionDenied, "there is no role %.64q", role)
 	}
-	verifier, err := a.verifiers.get(v, r.Provider, a.cfg.Now)
+	token, err := a.verify(ctx, v, r.Provider, raw)
 	if err != nil {
-		return nil, nil, oerr.Errorf(op, oerr.Internal, "provider %s must be replaced: %w", r.Provider, err)
+		return nil, nil, err
 	}
-	token, err := verifier.Verify(ctx, raw, v.Providers[r.Provider].Audiences)
-	if err != nil {
+	if err := checkAdmission(v, r, token); err != nil {
 		return nil, nil, oerr.E(op, oerr.PermissionDenied, err)
 	}
+	return roleIdentity(r, v.Users[r.User], token.Subject), token, nil
+}
+
+// verify checks a token of a provider that exists in v.
+func (a *Authority) verify(ctx context.Context, v *cluster.View, provider, raw string) (*oidc.Token, error) {
+	const op = "iam.identify_web"
+	verifier, err := a.verifiers.get(v, provider, a.cfg.Now)
+	if err != nil {
+		return nil, oerr.Errorf(op, oerr.Internal, "provider %s must be replaced: %w", provider, err)
+	}
+	token, err := verifier.Verify(ctx, raw, v.Providers[provider].Audiences)
+	if err != nil {
+		return nil, oerr.E(op, oerr.PermissionDenied, err)
+	}
+	return token, nil
+}
+
+// checkAdmission says why a verified token of the role's provider may not assume the role.
+func checkAdmission(v *cluster.View, r *cluster.Role, token *oidc.Token) error {
 	matches := func(pattern string) bool { return policy.Like(pattern, token.Subject) }
 	if len(r.Subjects) > 0 && !slices.ContainsFunc(r.Subjects, matches) {
-		return nil, nil, oerr.Errorf(op, oerr.PermissionDenied, "subject %q may not assume role %s", token.Subject, r.Name)
+		return fmt.Errorf("subject %q may not assume role %s", token.Subject, r.Name)
 	}
 	for _, c := range r.Claims {
-		if !token.Has(c.Name, c.Value) {
-			return nil, nil, oerr.Errorf(op, oerr.PermissionDenied,
-				"subject %q lacks the value of claim %q that role %s needs", token.Subject, c.Name, r.Name)
+		fits := func(value string) bool { return value == c.Value || c.Pattern && policy.Like(c.Value, value) }
+		if !slices.ContainsFunc(token.Values(c.Name), fits) {
+			return fmt.Errorf("subject %q lacks the value of claim %q that role %s needs", token.Subject, c.Name, r.Name)
 		}
 	}
-	u := v.Users[r.User]
-	if u == nil || u.Disabled {
-		return nil, nil, oerr.Errorf(op, oerr.PermissionDenied,
-			"subject %q cannot assume role %s, because its user is disabled", token.Subject, r.Name)
+	if u := v.Users[r.User]; u == nil || u.Disabled {
+		return fmt.Errorf("subject %q cannot assume role %s, because its user is disabled", token.Subject, r.Name)
 	}
-	return roleIdentity(r, u, token.Subject), token, nil
+	return nil
+}
+
+// WebProvider returns a provider's verifier and audiences, for a browser's sign-in.
+func (a *Authority) WebProvider(ctx context.Context, name string) (verifier *oidc.Verifier, audiences []string, _ error) {
+	err := a.checkView(ctx, func(v *cluster.View) (err error) {
+		p := v.Providers[foldName(name)]
+		if p == nil {
+			return noProvider(name)
+		}
+		audiences = slices.Clone(p.Audiences)
+		verifier, err = a.verifiers.get(v, foldName(name), a.cfg.Now)
+		return err
+	})
+	return verifier, audiences, err
+}
+
+func noProvider(name string) error {
+	return oerr.Errorf("iam.provider", oerr.NoSuchEntity, "there is no provider %.64q", name)
+}
+
+// RolesFor verifies a provider's token, and lists the roles that admit it, by name. It grants
+// nothing: IdentifyWeb decides again.
+func (a *Authority) RolesFor(ctx context.Context, provider, raw string) (roles []Role, _ *oidc.Token, _ error) {
+	unconfirmed := a.confirmRoles(ctx)
+	if err := a.Stale(); err != nil {
+		return nil, nil, err
+	}
+	v, key := a.cfg.Source.View(), foldName(provider)
+	if v.Providers[key] == nil {
+		return nil, nil, cmp.Or(unconfirmed, noProvider(provider))
+	}
+	token, err := a.verify(ctx, v, key, raw)
+	if err != nil {
+		return nil, nil, cmp.Or(unconfirmed, err)
+	}
+	for _, name := range slices.Sorted(maps.Keys(v.Roles)) {
+		if r := v.Roles[name]; r.Provider == key && checkAdmission(v, r, token) == nil {
+			roles = append(roles, roleOf(v, r))
+		}
+	}
+	if len(roles) == 0 && unconfirmed != nil {
+		return nil, nil, unconfirmed
+	}
+	return roles, token, nil
 }
 
 func roleIdentity(r *cluster.Role, u *cluster.User, subject string) *Identity {

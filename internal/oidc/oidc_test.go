@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -91,11 +92,12 @@ func TestACustomClaimCannotReplaceARegisteredOne(t *testing.T) {
 func TestClaimsMatchExactly(t *testing.T) {
 	issuer := oidctest.New(t)
 	raw := issuer.Token("pod", claims{"groups": []string{"ml", "ops"}, "verified": true, "id": 9007199254740993,
-		"kubernetes.io": claims{"pod": claims{"name": "p"}}})
+		"kubernetes.io": claims{"pod": claims{"name": "p"}}, "scope": "openid s3", "scp": "a b", "team": "former admins"})
 	token := must(must(New(Config{Issuer: issuer.URL, Keys: issuer.Keys()}, time.Now)).Verify(t.Context(), raw, audiences))
 	for text, want := range map[string]bool{"groups=ops": true, "verified=true": true, "id=9007199254740993": true,
-		"kubernetes.io.pod.name=p": true, "groups=m": false, "groups=*": false, "Groups=ml": false, "absent=<nil>": false} {
-		if name, value, _ := strings.Cut(text, "="); token.Has(name, value) != want {
+		"kubernetes.io.pod.name=p": true, "groups=m": false, "groups=*": false, "Groups=ml": false, "absent=<nil>": false,
+		"scope=s3": true, "scope=openid s3": true, "scope=s": false, "scp=a": true, "team=admins": false} {
+		if name, value, _ := strings.Cut(text, "="); slices.Contains(token.Values(name), value) != want {
 			t.Errorf("%s: want %t", text, want)
 		}
 	}
@@ -241,12 +243,12 @@ func FuzzKeysAndTokens(f *testing.F) {
 	issuer := oidctest.New(f)
 	f.Add(issuer.Keys(), issuer.Token("pod", claims{"a": claims{"b": "c"}}), "a.b")
 	f.Fuzz(func(t *testing.T, keys, raw, claim string) {
-		compact, err := CompactKeys(keys)
+		compact, _, err := CompactKeys(keys)
 		if err != nil {
 			return
 		}
 		token, err := must(New(Config{Issuer: issuer.URL, Keys: compact}, time.Now)).Verify(t.Context(), raw, audiences)
-		if err == nil && (token.Subject != "pod" || token.Has(claim, "absent")) ||
+		if err == nil && (token.Subject != "pod" || slices.Contains(token.Values(claim), "absent")) ||
 			err != nil && !errors.Is(err, ErrInvalid) && !errors.Is(err, ErrExpired) {
 			t.Fatalf("%+v, %v", token, err)
 		}

@@ -3,11 +3,14 @@
 //
 //	verify.go  the checks of a token, and its claims
 //	keys.go    key sets
-//	remote.go  fetches and caches a provider's key set
+//	remote.go  the key set of a provider that publishes it
+//	fetch.go   requests to a provider, and the limit on their rate
+//	code.go    a browser's sign-in: the authorization code flow
 package oidc
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -47,10 +50,12 @@ type Config struct {
 
 // Verifier verifies one provider's tokens.
 type Verifier struct {
-	cfg    Config
-	now    func() time.Time
-	fixed  keySet
-	remote *remoteKeys // nil if the keys are fixed
+	cfg       Config
+	now       func() time.Time
+	fixed     keySet
+	remote    *remoteKeys // nil if the keys are fixed
+	fetcher   *fetcher
+	endpoints *cache[*discovery] // fetched only for a browser's sign-in
 }
 
 // New checks cfg. It sends no request.
@@ -60,7 +65,7 @@ func New(cfg Config, now func() time.Time) (v *Verifier, err error) {
 	case cfg.Issuer == "":
 		err = errors.New("a provider needs an issuer: the iss claim of its tokens")
 	case cfg.Keys == "":
-		v.remote, err = newRemoteKeys(cfg, now)
+		err = checkURL(cmp.Or(cfg.KeysURL, cfg.Issuer))
 	case cfg.KeysURL != "" || cfg.CA != "":
 		err = errors.New("a provider with a key set fetches nothing: leave out the URL and the CA")
 	default:
@@ -69,6 +74,13 @@ func New(cfg Config, now func() time.Time) (v *Verifier, err error) {
 	if err != nil {
 		return nil, err
 	}
+	if v.fetcher, err = newFetcher(cfg); err != nil {
+		return nil, err
+	}
+	if cfg.Keys == "" {
+		v.remote = newRemoteKeys(v.fetcher, cfg.KeysURL, now)
+	}
+	v.endpoints = newCache(now, v.fetcher.discoverEndpoints)
 	return v, nil
 }
 
@@ -80,7 +92,15 @@ func (v *Verifier) Check(ctx context.Context) error {
 	if v.remote == nil {
 		return nil
 	}
-	return v.remote.refresh(ctx).err
+	return unreachable(v.remote.refresh(ctx).err)
+}
+
+// Warnings has a line for each fetched key that is skipped.
+func (v *Verifier) Warnings() []string {
+	if v.remote == nil {
+		return nil
+	}
+	return v.remote.last.Load().value.warnings()
 }
 
 // Token is a verified token.
@@ -166,21 +186,39 @@ func invalid(format string, args ...any) error {
 	return fmt.Errorf("%w: %s", ErrInvalid, fmt.Sprintf(format, args...))
 }
 
-// Has reports whether a claim equals value or, if it is a list, contains it. A dot in the name may
-// lead into an object, as the second one of kubernetes.io.namespace does.
-func (t *Token) Has(name, value string) bool {
+// Values returns the texts that a claim offers to a role: its value, or the items of its list. A
+// dot in the name may lead into an object, as the second one of kubernetes.io.namespace does.
+func (t *Token) Values(name string) (values []string) {
 	claim := lookup(t.claims, name)
 	items, isList := claim.([]any)
 	if !isList {
 		items = []any{claim}
 	}
-	return slices.ContainsFunc(items, func(item any) bool {
+	for _, item := range items {
 		switch item.(type) {
 		case string, bool, json.Number:
-			return fmt.Sprint(item) == value
+			values = append(values, fmt.Sprint(item))
 		}
-		return false
-	})
+	}
+	if text, ok := claim.(string); ok && IsScope(name) && strings.Contains(text, " ") {
+		values = append(values, strings.Split(text, " ")...)
+	}
+	return values
+}
+
+// IsScope reports whether a claim is a list of words in one text (RFC 8693, section 4.2; scp is
+// Microsoft's name). No other claim is split: the group "former admins" is not the group "admins".
+func IsScope(claim string) bool { return claim == "scope" || claim == "scp" }
+
+// Name returns what a person would call the token's subject. It is not unique, and the subject may
+// have chosen it.
+func (t *Token) Name() string {
+	for _, claim := range []string{"email", "preferred_username", "name"} {
+		if name, _ := t.claims[claim].(string); name != "" {
+			return fmt.Sprintf("%.100s", name)
+		}
+	}
+	return t.Subject
 }
 
 func lookup(object map[string]any, name string) any {

@@ -19,6 +19,7 @@ type ProviderRequest struct {
 type Provider struct {
 	Name string `json:"name"`
 	ProviderRequest
+	Warnings []string `json:"warnings,omitempty"` // only in the answer to a put: the keys that are skipped
 }
 
 // RoleRequest describes a role completely. A token of Provider may act as User if it matches one
@@ -36,6 +37,8 @@ type RoleRequest struct {
 type Claim struct {
 	Name  string `json:"name"` // dots lead into objects
 	Value string `json:"value"`
+	// Pattern makes * and ? in Value wildcards. It needs cluster format level 4.
+	Pattern bool `json:"pattern,omitempty"`
 }
 
 // Role is a stored role.
@@ -43,4 +46,5 @@ type Role struct {
 	Name string `json:"name"`
 	ARN  string `json:"arn"`
 	RoleRequest
+	Warnings []string `json:"warnings,omitempty"` // conditions that may not match as intended
 }
