@@ -94,6 +94,7 @@ func checkFreshInstall(c *container, m manager) {
 			$program completion fish | cmp - fish/vendor_completions.d/$program.fish
 		done
 		test -s objstore/grafana/objstore.json -a -s objstore/prometheus/objstore.rules.yml
+		test -s objstore/haproxy/https.cfg -a -s objstore/nginx/https.conf
 		grep -q 'Apache License' doc/objstore/copyright`)
 
 	notices := c.run("grep ^======== /usr/share/doc/objstore/THIRD-PARTY-NOTICES")
