@@ -280,7 +280,7 @@ func (c *Command) stitch(parts []Part) (listed, dropped []Part, err error) {
 		if p.ETag != want.ETag {
 			return nil, nil, refuse(oerr.InvalidPart, "part %d has etag %q, listed with %q", p.Number, p.ETag, want.ETag)
 		}
-		if len(want.Checksum) > 0 && (p.Checksum == nil || !bytes.Equal(p.Checksum.Value, want.Checksum)) {
+		if len(want.Checksum) > 0 && !p.Checksum.matches(want.Checksum) {
 			return nil, nil, refuse(oerr.InvalidPart, "part %d has another checksum than listed", p.Number)
 		}
 		if i < len(c.Complete)-1 && p.Size < c.MinPartSize {

@@ -38,7 +38,7 @@ type currentRow struct {
 }
 
 const (
-	currentAlgorithm = 7
+	currentAlgorithm = 7 // with all three bits set, the algorithm is in the next byte
 	currentComposite = 1 << 3
 	currentInline    = 1 << 4
 	currentBlobs     = 1 << 5
@@ -47,7 +47,7 @@ const (
 )
 
 func (r *currentRow) append(b []byte) []byte {
-	flags := r.Algorithm & currentAlgorithm
+	flags := min(r.Algorithm, currentAlgorithm)
 	if r.Composite {
 		flags |= currentComposite
 	}
@@ -58,6 +58,9 @@ func (r *currentRow) append(b []byte) []byte {
 		flags |= currentBlobs
 	}
 	b = append(b, rowVersion, flags|flagIf(r.Versioned, currentVersioned))
+	if r.Algorithm >= currentAlgorithm {
+		b = append(b, r.Algorithm)
+	}
 	b = append(b, r.Version[:]...)
 	b = binary.AppendUvarint(b, r.Seq)
 	b = appendInt(b, r.Size)
@@ -71,7 +74,11 @@ func readCurrent(d *dec) (r currentRow) {
 	if flags&^currentFlags != 0 {
 		d.unknownf("read flags %#x, expected none but %#x", flags, currentFlags)
 	}
-	r.Algorithm = flags & currentAlgorithm
+	if r.Algorithm = flags & currentAlgorithm; r.Algorithm == currentAlgorithm {
+		if r.Algorithm = d.u8(); r.Algorithm < currentAlgorithm {
+			d.failf("read checksum algorithm %d, expected at least %d", r.Algorithm, currentAlgorithm)
+		}
+	}
 	r.Composite = flags&currentComposite != 0
 	r.Inline = flags&currentInline != 0
 	r.Blobs = flags&currentBlobs != 0

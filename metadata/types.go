@@ -26,7 +26,7 @@ type Pair struct{ Name, Value string }
 
 // Checksum is one x-amz-checksum value.
 type Checksum struct {
-	Algorithm uint8 // 1 CRC32, 2 CRC32C, 3 CRC64NVME, 4 SHA1, 5 SHA256
+	Algorithm uint8 // 1 CRC32, 2 CRC32C, 3 CRC64NVME, 4 SHA1, 5 SHA256; checksum.go has the later ones
 	Composite bool  // computed over the parts' checksums; ETag-style "-N" suffix at the edge
 	Value     []byte
 }

@@ -159,6 +159,9 @@ func validChecksums(sums []Checksum) error {
 }
 
 func (s *Checksum) validate() error {
+	if isLaterAlgorithm(s.Algorithm) && len(s.Value) <= MaxChecksum+checksumSealBytes {
+		return nil
+	}
 	if s.Algorithm < 1 || s.Algorithm > 5 || len(s.Value) > MaxChecksum {
 		return invalid("checksum of algorithm %d and %d bytes, expected 1 to 5 and at most %d", s.Algorithm, len(s.Value), MaxChecksum)
 	}
@@ -263,7 +266,7 @@ func (c *Command) validateUpload() error {
 		return invalid("create upload: no upload id")
 	case u.Key != "" && u.Key != c.Key:
 		return invalid("create upload: upload of key %q under key %q", u.Key, c.Key)
-	case u.Algorithm > 5:
+	case u.Algorithm > 5 && !isLaterAlgorithm(u.Algorithm):
 		return invalid("create upload: checksum algorithm %d, expected 0 to 5", u.Algorithm)
 	case u.Done != nil:
 		return invalid("create upload: already done")

@@ -25,6 +25,7 @@
 //	slab.go       slabs; encode.go: their parity and checksums; digest.go: the body's digests
 //	dma.go        bodies that an adapter moves to and from slabs; wide.go: their larger slabs
 //	encrypt.go    slabs of ciphertext; decrypt.go: plaintext from windows; opaque.go: encrypted checksums
+//	checksum.go   which checksums the format level can store
 //	objectkey.go  the key of a version or upload; unlock.go: versions that were opened without it
 //	bucketkeys.go keys from the KMS; defaultencryption.go: which mode a write gets; expiring.go: their caches
 //	get.go        Open, ranges

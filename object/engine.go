@@ -275,6 +275,9 @@ func (e *Engine) endpoint(node ident.Node, length int64, op string) shard.Endpoi
 func (e *Engine) command(ctx context.Context, bucket string, cmd *metadata.Command) (metadata.Result, error) {
 	ctx, cancel := context.WithTimeout(ctx, e.cfg.MetadataTimeout)
 	defer cancel()
+	if err := e.requireChecksumLevel(ctx, cmd.ChecksumLevel()); err != nil {
+		return metadata.Result{}, err
+	}
 	return e.d.Router.Command(ctx, bucket, cmd)
 }
 
@@ -282,6 +285,9 @@ func (e *Engine) command(ctx context.Context, bucket string, cmd *metadata.Comma
 func (e *Engine) commandByID(ctx context.Context, bucket ident.ID, cmd *metadata.Command) (metadata.Result, error) {
 	ctx, cancel := context.WithTimeout(ctx, e.cfg.MetadataTimeout)
 	defer cancel()
+	if err := e.requireChecksumLevel(ctx, cmd.ChecksumLevel()); err != nil {
+		return metadata.Result{}, err
+	}
 	return e.d.Router.CommandByID(ctx, bucket, cmd)
 }
 

@@ -96,7 +96,7 @@ func proposedParts(u *metadata.Upload, listed []metadata.CompletePart) []metadat
 			listed[i].Checksum = nil
 		}
 	}
-	return listed
+	return metadata.ShortenChecksums(listed)
 }
 
 // revealListed decrypts the checksums of a version that is being completed, and compares them with the listed ones.

@@ -44,10 +44,10 @@ func TestUnsupportedGuaranteesAreRefusedInHeaderAndQuery(t *testing.T) {
 	for request, headers := range map[string][]string{
 		"PUT /bucket/key": {"x-amz-server-side-encryption=aws:kms", "x-amz-server-side-encryption-customer-key=secret", "x-amz-object-lock-legal-hold=on",
 			"x-amz-object-lock-retain-until-date=2099-01-01T00:00:00Z", "x-amz-write-offset-bytes=0", "content-range=bytes 4-6/7", "x-amz-grant-write=id",
-			"x-amz-tagging=a=b", "x-amz-checksum-sha512=AA", "x-amz-checksum-future=AA", "x-amz-sdk-checksum-algorithm=xxhash3",
-			"x-amz-trailer=x-amz-checksum-md5", "x-amz-rename-source=/bucket/a", "x-goog-if-generation-match=0", "x-oss-forbid-overwrite=true",
+			"x-amz-tagging=a=b", "x-amz-checksum-future=AA",
+			"x-amz-rename-source=/bucket/a", "x-goog-if-generation-match=0", "x-oss-forbid-overwrite=true",
 			"x-amz-move-source=bucket/a", "x-goog-copy-source=bucket/a", "x-oss-copy-source=bucket/a"},
-		"POST /bucket/key?uploads":      {"x-amz-checksum-algorithm=SHA512", "x-amz-server-side-encryption=AES256", "if-none-match=*"},
+		"POST /bucket/key?uploads":      {"x-amz-server-side-encryption=AES256", "if-none-match=*"},
 		"GET /bucket/key":               {"x-amz-server-side-encryption-customer-key=secret"},
 		"DELETE /bucket/key":            {"x-amz-if-match-size=1", "x-amz-if-match-last-modified-time=x", "if-unmodified-since=x", "if-none-match=*"},
 		"DELETE /bucket/key?uploadId=1": {"x-amz-if-match-initiated-time=x"},

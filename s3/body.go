@@ -139,6 +139,9 @@ func (q *request) openBody(limit int64, over apierr.Code, etag bool) (*payload, 
 		if fast, err = q.fastETag(); err != nil {
 			return nil, err
 		}
+		if err := q.requireStorable(p.algorithm); err != nil {
+			return nil, err
+		}
 	}
 	if p.wantMD5 != nil || etag && md5ETag(fast, p.length) {
 		p.md5 = q.newMD5(p.length)

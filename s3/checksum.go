@@ -1,8 +1,11 @@
 package s3
 
 import (
+	"context"
+	"crypto/md5"
 	"crypto/sha1"
 	"crypto/sha256"
+	"crypto/sha512"
 	"encoding/base64"
 	"encoding/binary"
 	"hash"
@@ -10,7 +13,11 @@ import (
 	"net/http"
 	"strings"
 
+	"github.com/cespare/xxhash/v2"
+	"github.com/zeebo/xxh3"
+
 	"objstore/metadata"
+	"objstore/object"
 	"objstore/s3/apierr"
 )
 
@@ -30,11 +37,49 @@ var algorithms = [...]algorithm{
 	3: {3, "CRC64NVME", "X-Amz-Checksum-Crc64nvme", 8, polyNVME, newCRC64NVME},
 	4: {4, "SHA1", "X-Amz-Checksum-Sha1", sha1.Size, 0, sha1.New},
 	5: {5, "SHA256", "X-Amz-Checksum-Sha256", sha256.Size, 0, sha256.New},
+
+	metadata.SHA512:    {metadata.SHA512, "SHA512", "X-Amz-Checksum-Sha512", sha512.Size, 0, sha512.New},
+	metadata.MD5:       {metadata.MD5, "MD5", "X-Amz-Checksum-Md5", md5.Size, 0, md5.New},
+	metadata.XXHash64:  {metadata.XXHash64, "XXHASH64", "X-Amz-Checksum-Xxhash64", 8, 0, func() hash.Hash { return xxhash.New() }},
+	metadata.XXHash3:   {metadata.XXHash3, "XXHASH3", "X-Amz-Checksum-Xxhash3", 8, 0, func() hash.Hash { return xxh3.New() }},
+	metadata.XXHash128: {metadata.XXHash128, "XXHASH128", "X-Amz-Checksum-Xxhash128", 16, 0, func() hash.Hash { return xxh3.New128() }},
+}
+
+// checksumHeaders returns the header of each algorithm.
+func checksumHeaders() (names patterns) {
+	for i := range algorithms {
+		if algorithms[i].id != 0 {
+			names = append(names, strings.ToLower(algorithms[i].header))
+		}
+	}
+	return names
+}
+
+func unknownAlgorithm() error {
+	names := strings.ToUpper(strings.ReplaceAll(strings.Join(checksumHeaders(), ", "), "x-amz-checksum-", ""))
+	return apierr.Errorf(apierr.InvalidRequest,
+		"Checksum algorithm provided is unsupported. Please try again with any of the valid types: [%s]", names)
+}
+
+// checksumRequirer is an optional extension of Objects.
+type checksumRequirer interface {
+	RequireChecksum(ctx context.Context, algorithm uint8) error
+}
+
+var _ checksumRequirer = (*object.Engine)(nil)
+
+// requireStorable refuses an algorithm that the cluster's format level cannot store. a may be nil.
+// Verifying and dropping the value would leave the client believing that it can check the object later.
+func (q *request) requireStorable(a *algorithm) error {
+	if engine, ok := q.h.deps.Objects.(checksumRequirer); ok && a != nil {
+		return engine.RequireChecksum(q.ctx(), a.id)
+	}
+	return nil
 }
 
 // algorithmByID returns nil for 0 and for what is not known.
 func algorithmByID(id uint8) *algorithm {
-	if id == 0 || int(id) >= len(algorithms) {
+	if int(id) >= len(algorithms) || algorithms[id].id == 0 {
 		return nil
 	}
 	return &algorithms[id]
@@ -148,7 +193,7 @@ func readPromise(h http.Header) (promise, error) {
 		a := algorithmByName(v)
 		switch {
 		case a == nil:
-			return p, unknownAlgorithm(v)
+			return p, unknownAlgorithm()
 		case p.algorithm == nil && h["Content-Md5"] == nil:
 			return p, apierr.Errorf(apierr.InvalidRequest, "x-amz-sdk-checksum-algorithm specified, but no corresponding x-amz-checksum-* or x-amz-trailer headers were found.")
 		case p.algorithm != nil && p.algorithm != a:
@@ -172,9 +217,6 @@ func (p *promise) readTrailer(h http.Header) error {
 			if algorithms[i].id != 0 && strings.EqualFold(algorithms[i].header, name) {
 				a = &algorithms[i]
 			}
-		}
-		if suffix := strings.TrimPrefix(name, "x-amz-checksum-"); unsupportedChecksums.match(suffix) {
-			return unknownAlgorithm(suffix)
 		}
 		if a == nil {
 			return apierr.Errorf(apierr.InvalidRequest, "The value specified in the x-amz-trailer header is not supported")

@@ -181,8 +181,11 @@ func (q *request) setCopyDigests(req *object.CopyRequest, mode metadata.Encrypti
 	var alg *algorithm
 	if v := q.r.Header.Get("X-Amz-Checksum-Algorithm"); v != "" {
 		if alg = algorithmByName(v); alg == nil {
-			return unknownAlgorithm(v)
+			return unknownAlgorithm()
 		}
+	}
+	if err := q.requireStorable(alg); err != nil {
+		return err
 	}
 	fast, err := q.fastETag()
 	if err != nil {
@@ -203,13 +206,6 @@ func (q *request) setCopyDigests(req *object.CopyRequest, mode metadata.Encrypti
 		return copyDigests(a, q.copyMD5(fast, src.Size), "")
 	}
 	return nil
-}
-
-func unknownAlgorithm(name string) error {
-	if unsupportedChecksums.match(name) {
-		return apierr.Errorf(apierr.NotImplemented, "The checksum algorithm %s is not implemented. Use CRC32, CRC32C, CRC64NVME, SHA1 or SHA256.", strings.ToUpper(name))
-	}
-	return apierr.Errorf(apierr.InvalidRequest, "Checksum algorithm provided is unsupported. Please try again with any of the valid types: [CRC32, CRC32C, CRC64NVME, SHA1, SHA256]")
 }
 
 // copyMD5 makes the MD5 of a copied body of n bytes, or nil where nobody needs it.

@@ -83,7 +83,7 @@ func TestPartChecksumOfAnotherAlgorithmIsStillVerified(t *testing.T) {
 	list := func(extra string) string {
 		return "<CompleteMultipartUpload><Part><PartNumber>1</PartNumber><ETag>" + etag + "</ETag>" + extra + "</Part></CompleteMultipartUpload>"
 	}
-	ts.expectCode(t, "NotImplemented", "POST", upload, list("<ChecksumSHA512>AA==</ChecksumSHA512>"))
+	ts.expectCode(t, "InvalidPart", "POST", upload, list("<ChecksumSHA512>AA==</ChecksumSHA512>"))
 	a := ts.expectCode(t, "InvalidPart", "POST", upload, list("<ChecksumCRC32>"+crcB64([]byte("data"))+"</ChecksumCRC32>"))
 	if !strings.Contains(a.element("Message"), "CRC64NVME") {
 		t.Errorf("the error does not name the algorithm: %s", a.body)
@@ -182,7 +182,7 @@ func TestEmptyContinuationTokenGivesTheFirstPage(t *testing.T) {
 // curl -X PUT sends no Content-Length. Go's client always does, so the test writes the request itself.
 func TestAnEmptyBodyNeedsNoContentLength(t *testing.T) {
 	ts := start(t, Config{})
-	for path, want := range map[string]int{"/second": http.StatusOK, "/bucket/key": http.StatusLengthRequired} {
+	for path, want := range map[string]int{"/second": http.StatusOK, "/bucket/key": http.StatusOK} {
 		r := ts.request(t, "PUT", path, nil)
 		signer().Sign(r, "UNSIGNED-PAYLOAD")
 		conn, err := net.Dial("tcp", r.URL.Host)

@@ -29,7 +29,7 @@ type matrixPage struct {
 	SupportedCount                             int
 	Supported, Unsupported, Conditional, Notes []string
 	AlwaysOff, Headers, Params                 []string
-	Subresources, Checksums, Options           string
+	Subresources, Options                      string
 }
 
 // addOperations lists the supported operations by level, and merges equal notes.
@@ -72,7 +72,7 @@ func (p *matrixPage) addOperations(ops []operation) {
 
 func TestTheMatrixInDocsIsTheTable(t *testing.T) {
 	page := matrixPage{Headers: featureRows(unsupportedHeaders), Params: featureRows(unsupportedParams),
-		Subresources: subresources(operations()).names.markdown(), Checksums: unsupportedChecksums.markdown(), Options: checksumOptions.markdown()}
+		Subresources: subresources(operations()).names.markdown(), Options: checksumOptions.markdown()}
 	page.addOperations(operations())
 	tmpl := template.New("s3-matrix.md.tmpl").Funcs(template.FuncMap{"join": strings.Join})
 	var b bytes.Buffer

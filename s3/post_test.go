@@ -213,7 +213,7 @@ func TestFormRefusesFieldsThatAPutWouldRefuse(t *testing.T) {
 	s := startBrowserServer(t, Config{}, format.Newest)
 	for _, c := range [][]string{
 		{"NotImplemented", "x-amz-storage-class", "GLACIER"},
-		{"NotImplemented", "x-amz-checksum-sha512", "AA=="},
+		{"NotImplemented", "x-amz-checksum-future", "AA=="},
 		{"NotImplemented", "x-amz-copy-source", "bucket/other"},
 		{"NotImplemented", "If-None-Match", "*"},
 		{"AccessControlListNotSupported", "acl", "public-read"},

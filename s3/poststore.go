@@ -68,6 +68,9 @@ func (u *formUpload) prepare(q *request) (err error) {
 	if p.promise, err = readPromise(q.r.Header); err != nil {
 		return err
 	}
+	if err := q.requireStorable(p.algorithm); err != nil {
+		return err
+	}
 	if err := p.readMD5(q.r.Header); err != nil {
 		return err
 	}

@@ -111,9 +111,6 @@ var unsupportedHeaders = []unsupportedFeature{
 // checksumOptions share the prefix of the checksum headers but carry no checksum.
 var checksumOptions = patterns{"x-amz-checksum-algorithm", "x-amz-checksum-mode", "x-amz-checksum-type"}
 
-// unsupportedChecksums are the algorithms that S3 defines and objstore cannot store.
-var unsupportedChecksums = patterns{"MD5", "SHA512", "XXHASH3", "XXHASH64", "XXHASH128"}
-
 // unsupportedParams applies to query parameters that the operation does not read. The router adds a row with the
 // sub-resources of the operation table.
 var unsupportedParams = []unsupportedFeature{

@@ -100,27 +100,29 @@ type deleteXML struct {
 }
 
 type completePartXML struct {
-	Number            int          `xml:"PartNumber"`
-	ETag              string       `xml:"ETag"`
-	ChecksumCRC32     string       `xml:"ChecksumCRC32"`
-	ChecksumCRC32C    string       `xml:"ChecksumCRC32C"`
-	ChecksumCRC64NVME string       `xml:"ChecksumCRC64NVME"`
-	ChecksumSHA1      string       `xml:"ChecksumSHA1"`
-	ChecksumSHA256    string       `xml:"ChecksumSHA256"`
-	Other             otherPartXML `xml:",any"`
+	Number   int             `xml:"PartNumber"`
+	ETag     string          `xml:"ETag"`
+	Checksum partChecksumXML `xml:",any"`
 }
 
-// otherPartXML skips the unknown elements of a part, but refuses a checksum that cannot be verified.
-type otherPartXML struct{}
+// partChecksumXML takes the checksum from a part's other elements, and skips the rest.
+type partChecksumXML struct {
+	algorithm *algorithm
+	value     []byte
+	invalid   bool // a value is malformed, or there are several algorithms
+}
 
 // UnmarshalXML implements xml.Unmarshaler.
-func (*otherPartXML) UnmarshalXML(d *xml.Decoder, start xml.StartElement) error {
-	var value string
-	if err := d.DecodeElement(&value, &start); err != nil {
+func (c *partChecksumXML) UnmarshalXML(d *xml.Decoder, start xml.StartElement) error {
+	var text string
+	if err := d.DecodeElement(&text, &start); err != nil {
 		return err
 	}
-	if name, ok := strings.CutPrefix(start.Name.Local, "Checksum"); ok && value != "" && unsupportedChecksums.match(name) {
-		return unknownAlgorithm(name)
+	name, isChecksum := strings.CutPrefix(start.Name.Local, "Checksum")
+	if a := algorithmByName(name); isChecksum && a != nil && text != "" {
+		value, ok := a.parse(text)
+		c.invalid = c.invalid || !ok || c.algorithm != nil && c.algorithm != a
+		c.algorithm, c.value = a, value
 	}
 	return nil
 }
@@ -130,20 +132,10 @@ type completeXML struct {
 	Parts   []completePartXML `xml:"Part"`
 }
 
-// checksums pairs each value given for a part with its algorithm's id.
+// checksum returns the checksum that is given for a part, if any.
 func (p *completePartXML) checksum() (*algorithm, []byte, error) {
-	var alg *algorithm
-	var value []byte
-	for id, s := range [...]string{1: p.ChecksumCRC32, 2: p.ChecksumCRC32C, 3: p.ChecksumCRC64NVME, 4: p.ChecksumSHA1, 5: p.ChecksumSHA256} {
-		if s == "" {
-			continue
-		}
-		a := algorithmByID(uint8(id))
-		b, ok := a.parse(s)
-		if !ok || alg != nil {
-			return nil, nil, apierr.Errorf(apierr.InvalidPart, "The checksum of part %d is not one valid value.", p.Number)
-		}
-		alg, value = a, b
+	if p.Checksum.invalid {
+		return nil, nil, apierr.Errorf(apierr.InvalidPart, "The checksum of part %d is not one valid value.", p.Number)
 	}
-	return alg, value, nil
+	return p.Checksum.algorithm, p.Checksum.value, nil
 }
