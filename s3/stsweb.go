@@ -4,12 +4,12 @@ import (
 	"errors"
 	"net"
 	"net/http"
-	"net/netip"
 	"regexp"
 	"slices"
 	"strings"
 	"time"
 
+	"objstore/internal/forwarded"
 	"objstore/internal/iam"
 	"objstore/internal/iam/iamapi"
 	"objstore/internal/newcomers"
@@ -69,8 +69,7 @@ func assumeRoleWithWebIdentity(q *request, params auth.Query) error {
 }
 
 func (q *request) identifyWeb(role, raw string) (*iam.Identity, *oidc.Token, error) {
-	remote, _ := netip.ParseAddrPort(q.r.RemoteAddr) // senders without an address count as one
-	origin := newcomers.Origin(net.TCPAddrFromAddrPort(remote))
+	origin := newcomers.Origin(&net.TCPAddr{IP: forwarded.Of(q.r).Addr.AsSlice()}) // senders without an address count as one
 	size := q.body.n + int64(len(q.r.URL.RawQuery))
 	place, ok := q.h.exchanges.TryAcquire(origin.String(), 1+size/exchangePlaceBytes)
 	if !ok {

@@ -42,6 +42,8 @@ type Config struct {
 	Can   func(r *http.Request, who *iam.Identity, action, bucket, key string) bool
 	Audit audit.Recorder
 	Now   func() time.Time
+
+	SignOn SignOn
 }
 
 type console struct {
@@ -70,6 +72,9 @@ func New(cfg Config) (http.Handler, error) {
 	mux.HandleFunc("GET /console/static/{name}", site.ServeStatic)
 	mux.Handle("GET /console/sign-in", c.public(c.signInPage))
 	mux.Handle("POST /console/sign-in", c.public(c.signIn))
+	if err := c.routeSignOn(mux); err != nil {
+		return nil, err
+	}
 	mux.Handle("POST /console/sign-out", c.private("", ui.Route{Handle: c.signOut}))
 	mux.Handle("GET /console/{$}", c.private("", ui.Route{Handle: home}))
 	mux.Handle(ui.Root, c.private("", ui.Route{Handle: notFound}))

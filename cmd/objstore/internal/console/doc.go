@@ -1,8 +1,9 @@
 // Package console serves the web console on the admin port. It has no authority of its own: a page signs ordinary admin and S3
-// requests with the signed-in user's key (see package ui).
+// requests with the signed-in user's key or role session (see package ui).
 //
 //	console.go   the routes, and the checks before every handler
 //	signin.go    signing in and out, and the cookie
+//	signon.go    signing in through an OpenID Connect provider
 //	session.go   the table of sessions
 //	limiter.go   the limit on failed sign-ins
 //	origin.go    which connections may use the console

@@ -23,6 +23,8 @@ const (
 type session struct {
 	id        sessionID
 	who       *iam.Identity // at sign-in
+	token     string        // of a role's session; "" for an access key
+	person    string        // the provider's name for who.Subject
 	csrfToken string
 	expires   time.Time
 	notice    atomic.Pointer[string]
@@ -45,7 +47,7 @@ type sessionTable struct {
 	mu struct {
 		sync.Mutex
 		byID   map[sessionID]*session
-		byUser map[string][]*session // oldest first; none is empty
+		byUser map[string][]*session // by owner, oldest first; none is empty
 	}
 }
 
@@ -55,18 +57,31 @@ func newSessionTable() *sessionTable {
 	return t
 }
 
-// start adds a session and returns its cookie value. At a limit, another session ends.
+// owner is whose limit the session counts against. Many people can share the user of a role.
+func (s *session) owner() string {
+	if s.who.Role != "" {
+		return "subject " + s.who.Subject
+	}
+	return s.who.ID
+}
+
+// start adds the session of an access key.
 func (t *sessionTable) start(who *iam.Identity, now time.Time) string {
-	cookie := rand.Text()
-	added := &session{id: sha256.Sum256([]byte(cookie)), who: who, csrfToken: rand.Text(), expires: now.Add(sessionLifetime)}
+	return t.add(&session{who: who, expires: now.Add(sessionLifetime)}, now)
+}
+
+// add completes and stores a session, and returns its cookie value. At a limit, another session ends.
+func (t *sessionTable) add(added *session, now time.Time) string {
+	cookie, owner := rand.Text(), added.owner()
+	added.id, added.csrfToken = sha256.Sum256([]byte(cookie)), rand.Text()
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if own := t.mu.byUser[who.ID]; len(own) >= maxUserSessions {
+	if own := t.mu.byUser[owner]; len(own) >= maxUserSessions {
 		t.removeLocked(own[0])
 	} else if len(t.mu.byID) >= maxSessions {
 		t.removeLocked(t.victimLocked(now))
 	}
-	t.mu.byID[added.id], t.mu.byUser[who.ID] = added, append(t.mu.byUser[who.ID], added)
+	t.mu.byID[added.id], t.mu.byUser[owner] = added, append(t.mu.byUser[owner], added)
 	return cookie
 }
 
@@ -86,9 +101,9 @@ func (t *sessionTable) victimLocked(now time.Time) *session {
 
 func (t *sessionTable) removeLocked(s *session) {
 	delete(t.mu.byID, s.id)
-	own := slices.DeleteFunc(t.mu.byUser[s.who.ID], func(other *session) bool { return other == s })
-	if t.mu.byUser[s.who.ID] = own; len(own) == 0 {
-		delete(t.mu.byUser, s.who.ID)
+	own := slices.DeleteFunc(t.mu.byUser[s.owner()], func(other *session) bool { return other == s })
+	if t.mu.byUser[s.owner()] = own; len(own) == 0 {
+		delete(t.mu.byUser, s.owner())
 	}
 }
 

@@ -13,6 +13,7 @@ import (
 
 	"objstore/cmd/objstore/internal/console/ui"
 	"objstore/internal/audit"
+	"objstore/internal/forwarded"
 	"objstore/internal/iam"
 	"objstore/internal/oerr"
 	"objstore/internal/parse"
@@ -32,7 +33,18 @@ func (c *console) signInPage(call *ui.Call) error {
 	if call.Problem == nil && call.Query("unsent") != "" {
 		call.Problem = &ui.Error{Status: http.StatusUnauthorized, Message: "Your session has ended, so nothing was changed. Sign in and try again."}
 	}
-	return call.Render("sign-in.html", "Sign in", ui.URL("sign-in", "next", call.Query("next")))
+	return c.renderSignIn(call, call.Query("next"))
+}
+
+// signInView is the data of sign-in.html. Strangers see it, so it names no provider and no role.
+type signInView struct {
+	Next         string
+	SignOn       bool
+	LeftProvider bool // a session from single sign-on has just ended
+}
+
+func (c *console) renderSignIn(call *ui.Call, next string) error {
+	return call.Render("sign-in.html", "Sign in", signInView{next, c.cfg.SignOn.Provider != "", call.Query("left") != ""})
 }
 
 func (c *console) signIn(call *ui.Call) error {
@@ -47,13 +59,13 @@ func (c *console) signIn(call *ui.Call) error {
 	}
 	c.record(call.R, audit.Event{Outcome: audit.Allowed, User: who.Name, AccessKey: accessKey})
 	c.endSessions(call.R)
-	setCookie(call, c.sessions.start(who, c.cfg.Now()), 0)
+	setSessionCookie(call, c.sessions.start(who, c.cfg.Now()), 0, usesHTTPS(call.R))
 	return call.Redirect(afterSignIn(call.Query("next")), "")
 }
 
 // verify returns the holder of a key, within the limit on failures.
 func (c *console) verify(call *ui.Call, accessKey, secret string) (*iam.Identity, error) {
-	who, err := c.identify(call.R.Context(), accessKey)
+	who, err := c.identify(call.R.Context(), accessKey, "")
 	if err != nil {
 		return nil, err
 	}
@@ -75,10 +87,10 @@ func (c *console) verify(call *ui.Call, accessKey, secret string) (*iam.Identity
 }
 
 // identify returns the holder of a key, or nil if the key is not valid. An error means that this is unknown.
-func (c *console) identify(ctx context.Context, accessKey string) (*iam.Identity, error) {
+func (c *console) identify(ctx context.Context, accessKey, sessionToken string) (*iam.Identity, error) {
 	ctx, cancel := context.WithTimeout(ctx, identifyTimeout)
 	defer cancel()
-	who, err := c.cfg.Identify(ctx, accessKey, "")
+	who, err := c.cfg.Identify(ctx, accessKey, sessionToken)
 	if oerr.Is(err, oerr.PermissionDenied) {
 		return nil, nil
 	}
@@ -91,12 +103,12 @@ func hasSecret(who *iam.Identity, secret string) bool {
 }
 
 func (c *console) record(r *http.Request, e audit.Event) {
-	e.Time, e.API, e.Action, e.Remote = c.cfg.Now(), "console", "console:SignIn", r.RemoteAddr
+	e.Time, e.API, e.Action, e.Remote = c.cfg.Now(), "console", "console:SignIn", forwarded.Of(r).Remote
 	c.cfg.Audit(e)
 }
 
-// authenticate sets call.Viewer. It checks the session's key at every request, so revoking the key ends the session,
-// even if the key is valid again by then.
+// authenticate sets call.Viewer. It checks the session's key or role at every request, so revoking it ends the session,
+// even if it is valid again by then.
 func (c *console) authenticate(call *ui.Call) error {
 	cookies := call.R.CookiesNamed(cookieName(call.R))
 	if len(cookies) > 1 { // a page on another port of this host can add a cookie, to put the user into another session
@@ -109,7 +121,7 @@ func (c *console) authenticate(call *ui.Call) error {
 	if s == nil {
 		return errSignedOut
 	}
-	who, err := c.identify(call.R.Context(), s.who.AccessKey)
+	who, err := c.identify(call.R.Context(), s.who.AccessKey, s.token)
 	if err != nil {
 		return err
 	}
@@ -119,12 +131,18 @@ func (c *console) authenticate(call *ui.Call) error {
 	}
 	call.Viewer = &ui.Viewer{User: who.Name, UserID: who.ID, AccessKey: who.AccessKey, Secret: string(who.Secret), CSRFToken: s.csrfToken, SwapNotice: s.swapNotice,
 		Can: func(action, bucket, key string) bool { return c.cfg.Can(call.R, who, action, bucket, key) }}
+	if s.token != "" {
+		call.Viewer.Token, call.Viewer.Role, call.Viewer.Person, call.Viewer.Expires = s.token, who.Role, s.person, s.expires
+	}
 	return nil
 }
 
 func (c *console) signOut(call *ui.Call) error {
 	c.endSessions(call.R)
-	setCookie(call, "", -1)
+	setSessionCookie(call, "", -1, usesHTTPS(call.R))
+	if call.Viewer.Role != "" {
+		return call.Redirect(ui.URL("sign-in", "left", "1"), "")
+	}
 	return call.Redirect(ui.URL("sign-in"), "")
 }
 
@@ -137,8 +155,12 @@ func (c *console) endSessions(r *http.Request) {
 // cookieName contains the port, because a browser shares cookies among all ports of a host.
 func cookieName(r *http.Request) string { return "objstore-console" + browserHost(r).Port() }
 
-func setCookie(call *ui.Call, value string, maxAge int) {
-	secure := encrypted(call.R) || strings.HasPrefix(call.R.Header.Get("Origin"), "https://")
+// usesHTTPS also recognizes a proxy that the node does not trust, but only in a request with an Origin, such as a POST.
+func usesHTTPS(r *http.Request) bool {
+	return encrypted(r) || strings.HasPrefix(r.Header.Get("Origin"), "https://")
+}
+
+func setSessionCookie(call *ui.Call, value string, maxAge int, secure bool) {
 	//nolint:gosec // Secure is off only where plain HTTP is allowed
 	http.SetCookie(call.W, &http.Cookie{Name: cookieName(call.R), Value: value, Path: ui.Root, MaxAge: maxAge,
 		HttpOnly: true, Secure: secure, SameSite: http.SameSiteStrictMode})

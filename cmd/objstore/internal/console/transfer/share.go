@@ -20,6 +20,7 @@ type shareView struct {
 	Lifetime, Endpoint   string // as typed
 	Link                 string // "" if the input was refused
 	Expires              time.Time
+	Shortened            bool // the viewer's session ends before the lifetime would
 	Loopback             bool // the link works only on the machine that opens it
 	DotSegment           bool // the key has a part "." or "..", which clients remove from a URL
 }
@@ -47,6 +48,9 @@ func (v *shareView) sign(c *ui.Call, req *ui.S3Request) error {
 	endpoint, err := parseEndpoint(v.Endpoint)
 	if err != nil {
 		return ui.Invalid("S3 address: %v.", err)
+	}
+	if left := time.Until(c.Viewer.Expires).Truncate(time.Second); c.Viewer.Token != "" && left < lifetime {
+		lifetime, v.Shortened = max(left, time.Second), true
 	}
 	// A browser then saves the object instead of rendering it beside the console, on the same host.
 	req.Query.Set("response-content-disposition", disposition(req.Key))

@@ -21,6 +21,9 @@ type Viewer struct {
 	User, UserID      string
 	AccessKey, Secret string
 	CSRFToken         string
+	// These are set after single sign-on. The key is then that of a role's session, which ends at Expires.
+	Token, Role, Person string
+	Expires             time.Time
 	// Can reports whether the user's policies allow an action. It only decides what a page offers; the API decides what happens.
 	Can func(action, bucket, key string) bool
 	// SwapNotice stores a message for the user's next page, and returns the previous one.
@@ -52,7 +55,8 @@ func (c *Call) NoteOutage(err error) {
 
 // Admin returns a client of the admin API that acts as the viewer.
 func (c *Call) Admin() *admin.Client {
-	return admin.NewTransportClient(handlerTransport{c, c.Backend.Admin}, "http://"+localHost, c.Viewer.AccessKey, c.Viewer.Secret, c.Backend.Region)
+	return admin.NewTransportClient(handlerTransport{c, c.Backend.Admin}, "http://"+localHost, c.Viewer.AccessKey, c.Viewer.Secret, c.Backend.Region).
+		WithSessionToken(c.Viewer.Token)
 }
 
 // Query returns a parameter of the URL. Object keys must travel in the URL, because a browser changes line breaks in form fields.
@@ -75,6 +79,7 @@ type View struct {
 
 	Node, Version   string
 	User, CSRFToken string // empty before sign-in
+	Role, Person    string // after single sign-on
 	Notice, Problem string
 	Navigation      []Link
 	Stylesheet      string // of the section, or ""
@@ -114,6 +119,7 @@ func (c *Call) Render(file, title string, data any) error {
 	}
 	if c.Viewer != nil {
 		view.User, view.CSRFToken = c.Viewer.User, c.Viewer.CSRFToken
+		view.Role, view.Person = c.Viewer.Role, c.Viewer.Person
 		if !c.IsRefresh() {
 			view.Notice = c.Viewer.SwapNotice("")
 		}

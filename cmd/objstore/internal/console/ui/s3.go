@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/xml"
 	"io"
+	"maps"
 	"net/http"
 	"net/url"
 	"strconv"
@@ -96,8 +97,12 @@ func S3Error(status int, body []byte) error {
 
 // Presign returns a URL with which anyone can make a GET request as the viewer, until it expires.
 func (c *Call) Presign(endpoint *url.URL, req *S3Request, lifetime time.Duration) string {
-	path := req.path()
-	return endpoint.Scheme + "://" + endpoint.Host + path + "?" + c.signer().Presign(time.Now(), endpoint.Host, path, req.Query, lifetime)
+	path, query := req.path(), url.Values{}
+	maps.Copy(query, req.Query)
+	if c.Viewer.Token != "" {
+		query.Set("X-Amz-Security-Token", c.Viewer.Token)
+	}
+	return endpoint.Scheme + "://" + endpoint.Host + path + "?" + c.signer().Presign(time.Now(), endpoint.Host, path, query, lifetime)
 }
 
 func (c *Call) signer() *sigv4.Signer {
@@ -128,6 +133,10 @@ func (c *Call) signS3(req *S3Request) (*http.Request, error) {
 		if name = strings.ToLower(name); strings.HasPrefix(name, "x-amz-") {
 			signed.Extra = append(signed.Extra, sigv4.Header{Name: name, Value: value})
 		}
+	}
+	if c.Viewer.Token != "" {
+		r.Header.Set("X-Amz-Security-Token", c.Viewer.Token)
+		signed.Extra = append(signed.Extra, sigv4.Header{Name: "x-amz-security-token", Value: c.Viewer.Token})
 	}
 	date, authorization := c.signer().Sign(time.Now(), signed)
 	r.Header.Set("X-Amz-Date", date)
