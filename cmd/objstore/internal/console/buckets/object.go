@@ -133,7 +133,7 @@ func objectFacts(header http.Header) []fact {
 	}
 	add("Version", header.Get("X-Amz-Version-Id"))
 	add("ETag", strings.Trim(header.Get("ETag"), `"`))
-	for _, algorithm := range []string{"CRC32", "CRC32C", "CRC64NVME", "SHA1", "SHA256"} {
+	for _, algorithm := range []string{"CRC32", "CRC32C", "CRC64NVME", "SHA1", "SHA256", "SHA512", "MD5", "XXHASH64", "XXHASH3", "XXHASH128"} {
 		add(algorithm, header.Get("X-Amz-Checksum-"+algorithm))
 	}
 	for _, name := range []string{"Content-Type", "Content-Encoding", "Content-Disposition", "Content-Language", "Cache-Control", "Expires"} {
