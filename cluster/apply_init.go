@@ -3,6 +3,7 @@ package cluster
 import (
 	"encoding/hex"
 
+	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 )
@@ -22,6 +23,8 @@ func (s *State) applyInit(cmd *Command) CommandResult {
 		return refuse(oerr.Exists, "init: the cluster is initialised already, its id is %s", s.head.ClusterID)
 	case cmd.ClusterID.IsZero():
 		return refuse(oerr.InvalidArgument, "init: no cluster id")
+	case cmd.Format == format.SealedSecrets:
+		return s.applySealedInit(cmd)
 	case cmd.Format != FormatVersion:
 		return refuse(oerr.InvalidArgument, "init: format %d, expected %d", cmd.Format, FormatVersion)
 	case cmd.Expect < 1 || cmd.Expect > MaxNodes:

@@ -2,6 +2,7 @@ package pki
 
 import (
 	"encoding/json"
+	"fmt"
 	"os"
 	"path/filepath"
 
@@ -14,34 +15,40 @@ import (
 const CredentialsFile = "node.json"
 
 const (
-	fileFormat   = 1
-	maxFileBytes = 64 << 10
+	fileFormat    = 1
+	rotatedFormat = 2 // from the first key rotation on
+	maxFileBytes  = 64 << 10
 )
 
 type credentialsFile struct {
 	Format    uint32     `json:"format"`
 	ClusterID ident.ID   `json:"cluster_id"`
 	Node      ident.Node `json:"node"`
-	CACert    []byte     `json:"ca_cert"`
-	Cert      []byte     `json:"cert"`
-	Key       []byte     `json:"key"`
-	SealKey   []byte     `json:"seal_key"`
-	GossipKey []byte     `json:"gossip_key"`
+	CACert    []byte     `json:"ca_cert,omitempty"`
+	Cert      []byte     `json:"cert,omitempty"`
+	Key       []byte     `json:"key,omitempty"`
+	SealKey   []byte     `json:"seal_key,omitempty"`
+	GossipKey []byte     `json:"gossip_key,omitempty"`
+	Keys      *Keyring   `json:"keys,omitempty"` // in rotatedFormat, instead of the five fields above
 }
 
-// Encode returns the content of the credentials file, with the renewed certificate or else Cert. It holds the private key.
+// Encode returns the content of the credentials file, with the current keys. It holds the private key, in plaintext unless
+// SealWith was called.
 func (c *Credentials) Encode() ([]byte, error) {
-	cert := c.Cert
-	if current := c.pair.Load().Leaf; current != c.initial {
-		cert = current.Raw
+	k := c.Keyring()
+	f := credentialsFile{Format: rotatedFormat, ClusterID: c.Cluster, Node: c.Node, Keys: &k}
+	if g := k.Current; !k.Rotated() {
+		f = credentialsFile{Format: fileFormat, ClusterID: c.Cluster, Node: c.Node, CACert: g.CACert, Cert: g.Cert, Key: g.Key,
+			SealKey: g.SealKey, GossipKey: g.GossipKey}
 	}
-	return json.MarshalIndent(credentialsFile{
-		Format: fileFormat, ClusterID: c.Cluster, Node: c.Node, CACert: c.CACert, Cert: cert, Key: c.key,
-		SealKey: c.SealKey, GossipKey: c.Gossip,
-	}, "", "  ")
+	content, err := json.MarshalIndent(f, "", "  ")
+	if err != nil {
+		return nil, err
+	}
+	return c.NodeKey().Seal(CredentialsFile, content)
 }
 
-// DecodeCredentials reads what Encode returned.
+// DecodeCredentials reads what Encode returned, unless it is sealed.
 func DecodeCredentials(data []byte) (*Credentials, error) { return decodeCredentials(data) }
 
 // Write puts the credentials into a data folder, durably.
@@ -57,8 +64,12 @@ func (c *Credentials) Write(dir string) error {
 	return nil
 }
 
-// ReadCredentials reads what Write wrote. A file that others may read is refused.
-func ReadCredentials(dir string) (*Credentials, error) {
+// ReadCredentials is OpenCredentials without a node key.
+func ReadCredentials(dir string) (*Credentials, error) { return OpenCredentials(dir, nil) }
+
+// OpenCredentials reads what Write wrote. A file that others may read is refused. If the file is sealed, it needs key, and
+// the result is sealed with it.
+func OpenCredentials(dir string, key *NodeKey) (*Credentials, error) {
 	const op = "pki.read_credentials"
 	path := filepath.Join(dir, CredentialsFile)
 	st, err := os.Stat(path)
@@ -72,9 +83,16 @@ func ReadCredentials(dir string) (*Credentials, error) {
 	if err != nil {
 		return nil, oerr.E(op, oerr.Internal, err)
 	}
-	c, err := decodeCredentials(data)
+	content, err := key.Open(CredentialsFile, data)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", path, err)
+	}
+	c, err := decodeCredentials(content)
 	if err != nil {
 		return nil, oerr.Errorf(op, oerr.Corrupt, "%s: %w", path, err)
+	}
+	if _, sealed := SealedWith(data); sealed {
+		c.SealWith(key)
 	}
 	return c, nil
 }
@@ -85,8 +103,11 @@ func decodeCredentials(data []byte) (*Credentials, error) {
 	if err := decodeJoin(data, &f); err != nil {
 		return nil, oerr.E(op, oerr.Corrupt, err)
 	}
-	if f.Format != fileFormat {
-		return nil, oerr.Errorf(op, oerr.Corrupt, "format %d, expected %d", f.Format, fileFormat)
+	if f.Format == rotatedFormat && f.Keys != nil {
+		return NewCredentialsFrom(f.ClusterID, f.Node, *f.Keys)
+	}
+	if f.Format != fileFormat || f.Keys != nil {
+		return nil, oerr.Errorf(op, oerr.Corrupt, "format %d, expected %d, or %d with keys", f.Format, fileFormat, rotatedFormat)
 	}
 	return NewCredentials(f.ClusterID, f.Node, f.CACert, f.Cert, f.Key, f.SealKey, f.GossipKey)
 }

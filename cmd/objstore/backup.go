@@ -7,6 +7,7 @@ import (
 	"io"
 	"io/fs"
 	"os"
+	"path/filepath"
 	"strings"
 	"time"
 
@@ -17,6 +18,8 @@ import (
 	"objstore/cluster/pki"
 	"objstore/cmd/objstore/devcluster"
 	"objstore/cmd/objstore/internal/newfile"
+	"objstore/cmd/objstore/internal/recovery"
+	"objstore/cmd/objstore/internal/secretfile"
 	"objstore/cmd/objstore/internal/watch"
 	"objstore/internal/backup"
 	"objstore/internal/ident"
@@ -219,11 +222,15 @@ func runBackupVerify(ctx context.Context, e env, o *backupVerifyOptions, name st
 		if dev, err := devcluster.ReadState(dir); err == nil && len(dev.Nodes) > 0 && len(dev.Nodes[0].Data) > 0 {
 			dir = dev.Nodes[0].Data[0]
 		}
-		credentials, err := pki.ReadCredentials(dir)
+		key, err := secretfile.NodeKeyOf(filepath.Join(dir, pki.CredentialsFile))
+		if err != nil {
+			return usage(fmt.Errorf("--dir: %w", err))
+		}
+		credentials, err := pki.OpenCredentials(dir, key)
 		if err != nil {
 			return usage(fmt.Errorf("--dir: %s; use a node's data folder", oerr.StripOps(oerr.Message(err))))
 		}
-		opts.Origin = &backup.Origin{Cluster: credentials.Cluster, CACert: credentials.CACert}
+		opts.Origin = new(recovery.OriginOf(credentials))
 	}
 	f, err := os.Open(path)
 	if err != nil {

@@ -67,6 +67,7 @@ Recovery finalizes an unfinished upgrade, so the previous release refuses the fo
 	parse.Var(f, &o.backup.Path, "backup", "", parse.Path, "backup `file`, for groups without a surviving replica")
 	parse.Var(f, &o.backup.KeyFile, "key-file", "", parse.Path, "`file` with the backup's secret key")
 	parse.Var(f, &o.backup.CAFingerprint, "ca-fingerprint", "", parseFingerprint, "`SHA256` of the cluster's CA, from admin backup; required with --backup if the node has lost every node.json")
+	parse.BoolVar(f, &o.backup.NewKeys, "new-keys", false, "give the cluster new keys, if the node key is lost or the backup's keys were rotated out; pass it on every node, with the same --backup")
 	parse.RepeatedVar(f, &o.emptyGroups, "empty-groups", parse.List(parse.IntIn(1, cluster.MaxGroups)), "`GROUPS` to recreate empty if neither a replica nor a backup has them")
 	parse.RepeatedVar(f, &o.peers, "peers", parse.List(parse.Peer), "`HOST:PORT` of waiting nodes whose addresses have changed, separated by commas")
 	parse.BoolVar(f, &o.dryRun, "dry-run", false, "print the plan and change nothing")
@@ -103,8 +104,11 @@ func (o *recoverOptions) validate() error {
 	if o.backup.CAFingerprint != "" && o.backup.Path == "" {
 		p = append(p, errors.New("--ca-fingerprint needs --backup"))
 	}
+	if o.backup.NewKeys && o.backup.Path == "" {
+		p = append(p, errors.New("--new-keys needs --backup"))
+	}
 	if o.wait && (o.dryRun || o.yes || len(o.lost)+len(o.lostDrives)+len(o.emptyGroups)+len(o.peers) > 0) {
-		p = append(p, errors.New("--wait takes only --internode, --backup, --key-file and --ca-fingerprint: give the other flags to the node that runs without --wait"))
+		p = append(p, errors.New("--wait takes only --internode, --backup, --key-file, --ca-fingerprint and --new-keys: give the other flags to the node that runs without --wait"))
 	}
 	if o.dryRun && o.yes {
 		p = append(p, errors.New("--dry-run and --yes cannot be combined"))
@@ -135,7 +139,7 @@ func runRecover(ctx context.Context, e env, in io.Reader, o *recoverOptions) err
 		return usage(err)
 	}
 	fmt.Fprintln(e.err, "Reading and verifying the metadata.")
-	node, err := recovery.Open(o.dirs, o.backup)
+	node, err := recovery.Open(o.dirs, settings.NodeKeyFile, o.backup)
 	if err != nil {
 		return unchanged(err)
 	}

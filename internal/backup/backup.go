@@ -32,6 +32,8 @@ const MaxRowBytes = 16 << 20
 type Origin struct {
 	Cluster ident.ID `json:"cluster_id"`
 	CACert  []byte   `json:"ca_cert"` // DER; its key signs the file
+	// OtherCAs are the CAs that the cluster had before a key rotation, or is about to use. A reader accepts them too.
+	OtherCAs [][]byte `json:"-"`
 }
 
 // Fingerprint returns the SHA-256 of the CA certificate in hex, as in a join token.
@@ -71,6 +73,8 @@ func (h *Header) validate() error {
 type Keys struct {
 	Seal   []byte `json:"seal_key"`
 	Gossip []byte `json:"gossip_key"`
+	// PreviousSeal is set during a key rotation, while some rows may still be sealed with it.
+	PreviousSeal []byte `json:"previous_seal_key,omitempty"`
 }
 
 // String keeps the keys out of logs.

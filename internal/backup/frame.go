@@ -108,7 +108,7 @@ func newFrameReader(r io.Reader, origin *Origin, progress func(Progress)) (*fram
 	case origin == nil:
 	case h.Cluster != origin.Cluster:
 		return nil, fmt.Errorf("%w: it is from cluster %s, and this is cluster %s", ErrOtherCluster, h.Cluster, origin.Cluster)
-	case !bytes.Equal(h.CACert, origin.CACert):
+	case !bytes.Equal(h.CACert, origin.CACert) && !slices.ContainsFunc(origin.OtherCAs, func(ca []byte) bool { return bytes.Equal(h.CACert, ca) }):
 		return nil, fmt.Errorf("%w: it has this cluster's ID, but is not signed by its CA", ErrOtherCluster)
 	}
 	return f, nil

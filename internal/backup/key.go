@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"crypto/hkdf"
 	"crypto/sha256"
 	"encoding/hex"
 	"errors"
@@ -41,6 +42,15 @@ func (k *Key) String() string { return "backup key " + k.public.ID() }
 
 // GoString keeps the secret out of %#v.
 func (k *Key) GoString() string { return k.String() }
+
+// Derive returns 32 secret bytes that depend only on the key and on purpose.
+func (k *Key) Derive(purpose string) ([]byte, error) {
+	secret, ok := k.identity.(fmt.Stringer)
+	if !ok {
+		return nil, fmt.Errorf("%s has no text form", k)
+	}
+	return hkdf.Key(sha256.New, []byte(secret.String()), nil, purpose, sha256.Size)
+}
 
 // GenerateKey returns a new key and the content of its key file.
 func GenerateKey() (key *Key, file string, err error) {

@@ -57,6 +57,8 @@ type Settings struct {
 	PutGrace    time.Duration // least wait for the last shards before an early acknowledgement
 	HedgeAfter  time.Duration // least wait before a late shard read is hedged to parity
 
+	NodeKeyFile string // seals the secrets on the data drives
+
 	// Master keys.
 	KMSKeyFile        string
 	KMSVaultURL       string // of the transit engine's mount

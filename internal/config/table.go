@@ -19,7 +19,7 @@ func table(s *Settings) []entry {
 	return slices.Concat(
 		topic("Logging and monitoring", loggingTable(s)),
 		topic("S3 API", s3Table(s)),
-		topic("Credentials and encryption", append(securityTable(s), kmsTable(s)...)),
+		topic("Credentials and encryption", append(append(securityTable(s), nodeKeyEntry(s)), kmsTable(s)...)),
 		topic("Buffers and caches", memoryTable(s)),
 		topic("Objects and metadata", engineTable(s)),
 		topic("Placement", placementTable(s)),

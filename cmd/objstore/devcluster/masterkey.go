@@ -34,7 +34,7 @@ func (c *Config) withMasterKey() ([]string, error) {
 		}
 	}
 	env := slices.Clone(c.Env)
-	for name, path := range map[string]string{"OBJ_KMS_KEY_FILE": set.KMSKeyFile,
+	for name, path := range map[string]string{"OBJ_KMS_KEY_FILE": set.KMSKeyFile, "OBJ_NODE_KEY_FILE": set.NodeKeyFile,
 		"OBJ_KMS_VAULT_TOKEN_FILE": set.KMSVaultTokenFile, "OBJ_KMS_VAULT_CA_FILE": set.KMSVaultCAFile} {
 		if path == "" {
 			continue

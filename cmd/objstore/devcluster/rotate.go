@@ -9,7 +9,9 @@ import (
 	"path/filepath"
 	"syscall"
 
+	"objstore/cluster/pki"
 	"objstore/cmd/objstore/internal/newfile"
+	"objstore/cmd/objstore/internal/secretfile"
 )
 
 // ReplaceKey durably puts a new root key into dir's credentials.json, and into dev.json if a dev cluster runs there.
@@ -19,7 +21,11 @@ func ReplaceKey(dir, accessKey, secretKey string) error {
 		return err
 	}
 	saved.AccessKey, saved.SecretKey = accessKey, secretKey
-	if err := replaceJSON(filepath.Join(dir, credentialFile), saved); err != nil {
+	file, err := sealLikeFolder(dir, saved)
+	if err != nil {
+		return err
+	}
+	if err := replaceJSON(filepath.Join(dir, credentialFile), file); err != nil {
 		return err
 	}
 	state, err := ReadState(dir)
@@ -30,6 +36,22 @@ func ReplaceKey(dir, accessKey, secretKey string) error {
 	}
 	state.AccessKey, state.SecretKey = accessKey, secretKey
 	return replaceJSON(filepath.Join(dir, stateFile), state)
+}
+
+// sealLikeFolder returns the content of credentials.json. It is sealed if the old file or the node's credentials in dir are.
+func sealLikeFolder(dir string, c *Credentials) (json.RawMessage, error) {
+	key, err := secretfile.NodeKeyOf(filepath.Join(dir, pki.CredentialsFile))
+	if err == nil && key == nil {
+		key, err = secretfile.NodeKeyOf(filepath.Join(dir, credentialFile))
+	}
+	if err != nil {
+		return nil, err
+	}
+	content, err := json.Marshal(c)
+	if err != nil {
+		return nil, err
+	}
+	return key.Seal(credentialFile, content)
 }
 
 // DirOfDrive returns the folder of the dev cluster that a data folder belongs to, or "".

@@ -8,6 +8,8 @@ import (
 	"os"
 	"path/filepath"
 
+	"objstore/cmd/objstore/internal/folder"
+	"objstore/cmd/objstore/internal/secretfile"
 	"objstore/internal/parse"
 )
 
@@ -70,11 +72,17 @@ func ReadEndpoints(dir string) (*Endpoints, error) {
 	return e, parse.JSONFile(filepath.Join(dir, "endpoints.json"), e)
 }
 
-// ReadCredentials reads dir/credentials.json.
+// ReadCredentials reads dir/credentials.json. If that is sealed, it reads the node key too: from OBJ_NODE_KEY_FILE, or else
+// from where the node has it.
 func ReadCredentials(dir string) (*Credentials, error) {
 	c := new(Credentials)
 	path := filepath.Join(dir, credentialFile)
-	if err := parse.JSONFile(path, c); err != nil {
+	key, err := secretfile.NodeKeyOf(path)
+	if err != nil {
+		return c, err
+	}
+	root, err := folder.ReadRootCredential(dir, key)
+	if *c = Credentials(root); err != nil {
 		return c, err
 	}
 	c.AccessKey, c.Region = parse.Trim(c.AccessKey), parse.Trim(c.Region)

@@ -24,8 +24,12 @@ func showStart(cfg Config, id *membership.Identity, set *folder.Set) error {
 	if cfg.Settings.SuppliedRootSecret(secret) {
 		secret = "as given in OBJ_ROOT_SECRET_KEY"
 	}
-	fmt.Fprintf(cfg.Out, "root access key: %s\nroot secret key: %s\nsaved in %s/%s (mode 0600); they are not shown again\n",
-		id.Root.AccessKey, secret, set.Entries[0].Dir, folder.RootCredentialFile)
+	protection := "mode 0600"
+	if id.Credentials.Sealed() {
+		protection = "sealed with the node key"
+	}
+	fmt.Fprintf(cfg.Out, "root access key: %s\nroot secret key: %s\nsaved in %s/%s (%s); they are not shown again\n",
+		id.Root.AccessKey, secret, set.Entries[0].Dir, folder.RootCredentialFile, protection)
 	return nil
 }
 

@@ -11,12 +11,14 @@ import (
 
 	"objstore/admin"
 	"objstore/cluster"
+	"objstore/cluster/pki"
 	"objstore/cmd/objstore/internal/auditlog"
 	"objstore/cmd/objstore/internal/httpserver"
 	"objstore/cmd/objstore/internal/membership"
 	"objstore/cmd/objstore/internal/nodereport"
 	"objstore/cmd/objstore/internal/rdmasetup"
 	"objstore/cmd/objstore/internal/s3rdma"
+	"objstore/cmd/objstore/internal/secretfile"
 	"objstore/internal/ident"
 	"objstore/internal/kms"
 )
@@ -34,7 +36,8 @@ type ports struct {
 	metrics    *admin.Metrics
 	audit      *auditlog.Log
 	rdmaLog    nodereport.Log
-	masterKeys kms.Backend // nil if none is configured
+	masterKeys kms.Backend  // nil if none is configured
+	nodeKey    *pki.NodeKey // the same
 }
 
 func (p *process) openPorts(ctx context.Context) (*ports, error) {
@@ -51,6 +54,9 @@ func (p *process) openPorts(ctx context.Context) (*ports, error) {
 	declareSeries(o.metrics)
 	if o.masterKeys, err = kms.Open(kms.Config{KeyFile: cfg.Settings.KMSKeyFile, VaultURL: cfg.Settings.KMSVaultURL,
 		VaultTokenFile: cfg.Settings.KMSVaultTokenFile, VaultCAFile: cfg.Settings.KMSVaultCAFile, DataDirs: cfg.Dirs}); err != nil {
+		return nil, Refused{err}
+	}
+	if o.nodeKey, err = secretfile.ReadNodeKey(cfg.Settings.NodeKeyFile, cfg.Dirs); err != nil {
 		return nil, Refused{err}
 	}
 	if o.audit, err = auditlog.Open(cfg.Settings.AuditLog, cfg.Name, cfg.Log); err != nil {

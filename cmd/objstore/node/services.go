@@ -2,7 +2,6 @@ package node
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"time"
 
@@ -16,12 +15,14 @@ import (
 	"objstore/cmd/objstore/internal/fabricwatch"
 	"objstore/cmd/objstore/internal/folder"
 	"objstore/cmd/objstore/internal/httpserver"
+	"objstore/cmd/objstore/internal/keyrotation"
 	"objstore/cmd/objstore/internal/lossreport"
 	"objstore/cmd/objstore/internal/masterkey"
 	"objstore/cmd/objstore/internal/membership"
 	"objstore/cmd/objstore/internal/nodereport"
 	"objstore/cmd/objstore/internal/replicas"
 	"objstore/cmd/objstore/internal/s3rdma"
+	"objstore/cmd/objstore/internal/sealing"
 	"objstore/cmd/objstore/internal/traffic"
 	"objstore/cmd/objstore/internal/transport"
 	"objstore/internal/fabric"
@@ -47,9 +48,11 @@ type services struct {
 	traffic    *traffic.Service
 	reports    *nodereport.Service
 	backup     *backupsvc.Service
+	rotation   *keyrotation.Service
 	renewer    *certrenew.Renewer
 	authority  *iam.Authority
 	masterKeys *masterkey.Service
+	sealer     *sealing.Sealer
 }
 
 // adminAPI implements admin.Node.
@@ -62,6 +65,7 @@ type adminAPI struct {
 	admin.TrafficReporter
 	admin.NodeReporter
 	admin.KeyManager
+	admin.KeyRotator
 }
 
 // The admin API looks for these at run time.
@@ -87,7 +91,7 @@ func (p *process) newServices(ports *ports, s *storage) (*services, error) {
 		return nil, err
 	}
 	keyring := kms.NewKeyring(ports.masterKeys, s.group0)
-	v.authority = iam.New(iam.Config{Source: s.group0, SealKey: s.id.Credentials.SealKey, MaxAge: cfg.Settings.AuthMaxAge})
+	v.authority = iam.New(iam.Config{Source: s.group0, Keys: s.id.Credentials.Keyring, MaxAge: cfg.Settings.AuthMaxAge})
 	if v.engine, err = newEngine(cfg, ports, s, keyring, v.authority.ConfirmedWithin); err != nil {
 		return nil, err
 	}
@@ -104,12 +108,13 @@ func (p *process) newServices(ports *ports, s *storage) (*services, error) {
 		Caller: caller, Handle: handle, Store: s.shards.Store, Buffers: ports.rdma.Memory(), Metrics: ports.metrics, Log: ports.rdmaLog.Tee(cfg.Log),
 		Addresses: func(ctx context.Context, id ident.Node) ([]string, error) { return control.Addresses(ctx, caller, id) }})
 	p.onClose(v.s3rdma.Close)
+	v.sealer = sealing.New(sealing.Config{Key: ports.nodeKey, Credentials: s.id.Credentials, Source: s.group0, Drives: s.drives, Log: cfg.Log})
 	v.control = control.New(control.Deps{Self: self.ID, StartID: self.StartID, Version: cfg.Version, Scheme: ports.http.Scheme(),
 		TokenTTL: cfg.Settings.TokenTTL, RebuildAfter: cfg.Settings.RebuildAfter, Source: s.group0, Caller: caller, Router: s.router,
 		Members: s.member, Replicas: s.hosts, Drives: s.drives, Tasks: v.tasks, Store: s.shards.Store, Dialer: s.transport.Dialer(),
 		Pool: s.transport.RepairPool(), Engine: v.engine, Repair: v.repair, Progress: v.repair.MoveProgress,
 		StaleKeys: v.authority.Stale, UserName: v.authority.UserName, RDMA: ports.rdma.Info, S3RDMA: v.s3rdma.Info,
-		Links: s.transport.Links, Twins: s.guard.Twins, S3Failing: ports.metrics.S3Failing, S3Throttled: ports.metrics.S3Throttled,
+		Links: s.transport.Links, Twins: s.guard.Twins, Sealing: v.sealer.State, S3Failing: ports.metrics.S3Failing, S3Throttled: ports.metrics.S3Throttled,
 		KeyProblem: v.masterKeys.Problem, Metrics: ports.registry, Log: cfg.Log})
 	v.reports = nodereport.New(nodereport.Deps{Self: self.ID, Version: cfg.Version, Settings: cfg.Settings, View: s.group0.View, Caller: caller,
 		Metrics: ports.registry, RDMA: ports.rdma.Info, S3RDMA: v.s3rdma.Info, RDMALog: &ports.rdmaLog})
@@ -117,10 +122,9 @@ func (p *process) newServices(ports *ports, s *storage) (*services, error) {
 		ClientRDMA: v.s3rdma.ClientBytes, MovedBytes: v.repair.Metrics.MovedBytes.Load})
 	v.backup = backupsvc.New(backupsvc.Config{Source: s.group0, Caller: caller, Credentials: s.id.Credentials, Export: s.hosts.Export,
 		MasterKeys: v.masterKeys.InUse})
-	v.renewer = certrenew.New(certrenew.Config{Credentials: s.id.Credentials, View: s.group0.View, Log: cfg.Log,
-		Save: func(ctx context.Context, file json.RawMessage) error {
-			return s.drives.Share(ctx, pki.CredentialsFile, file)
-		}})
+	v.renewer = certrenew.New(certrenew.Config{Credentials: s.id.Credentials, View: s.group0.View, Save: s.saveCredentials, Log: cfg.Log})
+	v.rotation = keyrotation.New(keyrotation.Deps{Credentials: s.id.Credentials, Source: s.group0, Caller: caller, Connections: s.transport,
+		SetGossipKeys: s.member.SetGossipKeys, Save: s.saveCredentials, Now: time.Now, Log: cfg.Log})
 	ports.registry.MustRegister(v.renewer.Collectors()...)
 	ports.registry.MustRegister(v.masterKeys.Collectors()...)
 	ports.registry.MustRegister(transport.LinkCollector(s.transport.Links))
@@ -140,12 +144,21 @@ func (p *process) newServices(ports *ports, s *storage) (*services, error) {
 	v.reports.Serve(handle)
 	v.traffic.Serve(handle)
 	v.backup.Serve(handle)
+	v.rotation.Serve(handle)
 	v.masterKeys.Serve(handle)
 	membership.NewAdmitter(s.member, s.group0, v.control.CanReplace).Serve(handle)
 
 	return v, admin.Sources{Node: self.Name, Version: cfg.Version, Drives: s.drives.Stats, Groups: s.hosts.GroupStats, Hosts: s.hosts.HostStats,
 		Cluster: v.control.ClusterStats, Repair: v.control.RepairStats, Memory: s.transport.PoolStats, RDMA: ports.rdma.Info, S3RDMA: v.s3rdma.Stats,
 		Fabric: v.fabric.Stats, Health: v.control.HealthStats}.Register(ports.registry)
+}
+
+// saveCredentials writes the node's keys, as they are at that moment, to its data folders.
+func (s *storage) saveCredentials(ctx context.Context) error {
+	if err := s.drives.ShareAll(ctx, pki.CredentialsFile, s.id.Credentials); err != nil {
+		return err
+	}
+	return s.drives.ShareAll(ctx, folder.KeysFile, folder.LiveKeys{Of: s.id.Credentials})
 }
 
 // startServices serves the other nodes, starts the background tasks, and then serves clients.
@@ -178,7 +191,7 @@ func (p *process) startServices(ctx context.Context, ports *ports, s *storage) e
 	p.essential(ctx, func(ctx context.Context) error { return s.member.Run(ctx, s.group0, s.drives, p.cfg.Forsake) })
 	p.essential(ctx, v.controller.Run)
 	p.background(ctx, s.keeper.Run, v.mirror.Run, v.tasks.Run, v.repair.Run, v.cursors.Run, v.control.Run, v.fabric.Run, v.renewer.Run, v.authority.Run,
-		control.NewRebalancer(v.control, time.Now).Run, v.traffic.Run, v.masterKeys.Run,
+		control.NewRebalancer(v.control, time.Now).Run, v.traffic.Run, v.sealer.Run, v.masterKeys.Run, v.rotation.Run,
 		func(ctx context.Context) { s.hosts.Balance(ctx, s.group0, s.liveness().Alive) })
 	if err := p.serveClients(ctx, ports, s, v); err != nil {
 		return err
@@ -208,6 +221,6 @@ func (p *process) serveClients(ctx context.Context, ports *ports, s *storage, v 
 		Authority: v.authority, Audit: ports.audit.Record,
 		Buckets: v.control, Upgrader: v.control, Health: control.NewProbes(ctx, v.control), RDMA: overRDMA,
 		Admin: adminAPI{v.control, s.transport, v.fabric, v.backup, lossreport.New(s.router, s.group0, s.transport.Dialer()),
-			v.traffic, v.reports, v.masterKeys},
+			v.traffic, v.reports, v.masterKeys, v.rotation},
 		Metrics: ports.metrics, Registry: ports.registry, Fatal: p.fatal})
 }

@@ -37,16 +37,16 @@ func (p *process) claimFolders(ctx context.Context, ports *ports) (*owner, error
 	id, set, err := membership.Establish(ctx, membership.Options{Node: ports.addresses,
 		Folders: folder.Options{Dirs: cfg.Dirs, Existing: cfg.Existing, AllowSharedDevice: cfg.AllowSharedDevice}, Forsake: len(cfg.Forsake) > 0,
 		BootstrapExpect: cfg.BootstrapExpect, Join: cfg.Join, TokenFile: cfg.TokenFile, Listener: ports.internode.Addr().(*net.TCPAddr).AddrPort(),
-		Settings: cfg.Settings, Log: cfg.Log})
+		Settings: cfg.Settings, NodeKey: ports.nodeKey, Log: cfg.Log})
 	if err != nil {
-		return nil, Refused{err}
+		return nil, Refused{folder.AdviseNodeKey(err)}
 	}
 	p.onClose(func() error { set.Close(); return nil })
 	var dirs []string
 	for _, f := range set.Usable() {
 		dirs = append(dirs, f.Dir)
 	}
-	folder.CopyRootCredential(dirs, dirs)
+	folder.CopyRootCredential(dirs, dirs, id.Credentials.NodeKey())
 	cfg.Log.Info("node", "id", id.Node.ID, "cluster", id.Credentials.Cluster, "drives", len(set.Members()))
 	return &owner{id, set}, showStart(cfg, id, set)
 }

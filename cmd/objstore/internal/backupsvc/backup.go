@@ -68,11 +68,15 @@ func (s *Service) WriteBackup(ctx context.Context, req admin.BackupRequest, out 
 	if !v.Formed {
 		return oerr.Errorf(op, oerr.Unavailable, "the cluster is still waiting for its first nodes")
 	}
-	ca, err := s.caKey(v)
+	keys, err := keysOf(v, s.cfg.Credentials.Keyring())
 	if err != nil {
 		return err
 	}
-	header := backup.Header{Origin: backup.Origin{Cluster: v.ClusterID, CACert: s.cfg.Credentials.CACert},
+	ca, err := caKey(v, keys.Seal)
+	if err != nil {
+		return err
+	}
+	header := backup.Header{Origin: backup.Origin{Cluster: v.ClusterID, CACert: v.Secrets().CACert},
 		Format: max(v.Format, format.Oldest), Time: time.Now().UTC(), Groups: groupsOf(v)}
 	if err := persist(ctx, func() (err error) {
 		header.MasterKeys, err = s.cfg.MasterKeys(ctx)
@@ -80,7 +84,7 @@ func (s *Service) WriteBackup(ctx context.Context, req admin.BackupRequest, out 
 	}); err != nil {
 		return oerr.Wrap(op, err)
 	}
-	w, err := backup.NewWriter(out, header, backup.Keys{Seal: s.cfg.Credentials.SealKey, Gossip: v.Secrets().GossipKey}, to, ca)
+	w, err := backup.NewWriter(out, header, keys, to, ca)
 	if err != nil {
 		return oerr.Wrap(op, err)
 	}
@@ -103,8 +107,21 @@ func groupsOf(v *cluster.View) []ident.Group {
 	return append(slices.DeleteFunc(slices.Sorted(maps.Keys(v.Groups)), func(g ident.Group) bool { return g == 0 }), 0)
 }
 
-func (s *Service) caKey(v *cluster.View) (*ecdsa.PrivateKey, error) {
-	der, err := pki.Unseal(s.cfg.Credentials.SealKey, v.ClusterID, v.Secrets().CAKey)
+// keysOf returns the keys that open group 0 for as long as its generation stays that of v.
+func keysOf(v *cluster.View, ring pki.Keyring) (backup.Keys, error) {
+	g := ring.Find(v.Rotation.Generation)
+	if g == nil {
+		return backup.Keys{}, oerr.Errorf(op, oerr.Unavailable, "the cluster's keys are being replaced; run the backup again")
+	}
+	keys := backup.Keys{Seal: g.SealKey, Gossip: g.GossipKey}
+	if old := ring.Find(v.Rotation.Previous); old != nil && v.Rotation.Phase == cluster.PhaseUse && v.Rotation.SessionsEnd == 0 {
+		keys.PreviousSeal = old.SealKey
+	}
+	return keys, nil
+}
+
+func caKey(v *cluster.View, sealKey []byte) (*ecdsa.PrivateKey, error) {
+	der, err := pki.Unseal(sealKey, v.ClusterID, v.Secrets().CAKey)
 	if err != nil {
 		return nil, oerr.Wrap(op, err)
 	}
@@ -122,8 +139,8 @@ func (s *Service) writeGroups(ctx context.Context, w *backup.Writer, began *clus
 		}
 	}
 	v, err := s.cfg.Source.Sync(ctx)
-	if err == nil && (v.Format != began.Format || !slices.Equal(groupsOf(v), groupsOf(began))) {
-		err = errors.New("the cluster's format level or groups changed during the backup; run it again")
+	if err == nil && (v.Format != began.Format || v.Rotation.Generation != began.Rotation.Generation || !slices.Equal(groupsOf(v), groupsOf(began))) {
+		err = errors.New("the cluster's format level, keys or groups changed during the backup; run it again")
 	}
 	return err
 }

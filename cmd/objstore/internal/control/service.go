@@ -86,7 +86,8 @@ type Deps struct {
 	Twins        func() []startguard.Twin
 	S3Failing    func() int
 	S3Throttled  func() int
-	KeyProblem   func() string // why this node cannot use the default master key, or ""
+	KeyProblem   func() string            // why this node cannot use the default master key, or ""
+	Sealing      func() condition.Sealing // may be nil
 	Metrics      prometheus.Gatherer
 	Log          *slog.Logger
 }

@@ -191,7 +191,7 @@ func (t *Tasks) beginAdd(dir string, id cluster.Identity, begun bool) error {
 	if err := folder.WriteState(dir, folder.AddedFile, id); err != nil {
 		return oerr.E(opAdd, oerr.Internal, err)
 	}
-	t.m.copyRootCredential(dir)
+	t.m.copyRootCredential(dir, t.credentials().NodeKey())
 	return oerr.Wrap(opAdd, t.credentials().Write(dir))
 }
 

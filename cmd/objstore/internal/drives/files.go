@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"objstore/cluster"
+	"objstore/cluster/pki"
 	"objstore/cmd/objstore/internal/folder"
 	"objstore/cmd/objstore/internal/retry"
 	"objstore/internal/ident"
@@ -188,12 +189,12 @@ func (m *Manager) rememberFolder(ctx context.Context, r folder.Replacement) {
 	}
 }
 
-func (m *Manager) copyRootCredential(to string) {
+func (m *Manager) copyRootCredential(to string, key *pki.NodeKey) {
 	var dirs []string
 	for _, f := range m.Open() {
 		dirs = append(dirs, f.Dir)
 	}
-	folder.CopyRootCredential(dirs, []string{to})
+	folder.CopyRootCredential(dirs, []string{to}, key)
 }
 
 // readFences merges the folders' lists of permanent fences. Of two entries for a drive, that of the later incarnation wins.

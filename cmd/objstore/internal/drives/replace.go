@@ -137,7 +137,7 @@ func (t *Tasks) format(ctx context.Context, mapped *cluster.Drive, e folder.Entr
 			return err
 		}
 	}
-	m.copyRootCredential(e.Dir)
+	m.copyRootCredential(e.Dir, t.credentials().NodeKey())
 	return oerr.Wrap(opReplace, cluster.WriteIdentity(e.Dir, e.Identity))
 }
 

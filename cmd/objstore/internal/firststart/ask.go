@@ -33,7 +33,7 @@ func (e *refusedError) Unwrap() error { return e.error }
 func ask(ctx context.Context, cfg Config, token pki.Token, req pki.JoinRequest) (*pki.JoinReply, error) {
 	wait := time.Second
 	for {
-		if err := checkAdvertised(ctx, cfg.Member, token); err != nil {
+		if err := checkMember(ctx, cfg, token); err != nil {
 			return nil, err
 		}
 		raw, err := call(ctx, cfg.Member, token, req)

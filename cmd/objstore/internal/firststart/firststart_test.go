@@ -349,7 +349,8 @@ func TestASavedTokenIsNotSpentAfterTheTokenFileChanged(t *testing.T) {
 			m := newMember(t, tc.released)
 			cfg := m.invite(newConfig(t, "n2"))
 			interrupt(t, cfg, cfg.Dirs[1], folder.JoinFile) // saved, but never sent
-			old, err := pki.ParseToken(findJoin(cfg.Dirs).Token)
+			saved, _ := findJoin(cfg)
+			old, err := pki.ParseToken(saved.Token)
 			must(t, err)
 			corrected := m.invite(cfg)
 			if tc.malformed {

@@ -28,11 +28,16 @@ func Found(cfg Config) (*Result, error) {
 	if root.AccessKey == "" {
 		root.AccessKey, root.SecretKey = "OBJ"+rand.Text()[:17], rand.Text()+rand.Text()[:14]
 	}
-	first, err := cluster.Init(ca, creds.SealKey, creds.Gossip, max(cfg.Expect, 1), root.AccessKey, root.SecretKey)
+	var first *cluster.Command
+	if cfg.NodeKey != nil {
+		first, err = cluster.SealedInit(ca, creds.SealKey, max(cfg.Expect, 1), root.AccessKey, root.SecretKey)
+	} else {
+		first, err = cluster.Init(ca, creds.SealKey, creds.Gossip, max(cfg.Expect, 1), root.AccessKey, root.SecretKey)
+	}
 	if err != nil {
 		return nil, err
 	}
-	p := &plan{Root: root, Seeds: folder.Seeds{}, Founding: &Founding{Commands: []*cluster.Command{
+	p := &plan{key: cfg.NodeKey, Root: root, Seeds: folder.Seeds{}, Founding: &Founding{Commands: []*cluster.Command{
 		first,
 		{Op: cluster.OpRaiseFormat, RequestID: ident.New(), Format: format.Newest},
 		{Op: cluster.OpAddNode, RequestID: ident.New(), Node: &cfg.Self},

@@ -31,10 +31,13 @@ func Join(ctx context.Context, cfg Config) (*Result, error) {
 		return nil, fmt.Errorf("--join: %s is this node's own internode address; give that of a node that is already a member, "+
 			"or replace --join and --token-file with --bootstrap-expect to create a cluster", cfg.Member)
 	}
-	earlier := findJoin(cfg.Dirs)
+	earlier, err := findJoin(cfg)
+	if err != nil {
+		return nil, err
+	}
 	if earlier != nil && earlier.matches(cfg) {
 		cfg.Log.Info("resuming an interrupted join")
-		if err := earlier.write(cfg.Dirs); err != nil { // some folders may lack it
+		if err := earlier.write(cfg); err != nil { // some folders may lack it
 			return nil, err
 		}
 		resumeOnly := !earlier.hasToken(cfg.TokenFile)
@@ -49,24 +52,28 @@ func Join(ctx context.Context, cfg Config) (*Result, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := saved.write(cfg.Dirs); err != nil {
+	if err := saved.write(cfg); err != nil {
 		return nil, err
 	}
 	result, err := saved.join(ctx, cfg, false)
 	if errors.As(err, new(*refusedError)) { // leave the folders as they were
-		err = errors.Join(err, earlier.write(cfg.Dirs))
+		err = errors.Join(err, earlier.write(cfg))
 	}
 	return result, err
 }
 
-// findJoin returns the request from the first folder that has a readable one, or nil.
-func findJoin(dirs []string) *savedJoin {
-	for _, dir := range dirs {
-		if saved := new(savedJoin); folder.ReadState(dir, folder.JoinFile, saved) == nil {
-			return saved
+// findJoin returns the request from the first folder that has a readable one, or nil. A request that only lacks its
+// node key is an error, because the cluster may have admitted it.
+func findJoin(cfg Config) (_ *savedJoin, locked error) {
+	for _, dir := range cfg.Dirs {
+		saved := new(savedJoin)
+		if _, err := folder.ReadSecret(dir, folder.JoinFile, saved, cfg.NodeKey); err == nil {
+			return saved, nil
+		} else if errors.Is(err, pki.ErrNodeKey) {
+			locked = err
 		}
 	}
-	return nil
+	return nil, locked
 }
 
 // matches reports whether the request is for this name and these folders.
@@ -103,13 +110,13 @@ func (s *savedJoin) hasToken(file string) bool {
 }
 
 // write saves the request in every folder. A nil request removes the file.
-func (s *savedJoin) write(dirs []string) error {
-	for _, dir := range dirs {
+func (s *savedJoin) write(cfg Config) error {
+	for _, dir := range cfg.Dirs {
 		var err error
 		if s == nil {
 			err = folder.RemoveState(dir, folder.JoinFile)
 		} else {
-			err = folder.WriteState(dir, folder.JoinFile, s)
+			err = folder.WriteSecret(dir, folder.JoinFile, s, cfg.NodeKey)
 		}
 		if err != nil {
 			return err
@@ -131,11 +138,14 @@ func (s *savedJoin) join(ctx context.Context, cfg Config, resumeOnly bool) (*Res
 	if err != nil {
 		return nil, err
 	}
-	creds, err := pki.NewCredentials(reply.ClusterID, reply.Node, reply.CACert, reply.Cert, s.Key, reply.SealKey, reply.GossipKey)
+	creds, err := pki.NewCredentialsFrom(reply.ClusterID, reply.Node, reply.Keyring(s.Key))
 	if err != nil {
 		return nil, err
 	}
 	p := &plan{Seeds: folder.Seeds{}}
+	if reply.Format >= format.SealedSecrets { // below it, the previous release must be able to open the folders
+		p.key = cfg.NodeKey
+	}
 	if p.Credentials, err = creds.Encode(); err != nil {
 		return nil, err
 	}

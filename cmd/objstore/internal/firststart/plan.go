@@ -15,6 +15,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io/fs"
 	"log/slog"
 	"net/netip"
 	"slices"
@@ -23,6 +24,7 @@ import (
 	"objstore/cluster/pki"
 	"objstore/cmd/objstore/internal/folder"
 	"objstore/internal/config"
+	"objstore/internal/oerr"
 )
 
 // Config describes a first start.
@@ -34,6 +36,7 @@ type Config struct {
 	Member    string         // for Join: a member's internode HOST:PORT; if set, Resume refuses to found a cluster
 	TokenFile string         // for Join
 	Listener  netip.AddrPort // for Join: where this node's internode port is bound
+	NodeKey   *pki.NodeKey   // nil leaves the files in plaintext
 	Log       *slog.Logger
 }
 
@@ -54,6 +57,8 @@ type plan struct {
 	Seeds       folder.Seeds           `json:"seeds"`
 	Founding    *Founding              `json:"founding,omitempty"`
 	Root        *folder.RootCredential `json:"root,omitempty"`
+
+	key *pki.NodeKey // seals the plan and every secret in it; may be nil
 }
 
 type plannedFolder struct {
@@ -80,7 +85,7 @@ func Resume(cfg Config) (*Result, error) {
 		}
 		defer func() { _ = lock.Close() }() // the kernel drops the lock whatever Close returns
 	}
-	p, err := findPlan(cfg.Dirs)
+	p, err := findPlan(cfg.Dirs, cfg.NodeKey)
 	if err != nil {
 		return nil, err
 	}
@@ -97,16 +102,23 @@ func Resume(cfg Config) (*Result, error) {
 	return p.apply(cfg.Settings)
 }
 
-// findPlan returns the plan from the first folder that has a readable one.
-func findPlan(dirs []string) (*plan, error) {
+// findPlan returns the plan from the first folder that has a readable one. A plan that was saved in plaintext is
+// carried out in plaintext, and the running node seals its files.
+func findPlan(dirs []string, key *pki.NodeKey) (*plan, error) {
 	var errs []error
 	for _, dir := range dirs {
 		p := new(plan)
-		err := folder.ReadState(dir, folder.PlanFile, p)
+		sealed, err := folder.ReadSecret(dir, folder.PlanFile, p, key)
+		if sealed {
+			p.key = key
+		}
 		if err == nil {
 			return p, nil
 		}
 		errs = append(errs, err)
+	}
+	if i := slices.IndexFunc(errs, func(err error) bool { return !oerr.IsCorrupt(err) && !errors.Is(err, fs.ErrNotExist) }); i >= 0 {
+		return nil, fmt.Errorf("cannot read the plan of the interrupted first start; correct this and repeat the command: %w", errs[i])
 	}
 	return nil, fmt.Errorf("cannot finish the interrupted first start; empty the data folders to begin again: %w", errors.Join(errs...))
 }
@@ -144,6 +156,7 @@ func (p *plan) apply(settings *config.Settings) (*Result, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w: empty the data folders to begin again", folder.PlanFile, err)
 	}
+	creds.SealWith(p.key)
 	var all []folder.Folder
 	for _, f := range p.Folders {
 		all = append(all, folder.Folder{Dir: f.Dir, Identity: f.Identity})
@@ -153,7 +166,7 @@ func (p *plan) apply(settings *config.Settings) (*Result, error) {
 		folders []folder.Folder
 		do      func(folder.Folder) error
 	}{
-		{unformatted, func(f folder.Folder) error { return folder.WriteState(f.Dir, folder.PlanFile, p) }},
+		{unformatted, func(f folder.Folder) error { return folder.WriteSecret(f.Dir, folder.PlanFile, p, p.key) }},
 		{unformatted, func(f folder.Folder) error { return folder.RemoveState(f.Dir, folder.JoinFile) }},
 		{unformatted, func(f folder.Folder) error { return f.Prepare(settings, creds, p.Seeds) }},
 		{unformatted, p.writeFounding},
@@ -174,8 +187,8 @@ func (p *plan) writeFounding(f folder.Folder) error {
 	if p.Founding == nil {
 		return nil
 	}
-	if err := folder.WriteState(f.Dir, folder.RootCredentialFile, p.Root); err != nil || f.Drive != 1 {
+	if err := folder.WriteSecret(f.Dir, folder.RootCredentialFile, p.Root, p.key); err != nil || f.Drive != 1 {
 		return err
 	}
-	return folder.WriteState(f.Dir, folder.FoundingFile, p.Founding)
+	return folder.WriteSecret(f.Dir, folder.FoundingFile, p.Founding, p.key)
 }

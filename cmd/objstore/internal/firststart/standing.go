@@ -19,6 +19,7 @@ const standingTimeout = 3 * time.Second
 // Standing is what a member tells a node that is not a member yet, or may no longer be one (wire.MethodStanding).
 type Standing struct {
 	Removed   bool   // the node in the request was removed
+	Sealed    bool   // the member seals the secrets on its drives
 	Internode string // the address that the member advertises
 }
 
@@ -31,6 +32,9 @@ func StandingHandler(answer func(ident.Node) Standing) wire.Handler {
 		s, flags := answer(ident.Node(binary.LittleEndian.Uint32(req))), byte(0)
 		if s.Removed {
 			flags = 1
+		}
+		if s.Sealed {
+			flags |= 2
 		}
 		return append([]byte{flags}, s.Internode...), nil
 	}
@@ -47,14 +51,21 @@ func AskStanding(ctx context.Context, addr string, conf *tls.Config, node ident.
 	if len(reply) == 0 || len(reply) > 1+cluster.MaxAddrLen {
 		return Standing{}, oerr.Errorf("node.standing", oerr.InvalidArgument, "reply of %d bytes, expected 1 to %d", len(reply), 1+cluster.MaxAddrLen)
 	}
-	return Standing{Removed: reply[0]&1 != 0, Internode: string(reply[1:])}, nil
+	return Standing{Removed: reply[0]&1 != 0, Sealed: reply[0]&2 != 0, Internode: string(reply[1:])}, nil
 }
 
-// checkAdvertised refuses to join through a member that answers at the --join address but not at the one it advertises.
+// checkMember refuses a join that would write a sealed member's secrets in plaintext, which only a key rotation can undo.
+//
+// It also refuses to join through a member that answers at the --join address but not at the one it advertises.
 // A node that was started alone has guessed that address, and nothing has used it yet. If the member does not say, as the
 // first release does not, the join goes ahead.
-func checkAdvertised(ctx context.Context, member string, token pki.Token) error {
+func checkMember(ctx context.Context, cfg Config, token pki.Token) error {
+	member := cfg.Member
 	s, unknown := AskStanding(ctx, member, pki.JoinConfig(token), 0)
+	if s.Sealed && cfg.NodeKey == nil {
+		return &refusedError{error: fmt.Errorf("--join: the member at %s seals the cluster's secrets, and this node would write them in plaintext: "+
+			"copy that member's node key file here, and set OBJ_NODE_KEY_FILE; the token stays valid", member)}
+	}
 	if unknown != nil || s.Internode == member {
 		return nil //nolint:nilerr // the join request reports a member that does not answer
 	}

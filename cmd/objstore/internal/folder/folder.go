@@ -3,11 +3,7 @@
 package folder
 
 import (
-	"errors"
 	"fmt"
-	"io/fs"
-	"os"
-	"path/filepath"
 
 	"golang.org/x/sys/unix"
 
@@ -15,7 +11,6 @@ import (
 	"objstore/cluster/pki"
 	"objstore/internal/config"
 	"objstore/internal/ident"
-	"objstore/internal/parse"
 	"objstore/repair"
 	"objstore/shard/store"
 )
@@ -133,21 +128,4 @@ func (f Folder) FormatStore(s *config.Settings, seeds Seeds) error {
 		return fmt.Errorf("data folder %s: %w", f.Dir, err)
 	}
 	return nil
-}
-
-// CopyRootCredential copies the root credential from any source folder to the targets that lack it, so that it is not lost with
-// one drive. It skips folders that cannot be read or written.
-func CopyRootCredential(sources, targets []string) {
-	for _, from := range sources {
-		var root RootCredential
-		if parse.JSONFile(filepath.Join(from, RootCredentialFile), &root) != nil {
-			continue
-		}
-		for _, to := range targets {
-			if _, err := os.Stat(filepath.Join(to, RootCredentialFile)); errors.Is(err, fs.ErrNotExist) {
-				_ = WriteState(to, RootCredentialFile, root) // the drive manager reports an unwritable drive
-			}
-		}
-		return
-	}
 }

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"objstore/cluster"
-	"objstore/cluster/pki"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 )
@@ -265,25 +264,6 @@ func (s *Set) markReplaced() {
 			}
 		}
 	}
-}
-
-// Credentials returns the valid copy of the node's credentials that expires last. The folder of a removed drive gets no renewals.
-func (s *Set) Credentials() (newest *pki.Credentials, _ error) {
-	var errs []error
-	for _, f := range s.Members() {
-		c, err := pki.ReadCredentials(f.Dir)
-		if err == nil && (c.Cluster != f.ClusterID || c.Node != f.Node) {
-			err = fmt.Errorf("%s: credentials of node %d in cluster %s, expected node %d in %s", f.Dir, c.Node, c.Cluster, f.Node, f.ClusterID)
-		}
-		if err == nil && (newest == nil || c.Expiry().After(newest.Expiry())) {
-			newest = c
-		}
-		errs = append(errs, err)
-	}
-	if newest == nil {
-		return nil, errors.Join(errs...)
-	}
-	return newest, nil
 }
 
 // Close drops the locks. It removes the folders that Scan created if they are still empty, so that a later start cannot

@@ -115,7 +115,7 @@ func TestTheCertificateThatExpiresLastIsUsed(t *testing.T) {
 	must(errors.Join(creds.Write(removed), creds.Renew(ca, time.Now()), creds.Write(current)))
 	set, err := scan(t, true, removed, current)
 	must(err)
-	got, err := set.Credentials()
+	got, err := set.Credentials(nil)
 	must(err)
 	if !got.Expiry().Equal(creds.Expiry()) {
 		t.Errorf("the certificate expires at %s, want %s", got.Expiry(), creds.Expiry())

@@ -29,6 +29,7 @@ type Options struct {
 	TokenFile       string
 	Listener        netip.AddrPort // where the internode port is bound
 	Settings        *config.Settings
+	NodeKey         *pki.NodeKey // may be nil
 	Log             *slog.Logger
 }
 
@@ -67,7 +68,7 @@ func Establish(ctx context.Context, o Options) (*Identity, *folder.Set, error) {
 	set, err := folder.Scan(o.Folders)
 	switch {
 	case errors.Is(err, folder.ErrInterrupted):
-		first, err = firststart.Resume(firststart.Config{Dirs: o.Folders.Dirs, Settings: o.Settings, Member: o.Join, Log: o.Log})
+		first, err = firststart.Resume(firststart.Config{Dirs: o.Folders.Dirs, Settings: o.Settings, Member: o.Join, NodeKey: o.NodeKey, Log: o.Log})
 	case err == nil && set.Fresh:
 		first, err = formatEmpty(ctx, &o)
 		set.Close()
@@ -94,7 +95,7 @@ func Establish(ctx context.Context, o Options) (*Identity, *folder.Set, error) {
 // formatEmpty joins or creates a cluster.
 func formatEmpty(ctx context.Context, o *Options) (_ *firststart.Result, err error) {
 	cfg := firststart.Config{Self: o.Node, Dirs: o.Folders.Dirs, Settings: o.Settings, Expect: o.BootstrapExpect, TokenFile: o.TokenFile,
-		Listener: o.Listener, Log: o.Log}
+		Listener: o.Listener, NodeKey: o.NodeKey, Log: o.Log}
 	if cfg.Self.Name == "" {
 		if cfg.Self.Name, err = os.Hostname(); err != nil {
 			return nil, fmt.Errorf("--name is required because the host name cannot be read: %w", err)
@@ -124,7 +125,7 @@ func memberAddress(join string) (string, error) {
 }
 
 func load(o *Options, set *folder.Set) (*Identity, error) {
-	creds, err := set.Credentials()
+	creds, err := set.Credentials(o.NodeKey)
 	if err != nil {
 		return nil, err
 	}
@@ -151,7 +152,7 @@ func load(o *Options, set *folder.Set) (*Identity, error) {
 			continue
 		}
 		var pending firststart.Founding
-		if err := folder.ReadState(f.Dir, folder.FoundingFile, &pending); err == nil {
+		if _, err := folder.ReadSecret(f.Dir, folder.FoundingFile, &pending, o.NodeKey); err == nil {
 			id.founding, id.foundingDir = pending.Commands, f.Dir
 		} else if !errors.Is(err, fs.ErrNotExist) {
 			o.Log.Warn("cannot tell whether the cluster's creation is complete", "error", err)

@@ -110,5 +110,5 @@ func (m *Member) removed(ctx context.Context, source cluster.Source, turn int) b
 }
 
 func (m *Member) standing(id ident.Node) firststart.Standing {
-	return firststart.Standing{Internode: m.id.Node.Internode, Removed: removedIn(m.view(), id)}
+	return firststart.Standing{Internode: m.id.Node.Internode, Removed: removedIn(m.view(), id), Sealed: m.id.Credentials.Sealed()}
 }

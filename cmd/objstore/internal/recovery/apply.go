@@ -5,13 +5,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"path/filepath"
 	"slices"
 	"sync"
 
 	"objstore/cluster"
 	"objstore/cmd/objstore/internal/folder"
-	"objstore/internal/parse"
 	"objstore/metadata/host"
 )
 
@@ -105,21 +103,22 @@ func (p *Plan) saveRootCredential(region string) error {
 		return errors.New("the cluster map has no enabled root key")
 	}
 	newest := slices.MaxFunc(keys, func(a, b *cluster.Credential) int { return cmp.Compare(a.Created, b.Created) })
-	secret, err := newest.OpenSecret(p.self.creds.SealKey, p.view.ClusterID)
+	secret, err := newest.OpenSecretWith(p.self.creds.Keyring(), p.view.ClusterID)
 	if err != nil {
 		return err
 	}
+	key := p.self.creds.NodeKey()
 	for _, f := range p.self.folders {
-		var saved folder.RootCredential
+		saved, unread := folder.ReadRootCredential(f.Dir, key)
 		isSaved := func(c *cluster.Credential) bool {
-			its, err := c.OpenSecret(p.self.creds.SealKey, p.view.ClusterID)
+			its, err := c.OpenSecretWith(p.self.creds.Keyring(), p.view.ClusterID)
 			return err == nil && c.AccessKey == saved.AccessKey && string(its) == saved.SecretKey
 		}
-		if parse.JSONFile(filepath.Join(f.Dir, folder.RootCredentialFile), &saved) == nil && slices.ContainsFunc(keys, isSaved) {
+		if unread == nil && slices.ContainsFunc(keys, isSaved) {
 			continue
 		}
 		root := folder.RootCredential{AccessKey: newest.AccessKey, SecretKey: string(secret), Region: cmp.Or(saved.Region, region)}
-		if err := folder.WriteState(f.Dir, folder.RootCredentialFile, root); err != nil {
+		if err := folder.WriteSecret(f.Dir, folder.RootCredentialFile, root, key); err != nil {
 			return err
 		}
 	}

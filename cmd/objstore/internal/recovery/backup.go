@@ -6,7 +6,6 @@ import (
 	"io"
 	"os"
 	"strings"
-	"time"
 
 	"objstore/cluster"
 	"objstore/cluster/pki"
@@ -21,6 +20,7 @@ import (
 type BackupOptions struct {
 	Path, KeyFile string
 	CAFingerprint string // of the cluster's CA, in hex; required if the node has lost its credentials
+	NewKeys       bool   // replace the cluster's keys with some that are derived from the backup and its key
 }
 
 // backupFile is a verified backup file, and what a plan needs to know of it.
@@ -34,10 +34,10 @@ type backupFile struct {
 	config []byte // the rows of group 0
 	view   *cluster.View
 
-	masterKeys []string // from the header
+	header backup.Header
 }
 
-// openBackup verifies a backup. It must be signed by the CA in creds. Without creds, the operator must name the CA.
+// openBackup verifies a backup. It must be signed by a CA that creds know. Without creds, the operator must name the CA.
 func openBackup(o BackupOptions, clusterID ident.ID, creds *pki.Credentials) (_ *backupFile, err error) {
 	b := &backupFile{origin: backup.Origin{Cluster: clusterID}, groups: map[ident.Group]backup.Snapshot{}, spans: map[ident.Group][]metadata.Span{}}
 	if b.key, err = backup.ReadKey(o.KeyFile); err != nil {
@@ -51,8 +51,8 @@ func openBackup(o BackupOptions, clusterID ident.ID, creds *pki.Credentials) (_ 
 			_ = b.file.Close() // it was only read
 		}
 	}()
-	if creds != nil {
-		b.origin.CACert = creds.CACert
+	if creds != nil && (!o.NewKeys || o.CAFingerprint == "") {
+		b.origin = OriginOf(creds)
 	} else {
 		summary, err := backup.Verify(b.file, backup.VerifyOptions{})
 		if err != nil {
@@ -64,11 +64,11 @@ func openBackup(o BackupOptions, clusterID ident.ID, creds *pki.Credentials) (_ 
 		}
 		b.origin.CACert = summary.Header.CACert
 	}
-	if o.CAFingerprint != "" && !strings.EqualFold(o.CAFingerprint, b.origin.Fingerprint()) {
-		return nil, fmt.Errorf("%w, or --ca-fingerprint is wrong", backup.ErrOtherCluster)
-	}
 	if err := b.each(b.note); err != nil {
 		return nil, err
+	}
+	if o.CAFingerprint != "" && !strings.EqualFold(o.CAFingerprint, b.header.Fingerprint()) {
+		return nil, fmt.Errorf("%w, or --ca-fingerprint is wrong", backup.ErrOtherCluster)
 	}
 	rows, err := replicas.ReadRows(b.config)
 	if err != nil {
@@ -84,7 +84,7 @@ func (b *backupFile) each(f func(backup.Snapshot, *backup.Reader) error) error {
 	if err != nil {
 		return err
 	}
-	b.keys, b.masterKeys = r.Keys(), summary.Header.MasterKeys
+	b.keys, b.header = r.Keys(), summary.Header
 	for {
 		s, err := r.NextGroup()
 		if errors.Is(err, io.EOF) {
@@ -120,23 +120,6 @@ func (b *backupFile) note(s backup.Snapshot, r *backup.Reader) error {
 		b.spans[s.Group], err = readSpans(rows)
 	}
 	return err
-}
-
-// issue returns new credentials for a node that has lost its own.
-func (b *backupFile) issue(node ident.Node) (*pki.Credentials, error) {
-	ca, err := cluster.OpenCA(b.view, &pki.Credentials{SealKey: b.keys.Seal})
-	if err != nil {
-		return nil, err
-	}
-	key, csr, err := pki.NewKey()
-	if err != nil {
-		return nil, err
-	}
-	cert, err := pki.IssueNode(ca, node, csr, time.Now())
-	if err != nil {
-		return nil, err
-	}
-	return pki.NewCredentials(b.origin.Cluster, node, ca.Cert.Raw, cert, key, b.keys.Seal, b.keys.Gossip)
 }
 
 // restore creates the coordinator's replicas of the groups that come from the backup, or begin empty. No replica exists before

@@ -65,7 +65,7 @@ func TestWithoutCredentialsABackupNeedsTheFingerprint(t *testing.T) {
 	check(t, os.Remove(filepath.Join(dir, "node.json")))
 	open := func(o BackupOptions, fingerprint string) error {
 		o.CAFingerprint = fingerprint
-		n, err := Open([]string{dir}, o)
+		n, err := Open([]string{dir}, "", o)
 		if err == nil {
 			n.Close()
 		}

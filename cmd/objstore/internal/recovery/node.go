@@ -3,7 +3,7 @@
 //
 // Every surviving node is stopped and opens its folders as a Node (node.go, salvage.go, steps.go). One of them coordinates, and the
 // others wait for it (peer.go). The coordinator collects their reports (survey.go), reads the backup (backup.go), makes a
-// plan (plan.go, print.go), and applies it in rounds (apply.go). Nothing is written before the first round. A plan depends
+// plan (plan.go, keys.go, print.go), and applies it in rounds (apply.go). Nothing is written before the first round. A plan depends
 // only on what the folders hold, so an interrupted recovery is simply run again.
 package recovery
 
@@ -29,7 +29,8 @@ type Node struct {
 	set      *folder.Set
 	folders  []folder.Folder
 	creds    *pki.Credentials
-	reissued bool // creds come from the backup, and are not in the folders yet
+	reissued bool        // creds come from the backup, and are not in the folders yet
+	former   pki.Keyring // the keys that BackupOptions.NewKeys replaces, if they could be read
 	backup   *backupFile
 
 	mu struct {
@@ -46,6 +47,7 @@ type report struct {
 	Node      ident.Node
 	Name      string
 	Recovery  folder.Recovery
+	Keys      keysReport
 	Addresses folder.Seeds
 	Drives    []driveReport
 	Replicas  []replicaReport
@@ -71,7 +73,8 @@ func (r *replicaReport) ahead(o *replicaReport) bool {
 }
 
 // Open locks a node's folders, and reads and verifies their metadata and the backup, if one is given. It changes nothing.
-func Open(dirs []string, from BackupOptions) (_ *Node, err error) {
+// nodeKeyFile may be empty: the folders say where the node had its key.
+func Open(dirs []string, nodeKeyFile string, from BackupOptions) (_ *Node, err error) {
 	set, err := folder.Scan(folder.Options{Dirs: dirs, Existing: true, AllowSharedDevice: true})
 	if err != nil {
 		return nil, err
@@ -90,19 +93,8 @@ func Open(dirs []string, from BackupOptions) (_ *Node, err error) {
 	if err := set.Recovery.Refusal(n.folders[0].Node); err != nil {
 		return nil, err
 	}
-	n.creds, err = set.Credentials()
-	if err != nil && from.Path == "" {
-		return nil, fmt.Errorf("%w; pass --backup and --ca-fingerprint to have the node's certificate issued again", err)
-	}
-	if from.Path != "" {
-		if n.backup, err = openBackup(from, n.folders[0].ClusterID, n.creds); err != nil {
-			return nil, fmt.Errorf("%s: %w", from.Path, err)
-		}
-	}
-	if n.reissued = n.creds == nil; n.reissued {
-		if n.creds, err = n.backup.issue(n.folders[0].Node); err != nil {
-			return nil, err
-		}
+	if err := n.openKeys(dirs, nodeKeyFile, from); err != nil {
+		return nil, err
 	}
 	_, err = n.inspectLocked()
 	return n, err
@@ -138,7 +130,7 @@ func (n *Node) inspectLocked() (*report, error) {
 	if n.mu.report != nil && !n.mu.dirty {
 		return n.mu.report, nil
 	}
-	r := &report{Session: ident.New(), Node: n.creds.Node, Name: n.Name(), Recovery: n.set.Recovery, Addresses: folder.Seeds{}}
+	r := &report{Session: ident.New(), Node: n.creds.Node, Name: n.Name(), Recovery: n.set.Recovery, Keys: reportKeys(n.creds.Keyring()), Addresses: folder.Seeds{}}
 	var newest configCopy
 	for _, f := range n.folders {
 		d := driveReport{Drive: cluster.Drive{ID: f.Drive, UUID: f.DriveUUID, Incarnation: f.Incarnation, Path: f.Dir, Capacity: folder.Capacity(f.Dir)}}

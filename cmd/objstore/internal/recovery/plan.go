@@ -1,6 +1,7 @@
 package recovery
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -47,6 +48,8 @@ type Plan struct {
 	changes []cluster.RowChange
 	level   uint32            // the format level before it
 	open    *cluster.Recovery // an earlier recovery that has not ended, or nil
+
+	keyNotes []string // what happens to the cluster's keys and to access keys
 }
 
 // groupPlan is what happens to one group.
@@ -106,10 +109,11 @@ func (n *Node) plan(ctx context.Context, s *survey, o Options, now time.Time) (*
 	}
 	p.record.Began = now.UnixMilli()
 	p.record.Exclusion = p.editor.ShutOut(ids, o.LostDrives, lastNode, lastDrive, now)
-	if err := p.planGroups(); err != nil {
+	if err := errors.Join(p.planGroups(), p.planKeys(now)); err != nil {
 		return nil, err
 	}
-	if !slices.ContainsFunc(p.groups, func(g groupPlan) bool { return g.source != cluster.SourceMajority }) &&
+	newKeys := n.reissued && !bytes.Equal(n.creds.CACert, before.Secrets().CACert)
+	if !newKeys && !slices.ContainsFunc(p.groups, func(g groupPlan) bool { return g.source != cluster.SourceMajority }) &&
 		!slices.ContainsFunc(s.survivors, func(v *survivor) bool { return v.Recovery.Pending }) {
 		if unused := p.unusedBackupNotes(); len(unused) > 0 {
 			return nil, errors.New(strings.Join(unused, "\n"))
@@ -162,7 +166,7 @@ func (p *Plan) loadConfig(ctx context.Context) error {
 		return err
 	}
 	if p.level = v.Format; !v.Formed {
-		return errors.New("the cluster never formed, so it holds no data: empty the data folders and create it again")
+		return p.unformedError()
 	}
 	if p.editor, err = cluster.NewRecoveryEditor(rows); err != nil {
 		return err
@@ -179,6 +183,19 @@ func (p *Plan) loadConfig(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// unformedError explains a group 0 from before the formation. Only the formation creates other groups.
+func (p *Plan) unformedError() error {
+	for _, s := range p.survivors {
+		if slices.ContainsFunc(s.Replicas, func(r replicaReport) bool { return r.Group != 0 }) ||
+			slices.ContainsFunc(s.Drives, func(d driveReport) bool { return d.Damage != "" }) {
+			return fmt.Errorf("the surviving copy of group 0 is from before the cluster formed, but node %s has other metadata: "+
+				"keep the data folders, and pass --backup or add a node with a newer copy", s.Name)
+		}
+	}
+	return errors.New("the surviving copy of group 0 is from before the cluster formed, and no other group has survived: " +
+		"if the cluster ever served requests, pass --backup; if it never formed, it holds no data, and you can create it again in emptied folders")
 }
 
 // lastNumbers returns the highest node and drive numbers that the survivors have heard of.

@@ -138,6 +138,7 @@ func (p *Plan) notes() []string {
 	if moving > 0 {
 		add("%d of %d placement groups were moving to or from a lost drive. Some of their objects may be LOST.", moving, len(p.view.PGs))
 	}
+	notes = append(notes, p.keyNotes...)
 	if p.level < p.view.Format {
 		add("The format level rises from %d to %d. The previous release can no longer open the data folders.", p.level, p.view.Format)
 	}
@@ -151,7 +152,7 @@ func (p *Plan) notes() []string {
 func (p *Plan) masterKeys() []string {
 	keys := kms.Labels(p.view, nil)
 	if p.usesBackup() {
-		keys = append(keys, p.self.backup.masterKeys...)
+		keys = append(keys, p.self.backup.header.MasterKeys...)
 	}
 	slices.Sort(keys)
 	return slices.Compact(keys)

@@ -52,7 +52,7 @@ func (s site) with(names string, f func(*Node, *survey)) {
 	var nodes []*Node
 	found := &survey{addresses: folder.Seeds{}}
 	for name := range strings.FieldsSeq(names) {
-		n, err := Open([]string{filepath.Join(s.dir, name)}, BackupOptions{})
+		n, err := Open([]string{filepath.Join(s.dir, name)}, "", BackupOptions{})
 		check(s.t, err)
 		defer n.Close()
 		nodes, found.survivors = append(nodes, n), append(found.survivors, &survivor{participant: n, report: n.mu.report})

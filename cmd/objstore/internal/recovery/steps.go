@@ -165,8 +165,14 @@ func writeConfig(rw host.ReadWriter, encoded []byte, changes []cluster.RowChange
 	if err != nil {
 		return err
 	}
+	changed := map[string]bool{} // an old row may hold a secret in plaintext, which must not even reach the store's log
+	for _, c := range changes {
+		changed[string(c.Key)] = true
+	}
 	for err == nil && it.Next() {
-		err = rw.Set(it.Key(), it.Value())
+		if !changed[string(it.Key())] {
+			err = rw.Set(it.Key(), it.Value())
+		}
 	}
 	err = errors.Join(err, it.Close())
 	for _, c := range changes {

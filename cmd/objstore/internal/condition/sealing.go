@@ -1,0 +1,103 @@
+package condition
+
+import (
+	"maps"
+	"slices"
+	"strings"
+
+	"objstore/admin"
+	"objstore/cluster"
+	"objstore/internal/format"
+	"objstore/internal/ident"
+	"objstore/internal/shellword"
+)
+
+// Sealing says whether the secrets in a node's data folders are sealed with a node key.
+type Sealing string
+
+// The values of Report.Sealing.
+const (
+	NotSealed  Sealing = ""
+	SealingDue Sealing = "due" // the node has a key, and has not converted its files yet
+	Sealed     Sealing = "sealed"
+)
+
+// maxListedKeys keeps thousands of access keys from burying the rest of the status.
+const maxListedKeys = 20
+
+// sealingNotices names the next step that makes a drive safe to give away: seal every node, rotate the cluster's keys, and
+// replace the access keys from before.
+func (a *advisor) sealingNotices() []finding {
+	in := func(state Sealing) []string {
+		return a.names(slices.DeleteFunc(a.members(), func(id ident.Node) bool { return !a.answered(id) || a.in.Reports[id].Sealing != state }))
+	}
+	var notices []finding
+	plain, due := in(NotSealed), in(SealingDue)
+	if len(plain) > 0 && len(due)+len(in(Sealed)) > 0 {
+		notices = append(notices, notice(admin.KindUnsealed, enumerate("node", plain),
+			describe("node", plain, "not sealed, so the drives there hold the cluster's secrets in plaintext"),
+			say("Set OBJ_NODE_KEY_FILE as on the other nodes, and restart one node at a time.")))
+	}
+	if len(due) > 0 {
+		f := notice(admin.KindUnsealed, enumerate("node", due), describe("node", due, "not sealed yet, although OBJ_NODE_KEY_FILE is set"),
+			say("If this lasts, check the log of %s.", enumerate("node", due)))
+		if a.v.Format < format.SealedSecrets {
+			f.Steps = offer("Upgrade every node, and then run", "objstore admin upgrade finalize")
+		}
+		notices = append(notices, f)
+	}
+	if !a.v.KeysWereUnsealed() {
+		return append(notices, a.olderKeyNotices()...)
+	}
+	if len(notices) > 0 || a.v.Rotation.Phase != "" {
+		return notices
+	}
+	f := notice(admin.KindRevealedKeys, "cluster", "a drive from before the sealing still reveals the cluster's keys and every access key",
+		offer("Replace the cluster's keys first, and the access keys after that", "objstore admin cluster rotate-keys")...)
+	f.Causes = a.describeKeys(a.usableKeys(slices.Collect(maps.Values(a.v.Keys))))
+	return []finding{f}
+}
+
+// olderKeyNotices lists the access keys from before the last key rotation.
+func (a *advisor) olderKeyNotices() []finding {
+	keys := a.usableKeys(a.v.KeysBeforeRotation())
+	if len(keys) == 0 {
+		return nil
+	}
+	f := notice(admin.KindRevealedKeys, "cluster", "a drive from before the key rotation still reveals "+count(len(keys), "access key"))
+	f.Causes = a.describeKeys(keys)
+	if keys[0].Root {
+		f.Steps = offer("Replace the root key that you use", "objstore admin key rotate-root")
+		f.Steps = append(f.Steps, offer("Revoke any other root key in the list", "objstore admin key remove ACCESS_KEY")...)
+	}
+	if i := slices.IndexFunc(keys, func(c *cluster.Credential) bool { return !c.Root }); i >= 0 {
+		f.Steps = slices.Concat(f.Steps,
+			offer("Give each user a new key, for example", "objstore admin key create "+shellword.Quote(a.keyOwner(keys[i]))),
+			offer("When the user's clients have it, revoke the old one", "objstore admin key remove "+shellword.Quote(keys[i].AccessKey)))
+	}
+	return []finding{f}
+}
+
+// usableKeys drops the expired keys, and sorts the others by user, with root's first. A disabled key can be enabled again.
+func (a *advisor) usableKeys(keys []*cluster.Credential) []*cluster.Credential {
+	keys = slices.DeleteFunc(keys, func(c *cluster.Credential) bool { return c.Expires != 0 && c.Expires <= a.in.Now.UnixMilli() })
+	slices.SortFunc(keys, func(x, y *cluster.Credential) int { return strings.Compare(x.User+" "+x.AccessKey, y.User+" "+y.AccessKey) })
+	return keys
+}
+
+func (a *advisor) describeKeys(keys []*cluster.Credential) (lines []string) {
+	for _, c := range keys[:min(len(keys), maxListedKeys)] {
+		lines = append(lines, "access key "+c.AccessKey+" of "+a.keyOwner(c))
+	}
+	if more := len(keys) - len(lines); more > 0 {
+		lines = append(lines, count(more, "more access key")+", listed here as these are replaced")
+	}
+	return lines
+}
+
+func (a *advisor) keyOwner(c *cluster.Credential) string {
+	if user := a.v.Users[c.User]; user != nil {
+		return user.Name
+	}
+	return cluster.RootName
+}
