@@ -115,6 +115,12 @@ type Settings struct {
 	Console           string        // on, off or insecure
 	MutexProfile      int           // one in so many lock contentions is sampled; 0 is off
 	AdminRuntime      bool          // the Go runtime on the admin port: its metrics, and profiling for the root credential
+
+	// The console's single sign-on.
+	ConsoleOIDCProvider   string // "" is off
+	ConsoleOIDCClientID   string
+	ConsoleOIDCSecretFile string
+	ConsoleOIDCScopes     string // separated by spaces
 }
 
 // Region returns the region that the cluster reports to clients.

@@ -20,6 +20,7 @@ func table(s *Settings) []entry {
 		topic("Logging and monitoring", loggingTable(s)),
 		topic("S3 API", s3Table(s)),
 		topic("Credentials and encryption", append(append(securityTable(s), nodeKeyEntry(s)), kmsTable(s)...)),
+		topic("Single sign-on", signOnTable(s)),
 		topic("Buffers and caches", memoryTable(s)),
 		topic("Objects and metadata", engineTable(s)),
 		topic("Placement", placementTable(s)),
