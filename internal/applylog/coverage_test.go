@@ -50,8 +50,8 @@ var (
 	unreleasedVersions   = map[metadata.Op]byte{metadata.OpPut: 4, metadata.OpDelete: 4, metadata.OpCompleteUpload: 4} // of released ops
 	unreleasedQueries    []metadata.QueryOp
 	unreleasedClusterOps []cluster.Op
-	unreleasedFields     []string // JSON paths in a cluster.Command, such as ".iam.role.name"
-	unreleasedFiles      []string // these refuse commands only at the new level, such as "cluster/owner.go"
+	unreleasedFields     = []string{".iam.role.claims.pattern"} // JSON paths in a cluster.Command, such as ".iam.role.name"
+	unreleasedFiles      []string                               // these refuse commands only at the new level, such as "cluster/owner.go"
 )
 
 // lastReleasedQuery is the highest query that a leader at format.Frozen must answer.
