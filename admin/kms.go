@@ -3,6 +3,10 @@ package admin
 import (
 	"context"
 	"fmt"
+	"slices"
+
+	"objstore/internal/audit"
+	"objstore/internal/sigv4"
 )
 
 // KeyManager is an optional extension of Node. It serves the routes for master keys.
@@ -18,11 +22,19 @@ type KeyManager interface {
 	RotateMasterKeys(ctx context.Context) (KMSRotation, error)
 }
 
+// BucketKeyAbandoner is an optional extension of Node.
+type BucketKeyAbandoner interface {
+	// AbandonBucketKey gives up what a bucket has encrypted with a master key that is lost or removed,
+	// so that rotations stop waiting for it. Without force, a key that may be in use is a Conflict.
+	AbandonBucketKey(ctx context.Context, name, bucket string, force bool) error
+}
+
 // KMSStatus describes the master keys, sorted by name. It has no secrets.
 type KMSStatus struct {
 	Keys     []MasterKey `json:"keys"`
 	Problems []string    `json:"problems,omitempty"`
 	Untried  int         `json:"untried,omitempty"` // bucket keys that there was no time to unwrap
+	Warnings []string    `json:"warnings,omitempty"`
 }
 
 // MasterKey is one named key. A version has the form "file:ID" or "vault:v2".
@@ -31,6 +43,11 @@ type MasterKey struct {
 	Version string         `json:"version,omitempty"` // in use; empty if the key was removed
 	Newest  string         `json:"newest,omitempty"`  // empty unless all nodes agree
 	Buckets map[string]int `json:"buckets,omitempty"` // how many need each version
+
+	Abandoned map[string]int `json:"abandoned,omitempty"` // how many buckets have given up each version
+	// Retirable has the former versions that only earlier backups need. It is empty without proof of that.
+	// All keys share the lines of a key file, so those appear only under the key named default.
+	Retirable []string `json:"retirable,omitempty"`
 }
 
 // KMSRotation is the result of one call of RotateMasterKeys, and the status after it.
@@ -40,8 +57,8 @@ type KMSRotation struct {
 	More      bool `json:"more,omitempty"` // time ran out; call again
 }
 
-// Rotated reports whether only the newest version of each key is needed. A rotation reports
-// the buckets of removed keys in Problems.
+// Rotated reports whether only the newest version of each listed key is needed, and there are no
+// problems. Only MasterKey.Retirable says which versions may be deleted.
 func (s *KMSStatus) Rotated() bool {
 	for _, k := range s.Keys {
 		if k.Version != k.Newest {
@@ -54,6 +71,11 @@ func (s *KMSStatus) Rotated() bool {
 		}
 	}
 	return len(s.Problems) == 0
+}
+
+// HasRetirable reports whether any version may be deleted.
+func (s *KMSStatus) HasRetirable() bool {
+	return slices.ContainsFunc(s.Keys, func(k MasterKey) bool { return len(k.Retirable) > 0 })
 }
 
 func (a *api) kmsStatus(ctx context.Context, _ *call) (any, error) { return a.keys.KMSStatus(ctx) }
@@ -75,6 +97,27 @@ func (a *api) removeMasterKey(ctx context.Context, c *call) (any, error) {
 		return nil, err
 	}
 	return done{}, a.keys.RemoveMasterKey(ctx, name, force)
+}
+
+// abandonRoute is the row of POST /v1/kms/abandon in the route table.
+func (a *api) abandonRoute() route {
+	abandoner, served := a.node.(BucketKeyAbandoner)
+	abandon := func(ctx context.Context, c *call) (any, error) {
+		name, bucket := c.target("master-key"), c.URL.Query().Get("bucket")
+		force, err := c.flag("force")
+		if err != nil {
+			return nil, err
+		}
+		c.detail += " bucket=" + bucket
+		return done{}, abandoner.AbandonBucketKey(ctx, name, bucket, force)
+	}
+	return route{"POST /v1/kms/abandon", "admin:DeleteMasterKeys", audit.Changed, served, a.replyTo(abandon)}
+}
+
+// AbandonBucketKey is BucketKeyAbandoner.AbandonBucketKey.
+func (c *Client) AbandonBucketKey(ctx context.Context, name, bucket string, force bool) error {
+	query := fmt.Sprintf("bucket=%s&force=%t&%s", sigv4.EscapeQuery(bucket), force, nameQuery(name))
+	return c.change(ctx, "POST", "/v1/kms/abandon", query, nil, new(done))
 }
 
 // KMSStatus returns the master keys, and which nodes cannot use them.

@@ -16,6 +16,7 @@ func (s *KMSStatus) WriteTable(w io.Writer) error {
 		if len(s.Problems) == 0 && !s.Rotated() {
 			fmt.Fprintln(w, "\nOlder versions are still in use.\nNext: objstore admin kms rotate")
 		}
+		s.writeRetirable(w)
 	})
 }
 
@@ -26,30 +27,55 @@ func (s *KMSStatus) write(w io.Writer) {
 		for _, version := range slices.Sorted(maps.Keys(k.Buckets)) {
 			uses = append(uses, fmt.Sprintf("%d with %s", k.Buckets[version], version))
 		}
+		for _, version := range slices.Sorted(maps.Keys(k.Abandoned)) {
+			uses = append(uses, fmt.Sprintf("%d given up with %s", k.Abandoned[version], version))
+		}
 		fmt.Fprintf(w, "%s\t%s\t%s\t%s\n", k.Name, cmp.Or(k.Version, "removed"), cmp.Or(k.Newest, "-"), listText(uses))
 	}
 	if s.Untried > 0 {
 		fmt.Fprintf(w, "warning: there was no time to try %s\n", plural(s.Untried, "bucket key"))
+	}
+	for _, text := range s.Warnings {
+		fmt.Fprintln(w, "warning:", text)
 	}
 	for _, p := range s.Problems {
 		fmt.Fprintln(w, "problem:", p)
 	}
 }
 
-// WriteTable prints the keys, and whether older versions may go.
+// WriteTable prints the keys, and the versions that may be deleted.
 func (r *KMSRotation) WriteTable(w io.Writer) error {
 	return writeReport(w, func(w io.Writer) {
 		r.write(w)
 		fmt.Fprintf(w, "\nRewrapped %s.\n", plural(r.Rewrapped, "bucket key"))
-		if !r.Rotated() {
-			return
+		if r.writeRetirable(w); !r.HasRetirable() {
+			fmt.Fprintln(w, "Keep every version.")
 		}
-		if len(r.Keys) > 0 && strings.HasPrefix(r.Keys[0].Version, "file:") {
-			fmt.Fprintln(w, "The version in use is the last line of the key file.")
-		}
-		fmt.Fprintln(w, "The cluster needs only the versions in the table. You may retire all others.\n"+
-			"Earlier backups still need them: make a new backup, and keep the old versions as long as the old backups.")
 	})
+}
+
+func (s *KMSStatus) writeRetirable(w io.Writer) {
+	if !s.HasRetirable() {
+		return
+	}
+	fmt.Fprintln(w, "\nYou may retire these versions, and no others:")
+	advice := "Do not trim them in Vault while you keep such backups."
+	for _, k := range s.Keys {
+		number, inVault := strings.CutPrefix(k.Version, "vault:v")
+		if inVault && len(k.Retirable) > 0 {
+			fmt.Fprintf(w, "  key %s, below %s: vault write MOUNT/keys/%[1]s/config min_decryption_version=%[3]s\n", k.Name, k.Version, number)
+			continue
+		}
+		for _, version := range k.Retirable {
+			fmt.Fprintf(w, "  %s\n", version)
+			advice = "Archive each line before you delete it from the key files.\n" +
+				"A line's version is the start of: printf %s LINE | sha256sum (with its digits in lower case)"
+		}
+	}
+	fmt.Fprintf(w, "Earlier backups still need them, so take a new backup.\n%s\n", advice)
+	if slices.ContainsFunc(s.Keys, func(k MasterKey) bool { return len(k.Abandoned) > 0 }) {
+		fmt.Fprintln(w, "The bucket keys that were given up may need them too.")
+	}
 }
 
 func masterKeysText(keys []string) string {

@@ -112,6 +112,11 @@ type RecoverySummary struct {
 	OpenUploadParts int64 `json:"open_upload_parts"`
 	Garbage         int64 `json:"garbage"` // deleted objects and failed writes that still have shards
 
+	// WithoutKey counts those that have enough shards, but whose master key the node cannot use. They are
+	// not in Readable. KeyProblems gives the buckets and causes, and covers inline objects too.
+	WithoutKey  int64    `json:"without_key,omitempty"`
+	KeyProblems []string `json:"key_problems,omitempty"`
+
 	// Reconciled counts the pairs of a slot and a drive that this run added to the map, and Misplaced those still missing from it.
 	Reconciled int `json:"reconciled"`
 	Misplaced  int `json:"misplaced"`

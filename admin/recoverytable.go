@@ -107,12 +107,18 @@ func (f *RecoveryFinding) note() string {
 func (s *RecoverySummary) WriteTable(w io.Writer) error {
 	tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	fmt.Fprintf(tw, "Objects and parts, without inline objects:\n  readable\t%d\n", s.Readable)
+	if len(s.KeyProblems) > 0 {
+		fmt.Fprintf(tw, "  without key\t%d\tare intact, but need a master key\n", s.WithoutKey)
+	}
 	fmt.Fprintf(tw, "  unreadable\t%d\thave a record but too few shards\n", s.Unreadable)
 	fmt.Fprintf(tw, "  unrecorded\t%d\thave shards but no record (%d bytes)\n", s.Unrecorded, s.UnrecordedBytes)
 	fmt.Fprintf(tw, "  unknown\t%d\tcould not be checked\n", s.Unknown)
 	fmt.Fprintf(tw, "  in open uploads\t%d\tare losses only if their upload had been completed\n  garbage\t%d\tare not losses\n", s.OpenUploadParts, s.Garbage)
 	if s.Reconciled > 0 {
 		fmt.Fprintf(tw, "The map now includes the shards of %s that had moved to other drives.\n", plural(s.Reconciled, "slot"))
+	}
+	for _, problem := range s.KeyProblems {
+		fmt.Fprintf(tw, "Encrypted objects: %s\n", problem)
 	}
 	for _, u := range s.Unchecked {
 		fmt.Fprintf(tw, "Not checked: %s: %s\n", u.What, u.Error)

@@ -93,6 +93,7 @@ func (a *api) routes() []route {
 		{"POST /v1/kms/key", "admin:CreateMasterKeys", audit.Changed, a.keys != nil, a.replyTo(a.addMasterKey)},
 		{"DELETE /v1/kms/key", "admin:DeleteMasterKeys", audit.Changed, a.keys != nil, a.replyTo(a.removeMasterKey)},
 		{"POST /v1/kms/rotate", "admin:UpdateMasterKeys", audit.Changed, a.keys != nil, reserving(pageBytes, a.replyTo(a.rotateMasterKeys))},
+		a.abandonRoute(),
 
 		{"GET /v1/buckets", "admin:ListBuckets", unlogged, buckets, a.replyTo(a.buckets)},
 		{"GET /v1/bucket", "admin:GetBucket", unlogged, buckets, a.replyTo(a.bucket)},

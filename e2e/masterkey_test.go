@@ -3,9 +3,11 @@ package e2e
 import (
 	"bytes"
 	"cmp"
+	"crypto/sha256"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -88,6 +90,31 @@ func (s *stored) awaitReadable(via node) {
 	s.read(via)
 }
 
+// lineVersion names a line of a key file as the manual says.
+func lineVersion(line string) string {
+	return fmt.Sprintf("file:%.8x", sha256.Sum256([]byte(strings.TrimSpace(line))))
+}
+
+// awaitReady waits until the probes of all the nodes pass, or until all fail because of the master key.
+func awaitReady(t *testing.T, ready bool, nodes ...node) {
+	t.Helper()
+	client := &http.Client{Timeout: patience.Limit}
+	poll(t, time.Now().Add(patience.Limit), fmt.Sprint("readiness to be ", ready), func() error {
+		for _, n := range nodes {
+			response, err := client.Get(n.S3 + "/-/ready")
+			if err != nil {
+				return err
+			}
+			body, _ := io.ReadAll(response.Body)
+			response.Body.Close()
+			if ready && response.StatusCode != http.StatusOK || !ready && !bytes.Contains(body, []byte("cannot use the master key")) {
+				return fmt.Errorf("node %s: %s: %s", n.Name, response.Status, body)
+			}
+		}
+		return nil
+	})
+}
+
 // wantUndisclosed searches the logs and a diagnose archive.
 func (c *cluster) wantUndisclosed(secrets ...string) {
 	c.t.Helper()
@@ -122,7 +149,8 @@ func TestAKeyFileIsCheckedRotatedAndGivenUp(t *testing.T) {
 		t.Errorf("the metric (%v, %v) or the log does not report the wrong key", v, err)
 	}
 	plain := newStored(t, c, "plain")
-	plain.awaitPut(n1, "refused", "default", 400, "wrong master key")
+	plain.awaitPut(n1, "refused", "default", 503, "wrong master key")
+	awaitReady(t, true, n1) // no other node could do better
 	plain.awaitGet(n1, "refused", 404, "")
 	plain.putEachKind("plain")
 	plain.read(n1)
@@ -140,20 +168,38 @@ func TestAKeyFileIsCheckedRotatedAndGivenUp(t *testing.T) {
 	c.awaitAdmin("user set ann --kms-key finance", true, "kms keys")
 	asAnn.awaitPut(n1, "ann", "finance", 200, "")
 
-	// Rotation. The restart empties the cache.
+	// A new line in the wrong place rotates nothing.
+	writeFile(t, file, second+"\n"+first)
+	c.awaitAdmin("kms rotate", false, "no new key was found", lineVersion(second)+" is the new line", "Keep every version")
 	writeFile(t, file, first+second)
 	c.awaitAdmin("kms status", true, "Next: objstore admin kms rotate")
-	c.awaitAdmin("kms rotate", true, "may retire", "backups")
+
+	// Revocation needs its own right, and does not hold up the rotation.
+	policy := filepath.Join(t.TempDir(), "policy.json")
+	allow := func(action string) {
+		writeFile(t, policy, `{"Statement":{"Effect":"Allow","Action":"`+action+`","Resource":"*"}}`)
+		c.run("admin", "policy", "put", "keys", policy, "--dir", c.dir)
+	}
+	allow("admin:DeleteKey")
+	c.awaitAdmin("user set ann --policy keys", true)
+	c.awaitAdmin("info", true, "no longer removes master keys", "policy keys", "user ann")
+	asKeeper, err := admin.NewClient([]string{n1.Admin}, ann.AccessKey, ann.Secret, c.Region)
+	must(t, err)
+	if err := asKeeper.RemoveMasterKey(t.Context(), "finance", true); admin.ErrorKind(err) != "permission_denied" {
+		t.Fatalf("removing a master key with admin:DeleteKey: %v", err)
+	}
+	allow("admin:DeleteMasterKeys")
+	c.awaitAdmin("kms remove finance", false, "searched in time: finance;", "--force")
+	must(t, asKeeper.RemoveMasterKey(t.Context(), "finance", true))
+	c.awaitAdmin("kms rotate", true, "and no others:\n  "+lineVersion(first)+"\n", "backups")
 	c.stop()
 	writeFile(t, file, second)
 	c.start()
 	shared.read(n1)
-	finance.read(n1)
-
-	// Revocation.
-	c.awaitAdmin("kms remove finance", false, "--force")
-	c.awaitAdmin("kms remove finance --force", true)
 	finance.awaitUnreadable(n1, 400, "there is no master key")
+	c.awaitAdmin("kms add finance", true)
+	finance.awaitReadable(n1)
+	c.awaitAdmin("kms remove finance --force", true)
 
 	// The key is lost, and later found.
 	third := strings.Repeat("e7", 32)
@@ -164,6 +210,7 @@ func TestAKeyFileIsCheckedRotatedAndGivenUp(t *testing.T) {
 	c.awaitAdmin("kms add finance", true)
 	newUnderKey(c, "afterwards", "default").read(n1)
 	c.awaitAdmin("kms rotate", false, "key default of bucket shared", "keep the old keys")
+	shared.awaitUnreadable(n1, 400, "lacks version")
 	writeFile(t, file, second+"\n"+third)
 	shared.awaitReadable(n1)
 	finance.awaitReadable(n1)
@@ -211,7 +258,7 @@ func TestVaultKeysSurviveRotationOutageAndRecovery(t *testing.T) {
 
 	// After a rotation, n2 reads for the first time, and without the old version.
 	v.write("objstore/keys/default/rotate", nil)
-	c.awaitAdmin("kms rotate", true, "1 with vault:v2", "may retire")
+	c.awaitAdmin("kms rotate", true, "1 with vault:v2", "and no others:\n  key default, below vault:v2:", "min_decryption_version=2\nEarlier")
 	v.write("objstore/keys/default/config", vaultArgs{"min_decryption_version": 2})
 	shared.read(n2)
 
@@ -224,7 +271,9 @@ func TestVaultKeysSurviveRotationOutageAndRecovery(t *testing.T) {
 	v.setPolicy("")
 	revoked := v.token()
 	v.write("auth/token/revoke", vaultArgs{"token": revoked})
-	shared.awaitUnreadable(n4, 400, "token has expired")
+	shared.awaitUnreadable(n4, 503, "token has expired")
+	c.awaitAdmin("info", true, "cannot use the master key")
+	awaitReady(t, true, n1, n2, n3, n4)
 	v.issueToken()
 	finance.awaitReadable(n3)
 	c.wantUndisclosed(revoked, v.token())
@@ -245,16 +294,103 @@ func TestVaultKeysSurviveRotationOutageAndRecovery(t *testing.T) {
 	}
 	finance.awaitReadable(n4)
 	shared.awaitUnreadable(n2, 400, "revoked in Vault")
+	c.awaitAdmin("recovery report", false, "key default of bucket shared", "without key      1 ", "encrypted objects cannot be read")
 	v.write("objstore/keys/default/config", vaultArgs{"min_decryption_version": 1})
 	shared.awaitReadable(n2)
+	c.awaitAdmin("recovery report", true)
 
 	// Another key of the same name wraps nothing.
-	v.write("objstore/keys/default/config", vaultArgs{"deletion_allowed": true})
-	_, err := v.call(http.MethodDelete, "objstore/keys/default", nil)
-	must(t, err)
-	v.write("objstore/keys/default", nil)
+	v.recreate("default")
 	plain.awaitPut(n1, "refused", "default", 400, "wrong or revoked in Vault")
 	plain.awaitGet(n1, "refused", 404, "")
 	c.awaitAdmin("kms remove default --force", true)
 	c.awaitAdmin("kms status", false, "key default of bucket shared")
+}
+
+func TestANodeWithItsOwnKeyProblemLeavesTheLoadBalancer(t *testing.T) {
+	t.Parallel()
+	v := startVault(t)
+	c := startCluster(t, options{nodes: 3, env: v.settings()})
+	n1, n2, n3 := c.Nodes[0], c.Nodes[1], c.Nodes[2]
+	shared := newUnderKey(c, "shared", "default")
+
+	// Without its settings.
+	c.kill("n3")
+	c.env = nil
+	stop := c.serve(t, n3, n3.Data, "--existing")
+	awaitReady(t, false, n3)
+	shared.awaitUnreadable(n3, 503, "has no master key")
+	shared.awaitPut(n3, "refused", "default", 503, "has no master key")
+	awaitReady(t, true, n1, n2)
+	stop()
+
+	// With a token of its own, which has the wrong policy, then expires, and then is renewed.
+	token := filepath.Join(t.TempDir(), "token")
+	v.writeToken(token, vaultArgs{"policies": []string{"default"}})
+	c.env = append(v.settings(), "OBJ_KMS_VAULT_TOKEN_FILE="+token)
+	c.serve(t, n3, n3.Data, "--existing")
+	awaitReady(t, false, n3)
+	shared.awaitUnreadable(n3, 503, "may not use master key")
+	v.writeToken(token, vaultArgs{"policies": []string{"nodes"}, "ttl": "1s"})
+	shared.awaitUnreadable(n3, 503, "token has expired")
+	awaitReady(t, false, n3)
+	v.writeToken(token, vaultArgs{"policies": []string{"nodes"}})
+	awaitReady(t, true, n1, n2, n3)
+	shared.awaitReadable(n3)
+
+	// Revoking the key for all nodes is nobody's fault.
+	v.setPolicy(`path "objstore/decrypt/default" { capabilities = ["deny"] }`)
+	for _, n := range c.Nodes {
+		shared.awaitUnreadable(n, 400, "may not use master key")
+	}
+	awaitReady(t, true, n1, n2, n3)
+}
+
+func TestADepartedTenantHoldsUpNoRotation(t *testing.T) {
+	t.Parallel()
+	v := startVault(t)
+	c := startCluster(t, options{nodes: 1, env: v.settings()})
+	n1 := c.Nodes[0]
+	v.write("objstore/keys/large", vaultArgs{"type": "rsa-4096"})
+	c.awaitAdmin("kms add large", false, "RSA", "aes256-gcm96")
+	v.write("objstore/keys/fin", nil)
+	c.awaitAdmin("kms add fin", true)
+	c.awaitAdmin("kms rotate", false, "no new key was found", "in Vault")
+	shared := newUnderKey(c, "shared", "default")
+	shared.awaitPut(n1, "tenant", "fin", 200, "")
+
+	// The key's old version is retired before the rotation.
+	v.write("objstore/keys/fin/rotate", nil)
+	v.write("objstore/keys/fin/config", vaultArgs{"min_decryption_version": 2})
+	shared.awaitGet(n1, "tenant", 400, "revoked in Vault")
+	c.awaitAdmin("info", true, "DEGRADED: master key fin is unusable")
+	awaitReady(t, true, n1)
+	v.write("objstore/keys/fin/config", vaultArgs{"min_decryption_version": 1})
+	c.awaitAdmin("kms rotate", true, "key fin, below vault:v2")
+	c.awaitAdmin("info", true, "HEALTHY")
+
+	// The tenant leaves, and its key is destroyed.
+	c.awaitAdmin("kms remove fin", false, "shared")
+	_, err := c.sdk(n1, 1).DeleteObject(t.Context(), &s3.DeleteObjectInput{Bucket: &shared.bucket, Key: new("tenant")})
+	must(t, err)
+	c.awaitAdmin("kms remove fin", true)
+	v.recreate("fin")
+	v.write("objstore/keys/default/rotate", nil)
+	c.awaitAdmin("kms rotate", true, "key default, below vault:v2")
+	c.awaitAdmin("kms add fin", true)
+	c.awaitAdmin("kms status", true, "key fin of bucket shared", "nothing uses it")
+
+	// The same, but an object stays.
+	left := newUnderKey(c, "left", "fin")
+	v.recreate("fin")
+	c.awaitAdmin("kms remove fin --force", true)
+	c.awaitAdmin("kms add fin", true)
+	c.awaitAdmin("kms status", false, "objstore admin kms abandon fin --bucket left")
+	c.awaitAdmin("kms abandon fin --bucket left", false, "--force")
+	c.awaitAdmin("kms abandon fin --bucket left --force", true)
+	v.write("objstore/keys/fin/rotate", nil)
+	c.awaitAdmin("kms rotate", true, "1 given up with vault:v1", "key fin, below vault:v2")
+	c.awaitAdmin("kms status", true)
+	left.awaitUnreadable(n1, 400, "revoked in Vault")
+	shared.awaitGet(n1, "large", 200, "")
 }

@@ -84,10 +84,22 @@ func (v *vaultServer) setPolicy(more string) {
 	v.write("sys/policies/acl/nodes", vaultArgs{"policy": string(documented) + more})
 }
 
-// issueToken replaces the nodes' token file, as Vault Agent does.
 func (v *vaultServer) issueToken() {
-	writeFile(v.t, v.dir+"/new", v.write("auth/token/create", vaultArgs{"policies": []string{"nodes"}}).Auth.Token)
-	must(v.t, os.Rename(v.dir+"/new", v.dir+"/token"))
+	v.writeToken(v.dir+"/token", vaultArgs{"policies": []string{"nodes"}})
+}
+
+// writeToken replaces a token file, as Vault Agent does.
+func (v *vaultServer) writeToken(path string, args vaultArgs) {
+	writeFile(v.t, path+".new", v.write("auth/token/create", args).Auth.Token)
+	must(v.t, os.Rename(path+".new", path))
+}
+
+// recreate destroys a key, and creates another of that name.
+func (v *vaultServer) recreate(name string) {
+	v.write("objstore/keys/"+name+"/config", vaultArgs{"deletion_allowed": true})
+	_, err := v.call(http.MethodDelete, "objstore/keys/"+name, nil)
+	must(v.t, err)
+	v.write("objstore/keys/"+name, nil)
 }
 
 func (v *vaultServer) token() string { return string(readLog(v.dir + "/token")) }

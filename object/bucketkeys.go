@@ -137,6 +137,5 @@ func (e *Engine) RewrapBucketKey(ctx context.Context, old metadata.BucketKey) er
 	if _, err := e.unwrap(ctx, &next); err != nil {
 		return err
 	}
-	_, err = e.commandByID(ctx, old.Bucket, &metadata.Command{Op: metadata.OpSetBucketKey, BucketKey: &next, OldWrapped: old.Wrapped})
-	return oerr.Wrap(bucketKeyOp, err)
+	return e.SetWrapping(ctx, old, next.Wrapped)
 }

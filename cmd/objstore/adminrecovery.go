@@ -79,7 +79,7 @@ Compare all metadata with the shard lists of all drives. Each finding is an obje
 New placement groups and moved shards that the restored map lacks are added to it, so their objects are readable. Nothing is deleted.
 The report ends with the periods that may have lost inline objects, deletes and buckets, and with the command that finishes.`,
 			"0  everything was checked, whether or not objects are lost", "1  no node answered, or no recovery is open",
-			"2  invalid flags or missing credentials", "3  something could not be checked or added to the map"),
+			"2  invalid flags or missing credentials", "3  something could not be checked or added to the map, or a master key is missing"),
 		Example: `  objstore admin recovery report --dir /mnt/drive1
   objstore admin recovery report --dir /mnt/drive1 --json`,
 		Args: noArguments,
@@ -112,6 +112,9 @@ func runRecoveryReport(ctx context.Context, e env, o *adminOptions) error {
 	}
 	if len(summary.Unchecked) > 0 || summary.Unknown > 0 || summary.Misplaced > 0 {
 		return &exitError{exitAbsent, errors.New("the report is incomplete")}
+	}
+	if len(summary.KeyProblems) > 0 {
+		return &exitError{exitAbsent, errors.New("encrypted objects cannot be read: restore their master keys, and see objstore admin kms status")}
 	}
 	return nil
 }

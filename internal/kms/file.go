@@ -21,6 +21,12 @@ import (
 // keyFile has one version on each line, with the newest last. Every name derives its own key.
 type keyFile struct{ secretFile }
 
+// ReadKeyFile returns the keys in a file, the newest last. It refuses a file inside a data folder.
+// Its errors name the setting, and never quote the file.
+func ReadKeyFile(setting, path string, dataDirs []string) ([]sse.Key, error) {
+	return keyFile{newSecretFile(setting, path, dataDirs)}.keys()
+}
+
 func (f keyFile) keys() ([]sse.Key, error) {
 	text, err := f.read()
 	if err != nil {
@@ -69,8 +75,7 @@ func (f keyFile) cipher(name, version string) (cipher.AEAD, string, error) {
 		i = slices.IndexFunc(keys, func(k sse.Key) bool { return fileVersion(k) == version })
 	}
 	if i < 0 {
-		return nil, "", fail(oerr.KMSRefused, nil,
-			"wrong master key: this node's key file lacks version %s; restore it above the current line", version)
+		return nil, "", lacks(version, "this node's key file lacks version %s; restore it above the current line")
 	}
 	derived, err := hkdf.Key(sha256.New, keys[i][:], nil, "objstore master key "+name, len(sse.Key{}))
 	if err != nil {

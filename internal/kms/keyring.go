@@ -2,7 +2,6 @@ package kms
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -26,10 +25,13 @@ const maxStoreTime = 3 * time.Minute
 // the current check value. With a key file it also uses that value's version, so a line that only
 // some nodes have is not used before Advance.
 type Keyring struct {
-	backend  Backend // nil if the node has none
-	source   cluster.Source
-	storing  sync.Map // has a context for each Generate whose key may be about to be stored
-	failures atomic.Uint64
+	backend Backend // nil if the node has none
+	source  cluster.Source
+	storing sync.Map // has a context for each Generate or Add whose key may be about to be stored
+
+	failures  atomic.Uint64
+	failed    sync.Map // has the names of listed keys; see TakeFailure
+	ownFaults atomic.Pointer[[]string]
 }
 
 // NewKeyring returns a keyring. With a nil backend, its errors say how to configure one.
@@ -40,30 +42,27 @@ func NewKeyring(backend Backend, source cluster.Source) *Keyring {
 // Configured reports whether the node has a backend.
 func (r *Keyring) Configured() bool { return r.backend != nil }
 
-// Failures returns the number of failed Generate and Unwrap calls.
-func (r *Keyring) Failures() uint64 { return r.failures.Load() }
-
-// count notes a failure, unless the caller cancelled the call.
-func (r *Keyring) count(ctx context.Context, err *error) {
-	if *err != nil && !errors.Is(ctx.Err(), context.Canceled) {
-		r.failures.Add(1)
-	}
-}
-
 // Generate implements sse.KMS. The caller must store the wrapped key under ctx, and then cancel it.
 func (r *Keyring) Generate(ctx context.Context, name string) (_ sse.Key, _ []byte, err error) {
-	defer r.count(ctx, &err)
+	defer r.count(ctx, name, &err)
+	ctx, _ = r.track(ctx)
+	version, err := r.Verify(ctx, name)
+	if err != nil {
+		return sse.Key{}, nil, err
+	}
+	key, wrapped, err := r.backend.generate(ctx, name, version)
+	return key, wrapped, r.attribute(name, nil, err)
+}
+
+// track makes Settle wait for the end of the returned context.
+func (r *Keyring) track(ctx context.Context) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithTimeout(ctx, maxStoreTime)
 	r.storing.Store(ctx, nil)
 	context.AfterFunc(ctx, func() {
 		cancel()
 		r.storing.Delete(ctx)
 	})
-	version, err := r.Verify(ctx, name)
-	if err != nil {
-		return sse.Key{}, nil, err
-	}
-	return r.backend.generate(ctx, name, version)
+	return ctx, cancel
 }
 
 // Settle waits until the keys generated so far are stored or given up. A rotation would otherwise
@@ -81,25 +80,34 @@ func (r *Keyring) Settle(ctx context.Context) error {
 
 // Unwrap implements sse.KMS. It refuses a named key that was removed.
 func (r *Keyring) Unwrap(ctx context.Context, name string, wrapped []byte) (_ sse.Key, err error) {
-	defer r.count(ctx, &err)
-	if r.backend == nil {
-		return sse.Key{}, notConfigured()
-	}
-	if name != sse.DefaultKeyName && r.source.View().MasterKeys[name] == nil {
+	defer r.count(ctx, name, &err)
+	if r.backend == nil || name != sse.DefaultKeyName && r.source.View().MasterKeys[name] == nil {
 		if _, err := r.current(ctx, name); err != nil {
 			return sse.Key{}, err
 		}
 	}
-	return r.backend.unwrap(ctx, name, wrapped)
+	key, err := r.backend.unwrap(ctx, name, unmarked(wrapped))
+	return key, r.attribute(name, wrapped, err)
 }
 
-// Rewrap implements sse.KMS.
+// Rewrap implements sse.KMS. The result is not marked as abandoned.
 func (r *Keyring) Rewrap(ctx context.Context, name string, wrapped []byte) ([]byte, error) {
 	key, err := r.current(ctx, name)
 	if err != nil {
 		return nil, err
 	}
-	return r.backend.rewrap(ctx, name, Version([]byte(key.Check)), wrapped)
+	next, err := r.backend.rewrap(ctx, name, Version([]byte(key.Check)), unmarked(wrapped))
+	return next, r.attribute(name, wrapped, err)
+}
+
+// RewrapRemoved wraps a bucket key of a removed name with the key file's version in use, and tests
+// the result. The name stays revoked, and Add still undoes that after the old line is gone.
+func (r *Keyring) RewrapRemoved(ctx context.Context, name string, wrapped []byte) ([]byte, error) {
+	version, err := r.Verify(ctx, sse.DefaultKeyName)
+	if err != nil {
+		return nil, err
+	}
+	return r.rewrapAndTest(ctx, name, version, wrapped)
 }
 
 // Verify returns a key's version in use, if this node has it. The first call for the default key
@@ -109,20 +117,29 @@ func (r *Keyring) Verify(ctx context.Context, name string) (version string, _ er
 	if err != nil {
 		return "", err
 	}
-	_, err = r.backend.unwrap(ctx, name, []byte(key.Check))
-	return Version([]byte(key.Check)), err
+	return Version([]byte(key.Check)), r.Check(ctx, key)
 }
 
-func (r *Keyring) current(ctx context.Context, name string) (*cluster.MasterKey, error) {
+// Check fails unless this node can use a listed key's version in use.
+func (r *Keyring) Check(ctx context.Context, key *cluster.MasterKey) error {
 	if r.backend == nil {
-		return nil, notConfigured()
+		return r.notConfigured()
 	}
+	_, err := r.backend.unwrap(ctx, key.Name, []byte(key.Check))
+	return r.attribute(key.Name, nil, err)
+}
+
+// current returns a key's row. It fails without a backend.
+func (r *Keyring) current(ctx context.Context, name string) (*cluster.MasterKey, error) {
 	v, err := r.source.Sync(ctx)
 	if err != nil {
 		return nil, fail(oerr.KMSUnavailable, err, "this node cannot read the list of master keys")
 	}
 	if err := v.Require(format.Encryption, "encryption"); err != nil {
 		return nil, err
+	}
+	if r.backend == nil && (v.MasterKeys[name] != nil || name == sse.DefaultKeyName || len(v.MasterKeys) == 0) {
+		return nil, r.notConfigured()
 	}
 	if v.MasterKeys[name] == nil && name == sse.DefaultKeyName {
 		if err := r.create(ctx, name, ""); err != nil && !oerr.Is(err, oerr.Conflict) {
@@ -138,15 +155,13 @@ func (r *Keyring) current(ctx context.Context, name string) (*cluster.MasterKey,
 	return nil, fail(oerr.KMSRefused, nil, "there is no master key %.80q: see objstore admin kms status", name)
 }
 
-func notConfigured() error {
-	return fail(oerr.KMSRefused, nil, "this node has no master key: set OBJ_KMS_KEY_FILE or OBJ_KMS_VAULT_URL")
-}
-
 // Add lists a named key. Vault must have it already.
 func (r *Keyring) Add(ctx context.Context, name string) error {
 	if err := cluster.ValidateMasterKeyName(name); err != nil {
 		return err
 	}
+	ctx, cancel := r.track(ctx)
+	defer cancel()
 	version, err := r.Verify(ctx, sse.DefaultKeyName)
 	if err != nil || name == sse.DefaultKeyName {
 		return err
@@ -186,18 +201,22 @@ func (r *Keyring) Advance(ctx context.Context, key *cluster.MasterKey, version s
 // renew wraps a key's check value with another version, and tests the result.
 func (r *Keyring) renew(ctx context.Context, key *cluster.MasterKey, version string) ([]byte, error) {
 	if r.backend == nil {
-		return nil, notConfigured()
+		return nil, r.notConfigured()
 	}
-	check, err := r.backend.rewrap(ctx, key.Name, version, []byte(key.Check))
+	return r.rewrapAndTest(ctx, key.Name, version, []byte(key.Check))
+}
+
+func (r *Keyring) rewrapAndTest(ctx context.Context, name, version string, wrapped []byte) ([]byte, error) {
+	next, err := r.backend.rewrap(ctx, name, version, wrapped)
 	if err == nil {
-		_, err = r.backend.unwrap(ctx, key.Name, check)
+		_, err = r.backend.unwrap(ctx, name, next)
 	}
-	return check, err
+	return next, err
 }
 
 func (r *Keyring) replace(ctx context.Context, old *cluster.MasterKey, check []byte) error {
 	change := &cluster.MasterKeyChange{MasterKey: cluster.MasterKey{Name: old.Name, Check: cluster.Bytes(check)}, Old: old.Check}
-	if old.Name == sse.DefaultKeyName && old.Check != "" {
+	if old.Check != "" {
 		former := append(slices.Clone(old.Former), Version([]byte(old.Check)))
 		change.Former = former[max(0, len(former)-cluster.MaxFormerVersions):]
 	}

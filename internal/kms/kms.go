@@ -5,6 +5,7 @@
 //	file.go     master keys derived from a key file
 //	vault.go    master keys in the transit engine of Vault or OpenBao
 //	version.go  the names of versions
+//	fault.go    whether a failure is this node's fault or a revocation
 //	keyring.go  the keys that group 0 lists, and which version of each is in use
 package kms
 
@@ -50,16 +51,30 @@ func Open(cfg Config) (Backend, error) {
 	return nil, nil
 }
 
+// CheckFiles returns the problems of all configured files. Unlike Open, it needs the Vault token now.
+func CheckFiles(cfg Config) error {
+	var key, token error
+	if cfg.KeyFile != "" {
+		_, key = Open(Config{KeyFile: cfg.KeyFile, DataDirs: cfg.DataDirs})
+	}
+	if cfg.VaultTokenFile != "" {
+		_, token = readToken(tokenFile(cfg))
+	}
+	_, roots := readRoots(cfg.VaultCAFile)
+	return errors.Join(key, token, roots)
+}
+
 // failure keeps paths, addresses and Vault's own words out of the text that S3 clients see.
 type failure struct {
 	public string
 	cause  error
+	lacked string // the version that this node does not have, if that is the failure
 }
 
 func (f failure) Error() string { return f.public }
 
 func fail(kind oerr.Kind, cause error, format string, args ...any) error {
-	return oerr.E("kms", kind, failure{fmt.Sprintf(format, args...), cause})
+	return oerr.E("kms", kind, failure{public: fmt.Sprintf(format, args...), cause: cause})
 }
 
 // Explain returns the text of an error for administrators. It contains no secret.

@@ -114,9 +114,9 @@ func TestANodeWithAnotherKeyGeneratesNothing(t *testing.T) {
 		r := NewKeyring(b, stale)
 		for _, name := range []string{"default", "finance"} {
 			_, _, err := r.Generate(ctx, name)
-			wantError(t, err, oerr.KMSRefused, want)
+			wantError(t, err, oerr.KMSUnavailable, want)
 		}
-		wantError(t, r.Add(ctx, "more"), oerr.KMSRefused, want)
+		wantError(t, r.Add(ctx, "more"), oerr.KMSUnavailable, want)
 		cancelled, cancel := context.WithCancel(ctx)
 		cancel()
 		if _, _, err := r.Generate(cancelled, "default"); err == nil {
@@ -126,6 +126,40 @@ func TestANodeWithAnotherKeyGeneratesNothing(t *testing.T) {
 			t.Errorf("%d failures were counted", r.Failures())
 		}
 	}
+}
+
+func TestOnlyWhatEveryNodeWouldRefuseIsRefused(t *testing.T) {
+	c, ctx := iamtest.New(t, iamtest.Options{}), t.Context()
+	right, wrong, none := NewKeyring(openFile(t, oldLine), c.Source), NewKeyring(openFile(t, newLine), c.Source), NewKeyring(nil, c.Source)
+	unwrap := func(r *Keyring, name string, wrapped []byte) error {
+		_, err := r.Unwrap(ctx, name, wrapped)
+		return err
+	}
+	_, _, err := none.Generate(ctx, "default")
+	wantError(t, err, oerr.KMSRefused, "has no master key") // nor has any other node
+	_, wrapped, err := right.Generate(ctx, "default")
+	check(t, err)
+	wantError(t, unwrap(none, "default", wrapped), oerr.KMSUnavailable, "has no master key")
+	wantError(t, unwrap(none, "removed", wrapped), oerr.KMSRefused, "there is no master key")
+	wantError(t, unwrap(wrong, "default", wrapped), oerr.KMSUnavailable, "lacks version")
+	wantError(t, unwrap(wrong, "default", Abandon(wrapped)), oerr.KMSRefused, "lacks version")
+	check(t, unwrap(right, "default", Abandon(Abandon(wrapped))))
+
+	denied, inVault := NewKeyring(fakeVault(t, http.StatusForbidden, `{"errors":["permission denied"]}`), c.Source), []byte("vault:v1:AA==")
+	wantError(t, unwrap(denied, "default", inVault), oerr.KMSRefused, "may not use")
+	denied.SetOwnFaults([]string{"default"})
+	wantError(t, unwrap(denied, "default", inVault), oerr.KMSUnavailable, "may not use")
+	denied.SetOwnFaults(nil)
+	wantError(t, unwrap(denied, "default", inVault), oerr.KMSRefused, "may not use")
+
+	check(t, wrong.Remove(ctx, c.Source.View().MasterKeys["default"]))
+	check(t, wrong.Add(ctx, "default"))
+	wantError(t, unwrap(wrong, "default", wrapped), oerr.KMSRefused, "lacks version")
+}
+
+func TestARedirectNamesItsRemedy(t *testing.T) {
+	_, _, err := fakeVault(t, http.StatusTemporaryRedirect, "").generate(t.Context(), "a", "")
+	wantError(t, err, oerr.KMSUnavailable, "Vault Proxy")
 }
 
 func TestOnlyListedNamesWork(t *testing.T) {
@@ -232,7 +266,7 @@ func FuzzUnwrap(f *testing.F) {
 	f.Add(documentedVector(f)[:22])
 	f.Fuzz(func(t *testing.T, wrapped []byte) {
 		key, err := b.unwrap(t.Context(), sse.DefaultKeyName, wrapped)
-		if !oerr.Is(err, oerr.KMSRefused) && !bytes.Equal(key[:], bytes.Repeat([]byte{0x22}, 32)) {
+		if !Definite(err) && !bytes.Equal(key[:], bytes.Repeat([]byte{0x22}, 32)) {
 			t.Fatalf("got another key, and the error %v", err)
 		}
 	})

@@ -25,6 +25,7 @@ const (
 	vaultTimeout     = 5 * time.Second // of one call, including its wait for a connection
 	vaultConnections = 32
 	maxVaultReply    = 16 << 10
+	maxWrapped       = 512 // bytes that group 0 and buckets store of a wrapped key
 )
 
 // vault calls a transit engine. It never calls encrypt, which creates a key if the name is
@@ -35,20 +36,42 @@ type vault struct {
 	client *http.Client
 }
 
+func tokenFile(cfg Config) secretFile {
+	return newSecretFile("OBJ_KMS_VAULT_TOKEN_FILE", cfg.VaultTokenFile, cfg.DataDirs)
+}
+
+func readToken(f secretFile) (string, error) {
+	token, err := f.read()
+	if token = parse.Trim(token); err == nil && len(strings.Fields(token)) != 1 {
+		err = fmt.Errorf("%s: %s must contain one token and nothing else", f.setting, f.path)
+	}
+	return token, err
+}
+
+// readRoots returns nil, the system's roots, for an empty path.
+func readRoots(path string) (*x509.CertPool, error) {
+	if path == "" {
+		return nil, nil
+	}
+	pem, err := parse.PEMFile(path)
+	if err != nil {
+		return nil, fmt.Errorf("OBJ_KMS_VAULT_CA_FILE: %w", err)
+	}
+	roots := x509.NewCertPool()
+	if !roots.AppendCertsFromPEM(pem) {
+		return nil, fmt.Errorf("OBJ_KMS_VAULT_CA_FILE: %s has no PEM certificate", path)
+	}
+	return roots, nil
+}
+
 func openVault(cfg Config) (Backend, error) {
-	token := newSecretFile("OBJ_KMS_VAULT_TOKEN_FILE", cfg.VaultTokenFile, cfg.DataDirs)
+	token := tokenFile(cfg)
 	if _, err := token.read(); err != nil && !errors.Is(err, fs.ErrNotExist) { // the agent may still be logging in
 		return nil, err
 	}
-	var roots *x509.CertPool
-	if cfg.VaultCAFile != "" {
-		pem, err := parse.PEMFile(cfg.VaultCAFile)
-		if err != nil {
-			return nil, fmt.Errorf("OBJ_KMS_VAULT_CA_FILE: %w", err)
-		}
-		if roots = x509.NewCertPool(); !roots.AppendCertsFromPEM(pem) {
-			return nil, fmt.Errorf("OBJ_KMS_VAULT_CA_FILE: %s has no PEM certificate", cfg.VaultCAFile)
-		}
+	roots, err := readRoots(cfg.VaultCAFile)
+	if err != nil {
+		return nil, err
 	}
 	return &vault{cfg.VaultURL, token, &http.Client{
 		Timeout: vaultTimeout,
@@ -95,12 +118,9 @@ func (v *vault) rewrap(ctx context.Context, name, _ string, wrapped []byte) ([]b
 func (v *vault) call(ctx context.Context, action, name string, wrapped []byte, complete func(vaultData) bool) (vaultData, error) {
 	request := vaultData{Ciphertext: string(wrapped)}
 	if wrapped != nil && !request.hasWrapped() {
-		return vaultData{}, fail(oerr.KMSRefused, nil, "wrong master key: this node uses Vault, but needs version %s", Version(wrapped))
+		return vaultData{}, lacks(Version(wrapped), "this node uses Vault, but needs version %s")
 	}
-	token, err := v.token.read()
-	if token = parse.Trim(token); err == nil && len(strings.Fields(token)) != 1 {
-		err = fmt.Errorf("%s: %s must contain one token and nothing else", v.token.setting, v.token.path)
-	}
+	token, err := readToken(v.token)
 	if err != nil {
 		return vaultData{}, fail(oerr.KMSUnavailable, err, "this node cannot read its Vault token")
 	}
@@ -113,17 +133,32 @@ func (v *vault) call(ctx context.Context, action, name string, wrapped []byte, c
 		Errors []string
 	}
 	if json.Unmarshal(body, &reply) == nil && status == http.StatusOK && complete(reply.Data) {
+		if n := len(reply.Data.Ciphertext); n > maxWrapped {
+			return vaultData{}, fail(oerr.KMSRefused, nil, "Vault's key %q wraps a key into %d bytes, as large RSA keys do, "+
+				"but at most %d can be stored: create it with the type aes256-gcm96", name, n, maxWrapped)
+		}
 		return reply.Data, nil
 	}
-	said := strings.ReplaceAll(strings.Join(reply.Errors, "; "), token, "[token]")
+	return vaultData{}, vaultError(action, name, status, strings.ReplaceAll(strings.Join(reply.Errors, "; "), token, "[token]"))
+}
+
+// vaultError tells a revoked key from a fault of the node. Vault answers 403 both to a dead token
+// and to a key that its policy denies, and only its text differs.
+func vaultError(action, name string, status int, said string) error {
 	cause := fmt.Errorf("%s answered %d %.200q", action, status, strings.Join(strings.Fields(said), " "))
 	switch status {
 	case http.StatusForbidden:
-		return vaultData{}, fail(oerr.KMSRefused, cause, "this node's Vault token has expired, or may not use master key %q", name)
+		if strings.Contains(said, "invalid token") {
+			return fail(oerr.KMSUnavailable, cause, "this node's Vault token has expired or is invalid")
+		}
+		return fail(oerr.KMSRefused, cause, "this node's Vault token may not use master key %q", name)
 	case http.StatusBadRequest, http.StatusNotFound:
-		return vaultData{}, fail(oerr.KMSRefused, cause, "master key %q is missing, wrong or revoked in Vault", name)
+		return fail(oerr.KMSRefused, cause, "master key %q is missing, wrong or revoked in Vault", name)
+	case http.StatusTemporaryRedirect:
+		return fail(oerr.KMSUnavailable, cause, "Vault answered with a redirect, as a standby does, and nodes follow none: "+
+			"set OBJ_KMS_VAULT_URL to the active server or to a local Vault Proxy")
 	}
-	return vaultData{}, fail(oerr.KMSUnavailable, cause, "Vault gave no usable answer for master key %q", name)
+	return fail(oerr.KMSUnavailable, cause, "Vault gave no usable answer for master key %q", name)
 }
 
 func (v *vault) post(ctx context.Context, path, token string, data vaultData) (status int, body []byte, err error) {

@@ -1,6 +1,7 @@
 package kms
 
 import (
+	"bytes"
 	"maps"
 	"regexp"
 	"slices"
@@ -14,9 +15,36 @@ var wrappedPrefix = regexp.MustCompile(`^(file:[0-9a-f]{16}|vault:v[0-9]{1,9}):`
 
 const unknownVersion = "unknown"
 
+const abandonedMark = "abandoned:"
+
+// Abandon marks a wrapped bucket key as given up, so that rotations stop waiting for it. Nothing is
+// destroyed: the key still unwraps if its master key returns. It needs format.AbandonedKeys.
+func Abandon(wrapped []byte) []byte { return append([]byte(abandonedMark), unmarked(wrapped)...) }
+
+// Abandoned reports whether a wrapped key has the mark of Abandon.
+func Abandoned(wrapped []byte) bool { return bytes.HasPrefix(wrapped, []byte(abandonedMark)) }
+
+func unmarked(wrapped []byte) []byte { return bytes.TrimPrefix(wrapped, []byte(abandonedMark)) }
+
+// InFile reports whether a version is a line of the key file. All named keys share those.
+func InFile(version string) bool { return strings.HasPrefix(version, "file:") }
+
+// FileVersions returns the versions in this node's key file, in its order. With Vault there are none.
+func (r *Keyring) FileVersions() (versions []string, _ error) {
+	file, ok := r.backend.(keyFile)
+	if !ok {
+		return nil, nil
+	}
+	keys, err := file.keys()
+	for _, key := range keys {
+		versions = append(versions, fileVersion(key))
+	}
+	return versions, err
+}
+
 // Version names the version of the master key that a wrapped key needs, such as "vault:v2".
 func Version(wrapped []byte) string {
-	if m := wrappedPrefix.FindSubmatch(wrapped); m != nil {
+	if m := wrappedPrefix.FindSubmatch(unmarked(wrapped)); m != nil {
 		return string(m[1])
 	}
 	return unknownVersion
@@ -42,5 +70,5 @@ func Labels(v *cluster.View, uses map[string]map[string]int) []string {
 // an archived line for a restore does not want to rotate back to it. Vault's versions only rise.
 func Retired(v *cluster.View, version string) bool {
 	key := v.MasterKeys[sse.DefaultKeyName]
-	return key != nil && strings.HasPrefix(version, "file:") && slices.Contains(key.Former, version)
+	return key != nil && InFile(version) && slices.Contains(key.Former, version)
 }

@@ -65,6 +65,7 @@ type adminAPI struct {
 	admin.TrafficReporter
 	admin.NodeReporter
 	admin.KeyManager
+	admin.BucketKeyAbandoner
 	admin.KeyRotator
 }
 
@@ -115,7 +116,8 @@ func (p *process) newServices(ports *ports, s *storage) (*services, error) {
 		Pool: s.transport.RepairPool(), Engine: v.engine, Repair: v.repair, Progress: v.repair.MoveProgress,
 		StaleKeys: v.authority.Stale, UserName: v.authority.UserName, RDMA: ports.rdma.Info, S3RDMA: v.s3rdma.Info,
 		Links: s.transport.Links, Twins: s.guard.Twins, Sealing: v.sealer.State, S3Failing: ports.metrics.S3Failing, S3Throttled: ports.metrics.S3Throttled,
-		KeyProblem: v.masterKeys.Problem, Metrics: ports.registry, Log: cfg.Log})
+		KeyProblem: v.masterKeys.Problem, NamedKeys: v.masterKeys.NamedProblems, KeyReady: v.masterKeys.Ready,
+		Metrics: ports.registry, Log: cfg.Log})
 	v.reports = nodereport.New(nodereport.Deps{Self: self.ID, Version: cfg.Version, Settings: cfg.Settings, View: s.group0.View, Caller: caller,
 		Metrics: ports.registry, RDMA: ports.rdma.Info, S3RDMA: v.s3rdma.Info, RDMALog: &ports.rdmaLog})
 	v.traffic = traffic.New(traffic.Config{Self: self.ID, View: s.group0.View, Alive: s.liveness().Alive, Caller: caller, Meter: ports.metrics.Meter(),
@@ -220,7 +222,7 @@ func (p *process) serveClients(ctx context.Context, ports *ports, s *storage, v 
 	return ports.http.Start(httpserver.Deps{Settings: p.cfg.Settings, NodeName: self.Name, MaxFiles: ports.openFiles, Engine: v.engine,
 		Authority: v.authority, Audit: ports.audit.Record,
 		Buckets: v.control, Upgrader: v.control, Health: control.NewProbes(ctx, v.control), RDMA: overRDMA,
-		Admin: adminAPI{v.control, s.transport, v.fabric, v.backup, lossreport.New(s.router, s.group0, s.transport.Dialer()),
-			v.traffic, v.reports, v.masterKeys, v.rotation},
+		Admin: adminAPI{v.control, s.transport, v.fabric, v.backup, lossreport.New(s.router, s.group0, s.transport.Dialer(), v.masterKeys),
+			v.traffic, v.reports, v.masterKeys, v.masterKeys, v.rotation},
 		Metrics: ports.metrics, Registry: ports.registry, Fatal: p.fatal})
 }

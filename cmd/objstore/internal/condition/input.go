@@ -47,6 +47,8 @@ type Report struct {
 	Throttled int `json:"throttled,omitempty"`
 	// KeyProblem says why the node cannot use the default master key.
 	KeyProblem string `json:"key_problem,omitempty"`
+	// NamedKeyProblems is the same for a few of the other listed keys, by name.
+	NamedKeyProblems map[string]string `json:"named_key_problems,omitempty"`
 	// Sealing is the state of the secrets in the node's data folders.
 	Sealing Sealing `json:"sealing,omitempty"`
 }

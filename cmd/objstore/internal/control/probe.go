@@ -129,6 +129,9 @@ func (s *Service) probeReady(ctx context.Context) error {
 	if err := s.deps.StaleKeys(); err != nil {
 		return because("this node has not confirmed its access keys in time", err)
 	}
+	if err := s.deps.KeyReady(); err != nil {
+		return &s3.Unwell{Reason: err.Error()}
+	}
 	return because("most metadata groups did not answer", s.probeGroups(ctx, v, (len(v.Groups)-1)/2+1))
 }
 

@@ -99,6 +99,7 @@ type fourNodes struct {
 	driveState string
 	silent     []ident.Group
 	staleKeys  error
+	masterKey  error
 }
 
 func (f fourNodes) View() *cluster.View {
@@ -136,11 +137,12 @@ func TestANodeStaysReadyWhileItServesWhatTheOthersDo(t *testing.T) {
 		"one group is silent":    {fourNodes{driveState: "active", silent: []ident.Group{3}}, [3]bool{true, false, false}},
 		"most groups are silent": {fourNodes{driveState: "active", silent: []ident.Group{1, 2}}, [3]bool{}},
 		"group 0 is silent":      {fourNodes{driveState: "active", silent: []ident.Group{0}}, [3]bool{true, false, false}},
+		"only its key fails":     {fourNodes{driveState: "active", masterKey: errors.New("no key")}, [3]bool{false, true, true}},
 		"the keys are too old":   {fourNodes{driveState: "active", silent: []ident.Group{0}, staleKeys: errors.New("old")}, [3]bool{}},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			c := NewProbes(t.Context(), newService(Deps{Source: tc.fourNodes, Router: tc.fourNodes, Drives: tc.fourNodes,
-				StaleKeys: func() error { return tc.staleKeys }}, tc.drive))
+				StaleKeys: func() error { return tc.staleKeys }, KeyReady: func() error { return tc.masterKey }}, tc.drive))
 			for range 10 { // the answers must not depend on chance
 				ready, reads, all := c.Ready(t.Context()), c.ClusterReads(t.Context()), c.Cluster(t.Context())
 				if [3]bool{ready == nil, reads == nil, all == nil} != tc.want {

@@ -23,6 +23,7 @@ func (s *Service) ownStatus() condition.Report {
 	if s.deps.Sealing != nil {
 		st.Sealing = s.deps.Sealing()
 	}
+	st.NamedKeyProblems = s.deps.NamedKeys()
 	st.Drives, st.Warnings = s.deps.Drives.Status()
 	st.Reaches, st.Broken = describeLinks(s.deps.Links(), time.Now())
 	for _, t := range s.deps.Twins() {

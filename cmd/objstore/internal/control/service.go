@@ -88,6 +88,8 @@ type Deps struct {
 	S3Throttled  func() int
 	KeyProblem   func() string            // why this node cannot use the default master key, or ""
 	Sealing      func() condition.Sealing // may be nil
+	NamedKeys    func() (problems map[string]string)
+	KeyReady     func() error // fails while other nodes should serve in place of this one
 	Metrics      prometheus.Gatherer
 	Log          *slog.Logger
 }

@@ -28,6 +28,7 @@ type scan struct {
 	recovery *cluster.Recovery
 	merge    *merge
 	observer admin.RecoveryObserver
+	unusable map[ident.ID][]string // master keys, by bucket
 
 	mu struct {
 		sync.Mutex
@@ -136,7 +137,11 @@ func (x *scan) judgeRecord(ctx context.Context, b *blob) *admin.RecoveryFinding 
 	case !fits:
 		f.Detail = fmt.Sprintf("its placement group %d has another profile in the map", r.Blob.PG)
 	case f.Shards >= f.Needed && r.UploadID.IsZero():
-		x.add(&x.mu.summary.Readable, 1)
+		if x.lacksKey(ctx, r) {
+			x.add(&x.mu.summary.WithoutKey, 1)
+		} else {
+			x.add(&x.mu.summary.Readable, 1)
+		}
 		return nil
 	case f.Shards >= f.Needed && (x.lostNothing(b.group, r.Bucket) || x.running(v, r.Blob.WriterNode, r.Blob.WriterStart)):
 		x.add(&x.mu.summary.OpenUploadParts, 1)
@@ -162,6 +167,28 @@ func (x *scan) version(ctx context.Context, r *metadata.BlobRef) admin.VersionIn
 		return admin.VersionInfo{}
 	}
 	return control.DescribeVersion(&a.Versions[0])
+}
+
+// lacksKey reports whether a record may belong to a version whose master key cannot be used.
+func (x *scan) lacksKey(ctx context.Context, r *metadata.BlobRef) bool {
+	names := x.unusable[r.Bucket]
+	if len(names) == 0 {
+		return false
+	}
+	var name string
+	err := try(ctx, func(ctx context.Context) error {
+		a, err := x.router.QueryByID(ctx, r.Bucket, &metadata.Query{Op: metadata.QueryBlobVersions, Key: r.Key, Blobs: []ident.ID{r.Blob.ID}})
+		if err != nil || len(a.Versions) != 1 {
+			return err
+		}
+		a, err = x.router.QueryByID(ctx, r.Bucket, &metadata.Query{Op: metadata.QueryGetVersion, Key: r.Key,
+			Target: a.Versions[0].VersionID(), Select: metadata.PartSelection{By: metadata.SelectNone}})
+		if err == nil {
+			name = a.Version.Encryption.KeyName
+		}
+		return err
+	})
+	return err != nil || slices.Contains(names, name)
 }
 
 // matches reports whether the entry is a complete shard of the committed blob.

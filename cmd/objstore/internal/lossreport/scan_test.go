@@ -39,6 +39,10 @@ type world struct {
 	reported    string // the recovery that was marked as reported
 }
 
+func (*world) UnusableKeys(context.Context) (map[ident.ID][]string, []string, error) {
+	return nil, nil, nil
+}
+
 type noBuckets struct{}
 
 func (noBuckets) Create(context.Context, string, string) error { return nil }
@@ -175,7 +179,7 @@ func (w *world) misplace(b metadata.Blob) ident.Drive {
 // run returns a summary and its findings as sorted lines. Without confirm it is a report.
 func (w *world) run(pageSize int, confirm ...string) (admin.RecoverySummary, string) {
 	w.t.Helper()
-	s := New(w, w, w.drives)
+	s := New(w, w, w.drives, w)
 	s.pageSize, w.commands, w.reported = pageSize, nil, ""
 	var lines []string
 	o := admin.RecoveryObserver{Progress: func(admin.RecoveryProgress) {}, Finding: func(f admin.RecoveryFinding) error {
@@ -295,7 +299,7 @@ func TestMisplacedShardsAreAddedToTheMapAndBlockTheFinishUntilThen(t *testing.T)
 		t.Fatalf("the finish: %+v", s)
 	}
 	w.Edit(func(v *cluster.View) { v.Setting = nil })
-	if _, err := New(w, w, w.drives).RecoveryReport(t.Context(), admin.RecoveryObserver{}); !oerr.Is(err, oerr.PreconditionFailed) {
+	if _, err := New(w, w, w.drives, w).RecoveryReport(t.Context(), admin.RecoveryObserver{}); !oerr.Is(err, oerr.PreconditionFailed) {
 		t.Errorf("a report after the finish: %v", err)
 	}
 }
@@ -318,7 +322,7 @@ func TestShardsThatArriveAfterTheirDriveWasListedAreNotLost(t *testing.T) {
 	}
 	w.drives.SetFault(nil)
 	// The drives are listed as empty, as if the object had been written just afterwards.
-	x := &scan{Service: New(w, w, w.drives)}
+	x := &scan{Service: New(w, w, w.drives, w)}
 	x.merge = x.newMerge(w.View())
 	if f := x.judge(t.Context(), &blob{id: b.ID, record: &metadata.BlobRef{Blob: b}}); f != nil {
 		t.Errorf("after a write: %+v", f)
@@ -357,7 +361,7 @@ func TestAWindowIsBoundedByThePageSize(t *testing.T) {
 		w.put(w.saved, fmt.Sprint(i))
 	}
 	w.restore(cluster.SourceBackup)
-	s := New(w, w, w.drives)
+	s := New(w, w, w.drives, w)
 	s.pageSize = 8
 	total := 0
 	for m := s.newMerge(w.View()); total < 300; {

@@ -33,19 +33,26 @@ type Router interface {
 	QueryByID(ctx context.Context, bucket ident.ID, q *metadata.Query) (*metadata.Answer, error)
 }
 
+// Keys says which encrypted objects cannot be read.
+type Keys interface {
+	// UnusableKeys returns the names of the master keys that fail, by bucket, and the reasons.
+	UnusableKeys(context.Context) (names map[ident.ID][]string, reasons []string, _ error)
+}
+
 // Service implements admin.Recoverer.
 type Service struct {
 	router   Router
 	source   cluster.Source
 	dialer   shard.Dialer
+	keys     Keys
 	pageSize int // of each list
 }
 
 var _ admin.Recoverer = (*Service)(nil)
 
 // New returns a Service.
-func New(router Router, source cluster.Source, dialer shard.Dialer) *Service {
-	return &Service{router, source, dialer, 512}
+func New(router Router, source cluster.Source, dialer shard.Dialer, keys Keys) *Service {
+	return &Service{router, source, dialer, keys, 512}
 }
 
 // RecoveryStatus implements admin.Recoverer.
@@ -152,6 +159,9 @@ func (s *Service) compare(ctx context.Context, reconcile bool, o admin.RecoveryO
 	}
 	x := &scan{Service: s, recovery: v.Recovery, merge: s.newMerge(v), observer: o}
 	x.mu.misplaced, x.mu.missing = map[cluster.SlotMove]bool{}, map[ident.PG]*missingPG{}
+	if x.unusable, x.mu.summary.KeyProblems, err = s.keys.UnusableKeys(ctx); err != nil {
+		x.mu.summary.KeyProblems = []string{"the master keys could not be checked: " + oerr.StripOps(oerr.Message(err))}
+	}
 	if err := x.run(ctx); err != nil {
 		return admin.RecoverySummary{}, err
 	}

@@ -24,7 +24,7 @@ func TestTheReportNamesAnUnreadableNoncurrentVersion(t *testing.T) {
 	w.restore(cluster.SourceBackup)
 
 	var findings []admin.RecoveryFinding
-	summary, err := New(w, w, w.drives).RecoveryReport(t.Context(), admin.RecoveryObserver{Progress: func(admin.RecoveryProgress) {},
+	summary, err := New(w, w, w.drives, w).RecoveryReport(t.Context(), admin.RecoveryObserver{Progress: func(admin.RecoveryProgress) {},
 		Finding: func(f admin.RecoveryFinding) error { findings = append(findings, f); return nil }})
 	w.must(err)
 	var table strings.Builder

@@ -1,6 +1,7 @@
 package masterkey
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -28,6 +29,8 @@ const (
 type sample struct {
 	Name    string `json:"name"`
 	Wrapped []byte `json:"wrapped"`
+	// Only asks just whether the node can use the samples' keys. Release 0.3 ignores it, and tries all keys.
+	Only bool `json:"only,omitempty"`
 }
 
 // probe is a node's answer about one key. wire.MethodKeyProbe returns a list of them.
@@ -54,6 +57,9 @@ func (s *Service) handleProbe(ctx context.Context, _ wire.Peer, request []byte) 
 	}
 	ctx, cancel := context.WithTimeout(ctx, workTimeout)
 	defer cancel()
+	if len(samples) > 0 && samples[0].Only {
+		return s.probeOnly(ctx, samples)
+	}
 	if err := s.probing.take(ctx); err != nil {
 		return nil, err
 	}
@@ -74,6 +80,44 @@ func (s *Service) handleProbe(ctx context.Context, _ wire.Peer, request []byte) 
 		probes[i] = probe{keys[i].Name, newest, kms.Explain(err)}
 	})
 	return json.Marshal(probes)
+}
+
+// probeOnly answers a node whose keys fail. A failure that is known is not tried again, so an outage
+// of Vault does not multiply the calls to it. A success is always new.
+func (s *Service) probeOnly(ctx context.Context, samples []sample) ([]byte, error) {
+	known := s.health.Load()
+	probes := make([]probe, len(samples))
+	parallel.For(len(samples), concurrency, func(i int) {
+		name := samples[i].Name
+		if probes[i] = (probe{Name: name, Error: cmp.Or(known.problem, known.named[name])}); probes[i].Error == "" {
+			_, err := s.deps.Keyring.Unwrap(ctx, name, samples[i].Wrapped)
+			probes[i].Error = kms.Explain(err)
+		}
+	})
+	return json.Marshal(probes)
+}
+
+// usableElsewhere returns the names of those keys that some member can use now.
+func (s *Service) usableElsewhere(ctx context.Context, v *cluster.View, samples []sample) map[string]bool {
+	request, err := json.Marshal(samples)
+	if err != nil || len(samples) == 0 {
+		return nil
+	}
+	usable := map[string]bool{}
+	s.callAll(ctx, v, wire.MethodKeyProbe, request, func(_ string, reply []byte) error {
+		var probes []probe
+		err := json.Unmarshal(reply, &probes)
+		for _, p := range probes {
+			usable[p.Name] = usable[p.Name] || p.Error == ""
+		}
+		return err
+	})
+	return usable
+}
+
+// settle waits until every member has stored the keys that it has wrapped so far.
+func (s *Service) settle(ctx context.Context, v *cluster.View) (problems []string) {
+	return s.callAll(ctx, v, wire.MethodKeySettle, nil, func(string, []byte) error { return nil })
 }
 
 // callAll calls every member, and passes each reply to use. It describes the calls that failed.

@@ -1,21 +1,21 @@
-// Package masterkey serves objstore admin kms, and watches whether this node can use its master key.
+// Package masterkey serves objstore admin kms, and watches whether this node can use its master keys.
 //
-//	service.go  the status, and adding and removing keys
+//	service.go  adding and removing keys
+//	status.go   the status, and which versions may be deleted
+//	lost.go     bucket keys that cannot be unwrapped
 //	peers.go    what all nodes are asked
 //	buckets.go  passes over all bucket keys
 //	rotate.go   rotation
-//	watch.go    the periodic check, its log messages and metrics
+//	watch.go    the periodic check, the node's readiness, log messages and metrics
 package masterkey
 
 import (
 	"context"
 	"iter"
 	"log/slog"
-	"maps"
-	"slices"
+	"strings"
 	"sync/atomic"
 
-	"objstore/admin"
 	"objstore/cluster"
 	"objstore/internal/format"
 	"objstore/internal/ident"
@@ -29,6 +29,8 @@ import (
 type Buckets interface {
 	BucketKeys(context.Context) iter.Seq2[metadata.BucketKey, error]
 	RewrapBucketKey(context.Context, metadata.BucketKey) error
+	SetWrapping(ctx context.Context, old metadata.BucketKey, wrapped []byte) error
+	BucketKeyUsed(context.Context, metadata.BucketKey) (bool, error)
 }
 
 // Caller reaches every node, including this one.
@@ -46,12 +48,12 @@ type Deps struct {
 	Log     *slog.Logger
 }
 
-// Service implements admin.KeyManager. It is safe for concurrent use.
+// Service implements admin.KeyManager and BucketKeyAbandoner. It is safe for concurrent use.
 type Service struct {
 	deps Deps
 	// These admit one probe and one status, which leaves connections to Vault for S3 requests.
 	probing, checking turn
-	problem           atomic.Value // string; see Problem
+	health            atomic.Pointer[health]
 }
 
 // turn is a lock whose wait ends with a context.
@@ -71,7 +73,7 @@ func (t turn) release() { <-t }
 // New returns a service. Run keeps Problem current.
 func New(deps Deps) *Service {
 	s := &Service{deps: deps, probing: make(turn, 1), checking: make(turn, 1)}
-	s.problem.Store("")
+	s.health.Store(new(health))
 	return s
 }
 
@@ -83,54 +85,9 @@ func (s *Service) view(ctx context.Context) (*cluster.View, error) {
 	return v, v.Require(format.Encryption, "encryption")
 }
 
-// KMSStatus implements admin.KeyManager. Check values alone would miss a restored bucket that needs
-// a retired version. So every node tries one bucket key of each version, and this node tries all:
-// a key that was recreated in Vault reuses its version numbers.
-func (s *Service) KMSStatus(ctx context.Context) (status admin.KMSStatus, _ error) {
-	if err := s.checking.take(ctx); err != nil {
-		return status, err
-	}
-	defer s.checking.release()
-	v, err := s.view(ctx)
-	if err != nil {
-		return status, err
-	}
-	buckets, err := s.countBuckets(ctx)
-	if err != nil {
-		return status, err
-	}
-	nodes := s.survey(ctx, v, buckets.samples)
-	usable := func(key metadata.BucketKey) bool { return nodes.newest[key.Name] != "" }
-	tried, err := s.eachKey(ctx, usable, func(ctx context.Context, key metadata.BucketKey) error {
-		_, err := s.deps.Keyring.Unwrap(ctx, key.Name, key.Wrapped)
-		return err
-	})
-	if err != nil {
-		return status, err
-	}
-	status = s.describe(nodes, buckets.uses)
-	status.Problems, status.Untried = append(status.Problems, tried.problems...), tried.left
-	return status, nil
-}
-
-func (s *Service) describe(nodes survey, uses map[string]map[string]int) admin.KMSStatus {
-	listed := s.deps.Source.View().MasterKeys
-	names := slices.AppendSeq(slices.Collect(maps.Keys(uses)), maps.Keys(listed))
-	slices.Sort(names)
-	status := admin.KMSStatus{Keys: []admin.MasterKey{}, Problems: nodes.problems}
-	for _, name := range slices.Compact(names) {
-		key := admin.MasterKey{Name: name, Buckets: uses[name]}
-		if row := listed[name]; row != nil {
-			key.Version, key.Newest = kms.Version([]byte(row.Check)), nodes.newest[name]
-		}
-		status.Keys = append(status.Keys, key)
-	}
-	return status
-}
-
 // InUse names every version of a master key that the cluster needs. It works without the keys.
 func (s *Service) InUse(ctx context.Context) ([]string, error) {
-	buckets, err := s.countBuckets(ctx)
+	buckets, err := s.countBuckets(ctx, nil)
 	return kms.Labels(s.deps.Source.View(), buckets.uses), err
 }
 
@@ -149,16 +106,39 @@ func (s *Service) RemoveMasterKey(ctx context.Context, name string, force bool) 
 	if err != nil {
 		return err
 	}
-	key := v.MasterKeys[name]
-	if key == nil {
+	row := v.MasterKeys[name]
+	if row == nil {
 		return oerr.Errorf(op, oerr.NoSuchEntity, "there is no master key %.80q: see objstore admin kms status", name)
 	}
-	if !force {
-		if buckets, err := s.countBuckets(ctx); err != nil {
-			return err
-		} else if len(buckets.uses[name]) > 0 {
-			return oerr.Errorf(op, oerr.Conflict, "buckets need master key %s to read their objects: delete them, or pass --force", name)
+	if force {
+		return s.deps.Keyring.Remove(ctx, row)
+	}
+	keys, err := s.keysUnder(ctx, name)
+	if err != nil {
+		return err
+	}
+	var buckets []string
+	unused, v := s.unused(ctx, keys), s.deps.Source.View()
+	for _, key := range keys {
+		if b := v.ByID[key.Bucket]; b != nil && !unused[key.ID] && !kms.Abandoned(key.Wrapped) {
+			buckets = append(buckets, b.Name)
 		}
 	}
-	return s.deps.Keyring.Remove(ctx, key)
+	if len(buckets) > 0 {
+		return oerr.Errorf(op, oerr.Conflict, "these buckets use master key %s, or could not be searched in time: %s; "+
+			"pass --force to make what they encrypted with it unreadable", name, strings.Join(shorten(buckets), ", "))
+	}
+	return s.deps.Keyring.Remove(ctx, row)
+}
+
+func (s *Service) keysUnder(ctx context.Context, name string) (keys []metadata.BucketKey, _ error) {
+	for key, err := range s.deps.Buckets.BucketKeys(ctx) {
+		if err != nil {
+			return nil, err
+		}
+		if key.Name == name {
+			keys = append(keys, key)
+		}
+	}
+	return keys, nil
 }
