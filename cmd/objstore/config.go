@@ -25,10 +25,11 @@ func newConfig(e env) *cobra.Command {
 		Long: help(`
 Show each setting's value in the current environment, its default and the accepted values. A star marks values that
 differ from the default. Values are shown as objstore understood them: 1MB is 1000000. Secrets are hidden.
+Every file that a setting names is checked with your rights, so run this as the user of the service.
 
 Values marked (derived) come from this machine and this shell's limits, for a node with --drives data folders. A service
 may have other limits: objstore admin config shows the values of a running node.`,
-			"0  success", "2  a setting is unknown or invalid; every such setting is listed"),
+			"0  success", "2  a setting is unknown or invalid, or its file is unusable; every such setting is listed"),
 		Args: noArguments,
 		RunE: func(c *cobra.Command, _ []string) error { return runConfig(c.Context(), e, o) },
 	}
@@ -44,6 +45,9 @@ func runConfig(_ context.Context, e env, o *configOptions) error {
 	s, err := nodeSettings(e, o.drives)
 	if err != nil {
 		return err
+	}
+	if err := checkFiles(e, s); err != nil {
+		return usage(err)
 	}
 	for _, warning := range s.Warnings() {
 		fmt.Fprintln(e.err, "warning:", warning)
