@@ -18,8 +18,8 @@ const (
 	Declined  = "declined"  // reply 501
 	Denied    = "denied"    // 403, no reply header
 	Served    = "served"
-	Failed    = "failed"   // 500 with reply 500, or the client hung up
-	S3Error   = "s3_error" // an answer that HTTP would have got too, such as 404; no reply header
+	Failed    = "failed"   // 500 with reply 500
+	S3Error   = "s3_error" // an end that HTTP would have got too, such as 404 or a hang-up; no reply header
 )
 
 // Reasons, as the metric's label; a Server has its own besides.

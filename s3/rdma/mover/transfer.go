@@ -1,6 +1,7 @@
 package mover
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -124,7 +125,7 @@ func (m *transfer) Close() error {
 }
 
 func (m *transfer) ended(err error) {
-	if err == nil {
+	if err == nil || causeOf(err) == CauseStopped && errors.Is(err, context.Canceled) { // a hang-up is no failure
 		return
 	}
 	e := m.s.event(EventFailed, &m.t, err)
