@@ -101,6 +101,7 @@ type api struct {
 	recoverer Recoverer
 	reporter  TrafficReporter
 	keys      KeyManager
+	rotator   KeyRotator
 }
 
 // New returns the handler of the admin port.
@@ -116,6 +117,7 @@ func New(cfg Config, node Node) (http.Handler, error) {
 	a.recoverer, _ = node.(Recoverer)
 	a.reporter, _ = node.(TrafficReporter)
 	a.keys, _ = node.(KeyManager)
+	a.rotator, _ = node.(KeyRotator)
 	mux := http.NewServeMux()
 	mux.Handle("GET /metrics", admitScrapes(promhttp.HandlerFor(cfg.Metrics, promhttp.HandlerOpts{ErrorHandling: promhttp.ContinueOnError})))
 	mux.HandleFunc("GET /-/live", func(w http.ResponseWriter, _ *http.Request) { w.Write([]byte("ok\n")) })

@@ -50,7 +50,7 @@ func (c *Credential) OpenSecretWith(keys pki.Keyring, cluster ident.ID) (secret 
 			return secret, nil
 		}
 	}
-	if keys.Find(c.SealedUnder) == nil {
+	if !keys.Has(c.SealedUnder) {
 		return "", oerr.Errorf("cluster.open_secret", oerr.Unavailable, "the secret is sealed with key generation %d, but this node has %d",
 			c.SealedUnder, keys.Current.Number)
 	}

@@ -2,7 +2,8 @@
 // with the cluster's keyring and labelled with the cluster id. What it says is a hint and nothing more: it grants
 // nothing, moves no data and fences nobody; group 0 and certificates do.
 //
-// A *Gossip is safe for concurrent use. gossip.go has the life cycle, delegate.go what memberlist calls, log.go its log.
+// A *Gossip is safe for concurrent use. gossip.go has the life cycle, delegate.go what memberlist calls, log.go its log,
+// keys.go changes the keyring.
 package gossip
 
 import (
@@ -94,6 +95,7 @@ func (c Config) Validate() error {
 type Gossip struct {
 	cfg    Config
 	list   *memberlist.Memberlist
+	ring   *memberlist.Keyring
 	cancel context.CancelFunc
 	done   chan struct{} // closed when the joining goroutine has ended
 	rejoin chan struct{} // holds one pending Rejoin
@@ -153,7 +155,7 @@ func (g *Gossip) memberlistConfig() (*memberlist.Config, error) {
 	}
 	c.Name = memberName(cfg.Node)
 	c.Label = "objstore/" + cfg.Cluster.String()
-	c.Keyring = ring
+	c.Keyring, g.ring = ring, ring
 	c.Transport = cfg.Transport
 	c.ProbeInterval, c.ProbeTimeout, c.SuspicionMult = probeInterval, probeTimeout, suspicionMult
 	c.GossipInterval, c.PushPullInterval, c.TCPTimeout = gossipPace, pushPull, tcpTimeout

@@ -59,6 +59,11 @@ func (k Keyring) Accepted() []*Generation {
 	return slices.DeleteFunc([]*Generation{&k.Current, k.Next, k.Previous}, func(g *Generation) bool { return g == nil })
 }
 
+// Has reports whether Find would find a generation. It does not allocate.
+func (k Keyring) Has(number uint32) bool {
+	return k.Current.Number == number || k.Next != nil && k.Next.Number == number || k.Previous != nil && k.Previous.Number == number
+}
+
 // Find returns the generation with this number, or nil.
 func (k Keyring) Find(number uint32) *Generation {
 	for _, g := range k.Accepted() {

@@ -33,7 +33,8 @@ func newAdmin(e env) *cobra.Command {
 	}
 	addGroup(c, "Inspect", newAdminInfo(e), newAdminConfig(e), newAdminTraffic(e), newAdminObject(e), newAdminLost(e),
 		newAdminSpeedtest(e), newAdminDiagnose(e))
-	addGroup(c, "Change the cluster", newAdminNode(e), newAdminDrive(e), newAdminRebalance(e), newAdminProfile(e), newAdminUpgrade(e))
+	addGroup(c, "Change the cluster", newAdminNode(e), newAdminDrive(e), newAdminRebalance(e), newAdminProfile(e), newAdminUpgrade(e),
+		newAdminCluster(e))
 	addGroup(c, "Manage access and buckets", newAdminUser(e), newAdminGroup(e), newAdminKey(e), newAdminPolicy(e),
 		newAdminProvider(e), newAdminRole(e), newAdminBucket(e), newAdminKMS(e))
 	addGroup(c, "Back up and recover", newAdminBackup(e), newAdminRecovery(e))

@@ -5,14 +5,15 @@ import (
 	"time"
 
 	"objstore/cluster"
+	"objstore/cluster/pki"
 	"objstore/internal/ident"
 	"objstore/internal/oidc"
 )
 
 // Config is what an Authority needs.
 type Config struct {
-	Source  cluster.Source
-	SealKey []byte // the cluster's key for secrets in group 0
+	Source cluster.Source
+	Keys   func() pki.Keyring // the node's current keys, which seal secrets and session tokens
 	// MaxAge is how long a node that cannot reach group 0 trusts its copy. Zero is no limit.
 	MaxAge time.Duration
 	// Now is the wall clock for expiry and conditions; nil is time.Now. MaxAge always uses the monotonic clock.

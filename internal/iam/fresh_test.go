@@ -69,7 +69,7 @@ func TestANodeThatIsCutOffStopsAfterMaxAge(t *testing.T) {
 		wantKind(t, err, oerr.Unavailable)
 
 		advance(time.Second)
-		restarted := iam.New(iam.Config{Source: c.Source, SealKey: c.SealKey, MaxAge: time.Minute})
+		restarted := iam.New(iam.Config{Source: c.Source, Keys: c.Keys, MaxAge: time.Minute})
 		for _, a := range []*iam.Authority{c.Authority, restarted} {
 			for _, who := range []*iam.Identity{alice, root, nil} {
 				wantKind(t, a.Authorize(t.Context(), who, request("s3:GetObject data/k")), oerr.Unavailable)
@@ -111,7 +111,7 @@ func (s slowSource) Sync(ctx context.Context) (*cluster.View, error) {
 func TestAgeCountsFromTheStartOfARead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := iamtest.New(t, iamtest.Options{})
-		a := iam.New(iam.Config{Source: slowSource{c.Source}, SealKey: c.SealKey, MaxAge: 4 * time.Second})
+		a := iam.New(iam.Config{Source: slowSource{c.Source}, Keys: c.Keys, MaxAge: 4 * time.Second})
 		must(t, a.Authorize(t.Context(), c.Root(), request("s3:ListAllMyBuckets")))
 		advance(time.Second)
 		wantKind(t, a.Stale(), oerr.Unavailable)
@@ -124,7 +124,7 @@ func TestAgeCountsFromTheStartOfARead(t *testing.T) {
 func TestLookupsOfUnknownKeysAreBoundedAndShared(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := iamtest.New(t, iamtest.Options{})
-		a := iam.New(iam.Config{Source: slowSource{c.Source}, SealKey: c.SealKey})
+		a := iam.New(iam.Config{Source: slowSource{c.Source}, Keys: c.Keys})
 		results := make(chan error)
 		for range 100 {
 			go func() {
@@ -148,7 +148,7 @@ func TestLookupsOfUnknownKeysAreBoundedAndShared(t *testing.T) {
 func TestANodeThatIsCutOffDoesNotDelayOptionalChecksOrDiagnosis(t *testing.T) {
 	c := iamtest.New(t, iamtest.Options{})
 	root := c.Root()
-	a := iam.New(iam.Config{Source: c.Source, SealKey: c.SealKey, MaxAge: time.Minute})
+	a := iam.New(iam.Config{Source: c.Source, Keys: c.Keys, MaxAge: time.Minute})
 	optional := request("s3:ListAllMyBuckets")
 	optional.Optional = true
 	c.Source.Fail(errors.New("cut off"))

@@ -150,7 +150,10 @@ func (a *Authority) identityOf(v *cluster.View, c *cluster.Credential, u *cluste
 	if e, ok := a.identities.get(c.AccessKey); ok && e.credential == *c && e.identity.Principal == principal && slices.Equal(e.identity.RDMANetworks, networks) {
 		return e.identity, nil
 	}
-	secret, err := c.OpenSecret(a.cfg.SealKey, v.ClusterID)
+	secret, err := c.OpenSecretWith(a.cfg.Keys(), v.ClusterID)
+	if oerr.Is(err, oerr.Unavailable) {
+		return nil, oerr.Wrap("iam.identify", err)
+	}
 	if err != nil {
 		return nil, oerr.Errorf("iam.identify", oerr.Internal, "cannot read the secret of access key %s: %w", c.AccessKey, err)
 	}

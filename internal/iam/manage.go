@@ -201,10 +201,11 @@ func (a *Authority) createKey(ctx context.Context, op cluster.Op, args *cluster.
 		}
 		args.Key.Expires = req.Expires.UnixMilli()
 	}
-	if args.Key.Sealed, err = cluster.SealSecret(a.cfg.SealKey, v.ClusterID, accessKey, secret); err != nil {
+	current := a.cfg.Keys().Current
+	if args.Key.Sealed, err = cluster.SealSecret(current.SealKey, v.ClusterID, accessKey, secret); err != nil {
 		return Key{}, err
 	}
-	if err := a.exec(ctx, &cluster.Command{Op: op, IAM: args}); err != nil {
+	if err := a.exec(ctx, &cluster.Command{Op: op, IAM: args, KeyGeneration: current.Number}); err != nil {
 		return Key{}, err
 	}
 	v = a.cfg.Source.View()

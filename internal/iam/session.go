@@ -76,7 +76,7 @@ func (a *Authority) NewSession(ctx context.Context, who *Identity, req *SessionR
 		claims.expires = min(claims.expires, c.Expires/1000)
 	}
 	accessKey := iamapi.SessionKeyPrefix + rand.Text()[:20]
-	token, err := sealToken(a.cfg.SealKey, v.ClusterID, accessKey, claims)
+	token, err := sealToken(a.cfg.Keys().Current.SealKey, v.ClusterID, accessKey, claims)
 	if err != nil {
 		return Session{}, oerr.Wrap(op, err)
 	}
@@ -131,9 +131,10 @@ func (a *Authority) sessionClaims(ctx context.Context, req *SessionRequest) (*cl
 // session is an opened token. It says nothing about whether its key is still valid.
 type session struct {
 	claims
-	accessKey string
-	inline    *policy.Policy // nil if the session has no inline policy
-	last      atomic.Pointer[Identity]
+	accessKey   string
+	sealedUnder uint32         // the key generation that opened the token; the session ends with it
+	inline      *policy.Policy // nil if the session has no inline policy
+	last        atomic.Pointer[Identity]
 }
 
 // sessionIdentity returns a session's identity, or nil if its key or role is no longer valid.
@@ -160,13 +161,14 @@ func (a *Authority) sessionIdentity(v *cluster.View, s *session) (_ *Identity, e
 // openSession returns the session of a token that this cluster issued for accessKey and that has not expired.
 func (a *Authority) openSession(accessKey, token string) (*session, error) {
 	const op = "iam.identify"
+	keys := a.cfg.Keys()
 	s, ok := a.sessions.get(token)
-	if !ok {
-		c, ok := openToken(a.cfg.SealKey, a.cfg.Source.View().ClusterID, accessKey, token)
+	if !ok || !keys.Has(s.sealedUnder) {
+		c, generation, ok := openTokenWith(keys, a.cfg.Source.View().ClusterID, accessKey, token)
 		if !ok {
 			return nil, oerr.E(op, oerr.PermissionDenied, ErrInvalidToken)
 		}
-		s = &session{claims: *c, accessKey: strings.Clone(accessKey)}
+		s = &session{claims: *c, accessKey: strings.Clone(accessKey), sealedUnder: generation}
 		if c.policy != "" {
 			var err error
 			if s.inline, err = policy.Parse([]byte(c.policy), policy.Identity, ""); err != nil {

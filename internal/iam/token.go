@@ -82,6 +82,16 @@ func sealToken(sealKey []byte, clusterID ident.ID, accessKey string, c *claims) 
 	return base64.RawURLEncoding.EncodeToString(sealed), err
 }
 
+// openTokenWith is openToken with any of a node's seal keys. It also returns that key's generation.
+func openTokenWith(keys pki.Keyring, clusterID ident.ID, accessKey, token string) (*claims, uint32, bool) {
+	for _, g := range keys.Accepted() {
+		if c, ok := openToken(g.SealKey, clusterID, accessKey, token); ok {
+			return c, g.Number, true
+		}
+	}
+	return nil, 0, false
+}
+
 // openToken is the inverse of sealToken.
 func openToken(sealKey []byte, clusterID ident.ID, accessKey, token string) (*claims, bool) {
 	if len(token) > maxToken {

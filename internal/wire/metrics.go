@@ -27,7 +27,7 @@ const (
 )
 
 // maxMethod bounds the method table.
-const maxMethod = 64
+const maxMethod = 96
 
 // MethodMetrics counts one method.
 type MethodMetrics struct {

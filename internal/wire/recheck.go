@@ -34,12 +34,12 @@ func (s *Server) track(c net.Conn, state tls.ConnectionState) (end func()) {
 }
 
 // Recheck asks PeerOf again about a node's open connections, and closes those that it now refuses. When it returns
-// nil, no handler runs for them any more.
+// nil, no handler runs for them any more. Node 0 stands for all nodes.
 func (s *Server) Recheck(ctx context.Context, node ident.Node) error {
 	open := map[net.Conn]*memberConn{}
 	s.mu.Lock()
 	for c, m := range s.mu.members {
-		if m.node == node || m.node == 0 {
+		if node == 0 || m.node == node || m.node == 0 {
 			open[c] = m
 		}
 	}

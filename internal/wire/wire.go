@@ -17,6 +17,7 @@
 //	client.go   Client; link.go one connection to one peer; once.go a call without a Client (join)
 //	fetch.go    calls that read bulk data, on a connection of their own
 //	paths.go    Paths: how each peer is reached; conn.go dials on that path
+//	retire.go   replaces all outgoing connections after a change of certificates
 //	watch.go    chooses the path to one peer; probe.go the pings that it uses
 //	relay.go    a stream through a third member, both sides
 //	unsent.go   calls that are known not to have reached anybody
@@ -92,6 +93,8 @@ const (
 
 	MethodStanding Method = 62 // whether a node was removed, and the called node's advertised address; needs no certificate
 	MethodStart    Method = 63 // which start of the caller the called node accepts, and a claim to replace it (membership)
+
+	MethodKeyRotation Method = 72 // the called node saves the keys of a rotation's step, and reports them (keyrotation)
 )
 
 // Role says what a peer's certificate allows.

@@ -61,7 +61,7 @@ func New(t testing.TB, options Options) *Cluster {
 }
 
 func (c *Cluster) start() {
-	c.Authority = iam.New(iam.Config{Source: c.Source, SealKey: c.SealKey, MaxAge: c.options.MaxAge, Now: c.options.Now})
+	c.Authority = iam.New(iam.Config{Source: c.Source, Keys: c.Keys, MaxAge: c.options.MaxAge, Now: c.options.Now})
 	if err := c.Authority.Stale(); err != nil {
 		_, _ = c.Authority.Directory(context.Background()) // confirms the copy
 	}
@@ -146,3 +146,6 @@ func (c *Cluster) Identify(accessKey, sessionToken string) *iam.Identity {
 	}
 	return who
 }
+
+// Keys returns a keyring with SealKey, for iam.Config.
+func (c *Cluster) Keys() pki.Keyring { return pki.Keyring{Current: pki.Generation{SealKey: c.SealKey}} }

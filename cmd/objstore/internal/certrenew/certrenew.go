@@ -6,7 +6,6 @@ package certrenew
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"log/slog"
 	"time"
@@ -26,8 +25,8 @@ const (
 type Config struct {
 	Credentials *pki.Credentials
 	View        func() *cluster.View
-	// Save durably replaces pki.CredentialsFile in all of the node's data folders.
-	Save func(ctx context.Context, file json.RawMessage) error
+	// Save durably writes Credentials to all of the node's data folders.
+	Save func(ctx context.Context) error
 	Now  func() time.Time // nil means time.Now
 	Log  *slog.Logger
 }
@@ -88,11 +87,7 @@ func (r *Renewer) Check(ctx context.Context) error {
 		r.cfg.Log.Info("renewed the node certificate", "expires", creds.Expiry())
 	}
 	if r.unsaved {
-		file, err := creds.Encode()
-		if err != nil {
-			return err
-		}
-		if err := r.cfg.Save(ctx, file); err != nil {
+		if err := r.cfg.Save(ctx); err != nil {
 			return fmt.Errorf("the new certificate is in use but not saved: %w", err)
 		}
 		r.unsaved = false

@@ -2,7 +2,6 @@ package certrenew
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"log/slog"
 	"strings"
@@ -44,8 +43,8 @@ func newConfig(t *testing.T) (Config, string) {
 	res := state.Apply(cmd)
 	must(t, res.Err())
 	must(t, creds.Write(dir))
-	save := func(_ context.Context, file json.RawMessage) error {
-		return folder.WriteState(dir, pki.CredentialsFile, file)
+	save := func(context.Context) error {
+		return folder.WriteState(dir, pki.CredentialsFile, creds)
 	}
 	return Config{Credentials: creds, View: state.View, Save: save, Log: slog.New(slog.DiscardHandler)}, dir
 }
@@ -90,12 +89,12 @@ func TestRunRetriesUntilTheKeyIsThereAndTheCertificateIsSaved(t *testing.T) {
 			}
 			return view()
 		}
-		cfg.Save = func(ctx context.Context, file json.RawMessage) error {
+		cfg.Save = func(ctx context.Context) error {
 			if failures--; failures >= 0 {
 				return errors.New("the drive is full")
 			}
 			defer close(saved)
-			return save(ctx, file)
+			return save(ctx)
 		}
 		r := New(cfg)
 		if err := r.Check(t.Context()); err == nil || !strings.Contains(err.Error(), "--replace") {

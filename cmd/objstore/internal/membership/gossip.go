@@ -5,6 +5,7 @@ import (
 
 	"objstore/cluster/gossip"
 	"objstore/internal/ident"
+	"objstore/internal/oerr"
 )
 
 // StartGossip starts to hear which nodes seem to be up. That is only a hint, and decides no outcome. onReturn is called when
@@ -14,12 +15,8 @@ func (m *Member) StartGossip(bind string, onReturn func(ident.Node), onRefused f
 		bind = net.JoinHostPort("0.0.0.0", port)
 	}
 	self := m.id.Node
-	key := m.view().Secrets().GossipKey
-	if len(key) == 0 { // group 0 has not been read yet
-		key = m.id.Credentials.Gossip
-	}
 	g, err := gossip.Start(gossip.Config{Cluster: m.id.Credentials.Cluster, Node: self.ID, StartID: self.StartID, Bind: bind, Advertise: self.Gossip,
-		Keys: [][]byte{key}, Seeds: m.book.GossipSeeds, Log: m.log, Refused: onRefused,
+		Keys: m.id.Credentials.Keyring().GossipKeys(), Seeds: m.book.GossipSeeds, Log: m.log, Refused: onRefused,
 		OnChange: func(id ident.Node, alive bool) {
 			m.log.Info("node liveness changed", "node", id, "alive", alive)
 			m.book.LivenessChanged(id, alive)
@@ -31,6 +28,15 @@ func (m *Member) StartGossip(bind string, onReturn func(ident.Node), onRefused f
 		m.gossip.Store(g)
 	}
 	return g, err
+}
+
+// SetGossipKeys replaces the keys of a gossip that has started. Calls must not overlap.
+func (m *Member) SetGossipKeys(keys [][]byte) error {
+	g := m.gossip.Load()
+	if g == nil {
+		return oerr.Errorf("membership.gossip", oerr.Unavailable, "the node is still starting")
+	}
+	return g.SetKeys(keys)
 }
 
 // Liveness returns what gossip last heard of a node.
