@@ -18,6 +18,7 @@ type Settings struct {
 	S3Region           string // "" accepts any signing region
 	S3SigV2            bool
 	S3Domain           string // for virtual-host style requests; "" is path style only
+	TrustedProxies     string // ParseProxies reads it
 	S3ETag             string // "md5" or "fast"
 	RootAccessKey      string // "" generates one; used only when a cluster is made
 	RootSecretKey      string

@@ -93,6 +93,8 @@ func securityTable(s *Settings) []entry {
 			"Default lifetime of a join token."),
 		choiceEntry("OBJ_CONSOLE", &s.Console, "on",
 			"The web console on the admin port. It needs HTTPS except on loopback. `insecure` also allows plain HTTP from other machines.", "on", "off", "insecure"),
+		textEntry("OBJ_TRUSTED_PROXIES", &s.TrustedProxies, "", readList(ParseProxies),
+			"Addresses or networks of the proxies whose `X-Forwarded-For` and `X-Forwarded-Proto` count. Whoever connects from one can claim any address, so list no clients."),
 		switchEntry("OBJ_SHARD_TLS", &s.ShardTLS, "on",
 			"Encrypt shards sent over TCP. With `off`, nodes authenticate each connection and then send shards in plaintext."),
 	}

@@ -69,7 +69,7 @@ func (p *process) openPorts(ctx context.Context) (*ports, error) {
 	}
 	p.onClose(func() error { _ = o.internode.Close(); return nil }) // its server has closed it, unless the start failed
 	if o.http, err = httpserver.Listen(httpserver.Config{S3Addr: cfg.S3, AdminAddr: cfg.Admin, TLSCert: cfg.TLSCert, TLSKey: cfg.TLSKey,
-		Version: cfg.Version, Log: cfg.Log}); err != nil {
+		TrustedProxies: cfg.Settings.TrustedProxies, Version: cfg.Version, Log: cfg.Log}); err != nil {
 		return nil, Refused{err}
 	}
 	p.drain = o.http.Shutdown

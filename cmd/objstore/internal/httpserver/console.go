@@ -28,6 +28,7 @@ func (s *Server) withConsole(d *Deps, adminAPI, s3API http.Handler) (http.Handle
 		MemoryBytes: d.Settings.ConsoleBudgetBytes(),
 		Identify:    d.Authority.Identify,
 		Can:         offeredBy(d.Authority),
+		SignOn:      d.SignOn,
 		Audit:       d.Audit,
 		Now:         time.Now,
 	})

@@ -13,8 +13,10 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"objstore/admin"
+	"objstore/cmd/objstore/internal/console"
 	"objstore/internal/audit"
 	"objstore/internal/config"
+	"objstore/internal/forwarded"
 	"objstore/internal/iam"
 	"objstore/object"
 	"objstore/s3"
@@ -34,6 +36,7 @@ const (
 type Config struct {
 	S3Addr, AdminAddr string // ADDR:PORT to listen on
 	TLSCert, TLSKey   string // PEM files; "" serves plain HTTP
+	TrustedProxies    string // OBJ_TRUSTED_PROXIES
 	Version           string // of the binary
 	Log               *slog.Logger
 }
@@ -50,7 +53,8 @@ type Deps struct {
 	Health    s3.Health
 	Admin     admin.Node
 	Upgrader  admin.Upgrader
-	RDMA      rdma.Server // nil declines S3 over RDMA
+	RDMA      rdma.Server    // nil declines S3 over RDMA
+	SignOn    console.SignOn // of the console
 	Metrics   *admin.Metrics
 	Registry  prometheus.Gatherer
 	Fatal     func(error) // called when a listener fails; must not block
@@ -60,6 +64,7 @@ type Deps struct {
 type Server struct {
 	cfg                       Config
 	certificate               *certificate // nil without TLS
+	proxies                   *forwarded.Proxies
 	s3Listener, adminListener net.Listener
 	s3Server, adminServer     *http.Server // nil until Start
 	serving                   sync.WaitGroup
@@ -67,8 +72,11 @@ type Server struct {
 
 // Listen loads the TLS certificate and binds both ports. Connections wait until Start. Every error names the flag to correct.
 func Listen(cfg Config) (*Server, error) {
-	s := &Server{cfg: cfg}
-	var err error
+	trusted, err := config.ParseProxies(cfg.TrustedProxies)
+	if err != nil {
+		return nil, fmt.Errorf("OBJ_TRUSTED_PROXIES: %w", err)
+	}
+	s := &Server{cfg: cfg, proxies: forwarded.New(trusted)}
 	if s.s3Listener, err = net.Listen("tcp", cfg.S3Addr); err != nil {
 		return nil, fmt.Errorf("--s3: %w", err)
 	}
@@ -91,6 +99,10 @@ func (s *Server) Scheme() string {
 	}
 	return "http://"
 }
+
+// ProxyWarnings returns the peers whose requests a policy condition could not judge properly.
+// It may be called at any time, from any goroutine.
+func (s *Server) ProxyWarnings() []forwarded.Warning { return s.proxies.Warnings() }
 
 // Start builds the handlers and serves both ports in the background.
 func (s *Server) Start(d Deps) error {
@@ -157,7 +169,7 @@ const (
 const maxAdminConns = 1024
 
 func (s *Server) serve(l net.Listener, h http.Handler, connections int, limits func(*http.Server), fatal func(error)) *http.Server {
-	srv := &http.Server{Handler: h, MaxHeaderBytes: s3.MaxHeaderBytes, ErrorLog: slog.NewLogLogger(s.cfg.Log.Handler(), slog.LevelDebug)}
+	srv := &http.Server{Handler: s.proxies.Handler(h), MaxHeaderBytes: s3.MaxHeaderBytes, ErrorLog: slog.NewLogLogger(s.cfg.Log.Handler(), slog.LevelDebug)}
 	limits(srv)
 	trackRequests(srv)
 	l = newFairListener(newLingerListener(l), connections, s.cfg.Log)
