@@ -49,9 +49,10 @@ var (
 	unreleasedOps        []metadata.Op
 	unreleasedVersions   = map[metadata.Op]byte{metadata.OpPut: 4, metadata.OpDelete: 4, metadata.OpCompleteUpload: 4} // of released ops
 	unreleasedQueries    []metadata.QueryOp
-	unreleasedClusterOps []cluster.Op
-	unreleasedFields     = []string{".iam.role.claims.pattern"} // JSON paths in a cluster.Command, such as ".iam.role.name"
-	unreleasedFiles      []string                               // these refuse commands only at the new level, such as "cluster/owner.go"
+	unreleasedClusterOps = []cluster.Op{cluster.OpRotateKeys, cluster.OpResealKeys}
+	unreleasedFields     = []string{".key_generation", ".key_step", ".resealed", ".resealed.access_key", ".resealed.old", ".resealed.sealed",
+		".iam.role.claims.pattern"} // JSON paths in a cluster.Command, such as ".iam.role.name"
+	unreleasedFiles = []string{"cluster/rotation.go", "cluster/reseal.go"} // these refuse commands only at the new level, such as "cluster/owner.go"
 )
 
 // lastReleasedQuery is the highest query that a leader at format.Frozen must answer.
