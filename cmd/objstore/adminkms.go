@@ -67,7 +67,7 @@ func kmsRemoveCommand() accessCommand {
 	return accessCommand{use: "remove NAME", short: "revoke a named key, or give up a lost one", long: `
 Remove a master key from the cluster's list. Nothing is deleted from buckets, Vault or the key file.
 The objects of a named key become unreadable within OBJ_KMS_CACHE_TIME, until you add it again.
-The key named default is replaced by the one that the nodes now have.`,
+The key named default is replaced by the one that the nodes now have. That is refused while only some nodes have lost it.`,
 		example: "kms remove finance", absent: "no such key",
 		flags: func(c *cobra.Command) {
 			parse.BoolVar(c.Flags(), &force, "force", false, "remove the key although objects, uploads or bucket defaults use it")

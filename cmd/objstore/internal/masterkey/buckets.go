@@ -164,7 +164,7 @@ func (k failedKey) describe(bucket string) string {
 	return fmt.Sprintf("key %s of bucket %s: %s", k.Name, bucket, kms.Explain(k.err))
 }
 
-// shorten sorts texts about buckets, and limits their number.
+// shorten sorts texts, and limits their number.
 func shorten(texts []string) []string {
 	if slices.Sort(texts); len(texts) > maxBucketProblems {
 		return append(texts[:maxBucketProblems], fmt.Sprintf("and %d more", len(texts)-maxBucketProblems))

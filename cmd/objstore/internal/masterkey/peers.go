@@ -147,6 +147,7 @@ func members(v *cluster.View) []ident.Node {
 // survey is what the members say about the keys.
 type survey struct {
 	newest   map[string]string // of the keys that every member can use, with the same newest version
+	usable   map[string]bool   // the keys that at least one member can use
 	problems []string
 }
 
@@ -155,7 +156,7 @@ func (s *Service) survey(ctx context.Context, v *cluster.View, samples []sample)
 	if err != nil {
 		return survey{problems: []string{err.Error()}}
 	}
-	result := survey{newest: map[string]string{}}
+	result := survey{newest: map[string]string{}, usable: map[string]bool{}}
 	if v.MasterKeys[sse.DefaultKeyName] == nil {
 		if _, err := s.deps.Keyring.Verify(ctx, sse.DefaultKeyName); err != nil {
 			result.problems = []string{kms.Explain(err)}
@@ -172,6 +173,7 @@ func (s *Service) survey(ctx context.Context, v *cluster.View, samples []sample)
 	})...)
 	versions, all := map[string][]string{}, len(members(v))
 	for p, names := range nodes {
+		result.usable[p.Name] = result.usable[p.Name] || p.Error == ""
 		switch where := strings.Join(names, ", "); {
 		case p.Error != "":
 			result.problems = append(result.problems, fmt.Sprintf("key %s on %s: %s", p.Name, where, p.Error))

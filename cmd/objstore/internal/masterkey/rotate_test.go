@@ -338,7 +338,9 @@ func TestALostBucketKeyBlocksOnlyWhileItIsWanted(t *testing.T) {
 	n := r.nodes[1]
 	wantKind(t, n.AbandonBucketKey(ctx, "default", "data", true), oerr.Conflict) // it works
 	wantKind(t, n.AbandonBucketKey(ctx, "default", "other", true), oerr.NoSuchEntity)
-	r.install("b", 1, 2)
+	r.install("b", 1)
+	wantKind(t, n.RemoveMasterKey(ctx, "default", true), oerr.Conflict) // node 2 has it
+	r.install("b", 2)
 	wantKind(t, n.AbandonBucketKey(ctx, "default", "data", true), oerr.Conflict) // the node may be at fault
 	r.check(n.RemoveMasterKey(ctx, "default", true))
 	r.check(n.AddMasterKey(ctx, "default"))

@@ -21,6 +21,7 @@ import (
 	"objstore/internal/ident"
 	"objstore/internal/kms"
 	"objstore/internal/oerr"
+	"objstore/internal/sse"
 	"objstore/internal/wire"
 	"objstore/metadata"
 )
@@ -110,6 +111,11 @@ func (s *Service) RemoveMasterKey(ctx context.Context, name string, force bool) 
 	if row == nil {
 		return oerr.Errorf(op, oerr.NoSuchEntity, "there is no master key %.80q: see objstore admin kms status", name)
 	}
+	if name == sse.DefaultKeyName {
+		if err := s.checkReplaceable(ctx, v, row); err != nil {
+			return err
+		}
+	}
 	if force {
 		return s.deps.Keyring.Remove(ctx, row)
 	}
@@ -129,6 +135,16 @@ func (s *Service) RemoveMasterKey(ctx context.Context, name string, force bool) 
 			"pass --force to make what they encrypted with it unreadable", name, strings.Join(shorten(buckets), ", "))
 	}
 	return s.deps.Keyring.Remove(ctx, row)
+}
+
+// checkReplaceable guards the removal of the default key, after which the cluster adopts the key of
+// whichever node comes first. One node with a wrong key must not displace the right one.
+func (s *Service) checkReplaceable(ctx context.Context, v *cluster.View, row *cluster.MasterKey) error {
+	if nodes := s.survey(ctx, v, nil); nodes.usable[row.Name] && nodes.newest[row.Name] == "" {
+		return oerr.Errorf("kms.remove", oerr.Conflict, "master key %s is not lost, because some nodes can use it; fix the others: %s",
+			row.Name, strings.Join(shorten(nodes.problems), "; "))
+	}
+	return nil
 }
 
 func (s *Service) keysUnder(ctx context.Context, name string) (keys []metadata.BucketKey, _ error) {
