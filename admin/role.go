@@ -24,6 +24,9 @@ type (
 	Claim = iamapi.Claim
 )
 
+// KindProviderKeys is the notice that a node cannot fetch a provider's keys.
+const KindProviderKeys FindingKind = "provider_keys"
+
 // roleManager is an optional extension of IdentityManager.
 type roleManager interface {
 	CreateUserWithoutKey(ctx context.Context, name string, change AccessChange) (User, error)

@@ -7,6 +7,7 @@ import (
 	"objstore/cluster"
 	"objstore/internal/iam"
 	"objstore/internal/ident"
+	"objstore/internal/oidc"
 	"objstore/metadata"
 )
 
@@ -47,6 +48,8 @@ type Report struct {
 	Throttled int `json:"throttled,omitempty"`
 	// KeyProblem says why the node cannot use the default master key.
 	KeyProblem string `json:"key_problem,omitempty"`
+	// Providers has the OpenID Connect providers whose keys the node cannot fetch, by name.
+	Providers map[string]oidc.Outage `json:"providers,omitempty"`
 	// NamedKeyProblems is the same for a few of the other listed keys, by name.
 	NamedKeyProblems map[string]string `json:"named_key_problems,omitempty"`
 	// Sealing is the state of the secrets in the node's data folders.

@@ -24,6 +24,9 @@ func (s *Service) ownStatus() condition.Report {
 		st.Sealing = s.deps.Sealing()
 	}
 	st.NamedKeyProblems = s.deps.NamedKeys()
+	if s.deps.Providers != nil {
+		st.Providers = s.deps.Providers()
+	}
 	st.Drives, st.Warnings = s.deps.Drives.Status()
 	st.Reaches, st.Broken = describeLinks(s.deps.Links(), time.Now())
 	for _, t := range s.deps.Twins() {

@@ -19,6 +19,7 @@ import (
 	"objstore/cmd/objstore/internal/transport"
 	"objstore/internal/iam"
 	"objstore/internal/ident"
+	"objstore/internal/oidc"
 	"objstore/internal/wire"
 	"objstore/metadata"
 	"objstore/metadata/host"
@@ -89,7 +90,8 @@ type Deps struct {
 	KeyProblem   func() string            // why this node cannot use the default master key, or ""
 	Sealing      func() condition.Sealing // may be nil
 	NamedKeys    func() (problems map[string]string)
-	KeyReady     func() error // fails while other nodes should serve in place of this one
+	KeyReady     func() error                  // fails while other nodes should serve in place of this one
+	Providers    func() map[string]oidc.Outage // may be nil
 	Metrics      prometheus.Gatherer
 	Log          *slog.Logger
 }
