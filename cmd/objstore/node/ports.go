@@ -38,6 +38,8 @@ type ports struct {
 	rdmaLog    nodereport.Log
 	masterKeys kms.Backend  // nil if none is configured
 	nodeKey    *pki.NodeKey // the same
+
+	clientSecret func() (string, error) // of the console's single sign-on
 }
 
 func (p *process) openPorts(ctx context.Context) (*ports, error) {
@@ -57,6 +59,9 @@ func (p *process) openPorts(ctx context.Context) (*ports, error) {
 		return nil, Refused{err}
 	}
 	if o.nodeKey, err = secretfile.ReadNodeKey(cfg.Settings.NodeKeyFile, cfg.Dirs); err != nil {
+		return nil, Refused{err}
+	}
+	if o.clientSecret, err = kms.SecretReader("OBJ_CONSOLE_OIDC_SECRET_FILE", cfg.Settings.ConsoleOIDCSecretFile, cfg.Dirs); err != nil {
 		return nil, Refused{err}
 	}
 	if o.audit, err = auditlog.Open(cfg.Settings.AuditLog, cfg.Name, cfg.Log); err != nil {
