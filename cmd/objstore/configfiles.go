@@ -20,7 +20,8 @@ import (
 func checkFiles(e env, s *config.Settings) error {
 	dirs := strings.Fields(e.get("OBJSTORE_DIRS")) // set if the service's environment file was loaded
 	_, nodeKey := secretfile.ReadNodeKey(s.NodeKeyFile, dirs)
-	return errors.Join(nodeKey, checkAuditLog(s.AuditLog), kms.CheckFiles(kms.Config{KeyFile: s.KMSKeyFile,
+	_, clientSecret := kms.SecretReader("OBJ_CONSOLE_OIDC_SECRET_FILE", s.ConsoleOIDCSecretFile, dirs)
+	return errors.Join(nodeKey, clientSecret, checkAuditLog(s.AuditLog), kms.CheckFiles(kms.Config{KeyFile: s.KMSKeyFile,
 		VaultTokenFile: s.KMSVaultTokenFile, VaultCAFile: s.KMSVaultCAFile, DataDirs: dirs}))
 }
 
