@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -19,10 +20,11 @@ import (
 // migrateOptions are the flags of objstore migrate.
 type migrateOptions struct {
 	access
-	run                migrate.Options
-	buckets            [][]string
-	iam, adminEndpoint string
-	json, verbose      bool
+	run                      migrate.Options
+	buckets                  [][]string
+	iam, adminEndpoint       string
+	to                       string
+	json, verbose, anonymous bool
 }
 
 func newMigrate(e env) *cobra.Command {
@@ -31,19 +33,22 @@ func newMigrate(e env) *cobra.Command {
 		Use:   "migrate SOURCE",
 		Short: "copy buckets and users from MinIO or another S3 store",
 		Long: help(`
-Copy buckets into this cluster: their settings, all versions and delete markers in order, tags,
-retention, legal holds and encryption. Each copy is checked before it is committed. The source is
-only read. Run the command again to resume, or to catch up with the source.
+Copy buckets into this cluster: their settings, all versions and delete markers in order, times,
+tags, retention, legal holds and encryption. Each copy is checked before it is committed. The source
+is only read. Run the command again to resume or to catch up, and a last time with --finish.
 
 SOURCE is an alias of mc, or a URL. For a URL, set SOURCE_ACCESS_KEY_ID, SOURCE_SECRET_ACCESS_KEY
-and, if needed, SOURCE_SESSION_TOKEN and SOURCE_REGION. SOURCE/BUCKET selects one bucket.
-Use root's keys on both sides. All writes go through the first node of --endpoint or --dir.`,
-			"0  everything was carried over; the report lists what is different here",
+and, if needed, SOURCE_SESSION_TOKEN and SOURCE_REGION. SOURCE/BUCKET selects one bucket, and
+SOURCE/BUCKET/FOLDER one folder. With a folder, --prefix, --to or --anonymous, only objects are
+copied, and no settings. For a whole migration, use root's keys on both sides. All writes go through
+the first node of --endpoint or --dir.`,
+			"0  everything selected was carried over; the report lists what is different here",
 			"1  something failed, or the run ended early: keep the source",
 			"2  invalid flags or missing credentials",
 			"3  all objects are here, but a setting, an identity or a removal was not carried over"),
 		Example: `  objstore migrate old --dir /mnt/drive1 --iam old-iam-info.zip --dry-run
-  objstore migrate https://s3.example.com --endpoint http://10.0.0.1:9000 --bucket photos`,
+  objstore migrate https://s3.example.com --endpoint http://10.0.0.1:9000 --bucket photos
+  objstore migrate https://data.example.org/open/speech --anonymous --to datasets/speech --dir /mnt/drive1`,
 		Args: oneArgument("the source's mc alias or URL"),
 		RunE: func(c *cobra.Command, args []string) error { return runMigrate(c.Context(), e, o, args[0]) },
 	}
@@ -51,6 +56,12 @@ Use root's keys on both sides. All writes go through the first node of --endpoin
 	f := c.Flags()
 	f.Lookup("all-addresses").Hidden = true // one node takes all writes
 	parse.RepeatedVar(f, &o.buckets, "bucket", parse.List(parse.Bucket), "copy only these `buckets` (default: all)")
+	parse.Var(f, &o.run.Prefix, "prefix", "", parse.Verbatim, "copy only the keys of one bucket that start with this `text`")
+	parse.AppendVar(f, &o.run.Exclude, "exclude", migrate.ParseExclusion,
+		"leave alone the keys that match this `pattern`, such as BUCKET/KEY, 'logs/' or '*.tmp'; may be repeated")
+	parse.BoolVar(f, &o.run.Current, "current", false, "copy only the current version of each key")
+	parse.Var(f, &o.to, "to", "", parse.Verbatim, "copy one bucket's objects into this `bucket`, or into BUCKET/FOLDER")
+	parse.BoolVar(f, &o.anonymous, "anonymous", false, "read a public bucket without credentials")
 	parse.Var(f, &o.iam, "iam", "", parse.Path, "import identities from this `file` of 'mc admin cluster iam export'")
 	parse.Var(f, &o.adminEndpoint, "admin-endpoint", "", parse.Endpoint("9001"),
 		"`URL` of the admin port, for --iam and quotas without --dir")
@@ -59,6 +70,13 @@ Use root's keys on both sides. All writes go through the first node of --endpoin
 	parse.BoolVar(f, &o.run.Verify, "verify", false, "also read every version from both stores and compare the bytes")
 	parse.BoolVar(f, &o.run.Delete, "delete", false, "remove the copies of versions that the source no longer has")
 	parse.BoolVar(f, &o.run.Overwrite, "overwrite", false, "discard changes made here to the source's keys and settings")
+	parse.BoolVar(f, &o.run.BypassGovernance, "bypass-governance", false,
+		"let --delete and --overwrite override governance retention")
+	parse.BoolVar(f, &o.run.AcceptSource, "accept-source", false,
+		"let this source take the place of the one that earlier runs copied")
+	parse.BoolVar(f, &o.run.Finish, "finish", false, "if nothing fails, make later runs refuse")
+	parse.BoolVar(f, &o.run.IgnoreFinish, "ignore-finish", false, "run after --finish, which brings back what was deleted here")
+	parse.BoolVar(f, &o.run.NewTimes, "new-times", false, "give copies the time of the copy, not their original's")
 	parse.BoolVar(f, &o.run.ListedOnly, "listed-only", false, "do not search for keys that MinIO leaves out of listings")
 	parse.Var(f, &o.run.KMSKey, "kms-key", "", parse.Name, "use the master key of this `name` in place of the source's KMS keys")
 	parse.BoolVar(f, &o.run.IgnoreEncryption, "ignore-encryption", false,
@@ -68,15 +86,49 @@ Use root's keys on both sides. All writes go through the first node of --endpoin
 	return c
 }
 
+// selectKeys fills in what o.run copies, and where to. path is the BUCKET/FOLDER of the source.
+func (o *migrateOptions) selectKeys(path string) (err error) {
+	run := &o.run
+	run.Buckets = slices.Concat(o.buckets...)
+	bucket, folder, _ := strings.Cut(path, "/")
+	if bucket != "" && !slices.Contains(run.Buckets, bucket) {
+		run.Buckets = append(run.Buckets, bucket)
+	}
+	if folder != "" {
+		run.Prefix = strings.TrimSuffix(folder, "/*") + "/" + run.Prefix
+	}
+	if o.to != "" {
+		bucket, folder, _ = strings.Cut(strings.TrimPrefix(parse.Trim(o.to), "s3://"), "/")
+		if run.ToBucket, err = parse.Bucket(bucket); err != nil {
+			return fmt.Errorf("--to: %w", err)
+		}
+		if folder = strings.Trim(folder, "/"); folder != "" {
+			run.ToFolder = folder + "/"
+		}
+	}
+	switch {
+	case len(run.Buckets) != 1 && (run.Prefix != "" || o.to != ""), len(run.Buckets) == 0 && o.anonymous:
+		return errors.New("a folder, --prefix, --to and --anonymous apply to one bucket; name it as SOURCE/BUCKET")
+	case o.anonymous && o.iam != "":
+		return errors.New("--iam needs the source's root key, not --anonymous")
+	case run.BypassGovernance && !run.Delete && !run.Overwrite:
+		return errors.New("--bypass-governance has no effect without --delete or --overwrite")
+	}
+	return nil
+}
+
 // complete fills in the endpoints, buckets and identities of o.run.
 func (o *migrateOptions) complete(e env, source string) (err error) {
 	if o.run.KMSKey != "" && o.run.IgnoreEncryption {
 		return errors.New("--kms-key has no effect with --ignore-encryption; pass only one")
 	}
-	if o.run.Source, o.run.Buckets, err = resolveSource(e, source); err != nil {
+	var path string
+	if o.run.Source, path, err = resolveSource(e, source, o.anonymous); err != nil {
 		return err
 	}
-	o.run.Buckets = append(o.run.Buckets, slices.Concat(o.buckets...)...)
+	if err := o.selectKeys(path); err != nil {
+		return err
+	}
 	r, err := o.resolve(e)
 	if err != nil {
 		return err
@@ -117,6 +169,7 @@ func runMigrate(ctx context.Context, e env, o *migrateOptions, source string) er
 			fmt.Fprintf(e.err, "%s: %s: %s\n", level, terminal.Line(subject), terminal.Line(text))
 		}
 	}
+	o.run.OnWarning = func(text string) { fmt.Fprintf(e.err, "warning: %s\n", text) }
 	report, err := migrate.Run(ctx, o.run)
 	meter.Close()
 	if errors.Is(err, migrate.ErrSameStore) {
@@ -129,7 +182,7 @@ func runMigrate(ctx context.Context, e env, o *migrateOptions, source string) er
 	case err != nil:
 		return fmt.Errorf("%w; run the command again to resume", err)
 	case !report.Complete:
-		return fmt.Errorf("%d failed; fix the causes and run the command again", report.Count(migrate.Failed))
+		return fmt.Errorf("%d failed; fix the causes or leave those keys out with --exclude, and run the command again", report.Count(migrate.Failed))
 	case report.Count(migrate.Skipped) > 0:
 		return &exitError{exitAbsent, fmt.Errorf("%d not carried over; see the report", report.Count(migrate.Skipped))}
 	}

@@ -16,17 +16,20 @@ func TestMigrateFindsItsSourceAndNeverPrintsTheSecret(t *testing.T) {
 	}
 	keys := "SOURCE_ACCESS_KEY_ID=k SOURCE_SECRET_ACCESS_KEY=s"
 	for _, c := range []struct{ source, environ, want string }{
-		{"saved/photos/", "", "https://h a SECRET  [photos]"},
-		{"old", "MC_HOST_old=http://me@corp:s/+@x:token@h:1", "http://h:1 me@corp s/+@x token []"},
-		{"https://h/photos", keys, "https://h k s  [photos]"},
-		{"h", keys, "http://h:9000 k s  []"},
+		{"saved/photos/", "", "https://h a SECRET  photos"},
+		{"old", "MC_HOST_old=http://me@corp:s/+@x:token@h:1", "http://h:1 me@corp s/+@x token \n"},
+		{"https://h/photos", keys, "https://h k s  photos"},
+		{"h", keys, "http://h:9000 k s  \n"},
 		{"typo", "", "no credentials"},
-		{"saved/photos/2026", "", "whole buckets"},
+		{"saved/photos/2026", "", "SECRET  photos/2026"},
+		{"saved/mail/a@b", "", "mail/a@b"},
+		{"s3://photos", keys, "names no store"},
+		{"http://a:x/hunter2@h", "", "command line"},
 		{"http://a:hunter2@h", "", "command line"},
 		{"old", "MC_HOST_old=a:hunter2@h", "must have the form"},
 	} {
-		s, buckets, err := resolveSource(env{environ: append(strings.Fields(c.environ), "MC_CONFIG_DIR="+dir)}, c.source)
-		got := fmt.Sprintln(s.URL, s.AccessKey, s.SecretKey, s.SessionToken, buckets)
+		s, path, err := resolveSource(env{environ: append(strings.Fields(c.environ), "MC_CONFIG_DIR="+dir)}, c.source, false)
+		got := fmt.Sprintln(s.URL, s.AccessKey, s.SecretKey, s.SessionToken, path)
 		if err != nil {
 			got = err.Error()
 		}
@@ -40,7 +43,7 @@ func FuzzMigrateSource(f *testing.F) {
 	f.Add("old/b", "http://a:b@h")
 	dir := f.TempDir()
 	f.Fuzz(func(t *testing.T, source, alias string) {
-		s, _, err := resolveSource(env{environ: []string{"HOME=" + dir, "MC_HOST_old=" + alias}}, source)
+		s, _, err := resolveSource(env{environ: []string{"HOME=" + dir, "MC_HOST_old=" + alias}}, source, false)
 		if err == nil && (s.SecretKey == "" || strings.Contains(s.URL, "@")) {
 			t.Errorf("accepted %+v", s)
 		}

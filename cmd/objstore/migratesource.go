@@ -12,29 +12,30 @@ import (
 
 	"objstore/cmd/objstore/internal/migrate"
 	"objstore/internal/parse"
+	"objstore/internal/sigv4"
 )
 
 const sourceKeyAdvice = "set SOURCE_ACCESS_KEY_ID and SOURCE_SECRET_ACCESS_KEY, or name an alias of mc"
 
-// resolveSource reads the argument of migrate: an alias of mc or an address, and maybe a bucket.
-func resolveSource(e env, text string) (s migrate.Endpoint, buckets []string, err error) {
-	if strings.Contains(text, "@") {
-		return s, nil, errors.New("other users can see keys on the command line: " + sourceKeyAdvice)
-	}
+// resolveSource reads the argument of migrate: an alias of mc or an address, and maybe BUCKET/FOLDER.
+func resolveSource(e env, text string, anonymous bool) (s migrate.Endpoint, path string, err error) {
 	text = strings.TrimRight(parse.Trim(text), "/")
 	host := 0
 	if i := strings.Index(text, "://"); i >= 0 {
 		host = i + len("://")
 	}
-	if name, bucket, found := strings.Cut(text[host:], "/"); found {
-		if strings.Contains(bucket, "/") {
-			return s, nil, fmt.Errorf("%q names a folder, but only whole buckets can be migrated", text)
-		}
-		text, buckets = text[:host]+name, []string{bucket}
+	name, path, _ := strings.Cut(text[host:], "/")
+	switch {
+	case strings.Contains(name, "@") || strings.Contains(name, ":") && strings.Contains(path, "@"):
+		return s, "", errors.New("other users can see keys on the command line: " + sourceKeyAdvice +
+			"; give a folder whose name has an @ with --prefix")
+	case text[:host] == "s3://":
+		return s, "", errors.New("s3:// names no store; give its address, as in https://s3.amazonaws.com/BUCKET/FOLDER")
 	}
+	text = text[:host] + name
 	if !strings.ContainsAny(text, ":.") {
 		if s, err = mcAlias(e, text); err != nil {
-			return s, nil, err
+			return s, "", err
 		}
 	}
 	if strings.HasPrefix(s.URL, "https:") {
@@ -44,17 +45,18 @@ func resolveSource(e env, text string) (s migrate.Endpoint, buckets []string, er
 		s.URL, s.AccessKey = text, parse.Trim(e.get("SOURCE_ACCESS_KEY_ID"))
 		s.SecretKey, s.SessionToken = e.get("SOURCE_SECRET_ACCESS_KEY"), parse.Trim(e.get("SOURCE_SESSION_TOKEN"))
 	}
-	if s.AccessKey == "" || s.SecretKey == "" {
-		return s, nil, fmt.Errorf("no credentials for the source %q: %s", text, sourceKeyAdvice)
-	}
-	if _, err := parse.Secret(s.SecretKey); err != nil {
-		return s, nil, fmt.Errorf("the source's secret key: %w", err)
+	if s.Anonymous = anonymous; anonymous {
+		s.Credentials = sigv4.Credentials{}
+	} else if s.AccessKey == "" || s.SecretKey == "" {
+		return s, "", fmt.Errorf("no credentials for the source %q: %s; for a public bucket, pass --anonymous", text, sourceKeyAdvice)
+	} else if _, err := parse.Secret(s.SecretKey); err != nil {
+		return s, "", fmt.Errorf("the source's secret key: %w", err)
 	}
 	if s.URL, err = parse.Endpoint("9000")(s.URL); err != nil {
-		return s, nil, fmt.Errorf("the source's address: %w", err)
+		return s, "", fmt.Errorf("the source's address: %w", err)
 	}
 	s.Region = parse.Trim(e.get("SOURCE_REGION"))
-	return s, buckets, nil
+	return s, path, nil
 }
 
 func mcFolder(e env) string {
@@ -83,7 +85,10 @@ func mcAlias(e env, name string) (s migrate.Endpoint, err error) {
 		// The keys are not URL-encoded, and a secret may contain / and @.
 		scheme, rest, _ := strings.Cut(value, "://")
 		at := strings.LastIndex(rest, "@")
-		if at < 0 {
+		if at < 0 && strings.Contains(value, "://") { // a public store
+			s.URL = value
+			return s, nil
+		} else if at < 0 {
 			return s, fmt.Errorf("MC_HOST_%s must have the form https://ACCESS_KEY:SECRET_KEY@HOST", name)
 		}
 		s.URL = scheme + "://" + rest[at+1:]

@@ -224,7 +224,7 @@ func settings(r *rig) {
 	for days := 30; days < 33; days++ {
 		r.set(r.old, "settings", "tagging", tagSet("days", fmt.Sprint(days)))
 		r.set(r.old, "settings", "lifecycle", fmt.Sprintf(expireAfter, days, ""))
-		r.mentions(r.migrate(0, "--bucket=settings"), "expire later")
+		r.mentions(r.migrate(0, "--bucket=settings"), "days from the source's times")
 		r.holds("settings", "lifecycle", fmt.Sprintf("<Days>%d<", days))
 		r.holds("settings", "tagging", fmt.Sprintf("<Value>%d<", days))
 	}

@@ -215,7 +215,7 @@ func faultySource(r *rig) {
 			}
 		})
 	})
-	r.mentions(corrupt.migrate(1, "--bucket=faulty"), "do not match its ETag", "faulty/parts", "lifecycle setting waits")
+	r.mentions(corrupt.migrate(1, "--bucket=faulty"), "do not match its ETag", "faulty/parts")
 	if got := r.contents(r.new, "faulty"); len(got) > 0 {
 		r.Fatalf("corrupt data was committed: %v", got)
 	}

@@ -23,6 +23,7 @@ import (
 type server struct {
 	*minio.Client
 	url, accessKey, secretKey string
+	dir                       string // of MinIO's data
 }
 
 // rig is a source and a destination. mc and objstore migrate know them as "old" and "new".
@@ -73,7 +74,7 @@ func (r *rig) connect(url, accessKey, secretKey string) server {
 	c, err := minio.New(strings.TrimPrefix(url, "http://"), &minio.Options{
 		Creds: credentials.NewStaticV4(accessKey, secretKey, ""), Region: "us-east-1"})
 	r.check(err)
-	return server{c, url, accessKey, secretKey}
+	return server{Client: c, url: url, accessKey: accessKey, secretKey: secretKey}
 }
 
 func (r *rig) startMinIO(env ...string) server {
@@ -86,7 +87,8 @@ func (r *rig) startMinIO(env ...string) server {
 		endpoint, args = r.withoutTLS("https://"+addr, cert), append(args, "--certs-dir", filepath.Dir(cert.File))
 	}
 	s := r.connect(endpoint, "minio-root", rand.Text())
-	cmd := exec.Command(r.tool("minio"), append(args, dir+"/data"+r.minioDrives)...)
+	s.dir = dir + "/data"
+	cmd := exec.Command(r.tool("minio"), append(args, s.dir+r.minioDrives)...)
 	cmd.Env = append([]string{"HOME=" + dir,
 		"MINIO_ROOT_USER=" + s.accessKey, "MINIO_ROOT_PASSWORD=" + s.secretKey,
 		"MINIO_UPDATE=off", "MINIO_CALLHOME_ENABLE=off", "MINIO_BROWSER=off"}, env...)

@@ -12,10 +12,11 @@ import (
 )
 
 const (
-	modeHeader   = "X-Amz-Object-Lock-Mode"
-	untilHeader  = "X-Amz-Object-Lock-Retain-Until-Date"
-	holdHeader   = "X-Amz-Object-Lock-Legal-Hold"
-	bypassHeader = "X-Amz-Bypass-Governance-Retention"
+	tagCountHeader = "X-Amz-Tagging-Count"
+	modeHeader     = "X-Amz-Object-Lock-Mode"
+	untilHeader    = "X-Amz-Object-Lock-Retain-Until-Date"
+	holdHeader     = "X-Amz-Object-Lock-Legal-Hold"
+	bypassHeader   = "X-Amz-Bypass-Governance-Retention"
 
 	governance = "GOVERNANCE"
 	compliance = "COMPLIANCE"
@@ -30,6 +31,7 @@ type attributes struct {
 	tags        map[string]string
 	mode, until string // until is in timeLayout; both are empty once the retention has expired
 	hold        bool
+	partial     bool // the source refused to reveal some of them
 }
 
 func (a attributes) digest() string {
@@ -87,8 +89,15 @@ func (s *store) setTags(ctx context.Context, a address, tags map[string]string) 
 // caller may not see, so at the source it asks for each absent one, and gets an answer or a refusal.
 func (b *storedBucket) attributes(ctx context.Context, at address, h http.Header, source bool,
 ) (a attributes, err error) {
-	if h.Get("X-Amz-Tagging-Count") != "" || source && !servedByMinIO(h) { // MinIO always counts
-		if a.tags, err = b.tags(ctx, at); err != nil {
+	a.partial = b.locksUnknown
+	tolerate := func(err error) error {
+		if b.limited && denied(err) {
+			a.partial, err = true, nil
+		}
+		return err
+	}
+	if h.Get(tagCountHeader) != "" || source && !servedByMinIO(h) { // MinIO always counts
+		if a.tags, err = b.tags(ctx, at); tolerate(err) != nil {
 			return a, err
 		}
 	}
@@ -97,11 +106,12 @@ func (b *storedBucket) attributes(ctx context.Context, at address, h http.Header
 	}
 	lock := struct{ Mode, RetainUntilDate, Status string }{
 		h.Get(modeHeader), h.Get(untilHeader), h.Get(holdHeader)}
+	err = nil
 	if source && lock.Mode == "" {
-		err = b.decode(ctx, at, "retention", &lock)
+		err = tolerate(b.decode(ctx, at, "retention", &lock))
 	}
 	if source && lock.Status == "" && err == nil {
-		err = b.decode(ctx, at, "legal-hold", &lock)
+		err = tolerate(b.decode(ctx, at, "legal-hold", &lock))
 	}
 	if a.hold = strings.EqualFold(lock.Status, "ON"); lock.Mode == "" || err != nil {
 		return a, err
@@ -127,13 +137,29 @@ func (k *keySync) syncAttributes(ctx context.Context, l *local) error {
 		want.mode, want.until = "", ""
 	}
 	extended := have.extend(want)
+	if want.partial {
+		want = extended
+	}
 	if have.mode == compliance && (want.mode != compliance || want.until < have.until) {
 		k.note(Skipped, "has a compliance retention here that the source lacks")
 		want.mode, want.until = have.mode, have.until
 	}
-	if !k.Overwrite && have.digest() != l.stamp.attributes && extended.digest() != want.digest() {
-		k.note(Skipped, "has tags or a lock here that the source lacks; --overwrite replaces them")
+	switch {
+	case extended.digest() == want.digest(), l.own() && have.digest() == l.stamp.attributes:
+	case l.otherSource:
 		want = extended
+	case !k.Overwrite:
+		k.note(Skipped, "has tags or a lock here that the source lacks; --overwrite replaces the tags")
+		want = extended
+	default:
+		if extended.hold && !want.hold {
+			k.note(Skipped, "has a legal hold here that the source lacks; no flag lifts it")
+			want.hold = true
+		}
+		if extended.until != want.until && !k.BypassGovernance {
+			k.note(Skipped, "has a longer governance retention here; --bypass-governance replaces it with the source's")
+			want.mode, want.until = extended.mode, extended.until
+		}
 	}
 	if err := k.setAttributes(ctx, k.dst.at(k.key, l.version), have, want); err != nil {
 		return err

@@ -20,7 +20,7 @@ func TestAReadOnlyStoreSendsNoWrite(t *testing.T) {
 		t.Errorf("the store got %s", r.Method)
 	}))
 	defer server.Close()
-	s, err := openStore(t.Context(), "source", Endpoint{URL: server.URL}, true)
+	s, err := openStore(t.Context(), errSource, Endpoint{URL: server.URL}, true)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -47,20 +47,30 @@ func TestAConnectionFailsOnlyWhenNothingMoves(t *testing.T) {
 	})
 }
 
-func TestAnOutageEndsTheRunAfterBoundedRetries(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		ctx, stop := context.WithCancelCause(t.Context())
-		defer stop(nil)
-		m, attempts := &migration{stop: stop}, 0
-		for range maxOutages {
-			m.watchOutage(withRetries(ctx, func() error {
-				return withRetries(ctx, func() error { attempts++; return io.ErrUnexpectedEOF })
-			}))
-		}
-		if ctx.Err() == nil || attempts != maxOutages*maxAttempts {
-			t.Errorf("%v after %d attempts", ctx.Err(), attempts)
-		}
-	})
+func TestFailuresInARowEndTheRunOnlyInAnOutage(t *testing.T) {
+	for _, c := range []struct {
+		name         string
+		store, probe error
+		keys         int // until the run stops
+	}{
+		{"a store is down", errSource, io.EOF, outageProbeInterval},
+		{"the destination takes no write", errDestination, nil, maxFailedWrites},
+		{"objects are damaged", errSource, nil, 2 * maxFailedWrites},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			ctx, stop := context.WithCancelCause(t.Context())
+			defer stop(nil)
+			m, keys, attempts := &migration{stop: stop}, 0, 0
+			for ; ctx.Err() == nil && keys < 2*maxFailedWrites; keys++ {
+				m.watchOutage(withRetries(ctx, func() error {
+					return withRetries(ctx, func() error { attempts++; return (&store{name: c.store}).wrap(io.EOF) })
+				}), func() error { return c.probe })
+			}
+			if keys != c.keys || attempts != keys*maxAttempts {
+				t.Errorf("%s: %v after %d keys and %d attempts", c.name, ctx.Err(), keys, attempts)
+			}
+		})
+	}
 }
 
 func TestTheReportIsBoundedAndCountsEverything(t *testing.T) {

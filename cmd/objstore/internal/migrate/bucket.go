@@ -1,32 +1,37 @@
 package migrate
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"net/http"
 	"sync"
 	"sync/atomic"
-)
 
-const (
-	enabled   = "Enabled"
-	suspended = "Suspended"
+	"objstore/internal/lifecycle"
 )
 
 // bucketSync migrates one bucket.
 type bucketSync struct {
 	*migration
-	name     string
+	name     string // at the source
 	created  string // digest of the creation time at the source; empty if unknown
 	src, dst storedBucket
-	record   record
 	search   *hiddenSearch // nil if there is none
 
-	minio            bool // the source is MinIO
-	suspend          bool // versioning must be suspended at the end
-	defaultRetention bool // the bucket here has one
-	failed           atomic.Bool
+	record          record
+	recordName      string         // of its tag
+	finishedLengths map[string]int // of the finished prefixes, by the names of their tags
+
+	planRules
+	minio            bool        // the source is MinIO
+	empty            bool        // the bucket here was empty at the start
+	defaultRetention bool        // the bucket here has one
+	outdated         atomic.Bool // a key has failed, and may have the wrong current version here
+
+	expiry       *lifecycle.Schedule // of the bucket here; nil if it has none, or copies get new times
+	sourceExpiry bool                // those rules are the source's
 
 	defaultEncryption encryption // of the bucket here
 	probes            probes
@@ -34,8 +39,20 @@ type bucketSync struct {
 
 func (b *bucketSync) note(level Level, text string) { b.log.note(level, b.name, text) }
 
+func (b *bucketSync) copiesSettings() bool { return b.whole() && b.recordName == recordTag }
+
+func (b *bucketSync) migrate(ctx context.Context) {
+	err := b.run(ctx)
+	if errors.Is(err, ErrSameStore) {
+		b.stop(err)
+	} else if err != nil && ctx.Err() == nil {
+		b.note(Failed, err.Error())
+	}
+	b.watchOutage(err, func() error { return b.probeStores(ctx) })
+}
+
 func (b *bucketSync) run(ctx context.Context) error {
-	srcVersioning, _, err := b.src.load(ctx)
+	srcVersioning, err := b.loadSource(ctx)
 	if err != nil {
 		return err
 	}
@@ -46,14 +63,70 @@ func (b *bucketSync) run(ctx context.Context) error {
 	if err := b.identify(ctx); err != nil {
 		return err
 	}
-	settings, err := b.readSettings(ctx)
+	b.note(Changed, "copies have new version IDs; x-amz-meta-objstore-source holds the old ID and time")
+	if b.currentOnly && !b.Current {
+		b.note(Changed, "the source does not reveal whether it keeps older versions; only current ones are copied")
+	}
+	have := dstVersioning.child("Status").Text
+	final, err := b.finalVersioning(srcVersioning, have)
 	if err != nil {
 		return err
 	}
-	b.noteUnsupported(ctx)
-	if err := b.prepare(ctx, srcVersioning, dstVersioning); err != nil {
+	var settings []*setting
+	var tags map[string]string
+	if !b.copiesSettings() {
+		b.noteOmittedSettings(ctx)
+	} else if settings, tags, err = b.readSource(ctx); err != nil {
 		return err
 	}
+	if err := b.confirmSource(ctx); err != nil {
+		return err
+	}
+	if err := b.create(ctx, tags); err != nil {
+		return err
+	}
+	if err := b.enableVersions(ctx, have, final); err != nil {
+		return err
+	}
+	err = b.copyWithSettings(ctx, settings)
+	return cmp.Or(err, b.suspendAgain(ctx))
+}
+
+// readSource returns the settings and tags of the source's bucket.
+func (b *bucketSync) readSource(ctx context.Context) ([]*setting, map[string]string, error) {
+	settings, err := b.readSettings(ctx)
+	if err != nil {
+		return nil, nil, err
+	}
+	b.noteUnsupported(ctx)
+	tags, err := b.sourceTags(ctx)
+	return settings, tags, err
+}
+
+// create creates the bucket if it is absent, and gives it the source's tags unless they are nil.
+func (b *bucketSync) create(ctx context.Context, tags map[string]string) error {
+	if b.dst.absent && !b.DryRun {
+		err := withRetries(ctx, func() error {
+			_, _, err := b.dst.send(ctx, request{method: http.MethodPut, to: b.dst.self()})
+			return err
+		})
+		if err != nil && response(err).Code != "BucketAlreadyOwnedByYou" {
+			return fmt.Errorf("create the bucket: %w", err)
+		}
+		b.dst.absent = false
+	}
+	if tags == nil {
+		return nil
+	}
+	if err := b.syncTags(ctx, tags); err != nil {
+		return fmt.Errorf("tag the bucket: %w", err)
+	}
+	return nil
+}
+
+// copyWithSettings copies the keys between the settings that must precede them and the others.
+func (b *bucketSync) copyWithSettings(ctx context.Context, settings []*setting) error {
+	earlierRules := b.record["lifecycle"]
 	if err := b.syncEncryption(ctx); err != nil {
 		return err
 	}
@@ -68,120 +141,28 @@ func (b *bucketSync) run(ctx context.Context) error {
 	if hasQuota { // the new objects may need a raised one
 		b.syncQuota(ctx)
 	}
+	if err := b.loadExpiry(ctx, earlierRules); err != nil {
+		return err
+	}
 	if err := b.copyKeys(ctx); err != nil {
 		return err
 	}
-	if !hasQuota && !b.failed.Load() { // MinIO lets a bucket exceed its quota
+	if !hasQuota { // MinIO lets a bucket exceed its quota
 		b.syncQuota(ctx)
 	}
 	for _, s := range settings {
 		switch {
 		case s.early:
-		case b.failed.Load() && s.want != nil && (s.name == "lifecycle" || s.name == "policy"):
-			b.note(Failed, "the "+s.name+" setting waits until all objects are copied")
+		case b.outdated.Load() && s.want != nil && (s.name == "lifecycle" || s.name == "policy"):
+			b.note(Failed, "the "+s.name+" setting waits, because it would apply to an outdated version of a key that "+
+				"failed; fix that key, or leave it out with --exclude")
 		default:
 			if err := b.apply(ctx, s); err != nil {
 				return err
 			}
 		}
 	}
-	if b.suspend {
-		return b.setVersioning(ctx, suspended)
-	}
 	return nil
-}
-
-// load reads the bucket's versioning and object lock configuration.
-func (b *storedBucket) load(ctx context.Context) (versioning, lock element, err error) {
-	if err = b.decode(ctx, b.self(), "versioning", &versioning); err != nil {
-		return versioning, lock, err
-	}
-	status := versioning.child("Status").Text
-	if b.versioned = status == enabled || status == suspended; b.versioned {
-		err = b.decode(ctx, b.self(), "object-lock", &lock)
-	}
-	b.locking = lock.child("ObjectLockEnabled").Text == enabled
-	return versioning, lock, err
-}
-
-// identify finds out what the source is, and whether the bucket here is its copy. The source's
-// policy and lifecycle rules must not reach an unrelated bucket of the same name.
-func (b *bucketSync) identify(ctx context.Context) error {
-	there, here := b.src.first(ctx), b.dst.first(ctx)
-	if err := errors.Join(there.Err, here.Err); err != nil {
-		return err
-	}
-	if here.Key != "" && here.Key == there.Key && here.VersionID == there.VersionID &&
-		here.LastModified.Equal(there.LastModified) {
-		return ErrSameStore
-	}
-	// A proxy may replace the Server header.
-	b.minio = b.src.transport.sawMinIO.Load() || b.Identities != nil ||
-		there.Owner.DisplayName == "minio" || there.Owner.ID == "minio"
-	b.record = record{}
-	if !b.dst.absent {
-		tags, err := b.dst.tags(ctx, b.dst.self())
-		if err != nil {
-			return err
-		}
-		b.record = parseRecord(tags[recordTag])
-	}
-	from := digest(b.src.url.Host)
-	ours := b.record["from"] == from || b.created != "" && b.record["created"] == b.created
-	if !ours && here.Key != "" && !b.Overwrite {
-		return errors.New("a bucket of this name has objects here, and was not migrated from this source; " +
-			"--overwrite merges the two")
-	}
-	b.record["from"], b.record["created"] = from, b.created
-	return nil
-}
-
-// prepare creates the bucket, and lets it take versions and locks.
-func (b *bucketSync) prepare(ctx context.Context, srcVersioning, dstVersioning element) error {
-	tags, err := b.sourceTags(ctx)
-	if err != nil {
-		return err
-	}
-	if b.dst.absent && !b.DryRun {
-		err := withRetries(ctx, func() error {
-			_, _, err := b.dst.send(ctx, request{method: http.MethodPut, to: b.dst.self()})
-			return err
-		})
-		if err != nil && response(err).Code != "BucketAlreadyOwnedByYou" {
-			return fmt.Errorf("create the bucket: %w", err)
-		}
-		b.dst.absent = false
-	}
-	if err := b.saveRecord(ctx, tags); err != nil {
-		return fmt.Errorf("tag the bucket: %w", err)
-	}
-	for _, c := range srcVersioning.Children {
-		if c.XMLName.Local != "Status" && c.fingerprint() != "" && c.Text != "Disabled" && c.Text != "false" {
-			b.note(Skipped, "the versioning option "+c.XMLName.Local+" is not supported")
-		}
-	}
-	want, have := srcVersioning.child("Status").Text, dstVersioning.child("Status").Text
-	if b.suspend = !b.dst.locking && (want == suspended || want != enabled && have == suspended); b.suspend {
-		b.note(Changed, "null versions get an ID, so a write keeps them although versioning is suspended")
-	}
-	if (b.src.versioned || b.dst.versioned) && have != enabled {
-		if err := b.setVersioning(ctx, enabled); err != nil {
-			return err
-		}
-	}
-	if b.src.locking && !b.dst.locking && !b.DryRun {
-		doc := newElement("ObjectLockConfiguration", "", newElement("ObjectLockEnabled", enabled))
-		return b.dst.setDocument(ctx, b.dst.self(), "object-lock", doc.bytes())
-	}
-	return nil
-}
-
-func (b *bucketSync) setVersioning(ctx context.Context, status string) error {
-	if b.DryRun {
-		return nil
-	}
-	doc := newElement("VersioningConfiguration", "", newElement("Status", status))
-	return b.dst.setDocument(ctx, b.dst.self(), "versioning", doc.bytes())
 }
 
 func (b *bucketSync) copyKeys(ctx context.Context) error {
@@ -196,14 +177,16 @@ func (b *bucketSync) copyKeys(ctx context.Context) error {
 		}
 	}
 	var err, searchErr error
-	if b.minio && b.ListedOnly {
-		b.note(Changed, "with --listed-only, any key below another object, such as a/b beside a, may be missing")
-	} else if b.minio {
-		b.search, searchErr = startHiddenSearch(ctx, &b.src)
+	switch {
+	case !b.minio:
+	case b.ListedOnly || b.Source.Anonymous:
+		b.note(Changed, "MinIO does not list a key below another object, such as a/b beside a; any such key may be missing")
+	default:
+		searchErr = b.startSearch(ctx)
 	}
 	b.copyAll(ctx, func(enqueue func(pair)) {
 		err = merge(b.src.histories(ctx), b.dst.histories(ctx), func(p pair) {
-			if enqueue(p); b.search != nil && p.src != nil {
+			if enqueue(p); b.search != nil && p.src != nil { // a key outside the selection hides others too
 				b.search.below(p.key)
 			}
 		})
@@ -224,10 +207,21 @@ func (b *bucketSync) copyKeys(ctx context.Context) error {
 		return fmt.Errorf("could not search for keys that MinIO does not list, such as a/b beside a; "+
 			"use root's key, or --listed-only if there are none: %w", searchErr)
 	}
-	return context.Cause(ctx)
+	return cmp.Or(context.Cause(ctx), b.confirmSource(ctx))
 }
 
-// copyAll copies the keys that produce enqueues, and waits for them.
+func (b *bucketSync) startSearch(ctx context.Context) error {
+	above, err := b.objectAbovePrefix(ctx)
+	if err == nil {
+		b.search, err = startHiddenSearch(ctx, &b.src)
+	}
+	if err == nil && above != "" {
+		b.search.cover.emit(quoteGlob(above))
+	}
+	return err
+}
+
+// copyAll copies the selected keys among those that produce enqueues, and waits for them.
 func (b *bucketSync) copyAll(ctx context.Context, produce func(enqueue func(pair))) {
 	var workers sync.WaitGroup
 	pairs := make(chan pair, 1000) // a page, so that the next one is listed meanwhile
@@ -239,8 +233,16 @@ func (b *bucketSync) copyAll(ctx context.Context, produce func(enqueue func(pair
 		})
 	}
 	produce(func(p pair) {
-		if b.queued.Acquire(ctx, queueWeight(p)) == nil {
-			pairs <- p
+		switch p.src = b.selected(p.src); {
+		case p.src == nil && p.dst == nil && !p.unsure:
+		case b.selects(p.key):
+			if b.queued.Acquire(ctx, queueWeight(p)) == nil {
+				pairs <- p
+			}
+		case b.excludes(p.key):
+			b.log.note(Changed, b.name+"/"+p.key, "left out by --exclude")
+		case b.finished(p.key):
+			b.log.note(Changed, b.name+"/"+p.key, "left out, because its prefix was finished")
 		}
 	})
 	close(pairs)
@@ -255,12 +257,18 @@ func (b *bucketSync) copyKey(ctx context.Context, p pair) {
 	if ctx.Err() != nil {
 		return
 	}
-	k := &keySync{bucketSync: b, pair: p, key: p.key, known: map[string]*local{}, wrote: map[string]attributes{}}
+	k := b.newKeySync(p)
 	err := k.run(ctx)
 	b.progress.done.Add(work(p.src) - k.done.Load())
 	if err != nil && ctx.Err() == nil {
-		b.failed.Store(true)
-		k.note(Failed, err.Error())
+		if k.pair.dst != nil || k.copied > 0 || len(k.pair.src) > 1 && len(k.wrote) > 0 {
+			b.outdated.Store(true)
+		}
+		text := err.Error()
+		if k.blocked {
+			text += "; its newer versions wait for it, but --current copies the newest"
+		}
+		k.note(Failed, text)
 	}
-	b.watchOutage(err)
+	b.watchOutage(err, func() error { return b.probeStores(ctx) })
 }

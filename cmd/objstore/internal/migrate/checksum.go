@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"slices"
 	"strings"
 
 	"github.com/minio/minio-go/v7"
@@ -17,8 +18,13 @@ const (
 	addedChecksum = minio.ChecksumCRC32C
 )
 
-var checksumAlgorithms = []minio.ChecksumType{minio.ChecksumCRC64NVME, minio.ChecksumCRC32C,
-	minio.ChecksumCRC32, minio.ChecksumSHA256, minio.ChecksumSHA1}
+var (
+	// level4Algorithms are stored only by a destination at format level 4.
+	level4Algorithms = []minio.ChecksumType{minio.ChecksumSHA512, minio.ChecksumMD5,
+		minio.ChecksumXXHash64, minio.ChecksumXXHash3, minio.ChecksumXXHash128}
+	checksumAlgorithms = append([]minio.ChecksumType{minio.ChecksumCRC64NVME, minio.ChecksumCRC32C,
+		minio.ChecksumCRC32, minio.ChecksumSHA256, minio.ChecksumSHA1}, level4Algorithms...)
+)
 
 // checksum is an object's S3 checksum. Zero is none.
 type checksum struct{ algorithm, value string }
@@ -30,6 +36,17 @@ func checksumOf(h http.Header) checksum {
 		}
 	}
 	return checksum{}
+}
+
+// keptChecksum returns an original's checksum, if the destination can store it.
+func (k *keySync) keptChecksum(o *original) checksum {
+	c := checksumOf(o.header)
+	isNew := func(a minio.ChecksumType) bool { return a.String() == c.algorithm }
+	if !k.newestFormat && slices.ContainsFunc(level4Algorithms, isNew) {
+		k.note(Changed, "its "+c.algorithm+" checksum is not kept")
+		return checksum{}
+	}
+	return c
 }
 
 // composite reports whether c is a checksum of the parts' checksums, which holds only for the same parts.

@@ -50,6 +50,13 @@ func (k *keySync) describe(ctx context.Context, v version, h http.Header) (o *or
 		return nil, errChanged
 	}
 	o.attrs, err = k.src.attributes(ctx, k.src.at(k.key, v), h, true)
+	if o.attrs.partial && h.Get(tagCountHeader) != "" && len(o.attrs.tags) == 0 {
+		k.note(Skipped, "has tags that the source does not reveal")
+	}
+	if (o.attrs.mode != "" || o.attrs.hold) && !k.dst.locking && !k.mayConfigure() {
+		k.note(Skipped, "its retention or legal hold is not kept; enable object lock on the bucket here")
+		o.attrs.mode, o.attrs.until, o.attrs.hold = "", "", false
+	}
 	return o, err
 }
 
@@ -106,11 +113,14 @@ func metadataBytes(h http.Header) (n int) {
 // creationHeaders returns the headers that create a copy.
 func (k *keySync) creationHeaders(o *original, want expected) (http.Header, error) {
 	h, s := storedHeaders(o.header), newStamp(o.version, o.attrs)
-	h.Set(stampHeader, s.format(k.name, k.key, cmp.Or(want.etag, want.checksum.value)))
+	if s.source = k.record[idField]; k.currentOnly {
+		s.id = currentID
+	}
+	h.Set(stampHeader, s.format(k.dst.bucket, k.dst.stored(k.key), cmp.Or(want.etag, want.checksum.value)))
 	if metadataBytes(h) > metadata.MaxUserMeta {
 		h.Del(stampHeader) // an equal ETag then identifies the copy
 		if metadataBytes(h) > metadata.MaxUserMeta || want.etag != o.etag {
-			return nil, permanentf("its metadata does not fit into 2 KiB; shorten it at the source")
+			return nil, permanentf("its metadata does not fit into 2 KiB; shorten it at the source, or use --exclude")
 		}
 		k.note(Changed, "its metadata has no room for the original time and version ID")
 	}
@@ -157,13 +167,13 @@ func (k *keySync) noteChanges(o *original, etag string, here encryption) {
 	}
 }
 
-// copy adds a version on top of the current ETag, and returns the new one.
+// copy adds a version on top of the current ETag, and returns the new one. newer will follow it.
 //
 // The copy's ETag is known before it is written, and other bytes are never committed. Usually it
 // is the source's ETag, which checks the whole way from the first upload at no cost here. Where
 // that is no MD5, a separate read computes it. SSE-KMS gives the copy a random ETag, so there the
 // destination checks the MD5 of each request, and a checksum identifies the copy.
-func (k *keySync) copy(ctx context.Context, v version, current string) (etag string, err error) {
+func (k *keySync) copy(ctx context.Context, v version, newer []version, current string) (etag string, err error) {
 	var body io.ReadCloser
 	var h http.Header
 	inParts := strings.Contains(v.etag, "-") && v.size > 0 || v.size > maxPutBytes
@@ -179,6 +189,9 @@ func (k *keySync) copy(ctx context.Context, v version, current string) (etag str
 		defer body.Close()
 	}
 	o, err := k.describe(ctx, v, h)
+	if err == nil {
+		err = k.checkExpiry(o, newer)
+	}
 	if err == nil {
 		err = k.probeEncryption(ctx, o.target)
 	}
@@ -203,7 +216,7 @@ func (k *keySync) copy(ctx context.Context, v version, current string) (etag str
 func (k *keySync) copyWhole(ctx context.Context, o *original, body io.ReadCloser, current string,
 ) (string, error) {
 	var want expected
-	if c := checksumOf(o.header); !c.composite() {
+	if c := k.keptChecksum(o); !c.composite() {
 		want.checksum = c
 	}
 	sum, err := hex.DecodeString(o.etag)
@@ -232,7 +245,7 @@ func (k *keySync) copyWhole(ctx context.Context, o *original, body io.ReadCloser
 	if err != nil {
 		return "", err
 	}
-	maps.Copy(h, condition(current))
+	maps.Copy(h, k.stateTime(condition(current), o.version))
 	h.Set("Content-Md5", base64.StdEncoding.EncodeToString(sum))
 	if c := want.checksum; c.value != "" {
 		h.Set(checksumPrefix+c.algorithm, c.value)
@@ -270,7 +283,7 @@ func (r *sourceReader) Read(p []byte) (int, error) {
 	r.key.advance(int64(n))
 	r.key.progress.bytes.Add(int64(n))
 	if err != nil && !errors.Is(err, io.EOF) {
-		err = fmt.Errorf("read from the source: %w", err)
+		err = fmt.Errorf("read from the %w: %w", errSource, err)
 	}
 	return n, err
 }
@@ -285,7 +298,9 @@ func (k *keySync) open(ctx context.Context, o *original, s span) (io.ReadCloser,
 		h.Set("Range", fmt.Sprintf("bytes=%d-%d", s.offset, s.offset+s.size-1))
 	}
 	body, answer, err := k.src.get(ctx, k.src.at(k.key, o.version), h)
-	if err == nil && etagOf(answer) != etagOf(o.header) {
+	// For an empty, encrypted folder object, MinIO's HEAD and GET give different ETags.
+	bothEmpty := o.size == 0 && answer.Get("Content-Length") == "0"
+	if err == nil && etagOf(answer) != etagOf(o.header) && !bothEmpty {
 		body.Close()
 		return nil, errChanged
 	}

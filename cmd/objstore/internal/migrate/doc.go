@@ -5,14 +5,20 @@
 // retrying and catching up are the same operation. What it must remember is stored with the data:
 // a stamp on each copy, and a record in each bucket's tags.
 //
-//	migrate.go     a run: the choice of buckets, and progress
+//	migrate.go     a run: the choice of buckets, and progress; outage.go ends it early
+//	selection.go   which keys and versions it covers
 //	bucket.go      the order of work in one bucket
-//	settings.go    bucket settings and the record; document.go compares and translates them
+//	record.go      what a bucket remembers of each source
+//	identity.go    whether the source is the recorded one
+//	versioning.go  versioning and object lock of the bucket
+//	settings.go    its other settings; document.go compares and translates them
 //	quota.go       MinIO's bucket quota
 //	listing.go     listings, grouped by key and merged
 //	hidden.go      keys that MinIO does not list, with patterns.go and inspect.go
 //	plan.go        what to do with one key, as a pure function; key.go does it
+//	remove.go      every removal of a version, and its proof
 //	stamp.go       how a copy names its original
+//	times.go       modification times; expiry.go, their effect on lifecycle rules
 //	copy.go        one version's bytes; multipart.go for those in parts
 //	checksum.go    what a copy is checked against
 //	encryption.go  the encryption of buckets and copies

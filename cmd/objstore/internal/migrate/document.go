@@ -6,6 +6,7 @@ import (
 	"encoding/xml"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 )
 
@@ -114,8 +115,8 @@ func (e *element) remove(names ...string) (removed []string) {
 	return removed
 }
 
-// translateLifecycle leaves out the actions that objstore lacks, and says which. The result never
-// deletes more than the original. It is nil if no rule is left.
+// translateLifecycle leaves out the actions and rules that objstore refuses, and says which. The
+// result never deletes more than the original. It is nil if no rule is left.
 func translateLifecycle(doc []byte) (translated []byte, dropped []string, err error) {
 	var config element
 	if err := xml.Unmarshal(doc, &config); err != nil {
@@ -136,7 +137,13 @@ func translateLifecycle(doc []byte) (translated []byte, dropped []string, err er
 		for _, name := range names {
 			dropped = append(dropped, fmt.Sprintf("lifecycle rule %q: %s is not supported", rule.child("ID").Text, name))
 		}
-		if acts {
+		if !acts {
+			continue
+		}
+		if _, err := parseLifecycle(newElement("LifecycleConfiguration", "", rule).bytes()); err != nil {
+			dropped = append(dropped, fmt.Sprintf("lifecycle rule %q is left out: %s", rule.child("ID").Text,
+				strings.TrimPrefix(err.Error(), "Lifecycle rule 1: ")))
+		} else {
 			rules = append(rules, rule)
 		}
 	}

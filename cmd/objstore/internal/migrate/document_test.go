@@ -12,13 +12,17 @@ import (
 const vendorRules = `<LifecycleConfiguration xmlns="x"><ExpiryUpdatedAt>now</ExpiryUpdatedAt>
 <Rule><ID>cold</ID><Transition><Days>1</Days></Transition></Rule>
 <Rule><Filter><Unknown> a&amp;</Unknown></Filter><Expiration><Days>2</Days>
+<ExpiredObjectAllVersions>true</ExpiredObjectAllVersions></Expiration></Rule>
+<Rule><ID>many</ID><Status>Enabled</Status><Filter/><NoncurrentVersionExpiration><NoncurrentDays>1</NoncurrentDays>
+<NewerNoncurrentVersions>200</NewerNoncurrentVersions></NoncurrentVersionExpiration></Rule>
+<Rule><Status>Enabled</Status><Filter><Prefix> a&amp;</Prefix></Filter><Expiration><Days>2</Days>
 <ExpiredObjectAllVersions>true</ExpiredObjectAllVersions></Expiration></Rule></LifecycleConfiguration>`
 
 func TestLifecycleRulesLoseActionsButNeverConditions(t *testing.T) {
 	got, dropped, err := translateLifecycle([]byte(vendorRules))
-	want := "<LifecycleConfiguration><Rule><Filter><Unknown> a&amp;</Unknown></Filter>" +
+	want := "<LifecycleConfiguration><Rule><Status>Enabled</Status><Filter><Prefix> a&amp;</Prefix></Filter>" +
 		"<Expiration><Days>2</Days></Expiration></Rule></LifecycleConfiguration>"
-	if string(got) != want || len(dropped) != 2 || err != nil {
+	if string(got) != want || len(dropped) != 5 || err != nil {
 		t.Errorf("got %s, %q, %v", got, dropped, err)
 	}
 }

@@ -31,7 +31,7 @@ const (
 )
 
 var errCustomerKey = permanentf("it is encrypted with a customer's key (SSE-C); " +
-	"the key's owner must move it, and delete it at the source")
+	"the key's owner must copy it, and --exclude then leaves it alone")
 
 // encryption is SSE-S3, or SSE-KMS with a key's name. Zero is none.
 type encryption struct{ algorithm, key string }
@@ -93,7 +93,7 @@ func (b *bucketSync) syncEncryption(ctx context.Context) (err error) {
 			return err
 		}
 	}
-	if !b.IgnoreEncryption {
+	if !b.IgnoreEncryption && b.copiesSettings() {
 		var source element
 		if err := b.src.decode(ctx, b.src.self(), s.name, &source); err != nil {
 			return fmt.Errorf("%w; --ignore-encryption does not need this setting", err)

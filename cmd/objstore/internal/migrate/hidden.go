@@ -46,7 +46,7 @@ type hiddenSearch struct {
 
 // startHiddenSearch fails unless MinIO finds a known file by a pattern. The caller must call finish.
 func startHiddenSearch(ctx context.Context, b *storedBucket) (*hiddenSearch, error) {
-	s := &hiddenSearch{bucket: b}
+	s := &hiddenSearch{bucket: b, cover: patternCover{literal: len(b.prefix)}}
 	s.mu.keys = map[string]bool{}
 	err := b.inspect(ctx, ".minio.sys", "forma?.json", func(name string, _ io.Reader) error {
 		if drive, ok := strings.CutSuffix(name, ".minio.sys/format.json"); ok {

@@ -21,12 +21,17 @@ var errChanged = permanentf("it changed while it was copied; run the command aga
 // place, so that a second copy can always be removed.
 type keySync struct {
 	*bucketSync
-	pair   pair
-	key    string
-	known  map[string]*local     // by origin of the local version
-	wrote  map[string]attributes // by stamp.attempt: the originals' attributes
-	copied int64
-	done   atomic.Int64 // the work that already counts as progress
+	pair    pair
+	key     string
+	known   map[string]*local     // by origin of the local version
+	wrote   map[string]attributes // by stamp.attempt: the originals' attributes
+	copied  int64
+	blocked bool         // a version that failed has newer ones
+	done    atomic.Int64 // the work that already counts as progress
+}
+
+func (b *bucketSync) newKeySync(p pair) *keySync {
+	return &keySync{bucketSync: b, pair: p, key: p.key, known: map[string]*local{}, wrote: map[string]attributes{}}
 }
 
 func (k *keySync) note(level Level, text string) { k.log.note(level, k.name+"/"+k.key, text) }
@@ -73,12 +78,12 @@ func (k *keySync) run(ctx context.Context) error {
 func (k *keySync) lookupSource(ctx context.Context) ([]version, error) {
 	versions, err := k.src.lookup(ctx, k.key)
 	if err != nil || versions != nil || k.search == nil {
-		return versions, err
+		return k.selected(versions), err
 	}
 	if versions, err = k.search.lookup(ctx, k.key); versions != nil {
 		err = k.search.found(k.key)
 	}
-	return versions, err
+	return k.selected(versions), err
 }
 
 func (k *keySync) sync(ctx context.Context) error {
@@ -88,6 +93,11 @@ func (k *keySync) sync(ctx context.Context) error {
 	}
 	if err := k.checkConflicts(&p); err != nil {
 		return err
+	}
+	if k.mayDestroy(&p) {
+		if err := k.confirmSource(ctx); err != nil {
+			return err
+		}
 	}
 	if len(p.missing) > 0 {
 		if err := k.append(ctx, p.missing); err != nil {
@@ -110,6 +120,7 @@ func (k *keySync) sync(ctx context.Context) error {
 			}
 		}
 	}
+	k.noteTimes(p.matched)
 	for _, l := range p.matched {
 		if err := k.syncAttributes(ctx, l); err != nil {
 			return err
@@ -131,8 +142,9 @@ func (k *keySync) plan(ctx context.Context) (p plan, err error) {
 			return p, err
 		}
 	}
+	k.pair.src = k.withoutExpired(k.pair.src, dst)
 	for {
-		p = makePlan(k.pair.src, dst)
+		p = k.makePlan(k.pair.src, dst)
 		for i, l := range p.matched {
 			if err := k.compare(ctx, k.pair.src[i], l); err != nil {
 				return p, err
@@ -145,7 +157,8 @@ func (k *keySync) plan(ctx context.Context) (p plan, err error) {
 }
 
 func (k *keySync) inspect(ctx context.Context, v version) (*local, error) {
-	if l := k.known[v.origin()]; l != nil {
+	// Without versioning, a copy and its replacement can have the same time and ETag.
+	if l := k.known[v.origin()]; l != nil && v.id != "" {
 		return l, nil
 	}
 	l := &local{version: v, checked: v.marker}
@@ -168,7 +181,8 @@ func (k *keySync) inspect(ctx context.Context, v version) (*local, error) {
 		if l.encryption = encryptionOf(h); l.encryption.opaque() {
 			content = checksumOf(h).value
 		}
-		l.stamp, l.headers = parseStamp(h.Get(stampHeader), k.name, k.key, content), headersDigest(h)
+		l.stamp, l.headers = parseStamp(h.Get(stampHeader), k.dst.bucket, k.dst.stored(k.key), content), headersDigest(h)
+		l.otherSource = l.stamped() && l.stamp.source != k.record[idField]
 		l.original, l.written = k.wrote[l.stamp.attempt]
 		l.checked = l.written && !k.Verify
 	}
@@ -191,7 +205,7 @@ func (k *keySync) compare(ctx context.Context, v version, l *local) error {
 	}
 	same := l.size == v.size && l.headers == headersDigest(h)
 	exposed := o.encrypted() && l.encryption.algorithm == "" && !k.IgnoreEncryption
-	if exposed && k.Overwrite && !l.attrs.irremovable() {
+	if exposed && k.Overwrite && k.protection(l) == "" && !l.otherSource {
 		same = false
 	}
 	if same && k.Verify {
@@ -211,18 +225,26 @@ func (k *keySync) compare(ctx context.Context, v version, l *local) error {
 
 // checkConflicts refuses to add versions that would hide a user's, or end up out of order.
 func (k *keySync) checkConflicts(p *plan) error {
-	differs := func(l *local) bool { return l.differs }
+	if len(p.missing) == 0 {
+		return nil
+	}
+	for _, l := range p.misplaced {
+		if reason := k.protection(l); reason != "" {
+			return permanentf("its history here differs from the source's; %s", reason)
+		}
+	}
 	switch {
-	case len(p.missing) == 0:
-	case slices.ContainsFunc(p.misplaced, func(l *local) bool { return l.attrs.irremovable() }):
-		return permanentf("its history here differs from the source's, and is locked")
+	case slices.ContainsFunc(p.foreign, fromOtherSource):
+		return permanentf("another source's object has this key here, and no flag replaces it; " +
+			"copy into another folder with --to, leave the key out with --exclude, or delete it here")
 	case k.Overwrite:
-	case slices.ContainsFunc(p.misplaced, differs):
-		return permanentf("the bytes or metadata here differ from the source's; --overwrite replaces them")
+	case slices.ContainsFunc(p.misplaced, func(l *local) bool { return l.differs }):
+		return permanentf("the bytes or metadata here differ from the source's; " +
+			"--overwrite replaces them with the source's, and --exclude keeps them")
 	case p.foreign != nil:
-		return permanentf("it was written or deleted here; --overwrite replaces that with the source's")
+		return permanentf("it was written or deleted here; --overwrite discards that permanently, and --exclude keeps it")
 	case p.misplaced != nil:
-		return permanentf("an older version is missing here; --overwrite copies the history again")
+		return permanentf("an older version is missing here; --overwrite copies the history again, in place of the one here")
 	}
 	return nil
 }
@@ -233,15 +255,19 @@ func (k *keySync) append(ctx context.Context, missing []version) (err error) {
 	if n := len(k.pair.dst); n > 0 {
 		current = k.pair.dst[n-1].etag
 	}
-	for _, v := range missing {
+	for i, v := range missing {
 		done := Counts{Markers: 1}
 		if v.marker {
-			current, err = "", k.delete(ctx, version{etag: current})
+			h := http.Header{}
+			if current != "" {
+				h = condition(current)
+			}
+			current, err = "", k.delete(ctx, version{}, k.stateTime(h, v))
 		} else {
 			done = Counts{Versions: 1, Bytes: v.size}
-			current, err = k.copy(ctx, v, current)
+			current, err = k.copy(ctx, v, missing[i+1:], current)
 		}
-		if err != nil {
+		if k.blocked = err != nil && i < len(missing)-1; err != nil {
 			return err
 		}
 		k.log.add(done)
@@ -249,74 +275,4 @@ func (k *keySync) append(ctx context.Context, missing []version) (err error) {
 		k.copied++
 	}
 	return nil
-}
-
-// delete removes a version by its ID. Without one it deletes the key, if that has v's ETag.
-func (k *keySync) delete(ctx context.Context, v version) error {
-	if k.DryRun {
-		return nil
-	}
-	a, h := k.dst.at(k.key, v), http.Header{}
-	if v.id == "" && v.etag != "" {
-		h = condition(v.etag)
-	} else if v.id != "" && k.dst.locking {
-		h.Set(bypassHeader, "true")
-	}
-	_, _, err := k.dst.send(ctx, request{method: http.MethodDelete, to: a, query: a.query(""), header: h})
-	return err
-}
-
-// removeSurplus runs after all the source's versions are here, so a kill cannot lose one.
-func (k *keySync) removeSurplus(ctx context.Context, p *plan) error {
-	remove := p.redundant
-	switch others := slices.Concat(p.misplaced, p.foreign); {
-	case len(others) == 0:
-	case len(k.pair.src) == 0:
-		k.note(Changed, "exists only here, and is kept")
-	case k.Overwrite:
-		remove = append(remove, others...)
-	default:
-		k.note(Skipped, "has versions or delete markers that the source lacks; --overwrite removes them")
-	}
-	if k.Delete {
-		for _, l := range p.stale {
-			if err := k.confirmRemoved(ctx, l); err != nil {
-				return err
-			}
-		}
-		remove = append(remove, p.stale...)
-	} else if p.stale != nil {
-		k.note(Skipped, "removed at the source, but still here; --delete removes it")
-	}
-	for _, l := range remove {
-		lockedHere := l.attrs.mode != "" && !l.attrs.placeholder() && l.attrs.digest() != l.stamp.attributes
-		if l.attrs.irremovable() || lockedHere && !k.Overwrite {
-			k.note(Skipped, "has a locked version that the source lacks")
-			return nil // the markers above it must stay too
-		}
-		if err := k.delete(ctx, l.version); err != nil {
-			return err
-		}
-		k.log.add(Counts{Removed: 1})
-	}
-	return nil
-}
-
-// confirmRemoved asks for a copy's original: a store with failed drives may list too little.
-func (k *keySync) confirmRemoved(ctx context.Context, l *local) error {
-	if l.marker {
-		return nil
-	}
-	a := address{bucket: k.name, key: k.key}
-	if k.src.versioned {
-		a.version = l.stamp.id
-	}
-	_, err := k.src.head(ctx, a, 0)
-	if err == nil {
-		return permanentf("the source has a version that it does not list; the copy is kept")
-	}
-	if s := response(err).StatusCode; s == http.StatusNotFound || s == http.StatusMethodNotAllowed {
-		return nil // gone, or replaced by a null marker
-	}
-	return err
 }

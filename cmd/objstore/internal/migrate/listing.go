@@ -5,6 +5,7 @@ import (
 	"context"
 	"iter"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/minio/minio-go/v7"
@@ -39,18 +40,35 @@ func (h history) whole() bool {
 	return n > 0 && slices.IndexFunc(h.versions, func(v version) bool { return v.latest }) == n-1
 }
 
-// storedBucket is a bucket in one of the two stores.
+// storedBucket is a bucket in one of the two stores. Its methods take and return keys as the source
+// names them.
 type storedBucket struct {
 	*store
 	bucket    string
 	absent    bool
 	versioned bool // versioning is enabled or suspended
 	locking   bool // object lock is enabled
+
+	prefix               string // of the keys that are listed
+	sourceFolder, folder string // a key that starts with the first is stored with the second in its place
+
+	limited      bool // the caller may lack every right except listing and reading objects
+	locksUnknown bool // it may not read the object lock configuration
 }
 
 func (b *storedBucket) self() address { return address{bucket: b.bucket} }
 
-func (b *storedBucket) at(key string, v version) address { return address{b.bucket, key, v.id} }
+func (b *storedBucket) at(key string, v version) address {
+	return address{b.bucket, b.stored(key), v.id}
+}
+
+func (b *storedBucket) stored(key string) string {
+	return b.folder + strings.TrimPrefix(key, b.sourceFolder)
+}
+
+func (b *storedBucket) atSource(stored string) string {
+	return b.sourceFolder + strings.TrimPrefix(stored, b.folder)
+}
 
 func (b *storedBucket) entries(ctx context.Context, prefix string, page int) iter.Seq[minio.ObjectInfo] {
 	return func(yield func(minio.ObjectInfo) bool) {
@@ -58,7 +76,10 @@ func (b *storedBucket) entries(ctx context.Context, prefix string, page int) ite
 			return
 		}
 		for o := range b.client.ListObjectsIter(ctx, b.bucket, minio.ListObjectsOptions{
-			Recursive: true, WithVersions: b.versioned, Prefix: prefix, MaxKeys: page}) {
+			Recursive: true, WithVersions: b.versioned, Prefix: b.stored(prefix), MaxKeys: page}) {
+			if o.Key = b.atSource(o.Key); o.Key == "" && o.Err == nil {
+				continue // the folder's own object, which no key of the source becomes
+			}
 			if o.Err = b.wrap(o.Err); !yield(o) || o.Err != nil {
 				return
 			}
@@ -71,7 +92,7 @@ func (b *storedBucket) entries(ctx context.Context, prefix string, page int) ite
 
 // first returns the bucket's first entry, or zero if it is empty.
 func (b *storedBucket) first(ctx context.Context) minio.ObjectInfo {
-	for o := range b.entries(ctx, "", 1) {
+	for o := range b.entries(ctx, b.prefix, 1) {
 		return o
 	}
 	return minio.ObjectInfo{}
@@ -100,7 +121,7 @@ func (b *storedBucket) histories(ctx context.Context) iter.Seq2[history, error] 
 			slices.Reverse(done.versions)
 			return done.versions == nil || yield(done, nil)
 		}
-		for o := range b.entries(ctx, "", 0) {
+		for o := range b.entries(ctx, b.prefix, 0) {
 			if o.Err == nil && o.Key != h.key && !flush() {
 				return
 			}

@@ -1,6 +1,7 @@
 package migrate
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -11,6 +12,7 @@ import (
 	"time"
 
 	"golang.org/x/sync/semaphore"
+	"golang.org/x/sync/singleflight"
 
 	"objstore/admin"
 	"objstore/cmd/objstore/internal/minioiam"
@@ -19,7 +21,6 @@ import (
 
 const (
 	maxQueuedVersions = 100_000   // listed, and not yet done
-	maxOutages        = 10        // keys or buckets in a row, before the run gives up
 	versionWorkBytes  = 256 << 10 // what a version costs apart from its data, for progress
 	progressInterval  = 250 * time.Millisecond
 	countDelay        = 3 * time.Second // a shorter run needs no total
@@ -34,10 +35,23 @@ type Options struct {
 	Buckets             []string // empty for all
 	Concurrency         int      // keys at a time, and parts at a time
 
-	DryRun    bool // write nothing
-	Verify    bool // also read every version from both stores
-	Delete    bool // remove the copies of what the source no longer has
-	Overwrite bool // the source wins over changes made here
+	Prefix  string       // copy only the keys that start with it
+	Exclude []*Exclusion // leave these keys alone in both stores
+	Current bool         // copy no history
+
+	ToBucket string // if set, the one bucket is copied into this one, without its settings
+	ToFolder string // if set, ends with a slash and replaces the folder of Prefix in each key
+
+	DryRun           bool // write nothing
+	Verify           bool // also read every version from both stores
+	Delete           bool // remove the copies of what the source no longer has
+	Overwrite        bool // the source wins over changes made here
+	BypassGovernance bool // Delete and Overwrite also override a governance retention
+	AcceptSource     bool // the source takes the place of the recorded one
+	NewTimes         bool // copies get the time of their write
+
+	Finish       bool // if nothing fails, make later runs refuse
+	IgnoreFinish bool
 
 	ListedOnly bool // do not search for the keys that MinIO hides
 
@@ -50,6 +64,7 @@ type Options struct {
 	// These are called one at a time, and may be nil. share is 0 until the source has been counted.
 	OnProgress func(share float64, bytes int64)
 	OnNote     func(level Level, subject, text string)
+	OnWarning  func(text string) // for what is worth interrupting the run
 }
 
 // migration is what the buckets of a run share.
@@ -58,9 +73,13 @@ type migration struct {
 	source, destination *store
 	log                 *recorder
 	partSlots, queued   *semaphore.Weighted
+	bucketListing       singleflight.Group // of the source, which the workers share
 	outages             atomic.Int64
 	stop                context.CancelCauseFunc
 	progress            struct{ total, done, bytes atomic.Int64 }
+
+	newestFormat bool // the destination is known to be at format level 4 or higher
+	keepTimes    bool
 }
 
 // Run migrates. Failures of single buckets and keys are in the report; an error means that the run
@@ -71,114 +90,139 @@ func Run(ctx context.Context, o Options) (_ *Report, err error) {
 	}
 	m := &migration{Options: o, log: newRecorder(o.OnNote), queued: semaphore.NewWeighted(maxQueuedVersions),
 		partSlots: semaphore.NewWeighted(int64(o.Concurrency))}
-	if m.source, err = openStore(ctx, "source", o.Source, true); err != nil {
+	if m.source, err = openStore(ctx, errSource, o.Source, true); err != nil {
 		return nil, err
 	}
 	defer m.source.close()
-	if m.destination, err = openStore(ctx, "destination", o.Destination, o.DryRun); err != nil {
+	if m.destination, err = openStore(ctx, errDestination, o.Destination, o.DryRun); err != nil {
 		return nil, err
 	}
 	defer m.destination.close()
-	created, err := m.chooseBuckets(ctx)
+	buckets, err := m.chooseBuckets(ctx)
+	if err == nil {
+		err = m.preflight(ctx, buckets)
+	}
+	if err == nil {
+		err = m.probeTimes(ctx)
+	}
 	if err != nil {
 		return nil, err
 	}
-	names := slices.Sorted(maps.Keys(created))
-	report := &Report{DryRun: o.DryRun, Buckets: len(names)}
+	report := &Report{DryRun: o.DryRun, Buckets: len(buckets),
+		Partial: o.Prefix != "" || o.Exclude != nil || o.Current || o.Source.Anonymous}
 	var background sync.WaitGroup
 	defer background.Wait()
 	ctx, m.stop = context.WithCancelCause(ctx)
 	defer m.stop(nil)
 	if o.OnProgress != nil {
-		background.Go(func() { m.count(ctx, names) })
+		background.Go(func() { m.count(ctx, buckets) })
 		background.Go(func() { m.showProgress(ctx) })
 	}
 	if o.Identities != nil { // first, because bucket policies name users
 		r, err := minioiam.Import(ctx, o.Admin, o.Identities, minioiam.Options{DryRun: o.DryRun,
-			Source: m.source.url.Host, SourceKey: o.Source.AccessKey,
+			Source: m.source.url.Host, SourceKey: o.Source.AccessKey, AcceptSource: o.AcceptSource,
 			Endpoint: o.Destination.URL, Region: o.Destination.Region})
 		m.log.imported(r.Notes)
 		report.Identities = &Identities{r.Users, r.Groups, r.Keys, r.Policies, r.Changes}
 		if err != nil {
 			m.stop(fmt.Errorf("import identities: %w", err))
 		}
-	} else {
+	} else if m.whole() {
 		m.log.note(Changed, "identities", "users, keys and their policies are imported only with --iam")
 	}
-	for _, name := range names {
+	for _, b := range buckets {
 		if ctx.Err() == nil {
-			m.migrateBucket(ctx, name, created[name])
+			b.migrate(ctx)
 		}
 	}
-	err = context.Cause(ctx)
+	if err = context.Cause(ctx); err == nil {
+		m.noteUnusedExclusions()
+	}
 	m.log.finish(report, err == nil)
+	if o.Finish && report.Complete {
+		for _, b := range buckets {
+			if err := b.finish(ctx); err != nil {
+				return report, fmt.Errorf("mark %s as finished, which needs --ignore-finish if others are: %w", b.name, err)
+			}
+		}
+		report.Finished = !o.DryRun
+	}
 	return report, err
 }
 
-func (m *migration) migrateBucket(ctx context.Context, name string, created time.Time) {
-	b := &bucketSync{migration: m, name: name, src: storedBucket{store: m.source, bucket: name},
-		dst: storedBucket{store: m.destination, bucket: name}}
+// whole reports whether the run migrates buckets with their settings, as opposed to adding objects to one.
+func (m *migration) whole() bool { return m.Prefix == "" && m.ToBucket == "" && !m.Source.Anonymous }
+
+// newBucketSync takes the bucket's creation time at the source, which is zero if unknown.
+func (m *migration) newBucketSync(name string, created time.Time) *bucketSync {
+	b := &bucketSync{migration: m, name: name, created: creationDigest(created),
+		src: storedBucket{store: m.source, bucket: name, prefix: m.Prefix,
+			limited: m.Source.Anonymous || m.Current && !m.whole()},
+		dst: storedBucket{store: m.destination, bucket: cmp.Or(m.ToBucket, name), prefix: m.Prefix}}
+	if m.ToFolder != "" {
+		b.dst.sourceFolder, b.dst.folder = folderOf(m.Prefix), m.ToFolder
+	}
 	b.probes.results = map[encryption]error{}
-	if created.Unix() > 0 {
-		b.created = digest(created.UTC().Format(timeLayout))
-	}
-	b.note(Changed, "copies have new version IDs and modification times; "+
-		"x-amz-meta-objstore-source holds the old ones")
-	err := b.run(ctx)
-	if errors.Is(err, ErrSameStore) {
-		m.stop(err)
-	} else if err != nil && ctx.Err() == nil {
-		b.note(Failed, err.Error())
-	}
-	m.watchOutage(err)
+	return b
 }
 
-// chooseBuckets returns the buckets to copy, with their creation times where those are known.
-func (m *migration) chooseBuckets(ctx context.Context) (map[string]time.Time, error) {
+// sourceBuckets returns the creation times of the buckets that the source lists.
+func (m *migration) sourceBuckets(ctx context.Context) (map[string]time.Time, error) {
+	all := map[string]time.Time{}
+	if m.Source.Anonymous {
+		return all, nil
+	}
 	there, err := m.source.client.ListBuckets(ctx)
 	if err != nil && (len(m.Buckets) == 0 || response(err).Code != "AccessDenied") {
 		return nil, fmt.Errorf("list the buckets of %s: %w", m.Source.URL, m.source.wrap(err))
+	}
+	for _, b := range there {
+		all[b.Name] = b.CreationDate
+	}
+	if len(m.Buckets) == 0 && len(all) == 0 && m.Identities == nil {
+		return nil, errors.New("the source lists no bucket for this key; use its root key, or --bucket")
+	}
+	return all, nil
+}
+
+// chooseBuckets returns the buckets to copy, sorted by name.
+func (m *migration) chooseBuckets(ctx context.Context) (chosen []*bucketSync, err error) {
+	all, err := m.sourceBuckets(ctx)
+	if err != nil {
+		return nil, err
 	}
 	here, err := m.destination.client.ListBuckets(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("list the buckets of %s: %w", m.Destination.URL, m.destination.wrap(err))
 	}
-	all := map[string]time.Time{}
-	for _, b := range there {
-		all[b.Name] = b.CreationDate
-	}
+	existsHere := map[string]bool{}
 	for _, b := range here {
+		existsHere[b.Name] = true
 		created, exists := all[b.Name]
 		if exists && created.Equal(b.CreationDate) { // another node or name of this cluster
 			return nil, ErrSameStore
 		}
-		if !exists && len(m.Buckets) == 0 {
+		if !exists && len(m.Buckets) == 0 && !m.excludesBucket(b.Name) {
 			tags, err := m.destination.tags(ctx, address{bucket: b.Name})
-			if err == nil && parseRecord(tags[recordTag])["from"] == digest(m.source.url.Host) {
+			if err == nil && parseRecord(tags[recordTag])[addressField] == digest(m.source.url.Host) {
 				m.log.note(Skipped, b.Name, "the source no longer lists this bucket; it is kept")
 			}
 		}
 	}
-	if len(m.Buckets) == 0 {
-		if len(all) == 0 && m.Identities == nil {
-			return nil, errors.New("the source lists no bucket for this key; use its root key, or --bucket")
-		}
-		return all, nil
+	names := slices.Compact(slices.Sorted(slices.Values(m.Buckets)))
+	if len(names) == 0 {
+		names = slices.Sorted(maps.Keys(all))
 	}
-	chosen := map[string]time.Time{}
-	for _, name := range m.Buckets {
-		chosen[name] = all[name]
+	for _, name := range names {
+		if len(m.Buckets) != 1 && m.excludesBucket(name) {
+			m.log.note(Changed, name, "left out by --exclude")
+			continue
+		}
+		b := m.newBucketSync(name, all[name])
+		b.dst.absent = !existsHere[b.dst.bucket]
+		chosen = append(chosen, b)
 	}
 	return chosen, nil
-}
-
-// watchOutage ends the run when a store is down, instead of retrying each of millions of keys.
-func (m *migration) watchOutage(err error) {
-	if !errors.As(err, new(outageError)) {
-		m.outages.Store(0)
-	} else if m.outages.Add(1) >= maxOutages {
-		m.stop(fmt.Errorf("stopped after %d failures in a row: %w", maxOutages, err))
-	}
 }
 
 func work(versions []version) (bytes int64) {
@@ -189,19 +233,21 @@ func work(versions []version) (bytes int64) {
 }
 
 // count lists the source a second time, for the progress bar alone. The copy reports any errors.
-func (m *migration) count(ctx context.Context, buckets []string) {
+func (m *migration) count(ctx context.Context, buckets []*bucketSync) {
 	if !retry.Pause(ctx, countDelay) {
 		return
 	}
 	var total int64
-	for _, name := range buckets {
-		b := storedBucket{store: m.source, bucket: name}
-		if _, _, err := b.load(ctx); err == nil {
-			for h, err := range b.histories(ctx) {
+	for _, copying := range buckets {
+		b := m.newBucketSync(copying.name, time.Time{})
+		if _, err := b.loadSource(ctx); err == nil {
+			for h, err := range b.src.histories(ctx) {
 				if err != nil {
 					break
 				}
-				total += work(h.versions)
+				if !b.excludes(h.key) {
+					total += work(b.selected(h.versions))
+				}
 			}
 		}
 	}

@@ -26,17 +26,17 @@ const (
 	minPartBytes   = 5 << 20
 	usualPartBytes = 64 << 20
 	abortTimeout   = 10 * time.Second
-
-	// uploadMark is sent as the highest part of each upload, and left out of the object. By it, a
-	// later run tells the uploads of a killed one from those of users.
-	uploadMark = "objstore migrate"
 )
+
+// uploadMark is sent as the highest part of each upload, and left out of the object. By it, a later
+// run tells the uploads of a killed one from those of users and of other sources.
+func (b *bucketSync) uploadMark() []byte { return []byte("objstore migrate" + b.record[idField]) }
 
 var errWrongParts = permanentf("two reads of the source gave different bytes")
 
 // copyParts copies an object with the parts that it was uploaded in, which keeps its ETag.
 func (k *keySync) copyParts(ctx context.Context, o *original, current string) (string, error) {
-	want := expected{checksum: checksumOf(o.header)}
+	want := expected{checksum: k.keptChecksum(o)}
 	if o.target.opaque() && strings.HasSuffix(o.etag, "-1") && o.size <= maxPutBytes && !want.checksum.composite() {
 		body, err := k.open(ctx, o, span{0, o.size}) // the ETag cannot be kept, and one PUT is cheaper
 		if err != nil {
@@ -164,7 +164,7 @@ func (k *keySync) upload(ctx context.Context, o *original, parts []span, want ex
 		return "", err
 	}
 	q := request{method: http.MethodPost, to: k.dst.at(k.key, version{}), query: url.Values{"uploadId": {id}},
-		header: condition(current)}
+		header: k.stateTime(condition(current), o.version)}
 	if c.value != "" && (!c.composite() || want.etag == o.etag || want.etag == "") {
 		q.header.Set(checksumPrefix+c.algorithm, c.value)
 	}
@@ -185,7 +185,7 @@ func (k *keySync) putParts(ctx context.Context, o *original, id string, parts []
 ) ([]element, error) {
 	part := func(n int) url.Values { return url.Values{"uploadId": {id}, "partNumber": {strconv.Itoa(n)}} }
 	mark := request{method: http.MethodPut, to: k.dst.at(k.key, version{}), query: part(metadata.MaxParts)}
-	if _, _, err := k.dst.send(ctx, mark.withDocument([]byte(uploadMark))); err != nil {
+	if _, _, err := k.dst.send(ctx, mark.withDocument(k.uploadMark())); err != nil {
 		return nil, err
 	}
 	stored, listed := make([]sums, len(parts)), make([]element, len(parts))
@@ -216,7 +216,7 @@ func (k *keySync) putParts(ctx context.Context, o *original, id string, parts []
 func (k *keySync) abortUpload(ctx context.Context, id string) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), abortTimeout)
 	defer cancel()
-	_ = k.dst.client.AbortMultipartUpload(ctx, k.name, k.key, id) // the next run frees any parts
+	_ = k.dst.client.AbortMultipartUpload(ctx, k.dst.bucket, k.dst.stored(k.key), id) // the next run frees any parts
 }
 
 func (k *keySync) startUpload(ctx context.Context, h http.Header) (string, error) {
@@ -233,24 +233,27 @@ func (k *keySync) startUpload(ctx context.Context, h http.Header) (string, error
 }
 
 // isUploadMark recognizes the part by its ETag or, where that is random, by its checksum.
-func isUploadMark(p minio.ObjectPart) bool {
-	return strings.Contains(p.ETag, fmt.Sprintf("%x", md5.Sum([]byte(uploadMark)))) ||
-		p.Size == int64(len(uploadMark)) && slices.ContainsFunc(checksumAlgorithms, func(a minio.ChecksumType) bool {
-			return p.Checksum(a) == a.EncodeToString([]byte(uploadMark))
+func isUploadMark(p minio.ObjectPart, mark []byte) bool {
+	return strings.Contains(p.ETag, fmt.Sprintf("%x", md5.Sum(mark))) ||
+		p.Size == int64(len(mark)) && slices.ContainsFunc(checksumAlgorithms, func(a minio.ChecksumType) bool {
+			return p.Checksum(a) == a.EncodeToString(mark)
 		})
 }
 
 // abortLeftovers frees the uploads of a killed run, which can then no longer complete either.
 func (b *bucketSync) abortLeftovers(ctx context.Context) error {
 	for key, id := "", ""; ; {
-		page, err := b.dst.client.ListMultipartUploads(ctx, b.name, "", key, id, "", 0)
+		page, err := b.dst.client.ListMultipartUploads(ctx, b.dst.bucket, b.dst.stored(b.Prefix), key, id, "", 0)
 		if err != nil {
 			return b.dst.wrap(err)
 		}
 		for _, u := range page.Uploads {
-			last, err := b.dst.client.ListObjectParts(ctx, b.name, u.Key, u.UploadID, metadata.MaxParts-1, 1)
-			if err == nil && len(last.ObjectParts) == 1 && isUploadMark(last.ObjectParts[0]) {
-				err = b.dst.client.AbortMultipartUpload(ctx, b.name, u.Key, u.UploadID)
+			if !b.selects(b.dst.atSource(u.Key)) {
+				continue // another run may be writing it
+			}
+			last, err := b.dst.client.ListObjectParts(ctx, b.dst.bucket, u.Key, u.UploadID, metadata.MaxParts-1, 1)
+			if err == nil && len(last.ObjectParts) == 1 && isUploadMark(last.ObjectParts[0], b.uploadMark()) {
+				err = b.dst.client.AbortMultipartUpload(ctx, b.dst.bucket, u.Key, u.UploadID)
 			}
 			if err != nil && response(err).Code != "NoSuchUpload" {
 				return b.dst.wrap(err)

@@ -26,6 +26,7 @@ var quoteGlob = strings.NewReplacer("*", "[*]", "?", "[?]", "[", "[[]", `\`, `[\
 // Paths that are out of order still match; their patterns may only be too wide.
 type patternCover struct {
 	emit     func(pattern string)
+	literal  int      // bytes that all paths start with, which no wildcard replaces
 	previous string   // the path before pending
 	pending  []string // all at one depth
 }
@@ -47,7 +48,7 @@ func (c *patternCover) flush() {
 
 // emitFirst covers the first pending paths by the shortest prefix that neither neighbor has.
 func (c *patternCover) emitFirst(next string) {
-	first, end := c.pending[0], 0
+	first, end := c.pending[0], min(c.literal, len(c.pending[0]))
 	shared := func() bool {
 		return c.previous != "" && strings.HasPrefix(c.previous, first[:end]) ||
 			next != "" && strings.HasPrefix(next, first[:end])

@@ -50,7 +50,7 @@ func TestAPlanAccountsForEveryVersion(t *testing.T) {
 		{"", "a!-", "||a||!-"},
 		{"", "-", "||||-"},
 	} {
-		p := makePlan(originals(c[0]), copiesOf(c[1]))
+		p := planRules{}.makePlan(originals(c[0]), copiesOf(c[1]))
 		got := strings.Join([]string{spell(p.matched), spell(p.redundant), spell(p.stale),
 			spell(p.misplaced), spell(p.foreign)}, "|")
 		if got != c[2] || len(p.matched)+len(p.missing) != len(c[0]) {
@@ -105,6 +105,7 @@ func FuzzStamp(f *testing.F) {
 	f.Add("an ID+%", "key")
 	f.Fuzz(func(t *testing.T, id, key string) {
 		s := newStamp(version{id: id}, attributes{})
+		s.source = digest(key)[:len(key)%2*idLength]
 		text := s.format("b", key, "etag")
 		if got := parseStamp(text, "b", key, "etag"); got != s {
 			t.Errorf("got %+v, want %+v", got, s)

@@ -11,7 +11,7 @@ import (
 
 // syncQuota gives the bucket MinIO's quota, unless another was set here.
 func (b *bucketSync) syncQuota(ctx context.Context) {
-	if !b.minio {
+	if !b.minio || !b.copiesSettings() {
 		return
 	}
 	var quota struct{ Quota, Size int64 } // the name depends on the release
@@ -68,5 +68,5 @@ func (b *bucketSync) setQuota(ctx context.Context, want int64) error {
 		b.log.add(Counts{Settings: 1})
 	}
 	b.record["quota"] = quotaRecord(want)
-	return b.saveRecord(ctx, nil)
+	return b.saveRecord(ctx)
 }

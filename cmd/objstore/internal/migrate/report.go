@@ -63,6 +63,8 @@ type Identities struct {
 type Report struct {
 	DryRun   bool `json:"dry_run"`
 	Complete bool `json:"complete"` // the run reached its end, and nothing failed
+	Partial  bool `json:"partial"`  // it was limited to some keys or versions
+	Finished bool `json:"finished"` // later runs refuse
 	Buckets  int  `json:"buckets"`
 	Counts
 	Identities *Identities `json:"identities,omitempty"`
@@ -79,6 +81,16 @@ func (r *Report) Count(level Level) (n int64) {
 	return n
 }
 
+// examples lists the first of count subjects.
+func examples(subjects []string, count int64) string {
+	subjects = subjects[:min(len(subjects), maxExamples)]
+	text := strings.Join(subjects, ", ")
+	if more := count - int64(len(subjects)); more > 0 {
+		text += fmt.Sprintf(" and %d more", more)
+	}
+	return text
+}
+
 // WriteTable prints the report, with the most serious notes next to the verdict at its end.
 func (r *Report) WriteTable(w io.Writer) error {
 	var b strings.Builder
@@ -92,11 +104,7 @@ func (r *Report) WriteTable(w io.Writer) error {
 			if n.Level != level {
 				continue
 			}
-			subjects := strings.Join(n.Examples, ", ")
-			if more := n.Count - int64(len(n.Examples)); more > 0 {
-				subjects += fmt.Sprintf(" and %d more", more)
-			}
-			fmt.Fprintf(&b, "  %s\n    %s\n", terminal.Line(subjects), terminal.Line(n.Text))
+			fmt.Fprintf(&b, "  %s\n    %s\n", terminal.Line(examples(n.Examples, n.Count)), terminal.Line(n.Text))
 		}
 		b.WriteByte('\n')
 	}
@@ -115,7 +123,14 @@ func (r *Report) WriteTable(w io.Writer) error {
 	case !r.Complete:
 		b.WriteString("The migration is incomplete. Keep the source.\n")
 	default:
-		b.WriteString("Every version found at the source is here. Later writes need another run.\n")
+		what, next := "Every version found at the source is here.", "Later writes need another run."
+		if r.Partial {
+			what = "Every selected version is here; the source may have others."
+		}
+		if r.Finished {
+			next = "The migration is finished, and later runs will refuse."
+		}
+		fmt.Fprintln(&b, what, next)
 	}
 	_, err := io.WriteString(w, b.String())
 	return err

@@ -4,98 +4,47 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"net/http"
-	"slices"
-	"strings"
 
 	"github.com/minio/minio-go/v7"
 
 	"objstore/cmd/objstore/internal/minioiam"
 	"objstore/internal/policy"
-	"objstore/metadata"
 )
-
-const recordTag = "objstore-migrate"
-
-// record is kept in a tag of each migrated bucket. It has digests of the source's address and of
-// each setting as it was last written. A setting that still has that digest follows the source;
-// any other was made here.
-type record map[string]string
-
-func parseRecord(text string) record {
-	r := record{}
-	for field := range strings.FieldsSeq(text) {
-		if name, value, _ := strings.Cut(field, "="); value != "" {
-			r[name] = value
-		}
-	}
-	return r
-}
-
-func (r record) String() string {
-	var fields []string
-	for _, name := range slices.Sorted(maps.Keys(r)) {
-		if r[name] != "" {
-			fields = append(fields, name+"="+r[name])
-		}
-	}
-	return strings.Join(fields, " ")
-}
-
-func tagsDigest(tags map[string]string) string {
-	if len(tags) == 0 {
-		return ""
-	}
-	return digest(fmt.Sprintf("%q", tags))
-}
-
-// saveRecord stores the record and, unless want is nil, the source's tags.
-func (b *bucketSync) saveRecord(ctx context.Context, want map[string]string) (err error) {
-	tags := map[string]string{}
-	if !b.dst.absent {
-		if tags, err = b.dst.tags(ctx, b.dst.self()); err != nil {
-			return err
-		}
-	}
-	before := maps.Clone(tags)
-	delete(tags, recordTag)
-	if want != nil && b.follows("tagging", tagsDigest(tags), tagsDigest(want)) {
-		if !maps.Equal(tags, want) {
-			b.log.add(Counts{Settings: 1})
-		}
-		tags, b.record["tagging"] = want, tagsDigest(want)
-	}
-	if tags[recordTag] = b.record.String(); b.DryRun || maps.Equal(tags, before) {
-		return nil
-	}
-	return b.dst.setTags(ctx, b.dst.self(), tags)
-}
-
-func (b *bucketSync) sourceTags(ctx context.Context) (map[string]string, error) {
-	tags, err := b.src.tags(ctx, b.src.self())
-	delete(tags, recordTag)
-	for _, key := range slices.Sorted(maps.Keys(tags)) {
-		if strings.HasPrefix(key, "aws:") || len(tags) >= metadata.MaxBucketTags {
-			b.note(Skipped, fmt.Sprintf("the bucket tag %q is reserved, or one too many", key))
-			delete(tags, key)
-		}
-	}
-	return tags, err
-}
 
 // follows reports whether a setting here may be replaced by the source's, given their digests.
 func (b *bucketSync) follows(name, have, want string) bool {
-	if have == want || have == b.record[name] {
+	return b.mayReplace(name, have, want, b.record[name])
+}
+
+// mayReplace is follows with the digest of what a run last wrote.
+func (b *bucketSync) mayReplace(name, have, want, written string) bool {
+	if have == want || have == written {
 		return true
 	}
-	if want == "" && b.record[name] == "" && name != "lifecycle" && name != "policy" {
-		return false // added here, such as CORS rules, and harmless to the copies
+	if want == "" && written == "" && name != "lifecycle" && name != "policy" {
+		b.note(Changed, "the "+name+" setting was added here, and is kept") // it is harmless to the copies
+		return false
 	}
 	if !b.Overwrite {
 		b.note(Skipped, "the "+name+" setting was changed here; --overwrite replaces it with the source's")
 	}
 	return b.Overwrite
+}
+
+// noteOmittedSettings is for a run that only adds objects to the bucket.
+func (b *bucketSync) noteOmittedSettings(ctx context.Context) {
+	if b.whole() {
+		b.note(Skipped, "its settings are not copied, because they would apply to other objects here")
+	} else {
+		b.note(Changed, "only objects are copied; the settings of bucket "+b.dst.bucket+" here apply to them")
+	}
+	if b.Source.Anonymous {
+		return
+	}
+	if doc, err := b.src.document(ctx, b.src.self(), "policy"); err == nil && mayDeny(doc) {
+		b.note(Skipped, "its policy has a Deny, which is not copied; check who can read the copies here")
+	}
 }
 
 // setting is a subresource of the bucket.
@@ -145,7 +94,11 @@ func (b *bucketSync) readSettings(ctx context.Context) (settings []*setting, err
 		for _, text := range dropped {
 			b.note(Skipped, text)
 		}
-		b.note(Changed, "lifecycle rules count days from the time of the copy, so objects expire later")
+		if b.keepTimes {
+			b.note(Changed, "lifecycle rules count days from the source's times, so what is overdue there expires here soon")
+		} else {
+			b.note(Changed, "lifecycle rules count days from the time of the copy, so objects expire later")
+		}
 	}
 	policy.guards, block.guards = mayDeny(policy.want), block.want != nil
 	block.early = block.early || block.guards
@@ -208,7 +161,7 @@ func (b *bucketSync) write(ctx context.Context, s *setting) (err error) {
 		return nil
 	}
 	b.record[s.name] = want
-	return b.saveRecord(ctx, nil)
+	return b.saveRecord(ctx)
 }
 
 // checkPolicy predicts the destination's answer to a policy. Its users need not exist yet.

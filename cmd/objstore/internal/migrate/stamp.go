@@ -13,11 +13,12 @@ import (
 const (
 	stampHeader = "X-Amz-Meta-Objstore-Source"
 	timeLayout  = "2006-01-02T15:04:05.000Z"
+	currentID   = "current" // in place of the ID, if the original was copied as the key's current version
 )
 
 // stamp is the metadata entry that ties a copy to its original.
 //
-// A copy gets a new version ID and time, and two versions may have the same bytes. Listings
+// A copy gets a new version ID, and two versions may have the same bytes. Listings
 // therefore cannot say which original a version here stands for, or whether a user wrote it. The
 // stamp can, and is committed together with the copy.
 //
@@ -29,6 +30,7 @@ type stamp struct {
 	origin       string // see version.origin
 	attributes   string // digest of the tags and lock when the copy was made
 	attempt      string // random: tells a second write of ours from a user's CopyObject
+	source       string // the ID in the source's record; it shares a field with attempt, as release 0.3 reads six
 }
 
 func digest(parts ...string) string {
@@ -47,13 +49,25 @@ func (v version) origin() string {
 
 func (v version) null() bool { return v.id == "" || v.id == nullVersion }
 
+// names reports whether v is the original, even if only one of the two was listed with its ID.
+func (s stamp) names(v version) bool {
+	switch {
+	case s.id == currentID:
+		v.id = ""
+	case v.id == "" && s.modified == v.modified.UTC().Format(timeLayout):
+		v.id = s.id
+	}
+	return s.origin == v.origin()
+}
+
 func newStamp(original version, a attributes) stamp {
 	return stamp{modified: original.modified.UTC().Format(timeLayout), id: cmp.Or(original.id, nullVersion),
 		origin: original.origin(), attributes: a.digest(), attempt: rand.Text()[:8]}
 }
 
 func (s stamp) format(bucket, key, content string) string {
-	return strings.Join([]string{s.modified, url.QueryEscape(s.id), s.origin, s.attributes, s.attempt,
+	writer := strings.TrimSuffix(s.attempt+"."+s.source, ".")
+	return strings.Join([]string{s.modified, url.QueryEscape(s.id), s.origin, s.attributes, writer,
 		digest(bucket, key, content)}, " ")
 }
 
@@ -67,5 +81,6 @@ func parseStamp(text, bucket, key, content string) stamp {
 	if err != nil {
 		return stamp{}
 	}
-	return stamp{f[0], id, f[2], f[3], f[4]}
+	attempt, source, _ := strings.Cut(f[4], ".")
+	return stamp{f[0], id, f[2], f[3], attempt, source}
 }

@@ -25,7 +25,17 @@ import (
 
 const (
 	maxAttempts = 8 // with 25 s of pauses, which outlast an election
-	firstPause  = 200 * time.Millisecond
+
+	// unreadableCode is MinIO's retryable answer for a damaged object. minio-go repeats each read ten times.
+	unreadableCode     = "SlowDownRead"
+	unreadableAttempts = 2
+	firstPause         = 200 * time.Millisecond
+)
+
+// Each error of a store wraps one of these.
+var (
+	errSource      = errors.New("source")
+	errDestination = errors.New("destination")
 )
 
 // Endpoint says how to reach a store.
@@ -35,19 +45,21 @@ type Endpoint struct {
 	RootCAs *x509.CertPool // nil for the system's
 	sigv4.Credentials
 	Fetch func(context.Context) (sigv4.Credentials, error) // replaces Credentials; may be nil
+
+	Anonymous bool // send no credentials
 }
 
 // store is the source or the destination. Both are read with minio-go. Writes use send, because
 // minio-go would repeat one whose outcome is unknown, and alters the headers that it is given.
 type store struct {
-	name      string // for errors
+	name      error // errSource or errDestination
 	url       *url.URL
 	client    *minio.Core
 	transport *transport
 	identity  *sigv4.Source
 }
 
-func openStore(ctx context.Context, name string, e Endpoint, readOnly bool) (*store, error) {
+func openStore(ctx context.Context, name error, e Endpoint, readOnly bool) (*store, error) {
 	u, err := url.Parse(e.URL)
 	if err != nil {
 		return nil, err
@@ -58,6 +70,10 @@ func openStore(ctx context.Context, name string, e Endpoint, readOnly bool) (*st
 	}
 	if secure && e.RootCAs != nil {
 		s.transport.TLSClientConfig.RootCAs = e.RootCAs
+	}
+	if s.transport.anonymous = e.Anonymous; e.Anonymous {
+		// minio-go builds the URL of a subresource only by signing it. The transport removes the signature.
+		e.Credentials = sigv4.Credentials{AccessKey: "anonymous", SecretKey: "anonymous"}
 	}
 	s.identity = sigv4.NewSource(cmp.Or(e.Region, "us-east-1"), e.Credentials, e.Fetch)
 	s.client, err = minio.NewCore(u.Host, &minio.Options{Secure: secure, Region: e.Region,
@@ -99,7 +115,7 @@ func (s *store) wrap(err error) error {
 	if errors.As(err, new(x509.UnknownAuthorityError)) {
 		err = permanentf("%w; set SSL_CERT_FILE to the certificate of its CA", err)
 	}
-	return fmt.Errorf("%s: %w", s.name, err)
+	return fmt.Errorf("%w: %w", s.name, err)
 }
 
 // address names a bucket, a key or one of its versions.
@@ -335,7 +351,7 @@ func withRetries(ctx context.Context, try func() error) error {
 		switch err := try(); {
 		case !transient(err):
 			return err
-		case attempt == maxAttempts:
+		case attempt == maxAttempts, attempt >= unreadableAttempts && response(err).Code == unreadableCode:
 			return outageError{err}
 		case !retry.Pause(ctx, firstPause<<(attempt-1)):
 			return context.Cause(ctx)

@@ -7,6 +7,8 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -24,8 +26,9 @@ const (
 // elsewhere can change the source.
 type transport struct {
 	*http.Transport
-	readOnly bool
-	sawMinIO atomic.Bool
+	readOnly  bool
+	anonymous bool
+	sawMinIO  atomic.Bool
 }
 
 func newTransport(secure, readOnly bool, stall time.Duration) (*transport, error) {
@@ -49,6 +52,9 @@ func (t *transport) RoundTrip(r *http.Request) (*http.Response, error) {
 	if t.readOnly && r.Method != http.MethodGet && r.Method != http.MethodHead {
 		return nil, permanentf("refused to send %s to a store that is only read", r.Method)
 	}
+	if t.anonymous {
+		r = unsigned(r)
+	}
 	resp, err := t.Transport.RoundTrip(r)
 	if err != nil {
 		return nil, err
@@ -70,6 +76,15 @@ func (t *transport) RoundTrip(r *http.Request) (*http.Response, error) {
 		resp.Body = io.NopCloser(bytes.NewReader(page))
 	}
 	return resp, nil
+}
+
+// unsigned returns a request without the signature in its headers or its URL.
+func unsigned(r *http.Request) *http.Request {
+	r = r.Clone(r.Context())
+	r.Header.Del("Authorization")
+	r.URL.RawQuery = strings.Join(slices.DeleteFunc(strings.Split(r.URL.RawQuery, "&"),
+		func(parameter string) bool { return strings.HasPrefix(parameter, "X-Amz-") }), "&")
+	return r
 }
 
 // readDocument reads and closes a response body that is not object data.

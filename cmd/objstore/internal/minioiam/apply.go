@@ -74,7 +74,11 @@ func (a *applier) run(ctx context.Context) error {
 	a.changing, a.refused = map[string]bool{}, map[string]bool{}
 	a.suspended, a.deleted = map[string]bool{}, map[string]bool{}
 	_, a.repeat = a.have.policies[a.have.marker]
+	if err := a.checkArchive(ctx); err != nil {
+		return err
+	}
 	a.putMarkers(ctx)
+	a.putKeyLists(ctx)
 	a.findChanges()
 	for _, name := range sortedKeys(a.have.users) {
 		if u := a.have.users[name]; a.have.ownsUser(u.Name) {
@@ -100,9 +104,11 @@ func (a *applier) run(ctx context.Context) error {
 	return a.err
 }
 
+// noRights is the statement of a policy that only holds information. Every user has this right anyway.
+var noRights = statement{Effect: allow, Action: texts{"sts:AssumeRole"}}
+
 func (a *applier) putMarkers(ctx context.Context) {
-	// Every user has this right anyway.
-	document := encode("marker of objstore migrate", statement{Effect: allow, Action: texts{"sts:AssumeRole"}})
+	document := encode("marker of objstore migrate", noRights)
 	for _, name := range []string{disabledMarker, a.have.marker} {
 		switch old, exists := a.have.policies[name]; {
 		case !exists:
@@ -194,11 +200,14 @@ func (a *applier) revokeKey(ctx context.Context, u admin.User, k admin.Key) {
 	switch {
 	case a.err != nil, !exported && (k.Disabled || generatedKey.MatchString(k.AccessKey)):
 		return
+	case !exported && !a.have.ownsKey(k.AccessKey):
+		a.noteUnlistedKey(k)
+		return
 	case k.Disabled:
 		a.note(about, "it is disabled here, and is left alone; remove it to import it again")
 		return
 	case !exported, i < 0 && a.have.disabledHere(u.Name):
-		// An operator may have added the first kind, and the second would work under its next user.
+		// The first kind can be enabled again, and the second would work under its next user.
 		a.mustChange(about, func() error { return a.client.SetKeyDisabled(ctx, k.AccessKey, true) })
 		a.noteUpdate(about, "it is", "disabled")
 		return

@@ -8,6 +8,8 @@
 //	intersect.go  the rights of a service account that has its own policy
 //	render.go     rules as objstore's policy documents
 //	inventory.go  what the cluster has, and which of it an earlier import made
+//	keylist.go    which keys an earlier import made
+//	identity.go   whether the archive is from the same MinIO as the last
 //	plan.go       the policies and groups that it should have; planusers.go, the users and keys
 //	apply.go      the changes, in an order that is safe to interrupt
 //	import.go     the entry point and the report

@@ -26,6 +26,8 @@ type Options struct {
 	// SourceKey is an access key that MinIO has accepted. The archive does not name root, so a parent
 	// of service accounts counts as root only if it has this key and is no user.
 	SourceKey string
+	// AcceptSource allows an archive that has no key in common with the earlier import.
+	AcceptSource bool
 	// Endpoint and Region are those of objstore's S3 port.
 	Endpoint, Region string
 }

@@ -291,3 +291,36 @@ func TestAUserWhoseDenyHasNoRoomGetsNothing(t *testing.T) {
 	c.run(f, "has room for 2000", `"bob" one of its policies or groups was refused`)
 	c.wantReadable(map[string]string{"ann:hunter-1": "d", "eve:hunter-1": "a"})
 }
+
+func TestARepeatDisablesOnlyKeysThatItImported(t *testing.T) {
+	c := newTarget(t, format.Newest)
+	c.run(before())
+	must(t, errorOf(c.Authority.CreateKey(t.Context(), "bob", iam.KeyRequest{AccessKey: "added", Secret: "local-secret"})))
+	c.run(after(), `"added" it is not in the archive, and is kept`)
+	if got := c.readable(); got["added:local-secret"] == "" || !c.Source.View().Keys["gone"].Disabled {
+		t.Errorf("readable: %v; want the added key, and MinIO's revoked one disabled", got)
+	}
+
+	// Release 0.3 listed no keys.
+	c = newTarget(t, format.Newest)
+	c.run(before())
+	must(t, c.Authority.DeletePolicy(t.Context(), newInventory(admin.Identities{}, c.opts.Source).keyListName(0)))
+	f := before()
+	f["svcaccts"] = `"job":` + account("ann", "")
+	c.run(f, `"gone" it is not in the archive, and is kept`)
+	f["svcaccts"] = ""
+	c.run(f, `"job" to match the archive, it is disabled`)
+}
+
+func TestTheArchiveOfAnotherMinIOChangesNothing(t *testing.T) {
+	c := newTarget(t, format.Newest)
+	c.run(before())
+	want, other := c.readable(), files{"users": `"ann":` + rotated + `,"zed":` + on}
+	if report, err := c.try(other); report.Changes != 0 || !strings.Contains(fmt.Sprint(err), "--accept-source") {
+		t.Errorf("%d changes, %v", report.Changes, err)
+	}
+	c.wantReadable(want)
+	c.opts.AcceptSource = true
+	c.run(other)
+	c.wantReadable(nil)
+}

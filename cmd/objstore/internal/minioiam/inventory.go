@@ -36,6 +36,8 @@ type inventory struct {
 	keys     map[string]admin.Key
 
 	imported map[string]bool // policies, by exact name
+	keyLists [][]string      // digests of the imported access keys
+	listed   map[string]bool // the same digests
 }
 
 func fold(name string) string { return cluster.FoldName(name) }
@@ -46,7 +48,7 @@ func newInventory(all admin.Identities, source string) *inventory {
 	v := &inventory{marker: markerPrefix + digest(strings.ToLower(source)),
 		users: map[string]admin.User{}, groups: map[string]admin.UserGroup{},
 		policies: map[string]admin.Policy{}, keysOf: map[string][]admin.Key{},
-		keys: map[string]admin.Key{}, imported: map[string]bool{}}
+		keys: map[string]admin.Key{}, imported: map[string]bool{}, listed: map[string]bool{}}
 	for _, u := range all.Users {
 		v.users[fold(u.Name)] = u
 	}
@@ -64,6 +66,7 @@ func newInventory(all admin.Identities, source string) *inventory {
 		v.keys[k.AccessKey] = k
 		v.keysOf[fold(k.User)] = append(v.keysOf[fold(k.User)], k)
 	}
+	v.readKeyLists()
 	return v
 }
 

@@ -193,9 +193,3 @@ func (p *planner) hasRoomForKey(name string) bool {
 func (u *user) hasKey(accessKey string) bool {
 	return slices.ContainsFunc(u.keys, func(k admin.KeyRequest) bool { return k.AccessKey == accessKey })
 }
-
-func (e *Export) hasKey(accessKey string) bool {
-	_, isUser := e.users[accessKey]
-	_, isAccount := e.accounts[accessKey]
-	return isUser || isAccount
-}

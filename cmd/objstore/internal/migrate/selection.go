@@ -1,0 +1,124 @@
+package migrate
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"regexp"
+	"strings"
+	"sync/atomic"
+)
+
+// A run can be limited to a prefix, to the keys that no pattern excludes, and to current versions.
+// Whatever is outside this selection is neither read nor changed in either store: both listings
+// start at the prefix, and every key passes selects before a worker gets it.
+
+// Exclusion is a pattern of keys to leave out.
+type Exclusion struct {
+	text    string
+	pattern *regexp.Regexp
+	used    atomic.Bool
+}
+
+// ParseExclusion reads a pattern in which * is any text, slashes included, and ? is one character.
+// A final slash stands for a whole folder.
+func ParseExclusion(text string) (*Exclusion, error) {
+	if text == "" {
+		return nil, fmt.Errorf("the pattern is empty; give a key, or a pattern such as %q", "*.tmp")
+	}
+	expr := strings.NewReplacer(`\*`, ".*", `\?`, ".", `\\`, `\\`).Replace(regexp.QuoteMeta(text))
+	if strings.HasSuffix(text, "/") {
+		expr += ".*"
+	}
+	pattern, err := regexp.Compile("(?s)^" + expr + "$")
+	if err != nil {
+		return nil, fmt.Errorf("the pattern %.200q is too long, or not UTF-8", text)
+	}
+	return &Exclusion{text: text, pattern: pattern}, nil
+}
+
+// excludesBucket reports whether a pattern names a whole bucket.
+func (m *migration) excludesBucket(name string) (excluded bool) {
+	for _, e := range m.Exclude {
+		if e.text == name || e.text == name+"/" || e.text == name+"/*" {
+			e.used.Store(true)
+			excluded = true
+		}
+	}
+	return excluded
+}
+
+// excludes tries a key in each form that people write: as the report prints it, as it is stored, and
+// relative to the selected folder. Excluding too much is reported, and excluding too little is not.
+func (b *bucketSync) excludes(key string) (excluded bool) {
+	for _, e := range b.Exclude {
+		for _, name := range []string{b.name + "/" + key, key, strings.TrimPrefix(key, folderOf(b.Prefix))} {
+			if e.pattern.MatchString(name) {
+				e.used.Store(true)
+				excluded = true
+			}
+		}
+	}
+	return excluded
+}
+
+func (m *migration) noteUnusedExclusions() {
+	for _, e := range m.Exclude {
+		if !e.used.Load() {
+			m.log.note(Changed, e.text, "this pattern of --exclude matches no key")
+		}
+	}
+}
+
+func (b *bucketSync) selects(key string) bool {
+	return strings.HasPrefix(key, b.Prefix) && !b.excludes(key) && !b.finished(key)
+}
+
+// selected returns the part of a key's history at the source that is copied. A current version
+// has no ID then, as in a source whose versions cannot be listed.
+func (b *bucketSync) selected(versions []version) []version {
+	if !b.currentOnly || versions == nil {
+		return versions
+	}
+	current := versions[len(versions)-1]
+	if current.marker {
+		return nil
+	}
+	current.id = ""
+	return []version{current}
+}
+
+// folderOf returns a prefix up to its last slash.
+func folderOf(prefix string) string { return prefix[:strings.LastIndexByte(prefix, '/')+1] }
+
+func denied(err error) bool { return response(err).StatusCode == http.StatusForbidden }
+
+// loadSource reads the bucket's configuration, and finds out how it can be listed.
+func (b *bucketSync) loadSource(ctx context.Context) (versioning element, err error) {
+	versioning, _, err = b.src.load(ctx)
+	unknown := err != nil && !b.src.versioned
+	if denied(err) && b.src.limited {
+		b.src.locksUnknown, err = true, nil
+	}
+	if err == nil && b.src.limited && b.src.versioned && denied(b.src.first(ctx).Err) {
+		b.src.versioned, unknown = false, true
+	}
+	if denied(err) {
+		err = fmt.Errorf("%w; use the source's root key, or copy only the objects with --current and --to", err)
+	}
+	b.currentOnly = unknown || b.Current && b.src.versioned
+	return versioning, err
+}
+
+// objectAbovePrefix returns the key of an object such as a for the prefix a/b/, or "". In MinIO it
+// may hide the whole selection.
+func (b *bucketSync) objectAbovePrefix(ctx context.Context) (string, error) {
+	for i, c := range b.Prefix {
+		if c == '/' && i > 0 {
+			if versions, err := b.src.lookup(ctx, b.Prefix[:i]); err != nil || versions != nil {
+				return b.Prefix[:i], err
+			}
+		}
+	}
+	return "", nil
+}

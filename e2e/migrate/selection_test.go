@@ -1,0 +1,229 @@
+package migrate
+
+import (
+	"fmt"
+	"maps"
+	"net/http"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/minio/minio-go/v7"
+)
+
+const publicListing = `{"Version":"2012-10-17","Statement":[{"Effect":"Allow","Principal":{"AWS":["*"]},
+"Action":["s3:GetObject","s3:ListBucket"],"Resource":["arn:aws:s3:::%[1]s","arn:aws:s3:::%[1]s/*"]}]}`
+
+// The cases share two servers, and each has its own buckets.
+func TestDataSetsArrive(t *testing.T) {
+	t.Parallel()
+	r := newRig(t)
+	for name, test := range map[string]func(*rig){
+		"--delete stays within the selection":     deleteWithinSelection,
+		"sources share a bucket":                  sharedBucket,
+		"a bucket arrives folder by folder":       folderByFolder,
+		"only current versions are copied":        currentVersions,
+		"a public source needs no key":            publicSource,
+		"a rule here deletes no copy on arrival":  ruleHere,
+		"a folder below an object is not skipped": hiddenFolder,
+	} {
+		t.Run(name, func(t *testing.T) { test(r.with(t)) })
+	}
+}
+
+// migrateFrom is migrate for a source with a path.
+func (r *rig) migrateFrom(status int, source string, flags ...string) string {
+	r.Helper()
+	out, _ := r.run(status, r.command(r.cluster.Binary, append([]string{"migrate", source, "--dir", r.cluster.Dir}, flags...)...))
+	return out
+}
+
+// hasKeys requires a bucket's keys here. A key is repeated for each of its versions.
+func (r *rig) hasKeys(bucket, want string) {
+	r.Helper()
+	var got []string
+	contents := r.contents(r.new, bucket)
+	for _, key := range slices.Sorted(maps.Keys(contents)) {
+		got = append(got, slices.Repeat([]string{key}, strings.Count(contents[key], "\n"))...)
+	}
+	if strings.Join(got, " ") != want {
+		r.Fatalf("%s has %q, want %q", bucket, got, want)
+	}
+}
+
+// fillSource creates a bucket at the source, in which each object holds its path.
+func (r *rig) fillSource(bucket, keys string) {
+	r.put(r.old, bucket, "")
+	for key := range strings.FieldsSeq(keys) {
+		r.put(r.old, bucket+"/"+key, bucket+"/"+key)
+	}
+}
+
+func deleteWithinSelection(r *rig) {
+	const keys = "a/1 a/2.tmp a/keep/3 a2/1 b/1"
+	r.fillSource("within", keys)
+	r.migrate(0, "--bucket=within")
+	for key := range strings.FieldsSeq(keys) {
+		r.remove(r.old, "within/"+key, "")
+	}
+	r.migrateFrom(0, "old/within/a", "--delete", "--overwrite", "--exclude=*.tmp", "--exclude=keep/")
+	r.hasKeys("within", "a/2.tmp a/keep/3 a2/1 b/1")
+	r.migrateFrom(0, "old/within", "--delete", "--prefix=a", "--exclude=within/a/*")
+	r.hasKeys("within", "a/2.tmp a/keep/3 b/1")
+	r.mentions(r.migrateFrom(1, "old/within/typo", "--to=never"), `no key that starts with "typo/"`)
+	if exists, err := r.new.BucketExists(r.Context(), "never"); exists || err != nil {
+		r.Errorf("a mistyped folder created a bucket: %t, %v", exists, err)
+	}
+	r.migrate(2, "--to=one")
+}
+
+func sharedBucket(r *rig) {
+	r.fillSource("speech", "README train/1 val/1")
+	r.fillSource("images", "README train/2")
+	r.putParts("images", "train/parts", 9)
+	r.set(r.old, "speech", "policy", fmt.Sprintf(publicRead, "speech"))
+	r.set(r.old, "speech", "lifecycle", fmt.Sprintf(expireAfter, 30, ""))
+	r.put(r.new, "sets", "")
+	r.put(r.new, "sets/train/ours", "x")
+	r.set(r.new, "sets", "tagging", tagSet("team", "vision"))
+	all := []string{"--to=sets", "--delete", "--overwrite"}
+	r.migrateFrom(0, "old/speech", all...)
+	r.mentions(r.migrateFrom(1, "old/images", all...), "images/README", "another source's object")
+	r.holds("sets/README", "", "speech/README")
+	r.migrateFrom(0, "old/images/train", "--to=s3://sets/images/", "--finish")
+	r.hasKeys("sets", "README images/2 images/parts train/1 train/2 train/ours train/parts val/1")
+
+	r.remove(r.old, "speech/train/1", "")
+	r.put(r.old, "speech/README", "edited")
+	r.migrateFrom(0, "old/speech", all...)
+	r.hasKeys("sets", "README images/2 images/parts train/2 train/ours train/parts val/1")
+	r.holds("sets/README", "", "edited")
+	r.holds("sets", "tagging", "vision")
+	if policy, err := r.new.GetBucketPolicy(r.Context(), "sets"); policy != "" || err != nil {
+		r.Errorf("the source's policy reached the shared bucket: %s, %v", policy, err)
+	}
+
+	// Nor does a whole bucket of that name impose its settings, or remove the others' copies.
+	r.fillSource("sets", "own")
+	r.set(r.old, "sets", "policy", fmt.Sprintf(publicRead, "sets"))
+	r.migrateFrom(1, "old/sets")
+	r.mentions(r.migrateFrom(3, "old/sets", "--overwrite", "--delete"), "would apply to other objects")
+	r.hasKeys("sets", "README images/2 images/parts own train/2 train/ours train/parts val/1")
+
+	r.versionedBucket("history")
+	r.put(r.old, "history/k", "x")
+	r.mentions(r.migrateFrom(1, "old/history", "--to=sets"), "--current")
+	r.migrateFrom(0, "old/history", "--to=sets", "--current")
+	if v, err := r.new.GetBucketVersioning(r.Context(), "sets"); v.Status != "" || err != nil {
+		r.Errorf("the shared bucket's versioning is %q, %v", v.Status, err)
+	}
+}
+
+func folderByFolder(r *rig) {
+	r.versionedBucket("staged")
+	for _, key := range []string{"a/k", "a/k", "b/k", "c/k"} {
+		r.put(r.old, "staged/"+key, key)
+	}
+	r.set(r.old, "staged", "lifecycle", fmt.Sprintf(expireAfter, 30, ""))
+	r.migrateFrom(0, "old/staged/a/")
+	r.migrateFrom(0, "old/staged/b", "--finish")
+	r.remove(r.new, "staged/b/k", r.oldestVersion("staged", "b/k"))
+	r.migrateFrom(1, "old/staged/b")
+	r.mentions(r.migrateFrom(0, "old/staged", "--delete"), "its prefix was finished", "versions 1 ", "Already here  2;")
+	r.hasKeys("staged", "a/k a/k c/k")
+	r.holds("staged", "lifecycle", "<Days>30<")
+	r.migrateFrom(1, "old/staged/b")
+}
+
+func currentVersions(r *rig) {
+	r.versionedBucket("current")
+	for _, key := range []string{"k", "k", "deleted", "later"} {
+		r.put(r.old, "current/"+key, key)
+	}
+	r.remove(r.old, "current/deleted", "")
+	flat := []string{"--bucket=current", "--current", "--to=flat", "--delete"}
+	r.migrate(0, flat...)
+	r.hasKeys("flat", "k later")
+	r.migrate(0, "--bucket=current")
+	r.settled(0, "--bucket=current", "--current", "--delete")
+
+	r.put(r.old, "current/k", "3")
+	r.remove(r.old, "current/later", "")
+	r.migrate(0, flat...)
+	r.hasKeys("flat", "k")
+	r.holds("flat/k", "", "3")
+	r.settled(0, flat...)
+
+	// The history that a full run copied is outside the selection, and the next full run adopts the copy.
+	r.mentions(r.migrate(3, "--bucket=current", "--current", "--delete", "--overwrite"), "current/later", "without --current")
+	r.hasKeys("current", "deleted deleted k k k later")
+	if c := r.counted(0, "--bucket=current", "--delete"); c != (counts{Markers: 1}) {
+		r.Errorf("%+v, want one marker", c)
+	}
+	r.same("current")
+}
+
+func publicSource(r *rig) {
+	r.lockedBucket("open")
+	for _, key := range []string{"set/1", "set/1", "set/a b+c", "set/gone", "other/1"} {
+		r.put(r.old, "open/"+key, key)
+	}
+	r.putParts("open", "set/parts", 5<<20, 9)
+	public := r.viaSource(func(w http.ResponseWriter, q *http.Request, pass http.Handler) {
+		if q.Header.Get("Authorization") != "" || strings.Contains(q.URL.RawQuery, "Signature") {
+			r.Errorf("%s is signed", q.URL.Path)
+		}
+		pass.ServeHTTP(w, q)
+	})
+	source, flags := public.old.url+"/open/set", []string{"--anonymous", "--to=arrived/v1", "--delete", "--verify"}
+	r.migrateFrom(2, source)
+	r.mentions(r.migrateFrom(1, source, flags...), "Access Denied")
+	r.set(r.old, "open", "policy", fmt.Sprintf(publicListing, "open"))
+	r.mentions(r.migrateFrom(0, source, flags...), "only current ones are copied", "Read back     4")
+	r.hasKeys("arrived", "v1/1 v1/a b+c v1/gone v1/parts")
+
+	r.remove(r.old, "open/set/gone", "")
+	r.put(r.old, "open/set/1", "edited")
+	r.set(r.new, "arrived/v1/parts", "tagging", tagSet("seen", "yes"))
+	r.migrateFrom(0, source, append(flags, "--overwrite")...)
+	r.hasKeys("arrived", "v1/1 v1/a b+c v1/parts")
+	r.holds("arrived/v1/1", "", "edited")
+	r.holds("arrived/v1/parts", "tagging", "seen") // the source's tags and locks are unknown, not absent
+}
+
+func ruleHere(r *rig) {
+	r.fillSource("ancient", "logs/1 data/1")
+	r.put(r.new, "scratch", "")
+	r.set(r.new, "scratch", "lifecycle", fmt.Sprintf(expireAfter, 30, ""))
+	aged := r.aged()
+	r.mentions(aged.migrate(1, "--bucket=ancient", "--to=scratch"), "ancient/logs/1", `rule "logs" here would delete it`)
+	r.hasKeys("scratch", "data/1")
+	aged.migrate(0, "--bucket=ancient", "--to=scratch", "--new-times")
+	r.hasKeys("scratch", "data/1 logs/1")
+}
+
+func hiddenFolder(r *rig) {
+	r.fillSource("below", "a a/b/1 a/b/1/x a/c/1 d/1 d/1/x d/2 e/1 e/1/x")
+	r.migrateFrom(0, "old/below/a/b")
+	r.migrateFrom(0, "old/below/d", "--exclude=d/1")
+	r.hasKeys("below", "a/b/1 a/b/1/x d/1/x d/2")
+}
+
+func TestNewerChecksumsAreKept(t *testing.T) {
+	t.Parallel()
+	r := &rig{T: t, home: t.TempDir()}
+	_, r.old = r.startCluster()
+	r.cluster, r.new = r.startCluster()
+	r.put(r.old, "sums", "")
+	algorithms := []minio.ChecksumType{minio.ChecksumSHA512, minio.ChecksumMD5, minio.ChecksumXXHash64,
+		minio.ChecksumXXHash3, minio.ChecksumXXHash128}
+	for _, a := range algorithms {
+		r.put(r.old, "sums/"+a.String(), "x", a.Key(), a.EncodeToString([]byte("x")))
+	}
+	r.putMarked(r.old, "sums/parts", twoParts, minio.PutObjectOptions{Checksum: minio.ChecksumSHA512})
+	r.migrate(0)
+	for _, a := range algorithms {
+		r.sameChecksum("sums/"+a.String(), a.Key())
+	}
+	r.sameChecksum("sums/parts", minio.ChecksumSHA512.Key())
+}
