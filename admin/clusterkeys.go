@@ -87,7 +87,7 @@ func (k *ClusterKeys) WriteTable(w io.Writer) error {
 	fmt.Fprintf(&b, "\nGeneration:  %d\nFingerprint: %s\n", k.Generation, k.Fingerprint)
 	if k.OlderKeyCount > 0 {
 		b.WriteString("\nA drive from before the rotation still reveals these access keys. Replace root's with objstore admin key rotate-root,\n" +
-			"and the others with objstore admin key create and objstore admin key delete.\n\nACCESS KEY\tUSER\n")
+			"and the others with objstore admin key create and objstore admin key remove.\n\nACCESS KEY\tUSER\n")
 		for _, key := range k.OlderKeys {
 			fmt.Fprintf(&b, "%s\t%s\n", key.AccessKey, key.User)
 		}

@@ -89,7 +89,7 @@ func resealCommand(v *View, keys pki.Keyring) (*Command, error) {
 		}
 		secret, err := c.OpenSecretWith(keys, v.ClusterID)
 		if err != nil {
-			return nil, oerr.Errorf(op, oerr.PreconditionFailed, "cannot read the secret of access key %s; delete that key: %w", c.AccessKey, err)
+			return nil, oerr.Errorf(op, oerr.PreconditionFailed, "cannot read the secret of access key %s; remove that key: %w", c.AccessKey, err)
 		}
 		sealed, err := sealSecret(g.SealKey, v.ClusterID, c.AccessKey, string(secret))
 		if err != nil {
