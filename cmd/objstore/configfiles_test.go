@@ -22,6 +22,9 @@ func TestConfigChecksEveryFileThatASettingNames(t *testing.T) {
 		if strings.Contains(name, "VAULT") {
 			more = append(more, "OBJ_KMS_VAULT_URL=http://127.0.0.1:1")
 		}
+		if strings.Contains(name, "OIDC") {
+			more = append(more, "OBJ_CONSOLE_OIDC_PROVIDER=corp", "OBJ_CONSOLE_OIDC_CLIENT_ID=console")
+		}
 		if name == "OBJ_KMS_VAULT_CA_FILE" {
 			more = append(more, "OBJ_KMS_VAULT_TOKEN_FILE="+good)
 		}

@@ -95,7 +95,7 @@ func TestACommentAfterAValueIsRefused(t *testing.T) {
 	for variable, want := range map[string]int{
 		"OBJ_AUDIT_LOG=/var/log/audit.log # audit": exitUsage,
 		"OBJ_LOG_LEVEL=info\t#usual":               exitUsage,
-		"OBJ_AUDIT_LOG=/var/log/audit#1":           exitOK,
+		"OBJ_AUDIT_LOG=objstore-audit#1":           exitOK,
 	} {
 		environ := []string{"OBJ_ROOT_ACCESS_KEY=root", "OBJ_ROOT_SECRET_KEY=#with#hashes", variable}
 		code, _, errs := run(t, environ, "config")

@@ -196,7 +196,7 @@ func (s *sim) run(ctx context.Context, command string) (name string, err error) 
 		s.createBucket("bucket")
 		_, err = s.node(self).Object(ctx, "bucket", "key")
 	case "admin recovery report": // its blockers are its result
-		_, err = lossreport.New(s, s, s).RecoveryReport(ctx, admin.RecoveryObserver{})
+		_, err = lossreport.New(s, s, s, s).RecoveryReport(ctx, admin.RecoveryObserver{})
 	case "admin recovery finish":
 		err = s.finishRecovery(ctx)
 	case "recover --help", "pfc-check host": // they ask no node
@@ -227,7 +227,7 @@ func (s *sim) listLost(ctx context.Context) error {
 
 // finishRecovery asks for the confirmation, and gives it. The node refuses by leaving the recovery open.
 func (s *sim) finishRecovery(ctx context.Context) error {
-	node := lossreport.New(s, s, s)
+	node := lossreport.New(s, s, s, s)
 	summary, err := node.FinishRecovery(ctx, "", admin.RecoveryObserver{})
 	if err == nil {
 		summary, err = node.FinishRecovery(ctx, summary.Confirm, admin.RecoveryObserver{})
@@ -351,4 +351,8 @@ func TestTheNodeNeverRefusesAStepThatStatusAdvises(t *testing.T) {
 			t.Errorf("%s is advised, but nothing requires it to occur", name)
 		}
 	}
+}
+
+func (*sim) UnusableKeys(context.Context) (map[ident.ID][]string, []string, error) {
+	return nil, nil, nil
 }
