@@ -8,11 +8,17 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
+	"github.com/aws/aws-sdk-go-v2/aws"
+	"github.com/aws/aws-sdk-go-v2/service/sts"
+
+	"objstore/admin"
 	"objstore/e2e/internal/browser"
 	"objstore/internal/audit"
+	"objstore/internal/oidc/oidctest"
 	"objstore/internal/testcluster"
 	"objstore/internal/testenv"
 )
@@ -197,4 +203,31 @@ func TestSingleSignOnWithAClientSecretAndSeveralRoles(t *testing.T) {
 	}
 	r.signOn("#other-account", "alice")
 	r.awaitSession("alice", "photographers")
+}
+
+func TestTheOverviewWarnsAboutAProviderThatIsDown(t *testing.T) {
+	t.Parallel()
+	c, provider := startCluster(t, 1), oidctest.Serve(t)
+	client := c.admin(t)
+	c.addUser(t, "job")
+	_, err := client.PutProvider(t.Context(), "k8s", admin.ProviderRequest{Issuer: provider.URL, CA: provider.CA, Audiences: []string{oidctest.Audience}})
+	check(t, err)
+	role, err := client.PutRole(t.Context(), "job", admin.RoleRequest{Provider: "k8s", User: "job", Subjects: []string{"pod"}})
+	check(t, err)
+	provider.Intercept.Store(new(func(w http.ResponseWriter, _ *http.Request) bool { w.WriteHeader(http.StatusBadGateway); return true }))
+	_, err = sts.New(sts.Options{BaseEndpoint: &c.Nodes[0].S3, Region: c.Region, Retryer: aws.NopRetryer{}}).AssumeRoleWithWebIdentity(t.Context(),
+		&sts.AssumeRoleWithWebIdentityInput{RoleArn: &role.ARN, RoleSessionName: new("job"), WebIdentityToken: new(provider.Token("pod", nil))})
+	if err == nil || !strings.Contains(err.Error(), "IDPCommunicationError") {
+		t.Fatalf("got %v", err)
+	}
+	warns := func() bool {
+		info, err := client.Info(t.Context())
+		check(t, err)
+		return slices.ContainsFunc(info.Warnings, func(w string) bool { return strings.Contains(w, "keys of provider k8s") && strings.Contains(w, "502") })
+	}
+	b := c.signIn(t, c.root())
+	b.Await("main", "cannot fetch the keys of provider k8s")
+	b.Until("admin info warns", warns)
+	check(t, client.DeleteProvider(t.Context(), "k8s", true))
+	b.Until("the warning ends", func() bool { return !warns() })
 }
