@@ -92,6 +92,8 @@ func (f Finding) Warnings() []string {
 		return nil
 	case !f.Notice():
 		return f.Causes
+	case f.Kind == KindRevealedKeys:
+		return append([]string{f.Text + ". " + f.Advice()}, f.Causes...)
 	case len(f.Steps) == 0:
 		return []string{f.Text}
 	}

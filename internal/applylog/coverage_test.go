@@ -52,7 +52,7 @@ var (
 	unreleasedClusterOps = []cluster.Op{cluster.OpRotateKeys, cluster.OpResealKeys}
 	unreleasedFields     = []string{".key_generation", ".key_step", ".resealed", ".resealed.access_key", ".resealed.old", ".resealed.sealed",
 		".iam.role.claims.pattern"} // JSON paths in a cluster.Command, such as ".iam.role.name"
-	unreleasedFiles = []string{"cluster/rotation.go", "cluster/reseal.go"} // these refuse commands only at the new level, such as "cluster/owner.go"
+	unreleasedFiles = []string{"cluster/rotation.go", "cluster/reseal.go", "cluster/sealedinit.go"} // these refuse commands only at the new level, such as "cluster/owner.go"
 )
 
 // lastReleasedQuery is the highest query that a leader at format.Frozen must answer.

@@ -109,7 +109,8 @@ func (p *process) newServices(ports *ports, s *storage) (*services, error) {
 		Caller: caller, Handle: handle, Store: s.shards.Store, Buffers: ports.rdma.Memory(), Metrics: ports.metrics, Log: ports.rdmaLog.Tee(cfg.Log),
 		Addresses: func(ctx context.Context, id ident.Node) ([]string, error) { return control.Addresses(ctx, caller, id) }})
 	p.onClose(v.s3rdma.Close)
-	v.sealer = sealing.New(sealing.Config{Key: ports.nodeKey, Credentials: s.id.Credentials, Source: s.group0, Drives: s.drives, Log: cfg.Log})
+	v.sealer = sealing.New(sealing.Config{Key: ports.nodeKey, Region: cfg.Settings.S3Region, Credentials: s.id.Credentials, Source: s.group0,
+		Drives: s.drives, Log: cfg.Log})
 	v.control = control.New(control.Deps{Self: self.ID, StartID: self.StartID, Version: cfg.Version, Scheme: ports.http.Scheme(),
 		TokenTTL: cfg.Settings.TokenTTL, RebuildAfter: cfg.Settings.RebuildAfter, Source: s.group0, Caller: caller, Router: s.router,
 		Members: s.member, Replicas: s.hosts, Drives: s.drives, Tasks: v.tasks, Store: s.shards.Store, Dialer: s.transport.Dialer(),

@@ -9,7 +9,6 @@ import (
 	"objstore/cluster"
 	"objstore/internal/format"
 	"objstore/internal/ident"
-	"objstore/internal/shellword"
 )
 
 // Sealing says whether the secrets in a node's data folders are sealed with a node key.
@@ -70,10 +69,10 @@ func (a *advisor) olderKeyNotices() []finding {
 		f.Steps = offer("Replace the root key that you use", "objstore admin key rotate-root")
 		f.Steps = append(f.Steps, offer("Revoke any other root key in the list", "objstore admin key remove ACCESS_KEY")...)
 	}
-	if i := slices.IndexFunc(keys, func(c *cluster.Credential) bool { return !c.Root }); i >= 0 {
+	if !keys[len(keys)-1].Root {
 		f.Steps = slices.Concat(f.Steps,
-			offer("Give each user a new key, for example", "objstore admin key create "+shellword.Quote(a.keyOwner(keys[i]))),
-			offer("When the user's clients have it, revoke the old one", "objstore admin key remove "+shellword.Quote(keys[i].AccessKey)))
+			offer("Give each user a new key", "objstore admin key create USER"),
+			offer("When the user's clients have it, revoke the old one", "objstore admin key remove ACCESS_KEY"))
 	}
 	return []finding{f}
 }
@@ -81,13 +80,16 @@ func (a *advisor) olderKeyNotices() []finding {
 // usableKeys drops the expired keys, and sorts the others by user, with root's first. A disabled key can be enabled again.
 func (a *advisor) usableKeys(keys []*cluster.Credential) []*cluster.Credential {
 	keys = slices.DeleteFunc(keys, func(c *cluster.Credential) bool { return c.Expires != 0 && c.Expires <= a.in.Now.UnixMilli() })
-	slices.SortFunc(keys, func(x, y *cluster.Credential) int { return strings.Compare(x.User+" "+x.AccessKey, y.User+" "+y.AccessKey) })
+	slices.SortFunc(keys, func(x, y *cluster.Credential) int {
+		return strings.Compare(x.User+" "+x.AccessKey, y.User+" "+y.AccessKey)
+	})
 	return keys
 }
 
+// describeKeys returns Finding.Causes, the only part that names users: admin diagnose leaves it out.
 func (a *advisor) describeKeys(keys []*cluster.Credential) (lines []string) {
 	for _, c := range keys[:min(len(keys), maxListedKeys)] {
-		lines = append(lines, "access key "+c.AccessKey+" of "+a.keyOwner(c))
+		lines = append(lines, "access key "+c.AccessKey+" of "+a.keyOwner(c)+" must be replaced")
 	}
 	if more := len(keys) - len(lines); more > 0 {
 		lines = append(lines, count(more, "more access key")+", listed here as these are replaced")

@@ -59,7 +59,11 @@ func redactInfo(info admin.Info) *admin.Info {
 	var faults []string
 	texts := []*string{&info.Health.Summary, &info.Health.NextAction}
 	if info.Health.Findings != nil {
-		for _, f := range *info.Health.Findings { // only their causes quote errors
+		for n, f := range *info.Health.Findings { // only their causes quote errors
+			if f.Kind == admin.KindRevealedKeys { // these name users
+				info.Warnings = slices.DeleteFunc(info.Warnings, func(w string) bool { return slices.Contains(f.Causes, w) })
+				(*info.Health.Findings)[n].Causes = nil
+			}
 			for i := range f.Causes {
 				texts = append(texts, &f.Causes[i])
 			}

@@ -18,7 +18,7 @@ func TestEverySettingIsEitherHarmlessOrKnownToBeHidden(t *testing.T) {
 			hiddenNames = append(hiddenNames, row.Name)
 		}
 	}
-	want := []string{"OBJ_ROOT_ACCESS_KEY", "OBJ_ROOT_SECRET_KEY", "OBJ_KMS_KEY_FILE", "OBJ_KMS_VAULT_URL",
+	want := []string{"OBJ_ROOT_ACCESS_KEY", "OBJ_ROOT_SECRET_KEY", "OBJ_NODE_KEY_FILE", "OBJ_KMS_KEY_FILE", "OBJ_KMS_VAULT_URL",
 		"OBJ_KMS_VAULT_TOKEN_FILE", "OBJ_KMS_VAULT_CA_FILE", "OBJ_S3_RDMA_DC_KEY"}
 	if !slices.Equal(hiddenNames, want) {
 		t.Errorf("hidden: %v, want %v", hiddenNames, want)

@@ -1,6 +1,7 @@
 package folder
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -87,16 +88,18 @@ func ReadRootCredential(dir string, key *pki.NodeKey) (root RootCredential, _ er
 	return root, err
 }
 
-// SealRootCredential seals the folder's RootCredentialFile with the newest line of key, unless that is done or there is no such file.
-func SealRootCredential(dir string, key *pki.NodeKey) error {
+// SealRootCredential seals the folder's RootCredentialFile with the newest line of key, unless that is done or there is no such
+// file. An operator cannot edit a sealed file, so this also replaces its region, unless region is empty.
+func SealRootCredential(dir string, key *pki.NodeKey, region string) error {
 	file, err := parse.TextFile(filepath.Join(dir, RootCredentialFile))
-	if errors.Is(err, fs.ErrNotExist) || err == nil && key.Wrote(file) {
+	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
 	root, err := ReadRootCredential(dir, key)
-	if err != nil {
+	if err != nil || key.Wrote(file) && (region == "" || region == root.Region) {
 		return err
 	}
+	root.Region = cmp.Or(region, root.Region)
 	return WriteSecret(dir, RootCredentialFile, root, key)
 }
 

@@ -50,6 +50,9 @@ func (p *Plan) checkLost(ctx context.Context) error {
 				nodeName(v, id), known[id]))
 		}
 	}
+	if len(problems) > 0 && p.self.backup != nil {
+		problems = append(problems, errors.New("a node that is waiting but does not answer has other keys: pass --new-keys on all nodes or on none, with the same --backup"))
+	}
 	return errors.Join(errors.Join(problems...), p.checkLostDrives(v), p.checkSilent(ctx, v))
 }
 

@@ -191,7 +191,7 @@ func TestTheLearnerOfGroupZeroSurvivesAlone(t *testing.T) {
 	if len(names) == 0 || len(v.Recovery.Buckets) != len(names) {
 		t.Fatalf("buckets %v are recorded as %+v", names, v.Recovery.Buckets)
 	}
-	for _, text := range []string{"Bucket " + names[0] + " has LOST", "EVERYTHING", "too few drives left", "rises from 1 to 3"} {
+	for _, text := range []string{"Bucket " + names[0] + " has LOST", "EVERYTHING", "too few drives left", fmt.Sprint("rises from 1 to ", format.Newest)} {
 		if !strings.Contains(p.String(), text) {
 			t.Errorf("the plan lacks %q:\n%s", text, p)
 		}

@@ -37,6 +37,7 @@ type Drives interface {
 // Config holds what a Sealer needs.
 type Config struct {
 	Key         *pki.NodeKey // nil if the node has none
+	Region      string       // the only one that the node accepts, or ""
 	Credentials *pki.Credentials
 	Source      cluster.Source
 	Drives      Drives
@@ -128,7 +129,7 @@ func (s *Sealer) sealFiles(ctx context.Context, now time.Time) error {
 		s.shared = err == nil
 	}
 	err = errors.Join(err, s.cfg.Drives.EachFolder(ctx, func(dir string) error {
-		if err := folder.SealRootCredential(dir, s.cfg.Key); !errors.Is(err, pki.ErrNodeKey) {
+		if err := folder.SealRootCredential(dir, s.cfg.Key, s.cfg.Region); !errors.Is(err, pki.ErrNodeKey) {
 			return err
 		}
 		return nil // it is sealed, with a key that was lost

@@ -1,0 +1,251 @@
+package sealing
+
+import (
+	"bytes"
+	"context"
+	"crypto/rand"
+	"crypto/sha256"
+	"encoding/json"
+	"fmt"
+	"io"
+	"io/fs"
+	"maps"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/aws/aws-sdk-go-v2/credentials"
+	"github.com/aws/aws-sdk-go-v2/service/s3"
+
+	"objstore/admin"
+	"objstore/cluster/pki"
+	"objstore/internal/patience"
+	"objstore/internal/testcluster"
+)
+
+const (
+	keySetting = "OBJ_NODE_KEY_FILE="
+	bucket     = "data"
+	shared     = "--allow-shared-device"
+)
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// nodeKey is a key file off the drives.
+type nodeKey struct {
+	path  string
+	bytes []byte
+}
+
+func newNodeKey(t *testing.T) nodeKey {
+	k := nodeKey{filepath.Join(t.TempDir(), "node.key"), make([]byte, 32)}
+	rand.Read(k.bytes)
+	must(t, os.WriteFile(k.path, fmt.Appendf(nil, "%x\n", k.bytes), 0o600))
+	return k
+}
+
+// rig is three nodes with one drive each. Its commands run without the nodes' environment, as in an operator's shell.
+type rig struct {
+	testcluster.Cluster
+	t      *testing.T
+	drives string // holds all data folders, and nothing else
+	key    nodeKey
+	object []byte
+}
+
+func newRig(t *testing.T, binary string) *rig {
+	r := &rig{t: t, drives: t.TempDir(), key: newNodeKey(t), object: bytes.Repeat([]byte("content "), 8<<10)}
+	network, logs := testcluster.MustReserve(t), t.TempDir()
+	for i := 1; i <= 3; i++ {
+		name := fmt.Sprint("n", i)
+		r.Nodes = append(r.Nodes, &testcluster.Node{Name: name, Binary: binary, Host: network.Host(i), Port: testcluster.BasePort,
+			Dirs: []string{filepath.Join(r.drives, name)}, Log: filepath.Join(logs, name),
+			Env: testcluster.Settings("GOMAXPROCS=1", "OBJ_META_GROUPS=1", "OBJ_META_HASH_INTERVAL=1s", "OBJ_RETRY_DEADLINE=1m", "OBJ_S3_RDMA=off",
+				"OBJ_DRIVE_SEGMENT_BYTES=4MiB", "OBJ_DRIVE_BALLAST_BYTES=4KiB")})
+	}
+	testcluster.Manage(t, r)
+	return r
+}
+
+// useKey sets the nodes' key file for their next start. An empty path removes the setting.
+func useKey(path string, nodes ...*testcluster.Node) {
+	for _, n := range nodes {
+		n.Env = slices.DeleteFunc(n.Env, func(kv string) bool { return strings.HasPrefix(kv, keySetting) })
+		if path != "" {
+			n.Env = append(n.Env, keySetting+path)
+		}
+	}
+}
+
+func (r *rig) stop(nodes ...*testcluster.Node) {
+	r.t.Helper()
+	must(r.t, testcluster.StopNodes(syscall.SIGTERM, nodes...))
+}
+
+func (r *rig) start(nodes ...*testcluster.Node) {
+	r.t.Helper()
+	for _, n := range nodes {
+		must(r.t, n.Start("--existing", shared))
+	}
+	must(r.t, r.AwaitReady(r.t.Context()))
+}
+
+func (r *rig) await(what string, try func() error) {
+	r.t.Helper()
+	must(r.t, r.Await(r.t.Context(), what, try))
+}
+
+// wantExit waits for a started node to fail with a message.
+func (r *rig) wantExit(n *testcluster.Node, message string) {
+	r.t.Helper()
+	must(r.t, n.Process.Wait())
+	n.Kill()
+	if n.Process.Cmd.ProcessState.Success() || !strings.Contains(n.Process.Output(), message) {
+		r.t.Fatalf("%s must fail with %q: %v", n.Name, message, n.Process.Err())
+	}
+}
+
+// run runs a command of this version, and returns all its output.
+func (r *rig) run(env []string, args ...string) (string, error) {
+	ctx, cancel := context.WithTimeout(r.t.Context(), patience.Limit)
+	defer cancel()
+	cmd := exec.CommandContext(ctx, testcluster.MustBinary(r.t), args...)
+	cmd.Env = append(testcluster.Environ(), env...)
+	out, err := cmd.CombinedOutput()
+	if err != nil {
+		err = fmt.Errorf("%v: %w\n%s", args, err, out)
+	}
+	return string(out), err
+}
+
+// admin runs an admin command with the root key in the first node's folder.
+func (r *rig) admin(args ...string) []byte {
+	r.t.Helper()
+	cli := testcluster.Node{Binary: testcluster.MustBinary(r.t)}
+	out, err := cli.Run(r.t.Context(), slices.Concat([]string{"admin"}, args, []string{"--dir", r.Nodes[0].Dirs[0]})...)
+	must(r.t, err)
+	return out
+}
+
+func (r *rig) adminJSON(result any, args ...string) {
+	r.t.Helper()
+	must(r.t, json.Unmarshal(r.admin(append(args, "--json")...), result))
+}
+
+// awaitStatus waits until every node answers, and the findings about sealing are exactly those with the given texts.
+func (r *rig) awaitStatus(texts ...string) {
+	r.t.Helper()
+	r.await(fmt.Sprintf("the findings %q", texts), func() error {
+		out, err := r.Nodes[0].Run(r.t.Context(), "admin", "info", "--json", "--dir", r.Nodes[0].Dirs[0])
+		var info admin.Info
+		if err == nil {
+			err = json.Unmarshal(out, &info)
+		}
+		if err != nil {
+			return err
+		}
+		got := slices.DeleteFunc(info.Health.All(), func(f admin.Finding) bool {
+			return f.Notice() && f.Kind != admin.KindUnsealed && f.Kind != admin.KindRevealedKeys || f.Kind == admin.KindRecovery
+		})
+		if !slices.EqualFunc(got, texts, func(f admin.Finding, text string) bool { return strings.Contains(f.Text, text) }) {
+			return fmt.Errorf("got %+v", got)
+		}
+		return nil
+	})
+}
+
+func (r *rig) credentials(dir string) *pki.Credentials {
+	r.t.Helper()
+	creds, err := pki.OpenCredentials(dir, pki.NewNodeKey(r.key.path, [][]byte{r.key.bytes}))
+	must(r.t, err)
+	return creds
+}
+
+// rootKey reads the key that --dir uses.
+func (r *rig) rootKey() (key admin.Key) {
+	r.t.Helper()
+	file, err := os.ReadFile(filepath.Join(r.Nodes[0].Dirs[0], "credentials.json"))
+	must(r.t, err)
+	file, err = pki.NewNodeKey(r.key.path, [][]byte{r.key.bytes}).Open("credentials.json", file)
+	must(r.t, err)
+	must(r.t, json.Unmarshal(file, &key))
+	return key
+}
+
+// noteSecrets adds the keys that the nodes and root use now.
+func (r *rig) noteSecrets(s secrets) {
+	for _, n := range r.Nodes {
+		s.addKeys(r.t, r.credentials(n.Dirs[0]))
+	}
+	root := r.rootKey()
+	s["the secret of "+root.AccessKey] = []byte(root.Secret)
+}
+
+func client(n *testcluster.Node, key admin.Key) *s3.Client {
+	return s3.New(s3.Options{BaseEndpoint: new(n.S3()), Region: "us-east-1", UsePathStyle: true,
+		Credentials: credentials.NewStaticCredentialsProvider(key.AccessKey, key.Secret, "")})
+}
+
+// fill stores an object, and returns the key of a new user who may read it.
+func (r *rig) fill() admin.Key {
+	t, c := r.t, client(r.Nodes[0], r.rootKey())
+	_, err := c.CreateBucket(t.Context(), &s3.CreateBucketInput{Bucket: new(bucket)})
+	must(t, err)
+	_, err = c.PutObject(t.Context(), &s3.PutObjectInput{Bucket: new(bucket), Key: new("object"), Body: bytes.NewReader(r.object)})
+	must(t, err)
+	return r.addUser("alice")
+}
+
+func (r *rig) addUser(name string) (key admin.Key) {
+	r.adminJSON(&key, "user", "add", name, "--bucket", bucket, "--access", "read-write")
+	return key
+}
+
+// wantObject reads the object through every node.
+func (r *rig) wantObject(key admin.Key) {
+	r.t.Helper()
+	for _, n := range r.Running() {
+		var got []byte
+		r.await("a read through "+n.Name, func() error {
+			out, err := client(n, key).GetObject(r.t.Context(), &s3.GetObjectInput{Bucket: new(bucket), Key: new("object")})
+			if err == nil {
+				defer out.Body.Close()
+				got, err = io.ReadAll(out.Body)
+			}
+			return err
+		})
+		if !bytes.Equal(got, r.object) {
+			r.t.Fatalf("%s returned other content", n.Name)
+		}
+	}
+}
+
+// wantUnchanged checks that f changes no file in dir. A lock file holds only a process ID.
+func wantUnchanged(t *testing.T, dir string, f func()) {
+	t.Helper()
+	sums := func() map[string][sha256.Size]byte {
+		all := map[string][sha256.Size]byte{}
+		must(t, filepath.WalkDir(dir, func(path string, e fs.DirEntry, err error) error {
+			var content []byte
+			if err == nil && !e.IsDir() && e.Name() != "lock" {
+				content, err = os.ReadFile(path)
+			}
+			all[path] = sha256.Sum256(content)
+			return err
+		}))
+		return all
+	}
+	before := sums()
+	if f(); !maps.Equal(before, sums()) {
+		t.Fatalf("files in %s have changed", dir)
+	}
+}
