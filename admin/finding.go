@@ -62,6 +62,7 @@ const (
 	KindFolder     FindingKind = "folder"       // a data folder holds no drive
 	KindThrottled  FindingKind = "throttled"    // a node keeps answering 503 SlowDown
 	KindVoidPolicy FindingKind = "void_policy"  // a stored policy has an entry that cannot match
+	KindProxy      FindingKind = "proxy"        // a policy's address or TLS condition cannot see the clients of a proxy
 
 	KindUnsealed     FindingKind = "unsealed"      // a node holds secrets in plaintext, although a node key is in use
 	KindRevealedKeys FindingKind = "revealed_keys" // a drive from before the sealing or a rotation reveals keys that still work

@@ -117,6 +117,7 @@ func (p *process) newServices(ports *ports, s *storage) (*services, error) {
 		Pool: s.transport.RepairPool(), Engine: v.engine, Repair: v.repair, Progress: v.repair.MoveProgress,
 		StaleKeys: v.authority.Stale, UserName: v.authority.UserName, Providers: v.authority.ProviderOutages, RDMA: ports.rdma.Info, S3RDMA: v.s3rdma.Info,
 		Links: s.transport.Links, Twins: s.guard.Twins, Sealing: v.sealer.State, S3Failing: ports.metrics.S3Failing, S3Throttled: ports.metrics.S3Throttled,
+		Proxies:    ports.http.ProxyWarnings,
 		KeyProblem: v.masterKeys.Problem, NamedKeys: v.masterKeys.NamedProblems, KeyReady: v.masterKeys.Ready,
 		Metrics: ports.registry, Log: cfg.Log})
 	v.reports = nodereport.New(nodereport.Deps{Self: self.ID, Version: cfg.Version, Settings: cfg.Settings, View: s.group0.View, Caller: caller,

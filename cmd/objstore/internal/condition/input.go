@@ -5,6 +5,7 @@ import (
 
 	"objstore/admin"
 	"objstore/cluster"
+	"objstore/internal/forwarded"
 	"objstore/internal/iam"
 	"objstore/internal/ident"
 	"objstore/internal/oidc"
@@ -46,6 +47,8 @@ type Report struct {
 	Failing int `json:"failing,omitempty"`
 	// Throttled is the same for 503 SlowDown, which Failing leaves out.
 	Throttled int `json:"throttled,omitempty"`
+	// Proxies has the peers whose requests a policy condition could not judge properly.
+	Proxies []forwarded.Warning `json:"proxies,omitempty"`
 	// KeyProblem says why the node cannot use the default master key.
 	KeyProblem string `json:"key_problem,omitempty"`
 	// Providers has the OpenID Connect providers whose keys the node cannot fetch, by name.

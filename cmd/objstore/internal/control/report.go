@@ -28,6 +28,7 @@ func (s *Service) ownStatus() condition.Report {
 		st.Providers = s.deps.Providers()
 	}
 	st.Drives, st.Warnings = s.deps.Drives.Status()
+	st.Proxies = s.deps.Proxies()
 	st.Reaches, st.Broken = describeLinks(s.deps.Links(), time.Now())
 	for _, t := range s.deps.Twins() {
 		st.Twins = append(st.Twins, condition.Twin{Node: t.Node, Refused: t.Refused, Running: t.Running})

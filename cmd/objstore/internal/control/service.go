@@ -17,6 +17,7 @@ import (
 	"objstore/cmd/objstore/internal/replicas"
 	"objstore/cmd/objstore/internal/startguard"
 	"objstore/cmd/objstore/internal/transport"
+	"objstore/internal/forwarded"
 	"objstore/internal/iam"
 	"objstore/internal/ident"
 	"objstore/internal/oidc"
@@ -87,6 +88,7 @@ type Deps struct {
 	Twins        func() []startguard.Twin
 	S3Failing    func() int
 	S3Throttled  func() int
+	Proxies      func() []forwarded.Warning
 	KeyProblem   func() string            // why this node cannot use the default master key, or ""
 	Sealing      func() condition.Sealing // may be nil
 	NamedKeys    func() (problems map[string]string)
