@@ -19,7 +19,8 @@ func TestEverySettingIsEitherHarmlessOrKnownToBeHidden(t *testing.T) {
 		}
 	}
 	want := []string{"OBJ_ROOT_ACCESS_KEY", "OBJ_ROOT_SECRET_KEY", "OBJ_NODE_KEY_FILE", "OBJ_KMS_KEY_FILE", "OBJ_KMS_VAULT_URL",
-		"OBJ_KMS_VAULT_TOKEN_FILE", "OBJ_KMS_VAULT_CA_FILE", "OBJ_S3_RDMA_DC_KEY"}
+		"OBJ_KMS_VAULT_TOKEN_FILE", "OBJ_KMS_VAULT_CA_FILE", "OBJ_CONSOLE_OIDC_PROVIDER", "OBJ_CONSOLE_OIDC_CLIENT_ID",
+		"OBJ_CONSOLE_OIDC_SECRET_FILE", "OBJ_CONSOLE_OIDC_SCOPES", "OBJ_S3_RDMA_DC_KEY"}
 	if !slices.Equal(hiddenNames, want) {
 		t.Errorf("hidden: %v, want %v", hiddenNames, want)
 	}
