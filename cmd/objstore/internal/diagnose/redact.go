@@ -37,7 +37,7 @@ func harmless(r config.Row) bool {
 		return true
 	case "text":
 		return slices.Contains([]string{"OBJ_AUDIT_LOG", "OBJ_S3_REGION", "OBJ_S3_DOMAIN", "OBJ_RACK", "OBJ_RDMA_DEVICES", "OBJ_RDMA_TRAFFIC_CLASS",
-			"OBJ_S3_RDMA_DEVICES", "OBJ_S3_RDMA_NETWORKS"}, r.Name)
+			"OBJ_S3_RDMA_DEVICES", "OBJ_S3_RDMA_NETWORKS", "OBJ_TRUSTED_PROXIES"}, r.Name)
 	}
 	return false
 }
