@@ -47,6 +47,9 @@ type member struct {
 	down     bool
 	retiring int // what CloseRetired reports
 	refused  int // calls of CloseRefused
+
+	decoded     pki.Keyring // see durableKeys
+	decodedFrom string
 }
 
 var errDown = oerr.Errorf("test", oerr.Unavailable, "the node is down")

@@ -15,12 +15,20 @@ import (
 	"objstore/internal/oerr"
 )
 
+// durableKeys is durable, without checking the same signatures again and again.
+func (n *member) durableKeys() pki.Keyring {
+	if files := string(n.folders[0]) + string(n.folders[1]); files != n.decodedFrom {
+		n.decoded, n.decodedFrom = n.durable().Keyring(), files
+	}
+	return n.decoded
+}
+
 // checkInvariants fails unless the members could work together, whichever of them restarts now.
 func (r *rig) checkInvariants() {
 	r.t.Helper()
 	var states []pki.Keyring
 	for _, n := range r.members() {
-		if states = append(states, n.durable().Keyring()); !n.down {
+		if states = append(states, n.durableKeys()); !n.down {
 			states = append(states, n.creds.Keyring())
 			if !slices.EqualFunc(n.gossip, n.creds.Keyring().GossipKeys(), bytes.Equal) {
 				r.t.Fatalf("node %d gossips with other keys than it has", n.id)
