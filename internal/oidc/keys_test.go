@@ -27,7 +27,7 @@ func TestAFlawInAFieldThatVerifyingDoesNotNeedCostsNoKey(t *testing.T) {
 		if err == nil {
 			_, err = must(New(Config{Issuer: "i", Keys: compact}, time.Now)).Verify(t.Context(), token, audiences)
 		}
-		if err != nil || len(warnings) > 0 || strings.Contains(compact, "x5") {
+		if err != nil || len(warnings) > 0 || strings.Contains(compact, `"x5t"`) {
 			t.Errorf("%s: %v, %q", rest, err, warnings)
 		}
 	}

@@ -171,7 +171,8 @@ func TestAPersonChoosesAmongTheRolesThatAdmit(t *testing.T) {
 
 	own, w := f.signOn("p-2")
 	page := w.Body.String()
-	if sessionOf(w) != nil || !strings.Contains(page, "readers") || strings.Contains(page, "admins") || strings.Contains(page, `"eyJhbGci`) {
+	if sessionOf(w) != nil || !strings.Contains(page, "readers") || strings.Contains(page, "admins") ||
+		regexp.MustCompile(`eyJhbGci|ZXlKaGJH`).MatchString(page) { // the start of a JWT, and the same in base64
 		t.Fatalf("the choice is: %s", page)
 	}
 	choose := func(role string, pending *http.Cookie) *httptest.ResponseRecorder {
