@@ -1,6 +1,8 @@
 package migrate
 
 import (
+	"bytes"
+	"encoding/json"
 	"fmt"
 	"net/http"
 	"net/http/httputil"
@@ -14,6 +16,7 @@ import (
 	"github.com/minio/minio-go/v7/pkg/signer"
 
 	"objstore/e2e/internal/release"
+	"objstore/internal/testcluster"
 )
 
 // The cases share two servers, and each has its own buckets.
@@ -21,15 +24,17 @@ func TestRepeatedRunsDestroyNothingWithoutProof(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, minioKMS("default"))
 	for name, test := range map[string]func(*rig){
-		"another store at the address is refused":  anotherStore,
-		"governance retention needs its own flag":  governanceRetention,
-		"versioning set here is left alone":        versioningSetHere,
-		"a copied delete marker is recognized":     copiedMarkers,
-		"an encrypted folder can be verified":      encryptedFolder,
-		"a finished migration refuses to run":      finishedMigration,
-		"only a refused lifecycle rule is dropped": refusedRule,
-		"expired versions leave no gap":            expiredHere,
-		"release 0.3's copies are recognized":      copiesOfRelease03,
+		"another store at the address is refused":   anotherStore,
+		"governance retention needs its own flag":   governanceRetention,
+		"versioning set here is left alone":         versioningSetHere,
+		"a copied delete marker is recognized":      copiedMarkers,
+		"an encrypted folder can be verified":       encryptedFolder,
+		"a finished migration refuses to run":       finishedMigration,
+		"only a refused lifecycle rule is dropped":  refusedRule,
+		"expired versions leave no gap":             expiredHere,
+		"without stated times, a run warns":         withoutStatedTimes,
+		"edits in place outlast an overwrite there": editsInPlace,
+		"release 0.3's copies are recognized":       copiesOfRelease03,
 	} {
 		t.Run(name, func(t *testing.T) { test(r.with(t)) })
 	}
@@ -188,6 +193,25 @@ func versioningSetHere(r *rig) {
 	r.holds("precaution/null", r.oldestVersion("precaution", "null"), "1")
 }
 
+func editsInPlace(r *rig) {
+	const stamp = "X-Amz-Meta-Objstore-Source"
+	r.fillSource("in-place", "tagged chmod plain")
+	r.migrate(0, "--bucket=in-place")
+	r.set(r.new, "in-place/tagged", "tagging", tagSet("by", "us"))
+	h, _ := r.call(r.new, http.MethodHead, "in-place/chmod", "", "")
+	r.put(r.new, "in-place/chmod", "", "X-Amz-Copy-Source", "in-place/chmod", "X-Amz-Metadata-Directive", "REPLACE",
+		stamp, h.Get(stamp), "X-Amz-Meta-Mode", "0600")
+	for _, key := range []string{"tagged", "chmod", "plain"} {
+		r.put(r.old, "in-place/"+key, "new")
+	}
+	r.mentions(r.migrate(1, "--bucket=in-place"), "in-place/tagged", "in-place/chmod", "versions 1 ")
+	r.holds("in-place/tagged", "tagging", "us")
+	r.mentions(r.migrate(1, "--bucket=in-place", "--delete"), "in-place/chmod", "versions 1 ")
+	r.holds("in-place/chmod", "", "in-place/chmod")
+	r.migrate(0, "--bucket=in-place", "--overwrite")
+	r.same("in-place")
+}
+
 func copiedMarkers(r *rig) {
 	r.versionedBucket("markers")
 	for _, key := range []string{"k", "deleted-here"} {
@@ -248,12 +272,7 @@ func refusedRule(r *rig) {
 func (r *rig) aged() *rig {
 	return r.viaSource(func(w http.ResponseWriter, q *http.Request, pass http.Handler) {
 		edit(w, q, pass, func(_ http.Header, body []byte) {
-			for text := body; ; {
-				i := strings.Index(string(text), "<LastModified>")
-				if i < 0 {
-					return
-				}
-				text = text[i+len("<LastModified>"):]
+			for _, text := range bytes.SplitAfter(body, []byte("<LastModified>"))[1:] {
 				copy(text, "2001-01-01")
 			}
 		})
@@ -262,17 +281,18 @@ func (r *rig) aged() *rig {
 
 func expiredHere(r *rig) {
 	r.versionedBucket("expired")
-	r.set(r.old, "expired", "lifecycle", `<LifecycleConfiguration><Rule><ID>old</ID><Status>Enabled</Status>
+	const rules = `<LifecycleConfiguration><Rule><ID>old</ID><Status>Enabled</Status>
 <Filter><Prefix>logs/</Prefix></Filter><NoncurrentVersionExpiration><NoncurrentDays>30</NoncurrentDays>
-</NoncurrentVersionExpiration></Rule></LifecycleConfiguration>`)
+</NoncurrentVersionExpiration></Rule></LifecycleConfiguration>`
 	for _, key := range []string{"logs/k", "logs/k", "kept", "kept"} {
 		r.put(r.old, "expired/"+key, "x")
 	}
 	aged := r.aged()
 	aged.migrate(0, "--bucket=expired")
-	if strings.Count(r.contents(r.new, "expired")["logs/k"], "\n") == 2 { // unless the rule has just done it
-		r.remove(r.new, "expired/logs/k", r.oldestVersion("expired", "logs/k"))
-	}
+	oldest := r.oldestVersion("expired", "logs/k")
+	r.set(r.old, "expired", "lifecycle", rules)
+	aged.migrate(0, "--bucket=expired")
+	r.remove(r.new, "expired/logs/k", oldest) // unless the rule has just done it
 	aged.settled(0, "--bucket=expired")
 	r.remove(r.new, "expired/kept", r.oldestVersion("expired", "kept"))
 	r.mentions(aged.migrate(1, "--bucket=expired"), "older version is missing")
@@ -298,6 +318,35 @@ func copiesOfRelease03(r *rig) {
 	r.same("earlier")
 	report, _ := r.run(0, r.command(binary, "migrate", "old/earlier", "--dir", r.cluster.Dir))
 	r.mentions(report, "Already here  3;")
+}
+
+func withoutStatedTimes(r *rig) {
+	r.versionedBucket("untimed")
+	r.put(r.old, "untimed/k", "x")
+	r.remove(r.old, "untimed/k", "")
+	r.putParts("untimed", "k", 9)
+	var key struct {
+		AccessKey string `json:"access_key"`
+		Secret    string `json:"secret_key"`
+	}
+	r.check(os.WriteFile(r.home+"/s3.json", minioPolicy("Allow * *"), 0o600))
+	r.run(0, r.command(r.cluster.Binary, "admin", "policy", "put", "all-s3", "s3.json", "--dir", r.cluster.Dir))
+	out, _ := r.run(0, r.command(r.cluster.Binary, "admin", "user", "add", "mover", "--policy=all-s3", "--json", "--dir", r.cluster.Dir))
+	r.check(json.Unmarshal([]byte(out), &key))
+	cmd := r.command(r.cluster.Binary, "migrate", "old/untimed", "--endpoint", r.new.url)
+	cmd.Env = append(cmd.Env, "AWS_ACCESS_KEY_ID="+key.AccessKey, "AWS_SECRET_ACCESS_KEY="+key.Secret)
+	_, warning := r.run(0, cmd)
+	r.mentions(warning, "warning: copies get new modification times", "admin:SetObjectTime")
+	r.same("untimed")
+	r.settled(0, "--bucket=untimed", "--delete")
+
+	binary, err := release.Binary(release.V03)
+	r.check(err)
+	earlier := testcluster.Start(r.T, &testcluster.Dev{Binary: binary, Args: []string{"--nodes", "1"}, Env: testcluster.Settings()})
+	r.new = r.connect(earlier.Nodes[0].S3, earlier.AccessKey, earlier.SecretKey)
+	_, warning = r.run(0, r.command(r.cluster.Binary, "migrate", "old/untimed", "--dir", earlier.Dir))
+	r.mentions(warning, "first upgrade the cluster")
+	r.same("untimed")
 }
 
 func TestADamagedObjectCostsOnlyItself(t *testing.T) {

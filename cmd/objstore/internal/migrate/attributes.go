@@ -145,7 +145,7 @@ func (k *keySync) syncAttributes(ctx context.Context, l *local) error {
 		want.mode, want.until = have.mode, have.until
 	}
 	switch {
-	case extended.digest() == want.digest(), l.own() && have.digest() == l.stamp.attributes:
+	case extended.digest() == want.digest(), l.own() && !l.retagged():
 	case l.otherSource:
 		want = extended
 	case !k.Overwrite:

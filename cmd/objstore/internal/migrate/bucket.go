@@ -64,8 +64,10 @@ func (b *bucketSync) run(ctx context.Context) error {
 		return err
 	}
 	b.note(Changed, "copies have new version IDs; x-amz-meta-objstore-source holds the old ID and time")
-	if b.currentOnly && !b.Current {
-		b.note(Changed, "the source does not reveal whether it keeps older versions; only current ones are copied")
+	if b.currentOnly && b.Current {
+		b.leaveOut(b.name, "only current versions are copied")
+	} else if b.currentOnly {
+		b.leaveOut(b.name, "the source does not reveal whether it keeps older versions; only current ones are copied")
 	}
 	have := dstVersioning.child("Status").Text
 	final, err := b.finalVersioning(srcVersioning, have)
@@ -172,6 +174,9 @@ func (b *bucketSync) copyKeys(ctx context.Context) error {
 			return err
 		}
 		b.defaultRetention = lock.child("Rule").Children != nil
+		if b.defaultRetention && (!b.src.locking || !b.copiesSettings()) {
+			b.note(Changed, "copies have their originals' retention or none, not the default retention here")
+		}
 		if err := b.abortLeftovers(ctx); err != nil {
 			return err
 		}
@@ -240,9 +245,9 @@ func (b *bucketSync) copyAll(ctx context.Context, produce func(enqueue func(pair
 				pairs <- p
 			}
 		case b.excludes(p.key):
-			b.log.note(Changed, b.name+"/"+p.key, "left out by --exclude")
+			b.leaveOut(b.name+"/"+p.key, "left out by --exclude")
 		case b.finished(p.key):
-			b.log.note(Changed, b.name+"/"+p.key, "left out, because its prefix was finished")
+			b.leaveOut(b.name+"/"+p.key, "left out, because its prefix was finished")
 		}
 	})
 	close(pairs)

@@ -113,7 +113,8 @@ func metadataBytes(h http.Header) (n int) {
 // creationHeaders returns the headers that create a copy.
 func (k *keySync) creationHeaders(o *original, want expected) (http.Header, error) {
 	h, s := storedHeaders(o.header), newStamp(o.version, o.attrs)
-	if s.source = k.record[idField]; k.currentOnly {
+	s.source, s.headers = k.record[idField], headersDigest(o.header)[:idLength]
+	if k.currentOnly {
 		s.id = currentID
 	}
 	h.Set(stampHeader, s.format(k.dst.bucket, k.dst.stored(k.key), cmp.Or(want.etag, want.checksum.value)))

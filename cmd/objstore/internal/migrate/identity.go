@@ -154,7 +154,7 @@ func (b *bucketSync) identify(ctx context.Context) error {
 		err = b.refuseSameObject(ctx, here.Key)
 	case b.Prefix != "" && there.Key == "" && here.Key == "":
 		if above, lookupErr := b.objectAbovePrefix(ctx); above == "" || lookupErr != nil {
-			err = fmt.Errorf("the source has no key that starts with %q", b.Prefix)
+			err = fmt.Errorf("the source has no key that starts with %q; a path names a folder, and --prefix any start of a key", b.Prefix)
 		}
 	}
 	if err != nil {

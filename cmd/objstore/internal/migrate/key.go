@@ -243,6 +243,9 @@ func (k *keySync) checkConflicts(p *plan) error {
 			"--overwrite replaces them with the source's, and --exclude keeps them")
 	case p.foreign != nil:
 		return permanentf("it was written or deleted here; --overwrite discards that permanently, and --exclude keeps it")
+	case !k.dst.versioned && !k.Delete && slices.ContainsFunc(p.stale, (*local).retagged):
+		return permanentf("it was replaced at the source, but its tags may have been changed here; " +
+			"--delete replaces the copy and its tags")
 	case p.misplaced != nil:
 		return permanentf("an older version is missing here; --overwrite copies the history again, in place of the one here")
 	}

@@ -74,6 +74,7 @@ type migration struct {
 	log                 *recorder
 	partSlots, queued   *semaphore.Weighted
 	bucketListing       singleflight.Group // of the source, which the workers share
+	partial             atomic.Bool        // keys or versions were left out
 	outages             atomic.Int64
 	stop                context.CancelCauseFunc
 	progress            struct{ total, done, bytes atomic.Int64 }
@@ -108,8 +109,7 @@ func Run(ctx context.Context, o Options) (_ *Report, err error) {
 	if err != nil {
 		return nil, err
 	}
-	report := &Report{DryRun: o.DryRun, Buckets: len(buckets),
-		Partial: o.Prefix != "" || o.Exclude != nil || o.Current || o.Source.Anonymous}
+	report := &Report{DryRun: o.DryRun, Buckets: len(buckets)}
 	var background sync.WaitGroup
 	defer background.Wait()
 	ctx, m.stop = context.WithCancelCause(ctx)
@@ -139,10 +139,12 @@ func Run(ctx context.Context, o Options) (_ *Report, err error) {
 		m.noteUnusedExclusions()
 	}
 	m.log.finish(report, err == nil)
+	report.Partial = m.partial.Load() || o.Prefix != ""
 	if o.Finish && report.Complete {
 		for _, b := range buckets {
 			if err := b.finish(ctx); err != nil {
-				return report, fmt.Errorf("mark %s as finished, which needs --ignore-finish if others are: %w", b.name, err)
+				return report, fmt.Errorf("mark %s as finished: %w; any buckets before it are marked, "+
+					"so the next run needs --ignore-finish", b.name, err)
 			}
 		}
 		report.Finished = !o.DryRun
@@ -215,7 +217,7 @@ func (m *migration) chooseBuckets(ctx context.Context) (chosen []*bucketSync, er
 	}
 	for _, name := range names {
 		if len(m.Buckets) != 1 && m.excludesBucket(name) {
-			m.log.note(Changed, name, "left out by --exclude")
+			m.leaveOut(name, "left out by --exclude")
 			continue
 		}
 		b := m.newBucketSync(name, all[name])

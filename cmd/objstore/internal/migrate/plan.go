@@ -2,6 +2,7 @@ package migrate
 
 import (
 	"slices"
+	"strings"
 	"time"
 )
 
@@ -23,6 +24,12 @@ func (l *local) stamped() bool { return l.stamp != stamp{} }
 
 // own reports whether l is a copy from this run's source.
 func (l *local) own() bool { return l.stamped() && !l.otherSource }
+
+// rewritten reports whether a user changed a copy's headers, and kept its bytes and its stamp.
+func (l *local) rewritten() bool { return !strings.HasPrefix(l.headers, l.stamp.headers) }
+
+// retagged reports whether a copy's tags or lock have changed since it was made, by a user or by a run.
+func (l *local) retagged() bool { return l.attrs.digest() != l.stamp.attributes }
 
 func fromOtherSource(l *local) bool { return l.otherSource }
 
@@ -112,8 +119,8 @@ func (r planRules) makePlan(src []version, dst []*local) plan {
 		case l.otherSource:
 		case l.differs:
 			list = &p.misplaced
-		case !l.stamped() || restored[l]:
-		case !exists && l.stamp.id == nullVersion && nullExists && r.replacesNull:
+		case !l.stamped() || restored[l] || l.rewritten():
+		case !exists && l.stamp.id == nullVersion && nullExists && r.replacesNull && !l.retagged():
 			list = &p.redundant
 		case !exists:
 			list = &p.stale

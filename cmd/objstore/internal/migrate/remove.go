@@ -59,7 +59,7 @@ func (k *keySync) protection(l *local) string {
 		return "it is locked by a legal hold or a compliance retention"
 	case l.attrs.mode == "" || l.attrs.placeholder():
 		return ""
-	case l.attrs.digest() != l.stamp.attributes && (!k.Overwrite || !k.BypassGovernance):
+	case l.retagged() && (!k.Overwrite || !k.BypassGovernance):
 		return "it is locked by a governance retention that may have been set here, " +
 			"which only --overwrite with --bypass-governance overrides"
 	case !k.BypassGovernance:

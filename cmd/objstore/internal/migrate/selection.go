@@ -62,6 +62,12 @@ func (b *bucketSync) excludes(key string) (excluded bool) {
 	return excluded
 }
 
+// leaveOut reports something that is outside the selection.
+func (m *migration) leaveOut(subject, text string) {
+	m.partial.Store(true)
+	m.log.note(Changed, subject, text)
+}
+
 func (m *migration) noteUnusedExclusions() {
 	for _, e := range m.Exclude {
 		if !e.used.Load() {

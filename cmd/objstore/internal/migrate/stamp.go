@@ -30,7 +30,10 @@ type stamp struct {
 	origin       string // see version.origin
 	attributes   string // digest of the tags and lock when the copy was made
 	attempt      string // random: tells a second write of ours from a user's CopyObject
-	source       string // the ID in the source's record; it shares a field with attempt, as release 0.3 reads six
+
+	// Release 0.3 wrote neither of these. It reads six fields, so they share the field of attempt.
+	source  string // the ID in the source's record
+	headers string // start of the headersDigest when the copy was made
 }
 
 func digest(parts ...string) string {
@@ -66,7 +69,7 @@ func newStamp(original version, a attributes) stamp {
 }
 
 func (s stamp) format(bucket, key, content string) string {
-	writer := strings.TrimSuffix(s.attempt+"."+s.source, ".")
+	writer := s.attempt + "." + s.source + "." + s.headers
 	return strings.Join([]string{s.modified, url.QueryEscape(s.id), s.origin, s.attributes, writer,
 		digest(bucket, key, content)}, " ")
 }
@@ -81,6 +84,7 @@ func parseStamp(text, bucket, key, content string) stamp {
 	if err != nil {
 		return stamp{}
 	}
-	attempt, source, _ := strings.Cut(f[4], ".")
-	return stamp{f[0], id, f[2], f[3], attempt, source}
+	attempt, rest, _ := strings.Cut(f[4], ".")
+	source, headers, _ := strings.Cut(rest, ".")
+	return stamp{f[0], id, f[2], f[3], attempt, source, headers}
 }
