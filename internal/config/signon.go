@@ -1,9 +1,11 @@
 package config
 
 import (
+	"cmp"
 	"errors"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"objstore/internal/parse"
@@ -31,11 +33,18 @@ func readClientSecretPath(v string) (string, error) {
 	return parse.Path(v)
 }
 
+// readScopes keeps the letter case, which counts, except in the scopes that every provider spells alike.
 func readScopes(v string) (string, error) {
-	if strings.ContainsAny(v, `"'\`) {
-		return "", expected(v, "scopes separated by spaces or commas, without quotes")
+	scopes := strings.Fields(strings.ReplaceAll(v, ",", " "))
+	for i, scope := range scopes {
+		if strings.ContainsFunc(scope, func(r rune) bool { return r < '!' || r > '~' || strings.ContainsRune(`"'\`, r) }) {
+			return "", expected(v, "scopes separated by spaces or commas, without quotes")
+		}
+		if lower := strings.ToLower(scope); slices.Contains([]string{"openid", "email", "profile"}, lower) {
+			scopes[i] = lower
+		}
 	}
-	return strings.Join(strings.Fields(strings.ReplaceAll(v, ",", " ")), " "), nil
+	return cmp.Or(strings.Join(scopes, " "), "openid"), nil
 }
 
 func (s *Settings) checkSignOn() (problems []error) {

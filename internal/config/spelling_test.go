@@ -46,6 +46,11 @@ func spellings(t *testing.T, e entry) map[string]string {
 			"OBJ_KMS_VAULT_URL":        {"vault.example.net:8200/", "https://vault.example.net:8200/v1/transit"},
 			"OBJ_KMS_VAULT_TOKEN_FILE": {"token", "token"},
 			"OBJ_KMS_VAULT_CA_FILE":    {"ca.pem", "ca.pem"},
+
+			"OBJ_CONSOLE_OIDC_PROVIDER":    {"Corp", "Corp"},
+			"OBJ_CONSOLE_OIDC_CLIENT_ID":   {"Console-1", "Console-1"},
+			"OBJ_CONSOLE_OIDC_SECRET_FILE": {"/etc/secret", "/etc/secret"},
+			"OBJ_CONSOLE_OIDC_SCOPES":      {"Email,  User.Read,", "email User.Read"},
 		}[e.name]
 		if !ok {
 			t.Errorf("%s needs an example", e.name)
