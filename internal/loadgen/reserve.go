@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"html"
 	"io"
-	"net/http"
 	"strings"
 
 	"objstore/internal/sigv4"
@@ -54,7 +53,7 @@ func Reserve(ctx context.Context, cfg Config) (release func(context.Context) err
 	} else if key != "" {
 		return nil, fmt.Errorf("%w: bucket %s has the object %q, which the benchmark could overwrite or delete", ErrPrefixInUse, cfg.Bucket, key)
 	}
-	put := call{method: http.MethodPut, path: markerPath(&cfg), body: []byte(markerText), hash: fmt.Sprintf("%x", sha256.Sum256([]byte(markerText)))}
+	put := call{method: "PUT", path: markerPath(&cfg), body: []byte(markerText), hash: fmt.Sprintf("%x", sha256.Sum256([]byte(markerText)))}
 	return release, c.send(ctx, put)
 }
 
@@ -69,7 +68,7 @@ func releasePrefix(ctx context.Context, cfg *Config) error {
 	if key, err := c.firstKey(ctx, cfg, stems()); err != nil || key != "" {
 		return err
 	}
-	return c.send(ctx, call{method: http.MethodDelete, path: markerPath(cfg), hash: sigv4.EmptyPayload})
+	return c.send(ctx, call{method: "DELETE", path: markerPath(cfg), hash: sigv4.EmptyPayload})
 }
 
 func markerPath(cfg *Config) string {
@@ -93,7 +92,7 @@ func (c *client) firstKeyUnder(ctx context.Context, bucket, prefix string) (stri
 	resume := ""
 	for range maxEmptyPages {
 		var page []byte
-		err := c.send(ctx, call{method: http.MethodGet, path: "/" + bucket, hash: sigv4.EmptyPayload,
+		err := c.send(ctx, call{method: "GET", path: "/" + bucket, hash: sigv4.EmptyPayload,
 			query: resume + "list-type=2&max-keys=1&prefix=" + sigv4.EscapeQuery(prefix),
 			sink: func(_ answer, r io.Reader) (err error) {
 				page, err = io.ReadAll(io.LimitReader(r, maxListBody))
