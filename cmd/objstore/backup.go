@@ -18,8 +18,8 @@ import (
 	"objstore/cluster/pki"
 	"objstore/cmd/objstore/devcluster"
 	"objstore/cmd/objstore/internal/newfile"
+	"objstore/cmd/objstore/internal/nodekey"
 	"objstore/cmd/objstore/internal/recovery"
-	"objstore/cmd/objstore/internal/secretfile"
 	"objstore/cmd/objstore/internal/watch"
 	"objstore/internal/backup"
 	"objstore/internal/ident"
@@ -222,7 +222,7 @@ func runBackupVerify(ctx context.Context, e env, o *backupVerifyOptions, name st
 		if dev, err := devcluster.ReadState(dir); err == nil && len(dev.Nodes) > 0 && len(dev.Nodes[0].Data) > 0 {
 			dir = dev.Nodes[0].Data[0]
 		}
-		key, err := secretfile.NodeKeyOf(filepath.Join(dir, pki.CredentialsFile))
+		key, err := nodekey.Of(filepath.Join(dir, pki.CredentialsFile))
 		if err != nil {
 			return usage(fmt.Errorf("--dir: %w", err))
 		}

@@ -8,13 +8,11 @@ import (
 	"crypto/sha256"
 	"encoding/base64"
 	"encoding/hex"
-	"errors"
 	"fmt"
 	"slices"
-	"strings"
 
+	"objstore/internal/keyfile"
 	"objstore/internal/oerr"
-	"objstore/internal/parse"
 	"objstore/internal/sse"
 )
 
@@ -32,28 +30,9 @@ func (f keyFile) keys() ([]sse.Key, error) {
 	if err != nil {
 		return nil, err
 	}
-	keys, err := parseKeys(text)
+	keys, err := keyfile.Parse[sse.Key](text)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %s: %w; a key is the output of: openssl rand -hex 32", f.setting, f.path, err)
-	}
-	return keys, nil
-}
-
-// parseKeys never quotes the text in an error.
-func parseKeys(text string) (keys []sse.Key, _ error) {
-	for i, line := range strings.Split(text, "\n") {
-		line, _, _ = strings.Cut(line, "#")
-		if line = parse.Trim(line); line == "" {
-			continue
-		}
-		key, err := hex.DecodeString(strings.TrimPrefix(strings.ToLower(line), "0x"))
-		if err != nil || len(key) != len(sse.Key{}) {
-			return nil, fmt.Errorf("line %d is not 64 hexadecimal digits", i+1)
-		}
-		keys = append(keys, sse.Key(key))
-	}
-	if len(keys) == 0 {
-		return nil, errors.New("the file has no key")
 	}
 	return keys, nil
 }

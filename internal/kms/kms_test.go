@@ -17,6 +17,7 @@ import (
 	"objstore/cluster"
 	"objstore/internal/iam/iamtest"
 	"objstore/internal/ident"
+	"objstore/internal/keyfile"
 	"objstore/internal/oerr"
 	"objstore/internal/sse"
 )
@@ -248,7 +249,7 @@ func TestASilentVaultTimesOut(t *testing.T) {
 func FuzzParseKeys(f *testing.F) {
 	f.Add("# keys\n" + oldLine + newLine)
 	f.Fuzz(func(t *testing.T, text string) {
-		keys, err := parseKeys(text)
+		keys, err := keyfile.Parse[sse.Key](text)
 		if (err == nil) != (len(keys) > 0) {
 			t.Fatalf("%d keys, %v", len(keys), err)
 		}

@@ -11,7 +11,7 @@ import (
 
 	"objstore/cluster/pki"
 	"objstore/cmd/objstore/internal/newfile"
-	"objstore/cmd/objstore/internal/secretfile"
+	"objstore/cmd/objstore/internal/nodekey"
 )
 
 // ReplaceKey durably puts a new root key into dir's credentials.json, and into dev.json if a dev cluster runs there.
@@ -40,9 +40,9 @@ func ReplaceKey(dir, accessKey, secretKey string) error {
 
 // sealLikeFolder returns the content of credentials.json. It is sealed if the old file or the node's credentials in dir are.
 func sealLikeFolder(dir string, c *Credentials) (json.RawMessage, error) {
-	key, err := secretfile.NodeKeyOf(filepath.Join(dir, pki.CredentialsFile))
+	key, err := nodekey.Of(filepath.Join(dir, pki.CredentialsFile))
 	if err == nil && key == nil {
-		key, err = secretfile.NodeKeyOf(filepath.Join(dir, credentialFile))
+		key, err = nodekey.Of(filepath.Join(dir, credentialFile))
 	}
 	if err != nil {
 		return nil, err

@@ -8,8 +8,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"objstore/cmd/objstore/internal/folder"
-	"objstore/cmd/objstore/internal/secretfile"
+	"objstore/cmd/objstore/internal/nodekey"
 	"objstore/internal/parse"
 )
 
@@ -77,12 +76,7 @@ func ReadEndpoints(dir string) (*Endpoints, error) {
 func ReadCredentials(dir string) (*Credentials, error) {
 	c := new(Credentials)
 	path := filepath.Join(dir, credentialFile)
-	key, err := secretfile.NodeKeyOf(path)
-	if err != nil {
-		return c, err
-	}
-	root, err := folder.ReadRootCredential(dir, key)
-	if *c = Credentials(root); err != nil {
+	if err := nodekey.ReadJSON(path, c); err != nil {
 		return c, err
 	}
 	c.AccessKey, c.Region = parse.Trim(c.AccessKey), parse.Trim(c.Region)

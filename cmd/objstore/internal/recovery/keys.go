@@ -12,6 +12,7 @@ import (
 	"objstore/cluster"
 	"objstore/cluster/pki"
 	"objstore/cmd/objstore/internal/folder"
+	"objstore/cmd/objstore/internal/nodekey"
 	"objstore/cmd/objstore/internal/secretfile"
 	"objstore/internal/backup"
 	"objstore/internal/ident"
@@ -57,12 +58,12 @@ func (n *Node) openKeys(dirs []string, nodeKeyFile string, from BackupOptions) e
 	key, err := secretfile.ReadNodeKey(cmp.Or(nodeKeyFile, saved.NodeKeyFile), dirs)
 	for _, f := range n.folders {
 		if key == nil && err == nil {
-			key, err = secretfile.NodeKeyOf(filepath.Join(f.Dir, pki.CredentialsFile))
+			key, err = nodekey.Of(filepath.Join(f.Dir, pki.CredentialsFile))
 		}
 	}
 	if err != nil {
 		return fmt.Errorf("cannot read the node key: %w; set %s to a copy of the key file, or see \"If the node key is lost\" in docs/operations/sealing.md",
-			err, secretfile.NodeKeySetting)
+			err, nodekey.Setting)
 	}
 	n.creds, err = n.set.Credentials(key)
 	switch {
