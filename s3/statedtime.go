@@ -24,10 +24,9 @@ const (
 	statedTimeLayout = "2006-01-02T15:04:05.000Z"
 )
 
-var (
-	datedWrites      = only("PutObject", "CopyObject", "CompleteMultipartUpload", "DeleteObject")
-	statedTimeProbes = only("HeadBucket", "ListBuckets")
-)
+var datedWrites = scope{"writes that add a version or delete marker", func(op *operation) bool {
+	return op.name == "PutObject" || op.name == "CopyObject" || op.name == "CompleteMultipartUpload" || op.name == "DeleteObject"
+}}
 
 // StatedTimes is an optional extension of Objects, which also covers Uploads and Versions. Without
 // it, a write that states its time gets 501.
@@ -45,7 +44,7 @@ func (q *request) authorizeStatedTime() error {
 	switch {
 	case values == nil:
 		return nil
-	case statedTimeProbes.includes(&q.op.operation):
+	case q.op.name == "HeadBucket" || q.op.name == "ListBuckets":
 		return q.answerStatedTimeProbe()
 	case !q.op.writes():
 		return nil
