@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"maps"
 	"net/http"
+	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -24,6 +25,7 @@ func TestDataSetsArrive(t *testing.T) {
 		"a bucket arrives folder by folder":       folderByFolder,
 		"only current versions are copied":        currentVersions,
 		"a public source needs no key":            publicSource,
+		"a key that only reads is enough":         readOnlyKey,
 		"a rule here deletes no copy on arrival":  ruleHere,
 		"a folder below an object is not skipped": hiddenFolder,
 	} {
@@ -189,6 +191,22 @@ func publicSource(r *rig) {
 	r.hasKeys("arrived", "v1/1 v1/a b+c v1/parts")
 	r.holds("arrived/v1/1", "", "edited")
 	r.holds("arrived/v1/parts", "tagging", "seen") // the source's tags and locks are unknown, not absent
+}
+
+func readOnlyKey(r *rig) {
+	r.fillSource("vendor", "k")
+	r.check(os.WriteFile(r.home+"/reader.json", minioPolicy("Allow GetObject vendor/*", "Allow ListBucket vendor"), 0o600))
+	r.mc("admin", "policy", "create", "old", "reader", "reader.json")
+	r.mc("admin", "user", "add", "old", "reader", "reader-secret")
+	r.mc("admin", "policy", "attach", "old", "reader", "--user=reader")
+	reader := *r
+	reader.old.accessKey, reader.old.secretKey = "reader", "reader-secret"
+	r.mentions(reader.migrate(1, "--bucket=vendor"), "--current and --to")
+	flags := []string{"--bucket=vendor", "--to=vendor", "--current"}
+	r.mentions(reader.migrate(1, flags...), "--listed-only")
+	reader.settled(0, append(flags, "--listed-only", "--verify")...)
+	r.settled(0, "--bucket=vendor", "--delete")
+	r.same("vendor")
 }
 
 func ruleHere(r *rig) {
