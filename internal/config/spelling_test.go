@@ -39,6 +39,7 @@ func spellings(t *testing.T, e entry) map[string]string {
 			"OBJ_RDMA_DEVICES":       {"mlx5_0, mlx5_1:1,", "mlx5_0,mlx5_1:1"},
 			"OBJ_S3_RDMA_DEVICES":    {"mlx5_0, mlx5_1:1,", "mlx5_0,mlx5_1:1"},
 			"OBJ_S3_RDMA_NETWORKS":   {"10.0.0.0/8 , fd00::/8", "10.0.0.0/8,fd00::/8"},
+			"OBJ_TRUSTED_PROXIES":    {"10.0.0.5 , fd00::/64,", "10.0.0.5,fd00::/64"},
 			"OBJ_RDMA_TRAFFIC_CLASS": {"0x68", "104"},
 			"OBJ_S3_RDMA_DC_KEY":     {"255", "0xff"},
 

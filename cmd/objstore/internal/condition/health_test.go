@@ -1,6 +1,7 @@
 package condition_test
 
 import (
+	"net/netip"
 	"regexp"
 	"slices"
 	"strings"
@@ -12,6 +13,7 @@ import (
 	"objstore/cluster"
 	"objstore/cmd/objstore/internal/condition"
 	"objstore/internal/format"
+	"objstore/internal/forwarded"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/metadata"
@@ -148,6 +150,22 @@ var statusCases = []struct {
 	{func(s *sim) { s.reports[2] = func(r *condition.Report) { r.Failing = 3 } }, "DEGRADED: requests through node n2 are failing", []string{"log of node n2"}},
 	{func(s *sim) { s.kill(4); s.reports[2] = func(r *condition.Report) { r.Failing = 3 } }, "DEGRADED: node n4 is down", nil},
 	{func(s *sim) { s.reports[2] = func(r *condition.Report) { r.Throttled = 3 } }, well, []string{"warning: requests through node n2 get 503 SlowDown"}},
+	{func(s *sim) {
+		for _, node := range []ident.Node{2, 3} {
+			s.reports[node] = func(r *condition.Report) {
+				for _, host := range []byte{9, byte(node), byte(node) + 100} {
+					r.Proxies = append(r.Proxies, forwarded.Warning{Cause: forwarded.Untrusted, Peer: netip.AddrFrom4([4]byte{192, 0, 2, host}), Requests: 1})
+				}
+			}
+		}
+	}, well, []string{"warning: on nodes n2 and n3, ", "from 192.0.2.9, 192.0.2.2, 192.0.2.3 and others,", "!OBJ_TRUSTED_PROXIES="}},
+	{func(s *sim) {
+		s.reports[2] = func(r *condition.Report) {
+			for _, cause := range []forwarded.Cause{forwarded.NoAddress, forwarded.NoScheme, forwarded.NoTLSVersion} {
+				r.Proxies = append(r.Proxies, forwarded.Warning{Cause: cause, Peer: netip.IPv6Loopback()})
+			}
+		}
+	}, well, []string{"proxy ::1, which sent no valid X-Forwarded-For", "no valid X-Forwarded-Proto", "s3:TlsVersion", "!does not list"}},
 	{func(s *sim) {
 		s.reports[2] = func(r *condition.Report) {
 			r.Twins = []condition.Twin{{Node: 4, Refused: "10.0.0.9:9002", Running: "10.0.0.4:9002"}}

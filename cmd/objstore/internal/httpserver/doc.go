@@ -3,7 +3,8 @@
 // Listen binds the ports before the node writes anything, Start serves them, and Shutdown drains them. Call these from one
 // goroutine.
 //
-// server.go builds the handlers, auth.go looks up access keys, certificate.go reloads the TLS certificate, failurelog.go
+// server.go builds the handlers, behind the decision on who sent each request (internal/forwarded).
+// auth.go looks up access keys, certificate.go reloads the TLS certificate, failurelog.go
 // limits the log of failed requests, listener.go shares a port's connections among clients, headerlimit.go
 // bounds their headers, and linger.go closes them.
 package httpserver

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"objstore/internal/fair"
+	"objstore/internal/forwarded"
 )
 
 // pipeListener accepts connections in memory, which all have one address.
@@ -42,7 +43,7 @@ func (l *pipeListener) Accept() (net.Conn, error) {
 func servePipes(t *testing.T, log io.Writer) (dial func(text string) net.Conn) {
 	l := &pipeListener{backlog: make(chan net.Conn, 100)}
 	l.open, l.cancel = context.WithCancel(context.Background())
-	s := &Server{cfg: Config{Log: slog.New(slog.NewTextHandler(log, nil))}}
+	s := &Server{proxies: forwarded.New(nil), cfg: Config{Log: slog.New(slog.NewTextHandler(log, nil))}}
 	server := s.serve(l, http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		if user := r.URL.RawQuery; user != "" {
 			fair.ClaimConnection(r.Context(), user)
