@@ -259,8 +259,10 @@ func TestVaultKeysSurviveRotationOutageAndRecovery(t *testing.T) {
 	// After a rotation, n2 reads for the first time, and without the old version.
 	v.write("objstore/keys/default/rotate", nil)
 	c.awaitAdmin("kms rotate", true, "1 with vault:v2", "and no others:\n  key default, below vault:v2:", "min_decryption_version=2\nEarlier")
+	c.awaitAdmin("kms rotate", true, "an earlier run", "key default, below vault:v2")
 	v.write("objstore/keys/default/config", vaultArgs{"min_decryption_version": 2})
 	shared.read(n2)
+	c.awaitAdmin("kms rotate", false, "no new key was found", "in Vault first", "Keep every version")
 
 	// One key is revoked, and then the token.
 	finance.read(n3)

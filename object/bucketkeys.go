@@ -8,6 +8,7 @@ import (
 
 	"objstore/internal/format"
 	"objstore/internal/ident"
+	"objstore/internal/kms"
 	"objstore/internal/oerr"
 	"objstore/internal/sse"
 	"objstore/metadata"
@@ -21,19 +22,30 @@ type bucketKeyRef struct {
 }
 
 type unwrappedKey struct {
-	id  ident.ID
-	key *sse.Secret
+	id        ident.ID
+	key       *sse.Secret
+	abandoned bool
 }
 
-// bucketKey returns a bucket's key under a master key. With create, it makes one on first use.
+// bucketKey returns a bucket's key under a master key. With create, it makes one on first use, and
+// refuses one that was given up: that may still unwrap, but no rotation keeps its version for new objects.
 func (e *Engine) bucketKey(ctx context.Context, bucket, name string, create bool) (*unwrappedKey, error) {
 	b, err := e.bucket(ctx, bucket)
 	if err != nil {
 		return nil, err
 	}
-	return e.keys.get(ctx, bucketKeyRef{b.ID, name}, func(ctx context.Context) (*unwrappedKey, error) {
+	key, err := e.keys.get(ctx, bucketKeyRef{b.ID, name}, func(ctx context.Context) (*unwrappedKey, error) {
 		return e.loadBucketKey(ctx, bucket, name, create)
 	})
+	if err != nil || !create || !key.abandoned {
+		return key, err
+	}
+	// A rotation may have taken the key back since it was cached.
+	if key, err = e.loadBucketKey(ctx, bucket, name, false); err == nil && key.abandoned {
+		return nil, oerr.Errorf(bucketKeyOp, oerr.KMSRefused,
+			"bucket %q has given up master key %q: to encrypt with it again, an administrator must run objstore admin kms rotate", bucket, name)
+	}
+	return key, err
 }
 
 func (e *Engine) requireKMS() error {
@@ -85,7 +97,7 @@ func (e *Engine) unwrap(ctx context.Context, row *metadata.BucketKey) (*unwrappe
 	if key.ID() != row.ID {
 		return nil, oerr.Errorf(bucketKeyOp, oerr.KMSUnavailable, "master key %q returned a different bucket key than it was given: check the KMS", row.Name)
 	}
-	return &unwrappedKey{row.ID, sse.NewSecret(&key)}, nil
+	return &unwrappedKey{row.ID, sse.NewSecret(&key), kms.Abandoned(row.Wrapped)}, nil
 }
 
 // BucketKeys yields the wrapped keys of all buckets. It ends after the first error.

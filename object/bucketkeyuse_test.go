@@ -1,11 +1,15 @@
 package object
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"testing"
 	"testing/synctest"
 
+	"objstore/internal/kms"
+	"objstore/internal/oerr"
+	"objstore/internal/sse"
 	"objstore/metadata"
 )
 
@@ -50,5 +54,35 @@ func TestABucketKeyIsUsedByVersionsUploadsAndTheDefault(t *testing.T) {
 		if used, _ := h.e.BucketKeyUsed(cancelled, key); !used {
 			t.Error("a search that failed found the key unused")
 		}
+	})
+}
+
+// markedKMS ignores the mark of a key that was given up, as kms.Keyring does.
+type markedKMS struct{ sse.KMS }
+
+func (k markedKMS) Unwrap(ctx context.Context, name string, wrapped []byte) (sse.Key, error) {
+	return k.KMS.Unwrap(ctx, name, bytes.TrimPrefix(wrapped, kms.Abandon(nil)))
+}
+
+func TestAKeyThatWasGivenUpEncryptsNothingNew(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h, _ := newEncrypting(t, twoPlusTwo)
+		ctx, body := t.Context(), []byte("hello")
+		h.must(h.putWith(withKMS, "old", body))
+		key := h.bucketKeys()[0]
+		h.must(h.e.SetWrapping(ctx, key, kms.Abandon(key.Wrapped)))
+		marked := h.bucketKeys()[0]
+		h.e.d.KMS = markedKMS{h.e.d.KMS}
+
+		uncached := h.secondGateway()
+		uncached.expect("old", body)
+		uncached.refuses(oerr.KMSRefused, uncached.putWith(withKMS, "new", body))
+		_, err := uncached.e.CreateUpload(ctx, &CreateUploadRequest{Bucket: testBucket, Key: "new", Encryption: withKMS})
+		uncached.refuses(oerr.KMSRefused, err)
+		uncached.must(uncached.putWith(withS3, "other", body))
+
+		h.must(h.e.SetWrapping(ctx, marked, key.Wrapped)) // as a rotation does
+		uncached.must(uncached.putWith(withKMS, "new", body))
+		h.expect("new", body)
 	})
 }

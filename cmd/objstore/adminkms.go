@@ -89,7 +89,7 @@ func kmsAbandonCommand() accessCommand {
 	return accessCommand{use: "abandon NAME", short: "give up what a bucket encrypted with a lost key", long: `
 Stop kms rotate and kms status from waiting for the version of a master key that one bucket needs.
 That version must be lost, or the key removed. Nothing is deleted: the objects become readable if the version returns.
-Until then, the bucket cannot encrypt with a key of that name.`,
+The bucket cannot encrypt with a key of that name until the version has returned and kms rotate has run.`,
 		example: "kms abandon finance --bucket shared --force", absent: "the bucket does not exist, or never used the key",
 		flags: func(c *cobra.Command) {
 			parse.Var(c.Flags(), &bucket, "bucket", "", parse.Bucket, "the `bucket` (required)")

@@ -115,6 +115,17 @@ func (v *vault) rewrap(ctx context.Context, name, _ string, wrapped []byte) ([]b
 	return []byte(d.Ciphertext), err
 }
 
+// DisabledInVault reports whether a version is known to be below its key's min_decryption_version.
+// The nodes' token may not read that setting, but Vault checks it before it looks at a ciphertext.
+func (r *Keyring) DisabledInVault(ctx context.Context, name, version string) bool {
+	v, ok := r.backend.(*vault)
+	if !ok {
+		return false
+	}
+	_, err := v.unwrap(ctx, name, []byte(version+":AA=="))
+	return err != nil && strings.Contains(Explain(err), "(too old)")
+}
+
 func (v *vault) call(ctx context.Context, action, name string, wrapped []byte, complete func(vaultData) bool) (vaultData, error) {
 	request := vaultData{Ciphertext: string(wrapped)}
 	if wrapped != nil && !request.hasWrapped() {

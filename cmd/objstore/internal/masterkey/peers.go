@@ -91,6 +91,9 @@ func (s *Service) probeOnly(ctx context.Context, samples []sample) ([]byte, erro
 		name := samples[i].Name
 		if probes[i] = (probe{Name: name, Error: cmp.Or(known.problem, known.named[name])}); probes[i].Error == "" {
 			_, err := s.deps.Keyring.Unwrap(ctx, name, samples[i].Wrapped)
+			if err == nil && name == sse.DefaultKeyName { // the test that the asking node failed; see check
+				_, err = s.deps.Keyring.Newest(ctx, &cluster.MasterKey{Name: name, Check: cluster.Bytes(samples[i].Wrapped)})
+			}
 			probes[i].Error = kms.Explain(err)
 		}
 	})

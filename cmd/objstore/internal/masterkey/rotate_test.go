@@ -326,6 +326,19 @@ func TestALineStaysWhileARemovedKeyNeedsIt(t *testing.T) {
 	r.tryRotate(true, "1 given up with "+version("a"))
 }
 
+func TestALineStaysWhileAKeyThatWasGivenUpWorksAgain(t *testing.T) {
+	r := withRemovedKey(t)
+	r.check(r.nodes[1].AbandonBucketKey(t.Context(), "finance", "data", true))
+	r.tryRotate(true, "given up")
+	r.check(r.nodes[1].AddMasterKey(t.Context(), "finance"))
+	status := r.status()
+	if r.wantRetirable(status); !strings.Contains(fmt.Sprint(status.Problems), "works again") {
+		t.Errorf("%+v", status)
+	}
+	r.rotate(true, "Rewrapped 1")
+	r.wantRetirable(r.status(), "a")
+}
+
 func wantKind(t *testing.T, err error, kind oerr.Kind) {
 	t.Helper()
 	if err == nil || !oerr.Is(err, kind) {

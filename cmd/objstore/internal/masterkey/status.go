@@ -2,6 +2,7 @@ package masterkey
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -30,6 +31,9 @@ type evidence struct {
 	neverUsed []string // lines above the last of the key file that the cluster has no record of; set by describe
 }
 
+// errReturned keeps a version from being named as retirable while objects are read with it again.
+var errReturned = errors.New("it was given up, but works again; to keep it, run objstore admin kms rotate")
+
 // KMSStatus implements admin.KeyManager. Check values alone would miss a restored bucket that needs
 // a retired version. So every node tries one bucket key of each version, and this node tries all:
 // a key that was recreated in Vault reuses its version numbers.
@@ -47,8 +51,13 @@ func (s *Service) KMSStatus(ctx context.Context) (status admin.KMSStatus, _ erro
 	settling.Go(func() { e.unsettled = s.settle(ctx, v) })
 	broken := s.brokenKeys(ctx, v) // the survey reports those
 	tried, err := s.eachKey(ctx, passTime, func(key metadata.BucketKey) bool {
-		return v.MasterKeys[key.Name] != nil && broken[key.Name] == nil && !kms.Abandoned(key.Wrapped)
-	}, s.tryKey)
+		return v.MasterKeys[key.Name] != nil && broken[key.Name] == nil
+	}, func(ctx context.Context, key metadata.BucketKey) error {
+		if err := s.tryKey(ctx, key); err != nil || !kms.Abandoned(key.Wrapped) {
+			return err
+		}
+		return errReturned
+	})
 	if settling.Wait(); err != nil {
 		return status, err
 	}
@@ -109,9 +118,15 @@ func (s *Service) describe(ctx context.Context, e *evidence) (admin.KMSStatus, e
 	if !status.Rotated() || e.settled == nil {
 		return status, nil
 	}
-	for i, key := range status.Keys {
-		status.Keys[i].Retirable = e.retirable(v.MasterKeys[key.Name], lines)
-	}
+	ctx, cancel := context.WithTimeout(ctx, workTimeout)
+	defer cancel()
+	parallel.For(len(status.Keys), concurrency, func(i int) {
+		key := &status.Keys[i]
+		// Vault disables all versions below a minimum, so the last one speaks for the others.
+		if free := e.retirable(v.MasterKeys[key.Name], lines); len(free) > 0 && !s.deps.Keyring.DisabledInVault(ctx, key.Name, free[len(free)-1]) {
+			key.Retirable = free
+		}
+	})
 	for _, line := range lines {
 		if line != lines[len(lines)-1] && !kms.Retired(v, line) && !e.buckets.uses.has(line) && !e.buckets.abandoned.has(line) {
 			e.neverUsed = append(e.neverUsed, line)
