@@ -46,11 +46,9 @@ func parseKeySet(document []byte) (keySet, error) {
 	}
 	var set keySet
 	for i, raw := range members.Keys {
-		var head struct {
-			Kid        any
-			D, K, Priv json.RawMessage
-		}
-		if json.Unmarshal(raw, &head) == nil && len(head.D)+len(head.K)+len(head.Priv) > 0 {
+		var head struct{ Kid, D, K, Priv any }
+		filled := func(field any) bool { return field != nil && field != "" } // some serializers write every field
+		if json.Unmarshal(raw, &head) == nil && (filled(head.D) || filled(head.K) || filled(head.Priv)) {
 			return keySet{}, errors.New("the key set has a private or symmetric key: use only public keys")
 		}
 		if key, err := parseKey(raw); err == nil {

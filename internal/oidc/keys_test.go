@@ -22,7 +22,7 @@ func TestAFlawInAFieldThatVerifyingDoesNotNeedCostsNoKey(t *testing.T) {
 	token := must(jwt.Signed(signer).Claims(claims{"iss": "i", "sub": "pod", "aud": oidctest.Audience, "exp": time.Now().Unix() + 3600}).Serialize())
 	n := base64.RawURLEncoding.EncodeToString(private.N.Bytes())
 	for _, rest := range []string{`"`, `==", "kid": null`, `", "x5t": "` + base64.URLEncoding.EncodeToString(make([]byte, 20)) + `"`,
-		`", "x5t#S256": "short"`, `", "x5c": ["no certificate"]`, `", "x5u": 7`} {
+		`", "x5t#S256": "short"`, `", "x5c": ["no certificate"]`, `", "x5u": 7`, `", "d": null, "k": "", "crv": null, "x": null`} {
 		compact, warnings, err := CompactKeys(`{"keys": [{"kty": "RSA", "e": "AQAB", "n": "` + n + rest + `}]}`)
 		if err == nil {
 			_, err = must(New(Config{Issuer: "i", Keys: compact}, time.Now)).Verify(t.Context(), token, audiences)
