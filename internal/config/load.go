@@ -78,6 +78,7 @@ func refuseComment(value string) error {
 // check finds what no single row can see. A setting whose value was refused is not also reported as missing.
 func (s *Settings) check(refused map[string]bool) []error {
 	problems := append(s.checkKMS(refused), s.checkSignOn()...)
+	problems = append(problems, s.checkNodeKey()...)
 	if (s.RootAccessKey == "") != (s.RootSecretKey == "") && !refused["OBJ_ROOT_ACCESS_KEY"] && !refused["OBJ_ROOT_SECRET_KEY"] {
 		problems = append(problems, errors.New("OBJ_ROOT_ACCESS_KEY and OBJ_ROOT_SECRET_KEY: only one is set; set both or none"))
 	}
