@@ -43,6 +43,7 @@ func spellings(t *testing.T, e entry) map[string]string {
 			"OBJ_RDMA_TRAFFIC_CLASS": {"0x68", "104"},
 			"OBJ_S3_RDMA_DC_KEY":     {"255", "0xff"},
 
+			"OBJ_NODE_KEY_FILE":        {"node.key", "node.key"},
 			"OBJ_KMS_KEY_FILE":         {"master.key", "master.key"},
 			"OBJ_KMS_VAULT_URL":        {"vault.example.net:8200/", "https://vault.example.net:8200/v1/transit"},
 			"OBJ_KMS_VAULT_TOKEN_FILE": {"token", "token"},
