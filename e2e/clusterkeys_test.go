@@ -180,15 +180,18 @@ func (r *keyRig) pinger(creds *pki.Credentials) func() error {
 	}
 }
 
-// gossipWith exchanges the list of members with a node, using a folder's gossip key.
-func (r *keyRig) gossipWith(n node, creds *pki.Credentials) error {
+// gossipWith exchanges the list of members with a node, using a folder's gossip key. It can also
+// read the node's own key, so that an error is the node's refusal.
+func (r *keyRig) gossipWith(n node, creds, nodes *pki.Credentials) error {
 	host, port, err := net.SplitHostPort(n.Internode)
 	must(r.t, err)
 	number, err := strconv.Atoi(port)
 	must(r.t, err)
 	conf := memberlist.DefaultLocalConfig()
 	conf.Name, conf.BindAddr, conf.BindPort, conf.AdvertisePort, conf.LogOutput = "test", host, 0, 0, io.Discard
-	conf.Label, conf.SecretKey, conf.TCPTimeout = "objstore/"+creds.Cluster.String(), creds.Gossip, patience.Limit
+	conf.Label, conf.TCPTimeout = "objstore/"+creds.Cluster.String(), patience.Limit
+	conf.Keyring, err = memberlist.NewKeyring([][]byte{nodes.Gossip}, creds.Gossip)
+	must(r.t, err)
 	conf.ProbeInterval, conf.GossipInterval, conf.PushPullInterval = 0, 0, 0
 	list, err := memberlist.Create(conf)
 	must(r.t, err)
@@ -215,8 +218,8 @@ func TestAKeyRotationSurvivesAKillInEachPhase(t *testing.T) {
 	}
 	r.startNode("n4")
 	old := r.credentials(copied.Data[0])
-	ping := r.pinger(old)
-	must(t, r.gossipWith(n1, old))
+	ping := r.pinger(r.credentials(n2.Data[0])) // a restart of its node would close the connection too
+	must(t, r.gossipWith(n1, old, old))
 
 	stop := r.load(n1, n2)
 	for _, step := range []struct {
@@ -262,11 +265,11 @@ func TestAKeyRotationSurvivesAKillInEachPhase(t *testing.T) {
 	if err := ping(); !oerr.Is(err, oerr.Unavailable) {
 		t.Errorf("a call with the old certificate, on its open connection: %v", err)
 	}
-	if r.pinger(old)() == nil || r.gossipWith(n1, old) == nil {
+	current := r.credentials(n4.Data[0])
+	if r.pinger(old)() == nil || r.gossipWith(n1, old, current) == nil {
 		t.Error("the old certificate or the old gossip key was accepted")
 	}
-	current := r.credentials(n4.Data[0])
-	must(t, errors.Join(r.pinger(current)(), r.gossipWith(n1, current)))
+	must(t, errors.Join(r.pinger(current)(), r.gossipWith(n1, current, current)))
 	r.wantTokenRefused(n1, string(oldToken), current)
 	r.wantCopyRefused(copied)
 }

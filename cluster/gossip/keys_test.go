@@ -21,6 +21,9 @@ func TestKeysChangeWhileGossipRuns(t *testing.T) {
 			}
 		}
 	}
+	if err := outdated.SetKeys([][]byte{old, next}); err != nil { // it could read an answer
+		t.Fatal(err)
+	}
 	if _, err := outdated.list.Join([]string{a.Addr()}); err == nil {
 		t.Error("the old key still works")
 	}
