@@ -74,7 +74,7 @@ func newFixture() *fixture {
 	if err != nil {
 		panic(err)
 	}
-	return &fixture{Header{Origin: Origin{ident.New(), cert}, Format: 1, Time: sampleTime, Groups: []ident.Group{1, 2, 0}}, ca, key, file}
+	return &fixture{Header{Origin: Origin{Cluster: ident.New(), CACert: cert}, Format: 1, Time: sampleTime, Groups: []ident.Group{1, 2, 0}}, ca, key, file}
 }
 
 func (f *fixture) write(t testing.TB, groups []group) []byte {
