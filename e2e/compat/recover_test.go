@@ -84,11 +84,11 @@ func TestAClusterOfRelease01Recovers(t *testing.T) {
 	c.awaitHealthy()
 	c.stop(syscall.SIGKILL, c.nodes...)
 
-	if plan := c.recover([]*node{n3, n4}, nil, "--lost", "n1,n2"); !strings.Contains(plan, "rises from 1 to 3") {
+	if plan := c.recover([]*node{n3, n4}, nil, "--lost", "n1,n2"); !strings.Contains(plan, "rises from 1 to 4") {
 		t.Errorf("the plan does not mention the format level:\n%s", plan)
 	}
-	c.expectRefusal(n3, "read format 3, expected 1")
-	c.expectRefusal(n4, "read format 3, expected 1")
+	c.expectRefusal(n3, "read format 4, expected 1")
+	c.expectRefusal(n4, "read format 4, expected 1")
 
 	// The lost nodes run the release, so they cannot learn of the recovery. They have a majority of group 0.
 	c.start(n1, release01, "--existing")

@@ -59,13 +59,8 @@ func TestRollingUpgradeFromRelease03UnderLoad(t *testing.T) {
 	m.verify(t, n1)
 	features.verify(t, n3)
 	c.stop(syscall.SIGTERM, n1)
-	if format.Newest > 3 {
-		c.start(n1, release03, "--existing")
-		c.expectExit(n1, "run the newer objstore")
-		return
-	}
-	c.restart(release03, n1) // there was nothing to finalize
-	features.verify(t, n1)
+	c.start(n1, release03, "--existing")
+	c.expectExit(n1, "run the newer objstore")
 }
 
 // As from release 0.3, one node goes back halfway.
@@ -115,7 +110,7 @@ func TestUpgradeFromRelease01(t *testing.T) {
 	c.expectNullVersions(old)
 	m.verify(t, c.nodes[1])
 	c.stop(syscall.SIGTERM, n1)
-	c.expectRefusal(n1, "read format 3, expected 1")
+	c.expectRefusal(n1, "read format 4, expected 1")
 }
 
 func TestRollingUpgradeRollbackAndFinalizeFromRelease01UnderLoad(t *testing.T) {
@@ -151,7 +146,7 @@ func TestRollingUpgradeRollbackAndFinalizeFromRelease01UnderLoad(t *testing.T) {
 	c.roll(m, current, c.nodes...)
 	c.underLoad(m, func(l *load) {
 		l.awaitProgress()
-		n3.expectOutput(t, "FINALIZED: the cluster is at format level 3", "upgrade", "finalize")
+		n3.expectOutput(t, "FINALIZED: the cluster is at format level 4", "upgrade", "finalize")
 	})
 	var u admin.Upgrade
 	check(t, json.Unmarshal([]byte(n4.expectOutput(t, "", "upgrade", "finalize", "--json")), &u))
@@ -164,7 +159,7 @@ func TestRollingUpgradeRollbackAndFinalizeFromRelease01UnderLoad(t *testing.T) {
 
 	c.stop(syscall.SIGTERM, c.running()...)
 	for _, n := range c.nodes {
-		c.expectRefusal(n, "read format 3, expected 1")
+		c.expectRefusal(n, "read format 4, expected 1")
 	}
 	c.restart(current, c.nodes...)
 	m.verify(t, n2)
