@@ -149,7 +149,7 @@ func (t *translator) condition(r rule, c condition) (translated condition, ok bo
 	case strings.EqualFold(c.key, policy.KeyPrincipalType): // MinIO gives service accounts a type of their own
 		return c, false
 	case c.key == "aws:SourceIp":
-		t.note("aws:SourceIp is the address of the connection, even if that is a proxy; " +
+		t.note("aws:SourceIp is the address of the connection, unless that is a proxy in OBJ_TRUSTED_PROXIES; " +
 			"MinIO believes X-Forwarded-For")
 	}
 	return c, true
