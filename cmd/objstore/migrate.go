@@ -95,7 +95,8 @@ func (o *migrateOptions) selectKeys(path string) (err error) {
 		run.Buckets = append(run.Buckets, bucket)
 	}
 	if folder != "" {
-		run.Prefix = strings.TrimSuffix(folder, "/*") + "/" + run.Prefix
+		run.Folder = strings.TrimSuffix(folder, "/*") + "/"
+		run.Prefix = run.Folder + run.Prefix
 	}
 	if o.to != "" {
 		bucket, folder, _ = strings.Cut(strings.TrimPrefix(parse.Trim(o.to), "s3://"), "/")

@@ -347,6 +347,16 @@ func withoutStatedTimes(r *rig) {
 	_, warning = r.run(0, r.command(r.cluster.Binary, "migrate", "old/untimed", "--dir", earlier.Dir))
 	r.mentions(warning, "first upgrade the cluster")
 	r.same("untimed")
+
+	r.check(earlier.Stop())
+	earlier.Binary = r.cluster.Binary
+	r.check(earlier.Start(r.Context()))
+	r.put(r.old, "untimed/k", "at level 3")
+	r.remove(r.old, "untimed/k", "")
+	r.putParts("untimed", "parts", 9)
+	_, warning = r.run(0, r.command(r.cluster.Binary, "migrate", "old/untimed", "--dir", earlier.Dir, "--finish"))
+	r.mentions(warning, "objstore admin upgrade finalize")
+	r.same("untimed")
 }
 
 func TestADamagedObjectCostsOnlyItself(t *testing.T) {

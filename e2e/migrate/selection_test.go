@@ -28,6 +28,10 @@ func TestDataSetsArrive(t *testing.T) {
 		"a key that only reads is enough":         readOnlyKey,
 		"a rule here deletes no copy on arrival":  ruleHere,
 		"a folder below an object is not skipped": hiddenFolder,
+		"--prefix only selects":                   prefixOnlySelects,
+		"a subfolder belongs to the same source":  subfolder,
+		"a pattern does not drop a whole bucket":  patternAndBucketName,
+		"--current keeps edits without versions":  currentWithoutVersioning,
 	} {
 		t.Run(name, func(t *testing.T) { test(r.with(t)) })
 	}
@@ -77,6 +81,55 @@ func deleteWithinSelection(r *rig) {
 		r.Errorf("a mistyped folder created a bucket: %t, %v", exists, err)
 	}
 	r.migrate(2, "--to=one")
+}
+
+func prefixOnlySelects(r *rig) {
+	r.fillSource("sliced", "set/train/a1 set/train/a2 set/val/a1")
+	r.migrateFrom(0, "old/sliced/set", "--prefix=train/a", "--to=slices/v1")
+	r.hasKeys("slices", "v1/train/a1 v1/train/a2")
+	r.remove(r.old, "sliced/set/train/a1", "")
+	r.remove(r.old, "sliced/set/train/a2", "")
+	r.migrateFrom(0, "old/sliced/set", "--prefix=train/a", "--to=slices/v1", "--delete", "--exclude=train/a1")
+	r.hasKeys("slices", "v1/train/a1")
+}
+
+func subfolder(r *rig) {
+	r.fillSource("nested", "set/train/1 set/train/2")
+	r.migrateFrom(0, "old/nested/set", "--to=nests/v1")
+	r.put(r.old, "nested/set/train/1", "edited")
+	r.migrateFrom(0, "old/nested/set/train", "--to=nests/v1/train")
+	r.holds("nests/v1/train/1", "", "edited")
+	r.migrateFrom(0, "old/nested/set", "--to=nests/v1", "--finish")
+	r.remove(r.new, "nests/v1/train/2", "")
+	r.migrateFrom(1, "old/nested/set/train", "--to=nests/v1/train")
+	r.migrateFrom(0, "old/nested/set/train", "--to=nests/v2/train")
+	r.hasKeys("nests", "v1/train/1 v2/train/1 v2/train/2")
+}
+
+func patternAndBucketName(r *rig) {
+	r.fillSource("testdata", "k test1 testdata/1")
+	r.mentions(r.refused("--bucket=testdata", "--exclude=testdata/"), "testdata/testdata/")
+	r.migrateFrom(0, "old/testdata", "--exclude=test*")
+	r.hasKeys("testdata", "k")
+	r.migrateFrom(0, "old/testdata", "--exclude=testdata/testdata/")
+	r.hasKeys("testdata", "k test1")
+}
+
+// The source enables versioning after the first run, so the later ones need --current.
+func currentWithoutVersioning(r *rig) {
+	r.fillSource("late", "deleted plain tagged")
+	r.migrateFrom(0, "old/late", "--to=late-flat")
+	r.set(r.new, "late-flat/tagged", "tagging", tagSet("by", "us"))
+	r.check(r.old.EnableVersioning(r.Context(), "late"))
+	r.put(r.old, "late/plain", "new")
+	r.put(r.old, "late/tagged", "new")
+	r.remove(r.old, "late/deleted", "")
+	r.mentions(r.migrateFrom(1, "old/late", "--to=late-flat", "--current"), "its tags may have been changed here")
+	r.holds("late-flat/tagged", "tagging", "us")
+	r.holds("late-flat/plain", "", "new")
+	r.migrateFrom(0, "old/late", "--to=late-flat", "--current", "--delete")
+	r.hasKeys("late-flat", "plain tagged")
+	r.holds("late-flat/tagged", "", "new")
 }
 
 func sharedBucket(r *rig) {

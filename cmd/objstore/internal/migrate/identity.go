@@ -7,6 +7,7 @@ import (
 	"maps"
 	"net/http"
 	"slices"
+	"strings"
 	"time"
 )
 
@@ -73,12 +74,17 @@ func creationDigest(created time.Time) string {
 	return digest(created.UTC().Format(timeLayout))
 }
 
-// path is the value of pathField.
+// path is the value of pathField. Copying a/x/ to b/x/ is a part of copying a/ to b/, so both get
+// the same value, and share their copies and the mark of --finish.
 func (b *bucketSync) path() string {
-	if b.dst.bucket == b.name && b.dst.sourceFolder == b.dst.folder {
+	from, to := strings.SplitAfter(b.dst.sourceFolder, "/"), strings.SplitAfter(b.dst.folder, "/")
+	for len(from) > 0 && len(to) > 0 && from[len(from)-1] == to[len(to)-1] {
+		from, to = from[:len(from)-1], to[:len(to)-1]
+	}
+	if b.dst.bucket == b.name && len(from)+len(to) == 0 {
 		return ""
 	}
-	return digest(b.name, b.dst.sourceFolder, b.dst.folder)
+	return digest(b.name, strings.Join(from, ""), strings.Join(to, ""))
 }
 
 // loadRecord finds the source's record among the tags, or starts one and leaves b.recordName empty.

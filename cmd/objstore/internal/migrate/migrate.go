@@ -36,11 +36,12 @@ type Options struct {
 	Concurrency         int      // keys at a time, and parts at a time
 
 	Prefix  string       // copy only the keys that start with it
+	Folder  string       // the start of Prefix that the source's path names; empty, or ends with a slash
 	Exclude []*Exclusion // leave these keys alone in both stores
 	Current bool         // copy no history
 
 	ToBucket string // if set, the one bucket is copied into this one, without its settings
-	ToFolder string // if set, ends with a slash and replaces the folder of Prefix in each key
+	ToFolder string // if set, ends with a slash and replaces Folder in each key
 
 	DryRun           bool // write nothing
 	Verify           bool // also read every version from both stores
@@ -162,7 +163,7 @@ func (m *migration) newBucketSync(name string, created time.Time) *bucketSync {
 			limited: m.Source.Anonymous || m.Current && !m.whole()},
 		dst: storedBucket{store: m.destination, bucket: cmp.Or(m.ToBucket, name), prefix: m.Prefix}}
 	if m.ToFolder != "" {
-		b.dst.sourceFolder, b.dst.folder = folderOf(m.Prefix), m.ToFolder
+		b.dst.sourceFolder, b.dst.folder = m.Folder, m.ToFolder
 	}
 	b.probes.results = map[encryption]error{}
 	return b
@@ -216,7 +217,11 @@ func (m *migration) chooseBuckets(ctx context.Context) (chosen []*bucketSync, er
 		names = slices.Sorted(maps.Keys(all))
 	}
 	for _, name := range names {
-		if len(m.Buckets) != 1 && m.excludesBucket(name) {
+		if m.excludesBucket(name) {
+			if len(m.Buckets) == 1 {
+				return nil, fmt.Errorf("--exclude names %[1]s, the only bucket of this run; "+
+					"for a key or folder of that name, write %[1]s/%[1]s or %[1]s/%[1]s/", name)
+			}
 			m.leaveOut(name, "left out by --exclude")
 			continue
 		}

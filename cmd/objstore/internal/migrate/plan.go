@@ -145,13 +145,14 @@ func restoredVersions(dst []*local) map[*local]bool {
 }
 
 // historyLength counts the versions up to the last that was copied as part of a history. That one
-// does not count if it is the copy of the source's current version.
+// does not count if it is the copy of the source's current version. A bucket without versioning
+// has no history: the next write replaces its object, so the plan must account for that.
 func historyLength(src []version, dst []*local, restored map[*local]bool) int {
 	for i, l := range slices.Backward(dst) {
 		if l.copiedMarker() {
 			return i + 1
 		}
-		if l.own() && !restored[l] && l.stamp.id != currentID {
+		if l.id != "" && l.own() && !restored[l] && l.stamp.id != currentID {
 			if slices.ContainsFunc(src, l.stamp.names) && (i == len(dst)-1 || !dst[len(dst)-1].own()) {
 				return i
 			}

@@ -91,10 +91,11 @@ func (k *keySync) delete(ctx context.Context, v version, h http.Header) error {
 // confirmRemoved asks for a copy's original: a store with failed drives may list too little.
 func (k *keySync) confirmRemoved(ctx context.Context, l *local) error {
 	a := k.src.at(k.key, version{})
-	switch id := l.stamp.id; {
-	case l.marker, id == nullVersion && slices.ContainsFunc(k.pair.src, version.null), id == currentID && k.pair.src != nil:
+	id := l.stamp.id
+	switch current := id == currentID || k.currentOnly; {
+	case l.marker, id == nullVersion && slices.ContainsFunc(k.pair.src, version.null), current && k.pair.src != nil:
 		return nil // a listed version has taken its place
-	case k.src.versioned && id != currentID:
+	case k.src.versioned && !current:
 		a.version = id
 	}
 	_, err := k.src.head(ctx, a, 0)

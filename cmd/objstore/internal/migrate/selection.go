@@ -49,14 +49,14 @@ func (m *migration) excludesBucket(name string) (excluded bool) {
 }
 
 // excludes tries a key in each form that people write: as the report prints it, as it is stored, and
-// relative to the selected folder. Excluding too much is reported, and excluding too little is not.
+// relative to the selected folder. The first form needs a slash in the pattern, or test* would
+// exclude every key of a bucket named testdata.
 func (b *bucketSync) excludes(key string) (excluded bool) {
 	for _, e := range b.Exclude {
-		for _, name := range []string{b.name + "/" + key, key, strings.TrimPrefix(key, folderOf(b.Prefix))} {
-			if e.pattern.MatchString(name) {
-				e.used.Store(true)
-				excluded = true
-			}
+		if e.pattern.MatchString(key) || e.pattern.MatchString(strings.TrimPrefix(key, b.Folder)) ||
+			strings.Contains(e.text, "/") && e.pattern.MatchString(b.name+"/"+key) {
+			e.used.Store(true)
+			excluded = true
 		}
 	}
 	return excluded
@@ -93,9 +93,6 @@ func (b *bucketSync) selected(versions []version) []version {
 	current.id = ""
 	return []version{current}
 }
-
-// folderOf returns a prefix up to its last slash.
-func folderOf(prefix string) string { return prefix[:strings.LastIndexByte(prefix, '/')+1] }
 
 func denied(err error) bool { return response(err).StatusCode == http.StatusForbidden }
 

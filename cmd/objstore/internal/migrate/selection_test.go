@@ -10,10 +10,10 @@ func TestExclusionsMatchKeysAsPeopleWriteThem(t *testing.T) {
 	const key = "sets/v1/a [1]\\b\n.tmp"
 	for pattern, want := range map[string]bool{
 		"photos/" + key: true, key: true, "*.tmp": true, "sets/": true, "photos/sets/*": true, "v1/": true, "v?/*": true,
-		"sets": false, "*.tm": false, "other/sets/*": false, "v1/a 1*": false, "v?1/*": false, `*\?`: false,
+		"sets": false, "photo*": false, "*.tm": false, "other/sets/*": false, "v1/a 1*": false, "v?1/*": false, `*\?`: false,
 	} {
 		e, err := ParseExclusion(pattern)
-		b := &bucketSync{name: "photos", migration: &migration{Options: Options{Prefix: "sets/v", Exclude: []*Exclusion{e}}}}
+		b := &bucketSync{name: "photos", migration: &migration{Options: Options{Folder: "sets/", Exclude: []*Exclusion{e}}}}
 		if err != nil || b.excludes(key) != want {
 			t.Errorf("%q: want %t, %v", pattern, want, err)
 		}
