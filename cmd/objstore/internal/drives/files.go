@@ -91,7 +91,7 @@ func (m *Manager) store(ctx context.Context, name string) (stored bool, err erro
 	var saved atomic.Bool
 	var full atomic.Pointer[error]
 	err = m.each(func(d *drive) error {
-		err := d.writeFile(ctx, func() error { return folder.WriteState(d.dir, name, m.shared()[name]) })
+		err := d.writeFile(ctx, func() error { return folder.WriteShared(d.dir, name, m.shared()[name]) })
 		if noSpace(err) {
 			full.Store(&err)
 			d.unshared.Store(true)
@@ -119,7 +119,7 @@ func (d *drive) writeShared() {
 	err := d.writeFile(d.ctx, func() error {
 		var errs []error
 		for name, value := range d.m.shared() {
-			errs = append(errs, folder.WriteState(d.dir, name, value))
+			errs = append(errs, folder.WriteShared(d.dir, name, value))
 		}
 		return errors.Join(errs...)
 	})

@@ -50,6 +50,31 @@ func (s *Set) Keys() (all Keys) {
 	return all
 }
 
+// WriteShared is WriteState for a file that a running node keeps in all its folders. It never replaces newer cluster keys.
+// A node can start from a drive that missed a key rotation while its other drives are not mounted yet, and those have the
+// only keys that the cluster still accepts.
+func WriteShared(dir, name string, v any) error {
+	own, _ := v.(*pki.Credentials)
+	if keys, ok := v.(LiveKeys); ok {
+		own = keys.Of
+	}
+	if own != nil && hasNewerKeys(dir, own) {
+		return fmt.Errorf("data folder %s has newer cluster keys than the folders that this node started with: restart the node", dir)
+	}
+	return WriteState(dir, name, v)
+}
+
+func hasNewerKeys(dir string, own *pki.Credentials) bool {
+	saved, err := pki.OpenCredentials(dir, own.NodeKey())
+	if err != nil {
+		var k Keys
+		return ReadState(dir, KeysFile, &k) == nil && k.Generation > own.Keyring().Current.Number
+	}
+	theirs, ours := saved.Keyring(), own.Keyring()
+	theirs.Previous, ours.Previous = nil, nil // a node that forgets these later loses nothing
+	return theirs.Newer(ours)
+}
+
 // WriteSecret is WriteState for a file with secrets. It is sealed unless key is nil.
 func WriteSecret(dir, name string, v any, key *pki.NodeKey) error {
 	content, err := json.Marshal(v)
@@ -122,7 +147,8 @@ func CopyRootCredential(sources, targets []string, key *pki.NodeKey) {
 
 // Credentials returns the newest valid copy of the node's credentials. The folder of a removed drive misses renewals and rotations.
 // If any copy is sealed, the result seals with key. If no sealed copy opens with key, the error is pki.ErrNodeKey: a
-// plaintext copy beside them is left from a conversion, and a node that started from it would overwrite them.
+// plaintext copy beside them is left from a conversion, and a node that started from it would overwrite them. The error is the
+// same if only copies from before a key rotation open.
 func (s *Set) Credentials(key *pki.NodeKey) (newest *pki.Credentials, _ error) {
 	var errs []error
 	var locked error
@@ -143,10 +169,10 @@ func (s *Set) Credentials(key *pki.NodeKey) (newest *pki.Credentials, _ error) {
 		}
 	}
 	switch {
+	case locked != nil && (!sealed || s.Keys().Generation > newest.Keyring().Current.Number):
+		return nil, locked
 	case sealed:
 		newest.SealWith(key)
-	case locked != nil:
-		return nil, locked
 	case newest == nil:
 		return nil, errors.Join(errs...)
 	}

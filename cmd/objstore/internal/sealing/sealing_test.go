@@ -173,3 +173,25 @@ func TestNothingIsWrittenWithoutAKeyOrBeforeTheLevel(t *testing.T) {
 	must(t, s.Check(t.Context(), time.Now().Add(2*fileInterval)))
 	n.wantSealed(s)
 }
+
+// The key file has lost its last line, and the first folder was away when that line was added and the keys were rotated.
+func TestAStartNeedsTheNodeKeyOfTheNewestCredentials(t *testing.T) {
+	n, lines := newNode(t), [][]byte{pki.NewSealKey(), pki.NewSealKey()}
+	short, whole := pki.NewNodeKey("", lines[:1]), pki.NewNodeKey("", lines)
+	creds, err := pki.ReadCredentials(n.dirs[0])
+	must(t, err)
+	creds.SealWith(short)
+	must(t, creds.Write(n.dirs[0]))
+	creds.SealWith(whole)
+	for generation, want := range []error{nil, pki.ErrNodeKey} {
+		k := creds.Keyring()
+		k.Current.Number = uint32(generation)
+		must(t, creds.SetKeyring(k))
+		must(t, errors.Join(creds.Write(n.dirs[1]), folder.WriteState(n.dirs[1], folder.KeysFile, folder.KeysOf(creds))))
+		if _, err := n.start(short); !errors.Is(err, want) {
+			t.Errorf("generation %d: got %v, want %v", generation, err, want)
+		}
+		_, err = n.start(whole)
+		must(t, err)
+	}
+}
