@@ -28,6 +28,7 @@ func TestDataSetsArrive(t *testing.T) {
 		"a key that only reads is enough":         readOnlyKey,
 		"a rule here deletes no copy on arrival":  ruleHere,
 		"a folder below an object is not skipped": hiddenFolder,
+		"a folder without keys fails":             folderWithoutKeys,
 		"--prefix only selects":                   prefixOnlySelects,
 		"a subfolder belongs to the same source":  subfolder,
 		"a pattern does not drop a whole bucket":  patternAndBucketName,
@@ -81,6 +82,17 @@ func deleteWithinSelection(r *rig) {
 		r.Errorf("a mistyped folder created a bucket: %t, %v", exists, err)
 	}
 	r.migrate(2, "--to=one")
+}
+
+func folderWithoutKeys(r *rig) {
+	r.fillSource("slips", "set/file")
+	r.put(r.new, "in-use", "")
+	r.put(r.new, "in-use/v1/ours", "x")
+	for _, args := range [][]string{{"old/slips/typo", "--to=in-use/v1"}, {"old/slips/set/file"}, {"old/slips/set/file", "--listed-only"}} {
+		r.mentions(r.migrateFrom(1, args[0], args[1:]...), "no key that starts with")
+	}
+	r.migrateFrom(0, "old/slips", "--prefix=set/file", "--to=in-use/v1")
+	r.hasKeys("in-use", "v1/ours v1/set/file")
 }
 
 func prefixOnlySelects(r *rig) {

@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 
@@ -27,6 +29,7 @@ type bucketSync struct {
 	planRules
 	minio            bool        // the source is MinIO
 	empty            bool        // the bucket here was empty at the start
+	unlisted         bool        // the prefix is mistyped, unless the search finds keys in it
 	defaultRetention bool        // the bucket here has one
 	outdated         atomic.Bool // a key has failed, and may have the wrong current version here
 
@@ -182,12 +185,10 @@ func (b *bucketSync) copyKeys(ctx context.Context) error {
 		}
 	}
 	var err, searchErr error
-	switch {
-	case !b.minio:
-	case b.ListedOnly || b.Source.Anonymous:
-		b.note(Changed, "MinIO does not list a key below another object, such as a/b beside a; any such key may be missing")
-	default:
+	if b.searches() {
 		searchErr = b.startSearch(ctx)
+	} else if b.minio {
+		b.note(Changed, "MinIO does not list a key below another object, such as a/b beside a; any such key may be missing")
 	}
 	b.copyAll(ctx, func(enqueue func(pair)) {
 		err = merge(b.src.histories(ctx), b.dst.histories(ctx), func(p pair) {
@@ -199,6 +200,7 @@ func (b *bucketSync) copyKeys(ctx context.Context) error {
 	if b.search != nil { // afterwards, so that no two workers have the same key
 		var keys []string
 		keys, searchErr = b.search.finish()
+		b.unlisted = b.unlisted && !slices.ContainsFunc(keys, func(key string) bool { return strings.HasPrefix(key, b.Prefix) })
 		b.copyAll(ctx, func(enqueue func(pair)) {
 			for _, key := range keys {
 				enqueue(pair{key: key, unsure: true, hidden: true})
@@ -211,6 +213,8 @@ func (b *bucketSync) copyKeys(ctx context.Context) error {
 	case searchErr != nil:
 		return fmt.Errorf("could not search for keys that MinIO does not list, such as a/b beside a; "+
 			"use root's key, or --listed-only if there are none: %w", searchErr)
+	case b.unlisted:
+		return b.emptyPrefixError()
 	}
 	return cmp.Or(context.Cause(ctx), b.confirmSource(ctx))
 }

@@ -158,9 +158,10 @@ func (b *bucketSync) identify(ctx context.Context) error {
 	case b.recordName == "" && b.created == "" && here.Key != "" && here.Key == there.Key &&
 		here.VersionID == there.VersionID && here.LastModified.Equal(there.LastModified):
 		err = b.refuseSameObject(ctx, here.Key)
-	case b.Prefix != "" && there.Key == "" && here.Key == "":
-		if above, lookupErr := b.objectAbovePrefix(ctx); above == "" || lookupErr != nil {
-			err = fmt.Errorf("the source has no key that starts with %q; a path names a folder, and --prefix any start of a key", b.Prefix)
+	case b.Prefix != "" && there.Key == "" && (here.Key == "" || b.recordName == ""):
+		b.unlisted = true
+		if above, lookupErr := b.objectAbovePrefix(ctx); above == "" || lookupErr != nil || !b.searches() {
+			err = b.emptyPrefixError()
 		}
 	}
 	if err != nil {

@@ -94,6 +94,13 @@ func (b *bucketSync) selected(versions []version) []version {
 	return []version{current}
 }
 
+func (b *bucketSync) emptyPrefixError() error {
+	return fmt.Errorf("the source lists no key that starts with %q; a path names a folder, and --prefix any start of a key", b.Prefix)
+}
+
+// searches reports whether the run looks for the keys that MinIO does not list.
+func (b *bucketSync) searches() bool { return b.minio && !b.ListedOnly && !b.Source.Anonymous }
+
 func denied(err error) bool { return response(err).StatusCode == http.StatusForbidden }
 
 // loadSource reads the bucket's configuration, and finds out how it can be listed.
