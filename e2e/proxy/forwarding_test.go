@@ -126,6 +126,25 @@ func TestNodesSeeTheClientOfAChain(t *testing.T) {
 	})
 }
 
+// nginx reads a header with underscores in its name as if they were hyphens.
+func TestUnderscoresForgeNoSchemeInAChain(t *testing.T) {
+	t.Parallel()
+	s := startStore(t, 1, false, trusted)
+	for _, innerScheme := range []string{"http", "https"} {
+		inner, ca := start(t, setup{program: nginx, scheme: innerScheme, nodes: []string{s.node.S3()}, outerProxy: innerScheme == "http"}), ""
+		if inner.certificate != nil {
+			ca = inner.certificate.File
+		}
+		t.Run(innerScheme, func(t *testing.T) {
+			c := start(t, setup{program: haproxy, scheme: "http", nodes: []string{inner.s3}, ca: ca}).from(s.client)
+			for _, name := range []string{"X_Forwarded_Proto", "X-Forwarded_Proto", "X_Forwarded-Proto"} {
+				c.send(t, "GET", "/open/key", "", name, "https").expect(t, 200)
+				c.send(t, "GET", "/tls-only/key", "", name, "https").expect(t, 403)
+			}
+		})
+	}
+}
+
 func TestStatusWarnsOfAnUnlistedProxyUntilItIsListed(t *testing.T) {
 	t.Parallel()
 	s := startStore(t, 2, false)

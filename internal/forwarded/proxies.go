@@ -63,7 +63,17 @@ func (p *Proxies) decide(r *http.Request) Client {
 		c.Addr, c.Remote = remote.Addr(), remote.String()
 	}
 	c.Secure, c.noScheme = statedScheme(r.Header[headerProto], max(hops, 1))
+	if hops > 1 && imitatesProto(r.Header) {
+		c.Secure = false
+	}
 	return c
+}
+
+// imitatesProto reports whether a header is named like X-Forwarded-Proto, but with an underscore.
+// An outer proxy passes that on as the client wrote it. An inner nginx, which must accept underscores
+// for user metadata, then takes it for the outer proxy's header, and passes it on too.
+func imitatesProto(h http.Header) bool {
+	return h["X_forwarded_proto"] != nil || h["X-Forwarded_proto"] != nil || h["X_forwarded-Proto"] != nil
 }
 
 func (p *Proxies) trusts(addr netip.Addr) bool {
