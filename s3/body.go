@@ -206,10 +206,22 @@ func (q *request) bodyLength() (int64, error) {
 		}
 		return int64(n), nil
 	}
-	if q.r.ContentLength < 0 { // without Content-Length or Transfer-Encoding, the body is empty (RFC 9112 §6.3)
+	if q.r.ContentLength < 0 || q.dataLacksLength() {
 		return 0, apierr.New(apierr.MissingContentLength)
 	}
 	return q.r.ContentLength, nil
+}
+
+// dataLacksLength reports whether an upload without Content-Length may have meant to send data. By
+// RFC 9112 §6.3 its body is empty, and storing that would replace the object and lose the data.
+// HTTP/1.0 requires the header, and net/http ignores Transfer-Encoding there.
+func (q *request) dataLacksLength() bool {
+	r := q.r
+	storesData := q.op.body && q.op.method == http.MethodPut && q.op.level == onObject
+	if !storesData || r.ContentLength != 0 || r.ProtoMajor != 1 || r.Header["Content-Length"] != nil {
+		return false
+	}
+	return r.ProtoMinor == 0 || r.Header["Expect"] != nil || q.grant.Signed("Expect") || q.grant.Signed("Transfer-Encoding")
 }
 
 func (p *payload) readMD5(h http.Header) error {

@@ -2,6 +2,7 @@ package s3
 
 import (
 	"net/http"
+	"strings"
 	"testing"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
@@ -61,6 +62,47 @@ func TestAPutWithoutALengthIsEmpty(t *testing.T) {
 		}
 	}
 	ts.expectContent(t, "/bucket/k", "")
+}
+
+func TestAnAnnouncedBodyWithoutALengthIsRefused(t *testing.T) {
+	ts := start(t, Config{})
+	ts.expectOK(t, "PUT", "/bucket/k", "data")
+	head := wireHead(t, ts, "PUT", "/bucket/k", "UNSIGNED-PAYLOAD")
+	old := strings.Replace(head, "HTTP/1.1", "HTTP/1.0", 1)
+	expect := func(want int, wire string) {
+		_, br := dial(t, ts, wire)
+		for status := http.StatusContinue; status != want; {
+			res, err := http.ReadResponse(br, nil)
+			if err != nil {
+				t.Fatal(err)
+			}
+			res.Body.Close()
+			if status = res.StatusCode; status != want && status != http.StatusContinue {
+				t.Fatalf("%q got %d, expected %d", wire, status, want)
+			}
+		}
+	}
+	removed := func(name, value string) string { // as by a proxy
+		r := ts.request(t, "PUT", "/bucket/k", nil, name, value)
+		signer().Sign(r, "UNSIGNED-PAYLOAD", name)
+		r.Header.Del(name)
+		var b strings.Builder
+		_ = r.Header.Write(&b) // a Builder never fails
+		return "PUT /bucket/k HTTP/1.1\r\nHost: " + r.Host + "\r\n" + b.String() + "\r\n"
+	}
+	for _, wire := range []string{
+		removed("expect", "100-continue"),
+		removed("transfer-encoding", "chunked"),
+		old + "\r\nnew",
+		old + "Transfer-Encoding: chunked\r\n\r\n3\r\nnew\r\n0\r\n\r\n",
+		head + "Expect: 100-continue\r\n\r\n",
+	} {
+		expect(http.StatusLengthRequired, wire)
+	}
+	ts.expectContent(t, "/bucket/k", "data")
+	for _, wire := range []string{old, head + "Expect: 100-continue\r\n"} {
+		expect(http.StatusOK, wire+"Content-Length: 0\r\n\r\n")
+	}
 }
 
 func TestABatchMayBeginWithAByteOrderMark(t *testing.T) {
