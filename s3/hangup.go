@@ -36,6 +36,9 @@ func followsHangUp(err error) bool {
 	if errors.Is(err, clientwait.ErrPaused) { // the node has kept an RDMA client waiting until it gave up
 		return false
 	}
+	if errors.Is(err, context.DeadlineExceeded) { // a hang-up cancels a wait; it never makes one time out
+		return false
+	}
 	code := apierr.From(err).Code
 	return code == apierr.IncompleteBody || code.Status() == http.StatusServiceUnavailable || errors.Is(err, context.Canceled)
 }

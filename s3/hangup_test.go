@@ -152,6 +152,7 @@ func TestOnlyErrorsThatAHangUpExplainsArePutDownToTheClient(t *testing.T) {
 			{apierr.New(apierr.SlowDown), closed},
 			{stopped(context.Canceled), closed},
 			{stopped(fmt.Errorf("%w: %w", clientwait.ErrPaused, context.Canceled)), fault},
+			{oerr.E("router", oerr.OutcomeUnknown, context.DeadlineExceeded), fault},
 			{oerr.Errorf("object", oerr.Corrupt, "bad block"), fault},
 			{oerr.Errorf("object", oerr.ShardMissing, "lost"), fault},
 		} {
