@@ -197,7 +197,7 @@ func (s *Service) check(ctx context.Context, name string, row *cluster.MasterKey
 
 // encrypts reports whether a bucket may have a key. Until one has, a node may go without a master key.
 func (s *Service) encrypts(ctx context.Context) bool {
-	for range s.deps.Buckets.BucketKeys(ctx) { // a key, or the error that leaves this unknown
+	for range s.deps.Buckets.BucketKeys(ctx) { //nolint:errcheck // an error leaves this unknown, which counts as yes
 		return true
 	}
 	return false
