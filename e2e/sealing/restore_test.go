@@ -94,8 +94,8 @@ func (d *disaster) wantRefusal(env []string, reason string, flags ...string) {
 	})
 }
 
-// recover runs objstore recover on all nodes, starts them, and checks what every recovery must achieve.
-func (d *disaster) recover(env, flags []string, notes ...string) {
+// runRecover runs objstore recover on all nodes.
+func (d *disaster) runRecover(env, flags []string, notes ...string) {
 	t := d.t
 	t.Helper()
 	var waiting []*testcluster.Process
@@ -121,6 +121,13 @@ func (d *disaster) recover(env, flags []string, notes ...string) {
 	for _, p := range waiting {
 		must(t, p.Wait())
 	}
+}
+
+// recover calls runRecover, starts the nodes, and checks what every recovery must achieve.
+func (d *disaster) recover(env, flags []string, notes ...string) {
+	t := d.t
+	t.Helper()
+	d.runRecover(env, flags, notes...)
 	d.start(d.Nodes...)
 	d.wantObject(d.alice)
 	d.await("the old folder to be refused", func() error {
@@ -130,7 +137,7 @@ func (d *disaster) recover(env, flags []string, notes ...string) {
 		return nil
 	})
 	must(t, d.connect(d.credentials(d.Nodes[1].Dirs[0])))
-	_, err = d.run(nil, "admin", "backup", "verify", d.backup[1], "--dir", d.Nodes[1].Dirs[0])
+	_, err := d.run(nil, "admin", "backup", "verify", d.backup[1], "--dir", d.Nodes[1].Dirs[0])
 	must(t, err)
 	d.takeBackup() // it needs the CA's key
 	d.noteSecrets(d.secrets)

@@ -60,6 +60,8 @@ type rig struct {
 	drives string // holds all data folders, and nothing else
 	key    nodeKey
 	object []byte
+
+	spareHost string // an address that no node has
 }
 
 func newRig(t *testing.T, binary string) *rig {
@@ -72,6 +74,7 @@ func newRig(t *testing.T, binary string) *rig {
 			Env: testcluster.Settings("GOMAXPROCS=1", "OBJ_META_GROUPS=1", "OBJ_META_HASH_INTERVAL=1s", "OBJ_RETRY_DEADLINE=1m", "OBJ_S3_RDMA=off",
 				"OBJ_DRIVE_SEGMENT_BYTES=4MiB", "OBJ_DRIVE_BALLAST_BYTES=4KiB")})
 	}
+	r.spareHost = network.Host(4)
 	testcluster.Manage(t, r)
 	return r
 }

@@ -172,6 +172,7 @@ func (p *process) startServices(ctx context.Context, ports *ports, s *storage) e
 		return err
 	}
 	s.transport.Start(ports.internode, p.fatal)
+	p.background(ctx, v.rotation.Run) // after a recovery, the others may accept this node only once it has caught up
 	if err := p.awaitTurn(ctx, s); err != nil {
 		return err
 	}
@@ -196,7 +197,7 @@ func (p *process) startServices(ctx context.Context, ports *ports, s *storage) e
 	p.essential(ctx, v.controller.Run)
 	p.background(ctx, s.keeper.Run, v.mirror.Run, v.tasks.Run, v.repair.Run, v.cursors.Run, v.control.Run, v.fabric.Run, v.renewer.Run, v.authority.Run,
 		v.authority.RetryProviders,
-		control.NewRebalancer(v.control, time.Now).Run, v.traffic.Run, v.sealer.Run, v.masterKeys.Run, v.rotation.Run,
+		control.NewRebalancer(v.control, time.Now).Run, v.traffic.Run, v.sealer.Run, v.masterKeys.Run,
 		func(ctx context.Context) { s.hosts.Balance(ctx, s.group0, s.liveness().Alive) })
 	if err := p.serveClients(ctx, ports, s, v); err != nil {
 		return err

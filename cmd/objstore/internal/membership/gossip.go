@@ -5,7 +5,6 @@ import (
 
 	"objstore/cluster/gossip"
 	"objstore/internal/ident"
-	"objstore/internal/oerr"
 )
 
 // StartGossip starts to hear which nodes seem to be up. That is only a hint, and decides no outcome. onReturn is called when
@@ -14,6 +13,8 @@ func (m *Member) StartGossip(bind string, onReturn func(ident.Node), onRefused f
 	if host, port, err := net.SplitHostPort(bind); err == nil && host == "" {
 		bind = net.JoinHostPort("0.0.0.0", port)
 	}
+	m.gossipKeys.Lock()
+	defer m.gossipKeys.Unlock()
 	self := m.id.Node
 	g, err := gossip.Start(gossip.Config{Cluster: m.id.Credentials.Cluster, Node: self.ID, StartID: self.StartID, Bind: bind, Advertise: self.Gossip,
 		Keys: m.id.Credentials.Keyring().GossipKeys(), Seeds: m.book.GossipSeeds, Log: m.log, Refused: onRefused,
@@ -30,13 +31,14 @@ func (m *Member) StartGossip(bind string, onReturn func(ident.Node), onRefused f
 	return g, err
 }
 
-// SetGossipKeys replaces the keys of a gossip that has started. Calls must not overlap.
+// SetGossipKeys replaces gossip's keys. The credentials must have them already, because StartGossip reads them there.
 func (m *Member) SetGossipKeys(keys [][]byte) error {
-	g := m.gossip.Load()
-	if g == nil {
-		return oerr.Errorf("membership.gossip", oerr.Unavailable, "the node is still starting")
+	m.gossipKeys.Lock()
+	defer m.gossipKeys.Unlock()
+	if g := m.gossip.Load(); g != nil {
+		return g.SetKeys(keys)
 	}
-	return g.SetKeys(keys)
+	return nil
 }
 
 // Liveness returns what gossip last heard of a node.

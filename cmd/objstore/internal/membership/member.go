@@ -43,6 +43,7 @@ type Member struct {
 	changed    chan struct{}
 	registered atomic.Bool
 	gossip     atomic.Pointer[gossip.Gossip]
+	gossipKeys sync.Mutex // held while gossip starts, and while its keys change
 }
 
 // New returns the membership of id. view returns the newest cluster map, and is not called yet. onMoved is called when
