@@ -271,12 +271,21 @@ func (h *Hosts) Leads() []ident.Group {
 	return groups
 }
 
-// GroupStats returns the metrics of each replica.
-func (h *Hosts) GroupStats() []admin.GroupStats {
+// GroupStats returns the metrics of each group that has a replica on the node.
+func (h *Hosts) GroupStats() []admin.GroupStats { return groupStats(h.Status()) }
+
+// groupStats merges the replicas of each group. Several drives can have one, and a series must not appear twice.
+func groupStats(replicas []host.GroupStatus) []admin.GroupStats {
 	var out []admin.GroupStats
-	for _, s := range h.Status() {
-		out = append(out, admin.GroupStats{Group: uint32(s.Group), Leader: s.Leader == s.Replica, Known: s.Leader != 0, Applied: s.Applied,
-			Commit: s.Commit, Stopped: s.Stopped != "" && s.Cause != host.StopRemoved})
+	index := map[ident.Group]int{}
+	for _, s := range replicas {
+		if _, seen := index[s.Group]; !seen {
+			index[s.Group], out = len(out), append(out, admin.GroupStats{Group: uint32(s.Group)})
+		}
+		g := &out[index[s.Group]]
+		g.Leader, g.Known = g.Leader || s.Leader == s.Replica, g.Known || s.Leader != 0
+		g.Applied, g.Commit = max(g.Applied, s.Applied), max(g.Commit, s.Commit)
+		g.Stopped = g.Stopped || s.Stopped != "" && s.Cause != host.StopRemoved
 	}
 	return out
 }
