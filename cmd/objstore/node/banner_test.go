@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"objstore/cluster/pki"
 	"objstore/cmd/objstore/internal/folder"
 	"objstore/cmd/objstore/internal/membership"
 	"objstore/internal/config"
@@ -15,7 +16,7 @@ func TestTheFirstStartPrintsOnlyAGeneratedSecret(t *testing.T) {
 		var out strings.Builder
 		cfg := Config{Settings: config.Default(), Out: &out}
 		cfg.Settings.RootSecretKey = setting
-		id := &membership.Identity{First: true, Root: &folder.RootCredential{SecretKey: secret}}
+		id := &membership.Identity{First: true, Credentials: new(pki.Credentials), Root: &folder.RootCredential{SecretKey: secret}}
 		err := showStart(cfg, id, &folder.Set{Entries: make([]folder.Entry, 1)})
 		if err != nil || strings.Contains(out.String(), secret) != (setting == "") {
 			t.Errorf("with the setting %q: %v\n%s", setting, err, out.String())
