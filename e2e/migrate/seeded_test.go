@@ -280,3 +280,19 @@ func (s *scenario) execute(run *checkedRun) {
 		s.Fatal(err)
 	}
 }
+
+func TestAKilledRunStillFollowsTheSourcesVersioning(t *testing.T) {
+	t.Parallel()
+	s := newScenario(newRig(t), 1)
+	s.migrateChecked(&checkedRun{})
+	for write := int64(1); write <= 4; write++ {
+		for range 2 { // it is suspended, and then enabled
+			want := s.toggleVersioning(s.old)
+			s.migrateChecked(&checkedRun{event: killEvent, at: write})
+			resumed := &checkedRun{}
+			if s.migrateChecked(resumed); resumed.status != 0 || s.versioning(s.new) != want {
+				t.Fatalf("after a kill at write %d: exit status %d, and versioning is %s instead of %s", write, resumed.status, s.versioning(s.new), want)
+			}
+		}
+	}
+}

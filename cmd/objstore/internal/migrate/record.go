@@ -25,7 +25,7 @@ const (
 	createdField    = "created" // digest of the source bucket's creation time, if known
 	pathField       = "path"    // digest of the source's bucket and folder, if they are renamed here
 	firstField      = "first"   // set if the bucket was empty when this guest arrived
-	versioningField = "ver"     // initial of the versioning state that was last copied
+	versioningField = "ver"     // initial of the versioning state that was last copied; during a change, of the old and the new one
 	suspendField    = "suspend" // set while versioning is enabled only for the copy
 )
 

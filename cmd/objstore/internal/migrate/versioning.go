@@ -3,6 +3,7 @@ package migrate
 import (
 	"context"
 	"errors"
+	"strings"
 )
 
 const (
@@ -51,9 +52,15 @@ func (b *bucketSync) finalVersioning(source element, have string) (string, error
 		}
 	}
 	want := source.child("Status").Text
-	follows := have == "" || b.mayReplace("versioning", initial(have), initial(want), b.record[versioningField])
+	written := b.record[versioningField]
+	follows := strings.Contains(written, initial(have)) || b.mayReplace("versioning", initial(have), initial(want), written)
 	if b.src.locking || follows && want != "" && !b.dst.locking {
-		have, b.record[versioningField] = want, initial(want)
+		// The record and the state cannot change together. Until enableVersions has changed the state, the
+		// record names both, so that an interrupted run leaves nothing that looks like a change made here.
+		if b.record[versioningField] = initial(want); have != want {
+			b.record[versioningField] = initial(have) + initial(want)
+		}
+		have = want
 	}
 	b.replacesNull = have == suspended && want == suspended && !b.currentOnly
 	return have, nil
@@ -71,6 +78,12 @@ func (b *bucketSync) enableVersions(ctx context.Context, have, final string) err
 	}
 	if final != "" && have != enabled {
 		if err := b.setVersioning(ctx, enabled); err != nil {
+			return err
+		}
+	}
+	if states := b.record[versioningField]; len(states) > 1 {
+		b.record[versioningField] = states[1:]
+		if err := b.saveRecord(ctx); err != nil {
 			return err
 		}
 	}
