@@ -75,6 +75,8 @@ func containsInOrder(have, want []listed) bool {
 // migrateChecked runs migrate, and fails the test if the run broke a promise.
 func (s *scenario) migrateChecked(run *checkedRun) {
 	source, before := s.list(s.old), s.list(s.new)
+	// A later copy of a version that is gone has the same ID, ETag and time, but not the user's tags.
+	maps.DeleteFunc(s.tagged, func(v listed, _ bool) bool { return !slices.Contains(before[v.key], v) })
 	var stateBefore, state string
 	if s.existsHere() {
 		stateBefore = s.versioning(s.new)
