@@ -15,9 +15,9 @@ import (
 	"time"
 
 	"objstore/internal/audit"
+	"objstore/internal/cli/terminal"
 	"objstore/internal/forwarded"
 	"objstore/internal/oerr"
-	"objstore/internal/terminal"
 )
 
 // Caller is the sender of a request.

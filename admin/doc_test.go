@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"objstore/internal/oerr"
-	"objstore/internal/testdoc"
+	"objstore/internal/test/testdoc"
 )
 
 var update = goflag.Bool("update", false, "rewrite docs/admin-api.md")

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"objstore/internal/terminal"
+	"objstore/internal/cli/terminal"
 )
 
 // Lists that print as tables.

@@ -11,7 +11,7 @@ import (
 	"time"
 	"unicode"
 
-	"objstore/internal/terminal"
+	"objstore/internal/cli/terminal"
 )
 
 const awaitsRestart = "replaced, waiting for a node restart"

@@ -11,8 +11,8 @@ import (
 	"text/tabwriter"
 	"time"
 
+	"objstore/internal/cli/terminal"
 	"objstore/internal/sigv4"
-	"objstore/internal/terminal"
 )
 
 // LostLister is an optional extension of Node. It serves GET /v1/lost.

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"objstore/internal/terminal"
+	"objstore/internal/cli/terminal"
 )
 
 // UnreadableObjects counts the entries that LostReport.Unreadable would have.

@@ -10,7 +10,7 @@ import (
 	"text/tabwriter"
 	"time"
 
-	"objstore/internal/terminal"
+	"objstore/internal/cli/terminal"
 )
 
 // WriteTable prints the state of the recovery, the next action, and the time that each group may have lost.

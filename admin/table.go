@@ -8,7 +8,7 @@ import (
 	"strings"
 	"text/tabwriter"
 
-	"objstore/internal/terminal"
+	"objstore/internal/cli/terminal"
 )
 
 const uncountedShards = "; shards on drives that are unavailable or still being inventoried are not counted"

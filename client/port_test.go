@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"objstore/internal/testenv"
+	"objstore/internal/test/testenv"
 	"objstore/internal/verbs"
 	"objstore/internal/verbs/double"
 )

@@ -21,7 +21,7 @@ import (
 	"objstore/admin"
 	"objstore/internal/patience"
 	"objstore/internal/sigv4"
-	"objstore/internal/testcluster"
+	"objstore/internal/test/testcluster"
 )
 
 // operator runs the admin commands of a cluster in one subtest.

@@ -24,7 +24,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 
 	"objstore/internal/patience"
-	"objstore/internal/testcluster"
+	"objstore/internal/test/testcluster"
 )
 
 // gossipAddr is the port after the internode port (objstore dev --help).

@@ -9,7 +9,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"objstore/internal/patience"
-	"objstore/internal/testcluster"
+	"objstore/internal/test/testcluster"
 )
 
 // A burst makes every read late. Hedges and new connections must not turn that into an overload.

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"objstore/admin"
-	"objstore/internal/testcluster"
+	"objstore/internal/test/testcluster"
 )
 
 const (

@@ -22,7 +22,7 @@ import (
 	smithyhttp "github.com/aws/smithy-go/transport/http"
 
 	"objstore/internal/patience"
-	"objstore/internal/testrand"
+	"objstore/internal/test/testrand"
 )
 
 // sdk is an S3 client of one node. It tries each request attempts times.

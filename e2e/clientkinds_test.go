@@ -19,7 +19,7 @@ import (
 	"github.com/minio/minio-go/v7/pkg/credentials"
 
 	"objstore/internal/patience"
-	"objstore/internal/testenv"
+	"objstore/internal/test/testenv"
 )
 
 // awsCLI is awscli, version 1 or 2.

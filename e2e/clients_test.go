@@ -16,7 +16,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 
 	"objstore/internal/patience"
-	"objstore/internal/testcluster"
+	"objstore/internal/test/testcluster"
 )
 
 // client is an S3 client as the test drives it: a program, a script or a library.

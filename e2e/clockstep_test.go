@@ -19,7 +19,7 @@ import (
 	"github.com/aws/smithy-go"
 
 	"objstore/internal/patience"
-	"objstore/internal/testcluster"
+	"objstore/internal/test/testcluster"
 )
 
 // steppedClock is the wall clock plus the milliseconds in a file that is named after the process.

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"objstore/admin"
-	"objstore/internal/testcluster"
+	"objstore/internal/test/testcluster"
 )
 
 // awaitFinding waits until a node reports a finding of the kind whose text contains each of the words.

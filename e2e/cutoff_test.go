@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"objstore/admin"
-	"objstore/internal/testcluster"
+	"objstore/internal/test/testcluster"
 )
 
 // leaderOfGroup0 returns the machine that leads group 0, once it leads a metadata group too.

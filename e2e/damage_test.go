@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"objstore/internal/patience"
-	"objstore/internal/testcluster"
+	"objstore/internal/test/testcluster"
 )
 
 // shardInfo is one shard of `admin object --json`.

@@ -29,7 +29,7 @@ import (
 	"objstore/e2e/internal/diagnosed"
 	"objstore/internal/config"
 	"objstore/internal/patience"
-	"objstore/internal/testcluster"
+	"objstore/internal/test/testcluster"
 )
 
 // diagnosis is a cluster of three nodes with HTTPS, and the secrets that no archive of it may hold.

@@ -18,8 +18,8 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
 	"golang.org/x/sync/errgroup"
 
-	"objstore/internal/benchprobe"
 	"objstore/internal/sigv4"
+	"objstore/internal/test/benchprobe"
 )
 
 // getWithChecksum is a GET as the AWS SDKs send it.

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"objstore/internal/patience"
-	"objstore/internal/testcluster"
+	"objstore/internal/test/testcluster"
 )
 
 // TestEitherOfTwoDrivesMayBeLost takes both drives away from a node that has two, one after the other, each for good. Neither

@@ -16,7 +16,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"objstore/admin"
-	"objstore/internal/testcluster"
+	"objstore/internal/test/testcluster"
 )
 
 const (

@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"objstore/admin"
-	"objstore/internal/testcluster"
+	"objstore/internal/test/testcluster"
 )
 
 // fillCluster writes to one bucket until it has written limit bytes or gets a 507. The other metadata

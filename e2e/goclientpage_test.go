@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"objstore/internal/testcluster"
+	"objstore/internal/test/testcluster"
 )
 
 // The test follows docs/go-client.md in a new module: it saves the Go blocks, runs the shell blocks, and compares their

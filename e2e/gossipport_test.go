@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"objstore/admin"
-	"objstore/internal/testcluster"
+	"objstore/internal/test/testcluster"
 )
 
 // With its port closed on every node, gossip calls all nodes dead, although they reach each other.

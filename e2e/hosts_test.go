@@ -11,7 +11,7 @@ import (
 
 	"objstore/admin"
 	"objstore/internal/patience"
-	"objstore/internal/testcluster"
+	"objstore/internal/test/testcluster"
 )
 
 // hosts is a cluster of `objstore server` processes, each on a loopback address that the test chooses.

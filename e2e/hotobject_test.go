@@ -12,7 +12,7 @@ import (
 
 	"objstore/admin"
 	"objstore/internal/patience"
-	"objstore/internal/testcluster"
+	"objstore/internal/test/testcluster"
 )
 
 func TestAHotObjectIsFetchedFewTimesAndNeverServedStale(t *testing.T) {

@@ -7,7 +7,7 @@ import (
 	"strconv"
 	"testing"
 
-	"objstore/internal/testcluster"
+	"objstore/internal/test/testcluster"
 )
 
 // Decimal sizes are not multiples of a page or a block.

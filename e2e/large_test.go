@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"testing"
 
-	"objstore/internal/testcluster"
+	"objstore/internal/test/testcluster"
 )
 
 func TestTwentyFourNodesFormAndServe(t *testing.T) {

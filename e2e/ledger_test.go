@@ -15,7 +15,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"objstore/internal/patience"
-	"objstore/internal/testcluster"
+	"objstore/internal/test/testcluster"
 )
 
 // Sizes of bodies that are stored in the metadata, and as shards.

@@ -4,7 +4,7 @@ import (
 	"strconv"
 	"testing"
 
-	"objstore/internal/testcluster"
+	"objstore/internal/test/testcluster"
 )
 
 // A restarted node learns of a fence before it has registered. After a crash, it also replays fences that were lifted since.

@@ -22,7 +22,7 @@ import (
 	"github.com/anishathalye/porcupine"
 
 	"objstore/internal/patience"
-	"objstore/internal/testcluster"
+	"objstore/internal/test/testcluster"
 )
 
 // Size of the history. Few keys make the clients meet; the pace keeps a key's history within what can be checked.

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"objstore/admin"
-	"objstore/internal/testcluster"
+	"objstore/internal/test/testcluster"
 )
 
 // linkFault is one way to break the link between two machines.

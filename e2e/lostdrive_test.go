@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"objstore/internal/patience"
-	"objstore/internal/testcluster"
+	"objstore/internal/test/testcluster"
 )
 
 // TestAnyDriveOfANodeMayBeLost takes the first drive away from a node of several, for good, starts the node without that

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"objstore/admin"
-	"objstore/internal/testcluster"
+	"objstore/internal/test/testcluster"
 )
 
 // grow joins new machines, and waits until the data has spread to them.

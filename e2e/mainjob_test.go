@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"objstore/internal/patience"
-	"objstore/internal/testcluster"
-	"objstore/internal/testenv"
+	"objstore/internal/test/testcluster"
+	"objstore/internal/test/testenv"
 )
 
 // syncLimit is for each step with the whole tree, which takes a minute where nothing else wants the processors.

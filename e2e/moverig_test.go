@@ -16,7 +16,7 @@ import (
 
 	"objstore/admin"
 	"objstore/internal/patience"
-	"objstore/internal/testcluster"
+	"objstore/internal/test/testcluster"
 )
 
 // awaitRebalance returns the first answer of admin rebalance status that passes check.

@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"objstore/admin"
-	"objstore/internal/testcluster"
+	"objstore/internal/test/testcluster"
 )
 
 // The server's default ports, which the nodes of a lan use.

@@ -27,7 +27,7 @@ import (
 	"objstore/e2e/internal/diagnosed"
 	"objstore/internal/patience"
 	"objstore/internal/sse/ssetest"
-	"objstore/internal/testcluster"
+	"objstore/internal/test/testcluster"
 )
 
 // secureCluster has a master key and logs all it can. Only its last node speaks HTTPS.

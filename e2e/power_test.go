@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"objstore/internal/patience"
-	"objstore/internal/testenv"
+	"objstore/internal/test/testenv"
 )
 
 const (

@@ -20,7 +20,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"objstore/internal/patience"
-	"objstore/internal/testcluster"
+	"objstore/internal/test/testcluster"
 )
 
 const (

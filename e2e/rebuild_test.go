@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"objstore/admin"
-	"objstore/internal/testcluster"
+	"objstore/internal/test/testcluster"
 )
 
 func TestADeadNodeIsRebuiltWithoutACommand(t *testing.T) {

@@ -18,7 +18,7 @@ import (
 
 	"objstore/admin"
 	"objstore/internal/patience"
-	"objstore/internal/testcluster"
+	"objstore/internal/test/testcluster"
 )
 
 // disasterEnv makes any wrong deletion or diverged replica show within seconds.

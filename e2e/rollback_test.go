@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"objstore/internal/testcluster"
+	"objstore/internal/test/testcluster"
 )
 
 // Only n1 has the last writes, and it is the slowest to campaign. The other two are a majority.

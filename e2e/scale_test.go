@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"objstore/admin"
-	"objstore/internal/testcluster"
+	"objstore/internal/test/testcluster"
 )
 
 // scaling is a cluster whose size changes.

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"objstore/internal/testcluster"
+	"objstore/internal/test/testcluster"
 )
 
 // TestClientsSpeakHTTPS has awscli, the admin commands and a health check use a node that was given a certificate.

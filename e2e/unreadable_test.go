@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"objstore/admin"
-	"objstore/internal/testcluster"
+	"objstore/internal/test/testcluster"
 )
 
 // damageAround flips the same byte in two shards of a version, if a third is on the given node.

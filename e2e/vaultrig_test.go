@@ -14,8 +14,8 @@ import (
 	"time"
 
 	"objstore/internal/patience"
-	"objstore/internal/testcluster"
-	"objstore/internal/testenv"
+	"objstore/internal/test/testcluster"
+	"objstore/internal/test/testenv"
 )
 
 // vaultServer is a real Vault with TLS and storage, set up as in docs/operations/encryption.md.

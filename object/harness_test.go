@@ -17,7 +17,7 @@ import (
 	"objstore/erasure"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
-	"objstore/internal/testrand"
+	"objstore/internal/test/testrand"
 	"objstore/metadata"
 	"objstore/object/objecttest"
 	"objstore/shard"

@@ -19,7 +19,7 @@ import (
 	"objstore/cluster"
 	"objstore/erasure"
 	"objstore/internal/ident"
-	"objstore/internal/testrand"
+	"objstore/internal/test/testrand"
 	"objstore/metadata"
 	"objstore/object"
 	"objstore/object/objecttest"

@@ -18,7 +18,7 @@ import (
 	"objstore/internal/bucketpin"
 	"objstore/internal/fair"
 	"objstore/internal/forwarded"
-	"objstore/internal/md5batch"
+	"objstore/internal/hash/md5batch"
 	"objstore/internal/newcomers"
 	"objstore/internal/oerr"
 	"objstore/s3/apierr"

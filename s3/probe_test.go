@@ -11,8 +11,8 @@ import (
 	"testing"
 	"time"
 
-	"objstore/internal/partition"
 	"objstore/internal/patience"
+	"objstore/internal/test/partition"
 )
 
 func TestAWaitingClientAcknowledgesProbesAndGetsItsResponse(t *testing.T) {

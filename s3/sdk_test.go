@@ -23,7 +23,7 @@ import (
 	"github.com/minio/minio-go/v7"
 	miniocreds "github.com/minio/minio-go/v7/pkg/credentials"
 
-	"objstore/internal/testrand"
+	"objstore/internal/test/testrand"
 	"objstore/metadata"
 )
 

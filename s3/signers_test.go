@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"objstore/internal/testenv"
+	"objstore/internal/test/testenv"
 	"objstore/s3/auth"
 )
 

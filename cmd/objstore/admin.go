@@ -12,9 +12,9 @@ import (
 
 	"objstore/admin"
 	"objstore/cmd/objstore/devcluster"
+	"objstore/internal/cli/shellword"
 	"objstore/internal/oerr"
 	"objstore/internal/parse"
-	"objstore/internal/shellword"
 )
 
 // Exit statuses of the admin commands that only read.

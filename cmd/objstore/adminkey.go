@@ -13,9 +13,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"objstore/admin"
+	"objstore/internal/cli/shellword"
 	"objstore/internal/iam"
 	"objstore/internal/parse"
-	"objstore/internal/shellword"
 )
 
 const noSuchKey = "no such access key"

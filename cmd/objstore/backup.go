@@ -22,10 +22,10 @@ import (
 	"objstore/cmd/objstore/internal/recovery"
 	"objstore/cmd/objstore/internal/watch"
 	"objstore/internal/backup"
+	"objstore/internal/cli/terminal"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/internal/parse"
-	"objstore/internal/terminal"
 )
 
 type backupOptions struct {

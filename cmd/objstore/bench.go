@@ -10,10 +10,10 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"objstore/internal/cli/terminal"
 	"objstore/internal/config"
 	"objstore/internal/loadgen"
 	"objstore/internal/parse"
-	"objstore/internal/terminal"
 )
 
 // benchOptions are the flags of objstore bench.

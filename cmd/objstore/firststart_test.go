@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"objstore/cluster/pki"
-	"objstore/internal/testport"
+	"objstore/internal/test/testport"
 )
 
 // A first start fixes the cluster's size for good, so it must not create a cluster and then fail on its input.

@@ -22,7 +22,7 @@ import (
 	"objstore/internal/config"
 	"objstore/internal/fabric"
 	"objstore/internal/oerr"
-	"objstore/internal/testport"
+	"objstore/internal/test/testport"
 )
 
 // run executes a command line and returns what it printed.

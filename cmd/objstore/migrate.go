@@ -12,9 +12,9 @@ import (
 	"objstore/cmd/objstore/internal/migrate"
 	"objstore/cmd/objstore/internal/minioiam"
 	"objstore/cmd/objstore/internal/watch"
+	"objstore/internal/cli/terminal"
 	"objstore/internal/parse"
 	"objstore/internal/sigv4"
-	"objstore/internal/terminal"
 )
 
 // migrateOptions are the flags of objstore migrate.

@@ -9,10 +9,10 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"objstore/internal/cli/subcommand"
+	"objstore/internal/cli/terminal"
 	"objstore/internal/oerr"
 	"objstore/internal/parse"
-	"objstore/internal/subcommand"
-	"objstore/internal/terminal"
 )
 
 // Exit statuses that every command shares; each help text lists the ones that it has.

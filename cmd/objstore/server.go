@@ -13,7 +13,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"objstore/cmd/objstore/internal/startguard"
+	"objstore/cmd/objstore/internal/server/startguard"
 	"objstore/cmd/objstore/node"
 	"objstore/internal/config"
 	"objstore/internal/ident"

@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"objstore/cmd/objstore/devcluster"
-	"objstore/internal/testcluster"
+	"objstore/internal/test/testcluster"
 )
 
 // startCluster runs `objstore dev` until the test ends.

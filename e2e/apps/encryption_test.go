@@ -15,7 +15,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
 
 	"objstore/cmd/objstore/devcluster"
-	"objstore/internal/testcluster"
+	"objstore/internal/test/testcluster"
 )
 
 const (

@@ -11,7 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"objstore/internal/testenv"
+	"objstore/internal/test/testenv"
 )
 
 func testS3fsFuse(f *fixture) {

@@ -6,7 +6,7 @@ import (
 
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 
-	"objstore/internal/testcluster"
+	"objstore/internal/test/testcluster"
 )
 
 func TestOpenTofuCreatesChangesAndDestroysABucket(t *testing.T) {

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"objstore/internal/patience"
-	"objstore/internal/testenv"
+	"objstore/internal/test/testenv"
 )
 
 // systemProgram returns the path of a program that scripts/test-tools installs.

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"objstore/cmd/objstore/devcluster"
-	"objstore/internal/testcluster"
+	"objstore/internal/test/testcluster"
 )
 
 func TestARecentRcloneWorksAsDocumented(t *testing.T) {

@@ -10,7 +10,7 @@ import (
 	"objstore/client"
 	"objstore/internal/iam/iamapi"
 	"objstore/internal/oidc/oidctest"
-	"objstore/internal/testcluster"
+	"objstore/internal/test/testcluster"
 )
 
 const (

@@ -16,7 +16,7 @@ import (
 
 	"objstore/admin"
 	"objstore/cluster"
-	"objstore/internal/testcluster"
+	"objstore/internal/test/testcluster"
 )
 
 const (

@@ -21,7 +21,7 @@ import (
 	smithyhttp "github.com/aws/smithy-go/transport/http"
 
 	"objstore/internal/sse"
-	"objstore/internal/testcluster"
+	"objstore/internal/test/testcluster"
 )
 
 // An object whose key begins with one of these is encrypted in that way. See encryptByPrefix.

@@ -66,7 +66,7 @@ func TestBackupOfRelease02Restores(t *testing.T) {
 	m.writer(t, c.nodes[2], bucketName(1)).writeBasic("new/")
 }
 
-// The release had already flushed the other commands of level 2, which only internal/applylog replays.
+// The release had already flushed the other commands of level 2, which only internal/test/applylog replays.
 func TestFoldersOfRelease02HaveEntriesToReplay(t *testing.T) {
 	c, _, _ := unpackMoving(t)
 	kinds := map[string]int{}

@@ -130,7 +130,7 @@ func TestFoldersOfRelease01KilledSoonAfterFormationOpen(t *testing.T) {
 	m.verify(t, c.nodes[1])
 }
 
-// Four commands are replayed only by internal/applylog. The release had already flushed init, add_drive and form in both
+// Four commands are replayed only by internal/test/applylog. The release had already flushed init, add_drive and form in both
 // archives, and it never proposes set_setting.
 func TestKilledFoldersOfRelease01HaveEntriesToReplay(t *testing.T) {
 	kinds := map[string]int{}

@@ -5,7 +5,7 @@ import (
 
 	"objstore/cluster"
 	"objstore/internal/format"
-	"objstore/internal/testcluster"
+	"objstore/internal/test/testcluster"
 )
 
 // awaitIdentity waits until a node has joined, and checks the format level of its folder.

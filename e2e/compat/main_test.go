@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"objstore/e2e/internal/release"
-	"objstore/internal/testcluster"
+	"objstore/internal/test/testcluster"
 )
 
 // version names a binary. A release is named by its commit, which its binary also reports as its version.

@@ -13,7 +13,7 @@ import (
 	"testing"
 
 	"objstore/admin"
-	"objstore/internal/testcluster"
+	"objstore/internal/test/testcluster"
 )
 
 func TestFoldersOfRelease01AreIndexedAndDrained(t *testing.T) {

@@ -13,7 +13,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"objstore/admin"
-	"objstore/internal/testcluster"
+	"objstore/internal/test/testcluster"
 )
 
 // BenchmarkIndexedPut compares the CPU time of all nodes for a PUT of 16 KiB, in two clusters that

@@ -13,7 +13,7 @@ import (
 
 	"objstore/admin"
 	"objstore/internal/patience"
-	"objstore/internal/testcluster"
+	"objstore/internal/test/testcluster"
 )
 
 // recover runs objstore recover on stopped nodes. The first one coordinates. It gets all flags, and the others

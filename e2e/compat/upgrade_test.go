@@ -14,7 +14,7 @@ import (
 	"objstore/admin"
 	"objstore/internal/format"
 	"objstore/internal/patience"
-	"objstore/internal/testcluster"
+	"objstore/internal/test/testcluster"
 )
 
 // Nodes go to this version one by one. Halfway, one goes back, so the release also opens what this version wrote. Each

@@ -17,7 +17,7 @@ import (
 
 	"objstore/admin"
 	"objstore/e2e/internal/browser"
-	"objstore/internal/testcluster"
+	"objstore/internal/test/testcluster"
 )
 
 // shared is the cluster of sharedCluster. The first test that needs it starts it.

@@ -13,7 +13,7 @@ import (
 
 	"objstore/e2e/internal/browser"
 	"objstore/internal/sigv4"
-	"objstore/internal/testcluster"
+	"objstore/internal/test/testcluster"
 )
 
 // putEmpty stores n empty objects. It signs its own requests, because the AWS SDK would use more CPU than the cluster.

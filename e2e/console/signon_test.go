@@ -19,8 +19,8 @@ import (
 	"objstore/e2e/internal/browser"
 	"objstore/internal/audit"
 	"objstore/internal/oidc/oidctest"
-	"objstore/internal/testcluster"
-	"objstore/internal/testenv"
+	"objstore/internal/test/testcluster"
+	"objstore/internal/test/testenv"
 )
 
 // signOnRig is a cluster whose console signs in through the npm package oidc-provider. The two have

@@ -16,7 +16,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 
 	"objstore/e2e/internal/browser"
-	"objstore/internal/testcluster"
+	"objstore/internal/test/testcluster"
 )
 
 // writeCertificate writes the certificate of package httptest, and returns the folder of cert.pem and key.pem.

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"objstore/internal/patience"
-	"objstore/internal/testenv"
+	"objstore/internal/test/testenv"
 )
 
 // container is a running system with systemd as process 1.

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"objstore/internal/testenv"
+	"objstore/internal/test/testenv"
 )
 
 func TestTheUnitStartsAfterRDMAHardwareWithoutNeedingIt(t *testing.T) {

@@ -15,7 +15,7 @@ import (
 	"objstore/internal/backup"
 	"objstore/internal/oerr"
 	"objstore/internal/oidc/oidctest"
-	"objstore/internal/testcluster"
+	"objstore/internal/test/testcluster"
 )
 
 // policyOfSize returns an identity policy of exactly this many bytes.

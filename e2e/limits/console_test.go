@@ -58,9 +58,9 @@ func (n *node) signIn(t *testing.T, u user) (s consoleSession) {
 // packages are internal to the command.
 func consoleTable(t *testing.T) (names []string) {
 	pattern := regexp.MustCompile(`(?:Pattern: |mux\.Handle(?:Func)?\()"(\w+) /console/(\S+)"`)
-	files, err := filepath.Glob("../../cmd/objstore/internal/console/*/*.go")
+	files, err := filepath.Glob("../../cmd/objstore/internal/server/console/*/*.go")
 	check(t, err)
-	for _, file := range append(files, "../../cmd/objstore/internal/console/console.go") {
+	for _, file := range append(files, "../../cmd/objstore/internal/server/console/console.go") {
 		code, err := os.ReadFile(file)
 		check(t, err)
 		for _, match := range pattern.FindAllStringSubmatch(string(code), -1) {

@@ -11,7 +11,7 @@ import (
 	"sync"
 	"testing"
 
-	"objstore/internal/testcluster"
+	"objstore/internal/test/testcluster"
 )
 
 // promisedMiB is the memory of a dev node in docs/configuration.md.

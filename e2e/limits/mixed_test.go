@@ -5,7 +5,7 @@ import (
 	"slices"
 	"testing"
 
-	"objstore/internal/testcluster"
+	"objstore/internal/test/testcluster"
 )
 
 // Each route alone fills only some of the node's budgets. These together fill all of them.

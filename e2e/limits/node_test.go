@@ -11,7 +11,7 @@ import (
 
 	"objstore/admin"
 	"objstore/internal/patience"
-	"objstore/internal/testcluster"
+	"objstore/internal/test/testcluster"
 )
 
 // memoryCap is the node's RLIMIT_DATA. It dies if it needs more.

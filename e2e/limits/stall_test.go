@@ -16,7 +16,7 @@ import (
 
 	"objstore/internal/batchget"
 	"objstore/internal/patience"
-	"objstore/internal/testcluster"
+	"objstore/internal/test/testcluster"
 )
 
 const stalledConnections = 2000

@@ -17,7 +17,7 @@ import (
 	"github.com/minio/minio-go/v7/pkg/credentials"
 	"github.com/minio/minio-go/v7/pkg/signer"
 
-	"objstore/internal/testcluster"
+	"objstore/internal/test/testcluster"
 )
 
 const (

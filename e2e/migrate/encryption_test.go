@@ -12,7 +12,7 @@ import (
 	"github.com/minio/minio-go/v7/pkg/encrypt"
 
 	"objstore/internal/sse/ssetest"
-	"objstore/internal/testcluster"
+	"objstore/internal/test/testcluster"
 )
 
 const (

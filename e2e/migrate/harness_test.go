@@ -15,8 +15,8 @@ import (
 	"github.com/minio/minio-go/v7/pkg/credentials"
 
 	"objstore/internal/patience"
-	"objstore/internal/testcluster"
-	"objstore/internal/testenv"
+	"objstore/internal/test/testcluster"
+	"objstore/internal/test/testenv"
 )
 
 // server is an S3 endpoint with its root key, and a client that uses the key.

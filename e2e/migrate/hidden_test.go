@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"objstore/internal/testcluster"
+	"objstore/internal/test/testcluster"
 )
 
 func hiddenKeys(r *rig) {

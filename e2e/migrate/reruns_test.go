@@ -16,7 +16,7 @@ import (
 	"github.com/minio/minio-go/v7/pkg/signer"
 
 	"objstore/e2e/internal/release"
-	"objstore/internal/testcluster"
+	"objstore/internal/test/testcluster"
 )
 
 // The cases share two servers, and each has its own buckets.

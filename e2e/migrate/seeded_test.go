@@ -17,7 +17,7 @@ import (
 	"github.com/minio/minio-go/v7"
 
 	"objstore/internal/patience"
-	"objstore/internal/testcluster"
+	"objstore/internal/test/testcluster"
 )
 
 // TestSeededMigrations interleaves random changes in both stores with runs of migrate, some of which

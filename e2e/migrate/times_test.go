@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"objstore/internal/patience"
-	"objstore/internal/testcluster"
-	"objstore/internal/testenv"
+	"objstore/internal/test/testcluster"
+	"objstore/internal/test/testenv"
 )
 
 func TestProgramsThatCompareTimesDecideAsBefore(t *testing.T) {

@@ -13,8 +13,8 @@ import (
 	"testing"
 
 	"objstore/internal/patience"
-	"objstore/internal/testcluster"
-	"objstore/internal/testenv"
+	"objstore/internal/test/testcluster"
+	"objstore/internal/test/testenv"
 )
 
 const haproxy, nginx = "haproxy", "nginx"

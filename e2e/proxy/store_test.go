@@ -16,7 +16,7 @@ import (
 
 	"objstore/internal/patience"
 	"objstore/internal/sigv4"
-	"objstore/internal/testcluster"
+	"objstore/internal/test/testcluster"
 )
 
 const accessKey, secretKey = "proxytestroot", "proxy-test-secret-key"

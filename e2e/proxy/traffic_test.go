@@ -13,7 +13,7 @@ import (
 	"testing"
 
 	"objstore/internal/patience"
-	"objstore/internal/testcluster"
+	"objstore/internal/test/testcluster"
 )
 
 // eachFile runs a test with each shipped file in front of the nodes.

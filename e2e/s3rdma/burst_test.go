@@ -11,7 +11,7 @@ import (
 
 	"objstore/client"
 	"objstore/internal/sigv4"
-	"objstore/internal/testcluster"
+	"objstore/internal/test/testcluster"
 )
 
 // The requests are those of an unmodified third-party client: no timeout header, no retry, no fallback.

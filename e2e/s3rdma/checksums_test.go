@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"objstore/client"
-	"objstore/internal/testcluster"
+	"objstore/internal/test/testcluster"
 )
 
 // TestLaterChecksumsAgreeWithTheAWSCRT stores objects with boto3, whose xxHash is the reference

@@ -14,7 +14,7 @@ import (
 	"github.com/minio/minio-go/v7/pkg/sse"
 
 	"objstore/client"
-	"objstore/internal/testcluster"
+	"objstore/internal/test/testcluster"
 	"objstore/internal/verbs/double"
 )
 

@@ -11,7 +11,7 @@ import (
 
 	"objstore/client"
 	"objstore/internal/sigv4"
-	"objstore/internal/testcluster"
+	"objstore/internal/test/testcluster"
 	"objstore/internal/verbs/double"
 )
 

@@ -10,9 +10,9 @@ import (
 	"testing"
 	"time"
 
-	"objstore/internal/benchprobe"
 	"objstore/internal/config"
 	"objstore/internal/parse"
+	"objstore/internal/test/benchprobe"
 )
 
 // Flags of the measurement; make bench-s3rdma gives them.

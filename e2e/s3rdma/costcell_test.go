@@ -10,7 +10,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"objstore/client"
-	"objstore/internal/benchprobe"
+	"objstore/internal/test/benchprobe"
 	"objstore/metadata"
 )
 

@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"objstore/client"
-	"objstore/internal/benchprobe"
-	"objstore/internal/testcluster"
+	"objstore/internal/test/benchprobe"
+	"objstore/internal/test/testcluster"
 	"objstore/internal/verbs/double"
 )
 

@@ -12,8 +12,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"objstore/internal/benchprobe"
 	"objstore/internal/config"
+	"objstore/internal/test/benchprobe"
 )
 
 func median(v []float64) float64 {

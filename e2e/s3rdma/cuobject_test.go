@@ -9,8 +9,8 @@ import (
 	"strings"
 	"testing"
 
-	"objstore/internal/cuobject"
-	"objstore/internal/testcluster"
+	"objstore/internal/test/cuobject"
+	"objstore/internal/test/testcluster"
 	"objstore/internal/verbs/double"
 )
 

@@ -10,7 +10,7 @@ import (
 
 	"objstore/admin"
 	"objstore/e2e/internal/diagnosed"
-	"objstore/internal/testcluster"
+	"objstore/internal/test/testcluster"
 	"objstore/internal/verbs/double"
 )
 

@@ -9,7 +9,7 @@ import (
 	"syscall"
 	"testing"
 
-	"objstore/internal/testcluster"
+	"objstore/internal/test/testcluster"
 )
 
 // faultyFabric shows objstore the kernel's view of adapters on a fabric with every fault. The emulated device cannot do

@@ -10,7 +10,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"objstore/client"
-	"objstore/internal/testcluster"
+	"objstore/internal/test/testcluster"
 )
 
 func TestGoClientSurvivesAKilledNode(t *testing.T) {

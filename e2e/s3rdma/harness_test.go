@@ -23,7 +23,7 @@ import (
 	"objstore/client"
 	"objstore/e2e/internal/release"
 	"objstore/internal/patience"
-	"objstore/internal/testcluster"
+	"objstore/internal/test/testcluster"
 	"objstore/internal/verbs/double"
 )
 

@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"objstore/internal/testcluster"
+	"objstore/internal/test/testcluster"
 )
 
 // A rotation replaces every connection between nodes, including those over which they set up their RDMA paths.

@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"objstore/client"
-	"objstore/internal/partition"
 	"objstore/internal/sigv4"
+	"objstore/internal/test/partition"
 )
 
 // With slowLink, a body of slowBody bytes takes at least 8 s.

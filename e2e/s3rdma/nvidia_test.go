@@ -7,8 +7,8 @@ package s3rdma
 import (
 	"testing"
 
-	"objstore/internal/cuobject"
-	"objstore/internal/testcluster"
+	"objstore/internal/test/cuobject"
+	"objstore/internal/test/testcluster"
 )
 
 // TestNVIDIAsClient runs the cases of TestRequestsOfCuObjectClients with the genuine libcuobjclient.

@@ -15,7 +15,7 @@ import (
 	"testing"
 
 	"objstore/internal/patience"
-	"objstore/internal/testenv"
+	"objstore/internal/test/testenv"
 )
 
 // prometheusAddr is in the test's own network namespace.

@@ -4,7 +4,7 @@ import (
 	"os/exec"
 	"testing"
 
-	"objstore/internal/testcluster"
+	"objstore/internal/test/testcluster"
 	"objstore/internal/verbs/double"
 )
 

@@ -20,7 +20,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"objstore/internal/testcluster"
+	"objstore/internal/test/testcluster"
 	"objstore/internal/verbs/double"
 )
 

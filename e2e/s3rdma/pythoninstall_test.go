@@ -5,7 +5,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"objstore/internal/testcluster"
+	"objstore/internal/test/testcluster"
 )
 
 func TestInstalledPythonPackageMovesATensor(t *testing.T) {

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"objstore/internal/testcluster"
+	"objstore/internal/test/testcluster"
 )
 
 // TestBoto3ReadsOverRDMADespiteChecksums shows the limit that s3-rdma-clients.md describes, and its

@@ -12,7 +12,7 @@ import (
 
 	"objstore/admin"
 	"objstore/client"
-	"objstore/internal/testcluster"
+	"objstore/internal/test/testcluster"
 	"objstore/internal/verbs/double"
 )
 

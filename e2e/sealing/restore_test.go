@@ -15,7 +15,7 @@ import (
 	"objstore/admin"
 	"objstore/cluster/pki"
 	"objstore/internal/patience"
-	"objstore/internal/testcluster"
+	"objstore/internal/test/testcluster"
 )
 
 // disaster is a cluster with a backup, and with the credentials that a folder had at that time.

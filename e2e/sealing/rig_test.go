@@ -24,7 +24,7 @@ import (
 	"objstore/admin"
 	"objstore/cluster/pki"
 	"objstore/internal/patience"
-	"objstore/internal/testcluster"
+	"objstore/internal/test/testcluster"
 )
 
 const (

@@ -12,7 +12,7 @@ import (
 	"objstore/cluster/pki"
 	"objstore/e2e/internal/release"
 	"objstore/internal/patience"
-	"objstore/internal/testcluster"
+	"objstore/internal/test/testcluster"
 )
 
 func TestNoDriveOfASealedClusterHoldsASecret(t *testing.T) {

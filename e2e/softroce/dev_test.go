@@ -7,7 +7,7 @@ import (
 	"regexp"
 	"testing"
 
-	"objstore/internal/testcluster"
+	"objstore/internal/test/testcluster"
 )
 
 const (

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"objstore/internal/testcluster"
+	"objstore/internal/test/testcluster"
 )
 
 // suite is a package's own tests that need a device, run in machines as they are.

@@ -15,8 +15,8 @@ import (
 	"testing"
 	"time"
 
-	"objstore/internal/testcluster"
-	"objstore/internal/testenv"
+	"objstore/internal/test/testcluster"
+	"objstore/internal/test/testenv"
 )
 
 const (

@@ -6,7 +6,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"objstore/internal/testcluster"
+	"objstore/internal/test/testcluster"
 )
 
 const pairMiB = 1536 // the drives are in memory, too

@@ -7,7 +7,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"objstore/internal/testcluster"
+	"objstore/internal/test/testcluster"
 )
 
 // pythonScript starts the node $1, and then runs the other arguments in python/ as its client.

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"objstore/internal/testdoc"
+	"objstore/internal/test/testdoc"
 )
 
 var update = flag.Bool("update", false, "rewrite the table in the docs")

@@ -16,7 +16,7 @@ import (
 	"sync"
 	"time"
 
-	"objstore/internal/crc32c"
+	"objstore/internal/hash/crc32c"
 	"objstore/internal/ident"
 )
 

@@ -4,7 +4,7 @@ import (
 	"os/exec"
 	"testing"
 
-	"objstore/internal/testenv"
+	"objstore/internal/test/testenv"
 )
 
 func TestADecoderWrittenFromTheManualReadsTheVectors(t *testing.T) {

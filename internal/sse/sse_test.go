@@ -14,7 +14,7 @@ import (
 	"testing"
 
 	"objstore/internal/oerr"
-	"objstore/internal/testrand"
+	"objstore/internal/test/testrand"
 )
 
 func sealAll(b *Body, plain []byte) (stored []byte) {

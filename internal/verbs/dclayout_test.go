@@ -7,7 +7,7 @@ import (
 	"os"
 	"testing"
 
-	"objstore/internal/testenv"
+	"objstore/internal/test/testenv"
 )
 
 func directLayout() []layoutEntry {

@@ -16,7 +16,7 @@ import (
 	"strings"
 	"testing"
 
-	"objstore/internal/testenv"
+	"objstore/internal/test/testenv"
 )
 
 const header = "/usr/include/infiniband/verbs.h"

@@ -14,7 +14,7 @@ import (
 
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
-	"objstore/internal/testport"
+	"objstore/internal/test/testport"
 	"objstore/internal/wire"
 	"objstore/internal/wire/wiretest"
 )

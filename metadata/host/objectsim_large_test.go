@@ -9,7 +9,7 @@ import (
 	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
-	"objstore/internal/testcluster"
+	"objstore/internal/test/testcluster"
 	"objstore/metadata"
 	"objstore/metadata/host"
 )

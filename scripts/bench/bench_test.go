@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"objstore/internal/benchprobe"
+	"objstore/internal/test/benchprobe"
 )
 
 func TestProcFilesAreRead(t *testing.T) {

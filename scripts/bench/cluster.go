@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"objstore/cmd/objstore/devcluster"
-	"objstore/internal/testcluster"
+	"objstore/internal/test/testcluster"
 )
 
 const (

@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sync/errgroup"
 	"golang.org/x/sys/unix"
 
-	"objstore/internal/benchprobe"
+	"objstore/internal/test/benchprobe"
 )
 
 const (

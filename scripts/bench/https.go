@@ -20,7 +20,7 @@ import (
 	"time"
 
 	"objstore/cmd/objstore/devcluster"
-	"objstore/internal/testcluster"
+	"objstore/internal/test/testcluster"
 )
 
 // certificate is a self-signed certificate for 127.0.0.1.

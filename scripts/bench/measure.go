@@ -10,9 +10,9 @@ import (
 	"slices"
 	"time"
 
-	"objstore/internal/benchprobe"
 	"objstore/internal/config"
 	"objstore/internal/loadgen"
+	"objstore/internal/test/benchprobe"
 )
 
 const (

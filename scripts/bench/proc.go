@@ -9,7 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"objstore/cmd/objstore/devcluster"
-	"objstore/internal/benchprobe"
+	"objstore/internal/test/benchprobe"
 )
 
 // usage is what the processes have used so far.

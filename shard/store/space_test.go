@@ -15,7 +15,7 @@ import (
 
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
-	"objstore/internal/testenv"
+	"objstore/internal/test/testenv"
 	"objstore/shard"
 )
 

@@ -15,7 +15,7 @@ import (
 
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
-	"objstore/internal/testrand"
+	"objstore/internal/test/testrand"
 	"objstore/shard"
 )
 

@@ -12,7 +12,7 @@ import (
 
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
-	"objstore/internal/testrand"
+	"objstore/internal/test/testrand"
 	"objstore/shard"
 	"objstore/shard/shardtest"
 	"objstore/shard/tcp"

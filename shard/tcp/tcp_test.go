@@ -11,7 +11,7 @@ import (
 	"go.uber.org/goleak"
 
 	"objstore/internal/ident"
-	"objstore/internal/testport"
+	"objstore/internal/test/testport"
 	"objstore/internal/wire"
 	"objstore/internal/wire/wiretest"
 	"objstore/shard"

@@ -22,7 +22,7 @@ import (
 
 	"go.uber.org/goleak"
 
-	"objstore/internal/testenv"
+	"objstore/internal/test/testenv"
 )
 
 // patience is what a loaded machine may take for anything that has to happen.

@@ -8,8 +8,8 @@ import (
 	"github.com/dustin/go-humanize/english"
 
 	"objstore/cluster"
-	"objstore/cmd/objstore/internal/folder"
-	"objstore/cmd/objstore/internal/membership"
+	"objstore/cmd/objstore/internal/server/folder"
+	"objstore/cmd/objstore/internal/server/membership"
 )
 
 // showStart prints all settings at the first start, and the changed ones later. It prints a generated root secret once.

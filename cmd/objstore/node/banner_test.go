@@ -5,8 +5,8 @@ import (
 	"testing"
 
 	"objstore/cluster/pki"
-	"objstore/cmd/objstore/internal/folder"
-	"objstore/cmd/objstore/internal/membership"
+	"objstore/cmd/objstore/internal/server/folder"
+	"objstore/cmd/objstore/internal/server/membership"
 	"objstore/internal/config"
 )
 

@@ -1,4 +1,4 @@
-// Package node wires the components in cmd/objstore/internal into one running node, and stops them in reverse order.
+// Package node wires the components in cmd/objstore/internal/server into one running node, and stops them in reverse order.
 //
 // Run builds four layers, each from the one before: the ports (ports.go), the identity, the storage (storage.go) and the services
 // (services.go). node.go has the process's life cycle.

@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"objstore/cluster"
-	"objstore/cmd/objstore/internal/traffic"
-	"objstore/cmd/objstore/internal/transport"
+	"objstore/cmd/objstore/internal/server/traffic"
+	"objstore/cmd/objstore/internal/server/transport"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/internal/sse"

@@ -6,7 +6,7 @@ import (
 
 	"github.com/coreos/go-systemd/v22/daemon"
 
-	"objstore/cmd/objstore/internal/startguard"
+	"objstore/cmd/objstore/internal/server/startguard"
 )
 
 // commitSlack is added to the retry deadline for the time that a write waits for its other shards.

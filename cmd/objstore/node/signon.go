@@ -3,7 +3,7 @@ package node
 import (
 	"strings"
 
-	"objstore/cmd/objstore/internal/console"
+	"objstore/cmd/objstore/internal/server/console"
 	"objstore/internal/config"
 	"objstore/internal/iam"
 )

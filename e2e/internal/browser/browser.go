@@ -26,7 +26,7 @@ import (
 	"github.com/chromedp/chromedp"
 
 	"objstore/internal/patience"
-	"objstore/internal/testenv"
+	"objstore/internal/test/testenv"
 )
 
 const width, height = 1280, 800

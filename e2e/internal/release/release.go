@@ -13,7 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"objstore/internal/testcluster"
+	"objstore/internal/test/testcluster"
 )
 
 // The commits of the releases. A release's binary reports its commit as its version.

@@ -1,4 +1,4 @@
-// Tokendriver is the twin of internal/cuobject/src/driver.cpp that needs nothing from NVIDIA. It
+// Tokendriver is the twin of internal/test/cuobject/src/driver.cpp that needs nothing from NVIDIA. It
 // has the same arguments, streams, requests and retry rules, which that file describes. The Go
 // client registers the memory and makes the tokens.
 package main
@@ -19,8 +19,8 @@ import (
 	"time"
 
 	"objstore/client"
-	"objstore/internal/cuobject"
 	"objstore/internal/sigv4"
+	"objstore/internal/test/cuobject"
 	"objstore/s3/rdma"
 )
 

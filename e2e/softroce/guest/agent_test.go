@@ -16,7 +16,7 @@ import (
 	"testing"
 	"time"
 
-	"objstore/internal/testcluster"
+	"objstore/internal/test/testcluster"
 )
 
 const (

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"objstore/internal/testcluster"
+	"objstore/internal/test/testcluster"
 )
 
 const (

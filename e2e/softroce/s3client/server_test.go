@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"objstore/internal/testcluster"
+	"objstore/internal/test/testcluster"
 )
 
 const readyLimit = 5 * time.Minute // for a node on an emulated machine

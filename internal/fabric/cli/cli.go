@@ -8,12 +8,12 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"objstore/internal/cli/subcommand"
 	"objstore/internal/config"
 	"objstore/internal/fabric"
 	"objstore/internal/fabric/load"
 	"objstore/internal/machine"
 	"objstore/internal/oerr"
-	"objstore/internal/subcommand"
 )
 
 // Exit statuses beside those of verdicts (0 PASS, 1 WARN, 2 FAIL, 3 INCONCLUSIVE, 4 UNKNOWN).

@@ -9,7 +9,7 @@ import (
 	"syscall"
 	"testing"
 
-	"objstore/internal/testenv"
+	"objstore/internal/test/testenv"
 )
 
 // envSkip tells the tests of a process that has no double why.

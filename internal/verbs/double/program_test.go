@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"objstore/internal/patience"
-	"objstore/internal/testenv"
+	"objstore/internal/test/testenv"
 )
 
 // withDevice prepares a command that gets the device from the wrapper alone.

@@ -13,7 +13,7 @@ import (
 
 	"objstore/erasure"
 	"objstore/internal/ident"
-	"objstore/internal/testcluster"
+	"objstore/internal/test/testcluster"
 	"objstore/internal/verbs"
 	"objstore/internal/verbs/double"
 	"objstore/internal/wire"

@@ -11,7 +11,7 @@ import (
 	"path/filepath"
 
 	"objstore/client"
-	"objstore/internal/testcluster"
+	"objstore/internal/test/testcluster"
 	"objstore/internal/verbs/double"
 )
 

@@ -9,7 +9,7 @@ import (
 	"strconv"
 	"strings"
 
-	"objstore/internal/testcluster"
+	"objstore/internal/test/testcluster"
 	"objstore/internal/verbs/double"
 )
 

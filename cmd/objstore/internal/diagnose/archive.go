@@ -14,8 +14,8 @@ import (
 	"time"
 
 	"objstore/admin"
+	"objstore/internal/cli/terminal"
 	"objstore/internal/fabric"
-	"objstore/internal/terminal"
 )
 
 // schema is the version of the archive's layout. Files and fields may be added without changing it.

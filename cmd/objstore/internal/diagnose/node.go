@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"objstore/admin"
-	"objstore/cmd/objstore/internal/nodereport"
+	"objstore/cmd/objstore/internal/server/nodereport"
 	"objstore/internal/config"
 	"objstore/internal/fabric"
 	"objstore/internal/oerr"

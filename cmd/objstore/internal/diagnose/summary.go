@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"objstore/admin"
+	"objstore/internal/cli/terminal"
 	"objstore/internal/fabric"
-	"objstore/internal/terminal"
 )
 
 const (

@@ -12,10 +12,10 @@ import (
 
 	"objstore/admin"
 	"objstore/cluster"
+	"objstore/internal/cli/terminal"
 	"objstore/internal/format"
 	"objstore/internal/oerr"
 	"objstore/internal/sigv4"
-	"objstore/internal/terminal"
 )
 
 // Options are the choices of Import.

@@ -9,7 +9,7 @@ import (
 	"sync"
 
 	"objstore/cluster"
-	"objstore/cmd/objstore/internal/folder"
+	"objstore/cmd/objstore/internal/server/folder"
 	"objstore/metadata/host"
 )
 

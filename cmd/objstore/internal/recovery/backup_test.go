@@ -13,7 +13,7 @@ import (
 
 	"objstore/cluster"
 	"objstore/cluster/pki"
-	"objstore/cmd/objstore/internal/replicas"
+	"objstore/cmd/objstore/internal/server/replicas"
 	"objstore/internal/backup"
 	"objstore/internal/ident"
 	"objstore/metadata"

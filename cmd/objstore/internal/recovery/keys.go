@@ -11,9 +11,9 @@ import (
 
 	"objstore/cluster"
 	"objstore/cluster/pki"
-	"objstore/cmd/objstore/internal/folder"
 	"objstore/cmd/objstore/internal/nodekey"
 	"objstore/cmd/objstore/internal/secretfile"
+	"objstore/cmd/objstore/internal/server/folder"
 	"objstore/internal/backup"
 	"objstore/internal/ident"
 )

@@ -10,7 +10,7 @@ import (
 
 	"objstore/cluster"
 	"objstore/cluster/pki"
-	"objstore/cmd/objstore/internal/replicas"
+	"objstore/cmd/objstore/internal/server/replicas"
 	"objstore/internal/backup"
 	"objstore/internal/format"
 	"objstore/internal/ident"

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"objstore/cluster"
-	"objstore/cmd/objstore/internal/replicas"
+	"objstore/cmd/objstore/internal/server/replicas"
 	"objstore/internal/ident"
 	"objstore/metadata"
 	"objstore/metadata/host"

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"objstore/cluster"
-	"objstore/cmd/objstore/internal/condition"
+	"objstore/cmd/objstore/internal/server/condition"
 	"objstore/internal/kms"
 	"objstore/metadata/host"
 )

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"objstore/cluster"
-	"objstore/cmd/objstore/internal/folder"
+	"objstore/cmd/objstore/internal/server/folder"
 	"objstore/internal/backup"
 	"objstore/internal/format"
 	"objstore/internal/ident"

@@ -7,7 +7,7 @@ import (
 
 	"objstore/cluster"
 	"objstore/cluster/pki"
-	"objstore/cmd/objstore/internal/folder"
+	"objstore/cmd/objstore/internal/server/folder"
 	"objstore/internal/parse"
 )
 

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"objstore/cluster"
-	"objstore/cmd/objstore/internal/folder"
-	"objstore/cmd/objstore/internal/replicas"
+	"objstore/cmd/objstore/internal/server/folder"
+	"objstore/cmd/objstore/internal/server/replicas"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/metadata"

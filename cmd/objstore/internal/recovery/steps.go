@@ -9,8 +9,8 @@ import (
 	"slices"
 
 	"objstore/cluster"
-	"objstore/cmd/objstore/internal/folder"
-	"objstore/cmd/objstore/internal/replicas"
+	"objstore/cmd/objstore/internal/server/folder"
+	"objstore/cmd/objstore/internal/server/replicas"
 	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"

@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"objstore/cluster/pki"
-	"objstore/cmd/objstore/internal/folder"
+	"objstore/cmd/objstore/internal/server/folder"
 	"objstore/internal/ident"
 	"objstore/internal/wire"
 )

@@ -10,8 +10,8 @@ import (
 	"golang.org/x/term"
 
 	"objstore/admin"
+	"objstore/internal/cli/terminal"
 	"objstore/internal/oerr"
-	"objstore/internal/terminal"
 )
 
 const (

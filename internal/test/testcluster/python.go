@@ -1,0 +1,63 @@
+package testcluster
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"testing"
+
+	"objstore/internal/test/testenv"
+)
+
+// EnvPython names the interpreter for all tests of the Python package.
+const EnvPython = "E2E_PYTHON"
+
+// Python returns an interpreter that has the modules. Without one it skips the test, or fails it
+// if CI=true. It prefers the system's, whose botocore is the oldest that the package supports.
+func Python(tb testing.TB, modules ...string) string {
+	tb.Helper()
+	const probe = `import importlib.util, sys
+assert sys.version_info >= (3, 10) and all(map(importlib.util.find_spec, sys.argv[1:]))`
+	candidates := []string{"/usr/bin/python3"}
+	if chosen := os.Getenv(EnvPython); chosen != "" {
+		candidates = []string{chosen}
+	} else if cache, err := os.UserCacheDir(); err == nil {
+		candidates = append(candidates, filepath.Join(cache, "objstore-e2e/apps/python/bin/python"))
+	}
+	for _, python := range candidates {
+		if exec.Command(python, append([]string{"-c", probe}, modules...)...).Run() == nil {
+			return python
+		}
+	}
+	testenv.Missing(tb, "none of %v has %v: run scripts/test-apps-tools python, or set %s", candidates, modules, EnvPython)
+	return ""
+}
+
+// InstallPythonPackage installs the package with pip and without a network, into two new virtual
+// environments that have PyTorch. It returns their interpreters by source: "wheel", which is built
+// from the checkout's files, and "git", which is its last commit.
+func InstallPythonPackage(tb testing.TB, checkout string) map[string]string {
+	tb.Helper()
+	// The .pth file lends the dependencies, even if PYTHON is in a virtual environment itself.
+	const script = `site='import sysconfig; print(sysconfig.get_path("purelib"))'
+install() {
+	"$PYTHON" -m venv --without-pip --system-site-packages "$1"
+	"$PYTHON" -c "$site" >"$("$1/bin/python" -c "$site")/dependencies.pth"
+	"$1/bin/python" -m pip --isolated install --no-index --no-cache-dir --no-build-isolation "$2"
+}
+git config --global safe.directory '*'
+url=$("$PYTHON" -c 'import pathlib; print(pathlib.Path.cwd().as_uri())')
+scripts/build-wheel "$1"
+cd "$1"
+install wheel "$(echo ./*.whl)[torch,safetensors]"
+install git "git+$url#subdirectory=python"`
+	python, dir := Python(tb, "torch", "safetensors", "botocore", "pip", "setuptools"), tb.TempDir()
+	cmd := exec.CommandContext(tb.Context(), "sh", "-ec", script, "sh", dir)
+	cmd.Dir = checkout
+	cmd.Env = append(Environ(), "PYTHON="+python, "PYTHONPATH=", "HOME="+dir,
+		"GIT_CONFIG_GLOBAL="+filepath.Join(dir, ".gitconfig"))
+	if out, err := cmd.CombinedOutput(); err != nil {
+		tb.Fatalf("install the Python package: %v\n%s", err, out)
+	}
+	return map[string]string{"wheel": dir + "/wheel/bin/python", "git": dir + "/git/bin/python"}
+}
