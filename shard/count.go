@@ -88,3 +88,6 @@ func (w *countedWriter) AppendChecked(ctx context.Context, buf *Buf, data []byte
 	}
 	return err
 }
+
+// Pause implements Pauser.
+func (w *countedWriter) Pause(ctx context.Context) error { return Pause(ctx, w.Writer) }

@@ -1,6 +1,9 @@
 package fair
 
-import "context"
+import (
+	"context"
+	"strings"
+)
 
 type (
 	callerKey struct{}
@@ -12,7 +15,7 @@ type (
 type Context struct {
 	context.Context
 	Caller string
-	Host   string // if set, the caller's requests from this address get only a part of its buffers
+	Host   string // if set, the caller's requests from this address get only a part of its shares
 }
 
 // Value implements context.Context.
@@ -29,6 +32,32 @@ func Caller(ctx context.Context) string {
 		return c.Caller
 	}
 	return ""
+}
+
+// Of returns the name under which a request takes from a Pool: that of the nearest Context, or "".
+func Of(ctx context.Context) string {
+	if c, ok := ctx.Value(callerKey{}).(*Context); ok {
+		return Name(c.Caller, c.Host)
+	}
+	return ""
+}
+
+// hostMark encloses the host at the start of a caller's name. No user's name begins with it.
+const hostMark = "\x00"
+
+// Name names one host of a user as a caller. Without a host it is the user.
+func Name(user, host string) string {
+	if host == "" {
+		return user
+	}
+	return hostMark + host + hostMark + user
+}
+
+func userOf(caller string) string {
+	if rest, isHost := strings.CutPrefix(caller, hostMark); isHost {
+		_, caller, _ = strings.Cut(rest, hostMark)
+	}
+	return caller
 }
 
 // Host returns the host of the nearest Context, or "".

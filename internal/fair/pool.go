@@ -8,11 +8,12 @@ import (
 	"errors"
 	"slices"
 	"sync"
+	"sync/atomic"
 )
 
 const (
-	heldPerFree  = 3  // a caller may hold this multiple of what stays free
-	reserveParts = 16 // the reserve is one such part of the capacity
+	defaultFactor = 3
+	reserveParts  = 16 // the reserve is one such part of the capacity
 )
 
 // ErrTooLarge reports a request for more than Pool.Largest.
@@ -20,8 +21,12 @@ var ErrTooLarge = errors.New("more than one caller's share of the pool")
 
 // Pool lends units of a resource. In a first-come pool, one caller's stalled requests take every
 // unit. Fixed shares waste the pool on absent callers. Pool uses the dynamic threshold of switch
-// buffers instead: a caller may hold three times what then stays free. Of 512 slots, one greedy
-// caller gets 384, a second 96 and a third 24. Callers that keep releasing approach equal shares.
+// buffers instead: a caller may hold a multiple, the factor, of what then stays free. With a
+// factor of three and 512 slots, one greedy caller gets 384, a second 96 and a third 24. Callers
+// that keep releasing approach equal shares.
+//
+// A caller is a user, or one host of a user (see Name). A user's hosts divide that user's share by
+// the same rule.
 //
 // A caller's first lease, taken while it holds nothing, is special, so that large requests do not
 // starve. It need only leave the reserve free, and a single unit need leave nothing. While a first
@@ -30,11 +35,12 @@ var ErrTooLarge = errors.New("more than one caller's share of the pool")
 // Each caller's requests are granted in arrival order. The waiters of a caller that holds
 // something never delay another caller, and no waiter delays another caller's first lease.
 type Pool struct {
-	capacity int64
-	mu       struct {
+	capacity, factor int64
+	used             atomic.Int64 // written under mu
+	waiting          atomic.Int64 // the same
+	mu               struct {
 		sync.Mutex
-		free   int64
-		held   map[string]int64 // by caller; no entry is zero
+		held   map[string]int64 // by user, and also by host; no entry is zero
 		queues []*queue         // least recently served first; none is empty
 	}
 }
@@ -52,31 +58,46 @@ type waiter struct {
 	granted chan struct{} // closed under Pool.mu
 }
 
-// New returns a pool of capacity units.
-func New(capacity int64) *Pool {
-	p := &Pool{capacity: capacity}
-	p.mu.free, p.mu.held = capacity, map[string]int64{}
+// New returns a pool of capacity units, of which a lone user can hold three quarters.
+func New(capacity int64) *Pool { return NewWithFactor(capacity, defaultFactor) }
+
+// NewWithFactor returns a pool of which a lone user can hold factor / (factor+1).
+func NewWithFactor(capacity, factor int64) *Pool {
+	p := &Pool{capacity: capacity, factor: factor}
+	p.mu.held = map[string]int64{}
 	return p
 }
 
-// Largest is the most that one caller can hold: three quarters of the capacity.
+// Capacity is how many units the pool has.
+func (p *Pool) Capacity() int64 { return p.capacity }
+
+// Largest is the most that one user can hold.
 func (p *Pool) Largest() int64 {
-	return max(min(1, p.capacity), p.capacity*heldPerFree/(heldPerFree+1))
+	return max(min(1, p.capacity), p.capacity*p.factor/(p.factor+1))
 }
 
 // Used is how much all callers hold.
-func (p *Pool) Used() int64 {
+func (p *Pool) Used() int64 { return p.used.Load() }
+
+// Waiting is how many calls of Acquire are in the queue.
+func (p *Pool) Waiting() int { return int(p.waiting.Load()) }
+
+// WantedFrom reports whether a user waits who holds no more than the caller's user. That includes
+// the same user. So the waiters of a greedy user never make a modest one give way.
+func (p *Pool) WantedFrom(caller string) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.capacity - p.mu.free
+	return slices.ContainsFunc(p.mu.queues, func(q *queue) bool {
+		return p.mu.held[userOf(q.caller)] <= p.mu.held[userOf(caller)]
+	})
 }
 
-// Busiest returns the caller that holds the most, and how much.
+// Busiest returns the user that holds the most, and how much.
 func (p *Pool) Busiest() (caller string, held int64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for c, n := range p.mu.held {
-		if n > held {
+		if n > held && c == userOf(c) {
 			caller, held = c, n
 		}
 	}
@@ -108,6 +129,7 @@ func (p *Pool) Acquire(ctx context.Context, caller string, n int64) (Lease, erro
 	}
 	w := &waiter{n: n, granted: make(chan struct{})}
 	place := q.waiters.PushBack(w)
+	p.waiting.Add(1)
 	p.mu.Unlock()
 
 	select {
@@ -130,6 +152,7 @@ func (p *Pool) withdraw(q *queue, place *list.Element) bool {
 	default:
 	}
 	q.waiters.Remove(place)
+	p.waiting.Add(-1)
 	if q.waiters.Len() == 0 {
 		p.mu.queues = slices.DeleteFunc(p.mu.queues, func(other *queue) bool { return other == q })
 	}
@@ -160,7 +183,7 @@ func (p *Pool) queueLocked(caller string) *queue {
 // earmarkLocked is the size of the first lease that has waited longest, or zero.
 func (p *Pool) earmarkLocked() int64 {
 	for _, q := range p.mu.queues {
-		if p.mu.held[q.caller] == 0 {
+		if p.mu.held[userOf(q.caller)] == 0 {
 			return q.head().n
 		}
 	}
@@ -168,29 +191,40 @@ func (p *Pool) earmarkLocked() int64 {
 }
 
 func (p *Pool) admitsLocked(caller string, n, earmark int64) bool {
-	held, left := p.mu.held[caller], p.mu.free-n
+	user := userOf(caller)
+	held, left := p.mu.held[user], p.capacity-p.Used()-n
 	reserve := max(1, p.capacity/reserveParts)
 	switch {
 	case left < 0 || n > p.Largest():
 		return false
 	case held == 0:
-		return n == 1 || left >= reserve || n <= heldPerFree*left
+		return n == 1 || left >= reserve || n <= p.factor*left
 	}
-	return held+n <= heldPerFree*max(left-earmark, min(left, reserve))
+	spare := p.factor*max(left-earmark, min(left, reserve)) - (held + n)
+	if user == caller || p.mu.held[caller] == 0 {
+		return spare >= 0
+	}
+	// Each further unit also lowers the user's limit, so spare / (factor+1) are left to its hosts.
+	return p.mu.held[caller]+n <= p.factor*spare/(p.factor+1)
 }
 
 func (p *Pool) addLocked(caller string, n int64) {
-	p.mu.free -= n
-	if held := p.mu.held[caller] + n; held > 0 {
-		p.mu.held[caller] = held
-	} else {
-		delete(p.mu.held, caller)
+	p.used.Add(n)
+	for name := caller; ; name = userOf(name) {
+		if held := p.mu.held[name] + n; held > 0 {
+			p.mu.held[name] = held
+		} else {
+			delete(p.mu.held, name)
+		}
+		if name == userOf(name) {
+			return
+		}
 	}
 }
 
 // grantLocked serves the callers in turn until no waiter is admitted.
 func (p *Pool) grantLocked() {
-	for {
+	for p.Used() < p.capacity {
 		earmark := p.earmarkLocked()
 		i := slices.IndexFunc(p.mu.queues, func(q *queue) bool {
 			return p.admitsLocked(q.caller, q.head().n, earmark)
@@ -200,6 +234,7 @@ func (p *Pool) grantLocked() {
 		}
 		q := p.mu.queues[i]
 		w := q.waiters.Remove(q.waiters.Front()).(*waiter)
+		p.waiting.Add(-1)
 		p.addLocked(q.caller, w.n)
 		close(w.granted)
 		p.mu.queues = slices.Delete(p.mu.queues, i, i+1)
@@ -218,6 +253,23 @@ type Lease struct {
 
 // Size is how many units the lease holds.
 func (l *Lease) Size() int64 { return l.n }
+
+// TryGrow raises a lease that holds something to the given number of units, if the caller's share
+// allows. It passes the queue, which may be waiting for this lease to end.
+func (l *Lease) TryGrow(to int64) bool {
+	if to <= l.n {
+		return true
+	}
+	p := l.pool
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if !p.admitsLocked(l.caller, to-l.n, 0) {
+		return false
+	}
+	p.addLocked(l.caller, to-l.n)
+	l.n = to
+	return true
+}
 
 // Release returns all units. It may be called again.
 func (l *Lease) Release() { l.Shrink(0) }

@@ -53,4 +53,5 @@ const (
 	KeyRotation   = 4 // the cluster's CA, seal key and gossip key can be replaced
 	NewActions    = 4 // a policy may name the admin actions that release 0.3 lacks
 	AbandonedKeys = 4 // a bucket key is marked as given up
+	PausedWrites  = 4 // a shard's writer may pause, and holds no connection or buffer meanwhile
 )

@@ -1,0 +1,23 @@
+package shard
+
+import "context"
+
+// Pauser is a Writer that can wait for a long time without holding anything scarce.
+//
+// A shard is written at the pace of the client that uploads it. An ordinary writer keeps a
+// connection until its commit, and the buffers of a small shard too, so a few hundred slow clients
+// would use up both.
+type Pauser interface {
+	// Pause returns when the drive's node has taken over everything that was appended. From then
+	// on, the writer holds no connection, and no buffer on either node. The next Append, Commit or
+	// Abort continues it. Pause makes nothing durable. An error ends the writer, as in Append.
+	Pause(ctx context.Context) error
+}
+
+// Pause pauses w if it is a Pauser. Call it only at format level format.PausedWrites or above.
+func Pause(ctx context.Context, w Writer) error {
+	if p, ok := w.(Pauser); ok {
+		return p.Pause(ctx)
+	}
+	return nil
+}
