@@ -60,6 +60,15 @@ func (c *Cluster) Writers() int {
 	return n
 }
 
+// ActiveWriters returns the number of open writers on all nodes that are not paused.
+func (c *Cluster) ActiveWriters() int {
+	n := 0
+	for _, m := range c.mems {
+		n += m.ActiveWriters()
+	}
+	return n
+}
+
 // Endpoint implements shard.Dialer. An unknown node is an endpoint whose every call is Unavailable.
 func (c *Cluster) Endpoint(node ident.Node, _ uint64) (shard.Endpoint, string) {
 	m := c.Node(node)

@@ -19,9 +19,10 @@ const (
 	OpStat
 	OpDelete
 	OpList
+	OpPause
 )
 
-var opNames = [...]string{"", "create", "append", "commit", "read", "stat", "delete", "list"}
+var opNames = [...]string{"", "create", "append", "commit", "read", "stat", "delete", "list", "pause"}
 
 func (o Op) String() string { return opNames[o] }
 

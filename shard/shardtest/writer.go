@@ -18,6 +18,19 @@ type memWriter struct {
 	crcs []uint32
 	err  error // why it ended; nil while open
 	stop func() bool
+
+	bufs   []*shard.Buf // retained until Commit or Pause
+	paused bool         // and not continued since
+}
+
+// holdLimit is the shard length, in bytes, up to which a real writer retains what is appended.
+const holdLimit = 1 << 20
+
+func (w *memWriter) releaseLocked() {
+	for _, b := range w.bufs {
+		b.Release()
+	}
+	w.bufs = nil
 }
 
 func (d *memDrive) killWriters(kind oerr.Kind) {
@@ -33,6 +46,7 @@ func (w *memWriter) endLocked(kind oerr.Kind, cause error) {
 	}
 	w.err = oerr.E("shardtest.writer", kind, cause)
 	w.data, w.crcs = nil, nil
+	w.releaseLocked()
 	delete(w.d.writers, w.key)
 	if w.stop != nil {
 		w.stop()
@@ -46,7 +60,7 @@ func (w *memWriter) end(kind oerr.Kind, cause error) {
 }
 
 // Append implements shard.Writer. Wrong checksums end the writer.
-func (w *memWriter) Append(ctx context.Context, _ *shard.Buf, data []byte, crcs []uint32) error {
+func (w *memWriter) Append(ctx context.Context, buf *shard.Buf, data []byte, crcs []uint32) error {
 	const op = "shardtest.append"
 	if err := w.m.enter(ctx, Call{Op: OpAppend, Ref: w.spec.Ref, Length: uint64(len(data))}); err != nil {
 		return err
@@ -75,7 +89,41 @@ func (w *memWriter) Append(ctx context.Context, _ *shard.Buf, data []byte, crcs 
 	}
 	w.data = append(w.data, data...)
 	w.crcs = append(w.crcs, crcs...)
+	w.paused = false
+	if buf != nil && w.spec.Length <= holdLimit {
+		buf.Retain()
+		w.bufs = append(w.bufs, buf)
+	}
 	return nil
+}
+
+// Pause implements shard.Pauser.
+func (w *memWriter) Pause(ctx context.Context) error {
+	if err := w.m.enter(ctx, Call{Op: OpPause, Ref: w.spec.Ref}); err != nil {
+		w.end(oerr.KindOf(err), err)
+		return err
+	}
+	w.m.mu.Lock()
+	defer w.m.mu.Unlock()
+	w.releaseLocked()
+	w.paused = true
+	return w.err
+}
+
+// ActiveWriters returns the number of open writers that are not paused. Over a network, each
+// would hold a connection.
+func (m *Mem) ActiveWriters() int {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	n := 0
+	for _, d := range m.mu.drives {
+		for _, w := range d.writers {
+			if !w.paused {
+				n++
+			}
+		}
+	}
+	return n
 }
 
 // Commit implements shard.Writer.
