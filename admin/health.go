@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"objstore/internal/plural"
 )
 
 // HealthStatus is the overall condition of a cluster.
@@ -37,7 +39,7 @@ func (i *Info) Assess() Health {
 		return i.Health
 	case !i.Formed && i.Expect > 0:
 		return Health{Status: HealthForming, NextAction: "Start the remaining nodes.",
-			Summary: fmt.Sprintf("%d of %s joined; S3 requests are not served yet", len(i.Nodes), plural(i.Expect, "node"))}
+			Summary: fmt.Sprintf("%d of %s joined; S3 requests are not served yet", len(i.Nodes), plural.Count(i.Expect, "node"))}
 	}
 	h := Health{Status: HealthHealthy, NextAction: "Read the tables and warnings below. A node of a newer release gives advice."}
 	var clauses []string
@@ -48,8 +50,8 @@ func (i *Info) Assess() Health {
 	}
 	h.Summary = strings.Join(clauses, "; ")
 	if h.Status == HealthHealthy {
-		h.Summary = fmt.Sprintf("%s and %s are up; no repairs are pending", plural(len(i.Nodes), "node"),
-			plural(count(i.Drives, DriveInfo.AcceptsShards), "drive"))
+		h.Summary = fmt.Sprintf("%s and %s are up; no repairs are pending", plural.Count(len(i.Nodes), "node"),
+			plural.Count(count(i.Drives, DriveInfo.AcceptsShards), "drive"))
 		if len(i.Warnings) == 0 {
 			h.NextAction = "No action needed."
 		}

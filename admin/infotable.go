@@ -12,6 +12,7 @@ import (
 	"unicode"
 
 	"objstore/internal/cli/terminal"
+	"objstore/internal/plural"
 )
 
 const awaitsRestart = "replaced, waiting for a node restart"
@@ -95,9 +96,9 @@ func (i *Info) writeSummary(w io.Writer, healthy bool) {
 	}
 	if i.Formed {
 		row("cluster", i.ClusterID+" (formed)")
-		row("profile", fmt.Sprintf("%s, map epoch %d, %s", i.Profile, i.MapEpoch, plural(i.PGs, "placement group")))
+		row("profile", fmt.Sprintf("%s, map epoch %d, %s", i.Profile, i.MapEpoch, plural.Count(i.PGs, "placement group")))
 	} else {
-		row("cluster", fmt.Sprintf("%s (forming: %d of %s joined)", i.ClusterID, len(i.Nodes), plural(i.Expect, "node")))
+		row("cluster", fmt.Sprintf("%s (forming: %d of %s joined)", i.ClusterID, len(i.Nodes), plural.Count(i.Expect, "node")))
 		row("profile", "not fixed yet: it is chosen when the cluster forms")
 	}
 	if healthy {
@@ -166,7 +167,7 @@ func (i *Info) lastScrub() string {
 	case groups == 0:
 		return ""
 	case unknown > 0:
-		return fmt.Sprintf("no finished pass is known for %d of %s", unknown, plural(groups, "metadata group"))
+		return fmt.Sprintf("no finished pass is known for %d of %s", unknown, plural.Count(groups, "metadata group"))
 	case oldest < time.Minute:
 		return "last finished less than a minute ago"
 	}
@@ -217,7 +218,7 @@ func (s *Stored) text() string {
 	if s == nil {
 		return ""
 	}
-	text := fmt.Sprintf("%s in %s", size(uint64(max(s.Bytes, 0))), plural(int(s.Objects), "object"))
+	text := fmt.Sprintf("%s in %s", size(uint64(max(s.Bytes, 0))), plural.Count(int(s.Objects), "object"))
 	if !s.Complete {
 		return "at least " + text
 	}

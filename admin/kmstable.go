@@ -7,6 +7,8 @@ import (
 	"maps"
 	"slices"
 	"strings"
+
+	"objstore/internal/plural"
 )
 
 // WriteTable prints the keys for people.
@@ -33,7 +35,7 @@ func (s *KMSStatus) write(w io.Writer) {
 		fmt.Fprintf(w, "%s\t%s\t%s\t%s\n", k.Name, cmp.Or(k.Version, "removed"), cmp.Or(k.Newest, "-"), listText(uses))
 	}
 	if s.Untried > 0 {
-		fmt.Fprintf(w, "warning: there was no time to try %s\n", plural(s.Untried, "bucket key"))
+		fmt.Fprintf(w, "warning: there was no time to try %s\n", plural.Count(s.Untried, "bucket key"))
 	}
 	for _, text := range s.Warnings {
 		fmt.Fprintln(w, "warning:", text)
@@ -47,7 +49,7 @@ func (s *KMSStatus) write(w io.Writer) {
 func (r *KMSRotation) WriteTable(w io.Writer) error {
 	return writeReport(w, func(w io.Writer) {
 		r.write(w)
-		fmt.Fprintf(w, "\nRewrapped %s.\n", plural(r.Rewrapped, "bucket key"))
+		fmt.Fprintf(w, "\nRewrapped %s.\n", plural.Count(r.Rewrapped, "bucket key"))
 		if r.writeRetirable(w); !r.HasRetirable() {
 			fmt.Fprintln(w, "Keep every version.")
 		}

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"objstore/internal/cli/terminal"
+	"objstore/internal/plural"
 	"objstore/internal/sigv4"
 )
 
@@ -118,7 +119,7 @@ func (r *LostReport) WriteTable(w io.Writer) error {
 		fmt.Fprintf(tw, "Metadata group %d did not answer, so its lost objects are unknown: %s\n", g.Group, g.Error)
 	}
 	if r.PendingShards > 0 {
-		fmt.Fprintf(tw, "Repair is pending for %s and may find more lost objects.\n", plural(int(r.PendingShards), "shard"))
+		fmt.Fprintf(tw, "Repair is pending for %s and may find more lost objects.\n", plural.Count(int(r.PendingShards), "shard"))
 	}
 	if r.Next != "" {
 		fmt.Fprintf(tw, "The list continues. Run the command again with --after %s\n", r.Next)

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"objstore/internal/plural"
 )
 
 // RDMAInfo is one node's RDMA to other nodes. Sizes are bytes.
@@ -136,7 +138,7 @@ func writeRDMA(w io.Writer, nodes []RDMAInfo) {
 		if c := n.Check; c != nil {
 			drift := "nothing has changed since"
 			if len(c.Drift) > 0 {
-				drift = plural(len(c.Drift), "change") + " since"
+				drift = plural.Count(len(c.Drift), "change") + " since"
 			}
 			fmt.Fprintf(w, "\nnode %d: pfc-check (%s) reported %s on %s, %s ago; %s\n", n.Node, c.Mode, c.Verdict, c.Taken.UTC().Format("2006-01-02 15:04 UTC"),
 				ago(time.Duration(c.AgeSeconds)*time.Second), drift)
@@ -162,11 +164,11 @@ func measured(bytes int64) string {
 func ago(d time.Duration) string {
 	switch days := int(d.Hours() / 24); {
 	case days > 0:
-		return plural(days, "day")
+		return plural.Count(days, "day")
 	case d >= time.Hour:
-		return plural(int(d.Hours()), "hour")
+		return plural.Count(int(d.Hours()), "hour")
 	}
-	return plural(int(max(d, 0).Minutes()), "minute")
+	return plural.Count(int(max(d, 0).Minutes()), "minute")
 }
 
 // rdmaCounterHelp describes the entries of RDMARail.Counters.

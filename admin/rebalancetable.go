@@ -9,6 +9,8 @@ import (
 	"strings"
 	"text/tabwriter"
 	"time"
+
+	"objstore/internal/plural"
 )
 
 const maxETASeconds = 1e9 // fits a time.Duration
@@ -68,7 +70,7 @@ func (r *Rebalance) WriteTable(w io.Writer) error {
 
 // Progress describes in one line how much has moved, how much is left, the rate and the ETA.
 func (r *Rebalance) Progress(movedBytes uint64) string {
-	text := fmt.Sprintf("%s of %s, %s left", size(movedBytes), size(movedBytes+r.RemainingBytes), plural(r.RemainingMoves(), "move"))
+	text := fmt.Sprintf("%s of %s, %s left", size(movedBytes), size(movedBytes+r.RemainingBytes), plural.Count(r.RemainingMoves(), "move"))
 	if r.BytesPerSecond >= 1 {
 		text += fmt.Sprintf(", %s/s", size(uint64(r.BytesPerSecond)))
 	}
@@ -126,7 +128,7 @@ func (p *RebalancePlan) WriteTable(w io.Writer) error {
 	case moves == 0:
 		fmt.Fprintln(tw, "Nothing would move.")
 	default:
-		fmt.Fprintf(tw, "%s would move, about %s. This command has changed nothing.\n", plural(moves, "slot"), size(bytes))
+		fmt.Fprintf(tw, "%s would move, about %s. This command has changed nothing.\n", plural.Count(moves, "slot"), size(bytes))
 	}
 	for _, n := range p.Notes {
 		fmt.Fprintf(tw, "Note: %s\n", n)

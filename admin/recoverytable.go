@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"objstore/internal/cli/terminal"
+	"objstore/internal/plural"
 )
 
 // WriteTable prints the state of the recovery, the next action, and the time that each group may have lost.
@@ -115,7 +116,7 @@ func (s *RecoverySummary) WriteTable(w io.Writer) error {
 	fmt.Fprintf(tw, "  unknown\t%d\tcould not be checked\n", s.Unknown)
 	fmt.Fprintf(tw, "  in open uploads\t%d\tare losses only if their upload had been completed\n  garbage\t%d\tare not losses\n", s.OpenUploadParts, s.Garbage)
 	if s.Reconciled > 0 {
-		fmt.Fprintf(tw, "The map now includes the shards of %s that had moved to other drives.\n", plural(s.Reconciled, "slot"))
+		fmt.Fprintf(tw, "The map now includes the shards of %s that had moved to other drives.\n", plural.Count(s.Reconciled, "slot"))
 	}
 	for _, problem := range s.KeyProblems {
 		fmt.Fprintf(tw, "Encrypted objects: %s\n", problem)
@@ -130,7 +131,7 @@ func (s *RecoverySummary) WriteTable(w io.Writer) error {
 	case len(s.Blockers) > 0:
 		fmt.Fprintf(tw, "\nThe recovery cannot be finished yet:\n  %s\n", strings.Join(s.Blockers, "\n  "))
 	default:
-		fmt.Fprintf(tw, "\nFinishing turns deletion on. It permanently deletes the garbage and the shards of %s.\n", plural(int(s.Unrecorded), "unrecorded write"))
+		fmt.Fprintf(tw, "\nFinishing turns deletion on. It permanently deletes the garbage and the shards of %s.\n", plural.Count(int(s.Unrecorded), "unrecorded write"))
 		if len(s.Unchecked) > 0 {
 			fmt.Fprintln(tw, "If an unchecked drive returns, its unrecorded and misplaced shards are deleted too.")
 		}

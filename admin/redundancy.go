@@ -3,6 +3,8 @@ package admin
 import (
 	"fmt"
 	"slices"
+
+	"objstore/internal/plural"
 )
 
 // Values of DriveInfo.State, besides StateMissing and StateUnknown.
@@ -50,14 +52,14 @@ func (i *Info) redundancyRow() string {
 		return ""
 	}
 	if r.UnavailableDrives == 0 {
-		return fmt.Sprintf("degraded\t%d of %s are being rebuilt\n", r.DegradedPGs, plural(i.PGs, "placement group"))
+		return fmt.Sprintf("degraded\t%d of %s are being rebuilt\n", r.DegradedPGs, plural.Count(i.PGs, "placement group"))
 	}
 	readable := "all still have enough drives to be read"
 	if r.UnreadablePGs > 0 {
 		readable = fmt.Sprintf("too few drives remain to read %d of them", r.UnreadablePGs)
 	}
-	return fmt.Sprintf("degraded\t%d of %s, because of %s; %s\n", r.DegradedPGs, plural(i.PGs, "placement group"),
-		plural(r.UnavailableDrives, "unavailable drive"), readable)
+	return fmt.Sprintf("degraded\t%d of %s, because of %s; %s\n", r.DegradedPGs, plural.Count(i.PGs, "placement group"),
+		plural.Count(r.UnavailableDrives, "unavailable drive"), readable)
 }
 
 // HealthStats is the cluster's condition as the leader of group 0 last assessed it.

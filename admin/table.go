@@ -44,14 +44,6 @@ func (o *ObjectReport) WriteTable(w io.Writer) error {
 	return tw.Flush()
 }
 
-// plural counts things whose plural ends in s.
-func plural(n int, what string) string {
-	if n == 1 {
-		return "1 " + what
-	}
-	return fmt.Sprintf("%d %ss", n, what)
-}
-
 // WriteTable prints the measurements for people, with the transport that carried most of the bytes first.
 func (r *SpeedReport) WriteTable(w io.Writer) error {
 	tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)

@@ -7,6 +7,8 @@ import (
 	"net/http"
 	"net/url"
 	"time"
+
+	"objstore/internal/retry"
 )
 
 // healthTiming says how soon a hung node is found, and a failed one is checked again.
@@ -103,9 +105,7 @@ func (s *nodeSet) watch(ctx context.Context, n *node) (_ context.Context, stop f
 	ctx, cancel := context.WithCancelCause(ctx)
 	timer := time.AfterFunc(s.timing.checkEvery, func() {
 		for !s.hangs(ctx, n) {
-			select {
-			case <-time.After(s.timing.checkEvery):
-			case <-ctx.Done():
+			if !retry.Pause(ctx, s.timing.checkEvery) {
 				return
 			}
 		}

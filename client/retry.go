@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"objstore/internal/oerr"
+	"objstore/internal/retry"
 )
 
 const (
@@ -49,9 +50,7 @@ func retrySlowDown(ctx context.Context, retries int, attempt func() *Error) erro
 			return nil
 		}
 		pause := max(backoff, slowDown.retryAfter)
-		select {
-		case <-time.After(pause + rand.N(pause/2)): // the jitter spreads a burst that was refused together
-		case <-ctx.Done():
+		if !retry.Pause(ctx, pause+rand.N(pause/2)) { // the jitter spreads a burst that was refused together
 			return oerr.E("client.retry", oerr.KindOf(ctx.Err()), fmt.Errorf("%w after %w", ctx.Err(), slowDown))
 		}
 	}

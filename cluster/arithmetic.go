@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"objstore/erasure"
+	"objstore/internal/plural"
 )
 
 // Arithmetic is what a layout can lose. Counts are of failure domains that are down, whichever they are.
@@ -87,21 +88,21 @@ func Describe(a Arithmetic) []string {
 	u, p := a.Unit, a.Profile
 	if p.M == 0 {
 		return []string{
-			fmt.Sprintf("Profile %s on %s: NO REDUNDANCY. The loss of %s loses the objects on it.", p, count(a.Domains, u), oneOf(a.Domains, u)),
-			fmt.Sprintf("Metadata has %s: %s.", count(a.RF, "replica"), downs(a.MetaDown(), a.Domains, u, "may be down with every bucket served")),
+			fmt.Sprintf("Profile %s on %s: NO REDUNDANCY. The loss of %s loses the objects on it.", p, plural.Count(a.Domains, u), oneOf(a.Domains, u)),
+			fmt.Sprintf("Metadata has %s: %s.", plural.Count(a.RF, "replica"), downs(a.MetaDown(), a.Domains, u, "may be down with every bucket served")),
 		}
 	}
 	lines := []string{
-		fmt.Sprintf("Profile %s on %s: each object is %d data and %d parity shards on %d different %ss.", p, count(a.Domains, u), p.K, p.M, p.N(), u),
+		fmt.Sprintf("Profile %s on %s: each object is %d data and %d parity shards on %d different %ss.", p, plural.Count(a.Domains, u), p.K, p.M, p.N(), u),
 		fmt.Sprintf("Data: the shards of a fully written object survive the loss of any %s; a write needs %d of its %d shards, so %s.",
-			count(a.ReadDown(), u), p.WriteQuorum(), p.N(), downs(a.WriteDown(), p.N(), u, "of a placement group may be down during writes")),
+			plural.Count(a.ReadDown(), u), p.WriteQuorum(), p.N(), downs(a.WriteDown(), p.N(), u, "of a placement group may be down during writes")),
 	}
 	if a.WriteDown() > 0 {
 		lines = append(lines, fmt.Sprintf("Before repair, an object acknowledged with only %d shards survives the loss of any %s.",
-			p.WriteQuorum(), count(a.EarlyLoss(), u)))
+			p.WriteQuorum(), plural.Count(a.EarlyLoss(), u)))
 	}
 	lines = append(lines, fmt.Sprintf("Metadata, small objects included: %s per group; %d must be up to serve its buckets, so %s.",
-		count(a.RF, "replica"), a.RF/2+1, downs(a.MetaDown(), a.RF, u, "of a group may be down or lost")))
+		plural.Count(a.RF, "replica"), a.RF/2+1, downs(a.MetaDown(), a.RF, u, "of a group may be down or lost")))
 	return append(lines, together(a))
 }
 
@@ -117,19 +118,12 @@ func together(a Arithmetic) string {
 		return fmt.Sprintf("Overall, from a healthy state: with any %s down, some objects can be neither read nor written until it returns. Losing it permanently loses no data: "+
 			"the other %s has a full copy and resumes when restarted with --forsake (objstore server --help).", u, u)
 	case w == 0:
-		return fmt.Sprintf("Overall, from a healthy state: with any %s down, all reads work, but some placement groups accept no writes%s.", count(r, u), more)
+		return fmt.Sprintf("Overall, from a healthy state: with any %s down, all reads work, but some placement groups accept no writes%s.", plural.Count(r, u), more)
 	case r == w:
-		return fmt.Sprintf("Overall, from a healthy state: with any %s down, all reads and writes work%s.", count(r, u), more)
+		return fmt.Sprintf("Overall, from a healthy state: with any %s down, all reads and writes work%s.", plural.Count(r, u), more)
 	default:
-		return fmt.Sprintf("Overall, from a healthy state: with any %s down, all reads work; with any %s down, all writes work%s.", count(r, u), count(w, u), more)
+		return fmt.Sprintf("Overall, from a healthy state: with any %s down, all reads work; with any %s down, all writes work%s.", plural.Count(r, u), plural.Count(w, u), more)
 	}
-}
-
-func count(n int, unit string) string {
-	if n == 1 {
-		return "1 " + unit
-	}
-	return fmt.Sprintf("%d %ss", n, unit)
 }
 
 func oneOf(n int, unit string) string {
@@ -143,7 +137,7 @@ func oneOf(n int, unit string) string {
 func downs(n, total int, unit, may string) string {
 	switch {
 	case n > 0:
-		return fmt.Sprintf("any %s %s", count(n, unit), may)
+		return fmt.Sprintf("any %s %s", plural.Count(n, unit), may)
 	case total == 1:
 		return fmt.Sprintf("the %s must be up", unit)
 	case total == 2:

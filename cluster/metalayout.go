@@ -8,6 +8,7 @@ import (
 	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
+	"objstore/internal/plural"
 )
 
 const (
@@ -186,7 +187,7 @@ func (v *View) CheckMetadataDrain(drives []ident.Drive) error {
 		unit = unitDrive
 	}
 	if left := l.domains(stays); left < l.minVoters {
-		return oerr.Errorf(op, oerr.PreconditionFailed, "metadata needs %s, but %d would remain: add a %s first", count(l.minVoters, unit), left, unit)
+		return oerr.Errorf(op, oerr.PreconditionFailed, "metadata needs %s, but %d would remain: add a %s first", plural.Count(l.minVoters, unit), left, unit)
 	}
 	if !slices.ContainsFunc(drives, func(id ident.Drive) bool { return v.Drives[id] != nil && !v.Drives[id].Failed() }) {
 		return nil // they protect nothing any more
@@ -201,7 +202,7 @@ func (v *View) CheckMetadataDrain(drives []ident.Drive) error {
 	}
 	if left := l.countDrives(func(ident.Node) int { return limit }, func(d *Drive) bool { return stays(d) && !d.Failed() }); left < want {
 		return oerr.Errorf(op, oerr.PreconditionFailed, "metadata needs %s, but only %d that work would remain: repair or remove the failed ones first, or add a %s",
-			count(want, unit), left, unit)
+			plural.Count(want, unit), left, unit)
 	}
 	return nil
 }

@@ -8,6 +8,7 @@ import (
 
 	"objstore/erasure"
 	"objstore/internal/ident"
+	"objstore/internal/plural"
 )
 
 const unitRack = "rack"
@@ -114,7 +115,7 @@ func DescribeLayout(v *View) []string {
 	if nodes > 1 && hasRacks(v) {
 		lines = append(lines, "Racks: "+describeService(toleranceOf(v, unitRack), unitRack))
 	} else if unlabelled := countNodes(v, func(d *Drive) bool { return takesData(d) && v.Nodes[d.Node].Rack == "" }); 0 < unlabelled && unlabelled < nodes {
-		lines = append(lines, fmt.Sprintf("Racks are ignored because OBJ_RACK is not set on %s.", count(unlabelled, unitNode)))
+		lines = append(lines, fmt.Sprintf("Racks are ignored because OBJ_RACK is not set on %s.", plural.Count(unlabelled, unitNode)))
 	}
 	return lines
 }
@@ -128,11 +129,11 @@ func describeTolerance(v *View, t tolerance, unit string, moves int) []string {
 		case drives.reads[p] == 0:
 			return "may not survive the loss of another drive"
 		case unit == unitDrive:
-			return "survive the loss of any " + count(drives.reads[p], unitDrive)
+			return "survive the loss of any " + plural.Count(drives.reads[p], unitDrive)
 		case t.reads[p] == 0:
-			return fmt.Sprintf("survive the loss of any %s, but not of every node", count(drives.reads[p], unitDrive))
+			return fmt.Sprintf("survive the loss of any %s, but not of every node", plural.Count(drives.reads[p], unitDrive))
 		}
-		return fmt.Sprintf("survive the loss of any %s or any %s", count(t.reads[p], unit), count(drives.reads[p], unitDrive))
+		return fmt.Sprintf("survive the loss of any %s or any %s", plural.Count(t.reads[p], unit), plural.Count(drives.reads[p], unitDrive))
 	}
 	lines := []string{fmt.Sprintf("Profile %s: fully written objects %s.", v.Profile, survives(v.Profile))}
 	for _, p := range slices.SortedFunc(maps.Keys(t.reads), func(a, b erasure.Profile) int { return strings.Compare(a.String(), b.String()) }) {
@@ -146,7 +147,7 @@ func describeTolerance(v *View, t tolerance, unit string, moves int) []string {
 	if moves > 0 {
 		lines = append(lines, fmt.Sprintf("Unfinished moves: %d. These figures count the old and the new drive of each.", moves))
 	}
-	meta := fmt.Sprintf("any %s may be down or lost", count(t.meta, unit))
+	meta := fmt.Sprintf("any %s may be down or lost", plural.Count(t.meta, unit))
 	if t.meta == 0 {
 		meta = fmt.Sprintf("some groups depend on a single %s", unit)
 	}
@@ -159,7 +160,7 @@ func describeService(t tolerance, unit string) string {
 		if n == 0 {
 			return fmt.Sprintf("with 1 %s down, some %s may fail", unit, what)
 		}
-		return fmt.Sprintf("with any %s down, all %s work", count(n, unit), what)
+		return fmt.Sprintf("with any %s down, all %s work", plural.Count(n, unit), what)
 	}
 	if reads == writes {
 		return part(reads, "reads and writes") + "."

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"objstore/client"
+	"objstore/internal/retry"
 )
 
 // quota is the operations that a slice has left; nil is any number.
@@ -56,17 +57,8 @@ func (w *worker) loop(ctx context.Context, c *cell, deadline time.Time, q *quota
 		w.n++
 		w.turn++
 		if err != nil {
-			pause(ctx)
+			retry.Pause(ctx, errorPause)
 		}
-	}
-}
-
-func pause(ctx context.Context) {
-	t := time.NewTimer(errorPause)
-	defer t.Stop()
-	select {
-	case <-t.C:
-	case <-ctx.Done():
 	}
 }
 

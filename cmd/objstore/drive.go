@@ -12,6 +12,7 @@ import (
 	"objstore/admin"
 	"objstore/internal/oerr"
 	"objstore/internal/parse"
+	"objstore/internal/retry"
 )
 
 const drivePoll = time.Second // between two questions how far a task came
@@ -100,7 +101,8 @@ func runDrive(ctx context.Context, e env, o *driveOptions, op, name string) erro
 	req := admin.DriveRequest{Op: op, Drive: uint32(id), Path: o.path}
 	t, err := c.Drive(ctx, req)
 	for err == nil && t.Running && o.wait {
-		if err = sleep(ctx, drivePoll); err == nil {
+		retry.Pause(ctx, drivePoll)
+		if err = ctx.Err(); err == nil {
 			t, err = c.Drive(ctx, admin.DriveRequest{Op: admin.DriveStatus, Drive: req.Drive})
 		}
 	}
@@ -119,16 +121,4 @@ func runDrive(ctx context.Context, e env, o *driveOptions, op, name string) erro
 		return fmt.Errorf("drive %d: %s failed: %s", id, op, t.Error)
 	}
 	return nil
-}
-
-// sleep waits, or returns why ctx ended.
-func sleep(ctx context.Context, d time.Duration) error {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
 }

@@ -11,6 +11,8 @@ import (
 	"fmt"
 	"sync/atomic"
 	"time"
+
+	"objstore/internal/retry"
 )
 
 // Bounds of a client's request timeout. No known client gives up before MinTimeout.
@@ -169,12 +171,10 @@ func (g *Guard) Permit(ctx context.Context, access Access) (Permit, error) {
 func (g *Guard) permitLateWrite(ctx context.Context, margin time.Duration) (Permit, error) {
 	timeout, paused := g.nextTimeout(), false
 	for ; time.Until(timeout) <= margin; timeout = g.nextTimeout() {
-		select {
-		case <-time.After(time.Until(timeout) + resumeDelay):
-			paused = true
-		case <-ctx.Done():
+		if !retry.Pause(ctx, time.Until(timeout)+resumeDelay) {
 			return Permit{}, stoppedInPause(ctx)
 		}
+		paused = true
 	}
 	sent, err := g.probeAfter(ctx, time.Now().Add(-writeEvidence))
 	if err != nil {

@@ -26,6 +26,7 @@ import (
 	"objstore/internal/newcomers"
 	"objstore/internal/oerr"
 	"objstore/internal/parse"
+	"objstore/internal/retry"
 )
 
 const (
@@ -140,7 +141,7 @@ func (a *Agent) Serve(ctx context.Context, l net.Listener) error {
 			return oerr.E("fabric.Serve", oerr.Unavailable, err)
 		case err != nil: // a stranger who went away, or descriptors that are used up for now
 			failed++
-			pause(ctx, acceptPause)
+			retry.Pause(ctx, acceptPause)
 			continue
 		}
 		failed = 0

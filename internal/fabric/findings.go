@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"objstore/internal/plural"
 )
 
 // maxMerged bounds the results that a SavedResults holds. The worst stay.
@@ -97,7 +99,7 @@ func (s *SavedResults) Verdict() Verdict {
 // WriteTable writes a line for each node, then the findings with their fixes.
 func (s *SavedResults) WriteTable(w io.Writer) error {
 	var b strings.Builder
-	fmt.Fprintf(&b, "%s  saved results, %d %s\n\n", s.Verdict(), len(s.Nodes), plural(len(s.Nodes), "node"))
+	fmt.Fprintf(&b, "%s  saved results, %s\n\n", s.Verdict(), plural.Count(len(s.Nodes), "node"))
 	for _, n := range s.Nodes {
 		state := "no saved result"
 		switch {

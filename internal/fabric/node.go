@@ -9,6 +9,7 @@ import (
 
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
+	"objstore/internal/retry"
 )
 
 const (
@@ -49,7 +50,7 @@ func (a *asker) Call(ctx context.Context, op string, body, into any) error {
 			return oerr.E("fabric."+op, oerr.DeadlineExceeded, errors.Join(context.Cause(ctx), err))
 		case (oerr.Is(err, oerr.Unavailable) || oerr.Is(err, oerr.Busy)) && lost < askTries:
 			lost++
-			pause(ctx, askPause)
+			retry.Pause(ctx, askPause)
 			continue
 		case err != nil:
 			return oerr.Wrap("fabric."+op, err)

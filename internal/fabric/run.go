@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"objstore/internal/oerr"
+	"objstore/internal/retry"
 )
 
 const (
@@ -138,17 +139,8 @@ func (a *active) around(p *Phase, load func()) {
 	a.opt.Progress(printable(fmt.Sprintf("%s %s for %s", p.Layer, p.name(), a.opt.Time), maxTold))
 	a.sample(p, true)
 	load()
-	pause(a.ctx, a.opt.Settle)
+	retry.Pause(a.ctx, a.opt.Settle)
 	a.sample(p, false)
-}
-
-func pause(ctx context.Context, d time.Duration) {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-ctx.Done():
-	case <-t.C:
-	}
 }
 
 // sample takes the counters of all ports. What a host does not answer stays not measured.

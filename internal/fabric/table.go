@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"io"
 	"strings"
+
+	"objstore/internal/plural"
 )
 
 const (
@@ -23,7 +25,7 @@ type group struct {
 // one, with what it means and the fix; then, with all, what passed; then what was skipped.
 func (r *Report) WriteTable(w io.Writer, all bool) error {
 	var b strings.Builder
-	fmt.Fprintf(&b, "%s  %s, %d %s, %s\n", r.Verdict, r.Mode, len(r.Hosts), plural(len(r.Hosts), "host"), r.Taken.UTC().Format("2006-01-02 15:04:05 UTC"))
+	fmt.Fprintf(&b, "%s  %s, %s, %s\n", r.Verdict, r.Mode, plural.Count(len(r.Hosts), "host"), r.Taken.UTC().Format("2006-01-02 15:04:05 UTC"))
 	counts := map[Verdict]int{}
 	accepted := 0
 	for _, x := range r.Results {
@@ -111,13 +113,6 @@ func (g *group) write(b *strings.Builder) {
 			fmt.Fprintf(b, "      %-9s %s\n", line.name, line.text)
 		}
 	}
-}
-
-func plural(n int, word string) string {
-	if n == 1 {
-		return word
-	}
-	return word + "s"
 }
 
 // Explain writes what a check reads, decides and means, and its fix for each family of drivers.

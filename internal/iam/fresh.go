@@ -10,6 +10,7 @@ import (
 	"objstore/cluster"
 	"objstore/internal/format"
 	"objstore/internal/oerr"
+	"objstore/internal/retry"
 )
 
 const (
@@ -57,10 +58,8 @@ func (f *freshness) run(ctx context.Context) {
 	for {
 		_ = f.confirm(ctx, f.now()) // a failure shows as age
 		now := time.Now()
-		select {
-		case <-ctx.Done():
+		if !retry.Pause(ctx, confirmInterval-now.Sub(now.Truncate(confirmInterval))) {
 			return
-		case <-time.After(confirmInterval - now.Sub(now.Truncate(confirmInterval))):
 		}
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"objstore/internal/retry"
 	"objstore/internal/sigv4"
 )
 
@@ -90,12 +91,7 @@ func (w *worker) fail(ctx context.Context, err error) {
 		w.first = err
 	}
 	w.firstMu <- struct{}{}
-	t := time.NewTimer(errorPause)
-	defer t.Stop()
-	select {
-	case <-t.C:
-	case <-ctx.Done():
-	}
+	retry.Pause(ctx, errorPause)
 }
 
 func (w *worker) operation() func(context.Context) (int64, error) {
@@ -115,7 +111,11 @@ func (w *worker) operation() func(context.Context) (int64, error) {
 }
 
 func (w *worker) putKey(ctx context.Context, key string) (int64, error) {
-	return int64(len(w.body)), w.c.send(ctx, call{method: "PUT", path: w.path(key), hash: w.hash, body: w.body})
+	q := call{method: "PUT", path: w.path(key), hash: w.hash, body: w.body, sse: w.cfg.Encryption}
+	if q.sse != "" {
+		q.extra = []sigv4.Header{{Name: sseHeader, Value: q.sse}}
+	}
+	return int64(len(w.body)), w.c.send(ctx, q)
 }
 
 func (w *worker) put(ctx context.Context) (int64, error) {
@@ -139,7 +139,11 @@ func (w *worker) get(ctx context.Context) (int64, error) {
 
 func (w *worker) getKey(ctx context.Context, key string) (int64, error) {
 	var n int64
-	err := w.c.send(ctx, call{method: "GET", path: w.path(key), hash: sigv4.EmptyPayload, sink: func(_ answer, r io.Reader) error {
+	q := call{method: "GET", path: w.path(key), hash: sigv4.EmptyPayload, sse: w.cfg.Encryption}
+	if w.cfg.ChecksumMode {
+		q.extra = []sigv4.Header{{Name: "x-amz-checksum-mode", Value: "ENABLED"}}
+	}
+	q.sink = func(_ answer, r io.Reader) error {
 		n = 0 // after a failover the body starts again
 		for {
 			m, err := r.Read(w.c.buf)
@@ -154,7 +158,8 @@ func (w *worker) getKey(ctx context.Context, key string) (int64, error) {
 				return err
 			}
 		}
-	}})
+	}
+	err := w.c.send(ctx, q)
 	if err == nil && n != w.cfg.Size {
 		err = fmt.Errorf("GET %q: read %d bytes, expected %d", key, n, w.cfg.Size)
 	}

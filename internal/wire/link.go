@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"math/rand/v2"
 	"net"
 	"os"
 	"sync"
@@ -14,6 +13,7 @@ import (
 
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
+	"objstore/internal/retry"
 )
 
 // link is the client's side of one connection to one peer. It is down, dialling, or up; a failed dial keeps it down
@@ -228,8 +228,7 @@ func (l *link) dialled(d *dialling, conn net.Conn, reason string, err error) {
 	}
 	if err != nil {
 		l.mu.fails++
-		backoff := min(minBackoff<<min(l.mu.fails-1, 10), l.c.cfg.MaxBackoff)
-		backoff = backoff/2 + rand.N(backoff/2+1) // nodes that lost a peer together do not come back together
+		backoff := retry.Backoff(l.mu.fails, minBackoff, l.c.cfg.MaxBackoff)
 		l.mu.notUntil, l.mu.why = time.Now().Add(backoff), err
 		d.err = err
 		l.mu.Unlock()

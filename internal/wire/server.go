@@ -15,6 +15,7 @@ import (
 	"objstore/internal/ident"
 	"objstore/internal/newcomers"
 	"objstore/internal/oerr"
+	"objstore/internal/retry"
 )
 
 // Defaults of ServerConfig.
@@ -183,7 +184,7 @@ func (s *Server) Serve(l net.Listener) error {
 				return nil
 			}
 			if ne := net.Error(nil); errors.As(err, &ne) && ne.Timeout() || errors.Is(err, unix.EMFILE) || errors.Is(err, unix.ENFILE) || errors.Is(err, unix.ECONNABORTED) {
-				if !s.pause(50 * time.Millisecond) { // out of descriptors passes; spinning does not help
+				if !retry.Pause(s.ctx, 50*time.Millisecond) { // out of descriptors passes; spinning does not help
 					return nil
 				}
 				continue
@@ -191,17 +192,6 @@ func (s *Server) Serve(l net.Listener) error {
 			return oerr.E("wire.serve", oerr.Unavailable, err)
 		}
 		s.accept(c)
-	}
-}
-
-func (s *Server) pause(d time.Duration) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return true
-	case <-s.ctx.Done():
-		return false
 	}
 }
 

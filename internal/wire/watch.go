@@ -8,6 +8,7 @@ import (
 
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
+	"objstore/internal/retry"
 )
 
 // maxRelaysTried bounds the relays that one search asks. They are chosen at random, which spreads the load.
@@ -35,18 +36,9 @@ func (ps *Paths) watch(ctx context.Context, p *path) {
 		if w.current.via == 0 {
 			interval = max(interval, interval*time.Duration(len(ps.all()))/probesPerInterval)
 		}
-		due := time.NewTimer(interval - time.Since(began))
-		select {
-		case <-ctx.Done():
-		case <-due.C:
-		case <-p.recheck:
-		}
-		due.Stop()
+		retry.Wait(ctx, p.recheck, interval-time.Since(began))
 		if rest := ps.cfg.Interval/4 - time.Since(began); rest > 0 { // bounds the rate of rechecks
-			select {
-			case <-ctx.Done():
-			case <-time.After(rest):
-			}
+			retry.Pause(ctx, rest)
 		}
 	}
 }

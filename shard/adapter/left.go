@@ -8,6 +8,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"objstore/internal/retry"
 )
 
 // MaxUnclosed is how many devices of a port that failed and could not be closed may stay open beside the one in use.
@@ -123,11 +125,7 @@ func (u *Unclosed[D]) Run(ctx context.Context, tell func(error)) {
 			if tries == 0 {
 				tell(err)
 			}
-			timer := time.NewTimer(cmp.Or(u.Pause, FirstPause))
-			select {
-			case <-timer.C:
-			case <-ctx.Done():
-				timer.Stop()
+			if !retry.Pause(ctx, cmp.Or(u.Pause, FirstPause)) {
 				return
 			}
 		}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"objstore/internal/fair"
+	"objstore/internal/retry"
 	"objstore/internal/verbs"
 	"objstore/shard/adapter"
 	"objstore/shard/internal/clientport"
@@ -159,7 +160,7 @@ func (d *device) mend() {
 				d.event(EventMend, err)
 			}
 			d.broken <- in // behind the others: one that cannot be mended must not keep them waiting; there is room
-			rdmadev.Sleep(d.Context(), d.f.cfg.RetryPause/2)
+			retry.Pause(d.Context(), d.f.cfg.RetryPause/2)
 		}
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"sync"
 
+	"objstore/internal/retry"
 	"objstore/internal/verbs"
 	"objstore/shard/dc"
 	"objstore/shard/internal/clientport"
@@ -257,7 +258,7 @@ func (c *Conn) bury(ctx context.Context) {
 		}
 		c.hold.Quarantine(err)
 		c.reportStuck(err)
-		if !rdmadev.Sleep(ctx, pause) {
+		if !retry.Pause(ctx, pause) {
 			return
 		}
 	}

@@ -3,11 +3,11 @@ package rdma
 import (
 	"context"
 	"fmt"
-	"math/rand/v2"
 	"sync"
 	"time"
 
 	"objstore/internal/ident"
+	"objstore/internal/retry"
 	"objstore/internal/verbs"
 	"objstore/shard"
 )
@@ -117,8 +117,7 @@ func (p *path) changedLocked() {
 func (p *path) failedLocked(reason shard.Reason, why error) {
 	p.mu.fails++
 	p.mu.reason, p.mu.why = reason, why
-	pause := min(minCooldown<<min(p.mu.fails-1, 16), maxCooldown)
-	p.mu.until = time.Now().Add(pause/2 + rand.N(pause/2+1))
+	p.mu.until = time.Now().Add(retry.Backoff(p.mu.fails, minCooldown, maxCooldown))
 }
 
 // lost hears that an endpoint was retired.

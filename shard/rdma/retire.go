@@ -6,9 +6,9 @@ import (
 	"time"
 
 	"objstore/internal/oerr"
+	"objstore/internal/retry"
 	"objstore/internal/verbs"
 	"objstore/shard"
-	"objstore/shard/internal/rdmadev"
 )
 
 // retire takes the endpoint out of service, once; the rest happens on a goroutine of its own, in an order that loses no
@@ -85,14 +85,14 @@ func (e *endpoint) persist(f func() error) bool {
 			e.hold.Quarantine(err)
 			e.r.reportStuck(err)
 		}
-		if rdmadev.Sleep(e.r.f.ctx, wait) {
+		if retry.Pause(e.r.f.ctx, wait) {
 			wait = min(2*wait, maxCooldown)
 			continue
 		}
 		if late++; late == closingTries {
 			return false
 		}
-		rdmadev.Sleep(context.Background(), first)
+		retry.Pause(context.Background(), first)
 	}
 }
 

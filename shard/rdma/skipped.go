@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"slices"
 
+	"objstore/internal/retry"
 	"objstore/internal/verbs"
-	"objstore/shard/internal/rdmadev"
 )
 
 // SkippedPort is a discovered port that is not a rail. It pins no memory, and peers do not pair with it.
@@ -29,7 +29,7 @@ func noLinkError(port RailConfig) error {
 
 // retrySkipped makes a port a rail once it is usable: its link, address or DCB state may appear after the node has started.
 func (f *Fabric) retrySkipped(port SkippedPort) {
-	for pause := f.cfg.RetryPause / 2; rdmadev.Sleep(f.ctx, pause); pause = min(2*pause, maxCooldown) {
+	for pause := f.cfg.RetryPause / 2; retry.Pause(f.ctx, pause); pause = min(2*pause, maxCooldown) {
 		plan, err := inspect(&f.cfg, f.lib, port.Port, port.number)
 		if err == nil && plan.kind == verbs.GIDTypeIB && plan.atStart.State != verbs.PortActive {
 			err = noLinkError(port.Port)

@@ -3,11 +3,11 @@ package tcp
 import (
 	"context"
 	"errors"
-	"math/rand/v2"
 	"os"
 	"time"
 
 	"objstore/internal/oerr"
+	"objstore/internal/retry"
 )
 
 // maxSlowDials is how many dials of one operation may time out while the peer's other connections work.
@@ -89,8 +89,7 @@ func (p *peer) dial(queued time.Time) dialResult {
 		slow := timedOut && p.mu.worked.After(began)
 		if !slow {
 			p.mu.fails++
-			backoff := min(minBackoff<<min(p.mu.fails-1, 10), p.c.cfg.MaxBackoff)
-			p.mu.notUntil, p.mu.why = time.Now().Add(backoff/2+rand.N(backoff/2+1)), err
+			p.mu.notUntil, p.mu.why = time.Now().Add(retry.Backoff(p.mu.fails, minBackoff, p.c.cfg.MaxBackoff)), err
 		}
 		return dialResult{err: oerr.Errorf(op, oerr.Unavailable, "%s: %w", p.who, err), slow: slow}
 	}

@@ -22,6 +22,7 @@ import (
 
 	"go.uber.org/goleak"
 
+	"objstore/internal/retry"
 	"objstore/internal/test/testenv"
 )
 
@@ -190,7 +191,7 @@ func TestOneNodeIsKilledAndStarted(t *testing.T) {
 	}
 	deadline := time.Now().Add(patience)
 	for !strings.Contains(r.out.String(), "n2 (pid") && time.Now().Before(deadline) {
-		pause(ctx, 5*time.Millisecond)
+		retry.Pause(ctx, 5*time.Millisecond)
 	}
 	if !strings.Contains(r.out.String(), "objstore dev start n2") {
 		t.Errorf("said %q", r.out)
@@ -228,7 +229,7 @@ func TestANodeThatEndsBeforeItIsWatchedIsToldOf(t *testing.T) {
 			}
 		})
 	}()
-	for end := time.Now().Add(patience); !strings.Contains(out.String(), "objstore dev start n2"); pause(ctx, 5*time.Millisecond) {
+	for end := time.Now().Add(patience); !strings.Contains(out.String(), "objstore dev start n2"); retry.Pause(ctx, 5*time.Millisecond) {
 		if len(done) > 0 {
 			t.Fatalf("the cluster ended with %v, and said %q", <-done, out)
 		}
@@ -289,7 +290,7 @@ func TestAnUnreadyNodeIsNotWrittenAsReady(t *testing.T) {
 	go func() { done <- Run(ctx, cfg, func(*State) { t.Error("ready was called") }) }()
 	deadline := time.Now().Add(patience)
 	for _, err := os.Stat(filepath.Join(dir, "n3", "d1", identityFile)); err != nil && len(done) == 0 && time.Now().Before(deadline); _, err = os.Stat(filepath.Join(dir, "n3", "d1", identityFile)) {
-		pause(ctx, 10*time.Millisecond)
+		retry.Pause(ctx, 10*time.Millisecond)
 	}
 	if _, err := ReadState(dir); err == nil {
 		t.Error("dev.json is there")

@@ -11,6 +11,7 @@ import (
 
 	"objstore/admin"
 	"objstore/internal/parse"
+	"objstore/internal/retry"
 )
 
 const (
@@ -32,7 +33,7 @@ func (s *spec) errRemoved() error {
 
 // dropRemoved stops the nodes that the operator removes from the cluster, and leaves them out from then on.
 func (c *Cluster) dropRemoved(ctx context.Context) {
-	for pause(ctx, removalInterval) {
+	for retry.Pause(ctx, removalInterval) {
 		for _, ch := range c.members() {
 			if id, witnesses := c.missedBy(ch); ch.knowsRemoval() || len(witnesses) > 0 && c.confirmRemoval(ctx, id, witnesses) {
 				if err := c.drop(ch); err != nil {
@@ -99,7 +100,7 @@ func (c *Cluster) awaitRemoval(ctx context.Context, ch *child) bool {
 	ctx, cancel := context.WithTimeout(ctx, removalWait)
 	defer cancel()
 	for !c.removed(ch) {
-		if _, witnesses := c.missedBy(ch); len(witnesses) == 0 && !ch.knowsRemoval() || !pause(ctx, pollInterval) {
+		if _, witnesses := c.missedBy(ch); len(witnesses) == 0 && !ch.knowsRemoval() || !retry.Pause(ctx, pollInterval) {
 			return false
 		}
 	}

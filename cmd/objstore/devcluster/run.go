@@ -10,6 +10,8 @@ import (
 	"sync/atomic"
 	"syscall"
 	"time"
+
+	"objstore/internal/retry"
 )
 
 // Cluster is a running dev cluster.
@@ -113,7 +115,7 @@ func (c *Cluster) serve(ctx context.Context, ready func(*State)) error {
 // watch says so when a node's process ends, or has ended by now. It does not start it again: what ended it should be looked at.
 func (c *Cluster) watch(ctx context.Context) {
 	told := map[*child]int{} // pid
-	for pause(ctx, pollInterval) {
+	for retry.Pause(ctx, pollInterval) {
 		for _, ch := range c.members() {
 			if pid, _, alive := ch.running(); !alive && pid != told[ch] && !c.removed(ch) && !ch.knowsRemoval() {
 				fmt.Fprintf(c.cfg.Out, "%s (pid %d) exited; to restart it: objstore dev start %s --dir %s\n", ch.name, pid, ch.name, c.cfg.Dir)

@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"objstore/admin"
+	"objstore/internal/retry"
 )
 
 const tokenTTL = 10 * time.Minute
@@ -66,7 +67,7 @@ func (c *Cluster) awaitMember(ctx context.Context, ch *child) error {
 		if !ch.alive() {
 			return ch.ended()
 		}
-		if !pause(ctx, pollInterval) {
+		if !retry.Pause(ctx, pollInterval) {
 			return fmt.Errorf("%s did not join: %w; end of its log %s:\n%s", ch.name, context.Cause(ctx), ch.logPath(), ch.logTail())
 		}
 	}
@@ -128,7 +129,7 @@ func (c *Cluster) token(ctx context.Context, ch *child) (string, error) {
 		if first := c.members()[0]; first != ch && !first.alive() && (!c.published.Load() || !slices.ContainsFunc(c.members(), (*child).alive)) {
 			return "", first.ended()
 		}
-		if !pause(ctx, pollInterval) {
+		if !retry.Pause(ctx, pollInterval) {
 			return "", fmt.Errorf("no join token: %w: %w", context.Cause(ctx), err)
 		}
 	}
@@ -227,7 +228,7 @@ func (c *Cluster) awaitReady(ctx context.Context, ch *child) error {
 			return ch.ended()
 		default:
 		}
-		if !pause(ctx, pollInterval) {
+		if !retry.Pause(ctx, pollInterval) {
 			return fmt.Errorf("%s: %w: %w; end of its log %s:\n%s", ch.name, context.Cause(ctx), last, ch.logPath(), ch.logTail())
 		}
 	}
@@ -250,16 +251,4 @@ func (c *Cluster) ready(ctx context.Context, ch *child) error {
 		return fmt.Errorf("readiness: read status %d, expected 200", resp.StatusCode)
 	}
 	return nil
-}
-
-// pause waits, and reports false when ctx ended first.
-func pause(ctx context.Context, d time.Duration) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return true
-	case <-ctx.Done():
-		return false
-	}
 }

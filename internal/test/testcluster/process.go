@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"objstore/internal/patience"
+	"objstore/internal/retry"
 	"objstore/internal/test/testenv"
 )
 
@@ -128,9 +129,7 @@ func poll(ctx context.Context, limit time.Duration, what string, fatal, try func
 		if err == nil {
 			return nil
 		}
-		select {
-		case <-time.After(min(max(4*time.Since(began), minPause), maxPause)):
-		case <-ctx.Done():
+		if !retry.Pause(ctx, min(max(4*time.Since(began), minPause), maxPause)) {
 			return fmt.Errorf("waiting for %s: %w; last result: %w", what, ctx.Err(), err)
 		}
 	}

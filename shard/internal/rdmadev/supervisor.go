@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"objstore/internal/oerr"
+	"objstore/internal/retry"
 	"objstore/internal/verbs"
 	"objstore/shard/adapter"
 )
@@ -144,7 +145,7 @@ func (s *Supervisor[D]) Run(ctx context.Context) {
 			}
 			s.fail(ctx, d, why)
 		}
-		if !Sleep(ctx, pace.Next(time.Now())) {
+		if !retry.Pause(ctx, pace.Next(time.Now())) {
 			return
 		}
 		s.reopen()
@@ -245,15 +246,4 @@ func (s *Supervisor[D]) Close() error {
 	return oerr.Errorf("rdmadev.Close", oerr.Unavailable,
 		"%s could not be closed, and may touch the transfer memory for as long as this process lives; end it: %w",
 		s.cfg.Name, err)
-}
-
-// Sleep waits for d. It returns false, possibly sooner, if ctx has ended.
-func Sleep(ctx context.Context, d time.Duration) bool {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-	case <-ctx.Done():
-	}
-	return ctx.Err() == nil
 }

@@ -14,6 +14,7 @@ import (
 	"objstore/admin"
 	"objstore/internal/fabric"
 	"objstore/internal/oerr"
+	"objstore/internal/plural"
 )
 
 const (
@@ -79,7 +80,7 @@ func Collect(ctx context.Context, opts Options) *Archive {
 		a.readAnonymousMetrics(ctx)
 		return a
 	}
-	opts.Progress(fmt.Sprintf("Asking %s for settings, adapters, metrics and a read-only pfc-check.", count(len(a.nodes), "node")))
+	opts.Progress(fmt.Sprintf("Asking %s for settings, adapters, metrics and a read-only pfc-check.", plural.Count(len(a.nodes), "node")))
 	var all sync.WaitGroup
 	all.Go(func() { a.traffic = optional(ctx, a, "recent traffic", a.client.Traffic) })
 	all.Go(func() { a.upgrade = optional(ctx, a, "format levels", a.client.UpgradeStatus) })
@@ -221,11 +222,4 @@ func (a *Archive) judgeFabric() {
 	if slices.ContainsFunc(members, func(m fabric.Member) bool { return m.Host != nil }) {
 		a.check = fabric.JudgeCluster(members, time.Now().UTC(), fabric.DefaultOptions())
 	}
-}
-
-func count(n int, noun string) string {
-	if n == 1 {
-		return "1 " + noun
-	}
-	return fmt.Sprintf("%d %ss", n, noun)
 }

@@ -13,6 +13,7 @@ import (
 	"objstore/admin"
 	"objstore/internal/cli/terminal"
 	"objstore/internal/fabric"
+	"objstore/internal/plural"
 )
 
 const (
@@ -29,7 +30,7 @@ func (a *Archive) summary() string {
 		s.WriteString("No node answered, or none accepted the key. This archive describes the machine that the command ran on.\n")
 	} else {
 		fmt.Fprintf(&s, "Cluster %s through %s: %s, %s, profile %s, format level %d\n", i.ClusterID, a.endpoint,
-			count(len(i.Nodes), "node"), count(len(i.Drives), "drive"), cmp.Or(i.Profile, "none"), i.Format)
+			plural.Count(len(i.Nodes), "node"), plural.Count(len(i.Drives), "drive"), cmp.Or(i.Profile, "none"), i.Format)
 		fmt.Fprintf(&s, "%s: %s\n", strings.ToUpper(string(i.Health.Status)), i.Health.Summary)
 	}
 	all := append(slices.Clone(a.nodes), a.local)
@@ -216,7 +217,7 @@ func adapterLines(n *node) []string {
 			cmp.Or(a.Driver, unknown), cmp.Or(a.Firmware, unknown), cmp.Or(a.Part, unknown)), a.Error))
 		for _, p := range a.Ports {
 			lines = append(lines, because(fmt.Sprintf("%s:%d is %s, %s, %g Gbit/s, MTU %d, %s", a.Name, p.Number, p.State, p.LinkLayer,
-				float64(p.Mbps)/1000, p.ActiveMTUBytes, count(len(p.GIDs), "GID")), p.Error))
+				float64(p.Mbps)/1000, p.ActiveMTUBytes, plural.Count(len(p.GIDs), "GID")), p.Error))
 		}
 	}
 	for _, library := range m.Libraries {
@@ -334,7 +335,7 @@ func savedCheckLines(n *node) []string {
 		return []string{"no saved result in this archive"}
 	}
 	return []string{fmt.Sprintf("the saved result (%s, %s) is %s; %s since", m.SavedCheck.Mode, m.SavedCheck.Taken.UTC().Format(time.DateOnly),
-		m.SavedCheck.Verdict, count(len(m.SavedDrift), "change"))}
+		m.SavedCheck.Verdict, plural.Count(len(m.SavedDrift), "change"))}
 }
 
 // speedLines gives the range of each kind of measurement, and lists those that failed or used another transport.
@@ -363,7 +364,7 @@ func (a *Archive) speedLines() []string {
 	for _, kind := range slices.Sorted(maps.Keys(kinds)) {
 		list := kinds[kind]
 		slices.SortFunc(list, func(x, y measurement) int { return cmp.Compare(x.BytesPerSecond, y.BytesPerSecond) })
-		lines = append(lines, fmt.Sprintf("%s\t%s\tmedian %s/s\tslowest %s/s, %s", kind, count(len(list), "pair"),
+		lines = append(lines, fmt.Sprintf("%s\t%s\tmedian %s/s\tslowest %s/s, %s", kind, plural.Count(len(list), "pair"),
 			humanize(list[(len(list)-1)/2].BytesPerSecond), humanize(list[0].BytesPerSecond), pair(list[0])))
 	}
 	return append(lines, limited(faults)...)

@@ -16,7 +16,7 @@ import (
 
 	"objstore/admin"
 	"objstore/cmd/objstore/internal/minioiam"
-	"objstore/cmd/objstore/internal/retry"
+	"objstore/internal/retry"
 )
 
 const (

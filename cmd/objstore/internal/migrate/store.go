@@ -19,7 +19,7 @@ import (
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
 
-	"objstore/cmd/objstore/internal/retry"
+	"objstore/internal/retry"
 	"objstore/internal/sigv4"
 )
 

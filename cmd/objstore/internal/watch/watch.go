@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"objstore/admin"
-	"objstore/cmd/objstore/internal/retry"
+	"objstore/internal/retry"
 )
 
 const (

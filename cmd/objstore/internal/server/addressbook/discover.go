@@ -13,6 +13,7 @@ import (
 	"objstore/cluster/pki"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
+	"objstore/internal/retry"
 	"objstore/internal/wire"
 )
 
@@ -52,10 +53,7 @@ func (b *Book) Run(ctx context.Context, src cluster.Source) {
 			b.cfg.Log.Warn(noPeersWarning, "cluster", v.ClusterID, "tried", targets[:min(len(targets), 8)], "error", r.err)
 			warnAfter += min(warnAfter, maxWarningGap)
 		}
-		select {
-		case <-ctx.Done():
-		case <-time.After(pause):
-		}
+		retry.Pause(ctx, pause)
 		pause = min(2*pause, maxPause)
 	}
 }

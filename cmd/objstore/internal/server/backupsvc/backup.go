@@ -17,11 +17,11 @@ import (
 	"objstore/admin"
 	"objstore/cluster"
 	"objstore/cluster/pki"
-	"objstore/cmd/objstore/internal/retry"
 	"objstore/internal/backup"
 	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
+	"objstore/internal/retry"
 	"objstore/internal/wire"
 	"objstore/metadata/host"
 )

@@ -14,6 +14,7 @@ import (
 
 	"objstore/cluster"
 	"objstore/cluster/pki"
+	"objstore/internal/retry"
 )
 
 const (
@@ -47,19 +48,17 @@ func New(cfg Config) *Renewer {
 
 // Run calls Check at once and then every hour, or sooner after a failure, until ctx ends.
 func (r *Renewer) Run(ctx context.Context) {
-	retry := firstRetry
+	backoff := firstRetry
 	for {
 		wait := checkInterval
 		if err := r.Check(ctx); err != nil {
 			r.cfg.Log.Warn("could not renew the node certificate; retrying", "expires", r.cfg.Credentials.Expiry(), "error", err)
-			wait, retry = retry, min(2*retry, checkInterval)
+			wait, backoff = backoff, min(2*backoff, checkInterval)
 		} else {
-			retry = firstRetry
+			backoff = firstRetry
 		}
-		select {
-		case <-ctx.Done():
+		if !retry.Pause(ctx, wait) {
 			return
-		case <-time.After(wait):
 		}
 	}
 }

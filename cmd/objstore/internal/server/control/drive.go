@@ -9,8 +9,8 @@ import (
 
 	"objstore/admin"
 	"objstore/cluster"
-	"objstore/cmd/objstore/internal/retry"
 	"objstore/cmd/objstore/internal/server/drives"
+	"objstore/cmd/objstore/internal/server/propose"
 	"objstore/internal/cli/shellword"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
@@ -65,7 +65,7 @@ func (s *Service) fenceDrive(ctx context.Context, d *cluster.Drive) (admin.Drive
 	if d.State == cluster.DriveRemoved {
 		return admin.DriveTask{}, oerr.Errorf("admin.drive", oerr.InvalidArgument, "drive %d was permanently removed", d.ID)
 	}
-	if err := retry.Propose(ctx, s.deps.Source, s.deps.Log, drives.FenceCommand(d)); err != nil {
+	if err := propose.Command(ctx, s.deps.Source, s.deps.Log, drives.FenceCommand(d)); err != nil {
 		return admin.DriveTask{}, err
 	}
 	return admin.DriveTask{Drive: uint32(d.ID), Node: uint32(d.Node), State: cluster.DriveFenced.String(),

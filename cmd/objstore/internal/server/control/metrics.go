@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"objstore/admin"
-	"objstore/cmd/objstore/internal/retry"
+	"objstore/internal/retry"
 	"objstore/metadata"
 )
 

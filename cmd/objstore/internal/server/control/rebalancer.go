@@ -8,12 +8,12 @@ import (
 	"time"
 
 	"objstore/cluster"
-	"objstore/cmd/objstore/internal/retry"
 	"objstore/cmd/objstore/internal/server/condition"
 	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/internal/placement"
+	"objstore/internal/retry"
 )
 
 // The delays shrink with a short OBJ_REBUILD_AFTER.

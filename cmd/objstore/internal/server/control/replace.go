@@ -14,6 +14,7 @@ import (
 	"objstore/cmd/objstore/internal/server/condition"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
+	"objstore/internal/retry"
 	"objstore/metadata"
 )
 
@@ -62,9 +63,7 @@ func (s *Service) awaitReplaceable(ctx context.Context, v *cluster.View, id iden
 		if !errors.Is(err, condition.ErrStillReached) || time.Now().After(deadline) {
 			return err
 		}
-		select {
-		case <-time.After(time.Second):
-		case <-ctx.Done():
+		if !retry.Pause(ctx, time.Second) {
 			return err
 		}
 	}

@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"objstore/cluster"
-	"objstore/cmd/objstore/internal/retry"
 	"objstore/cmd/objstore/internal/server/folder"
 	"objstore/internal/oerr"
+	"objstore/internal/retry"
 	"objstore/shard/store"
 )
 

@@ -12,10 +12,10 @@ import (
 
 	"objstore/cluster"
 	"objstore/cluster/pki"
-	"objstore/cmd/objstore/internal/retry"
 	"objstore/cmd/objstore/internal/server/folder"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
+	"objstore/internal/retry"
 )
 
 // fileTimeout is how long a caller waits for a state file to be written. The write itself continues.

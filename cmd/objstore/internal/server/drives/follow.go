@@ -8,11 +8,11 @@ import (
 	"time"
 
 	"objstore/cluster"
-	"objstore/cmd/objstore/internal/retry"
 	"objstore/cmd/objstore/internal/server/folder"
 	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
+	"objstore/internal/retry"
 )
 
 // proposalTimeout is short, because a drive notices no failure while it waits for group 0.

@@ -16,12 +16,12 @@ import (
 	"time"
 
 	"objstore/cluster"
-	"objstore/cmd/objstore/internal/retry"
 	"objstore/cmd/objstore/internal/server/folder"
 	"objstore/cmd/objstore/internal/server/replicas"
 	"objstore/internal/config"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
+	"objstore/internal/retry"
 	"objstore/shard/store"
 )
 

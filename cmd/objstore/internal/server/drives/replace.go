@@ -9,11 +9,12 @@ import (
 	"time"
 
 	"objstore/cluster"
-	"objstore/cmd/objstore/internal/retry"
 	"objstore/cmd/objstore/internal/server/folder"
+	"objstore/cmd/objstore/internal/server/propose"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/internal/parse"
+	"objstore/internal/retry"
 )
 
 const (
@@ -131,7 +132,7 @@ func (t *Tasks) format(ctx context.Context, mapped *cluster.Drive, e folder.Entr
 		m.rememberFolder(ctx, folder.Replacement{Drive: e.Drive, Incarnation: e.Incarnation, Path: e.Dir})
 	}
 	if mapped.UUID != e.DriveUUID {
-		err := retry.Propose(ctx, m.cfg.Source, m.cfg.Log, &cluster.Command{Op: cluster.OpDriveState, Drive: &cluster.Drive{ID: e.Drive,
+		err := propose.Command(ctx, m.cfg.Source, m.cfg.Log, &cluster.Command{Op: cluster.OpDriveState, Drive: &cluster.Drive{ID: e.Drive,
 			Incarnation: e.Incarnation, UUID: e.DriveUUID, State: cluster.DriveActive, Path: e.Dir, Capacity: folder.Capacity(e.Dir)}})
 		if err != nil {
 			return err

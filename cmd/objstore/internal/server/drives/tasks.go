@@ -9,10 +9,11 @@ import (
 	"objstore/admin"
 	"objstore/cluster"
 	"objstore/cluster/pki"
-	"objstore/cmd/objstore/internal/retry"
 	"objstore/cmd/objstore/internal/server/folder"
+	"objstore/cmd/objstore/internal/server/propose"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
+	"objstore/internal/retry"
 	"objstore/repair"
 )
 
@@ -221,7 +222,7 @@ func (t *Tasks) Lift(ctx context.Context, mapped *cluster.Drive) error {
 		}
 		active := FenceCommand(mapped)
 		active.Drive.State = cluster.DriveActive
-		if err := retry.Propose(ctx, t.m.cfg.Source, t.m.cfg.Log, active); err != nil {
+		if err := propose.Command(ctx, t.m.cfg.Source, t.m.cfg.Log, active); err != nil {
 			return err
 		}
 		// If the drive has just failed, it fences itself again.

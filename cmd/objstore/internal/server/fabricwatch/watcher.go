@@ -13,6 +13,7 @@ import (
 	"objstore/internal/config"
 	"objstore/internal/fabric"
 	"objstore/internal/ident"
+	"objstore/internal/retry"
 	"objstore/internal/wire"
 )
 
@@ -79,9 +80,7 @@ func (w *Watcher) Run(ctx context.Context) {
 			looked = time.Now()
 			w.deps.RDMA.ReloadCheck(ctx)
 		}
-		select {
-		case <-time.After(fabricEvery):
-		case <-ctx.Done():
+		if !retry.Pause(ctx, fabricEvery) {
 			return
 		}
 	}

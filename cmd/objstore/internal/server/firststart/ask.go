@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"objstore/cluster/pki"
-	"objstore/cmd/objstore/internal/retry"
 	"objstore/internal/format"
 	"objstore/internal/oerr"
+	"objstore/internal/retry"
 	"objstore/internal/wire"
 )
 

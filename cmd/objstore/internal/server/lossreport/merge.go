@@ -10,8 +10,8 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"objstore/cluster"
-	"objstore/cmd/objstore/internal/retry"
 	"objstore/internal/ident"
+	"objstore/internal/retry"
 	"objstore/metadata"
 	"objstore/shard"
 )

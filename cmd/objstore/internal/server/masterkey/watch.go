@@ -10,10 +10,10 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"objstore/cluster"
-	"objstore/cmd/objstore/internal/retry"
 	"objstore/internal/format"
 	"objstore/internal/kms"
 	"objstore/internal/parallel"
+	"objstore/internal/retry"
 	"objstore/internal/sse"
 )
 

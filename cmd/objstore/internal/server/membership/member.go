@@ -17,13 +17,14 @@ import (
 
 	"objstore/cluster"
 	"objstore/cluster/gossip"
-	"objstore/cmd/objstore/internal/retry"
 	"objstore/cmd/objstore/internal/server/addressbook"
 	"objstore/cmd/objstore/internal/server/firststart"
 	"objstore/cmd/objstore/internal/server/folder"
+	"objstore/cmd/objstore/internal/server/propose"
 	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
+	"objstore/internal/retry"
 	"objstore/internal/wire"
 )
 
@@ -92,7 +93,7 @@ func (m *Member) ViewChanged() {
 // Found applies the first commands of a new cluster. The node must have the first replica of group 0.
 func (m *Member) Found(ctx context.Context, source cluster.Source) error {
 	for _, cmd := range m.id.founding {
-		if err := retry.Propose(ctx, source, m.log, cmd); err != nil {
+		if err := propose.Command(ctx, source, m.log, cmd); err != nil {
 			return fmt.Errorf("creating the cluster: %s: %w", cmd.Op, err)
 		}
 	}
@@ -138,7 +139,7 @@ func (m *Member) register(ctx context.Context, source cluster.Source, drives Dri
 	const notRegistered = "this node is not registered yet; retrying"
 	self := m.id.Node
 	var v *cluster.View
-	err := retry.Until(ctx, m.log, notRegistered, func(ctx context.Context) (err error) {
+	err := propose.Until(ctx, m.log, notRegistered, func(ctx context.Context) (err error) {
 		if v, err = source.Sync(ctx); err == nil && v.Nodes[self.ID] == nil {
 			err = oerr.Errorf("membership.register", oerr.Unavailable, "group 0 does not list node %d", self.ID)
 		}
@@ -151,10 +152,10 @@ func (m *Member) register(ctx context.Context, source cluster.Source, drives Dri
 	for _, id := range forsaken {
 		if d := v.Drives[id]; d != nil && d.State == cluster.DriveActive {
 			fence := &cluster.Drive{ID: id, Incarnation: d.Incarnation, State: cluster.DriveFenced}
-			if err := retry.Propose(ctx, source, m.log, &cluster.Command{Op: cluster.OpDriveState, Drive: fence}); err != nil {
+			if err := propose.Command(ctx, source, m.log, &cluster.Command{Op: cluster.OpDriveState, Drive: fence}); err != nil {
 				return err
 			}
 		}
 	}
-	return retry.Until(ctx, m.log, notRegistered, func(ctx context.Context) error { return m.book.Register(ctx, source) })
+	return propose.Until(ctx, m.log, notRegistered, func(ctx context.Context) error { return m.book.Register(ctx, source) })
 }

@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"objstore/cluster"
-	"objstore/cmd/objstore/internal/retry"
+	"objstore/cmd/objstore/internal/server/propose"
 	"objstore/internal/format"
 )
 
@@ -17,7 +17,7 @@ func (m *Member) recordRack(ctx context.Context, source cluster.Source) (done bo
 	if v.Format < format.Moves {
 		return false
 	}
-	if err := retry.Propose(ctx, source, m.log, &cluster.Command{Op: cluster.OpSetRack, Node: &cluster.Node{ID: self, Rack: m.id.rack}}); err != nil {
+	if err := propose.Command(ctx, source, m.log, &cluster.Command{Op: cluster.OpSetRack, Node: &cluster.Node{ID: self, Rack: m.id.rack}}); err != nil {
 		m.log.Warn("could not record this node's rack; retrying", "error", err)
 		return false
 	}

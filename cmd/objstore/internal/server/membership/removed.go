@@ -9,11 +9,11 @@ import (
 
 	"objstore/cluster"
 	"objstore/cluster/pki"
-	"objstore/cmd/objstore/internal/retry"
 	"objstore/cmd/objstore/internal/server/firststart"
 	"objstore/cmd/objstore/internal/server/folder"
 	"objstore/internal/format"
 	"objstore/internal/ident"
+	"objstore/internal/retry"
 )
 
 const (

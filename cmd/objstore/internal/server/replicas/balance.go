@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"objstore/cluster"
-	"objstore/cmd/objstore/internal/retry"
 	"objstore/internal/format"
 	"objstore/internal/ident"
+	"objstore/internal/retry"
 	"objstore/metadata/host"
 )
 

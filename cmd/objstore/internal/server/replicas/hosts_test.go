@@ -11,8 +11,8 @@ import (
 
 	"objstore/cluster"
 	"objstore/cluster/pki"
-	"objstore/cmd/objstore/internal/retry"
 	"objstore/cmd/objstore/internal/server/folder"
+	"objstore/cmd/objstore/internal/server/propose"
 	"objstore/internal/config"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
@@ -91,16 +91,16 @@ func TestANodeWithoutReplicasFollowsGroup0ThroughAPeer(t *testing.T) {
 	must(t, err)
 	create, err := cluster.Init(ca, pki.NewSealKey(), make([]byte, 32), 1, "ACCESSKEY", "secret-secret-secret")
 	must(t, err)
-	must(t, retry.Propose(ctx, source, log, create))
+	must(t, propose.Command(ctx, source, log, create))
 
 	blind, copied := newHosts(t, 2, first)
 	mirror := NewMirror(blind, copied, nil)
 	served.chunkBytes = 100
 	for i := range 3 {
 		token := strings.Repeat(fmt.Sprint(i), 64)
-		must(t, retry.Propose(ctx, source, log, &cluster.Command{Op: cluster.OpAddToken, Token: token, Expires: time.Now().Add(time.Hour).UnixMilli()}))
+		must(t, propose.Command(ctx, source, log, &cluster.Command{Op: cluster.OpAddToken, Token: token, Expires: time.Now().Add(time.Hour).UnixMilli()}))
 		least := source.View().Index // the leader may append an entry of its own at any time
-		must(t, retry.Until(ctx, log, "", func(ctx context.Context) error { return mirror.fetch(ctx, 1) }))
+		must(t, propose.Until(ctx, log, "", func(ctx context.Context) error { return mirror.fetch(ctx, 1) }))
 		if got := copied.View(); got.Index < least || !got.HasToken(token, time.Now()) || got.Keys["ACCESSKEY"] == nil {
 			t.Fatalf("copied index %d, want at least %d with the new token", got.Index, least)
 		}

@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"objstore/cluster"
-	"objstore/cmd/objstore/internal/retry"
 	"objstore/internal/format"
 	"objstore/internal/ident"
+	"objstore/internal/retry"
 	"objstore/metadata/host"
 )
 

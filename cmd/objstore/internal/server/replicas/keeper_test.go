@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"objstore/cluster"
-	"objstore/cmd/objstore/internal/retry"
 	"objstore/cmd/objstore/internal/server/folder"
+	"objstore/cmd/objstore/internal/server/propose"
 	"objstore/cmd/objstore/internal/server/viewtest"
 	"objstore/internal/format"
 	"objstore/internal/ident"
@@ -31,7 +31,7 @@ func TestAnEmptyReplicaThatWasNeverFilledIsDeleted(t *testing.T) {
 	must(t, drive(1).create(ctx, 1, founders[0].ID, founders))
 	spare := drive(2)
 	must(t, spare.create(ctx, 1, host.ReplicaID(2, 1), nil))
-	must(t, retry.Until(ctx, slog.New(slog.DiscardHandler), "", func(ctx context.Context) error { _, err := changer.Status(ctx, 1); return err }))
+	must(t, propose.Until(ctx, slog.New(slog.DiscardHandler), "", func(ctx context.Context) error { _, err := changer.Status(ctx, 1); return err }))
 
 	keeper, now := NewKeeper(h, source, changer), time.Now()
 	for _, step := range []struct {

@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"objstore/cluster"
-	"objstore/cmd/objstore/internal/retry"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
+	"objstore/internal/retry"
 	"objstore/internal/wire"
 	"objstore/metadata/host"
 )

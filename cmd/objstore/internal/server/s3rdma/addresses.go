@@ -4,7 +4,8 @@ import (
 	"context"
 	"net"
 	"net/netip"
-	"time"
+
+	"objstore/internal/retry"
 )
 
 func (c *clientRDMA) isNode(a netip.Addr) bool { return (*c.nodes.Load())[a] }
@@ -13,9 +14,7 @@ func (c *clientRDMA) isNode(a netip.Addr) bool { return (*c.nodes.Load())[a] }
 func (s *Service) watchAddresses(ctx context.Context, c *clientRDMA) {
 	for {
 		s.lookUpAddresses(ctx, c, true)
-		select {
-		case <-time.After(addressesEvery):
-		case <-ctx.Done():
+		if !retry.Pause(ctx, addressesEvery) {
 			return
 		}
 	}

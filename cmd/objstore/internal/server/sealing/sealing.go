@@ -15,10 +15,10 @@ import (
 
 	"objstore/cluster"
 	"objstore/cluster/pki"
-	"objstore/cmd/objstore/internal/retry"
 	"objstore/cmd/objstore/internal/server/condition"
 	"objstore/cmd/objstore/internal/server/folder"
 	"objstore/internal/format"
+	"objstore/internal/retry"
 )
 
 const (

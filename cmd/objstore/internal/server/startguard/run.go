@@ -8,9 +8,9 @@ import (
 	"sync"
 	"time"
 
-	"objstore/cmd/objstore/internal/retry"
 	"objstore/internal/claim"
 	"objstore/internal/ident"
+	"objstore/internal/retry"
 	"objstore/internal/wire"
 )
 

@@ -12,10 +12,10 @@ import (
 
 	"objstore/admin"
 	"objstore/cluster"
-	"objstore/cmd/objstore/internal/retry"
 	"objstore/internal/ident"
 	"objstore/internal/meter"
 	"objstore/internal/oerr"
+	"objstore/internal/retry"
 	"objstore/internal/wire"
 )
 

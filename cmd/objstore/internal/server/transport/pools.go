@@ -6,6 +6,7 @@ import (
 	"objstore/admin"
 	"objstore/cmd/objstore/internal/server/rdmasetup"
 	"objstore/internal/config"
+	"objstore/internal/retry"
 	"objstore/shard"
 )
 
@@ -42,12 +43,7 @@ func (t *Transport) PoolStats() []admin.PoolStats {
 
 // trimPools returns idle buffer memory to the system until Close.
 func (t *Transport) trimPools() {
-	for {
-		select {
-		case <-time.After(trimEvery):
-		case <-t.open.Done():
-			return
-		}
+	for retry.Pause(t.open, trimEvery) {
 		for _, p := range t.pools {
 			p.Trim()
 		}

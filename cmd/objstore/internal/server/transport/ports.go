@@ -10,6 +10,7 @@ import (
 
 	"objstore/admin"
 	"objstore/internal/ident"
+	"objstore/internal/retry"
 	"objstore/internal/wire"
 )
 
@@ -44,12 +45,7 @@ func (t *Transport) slow(ctx context.Context, id ident.Node) bool {
 
 func (t *Transport) watchPorts(ctx context.Context, g GossipProber, slow func(context.Context, ident.Node) bool) {
 	pings := map[string]func(context.Context, ident.Node, string) error{PortGossipTCP: g.PingTCP, PortGossipUDP: g.PingUDP}
-	for pause := portTryTime; ; { // the first pause lets nodes that start together open their ports
-		select {
-		case <-ctx.Done():
-			return
-		case <-time.After(pause):
-		}
+	for pause := portTryTime; retry.Pause(ctx, pause); { // the first pause lets nodes that start together open their ports
 		peers, view := t.cfg.Peers(), t.cfg.View()
 		t.ports.setRails(t.cfg.RDMA.Peers())
 		var probes errgroup.Group

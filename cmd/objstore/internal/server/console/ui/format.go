@@ -13,6 +13,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/dustin/go-humanize"
+	"github.com/dustin/go-humanize/english"
 )
 
 // templateFuncs returns the functions of templates. Those that take a number accept every numeric type.
@@ -45,13 +46,8 @@ func Bytes(n float64) string {
 // Rate formats a throughput, such as "1.5 GiB/s".
 func Rate(bytesPerSecond float64) string { return Bytes(bytesPerSecond) + "/s" }
 
-// Plural formats a count and a noun whose plural ends in s, such as "1,200 objects".
-func Plural(n int64, noun string) string {
-	if n != 1 {
-		noun += "s"
-	}
-	return humanize.Comma(n) + " " + noun
-}
+// Plural formats a count and a noun, such as "1,200 objects".
+func Plural(n int64, noun string) string { return english.Plural(int(n), noun, "") }
 
 // Time formats a time in UTC, as logs and commands do. The zero time is a dash.
 func Time(t time.Time) string {
