@@ -128,71 +128,15 @@ func TestABatchIsPlacedWhateverMemoryIsFree(t *testing.T) {
 	}
 	bufs := []*shard.Buf{get(), get(), get(), get()}
 	bufs[0].Release()
-	r.shares.take(t.Context(), 8, 2)
-	r.shares.take(t.Context(), 9, 1)
+	first, second := r.take(t, 8, 2), r.take(t, 9, 1)
 	place("other gateways leave a share of one slot")
-	r.shares.give(8, 2)
-	r.shares.give(9, 1)
+	first.Release()
+	second.Release()
 	bufs[2].Release()
 	place("no two adjacent slots")
 	bufs[1].Release()
 	bufs[3].Release()
-	if s := r.cfg.Fabric.Stats(); s.StagedFree != s.StagingBytes || r.shares.mu.total != 0 {
-		t.Errorf("%d of %d bytes are free, and %d shares held", s.StagedFree, s.StagingBytes, r.shares.mu.total)
+	if s := r.cfg.Fabric.Stats(); s.StagedFree != s.StagingBytes || r.shares.Used() != 0 {
+		t.Errorf("%d of %d bytes are free, and %d shares held", s.StagedFree, s.StagingBytes, r.shares.Used())
 	}
-}
-
-func TestAWaitingBatchGetsAllItsSlotsAtOnce(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		s, got := newShares(4), make(chan int, 1)
-		s.take(t.Context(), 1, 4)
-		go func() { got <- s.take(t.Context(), 1, 4) }()
-		for free := range 4 {
-			if synctest.Wait(); len(got) > 0 {
-				t.Fatalf("it began with %d free slots", free)
-			}
-			s.give(1, 1)
-		}
-		if n := <-got; n != 4 {
-			t.Errorf("%d slots, expected 4", n)
-		}
-	})
-}
-
-func TestSinglePlacementsDoNotOvertakeAWaitingBatch(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		s, got := newShares(4), make(chan int, 3)
-		s.take(t.Context(), 1, 1)
-		for _, want := range []int{4, 1, 4} {
-			go func() { got <- s.take(t.Context(), 1, want) }()
-			synctest.Wait()
-		}
-		s.give(1, 1)
-		for _, want := range []int{4, 1, 4} {
-			if n := <-got; n != want {
-				t.Fatalf("the next waiter got %d slots, expected %d", n, want)
-			}
-			s.give(1, want)
-		}
-	})
-}
-
-func TestWaitersThatGiveUpLeaveTheQueue(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		s := newShares(4)
-		s.take(t.Context(), 1, 1)
-		for _, limit := range []time.Duration{2 * time.Second, time.Second} {
-			ctx, cancel := context.WithTimeout(t.Context(), limit)
-			defer cancel()
-			go s.take(ctx, 1, 4)
-			synctest.Wait()
-		}
-		began := time.Now()
-		if n := s.take(t.Context(), 1, 1); n != 1 || time.Since(began) != 2*time.Second {
-			t.Fatalf("got %d slots after %s, expected 1 when the first waiter left", n, time.Since(began))
-		}
-		if s.give(1, 2); len(s.mu.by) != 0 {
-			t.Error("an idle gateway still has a share")
-		}
-	})
 }

@@ -23,5 +23,5 @@
 //	transfer.go  Transfer: the orders of one GET
 //	pace.go      bytes in flight to one client; clock.go what is known of other nodes' clocks
 //	server.go    Server: carrying orders out; read.go their buffers and reads
-//	running.go   orders that can be cancelled; share.go staging memory, divided among gateways
+//	running.go   orders that can be cancelled
 package direct

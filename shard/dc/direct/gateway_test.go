@@ -259,49 +259,6 @@ func TestAClockIsNeverTakenToBeFurtherOnThanItIs(t *testing.T) {
 	}
 }
 
-func TestAGatewayThatOrdersMuchLeavesOthersTheirShare(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		s := newShares(4)
-		for range 4 {
-			if s.take(t.Context(), 1, 1) != 1 {
-				t.Fatal("refused alone")
-			}
-		}
-		soon, cancel := context.WithTimeout(t.Context(), time.Second)
-		defer cancel()
-		if s.take(soon, 1, 1) > 0 {
-			t.Fatal("more than there is")
-		}
-		other := make(chan bool, 1)
-		mine := make(chan bool, 1)
-		long, stop := context.WithCancel(t.Context())
-		go func() { mine <- s.take(long, 1, 1) > 0 }()
-		go func() { other <- s.take(t.Context(), 2, 1) > 0 }()
-		synctest.Wait()
-		s.give(1, 1)
-		synctest.Wait()
-		select {
-		case <-mine:
-			t.Fatal("the one that had three of four got a fourth")
-		default:
-		}
-		if !<-other {
-			t.Fatal("the other was refused")
-		}
-		stop()
-		if <-mine {
-			t.Fatal("given to somebody who had left")
-		}
-		s.give(2, 1)
-		for range 3 {
-			s.give(1, 1)
-		}
-		if len(s.mu.by) != 0 || s.mu.total != 0 {
-			t.Errorf("left: %v, %d", s.mu.by, s.mu.total)
-		}
-	})
-}
-
 func TestACancelReachesOrdersBeforeAndAfterIt(t *testing.T) {
 	r := newRunning()
 	key := transferKey{1, ident.ID{1}}

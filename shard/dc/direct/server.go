@@ -4,9 +4,11 @@ import (
 	"context"
 	"fmt"
 	"net/netip"
+	"strconv"
 	"sync/atomic"
 	"time"
 
+	"objstore/internal/fair"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/internal/wire"
@@ -16,6 +18,10 @@ import (
 
 // shareWait is how long an order waits for its gateway's share, at most.
 const shareWait = 500 * time.Millisecond
+
+// shareFactor lets a lone gateway use 7/8 of the placement pool. The rest is for the next gateway,
+// because orders for an unreachable client hold their slots for the whole Budget.
+const shareFactor = 7
 
 // reserveWait bounds the wait for staging memory that a port's self-test is using.
 const reserveWait = 30 * time.Second
@@ -49,7 +55,7 @@ type Server struct {
 	cfg     ServerConfig
 	epoch   time.Time // the clock shows the time since
 	pool    *dc.PlacementPool
-	shares  *shares
+	shares  *fair.Pool // the slots of pool, by gateway
 	running *running
 	n       struct {
 		endings [dc.Unknown + 1]atomic.Int64
@@ -72,7 +78,8 @@ func NewServer(cfg ServerConfig) (*Server, error) {
 	if err != nil {
 		return nil, oerr.E("direct.server", oerr.Unavailable, err)
 	}
-	return &Server{cfg: cfg, epoch: time.Now(), pool: pool, shares: newShares(pool.Slots()), running: newRunning()}, nil
+	shares := fair.NewWithFactor(int64(pool.Slots()), shareFactor)
+	return &Server{cfg: cfg, epoch: time.Now(), pool: pool, shares: shares, running: newRunning()}, nil
 }
 
 // Handle registers the server's methods for members of the cluster.
@@ -123,24 +130,38 @@ func (s *Server) carryOut(ctx context.Context, from ident.Node, o *order, began 
 	}
 	ctx, leave := s.running.enter(ctx, transferKey{from, o.transfer})
 	defer leave()
-	wait, cancel := context.WithTimeout(ctx, min(shareWait, budget))
-	slots := s.shares.take(wait, from, s.pool.SlotsFor(readBytes(o.placements)))
-	cancel()
-	if slots == 0 {
+	slots, err := s.takeSlots(ctx, from, s.pool.SlotsFor(readBytes(o.placements)), min(shareWait, budget))
+	if err != nil {
 		if ctx.Err() != nil {
 			return dc.NonePosted, ReasonStopped, ctx.Err()
 		}
 		return dc.NonePosted, ReasonBusy, fmt.Errorf("the gateway's share of %d MiB of staging memory is in use", s.pool.Slots())
 	}
-	defer s.shares.give(from, slots)
+	defer slots.Release()
 	spec := dc.Spec{Peer: o.peer, Window: o.window, Began: began, Budget: budget}
 	ending, err := s.cfg.Fabric.PlaceFrom(ctx, spec, func(ctx context.Context, send dc.SendFunc) error {
-		return s.placeAll(ctx, slots, o.placements, send)
+		return s.placeAll(ctx, int(slots.Size()), o.placements, send)
 	})
 	if ending == dc.Completed {
 		return ending, ReasonNone, nil
 	}
 	return ending, reasonFor(err), err
+}
+
+// takeSlots waits for want slots of a gateway's share. A batch that exceeds the share, or that has
+// waited for half of the time, takes one slot instead.
+func (s *Server) takeSlots(ctx context.Context, from ident.Node, want int, wait time.Duration) (fair.Lease, error) {
+	gateway := strconv.Itoa(int(from))
+	ctx, cancel := context.WithTimeout(ctx, wait)
+	defer cancel()
+	if want > 1 {
+		half, cancel := context.WithTimeout(ctx, wait/2)
+		defer cancel()
+		if lease, err := s.shares.Acquire(half, gateway, int64(want)); err == nil || ctx.Err() != nil {
+			return lease, err
+		}
+	}
+	return s.shares.Acquire(ctx, gateway, 1)
 }
 
 // cancel is a one-way message: the transfer's id. It does not wait.
