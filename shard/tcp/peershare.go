@@ -2,10 +2,9 @@ package tcp
 
 import (
 	"context"
-	"sync"
+	"strconv"
 
-	"golang.org/x/sync/semaphore"
-
+	"objstore/internal/fair"
 	"objstore/internal/ident"
 	"objstore/shard"
 )
@@ -17,35 +16,27 @@ import (
 // seconds. The invariant: transfers with one node hold at most three quarters of the pool, or one
 // batch if that is more. The others wait in that node's own queue, not in the pool's.
 type sharedPool struct {
-	pool *shard.Pool
-	mu   struct {
-		sync.Mutex
-		shares map[ident.Node]*semaphore.Weighted // one for each authenticated node
+	pool   *shard.Pool
+	shares *fair.Pool // in bytes, by node
+}
+
+func newSharedPool(pool *shard.Pool) sharedPool {
+	if pool == nil { // a server without a Mover offers nothing
+		return sharedPool{}
 	}
+	return sharedPool{pool, fair.New(max(pool.Budget(), maxBatch+(maxBatch+2)/3))}
 }
 
 // get returns a buffer of at most maxBatch bytes for a transfer with node. The caller releases the
 // buffer as usual, and calls done once, when the buffer no longer depends on that node.
 func (s *sharedPool) get(ctx context.Context, node ident.Node, size int) (buf *shard.Buf, done func(), err error) {
-	share, cost := s.share(node), int64(shard.BufSize(size))
-	if err := share.Acquire(ctx, cost); err != nil {
+	lease, err := s.shares.Acquire(ctx, strconv.Itoa(int(node)), int64(shard.BufSize(size)))
+	if err != nil {
 		return nil, nil, err
 	}
 	if buf, err = s.pool.Get(ctx, size); err != nil {
-		share.Release(cost)
+		lease.Release()
 		return nil, nil, err
 	}
-	return buf, func() { share.Release(cost) }, nil
-}
-
-func (s *sharedPool) share(node ident.Node) *semaphore.Weighted {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.mu.shares == nil {
-		s.mu.shares = map[ident.Node]*semaphore.Weighted{}
-	}
-	if s.mu.shares[node] == nil {
-		s.mu.shares[node] = semaphore.NewWeighted(max(s.pool.Budget()/4*3, maxBatch))
-	}
-	return s.mu.shares[node]
+	return buf, lease.Release, nil
 }

@@ -64,7 +64,7 @@ func NewServer(ep shard.Endpoint, pool *shard.Pool, cfg ServerConfig) (*Server, 
 	def(&cfg.StreamIdle, DefaultStreamIdle)
 	def(&cfg.FrameLimit, DefaultFrameLimit)
 	return &Server{ep: ep, pool: pool, cfg: cfg, abortWatchAfter: watchAfter,
-		pulled: sharedPool{pool: pool}, offered: sharedPool{pool: cfg.Offers}}, nil
+		pulled: newSharedPool(pool), offered: newSharedPool(cfg.Offers)}, nil
 }
 
 // Metrics returns a snapshot.
