@@ -1,0 +1,185 @@
+package blob
+
+import (
+	"cmp"
+	"slices"
+	"sync"
+	"time"
+
+	"objstore/internal/ident"
+	"objstore/internal/oerr"
+)
+
+const (
+	suspectFor = 2 * time.Second  // after a failure, a drive is not asked first for this long
+	fullFor    = 10 * time.Second // a full drive gets no new blobs for this long
+	slowAfter  = 3                // reads in a row that lose against their hedges; one may be chance
+	minSamples = 8                // latencies that must be known before they are believed
+)
+
+// Class tells apart requests whose durations cannot be compared.
+type Class uint8
+
+// The classes of requests.
+const (
+	ClassShard Class = iota // create, append and commit of a shard that is one slab
+	ClassTail               // from the end of a stream to its acknowledgement
+	ClassRead               // one read
+	classes
+)
+
+// Health is what this process has seen of one drive.
+//
+// A drive that hangs costs each request a deadline, unless requests learn from each other. Health
+// is therefore only a hint: it decides which drive is asked first and for how long it is awaited,
+// but never whether a shard exists.
+type Health struct {
+	mu struct {
+		sync.Mutex
+		latency [classes]percentile
+		late    int       // shards that outlived their write and have not ended
+		slow    int       // reads in a row that lost against their hedges
+		suspect time.Time // until when
+		full    time.Time // until when
+	}
+}
+
+// Health returns the record of a drive.
+func (d *Drives) Health(id ident.Drive) *Health {
+	h, ok := d.health.Load(id)
+	if !ok {
+		h, _ = d.health.LoadOrStore(id, new(Health))
+	}
+	return h.(*Health)
+}
+
+// Took records a success.
+func (h *Health) Took(class Class, d time.Duration) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.mu.latency[class].add(d)
+	h.mu.slow, h.mu.suspect = 0, time.Time{}
+}
+
+// Answered records a success whose latency is not typical.
+func (h *Health) Answered() {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.mu.slow = 0
+}
+
+// Failed records the error of a request.
+func (h *Health) Failed(err error, now time.Time) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	switch oerr.KindOf(err) {
+	case oerr.Unavailable, oerr.DeadlineExceeded, oerr.DriveFenced:
+		h.mu.suspect = now.Add(suspectFor)
+	case oerr.DriveFull:
+		h.mu.full = now.Add(fullFor)
+	}
+}
+
+// Overtaken records a read that lost against its hedge.
+func (h *Health) Overtaken(now time.Time) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.mu.slow++; h.mu.slow >= slowAfter {
+		h.mu.suspect = now.Add(suspectFor)
+	}
+}
+
+// Outlived counts the shards that are still being written after their blob's commit.
+func (h *Health) Outlived(delta int) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.mu.late += delta
+}
+
+// Slow reports whether the drive keeps losing against hedges.
+func (h *Health) Slow() bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.mu.slow >= slowAfter
+}
+
+// Suspect reports whether the drive failed or was slow lately.
+func (h *Health) Suspect(now time.Time) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return now.Before(h.mu.suspect) || h.mu.late > 0
+}
+
+// Full reports whether the drive refused a shard for lack of space shortly before now, or since.
+func (h *Health) Full(now time.Time) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return now.Before(h.mu.full)
+}
+
+// Patience is how long to wait for one request: four times the 99th percentile within [lo, hi],
+// or cold while too little is known. A drive that already keeps others waiting gets lo.
+func (h *Health) Patience(class Class, lo, hi, cold time.Duration) time.Duration {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	switch l := &h.mu.latency[class]; {
+	case h.mu.late > 0:
+		return lo
+	case l.n < minSamples:
+		return max(lo, cold)
+	default:
+		return max(lo, min(hi, 4*l.p99))
+	}
+}
+
+// percentile estimates the recent 99th percentile as the second largest of the last 64 samples.
+type percentile struct {
+	ring [64]time.Duration
+	n    int // samples ever
+	p99  time.Duration
+}
+
+func (l *percentile) add(d time.Duration) {
+	l.ring[l.n%len(l.ring)] = d
+	if l.n++; l.n%minSamples != 0 {
+		return
+	}
+	var first, second time.Duration
+	for _, v := range l.ring {
+		first, second = max(first, v), max(second, min(first, v))
+	}
+	l.p99 = second
+}
+
+// Latency is the recent 99th percentile of each class of request to a drive; 0 if unknown.
+type Latency struct {
+	Drive             ident.Drive
+	Shard, Tail, Read time.Duration
+	Late              int // shards that outlived their write and have not ended
+	Suspect           bool
+}
+
+// Latencies returns what is known of each drive, in order of their numbers.
+func (d *Drives) Latencies() []Latency {
+	all := []Latency{}
+	for id, value := range d.health.Range {
+		h := value.(*Health)
+		h.mu.Lock()
+		l := &h.mu.latency
+		all = append(all, Latency{Drive: id.(ident.Drive), Shard: l[ClassShard].p99, Tail: l[ClassTail].p99,
+			Read: l[ClassRead].p99, Late: h.mu.late, Suspect: time.Now().Before(h.mu.suspect)})
+		h.mu.Unlock()
+	}
+	slices.SortFunc(all, func(a, b Latency) int { return cmp.Compare(a.Drive, b.Drive) })
+	return all
+}
+
+// AnyFull reports whether any drive was Full at the given time.
+func (d *Drives) AnyFull(at time.Time) bool {
+	for _, h := range d.health.Range {
+		if h.(*Health).Full(at) {
+			return true
+		}
+	}
+	return false
+}

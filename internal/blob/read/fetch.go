@@ -1,0 +1,380 @@
+package read
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"objstore/erasure"
+	"objstore/internal/blob"
+	"objstore/internal/oerr"
+	"objstore/shard"
+)
+
+// readState is where a shard stands in one fetch.
+type readState uint8
+
+const (
+	readIdle readState = iota // not asked
+	readOpen                  // asked
+	readGood                  // read and checked
+	readBad                   // failed
+)
+
+// shardRead is one shard in one fetch.
+type shardRead struct {
+	state  readState
+	at     *blob.Target // the drive that is asked, or is next
+	late   bool         // open for longer than its drive should need, and hedged
+	needed bool         // body bytes of the window are in it
+	lo, hi int64        // shard bytes that are needed, block-aligned; then those that were asked for
+	data   []byte
+	buf    *blob.Buffer // that data is in
+	began  time.Time
+	due    time.Time // when to consider a hedge
+	err    error
+
+	corrupt bool // a holder had a bad block, so its other blocks may be good
+
+	// What an earlier, narrower read got: it is enough for the body, whatever becomes of the wider one.
+	kept   []byte
+	keptLo int64
+}
+
+// served reports whether the body bytes in this shard are at hand.
+func (r *shardRead) served() bool { return r.state == readGood || r.kept != nil }
+
+// fetch reads one window of a blob.
+//
+// It asks the data shards for the blocks that the window needs, all at once. When one of them is
+// bad, missing or late, it asks other shards for the same blocks until it has k, and decodes the
+// rest. Invariant: only blocks that passed their checksums are used, and nothing is delivered from
+// a region that an open read may still write to.
+//
+// One goroutine runs a fetch. Each read has a goroutine of its own, which holds a reference to the
+// buffer that it reads into and ends with one message in results.
+type fetch struct {
+	r        *Reader
+	src      *Source
+	epoch    uint64 // of the map that the reads use
+	win      window
+	lo, hi   int64 // shard bytes that decoding needs: all that any needed shard needs
+	reads    []shardRead
+	regions  int          // needed shards
+	main     *blob.Buffer // a region of hi-lo bytes for each needed shard, in order
+	decoding *blob.Buffer // n regions of hi-lo bytes: other shards' blocks, and decoded ones; nil in a healthy fetch
+	parity   *blob.Buffer // one region for this node's parity shard, when that replaces a remote data shard; usually nil
+	results  chan readResult
+	ctx      context.Context
+	cancel   context.CancelFunc
+	open     int
+	overdue  uint32 // a bit for each shard whose read took too long, hedged or not
+
+	degraded bool // a needed shard failed or is late: k shards must be read as widely as decoding needs
+}
+
+type readResult struct {
+	i    int
+	err  error
+	took time.Duration
+}
+
+// newFetch plans a window.
+func (r *Reader) newFetch(src *Source, win window) *fetch {
+	f := &fetch{r: r, src: src, win: win, reads: make([]shardRead, src.g.N())}
+	f.regions = f.plan()
+	return f
+}
+
+// bufferSize is the size of the main buffer, which the caller provides.
+func (f *fetch) bufferSize() int { return f.regions * f.size() }
+
+// fill reads and verifies the window. After an error f is released; otherwise the caller does that.
+func (f *fetch) fill(ctx context.Context) error {
+	f.ctx, f.cancel = context.WithTimeout(ctx, f.r.ReadTimeout+f.r.AdmitTimeout)
+	f.results = make(chan readResult, f.src.g.N()) // a shard has one open read at most
+	holders := f.r.holders(f.src)
+	f.epoch = holders[0].Ref.Epoch
+	for i := range f.reads {
+		f.reads[i].at = &holders[i]
+	}
+	f.r.hedges.fetches.Add(1)
+	f.start()
+	err := f.run(ctx)
+	f.noteOvertaken()
+	if err == nil && f.beingRead(f.main) {
+		if _, missing := f.missing(); missing {
+			err = f.takeDecoding() // finish cannot decode into a region that an open read may still write to
+		}
+	}
+	f.cancel() // ends reads that are not needed any more
+	if err == nil {
+		err = f.finish()
+	}
+	if err == nil && f.decoding != nil {
+		f.relocate(ctx)
+	}
+	release(&f.parity)
+	if err != nil {
+		f.release()
+	}
+	return err
+}
+
+// release gives the memory back. Reads that are still open keep theirs until they end.
+func (f *fetch) release() { release(&f.main, &f.decoding) }
+
+func (f *fetch) size() int { return int(f.hi - f.lo) }
+
+// plan finds out which blocks of which shards are needed and returns the number of needed shards.
+func (f *fetch) plan() int {
+	g, length := f.src.g, f.src.g.ShardLen()
+	count := 0
+	f.lo = length
+	for i := range int(g.K) {
+		lo, hi := g.ShardRange(i, f.win.off, f.win.n)
+		if lo == hi {
+			continue // also cells of the last stripe that hold only zeros
+		}
+		r := &f.reads[i]
+		r.needed = true
+		r.lo, r.hi = lo/shard.BlockSize*shard.BlockSize, min(length, (hi+shard.BlockSize-1)/shard.BlockSize*shard.BlockSize)
+		f.lo, f.hi = min(f.lo, r.lo), max(f.hi, r.hi)
+		count++
+	}
+	return count
+}
+
+// start asks the needed shards, but those that are known to be missing or on a drive in trouble: others stand in for them.
+func (f *fetch) start() {
+	if f.src.g.K == 1 {
+		f.more()
+		return
+	}
+	now := time.Now()
+	whole := true
+	for i := range int(f.src.g.K) {
+		if f.reads[i].needed && f.rank(i, now) > rankGood {
+			whole = false
+		}
+	}
+	if whole && f.startWithLocalParity(now) {
+		return
+	}
+	region := 0
+	for i := range f.reads {
+		r := &f.reads[i]
+		if !r.needed {
+			continue
+		}
+		if whole {
+			f.ask(i, f.main, region, r.lo, r.hi)
+		} else if f.rank(i, now) <= rankGood {
+			f.ask(i, f.main, region, f.lo, f.hi)
+		}
+		region++
+	}
+	if !whole {
+		f.more()
+	}
+}
+
+func (f *fetch) rank(i int, now time.Time) int { return f.r.rank(f.src, f.reads[i].at, now) }
+
+// ask starts a read of shard i's bytes [lo, hi) into a region of a buffer.
+func (f *fetch) ask(i int, buf *blob.Buffer, region int, lo, hi int64) {
+	r := &f.reads[i]
+	if r.state == readGood {
+		r.kept, r.keptLo = r.data, r.lo
+	}
+	r.lo, r.hi = lo, hi
+	r.buf, r.data = buf, f.region(buf, region)[lo-f.lo:hi-f.lo:hi-f.lo]
+	f.launch(i)
+}
+
+// launch starts shard i's read on its present drive.
+func (f *fetch) launch(i int) {
+	r := &f.reads[i]
+	r.state, r.late, r.began = readOpen, false, time.Now()
+	r.due = r.began.Add(f.patience(r.at))
+	f.open++
+	r.buf.Retain()
+	go f.read(i, r.at, r.buf, r.lo, f.pinnable(r), r.data, r.began)
+}
+
+// run takes results in until the window can be had, or cannot.
+func (f *fetch) run(parent context.Context) error {
+	began := time.Now()
+	deadline := began.Add(f.r.ReadTimeout)
+	timer := time.NewTimer(f.r.ReadTimeout)
+	defer timer.Stop()
+	for !f.complete() {
+		if f.open == 0 && !f.more() {
+			return f.failure("")
+		}
+		if f.salvageable() && !f.awaiting() && !f.more() { // waiting for a late drive may be needless
+			return f.failure("")
+		}
+		now := time.Now()
+		if !now.Before(deadline) && len(f.results) == 0 {
+			return f.failure(fmt.Sprintf(" within %s", f.r.ReadTimeout))
+		}
+		timer.Reset(min(f.nextLate(now), deadline.Sub(now)))
+		select {
+		case res := <-f.results:
+			f.handle(res)
+		case <-timer.C:
+			if f.markLate(began, time.Now()) {
+				f.more()
+			}
+		case <-parent.Done():
+			return blob.Ended(parent, "blob.read")
+		}
+	}
+	return nil
+}
+
+// awaiting reports whether a read is open that is not late.
+func (f *fetch) awaiting() bool {
+	return slices.ContainsFunc(f.reads, func(r shardRead) bool { return r.state == readOpen && !r.late })
+}
+
+// whole reports whether shard i was asked for all that decoding needs.
+func (f *fetch) whole(r *shardRead) bool { return r.lo == f.lo && r.hi == f.hi }
+
+// complete reports whether all needed shards are good, or k shards from which they can be decoded.
+func (f *fetch) complete() bool {
+	missing, good := false, 0
+	for i := range f.reads {
+		r := &f.reads[i]
+		if r.state == readGood && f.whole(r) {
+			good++
+		}
+		if r.needed && !r.served() {
+			missing = true
+		}
+	}
+	return !missing || good >= int(f.src.g.K)
+}
+
+// handle takes one result in and asks for more where it failed.
+func (f *fetch) handle(res readResult) {
+	f.open--
+	r := &f.reads[res.i]
+	t := r.at
+	if res.err == nil {
+		f.noteSuccess(res)
+		r.state, r.late = readGood, false
+		if f.degraded {
+			f.more() // what it got may be too narrow to decode from
+		}
+		return
+	}
+	r.state, r.err, r.corrupt = readBad, res.err, r.corrupt || oerr.IsCorrupt(res.err)
+	f.noteFailure(t, res.err)
+	if t.Next != nil { // the slot is moving
+		r.state, r.at = readIdle, t.Next
+		if f.rank(res.i, time.Now()) <= rankGood {
+			f.launch(res.i)
+			if !f.degraded {
+				return
+			}
+		}
+	}
+	f.more()
+}
+
+// more asks as many further shards as are missing to k, best first, and reports whether it asked any.
+func (f *fetch) more() bool {
+	f.degraded = true
+	coming := 0
+	for i := range f.reads {
+		if r := &f.reads[i]; f.whole(r) && (r.state == readGood || (r.state == readOpen && !r.late)) {
+			coming++
+		}
+	}
+	asked := false
+	for coming < int(f.src.g.K) && f.askNext() {
+		asked = true
+		coming++
+	}
+	return asked
+}
+
+// askNext asks the best shard that can still help; false when there is none.
+func (f *fetch) askNext() bool {
+	best, bestRank := -1, ranks
+	now := time.Now()
+	for i := range f.reads {
+		r := &f.reads[i]
+		rank := f.rank(i, now)
+		if r.state == readGood && !f.whole(r) {
+			rank = rankLocal // known to be good, only more of it is needed
+		} else if r.state != readIdle {
+			continue
+		}
+		if rank < bestRank {
+			best, bestRank = i, rank
+		}
+	}
+	if best < 0 {
+		return false
+	}
+	buf, region := f.main, 0
+	if r := &f.reads[best]; f.src.g.K == 1 && !f.beingRead(f.main) {
+		// Any shard is the body: one at a time takes the only region.
+	} else if r.needed && r.state == readIdle && r.kept == nil && f.src.g.K > 1 {
+		region = f.mainRegion(best)
+	} else if err := f.takeDecoding(); err != nil {
+		return false
+	} else {
+		buf, region = f.decoding, best
+	}
+	f.ask(best, buf, region, f.lo, f.hi)
+	return true
+}
+
+// beingRead reports whether a read is open that may write to buf.
+func (f *fetch) beingRead(buf *blob.Buffer) bool {
+	for i := range f.reads {
+		if r := &f.reads[i]; r.state == readOpen && r.buf == buf {
+			return true
+		}
+	}
+	return false
+}
+
+// bytes are one piece of the window, which has been read or decoded.
+func (f *fetch) bytes(p erasure.Piece) []byte {
+	r := &f.reads[p.Shard]
+	data, lo := r.data, r.lo
+	if r.kept != nil {
+		data, lo = r.kept, r.keptLo
+	}
+	at := int(p.ShardOff - lo)
+	return data[at : at+p.Len]
+}
+
+// failure says what became of each shard.
+func (f *fetch) failure(within string) error {
+	good := 0
+	text, asked := make([]error, len(f.reads)), make([]blob.Target, len(f.reads))
+	for i := range f.reads {
+		asked[i] = *f.reads[i].at
+		switch r := &f.reads[i]; r.state {
+		case readGood:
+			good++
+		case readBad:
+			text[i] = r.err
+		case readOpen:
+			text[i] = blob.ErrNoAnswer
+		}
+	}
+	return f.tooFew(good, within, asked, text)
+}
+
+func (f *fetch) tooFew(good int, where string, asked []blob.Target, errs []error) error {
+	return oerr.Errorf("blob.read", oerr.Unavailable, "blob %s: %d shards readable%s, expected %d: %w",
+		f.src.Blob.ID, good, where, f.src.g.K, blob.ShardErrors(asked, errs))
+}

@@ -1,0 +1,103 @@
+package read
+
+import (
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"objstore/internal/blob"
+)
+
+const (
+	fetchesPerHedge = 40              // fetches that earn one hedge
+	hedgeInterval   = 2 * time.Second // time that earns one, for a gateway with few requests
+	hedgeBurst      = 6               // hedges that can be saved up
+)
+
+// hedgeBudget is a token bucket for hedged reads. The zero value is full.
+//
+// A hedge helps when one drive is slow. Under overload every read is late, and hedging them all
+// adds to the load that made them late. So a hedge needs a token, with two exceptions that keep the
+// budget from ever failing a read: the drive has lost against several hedges in a row, or the fetch
+// has waited for so long that little time is left to read another shard.
+type hedgeBudget struct {
+	fetches atomic.Int64 // since the last take
+	mu      struct {
+		sync.Mutex
+		spent float64   // tokens
+		at    time.Time // of the last take
+	}
+}
+
+// take spends a token if there is one.
+func (b *hedgeBudget) take(now time.Time) bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	earned := float64(b.fetches.Swap(0)) / fetchesPerHedge
+	if now.After(b.mu.at) {
+		earned += now.Sub(b.mu.at).Seconds() / hedgeInterval.Seconds()
+		b.mu.at = now
+	}
+	if b.mu.spent = max(0, b.mu.spent-earned); b.mu.spent+1 > hedgeBurst {
+		return false
+	}
+	b.mu.spent++
+	return true
+}
+
+// patience returns how long a read from t may take before it is overdue.
+func (f *fetch) patience(t *blob.Target) time.Duration {
+	return t.Health.Patience(blob.ClassRead, f.r.HedgeMin, f.r.HedgeMax, f.r.HedgeCold)
+}
+
+// nextLate returns how long it is until markLate has to look at an open read.
+func (f *fetch) nextLate(now time.Time) time.Duration {
+	next := f.r.ReadTimeout
+	for i := range f.reads {
+		if r := &f.reads[i]; r.state == readOpen && !r.late {
+			next = min(next, r.due.Sub(now))
+		}
+	}
+	return max(next, 0)
+}
+
+// markLate marks the overdue reads that may be hedged, and reports whether there is a new one.
+// began is the start of the fetch, whose reads share one deadline.
+func (f *fetch) markLate(began, now time.Time) bool {
+	cfg, found := &f.r.Config, false
+	for i := range f.reads {
+		r := &f.reads[i]
+		if r.state != readOpen || r.late || now.Before(r.due) {
+			continue
+		}
+		t := r.at
+		f.overdue |= 1 << i
+		longest := t.Health.Patience(blob.ClassRead, min(cfg.HedgeMax, cfg.ReadTimeout/2), cfg.ReadTimeout/2, 0)
+		if left := longest - now.Sub(began); left > 0 && !t.Health.Slow() && !f.r.hedges.take(now) {
+			r.due = now.Add(min(left, f.patience(t)))
+			continue
+		}
+		r.late, found = true, true
+		f.r.Drives.OnEvent(blob.Event{Kind: blob.EventHedged, Blob: f.src.Blob.ID, Index: uint8(i), Drive: t.Ref.Drive})
+	}
+	return found
+}
+
+// noteSuccess records a good read for its drive. If the read alone was overdue and got no hedge, its
+// latency is left out: it would raise the patience with a slow drive until that is never hedged.
+func (f *fetch) noteSuccess(res readResult) {
+	if r := &f.reads[res.i]; f.overdue == 1<<res.i && !r.late {
+		r.at.Health.Answered()
+	} else {
+		r.at.Health.Took(blob.ClassRead, res.took)
+	}
+}
+
+// noteOvertaken records the hedged reads that are still open at the end of the fetch.
+func (f *fetch) noteOvertaken() {
+	for i := range f.reads {
+		if r := &f.reads[i]; r.state == readOpen && r.late {
+			r.at.Health.Overtaken(time.Now())
+		}
+	}
+}
