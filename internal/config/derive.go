@@ -101,6 +101,7 @@ func (s *Settings) Derive(m Machine) *Settings {
 	default:
 		p.fillPool()
 	}
+	p.sizeMemoryLimit()
 	if s.auto.getCache {
 		out.GetCacheBytes = out.GetBufferBytes / 2
 	}
@@ -166,7 +167,7 @@ func (p plan) sizePinned(c scale) {
 	}
 }
 
-// sizeHeap sizes what lives on the Go heap, within an explicit heap limit, and then the limit itself.
+// sizeHeap sizes what lives on the Go heap, within an explicit heap limit.
 func (p plan) sizeHeap(limit scale) {
 	apply := func(c scale) (fits bool) {
 		if p.auto.metaCache {
@@ -178,8 +179,11 @@ func (p plan) sizeHeap(limit scale) {
 		return p.heapDemandBytes() <= p.explicitHeapLimit()
 	}
 	apply(largestScale(limit, apply))
+}
+
+func (p plan) sizeMemoryLimit() {
 	if p.auto.memoryLimit {
-		p.MemoryLimitBytes = p.heapDemandBytes()
+		p.MemoryLimitBytes = p.heapDemandBytes() + p.waitingBytes()
 		if p.goMemLimit != 0 {
 			p.MemoryLimitBytes = 0
 		}
@@ -226,6 +230,16 @@ func (p plan) heapDemandBytes() int64 {
 	return roundUp(heapBaseBytes+heapDriveBytes*int64(p.machine.Drives)+p.MetaCacheBytes/4*3+p.portBytes(), mib)
 }
 
+// waitingBytes is the engine's budget for slow uploads and parked batches: half of the put and get
+// buffers, which take 5/8 of an RDMA pool. It is rarely full, so an explicit heap limit does not
+// shrink anything for it.
+func (p plan) waitingBytes() int64 {
+	if p.RDMAInternode {
+		return roundUp(p.RDMAPoolBytes*5/16, mib)
+	}
+	return roundUp((p.PutBufferBytes+p.GetBufferBytes)/2, mib)
+}
+
 // poolDemandBytes counts the shard buffers twice: received and offered shards have separate pools.
 func (p plan) poolDemandBytes() int64 {
 	return p.PutBufferBytes + p.GetBufferBytes + 2*p.ShardBufferBytes + poolOverheadBytes
@@ -233,7 +247,7 @@ func (p plan) poolDemandBytes() int64 {
 
 // totalBytes is the node's memory with every buffer in use.
 func (p plan) totalBytes() int64 {
-	total := min(p.heapDemandBytes(), p.explicitHeapLimit()) + driveBufferBytes*int64(p.machine.Drives)
+	total := min(p.heapDemandBytes()+p.waitingBytes(), p.explicitHeapLimit()) + driveBufferBytes*int64(p.machine.Drives)
 	if len(p.clientPorts) > 0 {
 		total += p.S3RDMABufferBytes
 	}

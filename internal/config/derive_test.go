@@ -55,7 +55,7 @@ func TestDerivedSizes(t *testing.T) {
 		env, want, warning string
 	}{
 		{"two cores get the base sizes", server(4*gib, 2, 1), "",
-			"OBJ_PUT_BUFFER_BYTES=192MiB OBJ_GET_BUFFER_BYTES=128MiB OBJ_SHARD_BUFFER_BYTES=96MiB OBJ_MAX_REQUESTS=512 OBJ_MEMORY_LIMIT_BYTES=576MiB", ""},
+			"OBJ_PUT_BUFFER_BYTES=192MiB OBJ_GET_BUFFER_BYTES=128MiB OBJ_SHARD_BUFFER_BYTES=96MiB OBJ_MAX_REQUESTS=512 OBJ_MEMORY_LIMIT_BYTES=928MiB", ""},
 		{"one core pins little", server(3*gib, 1, 1, 10), internodeOn, "OBJ_RDMA_POOL_BYTES=306MiB OBJ_S3_RDMA_BUFFER_BYTES=32MiB OBJ_MAX_REQUESTS=512", ""},
 		{"large server", large, internodeOn, "OBJ_PUT_BUFFER_BYTES=6GiB OBJ_RDMA_POOL_BYTES=16434MiB OBJ_RDMA_INFLIGHT_BYTES=32MiB OBJ_MAX_REQUESTS=16384", ""},
 		{"a sixteenth of the memory is pinned", server(32*gib, 32, 4, 200), internodeOn, "OBJ_RDMA_POOL_BYTES=1810MiB OBJ_S3_RDMA_BUFFER_BYTES=220MiB", ""},
@@ -77,9 +77,9 @@ func TestDerivedSizes(t *testing.T) {
 		{"buffers fill an explicit pool", server(24*gib, 2, 1), internodeOn + " OBJ_RDMA_POOL_BYTES=2098MiB", "OBJ_PUT_BUFFER_BYTES=768MiB", ""},
 		{"the pool holds explicit buffers", server(32*gib, 2, 1), internodeOn + " OBJ_PUT_BUFFER_BYTES=1192MiB", "OBJ_RDMA_POOL_BYTES=1562MiB", ""},
 		{"explicit buffers do not push the pool past memlock", withMemlock(server(24*gib, 2, 1), gib), internodeOn + " OBJ_PUT_BUFFER_BYTES=4GiB", "OBJ_RDMA_POOL_BYTES=1008MiB", "shrink to fit"},
-		{"the heap holds an explicit cache", server(24*gib, 2, 1), "OBJ_META_CACHE_BYTES=4000MiB", "OBJ_MEMORY_LIMIT_BYTES=6088MiB", ""},
-		{"the cache fits an explicit heap", large, "OBJ_MEMORY_LIMIT_BYTES=2GiB", "OBJ_META_CACHE_BYTES=576MiB OBJ_MAX_REQUESTS=512 OBJ_PUT_BUFFER_BYTES=6GiB", ""},
-		{"GOMEMLIMIT wins", large, "GOMEMLIMIT=2GiB", "OBJ_META_CACHE_BYTES=576MiB OBJ_MEMORY_LIMIT_BYTES=0", ""},
+		{"the heap holds an explicit cache", server(24*gib, 2, 1), "OBJ_META_CACHE_BYTES=4000MiB", "OBJ_MEMORY_LIMIT_BYTES=6440MiB", ""},
+		{"the cache fits an explicit heap", large, "OBJ_MEMORY_LIMIT_BYTES=2GiB", "OBJ_META_CACHE_BYTES=432MiB OBJ_MAX_REQUESTS=512 OBJ_PUT_BUFFER_BYTES=6GiB", ""},
+		{"GOMEMLIMIT wins", large, "GOMEMLIMIT=2GiB", "OBJ_META_CACHE_BYTES=432MiB OBJ_MEMORY_LIMIT_BYTES=0", ""},
 		{"GOMEMLIMIT off", large, "GOMEMLIMIT=off", "OBJ_META_CACHE_BYTES=24GiB OBJ_MEMORY_LIMIT_BYTES=0", ""},
 		{"0 is no heap limit", large, "OBJ_MEMORY_LIMIT_BYTES=0", "OBJ_META_CACHE_BYTES=24GiB OBJ_MEMORY_LIMIT_BYTES=0", ""},
 		{"auto can be spelled out", large, "OBJ_PUT_BUFFER_BYTES=Auto", "OBJ_PUT_BUFFER_BYTES=6GiB", ""},

@@ -11,6 +11,11 @@ const (
 	connectionBytes       = 96 * kib // with TLS, a head, and room for garbage
 	connectionsPerRequest = 4
 
+	// Slow clients do not need cores either. From 2.5 GiB on, a machine has this many more
+	// connections, so that even one anonymous host can keep 2,000 downloads open.
+	extraConnections = 2048
+	extraShare       = 8 // of the memory above 1 GiB
+
 	heapBudgetBytes    = 128 * kib    // per request
 	consoleBudgetBytes = 96 * kib     // per request
 	adminBudgetBytes   = 2 * 32 * mib // package admin has a budget for root, and one for users
@@ -23,9 +28,18 @@ func (s *Settings) spareBytes() int64 {
 	return min(max(s.machine.usableBytes()-spareAboveBytes, 0)/spareShare, maxSpareBytes)
 }
 
+// extraConnectionBytes is the memory for connections beyond those of the requests.
+func (s *Settings) extraConnectionBytes() int64 {
+	if s.machine == nil {
+		return 0
+	}
+	memory := min(s.machine.usableBytes(), (plan{Settings: s}).explicitHeapLimit())
+	return min(max(memory-gib, 0)/extraShare, extraConnections*connectionBytes) + s.spareBytes()
+}
+
 // MaxS3Connections is how many client connections the S3 port has memory for.
 func (s *Settings) MaxS3Connections() int {
-	return connectionsPerRequest*max(s.MaxRequests, baseRequests) + int(s.spareBytes()/connectionBytes)
+	return connectionsPerRequest*max(s.MaxRequests, baseRequests) + int(s.extraConnectionBytes()/connectionBytes)
 }
 
 // RequestBudgetBytes is the heap that S3 requests share for large bodies and answers, other than
@@ -45,6 +59,6 @@ func (s *Settings) ConsoleBudgetBytes() int64 {
 // portBytes is the heap for the clients of both ports. The admin port's budgets are rarely full,
 // and would halve the buffers of a 1 GiB machine. There, they borrow from the kernel's quarter.
 func (p plan) portBytes() int64 {
-	s3 := heapRequestBytes*int64(p.MaxRequests) + p.RequestBudgetBytes() + p.spareBytes()
+	s3 := heapRequestBytes*int64(p.MaxRequests) + p.RequestBudgetBytes() + p.extraConnectionBytes()
 	return s3 + min(adminBudgetBytes+p.ConsoleBudgetBytes(), max(p.machine.usableBytes()-gib, 0)/4)
 }

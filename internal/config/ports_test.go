@@ -12,11 +12,13 @@ func TestLimitsOnClientsGrowWithSpareMemoryAndAreInThePlan(t *testing.T) {
 		connections        int
 		budgetMiB, heapMiB int64
 	}{
-		{gib, "", 2048, 64, 440},
-		{2 * gib, "", 2048, 64, 464 + 64 + 48},
-		{2 * gib, "OBJ_CONSOLE=off", 2048, 64, 464 + 64},
-		{16 * gib, "", 10240, 64 + 768, 576 + 2*768},
-		{512 * gib, "", 45738, 64 + 4096, 576 + 2*4096},
+		{gib, "", 2048, 64, 494},
+		{2 * gib, "", 3413, 64, 464 + 64 + 48 + 128 + 160},
+		{2 * gib, "OBJ_CONSOLE=off", 3413, 64, 464 + 64 + 128 + 160},
+		{3 * gib, "", 4096, 64, 928},
+		{16 * gib, "", 12288, 64 + 768, 928 + 2*768},
+		{512 * gib, "", 47786, 64 + 4096, 928 + 2*4096},
+		{512 * gib, "OBJ_MEMORY_LIMIT_BYTES=3GiB", 4096, 64, 3072},
 		{512 * gib, "OBJ_MEMORY_LIMIT_BYTES=208MiB", 2048, 64, 208},
 	} {
 		s := derive(t, server(c.memory, 2, 1), strings.Fields(c.env)...)
