@@ -272,6 +272,8 @@ type viaWriter struct {
 	pool *shard.Pool
 }
 
+func (w *viaWriter) Pause(ctx context.Context) error { return shard.Pause(ctx, w.Writer) }
+
 func (w *viaWriter) Append(ctx context.Context, buf *shard.Buf, data []byte, crcs []uint32) error {
 	if len(data) == 0 {
 		return w.Writer.Append(ctx, buf, data, crcs)

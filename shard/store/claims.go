@@ -3,9 +3,12 @@ package store
 import (
 	"context"
 	"fmt"
+	"strconv"
 	"sync"
 	"sync/atomic"
 
+	"objstore/internal/fair"
+	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/shard"
 )
@@ -19,25 +22,28 @@ type abortable interface {
 }
 
 // claims makes sure that one operation at a time, a writer or a delete, works on a shard. Writers and deletes have
-// separate limits, so that garbage collection cannot make a write fail.
+// separate limits, so that garbage collection cannot make a write fail. Writers that have paused have a third limit, so
+// that slow clients cannot either.
 type claims struct {
 	max      int           // writers
 	rejected atomic.Int64  // writers
 	deletes  chan struct{} // one token for each delete that holds a claim or waits for its shard
+	paused   *fair.Pool    // one unit for each writer that has paused, shared among gateways
 	mu       struct {
 		sync.Mutex
 		held    map[rowKey]*claim
-		writers int // in held
+		writers int // in held, and never paused
 	}
 }
 
 type claim struct {
 	writer abortable     // nil for a delete
 	gone   chan struct{} // made by the first who waits
+	paused fair.Lease    // held from the first pause on
 }
 
-func newClaims(limit int) *claims {
-	c := &claims{max: limit, deletes: make(chan struct{}, max(limit/4, 1))}
+func newClaims(limit, paused int) *claims {
+	c := &claims{max: limit, deletes: make(chan struct{}, max(limit/4, 1)), paused: fair.New(int64(paused))}
 	c.mu.held = map[rowKey]*claim{}
 	return c
 }
@@ -55,6 +61,23 @@ func (c *claims) take(key rowKey, w abortable) error {
 	}
 	c.mu.held[key] = &claim{writer: w}
 	c.mu.writers++
+	return nil
+}
+
+// pause counts the writer that holds the claim on key among those that have paused.
+func (c *claims) pause(key rowKey, gateway ident.Node) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	h := c.mu.held[key]
+	if h.paused.Size() > 0 {
+		return nil
+	}
+	var ok bool
+	if h.paused, ok = c.paused.TryAcquire(strconv.Itoa(int(gateway)), 1); !ok {
+		c.rejected.Add(1)
+		return oerr.Errorf("store.claim", oerr.Busy, "node %d has its share of the drive's %d paused writers", gateway, c.paused.Capacity())
+	}
+	c.mu.writers--
 	return nil
 }
 
@@ -120,9 +143,12 @@ func (c *claims) release(key rowKey) {
 		panic("store: a claim was released twice")
 	}
 	delete(c.mu.held, key)
-	if h.writer != nil {
+	switch {
+	case h.paused.Size() > 0:
+		h.paused.Release()
+	case h.writer != nil:
 		c.mu.writers--
-	} else {
+	default:
 		<-c.deletes // never blocks: the claim has a token
 	}
 	if h.gone != nil {

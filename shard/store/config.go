@@ -16,6 +16,7 @@ type Limits struct {
 	WriteWorkers    int           // file writes in flight
 	MaxWaiting      int           // reads waiting for a worker; more are Busy
 	MaxWriters      int           // open writers; more are Busy. A quarter as many deletes run beside them; more wait
+	MaxPaused       int           // open writers that have paused, beside MaxWriters; more are Busy. Each holds a descriptor
 	MaxQueue        int           // commits and deletes waiting for the group commit; more are Busy
 	BounceBytes     int64         // buffers for device reads and unaligned appends
 	OpenFiles       int           // cached descriptors
@@ -32,6 +33,7 @@ const (
 	defaultWriteWorkers    = 8
 	defaultMaxWaiting      = 512
 	defaultMaxWriters      = 2048
+	defaultMaxPaused       = 4096
 	defaultMaxQueue        = 4096
 	defaultBounceBytes     = 24 << 20
 	defaultOpenFiles       = 256
@@ -159,6 +161,7 @@ func (l Limits) withDefaults() Limits {
 		WriteWorkers:    orDefault(l.WriteWorkers, defaultWriteWorkers),
 		MaxWaiting:      orDefault(l.MaxWaiting, defaultMaxWaiting),
 		MaxWriters:      orDefault(l.MaxWriters, defaultMaxWriters),
+		MaxPaused:       orDefault(l.MaxPaused, defaultMaxPaused),
 		MaxQueue:        orDefault(l.MaxQueue, defaultMaxQueue),
 		BounceBytes:     max(orDefault(l.BounceBytes, defaultBounceBytes), 2*readPiece),
 		OpenFiles:       orDefault(l.OpenFiles, defaultOpenFiles),

@@ -99,7 +99,7 @@ func TestTheStorePassesTheShardSuiteOverPlaintextTCP(t *testing.T) {
 		pool := shard.NewPool(64 << 20)
 		s.Endpoint, s.Pools = overTCP(t, s.Endpoint, pool), []*shard.Pool{pool}
 		return s
-	}, "comes back", "dies with its context", "delete cancels", "many shards", "header records")
+	}, "comes back", "dies with its context", "delete cancels", "many shards", "header records", "paused writer")
 }
 
 // overTCP puts ep behind an internode port and returns the far side's view of it.
@@ -134,6 +134,7 @@ func overTCP(t *testing.T, ep shard.Endpoint, pool *shard.Pool) shard.Endpoint {
 		client.Close()
 		rpc.Close()
 		ws.Close()
+		srv.Close()
 		check(<-served)
 		pool.Close()
 	})

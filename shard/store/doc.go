@@ -38,6 +38,6 @@
 //	filer.go   directory syncs         reclaim.go holes, dead segments, checkpoints    read.go stat.go verify.go lookup.go
 //	fs.go osfs.go the file-system seam iopool.go  bounded I/O                          status.go  status and metrics
 //	splice.go  reads without a copy    table.go   Add and Remove                       close.go revoke.go closing a drive
-//	newer.go   formats of later versions
+//	newer.go   formats of later versions                 spool.go   the cells of a paused record
 //	indexopen.go opening the index, and its failures     indexsegment.go its rows for segments and holes
 package store

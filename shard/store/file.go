@@ -24,13 +24,14 @@ type piece struct {
 type fileWriter struct {
 	writer
 	path string        // where it is written; a repair is renamed when durable
-	room chan struct{} // capacity 1: a piece was taken, or the writer ended
+	room chan struct{} // capacity 1: a piece was taken, the runner stopped, or the writer ended
 	size int64
 
 	// mu guards these too:
 	crcs     []uint32
 	queue    []piece
 	running  bool
+	paused   bool // at some time: the last piece is not kept
 	reserved bool // size is still in space.pending
 
 	// The runner's alone:
@@ -101,7 +102,7 @@ func (w *fileWriter) append(ctx context.Context, buf *shard.Buf, data []byte, cr
 // takeLocked returns what may be written now: everything but the last piece of an uncommitted shard.
 func (w *fileWriter) takeLocked() (pieces []piece) {
 	n := len(w.queue)
-	if n > 0 && w.state == writerOpen && w.have == w.spec.Length {
+	if w.keepsLastLocked() {
 		n--
 	}
 	pieces = append(pieces, w.queue[:n]...)
@@ -109,9 +110,57 @@ func (w *fileWriter) takeLocked() (pieces []piece) {
 	return pieces
 }
 
+func (w *fileWriter) keepsLastLocked() bool {
+	return len(w.queue) > 0 && w.state == writerOpen && w.have == w.spec.Length && !w.paused
+}
+
+// idleLocked reports whether the runner has nothing to do.
+func (w *fileWriter) idleLocked() bool {
+	return w.state == writerOpen && (len(w.queue) == 0 || len(w.queue) == 1 && w.keepsLastLocked())
+}
+
+// rest stops the runner if it has nothing to do.
+func (w *fileWriter) rest() bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.running = !w.idleLocked(); !w.running {
+		select {
+		case w.room <- struct{}{}:
+		default:
+		}
+	}
+	return !w.running
+}
+
+// Pause implements shard.Pauser. The writer keeps its open file and its checksums.
+func (w *fileWriter) Pause(ctx context.Context) error {
+	for {
+		w.mu.Lock()
+		err := w.pausableLocked()
+		if err == nil {
+			w.paused = true
+			w.kickLocked()
+		}
+		running := w.running
+		w.mu.Unlock()
+		if err == nil && !running {
+			return nil
+		}
+		if err == nil {
+			select {
+			case <-w.room:
+				continue
+			case <-ctx.Done():
+				err = oerr.E("store.pause", oerr.KindOf(ctx.Err()), ctx.Err())
+			}
+		}
+		w.cancel(err)
+		return err
+	}
+}
+
 func (w *fileWriter) kickLocked() {
-	last := w.have == w.spec.Length && w.state == writerOpen
-	if w.running || (w.state == writerOpen && (len(w.queue) == 0 || (last && len(w.queue) == 1))) {
+	if w.running || w.idleLocked() {
 		return
 	}
 	w.running = true
@@ -141,12 +190,6 @@ func (w *fileWriter) run() {
 			w.d.writes.release(slot)
 			return
 		}
-		if len(pieces) == 0 && state == writerOpen {
-			w.running = false
-			w.mu.Unlock()
-			w.d.writes.release(slot)
-			return
-		}
 		w.mu.Unlock()
 		select {
 		case w.room <- struct{}{}:
@@ -172,6 +215,9 @@ func (w *fileWriter) run() {
 		}
 		// A slot is for one write: long shards take turns with others.
 		w.d.writes.release(slot)
+		if w.rest() {
+			return
+		}
 		if slot, err = w.d.writes.acquire(context.Background()); err != nil {
 			w.fail(err)
 			w.cleanup()

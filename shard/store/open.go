@@ -18,10 +18,10 @@ func (s *Store) newDrive(dc DriveConfig) *drive {
 		owner: owner{Cluster: cfg.Cluster, UUID: dc.UUID, Drive: dc.ID, Incarnation: dc.Incarnation}}
 	d.fs = revocableFS{cfg.FS, d.abandoned}
 	d.bufferedReads = cfg.BufferedReads
-	d.claims = newClaims(l.MaxWriters)
+	d.claims = newClaims(l.MaxWriters, l.MaxPaused)
 	d.fds = newFDCache(l.OpenFiles, maxCachedCRCs)
 	d.reads = newIOPool(l.ReadWorkers, l.MaxWaiting)
-	d.writes = newIOPool(l.WriteWorkers, l.MaxWriters)
+	d.writes = newIOPool(l.WriteWorkers, l.MaxWriters+l.MaxPaused)
 	d.lookups = newIOPool(maxLookups, l.MaxWaiting)
 	d.reads.abandoned, d.lookups.abandoned = d.abandoned, d.abandoned
 	d.bounce, d.copies = shard.NewPool(l.BounceBytes), shard.NewPool(copyBytes)

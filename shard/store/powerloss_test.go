@@ -56,6 +56,7 @@ func TestAcknowledgedShardsSurvivePowerLoss(t *testing.T) {
 				c.Drives[0] = DriveConfig{ID: 1, Incarnation: 1, UUID: ident.New(), Path: dir, Reserve: -1, Ballast: -1}
 				c.Limits.CheckpointBytes = 3 << 20 // so that some rows are flushed and some are not
 			})
+			r.pauses = func(s *shard.Spec) bool { return s.Blob[15]%2 == 0 }
 			t.Cleanup(func() { r.Store.Close() })
 			for round := range rounds {
 				before := len(h.put) + len(h.deleted)

@@ -14,6 +14,9 @@ type recordWriter struct {
 	writer
 	pieces [][]byte     // mu
 	bufs   []*shard.Buf // mu
+
+	spool   *spool // mu; nil before the first Pause
+	spooled uint64 // mu; bytes in it, which come before pieces
 }
 
 // Append implements shard.Writer.
@@ -51,6 +54,15 @@ func (w *recordWriter) append(ctx context.Context, buf *shard.Buf, data []byte, 
 func (w *recordWriter) Commit(ctx context.Context) (shard.Ack, error) {
 	w.mu.Lock()
 	end, err := w.committableLocked()
+	if err == nil && w.spooled > 0 {
+		w.mu.Unlock()
+		if err := w.unspool(ctx); err != nil {
+			w.cancel(err)
+			return shard.Ack{}, err
+		}
+		w.mu.Lock()
+		end, err = w.committableLocked()
+	}
 	if err == nil {
 		w.state = writerQueued
 		w.row.Kind, w.row.Length, w.row.Digest = rowRecord, w.spec.Length, shard.Digest(w.row.table())
@@ -122,6 +134,9 @@ func (w *recordWriter) endLocked(err error) (stop func() bool) {
 		b.Release()
 	}
 	w.bufs, w.pieces = nil, nil
+	if w.spool != nil {
+		w.spool.close()
+	}
 	return w.stop
 }
 

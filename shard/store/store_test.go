@@ -30,6 +30,8 @@ type rig struct {
 	cfg  Config
 	pool *shard.Pool
 	*Store
+
+	pauses func(*shard.Spec) bool // whether put pauses after an append; nil: never
 }
 
 // fastDir is a temporary folder in memory where there is room for it: most tests are about this package, not about the
@@ -138,6 +140,11 @@ func (r *rig) put(ctx context.Context, spec shard.Spec, piece int) (shard.Ack, e
 		p := data[off:min(off+piece, len(data))]
 		if err := r.append(ctx, w, &spec, uint64(off), p); err != nil {
 			return shard.Ack{}, err
+		}
+		if r.pauses != nil && r.pauses(&spec) {
+			if err := shard.Pause(ctx, w); err != nil {
+				return shard.Ack{}, err
+			}
 		}
 	}
 	return w.Commit(ctx)

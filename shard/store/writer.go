@@ -78,6 +78,17 @@ func (d *drive) hold(ctx context.Context, buf *shard.Buf, data []byte) (*shard.B
 	return b, b.B, nil
 }
 
+// pausableLocked says whether Pause may go on. An open writer has its claim.
+func (w *writer) pausableLocked() error {
+	switch {
+	case w.err != nil:
+		return w.err
+	case w.state != writerOpen:
+		return oerr.Errorf("store.pause", oerr.InvalidArgument, "pause after commit")
+	}
+	return w.d.claims.pause(w.key, w.spec.Writer.Node)
+}
+
 // committableLocked says whether Commit may go on; end says that the writer ends by err.
 func (w *writer) committableLocked() (end bool, err error) {
 	const op = "store.commit"

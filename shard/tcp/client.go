@@ -45,6 +45,8 @@ type Config struct {
 	OpTimeout   time.Duration
 	// LeaveTimeout is how long a connection stays open after an abort, for the server to read it.
 	LeaveTimeout time.Duration
+	// RenewEvery is how often paused writers are renewed: a fraction of ServerConfig.PauseLease.
+	RenewEvery time.Duration
 	// SmallReads carries reads of up to 128 KiB on one shared TLS connection to each node that has
 	// Server.ServeSmallRead. They end when it is closed. nil: every read takes a connection for itself.
 	SmallReads *wire.Client
@@ -65,6 +67,7 @@ type Metrics struct {
 	Broken                               uint64 // connections given up in the middle of an operation
 	Garbage                              uint64 // connections closed because of what was read
 	BadTickets                           uint64 // server
+	Paused                               int64  // server: writers that have paused and not ended
 }
 
 type counters struct {
@@ -131,6 +134,7 @@ func NewClient(cfg Config) (*Client, error) {
 	def(&cfg.IdleTimeout, DefaultIdleTimeout)
 	def(&cfg.MaxBackoff, DefaultMaxBackoff)
 	def(&cfg.OpTimeout, DefaultOpTimeout)
+	def(&cfg.RenewEvery, DefaultRenewEvery)
 	c := &Client{cfg: cfg, word: cancelWait}
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	c.mu.peers = map[ident.Node]*peer{}

@@ -115,6 +115,51 @@ func (d *dec) spec() shard.Spec {
 		Attempt: d.u32(), Repair: d.bool(), Key: d.str(maxKey)}
 }
 
+// resumption continues a paused writer. It repeats the spec, so that the server can follow the
+// frames of a writer that it no longer has.
+type resumption struct {
+	spec   shard.Spec
+	id     ident.ID
+	offset uint64 // bytes appended before the pause
+}
+
+func appendResumption(b []byte, r *resumption) []byte {
+	return le.AppendUint64(append(appendSpec(b, &r.spec), r.id[:]...), r.offset)
+}
+
+func (d *dec) resumption() resumption {
+	r := resumption{d.spec(), d.id(), d.u64()}
+	if r.offset > r.spec.Length {
+		d.fail("resume at %d of a shard of %d", r.offset, r.spec.Length)
+	}
+	return r
+}
+
+// renewal keeps or aborts writers that have paused.
+type renewal struct {
+	keep bool
+	ids  []ident.ID
+}
+
+func appendRenewal(b []byte, r renewal) []byte {
+	b = le.AppendUint16(appendBool(b, r.keep), uint16(len(r.ids)))
+	for _, id := range r.ids {
+		b = append(b, id[:]...)
+	}
+	return b
+}
+
+func (d *dec) renewal() renewal {
+	r, n := renewal{keep: d.bool()}, int(d.u16())
+	if n > maxRenewals {
+		d.fail("read %d writers, expected at most %d", n, maxRenewals)
+	}
+	for i := 0; i < n && d.err == nil; i++ {
+		r.ids = append(r.ids, d.id())
+	}
+	return r
+}
+
 func appendInfo(b []byte, i *shard.Info) []byte {
 	b = appendSpec(b, &i.Spec)
 	b = append(b, byte(i.State))

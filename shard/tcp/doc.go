@@ -7,6 +7,8 @@
 // are received into pooled buffers of that size. Checksums travel with the cells; the store checks them before it keeps
 // anything, the reader of the object checks them on its side.
 //
+// A writer that pauses (shard.Pauser) gives its connection back, and continues on any other.
+//
 // With Config.SmallReads, reads of up to 128 KiB bypass that pool and share one connection to each peer.
 //
 // Connections are TLS 1.3 with both certificates (wire.ALPNShard), or, when configured so, plaintext, authenticated by
@@ -27,6 +29,7 @@
 //	small.go    reads of up to 128 KiB, which share a connection of internal/wire; slots.go their limits
 //	pipeline.go the reads of a batch, which share writes; both sides
 //	server.go   Server; serve.go one connection's operations; serve_read.go its reads
+//	pause.go    Pause, and the renewal of paused writers; serve_pause.go the server's table of them
 //	ticket.go   tickets for plaintext connections
 //	offer.go    offers on the wire; moved.go an endpoint whose cells travel beside the connection (shard.Mover)
 //	moving.go   a writer's offers; moved_read.go a read's

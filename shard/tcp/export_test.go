@@ -43,3 +43,28 @@ func (c *Client) OpenSmallReads(node ident.Node) int { return len(c.peer(node).s
 
 // EncodeRead returns the request of a read.
 func EncodeRead(r shard.ReadRequest) []byte { return appendRead(nil, &r) }
+
+// CloseIdle closes the idle connections to node.
+func (c *Client) CloseIdle(node ident.Node) { c.peer(node).purge() }
+
+// ExpireIdleDeadlines makes the idle connections to node look as they do long after their last use.
+func (c *Client) ExpireIdleDeadlines(node ident.Node) {
+	p := c.peer(node)
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, l := range p.mu.idle {
+		l.kill()
+		l.idleSince = l.idleSince.Add(-2 * probeAfter)
+	}
+}
+
+// CopyPaused returns a writer of c that claims to be w, paused at the given offset.
+func (c *Client) CopyPaused(node ident.Node, w shard.Writer, at uint64) shard.Writer {
+	x := w.(*writer)
+	return &writer{p: c.peer(node), ctx: x.ctx, spec: x.spec, id: x.id, done: at, pausedAt: at}
+}
+
+// AbortPaused has c send the abort of w, and waits for the answer.
+func (c *Client) AbortPaused(node ident.Node, w shard.Writer) {
+	c.peer(node).sendLeases(renewal{ids: []ident.ID{w.(*writer).id}})
+}

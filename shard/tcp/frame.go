@@ -25,6 +25,10 @@ const (
 	kindDone      byte = 11 // meta: transfer; the client pulled an offer
 	kindFailed    byte = 12 // meta: transfer, reason; it did not, and has nothing of it posted
 
+	kindPause  byte = 13 // meta: the writer's ID; ends a write's use of the connection, as a commit does
+	kindResume byte = 14 // meta: spec, the writer's ID, offset; stands in place of kindCreate
+	kindRenew  byte = 15 // meta: keep, IDs of paused writers
+
 	kindAck     byte = 16 // meta: drive, incarnation, digest
 	kindCells   byte = 17 // meta: block CRCs; data
 	kindInfo    byte = 18 // meta: info
@@ -34,6 +38,7 @@ const (
 	kindOffered byte = 22 // meta: offer; cells of a read that the client may pull
 	kindPulled  byte = 23 // meta: transfer; the server pulled an offer and the store took it
 	kindRefused byte = 24 // meta: transfer (0: all that follow), reason; nothing of it is posted
+	kindOK      byte = 25 // answers kindPause and kindRenew
 )
 
 // Limits of the format.
@@ -42,6 +47,7 @@ const (
 	maxData      = 1 << 20  // bytes of cells in one frame
 	maxMeta      = 64 << 10 // bytes
 	maxRefs      = 1024     // in one delete frame
+	maxRenewals  = 1024     // in one renew frame
 	maxRows      = 1024     // in one list answer
 	maxKey       = 1024     // bytes of an object key
 	maxPath      = 4096     // bytes
@@ -95,7 +101,7 @@ func parseHeader(b []byte) (header, error) {
 	}
 	carries := h.kind == kindData || h.kind == kindCells
 	switch {
-	case !(h.kind >= kindCreate && h.kind <= kindFailed || h.kind >= kindAck && h.kind <= kindRefused):
+	case h.kind < kindCreate || h.kind > kindOK:
 		return h, fmt.Errorf("%w: read kind %d", errFrame, h.kind)
 	case b[1] != 0 || b[2] != 0 || b[3] != 0 || binary.LittleEndian.Uint32(b[16:]) != 0:
 		return h, fmt.Errorf("%w: reserved bytes are not zero", errFrame)

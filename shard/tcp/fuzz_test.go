@@ -45,6 +45,12 @@ func TestFrameBytesAreAsDocumented(t *testing.T) {
 	if n := len(appendOffer(nil, &offer{transfer: 1, n: 1 << 20, crcs: make([]uint32, 16), descriptor: []byte{1}})); n != 12+64+1 {
 		t.Errorf("an offer of 1 MiB has %d bytes, documented are 12, 4 for each block, and the descriptor", n)
 	}
+	if n := len(appendResumption(nil, &resumption{spec: s})); n != 124+len(s.Key)+24 {
+		t.Errorf("a resume has %d bytes, documented are the spec and 24", n)
+	}
+	if b := appendRenewal(nil, renewal{true, []ident.ID{{9}}}); len(b) != 19 || !bytes.HasPrefix(b, []byte{1, 1, 0, 9}) {
+		t.Errorf("a renewal is % x", b)
+	}
 	if n := len(appendRef(nil, s.Ref)); n != 33 {
 		t.Errorf("a ref has %d bytes, documented are 33", n)
 	}
@@ -151,10 +157,20 @@ func FuzzMeta(f *testing.F) {
 	f.Add(byte(6), appendErrors(nil, []error{nil, errors.New("x")}))
 	f.Add(byte(7), appendOffer(nil, &offer{transfer: 1, n: 68 << 10, crcs: []uint32{1, 2}, descriptor: []byte{3}}))
 	f.Add(byte(8), []byte{1, 0, 0, 0, 0, 0, 0, 0, byte(shard.ReasonStalled)})
+	f.Add(byte(9), appendResumption(nil, &resumption{s, ident.ID{1}, s.Length}))
+	f.Add(byte(10), appendRenewal(nil, renewal{true, []ident.ID{{1}, {2}}}))
 	f.Fuzz(func(t *testing.T, which byte, in []byte) {
 		var again []byte
 		var err error
-		switch which % 9 {
+		switch which % 11 {
+		case 9:
+			var v resumption
+			v, err = parseMeta(in, (*dec).resumption)
+			again = appendResumption(nil, &v)
+		case 10:
+			var v renewal
+			v, err = parseMeta(in, (*dec).renewal)
+			again = appendRenewal(nil, v)
 		case 7:
 			var v offer
 			v, err = parseMeta(in, (*dec).offer)
@@ -200,7 +216,7 @@ func FuzzMeta(f *testing.F) {
 			return // texts are cut and flags normalised: not the same bytes
 		}
 		if err == nil && !reflect.DeepEqual(again, in) {
-			t.Fatalf("decoder %d: written again it differs:\n% x\n% x", which%9, in, again)
+			t.Fatalf("decoder %d: written again it differs:\n% x\n% x", which%11, in, again)
 		}
 	})
 }
@@ -224,6 +240,14 @@ func FuzzServe(f *testing.F) {
 	f.Add(append(append([]byte(nil), all...), append(sealed(kindReadMoved, 0, appendRead(nil, &shard.ReadRequest{Ref: s.Ref, Length: 8 << 10})),
 		sealed(kindDone, 0, []byte{1, 0, 0, 0, 0, 0, 0, 0})...)...))
 	f.Add(append(bytes.Clone(all), bytes.Repeat(sealed(kindRead, 0, appendRead(nil, &shard.ReadRequest{Ref: s.Ref, Length: s.Length})), 3)...))
+	id := ident.ID{1}
+	pause, resume := sealed(kindPause, 0, id[:]), sealed(kindResume, 0, appendResumption(nil, &resumption{s, id, s.Length}))
+	paused := bytes.Join([][]byte{frames[0], frames[1], frames[2], pause}, nil)
+	for _, keep := range []bool{true, false} {
+		f.Add(bytes.Join([][]byte{paused, sealed(kindRenew, 0, appendRenewal(nil, renewal{keep, []ident.ID{id}})), resume, pause, resume, frames[3]}, nil))
+	}
+	f.Add(bytes.Join([][]byte{paused, paused, resume, sealed(kindOffer, 0, offered)}, nil))
+	f.Add(paused)
 	f.Add([]byte("garbage"))
 	f.Fuzz(func(t *testing.T, in []byte) {
 		m := shardtest.NewMem(3)
@@ -251,6 +275,7 @@ func FuzzServe(f *testing.F) {
 			t.Fatal("the connection did not end")
 		}
 		wg.Wait()
+		srv.Close()
 		if pool.InUse() != 0 || offers.InUse() != 0 || mover.Open() != 0 || m.Writers() != 0 {
 			t.Fatalf("%d bytes of buffers, %d of offers, %d offers and %d writers are left", pool.InUse(), offers.InUse(), mover.Open(), m.Writers())
 		}

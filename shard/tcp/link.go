@@ -184,11 +184,10 @@ func (l *link) alive() bool {
 		return false
 	}
 	ok := false
-	err = sc.Read(func(fd uintptr) bool {
+	err = sc.Control(func(fd uintptr) { // Read would fail once the last operation's deadline has passed
 		var b [1]byte
 		_, _, err := unix.Recvfrom(int(fd), b[:], unix.MSG_PEEK|unix.MSG_DONTWAIT)
 		ok = err == unix.EAGAIN
-		return true
 	})
 	return err == nil && ok
 }

@@ -141,8 +141,7 @@ func (w *writer) sendOffers(ctx context.Context, op string, batch []*offered, co
 	l.conn.SetWriteDeadline(time.Now().Add(min(w.p.c.cfg.OpTimeout, time.Duration(remaining(ctx, w.p.c.cfg.OpTimeout))*time.Millisecond) + farewellLimit))
 	l.out = l.out[:0]
 	if first {
-		l.out = appendSpec(openFrame(l.out), &w.spec)
-		sealFrame(l.out, 0, kindCreate, remaining(w.ctx, maxDeadline), 0)
+		w.opening(remaining(w.ctx, maxDeadline))
 	}
 	for _, x := range batch {
 		at := len(l.out)

@@ -59,13 +59,11 @@ func (mv *moving) next(l *link) (e ending, more bool, err error) {
 			err = mv.answered(h.kind, rep)
 		}
 		return e, true, err
-	case kindAck:
-		e.ack, err = parseMeta(l.meta, (*dec).ack)
-		return e, false, err
 	case kindError:
-		return ending{err: &farError{remoteError(l.meta)}}, false, nil
+		return parseEnding(h.kind, l.meta), false, nil
 	}
-	return e, false, fmt.Errorf("%w: read kind %d inside a write", errFrame, h.kind)
+	e = parseEnding(h.kind, l.meta)
+	return e, false, e.err
 }
 
 // end lets nothing more be offered; the reader ends when the last open offer is answered.
@@ -107,8 +105,8 @@ func (mv *moving) abandon() {
 	mv.signal()
 }
 
-// offerTail offers the last cells with the commit behind them, or holds them to be sent; said reports the former.
-func (w *writer) offerTail(ctx context.Context, op string) (said bool, err error) {
+// offerTail offers the last cells with the commit behind them if that is set, or holds them to be sent; said reports the former.
+func (w *writer) offerTail(ctx context.Context, op string, commit bool) (said bool, err error) {
 	t := w.mv.tail
 	if t == nil {
 		return false, nil
@@ -116,7 +114,7 @@ func (w *writer) offerTail(ctx context.Context, op string) (said bool, err error
 	w.mv.tail = nil
 	defer t.buf.Release()
 	for {
-		n, err := w.offerNext(ctx, op, t.buf, t.data, t.crcs, true)
+		n, err := w.offerNext(ctx, op, t.buf, t.data, t.crcs, commit)
 		if err != nil || n == len(t.data) {
 			return err == nil, err
 		}
@@ -148,7 +146,7 @@ func (mv *moving) dropTail() {
 // both. Where an offer was refused the server ignores that commit: the cells are sent, and done is false.
 func (w *writer) commitMoved(ctx context.Context, op string) (ack shard.Ack, done bool, err error) {
 	mv := w.mv
-	said, err := w.offerTail(ctx, op)
+	said, err := w.offerTail(ctx, op, true)
 	if err != nil || mv.inline {
 		return ack, false, err
 	}
@@ -177,7 +175,7 @@ func (w *writer) commitMoved(ctx context.Context, op string) (ack shard.Ack, don
 		case <-w.ctx.Done():
 			return ack, false, w.fail(oerr.Errorf(op, oerr.KindOf(w.ctx.Err()), "%s: %w", w.p.who, w.ctx.Err()))
 		}
-		if e.err != nil {
+		if e = e.to(kindCommit); e.err != nil {
 			return ack, false, w.finish(ctx, op, e.err)
 		}
 		if mv.pending() { // an acknowledgement of what was not pulled
@@ -195,9 +193,9 @@ func (w *writer) committed() {
 	} else {
 		w.p.discard(w.l)
 	}
-	w.l, w.ended = nil, true
+	w.l = nil
 	w.mv.end()
-	w.p.c.n.bytesWritten.Add(w.spec.Length)
+	w.succeed()
 }
 
 // allRefused reports whether an offer was refused and none is open any more.

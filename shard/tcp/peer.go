@@ -23,6 +23,7 @@ type peer struct {
 	dials  chan struct{} // one element per running dial
 	freed  chan struct{} // tells those in queueDial that a connection has become idle
 	wallet *wallet
+	leases leases
 
 	smallSlots   chan struct{} // one element per open small read
 	smallReserve chan struct{} // the same, for those that found smallSlots full

@@ -110,8 +110,13 @@ func (c *serverConn) writeDeadline() {
 func (c *serverConn) operation(h header) error {
 	c.watch.Reset(watchAfter)
 	defer c.watch.Stop()
-	if h.kind == kindCreate {
+	switch h.kind {
+	case kindCreate:
 		return c.write(h)
+	case kindResume:
+		return c.resume()
+	case kindRenew:
+		return c.renew()
 	}
 	ctx, cancel := c.context(c.ctx, h)
 	defer cancel()

@@ -5,16 +5,16 @@ import (
 	"fmt"
 	"io"
 	"sync/atomic"
+	"time"
 
 	"objstore/shard"
 )
 
 // incoming is one shard being received.
 type incoming struct {
+	storeWriter
 	c      *serverConn
-	ctx    context.Context
-	spec   shard.Spec
-	w      shard.Writer
+	unbind func() bool // ends the tie of ctx to the connection
 	buf    *shard.Buf  // of a small shard: all of it, so that nothing waits for a second buffer while it holds one
 	done   uint64      // bytes received
 	failed atomic.Bool // answered with an error; the rest is read and dropped
@@ -22,33 +22,65 @@ type incoming struct {
 	pulls    *pulling // nil before the first offer
 	transfer uint64   // offers taken
 	claimed  uint64   // bytes received or offered
+
+	entry  *pausedWriter // nil before the first pause
+	parked bool          // the writer has gone back to the table
 }
 
 // write receives one shard. The client gets exactly one answer: an error as soon as there is one, else the
-// acknowledgement. After an error what the client had already sent is read and dropped up to its commit.
-func (c *serverConn) write(h header) (err error) {
+// acknowledgement. After an error what the client had already sent is read and dropped up to its commit or pause.
+func (c *serverConn) write(h header) error {
 	spec, err := parseMeta(c.l.meta, (*dec).spec)
 	if err != nil {
 		return err
 	}
 	c.s.n.writes.Add(1)
-	ctx, cancel := c.context(c.ctx, h)
-	defer cancel()
-	in := &incoming{c: c, ctx: ctx, spec: spec}
-	defer func() {
-		if in.pulls != nil {
-			in.pulls.close()
-		}
-		if in.w != nil {
-			in.w.Abort(err) // no-op after Commit
-		}
-		if in.buf != nil {
-			in.buf.Release()
-		}
-	}()
-	if in.w, err = c.s.ep.Create(ctx, spec); err != nil {
+	in := &incoming{c: c}
+	in.spec = spec
+	life := maxDeadline
+	if h.deadline != 0 {
+		life = time.Duration(h.deadline) * time.Millisecond
+	}
+	in.ctx, in.kill = context.WithTimeout(context.Background(), life) // a pause unties it from the connection
+	in.unbind = context.AfterFunc(c.ctx, in.kill)
+	if in.w, err = c.s.ep.Create(in.ctx, spec); err != nil {
 		in.w = nil
-		if err := in.refuse(err); err != nil {
+	}
+	return in.receive(err)
+}
+
+// close ends the write on this connection and, unless it has paused, its writer.
+func (in *incoming) close(cause error) {
+	if in.pulls != nil {
+		in.pulls.close()
+	}
+	in.releaseBuffer()
+	if in.parked {
+		return
+	}
+	if in.w != nil {
+		in.w.Abort(cause) // no-op after Commit
+	}
+	if in.entry != nil {
+		in.c.s.paused.remove(in.entry)
+	}
+	in.unbind()
+	in.kill()
+}
+
+func (in *incoming) releaseBuffer() {
+	if in.buf != nil {
+		in.buf.Release()
+		in.buf = nil
+	}
+}
+
+// receive reads the frames of a write up to its commit or pause. refusal is why it has no writer.
+func (in *incoming) receive(refusal error) (err error) {
+	c := in.c
+	defer func() { in.close(err) }()
+	if refusal != nil {
+		if err := in.refuse(refusal); err != nil {
 			return err
 		}
 	}
@@ -82,6 +114,8 @@ func (c *serverConn) write(h header) (err error) {
 			if done, err := in.commit(h); done || err != nil {
 				return err
 			}
+		case kindPause:
+			return in.pause(h)
 		case kindAbort:
 			return nil
 		default:

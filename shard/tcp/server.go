@@ -1,12 +1,14 @@
 package tcp
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
 	"net"
 	"time"
 
+	"objstore/internal/fair"
 	"objstore/internal/oerr"
 	"objstore/internal/wire"
 	"objstore/shard"
@@ -28,6 +30,8 @@ type ServerConfig struct {
 	Idle       time.Duration
 	StreamIdle time.Duration
 	FrameLimit time.Duration
+	PauseLease time.Duration // a paused writer is dropped after this long without a renewal
+	MaxPaused  int           // writers that have paused; one node may have three quarters of them
 	// Refused is told, when set, of each connection closed because of what was read from it.
 	Refused func(reason string, remote net.Addr, err error)
 }
@@ -42,6 +46,7 @@ type Server struct {
 	smallDrives driveSlots
 	pulled      sharedPool // pool, for cells that are pulled
 	offered     sharedPool // cfg.Offers
+	paused      pausedTable
 
 	abortWatchAfter time.Duration // watchAfter, except in tests
 }
@@ -63,12 +68,20 @@ func NewServer(ep shard.Endpoint, pool *shard.Pool, cfg ServerConfig) (*Server, 
 	def(&cfg.Idle, DefaultServerIdle)
 	def(&cfg.StreamIdle, DefaultStreamIdle)
 	def(&cfg.FrameLimit, DefaultFrameLimit)
-	return &Server{ep: ep, pool: pool, cfg: cfg, abortWatchAfter: watchAfter,
-		pulled: newSharedPool(pool), offered: newSharedPool(cfg.Offers)}, nil
+	def(&cfg.PauseLease, DefaultPauseLease)
+	s := &Server{ep: ep, pool: pool, cfg: cfg, abortWatchAfter: watchAfter,
+		pulled: newSharedPool(pool), offered: newSharedPool(cfg.Offers)}
+	s.paused.room, s.paused.lease = fair.New(int64(cmp.Or(cfg.MaxPaused, DefaultMaxPaused))), cfg.PauseLease
+	s.paused.mu.writers = map[pausedKey]*pausedWriter{}
+	return s, nil
 }
 
 // Metrics returns a snapshot.
-func (s *Server) Metrics() Metrics { return s.n.snapshot() }
+func (s *Server) Metrics() Metrics {
+	m := s.n.snapshot()
+	m.Paused = s.paused.room.Used()
+	return m
+}
 
 // ServeConn serves a TLS connection of a member (wire.Server.HandleConn, wire.ALPNShard) until it ends or ctx does.
 func (s *Server) ServeConn(ctx context.Context, c net.Conn, p wire.Peer) {

@@ -110,6 +110,7 @@ func start(t testing.TB, ep shard.Endpoint, o options) *node {
 		n.client.Close()
 		n.rpc.Close()
 		n.wire.Close()
+		n.server.Close()
 		if err := <-served; err != nil {
 			t.Errorf("Serve: %v", err)
 		}

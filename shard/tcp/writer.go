@@ -7,6 +7,7 @@ import (
 	"net"
 	"time"
 
+	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/shard"
 )
@@ -32,6 +33,10 @@ type writer struct {
 	answer chan ending // a streaming writer's answer, read by a goroutine; nil for a held one
 	err    error       // why it ended; set once
 	ended  bool
+
+	pausedAt uint64           // bytes appended before the last pause; 0: the server has no paused writer
+	id       ident.ID         // names it there
+	unlease  func(abort bool) // nil before the first pause frame
 }
 
 // piece is one held frame: meta[from:to], then data.
@@ -42,8 +47,9 @@ type piece struct {
 
 // ending is the server's one answer to a write.
 type ending struct {
-	ack shard.Ack
-	err error // farError, or the connection failed
+	ack    shard.Ack
+	paused bool  // it answers a pause, and acknowledges nothing
+	err    error // farError, or the connection failed
 }
 
 // Create implements shard.Endpoint. Its errors, other than a bad spec, show in Append or Commit.
@@ -155,7 +161,7 @@ func (w *writer) connect(ctx context.Context) (first bool, err error) {
 	return true, nil
 }
 
-// flush sends what is held, with the create frame in front the first time.
+// flush sends what is held, with the create or resume frame in front on a new connection.
 func (w *writer) flush(ctx context.Context, op string) error {
 	if err := w.early(ctx, op); err != nil {
 		return err
@@ -172,7 +178,7 @@ func (w *writer) flush(ctx context.Context, op string) error {
 	if !first {
 		l.conn.SetReadDeadline(time.Time{}) // the answer comes when it comes; only Commit waits for it
 	}
-	err = w.write(ctx, first, false)
+	err = w.write(ctx, first, 0)
 	if !stop() && err == nil {
 		err = context.Cause(ctx)
 	}
@@ -187,47 +193,60 @@ func (w *writer) flush(ctx context.Context, op string) error {
 	return nil
 }
 
-// write sends what is held; nothing else writes in between.
-func (w *writer) write(ctx context.Context, create, commit bool) error {
+// write sends what is held; nothing else writes in between. last is kindCommit, kindPause or 0.
+func (w *writer) write(ctx context.Context, first bool, last byte) error {
 	if w.mv != nil {
 		w.mv.send.Lock()
 		defer w.mv.send.Unlock()
 	}
-	return w.l.write(w.frames(ctx, create, commit))
+	return w.l.write(w.frames(ctx, first, last))
 }
 
 // frames gathers what is to be written. The slices lie in l.out, w.meta and the caller's buffers.
-func (w *writer) frames(ctx context.Context, create, commit bool) net.Buffers {
+func (w *writer) frames(ctx context.Context, first bool, last byte) net.Buffers {
 	l := w.l
 	l.out, l.iov = l.out[:0], l.iov[:0]
-	split := 0
-	if create {
-		l.out = appendSpec(openFrame(l.out), &w.spec)
-		ms := remaining(w.ctx, maxDeadline)
-		if commit { // one deadline for all of it
-			ms = min(ms, remaining(ctx, w.p.c.cfg.OpTimeout))
+	whole := first && last == kindCommit && w.pausedAt == 0
+	if first {
+		life := remaining(w.ctx, maxDeadline)
+		if whole { // one deadline for all of it
+			life = min(life, remaining(ctx, w.p.c.cfg.OpTimeout))
 		}
-		sealFrame(l.out, 0, kindCreate, ms, 0)
-		split = len(l.out)
+		w.opening(life)
 	}
-	if commit {
+	split := len(l.out)
+	if last != 0 {
 		var ms uint32
-		if !create {
+		if !whole {
 			ms = remaining(ctx, w.p.c.cfg.OpTimeout)
 		}
-		l.out = openFrame(l.out)
-		sealFrame(l.out, split, kindCommit, ms, 0)
+		if l.out = openFrame(l.out); last == kindPause {
+			l.out = append(l.out, w.id[:]...)
+		}
+		sealFrame(l.out, split, last, ms, 0)
 	}
-	if create {
+	if first {
 		l.iov = append(l.iov, l.out[:split])
 	}
 	for _, x := range w.held {
 		l.iov = append(l.iov, w.meta[x.from:x.to], x.data)
 	}
-	if commit {
+	if last != 0 {
 		l.iov = append(l.iov, l.out[split:])
 	}
 	return l.iov
+}
+
+// opening puts the writer's first frame on a connection into l.out, which is empty.
+func (w *writer) opening(lifeMS uint32) {
+	l := w.l
+	if w.pausedAt > 0 {
+		l.out = appendResumption(openFrame(l.out), &resumption{w.spec, w.id, w.pausedAt})
+		sealFrame(l.out, 0, kindResume, 0, 0)
+		return
+	}
+	l.out = appendSpec(openFrame(l.out), &w.spec)
+	sealFrame(l.out, 0, kindCreate, lifeMS, 0)
 }
 
 // listen reads the answer while the writer is still sending: a drive that is full says so at once.
@@ -244,11 +263,33 @@ func (w *writer) listen() {
 }
 
 func readEnding(l *link) ending {
-	if _, err := answer(l, kindAck); err != nil {
-		return ending{err: err}
+	h, err := l.next()
+	if err != nil {
+		return ending{err: unexpected(err)}
 	}
-	a, err := parseMeta(l.meta, (*dec).ack)
-	return ending{a, err}
+	return parseEnding(h.kind, l.meta)
+}
+
+func parseEnding(kind byte, meta []byte) (e ending) {
+	switch kind {
+	case kindAck:
+		e.ack, e.err = parseMeta(meta, (*dec).ack)
+	case kindOK:
+		e.paused = true
+	case kindError:
+		e.err = &farError{remoteError(meta)}
+	default:
+		e.err = fmt.Errorf("%w: read kind %d inside a write", errFrame, kind)
+	}
+	return e
+}
+
+// to returns e as the answer to a commit or a pause. Neither's answer passes for the other's.
+func (e ending) to(kind byte) ending {
+	if e.err == nil && e.paused != (kind == kindPause) {
+		return ending{err: fmt.Errorf("%w: the wrong answer to kind %d", errFrame, kind)}
+	}
+	return e
 }
 
 // Commit implements shard.Writer.
@@ -265,18 +306,39 @@ func (w *writer) Commit(ctx context.Context) (shard.Ack, error) {
 	if err := w.early(ctx, op); err != nil {
 		return shard.Ack{}, err
 	}
-	if w.mv != nil && !w.mv.inline {
+	if w.mv != nil && !w.mv.inline && w.pausedAt < w.done {
 		if ack, done, err := w.commitMoved(ctx, op); done || err != nil {
 			return ack, err
 		}
 	}
+	ack, err := w.conclude(ctx, op, kindCommit)
+	if err == nil {
+		w.succeed()
+	}
+	return ack, err
+}
+
+// succeed ends the writer after its acknowledgement.
+func (w *writer) succeed() {
+	w.ended = true
+	w.p.c.n.bytesWritten.Add(w.spec.Length)
+	if w.unlease != nil {
+		w.unlease(false)
+	}
+}
+
+// conclude sends what is held and a commit or a pause, takes the answer, and gives the connection back.
+func (w *writer) conclude(ctx context.Context, op string, kind byte) (shard.Ack, error) {
 	first, err := w.connect(ctx)
 	if err != nil {
 		return shard.Ack{}, err
 	}
+	if kind == kindPause {
+		w.lease()
+	}
 	l := w.l
 	stop := l.begin(ctx, w.p.c.cfg.OpTimeout)
-	err = w.write(ctx, first, true)
+	err = w.write(ctx, first, kind)
 	w.release()
 	if err != nil {
 		stop()
@@ -289,6 +351,7 @@ func (w *writer) Commit(ctx context.Context) (shard.Ack, error) {
 		e = <-w.answer // ends by the deadline that begin has set
 		w.answer = nil
 	}
+	e = e.to(kind)
 	uncut := stop()
 	var far *farError
 	if e.err != nil && !errors.As(e.err, &far) {
@@ -303,8 +366,6 @@ func (w *writer) Commit(ctx context.Context) (shard.Ack, error) {
 	if far != nil {
 		return shard.Ack{}, w.fail(far.err)
 	}
-	w.ended = true
-	w.p.c.n.bytesWritten.Add(w.spec.Length)
 	return e.ack, nil
 }
 
@@ -360,6 +421,9 @@ func (w *writer) end(err error) {
 		l := w.l
 		w.l = nil
 		w.part(l)
+	}
+	if w.unlease != nil {
+		w.unlease(true)
 	}
 }
 

@@ -194,6 +194,8 @@ type inPoolWriter struct {
 	pool *shard.Pool
 }
 
+func (w *inPoolWriter) Pause(ctx context.Context) error { return shard.Pause(ctx, w.Writer) }
+
 func (w *inPoolWriter) Append(ctx context.Context, buf *shard.Buf, data []byte, crcs []uint32) error {
 	if len(data) == 0 {
 		return w.Writer.Append(ctx, buf, data, crcs)

@@ -52,7 +52,8 @@ func OpenShards(clusterID ident.ID, s *config.Settings, drives int) (Shards, err
 	st, err := store.Open(store.Config{Cluster: clusterID, OnFence: func(ident.Drive, error) { retry.Signal(fenced) },
 		BufferedReads: !s.DirectReads,
 		Limits: store.Limits{ReadWorkers: s.DriveWorkers, WriteWorkers: (s.DriveWorkers + 1) / 2, FenceAfter: s.DriveStuckTimeout,
-			CloseWithin: storeCloseTimeout, IndexCacheBytes: indexCacheBytes(s, drives), OpenFiles: openShardFiles(drives)}})
+			CloseWithin: storeCloseTimeout, IndexCacheBytes: indexCacheBytes(s, drives), OpenFiles: openShardFiles(drives),
+			MaxPaused: max(openShardFiles(drives), minPausedWriters)}})
 	return Shards{st, fenced, drives}, err
 }
 

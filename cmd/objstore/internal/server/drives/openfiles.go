@@ -10,6 +10,9 @@ const (
 	maxOpenShards  = 8192
 )
 
+// A drive may have as many paused writers, each with an open file, as it may cache descriptors.
+const minPausedWriters = 1024
+
 // openShardFiles returns how many descriptors each of so many drives may cache.
 func openShardFiles(drives int) int {
 	var limit unix.Rlimit

@@ -9,6 +9,7 @@ import (
 	"objstore/internal/ident"
 	"objstore/internal/meter"
 	"objstore/shard"
+	"objstore/shard/shardtest"
 )
 
 // threeNodes has a local node, one that is reached by TCP, and one whose reads fall back from RDMA after a quarter.
@@ -78,5 +79,22 @@ func BenchmarkDialer(b *testing.B) {
 				_, _ = shard.Counted(ep, transport, func(string, int, time.Duration) {}).Read(b.Context(), shard.ReadRequest{}, nil)
 			}
 		})
+	}
+}
+
+// shard.Pause does nothing for a wrapper that has lost the method, so only its effect can tell.
+func TestAPausePassesThroughTheMeter(t *testing.T) {
+	nodes := shardtest.NewCluster(2)
+	nodes.Local = 1
+	for _, node := range []ident.Node{1, 2} {
+		ep, transport := Dialer{nodes, new(meter.Meter)}.Endpoint(node, shard.BlockSize)
+		ep = shard.Counted(ep, transport, func(string, int, time.Duration) {})
+		w, err := ep.Create(t.Context(), shard.Spec{Ref: shard.Ref{Drive: ident.Drive(node), Incarnation: 1}, Length: shard.BlockSize})
+		if err == nil {
+			err = shard.Pause(t.Context(), w)
+		}
+		if err != nil || nodes.ActiveWriters() != 0 {
+			t.Errorf("%s: %d writers are active after a pause (error %v)", transport, nodes.ActiveWriters(), err)
+		}
 	}
 }

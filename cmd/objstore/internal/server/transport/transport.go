@@ -46,6 +46,7 @@ type Transport struct {
 	paths    *wire.Paths
 	ports    portStates
 	shards   *tcp.Client
+	served   *tcp.Server
 	scratch  *speed.Endpoint
 	dialer   *dialer
 	pools    map[string]*shard.Pool // read-only after New
@@ -115,6 +116,9 @@ func (t *Transport) Close() error {
 			errs = append(errs, t.server.Close())
 		}
 		t.running.Wait()
+		if t.served != nil {
+			t.served.Close()
+		}
 		if t.client != nil {
 			errs = append(errs, t.client.Close())
 		}
@@ -170,6 +174,7 @@ func (t *Transport) openShards() error {
 	if err != nil {
 		return err
 	}
+	t.served = srv
 	t.server.HandleConn(pki.ProtoShard, srv.ServeConn)
 	t.server.Handle(wire.MethodShardRead, wire.RoleNode, srv.ServeSmallRead)
 	if !t.cfg.Settings.ShardTLS {

@@ -1,0 +1,118 @@
+package tcp
+
+import (
+	"context"
+	"io"
+	"net"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"objstore/internal/ident"
+	"objstore/internal/oerr"
+	"objstore/internal/wire"
+	"objstore/shard"
+	"objstore/shard/shardtest"
+)
+
+// piped returns node 2 as seen by a client that cannot dial, and has one connection to serve.
+func piped(t *testing.T, serve func(net.Conn)) *peer {
+	c, err := NewClient(Config{Resolve: func(ident.Node) (string, bool) { return "", false }, Caller: (*wire.Client)(nil)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	near, far := net.Pipe()
+	var wg sync.WaitGroup
+	wg.Go(func() { serve(far) })
+	t.Cleanup(func() {
+		c.Close()
+		wg.Wait()
+	})
+	c.peer(2).park(newLink(near))
+	return c.peer(2)
+}
+
+// appended returns a writer that has been given its whole shard.
+func appended(t *testing.T, p *peer, index uint8) *writer {
+	s, data := someSpec(), make([]byte, shard.BlockSize)
+	s.Index = index
+	w, err := p.create(context.Background(), s)
+	if err == nil {
+		err = w.Append(t.Context(), nil, data, shard.AppendCRCs(nil, s.Blob, s.Index, 0, data))
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	return w
+}
+
+func TestAPausedWriterLivesAsLongAsItsNodeRenewsIt(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m, pool := shardtest.NewMem(3), shard.NewPool(2<<20)
+		defer pool.Close()
+		srv, err := NewServer(m, pool, ServerConfig{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		p := piped(t, func(c net.Conn) { srv.ServeConn(context.Background(), c, wire.Peer{Node: 1}) })
+		kept, lost, orphan := appended(t, p, 0), appended(t, p, 1), appended(t, p, 2)
+		for _, w := range []*writer{kept, lost, orphan} {
+			if err := w.Pause(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+		}
+		after := func(d time.Duration, want int) {
+			t.Helper()
+			time.Sleep(d)
+			synctest.Wait()
+			if m.Writers() != want {
+				t.Fatalf("%d writers after %v, expected %d", m.Writers(), d, want)
+			}
+		}
+		after(time.Hour, 3)
+		p.endLease(lost.id, false) // as if its abort were lost
+		after(DefaultPauseLease-DefaultRenewEvery, 3)
+		after(DefaultRenewEvery, 2)
+		if _, err := kept.Commit(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		p.c.Close() // the gateway dies
+		after(DefaultPauseLease, 0)
+	})
+}
+
+// An older server closes the connection at a pause frame, whose kind it does not know.
+func TestOnlyItsOwnAnswerCompletesAPauseOrACommit(t *testing.T) {
+	for name, c := range map[string]struct {
+		last   byte
+		answer []byte
+	}{
+		"an older server":    {kindPause, nil},
+		"an ack for a pause": {kindPause, EncodeAck(shard.Ack{})},
+		"an ok for a commit": {kindCommit, sealed(kindOK, 0, nil)},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := appended(t, piped(t, func(conn net.Conn) {
+				defer conn.Close()
+				for l := newLink(conn); ; {
+					h, err := l.next()
+					if err != nil || h.kind == c.last {
+						conn.Write(c.answer)
+						return
+					}
+					io.CopyN(io.Discard, l.br, int64(h.data))
+				}
+			}), 0)
+			var err error
+			if c.last == kindPause {
+				err = w.Pause(t.Context())
+			} else {
+				_, err = w.Commit(t.Context())
+			}
+			if !oerr.Is(err, oerr.Unavailable) || !w.ended {
+				t.Errorf("got %v, expected the writer to end with Unavailable", err)
+			}
+		})
+	}
+}
