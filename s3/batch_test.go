@@ -75,7 +75,7 @@ func TestAnUnknownEntryIsNeitherAbsentNorDenied(t *testing.T) {
 
 func TestABatchThatFailsMidwayNeverLooksComplete(t *testing.T) {
 	s := startTeam(t)
-	s.expect(s.root, "(200)", "PUT /bucket/key", strings.Repeat("x", batchBufferBytes))
+	s.expect(s.root, "(200)", "PUT /bucket/key", strings.Repeat("x", 256<<10))
 	for _, failure := range []error{oerr.E("test", oerr.Corrupt, nil), nil} {
 		for written := range 2 {
 			s.alterBatches(func(b *object.Batch) {

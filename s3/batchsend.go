@@ -1,23 +1,15 @@
 package s3
 
 import (
-	"bufio"
 	"context"
 	"errors"
+	"io"
 	"net/http"
-	"sync"
 
 	"objstore/internal/batchget"
-	"objstore/object"
-	"objstore/s3/apierr"
 	"objstore/s3/rdma"
 	"objstore/shard"
 )
-
-// batchBufferBytes is how many bytes of small bodies share one write to the connection.
-const batchBufferBytes = 256 << 10
-
-var batchBuffers = sync.Pool{New: func() any { return bufio.NewWriterSize(nil, batchBufferBytes) }}
 
 // respond lays the bodies out, and sends them and the manifest.
 func (b *batch) respond() (err error) {
@@ -93,39 +85,17 @@ func (b *batch) destinations() []shard.Destination {
 	return list
 }
 
-// sendHTTP sends the manifest and the bodies. An error aborts the connection, unless everything so
-// far is still in the buffer.
+// sendHTTP sends the manifest and the bodies. An error after the first byte of a body aborts the
+// connection.
 func (b *batch) sendHTTP(manifest []byte) error {
 	q, framed := b.q, batchget.Frame(manifest)
 	if b.total == 0 {
 		q.send(http.StatusOK, batchget.ContentTypeBodies, framed)
 		return nil
 	}
-	length := int64(len(framed)) + b.total
 	q.w.set("Content-Type", batchget.ContentTypeBodies)
-	q.w.set("Content-Length", itoa(length))
-
-	body := &bodyWriter{q.w, http.StatusOK, q.h.data}
-	buffer := batchBuffers.Get().(*bufio.Writer)
-	buffer.Reset(body)
-	defer func() {
-		buffer.Reset(nil)
-		batchBuffers.Put(buffer)
-	}()
-	if _, err := buffer.Write(framed); err != nil {
-		return err
-	}
-	if err := b.opened.WriteRanges(q.ctx(), bufferedBody{buffer, body}, b.ranges); err != nil {
-		return err
-	}
-	if written := q.w.bytes + int64(buffer.Buffered()); written != length {
-		return apierr.Errorf(apierr.InternalError, "the engine wrote %d of %d bytes", written, length)
-	}
-	return buffer.Flush()
-}
-
-// bufferedBody lets the engine interrupt a write that is blocked behind the buffer.
-type bufferedBody struct {
-	*bufio.Writer
-	object.Interrupter
+	q.w.set("Content-Length", itoa(int64(len(framed))+b.total))
+	return q.sendDownload(http.StatusOK, framed, b.total, func(w io.Writer) error {
+		return b.opened.WriteRanges(q.ctx(), w, b.ranges)
+	})
 }

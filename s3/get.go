@@ -2,6 +2,7 @@ package s3
 
 import (
 	"errors"
+	"io"
 	"net/http"
 	"strings"
 
@@ -143,12 +144,7 @@ func (q *request) sendBody(obj *object.Object, s span, status int, body bool) er
 		q.w.WriteHeader(status)
 		return nil
 	}
-	before := q.w.bytes
-	err := obj.WriteRange(q.ctx(), &bodyWriter{q.w, status, q.h.data}, s.off, s.n)
-	if err == nil && q.w.bytes-before != s.n {
-		err = apierr.Errorf(apierr.InternalError, "the engine wrote %d of %d bytes", q.w.bytes-before, s.n)
-	}
-	return err
+	return q.sendDownload(status, nil, s.n, func(w io.Writer) error { return obj.WriteRange(q.ctx(), w, s.off, s.n) })
 }
 
 // lastModified is a time as CopyObject's answer shows it.

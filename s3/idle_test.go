@@ -199,4 +199,4 @@ func TestAnUploadThatStallsCanBeInterrupted(t *testing.T) {
 	})
 }
 
-var _ object.Interrupter = (*bodyWriter)(nil)
+var _ object.Interrupter = (*download)(nil)

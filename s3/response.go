@@ -1,15 +1,20 @@
 package s3
 
 import (
+	"cmp"
+	"context"
 	"errors"
 	"net/http"
 	"sync/atomic"
 	"time"
+
+	"objstore/internal/pace"
 )
 
-// responseWriter counts, and gives each stretch of writing a deadline: a client that takes nothing for the idle time
+// responseWriter counts, and limits the time of a response: a client that takes nothing for the idle time
 // loses its connection, and so does one that after the idle time has not kept up minRate. Only the time spent in writing
-// counts, not that in which the answer is being made.
+// counts, not that in which the answer is being made. On the node's own connections, a pace.Writer does that for all
+// but the shortest bodies (download.go). Otherwise each stretch of writing has a deadline.
 type responseWriter struct {
 	http.ResponseWriter
 	rc     *http.ResponseController
@@ -27,10 +32,13 @@ type responseWriter struct {
 	readExpired atomic.Bool
 
 	observer DataObserver // nil unless the body is object data
+
+	paced  pace.Writer     // without a Conn until beginPaced finds one
+	caller context.Context // whose share pays for its allowance
 }
 
 func newResponseWriter(w http.ResponseWriter, r *http.Request, idle time.Duration) *responseWriter {
-	rw := &responseWriter{ResponseWriter: w, rc: http.NewResponseController(w), r: r, idle: idle}
+	rw := &responseWriter{ResponseWriter: w, rc: http.NewResponseController(w), r: r, idle: idle, caller: r.Context()}
 	rw.arm(time.Now()) // an older request on this connection may have left a deadline that has passed
 	return rw
 }
@@ -42,7 +50,8 @@ func (w *responseWriter) arm(now time.Time) {
 	}
 	w.armed = now
 	fair := w.idle + time.Duration(w.bytes/minRate)*time.Second - w.spent
-	_ = w.rc.SetWriteDeadline(now.Add(min(w.idle, fair))) // a writer without deadlines (a test's recorder) does without
+	// The last write under this deadline must have the whole time too. A test's recorder does without deadlines.
+	_ = w.rc.SetWriteDeadline(now.Add(min(w.idle, fair) + w.idle/4))
 	if w.cut.Load() {
 		_ = w.rc.SetWriteDeadline(time.Unix(1, 0))
 	}
@@ -52,6 +61,9 @@ func (w *responseWriter) arm(now time.Time) {
 func (w *responseWriter) Interrupt() {
 	w.cut.Store(true)
 	_ = w.rc.SetWriteDeadline(time.Unix(1, 0))
+	if w.paced.Conn != nil {
+		_ = w.paced.Conn.Close() // the blocked Write reports it
+	}
 }
 
 func (w *responseWriter) WriteHeader(status int) {
@@ -64,47 +76,46 @@ func (w *responseWriter) Write(p []byte) (int, error) {
 	if w.status == 0 {
 		w.status = http.StatusOK
 	}
-	total, piece := 0, writePiece
-	if len(p) > piece {
-		piece = writeSize(w.r)
+	if !w.beginPaced(int64(len(p)), false) {
+		return w.writeBlocking(p)
 	}
+	n, err := w.paced.Offer(p, time.Time{})
+	return n, w.note(cmp.Or(err, w.paced.Finish()))
+}
+
+// writeBlocking writes pieces that a client at minRate takes within the idle time.
+func (w *responseWriter) writeBlocking(p []byte) (int, error) {
+	total, piece := 0, min(writePiece, minRate*max(1, int(w.idle.Seconds())))
 	for began := time.Now(); ; {
 		w.arm(began)
-		n, err := w.ResponseWriter.Write(p[:min(len(p), piece)])
+		n, err := w.pass(p[:min(len(p), piece)])
 		now := time.Now()
 		w.spent, began = w.spent+now.Sub(began), now
 		total += n
-		w.bytes += int64(n)
-		if w.observer != nil {
-			w.observer.ObserveSent(n)
-		}
-		// These two are mistakes of the handler.
-		if w.err == nil && !errors.Is(err, http.ErrContentLength) && !errors.Is(err, http.ErrBodyNotAllowed) {
-			w.err = err
-		}
 		if p = p[n:]; err != nil || len(p) == 0 {
-			return total, err
+			return total, w.note(err)
 		}
 	}
 }
 
-// bodyWriter sends the status with the first byte, so that a read that fails before it can still become an error.
-type bodyWriter struct {
-	w        *responseWriter
-	status   int
-	observer DataObserver // may be nil
-}
-
-func (b *bodyWriter) Write(p []byte) (int, error) {
-	if b.w.status == 0 {
-		b.w.WriteHeader(b.status)
+// pass hands bytes to net/http, and counts them.
+func (w *responseWriter) pass(p []byte) (int, error) {
+	n, err := w.ResponseWriter.Write(p)
+	w.bytes += int64(n)
+	if w.observer != nil {
+		w.observer.ObserveSent(n)
 	}
-	b.w.observer = b.observer
-	return b.w.Write(p)
+	return n, err
 }
 
-// Interrupt implements object.Interrupter.
-func (b *bodyWriter) Interrupt() { b.w.Interrupt() }
+// note records the connection's first error, and returns err.
+func (w *responseWriter) note(err error) error {
+	// These two are mistakes of the handler.
+	if w.err == nil && !errors.Is(err, http.ErrContentLength) && !errors.Is(err, http.ErrBodyNotAllowed) {
+		w.err = err
+	}
+	return err
+}
 
 // set sets a header whose name is canonical already.
 func (w *responseWriter) set(name, value string) { w.Header()[name] = []string{value} }

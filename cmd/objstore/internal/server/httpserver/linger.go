@@ -2,11 +2,16 @@ package httpserver
 
 import (
 	"context"
+	"errors"
 	"io"
 	"net"
+	"net/http"
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"objstore/internal/fair"
+	"objstore/internal/pace"
 )
 
 // Limits on the input that a closing connection discards.
@@ -21,19 +26,25 @@ type lingerListener struct {
 	net.Listener
 	open   context.Context // done once the listener is closed, so that lingering never delays a shutdown
 	cancel context.CancelFunc
+	unsent *fair.Pool // the budget of pace.Conn
 }
 
-func newLingerListener(l net.Listener) *lingerListener {
+func newLingerListener(l net.Listener, unsent *fair.Pool) *lingerListener {
 	open, cancel := context.WithCancel(context.Background())
-	return &lingerListener{l, open, cancel}
+	return &lingerListener{l, open, cancel, unsent}
 }
 
 func (l *lingerListener) Accept() (net.Conn, error) {
 	conn, err := l.Listener.Accept()
-	if tcp, ok := conn.(*net.TCPConn); ok {
-		return lingerConn{tcp, l.open}, err
+	tcp, ok := conn.(*net.TCPConn)
+	if !ok {
+		return conn, err
 	}
-	return conn, err
+	paced, err := pace.NewConn(tcp, l.unsent)
+	if err != nil {
+		return nil, errors.Join(err, tcp.Close())
+	}
+	return lingerConn{paced, l.open}, nil
 }
 
 func (l *lingerListener) Close() error {
@@ -42,7 +53,7 @@ func (l *lingerListener) Close() error {
 }
 
 type lingerConn struct {
-	*net.TCPConn
+	*pace.Conn
 	listening context.Context
 }
 
@@ -54,7 +65,7 @@ func (c lingerConn) Close() error {
 		defer stop()
 		_, _ = io.CopyN(io.Discard, c.TCPConn, lingerBytes) // the connection is closed however this ends
 	}
-	return c.TCPConn.Close()
+	return c.Conn.Close()
 }
 
 func (c lingerConn) hasUnreadInput() bool {
@@ -65,4 +76,15 @@ func (c lingerConn) hasUnreadInput() bool {
 	var unread int
 	controlErr := socket.Control(func(fd uintptr) { unread, err = unix.IoctlGetInt(int(fd), unix.SIOCINQ) })
 	return controlErr == nil && err == nil && unread > 0
+}
+
+// paceResponses lets the S3 handler find the pace.Conn of a request, also through the console.
+func paceResponses(srv *http.Server) {
+	outer := srv.ConnContext
+	srv.ConnContext = func(ctx context.Context, c net.Conn) context.Context {
+		if socket, ok := fairConnOf(c).Conn.(lingerConn); ok {
+			ctx = pace.NewContext(ctx, socket.Conn)
+		}
+		return outer(ctx, c)
+	}
 }

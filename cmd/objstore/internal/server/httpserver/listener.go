@@ -15,7 +15,6 @@ import (
 
 	"objstore/internal/fair"
 	"objstore/internal/newcomers"
-	"objstore/internal/wire"
 )
 
 // newConnGrace is how long a new connection is safe from eviction, so that a burst of healthy
@@ -77,7 +76,7 @@ func (l *fairListener) Accept() (net.Conn, error) {
 		abort(socket)
 		return nil, net.ErrClosed
 	}
-	c := &fairConn{BatchConn: wire.BatchConn{Conn: socket}, listener: l, accepted: time.Now(), places: 1}
+	c := &fairConn{Conn: socket, listener: l, accepted: time.Now(), places: 1}
 	address := newcomers.Origin(socket.RemoteAddr()).String()
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -137,16 +136,16 @@ func (l *fairListener) removeVictim() (victim *fairConn, wait time.Duration) {
 // abort closes a socket without lingering.
 func abort(socket net.Conn) {
 	if lingering, ok := socket.(lingerConn); ok {
-		socket = lingering.TCPConn
+		socket = lingering.Conn
 	}
 	_ = socket.Close() // there is nobody to tell
 }
 
 // fairConn is a connection of a fairListener.
 type fairConn struct {
-	wire.BatchConn // for gatherWrites
-	listener       *fairListener
-	accepted       time.Time
+	net.Conn
+	listener *fairListener
+	accepted time.Time
 
 	// Guarded by listener.mu.
 	owner      *connOwner

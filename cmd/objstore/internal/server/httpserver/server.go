@@ -16,6 +16,7 @@ import (
 	"objstore/cmd/objstore/internal/server/console"
 	"objstore/internal/audit"
 	"objstore/internal/config"
+	"objstore/internal/fair"
 	"objstore/internal/forwarded"
 	"objstore/internal/iam"
 	"objstore/object"
@@ -67,6 +68,7 @@ type Server struct {
 	proxies                   *forwarded.Proxies
 	s3Listener, adminListener net.Listener
 	s3Server, adminServer     *http.Server // nil until Start
+	unsent                    *fair.Pool   // bytes that responses on both ports may have waiting for fast clients
 	serving                   sync.WaitGroup
 }
 
@@ -132,11 +134,9 @@ func (s *Server) Start(d Deps) error {
 	if a, err = s.withConsole(&d, a, h); err != nil {
 		return err
 	}
+	s.unsent = fair.New(set.GetBufferBytes)
 	s3Conns := min(d.MaxFiles/s3FileShare, set.MaxS3Connections())
-	s.s3Server = s.serve(s.s3Listener, h, s3Conns, func(srv *http.Server) {
-		s3.ConfigureServer(srv)
-		gatherWrites(srv)
-	}, d.Fatal)
+	s.s3Server = s.serve(s.s3Listener, h, s3Conns, s3.ConfigureServer, d.Fatal)
 	s.adminServer = s.serve(s.adminListener, a, min(d.MaxFiles/adminFileShare, maxAdminConns), func(srv *http.Server) {
 		srv.ReadHeaderTimeout, srv.IdleTimeout = headerTimeout, keepAlive
 		srv.ReadTimeout, srv.WriteTimeout = adminTime, adminTime
@@ -172,7 +172,8 @@ func (s *Server) serve(l net.Listener, h http.Handler, connections int, limits f
 	srv := &http.Server{Handler: s.proxies.Handler(h), MaxHeaderBytes: s3.MaxHeaderBytes, ErrorLog: slog.NewLogLogger(s.cfg.Log.Handler(), slog.LevelDebug)}
 	limits(srv)
 	trackRequests(srv)
-	l = newFairListener(newLingerListener(l), connections, s.cfg.Log)
+	paceResponses(srv)
+	l = newFairListener(newLingerListener(l, s.unsent), connections, s.cfg.Log)
 	l = limitHeaders(srv, s.certificate.wrap(l))
 	s.serving.Go(func() {
 		if err := srv.Serve(l); !errors.Is(err, http.ErrServerClosed) {

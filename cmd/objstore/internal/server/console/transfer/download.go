@@ -61,6 +61,14 @@ func (a *attachment) Header() http.Header { return a.header }
 // Unwrap applies the S3 handler's limits for slow downloads to the browser's connection.
 func (a *attachment) Unwrap() http.ResponseWriter { return a.browser }
 
+// FlushError keeps a refusal from starting the browser's response.
+func (a *attachment) FlushError() error {
+	if !a.succeeded() {
+		return nil
+	}
+	return http.NewResponseController(a.browser).Flush()
+}
+
 func (a *attachment) WriteHeader(status int) {
 	if a.status = status; !a.succeeded() {
 		return
