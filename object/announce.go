@@ -4,6 +4,8 @@ import (
 	"slices"
 	"time"
 
+	"objstore/internal/blob"
+	"objstore/internal/blob/read"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/metadata"
@@ -27,7 +29,6 @@ type landing struct {
 }
 
 func (e *Engine) announce(bucket ident.ID, pg ident.PG, l metadata.Landing) {
-	e.d.OnEvent(Event{Kind: EventLanded, Blob: l.Blob, Index: l.Index, Drive: l.Drive})
 	select {
 	case e.land <- landing{bucket, pg, l}:
 	default:
@@ -84,18 +85,18 @@ type badShards struct {
 }
 
 // reportBad makes a repair row for a shard, once in a while.
-func (e *Engine) reportBad(src *source, t *target, err error) {
-	i := t.ref.Index
-	event := &Event{Kind: EventShardBad, Blob: src.blob.ID, Index: i, Drive: t.ref.Drive, Err: err}
+func (e *Engine) reportBad(src *read.Source, t *blob.Target, err error) {
+	i := t.Ref.Index
+	event := &Event{Kind: EventShardBad, Blob: src.Blob.ID, Index: i, Drive: t.Ref.Drive, Err: err}
 	if !oerr.Is(err, oerr.ShardMissing) {
 		e.d.OnEvent(*event)
 		event = nil
 	}
-	if !e.bad.seen.first(badKey{src.blob.ID, i}, time.Now()) {
+	if !e.bad.seen.first(badKey{src.Blob.ID, i}, time.Now()) {
 		return
 	}
 	select {
-	case e.bad.queue <- badShard{src.bucket, src.blob, metadata.Report{Key: src.key, Version: src.version, Blob: src.blob.ID, Index: i}, event}:
+	case e.bad.queue <- badShard{src.Bucket, src.Blob, metadata.Report{Key: src.Key, Version: src.Version, Blob: src.Blob.ID, Index: i}, event}:
 	default:
 	}
 }
@@ -126,4 +127,24 @@ func (e *Engine) reportLoop() {
 func (e *Engine) sameSpanByName(bucket, a, b string) bool {
 	bk := e.d.Cluster.View().Buckets[bucket]
 	return bk != nil && bk.SpanOf(a) == bk.SpanOf(b)
+}
+
+// dropMoved drops the missing shards of a batch that were looked for on an old map. Without a current map it drops all
+// missing shards.
+func (e *Engine) dropMoved(batch []badShard) []badShard {
+	if !slices.ContainsFunc(batch, func(b badShard) bool { return b.missing != nil }) {
+		return batch
+	}
+	v, err := e.sync(e.ctx)
+	return slices.DeleteFunc(batch, func(b badShard) bool {
+		if b.missing == nil {
+			return false
+		}
+		if err != nil || int(b.blob.PG) >= len(v.PGs) {
+			return true
+		}
+		pg := &v.PGs[b.blob.PG]
+		m := pg.Move(b.Index)
+		return pg.Drives[b.Index] != b.missing.Drive || m != nil && b.blob.Epoch < m.Epoch
+	})
 }

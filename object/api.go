@@ -28,12 +28,12 @@ type Body struct {
 	Digests []hash.Hash
 	Seal    func() (Sealed, error)
 	// Interrupt makes a blocked Read fail, soon; another goroutine calls it, at most once, to give up a client that holds
-	// memory, sends nothing and has others waiting. nil: no Read blocks for long.
+	// a slab, sends nothing and has others waiting. nil: no Read blocks for long.
 	Interrupt func()
 	// AdmitTimeout replaces Config.AdmitTimeout for this body, unless it is zero.
 	AdmitTimeout time.Duration
 	// Pulled says that this node fetches the body itself, by RDMA. Its client cannot stall it, so it is neither read before
-	// it has memory nor given up as slow.
+	// it has memory nor interrupted.
 	Pulled bool
 
 	lazy bool // reading takes memory of its own, so it must not begin before the put has its
@@ -68,7 +68,7 @@ type PutResult struct {
 type Object struct {
 	metadata.Version
 	// WriteRange writes body bytes [off, off+n) to w in order. Every byte was checked before it was written. After an
-	// error nothing may be concluded from what w got: the edge must abort the connection. w may be an Interrupter.
+	// error nothing may be concluded from what w got: the edge must abort the connection. w may be a PacedWriter.
 	WriteRange func(ctx context.Context, w io.Writer, off, n int64) error
 	Close      func()
 	// Unlock is nil unless the object is encrypted. It fetches the key or checks the customer's, and can add the checksums

@@ -10,6 +10,8 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"objstore/internal/blob"
+	"objstore/internal/fair"
 	"objstore/internal/format"
 	"objstore/internal/oerr"
 	"objstore/internal/readlease"
@@ -17,6 +19,8 @@ import (
 )
 
 const (
+	minLookupMemory = 56 << 20  // bytes, for all batches
+	maxBatchMemory  = 24 << 20  // bytes, for one
 	usualFootprint  = 2 << 10   // bytes admitted for each lookup, apart from an inline body
 	entryFootprint  = 1 << 10   // bytes for each entry's request and result, here and in the caller
 	writerFootprint = 256 << 10 // bytes for the caller's buffer of bodies
@@ -37,7 +41,8 @@ type batchLookup struct {
 	found   []metadata.LookupResult // of the first lookups
 	leases  []*readlease.Lease      // one for each lookup, if withBody
 	locked  map[int]*lockedVersion  // the encrypted ones among found
-	memory  *lease
+	memory  fair.Lease              // of Engine.lookups, or of Engine.waiting once parked
+	parked  bool
 	used    int64 // bytes of memory
 }
 
@@ -123,7 +128,7 @@ func (b *batchLookup) run(ctx context.Context) (err error) {
 		b.used += writerFootprint
 		each += metadata.MaxInline
 	}
-	if b.memory, err = e.admitBatch(ctx, b.used+each*int64(len(b.lookups))); err != nil {
+	if b.memory, err = blob.Await(ctx, e.lookups, b.used+each*int64(len(b.lookups)), e.cfg.AdmitTimeout); err != nil {
 		return err
 	}
 	if b.withBody {
@@ -145,7 +150,7 @@ func (b *batchLookup) run(ctx context.Context) (err error) {
 			return err
 		}
 	}
-	b.memory.resize(b.used)
+	b.memory.Shrink(b.used)
 	return nil
 }
 
@@ -214,17 +219,27 @@ func (b *batchLookup) keep(page []metadata.LookupResult) error {
 		return oerr.Errorf(op, oerr.InvalidArgument, "its ranges cover so many parts that their metadata exceeds %d MiB; "+
 			"split it into several batches", maxBatchMemory>>20)
 	}
-	if b.used > b.memory.weight && !b.memory.resize(b.used) {
+	if !b.memory.TryGrow(b.used) {
 		return oerr.Errorf(op, oerr.Busy, "no %d bytes of memory for the metadata of a batch", b.used)
 	}
 	return nil
+}
+
+// park leaves the memory for lookups to batches that can work. A batch whose client has stalled
+// cannot look its entries up again, because they may have changed.
+func (b *batchLookup) park(ctx context.Context) {
+	if b.parked {
+		return
+	}
+	if lease, ok := b.e.waiting.TryAcquire(fair.Of(ctx), b.used); ok {
+		b.memory.Release()
+		b.memory, b.parked = lease, true
+	}
 }
 
 func (b *batchLookup) close() {
 	for _, l := range b.leases {
 		l.Release()
 	}
-	if b.memory != nil {
-		b.memory.release()
-	}
+	b.memory.Release()
 }

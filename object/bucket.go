@@ -27,13 +27,7 @@ func (e *Engine) bucket(ctx context.Context, name string) (*cluster.Bucket, erro
 }
 
 func (e *Engine) sync(ctx context.Context) (*cluster.View, error) {
-	ctx, cancel := context.WithTimeout(ctx, e.cfg.MetadataTimeout)
-	defer cancel()
-	v, err := e.d.Cluster.Sync(ctx)
-	if err != nil {
-		return nil, oerr.Wrap("object.sync", err)
-	}
-	return v, nil
+	return e.drives.Sync(ctx)
 }
 
 // CreateBucket makes a bucket. BucketExists when there is one of this name, Unavailable while that one is being deleted.

@@ -6,84 +6,76 @@ import (
 	"iter"
 	"slices"
 
-	"objstore/internal/oerr"
+	"objstore/internal/blob"
+	"objstore/internal/blob/read"
 	"objstore/internal/sse"
-	"objstore/shard"
 )
 
 // plainBuffer is the most plaintext that goes to the client together, in bytes. Less costs more wake-ups,
 // and more does not stay in a core's cache.
 const plainBuffer = 1 << 20
 
-// decrypter turns the stored bytes that a reading fetches into the plaintext of its ranges.
+// decrypter turns the stored bytes that a download fetches into the plaintext of its ranges.
 //
 // Other readers share the windows, and late reads and reconstruction use their buffers. So windows keep
 // their ciphertext, and each segment is opened into a second buffer. The invariant: the client gets no
 // byte of a segment whose tag was not verified.
 type decrypter struct {
-	r      *reading
-	ranges []bodyRange // the plaintext that is left
+	download *read.Download
+	ranges   []bodyRange // the plaintext that is left
 
 	// The position in ranges[0].v.
 	part   int
 	partAt int64     // where the part begins, counted from the first one that the version lists
 	cipher *sse.Body // of the part; nil until seek
 
-	partial []byte     // the beginning of a segment that lies in several pieces
-	out     []byte     // plaintext that is not sent yet
-	dma     *shard.Buf // holds out, if the client's adapter reaches it
-	spare   []byte     // stands in for a buffer of the pool
+	partial []byte       // the beginning of a segment that lies in several pieces
+	out     []byte       // plaintext that is not sent yet
+	buf     *blob.Buffer // holds out, or is nil
+	spare   []byte       // stands in for a buffer of the pool
 }
 
 func (x bodyRange) inEncryptedBlobs() bool { return x.key != nil && !x.v.Inline }
 
-// decrypt prepares the reading to deliver plaintext ranges, and returns the stored ranges to fetch.
-func (r *reading) decrypt(ranges []bodyRange) []bodyRange {
-	if !slices.ContainsFunc(ranges, bodyRange.inEncryptedBlobs) {
-		return ranges
+// decrypt prepares a download to deliver plaintext ranges, and returns the stored ranges to fetch.
+func decrypt(download *read.Download, ranges []bodyRange) []bodyRange {
+	stored := slices.Clone(ranges)
+	if download.Filter = nil; slices.ContainsFunc(ranges, bodyRange.inEncryptedBlobs) {
+		download.Filter = (&decrypter{download: download, ranges: slices.Clone(ranges)}).send
 	}
-	r.decrypter = &decrypter{r: r, ranges: slices.Clone(ranges)}
 	for i, x := range ranges {
 		if x.inEncryptedBlobs() {
-			ranges[i].window = x.stored()
+			stored[i].off, stored[i].n = x.stored()
 		}
 	}
-	return ranges
+	return stored
 }
 
 // stored returns the whole segments that hold an encrypted range, in the offsets of partCursor.
-func (x bodyRange) stored() window {
+func (x bodyRange) stored() (off, n int64) {
 	at := x.v.Omitted.BytesBefore
-	w := window{off: at}
+	off = at
 	for i := 0; i < len(x.v.Parts) && at < x.off+x.n; i++ {
 		size := x.v.Parts[i].Size
 		if from, to := max(x.off-at, 0), min(x.off+x.n-at, size); from < to {
-			off, n := sse.StoredRange(size, from, to-from)
-			w = window{w.off + off, w.n + n}
+			partOff, partN := sse.StoredRange(size, from, to-from)
+			off, n = off+partOff, n+partN
 		} else {
-			w.off += sse.StoredSize(size)
+			off += sse.StoredSize(size)
 		}
 		at += size
 	}
-	return w
-}
-
-// sendWindow decrypts and sends the next window.
-func (d *decrypter) sendWindow(ctx context.Context, c *claim) error {
-	err := d.send(ctx, c.w.bytes(c.window), c.n)
-	if oerr.IsCorrupt(err) { // the cache must not outlast a repair
-		c.w.forget()
-	}
-	return err
+	return off, n
 }
 
 // send decrypts and sends the next n stored bytes.
 func (d *decrypter) send(ctx context.Context, pieces iter.Seq[[]byte], n int64) (err error) {
-	if l := d.borrow(ctx, n); l != nil {
-		defer l.release()
+	if d.buf = d.download.Borrow(ctx, int(min(max(n, sse.StoredSegment), plainBuffer))); d.buf != nil {
+		defer d.buf.Release()
+		d.out = d.buf.B[:0:d.buf.Size]
 	} else {
 		d.spare = slices.Grow(d.spare, sse.StoredSegment)
-		d.out, d.dma = d.spare, nil
+		d.out = d.spare
 	}
 	for p := range pieces {
 		for len(p) > 0 {
@@ -93,28 +85,6 @@ func (d *decrypter) send(ctx context.Context, pieces iter.Seq[[]byte], n int64) 
 		}
 	}
 	return d.flush()
-}
-
-// borrow points out at read memory, if there is plenty. It cannot wait, because the reading holds a window.
-func (d *decrypter) borrow(ctx context.Context, n int64) *lease {
-	gate := d.r.e.admit.read
-	if gate.scarce() || d.r.isSlow() {
-		return nil
-	}
-	l := gate.bulk.try(callerOf(ctx), poolClass(int(min(max(n, sse.StoredSegment), plainBuffer))))
-	if l == nil {
-		return nil
-	}
-	var err error
-	if l.buf, err = d.r.e.d.Pool.Get(ctx, int(l.weight)); err != nil {
-		l.release()
-		return nil
-	}
-	d.out, d.dma = l.buf.B[:0:l.weight], nil
-	if dma, ok := d.r.w.(shard.DMA); ok && dma.Reaches(l.buf) {
-		d.dma = l.buf
-	}
-	return l
 }
 
 // consume takes at most one segment from p, and returns the rest.
@@ -181,16 +151,10 @@ func (d *decrypter) advance(n int64) {
 	d.ranges = skipBytes(d.ranges, n)
 }
 
-func (d *decrypter) flush() (err error) {
-	switch {
-	case len(d.out) == 0:
-	case d.dma != nil:
-		if err = d.r.givenUp(); err == nil {
-			err = d.r.w.(shard.DMA).WriteFrom(d.dma, [][]byte{d.out})
-		}
-	default:
-		_, err = d.r.Write(d.out)
+func (d *decrypter) flush() error {
+	out := d.out
+	if d.out = d.out[:0]; len(out) == 0 {
+		return nil
 	}
-	d.out = d.out[:0]
-	return err
+	return d.download.Send(d.buf, slices.Values([][]byte{out}))
 }

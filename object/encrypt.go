@@ -1,14 +1,13 @@
 package object
 
 import (
-	"hash"
+	"io"
 	"slices"
-	"sync"
 
 	"objstore/internal/sse"
 )
 
-// encrypter fills the slabs of one blob with ciphertext.
+// encrypter fills the slabs of one blob with ciphertext. It implements write.Transform.
 //
 // Reading each segment to its final place would take a system call or work request for every 16 KiB.
 // A second buffer would double the memory. So the plaintext is read into the slab without gaps, but
@@ -21,62 +20,36 @@ import (
 // holds whole segments, so none lies in two slabs.
 type encrypter struct {
 	cipher  *sse.Body
-	sum     CRC // or nil
-	digests []hash.Hash
+	length  int64                   // of the plaintext
 	scratch [sse.StoredSegment]byte // for a segment that lies in several pieces
 }
 
-func newEncrypter(cipher *sse.Body, digests []hash.Hash) *encrypter {
-	x := &encrypter{cipher: cipher}
-	x.sum, x.digests = splitDigests(digests)
-	return x
-}
+func (x *encrypter) StoredLength() int64 { return sse.StoredSize(x.length) }
 
-// fill reads, hashes and encrypts the plaintext of a slab.
-func (x *encrypter) fill(s *slab, in *intake) error {
-	segments := (s.body + sse.StoredSegment - 1) / sse.StoredSegment
-	stored := pieceList(slices.Collect(s.pieces()))
+func (x *encrypter) Fill(off int64, pieces [][]byte, parity []byte, sum io.Writer, read func([][]byte, []byte) error) error {
+	size := 0
+	for _, p := range pieces {
+		size += len(p)
+	}
+	segments := (size + sse.StoredSegment - 1) / sse.StoredSegment
 	var spill []byte
-	if s.g.M > 0 && s.per >= sse.StoredSegment && segments > 2 {
-		spill = s.region(int(s.g.K))[:sse.StoredSegment]
+	if len(parity) >= sse.StoredSegment && segments > 2 {
+		spill = parity[:sse.StoredSegment]
 	}
-	plain := slices.Clone(stored)
-	plain.skip(int(segments)*sse.TagSize + len(spill))
-	inMain := len(plain) // pieces in s.buf
-	if spill != nil {
-		if plain = append(plain, spill); s.parity == nil {
-			inMain++
-		}
-	}
-	err := in.readPieces(s.buf, slices.Values(plain[:inMain]))
-	if err == nil && inMain < len(plain) {
-		err = in.readPieces(s.parity, slices.Values(plain[inMain:]))
-	}
-	if err != nil {
+	stored, plain := pieceList(pieces), pieceList(slices.Clone(pieces))
+	plain.skip(segments*sse.TagSize + len(spill))
+	if err := read(plain, spill); err != nil {
 		return err
 	}
-	x.digest(plain, s.body)
-	for i := range segments {
-		x.seal(&stored, &plain, s.bodyOff/sse.StoredSegment+i, spill == nil)
+	plain = append(plain, spill)
+	for i := range int64(segments) {
+		x.seal(&stored, &plain, off/sse.StoredSegment+i, spill == nil, sum)
 	}
 	return nil
 }
 
-// digest feeds plaintext to all hashes but the CRC, and waits for them.
-func (x *encrypter) digest(plain pieceList, size int64) {
-	var wg sync.WaitGroup
-	for i, h := range x.digests {
-		if i == len(x.digests)-1 || size <= inlineDigest {
-			digestPieces(h, slices.Values(plain))
-		} else {
-			wg.Go(func() { digestPieces(h, slices.Values(plain)) })
-		}
-	}
-	wg.Wait()
-}
-
 // seal moves one segment from the front of plain to the front of stored.
-func (x *encrypter) seal(stored, plain *pieceList, segment int64, overlap bool) {
+func (x *encrypter) seal(stored, plain *pieceList, segment int64, overlap bool, sum io.Writer) {
 	n := x.cipher.PlainLen(segment)
 	src := x.scratch[:n]
 	if overlap || len((*plain)[0]) < n {
@@ -88,9 +61,7 @@ func (x *encrypter) seal(stored, plain *pieceList, segment int64, overlap bool) 
 	if whole { // before the CRC, because the cipher is slow enough to hide the reads from memory
 		x.cipher.Seal(stored.next(n + sse.TagSize)[:0], src, segment)
 	}
-	if x.sum != nil {
-		x.sum.Write(src)
-	}
+	_, _ = sum.Write(src) // a hash cannot fail
 	if !whole {
 		stored.write(x.cipher.Seal(x.scratch[:0], src, segment))
 	}

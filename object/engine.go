@@ -5,11 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"objstore/cluster"
-	"objstore/erasure"
+	"objstore/internal/blob"
+	"objstore/internal/blob/read"
+	"objstore/internal/blob/write"
+	"objstore/internal/fair"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/internal/readlease"
@@ -43,15 +45,12 @@ type Config struct {
 	MetadataTimeout time.Duration // for each command or query, retries included; 12 s: the router gives up after 10
 	AdmitTimeout    time.Duration // wait for buffer memory before Busy; 30 s
 
-	// A body whose first 32 KiB take longer than HeadTime comes slowly, and shares memory with its like. So does one, while
-	// other puts wait, of which nothing comes for this long before it has filled a slab; 1 s.
-	HeadTime time.Duration
-	SlabTime time.Duration // so does one that takes longer to fill a slab while other puts wait; 5 s
+	HeadTime   time.Duration // an upload that fills its first narrow slab within this time may have ordinary ones; 250 ms
+	SlabTime   time.Duration // one that has such a slab and sends nothing for this long fails if others wait; 5 s
+	WindowTime time.Duration // what a PacedWriter has not taken of a window after this time is read again later; 1 s
 
-	WindowTime time.Duration // a client that takes longer to take a window in is slow, and shares memory with its like; 5 s
-
-	// MaxStreams limits concurrent puts of more than one slab. Each keeps its shards open, and so a connection to each of
-	// their nodes, for as long as its client sends. Zero or less leaves the limit to buffer memory.
+	// MaxStreams limits the puts of more than one slab that hold a connection to each of their nodes. Slow ones hold none
+	// while they wait for their clients. Zero or less leaves the limit to buffer memory.
 	MaxStreams int
 
 	// CacheBytes limits the read memory that keeps hot data between reads. With zero or less, nothing is kept
@@ -62,14 +61,7 @@ type Config struct {
 	KeyCacheTime time.Duration
 }
 
-const (
-	maxBackground = 64              // cleanups of failed puts that run at one time
-	suspectFor    = 2 * time.Second // a drive that failed or was slow is not asked first for this long
-	slabBytes     = 1 << 20         // bytes of each shard that travel together, at most one cell more
-	slabsPerPut   = 3               // slabs of one streamed put that exist at one time
-	inlineDigest  = 256 << 10       // bytes; larger bodies are hashed on goroutines of their own
-	minPool       = 32 << 20        // bytes
-)
+const minPool = 32 << 20 // bytes
 
 // withDefaults fills in what is zero.
 func (c Config) withDefaults() Config {
@@ -90,9 +82,9 @@ func (c Config) withDefaults() Config {
 	def(&c.ReadTimeout, max(5*time.Second, 2*c.HedgeMin))
 	def(&c.MetadataTimeout, 12*time.Second)
 	def(&c.AdmitTimeout, 30*time.Second)
-	def(&c.HeadTime, time.Second)
+	def(&c.HeadTime, 250*time.Millisecond)
 	def(&c.SlabTime, 5*time.Second)
-	def(&c.WindowTime, 5*time.Second)
+	def(&c.WindowTime, time.Second)
 	def(&c.KeyCacheTime, 5*time.Minute)
 	if c.LateCount == 0 {
 		c.LateCount = 256
@@ -145,7 +137,7 @@ type Deps struct {
 	Dialer  shard.Dialer
 	Buckets Buckets
 	// Pool is the engine's alone. Half of its budget is for puts, 5/16 for reads, 3/16 for rebuilding.
-	// A streamed put takes one to three stripes of n MiB each, rounded up to a power of two.
+	// Requests that wait for their clients may also hold half as much as that budget on the heap.
 	Pool *shard.Pool
 	KMS  sse.KMS // nil refuses SSE-S3 and SSE-KMS
 	// ViewConfirmed reports whether Cluster.View has every change that is older than age. If nil, it always has.
@@ -162,29 +154,20 @@ type Deps struct {
 type Engine struct {
 	cfg    Config
 	d      Deps
-	codecs erasure.Codecs
-	drives driveStats
-	hedges hedgeBudget
-	cache  *windowCache
-	flight registry
+	drives *blob.Drives
+	reader *read.Reader
+	writer *write.Writer
 	leases readlease.Table
-	admit  struct {
-		put, read *splitGate
-		rebuild   *gate
-		trial     *gate // for the beginnings of large bodies that wait for put's memory
-		lookup    *gate // for the metadata of open batches, which is on the heap
-	}
+
+	// Bytes of heap.
+	lookups *fair.Pool // for the metadata of open batches
+	waiting *fair.Pool // for requests that wait for their clients: inboxes, and stalled batches
 
 	keys     *expiring[bucketKeyRef, *unwrappedKey]
 	defaults *expiring[ident.ID, metadata.DefaultEncryption] // by bucket
 
-	heads sync.Pool // *[headBytes]byte: beginnings of bodies
-
-	put  atomic.Uint64 // puts of this process, for shard.WriterID
-	late lateBudget
 	land chan landing
 	bad  badShards
-	jobs chan struct{} // slots for cleanups
 
 	ctx    context.Context // of background work; ends at Close
 	cancel context.CancelFunc
@@ -222,14 +205,8 @@ func New(cfg Config, deps Deps) (*Engine, error) {
 	if deps.Alive == nil {
 		deps.Alive = func(ident.Node) bool { return true }
 	}
-	e := &Engine{cfg: cfg.withDefaults(), d: deps, land: make(chan landing, maxLandings), jobs: make(chan struct{}, maxBackground)}
-	budget := deps.Pool.Budget()
-	e.admit.trial, e.admit.put = divide(budget / 2)
-	e.admit.read, e.admit.rebuild = newSplitGate(budget/16*5), newGate(budget/16*3)
-	e.admit.lookup = newSharedGate(max(minLookupMemory, budget/8), lookupsHeldPerFree)
-	e.cache = newWindowCache(max(cfg.CacheBytes, 0), e.admit.read)
-	deps.Pool.LimitPins(e.admit.read.bulk.size / 4 * 3) // drives read only into windows of this share
-	e.late.max, e.late.maxBytes = e.cfg.LateCount, budget/4
+	e := &Engine{cfg: cfg.withDefaults(), d: deps, land: make(chan landing, maxLandings)}
+	e.newBlobLayer()
 	e.keys = newExpiring[bucketKeyRef, *unwrappedKey](e, e.cfg.KeyCacheTime)
 	e.defaults = newExpiring[ident.ID, metadata.DefaultEncryption](e, defaultTTL)
 	e.bad.queue = make(chan badShard, maxReports)
@@ -247,7 +224,7 @@ func (e *Engine) Close() {
 	e.mu.Unlock()
 	e.cancel()
 	e.wg.Wait()
-	e.cache.close()
+	e.reader.Close()
 }
 
 // background runs f on a goroutine that Close waits for; false when the engine is closed.
@@ -263,12 +240,6 @@ func (e *Engine) background(f func()) bool {
 		f()
 	}()
 	return true
-}
-
-// endpoint returns where a shard of this length on this node is read or written; its bytes are counted under op.
-func (e *Engine) endpoint(node ident.Node, length int64, op string) shard.Endpoint {
-	ep, transport := e.d.Dialer.Endpoint(node, uint64(length))
-	return shard.Counted(ep, transport, func(transport string, bytes int, took time.Duration) { e.d.CountShard(transport, op, bytes, took) })
 }
 
 // command proposes cmd by bucket name within the metadata deadline.

@@ -4,8 +4,6 @@ import (
 	"context"
 	"io"
 
-	"objstore/erasure"
-	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/metadata"
 )
@@ -53,9 +51,9 @@ func (e *Engine) open(ctx context.Context, bucket string, q *metadata.Query) (*O
 			return err
 		}
 		if p, ok := w.(Placer); ok {
-			return e.placeParts(ctx, p, bucket, v, off, n)
+			return e.reader.Place(ctx, p, e.extents(bucket, bodyRange{v: v, off: off, n: n}))
 		}
-		return e.writeParts(ctx, w, bucket, v, off, n)
+		return sender{e: e, bucket: bucket}.send(ctx, w, bodyRange{v: v, off: off, n: n})
 	}
 	return o, nil
 }
@@ -84,43 +82,4 @@ func checkRange(v *metadata.Version, withBody bool, off, n int64) error {
 		return oerr.Errorf(op, oerr.InvalidArgument, "object %q was opened without its body", v.Key)
 	}
 	return nil
-}
-
-// writeParts writes bytes [off, off+n) of an object that lives in blobs.
-func (e *Engine) writeParts(ctx context.Context, w io.Writer, bucket string, v *metadata.Version, off, n int64) error {
-	r := e.newReading(w)
-	r.parts = e.partsOf(bucket, v, off, n)
-	return r.run(ctx)
-}
-
-// source is a blob to read. It may be shared by reads of several windows, one after the other or at one time.
-type source struct {
-	bucket, key string
-	version     ident.ID
-	blob        *metadata.Blob
-	g           erasure.Geometry
-	codec       *erasure.Codec
-	targets     []target // as of its creation, without moves: reads use Engine.holders
-}
-
-func (e *Engine) newSource(ctx context.Context, bucket, key string, version ident.ID, blob *metadata.Blob) (*source, error) {
-	g, err := erasure.StoredGeometry(erasure.Profile{K: blob.K, M: blob.M}, blob.Size, blob.CellSize)
-	if err != nil {
-		return nil, oerr.E("object.read", oerr.Corrupt, err)
-	}
-	codec, err := e.codecs.Get(g.Profile)
-	if err != nil {
-		return nil, oerr.E("object.read", oerr.Internal, err)
-	}
-	ts, err := e.targets(e.d.Cluster.View(), blob.PG, blob.ID, g.N())
-	if err != nil { // this node's view may be older than the blob
-		v, serr := e.sync(ctx)
-		if serr != nil {
-			return nil, serr
-		}
-		if ts, err = e.targets(v, blob.PG, blob.ID, g.N()); err != nil {
-			return nil, err
-		}
-	}
-	return &source{bucket: bucket, key: key, version: version, blob: blob, g: g, codec: codec, targets: ts}, nil
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"objstore/internal/blob/write"
 	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
@@ -78,7 +79,8 @@ func (e *Engine) PutPart(ctx context.Context, req *PutPartRequest) (metadata.Par
 	if req.Body.Length == 0 {
 		res, err = e.putEmptyPart(ctx, req, cmd, key)
 	} else {
-		res, err = e.putBlobPart(ctx, req, cmd, b.ID, key)
+		to := write.Request{Bucket: b.ID, Version: req.UploadID, Part: part.Number}
+		res, err = e.putBlob(ctx, req.Bucket, to, &req.Body, key, cmd, &part, func(s Sealed) { setSealed(&part, key.conceal(s, "")) })
 	}
 	if err != nil {
 		return metadata.Part{}, err
@@ -90,7 +92,7 @@ func (e *Engine) PutPart(ctx context.Context, req *PutPartRequest) (metadata.Par
 }
 
 func (e *Engine) putEmptyPart(ctx context.Context, req *PutPartRequest, cmd *metadata.Command, key *objectKey) (metadata.Result, error) {
-	if err := expectEOF(req.Body.Reader, 0); err != nil {
+	if err := write.ExpectEOF(req.Body.Reader, 0); err != nil {
 		return metadata.Result{}, err
 	}
 	sealed, err := seal(req.Body.Seal)
@@ -101,17 +103,6 @@ func (e *Engine) putEmptyPart(ctx context.Context, req *PutPartRequest, cmd *met
 	cmd.Epoch = e.d.Cluster.View().Epoch
 	res, err := e.command(ctx, req.Bucket, cmd)
 	return res, oerr.Wrap("object.put_part", err)
-}
-
-func (e *Engine) putBlobPart(ctx context.Context, req *PutPartRequest, cmd *metadata.Command, bucket ident.ID, key *objectKey) (metadata.Result, error) {
-	spec := blobSpec{bucket: bucket, key: req.Key, version: req.UploadID, part: uint16(req.Number), secret: key}
-	w, err := e.writeBlob(ctx, spec, &req.Body)
-	if err != nil {
-		return metadata.Result{}, err
-	}
-	setSealed(cmd.Part, key.conceal(w.sealed, ""))
-	cmd.Part.Blob, cmd.Part.Salt, cmd.Epoch = &w.blob, w.spec.salt, w.blob.Epoch
-	return e.commitBlob(ctx, w, req.Bucket, cmd)
 }
 
 func setSealed(p *metadata.Part, s Sealed) {

@@ -84,7 +84,7 @@ func (b *batchLookup) writeRanges(ctx context.Context, w io.Writer, ranges []Bat
 		if err := checkRange(found.Version, true, r.Offset, r.Length); err != nil {
 			return err
 		}
-		x := bodyRange{v: found.Version, inline: found.Body, window: window{r.Offset, r.Length}}
+		x := bodyRange{v: found.Version, inline: found.Body, off: r.Offset, n: r.Length}
 		if l := b.locked[b.ofEntry[r.Entry]]; l != nil {
 			var err error
 			if x.key, err = l.unlocked(ctx); err != nil {
@@ -97,7 +97,5 @@ func (b *batchLookup) writeRanges(ctx context.Context, w io.Writer, ranges []Bat
 			joined = append(joined, x)
 		}
 	}
-	reading := batchReading{reading: b.e.newReading(w), bucket: b.bucket, limit: maxWindow}
-	reading.lookups = b.memory
-	return reading.writeRanges(ctx, reading.decrypt(joined))
+	return sender{e: b.e, bucket: b.bucket, batch: b}.send(ctx, w, joined...)
 }

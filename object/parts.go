@@ -3,18 +3,13 @@ package object
 import (
 	"context"
 
+	"objstore/internal/blob/read"
 	"objstore/internal/oerr"
 	"objstore/metadata"
 )
 
-// extent is a run of a blob's body bytes.
-type extent struct {
-	src *source
-	window
-}
-
-// partCursor walks the blobs that hold a range of an object. The zero value is at its end. Its offsets count
-// stored bytes, and the first part that the version lists begins at Omitted.BytesBefore.
+// partCursor walks the blobs that hold a range of an object. Its offsets count stored bytes, and
+// the first part that the version lists begins at Omitted.BytesBefore.
 type partCursor struct {
 	e        *Engine
 	bucket   string
@@ -22,57 +17,42 @@ type partCursor struct {
 	off, end int64 // the rest of the range
 	part     int   // index of the next part
 	at       int64 // where that part begins in the body
-	err      error // why the walk ended early
-
-	later []bodyRange // further ranges, of a batch
 }
 
-func (e *Engine) partsOf(bucket string, v *metadata.Version, off, n int64) partCursor {
-	return partCursor{e: e, bucket: bucket, v: v, off: off, end: off + n, at: v.Omitted.BytesBefore}
+func (e *Engine) partsOf(bucket string, r bodyRange) partCursor {
+	return partCursor{e: e, bucket: bucket, v: r.v, off: r.off, end: r.off + r.n, at: r.v.Omitted.BytesBefore}
 }
 
-// next returns the range's extent in the next blob. It reports false at the end and after an error.
-func (c *partCursor) next(ctx context.Context) (x extent, ok bool) {
-	if c.err == nil && c.off == c.end && len(c.later) > 0 {
-		first, later := c.later[0], c.later[1:]
-		*c = c.e.partsOf(c.bucket, first.v, first.off, first.n)
-		c.later = later
-	}
-	for c.err == nil && c.off < c.end {
-		v := c.v
-		if c.part == len(v.Parts) {
-			c.err = oerr.Errorf("object.read", oerr.Corrupt, "object %q: its parts hold %d bytes, its row says %d", v.Key, c.at, v.Size)
-			break
-		}
+// next returns the range's extent in the next blob. The range must not be at its end.
+func (c *partCursor) next(ctx context.Context) (x read.Extent, err error) {
+	const op = "object.read"
+	for v := c.v; c.part < len(v.Parts); {
 		p := &v.Parts[c.part]
 		size := v.Encryption.StoredSize(p.Size)
-		x.window = window{c.off - c.at, min(c.end, c.at+size) - c.off}
-		c.part, c.at = c.part+1, c.at+size
-		if x.n <= 0 {
+		x.Off, x.N = c.off-c.at, min(c.end, c.at+size)-c.off
+		if c.part, c.at = c.part+1, c.at+size; x.N <= 0 {
 			continue
 		}
 		if p.Blob == nil || p.Blob.Size != size {
-			c.err = oerr.Errorf("object.read", oerr.Corrupt, "object %q part %d: %d bytes without a blob of that size", v.Key, p.Number, p.Size)
-			break
+			return x, oerr.Errorf(op, oerr.Corrupt, "object %q part %d: %d bytes without a blob of that size", v.Key, p.Number, p.Size)
 		}
-		c.off += x.n
-		x.src, c.err = c.e.newSource(ctx, c.bucket, v.Key, v.ID, p.Blob)
-		return x, c.err == nil
+		c.off += x.N
+		x.Source, err = c.e.reader.Open(ctx, p.Blob, read.Owner{Bucket: c.bucket, Key: v.Key, Version: v.ID})
+		return x, err
 	}
-	return x, false
+	return x, oerr.Errorf(op, oerr.Corrupt, "object %q: its parts hold %d bytes, its row says %d", c.v.Key, c.at, c.v.Size)
 }
 
-// eachPart calls f for each blob that bytes [off, off+n) of an object lie in: for bytes [from, from+n) of the blob, which
-// begin at at of the range.
-func (e *Engine) eachPart(ctx context.Context, bucket string, v *metadata.Version, off, n int64, f func(src *source, from, n, at int64) error) error {
-	for parts := e.partsOf(bucket, v, off, n); ; {
-		at := parts.off - off
-		x, ok := parts.next(ctx)
-		if !ok {
-			return parts.err
+// extents walks the blobs of several ranges.
+func (e *Engine) extents(bucket string, ranges ...bodyRange) read.Extents {
+	var parts partCursor
+	return func(ctx context.Context) (read.Extent, error) {
+		if parts.off == parts.end {
+			if len(ranges) == 0 {
+				return read.Extent{}, nil
+			}
+			parts, ranges = e.partsOf(bucket, ranges[0]), ranges[1:]
 		}
-		if err := f(x.src, x.off, x.n, at); err != nil {
-			return err
-		}
+		return parts.next(ctx)
 	}
 }

@@ -2,9 +2,10 @@ package object
 
 import (
 	"context"
-	"hash"
 	"io"
 
+	"objstore/internal/blob/write"
+	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/internal/sse"
 	"objstore/metadata"
@@ -40,30 +41,25 @@ func (e *Engine) Put(ctx context.Context, req *PutRequest) (PutResult, error) {
 	if err := e.checkPutQuota(ctx, req); err != nil {
 		return PutResult{}, err
 	}
-	w, err := e.writeBlob(ctx, blobSpec{bucket: b.ID, key: req.Key, version: v.ID, secret: key}, &req.Body)
+	var sums []metadata.Checksum
+	v.Parts = []metadata.Part{{Size: v.Size}}
+	res, err := e.putBlob(ctx, req.Bucket, write.Request{Bucket: b.ID, Version: v.ID}, &req.Body, key, cmd, &v.Parts[0], func(sealed Sealed) {
+		stored := key.conceal(sealed, singlePartSuffix)
+		v.ETag, v.Checksums, sums = stored.ETag, stored.Checksums, sealed.Checksums
+	})
 	if err != nil {
 		return PutResult{}, err
 	}
-	stored := key.conceal(w.sealed, singlePartSuffix)
-	v.ETag, v.Checksums = stored.ETag, stored.Checksums
-	v.Parts = []metadata.Part{{Size: v.Size, Blob: &w.blob, Salt: w.spec.salt}}
-	cmd.Epoch = w.blob.Epoch
-	res, err := e.commitBlob(ctx, w, req.Bucket, cmd)
-	if err != nil {
-		return PutResult{}, err
-	}
-	return PutResult{Version: settled(v, res, w.sealed.Checksums)}, nil
+	return PutResult{Version: settled(v, res, sums)}, nil
 }
 
 // putInline stores a body that fits into the metadata row.
 func (e *Engine) putInline(ctx context.Context, req *PutRequest, cmd *metadata.Command, key *objectKey) (PutResult, error) {
 	body := make([]byte, req.Body.Length, cmd.Version.Encryption.StoredSize(req.Body.Length))
-	if n, err := io.ReadFull(req.Body.Reader, body); err == io.EOF || err == io.ErrUnexpectedEOF {
-		return PutResult{}, oerr.Errorf("object.body", oerr.InvalidArgument, "body ended after %d bytes, expected %d: %w", n, len(body), io.ErrUnexpectedEOF)
-	} else if err != nil {
-		return PutResult{}, err
+	if n, err := io.ReadFull(req.Body.Reader, body); err != nil {
+		return PutResult{}, write.ShortBody(err, int64(n), req.Body.Length)
 	}
-	if err := expectEOF(req.Body.Reader, req.Body.Length); err != nil {
+	if err := write.ExpectEOF(req.Body.Reader, req.Body.Length); err != nil {
 		return PutResult{}, err
 	}
 	for _, h := range req.Body.Digests {
@@ -104,59 +100,61 @@ func seal(f func() (Sealed, error)) (Sealed, error) {
 	return f()
 }
 
-// commitBlob proposes the command that makes a written blob visible and settles the blob by the outcome.
-func (e *Engine) commitBlob(ctx context.Context, w *written, bucket string, cmd *metadata.Command) (metadata.Result, error) {
-	// By id: the shards' headers name the bucket by id, and orphan collection believes them.
-	res, err := e.commandByID(ctx, w.spec.bucket, cmd)
-	for range rebaseTries {
-		if !oerr.Is(err, oerr.StaleEpoch) || !w.rebase(ctx) {
-			break
+// putBlob writes a body as the blob of part, and proposes cmd, which refers to part. Before that, sealed gets what the
+// edge has learnt from the body. to names the blob's bucket, version and part number.
+func (e *Engine) putBlob(ctx context.Context, bucket string, to write.Request, body *Body, key *objectKey, cmd *metadata.Command,
+	part *metadata.Part, sealed func(Sealed)) (res metadata.Result, err error) {
+	const op = "object.commit"
+	to.Key, to.Body, to.Length, to.Digests = cmd.Key, body.Reader, body.Length, body.Digests
+	to.Interrupt, to.AdmitTimeout = body.Interrupt, body.AdmitTimeout
+	if body.Pulled {
+		to.Origin = write.FromAdapter
+	} else if body.lazy {
+		to.Origin = write.FromStore
+	}
+	if key != nil {
+		part.Salt = sse.NewSalt()
+		to.Transform = &encrypter{cipher: key.Body(part.Salt, body.Length), length: body.Length}
+	}
+	to.Seal = func() error {
+		s, err := seal(body.Seal)
+		if err == nil {
+			sealed(s)
 		}
-		cmd.Epoch = w.blob.Epoch
-		res, err = e.commandByID(ctx, w.spec.bucket, cmd)
+		return err
 	}
-	switch {
-	case err == nil:
-		w.committed()
-		return res, nil
-	case !refused(oerr.KindOf(err)):
-		w.unknown() // it may have been committed, or may be yet: never abandon it
-		return metadata.Result{}, oerr.Wrap("object.commit", err)
+	to.Commit = func(ctx context.Context, b *metadata.Blob) (err error) {
+		committed := *b // a pointer would keep the writer's state alive
+		part.Blob, cmd.Epoch = &committed, b.Epoch
+		// By id: the shards' headers name the bucket by id, and orphan collection believes them.
+		res, err = e.commandByID(ctx, to.Bucket, cmd)
+		return err
 	}
-	w.refused(err)
+	if err = e.writer.Write(ctx, &to); err == nil || part.Blob == nil {
+		return res, err
+	}
 	switch oerr.KindOf(err) {
 	case oerr.NoSuchBucket:
-		if b, berr := e.sync(ctx); berr == nil && b.Buckets[bucket] != nil && b.Buckets[bucket].ID != w.spec.bucket {
-			return metadata.Result{}, oerr.Errorf("object.commit", oerr.Unavailable, "bucket %q was removed and made again during the put", bucket)
+		if b, berr := e.sync(ctx); berr == nil && b.Buckets[bucket] != nil && b.Buckets[bucket].ID != to.Bucket {
+			return res, oerr.Errorf(op, oerr.Unavailable, "bucket %q was removed and made again during the put", bucket)
 		}
 	case oerr.StaleEpoch, oerr.Abandoned:
-		return metadata.Result{}, oerr.E("object.commit", oerr.Unavailable, err)
+		return res, oerr.E(op, oerr.Unavailable, err)
 	}
-	return metadata.Result{}, oerr.Wrap("object.commit", err)
+	return res, oerr.Wrap(op, err)
 }
 
-// refused reports whether a command with this error has not been and will not be applied.
-func refused(k oerr.Kind) bool {
-	switch k {
-	case oerr.InvalidArgument, oerr.NoSuchBucket, oerr.NoSuchKey, oerr.NoSuchVersion, oerr.NoSuchUpload, oerr.PreconditionFailed,
-		oerr.InvalidPart, oerr.InvalidPartOrder, oerr.EntityTooSmall, oerr.StaleEpoch, oerr.Abandoned, oerr.PermissionDenied, oerr.DriveFull,
-		oerr.ObjectLocked, oerr.LockNotEnabled, oerr.QuotaExceeded, oerr.EncryptionChanged, oerr.EncryptionMismatch:
-		return true
+// abandon has the commit of a blob refused for ever (PROTOCOLS D).
+func (e *Engine) abandon(ctx context.Context, bucket ident.ID, key string, b *metadata.Blob) error {
+	res, err := e.commandByID(ctx, bucket, &metadata.Command{Op: metadata.OpAbandon, Key: key, Blobs: []ident.ID{b.ID}, Abandoned: []metadata.Blob{*b}})
+	if err == nil && len(res.Live) == 1 && res.Live[0] {
+		return oerr.Errorf("object.abandon", oerr.Internal, "blob %s is referred to, though its commit was refused", b.ID)
 	}
-	return false
+	return err
 }
 
 // Delete removes the current version, or with versioning adds a delete marker. Absent is success.
 func (e *Engine) Delete(ctx context.Context, bucket, key string, pre metadata.Precondition) error {
 	_, err := e.command(ctx, bucket, &metadata.Command{Op: metadata.OpDelete, Key: key, Precondition: pre})
 	return oerr.Wrap("object.delete", err)
-}
-
-// digestInline feeds a single slab to the hashes on this goroutine.
-func digestInline(hs []hash.Hash, s *slab) {
-	for p := range s.pieces() {
-		for _, h := range hs {
-			h.Write(p)
-		}
-	}
 }

@@ -53,17 +53,7 @@ func (e *Engine) ServeReadLeases(ctx context.Context, peer wire.Peer, req []byte
 }
 
 // SawFullDrive reports whether a drive recently refused one of this gateway's shards for lack of space.
-func (e *Engine) SawFullDrive() bool {
-	since := time.Now().Add(-fullMemory)
-	e.drives.mu.RLock()
-	defer e.drives.mu.RUnlock()
-	for _, s := range e.drives.m {
-		if s.isFull(since) {
-			return true
-		}
-	}
-	return false
-}
+func (e *Engine) SawFullDrive() bool { return e.drives.AnyFull(time.Now().Add(-fullMemory)) }
 
 // superseded reports whether a version is known to be removed. Its shards may then be missing because
 // they were collected, which is no fault of their drives.

@@ -64,9 +64,7 @@ func (l *lockedVersion) writeRange(ctx context.Context, w io.Writer, off, n int6
 		_, err := w.Write(l.inline[off:][:n])
 		return err
 	}
-	r := l.e.newReading(w)
-	r.parts = partCursor{e: l.e, bucket: l.bucket, later: r.decrypt([]bodyRange{{v: l.v, key: key, window: window{off, n}}})}
-	return r.run(ctx)
+	return sender{e: l.e, bucket: l.bucket}.send(ctx, w, bodyRange{v: l.v, key: key, off: off, n: n})
 }
 
 // lockAll prepares the batch's encrypted versions.

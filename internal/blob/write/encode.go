@@ -1,4 +1,4 @@
-package object
+package write
 
 import (
 	"hash"
@@ -10,8 +10,8 @@ import (
 	"objstore/shard"
 )
 
-// CRC is a digest whose ranges can be computed separately and then combined. The engine computes
-// the first of Body.Digests that implements it while encoding, which saves a pass over memory.
+// CRC is a digest whose ranges can be computed separately and then combined. The first of
+// Request.Digests that implements it is computed while encoding, which saves a pass over memory.
 type CRC interface {
 	hash.Hash
 	// Update returns crc extended by p, and leaves the hash unchanged. The CRC of no bytes is 0.
@@ -35,9 +35,14 @@ func splitDigests(digests []hash.Hash) (CRC, []hash.Hash) {
 // A slab is larger than a core's cache, and reading it from memory costs more than any of these
 // computations. So all of them work on one block of each shard before moving to the next block.
 // That is not the order of the body, so each cell gets a CRC of its own until its stripe is done.
-func (s *slab) encode(c *erasure.Codec, blob ident.ID, sum CRC) error {
+func (s *slab) encode(c *erasure.Codec, id ident.ID, sum CRC) error {
 	k, n := int(s.g.K), s.g.N()
-	s.crcs = newCRCs(n, s.per)
+	count := shard.Blocks(uint64(s.per))
+	all := make([]uint32, n*count) // writers may keep the tables, so they are not reused
+	s.crcs = make([][]uint32, n)
+	for i := range s.crcs {
+		s.crcs[i] = all[i*count : i*count : (i+1)*count]
+	}
 	block := uint64(s.first) * uint64(s.g.CellSize) / shard.BlockSize
 	blocks := make([][]byte, n)
 	for stripe, at := s.first, 0; at < s.per; stripe, at = stripe+1, at+s.g.CellSize {
@@ -47,14 +52,14 @@ func (s *slab) encode(c *erasure.Codec, blob ident.ID, sum CRC) error {
 				blocks[i] = s.region(i)[at+off : at+min(off+shard.BlockSize, sums.cell)]
 			}
 			for i := range k { // before the codec, because the checksum reads from memory faster
-				s.crcs[i] = append(s.crcs[i], shard.BlockCRC(blob, uint8(i), block, blocks[i]))
+				s.crcs[i] = append(s.crcs[i], shard.BlockCRC(id, uint8(i), block, blocks[i]))
 				sums.add(i, off, blocks[i])
 			}
 			if err := c.Encode(blocks); err != nil {
-				return oerr.E("object.encode", oerr.Internal, err)
+				return oerr.E("blob.encode", oerr.Internal, err)
 			}
 			for i := k; i < n; i++ {
-				s.crcs[i] = append(s.crcs[i], shard.BlockCRC(blob, uint8(i), block, blocks[i]))
+				s.crcs[i] = append(s.crcs[i], shard.BlockCRC(id, uint8(i), block, blocks[i]))
 			}
 		}
 		sums.finish()

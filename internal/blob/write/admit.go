@@ -1,0 +1,235 @@
+package write
+
+import (
+	"cmp"
+	"context"
+	"hash"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"objstore/erasure"
+	"objstore/internal/blob"
+	"objstore/internal/fair"
+	"objstore/internal/format"
+	"objstore/internal/oerr"
+	"objstore/shard"
+)
+
+const (
+	slabsPerUpload = 3 // at one time: one is filled while the others are hashed and sent
+	narrowCells    = 8 // a narrow slab has this many cells, or one stripe if that is more
+	maxSlabWidth   = 4 // ordinary slabs in a wide one: as much of a shard as a writer offers at once
+)
+
+// upload is one body on its way into slabs, and the memory that it holds.
+//
+// A client that sends 256 KiB/s needs half a minute to fill a slab of 8 MiB, so a dozen such
+// clients would hold all slabs and hundreds of connections. An upload therefore works in one of two
+// ways, chosen before its first shard is created:
+//
+//   - A quick one reads straight into ordinary slabs. It has the memory of one, the base, from
+//     start to end, and takes more while more is free.
+//   - Any other collects its bytes in an inbox on the heap, and has small cells. It takes a narrow
+//     slab only when it can fill that at once, and pauses its shards after each.
+//
+// Invariant: an admitted upload waits only for memory whose holders wait for no client. So it ends
+// whatever other clients do. The exception is evict.
+type upload struct {
+	*Writer
+	req     *Request
+	in      *intake
+	sum     CRC // or nil
+	digests []hash.Hash
+
+	layout
+	codec *erasure.Codec
+	base  *reservation // nil if each slab is admitted separately
+}
+
+// layout is how a blob is cut into slabs.
+type layout struct {
+	g       erasure.Geometry
+	stripes int64 // of each slab
+	narrow  bool
+}
+
+func (l layout) slabCount() int64 { return (l.g.Stripes() + l.stripes - 1) / l.stripes }
+func (l layout) slabBody() int64  { return l.stripes * l.g.StripeSize() }
+func (l layout) isWide() bool     { return l.stripes > blob.SlabStripes(l.g) }
+
+// slots returns how many slabs may exist at one time.
+func (l layout) slots() int {
+	if l.isWide() {
+		return int(min(l.slabCount(), slabsPerUpload-1))
+	}
+	return int(min(l.slabCount(), slabsPerUpload))
+}
+
+// reservation is the admitted memory of one slab. Whoever may still touch that memory has a
+// reference, so a slow drive keeps it out of circulation. The methods do nothing on nil.
+type reservation struct {
+	lease fair.Lease
+	refs  atomic.Int32 // apart from the first
+}
+
+func (r *reservation) retain(n int) {
+	if r != nil {
+		r.refs.Add(int32(n))
+	}
+}
+
+func (r *reservation) release() {
+	if r != nil && r.refs.Add(-1) < 0 {
+		r.lease.Release()
+	}
+}
+
+// admit chooses the layout, and gets the base if that layout has one.
+func (u *upload) admit(ctx context.Context) (err error) {
+	v, length := u.Drives.Cluster.View(), u.req.Length
+	if !v.Formed {
+		return oerr.Errorf("blob.place", oerr.Unavailable, "the cluster is not formed yet (view %d)", v.Index)
+	}
+	if u.req.Transform != nil {
+		length = u.req.Transform.StoredLength()
+	}
+	if u.g, err = erasure.NewGeometry(v.Profile, length); err != nil {
+		return oerr.E("blob.write", oerr.InvalidArgument, err)
+	}
+	if u.codec, err = u.Drives.Codecs.Get(u.g.Profile); err != nil {
+		return oerr.E("blob.write", oerr.Internal, err)
+	}
+	u.stripes = u.width() * blob.SlabStripes(u.g)
+	narrow := layout{g: u.g, stripes: int64(max(1, narrowCells/u.g.N())), narrow: true}
+	narrow.g.CellSize = shard.BlockSize
+	canPause, quick, inbox := v.Format >= format.PausedWrites, true, true
+	if u.req.Origin == FromClient {
+		if quick, inbox, err = u.probe(ctx, narrow.slabBody()); err != nil {
+			return err
+		}
+	}
+
+	var lease fair.Lease
+	waitsForClient := u.req.Origin == FromClient && u.in.left > 0
+	switch {
+	case u.in.left == 0 || !waitsForClient && u.weight() <= blob.SmallBuffer:
+		lease, err = u.Slabs.AdmitSmall(ctx, u.weight(), u.timeout())
+	case !canPause && u.slabMemory() > u.Slabs.Bulk.Capacity():
+		return oerr.Errorf("blob.admit", oerr.Unavailable, "profile %s needs %d bytes of buffers for a put, this node has %d",
+			u.g.Profile, u.slabMemory(), u.Slabs.Bulk.Capacity())
+	case !canPause:
+		lease, err = blob.Await(ctx, u.Slabs.Bulk, u.weight(), u.timeout())
+	case !inbox: // the limit of slow uploads is reached, so this one must not stall
+		u.layout = narrow
+		lease, err = u.awaitSlab(ctx, 2*u.SlabTime, u.timeout())
+	default:
+		if quick && u.weight() <= u.Slabs.Bulk.Largest() {
+			lease, _ = u.awaitSlab(ctx, 4*u.HeadTime, u.timeout()/2)
+		}
+		if lease.Size() > 0 {
+			break
+		}
+		if u.layout = narrow; u.slabCount() > 1 {
+			return blob.Ended(ctx, "blob.admit")
+		}
+		lease, err = u.Slabs.AdmitSmall(ctx, u.weight(), u.timeout())
+	}
+	if err == nil {
+		u.base, u.in.temporary = &reservation{lease: lease}, true
+	}
+	return err
+}
+
+// probe reads the beginning of a client's body: one chunk for nothing, and then up to n bytes if it
+// gets an inbox for them. It reports whether they came quickly.
+func (u *upload) probe(ctx context.Context, n int64) (quick, inbox bool, err error) {
+	if err := u.in.gather(chunkBytes); err != nil || u.in.left == 0 {
+		return true, true, err
+	}
+	if u.in.inbox, inbox = u.Inboxes.TryAcquire(fair.Of(ctx), min(n, u.in.length)); !inbox {
+		return false, false, nil
+	}
+	began := time.Now()
+	err = u.in.gather(n)
+	return time.Since(began) <= u.HeadTime, true, err
+}
+
+func (u *upload) timeout() time.Duration { return cmp.Or(u.req.AdmitTimeout, u.AdmitTimeout) }
+
+// weight is what a slab is admitted as. Shards that are being written hold connections, so a slab
+// of a longer body counts as at least 1/MaxStreams of the memory.
+func (u *upload) weight() int64 {
+	if u.MaxStreams <= 0 || u.slabCount() == 1 {
+		return u.slabMemory()
+	}
+	return max(u.slabMemory(), min(u.Slabs.Bulk.Capacity()/int64(u.MaxStreams), u.Slabs.Bulk.Largest()))
+}
+
+// width returns the size of the slabs, in ordinary slabs. Whatever its size, a slab costs each
+// shard an offer, an answer and a drive write. So a body that arrives by RDMA gets the widest slabs
+// that leave half the memory free, even if a hung drive keeps them.
+func (u *upload) width() int64 {
+	half := u.Slabs.Bulk.Capacity() / 2
+	for width := int64(maxSlabWidth); width > 1 && u.req.Origin == FromAdapter; width /= 2 {
+		l := layout{g: u.g, stripes: width * blob.SlabStripes(u.g)}
+		first, second := l.buffers(0)
+		if size := l.slabMemory(); shard.BufSize(max(first, second)) > 0 && 2*size < half && u.Slabs.Bulk.Used()+size <= half {
+			return width
+		}
+	}
+	return 1
+}
+
+// awaitSlab waits for a base for at most timeout. It gives up earlier if the holders have filled no
+// slab quickly for the time idle, because then they will not end soon.
+func (u *upload) awaitSlab(ctx context.Context, idle, timeout time.Duration) (fair.Lease, error) {
+	if lease, ok := u.Slabs.Bulk.TryAcquire(fair.Of(ctx), u.weight()); ok {
+		return lease, nil
+	}
+	wait, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer watch(idle, &u.flowing, func() bool { cancel(); return true })()
+	lease, err := blob.Await(wait, u.Slabs.Bulk, u.weight(), timeout)
+	if err != nil && ctx.Err() == nil {
+		err = oerr.Errorf("blob.admit", oerr.Busy, "too many slow uploads hold this node's memory")
+	}
+	return lease, err
+}
+
+// evict is the last resort. It interrupts an upload with a base, whose client has sent nothing for
+// SlabTime, if others wait for that memory. It reports whether it did.
+func (u *upload) evict(ctx context.Context) bool {
+	if !u.in.isBlocked() || !u.Slabs.Bulk.WantedFrom(fair.Of(ctx)) {
+		return false
+	}
+	u.in.evicted.Store(true)
+	u.req.Interrupt()
+	return true
+}
+
+// watch calls stalled from time to time while progress has not changed for the time idle, until
+// stalled returns true. It is not called after stop has returned.
+func watch(idle time.Duration, progress *atomic.Int64, stalled func() bool) (stop func()) {
+	var mu sync.Mutex
+	var timer *time.Timer
+	seen, since, period := progress.Load(), time.Now(), idle/10
+	mu.Lock()
+	defer mu.Unlock()
+	timer = time.AfterFunc(period, func() {
+		mu.Lock()
+		defer mu.Unlock()
+		if now := progress.Load(); now != seen {
+			seen, since = now, time.Now()
+		}
+		if timer != nil && (time.Since(since) < idle || !stalled()) {
+			timer.Reset(period)
+		}
+	})
+	return func() {
+		mu.Lock()
+		defer mu.Unlock()
+		timer.Stop()
+		timer = nil
+	}
+}

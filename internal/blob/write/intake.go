@@ -1,0 +1,142 @@
+package write
+
+import (
+	"io"
+	"iter"
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"objstore/internal/fair"
+	"objstore/internal/oerr"
+	"objstore/shard"
+)
+
+const chunkBytes = 32 << 10
+
+type chunk [chunkBytes]byte
+
+// intake reads a body of known length, either straight into a slab or ahead of one.
+//
+// A Read that blocks on a client keeps its destination. So bytes that may come slowly are gathered
+// in chunks, which are taken as they arrive. Invariant: the chunks hold no more than inbox admits,
+// apart from one. Admitting the whole inbox at first means that no upload waits for a chunk.
+type intake struct {
+	r            io.Reader
+	length, left int64 // of the body; left has not been read from r
+
+	pool       *sync.Pool
+	chunks     []*chunk
+	start, end int // of the gathered bytes, counted from the first chunk
+	inbox      fair.Lease
+	temporary  bool // the inbox ends once it is empty
+
+	reads   atomic.Int64 // counts the starts and the ends of calls of r
+	evicted atomic.Bool
+}
+
+func (in *intake) isBlocked() bool { return in.reads.Load()%2 == 1 }
+
+// Read reads from r, where another goroutine can watch it.
+func (in *intake) Read(p []byte) (int, error) {
+	in.reads.Add(1)
+	n, err := in.r.Read(p)
+	in.reads.Add(1)
+	if err != nil && err != io.EOF && in.evicted.Load() {
+		err = oerr.Errorf("blob.body", oerr.Busy, "the upload has stalled while others wait for its memory")
+	}
+	return n, err
+}
+
+// readFull fills p from r. With the body's last byte it also reads its end.
+func (in *intake) readFull(p []byte) error {
+	n, err := io.ReadFull(in, p)
+	if in.left -= int64(n); err == nil && in.left == 0 {
+		return ExpectEOF(in, in.length)
+	}
+	return ShortBody(err, in.length-in.left, in.length)
+}
+
+// gather reads ahead until n bytes are at hand, or all that are left.
+func (in *intake) gather(n int64) error {
+	for lacking := n - int64(in.end-in.start); lacking > 0 && in.left > 0; {
+		if in.end == len(in.chunks)*chunkBytes {
+			in.chunks = append(in.chunks, in.pool.Get().(*chunk))
+		}
+		p := in.chunks[len(in.chunks)-1][in.end%chunkBytes:]
+		p = p[:min(int64(len(p)), lacking, in.left)]
+		if err := in.readFull(p); err != nil {
+			return err
+		}
+		in.end, lacking = in.end+len(p), lacking-int64(len(p))
+	}
+	return nil
+}
+
+// fill fills pieces of buf with the body's next bytes.
+func (in *intake) fill(buf *shard.Buf, pieces iter.Seq[[]byte]) error {
+	if dma, ok := in.r.(shard.DMA); ok && len(in.chunks) == 0 && dma.Reaches(buf) {
+		list := slices.Collect(pieces)
+		for _, p := range list {
+			in.left -= int64(len(p))
+		}
+		if err := dma.ReadInto(buf, list); err != nil || in.left > 0 {
+			return err
+		}
+		return ExpectEOF(in, in.length)
+	}
+	for p := range pieces {
+		if p = p[in.take(p):]; len(p) > 0 {
+			if err := in.readFull(p); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// take moves gathered bytes to p, and returns their number.
+func (in *intake) take(p []byte) (n int) {
+	for n < len(p) && len(in.chunks) > 0 {
+		copied := copy(p[n:], in.chunks[0][in.start:min(in.end, chunkBytes)])
+		if n, in.start = n+copied, in.start+copied; in.start == min(in.end, chunkBytes) {
+			in.pool.Put(in.chunks[0])
+			in.chunks, in.start, in.end = slices.Delete(in.chunks, 0, 1), 0, max(0, in.end-chunkBytes)
+		}
+	}
+	if in.temporary && len(in.chunks) == 0 {
+		in.inbox.Release()
+	}
+	return n
+}
+
+func (in *intake) close() {
+	in.chunks = nil
+	in.inbox.Release()
+}
+
+// ShortBody explains the error of io.ReadFull after got bytes of a body. A reader's own error may
+// wrap the two that this replaces, and says more.
+func ShortBody(err error, got, length int64) error {
+	if err != io.EOF && err != io.ErrUnexpectedEOF { //nolint:errorlint // see above
+		return err
+	}
+	return oerr.Errorf("blob.body", oerr.InvalidArgument, "body ended after %d bytes, expected %d: %w", got, length, io.ErrUnexpectedEOF)
+}
+
+// ExpectEOF reads the end of a body. A reader that verifies something at its end does so now.
+func ExpectEOF(r io.Reader, length int64) error {
+	const tries = 100 // of reads that return nothing, as in package bufio
+	var b [1]byte
+	for range tries {
+		switch n, err := r.Read(b[:]); {
+		case n > 0:
+			return oerr.Errorf("blob.body", oerr.InvalidArgument, "body goes on after the %d bytes it was to have", length)
+		case err == io.EOF:
+			return nil
+		case err != nil:
+			return err
+		}
+	}
+	return io.ErrNoProgress
+}

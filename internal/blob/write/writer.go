@@ -1,0 +1,179 @@
+// Package write turns a body into the shards of a new blob, and sees that blob through its commit.
+//
+// The unit of writing is the slab, a run of whole stripes. A slab is filled, encoded, and appended
+// to all shards in parallel. A Writer is safe for concurrent use.
+//
+//	admit.go    how much memory an upload holds, by its client's pace; intake.go: its body
+//	slab.go     slabs; encode.go: their parity and checksums; digest.go: the body's hashes
+//	attempt.go  one blob on one placement group, and its quorum
+//	single.go   bodies of one slab; stream.go: bodies of several
+//	settle.go   the commit, late shards and abandoned blobs; rebase.go: slots that moved before it
+package write
+
+import (
+	"context"
+	"hash"
+	"io"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sync/semaphore"
+
+	"objstore/internal/blob"
+	"objstore/internal/fair"
+	"objstore/internal/ident"
+	"objstore/metadata"
+)
+
+// Config is a Writer's limits and dependencies. object.Config describes the limits.
+type Config struct {
+	StartID                          ident.ID
+	GraceMin, GraceMax, GraceCold    time.Duration
+	Laggard, WriteIdle, LateMax      time.Duration
+	AdmitTimeout, HeadTime, SlabTime time.Duration
+	LateCount, MaxStreams            int
+
+	Drives        *blob.Drives
+	Slabs, Copies *blob.Memory // for new shards, and for those whose slots move before the commit
+	Inboxes       *fair.Pool   // bytes of heap
+	NewID         func() ident.ID
+	// Go runs f in the background until its context ends, and reports false after that has.
+	Go func(f func(context.Context)) bool
+	// OnLanded is told of a shard that became durable after its blob's commit. It must not block.
+	OnLanded func(bucket ident.ID, pg ident.PG, l metadata.Landing)
+	// Abandon has the blob's commit refused for ever. Only then are its shards deleted.
+	Abandon func(ctx context.Context, bucket ident.ID, key string, b *metadata.Blob) error
+}
+
+// Origin says who sets the pace of a body.
+type Origin uint8
+
+// The origins of bodies. Only a client's is read before there is memory for its slab.
+const (
+	FromClient  Origin = iota // the client sends it, and may stall
+	FromAdapter               // this node fetches it by RDMA
+	FromStore                 // it is a copy, whose reading takes memory of its own
+)
+
+// Request is a body to store. object.Body describes the fields that it has too.
+type Request struct {
+	Bucket  ident.ID
+	Key     string
+	Version ident.ID // or the upload's ID, for a part
+	Part    uint16
+
+	Body         io.Reader
+	Length       int64
+	Origin       Origin
+	Interrupt    func()
+	AdmitTimeout time.Duration
+	Digests      []hash.Hash
+	Transform    Transform // or nil
+
+	// Seal is called once, when the digests have seen the whole body. Its error fails the write.
+	Seal func() error
+	// Commit proposes the command that refers to b. After StaleEpoch it may be called again.
+	Commit func(ctx context.Context, b *metadata.Blob) error
+}
+
+// Transform turns a body into the longer bytes that are stored for it, in place in each slab.
+type Transform interface {
+	StoredLength() int64
+	// Fill makes the stored bytes from offset off. It calls read once, to fill some of stored and
+	// then some of scratch with the body's next bytes, and writes those bytes to sum in order.
+	Fill(off int64, stored [][]byte, scratch []byte, sum io.Writer, read func(pieces [][]byte, spill []byte) error) error
+}
+
+// maxCleanups is how many failed writes are cleaned up at a time. Orphan collection does the rest.
+const maxCleanups = 64
+
+// Writer writes blobs.
+type Writer struct {
+	Config
+	chunks  sync.Pool    // of *chunk
+	flowing atomic.Int64 // counts the slabs that were filled quickly; see awaitSlab
+
+	cleanups, lateShards, lateBytes *semaphore.Weighted
+
+	mu struct {
+		sync.Mutex
+		puts     uint64
+		inFlight map[uint64]ident.ID // by put number, until the blob's commit has an outcome
+	}
+}
+
+// New returns a Writer.
+func New(cfg Config) *Writer {
+	w := &Writer{Config: cfg, cleanups: semaphore.NewWeighted(maxCleanups),
+		lateShards: semaphore.NewWeighted(int64(cfg.LateCount)), lateBytes: semaphore.NewWeighted(cfg.Slabs.Pool.Budget() / 4)}
+	w.chunks.New = func() any { return new(chunk) }
+	w.mu.inFlight = map[uint64]ident.ID{}
+	return w
+}
+
+// Write stores a body that is not empty, and commits it once a write quorum of its shards is
+// durable. Unless the commit succeeds or has an unknown outcome, the shards are removed again.
+func (w *Writer) Write(ctx context.Context, req *Request) error {
+	a, err := w.writeShards(ctx, req)
+	if err != nil {
+		return err
+	}
+	return a.commit(ctx)
+}
+
+// writeShards returns an attempt that has its quorum.
+func (w *Writer) writeShards(ctx context.Context, req *Request) (*attempt, error) {
+	u := &upload{Writer: w, req: req, in: &intake{r: req.Body, length: req.Length, left: req.Length, pool: &w.chunks}}
+	u.sum, u.digests = splitDigests(req.Digests)
+	defer u.in.close()
+	if err := u.admit(ctx); err != nil {
+		return nil, err
+	}
+	defer u.base.release()
+	if u.base != nil && req.Interrupt != nil && u.in.left > 0 {
+		defer watch(w.SlabTime, &u.in.reads, func() bool { return u.evict(ctx) })()
+	}
+	a, err := u.place()
+	if err != nil {
+		return nil, err
+	}
+	if u.slabCount() == 1 {
+		a, err = a.writeSingle(ctx)
+	} else {
+		err = a.writeStream(ctx)
+	}
+	if err != nil {
+		a.refused(err)
+	}
+	return a, err
+}
+
+// register returns the put number of a new blob.
+func (w *Writer) register(id ident.ID) uint64 {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.mu.puts++
+	w.mu.inFlight[w.mu.puts] = id
+	return w.mu.puts
+}
+
+func (w *Writer) unregister(put uint64) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	delete(w.mu.inFlight, put)
+}
+
+// Writing reports whether the blob with this put number may still be committed by this Writer.
+func (w *Writer) Writing(put uint64, id ident.ID) bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.mu.inFlight[put] == id
+}
+
+// InFlight returns the number of blobs that are being written.
+func (w *Writer) InFlight() int {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return len(w.mu.inFlight)
+}

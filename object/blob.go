@@ -1,0 +1,97 @@
+package object
+
+import (
+	"context"
+
+	"objstore/internal/blob"
+	"objstore/internal/blob/read"
+	"objstore/internal/blob/write"
+	"objstore/internal/fair"
+	"objstore/internal/ident"
+)
+
+// The types of the blob layer that the engine's callers see.
+type (
+	// Event is something an operator may want to count or to see. The engine never logs.
+	Event = blob.Event
+	// EventKind says what an Event reports.
+	EventKind = blob.EventKind
+	// Latency is the recent 99th percentile of each kind of request to a drive; 0 if unknown.
+	Latency = blob.Latency
+	// CRC is a digest that is computed while encoding, if it is the first such among Body.Digests.
+	CRC = write.CRC
+	// PacedWriter is a writer for which WriteRange holds no memory while the client takes nothing.
+	PacedWriter = read.PacedWriter
+	// Placer is a writer whose bytes may be put where they belong by the nodes that hold them.
+	Placer = read.Placer
+	// BatchPlacer is a Placer that sends a node several placements in one message.
+	BatchPlacer = read.BatchPlacer
+)
+
+// The kinds of events.
+const (
+	EventShardFailed  = blob.EventShardFailed  // a shard of a put was refused or failed
+	EventShardDropped = blob.EventShardDropped // a shard held a put up and was given up
+	EventEarlyAck     = blob.EventEarlyAck     // a put was committed with a shard missing
+	EventLanded       = blob.EventLanded       // a late shard became durable
+	EventHedged       = blob.EventHedged       // a read was late, and another shard was asked
+	EventDegraded     = blob.EventDegraded     // body bytes were decoded
+	EventShardBad     = blob.EventShardBad     // a shard is missing or corrupt, and reported for repair
+	EventAbandoned    = blob.EventAbandoned    // a failed put's shards were removed where reachable
+	EventLeftOrphan   = blob.EventLeftOrphan   // a failed put is left to orphan collection
+)
+
+// Interrupter is a writer whose blocked Write another goroutine can make fail.
+//
+// Deprecated: the engine interrupts no download. Implement PacedWriter instead.
+type Interrupter interface{ Interrupt() }
+
+// WithCaller names the user whose share of the engine's memory a call takes. Unnamed callers count
+// as one user.
+func WithCaller(ctx context.Context, name string) context.Context {
+	return &fair.Context{Context: ctx, Caller: name}
+}
+
+// newBlobLayer divides the pool, and connects the reader and the writer to the metadata.
+func (e *Engine) newBlobLayer() {
+	const smallShare = 8 // one part in so many is for small buffers
+	cfg, pool, budget := &e.cfg, e.d.Pool, e.d.Pool.Budget()
+	e.drives = &blob.Drives{Self: cfg.Node, Cluster: e.d.Cluster, Dialer: e.d.Dialer, Alive: e.d.Alive,
+		Count: e.d.CountShard, OnEvent: e.d.OnEvent, SyncTimeout: cfg.MetadataTimeout}
+	slabs, windows, decoding := budget/2, budget/16*5, blob.NewMemory(pool, budget/16*3, 0)
+	e.waiting, e.lookups = fair.NewWithFactor(slabs, blob.ShareFactor), fair.New(max(minLookupMemory, budget/8))
+	e.reader = read.New(read.Config{HedgeMin: cfg.HedgeMin, HedgeMax: cfg.HedgeMax, HedgeCold: cfg.HedgeCold,
+		ReadTimeout: cfg.ReadTimeout, AdmitTimeout: cfg.AdmitTimeout, WindowTime: cfg.WindowTime, CacheBytes: cfg.CacheBytes,
+		Drives: e.drives, Windows: blob.NewMemory(pool, windows, windows/smallShare), Decoding: decoding, OnDamage: e.reportBad})
+	e.writer = write.New(write.Config{StartID: cfg.StartID, GraceMin: cfg.GraceMin, GraceMax: cfg.GraceMax,
+		GraceCold: cfg.GraceCold, Laggard: cfg.Laggard, WriteIdle: cfg.WriteIdle, LateMax: cfg.LateMax,
+		AdmitTimeout: cfg.AdmitTimeout, HeadTime: cfg.HeadTime, SlabTime: cfg.SlabTime, LateCount: cfg.LateCount,
+		MaxStreams: cfg.MaxStreams, Drives: e.drives, Slabs: blob.NewMemory(pool, slabs, slabs/smallShare), Copies: decoding,
+		Inboxes: e.waiting, NewID: e.d.NewID, OnLanded: e.announce, Abandon: e.abandon,
+		Go: func(f func(context.Context)) bool { return e.background(func() { f(e.ctx) }) }})
+}
+
+// Disowned reports whether this process is not, or no longer, writing the blob that carries
+// (start, put) in its headers. Orphan collection asks before it proposes to abandon the blob. The
+// answer for another start ID is true, because that process is gone when this one runs in its place.
+func (e *Engine) Disowned(start ident.ID, put uint64, blob ident.ID) bool {
+	return start != e.cfg.StartID || !e.writer.Writing(put, blob)
+}
+
+// InFlight returns the number of blobs this process is writing.
+func (e *Engine) InFlight() int { return e.writer.InFlight() }
+
+// Latencies returns what is known of each drive, in order of their numbers.
+func (e *Engine) Latencies() []Latency { return e.drives.Latencies() }
+
+// CacheStats describes the gateway's cache of hot data.
+type CacheStats struct {
+	HitBytes  int64 // body bytes sent from a window that another read fetched
+	IdleBytes int64 // buffer memory of the cached windows that no read is using
+}
+
+// CacheStats returns the cache's present figures.
+func (e *Engine) CacheStats() (s CacheStats) {
+	s.HitBytes, s.IdleBytes = e.reader.CacheStats()
+	return s
+}
