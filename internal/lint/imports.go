@@ -9,8 +9,10 @@ import (
 // layer ranks a folder: a package may import its own rank and what is below. Unknown folders are refused, so that a new
 // one is placed on purpose.
 func layer(dir string) (int, bool) {
-	if under(dir, "internal/placement") || under(dir, "internal/iam") || under(dir, "internal/lifecycle") || under(dir, "internal/kms") { // built on cluster and metadata
-		return 3, true
+	for _, service := range []string{"blob", "iam", "kms", "lifecycle", "placement"} {
+		if under(dir, "internal/"+service) { // built on cluster and metadata, but no public API
+			return 3, true
+		}
 	}
 	top, _, _ := strings.Cut(dir, "/")
 	if dir == "internal/test/testcluster" { // shared by scripts and e2e
@@ -22,13 +24,13 @@ func layer(dir string) (int, bool) {
 	case "erasure", "shard", "metadata", "cluster":
 		return 2, true
 	case "repair":
-		return 3, true
-	case "object":
 		return 4, true
-	case "s3", "admin", "client":
+	case "object":
 		return 5, true
-	case "cmd", "scripts", "e2e":
+	case "s3", "admin", "client":
 		return 6, true
+	case "cmd", "scripts", "e2e":
+		return 7, true
 	}
 	return 0, false
 }
@@ -55,6 +57,7 @@ func forbiddenImports() []forbidden {
 		{dir: "erasure", path: "objstore/shard", why: "the codec is a pure function over buffers"},
 		{dir: "erasure", path: "objstore/cluster", why: "the codec is a pure function over buffers"},
 		{dir: "erasure", path: "objstore/metadata", why: "the codec is a pure function over buffers"},
+		{dir: "internal/blob", path: "objstore/metadata/router", why: "the blob layer proposes nothing; its callers do"},
 		{dir: "shard", path: "objstore/metadata", why: "shards know no keys"},
 		{dir: "internal/lint", path: "objstore", why: "the lint test imports nothing that it judges"},
 		{path: "log", except: []string{"cluster/gossip"}, why: "engines return errors and emit events; the node logs through slog"},
