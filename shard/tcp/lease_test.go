@@ -2,7 +2,6 @@ package tcp
 
 import (
 	"context"
-	"io"
 	"net"
 	"sync"
 	"testing"
@@ -98,10 +97,10 @@ func TestOnlyItsOwnAnswerCompletesAPauseOrACommit(t *testing.T) {
 				for l := newLink(conn); ; {
 					h, err := l.next()
 					if err != nil || h.kind == c.last {
-						conn.Write(c.answer)
+						_, _ = conn.Write(c.answer) // the client reports a failure
 						return
 					}
-					io.CopyN(io.Discard, l.br, int64(h.data))
+					_ = discard(l, int64(h.data)) // the next read fails too
 				}
 			}), 0)
 			var err error

@@ -2,6 +2,7 @@ package tcp
 
 import (
 	"context"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -123,9 +124,7 @@ func (p *peer) tendLeases(wake <-chan struct{}) {
 		aborted := l.aborted
 		l.aborted = nil
 		if renew {
-			for id := range l.live {
-				live = append(live, id)
-			}
+			live = slices.Collect(maps.Keys(l.live))
 		}
 		if more = len(l.live) > 0; !more {
 			l.wake = nil

@@ -149,6 +149,18 @@ func TestPausedWritersShareOneConnectionAndHoldNoBuffer(t *testing.T) {
 	}
 }
 
+// Writers that each keep one buffer and wait for another would fill the pool and block each other.
+func TestASmallShardThatIsPulledInPiecesKeepsNoBufferBetweenThem(t *testing.T) {
+	m := shardtest.NewMem(3)
+	n := start(t, m, options{mover: shardtest.NewMemory()})
+	w := beginSlow(t, n.ep, smallShard)
+	if err := w.append(within(t, patience), shard.BlockSize); err != nil {
+		t.Fatal(err)
+	}
+	eventually(t, "the piece is stored and its buffer is free", func() bool { return w.pool.InUse()+n.pool.InUse() == 0 })
+	w.mustFinish(m)
+}
+
 func TestAPausedShardFallsBackOnce(t *testing.T) {
 	m, mover, counts := shardtest.NewMem(3), shardtest.NewMemory(), newTally()
 	n := start(t, m, options{mover: mover, client: tcp.Config{Fallback: counts.reason}})

@@ -3,6 +3,8 @@ package tcp
 import (
 	"context"
 	"errors"
+	"maps"
+	"slices"
 	"strconv"
 	"sync"
 	"time"
@@ -150,10 +152,7 @@ func (s *Server) Close() {
 	t := &s.paused
 	t.mu.Lock()
 	t.mu.closed = true
-	var all []*pausedWriter
-	for _, p := range t.mu.writers {
-		all = append(all, p)
-	}
+	all := slices.Collect(maps.Values(t.mu.writers))
 	t.mu.Unlock()
 	for _, p := range all {
 		t.remove(p)

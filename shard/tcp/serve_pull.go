@@ -214,6 +214,9 @@ func (p *pulling) store(x *pull) error {
 	}
 	p.in.done += n
 	p.in.c.s.n.bytesWritten.Add(n)
+	if length := p.in.spec.Length; length < shard.SegmentLimit && p.in.done < length {
+		return shard.Pause(ctx, p.in.w) // or the store would keep this buffer while the next pull waits for one
+	}
 	return nil
 }
 

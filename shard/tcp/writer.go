@@ -16,7 +16,7 @@ import (
 const holdLimit = maxData
 
 // writer sends one shard. Nothing is sent before there is a reason to: a shard of at most holdLimit, and the end of
-// any other, waits (its buffers retained) for Commit, so that it takes one writev and one acknowledgement.
+// any other, waits (its buffers retained) for Commit or Pause, so that it takes one writev and one acknowledgement.
 type writer struct {
 	p    *peer
 	ctx  context.Context // Create's: the writer dies with it
@@ -459,6 +459,7 @@ func (w *writer) release() {
 }
 
 // Abort implements shard.Writer: the connection is closed, and the far side drops the shard when it sees that.
+// About a writer that has paused, it is told in the background.
 func (w *writer) Abort(cause error) {
 	if w.ended {
 		return
