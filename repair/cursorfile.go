@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"objstore/cluster"
+	"objstore/internal/retry"
 	"objstore/metadata"
 	"objstore/shard/store"
 )
@@ -107,7 +108,7 @@ func (f *FileCursors) Run(ctx context.Context) {
 		select {
 		case <-f.changed:
 			f.write()
-			sleep(ctx, cursorWriteEvery)
+			retry.Pause(ctx, cursorWriteEvery)
 		case <-ctx.Done():
 		}
 	}

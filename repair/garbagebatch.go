@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"objstore/cluster"
+	"objstore/internal/blob"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/internal/readlease"
@@ -116,7 +117,7 @@ func (b *garbageBatch) canUse(d *cluster.Drive) bool {
 	}
 	usable, decided := b.usable[d.ID]
 	if !decided {
-		usable = d.State == cluster.DriveActive && b.c.w.deps.Alive(d.Node) && b.c.w.removals.admit(d.ID)
+		usable = d.State == cluster.DriveActive && b.c.w.deps.Alive(d.Node) && b.c.w.drives.Health(d.ID).Admit(blob.Deletes)
 		if b.usable[d.ID] = usable; !usable {
 			b.c.pass.missed[d.ID] = true
 		}
@@ -207,7 +208,7 @@ func (b *garbageBatch) deleteOn(ctx context.Context, d *cluster.Drive, list []re
 	share := max(deleteBurst/max(len(groupsOf(b.view)), 1), 1)
 	for len(list) > 0 {
 		n, timeout := min(len(list), share), deleteTimeout
-		if !w.removals.well(d.ID) {
+		if !w.drives.Health(d.ID).Well(blob.Deletes) {
 			n, timeout = 1, probeTimeout
 		}
 		refs := make([]shard.Ref, n)
@@ -223,21 +224,21 @@ func (b *garbageBatch) deleteOn(ctx context.Context, d *cluster.Drive, list []re
 				continue
 			}
 			failed = append(failed, list[i])
-			if bad == nil || unfit(err) {
+			if bad == nil || blob.Unfit(err) {
 				bad = err
 			}
 		}
 		if list = list[n:]; ctx.Err() != nil {
 			break
 		}
-		w.removals.note(d.ID, bad)
+		w.drives.Health(d.ID).Note(blob.Deletes, bad)
 		switch {
 		case oerr.Is(bad, oerr.StaleEpoch):
 			w.refresh(ctx)
 		case bad != nil && !expected(bad):
 			w.failed(ctx, "garbage", bad)
 		}
-		if unfit(bad) {
+		if blob.Unfit(bad) {
 			break
 		}
 	}

@@ -7,8 +7,10 @@ import (
 	"time"
 
 	"objstore/cluster"
+	"objstore/internal/blob"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
+	"objstore/internal/retry"
 	"objstore/metadata"
 	"objstore/shard"
 )
@@ -53,7 +55,7 @@ func (w *Worker) Refill(ctx context.Context, drive ident.Drive, incarnation iden
 		if err = w.fenced(ctx, v); err == nil {
 			break
 		}
-		if time.Since(began) > fenceWait || !sleep(ctx, roundInterval) {
+		if time.Since(began) > fenceWait || !retry.Pause(ctx, roundInterval) {
 			return Tally{}, oerr.Wrap("repair.refill", err)
 		}
 	}
@@ -126,7 +128,7 @@ func (w *Worker) inventory(ctx context.Context, x *inventory) (Tally, error) {
 	if !w.deps.Source.View().Formed || len(groups) == 0 {
 		return x.sum, oerr.Errorf("repair.inventory", oerr.Unavailable, "the map has no metadata groups: it is not known what drive %d ought to have", x.drive)
 	}
-	w.sources.note(x.drive, nil) // a failed source is skipped after an error, but this one may work again
+	w.drives.Health(x.drive).Note(blob.Reads, nil) // a failed source is skipped after an error, but this one may work again
 	for _, g := range groups {
 		if g < x.from.Group {
 			continue

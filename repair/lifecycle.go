@@ -12,6 +12,7 @@ import (
 	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
+	"objstore/internal/retry"
 	"objstore/metadata"
 )
 
@@ -59,7 +60,7 @@ type bucketTask struct {
 	fresh time.Time
 	// unreadable is the ID of rules that this binary cannot read.
 	unreadable ident.ID
-	retry      retry
+	retry      backoff
 	turn       *list.Element // its place in the queue, or nil
 }
 
@@ -105,7 +106,7 @@ func (s *bucketScanner) round(ctx context.Context) {
 }
 
 func restAfterPage(ctx context.Context, began time.Time) {
-	sleep(ctx, min(max(scanShare*time.Since(began), minPageRest), maxPageRest))
+	retry.Pause(ctx, min(max(scanShare*time.Since(began), minPageRest), maxPageRest))
 }
 
 // adopt makes the set of buckets that of a view. A new bucket goes first, without waiting for a survey.
@@ -164,7 +165,7 @@ func (s *bucketScanner) survey(ctx context.Context) error {
 func (s *bucketScanner) setStatus(b *bucketTask, status metadata.BucketStatus) {
 	if status.LifecycleID != b.status.LifecycleID {
 		s.dequeue(b)
-		b.turn, b.retry = s.queue.PushFront(b), retry{}
+		b.turn, b.retry = s.queue.PushFront(b), backoff{}
 	}
 	if status.LifecycleID.IsZero() {
 		b.cursor, b.fresh = Cursor{}, time.Time{}
@@ -208,7 +209,7 @@ func (s *bucketScanner) takeTurn(ctx context.Context, b *bucketTask) {
 	err := s.step(ctx, b)
 	switch {
 	case err == nil:
-		b.retry = retry{}
+		b.retry = backoff{}
 	case oerr.Is(err, oerr.PreconditionFailed): // the rules have changed
 		b.stale = true
 	default:

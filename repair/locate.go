@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"objstore/cluster"
+	"objstore/internal/blob"
 	"objstore/internal/oerr"
 	"objstore/metadata"
 	"objstore/shard"
@@ -52,17 +53,21 @@ func (w *Worker) locate(ctx context.Context, b *metadata.BlobRef, index uint8, a
 	}
 }
 
-// search asks a slot's holders in v until one has a good copy. If givenUp is set, a drive that it selects and that does
-// not answer counts as having none.
+// search asks a slot's holders in v until one has a good copy. It begins with the slot's drive,
+// whose copy is the one that counts. If givenUp is set, a drive that it selects and that does not
+// answer counts as having none.
 func (w *Worker) search(v *cluster.View, b *metadata.BlobRef, index uint8, ask func(*cluster.Drive) (shard.Info, error), givenUp func(*cluster.Drive) bool) Location {
 	best := Location{State: shard.StateUnknown, Err: oerr.Errorf("repair.check", oerr.Unavailable, "the map has no drive for shard %d", index)}
-	order := searchOrder(v, &b.Blob, index)
-	for i, d := range order {
+	if slotDrive(v, &b.Blob, index) == nil {
+		return best
+	}
+	for i, t := range w.drives.Search(v, &b.Blob, index, false) {
+		d := v.Drives[t.Ref.Drive]
 		at := Location{Drive: d}
-		if d.Failed() && d != order[len(order)-1] && !w.sources.admit(d.ID) {
+		if d.Failed() && t.Source && !t.Health.Admit(blob.Reads) {
 			at.Err = oerr.Errorf("repair.check", oerr.Unavailable, "drive %d has failed, and its shards are being rebuilt", d.ID)
 		} else if at.Info, at.Err = ask(d); d.Failed() {
-			w.sources.note(d.ID, at.Err)
+			t.Health.Note(blob.Reads, at.Err)
 		}
 		if at.State = w.Judge(b, index, at.Info, at.Err); at.State == shard.StateOK {
 			return at
@@ -80,27 +85,4 @@ func (w *Worker) search(v *cluster.View, b *metadata.BlobRef, index uint8, ask f
 // evidence ranks the answers of holders that have no good copy. The highest describes the shard.
 func evidence(s shard.State) int {
 	return [...]int{shard.StateMissing: 0, shard.StateUnknown: 1, shard.StateCorrupt: 2, shard.StateWriting: 3}[s]
-}
-
-// searchOrder lists the drives to ask for a shard. It ends with the slot's drive, because a move copies a shard before it
-// deletes it. That drive is also asked first: its copy is the one that counts, and a failed source may be slow.
-func searchOrder(v *cluster.View, b *metadata.Blob, index uint8) []*cluster.Drive {
-	if int(b.PG) >= len(v.PGs) || int(index) >= len(v.PGs[b.PG].Drives) {
-		return nil
-	}
-	pg := &v.PGs[b.PG]
-	target := v.Drives[pg.Drives[index]]
-	if target == nil {
-		return nil
-	}
-	order := []*cluster.Drive{target}
-	if m := pg.Move(index); m != nil {
-		for _, id := range m.Sources {
-			if d := v.Drives[id]; d != nil && d.State != cluster.DriveRemoved {
-				order = append(order, d)
-			}
-		}
-		order = append(order, target)
-	}
-	return order
 }

@@ -8,6 +8,8 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"objstore/cluster"
+	"objstore/internal/blob"
+	"objstore/internal/blob/read"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/metadata"
@@ -69,7 +71,7 @@ func (p *orphanPass) misplaced(ctx context.Context, list []shard.Info, a *metada
 func (p *orphanPass) secure(ctx context.Context, v *cluster.View, s *misplacedShard) error {
 	w, index, pg := p.w, s.info.Index, &v.PGs[s.blob.PG]
 	d := v.Drives[pg.Drives[index]]
-	if d == nil || d.Failed() || !w.deps.Alive(d.Node) || !w.targets.admit(d.ID) {
+	if d == nil || d.Failed() || !w.deps.Alive(d.Node) || !w.drives.Health(d.ID).Admit(blob.Writes) {
 		return nil
 	}
 	check := func() shard.State {
@@ -77,9 +79,7 @@ func (p *orphanPass) secure(ctx context.Context, v *cluster.View, s *misplacedSh
 			return shard.StateUnknown
 		}
 		info, err := w.stat(ctx, s.row, index, d, true)
-		if ctx.Err() == nil {
-			w.targets.note(d.ID, err)
-		}
+		w.note(ctx, d.ID, blob.Writes, err)
 		return w.Judge(s.row, index, info, err)
 	}
 	state := check()
@@ -100,50 +100,22 @@ func (p *orphanPass) secure(ctx context.Context, v *cluster.View, s *misplacedSh
 }
 
 // restore copies a misplaced shard to the drive of its slot. If the shard has a repair row, repair then finds it there.
-func (p *orphanPass) restore(ctx context.Context, s *misplacedShard, to *cluster.Drive) (err error) {
+func (p *orphanPass) restore(ctx context.Context, s *misplacedShard, to *cluster.Drive) error {
 	geo, err := geometry(s.blob)
 	if err != nil {
 		return err
 	}
-	length := geo.ShardLen()
-	ctx, cancel := context.WithTimeout(ctx, byLength(rebuildTimeout, length))
+	w, limit := p.w, byLength(rebuildTimeout, geo.ShardLen())
+	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	spec := s.info.Spec
-	spec.Ref, spec.Attempt, spec.Repair = p.w.ref(s.blob, s.info.Index, to), 2, true
-	writer, err := p.w.endpoint(to.Node, length).Create(ctx, spec)
-	if err != nil {
-		return err
-	}
-	defer func() {
-		if err != nil {
-			writer.Abort(err)
-		}
-	}()
-	for off, span := int64(0), spanOf(length); off < length; off += span {
-		req := shard.ReadRequest{Ref: s.info.Ref, Offset: uint64(off), Length: uint64(min(span, length-off)), Digest: s.blob.Digests[spec.Index]}
-		if err := p.copyRange(ctx, req, writer); err != nil {
-			return err
-		}
-	}
-	_, err = writer.Commit(ctx)
-	return err
-}
-
-func (p *orphanPass) copyRange(ctx context.Context, req shard.ReadRequest, to shard.Writer) error {
-	buf, err := p.w.deps.Pool.Get(ctx, int(req.Length))
-	if err != nil {
-		return err
-	}
-	defer buf.Release()
-	data := buf.B[:req.Length]
-	crcs, err := p.ep.Read(ctx, req, data)
-	if err == nil {
-		err = shard.CheckBlocks(req.Blob, req.Index, req.Offset/shard.BlockSize, data, crcs)
-	}
-	if err != nil {
-		return err
-	}
-	return to.Append(ctx, buf, data, crcs)
+	c := blob.Copy{Blob: s.blob, Spec: s.info.Spec, Timeout: limit, Span: read.RebuildSpan,
+		To: w.drives.Endpoint(to.Node, geo.ShardLen(), "repair")}
+	c.Spec.Ref, c.Spec.Length = w.ref(s.blob, s.info.Index, to), uint64(geo.ShardLen())
+	c.From(p.ep, s.info.Ref, func(ctx context.Context, n int) (*blob.Buffer, error) {
+		buf, err := w.deps.Pool.Get(ctx, n)
+		return &blob.Buffer{Buf: buf}, err
+	})
+	return c.Run(ctx)
 }
 
 // removeMisplaced deletes the shards that are misplaced in the current map and that are garbage or verified elsewhere.

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"objstore/cluster"
+	"objstore/internal/blob"
 	"objstore/internal/ident"
 	"objstore/internal/wire"
 	"objstore/metadata"
@@ -143,7 +144,7 @@ type groupMover struct {
 
 // stuckMove is a move whose last pass failed.
 type stuckMove struct {
-	retry
+	backoff
 	why     string
 	handled int64 // the most shard bytes that a failed pass has found on the target
 }
@@ -278,7 +279,7 @@ func (g *groupMover) backOff(id moveID, why string, took time.Duration) {
 	if !again {
 		took = 0
 	}
-	s.delay = min(max(2*s.delay, holdMin), holdMax)
+	s.delay = min(max(2*s.delay, blob.HoldMin), blob.HoldMax)
 	s.handled = max(s.handled, g.mu.handled[id])
 	s.at, s.why = time.Now().Add(max(s.delay, took)), why
 	g.mu.stuck[id] = s

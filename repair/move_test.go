@@ -11,6 +11,7 @@ import (
 
 	"objstore/cluster"
 	"objstore/erasure"
+	"objstore/internal/blob/read"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/metadata"
@@ -398,8 +399,8 @@ func TestTheRateLimitsTargetsAndSources(t *testing.T) {
 }
 
 func TestTheRateAndAPauseApplyWithinALargeShard(t *testing.T) {
-	inMoveRig(t, rigOptions{rate: window}, func(r *moveRig) {
-		r.fill("key", 1, 2*8*window)
+	inMoveRig(t, rigOptions{rate: read.RebuildSpan}, func(r *moveRig) {
+		r.fill("key", 1, 2*8*read.RebuildSpan)
 		r.drain(4, 5)
 		pass(3 * time.Second)
 		r.set(cluster.SettingRebalance, cluster.RebalancePaused)

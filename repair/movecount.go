@@ -9,6 +9,7 @@ import (
 	"objstore/cluster"
 	"objstore/erasure"
 	"objstore/internal/ident"
+	"objstore/internal/retry"
 	"objstore/metadata"
 )
 
@@ -85,7 +86,7 @@ func (c *counter) round(ctx context.Context) {
 		var took time.Duration
 		a, err := c.w.query(ctx, c.group, q, &took)
 		if err != nil {
-			sleep(ctx, roundInterval)
+			retry.Pause(ctx, roundInterval)
 			return
 		}
 		for i := range a.Blobs {
@@ -96,7 +97,7 @@ func (c *counter) round(ctx context.Context) {
 		if q.After = a.Next; !a.Truncated {
 			break
 		}
-		sleep(ctx, max(countPause*took, c.w.mover.throttle.scanPause(took)))
+		retry.Pause(ctx, max(countPause*took, c.w.mover.throttle.scanPause(took)))
 	}
 	next.ended, next.took = time.Now(), time.Since(began)
 	c.latest.Store(next)

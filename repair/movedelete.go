@@ -9,9 +9,11 @@ import (
 	"time"
 
 	"objstore/cluster"
+	"objstore/internal/blob"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/internal/readlease"
+	"objstore/internal/retry"
 	"objstore/shard"
 )
 
@@ -26,7 +28,7 @@ func (p *movePass) dropGarbage(ctx context.Context, shards []moveShard) (read []
 		}
 		leased, cover := w.leased(ctx, blobs)
 		// A node that has just fallen silent soon answers or counts as dead. That is cheaper than moving all garbage.
-		for began := time.Now(); cover == coverageNone && time.Since(began) < 2*silenceLimit && sleep(ctx, moveRetryDelay); {
+		for began := time.Now(); cover == coverageNone && time.Since(began) < 2*silenceLimit && retry.Pause(ctx, moveRetryDelay); {
 			leased, cover = w.leased(ctx, blobs)
 		}
 		v, err := w.syncView(ctx)
@@ -64,10 +66,10 @@ func (w *Worker) deleteOldCopies(ctx context.Context, v *cluster.View, shards []
 	for d, refs := range byDrive {
 		wg.Go(func() {
 			err := errNotDeleted
-			if !v.Recovering() && d.State == cluster.DriveActive && w.deps.Alive(d.Node) && w.removals.admit(d.ID) {
+			if !v.Recovering() && d.State == cluster.DriveActive && w.deps.Alive(d.Node) && w.drives.Health(d.ID).Admit(blob.Deletes) {
 				ep, _ := w.deps.Dialer.Endpoint(d.Node, 0)
 				err = cmp.Or(ep.Delete(ctx, refs)...)
-				w.removals.note(d.ID, err)
+				w.drives.Health(d.ID).Note(blob.Deletes, err)
 			}
 			if err != nil {
 				mu.Lock()

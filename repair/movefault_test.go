@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"objstore/cluster"
+	"objstore/internal/blob"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/internal/wire"
@@ -131,7 +132,7 @@ func TestAMoveResumesBeforeItsFirstFailure(t *testing.T) {
 			if kind == oerr.DriveFull { // the next pass also has new moves, which need all rows
 				r.set(cluster.SettingRebalance, cluster.RebalancePaused)
 				r.drain(2, 7)
-				pass(holdMax)
+				pass(blob.HoldMax)
 				r.set(cluster.SettingRebalance, "")
 			}
 			r.nodes.Node(6).SetFault(nil)
@@ -170,7 +171,7 @@ func TestTheCheckOfAFailedSourceAsksItDespiteEarlierErrors(t *testing.T) {
 		r.markOut(4)
 		r.begin(r.slotsOn(4, 5, cluster.MoveRebuild))
 		w := r.workers[4].Load()
-		w.sources.note(4, oerr.Errorf("test", oerr.Unavailable, "the drive hung"))
+		w.drives.Health(4).Note(blob.Reads, oerr.Errorf("test", oerr.Unavailable, "the drive hung"))
 		if sum, err := w.Inventory(r.t.Context(), 4, func(Tally) {}); err != nil || sum != (Tally{Checked: 10}) {
 			t.Errorf("%+v, %v", sum, err)
 		}

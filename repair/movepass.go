@@ -12,6 +12,7 @@ import (
 	"objstore/cluster"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
+	"objstore/internal/retry"
 	"objstore/metadata"
 )
 
@@ -86,7 +87,7 @@ func (p *movePass) scan(ctx context.Context) error {
 	defer wg.Wait()
 	defer cancel(nil)
 	wg.Go(func() {
-		for sleep(ctx, moveInterval) {
+		for retry.Pause(ctx, moveInterval) {
 			if class, _ := p.g.due(p.g.w.deps.Source.View()); class < p.class || class == classNone {
 				cancel(errInterrupted)
 			}
@@ -148,7 +149,7 @@ func (p *movePass) step(ctx context.Context) error {
 // awaitTurn waits while another group on this node works on less redundant data.
 func (p *movePass) awaitTurn(ctx context.Context) error {
 	for ctx.Err() == nil && p.g.outranked(p.class) {
-		sleep(ctx, moveInterval)
+		retry.Pause(ctx, moveInterval)
 	}
 	return ctx.Err()
 }
@@ -191,7 +192,7 @@ func (p *movePass) read(ctx context.Context) (shards []moveShard, next []byte, e
 		if len(next) == 0 {
 			break
 		}
-		sleep(ctx, p.g.throttle.scanPause(time.Since(began)))
+		retry.Pause(ctx, p.g.throttle.scanPause(time.Since(began)))
 	}
 	return shards, next, nil
 }

@@ -14,6 +14,7 @@ import (
 	"objstore/cluster"
 	"objstore/erasure"
 	"objstore/internal/ident"
+	"objstore/internal/retry"
 	"objstore/internal/wire"
 )
 
@@ -134,7 +135,7 @@ func (m *mover) counts(ctx context.Context) map[ident.Group]*census {
 		case m.recount <- struct{}{}:
 		default:
 		}
-		if !sleep(ctx, poll) {
+		if !retry.Pause(ctx, poll) {
 			return counts
 		}
 	}

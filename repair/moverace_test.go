@@ -8,6 +8,7 @@ import (
 
 	"objstore/cluster"
 	"objstore/internal/ident"
+	"objstore/internal/retry"
 	"objstore/metadata"
 	"objstore/object"
 	"objstore/shard"
@@ -111,7 +112,7 @@ func TestABlobThatIsCollectedDuringItsCopyLeavesNoShard(t *testing.T) {
 				r.once(at.node, at.op, func(shard.Ref) {
 					r.delete("key")
 					for r.garbage() > 0 {
-						sleep(context.Background(), time.Second)
+						retry.Pause(context.Background(), time.Second)
 					}
 				})
 				r.drain(4, 5)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"objstore/internal/ident"
+	"objstore/internal/retry"
 	"objstore/internal/wire"
 	"objstore/metadata"
 )
@@ -56,7 +57,7 @@ func (p *movePass) sendAll(ctx context.Context, node ident.Node, queue []moveSha
 		}
 		// Shards that failed go last, so the delay is spent only when nothing else is left.
 		if queue = append(queue[len(batch):], again...); len(queue) == len(again) && len(again) > 0 {
-			sleep(ctx, delay)
+			retry.Pause(ctx, delay)
 		}
 	}
 }
@@ -97,7 +98,7 @@ func (p *movePass) call(ctx context.Context, node ident.Node, batch []moveShard)
 	defer cancel()
 	wg.Go(func() {
 		for ctx.Err() == nil && w.deps.Alive(node) {
-			sleep(ctx, moveInterval)
+			retry.Pause(ctx, moveInterval)
 		}
 		cancel()
 	})

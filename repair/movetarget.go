@@ -10,8 +10,11 @@ import (
 	"time"
 
 	"objstore/cluster"
+	"objstore/internal/blob"
+	"objstore/internal/blob/read"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
+	"objstore/internal/retry"
 	"objstore/internal/wire"
 	"objstore/metadata"
 	"objstore/shard"
@@ -152,8 +155,7 @@ func (b *moveBatch) place(ctx context.Context, s *targetShard) error {
 	}
 	if !s.verified {
 		// A later pass would take the bad copy for a good one if no source answers. The repair row replaces it.
-		report := metadata.Report{Key: s.Key, Version: s.Version, Blob: s.Blob.ID, Index: s.slot}
-		b.w.send(ctx, outcome{group: b.group, bucket: s.Bucket, report: &report})
+		b.w.sendReport(ctx, b.group, &s.BlobRef, s.slot)
 		return oerr.Errorf("repair.move", oerr.Corrupt, "drive %d does not return the shard that was just written", s.drive.ID)
 	}
 	b.w.Metrics.MovedShards.Add(1)
@@ -169,18 +171,16 @@ func (b *moveBatch) stat(ctx context.Context, s *targetShard, verify bool) (bool
 	}
 	began := time.Now()
 	defer func() { b.throttle.charge(began, 0, bytes, 1) }()
-	if !b.w.targets.admit(s.drive.ID) {
+	if !b.w.drives.Health(s.drive.ID).Admit(blob.Writes) {
 		return false, targetError{fmt.Errorf("drive %d does not answer", s.drive.ID)}
 	}
 	sctx, cancel := context.WithTimeout(ctx, byLength(callTimeout, bytes))
 	defer cancel()
 	ep, _ := b.w.deps.Dialer.Endpoint(s.drive.Node, 0)
 	info, err := ep.Stat(sctx, b.w.ref(&s.Blob, s.slot, s.drive), verify)
-	if ctx.Err() == nil {
-		b.w.targets.note(s.drive.ID, err)
-	}
+	b.w.note(ctx, s.drive.ID, blob.Writes, err)
 	switch {
-	case oerr.Is(err, oerr.ShardMissing), oerr.IsCorrupt(err):
+	case blob.IsAnswer(err):
 		return false, nil
 	case err != nil:
 		return false, targetError{fmt.Errorf("drive %d does not answer: %w", s.drive.ID, err)}
@@ -194,7 +194,7 @@ func (b *moveBatch) stat(ctx context.Context, s *targetShard, verify bool) (bool
 func (b *moveBatch) hasOldCopy(ctx context.Context, s *targetShard) bool {
 	w := b.w
 	for _, d := range sourcesOf(w.deps.Source.View(), s.move()) {
-		if !w.deps.Alive(d.Node) || !w.sources.admit(d.ID) {
+		if !w.deps.Alive(d.Node) || !w.drives.Health(d.ID).Admit(blob.Reads) {
 			s.unclean = true
 			continue
 		}
@@ -202,14 +202,12 @@ func (b *moveBatch) hasOldCopy(ctx context.Context, s *targetShard) bool {
 		sctx, cancel := context.WithTimeout(ctx, callTimeout)
 		info, err := ep.Stat(sctx, w.ref(&s.Blob, s.slot, d), false)
 		cancel()
-		if ctx.Err() == nil {
-			w.sources.note(d.ID, err)
-		}
-		if stateAfter(err) == sourceCorrupt || err == nil && info.State != shard.StateMissing {
+		w.note(ctx, d.ID, blob.Reads, err)
+		if oerr.IsCorrupt(err) || err == nil && info.State != shard.StateMissing {
 			s.unclean = false // the delete goes to all sources
 			return true
 		}
-		s.unclean = s.unclean || err != nil && stateAfter(err) == sourceAway
+		s.unclean = s.unclean || err != nil && !blob.IsAnswer(err)
 	}
 	return false
 }
@@ -221,24 +219,22 @@ func (b *moveBatch) write(ctx context.Context, s *targetShard) error {
 	if err != nil {
 		return err
 	}
-	done, err := w.room.take(ctx, geo)
+	done, err := w.reserve(ctx, geo)
 	if err != nil {
 		return err
 	}
 	defer done()
-	j := &job{group: b.group, row: metadata.RepairRow{Blob: s.Blob, Index: s.slot, Bucket: s.Bucket, Key: s.Key, Version: s.Version,
-		Part: s.Part, UploadID: s.UploadID}}
-	r := w.newRebuild(j, geo, w.ref(&s.Blob, s.slot, s.drive), w.endpoint(s.drive.Node, geo.ShardLen()))
+	var r read.Rebuild
 	began := time.Now()
 	charge := func() {
 		weight := 1.0
-		if r.used == 1<<s.slot { // a plain copy, from a source that other targets read too
+		if !r.Decoded { // a plain copy, from a source that other targets read too
 			weight = b.fanIn
 		}
-		b.throttle.charge(began, r.fetched, r.fetched, weight)
-		r.fetched = 0
+		b.throttle.charge(began, r.Fetched, r.Fetched, weight)
+		r.Fetched = 0
 	}
-	r.between = func(ctx context.Context, left int64) error {
+	r.Between = func(ctx context.Context, left int64) error {
 		charge()
 		b.throttle.waitWithin(ctx, left)
 		if began = time.Now(); !runnable(w.deps.Source.View(), s.move()) {
@@ -246,18 +242,19 @@ func (b *moveBatch) write(ctx context.Context, s *targetShard) error {
 		}
 		return nil
 	}
-	err = r.run(ctx)
+	to := w.drives.Endpoint(s.drive.Node, geo.ShardLen(), "repair")
+	err = w.rebuild(ctx, &r, b.group, &s.BlobRef, w.ref(&s.Blob, s.slot, s.drive), to)
 	charge()
-	s.written = err == nil || r.targetErr != nil // a commit that failed may have taken effect
+	s.written = err == nil || r.TargetErr != nil // a commit that failed may have taken effect
 	switch {
-	case r.lost:
-		s.result.State, s.unclean = shardLost, r.states[s.slot] == sourceCorrupt
-	case oerr.Is(r.targetErr, oerr.DriveFull) && s.garbage: // the move can finish without this shard
-	case oerr.Is(r.targetErr, oerr.DriveFull):
+	case r.Lost:
+		s.result.State, s.unclean = shardLost, r.CorruptSource
+	case oerr.Is(r.TargetErr, oerr.DriveFull) && s.garbage: // the move can finish without this shard
+	case oerr.Is(r.TargetErr, oerr.DriveFull):
 		return targetError{fmt.Errorf("drive %d is full", s.drive.ID)}
-	case unfit(r.targetErr):
-		return targetError{fmt.Errorf("drive %d takes no shards: %w", s.drive.ID, r.targetErr)}
-	case r.targetErr == nil && oerr.Is(err, oerr.Unavailable):
+	case blob.Unfit(r.TargetErr):
+		return targetError{fmt.Errorf("drive %d takes no shards: %w", s.drive.ID, r.TargetErr)}
+	case r.TargetErr == nil && oerr.Is(err, oerr.Unavailable):
 		// The key goes only to admin rebalance status. An error of this kind is not logged.
 		return oerr.Errorf("repair.move", oerr.Unavailable, "too few drives of placement group %d answer (object %q in bucket %s)",
 			s.Blob.PG, s.Key, w.bucketName(s.Bucket))
@@ -303,7 +300,7 @@ func (b *moveBatch) settle(ctx context.Context) (unclean []ident.Drive) {
 		}
 	}
 	if len(pending) > 0 {
-		sleep(ctx, time.Until(trusted))
+		retry.Pause(ctx, time.Until(trusted))
 		left, stale := b.deleteCopies(ctx, pending)
 		for try := 1; stale && try < moveTries; try++ {
 			left, stale = b.deleteCopies(ctx, pending)

@@ -12,6 +12,7 @@ import (
 
 	"objstore/cluster"
 	"objstore/internal/ident"
+	"objstore/internal/retry"
 	"objstore/internal/wire"
 )
 
@@ -79,7 +80,7 @@ func (t *throttle) wait(ctx context.Context) bool {
 	t.mu.Lock()
 	free := t.mu.free
 	t.mu.Unlock()
-	return sleep(ctx, time.Until(free))
+	return retry.Pause(ctx, time.Until(free))
 }
 
 // waitWithin waits in the middle of a shard, but leaves enough of ctx for the bytes that remain. The debt stays.
@@ -163,7 +164,7 @@ func loadOf(reply []byte) int32 {
 // measureLoad samples this node's client load. It takes loadSamples × sampleInterval.
 func (m *mover) measureLoad(ctx context.Context) {
 	busy := int32(0)
-	for i := 0; i < loadSamples && m.w.deps.ClientsIdle != nil && sleep(ctx, sampleInterval); i++ {
+	for i := 0; i < loadSamples && m.w.deps.ClientsIdle != nil && retry.Pause(ctx, sampleInterval); i++ {
 		if m.w.deps.ClientsIdle() == 0 {
 			busy++
 		}

@@ -12,6 +12,7 @@ import (
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/internal/readlease"
+	"objstore/internal/retry"
 	"objstore/metadata"
 	"objstore/shard"
 )
@@ -31,7 +32,7 @@ func (w *Worker) orphanLoop(ctx context.Context) {
 	if every == 0 {
 		every = orphansEvery
 	}
-	for sleep(ctx, min(every, firstOrphans)) {
+	for retry.Pause(ctx, min(every, firstOrphans)) {
 		drives := w.localDrives(cluster.DriveActive) // other drives refuse deletes
 		w.orphans.update(ctx, drives, func(d ident.Drive) *orphanPass { return w.newOrphanPass(d, every) })
 	}
@@ -232,7 +233,7 @@ func (p *orphanPass) bucketless(ctx context.Context, bucket ident.ID, list []sha
 	leased, cover := p.w.leased(ctx, blobs)
 	// Wait here until a silent node counts as dead. By the next round its silence would be forgotten.
 	for began := time.Now(); cover == coverageNone; leased, cover = p.w.leased(ctx, blobs) {
-		if time.Since(began) > 2*silenceLimit || !sleep(ctx, idleInterval) {
+		if time.Since(began) > 2*silenceLimit || !retry.Pause(ctx, idleInterval) {
 			return oerr.Errorf("repair.orphan", oerr.Unavailable, "a node does not report its read leases")
 		}
 	}

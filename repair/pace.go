@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"objstore/internal/ident"
+	"objstore/internal/retry"
 	"objstore/shard"
 )
 
@@ -38,22 +39,7 @@ func (w *Worker) pace(ctx context.Context, d ident.Drive, bytes int64, share flo
 		return ctx.Err() == nil
 	}
 	cost := float64(max(bytes, shard.BlockSize)) / (float64(w.cfg.VerifyRate) * share) * float64(time.Second)
-	return sleep(ctx, w.paces.book(d, time.Duration(cost), time.Now()))
-}
-
-// sleep returns false when ctx ended before the time was over.
-func sleep(ctx context.Context, t time.Duration) bool {
-	if t <= 0 {
-		return ctx.Err() == nil
-	}
-	timer := time.NewTimer(t)
-	defer timer.Stop()
-	select {
-	case <-ctx.Done():
-		return false
-	case <-timer.C:
-		return true
-	}
+	return retry.Pause(ctx, w.paces.book(d, time.Duration(cost), time.Now()))
 }
 
 // whole is the share of who alone reads a drive.

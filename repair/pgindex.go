@@ -9,6 +9,7 @@ import (
 	"objstore/cluster"
 	"objstore/internal/format"
 	"objstore/internal/ident"
+	"objstore/internal/retry"
 	"objstore/metadata"
 )
 
@@ -101,7 +102,7 @@ func (x *indexer) sweep(ctx context.Context) (advanced bool, failure error) {
 			} else {
 				advanced = true
 			}
-			if !sleep(ctx, min(max(indexPause*time.Since(began), minPageRest), maxPageRest)) {
+			if !retry.Pause(ctx, min(max(indexPause*time.Since(began), minPageRest), maxPageRest)) {
 				return false, ctx.Err()
 			}
 			began = time.Now()

@@ -13,6 +13,7 @@ import (
 	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
+	"objstore/internal/retry"
 	"objstore/metadata"
 	"objstore/metadata/router"
 )
@@ -109,7 +110,7 @@ func TestAPassContinuesAcrossTheUpgrade(t *testing.T) {
 			if sent.Add(int64(len(shards))) == int64(len(shards)) {
 				r.exec(cluster.Command{Op: cluster.OpRaiseFormat, Format: format.PGIndex})
 				for !r.indexed() {
-					sleep(context.Background(), roundInterval/4)
+					retry.Pause(context.Background(), roundInterval/4)
 				}
 			}
 		}

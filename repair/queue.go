@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"objstore/cluster"
+	"objstore/internal/blob"
 	"objstore/internal/ident"
-	"objstore/internal/oerr"
 	"objstore/metadata"
 )
 
@@ -125,7 +125,7 @@ func (w *Worker) take(row *metadata.RepairRow) bool {
 	if r, tried := w.mu.retry[id]; tried && time.Now().Before(r.at) {
 		return false
 	}
-	if !w.targets.admit(d.ID) {
+	if !w.drives.Health(d.ID).Admit(blob.Writes) {
 		return false
 	}
 	w.mu.flight[id] = struct{}{}
@@ -142,7 +142,7 @@ func (w *Worker) repairRow(ctx context.Context, j *job) {
 		return
 	}
 	err := w.tryRow(ctx, j, &o)
-	if err != nil && (oerr.Is(err, oerr.StaleEpoch) || oerr.Is(err, oerr.WrongIncarnation)) {
+	if blob.IsStale(err) {
 		w.refresh(ctx)
 	}
 	if err != nil {

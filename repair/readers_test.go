@@ -14,6 +14,7 @@ import (
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/internal/readlease"
+	"objstore/internal/retry"
 	"objstore/internal/wire"
 	"objstore/metadata"
 	"objstore/object"
@@ -51,7 +52,7 @@ func (n *network) Call(ctx context.Context, node ident.Node, m wire.Method, req 
 	if err, ok := n.errs.Load(node); ok {
 		return nil, err.(error)
 	}
-	if delay, ok := n.delays.Load(node); ok && !sleep(ctx, delay.(time.Duration)) {
+	if delay, ok := n.delays.Load(node); ok && !retry.Pause(ctx, delay.(time.Duration)) {
 		return nil, ctx.Err()
 	}
 	switch {

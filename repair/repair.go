@@ -4,14 +4,14 @@
 // behind, sweep.go says when to look for them, and deletion.go says whether anything may be deleted.
 // inventory.go compares one drive with what it ought to have, pace.go keeps checks within the rate of
 // each drive. queue.go chooses the rows that are due, propose.go writes what came of them in batches, and
-// health.go remembers the drives that do not answer. scan.go runs the scrub, orphan and garbage passes and resumes them
+// health.go says which errors are expected. scan.go runs the scrub, orphan and garbage passes and resumes them
 // from cursors (cursorfile.go). readers.go asks the gateways for their read leases, and peers.go for their status.
 // move*.go carry out the moves of placement group slots; move.go has their map. lifecycle*.go count the usage of
 // buckets and apply their lifecycle rules. pgindex.go indexes the blobs of older buckets by placement group.
 //
 // For each metadata group the node that leads it does the work, driven by rows in the group itself, so a change of
 // leader loses nothing. Every loop is bounded and every call has a deadline. It
-// imports erasure, shard, metadata and cluster, and knows no HTTP.
+// reads and copies shards through internal/blob, and knows no HTTP.
 package repair
 
 import (
@@ -23,9 +23,10 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"objstore/cluster"
-	"objstore/erasure"
+	"objstore/internal/blob"
 	"objstore/internal/ident"
 	"objstore/internal/lifecycle"
+	"objstore/internal/retry"
 	"objstore/internal/wire"
 	"objstore/metadata"
 	"objstore/metadata/router"
@@ -48,8 +49,6 @@ const (
 	rowLife        = time.Minute     // a row read longer ago is read again before it is worked on
 	backoffMin     = 2 * time.Second // before a row is tried again, doubled up to backoffMax
 	backoffMax     = 5 * time.Minute
-	holdMin        = 2 * time.Second // before a drive that did not answer is tried again, doubled up to holdMax
-	holdMax        = time.Minute
 	maxRemembered  = 200000 // rows whose back-off is kept in memory; beyond that any is forgotten
 )
 
@@ -112,14 +111,11 @@ type Metrics struct {
 type Worker struct {
 	cfg      Config
 	deps     Deps
-	codecs   erasure.Codecs
-	room     roomier
+	drives   *blob.Drives
+	room     *semaphore.Weighted // bytes of the pool's registered region
 	kicks    struct{ repair, garbage chan struct{} }
 	outcomes chan outcome
-	targets  health // of drives that shards are rebuilt on
-	sources  health // of drives that shards are read from
-	removals health // of drives that garbage is removed from
-	paces    pacer  // of drives that are checked
+	paces    pacer // of drives that are checked
 
 	collectors scanners[ident.Group, *collector]
 	scrubbers  scanners[ident.Group, *scrubber]
@@ -140,7 +136,7 @@ type Worker struct {
 	Metrics Metrics
 	mu      struct {
 		sync.Mutex
-		retry  map[rowID]retry        // repair rows that were tried
+		retry  map[rowID]backoff      // repair rows that were tried
 		flight map[rowID]struct{}     // rows being worked on: at most Concurrency and what waits to be proposed
 		silent map[ident.Node]silence // nodes that do not answer for their read leases
 		synced time.Time              // when group 0 was last asked for a newer map
@@ -149,20 +145,12 @@ type Worker struct {
 	}
 }
 
-// endpoint returns where a shard of this length on this node is read or written; its bytes are counted.
-func (w *Worker) endpoint(node ident.Node, length int64) shard.Endpoint {
-	ep, transport := w.deps.Dialer.Endpoint(node, uint64(length))
-	return shard.Counted(ep, transport, func(transport string, bytes int, took time.Duration) {
-		w.deps.Count(transport, "repair", bytes, took)
-	})
-}
-
 type rowID struct {
 	blob  ident.ID
 	index uint8
 }
 
-type retry struct {
+type backoff struct {
 	at    time.Time
 	delay time.Duration
 }
@@ -173,12 +161,16 @@ func New(cfg Config, deps Deps) *Worker {
 	if deps.Cursors == nil {
 		deps.Cursors = NewFileCursors(func() []string { return nil })
 	}
-	w := &Worker{cfg: cfg, deps: deps, room: newRoomier(deps.Pool), outcomes: make(chan outcome, batchRows)}
+	w := &Worker{cfg: cfg, deps: deps, outcomes: make(chan outcome, batchRows)}
+	w.room = semaphore.NewWeighted(deps.Pool.Region())
+	w.drives = &blob.Drives{Self: cfg.Self, Cluster: deps.Source, Dialer: deps.Dialer, Alive: deps.Alive,
+		SyncTimeout: queryTimeout, OnEvent: func(blob.Event) {},
+		Count: func(transport, _ string, n int, took time.Duration) { deps.Count(transport, "repair", n, took) }}
 	w.kicks.repair, w.kicks.garbage = make(chan struct{}, 1), make(chan struct{}, 1)
 	w.scrubSlots, w.status = semaphore.NewWeighted(maxScrubParallel), make(chan clusterStatus, 1)
 	w.status <- clusterStatus{}
 	w.mover = newMover(w)
-	w.mu.retry = map[rowID]retry{}
+	w.mu.retry = map[rowID]backoff{}
 	w.mu.flight = map[rowID]struct{}{}
 	w.mu.silent = map[ident.Node]silence{}
 	return w
@@ -190,15 +182,9 @@ func (w *Worker) Kick() {
 	w.mu.Lock()
 	clear(w.mu.retry)
 	w.mu.Unlock()
-	for _, h := range []*health{&w.targets, &w.sources, &w.removals} {
-		h.clear()
-	}
-	for _, c := range []chan struct{}{w.kicks.repair, w.kicks.garbage} {
-		select {
-		case c <- struct{}{}:
-		default:
-		}
-	}
+	w.drives.EndHolds()
+	retry.Signal(w.kicks.repair)
+	retry.Signal(w.kicks.garbage)
 }
 
 // Run works until ctx ends.
@@ -234,16 +220,8 @@ func (w *Worker) Run(ctx context.Context) {
 
 // loop runs rounds; a round says how long to wait for the next, if nobody kicks.
 func (w *Worker) loop(ctx context.Context, kick <-chan struct{}, round func(context.Context) time.Duration) {
-	timer := time.NewTimer(0)
-	defer timer.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-timer.C:
-		case <-kick:
-		}
-		timer.Reset(round(ctx))
+	for ctx.Err() == nil {
+		retry.Wait(ctx, kick, round(ctx))
 	}
 }
 
@@ -264,7 +242,10 @@ func pause(interval, took time.Duration) time.Duration {
 
 // drive returns the drive of a blob's shard as the newest map has it, nil if the map has no such placement.
 func (w *Worker) drive(b *metadata.Blob, index uint8) *cluster.Drive {
-	v := w.deps.Source.View()
+	return slotDrive(w.deps.Source.View(), b, index)
+}
+
+func slotDrive(v *cluster.View, b *metadata.Blob, index uint8) *cluster.Drive {
 	if int(b.PG) >= len(v.PGs) || int(index) >= len(v.PGs[b.PG].Drives) {
 		return nil
 	}
@@ -283,12 +264,9 @@ func (w *Worker) refresh(ctx context.Context) {
 		w.mu.synced = time.Now()
 	}
 	w.mu.Unlock()
-	if fresh {
-		return
+	if !fresh {
+		_, _ = w.syncView(ctx) // what it brings is seen by the next try
 	}
-	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
-	defer cancel()
-	w.deps.Source.Sync(ctx) // what it brings is seen by the next try
 }
 
 // byLength is a deadline for work on so many bytes.

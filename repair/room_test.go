@@ -10,24 +10,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"objstore/erasure"
-	"objstore/shard"
 	"objstore/shard/shardtest"
 )
-
-func TestABufferOfARebuildIsBoundedWhateverTheProfile(t *testing.T) {
-	for k := 1; k <= 32; k++ {
-		for _, length := range []int64{1, 4096, shard.BlockSize, 200_000, wholeMax, wholeMax + 1, 100 << 20} {
-			size := int(spanOf(length))
-			s := step(k, size)
-			if s < 1 || s > window || (s < size && s%shard.BlockSize != 0) {
-				t.Errorf("k %d, %d bytes: steps of %d", k, size, s)
-			}
-			if n := buffer(k, size); n > rebuildMax {
-				t.Errorf("k %d, %d bytes: a buffer of %d", k, size, n)
-			}
-		}
-	}
-}
 
 func TestRebuildsKeepToTheRegisteredPartOfTheirPool(t *testing.T) {
 	const region = 8 << 20

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"objstore/internal/blob"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/metadata"
@@ -193,7 +194,7 @@ func TestAShardThatItsDriveCannotReadIsReadElsewhereAndRebuiltInAnotherPlace(t *
 			if st := nodes.stores[0].Status()[0]; st.State != "ok" || st.Shards != 2 {
 				t.Errorf("the drive is %s with %d shards, %s", st.State, st.Shards, st.Cause)
 			}
-			if h.w.Metrics.UnknownShards.Load() != 0 || !h.w.targets.well(1) || !h.w.sources.well(1) {
+			if h.w.Metrics.UnknownShards.Load() != 0 || !h.w.drives.Health(1).Well(blob.Writes) || !h.w.drives.Health(1).Well(blob.Reads) {
 				t.Error("one unreadable place was taken for a drive that fails")
 			}
 		})
@@ -227,7 +228,7 @@ func TestOfADriveThatCannotReadAtAllNothingIsKnown(t *testing.T) {
 	}
 	h.report("small", func() int { i, _ := h.onFirst("small"); return i }())
 	h.run()
-	soon(t, "the drive is known to ail", func() bool { return !h.w.targets.well(1) })
+	soon(t, "the drive is known to ail", func() bool { return !h.w.drives.Health(1).Well(blob.Writes) })
 	if n := h.count().Pending; n != 1 || h.w.Metrics.Rebuilt.Load() != 0 {
 		t.Errorf("%d repair rows and %d rebuilt, expected the one that a test made and none", n, h.w.Metrics.Rebuilt.Load())
 	}

@@ -137,8 +137,7 @@ func (w *Worker) verifyPage(ctx context.Context, g ident.Group, blobs []metadata
 				}
 				if s := w.counted(at.State); s == shard.StateCorrupt || s == shard.StateMissing && !w.superseded(ctx, b) {
 					w.Metrics.BadShards.Add(1)
-					w.send(ctx, outcome{group: g, bucket: b.Bucket,
-						report: &metadata.Report{Key: b.Key, Version: b.Version, Blob: b.Blob.ID, Index: uint8(index)}})
+					w.sendReport(ctx, g, b, uint8(index))
 				}
 			})
 		}

@@ -7,6 +7,7 @@ import (
 	"objstore/cluster"
 	"objstore/internal/format"
 	"objstore/internal/ident"
+	"objstore/internal/retry"
 	"objstore/metadata"
 	"objstore/shard"
 	"objstore/shard/shardtest"
@@ -128,7 +129,7 @@ func TestAVersionThatIsCollectedDuringItsCopyLeavesNoShard(t *testing.T) {
 		r.once(5, shardtest.OpCreate, func(shard.Ref) {
 			r.command(&metadata.Command{Op: metadata.OpDeleteVersion, Key: "key", Target: id})
 			for r.garbage() > 0 {
-				sleep(r.t.Context(), time.Second)
+				retry.Pause(r.t.Context(), time.Second)
 			}
 		})
 		r.drain(4, 5)

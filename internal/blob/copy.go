@@ -68,8 +68,8 @@ func (c *Copy) Run(ctx context.Context) (err error) {
 	}
 	if got, want := shard.Digest(crcs), c.Blob.Digests[spec.Index]; got != want {
 		c.Mismatch = true
-		return oerr.Errorf("blob.copy", oerr.Corrupt, "shard %s.%d was made with digest %016x, the commit says %016x",
-			spec.Blob, spec.Index, got, want)
+		return oerr.Errorf("blob.copy", oerr.Corrupt,
+			"shard %s.%d was made with digest %016x, the commit says %016x", spec.Blob, spec.Index, got, want)
 	}
 	call, cancel := context.WithTimeout(ctx, c.Timeout)
 	defer cancel()
@@ -91,7 +91,8 @@ func (c *Copy) From(ep shard.Endpoint, ref shard.Ref, get func(ctx context.Conte
 		}
 		ctx, cancel := context.WithTimeout(ctx, c.Timeout)
 		defer cancel()
-		req := shard.ReadRequest{Ref: ref, Offset: uint64(off), Length: uint64(n), Digest: c.Blob.Digests[ref.Index]}
+		req := shard.ReadRequest{Ref: ref, Offset: uint64(off), Length: uint64(n),
+			Digest: c.Blob.Digests[ref.Index]}
 		if err := shard.ReadChecked(ctx, ep, req, buf.B); err != nil {
 			buf.Release()
 			return nil, err
@@ -103,7 +104,8 @@ func (c *Copy) From(ep shard.Endpoint, ref shard.Ref, get func(ctx context.Conte
 // CheckAck verifies that the right drive has acknowledged the bytes that were encoded.
 func CheckAck(b *metadata.Blob, ref shard.Ref, ack shard.Ack) error {
 	if want := b.Digests[ref.Index]; ack.Drive != ref.Drive || ack.Digest != want {
-		return oerr.Errorf("blob.write", oerr.Corrupt, "shard %s.%d: drive %d acknowledged digest %016x, expected drive %d and %016x",
+		return oerr.Errorf("blob.write", oerr.Corrupt,
+			"shard %s.%d: drive %d acknowledged digest %016x, expected drive %d and %016x",
 			b.ID, ref.Index, ack.Drive, ack.Digest, ref.Drive, want)
 	}
 	return nil

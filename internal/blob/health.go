@@ -15,6 +15,9 @@ const (
 	fullFor    = 10 * time.Second // a full drive gets no new blobs for this long
 	slowAfter  = 3                // reads in a row that lose against their hedges; one may be chance
 	minSamples = 8                // latencies that must be known before they are believed
+
+	// HoldMin and HoldMax bound how long background work leaves a failing drive alone.
+	HoldMin, HoldMax = 2 * time.Second, time.Minute
 )
 
 // Class tells apart requests whose durations cannot be compared.
@@ -41,6 +44,7 @@ type Health struct {
 		slow    int       // reads in a row that lost against their hedges
 		suspect time.Time // until when
 		full    time.Time // until when
+		holds   [works]hold
 	}
 }
 
@@ -72,11 +76,10 @@ func (h *Health) Answered() {
 func (h *Health) Failed(err error, now time.Time) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	switch oerr.KindOf(err) {
-	case oerr.Unavailable, oerr.DeadlineExceeded, oerr.DriveFenced:
-		h.mu.suspect = now.Add(suspectFor)
-	case oerr.DriveFull:
+	if oerr.Is(err, oerr.DriveFull) {
 		h.mu.full = now.Add(fullFor)
+	} else if Unfit(err) {
+		h.mu.suspect = now.Add(suspectFor)
 	}
 }
 
@@ -129,6 +132,72 @@ func (h *Health) Patience(class Class, lo, hi, cold time.Duration) time.Duration
 		return max(lo, cold)
 	default:
 		return max(lo, min(hi, 4*l.p99))
+	}
+}
+
+// Work is a kind of background work. A drive may fail at one and not at another, as when it is full.
+type Work uint8
+
+// The kinds of background work.
+const (
+	Reads Work = iota
+	Writes
+	Deletes
+	works
+)
+
+// hold keeps one kind of work away from a failing drive. A stuck drive then costs one wave of
+// deadlines and an occasional probe, instead of every worker. It is zero for a drive that works.
+type hold struct {
+	until  time.Time
+	raised time.Time // when delay was last doubled
+	delay  time.Duration
+}
+
+// Admit reports whether the drive may be asked now. If it is failing, one caller in each delay may.
+func (h *Health) Admit(work Work) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	x, now := &h.mu.holds[work], time.Now()
+	if x.delay > 0 && now.Before(x.until) {
+		return false
+	}
+	x.until = now.Add(x.delay)
+	return true
+}
+
+// Well reports whether the drive answered when it was last asked.
+func (h *Health) Well(work Work) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.mu.holds[work].delay == 0
+}
+
+// Note records the outcome of background work. Calls that failed together lengthen the hold once.
+func (h *Health) Note(work Work, err error) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	x, now := &h.mu.holds[work], time.Now()
+	if !Unfit(err) {
+		*x = hold{}
+	} else if now.Sub(x.raised) >= x.delay {
+		x.delay, x.raised = min(max(2*x.delay, HoldMin), HoldMax), now
+	}
+	x.until = now.Add(x.delay)
+}
+
+// Unfit reports whether an error is about the drive or its node, rather than about one shard.
+func Unfit(err error) bool {
+	return oerr.Is(err, oerr.Unavailable) || oerr.Is(err, oerr.DeadlineExceeded) ||
+		oerr.Is(err, oerr.DriveFenced) || oerr.Is(err, oerr.DriveFull)
+}
+
+// EndHolds lets background work ask every drive again.
+func (d *Drives) EndHolds() {
+	for _, h := range d.health.Range {
+		for work := range works {
+			h.(*Health).Note(work, nil)
+		}
 	}
 }
 

@@ -19,16 +19,21 @@ func (d *Drives) Holders(v *cluster.View, b *metadata.Blob) ([]Target, error) {
 	if err != nil {
 		return nil, err
 	}
-	for i := range v.PGs[b.PG].Moves {
-		m := &v.PGs[b.PG].Moves[i]
-		targets[m.Slot] = d.searchOrder(v, m, targets[m.Slot], b.Epoch < m.Epoch)
+	for _, m := range v.PGs[b.PG].Moves {
+		targets[m.Slot] = d.Search(v, b, m.Slot, b.Epoch < m.Epoch)[0]
 	}
 	return targets, nil
 }
 
-// searchOrder links the holders of a moving slot. The healthy sources come first if the blob is
-// older than the move. The other sources are a last resort.
-func (d *Drives) searchOrder(v *cluster.View, m *cluster.Move, to Target, older bool) Target {
+// Search lists and links the holders of one shard, whose slot v must have. With sourcesFirst, which
+// suits a blob that is older than its slot's move, the healthy sources come before the target. The
+// other sources are a last resort.
+func (d *Drives) Search(v *cluster.View, b *metadata.Blob, index uint8, sourcesFirst bool) []Target {
+	pg := &v.PGs[b.PG]
+	to, m := d.Target(v, v.Drives[pg.Drives[index]], b.ID, index), pg.Move(index)
+	if m == nil {
+		return []Target{to}
+	}
 	var first, last []Target
 	now := time.Now()
 	for _, id := range m.Sources {
@@ -36,9 +41,9 @@ func (d *Drives) searchOrder(v *cluster.View, m *cluster.Move, to Target, older 
 		if drive == nil || drive.State == cluster.DriveRemoved {
 			continue
 		}
-		t := d.Target(v, drive, to.Ref.Blob, to.Ref.Index)
+		t := d.Target(v, drive, b.ID, index)
 		t.Source = true
-		if older && t.Alive && !drive.Failed() && !t.Health.Suspect(now) {
+		if sourcesFirst && t.Alive && !drive.Failed() && !t.Health.Suspect(now) {
 			first = append(first, t)
 		} else {
 			last = append(last, t)
@@ -50,11 +55,11 @@ func (d *Drives) searchOrder(v *cluster.View, m *cluster.Move, to Target, older 
 	}
 	order := slices.Concat(first, []Target{to}, last)
 	for i := range order {
-		if order[i].Moving = older; i > 0 {
+		if order[i].Moving = b.Epoch < m.Epoch; i > 0 {
 			order[i-1].Next = &order[i]
 		}
 	}
-	return order[0]
+	return order
 }
 
 // Damaged reports whether a read's error shows a missing or corrupt shard. A source need not have
@@ -62,3 +67,7 @@ func (d *Drives) searchOrder(v *cluster.View, m *cluster.Move, to Target, older 
 func (t *Target) Damaged(err error) bool {
 	return oerr.IsCorrupt(err) || oerr.Is(err, oerr.ShardMissing) && !t.Source && !t.Moving
 }
+
+// IsAnswer reports whether err is a drive's own word that a shard is missing or corrupt. After any
+// other error the drive may still have a good copy.
+func IsAnswer(err error) bool { return oerr.IsCorrupt(err) || oerr.Is(err, oerr.ShardMissing) }

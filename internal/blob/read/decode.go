@@ -4,7 +4,6 @@ import (
 	"context"
 	"time"
 
-	"objstore/erasure"
 	"objstore/internal/blob"
 	"objstore/internal/oerr"
 )
@@ -22,8 +21,8 @@ func (f *fetch) takeDecoding() error {
 	return err
 }
 
-// relocate copies a finished window into one new buffer, if there is room. A hung direct read keeps its region, so
-// its shard was decoded elsewhere; without the copy, the client would hold the memory for decoding.
+// relocate copies a finished window into one new buffer, if there is room. A hung direct read keeps
+// its region, so its shard was decoded elsewhere, in memory that the client should not hold.
 func (f *fetch) relocate(ctx context.Context) {
 	buf := f.r.Windows.TryGet(ctx, f.bufferSize())
 	if buf == nil {
@@ -41,19 +40,8 @@ func (f *fetch) relocate(ctx context.Context) {
 	f.main = buf
 }
 
-// missing says which needed shards are not at hand.
-func (f *fetch) missing() (want []bool, some bool) {
-	want = make([]bool, erasure.MaxShards)[:len(f.reads)]
-	for i := range int(f.src.g.K) {
-		if f.reads[i].needed && !f.reads[i].served() {
-			want[i], some = true, true
-		}
-	}
-	return want, some
-}
-
-// settle waits a moment for the reads that were told to end, so that what they read into can be used again. One that has
-// got its shard all the same serves.
+// settle waits a moment for the cancelled reads, so that their regions can be used again. A read
+// that has succeeded all the same is used.
 func (f *fetch) settle() {
 	timer := time.NewTimer(letGo)
 	defer timer.Stop()
@@ -72,48 +60,54 @@ func (f *fetch) settle() {
 	}
 }
 
-// finish decodes what is missing.
+// finish completes a window in the main buffer, as far as no open read prevents that.
 func (f *fetch) finish() error {
-	n, k := f.src.g.N(), int(f.src.g.K)
-	want, missing := f.missing()
-	if missing && f.decoding != nil && f.beingRead(f.main) {
+	if f.decoding != nil && f.missing() && f.beingRead(f.main) {
 		f.settle()
-		want, missing = f.missing()
 	}
 	switch {
-	case k == 1: // the body may lie in the memory for decoding whichever shard it is from
+	case f.src.g.K == 1: // the body may lie in the memory for decoding whichever shard it is from
 		f.useCopy()
 		return nil
-	case !missing:
+	case !f.missing():
 		release(&f.decoding)
 		return nil
 	}
-	cells := make([][]byte, n)
 	hold := false
-	for i := range f.reads {
-		switch r := &f.reads[i]; {
-		case r.state == readGood && f.whole(r):
-			cells[i] = r.data
-		case want[i] && r.state == readOpen: // its own region may still be written to
-			cells[i] = f.region(f.decoding, i)[:0]
+	err := f.decode(func(i int) []byte {
+		if f.reads[i].state == readOpen { // its own region may still be written to
 			hold = true
-		case want[i]:
-			cells[i] = f.region(f.main, f.mainRegion(i))[:0]
+			return f.region(f.decoding, i)
+		}
+		return f.region(f.main, f.mainRegion(i))
+	})
+	if !hold {
+		release(&f.decoding)
+	}
+	if err == nil && f.degraded {
+		f.r.Drives.OnEvent(blob.Event{Kind: blob.EventDegraded, Blob: f.src.Blob.ID})
+	}
+	return err
+}
+
+// decode computes each needed shard i that is not at hand from k good ones, and puts it in into(i).
+// It is the only place in the store that decodes stored data.
+func (f *fetch) decode(into func(i int) []byte) error {
+	cells, want := make([][]byte, len(f.reads)), make([]bool, len(f.reads))
+	for i := range f.reads {
+		if r := &f.reads[i]; r.state == readGood && f.whole(r) {
+			cells[i] = r.data
+		} else if r.needed && !r.served() {
+			cells[i], want[i] = into(i)[:0], true
 		}
 	}
 	if err := f.src.codec.Reconstruct(cells, want); err != nil {
 		return oerr.E("blob.decode", oerr.Internal, err)
 	}
-	for i := range k {
+	for i := range want {
 		if want[i] {
 			f.reads[i].data, f.reads[i].lo = cells[i], f.lo
 		}
-	}
-	if !hold {
-		release(&f.decoding)
-	}
-	if f.degraded {
-		f.r.Drives.OnEvent(blob.Event{Kind: blob.EventDegraded, Blob: f.src.Blob.ID})
 	}
 	return nil
 }

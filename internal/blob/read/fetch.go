@@ -24,33 +24,37 @@ const (
 
 // shardRead is one shard in one fetch.
 type shardRead struct {
-	state  readState
-	at     *blob.Target // the drive that is asked, or is next
-	late   bool         // open for longer than its drive should need, and hedged
-	needed bool         // body bytes of the window are in it
-	lo, hi int64        // shard bytes that are needed, block-aligned; then those that were asked for
-	data   []byte
-	buf    *blob.Buffer // that data is in
-	began  time.Time
-	due    time.Time // when to consider a hedge
-	err    error
+	state   readState
+	late    bool         // open for longer than its drive should need, and hedged
+	needed  bool         // the caller wants bytes of it
+	corrupt bool         // a holder had a bad block, so its other blocks may be good
+	unknown bool         // a holder failed without saying whether it has the shard
+	turn    uint8        // of shards with one rank, the lowest is asked first
+	at      *blob.Target // the drive that is asked, or is next
+	lo, hi  int64        // shard bytes that are needed, in whole blocks; later, that were asked for
+	data    []byte
+	buf     *blob.Buffer // that data is in
+	began   time.Time
+	due     time.Time // when to consider a hedge
+	err     error
 
-	corrupt bool // a holder had a bad block, so its other blocks may be good
-
-	// What an earlier, narrower read got: it is enough for the body, whatever becomes of the wider one.
+	// What an earlier, narrower read got. It serves the caller even if the wider read fails.
 	kept   []byte
 	keptLo int64
 }
 
-// served reports whether the body bytes in this shard are at hand.
+// absent reports whether every holder has itself answered that it cannot serve the range.
+func (r *shardRead) absent() bool { return r.state == readBad && !r.unknown }
+
+// served reports whether the needed bytes of this shard are at hand.
 func (r *shardRead) served() bool { return r.state == readGood || r.kept != nil }
 
-// fetch reads one window of a blob.
+// fetch reads one window of a blob's body (fill), or one range of any of its shards (fillRange).
 //
-// It asks the data shards for the blocks that the window needs, all at once. When one of them is
-// bad, missing or late, it asks other shards for the same blocks until it has k, and decodes the
-// rest. Invariant: only blocks that passed their checksums are used, and nothing is delivered from
-// a region that an open read may still write to.
+// It asks the needed shards for their blocks, all at once. When one of them is bad, missing or
+// late, it asks other shards for the same blocks until it has k, and decodes the rest. Invariant:
+// only blocks that passed their checksums are used, and nothing is delivered from a region that an
+// open read may still write to.
 //
 // One goroutine runs a fetch. Each read has a goroutine of its own, which holds a reference to the
 // buffer that it reads into and ends with one message in results.
@@ -63,15 +67,16 @@ type fetch struct {
 	reads    []shardRead
 	regions  int          // needed shards
 	main     *blob.Buffer // a region of hi-lo bytes for each needed shard, in order
-	decoding *blob.Buffer // n regions of hi-lo bytes: other shards' blocks, and decoded ones; nil in a healthy fetch
-	parity   *blob.Buffer // one region for this node's parity shard, when that replaces a remote data shard; usually nil
+	decoding *blob.Buffer // n such regions for other shards and for decoding; usually nil
+	parity   *blob.Buffer // one region for startWithLocalParity; usually nil
+	scratch  []byte       // fillRange has no main buffer, and reads into this part of decoding
+	rebuild  *Rebuild     // nil in a download
 	results  chan readResult
 	ctx      context.Context
 	cancel   context.CancelFunc
 	open     int
 	overdue  uint32 // a bit for each shard whose read took too long, hedged or not
-
-	degraded bool // a needed shard failed or is late: k shards must be read as widely as decoding needs
+	degraded bool   // a needed shard failed or is late, so k shards must be read from lo to hi
 }
 
 type readResult struct {
@@ -90,23 +95,25 @@ func (r *Reader) newFetch(src *Source, win window) *fetch {
 // bufferSize is the size of the main buffer, which the caller provides.
 func (f *fetch) bufferSize() int { return f.regions * f.size() }
 
-// fill reads and verifies the window. After an error f is released; otherwise the caller does that.
-func (f *fetch) fill(ctx context.Context) error {
+// begin prepares the reads. The caller must call f.cancel.
+func (f *fetch) begin(ctx context.Context, holders []blob.Target) {
 	f.ctx, f.cancel = context.WithTimeout(ctx, f.r.ReadTimeout+f.r.AdmitTimeout)
 	f.results = make(chan readResult, f.src.g.N()) // a shard has one open read at most
-	holders := f.r.holders(f.src)
 	f.epoch = holders[0].Ref.Epoch
 	for i := range f.reads {
 		f.reads[i].at = &holders[i]
 	}
+}
+
+// fill reads and verifies the window. After an error f is released; otherwise the caller does that.
+func (f *fetch) fill(ctx context.Context) error {
+	f.begin(ctx, f.r.holders(f.src))
 	f.r.hedges.fetches.Add(1)
 	f.start()
 	err := f.run(ctx)
 	f.noteOvertaken()
-	if err == nil && f.beingRead(f.main) {
-		if _, missing := f.missing(); missing {
-			err = f.takeDecoding() // finish cannot decode into a region that an open read may still write to
-		}
+	if err == nil && f.beingRead(f.main) && f.missing() {
+		err = f.takeDecoding() // finish cannot decode into a region that is still being read
 	}
 	f.cancel() // ends reads that are not needed any more
 	if err == nil {
@@ -139,14 +146,15 @@ func (f *fetch) plan() int {
 		}
 		r := &f.reads[i]
 		r.needed = true
-		r.lo, r.hi = lo/shard.BlockSize*shard.BlockSize, min(length, (hi+shard.BlockSize-1)/shard.BlockSize*shard.BlockSize)
+		r.lo = lo / shard.BlockSize * shard.BlockSize
+		r.hi = min(length, (hi+shard.BlockSize-1)/shard.BlockSize*shard.BlockSize)
 		f.lo, f.hi = min(f.lo, r.lo), max(f.hi, r.hi)
 		count++
 	}
 	return count
 }
 
-// start asks the needed shards, but those that are known to be missing or on a drive in trouble: others stand in for them.
+// start asks the needed shards. Others stand in for those that are missing or on a suspect drive.
 func (f *fetch) start() {
 	if f.src.g.K == 1 {
 		f.more()
@@ -180,7 +188,13 @@ func (f *fetch) start() {
 	}
 }
 
-func (f *fetch) rank(i int, now time.Time) int { return f.r.rank(f.src, f.reads[i].at, now) }
+func (f *fetch) rank(i int, now time.Time) int {
+	rank := f.r.rank(f.src, f.reads[i].at, now)
+	if f.rebuild != nil {
+		return f.rebuild.rank(f.reads[i].at, rank)
+	}
+	return rank
+}
 
 // ask starts a read of shard i's bytes [lo, hi) into a region of a buffer.
 func (f *fetch) ask(i int, buf *blob.Buffer, region int, lo, hi int64) {
@@ -213,7 +227,7 @@ func (f *fetch) run(parent context.Context) error {
 		if f.open == 0 && !f.more() {
 			return f.failure("")
 		}
-		if f.salvageable() && !f.awaiting() && !f.more() { // waiting for a late drive may be needless
+		if f.salvageable() && !f.awaiting() && !f.more() { // salvage may not need the late drive
 			return f.failure("")
 		}
 		now := time.Now()
@@ -240,22 +254,28 @@ func (f *fetch) awaiting() bool {
 	return slices.ContainsFunc(f.reads, func(r shardRead) bool { return r.state == readOpen && !r.late })
 }
 
-// whole reports whether shard i was asked for all that decoding needs.
+// whole reports whether a shard was asked for all that decoding needs.
 func (f *fetch) whole(r *shardRead) bool { return r.lo == f.lo && r.hi == f.hi }
+
+// missing reports whether a needed shard is not at hand.
+func (f *fetch) missing() bool {
+	for i := range f.reads {
+		if r := &f.reads[i]; r.needed && !r.served() {
+			return true
+		}
+	}
+	return false
+}
 
 // complete reports whether all needed shards are good, or k shards from which they can be decoded.
 func (f *fetch) complete() bool {
-	missing, good := false, 0
+	good := 0
 	for i := range f.reads {
-		r := &f.reads[i]
-		if r.state == readGood && f.whole(r) {
+		if r := &f.reads[i]; r.state == readGood && f.whole(r) {
 			good++
 		}
-		if r.needed && !r.served() {
-			missing = true
-		}
 	}
-	return !missing || good >= int(f.src.g.K)
+	return good >= int(f.src.g.K) || !f.missing()
 }
 
 // handle takes one result in and asks for more where it failed.
@@ -272,10 +292,16 @@ func (f *fetch) handle(res readResult) {
 		return
 	}
 	r.state, r.err, r.corrupt = readBad, res.err, r.corrupt || oerr.IsCorrupt(res.err)
-	f.noteFailure(t, res.err)
+	r.unknown = r.unknown || !blob.IsAnswer(res.err)
+	if f.rebuild == nil { // a rebuild keeps its own record
+		t.Health.Failed(res.err, time.Now())
+		if t.Damaged(res.err) && f.src.Blob.Missing>>res.i&1 == 0 {
+			f.r.OnDamage(f.src, t, res.err)
+		}
+	}
 	if t.Next != nil { // the slot is moving
 		r.state, r.at = readIdle, t.Next
-		if f.rank(res.i, time.Now()) <= rankGood {
+		if f.salvaging() || f.rank(res.i, time.Now()) <= rankGood {
 			f.launch(res.i)
 			if !f.degraded {
 				return
@@ -285,7 +311,7 @@ func (f *fetch) handle(res readResult) {
 	f.more()
 }
 
-// more asks as many further shards as are missing to k, best first, and reports whether it asked any.
+// more asks further shards, best first, until k are coming. It reports whether it asked any.
 func (f *fetch) more() bool {
 	f.degraded = true
 	coming := 0
@@ -314,12 +340,15 @@ func (f *fetch) askNext() bool {
 		} else if r.state != readIdle {
 			continue
 		}
-		if rank < bestRank {
+		if rank < bestRank || rank == bestRank && r.turn < f.reads[best].turn {
 			best, bestRank = i, rank
 		}
 	}
 	if best < 0 {
 		return false
+	}
+	if f.scratch != nil {
+		return f.askScratch(best)
 	}
 	buf, region := f.main, 0
 	if r := &f.reads[best]; f.src.g.K == 1 && !f.beingRead(f.main) {
@@ -371,10 +400,9 @@ func (f *fetch) failure(within string) error {
 			text[i] = blob.ErrNoAnswer
 		}
 	}
-	return f.tooFew(good, within, asked, text)
-}
-
-func (f *fetch) tooFew(good int, where string, asked []blob.Target, errs []error) error {
+	if f.scratch != nil {
+		within = fmt.Sprintf(" at offset %d%s", f.lo, within)
+	}
 	return oerr.Errorf("blob.read", oerr.Unavailable, "blob %s: %d shards readable%s, expected %d: %w",
-		f.src.Blob.ID, good, where, f.src.g.K, blob.ShardErrors(asked, errs))
+		f.src.Blob.ID, good, within, f.src.g.K, blob.ShardErrors(asked, text))
 }

@@ -10,6 +10,7 @@
 //	fetch.go      one window: what is read when; shardread.go: one read
 //	hedge.go      late reads; localparity.go: this node's parity in place of a remote shard
 //	decode.go     what could not be read, out of what could; salvage.go: scattered damage
+//	rebuild.go    a whole shard, for repair and moves
 //	slice.go      small ranges that share a buffer; slicefill.go: their reads, node by node
 //	place.go      bytes that storage nodes write to the client; placebatch.go: their messages
 package read

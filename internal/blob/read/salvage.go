@@ -2,16 +2,13 @@ package read
 
 import (
 	"context"
-	"fmt"
 	"slices"
-	"time"
 
 	"objstore/internal/blob"
-	"objstore/internal/oerr"
 	"objstore/shard"
 )
 
-// salvageable reports whether a window that lacks k whole shards may still be readable row by row.
+// salvageable reports whether a range that lacks k whole shards may be readable row by row.
 func (f *fetch) salvageable() bool {
 	corrupt := func(r shardRead) bool { return r.corrupt }
 	return f.size() > shard.BlockSize && slices.ContainsFunc(f.reads, corrupt)
@@ -49,84 +46,69 @@ func (r *Reader) salvage(ctx context.Context, src *Source, win window) (*fetch, 
 	return f, nil
 }
 
-// salvageRow fills shard bytes [lo, hi) of the needed shards. It asks all shards at once. They read into
-// memory of their own, because those that are not waited for may go on writing to it.
+// salvageRow fills shard bytes [lo, hi) of the needed shards.
 func (f *fetch) salvageRow(ctx context.Context, holders []blob.Target, lo, hi int64) error {
-	n, k, size := len(holders), int(f.src.g.K), int(hi-lo)
-	want, lacking := make([]bool, n), 0
-	for i := range k {
+	out, wanted := make([][]byte, len(holders)), false
+	for i := range f.reads {
 		if r := &f.reads[i]; r.needed && r.lo <= lo && lo < r.hi {
-			want[i] = true
-			lacking++
+			out[i], wanted = f.region(f.main, f.mainRegion(i))[lo-f.lo:hi-f.lo], true
 		}
 	}
-	if lacking == 0 {
+	if !wanted {
 		return nil
 	}
-	buf, err := f.r.Decoding.Get(ctx, n*size, f.r.AdmitTimeout)
+	buf, err := f.r.Decoding.Get(ctx, len(holders)*int(hi-lo), f.r.AdmitTimeout)
 	if err != nil {
 		return err
 	}
 	defer buf.Release()
-	block := func(i int) []byte { return buf.B[i*size : (i+1)*size : (i+1)*size] }
-	rctx, cancel := context.WithTimeout(ctx, f.r.ReadTimeout)
-	defer cancel()
-	results := make(chan readResult, n)
-	for i := range holders {
-		buf.Retain()
-		go func() {
-			err := f.salvageBlock(rctx, &holders[i], lo, block(i))
-			buf.Release()
-			results <- readResult{i: i, err: err}
-		}()
-	}
-	cells, errs, good := make([][]byte, n), slices.Repeat([]error{blob.ErrNoAnswer}, n), 0
-	for open := n; lacking > 0 && good < k && open > 0 && rctx.Err() == nil; open-- {
-		select {
-		case res := <-results:
-			if errs[res.i] = res.err; res.err == nil {
-				cells[res.i] = block(res.i)
-				good++
-				if want[res.i] {
-					lacking--
-				}
-			}
-		case <-rctx.Done():
-		}
-	}
-	switch {
-	case ctx.Err() != nil:
-		return blob.Ended(ctx, "blob.read")
-	case lacking > 0 && good < k:
-		return f.tooFew(good, fmt.Sprintf(" at offset %d", lo), holders, errs)
-	}
-	for i := range k {
-		if want[i] {
-			dst := f.region(f.main, f.mainRegion(i))[lo-f.lo : hi-f.lo : hi-f.lo]
-			cells[i] = dst[:copy(dst, cells[i])] // empty if it has to be decoded
-		}
-	}
-	if err := f.src.codec.Reconstruct(cells, want); err != nil {
-		return oerr.E("blob.decode", oerr.Internal, err)
-	}
-	return nil
+	return f.r.newRangeFetch(f.src, lo, hi, buf, buf.B).fillRange(ctx, holders, out)
 }
 
-// salvageBlock reads one block from the first holder of its shard that has it.
-func (f *fetch) salvageBlock(ctx context.Context, t *blob.Target, lo int64, dst []byte) (err error) {
-	for ; t != nil; t = t.Next {
-		if err = f.readFrom(ctx, t, lo, nil, dst); err == nil || ctx.Err() != nil {
-			break
-		}
-		f.noteFailure(t, err)
-	}
-	return err
+// salvaging reports whether f reads one row for a download. Such a fetch asks all shards and their
+// holders at once, so that a slow drive does not delay every row.
+func (f *fetch) salvaging() bool { return f.scratch != nil && f.rebuild == nil }
+
+// newRangeFetch plans a fetch of shard bytes [lo, hi). scratch lies in buf, and has room for as many
+// such ranges as are read at a time.
+func (r *Reader) newRangeFetch(src *Source, lo, hi int64, buf *blob.Buffer, scratch []byte) *fetch {
+	reads := make([]shardRead, src.g.N())
+	return &fetch{r: r, src: src, lo: lo, hi: hi, reads: reads, decoding: buf, scratch: scratch}
 }
 
-// noteFailure records a failed read against its drive, and reports a damaged shard.
-func (f *fetch) noteFailure(t *blob.Target, err error) {
-	t.Health.Failed(err, time.Now())
-	if t.Damaged(err) && f.src.Blob.Missing>>t.Ref.Index&1 == 0 {
-		f.r.OnDamage(f.src, t, err)
+// fillRange copies the range of shard i, data or parity, to each out[i] that is not nil. Reads that
+// are not waited for may go on writing to the scratch memory, but never to out.
+func (f *fetch) fillRange(ctx context.Context, holders []blob.Target, out [][]byte) error {
+	f.begin(ctx, holders)
+	defer f.cancel()
+	for i := range f.reads {
+		r := &f.reads[i]
+		if r.needed = out[i] != nil; f.salvaging() || r.needed && !r.at.LastResort {
+			f.askScratch(i)
+		}
 	}
+	if err := f.run(ctx); err != nil {
+		return err
+	}
+	for i := range f.reads {
+		if r := &f.reads[i]; r.served() {
+			copy(out[i], r.data)
+		}
+	}
+	return f.decode(func(i int) []byte { return out[i] })
+}
+
+// askScratch starts a read of shard i into a free region of the scratch memory, if there is one.
+func (f *fetch) askScratch(i int) bool {
+	for region := range slices.Chunk(f.scratch, f.size()) {
+		taken := slices.ContainsFunc(f.reads, func(r shardRead) bool {
+			return (r.state == readOpen || r.state == readGood) && &r.data[0] == &region[0]
+		})
+		if r := &f.reads[i]; !taken && len(region) == f.size() {
+			r.lo, r.hi, r.buf, r.data = f.lo, f.hi, f.decoding, region
+			f.launch(i)
+			return true
+		}
+	}
+	return false
 }

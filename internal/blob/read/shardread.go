@@ -23,10 +23,15 @@ func (f *fetch) pinnable(r *shardRead) *shard.Buf {
 	return r.buf.Buf
 }
 
-// read is the goroutine of one read. It keeps buf, and sends no result, until nothing can write to dst.
+// read is the goroutine of one read. It keeps buf, and sends no result, while dst may be written to.
 func (f *fetch) read(i int, t *blob.Target, buf *blob.Buffer, lo int64, pin *shard.Buf, dst []byte, began time.Time) {
 	growStack(0)
-	err := f.readFrom(f.ctx, t, lo, pin, dst)
+	var err error
+	if f.rebuild != nil {
+		err = f.rebuild.read(f, t, lo, dst)
+	} else {
+		err = f.readFrom(f.ctx, t, lo, pin, dst)
+	}
 	buf.Release()
 	f.results <- readResult{i, err, time.Since(began)}
 }
@@ -56,7 +61,8 @@ func (f *fetch) readFrom(ctx context.Context, t *blob.Target, lo int64, buf *sha
 
 func (f *fetch) readOnce(ctx context.Context, t *blob.Target, lo int64, buf *shard.Buf, dst []byte) error {
 	ep := f.r.Drives.Endpoint(t.Node, f.src.g.ShardLen(), "get")
-	req := shard.ReadRequest{Ref: t.Ref, Offset: uint64(lo), Length: uint64(len(dst)), Digest: f.src.Blob.Digests[t.Ref.Index]}
+	req := shard.ReadRequest{Ref: t.Ref, Offset: uint64(lo), Length: uint64(len(dst)),
+		Digest: f.src.Blob.Digests[t.Ref.Index]}
 	err := shard.ReadBufChecked(ctx, ep, req, buf, dst)
 	shard.AwaitRead(err)
 	return err

@@ -1,0 +1,264 @@
+package read
+
+import (
+	"context"
+	"encoding/binary"
+	"math"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"objstore/cluster"
+	"objstore/erasure"
+	"objstore/internal/blob"
+	"objstore/internal/ident"
+	"objstore/internal/oerr"
+	"objstore/shard"
+)
+
+const (
+	// RebuildSpan is how many bytes of a large shard are rebuilt in one buffer.
+	RebuildSpan = 512 << 10
+	rebuildMax  = 4 << 20 // bytes of the largest buffer, whatever k is
+)
+
+// Rebuild is a blob.Copy whose source is whatever is left of the blob. For each range it prefers a
+// copy of the shard on a source of its slot's move, then k other shards, and last the damaged copy
+// that it replaces. It does not hedge, and asks a holder that failed only if it may have good blocks.
+//
+// Invariant: a shard counts as lost only if, for some block, the drives themselves have answered
+// that it and all but k-1 others are missing or corrupt. Silence never counts as loss.
+type Rebuild struct {
+	blob.Copy   // Run sets Span and Read
+	Drives      *blob.Drives
+	Pool        *shard.Pool
+	CallTimeout time.Duration     // of one read from one drive
+	OnDamage    func(index uint8) // called once for each other shard that is missing or corrupt
+	// Between, if set, is called before each span but the first, with the bytes that are left. No
+	// buffer is held meanwhile. An error ends the rebuild.
+	Between func(ctx context.Context, left int64) error
+
+	// Run sets these.
+	Fetched       int64 // bytes read; Between may reset it
+	Decoded       bool  // other shards were read, so this is no plain copy
+	CorruptSource bool  // a source of the slot's move has a corrupt copy
+	Lost          bool  // by this node's map, which the caller must confirm
+	Readable      int   // shards that had the block which could not be rebuilt
+
+	r      *Reader
+	src    *Source
+	view   *cluster.View // of the present fetch
+	shards []history
+}
+
+// history is what the earlier fetches of a Rebuild have found out about one shard.
+type history struct {
+	skip     map[ident.Drive]error // holders that are not asked again, and why
+	used     *blob.Target          // the holder that the present try last read from
+	failed   bool                  // no holder could serve some range
+	reported bool
+}
+
+// rebuildStep returns how many bytes of each of k shards are in memory at a time, beside a span.
+func rebuildStep(k, span int) int {
+	fit := (rebuildMax - span) / k / shard.BlockSize * shard.BlockSize
+	return min(RebuildSpan, span, max(fit, shard.BlockSize))
+}
+
+// RebuildMemory returns how many bytes of its pool a Rebuild uses while its target keeps up.
+func RebuildMemory(g erasure.Geometry) int64 {
+	k, span, buffers := int(g.K), int(g.ShardLen()), int64(1)
+	if span > shard.SegmentLimit {
+		span, buffers = RebuildSpan, 2 // one is filled while the one before is sent
+	}
+	return buffers * blob.SizeOf(span+k*rebuildStep(k, span))
+}
+
+// Run writes the shard. If the result has the wrong digest, it tries again without the sources that
+// explain that.
+func (b *Rebuild) Run(ctx context.Context) (err error) {
+	const never = math.MaxInt64 / 4 // each read has a deadline of its own, and is never hedged
+	b.r = &Reader{Config: Config{Drives: b.Drives, ReadTimeout: never, HedgeMin: 2 * never}}
+	if b.src, err = b.r.Open(ctx, b.Blob, Owner{}); err != nil {
+		return err
+	}
+	b.Span, b.Read, b.shards = RebuildSpan, b.span, make([]history, b.src.g.N())
+	for i := range b.shards {
+		b.shards[i].skip = map[ident.Drive]error{}
+	}
+	for {
+		if err := b.Copy.Run(ctx); !b.Mismatch || !b.audit(ctx) {
+			return err
+		}
+	}
+}
+
+// span makes bytes [off, off+n) of the shard. It needs one buffer, so it never waits for a second.
+func (b *Rebuild) span(ctx context.Context, off int64, n int) (*shard.Buf, error) {
+	if off > 0 && b.Between != nil {
+		if err := b.Between(ctx, int64(b.Spec.Length)-off); err != nil {
+			return nil, err
+		}
+	}
+	k := int(b.src.g.K)
+	step := rebuildStep(k, n)
+	buf, err := b.Pool.Get(ctx, n+k*step)
+	if err != nil {
+		return nil, oerr.Wrap("blob.rebuild", err)
+	}
+	if err := b.fill(ctx, &blob.Buffer{Buf: buf}, buf.B[n:], buf.B[:n], off, step); err != nil {
+		buf.Release()
+		return nil, err
+	}
+	return buf, nil
+}
+
+// fill fetches dst, the shard's bytes at off, in steps. A step with scattered damage is salvaged.
+func (b *Rebuild) fill(ctx context.Context, buf *blob.Buffer, scratch, dst []byte, off int64, step int) error {
+	own, out := b.Spec.Index, make([][]byte, len(b.shards))
+	for out[own] = range slices.Chunk(dst, step) {
+		holders, err := b.holders()
+		if err != nil {
+			return err
+		}
+		f := b.r.newRangeFetch(b.src, off, off+int64(len(out[own])), buf, scratch)
+		f.rebuild = b
+		b.shuffle(f)
+		err = f.fillRange(ctx, holders, out)
+		good, possible := b.record(f)
+		if err != nil && f.salvageable() {
+			err = b.fill(ctx, buf, scratch, out[own], off, shard.BlockSize)
+		} else if err != nil {
+			b.Lost, b.Readable = f.reads[own].absent() && possible < int(b.src.g.K), good
+		}
+		if off = f.hi; err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// record waits for the cancelled reads of a fetch and adds the others to the history. It returns
+// how many shards were read, and how many are not known to be absent.
+func (b *Rebuild) record(f *fetch) (good, possible int) {
+	for ; f.open > 0; f.open-- {
+		<-f.results
+	}
+	for i := range f.reads {
+		r, h := &f.reads[i], &b.shards[i]
+		if h.failed = h.failed || r.state == readBad; !r.absent() {
+			possible++
+		}
+		if r.state == readGood {
+			h.used, b.Decoded = r.at, b.Decoded || !r.needed
+			b.Fetched += int64(f.size())
+			good++
+		}
+	}
+	return good, possible
+}
+
+// holders is Drives.Holders by the present view, but the copy that is being replaced comes last.
+func (b *Rebuild) holders() ([]blob.Target, error) {
+	b.view = b.Drives.Cluster.View()
+	holders, err := b.Drives.Holders(b.view, b.Blob)
+	if err != nil {
+		return nil, err
+	}
+	own := b.Spec.Index
+	holders[own] = b.Drives.Target(b.view, b.view.Drives[b.Spec.Drive], b.Blob.ID, own)
+	holders[own].LastResort = true
+	for _, t := range slices.Backward(b.Drives.Search(b.view, b.Blob, own, false)) {
+		if next := holders[own]; t.Ref.Drive != b.Spec.Drive {
+			t.LastResort, t.Next = false, &next
+			holders[own] = t
+		}
+	}
+	return holders, nil
+}
+
+// shuffle orders the shards of equal rank. A move rebuilds whole drives, so each of its blobs has
+// an order of its own, which spreads the reads over all surviving shards.
+func (b *Rebuild) shuffle(f *fetch) {
+	if id := b.Blob.ID[:]; b.view.PGs[b.Blob.PG].Move(b.Spec.Index) != nil {
+		seed := rand.NewPCG(binary.LittleEndian.Uint64(id), binary.LittleEndian.Uint64(id[8:]))
+		for i, turn := range rand.New(seed).Perm(len(f.reads)) {
+			f.reads[i].turn = uint8(turn)
+		}
+	}
+	f.reads[b.Spec.Index].turn = math.MaxUint8
+}
+
+// rank adjusts the rank that a download would give t.
+func (b *Rebuild) rank(t *blob.Target, rank int) int {
+	switch {
+	case t.Ref.Index == b.Spec.Index && !t.LastResort:
+		return rankLocal
+	case b.shards[t.Ref.Index].failed:
+		return rankLast
+	case !t.Health.Well(blob.Reads) || b.view.Drives[t.Ref.Drive].Out:
+		return max(rank, rankSuspect)
+	}
+	return rank
+}
+
+// read is fetch.readFrom for a rebuild. Reads of different shards run concurrently.
+func (b *Rebuild) read(f *fetch, t *blob.Target, off int64, dst []byte) error {
+	i := t.Ref.Index
+	h, d := &b.shards[i], b.view.Drives[t.Ref.Drive]
+	switch {
+	case h.skip[d.ID] != nil:
+		return h.skip[d.ID]
+	case d.ID != b.Spec.Drive && (d.State == cluster.DriveRemoved || b.view.GivenUp(d)):
+		return oerr.Errorf("blob.rebuild", oerr.ShardMissing, "the drive has left the cluster")
+	case !t.Alive, t.Source && !t.Health.Admit(blob.Reads): // a dead source is not awaited each time
+		return oerr.Errorf("blob.rebuild", oerr.Unavailable, "the drive is not reachable")
+	}
+	ctx, cancel := context.WithTimeout(f.ctx, b.CallTimeout)
+	defer cancel()
+	err := f.readFrom(ctx, t, off, nil, dst)
+	if f.ctx.Err() != nil {
+		return err
+	}
+	t.Health.Note(blob.Reads, err)
+	mayArrive := !t.Source && b.view.PGs[b.Blob.PG].Move(i) != nil
+	switch {
+	case oerr.IsCorrupt(err):
+		if t.Source && i == b.Spec.Index {
+			b.CorruptSource = true
+		}
+	case !mayArrive || !oerr.Is(err, oerr.ShardMissing):
+		h.skip[d.ID] = err
+	}
+	b.report(t, err)
+	return err
+}
+
+func (b *Rebuild) report(t *blob.Target, err error) {
+	i := t.Ref.Index
+	if h := &b.shards[i]; t.Damaged(err) && i != b.Spec.Index && b.Blob.Missing>>i&1 == 0 && !h.reported {
+		h.reported = true
+		b.OnDamage(i)
+	}
+}
+
+// audit asks the holders that were used for the digest that they sealed, and reports whether one
+// differs from the blob's. Such a copy has good blocks, but is not the shard. It is not read again.
+func (b *Rebuild) audit(ctx context.Context) (found bool) {
+	for i := range b.shards {
+		h := &b.shards[i]
+		t := h.used
+		if h.used = nil; t == nil {
+			continue
+		}
+		call, cancel := context.WithTimeout(ctx, b.CallTimeout)
+		info, err := b.Drives.Endpoint(t.Node, 0, "get").Stat(call, t.Ref, false)
+		cancel()
+		if err == nil && info.State == shard.StateOK && info.Digest != b.Blob.Digests[i] {
+			err = oerr.Errorf("blob.rebuild", oerr.ShardMissing, "the copy has digest %016x", info.Digest)
+			h.skip[t.Ref.Drive], found = err, true
+			b.report(t, err)
+		}
+	}
+	return found
+}
