@@ -27,6 +27,8 @@ const (
 	bufioBytes = 4 << 10 // net/http writes this much of a long piece separately
 )
 
+var errOverflow = errors.New("the client requests more than it reads")
+
 // The buffers are shared, so that an idle connection holds none.
 var (
 	smallBuffers = sync.Pool{New: func() any { return new(make([]byte, 0, smallBufferBytes)) }}
@@ -52,7 +54,7 @@ type Conn struct {
 	tryOnce func(fd uintptr)
 	tryAll  func(fd uintptr) bool
 
-	// The lock is held while a write blocks. The only other writer is crypto/tls with an alert.
+	// A Writer waits without the lock, so that crypto/tls can always add its closing alert.
 	mu struct {
 		sync.Mutex
 		mode
@@ -89,7 +91,7 @@ func NewConn(tcp *net.TCPConn, budget *fair.Pool) (*Conn, error) {
 	}
 	c := &Conn{TCPConn: tcp, socket: socket, budget: budget}
 	c.tryOnce = func(fd uintptr) { c.writevLocked(fd) }
-	c.tryAll = c.writeAllLocked
+	c.tryAll = c.writeAll
 	c.setLowWaterLocked(smallLowWater)
 	return c, nil
 }
@@ -120,6 +122,10 @@ func (c *Conn) Write(p []byte) (int, error) {
 		c.sendLocked(c.mu.patience)
 		rest, c.mu.next = c.mu.next, nil
 	}
+	// crypto/tls answers each key update of the client, and no Writer counts those bytes.
+	if !c.mu.direct && c.mu.buffer != nil && len(c.mu.backlog) > 2*cap(*c.mu.buffer) {
+		c.failLocked(errOverflow)
+	}
 	if c.mu.err != nil {
 		return 0, c.mu.err
 	}
@@ -135,10 +141,22 @@ func (c *Conn) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// Close resets the connection if a Writer uses it. After an orderly close, the kernel would keep
-// the unsent bytes for minutes, and no budget would count them.
+// AwaitSent waits, for at most limit, until the kernel has sent everything. Only Close may follow.
+func (c *Conn) AwaitSent(limit time.Duration) {
+	if c.paced.Load() || c.queued(unix.SIOCOUTQNSD) == 0 {
+		return
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.setLowWaterLocked(1)
+	c.mu.draining = true
+	c.sendLocked(limit)
+}
+
+// Close resets the connection if a response is incomplete, or not yet sent; see AwaitSent. After an
+// orderly close, the kernel would keep the unsent bytes for minutes, and no limit would count them.
 func (c *Conn) Close() error {
-	if c.paced.Load() {
+	if c.paced.Load() || c.queued(unix.SIOCOUTQNSD) > 1 { // a FIN counts as one byte
 		_ = c.SetLinger(0) // it fails only if the socket is closed already
 	}
 	return c.TCPConn.Close()
@@ -203,9 +221,13 @@ func (c *Conn) report() progress {
 func (c *Conn) acknowledged() int64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	var queued int // stays 0 after an error, which the next write reports
-	_ = c.socket.Control(func(fd uintptr) { queued, _ = unix.IoctlGetInt(int(fd), unix.SIOCOUTQ) })
-	return c.mu.sent - int64(queued)
+	return c.mu.sent - int64(c.queued(unix.SIOCOUTQ))
+}
+
+// queued returns the length of one of the socket's queues, or 0 if the socket is closed.
+func (c *Conn) queued(ioctl uint) (bytes int) {
+	_ = c.socket.Control(func(fd uintptr) { bytes, _ = unix.IoctlGetInt(int(fd), ioctl) })
+	return bytes
 }
 
 func (c *Conn) unsentLocked() int { return len(c.mu.backlog) + len(c.mu.next) }
@@ -213,7 +235,7 @@ func (c *Conn) unsentLocked() int { return len(c.mu.backlog) + len(c.mu.next) }
 func (c *Conn) completeLocked() bool { return c.unsentLocked() == 0 && !c.mu.draining }
 
 // sendLocked makes a single system call if the socket takes everything. Only otherwise does it
-// raise the low-water mark or set a deadline.
+// raise the low-water mark or set a deadline. It releases the lock while it waits.
 func (c *Conn) sendLocked(patience time.Duration) {
 	if c.mu.err == nil && c.unsentLocked() > 0 && (!c.mu.refused || patience <= 0) {
 		c.failLocked(c.socket.Control(c.tryOnce))
@@ -225,7 +247,10 @@ func (c *Conn) sendLocked(patience time.Duration) {
 	if c.mu.err == nil && !c.completeLocked() && patience > 0 {
 		began := time.Now()
 		c.failLocked(c.SetWriteDeadline(began.Add(patience)))
-		if err := c.socket.Write(c.tryAll); !errors.Is(err, os.ErrDeadlineExceeded) {
+		c.mu.Unlock()
+		err := c.socket.Write(c.tryAll)
+		c.mu.Lock()
+		if !errors.Is(err, os.ErrDeadlineExceeded) {
 			c.failLocked(err)
 		}
 		c.mu.blocked += time.Since(began)
@@ -236,8 +261,10 @@ func (c *Conn) sendLocked(patience time.Duration) {
 	}
 }
 
-// writeAllLocked reports false if the caller must wait until the socket is writable.
-func (c *Conn) writeAllLocked(fd uintptr) bool {
+// writeAll reports false if the caller must wait until the socket is writable.
+func (c *Conn) writeAll(fd uintptr) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	for c.mu.err == nil && c.unsentLocked() > 0 {
 		if !c.writevLocked(fd) {
 			return false

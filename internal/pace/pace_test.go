@@ -56,10 +56,9 @@ func (e *exchange) Delayed()                    { e.delayed++ }
 
 // held returns the bytes that wait in the process, and those that wait in the kernel.
 func (e *exchange) held() (backlog, unsent int) {
-	_ = e.Conn.socket.Control(func(fd uintptr) { unsent, _ = unix.IoctlGetInt(int(fd), unix.SIOCOUTQNSD) })
 	e.Conn.mu.Lock()
 	defer e.Conn.mu.Unlock()
-	return len(e.Conn.mu.backlog), unsent
+	return len(e.Conn.mu.backlog), e.Conn.queued(unix.SIOCOUTQNSD)
 }
 
 // fill offers p until the client takes no more, and returns the rest.
@@ -445,4 +444,69 @@ func TestShortWritesShareOneSystemCall(t *testing.T) {
 			}
 		}
 	})
+}
+
+// newPair returns the two ends of a connection, and as many bytes as the server's socket took.
+func newPair(t *testing.T) (near *Conn, far net.Conn, written int) {
+	l, err := net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer l.Close()
+	if far, err = net.Dial("tcp", l.Addr().String()); err != nil {
+		t.Fatal(err)
+	}
+	tcp, err := l.AcceptTCP()
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { far.Close(); tcp.Close() })
+	if near, err = NewConn(tcp, nil); err != nil {
+		t.Fatal(err)
+	}
+	_ = far.SetDeadline(time.Now().Add(limit))
+	for n := 1; n > 0; written += n {
+		_ = near.SetWriteDeadline(time.Now().Add(4 * patience))
+		n, _ = near.Write(make([]byte, 1<<20))
+	}
+	return near, far, written
+}
+
+func TestCloseLeavesNoUnsentBytesInTheKernel(t *testing.T) {
+	near, far, _ := newPair(t)
+	near.AwaitSent(patience)
+	near.Close()
+	if _, err := io.Copy(io.Discard, far); !errors.Is(err, syscall.ECONNRESET) {
+		t.Errorf("a client that did not read in time got %v, want a reset", err)
+	}
+
+	near, far, written := newPair(t)
+	go func() { near.AwaitSent(limit); near.Close() }()
+	if n, err := io.Copy(io.Discard, far); err != nil || n != int64(written) {
+		t.Errorf("a client that read in time got %d of %d bytes: %v", n, written, err)
+	}
+}
+
+// crypto/tls writes by itself when it closes the connection, and when the client updates its keys.
+func TestOtherWritesNeitherBlockNorGrowWithoutBound(t *testing.T) {
+	near, _, _ := newPair(t)
+	near.pace(mode{})
+	waiting, ended := make(chan struct{}, 1), make(chan error, 1)
+	near.tryAll = func(fd uintptr) bool {
+		select {
+		case waiting <- struct{}{}:
+		default:
+		}
+		return near.writeAll(fd)
+	}
+	_, err := near.Write(make([]byte, smallBufferBytes))
+	go func() { _, err := near.flush(limit); ended <- err }()
+	receive(t, waiting)
+	for n := 0; err == nil && n < 1<<20; n += 27 {
+		_, err = near.Write(make([]byte, 27))
+	}
+	near.Close()
+	if flushErr := receive(t, ended); !errors.Is(err, errOverflow) || flushErr == nil {
+		t.Errorf("Write: %v; flush: %v", err, flushErr)
+	}
 }

@@ -20,18 +20,22 @@ const (
 	lingerBytes = 64 << 20
 )
 
+// tailTime is how long the unsent end of a response takes at the minimum rate.
+const tailTime = 30 * time.Second
+
 // lingerListener gives TCP connections a lingering close (RFC 9112, section 9.6). Closing a socket with unread input
 // resets it, and a client that is still sending oversized headers or a refused body then never sees the response.
 type lingerListener struct {
 	net.Listener
 	open   context.Context // done once the listener is closed, so that lingering never delays a shutdown
 	cancel context.CancelFunc
-	unsent *fair.Pool // the budget of pace.Conn
+	unsent *fair.Pool    // the budget of pace.Conn
+	idle   time.Duration // how long a client may take nothing
 }
 
-func newLingerListener(l net.Listener, unsent *fair.Pool) *lingerListener {
+func newLingerListener(l net.Listener, unsent *fair.Pool, idle time.Duration) *lingerListener {
 	open, cancel := context.WithCancel(context.Background())
-	return &lingerListener{l, open, cancel, unsent}
+	return &lingerListener{l, open, cancel, unsent, idle}
 }
 
 func (l *lingerListener) Accept() (net.Conn, error) {
@@ -44,7 +48,7 @@ func (l *lingerListener) Accept() (net.Conn, error) {
 	if err != nil {
 		return nil, errors.Join(err, tcp.Close())
 	}
-	return lingerConn{paced, l.open}, nil
+	return lingerConn{paced, l.open, l.idle}, nil
 }
 
 func (l *lingerListener) Close() error {
@@ -55,14 +59,20 @@ func (l *lingerListener) Close() error {
 type lingerConn struct {
 	*pace.Conn
 	listening context.Context
+	idle      time.Duration
 }
 
-// Close blocks for up to lingerTime if there is unread input. net/http pauses for half a second before it closes the
+// Close first waits until the kernel has sent the last response, so that its memory counts towards the listener's limit.
+// It then blocks for up to lingerTime if there is unread input. net/http pauses for half a second before it closes the
 // connection of a refused request, so a client that is still sending has input queued by then.
 func (c lingerConn) Close() error {
-	if c.listening.Err() == nil && c.hasUnreadInput() && c.CloseWrite() == nil && c.SetReadDeadline(time.Now().Add(lingerTime)) == nil {
-		stop := context.AfterFunc(c.listening, func() { _ = c.SetReadDeadline(time.Now()) })
-		defer stop()
+	if c.listening.Err() != nil {
+		return c.TCPConn.Close() // the kernel sends the rest, also after the process has ended
+	}
+	stop := context.AfterFunc(c.listening, func() { _ = c.TCPConn.Close() })
+	defer stop()
+	c.AwaitSent(c.idle + tailTime)
+	if c.hasUnreadInput() && c.CloseWrite() == nil && c.SetReadDeadline(time.Now().Add(lingerTime)) == nil {
 		_, _ = io.CopyN(io.Discard, c.TCPConn, lingerBytes) // the connection is closed however this ends
 	}
 	return c.Conn.Close()

@@ -69,6 +69,7 @@ type Server struct {
 	s3Listener, adminListener net.Listener
 	s3Server, adminServer     *http.Server // nil until Start
 	unsent                    *fair.Pool   // bytes that responses on both ports may have waiting for fast clients
+	idleTimeout               time.Duration
 	serving                   sync.WaitGroup
 }
 
@@ -134,7 +135,7 @@ func (s *Server) Start(d Deps) error {
 	if a, err = s.withConsole(&d, a, h); err != nil {
 		return err
 	}
-	s.unsent = fair.New(set.GetBufferBytes)
+	s.unsent, s.idleTimeout = fair.New(set.GetBufferBytes), set.IdleTimeout
 	s3Conns := min(d.MaxFiles/s3FileShare, set.MaxS3Connections())
 	s.s3Server = s.serve(s.s3Listener, h, s3Conns, s3.ConfigureServer, d.Fatal)
 	s.adminServer = s.serve(s.adminListener, a, min(d.MaxFiles/adminFileShare, maxAdminConns), func(srv *http.Server) {
@@ -173,7 +174,7 @@ func (s *Server) serve(l net.Listener, h http.Handler, connections int, limits f
 	limits(srv)
 	trackRequests(srv)
 	paceResponses(srv)
-	l = newFairListener(newLingerListener(l, s.unsent), connections, s.cfg.Log)
+	l = newFairListener(newLingerListener(l, s.unsent, s.idleTimeout), connections, s.cfg.Log)
 	l = limitHeaders(srv, s.certificate.wrap(l))
 	s.serving.Go(func() {
 		if err := srv.Serve(l); !errors.Is(err, http.ErrServerClosed) {
