@@ -53,7 +53,8 @@ func Name(user, host string) string {
 	return hostMark + host + hostMark + user
 }
 
-func userOf(caller string) string {
+// User returns the user of a caller that Name has named.
+func User(caller string) string {
 	if rest, isHost := strings.CutPrefix(caller, hostMark); isHost {
 		_, caller, _ = strings.Cut(rest, hostMark)
 	}
@@ -70,13 +71,13 @@ func Host(ctx context.Context) string {
 
 // OnClaim returns the context of a connection, which exists before its caller is known.
 // ClaimConnection calls claim, possibly from several goroutines.
-func OnClaim(ctx context.Context, claim func(caller string)) context.Context {
+func OnClaim(ctx context.Context, claim func(caller string) bool) context.Context {
 	return context.WithValue(ctx, claimKey{}, claim)
 }
 
-// ClaimConnection counts the request's connection, if it has one, towards a verified caller.
-func ClaimConnection(ctx context.Context, caller string) {
-	if claim, ok := ctx.Value(claimKey{}).(func(string)); ok {
-		claim(caller)
-	}
+// ClaimConnection counts the request's connection, if it has one, towards a verified caller. It
+// reports false if that caller already has its share of connections. It may be called again.
+func ClaimConnection(ctx context.Context, caller string) bool {
+	claim, ok := ctx.Value(claimKey{}).(func(string) bool)
+	return !ok || claim(caller)
 }

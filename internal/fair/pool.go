@@ -40,18 +40,24 @@ type Pool struct {
 	waiting          atomic.Int64 // the same
 	mu               struct {
 		sync.Mutex
-		held   map[string]int64 // by user, and also by host; no entry is zero
-		queues []*queue         // least recently served first; none is empty
+		accounts map[string]*account // by caller; none is idle
+		turns    []*account          // those with waiters, least recently served first
 	}
 }
 
-// queue holds one caller's waiters.
-type queue struct {
-	caller  string
+// account is what one caller holds and waits for. Every release looks at each waiting caller, and
+// there can be thousands, so that must need no lookup by name.
+type account struct {
+	name    string
+	user    *account  // the account itself, unless it is a host's
+	hosts   int       // accounts whose user this is
+	held    int64     // including what its hosts hold
 	waiters list.List // of *waiter
 }
 
-func (q *queue) head() *waiter { return q.waiters.Front().Value.(*waiter) }
+var idleAccounts = sync.Pool{New: func() any { return new(account) }}
+
+func (a *account) head() *waiter { return a.waiters.Front().Value.(*waiter) }
 
 type waiter struct {
 	n       int64
@@ -64,7 +70,7 @@ func New(capacity int64) *Pool { return NewWithFactor(capacity, defaultFactor) }
 // NewWithFactor returns a pool of which a lone user can hold factor / (factor+1).
 func NewWithFactor(capacity, factor int64) *Pool {
 	p := &Pool{capacity: capacity, factor: factor}
-	p.mu.held = map[string]int64{}
+	p.mu.accounts = map[string]*account{}
 	return p
 }
 
@@ -87,18 +93,20 @@ func (p *Pool) Waiting() int { return int(p.waiting.Load()) }
 func (p *Pool) WantedFrom(caller string) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return slices.ContainsFunc(p.mu.queues, func(q *queue) bool {
-		return p.mu.held[userOf(q.caller)] <= p.mu.held[userOf(caller)]
-	})
+	var held int64
+	if user := p.mu.accounts[User(caller)]; user != nil {
+		held = user.held
+	}
+	return slices.ContainsFunc(p.mu.turns, func(a *account) bool { return a.user.held <= held })
 }
 
 // Busiest returns the user that holds the most, and how much.
 func (p *Pool) Busiest() (caller string, held int64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for c, n := range p.mu.held {
-		if n > held && c == userOf(c) {
-			caller, held = c, n
+	for _, a := range p.mu.accounts {
+		if a.user.held > held {
+			caller, held = a.user.name, a.user.held
 		}
 	}
 	return caller, held
@@ -122,28 +130,26 @@ func (p *Pool) Acquire(ctx context.Context, caller string, n int64) (Lease, erro
 		p.mu.Unlock()
 		return lease, nil
 	}
-	q := p.queueLocked(caller)
-	if q == nil {
-		q = &queue{caller: caller}
-		p.mu.queues = append(p.mu.queues, q)
+	a, w := p.openLocked(caller), &waiter{n: n, granted: make(chan struct{})}
+	if a.waiters.Len() == 0 {
+		p.mu.turns = append(p.mu.turns, a)
 	}
-	w := &waiter{n: n, granted: make(chan struct{})}
-	place := q.waiters.PushBack(w)
+	place := a.waiters.PushBack(w)
 	p.waiting.Add(1)
 	p.mu.Unlock()
 
 	select {
 	case <-w.granted:
 	case <-ctx.Done():
-		if p.withdraw(q, place) {
+		if p.withdraw(a, place) {
 			return Lease{}, ctx.Err()
 		}
 	}
-	return Lease{p, caller, n}, nil
+	return Lease{p, a, n}, nil
 }
 
 // withdraw removes a waiter. It reports false if the waiter has been granted meanwhile.
-func (p *Pool) withdraw(q *queue, place *list.Element) bool {
+func (p *Pool) withdraw(a *account, place *list.Element) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	select {
@@ -151,11 +157,13 @@ func (p *Pool) withdraw(q *queue, place *list.Element) bool {
 		return false
 	default:
 	}
-	q.waiters.Remove(place)
+	a.waiters.Remove(place)
 	p.waiting.Add(-1)
-	if q.waiters.Len() == 0 {
-		p.mu.queues = slices.DeleteFunc(p.mu.queues, func(other *queue) bool { return other == q })
+	if a.waiters.Len() == 0 {
+		i := slices.Index(p.mu.turns, a)
+		p.mu.turns = slices.Delete(p.mu.turns, i, i+1)
 	}
+	p.closeIfIdleLocked(a)
 	p.grantLocked()
 	return true
 }
@@ -164,61 +172,71 @@ func (p *Pool) tryLocked(caller string, n int64) (Lease, bool) {
 	if n <= 0 {
 		return Lease{}, true
 	}
-	if p.queueLocked(caller) != nil || !p.admitsLocked(caller, n, p.earmarkLocked()) {
+	a := p.openLocked(caller)
+	if a.waiters.Len() > 0 || n > p.Largest() || !p.admitsLocked(a, n, p.earmarkLocked()) {
+		p.closeIfIdleLocked(a)
 		return Lease{}, false
 	}
-	p.addLocked(caller, n)
-	return Lease{p, caller, n}, true
+	p.addLocked(a, n)
+	return Lease{p, a, n}, true
 }
 
-func (p *Pool) queueLocked(caller string) *queue {
-	for _, q := range p.mu.queues {
-		if q.caller == caller {
-			return q
+func (p *Pool) openLocked(caller string) *account {
+	a := p.mu.accounts[caller]
+	if a == nil {
+		a = idleAccounts.Get().(*account)
+		a.name, a.user = caller, a
+		p.mu.accounts[caller] = a
+		if user := User(caller); user != caller {
+			a.user = p.openLocked(user)
+			a.user.hosts++
 		}
 	}
-	return nil
+	return a
+}
+
+func (p *Pool) closeIfIdleLocked(a *account) {
+	if a.held > 0 || a.hosts > 0 || a.waiters.Len() > 0 {
+		return
+	}
+	if a.user != a {
+		a.user.hosts--
+		p.closeIfIdleLocked(a.user)
+	}
+	delete(p.mu.accounts, a.name)
+	idleAccounts.Put(a)
 }
 
 // earmarkLocked is the size of the first lease that has waited longest, or zero.
 func (p *Pool) earmarkLocked() int64 {
-	for _, q := range p.mu.queues {
-		if p.mu.held[userOf(q.caller)] == 0 {
-			return q.head().n
+	for _, a := range p.mu.turns {
+		if a.user.held == 0 {
+			return a.head().n
 		}
 	}
 	return 0
 }
 
-func (p *Pool) admitsLocked(caller string, n, earmark int64) bool {
-	user := userOf(caller)
-	held, left := p.mu.held[user], p.capacity-p.Used()-n
-	reserve := max(1, p.capacity/reserveParts)
+func (p *Pool) admitsLocked(a *account, n, earmark int64) bool {
+	left, reserve := p.capacity-p.Used()-n, max(1, p.capacity/reserveParts)
 	switch {
-	case left < 0 || n > p.Largest():
+	case left < 0:
 		return false
-	case held == 0:
+	case a.user.held == 0:
 		return n == 1 || left >= reserve || n <= p.factor*left
 	}
-	spare := p.factor*max(left-earmark, min(left, reserve)) - (held + n)
-	if user == caller || p.mu.held[caller] == 0 {
+	spare := p.factor*max(left-earmark, min(left, reserve)) - (a.user.held + n)
+	if a.user == a || a.held == 0 {
 		return spare >= 0
 	}
 	// Each further unit also lowers the user's limit, so spare / (factor+1) are left to its hosts.
-	return p.mu.held[caller]+n <= p.factor*spare/(p.factor+1)
+	return (a.held+n)*(p.factor+1) <= p.factor*spare
 }
 
-func (p *Pool) addLocked(caller string, n int64) {
+func (p *Pool) addLocked(a *account, n int64) {
 	p.used.Add(n)
-	for name := caller; ; name = userOf(name) {
-		if held := p.mu.held[name] + n; held > 0 {
-			p.mu.held[name] = held
-		} else {
-			delete(p.mu.held, name)
-		}
-		if name == userOf(name) {
-			return
-		}
+	if a.held += n; a.user != a {
+		a.user.held += n
 	}
 }
 
@@ -226,47 +244,47 @@ func (p *Pool) addLocked(caller string, n int64) {
 func (p *Pool) grantLocked() {
 	for p.Used() < p.capacity {
 		earmark := p.earmarkLocked()
-		i := slices.IndexFunc(p.mu.queues, func(q *queue) bool {
-			return p.admitsLocked(q.caller, q.head().n, earmark)
+		i := slices.IndexFunc(p.mu.turns, func(a *account) bool {
+			return p.admitsLocked(a, a.head().n, earmark)
 		})
 		if i < 0 {
 			return
 		}
-		q := p.mu.queues[i]
-		w := q.waiters.Remove(q.waiters.Front()).(*waiter)
+		a := p.mu.turns[i]
+		w := a.waiters.Remove(a.waiters.Front()).(*waiter)
 		p.waiting.Add(-1)
-		p.addLocked(q.caller, w.n)
+		p.addLocked(a, w.n)
 		close(w.granted)
-		p.mu.queues = slices.Delete(p.mu.queues, i, i+1)
-		if q.waiters.Len() > 0 {
-			p.mu.queues = append(p.mu.queues, q)
+		p.mu.turns = slices.Delete(p.mu.turns, i, i+1)
+		if a.waiters.Len() > 0 {
+			p.mu.turns = append(p.mu.turns, a)
 		}
 	}
 }
 
 // Lease holds units of a Pool. The zero value holds nothing. Release only one copy of a Lease.
 type Lease struct {
-	pool   *Pool
-	caller string
-	n      int64
+	pool    *Pool
+	account *account // valid only while n is above zero
+	n       int64
 }
 
 // Size is how many units the lease holds.
 func (l *Lease) Size() int64 { return l.n }
 
-// TryGrow raises a lease that holds something to the given number of units, if the caller's share
-// allows. It passes the queue, which may be waiting for this lease to end.
+// TryGrow raises a lease to the given number of units, if the caller's share allows. It passes the
+// queue, which may be waiting for this lease to end. An empty lease cannot grow.
 func (l *Lease) TryGrow(to int64) bool {
-	if to <= l.n {
-		return true
+	if to <= l.n || l.n == 0 {
+		return to <= l.n
 	}
 	p := l.pool
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if !p.admitsLocked(l.caller, to-l.n, 0) {
+	if !p.admitsLocked(l.account, to-l.n, 0) {
 		return false
 	}
-	p.addLocked(l.caller, to-l.n)
+	p.addLocked(l.account, to-l.n)
 	l.n = to
 	return true
 }
@@ -283,7 +301,8 @@ func (l *Lease) Shrink(to int64) {
 	p := l.pool
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.addLocked(l.caller, to-l.n)
+	p.addLocked(l.account, to-l.n)
 	l.n = to
+	p.closeIfIdleLocked(l.account)
 	p.grantLocked()
 }

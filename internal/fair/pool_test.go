@@ -1,10 +1,12 @@
 package fair
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"runtime"
 	"slices"
 	"testing"
 	"testing/synctest"
@@ -117,7 +119,7 @@ func TestAWaiterThatIsGrantedAsItLeavesLosesNoUnit(t *testing.T) {
 		holder, waiter := start(t, p, "a", 1), start(t, p, "b", 1)
 		p.mu.Lock()
 		waiter.cancel()
-		p.addLocked(holder.caller, -1)
+		p.addLocked(holder.lease.account, -1)
 		p.grantLocked()
 		p.mu.Unlock()
 		if synctest.Wait(); p.Used() != waiter.lease.Size() {
@@ -128,11 +130,90 @@ func TestAWaiterThatIsGrantedAsItLeavesLosesNoUnit(t *testing.T) {
 
 func TestAcquiringAllocatesNothing(t *testing.T) {
 	p := New(8)
-	if n := testing.AllocsPerRun(100, func() {
-		l, _ := p.Acquire(t.Context(), "user", 1)
+	for _, caller := range []string{"user", Name("user", "host")} {
+		if n := testing.AllocsPerRun(1000, func() {
+			l, _ := p.Acquire(t.Context(), caller, 1)
+			l.Release()
+		}); n != 0 {
+			t.Errorf("%q: %v allocations", caller, n)
+		}
+	}
+}
+
+func TestHostsDivideTheirUsersShare(t *testing.T) {
+	for factor, shares := range map[int64][]int{3: {288, 72, 18, 4, 1, 1, 0}, 7: {392, 49, 6, 1, 0}} {
+		p := NewWithFactor(512, factor)
+		for host, want := range shares {
+			if got := len(fill(p, Name("user", fmt.Sprint(host)))); got != want {
+				t.Errorf("factor %d: host %d got %d, want %d", factor, host, got, want)
+			}
+		}
+		if user, held := p.Busiest(); user != "user" || held != p.Largest() {
+			t.Errorf("factor %d: %q holds %d, want the user with %d", factor, user, held, p.Largest())
+		}
+		if len(fill(p, Name("other", "0"))) == 0 {
+			t.Errorf("factor %d: another user's host got nothing", factor)
+		}
+	}
+}
+
+func TestAContextNamesItsCaller(t *testing.T) {
+	for host, want := range map[string]string{"": "user", "::1": Name("user", "::1")} {
+		ctx, cancel := context.WithCancel(&Context{Context: t.Context(), Caller: "user", Host: host})
+		cancel()
+		if got := Of(ctx); got != want || User(got) != "user" {
+			t.Errorf("host %q: caller %q of the user %q", host, got, User(got))
+		}
+	}
+}
+
+func TestALeaseGrowsPastTheQueueButNotPastItsShare(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := New(512)
+		l, _ := p.TryAcquire("user", 100)
+		start(t, p, "user", 300)
+		if l.TryGrow(385) || !l.TryGrow(384) || !l.TryGrow(1) || l.Size() != 384 {
+			t.Errorf("the lease has %d, want 384", l.Size())
+		}
+		if l.Release(); l.TryGrow(1) || new(Lease).TryGrow(1) {
+			t.Error("an empty lease has grown")
+		}
+	})
+}
+
+func TestOnlyAUserThatHoldsNoMoreWantsFromAnother(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := New(512)
+		fill(p, "greedy")
+		fill(p, "modest")
+		expect := func(fromGreedy, fromModest bool) {
+			t.Helper()
+			if p.WantedFrom(Name("greedy", "host")) != fromGreedy || p.WantedFrom("modest") != fromModest {
+				t.Errorf("want %t from the greedy user and %t from the modest one", fromGreedy, fromModest)
+			}
+		}
+		expect(false, false)
+		start(t, p, "greedy", 1)
+		expect(true, false)
+		start(t, p, "new", 100)
+		expect(true, true)
+	})
+}
+
+// The user is at its limit, so each release looks at every one of its waiting hosts in vain.
+func BenchmarkReleaseBesideThousandsOfWaitingHosts(b *testing.B) {
+	const hosts = 3000
+	p := New(512)
+	fill(p, "user")
+	for host := range hosts {
+		go func() { _, _ = p.Acquire(b.Context(), Name("user", fmt.Sprint(host)), 1) }()
+	}
+	for p.Waiting() < hosts {
+		runtime.Gosched()
+	}
+	for b.Loop() {
+		l, _ := p.TryAcquire("other", 1)
 		l.Release()
-	}); n != 0 {
-		t.Errorf("%v allocations", n)
 	}
 }
 
@@ -145,14 +226,16 @@ func TestRandomHistoriesKeepTheInvariants(t *testing.T) {
 }
 
 func runHistory(t *testing.T, rng *rand.Rand) {
-	p := New(1 + rng.Int64N(1<<rng.IntN(12)))
+	p := NewWithFactor(1+rng.Int64N(1<<rng.IntN(12)), 3+4*rng.Int64N(2))
 	var calls []*call
 	for step := 0; step < 200 || len(calls) > 0; step++ {
 		if step < 200 && (len(calls) == 0 || rng.IntN(2) == 0) {
-			n := 1 + rng.Int64N(p.Largest())>>rng.IntN(8)
-			calls = append(calls, start(t, p, fmt.Sprint(rng.IntN(4)), n))
+			caller := Name(fmt.Sprint(rng.IntN(4)), []string{"", "a", "b"}[rng.IntN(3)])
+			calls = append(calls, start(t, p, caller, 1+rng.Int64N(p.Largest())>>rng.IntN(8)))
 		} else if i := rng.IntN(len(calls)); rng.IntN(4) == 0 {
 			calls[i].lease.Shrink(1 + rng.Int64N(calls[i].n))
+		} else if rng.IntN(4) == 0 {
+			calls[i].lease.TryGrow(rng.Int64N(2*p.capacity) >> rng.IntN(8))
 		} else {
 			calls[i].cancel()
 			synctest.Wait()
@@ -163,33 +246,39 @@ func runHistory(t *testing.T, rng *rand.Rand) {
 		synctest.Wait()
 		checkInvariants(t, p, calls)
 	}
-	if len(p.mu.held) != 0 || len(p.mu.queues) != 0 {
-		t.Fatalf("an idle pool remembers %v and %d queues", p.mu.held, len(p.mu.queues))
+	if len(p.mu.accounts) != 0 || len(p.mu.turns) != 0 {
+		t.Fatalf("an idle pool remembers %d accounts and %d turns", len(p.mu.accounts), len(p.mu.turns))
 	}
 }
 
 func checkInvariants(t *testing.T, p *Pool, calls []*call) {
 	var used int64
-	held, next := map[string]int64{}, map[string]int64{}
+	var waiting int
+	held, next := map[string]int64{}, map[string]int64{} // by user; by caller
 	for _, c := range calls {
 		n := c.lease.Size()
 		used += n
-		held[c.caller] += n
+		held[User(c.caller)] += n
 		switch {
-		case held[c.caller] > p.Largest():
-			t.Fatalf("one caller holds %d of %d", held[c.caller], p.capacity)
+		case held[User(c.caller)] > p.Largest():
+			t.Fatalf("one user holds %d of %d", held[User(c.caller)], p.capacity)
 		case n > 0 && next[c.caller] > 0:
 			t.Fatal("a request overtook an earlier one of its caller")
-		case n == 0 && next[c.caller] == 0:
-			next[c.caller] = c.n
+		case n == 0:
+			next[c.caller] = cmp.Or(next[c.caller], c.n)
+			waiting++
 		}
 	}
-	if used != p.Used() || used > p.capacity {
-		t.Fatalf("leases hold %d of %d, and the pool counts %d", used, p.capacity, p.Used())
+	if used != p.Used() || used > p.capacity || waiting != p.Waiting() {
+		t.Fatalf("leases hold %d of %d and %d wait, but the pool counts %d and %d",
+			used, p.capacity, waiting, p.Used(), p.Waiting())
 	}
 	for caller, n := range next {
-		if free := p.capacity - used; used == 0 || held[caller] == 0 && n <= free*3/4 {
+		if free := p.capacity - used; used == 0 || held[User(caller)] == 0 && n <= free*3/4 {
 			t.Fatalf("a first lease of %d waits although %d are free", n, free)
+		}
+		if !p.WantedFrom(caller) {
+			t.Fatal("a waiter wants nothing from its own user")
 		}
 	}
 }

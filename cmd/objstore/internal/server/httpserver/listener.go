@@ -21,12 +21,23 @@ import (
 // clients waits in the kernel's backlog instead.
 const newConnGrace = time.Second
 
+const (
+	// protectedFactor lets one caller keep thousands of slow downloads open. Such a high factor
+	// leaves little to the third greedy caller, but modest ones need no share.
+	protectedFactor = 7
+	// A caller is modest while its requests number less than one such part of the port's limit.
+	modestParts = 128
+)
+
 // fairListener limits a port's connections. If it merely stopped accepting, one client's idle or
 // stalled connections would lock everyone out. So a full listener evicts a connection.
 //
 // A connection belongs to the user of its last verified request, and before that to its address.
 // It is protected during such a request, within the user's share. Otherwise it is evictable: idle,
 // sending headers, or unverified. The owner with the most evictable connections loses its oldest.
+//
+// A request beyond its user's share should be refused at once, or it might be evicted half-way. But
+// enough stalled users use up all shares. So a modest user's request may also run unprotected.
 //
 // The limit stands for memory, so a connection takes further places while its request has a long head.
 //
@@ -52,11 +63,13 @@ type connOwner struct {
 	conns     list.List // the evictable ones, oldest first; divider; the protected ones
 	divider   *list.Element
 	evictable int // places
+	requests  int // connections with a claim that has succeeded
 }
 
 func newFairListener(inner net.Listener, connections int, log *slog.Logger) *fairListener {
 	l := &fairListener{Listener: inner, log: log, warn: rate.Sometimes{Interval: failureEvery},
-		open: make(chan struct{}, connections), protected: fair.New(int64(connections * 3 / 4))}
+		open:      make(chan struct{}, connections),
+		protected: fair.NewWithFactor(int64(connections*3/4), protectedFactor)}
 	l.closed, l.cancel = context.WithCancel(context.Background())
 	l.mu.owners = map[string]*connOwner{}
 	return l
@@ -98,7 +111,8 @@ func (l *fairListener) makeRoom(c *fairConn) bool {
 			abort(victim.Conn)
 			l.warn.Do(func() {
 				l.log.Warn("too many connections; closing idle and stalled ones of the client that has the most",
-					"listener", l.Addr().String(), "limit", cap(l.open), "client", victim.owner.name)
+					"listener", l.Addr().String(), "limit", cap(l.open),
+					"client", fair.User(victim.owner.name), "remote", victim.RemoteAddr().String())
 			})
 			continue
 		}
@@ -151,6 +165,7 @@ type fairConn struct {
 	owner      *connOwner
 	element    *list.Element // in owner.conns; nil once removed
 	places     int
+	claimed    bool       // counted in owner.requests
 	protection fair.Lease // empty while evictable
 }
 
@@ -194,24 +209,30 @@ func (c *fairConn) grow() {
 	c.owner.evictable++
 }
 
-// claim gives the connection to the user of its current request.
-func (c *fairConn) claim(user string) {
-	c.listener.mu.Lock()
-	defer c.listener.mu.Unlock()
-	if c.element == nil || c.protection.Size() > 0 {
-		return
+// claim gives the connection to the user of its current request, and reports whether that may run.
+func (c *fairConn) claim(user string) bool {
+	l := c.listener
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if c.element == nil || c.claimed {
+		return c.claimed
 	}
 	if c.owner.name != user {
 		c.detachLocked()
 		c.attachLocked(user)
 	}
-	var ok bool
-	if c.protection, ok = c.listener.protected.TryAcquire(user, int64(c.places)); !ok {
+	var protected bool
+	if c.protection, protected = l.protected.TryAcquire(user, int64(c.places)); protected {
+		c.owner.evictable -= c.places
+		c.owner.conns.MoveToBack(c.element)
+	} else {
 		c.unprotectLocked()
-		return
 	}
-	c.owner.evictable -= c.places
-	c.owner.conns.MoveToBack(c.element)
+	modest := c.owner.requests < max(cap(l.open)/modestParts, 2)
+	if c.claimed = protected || modest; c.claimed {
+		c.owner.requests++
+	}
+	return c.claimed
 }
 
 // endRequest makes the connection its owner's newest evictable one, with a single place.
@@ -232,6 +253,10 @@ func (c *fairConn) shrinkLocked(places int) {
 }
 
 func (c *fairConn) unprotectLocked() {
+	if c.claimed {
+		c.claimed = false
+		c.owner.requests--
+	}
 	if c.protection.Size() > 0 {
 		c.protection.Release()
 		c.owner.evictable += c.places

@@ -44,9 +44,9 @@ func servePipes(t *testing.T, log io.Writer) (dial func(text string) net.Conn) {
 	l := &pipeListener{backlog: make(chan net.Conn, 100)}
 	l.open, l.cancel = context.WithCancel(context.Background())
 	s := &Server{proxies: forwarded.New(nil), cfg: Config{Log: slog.New(slog.NewTextHandler(log, nil))}}
-	server := s.serve(l, http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
-		if user := r.URL.RawQuery; user != "" {
-			fair.ClaimConnection(r.Context(), user)
+	server := s.serve(l, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if user := r.URL.RawQuery; user != "" && !fair.ClaimConnection(r.Context(), user) {
+			w.WriteHeader(http.StatusServiceUnavailable)
 		}
 		_, _ = io.Copy(io.Discard, r.Body)
 	}), 16, func(*http.Server) {}, func(err error) { t.Error(err) })
@@ -128,12 +128,69 @@ func TestAUserLosesIdleConnectionsBeforeRunningRequests(t *testing.T) {
 	})
 }
 
+func TestARequestBeyondItsUsersShareIsRefusedInsteadOfEvicted(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const share = 10 // 7/8 of 3/4 of the port
+		dial := servePipes(t, io.Discard)
+		var uploads []net.Conn
+		for range share {
+			uploads = append(uploads, dial(putHead("user")))
+		}
+		for range 50 {
+			expectStatus(t, dial(putHead("user")+"x"), http.StatusServiceUnavailable)
+		}
+		for _, c := range uploads {
+			send(c, "x")
+			expectStatus(t, c, http.StatusOK)
+		}
+		synctest.Wait()
+		expectStatus(t, dial(putHead("user")+"x"), http.StatusOK)
+	})
+}
+
+func TestStalledRequestsOfVeryManyUsersKeepNobodyOut(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		dial := servePipes(t, io.Discard)
+		first := dial(putHead("first"))
+		for user := range 50 {
+			dial(putHead(fmt.Sprint(user)))
+		}
+		expectStatus(t, dial(putHead("new")+"x"), http.StatusOK)
+		send(first, "x")
+		expectStatus(t, first, http.StatusOK)
+	})
+}
+
+func TestOneAnonymousHostKeeps2000ProtectedConnections(t *testing.T) {
+	pipes := &pipeListener{backlog: make(chan net.Conn, 1), open: t.Context()}
+	l := newFairListener(pipes, 4096, slog.New(slog.DiscardHandler))
+	fill := func(caller string) (claimed int) {
+		for ; ; claimed++ {
+			_, accepted := net.Pipe()
+			pipes.backlog <- accepted
+			conn, err := l.Accept()
+			if err != nil {
+				t.Fatal(err)
+			}
+			if !fairConnOf(conn).claim(caller) {
+				return claimed
+			}
+		}
+	}
+	if n := fill(fair.Name("anonymous", "first")); n != 2352 || l.protected.Used() != 2352 {
+		t.Errorf("the first host has %d requests, and %d are protected", n, l.protected.Used())
+	}
+	if host, user := fill(fair.Name("anonymous", "second")), fill("user"); host != 294 || user != 372 {
+		t.Errorf("another host has %d requests, and another user %d", host, user)
+	}
+}
+
 func TestABurstOfHealthyClientsWaitsForTheListener(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dial := servePipes(t, io.Discard)
 		var burst []net.Conn
 		for range 50 {
-			burst = append(burst, dial(putHead("user")+"x"))
+			burst = append(burst, dial(putHead("")+"x"))
 		}
 		for _, c := range burst {
 			expectStatus(t, c, http.StatusOK)
