@@ -27,12 +27,17 @@ func TestAnAnonymousRequestReadsGroupZeroOnlyToConfirmItsDenial(t *testing.T) {
 // startOnPipes starts a server without sockets, for use under synctest.
 func startOnPipes(t *testing.T, cfg Config) (*browserServer, *pipes) {
 	t.Helper()
-	s, p := newBrowserServer(t, cfg, format.Newest), newPipes()
+	s := newBrowserServer(t, cfg, format.Newest)
+	return s, s.servePipes()
+}
+
+func (s *browserServer) servePipes() *pipes {
+	p := newPipes()
 	s.Server = &httptest.Server{Listener: p, Config: &http.Server{Handler: s.handler}}
 	ConfigureServer(s.Config)
 	s.Start()
 	s.Client().Transport.(*http.Transport).DialContext = p.dial
-	return s, p
+	return p
 }
 
 func TestUnsignedBodiesCannotHoldUpSignedRequests(t *testing.T) {

@@ -79,7 +79,7 @@ func batchGetObjects(q *request) error {
 	if err != nil {
 		return err
 	}
-	if err := q.holdRefusals(n - len(allowed)); err != nil {
+	if err := q.holdRefusals(n, n-len(allowed)); err != nil {
 		return err
 	}
 	if len(allowed) > 0 {
@@ -143,7 +143,7 @@ func (b *batch) lookUp(indexes []int, withBody bool) (*object.Batch, error) {
 			entries[position].Length = *e.Length
 		}
 	}
-	opened, err := b.engine.OpenBatch(b.q.ctx(), b.q.bucket, entries, withBody)
+	opened, err := b.q.openBatch(b.engine, entries, withBody)
 	if oerr.Is(err, oerr.InvalidArgument) { // its text says which limit the batch exceeds
 		return nil, invalidBatch(err)
 	}

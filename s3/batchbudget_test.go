@@ -90,7 +90,7 @@ func TestStalledBatchBodiesDoNotKeepTheirMemory(t *testing.T) {
 
 func TestAnAuthorizedBatchKeepsNoMemoryForRefusals(t *testing.T) {
 	s := startTeam(t)
-	s.restart(Config{MemoryBytes: 2 * batchget.MaxEntries * refusalBytes}, func(*Deps) {})
+	s.restart(Config{MemoryBytes: 3 * batchget.MaxEntries * refusalBytes}, func(*Deps) {})
 	opened, resume := make(chan struct{}), make(chan struct{})
 	s.router.AfterQuery(func(q *metadata.Query) {
 		if q.Key == "slow" {
@@ -110,7 +110,7 @@ func TestAnAuthorizedBatchKeepsNoMemoryForRefusals(t *testing.T) {
 func TestManyRefusedEntriesNeedMemory(t *testing.T) {
 	const admitted = 3
 	s := startTeam(t)
-	s.restart(Config{MemoryBytes: (admitted + 1) * (batchget.MaxEntries*refusalBytes - slotBytes)}, func(*Deps) {})
+	s.restart(Config{MemoryBytes: (admitted + 1) * batchBytes(20<<10, 0, batchget.MaxEntries)}, func(*Deps) {})
 	resume := make(chan struct{})
 	opened := make(chan struct{})
 	s.router.AfterQuery(func(*metadata.Query) {

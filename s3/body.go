@@ -22,18 +22,24 @@ import (
 	"objstore/s3/auth"
 )
 
+// bodyGrace is how long a request keeps its slot while its body arrives. Small uploads thus keep
+// theirs, and the slots bound how many of them commit at once.
+const bodyGrace = 20 * time.Millisecond
+
 // bodyReader reads the body as it is on the wire, under a deadline that each stretch of progress renews.
 type bodyReader struct {
 	body  io.Reader
 	w     *responseWriter
 	idle  time.Duration
 	armed time.Time
-	began time.Time
+	spent time.Duration // in Read; the time in which the node does not read is not the client's
 	n     int64
 	ended bool        // io.EOF was seen
 	cut   atomic.Bool // Interrupt was called
+	pause *time.Timer // pauses the request after bodyGrace
 
-	observer DataObserver // nil unless the body is object data
+	upload   bool         // the body is object data
+	observer DataObserver // nil unless it is
 }
 
 // Interrupt makes a Read fail that is blocked in another goroutine, and all later ones.
@@ -43,22 +49,29 @@ func (b *bodyReader) Interrupt() {
 	_ = b.w.rc.SetReadDeadline(time.Unix(1, 0))
 }
 
-func (b *bodyReader) Read(p []byte) (int, error) {
-	if now := time.Now(); now.Sub(b.armed) >= b.idle/4 {
-		if b.armed = now; b.began.IsZero() {
-			b.began = now
-		}
-		limit := now.Add(b.idle)
-		// A body that trickles holds memory that others wait for: after the idle time it has to have kept up minRate.
-		if fair := b.began.Add(b.idle + time.Duration(b.n/minRate)*time.Second); fair.Before(limit) {
-			limit = fair
-		}
-		_ = b.w.rc.SetReadDeadline(limit)
-		if b.cut.Load() {
-			_ = b.w.rc.SetReadDeadline(time.Unix(1, 0))
-		}
+// arm renews the deadline, but not at every Read, because that costs a timer.
+func (b *bodyReader) arm(now time.Time) {
+	step := b.idle / 64
+	if now.Sub(b.armed) < step {
+		return
 	}
+	b.armed = now
+	// A body that trickles holds a connection that others may need: after the idle time it has to have kept up minRate.
+	behind := max(b.spent-time.Duration(b.n/minRate)*time.Second, 0)
+	_ = b.w.rc.SetReadDeadline(now.Add(b.idle - behind + step))
+	if b.cut.Load() {
+		_ = b.w.rc.SetReadDeadline(time.Unix(1, 0))
+	}
+}
+
+func (b *bodyReader) Read(p []byte) (int, error) {
+	if b.pause == nil && !b.ended && b.w.slot.pool != nil { // a form is admitted between two reads
+		b.pause = time.AfterFunc(bodyGrace, b.w.slot.pause)
+	}
+	began := time.Now()
+	b.arm(began)
 	n, err := b.body.Read(p)
+	b.spent += time.Since(began)
 	b.n += int64(n)
 	if b.observer != nil {
 		b.observer.ObserveReceived(n)
@@ -68,6 +81,9 @@ func (b *bodyReader) Read(p []byte) (int, error) {
 	}
 	if err == io.EOF {
 		b.disarm()
+		if b.pause != nil && !b.pause.Stop() && !b.upload { // see requestSlot
+			b.w.slot.resume(b.w.r.Context())
+		}
 		return n, io.EOF
 	}
 	var ne net.Error

@@ -77,8 +77,10 @@ func (q *request) admitChange() (done func(), err error) {
 	if who := q.grant.Identity; q.h.deps.Authority == nil || who != nil && who.Root && !who.Temporary {
 		return func() {}, nil
 	}
+	q.w.slot.pause() // the changes ahead may be waiting for their clients
 	if done, err = q.h.changes.admit(q.ctx(), q.caller.Caller); err != nil {
 		return nil, cmp.Or(q.checkClient(), err)
 	}
+	q.w.slot.resume(q.ctx())
 	return done, nil
 }

@@ -44,7 +44,7 @@ type Config struct {
 	Domain      string      // with it, HOST = bucket.Domain is virtual-host style; "" is path style only
 	OwnerID     string      // canonical ID of the owner of everything, without Deps.Authority; "" has a fixed one
 	HostID      string      // shown as x-amz-id-2: which node answered
-	MaxRequests int         // concurrent requests, 3/4 of them for one user; more are answered 503 SlowDown. 0 is DefaultMaxRequests
+	MaxRequests int         // requests that work at once, 3/4 of them for one user; more queue. 0 is DefaultMaxRequests
 	RDMA        rdma.Config // requests that ask for RDMA
 	FastETag    bool        // ETags of large bodies are no MD5 unless the client sent one (OBJ_S3_ETAG)
 	// A client that moves no byte for this long is dropped, and one whose body has moved slower than 4 KiB/s on average

@@ -76,7 +76,10 @@ func (q *request) copyRequest() (*object.CopyRequest, error) {
 			if err := cond.check(v, true); err != nil {
 				return err
 			}
-			return q.hold(int64(len(v.Parts)) * partBytes)
+			if len(v.Parts) <= fewParts { // a copy never waits for its client, so its slot covers these
+				return nil
+			}
+			return q.awaitMemory(int64(len(v.Parts))*partBytes, false)
 		}}, nil
 }
 

@@ -41,7 +41,7 @@ func startBrowserServer(t *testing.T, cfg Config, level uint32) *browserServer {
 }
 
 // newBrowserServer builds the handler, but does not listen.
-func newBrowserServer(t *testing.T, cfg Config, level uint32) *browserServer {
+func newBrowserServer(t *testing.T, cfg Config, level uint32, edits ...func(*Deps)) *browserServer {
 	t.Helper()
 	profile := erasure.Profile{K: 2, M: 1}
 	source := objecttest.NewSource(profile, profile.N())
@@ -50,9 +50,13 @@ func newBrowserServer(t *testing.T, cfg Config, level uint32) *browserServer {
 	s := &browserServer{testServer: &testServer{metrics: &fakeMetrics{}},
 		iam: iamtest.New(t, iamtest.Options{Format: level})}
 	s.iam.AddBucketWithID("bucket", iam.RootID, source.View().Buckets["bucket"].ID)
+	deps := Deps{Buckets: engine, Objects: engine, Uploads: engine, Parts: engine,
+		Authority: s.iam.Authority, Health: &fakeHealth{}, Metrics: s.metrics}
+	for _, edit := range edits {
+		edit(&deps)
+	}
 	var err error
-	s.handler, err = New(cfg, Deps{Buckets: engine, Objects: engine, Uploads: engine, Parts: engine,
-		Authority: s.iam.Authority, Health: &fakeHealth{}, Metrics: s.metrics})
+	s.handler, err = New(cfg, deps)
 	if err != nil {
 		t.Fatal(err)
 	}

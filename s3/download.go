@@ -39,7 +39,6 @@ var _ object.PacedWriter = (*download)(nil)
 func (q *request) sendDownload(status int, prefix []byte, n int64, engine func(io.Writer) error) (err error) {
 	d := &download{w: q.w, status: status, observer: q.h.data, prefix: prefix,
 		length: int64(len(prefix)) + n, fragments: prefix != nil}
-	q.w.caller = q.ctx()
 	defer func() { // also after a panic, which must not keep the allowance
 		if !d.paced {
 			return
@@ -103,6 +102,7 @@ func (d *download) Wait(ctx context.Context) error {
 	if err != nil && !errors.Is(err, ctx.Err()) {
 		return d.w.note(err)
 	}
+	d.w.slot.resume(ctx)
 	return err
 }
 
@@ -149,4 +149,4 @@ type pacedResponse struct{ w *responseWriter }
 func (r pacedResponse) Write(p []byte) (int, error) { return r.w.pass(p) }
 func (r pacedResponse) Flush() error                { return r.w.rc.Flush() }
 func (r pacedResponse) Caller() string              { return fair.Of(r.w.caller) }
-func (r pacedResponse) Delayed()                    {}
+func (r pacedResponse) Delayed()                    { r.w.slot.pause() }

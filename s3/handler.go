@@ -35,15 +35,17 @@ type Handler struct {
 	rdma   *rdma.Gate
 	md5    *md5batch.Batcher
 	data   DataObserver // may be nil
-	slots  *fair.Pool   // one for each request being served
+	slots  *fair.Pool   // one for each request that works; see requestSlot
 	now    func() time.Time
 	told   atomic.Int64 // when a failed check was last logged, Unix nanoseconds
 
+	slotQueue      *fair.Pool      // one for each new request that waits for a slot
 	rdmaQueue      *fair.Pool      // one for each RDMA transfer that runs or waits
 	unverified     *newcomers.List // the long bodies that are being read to verify their requests
 	bufferedBodies *fair.Pool      // one for each verified request that keeps such a body
 
 	memory      *fair.Pool // bytes; see memory.go
+	smallMemory *fair.Pool // the same, for requests of up to slotBytes
 	statusReads *fair.Pool // see readStatus
 	exchanges   *fair.Pool // see exchangePlaces
 
@@ -80,7 +82,8 @@ func New(cfg Config, deps Deps) (http.Handler, error) {
 		slots: fair.New(int64(cfg.MaxRequests)), rdmaQueue: fair.New(int64(rdmaQueueLimit(cfg.MaxRequests))),
 		unverified:     newcomers.New(bufferedBodyLimit(cfg.MaxRequests)),
 		bufferedBodies: fair.New(int64(bufferedBodyLimit(cfg.MaxRequests)))}
-	h.memory = fair.New(cfg.MemoryBytes)
+	h.slotQueue = fair.New(int64(cfg.MaxRequests) * queuedPerSlot)
+	h.memory, h.smallMemory = fair.New(cfg.MemoryBytes), fair.New(int64(cfg.MaxRequests)*slotBytes)
 	h.statusReads = fair.New(int64(max(4, cfg.MaxRequests/slotsPerStatusRead)))
 	h.exchanges = fair.New(exchangePlaces)
 	h.encrypter = deps.encrypter()
@@ -109,7 +112,7 @@ type request struct {
 	err   error // what went wrong, for the log
 
 	caller     fair.Context   // named by takeSlot
-	slot       fair.Lease     // of Handler.slots
+	share      string         // the caller's name in the handler's pools
 	hashed     []byte         // see hashBody
 	buffered   fair.Lease     // of Handler.bufferedBodies
 	batchedMD5 *md5batch.Hash // see newMD5; may be nil
@@ -154,6 +157,7 @@ func (h *Handler) serve(w http.ResponseWriter, r *http.Request) {
 	q.caller.Context = r.Context()
 	q.pins.Context = &q.caller
 	q.w = newResponseWriter(w, r, h.cfg.IdleTimeout)
+	q.w.caller = q.ctx()
 	header := w.Header()
 	header["X-Amz-Request-Id"] = []string{q.id}
 	header["X-Amz-Id-2"] = []string{h.cfg.HostID}
@@ -170,7 +174,7 @@ func (h *Handler) serve(w http.ResponseWriter, r *http.Request) {
 		run = q.connectRDMA
 	}
 	err := func() error {
-		defer q.slot.Release()
+		defer q.w.slot.release()
 		return run(path, raw)
 	}()
 	if err != nil { // without the slot: a refusal may take as long as its client likes, who may be anybody

@@ -33,11 +33,12 @@ func sizeOfPage[E any](entries []E, key func(*E) string, prefixes []string, trun
 }
 
 // readPage reads a page of up to limit entries, and holds memory for it. Nearly all clients ask for
-// 1,000 entries, and most get a few. So if memory is short, it first tries a page that needs none,
+// 1,000 entries, and most get a few. So if memory is short, it first tries a short page,
 // and waits only if there are more entries. The result always comes from a single read.
 func readPage[P any](q *request, limit int, read func(limit int) (P, pageSize, error)) (none P, _ error) {
 	if most := int64(limit) * maxEntryBytes; !q.tryHold(most) {
-		if page, size, err := read(shortPage); err != nil || !size.truncated {
+		if page, size, err := read(min(limit, shortPage)); err != nil ||
+			(limit <= shortPage || !size.truncated) && q.tryHold(size.bytes) {
 			return page, err
 		}
 		if err := q.hold(most); err != nil {

@@ -16,7 +16,7 @@ import (
 // With metadata=true, MinIO lists each object's headers and tags, and `mc find` filters by them. mc
 // sends the parameter for diff and mirror too, so it cannot be refused. An entry shows only what its
 // caller could read with HeadObject and GetObjectTagging. Such pages are short, so that they fit
-// into the memory that every request has once their versions have been read.
+// into slotBytes once their versions have been read.
 
 const (
 	maxDescribedKeys  = 100
@@ -79,12 +79,12 @@ func (q *request) describeEntries(engine BatchOpener, entries []listedVersion) (
 	if err := q.hold(int64(len(entries)) * maxVersionBytes); err != nil {
 		return false, err
 	}
-	defer q.shrink(0)
+	defer q.shrink(slotBytes)
 	lookups := make([]object.BatchEntry, len(entries))
 	for i, e := range entries {
 		lookups[i] = object.BatchEntry{Key: e.Key, Version: e.id}
 	}
-	found, err := engine.OpenBatch(q.ctx(), q.bucket, lookups, false)
+	found, err := q.openBatch(engine, lookups, false)
 	if err != nil {
 		return false, err
 	}

@@ -3,33 +3,32 @@ package s3
 import (
 	"cmp"
 	"context"
-	"time"
 
+	"objstore/internal/fair"
 	"objstore/metadata"
 	"objstore/s3/apierr"
 )
 
 // Most requests need a few KiB, but a listing or an XML body can need a thousand times that, for as
-// long as its client likes. So a request slot covers only slotBytes. A handler that may need more
-// calls hold with an upper estimate before it allocates, and shrink once it knows better. Object
+// long as its client likes. So a connection covers only connectionBytes. A handler that may need more
+// calls hold with an upper estimate before it allocates, and shrink once it knows better. While it
+// works, its slot covers slotBytes, so it may also call tryHold afterwards for that much. Requests
+// of up to slotBytes have a budget of their own, so that they never wait for large ones. Object
 // data is not counted here: it is in the engine's buffers.
 //
-// Invariant: a request never waits for the budget while it holds part of it, or a buffer of the
+// Invariant: a request never waits for a budget while it holds part of one, or a buffer of the
 // engine. Every holder can therefore finish.
 const (
+	connectionBytes    = 32 << 10
 	slotBytes          = 256 << 10
 	defaultMemoryBytes = 64 << 20
-
-	memoryWait     = 10 * time.Second
-	rdmaMemoryWait = 2 * time.Second // an RDMA transfer must start within 5 s
 
 	// parsedPerByte bounds the memory that a byte of XML or JSON takes once it is parsed. The worst
 	// case is a list of empty elements.
 	parsedPerByte = 40
 )
 
-// callerName names whose share of a pool the request takes. All keys and sessions of a user are
-// one caller, and so are all anonymous requests.
+// callerName is the name of the request's user, or "" if it is anonymous.
 func (q *request) callerName() string {
 	if who := q.grant.Identity; who != nil {
 		return who.Name
@@ -37,37 +36,51 @@ func (q *request) callerName() string {
 	return q.grant.AccessKey
 }
 
-// leaseSize is what a request that needs this many bytes takes of the budget. On a very small
-// node, the largest requests take a caller's whole share, and so run one at a time.
-func (q *request) leaseSize(bytes int64) int64 { return min(bytes-slotBytes, q.h.memory.Largest()) }
+// budgetFor returns the budget of a request that needs this many bytes, and what it takes of that.
+// On a very small node, the largest requests take a caller's whole share, and so run one at a time.
+func (q *request) budgetFor(bytes int64) (*fair.Pool, int64) {
+	budget := q.h.memory
+	if bytes <= slotBytes {
+		budget = q.h.smallMemory
+	}
+	return budget, min(bytes-connectionBytes, budget.Largest())
+}
 
 // tryHold lets the request use this many bytes in all, if that needs no waiting. After a failure
 // it holds nothing.
 func (q *request) tryHold(bytes int64) (ok bool) {
-	size := q.leaseSize(bytes)
+	budget, size := q.budgetFor(bytes)
 	if size <= q.memory.Size() {
 		return true
 	}
 	q.memory.Release()
-	q.memory, ok = q.h.memory.TryAcquire(q.callerName(), size)
+	if q.memory, ok = budget.TryAcquire(q.share, size); !ok && budget != q.h.memory {
+		q.memory, ok = q.h.memory.TryAcquire(q.share, size) // it grows with the machine's memory
+	}
 	return ok
 }
 
 // hold lets the request use this many bytes in all, until it ends. It waits for them unless it
-// holds some already, and fails with 503 SlowDown.
-func (q *request) hold(bytes int64) (err error) {
-	mayWait := q.memory.Size() == 0
+// uses more than slotBytes already, and fails with 503 SlowDown. Their holders may be waiting for
+// their clients, so a request that uses next to nothing waits without its slot.
+func (q *request) hold(bytes int64) error {
+	return q.awaitMemory(bytes, q.memory.Size() == 0 && q.bytesRead() <= shortBody)
+}
+
+func (q *request) awaitMemory(bytes int64, pause bool) (err error) {
+	mayWait := q.memory.Size() <= slotBytes-connectionBytes
 	if q.tryHold(bytes) {
 		return nil
 	}
 	if mayWait {
-		wait := memoryWait
-		if q.hasRDMAToken() {
-			wait = rdmaMemoryWait
-		}
-		ctx, cancel := context.WithTimeout(q.ctx(), wait)
+		ctx, cancel := q.queueContext()
 		defer cancel()
-		if q.memory, err = q.h.memory.Acquire(ctx, q.callerName(), q.leaseSize(bytes)); err == nil {
+		if pause {
+			q.w.slot.pause()
+		}
+		budget, size := q.budgetFor(bytes)
+		if q.memory, err = budget.Acquire(ctx, q.share, size); err == nil {
+			q.w.slot.resume(ctx)
 			return nil
 		}
 	}
@@ -75,14 +88,14 @@ func (q *request) hold(bytes int64) (err error) {
 		return err
 	}
 	if q.hasRDMAToken() && !q.servesRDMA() && !q.rdma.declined {
-		return q.tooManyRequests(false, "")
+		return q.tooManyRequests()
 	}
 	return apierr.Errorf(apierr.SlowDown,
 		"Your share of this node's memory for large requests and answers is in use. Retry, or send fewer at once.")
 }
 
 // shrink returns what the request holds beyond this many bytes.
-func (q *request) shrink(bytes int64) { q.memory.Shrink(bytes - slotBytes) }
+func (q *request) shrink(bytes int64) { q.memory.Shrink(bytes - connectionBytes) }
 
 // slotsPerStatusRead is how many request slots share the memory of one readStatus.
 const slotsPerStatusRead = 16
@@ -91,9 +104,9 @@ const slotsPerStatusRead = 16
 // briefly, and small requests need them. So such reads take turns outside the budget, where no slow
 // client can hold them up.
 func (q *request) readStatus(ctx context.Context, settings BucketSettings, bucket string) (metadata.BucketStatus, error) {
-	waiting, cancel := context.WithTimeout(ctx, memoryWait)
+	waiting, cancel := context.WithTimeout(ctx, queueWait)
 	defer cancel()
-	turn, err := q.h.statusReads.Acquire(waiting, q.callerName(), 1)
+	turn, err := q.h.statusReads.Acquire(waiting, q.share, 1)
 	if err != nil {
 		return metadata.BucketStatus{}, cmp.Or(q.checkClient(), error(apierr.New(apierr.SlowDown)))
 	}

@@ -18,7 +18,6 @@ import (
 	"objstore/internal/format"
 	"objstore/metadata"
 	"objstore/s3/apierr"
-	"objstore/s3/auth"
 )
 
 // manyBuckets claims to have as many buckets as a cluster can.
@@ -35,7 +34,7 @@ func deletionOf(count int) string {
 }
 
 func TestOnlyLargeRequestsNeedTheBudget(t *testing.T) {
-	t.Parallel() // it spends memoryWait idle
+	t.Parallel() // it spends queueWait idle
 	s := startTeam(t)
 	s.restart(Config{MemoryBytes: 2 << 20}, func(d *Deps) {
 		d.Uploads, d.Buckets = &smallParts{Engine: s.store.Engine}, manyBuckets{s.store}
@@ -101,22 +100,22 @@ func TestOnlyLargeRequestsNeedTheBudget(t *testing.T) {
 
 func TestARequestWaitsForMemoryOnlyWhileItHoldsNone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := &Handler{memory: fair.New(400)}
+		h := &Handler{memory: fair.New(4 * slotBytes)}
 		holding := func(bytes int64) *request {
-			q := &request{h: h, grant: &auth.Grant{}, r: httptest.NewRequest(http.MethodGet, "/", nil)}
+			q := &request{h: h, w: new(responseWriter), r: httptest.NewRequest(http.MethodGet, "/", nil)}
 			q.pins.Context = t.Context()
-			if err := q.hold(slotBytes + bytes); err != nil {
+			if err := q.hold(connectionBytes + bytes); err != nil {
 				t.Fatal(err)
 			}
 			return q
 		}
-		first, second, start := holding(150), holding(150), time.Now()
-		if err := second.hold(slotBytes + 200); err == nil || apierr.From(err).Code != apierr.SlowDown || time.Since(start) > 0 {
+		first, second, start := holding(slotBytes*3/2), holding(slotBytes*3/2), time.Now()
+		if err := second.hold(connectionBytes + 2*slotBytes); err == nil || apierr.From(err).Code != apierr.SlowDown || time.Since(start) > 0 {
 			t.Errorf("growing ended with %v after %v", err, time.Since(start))
 		}
-		time.AfterFunc(time.Second, func() { first.shrink(slotBytes + 100) })
-		holding(200)
-		if used := h.memory.Used(); used != 300 {
+		time.AfterFunc(time.Second, func() { first.shrink(connectionBytes + slotBytes) })
+		holding(2 * slotBytes)
+		if used := h.memory.Used(); used != 3*slotBytes {
 			t.Errorf("%d bytes are in use", used)
 		}
 	})

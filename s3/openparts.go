@@ -37,18 +37,21 @@ func atMost(count int64, parts metadata.PartSelection) metadata.PartSelection {
 func (q *request) open(withBody bool, parts metadata.PartSelection) (*object.Object, error) {
 	few := atMost(fewParts, parts)
 	obj, err := q.openSelected(withBody, few)
-	if err != nil || few == parts {
-		return obj, err
+	if err != nil {
+		return nil, err
 	}
 	complete := obj.Size-few.Start <= few.Count || obj.Omitted == metadata.OmittedParts{}
 	if few.By == metadata.SelectPositions {
 		complete = int64(obj.PartCount())-few.Start <= few.Count || obj.Omitted.After == 0
 	}
-	if complete {
-		return obj, nil
+	bytes := int64(obj.PartCount()) * partBytes
+	if complete || few == parts {
+		if bytes = int64(min(len(obj.Parts), fewParts)) * partBytes; q.tryHold(bytes) {
+			return obj, nil
+		}
 	}
 	obj.Close()
-	if err := q.hold(int64(obj.PartCount()) * partBytes); err != nil {
+	if err := q.hold(bytes); err != nil {
 		return nil, err
 	}
 	if obj, err = q.openSelected(withBody, parts); err == nil {

@@ -37,12 +37,16 @@ func (u *formUpload) store(q *request) (metadata.Version, error) {
 	if err := u.prepare(q); err != nil {
 		return metadata.Version{}, err
 	}
+	buffered := q.r.ContentLength
 	if u.form.MinSize > maxBufferedFile {
-		return u.storeParts(q)
+		buffered -= u.form.MinSize
 	}
-	err := q.hold(2 * q.r.ContentLength) // the buffer is copied as it grows
+	err := q.hold(2 * buffered) // the buffer is copied as it grows
 	if err != nil {
 		return metadata.Version{}, err
+	}
+	if u.form.MinSize > maxBufferedFile {
+		return u.storeParts(q)
 	}
 	if u.put.Body, err = u.readRest(0); err != nil {
 		return metadata.Version{}, err

@@ -12,7 +12,7 @@ func (q *request) newBodyReader() *bodyReader {
 	b := &bodyReader{body: q.r.Body, w: q.w, idle: q.h.cfg.IdleTimeout}
 	switch q.opName() {
 	case "PutObject", "UploadPart", "PostObject":
-		b.observer = q.h.data
+		b.observer, b.upload = q.h.data, true
 	}
 	return b
 }

@@ -73,10 +73,17 @@ func (q *request) declineOverload(err error) error {
 	return err
 }
 
+// asksForRDMA reports whether the request is an RDMA client's. It may be called before the headers
+// of a presigned URL have been taken from its query.
+func (q *request) asksForRDMA() bool {
+	path, query := wirePath(q.r)
+	return path == rdma.ConnectPath || rdma.Requested(q.r.Header) ||
+		strings.Contains(strings.ToLower(query), "x-amz-rdma-token=")
+}
+
 // tooManyRequests is the error for a request beyond its caller's share of the node.
-func (q *request) tooManyRequests(connect bool, rawQuery string) error {
-	presigned := strings.Contains(strings.ToLower(rawQuery), "x-amz-rdma-token=")
-	if !connect && !presigned && !rdma.Requested(q.r.Header) {
+func (q *request) tooManyRequests() error {
+	if !q.asksForRDMA() {
 		return apierr.New(apierr.SlowDown)
 	}
 	q.h.rdma.Done(q.opName(), rdma.Declined, rdma.ReasonRequests)

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 
 	"objstore/internal/oerr"
 	"objstore/s3/auth/authtest"
@@ -52,7 +53,11 @@ func TestRDMAOverloadIsSlowDownInBothDeclineModes(t *testing.T) {
 }
 
 func TestTheRequestLimitDeclinesRDMARequests(t *testing.T) {
-	ts := start(t, Config{MaxRequests: 1, RDMA: rdma.Config{DeclineOK: true}})
+	synctest.Test(t, declineAtTheRequestLimit)
+}
+
+func declineAtTheRequestLimit(t *testing.T) {
+	ts := startOn(t, Config{MaxRequests: 1, RDMA: rdma.Config{DeclineOK: true}}, newPipes())
 	entered, release := make(chan struct{}), make(chan struct{})
 	ts.engine.set(func() {
 		ts.engine.onOpen = func(context.Context) error {

@@ -11,8 +11,21 @@ import (
 	"objstore/s3/rdma"
 )
 
-// maxRDMAAdmitWait bounds how long an RDMA PUT queues for the engine's buffers.
-const maxRDMAAdmitWait = 5 * time.Minute
+const (
+	// maxRDMAAdmitWait bounds how long an RDMA PUT queues for the engine's buffers.
+	maxRDMAAdmitWait = 5 * time.Minute
+	// rdmaStartTime is what a request that has queued keeps of rdmaTimeLeft, to start its transfer.
+	rdmaStartTime = 3 * time.Second
+)
+
+// rdmaTimeLeft is how much longer a transfer may start. It needs no guard, which comes after the queues.
+func (q *request) rdmaTimeLeft() time.Duration {
+	cfg := clientwait.Config{Began: q.access.arrived, Timeout: q.h.cfg.RDMA.ClientTimeout}
+	if stated, err := rdma.ParseTimeout(q.r.Header[rdma.HeaderTimeout]); err == nil {
+		cfg.Timeout = stated
+	}
+	return time.Until(clientwait.New(cfg).Deadline())
+}
 
 // rdmaQueueLimit is how many RDMA transfers may run or wait at once. A quarter of the requests stay free for HTTP.
 func rdmaQueueLimit(maxRequests int) int { return maxRequests - maxRequests/4 }

@@ -12,7 +12,6 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -194,48 +193,11 @@ func TestAFailingReadAbortsTheConnection(t *testing.T) {
 	}
 }
 
-func TestTooManyRequestsAreRefusedAtOnce(t *testing.T) {
-	ts := start(t, Config{MaxRequests: 3}) // two for one user
-	ts.do(t, "PUT", "/bucket/k", []byte("x"))
-	entered, block := make(chan struct{}, 2), make(chan struct{})
-	release := sync.OnceFunc(func() { close(block) })
-	t.Cleanup(release) // the server's end waits for its requests
-	ts.engine.set(func() {
-		ts.engine.onOpen = func(ctx context.Context) error {
-			entered <- struct{}{}
-			select {
-			case <-block:
-				return nil
-			case <-ctx.Done():
-				return ctx.Err()
-			}
-		}
+func TestABusyNodeIsAlive(t *testing.T) {
+	withCrowd(t, Config{MaxRequests: 1}, func(t *testing.T, c *crowd) {
+		c.flood(1, "user", slowRequest)
+		c.expectServed(c.flood(1, ":", "GET /-/live")...)
 	})
-	var wg sync.WaitGroup
-	results := make(chan int, 2)
-	for range 2 {
-		wg.Go(func() { results <- ts.do(t, "GET", "/bucket/k", nil).StatusCode })
-	}
-	for range 2 {
-		select {
-		case <-entered:
-		case s := <-results:
-			t.Fatalf("a request that was to wait in the engine got %d", s)
-		}
-	}
-	if a := ts.do(t, "GET", "/bucket?location", nil); a.StatusCode != 503 || a.code() != "SlowDown" || a.Header.Get("Retry-After") == "" {
-		t.Errorf("two requests are being served and a third got %d %s", a.StatusCode, a.body)
-	}
-	if a := ts.send(t, ts.request(t, "GET", "/-/live", nil)); a.StatusCode != 200 {
-		t.Errorf("a busy node is not alive: %d", a.StatusCode)
-	}
-	release()
-	wg.Wait()
-	for range 2 {
-		if s := <-results; s != 200 {
-			t.Errorf("a request that had its slot got %d", s)
-		}
-	}
 }
 
 func TestHealthNeedsNoCredentialAndHidesNoObject(t *testing.T) {

@@ -32,6 +32,7 @@ type responseWriter struct {
 	readExpired atomic.Bool
 
 	observer DataObserver // nil unless the body is object data
+	slot     requestSlot
 
 	paced  pace.Writer     // without a Conn until beginPaced finds one
 	caller context.Context // whose share pays for its allowance
@@ -73,6 +74,7 @@ func (w *responseWriter) WriteHeader(status int) {
 }
 
 func (w *responseWriter) Write(p []byte) (int, error) {
+	w.slot.pause() // the answer has been made, and only waits for its client
 	if w.status == 0 {
 		w.status = http.StatusOK
 	}
@@ -85,6 +87,7 @@ func (w *responseWriter) Write(p []byte) (int, error) {
 
 // writeBlocking writes pieces that a client at minRate takes within the idle time.
 func (w *responseWriter) writeBlocking(p []byte) (int, error) {
+	w.slot.pause()
 	total, piece := 0, min(writePiece, minRate*max(1, int(w.idle.Seconds())))
 	for began := time.Now(); ; {
 		w.arm(began)

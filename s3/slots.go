@@ -2,6 +2,7 @@ package s3
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"io"
 	"net"
@@ -10,8 +11,8 @@ import (
 
 	"objstore/internal/fair"
 	"objstore/internal/forwarded"
+	"objstore/internal/newcomers"
 	"objstore/s3/apierr"
-	"objstore/s3/rdma"
 )
 
 const (
@@ -21,39 +22,162 @@ const (
 	// enough for the usual STS request, and for the fields of the usual form.
 	shortBody = 8 << 10
 
-	// refusalPause delays the 503 for a request without a slot. Clients that retry at once would
+	queueWait     = 10 * time.Second // for a slot, and for memory
+	queuedPerSlot = 8                // the length of the queue for slots
+
+	// refusalPause delays the 503 for a request that could not queue. Clients that retry at once would
 	// otherwise take the node's CPU from everyone else, including the command that disables them.
 	refusalPause = 250 * time.Millisecond
 )
 
+// requestSlot is a request's right to work.
+//
+// Slots bound the work that a node does at once. If a request kept its slot while it waited for its
+// client, a few hundred slow downloads would close an idle node. So it pauses: it gives the slot
+// back, and is then bounded by the port's connections and by the memory that it has declared (see
+// hold). It resumes in its caller's queue, in order of arrival, so that neither new nor resuming
+// requests starve.
+//
+// Invariant: a request resumes only while it holds nothing that the holder of a slot waits for. An
+// upload holds the engine's buffers between its reads, so once paused, it ends without a slot.
+//
+// The zero value is a request that has not been admitted. Pausing and resuming it does nothing.
+type requestSlot struct {
+	pool   *fair.Pool
+	caller string
+	mu     struct {
+		sync.Mutex // a timer pauses uploads
+		lease      fair.Lease
+		paused     bool
+	}
+}
+
+// set replaces the slot that is held. The zero Lease ends the request's claim to one.
+func (s *requestSlot) set(lease fair.Lease) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.mu.lease.Release()
+	s.mu.lease, s.mu.paused = lease, false
+}
+
+func (s *requestSlot) release() { s.set(fair.Lease{}) }
+
+// pause gives the slot back, if it is held.
+func (s *requestSlot) pause() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.mu.paused = s.mu.paused || s.mu.lease.Size() > 0
+	s.mu.lease.Release()
+}
+
+// resume takes a slot again after pause. A request that has begun must not fail for want of one, so
+// it goes on without after queueWait, or when ctx ends.
+func (s *requestSlot) resume(ctx context.Context) {
+	s.mu.Lock()
+	paused := s.mu.paused
+	s.mu.Unlock()
+	if !paused {
+		return
+	}
+	lease, ok := s.pool.TryAcquire(s.caller, 1)
+	if !ok {
+		ctx, cancel := context.WithTimeout(ctx, queueWait)
+		defer cancel()
+		var err error
+		if lease, err = s.pool.Acquire(ctx, s.caller, 1); err != nil {
+			return
+		}
+	}
+	s.set(lease)
+}
+
 // takeSlot admits a request whose caller has just been verified, or is anonymous. Before that, a
 // request must take nothing from a user's share: anybody can name the user's access key.
 func (q *request) takeSlot() error {
-	name := cmp.Or(q.callerName(), anonymousCaller)
-	q.caller.Caller = name
-	if q.hasRDMAToken() {
+	q.nameCaller()
+	slot := &q.w.slot
+	slot.pool, slot.caller = q.h.slots, q.share
+	connected := fair.ClaimConnection(q.r.Context(), q.share)
+	lease, ok := q.h.slots.TryAcquire(q.share, 1)
+	if !ok {
+		var err error
+		if lease, err = q.awaitSlot(); err != nil {
+			return err
+		}
+		// The requests ahead of this one may have left their connections.
+		connected = fair.ClaimConnection(q.r.Context(), q.share)
+	}
+	if !connected {
+		lease.Release()
+		q.delayRefusal()
+		return fmt.Errorf("user %q has its share of the port's connections: %w", q.caller.Caller, q.tooManyRequests())
+	}
+	slot.set(lease)
+	return nil
+}
+
+// nameCaller decides whose shares the request takes. All keys and sessions of a user are one
+// caller. Anonymous requests are one user, divided by address.
+func (q *request) nameCaller() {
+	q.caller.Caller = cmp.Or(q.callerName(), anonymousCaller)
+	q.share = q.caller.Caller
+	switch {
+	case q.caller.Caller == anonymousCaller:
+		q.caller.Host = q.origin()
+		q.share = fair.Of(&q.caller)
+	case q.hasRDMAToken(): // only the engine divides a user's share among RDMA hosts
 		q.caller.Host, _, _ = net.SplitHostPort(forwarded.Of(q.r).Remote) // without one, only the user's share applies
 	}
-	fair.ClaimConnection(q.r.Context(), name)
-	var ok bool
-	if q.slot, ok = q.h.slots.TryAcquire(name, 1); ok {
-		return nil
+}
+
+// origin is the client's IPv4 address or IPv6 network. Clients without an address count as one.
+func (q *request) origin() string {
+	return newcomers.Origin(&net.TCPAddr{IP: forwarded.Of(q.r).Addr.AsSlice()}).String()
+}
+
+// awaitSlot queues for a slot. A request whose body had to be read first takes several places.
+func (q *request) awaitSlot() (fair.Lease, error) {
+	if place, ok := q.h.slotQueue.TryAcquire(q.share, 1+q.bytesRead()/shortBody); ok {
+		defer place.Release()
+		ctx, cancel := q.queueContext()
+		defer cancel()
+		if lease, err := q.h.slots.Acquire(ctx, q.share, 1); err == nil {
+			return lease, nil
+		}
+	} else {
+		defer q.delayRefusal()
 	}
-	path, query := wirePath(q.r)
 	busiest, held := q.h.slots.Busiest()
-	err := q.tooManyRequests(path == rdma.ConnectPath, query)
-	// RDMA clients have deadlines, and a body that has been read holds memory.
-	if !q.rdma.declined && q.body == nil && q.hashed == nil {
+	return fair.Lease{}, fmt.Errorf("user %q holds %d of the %d request slots (OBJ_MAX_REQUESTS): %w",
+		busiest, held, q.h.cfg.MaxRequests, q.tooManyRequests())
+}
+
+// queueContext bounds a wait for a slot or for memory.
+func (q *request) queueContext() (context.Context, context.CancelFunc) {
+	wait := queueWait
+	if q.asksForRDMA() {
+		wait = min(wait, q.rdmaTimeLeft()-rdmaStartTime)
+	}
+	return context.WithTimeout(q.ctx(), wait)
+}
+
+// delayRefusal waits for refusalPause. But RDMA clients have deadlines, and a body that has been
+// read holds memory.
+func (q *request) delayRefusal() {
+	if !q.asksForRDMA() && q.bytesRead() <= shortBody {
 		select {
 		case <-time.After(refusalPause):
-			if q.slot, ok = q.h.slots.TryAcquire(name, 1); ok { // it was only a burst
-				return nil
-			}
 		case <-q.ctx().Done():
 		}
 	}
-	return fmt.Errorf("user %q holds %d of the %d request slots (OBJ_MAX_REQUESTS): %w",
-		busiest, held, q.h.cfg.MaxRequests, err)
+}
+
+// bytesRead is how much of its body the request has read.
+func (q *request) bytesRead() int64 {
+	if q.body != nil {
+		return q.body.n
+	}
+	return int64(len(q.hashed))
 }
 
 // unverifiedBody is a body that must be read to verify its request. Its sender is unknown, so it

@@ -14,9 +14,7 @@ import (
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 	v4 "github.com/aws/aws-sdk-go-v2/aws/signer/v4"
-	awss3 "github.com/aws/aws-sdk-go-v2/service/s3"
 
-	"objstore/internal/iam"
 	"objstore/s3/auth/authtest"
 )
 
@@ -31,44 +29,31 @@ func (p *pipes) begin(t *testing.T, start string) net.Conn {
 	return conn
 }
 
-func TestTricklingUploadsOfAUsersSessionsTakeOneShare(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		s, p := startOnPipes(t, Config{MaxRequests: 8})
-		defer s.Close()
-		writer := iam.Change{Grant: []iam.Grant{{Bucket: "bucket", Write: true}}}
-		greedy, other := s.userKey("greedy", writer), s.userKey("other", writer)
-		var heads []string
+func TestAUsersSessionsTakeOneShare(t *testing.T) {
+	withCrowd(t, Config{MaxRequests: 8}, func(t *testing.T, c *crowd) {
+		c.build("greedy", quickRequest, "")
+		key := aws.Credentials{AccessKeyID: c.signers["greedy"].AccessKey, SecretAccessKey: c.signers["greedy"].Secret}
+		c.servePipes()
+		defer c.Close()
+		var requests []*http.Request
 		for range 8 {
-			put, err := awss3.NewPresignClient(s.sdk(s.assume(t, greedy, nil))).PresignPutObject(t.Context(),
-				&awss3.PutObjectInput{Bucket: aws.String("bucket"), Key: aws.String("key")})
-			if err != nil {
-				t.Fatal(err)
-			}
-			heads = append(heads, "PUT "+put.URL+" HTTP/1.1\r\nHost: h\r\nContent-Length: 8000000\r\n\r\n")
+			session := c.assume(t, key, nil)
+			r := c.build(":", slowRequest, "", "X-Amz-Security-Token", session.SessionToken)
+			signer := authtest.Signer{AccessKey: session.AccessKeyID, Secret: session.SecretAccessKey,
+				Region: DefaultRegion, Now: time.Now()}
+			signer.Sign(r, authtest.Hash(nil))
+			requests = append(requests, r)
 		}
-		var uploads []net.Conn
-		for _, head := range heads {
-			conn := p.begin(t, head)
-			defer conn.Close()
-			uploads = append(uploads, conn)
+		for _, r := range requests {
+			c.start(r, nil)
 		}
-		for range 3 {
-			if err := s.putAs(t, other, "key"); err != nil {
-				t.Errorf("another user: %v", err)
-			}
-			synctest.Wait()
-			began := time.Now()
-			if err := s.putAs(t, greedy, "key"); apiCode(err) != "SlowDown" || time.Since(began) < refusalPause {
-				t.Errorf("the greedy user, after %s: %v", time.Since(began), err)
-			}
-			for _, conn := range uploads[:6] {
-				fmt.Fprint(conn, "x")
-			}
-			<-time.After(DefaultIdleTimeout / 4)
+		if working := c.engine.entered.Load(); working != 6 {
+			t.Errorf("%d requests work, want 6", working)
 		}
-		time.AfterFunc(refusalPause/2, func() { uploads[0].Close() })
-		if err := s.putAs(t, greedy, "key"); err != nil {
-			t.Errorf("a slot became free during the pause: %v", err)
+		c.expectServedAtOnce("other")
+		a := c.callSTS(t, key, "", "Action=GetCallerIdentity")
+		if a.StatusCode != http.StatusServiceUnavailable || a.Header.Get("Retry-After") == "" {
+			t.Errorf("the greedy user's STS call: %d %v", a.StatusCode, a.Header)
 		}
 	})
 }

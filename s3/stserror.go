@@ -55,6 +55,9 @@ func (q *request) failSTS(err error) {
 	if status >= http.StatusInternalServerError {
 		fault = "Receiver"
 	}
+	if status == http.StatusServiceUnavailable {
+		q.w.set("Retry-After", retryAfter)
+	}
 	x := newXML()
 	defer x.release()
 	x.raw("<ErrorResponse" + stsNS + "><Error>")

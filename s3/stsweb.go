@@ -2,17 +2,14 @@ package s3
 
 import (
 	"errors"
-	"net"
 	"net/http"
 	"regexp"
 	"slices"
 	"strings"
 	"time"
 
-	"objstore/internal/forwarded"
 	"objstore/internal/iam"
 	"objstore/internal/iam/iamapi"
-	"objstore/internal/newcomers"
 	"objstore/internal/oerr"
 	"objstore/internal/oidc"
 	"objstore/s3/apierr"
@@ -39,7 +36,7 @@ var roleARN = regexp.MustCompile(`^(?:arn:[a-z-]+:iam:[a-z0-9-]*:\d*:role/)?([\w
 // credential: a signature adds nothing.
 func assumeRoleWithWebIdentity(q *request, params auth.Query) error {
 	q.op = &route{operation: operation{name: opWebIdentity, method: http.MethodPost, level: onService}}
-	q.slot.Release()
+	q.w.slot.release()
 	q.grant = nil
 	role := roleARN.FindStringSubmatch(strings.TrimSpace(params.Get("RoleArn")))
 	raw := strings.TrimSpace(params.Get("WebIdentityToken")) // SDKs send a file's final line break
@@ -69,9 +66,8 @@ func assumeRoleWithWebIdentity(q *request, params auth.Query) error {
 }
 
 func (q *request) identifyWeb(role, raw string) (*iam.Identity, *oidc.Token, error) {
-	origin := newcomers.Origin(&net.TCPAddr{IP: forwarded.Of(q.r).Addr.AsSlice()}) // senders without an address count as one
 	size := q.body.n + int64(len(q.r.URL.RawQuery))
-	place, ok := q.h.exchanges.TryAcquire(origin.String(), 1+size/exchangePlaceBytes)
+	place, ok := q.h.exchanges.TryAcquire(q.origin(), 1+size/exchangePlaceBytes)
 	if !ok {
 		return nil, nil, apierr.Errorf(apierr.SlowDown, "Too many web identity tokens are being verified. Retry.")
 	}

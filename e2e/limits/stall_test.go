@@ -228,13 +228,13 @@ func TestStalledStrangersLeaveRoomForOthers(t *testing.T) {
 	}
 }
 
-func TestTheLogNamesTheUserThatHoldsTheSlots(t *testing.T) {
+func TestTheLogNamesTheUserThatHasItsShareOfConnections(t *testing.T) {
 	t.Parallel()
-	n := startNode(t, "OBJ_MAX_REQUESTS=8")
+	n := startNode(t)
 	put := n.signed(request{method: http.MethodPut, path: n.emptyBucket(t, "bucket") + "/key", body: []byte("body")})
 	raw := wireForm(t, put(n.addUser(t, "staller", "s3-admin")))
-	stall(t, n.Nodes[0].S3, stallsOf(raw)["early"], 7)
-	line := regexp.MustCompile(`staller\W+ holds 6 of the 8 request slots`)
+	stall(t, n.Nodes[0].S3, stallsOf(raw)["early"], 1345) // one more than its share
+	line := regexp.MustCompile(`staller\W+ has its share of the port's connections`)
 	check(t, testcluster.Poll(t.Context(), patience.Limit, "the refusal's log line", func() error {
 		for _, file := range n.Logs() {
 			if log, err := os.ReadFile(file); err == nil && line.Match(log) {
