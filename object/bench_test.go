@@ -41,7 +41,7 @@ func BenchmarkPut(b *testing.B) {
 		for _, digest := range []string{"none", "md5"} {
 			b.Run(fmt.Sprintf("%dKiB/%s", size>>10, digest), func(b *testing.B) {
 				h := newHarness(b, erasure.Profile{K: 2, M: 2}, 0)
-				h.e.d.Dialer = sink{h.nodes}
+				h.dial(sink{h.nodes})
 				body := randomBody(1, size)
 				measure(b, size, func() error {
 					req := h.request("key", body)

@@ -21,41 +21,6 @@ import (
 	"objstore/shard"
 )
 
-var (
-	twoPlusTwo  = erasure.Profile{K: 2, M: 2}
-	withS3      = Encryption{Mode: metadata.SSES3}
-	withKMS     = Encryption{Mode: metadata.SSEKMS, KeyName: "tenant", Context: `{"a":"b"}`}
-	withOwnKey  = Encryption{Mode: metadata.SSEC, CustomerKey: &sse.Key{1}}
-	defaultToS3 = metadata.DefaultEncryption{Mode: metadata.SSES3}
-)
-
-func newEncrypting(t testing.TB, p erasure.Profile, tune ...func(*Config)) (*harness, *ssetest.KMS) {
-	h, kms := newHarness(t, p, 0, tune...).atLevel(format.Encryption), &ssetest.KMS{}
-	h.e.d.KMS = kms
-	return h, kms
-}
-
-func (h *harness) must(err error) {
-	h.t.Helper()
-	if err != nil {
-		h.t.Fatal(err)
-	}
-}
-
-func (h *harness) refuses(kind oerr.Kind, err error) {
-	h.t.Helper()
-	if !oerr.Is(err, kind) {
-		h.t.Fatalf("got %v, want %s", err, kind)
-	}
-}
-
-func (h *harness) putWith(enc Encryption, key string, body []byte) error {
-	req := h.request(key, body)
-	req.Encryption = enc
-	_, err := h.e.Put(h.t.Context(), req)
-	return err
-}
-
 // storedBody returns a blob's body as the data shards have it.
 func (h *harness) storedBody(b *metadata.Blob) (body []byte) {
 	g, err := erasure.StoredGeometry(erasure.Profile{K: b.K, M: b.M}, b.Size, b.CellSize)

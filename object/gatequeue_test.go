@@ -16,17 +16,6 @@ import (
 	"objstore/internal/fair"
 )
 
-// crowd runs 200 requests of the user "greedy" until end is called.
-func crowd(t *testing.T, request func(context.Context)) (end func()) {
-	ctx, cancel := context.WithCancel(WithCaller(t.Context(), "greedy"))
-	var running sync.WaitGroup
-	for range 200 {
-		running.Go(func() { request(ctx) })
-	}
-	synctest.Wait()
-	return func() { cancel(); running.Wait() }
-}
-
 func (h *harness) stalledPut(length int64, sent int) func(context.Context) {
 	return func(ctx context.Context) {
 		r := &trickle{ctx: ctx, burst: sent, cut: make(chan struct{})}
@@ -34,20 +23,6 @@ func (h *harness) stalledPut(length int64, sent int) func(context.Context) {
 		if _, err := h.e.Put(ctx, &PutRequest{Bucket: testBucket, Key: "stalled", Body: body}); err == nil {
 			h.t.Error("an incomplete upload succeeded")
 		}
-	}
-}
-
-// roundTrip puts and gets a body as a user, and fails if that takes longer than limit.
-func (h *harness) roundTrip(user string, body []byte, limit time.Duration) {
-	h.t.Helper()
-	ctx, began := WithCaller(h.t.Context(), user), time.Now()
-	var got bytes.Buffer
-	_, err := h.e.Put(ctx, h.request(user, body))
-	if err == nil {
-		err = h.open(user).WriteRange(ctx, &got, 0, int64(len(body)))
-	}
-	if took := time.Since(began); err != nil || took > limit || !bytes.Equal(got.Bytes(), body) {
-		h.t.Errorf("%s read %d of %d bytes after %v: %v", user, got.Len(), len(body), took, err)
 	}
 }
 

@@ -15,6 +15,7 @@ import (
 	"go.uber.org/goleak"
 
 	"objstore/erasure"
+	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/internal/test/testrand"
@@ -49,9 +50,15 @@ type harness struct {
 
 // newHarness has one node with one drive for each shard of p, and spare further ones.
 func newHarness(t testing.TB, p erasure.Profile, spare int, tune ...func(*Config)) *harness {
-	h := &harness{t: t, nodes: shardtest.NewCluster(p.N() + spare), pool: shard.NewPool(192 << 20), events: &eventLog{}}
+	return newHarnessWithPool(t, 192<<20, p, spare, tune...)
+}
+
+// newHarnessWithPool has a buffer pool of size bytes. The format level is the newest; see atLevel.
+func newHarnessWithPool(t testing.TB, size int64, p erasure.Profile, spare int, tune ...func(*Config)) *harness {
+	h := &harness{t: t, nodes: shardtest.NewCluster(p.N() + spare), pool: shard.NewPool(size), events: &eventLog{}}
 	h.bytes.m = map[string]int{}
 	h.source = objecttest.NewSource(p, p.N()+spare)
+	h.atLevel(format.Newest)
 	h.router = objecttest.NewRouter(h.source)
 	const patient = 10 * time.Second // nothing healthy is given up, however loaded the machine
 	cfg := Config{Node: 1, StartID: ident.New(), GraceMin: patient, GraceCold: patient, GraceMax: patient, Laggard: patient, WriteIdle: 2 * patient,
@@ -69,6 +76,9 @@ func newHarness(t testing.TB, p erasure.Profile, spare int, tune ...func(*Config
 	t.Cleanup(h.close)
 	return h
 }
+
+// dial replaces the way to the drives. No call may be running.
+func (h *harness) dial(d shard.Dialer) { h.e.d.Dialer, h.e.drives.Dialer = d, d }
 
 // inBubble runs f in fake time, in which nothing healthy is given up, however loaded the machine.
 func inBubble(t *testing.T, name string, f func(t *testing.T)) {
@@ -96,6 +106,10 @@ func (h *harness) close() {
 	h.e.Close()
 	h.eventually("buffers are back", func() bool { return h.pool.InUse() == 0 })
 	h.eventually("no writer is open", func() bool { return h.nodes.Writers() == 0 })
+	w := h.e.writer
+	h.eventually("no upload's memory is admitted", func() bool {
+		return w.Slabs.Bulk.Used()+w.Slabs.Small.Used()+w.Inboxes.Used() == 0
+	})
 	h.pool.Close()
 }
 

@@ -276,7 +276,7 @@ func TestABodyIsWrittenWhereAQuorumIsWell(t *testing.T) {
 		h := newHarness(t, erasure.Profile{K: 2, M: 2}, 4)
 		h.nodes.Node(1).SetDown(true) // of 16 groups on 8 nodes, six have both
 		h.nodes.Node(2).SetDown(true)
-		h.e.d.NewID = func() ident.ID { // names placement group 0 alone, which has both
+		h.e.writer.NewID = func() ident.ID { // names placement group 0 alone, which has both
 			id := ident.New()
 			for i := 0; i < len(id); i += 4 {
 				id[i] &^= 15 // of 16 groups
@@ -289,7 +289,7 @@ func TestABodyIsWrittenWhereAQuorumIsWell(t *testing.T) {
 		large := randomBody(2, manySlabs) // which cannot be written again
 		h.put("large", large)
 		h.expect("large", large)
-		h.e.d.NewID = ident.New
+		h.e.writer.NewID = ident.New
 		for i := range 40 {
 			body := randomBody(uint64(i), oneSlab)
 			h.put(fmt.Sprint(i), body)

@@ -18,14 +18,6 @@ import (
 	"objstore/shard/shardtest"
 )
 
-const (
-	large  = 64 << 20
-	small  = 200 << 10
-	slab22 = 4 << 20 // of a large body at 2+2
-)
-
-var errHungUp = errors.New("the client hung up")
-
 // trickle is a body of a slow client: so many bytes at once, then one byte for each tick until it hangs up.
 type trickle struct {
 	ctx     context.Context
