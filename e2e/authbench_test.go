@@ -3,6 +3,7 @@ package e2e
 import (
 	"bytes"
 	"encoding/json"
+	"errors"
 	"io"
 	"net/http"
 	"os"
@@ -11,6 +12,7 @@ import (
 	"slices"
 	"testing"
 
+	"objstore/internal/test/benchprobe"
 	"objstore/internal/test/testcluster"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
@@ -75,17 +77,15 @@ func BenchmarkAuthorizedGet(b *testing.B) {
 		with := c.cpuPerGet(b, authorized) + c.cpuPerGet(b, authorized)
 		ratios, base = append(ratios, with/(first+c.cpuPerGet(b, plain))), append(base, first)
 	}
-	slices.Sort(ratios)
-	slices.Sort(base)
 	b.ReportMetric(0, "ns/op")
-	b.ReportMetric(base[len(base)/2]*1e6, "cpu-µs/get")
-	b.ReportMetric(ratios[len(ratios)/2], "user/root")
+	b.ReportMetric(benchprobe.Median(base)*1e6, "cpu-µs/get")
+	b.ReportMetric(benchprobe.Median(ratios), "user/root")
 }
 
-// cpuPerGet repeats a GET on two connections, and returns the cluster's CPU seconds for one.
+// cpuPerGet repeats a GET on two connections, and returns the first node's CPU seconds for one.
 func (c *cluster) cpuPerGet(b *testing.B, url string) float64 {
 	const connections, each = 2, 2000
-	before := c.benchCPU(b)
+	before, beforeErr := benchprobe.CPUSeconds(c.Nodes[0].PID)
 	var g errgroup.Group
 	for range connections {
 		g.Go(func() error {
@@ -100,8 +100,10 @@ func (c *cluster) cpuPerGet(b *testing.B, url string) float64 {
 			return err
 		})
 	}
-	if err := g.Wait(); err != nil {
+	loadErr := g.Wait()
+	after, afterErr := benchprobe.CPUSeconds(c.Nodes[0].PID)
+	if err := errors.Join(beforeErr, loadErr, afterErr); err != nil {
 		b.Fatal(err)
 	}
-	return (c.benchCPU(b) - before) / (connections * each)
+	return (after - before) / (connections * each)
 }

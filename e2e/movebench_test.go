@@ -2,16 +2,15 @@ package e2e
 
 import (
 	"errors"
-	"fmt"
-	"slices"
 	"testing"
 	"time"
 
 	"objstore/internal/loadgen"
 	"objstore/internal/patience"
+	"objstore/internal/test/benchprobe"
 )
 
-// The benchmarks in this file kill the last of seven nodes. Run them with -benchtime 1x on an idle machine.
+// The benchmark in this file kills the last of seven nodes. Run it with -benchtime 1x on an idle machine.
 const (
 	benchNodes      = 7
 	benchDataShards = 4 // of the default profile
@@ -54,49 +53,6 @@ func (c *cluster) benchMoved(b *testing.B) float64 {
 	return moved
 }
 
-// benchCPU returns the CPU seconds that the running nodes have used.
-func (c *cluster) benchCPU(b *testing.B) float64 {
-	seconds, err := c.metric("process_cpu_seconds_total")
-	if err != nil {
-		b.Fatal(err)
-	}
-	return seconds
-}
-
-// BenchmarkRebuildAgainstPut compares the object bytes per second of an unthrottled rebuild with those of the PUTs that
-// wrote the objects. The rebuild is timed from the last sample before its first shard to the first one after its last.
-func BenchmarkRebuildAgainstPut(b *testing.B) {
-	for _, size := range []int64{64 << 10, 8 << 20} {
-		b.Run(fmt.Sprint(size>>10, "KiB"), func(b *testing.B) {
-			c := startBenchCluster(b, "OBJ_MOVE_RATE_BYTES=0", "OBJ_REBUILD_AFTER=5s", "OBJ_VERIFY_INTERVAL=0")
-			put := c.benchLoad(b, loadgen.Config{Op: "put", Size: size, Concurrency: 16, Duration: 15 * time.Second})
-			c.benchKill(b)
-			var began, ended time.Time
-			var moved, cpuBefore, cpuAfter float64
-			for killed, tick := time.Now(), time.Tick(200*time.Millisecond); moved == 0 || time.Since(ended) < 10*time.Second; <-tick {
-				switch now := c.benchMoved(b); {
-				case now == 0 && time.Since(killed) > patience.Limit:
-					b.Fatal("the rebuild does not start")
-				case now == 0:
-					began, cpuBefore = time.Now(), c.benchCPU(b)
-				case now > moved:
-					moved, ended, cpuAfter = now, time.Now(), c.benchCPU(b)
-				}
-			}
-			objectBytes := moved * benchDataShards
-			if objectBytes < 0.7*float64(put.Bytes) { // 6 of 7 objects had a shard on the node
-				b.Fatalf("the rebuild stopped after %.0f of %d bytes", objectBytes, put.Bytes)
-			}
-			rebuild := objectBytes / (1 << 20) / ended.Sub(began).Seconds()
-			b.ReportMetric(0, "ns/op")
-			b.ReportMetric(put.MiBPerS, "put-MiB/s")
-			b.ReportMetric(rebuild, "rebuild-MiB/s")
-			b.ReportMetric((cpuAfter-cpuBefore)/(objectBytes/(1<<30)), "rebuild-cpu-s/GiB")
-			b.ReportMetric(rebuild/put.MiBPerS, "rebuild/put")
-		})
-	}
-}
-
 // BenchmarkLatencyDuringRebuild compares the p99 of 64 KiB requests during a rebuild at the default throttle with that of
 // the same degraded cluster before the rebuild starts. Each figure is the median of several short runs.
 func BenchmarkLatencyDuringRebuild(b *testing.B) {
@@ -130,11 +86,10 @@ func BenchmarkLatencyDuringRebuild(b *testing.B) {
 				}
 				return nil
 			})
-			median := func(all []float64) float64 { return slices.Sorted(slices.Values(all))[len(all)/2] }
 			b.ReportMetric(0, "ns/op")
-			b.ReportMetric(median(quiet), "quiet-p99-ms")
-			b.ReportMetric(median(moving), "rebuild-p99-ms")
-			b.ReportMetric(median(moving)/median(quiet), "rebuild/quiet")
+			b.ReportMetric(benchprobe.Median(quiet), "quiet-p99-ms")
+			b.ReportMetric(benchprobe.Median(moving), "rebuild-p99-ms")
+			b.ReportMetric(benchprobe.Median(moving)/benchprobe.Median(quiet), "rebuild/quiet")
 			b.ReportMetric((c.benchMoved(b)-first)*benchDataShards/(1<<20)/time.Since(began).Seconds(), "rebuild-MiB/s")
 		})
 	}

@@ -9,7 +9,7 @@ import (
 // S3 gives a CRC64NVME to every object that arrives without a checksum. We do so only where that
 // costs under 3 % of the PUT's CPU time, on a single node too. A small PUT is mostly fixed costs,
 // while a large one is a few fast passes over its bytes, to which the CRC would add another.
-// BenchmarkDefaultChecksum in e2e measures the shares.
+// The checksum preset of scripts/bench measures the shares.
 
 // The largest bodies that get a default checksum, in bytes.
 const (

@@ -81,7 +81,7 @@ func TestWhatServingCosts(t *testing.T) {
 	var cells []costCell
 	for _, r := range res.rows {
 		cells = append(cells, costCell{r, bed.path(r.via, "")})
-		if *costBaseline != "" && r.op != "get-batch" { // no release has batches
+		if *costBaseline != "" && (r.op != "get-batch" || bed.path(r.via, *costBaseline).hasBatches()) {
 			cells = append(cells, costCell{r, bed.path(r.via, *costBaseline)})
 		}
 	}

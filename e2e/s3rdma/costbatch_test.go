@@ -46,6 +46,15 @@ func (r costRow) setRequests(volume int64) int {
 	return int(passes) * costGatewayNodes * r.requestsPerPass()
 }
 
+// hasBatches is false for releases before 0.3.
+func (p *costPath) hasBatches() bool {
+	_, err := p.clients[0].HeadBatch(context.Background(), "bucket", []string{"key"})
+	if err != nil {
+		p.t.Logf("batches are not measured on %s: %v", p.nodes[0].Binary, err)
+	}
+	return err == nil
+}
+
 // storeSet stores the objects, unless an earlier row has.
 func (c costCell) storeSet(body []byte) {
 	if _, err := c.path.clients[0].Head(context.Background(), "bucket", c.setKey(0)); err == nil {

@@ -16,10 +16,7 @@ import (
 	"objstore/internal/test/benchprobe"
 )
 
-func median(v []float64) float64 {
-	v = slices.Sorted(slices.Values(v))
-	return (v[(len(v)-1)/2] + v[len(v)/2]) / 2
-}
+var median = benchprobe.Median
 
 const costLegend = `- server: without the device's threads, whose work a real adapter does without the CPU.
 - ratio: server divided by that of signed HTTP with TCP in the same round.
@@ -130,8 +127,8 @@ func (res *costResults) markdown() string {
 	if len(res.floors) > 0 {
 		fmt.Fprintf(&b, "The floor, one read and one CRC32C pass, is %.3f with O_DIRECT and %.3f from the page cache.\n", median(floors["get-cold"]), median(floors["get"]))
 	}
-	b.WriteString("\n" + costLegend + "| op | size | client | shards | server | ratio | spread | idle | device | streams | from drive | baseline | ÷ baseline | ÷ floor |\n" +
-		strings.Repeat("|---", 14) + "|\n")
+	b.WriteString("\n" + costLegend + "| op | size | client | shards | server | ratio | spread | idle | device | streams | from drive | baseline | ÷ baseline | ÷ floor | ÷ baseline (95 % interval) |\n" +
+		strings.Repeat("|---", 15) + "|\n")
 	for _, r := range res.rows {
 		mid := func(value func(costSample) float64) float64 { return median(column(res.ours[r], value)) }
 		server, baseline := serverTimes(res.ours[r]), serverTimes(res.baseline[r])
@@ -142,11 +139,12 @@ func (res *costResults) markdown() string {
 			streams = strconv.Itoa(r.streams)
 		}
 		spread := (slices.Max(server) - slices.Min(server)) / median(server)
-		fmt.Fprintf(&b, "| %s | %s | %s | %s | %.3f | %s | %.0f %% | %.3f | %.2f | %s | %.0f %% | %s | %s | %s |\n",
+		fmt.Fprintf(&b, "| %s | %s | %s | %s | %.3f | %s | %.0f %% | %.3f | %.2f | %s | %.0f %% | %s | %s | %s | %s |\n",
 			r.op, config.FormatSize(r.size), edge, shards, median(server), formatMedian("%.2f", quotients(server, overHTTP)), 100*spread,
 			mid(func(s costSample) float64 { return s.idle }), mid(func(s costSample) float64 { return s.device }),
 			streams, 100*mid(func(s costSample) float64 { return s.fromDrive }), formatMedian("%.3f", baseline),
-			formatMedian("%.2f", quotients(server, baseline)), formatMedian("%.2f", quotients(server, floors[r.op])))
+			formatMedian("%.2f", quotients(server, baseline)), formatMedian("%.2f", quotients(server, floors[r.op])),
+			benchprobe.Interval(quotients(server, baseline)))
 	}
 	return b.String() + res.batchTable()
 }

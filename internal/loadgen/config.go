@@ -46,6 +46,11 @@ type Config struct {
 	Once        bool // get: read each object once, in order, and end early after the last one
 	Keep        bool // leave the objects in place
 
+	// Encryption is the X-Amz-Server-Side-Encryption of PUTs. If it is set, the response to each
+	// PUT and GET must confirm it.
+	Encryption   string
+	ChecksumMode bool // GETs ask for the object's checksum, as the AWS SDKs do
+
 	Failover     bool   // repeat a request on another endpoint if its connection fails
 	AllAddresses bool   // each address of an endpoint's name is an endpoint
 	SessionToken string // of a temporary AccessKey

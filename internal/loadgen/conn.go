@@ -20,6 +20,7 @@ const (
 	readBuffer    = 64 << 10 // bytes
 	maxHeaderLine = readBuffer
 	maxHeaders    = 128
+	sseHeader     = "x-amz-server-side-encryption"
 )
 
 // target is where a connection goes.
@@ -58,6 +59,7 @@ type conn struct {
 
 // answer is the head of a response.
 type answer struct {
+	sse     string // X-Amz-Server-Side-Encryption
 	status  int
 	length  int64 // of the body; -1 when chunked or until close
 	chunked bool
@@ -183,6 +185,8 @@ func (c *conn) readHead() (answer, error) {
 			}
 		case strings.EqualFold(name, "Transfer-Encoding"):
 			a.chunked = strings.EqualFold(value, "chunked")
+		case strings.EqualFold(name, sseHeader):
+			a.sse = value
 		case strings.EqualFold(name, "Connection"):
 			a.close = a.close || strings.EqualFold(value, "close")
 		}

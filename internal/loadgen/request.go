@@ -32,13 +32,15 @@ func newClient(to target) *client {
 type call struct {
 	method, path, query, hash string
 	body                      []byte
+	extra                     []sigv4.Header
+	sse                       string                        // if set, a 2xx answer must confirm this encryption
 	sink                      func(answer, io.Reader) error // for a 2xx answer
 }
 
 func (c *client) sendOnce(ctx context.Context, q call) error {
-	request := sigv4.Request{Method: q.method, Host: c.to.host, Path: q.path, Query: q.query, Hash: q.hash}
+	request := sigv4.Request{Method: q.method, Host: c.to.host, Path: q.path, Query: q.query, Hash: q.hash, Extra: q.extra}
 	if token := c.identity.SessionToken; token != "" {
-		request.Extra = []sigv4.Header{{Name: sigv4.TokenHeader, Value: token}}
+		request.Extra = append(request.Extra, sigv4.Header{Name: sigv4.TokenHeader, Value: token})
 	}
 	date, auth := c.identity.Sign(time.Now(), request)
 	h := append(c.head[:0], q.method...)
@@ -63,6 +65,9 @@ func (c *client) sendOnce(ctx context.Context, q call) error {
 			text, _ := io.ReadAll(io.LimitReader(r, maxErrorBody))
 			failed = &statusError{method: q.method, path: q.path, status: a.status, code: element(text, "Code"), text: errorText(text)}
 			return nil
+		}
+		if q.sse != "" && a.sse != q.sse {
+			return fmt.Errorf("encryption: read %q, expected %q", a.sse, q.sse)
 		}
 		if q.sink != nil {
 			return q.sink(a, r)

@@ -16,21 +16,20 @@ const (
 	storeOurs     = "objstore"
 	storeBaseline = "baseline"
 	storePeer     = "MinIO"
+	storePlain    = "unencrypted" // objstore, with the same requests but without encryption at rest
 )
 
 const (
-	smallSize      = 4 << 10   // bytes; of head, delete
-	readSet        = 512 << 20 // bytes of the objects that gets read
-	deleteRate     = 5000      // keys prepared for each second of a run
-	bucket         = "bench"
-	opColdGet      = "get-cold"
-	presetLarge    = "large"
-	presetParallel = "parallel"
-	wideNodes      = 12
+	smallSize  = 4 << 10   // bytes; of head, delete
+	readSet    = 512 << 20 // bytes of the objects that gets read
+	deleteRate = 5000      // keys prepared for each second of a run
+	bucket     = "bench"
+	opColdGet  = "get-cold"
+	wideNodes  = 12
 )
 
-// layout is the shape of a cluster and how clients reach it. Four drives in total use 2+2 erasure coding, twelve use 8+4,
-// and one uses none.
+// layout is the shape of a cluster and how clients reach it. Four drives in total use 2+2 erasure coding, seven use 4+2,
+// twelve use 8+4, and one uses none.
 type layout struct {
 	Nodes  int `json:"nodes"`
 	Drives int `json:"drives_per_node"`
@@ -43,6 +42,7 @@ func layouts() map[string]layout {
 	return map[string]layout{
 		"4x1":              {benchNodes, 1, benchNodes},
 		"4x1-one-gateway":  {benchNodes, 1, 1},
+		"7x1":              {rebuildNodes, 1, rebuildNodes},
 		"12x1":             {wideNodes, 1, wideNodes},
 		"12x1-one-gateway": {wideNodes, 1, 1},
 		"1x4":              {1, 4, 1},
@@ -77,7 +77,15 @@ type workload struct {
 type security struct {
 	Unsigned bool   `json:"unsigned,omitempty"` // PUTs do not sign their payload
 	HTTPS    bool   `json:"https,omitempty"`    // the peer then also uses TLS between its nodes
+	SSE      string `json:"sse,omitempty"`      // the kind of encryption at rest
+	Checksum bool   `json:"checksum,omitempty"` // GETs ask for the checksum
 	onlyTLS  string // if set, the one value of OBJ_SHARD_TLS to measure, instead of -tls
+}
+
+// parseSSE accepts any case, and returns the spelling of S3.
+func parseSSE(s string) (string, error) {
+	name, err := parse.Choice("aes256", "aws:kms")(s)
+	return strings.Replace(name, "aes", "AES", 1), err
 }
 
 func (s security) apply(group []workload) []workload {
@@ -96,11 +104,17 @@ func (s security) requests() string {
 	if s.Unsigned {
 		payload = "unsigned"
 	}
+	if s.SSE != "" {
+		payload += "-" + s.SSE
+	}
+	if s.Checksum {
+		payload += "-checksum"
+	}
 	return scheme + "-" + payload
 }
 
 func (w workload) isGet() bool   { return w.Op == "get" || w.Op == opColdGet }
-func (w workload) hasBody() bool { return w.Op == "put" || w.isGet() }
+func (w workload) hasBody() bool { return w.Op == "put" || w.Op == opRebuild || w.isGet() }
 
 // title returns a name such as "GET 64 MiB × 8, cold".
 func (w workload) title() string {
@@ -124,6 +138,8 @@ func (w workload) title() string {
 		s += ", one node with 4 drives"
 	case "1x1":
 		s += ", one node with 1 drive"
+	case "7x1":
+		s += ", 4+2"
 	case "12x1":
 		s += ", 8+4"
 	case "12x1-one-gateway":
@@ -134,6 +150,12 @@ func (w workload) title() string {
 	}
 	if w.HTTPS {
 		s += ", HTTPS"
+	}
+	if w.SSE != "" {
+		s += ", SSE " + w.SSE
+	}
+	if w.Checksum {
+		s += ", with checksum"
 	}
 	return s
 }
@@ -154,31 +176,10 @@ type session struct {
 
 // groups returns the workloads, grouped by the cluster and the objects that they share.
 func (o *options) groups() [][]workload {
-	if o.preset == presetParallel {
-		group := func(name string, s security) []workload {
-			return s.apply(combine(layouts()[name], 64<<20, []string{"get", "put"}, []int{32}))
-		}
-		return [][]workload{
-			group("4x1", security{onlyTLS: "off"}),
-			group("4x1", security{onlyTLS: "on", Unsigned: true}),
-			group("4x1", security{onlyTLS: "on", Unsigned: true, HTTPS: true}),
-			group("12x1", security{onlyTLS: "off", Unsigned: true}),
-		}
+	groups := o.presetGroups()
+	if groups != nil {
+		return groups
 	}
-	if o.preset == presetLarge {
-		four := layouts()["4x1"]
-		return [][]workload{
-			combine(four, 64<<20, []string{"put"}, []int{8, 1}),
-			slices.Concat(
-				combine(four, 64<<20, []string{"get"}, []int{8, 1}),
-				combine(layouts()["4x1-one-gateway"], 64<<20, []string{"get"}, []int{8}),
-				combine(four, 64<<20, []string{opColdGet}, []int{8, 1}),
-			),
-			combine(four, 1<<20, []string{"put"}, []int{8}),
-			combine(layouts()["1x1"], 64<<20, []string{"get", opColdGet}, []int{8}),
-		}
-	}
-	var groups [][]workload
 	add := func(l layout, size int64, conc []int, ops ...string) {
 		ops = slices.DeleteFunc(ops, func(op string) bool { return !slices.Contains(o.ops, op) })
 		if len(ops) > 0 {
@@ -233,6 +234,9 @@ func (o *options) plan() [][]*session {
 		}
 		for _, tls := range modes {
 			add(storeOurs, tls)
+			if o.preset == presetEncryption {
+				add(storePlain, tls)
+			}
 			if o.baseline != "" {
 				add(storeBaseline, tls)
 			}
@@ -249,19 +253,25 @@ func (o *options) plan() [][]*session {
 
 // load returns the configuration of one run. It keeps its objects, because removing them would leave garbage to collect
 // during the next run.
-func (w workload) load(o *options, c *cluster, run int) loadgen.Config {
+func (w workload) load(o *options, store string, c *cluster, run int) loadgen.Config {
+	if store == storePlain {
+		w.SSE = ""
+	}
 	l := loadgen.Config{AccessKey: c.AccessKey, SecretKey: c.SecretKey, Region: c.Region, Bucket: bucket, Op: w.Op, Size: w.Size,
-		Concurrency: w.Concurrency, Duration: o.duration, Prefix: fmt.Sprintf("%s-%d-%d-%d-%d/", w.Op, w.Size, w.Concurrency, w.Gateways, run),
-		Keep: true, Unsigned: w.Unsigned, RootCAs: c.roots}
+		Concurrency: w.Concurrency, Duration: o.duration, Prefix: fmt.Sprintf("%s%s-%d-%d-%d-%d/", w.Op, w.SSE, w.Size, w.Concurrency, w.Gateways, run),
+		Keep: true, Unsigned: w.Unsigned, RootCAs: c.roots, Encryption: w.SSE, ChecksumMode: w.Checksum}
 	for _, n := range c.Nodes[:w.Gateways] {
 		l.Endpoints = append(l.Endpoints, n.S3)
 	}
 	switch w.Op {
 	case "get", opColdGet, "head":
-		l.Prefix, l.NoPrepare = fmt.Sprintf("read-%d/", w.Size), true
+		l.Prefix, l.NoPrepare = fmt.Sprintf("read%s-%d/", w.SSE, w.Size), true
 		l.Objects = int(max(16, min(1000, readSet/max(1, w.Size))))
 		if o.readSet > 0 {
 			l.Objects = int(max(1, min(1000, o.readSet/max(1, w.Size))))
+		}
+		if o.preset == presetEncryption && w.Size == smallSize {
+			l.Objects = 1 // the cheapest GET, of which encryption has the largest share
 		}
 		if w.Op == opColdGet {
 			l.Op, l.Once = "get", true

@@ -23,7 +23,8 @@ const (
 type cluster struct {
 	*devcluster.State
 	stop  func() error
-	roots *x509.CertPool // nil without HTTPS
+	dev   *testcluster.Dev // nil unless objstore dev runs it
+	roots *x509.CertPool   // nil without HTTPS
 
 	prepared preparation // of the last load
 	stored   []string    // prefixes whose objects exist
@@ -41,7 +42,7 @@ func startObjstore(ctx context.Context, binary, dir string, basePort int, l layo
 		return nil, err
 	}
 	process := dev.Process
-	return &cluster{State: &dev.State, stop: func() error {
+	return &cluster{State: &dev.State, dev: dev, stop: func() error {
 		err := dev.Stop()
 		if !process.Cmd.ProcessState.Success() {
 			err = errors.Join(err, fmt.Errorf("objstore dev: %w", process.Err()))

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"objstore/internal/test/benchprobe"
 )
 
 // ratio is objstore's median divided by another store's median for the same workload.
@@ -14,6 +16,8 @@ type ratio struct {
 	Throughput float64 `json:"throughput"`
 	CPU        float64 `json:"server_cpu"` // per request, and so also per byte
 	Valid      bool    `json:"valid"`      // false if a request failed or the other store's median is 0
+
+	ours, other []float64 // CPU ms per request in each round
 }
 
 // ratios pairs each of our rows with the other store's row. The peer has one row per workload, so both TLS settings are
@@ -26,7 +30,7 @@ func ratios(ours, others []row, against string) []ratio {
 			continue
 		}
 		b := others[i]
-		r := ratio{Against: against, TLS: a.TLS, workload: a.workload}
+		r := ratio{Against: against, TLS: a.TLS, workload: a.workload, ours: a.CPUMSByRun, other: b.CPUMSByRun}
 		if a.Errors+b.Errors == 0 && b.OpsPerS > 0 && b.CPUMSPerOp > 0 {
 			r.Throughput, r.CPU, r.Valid = a.OpsPerS/b.OpsPerS, a.CPUMSPerOp/b.CPUMSPerOp, true
 		}
@@ -44,7 +48,7 @@ type comparison struct {
 // compared returns the comparisons of this report, the peer's first.
 func (r *report) compared() []comparison {
 	var all []comparison
-	for _, store := range []string{storePeer, storeBaseline} {
+	for _, store := range []string{storePeer, storeBaseline, storePlain} {
 		if rs := slices.DeleteFunc(slices.Clone(r.Ratios), func(x ratio) bool { return x.Against != store }); len(rs) > 0 {
 			all = append(all, comparison{store, rs})
 		}
@@ -93,8 +97,33 @@ func (r *report) comparisons() string {
 			load, peak := r.limits(w)
 			fmt.Fprintf(&b, " %.0f %% | %d |\n", 100*load, peak>>20)
 		}
+		c.writeRounds(&b)
+	}
+	if len(r.passes) > 0 {
+		b.WriteString("\n## Bare passes\n\n| Workload | Server CPU µs | Pass | µs | Share |\n|---|---|---|---|---|\n")
+	}
+	for _, c := range r.Cells {
+		for i, ms := range c.PassMS {
+			fmt.Fprintf(&b, "| %s | %.0f | %s | %.2f | %.2f %% |\n", c.title(), 1000*c.CPUMSPerOp, r.passes[i].name, 1000*ms, 100*ms/c.CPUMSPerOp)
+		}
 	}
 	return b.String()
+}
+
+// writeRounds compares CPU time round by round, which resolves smaller differences than the medians do.
+func (c comparison) writeRounds(b *strings.Builder) {
+	fmt.Fprintf(b, "\n| Workload | Shard TLS | CPU µs, %s | Added µs | Added | CPU ratio (95 %% interval) |\n|---|---|---|---|---|---|\n", c.against)
+	for _, r := range c.ratios {
+		if !r.Valid {
+			continue
+		}
+		var added, quotients []float64
+		for i, other := range r.other {
+			added, quotients = append(added, r.ours[i]-other), append(quotients, r.ours[i]/other)
+		}
+		base, more := benchprobe.Median(r.other), benchprobe.Median(added)
+		fmt.Fprintf(b, "| %s | %s | %.0f | %.0f | %.1f %% | %s |\n", r.title(), r.TLS, 1000*base, 1000*more, 100*more/base, benchprobe.Interval(quotients))
+	}
 }
 
 // limits returns objstore's drive traffic as a share of the raw drive's throughput, and the peak memory of one node.

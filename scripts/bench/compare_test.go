@@ -54,6 +54,21 @@ func TestRatiosPairTheRightRows(t *testing.T) {
 	}
 }
 
+func TestRoundsAreComparedInPairs(t *testing.T) {
+	o := mustParse(t, "-baseline b -ops put -sizes 1MiB -concurrency 8 -tls on")
+	plan, r := o.plan(), newReport(o)
+	for _, drift := range []float64{1, 3, 2} {
+		for i, cpu := range []float64{1.1, 1} {
+			c := plan[0][i].cells[0]
+			c.runs = append(c.runs, sample{Ops: 1000, Seconds: 1, ServerCPU: cpu * drift})
+		}
+	}
+	r.summarize(plan, []driveSpeed{{1, 1}})
+	if md, want := r.comparisons(), "| on | 2000 | 200 | 10.0 % | 1.100 (1.100 to 1.100) |"; !strings.Contains(md, want) {
+		t.Errorf("the table lacks %q:\n%s", want, md)
+	}
+}
+
 func TestARunWithErrorsGetsNoRatio(t *testing.T) {
 	r := exampleReport(t, 1)
 	if md := r.comparisons(); !strings.Contains(md, "× 8 | invalid | invalid | invalid | invalid |") {
@@ -141,7 +156,7 @@ func TestPassesOfARunAddUp(t *testing.T) {
 }
 
 func TestContradictoryFlagsAreRefused(t *testing.T) {
-	for _, args := range []string{"-preset large -sizes 1MiB", "-preset small", "-layouts 2x2", "-ops put get", "-preset parallel -tls on", "-preset large -https"} {
+	for _, args := range []string{"-preset large -sizes 1MiB", "-preset small", "-layouts 2x2", "-ops put get", "-preset parallel -tls on", "-preset large -https", "-preset rebuild -reuse", "-sse on"} {
 		if _, err := parseFlags(strings.Fields(args)); err == nil {
 			t.Errorf("%s: accepted", args)
 		}

@@ -31,7 +31,7 @@ func TestTheLoadTrustsTheClustersCertificateAndSendsUnsignedPayloads(t *testing.
 	o := mustParse(t, "-https -unsigned -layouts 1x1 -ops put -sizes 1KiB -concurrency 1 -duration 1ms")
 	state := &devcluster.State{AccessKey: "a", SecretKey: "s", Nodes: []devcluster.NodeState{{S3: server.URL}}}
 	for _, roots := range []*x509.CertPool{cert.roots, x509.NewCertPool()} {
-		err := runChecked(t.Context(), o.groups()[0][0].load(o, &cluster{State: state, roots: roots}, 0))
+		err := runChecked(t.Context(), o.groups()[0][0].load(o, storeOurs, &cluster{State: state, roots: roots}, 0))
 		if trusted := roots == cert.roots; trusted != (err == nil) {
 			t.Errorf("trusted %t: %v", trusted, err)
 		}

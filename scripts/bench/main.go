@@ -7,6 +7,7 @@
 // start the servers, proc.go reads their resource use, and profile.go saves CPU profiles. drive.go measures the raw
 // drive and evicts files from the page cache. report.go, compare.go and chart.go write the results.
 // https.go starts objstore with a certificate, reuse.go is the order of runs for -reuse, and summary.go is -chart.
+// preset.go lists the presets, pass.go times single steps without a store, and rebuild.go measures a rebuild.
 // scale.go and scalebucket.go are -preset scale, which compares the cost of a request in a small and a large bucket.
 package main
 
@@ -19,7 +20,6 @@ import (
 	"os"
 	"os/signal"
 	"path/filepath"
-	"slices"
 	"syscall"
 	"time"
 
@@ -82,10 +82,12 @@ func parseFlags(args []string) (*options, error) {
 	parse.IntVar(fs, &o.runs, "runs", 3, "runs of each cell, interleaved; the median is reported")
 	parse.DurationVar(fs, &o.duration, "duration", 4*time.Second, "length of a run")
 	parse.IntVar(fs, &o.listKeys, "list-keys", 100_000, "keys of the bucket that is listed")
-	parse.Var(fs, &o.layouts, "layouts", "4x1", parse.List(parseLayout), "clusters, as nodes x drives per node: 4x1, 4x1-one-gateway, 12x1, 12x1-one-gateway, 1x4 or 1x1")
-	parse.Var(fs, &o.preset, "preset", "", parse.Choice(presetLarge, presetParallel, presetScale),
+	parse.Var(fs, &o.layouts, "layouts", "4x1", parse.List(parseLayout), "clusters, as nodes x drives per node: 4x1, 4x1-one-gateway, 7x1, 12x1, 12x1-one-gateway, 1x4 or 1x1")
+	parse.Var(fs, &o.preset, "preset", "", parse.Choice(presetLarge, presetParallel, presetScale, presetEncryption, presetChecksum, presetRebuild),
 		"large: the large-object workloads, instead of -sizes, -concurrency, -ops and -layouts. "+
-			"parallel: 64 MiB over 32 connections, with and without TLS, at 2+2 and 8+4. scale: CPU per request in a small and a large bucket")
+			"parallel: 64 MiB over 32 connections, with and without TLS, at 2+2 and 8+4. scale: CPU per request in a small and a large bucket. "+
+			"encryption: what encryption at rest adds. checksum: the CRC's share of a PUT. rebuild: PUTs, then their rebuild after a node is killed")
+	parse.Var(fs, &o.security.SSE, "sse", "", parseSSE, "encrypt the objects at rest: AES256 or aws:kms")
 	parse.Var(fs, &o.peer, "peer", "", parse.Path, "a MinIO server binary to compare with")
 	parse.Var(fs, &o.baseline, "baseline", "", parse.Path, "another objstore binary to compare with")
 	parse.Var(fs, &o.profile, "profile", "", parse.Path, "folder for a CPU profile of each node in each run of -binary")
@@ -107,9 +109,7 @@ func parseFlags(args []string) (*options, error) {
 	if len(o.sizes) == 0 || len(o.conc) == 0 || len(o.tls) == 0 || len(o.ops) == 0 || len(o.layouts) == 0 {
 		return nil, errors.New("-sizes, -concurrency, -ops, -layouts and -tls each need at least one value")
 	}
-	var given []string
-	goFlags.Visit(func(f *flag.Flag) { given = append(given, f.Name) })
-	if err := o.applyPreset(given, scaleOnly); err != nil {
+	if err := o.applyPreset(goFlags, scaleOnly); err != nil {
 		return nil, err
 	}
 	if o.runs < 1 || o.duration <= 0 || o.listKeys < 1 {
@@ -125,26 +125,6 @@ func parseFlags(args []string) (*options, error) {
 		}
 	}
 	return o, nil
-}
-
-// applyPreset refuses the given flags that the preset would ignore.
-func (o *options) applyPreset(given, scaleOnly []string) error {
-	if o.preset == presetScale {
-		return o.applyScale(given, scaleOnly)
-	}
-	for _, name := range given {
-		if slices.Contains(scaleOnly, name) {
-			return fmt.Errorf("-%s needs -preset scale", name)
-		}
-		if o.preset != "" && slices.Contains([]string{"sizes", "concurrency", "ops", "layouts", "unsigned", "https"}, name) ||
-			o.preset == presetParallel && name == "tls" {
-			return fmt.Errorf("-preset selects the workloads; remove it or -%s", name)
-		}
-	}
-	if slices.Contains(o.ops, opOverwrite) {
-		return errors.New("-ops overwrite needs -preset scale")
-	}
-	return nil
 }
 
 func run(ctx context.Context, o *options) error {

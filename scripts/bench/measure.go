@@ -26,9 +26,10 @@ type sample struct {
 	Ops, Bytes, Keys, Errors int64
 	Seconds                  float64
 	P50MS, P99MS             float64
-	ServerCPU, ClientCPU     float64 // seconds; all servers together
-	PeakNode, PeakSum        int64   // bytes; the largest server, and all together
-	DriveRead, DriveWritten  int64   // bytes
+	ServerCPU, ClientCPU     float64   // seconds; all servers together
+	PeakNode, PeakSum        int64     // bytes; the largest server, and all together
+	DriveRead, DriveWritten  int64     // bytes
+	Passes                   []float64 // CPU seconds of each barePass of the preset
 }
 
 // rate divides n by the duration of the run. The load generator's own rates add up its connections, which overstates
@@ -48,6 +49,10 @@ func (s *sample) add(res loadgen.Result, before, after usage) {
 	s.Errors += res.Errors
 	s.Seconds += res.DurationS
 	s.P50MS, s.P99MS = res.P50MS, res.P99MS
+	s.addUsage(before, after)
+}
+
+func (s *sample) addUsage(before, after usage) {
 	s.ServerCPU += after.servers - before.servers
 	s.ClientCPU += after.client - before.client
 	s.PeakNode, s.PeakSum = max(s.PeakNode, after.peakNode), max(s.PeakSum, after.peakSum)
@@ -113,6 +118,9 @@ func (s *session) start(ctx context.Context, o *options, dir string, basePort in
 	// Measure a server's segments, not dev's small ones.
 	segment := cmp.Or(os.Getenv("OBJ_DRIVE_SEGMENT_BYTES"), "auto")
 	env = append(env, "OBJ_DRIVE_SEGMENT_BYTES="+segment, "OBJ_SHARD_TLS="+s.tls, benchprobe.NoScrub)
+	if o.preset == presetRebuild {
+		env = append(env, "OBJ_MOVE_RATE_BYTES=0", "OBJ_REBUILD_AFTER=5s")
+	}
 	if w.HTTPS {
 		return startHTTPS(ctx, binary, dir, basePort, w.layout, env)
 	}
@@ -122,12 +130,12 @@ func (s *session) start(ctx context.Context, o *options, dir string, basePort in
 // prepare creates the objects that l reads, and runs l briefly so that the nodes allocate their
 // buffers and connect. It does nothing if the cluster's previous load needed the same.
 func (c *cluster) prepare(ctx context.Context, l loadgen.Config) error {
-	need := preparation{l.Op, l.Size, l.Once, len(l.Endpoints)}
+	need := preparation{l.Op, l.Size, l.Once, len(l.Endpoints), l.Encryption}
 	if l.Op == "delete" || c.prepared == need { // a run of deletes creates its own objects
 		return nil
 	}
 	if l.Op == "put" {
-		l.Prefix = fmt.Sprintf("warm-up-%d/", len(c.stored))
+		l.Prefix = "warm-up-" + l.Prefix
 	}
 	l.NoPrepare, l.Duration, l.Concurrency = slices.Contains(c.stored, l.Prefix), warmUp, 8
 	c.prepared, c.stored = need, append(c.stored, l.Prefix)
@@ -156,6 +164,7 @@ type preparation struct {
 	size     int64
 	cold     bool
 	gateways int
+	sse      string
 }
 
 func runChecked(ctx context.Context, l loadgen.Config) error {
@@ -166,16 +175,43 @@ func runChecked(ctx context.Context, l loadgen.Config) error {
 	return err
 }
 
-// measure adds one run to the cell. A cold run repeats eviction and one pass over the objects until its time is used.
+// measure adds one run to the cell.
 func (s *session) measure(ctx context.Context, o *options, c *cluster, cell *cell) (err error) {
 	var got sample
+	if cell.Op == opRebuild {
+		got, err = c.rebuild(ctx, s.cells[0].runs[len(cell.runs)], min(10*time.Second, 2*o.duration))
+	} else {
+		got, err = s.sendLoad(ctx, o, c, cell)
+	}
+	if err != nil {
+		return err
+	}
+	for _, pass := range presets()[o.preset].passes {
+		seconds, err := pass.seconds(cell.Size)
+		if err != nil {
+			return err
+		}
+		got.Passes = append(got.Passes, seconds)
+	}
+	cell.runs = append(cell.runs, got)
+	cpu := fmt.Sprintf("%7.3f ms CPU/op", 1000*got.ServerCPU/float64(max(1, got.Ops)))
+	if cell.hasBody() && cell.Size >= 1<<20 {
+		cpu = fmt.Sprintf("%7.3f s CPU/GiB", got.ServerCPU*(1<<30)/float64(max(1, got.Bytes)))
+	}
+	fmt.Printf("  %-8s tls %-3s %-24s %8.1f/s %7.1f MiB/s %s %4d MiB peak  %d errors\n", s.store, s.tls, cell.title(),
+		got.rate(got.Ops), got.rate(got.Bytes)/(1<<20), cpu, got.PeakNode>>20, got.Errors)
+	return nil
+}
+
+// sendLoad is one run of requests. A cold run repeats eviction and one pass over the objects until its time is used.
+func (s *session) sendLoad(ctx context.Context, o *options, c *cluster, cell *cell) (got sample, err error) {
 	var before, after usage
 	var hookErr error
 	waitProfiles := func() error { return nil }
 	defer func() { err = errors.Join(err, waitProfiles()) }()
-	l := cell.load(o, c, len(cell.runs))
+	l := cell.load(o, s.store, c, len(cell.runs))
 	if err := c.prepare(ctx, l); err != nil {
-		return fmt.Errorf("prepare: %w", err)
+		return got, fmt.Errorf("prepare: %w", err)
 	}
 	l.Measuring = func(begins bool) {
 		var err error
@@ -193,6 +229,9 @@ func (s *session) measure(ctx context.Context, o *options, c *cluster, cell *cel
 			if cell.HTTPS {
 				name += "-https"
 			}
+			if cell.SSE != "" {
+				name += "-" + cell.requests()
+			}
 			waitProfiles = c.startProfiles(ctx, filepath.Join(o.profile, name), o.duration)
 		}
 		before, err = readUsage(c.State)
@@ -201,19 +240,12 @@ func (s *session) measure(ctx context.Context, o *options, c *cluster, cell *cel
 	for more := true; more; more = l.Once && got.Seconds < o.duration.Seconds() {
 		res, err := loadgen.Run(ctx, l)
 		if err := errors.Join(err, hookErr); err != nil {
-			return err
+			return got, err
 		}
 		if res.Errors > 0 {
 			fmt.Fprintln(os.Stderr, "  first error:", res.FirstError)
 		}
 		got.add(res, before, after)
 	}
-	cell.runs = append(cell.runs, got)
-	cpu := fmt.Sprintf("%7.3f ms CPU/op", 1000*got.ServerCPU/float64(max(1, got.Ops)))
-	if cell.hasBody() && cell.Size >= 1<<20 {
-		cpu = fmt.Sprintf("%7.3f s CPU/GiB", got.ServerCPU*(1<<30)/float64(max(1, got.Bytes)))
-	}
-	fmt.Printf("  %-8s tls %-3s %-24s %8.1f/s %7.1f MiB/s %s %4d MiB peak  %d errors\n", s.store, s.tls, cell.title(),
-		got.rate(got.Ops), got.rate(got.Bytes)/(1<<20), cpu, got.PeakNode>>20, got.Errors)
-	return nil
+	return got, nil
 }

@@ -18,6 +18,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"objstore/internal/config"
+	"objstore/internal/test/benchprobe"
 )
 
 // report is bench.json.
@@ -37,7 +38,10 @@ type report struct {
 	Drive         driveSpeed        `json:"raw_drive"`
 	PeerCells     []row             `json:"peer_cells,omitempty"`
 	BaselineCells []row             `json:"baseline_cells,omitempty"`
+	PlainCells    []row             `json:"unencrypted_cells,omitempty"`
 	Ratios        []ratio           `json:"ratios,omitempty"`
+
+	passes []barePass
 }
 
 // row is one cell's median over its runs. CPU is of all servers together, user and system.
@@ -58,11 +62,15 @@ type row struct {
 	SpreadPct    float64 `json:"spread_percent"` // of ops/s: (largest - smallest) / median
 	DriveRead    float64 `json:"drive_read_mib_per_s"`
 	DriveWrite   float64 `json:"drive_write_mib_per_s"`
+
+	CPUMSByRun []float64 `json:"server_cpu_ms_per_op_by_run"`
+	PassMS     []float64 `json:"bare_pass_ms,omitempty"`
 }
 
 func newReport(o *options) *report {
 	r := &report{Date: time.Now().UTC().Truncate(time.Second), CPUs: runtime.NumCPU(), CPU: cpuModel(), Go: runtime.Version(), Nodes: benchNodes,
 		Runs: o.runs, DurationS: o.duration.Seconds(), Command: strings.Join(append([]string{"bench"}, os.Args[1:]...), " ")}
+	r.passes = presets()[o.preset].passes
 	var u unix.Utsname
 	if unix.Uname(&u) == nil {
 		r.Kernel = unix.ByteSliceToString(u.Release[:])
@@ -110,12 +118,15 @@ func (r *report) summarize(plan [][]*session, drive []driveSpeed) {
 		}
 	}
 	r.Cells, r.PeerCells, r.BaselineCells = rows[storeOurs], rows[storePeer], rows[storeBaseline]
-	r.Ratios = append(ratios(r.Cells, r.PeerCells, storePeer), ratios(r.Cells, r.BaselineCells, storeBaseline)...)
+	r.PlainCells, r.Ratios = rows[storePlain], nil
+	for _, store := range []string{storePeer, storeBaseline, storePlain} {
+		r.Ratios = append(r.Ratios, ratios(r.Cells, rows[store], store)...)
+	}
 	var write, read []float64
 	for _, d := range drive {
 		write, read = append(write, d.WriteMiBPerS), append(read, d.ReadMiBPerS)
 	}
-	r.Runs, r.Drive = len(drive), driveSpeed{WriteMiBPerS: median(write), ReadMiBPerS: median(read)}
+	r.Runs, r.Drive = len(drive), driveSpeed{WriteMiBPerS: benchprobe.Median(write), ReadMiBPerS: benchprobe.Median(read)}
 }
 
 func (c *cell) row(tls string) row {
@@ -125,7 +136,7 @@ func (c *cell) row(tls string) row {
 		for i := range c.runs {
 			v = append(v, f(&c.runs[i]))
 		}
-		return median(v)
+		return benchprobe.Median(v)
 	}
 	perOp := func(cpu float64, s *sample) float64 { return 1000 * cpu / float64(max(1, s.Ops)) }
 	out.OpsPerS = mid(func(s *sample) float64 { return s.rate(s.Ops) })
@@ -140,28 +151,21 @@ func (c *cell) row(tls string) row {
 	if c.hasBody() {
 		out.CPUSPerGiB = mid(func(s *sample) float64 { return s.ServerCPU / (float64(max(1, s.Bytes)) / (1 << 30)) })
 	}
+	for i := range c.runs[0].Passes {
+		out.PassMS = append(out.PassMS, mid(func(s *sample) float64 { return 1000 * s.Passes[i] }))
+	}
 	lo, hi := math.Inf(1), 0.0
 	for _, s := range c.runs {
 		out.PeakNodeByte = max(out.PeakNodeByte, s.PeakNode)
 		out.PeakSumByte = max(out.PeakSumByte, s.PeakSum)
 		out.Errors += s.Errors
+		out.CPUMSByRun = append(out.CPUMSByRun, perOp(s.ServerCPU, &s))
 		lo, hi = min(lo, s.rate(s.Ops)), max(hi, s.rate(s.Ops))
 	}
 	if out.OpsPerS > 0 {
 		out.SpreadPct = 100 * (hi - lo) / out.OpsPerS
 	}
 	return out
-}
-
-func median(v []float64) float64 {
-	if len(v) == 0 {
-		return 0
-	}
-	slices.Sort(v)
-	if n := len(v); n%2 == 0 {
-		return (v[n/2-1] + v[n/2]) / 2
-	}
-	return v[len(v)/2]
 }
 
 func (r *report) write(dir string) error {
@@ -199,6 +203,7 @@ func (r *report) markdown() string {
 	r.writeRows(&b, storeOurs, r.Cells)
 	r.writeRows(&b, storePeer, r.PeerCells)
 	r.writeRows(&b, storeBaseline, r.BaselineCells)
+	r.writeRows(&b, storePlain, r.PlainCells)
 	return b.String()
 }
 

@@ -51,6 +51,9 @@ func runSideBySide(ctx context.Context, o *options, sessions []*session, save fu
 	clusters := make([]*cluster, len(sessions))
 	var starts errgroup.Group
 	for i, s := range sessions {
+		if s.store == storePlain {
+			continue
+		}
 		starts.Go(func() (err error) {
 			clusters[i], err = s.open(ctx, o, o.basePort+10*i*s.cells[0].Nodes)
 			return err
@@ -65,6 +68,11 @@ func runSideBySide(ctx context.Context, o *options, sessions []*session, save fu
 	}()
 	if err := starts.Wait(); err != nil {
 		return err
+	}
+	for i, s := range sessions {
+		if s.store == storePlain { // it shares the cluster of the session that it is compared with
+			clusters[i] = &cluster{State: clusters[i-1].State, stop: func() error { return nil }}
+		}
 	}
 	for n := range sessions[0].cells {
 		for round := range o.runs {

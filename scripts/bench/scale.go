@@ -18,7 +18,6 @@ import (
 )
 
 const (
-	presetScale    = "scale"
 	opOverwrite    = "overwrite"
 	scaleOps       = "get,list,put," + opOverwrite
 	scaleBasePort  = 9600

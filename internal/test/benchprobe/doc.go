@@ -4,4 +4,5 @@
 //	process.go  the CPU time and drive traffic of a process
 //	cache.go    controls which caches serve a read
 //	floor.go    the CPU time of reading and checking a file without a store
+//	stats.go    medians and confidence intervals
 package benchprobe

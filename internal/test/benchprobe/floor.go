@@ -5,8 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"runtime"
-	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -64,22 +62,17 @@ func MeasureFloor(dir string, fileMiB int) (floor Floor, err error) {
 // readCost reads and checks a file of identical blocks, which buf holds. It returns this thread's
 // CPU seconds per GiB.
 func readCost(f *os.File, buf []byte, blocks, passes int) (float64, error) {
-	runtime.LockOSThread()
-	defer runtime.UnlockOSThread()
 	want := crc32c.Update(0, buf)
-	var before, after unix.Timespec
-	if err := unix.ClockGettime(unix.CLOCK_THREAD_CPUTIME_ID, &before); err != nil {
-		return 0, err
-	}
-	for i := range blocks * passes {
-		if _, err := f.ReadAt(buf, int64(i%blocks)*floorReadBytes); err != nil {
-			return 0, err
+	seconds, err := ThreadSeconds(func() error {
+		for i := range blocks * passes {
+			if _, err := f.ReadAt(buf, int64(i%blocks)*floorReadBytes); err != nil {
+				return err
+			}
+			if crc32c.Update(0, buf) != want {
+				return fmt.Errorf("%s: block %d has a wrong checksum", f.Name(), i%blocks)
+			}
 		}
-		if crc32c.Update(0, buf) != want {
-			return 0, fmt.Errorf("%s: block %d has a wrong checksum", f.Name(), i%blocks)
-		}
-	}
-	err := unix.ClockGettime(unix.CLOCK_THREAD_CPUTIME_ID, &after)
-	gib := float64(blocks*passes) * floorReadBytes / (1 << 30)
-	return time.Duration(after.Nano()-before.Nano()).Seconds() / gib, err
+		return nil
+	})
+	return seconds / (float64(blocks*passes) * floorReadBytes / (1 << 30)), err
 }

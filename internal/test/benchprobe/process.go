@@ -1,8 +1,10 @@
 package benchprobe
 
 import (
+	"errors"
 	"fmt"
 	"os"
+	"runtime"
 	"strings"
 	"time"
 
@@ -18,6 +20,16 @@ func CPUSeconds(pid int) (float64, error) {
 		return 0, fmt.Errorf("read the CPU time of process %d: %w", pid, err)
 	}
 	return time.Duration(t.Nano()).Seconds(), nil
+}
+
+// ThreadSeconds returns the CPU time that work uses on its own thread.
+func ThreadSeconds(work func() error) (float64, error) {
+	runtime.LockOSThread()
+	defer runtime.UnlockOSThread()
+	var before, after unix.Timespec
+	err := errors.Join(unix.ClockGettime(unix.CLOCK_THREAD_CPUTIME_ID, &before), work(),
+		unix.ClockGettime(unix.CLOCK_THREAD_CPUTIME_ID, &after))
+	return time.Duration(after.Nano() - before.Nano()).Seconds(), err
 }
 
 // DriveBytes returns the bytes that a process has read from and written to storage (proc_pid_io(5)). Reads from the page
