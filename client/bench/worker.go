@@ -10,6 +10,9 @@ import (
 	"objstore/internal/retry"
 )
 
+// putGrace is how long a PUT in flight may continue after the run is cancelled.
+const putGrace = 3 * time.Second
+
 // quota is the operations that a slice has left; nil is any number.
 type quota struct{ left atomic.Int64 }
 
@@ -41,15 +44,19 @@ func (w *worker) loop(ctx context.Context, c *cell, deadline time.Time, q *quota
 	if c.via == HTTP {
 		cl = cl.OverHTTP()
 	}
-	one := w.get
+	one, opCtx := w.get, ctx
 	if c.op == Put {
-		one = w.put
+		// The server may apply an abandoned PUT after the cleanup has deleted its key.
+		late, cancel := context.WithCancel(context.WithoutCancel(ctx))
+		defer cancel()
+		defer context.AfterFunc(ctx, func() { time.AfterFunc(putGrace, cancel) })()
+		one, opCtx = w.put, late
 	}
 	for first := true; ctx.Err() == nil; first = false {
 		if q != nil && q.left.Add(-1) < 0 || q == nil && !first && !time.Now().Before(deadline) {
 			return
 		}
-		res, took, err := one(ctx, cl, c.size)
+		res, took, err := one(opCtx, cl, c.size)
 		if ctx.Err() != nil {
 			return // what broke is our doing
 		}
