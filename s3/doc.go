@@ -12,7 +12,7 @@
 //	table.go match.go admit.go       operations; choosing one; checking its parameters and headers
 //	authorize.go conditionkeys.go    the actions that a request needs; the values of condition keys
 //	changes.go                       each user's limits on changes of buckets
-//	slots.go                         request slots; bodies whose sender is not verified yet
+//	slots.go                         request slots and their queue; bodies whose sender is not verified yet
 //	anonymous.go audit.go            requests without credentials; audit events
 //	bucketpolicy.go acl.go owner.go  bucket policies and the public access block; disabled ACLs; bucket owners
 //	versioning.go tagging.go         versioning and version IDs; tags
@@ -36,6 +36,7 @@
 //	etag.go                          ETags: MD5, or opaque
 //	meta.go condition.go httprange.go  stored headers; If-*; Range and partNumber
 //	response.go fail.go              writing with deadlines; errors as XML
+//	download.go                      object data over HTTP, at the client's pace
 //	hangup.go                        which errors only mean that the client has left
 //	xmlout.go xmlin.go               XML written by hand; XML bodies read
 //	xmldecode.go xmlsource.go        the limits and errors of an XML body; its encodings

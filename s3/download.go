@@ -102,12 +102,9 @@ func (d *download) Wait(ctx context.Context) error {
 	if err != nil && !errors.Is(err, ctx.Err()) {
 		return d.w.note(err)
 	}
-	d.w.slot.resume(ctx)
+	d.w.slot.resume()
 	return err
 }
-
-// Interrupt implements object.Interrupter.
-func (d *download) Interrupt() { d.w.Interrupt() }
 
 // beginPaced starts a body, or a part of one, on w.paced. It reports false if the body is too short
 // for that, or if the connection is not the node's own.

@@ -20,7 +20,6 @@ import (
 // depend on it, because one that has closed only its sending side still reads.
 func (q *request) attribute(err error) error {
 	switch {
-	case q.w.cut.Load(): // the engine has given up on the client, and its error says why
 	case errors.Is(q.w.err, os.ErrDeadlineExceeded):
 		return &apierr.Error{Code: apierr.RequestTimeout, Err: err}
 	case q.w.err != nil || errors.Is(err, errClientClosed) && !errors.Is(err, clientwait.ErrPaused):

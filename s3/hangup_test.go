@@ -190,16 +190,6 @@ func TestADroppedClientHasNotHungUp(t *testing.T) {
 		_, br := dial(t, ts, wireHead(t, ts, "PUT", "/bucket/k", "UNSIGNED-PAYLOAD")+"Content-Length: 10\r\n\r\n01234")
 		skipThrough(t, br, "HTTP/1.1 503")
 		lines.expect(t, "status=503", "code=SlowDown")
-
-		ts.engine.set(func() {
-			ts.engine.failRead = func(w io.Writer, body []byte) error {
-				defer time.AfterFunc(time.Second, w.(interface{ Interrupt() }).Interrupt).Stop()
-				_, err := w.Write(body)
-				return oerr.E("fake", oerr.Busy, err)
-			}
-		})
-		dial(t, ts, wireHead(t, ts, "GET", "/bucket/k", authtest.Hash(nil))+"\r\n")
-		lines.expect(t, "level=ERROR", "code=SlowDown", "aborted=true")
 	})
 }
 

@@ -3,18 +3,15 @@ package s3
 import (
 	"bytes"
 	"context"
-	"errors"
 	"io"
 	"net"
 	"net/http"
-	"os"
 	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
-	"objstore/object"
 	"objstore/s3/auth/authtest"
 )
 
@@ -152,33 +149,6 @@ func TestAConnectionOutlivesTheIdleTimeBetweenRequests(t *testing.T) {
 	})
 }
 
-func TestABlockedResponseCanBeInterrupted(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		ts := startOn(t, Config{}, newPipes())
-		big := ts.large(t)
-		ended := make(chan error, 1)
-		ts.engine.set(func() {
-			ts.engine.failRead = func(w io.Writer, body []byte) error {
-				timer := time.AfterFunc(time.Second, w.(object.Interrupter).Interrupt)
-				defer timer.Stop()
-				_, err := w.Write(body)
-				ended <- err
-				return err
-			}
-		})
-		began := time.Now()
-		_, br := dial(t, ts, wireHead(t, ts, "GET", "/bucket/k", authtest.Hash(nil))+"\r\n")
-		if err := <-ended; !errors.Is(err, os.ErrDeadlineExceeded) || time.Since(began) > 2*time.Second { // the idle time is a minute
-			t.Errorf("%v after %s, expected a deadline that has passed", err, time.Since(began))
-		}
-		if res, err := http.ReadResponse(br, nil); err == nil {
-			if n, err := io.Copy(io.Discard, res.Body); err == nil || n >= int64(len(big)) {
-				t.Errorf("the client got %d of %d bytes and %v, expected an aborted connection", n, len(big), err)
-			}
-		}
-	})
-}
-
 func TestAnUploadThatStallsCanBeInterrupted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ts := startOn(t, Config{}, newPipes())
@@ -198,5 +168,3 @@ func TestAnUploadThatStallsCanBeInterrupted(t *testing.T) {
 		}
 	})
 }
-
-var _ object.Interrupter = (*download)(nil)

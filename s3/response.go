@@ -24,8 +24,7 @@ type responseWriter struct {
 	spent  time.Duration // in writing the body
 	status int
 	bytes  int64
-	cut    atomic.Bool // Interrupt was called
-	err    error       // of the first write that the connection failed
+	err    error // of the first write that the connection failed
 
 	// readExpired says that the node has stopped reading the body. net/http then cancels the
 	// request's context, just as it does when the client hangs up.
@@ -53,18 +52,6 @@ func (w *responseWriter) arm(now time.Time) {
 	fair := w.idle + time.Duration(w.bytes/minRate)*time.Second - w.spent
 	// The last write under this deadline must have the whole time too. A test's recorder does without deadlines.
 	_ = w.rc.SetWriteDeadline(now.Add(min(w.idle, fair) + w.idle/4))
-	if w.cut.Load() {
-		_ = w.rc.SetWriteDeadline(time.Unix(1, 0))
-	}
-}
-
-// Interrupt makes a Write fail that is blocked in another goroutine, and all later ones.
-func (w *responseWriter) Interrupt() {
-	w.cut.Store(true)
-	_ = w.rc.SetWriteDeadline(time.Unix(1, 0))
-	if w.paced.Conn != nil {
-		_ = w.paced.Conn.Close() // the blocked Write reports it
-	}
 }
 
 func (w *responseWriter) WriteHeader(status int) {

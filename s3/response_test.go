@@ -50,6 +50,16 @@ func TestAResponseHasToMoveAtTheLeastRate(t *testing.T) {
 	}
 }
 
+func TestTheLastWriteUnderADeadlineHasTheWholeIdleTime(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newResponseWriter(&pacedWriter{rate: 1}, httptest.NewRequest(http.MethodGet, "/", nil), time.Minute)
+		<-time.After(14 * time.Second)
+		if _, err := w.Write(make([]byte, 59)); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
 func TestTheTimeInWhichAnAnswerIsMadeIsNotItsClients(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newResponseWriter(&pacedWriter{rate: 1 << 20}, httptest.NewRequest(http.MethodGet, "/", nil), time.Minute)

@@ -266,7 +266,7 @@ func TestAStalledClientHoldsLittleWithoutAnAllowance(t *testing.T) {
 func TestAllowancesAreSharedAndReturned(t *testing.T) {
 	overBoth(t, 4<<20, func(t *testing.T, s *server) {
 		var stalled []*client
-		for user, wants := range [][]bool{{true, true, true, false}, {true}} {
+		for user, wants := range [][]bool{{true, true, true, true, true, false}, {true}} {
 			for i, want := range wants {
 				c, allowance, held := s.stall(strconv.Itoa(user), 3<<20)
 				if allowance > 0 != want || held > max(allowance+64<<10, smallBufferBytes+smallUnsent) ||

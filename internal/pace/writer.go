@@ -13,11 +13,12 @@ import (
 const (
 	smallPiece  = 64 << 10  // the backlog that needs no allowance
 	gatherBytes = 256 << 10 // the most that is copied to share one system call
+	largePiece  = 1 << 20   // longer pieces save no more CPU time
 	smallBody   = 192 << 10 // a body of up to this size leaves in one system call
 
 	// An allowance is one of this many parts of the free budget, within the two bounds.
-	allowanceParts = 64
-	minAllowance   = 512 << 10
+	allowanceParts = 32
+	minAllowance   = 2 * largeBufferBytes
 	maxAllowance   = 4 << 20 // the default limit of a send buffer in Linux
 	// earnBytes is how much a slow client must take without delay before it gets an allowance again.
 	earnBytes = 1 << 20
@@ -117,12 +118,13 @@ func (w *Writer) Offer(p []byte, deadline time.Time) (total int, err error) {
 // plan returns how to write the next of n bytes, and how many of them the backlog has room for.
 func (w *Writer) plan(n int, deadline time.Time) (m mode, room int) {
 	m.direct = !w.Secure && !w.small && (!w.fragments || n >= gatherBytes/2)
-	m.allowed = w.allowance - w.allowance/4
+	piece := min(w.allowance/2, largePiece)
+	m.allowed = w.allowance - piece
 	switch {
 	case w.allowance == 0 || w.refused:
 		room = smallPiece - w.queued
 	case m.direct:
-		room = max(w.allowance/4, gatherBytes) - w.queued
+		room = piece - w.queued
 	default:
 		room = gatherBytes - w.queued
 	}
@@ -139,7 +141,7 @@ func (w *Writer) takeAllowance() {
 	budget := w.Conn.budget
 	size := min(max((budget.Capacity()-budget.Used())/allowanceParts, minAllowance), maxAllowance)
 	var ok bool
-	if w.charge, ok = budget.TryAcquire(w.Response.Caller(), min(size, w.left)+largeBufferBytes); ok {
+	if w.charge, ok = budget.TryAcquire(w.Response.Caller(), min(size, w.left+largeBufferBytes)); ok {
 		w.allowance = int(size)
 	} else {
 		w.earnedAt = w.written + earnBytes
