@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -341,3 +342,53 @@ func TestBatchesWaitForTheEngineWithoutASlotAndWithinTheirDeadline(t *testing.T)
 		c.expectServed(batches...)
 	})
 }
+
+func TestAQueuedUploadIsStillAskedForItsBody(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ts := startOn(t, Config{MaxRequests: 1, IdleTimeout: time.Second}, newPipes())
+		ts.engine.set(func() {
+			ts.engine.onOpen = func(context.Context) error { <-time.After(queueWait / 2); return nil }
+		})
+		dial(t, ts, wireHead(t, ts, "HEAD", "/bucket/k", authtest.Hash(nil))+"\r\n")
+		synctest.Wait()
+		head := wireHead(t, ts, "PUT", "/bucket/k", "UNSIGNED-PAYLOAD")
+		_, answer := dial(t, ts, head+"Content-Length: 5\r\nExpect: 100-continue\r\n\r\n")
+		if line, err := answer.ReadString('\n'); !strings.HasPrefix(line, "HTTP/1.1 100") {
+			t.Errorf("%q, %v", line, err)
+		}
+	})
+}
+
+func TestOnlyTheClientsOwnDelaysCountAgainstABody(t *testing.T) {
+	const idle = time.Minute
+	for pause, wantTimeout := range map[time.Duration]bool{idle - time.Second: false, idle + 2*time.Second: true} {
+		synctest.Test(t, func(t *testing.T) {
+			client, conn := net.Pipe()
+			defer client.Close()
+			w := newResponseWriter(deadlineWriter{conn: conn}, httptest.NewRequest(http.MethodPut, "/", nil), idle)
+			body, p := &bodyReader{body: conn, w: w, idle: idle}, make([]byte, 1)
+			read := func(after time.Duration) error {
+				defer time.AfterFunc(after, func() { _, _ = client.Write([]byte("x")) }).Stop()
+				_, err := body.Read(p)
+				return err
+			}
+			for _, nodeBusy := range []time.Duration{5 * idle, idle / 5} {
+				if err := read(0); err != nil {
+					t.Fatal(err)
+				}
+				<-time.After(nodeBusy)
+			}
+			if err := read(pause); (err != nil) != wantTimeout {
+				t.Errorf("after a pause of %v: %v", pause, err)
+			}
+		})
+	}
+}
+
+// deadlineWriter passes read deadlines to a connection.
+type deadlineWriter struct {
+	http.ResponseWriter
+	conn net.Conn
+}
+
+func (w deadlineWriter) SetReadDeadline(t time.Time) error { return w.conn.SetReadDeadline(t) }

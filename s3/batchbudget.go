@@ -72,7 +72,7 @@ func (q *request) openBatch(engine BatchOpener, entries []object.BatchEntry, wit
 	q.w.slot.pause()
 	opened, err := engine.OpenBatch(ctx, q.bucket, entries, withBody)
 	if err == nil {
-		q.w.slot.resume(ctx)
+		q.w.slot.resume()
 	}
 	if !errors.Is(ctx.Err(), context.DeadlineExceeded) {
 		return opened, err

@@ -18,7 +18,7 @@ import (
 func TestOneUsersBatchesLeaveMemoryForOthers(t *testing.T) {
 	const admitted = 3 // full batches of one user on the smallest node
 	s := startTeam(t)
-	opened, resume := make(chan struct{}), make(chan struct{})
+	opened, resume := make(chan struct{}, 1), make(chan struct{})
 	s.router.AfterQuery(func(q *metadata.Query) {
 		if q.Key == "absent0" {
 			opened <- struct{}{}
@@ -37,8 +37,11 @@ func TestOneUsersBatchesLeaveMemoryForOthers(t *testing.T) {
 		running.Go(func() { s.expect(s.root, "(200)", postBatch, s.encode(full("absent"))) })
 		<-opened
 	}
-	s.expect(s.root, "SlowDown", postBatch, s.encode(full("key")))
+	running.Go(func() { s.expect(s.root, "(200)", postBatch, s.encode(full("absent"))) }) // it queues
 	s.expect(s.user(allowing("s3:*", "*")), "(200)", postBatch, s.encode(full("key")))
+	if len(opened) > 0 {
+		t.Error("a batch beyond its user's share was looked up")
+	}
 	close(resume)
 	running.Wait()
 	for range admitted + 1 {

@@ -55,7 +55,9 @@ func (b *bodyReader) arm(now time.Time) {
 	if now.Sub(b.armed) < step {
 		return
 	}
-	b.armed = now
+	if b.armed = now; b.n == 0 {
+		b.w.arm(now) // the first Read may write 100 Continue, long after the request has arrived
+	}
 	// A body that trickles holds a connection that others may need: after the idle time it has to have kept up minRate.
 	behind := max(b.spent-time.Duration(b.n/minRate)*time.Second, 0)
 	_ = b.w.rc.SetReadDeadline(now.Add(b.idle - behind + step))
@@ -65,7 +67,7 @@ func (b *bodyReader) arm(now time.Time) {
 }
 
 func (b *bodyReader) Read(p []byte) (int, error) {
-	if b.pause == nil && !b.ended && b.w.slot.pool != nil { // a form is admitted between two reads
+	if b.pause == nil && !b.ended && b.w.slot.q != nil { // a form is admitted between two reads
 		b.pause = time.AfterFunc(bodyGrace, b.w.slot.pause)
 	}
 	began := time.Now()
@@ -82,7 +84,7 @@ func (b *bodyReader) Read(p []byte) (int, error) {
 	if err == io.EOF {
 		b.disarm()
 		if b.pause != nil && !b.pause.Stop() && !b.upload { // see requestSlot
-			b.w.slot.resume(b.w.r.Context())
+			b.w.slot.resume()
 		}
 		return n, io.EOF
 	}

@@ -81,6 +81,6 @@ func (q *request) admitChange() (done func(), err error) {
 	if done, err = q.h.changes.admit(q.ctx(), q.caller.Caller); err != nil {
 		return nil, cmp.Or(q.checkClient(), err)
 	}
-	q.w.slot.resume(q.ctx())
+	q.w.slot.resume()
 	return done, nil
 }

@@ -80,7 +80,7 @@ func (q *request) awaitMemory(bytes int64, pause bool) (err error) {
 		}
 		budget, size := q.budgetFor(bytes)
 		if q.memory, err = budget.Acquire(ctx, q.share, size); err == nil {
-			q.w.slot.resume(ctx)
+			q.w.slot.resume()
 			return nil
 		}
 	}

@@ -43,9 +43,8 @@ const (
 //
 // The zero value is a request that has not been admitted. Pausing and resuming it does nothing.
 type requestSlot struct {
-	pool   *fair.Pool
-	caller string
-	mu     struct {
+	q  *request
+	mu struct {
 		sync.Mutex // a timer pauses uploads
 		lease      fair.Lease
 		paused     bool
@@ -71,20 +70,20 @@ func (s *requestSlot) pause() {
 }
 
 // resume takes a slot again after pause. A request that has begun must not fail for want of one, so
-// it goes on without after queueWait, or when ctx ends.
-func (s *requestSlot) resume(ctx context.Context) {
+// it goes on without one when its time in the queue is up.
+func (s *requestSlot) resume() {
 	s.mu.Lock()
 	paused := s.mu.paused
 	s.mu.Unlock()
 	if !paused {
 		return
 	}
-	lease, ok := s.pool.TryAcquire(s.caller, 1)
+	lease, ok := s.q.h.slots.TryAcquire(s.q.share, 1)
 	if !ok {
-		ctx, cancel := context.WithTimeout(ctx, queueWait)
+		ctx, cancel := s.q.queueContext()
 		defer cancel()
 		var err error
-		if lease, err = s.pool.Acquire(ctx, s.caller, 1); err != nil {
+		if lease, err = s.q.h.slots.Acquire(ctx, s.q.share, 1); err != nil {
 			return
 		}
 	}
@@ -95,8 +94,7 @@ func (s *requestSlot) resume(ctx context.Context) {
 // request must take nothing from a user's share: anybody can name the user's access key.
 func (q *request) takeSlot() error {
 	q.nameCaller()
-	slot := &q.w.slot
-	slot.pool, slot.caller = q.h.slots, q.share
+	q.w.slot.q = q
 	connected := fair.ClaimConnection(q.r.Context(), q.share)
 	lease, ok := q.h.slots.TryAcquire(q.share, 1)
 	if !ok {
@@ -112,7 +110,7 @@ func (q *request) takeSlot() error {
 		q.delayRefusal()
 		return fmt.Errorf("user %q has its share of the port's connections: %w", q.caller.Caller, q.tooManyRequests())
 	}
-	slot.set(lease)
+	q.w.slot.set(lease)
 	return nil
 }
 
