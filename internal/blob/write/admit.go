@@ -33,8 +33,11 @@ const (
 //   - Any other collects its bytes in an inbox on the heap, and has small cells. It takes a narrow
 //     slab only when it can fill that at once, and pauses its shards after each.
 //
-// Invariant: an admitted upload waits only for memory whose holders wait for no client. So it ends
-// whatever other clients do. The exception is evict.
+// A slow client looks quick while its first bytes come from buffers on the way. So a quick upload
+// starts again as a narrow one if it slows down within its first slab.
+//
+// Invariant: an admitted upload waits only for memory whose holders wait for no client, and holds
+// no connection meanwhile. So it ends whatever other clients do. The exception is evict.
 type upload struct {
 	*Writer
 	req     *Request
@@ -57,6 +60,12 @@ type layout struct {
 func (l layout) slabCount() int64 { return (l.g.Stripes() + l.stripes - 1) / l.stripes }
 func (l layout) slabBody() int64  { return l.stripes * l.g.StripeSize() }
 func (l layout) isWide() bool     { return l.stripes > blob.SlabStripes(l.g) }
+
+// narrowed returns the narrow layout of the same body.
+func (l layout) narrowed() layout {
+	l.g.CellSize = shard.BlockSize
+	return layout{g: l.g, stripes: int64(max(1, narrowCells/l.g.N())), narrow: true}
+}
 
 // slots returns how many slabs may exist at one time.
 func (l layout) slots() int {
@@ -101,9 +110,7 @@ func (u *upload) admit(ctx context.Context) (err error) {
 		return oerr.E("blob.write", oerr.Internal, err)
 	}
 	u.stripes = u.width() * blob.SlabStripes(u.g)
-	narrow := layout{g: u.g, stripes: int64(max(1, narrowCells/u.g.N())), narrow: true}
-	narrow.g.CellSize = shard.BlockSize
-	canPause, quick, inbox := v.Format >= format.PausedWrites, true, true
+	narrow, canPause, quick, inbox := u.narrowed(), v.Format >= format.PausedWrites, true, true
 	if u.req.Origin == FromClient {
 		if quick, inbox, err = u.probe(ctx, narrow.slabBody()); err != nil {
 			return err
@@ -124,21 +131,30 @@ func (u *upload) admit(ctx context.Context) (err error) {
 		u.layout = narrow
 		lease, err = u.awaitSlab(ctx, 2*u.SlabTime, u.timeout())
 	default:
-		if quick && u.weight() <= u.Slabs.Bulk.Largest() {
+		if quick && u.fitsBuffers() && u.weight() <= u.Slabs.Bulk.Largest() {
 			lease, _ = u.awaitSlab(ctx, 4*u.HeadTime, u.timeout()/2)
 		}
-		if lease.Size() > 0 {
-			break
+		if lease.Size() > 0 && waitsForClient {
+			u.in.patience = 2 * u.HeadTime
+		} else if lease.Size() == 0 {
+			lease, err = u.admitNarrow(ctx)
 		}
-		if u.layout = narrow; u.slabCount() > 1 {
-			return blob.Ended(ctx, "blob.admit")
-		}
-		lease, err = u.Slabs.AdmitSmall(ctx, u.weight(), u.timeout())
 	}
-	if err == nil {
-		u.base, u.in.temporary = &reservation{lease: lease}, true
+	if lease.Size() > 0 {
+		u.base = &reservation{lease: lease}
 	}
 	return err
+}
+
+// admitNarrow chooses narrow slabs. It returns a base only if one of them holds the whole body.
+func (u *upload) admitNarrow(ctx context.Context) (base fair.Lease, err error) {
+	if u.layout = u.narrowed(); u.slabCount() == 1 {
+		return u.Slabs.AdmitSmall(ctx, u.weight(), u.timeout())
+	}
+	if u.req.Origin == FromStore { // a copy keeps read memory, so it must not wait for that with a slab
+		u.in.inbox, err = blob.Await(ctx, u.Inboxes, u.slabBody(), 2*u.SlabTime)
+	}
+	return base, cmp.Or(err, blob.Ended(ctx, "blob.admit"))
 }
 
 // probe reads the beginning of a client's body: one chunk for nothing, and then up to n bytes if it
@@ -173,8 +189,7 @@ func (u *upload) width() int64 {
 	half := u.Slabs.Bulk.Capacity() / 2
 	for width := int64(maxSlabWidth); width > 1 && u.req.Origin == FromAdapter; width /= 2 {
 		l := layout{g: u.g, stripes: width * blob.SlabStripes(u.g)}
-		first, second := l.buffers(0)
-		if size := l.slabMemory(); shard.BufSize(max(first, second)) > 0 && 2*size < half && u.Slabs.Bulk.Used()+size <= half {
+		if size := l.slabMemory(); l.fitsBuffers() && 2*size < half && u.Slabs.Bulk.Used()+size <= half {
 			return width
 		}
 	}
@@ -189,7 +204,7 @@ func (u *upload) awaitSlab(ctx context.Context, idle, timeout time.Duration) (fa
 	}
 	wait, cancel := context.WithCancel(ctx)
 	defer cancel()
-	defer watch(idle, &u.flowing, func() bool { cancel(); return true })()
+	defer watch(idle, &u.flowing, func(int64) bool { cancel(); return true })()
 	lease, err := blob.Await(wait, u.Slabs.Bulk, u.weight(), timeout)
 	if err != nil && ctx.Err() == nil {
 		err = oerr.Errorf("blob.admit", oerr.Busy, "too many slow uploads hold this node's memory")
@@ -199,8 +214,8 @@ func (u *upload) awaitSlab(ctx context.Context, idle, timeout time.Duration) (fa
 
 // evict is the last resort. It interrupts an upload with a base, whose client has sent nothing for
 // SlabTime, if others wait for that memory. It reports whether it did.
-func (u *upload) evict(ctx context.Context) bool {
-	if !u.in.isBlocked() || !u.Slabs.Bulk.WantedFrom(fair.Of(ctx)) {
+func (u *upload) evict(ctx context.Context, reads int64) bool {
+	if reads%2 == 0 || !u.Slabs.Bulk.WantedFrom(fair.Of(ctx)) {
 		return false
 	}
 	u.in.evicted.Store(true)
@@ -210,7 +225,7 @@ func (u *upload) evict(ctx context.Context) bool {
 
 // watch calls stalled from time to time while progress has not changed for the time idle, until
 // stalled returns true. It is not called after stop has returned.
-func watch(idle time.Duration, progress *atomic.Int64, stalled func() bool) (stop func()) {
+func watch(idle time.Duration, progress *atomic.Int64, stalled func(progress int64) bool) (stop func()) {
 	var mu sync.Mutex
 	var timer *time.Timer
 	seen, since, period := progress.Load(), time.Now(), idle/10
@@ -222,7 +237,7 @@ func watch(idle time.Duration, progress *atomic.Int64, stalled func() bool) (sto
 		if now := progress.Load(); now != seen {
 			seen, since = now, time.Now()
 		}
-		if timer != nil && (time.Since(since) < idle || !stalled()) {
+		if timer != nil && (time.Since(since) < idle || !stalled(seen)) {
 			timer.Reset(period)
 		}
 	})

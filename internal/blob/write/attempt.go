@@ -80,7 +80,8 @@ func (u *upload) place() (*attempt, error) {
 		return nil, err
 	}
 	a.blob = metadata.Blob{ID: id, PG: pg.ID, Epoch: v.Epoch, K: g.K, M: g.M, CellSize: uint32(g.CellSize), Size: g.BodyLen,
-		Digests: make([]uint64, g.N()), WriterNode: u.Drives.Self, WriterStart: u.StartID, WriterPut: u.register(id)}
+		Digests: make([]uint64, g.N()), WriterNode: u.Drives.Self, WriterStart: u.StartID, WriterPut: u.puts.Add(1)}
+	u.inFlight.Store(a.blob.WriterPut, id)
 	u.base.retain(1)
 	return a, nil
 }

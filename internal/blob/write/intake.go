@@ -1,11 +1,14 @@
 package write
 
 import (
+	"errors"
 	"io"
 	"iter"
+	"net"
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"objstore/internal/fair"
 	"objstore/internal/oerr"
@@ -15,6 +18,9 @@ import (
 const chunkBytes = 32 << 10
 
 type chunk [chunkBytes]byte
+
+// errSlow says that the first slab was given up, and that its bytes are in the inbox again.
+var errSlow = errors.New("the body has become slow")
 
 // intake reads a body of known length, either straight into a slab or ahead of one.
 //
@@ -29,20 +35,28 @@ type intake struct {
 	chunks     []*chunk
 	start, end int // of the gathered bytes, counted from the first chunk
 	inbox      fair.Lease
-	temporary  bool // the inbox ends once it is empty
 
-	reads   atomic.Int64 // counts the starts and the ends of calls of r
+	patience time.Duration // for each further inbox of bytes in the first slab; 0 is no limit
+	due      int64         // bytes of the body that must have been read by the deadline
+	deadline time.Time
+
+	reads   atomic.Int64 // counts the starts and the ends of calls of r, so it is odd during one
 	evicted atomic.Bool
 }
 
-func (in *intake) isBlocked() bool { return in.reads.Load()%2 == 1 }
-
 // Read reads from r, where another goroutine can watch it.
 func (in *intake) Read(p []byte) (int, error) {
+	if got := in.length - in.left; in.patience > 0 && in.left > 0 {
+		if now := time.Now(); in.due > 0 && now.After(in.deadline) && in.inbox.TryGrow(got) {
+			return 0, errSlow
+		} else if got >= in.due {
+			in.due, in.deadline = got+in.inbox.Size(), now.Add(in.patience)
+		}
+	}
 	in.reads.Add(1)
 	n, err := in.r.Read(p)
 	in.reads.Add(1)
-	if err != nil && err != io.EOF && in.evicted.Load() {
+	if in.left -= int64(n); err != nil && err != io.EOF && in.evicted.Load() {
 		err = oerr.Errorf("blob.body", oerr.Busy, "the upload has stalled while others wait for its memory")
 	}
 	return n, err
@@ -50,8 +64,8 @@ func (in *intake) Read(p []byte) (int, error) {
 
 // readFull fills p from r. With the body's last byte it also reads its end.
 func (in *intake) readFull(p []byte) error {
-	n, err := io.ReadFull(in, p)
-	if in.left -= int64(n); err == nil && in.left == 0 {
+	_, err := io.ReadFull(in, p)
+	if err == nil && in.left == 0 {
 		return ExpectEOF(in, in.length)
 	}
 	return ShortBody(err, in.length-in.left, in.length)
@@ -74,7 +88,7 @@ func (in *intake) gather(n int64) error {
 }
 
 // fill fills pieces of buf with the body's next bytes.
-func (in *intake) fill(buf *shard.Buf, pieces iter.Seq[[]byte]) error {
+func (in *intake) fill(buf *shard.Buf, pieces iter.Seq[[]byte]) (err error) {
 	if dma, ok := in.r.(shard.DMA); ok && len(in.chunks) == 0 && dma.Reaches(buf) {
 		list := slices.Collect(pieces)
 		for _, p := range list {
@@ -87,12 +101,18 @@ func (in *intake) fill(buf *shard.Buf, pieces iter.Seq[[]byte]) error {
 	}
 	for p := range pieces {
 		if p = p[in.take(p):]; len(p) > 0 {
-			if err := in.readFull(p); err != nil {
-				return err
+			if err = in.readFull(p); err != nil {
+				break
 			}
 		}
 	}
-	return nil
+	if in.patience = 0; errors.Is(err, errSlow) { // gather the body again, from the pieces
+		r, got, filled := in.r, in.length-in.left, net.Buffers(slices.Collect(pieces))
+		in.r, in.left = &filled, in.length
+		_ = in.gather(got) // they hold that much
+		in.r = r
+	}
+	return err
 }
 
 // take moves gathered bytes to p, and returns their number.
@@ -104,15 +124,7 @@ func (in *intake) take(p []byte) (n int) {
 			in.chunks, in.start, in.end = slices.Delete(in.chunks, 0, 1), 0, max(0, in.end-chunkBytes)
 		}
 	}
-	if in.temporary && len(in.chunks) == 0 {
-		in.inbox.Release()
-	}
 	return n
-}
-
-func (in *intake) close() {
-	in.chunks = nil
-	in.inbox.Release()
 }
 
 // ShortBody explains the error of io.ReadFull after got bytes of a body. A reader's own error may

@@ -47,23 +47,18 @@ func isRefusal(err error) bool {
 // leave ends an attempt whose blob is or may be referred to. Open shards go on in the background,
 // within a budget. Their landing is announced only after a known commit; otherwise repair finds it.
 func (a *attempt) leave(announce bool) {
-	a.unregister(a.blob.WriterPut)
+	a.inFlight.Delete(a.blob.WriterPut)
 	defer a.base.release()
 	shards, bytes := int64(a.open), int64(a.slots())*a.slabMemory()
 	if shards == 0 || !a.lateShards.TryAcquire(shards) {
 		a.cancel()
 		return
 	}
+	end := func(bytes int64) { a.cancel(); a.lateShards.Release(shards); a.lateBytes.Release(bytes) }
 	if !a.lateBytes.TryAcquire(bytes) {
-		bytes = 0
-	}
-	end := func() {
-		a.cancel()
-		a.lateShards.Release(shards)
-		a.lateBytes.Release(bytes)
-	}
-	if bytes == 0 || !a.Go(func(ctx context.Context) { a.finishLate(ctx, announce); end() }) {
-		end()
+		end(0)
+	} else if !a.Go(func(ctx context.Context) { a.finishLate(ctx, announce); end(bytes) }) {
+		end(bytes)
 	}
 }
 
@@ -104,7 +99,7 @@ func (a *attempt) finishLate(ctx context.Context, announce bool) {
 // refused ends an attempt whose blob this process will never commit. Open writers are cancelled,
 // and what may have been sealed is abandoned and deleted in the background.
 func (a *attempt) refused(cause error) {
-	a.unregister(a.blob.WriterPut)
+	a.inFlight.Delete(a.blob.WriterPut)
 	defer a.base.release()
 	if a.ctx == nil {
 		return // nothing was sent

@@ -49,6 +49,9 @@ func (l layout) buffers(num int64) (first, second int) {
 	return whole, 0
 }
 
+// fitsBuffers reports whether a pool has buffers that are large enough.
+func (l layout) fitsBuffers() bool { return shard.BufSize(max(l.buffers(0))) > 0 }
+
 // slabMemory returns what the first slab, which is the largest, takes of the pool.
 func (l layout) slabMemory() int64 {
 	first, second := l.buffers(0)
@@ -84,7 +87,11 @@ func (u *upload) nextSlab(ctx context.Context, num int64, freed func()) (_ *slab
 		s.release()
 		return nil, err
 	}
-	if !u.narrow && u.slabMemory() > blob.SmallBuffer && time.Since(began) <= 4*u.HeadTime {
+	if u.base != nil { // the inbox is empty, and only its free chunk is used from now on
+		u.in.inbox.Release()
+	}
+	isLarge := u.slabCount() > 1 || u.slabMemory() > blob.SmallBuffer
+	if isLarge && !u.narrow && time.Since(began) <= 4*u.HeadTime {
 		u.flowing.Add(1)
 	}
 	s.pad()

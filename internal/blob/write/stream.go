@@ -1,6 +1,7 @@
 package write
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"sync/atomic"
@@ -43,14 +44,12 @@ type stream struct {
 func (a *attempt) writeStream(ctx context.Context) error {
 	p := &pipeline{attempt: a, wake: make(chan struct{}, 1)}
 	a.ctx, a.cancel = context.WithCancel(context.WithoutCancel(ctx))
-	a.class, a.open = blob.ClassTail, a.g.N()
-	a.base.retain(a.open)
-	for i := range a.targets {
+	a.class = blob.ClassTail
+	for range a.targets {
 		st := &stream{in: make(chan *slab, a.slots())}
 		st.ctx, st.cancel = context.WithCancel(a.ctx)
 		st.table.Reset()
 		p.streams = append(p.streams, st)
-		go p.run(i, st)
 	}
 	sum, digests := a.storedDigests()
 	d := startDigests(digests)
@@ -89,6 +88,13 @@ func (p *pipeline) writeSlab(ctx context.Context, num int64, d *digester, sum CR
 	p.slabs.Add(1)
 	s.done = func() { p.slabs.Add(-1); retry.Signal(p.wake) }
 	d.feed(s)
+	if num == 0 { // a new shard holds a connection, so it must not wait for memory or the client
+		p.open = len(p.streams)
+		p.base.retain(p.open)
+		for i, st := range p.streams {
+			go p.run(i, st)
+		}
+	}
 	if err := s.encode(p.codec, p.blob.ID, sum); err != nil {
 		return err
 	}
@@ -109,10 +115,11 @@ func (p *pipeline) writeSlab(ctx context.Context, num int64, d *digester, sum CR
 // awaitRoom waits until slab num may exist, and returns what to call when its memory is free. It
 // takes no memory before there are bytes to fill it.
 func (p *pipeline) awaitRoom(ctx context.Context, num int64) (freed func(), err error) {
-	if err = p.checkQuorum(); err == nil && p.req.Origin == FromClient {
+	if err = p.checkQuorum(); err == nil && p.req.Origin != FromAdapter {
 		if p.base == nil {
+			p.in.inbox.Shrink(max(p.slabBody(), int64(p.in.end-p.in.start))) // errSlow raises it
 			err = p.in.gather(p.slabBody())
-		} else if p.baseOut.Load() {
+		} else if p.req.Origin == FromClient && p.baseOut.Load() {
 			err = p.in.gather(chunkBytes)
 		}
 	}
@@ -121,8 +128,9 @@ func (p *pipeline) awaitRoom(ctx context.Context, num int64) (freed func(), err 
 		if freed := p.tryRoom(ctx); freed != nil {
 			return freed, nil
 		}
-		if p.base == nil && p.slabs.Load() == 0 { // failing now would cost the client more than waiting
-			lease, err := p.Slabs.AdmitSmall(ctx, p.weight(), 4*p.timeout())
+		if p.base == nil && p.slabs.Load() == 0 {
+			timeout := p.timeout() * time.Duration(min(1+num, 4)) // a later failure wastes more
+			lease, err := p.Slabs.AdmitSmall(ctx, p.weight(), timeout)
 			return lease.Release, err
 		}
 		if !retry.Wait(ctx, p.wake, time.Until(check)) {
@@ -209,21 +217,32 @@ func (p *pipeline) checkQuorum() error {
 	return nil
 }
 
-// run is shard i's goroutine.
+// run is shard i's goroutine. A failed shard ends at once, because its upload may take hours.
 func (p *pipeline) run(i int, st *stream) {
-	w, err := p.endpoint(i).Create(st.ctx, p.spec(i))
-	created := err == nil
+	var w shard.Writer
+	var err error
 	step := func(f func(ctx context.Context) error) {
-		if err == nil {
-			ctx, cancel := context.WithTimeout(st.ctx, p.WriteIdle)
-			defer cancel()
+		if err != nil {
+			return
+		}
+		ctx, cancel := context.WithTimeout(st.ctx, p.WriteIdle)
+		defer cancel()
+		if err = ctx.Err(); err == nil { // a cancelled shard must not be committed
 			err = f(ctx)
 		}
-		if failure := err; err != nil && st.failure.CompareAndSwap(nil, &failure) {
+		if failure := err; err != nil {
+			st.failure.Store(&failure)
 			retry.Signal(p.wake)
+			if w != nil {
+				w.Abort(err)
+			}
 		}
 	}
-	step(context.Context.Err)
+	step(func(ctx context.Context) (err error) {
+		defer context.AfterFunc(ctx, st.cancel)() // the writer keeps the context that it gets
+		w, err = p.endpoint(i).Create(st.ctx, p.spec(i))
+		return cmp.Or(ctx.Err(), err)
+	})
 	for s := range st.in {
 		step(func(ctx context.Context) error {
 			return shard.AppendChecked(ctx, w, s.bufOf(i), s.region(i), s.crcs[i])
@@ -235,15 +254,11 @@ func (p *pipeline) run(i int, st *stream) {
 		s.release()
 	}
 	var ack shard.Ack
-	step(context.Context.Err)
 	step(func(ctx context.Context) (err error) {
 		p.sealing.Or(1 << i)
 		ack, err = w.Commit(ctx)
 		return err
 	})
-	if err != nil && created {
-		w.Abort(err)
-	}
 	st.cancel()
 	p.base.release()
 	p.results <- outcome{i, ack, err, time.Since(p.sent)}

@@ -12,6 +12,7 @@ package write
 
 import (
 	"context"
+	"errors"
 	"hash"
 	"io"
 	"sync"
@@ -96,11 +97,8 @@ type Writer struct {
 
 	cleanups, lateShards, lateBytes *semaphore.Weighted
 
-	mu struct {
-		sync.Mutex
-		puts     uint64
-		inFlight map[uint64]ident.ID // by put number, until the blob's commit has an outcome
-	}
+	puts     atomic.Uint64
+	inFlight sync.Map // put number → blob ID, until the blob's commit has an outcome
 }
 
 // New returns a Writer.
@@ -108,31 +106,36 @@ func New(cfg Config) *Writer {
 	w := &Writer{Config: cfg, cleanups: semaphore.NewWeighted(maxCleanups),
 		lateShards: semaphore.NewWeighted(int64(cfg.LateCount)), lateBytes: semaphore.NewWeighted(cfg.Slabs.Pool.Budget() / 4)}
 	w.chunks.New = func() any { return new(chunk) }
-	w.mu.inFlight = map[uint64]ident.ID{}
 	return w
 }
 
 // Write stores a body that is not empty, and commits it once a write quorum of its shards is
 // durable. Unless the commit succeeds or has an unknown outcome, the shards are removed again.
 func (w *Writer) Write(ctx context.Context, req *Request) error {
-	a, err := w.writeShards(ctx, req)
+	in := &intake{r: req.Body, length: req.Length, left: req.Length, pool: &w.chunks}
+	defer in.inbox.Release()
+	u := &upload{Writer: w, req: req, in: in}
+	u.sum, u.digests = splitDigests(req.Digests)
+	if err := u.admit(ctx); err != nil {
+		return err
+	}
+	a, err := u.writeShards(ctx)
+	if errors.Is(err, errSlow) { // nothing was hashed or sent
+		u.layout, u.base = u.narrowed(), nil
+		a, err = u.writeShards(ctx)
+	}
 	if err != nil {
 		return err
 	}
+	in.inbox.Release()
 	return a.commit(ctx)
 }
 
 // writeShards returns an attempt that has its quorum.
-func (w *Writer) writeShards(ctx context.Context, req *Request) (*attempt, error) {
-	u := &upload{Writer: w, req: req, in: &intake{r: req.Body, length: req.Length, left: req.Length, pool: &w.chunks}}
-	u.sum, u.digests = splitDigests(req.Digests)
-	defer u.in.close()
-	if err := u.admit(ctx); err != nil {
-		return nil, err
-	}
+func (u *upload) writeShards(ctx context.Context) (*attempt, error) {
 	defer u.base.release()
-	if u.base != nil && req.Interrupt != nil && u.in.left > 0 {
-		defer watch(w.SlabTime, &u.in.reads, func() bool { return u.evict(ctx) })()
+	if u.base != nil && u.req.Origin == FromClient && u.req.Interrupt != nil && u.in.left > 0 {
+		defer watch(u.SlabTime, &u.in.reads, func(reads int64) bool { return u.evict(ctx, reads) })()
 	}
 	a, err := u.place()
 	if err != nil {
@@ -149,31 +152,16 @@ func (w *Writer) writeShards(ctx context.Context, req *Request) (*attempt, error
 	return a, err
 }
 
-// register returns the put number of a new blob.
-func (w *Writer) register(id ident.ID) uint64 {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.mu.puts++
-	w.mu.inFlight[w.mu.puts] = id
-	return w.mu.puts
-}
-
-func (w *Writer) unregister(put uint64) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	delete(w.mu.inFlight, put)
-}
-
 // Writing reports whether the blob with this put number may still be committed by this Writer.
 func (w *Writer) Writing(put uint64, id ident.ID) bool {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return w.mu.inFlight[put] == id
+	writing, _ := w.inFlight.Load(put)
+	return writing == id
 }
 
 // InFlight returns the number of blobs that are being written.
-func (w *Writer) InFlight() int {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return len(w.mu.inFlight)
+func (w *Writer) InFlight() (n int) {
+	for range w.inFlight.Range {
+		n++
+	}
+	return n
 }
