@@ -1,5 +1,3 @@
-//go:build unported
-
 package object
 
 import (
@@ -22,7 +20,7 @@ import (
 func TestEveryDigestSeesTheWholeBodyBeforeTheSeal(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newHarness(t, erasure.Profile{K: 2, M: 2}, 0)
-		for _, size := range []int{0, 1, 8 << 10, oneSlab, inlineDigest + 1, 1 << 20, manySlabs} {
+		for _, size := range []int{0, 1, 8 << 10, oneSlab, 256<<10 + 1, 1 << 20, manySlabs} {
 			body := randomBody(1, size)
 			hs := []hash.Hash{md5.New(), sha256.New(), md5.New()}
 			wantMD5, wantSHA := md5.Sum(body), sha256.Sum256(body)
@@ -75,7 +73,7 @@ func TestAnAcknowledgementOfOtherBytesDoesNotCount(t *testing.T) {
 	for _, size := range []int{oneSlab, manySlabs} {
 		inBubble(t, fmt.Sprint(size), func(t *testing.T) {
 			h := newHarness(t, erasure.Profile{K: 2, M: 2}, 0)
-			h.e.d.Dialer = lyingNode{h.nodes, 2}
+			h.dial(lyingNode{h.nodes, 2})
 			body := randomBody(1, size)
 			h.put("key", body)
 			if n := bits.OnesCount32(h.blob("key").Missing); n != 1 || h.pending() != 1 {

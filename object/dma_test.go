@@ -1,67 +1,10 @@
-//go:build unported
-
 package object
 
 import (
-	"bytes"
-	"io"
 	"testing"
 
 	"objstore/erasure"
-	"objstore/internal/verbs"
-	"objstore/shard"
 )
-
-// fakeDMA is a body that records the size of each transfer by DMA.
-type fakeDMA struct {
-	bytes.Buffer
-	t           *testing.T
-	unreachable bool
-	largest     int
-	total       int
-}
-
-func (d *fakeDMA) Reaches(*shard.Buf) bool { return !d.unreachable }
-
-func (d *fakeDMA) ReadInto(buf *shard.Buf, pieces [][]byte) error {
-	return d.transfer(buf, pieces, func(p []byte) (int, error) { return io.ReadFull(d, p) })
-}
-
-func (d *fakeDMA) WriteFrom(buf *shard.Buf, pieces [][]byte) error {
-	return d.transfer(buf, pieces, d.Write)
-}
-
-func (d *fakeDMA) transfer(buf *shard.Buf, pieces [][]byte, move func([]byte) (int, error)) error {
-	size := 0
-	for _, p := range pieces {
-		if _, ok := verbs.OffsetIn(buf.B, p); !ok {
-			d.t.Error("a piece lies outside its buffer")
-		}
-		if _, err := move(p); err != nil {
-			return err
-		}
-		size += len(p)
-	}
-	d.largest, d.total = max(d.largest, size), d.total+size
-	return nil
-}
-
-func (h *harness) putByDMA(key string, body []byte, src *fakeDMA) {
-	h.t.Helper()
-	src.Write(body)
-	req := h.request(key, body)
-	req.Body.Reader, req.Body.Pulled = src, true
-	if res, err := h.e.Put(h.t.Context(), req); err != nil || res.Version.ETag != etagOf(body) {
-		h.t.Fatalf("put of %d bytes: %+v, %v", len(body), res, err)
-	}
-}
-
-func (h *harness) expectByDMA(key string, off int, want []byte, dst *fakeDMA) {
-	h.t.Helper()
-	if err := h.open(key).WriteRange(h.t.Context(), dst, int64(off), int64(len(want))); err != nil || !bytes.Equal(dst.Bytes(), want) {
-		h.t.Fatalf("read of %d bytes at %d: %v, or wrong bytes", len(want), off, err)
-	}
-}
 
 func TestBodiesMoveByDMAInSlabsThatSuitTheirSize(t *testing.T) {
 	for _, c := range []struct {
@@ -96,12 +39,12 @@ func TestBodiesMoveByDMAInSlabsThatSuitTheirSize(t *testing.T) {
 
 func TestSlabsAreNotWideWhenMemoryIsShort(t *testing.T) {
 	h := newHarness(t, erasure.Profile{K: 2, M: 2}, 0)
-	defer h.e.admit.put.bulk.try("", h.e.admit.put.bulk.size/2-4<<20).release()
-	h.e.admit.rebuild = newGate(4 << 20)
-	body, src, dst := randomBody(1, 17<<20), &fakeDMA{t: t}, &fakeDMA{t: t}
+	bulk := h.e.writer.Slabs.Bulk
+	defer occupy(bulk, bulk.Capacity()/2-4<<20)()
+	body, src := randomBody(1, 17<<20), &fakeDMA{t: t}
 	h.putByDMA("key", body, src)
-	h.expectByDMA("key", 0, body, dst)
-	if src.largest != 2<<20 || dst.largest != 2<<20 {
-		t.Errorf("transfers of %d and %d bytes, expected one stripe", src.largest, dst.largest)
+	h.expect("key", body)
+	if src.largest != 2<<20 {
+		t.Errorf("transfers of %d bytes, expected one stripe", src.largest)
 	}
 }

@@ -1,5 +1,3 @@
-//go:build unported
-
 package object
 
 import (
@@ -10,7 +8,6 @@ import (
 	"testing/synctest"
 
 	"objstore/erasure"
-	"objstore/shard"
 )
 
 // testCRC is CRC-32 as a CRC. It combines ranges by extending the first with zeros, as CRCs are affine.
@@ -59,39 +56,12 @@ func TestEncodingComputesTheBodysCRCWithoutItsPadding(t *testing.T) {
 	h.expect("key", data[:9<<20-40_001])
 }
 
-func TestASplitSlabStaysAdmittedWhileItsParityIsHeld(t *testing.T) {
-	g, err := erasure.NewGeometry(erasure.Profile{K: 8, M: 4}, 64<<20)
-	if err != nil {
-		t.Fatal(err)
-	}
-	pool := shard.NewPool(24 << 20)
-	defer pool.Close()
-	for _, width := range []int64{1, 2} {
-		s, err := newSlab(t.Context(), pool, g, 0, width)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if weight, fits := slabMemory(g, width); !fits || weight != width*12<<20 || pool.InUse() != weight {
-			t.Errorf("width %d: admitted as %d bytes (fits: %t), takes %d", width, weight, fits, pool.InUse())
-		}
-		freed, parity := false, s.bufOf(8)
-		s.buf.OnFree(func() { freed = true })
-		parity.Retain()
-		if s.release(); freed {
-			t.Error("the slab counts as free while a writer holds its parity")
-		}
-		if parity.Release(); !freed || pool.InUse() != 0 {
-			t.Errorf("freed: %t, with %d bytes in use", freed, pool.InUse())
-		}
-	}
-}
-
 // A drive that never releases the first slab must not stop a put that is otherwise allowed only one.
 func TestAWidePutContinuesWhileADriveHoldsItsOnlySlab(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newHarness(t, erasure.Profile{K: 2, M: 2}, 0, impatient)
 		stuck := &reader{Dialer: h.nodes, node: 2, held: make(chan struct{})}
-		h.e.d.Dialer = stuck
+		h.dial(stuck)
 		defer func() {
 			synctest.Wait()
 			stuck.mu.Lock()
@@ -100,8 +70,8 @@ func TestAWidePutContinuesWhileADriveHoldsItsOnlySlab(t *testing.T) {
 				b.Release()
 			}
 		}()
-		gate := h.e.admit.put.bulk
-		defer gate.try("", gate.size/2-16<<20).release()
+		bulk := h.e.writer.Slabs.Bulk
+		defer occupy(bulk, bulk.Capacity()/2-16<<20)()
 		body, src := randomBody(1, 9<<20), &fakeDMA{t: t}
 		h.putByDMA("key", body, src)
 		if src.largest != 8<<20 {

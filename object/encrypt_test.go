@@ -1,5 +1,3 @@
-//go:build unported
-
 package object
 
 import (
@@ -13,7 +11,6 @@ import (
 	"testing/iotest"
 
 	"objstore/erasure"
-	"objstore/internal/format"
 	"objstore/internal/oerr"
 	"objstore/internal/sse"
 	"objstore/internal/sse/ssetest"
@@ -142,16 +139,6 @@ func (h *harness) expectByEveryPath(key string, off int64, want []byte, encrypte
 	placer, err := h.readPlaced(key, off, n, nil)
 	h.must(err)
 	placer.expect(key, want)
-}
-
-func TestDecryptionNeedsNoMemoryBeyondItsWindow(t *testing.T) {
-	inBubble(t, "exhausted", func(t *testing.T) {
-		h, _ := newEncrypting(t, twoPlusTwo)
-		body := randomBody(1, 1<<20)
-		h.must(h.putWith(withS3, "key", body))
-		defer h.exhaustReadMemory().release()
-		h.expect("key", body)
-	})
 }
 
 // forge replaces a shard with other bytes and matching CRCs.

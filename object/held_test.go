@@ -1,5 +1,3 @@
-//go:build unported
-
 package object
 
 import (
@@ -137,9 +135,9 @@ func TestMemoryThatANodeMayStillReadIsNeitherReusedNorAdmittedAgain(t *testing.T
 				if c.fail {
 					r.fail = []ident.Node{1, 2}
 				}
-				h.e.d.Dialer = r
+				h.dial(r)
 				t.Cleanup(r.letGo) // before the harness looks whether all is back
-				admitted := func() int64 { return h.e.admit.put.bulk.used.Load() + h.e.admit.put.small.used.Load() }
+				admitted := func() int64 { return h.e.writer.Slabs.Bulk.Used() + h.e.writer.Slabs.Small.Used() }
 				if _, err := h.e.Put(t.Context(), h.request("key", randomBody(1, c.size))); (err != nil) != c.fail {
 					t.Fatalf("the put: %v", err)
 				}
@@ -168,20 +166,17 @@ func TestAPutWhoseOwnMemoryIsHeldGoesOnWhenThereIsSome(t *testing.T) {
 		inBubble(t, name, func(t *testing.T) {
 			h := newHarness(t, erasure.Profile{K: 2, M: 2}, 0, impatient, func(c *Config) { c.WriteIdle = time.Minute })
 			r := &reader{Dialer: h.e.d.Dialer, node: 4, held: make(chan struct{})}
-			h.e.d.Dialer = r
+			h.dial(r)
 			t.Cleanup(r.letGo)
-			in := h.e.admit.put.bulk
-			rest, err := in.enter(t.Context(), in.size-int64(shard.BufSize(4<<20)), time.Second) // one slab of this put fits, and no other
-			if err != nil {
-				t.Fatal(err)
-			}
+			bulk := h.e.writer.Slabs.Bulk
+			release := occupy(bulk, bulk.Capacity()-slab22*3/2) // one slab of this put fits, and no other
 			const held = 3 * time.Second
 			ended := make(chan struct{})
 			var wg sync.WaitGroup
 			wg.Go(func() {
 				free := func() { r.same(t); r.letGo() }
 				if others {
-					free = rest.release
+					free = release
 				}
 				for wait := held; ; wait = time.Millisecond {
 					select {
@@ -202,7 +197,7 @@ func TestAPutWhoseOwnMemoryIsHeldGoesOnWhenThereIsSome(t *testing.T) {
 			close(ended)
 			wg.Wait()
 			if !others {
-				rest.release()
+				release()
 			}
 			r.same(t)
 		})

@@ -14,6 +14,7 @@ import (
 	"objstore/cluster"
 	"objstore/erasure"
 	"objstore/internal/fair"
+	"objstore/internal/format"
 	"objstore/internal/oerr"
 	"objstore/internal/sse"
 	"objstore/internal/sse/ssetest"
@@ -144,6 +145,20 @@ func (h *harness) roundTrip(user string, body []byte, limit time.Duration) {
 	if took := time.Since(began); err != nil || took > limit || !bytes.Equal(got.Bytes(), body) {
 		h.t.Errorf("%s read %d of %d bytes after %v: %v", user, got.Len(), len(body), took, err)
 	}
+}
+
+// bothLevels runs f in fake time, at the last format level without paused writers and at the newest.
+func bothLevels(t *testing.T, f func(t *testing.T, level uint32)) {
+	for _, level := range []uint32{format.PausedWrites - 1, format.Newest} {
+		inBubble(t, fmt.Sprint("level ", level), func(t *testing.T) { f(t, level) })
+	}
+}
+
+// occupySlabs takes all memory for uploads' buffers.
+func (h *harness) occupySlabs() (release func()) {
+	m := h.e.writer.Slabs
+	bulk, small := occupy(m.Bulk, m.Bulk.Capacity()), occupy(m.Small, m.Small.Capacity())
+	return func() { bulk(); small() }
 }
 
 // occupy takes size bytes of a share, in the names of as many users as that needs.

@@ -4,11 +4,9 @@ import (
 	"bytes"
 	"io"
 	"testing"
-	"testing/synctest"
+	"time"
 
 	"golang.org/x/sync/errgroup"
-
-	"objstore/erasure"
 )
 
 // pausedBody blocks until it is closed, and then is empty.
@@ -19,10 +17,10 @@ func (p pausedBody) Read([]byte) (int, error) {
 	return 0, io.EOF
 }
 
-func TestUploadsBeyondMaxStreamsWaitWithoutOpeningShards(t *testing.T) {
-	inBubble(t, "2+2", func(t *testing.T) {
-		const maxStreams, shards, sentBytes = 3, 4, 1 << 20
-		h := newHarness(t, erasure.Profile{K: 2, M: 2}, 0, func(c *Config) { c.MaxStreams = maxStreams })
+func TestUploadsBeyondMaxStreamsHoldNoConnection(t *testing.T) {
+	bothLevels(t, func(t *testing.T, level uint32) {
+		const maxStreams, usersShare, shards, sentBytes = 8, 7, 4, 2<<20 + 1
+		h := newHarness(t, twoPlusTwo, 0, func(c *Config) { c.MaxStreams = maxStreams }).atLevel(level)
 		body, resume := randomBody(1, 3<<20), make(pausedBody)
 		var puts errgroup.Group
 		for range 2 * maxStreams {
@@ -33,13 +31,11 @@ func TestUploadsBeyondMaxStreamsWaitWithoutOpeningShards(t *testing.T) {
 				return err
 			})
 		}
-		synctest.Wait()
-		if open := h.nodes.Writers(); open != maxStreams*shards {
-			t.Errorf("%d shards are open, want %d", open, maxStreams*shards)
+		<-time.After(5 * time.Second)
+		if active := h.nodes.ActiveWriters(); active != usersShare*shards {
+			t.Errorf("%d shards are active, want %d", active, usersShare*shards)
 		}
 		close(resume)
-		if err := puts.Wait(); err != nil {
-			t.Error(err)
-		}
+		h.must(puts.Wait())
 	})
 }

@@ -1,5 +1,3 @@
-//go:build unported
-
 package object
 
 import (
@@ -93,7 +91,7 @@ func TestAPartFollowsSlotsThatMoveBeforeItsCommit(t *testing.T) {
 func TestAPutGivesUpWhenEpochsKeepRising(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newHarness(t, erasure.Profile{K: 2, M: 1}, 3)
-		h.beforeCommits(rebaseTries+1, moveAllSlots)
+		h.beforeCommits(100, moveAllSlots)
 		if _, err := h.e.Put(t.Context(), h.request("key", randomBody(1, oneSlab))); !oerr.Is(err, oerr.Unavailable) {
 			t.Fatalf("%v, expected %s", err, oerr.Unavailable)
 		}
@@ -168,16 +166,14 @@ func TestALateShardOfAMovedSlotDoesNotLand(t *testing.T) {
 func TestAPutKeepsItsProfileWhenTheDefaultChanges(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h, body := newHarness(t, erasure.Profile{K: 2, M: 1}, 3), randomBody(1, oneSlab)
-		held := h.e.admit.put.bulk.try("", h.e.admit.put.bulk.size)
-		small := h.e.admit.put.small.try("", h.e.admit.put.small.size)
+		release := h.occupySlabs()
 		go func() {
 			<-time.After(time.Second) // the put has its geometry and waits for memory
 			h.source.Edit(func(v *cluster.View) {
 				v.Profile = erasure.Profile{K: 2, M: 2}
 				v.PGs = append(v.PGs, cluster.PG{ID: ident.PG(len(v.PGs)), Profile: v.Profile, Drives: []ident.Drive{1, 2, 3, 4}})
 			})
-			held.release()
-			small.release()
+			release()
 		}()
 		h.put("key", body)
 		if b := h.blob("key"); b.M != 1 || h.source.View().Profile.M != 2 {

@@ -1,18 +1,19 @@
-//go:build unported
-
 package object
 
 import (
+	"bytes"
 	"context"
+	"errors"
 	"fmt"
-	"slices"
 	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"objstore/erasure"
-	"objstore/shard"
+	"objstore/internal/oerr"
 )
 
 // TestGoodUploadsGetThroughACrowdOfStalledOnes has uploads that send the beginning of a body and then nothing, at a node with
@@ -27,11 +28,7 @@ func TestGoodUploadsGetThroughACrowdOfStalledOnes(t *testing.T) {
 		length int64
 	}{{24, 50 << 20}, {150, 50 << 20}, {500, 50 << 20}, {500, 400 << 10}} {
 		inBubble(t, fmt.Sprintf("%d of %d KiB", tc.n, tc.length>>10), func(t *testing.T) {
-			h := newHarness(t, erasure.Profile{K: 2, M: 2}, 0, func(c *Config) { c.AdmitTimeout = 30 * time.Second })
-			h.pool.Close()
-			h.pool = shard.NewPool(buffers)
-			h.e.d.Pool = h.pool
-			h.e.admit.trial, h.e.admit.put = divide(buffers / 2)
+			h := newHarnessWithPool(t, buffers, twoPlusTwo, 0, func(c *Config) { c.AdmitTimeout = 30 * time.Second })
 			_, end := tricklers(h, tc.n, func(ctx context.Context) *trickle {
 				return &trickle{ctx: ctx, burst: 100 << 10, length: tc.length}
 			})
@@ -51,67 +48,102 @@ func TestGoodUploadsGetThroughACrowdOfStalledOnes(t *testing.T) {
 				wg.Wait()
 				<-time.After(500 * time.Millisecond)
 			}
-			bulk, slow := h.e.admit.put.bulk, h.e.admit.put.slow
-			l, err := bulk.enter(t.Context(), bulk.size-slow.size, patient)
-			if err != nil {
-				t.Fatal("stalled uploads hold more than their share while others wait:", err)
+			if held := h.e.writer.Slabs.Bulk.Used(); held > 0 {
+				t.Errorf("stalled uploads hold %d bytes of buffers", held)
 			}
-			l.release()
-			t.Logf("%d stalled uploads were given up", end())
+			if busy := end(); busy > 0 {
+				t.Errorf("%d stalled uploads were given up", busy)
+			}
 		})
 	}
 }
 
-func TestForfeitedMemoryGoesToTheFirstAndTheLastInTurn(t *testing.T) {
-	for name, tc := range map[string]struct {
-		forfeited bool
-		want      []int
-	}{"forfeited": {true, []int{0, 4, 1, 3, 2}}, "given back": {false, []int{0, 1, 2, 3, 4}}} {
+// stallUsers starts one upload for each of n users, which sends some bytes and then nothing.
+func (h *harness) stallUsers(n, sent int) (end func()) {
+	h.discard("stalled")
+	ctx, cancel := context.WithCancel(h.t.Context())
+	var wg sync.WaitGroup
+	for i := range n {
+		wg.Go(func() { h.stalledPut(large, sent)(WithCaller(ctx, fmt.Sprint(i))) })
+	}
+	synctest.Wait()
+	return func() { cancel(); wg.Wait() }
+}
+
+func TestStalledUploadsOfManyUsersKeepOutNoKindOfWrite(t *testing.T) {
+	body := randomBody(1, 9<<20)
+	for _, sent := range []int{100 << 10, 300 << 10, 2<<20 + 100<<10} {
+		inBubble(t, fmt.Sprint(sent), func(t *testing.T) {
+			h := newHarness(t, twoPlusTwo, 0)
+			h.put("source", body)
+			for key, write := range map[string]func(key string){
+				"http":  func(key string) { h.put(key, body) },
+				"small": func(key string) { h.put(key, body[:small]) },
+				"rdma":  func(key string) { h.putByDMA(key, body, &fakeDMA{t: t}) },
+				"copy":  func(key string) { h.must(h.copy(key, "source")) },
+			} {
+				end, began := h.stallUsers(100, sent), time.Now()
+				if write(key); time.Since(began) > 2*time.Second {
+					t.Errorf("%s took %s", key, time.Since(began))
+				}
+				h.expect(key, body[:h.blob(key).Size])
+				end()
+			}
+		})
+	}
+}
+
+func TestPastTheLimitOfInboxesNewUploadsEndSoonAndAdmittedOnesSucceed(t *testing.T) {
+	body := randomBody(1, 1<<20)
+	for name, c := range map[string]struct {
+		tick time.Duration // of the uploads that take all buffers
+		want error
+	}{"stalled holders": {}, "trickling holders": {time.Second, oerr.E("test", oerr.Busy, nil)}} {
 		inBubble(t, name, func(t *testing.T) {
-			g := newGate(1)
-			l := g.try("", 1)
-			var got []int // by whoever holds the gate
-			var wg sync.WaitGroup
-			for i := range 5 {
-				wg.Go(func() {
-					l, err := g.enter(t.Context(), 1, time.Minute)
-					if err != nil {
-						t.Error(err)
-						return
-					}
-					got = append(got, i)
-					l.forfeited.Store(tc.forfeited)
-					l.release()
-				})
-				synctest.Wait()
+			h := newHarnessWithPool(t, minPool, twoPlusTwo, 0, defaultTimes)
+			admitted := h.upload("admitted", body, &uploader{burst: 40 << 10, step: 64 << 10, pause: 2 * time.Second})
+			synctest.Wait()
+			w := h.e.writer
+			defer occupy(w.Inboxes, w.Inboxes.Capacity())()
+			h.roundTrip("early", body, 0)
+
+			_, end := tricklers(h, 30, func(ctx context.Context) *trickle {
+				return &trickle{ctx: ctx, burst: 100 << 10, tick: c.tick}
+			})
+			defer end()
+			synctest.Wait()
+			began := time.Now()
+			_, err := h.e.Put(t.Context(), h.request("new", body))
+			if took := time.Since(began); oerr.KindOf(err) != oerr.KindOf(c.want) || took == 0 || took > 12*time.Second {
+				t.Errorf("%v after %s, expected %v", err, took, c.want)
 			}
-			l.forfeited.Store(tc.forfeited)
-			l.release()
-			wg.Wait()
-			if !slices.Equal(got, tc.want) || g.used.Load() != 0 || g.waiting.Load() != 0 {
-				t.Errorf("admitted in the order %v, expected %v; %d bytes taken, %d wait", got, tc.want, g.used.Load(), g.waiting.Load())
-			}
+			h.must(<-admitted)
+			h.expect("admitted", body)
 		})
 	}
 }
 
-func TestWhoLeavesTheQueueLetsOthersIn(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		g := newGate(2)
-		defer g.try("", 1).release()
-		var wg sync.WaitGroup
-		wg.Go(func() {
-			if _, err := g.enter(t.Context(), 2, time.Second); err == nil {
-				t.Error("two were admitted where one is free")
+func TestABurstOfQuickUploadsQueuesForOrdinarySlabs(t *testing.T) {
+	body := randomBody(1, 8<<20)
+	for _, p := range []erasure.Profile{{K: 1}, twoPlusTwo, {K: 8, M: 4}} {
+		inBubble(t, p.String(), func(t *testing.T) {
+			h := newHarnessWithPool(t, 2*minPool+8<<20*int64(p.M), p, 0)
+			h.discard("key").delay = 200 * time.Millisecond
+			var puts errgroup.Group
+			for range 40 {
+				puts.Go(func() error {
+					res, err := h.e.Put(t.Context(), &PutRequest{Bucket: testBucket, Key: "key",
+						Body: Body{Reader: bytes.NewReader(body), Length: int64(len(body))}})
+					if err == nil && res.Version.Parts[0].Blob.CellSize != 1<<20 {
+						err = errors.New("an upload got small cells")
+					}
+					return err
+				})
+			}
+			began := time.Now()
+			if h.must(puts.Wait()); time.Since(began) < 2*time.Second {
+				t.Error("the burst was too short to queue")
 			}
 		})
-		synctest.Wait()
-		began := time.Now()
-		l, err := g.enter(t.Context(), 1, time.Minute)
-		if err != nil || time.Since(began) != time.Second {
-			t.Fatalf("%v after %s, expected to be admitted when the one in front had waited for a second", err, time.Since(began))
-		}
-		l.release()
-		wg.Wait()
-	})
+	}
 }

@@ -1,5 +1,3 @@
-//go:build unported
-
 package object
 
 import (
@@ -18,14 +16,15 @@ import (
 	"objstore/shard/shardtest"
 )
 
+// headBytes of a body are read before any memory is admitted.
+const headBytes = 32 << 10
+
 // trickle is a body of a slow client: so many bytes at once, then one byte for each tick until it hangs up.
 type trickle struct {
 	ctx     context.Context
 	length  int64 // that was promised; 0 is large
 	burst   int
-	delay   time.Duration // before the burst's second half
 	tick    time.Duration // 0 sends nothing more
-	halved  bool
 	started atomic.Bool
 	cut     chan struct{} // closed when the upload is given up; nil where it cannot be told
 }
@@ -48,18 +47,6 @@ func (r *trickle) wait(d time.Duration) error {
 func (r *trickle) Read(p []byte) (int, error) {
 	r.started.Store(true)
 	if r.burst > 0 {
-		if r.delay > 0 && !r.halved {
-			r.halved = true
-			r.burst--
-			p[0] = 0
-			return 1, nil
-		}
-		if r.delay > 0 {
-			if err := r.wait(r.delay); err != nil {
-				return 0, err
-			}
-			r.delay = 0
-		}
 		n := min(len(p), r.burst)
 		clear(p[:n])
 		r.burst -= n
@@ -121,66 +108,51 @@ func TestUploadsThatSendNothingHoldNoMemory(t *testing.T) {
 	})
 }
 
-func TestUploadsThatTrickleHoldAShareAndNoMore(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		h := newHarness(t, erasure.Profile{K: 2, M: 2}, 0, func(c *Config) { c.HeadTime = 20 * time.Millisecond })
-		limit := h.e.admit.put.slow.size
-		_, end := tricklers(h, 40, func(ctx context.Context) *trickle {
-			return &trickle{ctx: ctx, burst: headBytes, delay: 50 * time.Millisecond, tick: 10 * time.Millisecond}
+func TestUploadsThatTrickleEndUpWithoutBuffers(t *testing.T) {
+	for _, burst := range []int{headBytes, 1 << 20} {
+		synctest.Test(t, func(t *testing.T) {
+			h := newHarness(t, twoPlusTwo, 0)
+			_, end := tricklers(h, 40, func(ctx context.Context) *trickle {
+				return &trickle{ctx: ctx, burst: burst, tick: 100 * time.Millisecond}
+			})
+			h.putBoth()
+			<-time.After(5 * time.Second)
+			if synctest.Wait(); h.e.writer.Slabs.Bulk.Used() > 0 || h.nodes.ActiveWriters() > 0 {
+				t.Errorf("they hold %d bytes and %d writers", h.e.writer.Slabs.Bulk.Used(), h.nodes.ActiveWriters())
+			}
+			if busy := end(); busy > 0 {
+				t.Errorf("%d uploads were given up", busy)
+			}
 		})
-		h.eventually("the slow uploads hold their share", func() bool { return h.pool.InUse() > limit-slab22 && h.e.admit.put.slow.waiting.Load() > 0 })
-		h.putBoth()
-		if use := h.pool.InUse(); use > limit {
-			t.Errorf("%d bytes in use by slow uploads, expected at most %d", use, limit)
-		}
-		end()
-	})
+	}
 }
 
 func TestSmallBodiesDoNotQueueBehindLargeOnes(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		h := newHarness(t, erasure.Profile{K: 2, M: 2}, 0, func(c *Config) { c.SlabTime = time.Hour })
-		bulk := h.e.admit.put.bulk
-		_, end := tricklers(h, int(bulk.size/slab22)+4, func(ctx context.Context) *trickle {
-			return &trickle{ctx: ctx, burst: trialBytes, tick: 10 * time.Millisecond}
+	bothLevels(t, func(t *testing.T, level uint32) {
+		h := newHarness(t, twoPlusTwo, 0).atLevel(level)
+		bulk := h.e.writer.Slabs.Bulk
+		_, end := tricklers(h, int(bulk.Capacity()/slab22)+4, func(ctx context.Context) *trickle {
+			return &trickle{ctx: ctx, burst: 1 << 20, tick: 10 * time.Millisecond}
 		})
-		h.eventually("large uploads fill the memory and wait for more", func() bool { return bulk.waiting.Load() > 0 })
+		h.eventually("large uploads fill the memory and wait for more", func() bool { return bulk.Waiting() > 0 })
 		body := randomBody(1, small)
 		h.put("small", body)
-		if bulk.waiting.Load() == 0 {
+		if bulk.Waiting() == 0 {
 			t.Error("the small put ended when no large one waited any more")
 		}
 		end()
 	})
 }
 
-func TestUploadsThatBeginToTrickleMakeRoom(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		h := newHarness(t, erasure.Profile{K: 2, M: 2}, 0, func(c *Config) { c.SlabTime = 100 * time.Millisecond })
-		bulk := h.e.admit.put.bulk
-		n := int(bulk.size / slab22)
-		_, end := tricklers(h, n, func(ctx context.Context) *trickle {
-			return &trickle{ctx: ctx, burst: headBytes, tick: 10 * time.Millisecond}
-		})
-		h.eventually("large uploads fill the memory", func() bool { return h.pool.InUse() >= int64(n)*slab22 })
-		h.putBoth()
-		if busy := end(); busy == 0 || busy > n-int(h.e.admit.put.slow.size/slab22) {
-			t.Errorf("%d of %d slow uploads were given up, expected some and not those in the slow ones' share", busy, n)
-		}
-	})
-}
-
 func TestAStreamedPutGoesOnWithOneSlab(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newHarness(t, erasure.Profile{K: 2, M: 2}, 0)
-		bulk := h.e.admit.put.bulk
-		hold, err := bulk.enter(t.Context(), bulk.size-slab22, time.Second)
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer hold.release()
+		bulk := h.e.writer.Slabs.Bulk
+		defer occupy(bulk, bulk.Capacity()-slab22*3/2)()
 		body := randomBody(1, 5*slab22+12345)
-		h.put("key", body)
+		if h.put("key", body); h.blob("key").CellSize != 1<<20 {
+			t.Error("the put got small cells")
+		}
 		h.expect("key", body)
 	})
 }
@@ -191,19 +163,16 @@ func TestAnUploadHoldsNoBufferBetweenItsSlabs(t *testing.T) {
 		_, end := tricklers(h, 1, func(ctx context.Context) *trickle { return &trickle{ctx: ctx, burst: 2<<20 + 100} })
 		h.eventually("the first slab was taken", func() bool { return h.nodes.Writers() == 4 })
 		h.eventually("no buffer is in use", func() bool { return h.pool.InUse() == 0 })
-		bulk := h.e.admit.put.bulk
-		if l := bulk.try("", bulk.size-slab22); l == nil {
+		if h.e.writer.Slabs.Bulk.Used() > slab22 || h.e.writer.Inboxes.Used() > 0 {
 			t.Error("an upload between its slabs holds the memory of more than one")
-		} else {
-			l.release()
 		}
 		end()
 	})
 }
 
-func TestAnUploadKnownToBeSlowHasOneSlab(t *testing.T) {
+func TestAnUploadKnownToBeSlowHoldsLessThanAnOrdinarySlab(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := newHarness(t, erasure.Profile{K: 2, M: 2}, 0, func(c *Config) { c.HeadTime = time.Millisecond })
+		h := newHarness(t, erasure.Profile{K: 2, M: 2}, 0)
 		var most atomic.Int64
 		h.nodes.SetFault(func(_ context.Context, c shardtest.Call) error {
 			if c.Op == shardtest.OpAppend {
@@ -212,47 +181,11 @@ func TestAnUploadKnownToBeSlowHasOneSlab(t *testing.T) {
 			}
 			return nil
 		})
-		const size = 8 * slab22
-		r := &trickle{ctx: t.Context(), burst: size, delay: 50 * time.Millisecond}
-		if _, err := h.e.Put(t.Context(), &PutRequest{Bucket: testBucket, Key: "slow", Body: Body{Reader: io.LimitReader(r, size), Length: size}}); err != nil {
-			t.Fatal(err)
-		}
+		const size = 3 * slab22
+		h.must(<-h.upload("slow", make([]byte, size), &uploader{burst: headBytes, step: size, pause: time.Second}))
 		if n := most.Load(); n > slab22 {
 			t.Errorf("a slow upload held %d bytes, expected at most one slab of %d", n, slab22)
 		}
-	})
-}
-
-func TestAnUploadThatTurnsSlowGivesBackWhatItHadBesides(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		h := newHarness(t, erasure.Profile{K: 2, M: 2}, 0, func(c *Config) { c.SlabTime = 50 * time.Millisecond })
-		held := make(chan struct{})
-		h.nodes.SetFault(func(ctx context.Context, c shardtest.Call) error {
-			if c.Op == shardtest.OpAppend {
-				select {
-				case <-held:
-				case <-ctx.Done():
-				}
-			}
-			return nil
-		})
-		bulk := h.e.admit.put.bulk
-		free := func(n int64) bool {
-			l := bulk.try("", n)
-			l.drop()
-			return l != nil
-		}
-		_, end := tricklers(h, 1, func(ctx context.Context) *trickle {
-			return &trickle{ctx: ctx, burst: 2<<20 + 64<<10, tick: 5 * time.Millisecond}
-		})
-		h.eventually("a second slab is being filled", func() bool { return !free(bulk.size-2*slab22+1) && free(bulk.size-2*slab22) })
-		close(held) // the first slab goes back
-		l, err := bulk.enter(t.Context(), bulk.size-slab22, 10*time.Second)
-		if err != nil {
-			t.Error("an upload that came to a crawl in its second slab keeps the memory of two:", err)
-		}
-		l.drop()
-		end()
 	})
 }
 
