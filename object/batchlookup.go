@@ -7,6 +7,8 @@ import (
 	"math"
 	"slices"
 	"strings"
+	"sync"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 
@@ -19,7 +21,7 @@ import (
 )
 
 const (
-	minLookupMemory = 56 << 20  // bytes, for all batches
+	minLookupMemory = 64 << 20  // bytes, for all batches; one user's leave room for the largest
 	maxBatchMemory  = 24 << 20  // bytes, for one
 	usualFootprint  = 2 << 10   // bytes admitted for each lookup, apart from an inline body
 	entryFootprint  = 1 << 10   // bytes for each entry's request and result, here and in the caller
@@ -41,9 +43,11 @@ type batchLookup struct {
 	found   []metadata.LookupResult // of the first lookups
 	leases  []*readlease.Lease      // one for each lookup, if withBody
 	locked  map[int]*lockedVersion  // the encrypted ones among found
-	memory  fair.Lease              // of Engine.lookups, or of Engine.waiting once parked
-	parked  bool
-	used    int64 // bytes of memory
+	used    int64                   // bytes of memory
+
+	mu      sync.Mutex  // guards the rest after parkLater
+	memory  fair.Lease  // of Engine.lookups, or of Engine.waiting once parked
+	parking *time.Timer // nil before parkLater
 }
 
 // lookUpBatch finds the entries. All entries of one key and version ID get the same version.
@@ -225,21 +229,31 @@ func (b *batchLookup) keep(page []metadata.LookupResult) error {
 	return nil
 }
 
-// park leaves the memory for lookups to batches that can work. A batch whose client has stalled
-// cannot look its entries up again, because they may have changed.
-func (b *batchLookup) park(ctx context.Context) {
-	if b.parked {
-		return
-	}
-	if lease, ok := b.e.waiting.TryAcquire(fair.Of(ctx), b.used); ok {
-		b.memory.Release()
-		b.memory, b.parked = lease, true
-	}
+// parkLater moves a batch that is still open after WindowTime to the memory for waiting, as soon as
+// there is room. It is waiting for its client, which must not keep other batches from starting. It
+// cannot look its entries up again instead, because they may have changed.
+func (b *batchLookup) parkLater(caller string) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.parking = time.AfterFunc(b.e.cfg.WindowTime, func() {
+		b.mu.Lock()
+		defer b.mu.Unlock()
+		if lease, ok := b.e.waiting.TryAcquire(caller, b.memory.Size()); ok { // nothing after close
+			b.memory.Release()
+			b.memory = lease
+		} else {
+			b.parking.Reset(b.e.cfg.WindowTime)
+		}
+	})
 }
 
 func (b *batchLookup) close() {
 	for _, l := range b.leases {
 		l.Release()
 	}
-	b.memory.Release()
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.memory.Release(); b.parking != nil {
+		b.parking.Stop()
+	}
 }

@@ -1,5 +1,3 @@
-//go:build unported
-
 package object
 
 import (
@@ -16,8 +14,12 @@ import (
 	"time"
 
 	"objstore/erasure"
+	"objstore/internal/blob"
+	"objstore/shard"
 	"objstore/shard/shardtest"
 )
+
+const cacheExpiry = 90 * time.Second // after which nothing unused is left
 
 func cacheOf(size int64) func(*Config) { return func(c *Config) { c.CacheBytes = size } }
 
@@ -63,7 +65,7 @@ func TestReadersOfOneObjectShareItsFetches(t *testing.T) {
 		{"at once, without room to keep anything", 1, 1, 4 << 20, 0},
 		{"one after another", 32 << 20, 2, 4 << 20, time.Second},
 		{"a small object", 32 << 20, 2, 128 << 10, time.Second},
-		{"too far apart", 32 << 20, 32, 128 << 10, 3 * cacheTick},
+		{"too far apart", 32 << 20, 32, 128 << 10, cacheExpiry},
 		{"turned off", 0, 32, 128 << 10, 0},
 	} {
 		inBubble(t, c.name, func(t *testing.T) {
@@ -81,7 +83,7 @@ func TestReadersOfOneObjectShareItsFetches(t *testing.T) {
 			if hits := h.e.CacheStats().HitBytes; asked.Load() != c.want*size || hits != (32-c.want)*size {
 				t.Errorf("%d bytes fetched and %d shared, want %d fetches of %d", asked.Load(), hits, c.want, size)
 			}
-			<-time.After(3 * cacheTick)
+			<-time.After(cacheExpiry)
 			if used := h.pool.InUse(); used != 0 {
 				t.Errorf("an idle gateway holds %d bytes", used)
 			}
@@ -93,7 +95,7 @@ func TestTheCacheKeepsOnlyHotWindowsAndYieldsItsMemory(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const size, limit = 1 << 20, 3 << 20
 		h := newHarness(t, erasure.Profile{K: 2, M: 2}, 0, cacheOf(limit))
-		body, gate := randomBody(1, size), h.e.admit.read
+		body, mem := randomBody(1, size), h.e.reader.Windows
 		for i := range 5 {
 			h.put(fmt.Sprint(i), body)
 		}
@@ -102,33 +104,84 @@ func TestTheCacheKeepsOnlyHotWindowsAndYieldsItsMemory(t *testing.T) {
 			for i := range 5 {
 				h.verify(fmt.Sprint(i), 0, body)
 			}
-			if got := h.e.CacheStats().IdleBytes; got != want || gate.small.used.Load() != 0 || gate.bulk.busy() != 0 {
-				t.Fatalf("%d bytes are cached, want %d; %d small and %d others are held", got, want, gate.small.used.Load(), gate.bulk.busy())
+			if got := h.e.CacheStats().IdleBytes; got != want || h.admitted() != 0 {
+				t.Fatalf("%d bytes are cached, want %d; %d are admitted", got, want, h.admitted())
 			}
 		}
 		scan(0)
 		scan(limit)
-		all := gate.bulk.try("", gate.bulk.size)
-		if all == nil {
-			t.Fatal("the cache made the gate refuse a read")
-		}
-		all.release()
-		scan(limit)
 
-		// The waiter needs the idle windows, and then the one that is being written.
-		var waiter sync.WaitGroup
-		err := h.open("4").WriteRange(t.Context(), writerFunc(func(p []byte) (int, error) {
-			waiter.Go(func() {
-				l, err := gate.bulk.enter(t.Context(), gate.bulk.size, time.Second)
-				if l.drop(); err != nil {
-					t.Errorf("the cache kept a read waiting: %v", err)
+		// Other users take all memory. The cache shrinks only when it has to, and delays nobody.
+		var taken []*blob.Buffer
+		for {
+			b := mem.TryGet(WithCaller(t.Context(), fmt.Sprint(len(taken))), size/2)
+			if b == nil {
+				break
+			}
+			taken = append(taken, b)
+			if got, want := h.e.CacheStats().IdleBytes, min(limit, mem.Free()/size*size); got != want {
+				t.Fatalf("%d bytes are cached while %d are free, want %d", got, mem.Free(), want)
+			}
+		}
+		if h.e.CacheStats().IdleBytes == limit || h.pool.InUse() > mem.Bulk.Capacity()+mem.Small.Capacity() {
+			t.Errorf("the cache has kept its memory, and %d bytes are in use", h.pool.InUse())
+		}
+		for _, b := range taken {
+			b.Release()
+		}
+		scan(limit)
+	})
+}
+
+func TestACachedWindowCountsOnlyTowardsItsReader(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newHarness(t, twoPlusTwo, 0, cacheOf(8<<20))
+		h.put("key", randomBody(1, 2<<20))
+		for _, user := range []string{"cold", "warm", "cached"} {
+			client := writerFunc(func(p []byte) (int, error) {
+				synctest.Wait()
+				if who, held := h.e.reader.Windows.Bulk.Busiest(); who != user || held != h.admitted() {
+					t.Errorf("while %s reads, %q holds %d of %d bytes", user, who, held, h.admitted())
 				}
+				return len(p), nil
 			})
-			synctest.Wait()
-			return len(p), nil
-		}), 0, 1)
-		if waiter.Wait(); err != nil {
-			t.Error(err)
+			err := h.open("key").WriteRange(WithCaller(t.Context(), user), client, 0, 2<<20)
+			if synctest.Wait(); err != nil || h.admitted() != 0 {
+				t.Errorf("after %s has read, %d bytes are admitted: %v", user, h.admitted(), err)
+			}
+		}
+		if h.e.CacheStats().HitBytes == 0 {
+			t.Error("no read used the cache")
+		}
+	})
+}
+
+// brokenAdapter fails a transfer that it cannot stop, and so keeps its buffer.
+type brokenAdapter struct {
+	fakeDMA
+	kept *shard.Buf
+}
+
+func (a *brokenAdapter) WriteFrom(buf *shard.Buf, _ [][]byte) error {
+	buf.Retain()
+	a.kept = buf
+	return errHungUp
+}
+
+func TestAWindowThatAnAdapterKeepsStaysAdmitted(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h, body := newHarness(t, twoPlusTwo, 0, cacheOf(8<<20)), randomBody(1, 2<<20)
+		h.put("key", body)
+		h.expect("key", body) // the next read makes the window hot
+		a := &brokenAdapter{}
+		if err := h.open("key").WriteRange(t.Context(), a, 0, 2<<20); !errors.Is(err, errHungUp) {
+			t.Fatal(err)
+		}
+		if synctest.Wait(); h.admitted() != 2<<20 {
+			t.Errorf("the adapter has %d bytes, of which %d are admitted", h.pool.InUse(), h.admitted())
+		}
+		if a.kept.Release(); h.admitted() != 0 {
+			t.Errorf("%d bytes stay admitted", h.admitted())
 		}
 	})
 }
@@ -156,16 +209,14 @@ func TestReadersOutliveTheOneWhoseFetchTheyJoined(t *testing.T) {
 func TestStalledReadersOfCachedWindowsLeaveMemoryToOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newHarness(t, erasure.Profile{K: 2, M: 2}, 0, cacheOf(32<<20))
-		body, gate := randomBody(1, 300<<10), h.e.admit.read
+		body := randomBody(1, 300<<10)
 		h.put("key", body)
-		_, end := slowClients(h, 8, 0, "key", int64(len(body)))
+		end := h.slowClients(8, 1, 0, "key", body)
 		<-time.After(h.e.cfg.WindowTime)
-		if small, slow := gate.small.used.Load(), gate.slow.used.Load(); small != 0 || slow != poolClass(len(body)) {
-			t.Errorf("eight stalled readers of one window count as %d small and %d slow bytes", small, slow)
+		if idle := h.e.CacheStats().IdleBytes; h.admitted() != 0 || idle != h.pool.InUse() {
+			t.Errorf("stalled readers hold %d bytes, and %d are cached", h.admitted(), idle)
 		}
-		if end(); gate.slow.used.Load() != 0 {
-			t.Error("the cache occupies the share of slow clients")
-		}
+		end()
 	})
 }
 
@@ -173,9 +224,7 @@ func TestStalledReadersOfCachedWindowsLeaveMemoryToOthers(t *testing.T) {
 func TestRandomReadersGetTheirBytesThroughTheCache(t *testing.T) {
 	for seed, p := range []erasure.Profile{{K: 1, M: 2}, {K: 3, M: 2}, {K: 8, M: 4}} {
 		inBubble(t, p.String(), func(t *testing.T) {
-			h := newHarness(t, p, 0, func(c *Config) { c.AdmitTimeout = time.Hour })
-			h.e.admit.read = newSplitGate(16 << 20)
-			h.e.cache = newWindowCache(6<<20, h.e.admit.read)
+			h := newHarnessWithPool(t, 52<<20, p, 0, cacheOf(6<<20), func(c *Config) { c.AdmitTimeout = time.Hour })
 			body := randomBody(1, 7<<20)
 			h.putParts("key", body, 2<<20+4099)
 			h.delayReads(time.Millisecond)

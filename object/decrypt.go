@@ -3,7 +3,6 @@ package object
 import (
 	"context"
 	"fmt"
-	"iter"
 	"slices"
 
 	"objstore/internal/blob"
@@ -11,8 +10,8 @@ import (
 	"objstore/internal/sse"
 )
 
-// plainBuffer is the most plaintext that goes to the client together, in bytes. Less costs more wake-ups,
-// and more does not stay in a core's cache.
+// plainBuffer is the most plaintext that goes to the client together, in bytes. Less costs more
+// wake-ups, and more does not stay in a core's cache.
 const plainBuffer = 1 << 20
 
 // decrypter turns the stored bytes that a download fetches into the plaintext of its ranges.
@@ -38,11 +37,13 @@ type decrypter struct {
 func (x bodyRange) inEncryptedBlobs() bool { return x.key != nil && !x.v.Inline }
 
 // decrypt prepares a download to deliver plaintext ranges, and returns the stored ranges to fetch.
+// Those may be the same slice.
 func decrypt(download *read.Download, ranges []bodyRange) []bodyRange {
-	stored := slices.Clone(ranges)
-	if download.Filter = nil; slices.ContainsFunc(ranges, bodyRange.inEncryptedBlobs) {
-		download.Filter = (&decrypter{download: download, ranges: slices.Clone(ranges)}).send
+	if download.Filter = nil; !slices.ContainsFunc(ranges, bodyRange.inEncryptedBlobs) {
+		return ranges
 	}
+	download.Filter = (&decrypter{download: download, ranges: slices.Clone(ranges)}).send
+	stored := slices.Clone(ranges)
 	for i, x := range ranges {
 		if x.inEncryptedBlobs() {
 			stored[i].off, stored[i].n = x.stored()
@@ -69,7 +70,7 @@ func (x bodyRange) stored() (off, n int64) {
 }
 
 // send decrypts and sends the next n stored bytes.
-func (d *decrypter) send(ctx context.Context, pieces iter.Seq[[]byte], n int64) (err error) {
+func (d *decrypter) send(ctx context.Context, pieces [][]byte, n int64) (err error) {
 	if d.buf = d.download.Borrow(ctx, int(min(max(n, sse.StoredSegment), plainBuffer))); d.buf != nil {
 		defer d.buf.Release()
 		d.out = d.buf.B[:0:d.buf.Size]
@@ -77,7 +78,7 @@ func (d *decrypter) send(ctx context.Context, pieces iter.Seq[[]byte], n int64) 
 		d.spare = slices.Grow(d.spare, sse.StoredSegment)
 		d.out = d.spare
 	}
-	for p := range pieces {
+	for _, p := range pieces {
 		for len(p) > 0 {
 			if p, err = d.consume(p); err != nil {
 				return err
@@ -156,5 +157,5 @@ func (d *decrypter) flush() error {
 	if d.out = d.out[:0]; len(out) == 0 {
 		return nil
 	}
-	return d.download.Send(d.buf, slices.Values([][]byte{out}))
+	return d.download.Send(d.buf, [][]byte{out})
 }

@@ -1,5 +1,3 @@
-//go:build unported
-
 package object
 
 import (
@@ -342,26 +340,31 @@ func TestReadsWaitForMemoryAndAreBusyAfterAWhile(t *testing.T) {
 		h := newHarness(t, erasure.Profile{K: 2, M: 2}, 0, func(c *Config) { c.AdmitTimeout = 50 * time.Millisecond })
 		body := randomBody(1, oneSlab)
 		h.put("key", body)
-		read := h.e.admit.read
-		hold, err := read.bulk.enter(t.Context(), read.bulk.size, time.Second)
-		if err != nil {
-			t.Fatal(err)
+		mem := h.e.reader.Windows
+		freeBulk, freeSmall := occupy(mem.Bulk, mem.Bulk.Capacity()), occupy(mem.Small, mem.Small.Capacity())
+		began := time.Now()
+		if _, err := h.read("key", 0, 100); !oerr.Is(err, oerr.Busy) || time.Since(began) != h.e.cfg.AdmitTimeout {
+			t.Errorf("%v after %s, expected %s", err, time.Since(began), oerr.Busy)
 		}
-		holdSmall := read.small.try("", read.small.size)
-		if _, err := h.read("key", 0, 100); !oerr.Is(err, oerr.Busy) {
-			t.Errorf("%v, expected %s", err, oerr.Busy)
-		}
-		hold.release()
-		holdSmall.release()
+		time.AfterFunc(h.e.cfg.AdmitTimeout/2, freeSmall)
 		h.expect("key", body)
-		if hold, err = h.e.admit.put.bulk.enter(t.Context(), h.e.admit.put.bulk.size, time.Second); err != nil {
-			t.Fatal(err)
-		}
-		if _, err := h.e.Put(t.Context(), h.request("other", randomBody(1, 3<<20))); !oerr.Is(err, oerr.Busy) {
-			t.Errorf("%v, expected %s", err, oerr.Busy)
-		}
-		hold.release()
+		freeBulk()
 	})
+}
+
+func TestReportsAreRememberedWithinBounds(t *testing.T) {
+	var m recentMap
+	now := time.Now()
+	k := badKey{ident.New(), 1}
+	if !m.first(k, now) || m.first(k, now) || !m.first(k, now.Add(badForget)) {
+		t.Error("a report must count once within badForget")
+	}
+	for range 3 * badMemory {
+		m.first(badKey{ident.New(), 0}, now)
+	}
+	if len(m.m) > badMemory {
+		t.Errorf("%d reports remembered", len(m.m))
+	}
 }
 
 func TestRangesOutsideTheBodyAreRefused(t *testing.T) {

@@ -1,21 +1,24 @@
-//go:build unported
-
 package object
 
 import (
+	"context"
 	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"objstore/erasure"
+	"objstore/internal/blob"
 	"objstore/internal/ident"
 	"objstore/shard/shardtest"
 )
 
+const hedgeBurst = 6 // as in blob/read
+
 // hedging returns an 8+4 gateway with a node's default delays, which has seen only quick reads.
+// It has the memory for 200 reads at once.
 func hedging(t *testing.T) (*harness, []byte) {
-	h := newHarness(t, erasure.Profile{K: 8, M: 4}, 0, func(c *Config) {
+	h := newHarnessWithPool(t, 256<<20, erasure.Profile{K: 8, M: 4}, 0, func(c *Config) {
 		c.HedgeMin, c.HedgeCold, c.HedgeMax, c.ReadTimeout = 50*time.Millisecond, 0, 0, 0
 	})
 	body := randomBody(1, 112<<10)
@@ -23,6 +26,22 @@ func hedging(t *testing.T) (*harness, []byte) {
 	h.delayReads(time.Millisecond)
 	slowestOf(h, body, 24)
 	return h, body
+}
+
+// spendHedges empties the budget on shards 1 to 6. It refills by half a hedge each second.
+func (h *harness) spendHedges(body []byte) {
+	h.e.drives.Self = 99 // holds no parity, so data shards are read
+	h.nodes.SetFault(func(ctx context.Context, c shardtest.Call) error {
+		if c.Ref.Index < 1 || c.Ref.Index > hedgeBurst {
+			return nil
+		}
+		return shardtest.Delay(h.e.cfg.HedgeMin+time.Millisecond, shardtest.OpRead)(ctx, c)
+	})
+	h.expect("key", body)
+	if n := h.events.count(EventHedged); n < hedgeBurst {
+		h.t.Fatalf("only %d hedges were spent", n)
+	}
+	h.delayReads(time.Millisecond)
 }
 
 // slowestOf reads with so many clients at once, and returns the simulated time that took.
@@ -58,7 +77,7 @@ func TestOneSlowDriveIsHedgedBeyondTheBudget(t *testing.T) {
 				if took := slowestOf(h, body, clients); took > 3*h.e.cfg.HedgeMin {
 					t.Fatalf("a GET waited %s for the slow drive", took)
 				}
-				<-time.After(suspectFor)
+				<-time.After(2 * time.Second) // the drive is no longer avoided
 			}
 		})
 	}
@@ -68,14 +87,14 @@ func TestAnEmptyBudgetNeitherFailsAReadNorHidesASlowDrive(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h, body := hedging(t)
 		drive := h.mem(h.blob("key"), 0)
-		h.e.hedges.mu.spent, h.e.hedges.mu.at = 1e6, time.Now()
+		h.spendHedges(body)
 		drive.SetFault(shardtest.Delay(200*time.Millisecond, shardtest.OpRead))
-		slowestOf(h, body, 24)
+		slowestOf(h, body, 8)
 		drive.SetFault(shardtest.Hang(shardtest.OpRead))
 		if took := slowestOf(h, body, 1); took < h.e.cfg.HedgeMax || took >= 2*h.e.cfg.HedgeMax {
 			t.Errorf("without tokens, a hung drive was hedged after %s", took)
 		}
-		h.e.hedges.mu.spent = 0
+		<-time.After(time.Minute)
 		if took := slowestOf(h, body, 1); took >= 2*h.e.cfg.HedgeMin {
 			t.Errorf("with tokens, it was hedged after %s", took)
 		}
@@ -85,15 +104,15 @@ func TestAnEmptyBudgetNeitherFailsAReadNorHidesASlowDrive(t *testing.T) {
 func TestTwoHungDrivesFailNoReadUnderOverload(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h, body := hedging(t)
+		h.spendHedges(body)
 		for drive := range ident.Drive(12) {
 			for range 64 {
-				h.e.drives.get(drive+1).took(latencyRead, 700*time.Millisecond)
+				h.e.drives.Health(drive+1).Took(blob.ClassRead, 700*time.Millisecond)
 			}
 		}
-		h.e.hedges.mu.spent, h.e.hedges.mu.at = 1e6, time.Now()
 		for _, shard := range []int{0, 8} {
 			h.mem(h.blob("key"), shard).SetFault(shardtest.Hang(shardtest.OpRead))
 		}
-		h.expect("key", body)
+		slowestOf(h, body, 10) // more than there will be tokens for
 	})
 }

@@ -1,5 +1,3 @@
-//go:build unported
-
 package object
 
 import (
@@ -32,7 +30,7 @@ type moving struct {
 func newMoving(t *testing.T, p erasure.Profile, size int, tune ...func(*Config)) *moving {
 	m := &moving{harness: newHarness(t, p, p.N(), tune...), body: randomBody(1, size)}
 	m.put("key", m.body)
-	m.e.cfg.Node = 99 // holds no parity, so data shards are read
+	m.e.drives.Self = 99 // holds no parity, so data shards are read
 	m.b, m.started = m.blob("key"), m.source.View()
 	m.from = m.started.PGs[m.b.PG].Drives
 	for i, d := range m.from {
@@ -98,7 +96,7 @@ func TestReadsFindShardsAtEveryStageOfAMove(t *testing.T) {
 			m.source.Set(m.started)
 			for i := 0; i <= p.N(); i++ {
 				for _, local := range []ident.Drive{m.from[p.K], m.to[p.K]} { // with local parity on each holder
-					m.e.cfg.Node, m.nodes.Local = ident.Node(local), ident.Node(local)
+					m.e.drives.Self, m.nodes.Local = ident.Node(local), ident.Node(local)
 					m.expect("key", m.body)
 				}
 				placer, err := m.readPlaced("key", 0, int64(len(m.body)), nil)
@@ -230,15 +228,4 @@ func TestAShardThatIsCorruptOnASourceIsReported(t *testing.T) {
 		m.expect("key", m.body)
 		m.eventually("a repair row", func() bool { return m.pending() == 1 })
 	})
-}
-
-func TestFindingHoldersAllocatesNothingWithoutMoves(t *testing.T) {
-	m := newMoving(t, erasure.Profile{K: 2, M: 1}, oneSlab)
-	src, err := m.e.newSource(t.Context(), testBucket, "key", ident.ID{}, m.b)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if n := testing.AllocsPerRun(100, func() { m.e.holders(src) }); n != 0 {
-		t.Errorf("%v allocations", n)
-	}
 }

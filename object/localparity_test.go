@@ -1,5 +1,3 @@
-//go:build unported
-
 package object
 
 import (
@@ -88,11 +86,11 @@ func TestLocalParityIsNotUsedWhereItCostsMore(t *testing.T) {
 	}{
 		{"range in one cell", 0, cell, func(*harness) {}, map[string]int{"tcp get": cell}},
 		{"range across two cells", cell / 2, cell, func(*harness) {}, map[string]int{"tcp get": cell}},
-		{"RDMA", 0, 2 * cell, func(h *harness) { h.e.d.Dialer = rdmaDialer{h.nodes} }, map[string]int{"rdma get": 2 * cell}},
+		{"RDMA", 0, 2 * cell, func(h *harness) { h.dial(rdmaDialer{h.nodes}) }, map[string]int{"rdma get": 2 * cell}},
 		{"suspect drive", 0, 2 * cell, func(h *harness) { h.dead.Store(ident.Node(1), true) }, map[string]int{"tcp get": 2 * cell}},
 		{"scarce memory", 0, 2 * cell, func(h *harness) {
-			bulk := h.e.admit.read.bulk
-			h.t.Cleanup(bulk.try("", bulk.size-bulk.size/scarce).release)
+			bulk := h.e.reader.Windows.Bulk
+			h.t.Cleanup(occupy(bulk, bulk.Capacity()/4*3))
 		}, map[string]int{"tcp get": 2 * cell}},
 	} {
 		inBubble(t, c.name, func(t *testing.T) {
@@ -156,7 +154,7 @@ func TestAHedgeForLocalParityNeedsNoRebuildMemory(t *testing.T) {
 		h := newHarness(t, erasure.Profile{K: 2, M: 2}, 0, impatient)
 		body := randomBody(1, oneSlab)
 		key, _ := putWithLocalParity(h, body)
-		defer h.e.admit.rebuild.try("", h.e.admit.rebuild.size).release()
+		defer occupy(h.e.reader.Decoding.Bulk, h.e.reader.Decoding.Bulk.Capacity())()
 		h.nodes.Node(1).SetFault(shardtest.Hang(shardtest.OpRead))
 		h.expect(key, body)
 	})

@@ -5,6 +5,7 @@ import (
 	"io"
 	"sync"
 
+	"objstore/internal/fair"
 	"objstore/internal/oerr"
 	"objstore/internal/sse"
 	"objstore/metadata"
@@ -37,8 +38,8 @@ type Batch struct {
 	// like Object.WriteRange, but it never uses direct placement.
 	WriteRanges func(ctx context.Context, w io.Writer, ranges []BatchRange) error
 	Close       func()
-	// Unlock is Object.Unlock for all encrypted entries, without checksums. It changes the Results of those that fail. Entries
-	// that need no customer key ignore it.
+	// Unlock is Object.Unlock for all encrypted entries, without checksums. It changes the Results
+	// of those that fail. Entries that need no customer key ignore it.
 	Unlock func(ctx context.Context, customerKey *sse.Key)
 }
 
@@ -58,6 +59,7 @@ func (e *Engine) OpenBatch(ctx context.Context, bucket string, entries []BatchEn
 		return nil, oerr.Wrap(op, err)
 	}
 	b.lockAll()
+	b.parkLater(fair.Of(ctx))
 	batch := &Batch{Results: make([]BatchResult, len(entries)), WriteRanges: b.writeRanges, Close: sync.OnceFunc(b.close)}
 	b.report(batch.Results)
 	batch.Unlock = func(ctx context.Context, customerKey *sse.Key) {
@@ -97,5 +99,5 @@ func (b *batchLookup) writeRanges(ctx context.Context, w io.Writer, ranges []Bat
 			joined = append(joined, x)
 		}
 	}
-	return sender{e: b.e, bucket: b.bucket, batch: b}.send(ctx, w, joined...)
+	return sender{e: b.e, bucket: b.bucket, batch: true}.send(ctx, w, joined...)
 }

@@ -1,5 +1,3 @@
-//go:build unported
-
 package object
 
 import (
@@ -14,18 +12,12 @@ import (
 	"testing"
 	"time"
 
-	"objstore/cluster"
 	"objstore/erasure"
 	"objstore/internal/format"
 	"objstore/internal/oerr"
 	"objstore/internal/readlease"
 	"objstore/metadata"
 )
-
-func (h *harness) atLevel(level uint32) *harness {
-	h.source.Edit(func(v *cluster.View) { v.Format = level })
-	return h
-}
 
 // openBatch also returns the clipped range of each entry that was found.
 func (h *harness) openBatch(entries []BatchEntry) (b *Batch, ranges []BatchRange) {
@@ -119,7 +111,7 @@ func TestABatchLooksUpEachKeyOnceAndNeverTakesUnknownForAbsent(t *testing.T) {
 				t.Errorf("without a leader for the second page: %v", err)
 			}
 			leased := h.e.leases.InUse(t.Context(), []readlease.Blob{{KeyHash: readlease.HashKey("99")}})[0]
-			if used := h.e.admit.lookup.used.Load(); used != 0 || len(h.e.admit.lookup.mu.held) > 0 || leased {
+			if used := h.e.lookups.Used(); used != 0 || leased {
 				t.Errorf("%d bytes are still admitted; a lease remains: %t", used, leased)
 			}
 		})
@@ -190,8 +182,8 @@ func TestTheMetadataOfBatchesIsBounded(t *testing.T) {
 	inBubble(t, "part lists", func(t *testing.T) {
 		h := newHarness(t, erasure.Profile{K: 2, M: 2}, 0)
 		page := []metadata.LookupResult{{Version: &metadata.Version{Parts: make([]metadata.Part, metadata.MaxParts)}}}
-		for _, want := range []oerr.Kind{oerr.InvalidArgument, oerr.Busy} { // the first keeps its memory
-			memory, err := h.e.admitBatch(t.Context(), 1)
+		for _, want := range []oerr.Kind{oerr.InvalidArgument, oerr.InvalidArgument, oerr.Busy} { // each keeps its memory
+			memory, err := h.e.lookups.Acquire(t.Context(), "", 1)
 			b := &batchLookup{e: h.e, memory: memory}
 			defer b.close()
 			for i := 0; i < 20 && err == nil; i++ {
@@ -214,18 +206,33 @@ func TestTheMetadataOfBatchesIsBounded(t *testing.T) {
 		}
 		other.Close()
 	})
-	inBubble(t, "a stalled client is given up for a waiting batch", func(t *testing.T) {
-		h := newHarness(t, erasure.Profile{K: 2, M: 2}, 0).atLevel(format.Newest)
-		h.e.admit.lookup = newSharedGate(600<<10, lookupsHeldPerFree)
-		entries, want := h.putMany(8, metadata.MaxInline)
-		b, ranges := h.openBatch(entries)
-		go func() {
-			defer b.Close()
-			if err := b.WriteRanges(t.Context(), &slowClient{ctx: t.Context(), cut: make(chan struct{})}, ranges); !oerr.Is(err, oerr.Busy) {
-				t.Errorf("the stalled batch: %v", err)
+}
+
+func TestAStalledBatchLeavesTheMemoryForLookupsToOthers(t *testing.T) {
+	for name, entries := range map[string]int{"in a slice": 8, "in Wait, with all that was offered taken": 1} {
+		inBubble(t, name, func(t *testing.T) {
+			h := newHarness(t, twoPlusTwo, 0)
+			list, want := h.putMany(entries, metadata.MaxInline)
+			tail := randomBody(1, minStreamed)
+			h.put("tail", tail)
+			list, want = append(list, BatchEntry{Key: "tail", Length: -1}), append(want, tail...)
+			c, done := newPacedClient(want, 0), make(chan error)
+			freeWaiting := occupy(h.e.waiting, h.e.waiting.Capacity())
+			go func() { done <- h.writeBatch(c, list) }()
+			<-time.After(time.Minute)
+			used := h.e.lookups.Used()
+			if freeWaiting(); used == 0 {
+				t.Error("the batch is charged to no budget")
 			}
-		}()
-		<-time.After(h.e.cfg.WindowTime)
-		h.expectBatch(entries, want)
-	})
+			<-time.After(2 * h.e.cfg.WindowTime)
+			if h.e.lookups.Used() != 0 || h.e.waiting.Used() != used || h.pool.InUse() != 0 {
+				t.Errorf("it holds %d bytes for lookups, %d for waiting and %d of the pool",
+					h.e.lookups.Used(), h.e.waiting.Used(), h.pool.InUse())
+			}
+			c.resume()
+			if err := <-done; err != nil || len(c.want) > 0 || h.e.waiting.Used() != 0 {
+				t.Errorf("%v with %d bytes missing and %d held", err, len(c.want), h.e.waiting.Used())
+			}
+		})
+	}
 }

@@ -8,24 +8,36 @@ import (
 	"objstore/metadata"
 )
 
-// partCursor walks the blobs that hold a range of an object. Its offsets count stored bytes, and
-// the first part that the version lists begins at Omitted.BytesBefore.
+// partCursor walks the blobs that hold ranges of objects. Its offsets count stored bytes, and the
+// first part that a version lists begins at Omitted.BytesBefore.
 type partCursor struct {
-	e        *Engine
-	bucket   string
+	e      *Engine
+	bucket string
+	later  []bodyRange
+
+	// The present range.
 	v        *metadata.Version
-	off, end int64 // the rest of the range
+	off, end int64 // its rest
 	part     int   // index of the next part
 	at       int64 // where that part begins in the body
 }
 
-func (e *Engine) partsOf(bucket string, r bodyRange) partCursor {
-	return partCursor{e: e, bucket: bucket, v: r.v, off: r.off, end: r.off + r.n, at: r.v.Omitted.BytesBefore}
+// extents walks the blobs of several ranges.
+func (e *Engine) extents(bucket string, ranges ...bodyRange) read.Extents {
+	return (&partCursor{e: e, bucket: bucket, later: ranges}).next
 }
 
-// next returns the range's extent in the next blob. The range must not be at its end.
+// next is a read.Extents.
 func (c *partCursor) next(ctx context.Context) (x read.Extent, err error) {
 	const op = "object.read"
+	if c.off == c.end {
+		if len(c.later) == 0 {
+			return x, nil
+		}
+		r := &c.later[0]
+		c.v, c.off, c.end, c.part, c.at = r.v, r.off, r.off+r.n, 0, r.v.Omitted.BytesBefore
+		c.later = c.later[1:]
+	}
 	for v := c.v; c.part < len(v.Parts); {
 		p := &v.Parts[c.part]
 		size := v.Encryption.StoredSize(p.Size)
@@ -34,25 +46,14 @@ func (c *partCursor) next(ctx context.Context) (x read.Extent, err error) {
 			continue
 		}
 		if p.Blob == nil || p.Blob.Size != size {
-			return x, oerr.Errorf(op, oerr.Corrupt, "object %q part %d: %d bytes without a blob of that size", v.Key, p.Number, p.Size)
+			return x, oerr.Errorf(op, oerr.Corrupt, "object %q part %d: %d bytes without a blob of that size",
+				v.Key, p.Number, p.Size)
 		}
 		c.off += x.N
-		x.Source, err = c.e.reader.Open(ctx, p.Blob, read.Owner{Bucket: c.bucket, Key: v.Key, Version: v.ID})
+		owner := read.Owner{Bucket: c.bucket, Key: v.Key, Version: v.ID}
+		x.Source, err = c.e.reader.Open(ctx, p.Blob, owner)
 		return x, err
 	}
-	return x, oerr.Errorf(op, oerr.Corrupt, "object %q: its parts hold %d bytes, its row says %d", c.v.Key, c.at, c.v.Size)
-}
-
-// extents walks the blobs of several ranges.
-func (e *Engine) extents(bucket string, ranges ...bodyRange) read.Extents {
-	var parts partCursor
-	return func(ctx context.Context) (read.Extent, error) {
-		if parts.off == parts.end {
-			if len(ranges) == 0 {
-				return read.Extent{}, nil
-			}
-			parts, ranges = e.partsOf(bucket, ranges[0]), ranges[1:]
-		}
-		return parts.next(ctx)
-	}
+	return x, oerr.Errorf(op, oerr.Corrupt, "object %q: its parts hold %d bytes, its row says %d",
+		c.v.Key, c.at, c.v.Size)
 }

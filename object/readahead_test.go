@@ -1,5 +1,3 @@
-//go:build unported
-
 package object
 
 import (
@@ -69,18 +67,17 @@ func (h *harness) putParts(key string, body []byte, partSize int) {
 
 // Time is simulated, so the rounds are counted, not measured.
 func TestReadAheadCrossesPartsAsDeepAsThePortNeeds(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		h := newHarness(t, erasure.Profile{K: 8, M: 4}, 0)
-		body := randomBody(1, 17<<20)
-		h.putParts("key", body, 1<<20)
-		h.delayReads(time.Millisecond - 1) // a read ends just before the transfer beside it
-		for _, c := range []struct{ inFlight, memory, least, most int64 }{
-			{0, 64 << 20, 18, 18},
-			{4 << 20, 64 << 20, 6, 6},
-			{8 << 20, 64 << 20, 4, 4},
-			{8 << 20, 8 << 20, 10, 18}, // one client gets only a share
-		} {
-			h.e.admit.read = newSplitGate(c.memory)
+	for _, c := range []struct{ inFlight, pool, least, most int64 }{
+		{0, 192 << 20, 18, 18},
+		{4 << 20, 192 << 20, 6, 6},
+		{8 << 20, 192 << 20, 4, 4},
+		{8 << 20, minPool, 7, 18}, // one client gets only a share
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			h := newHarnessWithPool(t, c.pool, erasure.Profile{K: 8, M: 4}, 0)
+			body := randomBody(1, 17<<20)
+			h.putParts("key", body, 1<<20)
+			h.delayReads(time.Millisecond - 1) // a read ends just before the transfer beside it
 			w, began := &gatherer{verifier{body}, c.inFlight, time.Millisecond}, time.Now()
 			if err := h.open("key").WriteRange(t.Context(), w, 0, int64(len(body))); err != nil || len(w.want) > 0 {
 				t.Fatalf("%d bytes are missing, %v", len(w.want), err)
@@ -88,8 +85,16 @@ func TestReadAheadCrossesPartsAsDeepAsThePortNeeds(t *testing.T) {
 			if rounds := time.Since(began).Round(time.Millisecond).Milliseconds(); rounds < c.least || rounds > c.most {
 				t.Errorf("%+v: 17 parts took %d rounds", c, rounds)
 			}
-		}
-	})
+		})
+	}
+}
+
+func TestWindowsAreNotWideWithoutTheMemoryToDecodeThem(t *testing.T) {
+	h, body, dst := newHarnessWithPool(t, 64<<20, twoPlusTwo, 0), randomBody(1, 17<<20), &fakeDMA{t: t}
+	h.putByDMA("key", body, &fakeDMA{t: t})
+	if h.expectByDMA("key", 0, body, dst); dst.largest != 2<<20 {
+		t.Errorf("transfers of %d bytes, expected one stripe", dst.largest)
+	}
 }
 
 func TestAnUnreadablePartFailsTheReadAfterThePartsBeforeIt(t *testing.T) {
@@ -111,7 +116,6 @@ func TestAnUnreadablePartFailsTheReadAfterThePartsBeforeIt(t *testing.T) {
 // stuckPart stores two parts. Reads of the first shard of one hang, and like direct reads cannot be cancelled.
 func stuckPart(t *testing.T, part int) (*harness, []byte) {
 	h := newHarness(t, erasure.Profile{K: 2, M: 2}, 0, cacheOf(32<<20), func(c *Config) {
-		c.WindowTime = time.Hour
 		c.Node = 99 // has no parity shard to read in place of the stuck one
 	})
 	body := randomBody(1, 4<<20)
@@ -127,10 +131,10 @@ func stuckPart(t *testing.T, part int) (*harness, []byte) {
 }
 
 // exhaustReadMemory takes what the waiting reads have left.
-func (h *harness) exhaustReadMemory() *lease {
+func (h *harness) exhaustReadMemory() (release func()) {
 	synctest.Wait()
-	bulk := h.e.admit.read.bulk
-	return bulk.try("", bulk.size-bulk.used.Load())
+	bulk := h.e.reader.Windows.Bulk
+	return occupy(bulk, bulk.Capacity()-bulk.Used())
 }
 
 func TestAStuckReadLeavesTheMemoryForRebuildingFree(t *testing.T) {
@@ -141,13 +145,13 @@ func TestAStuckReadLeavesTheMemoryForRebuildingFree(t *testing.T) {
 			done := make(chan error, 1)
 			go func() { done <- h.open("key").WriteRange(t.Context(), w, 9, int64(len(body)-9)) }()
 			if part == 1 {
-				defer h.exhaustReadMemory().release()
+				defer h.exhaustReadMemory()()
 			}
 			<-time.After(2 * h.e.cfg.HedgeMax)
-			if held, rebuilt := h.e.admit.rebuild.used.Load(), h.events.count(EventDegraded); held != 0 || rebuilt != 1 {
+			if held, rebuilt := h.e.reader.Decoding.Bulk.Used(), h.events.count(EventDegraded); held != 0 || rebuilt != 1 {
 				t.Errorf("after %d windows were rebuilt, %d bytes are held", rebuilt, held)
 			}
-			if err := <-done; err != nil || len(w.want) > 0 || h.e.admit.rebuild.used.Load() != 0 {
+			if err := <-done; err != nil || len(w.want) > 0 || h.e.reader.Decoding.Bulk.Used() != 0 {
 				t.Errorf("%d bytes are missing, %v, or the cache holds memory for rebuilding", len(w.want), err)
 			}
 		})
@@ -157,12 +161,13 @@ func TestAStuckReadLeavesTheMemoryForRebuildingFree(t *testing.T) {
 func TestAStalledClientYieldsTheMemoryForRebuilding(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h, body := stuckPart(t, 0)
-		_, end := slowClients(h, 1, 0, "key", int64(len(body)))
-		defer h.exhaustReadMemory().release()
-		<-time.After(2 * h.e.cfg.HedgeMax)
-		l, err := h.e.admit.rebuild.enter(t.Context(), h.e.admit.rebuild.size, 2*h.e.cfg.WindowTime)
-		if l.drop(); end() != 1 || err != nil {
-			t.Errorf("the client was not given up: %v", err)
+		defer h.slowClients(1, 1, 0, "key", body)()
+		defer h.exhaustReadMemory()()
+		<-time.After(h.e.cfg.HedgeMax + h.e.cfg.WindowTime/2)
+		offered := h.e.reader.Decoding.Bulk.Used()
+		<-time.After(h.e.cfg.WindowTime)
+		if stalled := h.e.reader.Decoding.Bulk.Used(); offered == 0 || stalled != 0 {
+			t.Errorf("the client holds %d bytes during the offer, and %d after it", offered, stalled)
 		}
 	})
 }

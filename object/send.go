@@ -39,7 +39,7 @@ func skipBytes(ranges []bodyRange, n int64) []bodyRange {
 type sender struct {
 	e      *Engine
 	bucket string
-	batch  *batchLookup // nil for a single object
+	batch  bool // small ranges are sent as slices
 	*read.Download
 }
 
@@ -53,18 +53,19 @@ func (s sender) send(ctx context.Context, w io.Writer, ranges ...bodyRange) erro
 		if !errors.Is(err, read.ErrStalled) {
 			return err
 		}
-		if ranges = skipBytes(ranges, s.Sent()-before); s.batch != nil {
-			s.batch.park(ctx)
-		}
+		ranges = skipBytes(ranges, s.Sent()-before)
 	}
 	return nil
 }
 
 // sendStored sends runs of a batch's small ranges as slices, and all others window by window.
 func (s sender) sendStored(ctx context.Context, ranges []bodyRange) (err error) {
-	for len(ranges) > 0 && err == nil {
+	if !s.batch {
+		return s.Stream(ctx, s.e.extents(s.bucket, ranges...))
+	}
+	for ranges = slices.Clone(ranges); len(ranges) > 0 && err == nil; {
 		large := len(ranges)
-		if small := slices.IndexFunc(ranges, bodyRange.isSmall); small >= 0 && s.batch != nil {
+		if small := slices.IndexFunc(ranges, bodyRange.isSmall); small >= 0 {
 			large = small
 		}
 		if large > 0 {
@@ -84,11 +85,12 @@ func (s sender) sendStored(ctx context.Context, ranges []bodyRange) (err error) 
 
 // planSlice takes bytes from the front of ranges until the slice is full or a range is large.
 func (s sender) planSlice(ctx context.Context, slice *read.Slice, ranges []bodyRange) error {
-	for _, r := range ranges {
+	for i, r := range ranges {
 		if !r.isSmall() || r.v.Inline && !slice.AddBytes(r.inline[r.off:][:r.n]) {
 			return nil
 		}
-		for parts := s.e.partsOf(s.bucket, r); !r.v.Inline && parts.off < parts.end; {
+		parts := partCursor{e: s.e, bucket: s.bucket, later: ranges[i : i+1]}
+		for more := !r.v.Inline; more; more = parts.off < parts.end {
 			if x, err := parts.next(ctx); err != nil || !slice.AddExtent(x) {
 				return err
 			}

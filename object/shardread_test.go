@@ -1,5 +1,3 @@
-//go:build unported
-
 package object
 
 import (
@@ -10,6 +8,7 @@ import (
 	"time"
 
 	"objstore/erasure"
+	"objstore/internal/blob"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/shard"
@@ -62,7 +61,8 @@ func readBesideHungDrive(t *testing.T, h *harness, size int) *hungDrive {
 	h.put("key", body)
 	d := &hungDrive{Dialer: h.e.d.Dialer, drive: h.ref(h.blob("key"), 0).Drive, answer: make(chan struct{})}
 	t.Cleanup(func() { close(d.answer) })
-	h.e.d.Dialer, h.e.cfg.Node = d, h.e.d.Cluster.View().Drives[d.drive].Node
+	h.dial(d)
+	h.e.drives.Self = h.source.View().Drives[d.drive].Node
 	for range 16 {
 		h.expect("key", body)
 		<-time.After(time.Hour) // of fake time: the drive is no longer avoided
@@ -71,14 +71,14 @@ func readBesideHungDrive(t *testing.T, h *harness, size int) *hungDrive {
 }
 
 func TestAHungDriveKeepsABoundedPartOfTheReadMemory(t *testing.T) {
-	for _, size := range []int{smallSlab, 2 * smallSlab} {
+	for _, size := range []int{blob.SmallBuffer, 2 * blob.SmallBuffer} {
 		synctest.Test(t, func(t *testing.T) {
 			h := newHarness(t, erasure.Profile{K: 2, M: 2}, 0, impatient)
-			gate, pinned := h.e.admit.read, readBesideHungDrive(t, h, size).pinned.Load()
-			if pinned == 0 || pinned > gate.bulk.size/2 {
-				t.Errorf("size %d: the drive pins %d of %d bytes, want some and at most half", size, pinned, gate.bulk.size)
+			mem, pinned := h.e.reader.Windows, readBesideHungDrive(t, h, size).pinned.Load()
+			if pinned == 0 || pinned > mem.Bulk.Capacity()/2 {
+				t.Errorf("size %d: the drive pins %d of %d bytes, want some and at most half", size, pinned, mem.Bulk.Capacity())
 			}
-			if used, small := gate.bulk.used.Load(), gate.small.used.Load(); used != pinned || small != 0 {
+			if used, small := mem.Bulk.Used(), mem.Small.Used(); used != pinned || small != 0 {
 				t.Errorf("size %d: %d bytes are pinned, but %d count as large windows and %d as small ones", size, pinned, used, small)
 			}
 			h.e.Close() // does not wait for the drive
@@ -89,9 +89,9 @@ func TestAHungDriveKeepsABoundedPartOfTheReadMemory(t *testing.T) {
 func TestASmallWindowIsNotPinnedWhenMemoryIsScarce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newHarness(t, erasure.Profile{K: 2, M: 2}, 0, impatient)
-		bulk := h.e.admit.read.bulk
-		defer bulk.try("", bulk.size-smallSlab).release()
-		if pinned := readBesideHungDrive(t, h, smallSlab).pinned.Load(); pinned != 0 {
+		bulk := h.e.reader.Windows.Bulk
+		defer occupy(bulk, bulk.Capacity()/8*7)()
+		if pinned := readBesideHungDrive(t, h, blob.SmallBuffer).pinned.Load(); pinned != 0 {
 			t.Errorf("the drive pins %d bytes, want none", pinned)
 		}
 	})

@@ -1,5 +1,3 @@
-//go:build unported
-
 package object
 
 import (
@@ -15,7 +13,6 @@ import (
 	"time"
 
 	"objstore/erasure"
-	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/shard"
@@ -27,7 +24,7 @@ func TestRandomBatchesDeliverTheirRangesInOrder(t *testing.T) {
 		inBubble(t, p.String(), func(t *testing.T) {
 			seed := rand.Uint64()
 			t.Logf("seed %d", seed)
-			rng, h := rand.New(rand.NewPCG(seed, 0)), newHarness(t, p, 0).atLevel(format.Newest)
+			rng, h := rand.New(rand.NewPCG(seed, 0)), newHarness(t, p, 0)
 			keys, bodies := []string{"parts", "inline", "small", "stripes"}, [][]byte{randomBody(0, 9<<20+5)}
 			h.putParts("parts", bodies[0], 8<<20+3)
 			for i, size := range []int{5000, 30_001, 1<<20 + 70_000} {
@@ -58,7 +55,9 @@ func TestRandomBatchesDeliverTheirRangesInOrder(t *testing.T) {
 				h.nodes.Node(ident.Node(i + 1)).SetDown(true)
 			}
 			h.expectBatch(entries, want)
-			h.e.admit.read = newSplitGate(400 << 10) // for the least slice, but not for a fetch beside it
+			defer h.exhaustReadMemory()()
+			mem := h.e.reader.Windows.Small // room for the least slice, but not for a fetch beside it
+			defer occupy(mem, mem.Capacity()-340<<10)()
 			h.expectBatch(entries, want)
 		})
 	}
@@ -86,9 +85,9 @@ func (c batchCounted) ReadBatch(ctx context.Context, reads []*shard.BatchRead) {
 }
 
 func TestStridedRangesReadEachBlockOnceWithOneCallToEachNode(t *testing.T) {
-	h := newHarness(t, erasure.Profile{K: 2, M: 2}, 0).atLevel(format.Newest)
+	h := newHarness(t, erasure.Profile{K: 2, M: 2}, 0)
 	body, counter := randomBody(1, 8<<20), &batchCounter{Dialer: h.nodes}
-	h.e.d.Dialer = counter
+	h.dial(counter)
 	h.putParts("key", body, 8<<20)
 	var entries []BatchEntry
 	var want []byte
@@ -98,7 +97,7 @@ func TestStridedRangesReadEachBlockOnceWithOneCallToEachNode(t *testing.T) {
 	var reads atomic.Int64
 	h.nodes.SetFault(func(context.Context, shardtest.Call) error { reads.Add(1); return nil })
 	h.expectBatch(entries, want)
-	if got := h.shardBytes()["tcp get"]; got != 4<<20 || counter.calls.Load() != 2 || reads.Load() != 4<<20/maxSliceRead {
+	if got := h.shardBytes()["tcp get"]; got != 4<<20 || counter.calls.Load() != 2 || reads.Load() != 4<<20/(256<<10) {
 		t.Errorf("%d shard bytes in %d reads and %d calls", got, reads.Load(), counter.calls.Load())
 	}
 }
@@ -106,7 +105,7 @@ func TestStridedRangesReadEachBlockOnceWithOneCallToEachNode(t *testing.T) {
 func TestABatchGetsAroundBadShardsAndDrives(t *testing.T) {
 	run := func(name string, f func(t *testing.T, h *harness, entries []BatchEntry, want []byte)) {
 		inBubble(t, name, func(t *testing.T) {
-			h := newHarness(t, erasure.Profile{K: 4, M: 2}, 0, defaultTimes).atLevel(format.Newest)
+			h := newHarness(t, erasure.Profile{K: 4, M: 2}, 0, defaultTimes)
 			entries, want := h.putMany(60, 30_000, 50_001, 100)
 			f(t, h, entries, want)
 		})
@@ -167,16 +166,22 @@ func TestABatchGetsAroundBadShardsAndDrives(t *testing.T) {
 		}
 	})
 	run("stalled clients leave memory to others", func(t *testing.T, h *harness, entries []BatchEntry, want []byte) {
-		h.e.admit.read = newSplitGate(16 << 20)
 		var wg sync.WaitGroup
 		ctx, cancel := context.WithCancel(t.Context())
-		for range 24 {
-			wg.Go(func() { _ = h.writeBatch(&slowClient{ctx: ctx, cut: make(chan struct{})}, entries) })
+		for range 60 {
+			b, ranges := h.openBatch(entries[:40])
+			wg.Go(func() {
+				defer b.Close()
+				_ = b.WriteRanges(ctx, newPacedClient(want, 0), ranges)
+			})
 		}
-		if synctest.Wait(); !h.e.admit.read.wanted() {
+		if synctest.Wait(); !h.e.reader.Windows.Scarce() {
 			t.Error("the stalled clients did not use up the memory")
 		}
 		h.expectBatch(entries, want)
+		if <-time.After(2 * h.e.cfg.WindowTime); h.pool.InUse() != 0 {
+			t.Errorf("the stalled clients hold %d bytes", h.pool.InUse())
+		}
 		cancel()
 		wg.Wait()
 	})

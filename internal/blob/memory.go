@@ -83,7 +83,8 @@ func Await(ctx context.Context, p *fair.Pool, size int64, timeout time.Duration)
 	lease, err := p.Acquire(wait, caller, size)
 	switch oerr.KindOf(err) {
 	case oerr.DeadlineExceeded:
-		err = oerr.Errorf("blob.admit", oerr.Busy, "no %d bytes of memory within %s", size, time.Since(began).Round(time.Millisecond))
+		err = oerr.Errorf("blob.admit", oerr.Busy, "no %d bytes of memory within %s",
+			size, time.Since(began).Round(time.Millisecond))
 	case oerr.Canceled:
 		err = Ended(ctx, "blob.admit")
 	}

@@ -113,8 +113,8 @@ func (c *windowCache) add(ctx context.Context, src *Source, w *loaded) *loaded {
 		return w
 	}
 	c.mu.slots[slot] = append(c.mu.slots[slot], w)
-	w.cache = c
-	w.cacheState = cacheState{slot: slot, users: 1, listed: true, hot: c.mu.ghosts[0][ghost] || c.mu.ghosts[1][ghost]}
+	w.cache, w.cacheState = c, cacheState{slot: slot, users: 1, listed: true}
+	w.hot = c.mu.ghosts[0][ghost] || c.mu.ghosts[1][ghost]
 	if c.mu.ghosts[0][ghost] = true; len(c.mu.ghosts[0]) == maxGhosts {
 		c.ageGhostsLocked()
 	}
@@ -163,9 +163,8 @@ func (c *windowCache) unlistLocked(w *loaded) {
 		return
 	}
 	w.listed = false
-	if rest := slices.DeleteFunc(c.mu.slots[w.slot], func(x *loaded) bool { return x == w }); len(rest) > 0 {
-		c.mu.slots[w.slot] = rest
-	} else {
+	c.mu.slots[w.slot] = slices.DeleteFunc(c.mu.slots[w.slot], func(x *loaded) bool { return x == w })
+	if len(c.mu.slots[w.slot]) == 0 {
 		delete(c.mu.slots, w.slot)
 	}
 }

@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"io"
-	"iter"
-	"slices"
 	"time"
 
 	"objstore/internal/blob"
@@ -40,8 +38,9 @@ var ErrStalled = errors.New("the client is not reading")
 // due, and waits for its client or for memory only while it holds none. Another writer keeps its
 // window for as long as it blocks.
 type Download struct {
-	// Filter, if set, gets each window's bytes instead of the client, and calls Send itself.
-	Filter func(ctx context.Context, pieces iter.Seq[[]byte], n int64) error
+	// Filter, if set, gets each window's bytes instead of the client, and calls Send itself. It must
+	// not change them.
+	Filter func(ctx context.Context, pieces [][]byte, n int64) error
 
 	r        *Reader
 	w        io.Writer
@@ -83,8 +82,13 @@ func (d *Download) Stream(ctx context.Context, extents Extents) error {
 		d.readAhead(ctx)
 		err = d.sendClaims(ctx, batch)
 		for _, c := range batch {
-			if c.joined && err == nil {
+			switch {
+			case err == nil && c.joined:
 				d.r.cache.hits.Add(c.N)
+			case oerr.IsCorrupt(err): // the filter has found damage, which must not outlast a repair
+				c.w.forget()
+			case err != nil && d.dma != nil: // the adapter may keep the buffer, so it stays admitted
+				c.w.forget()
 			}
 			c.release()
 		}
@@ -177,7 +181,8 @@ func (d *Download) admit(ctx context.Context, x Extent) (f *fetch, err error) {
 
 // shrinkToFit halves size until the buffer that plan asks for is free, or is small enough to wait
 // for. Once a response has begun, failing costs the client more than waiting.
-func shrinkToFit[T any](ctx context.Context, d *Download, size int64, plan func(int64) (T, int, error)) (T, *blob.Buffer, error) {
+func shrinkToFit[T any](ctx context.Context, d *Download, size int64,
+	plan func(int64) (T, int, error)) (T, *blob.Buffer, error) {
 	for ; ; size /= 2 {
 		p, n, err := plan(size)
 		if err != nil {
@@ -213,13 +218,10 @@ func (d *Download) awaitClient(ctx context.Context) error {
 }
 
 // sendClaims sends a batch from gather, by DMA if possible.
-func (d *Download) sendClaims(ctx context.Context, batch []*claim) (err error) {
+func (d *Download) sendClaims(ctx context.Context, batch []*claim) error {
 	c := batch[0]
 	if !d.reaches(c.w) {
-		if err = d.offer(ctx, nil, c.w.bytes(c.Off, c.N), c.N); oerr.IsCorrupt(err) {
-			c.w.forget() // the filter has found damage, and the cache must not outlast a repair
-		}
-		return err
+		return d.offer(ctx, nil, c.w.bytes(c.Off, c.N), c.N)
 	}
 	if len(batch) == 1 {
 		return d.offer(ctx, c.w.main, c.w.bytes(c.Off, c.N), c.N)
@@ -227,7 +229,7 @@ func (d *Download) sendClaims(ctx context.Context, batch []*claim) (err error) {
 	var spans []shard.Span
 	for _, c := range batch {
 		d.sent += c.N
-		for p := range c.w.bytes(c.Off, c.N) {
+		for _, p := range c.w.bytes(c.Off, c.N) {
 			spans = append(spans, shard.Span{Buf: c.w.main.Buf, Data: p})
 		}
 	}
@@ -239,14 +241,17 @@ func (d *Download) SendBytes(ctx context.Context, p []byte) error {
 	if err := d.awaitClient(ctx); err != nil {
 		return err
 	}
-	return d.offer(ctx, nil, slices.Values([][]byte{p}), int64(len(p)))
+	return d.offer(ctx, nil, [][]byte{p}, int64(len(p)))
 }
 
 // offer sends one window of n bytes, and sizes the next by how quickly the client took it. buf
 // holds all pieces, or is nil.
-func (d *Download) offer(ctx context.Context, buf *blob.Buffer, pieces iter.Seq[[]byte], n int64) (err error) {
+func (d *Download) offer(ctx context.Context, buf *blob.Buffer, pieces [][]byte, n int64) (err error) {
 	// A small window is cheap to read again, and its memory is what queued reads wait for.
 	patience := d.r.WindowTime / time.Duration(min(max(blob.SlabBytes/n, 1), 8))
+	if d.r.Windows.Small.Waiting() > 0 {
+		patience /= 4
+	}
 	began := time.Now()
 	d.deadline = began.Add(patience)
 	if d.Filter != nil {
@@ -265,15 +270,14 @@ func (d *Download) offer(ctx context.Context, buf *blob.Buffer, pieces iter.Seq[
 
 // Send gives the client pieces of the present window, or what a Filter made of them. buf holds all
 // pieces, or is nil.
-func (d *Download) Send(buf *blob.Buffer, pieces iter.Seq[[]byte]) error {
+func (d *Download) Send(buf *blob.Buffer, pieces [][]byte) error {
 	if buf != nil && d.dma != nil && d.dma.Reaches(buf.Buf) {
-		list := slices.Collect(pieces)
-		for _, p := range list {
+		for _, p := range pieces {
 			d.sent += int64(len(p))
 		}
-		return d.dma.WriteFrom(buf.Buf, list)
+		return d.dma.WriteFrom(buf.Buf, pieces)
 	}
-	for p := range pieces {
+	for _, p := range pieces {
 		if err := d.write(p); err != nil {
 			return err
 		}

@@ -1,13 +1,12 @@
 package read
 
-import (
-	"time"
-)
+import "time"
 
-// startWithLocalParity starts a healthy read of whole stripes with this node's parity shard in place of one remote data shard.
-// Decoding a cell costs much less than receiving it over TCP. It reports false, having started nothing, if that does not apply.
+// startWithLocalParity starts a healthy read of whole stripes with this node's parity shard in place
+// of one remote data shard. Decoding a cell costs much less than receiving it over TCP. It reports
+// false, having started nothing, if that does not apply.
 //
-// The skipped shard stays idle with its region unused. If any read fails or is late, the fetch therefore asks for it as usual.
+// The skipped shard stays idle, so the fetch asks for it as usual if any read fails or is late.
 func (f *fetch) startWithLocalParity(now time.Time) bool {
 	k := int(f.src.g.K)
 	parity := f.localParity(now)
@@ -15,7 +14,7 @@ func (f *fetch) startWithLocalParity(now time.Time) bool {
 		return false
 	}
 	for i := range k {
-		// Decoding needs the same range of k shards. Reading more than the client asked for would cancel the gain.
+		// Decoding needs one range of k shards. Reading more than was asked for cancels the gain.
 		if r := &f.reads[i]; !r.needed || !f.whole(r) {
 			return false
 		}
@@ -46,15 +45,17 @@ func (f *fetch) localParity(now time.Time) int {
 	return -1
 }
 
-// remoteDataShard returns the index of a data shard that would arrive over TCP, or -1. RDMA costs less than decoding.
-// The choice is the same for all windows of a blob, so that drives read sequentially, and it differs between parity shards.
+// remoteDataShard returns the index of a data shard that would arrive over TCP, or -1. RDMA costs
+// less than decoding. The choice is the same for all windows of a blob, so that drives read
+// sequentially, and it differs between parity shards.
 func (f *fetch) remoteDataShard(parity int) int {
 	k := int(f.src.g.K)
 	id := f.src.Blob.ID
 	first := int(id[len(id)-1]) + parity // the first bytes have chosen the placement group
 	for n := range k {
 		i := (first + n) % k
-		if _, transport := f.r.Drives.Dialer.Endpoint(f.reads[i].at.Node, uint64(f.src.g.ShardLen())); transport == "tcp" {
+		_, transport := f.r.Drives.Dialer.Endpoint(f.reads[i].at.Node, uint64(f.src.g.ShardLen()))
+		if transport == "tcp" {
 			return i
 		}
 	}

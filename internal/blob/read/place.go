@@ -16,22 +16,26 @@ import (
 	"objstore/shard"
 )
 
-// placesPerRead bounds the placements of one read that are under way at one time. Each is at most blob.SlabBytes of one shard,
-// which is what shard.MaxPlacement allows. A BatchPlacer may ask for more.
+// placesPerRead bounds the concurrent placements of one read, unless a BatchPlacer asks for more.
+// Each has at most blob.SlabBytes of one shard, which is what shard.MaxPlacement allows.
 const placesPerRead = 16
 
-// Placer is a writer whose bytes may be put where they belong by the nodes that hold them. Reader.Place asks it for that
-// where shards are well, and writes what was not placed.
+// Placer is a writer to whose memory the nodes that hold the bytes can write directly.
 type Placer interface {
 	io.Writer
-	// Place has node read, check and place p: window offsets count from the range's first byte. Several goroutines call it
-	// at one time. After an error the pieces are written, and Place may still be putting the same bytes there.
+	// Place has node read, verify and place p. Window offsets count from the range's first byte.
+	// Calls are concurrent. After an error the pieces are written instead, although the node may
+	// still be putting the same bytes there.
 	Place(ctx context.Context, node ident.Node, p *shard.Placement) error
 	// At makes off the place of the next byte written, counted from the range's first.
 	At(off int64) error
 }
 
-// placing is one read of which as much as possible is placed. One goroutine runs it; each batch has one of its own.
+// placing is one read by direct placement.
+//
+// Bytes that pass through the gateway cross the network twice. So the holder of each healthy data
+// shard writes its cells to the client, and the gateway sends only what was not placed. One
+// goroutine runs the read, and each batch of placements has another.
 type placing struct {
 	r   *Reader
 	p   Placer
@@ -139,8 +143,7 @@ func (x *placing) place(src *Source, t *blob.Target, p *shard.Placement) bool {
 	}
 }
 
-// holders returns which shard stands for each data shard: itself, or with one data shard, of which all others are copies,
-// the best. Only a healthy blob has them all.
+// holders returns the healthy holder of each data shard. It reports false if a needed one has none.
 func (x *placing) holders(src *Source, off, n int64) ([]*blob.Target, bool) {
 	if blob.SlabBytes%int64(src.g.CellSize) != 0 {
 		return nil, false // a run of a slab's size would hold parts of cells
@@ -156,9 +159,10 @@ func (x *placing) holders(src *Source, off, n int64) ([]*blob.Target, bool) {
 	return holders, true
 }
 
-// placement is what holder has to place of data shard i in a window that lies in the slab whose shard bytes begin at lo; nil
-// when there is nothing. shift is what a body offset of the blob has to be moved by to be one of the range.
-func (x *placing) placement(src *Source, i int, holder *blob.Target, win window, lo, shift int64) *shard.Placement {
+// placement returns what holder has to place of data shard i in a window, or nil. The window lies
+// in the slab whose shard bytes begin at lo. shift turns a body offset into one of the range.
+func (x *placing) placement(src *Source, i int, holder *blob.Target, win window,
+	lo, shift int64) *shard.Placement {
 	var p shard.Placement
 	first, end := int64(-1), int64(0)
 	type run struct{ shardOff, off, n int64 }
@@ -182,7 +186,8 @@ func (x *placing) placement(src *Source, i int, holder *blob.Target, win window,
 	}
 	end = min(src.g.ShardLen(), (end+shard.BlockSize-1)/shard.BlockSize*shard.BlockSize)
 	ref := holder.Ref
-	p.Read = shard.ReadRequest{Ref: ref, Offset: uint64(first), Length: uint64(end - first), Digest: src.Blob.Digests[ref.Index]}
+	p.Read = shard.ReadRequest{Ref: ref, Offset: uint64(first), Length: uint64(end - first),
+		Digest: src.Blob.Digests[ref.Index]}
 	p.Pieces = make([]shard.Piece, k)
 	for j, r := range runs[:k] {
 		p.Pieces[j] = shard.Piece{At: uint32(r.shardOff - first), Len: uint32(r.n), Window: uint32(r.off + shift)}
@@ -242,7 +247,7 @@ func (x *placing) write(u unplaced) error {
 	return f.writeSome(x.p, u.shards, u.at+lo-u.off)
 }
 
-// writeSome writes the window's body bytes that lie in some data shards; the window begins at at of the range.
+// writeSome writes the window's bytes that lie in the given shards. at is its offset in the range.
 func (f *fetch) writeSome(p Placer, shards uint32, at int64) error {
 	for piece := range f.src.g.Plan(f.win.off, f.win.n) {
 		if shards>>piece.Shard&1 == 1 {

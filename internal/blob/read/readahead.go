@@ -73,7 +73,8 @@ func (d *Download) peek(ctx context.Context) bool {
 // claim takes as much of todo[0] as w holds and the client can take.
 func (d *Download) claim(w *loaded, joined bool) *claim {
 	x := &d.todo[0]
-	c := &claim{Extent: Extent{x.Source, x.Off, min(x.N, w.off+w.n-x.Off, d.limit)}, w: w, joined: joined}
+	c := &claim{Extent: *x, w: w, joined: joined}
+	c.N = min(x.N, w.off+w.n-x.Off, d.limit)
 	if x.Off, x.N = x.Off+c.N, x.N-c.N; x.N == 0 {
 		d.todo = slices.Delete(d.todo, 0, 1)
 	}

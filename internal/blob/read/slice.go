@@ -69,13 +69,11 @@ func (d *Download) SendSlice(ctx context.Context, plan func(*Slice) error) (int6
 	if !s.fill(ctx, buf) {
 		return s.length, ErrSliceFailed
 	}
-	return s.length, d.offer(ctx, buf, func(yield func([]byte) bool) {
-		for _, p := range s.pieces {
-			if !yield(buf.B[p.off:][:p.n]) {
-				return
-			}
-		}
-	}, s.length)
+	pieces := make([][]byte, len(s.pieces))
+	for i, p := range s.pieces {
+		pieces[i] = buf.B[p.off:][:p.n]
+	}
+	return s.length, d.offer(ctx, buf, pieces, s.length)
 }
 
 // AddBytes adds bytes that are in no blob, and reports whether there was room for them.
@@ -121,7 +119,8 @@ func (s *Slice) addBlock(src *Source, i int, block window, bodyOff int64) {
 	if len(s.reads) > 0 {
 		last := &s.reads[len(s.reads)-1]
 		n := int64(last.Length)
-		if last.src.Blob == src.Blob && last.shard == i && last.bodyOff+n == bodyOff && last.at+n == at && n < maxSliceRead {
+		if last.src.Blob == src.Blob && last.shard == i &&
+			last.bodyOff+n == bodyOff && last.at+n == at && n < maxSliceRead {
 			last.Length += uint64(block.n)
 			return
 		}

@@ -1,7 +1,6 @@
 package read
 
 import (
-	"iter"
 	"math/bits"
 
 	"objstore/erasure"
@@ -13,7 +12,7 @@ import (
 const (
 	minWindow    = shard.BlockSize // for a slow client
 	queuedWindow = 256 << 10       // the most that a read waits for; larger ones must be free
-	MaxWindow    = 16 << 20
+	MaxWindow    = 16 << 20        // also the pool's largest buffer
 	// wideWindow is how many slabs a window may have over RDMA, where the CPU cost is mostly the
 	// messages and wake-ups of each window.
 	wideWindow = 4
@@ -48,15 +47,17 @@ func windowAt(x Extent, size int64) window {
 // largestWindow returns the size of a blob's windows for a client that keeps up. There must be a
 // buffer for decoding one, and that of a wide window must leave room for others.
 func (r *Reader) largestWindow(g erasure.Geometry, wide bool) int64 {
-	size := slabBody(g)
-	decoding := func(size int64) int64 { return int64(shard.BufSize(int(size) / int(g.K) * g.N())) }
-	for wide && size < wideWindow*slabBody(g) && 0 < decoding(2*size) && decoding(2*size) <= r.Decoding.Bulk.Capacity()/2 {
-		size *= 2
+	stripes, cell := blob.SlabStripes(g), int64(g.CellSize)
+	fits := func(stripes, limit int64) bool { return blob.SizeOf(int(stripes*cell)*g.N()) <= limit }
+	for widest := wideWindow * stripes; wide && stripes < widest; stripes *= 2 {
+		if !fits(2*stripes, min(MaxWindow, r.Decoding.Bulk.Capacity()/2)) {
+			break
+		}
 	}
-	if decoding(size) == 0 {
-		size = int64(g.CellSize) / 2
+	for stripes > 0 && !fits(stripes, MaxWindow) { // with more than 16 shards
+		stripes /= 2
 	}
-	return size
+	return max(stripes*g.StripeSize(), cell/2)
 }
 
 // loaded is a window of a blob in memory, or on its way there. Several readers may share it.
@@ -102,18 +103,19 @@ func (w *loaded) ready() bool {
 	}
 }
 
-// bytes yields the n body bytes at off, which lie inside the window.
-func (w *loaded) bytes(off, n int64) iter.Seq[[]byte] {
-	return func(yield func([]byte) bool) {
-		at := w.off
-		for _, p := range w.pieces {
-			lo, hi := max(off-at, 0), min(off+n-at, int64(len(p)))
-			if lo < hi && !yield(p[lo:hi]) {
-				return
-			}
-			at += int64(len(p))
-		}
+// bytes returns the n body bytes at off, which lie inside the window. Do not change the result.
+func (w *loaded) bytes(off, n int64) (pieces [][]byte) {
+	if n == w.n {
+		return w.pieces
 	}
+	at := w.off
+	for _, p := range w.pieces {
+		if lo, hi := max(off-at, 0), min(off+n-at, int64(len(p))); lo < hi {
+			pieces = append(pieces, p[lo:hi])
+		}
+		at += int64(len(p))
+	}
+	return pieces
 }
 
 // release ends one reader's use. The reader that fetches the window calls it only after done.

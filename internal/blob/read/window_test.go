@@ -1,0 +1,71 @@
+package read
+
+import (
+	"testing"
+	"time"
+
+	"objstore/erasure"
+	"objstore/internal/blob"
+	"objstore/shard"
+)
+
+func TestWindowsOfEverySizeCoverABodyWithinTheirMemory(t *testing.T) {
+	r := &Reader{Config: Config{Decoding: blob.NewMemory(nil, 64<<20, 0)}}
+	for _, k := range []uint8{1, 2, 3, 5, 8, 12, 16, 28} {
+		for _, length := range []int64{1, 100 << 10, 3<<20 + 5, 70<<20 + 123} {
+			for _, cell := range []uint32{shard.BlockSize, 1 << 20} {
+				g, err := erasure.StoredGeometry(erasure.Profile{K: k, M: 4}, length, cell)
+				if err != nil {
+					t.Fatal(err)
+				}
+				for _, wide := range []bool{false, true} {
+					size := r.largestWindow(g, wide)
+					if size <= queuedWindow {
+						t.Errorf("%+v: the largest window has %d bytes", g, size)
+					}
+					for ; size >= minWindow; size /= 2 {
+						checkWindows(t, r, &Source{g: g}, size)
+					}
+				}
+			}
+		}
+	}
+}
+
+func checkWindows(t *testing.T, r *Reader, src *Source, size int64) {
+	t.Helper()
+	g := src.g
+	for off := g.BodyLen / 3; off < g.BodyLen; {
+		w := windowAt(Extent{src, off, g.BodyLen - off}, size)
+		if w.off != off || w.n <= 0 || w.n > min(size, g.BodyLen-off) {
+			t.Fatalf("%+v, size %d: window %+v at %d", g, size, w, off)
+		}
+		f := r.newFetch(src, w)
+		if int64(f.bufferSize()) > size || shard.BufSize(g.N()*f.size()) == 0 {
+			t.Fatalf("%+v, size %d: window %+v needs %d bytes of %d shards", g, size, w, f.size(), f.regions)
+		}
+		off += w.n
+	}
+}
+
+func TestHedgesAreEarnedByFetchesAndByTime(t *testing.T) {
+	var b hedgeBudget
+	now := time.Now()
+	expect := func(when string, want int) {
+		t.Helper()
+		got := 0
+		for b.take(now) {
+			got++
+		}
+		if got != want {
+			t.Errorf("%s: %d hedges, want %d", when, got, want)
+		}
+	}
+	expect("at first", hedgeBurst)
+	b.fetches.Add(2 * fetchesPerHedge)
+	expect("after fetches", 2)
+	now = now.Add(hedgeInterval)
+	expect("after an interval", 1)
+	now = now.Add(time.Hour)
+	expect("after an hour", hedgeBurst)
+}
