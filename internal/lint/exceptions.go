@@ -13,6 +13,7 @@ func longFunctions() map[string]string {
 // sleepingTests may sleep, by "folder:function", for the reason given.
 func sleepingTests() map[string]string {
 	const latency = "the fake device's latency is the condition under test"
+	const pace = "the client's pace on a real socket is the condition under test"
 	return map[string]string{
 		"e2e/s3rdma:abandoned": "no event shows that the orders of a lost gateway have expired",
 		"e2e/s3rdma:cpuRate":   "the interval of a measurement",
@@ -22,6 +23,11 @@ func sleepingTests() map[string]string {
 		"shard/rdma:execute":                                   latency,
 		"shard/rdma:TestInFlightBytesNeverExceedTheBudget":     latency,
 		"shard/rdma:TestOneReaderOfThreeSendersKeepsItsBudget": latency,
+
+		"internal/pace:TestBodiesArriveIntactUnderRandomPauses":                              pace,
+		"internal/pace:TestAClientThatBreaksALimitIsReset":                                   pace,
+		"internal/pace:TestASlowClientWithinTheLimitsFinishes":                               pace,
+		"cmd/objstore/internal/server/httpserver:TestAClosingConnectionSendsItsLastResponse": pace,
 	}
 }
 
