@@ -86,7 +86,8 @@ func (b *bystander) stop(t *testing.T) {
 	report := fmt.Sprintf("the bystander's median and longest times in %d rounds:", len(b.steps[0].errs))
 	for _, s := range b.steps {
 		slices.Sort(s.latencies)
-		report += fmt.Sprintf("\n%-14s %8v %8v", s.name, s.latencies[len(s.latencies)/2], slices.Max(s.latencies))
+		median := s.latencies[len(s.latencies)/2]
+		report += fmt.Sprintf("\n%-14s %8v %8v", s.name, median, slices.Max(s.latencies))
 		for _, line := range summarize(s.errs) {
 			t.Errorf("the bystander's %s: %s", s.name, line)
 		}

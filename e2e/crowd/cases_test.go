@@ -163,9 +163,9 @@ func awaitRemoval(t *testing.T, what string, files []string) {
 // One address asks for more downloads than the node has connections for, so some must be refused.
 // The bystander's requests include an anonymous one from another address.
 func TestOneAddressCannotCloseAPublicBucket(t *testing.T) {
-	const clients, leastServed = 2200, 1000
-	// With an explicit memory limit, the node keeps 2,048 connections on any machine.
-	c := startCluster(t, layout{1, "1+0", false}, "OBJ_MEMORY_LIMIT_BYTES=2GiB")
+	const clients, leastServed = 1400, 1000
+	// With this limit, the node keeps 2,048 connections, of which one address may have over half.
+	c := startCluster(t, layout{1, "1+0", false}, "OBJ_MEMORY_LIMIT_BYTES=1GiB")
 	download := c.downloads(t, 8*mib)
 	slow := pace{bytesPerSecond: downloadRate, slowFor: 2 * time.Second, quits: true}
 	var served, refused atomic.Int64

@@ -69,13 +69,15 @@ func check(t *testing.T, err error) {
 	}
 }
 
-// twoCores returns settings that give a node the sizes of a two-core machine on any machine. Go's
-// memory limit is still derived, because an explicit one would enforce what the tests measure.
+// twoCores returns settings that give a node the sizes of a two-core machine on any machine.
+//
+// An explicit memory limit leaves the node no spare memory, so it has the connections and the
+// request budget of a machine with 4 GiB. This limit is too high to enforce what the tests measure.
 func twoCores() []string {
 	s := config.Default().Derive(config.Machine{Cores: 2, Drives: 1, MemoryBytes: 16 << 30,
 		MemlockBytes: config.Unlimited})
 	return []string{
-		"GOMAXPROCS=2",
+		"GOMAXPROCS=2", "OBJ_MEMORY_LIMIT_BYTES=3GiB",
 		fmt.Sprint("OBJ_MAX_REQUESTS=", s.MaxRequests),
 		fmt.Sprint("OBJ_PUT_BUFFER_BYTES=", s.PutBufferBytes),
 		fmt.Sprint("OBJ_GET_BUFFER_BYTES=", s.GetBufferBytes),
@@ -104,7 +106,8 @@ func startCluster(t *testing.T, l layout, settings ...string) *cluster {
 	}
 	testcluster.Manage(t, nodes)
 	check(t, nodes.Form(t.Context()))
-	t.Logf("the gateway has process ID %d, and its admin port is %s", c.gateway.Process.PID(), c.gateway.Admin())
+	t.Logf("the gateway has process ID %d and the admin port %s",
+		c.gateway.Process.PID(), c.gateway.Admin())
 
 	var err error
 	c.admin, err = admin.NewClient([]string{nodes.Nodes[0].Admin()}, rootKey, rootSecret, region)

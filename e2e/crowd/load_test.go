@@ -147,7 +147,8 @@ func summarize(errs []error) (lines []string) {
 		}
 	}
 	for _, kind := range slices.Sorted(maps.Keys(groups)) {
-		lines = append(lines, fmt.Sprintf("%d of %d failed like this: %v", len(groups[kind]), len(errs), groups[kind][0]))
+		group := groups[kind]
+		lines = append(lines, fmt.Sprintf("%d of %d failed like this: %v", len(group), len(errs), group[0]))
 	}
 	return lines
 }

@@ -139,7 +139,8 @@ func (u caller) do(r request, read func(*http.Response) error) error {
 		r.body = r.encode(&signer, req, r.body)
 	}
 	if len(r.body) > 0 {
-		req.Body, req.ContentLength = io.NopCloser(r.client.throttle(bytes.NewReader(r.body))), int64(len(r.body))
+		req.Body = io.NopCloser(r.client.throttle(bytes.NewReader(r.body)))
+		req.ContentLength = int64(len(r.body))
 	}
 	if u.conn == nil {
 		if u, err = u.connect(); err != nil {
@@ -199,7 +200,8 @@ func (u caller) putParts(o object, partBytes int, c *client) error {
 	for i, part := range slices.Collect(slices.Chunk(o.body, partBytes)) {
 		if err := u.do(request{method: http.MethodPut, target: fmt.Sprint(target, "&partNumber=", i+1),
 			body: part, encode: unsigned, client: c}, func(res *http.Response) error {
-			list += fmt.Sprintf("<Part><PartNumber>%d</PartNumber><ETag>%s</ETag></Part>", i+1, res.Header.Get("ETag"))
+			list += fmt.Sprintf("<Part><PartNumber>%d</PartNumber><ETag>%s</ETag></Part>",
+				i+1, res.Header.Get("ETag"))
 			return verify(res.Body, nil)
 		}); err != nil {
 			return err
