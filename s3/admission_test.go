@@ -77,7 +77,7 @@ func withCrowd(t *testing.T, cfg Config, test func(*testing.T, *crowd)) {
 		c := &crowd{t: t, signers: map[string]*authtest.Signer{}}
 		c.browserServer = newBrowserServer(t, cfg, format.Newest, func(d *Deps) {
 			c.engine = gatedEngine{d.Objects.(*object.Engine), make(chan struct{}), new(atomic.Int64)}
-			d.Objects, d.RDMA = c.engine, &memory{}
+			d.Objects, d.Uploads, d.RDMA = c.engine, &smallParts{Engine: c.engine.Engine}, &memory{}
 		})
 		c.finish = sync.OnceFunc(func() { close(c.engine.gate) })
 		defer synctest.Wait()
@@ -223,6 +223,15 @@ func TestTheQueueIsBoundedInLengthAndTime(t *testing.T) {
 	})
 }
 
+func TestAQueueThatMovesKeepsItsRequestsLonger(t *testing.T) {
+	withCrowd(t, Config{MaxRequests: 1}, func(t *testing.T, c *crowd) {
+		ctx, cancel := context.WithTimeout(t.Context(), queueWait/2)
+		defer cancel()
+		c.start(c.build("user", slowRequest, "").WithContext(ctx), nil)
+		c.expectSlowDown(movingQueueWait, c.flood(2, "user", slowRequest)[1])
+	})
+}
+
 func TestOneAnonymousHostLeavesSlotsAndMemoryToOthers(t *testing.T) {
 	for line, wait := range map[string]time.Duration{slowRequest: queueWait, "GET /bucket?prefix=slow": 0} {
 		withCrowd(t, Config{MaxRequests: 32, MemoryBytes: 32 << 20}, func(t *testing.T, c *crowd) {
@@ -325,6 +334,37 @@ func TestStalledBodiesStayWithinTheBudgets(t *testing.T) {
 		c.expectSlowDown(queueWait, stalled[3:]...)
 		close(gate)
 		c.expectServed(stalled[:3]...)
+	})
+}
+
+func TestUnreadAnswersStayWithinTheBudgets(t *testing.T) {
+	withCrowd(t, Config{MaxRequests: 1, MemoryBytes: 1}, func(t *testing.T, c *crowd) {
+		do := func(line, body string) *exchange {
+			x := c.start(c.build("user", line, body), nil)
+			c.expectServed(x)
+			return x
+		}
+		id := answer{body: do("POST /bucket/parts?uploads", "").Body.Bytes()}.element("UploadId")
+		var parts string
+		for i := range 100 {
+			do(fmt.Sprintf("PUT /bucket/%0500d", i), "")
+			etag := do(fmt.Sprint("PUT /bucket/parts?uploadId=", id, "&partNumber=", i+1), "x").Header()["ETag"][0]
+			parts += fmt.Sprintf("<Part><PartNumber>%d</PartNumber><ETag>%s</ETag></Part>", i+1, etag)
+		}
+		do("POST /bucket/parts?uploadId="+id, "<CompleteMultipartUpload>"+parts+"</CompleteMultipartUpload>")
+		for _, line := range []string{"GET /bucket?max-keys=100", "GET /bucket/parts"} {
+			gate := make(chan struct{})
+			var unread []*exchange
+			for range 12 {
+				unread = append(unread, c.start(c.build("user", line, ""), gate))
+			}
+			c.expectServedAtOnce("user")
+			c.expectSlowDown(queueWait, c.flood(1, "user", line)...)
+			close(gate)
+			c.expectServed(unread[:5]...)
+			synctest.Wait()
+			do(line, "")
+		}
 	})
 }
 

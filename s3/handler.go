@@ -40,6 +40,7 @@ type Handler struct {
 	told   atomic.Int64 // when a failed check was last logged, Unix nanoseconds
 
 	slotQueue      *fair.Pool      // one for each new request that waits for a slot
+	dequeued       atomic.Int64    // how many of those have got one
 	rdmaQueue      *fair.Pool      // one for each RDMA transfer that runs or waits
 	unverified     *newcomers.List // the long bodies that are being read to verify their requests
 	bufferedBodies *fair.Pool      // one for each verified request that keeps such a body

@@ -73,7 +73,7 @@ func (q *request) awaitMemory(bytes int64, pause bool) (err error) {
 		return nil
 	}
 	if mayWait {
-		ctx, cancel := q.queueContext()
+		ctx, cancel := q.queueContext(queueWait)
 		defer cancel()
 		if pause {
 			q.w.slot.pause()

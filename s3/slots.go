@@ -25,6 +25,10 @@ const (
 	queueWait     = 10 * time.Second // for a slot, and for memory
 	queuedPerSlot = 8                // the length of the queue for slots
 
+	// movingQueueWait replaces queueWait for a new request if others have left the queue for a slot
+	// meanwhile. With the engine's 30 s, it stays below the usual client timeout of 60 s.
+	movingQueueWait = 25 * time.Second
+
 	// refusalPause delays the 503 for a request that could not queue. Clients that retry at once would
 	// otherwise take the node's CPU from everyone else, including the command that disables them.
 	refusalPause = 250 * time.Millisecond
@@ -80,7 +84,7 @@ func (s *requestSlot) resume() {
 	}
 	lease, ok := s.q.h.slots.TryAcquire(s.q.share, 1)
 	if !ok {
-		ctx, cancel := s.q.queueContext()
+		ctx, cancel := s.q.queueContext(queueWait)
 		defer cancel()
 		var err error
 		if lease, err = s.q.h.slots.Acquire(ctx, s.q.share, 1); err != nil {
@@ -137,9 +141,16 @@ func (q *request) origin() string {
 func (q *request) awaitSlot() (fair.Lease, error) {
 	if place, ok := q.h.slotQueue.TryAcquire(q.share, 1+q.bytesRead()/shortBody); ok {
 		defer place.Release()
-		ctx, cancel := q.queueContext()
+		ctx, cancel := q.queueContext(movingQueueWait)
 		defer cancel()
+		before := q.h.dequeued.Load()
+		defer time.AfterFunc(queueWait, func() {
+			if q.h.dequeued.Load() == before {
+				cancel()
+			}
+		}).Stop()
 		if lease, err := q.h.slots.Acquire(ctx, q.share, 1); err == nil {
+			q.h.dequeued.Add(1)
 			return lease, nil
 		}
 	} else {
@@ -151,8 +162,7 @@ func (q *request) awaitSlot() (fair.Lease, error) {
 }
 
 // queueContext bounds a wait for a slot or for memory.
-func (q *request) queueContext() (context.Context, context.CancelFunc) {
-	wait := queueWait
+func (q *request) queueContext(wait time.Duration) (context.Context, context.CancelFunc) {
 	if q.asksForRDMA() {
 		wait = min(wait, q.rdmaTimeLeft()-rdmaStartTime)
 	}

@@ -8,7 +8,7 @@ import (
 	"objstore/internal/test/testcluster"
 )
 
-// The requests queue for at most 10 s, so this needs a machine that is not overloaded.
+// The requests queue for at most 25 s, so this needs a machine that is not overloaded.
 func TestALoneUsersBurstSucceedsWithoutRetries(t *testing.T) {
 	testcluster.Soak(t)
 	n := startNode(t, "OBJ_MEMORY_LIMIT_BYTES=auto") // for more than 2,048 connections

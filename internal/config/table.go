@@ -68,7 +68,7 @@ func s3Table(s *Settings) []entry {
 		choiceEntry("OBJ_S3_ETAG", &s.S3ETag, "md5",
 			"`md5` computes ETags as S3 does. `fast` uses random ETags for bodies above 8 KiB that have no Content-MD5.", "md5", "fast"),
 		s.derivable(&s.auto.requests, intEntry("OBJ_MAX_REQUESTS", &s.MaxRequests, baseRequests, 1, 100_000,
-			"Maximum number of S3 requests that work at once. One user may have three quarters. Further requests queue for up to 10 s.")),
+			"Maximum number of S3 requests that work at once. One user may have three quarters. Further requests queue for up to 25 s.")),
 		durationEntry("OBJ_IDLE_TIMEOUT", &s.IdleTimeout, 60*time.Second, time.Second, time.Hour,
 			"How long a request or response body may stall. A transfer that lasts longer than this must also average 4 KiB/s."),
 		durationEntry("OBJ_SHUTDOWN_TIMEOUT", &s.ShutdownTimeout, 5*time.Second, 0, 10*time.Minute,
