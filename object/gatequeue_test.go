@@ -87,7 +87,11 @@ func TestOnlyAStalledHolderOfMemoryThatOthersWantIsEvicted(t *testing.T) {
 				if c.waiter != "" {
 					time.AfterFunc(time.Second, func() { _, _ = bulk.Acquire(ctx, c.waiter, bulk.Largest()) })
 				}
-				_, err := h.e.Put(WithCaller(ctx, "holder"), s.send(h.request("key", body)))
+				req := s.send(h.request("key", body))
+				if !c.evicted {
+					req.Body.Interrupt = func() { t.Error("the upload was interrupted") }
+				}
+				_, err := h.e.Put(WithCaller(ctx, "holder"), req)
 				if c.evicted {
 					h.refuses(oerr.Busy, err)
 					h.expectNoKey("key")
