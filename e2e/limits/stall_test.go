@@ -88,11 +88,11 @@ func checkStall(t *testing.T, n *node, addr string, sent []byte, also ...func())
 }
 
 // checkEveryStall is checkStall for all stalls of a route at once. Those that make the node work
-// come first, and are enough to fill the user's slots or, with long bodies, its buffers.
+// come first, and are enough to fill the user's connections or, with long bodies, its buffers.
 func checkEveryStall(t *testing.T, n *node, r route, staller user, also ...func()) {
 	req := r.prepare(t, n)(staller)
 	stalls, rest := stallsOf(wireForm(t, req)), stalledConnections
-	count := min(cmp.Or(r.callers, 400), max(48, 8<<20/len(stalls["unread"])))
+	count := min(cmp.Or(r.callers, 1400), max(48, 8<<20/len(stalls["unread"])))
 	checkBystanders(t, n, func() {
 		for _, name := range []string{"unread", "late"} {
 			if sent, ok := stalls[name]; ok {
@@ -100,7 +100,7 @@ func checkEveryStall(t *testing.T, n *node, r route, staller user, also ...func(
 				rest -= count
 			}
 		}
-		stall(t, req.URL.Host, stalls["early"], rest)
+		stall(t, req.URL.Host, stalls["early"], max(rest, 100))
 	}, also)
 }
 
@@ -174,7 +174,8 @@ func checkStalls(t *testing.T, n *node, staller user, routes []route, inCI ...st
 func TestStalledS3RoutesLeaveRoomForOthers(t *testing.T) {
 	t.Parallel()
 	n := startNode(t, "OBJ_IDLE_TIMEOUT=1h")
-	checkStalls(t, n, n.addUser(t, "staller", "s3-admin"), s3Routes(t), "PutObject/early", "DeleteObjects/early")
+	checkStalls(t, n, n.addUser(t, "staller", "s3-admin"), s3Routes(t),
+		"PutObject/early", "DeleteObjects/early", "GetObject/unread")
 }
 
 // Stalled transfers also hold connections to other nodes, and buffers there.
