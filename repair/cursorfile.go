@@ -96,10 +96,7 @@ func (f *FileCursors) Save(name string, c Cursor) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.mu.file.Cursors[name] = c
-	select {
-	case f.changed <- struct{}{}:
-	default:
-	}
+	retry.Signal(f.changed)
 }
 
 // Run writes changed cursors until ctx ends, and once more then.

@@ -11,7 +11,7 @@ import (
 // currentView returns a view that has every change made before the call. At format level 1 the local view serves when
 // group 0 has no quorum: no slot moves there, and no recovery is open.
 func (w *Worker) currentView(ctx context.Context) (*cluster.View, error) {
-	v, err := w.syncView(ctx)
+	v, err := w.drives.Sync(ctx)
 	if local := w.deps.Source.View(); err != nil && local.Format < format.Moves {
 		return local, nil
 	}

@@ -44,7 +44,7 @@ func (w *Worker) Inventory(ctx context.Context, drive ident.Drive, note func(Tal
 // not before every span refuses what was placed on an older map than that of the drive's incarnation. It waits for that
 // for fenceWait and is Unavailable then.
 func (w *Worker) Refill(ctx context.Context, drive ident.Drive, incarnation ident.Incarnation, from Place, note func(Tally, Place)) (Tally, error) {
-	v, err := w.syncView(ctx)
+	v, err := w.drives.Sync(ctx)
 	if err != nil {
 		return Tally{}, oerr.Wrap("repair.refill", err)
 	}
@@ -60,12 +60,6 @@ func (w *Worker) Refill(ctx context.Context, drive ident.Drive, incarnation iden
 		}
 	}
 	return w.inventory(ctx, &inventory{w: w, drive: drive, absent: true, from: from, note: note})
-}
-
-func (w *Worker) syncView(ctx context.Context) (*cluster.View, error) {
-	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
-	defer cancel()
-	return w.deps.Source.Sync(ctx)
 }
 
 // fenced is nil when no commit and no landing that counts on a map older than v can be applied any more: every span of a

@@ -230,7 +230,7 @@ func (s *bucketScanner) step(ctx context.Context, b *bucketTask) error {
 		}
 	}
 	if !b.status.Usage.Complete {
-		if _, err := s.command(ctx, b, &metadata.Command{Op: metadata.OpCountUsage}); err != nil {
+		if _, err := s.w.bucketCommand(ctx, b.status.Bucket, &metadata.Command{Op: metadata.OpCountUsage}); err != nil {
 			return err
 		}
 		if _, err := s.readStatus(ctx, b); err != nil {
@@ -257,7 +257,7 @@ func (s *bucketScanner) step(ctx context.Context, b *bucketTask) error {
 
 // readStatus updates a bucket's status, and returns its stored rules.
 func (s *bucketScanner) readStatus(ctx context.Context, b *bucketTask) (rules []byte, err error) {
-	a, err := s.query(ctx, b, &metadata.Query{Op: metadata.QueryBucket})
+	a, err := s.w.bucketQuery(ctx, b.status.Bucket, &metadata.Query{Op: metadata.QueryBucket})
 	if err != nil {
 		return nil, err
 	}
@@ -281,18 +281,6 @@ func (s *bucketScanner) save(bucket ident.ID, c Cursor) {
 	if state, err := json.Marshal(s.saved); err == nil {
 		s.w.deps.Cursors.Save(s.name(), Cursor{State: state})
 	}
-}
-
-func (s *bucketScanner) query(ctx context.Context, b *bucketTask, q *metadata.Query) (*metadata.Answer, error) {
-	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
-	defer cancel()
-	return s.w.deps.Router.QueryByID(ctx, b.status.Bucket, q)
-}
-
-func (s *bucketScanner) command(ctx context.Context, b *bucketTask, c *metadata.Command) (metadata.Result, error) {
-	ctx, cancel := context.WithTimeout(ctx, proposeTimeout)
-	defer cancel()
-	return s.w.deps.Router.CommandByID(ctx, b.status.Bucket, c)
 }
 
 // failed reports an error, unless the bucket was deleted or the scanner is stopping.

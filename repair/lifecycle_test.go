@@ -19,6 +19,7 @@ import (
 	"objstore/internal/lifecycle"
 	"objstore/metadata"
 	"objstore/object/objecttest"
+	"objstore/shard"
 )
 
 // lifecycleRig is a worker's lifecycle task over the real state machine of one group, in fake time.
@@ -38,14 +39,14 @@ func withLifecycleRig(t *testing.T, f func(t *testing.T, r *lifecycleRig)) {
 		r := &lifecycleRig{t: t, source: objecttest.NewSource(profile22, profile22.N()), stop: func() {}}
 		r.source.Edit(func(v *cluster.View) { v.Format = format.Versioning })
 		r.router = objecttest.NewRouter(r.source)
-		r.w = &Worker{cfg: Config{LifecycleInterval: time.Hour, LifecycleDay: lifecycle.Day},
-			deps: Deps{Router: r.router, Source: r.source, Event: r.events.add, Cursors: NewFileCursors(func() []string { return nil }),
+		r.w = New(Config{LifecycleInterval: time.Hour, LifecycleDay: lifecycle.Day},
+			Deps{Router: r.router, Source: r.source, Event: r.events.add, Pool: new(shard.Pool),
 				Leads: func() []ident.Group {
 					if r.elsewhere.Load() {
 						return nil
 					}
 					return []ident.Group{1}
-				}}}
+				}})
 		defer func() { r.stop() }()
 		f(t, r)
 	})

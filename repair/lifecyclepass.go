@@ -76,7 +76,7 @@ func (s *bucketScanner) readPage(ctx context.Context, b *bucketTask, p *lifecycl
 		// Unlike a version ID, a sequence number keeps its place after a null version is removed.
 		q.After, q.Target.Seq, q.AfterUpload = string(p.at.Key), p.at.Seq, p.at.Upload
 	}
-	a, err := s.query(ctx, b, q)
+	a, err := s.w.bucketQuery(ctx, b.status.Bucket, q)
 	if err != nil {
 		return false, err
 	}
@@ -96,7 +96,7 @@ func (s *bucketScanner) expire(ctx context.Context, b *bucketTask, all []metadat
 			return err
 		}
 		batch := all[:min(len(all), metadata.MaxExpirations)]
-		res, err := s.command(ctx, b, &metadata.Command{Op: metadata.OpExpire, LifecycleID: b.status.LifecycleID, Expirations: batch})
+		res, err := s.w.bucketCommand(ctx, b.status.Bucket, &metadata.Command{Op: metadata.OpExpire, LifecycleID: b.status.LifecycleID, Expirations: batch})
 		if err != nil {
 			return err
 		}

@@ -229,7 +229,7 @@ func (g *groupMover) due(v *cluster.View) (class int32, moves []moveID) {
 
 // plan returns the next pass, or nil if no move is ready.
 func (g *groupMover) plan(ctx context.Context) (*movePass, error) {
-	v, err := g.w.syncView(ctx)
+	v, err := g.w.drives.Sync(ctx)
 	if err != nil {
 		return nil, err
 	}

@@ -100,12 +100,19 @@ func TestAnOldCopyStaysUntilTheNewOneReadsBack(t *testing.T) {
 	inMoveRig(t, rigOptions{}, func(r *moveRig) {
 		r.fill("key", 1, small)
 		target := r.nodes.Node(5)
-		var written atomic.Bool
-		target.SetFault(func(_ context.Context, c shardtest.Call) error {
-			if written.Swap(c.Op == shardtest.OpCommit) {
+		var mu sync.Mutex
+		written := false
+		target.SetFault(func(ctx context.Context, c shardtest.Call) error {
+			// The move and repair both write here. Each commit gets an instant of its own, so that no
+			// other call comes between its fault and its effect.
+			err := shardtest.Delay(time.Nanosecond, shardtest.OpCommit)(ctx, c)
+			mu.Lock()
+			defer mu.Unlock()
+			if written {
 				target.Corrupt(c.Ref, 0)
 			}
-			return nil
+			written = c.Op == shardtest.OpCommit
+			return err
 		})
 		r.drain(4, 5)
 		if pass(time.Minute); r.shardsOn(4) != 1 || r.moving() != 1 {

@@ -31,7 +31,7 @@ func (p *movePass) dropGarbage(ctx context.Context, shards []moveShard) (read []
 		for began := time.Now(); cover == coverageNone && time.Since(began) < 2*silenceLimit && retry.Pause(ctx, moveRetryDelay); {
 			leased, cover = w.leased(ctx, blobs)
 		}
-		v, err := w.syncView(ctx)
+		v, err := w.drives.Sync(ctx)
 		if err != nil {
 			return nil, err
 		}

@@ -55,7 +55,7 @@ func (m *mover) serveShards(ctx context.Context, _ wire.Peer, req []byte) ([]byt
 	}
 	v := m.w.deps.Source.View()
 	if slices.ContainsFunc(shards, func(s moveShard) bool { return !runnable(v, s.move()) }) {
-		if v, err = m.w.syncView(ctx); err != nil {
+		if v, err = m.w.drives.Sync(ctx); err != nil {
 			return nil, err
 		}
 	}
@@ -174,10 +174,7 @@ func (b *moveBatch) stat(ctx context.Context, s *targetShard, verify bool) (bool
 	if !b.w.drives.Health(s.drive.ID).Admit(blob.Writes) {
 		return false, targetError{fmt.Errorf("drive %d does not answer", s.drive.ID)}
 	}
-	sctx, cancel := context.WithTimeout(ctx, byLength(callTimeout, bytes))
-	defer cancel()
-	ep, _ := b.w.deps.Dialer.Endpoint(s.drive.Node, 0)
-	info, err := ep.Stat(sctx, b.w.ref(&s.Blob, s.slot, s.drive), verify)
+	info, err := b.w.stat(ctx, &s.BlobRef, s.slot, s.drive, verify)
 	b.w.note(ctx, s.drive.ID, blob.Writes, err)
 	switch {
 	case blob.IsAnswer(err):
@@ -198,10 +195,7 @@ func (b *moveBatch) hasOldCopy(ctx context.Context, s *targetShard) bool {
 			s.unclean = true
 			continue
 		}
-		ep, _ := w.deps.Dialer.Endpoint(d.Node, 0)
-		sctx, cancel := context.WithTimeout(ctx, callTimeout)
-		info, err := ep.Stat(sctx, w.ref(&s.Blob, s.slot, d), false)
-		cancel()
+		info, err := w.stat(ctx, &s.BlobRef, s.slot, d, false)
 		w.note(ctx, d.ID, blob.Reads, err)
 		if oerr.IsCorrupt(err) || err == nil && info.State != shard.StateMissing {
 			s.unclean = false // the delete goes to all sources
@@ -274,9 +268,7 @@ func (b *moveBatch) collected(s *targetShard) bool {
 	if !s.garbage {
 		return b.w.superseded(b.stopped, &s.BlobRef)
 	}
-	ctx, cancel := context.WithTimeout(b.stopped, queryTimeout)
-	defer cancel()
-	a, err := b.w.deps.Router.QueryByID(ctx, s.Bucket, &metadata.Query{Op: metadata.QueryReferenced, Key: s.Key, Blobs: []ident.ID{s.Blob.ID}})
+	a, err := b.w.bucketQuery(b.stopped, s.Bucket, &metadata.Query{Op: metadata.QueryReferenced, Key: s.Key, Blobs: []ident.ID{s.Blob.ID}})
 	return err == nil && len(a.Referenced) == 1 && !a.Referenced[0]
 }
 

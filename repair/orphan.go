@@ -174,9 +174,7 @@ func (p *orphanPass) span(ctx context.Context, s span, list []shard.Info) (first
 	if p.w.deps.Source.View().Format < format.Moves {
 		op = metadata.QueryReferenced // no rows, so no shard is found misplaced
 	}
-	qctx, cancel := context.WithTimeout(ctx, queryTimeout)
-	a, err := p.w.deps.Router.QueryByID(qctx, s.bucket, &metadata.Query{Op: op, Key: list[0].Key, Blobs: blobs})
-	cancel()
+	a, err := p.w.bucketQuery(ctx, s.bucket, &metadata.Query{Op: op, Key: list[0].Key, Blobs: blobs})
 	if oerr.Is(err, oerr.NoSuchBucket) {
 		return p.bucketless(ctx, s.bucket, list)
 	}
@@ -205,7 +203,7 @@ func (p *orphanPass) span(ctx context.Context, s span, list []shard.Info) (first
 // NoSuchBucket alone proves nothing: a metadata group also gives that answer for a span that is sealed or that it does
 // not hold. Only a linearizable read of group 0 shows that the bucket is gone.
 func (p *orphanPass) bucketless(ctx context.Context, bucket ident.ID, list []shard.Info) error {
-	v, err := p.w.syncView(ctx)
+	v, err := p.w.drives.Sync(ctx)
 	if err != nil {
 		return err
 	}
@@ -262,9 +260,7 @@ func (p *orphanPass) unreferenced(ctx context.Context, info *shard.Info) error {
 	if err != nil {
 		return err
 	}
-	actx, cancel := context.WithTimeout(ctx, proposeTimeout)
-	defer cancel()
-	res, err := p.w.deps.Router.CommandByID(actx, info.Bucket, &metadata.Command{Op: metadata.OpAbandon, Key: info.Key, Blobs: []ident.ID{info.Blob},
+	res, err := p.w.bucketCommand(ctx, info.Bucket, &metadata.Command{Op: metadata.OpAbandon, Key: info.Key, Blobs: []ident.ID{info.Blob},
 		Abandoned: placementOf(v, info)})
 	if err != nil || len(res.Live) != 1 || res.Live[0] {
 		return err
@@ -340,9 +336,7 @@ func (p *orphanPass) disowned(ctx context.Context, by shard.WriterID, blob ident
 	if err == nil {
 		return disowned
 	}
-	sctx, cancel := context.WithTimeout(ctx, queryTimeout)
-	defer cancel()
-	v, serr := p.w.deps.Source.Sync(sctx)
+	v, serr := p.w.drives.Sync(ctx)
 	if ctx.Err() != nil || serr != nil {
 		return false
 	}

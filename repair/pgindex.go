@@ -114,9 +114,7 @@ func (x *indexer) sweep(ctx context.Context) (advanced bool, failure error) {
 }
 
 func (x *indexer) extend(ctx context.Context, sp metadata.Span) error {
-	ctx, cancel := context.WithTimeout(ctx, proposeTimeout)
-	defer cancel()
 	c := &metadata.Command{Op: metadata.OpIndexBlobs, Key: sp.Start, Count: indexStepBlobs}
-	_, err := x.w.deps.Router.CommandByID(ctx, sp.Bucket, c)
+	_, err := x.w.bucketCommand(ctx, sp.Bucket, c)
 	return err
 }

@@ -3,11 +3,11 @@ package repair
 import (
 	"context"
 	"slices"
-	"sync"
 	"time"
 
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
+	"objstore/internal/parallel"
 	"objstore/metadata"
 )
 
@@ -106,16 +106,7 @@ func (w *Worker) proposeBatch(ctx context.Context, batch []outcome) {
 			p.rows = append(p.rows, o.row)
 		}
 	}
-	var wg sync.WaitGroup
-	slots := make(chan struct{}, proposeParallel)
-	for _, p := range all {
-		slots <- struct{}{}
-		wg.Go(func() {
-			defer func() { <-slots }()
-			w.propose(ctx, p)
-		})
-	}
-	wg.Wait()
+	parallel.For(len(all), proposeParallel, func(i int) { w.propose(ctx, all[i]) })
 }
 
 // propose writes one command. Rows whose outcome could not be written wait before they are tried again: the shard is

@@ -158,6 +158,6 @@ func (w *Worker) mapIsCurrent(ctx context.Context, epoch uint64) bool {
 	if w.deps.Source.View().Format < format.Moves {
 		return true
 	}
-	v, err := w.syncView(ctx)
+	v, err := w.drives.Sync(ctx)
 	return err == nil && v.Epoch == epoch
 }

@@ -235,6 +235,18 @@ func (w *Worker) query(ctx context.Context, g ident.Group, q *metadata.Query, to
 	return a, err
 }
 
+func (w *Worker) bucketQuery(ctx context.Context, bucket ident.ID, q *metadata.Query) (*metadata.Answer, error) {
+	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
+	defer cancel()
+	return w.deps.Router.QueryByID(ctx, bucket, q)
+}
+
+func (w *Worker) bucketCommand(ctx context.Context, bucket ident.ID, c *metadata.Command) (metadata.Result, error) {
+	ctx, cancel := context.WithTimeout(ctx, proposeTimeout)
+	defer cancel()
+	return w.deps.Router.CommandByID(ctx, bucket, c)
+}
+
 // pause is how long to wait after a round, so that scanning rows that are not due stays a small part of the time.
 func pause(interval, took time.Duration) time.Duration {
 	return max(interval, min(scanShare*took, roundMax))
@@ -265,7 +277,7 @@ func (w *Worker) refresh(ctx context.Context) {
 	}
 	w.mu.Unlock()
 	if !fresh {
-		_, _ = w.syncView(ctx) // what it brings is seen by the next try
+		_, _ = w.drives.Sync(ctx) // what it brings is seen by the next try
 	}
 }
 

@@ -69,7 +69,8 @@ func (c *Copy) Run(ctx context.Context) (err error) {
 	if got, want := shard.Digest(crcs), c.Blob.Digests[spec.Index]; got != want {
 		c.Mismatch = true
 		return oerr.Errorf("blob.copy", oerr.Corrupt,
-			"shard %s.%d was made with digest %016x, the commit says %016x", spec.Blob, spec.Index, got, want)
+			"shard %s.%d was made with digest %016x, the commit says %016x",
+			spec.Blob, spec.Index, got, want)
 	}
 	call, cancel := context.WithTimeout(ctx, c.Timeout)
 	defer cancel()

@@ -64,7 +64,7 @@ func (f *fetch) nextLate(now time.Time) time.Duration {
 // markLate marks the overdue reads that may be hedged, and reports whether there is a new one.
 // began is the start of the fetch, whose reads share one deadline.
 func (f *fetch) markLate(began, now time.Time) bool {
-	cfg, found := &f.r.Config, false
+	half, found := f.r.ReadTimeout/2, false
 	for i := range f.reads {
 		r := &f.reads[i]
 		if r.state != readOpen || r.late || now.Before(r.due) {
@@ -72,13 +72,14 @@ func (f *fetch) markLate(began, now time.Time) bool {
 		}
 		t := r.at
 		f.overdue |= 1 << i
-		longest := t.Health.Patience(blob.ClassRead, min(cfg.HedgeMax, cfg.ReadTimeout/2), cfg.ReadTimeout/2, 0)
+		longest := t.Health.Patience(blob.ClassRead, min(f.r.HedgeMax, half), half, 0)
 		if left := longest - now.Sub(began); left > 0 && !t.Health.Slow() && !f.r.hedges.take(now) {
 			r.due = now.Add(min(left, f.patience(t)))
 			continue
 		}
 		r.late, found = true, true
-		f.r.Drives.OnEvent(blob.Event{Kind: blob.EventHedged, Blob: f.src.Blob.ID, Index: uint8(i), Drive: t.Ref.Drive})
+		f.r.Drives.OnEvent(blob.Event{Kind: blob.EventHedged, Blob: t.Ref.Blob, Index: uint8(i),
+			Drive: t.Ref.Drive})
 	}
 	return found
 }

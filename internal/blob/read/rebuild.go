@@ -24,7 +24,7 @@ const (
 
 // Rebuild is a blob.Copy whose source is whatever is left of the blob. For each range it prefers a
 // copy of the shard on a source of its slot's move, then k other shards, and last the damaged copy
-// that it replaces. It does not hedge, and asks a holder that failed only if it may have good blocks.
+// that it replaces. It does not hedge. A holder that failed is asked again only if it may serve now.
 //
 // Invariant: a shard counts as lost only if, for some block, the drives themselves have answered
 // that it and all but k-1 others are missing or corrupt. Silence never counts as loss.

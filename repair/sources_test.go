@@ -1,0 +1,179 @@
+package repair
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"objstore/cluster"
+	"objstore/internal/blob/read"
+	"objstore/internal/ident"
+	"objstore/internal/oerr"
+	"objstore/metadata"
+	"objstore/shard"
+	"objstore/shard/shardtest"
+)
+
+const fourSpans = 2 * 4 * read.RebuildSpan // an object whose shards take four spans at 2+2
+
+// rebuildOnce tries the repair row of shard 0 once. It returns the outcome, the other shards that
+// were reported, and the error.
+func (h *harness) rebuildOnce(b *metadata.Blob) (o outcome, reported []uint8, err error) {
+	row := metadata.RepairRow{Blob: *b, Bucket: h.bucket(), Key: "key", Version: h.version("key").ID, Checked: true}
+	err = h.w.tryRow(h.t.Context(), &job{group: 1, row: row}, &o)
+	for len(h.w.outcomes) > 0 {
+		reported = append(reported, (<-h.w.outcomes).report.Index)
+	}
+	return o, reported, err
+}
+
+func TestOnlyAnswersAndDepartedDrivesCountAsLoss(t *testing.T) {
+	// Shard 0 is corrupt, 1 is missing, 2 is on a node that is down, and 3 is good.
+	remove := func(v *cluster.View, d *cluster.Drive) { d.State = cluster.DriveRemoved }
+	for name, c := range map[string]struct {
+		edit         func(v *cluster.View, d *cluster.Drive)
+		silent, lost bool
+	}{
+		"out":     {edit: func(_ *cluster.View, d *cluster.Drive) { d.Out = true }},
+		"removed": {edit: remove, lost: true},
+		"given up": {lost: true, edit: func(v *cluster.View, d *cluster.Drive) {
+			d.UUID, v.Recovery = ident.New(), &cluster.Recovery{}
+			v.Recovery.LostDrives = []ident.ID{d.UUID}
+		}},
+		"removed, but the old copy is silent": {edit: remove, silent: true},
+	} {
+		inBubble(t, options{}, func(h *harness) {
+			h.put("key", fourSpans)
+			b := h.blob("key")
+			h.mem(b, 0).Corrupt(h.ref(b, 0), read.RebuildSpan+shard.BlockSize)
+			h.mem(b, 1).Drop(h.ref(b, 1))
+			h.mem(b, 2).SetDown(true)
+			h.source.Edit(func(v *cluster.View) { c.edit(v, v.Drives[h.ref(b, 2).Drive]) })
+			if c.silent {
+				h.mem(b, 0).SetFault(shardtest.Hang(shardtest.OpRead))
+			}
+			o, reported, err := h.rebuildOnce(b)
+			want := map[bool]oerr.Kind{true: oerr.Corrupt, false: oerr.Unavailable}[c.lost]
+			if (o.ended != nil) != c.lost || !oerr.Is(err, want) || fmt.Sprint(reported) != "[1]" {
+				t.Errorf("%s: lost %t, reported %v: %v", name, o.ended != nil, reported, err)
+			}
+		})
+	}
+}
+
+func TestARebuildWaitsForAHungHolderOnceAndReportsACorruptOneOnce(t *testing.T) {
+	inBubble(t, options{}, func(h *harness) {
+		h.put("key", fourSpans)
+		b := h.blob("key")
+		h.mem(b, 1).SetFault(shardtest.Hang(shardtest.OpRead))
+		for span := range uint64(4) {
+			h.mem(b, 0).Corrupt(h.ref(b, 0), span*read.RebuildSpan)
+			h.mem(b, 2).Corrupt(h.ref(b, 2), span*read.RebuildSpan+shard.BlockSize)
+		}
+		_, reported, err := h.rebuildOnce(b)
+		if n := h.mem(b, 1).Calls(shardtest.OpRead); !h.has(b, 0) || n != 1 || fmt.Sprint(reported) != "[2]" {
+			t.Errorf("%d reads of the hung drive, reported %v: %v", n, reported, err)
+		}
+	})
+}
+
+func TestARebuildDoesNotHedge(t *testing.T) {
+	inBubble(t, options{}, func(h *harness) {
+		h.put("key", fourSpans)
+		b := h.blob("key")
+		h.mem(b, 0).Drop(h.ref(b, 0))
+		h.mem(b, 1).SetFault(shardtest.Delay(callTimeout-time.Second, shardtest.OpRead))
+		_, _, err := h.rebuildOnce(b)
+		if n := h.mem(b, 3).Calls(shardtest.OpRead); !h.has(b, 0) || n != 0 {
+			t.Errorf("%d reads of a third shard: %v", n, err)
+		}
+	})
+}
+
+func TestARebuildFollowsASourceThatMovesMeanwhile(t *testing.T) {
+	inBubble(t, options{spare: 1}, func(h *harness) {
+		h.put("key", fourSpans)
+		b := h.blob("key")
+		h.mem(b, 0).Drop(h.ref(b, 0))
+		h.mem(b, 3).Drop(h.ref(b, 3))
+		from, old := h.mem(b, 1), h.ref(b, 1)
+		data, _ := from.Data(old)
+		h.startMove(b, 1)
+		h.source.Edit(func(v *cluster.View) { v.Drives[old.Drive].Out = true }) // so the target is asked first
+		carry := sync.OnceFunc(func() { h.write(b, 1, data); from.Drop(old) })
+		from.SetFault(func(_ context.Context, c shardtest.Call) error {
+			if c.Op == shardtest.OpRead && c.Offset > 0 {
+				carry()
+			}
+			return nil
+		})
+		if _, reported, err := h.rebuildOnce(b); !h.has(b, 0) || fmt.Sprint(reported) != "[3]" {
+			t.Errorf("reported %v: %v", reported, err)
+		}
+	})
+}
+
+// lax is a dialer whose drives serve a read whatever digest it names, and whose writers keep each
+// buffer until they get the next, as after a refused RDMA offer.
+type lax struct{ shard.Dialer }
+
+type laxEndpoint struct{ shard.Endpoint }
+
+type laxWriter struct{ holdingWriter }
+
+func (d lax) Endpoint(n ident.Node, length uint64) (shard.Endpoint, string) {
+	ep, name := d.Dialer.Endpoint(n, length)
+	return laxEndpoint{ep}, name
+}
+
+func (e laxEndpoint) Read(ctx context.Context, req shard.ReadRequest, dst []byte) ([]uint32, error) {
+	req.Digest = 0
+	return e.Endpoint.Read(ctx, req, dst)
+}
+
+func (e laxEndpoint) Create(ctx context.Context, spec shard.Spec) (shard.Writer, error) {
+	w, err := e.Endpoint.Create(ctx, spec)
+	return &laxWriter{holdingWriter{Writer: w}}, err
+}
+
+func (w *laxWriter) Append(ctx context.Context, buf *shard.Buf, data []byte, crcs []uint32) error {
+	w.release()
+	return w.holdingWriter.Append(ctx, buf, data, crcs)
+}
+
+func dialLax(d shard.Dialer) shard.Dialer { return lax{d} }
+
+func TestAWrongResultIsTracedToItsSource(t *testing.T) {
+	inBubble(t, options{dialer: dialLax}, func(h *harness) {
+		h.put("key", 20<<10)
+		b := h.blob("key")
+		h.mem(b, 0).Drop(h.ref(b, 0))
+		h.write(b, 1, make([]byte, 12<<10))
+		if _, reported, err := h.rebuildOnce(b); !h.has(b, 0) || fmt.Sprint(reported) != "[1]" {
+			t.Errorf("reported %v: %v", reported, err)
+		}
+	})
+}
+
+func TestRebuildsEndAlthoughWritersKeepBuffersOfASmallRegion(t *testing.T) {
+	region, err := unix.Mmap(-1, 0, 8<<20, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_PRIVATE|unix.MAP_ANONYMOUS)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer unix.Munmap(region)
+	inBubble(t, options{region: region, pool: 8 << 20, dialer: dialLax}, func(h *harness) {
+		for i := range 6 {
+			key := fmt.Sprint("key", i)
+			h.put(key, fourSpans)
+			h.mem(h.blob(key), 0).Drop(h.ref(h.blob(key), 0))
+			h.report(key, 0)
+		}
+		h.slowly()
+		h.run()
+		h.within(10*time.Second, "all are repaired", h.repaired)
+	})
+}
