@@ -40,7 +40,7 @@ type Config struct {
 	HedgeMin    time.Duration // a read is late after at least this long; 20 ms
 	HedgeMax    time.Duration // and after this long whatever the drive's record, within the budget of hedges; 1 s
 	HedgeCold   time.Duration // for a drive whose latency is not known yet; 100 ms
-	ReadTimeout time.Duration // for all shards of a window together; 5 s, or twice HedgeMin where that is more: time for those that stand in
+	ReadTimeout time.Duration // for a window whose drives answer nobody; busy ones get AdmitTimeout more; 5 s, or twice HedgeMin if more
 
 	MetadataTimeout time.Duration // for each command or query, retries included; 12 s: the router gives up after 10
 	AdmitTimeout    time.Duration // wait for buffer memory before Busy; 30 s

@@ -53,7 +53,9 @@ func TestOnlyAnswersAndDepartedDrivesCountAsLoss(t *testing.T) {
 			h.mem(b, 1).Drop(h.ref(b, 1))
 			h.mem(b, 2).SetDown(true)
 			h.source.Edit(func(v *cluster.View) { c.edit(v, v.Drives[h.ref(b, 2).Drive]) })
-			if c.silent {
+			if c.silent { // and it is all that is left
+				h.mem(b, 3).Drop(h.ref(b, 3))
+				b.Missing |= 1 << 3
 				h.mem(b, 0).SetFault(shardtest.Hang(shardtest.OpRead))
 			}
 			o, reported, err := h.rebuildOnce(b)

@@ -44,6 +44,7 @@ type Health struct {
 		slow    int       // reads in a row that lost against their hedges
 		suspect time.Time // until when
 		full    time.Time // until when
+		served  time.Time // of the last good read
 		holds   [works]hold
 	}
 }
@@ -70,6 +71,20 @@ func (h *Health) Answered() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.mu.slow = 0
+}
+
+// Served records that the drive has answered a read, however late.
+func (h *Health) Served(now time.Time) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.mu.served = now
+}
+
+// Silence returns how long the drive has answered no read at all, but at most limit.
+func (h *Health) Silence(now time.Time, limit time.Duration) time.Duration {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return min(now.Sub(h.mu.served), limit)
 }
 
 // Failed records the error of a request.

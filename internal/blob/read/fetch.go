@@ -231,12 +231,13 @@ func (f *fetch) run(parent context.Context) error {
 			return f.failure("")
 		}
 		now := time.Now()
-		if !now.Before(deadline) && len(f.results) == 0 {
-			return f.failure(fmt.Sprintf(" within %s", f.r.ReadTimeout))
+		if deadline = f.extend(began, deadline); !now.Before(deadline) && len(f.results) == 0 {
+			return f.failure(fmt.Sprintf(" within %s", deadline.Sub(began).Round(time.Millisecond)))
 		}
 		timer.Reset(min(f.nextLate(now), deadline.Sub(now)))
 		select {
 		case res := <-f.results:
+			deadline = f.extend(began, deadline) // leaves time to replace a read that has failed
 			f.handle(res)
 		case <-timer.C:
 			if f.markLate(began, time.Now()) {

@@ -19,7 +19,7 @@ const (
 // A hedge helps when one drive is slow. Under overload every read is late, and hedging them all
 // adds to the load that made them late. So a hedge needs a token, with two exceptions that keep the
 // budget from ever failing a read: the drive has lost against several hedges in a row, or the fetch
-// has waited for so long that little time is left to read another shard.
+// has so little time left (see extend) that it must turn to another shard now.
 type hedgeBudget struct {
 	fetches atomic.Int64 // since the last take
 	mu      struct {
@@ -61,6 +61,32 @@ func (f *fetch) nextLate(now time.Time) time.Duration {
 	return max(next, 0)
 }
 
+// extend returns the fetch's deadline, which is later than before if it waits for a busy drive.
+//
+// Under overload a read spends most of its time in a queue, often this gateway's own. Failing it
+// would cut off a download whose drives are healthy. So ReadTimeout counts only the time in which
+// a drive answers nobody. A hung drive gains nothing, and no fetch gains more than AdmitTimeout.
+func (f *fetch) extend(began, deadline time.Time) time.Time {
+	if f.overdue == 0 && !f.degraded {
+		return deadline
+	}
+	now := time.Now()
+	for i := range f.reads {
+		if r := &f.reads[i]; r.state == readOpen {
+			if end := now.Add(f.r.ReadTimeout - f.waited(r.at, began, now)); end.After(deadline) {
+				deadline = end
+			}
+		}
+	}
+	return deadline
+}
+
+// waited returns how much of the time since the fetch began counts against a read from t.
+func (f *fetch) waited(t *blob.Target, began, now time.Time) time.Duration {
+	age := now.Sub(began)
+	return max(t.Health.Silence(now, age), age-f.r.AdmitTimeout)
+}
+
 // markLate marks the overdue reads that may be hedged, and reports whether there is a new one.
 // began is the start of the fetch, whose reads share one deadline.
 func (f *fetch) markLate(began, now time.Time) bool {
@@ -73,7 +99,8 @@ func (f *fetch) markLate(began, now time.Time) bool {
 		t := r.at
 		f.overdue |= 1 << i
 		longest := t.Health.Patience(blob.ClassRead, min(f.r.HedgeMax, half), half, 0)
-		if left := longest - now.Sub(began); left > 0 && !t.Health.Slow() && !f.r.hedges.take(now) {
+		left := longest - f.waited(t, began, now)
+		if left > 0 && !t.Health.Slow() && !f.r.hedges.take(now) {
 			r.due = now.Add(min(left, f.patience(t)))
 			continue
 		}
@@ -87,7 +114,9 @@ func (f *fetch) markLate(began, now time.Time) bool {
 // noteSuccess records a good read for its drive. If the read alone was overdue and got no hedge, its
 // latency is left out: it would raise the patience with a slow drive until that is never hedged.
 func (f *fetch) noteSuccess(res readResult) {
-	if r := &f.reads[res.i]; f.overdue == 1<<res.i && !r.late {
+	r := &f.reads[res.i]
+	r.at.Health.Served(r.began.Add(res.took))
+	if f.overdue == 1<<res.i && !r.late {
 		r.at.Health.Answered()
 	} else {
 		r.at.Health.Took(blob.ClassRead, res.took)

@@ -34,9 +34,12 @@ func (s *Slice) fill(ctx context.Context, buf *blob.Buffer) bool {
 		return false
 	}
 	var missing []*sliceRead
+	now := time.Now()
 	for i := range s.reads {
 		if s.reads[i].Err != nil {
 			missing = append(missing, &s.reads[i])
+		} else {
+			s.r.Drives.Health(s.reads[i].Ref.Drive).Served(now)
 		}
 	}
 	var failed atomic.Bool
