@@ -361,7 +361,7 @@ func TestUnreadAnswersStayWithinTheBudgets(t *testing.T) {
 			c.expectServedAtOnce("user")
 			c.expectSlowDown(queueWait, c.flood(1, "user", line)...)
 			close(gate)
-			c.expectServed(unread[:5]...)
+			c.expectServed(unread[0])
 			synctest.Wait()
 			do(line, "")
 		}

@@ -16,7 +16,7 @@ import (
 )
 
 func TestOneUsersBatchesLeaveMemoryForOthers(t *testing.T) {
-	const admitted = 3 // full batches of one user on the smallest node
+	const admitted = 4 // full batches of one user on the smallest node
 	s := startTeam(t)
 	opened, resume := make(chan struct{}, 1), make(chan struct{})
 	s.router.AfterQuery(func(q *metadata.Query) {

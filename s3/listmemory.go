@@ -5,7 +5,7 @@ import (
 	"objstore/object"
 )
 
-// What the entries of a listing take in memory. Their XML does not count: see sendSoFar.
+// What the entries of a listing take in memory. Their XML is sent in pieces: see sendSoFar.
 const (
 	entryBytes = 192 // without its key
 	// maxEntryBytes counts an entry twice, because it may also be in a message from another node.
@@ -46,7 +46,7 @@ func readPage[P any](q *request, limit int, read func(limit int) (P, pageSize, e
 		}
 	}
 	page, size, err := read(limit)
-	q.shrink(size.bytes)
+	q.shrink(size.bytes + min(size.bytes, slotBytes)) // with the XML that waits for the client
 	return page, err
 }
 
