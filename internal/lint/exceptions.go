@@ -15,6 +15,7 @@ func sleepingTests() map[string]string {
 	const latency = "the fake device's latency is the condition under test"
 	const pace = "the client's pace on a real socket is the condition under test"
 	return map[string]string{
+		"e2e/crowd:wait":       "the speed of a client is the condition under test",
 		"e2e/s3rdma:abandoned": "no event shows that the orders of a lost gateway have expired",
 		"e2e/s3rdma:cpuRate":   "the interval of a measurement",
 		"e2e/s3rdma:TestTwoRailsCarryBurstsWithoutReconnecting": "the idle time between bursts is the fault",
