@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"io"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -32,6 +33,7 @@ func TestUploadsBeyondMaxStreamsHoldNoConnection(t *testing.T) {
 			})
 		}
 		<-time.After(5 * time.Second)
+		synctest.Wait()
 		if active := h.nodes.ActiveWriters(); active != usersShare*shards {
 			t.Errorf("%d shards are active, want %d", active, usersShare*shards)
 		}

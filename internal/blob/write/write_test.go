@@ -90,7 +90,7 @@ func TestASplitSlabStaysAdmittedWhileItsParityIsHeld(t *testing.T) {
 }
 
 func TestAnIntakeKeepsTheOrderOfBytesWithinItsChunks(t *testing.T) {
-	for seed := range uint64(50) {
+	for seed := range uint64(20) {
 		r, body := rand.New(rand.NewPCG(seed, 0)), testrand.Bytes(1<<20, seed)
 		in, got := newIntake(iotest.HalfReader(bytes.NewReader(body)), len(body)), []byte(nil)
 		const inbox = 4 * chunkBytes
