@@ -3,6 +3,7 @@ package tcp
 import (
 	"context"
 	"net"
+	"runtime"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -113,5 +114,50 @@ func TestOnlyItsOwnAnswerCompletesAPauseOrACommit(t *testing.T) {
 				t.Errorf("got %v, expected the writer to end with Unavailable", err)
 			}
 		})
+	}
+}
+
+// A node that was frozen finds the frames of a client that has given up, and whose abort was lost.
+func TestALatePauseDoesNotKeepAWriterThatWasGivenUp(t *testing.T) {
+	m, pool := shardtest.NewMem(3), shard.NewPool(2<<20)
+	defer pool.Close()
+	srv, err := NewServer(m, pool, ServerConfig{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer srv.Close()
+	serve := func(c net.Conn) { srv.ServeConn(context.Background(), c, wire.Peer{Node: 1}) }
+	w := appended(t, piped(t, serve), 0)
+	if err := w.Pause(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+
+	ln, err := net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer ln.Close()
+	near, err := net.Dial("tcp", ln.Addr().String())
+	if err != nil {
+		t.Fatal(err)
+	}
+	late := &writer{p: w.p, ctx: w.ctx, spec: w.spec, id: w.id, pausedAt: w.pausedAt, l: newLink(near)}
+	err = late.write(t.Context(), true, kindPause)
+	near.Close()
+	if err != nil {
+		t.Fatal(err)
+	}
+	far, err := ln.Accept()
+	if err != nil {
+		t.Fatal(err)
+	}
+	for l, end := newLink(far), time.Now().Add(time.Minute); !l.hungUp(); runtime.Gosched() {
+		if time.Now().After(end) {
+			t.Fatal("the hang-up has not arrived")
+		}
+	}
+	serve(far)
+	if n := m.Writers(); n != 0 {
+		t.Errorf("%d writers are left", n)
 	}
 }

@@ -183,8 +183,7 @@ func (in *incoming) pause(h header) error {
 	if err != nil || in.failed.Load() { // a failure has been answered
 		return err
 	}
-	first := in.entry == nil
-	if first {
+	if in.entry == nil {
 		if in.entry, err = c.s.paused.add(pausedKey{c.node, id}, in.storeWriter); err != nil {
 			return in.refuse(err)
 		}
@@ -195,8 +194,8 @@ func (in *incoming) pause(h header) error {
 		return in.refuse(err)
 	}
 	in.releaseBuffer()
-	// A client that gave up on its first pause may have sent its abort before the entry existed.
-	if first && c.l.hungUp() || !in.unbind() || !c.s.paused.park(in.entry, in.done) {
+	// The abort of a client that gave up may have come before the entry existed, or not at all.
+	if c.l.hungUp() || !in.unbind() || !c.s.paused.park(in.entry, in.done) {
 		return in.refuse(oerr.Errorf("shard.tcp.pause", oerr.Unavailable, "the write was given up"))
 	}
 	in.parked = true
