@@ -49,7 +49,7 @@ func (w *fileWriter) initLocked(old *row) {
 	}
 	w.size = fileSize(w.spec.Length)
 	w.done, w.room = make(chan struct{}), make(chan struct{}, 1)
-	w.crcs = make([]uint32, 0, shard.Blocks(w.spec.Length))
+	w.crcs = make([]uint32, 0, min(shard.Blocks(w.spec.Length), 1024)) // thousands of writers may be paused
 }
 
 // Append implements shard.Writer.
