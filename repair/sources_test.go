@@ -10,9 +10,11 @@ import (
 	"golang.org/x/sys/unix"
 
 	"objstore/cluster"
+	"objstore/erasure"
 	"objstore/internal/blob/read"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
+	"objstore/internal/test/testrand"
 	"objstore/metadata"
 	"objstore/shard"
 	"objstore/shard/shardtest"
@@ -117,6 +119,49 @@ func TestARebuildFollowsASourceThatMovesMeanwhile(t *testing.T) {
 			t.Errorf("reported %v: %v", reported, err)
 		}
 	})
+}
+
+func TestARebuildAsksOnceForAShardThatHasNotLeftItsFailedDrive(t *testing.T) {
+	inBubble(t, options{spare: 1}, func(h *harness) {
+		h.put("key", fourSpans)
+		b := h.blob("key")
+		h.mem(b, 0).Drop(h.ref(b, 0))
+		old := h.ref(b, 1)
+		h.startMove(b, 1)
+		h.source.Edit(func(v *cluster.View) { v.Drives[old.Drive].Out = true })
+		_, _, err := h.rebuildOnce(b)
+		if n := h.mem(b, 1).Calls(shardtest.OpRead); !h.has(b, 0) || n != 1 {
+			t.Errorf("%d reads of the move's target: %v", n, err)
+		}
+	})
+}
+
+func TestALargeBlobWithSmallCellsIsRebuilt(t *testing.T) {
+	for _, p := range []erasure.Profile{{K: 1, M: 2}, {K: 20, M: 2}} {
+		inBubble(t, options{profile: p}, func(h *harness) {
+			h.put("key", 1)
+			b := h.blob("key")
+			b.ID, b.Size, b.CellSize = ident.New(), int64(p.K)*(shard.SegmentLimit+5000), 64<<10
+			shards := make([][]byte, p.N())
+			for i := range shards {
+				shards[i] = testrand.Bytes(int(shardLength(b)), i, 0)
+			}
+			codec, err := h.w.drives.Codecs.Get(p)
+			if err != nil || codec.Encode(shards) != nil {
+				t.Fatal("cannot encode", err)
+			}
+			for i, data := range shards {
+				b.Digests[i] = shard.Digest(shard.AppendCRCs(nil, b.ID, uint8(i), 0, data))
+				h.write(b, i, data)
+			}
+			h.mem(b, 0).Drop(h.ref(b, 0))
+			h.mem(b, 1).Corrupt(h.ref(b, 1), 0) // two bad blocks in one step
+			h.mem(b, 2).Corrupt(h.ref(b, 2), shard.BlockSize)
+			if _, _, err := h.rebuildOnce(b); !h.has(b, 0) {
+				t.Errorf("%s: %v", p, err)
+			}
+		})
+	}
 }
 
 // lax is a dialer whose drives serve a read whatever digest it names, and whose writers keep each

@@ -8,8 +8,8 @@ import (
 	"objstore/internal/oerr"
 )
 
-// letGo is how long a read that was told to end is waited for.
-const letGo = 20 * time.Millisecond
+// cancelGrace is how long a fetch waits for a cancelled read to end.
+const cancelGrace = 20 * time.Millisecond
 
 // takeDecoding gets the memory for decoding. Its holders wait for nothing but drives.
 func (f *fetch) takeDecoding() error {
@@ -30,8 +30,8 @@ func (f *fetch) relocate(ctx context.Context) {
 	}
 	for i := range f.reads {
 		if r := &f.reads[i]; r.needed {
-			if r.kept != nil {
-				r.data, r.lo, r.kept = r.kept, r.keptLo, nil
+			if r.narrow != nil {
+				r.data, r.lo, r.narrow = r.narrow, r.narrowLo, nil
 			}
 			r.data = append(f.region(buf, f.mainRegion(i))[:0], r.data...)
 		}
@@ -40,10 +40,10 @@ func (f *fetch) relocate(ctx context.Context) {
 	f.main = buf
 }
 
-// settle waits a moment for the cancelled reads, so that their regions can be used again. A read
-// that has succeeded all the same is used.
-func (f *fetch) settle() {
-	timer := time.NewTimer(letGo)
+// awaitCancelled waits a moment for the cancelled reads, so that their regions can be used again.
+// A read that has succeeded all the same is used.
+func (f *fetch) awaitCancelled() {
+	timer := time.NewTimer(cancelGrace)
 	defer timer.Stop()
 	for f.beingRead(f.main) {
 		select {
@@ -63,7 +63,7 @@ func (f *fetch) settle() {
 // finish completes a window in the main buffer, as far as no open read prevents that.
 func (f *fetch) finish() error {
 	if f.decoding != nil && f.missing() && f.beingRead(f.main) {
-		f.settle()
+		f.awaitCancelled()
 	}
 	switch {
 	case f.src.g.K == 1: // the body may lie in the memory for decoding whichever shard it is from

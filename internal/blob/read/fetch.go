@@ -12,7 +12,7 @@ import (
 	"objstore/shard"
 )
 
-// readState is where a shard stands in one fetch.
+// readState is the state of a shard in one fetch.
 type readState uint8
 
 const (
@@ -36,20 +36,21 @@ type shardRead struct {
 	buf     *blob.Buffer // that data is in
 	began   time.Time
 	due     time.Time // when to consider a hedge
-	err     error
+	err     error     // of the last holder that failed
 
 	// What an earlier, narrower read got. It serves the caller even if the wider read fails.
-	kept   []byte
-	keptLo int64
+	narrow   []byte
+	narrowLo int64
 }
 
 // absent reports whether every holder has itself answered that it cannot serve the range.
 func (r *shardRead) absent() bool { return r.state == readBad && !r.unknown }
 
 // served reports whether the needed bytes of this shard are at hand.
-func (r *shardRead) served() bool { return r.state == readGood || r.kept != nil }
+func (r *shardRead) served() bool { return r.state == readGood || r.narrow != nil }
 
-// fetch reads one window of a blob's body (fill), or one range of any of its shards (fillRange).
+// fetch reads one window of a blob's body (fill), or, for salvage and rebuilds, one range of any of
+// its shards (fillRange).
 //
 // It asks the needed shards for their blocks, all at once. When one of them is bad, missing or
 // late, it asks other shards for the same blocks until it has k, and decodes the rest. Invariant:
@@ -129,6 +130,50 @@ func (f *fetch) fill(ctx context.Context) error {
 	return err
 }
 
+// newRangeFetch plans a fetch of shard bytes [lo, hi). scratch lies in buf, and has room for as many
+// such ranges as are read at a time.
+func (r *Reader) newRangeFetch(src *Source, lo, hi int64, buf *blob.Buffer, scratch []byte) *fetch {
+	reads := make([]shardRead, src.g.N())
+	return &fetch{r: r, src: src, lo: lo, hi: hi, reads: reads, decoding: buf, scratch: scratch}
+}
+
+// fillRange copies the range of shard i, data or parity, to each out[i] that is not nil. Reads that
+// are not waited for may go on writing to the scratch memory, but never to out.
+func (f *fetch) fillRange(ctx context.Context, holders []blob.Target, out [][]byte) error {
+	f.begin(ctx, holders)
+	defer f.cancel()
+	for i := range f.reads {
+		r := &f.reads[i]
+		if r.needed = out[i] != nil; f.salvaging() || r.needed && !r.at.LastResort {
+			f.askScratch(i)
+		}
+	}
+	if err := f.run(ctx); err != nil {
+		return err
+	}
+	for i := range f.reads {
+		if r := &f.reads[i]; r.served() {
+			copy(out[i], r.data)
+		}
+	}
+	return f.decode(func(i int) []byte { return out[i] })
+}
+
+// askScratch starts a read of shard i into a free region of the scratch memory, if there is one.
+func (f *fetch) askScratch(i int) bool {
+	for region := range slices.Chunk(f.scratch, f.size()) {
+		taken := slices.ContainsFunc(f.reads, func(r shardRead) bool {
+			return (r.state == readOpen || r.state == readGood) && &r.data[0] == &region[0]
+		})
+		if r := &f.reads[i]; !taken && len(region) == f.size() {
+			r.lo, r.hi, r.buf, r.data = f.lo, f.hi, f.decoding, region
+			f.launch(i)
+			return true
+		}
+	}
+	return false
+}
+
 // release gives the memory back. Reads that are still open keep theirs until they end.
 func (f *fetch) release() { release(&f.main, &f.decoding) }
 
@@ -161,13 +206,13 @@ func (f *fetch) start() {
 		return
 	}
 	now := time.Now()
-	whole := true
+	healthy := true
 	for i := range int(f.src.g.K) {
 		if f.reads[i].needed && f.rank(i, now) > rankGood {
-			whole = false
+			healthy = false
 		}
 	}
-	if whole && f.startWithLocalParity(now) {
+	if healthy && f.startWithLocalParity(now) {
 		return
 	}
 	region := 0
@@ -176,14 +221,14 @@ func (f *fetch) start() {
 		if !r.needed {
 			continue
 		}
-		if whole {
+		if healthy {
 			f.ask(i, f.main, region, r.lo, r.hi)
 		} else if f.rank(i, now) <= rankGood {
 			f.ask(i, f.main, region, f.lo, f.hi)
 		}
 		region++
 	}
-	if !whole {
+	if !healthy {
 		f.more()
 	}
 }
@@ -200,7 +245,7 @@ func (f *fetch) rank(i int, now time.Time) int {
 func (f *fetch) ask(i int, buf *blob.Buffer, region int, lo, hi int64) {
 	r := &f.reads[i]
 	if r.state == readGood {
-		r.kept, r.keptLo = r.data, r.lo
+		r.narrow, r.narrowLo = r.data, r.lo
 	}
 	r.lo, r.hi = lo, hi
 	r.buf, r.data = buf, f.region(buf, region)[lo-f.lo:hi-f.lo:hi-f.lo]
@@ -354,7 +399,7 @@ func (f *fetch) askNext() bool {
 	buf, region := f.main, 0
 	if r := &f.reads[best]; f.src.g.K == 1 && !f.beingRead(f.main) {
 		// Any shard is the body: one at a time takes the only region.
-	} else if r.needed && r.state == readIdle && r.kept == nil && f.src.g.K > 1 {
+	} else if r.needed && r.state == readIdle && r.narrow == nil && f.src.g.K > 1 {
 		region = f.mainRegion(best)
 	} else if err := f.takeDecoding(); err != nil {
 		return false
@@ -367,26 +412,21 @@ func (f *fetch) askNext() bool {
 
 // beingRead reports whether a read is open that may write to buf.
 func (f *fetch) beingRead(buf *blob.Buffer) bool {
-	for i := range f.reads {
-		if r := &f.reads[i]; r.state == readOpen && r.buf == buf {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(f.reads, func(r shardRead) bool { return r.state == readOpen && r.buf == buf })
 }
 
 // bytes are one piece of the window, which has been read or decoded.
 func (f *fetch) bytes(p erasure.Piece) []byte {
 	r := &f.reads[p.Shard]
 	data, lo := r.data, r.lo
-	if r.kept != nil {
-		data, lo = r.kept, r.keptLo
+	if r.narrow != nil {
+		data, lo = r.narrow, r.narrowLo
 	}
 	at := int(p.ShardOff - lo)
 	return data[at : at+p.Len]
 }
 
-// failure says what became of each shard.
+// failure says what became of each shard. within names the time limit, if that was the cause.
 func (f *fetch) failure(within string) error {
 	good := 0
 	text, asked := make([]error, len(f.reads)), make([]blob.Target, len(f.reads))

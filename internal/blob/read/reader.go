@@ -7,9 +7,9 @@
 //
 //	download.go   one client's windows, and its pace; readahead.go: which are fetched early
 //	window.go     the sizes of windows; cache.go: windows that readers share
-//	fetch.go      one window: what is read when; shardread.go: one read
+//	fetch.go      which shards are read for one window or range; shardread.go: one read
 //	hedge.go      late reads; localparity.go: this node's parity in place of a remote shard
-//	decode.go     what could not be read, out of what could; salvage.go: scattered damage
+//	decode.go     reconstruction of unread shards; salvage.go: scattered damage
 //	rebuild.go    a whole shard, for repair and moves
 //	slice.go      small ranges that share a buffer; slicefill.go: their reads, node by node
 //	place.go      bytes that storage nodes write to the client; placebatch.go: their messages

@@ -55,7 +55,7 @@ type Rebuild struct {
 type history struct {
 	skip     map[ident.Drive]error // holders that are not asked again, and why
 	used     *blob.Target          // the holder that the present try last read from
-	failed   bool                  // no holder could serve some range
+	failed   bool                  // some range was not served, so the shard is asked last
 	reported bool
 }
 
@@ -113,7 +113,8 @@ func (b *Rebuild) span(ctx context.Context, off int64, n int) (*shard.Buf, error
 	return buf, nil
 }
 
-// fill fetches dst, the shard's bytes at off, in steps. A step with scattered damage is salvaged.
+// fill fetches dst, the shard's bytes at off, in steps. It repeats a step that has scattered damage
+// block by block, for the reason given at Reader.salvage.
 func (b *Rebuild) fill(ctx context.Context, buf *blob.Buffer, scratch, dst []byte, off int64, step int) error {
 	own, out := b.Spec.Index, make([][]byte, len(b.shards))
 	for out[own] = range slices.Chunk(dst, step) {
@@ -146,7 +147,8 @@ func (b *Rebuild) record(f *fetch) (good, possible int) {
 	}
 	for i := range f.reads {
 		r, h := &f.reads[i], &b.shards[i]
-		if h.failed = h.failed || r.state == readBad; !r.absent() {
+		h.failed = h.failed || r.err != nil && r.state != readGood
+		if !r.absent() {
 			possible++
 		}
 		if r.state == readGood {
@@ -223,17 +225,19 @@ func (b *Rebuild) read(f *fetch, t *blob.Target, off int64, dst []byte) error {
 	t.Health.Note(blob.Reads, err)
 	mayArrive := !t.Source && b.view.PGs[b.Blob.PG].Move(i) != nil
 	switch {
-	case oerr.IsCorrupt(err):
+	case oerr.IsCorrupt(err): // its other blocks may be good
 		if t.Source && i == b.Spec.Index {
 			b.CorruptSource = true
 		}
-	case !mayArrive || !oerr.Is(err, oerr.ShardMissing):
+	case mayArrive && oerr.Is(err, oerr.ShardMissing): // the move may yet bring it here
+	case err != nil:
 		h.skip[d.ID] = err
 	}
 	b.report(t, err)
 	return err
 }
 
+// report calls OnDamage, unless the shard is known to need repair.
 func (b *Rebuild) report(t *blob.Target, err error) {
 	i := t.Ref.Index
 	if h := &b.shards[i]; t.Damaged(err) && i != b.Spec.Index && b.Blob.Missing>>i&1 == 0 && !h.reported {
