@@ -26,6 +26,11 @@ import (
 // theirs, and the slots bound how many of them commit at once.
 const bodyGrace = 20 * time.Millisecond
 
+// chunkedRead bounds a Read of a body with Transfer-Encoding: chunked. net/http returns from it
+// only when the buffer is full or the chunk ends, and boto3's chunks have 1 MiB, so a slow upload
+// would look idle. This is one TLS record, and takes 4 s at minRate.
+const chunkedRead = 16 << 10
+
 // bodyReader reads the body as it is on the wire, under a deadline that each stretch of progress renews.
 type bodyReader struct {
 	body  io.Reader
@@ -69,6 +74,9 @@ func (b *bodyReader) arm(now time.Time) {
 func (b *bodyReader) Read(p []byte) (int, error) {
 	if b.pause == nil && !b.ended && b.w.slot.q != nil { // a form is admitted between two reads
 		b.pause = time.AfterFunc(bodyGrace, b.w.slot.pause)
+	}
+	if len(p) > chunkedRead && b.w.r.ContentLength < 0 {
+		p = p[:chunkedRead]
 	}
 	began := time.Now()
 	b.arm(began)
