@@ -79,7 +79,8 @@ func (c probedConn) Probe(ctx context.Context) error {
 		return err
 	}
 	if _, err := io.WriteString(c.conn, interimResponse); err != nil {
-		return errors.Join(err, c.conn.Close()) // no response can follow a partial one
+		// No response can follow a partial one. Close would wait for the client to read.
+		return errors.Join(err, c.socket.Control(func(fd uintptr) { _ = unix.Shutdown(int(fd), unix.SHUT_RDWR) }))
 	}
 	if err := c.conn.SetWriteDeadline(time.Time{}); err != nil {
 		return err

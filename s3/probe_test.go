@@ -81,3 +81,24 @@ func TestAProbeFailsWhenTheClientIsGone(t *testing.T) {
 		})
 	}
 }
+
+// The node's own connections wait in Close until the client has read, which a transfer must not.
+func TestAProbeThatCannotBeWrittenEndsTheConnectionWithoutClose(t *testing.T) {
+	srv := httptest.NewUnstartedServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		ctx, cancel := context.WithDeadline(r.Context(), time.Unix(1, 0))
+		defer cancel()
+		probed := clientConnection(r).(probedConn)
+		if err := probed.Probe(ctx); !errors.Is(err, os.ErrDeadlineExceeded) {
+			t.Errorf("got %v, want a timeout", err)
+		}
+		if err := probed.conn.SetWriteDeadline(time.Time{}); err != nil {
+			t.Errorf("the probe has called Close: %v", err)
+		}
+	}))
+	ConfigureServer(srv.Config)
+	srv.Start()
+	defer srv.Close()
+	if resp, err := srv.Client().Get(srv.URL); err == nil {
+		t.Error("a response followed the failed probe", resp.Body.Close())
+	}
+}
