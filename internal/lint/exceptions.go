@@ -28,6 +28,7 @@ func sleepingTests() map[string]string {
 		"internal/pace:TestBodiesArriveIntactUnderRandomPauses":                              pace,
 		"internal/pace:TestAClientThatBreaksALimitIsReset":                                   pace,
 		"internal/pace:TestASlowClientWithinTheLimitsFinishes":                               pace,
+		"internal/pace:TestAClosingConnectionWaitsWhileItsClientReads":                       pace,
 		"cmd/objstore/internal/server/httpserver:TestAClosingConnectionSendsItsLastResponse": pace,
 	}
 }

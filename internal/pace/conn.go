@@ -141,16 +141,21 @@ func (c *Conn) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// AwaitSent waits, for at most limit, until the kernel has sent everything. Only Close may follow.
-func (c *Conn) AwaitSent(limit time.Duration) {
-	if c.paced.Load() || c.queued(unix.SIOCOUTQNSD) == 0 {
+// AwaitSent waits until the kernel has sent everything, or nothing for a whole period of the length
+// idle. Only Close may follow.
+func (c *Conn) AwaitSent(idle time.Duration) {
+	unsent := c.queued(unix.SIOCOUTQNSD)
+	if c.paced.Load() || unsent == 0 {
 		return
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.setLowWaterLocked(1)
 	c.mu.draining = true
-	c.sendLocked(limit)
+	for before := unsent + 1; c.mu.draining && unsent < before; {
+		c.sendLocked(idle)
+		before, unsent = unsent, c.queued(unix.SIOCOUTQNSD)
+	}
 }
 
 // Close resets the connection if a response is incomplete, or not yet sent; see AwaitSent. After an

@@ -287,6 +287,21 @@ func TestAllowancesAreSharedAndReturned(t *testing.T) {
 	})
 }
 
+func TestAllowancesShrinkBeforeAUserIsRefused(t *testing.T) {
+	conn, last := &Conn{budget: fair.New(128 << 20)}, 0
+	for {
+		w := Writer{Config: Config{Conn: conn, Response: &exchange{user: "user"}}}
+		w.Begin(1<<30, false)
+		if w.takeAllowance(); w.allowance == 0 {
+			break
+		}
+		last = w.allowance
+	}
+	if last != minAllowance {
+		t.Errorf("the last allowance has %d bytes, want %d", last, minAllowance)
+	}
+}
+
 func TestAnAllowanceLastsUntilTheKernelHasSentItsBytes(t *testing.T) {
 	overBoth(t, 1<<30, func(t *testing.T, s *server) {
 		c, offered := s.dial(), make(chan *Conn, 1)
@@ -484,6 +499,24 @@ func TestCloseLeavesNoUnsentBytesInTheKernel(t *testing.T) {
 	go func() { near.AwaitSent(limit); near.Close() }()
 	if n, err := io.Copy(io.Discard, far); err != nil || n != int64(written) {
 		t.Errorf("a client that read in time got %d of %d bytes: %v", n, written, err)
+	}
+}
+
+func TestAClosingConnectionWaitsWhileItsClientReads(t *testing.T) {
+	const idle = 2 * time.Second
+	near, far, written := newPair(t)
+	near.setLowWaterLocked(maxAllowance) // a long tail, of which the client can take many parts
+	_ = near.SetWriteDeadline(time.Now().Add(4 * patience))
+	more, _ := near.Write(make([]byte, maxAllowance))
+	go func() { near.AwaitSent(idle); near.Close() }()
+	var got int64
+	for range 10 {
+		<-time.After(idle / 8)
+		n, _ := io.CopyN(io.Discard, far, int64(more/20)) // an error comes again below
+		got += n
+	}
+	if n, err := io.Copy(io.Discard, far); err != nil || got+n != int64(written+more) {
+		t.Errorf("got %d of %d bytes: %v", got+n, written+more, err)
 	}
 }
 

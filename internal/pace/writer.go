@@ -16,7 +16,8 @@ const (
 	largePiece  = 1 << 20   // longer pieces save no more CPU time
 	smallBody   = 192 << 10 // a body of up to this size leaves in one system call
 
-	// An allowance is one of this many parts of the free budget, within the two bounds.
+	// An allowance is one of this many parts of what a lone user could still take, within the two
+	// bounds. So allowances reach their minimum before that user is refused one.
 	allowanceParts = 32
 	minAllowance   = 2 * largeBufferBytes
 	maxAllowance   = 4 << 20 // the default limit of a send buffer in Linux
@@ -139,7 +140,7 @@ func (w *Writer) takeAllowance() {
 		return
 	}
 	budget := w.Conn.budget
-	size := min(max((budget.Capacity()-budget.Used())/allowanceParts, minAllowance), maxAllowance)
+	size := min(max((budget.Largest()-budget.Used())/allowanceParts, minAllowance), maxAllowance)
 	var ok bool
 	if w.charge, ok = budget.TryAcquire(w.Response.Caller(), min(size, w.left+largeBufferBytes)); ok {
 		w.allowance = int(size)
