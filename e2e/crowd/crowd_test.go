@@ -135,10 +135,14 @@ func (c *cluster) testPausedReaders(t *testing.T) {
 	c.runLoad(t, 500, pause, func(cl *client) error { return download(c.user, cl) })
 }
 
-// testSlowDownloads has 2,000 clients read at 32 KiB/s for 20 s, and then finish at full speed.
+// testSlowDownloads has 2,000 clients read at 32 KiB/s for 20 or 100 s, and then at full speed.
 func (c *cluster) testSlowDownloads(t *testing.T) {
-	download := c.downloads(t, testcluster.SoakSize(mib, 2*mib))
-	slow := pace{bytesPerSecond: downloadRate, slowFor: testcluster.SoakSize(5*time.Second, 20*time.Second)}
+	slowFor, rangeBytes := 20*time.Second, 2*mib
+	if c.encrypted && c.nodes == 4 { // the heap needs this long to reach its steady size
+		slowFor, rangeBytes = 100*time.Second, 4*mib
+	}
+	download := c.downloads(t, testcluster.SoakSize(mib, rangeBytes))
+	slow := pace{bytesPerSecond: downloadRate, slowFor: testcluster.SoakSize(5*time.Second, slowFor)}
 	c.runLoad(t, testcluster.SoakSize(1000, 2000), slow, func(cl *client) error { return download(c.user, cl) })
 }
 
