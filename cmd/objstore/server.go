@@ -228,7 +228,9 @@ func runServer(ctx context.Context, e env, o *serverOptions) error {
 	for _, warning := range settings.Warnings() {
 		log.Warn(warning)
 	}
-	limitMemory(e, settings)
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	limitMemory(ctx, e, settings)
 	runtime.SetMutexProfileFraction(settings.MutexProfile)
 	var forsake []ident.Drive
 	for _, id := range o.forsake {
@@ -250,12 +252,15 @@ func runServer(ctx context.Context, e env, o *serverOptions) error {
 }
 
 // limitMemory applies the memory settings; who sets Go's own variables knows better.
-func limitMemory(e env, s *config.Settings) {
+func limitMemory(ctx context.Context, e env, s *config.Settings) {
 	if s.MemoryLimitBytes > 0 && e.get("GOMEMLIMIT") == "" {
 		debug.SetMemoryLimit(s.MemoryLimitBytes)
 	}
 	if e.get("GOGC") == "" {
 		debug.SetGCPercent(s.GCPercent)
+		if e.get("OBJ_GC_PERCENT") == "" {
+			go limitGarbage(ctx, s)
+		}
 	}
 }
 
