@@ -10,36 +10,17 @@ import (
 	"objstore/internal/ident"
 )
 
-// The types of the blob layer that the engine's callers see.
-type (
-	// Event is something an operator may want to count or to see. The engine never logs.
-	Event = blob.Event
-	// EventKind says what an Event reports.
-	EventKind = blob.EventKind
-	// Latency is the recent 99th percentile of each kind of request to a drive; 0 if unknown.
-	Latency = blob.Latency
-	// CRC is a digest that is computed while encoding, if it is the first such among Body.Digests.
-	CRC = write.CRC
-	// PacedWriter is a writer for which WriteRange holds no memory while the client takes nothing.
-	PacedWriter = read.PacedWriter
-	// Placer is a writer whose bytes may be put where they belong by the nodes that hold them.
-	Placer = read.Placer
-	// BatchPlacer is a Placer that sends a node several placements in one message.
-	BatchPlacer = read.BatchPlacer
-)
+// CRC is a digest that is computed while encoding, if it is the first such among Body.Digests.
+type CRC interface{ write.CRC }
 
-// The kinds of events.
-const (
-	EventShardFailed  = blob.EventShardFailed  // a shard of a put was refused or failed
-	EventShardDropped = blob.EventShardDropped // a shard held a put up and was given up
-	EventEarlyAck     = blob.EventEarlyAck     // a put was committed with a shard missing
-	EventLanded       = blob.EventLanded       // a late shard became durable
-	EventHedged       = blob.EventHedged       // a read was late, and another shard was asked
-	EventDegraded     = blob.EventDegraded     // body bytes were decoded
-	EventShardBad     = blob.EventShardBad     // a shard is missing or corrupt, and reported for repair
-	EventAbandoned    = blob.EventAbandoned    // a failed put's shards were removed where reachable
-	EventLeftOrphan   = blob.EventLeftOrphan   // a failed put is left to orphan collection
-)
+// PacedWriter is a writer for which WriteRange holds no memory while the client takes nothing.
+type PacedWriter interface{ read.PacedWriter }
+
+// Placer is a writer whose bytes may be put where they belong by the nodes that hold them.
+type Placer interface{ read.Placer }
+
+// BatchPlacer is a Placer that sends a node several placements in one message.
+type BatchPlacer interface{ read.BatchPlacer }
 
 // Interrupter is a writer whose blocked Write another goroutine can make fail.
 //
@@ -57,7 +38,7 @@ func (e *Engine) newBlobLayer() {
 	const smallShare = 8 // one part in so many is for small buffers
 	cfg, pool, budget := &e.cfg, e.d.Pool, e.d.Pool.Budget()
 	e.drives = &blob.Drives{Self: cfg.Node, Cluster: e.d.Cluster, Dialer: e.d.Dialer, Alive: e.d.Alive,
-		Count: e.d.CountShard, OnEvent: e.d.OnEvent, SyncTimeout: cfg.MetadataTimeout}
+		Count: e.d.CountShard, OnEvent: e.emit, SyncTimeout: cfg.MetadataTimeout}
 	slabs, windows, decoding := budget/2, budget/16*5, blob.NewMemory(pool, budget/16*3, 0)
 	e.waiting, e.lookups = fair.NewWithFactor(slabs, blob.ShareFactor), fair.New(max(minLookupMemory, budget/8))
 	e.reader = read.New(read.Config{HedgeMin: cfg.HedgeMin, HedgeMax: cfg.HedgeMax, HedgeCold: cfg.HedgeCold,
@@ -81,8 +62,17 @@ func (e *Engine) Disowned(start ident.ID, put uint64, blob ident.ID) bool {
 // InFlight returns the number of blobs this process is writing.
 func (e *Engine) InFlight() int { return e.writer.InFlight() }
 
+// Latency is the recent 99th percentile of each kind of request to a drive; 0 if unknown.
+type Latency blob.Latency
+
 // Latencies returns what is known of each drive, in order of their numbers.
-func (e *Engine) Latencies() []Latency { return e.drives.Latencies() }
+func (e *Engine) Latencies() []Latency {
+	all := []Latency{}
+	for _, l := range e.drives.Latencies() {
+		all = append(all, Latency(l))
+	}
+	return all
+}
 
 // CacheStats describes the gateway's cache of hot data.
 type CacheStats struct {

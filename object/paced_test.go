@@ -66,7 +66,7 @@ func (c *pacedClient) Offer(p []byte, deadline time.Time) (int, error) {
 		c.stalls, ready = c.stalls+1, deadline
 	}
 	time.Sleep(time.Until(ready))
-	return c.verifier.Write(p[:n])
+	return c.Write(p[:n])
 }
 
 func (c *pacedClient) Wait(ctx context.Context) error {
@@ -198,7 +198,7 @@ func (c *erraticClient) Offer(p []byte, deadline time.Time) (int, error) {
 		time.Sleep(time.Until(deadline))
 	}
 	c.room = max(c.room-n, 0)
-	return c.verifier.Write(p[:n])
+	return c.Write(p[:n])
 }
 
 func (c *erraticClient) Wait(context.Context) error {

@@ -148,9 +148,10 @@ func TestAHundredSlowUploadsHoldLittleMemoryAndNoConnection(t *testing.T) {
 			var ended atomic.Int32
 			for n := range 100 {
 				key, body := "crowd", data[:5<<20+n]
-				if n == 50 {
+				switch n {
+				case 50:
 					key, body = "kept", kept
-				} else if n == 99 {
+				case 99:
 					body = data
 				}
 				puts.Go(func() error {

@@ -3,6 +3,7 @@ package repair
 import (
 	"context"
 	"fmt"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -62,7 +63,7 @@ func TestOnlyAnswersAndDepartedDrivesCountAsLoss(t *testing.T) {
 			}
 			o, reported, err := h.rebuildOnce(b)
 			want := map[bool]oerr.Kind{true: oerr.Corrupt, false: oerr.Unavailable}[c.lost]
-			if (o.ended != nil) != c.lost || !oerr.Is(err, want) || fmt.Sprint(reported) != "[1]" {
+			if (o.ended != nil) != c.lost || !oerr.Is(err, want) || !slices.Equal(reported, []uint8{1}) {
 				t.Errorf("%s: lost %t, reported %v: %v", name, o.ended != nil, reported, err)
 			}
 		})
@@ -79,7 +80,7 @@ func TestARebuildWaitsForAHungHolderOnceAndReportsACorruptOneOnce(t *testing.T) 
 			h.mem(b, 2).Corrupt(h.ref(b, 2), span*read.RebuildSpan+shard.BlockSize)
 		}
 		_, reported, err := h.rebuildOnce(b)
-		if n := h.mem(b, 1).Calls(shardtest.OpRead); !h.has(b, 0) || n != 1 || fmt.Sprint(reported) != "[2]" {
+		if n := h.mem(b, 1).Calls(shardtest.OpRead); !h.has(b, 0) || n != 1 || !slices.Equal(reported, []uint8{2}) {
 			t.Errorf("%d reads of the hung drive, reported %v: %v", n, reported, err)
 		}
 	})
@@ -115,7 +116,7 @@ func TestARebuildFollowsASourceThatMovesMeanwhile(t *testing.T) {
 			}
 			return nil
 		})
-		if _, reported, err := h.rebuildOnce(b); !h.has(b, 0) || fmt.Sprint(reported) != "[3]" {
+		if _, reported, err := h.rebuildOnce(b); !h.has(b, 0) || !slices.Equal(reported, []uint8{3}) {
 			t.Errorf("reported %v: %v", reported, err)
 		}
 	})
@@ -200,7 +201,7 @@ func TestAWrongResultIsTracedToItsSource(t *testing.T) {
 		b := h.blob("key")
 		h.mem(b, 0).Drop(h.ref(b, 0))
 		h.write(b, 1, make([]byte, 12<<10))
-		if _, reported, err := h.rebuildOnce(b); !h.has(b, 0) || fmt.Sprint(reported) != "[1]" {
+		if _, reported, err := h.rebuildOnce(b); !h.has(b, 0) || !slices.Equal(reported, []uint8{1}) {
 			t.Errorf("reported %v: %v", reported, err)
 		}
 	})
@@ -211,7 +212,7 @@ func TestRebuildsEndAlthoughWritersKeepBuffersOfASmallRegion(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer unix.Munmap(region)
+	defer func() { _ = unix.Munmap(region) }()
 	inBubble(t, options{region: region, pool: 8 << 20, dialer: dialLax}, func(h *harness) {
 		for i := range 6 {
 			key := fmt.Sprint("key", i)

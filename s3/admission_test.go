@@ -348,7 +348,7 @@ func TestUnreadAnswersStayWithinTheBudgets(t *testing.T) {
 		var parts string
 		for i := range 100 {
 			do(fmt.Sprintf("PUT /bucket/%0500d", i), "")
-			etag := do(fmt.Sprint("PUT /bucket/parts?uploadId=", id, "&partNumber=", i+1), "x").Header()["ETag"][0]
+			etag := do(fmt.Sprint("PUT /bucket/parts?uploadId=", id, "&partNumber=", i+1), "x").Header()["ETag"][0] //nolint:staticcheck // the handler spells it as S3 does
 			parts += fmt.Sprintf("<Part><PartNumber>%d</PartNumber><ETag>%s</ETag></Part>", i+1, etag)
 		}
 		do("POST /bucket/parts?uploadId="+id, "<CompleteMultipartUpload>"+parts+"</CompleteMultipartUpload>")

@@ -174,7 +174,7 @@ func (c *client) read(step func() int64) ([]byte, error) {
 	for err == nil {
 		_, err = io.CopyN(&body, res.Body, step())
 	}
-	if err == io.EOF {
+	if errors.Is(err, io.EOF) {
 		err = nil
 	}
 	return body.Bytes(), err

@@ -56,7 +56,7 @@ func (in *intake) Read(p []byte) (int, error) {
 	in.reads.Add(1)
 	n, err := in.r.Read(p)
 	in.reads.Add(1)
-	if in.left -= int64(n); err != nil && err != io.EOF && in.evicted.Load() {
+	if in.left -= int64(n); err != nil && !errors.Is(err, io.EOF) && in.evicted.Load() {
 		err = oerr.Errorf("blob.body", oerr.Busy, "the upload has stalled while others wait for its memory")
 	}
 	return n, err
