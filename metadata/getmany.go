@@ -79,12 +79,16 @@ func (x *reader) getMany(q *Query, a *Answer) error {
 		if err != nil && !concernsOneKey(oerr.KindOf(err)) {
 			return err
 		}
+		a.Found = append(a.Found, LookupResult{v, body, err})
+		size := a.Found[i].Footprint()
 		if a.Body == nil { // the objects of a batch tend to have one size
-			a.Body = slices.Grow(a.Body, min(len(body)*(len(q.Lookups)-i), room+len(body)))
+			a.Body = slices.Grow(a.Body, len(body)*min(len(q.Lookups)-i, room/size+1))
 		}
 		a.Body = append(a.Body, body...)
-		a.Found = append(a.Found, LookupResult{v, body, err})
-		room -= a.Found[i].Footprint()
+		room -= size
+	}
+	if cap(a.Body) > len(a.Body)+len(a.Body)/4 { // Footprint does not count the spare capacity
+		a.Body = slices.Clone(a.Body)
 	}
 	rest := a.Body // it no longer moves
 	for i := range a.Found {

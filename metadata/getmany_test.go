@@ -119,3 +119,21 @@ func TestInvalidLookupsAndPagesAreRefused(t *testing.T) {
 		}
 	}
 }
+
+func TestAPageKeepsLittleMoreMemoryThanItsBodies(t *testing.T) {
+	g := newGroup(t, hosttest.NewRows())
+	put := g.inline("first", strings.Repeat("x", MaxInline))
+	put.Version.ETag = "etag"
+	g.must(put)
+	keys := []string{"first"}
+	for i := range 500 {
+		keys = append(keys, fmt.Sprint("missing", i))
+	}
+	a, err := Ask(g.store, manyQuery(keys...))
+	if err != nil || len(a.Body) != MaxInline {
+		t.Fatalf("the page has no body of %d bytes: %v", MaxInline, err)
+	}
+	if cap(a.Body) > 2*MaxInline {
+		t.Errorf("a page with %d bytes of bodies keeps %d", len(a.Body), cap(a.Body))
+	}
+}
