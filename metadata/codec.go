@@ -39,6 +39,8 @@ type dec struct {
 	pos  int
 	err  error
 	skim bool // check the encoding without allocating: strings, lists and optional fields come back empty
+	// brief leaves out a version's headers, and copies each other string by itself. There is no s.
+	brief bool
 }
 
 func newDec(op string, kind oerr.Kind, b []byte) *dec {
@@ -125,6 +127,9 @@ func (d *dec) str() string {
 	n := d.num(uint64(d.left()))
 	if d.take(int(n)) == nil || d.skim {
 		return ""
+	}
+	if d.brief {
+		return string(d.b[d.pos-int(n) : d.pos])
 	}
 	return d.s[d.pos-int(n) : d.pos]
 }

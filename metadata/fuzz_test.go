@@ -118,6 +118,10 @@ func FuzzDecodeRows(f *testing.F) {
 		cur, err := decodeCurrent(b)
 		same("l", err, func() []byte { return cur.append(nil) })
 		v, index, err := decodeVersionRow(b, "")
+		listed, listErr := decodeListedRow(b, "")
+		if listed.Headers = v.Headers; (err == nil) != (listErr == nil) || err == nil && !reflect.DeepEqual(listed, v) {
+			t.Fatalf("v row %x is %+v, %v, but is listed as %+v, %v", b, v, err, listed, listErr)
+		}
 		if index.parts > 0 && err == nil {
 			v2, index2, err := decodeVersionRow(appendChunkedRow(nil, &v, index), "")
 			if err != nil || !reflect.DeepEqual(v2, v) || !reflect.DeepEqual(index2, index) {

@@ -124,7 +124,7 @@ func (x *reader) listVersions(q *Query, a *Answer) (err error) {
 			ok = bytes.Compare(end, upper) < 0 && it.SeekGE(end)
 			continue
 		}
-		v, _, err := decodeVersionRow(it.Value(), key)
+		v, err := decodeListedRow(it.Value(), key)
 		if err != nil {
 			return err
 		}
@@ -132,7 +132,6 @@ func (x *reader) listVersions(q *Query, a *Answer) (err error) {
 			Latest: key != last && (key != q.After || v.Seq == resumed.Seq)}
 		row := currentOf(&v)
 		row.fill(&e.Entry)
-		e.ETag = strings.Clone(e.ETag) // or it would keep the whole row in memory
 		if q.WithTags {
 			e.Tags = v.Tags
 			for _, tag := range v.Tags {

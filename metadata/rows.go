@@ -129,7 +129,19 @@ func appendVersionRow(b []byte, v *Version) []byte {
 
 // decodeVersionRow reads a v/ row. index describes the parts that are in m/ rows; it is zero when v has them all.
 func decodeVersionRow(b []byte, key string) (v Version, index chunkIndex, err error) {
-	d := rowDec(b)
+	return readVersionRow(rowDec(b), key)
+}
+
+// decodeListedRow is decodeVersionRow without the headers. They can be nearly all of a row, and a
+// listing that copied them would allocate a hundred times its own size.
+func decodeListedRow(b []byte, key string) (Version, error) {
+	d := &dec{op: rowOp, kind: oerr.Corrupt, b: b, brief: true}
+	d.version(rowVersion)
+	v, _, err := readVersionRow(d, key)
+	return v, err
+}
+
+func readVersionRow(d *dec, key string) (v Version, index chunkIndex, err error) {
 	v, flags := readVersionHead(d, versionFlags|versionIndexed)
 	if flags&(versionChunked|versionIndexed) != 0 {
 		index = readChunkIndex(d, flags, v.Size)

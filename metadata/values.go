@@ -171,7 +171,10 @@ func readVersionHead(d *dec, known byte) (v Version, flags byte) {
 	v.Size = d.int()
 	v.ETag = d.str()
 	v.ModTime = d.int()
+	skim := d.skim
+	d.skim = skim || d.brief
 	v.Headers = list(d, minPair, readPair)
+	d.skim = skim
 	v.Checksums = list(d, minChecksum, readChecksum)
 	v.Versioned = flags&versionVersioned != 0
 	if flags&versionAttributes != 0 {
