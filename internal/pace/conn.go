@@ -141,10 +141,13 @@ func (c *Conn) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
+// Unsent returns how many bytes the kernel has taken, but not yet sent.
+func (c *Conn) Unsent() int { return c.queued(unix.SIOCOUTQNSD) }
+
 // AwaitSent waits until the kernel has sent everything, or nothing for a whole period of the length
 // idle. Only Close may follow.
 func (c *Conn) AwaitSent(idle time.Duration) {
-	unsent := c.queued(unix.SIOCOUTQNSD)
+	unsent := c.Unsent()
 	if c.paced.Load() || unsent == 0 {
 		return
 	}
@@ -154,14 +157,14 @@ func (c *Conn) AwaitSent(idle time.Duration) {
 	c.mu.draining = true
 	for before := unsent + 1; c.mu.draining && unsent < before; {
 		c.sendLocked(idle)
-		before, unsent = unsent, c.queued(unix.SIOCOUTQNSD)
+		before, unsent = unsent, c.Unsent()
 	}
 }
 
 // Close resets the connection if a response is incomplete, or not yet sent; see AwaitSent. After an
 // orderly close, the kernel would keep the unsent bytes for minutes, and no limit would count them.
 func (c *Conn) Close() error {
-	if c.paced.Load() || c.queued(unix.SIOCOUTQNSD) > 1 { // a FIN counts as one byte
+	if c.paced.Load() || c.Unsent() > 1 { // a FIN counts as one byte
 		_ = c.SetLinger(0) // it fails only if the socket is closed already
 	}
 	return c.TCPConn.Close()

@@ -33,8 +33,9 @@ const (
 // stalled connections would lock everyone out. So a full listener evicts a connection.
 //
 // A connection belongs to the user of its last verified request, and before that to its address.
-// It is protected during such a request, within the user's share. Otherwise it is evictable: idle,
-// sending headers, or unverified. The owner with the most evictable connections loses its oldest.
+// It is protected during such a request, within the user's share, and while the kernel sends the end
+// of the response. Otherwise it is evictable: idle, sending headers, or unverified. The owner with
+// the most evictable connections loses its oldest.
 //
 // A request beyond its user's share should be refused at once, or it might be evicted half-way. But
 // enough stalled users use up all shares. So a modest user's request may also run unprotected.
@@ -48,6 +49,7 @@ type fairListener struct {
 	warn      rate.Sometimes
 	open      chan struct{} // one for each place that is taken
 	protected *fair.Pool
+	tailTime  time.Duration
 	closed    context.Context
 	cancel    context.CancelFunc
 	mu        struct {
@@ -68,7 +70,7 @@ type connOwner struct {
 
 func newFairListener(inner net.Listener, connections int, log *slog.Logger) *fairListener {
 	l := &fairListener{Listener: inner, log: log, warn: rate.Sometimes{Interval: failureEvery},
-		open:      make(chan struct{}, connections),
+		open: make(chan struct{}, connections), tailTime: tailTime,
 		protected: fair.NewWithFactor(int64(connections*3/4), protectedFactor)}
 	l.closed, l.cancel = context.WithCancel(context.Background())
 	l.mu.owners = map[string]*connOwner{}
@@ -131,11 +133,9 @@ func (l *fairListener) makeRoom(c *fairConn) bool {
 func (l *fairListener) removeVictim() (victim *fairConn, wait time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	most := 0
-	for _, o := range l.mu.owners {
-		if o.evictable > most {
-			victim, most = o.conns.Front().Value.(*fairConn), o.evictable
-		}
+	victim = l.nextVictimLocked()
+	for victim != nil && victim.protectTailLocked() {
+		victim = l.nextVictimLocked()
 	}
 	if victim == nil { // they have just been closed
 		return nil, newConnGrace
@@ -145,6 +145,16 @@ func (l *fairListener) removeVictim() (victim *fairConn, wait time.Duration) {
 	}
 	victim.removeLocked()
 	return victim, 0
+}
+
+func (l *fairListener) nextVictimLocked() (victim *fairConn) {
+	most := 0
+	for _, o := range l.mu.owners {
+		if o.evictable > most {
+			victim, most = o.conns.Front().Value.(*fairConn), o.evictable
+		}
+	}
+	return victim
 }
 
 // abort closes a socket without lingering.
@@ -165,8 +175,10 @@ type fairConn struct {
 	owner      *connOwner
 	element    *list.Element // in owner.conns; nil once removed
 	places     int
-	claimed    bool       // counted in owner.requests
-	protection fair.Lease // empty while evictable
+	claimed    bool        // counted in owner.requests
+	protection fair.Lease  // empty while evictable
+	mayTail    bool        // protectTailLocked has not been tried since the last verified request
+	tail       *time.Timer // ends the protection that it gave
 }
 
 // SyscallConn exposes the socket, which the S3 edge needs to probe RDMA clients.
@@ -217,22 +229,45 @@ func (c *fairConn) claim(user string) bool {
 	if c.element == nil || c.claimed {
 		return c.claimed
 	}
-	if c.owner.name != user {
+	if c.unprotectLocked(); c.owner.name != user {
 		c.detachLocked()
 		c.attachLocked(user)
 	}
-	var protected bool
-	if c.protection, protected = l.protected.TryAcquire(user, int64(c.places)); protected {
-		c.owner.evictable -= c.places
-		c.owner.conns.MoveToBack(c.element)
-	} else {
-		c.unprotectLocked()
-	}
 	modest := c.owner.requests < max(cap(l.open)/modestParts, 2)
-	if c.claimed = protected || modest; c.claimed {
+	if c.claimed = c.protectLocked() || modest; c.claimed {
 		c.owner.requests++
 	}
+	c.mayTail = c.claimed
 	return c.claimed
+}
+
+// protectLocked protects an evictable connection, if its owner's share allows.
+func (c *fairConn) protectLocked() (ok bool) {
+	if c.protection, ok = c.listener.protected.TryAcquire(c.owner.name, int64(c.places)); ok {
+		c.owner.evictable -= c.places
+		c.owner.conns.MoveToBack(c.element)
+	}
+	return ok
+}
+
+// protectTailLocked protects an evictable connection for tailTime if the kernel has yet to send the
+// end of its last response. The connection looks idle, but its slow client is still downloading.
+func (c *fairConn) protectTailLocked() bool {
+	socket, isTCP := c.Conn.(lingerConn)
+	if !c.mayTail || c.claimed || !isTCP {
+		return false
+	}
+	if c.mayTail = false; socket.Unsent() == 0 || !c.protectLocked() {
+		return false
+	}
+	c.tail = time.AfterFunc(c.listener.tailTime, func() {
+		c.listener.mu.Lock()
+		defer c.listener.mu.Unlock()
+		if c.element != nil && !c.claimed {
+			c.unprotectLocked()
+		}
+	})
+	return true
 }
 
 // endRequest makes the connection its owner's newest evictable one, with a single place.
@@ -256,6 +291,10 @@ func (c *fairConn) unprotectLocked() {
 	if c.claimed {
 		c.claimed = false
 		c.owner.requests--
+	}
+	if c.tail != nil {
+		c.tail.Stop()
+		c.tail = nil
 	}
 	if c.protection.Size() > 0 {
 		c.protection.Release()
