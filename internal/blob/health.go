@@ -45,6 +45,7 @@ type Health struct {
 		suspect time.Time // until when
 		full    time.Time // until when
 		served  time.Time // of the last good read
+		newest  time.Time // the latest start of a good read
 		holds   [works]hold
 	}
 }
@@ -74,10 +75,19 @@ func (h *Health) Answered() {
 }
 
 // Served records that the drive has answered a read, however late.
-func (h *Health) Served(now time.Time) {
+func (h *Health) Served(began, now time.Time) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.mu.served = now
+	if h.mu.served = now; began.After(h.mu.newest) {
+		h.mu.newest = began
+	}
+}
+
+// ServedAfter reports whether the drive has answered a read that began after t.
+func (h *Health) ServedAfter(t time.Time) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.mu.newest.After(t)
 }
 
 // Silence returns how long the drive has answered no read at all, but at most limit.

@@ -17,9 +17,10 @@ const (
 // hedgeBudget is a token bucket for hedged reads. The zero value is full.
 //
 // A hedge helps when one drive is slow. Under overload every read is late, and hedging them all
-// adds to the load that made them late. So a hedge needs a token, with two exceptions that keep the
-// budget from ever failing a read: the drive has lost against several hedges in a row, or the fetch
-// has so little time left (see extend) that it must turn to another shard now.
+// adds to the load that made them late. So a hedge needs a token, with three exceptions that keep the
+// budget from ever failing a read. The drive has lost against several hedges in a row. It has
+// answered a much later read, so this one is stuck, not queued. Or the fetch has so little time
+// left (see extend) that it must turn to another shard now.
 type hedgeBudget struct {
 	fetches atomic.Int64 // since the last take
 	mu      struct {
@@ -100,7 +101,8 @@ func (f *fetch) markLate(began, now time.Time) bool {
 		f.overdue |= 1 << i
 		longest := t.Health.Patience(blob.ClassRead, min(f.r.HedgeMax, half), half, 0)
 		left := longest - f.waited(t, began, now)
-		if left > 0 && !t.Health.Slow() && !f.r.hedges.take(now) {
+		stuck := t.Health.ServedAfter(r.began.Add(longest))
+		if left > 0 && !stuck && !t.Health.Slow() && !f.r.hedges.take(now) {
 			r.due = now.Add(min(left, f.patience(t)))
 			continue
 		}
@@ -115,7 +117,7 @@ func (f *fetch) markLate(began, now time.Time) bool {
 // latency is left out: it would raise the patience with a slow drive until that is never hedged.
 func (f *fetch) noteSuccess(res readResult) {
 	r := &f.reads[res.i]
-	r.at.Health.Served(r.began.Add(res.took))
+	r.at.Health.Served(r.began, r.began.Add(res.took))
 	if f.overdue == 1<<res.i && !r.late {
 		r.at.Health.Answered()
 	} else {

@@ -30,6 +30,7 @@ func (s *Slice) fill(ctx context.Context, buf *blob.Buffer) bool {
 	for _, b := range s.inline {
 		copy(buf.B[b.at:], b.data)
 	}
+	began := time.Now()
 	if !s.askNodes(ctx, buf, s.byNode(buf.B)) {
 		return false
 	}
@@ -39,7 +40,7 @@ func (s *Slice) fill(ctx context.Context, buf *blob.Buffer) bool {
 		if s.reads[i].Err != nil {
 			missing = append(missing, &s.reads[i])
 		} else {
-			s.r.Drives.Health(s.reads[i].Ref.Drive).Served(now)
+			s.r.Drives.Health(s.reads[i].Ref.Drive).Served(began, now)
 		}
 	}
 	var failed atomic.Bool
