@@ -118,7 +118,7 @@ func (w *Writer) Offer(p []byte, deadline time.Time) (total int, err error) {
 
 // plan returns how to write the next of n bytes, and how many of them the backlog has room for.
 func (w *Writer) plan(n int, deadline time.Time) (m mode, room int) {
-	m.direct = !w.Secure && !w.small && (!w.fragments || n >= gatherBytes/2)
+	m.direct = !w.Secure && (!w.small || int64(n) == w.left) && (!w.fragments || n >= gatherBytes/2)
 	piece := min(w.allowance/2, largePiece)
 	m.allowed = w.allowance - piece
 	switch {

@@ -195,6 +195,7 @@ func shrinkToFit[T any](ctx context.Context, d *Download, size int64,
 		if buf := d.r.Windows.TryGet(ctx, n); buf != nil {
 			return p, buf, nil
 		}
+		size = min(size, 2*floorPowerOfTwo(max(int64(n), queuedWindow))) // skips equal plans
 	}
 }
 

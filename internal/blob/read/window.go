@@ -83,8 +83,22 @@ func (w *loaded) complete(f *fetch) *loaded {
 	for p := range f.src.g.Plan(w.off, w.n) {
 		w.pieces = append(w.pieces, f.bytes(p))
 	}
+	w.pieces = joinAdjacent(w.pieces, w.main.B)
 	close(w.done)
 	return w
+}
+
+// joinAdjacent returns pieces as one if they follow each other from the start of buf, as the cells
+// of one stripe do. A small body is then sent without being gathered first.
+func joinAdjacent(pieces [][]byte, buf []byte) [][]byte {
+	n := 0
+	for _, p := range pieces {
+		if n == len(buf) || &p[0] != &buf[n] {
+			return pieces
+		}
+		n += len(p)
+	}
+	return append(pieces[:0], buf[:n])
 }
 
 // fail tells the window's readers to fetch it themselves. No reader inherits another's error.

@@ -1,6 +1,7 @@
 package read
 
 import (
+	"bytes"
 	"testing"
 	"time"
 
@@ -68,4 +69,23 @@ func TestHedgesAreEarnedByFetchesAndByTime(t *testing.T) {
 	expect("after an interval", 1)
 	now = now.Add(time.Hour)
 	expect("after an hour", hedgeBurst)
+}
+
+func TestOnlyPiecesThatFollowEachOtherAreJoined(t *testing.T) {
+	buf, other := []byte("abcdefgh"), []byte("ABCDEFGH")
+	for name, c := range map[string]struct {
+		pieces [][]byte
+		want   int
+	}{
+		"one stripe":    {[][]byte{buf[:4], buf[4:7]}, 1},
+		"two stripes":   {[][]byte{buf[:2], buf[4:6], buf[2:4], buf[6:]}, 4},
+		"a range":       {[][]byte{buf[1:4], buf[4:]}, 2},
+		"decoded":       {[][]byte{buf[:4], other[4:]}, 2},
+		"beyond buffer": {[][]byte{buf, other}, 2},
+	} {
+		want := bytes.Join(c.pieces, nil)
+		if got := joinAdjacent(c.pieces, buf); len(got) != c.want || !bytes.Equal(bytes.Join(got, nil), want) {
+			t.Errorf("%s: %q, expected %q in %d pieces", name, got, want, c.want)
+		}
+	}
 }
