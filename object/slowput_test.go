@@ -281,8 +281,11 @@ func TestASlowUploadSurvivesOneFaultyDriveButNotTwo(t *testing.T) {
 			h.must(<-done)
 
 			shards, kind := h.nodes.Shards(), oerr.Unavailable
-			if name == "full" {
+			switch name {
+			case "full":
 				kind = oerr.DriveFull
+			case "pause fails":
+				kind = oerr.Busy
 			}
 			h.nodes.Node(3).SetFault(fault)
 			h.refuses(kind, <-h.upload("refused", body, steady(0)))
@@ -396,4 +399,41 @@ func TestAProfileWhoseOrdinarySlabFitsNoBufferGetsNarrowOnes(t *testing.T) {
 			t.Error("wrong bytes were stored")
 		}
 	})
+}
+
+func TestSmallUploadsPassLargeOnesThatWaitForSlabs(t *testing.T) {
+	bothLevels(t, func(t *testing.T, level uint32) {
+		h := newHarness(t, twoPlusTwo, 0, defaultTimes).atLevel(level)
+		defer occupy(h.e.writer.Slabs.Bulk, h.e.writer.Slabs.Bulk.Capacity())()
+		for _, size := range []int{100 << 10, 256<<10 + 1, 512 << 10} {
+			body, began := randomBody(1, size), time.Now()
+			h.must(<-h.upload("key", body, &uploader{burst: size}))
+			if waited := time.Since(began); waited > 0 {
+				t.Errorf("%d bytes waited for %s", size, waited)
+			}
+			h.expect("key", body)
+		}
+	})
+}
+
+func TestQuickUploadsTurnNarrowBehindSlowClientsButNotBehindSlowDrives(t *testing.T) {
+	for name, slowDrives := range map[string]bool{"slow drives": true, "slow clients": false} {
+		inBubble(t, name, func(t *testing.T) {
+			h, body := newHarness(t, twoPlusTwo, 0, defaultTimes), randomBody(1, manySlabs)
+			bulk := h.e.writer.Slabs.Bulk
+			defer occupy(bulk, bulk.Capacity()-7<<20)() // leaves one slab
+			holder := &uploader{burst: 3 << 20, step: len(body), pause: 3 * time.Second}
+			if slowDrives {
+				holder.burst = len(body)
+				h.nodes.SetFault(shardtest.Delay(3*time.Second, shardtest.OpCommit))
+			}
+			held := h.upload("holder", body, holder)
+			synctest.Wait()
+			h.must(<-h.upload("key", body, &uploader{burst: len(body)}))
+			h.must(<-held)
+			if cell := h.blob("key").CellSize; (cell == shard.BlockSize) == slowDrives {
+				t.Errorf("the waiting upload has cells of %d bytes", cell)
+			}
+		})
+	}
 }

@@ -46,8 +46,9 @@ type upload struct {
 	digests []hash.Hash
 
 	layout
-	codec *erasure.Codec
-	base  *reservation // nil if each slab is admitted separately
+	codec  *erasure.Codec
+	base   *reservation  // nil if each slab is admitted separately
+	queued time.Duration // for a base; it counts towards the wait for a narrow slab
 }
 
 // layout is how a blob is cut into slabs.
@@ -112,7 +113,11 @@ func (u *upload) admit(ctx context.Context) (err error) {
 	u.stripes = u.width() * blob.SlabStripes(u.g)
 	narrow, canPause, quick, inbox := u.narrowed(), v.Format >= format.PausedWrites, true, true
 	if u.req.Origin == FromClient {
-		if quick, inbox, err = u.probe(ctx, narrow.slabBody()); err != nil {
+		n := narrow.slabBody()
+		if u.slabCount() == 1 && u.weight() <= blob.SmallBuffer && u.Slabs.Scarce() {
+			n = u.req.Length // only a complete body may use the small share, and pass large ones
+		}
+		if quick, inbox, err = u.probe(ctx, n); err != nil {
 			return err
 		}
 	}
@@ -132,7 +137,9 @@ func (u *upload) admit(ctx context.Context) (err error) {
 		lease, err = u.awaitSlab(ctx, 2*u.SlabTime, u.timeout())
 	default:
 		if quick && u.fitsBuffers() && u.weight() <= u.Slabs.Bulk.Largest() {
+			began := time.Now()
 			lease, _ = u.awaitSlab(ctx, 4*u.HeadTime, u.timeout()/2)
+			u.queued = time.Since(began)
 		}
 		if lease.Size() > 0 && waitsForClient {
 			u.in.patience = 2 * u.HeadTime
@@ -149,7 +156,7 @@ func (u *upload) admit(ctx context.Context) (err error) {
 // admitNarrow chooses narrow slabs. It returns a base only if one of them holds the whole body.
 func (u *upload) admitNarrow(ctx context.Context) (base fair.Lease, err error) {
 	if u.layout = u.narrowed(); u.slabCount() == 1 {
-		return u.Slabs.AdmitSmall(ctx, u.weight(), u.timeout())
+		return u.Slabs.AdmitSmall(ctx, u.weight(), u.timeout()-u.queued)
 	}
 	if u.req.Origin == FromStore { // a copy keeps read memory, so it must not wait for that with a slab
 		u.in.inbox, err = blob.Await(ctx, u.Inboxes, u.slabBody(), 2*u.SlabTime)
@@ -196,20 +203,37 @@ func (u *upload) width() int64 {
 	return 1
 }
 
-// awaitSlab waits for a base for at most timeout. It gives up earlier if the holders have filled no
-// slab quickly for the time idle, because then they will not end soon.
+// awaitSlab waits for a base for at most timeout. It gives up earlier if the holders have waited
+// for their bodies for the time idle without filling a slab quickly, because then they will not end
+// soon. A stall of the drives does not count: narrow slabs would only add to their work.
 func (u *upload) awaitSlab(ctx context.Context, idle, timeout time.Duration) (fair.Lease, error) {
 	if lease, ok := u.Slabs.Bulk.TryAcquire(fair.Of(ctx), u.weight()); ok {
 		return lease, nil
 	}
 	wait, cancel := context.WithCancel(ctx)
 	defer cancel()
-	defer watch(idle, &u.flowing, func(int64) bool { cancel(); return true })()
+	defer watch(idle, &u.flowing, func(int64) bool {
+		if u.filling.Load() == 0 {
+			u.flowing.Add(1)
+			return false
+		}
+		cancel()
+		return true
+	})()
 	lease, err := blob.Await(wait, u.Slabs.Bulk, u.weight(), timeout)
 	if err != nil && ctx.Err() == nil {
 		err = oerr.Errorf("blob.admit", oerr.Busy, "too many slow uploads hold this node's memory")
 	}
 	return lease, err
+}
+
+// awaitBody calls read, which may wait for the body's next bytes, and counts it in Writer.filling.
+func (u *upload) awaitBody(read func() error) error {
+	if u.base != nil {
+		u.filling.Add(1)
+		defer u.filling.Add(-1)
+	}
+	return read()
 }
 
 // evict is the last resort. It interrupts an upload with a base, whose client has sent nothing for

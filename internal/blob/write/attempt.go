@@ -192,9 +192,10 @@ func (a *attempt) handle(o outcome) {
 	}
 }
 
-// quorumError says what became of each shard. It is DriveFull if full drives alone are the cause.
+// quorumError says what became of each shard. It is DriveFull if full drives alone are the cause,
+// and Busy if a narrow upload has met the limits on paused shards, which are no fault.
 func (a *attempt) quorumError() error {
-	kind, usable, errs := oerr.Unavailable, a.g.N(), slices.Clone(a.errs)
+	kind, usable, willing, errs := oerr.Unavailable, a.g.N(), a.g.N(), slices.Clone(a.errs)
 	for i := range errs {
 		if a.isAcked(i) {
 			errs[i] = nil
@@ -202,10 +203,14 @@ func (a *attempt) quorumError() error {
 			errs[i] = blob.ErrNoAnswer
 		} else if oerr.Is(errs[i], oerr.DriveFull) {
 			usable--
+		} else if a.narrow && oerr.Is(errs[i], oerr.Busy) {
+			willing--
 		}
 	}
 	if usable < a.g.WriteQuorum() {
 		kind = oerr.DriveFull
+	} else if willing < a.g.WriteQuorum() {
+		kind = oerr.Busy
 	}
 	return oerr.Errorf("blob.write", kind, "blob %s: %d of %d shards durable, expected at least %d: %w",
 		a.blob.ID, a.acks(), a.g.N(), a.g.WriteQuorum(), blob.ShardErrors(a.targets, errs))

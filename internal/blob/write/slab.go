@@ -81,7 +81,7 @@ func (u *upload) nextSlab(ctx context.Context, num int64, freed func()) (_ *slab
 	}
 	began := time.Now()
 	if err == nil {
-		err = u.fill(s)
+		err = u.awaitBody(func() error { return u.fill(s) })
 	}
 	if err != nil {
 		s.release()

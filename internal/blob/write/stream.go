@@ -120,7 +120,7 @@ func (p *pipeline) awaitRoom(ctx context.Context, num int64) (freed func(), err 
 			p.in.inbox.Shrink(max(p.slabBody(), int64(p.in.end-p.in.start))) // errSlow raises it
 			err = p.in.gather(p.slabBody())
 		} else if p.req.Origin == FromClient && p.baseOut.Load() {
-			err = p.in.gather(chunkBytes)
+			err = p.awaitBody(func() error { return p.in.gather(chunkBytes) })
 		}
 	}
 	began := time.Now()
@@ -130,7 +130,7 @@ func (p *pipeline) awaitRoom(ctx context.Context, num int64) (freed func(), err 
 		}
 		if p.base == nil && p.slabs.Load() == 0 {
 			timeout := p.timeout() * time.Duration(min(1+num, 4)) // a later failure wastes more
-			lease, err := p.Slabs.AdmitSmall(ctx, p.weight(), timeout)
+			lease, err := p.Slabs.AdmitSmall(ctx, p.weight(), timeout-p.queued)
 			return lease.Release, err
 		}
 		if !retry.Wait(ctx, p.wake, time.Until(check)) {

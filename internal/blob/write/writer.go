@@ -94,6 +94,7 @@ type Writer struct {
 	Config
 	chunks  sync.Pool    // of *chunk
 	flowing atomic.Int64 // counts the slabs that were filled quickly; see awaitSlab
+	filling atomic.Int64 // uploads with a base that are reading their bodies
 
 	cleanups, lateShards, lateBytes *semaphore.Weighted
 
