@@ -24,7 +24,7 @@ func memberCount(v *cluster.View) int { return max(len(v.Nodes), v.Expect) }
 // there are connections, reads would starve, and uploads that each hold a part of their connections would deadlock.
 // So every upload that the engine can admit has a connection, on top of those for short operations.
 func peerConnLimit(s *config.Settings) int {
-	const minSlabBytes = 2 << 20 // of a streamed upload with a remote shard: the 1+1 profile
+	const minSlabBytes = 512 << 10 // of a streamed upload: a narrow slab
 	uploadBytes := (s.PutBufferBytes + s.GetBufferBytes) / 2
 	if s.RDMAInternode { // the buffers grow to fill the pool
 		uploadBytes = s.RDMAPoolBytes / 2
