@@ -27,6 +27,7 @@ func TestTwoMachines(t *testing.T) {
 	}
 	t.Logf("transport %s, binary %s", map[bool]string{true: "rdma", false: "tcp (rehearsal)"}[rdma()], os.Getenv(binaryEnv))
 	t.Run("each size goes by its transport", func(t *testing.T) { testSizes(t, c) })
+	t.Run("a slow upload", func(t *testing.T) { testSlowUpload(t, c) })
 	t.Run("speedtest", func(t *testing.T) { testSpeedtest(t, c) })
 	b := newBase(t, c)
 	for _, f := range faults() {
