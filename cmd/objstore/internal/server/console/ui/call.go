@@ -128,6 +128,9 @@ func (c *Call) Render(file, title string, data any) error {
 	if c.Problem != nil {
 		view.Problem, status = c.Message(c.Problem), StatusOf(c.Problem)
 	}
+	if err := c.reserveEscaping(); err != nil {
+		return err
+	}
 	html := c.NewBuffer()
 	if err := page.ExecuteTemplate(html, "layout.html", view); err != nil {
 		return err
@@ -163,7 +166,7 @@ func (c *Call) Redirect(target, notice string) error {
 
 // Fail sends the error page.
 func (c *Call) Fail(err error) {
-	c.Problem = err
+	c.Problem, c.R.PostForm = err, nil
 	page, again := "error.html", ""
 	if StatusOf(err) == http.StatusServiceUnavailable && !errors.Is(err, errBusy) {
 		page = "unavailable.html"

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"net/http"
+	"strings"
 	"sync"
 	"time"
 
@@ -18,6 +19,7 @@ const (
 	DecodedCost = 4
 
 	bufferedCost = 2        // per byte of a buffer that grows by doubling
+	escapingCost = 3        // per byte of an escaped value: html/template grows it, and fmt copies it
 	bufferStep   = 64 << 10 // bytes that a buffer reserves for at a time
 	growTimeout  = 10 * time.Second
 )
@@ -126,6 +128,25 @@ func (c *Call) NewBuffer() *Buffer { return c.newBuffer(bufferedCost) }
 
 func (c *Call) newBuffer(cost int64) *Buffer {
 	return &Buffer{ctx: c.R.Context(), memory: c.Memory, cost: cost, limit: bufferStep}
+}
+
+// reserveEscaping reserves what a page takes to repeat the longest field of its form. A template
+// escapes a whole value before it writes any, so the Buffer would learn of that memory too late.
+func (c *Call) reserveEscaping() error {
+	longest := 0
+	for _, values := range c.R.PostForm {
+		for _, value := range values {
+			size := len(value)
+			for _, special := range "\x00\"&'+<>" {
+				size += (len("&#34;") - 1) * strings.Count(value, string(special))
+			}
+			longest = max(longest, size)
+		}
+	}
+	if longest <= bufferStep { // RequestCost covers it
+		return nil
+	}
+	return c.Memory.Grow(int64(longest) * escapingCost)
 }
 
 // Write implements io.Writer.

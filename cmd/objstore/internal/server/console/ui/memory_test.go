@@ -2,6 +2,11 @@ package ui
 
 import (
 	"errors"
+	"html/template"
+	"net/http"
+	"net/http/httptest"
+	"net/url"
+	"strings"
 	"testing"
 	"testing/synctest"
 )
@@ -27,4 +32,22 @@ func TestOfTwoRequestsThatOutgrowTheBudgetOneFinishes(t *testing.T) {
 			t.Errorf("the first request got %v", err)
 		}
 	})
+}
+
+func TestAPageEscapesALongFieldOnlyWithTheMemoryForIt(t *testing.T) {
+	for name, c := range map[string]struct {
+		field string
+		fits  bool
+	}{"letters": {strings.Repeat("a", 100<<10), true}, "quotes": {strings.Repeat(`"`, 100<<10), false}} {
+		escaped := false
+		page := template.Must(template.New("layout.html").Funcs(template.FuncMap{
+			"field": func() string { escaped = true; return c.field }}).Parse("{{field}}"))
+		r := httptest.NewRequestWithContext(t.Context(), http.MethodPost, Root, http.NoBody)
+		r.PostForm = url.Values{"document": {c.field}}
+		call := &Call{W: httptest.NewRecorder(), R: r, Backend: &Backend{}, Memory: NewBudget(1<<20).Reserve(t.Context(), "alice"),
+			Site: &Site{pages: map[string]*template.Template{"page.html": page}}}
+		if err := call.Render("page.html", "", nil); (err == nil) != c.fits || escaped != c.fits {
+			t.Errorf("%s: %v, and escaped is %t", name, err, escaped)
+		}
+	}
 }
