@@ -17,6 +17,7 @@ const (
 	extraShare       = 8 // of the memory above 1 GiB
 
 	heapBudgetBytes    = 128 * kib    // per request
+	heapBudgetParts    = 6            // the request budget is at most one such part of an explicit limit
 	consoleBudgetBytes = 96 * kib     // per request
 	adminBudgetBytes   = 2 * 32 * mib // package admin has a budget for root, and one for users
 )
@@ -43,9 +44,13 @@ func (s *Settings) MaxS3Connections() int {
 }
 
 // RequestBudgetBytes is the heap that S3 requests share for large bodies and answers, other than
-// object data.
+// object data. It leaves most of an explicit heap limit to the other budgets.
 func (s *Settings) RequestBudgetBytes() int64 {
-	return heapBudgetBytes*max(int64(s.MaxRequests), minScale.times(baseRequests)) + s.spareBytes()
+	bytes := heapBudgetBytes * int64(s.MaxRequests)
+	if s.machine != nil {
+		bytes = min(bytes, (plan{Settings: s}).explicitHeapLimit()/heapBudgetParts)
+	}
+	return max(bytes, heapBudgetBytes*minScale.times(baseRequests)) + s.spareBytes()
 }
 
 // ConsoleBudgetBytes is the heap that the console's pages and transfers share.

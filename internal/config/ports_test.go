@@ -19,7 +19,8 @@ func TestLimitsOnClientsGrowWithSpareMemoryAndAreInThePlan(t *testing.T) {
 		{16 * gib, "", 12288, 64 + 768, 928 + 2*768},
 		{512 * gib, "", 47786, 64 + 4096, 928 + 2*4096},
 		{512 * gib, "OBJ_MEMORY_LIMIT_BYTES=3GiB", 4096, 64, 3072},
-		{512 * gib, "OBJ_MEMORY_LIMIT_BYTES=208MiB", 2048, 64, 208},
+		{512 * gib, "OBJ_MEMORY_LIMIT_BYTES=208MiB", 2048, 34, 208},
+		{512 * gib, "OBJ_MEMORY_LIMIT_BYTES=64MiB", 2048, 16, 64},
 	} {
 		s := derive(t, server(c.memory, 2, 1), strings.Fields(c.env)...)
 		connections, budget, heap := s.MaxS3Connections(), s.RequestBudgetBytes()/mib, s.MemoryLimitBytes/mib
