@@ -302,6 +302,28 @@ func TestAllowancesShrinkBeforeAUserIsRefused(t *testing.T) {
 	}
 }
 
+func TestOnlyAQuickClientBorrowsForALongPiece(t *testing.T) {
+	for name, c := range map[string]struct {
+		budget, written int64
+		want            int
+	}{
+		"quick":     {8 << 20, earnBytes, largePiece},
+		"unproven":  {8 << 20, 0, minAllowance / 2},
+		"no budget": {1 << 20, earnBytes, minAllowance / 2},
+	} {
+		w := Writer{Config: Config{Conn: &Conn{budget: fair.New(c.budget)}, Response: &exchange{user: "user"}}, written: c.written}
+		w.Begin(1<<30, false)
+		w.takeAllowance()
+		m, room := w.plan(4<<20, time.Time{})
+		if paid := w.Conn.budget.Used(); room != c.want || paid != int64(m.allowed+room) {
+			t.Errorf("%s: %d bytes pay for a piece of %d and %d in the kernel", name, paid, room, m.allowed)
+		}
+		if w.observe(); w.Conn.budget.Used() != minAllowance {
+			t.Errorf("%s: %d bytes stay charged without a backlog", name, w.Conn.budget.Used())
+		}
+	}
+}
+
 func TestAnAllowanceLastsUntilTheKernelHasSentItsBytes(t *testing.T) {
 	overBoth(t, 1<<30, func(t *testing.T, s *server) {
 		c, offered := s.dial(), make(chan *Conn, 1)

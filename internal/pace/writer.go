@@ -125,6 +125,11 @@ func (w *Writer) plan(n int, deadline time.Time) (m mode, room int) {
 	case w.allowance == 0 || w.refused:
 		room = smallPiece - w.queued
 	case m.direct:
+		// A quick client rarely leaves a backlog, so a longer piece is paid for only during its write.
+		long, quick := min(n, largePiece), w.written >= w.earnedAt+earnBytes
+		if long > piece && quick && w.charge.TryGrow(int64(m.allowed+long)) {
+			piece = long
+		}
 		room = piece - w.queued
 	default:
 		room = gatherBytes - w.queued
@@ -229,6 +234,9 @@ func (w *Writer) observe() {
 	p := w.Conn.report()
 	if w.refused = p.refused; !p.pending {
 		w.queued = 0
+		if w.allowance > 0 {
+			w.charge.Shrink(int64(w.allowance)) // what plan has borrowed
+		}
 	}
 	if w.waited += p.blocked; w.waited-w.delayedAt >= patience {
 		w.delayedAt = w.waited
