@@ -169,9 +169,12 @@ func (d *Download) retry(ctx context.Context, c *claim) (*claim, error) {
 	return d.claim(newLoaded(f.win).complete(f), false), nil
 }
 
-// admit plans the largest window that there is memory for, or waits for that of a small one.
+// admit plans the largest window that there is memory for, or waits for that of a small one. A
+// large window leaves room for others, because their small ones would cost more than it saves.
 func (d *Download) admit(ctx context.Context, x Extent) (f *fetch, err error) {
-	f, buf, err := shrinkToFit(ctx, d, d.windowSize(x), func(size int64) (*fetch, int, error) {
+	bulk := d.r.Windows.Bulk
+	share := floorPowerOfTwo(max((bulk.Largest()-bulk.Used())/windowParts, blob.SlabBytes))
+	f, buf, err := shrinkToFit(ctx, d, min(d.windowSize(x), share), func(size int64) (*fetch, int, error) {
 		f := d.r.newFetch(x.Source, windowAt(x, size))
 		return f, f.bufferSize(), nil
 	})
