@@ -22,13 +22,17 @@ const (
 // rebuild kills the last node, and measures how the others rebuild the objects that put wrote. It
 // counts the whole size of each object that gets a shard back. The run lasts from the last poll
 // before the first shard to the first poll after the last, and ends when no shard has moved for quiet.
+// CPU time counts only between polls that see progress: a late shard would add seconds of idling.
 func (c *cluster) rebuild(ctx context.Context, put sample, quiet time.Duration) (got sample, err error) {
 	last := len(c.Nodes) - 1
 	if _, err := c.dev.Run(ctx, "dev", "kill", c.Nodes[last].Name, "--dir", c.dev.Dir); err != nil {
 		return got, err
 	}
 	c.Nodes = c.Nodes[:last]
-	var before, after usage
+	before, err := readUsage(c.State)
+	if err != nil {
+		return got, err
+	}
 	began, ended := time.Now(), time.Now()
 	for tick := time.Tick(rebuildPoll); ; <-tick {
 		moved, err := c.movedBytes(ctx)
@@ -38,16 +42,17 @@ func (c *cluster) rebuild(ctx context.Context, put sample, quiet time.Duration) 
 		}
 		switch idle := time.Since(ended); {
 		case moved*rebuildDataShards > got.Bytes:
-			got.Bytes, after, ended = moved*rebuildDataShards, now, time.Now()
+			got.Bytes, ended = moved*rebuildDataShards, time.Now()
+			got.addUsage(before, now)
 		case idle > quiet && got.Bytes > put.Bytes*7/10: // 6 of 7 objects had a shard on the node
 			got.Ops, got.Seconds = got.Bytes*put.Ops/put.Bytes, ended.Sub(began).Seconds()
-			got.addUsage(before, after)
 			return got, nil
 		case idle > patience.Limit:
 			return got, fmt.Errorf("the rebuild stopped after %d of %d bytes", got.Bytes, put.Bytes)
 		case moved == 0:
-			before, began = now, time.Now()
+			began = time.Now()
 		}
+		before = now
 	}
 }
 
