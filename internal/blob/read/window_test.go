@@ -5,8 +5,10 @@ import (
 	"testing"
 	"time"
 
+	"objstore/cluster"
 	"objstore/erasure"
 	"objstore/internal/blob"
+	"objstore/metadata"
 	"objstore/shard"
 )
 
@@ -87,5 +89,22 @@ func TestOnlyPiecesThatFollowEachOtherAreJoined(t *testing.T) {
 		if got := joinAdjacent(c.pieces, buf); len(got) != c.want || !bytes.Equal(bytes.Join(got, nil), want) {
 			t.Errorf("%s: %q, expected %q in %d pieces", name, got, want, c.want)
 		}
+	}
+}
+
+type fixedView struct {
+	cluster.Source
+	view *cluster.View
+}
+
+func (c fixedView) View() *cluster.View { return c.view }
+
+func TestFindingHoldersAllocatesNothingWithoutMoves(t *testing.T) {
+	v := &cluster.View{}
+	v.PGs = make([]cluster.PG, 1)
+	r := &Reader{Config: Config{Drives: &blob.Drives{Cluster: fixedView{view: v}}}}
+	src := &Source{Blob: &metadata.Blob{K: 2, M: 1}, targets: make([]blob.Target, 3)}
+	if n := testing.AllocsPerRun(100, func() { r.holders(src) }); n != 0 {
+		t.Errorf("%v allocations", n)
 	}
 }
