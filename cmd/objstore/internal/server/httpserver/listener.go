@@ -270,11 +270,12 @@ func (c *fairConn) protectTailLocked() bool {
 	return true
 }
 
-// endRequest makes the connection its owner's newest evictable one, with a single place.
+// endRequest makes the connection its owner's newest evictable one, with a single place. One whose
+// tail is protected stays so.
 func (c *fairConn) endRequest() {
 	c.listener.mu.Lock()
 	defer c.listener.mu.Unlock()
-	if c.element != nil {
+	if c.element != nil && c.tail == nil {
 		c.unprotectLocked()
 		c.shrinkLocked(1)
 	}

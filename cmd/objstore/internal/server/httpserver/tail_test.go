@@ -69,6 +69,10 @@ func TestAFullListenerLetsASlowClientReadTheEndOfItsResponse(t *testing.T) {
 	for range 20 {
 		answer(t, l, 0)
 	}
+	served.endRequest() // as Close does before it lingers
+	for range 20 {
+		answer(t, l, 0)
+	}
 	if !idle.removed() {
 		t.Error("an idle connection was spared")
 	}
