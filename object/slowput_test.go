@@ -259,6 +259,7 @@ func TestASlowUploadSurvivesOneFaultyDriveButNotTwo(t *testing.T) {
 		"pause hangs":  shardtest.Hang(shardtest.OpPause),
 		"commit hangs": shardtest.Hang(shardtest.OpCommit),
 		"append fails": shardtest.Fail(oerr.Unavailable, shardtest.OpAppend),
+		"append busy":  shardtest.Fail(oerr.Busy, shardtest.OpAppend),
 		"pause fails":  shardtest.Fail(oerr.Busy, shardtest.OpPause),
 		"full":         shardtest.Fail(oerr.DriveFull, shardtest.OpCreate),
 	} {

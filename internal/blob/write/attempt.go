@@ -29,12 +29,13 @@ type attempt struct {
 	blob    metadata.Blob
 	targets []blob.Target
 
-	ctx     context.Context // of the shard goroutines; nil before they start
-	cancel  context.CancelFunc
-	results chan outcome // has room for all
-	sent    time.Time    // when the last byte had been handed over
-	class   blob.Class
-	sealing atomic.Uint32 // a bit for each shard whose commit was begun, and that may thus exist
+	ctx      context.Context // of the shard goroutines; nil before they start
+	cancel   context.CancelFunc
+	results  chan outcome // has room for all
+	sent     time.Time    // when the last byte had been handed over
+	class    blob.Class
+	sealing  atomic.Uint32 // a bit for each shard whose commit was begun, and that may thus exist
+	unpaused atomic.Uint32 // a bit for each shard that met a limit on paused writers
 
 	open  int    // shard goroutines without an outcome
 	acked uint32 // a bit for each durable shard
@@ -193,7 +194,7 @@ func (a *attempt) handle(o outcome) {
 }
 
 // quorumError says what became of each shard. It is DriveFull if full drives alone are the cause,
-// and Busy if a narrow upload has met the limits on paused shards, which are no fault.
+// and Busy if limits on paused writers are, which are no fault.
 func (a *attempt) quorumError() error {
 	kind, usable, willing, errs := oerr.Unavailable, a.g.N(), a.g.N(), slices.Clone(a.errs)
 	for i := range errs {
@@ -203,7 +204,7 @@ func (a *attempt) quorumError() error {
 			errs[i] = blob.ErrNoAnswer
 		} else if oerr.Is(errs[i], oerr.DriveFull) {
 			usable--
-		} else if a.narrow && oerr.Is(errs[i], oerr.Busy) {
+		} else if a.unpaused.Load()>>i&1 == 1 {
 			willing--
 		}
 	}

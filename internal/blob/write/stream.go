@@ -248,7 +248,13 @@ func (p *pipeline) run(i int, st *stream) {
 			return shard.AppendChecked(ctx, w, s.bufOf(i), s.region(i), s.crcs[i])
 		})
 		if p.narrow && !s.isLast() && len(st.in) == 0 {
-			step(func(ctx context.Context) error { return shard.Pause(ctx, w) })
+			step(func(ctx context.Context) error {
+				err := shard.Pause(ctx, w)
+				if oerr.Is(err, oerr.Busy) {
+					p.unpaused.Or(1 << i)
+				}
+				return err
+			})
 		}
 		st.taken.Add(1)
 		s.release()
