@@ -25,6 +25,7 @@ func sleepingTests() map[string]string {
 		"shard/rdma:TestInFlightBytesNeverExceedTheBudget":     latency,
 		"shard/rdma:TestOneReaderOfThreeSendersKeepsItsBudget": latency,
 
+		"e2e/softroce/guest:Read":                                                            pace,
 		"internal/pace:TestBodiesArriveIntactUnderRandomPauses":                              pace,
 		"internal/pace:TestAClientThatBreaksALimitIsReset":                                   pace,
 		"internal/pace:TestASlowClientWithinTheLimitsFinishes":                               pace,
