@@ -62,11 +62,15 @@ func inTime(t *testing.T, ask func() (client.Result, error)) (client.Result, err
 func (n *node) clientKilled(t *testing.T) {
 	local(t, slow)
 	defer local(t, normal)
-	const failures = `objstore_s3_rdma_requests_total{op="PutObject",outcome="failed"`
+	// The node may first see the failed transfer, or first the hang-up, which counts as s3_error.
+	failures := func() float64 {
+		const puts = `objstore_s3_rdma_requests_total{op="PutObject",outcome=`
+		return n.metric(t, puts+`"failed"`) + n.metric(t, puts+`"s3_error"`)
+	}
 	var before, failed float64
 	var killed time.Time
 	for try := 1; ; try++ {
-		before, failed = n.metric(t, putBytes), n.metric(t, failures)
+		before, failed = n.metric(t, putBytes), failures()
 		cmd, log := n.startVictim(t, "PUT")
 		n.moved(t, putBytes, before)
 		_ = cmd.Process.Kill() // it may have ended, which its log says
@@ -80,7 +84,12 @@ func (n *node) clientKilled(t *testing.T) {
 		}
 	}
 	n.quiet(t, answerLimit)
-	n.is(t, answerLimit, failures, failed+1)
+	poll(t, answerLimit, "one more unsuccessful PUT", func() error {
+		if now := failures(); now != failed+1 {
+			return fmt.Errorf("there are %v after %v", now, failed)
+		}
+		return nil
+	})
 	t.Logf("given up %v after the kill, with %v bytes read", time.Since(killed).Round(time.Millisecond), n.metric(t, putBytes)-before)
 	n.absent(t, "dead")
 }
