@@ -128,10 +128,10 @@ func (c *Call) Render(file, title string, data any) error {
 	if c.Problem != nil {
 		view.Problem, status = c.Message(c.Problem), StatusOf(c.Problem)
 	}
-	if err := c.reserveEscaping(); err != nil {
+	html := c.NewBuffer()
+	if err := html.reserve(longestEscaped(c.R.PostForm)); err != nil {
 		return err
 	}
-	html := c.NewBuffer()
 	if err := page.ExecuteTemplate(html, "layout.html", view); err != nil {
 		return err
 	}

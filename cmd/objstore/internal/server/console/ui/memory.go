@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"net/http"
+	"net/url"
 	"strings"
 	"sync"
 	"time"
@@ -19,7 +20,6 @@ const (
 	DecodedCost = 4
 
 	bufferedCost = 2        // per byte of a buffer that grows by doubling
-	escapingCost = 3        // per byte of an escaped value: html/template grows it, and fmt copies it
 	bufferStep   = 64 << 10 // bytes that a buffer reserves for at a time
 	growTimeout  = 10 * time.Second
 )
@@ -130,11 +130,10 @@ func (c *Call) newBuffer(cost int64) *Buffer {
 	return &Buffer{ctx: c.R.Context(), memory: c.Memory, cost: cost, limit: bufferStep}
 }
 
-// reserveEscaping reserves what a page takes to repeat the longest field of its form. A template
-// escapes a whole value before it writes any, so the Buffer would learn of that memory too late.
-func (c *Call) reserveEscaping() error {
-	longest := 0
-	for _, values := range c.R.PostForm {
+// longestEscaped returns the length in HTML of a form's longest field. A template escapes a whole
+// value before it writes any, so a page reserves that much first, or is refused before the work.
+func longestEscaped(form url.Values) (longest int) {
+	for _, values := range form {
 		for _, value := range values {
 			size := len(value)
 			for _, special := range "\x00\"&'+<>" {
@@ -143,23 +142,28 @@ func (c *Call) reserveEscaping() error {
 			longest = max(longest, size)
 		}
 	}
-	if longest <= bufferStep { // RequestCost covers it
-		return nil
+	return longest
+}
+
+// reserve pays for n more bytes.
+func (b *Buffer) reserve(n int) error {
+	if missing := b.data.Len() + n - b.limit; missing > 0 {
+		if b.ctx.Err() != nil {
+			return errCanceled
+		}
+		step := max(missing, bufferStep)
+		if err := b.memory.Grow(int64(step) * b.cost); err != nil {
+			return err
+		}
+		b.limit += step
 	}
-	return c.Memory.Grow(int64(longest) * escapingCost)
+	return nil
 }
 
 // Write implements io.Writer.
 func (b *Buffer) Write(p []byte) (int, error) {
-	if missing := b.data.Len() + len(p) - b.limit; missing > 0 {
-		if b.ctx.Err() != nil {
-			return 0, errCanceled
-		}
-		step := max(missing, bufferStep)
-		if err := b.memory.Grow(int64(step) * b.cost); err != nil {
-			return 0, err
-		}
-		b.limit += step
+	if err := b.reserve(len(p)); err != nil {
+		return 0, err
 	}
 	return b.data.Write(p)
 }
