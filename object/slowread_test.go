@@ -139,10 +139,17 @@ func TestNothingIsReadAheadWhileMemoryIsScarce(t *testing.T) {
 			}), 0, int64(len(body))))
 			return most
 		}
-		release := occupy(bulk, bulk.Capacity()/4*3)
-		scarce := ahead()
-		if release(); scarce != 2<<20 || ahead() != 4<<20 {
-			t.Errorf("%d bytes were fetched and not sent, and then %d; want one window and two", scarce, ahead())
+		// Memory must be scarce without the download's buffers, which depend on the blob's placement.
+		release := occupy(bulk, bulk.Capacity()/4*3+1)
+		if !h.e.reader.Windows.Scarce() {
+			t.Fatal("memory is not scarce")
+		}
+		if got := ahead(); got != 1<<20 {
+			t.Errorf("with scarce memory, %d bytes were fetched and not sent; want one narrow window", got)
+		}
+		release()
+		if got := ahead(); got != 4<<20 {
+			t.Errorf("with free memory, %d bytes were fetched and not sent; want two windows", got)
 		}
 	})
 }
