@@ -5,6 +5,7 @@ import (
 
 	"objstore/internal/config"
 	"objstore/internal/wire"
+	"objstore/shard/tcp"
 )
 
 func TestFifteenLargeGatewaysFitTheDefaultInternodePort(t *testing.T) {
@@ -14,5 +15,14 @@ func TestFifteenLargeGatewaysFitTheDefaultInternodePort(t *testing.T) {
 		if conns := 15 * peerConnLimit(s); conns+wire.DefaultMaxPending >= wire.DefaultMaxConns {
 			t.Errorf("RDMA %t: %d shard connections leave no room for Raft", s.RDMAInternode, conns)
 		}
+	}
+}
+
+// Narrow slabs are small, so even modest buffers admit the most uploads that a gateway may stream.
+func TestEachStreamedUploadHasAConnectionWithModestBuffers(t *testing.T) {
+	s := config.Default()
+	s.PutBufferBytes, s.GetBufferBytes, s.RDMAInternode = 128<<20, 128<<20, false
+	if got, want := peerConnLimit(s), tcp.DefaultMaxConns+MaxStreamedUploads; got != want {
+		t.Errorf("%d connections to each peer, want %d", got, want)
 	}
 }
