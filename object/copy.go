@@ -88,7 +88,7 @@ func (e *Engine) openCopy(ctx context.Context, req *CopyRequest) (_ *Object, _ *
 }
 
 // copyReader reads a range of an object as a stream, without a buffer in between. It starts with the first Read: by
-// then the put that reads has its slab or inbox, so a copy never holds writing memory that it cannot fill.
+// then the put that reads has its slab or inbox, so a copy holds no reading memory while it queues for those.
 type copyReader struct {
 	ctx    context.Context
 	cancel context.CancelFunc

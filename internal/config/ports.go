@@ -17,7 +17,7 @@ const (
 	extraShare       = 8 // of the memory above 1 GiB
 
 	heapBudgetBytes    = 128 * kib    // per request
-	heapBudgetParts    = 6            // the request budget is at most one such part of an explicit limit
+	heapBudgetParts    = 6            // an explicit heap limit is at least this many request budgets
 	consoleBudgetBytes = 96 * kib     // per request
 	adminBudgetBytes   = 2 * 32 * mib // package admin has a budget for root, and one for users
 )

@@ -170,8 +170,9 @@ func (d *Download) retry(ctx context.Context, c *claim) (*claim, error) {
 }
 
 // admit plans the largest window that there is memory for, or waits for that of a small one. A
-// large window leaves room for others, because their small ones would cost more than it saves.
-// Read-ahead needs no such rule: it stops when memory is scarce.
+// window takes only a part of the free memory. Otherwise a few downloads would get large windows,
+// and all others small ones, which need many more shard reads. Read-ahead needs no such rule: it
+// stops when memory is scarce.
 func (d *Download) admit(ctx context.Context, x Extent) (f *fetch, err error) {
 	bulk := d.r.Windows.Bulk
 	share := floorPowerOfTwo(max((bulk.Largest()-bulk.Used())/windowParts, blob.SlabBytes))

@@ -13,7 +13,7 @@ const (
 	minWindow    = shard.BlockSize // for a slow client
 	queuedWindow = 256 << 10       // the most that a read waits for; larger ones must be free
 	MaxWindow    = 16 << 20        // also the pool's largest buffer
-	windowParts  = 4               // a window takes one such part of what a user could still take
+	windowParts  = 4               // a window gets at most 1/windowParts of what a user may take
 	// wideWindow is how many slabs a window may have over RDMA, where the CPU cost is mostly the
 	// messages and wake-ups of each window.
 	wideWindow = 4
