@@ -54,4 +54,5 @@ const (
 	NewActions    = 4 // a policy may name the admin actions that release 0.3 lacks
 	AbandonedKeys = 4 // a bucket key is marked as given up
 	PausedWrites  = 4 // a shard's writer may pause, and holds no connection or buffer meanwhile
+	Reencoding    = 4 // a profile can be retired, and its blobs replaced by blobs of another profile
 )
