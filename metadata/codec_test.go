@@ -133,6 +133,7 @@ func oneOfEach() []*Command {
 	}
 	out = append(out, versioningCommands()...)
 	out = append(out, statedCommands()...)
+	out = append(out, &Command{Op: OpReplaceBlob, Key: "k", OldBlob: sampleBlob().ID, NewBlob: successorOf(sampleBlob(), 300, 1)})
 	for i, c := range out {
 		c.RequestID, c.Bucket, c.Generation, c.Epoch = testID('R', i), testID('b', 1), 7, 300
 		c.FirstIndex, c.Now = 1000, 1_700_000_000_000

@@ -27,7 +27,7 @@ func newestVersion(op Op) byte {
 	case OpCreateSpan, OpSealSpan, OpDropSpan, OpSetMinEpoch, OpPut, OpDelete, OpCreateUpload, OpPutPart, OpAbortUpload,
 		OpReportBad, OpRepairDone, OpGarbageDone,
 		OpDeleteVersion, OpSetTags, OpSetRetention, OpSetLegalHold, OpConfigure, OpExpire, OpCountUsage, OpIndexBlobs,
-		OpSetDefaultEncryption, OpSetBucketKey:
+		OpSetDefaultEncryption, OpSetBucketKey, OpReplaceBlob:
 		return commandVersion
 	case OpLanded, OpAbandon:
 		return secondVersion
@@ -160,6 +160,8 @@ func (c *Command) appendOp(b []byte) []byte {
 		b = c.DefaultEncryption.append(b)
 	case OpSetBucketKey:
 		b = appendBytes(appendBucketKey(b, orZero(c.BucketKey)), c.OldWrapped)
+	case OpReplaceBlob:
+		b = appendBlob(append(b, c.OldBlob[:]...), orZero(c.NewBlob))
 	}
 	return b
 }
@@ -270,6 +272,8 @@ func (c *Command) readOp(d *dec) {
 		c.DefaultEncryption = readDefaultEncryption(d)
 	case OpSetBucketKey:
 		c.BucketKey, c.OldWrapped = new(readBucketKey(d)), d.bytes()
+	case OpReplaceBlob:
+		c.OldBlob, c.NewBlob = d.id(), new(readBlob(d))
 	default:
 		d.unknownf("read op %d, expected one of version %d", c.Op, commandVersion)
 	}

@@ -278,6 +278,8 @@ func (t *txn) dispatch() error {
 		return nil
 	case OpSetBucketKey:
 		return t.setBucketKey()
+	case OpReplaceBlob:
+		return t.replaceBlob()
 	}
 	return refuse(oerr.InvalidArgument, "op %d is none that apply knows", t.c.Op)
 }

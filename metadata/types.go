@@ -129,6 +129,8 @@ const (
 
 	OpSetDefaultEncryption Op = 24 // DefaultEncryption. This and the next need format.Encryption
 	OpSetBucketKey         Op = 25 // BucketKey, OldWrapped
+
+	OpReplaceBlob Op = 26 // Key, OldBlob, NewBlob, Epoch. NoSuchKey if OldBlob is not referenced. It needs format.Reencoding
 )
 
 // Command is one log entry of a metadata group. Only the fields that Op names are encoded.
@@ -183,6 +185,9 @@ type Command struct {
 	DefaultEncryption DefaultEncryption
 	BucketKey         *BucketKey
 	OldWrapped        []byte // the wrapping that BucketKey replaces; empty for a new key
+
+	OldBlob ident.ID
+	NewBlob *Blob // has the same bytes as OldBlob, and an ID from SuccessorID
 
 	first bool // version 1 of an op that has a second one: it has the effect of that time
 }

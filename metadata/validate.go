@@ -87,8 +87,10 @@ func (c *Command) validateOp() error {
 		return c.DefaultEncryption.validate()
 	case OpSetBucketKey:
 		return orZero(c.BucketKey).validate()
+	case OpReplaceBlob:
+		return c.validateReplacement()
 	}
-	return invalid("read op %d, expected 1 to %d", c.Op, OpSetBucketKey)
+	return invalid("read op %d, expected 1 to %d", c.Op, OpReplaceBlob)
 }
 
 func validKey(key string) error {
