@@ -29,7 +29,7 @@ func (v *View) ChoosePG(blob ident.ID, sick func(*PG) int) (*PG, error) {
 			first = at
 		}
 		pg := &v.PGs[at]
-		if pg.Profile != v.Profile {
+		if !pg.Takes(v.Profile) {
 			continue // of another layout; new blobs follow the default one
 		}
 		n := sick(pg)
@@ -44,7 +44,7 @@ func (v *View) ChoosePG(blob ident.ID, sick func(*PG) int) (*PG, error) {
 	quorum, seen := v.Profile.WriteQuorum(), 0
 	for i := 1; i < len(v.PGs) && (best == nil || v.Profile.N()-bestSick < quorum && seen < pgMore); i++ {
 		pg := &v.PGs[(first+i)%len(v.PGs)]
-		if pg.Profile != v.Profile {
+		if !pg.Takes(v.Profile) {
 			continue
 		}
 		seen++
@@ -62,7 +62,7 @@ func (v *View) ChoosePG(blob ident.ID, sick func(*PG) int) (*PG, error) {
 // again when it meets another profile, and gives up only if next to no group has the default one.
 func (v *View) drawPG(random uint32) int {
 	at, r := int(random%uint32(len(v.PGs))), rng{uint64(random)}
-	for left := len(v.PGs); left > 0 && v.PGs[at].Profile != v.Profile; left-- {
+	for left := len(v.PGs); left > 0 && !v.PGs[at].Takes(v.Profile); left-- {
 		at = r.intn(len(v.PGs))
 	}
 	return at

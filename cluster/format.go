@@ -25,12 +25,16 @@ var opLevels = map[Op]uint32{
 	OpSetOwnership: format.Ownership, OpMarkEncrypted: format.Encryption, OpSetMasterKey: format.Encryption,
 	OpPutProvider: format.WebIdentity, OpDeleteProvider: format.WebIdentity, OpPutRole: format.WebIdentity, OpDeleteRole: format.WebIdentity,
 	OpRotateKeys: format.KeyRotation, OpResealKeys: format.KeyRotation,
+	OpRetireProfile: format.Reencoding, OpReopenProfile: format.Reencoding, OpFinishRetirement: format.Reencoding,
 }
 
 // level returns the lowest cluster format level at which every member understands the command.
 func (c *Command) level() uint32 {
 	if c.IAM != nil && c.IAM.Role.HasClaimPatterns() {
 		return format.ClaimPatterns
+	}
+	if slices.ContainsFunc(c.PGs, func(p PG) bool { return p.State != PGOpen }) {
+		return format.Reencoding
 	}
 	if c.KeyGeneration != 0 || c.KeyStep != "" || len(c.Resealed) > 0 || opLevels[c.Op] == format.KeyRotation {
 		return format.KeyRotation

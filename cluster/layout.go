@@ -118,6 +118,9 @@ func (s *State) applyAddPGs(cmd *Command) CommandResult {
 		if int(p.ID) != have+i {
 			return refuse(oerr.StaleEpoch, "add placement groups: the next is %d, not %d", have+i, p.ID)
 		}
+		if !restore && s.view.Retirement(p.Profile) != nil {
+			return refuseRetiring("add placement groups", p.Profile)
+		}
 		continues := p.Set == last.Set && p.Profile == last.Profile
 		if p.Profile.K == 0 || p.Profile.N() > maxShards || len(p.Drives) != p.Profile.N() || len(p.Moves) > 0 || p.Set != p.ID && !continues {
 			return refuse(oerr.InvalidArgument, "add placement groups: group %d is malformed", p.ID)
@@ -136,7 +139,10 @@ func (s *State) applyAddPGs(cmd *Command) CommandResult {
 }
 
 func (s *State) applySetProfile(cmd *Command) CommandResult {
-	if !slices.ContainsFunc(s.view.PGs, func(p PG) bool { return p.Profile == cmd.Profile }) {
+	if s.view.Retirement(cmd.Profile) != nil {
+		return refuseRetiring("set profile", cmd.Profile)
+	}
+	if !s.view.hasOpenPG(cmd.Profile) {
 		return refuse(oerr.PreconditionFailed, "set profile: no placement group has profile %s", cmd.Profile)
 	}
 	h := s.head

@@ -39,8 +39,8 @@ func followsLayout(v *View) bool { return v.Formed && v.Format >= format.Moves }
 
 func newMetaLayout(v *View) *metaLayout {
 	l := &metaLayout{v: v, profile: v.Profile, racks: hasRacks(v), nodeLoad: map[ident.Node]int{}, driveLoad: map[ident.Drive]int{}}
-	for i := range v.PGs {
-		if p := v.PGs[i].Profile; p.M > l.profile.M {
+	for pg := range v.LivePGs() {
+		if p := pg.Profile; p.M > l.profile.M {
 			l.profile = p
 		}
 	}

@@ -42,7 +42,8 @@ const (
 	rowMasterKey = 'v'
 
 	// From format level 4 on.
-	rowRotation = 'z'
+	rowRotation    = 'z'
+	rowRetirements = 'f'
 )
 
 const (
@@ -52,6 +53,8 @@ const (
 
 	keyRecovery = string(rune(rowRecovery))
 	keyRotation = string(rune(rowRotation))
+
+	keyRetirements = string(rune(rowRetirements))
 )
 
 // change is one row to write; a nil value deletes it.
@@ -239,6 +242,8 @@ func (s *State) loadRow(key, value []byte) error {
 		err = loadInto(value, s.putMasterKey)
 	case rowRotation:
 		err = loadInto(value, s.putRotation)
+	case rowRetirements:
+		err = loadInto(value, func(all *[]Retirement) { s.putRetirements(*all) })
 	case rowDedup, rowRetired:
 		err = s.loadWindowRow(key, value)
 	default:

@@ -165,6 +165,8 @@ func (s *State) dispatch(cmd *Command) CommandResult {
 		return s.applyRotateKeys(cmd)
 	case OpResealKeys:
 		return s.applyResealKeys(cmd)
+	case OpRetireProfile, OpReopenProfile, OpFinishRetirement:
+		return s.applyRetirement(cmd)
 	case OpRetireReplicas:
 		return s.applyRetireReplicas(cmd)
 	case OpStartMoves, OpFinishMoves, OpCancelMoves, OpDriveMode, OpDriveHealth, OpSetRack, OpSetMaintenance, OpAddPGs, OpSetProfile, OpAddSources, OpRestorePGs:

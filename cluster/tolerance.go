@@ -37,8 +37,7 @@ func domainOf(v *View, unit string, id ident.Drive) any {
 func toleranceOf(v *View, unit string) tolerance {
 	t := tolerance{reads: map[erasure.Profile]int{}, writes: maxShards, meta: MaxReplicas}
 	held, placed := map[any]int{}, map[any]int{}
-	for i := range v.PGs {
-		p := &v.PGs[i]
+	for p := range v.LivePGs() {
 		clear(held)
 		clear(placed)
 		spare := int(p.Profile.M)

@@ -9,7 +9,7 @@
 // format.go guards the format level; retire.go keeps replica IDs unique; replica.go plans membership changes
 // before formation and at format level 1, and meta*.go afterwards; tolerance.go counts what any layout survives;
 // iam*.go hold users, groups, access keys, policies and the access settings of buckets; masterkey.go lists master keys;
-// rotation.go and reseal.go replace the cluster's own keys;
+// rotation.go and reseal.go replace the cluster's own keys; profileretire.go ends the placement groups of an old profile;
 // identity.go, lock.go and device.go (the only ones that touch a disk) say whose data folder a folder is.
 //
 // A View is immutable and shared. A State belongs to one goroutine. Machine and Controller are safe for concurrent use.
@@ -54,6 +54,8 @@ type View struct {
 
 	Recovery *Recovery // the last disaster recovery; nil if there was none
 	Rotation KeyRotation
+
+	Retirements []Retirement // of profiles, oldest first
 
 	secrets func() Secrets // a closure, so that no printer and no encoder follows it
 }
@@ -127,6 +129,8 @@ type PG struct {
 	Moves []Move `json:",omitempty"`
 	// Set is the ID of the first PG that was created together with this one. PGs of one set hold similar amounts of data.
 	Set ident.PG `json:",omitempty"`
+	// State is PGOpen unless the profile is being retired or has been.
+	State PGState `json:",omitempty"`
 }
 
 // Group is a metadata group (or group 0).

@@ -32,6 +32,15 @@ type MoveProgress struct {
 	BytesPerSecond int64          // recent rate
 	Waiting        []string       // why moves do not advance, one sentence each
 	Profiles       []ProfileUsage // empty while every placement group has the default profile
+	Reencoding     ReencodeProgress
+}
+
+// ReencodeProgress describes the retirements of profiles. MoveProgress.Profiles has what is left.
+type ReencodeProgress struct {
+	DoneBytes      int64    `json:"done_bytes"`        // without parity, under the present leaders
+	BytesPerSecond int64    `json:"bytes_per_second"`  // recent rate
+	Unreadable     int64    `json:"unreadable"`        // blobs with fewer than k shards, in the last passes
+	Waiting        []string `json:"waiting,omitempty"` // why the work does not advance, one sentence each
 }
 
 // ProfileUsage is how much data is stored with one erasure profile.

@@ -88,7 +88,7 @@ type planner struct {
 	in    Input
 	pgs   []cluster.PG // the table with the planned moves started
 	sets  []*set
-	setOf []*set  // index is ident.PG
+	setOf []*set  // index is ident.PG; nil for a retired one
 	unit  float64 // the largest slot size of a set, in bytes
 
 	moves   []Move
@@ -110,7 +110,11 @@ func newPlanner(in Input) *planner {
 	var s *set
 	for i := range p.pgs {
 		pg := &p.pgs[i]
-		if i == 0 || pg.Set != p.pgs[i-1].Set || pg.Profile != s.profile {
+		if pg.State == cluster.PGRetired {
+			s, p.setOf = nil, append(p.setOf, nil)
+			continue
+		}
+		if s == nil || pg.Set != p.pgs[i-1].Set || pg.Profile != s.profile {
 			n := len(p.byID)
 			s = &set{
 				profile: pg.Profile, limits: p.limitsFor(pg.Profile.N()),
