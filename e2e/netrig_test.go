@@ -24,6 +24,7 @@ type lanOptions struct {
 	nodes      int
 	drives     int      // of each node; default 1
 	driveBytes int64    // if not 0, each drive is a tmpfs of this size
+	ext4       bool     // each drive is ext4 on a loop device instead, by default of 1 GiB; needs root
 	racks      int      // if not 0, the nodes are dealt in turn to racks r1, r2...
 	env        []string // settings, after testcluster.Settings
 }
@@ -96,7 +97,9 @@ func (c *lan) newMachine(name string) *machine {
 	for d := range max(c.options.drives, 1) {
 		dir := filepath.Join(home, fmt.Sprint("d", d+1))
 		c.must(os.MkdirAll(dir, 0o700))
-		if size := c.options.driveBytes; size > 0 {
+		if c.options.ext4 {
+			c.makeExt4(dir)
+		} else if size := c.options.driveBytes; size > 0 {
 			c.must(syscall.Mount("none", dir, "tmpfs", 0, fmt.Sprint("mode=700,size=", size)))
 			c.mounts = append(c.mounts, dir)
 		}
