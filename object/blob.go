@@ -37,7 +37,7 @@ func WithCaller(ctx context.Context, name string) context.Context {
 func (e *Engine) newBlobLayer() {
 	const smallShare = 8 // one part in so many is for small buffers
 	cfg, pool, budget := &e.cfg, e.d.Pool, e.d.Pool.Budget()
-	e.drives = &blob.Drives{Self: cfg.Node, Cluster: e.d.Cluster, Dialer: e.d.Dialer, Alive: e.d.Alive,
+	e.drives = &blob.Drives{Self: cfg.Node, Cluster: e.d.Cluster, Dialer: e.d.Dialer, Alive: e.d.Alive, Slow: e.d.Slow,
 		Count: e.d.CountShard, OnEvent: e.emit, SyncTimeout: cfg.MetadataTimeout}
 	slabs, windows, decoding := budget/2, budget/16*5, blob.NewMemory(pool, budget/16*3, 0)
 	e.waiting, e.lookups = fair.NewWithFactor(slabs, blob.ShareFactor), fair.New(max(minLookupMemory, budget/8))

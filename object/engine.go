@@ -148,6 +148,9 @@ type Deps struct {
 	OnEvent    func(Event)                                               // must not block
 	Now        func() time.Time                                          // for creation times; nil: time.Now
 	NewID      func() ident.ID                                           // nil: ident.New
+
+	// Slow is a hint that requests should not wait for a drive while others suffice. It may be nil.
+	Slow func(ident.Node, ident.Drive) bool
 }
 
 // Engine is the gateway's object engine. All methods are safe for concurrent use.

@@ -15,12 +15,13 @@ import (
 )
 
 // Drives is the cluster's drives as one node sees them: where they are, how to reach them and how
-// they have behaved. All exported fields are required, and must not change after the first call.
+// they have behaved. All exported fields but Slow are required, and must not change after the first call.
 type Drives struct {
 	Self        ident.Node // its shards are preferred where there is a choice
 	Cluster     cluster.Source
 	Dialer      shard.Dialer
 	Alive       func(ident.Node) bool                                     // a hint
+	Slow        func(ident.Node, ident.Drive) bool                        // a hint: the drive or its node is set aside
 	Count       func(transport, op string, bytes int, took time.Duration) // each shard byte once
 	OnEvent     func(Event)                                               // must not block
 	SyncTimeout time.Duration
@@ -35,6 +36,7 @@ type Target struct {
 	Ref    shard.Ref
 	Health *Health
 	Alive  bool // by the hint
+	Slow   bool // it works, but is awaited only if the other drives do not suffice
 
 	// Only Holders sets these, for a slot that is moving.
 	Source     bool    // the drive held the slot earlier
@@ -43,6 +45,9 @@ type Target struct {
 	Next       *Target // the drive to ask if this one fails
 }
 
+// Prompt reports whether the drive is likely to answer without delay.
+func (t *Target) Prompt(now time.Time) bool { return t.Alive && !t.Slow && !t.Health.Suspect(now) }
+
 // Target returns the place of a shard on a given drive.
 func (d *Drives) Target(v *cluster.View, drive *cluster.Drive, id ident.ID, index uint8) Target {
 	return Target{
@@ -50,6 +55,7 @@ func (d *Drives) Target(v *cluster.View, drive *cluster.Drive, id ident.ID, inde
 		Ref:    shard.Ref{Drive: drive.ID, Incarnation: drive.Incarnation, Epoch: v.Epoch, Blob: id, Index: index},
 		Health: d.Health(drive.ID),
 		Alive:  drive.State != cluster.DriveRemoved && d.Alive(drive.Node),
+		Slow:   d.Slow != nil && d.Slow(drive.Node, drive.ID),
 	}
 }
 

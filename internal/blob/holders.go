@@ -43,7 +43,7 @@ func (d *Drives) Search(v *cluster.View, b *metadata.Blob, index uint8, sourcesF
 		}
 		t := d.Target(v, drive, b.ID, index)
 		t.Source = true
-		if sourcesFirst && t.Alive && !drive.Failed() && !t.Health.Suspect(now) {
+		if sourcesFirst && t.Prompt(now) && !drive.Failed() {
 			first = append(first, t)
 		} else {
 			last = append(last, t)

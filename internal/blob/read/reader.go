@@ -129,7 +129,7 @@ func (r *Reader) rank(src *Source, t *blob.Target, now time.Time) int {
 		return rankLast
 	case src.Blob.Missing>>t.Ref.Index&1 == 1:
 		return rankMissing
-	case !t.Alive || t.Health.Suspect(now):
+	case !t.Prompt(now):
 		return rankSuspect
 	case src.g.K == 1 && t.Node == r.Drives.Self:
 		return rankLocal

@@ -89,7 +89,7 @@ func (u *upload) place() (*attempt, error) {
 
 // isWell reports whether a drive is likely to take a shard without delay.
 func (*upload) isWell(t blob.Target, now time.Time) bool {
-	return t.Alive && !t.Health.Suspect(now) && !t.Health.Full(now)
+	return t.Prompt(now) && !t.Health.Full(now)
 }
 
 // spec is what shard i's header records.
@@ -161,12 +161,18 @@ func (a *attempt) await(ctx context.Context) error {
 	return nil
 }
 
-// graceEnd is when the last of the open shards stops being waited for.
+// graceEnd is when the last of the open shards stops being waited for. A drive's own record would
+// adapt to its fault, so it gets at most twice the patience that the drives of the quorum have earned.
 func (a *attempt) graceEnd() time.Time {
-	var longest time.Duration
+	var peers, longest time.Duration
 	for i := range a.targets {
-		if t := &a.targets[i]; a.isAwaited(i) && t.Alive {
-			longest = max(longest, t.Health.Patience(a.class, a.GraceMin, a.GraceMax, a.GraceCold))
+		if a.isAcked(i) {
+			peers = max(peers, a.targets[i].Health.Patience(a.class, a.GraceMin, a.GraceMax, a.GraceCold))
+		}
+	}
+	for i := range a.targets {
+		if t := &a.targets[i]; a.isAwaited(i) && t.Alive && !t.Slow {
+			longest = max(longest, t.Health.Patience(a.class, a.GraceMin, min(a.GraceMax, 2*peers), a.GraceCold))
 		}
 	}
 	return a.sent.Add(longest)

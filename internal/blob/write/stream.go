@@ -190,7 +190,7 @@ func (p *pipeline) dropLaggards(num int64, waited time.Duration) {
 	}
 	for _, i := range late {
 		t := &p.targets[i]
-		if left < p.g.WriteQuorum() || waited < p.Laggard && t.Alive && !t.Health.Suspect(time.Now()) {
+		if left < p.g.WriteQuorum() || waited < p.Laggard && t.Prompt(time.Now()) {
 			continue
 		}
 		p.streams[i].cancel()
