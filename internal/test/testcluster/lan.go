@@ -75,6 +75,7 @@ type Cut struct {
 	From       *Machine
 	Port       int  // only TCP and UDP packets to this port; 0 selects all
 	LargerThan int  // only packets of more bytes than this, as with a wrong MTU
+	Percent    int  // only this share of the packets, chosen at random; 0 selects all
 	Reject     bool // answer with an error, as a closed port does, instead of with silence
 }
 
@@ -90,6 +91,9 @@ func (m *Machine) Filter(cuts ...Cut) error {
 		if cut.LargerThan != 0 {
 			rule += fmt.Sprintf(" meta length > %d", cut.LargerThan)
 		}
+		if cut.Percent != 0 {
+			rule += fmt.Sprintf(" numgen random mod 100 < %d", cut.Percent)
+		}
 		if cut.Reject {
 			lines = append(lines, rule+" ip protocol tcp reject with tcp reset", rule+" reject")
 		} else {
@@ -97,6 +101,12 @@ func (m *Machine) Filter(cuts ...Cut) error {
 		}
 	}
 	return script(append(m.Prefix(), "nft", "-f", "-"), lines...)
+}
+
+// DisableOffload makes the machine send each TCP segment as a packet of its own. Otherwise a Cut sees
+// several small segments as one large packet, which no switch does.
+func (m *Machine) DisableOffload() error {
+	return script(append(m.Prefix(), "ip", "-batch", "-"), "link set eth0 gso_max_segs 1")
 }
 
 // script runs a command with lines as its input.
