@@ -32,6 +32,7 @@ var routeSummaries = map[string]string{
 	"POST /v1/upgrade/finalize":    "Finalize an upgrade",
 	"GET /v1/rebalance":            "Progress of moves",
 	"GET /v1/rebalance/plan":       "Preview a drain of `nodes` or `drives`",
+	"GET /v1/profiles/plan":        "What retiring a profile would do",
 	"GET /v1/profiles":             "Erasure profiles",
 	"POST /v1/layout":              "Apply `op` (see `LayoutRequest`): `nodes`, `drives`, `all`, `profile`, `abandon-shards`",
 	"GET /v1/backup":               "Stream a backup at `rate` bytes/s, encrypted to `key`, the public key from [`backup keygen`](operations/recovery.md#take-backups)",

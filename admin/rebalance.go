@@ -7,7 +7,7 @@ type RebalanceState string
 
 // The states of a Rebalance.
 const (
-	// RebalanceIdle means that no move is unfinished or due, and that draining drives have no metadata replica left.
+	// RebalanceIdle means that no move or retirement is unfinished or due, and that draining drives have no metadata replica left.
 	RebalanceIdle    RebalanceState = "idle"
 	RebalanceMoving  RebalanceState = "moving"  // moves are under way or about to start
 	RebalanceWaiting RebalanceState = "waiting" // for a drive to return, for its rebuild to start, or for what Holds names
@@ -36,6 +36,7 @@ type Rebalance struct {
 	Standby     []DriveRef      `json:"standby,omitempty"`
 	Maintenance []string        `json:"maintenance,omitempty"` // names of nodes
 	Profiles    []ProfileUse    `json:"profiles"`
+	Reencoding  *Reencoding     `json:"reencoding,omitempty"` // nil unless a profile is being retired
 }
 
 // MoveCount counts the moves that have one reason: rebuild, drain, balance or revert.
@@ -72,18 +73,20 @@ type DownDrive struct {
 
 // ProfileUse says how much data has one erasure profile.
 type ProfileUse struct {
-	Profile string `json:"profile"`
-	Default bool   `json:"default"`
-	PGs     int    `json:"pgs"`
-	Bytes   uint64 `json:"bytes"` // of object data, without parity
-	Known   bool   `json:"known"` // false while Bytes is still being counted
+	Profile  string `json:"profile"`
+	Default  bool   `json:"default"`
+	PGs      int    `json:"pgs"`
+	Bytes    uint64 `json:"bytes"` // of object data, without parity
+	Known    bool   `json:"known"` // false while Bytes is still being counted
+	Retiring bool   `json:"retiring,omitempty"`
 }
 
 // Profiles lists the erasure profiles in use.
 type Profiles struct {
-	Default  string       `json:"default"`
-	Profiles []ProfileUse `json:"profiles"`
-	Survives []string     `json:"survives"` // what the default profile survives, in sentences
+	Default    string       `json:"default"`
+	Profiles   []ProfileUse `json:"profiles"`
+	Survives   []string     `json:"survives"`             // what the default profile survives, in sentences
+	Reencoding *Reencoding  `json:"reencoding,omitempty"` // nil unless a profile is being retired
 }
 
 // RebalancePlan is what would move, whether or not moves are paused or cancelled.

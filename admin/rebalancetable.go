@@ -22,6 +22,9 @@ func (r *Rebalance) WriteTable(w io.Writer) error {
 	if r.RemainingMoves() > 0 {
 		fmt.Fprintf(tw, "progress\t%s\n", r.Progress(r.MovedBytes))
 	}
+	if r.Reencoding != nil {
+		fmt.Fprintf(tw, "retirement\t%s\n", r.Reencoding.Progress())
+	}
 	if r.Paused {
 		fmt.Fprintln(tw, "paused\tonly rebuilds run until objstore admin rebalance resume")
 	}
@@ -75,9 +78,13 @@ func (r *Rebalance) Progress(movedBytes uint64) string {
 		text += fmt.Sprintf(", %s/s", size(uint64(r.BytesPerSecond)))
 	}
 	if r.ETASeconds > 0 {
-		text += ", ETA " + max(time.Second, time.Duration(math.Round(min(r.ETASeconds, maxETASeconds)))*time.Second).String()
+		text += ", ETA " + eta(r.ETASeconds).String()
 	}
 	return text
+}
+
+func eta(seconds float64) time.Duration {
+	return max(time.Second, time.Duration(math.Round(min(seconds, maxETASeconds)))*time.Second)
 }
 
 func (d *DownDrive) rebuild() string {
@@ -102,6 +109,9 @@ func (p *ProfileUse) data() string {
 func (p *ProfileUse) role() string {
 	if p.Default {
 		return "the default"
+	}
+	if p.Retiring {
+		return "being retired"
 	}
 	return "older objects only"
 }
@@ -155,6 +165,12 @@ func (p *Profiles) WriteTable(w io.Writer) error {
 	fmt.Fprintf(tw, "New objects use profile %s.\n\nPROFILE\tPLACEMENT GROUPS\tDATA\tUSE\n", p.Default)
 	for _, u := range p.Profiles {
 		fmt.Fprintf(tw, "%s\t%d\t%s\t%s\n", u.Profile, u.PGs, u.data(), u.role())
+	}
+	if r := p.Reencoding; r != nil {
+		fmt.Fprintf(tw, "\nRetirement: %s.\n", r.Progress())
+		for _, h := range r.Holds {
+			fmt.Fprintf(tw, "Held: %s\n", h)
+		}
 	}
 	fmt.Fprintf(tw, "\n%s\n", strings.Join(p.Survives, "\n"))
 	return tw.Flush()

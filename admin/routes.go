@@ -64,6 +64,7 @@ func (a *api) routes() []route {
 		{"GET /v1/rebalance", "admin:GetRebalance", unlogged, scales, a.reply(a.rebalance)},
 		{"GET /v1/rebalance/plan", "admin:GetRebalance", unlogged, scales, reserving(pageBytes, a.reply(a.rebalancePlan))},
 		{"GET /v1/profiles", "admin:GetRebalance", unlogged, scales, a.reply(a.erasureProfiles)},
+		a.retirementPlanRoute(),
 		{"POST /v1/layout", "admin:ChangeLayout", audit.Changed, scales, a.reply(a.changeLayout)},
 
 		{"GET /v1/backup", "admin:CreateBackup", audit.Allowed, a.backups != nil, stream("application/octet-stream", a.backup)},

@@ -35,6 +35,8 @@ const (
 	LayoutResume         = "resume"          // undo a pause, and allow balancing after a cancel
 	LayoutCancel         = "cancel"          // end unfinished drains, and reverse unfinished moves except rebuilds
 	LayoutSetProfile     = "set-profile"     // make Profile the default for new writes
+	LayoutRetireProfile  = "retire-profile"  // re-encode the data of Profile to the default, and end Profile
+	LayoutReopenProfile  = "reopen-profile"  // cancel the retirement of Profile
 )
 
 // Selection names nodes and drives.
@@ -49,7 +51,7 @@ type LayoutRequest struct {
 	Selection
 	AllNodes      bool   // maintenance: every member
 	AbandonShards bool   // remove: also if unfinished moves still wait for the shards of a failed drive
-	Profile       string // set-profile: K+M
+	Profile       string // set-profile, retire-profile and reopen-profile: K+M
 }
 
 // LayoutChange is the answer to a LayoutRequest.
@@ -57,7 +59,8 @@ type LayoutChange struct {
 	Summary    string   `json:"summary"`
 	Notes      []string `json:"notes,omitempty"`
 	NextAction string   `json:"next_action,omitempty"`
-	Drives     []uint32 `json:"drives,omitempty"` // that were drained, activated or removed
+	Drives     []uint32 `json:"drives,omitempty"`  // that were drained, activated or removed
+	Profile    string   `json:"profile,omitempty"` // that is being retired
 	// Rebalance is added by a command that has waited for the moves. It is the last status that the command saw.
 	Rebalance *Rebalance `json:"rebalance,omitempty"`
 }

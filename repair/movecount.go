@@ -110,5 +110,5 @@ func addUsage(sum map[erasure.Profile]ProfileUsage, u ProfileUsage) {
 }
 
 func hasOtherProfiles(v *cluster.View) bool {
-	return slices.ContainsFunc(v.PGs, func(pg cluster.PG) bool { return pg.Profile != v.Profile })
+	return slices.ContainsFunc(v.PGs, func(pg cluster.PG) bool { return pg.Profile != v.Profile && pg.State != cluster.PGRetired })
 }

@@ -82,7 +82,10 @@ func runLayout(ctx context.Context, e env, o *layoutOptions, req admin.LayoutReq
 		}
 	}
 	goal, done := watch.Idle, admin.LayoutChange{Summary: "All moves have finished."}
-	if req.Op == admin.LayoutDrain {
+	switch req.Op {
+	case admin.LayoutRetireProfile:
+		goal, done.Summary = watch.Retired(change.Profile), fmt.Sprintf("Profile %s is retired.", change.Profile)
+	case admin.LayoutDrain:
 		goal, done = watch.Drained(change.Drives), drainedChange(req.Selection)
 	}
 	change.Rebalance, err = o.follow(ctx, e, c, goal)

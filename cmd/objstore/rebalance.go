@@ -23,7 +23,8 @@ move gives one slot of a placement group to another drive.`, "see the help of ea
 	}
 	c.AddCommand(newRebalanceStatus(e), newRebalancePlan(e),
 		newRebalanceChange(e, admin.LayoutPause, "stop all moves except rebuilds", `
-Stop drain and balance moves until admin rebalance resume. All data stays readable. Rebuilds are never paused.`),
+Stop drain and balance moves, and the re-encoding of admin profile retire, until admin rebalance resume.
+All data stays readable. Rebuilds are never paused.`),
 		newRebalanceChange(e, admin.LayoutResume, "continue after a pause or a cancel", `
 Continue paused moves, and turn balancing on again after a cancel. A cancelled drain does not start again.`),
 		newRebalanceChange(e, admin.LayoutCancel, "end unfinished drains and balancing", `
@@ -51,7 +52,7 @@ func newRebalanceStatus(e env) *cobra.Command {
 Show what is moving, the rate and the ETA, and what holds it up. The first line gives the state, and the second the next
 action. Sizes are estimates.
 
-  IDLE     no move is unfinished or due, and draining drives hold no metadata replica
+  IDLE     no move or retirement is unfinished or due, and draining drives hold no metadata replica
   MOVING   moves are under way or about to start
   WAITING  for a drive that is down to return or be rebuilt, or for stalled moves to advance
   PAUSED   the remaining work waits for admin rebalance resume

@@ -65,6 +65,9 @@ func (d *Display) status(r *admin.Rebalance) {
 	measured := r.RemainingMoves() > 0 && (r.State == admin.RebalanceMoving || !held)
 	if measured {
 		text = fmt.Sprintf("%2.0f%% %s", 100*share, r.Progress(d.moved))
+	} else if e := r.Reencoding; e != nil && e.Known && e.RemainingBytes > 0 && r.State == admin.RebalanceMoving {
+		measured, share = true, min(0.99, float64(e.DoneBytes)/float64(e.DoneBytes+e.RemainingBytes))
+		text = fmt.Sprintf("%2.0f%% %s", 100*share, e.Progress())
 	}
 	d.show(measured, share, text)
 }

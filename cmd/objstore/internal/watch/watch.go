@@ -49,6 +49,17 @@ func Drained(drives []uint32) Goal {
 	}
 }
 
+// Retired returns the goal that the retirement of a profile has finished.
+func Retired(profile string) Goal {
+	return func(r *admin.Rebalance) (bool, error) {
+		i := slices.IndexFunc(r.Profiles, func(u admin.ProfileUse) bool { return u.Profile == profile })
+		if i >= 0 && !r.Profiles[i].Retiring {
+			return false, fmt.Errorf("%w: the retirement of profile %s was cancelled", ErrUnfinished, profile)
+		}
+		return i < 0, nil
+	}
+}
+
 // Watcher polls the status. It is used once.
 type Watcher struct {
 	Status  func(context.Context) (admin.Rebalance, error)

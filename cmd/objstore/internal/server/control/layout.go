@@ -62,6 +62,10 @@ func (s *Service) change(ctx context.Context, v *cluster.View, req admin.LayoutR
 		return s.cancel(ctx, v)
 	case admin.LayoutSetProfile:
 		return s.setProfile(ctx, v, req.Profile)
+	case admin.LayoutRetireProfile:
+		return s.retireProfile(ctx, v, req.Profile)
+	case admin.LayoutReopenProfile:
+		return s.reopenProfile(ctx, v, req.Profile)
 	}
 	return admin.LayoutChange{}, oerr.Errorf(opLayout, oerr.InvalidArgument, "op: invalid value %q", req.Op)
 }

@@ -223,7 +223,7 @@ func TestANewProfileIsCheckedAndSurvivesAnInterruption(t *testing.T) {
 	if _, err := c.ChangeLayout(t.Context(), set("4+2")); err == nil || c.View().Profile.K != 2 || len(c.View().PGs) == old {
 		t.Fatalf("the interrupted change got %v, and left profile %s with %d placement groups", err, c.View().Profile, len(c.View().PGs))
 	}
-	c.accepts(set(" 4 + 2"), "New objects now use profile 4+2", "until they are rewritten", "loss of any 2 nodes")
+	c.accepts(set(" 4 + 2"), "New objects now use profile 4+2", "objstore admin profile retire 2+2", "loss of any 2 nodes")
 	c.accepts(set("4+2"), "already")
 	total := len(c.View().PGs)
 

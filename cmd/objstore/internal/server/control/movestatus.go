@@ -63,6 +63,9 @@ func (s *Service) Rebalance(ctx context.Context) (admin.Rebalance, error) {
 	var w work
 	w.addMoves(&r, a, startedMoves(v, perSlot), progress)
 	w.addDrives(&r, a)
+	if r.Reencoding = reencoding(v, progress); r.Reencoding != nil {
+		r.Holds = append(r.Holds, r.Reencoding.Holds...)
+	}
 	for _, n := range members(v) {
 		if n.Maintenance {
 			r.Maintenance = append(r.Maintenance, n.Name)
@@ -197,6 +200,8 @@ func (w *work) judge(v *cluster.View, c *condition.Cluster, r *admin.Rebalance) 
 			"Add a drive or a node, or delete objects. The work then goes on by itself."
 	case w.stalled:
 		return admin.RebalanceWaiting, "the moves do not advance at the moment.", "If this lasts, check the reasons below and objstore admin info."
+	case r.Reencoding != nil: // its end may also end the holds of moves
+		return judgeRetirements(v, r.Reencoding)
 	case len(r.Holds) > 0:
 		return admin.RebalanceBlocked, "some data cannot move.", "Fix the cause below. The work then goes on by itself."
 	case undrained && v.Paused():

@@ -54,7 +54,7 @@ func (s *Service) pause(ctx context.Context) (admin.LayoutChange, error) {
 	if err := s.setRebalance(ctx, cluster.RebalancePaused); err != nil {
 		return admin.LayoutChange{}, err
 	}
-	return admin.LayoutChange{Summary: "Paused drain and balance moves.", Notes: []string{rebuildsGoOn(s.deps.Source.View(), "pause")},
+	return admin.LayoutChange{Summary: "Paused drain and balance moves, and re-encoding.", Notes: []string{rebuildsGoOn(s.deps.Source.View(), "pause")},
 		NextAction: "To continue, run: objstore admin rebalance resume"}, nil
 }
 
@@ -114,6 +114,7 @@ func describeCancel(before, after *cluster.View) admin.LayoutChange {
 		change.Notes = append(change.Notes, "The pause has ended.")
 	}
 	change.Notes = append(change.Notes, rebuildsGoOn(after, "cancel"))
+	change.Notes = append(change.Notes, retirementsGoOn(after)...)
 	return change
 }
 

@@ -9,6 +9,7 @@ import (
 
 	"objstore/admin"
 	"objstore/cluster"
+	"objstore/cmd/objstore/internal/server/condition"
 	"objstore/erasure"
 	"objstore/internal/oerr"
 	"objstore/internal/parse"
@@ -27,26 +28,24 @@ func (s *Service) Profiles(ctx context.Context) (admin.Profiles, error) {
 		return admin.Profiles{}, oerr.Wrap(opLayout, err)
 	}
 	return admin.Profiles{Default: v.Profile.String(), Profiles: profileUse(v, slotBytes(v, c.Survey()), progress),
-		Survives: cluster.DescribeLayout(v)}, nil
+		Survives: cluster.DescribeLayout(v), Reencoding: reencoding(v, progress)}, nil
 }
 
 // profileUse lists the profiles of the table, the default first. The metadata is counted only if there are several.
 func profileUse(v *cluster.View, perSlot uint64, progress repair.MoveProgress) []admin.ProfileUse {
-	counted := progress.Profiles
 	profiles, pgs := []erasure.Profile{v.Profile}, map[erasure.Profile]int{}
-	for i := range v.PGs {
-		p := v.PGs[i].Profile
+	for pg := range v.LivePGs() {
+		p := pg.Profile
 		if pgs[p]++; !slices.Contains(profiles, p) {
 			profiles = append(profiles, p)
 		}
 	}
 	uses := make([]admin.ProfileUse, len(profiles))
 	for i, p := range profiles {
-		uses[i] = admin.ProfileUse{Profile: p.String(), Default: p == v.Profile, PGs: pgs[p], Known: len(profiles) == 1 || progress.Counted}
+		uses[i] = admin.ProfileUse{Profile: p.String(), Default: p == v.Profile, PGs: pgs[p], Known: len(profiles) == 1 || progress.Counted,
+			Bytes: bytesOf(progress, p), Retiring: v.Retirement(p) != nil}
 		if len(profiles) == 1 {
 			uses[i].Bytes = perSlot * uint64(pgs[p]) * uint64(p.K)
-		} else if at := slices.IndexFunc(counted, func(u repair.ProfileUsage) bool { return u.Profile == p }); at >= 0 {
-			uses[i].Bytes = uint64(max(counted[at].Bytes, 0))
 		}
 	}
 	return uses
@@ -75,6 +74,9 @@ func (s *Service) setProfile(ctx context.Context, v *cluster.View, text string) 
 	if p.M == 0 && v.Profile.M > 0 {
 		return admin.LayoutChange{}, refusef("cannot set profile %s: it has no parity, so one failed drive would lose data; use at least %d+1", p, max(1, p.K-1))
 	}
+	if v.Retirement(p) != nil {
+		return admin.LayoutChange{}, refusef("cannot set profile %s while it is being retired. First run: %s", p, cancelRetirementCommand(p))
+	}
 	pgs, err := placement.NewPGs(everything(v, s.observe(ctx, v).Survey()), p)
 	if err != nil {
 		return admin.LayoutChange{}, refusef("cannot change the profile: %w", err)
@@ -85,7 +87,7 @@ func (s *Service) setProfile(ctx context.Context, v *cluster.View, text string) 
 	if err := s.exec(ctx, &cluster.Command{Op: cluster.OpSetProfile, Profile: p}); err != nil {
 		return admin.LayoutChange{}, err
 	}
-	return admin.LayoutChange{Summary: fmt.Sprintf("New objects now use profile %s. Existing objects keep their profile until they are rewritten.", p),
+	return admin.LayoutChange{Summary: fmt.Sprintf("New objects now use profile %s. Existing objects keep their profile until you retire it.", p),
 		Notes:      cluster.DescribeLayout(s.deps.Source.View()),
-		NextAction: "To see how much data each profile has, run: objstore admin profile"}, nil
+		NextAction: "To re-encode the existing objects, run: " + condition.RetireCommand(v.Profile)}, nil
 }

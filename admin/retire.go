@@ -1,0 +1,82 @@
+package admin
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"strings"
+	"text/tabwriter"
+)
+
+// RetirementPlanner is an optional extension of Node.
+type RetirementPlanner interface {
+	// RetirementPlan previews LayoutRetireProfile, and refuses what that would refuse.
+	RetirementPlan(ctx context.Context, profile string) (RetirementPlan, error)
+}
+
+// RetirementPlan says what the retirement of an erasure profile would do. Sizes are estimates.
+type RetirementPlan struct {
+	Profile       string   `json:"profile"`
+	Target        string   `json:"target"`         // the default profile, which the data would get
+	Bytes         uint64   `json:"bytes"`          // of object data, without parity
+	Known         bool     `json:"known"`          // false while Bytes is still being counted
+	NeededBytes   uint64   `json:"needed_bytes"`   // for the new shards
+	ReleasedBytes uint64   `json:"released_bytes"` // by the old shards, after the garbage grace
+	FreeBytes     uint64   `json:"free_bytes"`     // that shards may still use
+	Survives      []string `json:"survives"`       // what the cluster survives afterwards, in sentences
+	Warnings      []string `json:"warnings,omitempty"`
+}
+
+// WriteTable prints the sizes, the resulting protection and the warnings.
+func (p *RetirementPlan) WriteTable(w io.Writer) error {
+	tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
+	fmt.Fprintf(tw, "The data of profile %s would be re-encoded to %s. This command has changed nothing.\n\n", p.Profile, p.Target)
+	if p.Known {
+		fmt.Fprintf(tw, "data\t%s\nspace needed\t%s\nspace released\t%s\n", size(p.Bytes), size(p.NeededBytes), size(p.ReleasedBytes))
+	} else {
+		fmt.Fprintln(tw, "data\tnot counted yet; run the command again later")
+	}
+	fmt.Fprintf(tw, "free space\t%s\n\nAfterwards:\n%s\n", size(p.FreeBytes), strings.Join(p.Survives, "\n"))
+	for _, warning := range p.Warnings {
+		fmt.Fprintf(tw, "Warning: %s\n", warning)
+	}
+	return tw.Flush()
+}
+
+// Reencoding is the progress of all retirements of profiles. Sizes exclude parity.
+type Reencoding struct {
+	DoneBytes      uint64   `json:"done_bytes"` // a new metadata leader lowers it
+	RemainingBytes uint64   `json:"remaining_bytes"`
+	Known          bool     `json:"known"` // false while RemainingBytes is still being counted
+	BytesPerSecond float64  `json:"bytes_per_second"`
+	Unreadable     int64    `json:"unreadable"`      // objects or parts that cannot be read, and so block a retirement
+	Holds          []string `json:"holds,omitempty"` // why some of the work cannot go on
+}
+
+// Progress describes in one line how much is done, how much is left, the rate and the ETA.
+func (r *Reencoding) Progress() string {
+	if !r.Known {
+		return size(r.DoneBytes) + " re-encoded, the rest is not counted yet"
+	}
+	text := fmt.Sprintf("%s re-encoded, %s left", size(r.DoneBytes), size(r.RemainingBytes))
+	if r.BytesPerSecond >= 1 && r.RemainingBytes > 0 {
+		text += fmt.Sprintf(", %s/s, ETA %s", size(uint64(r.BytesPerSecond)), eta(float64(r.RemainingBytes)/r.BytesPerSecond))
+	}
+	return text
+}
+
+func (a *api) retirementPlanRoute() route {
+	planner, served := a.node.(RetirementPlanner)
+	plan := func(ctx context.Context, r *http.Request) (any, error) {
+		return planner.RetirementPlan(ctx, r.URL.Query().Get("retire"))
+	}
+	return route{"GET /v1/profiles/plan", "admin:GetRebalance", unlogged, served, reserving(pageBytes, a.reply(plan))}
+}
+
+// RetirementPlan returns what the retirement of a profile, such as "4+2", would do. It changes nothing.
+func (c *Client) RetirementPlan(ctx context.Context, profile string) (RetirementPlan, error) {
+	var v RetirementPlan
+	return v, c.call(ctx, "GET", "/v1/profiles/plan", signedQuery(url.Values{"retire": {profile}}), &v)
+}
