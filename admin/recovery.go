@@ -16,10 +16,11 @@ import (
 type Recoverer interface {
 	// RecoveryStatus describes the last disaster recovery.
 	RecoveryStatus(ctx context.Context) (RecoveryStatus, error)
-	// RecoveryReport compares all metadata with the drives, and adds the drives with misplaced shards to the map. It calls the
-	// observer from one goroutine. Without an open recovery, the error is PreconditionFailed.
+	// RecoveryReport compares all metadata with the drives, relinks records to re-encoded shards, and adds the drives with
+	// misplaced shards to the map. It calls the observer from one goroutine.
+	// Without an open recovery, the error is PreconditionFailed.
 	RecoveryReport(ctx context.Context, o RecoveryObserver) (RecoverySummary, error)
-	// FinishRecovery repeats the comparison without changing the map. It ends the recovery if the summary has no Blockers and
+	// FinishRecovery repeats the comparison without changing anything. It ends the recovery if the summary has no Blockers and
 	// confirm equals its Confirm. Otherwise the summary says that the recovery is still open.
 	FinishRecovery(ctx context.Context, confirm string, o RecoveryObserver) (RecoverySummary, error)
 }
@@ -120,6 +121,11 @@ type RecoverySummary struct {
 	// Reconciled counts the pairs of a slot and a drive that this run added to the map, and Misplaced those still missing from it.
 	Reconciled int `json:"reconciled"`
 	Misplaced  int `json:"misplaced"`
+
+	// Relinked counts the records that this run pointed at their re-encoded shards. Unlinked counts those
+	// that still need it, which are in no other count and block the finish.
+	Relinked int64 `json:"relinked,omitempty"`
+	Unlinked int64 `json:"unlinked,omitempty"`
 
 	Unchecked []Unchecked `json:"unchecked"`
 	Blockers  []string    `json:"blockers"`          // why the recovery cannot be finished

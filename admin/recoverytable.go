@@ -115,6 +115,9 @@ func (s *RecoverySummary) WriteTable(w io.Writer) error {
 	fmt.Fprintf(tw, "  unrecorded\t%d\thave shards but no record (%d bytes)\n", s.Unrecorded, s.UnrecordedBytes)
 	fmt.Fprintf(tw, "  unknown\t%d\tcould not be checked\n", s.Unknown)
 	fmt.Fprintf(tw, "  in open uploads\t%d\tare losses only if their upload had been completed\n  garbage\t%d\tare not losses\n", s.OpenUploadParts, s.Garbage)
+	if s.Relinked > 0 {
+		fmt.Fprintf(tw, "Relinked %s to re-encoded shards.\n", plural.Count(int(s.Relinked), "record"))
+	}
 	if s.Reconciled > 0 {
 		fmt.Fprintf(tw, "The map now includes the shards of %s that had moved to other drives.\n", plural.Count(s.Reconciled, "slot"))
 	}

@@ -109,6 +109,9 @@ func (s *State) applyAddPGs(cmd *Command) CommandResult {
 	if !restore && s.view.Recovering() {
 		return refuse(oerr.PreconditionFailed, "add placement groups: a recovery is open; end it with objstore admin recovery finish")
 	}
+	if restore && slices.ContainsFunc(cmd.PGs, s.view.hasRetired) {
+		return s.reopenPGs(cmd.PGs)
+	}
 	have := len(s.view.PGs)
 	if len(cmd.PGs) == 0 || have+len(cmd.PGs) > MaxTablePGs {
 		return refuse(oerr.InvalidArgument, "add placement groups: cannot add %d to %d", len(cmd.PGs), have)
@@ -122,7 +125,8 @@ func (s *State) applyAddPGs(cmd *Command) CommandResult {
 			return refuseRetiring("add placement groups", p.Profile)
 		}
 		continues := p.Set == last.Set && p.Profile == last.Profile
-		if p.Profile.K == 0 || p.Profile.N() > maxShards || len(p.Drives) != p.Profile.N() || len(p.Moves) > 0 || p.Set != p.ID && !continues {
+		shaped := p.State == PGOpen && len(p.Drives) == p.Profile.N() || restore && p.State == PGRetired && len(p.Drives) == 0
+		if p.Profile.K == 0 || p.Profile.N() > maxShards || !shaped || len(p.Moves) > 0 || p.Set != p.ID && !continues {
 			return refuse(oerr.InvalidArgument, "add placement groups: group %d is malformed", p.ID)
 		}
 		for slot, id := range p.Drives {
@@ -133,7 +137,7 @@ func (s *State) applyAddPGs(cmd *Command) CommandResult {
 		last = p
 	}
 	for _, p := range cmd.PGs {
-		s.putPG(PG{ID: p.ID, Profile: p.Profile, Epoch: firstEpoch, Drives: p.Drives, Set: p.Set})
+		s.putPG(PG{ID: p.ID, Profile: p.Profile, Epoch: firstEpoch, Drives: p.Drives, Set: p.Set, State: p.State})
 	}
 	return CommandResult{}
 }

@@ -190,6 +190,7 @@ type RowChange struct{ Key, Value []byte }
 func (e *RecoveryEditor) Finish(r *Recovery, index uint64) []RowChange {
 	s := e.s
 	s.putRecovery(r)
+	s.restartRetirements()
 	s.own(partSettings)
 	s.view.Setting[SettingRecovery] = time.UnixMilli(r.Began).UTC().Format(time.RFC3339)
 	s.put(textKey(rowSetting, SettingRecovery), s.view.Setting[SettingRecovery])

@@ -77,9 +77,10 @@ Compare all metadata with the shard lists of all drives. Each finding is an obje
   unknown     a drive, a metadata group or a shard header could not be read
 
 New placement groups and moved shards that the restored map lacks are added to it, so their objects are readable. Nothing is deleted.
+Objects that were re-encoded after the backup are read in full, and their records are relinked to the new shards.
 The report ends with the periods that may have lost inline objects, deletes and buckets, and with the command that finishes.`,
 			"0  everything was checked, whether or not objects are lost", "1  no node answered, or no recovery is open",
-			"2  invalid flags or missing credentials", "3  something could not be checked or added to the map, or a master key is missing"),
+			"2  invalid flags or missing credentials", "3  something could not be checked, relinked or added to the map, or a master key is missing"),
 		Example: `  objstore admin recovery report --dir /mnt/drive1
   objstore admin recovery report --dir /mnt/drive1 --json`,
 		Args: noArguments,
@@ -110,7 +111,7 @@ func runRecoveryReport(ctx context.Context, e env, o *adminOptions) error {
 	if err := out.finish(&summary); err != nil {
 		return err
 	}
-	if len(summary.Unchecked) > 0 || summary.Unknown > 0 || summary.Misplaced > 0 {
+	if len(summary.Unchecked) > 0 || summary.Unknown > 0 || len(summary.Blockers) > 0 {
 		return &exitError{exitAbsent, errors.New("the report is incomplete")}
 	}
 	if len(summary.KeyProblems) > 0 {

@@ -124,19 +124,19 @@ func (p *Plan) notes() []string {
 			add("Bucket %s has LOST all its objects, and is recreated empty.", b.Name)
 		}
 	}
-	after, gone, moving := condition.Recovered(p.view), 0, 0
-	for i := range p.view.PGs {
-		if pg := &p.view.PGs[i]; after.Gone(pg) > int(pg.Profile.M) {
+	after, live, gone, moving := condition.Recovered(p.view), 0, 0, 0
+	for pg := range p.view.LivePGs() {
+		if live++; after.Gone(pg) > int(pg.Profile.M) {
 			gone++
 		} else if after.Lacking(pg) > int(pg.Profile.M) {
 			moving++
 		}
 	}
 	if gone > 0 {
-		add("%d of %d placement groups have too few drives left. Their objects are LOST, except those of up to 8 KiB.", gone, len(p.view.PGs))
+		add("%d of %d placement groups have too few drives left. Their objects are LOST, except those of up to 8 KiB.", gone, live)
 	}
 	if moving > 0 {
-		add("%d of %d placement groups were moving to or from a lost drive. Some of their objects may be LOST.", moving, len(p.view.PGs))
+		add("%d of %d placement groups were moving to or from a lost drive. Some of their objects may be LOST.", moving, live)
 	}
 	notes = append(notes, p.keyNotes...)
 	if p.level < p.view.Format {

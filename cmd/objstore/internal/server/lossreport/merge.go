@@ -148,9 +148,9 @@ func try(ctx context.Context, call func(context.Context) error) error {
 	}
 }
 
-// fill reads pages until the buffer holds half a page and more than one blob, or the list has ended.
+// fill reads pages until the buffer holds half a page and more than one lineage, or the list has ended.
 func (l *list) fill(ctx context.Context, pageSize int) {
-	for !l.ended && (len(l.buffer) <= pageSize/2 || l.buffer[0].blob == l.last.blob) {
+	for !l.ended && (len(l.buffer) <= pageSize/2 || metadata.Lineage(l.buffer[0].blob) == metadata.Lineage(l.last.blob)) {
 		var page []entry
 		var more bool
 		err := try(ctx, func(ctx context.Context) (err error) {
@@ -165,7 +165,8 @@ func (l *list) fill(ctx context.Context, pageSize int) {
 	}
 }
 
-// next returns the next window of blobs in order, each with all its entries. It is empty at the end.
+// next returns the next window of blobs in order, each with all its entries and all its other
+// generations. It is empty at the end.
 func (m *merge) next(ctx context.Context) ([]*blob, error) {
 	var calls errgroup.Group
 	calls.SetLimit(maxCalls)
@@ -179,7 +180,7 @@ func (m *merge) next(ctx context.Context) ([]*blob, error) {
 	var limit *ident.ID
 	for _, l := range m.lists {
 		if !l.ended && (limit == nil || l.last.blob.Compare(*limit) < 0) {
-			limit = &l.last.blob
+			limit = new(metadata.Lineage(l.last.blob))
 		}
 	}
 	window := map[ident.ID]*blob{}

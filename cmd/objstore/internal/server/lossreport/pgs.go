@@ -8,12 +8,14 @@ import (
 
 	"objstore/cluster"
 	"objstore/erasure"
+	"objstore/internal/format"
 	"objstore/internal/ident"
 )
 
 const pgsPerCommand = 512 // keeps a command within cluster.MaxCommandSize
 
 // missingPG is a placement group that records refer to, but that was added after the restored map was saved.
+// It can also be a retired group in which a restored record still has enough shards.
 type missingPG struct {
 	profile erasure.Profile
 	found   [][]ident.Drive // the drives with shards of each slot
@@ -37,30 +39,61 @@ func (x *scan) noteMissingPG(b *blob) {
 	}
 }
 
-// restorePGs extends the table to the last missing group. Shards that are not on their slot's drive then count as misplaced.
+func isRetired(v *cluster.View, pg ident.PG) bool {
+	return int(pg) < len(v.PGs) && v.PGs[pg].State == cluster.PGRetired
+}
+
+// unusedPG fills a gap in the table. It is retired if the format allows, so that a later report can
+// still give it a profile: shards of that group may be on drives that do not answer now.
+func unusedPG(v *cluster.View, previous *cluster.PG) cluster.PG {
+	id := previous.ID + 1
+	if v.Format >= format.Reencoding {
+		return cluster.PG{ID: id, Profile: previous.Profile, State: cluster.PGRetired}
+	}
+	like := &v.PGs[int(id)%len(v.PGs)] // no record refers to the group, so any drives will do
+	return cluster.PG{ID: id, Profile: like.Profile, Drives: like.Drives}
+}
+
+// restoredTable returns the table with all missing groups, and those among them that v has as retired.
+func (x *scan) restoredTable(v *cluster.View) (table, reopened []cluster.PG, _ error) {
+	table = slices.Clone(v.PGs)
+	for _, id := range slices.Sorted(maps.Keys(x.mu.missing)) {
+		if int(id) < len(v.PGs) && !isRetired(v, id) {
+			continue // another report has restored it
+		}
+		for len(table) <= int(id) {
+			table = append(table, unusedPG(v, &table[len(table)-1]))
+		}
+		p := x.mu.missing[id]
+		if table[id] = (cluster.PG{ID: id, Profile: p.profile, Drives: p.drives(v)}); table[id].Drives == nil {
+			return nil, nil, fmt.Errorf("placement group %d needs %d drives, so add more", id, p.profile.N())
+		}
+		if isRetired(v, id) {
+			reopened = append(reopened, table[id])
+		}
+	}
+	for i := len(v.PGs); i < len(table); i++ {
+		if table[i].Set = table[i].ID; i > len(v.PGs) && table[i].Profile == table[i-1].Profile {
+			table[i].Set = table[i-1].Set
+		}
+	}
+	return table, reopened, nil
+}
+
+// restorePGs adds the missing groups to the map. Shards that are not on their slot's drive then count as misplaced.
 // It runs after the scan.
 func (x *scan) restorePGs(ctx context.Context, v *cluster.View) error {
-	var pgs []cluster.PG
-	previous := cluster.PG{}
-	for id, last := len(v.PGs), int(slices.Max(slices.Collect(maps.Keys(x.mu.missing)))); id <= last; id++ {
-		like := &v.PGs[id%len(v.PGs)] // no record refers to a group that is not missing, so any drives will do
-		pg := cluster.PG{ID: ident.PG(id), Set: ident.PG(id), Profile: like.Profile, Drives: like.Drives}
-		if p := x.mu.missing[pg.ID]; p != nil {
-			if pg.Profile, pg.Drives = p.profile, p.drives(v); pg.Drives == nil {
-				return fmt.Errorf("placement group %d needs %d drives, so add more", id, p.profile.N())
+	table, reopened, err := x.restoredTable(v)
+	if err != nil {
+		return err
+	}
+	for _, pgs := range [][]cluster.PG{reopened, table[len(v.PGs):]} {
+		for batch := range slices.Chunk(pgs, pgsPerCommand) {
+			if err := x.exec(ctx, &cluster.Command{Op: cluster.OpRestorePGs, PGs: batch}); err != nil {
+				return err
 			}
 		}
-		if pg.Profile == previous.Profile {
-			pg.Set = previous.Set
-		}
-		pgs, previous = append(pgs, pg), pg
 	}
-	for batch := range slices.Chunk(pgs, pgsPerCommand) {
-		if err := x.exec(ctx, &cluster.Command{Op: cluster.OpRestorePGs, PGs: batch}); err != nil {
-			return err
-		}
-	}
-	table := slices.Concat(v.PGs, pgs)
 	for id, p := range x.mu.missing {
 		for slot, drives := range p.found {
 			// Nothing would fill a working drive that has none of the slot's shards. A move does, whatever its source.

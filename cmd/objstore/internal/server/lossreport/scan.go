@@ -25,16 +25,18 @@ const maxClockSkew = 15 * time.Minute // between nodes
 // scan is one comparison of the metadata with the drives.
 type scan struct {
 	*Service
-	recovery *cluster.Recovery
-	merge    *merge
-	observer admin.RecoveryObserver
-	unusable map[ident.ID][]string // master keys, by bucket
+	recovery  *cluster.Recovery
+	merge     *merge
+	observer  admin.RecoveryObserver
+	unusable  map[ident.ID][]string // master keys, by bucket
+	reconcile bool                  // it may change records and the map
 
 	mu struct {
 		sync.Mutex
 		summary   admin.RecoverySummary
 		misplaced map[cluster.SlotMove]bool // at most one for each slot and drive
 		missing   map[ident.PG]*missingPG
+		relinkErr error // the last one
 	}
 }
 
@@ -47,8 +49,15 @@ func (x *scan) run(ctx context.Context) error {
 		findings := make([]*admin.RecoveryFinding, len(window))
 		var judges errgroup.Group
 		judges.SetLimit(maxCalls)
-		for i, b := range window {
-			judges.Go(func() error { findings[i] = x.judge(ctx, b); return ctx.Err() })
+		for first, generations := range lineages(window) {
+			judges.Go(func() error {
+				if x.relink(ctx, generations) {
+					for i, b := range generations {
+						findings[first+i] = x.judge(ctx, b)
+					}
+				}
+				return ctx.Err()
+			})
 		}
 		if err := judges.Wait(); err != nil {
 			return err
@@ -113,14 +122,9 @@ func bucketName(v *cluster.View, id ident.ID) string {
 func (x *scan) judgeRecord(ctx context.Context, b *blob) *admin.RecoveryFinding {
 	v, r := x.source.View(), b.record
 	f := &admin.RecoveryFinding{Kind: admin.FindingUnreadable, Key: r.Key, Part: int(r.Part), Size: r.Blob.Size, Needed: int(r.Blob.K)}
-	var found uint32
-	for _, e := range b.shards {
-		if e.matches(&r.Blob) {
-			found |= 1 << e.index
-		}
-	}
-	missing := int(r.Blob.PG) >= len(v.PGs)
-	fits := missing || len(v.PGs[r.Blob.PG].Drives) == len(r.Blob.Digests)
+	found, retired := b.found(), isRetired(v, r.Blob.PG)
+	missing := int(r.Blob.PG) >= len(v.PGs) || retired && bits.OnesCount32(found) >= f.Needed
+	fits := missing || retired || len(v.PGs[r.Blob.PG].Drives) == len(r.Blob.Digests)
 	if missing {
 		x.noteMissingPG(b)
 	} else if fits {
@@ -191,6 +195,16 @@ func (x *scan) lacksKey(ctx context.Context, r *metadata.BlobRef) bool {
 	return err != nil || slices.Contains(names, name)
 }
 
+// found returns a bit for each complete shard. With a record, only its digests count.
+func (b *blob) found() (shards uint32) {
+	for _, e := range b.shards {
+		if e.sealed && (b.record == nil || e.matches(&b.record.Blob)) {
+			shards |= 1 << e.index
+		}
+	}
+	return shards
+}
+
 // matches reports whether the entry is a complete shard of the committed blob.
 func (e *entry) matches(b *metadata.Blob) bool {
 	return e.sealed && int(e.index) < len(b.Digests) && e.digest == b.Digests[e.index]
@@ -199,7 +213,8 @@ func (e *entry) matches(b *metadata.Blob) bool {
 // locate notes the drive of a shard that the map does not lead to.
 func (x *scan) locate(ctx context.Context, b *blob, pg *cluster.PG, slot uint8) {
 	expected := pg.Holders(slot)
-	if m := pg.Move(slot); m != nil && slices.Contains(m.Done, b.group) { // the mover will not come back for it
+	// The mover does not come back for a group that is done, or for a record that was relinked behind it.
+	if m := pg.Move(slot); m != nil && (slices.Contains(m.Done, b.group) || b.record.Blob.Epoch >= m.Epoch) {
 		expected = pg.Drives[slot : slot+1]
 	}
 	move := cluster.SlotMove{PG: pg.ID, Slot: slot}
@@ -230,34 +245,46 @@ func (x *scan) onAny(ctx context.Context, b *blob, slot uint8, drives []ident.Dr
 	})
 }
 
-// stat reads a shard's header. A drive that does not answer counts as not checked, and is not asked again.
-func (x *scan) stat(ctx context.Context, l *list, blob ident.ID, index uint8) (info shard.Info) {
+// ask makes a call about one shard, and reports whether it succeeded. A drive that does not answer
+// counts as not checked, and is not asked again.
+func (x *scan) ask(ctx context.Context, e entry, call func(context.Context, shard.Endpoint, shard.Ref) error) bool {
+	l := e.from
 	if l == nil || l.failure() != nil {
-		return info
+		return false
 	}
-	err := try(ctx, func(ctx context.Context) (err error) {
+	err := try(ctx, func(ctx context.Context) error {
 		endpoint, _ := x.dialer.Endpoint(l.drive.Node, 0)
-		info, err = endpoint.Stat(ctx, shard.Ref{Drive: l.drive.ID, Incarnation: l.drive.Incarnation, Epoch: x.source.View().Epoch, Blob: blob, Index: index}, false)
-		return err
+		return call(ctx, endpoint, shard.Ref{Drive: l.drive.ID, Incarnation: l.drive.Incarnation,
+			Epoch: x.source.View().Epoch, Blob: e.blob, Index: e.index})
 	})
 	if err != nil && !oerr.IsCorrupt(err) && !oerr.Is(err, oerr.ShardMissing) {
 		l.fail(err)
 	}
+	return err == nil
+}
+
+// stat reads a shard's header.
+func (x *scan) stat(ctx context.Context, l *list, blob ident.ID, index uint8) (info shard.Info) {
+	x.ask(ctx, entry{blob: blob, from: l, index: index}, func(ctx context.Context, ep shard.Endpoint, ref shard.Ref) (err error) {
+		info, err = ep.Stat(ctx, ref, false)
+		return err
+	})
 	return info
+}
+
+// header returns the first header of a blob's shards that can be read. Without one, Key is empty.
+func (x *scan) header(ctx context.Context, b *blob) shard.Info {
+	for _, e := range b.shards {
+		if header := x.stat(ctx, e.from, b.id, e.index); header.Key != "" {
+			return header
+		}
+	}
+	return shard.Info{}
 }
 
 // judgeShards decides whether shards without any row are a write that the metadata has lost.
 func (x *scan) judgeShards(ctx context.Context, b *blob) *admin.RecoveryFinding {
-	var header shard.Info
-	var found uint32
-	for _, e := range b.shards {
-		if e.sealed {
-			found |= 1 << e.index
-		}
-		if header.Key == "" {
-			header = x.stat(ctx, e.from, b.id, e.index)
-		}
-	}
+	header, found := x.header(ctx, b), b.found()
 	f := &admin.RecoveryFinding{Kind: admin.FindingUnknown, Blob: b.id.String(), Shards: bits.OnesCount32(found)}
 	if header.Key == "" && found > 0 {
 		f.Detail = "no header of its shards could be read"

@@ -35,6 +35,7 @@ type world struct {
 	router      *objecttest.Router
 	saved, lost *object.Engine
 	groupErr    error
+	commandErr  error
 	commands    []*cluster.Command
 	reported    string // the recovery that was marked as reported
 }
@@ -56,9 +57,13 @@ func newWorld(t *testing.T) *world {
 }
 
 func (w *world) engine(r *objecttest.Router, start ident.ID) *object.Engine {
+	return w.engineOn(w.Source, r, start, ident.New)
+}
+
+func (w *world) engineOn(source cluster.Source, r *objecttest.Router, start ident.ID, newID func() ident.ID) *object.Engine {
 	pool, long := shard.NewPool(64<<20), patience.Limit
 	e, err := object.New(object.Config{Node: 1, StartID: start, MaxInline: -1, GraceMin: long, GraceCold: long, GraceMax: long, Laggard: long, WriteIdle: 2 * long, LateMax: long},
-		object.Deps{Router: r, Cluster: w.Source, Dialer: w.drives, Pool: pool, Buckets: noBuckets{}, Alive: func(ident.Node) bool { return true }})
+		object.Deps{Router: r, Cluster: source, NewID: newID, Dialer: w.drives, Pool: pool, Buckets: noBuckets{}, Alive: func(ident.Node) bool { return true }})
 	w.must(err)
 	w.t.Cleanup(func() { e.Close(); pool.Close() })
 	return e
@@ -113,6 +118,13 @@ func (w *world) GroupQuery(ctx context.Context, g ident.Group, q *metadata.Query
 
 func (w *world) QueryByID(ctx context.Context, bucket ident.ID, q *metadata.Query) (*metadata.Answer, error) {
 	return w.router.QueryByID(ctx, bucket, q)
+}
+
+func (w *world) CommandByID(ctx context.Context, bucket ident.ID, cmd *metadata.Command) (metadata.Result, error) {
+	if w.commandErr != nil {
+		return metadata.Result{}, w.commandErr
+	}
+	return w.router.CommandByID(ctx, bucket, cmd)
 }
 
 const size = 100
@@ -282,7 +294,8 @@ func TestMisplacedShardsAreAddedToTheMapAndBlockTheFinishUntilThen(t *testing.T)
 	setMoves := func(done ...ident.Group) {
 		w.Edit(func(v *cluster.View) {
 			v.PGs = slices.Clone(v.PGs)
-			v.PGs[b.PG].Moves = []cluster.Move{{Slot: 0, Sources: []ident.Drive{to}, Done: done}, {Slot: 1, Sources: []ident.Drive{to}}}
+			v.PGs[b.PG].Moves = []cluster.Move{{Slot: 0, Sources: []ident.Drive{to}, Epoch: v.Epoch + 1, Done: done},
+				{Slot: 1, Sources: []ident.Drive{to}, Epoch: v.Epoch + 1}}
 		})
 	}
 	setMoves(1)

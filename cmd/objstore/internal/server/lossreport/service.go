@@ -3,7 +3,7 @@
 //
 // Drives list their shards in blob order, and metadata groups list their records in the same order. merge.go joins these lists
 // one window at a time, so memory depends on the number of drives and not on the number of objects. scan.go judges each blob.
-// pgs.go restores the placement groups that the map lacks.
+// pgs.go restores the placement groups that the map lacks. relink.go points records at re-encoded blobs, which verify.go reads.
 // Nothing is deleted during a recovery, so a shard that was listed is still there. A Service is safe for concurrent use.
 package lossreport
 
@@ -13,11 +13,15 @@ import (
 	"slices"
 	"time"
 
+	"golang.org/x/sync/semaphore"
+
 	"objstore/admin"
 	"objstore/cluster"
 	"objstore/cmd/objstore/internal/server/condition"
+	"objstore/erasure"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
+	"objstore/internal/plural"
 	"objstore/metadata"
 	"objstore/shard"
 )
@@ -31,6 +35,7 @@ const (
 type Router interface {
 	GroupQuery(ctx context.Context, g ident.Group, q *metadata.Query) (*metadata.Answer, error)
 	QueryByID(ctx context.Context, bucket ident.ID, q *metadata.Query) (*metadata.Answer, error)
+	CommandByID(ctx context.Context, bucket ident.ID, cmd *metadata.Command) (metadata.Result, error)
 }
 
 // Keys says which encrypted objects cannot be read.
@@ -46,13 +51,16 @@ type Service struct {
 	dialer   shard.Dialer
 	keys     Keys
 	pageSize int // of each list
+	codecs   erasure.Codecs
+	stripes  *semaphore.Weighted // of verifyMemory
 }
 
 var _ admin.Recoverer = (*Service)(nil)
 
 // New returns a Service.
 func New(router Router, source cluster.Source, dialer shard.Dialer, keys Keys) *Service {
-	return &Service{router, source, dialer, keys, 512}
+	return &Service{router: router, source: source, dialer: dialer, keys: keys, pageSize: 512,
+		stripes: semaphore.NewWeighted(verifyMemory)}
 }
 
 // RecoveryStatus implements admin.Recoverer.
@@ -157,7 +165,7 @@ func (s *Service) compare(ctx context.Context, reconcile bool, o admin.RecoveryO
 	if err != nil {
 		return admin.RecoverySummary{}, err
 	}
-	x := &scan{Service: s, recovery: v.Recovery, merge: s.newMerge(v), observer: o}
+	x := &scan{Service: s, recovery: v.Recovery, merge: s.newMerge(v), observer: o, reconcile: reconcile}
 	x.mu.misplaced, x.mu.missing = map[cluster.SlotMove]bool{}, map[ident.PG]*missingPG{}
 	if x.unusable, x.mu.summary.KeyProblems, err = s.keys.UnusableKeys(ctx); err != nil {
 		x.mu.summary.KeyProblems = []string{"the master keys could not be checked: " + oerr.StripOps(oerr.Message(err))}
@@ -172,6 +180,10 @@ func (s *Service) compare(ctx context.Context, reconcile bool, o admin.RecoveryO
 	}
 	summary := x.mu.summary
 	summary.Unchecked, summary.Blockers, summary.Misplaced = []admin.Unchecked{}, []string{}, len(x.mu.misplaced)
+	if n := int(summary.Unlinked); n > 0 {
+		problem := "Finishing would delete the re-encoded shards of " + plural.Count(n, "record")
+		summary.Blockers = append(summary.Blockers, needsReport(problem, x.mu.relinkErr))
+	}
 	if n := len(x.mu.missing); n > 0 {
 		summary.Blockers = append(summary.Blockers, needsReport(fmt.Sprintf("The map lacks %d placement groups that hold objects", n), cause))
 	}
