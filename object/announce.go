@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"objstore/cluster"
 	"objstore/internal/blob"
 	"objstore/internal/blob/read"
 	"objstore/internal/ident"
@@ -140,7 +141,7 @@ func (e *Engine) dropMoved(batch []badShard) []badShard {
 		if b.missing == nil {
 			return false
 		}
-		if err != nil || int(b.blob.PG) >= len(v.PGs) {
+		if err != nil || int(b.blob.PG) >= len(v.PGs) || v.PGs[b.blob.PG].State == cluster.PGRetired {
 			return true
 		}
 		pg := &v.PGs[b.blob.PG]

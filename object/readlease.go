@@ -55,7 +55,7 @@ func (e *Engine) ServeReadLeases(ctx context.Context, peer wire.Peer, req []byte
 // SawFullDrive reports whether a drive recently refused one of this gateway's shards for lack of space.
 func (e *Engine) SawFullDrive() bool { return e.drives.AnyFull(time.Now().Add(-fullMemory)) }
 
-// superseded reports whether a version is known to be removed. Its shards may then be missing because
+// superseded reports whether a blob is known to be removed or replaced. Its shards may then be missing because
 // they were collected, which is no fault of their drives.
 func (e *Engine) superseded(b *badShard) bool {
 	ref := metadata.BlobRef{Blob: *b.blob, Key: b.Key, Version: b.Version}
@@ -65,7 +65,7 @@ func (e *Engine) superseded(b *badShard) bool {
 	return dropped || oerr.Is(err, oerr.NoSuchBucket)
 }
 
-// confirmMissing drops the missing shards of superseded versions from a batch, and emits the events of the other
+// confirmMissing drops the missing shards of superseded blobs from a batch, and emits the events of the other
 // missing shards.
 func (e *Engine) confirmMissing(batch []badShard) []badShard {
 	superseded := map[ident.ID]bool{}
@@ -73,12 +73,12 @@ func (e *Engine) confirmMissing(batch []badShard) []badShard {
 		if b.missing == nil {
 			return false
 		}
-		if _, asked := superseded[b.Version]; !asked {
-			superseded[b.Version] = e.superseded(&b)
+		if _, asked := superseded[b.Blob]; !asked {
+			superseded[b.Blob] = e.superseded(&b)
 		}
-		if !superseded[b.Version] {
+		if !superseded[b.Blob] {
 			e.d.OnEvent(*b.missing)
 		}
-		return superseded[b.Version]
+		return superseded[b.Blob]
 	})
 }

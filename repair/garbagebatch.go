@@ -125,10 +125,10 @@ func (b *garbageBatch) canUse(d *cluster.Drive) bool {
 	return usable
 }
 
-// places lists where a blob's shards may be. If only its ID is known, any drive may have any shard.
+// places lists where a blob's shards may be. If only its ID is known, or its PG is retired, any drive may have any shard.
 func (b *garbageBatch) places(r *dueRow) []place {
 	v := b.view
-	if r.width > 0 {
+	if r.width > 0 && (int(r.pg) >= len(v.PGs) || v.PGs[r.pg].State != cluster.PGRetired) {
 		out := make([]place, 0, r.width)
 		for i := range r.width {
 			if int(r.pg) >= len(v.PGs) || int(i) >= len(v.PGs[r.pg].Drives) {

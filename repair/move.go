@@ -10,6 +10,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/sync/semaphore"
+
 	"objstore/cluster"
 	"objstore/internal/blob"
 	"objstore/internal/ident"
@@ -36,10 +38,16 @@ type mover struct {
 	recount  chan struct{}   // asks for a round now, to start the counters
 	stopped  context.Context // ends with run; bounds the work that must outlive a request
 	stop     context.CancelFunc
+
+	retirers     scanners[retireID, *retirer]
+	reencodeRoom *semaphore.Weighted // Config.ReencodeBytes
+	reencodeRate rateMeter
+	reencoded    atomic.Int64 // bytes, since the map last had no retirement
 }
 
 func newMover(w *Worker) *mover {
-	m := &mover{w: w, throttle: newThrottle(w.cfg.MoveRate, w.cfg.Concurrency), recount: make(chan struct{}, 1)}
+	m := &mover{w: w, throttle: newThrottle(w.cfg.MoveRate, w.cfg.Concurrency), recount: make(chan struct{}, 1),
+		reencodeRoom: semaphore.NewWeighted(w.cfg.ReencodeBytes)}
 	m.stopped, m.stop = context.WithCancel(context.Background())
 	return m
 }
@@ -49,11 +57,13 @@ func (w *Worker) ServeMoves(handle func(wire.Method, wire.Role, wire.Handler)) {
 	handle(wire.MethodMoveShards, wire.RoleNode, w.mover.serveShards)
 	handle(wire.MethodMoveProgress, wire.RoleNode, w.mover.serveProgress)
 	handle(wire.MethodMoveYield, wire.RoleNode, w.mover.serveYield)
+	handle(wire.MethodReencode, wire.RoleNode, w.mover.serveReencode)
 }
 
 func (m *mover) run(ctx context.Context) {
 	defer m.counters.wait()
 	defer m.groups.wait()
+	defer m.retirers.wait()
 	defer m.stop()
 	if m.w.deps.Peers == nil {
 		return
@@ -66,7 +76,13 @@ func (m *mover) run(ctx context.Context) {
 		m.groups.update(ctx, leads, m.newGroup)
 		m.counters.update(ctx, leads, m.newCounter)
 		m.rate.sample(time.Now())
-		if !hasMoves(m.w.deps.Source.View()) {
+		m.reencodeRate.sample(time.Now())
+		v := m.w.deps.Source.View()
+		m.retirers.update(ctx, unreported(v, leads), m.newRetirer)
+		if len(v.Retirements) > 0 {
+			return moveInterval
+		}
+		if m.reencoded.Store(0); !hasMoves(v) {
 			return roundInterval
 		}
 		return moveInterval
@@ -234,13 +250,13 @@ func (g *groupMover) plan(ctx context.Context) (*movePass, error) {
 		return nil, err
 	}
 	class, moves := g.due(v)
-	fence, err := g.minEpoch(ctx, v)
+	fence, err := g.minEpoch(ctx, g.group, v)
 	if err != nil {
 		return nil, err
 	}
 	if moves = slices.DeleteFunc(moves, func(id moveID) bool { return id.Epoch > fence }); len(moves) == 0 {
 		if class != classNone {
-			g.setWaiting("waiting until the metadata groups refuse writes that use the old map")
+			g.setWaiting(errOldMap.Error())
 		}
 		return nil, nil
 	}
@@ -249,8 +265,8 @@ func (g *groupMover) plan(ctx context.Context) (*movePass, error) {
 }
 
 // minEpoch returns the map epoch below which the group accepts no more commits. It skips the same spans as Worker.fenced.
-func (g *groupMover) minEpoch(ctx context.Context, v *cluster.View) (uint64, error) {
-	a, err := g.w.groupQuery(ctx, g.group, &metadata.Query{Op: metadata.QuerySpans})
+func (m *mover) minEpoch(ctx context.Context, group ident.Group, v *cluster.View) (uint64, error) {
+	a, err := m.w.groupQuery(ctx, group, &metadata.Query{Op: metadata.QuerySpans})
 	if err != nil {
 		return 0, err
 	}
@@ -267,6 +283,12 @@ func (g *groupMover) minEpoch(ctx context.Context, v *cluster.View) (uint64, err
 // outranked reports whether another group on this node is working on a more urgent class.
 func (g *groupMover) outranked(class int32) (yes bool) {
 	g.groups.each(func(other *groupMover) { yes = yes || other != g && other.class.Load() < class })
+	return yes
+}
+
+// rebuilding reports whether a group on this node is working on PGs that have lost a shard.
+func (m *mover) rebuilding() (yes bool) {
+	m.groups.each(func(g *groupMover) { yes = yes || g.class.Load() < classIntact })
 	return yes
 }
 

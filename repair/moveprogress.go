@@ -37,7 +37,7 @@ type MoveProgress struct {
 
 // ReencodeProgress describes the retirements of profiles. MoveProgress.Profiles has what is left.
 type ReencodeProgress struct {
-	DoneBytes      int64    `json:"done_bytes"`        // without parity, under the present leaders
+	DoneBytes      int64    `json:"done_bytes"`        // without parity; a node's restart lowers it
 	BytesPerSecond int64    `json:"bytes_per_second"`  // recent rate
 	Unreadable     int64    `json:"unreadable"`        // blobs with fewer than k shards, in the last passes
 	Waiting        []string `json:"waiting,omitempty"` // why the work does not advance, one sentence each
@@ -60,8 +60,9 @@ type groupProgress struct {
 }
 
 type nodeProgress struct {
-	Groups         []groupProgress `json:"groups"`
-	BytesPerSecond int64           `json:"bytes_per_second"`
+	Groups         []groupProgress  `json:"groups"`
+	BytesPerSecond int64            `json:"bytes_per_second"`
+	Reencoding     ReencodeProgress `json:"reencoding,omitzero"`
 }
 
 // MoveProgress asks the leaders of all metadata groups. A leader that does not answer leaves Counted false. The bytes of
@@ -86,6 +87,7 @@ func (w *Worker) MoveProgress(ctx context.Context) (MoveProgress, error) {
 		mu.Lock()
 		defer mu.Unlock()
 		sum.BytesPerSecond += reply.BytesPerSecond
+		sum.Reencoding.add(reply.Reencoding)
 		for _, g := range reply.Groups {
 			groups[g.Group] = g
 		}
@@ -118,7 +120,7 @@ func firstReasons(all []string) []string {
 // serveProgress is the handler of wire.MethodMoveProgress.
 func (m *mover) serveProgress(ctx context.Context, _ wire.Peer, _ []byte) ([]byte, error) {
 	counts, v := m.counts(ctx), m.w.deps.Source.View()
-	reply := nodeProgress{BytesPerSecond: m.rate.perSecond(time.Now())}
+	reply := nodeProgress{BytesPerSecond: m.rate.perSecond(time.Now()), Reencoding: m.reencodeProgress()}
 	var groups []*groupMover
 	m.groups.each(func(g *groupMover) { groups = append(groups, g) })
 	for _, g := range groups {

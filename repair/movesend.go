@@ -86,13 +86,19 @@ func (p *movePass) stillWanted(queue []moveShard) []moveShard {
 	})
 }
 
-// call sends one batch and returns a result for each shard. It gives up as soon as the node is believed dead.
+// call sends one batch and returns a result for each shard.
 func (p *movePass) call(ctx context.Context, node ident.Node, batch []moveShard) moveReply {
-	w, bytes := p.g.w, int64(0)
+	var bytes int64
 	for i := range batch {
 		bytes += batch[i].length()
 	}
-	ctx, cancel := context.WithTimeout(ctx, min(byLength(rebuildTimeout, bytes), maxMoveCall))
+	return p.g.w.callMover(ctx, node, wire.MethodMoveShards, encodeMoveRequest(p.g.group, batch), len(batch),
+		min(byLength(rebuildTimeout, bytes), maxMoveCall))
+}
+
+// callMover sends a request for n items, and returns a result for each. It gives up as soon as the node is believed dead.
+func (w *Worker) callMover(ctx context.Context, node ident.Node, method wire.Method, req []byte, n int, timeout time.Duration) moveReply {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	defer cancel()
@@ -103,16 +109,16 @@ func (p *movePass) call(ctx context.Context, node ident.Node, batch []moveShard)
 		cancel()
 	})
 	var reply moveReply
-	raw, err := w.deps.Peers.Call(ctx, node, wire.MethodMoveShards, encodeMoveRequest(p.g.group, batch))
+	raw, err := w.deps.Peers.Call(ctx, node, method, req)
 	if err == nil {
-		reply, err = decodeMoveReply(raw, len(batch))
+		reply, err = decodeMoveReply(raw, n)
 	}
 	if err != nil {
 		why := fmt.Sprintf("node %d does not take shards: %v", node, err)
 		if !w.deps.Alive(node) {
 			why = fmt.Sprintf("node %d is down", node)
 		}
-		reply = moveReply{Results: slices.Repeat([]shardResult{{State: shardRefused, Why: why}}, len(batch))}
+		reply = moveReply{Results: slices.Repeat([]shardResult{{State: shardRefused, Why: why}}, n)}
 	}
 	return reply
 }

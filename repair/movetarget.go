@@ -230,7 +230,7 @@ func (b *moveBatch) write(ctx context.Context, s *targetShard) error {
 	}
 	r.Between = func(ctx context.Context, left int64) error {
 		charge()
-		b.throttle.waitWithin(ctx, left)
+		b.throttle.waitWithin(ctx, left, callTimeout)
 		if began = time.Now(); !runnable(w.deps.Source.View(), s.move()) {
 			return errMoveChanged
 		}

@@ -84,10 +84,10 @@ func (t *throttle) wait(ctx context.Context) bool {
 }
 
 // waitWithin waits in the middle of a shard, but leaves enough of ctx for the bytes that remain. The debt stays.
-func (t *throttle) waitWithin(ctx context.Context, left int64) {
+func (t *throttle) waitWithin(ctx context.Context, left int64, most time.Duration) {
 	if deadline, ok := ctx.Deadline(); ok {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, min(time.Until(deadline)-byLength(rebuildTimeout/2, left), callTimeout))
+		ctx, cancel = context.WithTimeout(ctx, min(time.Until(deadline)-byLength(rebuildTimeout/2, left), most))
 		defer cancel()
 	}
 	t.wait(ctx)
@@ -176,7 +176,7 @@ func (m *mover) measureLoad(ctx context.Context) {
 // node reaches the drives of others, so the loads add up.
 func (m *mover) watchClients(ctx context.Context) time.Duration {
 	v, t := m.w.deps.Source.View(), m.throttle
-	if !hasMoves(v) {
+	if !hasMoves(v) && len(v.Retirements) == 0 {
 		t.load.Store(fullLoad)
 		t.ownLoad.Store(-1)
 		return roundInterval

@@ -276,7 +276,7 @@ func placementOf(v *cluster.View, info *shard.Info) []metadata.Blob {
 	profile := erasure.Profile{K: info.K, M: info.M}
 	n := profile.N()
 	fits := func(pg *cluster.PG) bool {
-		return pg.Profile == profile && int(info.Index) < n && slices.Contains(pg.Holders(info.Index), info.Ref.Drive)
+		return pg.Profile == profile && int(info.Index) < len(pg.Drives) && slices.Contains(pg.Holders(info.Index), info.Ref.Drive)
 	}
 	then := *v // the gateway chose among the groups of the blob's profile
 	then.Profile = profile

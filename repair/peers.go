@@ -8,6 +8,7 @@ import (
 
 	"objstore/cluster"
 	"objstore/internal/ident"
+	"objstore/internal/placement"
 	"objstore/internal/wire"
 	"objstore/shard/store"
 )
@@ -24,6 +25,7 @@ const (
 const (
 	statusSpaceShort = 1 << iota
 	statusScrubbing
+	statusRebuilding
 )
 
 // ServeStatus is the handler of wire.MethodRepairStatus.
@@ -33,6 +35,13 @@ func (w *Worker) ServeStatus(context.Context, wire.Peer, []byte) ([]byte, error)
 	if w.scrubbing.Load() > 0 {
 		status |= statusScrubbing
 	}
+	if w.mover.rebuilding() {
+		status |= statusRebuilding
+	}
+	var fill []byte
+	if w.deps.FillPercent != nil {
+		fill = []byte{byte(w.deps.FillPercent())}
+	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if short {
@@ -41,7 +50,7 @@ func (w *Worker) ServeStatus(context.Context, wire.Peer, []byte) ([]byte, error)
 	if time.Now().Before(w.mu.shortUntil) {
 		status |= statusSpaceShort
 	}
-	return []byte{status}, nil
+	return append([]byte{status}, fill...), nil
 }
 
 // clusterStatus sums up the nodes that gossip considers alive. It is a hint, which only sets the pace of work.
@@ -50,6 +59,9 @@ type clusterStatus struct {
 	spaceShort bool // on any node
 	scrubbers  int  // other nodes that are scrubbing
 	incomplete bool // a node did not say
+
+	rebuilding  bool // on any node
+	fillPercent int  // of the fullest drive
 }
 
 // clusterStatus polls the nodes unless that was done within statusLife. Nothing is polled while nobody calls it.
@@ -83,6 +95,10 @@ func (w *Worker) clusterStatus(ctx context.Context) clusterStatus {
 			return
 		}
 		st.spaceShort = st.spaceShort || reply[0]&statusSpaceShort != 0
+		st.rebuilding = st.rebuilding || reply[0]&statusRebuilding != 0
+		if len(reply) > 1 {
+			st.fillPercent = max(st.fillPercent, int(reply[1]))
+		}
 		if node != w.cfg.Self && reply[0]&statusScrubbing != 0 {
 			st.scrubbers++
 		}
@@ -100,6 +116,18 @@ func eachNode(v *cluster.View, f func(ident.Node)) {
 		}
 	}
 	wg.Wait()
+}
+
+// FillPercent returns how much of its space for shards the fullest of the drives has used. It leaves
+// out those that take no data in v.
+func FillPercent(v *cluster.View, drives []store.Status) (most int) {
+	for _, d := range drives {
+		if in := v.Drives[d.Drive]; in != nil && in.TakesData() && d.Capacity > 0 {
+			space := placement.SpaceOf(uint64(d.Used), uint64(max(d.Free, 0)), uint64(d.Reserve), uint64(d.Capacity))
+			most = max(most, space.FillPercent())
+		}
+	}
+	return most
 }
 
 // LowOnSpace reports whether one of the drives is full or nearly so: less than a tenth of it is left for shards.

@@ -8,6 +8,7 @@
 // from cursors (cursorfile.go). readers.go asks the gateways for their read leases, and peers.go for their status.
 // move*.go carry out the moves of placement group slots; move.go has their map. lifecycle*.go count the usage of
 // buckets and apply their lifecycle rules. pgindex.go indexes the blobs of older buckets by placement group.
+// retire.go empties the placement groups of an old profile, whose blobs reencode.go replaces.
 //
 // For each metadata group the node that leads it does the work, driven by rows in the group itself, so a change of
 // leader loses nothing. Every loop is bounded and every call has a deadline. It
@@ -61,6 +62,7 @@ type Config struct {
 	VerifyInterval time.Duration // between two verify passes over a group, and two looks for orphans; 0 is never, and orphansEvery
 	VerifyRate     int64         // bytes per second of shards that the background check has read from each drive; 0 is no limit
 	MoveRate       int64         // bytes per second that moves to this node may read; 0 is no limit, and no yielding to clients
+	ReencodeBytes  int64         // of blobs that this node has in memory for re-encoding, roughly; 0 is no limit
 
 	LifecycleInterval time.Duration // between two lifecycle passes over a bucket; 0 is never
 	LifecycleDay      time.Duration // the length of a day in lifecycle rules; 0 turns off both expiry and the counting of usage
@@ -96,6 +98,10 @@ type Deps struct {
 	FenceDeletes func(drive ident.Drive, epoch uint64) error
 	// ClientsIdle is how long this node has served no S3 request. It may be nil.
 	ClientsIdle func() time.Duration
+	// Reencode is object.Engine.Reencode. If it is nil, this node re-encodes nothing.
+	Reencode func(ctx context.Context, old *metadata.BlobRef, pace func(n int64) error) error
+	// FillPercent is the function of that name for this node's drives. It may be nil.
+	FillPercent func() int
 }
 
 // Metrics count since the start of the process.
@@ -105,6 +111,7 @@ type Metrics struct {
 	VerifiedShards, BadShards                 atomic.Int64
 	UnknownShards                             atomic.Int64 // whose state a check could not find out; not among VerifiedShards
 	MovedShards, MovedBytes                   atomic.Int64 // written to this node's drives by moves
+	ReencodedBytes                            atomic.Int64 // of the blobs that this node has replaced, without parity
 }
 
 // Worker is one node's repair. Run it once.

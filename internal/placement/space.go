@@ -2,6 +2,12 @@ package placement
 
 import "objstore/cluster"
 
+// The limits maxFill and overFill, for comparison with Space.FillPercent.
+const (
+	MaxFillPercent  = int(100 * maxFill)
+	OverFillPercent = int(100 * overFill)
+)
+
 const (
 	// maxFill is the part of a drive's space for shards that moves are planned to fill.
 	maxFill = 0.9
@@ -21,6 +27,14 @@ func SpaceOf(used, free, reserve, capacity uint64) Space {
 		reserve = min(max(capacity/20, 4<<30), capacity/10)
 	}
 	return Space{Used: used, Free: free - min(free, reserve+segmentBytes)}
+}
+
+// FillPercent returns how much of a drive's space for shards is used.
+func (s Space) FillPercent() int {
+	if s.Free == 0 {
+		return 100
+	}
+	return int(100 * float64(s.Used) / (float64(s.Used) + float64(s.Free)))
 }
 
 // hasRoom reports whether a drive can take a slot of this size.

@@ -78,6 +78,7 @@ const (
 	MethodMoveShards   Method = 46 // copy or rebuild shards onto the called node's drives (repair)
 	MethodMoveProgress Method = 47 // the progress of moves in the groups that the called node leads (repair)
 	MethodMoveYield    Method = 48 // whether the called node is serving S3 requests, to which moves yield (repair)
+	MethodReencode     Method = 49 // replace blobs by blobs of the default profile; needs format.Reencoding (repair)
 
 	MethodAddDrive   Method = 52 // add a folder of the called node as a drive (admin)
 	MethodNodeReport Method = 53 // the called node describes itself: admin.NodeReport as JSON (admin)

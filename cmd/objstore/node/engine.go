@@ -86,12 +86,15 @@ func newRepair(cfg Config, ports *ports, s *storage, engine *object.Engine, curs
 	set := cfg.Settings
 	w := repair.New(repair.Config{Self: s.id.Node.ID, Concurrency: set.RepairConcurrency, CommitAge: set.RepairAge, GarbageGrace: set.GarbageGrace,
 		VerifyInterval: set.VerifyInterval, VerifyRate: set.VerifyRateBytes, MoveRate: set.MoveRateBytes,
+		ReencodeBytes:     s.transport.ObjectPool().Budget() / 16, // with parity, about a quarter of the slabs
 		LifecycleInterval: set.LifecycleInterval, LifecycleDay: set.LifecycleDay},
 		repair.Deps{Router: s.router, Source: s.group0, Dialer: s.meteredDialer(ports), Pool: s.transport.RepairPool(), Alive: s.liveness().Alive,
 			Leads: s.hosts.Leads, Disowned: s.transport.Disowned, Count: ports.metrics.CountShard, Peers: s.transport.Client(), Cursors: cursors,
 			FenceDeletes: s.shards.FenceDeletes, ClientsIdle: ports.metrics.S3Idle,
-			Liveness:   s.liveness().Running,
-			SpaceShort: func() bool { return engine.SawFullDrive() || repair.LowOnSpace(s.shards.Status()) },
+			Liveness:    s.liveness().Running,
+			Reencode:    engine.Reencode,
+			FillPercent: func() int { return repair.FillPercent(s.group0.View(), s.shards.Status()) },
+			SpaceShort:  func() bool { return engine.SawFullDrive() || repair.LowOnSpace(s.shards.Status()) },
 			Event: func(kind, detail string) {
 				ports.metrics.Event(kind)
 				cfg.Log.Warn(kind, "detail", detail)

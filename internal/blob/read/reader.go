@@ -10,7 +10,7 @@
 //	fetch.go      which shards are read for one window or range; shardread.go: one read
 //	hedge.go      late reads; localparity.go: this node's parity in place of a remote shard
 //	decode.go     reconstruction of unread shards; salvage.go: scattered damage
-//	rebuild.go    a whole shard, for repair and moves
+//	rebuild.go    a whole shard, for repair and moves; verified.go: a whole body, for re-encoding
 //	slice.go      small ranges that share a buffer; slicefill.go: their reads, node by node
 //	place.go      bytes that storage nodes write to the client; placebatch.go: their messages
 package read

@@ -60,12 +60,15 @@ type outcome struct {
 // its bucket, and a move need not scan buckets that were created after it started.
 func (u *upload) place() (*attempt, error) {
 	v, g, id, now := u.Drives.Cluster.View(), u.g, u.NewID(), time.Now()
-	if v.Profile != g.Profile { // the default has just changed; the old profile keeps its groups
+	if v.Profile != g.Profile { // the default has just changed; the old groups serve unless they are closed
 		old := *v
 		old.Profile = g.Profile
 		v = &old
 	}
 	pg, err := v.ChoosePG(id, func(pg *cluster.PG) (sick int) {
+		if u.isFutile(v, pg, now) {
+			return g.N() + 1
+		}
 		for _, drive := range pg.Drives {
 			if d := v.Drives[drive]; d == nil || d.State != cluster.DriveActive || !u.isWell(u.Drives.Target(v, d, id, 0), now) {
 				sick++
@@ -75,6 +78,13 @@ func (u *upload) place() (*attempt, error) {
 	})
 	if err != nil {
 		return nil, err
+	}
+	if u.isFutile(v, pg, now) {
+		return nil, oerr.Errorf("blob.place", oerr.Unavailable,
+			"re-encoding to %s needs all %d drives of a placement group, but some are down or full", g.Profile, g.N())
+	}
+	if u.isReplacement() {
+		id = metadata.SuccessorID(u.req.Replaces, pg.ID, u.NewID())
 	}
 	a := &attempt{upload: u, results: make(chan outcome, g.N()), errs: make([]error, g.N())}
 	if a.targets, err = u.Drives.Targets(v, pg.ID, id, g.N()); err != nil {
@@ -112,12 +122,12 @@ func (a *attempt) acks() int            { return bits.OnesCount32(a.acked) }
 func (a *attempt) isAcked(i int) bool   { return a.acked>>i&1 == 1 }
 func (a *attempt) isAwaited(i int) bool { return !a.isAcked(i) && a.errs[i] == nil }
 func (a *attempt) missing() uint32      { return ^a.acked & (1<<a.g.N() - 1) }
-func (a *attempt) quorumLost() bool     { return a.acks()+a.open < a.g.WriteQuorum() }
+func (a *attempt) quorumLost() bool     { return a.acks()+a.open < a.quorum() }
 
 // await waits for all shards, or for the write quorum once the others' grace has ended.
 func (a *attempt) await(ctx context.Context) error {
 	var lagging time.Time // when the shards after the first k count as stalled
-	stall, quorum := time.Now().Add(a.WriteIdle+a.GraceMax), a.g.WriteQuorum()
+	stall, quorum := time.Now().Add(a.WriteIdle+a.GraceMax), a.quorum()
 	timer := time.NewTimer(time.Until(stall))
 	defer timer.Stop()
 	for a.open > 0 && !a.quorumLost() {
@@ -214,11 +224,11 @@ func (a *attempt) quorumError() error {
 			willing--
 		}
 	}
-	if usable < a.g.WriteQuorum() {
+	if usable < a.quorum() {
 		kind = oerr.DriveFull
-	} else if willing < a.g.WriteQuorum() {
+	} else if willing < a.quorum() {
 		kind = oerr.Busy
 	}
 	return oerr.Errorf("blob.write", kind, "blob %s: %d of %d shards durable, expected at least %d: %w",
-		a.blob.ID, a.acks(), a.g.N(), a.g.WriteQuorum(), blob.ShardErrors(a.targets, errs))
+		a.blob.ID, a.acks(), a.g.N(), a.quorum(), blob.ShardErrors(a.targets, errs))
 }

@@ -22,7 +22,7 @@ func (a *attempt) rebase(ctx context.Context) bool {
 		return false
 	}
 	now, err := a.Drives.Targets(v, a.blob.PG, a.blob.ID, a.g.N())
-	if err != nil {
+	if err != nil || v.PGs[a.blob.PG].State != cluster.PGOpen { // a retirement may be past this blob too
 		return false
 	}
 	var moved []int
@@ -42,7 +42,7 @@ func (a *attempt) rebase(ctx context.Context) bool {
 			a.lose(i, oerr.Errorf("blob.rebase", oerr.WrongIncarnation, "drive %d was replaced or removed", was.Drive))
 		}
 	}
-	if a.follow(ctx, v, now, moved); a.acks() < a.g.WriteQuorum() {
+	if a.follow(ctx, v, now, moved); a.acks() < a.quorum() {
 		return false
 	}
 	a.blob.Missing, a.blob.Epoch = a.missing(), v.Epoch

@@ -20,8 +20,12 @@ const rebaseTries = 16
 // A commit without an answer may have been applied, or may be yet. Invariant: shards are deleted
 // only after their blob's commit can never be applied.
 func (a *attempt) commit(ctx context.Context) error {
-	err := a.req.Commit(ctx, &a.blob)
-	for try := 0; try < rebaseTries && oerr.Is(err, oerr.StaleEpoch) && a.rebase(ctx); try++ {
+	var err error
+	for try := 0; try == 0 || try <= rebaseTries && oerr.Is(err, oerr.StaleEpoch) && a.rebase(ctx); try++ {
+		if err = a.readBack(ctx); err != nil {
+			a.refused(err)
+			return err
+		}
 		err = a.req.Commit(ctx, &a.blob)
 	}
 	if isRefusal(err) {

@@ -111,7 +111,7 @@ func (a *attempt) elsewhere() *attempt {
 			well++
 		}
 	}
-	if well < b.g.WriteQuorum() {
+	if well < b.quorum() {
 		b.refused(nil)
 		return nil
 	}

@@ -190,7 +190,7 @@ func (p *pipeline) dropLaggards(num int64, waited time.Duration) {
 	}
 	for _, i := range late {
 		t := &p.targets[i]
-		if left < p.g.WriteQuorum() || waited < p.Laggard && t.Prompt(time.Now()) {
+		if left < p.quorum() || waited < p.Laggard && t.Prompt(time.Now()) {
 			continue
 		}
 		p.streams[i].cancel()
@@ -211,7 +211,7 @@ func (p *pipeline) checkQuorum() error {
 			live++
 		}
 	}
-	if live < p.g.WriteQuorum() {
+	if live < p.quorum() {
 		return p.quorumError()
 	}
 	return nil

@@ -8,6 +8,7 @@
 //	attempt.go  one blob on one placement group, and its quorum
 //	single.go   bodies of one slab; stream.go: bodies of several
 //	settle.go   the commit, late shards and abandoned blobs; rebase.go: slots that moved before it
+//	replace.go  the stricter rules for a blob that replaces another
 package write
 
 import (
@@ -63,6 +64,8 @@ type Request struct {
 	Key     string
 	Version ident.ID // or the upload's ID, for a part
 	Part    uint16
+	// Replaces is the blob whose bytes the body has, and whose place the commit takes; or zero.
+	Replaces ident.ID
 
 	Body         io.Reader
 	Length       int64
