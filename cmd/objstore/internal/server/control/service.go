@@ -42,6 +42,7 @@ type Drives interface {
 	Open() []folder.Folder
 	Format() uint32                 // the highest among the data folders
 	RaiseFormat(level uint32) error // of all data folders, durably
+	CheckWritable(ctx context.Context) error
 }
 
 // Replicas describes the node's metadata replicas.

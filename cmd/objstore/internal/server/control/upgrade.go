@@ -43,7 +43,7 @@ func (s *Service) upgradeStatus(ctx context.Context, v *cluster.View) admin.Upgr
 
 // FinalizeUpgrade implements admin.Upgrader. It raises the cluster's format level (docs/compatibility.md):
 //
-//  1. Every member must answer and support the level.
+//  1. Every member must answer and support the level, and its data folders must be writable.
 //  2. Every member raises the format of its data folders, so that an older binary refuses them.
 //  3. Group 0 raises the level, unless a node has joined since step 1.
 //
@@ -61,6 +61,13 @@ func (s *Service) FinalizeUpgrade(ctx context.Context) (admin.Upgrade, error) {
 	if blockers := u.Blockers(); len(blockers) > 0 {
 		return admin.Upgrade{}, oerr.Errorf(op, oerr.PreconditionFailed,
 			"cannot finalize format level %d: %s. Every node must be running the newer objstore", u.Target, strings.Join(blockers, "; "))
+	}
+	u.Nodes = callAll(ctx, v, askTimeout, func(ctx context.Context, id ident.Node) (versionReport, error) {
+		return decodeVersion(s.deps.Caller.Call(ctx, id, wire.MethodVersion, []byte(checkFolders)))
+	})
+	if blockers := u.Blockers(); len(blockers) > 0 {
+		return admin.Upgrade{}, oerr.Errorf(op, oerr.PreconditionFailed,
+			"cannot finalize format level %d: %s. This attempt has changed nothing", u.Target, strings.Join(blockers, "; "))
 	}
 	u.Nodes = callAll(ctx, v, raiseTimeout, func(ctx context.Context, id ident.Node) (versionReport, error) {
 		return decodeVersion(s.deps.Caller.Call(ctx, id, wire.MethodRaiseFolders, encodeLevel(u.Target)))

@@ -22,11 +22,14 @@ type member struct {
 	released, hung bool
 	drivesFailed   bool
 	diskErr        error
+	checkErr       error
 	folders        atomic.Uint32
 	service        *Service
 }
 
 func (m *member) Format() uint32 { return m.folders.Load() }
+
+func (m *member) CheckWritable(context.Context) error { return m.checkErr }
 
 func (m *member) RaiseFormat(level uint32) error {
 	if m.diskErr == nil && !m.drivesFailed {
@@ -210,4 +213,17 @@ func FuzzUpgradeMessages(f *testing.F) {
 			t.Fatalf("raised the folders to level %d, which this binary cannot open", level)
 		}
 	})
+}
+
+func TestAFullDriveStopsFinalizingBeforeAnyRollbackEnds(t *testing.T) {
+	c := newUpgradeRig(t)
+	c.members[3].checkErr = errors.New("data folder /d1 is full")
+	c.expectRefusal("cannot finalize", "node n3", "/d1 is full")
+	for id, m := range c.members {
+		if m.Format() != 1 {
+			t.Errorf("node %d has raised its folders", id)
+		}
+	}
+	c.members[3].checkErr = nil
+	c.expectFinalized()
 }

@@ -36,7 +36,16 @@ func decodeVersion(reply []byte, err error) (versionReport, error) {
 
 func encodeLevel(level uint32) []byte { return binary.LittleEndian.AppendUint32(nil, level) }
 
-func (s *Service) handleVersion(context.Context, wire.Peer, []byte) ([]byte, error) {
+// checkFolders, as the request of wire.MethodVersion, makes the call fail unless the node can write to its data folders.
+// Releases up to 0.3 ignore the request.
+const checkFolders = "check"
+
+func (s *Service) handleVersion(ctx context.Context, _ wire.Peer, req []byte) ([]byte, error) {
+	if string(req) == checkFolders {
+		if err := s.deps.Drives.CheckWritable(ctx); err != nil {
+			return nil, oerr.E("upgrade.check_folders", oerr.PreconditionFailed, err)
+		}
+	}
 	return json.Marshal(versionReport{Version: s.deps.Version, Oldest: format.Oldest, Newest: format.Newest, Folders: s.deps.Drives.Format()})
 }
 
