@@ -204,12 +204,14 @@ func (i *Info) writeDrives(w io.Writer) {
 		} else if d.Cause != "" {
 			state += " (" + tableCell(d.Cause) + ")"
 		}
-		shards := fmt.Sprint(d.Shards)
+		shards, free := fmt.Sprint(d.Shards), human(d.FreeBytes)
 		if d.State == StateMissing || d.State == StateUnknown || d.Unreadable || d.CapacityBytes == 0 { // nobody has counted them
 			shards = "?"
+		} else if d.FreeBytes == 0 {
+			free = "0 B"
 		}
 		fmt.Fprintf(w, "%d\t%d\t%s\t%s\t%s\t%s\t%s\n", d.ID, d.Node, state,
-			human(d.CapacityBytes), human(d.FreeBytes), shards, terminal.Quote(d.Path))
+			human(d.CapacityBytes), free, shards, terminal.Quote(d.Path))
 	}
 }
 
