@@ -92,6 +92,9 @@ type Config struct {
 	OnEvent func(Event)  // must not block; nil: none
 	// Full says how full this drive is, from 0, which has room, to NoRoom (room.go). It must not block; nil: 0.
 	Full func() uint8
+	// LowSpace reports whether the drive is full or nearly so. The host then frees deleted rows without waiting for further
+	// writes (reclaim.go). It must not block; nil: never.
+	LowSpace func() bool
 	// Admit is asked for each proposal that this replica leads; its error refuses it, and nothing was proposed then. full is the
 	// lowest level that a majority of the voters does not exceed. It must not block; nil: all are admitted.
 	Admit func(g ident.Group, data []byte, full uint8) error

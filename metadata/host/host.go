@@ -16,7 +16,7 @@ import (
 // Host drives all replicas of one metadata drive. Its methods may be called concurrently.
 //
 // Goroutines, all ended by Close: the loop (owns the core), the log writer, the applier, the hasher, the maintainer,
-// the supervisor, and one for each snapshot being sent.
+// the reclaimer, the supervisor, and one for each snapshot being sent.
 type Host struct {
 	cfg      Config
 	metrics  metrics
@@ -98,6 +98,9 @@ func Open(cfg Config) (*Host, error) {
 	h.wg.Go(h.runApplier)
 	h.wg.Go(h.runHasher)
 	h.wg.Go(h.maintain)
+	if cfg.LowSpace != nil {
+		h.wg.Go(h.runReclaimer)
+	}
 	go h.supervise()
 	return h, nil
 }

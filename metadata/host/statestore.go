@@ -8,6 +8,7 @@ import (
 	"io"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/sstable"
@@ -21,7 +22,8 @@ type stateStore struct {
 	fs        *guardFS
 	views     viewCache
 	compactor rangeCompactor
-	installs  sync.Map // by group; see installCount
+	unflushed atomic.Uint64 // bytes committed since the last flush began
+	installs  sync.Map      // by group; see installCount
 	// tableOptions are those of the last level, where the tables of a received snapshot end up.
 	tableOptions sstable.WriterOptions
 }
@@ -80,7 +82,9 @@ func (s *stateStore) put(g ident.Group, m *appliedMeta) error {
 
 // commit makes a batch visible, also to queries. It is not synced.
 func (s *stateStore) commit(b *pebble.Batch) error {
+	size := b.Len()
 	err := b.Commit(pebble.NoSync)
+	s.unflushed.Add(uint64(size))
 	return s.fs.check(errors.Join(err, s.views.invalidate()))
 }
 

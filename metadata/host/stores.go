@@ -30,6 +30,7 @@ const (
 // stores is both Pebbles of a drive.
 type stores struct {
 	fs       *guardFS
+	floor    *compactionFloor // under fs
 	log      *logStore
 	state    *stateStore
 	stageDir string
@@ -52,7 +53,8 @@ func NewCache(l Limits, hosts int) *pebble.Cache {
 }
 
 func openStores(cfg *Config, hooks storeHooks) (s *stores, err error) {
-	s = &stores{fs: newGuardFS(cfg.FS), cache: cfg.Cache, readOnly: cfg.readOnly}
+	floor := &compactionFloor{FS: cfg.FS, dir: cfg.Dir, limit: cfg.Limits.LogMemTable + cfg.Limits.StateMemTable}
+	s = &stores{fs: newGuardFS(floor), floor: floor, cache: cfg.Cache, readOnly: cfg.readOnly}
 	if s.cache == nil {
 		s.cache = NewCache(cfg.Limits, 1)
 	} else {
@@ -100,6 +102,8 @@ func openStores(cfg *Config, hooks storeHooks) (s *stores, err error) {
 			stateOpts.Levels[i].Compression = func() *sstable.CompressionProfile { return sstable.NoCompression }
 		}
 	}
+	state := &stateStore{fs: s.fs}
+	stateOpts.EventListener.FlushBegin = func(pebble.FlushInfo) { state.unflushed.Store(0) }
 	stateOpts.EventListener.FlushEnd = func(i pebble.FlushInfo) {
 		if i.Err == nil && hooks.flushed != nil {
 			hooks.flushed()
@@ -109,7 +113,8 @@ func openStores(cfg *Config, hooks storeHooks) (s *stores, err error) {
 		return s, fmt.Errorf("host: open state store: %w", err)
 	}
 	stateOpts.EnsureDefaults()
-	s.state = &stateStore{db: db, fs: s.fs, tableOptions: stateOpts.MakeWriterOptions(len(stateOpts.Levels)-1, db.TableFormat())}
+	state.db, state.tableOptions = db, stateOpts.MakeWriterOptions(len(stateOpts.Levels)-1, db.TableFormat())
+	s.state = state
 	return s, s.fs.err()
 }
 

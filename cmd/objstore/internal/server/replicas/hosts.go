@@ -153,6 +153,7 @@ func (h *Hosts) open(f folder.Folder, damaged bool, failed func(error)) (*driveH
 		Dir: filepath.Join(f.Dir, folder.MetaDir), Node: h.cfg.Self, TickInterval: tickInterval, HashTicks: hashTicks,
 		RangeHashes:   h.rangeHashes.Load,
 		CopyMarks:     h.copyMarks.Load,
+		LowSpace:      h.room(f.Drive).low.Load,
 		ElectionTicks: max(int(s.MetaElectionTimeout/tickInterval), 6),
 		StateMachines: func(g ident.Group) host.StateMachine {
 			if g == 0 {

@@ -28,9 +28,14 @@ const (
 // rows may be what filled it.
 const returnDelay = time.Minute
 
+// lowSpaceMargin is how far above its reserve a drive frees deleted metadata eagerly. Just above the reserve, it still
+// refuses large shards.
+const lowSpaceMargin = 1 << 30
+
 // metadataRoom is how full a drive is. It outlives the drive's host, which closes when the last byte is used.
 type metadataRoom struct {
 	level  atomic.Uint32
+	low    atomic.Bool            // host.Config.LowSpace
 	noRows atomic.Pointer[period] // the latest at levelNoRows; nil if there was none
 }
 
@@ -54,6 +59,7 @@ func (r *metadataRoom) look(free, reserve int64, now time.Time) {
 		level = levelNoBodies
 	}
 	r.level.Store(uint32(level))
+	r.low.Store(free < reserve+lowSpaceMargin)
 }
 
 // fullFor reports whether the drive has been at levelNoRows for this long.
