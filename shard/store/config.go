@@ -23,7 +23,7 @@ type Limits struct {
 	IndexCacheBytes int64         // block cache of the index, beside its memtables
 	CheckpointBytes int64         // stored since the last index flush, so recovery scans no more than about this
 	StuckAfter      time.Duration // an I/O this old counts as stuck
-	FenceAfter      time.Duration // a write this old fences the drive; Add fails after this long without progress
+	FenceAfter      time.Duration // a write this old stalls the drive; Add fails after this long without progress
 	CloseWithin     time.Duration // how long Close and Remove wait for the device
 }
 

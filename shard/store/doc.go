@@ -18,7 +18,7 @@
 //     without a row is believed after a crash only if every block of it verifies; a row is removed, durably, before its
 //     file is unlinked. So a row always tells the truth.
 //   - The first failed write or sync fences the drive for good: nothing is retried, reads go on. So does a folder that was
-//     removed or unmounted under the open files (placed.go).
+//     removed or unmounted under the open files (placed.go). A late write fences nothing: new ones are refused until it ends.
 //   - A replaced or deleted record's space is punched out only after reads that may still use it have ended (gate.go),
 //     and a segment is unlinked only when the index, flushed, no longer needs a byte of it (reclaim.go).
 //

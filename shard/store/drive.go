@@ -98,8 +98,8 @@ func (d *drive) admitWrite(op string) error {
 	if cause := d.fenceCause(); cause != nil {
 		return oerr.Errorf(op, oerr.DriveFenced, "drive %d is fenced: %w", d.cfg.ID, cause)
 	}
-	if cause := d.fenceIfHung(); cause != nil {
-		return oerr.Errorf(op, oerr.DriveFenced, "drive %d is fenced: %w", d.cfg.ID, cause)
+	if cause := d.stall(); cause != nil { // gateways of every release skip a drive for this kind
+		return oerr.Errorf(op, oerr.DriveFenced, "drive %d is stalled: %w", d.cfg.ID, cause)
 	}
 	if n := d.writes.older(d.limits.StuckAfter); n >= d.limits.WriteWorkers {
 		d.met.rejected.Add(1)
@@ -108,15 +108,14 @@ func (d *drive) admitWrite(op string) error {
 	return nil
 }
 
-// fenceIfHung fences the drive if a write has been under way for FenceAfter, and returns the cause.
-func (d *drive) fenceIfHung() error {
+// stall returns an error while a write has been under way for longer than FenceAfter. A late write
+// has lost nothing, so the stall ends with it. If it fails instead, it fences the drive as usual.
+func (d *drive) stall() error {
 	age := d.oldestWrite()
 	if age <= d.limits.FenceAfter {
 		return nil
 	}
-	cause := oerr.Errorf("store.drive", oerr.Unavailable, "a write has not ended for %s", age.Round(time.Second))
-	d.fence(cause)
-	return cause
+	return oerr.Errorf("store.drive", oerr.Unavailable, "a write has not ended for %s", age.Round(time.Second))
 }
 
 // oldestWrite returns for how long the oldest write or sync in flight has been under way; 0 when there is none.

@@ -367,12 +367,12 @@ func TestNothingOutlivesItsDeadlineOnAHangingDrive(t *testing.T) {
 		return false
 	})
 	r.all()[0].limits.FenceAfter = time.Millisecond // not before, or a slow disk would be fenced while it works
-	eventually(t, "the drive fences itself", func() bool {
+	eventually(t, "the drive refuses writes", func() bool {
 		_, err := r.put(short(), specOf(1, 4096), 1<<20)
 		return oerr.Is(err, oerr.DriveFenced)
 	})
 	release()
-	eventually(t, "OnFence was called", func() bool { return fences.Load() == 1 })
+	eventually(t, "the stall ends", func() bool { return r.Status()[0].State == "ok" && fences.Load() == 0 })
 	for i := range dst {
 		if dst[i] != 0 {
 			t.Fatal("a read that was given up wrote into the caller's buffer later")

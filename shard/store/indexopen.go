@@ -28,6 +28,9 @@ func openIndex(drivePath string, o owner, cacheBytes int64, revoked revocation, 
 		return nil, false, fmt.Errorf("index: %w", err)
 	}
 	if x.lock, err = pebble.LockDirectory(x.dir, x.fs); err != nil {
+		if strings.Contains(err.Error(), "lock held by current process") { // Pebble has no sentinel for it
+			err = oerr.E("store.open", oerr.Busy, err)
+		}
 		return nil, false, fmt.Errorf("index: %w", err)
 	}
 	defer func(x *index) {

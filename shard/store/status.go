@@ -12,7 +12,7 @@ type Status struct {
 	Drive       ident.Drive       `json:"drive"`
 	Incarnation ident.Incarnation `json:"incarnation"`
 	Path        string            `json:"path"`
-	State       string            `json:"state"` // ok, full, fenced, failed
+	State       string            `json:"state"` // ok, full, stalled, fenced, failed
 	Cause       string            `json:"cause,omitempty"`
 	Capacity    int64             `json:"capacity"` // bytes; of the file system
 	Free        int64             `json:"free"`     // bytes
@@ -52,9 +52,11 @@ func (d *drive) status() Status {
 	}
 	var err error
 	st.Capacity, st.Free, st.Reserve, err = d.space.usage()
-	switch cause := d.fenceCause(); {
+	switch cause, stall := d.fenceCause(), d.stall(); {
 	case cause != nil:
 		st.State, st.Cause = "fenced", cause.Error()
+	case stall != nil:
+		st.State, st.Cause = "stalled", stall.Error()
 	case err != nil:
 		st.State, st.Cause = "failed", err.Error()
 	case st.Free < st.Reserve:

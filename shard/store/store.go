@@ -376,11 +376,14 @@ func (s *Store) Fence(drive ident.Drive, cause error) error {
 	return nil
 }
 
-// FenceIfHung fences a drive on which a write has been under way for Limits.FenceAfter. A new write makes the same check, but
-// gateways stop sending writes to a drive that does not answer.
+// FenceIfHung fences a drive on which a write has been under way for Limits.FenceAfter.
+//
+// Deprecated: such a drive refuses writes by itself until the late one ends, and Status reports it as stalled.
 func (s *Store) FenceIfHung(drive ident.Drive) {
 	if d := s.byID(drive); d != nil && d.failed.Load() == nil {
-		_ = d.fenceIfHung() // OnFence and Status report the cause
+		if cause := d.stall(); cause != nil {
+			d.fence(cause)
+		}
 	}
 }
 

@@ -3,6 +3,7 @@ package store
 import (
 	"fmt"
 	"maps"
+	"os"
 	"path/filepath"
 	"slices"
 	"time"
@@ -36,7 +37,7 @@ func (s *Store) byID(id ident.Drive) *drive { return s.table.Load().byID[id] }
 //
 // If the drive cannot be opened, Add returns the cause, does not call OnFence, and keeps nothing open. Recovery may take
 // long, but Add fails with Unavailable once it has made no progress for Limits.FenceAfter. The drive's files are then
-// closed when the device answers.
+// closed when the device answers. That error wraps os.ErrDeadlineExceeded, and another Add may be Busy until then.
 func (s *Store) Add(dc DriveConfig) error {
 	const op = "store.add"
 	if err := dc.validate(); err != nil {
@@ -81,7 +82,7 @@ func (d *drive) awaitLoad(opened <-chan error) (stalled bool, err error) {
 		}
 		steps := d.steps.Load()
 		if steps == seen {
-			return true, oerr.Errorf("store.open", oerr.Unavailable, "the device has not answered for %s", d.limits.FenceAfter)
+			return true, oerr.Errorf("store.open", oerr.Unavailable, "the device has not answered for %s: %w", d.limits.FenceAfter, os.ErrDeadlineExceeded)
 		}
 		seen = steps
 	}

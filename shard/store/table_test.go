@@ -197,7 +197,7 @@ func TestAddGivesUpOnAHangingDevice(t *testing.T) {
 	r := newRig(t, 0, func(c *Config) { c.FS, c.Limits.FenceAfter = fs, 50*time.Millisecond })
 	dc := r.spare(1)
 	_, release := hangOn(t, fs, "readdir", dc.Path)
-	if err := r.Add(dc); !oerr.Is(err, oerr.Unavailable) {
+	if err := r.Add(dc); !oerr.Is(err, oerr.Unavailable) || !errors.Is(err, os.ErrDeadlineExceeded) {
 		t.Fatalf("Add returned %v", err)
 	}
 	release()
