@@ -39,7 +39,8 @@ func (d DriveInfo) LowOnSpace() bool {
 
 // offline reports whether the drive's shards cannot be read. A fenced drive still serves reads.
 func (d DriveInfo) offline() bool {
-	return d.AwaitsRestart || d.Unreadable || d.State == StateMissing || d.State == StateUnknown || d.State == driveFailed || d.State == driveRemoved
+	return d.AwaitsRestart || d.Unreadable || d.State == StateMissing || d.State == StateUnknown || d.State == driveFailed || d.State == driveRemoved ||
+		d.State == StateStalled
 }
 
 // SpaceWarnings returns those of i.Warnings that name drives that are nearly full, but still accept writes.

@@ -12,6 +12,17 @@ const (
 // StateMissing is a drive without which its node was started.
 const StateMissing = "missing"
 
+// StateStalled is a drive with an overdue operation. It returns by itself if that succeeds.
+const StateStalled = "stalled"
+
+// Values of DriveInfo.Remount: what has to happen next for a failed drive to return.
+const (
+	RemountUnmount = "unmount"
+	RemountMount   = "mount"
+	RemountReboot  = "reboot" // the file system cannot be unmounted, or the kernel would not show it
+	RemountDone    = "done"   // the node is taking the drive back
+)
+
 // Info is the cluster as one node sees it. Sizes are bytes.
 type Info struct {
 	ClusterID  string           `json:"cluster_id"`
@@ -77,7 +88,7 @@ type DriveInfo struct {
 	Node          uint32 `json:"node"`
 	Incarnation   uint32 `json:"incarnation"`
 	Path          string `json:"path"`
-	State         string `json:"state"` // active, fenced, removed or missing; unknown when its node did not answer
+	State         string `json:"state"` // active, stalled, fenced, removed or missing; unknown when its node did not answer
 	CapacityBytes uint64 `json:"capacity_bytes"`
 	FreeBytes     uint64 `json:"free_bytes"`
 	ReserveBytes  uint64 `json:"reserve_bytes,omitempty"` // of FreeBytes, closed to shards; 0 from an older node
@@ -95,7 +106,9 @@ type DriveInfo struct {
 	NearlyFull    bool   `json:"nearly_full,omitempty"`    // LowOnSpace
 	Unverified    bool   `json:"unverified,omitempty"`     // its node has not yet found out whether it is an old copy
 
-	PermanentFence bool `json:"permanent_fence,omitempty"` // a metadata write failed, so its fence cannot be lifted
+	PermanentFence bool   `json:"permanent_fence,omitempty"` // a metadata write failed, so its replicas never vote again
+	Remount        string `json:"remount,omitempty"`         // see RemountUnmount
+	MountPoint     string `json:"mount_point,omitempty"`     // set with Remount
 
 	Mode      string    `json:"mode,omitempty"`      // standby or drain; empty if it holds its share of the data
 	Out       bool      `json:"out,omitempty"`       // the cluster has stopped waiting for it, and rebuilds its data elsewhere

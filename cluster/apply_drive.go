@@ -88,10 +88,16 @@ func (s *State) applyDriveState(cmd *Command) CommandResult {
 		return refuse(oerr.InvalidArgument, "drive state: drive %d holds placement groups: replace it by a new incarnation instead of removing it", d.ID)
 	case d.State == DriveRemoved && s.neededAsSource(old):
 		return refuseSource(old)
+	case d.FailedMount != "" && d.State == DriveActive && d.FailedMount != old.FailedMount:
+		return refuse(oerr.PreconditionFailed, "drive state: drive %d is not fenced for this failure", d.ID)
 	}
-	if old.State != d.State {
+	// The operator's fence names no mount. It replaces a node's fence, and no node replaces or lifts it.
+	if old.State != d.State || old.FailedMount != "" && d.FailedMount == "" {
 		next := *old
-		next.State = d.State
+		next.State, next.FailedMount = d.State, ""
+		if d.State == DriveFenced {
+			next.FailedMount = d.FailedMount
+		}
 		next.NoMeta = next.NoMeta || d.State == DriveFenced && s.head.Format < format.FreshReplicaIDs
 		s.putDrive(&next)
 	}
@@ -125,7 +131,7 @@ func (s *State) checkIncarnation(old, d *Drive) CommandResult {
 func (s *State) incarnate(old, d *Drive, node ident.Node) {
 	next := *old
 	next.Node, next.Incarnation, next.UUID, next.State, next.NoMeta = node, d.Incarnation, d.UUID, DriveActive, false
-	next.Generation, next.DownSince, next.Out = 0, 0, false
+	next.Generation, next.DownSince, next.Out, next.FailedMount = 0, 0, false, ""
 	if next.Mode == ModeDrain { // the operator drained the old drive, not its replacement
 		next.Mode = ModeIn
 	}

@@ -117,6 +117,9 @@ type Drive struct {
 	Out bool `json:"out,omitempty"`
 	// Sweep is the group 0 index at which a move last left old copies on the drive. Its node looks for them when it rises.
 	Sweep uint64 `json:"sweep,omitempty"`
+	// FailedMount is set if the drive's own node fenced it. It identifies the mount that failed; the node
+	// lifts the fence when the drive works on another. It needs format.FailedMounts.
+	FailedMount string `json:"failed_mount,omitempty"`
 }
 
 // PG is a placement group: shard i of its blobs is on Drives[i].

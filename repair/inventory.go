@@ -39,6 +39,11 @@ func (w *Worker) Inventory(ctx context.Context, drive ident.Drive, note func(Tal
 	return w.inventory(ctx, &inventory{w: w, drive: drive, note: func(t Tally, _ Place) { note(t) }})
 }
 
+// ResumeInventory is Inventory from a place that an earlier one noted.
+func (w *Worker) ResumeInventory(ctx context.Context, drive ident.Drive, from Place, note func(Tally, Place)) (Tally, error) {
+	return w.inventory(ctx, &inventory{w: w, drive: drive, from: from, note: note})
+}
+
 // Refill is the inventory of a drive that was formatted again: it only asks which shards are there, as fast as that goes,
 // because nearly all are not, and what they held is worth the more hurry. It begins at a place that an earlier one noted, and
 // not before every span refuses what was placed on an older map than that of the drive's incarnation. It waits for that

@@ -222,6 +222,7 @@ func (h *Host) countHung() {
 	if h.applyTicks++; h.applying {
 		longest = max(longest, h.applyTicks)
 	}
+	h.metrics.waitTicks.Store(int64(longest))
 	h.core.hung = max(0, longest-hungElections*h.cfg.ElectionTicks)
 }
 

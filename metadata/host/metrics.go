@@ -20,6 +20,7 @@ type metrics struct {
 	rejected, sendDropped                                              atomic.Uint64
 	snapshotsOut, snapshotsIn, snapshotsFailed, truncations            atomic.Uint64
 	hashChecks, hashMismatches                                         atomic.Uint64
+	waitTicks                                                          atomic.Int64 // of the oldest write or apply in flight
 	clockOffset                                                        atomic.Int64
 }
 
@@ -89,4 +90,10 @@ func (h *Host) Metrics() Metrics {
 		out.SyncBuckets = append(out.SyncBuckets, b)
 	}
 	return out
+}
+
+// OldestWrite returns for how long the oldest log write or apply in flight has been under way. It
+// counts ticks, and so leaves out the time for which the process was suspended.
+func (h *Host) OldestWrite() time.Duration {
+	return time.Duration(h.metrics.waitTicks.Load()) * h.cfg.TickInterval
 }

@@ -89,7 +89,7 @@ func (o *Offline) Inspect(r *StoredReplica, visit func(Reader) error) error {
 func (o *Offline) inspect(r *StoredReplica, visit func(Reader) error) (err error) {
 	b := o.stores.state.db.NewIndexedBatch() // never committed
 	defer func() { err = errors.Join(err, b.Close()) }()
-	if err := o.replay(b, r); err != nil || r.Unusable != "" {
+	if err := o.replay(b, r, true); err != nil || r.Unusable != "" {
 		return err
 	}
 	rows := newReader(b, r.Group)
@@ -107,8 +107,26 @@ func (o *Offline) inspect(r *StoredReplica, visit func(Reader) error) (err error
 	return visit(&rows)
 }
 
-// replay applies the entries after the applied index to b, committed or not, and fills in r.
-func (o *Offline) replay(b *pebble.Batch, r *StoredReplica) error {
+// ViewCommitted calls visit with the rows of the drive's replica of a group, as of the last entry that
+// it knows to be committed. It does not call visit if the drive has no usable replica.
+func (o *Offline) ViewCommitted(g ident.Group, visit func(Reader) error) (err error) {
+	all, err := o.Replicas()
+	at := slices.IndexFunc(all, func(r StoredReplica) bool { return r.Group == g && r.Unusable == "" })
+	if err != nil || at < 0 {
+		return err
+	}
+	b := o.stores.state.db.NewIndexedBatch() // never committed
+	defer func() { err = errors.Join(err, b.Close()) }()
+	if err := o.replay(b, &all[at], false); err != nil || all[at].Unusable != "" {
+		return err
+	}
+	rows := newReader(b, g)
+	return errors.Join(visit(&rows), rows.release())
+}
+
+// replay applies the entries after the applied index to b, and fills in r. It stops after the commit
+// index unless uncommitted is set.
+func (o *Offline) replay(b *pebble.Batch, r *StoredReplica, uncommitted bool) error {
 	meta, err := o.stores.state.meta(r.Group)
 	if err != nil {
 		return err
@@ -132,6 +150,9 @@ func (o *Offline) replay(b *pebble.Batch, r *StoredReplica) error {
 	part := applyPart{t: &applyTask{r: &replica{group: r.Group, sm: o.machines(r.Group)}}, meta: meta}
 	first := max(l.trunc.index, meta.index-min(meta.index, commandWindow)) + 1
 	err = o.stores.log.scan(r.Group, first, l.last.index+1, func(e *pb.Entry) (bool, error) {
+		if !uncommitted && e.GetIndex() > l.hs.commit {
+			return true, nil
+		}
 		if e.GetType() == pb.EntryNormal && len(e.Data) > entryHeader && e.Data[0] == entryCommand {
 			r.LastCommand = e.Data[entryHeader:]
 		}
@@ -159,7 +180,7 @@ type Restart struct {
 func (o *Offline) Continue(to Restart) error {
 	return o.restart(to, func(b *pebble.Batch) error {
 		r := StoredReplica{Group: to.Group}
-		err := o.replay(b, &r)
+		err := o.replay(b, &r, true)
 		if err == nil && r.Unusable != "" {
 			err = oerr.Errorf("host.continue", oerr.PreconditionFailed, "group %d cannot continue from this replica: %s", to.Group, r.Unusable)
 		}

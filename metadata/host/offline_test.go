@@ -161,3 +161,23 @@ func TestStagedRowsReplaceAReplicaOnlyWhenActivated(t *testing.T) {
 		t.Fatalf("%d rows, expected %d", len(rows), len(want))
 	}
 }
+
+func TestViewCommittedLeavesOutTheUncommittedTail(t *testing.T) {
+	c, tail := withUncommittedTail(t, map[ident.Node]*vfs.MemFS{})
+	for n, want := range map[ident.Node]bool{tail: false, 2: true} {
+		found := !want
+		c.offline(n, true, func(o *Offline) error {
+			return o.ViewCommitted(c.group, func(r Reader) error {
+				it, err := r.Iter(nil, nil)
+				if err != nil {
+					return err
+				}
+				found = it.Next()
+				return it.Close()
+			})
+		})
+		if found != want {
+			t.Errorf("node %d has rows: %t, want %t", n, found, want)
+		}
+	}
+}

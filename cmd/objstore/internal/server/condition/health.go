@@ -193,7 +193,7 @@ func (a *advisor) unknown() string {
 		if d.Unverified {
 			return fmt.Sprintf("node %s has not yet verified that drive %d is up to date", a.name(node), d.ID)
 		}
-		known := slices.Contains([]string{stateActive, stateFenced, stateFailed, stateFull, stateRemoved, admin.StateMissing}, d.State)
+		known := slices.Contains([]string{stateActive, stateFenced, stateFailed, stateFull, stateRemoved, admin.StateMissing, admin.StateStalled}, d.State)
 		if !known && a.answered(node) {
 			return fmt.Sprintf("the state of drive %d is %s", d.ID, d.State)
 		}

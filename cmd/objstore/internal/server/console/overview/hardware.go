@@ -165,7 +165,7 @@ func driveBadges(d admin.DriveInfo) []badge {
 		state.Tone = warning
 	case d.State == admin.StateUnknown:
 		state = badge{"Unreachable", bad}
-	case d.State == "failed", d.State == "fenced", d.State == admin.StateMissing:
+	case d.State == "failed", d.State == "fenced", d.State == admin.StateMissing, d.State == admin.StateStalled:
 		state.Tone = bad
 	}
 	badges := []badge{state}

@@ -1,0 +1,40 @@
+package replicas
+
+import (
+	"errors"
+	"path/filepath"
+	"time"
+
+	"objstore/cluster"
+	"objstore/cmd/objstore/internal/server/folder"
+	"objstore/internal/ident"
+	"objstore/metadata/host"
+)
+
+// OldestWrite returns for how long a drive's host has been waiting for a write, or 0.
+func (h *Hosts) OldestWrite(id ident.Drive) time.Duration {
+	if d := h.drive(id); d != nil {
+		return d.OldestWrite()
+	}
+	return 0
+}
+
+// ReadMap publishes the committed cluster map in a closed store, and starts no replica. A node whose
+// replicas of group 0 may not run still needs the map to authenticate and advise its operator.
+func (h *Hosts) ReadMap(f folder.Folder) error {
+	machine := cluster.NewMachine(cluster.MachineConfig{})
+	store, err := host.OpenOffline(host.Config{Dir: filepath.Join(f.Dir, folder.MetaDir),
+		StateMachines: func(ident.Group) host.StateMachine { return machine }}, true)
+	if err != nil {
+		return err
+	}
+	var v *cluster.View
+	err = store.ViewCommitted(0, func(rows host.Reader) (err error) {
+		v, err = cluster.LoadView(rows)
+		return err
+	})
+	if err = errors.Join(err, store.Close()); err == nil && v != nil {
+		h.cfg.OnView(v)
+	}
+	return err
+}
