@@ -168,7 +168,7 @@ func backgroundTable(s *Settings) []entry {
 		bytesEntry("OBJ_VERIFY_RATE_BYTES", &s.VerifyRateBytes, 32*mib, 64*kib, 100*gib,
 			"Bytes per second that the scrub reads from each drive."),
 		bytesEntry("OBJ_MOVE_RATE_BYTES", &s.MoveRateBytes, 2*gib, 0, 100*gib,
-			"Bytes per second that rebuilds, drains and rebalancing may read to fill this node's drives. They also slow down while clients are active. 0 removes the rate limit and this slowdown."),
+			"Bytes per second that rebuilds, drains and rebalancing may read to fill this node's drives. What the node re-encodes counts too. They all slow down while clients are active. 0 removes the rate limit and this slowdown."),
 		intEntry("OBJ_REPAIR_CONCURRENCY", &s.RepairConcurrency, 16, 1, 256,
 			"Number of blobs (object bodies or parts) that a node repairs at once."),
 		durationEntry("OBJ_REPAIR_AGE", &s.RepairAge, 30*time.Second, 0, 24*time.Hour,
