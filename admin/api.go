@@ -178,6 +178,9 @@ func (a *api) token(ctx context.Context, r *http.Request) (any, error) {
 		}
 		ttl = d
 	}
+	if q := r.URL.Query(); q.Get("abandon-shards") == "true" {
+		return a.abandonNode(ctx, ttl, q.Get("replaces"))
+	}
 	return a.node.Token(ctx, ttl, r.URL.Query().Get("replaces"))
 }
 

@@ -29,6 +29,8 @@ type DriveRequest struct {
 	Op    string `json:"op"`
 	Drive uint32 `json:"drive"`
 	Path  string `json:"path,omitempty"` // for replace: the folder on that node
+	// AbandonShards lets replace give up an unreadable drive that objects need. Those are lost.
+	AbandonShards bool `json:"abandon_shards,omitempty"`
 }
 
 // DriveTask is a task on a drive, running or ended. A zero Op is that there was none since the node started.
@@ -101,7 +103,7 @@ func (a *api) drive(ctx context.Context, r *http.Request) (any, error) {
 	if err != nil || id == 0 {
 		return nil, oerr.Errorf("admin.drive", oerr.InvalidArgument, "drive: invalid value %q; use the number of a drive", q.Get("drive"))
 	}
-	req := DriveRequest{Op: q.Get("op"), Drive: uint32(id), Path: q.Get("path")}
+	req := DriveRequest{Op: q.Get("op"), Drive: uint32(id), Path: q.Get("path"), AbandonShards: q.Get("abandon-shards") == "true"}
 	switch {
 	case r.Method == http.MethodGet:
 		req.Op, req.Path = DriveStatus, ""
@@ -117,6 +119,9 @@ func (c *Client) Drive(ctx context.Context, req DriveRequest) (DriveTask, error)
 	if req.Op != DriveStatus {
 		method = http.MethodPost
 		query += "&op=" + sigv4.EscapeQuery(req.Op)
+		if req.AbandonShards {
+			query = "abandon-shards=true&" + query
+		}
 		if req.Path != "" {
 			query += "&path=" + sigv4.EscapeQuery(req.Path)
 		}

@@ -67,10 +67,18 @@ const (
 	KindUnsealed     FindingKind = "unsealed"      // a node holds secrets in plaintext, although a node key is in use
 	KindRevealedKeys FindingKind = "revealed_keys" // a drive from before the sealing or a rotation reveals keys that still work
 	KindLostRight    FindingKind = "lost_right"    // a stored policy gives less than in an earlier release
+
+	KindUnderprotected FindingKind = "underprotected"   // data is less protected than the default profile, or the nodes, allow
+	KindRetiring       FindingKind = "profile_retiring" // a profile whose data is not underprotected is being retired
 )
 
 // Notice reports whether a healthy cluster can have the finding.
 func (f Finding) Notice() bool { return f.Status == HealthHealthy }
+
+// inHeadline reports whether the finding is a notice that the health line names.
+func (f Finding) inHeadline() bool {
+	return f.Kind == KindUnneeded || f.Kind == KindUnderprotected || f.Kind == KindRetiring
+}
 
 // Advice returns the steps as text. A command ends its line, so that it can be copied.
 func (f Finding) Advice() string {
@@ -89,7 +97,7 @@ func (f Finding) Advice() string {
 // the table of drives do not show.
 func (f Finding) Warnings() []string {
 	switch {
-	case f.Kind == KindUnneeded || f.Kind == KindDrive || f.Kind == KindDriveFull:
+	case f.inHeadline() || f.Kind == KindDrive || f.Kind == KindDriveFull:
 		return nil
 	case !f.Notice():
 		return f.Causes
@@ -138,7 +146,7 @@ type ProtectionState string
 const (
 	ProtectionFull         ProtectionState = "full"         // every object has all its shards
 	ProtectionNone         ProtectionState = "none"         // the profile has no parity
-	ProtectionReduced      ProtectionState = "reduced"      // some objects lack shards, but can be read
+	ProtectionReduced      ProtectionState = "reduced"      // some objects lack shards or have a weaker profile, but can be read
 	ProtectionInsufficient ProtectionState = "insufficient" // some objects cannot be read now
 	ProtectionLost         ProtectionState = "lost"         // some shards cannot be rebuilt
 	ProtectionUnknown      ProtectionState = "unknown"

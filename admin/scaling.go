@@ -52,6 +52,8 @@ type LayoutRequest struct {
 	AllNodes      bool   // maintenance: every member
 	AbandonShards bool   // remove: also if unfinished moves still wait for the shards of a failed drive
 	Profile       string // set-profile, retire-profile and reopen-profile: K+M
+
+	AllowUnreadable bool // drain: also if some of the data cannot be read
 }
 
 // LayoutChange is the answer to a LayoutRequest.
@@ -89,6 +91,9 @@ func (r *LayoutRequest) query() url.Values {
 	if r.AbandonShards {
 		q.Set("abandon-shards", "true")
 	}
+	if r.AllowUnreadable {
+		q.Set("allow-unreadable", "true")
+	}
 	if r.Profile != "" {
 		q.Set("profile", r.Profile)
 	}
@@ -100,7 +105,7 @@ func parseLayoutRequest(q url.Values) (LayoutRequest, error) {
 		return strings.FieldsFunc(q.Get(name), func(r rune) bool { return r == ',' })
 	}
 	req := LayoutRequest{Op: q.Get("op"), Profile: q.Get("profile"), AllNodes: q.Get("all") == "true", AbandonShards: q.Get("abandon-shards") == "true"}
-	req.Nodes = list("nodes")
+	req.Nodes, req.AllowUnreadable = list("nodes"), q.Get("allow-unreadable") == "true"
 	for _, text := range list("drives") {
 		id, err := strconv.ParseUint(text, 10, 32)
 		if err != nil {

@@ -32,6 +32,19 @@ func Init(ca *pki.CA, sealKey, gossipKey []byte, expect int, accessKey, secret s
 // NewJoinToken makes a one-time token, valid for ttl by the leader's clock, which is taken to be about now. Who uses it takes
 // the place of the node replaces, unless that is 0.
 func NewJoinToken(ctx context.Context, src Source, now time.Time, ttl time.Duration, replaces ident.Node) (pki.Token, error) {
+	return newToken(ctx, src, now.Add(ttl), replaces, false)
+}
+
+// NewAbandoningToken is NewJoinToken for a node whose shards the operator gives up, even if objects
+// need them. It needs format.Reencoding.
+func NewAbandoningToken(ctx context.Context, src Source, now time.Time, ttl time.Duration, replaces ident.Node) (pki.Token, error) {
+	return newToken(ctx, src, now.Add(ttl), replaces, true)
+}
+
+// TokenAbandons reports whether the unused token with this hash comes from NewAbandoningToken.
+func (v *View) TokenAbandons(hash string) bool { return v.Secrets().tokens[hash].AbandonShards }
+
+func newToken(ctx context.Context, src Source, expires time.Time, replaces ident.Node, abandon bool) (pki.Token, error) {
 	const op = "cluster.new_token"
 	v := src.View()
 	cert := v.Secrets().CACert
@@ -39,8 +52,8 @@ func NewJoinToken(ctx context.Context, src Source, now time.Time, ttl time.Durat
 		return pki.Token{}, oerr.Errorf(op, oerr.Unavailable, "this node has not read group 0 yet")
 	}
 	t := pki.NewToken(cert)
-	if _, err := exec(ctx, src, &Command{Op: OpAddToken, Token: t.Hash(), Expires: now.Add(ttl).UnixMilli(), Replaces: replaces,
-		KeyGeneration: v.Rotation.Generation}); err != nil {
+	if _, err := exec(ctx, src, &Command{Op: OpAddToken, Token: t.Hash(), Expires: expires.UnixMilli(), Replaces: replaces,
+		AbandonShards: abandon, KeyGeneration: v.Rotation.Generation}); err != nil {
 		return pki.Token{}, oerr.Wrap(op, err)
 	}
 	return t, nil

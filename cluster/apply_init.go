@@ -84,7 +84,7 @@ func (s *State) applyAddToken(cmd *Command) CommandResult {
 			s.dropToken(hash)
 		}
 	}
-	t := tokenRow{Hash: cmd.Token, Expires: cmd.Expires, Replaces: cmd.Replaces}
+	t := tokenRow{Hash: cmd.Token, Expires: cmd.Expires, Replaces: cmd.Replaces, AbandonShards: cmd.AbandonShards}
 	s.own(partTokens)
 	s.tokens[t.Hash] = t
 	s.put(textKey(rowToken, t.Hash), t)

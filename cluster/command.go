@@ -119,6 +119,8 @@ type Command struct {
 	KeyGeneration uint32        `json:"key_generation,omitempty"`
 	KeyStep       KeyStep       `json:"key_step,omitempty"`
 	Resealed      []ResealedKey `json:"resealed,omitempty"`
+
+	AbandonShards bool `json:"abandon_shards,omitempty"` // OpAddToken: objects that need the shards of Replaces may be lost
 }
 
 // CommandResult is what apply answers. Code 0 is success, else 1 + oerr.Kind.

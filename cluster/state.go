@@ -48,6 +48,8 @@ type tokenRow struct {
 	Expires int64  `json:"expires"` // Unix milliseconds
 	// Replaces is the node whose place its user takes; 0: a further one.
 	Replaces ident.Node `json:"replaces,omitempty"`
+	// AbandonShards lets it do so even if objects need that node's shards.
+	AbandonShards bool `json:"abandon_shards,omitempty"`
 }
 
 // parts is a set of the view's maps.

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -27,6 +28,7 @@ type tokenOptions struct {
 	adminOptions
 	ttl      time.Duration
 	replaces string
+	abandon  bool
 }
 
 func newClusterToken(e env) *cobra.Command {
@@ -40,7 +42,10 @@ certificate authority, so the new node can authenticate the cluster. Save it to 
 objstore server --join HOST --token-file FILE.
 
 With --replace, the new node replaces a lost one. It needs as many empty data folders as the lost node had, and their
-contents are rebuilt. The lost node must be down and can never rejoin.`,
+contents are rebuilt. The lost node must be down and can never rejoin.
+
+The replacement is refused if objects need the lost node's shards; objstore admin lost lists them. With --abandon-shards,
+those objects are lost permanently when the new node joins.`,
 			"0  the token was printed to standard output", "1  no node could create a token", "2  invalid flags or missing credentials"),
 		Example: `  objstore cluster token --dir /mnt/drive1 > token
   objstore cluster token --replace n3 --endpoint http://10.0.0.1:9001 > token`,
@@ -50,15 +55,23 @@ contents are rebuilt. The lost node must be down and can never rejoin.`,
 	o.register(c)
 	parse.DurationVar(c.Flags(), &o.ttl, "ttl", 0, "`time` until the token expires (default: the server's OBJ_TOKEN_TTL)")
 	parse.Var(c.Flags(), &o.replaces, "replace", "", parse.Name, "`name` of the lost node to replace")
+	parse.BoolVar(c.Flags(), &o.abandon, "abandon-shards", false, "with --replace: accept the loss of the objects that need the node")
 	return c
 }
 
 func runClusterToken(ctx context.Context, e env, o *tokenOptions) error {
+	if o.abandon && o.replaces == "" {
+		return usage(errors.New("--abandon-shards needs --replace with the name of the lost node"))
+	}
 	c, err := o.client(e)
 	if err != nil {
 		return err
 	}
-	t, err := c.Token(ctx, o.ttl, o.replaces)
+	create := c.Token
+	if o.abandon {
+		create = c.AbandonNode
+	}
+	t, err := create(ctx, o.ttl, o.replaces)
 	if err != nil {
 		return err
 	}

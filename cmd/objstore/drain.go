@@ -44,19 +44,21 @@ func (s subject) command(e env, o *layoutOptions, req *admin.LayoutRequest, c *c
 }
 
 func (s subject) newDrain(e env) *cobra.Command {
-	o := &layoutOptions{}
-	c := s.command(e, o, &admin.LayoutRequest{Op: admin.LayoutDrain}, &cobra.Command{
+	o, req := &layoutOptions{}, &admin.LayoutRequest{Op: admin.LayoutDrain}
+	c := s.command(e, o, req, &cobra.Command{
 		Short: "move all data off " + s.noun + "s",
 		Long: help(`
 Move the shards and metadata replicas of each `+s.noun+` to other drives. The cluster keeps serving. What is down is rebuilt
 from the other shards. The drain is refused, and nothing changes, if too few failure domains or too little space would be
-left, or if some of the data cannot be read.
+left, or if some of the data cannot be read. With --allow-unreadable, the rest of the data moves, but the drain does
+not finish until the unreadable objects return or are deleted, or admin `+s.noun+` remove --abandon-shards gives them up.
 
 The command shows progress until the drain has finished. Ctrl-C stops only the watching. To preview a drain, run admin
 rebalance plan; to undo it, admin rebalance cancel. Afterwards, run admin `+s.noun+` remove.`,
 			"0  the drain has finished, or with --wait=false has started", helpRefused, helpInvalid, helpUnfinished, helpInterrupted),
 	})
 	o.registerWait(c, true, "wait for the drain to finish")
+	parse.BoolVar(c.Flags(), &req.AllowUnreadable, "allow-unreadable", false, "start although some of the data cannot be read")
 	return c
 }
 

@@ -20,8 +20,9 @@ const drivePoll = time.Second // between two questions how far a task came
 // driveOptions are the flags of objstore admin drive.
 type driveOptions struct {
 	adminOptions
-	path string
-	wait bool
+	path    string
+	wait    bool
+	abandon bool
 }
 
 func newAdminDrive(e env) *cobra.Command {
@@ -62,7 +63,8 @@ Mount the new drive first, preferably at the old one's path. With another path, 
 next start. To replace a drive that still works, fence it first.
 
 The old drive's contents are abandoned and rebuilt from the other drives. The command is therefore refused if too few other
-shards are available, or if a metadata group would lose its majority.`))
+shards are available, or if a metadata group would lose its majority. If the drive cannot be read and will never return,
+--abandon-shards accepts too few shards. The objects that need it are then lost permanently; admin lost lists them beforehand.`))
 	c.AddCommand(driveSubject().commands(e)...)
 	return c
 }
@@ -80,6 +82,7 @@ func newDriveCommand(e env, op, short, text string) *cobra.Command {
 	switch op {
 	case admin.DriveReplace:
 		parse.Var(c.Flags(), &o.path, "path", "", parse.RemotePath, "empty `folder` on the drive's node, as an absolute path")
+		parse.BoolVar(c.Flags(), &o.abandon, "abandon-shards", false, "accept the loss of the objects that need the old drive")
 	case admin.DriveCheck, admin.DriveLift:
 		parse.BoolVar(c.Flags(), &o.wait, "wait", true, "wait for the task to finish")
 	}
@@ -98,7 +101,7 @@ func runDrive(ctx context.Context, e env, o *driveOptions, op, name string) erro
 	if err != nil {
 		return err
 	}
-	req := admin.DriveRequest{Op: op, Drive: uint32(id), Path: o.path}
+	req := admin.DriveRequest{Op: op, Drive: uint32(id), Path: o.path, AbandonShards: o.abandon}
 	t, err := c.Drive(ctx, req)
 	for err == nil && t.Running && o.wait {
 		retry.Pause(ctx, drivePoll)

@@ -254,7 +254,7 @@ func (s *sim) driveTask(ctx context.Context, op string, id ident.Drive) error {
 	case op == "replace" && !fenced && len(own) > 0 && !own[0].Unreadable && own[0].MetadataFault == "":
 		return fmt.Errorf("drive %d is working", id)
 	case op == "replace":
-		return s.node(1).CanReplaceDrive(ctx, v, id)
+		return s.node(1).CanReplaceDrive(ctx, v, id, false)
 	}
 	return nil
 }

@@ -201,8 +201,8 @@ func (c *Cluster) Gone(p *cluster.PG) (slots int) {
 
 // Writable counts the placement groups that get new objects, and those of them with a write quorum.
 func (c *Cluster) Writable() (writable, of int) {
-	for i := range c.v.PGs {
-		if p := &c.v.PGs[i]; p.Profile == c.v.Profile {
+	for p := range c.v.LivePGs() {
+		if p.Profile == c.v.Profile {
 			of++
 			if countFunc(p.Drives, func(id ident.Drive) bool { return c.states[id].Writable }) >= p.Profile.WriteQuorum() {
 				writable++
@@ -270,8 +270,7 @@ func (c *Cluster) redundancy() admin.Redundancy {
 			r.UnavailableDrives++
 		}
 	}
-	for i := range c.v.PGs {
-		p := &c.v.PGs[i]
+	for p := range c.usedPGs() {
 		lacking := c.Lacking(p)
 		if lacking > 0 || slices.ContainsFunc(p.Moves, func(m cluster.Move) bool { return c.v.Rebuilds(&m) }) {
 			r.DegradedPGs++

@@ -13,6 +13,8 @@
 //	cluster.go   the state of each drive, and what follows for placement groups and quorums
 //	replace.go   the checks of the commands that give up a drive or a node, or lift a fence
 //	layout.go    the checks of drains and removals
+//	abandon.go   the ways forward when objects need what is to be given up
+//	profiles.go  which older profiles count; underprotected.go has their findings
 //	moves.go     which drives go out and which moves start; holds.go says why some cannot
 //	info.go      admin.Info, and the protection verdict
 //	health.go    the order of the findings, the status and the outages

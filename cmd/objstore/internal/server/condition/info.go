@@ -14,11 +14,12 @@ import (
 func (c *Cluster) Info() admin.Info {
 	v, redundancy := c.v, c.redundancy()
 	info := admin.Info{ClusterID: v.ClusterID.String(), Format: v.Format, Formed: v.Formed, Expect: v.Expect, MapEpoch: v.Epoch,
-		PGs: len(v.PGs), AnsweredBy: uint32(c.in.Self), Buckets: len(v.Buckets), Recovering: v.Recovering(), Time: c.in.Now,
+		PGs:        countFunc(v.PGs, func(p cluster.PG) bool { return p.State != cluster.PGRetired }),
+		AnsweredBy: uint32(c.in.Self), Buckets: len(v.Buckets), Recovering: v.Recovering(), Time: c.in.Now,
 		Moves: unfinishedMoves(v), StoppedReplicas: slices.Clone(c.stopped), Repair: c.repairs(), Redundancy: &redundancy,
 		Unreadable: c.in.Unreadable, MasterKeys: kms.Labels(v, nil)}
 	if v.Formed {
-		info.Profile, info.Survives = v.Profile.String(), cluster.DescribeLayout(v)
+		info.Profile, info.Survives = v.Profile.String(), cluster.DescribeLayout(AfterRetiring(v, c.in.Empty...))
 	}
 	info.Repair.Incomplete = redundancy.UnavailableDrives > 0 || info.Moves.Rebuilding > 0
 	leads := map[ident.Node]int{}
@@ -96,6 +97,8 @@ func (a *advisor) protection() admin.Protection {
 		return is(admin.ProtectionUnknown, "A drive is not verified yet, and may be an old copy.")
 	case p.M == 0:
 		return is(admin.ProtectionNone, "Losing a drive loses the objects on it.")
+	case len(a.underprotected()) > 0:
+		return is(admin.ProtectionReduced, "%s", sentence(a.underprotectedText(a.underprotected()[0])))
 	case i.Health.Status == admin.HealthHealthy && i.Tolerance() != "":
 		return is(admin.ProtectionFull, "%s", sentence(i.Tolerance()))
 	}

@@ -5,6 +5,7 @@ import (
 
 	"objstore/admin"
 	"objstore/cluster"
+	"objstore/erasure"
 	"objstore/internal/forwarded"
 	"objstore/internal/iam"
 	"objstore/internal/ident"
@@ -25,6 +26,9 @@ type Input struct {
 	Unreadable   *admin.UnreadableObjects // nil if no drive is down
 	Policies     iam.Review
 	RebuildAfter time.Duration // OBJ_REBUILD_AFTER
+	// Empty has the older profiles that are known to hold no data now.
+	Empty []erasure.Profile
+	Usage Usage // only Info needs it
 }
 
 // Report is a node's account of itself. It is sent between nodes, and older releases omit fields.

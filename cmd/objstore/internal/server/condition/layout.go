@@ -36,18 +36,36 @@ func (c *Cluster) CheckDrain(drives []ident.Drive) (crowded bool, err error) {
 	if err := c.checkReadable(drives); err != nil {
 		return false, err
 	}
-	plan := placement.CheckDrain(placement.Input{View: c.v, Working: c.Survey(), Drain: true, Balance: true}, drives)
-	if len(plan.Blocked) > 0 {
-		return false, c.explainBlocked(drives, plan.Blocked)
+	return c.CheckRoom(drives)
+}
+
+// CheckRoom is CheckDrain, but accepts unreadable data. The caller must retire what InTheWay returns.
+func (c *Cluster) CheckRoom(drives []ident.Drive) (crowded bool, err error) {
+	return c.checkRoom(AfterRetiring(c.v, c.InTheWay(drives)...), drives)
+}
+
+// InTheWay returns the empty profiles that must be retired before the drives can be drained.
+func (c *Cluster) InTheWay(drives []ident.Drive) []erasure.Profile {
+	if empty := Dispensable(c.v, c.in.Empty); len(empty) > 0 {
+		if _, err := c.checkRoom(c.v, drives); err != nil {
+			return empty
+		}
 	}
-	return plan.Crowded > 0, c.v.CheckMetadataDrain(drives)
+	return nil
+}
+
+func (c *Cluster) checkRoom(v *cluster.View, drives []ident.Drive) (crowded bool, err error) {
+	plan := placement.CheckDrain(placement.Input{View: v, Working: c.Survey(), Drain: true, Balance: true}, drives)
+	if len(plan.Blocked) > 0 {
+		return false, c.explainBlocked(widestProfile(v), drives, plan.Blocked)
+	}
+	return plan.Crowded > 0, v.CheckMetadataDrain(drives)
 }
 
 // checkReadable refuses if a placement group on the drives has too few slots to rebuild the others.
 func (c *Cluster) checkReadable(drives []ident.Drive) error {
 	groups, down := 0, map[ident.Drive]bool{}
-	for i := range c.v.PGs {
-		p := &c.v.PGs[i]
+	for p := range c.usedPGs() {
 		if c.Lacking(p) <= int(p.Profile.M) || !concerns(p, drives) {
 			continue
 		}
@@ -63,20 +81,15 @@ func (c *Cluster) checkReadable(drives []ident.Drive) error {
 	if groups == 0 {
 		return nil
 	}
-	return refusef("the data of %s cannot be read without %s. Bring back what is down, then try again",
-		count(groups, "placement group"), NameDrives(c.v, sortedKeys(down)))
+	return refusef("the data of %s cannot be read without %s. Bring back what is down, then try again. "+
+		"objstore admin lost lists the objects. To move the other data, drain with --allow-unreadable --wait=false%s",
+		count(groups, "placement group"), NameDrives(c.v, sortedKeys(down)), c.replaceAdvice(sortedKeys(down)))
 }
 
 // explainBlocked names the cause and the fix for slots that could never leave their drives.
-func (c *Cluster) explainBlocked(drives []ident.Drive, blocked []placement.Blocked) error {
+func (c *Cluster) explainBlocked(widest erasure.Profile, drives []ident.Drive, blocked []placement.Blocked) error {
 	if !slices.ContainsFunc(blocked, func(b placement.Blocked) bool { return b.Cause != placement.NoSpace }) {
 		return refusef("the other drives lack space for the data. Add a drive or a node, or delete objects")
-	}
-	var widest erasure.Profile
-	for i := range c.v.PGs {
-		if p := c.v.PGs[i].Profile; p.N() > widest.N() {
-			widest = p
-		}
 	}
 	survey, nodes, usable := c.Survey(), map[ident.Node]bool{}, 0
 	var unused []ident.Drive
@@ -98,7 +111,15 @@ func (c *Cluster) explainBlocked(drives []ident.Drive, blocked []placement.Block
 	if len(unused) > 0 {
 		fix += fmt.Sprintf(", or start or activate what takes no data now: %s", NameDrives(c.v, unused))
 	}
-	return refusef("%s. %s", cause, fix)
+	switch {
+	case c.v.Retirement(widest) != nil:
+		fix += "\nOr wait until that profile is retired: " + RetireCommand(widest)
+	case widest != c.v.Profile:
+		fix += fmt.Sprintf("\nOr re-encode the data of profile %s to %s: %s", widest, c.v.Profile, RetireCommand(widest))
+	case usable > 1: // a profile with parity needs two drives
+		fix += fmt.Sprintf("\nOr choose fewer shards with objstore admin profile set, and then retire profile %s", widest)
+	}
+	return refusef("%s. %s%s", cause, fix, c.replaceAdvice(drives))
 }
 
 // CheckRemoveNode refuses to remove a node that the cluster still needs. The notes say what abandon gives up.
@@ -142,8 +163,14 @@ func (c *Cluster) checkRemove(drives []ident.Drive, name, drainCommand string, a
 	}
 	switch {
 	case slots > 0:
+		if _, err := c.CheckRoom(drives); err != nil { // neither a drain nor waiting would help
+			fix = "They cannot move: " + oerr.Message(err)
+		}
 		return nil, refusef("cannot remove %s: it holds %s. %s", name, count(slots, "placement group slot"), fix)
 	case alive:
+		if at := slices.IndexFunc(drives, func(id ident.Drive) bool { return !c.states[id].Readable && !c.v.Drives[id].Failed() }); at >= 0 && abandon {
+			fix = fmt.Sprint("Only the shards of a failed drive can be abandoned. If it will never return, first run: objstore admin drive fence ", uint32(drives[at]))
+		}
 		return nil, refusef("cannot remove %s: it still has the shards of %s. %s", name, count(outgoing, "unfinished move"), fix)
 	case replicas > 0:
 		if NeedsDrain(c.v, drives) {

@@ -1,6 +1,9 @@
 package condition
 
 import (
+	"cmp"
+	"iter"
+	"maps"
 	"slices"
 
 	"objstore/cluster"
@@ -43,6 +46,51 @@ func Weaker(v *cluster.View, p, q erasure.Profile) bool {
 	return p.M < q.M || mayLose(p) < mayLose(q)
 }
 
+// WeakProfiles returns the older profiles that are weaker than the default, the weakest first.
+func WeakProfiles(v *cluster.View) []erasure.Profile {
+	older := slices.SortedFunc(maps.Keys(OlderProfiles(v)), func(p, q erasure.Profile) int {
+		return cmp.Or(cmp.Compare(p.M, q.M), cmp.Compare(q.K, p.K))
+	})
+	return slices.DeleteFunc(older, func(p erasure.Profile) bool { return !Weaker(v, p, v.Profile) })
+}
+
+// widestProfile returns the profile with the most shards. The default wins a tie.
+func widestProfile(v *cluster.View) erasure.Profile {
+	widest := v.Profile
+	for p := range v.LivePGs() {
+		if p.Profile.N() > widest.N() {
+			widest = p.Profile
+		}
+	}
+	return widest
+}
+
+// Dispensable returns those of the empty profiles that the cluster retires by itself when moves lack
+// failure domains: the ones that need more domains, or more metadata replicas, than the default.
+func Dispensable(v *cluster.View, empty []erasure.Profile) []erasure.Profile {
+	return slices.DeleteFunc(slices.Clone(empty), func(p erasure.Profile) bool {
+		return p.N() <= v.Profile.N() && p.M <= v.Profile.M || CheckRetire(v, p) != nil
+	})
+}
+
+// WithEmpty returns the cluster with another Input.Empty.
+func (c *Cluster) WithEmpty(profiles []erasure.Profile) *Cluster {
+	with := *c
+	with.in.Empty = profiles
+	return &with
+}
+
+// usedPGs returns the placement groups that may hold data. The loss of the others harms no object.
+func (c *Cluster) usedPGs() iter.Seq[*cluster.PG] {
+	return func(yield func(*cluster.PG) bool) {
+		for p := range c.v.LivePGs() {
+			if !slices.Contains(c.in.Empty, p.Profile) && !yield(p) {
+				return
+			}
+		}
+	}
+}
+
 // dataNodes counts the nodes that are meant to hold shards, whether or not they work now.
 func dataNodes(v *cluster.View) int {
 	nodes := map[ident.Node]bool{}
@@ -73,4 +121,12 @@ func CheckRetire(v *cluster.View, p erasure.Profile) error {
 // RetireCommand returns the command that retires a profile and follows the work.
 func RetireCommand(p erasure.Profile) string {
 	return "objstore admin profile retire " + p.String() + " --wait"
+}
+
+// retireCommand is RetireCommand, or "" if that would be refused.
+func (c *Cluster) retireCommand(p erasure.Profile) string {
+	if !c.movable() || CheckRetire(c.v, p) != nil {
+		return ""
+	}
+	return RetireCommand(p)
 }

@@ -1,6 +1,7 @@
 package condition
 
 import (
+	"fmt"
 	"maps"
 	"slices"
 	"time"
@@ -37,9 +38,10 @@ func (a *advisor) planRebuilds() {
 	if !leaving && len(a.info.Moves.ByReason) == 0 { // planning reads the whole table
 		return
 	}
-	now := Assess(a.v, survey, a.in.RebuildAfter, a.in.Now)
+	v := AfterRetiring(a.v, Dispensable(a.v, a.in.Empty)...)
+	now := Assess(v, survey, a.in.RebuildAfter, a.in.Now)
 	// A rebuild that is still waiting is planned as if it were due, so that none is promised that has nowhere to go.
-	future := *a.v
+	future := *v
 	future.Drives = maps.Clone(a.v.Drives)
 	a.holds, a.due = now.Holds, map[ident.Drive]time.Time{}
 	for _, w := range now.Waiting {
@@ -67,6 +69,9 @@ func (c *Cluster) holdSteps(h Hold) (steps []step) {
 	}
 	if h.Fix != "" {
 		steps = []step{{Text: sentence(h.Fix)}}
+	}
+	if p := widestProfile(c.v); h.Kind == HoldDomains && p != c.v.Profile && c.v.Retirement(p) == nil {
+		steps = append(steps, offer(fmt.Sprintf("Or re-encode the data of profile %s, which has more shards than %s", p, c.v.Profile), c.retireCommand(p))...)
 	}
 	if h.Rebuild && h.Kind != HoldSpace {
 		steps = append(steps, offer("If what is down is permanently lost, rebuild it on the other drives", c.DrainCommand(h.Drives))...)

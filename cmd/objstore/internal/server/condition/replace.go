@@ -60,11 +60,10 @@ func (c *Cluster) lose(what string, drives []ident.Drive) (*Loss, error) {
 	if err := l.checkQuorums(c); err != nil {
 		return nil, err
 	}
-	for i := range c.v.PGs {
-		p := &c.v.PGs[i]
+	for p := range c.usedPGs() {
 		away := l.after.lacking(p, trusted)
 		if l.away = max(l.away, away); away > int(p.Profile.M) && concerns(p, drives) {
-			return nil, oerr.Errorf(opReplace, oerr.Unavailable, "%s cannot be replaced: placement group %d has only %s available on other drives, and a rebuild needs %d",
+			return nil, neededf("%s cannot be replaced: placement group %d has only %s available on other drives, and a rebuild needs %d",
 				what, p.ID, count(len(p.Drives)-away, "shard"), p.Profile.K)
 		}
 	}
@@ -79,7 +78,7 @@ func (l *Loss) checkQuorums(before *Cluster) error {
 			return oerr.Errorf(opReplace, oerr.Unavailable, "%s cannot be replaced yet: metadata group %d has 2 voters, and 1 would be left; "+
 				"first restart the surviving node with --forsake and without the lost drive (objstore server --help)", l.what, g)
 		default:
-			hint := ""
+			hint := "; first bring back the other voters, or wait until they are recreated"
 			if !before.Quorum(g).Reads() {
 				hint = "; " + RecoverHint
 			}
@@ -117,7 +116,7 @@ func (l *Loss) CheckRepairs(rows []metadata.RepairRow) (done bool, err error) {
 			return true, nil
 		}
 		if l.endangers(&row.Blob) {
-			return true, oerr.Errorf(opReplace, oerr.Unavailable, "%s cannot be replaced yet: objects under repair still need it (for example, blob %s in placement group %d); "+
+			return true, neededf("%s cannot be replaced yet: objects under repair still need it (for example, blob %s in placement group %d); "+
 				"wait for the pending repair count in objstore admin info to fall", l.what, row.Blob.ID, row.Blob.PG)
 		}
 	}
@@ -202,8 +201,8 @@ func (c *Cluster) survivor(drives []ident.Drive) (node ident.Node) {
 			}
 		}
 	}
-	for i := range c.v.PGs {
-		if p := &c.v.PGs[i]; after.lacking(p, inService) > int(p.Profile.M) {
+	for p := range c.usedPGs() {
+		if after.lacking(p, inService) > int(p.Profile.M) {
 			return 0
 		}
 	}

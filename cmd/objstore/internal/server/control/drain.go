@@ -17,19 +17,32 @@ const (
 )
 
 // drain proposes the epoch that it has checked, so that two drains that are only safe alone cannot both start.
-func (s *Service) drain(ctx context.Context, v *cluster.View, named admin.Selection) (admin.LayoutChange, error) {
-	sel, err := resolve(v, named)
+func (s *Service) drain(ctx context.Context, v *cluster.View, req admin.LayoutRequest) (admin.LayoutChange, error) {
+	sel, err := resolve(v, req.Selection)
 	if err != nil {
 		return admin.LayoutChange{}, err
 	}
 	change := admin.LayoutChange{Summary: fmt.Sprintf("The drain of %s has already started.", sel.name), Drives: sel.numbers(), NextAction: actionWatch}
 	if len(sel.where(v, func(d *cluster.Drive) bool { return d.Mode != cluster.ModeDrain })) > 0 {
-		crowded, err := s.observe(ctx, v).CheckDrain(sel.drives)
+		c := condition.New(s.gatherData(ctx, v))
+		check := c.CheckDrain
+		if req.AllowUnreadable {
+			check = c.CheckRoom
+			change.Notes = append(change.Notes, "Objects that cannot be read keep the drain from finishing. To give them up, run the remove command with --abandon-shards.")
+		}
+		crowded, err := check(sel.drives)
 		if err != nil {
 			return admin.LayoutChange{}, refusef("cannot drain %s: %w", sel.name, err)
 		}
 		if crowded {
 			change.Notes = append(change.Notes, condition.RackWarning)
+		}
+		empty := c.InTheWay(sel.drives)
+		if err := s.retireEmpty(ctx, v, empty); err != nil { // it raises the epoch, so the drain is checked again
+			return admin.LayoutChange{}, err
+		}
+		for _, p := range empty {
+			change.Notes = append(change.Notes, fmt.Sprintf("Profile %s holds no data, and is being retired.", p))
 		}
 		if err := s.exec(ctx, &cluster.Command{Op: cluster.OpDriveMode, Mode: cluster.ModeDrain, DriveIDs: sel.drives, Epoch: v.Epoch}); err != nil {
 			return admin.LayoutChange{}, err

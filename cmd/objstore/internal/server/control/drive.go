@@ -104,7 +104,7 @@ func (s *Service) ownDrive(ctx context.Context, d *cluster.Drive, req admin.Driv
 		err = s.deps.Tasks.Lift(ctx, d)
 	case admin.DriveReplace:
 		added, err = s.deps.Tasks.Replace(ctx, d, req.Path, func() error {
-			return s.CanReplaceDrive(ctx, s.deps.Source.View(), d.ID)
+			return s.CanReplaceDrive(ctx, s.deps.Source.View(), d.ID, req.AbandonShards)
 		})
 	default:
 		err = oerr.Errorf("admin.drive", oerr.NotImplemented, "this node does not support the drive task %q", req.Op)

@@ -38,11 +38,12 @@ func (s *Service) Info(ctx context.Context) (admin.Info, error) {
 
 // assess reads the queues after the reports. A drive whose inventory has ended then has all its rows counted.
 func (s *Service) assess(ctx context.Context, v *cluster.View) admin.Info {
-	in := s.gather(ctx, v)
+	in := s.gatherData(ctx, v)
 	observed := condition.New(in)
 	var counted sync.WaitGroup
 	counted.Go(func() { in.Unreadable = s.countUnreadable(ctx, v, observed) })
 	counted.Go(func() { in.Policies = s.policies.Review(v, time.Now().Add(reviewTime)) })
+	counted.Go(func() { in.Usage = s.countUsage(ctx, v) })
 	in.Queues = askGroups(ctx, v, s.readQueue)
 	counted.Wait()
 	return condition.New(in).Info()

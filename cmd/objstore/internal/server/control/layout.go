@@ -47,7 +47,7 @@ func (s *Service) ChangeLayout(ctx context.Context, req admin.LayoutRequest) (ad
 func (s *Service) change(ctx context.Context, v *cluster.View, req admin.LayoutRequest) (admin.LayoutChange, error) {
 	switch req.Op {
 	case admin.LayoutDrain:
-		return s.drain(ctx, v, req.Selection)
+		return s.drain(ctx, v, req)
 	case admin.LayoutActivate:
 		return s.activate(ctx, v, req.Selection)
 	case admin.LayoutRemove:

@@ -3,6 +3,7 @@ package control
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
@@ -14,6 +15,7 @@ import (
 	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
+	"objstore/metadata"
 	"objstore/repair"
 )
 
@@ -31,6 +33,7 @@ type testCluster struct {
 	used     uint64 // bytes on each drive
 	progress repair.MoveProgress
 	syncErr  error
+	blobs    blobIndex
 	// beforeExec runs before each command of the service. An error keeps the command from being applied.
 	beforeExec func(*cluster.Command) error
 }
@@ -42,7 +45,7 @@ func newCluster(t *testing.T, nodes, drives int) *testCluster {
 
 func newClusterAt(t *testing.T, level uint32, profile erasure.Profile, nodes, drives int) *testCluster {
 	c := &testCluster{t: t, state: cluster.NewState(), down: map[ident.Drive]bool{}, used: 1 << 30}
-	c.Service = newService(Deps{Source: c, RebuildAfter: rebuildAfter,
+	c.Service = newService(Deps{Source: c, Router: &c.blobs, RebuildAfter: rebuildAfter,
 		Progress: func(context.Context) (repair.MoveProgress, error) { return c.progress, nil }}, c.drive)
 	c.apply(cluster.Command{Op: cluster.OpInit, ClusterID: ident.ID{1}, Format: cluster.FormatVersion, Expect: nodes, AccessKey: "root-access", Secret: "root-secret-value",
 		CACert: []byte("cert"), CAKey: []byte("key"), GossipKey: make([]byte, 32)})
@@ -112,7 +115,7 @@ func (c *testCluster) markOut(id ident.Drive) {
 func (c *testCluster) startMoves() {
 	c.t.Helper()
 	now := time.Now()
-	controller := NewRebalancer(newService(Deps{Source: c}, c.drive), func() time.Time { return now })
+	controller := NewRebalancer(newService(Deps{Source: c, Router: &c.blobs}, c.drive), func() time.Time { return now })
 	for range 2 {
 		if err := controller.Pass(c.t.Context()); err != nil {
 			c.t.Fatal(err)
@@ -208,4 +211,25 @@ func (c *testCluster) reports(state admin.RebalanceState, want ...string) admin.
 	}
 	c.contains(text.String(), want)
 	return r
+}
+
+// blobIndex plays the metadata groups. Unless it is empty, group 2 has a blob in placement group 0,
+// which has the cluster's first profile. The blob comes after a page without any.
+type blobIndex struct {
+	Router
+	empty bool
+	mute  ident.Group // it does not list its blobs
+}
+
+func (b *blobIndex) GroupQuery(_ context.Context, g ident.Group, q *metadata.Query) (*metadata.Answer, error) {
+	switch {
+	case q.Op != metadata.QueryPGBlobs && q.Op != metadata.QueryBlobs:
+	case g == b.mute:
+		return nil, errors.New("no leader")
+	case q.After == "":
+		return &metadata.Answer{Truncated: true, Next: "more"}, nil
+	case g == 2 && !b.empty:
+		return &metadata.Answer{Blobs: make([]metadata.BlobRef, 1)}, nil
+	}
+	return &metadata.Answer{}, nil
 }

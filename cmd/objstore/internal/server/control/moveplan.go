@@ -20,7 +20,7 @@ func (s *Service) RebalancePlan(ctx context.Context, drain admin.Selection) (adm
 	if err != nil {
 		return plan, err
 	}
-	observed := s.observe(ctx, v)
+	observed := condition.New(s.gatherData(ctx, v))
 	survey := observed.Survey()
 	if len(drain.Nodes)+len(drain.Drives) > 0 {
 		sel, err := resolve(v, drain)
@@ -31,7 +31,7 @@ func (s *Service) RebalancePlan(ctx context.Context, drain admin.Selection) (adm
 		if err != nil {
 			plan.Refusal = oerr.Message(err)
 		} else {
-			v = withDrain(v, sel.drives)
+			v = withDrain(condition.AfterRetiring(v, observed.InTheWay(sel.drives)...), sel.drives)
 		}
 		if err == nil && crowded {
 			plan.Notes = append(plan.Notes, condition.RackWarning)

@@ -57,6 +57,9 @@ func (s *Service) Rebalance(ctx context.Context) (admin.Rebalance, error) {
 	}
 	a, perSlot := s.assessMoves(v, c.Survey()), slotBytes(v, c.Survey())
 	r := admin.Rebalance{Paused: v.Paused(), Cancelled: cancelled(v), Profiles: profileUse(v, perSlot, progress)}
+	if emptied := emptiedProfiles(v, progress); len(emptied) > 0 { // their holds end by themselves
+		a.Holds = s.assessMoves(condition.AfterRetiring(v, emptied...), c.Survey()).Holds
+	}
 	for _, h := range a.Holds {
 		r.Holds = append(r.Holds, c.HoldMessage(h))
 	}

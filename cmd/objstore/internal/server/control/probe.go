@@ -222,7 +222,12 @@ func (s *Service) probeCluster(ctx context.Context, writes bool) error {
 	if !v.Formed {
 		return forming(v)
 	}
-	if outage := s.recent(ctx, v).Outage(); outage != nil && (writes || outage.Kind != admin.KindWrites) {
+	c := s.recent(ctx, v)
+	outage := c.Outage()
+	if outage != nil && outage.Kind == admin.KindReads {
+		outage = c.WithEmpty(s.emptyProfiles(ctx, v)).Outage()
+	}
+	if outage != nil && (writes || outage.Kind != admin.KindWrites) {
 		return &s3.Unwell{Reason: outage.Text}
 	}
 	return because("a metadata group did not answer", s.probeGroups(ctx, v, len(v.Groups)-1))

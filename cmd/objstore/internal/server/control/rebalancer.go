@@ -116,6 +116,11 @@ func (r *Rebalancer) Pass(ctx context.Context) error {
 	if len(a.Plan.Moves) > 0 {
 		return r.start(ctx, v, a.Plan.Moves)
 	}
+	if slices.ContainsFunc(a.Holds, func(h condition.Hold) bool { return h.Kind == condition.HoldDomains }) && v.Format >= format.Reencoding {
+		if err := r.node.retireEmpty(ctx, v, condition.Dispensable(v, r.node.emptyProfiles(ctx, v))); err != nil {
+			return err
+		}
+	}
 	if !a.Input.Balance || !r.settled(v, now) || v.Recovering() {
 		return nil
 	}

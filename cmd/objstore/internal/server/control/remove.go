@@ -6,6 +6,7 @@ import (
 
 	"objstore/admin"
 	"objstore/cluster"
+	"objstore/cmd/objstore/internal/server/condition"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 )
@@ -28,7 +29,7 @@ func (s *Service) removeNode(ctx context.Context, v *cluster.View, name string, 
 	if n.Removed {
 		return admin.LayoutChange{Summary: fmt.Sprintf("Node %s is already removed.", n.Name)}, nil
 	}
-	sel, c := selection{drives: drivesOf(v, n.ID)}, s.observe(ctx, v)
+	sel, c := selection{drives: drivesOf(v, n.ID)}, condition.New(s.gatherData(ctx, v))
 	notes, err := c.CheckRemoveNode(n.ID, abandon)
 	if err != nil {
 		return admin.LayoutChange{}, err
@@ -56,7 +57,7 @@ func (s *Service) removeDrive(ctx context.Context, v *cluster.View, id uint32, a
 	}
 	node := v.Nodes[d.Node].Name
 	sel := selection{drives: []ident.Drive{d.ID}, name: nameDrives(v, []ident.Drive{d.ID})}
-	notes, err := s.observe(ctx, v).CheckRemoveDrive(d.ID, abandon)
+	notes, err := condition.New(s.gatherData(ctx, v)).CheckRemoveDrive(d.ID, abandon)
 	if err != nil {
 		return admin.LayoutChange{}, err
 	}

@@ -26,6 +26,15 @@ const (
 
 // Token implements admin.Node.
 func (s *Service) Token(ctx context.Context, ttl time.Duration, replaces string) (admin.Token, error) {
+	return s.token(ctx, ttl, replaces, false)
+}
+
+// AbandonNode implements admin.NodeAbandoner.
+func (s *Service) AbandonNode(ctx context.Context, ttl time.Duration, name string) (admin.Token, error) {
+	return s.token(ctx, ttl, name, true)
+}
+
+func (s *Service) token(ctx context.Context, ttl time.Duration, replaces string, abandon bool) (admin.Token, error) {
 	var old ident.Node
 	if replaces != "" {
 		v, err := s.deps.Source.Sync(ctx)
@@ -41,7 +50,7 @@ func (s *Service) Token(ctx context.Context, ttl time.Duration, replaces string)
 		if old == 0 {
 			return admin.Token{}, oerr.Errorf("admin.token", oerr.InvalidArgument, "replace: no node is called %q (admin info lists them)", replaces)
 		}
-		if err := s.awaitReplaceable(ctx, v, old); err != nil {
+		if err := s.awaitReplaceable(ctx, v, old, abandon); err != nil {
 			return admin.Token{}, err
 		}
 	}
@@ -49,7 +58,11 @@ func (s *Service) Token(ctx context.Context, ttl time.Duration, replaces string)
 		ttl = s.deps.TokenTTL
 	}
 	now := time.Now()
-	t, err := cluster.NewJoinToken(ctx, s.deps.Source, now, ttl, old)
+	create := cluster.NewJoinToken
+	if abandon {
+		create = cluster.NewAbandoningToken
+	}
+	t, err := create(ctx, s.deps.Source, now, ttl, old)
 	if err != nil {
 		return admin.Token{}, err
 	}
@@ -57,9 +70,9 @@ func (s *Service) Token(ctx context.Context, ttl time.Duration, replaces string)
 }
 
 // awaitReplaceable is CanReplace with time for the other nodes' probes to notice a node that has just stopped.
-func (s *Service) awaitReplaceable(ctx context.Context, v *cluster.View, id ident.Node) error {
+func (s *Service) awaitReplaceable(ctx context.Context, v *cluster.View, id ident.Node, abandon bool) error {
 	for deadline := time.Now().Add(probeLag); ; {
-		err := s.CanReplace(ctx, v, id)
+		err := s.CanReplace(ctx, v, id, abandon)
 		if !errors.Is(err, condition.ErrStillReached) || time.Now().After(deadline) {
 			return err
 		}
@@ -70,26 +83,41 @@ func (s *Service) awaitReplaceable(ctx context.Context, v *cluster.View, id iden
 }
 
 // CanReplace refuses to give up a node that still answers, or whose drives the other nodes cannot rebuild.
-func (s *Service) CanReplace(ctx context.Context, v *cluster.View, id ident.Node) error {
-	in := s.gather(ctx, v)
+// abandon accepts the latter.
+func (s *Service) CanReplace(ctx context.Context, v *cluster.View, id ident.Node, abandon bool) error {
+	in := s.gatherData(ctx, v)
 	if _, silent := in.Silent[id]; silent && s.answers(ctx, id) { // a hanging drive can delay its report
 		in.Reports = maps.Clone(in.Reports)
 		in.Reports[id] = condition.Report{}
 	}
-	loss, err := condition.New(in).ReplaceNode(id)
-	if err != nil {
-		return err
+	c := condition.New(in)
+	if abandon {
+		return c.AbandonNode(id)
 	}
-	return s.checkQueues(ctx, v, loss)
+	loss, err := c.ReplaceNode(id)
+	if err == nil {
+		err = s.checkQueues(ctx, v, loss)
+	}
+	if errors.As(err, new(condition.NeededError)) {
+		return c.ExplainNeededNode(err, id, s.countUnreadable(ctx, v, c))
+	}
+	return err
 }
 
-// CanReplaceDrive refuses to give up a drive that the others cannot rebuild.
-func (s *Service) CanReplaceDrive(ctx context.Context, v *cluster.View, id ident.Drive) error {
-	loss, err := s.observe(ctx, v).ReplaceDrive(id)
-	if err != nil {
-		return err
+// CanReplaceDrive refuses to give up a drive that the others cannot rebuild, unless abandon accepts that.
+func (s *Service) CanReplaceDrive(ctx context.Context, v *cluster.View, id ident.Drive, abandon bool) error {
+	c := condition.New(s.gatherData(ctx, v))
+	loss, err := c.ReplaceDrive(id)
+	if err == nil {
+		err = s.checkQueues(ctx, v, loss)
 	}
-	return s.checkQueues(ctx, v, loss)
+	switch {
+	case !errors.As(err, new(condition.NeededError)):
+		return err
+	case abandon && !c.Drive(id).Readable: // admin lost does not list what only a readable drive has
+		return nil
+	}
+	return c.ExplainNeededDrive(err, id, s.countUnreadable(ctx, v, c))
 }
 
 // checkQueues passes the repair queue of every metadata group to the check, as far as that needs it.

@@ -149,6 +149,16 @@ func reencoding(v *cluster.View, progress repair.MoveProgress) *admin.Reencoding
 	return r
 }
 
+// emptiedProfiles returns the retiring profiles that have nothing left to re-encode.
+func emptiedProfiles(v *cluster.View, progress repair.MoveProgress) (emptied []erasure.Profile) {
+	for _, r := range v.Retirements {
+		if progress.Counted && bytesOf(progress, r.Profile) == 0 {
+			emptied = append(emptied, r.Profile)
+		}
+	}
+	return emptied
+}
+
 // judgeRetirements is work.judge while only retirements are left.
 func judgeRetirements(v *cluster.View, r *admin.Reencoding) (state admin.RebalanceState, summary, next string) {
 	what := "the retirement of profile " + v.Retirements[0].Profile.String()

@@ -17,12 +17,12 @@ const probeTimeout = 3 * time.Second
 type Admitter struct {
 	member     *Member
 	source     cluster.Source
-	canReplace func(context.Context, *cluster.View, ident.Node) error
+	canReplace func(context.Context, *cluster.View, ident.Node, bool) error
 	unknown    allowance // for tokens that the local view does not have
 }
 
 // NewAdmitter returns an admitter. It asks canReplace before a new node takes the place of an old one.
-func NewAdmitter(m *Member, source cluster.Source, canReplace func(context.Context, *cluster.View, ident.Node) error) *Admitter {
+func NewAdmitter(m *Member, source cluster.Source, canReplace func(context.Context, *cluster.View, ident.Node, bool) error) *Admitter {
 	return &Admitter{member: m, source: source, canReplace: canReplace}
 }
 
@@ -45,8 +45,10 @@ func (a *Admitter) handleJoin(ctx context.Context, _ wire.Peer, raw []byte) ([]b
 			strangerBurst, m.id.Node.ID, strangerEvery)
 	}
 	reply, err := cluster.Admitter{Source: a.source, Credentials: m.id.Credentials,
-		CanReplace: func(v *cluster.View, id ident.Node) error { return a.canReplace(ctx, v, id) },
-		Running:    func(n *cluster.Node) bool { return a.running(ctx, n.ID) }}.Admit(ctx, now, req)
+		CanReplace: func(v *cluster.View, id ident.Node) error {
+			return a.canReplace(ctx, v, id, v.TokenAbandons(pki.HashSecret(req.Secret)))
+		},
+		Running: func(n *cluster.Node) bool { return a.running(ctx, n.ID) }}.Admit(ctx, now, req)
 	if err != nil {
 		m.log.Warn("join request refused", "request", req.String(), "error", err)
 		return nil, err
