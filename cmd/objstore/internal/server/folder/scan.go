@@ -31,6 +31,7 @@ type Entry struct {
 	Err   error               // why the folder cannot be used
 	Added bool                // it became a drive while the node ran, and the command line does not name it
 
+	foreign       bool // it holds another node's drive
 	planned, used bool // it has PlanFile; a node has run on it
 }
 
@@ -46,6 +47,9 @@ type Options struct {
 	Dirs              []string // absolute
 	Existing          bool     // the node has been started before
 	AllowSharedDevice bool
+	// SkipForeign makes another node's drive an Entry with Err set, instead of an error. Name is the value of --name, if any.
+	SkipForeign bool
+	Name        string
 }
 
 // Set is a node's data folders at start. Either all are empty and locked (Fresh), or at least one has an identity.
@@ -195,6 +199,9 @@ func (s *Set) lockEmpty(o Options) error {
 }
 
 func (s *Set) checkMembers(o Options) error {
+	if o.SkipForeign {
+		s.rejectForeign(o.Name)
+	}
 	s.addReplacements()
 	s.markReplaced()
 	s.readRecovery()
@@ -212,7 +219,7 @@ func (s *Set) checkMembers(o Options) error {
 		switch {
 		case oerr.Is(e.Err, oerr.Busy), oerr.Is(e.Err, oerr.NotImplemented), oerr.Exhausted(e.Err):
 			return e.Err
-		case o.Existing || e.Added:
+		case o.Existing || e.Added || e.foreign:
 		case errors.Is(e.Err, ErrUnformatted) && Has(e.Dir, AddedFile): // the node finishes the interrupted addition
 		case errors.Is(e.Err, ErrUnformatted):
 			return fmt.Errorf("%w: %s belongs to a node, so mount the missing drive, or pass --existing to start without it; "+

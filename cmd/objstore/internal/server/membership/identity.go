@@ -65,6 +65,7 @@ func (id *Identity) InitialView() *cluster.View {
 // The caller closes the set.
 func Establish(ctx context.Context, o Options) (*Identity, *folder.Set, error) {
 	var first *firststart.Result
+	o.Folders.SkipForeign, o.Folders.Name = true, o.Node.Name
 	set, err := folder.Scan(o.Folders)
 	switch {
 	case errors.Is(err, folder.ErrInterrupted):
