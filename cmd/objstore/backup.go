@@ -280,7 +280,11 @@ func describeBackup(verb, path string, s *backup.Summary) *backupResult {
 
 // WriteTable prints the result for people.
 func (r *backupResult) WriteTable(w io.Writer) error {
-	content, signer := "not decrypted; that needs the secret key", "not compared with a data folder"
+	content, signer := "complete, signed and encrypted", ""
+	if r.verb == "Verified" { // the checks that this command could add
+		content += "; add --key-file to check its rows too"
+		signer = "; add --dir to check that it is your cluster's"
+	}
 	if r.Decrypted {
 		var rows uint64
 		for _, g := range r.Groups {
@@ -289,9 +293,9 @@ func (r *backupResult) WriteTable(w io.Writer) error {
 		content = fmt.Sprintf("%d rows in %d groups", rows, len(r.Groups))
 	}
 	if r.ClusterChecked {
-		signer = "matches the data folder"
+		signer = ", matches the data folder"
 	}
-	_, err := fmt.Fprintf(w, "%s %s (%s).\nTaken    %s\nCluster  %s, format level %d\nCA       %s, %s\nKey      %.16s\nContent  %s\n",
+	_, err := fmt.Fprintf(w, "%s %s (%s).\nTaken    %s\nCluster  %s, format level %d\nCA       %s%s\nKey      %.16s\nContent  %s\n",
 		r.verb, r.File, humanize.IBytes(uint64(r.Bytes)), r.Time.UTC().Format(time.RFC3339), r.ClusterID, r.Format, r.CAFingerprint, signer, r.KeyID, content)
 	if err == nil && len(r.MasterKeys) > 0 {
 		_, err = fmt.Fprintf(w, "Encrypted objects also need these master keys, which are not in the backup: %s\n",
