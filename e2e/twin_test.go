@@ -195,3 +195,32 @@ func TestStoppedNodesMoveToOtherMachines(t *testing.T) {
 	l.awaitServing(c.running()...)
 	l.verify(c.running()...)
 }
+
+// Each node looks for the other's earlier process at what is now its own address.
+func TestNodesThatExchangeTheirDrivesAreNoTwins(t *testing.T) {
+	t.Parallel()
+	if !testcluster.Isolate(t) {
+		return
+	}
+	c := startLAN(t, lanOptions{nodes: 4})
+	l, a, b := c.newLedger(2), c.all[2], c.all[3]
+	l.awaitServing(c.all...)
+	for range testcluster.SoakSize(3, 20) {
+		c.shutdown(a)
+		c.shutdown(b)
+		a.Name, a.Data, b.Name, b.Data = b.Name, b.Data, a.Name, a.Data
+		for _, m := range []*machine{a, b} {
+			m.server.Name, m.server.Dirs = m.Name, m.Data
+			c.boot(m)
+		}
+		l.awaitServing(c.all...)
+		c.awaitHealthy()
+		for _, m := range c.all {
+			info := c.awaitStatus(m, "the warnings", func(*admin.Info) bool { return true })
+			if text := fmt.Sprint(info.Warnings, info.Health); strings.Contains(text, "second process") {
+				t.Fatalf("%s says %s", m.Name, text)
+			}
+		}
+	}
+	l.verify(c.all...)
+}

@@ -34,7 +34,12 @@ func (g *Guard) Twins() []Twin {
 	return slices.SortedFunc(maps.Values(g.mu.twins), func(a, b Twin) int { return cmp.Compare(a.Node, b.Node) })
 }
 
+// noteTwin records a refusal, unless both starts are the same process. A process renews its start when it makes a claim,
+// so its earlier requests can arrive outdated: at a peer, or at itself if it has taken over a peer's address.
 func (g *Guard) noteTwin(node ident.Node, refused, running claim.Start) {
+	if refused.ID == running.ID {
+		return
+	}
 	g.mu.Lock()
 	last := g.mu.twins[node]
 	g.mu.twins[node] = Twin{Node: node, Refused: refused.Address, Running: running.Address, At: time.Now()}
