@@ -190,6 +190,8 @@ func (m *model) do(c *Command) Result {
 		s.uploads[u.ID] = &modelUpload{u: u, parts: map[uint16]*Part{}}
 		s.trim(c.Now)
 		return Result{ModTime: c.Now}
+	case OpReplaceBlob:
+		return s.replaceBlob(c)
 	case OpPutPart:
 		return s.putPart(c)
 	case OpCompleteUpload:

@@ -201,7 +201,9 @@ func (w *world) someUpload(b ident.ID) (key string, id ident.ID, parts []Part) {
 }
 
 func (w *world) op(b ident.ID) Command {
-	switch n := w.r.IntN(100); {
+	switch n := w.r.IntN(108); {
+	case n >= 100:
+		return w.replaceOp(b)
 	case n < 30:
 		return w.putOp(b)
 	case n < 40:
@@ -410,6 +412,8 @@ func TestApplyDoesWhatTheModelDoes(t *testing.T) {
 		fmt.Sprintf("9/%d", code(oerr.InvalidPartOrder)), fmt.Sprintf("9/%d", code(oerr.EntityTooSmall)),
 		fmt.Sprintf("9/%d", code(oerr.PreconditionFailed)), "10/0", "11/0",
 		fmt.Sprintf("11/%d", code(oerr.StaleEpoch)), "12/0", "13/0", "14/0", "15/0",
+		"26/0", fmt.Sprintf("26/%d", code(oerr.NoSuchKey)), fmt.Sprintf("26/%d", code(oerr.StaleEpoch)),
+		fmt.Sprintf("26/%d", code(oerr.InvalidArgument)),
 	} {
 		if seen[want] == 0 {
 			t.Errorf("no command had op/code %s", want)
