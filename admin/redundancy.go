@@ -24,6 +24,8 @@ type Redundancy struct {
 	DegradedPGs       int `json:"degraded_pgs"`   // placement groups with at least one such drive, or an unfinished rebuild
 	UnreadablePGs     int `json:"unreadable_pgs"` // of those, the ones with more such drives than parity shards
 	UnwritablePGs     int `json:"unwritable_pgs"` // placement groups of the default profile without a write quorum
+	// UnderprotectedBytes is the data, as last counted, whose profile survives fewer failures than the default.
+	UnderprotectedBytes uint64 `json:"underprotected_bytes,omitempty"`
 }
 
 // LacksShards reports whether some of the drive's shards may be unavailable without being queued for repair.
@@ -81,6 +83,7 @@ func (e emitter) health(h *HealthStats) {
 	e.gauge("cluster_drives_nearly_full", "Drives with less than 15 % of their capacity free. This threshold only causes a warning.", float64(h.NearlyFullDrives))
 	e.gauge("cluster_pgs_degraded", "Placement groups with an unavailable drive or an unfinished rebuild.", float64(h.DegradedPGs))
 	e.gauge("cluster_pgs_unreadable", "Placement groups with more unavailable drives than parity shards.", float64(h.UnreadablePGs))
+	e.gauge("cluster_underprotected_bytes", "Object data whose erasure profile survives fewer failures than the default profile.", float64(h.UnderprotectedBytes))
 	e.gauge("cluster_drives_out", "Drives that the cluster has stopped waiting for, until they work again or are removed.", float64(h.OutDrives))
 	e.gauge("cluster_moves_paused", "1 while drains and balancing are paused.", flag(h.Moves.Paused))
 	for _, reason := range moveReasons() {

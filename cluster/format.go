@@ -30,6 +30,9 @@ var opLevels = map[Op]uint32{
 
 // level returns the lowest cluster format level at which every member understands the command.
 func (c *Command) level() uint32 {
+	if c.AbandonShards {
+		return format.Reencoding
+	}
 	if c.Drive != nil && c.Drive.FailedMount != "" {
 		return format.FailedMounts
 	}

@@ -46,6 +46,12 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $value }} placement groups have too few drives to be read: run objstore admin info"
+      - alert: ObjstoreDataUnderprotected
+        expr: max by (job) (max_over_time(objstore_cluster_underprotected_bytes[10m])) > 0
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value | humanize1024 }}B of older data survives fewer failures than new objects: objstore admin info gives the command that re-encodes it"
       - alert: ObjstoreRebuildHeld
         expr: max by (job, reason) (objstore_cluster_rebuild_held{reason!="maintenance"}) == 1
         for: 15m

@@ -74,13 +74,14 @@ func (a *advisor) faults() []finding {
 
 func (a *advisor) health() admin.Health {
 	faults, unneeded, notices := a.faults(), a.unneeded(), a.notices()
+	profiles := a.profileNotices()
 	h := admin.Health{Status: admin.HealthHealthy}
 	worse := []admin.HealthStatus{admin.HealthHealthy, admin.HealthUnknown, admin.HealthDegraded, admin.HealthCritical, admin.HealthForming}
 	var clauses []string
 	if len(faults) == 0 {
 		clauses = a.wellClauses(len(unneeded) > 0)
 	}
-	for _, f := range slices.Concat(faults, unneeded) {
+	for _, f := range slices.Concat(faults, profiles, unneeded) {
 		if slices.Index(worse, f.Status) > slices.Index(worse, h.Status) {
 			h.Status = f.Status
 		}
@@ -96,7 +97,7 @@ func (a *advisor) health() admin.Health {
 	default:
 		h.NextAction = "No action needed."
 	}
-	all := append([]finding{}, slices.Concat(faults, unneeded, notices)...)
+	all := append([]finding{}, slices.Concat(faults, profiles, unneeded, notices)...)
 	for i := range all {
 		for _, s := range all[i].Steps {
 			all[i].Command = cmp.Or(all[i].Command, s.Command)
@@ -121,7 +122,7 @@ func (a *advisor) wellClauses(someDown bool) []string {
 	if moving > 0 {
 		clauses = append(clauses, "data is moving in "+count(moving, "placement group slot"))
 	}
-	if someDown && a.v.Profile.M > 0 {
+	if someDown && a.v.Profile.M > 0 && len(a.underprotected()) == 0 {
 		clauses = append(clauses, "all data is fully redundant")
 	}
 	return clauses
@@ -236,7 +237,8 @@ func (a *advisor) unreadableFaults() []finding {
 		return nil
 	}
 	return []finding{critical(admin.KindUnreadable, "objects", a.unreadableText(),
-		step{Text: "Do not replace, remove or wipe a drive that can return. List the objects, with the drives that would save them", Command: "objstore admin lost"})}
+		step{Text: "Do not replace, remove or wipe a drive that can return. List the objects, with the drives that would save them", Command: "objstore admin lost"},
+		say("If those drives will never return, replacing them or their node with --abandon-shards accepts the loss."))}
 }
 
 func (a *advisor) lostFaults() []finding {

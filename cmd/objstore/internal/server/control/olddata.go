@@ -97,6 +97,9 @@ func (s *Service) countUsage(ctx context.Context, v *cluster.View) condition.Usa
 		if len(condition.WeakProfiles(v)) == 0 {
 			return condition.Usage{}
 		}
+		if last := s.usage.Load(); last != nil && last.epoch == v.Epoch && last.profile == v.Profile && time.Now().Before(last.expires) {
+			return last.Usage
+		}
 	}
 	ctx, cancel := context.WithTimeout(ctx, 2*statusTimeout)
 	defer cancel()
@@ -106,6 +109,9 @@ func (s *Service) countUsage(ctx context.Context, v *cluster.View) condition.Usa
 	for _, u := range progress.Profiles {
 		usage.Bytes[u.Profile] = uint64(max(u.Bytes, 0))
 		life += time.Duration(u.Blobs) * usageLifePerBlob
+	}
+	if usage.Complete {
+		s.usage.Store(&savedUsage{usage, v.Epoch, v.Profile, time.Now().Add(life)})
 	}
 	return usage
 }

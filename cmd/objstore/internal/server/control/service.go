@@ -107,6 +107,7 @@ type Service struct {
 	pending, lost atomic.Int64                      // the repair rows of the groups that this node leads, as last counted
 	health        atomic.Pointer[admin.HealthStats] // nil unless this node leads group 0
 	survey        atomic.Pointer[condition.Input]   // the last one
+	usage         atomic.Pointer[savedUsage]        // the last complete count by profile
 	counts        chan counted                      // holds the latest count of unreadable objects, except while it is used or renewed
 	gathering     sync.Mutex                        // admits one copy of all metrics, which takes megabytes
 }
