@@ -9,6 +9,6 @@
 //	drives.go   the drives of a blob's shards; holders.go: the same while a slot moves
 //	health.go   what this process has seen of each drive
 //	memory.go   admission to buffer memory
-//	copy.go     writing one shard of an existing blob
+//	copy.go     writing one shard of an existing blob; digester.go: the digests of its shards
 //	event.go    what an operator may want to count
 package blob

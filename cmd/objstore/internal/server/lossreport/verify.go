@@ -5,8 +5,7 @@ import (
 	"slices"
 
 	"objstore/erasure"
-	"objstore/internal/hash/crc32c"
-	"objstore/internal/ident"
+	blobio "objstore/internal/blob"
 	"objstore/metadata"
 	"objstore/shard"
 )
@@ -29,28 +28,24 @@ func (x *scan) verify(ctx context.Context, s *successor, old *metadata.Blob) boo
 	}
 	defer x.stripes.Release(weight)
 	buf := make([]byte, size)
-	before, after := newDigesters(old.ID, int(old.K)), newDigesters(s.id, g.N())
+	before, after := blobio.NewDigester(old.ID, oldGeometry), blobio.NewDigester(s.id, g)
 	for stripe := range g.Stripes() {
 		cells := slices.Collect(slices.Chunk(buf[:g.N()*g.Cell(stripe)], g.Cell(stripe)))
 		if !x.readStripe(ctx, s, stripe*int64(g.CellSize), cells) {
 			return false
 		}
 		for i, cell := range cells {
-			after[i].write(cell)
+			after.Add(i, cell)
 		}
-		body := buf
-		for piece := range oldGeometry.Plan(stripe*g.StripeSize(), g.StripeBody(stripe)) {
-			before[piece.Shard].write(body[:piece.Len])
-			body = body[piece.Len:]
-		}
+		before.AddBody(stripe*g.StripeSize(), buf[:g.StripeBody(stripe)])
 	}
-	s.layout.Digests, s.layout.Missing = digests(after, g.ShardLen()), 1<<g.N()-1
+	s.layout.Digests, s.layout.Missing = after.Sums(g.N()), 1<<g.N()-1
 	for _, e := range s.shards {
 		if e.matches(&s.layout) {
 			s.layout.Missing &^= 1 << e.index
 		}
 	}
-	return slices.Equal(digests(before, oldGeometry.ShardLen()), old.Digests[:old.K])
+	return slices.Equal(before.Sums(int(old.K)), old.Digests[:old.K])
 }
 
 // readStripe fills the cells at an offset of the shards. If too many cells are damaged, each row of
@@ -89,42 +84,4 @@ func (x *scan) decode(ctx context.Context, s *successor, off int64, cells [][]by
 	}
 	codec, err := x.codecs.Get(s.geometry.Profile)
 	return err == nil && codec.Reconstruct(ranges, wanted) == nil
-}
-
-// digester computes a shard's digest from its bytes, in pieces of any length.
-type digester struct {
-	blob   ident.ID
-	index  uint8
-	length int64
-	crcs   []uint32
-}
-
-func newDigesters(blob ident.ID, n int) []digester {
-	all := make([]digester, n)
-	for i := range all {
-		all[i] = digester{blob: blob, index: uint8(i)}
-	}
-	return all
-}
-
-func (d *digester) write(p []byte) {
-	for len(p) > 0 {
-		block, used := d.length/shard.BlockSize, int(d.length%shard.BlockSize)
-		if used == 0 {
-			d.crcs = append(d.crcs, shard.Seed(d.blob, d.index, uint64(block)))
-		}
-		n := min(len(p), shard.BlockSize-used)
-		d.crcs[block] = crc32c.Update(d.crcs[block], p[:n])
-		d.length, p = d.length+int64(n), p[n:]
-	}
-}
-
-// digests pads the shards with zeros to their length, as the last stripe is, and returns their digests.
-func digests(shards []digester, length int64) (all []uint64) {
-	for i := range shards {
-		d := &shards[i]
-		d.write(make([]byte, length-d.length))
-		all = append(all, shard.Digest(d.crcs))
-	}
-	return all
 }
