@@ -100,6 +100,7 @@ type RepairStats struct {
 	GarbageWaiting, GarbageWaitingBytes int64
 	// Shards that moves wrote to this node's drives, and their size.
 	MovedShards, MovedBytes uint64
+	ReencodedBytes          uint64 // without parity
 }
 
 // PoolStats are one buffer pool's.
@@ -161,6 +162,7 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 		e.counter("repair_orphan_blobs_total", "Blobs without a reference that were abandoned.", float64(v.Orphans))
 		e.counter("repair_moved_shards_total", "Shards that rebuilds, drains and rebalancing wrote to this node's drives.", float64(v.MovedShards))
 		e.counter("repair_moved_bytes_total", "Size of the shards that moves wrote to this node's drives.", float64(v.MovedBytes))
+		e.counter("repair_reencoded_bytes_total", "Object data that this node re-encoded to retire a profile.", float64(v.ReencodedBytes))
 		e.counter("repair_verified_shards_total", "Shards that the background check read.", float64(v.Verified))
 		e.counter("repair_bad_shards_total", "Shards that the background check found missing or corrupt.", float64(v.Bad))
 		e.counter("repair_unknown_shards_total", "Shards that the background check could not verify because their drive did not answer.", float64(v.Unknown))

@@ -338,6 +338,10 @@ func (s *sim) QueryByID(ctx context.Context, _ ident.ID, q *metadata.Query) (*me
 	return s.GroupQuery(ctx, 1, q)
 }
 
+func (s *sim) CommandByID(context.Context, ident.ID, *metadata.Command) (metadata.Result, error) {
+	return metadata.Result{}, errNoAnswer
+}
+
 // store is the shard store of a node. Its drives list nothing, and cannot judge a shard.
 type store struct {
 	shard.Endpoint

@@ -77,6 +77,7 @@ func (s *Service) RepairStats() admin.RepairStats {
 	st.GarbageBlobs, st.Orphans = count(&m.GarbageBlobs), count(&m.Orphans)
 	st.Verified, st.Bad, st.Unknown = count(&m.VerifiedShards), count(&m.BadShards), count(&m.UnknownShards)
 	st.MovedShards, st.MovedBytes = count(&m.MovedShards), count(&m.MovedBytes)
+	st.ReencodedBytes = count(&m.ReencodedBytes)
 	st.GarbageWaiting, st.GarbageWaitingBytes = s.deps.Repair.GarbageWaiting()
 	took, oldest := s.deps.Repair.VerifyLag()
 	st.PassSeconds, st.OldestSeconds = took.Seconds(), oldest.Seconds()
