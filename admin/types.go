@@ -104,6 +104,7 @@ type DriveInfo struct {
 	Unreadable    bool   `json:"unreadable,omitempty"`     // its shard store is not open
 	MetadataFault string `json:"metadata_fault,omitempty"` // why its metadata store is not open, or is being recreated
 	NearlyFull    bool   `json:"nearly_full,omitempty"`    // LowOnSpace
+	NoInodes      bool   `json:"no_inodes,omitempty"`      // it is full for lack of inodes, and FreeBytes is 0
 	Unverified    bool   `json:"unverified,omitempty"`     // its node has not yet found out whether it is an old copy
 
 	PermanentFence bool   `json:"permanent_fence,omitempty"` // a metadata write failed, so its replicas never vote again

@@ -21,7 +21,10 @@ type FS interface {
 }
 
 // Usage is what statfs says, in bytes.
-type Usage struct{ Total, Free uint64 }
+type Usage struct {
+	Total, Free uint64
+	NoInodes    bool // Free is 0 because too few inodes are free
+}
 
 // File is an open file. Methods are safe for concurrent use, as the system calls behind them are.
 type File interface {

@@ -103,7 +103,8 @@ func (osFS) Statfs(path string) (Usage, error) {
 		return Usage{}, pathErr("statfs", path, err)
 	}
 	if st.Files > 0 && st.Ffree < minFreeInodes { // a file system without an inode limit reports none
-		st.Bavail = 0
+		// XFS allocates inodes from free blocks, so it reports none when it is out of space.
+		return Usage{Total: st.Blocks * uint64(st.Bsize), NoInodes: st.Bavail >= minFreeInodes}, nil
 	}
 	return Usage{Total: st.Blocks * uint64(st.Bsize), Free: st.Bavail * uint64(st.Bsize)}, nil
 }

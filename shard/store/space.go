@@ -3,6 +3,7 @@ package store
 import (
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -13,10 +14,11 @@ import (
 // space decides whether a drive takes more bytes. While it does, statfs is asked at most once a second, and what was let in
 // since is subtracted. A refusal is always based on a new statfs, so freed space is usable at once.
 type space struct {
-	fs      FS
-	path    string
-	reserve int64 // as configured: 0 default, < 0 none
-	mu      struct {
+	fs       FS
+	path     string
+	reserve  int64       // as configured: 0 default, < 0 none
+	noInodes atomic.Bool // at the last look
+	mu       struct {
 		sync.Mutex
 		at      time.Time
 		total   int64
@@ -43,6 +45,7 @@ func (s *space) lookLocked() error {
 			return oerr.E("store.space", oerr.Unavailable, err)
 		}
 		s.mu.at, s.mu.total, s.mu.free = now, int64(use.Total), int64(use.Free)-s.mu.pending
+		s.noInodes.Store(use.NoInodes)
 	}
 	return nil
 }
@@ -74,6 +77,9 @@ func (s *space) checkLocked(n int64) error {
 		return err
 	}
 	if r := s.reserveOf(s.mu.total); s.mu.free-n < r {
+		if s.noInodes.Load() {
+			return oerr.Errorf("store.space", oerr.DriveFull, "%s: fewer than %d inodes are free", s.path, minFreeInodes)
+		}
 		return oerr.Errorf("store.space", oerr.DriveFull, "%s: %d bytes free of %d, %d asked, %d are reserved", s.path, s.mu.free, s.mu.total, n, r)
 	}
 	return nil

@@ -24,6 +24,7 @@ type Status struct {
 	Stuck       int               `json:"stuck"` // operations that have waited for the device for StuckAfter
 	Writers     int               `json:"writers"`
 	MinEpoch    uint64            `json:"min_epoch"`
+	NoInodes    bool              `json:"no_inodes,omitempty"` // it is full for lack of inodes
 }
 
 // Status returns every drive's, in the order in which they were configured or added.
@@ -60,7 +61,7 @@ func (d *drive) status() Status {
 	case err != nil:
 		st.State, st.Cause = "failed", err.Error()
 	case st.Free < st.Reserve:
-		st.State = "full"
+		st.State, st.NoInodes = "full", d.space.noInodes.Load()
 	}
 	return st
 }
