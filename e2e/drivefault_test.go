@@ -283,7 +283,8 @@ func TestADriveThatHangsIsFencedAndReplaced(t *testing.T) {
 	for i := range 30 {
 		s.putOne(fmt.Sprint("hanging-", i), 20<<10)
 	}
-	info := c.awaitInfo(t, "the fence", func(i *admin.Info) bool { return driveAt(i, drive).State == "fenced" })
+	info := c.awaitInfo(t, "the stall", func(i *admin.Info) bool { return driveAt(i, drive).State == admin.StateStalled })
+	c.run("admin", "drive", "fence", fmt.Sprint(driveAt(info, drive).ID), "--dir", c.dir)
 	s.read(c.node("n2"))
 	c.run("admin", "drive", "replace", fmt.Sprint(driveAt(info, drive).ID), "--path", t.TempDir(), "--dir", c.dir)
 	s.healthyMeansWhole()

@@ -32,6 +32,7 @@ type Node struct {
 	reissued bool        // creds come from the backup, and are not in the folders yet
 	former   pki.Keyring // the keys that BackupOptions.NewKeys replaces, if they could be read
 	backup   *backupFile
+	failures folder.Failures
 
 	mu struct {
 		sync.Mutex
@@ -93,12 +94,22 @@ func Open(dirs []string, nodeKeyFile string, from BackupOptions) (_ *Node, err e
 	if err := set.Recovery.Refusal(n.folders[0].Node); err != nil {
 		return nil, err
 	}
+	n.failures = folder.ReadFailures(n.folders...)
+	for _, f := range n.folders {
+		if failure := n.failure(f); failure != nil && failure.Mount != "" && !folder.MountOf(f.Dir).ID.Follows(failure.Mount) {
+			return nil, fmt.Errorf("drive %d at %s failed a write and was not remounted since: unmount, check and mount its file system, "+
+				"or reboot; omit the folder if the drive is lost", f.Drive, f.Dir)
+		}
+	}
 	if err := n.openKeys(dirs, nodeKeyFile, from); err != nil {
 		return nil, err
 	}
 	_, err = n.inspectLocked()
 	return n, err
 }
+
+// failure returns the failed write from which a drive has not returned, or nil.
+func (n *Node) failure(f folder.Folder) *folder.Failure { return n.failures.Open(f, f.Returned()) }
 
 // Name returns the node's name.
 func (n *Node) Name() string { return n.folders[0].NodeName }
@@ -134,7 +145,7 @@ func (n *Node) inspectLocked() (*report, error) {
 	var newest configCopy
 	for _, f := range n.folders {
 		d := driveReport{Drive: cluster.Drive{ID: f.Drive, UUID: f.DriveUUID, Incarnation: f.Incarnation, Path: f.Dir, Capacity: folder.Capacity(f.Dir)}}
-		content, err := inspectDrive(f, &d, n.set.Recovery.Pending)
+		content, err := inspectDrive(f, &d, n.failure(f), n.set.Recovery.Pending)
 		if err != nil {
 			return nil, fmt.Errorf("data folder %s: %w", f.Dir, err)
 		}

@@ -48,10 +48,13 @@ func (c *storeContent) markSetAside(name string) {
 }
 
 // inspectDrive reads a drive's store, and notes its damage in d. An interrupted recovery also needs the stores that it has set aside.
-func inspectDrive(f folder.Folder, d *driveReport, interrupted bool) (c storeContent, err error) {
+func inspectDrive(f folder.Folder, d *driveReport, failure *folder.Failure, interrupted bool) (c storeContent, err error) {
 	if folder.Has(f.Dir, folder.MetaDir) {
 		if c, err = inspectStore(filepath.Join(f.Dir, folder.MetaDir)); err != nil {
 			return c, err
+		}
+		if failure != nil && failure.Metadata {
+			c.damage = "a write failed: " + failure.Cause
 		}
 	}
 	if d.Damage = c.damage; d.Damage != "" {

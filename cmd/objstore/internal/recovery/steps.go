@@ -140,6 +140,11 @@ func (n *Node) beginLocked() error {
 				return err
 			}
 		}
+		if failure := n.failure(f); failure != nil {
+			if err := f.Return(failure); err != nil {
+				return err
+			}
+		}
 	}
 	return nil
 }

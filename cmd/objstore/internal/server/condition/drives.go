@@ -15,6 +15,7 @@ import (
 const (
 	driveReplaced  = "replaced but not in use yet"
 	driveRefilling = "being rebuilt"
+	driveRemounted = "remounted but not in use yet"
 	driveNoMeta    = "without working metadata"
 )
 
@@ -22,6 +23,8 @@ func driveCondition(d admin.DriveInfo) string {
 	switch {
 	case d.AwaitsRestart:
 		return driveReplaced
+	case d.Remount == admin.RemountDone:
+		return driveRemounted
 	case d.MetadataFault != "" && d.State == stateActive:
 		return driveNoMeta
 	case d.Refilling && d.State == stateActive:
@@ -32,7 +35,8 @@ func driveCondition(d admin.DriveInfo) string {
 
 // driveFaults has one finding for each condition, with the steps for its first drive.
 func (a *advisor) driveFaults() (faults []finding) {
-	for _, condition := range []string{driveReplaced, admin.StateMissing, stateFailed, stateFenced, stateFull, driveNoMeta, driveRefilling} {
+	for _, condition := range []string{driveReplaced, admin.StateMissing, stateFailed, stateFenced, driveRemounted, admin.StateStalled,
+		stateFull, driveNoMeta, driveRefilling} {
 		ids := slices.DeleteFunc(sortedKeys(a.drives), func(id ident.Drive) bool {
 			return driveCondition(a.drives[id]) != condition || a.vacated(id)
 		})
@@ -60,7 +64,13 @@ func (a *advisor) driveFaults() (faults []finding) {
 func (a *advisor) driveSteps(id ident.Drive) []step {
 	d := a.drives[id]
 	node := a.name(ident.Node(d.Node))
+	if d.Remount != "" && !d.AwaitsRestart {
+		return a.remountSteps(id)
+	}
 	switch driveCondition(d) {
+	case admin.StateStalled:
+		return append([]step{say("Wait; the drive returns by itself when its writes complete. If this lasts, check the storage of %s on node %s.", d.Path, node)},
+			a.rebuildSteps([]ident.Drive{id})...)
 	case driveReplaced:
 		return []step{say("Restart node %s with the new folder %s in place of the old one.", node, d.Path)}
 	case admin.StateMissing:

@@ -19,6 +19,9 @@ func (c *Cluster) awaitsReport() bool {
 
 // recoverSteps points to the disaster recovery if a majority is missing and --forsake cannot help.
 func (a *advisor) recoverSteps(outage *finding) []step {
+	if outage.Kind == admin.KindNoQuorum && a.quorumUntrusted() {
+		return a.recoverRemountedSteps()
+	}
 	broken := slices.DeleteFunc(sortedKeys(a.states), func(id ident.Drive) bool { return a.states[id].Metadata })
 	if outage.Kind != admin.KindNoQuorum || a.survivor(broken) != 0 {
 		return nil

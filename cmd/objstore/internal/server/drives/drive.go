@@ -78,6 +78,7 @@ func (d *drive) run() {
 	for {
 		select {
 		case <-d.ctx.Done():
+			d.noticeFailures() // the next start must know of them
 			return
 		case request := <-d.requests:
 			request()
@@ -110,7 +111,8 @@ func (d *drive) do(ctx context.Context, f func() error) error {
 // step does what the drive needs now, and returns how long the next step can wait.
 func (d *drive) step() time.Duration {
 	d.noticeFailures()
-	if d.unavailable() != nil && time.Since(d.closedAt) >= reopenInterval {
+	d.watchMount()
+	if d.unavailable() != nil && time.Since(d.closedAt) >= reopenInterval && !d.stillStalled() {
 		d.open()
 	}
 	d.publish()
@@ -126,7 +128,9 @@ func (d *drive) step() time.Duration {
 	switch {
 	case pending || err != nil:
 		return busyInterval
-	case d.unavailable() != nil, d.shardsOpen && d.shardErr != nil, d.unshared.Load():
+	case d.broken() != nil:
+		return watchInterval
+	case d.unavailable() != nil, d.unshared.Load():
 		return reopenInterval
 	}
 	return idleInterval
@@ -145,9 +149,16 @@ func (d *drive) open() {
 	if errors.Is(d.Err, folder.ErrUnformatted) {
 		d.finishAdd()
 	}
+	closed := !d.shardsOpen && !d.metaOpen
+	if closed {
+		d.mount = folder.MountOf(d.dir)
+	}
 	if d.Lock == nil {
 		d.removed = d.removed || !d.adding && removedFrom(d.m.cfg.Source.View(), d.m.cfg.Self, d.Folder)
 		return
+	}
+	if closed {
+		d.loadFailures()
 	}
 	if !d.shardsOpen && (d.shardErr == nil || fixable(d.shardErr)) {
 		d.openShards()
@@ -203,7 +214,7 @@ func (d *drive) openShards() {
 		cfg.IndexCacheBytes = minIndexCacheBytes
 	}
 	d.mapFenced = fencedIn(d.m.cfg.Source.View(), d.Folder)
-	cfg.Fenced = d.mapFenced || d.m.permanentFence(d.Drive, d.Incarnation) != ""
+	cfg.Fenced = d.mapFenced || d.failure() != nil
 	if d.shardErr = d.m.cfg.Shards.Add(cfg); d.shardErr != nil {
 		return
 	}
@@ -211,10 +222,18 @@ func (d *drive) openShards() {
 	var note folder.Refill
 	err := folder.ReadState(d.dir, folder.RefillFile, &note)
 	d.refilling, d.precaution = !errors.Is(err, fs.ErrNotExist), err == nil && note.Precaution
+	d.verifying = note.Verify
 	d.writeShared()
 }
 
 func (d *drive) openMetadata() {
+	if d.untrusted() {
+		d.metaErr = nil
+		if err := d.m.cfg.Metadata.ReadMap(d.Folder); err != nil {
+			d.m.cfg.Log.Warn("could not read the cluster map from a failed drive", "drive", d.Drive, "error", err)
+		}
+		return
+	}
 	failure := new(atomic.Pointer[error])
 	err := d.m.cfg.Metadata.OpenDrive(d.Folder, d.damage != nil, func(err error) {
 		failure.Store(&err)
@@ -239,8 +258,11 @@ func (d *drive) failMetadata(cause error) {
 // noticeFailures closes the stores that have failed.
 func (d *drive) noticeFailures() {
 	if d.shardsOpen {
-		d.shardErr = d.m.cfg.Shards.Liftable(d.Drive)
+		if d.shardErr = d.m.cfg.Shards.Liftable(d.Drive); failedWrite(d.shardErr) {
+			d.recordFailure(message(d.shardErr), false)
+		}
 	}
+	d.noticeMetadataFailure()
 	if d.shardsOpen && d.shardErr != nil { // the operator may have unmounted it since it failed
 		d.shardErr = cmp.Or(d.m.cfg.Shards.Vanished(d.Drive), d.shardErr)
 	}
@@ -249,14 +271,20 @@ func (d *drive) noticeFailures() {
 		d.Err = oerr.Errorf("drives.watch", oerr.Unavailable, "%s", oerr.StripOps(oerr.Message(cause)))
 	}
 	d.closeFullShards()
+}
+
+func (d *drive) noticeMetadataFailure() {
+	if d.untrusted() { // the record may have been in a folder that opened after this one
+		_ = d.closeMetadata(errors.New(d.failure().Cause)) // the store will be erased
+	}
 	if !d.metaOpen || d.metaFailure.Load() == nil {
 		return
 	}
 	cause := *d.metaFailure.Load()
 	_ = d.closeMetadata(cause) // cause is the error to report
 	d.failMetadata(cause)
-	if !fixable(cause) && !oerr.IsCorrupt(cause) && !errors.Is(cause, fs.ErrNotExist) {
-		d.m.fencePermanently(d.ctx, d.Folder, cause)
+	if failedWrite(cause) {
+		d.recordFailure(message(cause), true)
 	}
 }
 
@@ -275,7 +303,7 @@ func (d *drive) close(cause error) error {
 		err = errors.Join(err, d.m.cfg.Shards.Remove(d.Drive))
 	}
 	d.Release()
-	d.state = state{Entry: d.Entry}
+	d.state = state{Entry: d.Entry, mount: d.mount, returned: d.returned}
 	d.inventoried = false
 	d.publish()
 	return err
@@ -294,6 +322,9 @@ func (d *drive) logFault() {
 	if err := d.fault(); err != nil {
 		text = oerr.StripOps(oerr.Message(err))
 	}
+	if f := d.failure(); f != nil && text == "" {
+		text = f.Cause
+	}
 	if d.removed {
 		text = "removed"
 	}
@@ -309,9 +340,9 @@ func (d *drive) logFault() {
 		log.Info("the folder's drive was removed from the cluster; take the folder off the command line")
 	case d.adding && d.broken() == nil:
 		log.Warn("a drive is not completely added; if this lasts, repeat objstore admin drive add", "cause", text)
-	case d.broken() != nil:
+	case d.broken() != nil, d.fault() == nil:
 		d.m.cfg.Event("drive_fenced")
-		log.Error("a drive has failed and is fenced; the node continues without it. Replace it, or fix it and lift the fence (objstore admin drive --help)", "cause", text)
+		log.Error("a drive has failed and is fenced; the node continues without it. Remount or replace it (objstore admin info has the steps)", "cause", text)
 	case d.obsolete():
 		log.Warn("ignoring the folder of a replaced drive; remove it from the command line", "cause", text)
 	case d.unavailable() != nil:

@@ -6,14 +6,12 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 	"sync/atomic"
 	"time"
 
 	"objstore/cluster"
 	"objstore/cluster/pki"
 	"objstore/cmd/objstore/internal/server/folder"
-	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/internal/retry"
 )
@@ -195,58 +193,4 @@ func (m *Manager) copyRootCredential(to string, key *pki.NodeKey) {
 		dirs = append(dirs, f.Dir)
 	}
 	folder.CopyRootCredential(dirs, []string{to}, key)
-}
-
-// readFences merges the folders' lists of permanent fences. Of two entries for a drive, that of the later incarnation wins.
-func readFences(entries []folder.Entry) map[ident.Drive]string {
-	all := map[ident.Drive]string{}
-	for _, e := range entries {
-		var one map[ident.Drive]string
-		if e.Drive == 0 || folder.ReadState(e.Dir, folder.FencedFile, &one) != nil {
-			continue // the other folders have it too
-		}
-		for id, cause := range one {
-			if old, ok := all[id]; !ok || fencedIncarnation(cause) > fencedIncarnation(old) {
-				all[id] = cause
-			}
-		}
-	}
-	return all
-}
-
-// A cause in folder.FencedFile starts with this prefix, except for a drive's first incarnation.
-const incarnationPrefix = "incarnation %d: "
-
-func fencedIncarnation(cause string) ident.Incarnation {
-	var i ident.Incarnation
-	if _, err := fmt.Sscanf(cause, strings.TrimSpace(incarnationPrefix), &i); err != nil {
-		return 1
-	}
-	return i
-}
-
-// permanentFence returns the failed metadata write for which an incarnation is never trusted again, or "".
-func (m *Manager) permanentFence(id ident.Drive, i ident.Incarnation) string {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if cause := m.mu.fences[id]; fencedIncarnation(cause) == i {
-		return cause
-	}
-	return ""
-}
-
-// fencePermanently records a failed metadata write in the node's folders. After a failed sync, the kernel may have dropped
-// pages that it still shows as written.
-func (m *Manager) fencePermanently(ctx context.Context, f folder.Folder, cause error) {
-	text := cause.Error()
-	if f.Incarnation > 1 {
-		text = fmt.Sprintf(incarnationPrefix, f.Incarnation) + text
-	}
-	m.mu.Lock()
-	m.mu.fences[f.Drive] = text
-	m.mu.shared[folder.FencedFile] = maps.Clone(m.mu.fences)
-	m.mu.Unlock()
-	if err := m.save(ctx, folder.FencedFile); err != nil {
-		m.cfg.Log.Error("could not save the fence in every data folder", "drive", f.Drive, "error", err)
-	}
 }

@@ -48,7 +48,7 @@ func (d *drive) follow() (pending bool, err error) {
 	}
 	ctx, cancel := context.WithTimeout(d.ctx, proposalTimeout)
 	defer cancel()
-	err = errors.Join(err, d.reportFences(ctx, v))
+	err = errors.Join(err, d.takeBack(ctx, v), d.reportFences(ctx, v))
 	pending, healErr := d.heal(ctx, v)
 	if d.refilling {
 		d.publish()
@@ -135,8 +135,8 @@ func (d *drive) mustFence(v *cluster.View) error {
 	if err := d.broken(); err != nil {
 		return err
 	}
-	if cause := d.m.permanentFence(d.Drive, d.Incarnation); cause != "" {
-		return errors.New(cause)
+	if f := d.failure(); f != nil {
+		return errors.New(f.Cause)
 	}
 	// Before the upgrade is finalized, only a fence moves damaged replicas.
 	if d.m.registered.Load() && v.Format < format.FreshReplicaIDs || d.erasedTooOften() {
@@ -145,7 +145,7 @@ func (d *drive) mustFence(v *cluster.View) error {
 	return nil
 }
 
-// reportFences fences this drive in group 0 if it has failed. It also fences the drives that failed a metadata write before this
+// reportFences fences this drive in group 0 if it has failed. It also fences the drives that failed a write before this
 // start, because the node may have been started without their folders.
 func (d *drive) reportFences(ctx context.Context, v *cluster.View) error {
 	var errs []error
@@ -155,10 +155,25 @@ func (d *drive) reportFences(ctx context.Context, v *cluster.View) error {
 		}
 		holder := d.m.find(mapped.ID)
 		own := holder == d && (d.Drive == 0 || d.Incarnation == mapped.Incarnation)
-		if own && d.mustFence(v) != nil || d.m.permanentFence(mapped.ID, mapped.Incarnation) != "" && (holder == nil || holder == d) {
-			_, err := d.m.cfg.Source.Exec(ctx, FenceCommand(mapped))
-			errs = append(errs, err)
+		var failure *folder.Failure
+		if holder == nil || holder == d && d.Drive == 0 {
+			failure = d.m.failure(folder.Folder{Identity: cluster.Identity{Drive: mapped.ID, Incarnation: mapped.Incarnation}}, 0)
+		} else if own {
+			failure = d.failure()
 		}
+		if failure == nil && (!own || d.mustFence(v) == nil) {
+			continue
+		}
+		fence := FenceCommand(mapped)
+		switch {
+		case v.Format < format.FailedMounts:
+		case own && d.broken() != nil:
+			fence.Drive.FailedMount = string(d.mount.ID)
+		case failure != nil:
+			fence.Drive.FailedMount = string(failure.Mount)
+		}
+		_, err := d.m.cfg.Source.Exec(ctx, fence)
+		errs = append(errs, err)
 	}
 	return errors.Join(errs...)
 }

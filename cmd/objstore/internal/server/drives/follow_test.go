@@ -72,10 +72,12 @@ func TestAMetadataFailureConcernsItsIncarnationOnly(t *testing.T) {
 	}{{1, 1, true}, {1, 2, false}, {2, 2, true}, {2, 3, false}, {2, 1, false}, {12, 2, false}} {
 		r := newRig(t)
 		stop := r.start()
-		r.fencePermanently(t.Context(), folder.Folder{Identity: cluster.Identity{Drive: 7, Incarnation: tc.failed}}, os.ErrInvalid)
+		r.addFailures(folder.Failures{7: {Incarnation: tc.failed, Number: 1, Metadata: true}})
+		r.saveFailures()
+		r.must(os.Remove(r.path(folder.FailuresFile))) // older releases have only the other file
 		stop()
 		restarted := New(Config{}, []folder.Entry{{Folder: r.folder}})
-		if got := restarted.permanentFence(7, tc.now) != ""; got != tc.want {
+		if got := restarted.failure(folder.Folder{Identity: cluster.Identity{Drive: 7, Incarnation: tc.now}}, 0) != nil; got != tc.want {
 			t.Errorf("a failure of incarnation %d, at incarnation %d: fenced %t, want %t", tc.failed, tc.now, got, tc.want)
 		}
 	}
@@ -195,15 +197,5 @@ func TestForgettingAnOldReplacementKeepsTheNewOne(t *testing.T) {
 	var saved []folder.Replacement
 	if err := folder.ReadState(r.folder.Dir, folder.ReplacementsFile, &saved); err != nil || len(saved) != 1 || saved[0] != next {
 		t.Errorf("saved %v, %v", saved, err)
-	}
-}
-
-func TestStatusSaysThatAFenceCannotBeLifted(t *testing.T) {
-	r := newRig(t)
-	r.start()
-	before := r.info().PermanentFence
-	r.fencePermanently(t.Context(), r.folder, os.ErrInvalid)
-	if after := r.info().PermanentFence; before || !after {
-		t.Errorf("before the failed metadata write: %t, after it: %t", before, after)
 	}
 }

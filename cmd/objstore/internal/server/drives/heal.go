@@ -26,7 +26,7 @@ const (
 // heal has the drive's damaged replicas removed from their groups. The controller then adds new ones. It removes a replica only
 // if the group works without it, and nothing is deleted before that.
 func (d *drive) heal(ctx context.Context, v *cluster.View) (pending bool, err error) {
-	if d.damage != nil && d.Lock != nil {
+	if d.damage != nil && d.Lock != nil && !d.untrusted() {
 		return true, d.healStore(ctx)
 	}
 	if !d.metaOpen || len(d.m.cfg.Metadata.Damaged(v, d.Drive)) == 0 {

@@ -2,7 +2,8 @@
 //
 // Manager gives each data folder one goroutine, which owns the folder's lock, shard store and metadata store, so a drive that
 // fails or hangs delays no other. That goroutine opens and closes the stores (drive.go), follows the cluster map and reports
-// faults (follow.go), and has damaged metadata recreated (heal.go). Tasks runs the operator's commands and the inventories
+// faults (follow.go), and has damaged metadata recreated (heal.go). A drive returns by itself after a late write (stall.go), and
+// after a failed one once it is remounted (failure.go, remount.go). Tasks runs the operator's commands and the inventories
 // (tasks.go, reinventory.go, add.go, replace.go). Exported methods are safe for concurrent use.
 package drives
 
@@ -36,6 +37,8 @@ type Metadata interface {
 	OpenDrive(f folder.Folder, damaged bool, failed func(error)) error
 	CloseDrive(id ident.Drive, cause error) error
 	Damaged(v *cluster.View, id ident.Drive) []replicas.Damage
+	OldestWrite(id ident.Drive) time.Duration
+	ReadMap(f folder.Folder) error
 	SetFree(id ident.Drive, free, reserve int64) (ballast bool)
 }
 
@@ -91,9 +94,9 @@ type Manager struct {
 
 	mu struct {
 		sync.Mutex
-		drives []*drive
-		shared map[string]any         // state files that belong in every folder
-		fences map[ident.Drive]string // the content of folder.FencedFile
+		drives   []*drive
+		shared   map[string]any // state files that belong in every folder
+		failures folder.Failures
 	}
 }
 
@@ -101,7 +104,8 @@ type Manager struct {
 func New(cfg Config, entries []folder.Entry) *Manager {
 	m := &Manager{cfg: cfg, changed: make(chan struct{}, 1)}
 	m.ctx, m.cancel = context.WithCancel(context.Background())
-	m.mu.shared, m.mu.fences = map[string]any{}, readFences(entries)
+	m.mu.shared, m.mu.failures = map[string]any{}, folder.Failures{}
+	m.addFailures(folder.ReadFailures((&folder.Set{Entries: entries}).Members()...))
 	for _, e := range entries {
 		m.mu.drives = append(m.mu.drives, newDrive(m, e))
 	}
@@ -117,7 +121,7 @@ func New(cfg Config, entries []folder.Entry) *Manager {
 
 // Start opens all drives in parallel. It waits for them until ctx ends; slower drives join when they are ready. It returns an
 // error if a drive needs a newer binary, or if no drive opened for a reason that the operator can fix. A lack of
-// space is no such reason: the node serves as a gateway until there is room.
+// space is no such reason: the node serves as a gateway until there is room. Nor is a stall.
 func (m *Manager) Start(ctx context.Context) error {
 	all := m.all()
 	for _, d := range all {
@@ -135,7 +139,7 @@ func (m *Manager) Start(ctx context.Context) error {
 		if oerr.Is(err, oerr.NotImplemented) || oerr.Exhausted(err) {
 			return err
 		}
-		if err != nil && !s.metaOpen && !noSpace(err) {
+		if err != nil && !s.metaOpen && !noSpace(err) && !timedOut(err) {
 			fixable = append(fixable, err)
 		}
 	}
@@ -202,7 +206,7 @@ func (m *Manager) find(id ident.Drive) *drive {
 // watch tracks the free space of all drives and notices the failures of the shard store.
 func (m *Manager) watch() {
 	ballasts := map[ident.Drive]ballast{}
-	stuck := map[ident.Drive]bool{}
+	stalled := map[ident.Drive]bool{}
 	for {
 		for _, d := range m.all() {
 			if s := d.snapshot(); s.shardsOpen && s.shardErr == nil && m.cfg.Shards.Liftable(s.Drive) != nil {
@@ -210,10 +214,7 @@ func (m *Manager) watch() {
 			}
 		}
 		for _, s := range m.cfg.Shards.Status() {
-			if stuck[s.Drive] && s.Stuck > 0 { // at two looks, because every write seems stuck after the process was suspended
-				m.cfg.Shards.FenceIfHung(s.Drive)
-			}
-			stuck[s.Drive] = s.Stuck > 0
+			stalled[s.Drive] = m.trackStall(s, stalled[s.Drive])
 			if s.Capacity == 0 { // the file system did not answer, which does not mean that it is full
 				continue
 			}

@@ -53,9 +53,20 @@ func (d *drive) requestInventory(reason string) error {
 	return err
 }
 
+// recheck requests an inventory that reads every shard, unless one has begun since the drive was opened.
+func (d *drive) recheck(reason string) error {
+	if d.rechecked {
+		return nil
+	}
+	d.verifying = true
+	err := d.resetInventory(reason, !d.refilling || d.precaution)
+	d.rechecked = err == nil
+	return err
+}
+
 func (d *drive) resetInventory(reason string, precaution bool) error {
 	note := d.NewRefill()
-	note.Precaution = precaution
+	note.Precaution, note.Verify = precaution, d.verifying
 	err := d.writeFile(d.ctx, func() error {
 		err := folder.WriteState(d.dir, folder.RefillFile, note)
 		if err == nil {

@@ -16,14 +16,19 @@ type state struct {
 	opening    bool
 	shardsOpen bool
 	metaOpen   bool
-	shardErr   error // why the shard store is closed, or takes no writes
-	metaErr    error // why the metadata store is closed
-	damage     error // the corruption for which the metadata store will be erased
-	startNoted bool  // folder.StartsFile has this start
-	refilling  bool  // an inventory has to find the drive's missing shards
-	precaution bool  // that inventory has no evidence that any are missing
-	adding     bool  // Add has prepared the folder, which is not formatted yet
-	removed    bool  // the folder's drive was removed from the cluster, so the folder's condition does not matter
+	shardErr   error        // why the shard store is closed, or takes no writes
+	metaErr    error        // why the metadata store is closed
+	damage     error        // the corruption for which the metadata store will be erased
+	startNoted bool         // folder.StartsFile has this start
+	refilling  bool         // an inventory has to find the drive's missing shards
+	precaution bool         // that inventory has no evidence that any are missing
+	verifying  bool         // that inventory reads every shard
+	rechecked  bool         // such an inventory was requested since the drive was opened
+	returned   uint64       // see folder.Folder.Returned
+	mount      folder.Mount // on which the drive was opened
+	unmounted  bool         // the drive is broken, and that mount has left its path
+	adding     bool         // Add has prepared the folder, which is not formatted yet
+	removed    bool         // the folder's drive was removed from the cluster, so the folder's condition does not matter
 }
 
 // fixable reports whether an error says nothing about the drive's health. Such a drive is not fenced, and is tried again.
@@ -32,7 +37,7 @@ func fixable(err error) bool {
 	case oerr.InvalidArgument, oerr.Busy, oerr.NotImplemented, oerr.WrongIncarnation:
 		return true
 	default:
-		return errors.Is(err, folder.ErrUnformatted) || noSpace(err) || errors.Is(err, fs.ErrPermission) || oerr.Exhausted(err)
+		return errors.Is(err, folder.ErrUnformatted) || noSpace(err) || errors.Is(err, fs.ErrPermission) || oerr.Exhausted(err) || timedOut(err)
 	}
 }
 

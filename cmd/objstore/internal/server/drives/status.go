@@ -57,18 +57,29 @@ func (m *Manager) Status() (drives []admin.DriveInfo, warnings []string) {
 			continue
 		}
 		info := admin.DriveInfo{ID: uint32(f.Drive), Node: uint32(m.cfg.Self), Incarnation: uint32(f.Incarnation), Path: f.Dir,
-			State: stateFailed, Unreadable: true, Cause: message(s.fault()), Refilling: s.refilling && !s.precaution,
-			PermanentFence: m.permanentFence(f.Drive, f.Incarnation) != ""}
+			State: stateFailed, Unreadable: true, Cause: message(s.fault()), Refilling: s.refilling && !s.precaution}
+		failure := m.failure(f, s.returned)
+		if failure != nil {
+			info.PermanentFence, info.Cause = failure.Metadata, cmp.Or(info.Cause, failure.Cause)
+		}
+		if info.Remount = s.remountStep(v, failure); info.Remount != "" {
+			info.MountPoint = s.mount.Point
+		}
 		if st, ok := open[f.Drive]; ok && s.shardsOpen {
 			info.State, info.Unreadable, info.Cause = st.State, false, cmp.Or(info.Cause, st.Cause)
 			info.CapacityBytes, info.FreeBytes = uint64(max(st.Capacity, 0)), uint64(max(st.Free, 0))
 			info.Unverified = (!s.startNoted || doubted || s.refilling && s.precaution) && s.broken() == nil
 			info.ReserveBytes = uint64(max(st.Reserve, 0))
 			info.Shards, info.ShardBytes, info.DirectIO = uint64(max(st.Shards, 0)), uint64(max(st.Used, 0)), st.DirectIO
+			if stall := m.stall(st); stall != "" && s.broken() == nil {
+				info.State, info.Cause, info.MetadataFault = admin.StateStalled, stall, stall
+			}
 		}
 		switch {
 		case s.opening && s.Err == nil:
 			info.State = stateOpening
+		case timedOut(s.fault()):
+			info.State = admin.StateStalled
 		case info.State == "ok":
 			info.State = cluster.DriveActive.String()
 		}

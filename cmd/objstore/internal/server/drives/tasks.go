@@ -3,6 +3,7 @@ package drives
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync"
 	"time"
 
@@ -27,6 +28,7 @@ const (
 type Repairer interface {
 	Inventory(ctx context.Context, drive ident.Drive, note func(repair.Tally)) (repair.Tally, error)
 	Refill(ctx context.Context, drive ident.Drive, i ident.Incarnation, from repair.Place, note func(repair.Tally, repair.Place)) (repair.Tally, error)
+	ResumeInventory(ctx context.Context, drive ident.Drive, from repair.Place, note func(repair.Tally, repair.Place)) (repair.Tally, error)
 	Kick()
 }
 
@@ -182,15 +184,13 @@ func allKnown(sum repair.Tally, err error) error {
 	return err
 }
 
-// Lift opens a fenced drive again if it has failed, and starts the check that ends its fence.
+// Lift opens a fenced drive again if it has failed, and starts the check that ends its fence. If fences are
+// stopping writes, the check follows the lift instead, because it can take hours.
 func (t *Tasks) Lift(ctx context.Context, mapped *cluster.Drive) error {
 	const op = "drives.lift"
 	id := mapped.ID
 	if mapped.State != cluster.DriveFenced {
 		return oerr.Errorf(op, oerr.InvalidArgument, "drive %d is %s, not fenced", id, mapped.State)
-	}
-	if cause := t.m.permanentFence(id, mapped.Incarnation); cause != "" {
-		return oerr.Errorf(op, oerr.InvalidArgument, "drive %d had a metadata failure (%s), so its fence cannot be lifted: replace it (objstore admin drive replace)", id, cause)
 	}
 	d := t.m.find(id)
 	if d == nil {
@@ -201,13 +201,17 @@ func (t *Tasks) Lift(ctx context.Context, mapped *cluster.Drive) error {
 	}
 	sound := func() error {
 		d.noticeFailures()
+		if f := d.failure(); f != nil {
+			return oerr.Errorf(op, oerr.InvalidArgument, "drive %d failed a write (%s). It can return only after a remount, "+
+				"and with new metadata replicas: follow objstore admin info, or replace the drive", id, f.Cause)
+		}
 		if err := d.fault(); err != nil || d.Drive != id {
 			return oerr.Errorf(op, oerr.InvalidArgument, "drive %d cannot be read or written: %s", id, message(err))
 		}
 		return nil
 	}
 	err := d.do(ctx, func() error {
-		if sound() != nil {
+		if sound() != nil && d.failure() == nil {
 			d.erasures = nil
 			d.reopen()
 		}
@@ -217,7 +221,13 @@ func (t *Tasks) Lift(ctx context.Context, mapped *cluster.Drive) error {
 		return err
 	}
 	return t.begin(id, admin.DriveLift, func(ctx context.Context, note func(repair.Tally)) error {
-		if err := errors.Join(t.check(ctx, id, note), d.do(ctx, sound)); err != nil {
+		var err error
+		if fencesStopWrites(t.m.cfg.Source.View(), id) {
+			err = d.do(ctx, func() error { d.rechecked = false; return d.recheck("its fence is being lifted") })
+		} else {
+			err = t.check(ctx, id, note)
+		}
+		if err := errors.Join(err, d.do(ctx, sound)); err != nil {
 			return err
 		}
 		active := FenceCommand(mapped)
@@ -232,6 +242,14 @@ func (t *Tasks) Lift(ctx context.Context, mapped *cluster.Drive) error {
 		t.m.cfg.Event("drive_fence_lifted")
 		t.repairer.Kick()
 		return nil
+	})
+}
+
+// fencesStopWrites reports whether fences keep one of the drive's placement groups below its write quorum.
+func fencesStopWrites(v *cluster.View, id ident.Drive) bool {
+	return slices.ContainsFunc(v.PGs, func(p cluster.PG) bool {
+		active := slices.DeleteFunc(slices.Clone(p.Drives), func(d ident.Drive) bool { return v.Drives[d].State != cluster.DriveActive })
+		return p.Profile == v.Profile && slices.Contains(p.Drives, id) && len(active) < p.Profile.WriteQuorum()
 	})
 }
 
@@ -251,7 +269,7 @@ func (t *Tasks) refill(ctx context.Context, d *drive, f folder.Folder, note func
 	// A resumed inventory may have begun before the drive lost writes.
 	whole := progress.From.Group == 0 && len(progress.From.After) == 0
 	saved := time.Now()
-	sum, err := t.repairer.Refill(scan, f.Drive, f.Incarnation, progress.From, func(s repair.Tally, at repair.Place) {
+	sum, err := t.inventory(scan, progress, func(s repair.Tally, at repair.Place) {
 		note(s)
 		if outdated() {
 			cancel()
@@ -274,6 +292,7 @@ func (t *Tasks) refill(ctx context.Context, d *drive, f folder.Folder, note func
 				return nil
 			}
 			err := d.writeFile(ctx, func() error { return folder.RemoveState(f.Dir, folder.RefillFile) })
+			d.verifying = d.verifying && err != nil
 			d.refilling, d.inventoried = d.refilling && err != nil, d.inventoried || whole
 			return err
 		})
@@ -286,4 +305,19 @@ func (t *Tasks) refill(ctx context.Context, d *drive, f folder.Folder, note func
 		retry.Pause(ctx, inventoryRetry)
 	}
 	return err
+}
+
+// inventory runs the passes that r asks for. A drive that is known to lack shards gets the quick pass
+// before the slow one; r.From is then a position in the slow one.
+func (t *Tasks) inventory(ctx context.Context, r folder.Refill, note func(repair.Tally, repair.Place)) (repair.Tally, error) {
+	if !r.Verify {
+		return t.repairer.Refill(ctx, r.Drive, r.Incarnation, r.From, note)
+	}
+	if !r.Precaution {
+		sum, err := t.repairer.Refill(ctx, r.Drive, r.Incarnation, r.From, func(s repair.Tally, _ repair.Place) { note(s, r.From) })
+		if err != nil {
+			return sum, err
+		}
+	}
+	return t.repairer.ResumeInventory(ctx, r.Drive, r.From, note)
 }

@@ -24,7 +24,9 @@ const (
 	EndpointsFile      = "endpoints.json"    // the node's URLs, for commands that are given the folder
 	SeedsFile          = "seeds.json"        // the members' addresses, for a node that cannot read group 0
 	ReplicasFile       = "replicas.json"     // the metadata replicas that were ever created on the drive
-	FencedFile         = "fenced.json"       // the node's drives that failed a metadata write
+	FencedFile         = "fenced.json"       // the node's drives that failed a metadata write, for releases up to 0.3
+	FailuresFile       = "failures.json"     // the node's drives that failed a write
+	ReturnsFile        = "returns.json"      // the last failure from which this drive has returned
 	RefillFile         = "refill.json"       // the progress of an unfinished inventory
 	StartsFile         = "starts.json"       // the last starts of the node in which the drive took part
 	ClaimsFile         = "claims.json"       // the newest start of this node, and of each other one
@@ -48,6 +50,8 @@ type Refill struct {
 	From        repair.Place      `json:"from"` // where the inventory resumes
 	// Precaution means that the drive is not known to lack shards.
 	Precaution bool `json:"precaution,omitempty"`
+	// Verify means that each shard is read in full, past the page cache.
+	Verify bool `json:"verify,omitempty"`
 }
 
 // RootCredential is the content of RootCredentialFile.

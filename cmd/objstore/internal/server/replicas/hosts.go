@@ -115,7 +115,7 @@ func (h *Hosts) OpenDrive(f folder.Folder, damaged bool, failed func(error)) err
 		return r.err
 	case <-timer.C:
 	}
-	err := oerr.Errorf("replicas.open", oerr.Unavailable, "the store did not open within %s", limit)
+	err := oerr.Errorf("replicas.open", oerr.Unavailable, "the store did not open within %s: %w", limit, os.ErrDeadlineExceeded)
 	go func() {
 		if late := <-opened; late.err == nil {
 			late.host.Abort(err)
