@@ -47,8 +47,8 @@ queued for repair.`),
 Verify the drive as admin drive check does, then lift its fence if the state of every shard is known. Missing and corrupt
 shards are then rebuilt on it. It can receive metadata replicas again, unless the cluster is still at format level 1.
 
-A drive that has failed is opened again first; its node needs no restart. A drive whose metadata had an I/O error while in use
-cannot be unfenced and must be replaced.`),
+A drive that has failed is opened again first; its node needs no restart. A drive that failed a write must be remounted,
+and then normally returns by itself. If fences keep writes below their quorum, the fence is lifted before the verification.`),
 		newDriveCommand(e, admin.DriveFence, "stop writes to a drive and rebuild its data elsewhere", `
 Stop writing shards to the drive, move its metadata replicas to other drives, and rebuild its shards there at once. Its shards can
 still be read meanwhile. objstore admin info says so if the rebuild is held, as it is without a spare failure domain.

@@ -151,7 +151,7 @@ func driveTable(s *Settings) []entry {
 		autoBytesEntry("OBJ_DRIVE_SEGMENT_BYTES", &s.DriveSegmentBytes, 4*mib, 4*gib, 4*kib,
 			"Size of the files that hold small shards, a multiple of 4 KiB. `auto` or 0 is 1/64 of the drive, from 4 to 256 MiB. Fixed when the drive is formatted."), // as shard/store's DriveConfig has it
 		durationEntry("OBJ_DRIVE_STUCK_TIMEOUT", &s.DriveStuckTimeout, 30*time.Second, 5*time.Second, time.Hour,
-			"If one write or sync takes longer, the drive is fenced and accepts no more shards."),
+			"If one write or sync takes longer, the drive is stalled, and accepts no shards until that write ends."),
 		intEntry("OBJ_DRIVE_WORKERS", &s.DriveWorkers, 32, 1, 1024,
 			"Concurrent reads per drive. Half as many writes of large shards may run in addition."),
 		choiceEntry("OBJ_DRIVE_DIRECT_IO", &s.DirectIO, "auto",
