@@ -30,7 +30,7 @@ const (
 	OpAddSources     Op = "add_sources"     // makes the From drives of Moves sources of their slots
 	OpCancelMoves    Op = "cancel_moves"    // ends unfinished drains, and reverses drain and balance moves
 	OpDriveMode      Op = "drive_mode"      // sets Mode on the drives in DriveIDs
-	OpDriveHealth    Op = "drive_health"    // sets DownSince and Out of each of Drives
+	OpDriveHealth    Op = "drive_health"    // sets DownSince, Out and, unless it is 0, Capacity of each of Drives
 	OpSetRack        Op = "set_rack"        // sets Node.Rack
 	OpSetMaintenance Op = "set_maintenance" // sets Node.Maintenance
 	OpAddPGs         Op = "add_pgs"         // appends PGs to the table

@@ -94,6 +94,9 @@ func (s *State) applyDriveHealth(cmd *Command) CommandResult {
 		if s.view.Drives[judged.ID].Out && !next.Out {
 			next.Sweep = s.view.Index // it has missed deletes
 		}
+		if judged.Capacity != 0 && s.head.Format >= format.ResizedDrives { // older releases ignore it
+			next.Capacity = judged.Capacity
+		}
 		s.putDrive(&next)
 	}
 	return CommandResult{}

@@ -54,6 +54,7 @@ const (
 	NewActions    = 4 // a policy may name the admin actions that release 0.3 lacks
 	AbandonedKeys = 4 // a bucket key is marked as given up
 	FailedMounts  = 4 // a fence names the mount on which its drive failed, and ends after a remount
+	ResizedDrives = 4 // a drive's capacity follows the size of its file system
 	PausedWrites  = 4 // a shard's writer may pause, and holds no connection or buffer meanwhile
 	Reencoding    = 4 // a profile can be retired, and its blobs replaced by blobs of another profile
 )

@@ -98,10 +98,11 @@ func (r *Rebalancer) Pass(ctx context.Context) error {
 		r.seen = nil // a node that is cut off learns nothing about the others
 		return err
 	}
-	survey := r.node.observe(ctx, v).Survey()
+	observed := r.node.observe(ctx, v)
+	survey := observed.Survey()
 	now := r.now()
 	r.note(v, survey, now)
-	if err := r.recordHealth(ctx, v, survey, now); err != nil {
+	if err := r.recordHealth(ctx, v, survey, observed.Resized(), now); err != nil {
 		return err
 	}
 	v = r.node.deps.Source.View()
@@ -154,8 +155,9 @@ func (r *Rebalancer) settled(v *cluster.View, now time.Time) bool {
 	return true
 }
 
-// recordHealth stores outages in the map, so that a new leader does not begin the wait again.
-func (r *Rebalancer) recordHealth(ctx context.Context, v *cluster.View, survey condition.Survey, now time.Time) error {
+// recordHealth stores outages in the map, so that a new leader does not begin the wait again. It also stores the new
+// sizes of resized drives.
+func (r *Rebalancer) recordHealth(ctx context.Context, v *cluster.View, survey condition.Survey, resized map[ident.Drive]uint64, now time.Time) error {
 	due := map[ident.Drive]bool{}
 	list, _ := condition.Waits(v, survey, r.node.deps.RebuildAfter, now)
 	for _, w := range list {
@@ -164,7 +166,9 @@ func (r *Rebalancer) recordHealth(ctx context.Context, v *cluster.View, survey c
 	var changed []cluster.Drive
 	for _, id := range slices.Sorted(maps.Keys(v.Drives)) {
 		d := v.Drives[id]
-		if next := r.judge(d, due[id], now); d.State != cluster.DriveRemoved && (next.DownSince != d.DownSince || next.Out != d.Out) {
+		next := r.judge(d, due[id], now)
+		next.Capacity = resized[id]
+		if d.State != cluster.DriveRemoved && (next.DownSince != d.DownSince || next.Out != d.Out || next.Capacity != 0) {
 			changed = append(changed, next)
 		}
 	}
@@ -178,6 +182,9 @@ func (r *Rebalancer) recordHealth(ctx context.Context, v *cluster.View, survey c
 				r.node.deps.Log.Warn("a drive is out; its data will be rebuilt on other drives", "drive", d.ID, "node", v.Nodes[d.Node].Name)
 			case d.Out && !next.Out:
 				r.node.deps.Log.Info("a drive that was out works again", "drive", d.ID, "node", v.Nodes[d.Node].Name)
+			case next.Capacity != 0:
+				r.node.deps.Log.Info("a drive was resized", "drive", d.ID, "old_bytes", d.Capacity, "new_bytes", next.Capacity)
+				r.seen[d.ID] = sighting{d.Incarnation, true, now} // drives that are resized together share one plan
 			}
 		}
 	}
