@@ -64,7 +64,7 @@ func (a *advisor) faults() []finding {
 		faults = append(faults, *outage)
 	} else if unknown := a.unknown(); unknown != "" {
 		faults = append(faults, finding{Kind: admin.KindUnknown, Status: admin.HealthUnknown, Subject: "cluster", Text: unknown,
-			Steps: []step{{Text: askAgain}}})
+			Steps: a.unknownSteps()})
 	}
 	if len(faults) == 0 {
 		faults = a.requestFaults()

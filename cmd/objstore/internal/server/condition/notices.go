@@ -30,7 +30,7 @@ func (a *advisor) unneeded() (notices []finding) {
 	if len(drives) > 0 {
 		notices = append(notices, notice(admin.KindUnneeded, enumerate("drive", numbers(drives)),
 			describe("drive", numbers(drives), "out of service but no longer needed"),
-			append([]step{say("Fix or replace drive %d to use it again.", drives[0])}, offer("Or remove it", a.RemoveCommand(drives[0]))...)...))
+			append(a.reuseSteps(drives[0]), offer("Or remove it", a.RemoveCommand(drives[0]))...)...))
 	}
 	return notices
 }

@@ -10,19 +10,45 @@ import (
 	"objstore/internal/ident"
 )
 
-// remountSteps says how a drive returns after a failed write. It gives one command at a time, because
-// a file system that is mounted before its node has let go of it keeps its old page cache.
-func (a *advisor) remountSteps(id ident.Drive) []step {
+// nextRemountStep returns what the operator must do for a failed drive to return, or nil. It gives one
+// command at a time, because a file system that is mounted while its node holds it keeps its page cache.
+func (a *advisor) nextRemountStep(id ident.Drive) []step {
 	d := a.drives[id]
 	node, point := a.name(ident.Node(d.Node)), shellword.Quote(d.MountPoint)
-	var keep []step
+	switch d.Remount {
+	case admin.RemountUnmount:
+		return offer(fmt.Sprintf("Drive %d can return after a remount. On node %s, fix the cause and unmount it, then ask again", id, node), "umount --lazy "+point)
+	case admin.RemountMount:
+		return offer(fmt.Sprintf("On node %s, check the file system of drive %d with fsck, and mount it", node, id), "mount "+point)
+	case admin.RemountReboot:
+		return []step{say("Drive %d can return after a remount. Fix the cause, and reboot the machine of node %s.", id, node)}
+	}
+	return nil
+}
+
+// reuseSteps says how to get back a drive whose data has been rebuilt.
+func (a *advisor) reuseSteps(id ident.Drive) []step {
+	if steps := a.nextRemountStep(id); steps != nil {
+		return steps
+	}
+	return []step{say("Fix or replace drive %d to use it again.", id)}
+}
+
+// unknownSteps points to a drive's inventory if one is running, because after a remount it takes hours.
+func (a *advisor) unknownSteps() []step {
+	for _, d := range a.info.Drives {
+		if d.Unverified && a.info.Repair.Known {
+			return offer("Wait; the drive serves while it is checked. To see the progress", fmt.Sprint("objstore admin drive status ", d.ID))
+		}
+	}
+	return []step{{Text: askAgain}}
+}
+
+// remountSteps is the advice for a failed drive that the cluster still needs.
+func (a *advisor) remountSteps(id ident.Drive) []step {
+	d, keep := a.drives[id], a.nextRemountStep(id)
 	switch {
-	case d.Remount == admin.RemountUnmount:
-		keep = offer(fmt.Sprintf("Drive %d can return after a remount. On node %s, fix the cause and unmount it, then ask again", id, node), "umount --lazy "+point)
-	case d.Remount == admin.RemountMount:
-		keep = offer(fmt.Sprintf("On node %s, check the file system of drive %d with fsck, and mount it", node, id), "mount "+point)
-	case d.Remount != admin.RemountDone:
-		keep = []step{say("Drive %d can return after a remount. Fix the cause, and reboot the machine of node %s.", id, node)}
+	case keep != nil:
 	case a.quorumUntrusted():
 		return nil // the outage has the steps
 	case d.PermanentFence && a.v.Format < format.FreshReplicaIDs:

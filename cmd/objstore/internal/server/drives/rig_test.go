@@ -99,7 +99,7 @@ func (r *rig) startWith(entries []folder.Entry) (stop func()) {
 	r.must(err)
 	if r.fs != nil {
 		r.must(shards.Close())
-		shards.Store, err = store.Open(store.Config{Cluster: r.folder.ClusterID, FS: r.fs})
+		shards.Store, err = store.Open(store.Config{Cluster: r.folder.ClusterID, FS: r.fs, Limits: store.Limits{FenceAfter: r.settings.DriveStuckTimeout}})
 		r.must(err)
 	}
 	hosts := replicas.New(replicas.Config{Self: 1, Settings: r.settings, Drives: 1, OpenFiles: 1024, Caller: r,

@@ -91,27 +91,37 @@ func (e *Entry) Release() {
 }
 
 // probeAll probes the folders in parallel, so that a drive that hangs delays the start only by probeTimeout.
-func probeAll(dirs []string) []Entry {
-	results := make([]chan Entry, len(dirs))
-	expired := make(chan struct{})
-	timer := time.AfterFunc(probeTimeout, func() { close(expired) })
-	defer timer.Stop()
-	for i, dir := range dirs {
-		results[i] = make(chan Entry, 1)
-		go func() { results[i] <- Probe(dir) }()
+// With needOne, that time counts from the first usable folder, because a node cannot start without any.
+func probeAll(dirs []string, needOne bool) []Entry {
+	type result struct {
+		at int
+		Entry
 	}
+	results, over := make(chan result), make(chan struct{})
+	defer close(over)
 	entries := make([]Entry, len(dirs))
 	for i, dir := range dirs {
-		select {
-		case entries[i] = <-results[i]:
-			continue
-		case <-expired:
+		entries[i] = Entry{Folder: Folder{Dir: dir}, Err: oerr.Errorf("folder.probe", oerr.DeadlineExceeded,
+			"data folder %s did not respond within %s: %w", dir, probeTimeout, os.ErrDeadlineExceeded)}
+		go func() {
+			e := Probe(dir)
+			select {
+			case results <- result{i, e}:
+			case <-over:
+				e.Release()
+			}
+		}()
+	}
+	var expired <-chan time.Time
+	for range dirs {
+		if expired == nil && !needOne {
+			expired = time.After(probeTimeout)
 		}
 		select {
-		case entries[i] = <-results[i]:
-		default:
-			entries[i] = Entry{Folder: Folder{Dir: dir}, Err: oerr.Errorf("folder.probe", oerr.DeadlineExceeded, "data folder %s did not respond within %s", dir, probeTimeout)}
-			go func() { late := <-results[i]; late.Release() }()
+		case r := <-results:
+			entries[r.at], needOne = r.Entry, needOne && r.Err != nil
+		case <-expired:
+			return entries
 		}
 	}
 	return entries
@@ -120,7 +130,7 @@ func probeAll(dirs []string) []Entry {
 // Scan finds out whose folders these are and locks them. It returns an error for mistakes on the command line. A faulty
 // drive is an Entry with Err set, as long as another folder has a readable identity.
 func Scan(o Options) (*Set, error) {
-	s := &Set{Entries: probeAll(o.Dirs)}
+	s := &Set{Entries: probeAll(o.Dirs, true)}
 	if slices.ContainsFunc(s.Entries, func(e Entry) bool { return e.planned }) && !slices.ContainsFunc(s.Entries, func(e Entry) bool { return e.used }) {
 		s.Close()
 		return nil, ErrInterrupted
@@ -250,7 +260,7 @@ func (s *Set) addReplacements() {
 		}
 	}
 	own := s.Members()[0]
-	for _, e := range probeAll(dirs) {
+	for _, e := range probeAll(dirs, false) {
 		if e.Drive != 0 && (e.ClusterID != own.ClusterID || e.Node != own.Node) {
 			e.Release() // the path has been reused
 			continue
