@@ -21,6 +21,8 @@ type Conn struct {
 	path    *path // nil without Paths
 	via     ident.Node
 	retired atomic.Bool
+
+	sent, lost atomic.Uint32 // the kernel's counts when Paths.Segments last read them
 }
 
 // Close implements net.Conn.

@@ -36,6 +36,8 @@ type Path struct {
 	Via   ident.Node // the relay, if State is PathRelayed
 	Since time.Time  // when State or Via last changed
 	Why   string     // why the direct path fails
+	// LargeLost means that the direct path carries small packets only, as with a wrong MTU.
+	LargeLost bool
 }
 
 // PathsConfig configures Paths. Its functions must not block, and NewPaths does not call them.
@@ -130,6 +132,7 @@ func (ps *Paths) Run(ctx context.Context) {
 				wctx, stop := context.WithCancel(ctx)
 				watched[node] = stop
 				wg.Go(func() { ps.watch(wctx, p) })
+				wg.Go(func() { ps.watchMTU(wctx, p) })
 			}
 		}
 		for node, stop := range watched {
@@ -174,6 +177,20 @@ func (ps *Paths) Heard(node ident.Node) time.Time {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.mu.heard
+}
+
+// Severed reports whether calls between this node and a peer are known to fail in either direction.
+// The peer cannot call this node if it reports no direct path here, and sends no probe through a relay.
+func (ps *Paths) Severed(node ident.Node) bool {
+	p := ps.lookup(node)
+	if p == nil {
+		return false
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	silence := min(time.Since(p.mu.heard), time.Since(p.mu.Since))
+	return p.mu.State == PathUnreachable ||
+		p.mu.reaches != nil && !slices.Contains(p.mu.reaches, ps.cfg.Self) && silence > 3*ps.cfg.Interval
 }
 
 // Drop closes every connection that Dial made to node, and cancels the dials in progress. It does not block.
@@ -251,6 +268,7 @@ func (ps *Paths) set(p *path, to Path) {
 	if to.Since = from.Since; changed {
 		to.Since = time.Now()
 	}
+	to.LargeLost = from.LargeLost && to.State != PathDirect
 	p.mu.Path = to
 	if from.Via != to.Via {
 		p.rerouteLocked()

@@ -19,6 +19,7 @@
 //	paths.go    Paths: how each peer is reached; conn.go dials on that path
 //	retire.go   replaces all outgoing connections after a change of certificates
 //	watch.go    chooses the path to one peer; probe.go the pings that it uses
+//	loss.go     lost packets: how many, and whether only large ones
 //	relay.go    a stream through a third member, both sides
 //	unsent.go   calls that are known not to have reached anybody
 //	unknown.go  calls of a method that the called node does not have
@@ -96,6 +97,8 @@ const (
 	MethodStart    Method = 63 // which start of the caller the called node accepts, and a claim to replace it (membership)
 
 	MethodKeyRotation Method = 72 // the called node saves the keys of a rotation's step, and reports them (keyrotation)
+
+	MethodOutliers Method = 76 // the caller's measurements; the reply lists the slow drives and nodes (outlier)
 )
 
 // Role says what a peer's certificate allows.
