@@ -34,6 +34,7 @@ const (
 	KindRecovery       FindingKind = "recovery_open"
 	KindNodeDown       FindingKind = "node_down"
 	KindLink           FindingKind = "link_broken"
+	KindSlow           FindingKind = "slow"
 	KindLost           FindingKind = "data_lost"
 	KindUnreadable     FindingKind = "objects_unreadable"
 	KindReplicaStopped FindingKind = "replica_stopped"

@@ -55,7 +55,8 @@ func (s *storage) meteredDialer(ports *ports) traffic.Dialer {
 	return traffic.Dialer{Dialer: s.transport.Dialer(), Meter: ports.metrics.Meter()}
 }
 
-func newEngine(cfg Config, ports *ports, s *storage, keys sse.KMS, confirmed func(time.Duration) bool) (*object.Engine, error) {
+func newEngine(cfg Config, ports *ports, s *storage, keys sse.KMS, confirmed func(time.Duration) bool,
+	slow func(ident.Node, ident.Drive) bool) (*object.Engine, error) {
 	set := cfg.Settings
 	inline := set.InlineBytes
 	if inline == 0 {
@@ -69,12 +70,12 @@ func newEngine(cfg Config, ports *ports, s *storage, keys sse.KMS, confirmed fun
 		}
 	}
 	hint := s.liveness()
-	responsive := func(id ident.Node) bool { return hint.Alive(id) && !s.router.Silent(id) }
+	responsive := func(id ident.Node) bool { return hint.Alive(id) && !s.router.Silent(id) && !hint.losesData(id) }
 	engine, err := object.New(object.Config{Node: s.id.Node.ID, StartID: s.id.Node.StartID, MaxInline: inline, GraceMin: set.PutGrace, HedgeMin: set.HedgeAfter,
 		MetadataTimeout: set.RetryDeadline + 2*time.Second, MaxStreams: transport.MaxStreamedUploads, CacheBytes: set.GetCacheBytes,
 		KeyCacheTime: set.KMSCacheTime},
 		object.Deps{Router: s.router, Cluster: s.group0, Dialer: s.meteredDialer(ports), Buckets: buckets{s.bucketDeps()}, KMS: keys,
-			Pool: s.transport.ObjectPool(), Alive: responsive, CountShard: ports.metrics.CountShard, OnEvent: onEvent, ViewConfirmed: confirmed})
+			Pool: s.transport.ObjectPool(), Alive: responsive, Slow: slow, CountShard: ports.metrics.CountShard, OnEvent: onEvent, ViewConfirmed: confirmed})
 	if err != nil {
 		return nil, err
 	}

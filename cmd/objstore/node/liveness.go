@@ -42,6 +42,12 @@ func (l liveness) Running(id ident.Node) (running, known bool) {
 	return l.gossip(id)
 }
 
+// losesData reports whether only small packets reach a node. Gossip calls such a node alive.
+func (l liveness) losesData(id ident.Node) bool {
+	path := l.path(id)
+	return path.State == wire.PathUnreachable && path.LargeLost
+}
+
 func (l liveness) answers(id ident.Node) bool {
 	state := l.path(id).State
 	return (state == wire.PathDirect || state == wire.PathRelayed) && l.allowed(id)

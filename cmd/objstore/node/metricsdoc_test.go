@@ -19,6 +19,7 @@ import (
 	"objstore/cmd/objstore/internal/server/auditlog"
 	"objstore/cmd/objstore/internal/server/certrenew"
 	"objstore/cmd/objstore/internal/server/masterkey"
+	"objstore/cmd/objstore/internal/server/outlier"
 	"objstore/cmd/objstore/internal/server/rdmasetup"
 	"objstore/cmd/objstore/internal/server/transport"
 	"objstore/internal/fabric"
@@ -94,6 +95,7 @@ func everyMetric(t *testing.T) string {
 	registry.MustRegister(cacheCollectors(filled[func() object.CacheStats]())...)
 	must(t, registry.Register(newLifecycleCollector(filled[func() repair.LifecycleStats]())))
 	must(t, registry.Register(transport.LinkCollector(func() []transport.Link { return nil })))
+	must(t, registry.Register(outlier.Collector(filled[func() []outlier.Slow]())))
 	registry.MustRegister(masterkey.New(masterkey.Deps{Keyring: kms.NewKeyring(nil, nil)}).Collectors()...)
 	audit, err := auditlog.Open("", "n1", slog.New(slog.DiscardHandler))
 	must(t, err)

@@ -20,6 +20,7 @@ import (
 	"objstore/cmd/objstore/internal/server/masterkey"
 	"objstore/cmd/objstore/internal/server/membership"
 	"objstore/cmd/objstore/internal/server/nodereport"
+	"objstore/cmd/objstore/internal/server/outlier"
 	"objstore/cmd/objstore/internal/server/replicas"
 	"objstore/cmd/objstore/internal/server/s3rdma"
 	"objstore/cmd/objstore/internal/server/sealing"
@@ -45,6 +46,7 @@ type services struct {
 	fabric     *fabricwatch.Watcher
 	s3rdma     *s3rdma.Service
 	control    *control.Service
+	outliers   *outlier.Monitor
 	traffic    *traffic.Service
 	reports    *nodereport.Service
 	backup     *backupsvc.Service
@@ -93,7 +95,8 @@ func (p *process) newServices(ports *ports, s *storage) (*services, error) {
 	}
 	keyring := kms.NewKeyring(ports.masterKeys, s.group0)
 	v.authority = iam.New(iam.Config{Source: s.group0, Keys: s.id.Credentials.Keyring, MaxAge: cfg.Settings.AuthMaxAge})
-	if v.engine, err = newEngine(cfg, ports, s, keyring, v.authority.ConfirmedWithin); err != nil {
+	v.outliers = s.newOutliers(cfg.Log, func(ctx context.Context, id ident.Drive) error { return v.control.ProbeDrive(ctx, id) })
+	if v.engine, err = newEngine(cfg, ports, s, keyring, v.authority.ConfirmedWithin, v.outliers.Avoids); err != nil {
 		return nil, err
 	}
 	p.onClose(func() error { v.engine.Close(); return nil })
@@ -117,7 +120,7 @@ func (p *process) newServices(ports *ports, s *storage) (*services, error) {
 		Pool: s.transport.RepairPool(), Engine: v.engine, Repair: v.repair, Progress: v.repair.MoveProgress,
 		StaleKeys: v.authority.Stale, UserName: v.authority.UserName, Providers: v.authority.ProviderOutages, RDMA: ports.rdma.Info, S3RDMA: v.s3rdma.Info,
 		Links: s.transport.Links, Twins: s.guard.Twins, Sealing: v.sealer.State, S3Failing: ports.metrics.S3Failing, S3Throttled: ports.metrics.S3Throttled,
-		Proxies:    ports.http.ProxyWarnings,
+		Proxies: ports.http.ProxyWarnings, Slow: v.outliers.List,
 		KeyProblem: v.masterKeys.Problem, NamedKeys: v.masterKeys.NamedProblems, KeyReady: v.masterKeys.Ready,
 		Metrics: ports.registry, Log: cfg.Log})
 	v.reports = nodereport.New(nodereport.Deps{Self: self.ID, Version: cfg.Version, Settings: cfg.Settings, View: s.group0.View, Caller: caller,
@@ -131,7 +134,7 @@ func (p *process) newServices(ports *ports, s *storage) (*services, error) {
 		SetGossipKeys: s.member.SetGossipKeys, Save: s.saveCredentials, Now: time.Now, Log: cfg.Log})
 	ports.registry.MustRegister(v.renewer.Collectors()...)
 	ports.registry.MustRegister(v.masterKeys.Collectors()...)
-	ports.registry.MustRegister(transport.LinkCollector(s.transport.Links))
+	ports.registry.MustRegister(transport.LinkCollector(s.transport.Links), outlier.Collector(v.outliers.List))
 
 	s.router.Serve(handle)
 	s.group0.Serve(handle)
@@ -140,6 +143,7 @@ func (p *process) newServices(ports *ports, s *storage) (*services, error) {
 	s.transport.ServeDisown(v.engine.Disowned)
 	handle(wire.MethodReadLeases, wire.RoleNode, v.engine.ServeReadLeases)
 	handle(wire.MethodRepairStatus, wire.RoleNode, v.repair.ServeStatus)
+	handle(wire.MethodOutliers, wire.RoleNode, v.outliers.Handle)
 	v.repair.ServeMoves(handle)
 	s.member.Serve(handle)
 	s.guard.Attach(s.guardDeps(v), handle)
@@ -196,9 +200,9 @@ func (p *process) startServices(ctx context.Context, ports *ports, s *storage) e
 	p.essential(ctx, func(ctx context.Context) error { return s.member.Run(ctx, s.group0, s.drives, p.cfg.Forsake) })
 	p.essential(ctx, v.controller.Run)
 	p.background(ctx, s.keeper.Run, v.mirror.Run, v.tasks.Run, v.repair.Run, v.cursors.Run, v.control.Run, v.fabric.Run, v.renewer.Run, v.authority.Run,
-		v.authority.RetryProviders,
+		v.authority.RetryProviders, v.outliers.Run,
 		control.NewRebalancer(v.control, time.Now).Run, v.traffic.Run, v.sealer.Run, v.masterKeys.Run,
-		func(ctx context.Context) { s.hosts.Balance(ctx, s.group0, s.liveness().Alive) })
+		func(ctx context.Context) { s.hosts.Balance(ctx, s.group0, s.leaderHints(v.outliers)) })
 	if err := p.serveClients(ctx, ports, s, v); err != nil {
 		return err
 	}

@@ -18,6 +18,6 @@
 //	moves.go     which drives go out and which moves start; holds.go says why some cannot
 //	info.go      admin.Info, and the protection verdict
 //	health.go    the order of the findings, the status and the outages
-//	nodes.go, links.go, drives.go, replicas.go, rebuild.go, recovery.go, notices.go  the findings
+//	nodes.go, links.go, slow.go, drives.go, replicas.go, rebuild.go, recovery.go, notices.go  the findings
 //	text.go      names and lists
 package condition

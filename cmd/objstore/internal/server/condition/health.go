@@ -58,10 +58,12 @@ func (a *advisor) faults() []finding {
 	if len(faults) == 0 { // otherwise those explain the missing voters
 		faults = a.voterFaults()
 	}
-	faults = slices.Concat(faults, a.linkFaults(), a.masterKeyFaults(), a.rebuildFaults(), a.repairFaults(), a.rdmaFaults())
+	faults = slices.Concat(faults, a.linkFaults(), a.slowFaults(), a.masterKeyFaults(), a.rebuildFaults(), a.repairFaults(), a.rdmaFaults())
 	if outage := a.Outage(); outage != nil {
 		outage.Steps = a.recoverSteps(outage)
 		faults = append(faults, *outage)
+	} else if failing := a.leaderFault(); failing != nil {
+		faults = append(faults, *failing)
 	} else if unknown := a.unknown(); unknown != "" {
 		faults = append(faults, finding{Kind: admin.KindUnknown, Status: admin.HealthUnknown, Subject: "cluster", Text: unknown,
 			Steps: a.unknownSteps()})

@@ -5,6 +5,7 @@ import (
 
 	"objstore/admin"
 	"objstore/cluster"
+	"objstore/cmd/objstore/internal/server/outlier"
 	"objstore/erasure"
 	"objstore/internal/forwarded"
 	"objstore/internal/iam"
@@ -47,6 +48,8 @@ type Report struct {
 	Reaches []ident.Node `json:"reaches,omitempty"` // the peers that answer on the internode port, directly or relayed
 	Broken  []Link       `json:"broken,omitempty"`
 	Twins   []Twin       `json:"twins,omitempty"`
+	// Slow has the drives and nodes of the cluster that this node treats as set aside.
+	Slow []outlier.Slow `json:"slow,omitempty"`
 	// Failing is the number of S3 requests in a run of failures that has not ended, or 0.
 	Failing int `json:"failing,omitempty"`
 	// Throttled is the same for 503 SlowDown, which Failing leaves out.
@@ -72,6 +75,8 @@ type Link struct {
 	Port    string     `json:"port"` // internode, gossip-tcp or gossip-udp
 	Relayed bool       `json:"relayed,omitempty"`
 	Why     string     `json:"why,omitempty"`
+	// LargeLost means that small packets pass and large ones do not.
+	LargeLost bool `json:"large_lost,omitempty"`
 }
 
 // Twin is a second process with a member's identity, which a node has refused.

@@ -10,6 +10,11 @@ import (
 
 const maxLinkCauses = 12
 
+const (
+	mtuClause = ", probably because of a wrong MTU"
+	mtuAdvice = "Small probes pass and large ones do not. Give the nodes' interfaces the same MTU, and the switch ports between them at least that MTU."
+)
+
 // pair is the two ends of a link, the lower one first.
 type pair [2]ident.Node
 
@@ -18,6 +23,7 @@ type brokenLinks struct {
 	pairs     []pair
 	causes    []string
 	unrelayed bool
+	largeLost bool
 }
 
 // linkFaults names the broken links between nodes that answered; a silent node has its own finding.
@@ -43,6 +49,9 @@ func (a *advisor) linkFaults() (faults []finding) {
 			advice = say("Check the network and the firewalls there. Not all of the traffic is relayed, so requests through those nodes may fail.")
 		}
 		f := degraded(admin.KindLink, subject, fmt.Sprintf("%s %s broken on the %s port", subject, verb, port), advice)
+		if b.largeLost {
+			f.Text, f.Steps = f.Text+mtuClause, []step{{Text: mtuAdvice}, advice}
+		}
 		f.Causes = b.causes
 		faults = append(faults, f)
 	}
@@ -60,13 +69,51 @@ func (a *advisor) brokenOn(port string, skip map[pair]bool) (b brokenLinks) {
 			if !found[p] {
 				found[p], b.pairs = true, append(b.pairs, p)
 			}
-			b.unrelayed = b.unrelayed || !l.Relayed
+			b.unrelayed, b.largeLost = b.unrelayed || !l.Relayed, b.largeLost || l.LargeLost
 			if len(b.causes) < maxLinkCauses {
 				b.causes = append(b.causes, fmt.Sprintf("node %s does not reach node %s directly (%s): %s", a.name(from), a.name(l.Peer), l.Port, l.Why))
 			}
 		}
 	}
 	return b
+}
+
+// brokenLink returns the answering node's link to a peer's internode port, or zero if it works.
+func (a *advisor) brokenLink(peer ident.Node) Link {
+	for _, l := range a.in.Reports[a.in.Self].Broken {
+		if l.Peer == peer && l.Port == PortInternode {
+			return l
+		}
+	}
+	return Link{}
+}
+
+// mtuFault names nodes that run, but whose answers are too large to arrive.
+func (a *advisor) mtuFault(silent []ident.Node) finding {
+	nodes := enumerate("node", a.names(silent))
+	text := fmt.Sprintf("large packets between node %s and %s are lost", a.name(a.in.Self), nodes)
+	f := degraded(admin.KindLink, nodes, text+mtuClause, step{Text: mtuAdvice})
+	f.Causes = a.silences(silent)
+	if a.v.Formed {
+		f.Steps = append(f.Steps, a.rebuildSteps(DrivesOf(a.v, silent...))...)
+	}
+	return f
+}
+
+// leaderFault reports the groups that have a quorum, but failed a query because their leader cannot
+// be called. The query waits for longer than an election takes.
+func (a *advisor) leaderFault() *finding {
+	someSilent := len(a.silent()) > 0
+	failing := countFunc(a.info.Groups, func(g admin.GroupInfo) bool {
+		_, answered := a.in.Queues[ident.Group(g.ID)]
+		link := a.brokenLink(ident.Node(g.Leader))
+		return g.ID != 0 && !answered && (g.Leader == 0 && someSilent || link.Peer != 0 && !link.Relayed)
+	})
+	if failing == 0 {
+		return nil
+	}
+	text := fmt.Sprintf("no leader answers for %d of %s, so requests to their buckets fail", failing, count(len(a.groups), "metadata group"))
+	return new(critical(admin.KindReads, "cluster", text, step{Text: askAgain}))
 }
 
 // nameLinks names the ends. If all links share one, that is the node to look at.

@@ -60,11 +60,13 @@ func (c *Cluster) silent() []ident.Node {
 }
 
 func (a *advisor) nodeFaults() []finding {
-	var down, cutOff, excluded []ident.Node
+	var down, wrongMTU, cutOff, excluded []ident.Node
 	for _, id := range a.silent() {
 		switch {
 		case a.v.Excluded(id):
 			excluded = append(excluded, id)
+		case a.brokenLink(id).LargeLost && !a.brokenLink(id).Relayed:
+			wrongMTU = append(wrongMTU, id)
 		case len(a.witnesses(id)) > 0:
 			cutOff = append(cutOff, id)
 		default:
@@ -74,6 +76,9 @@ func (a *advisor) nodeFaults() []finding {
 	var faults []finding
 	if len(down) > 0 {
 		faults = append(faults, a.downFault(down))
+	}
+	if len(wrongMTU) > 0 {
+		faults = append(faults, a.mtuFault(wrongMTU))
 	}
 	if len(cutOff) > 0 {
 		nodes, self := enumerate("node", a.names(cutOff)), a.name(a.in.Self)

@@ -27,7 +27,7 @@ func describeLinks(links []transport.Link, now time.Time) (reaches []ident.Node,
 	for _, l := range links {
 		relayed := l.State == wire.PathRelayed
 		if (relayed || l.State == wire.PathUnreachable) && l.Port != transport.PortRDMA && (l.Port == transport.PortInternode || settled[l.Peer]) {
-			broken = append(broken, condition.Link{Peer: l.Peer, Port: l.Port, Relayed: relayed, Why: l.Why})
+			broken = append(broken, condition.Link{Peer: l.Peer, Port: l.Port, Relayed: relayed, Why: l.Why, LargeLost: l.LargeLost})
 		}
 	}
 	return reaches, broken

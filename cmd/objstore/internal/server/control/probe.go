@@ -152,6 +152,15 @@ func (s *Service) probeShard(ctx context.Context, v *cluster.View) error {
 	return nil
 }
 
+// ProbeDrive writes, syncs and removes a shard on a drive of this node.
+func (s *Service) ProbeDrive(ctx context.Context, id ident.Drive) error {
+	v := s.deps.Source.View()
+	if v.Drives[id] == nil {
+		return oerr.Errorf("control.probe", oerr.Unavailable, "drive %d is not in view %d", id, v.Index)
+	}
+	return s.probeDrive(ctx, v.Drives[id], v.Epoch)
+}
+
 func (s *Service) probeDrive(ctx context.Context, d *cluster.Drive, epoch uint64) error {
 	buf, err := s.deps.Pool.Get(ctx, probeBytes)
 	if err != nil {

@@ -28,6 +28,9 @@ func (s *Service) ownStatus() condition.Report {
 		st.Providers = s.deps.Providers()
 	}
 	st.Drives, st.Warnings = s.deps.Drives.Status()
+	if s.deps.Slow != nil {
+		st.Slow = s.deps.Slow()
+	}
 	st.Proxies = s.deps.Proxies()
 	st.Reaches, st.Broken = describeLinks(s.deps.Links(), time.Now())
 	for _, t := range s.deps.Twins() {

@@ -14,6 +14,7 @@ import (
 	"objstore/cmd/objstore/internal/server/condition"
 	"objstore/cmd/objstore/internal/server/drives"
 	"objstore/cmd/objstore/internal/server/folder"
+	"objstore/cmd/objstore/internal/server/outlier"
 	"objstore/cmd/objstore/internal/server/replicas"
 	"objstore/cmd/objstore/internal/server/startguard"
 	"objstore/cmd/objstore/internal/server/transport"
@@ -86,6 +87,7 @@ type Deps struct {
 	RDMA         func() (info admin.RDMAInfo, on bool)
 	S3RDMA       func() admin.S3RDMAInfo
 	Links        func() []transport.Link
+	Slow         func() []outlier.Slow // may be nil
 	Twins        func() []startguard.Twin
 	S3Failing    func() int
 	S3Throttled  func() int

@@ -1,6 +1,7 @@
 package replicas
 
 import (
+	"slices"
 	"testing"
 
 	"objstore/cluster"
@@ -48,7 +49,7 @@ func TestAGroupIsHandedToAVoterThatCanLeadIt(t *testing.T) {
 		if c.to != 0 {
 			want = replica(c.to)
 		}
-		if to, quit := nextLeader(v, &s, func(n ident.Node) bool { return n != c.dead }); to != want || quit != c.quit {
+		if to, quit := nextLeader(v, &s, hintsOf(c.dead, nil, nil), false); to != want || quit != c.quit {
 			t.Errorf("%s: handed to %#x, quit %t, expected %#x, %t", c.name, to, quit, want, c.quit)
 		}
 	}
@@ -64,7 +65,7 @@ func TestLeadersLeaveDrainingDrives(t *testing.T) {
 		}
 		next := func(leader ident.Drive) (ident.Drive, bool) {
 			s.Replica, s.Leader = host.ReplicaID(leader, 1), host.ReplicaID(leader, 1)
-			to, urgent := nextLeader(v, &s, func(ident.Node) bool { return true })
+			to, urgent := nextLeader(v, &s, hintsOf(0, nil, nil), false)
 			return host.ReplicaDrive(to), urgent
 		}
 		if to, _ := next(3); group == 0 && to != 0 {
@@ -76,6 +77,54 @@ func TestLeadersLeaveDrainingDrives(t *testing.T) {
 		}
 		if to, _ := next(3); to != 0 {
 			t.Errorf("group %d returns to drive %d", group, to)
+		}
+	}
+}
+
+func hintsOf(dead ident.Node, severed, slow []ident.Node) Hints {
+	return Hints{
+		Alive:   func(n ident.Node) bool { return n != dead },
+		Severed: func(n ident.Node) bool { return slices.Contains(severed, n) },
+		Slow:    func(n ident.Node, _ ident.Drive) bool { return slices.Contains(slow, n) },
+	}
+}
+
+// Nodes 1 to 3 of four have the voters, and node 1 is preferred.
+func TestLeadersLeaveSlowAndCutOffNodesAndStayAway(t *testing.T) {
+	type nodes = []ident.Node
+	for name, c := range map[string]struct {
+		group                       ident.Group
+		self, to                    ident.Node
+		severed, slow, silent, full nodes
+	}{
+		"cut off":                          {group: 1, self: 1, severed: nodes{2, 3, 4}, to: 2},
+		"cut off, group 0":                 {self: 1, severed: nodes{2, 3, 4}, to: 2},
+		"cut off from half":                {group: 1, self: 1, severed: nodes{2, 3}},
+		"the others are down":              {group: 1, self: 1, severed: nodes{2, 3, 4}, silent: nodes{2, 3}},
+		"the preferred one is cut off":     {group: 1, self: 2, severed: nodes{1}},
+		"only the cut-off one has room":    {group: 1, self: 2, severed: nodes{1}, full: nodes{2, 3}},
+		"slow":                             {group: 1, self: 1, slow: nodes{1, 2}, to: 3},
+		"slow, group 0":                    {self: 1, slow: nodes{1}, to: 2},
+		"all voters are slow":              {group: 1, self: 1, slow: nodes{1, 2, 3}},
+		"the preferred one is slow":        {group: 1, self: 2, slow: nodes{1}},
+		"slow, but the only one with room": {group: 1, self: 1, slow: nodes{1}, full: nodes{2, 3}},
+		"the preferred one has recovered":  {group: 1, self: 2, to: 1},
+	} {
+		replica := func(n ident.Node) uint64 { return host.ReplicaID(ident.Drive(n), 1) }
+		v, hints := viewtest.New(2, 2), hintsOf(0, c.severed, c.slow)
+		v.Groups[0] = v.Groups[1]
+		s := host.GroupStatus{Group: c.group, Replica: replica(c.self), Leader: replica(c.self), LeaderOn: c.self, Full: map[uint64]uint8{}}
+		for n := ident.Node(1); n <= 3; n++ {
+			s.Members = append(s.Members, host.Member{Replica: replica(n), Node: n})
+		}
+		for _, n := range c.silent {
+			s.Silent = append(s.Silent, replica(n))
+		}
+		for _, n := range c.full {
+			s.Full[replica(n)] = 1
+		}
+		if to, _ := nextLeader(v, &s, hints, hints.cutOff(v)); host.ReplicaDrive(to) != ident.Drive(c.to) {
+			t.Errorf("%s: handed to node %d, expected %d", name, host.ReplicaDrive(to), c.to)
 		}
 	}
 }

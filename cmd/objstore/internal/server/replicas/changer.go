@@ -181,7 +181,7 @@ func (c *Changer) handleChange(ctx context.Context, _ wire.Peer, req []byte) ([]
 		return nil, leader.Remove(ctx, ch.Group, ch.Member.Replica)
 	}
 	// Another voter takes over first. The controller then asks that one to remove or demote this replica.
-	to := bestSuccessor(c.source.View(), &s)
+	to := bestSuccessor(c.source.View(), &s, func(ident.Node, uint64) bool { return true })
 	if to == 0 {
 		return nil, oerr.Errorf(op, oerr.Unavailable, "group %d: no other voter can take over", ch.Group)
 	}

@@ -121,7 +121,7 @@ func TestLeadersLeaveFullDrivesAndDoNotReturnToThem(t *testing.T) {
 			m := host.Member{Replica: host.ReplicaID(ident.Drive(i+1), 1)}
 			s.Members, s.Full[m.Replica] = append(s.Members, m), level
 		}
-		if to, _ := nextLeader(viewtest.New(2, 2), &s, func(ident.Node) bool { return true }); host.ReplicaDrive(to) != c.to {
+		if to, _ := nextLeader(viewtest.New(2, 2), &s, hintsOf(0, nil, nil), false); host.ReplicaDrive(to) != c.to {
 			t.Errorf("levels %v: drive %d hands over to %d, expected %d", c.levels, c.leader, host.ReplicaDrive(to), c.to)
 		}
 	}

@@ -51,6 +51,12 @@ func (t *Transport) Path(id ident.Node) wire.Path {
 // Heard returns when a probe from id last arrived, or the zero time. Older releases send none.
 func (t *Transport) Heard(id ident.Node) time.Time { return t.paths.Heard(id) }
 
+// Severed reports whether calls between this node and id are known to fail in either direction.
+func (t *Transport) Severed(id ident.Node) bool { return t.paths.Severed(id) }
+
+// Segments returns how many TCP segments were sent to id, and lost, since the last call.
+func (t *Transport) Segments(id ident.Node) (sent, lost int) { return t.paths.Segments(id) }
+
 // Drop closes all connections to a node, including those in use. The next request dials again at once.
 func (t *Transport) Drop(id ident.Node) {
 	t.paths.Drop(id)
