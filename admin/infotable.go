@@ -207,6 +207,8 @@ func (i *Info) writeDrives(w io.Writer) {
 		shards, free := fmt.Sprint(d.Shards), human(d.FreeBytes)
 		if d.State == StateMissing || d.State == StateUnknown || d.Unreadable || d.CapacityBytes == 0 { // nobody has counted them
 			shards = "?"
+		} else if d.NoInodes {
+			free = "no inodes"
 		} else if d.FreeBytes == 0 {
 			free = "0 B"
 		}

@@ -17,6 +17,7 @@ const (
 	driveRefilling = "being rebuilt"
 	driveRemounted = "remounted but not in use yet"
 	driveNoMeta    = "without working metadata"
+	driveNoInodes  = "out of inodes"
 )
 
 func driveCondition(d admin.DriveInfo) string {
@@ -29,6 +30,8 @@ func driveCondition(d admin.DriveInfo) string {
 		return driveNoMeta
 	case d.Refilling && d.State == stateActive:
 		return driveRefilling
+	case d.NoInodes && d.State == stateFull:
+		return driveNoInodes
 	}
 	return d.State
 }
@@ -36,7 +39,7 @@ func driveCondition(d admin.DriveInfo) string {
 // driveFaults has one finding for each condition, with the steps for its first drive.
 func (a *advisor) driveFaults() (faults []finding) {
 	for _, condition := range []string{driveReplaced, admin.StateMissing, stateFailed, stateFenced, driveRemounted, admin.StateStalled,
-		stateFull, driveNoMeta, driveRefilling} {
+		stateFull, driveNoInodes, driveNoMeta, driveRefilling} {
 		ids := slices.DeleteFunc(sortedKeys(a.drives), func(id ident.Drive) bool {
 			return driveCondition(a.drives[id]) != condition || a.vacated(id)
 		})
@@ -47,7 +50,7 @@ func (a *advisor) driveFaults() (faults []finding) {
 		switch condition {
 		case stateFailed:
 			state = "unusable"
-		case stateFull:
+		case stateFull, driveNoInodes:
 			kind = admin.KindDriveFull
 		}
 		f := degraded(kind, enumerate("drive", numbers(ids)), describe("drive", numbers(ids), state), a.driveSteps(ids[0])...)
@@ -86,6 +89,8 @@ func (a *advisor) driveSteps(id ident.Drive) []step {
 	case stateFull:
 		return []step{say("Free space in the file system of %s on node %s, or delete objects. Their space is released within a minute, "+
 			"or after OBJ_GARBAGE_GRACE if a running node cannot report its reads.", d.Path, node)}
+	case driveNoInodes:
+		return []step{say("Free inodes in the file system of %s on node %s: remove other programs' files, enlarge it, or delete large objects.", d.Path, node)}
 	case driveNoMeta:
 		return []step{say("Wait; corrupt metadata is recreated automatically if its groups have a quorum. Otherwise, fix the cause.")}
 	}

@@ -187,7 +187,7 @@ func (d *drive) probe() {
 func (m *Manager) admit(d *drive, f folder.Folder) error {
 	const op = "drives.admit"
 	if f.ClusterID != m.cfg.Cluster || f.Node != m.cfg.Self {
-		return oerr.Errorf(op, oerr.InvalidArgument, "data folder %s belongs to node %d (%s) of cluster %s: mount the right drive", f.Dir, f.Node, f.NodeName, f.ClusterID)
+		return f.ForeignError()
 	}
 	if err := cluster.CheckAgainstView(f.Dir, f.Identity, m.cfg.Source.View()); err != nil && !oerr.Is(err, oerr.Unavailable) {
 		return err
