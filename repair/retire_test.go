@@ -15,6 +15,7 @@ import (
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/metadata"
+	"objstore/object"
 	"objstore/shard/shardtest"
 )
 
@@ -235,6 +236,24 @@ func TestAReaderKeepsItsPGButAFailedDriveDoesNot(t *testing.T) {
 			r.within(time.Minute, "the garbage of the retired PGs ends", func() bool { return r.garbage() == 0 })
 		})
 	}
+}
+
+func TestAStalledCopyOutlivesTheReencodingOfItsSource(t *testing.T) {
+	inRetireRig(t, rigOptions{}, func(r *retireRig) {
+		r.fill("key", 1, 300<<10)
+		stall := func(*metadata.Version) error {
+			r.convert(profile21)
+			r.waits(0, "while clients read them")
+			return nil
+		}
+		if _, err := r.e.Copy(context.Background(), &object.CopyRequest{SrcBucket: testBucket, SrcKey: "key0",
+			DstBucket: testBucket, DstKey: "copy", SrcCondition: stall}); err != nil {
+			t.Fatal(err)
+		}
+		r.bodies["copy"] = r.bodies["key0"]
+		r.retired()
+		r.noOtherShards()
+	})
 }
 
 func TestAnUnreadableBlobBlocksTheRetirementButNotThePass(t *testing.T) {
