@@ -58,6 +58,9 @@ func (w *Worker) locate(ctx context.Context, b *metadata.BlobRef, index uint8, a
 // answer counts as having none.
 func (w *Worker) search(v *cluster.View, b *metadata.BlobRef, index uint8, ask func(*cluster.Drive) (shard.Info, error), givenUp func(*cluster.Drive) bool) Location {
 	best := Location{State: shard.StateUnknown, Err: oerr.Errorf("repair.check", oerr.Unavailable, "the map has no drive for shard %d", index)}
+	if inRetiredPG(v, &b.Blob) {
+		best.State = shard.StateMissing
+	}
 	if slotDrive(v, &b.Blob, index) == nil {
 		return best
 	}
@@ -80,6 +83,12 @@ func (w *Worker) search(v *cluster.View, b *metadata.BlobRef, index uint8, ask f
 		}
 	}
 	return best
+}
+
+// inRetiredPG reports whether a blob's placement group has no drives any more. Only a disaster recovery
+// brings back the record of such a blob. Unless the recovery relinks it, the blob is lost.
+func inRetiredPG(v *cluster.View, b *metadata.Blob) bool {
+	return int(b.PG) < len(v.PGs) && v.PGs[b.PG].State == cluster.PGRetired
 }
 
 // evidence ranks the answers of holders that have no good copy. The highest describes the shard.

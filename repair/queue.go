@@ -113,7 +113,8 @@ func (w *Worker) take(row *metadata.RepairRow) bool {
 		return false
 	}
 	d := w.drive(&row.Blob, row.Index)
-	if d == nil || d.State == cluster.DriveRemoved || !w.deps.Alive(d.Node) {
+	newlyLost := !row.Lost && inRetiredPG(w.deps.Source.View(), &row.Blob)
+	if !newlyLost && (d == nil || d.State == cluster.DriveRemoved || !w.deps.Alive(d.Node)) {
 		return false
 	}
 	id := rowID{row.Blob.ID, row.Index}
@@ -125,7 +126,7 @@ func (w *Worker) take(row *metadata.RepairRow) bool {
 	if r, tried := w.mu.retry[id]; tried && time.Now().Before(r.at) {
 		return false
 	}
-	if !w.drives.Health(d.ID).Admit(blob.Writes) {
+	if !newlyLost && !w.drives.Health(d.ID).Admit(blob.Writes) {
 		return false
 	}
 	w.mu.flight[id] = struct{}{}

@@ -26,6 +26,9 @@ func (w *Worker) tryRow(ctx context.Context, j *job, o *outcome) error {
 	}
 	d := w.drive(&row.Blob, row.Index)
 	if d == nil {
+		if v, err := w.drives.Sync(ctx); err == nil && inRetiredPG(v, &row.Blob) {
+			o.ended = &metadata.RepairOutcome{Blob: row.Blob.ID, Index: row.Index, State: metadata.RepairLost}
+		}
 		return oerr.Errorf("repair.row", oerr.Unavailable, "no drive for shard %d of placement group %d", row.Index, row.Blob.PG)
 	}
 	land := &metadata.Landing{Key: row.Key, Blob: row.Blob.ID, Index: row.Index, Drive: d.ID, Incarnation: d.Incarnation,
