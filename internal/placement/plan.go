@@ -111,10 +111,10 @@ func newPlanner(in Input) *planner {
 	for i := range p.pgs {
 		pg := &p.pgs[i]
 		if pg.State == cluster.PGRetired {
-			s, p.setOf = nil, append(p.setOf, nil)
+			p.setOf = append(p.setOf, nil) // a recovery leaves such gaps within a set
 			continue
 		}
-		if s == nil || pg.Set != p.pgs[i-1].Set || pg.Profile != s.profile {
+		if s == nil || pg.Set != p.pgs[s.pgs[0]].Set || pg.Profile != s.profile {
 			n := len(p.byID)
 			s = &set{
 				profile: pg.Profile, limits: p.limitsFor(pg.Profile.N()),
