@@ -2,8 +2,8 @@
 //
 // The unit of reading is the window, a run of a blob's body. A fetch reads the blocks of one window
 // from the data shards and verifies them. It turns to other shards for what is bad, missing or
-// late, and decodes. Nothing else in the store decodes stored data. A Reader is safe for concurrent
-// use; what it returns belongs to one goroutine.
+// late, and decodes. Nothing else in the store decodes a blob that has a row. A Reader is safe for
+// concurrent use; what it returns belongs to one goroutine.
 //
 //	download.go   one client's windows, and its pace; readahead.go: which are fetched early
 //	window.go     the sizes of windows; cache.go: windows that readers share
