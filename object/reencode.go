@@ -40,7 +40,7 @@ func (e *Engine) Reencode(ctx context.Context, old *metadata.BlobRef, pace func(
 	body := &copyReader{ctx: ctx, cancel: cancel, src: stored, n: old.Blob.Size}
 	defer body.close()
 	// The writer reads the body's end before it sends the last slab, so no shard of a wrong body is
-	// ever sealed. A disaster recovery relies on that.
+	// ever sealed.
 	return e.writer.Write(ctx, &write.Request{Bucket: old.Bucket, Key: old.Key, Version: cmp.Or(old.UploadID, old.Version),
 		Part: old.Part, Replaces: old.Blob.ID, Length: old.Blob.Size, Origin: write.FromStore,
 		Body: &pacedSource{r: src.Verified(body), pace: pace},

@@ -9,7 +9,7 @@ import (
 
 // verifiedBody checks a whole body against the digests in its blob's row.
 //
-// Block checksums show only that a drive returns what it was given. A download can accept that, but
+// Block checksums do not cover decoding, or the memory of this node. A download can accept that, but
 // bytes that are to replace the blob must be those that were committed. So the body is cut into its
 // data shards again, whichever shards it came from. Invariant: io.EOF follows only the right bytes.
 type verifiedBody struct {
