@@ -50,7 +50,7 @@ func TestOperatorChangesTheProfileAndDrainsANodeAfterAPause(t *testing.T) {
 	c.adminSays(0, "IDLE", "rebalance status --wait")
 	c.adminSays(1, "profile 3+2 needs 5 nodes, but 4 would remain", "node drain n5")
 	c.adminSays(3, "would be refused", "rebalance plan --drain n5")
-	c.adminSays(1, "First run: objstore admin node drain n5", "node remove n5")
+	c.adminSays(1, "They cannot move: profile 3+2 needs 5 nodes", "node remove n5")
 	c.adminSays(2, "no node has the name", "node drain n9")
 
 	c.adminSays(1, "needs 6", "profile set 4+2")

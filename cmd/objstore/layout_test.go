@@ -53,14 +53,17 @@ func TestLayoutCommandsSendWhatWasTyped(t *testing.T) {
 		"node remove n1 --abandon-shards": {Op: admin.LayoutRemove, Selection: nodes("n1"), AbandonShards: true},
 		"node maintenance n1 off ON":      {Op: admin.LayoutMaintenanceOn, Selection: nodes("n1", "off")},
 		"node maintenance --all off":      {Op: admin.LayoutMaintenanceOff, Selection: nodes([]string{}...), AllNodes: true},
+		"profile retire 1+0":              {Op: admin.LayoutRetireProfile, Selection: nodes([]string{}...), Profile: "1+0"},
+		"profile retire 1+0 --cancel":     {Op: admin.LayoutReopenProfile, Selection: nodes([]string{}...), Profile: "1+0"},
 		"profile set 4+2":                 {Op: admin.LayoutSetProfile, Selection: nodes([]string{}...), Profile: "4+2"},
 
-		"node maintenance 2 1":         {}, // usage errors
-		"node maintenance on":          {},
-		"node maintenance n1 on --all": {},
-		"node remove n1 n2":            {},
-		"node drain":                   {},
-		"drive drain n1":               {},
+		"node maintenance 2 1":                  {}, // usage errors
+		"node maintenance on":                   {},
+		"node maintenance n1 on --all":          {},
+		"node remove n1 n2":                     {},
+		"profile retire 1+0 --cancel --dry-run": {},
+		"node drain":                            {},
+		"drive drain n1":                        {},
 	} {
 		n, wantCode := &scalingNode{}, exitOK
 		if want.Op == "" {

@@ -62,6 +62,7 @@ func adminRoutes(t *testing.T, n *node) (routes []route) {
 		"/v1/node":             "node=1",
 		"/v1/drive":            "drive=1&op=check",
 		"/v1/drive/add":        "node=1&path=" + url.QueryEscape(n.Nodes[0].Data[0]),
+		"/v1/profiles/plan":    "retire=9%2B1",
 		"/v1/layout":           "op=resume",
 		"/v1/pfc-check":        "node=1&session=s&number=1&op=host&body={}",
 		"/v1/speedtest/net":    "from=1&to=2&op=write&transport=tcp&size=4194304&duration=1s",

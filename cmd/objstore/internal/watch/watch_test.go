@@ -117,3 +117,19 @@ func TestOnlyHoldsThatLastAreShownAndOnlyOnce(t *testing.T) {
 		t.Errorf("ended with %v and printed:\n%s", err, out)
 	}
 }
+
+func TestACancelledRetirementIsNotFinished(t *testing.T) {
+	for _, tc := range []struct {
+		listed admin.ProfileUse
+		done   bool
+		err    error
+	}{
+		{admin.ProfileUse{Profile: "1+0", Retiring: true}, false, nil},
+		{admin.ProfileUse{Profile: "1+0"}, false, ErrUnfinished},
+		{admin.ProfileUse{Profile: "4+2", Retiring: true}, true, nil},
+	} {
+		if done, err := Retired("1+0")(&admin.Rebalance{Profiles: []admin.ProfileUse{tc.listed}}); done != tc.done || !errors.Is(err, tc.err) {
+			t.Errorf("%+v: got %t, %v", tc.listed, done, err)
+		}
+	}
+}
