@@ -7,6 +7,8 @@ import (
 	"syscall"
 	"testing"
 
+	"golang.org/x/sync/errgroup"
+
 	"objstore/admin"
 	"objstore/internal/test/testcluster"
 )
@@ -16,7 +18,9 @@ func (c *lan) awaitAdvice(via *machine, command string) *admin.Info {
 	c.tb.Helper()
 	return c.awaitStatus(via, "the advice "+command, func(i *admin.Info) bool {
 		return strings.Contains(i.Health.NextAction, command) &&
-			slices.ContainsFunc(i.Health.All(), func(f admin.Finding) bool { return f.Command == command })
+			slices.ContainsFunc(i.Health.All(), func(f admin.Finding) bool {
+				return slices.ContainsFunc(f.Steps, func(s admin.Step) bool { return s.Command == command })
+			})
 	})
 }
 
@@ -29,13 +33,29 @@ func (c *lan) remountAsAdvised(via *machine, dir string) {
 	c.mountDrive(dir)
 }
 
-// recoverAsAdvised takes a cluster of one node through a recovery.
+// recoverAsAdvised takes the cluster through a recovery that m coordinates.
 func (c *lan) recoverAsAdvised(m *machine) {
 	c.tb.Helper()
 	c.awaitAdvice(m, "objstore recover "+strings.Join(m.Data, " "))
+	others := c.running(m)
 	c.shutdown(m)
+	var waiting errgroup.Group
+	for _, o := range others {
+		c.shutdown(o)
+		waiting.Go(func() error {
+			_, err := o.server.Run(c.tb.Context(), append([]string{"recover", "--wait"}, o.Data...)...)
+			return err
+		})
+	}
+	c.await("the other nodes to take part", func() error {
+		_, err := m.server.Run(c.tb.Context(), append([]string{"recover", "--dry-run"}, m.Data...)...)
+		return err
+	})
 	c.wantRecover(m.node, "recover\n", nil, "a write failed", "Recovered")
-	c.boot(m)
+	c.must(waiting.Wait())
+	for _, o := range append(others, m) {
+		c.boot(o)
+	}
 	c.awaitAdvice(m, "objstore admin recovery report")
 	_, confirm := c.findingsByKind(m.node)
 	c.awaitAdvice(m, "objstore admin recovery finish --confirm CONFIRMATION")
@@ -152,4 +172,39 @@ func TestTheOnlyDriveOfAClusterFailsAndReturnsThroughARecovery(t *testing.T) {
 	l.awaitServing(n)
 	c.awaitHealthy()
 	l.verify(n)
+}
+
+func TestTwoOfThreeNodesFailTheirDrivesAndReturnThroughARecovery(t *testing.T) {
+	testcluster.Soak(t)
+	t.Parallel()
+	if !testcluster.Isolate(t) {
+		return
+	}
+	c := startLAN(t, lanOptions{nodes: 3, ext4: true})
+	n1, failed, l := c.all[0], drivesOf(c.all[1:]...), c.newLedger(4)
+	l.awaitServing(c.all...)
+	stop := l.load(c.all...)
+	for _, dir := range failed {
+		c.abortDrive(dir)
+	}
+	c.awaitStatus(n1, "two failed metadata stores", func(i *admin.Info) bool {
+		return driveAt(i, failed[0]).PermanentFence && driveAt(i, failed[1]).PermanentFence
+	})
+	stop()
+	for range failed { // in the order that status chooses
+		var dir string
+		c.awaitStatus(n1, "the advice to unmount", func(i *admin.Info) bool {
+			for _, dir = range failed {
+				if strings.Contains(i.Health.NextAction, "umount --lazy "+dir) {
+					return true
+				}
+			}
+			return false
+		})
+		c.remountAsAdvised(n1, dir)
+	}
+	c.recoverAsAdvised(n1)
+	l.awaitServing(c.all...)
+	c.awaitHealthy()
+	l.verify(c.all...)
 }

@@ -59,7 +59,10 @@ func (d *drive) stillStalled() bool {
 		return false
 	}
 	d.checkAfterStall()
-	return d.Lock != nil && oerr.Is(d.writeFile(d.ctx, func() error {
+	if d.Lock == nil {
+		return d.Probing()
+	}
+	return oerr.Is(d.writeFile(d.ctx, func() error {
 		if !folder.Has(d.dir, cluster.IdentityFile) { // it was unmounted
 			return nil
 		}

@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"objstore/cluster"
@@ -31,9 +32,13 @@ type Entry struct {
 	Err   error               // why the folder cannot be used
 	Added bool                // it became a drive while the node ran, and the command line does not name it
 
-	foreign       bool // it holds another node's drive
-	planned, used bool // it has PlanFile; a node has run on it
+	foreign       bool         // it holds another node's drive
+	planned, used bool         // it has PlanFile; a node has run on it
+	probing       *atomic.Bool // set if the probe timed out
 }
+
+// Probing reports whether a probe that timed out is still waiting for the drive. It may hold the lock.
+func (e *Entry) Probing() bool { return e.probing != nil && e.probing.Load() }
 
 // Replacement is an element of ReplacementsFile.
 type Replacement struct {
@@ -101,9 +106,12 @@ func probeAll(dirs []string, needOne bool) []Entry {
 	defer close(over)
 	entries := make([]Entry, len(dirs))
 	for i, dir := range dirs {
-		entries[i] = Entry{Folder: Folder{Dir: dir}, Err: oerr.Errorf("folder.probe", oerr.DeadlineExceeded,
+		probing := new(atomic.Bool)
+		probing.Store(true)
+		entries[i] = Entry{Folder: Folder{Dir: dir}, probing: probing, Err: oerr.Errorf("folder.probe", oerr.DeadlineExceeded,
 			"data folder %s did not respond within %s: %w", dir, probeTimeout, os.ErrDeadlineExceeded)}
 		go func() {
+			defer probing.Store(false)
 			e := Probe(dir)
 			select {
 			case results <- result{i, e}:
