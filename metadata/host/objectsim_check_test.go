@@ -22,6 +22,7 @@ type facts struct {
 	collected map[ident.ID]bool   // blobs whose shards may have been removed as garbage
 	views     []viewFact          // by index
 	owner     map[ident.Drive]ident.Node
+	origin    map[ident.ID]ident.ID // re-encoded blob → the one that its put wrote
 }
 
 // viewFact is what must not go back in group 0.
@@ -32,7 +33,7 @@ type viewFact struct {
 
 func newFacts() facts {
 	return facts{effects: map[ident.ID]uint64{}, refused: map[ident.ID]string{}, seq: map[ident.ID]uint64{}, lost: map[shardAt]bool{},
-		collected: map[ident.ID]bool{}, owner: map[ident.Drive]ident.Node{}}
+		collected: map[ident.ID]bool{}, owner: map[ident.Drive]ident.Node{}, origin: map[ident.ID]ident.ID{}}
 }
 
 // refuse notes that a request was answered with a definite failure.
@@ -54,7 +55,7 @@ func (f *facts) view(v *cluster.View) error {
 		for _, d := range v.PGs[i].Drives {
 			nodes[v.Drives[d].Node] = true
 		}
-		if len(nodes) != v.PGs[i].Profile.N() || v.PGs[i].Epoch > v.Epoch {
+		if live(v, ident.PG(i)) && len(nodes) != v.PGs[i].Profile.N() || v.PGs[i].Epoch > v.Epoch {
 			return fmt.Errorf("view %d: placement group %d of epoch %d has its %s shards on %d nodes", v.Index, i, v.PGs[i].Epoch, v.PGs[i].Profile, len(nodes))
 		}
 	}
@@ -267,6 +268,11 @@ func (l *objects) blobsAndRows() (blobs []metadata.BlobRef, rows map[shardAt]*me
 	}
 	if a.Truncated || r.Truncated {
 		return nil, nil, fmt.Errorf("more than a page of blobs or repair rows")
+	}
+	for _, b := range a.Blobs {
+		if !live(l.newest, b.Blob.PG) {
+			return nil, nil, fmt.Errorf("invariant 8: key %q: blob %s is in retired placement group %d", b.Key, b.Blob.ID, b.Blob.PG)
+		}
 	}
 	rows = map[shardAt]*metadata.RepairRow{}
 	lost := int64(0)

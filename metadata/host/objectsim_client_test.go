@@ -128,7 +128,7 @@ func (l *objects) whole(a *metadata.Answer) {
 	var salts []sse.Salt
 	for i := range v.Parts {
 		if v.Parts[i].Blob != nil {
-			blobs, salts = append(blobs, v.Parts[i].Blob.ID), append(salts, v.Parts[i].Salt)
+			blobs, salts = append(blobs, l.seen.original(v.Parts[i].Blob.ID)), append(salts, v.Parts[i].Salt)
 		}
 	}
 	if m == nil || m.size != v.Size || !slices.Equal(m.headers, v.Headers) || !bytes.Equal(m.body, a.Body) || !slices.Equal(m.blobs, blobs) {
@@ -197,6 +197,8 @@ type put struct {
 	disks   []*disk
 	incs    []ident.Incarnation // of disks
 	streams []streamState
+	whole   bool         // it needs all shards, not only a quorum
+	stalled bool         // only a forced step continues it
 	commit  func(p *put) // proposes
 	refused func()       // it failed before it was proposed
 }
@@ -238,10 +240,9 @@ func (l *objects) beginPut(gw *gateway, b *target, key string) {
 	}
 }
 
-// newPut chooses a placement group and opens a stream to each drive; nil when there is no place.
-func (l *objects) newPut(gw *gateway, b *target, key string, enc *metadata.Encryption) *put {
+// choosePG returns the placement group for a new blob; nil when there is no place.
+func (l *objects) choosePG(gw *gateway, id ident.ID) *cluster.PG {
 	v := gw.view
-	id := l.id()
 	pg, err := v.ChoosePG(id, func(pg *cluster.PG) int {
 		sick := 0
 		for i := range pg.Drives {
@@ -253,9 +254,27 @@ func (l *objects) newPut(gw *gateway, b *target, key string, enc *metadata.Encry
 	})
 	if err != nil {
 		l.w.Failf("choose: %v", err)
+	}
+	return pg
+}
+
+// newPut begins a blob of a random size; nil when there is no place.
+func (l *objects) newPut(gw *gateway, b *target, key string, enc *metadata.Encryption) *put {
+	id := l.id()
+	pg := l.choosePG(gw, id)
+	if pg == nil {
 		return nil
 	}
-	size := int64(1 + l.rng.IntN(1<<20))
+	p := l.openStreams(gw, b, key, enc, id, pg, int64(1+l.rng.IntN(1<<20)))
+	if p != nil && l.moves != nil && l.moves.reencode {
+		p.stalled = l.chance(40)
+	}
+	return p
+}
+
+// openStreams opens a stream to each drive of a placement group.
+func (l *objects) openStreams(gw *gateway, b *target, key string, enc *metadata.Encryption, id ident.ID, pg *cluster.PG, size int64) *put {
+	v := gw.view
 	geo, err := erasure.NewGeometry(pg.Profile, enc.StoredSize(size))
 	if err != nil {
 		l.w.Failf("geometry: %v", err)
@@ -278,7 +297,7 @@ func (l *objects) newPut(gw *gateway, b *target, key string, enc *metadata.Encry
 			p.streams[i] = streamFailed
 			continue
 		}
-		d.shards[at] = &simShard{digest: digestOf(at), bucket: b.id, key: key, node: gw.id, start: gw.start, stray: l.newest.PGs[pg.ID].Drives[i] != d.id}
+		d.shards[at] = &simShard{digest: digestOf(at), bucket: b.id, key: key, node: gw.id, start: gw.start, stray: l.stray(d, pg.ID, at.index)}
 	}
 	l.puts = append(l.puts, p)
 	return p
@@ -288,6 +307,9 @@ func (p *put) at(i int) shardAt { return shardAt{p.blob.ID, uint8(i)} }
 
 // step lets shards become durable or fail, and proposes the commit when PROTOCOLS D allows it.
 func (p *put) step(force bool) {
+	if p.stalled && !force {
+		return
+	}
 	l := p.l
 	acked, open := 0, 0
 	for i, s := range p.streams {
@@ -315,6 +337,9 @@ func (p *put) step(force bool) {
 		}
 	}
 	quorum := erasure.Profile{K: p.blob.K, M: p.blob.M}.WriteQuorum()
+	if p.whole {
+		quorum = len(p.streams)
+	}
 	switch {
 	case acked+open < quorum:
 		l.dropPut(p)

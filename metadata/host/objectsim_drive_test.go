@@ -66,9 +66,23 @@ func (l *objects) reach(from ident.Node, d *disk) bool {
 
 // diskOf is where a view has a shard, if that is the drive's present incarnation: another one refuses the caller.
 func (l *objects) diskOf(v *cluster.View, pg ident.PG, index uint8) (d *disk, current bool) {
+	if !live(v, pg) {
+		return nil, false
+	}
 	id := v.PGs[pg].Drives[index]
 	d = l.disks[id-1]
 	return d, v.Drives[id].Incarnation == d.inc && !d.wiping
+}
+
+// live reports whether a view has drives for a placement group.
+func live(v *cluster.View, pg ident.PG) bool {
+	return int(pg) < len(v.PGs) && v.PGs[pg].State != cluster.PGRetired
+}
+
+// stray reports whether a drive has lost a slot.
+func (l *objects) stray(d *disk, pg ident.PG, index uint8) bool {
+	holder, _ := l.diskOf(l.newest, pg, index)
+	return holder != d
 }
 
 // answers says whether a node can use a drive by its view.
@@ -85,7 +99,7 @@ func (l *objects) good(pg ident.PG, at shardAt) bool {
 func (l *objects) store(d *disk, x *metadata.Blob, index uint8, bucket ident.ID, key string) *simShard {
 	at := shardAt{x.ID, index}
 	d.shards[at] = &simShard{durable: true, digest: digestOf(at), bucket: bucket, key: key, node: x.WriterNode, start: x.WriterStart,
-		stray: l.newest.PGs[x.PG].Drives[index] != d.id}
+		stray: l.stray(d, x.PG, index)}
 	return d.shards[at]
 }
 

@@ -25,6 +25,11 @@ func (p *put) rebase(done func(ok bool)) {
 			done(false)
 			return
 		}
+		if state := v.PGs[p.blob.PG].State; state == cluster.PGRetired || state == cluster.PGClosing && !l.lacks(guardClosed) {
+			l.count(putRefusedClosed)
+			done(false)
+			return
+		}
 		p.blob.Epoch, p.blob.Missing = v.Epoch, 0
 		for i := range p.streams {
 			if !p.follow(v, i) {
@@ -66,8 +71,9 @@ func (l *objects) beginRead(gw *gateway) {
 		for range min(len(a.Blobs), 3) {
 			b := &a.Blobs[l.rng.IntN(len(a.Blobs))].Blob
 			if index := uint8(l.rng.IntN(len(b.Digests))); b.Missing>>index&1 == 0 {
-				v := l.anyView(gw)
-				l.readShard(gw, v, b.PG, shardAt{b.ID, index}, v.PGs[b.PG].Holders(index))
+				if v := l.anyView(gw); live(v, b.PG) {
+					l.readShard(gw, v, b.PG, shardAt{b.ID, index}, v.PGs[b.PG].Holders(index))
+				}
 			}
 		}
 	})
@@ -89,7 +95,7 @@ func (l *objects) readShard(gw *gateway, v *cluster.View, pg ident.PG, at shardA
 	default:
 		l.count(readOnOldMap)
 		l.sync(gw, func(v *cluster.View) {
-			if v != nil {
+			if v != nil && live(v, pg) {
 				l.readShard(gw, v, pg, at, v.PGs[pg].Holders(at.index))
 			}
 		})

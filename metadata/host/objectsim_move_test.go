@@ -112,6 +112,7 @@ type moveSim struct {
 	deletes  []func()         // on their way to a drive
 	spoiled  map[shardAt]bool // a drive stored a copy wrongly
 	versions *versionSim      // nil without versioning
+	reencode bool             // profiles change and are retired
 }
 
 // lacks reports whether this run leaves out a step.
@@ -131,7 +132,11 @@ func runMoves(seed uint64, m *moveSim) error {
 	if err := l.form(len(l.gateways)); err != nil {
 		return fmt.Errorf("forming: %w", err)
 	}
-	if err := l.execAll(&cluster.Command{Op: cluster.OpRaiseFormat, Format: format.Moves}); err != nil {
+	level := uint32(format.Moves)
+	if m.reencode {
+		level = format.Reencoding
+	}
+	if err := l.execAll(&cluster.Command{Op: cluster.OpRaiseFormat, Format: level}); err != nil {
 		return err
 	}
 	for l.round = range perWorld {
@@ -229,6 +234,9 @@ func (l *objects) stir() {
 			l.runOne(&l.moves.deletes)
 		default:
 			l.begin(gw)
+		}
+		if l.moves.reencode {
+			l.stirProfiles(gw)
 		}
 		for range l.rng.IntN(8) {
 			l.runOne(&l.moves.steps)
@@ -354,6 +362,9 @@ func unfinished(v *cluster.View) (moves []cluster.FinishedMove) {
 
 // moveOf returns a move, or nil if it has ended or its slot has moved again.
 func moveOf(v *cluster.View, id cluster.FinishedMove) *cluster.Move {
+	if !live(v, id.PG) {
+		return nil
+	}
 	if m := v.PGs[id.PG].Move(id.Slot); m != nil && m.Epoch == id.Epoch {
 		return m
 	}

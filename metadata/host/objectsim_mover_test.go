@@ -84,7 +84,7 @@ func (p *movePass) page(op metadata.QueryOp, after string) {
 		batches := make([][]*movingShard, len(p.gateways))
 		for i := range a.Blobs {
 			for _, id := range p.due {
-				if b := &a.Blobs[i]; b.Blob.PG == id.PG {
+				if b := &a.Blobs[i]; b.Blob.PG == id.PG && live(p.gw.view, id.PG) {
 					s := &movingShard{move: id, ref: b, at: shardAt{b.Blob.ID, id.Slot}, garbage: op == metadata.QueryGarbage}
 					s.target = p.disks[p.gw.view.PGs[id.PG].Drives[id.Slot]-1]
 					batches[s.target.node-1] = append(batches[s.target.node-1], s)
@@ -384,7 +384,7 @@ func (l *objects) removeMisplaced(gw *gateway, v *cluster.View, d *disk, found [
 	clean = true
 	for _, m := range found {
 		switch to := m.verified; {
-		case slices.Contains(v.PGs[m.pg].Holders(m.at.index), d.id):
+		case !live(v, m.pg), slices.Contains(v.PGs[m.pg].Holders(m.at.index), d.id):
 		case to == nil || !v.Placed(m.pg, m.at.index, to.ID, to.Incarnation) || v.Drives[to.ID].Failed():
 			clean = false
 		case !l.deleteCopy(gw, v, d, m.at, shardSwept):

@@ -151,7 +151,7 @@ func (l *objects) removeBlob(gw *gateway, v *cluster.View, x *metadata.Blob) (al
 		}
 		delete(d.shards, at)
 	}
-	if x.K > 0 {
+	if x.K > 0 && live(v, x.PG) {
 		for index := range x.K + x.M {
 			for _, id := range v.PGs[x.PG].Holders(index) {
 				remove(l.disks[id-1], shardAt{x.ID, index})
@@ -159,8 +159,9 @@ func (l *objects) removeBlob(gw *gateway, v *cluster.View, x *metadata.Blob) (al
 		}
 		return all
 	}
+	widest := slices.MaxFunc(v.PGs, func(a, b cluster.PG) int { return a.Profile.N() - b.Profile.N() })
 	for _, d := range l.disks {
-		for index := range uint8(v.Profile.N()) {
+		for index := range uint8(widest.Profile.N()) {
 			remove(d, shardAt{x.ID, index})
 		}
 	}

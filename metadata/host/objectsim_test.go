@@ -27,7 +27,7 @@ import (
 // The files: objectsim_call_test.go carries commands to leaders; objectsim_client_test.go, objectsim_upload_test.go and
 // objectsim_bucket_test.go are what clients and gateways do; objectsim_drive_test.go is the drives, objectsim_repair_test.go
 // what works on them in the background; objectsim_check_test.go has the invariants; objectsim_move_test.go adds moves,
-// and objectsim_version_test.go versions.
+// objectsim_version_test.go versions, and objectsim_reencode_test.go the retirement of profiles.
 
 const (
 	metaGroup = ident.Group(1)

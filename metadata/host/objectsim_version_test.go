@@ -19,8 +19,7 @@ func TestVersionsSurviveSimulatedSchedules(t *testing.T) {
 	}
 	did := map[moveEvent]int{}
 	for done := uint64(0); done < schedules; done, seed = done+perWorld, seed+1 {
-		versions := &versionSim{keys: map[objectKey][]simVersion{}, made: map[ident.ID]bool{}, doomed: map[metadata.VersionID]bool{}}
-		if err := runMoves(seed, &moveSim{did: did, versions: versions}); err != nil {
+		if err := runMoves(seed, &moveSim{did: did, versions: newVersionSim()}); err != nil {
 			t.Fatalf("VERSION_SIM_SEED=%d VERSION_SIM_SCHEDULES=%d: %v", seed, perWorld, err)
 		}
 	}
@@ -48,6 +47,10 @@ type versionSim struct {
 	keys   map[objectKey][]simVersion  // newest first
 	made   map[ident.ID]bool           // every version so far
 	doomed map[metadata.VersionID]bool // a client has asked to remove it
+}
+
+func newVersionSim() *versionSim {
+	return &versionSim{keys: map[objectKey][]simVersion{}, made: map[ident.ID]bool{}, doomed: map[metadata.VersionID]bool{}}
 }
 
 // simVersion is a version, or a delete marker if it has no ETag.
