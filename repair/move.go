@@ -145,6 +145,7 @@ type groupMover struct {
 	*mover
 	group ident.Group
 	class atomic.Int32 // of the running pass
+	retry atomic.Bool  // all moves of that pass have failed before
 	kicks int64        // Worker.kicked at the last round
 	rest  time.Time    // no pass starts before this
 
@@ -178,12 +179,12 @@ func (g *groupMover) round(ctx context.Context) {
 	defer g.class.Store(classNone)
 	g.forget(g.w.deps.Source.View())
 	for ctx.Err() == nil && !time.Now().Before(g.rest) {
-		class, _ := g.due(g.w.deps.Source.View())
+		class, moves := g.due(g.w.deps.Source.View())
 		if class == classNone {
 			g.setWaiting("")
 			return
 		}
-		g.class.Store(class)
+		g.announce(class, moves)
 		p, err := g.plan(ctx)
 		if p != nil {
 			g.setWaiting("")
@@ -243,6 +244,14 @@ func (g *groupMover) due(v *cluster.View) (class int32, moves []moveID) {
 	return class, moves
 }
 
+// announce publishes what the next pass works on.
+func (g *groupMover) announce(class int32, moves []moveID) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.retry.Store(!slices.ContainsFunc(moves, func(id moveID) bool { return g.mu.stuck[id].delay == 0 }))
+	g.class.Store(class)
+}
+
 // plan returns the next pass, or nil if no move is ready.
 func (g *groupMover) plan(ctx context.Context) (*movePass, error) {
 	v, err := g.w.drives.Sync(ctx)
@@ -260,7 +269,7 @@ func (g *groupMover) plan(ctx context.Context) (*movePass, error) {
 		}
 		return nil, nil
 	}
-	g.class.Store(class)
+	g.announce(class, moves)
 	return g.newPass(v, class, moves), nil
 }
 
@@ -286,9 +295,10 @@ func (g *groupMover) outranked(class int32) (yes bool) {
 	return yes
 }
 
-// rebuilding reports whether a group on this node is working on PGs that have lost a shard.
+// rebuilding reports whether a group on this node is working on PGs that have lost a shard. A
+// retry does not count, because it may fail for as long as a drive is away.
 func (m *mover) rebuilding() (yes bool) {
-	m.groups.each(func(g *groupMover) { yes = yes || g.class.Load() < classIntact })
+	m.groups.each(func(g *groupMover) { yes = yes || g.class.Load() < classIntact && !g.retry.Load() })
 	return yes
 }
 

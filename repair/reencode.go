@@ -23,6 +23,8 @@ const (
 	reencodeVersion = 1 // the first byte of a wire.MethodReencode request
 	// reencodeSpan is about the most bytes of one blob that are in memory at a time.
 	reencodeSpan = 16 << 20
+	// A blob above reencodeAlone bytes has its node to itself, so that it ends within maxMoveCall.
+	reencodeAlone = 1 << 30
 	// maxReencodePause bounds one wait for the throttle within a blob, whose shards are open meanwhile.
 	maxReencodePause = time.Second
 )
@@ -53,8 +55,8 @@ func decodeReencodeRequest(b []byte) ([]metadata.BlobRef, error) {
 
 func profileOf(b *metadata.Blob) erasure.Profile { return erasure.Profile{K: b.K, M: b.M} }
 
-// hold returns why no blob of a profile may be re-encoded now, or nil.
-func (m *mover) hold(ctx context.Context, from erasure.Profile) error {
+// interruption returns why even the blobs of a profile that are in flight must be given up, or nil.
+func (m *mover) interruption(ctx context.Context, from erasure.Profile) error {
 	v := m.w.deps.Source.View()
 	switch {
 	case v.Retirement(from) == nil || m.w.deps.Reencode == nil:
@@ -63,16 +65,23 @@ func (m *mover) hold(ctx context.Context, from erasure.Profile) error {
 		return errRecovering
 	case v.Paused():
 		return errors.New("re-encoding is paused; continue it with objstore admin rebalance resume")
+	case m.w.clusterStatus(ctx).rebuilding:
+		return errors.New("re-encoding waits for a rebuild")
+	}
+	return nil
+}
+
+// hold returns why no further blob of a profile may start now, or nil.
+func (m *mover) hold(ctx context.Context, from erasure.Profile) error {
+	if err := m.interruption(ctx, from); err != nil {
+		return err
 	}
 	// Both encodings exist until the old one is collected, which takes seconds on drives this full.
 	limit := placement.MaxFillPercent
-	if to := v.Profile; to.N()*int(from.K) < from.N()*int(to.K) {
+	if to := m.w.deps.Source.View().Profile; to.N()*int(from.K) < from.N()*int(to.K) {
 		limit = placement.OverFillPercent // each blob frees space
 	}
-	switch st := m.w.clusterStatus(ctx); {
-	case st.rebuilding:
-		return errors.New("re-encoding waits for a rebuild")
-	case st.fillPercent >= limit:
+	if m.w.clusterStatus(ctx).fillPercent >= limit {
 		return fmt.Errorf("re-encoding waits for space, because a drive is at least %d%% full; add drives or delete objects", limit)
 	}
 	return nil
@@ -115,7 +124,11 @@ func (m *mover) serveReencode(ctx context.Context, _ wire.Peer, req []byte) ([]b
 // admitBlob waits for the throttle, and for room in the part of the engine's memory that clients
 // can spare. It reports false if ctx ends first.
 func (m *mover) admitBlob(ctx context.Context, size int64) (release func(), ok bool) {
-	size = min(size, reencodeSpan, m.w.cfg.ReencodeBytes)
+	if size > reencodeAlone {
+		size = m.w.cfg.ReencodeBytes
+	} else {
+		size = min(size, reencodeSpan, m.w.cfg.ReencodeBytes)
+	}
 	if m.reencodeRoom.Acquire(ctx, size) != nil {
 		return nil, false
 	}
@@ -135,7 +148,7 @@ func (m *mover) reencode(ctx context.Context, b *metadata.BlobRef) shardResult {
 		left -= n
 		m.throttle.waitWithin(ctx, left, maxReencodePause)
 		began = time.Now()
-		return m.hold(ctx, profileOf(&b.Blob))
+		return m.interruption(ctx, profileOf(&b.Blob))
 	})
 	if err != nil {
 		left = 0 // it is not known to have been read

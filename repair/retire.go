@@ -204,7 +204,7 @@ func (r *retirer) needsPGs(ctx context.Context, rows []metadata.GarbageRow, pgs 
 func (r *retirer) hasFailedHolder(v *cluster.View, pg *cluster.PG) bool {
 	for slot := range pg.Drives {
 		for _, id := range pg.Holders(uint8(slot)) {
-			if d := v.Drives[id]; d.Failed() || !r.w.deps.Alive(d.Node) {
+			if d := v.Drives[id]; d.Failed() || d.DownSince != 0 || !r.w.deps.Alive(d.Node) {
 				return true
 			}
 		}

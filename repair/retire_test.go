@@ -169,6 +169,24 @@ func TestARebuildGoesBeforeReencoding(t *testing.T) {
 	})
 }
 
+func TestARebuildThatKeepsFailingDoesNotHoldReencoding(t *testing.T) {
+	inRetireRig(t, rigOptions{}, func(r *retireRig) {
+		r.fill("key", 4, 20<<10)
+		r.setDown(2, true)
+		r.markOut(2)
+		r.nodes.Node(5).SetFault(shardtest.Hang(shardtest.OpStat))
+		r.begin(r.slotsOn(2, 5, cluster.MoveRebuild))
+		pass(10 * time.Minute)
+		for range 200 {
+			if pass(time.Second); r.moving() == 0 || r.workers[1].Load().mover.rebuilding() {
+				t.Fatalf("with %d moves left, a retry counts as a rebuild", r.moving())
+			}
+		}
+		r.convert(erasure.Profile{K: 1, M: 1})
+		r.retired()
+	})
+}
+
 func TestReencodingKeepsToTheMoveRate(t *testing.T) {
 	const rate, size, count = 1 << 10, 10 << 10, 200
 	inRetireRig(t, rigOptions{rate: rate}, func(r *retireRig) {

@@ -37,7 +37,7 @@ func NewPGs(in Input, profile erasure.Profile) ([]cluster.PG, error) {
 		return p.newSet(profile, count)
 	case have == 0:
 		return nil, oerr.Errorf(opNewPGs, oerr.PreconditionFailed,
-			"profile %s needs new placement groups, but the table is full (%d): choose a profile that was used before", profile, len(p.pgs))
+			"profile %s needs new placement groups, but the table is full (%d): choose a profile that objstore admin profile lists", profile, len(p.pgs))
 	}
 	return nil, nil
 }
