@@ -67,6 +67,9 @@ func appendZeros(path string, n int64) error {
 	if err != nil {
 		return err
 	}
+	if st, err := file.Stat(); err == nil && n > 0 && syscall.Fallocate(int(file.Fd()), 0, st.Size(), n) == nil {
+		return file.Close()
+	}
 	const size = 64 << 10
 	for block := make([]byte, size); n > 0 && err == nil; n -= size {
 		_, err = file.Write(block[:min(n, size)])
