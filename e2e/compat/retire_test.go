@@ -164,6 +164,9 @@ func TestSixNodesOfAReleaseShrinkToFour(t *testing.T) {
 		c.setenv("OBJ_MOVE_RATE_BYTES=0")
 		c.restart(current, c.nodes...)
 		c.awaitHealthy()
+		if old != release01 { // format level 1 has only one profile
+			n1.expectOutput(t, "", "profile", "set", "2+2")
+		}
 		n1.expectFailure(t, "upgrade finalize", "profile", "retire", "4+2")
 		n1.expectOutput(t, "FINALIZED", "upgrade", "finalize")
 		c.poll("the new profile", func() error { return n1.succeeds(t, "profile", "set", "2+2") })
