@@ -22,6 +22,7 @@ type Store struct {
 	notices atomic.Int64          // calls of OnFence in flight
 	pipes   atomic.Int32          // in use by Splice
 	closed  atomic.Bool
+	late    sync.Map // by owner, the result (a chan error) of a load that Add gave up on
 	mu      struct {
 		sync.Mutex
 		reserved map[*drive]bool // the table's drives, and those that are being added or removed

@@ -37,7 +37,8 @@ func (s *Store) byID(id ident.Drive) *drive { return s.table.Load().byID[id] }
 //
 // If the drive cannot be opened, Add returns the cause, does not call OnFence, and keeps nothing open. Recovery may take
 // long, but Add fails with Unavailable once it has made no progress for Limits.FenceAfter. The drive's files are then
-// closed when the device answers. That error wraps os.ErrDeadlineExceeded, and another Add may be Busy until then.
+// closed when the device answers. That error wraps os.ErrDeadlineExceeded, and is repeated until then. If the answer is an
+// I/O error, the next Add returns it.
 func (s *Store) Add(dc DriveConfig) error {
 	const op = "store.add"
 	if err := dc.validate(); err != nil {
@@ -48,6 +49,10 @@ func (s *Store) Add(dc DriveConfig) error {
 		return err
 	}
 	defer s.unreserve(d)
+	if err := s.lateLoad(d); err != nil {
+		d.stop(oerr.Unavailable, "could not be opened")
+		return oerr.Wrap(op, d.openError(err))
+	}
 	opened := make(chan error, 1)
 	d.jobs.Add(1) // shutdown waits for it
 	go func() {
@@ -64,10 +69,29 @@ func (s *Store) Add(dc DriveConfig) error {
 	d.stop(oerr.Unavailable, "could not be opened")
 	if stalled {
 		d.abandon()
+		s.late.Store(d.owner, opened)
 	} else {
 		_ = d.wait() // err is the cause to report
 	}
 	return oerr.Wrap(op, d.openError(err))
+}
+
+// lateLoad returns an error if an earlier load of the drive still hangs, or has ended with an I/O
+// error. The kernel reports a failed sync only once, so another load would not see it.
+func (s *Store) lateLoad(d *drive) error {
+	late, ok := s.late.Load(d.owner)
+	if !ok {
+		return nil
+	}
+	select {
+	case err := <-late.(chan error):
+		if s.late.Delete(d.owner); isUnreadable(err) {
+			return err
+		}
+		return nil
+	default:
+		return oerr.Errorf("store.open", oerr.Unavailable, "the device has still not answered: %w", os.ErrDeadlineExceeded)
+	}
 }
 
 // awaitLoad returns the result of load, or gives up when load stops making progress.

@@ -28,7 +28,7 @@ func TestAStoreThatFailedAWriteNeedsARemountAndIsNoPartOfAMajority(t *testing.T)
 	p, err := s.recover("n2 n3 n4", o)
 	check(t, err)
 	s.checkRecovered("n2 n3 n4")
-	if g := p.record.Groups[1]; g.Source != cluster.SourceSurvivor || e.Returned() != 1 {
+	if g := p.record.Groups[1]; g.Source != cluster.SourceSurvivor || e.Returned() == 0 {
 		t.Errorf("recorded %+v; the drive has returned from failure %d", g, e.Returned())
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io/fs"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"objstore/cluster"
@@ -112,7 +113,10 @@ func (d *drive) do(ctx context.Context, f func() error) error {
 func (d *drive) step() time.Duration {
 	d.noticeFailures()
 	d.watchMount()
-	if d.unavailable() != nil && time.Since(d.closedAt) >= reopenInterval && !d.stillStalled() {
+	if d.unavailable() != nil && time.Since(d.closedAt) >= reopenInterval && !d.Probing() {
+		if timedOut(d.unavailable()) {
+			d.checkAfterStall()
+		}
 		d.open()
 	}
 	d.publish()
@@ -216,6 +220,9 @@ func (d *drive) openShards() {
 	d.mapFenced = fencedIn(d.m.cfg.Source.View(), d.Folder)
 	cfg.Fenced = d.mapFenced || d.failure() != nil
 	if d.shardErr = d.m.cfg.Shards.Add(cfg); d.shardErr != nil {
+		if errors.Is(d.shardErr, syscall.EIO) {
+			d.recordFailure(message(d.shardErr), false)
+		}
 		return
 	}
 	d.shardsOpen = true
@@ -241,6 +248,9 @@ func (d *drive) openMetadata() {
 	})
 	if err != nil {
 		d.failMetadata(err)
+		if errors.Is(err, syscall.EIO) {
+			d.recordFailure(message(err), !failedRead(err))
+		}
 		return
 	}
 	d.metaOpen, d.metaErr, d.metaFailure = true, nil, failure
@@ -284,7 +294,7 @@ func (d *drive) noticeMetadataFailure() {
 	_ = d.closeMetadata(cause) // cause is the error to report
 	d.failMetadata(cause)
 	if failedWrite(cause) {
-		d.recordFailure(message(cause), true)
+		d.recordFailure(message(cause), !failedRead(cause))
 	}
 }
 

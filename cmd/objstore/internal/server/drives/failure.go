@@ -23,6 +23,12 @@ func failedWrite(err error) bool {
 		!errors.Is(err, fs.ErrNotExist) && !errors.Is(err, syscall.ENOTDIR) && !errors.Is(err, store.ErrVanished)
 }
 
+// failedRead reports whether a store stopped because of a read. Its replicas have then lost nothing.
+func failedRead(err error) bool {
+	var path *fs.PathError
+	return errors.As(err, &path) && path.Op == "read"
+}
+
 // failure returns the open failure of a drive, or nil.
 func (m *Manager) failure(f folder.Folder, returned uint64) *folder.Failure {
 	m.mu.Lock()
@@ -63,9 +69,9 @@ func (m *Manager) saveFailures() {
 
 // recordFailure records a failed write on the present mount, unless that is known already.
 func (d *drive) recordFailure(cause string, metadata bool) {
-	f := folder.Failure{Incarnation: d.Incarnation, Number: d.returned + 1, Mount: d.mount.ID, Metadata: metadata, Cause: cause}
+	f := folder.Failure{Incarnation: d.Incarnation, Number: folder.NextNumber(d.returned), Mount: d.mount.ID, Metadata: metadata, Cause: cause}
 	if old := d.failure(); old != nil {
-		f.Number, f.Metadata = old.Number+1, metadata || old.Metadata
+		f.Number, f.Metadata = folder.NextNumber(old.Number), metadata || old.Metadata
 		if f.Mount == old.Mount && f.Metadata == old.Metadata {
 			return
 		}

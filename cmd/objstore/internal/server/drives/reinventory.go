@@ -34,6 +34,9 @@ func (d *drive) noteDoubt() error {
 	if reason == nil || !d.shardsOpen {
 		return nil
 	}
+	if *reason == wasStalled && d.refilling { // a nightly stall must not keep a long inventory from ending
+		return nil
+	}
 	if err := d.resetInventory(*reason, !d.refilling || d.precaution); err != nil {
 		return err
 	}

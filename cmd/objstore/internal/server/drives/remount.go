@@ -37,7 +37,7 @@ func (d *drive) watchMount() {
 		d.Err = oerr.Errorf("drives.watch", oerr.Unavailable, "%s", message(cause))
 	}
 	d.unmounted = unmounted
-	if err == nil && now.ID.Follows(d.mount.ID) {
+	if err == nil && now.ID != d.mount.ID && !now.NeedsReboot() { // the old ID is incomplete if even stat failed
 		d.reopen()
 	}
 }
@@ -115,7 +115,7 @@ func (d *drive) closeFailure(ctx context.Context, f *folder.Failure) error {
 	if err := d.writeFile(d.ctx, func() error { return at.Return(f) }); err != nil {
 		return err
 	}
-	d.returned, d.mapFenced = f.Number, true // from here on, the store's fence follows the map
+	d.returned, d.mapFenced = max(d.Returned(), f.Number), true // from here on, the store's fence follows the map
 	d.forgetClosedFailure()
 	d.open()
 	return d.applyMap(d.m.cfg.Source.View())

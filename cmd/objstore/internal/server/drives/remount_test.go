@@ -125,3 +125,15 @@ func TestALiftWaitsForItsCheckUnlessFencesStopWrites(t *testing.T) {
 		}
 	}
 }
+
+func TestReplicasRunAgainAfterAFailedRead(t *testing.T) {
+	r := newRig(t)
+	stop := r.start()
+	d := r.all()[0]
+	r.must(d.do(t.Context(), func() error { d.metaFailure.Store(new(error(&os.PathError{Op: "read", Err: syscall.EIO}))); return nil }))
+	stop()
+	r.start()
+	if info := r.info(); len(r.hosts.Of(0)) != 1 || info.State != "fenced" {
+		t.Errorf("%d hosts run on drive %+v", len(r.hosts.Of(0)), info)
+	}
+}

@@ -7,8 +7,6 @@ import (
 	"time"
 
 	"objstore/admin"
-	"objstore/cluster"
-	"objstore/cmd/objstore/internal/server/folder"
 	"objstore/internal/oerr"
 	"objstore/internal/retry"
 	"objstore/shard/store"
@@ -50,22 +48,6 @@ func (m *Manager) trackStall(s store.Status, was bool) bool {
 	return cause != ""
 }
 
-func (d *drive) checkAfterStall() { d.doubt.Store(new("it was stalled")) }
+const wasStalled = "it was stalled"
 
-// stillStalled reports whether a drive that did not open in time still completes no write. Each
-// attempt to open it would leave another thread in the kernel; writeFile leaves at most one.
-func (d *drive) stillStalled() bool {
-	if !timedOut(d.unavailable()) {
-		return false
-	}
-	d.checkAfterStall()
-	if d.Lock == nil {
-		return d.Probing()
-	}
-	return oerr.Is(d.writeFile(d.ctx, func() error {
-		if !folder.Has(d.dir, cluster.IdentityFile) { // it was unmounted
-			return nil
-		}
-		return folder.WriteShared(d.dir, folder.ReplacementsFile, d.m.shared()[folder.ReplacementsFile])
-	}), oerr.Unavailable)
-}
+func (d *drive) checkAfterStall() { d.doubt.CompareAndSwap(nil, new(wasStalled)) }

@@ -5,7 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"os"
+	"path/filepath"
 	"strings"
+	"time"
 
 	"objstore/internal/ident"
 )
@@ -14,7 +17,7 @@ import (
 //
 // The drive itself can rarely record it, so all folders of its node do. But a folder that is absent
 // when the drive returns would later bring the record back. Failures are therefore numbered, and the
-// drive stores the last one that it has returned from. A failure is open if its number is higher.
+// drive stores a number when it returns. A failure is open if its number is higher.
 type Failure struct {
 	Incarnation ident.Incarnation `json:"incarnation"`
 	Number      uint64            `json:"number"`
@@ -22,6 +25,12 @@ type Failure struct {
 	Metadata    bool              `json:"metadata,omitempty"` // the metadata store failed, so its replicas must never vote again
 	Cause       string            `json:"cause"`
 }
+
+// NextNumber returns a number above last. It is at least the Unix time in milliseconds, so that the
+// unnumbered records of older releases can be ordered by the time of their file.
+func NextNumber(last uint64) uint64 { return max(last+1, numberAt(time.Now())) }
+
+func numberAt(t time.Time) uint64 { return uint64(max(t.UnixMilli(), 1)) }
 
 // Failures is the content of FailuresFile: the newest failure of each drive.
 type Failures map[ident.Drive]Failure
@@ -65,34 +74,45 @@ func (all Failures) Fenced() map[ident.Drive]string {
 func ReadFailures(folders ...Folder) Failures {
 	all := Failures{}
 	for _, at := range folders {
-		// On a drive whose syncs fail, the record is never renamed, but stays readable until the remount.
-		for _, name := range []string{FailuresFile, FailuresFile + ".tmp"} {
-			var one Failures
-			if ReadState(at.Dir, name, &one) != nil {
-				continue
-			}
-			for id, f := range one {
-				all.Add(id, f)
-			}
-		}
-	}
-	for _, at := range folders {
-		var causes map[ident.Drive]string
-		if ReadState(at.Dir, FencedFile, &causes) != nil {
-			continue
-		}
-		for id, cause := range causes {
-			f := Failure{Incarnation: 1, Number: 1, Metadata: true, Cause: cause}
-			if _, err := fmt.Sscanf(cause, strings.TrimSpace(incarnationPrefix), &f.Incarnation); err == nil {
-				_, f.Cause, _ = strings.Cut(cause, ": ")
-			}
+		for id, f := range readFailures(at.Dir) {
 			all.Add(id, f)
 		}
 	}
 	return all
 }
 
-// Returned returns the number of the last failure from which the drive is known to have returned.
+func readFailures(dir string) Failures {
+	all := Failures{}
+	// On a drive whose syncs fail, the record is never renamed, but stays readable until the remount.
+	for _, name := range []string{FailuresFile, FailuresFile + ".tmp"} {
+		var one Failures
+		if ReadState(dir, name, &one) != nil {
+			continue
+		}
+		for id, f := range one {
+			all.Add(id, f)
+		}
+	}
+	var causes map[ident.Drive]string
+	file, err := os.Stat(filepath.Join(dir, FencedFile))
+	if err != nil || ReadState(dir, FencedFile, &causes) != nil {
+		return all
+	}
+	known := all.Fenced()
+	for id, cause := range causes {
+		if own, ok := known[id]; ok && own == cause {
+			continue
+		}
+		f := Failure{Incarnation: 1, Number: numberAt(file.ModTime()), Metadata: true, Cause: cause}
+		if _, err := fmt.Sscanf(cause, strings.TrimSpace(incarnationPrefix), &f.Incarnation); err == nil {
+			_, f.Cause, _ = strings.Cut(cause, ": ")
+		}
+		all.Add(id, f)
+	}
+	return all
+}
+
+// Returned returns the number up to which the drive's failures are known to be closed.
 func (f Folder) Returned() (number uint64) {
 	_ = ReadState(f.Dir, ReturnsFile, &number) // without it, every failure is open
 	return number
@@ -108,5 +128,5 @@ func (f Folder) Return(from *Failure) error {
 	if err := WriteState(f.Dir, RefillFile, check); err != nil {
 		return err
 	}
-	return WriteState(f.Dir, ReturnsFile, from.Number)
+	return WriteState(f.Dir, ReturnsFile, NextNumber(from.Number))
 }

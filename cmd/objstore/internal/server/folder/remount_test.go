@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"runtime"
 	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -83,8 +84,15 @@ func TestAnOldCopyOfTheRecordsReopensNoFailureAndHidesNone(t *testing.T) {
 			t.Fatalf("the open failure is %+v, want %+v: %v", got, want, err)
 		}
 	}
-	expect(WriteState(stale.Dir, FencedFile, Failures{1: first}.Fenced()), &first)
+	byOlderRelease := func(f Failure) error {
+		return errors.Join(WriteState(stale.Dir, FencedFile, Failures{1: f}.Fenced()),
+			os.Chtimes(filepath.Join(stale.Dir, FencedFile), time.Time{}, time.UnixMilli(int64(f.Number))))
+	}
+	expect(byOlderRelease(first), &first)
 	expect(drive.Return(&first), nil)
-	second := Failure{Incarnation: 2, Number: 2, Mount: "a/1"}
+	second := Failure{Incarnation: 2, Number: NextNumber(drive.Returned()), Mount: "a/1"}
 	expect(WriteState(drive.Dir, FailuresFile+".tmp", Failures{1: second}), &second)
+	afterRollback := first
+	afterRollback.Number = (second.Number/1000 + 1) * 1000
+	expect(byOlderRelease(afterRollback), &afterRollback)
 }

@@ -2,12 +2,14 @@ package replicas
 
 import (
 	"errors"
+	"os"
 	"path/filepath"
 	"time"
 
 	"objstore/cluster"
 	"objstore/cmd/objstore/internal/server/folder"
 	"objstore/internal/ident"
+	"objstore/internal/oerr"
 	"objstore/metadata/host"
 )
 
@@ -37,4 +39,20 @@ func (h *Hosts) ReadMap(f folder.Folder) error {
 		h.cfg.OnView(v)
 	}
 	return err
+}
+
+// lateOpen returns an error if an open that timed out still hangs, or has failed since. The kernel
+// reports a failed sync only once, so another open would not see it.
+func (h *Hosts) lateOpen(f folder.Folder) error {
+	late, ok := h.late.Load(f.DriveUUID)
+	if !ok {
+		return nil
+	}
+	select {
+	case err := <-late.(chan error):
+		h.late.Delete(f.DriveUUID)
+		return err
+	default:
+		return oerr.Errorf("replicas.open", oerr.Unavailable, "the store has still not opened: %w", os.ErrDeadlineExceeded)
+	}
 }

@@ -59,6 +59,7 @@ type Hosts struct {
 	table   atomic.Pointer[table]
 	tableMu sync.Mutex    // serializes changes of table and sharing
 	sharing []ident.Drive // the drives that use cache, at most cfg.Drives
+	late    sync.Map      // by drive UUID, the result (a chan error) of an open that timed out
 	rooms   sync.Map      // *metadataRoom by ident.Drive
 
 	rangeHashes atomic.Bool // the cluster has reached format.RangeHashes
@@ -95,6 +96,9 @@ func (h *Hosts) Release() { h.cache.Unref() }
 // OpenDrive opens the metadata store in f and starts its replicas. failed is called once if the store fails later, and must not
 // block. The error is oerr.Corrupt if the store is damaged. A store that is known to be damaged accepts no new replicas.
 func (h *Hosts) OpenDrive(f folder.Folder, damaged bool, failed func(error)) error {
+	if err := h.lateOpen(f); err != nil {
+		return err
+	}
 	type result struct {
 		host *driveHost
 		err  error
@@ -116,11 +120,15 @@ func (h *Hosts) OpenDrive(f folder.Folder, damaged bool, failed func(error)) err
 	case <-timer.C:
 	}
 	err := oerr.Errorf("replicas.open", oerr.Unavailable, "the store did not open within %s: %w", limit, os.ErrDeadlineExceeded)
+	ended := make(chan error, 1)
+	h.late.Store(f.DriveUUID, ended)
 	go func() {
-		if late := <-opened; late.err == nil {
+		late := <-opened
+		if late.err == nil {
 			late.host.Abort(err)
 			_ = late.host.Close() // the timeout has been reported
 		}
+		ended <- late.err
 	}()
 	return err
 }
