@@ -70,7 +70,7 @@ func (c Config) withDefaults() Config {
 			*d = v
 		}
 	}
-	def(&c.GraceMin, 20*time.Millisecond)
+	def(&c.GraceMin, write.DefaultGraceMin)
 	def(&c.GraceMax, 2*time.Second)
 	def(&c.GraceCold, 250*time.Millisecond)
 	def(&c.Laggard, time.Second)

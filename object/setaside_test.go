@@ -54,3 +54,14 @@ func TestADriveThatIsSetAsideIsAwaitedOnlyWhenItIsNeeded(t *testing.T) {
 		h.verify("needed", 0, body)
 	})
 }
+
+func TestARaisedGraceAlsoCoversADriveThatIsSetAside(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := withSlowNode(t)
+		h.e.writer.GraceMin = 2 * time.Second
+		h.e.drives.Slow = func(node ident.Node, _ ident.Drive) bool { return node == 3 }
+		if h.put("key", randomBody(1, oneSlab)); h.blob("key").Missing != 0 {
+			t.Error("the PUT did not wait for its last shard")
+		}
+	})
+}

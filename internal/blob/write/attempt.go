@@ -15,6 +15,9 @@ import (
 	"objstore/shard"
 )
 
+// DefaultGraceMin is the default of Config.GraceMin.
+const DefaultGraceMin = 20 * time.Millisecond
+
 // attempt writes one blob to one placement group.
 //
 // Waiting for all n drives would make each write as slow as the slowest, and never waiting would
@@ -181,8 +184,12 @@ func (a *attempt) graceEnd() time.Time {
 		}
 	}
 	for i := range a.targets {
-		if t := &a.targets[i]; a.isAwaited(i) && t.Alive && !t.Slow {
+		switch t := &a.targets[i]; {
+		case !a.isAwaited(i) || !t.Alive:
+		case !t.Slow:
 			longest = max(longest, t.Health.Patience(a.class, a.GraceMin, min(a.GraceMax, 2*peers), a.GraceCold))
+		case a.GraceMin > DefaultGraceMin: // the operator has chosen redundancy over latency
+			longest = max(longest, a.GraceMin)
 		}
 	}
 	return a.sent.Add(longest)

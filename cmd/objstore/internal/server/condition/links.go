@@ -101,8 +101,12 @@ func (a *advisor) mtuFault(silent []ident.Node) finding {
 }
 
 // leaderFault reports the groups that have a quorum, but failed a query because their leader cannot
-// be called. The query waits for longer than an election takes.
+// be called. An election can outlast that query, so it takes a wrong MTU or failing requests too.
 func (a *advisor) leaderFault() *finding {
+	lasting := func(id ident.Node) bool { return a.brokenLink(id).LargeLost || a.in.Reports[id].Failing > 0 }
+	if !slices.ContainsFunc(a.members(), lasting) {
+		return nil
+	}
 	someSilent := len(a.silent()) > 0
 	failing := countFunc(a.info.Groups, func(g admin.GroupInfo) bool {
 		_, answered := a.in.Queues[ident.Group(g.ID)]

@@ -32,7 +32,9 @@ func TestStatusNamesSlowPartsAndAWrongMTU(t *testing.T) {
 		{own: condition.Report{Broken: mtu(false)}, leader: 2, silent: 3, want: "DEGRADED: " + lost},
 		{own: condition.Report{Broken: mtu(false)}, leader: 3, silent: 3, mute: true,
 			want: "CRITICAL: " + lost + "; no leader answers for 1 of 1 metadata group, so requests to their buckets fail"},
-		{leader: 3, silent: 3, want: "DEGRADED: node n3 is not responding; no leader is known for 1 of 1 metadata group"},
+		{own: condition.Report{Failing: 3}, leader: 3, silent: 3, mute: true,
+			want: "CRITICAL: node n3 is not responding; no leader answers for 1 of 1 metadata group, so requests to their buckets fail"},
+		{leader: 3, silent: 3, mute: true, want: "DEGRADED: node n3 is not responding; no leader is known for 1 of 1 metadata group"},
 	} {
 		in := condition.Input{View: viewtest.New(2, 2), Self: 1, Reports: map[ident.Node]condition.Report{1: c.own},
 			Silent: map[ident.Node]condition.Silence{c.silent: {Gossip: admin.StateAlive}}}

@@ -135,11 +135,13 @@ func covers(list []Slow, node ident.Node, drive ident.Drive) bool {
 	return has(list, Part{Node: node}) || has(list, Part{node, drive})
 }
 
+func inService(d *cluster.Drive) bool { return d.State == cluster.DriveActive && !d.Out }
+
 // isMinority reports whether the list covers fewer than half of the drives that are in service.
 func isMinority(v *cluster.View, list []Slow) bool {
 	var aside, all int
 	for id, d := range v.Drives {
-		if d.State == cluster.DriveActive && !d.Out {
+		if inService(d) {
 			if all++; covers(list, d.Node, id) {
 				aside++
 			}

@@ -163,6 +163,14 @@ func TestDifferentFaultsTogetherSetOnlyAMinorityAside(t *testing.T) {
 	})
 }
 
+func TestADriveReturnsIfItsIdlePeersAreJustAsSlow(t *testing.T) {
+	simulate(t, func(s *sim) {
+		all := nodes{1, 2, 3, 4, 5}
+		s.expect(state{slowDrives: nodes{2}}, toEnter, Part{2, 2})
+		s.expect(state{slowDrives: all, idleDrives: all}, toLeave)
+	})
+}
+
 func TestTheListExpiresUnderALeaderOfAnOlderRelease(t *testing.T) {
 	simulate(t, func(s *sim) {
 		s.expect(state{slowDrives: nodes{2}}, toEnter, Part{2, 2})

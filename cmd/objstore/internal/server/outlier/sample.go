@@ -53,7 +53,7 @@ func (m *Monitor) sampleDrives(ctx context.Context) {
 			if delay, known := d.samples.delay(); known {
 				measured[id] = delay
 			}
-			if m.Avoids(m.cfg.Self, id) && d.probing.CompareAndSwap(false, true) {
+			if m.needsProbes(id) && d.probing.CompareAndSwap(false, true) {
 				probes.Go(func() { m.probe(ctx, id); d.probing.Store(false) })
 			}
 		}
@@ -63,10 +63,25 @@ func (m *Monitor) sampleDrives(ctx context.Context) {
 	}
 }
 
-// probe keeps a drive working while it is set aside. Requests avoid it, so it would otherwise seem
-// to have recovered.
+// needsProbes reports whether a local drive has to be kept working. Requests avoid a drive that is set
+// aside, so it would seem to have recovered. In an idle cluster it would also lack peers to be compared
+// with, so the first few other drives work too, enough to be the majority.
+func (m *Monitor) needsProbes(id ident.Drive) bool {
+	list := m.List()
+	if !slices.ContainsFunc(list, func(s Slow) bool { return s.Drive != 0 }) {
+		return false
+	}
+	earlier := 0
+	for other, d := range m.cfg.View().Drives {
+		if other < id && inService(d) && !covers(list, d.Node, other) {
+			earlier++
+		}
+	}
+	return has(list, Part{m.cfg.Self, id}) || earlier < len(list)+2
+}
+
 func (m *Monitor) probe(ctx context.Context, id ident.Drive) {
-	for m.Avoids(m.cfg.Self, id) && retry.Pause(ctx, probePause) {
+	for m.needsProbes(id) && retry.Pause(ctx, probePause) {
 		if m.cfg.Probe(ctx, id) != nil {
 			return // a drive that refuses writes has a finding of its own
 		}
