@@ -70,15 +70,26 @@ func (c *lan) thinOut(l *ledger, via *machine, nth int) (bytes int64) {
 	return bytes
 }
 
-// After the deletes, the test sends no request until the space is back. A listing or further
-// writes could start a compaction.
 func TestDeletingSmallObjectsFreesAFullDrive(t *testing.T) {
+	fillAndFree(t, lanOptions{nodes: testcluster.SoakSize(1, 3), driveBytes: testcluster.SoakSize[int64](192<<20, 320<<20),
+		env: []string{"OBJ_DRIVE_RESERVE_BYTES=48MiB"}})
+}
+
+func TestDeletingSmallObjectsFreesATinyDriveWithDefaultSettings(t *testing.T) {
+	testcluster.Soak(t)
+	fillAndFree(t, lanOptions{nodes: 1, driveBytes: smallDriveBytes,
+		env: []string{"OBJ_DRIVE_RESERVE_BYTES=auto", "OBJ_DRIVE_BALLAST_BYTES=auto", "OBJ_DRIVE_SEGMENT_BYTES=auto"}})
+}
+
+// fillAndFree sends no request between the deletes and the return of their space. A listing or
+// further writes could start a compaction.
+func fillAndFree(t *testing.T, o lanOptions) {
 	t.Parallel()
 	if !testcluster.Isolate(t) {
 		return
 	}
-	c := startLAN(t, lanOptions{nodes: testcluster.SoakSize(1, 3), driveBytes: testcluster.SoakSize[int64](192<<20, 512<<20),
-		env: []string{"OBJ_DRIVE_RESERVE_BYTES=48MiB", testcluster.MasterKey(t)}})
+	o.env = append(o.env, testcluster.MasterKey(t))
+	c := startLAN(t, o)
 	l, via := c.newLedger(2), c.all[0]
 	for _, bucket := range l.buckets {
 		l.encrypt(via, bucket, "AES256") // so that the tables cannot be compressed

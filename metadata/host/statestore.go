@@ -22,7 +22,7 @@ type stateStore struct {
 	fs        *guardFS
 	views     viewCache
 	compactor rangeCompactor
-	unflushed atomic.Uint64 // bytes committed since the last flush began
+	unflushed atomic.Uint64 // bytes committed since the last completed flush began
 	installs  sync.Map      // by group; see installCount
 	// tableOptions are those of the last level, where the tables of a received snapshot end up.
 	tableOptions sstable.WriterOptions

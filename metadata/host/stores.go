@@ -103,8 +103,12 @@ func openStores(cfg *Config, hooks storeHooks) (s *stores, err error) {
 		}
 	}
 	state := &stateStore{fs: s.fs}
-	stateOpts.EventListener.FlushBegin = func(pebble.FlushInfo) { state.unflushed.Store(0) }
+	var flushing uint64 // Pebble runs one flush at a time
+	stateOpts.EventListener.FlushBegin = func(pebble.FlushInfo) { flushing = state.unflushed.Load() }
 	stateOpts.EventListener.FlushEnd = func(i pebble.FlushInfo) {
+		if !shortage(i.Err) {
+			state.unflushed.Add(-flushing)
+		}
 		if i.Err == nil && hooks.flushed != nil {
 			hooks.flushed()
 		}

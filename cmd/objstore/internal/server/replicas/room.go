@@ -59,7 +59,8 @@ func (r *metadataRoom) look(free, reserve int64, now time.Time) {
 		level = levelNoBodies
 	}
 	r.level.Store(uint32(level))
-	r.low.Store(free < reserve+lowSpaceMargin)
+	// A drive without inodes reports no free byte. An early flush would fail there, and close the stores.
+	r.low.Store(free > 0 && free < reserve+lowSpaceMargin)
 }
 
 // fullFor reports whether the drive has been at levelNoRows for this long.

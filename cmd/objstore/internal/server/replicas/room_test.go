@@ -126,3 +126,13 @@ func TestLeadersLeaveFullDrivesAndDoNotReturnToThem(t *testing.T) {
 		}
 	}
 }
+
+func TestMetadataIsFreedEagerlyNearTheReserveButNotWithoutInodes(t *testing.T) {
+	const reserve = 4 << 30
+	var room metadataRoom
+	for free, want := range map[int64]bool{0: false, 4096: true, reserve + lowSpaceMargin - 1: true, reserve + lowSpaceMargin: false} {
+		if room.look(free, reserve, time.Now()); room.low.Load() != want {
+			t.Errorf("%d bytes free: got %t", free, !want)
+		}
+	}
+}
