@@ -140,6 +140,9 @@ func (s *State) applyAddPGs(cmd *Command) CommandResult {
 		last = p
 	}
 	for _, p := range cmd.PGs {
+		if p.State == PGOpen {
+			p.State = s.view.liveState(p.Profile)
+		}
 		s.putPG(PG{ID: p.ID, Profile: p.Profile, Epoch: firstEpoch, Drives: p.Drives, Set: p.Set, State: p.State})
 	}
 	return CommandResult{}

@@ -3,6 +3,7 @@ package cluster
 import (
 	"slices"
 
+	"objstore/erasure"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 )
@@ -21,6 +22,14 @@ func (s *State) restartRetirements() {
 
 func (v *View) hasRetired(p PG) bool { return int(p.ID) < len(v.PGs) && v.PGs[p.ID].State == PGRetired }
 
+// liveState returns the state of a PG that gets drives. It joins a retirement of its profile.
+func (v *View) liveState(p erasure.Profile) PGState {
+	if v.Retirement(p) != nil {
+		return PGClosing
+	}
+	return PGOpen
+}
+
 // reopenPGs applies OpRestorePGs to retired PGs in which a recovery has found readable blobs. It
 // changes all or none. The profile may change, because retired PGs also fill the gaps of a restored table.
 func (s *State) reopenPGs(pgs []PG) CommandResult {
@@ -38,7 +47,7 @@ func (s *State) reopenPGs(pgs []PG) CommandResult {
 			}
 		}
 		next := s.view.PGs[p.ID]
-		next.State, next.Profile, next.Drives = PGOpen, p.Profile, p.Drives
+		next.State, next.Profile, next.Drives = s.view.liveState(p.Profile), p.Profile, p.Drives
 		changed[p.ID] = next
 	}
 	s.putMoved(changed)

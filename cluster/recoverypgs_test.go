@@ -25,6 +25,10 @@ func TestARecoveryRestartsARetirement(t *testing.T) {
 		t.Fatal("the group's report was not recorded")
 	}
 	v = c.edit(recovery)
+	c.apply(Command{Op: OpRestorePGs, PGs: []PG{{ID: id + 1, Set: id, Profile: mirror, Drives: []ident.Drive{1, second}}}})
+	if p := c.view().PGs[id+1]; p.State != PGClosing {
+		t.Errorf("a restored group has not joined the retirement: %+v", p)
+	}
 	c.apply(finish)
 	c.apply(report) // from before the recovery
 	if r := c.view().Retirement(mirror); r.Done != nil || r.Epoch != v.Epoch {

@@ -55,7 +55,7 @@ func rankOf(v *cluster.View, layout *metadata.Blob, found uint32) int {
 // the recovery would delete the only copy.
 //
 // Invariant: a record is relinked only to shards that reproduce its digests, and the recovery does not
-// finish while such shards would protect it better than its own. relink returns false in that case.
+// finish while such shards rank above its own (see rankOf). relink returns false in that case.
 func (x *scan) relink(ctx context.Context, generations []*blob) (settled bool) {
 	v := x.source.View()
 	at := slices.IndexFunc(generations, func(b *blob) bool { return b.record != nil })
@@ -96,6 +96,9 @@ func (x *scan) finishRefused() bool {
 }
 
 // successors returns the generations that may have a record's bytes, best first.
+//
+// One may be the original, left on a drive that was out when it was collected. Its ID names a random
+// placement group, so relinking it can lengthen the table a lot. That is better than losing the object.
 func (x *scan) successors(ctx context.Context, v *cluster.View, r *metadata.BlobRef, generations []*blob) (all []*successor) {
 	for _, b := range generations {
 		if b.record != nil || b.garbage {

@@ -274,3 +274,22 @@ func TestAMoveStartsAgainForARecordThatWasRelinkedBehindIt(t *testing.T) {
 		t.Errorf("the report proposed %+v", w.commands)
 	}
 }
+
+func TestAWindowHasAllGenerationsOfItsBlobs(t *testing.T) {
+	w, data := newWorld(t), content(size)
+	for i := range 10 {
+		old := w.store(fmt.Sprint(i), data, 1, 0, ident.ID{})
+		w.store(fmt.Sprint(i), data, 1, 1, old.ID)
+		w.store(fmt.Sprint(i), data, 2, 2, old.ID)
+	}
+	w.restore(cluster.SourceBackup)
+	s := New(w, w, w.drives, w)
+	for s.pageSize = 1; s.pageSize <= 8; s.pageSize++ {
+		for m, total := s.newMerge(w.View()), 0; total < 30; {
+			window, err := m.next(t.Context())
+			if total += len(window); err != nil || len(window) == 0 || len(window)%3 != 0 {
+				t.Fatalf("pages of %d: a window of %d blobs: %v", s.pageSize, len(window), err)
+			}
+		}
+	}
+}
