@@ -283,11 +283,6 @@ func TestADeadNodeIsRemovedWithoutASpareByChoosingFewerShards(t *testing.T) {
 	c.all[3].crash()
 	c.awaitRefusal("objstore admin node drain n4", "objstore admin profile set")
 	c.operate("objstore admin profile set 2+1")
-	c.operate("objstore admin profile retire 2+2")
-	c.awaitMoves("the advice to fence", func(r *admin.Rebalance) bool {
-		return strings.Contains(fmt.Sprint(r.Holds), "objstore admin drive fence")
-	})
-	c.fenceNodes(c.all[3])
 	c.operate("objstore admin profile retire 2+2 --wait")
 	c.operate("objstore admin node drain n4")
 	c.operate("objstore admin node remove n4")

@@ -117,9 +117,11 @@ func (r *Rebalancer) Pass(ctx context.Context) error {
 	if len(a.Plan.Moves) > 0 {
 		return r.start(ctx, v, a.Plan.Moves)
 	}
-	if slices.ContainsFunc(a.Holds, func(h condition.Hold) bool { return h.Kind == condition.HoldDomains }) && v.Format >= format.Reencoding {
-		if err := r.node.retireEmpty(ctx, v, condition.Dispensable(v, r.node.emptyProfiles(ctx, v))); err != nil {
-			return err
+	if lacksDomains(a) && v.Format >= format.Reencoding {
+		// Only if that ends the hold: a retirement may also lower the number of metadata replicas.
+		empty := condition.Dispensable(v, r.node.emptyProfiles(ctx, v))
+		if len(empty) > 0 && !lacksDomains(r.node.assessMoves(condition.AfterRetiring(v, empty...), survey)) {
+			return r.node.retireEmpty(ctx, v, empty)
 		}
 	}
 	if !a.Input.Balance || !r.settled(v, now) || v.Recovering() {
@@ -131,6 +133,10 @@ func (r *Rebalancer) Pass(ctx context.Context) error {
 	}
 	r.node.deps.Log.Info("adding placement groups, because the cluster has grown", "count", len(pgs))
 	return r.node.addPGs(ctx, pgs)
+}
+
+func lacksDomains(a condition.Assessment) bool {
+	return slices.ContainsFunc(a.Holds, func(h condition.Hold) bool { return h.Kind == condition.HoldDomains })
 }
 
 func (r *Rebalancer) note(v *cluster.View, survey condition.Survey, now time.Time) {

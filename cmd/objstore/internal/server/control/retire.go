@@ -11,8 +11,8 @@ import (
 	"objstore/cluster"
 	"objstore/cmd/objstore/internal/server/condition"
 	"objstore/erasure"
-	"objstore/internal/ident"
 	"objstore/internal/oerr"
+	"objstore/internal/placement"
 	"objstore/repair"
 )
 
@@ -42,17 +42,22 @@ func (s *Service) planRetirement(ctx context.Context, v *cluster.View, p erasure
 	plan := admin.RetirementPlan{Profile: p.String(), Target: v.Profile.String(), Bytes: data, Known: progress.Counted,
 		NeededBytes: withParity(v.Profile), ReleasedBytes: withParity(p),
 		Survives: cluster.DescribeLayout(condition.AfterRetiring(v, p))}
+	var used uint64
 	for id, space := range c.Survey() {
 		if v.Drives[id].TakesData() {
-			plan.FreeBytes += space.Free
+			used, plan.FreeBytes = used+space.Used, plan.FreeBytes+space.Free
 		}
 	}
-	if (data > 0 || !plan.Known) && condition.Weaker(v, v.Profile, p) {
+	if condition.Weaker(v, v.Profile, p) {
 		plan.Warnings = append(plan.Warnings, fmt.Sprintf("protection drops, because profile %s survives fewer failures than %s.", v.Profile, p))
 	}
-	if room := plan.FreeBytes + plan.ReleasedBytes; plan.NeededBytes > room {
-		plan.Warnings = append(plan.Warnings, fmt.Sprintf("the drives lack %s, so the work will stop early. Add a drive or a node, or delete objects.",
-			humanize.IBytes(plan.NeededBytes-room)))
+	peak, percent := used, uint64(placement.OverFillPercent) // the re-encoder's limits
+	if plan.NeededBytes >= plan.ReleasedBytes {
+		peak, percent = used+plan.NeededBytes-plan.ReleasedBytes, uint64(placement.MaxFillPercent)
+	}
+	if limit := (used + plan.FreeBytes) / 100 * percent; data > 0 && peak > limit {
+		plan.Warnings = append(plan.Warnings, fmt.Sprintf("the work stops when a drive is %d%% full, so it lacks about %s. Add a drive or a node, or delete objects.",
+			percent, humanize.IBytes(peak-limit)))
 	}
 	return plan, nil
 }
@@ -144,25 +149,10 @@ func reencoding(v *cluster.View, progress repair.MoveProgress) *admin.Reencoding
 	case v.Paused():
 		r.Holds = []string{"nothing is re-encoded until objstore admin rebalance resume"}
 	}
-	if down := awaitedDrives(v); len(down) > 0 {
-		r.Holds = append(r.Holds, fmt.Sprintf("old shards cannot be deleted from %s while down; start what is down, or use objstore admin drive fence if it will not return",
-			nameDrives(v, down)))
-	}
 	if p.Unreadable > 0 {
 		r.Holds = append(r.Holds, fmt.Sprintf("%d of the objects or parts cannot be read; bring their drives back, or delete what objstore admin lost lists", p.Unreadable))
 	}
 	return r
-}
-
-// awaitedDrives returns the drives of closing placement groups that are down, but have not failed.
-func awaitedDrives(v *cluster.View) (down []ident.Drive) {
-	for _, d := range presentDrives(v) {
-		closing := func(p cluster.PG) bool { return p.State == cluster.PGClosing && slices.Contains(p.Drives, d.ID) }
-		if d.DownSince != 0 && !d.Failed() && slices.ContainsFunc(v.PGs, closing) {
-			down = append(down, d.ID)
-		}
-	}
-	return down
 }
 
 // emptiedProfiles returns the retiring profiles that have nothing left to re-encode.
@@ -183,7 +173,7 @@ func judgeRetirements(v *cluster.View, r *admin.Reencoding) (state admin.Rebalan
 		return admin.RebalancePaused, what + " will continue after a resume.", actionResume
 	case v.Recovering() || r.Unreadable > 0 && r.BytesPerSecond == 0:
 		return admin.RebalanceBlocked, what + " cannot finish.", "Fix the cause below. The work then goes on by itself."
-	case r.Known && r.RemainingBytes == 0 && len(awaitedDrives(v)) == 0: // the garbage grace may be long, and is no stall
+	case r.Known && r.RemainingBytes == 0: // the garbage grace may be long, and is no stall
 		return admin.RebalanceMoving, what + " ends when its old shards are deleted.", actionWatch
 	case len(r.Holds) > 0 && r.BytesPerSecond == 0:
 		return admin.RebalanceWaiting, what + " does not advance at the moment.", "If this lasts, check the reasons below and objstore admin info."

@@ -86,7 +86,8 @@ func TestTheDryRunWarnsOfLessProtectionAndTooLittleSpace(t *testing.T) {
 		next         string
 		used, needed uint64
 		warning      string
-	}{{"2+2", 0, 8 << 30, ""}, {"4+1", 0, 5 << 30, "protection drops"}, {"2+2", capacity, 8 << 30, "lack 2.0 GiB"}} {
+	}{{"2+2", 0, 8 << 30, ""}, {"4+1", 0, 5 << 30, "protection drops"},
+		{"2+2", capacity / 100 * 85, 8 << 30, ""}, {"2+2", capacity / 100 * 91, 8 << 30, "90% full"}} {
 		c := withOlderProfile(t, format.Newest, 6, 4, 2, tc.next)
 		c.used = tc.used
 		plan, err := c.RetirementPlan(t.Context(), "4+2")
@@ -134,6 +135,13 @@ func TestAnEmptyProfileIsRetiredOnlyIfItIsInTheWay(t *testing.T) {
 	c.accepts(onNodes(admin.LayoutDrain, "n4"), "Profile 2+2 holds no data")
 	if len(c.View().Retirements) != 1 {
 		t.Error("the drain did not retire the profile")
+	}
+
+	c = withOlderProfile(t, format.Newest, 5, 3, 2, "4+1")
+	c.blobs.empty = true
+	c.markOut(5)
+	if c.moveShards(); len(c.View().Retirements) > 0 {
+		t.Error("a profile was retired, although the default holds the rebuild too")
 	}
 
 	c = withOlderProfile(t, format.Newest, 5, 2, 2, "2+1")
