@@ -2,8 +2,10 @@ package e2e
 
 import (
 	"errors"
+	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -82,13 +84,37 @@ func TestASlowDriveIsSetAsideAndReturns(t *testing.T) { testSetAside(t, slowDriv
 
 func TestALossyNodeIsSetAsideAndReturns(t *testing.T) { testSetAside(t, lossyNodeFault(), false) }
 
+func TestANodeThatKeepsPausingIsSetAsideAndReturns(t *testing.T) {
+	testcluster.Soak(t)
+	signals := map[bool]syscall.Signal{true: syscall.SIGSTOP, false: syscall.SIGCONT}
+	testSetAside(t, slowFault{"is slow", func(c *lan, m *machine) func() {
+		return c.stutter(func(halted bool) error {
+			if halted { // with less time to run, a node on a busy machine counts as down
+				waitUnlessDone(t.Context(), 400*time.Millisecond)
+			}
+			m.server.Process.Signal(signals[halted])
+			return nil
+		})
+	}}, false)
+}
+
+// tempDirsInMemory puts the later temporary folders of an isolated test on a tmpfs.
+func tempDirsInMemory(t *testing.T) {
+	parent := filepath.Dir(t.TempDir()) // the test's own
+	if err := syscall.Mount("none", parent, "tmpfs", 0, "mode=700"); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = syscall.Unmount(parent, syscall.MNT_DETACH) }) // else its removal fails the test
+}
+
 // testSetAside slows the leader of group 0, which thus has to set itself aside and pass the list on.
 func testSetAside(t *testing.T, fault slowFault, ext4 bool) {
 	t.Parallel()
 	if !testcluster.Isolate(t) {
 		return
 	}
-	c := startLAN(t, lanOptions{nodes: 4, driveBytes: 1 << 30, ext4: ext4, env: []string{"OBJ_META_GROUPS=4"}})
+	tempDirsInMemory(t) // on a busy disk all drives are slow, and none is an outlier
+	c := startLAN(t, lanOptions{nodes: 4, driveBytes: 512 << 20, ext4: ext4, env: []string{"OBJ_META_GROUPS=4"}})
 	l := c.newLedger(4)
 	bad := c.configLeader()
 	others, began := c.running(bad), time.Now()
