@@ -99,7 +99,13 @@ func (g *guardFS) change(op func() error) error {
 
 // write runs an operation that changes the named file. It returns only retryable errors.
 func (g *guardFS) write(name string, op func() error) error {
-	err := g.change(op)
+	err := g.change(func() error {
+		err := op()
+		if err != nil && !shortage(err) {
+			g.fail(err) // while it still counts as in flight, for failRead
+		}
+		return err
+	})
 	if err != nil && retryable(name, err) {
 		return err
 	}
@@ -115,9 +121,20 @@ func (g *guardFS) read(name string, op func() error) error {
 	}
 	err := op()
 	if err != nil && !errors.Is(err, io.EOF) && !errors.Is(err, os.ErrNotExist) && !retryable(name, err) {
-		g.fail(err)
+		g.failRead(name, err)
 	}
 	return err
+}
+
+// failRead records a failed read. Only the first failure is reported, so a sync that is in flight could
+// fail unseen. The cause therefore looks like that of a mere read only if nothing is being changed.
+func (g *guardFS) failRead(name string, err error) {
+	if g.changing.TryLock() {
+		defer g.changing.Unlock()
+	} else {
+		err = &os.PathError{Op: "read during a write", Path: name, Err: err}
+	}
+	g.fail(err)
 }
 
 var errDetached = oerr.Errorf("host.store", oerr.Unavailable, "the store has failed")
