@@ -106,7 +106,7 @@ func (c *testCluster) retireBesideStalledRequests(w writer) {
 	pipe, feed := io.Pipe()
 	put := make(chan error, 1)
 	go func() {
-		_, err := w.s3.PutObject(t.Context(), &s3.PutObjectInput{Bucket: w.bucket, Key: new("stalled"), 
+		_, err := w.s3.PutObject(t.Context(), &s3.PutObjectInput{Bucket: w.bucket, Key: new("stalled"),
 			Body: io.LimitReader(pipe, sent+1), ContentLength: new(int64(sent + 1))}, streamOnce)
 		put <- errors.Join(err, pipe.Close())
 	}()
