@@ -72,6 +72,7 @@ type fetch struct {
 	parity   *blob.Buffer // one region for startWithLocalParity; usually nil
 	scratch  []byte       // fillRange has no main buffer, and reads into this part of decoding
 	rebuild  *Rebuild     // nil in a download
+	unmapped *Unmapped    // if set, it reads the shards
 	results  chan readResult
 	ctx      context.Context
 	cancel   context.CancelFunc

@@ -2,8 +2,8 @@
 //
 // The unit of reading is the window, a run of a blob's body. A fetch reads the blocks of one window
 // from the data shards and verifies them. It turns to other shards for what is bad, missing or
-// late, and decodes. Nothing else in the store decodes a blob that has a row. A Reader is safe for
-// concurrent use; what it returns belongs to one goroutine.
+// late, and decodes. Nothing else in the store decodes stored data. A Reader is safe for concurrent
+// use; what it returns belongs to one goroutine.
 //
 //	download.go   one client's windows, and its pace; readahead.go: which are fetched early
 //	window.go     the sizes of windows; cache.go: windows that readers share
@@ -11,6 +11,7 @@
 //	hedge.go      late reads; localparity.go: this node's parity in place of a remote shard
 //	decode.go     reconstruction of unread shards; salvage.go: scattered damage
 //	rebuild.go    a whole shard, for repair and moves; verified.go: a whole body, for re-encoding
+//	unmapped.go   shards that a recovery has found without the map
 //	slice.go      small ranges that share a buffer; slicefill.go: their reads, node by node
 //	place.go      bytes that storage nodes write to the client; placebatch.go: their messages
 package read

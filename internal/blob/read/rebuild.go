@@ -20,6 +20,9 @@ const (
 	// RebuildSpan is how many bytes of a large shard are rebuilt in one buffer.
 	RebuildSpan = 512 << 10
 	rebuildMax  = 4 << 20 // bytes of the largest buffer, whatever k is
+
+	// never is the time limit of a fetch whose reads have deadlines of their own, and are not hedged.
+	never = math.MaxInt64 / 4
 )
 
 // Rebuild is a blob.Copy whose source is whatever is left of the blob. For each range it prefers a
@@ -77,7 +80,6 @@ func RebuildMemory(g erasure.Geometry) int64 {
 // Run writes the shard. If the result has the wrong digest, it tries again without the sources that
 // explain that.
 func (b *Rebuild) Run(ctx context.Context) (err error) {
-	const never = math.MaxInt64 / 4 // each read has a deadline of its own, and is never hedged
 	b.r = &Reader{Config: Config{Drives: b.Drives, ReadTimeout: never, HedgeMin: 2 * never}}
 	if b.src, err = b.r.Open(ctx, b.Blob, Owner{}); err != nil {
 		return err

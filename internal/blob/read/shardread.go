@@ -27,9 +27,12 @@ func (f *fetch) pinnable(r *shardRead) *shard.Buf {
 func (f *fetch) read(i int, t *blob.Target, buf *blob.Buffer, lo int64, pin *shard.Buf, dst []byte, began time.Time) {
 	growStack(0)
 	var err error
-	if f.rebuild != nil {
+	switch {
+	case f.rebuild != nil:
 		err = f.rebuild.read(f, t, lo, dst)
-	} else {
+	case f.unmapped != nil:
+		err = f.unmapped.read(i, lo, dst)
+	default:
 		err = f.readFrom(f.ctx, t, lo, pin, dst)
 	}
 	buf.Release()

@@ -69,11 +69,19 @@ func (x *scan) relink(ctx context.Context, generations []*blob) (settled bool) {
 		if s.rank <= rank {
 			break
 		}
-		if !x.finishRefused() && !x.verify(ctx, s, &old.record.Blob) {
+		if x.finishRefused() {
+			x.noteUnlinked(nil)
+			return false
+		}
+		same, err := x.verify(ctx, s, &old.record.Blob)
+		if err == nil && !same {
 			continue
 		}
-		if !x.reconcile || !x.replace(ctx, old.record, &s.layout) {
-			x.add(&x.mu.summary.Unlinked, 1)
+		if err == nil && x.reconcile {
+			err = x.replace(ctx, old.record, &s.layout)
+		}
+		if err != nil || !x.reconcile {
+			x.noteUnlinked(err)
 			return false
 		}
 		x.add(&x.mu.summary.Relinked, 1)
@@ -85,6 +93,13 @@ func (x *scan) relink(ctx context.Context, generations []*blob) (settled bool) {
 		s.garbage = rank > 0 && s.record == nil
 	}
 	return true
+}
+
+func (x *scan) noteUnlinked(cause error) {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	x.mu.summary.Unlinked++
+	x.mu.relinkErr = cause
 }
 
 // finishRefused reports whether this scan is a finish that has found a record to relink. It then
@@ -120,9 +135,9 @@ func (x *scan) successors(ctx context.Context, v *cluster.View, r *metadata.Blob
 	return all
 }
 
-// replace commits next under the present map epoch, and reports whether that is known to have
-// succeeded. The map need not lead to its shards yet: the scan goes on to judge it like any record.
-func (x *scan) replace(ctx context.Context, r *metadata.BlobRef, next *metadata.Blob) bool {
+// replace commits next under the present map epoch. The map need not lead to its shards yet:
+// the scan goes on to judge it like any record.
+func (x *scan) replace(ctx context.Context, r *metadata.BlobRef, next *metadata.Blob) error {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	var err error
@@ -134,10 +149,5 @@ func (x *scan) replace(ctx context.Context, r *metadata.BlobRef, next *metadata.
 			break
 		}
 	}
-	if err != nil {
-		x.mu.Lock()
-		defer x.mu.Unlock()
-		x.mu.relinkErr = err
-	}
-	return err == nil
+	return err
 }

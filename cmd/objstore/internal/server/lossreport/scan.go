@@ -30,6 +30,7 @@ type scan struct {
 	observer  admin.RecoveryObserver
 	unusable  map[ident.ID][]string // master keys, by bucket
 	reconcile bool                  // it may change records and the map
+	pool      *shard.Pool
 
 	mu struct {
 		sync.Mutex

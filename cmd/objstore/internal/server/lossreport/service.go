@@ -165,7 +165,9 @@ func (s *Service) compare(ctx context.Context, reconcile bool, o admin.RecoveryO
 	if err != nil {
 		return admin.RecoverySummary{}, err
 	}
-	x := &scan{Service: s, recovery: v.Recovery, merge: s.newMerge(v), observer: o, reconcile: reconcile}
+	x := &scan{Service: s, recovery: v.Recovery, merge: s.newMerge(v), observer: o, reconcile: reconcile,
+		pool: shard.NewPool(readMemory)}
+	defer x.pool.Close()
 	x.mu.misplaced, x.mu.missing = map[cluster.SlotMove]bool{}, map[ident.PG]*missingPG{}
 	if x.unusable, x.mu.summary.KeyProblems, err = s.keys.UnusableKeys(ctx); err != nil {
 		x.mu.summary.KeyProblems = []string{"the master keys could not be checked: " + oerr.StripOps(oerr.Message(err))}

@@ -1,16 +1,22 @@
 package lossreport
 
 import (
+	"cmp"
 	"context"
 	"slices"
 
 	"objstore/erasure"
 	blobio "objstore/internal/blob"
+	"objstore/internal/blob/read"
+	"objstore/internal/oerr"
 	"objstore/metadata"
 	"objstore/shard"
 )
 
-const verifyMemory = 64 << 20 // bytes of stripes, in all scans together
+const (
+	verifyMemory = 64 << 20 // bytes of stripes, in all scans together
+	readMemory   = 32 << 20 // bytes of one scan's pool
+)
 
 // verify reports whether a successor has the bytes of the blob old. If so, it completes s.layout.
 //
@@ -18,21 +24,27 @@ const verifyMemory = 64 << 20 // bytes of stripes, in all scans together
 // committed. But a shard's digest depends only on its blob's ID and bytes. So verify decodes the body,
 // cuts it into the data shards of old again, and compares their digests with the record. That needs
 // neither the old shards nor an encryption key.
-func (x *scan) verify(ctx context.Context, s *successor, old *metadata.Blob) bool {
+func (x *scan) verify(ctx context.Context, s *successor, old *metadata.Blob) (bool, error) {
 	g := s.geometry
+	shards, err := x.reader(ctx, s)
+	if err != nil {
+		return false, err
+	}
 	oldGeometry, err := erasure.StoredGeometry(erasure.Profile{K: old.K, M: old.M}, old.Size, old.CellSize)
 	size := g.N() * g.Cell(0)
 	weight := min(int64(size), verifyMemory)
 	if err != nil || x.stripes.Acquire(ctx, weight) != nil {
-		return false
+		return false, cmp.Or(err, ctx.Err())
 	}
 	defer x.stripes.Release(weight)
 	buf := make([]byte, size)
 	before, after := blobio.NewDigester(old.ID, oldGeometry), blobio.NewDigester(s.id, g)
 	for stripe := range g.Stripes() {
 		cells := slices.Collect(slices.Chunk(buf[:g.N()*g.Cell(stripe)], g.Cell(stripe)))
-		if !x.readStripe(ctx, s, stripe*int64(g.CellSize), cells) {
-			return false
+		if err := shards.Fill(ctx, stripe*int64(g.CellSize), cells); oerr.Is(err, oerr.Unavailable) {
+			return false, nil // a drive that did not answer blocks the finish by itself
+		} else if err != nil {
+			return false, err
 		}
 		for i, cell := range cells {
 			after.Add(i, cell)
@@ -45,43 +57,20 @@ func (x *scan) verify(ctx context.Context, s *successor, old *metadata.Blob) boo
 			s.layout.Missing &^= 1 << e.index
 		}
 	}
-	return slices.Equal(before.Sums(int(old.K)), old.Digests[:old.K])
+	return slices.Equal(before.Sums(int(old.K)), old.Digests[:old.K]), nil
 }
 
-// readStripe fills the cells at an offset of the shards. If too many cells are damaged, each row of
-// blocks may still have k good ones.
-func (x *scan) readStripe(ctx context.Context, s *successor, off int64, cells [][]byte) bool {
-	size := len(cells[0])
-	if x.decode(ctx, s, off, cells, 0, size) {
-		return true
-	}
-	for lo := 0; lo < size; lo += shard.BlockSize {
-		if !x.decode(ctx, s, off, cells, lo, min(lo+shard.BlockSize, size)) {
-			return false
-		}
-	}
-	return true
-}
-
-// decode fills bytes [lo, hi) of all cells from k shards. It reads them where they were listed.
-// Package blob/read cannot, because it follows the map, which may even lack their placement group.
-func (x *scan) decode(ctx context.Context, s *successor, off int64, cells [][]byte, lo, hi int) bool {
-	ranges, wanted := make([][]byte, len(cells)), make([]bool, len(cells))
-	needed := s.geometry.K
-	for i, cell := range cells {
-		read := func(e entry) bool {
-			return int(e.index) == i && e.sealed && x.ask(ctx, e, func(ctx context.Context, ep shard.Endpoint, ref shard.Ref) error {
-				req := shard.ReadRequest{Ref: ref, Offset: uint64(off) + uint64(lo), Length: uint64(hi - lo), Digest: e.digest}
-				return shard.ReadChecked(ctx, ep, req, cell[lo:hi])
-			})
-		}
-		if needed > 0 && slices.ContainsFunc(s.shards, read) {
-			ranges[i] = cell[lo:hi]
-			needed--
-		} else {
-			ranges[i], wanted[i] = cell[lo:lo], true
-		}
-	}
+// reader reads a successor's shards on the drives that listed them.
+func (x *scan) reader(ctx context.Context, s *successor) (*read.Unmapped, error) {
 	codec, err := x.codecs.Get(s.geometry.Profile)
-	return err == nil && codec.Reconstruct(ranges, wanted) == nil
+	u := &read.Unmapped{Geometry: s.geometry, Codec: codec, Pool: x.pool}
+	u.Read = func(index uint8, off int64, dst []byte) bool {
+		return slices.ContainsFunc(s.shards, func(e entry) bool {
+			return e.index == index && e.sealed && x.ask(ctx, e, func(ctx context.Context, ep shard.Endpoint, ref shard.Ref) error {
+				req := shard.ReadRequest{Ref: ref, Offset: uint64(off), Length: uint64(len(dst)), Digest: e.digest}
+				return shard.ReadChecked(ctx, ep, req, dst)
+			})
+		})
+	}
+	return u, err
 }
