@@ -79,6 +79,8 @@ func TestStatusNamesALackOfInodes(t *testing.T) {
 	awaitFull(true)
 	leaveInodes(10_000)
 	c.awaitHealthy()
-	c.fillDrive(m.Data[0])
+	free := c.fillDrive(m.Data[0])
 	awaitFull(false)
+	free()
+	c.awaitHealthy()
 }
