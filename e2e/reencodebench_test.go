@@ -64,7 +64,7 @@ func BenchmarkReencodeRate(b *testing.B) {
 // cluster that holds all objects throughout, so that its metadata caches are equally large. The
 // figures are the peaks of the sums over four nodes.
 func BenchmarkReencodeMemory(b *testing.B) {
-	const objects, size = 10_000, 9 << 10
+	const objects, size = 4_000, 9 << 10
 	c := startBenchNodes(b, 4, "OBJ_VERIFY_INTERVAL=0")
 	runs := []struct {
 		profile string
