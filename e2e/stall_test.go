@@ -49,6 +49,7 @@ func TestAStallOfAllDrivesPassesWithoutAnOperator(t *testing.T) {
 
 	thaw := c.freeze(drivesOf(c.all...)...)
 	c.awaitStalled(c.all[0], drivesOf(c.all...)...)
+	c.awaitLogged(c.all[0], "a drive is stalled") // status can see it before the periodic check does
 	suspended := c.all[3].server.Process
 	suspended.Signal(syscall.SIGSTOP)
 	defer suspended.Signal(syscall.SIGCONT)
