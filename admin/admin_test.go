@@ -339,14 +339,14 @@ func TestAClusterThatFormsShowsNoProfile(t *testing.T) {
 }
 
 func TestWhatNobodyCountedIsNoNumber(t *testing.T) {
-	for state, want := range map[string]string{StateMissing: "?", StateUnknown: "?", "active": "0"} {
+	for state, want := range map[string]string{StateMissing: "? ?", StateUnknown: "? ?", "active": "0 B 0"} {
 		var b strings.Builder
 		if err := (&Info{Drives: []DriveInfo{{ID: 3, State: state, CapacityBytes: 1 << 30, Path: "/there"}}}).WriteTable(&b); err != nil {
 			t.Fatal(err)
 		}
 		_, row, _ := strings.Cut(b.String(), "\n3 ")
-		if f := strings.Fields(row); len(f) < 6 || f[5] != want {
-			t.Errorf("a drive that is %s: %q, expected %s shards", state, f, want)
+		if f := strings.Fields(row); len(f) < 6 || !strings.HasPrefix(strings.Join(f[4:], " "), want+" /there") {
+			t.Errorf("a drive that is %s: %q, expected free bytes and shards %q", state, f, want)
 		}
 	}
 }
