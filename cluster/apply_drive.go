@@ -89,7 +89,7 @@ func (s *State) applyDriveState(cmd *Command) CommandResult {
 	case d.State == DriveRemoved && s.neededAsSource(old):
 		return refuseSource(old)
 	case d.FailedMount != "" && d.State == DriveActive && d.FailedMount != old.FailedMount:
-		return refuse(oerr.PreconditionFailed, "drive state: drive %d is not fenced for this failure", d.ID)
+		return refuseLift(d)
 	}
 	// The operator's fence names no mount. It replaces a node's fence, and no node replaces or lifts it.
 	if old.State != d.State || old.FailedMount != "" && d.FailedMount == "" {

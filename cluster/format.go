@@ -33,7 +33,7 @@ func (c *Command) level() uint32 {
 	if c.AbandonShards {
 		return format.Reencoding
 	}
-	if c.Drive != nil && c.Drive.FailedMount != "" {
+	if c.Drive != nil && c.Drive.hasFailedMount() || slices.ContainsFunc(c.Drives, Drive.hasFailedMount) {
 		return format.FailedMounts
 	}
 	if c.IAM != nil && c.IAM.Role.HasClaimPatterns() {

@@ -46,13 +46,16 @@ func inspect(t *testing.T, patterns []string, visit func(ast.Node) bool) {
 
 // What the format level above format.Frozen adds, and no release can have logged. Freezing a release empties these lists.
 var (
-	unreleasedOps        []metadata.Op
+	unreleasedOps        = []metadata.Op{metadata.OpReplaceBlob}
 	unreleasedVersions   = map[metadata.Op]byte{metadata.OpPut: 4, metadata.OpDelete: 4, metadata.OpCompleteUpload: 4} // of released ops
 	unreleasedQueries    []metadata.QueryOp
-	unreleasedClusterOps = []cluster.Op{cluster.OpRotateKeys, cluster.OpResealKeys}
-	unreleasedFields     = []string{".key_generation", ".key_step", ".resealed", ".resealed.access_key", ".resealed.old", ".resealed.sealed",
+	unreleasedClusterOps = []cluster.Op{cluster.OpRotateKeys, cluster.OpResealKeys,
+		cluster.OpRetireProfile, cluster.OpReopenProfile, cluster.OpFinishRetirement}
+	unreleasedFields = []string{".key_generation", ".key_step", ".resealed", ".resealed.access_key", ".resealed.old", ".resealed.sealed",
+		".abandon_shards", ".drive.failed_mount", ".drives.failed_mount", ".pgs.State",
 		".iam.role.claims.pattern"} // JSON paths in a cluster.Command, such as ".iam.role.name"
-	unreleasedFiles = []string{"cluster/rotation.go", "cluster/reseal.go", "cluster/sealedinit.go"} // these refuse commands only at the new level, such as "cluster/owner.go"
+	unreleasedFiles = []string{"cluster/rotation.go", "cluster/reseal.go", "cluster/sealedinit.go", "cluster/failedmount.go",
+		"cluster/profileretire.go", "cluster/recoverypgs.go", "metadata/replaceblob.go"} // these refuse commands only at the new level, such as "cluster/owner.go"
 )
 
 // lastReleasedQuery is the highest query that a leader at format.Frozen must answer.
