@@ -87,6 +87,7 @@ type Request struct {
 
 	Networks  *Networks // as in Transfer
 	Scattered bool      // as in Transfer; the HTTP body lists the destinations
+	Promise   Promise   // as in Transfer
 }
 
 // TokenHeader returns the lower-case name of the header that carries the request's token.
@@ -159,7 +160,8 @@ func (g *Gate) judge(ctx context.Context, r *Request) Verdict {
 
 func (g *Gate) accept(ctx context.Context, r *Request, t Token) Verdict {
 	m, err := g.server.Accept(ctx, &Transfer{Direction: r.Direction, Token: t, Remote: r.Remote, AccessKey: r.AccessKey, Began: r.Began,
-		Proxied: forwarded.ThroughProxy(ctx, r.Header), Networks: r.Networks, Scattered: r.Scattered, Relaxed: r.Header[HeaderClosingRead] != nil})
+		Proxied: forwarded.ThroughProxy(ctx, r.Header), Networks: r.Networks, Scattered: r.Scattered, Relaxed: r.Header[HeaderClosingRead] != nil,
+		Promise: r.Promise})
 	if err == nil {
 		return Verdict{Outcome: Served, Size: int64(t.Size), Mover: m}
 	}

@@ -39,6 +39,7 @@ type Transfer struct {
 	Networks  *Networks // nil: the signer has no limit of its own
 	Scattered bool      // a batched GET, which is declined unless the Mover is a shard.Scatterer
 	Relaxed   bool      // the request has HeaderClosingRead: no WRITE counts without its closing READ
+	Promise   Promise   // from a signed HeaderDirectPlacement
 }
 
 // Networks limits the memory that one user may name. It narrows the server's own rules and never widens them.
