@@ -9,11 +9,15 @@ from ._http import Channel, Refusal, Request, Response, Signer
 from ._memory import Memory
 from ._ordering import Ordering
 from ._registry import Lease
+from ._routes import Node
 from ._verbs import Connection, Rail
 from .errors import ProtocolError, RDMAUnavailableError
 
 _REPLY = "x-amz-rdma-reply"
 _CLOSING_READ = "x-amz-rdma-closing-read"
+_PLACEMENT = "x-objstore-direct-placement"
+_WRITES = "x-amz-rdma-writes"
+_MIN_PLACED_BYTES = 1 << 20
 _UNSUPPORTED = ("the store does not support RDMA", "unsupported")
 # The reasons with which a node declines an unknown header. An older one may name none.
 _DECLINED_HEADERS = ("foreign_headers", "declined")
@@ -46,6 +50,7 @@ class NoClosingReadError(DeclinedError):
 class Attempt:
     """One request on one channel. Its methods return only successful responses."""
 
+    node: Node
     channel: Channel
     signer: Signer
     request: Request
@@ -66,9 +71,23 @@ class Attempt:
             raise RefusedError(response.read_refusal())
         return response
 
-    def over_dc(self, rail: Rail, lease: Lease, memory: Memory, ordering: Ordering) -> Response:
+    def wants_placement(self, memory: Memory) -> bool:
+        """Report whether a DC request should let storage nodes write to the memory directly.
+
+        For that it promises to revoke its key unless the response says that all writes have ended.
+        An older gateway never says so, and would cost a revocation for every read.
+        """
+        longest = min(memory.size, self.request.longest_entry or memory.size)
+        reads = self.request.method != "PUT"
+        return reads and longest >= _MIN_PLACED_BYTES and self.node.reports_writes
+
+    def over_dc(
+        self, rail: Rail, lease: Lease, memory: Memory, ordering: Ordering, *, promise: bool
+    ) -> Response:
         required = lease.region.relaxed and self.request.method != "PUT"
         extra = {_CLOSING_READ: "required"} if required else {}
+        if promise:
+            extra[_PLACEMENT] = f"revocable; mbps={rail.mbps}" if rail.mbps else "revocable"
         try:
             response = self._send_token(rail.dc_token(lease.region, memory), lease, memory, extra)
         except DeclinedError as error:
@@ -124,7 +143,10 @@ class Attempt:
         headers = {"x-amz-rdma-token": token, "x-amz-rdma-timeout": str(self.timeout), **extra}
         lease.answered = False
         response = self.channel.send(self.signer, self.request, headers)
-        reply = response.headers.get(_REPLY)
+        reply, writes = response.headers.get(_REPLY), response.headers.get(_WRITES)
+        lease.writes_open |= _PLACEMENT in extra if writes is None else writes != "ended"
+        if self.request.method != "PUT" and (reply or writes):  # a proxy's own error has neither
+            self.node.reports_writes = writes is not None
         if not response.ok:
             refusal = response.read_refusal()
             lease.answered = bool(refusal.code)  # otherwise a proxy may have given up first

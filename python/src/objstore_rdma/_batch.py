@@ -9,6 +9,7 @@ from functools import partial
 from http import HTTPStatus
 from typing import TypeVar
 
+from ._config import MAX_TOKEN_BYTES
 from ._http import MAX_DOCUMENT_BYTES, Request, Response, bucket_path
 from ._job import Job
 from ._memory import Memory
@@ -95,6 +96,7 @@ def _send_in_place(
         {"content-type": "application/json", **transport.config.encryption.access_headers},
         body.encode(),
         memory,
+        longest_entry=max(MAX_TOKEN_BYTES if e.length is None else e.length for e in entries),
     )
     try:
         return transport.transfer(job, request, partial(_receive, entries, memory), answered)

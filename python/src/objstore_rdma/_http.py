@@ -70,6 +70,7 @@ class Request:
     memory: Memory | None = None  # the object data: the source of a PUT, otherwise the destination
     commits: bool = False  # it changes what readers see
     timeout: int | None = None  # seconds, instead of the client's
+    longest_entry: int | None = None  # bytes, if this is a batch
 
     def __str__(self) -> str:
         return f"{self.method} {self.path!r}"

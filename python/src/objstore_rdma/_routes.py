@@ -56,6 +56,7 @@ class Node:
     source: str  # the local address that the kernel picks for it
     backoff: Backoff = field(default_factory=Backoff)
     routes: dict[Rail | None, Route] = field(default_factory=dict)
+    reports_writes: bool = True  # its responses say whether all writes have ended
 
     def route(self, rail: Rail | None) -> Route:
         return self.routes.get(rail) or self.routes.setdefault(rail, Route(self, rail))

@@ -33,7 +33,7 @@ from ._job import Job
 from ._memory import Memory
 from ._ordering import Ordering
 from ._pool import ChannelPool
-from ._registry import Lease, Registry
+from ._registry import Registry
 from ._routes import History, Node, Route, Router, resolve
 from ._types import Stats, error_for
 from ._verbs import Rail, open_rails
@@ -57,6 +57,7 @@ _FINAL_CODES = ("InvalidPart", "PreconditionFailed")
 _MIN_NODES_TRIED = 4
 _FIRST_PAUSE_SECONDS = 0.05
 _MAX_PAUSE_SECONDS = 4
+_NO_DC_REASONS = ("no_device", "self_test")
 _NO_DC_SECONDS = 60
 _NEGOTIATIONS = 2  # a node may lack the closing READ, and DC
 
@@ -88,7 +89,7 @@ class Transport:
     def __init__(self, config: Config, cache: CredentialCache) -> None:
         self.config = config
         self._ordering = Ordering(strict=config.strict_ordering)
-        self.registry = Registry(self._ordering)
+        self.registry = Registry(self._ordering, config.timeout)
         self._store_knows_tokens = False
         self.store_lacks_batches_until = 0.0
         self._ever_connected = False
@@ -257,14 +258,8 @@ class Transport:
         error: RDMAUnavailableError,
     ) -> None:
         memory = request.memory
-        # PCIe may not connect an adapter with a GPU whose memory it has registered. A region that
-        # the caller keeps fails in the same way when another request revokes it.
-        if (
-            memory
-            and memory.on_gpu
-            and error.reason in ("remote_access", "other")
-            and not self.registry.covers(memory)
-        ):
+        # PCIe may not connect an adapter with a GPU whose memory it has registered.
+        if memory and memory.on_gpu and error.reason in ("remote_access", "other"):
             advice = "name the adapters next to this GPU in `devices`"
             error = RDMAUnavailableError(f"{error} ({advice})", "gpu")
         if error.reason in ("gpu", "memory"):
@@ -312,21 +307,12 @@ class Transport:
         with self._pool.lend(route) as channel, job.watching(channel.socket):
             self._ever_connected = True
             attempt = Attempt(
-                channel, signer, request, self.config.timeout, self._store_knows_tokens
+                route.node, channel, signer, request, self.config.timeout, self._store_knows_tokens
             )
             if route.rail is None or memory is None:
                 carrier, response = "http", attempt.over_http()
             else:
-                with self.registry.lease(route.rail, memory, writable=not writes) as lease:
-                    try:
-                        carrier, response = self._over_rdma(
-                            attempt, route, route.rail, lease, memory
-                        )
-                    except BaseException as error:
-                        # Hang up before revoking, or the node would count a bad token against us.
-                        if not (isinstance(error, RefusedError) and lease.answered):
-                            channel.close()
-                        raise
+                carrier, response = self._over_rdma(attempt, route, route.rail, memory)
             if knows_tokens(response):
                 self._store_knows_tokens = True
             response.repeated = retries.outcome_unknown
@@ -340,17 +326,24 @@ class Transport:
         return result
 
     def _over_rdma(
-        self, attempt: Attempt, route: Route, rail: Rail, lease: Lease, memory: Memory
+        self, attempt: Attempt, route: Route, rail: Rail, memory: Memory
     ) -> tuple[str, Response]:
-        if rail.has_dc and route.no_dc_until <= time.monotonic():
+        dc = rail.has_dc and route.no_dc_until <= time.monotonic()
+        reads, promise = attempt.request.method != "PUT", dc and attempt.wants_placement(memory)
+        with self.registry.lease(rail, memory, writable=reads, private=promise) as lease:
             try:
-                return "dc", attempt.over_dc(rail, lease, memory, self._ordering)
-            except DeclinedError as error:
-                if self.config.transport == "dc" or error.reason not in ("no_device", "self_test"):
+                if not dc:
+                    return "rc", attempt.over_rc(rail, lease, memory)
+                return "dc", attempt.over_dc(rail, lease, memory, self._ordering, promise=promise)
+            except BaseException as error:
+                # Hang up before revoking, or the node would count a bad token against us.
+                if not (isinstance(error, RefusedError) and lease.answered):
+                    attempt.channel.close()
+                no_dc = dc and isinstance(error, DeclinedError) and error.reason in _NO_DC_REASONS
+                if not no_dc or self.config.transport == "dc":
                     raise
                 route.no_dc_until = time.monotonic() + _NO_DC_SECONDS
                 raise _NoDCError from error
-        return "rc", attempt.over_rc(rail, lease, memory)
 
     def fall_back(self, cause: RDMAUnavailableError, action: str) -> None:
         """Count a fallback, and warn of the first for each reason."""

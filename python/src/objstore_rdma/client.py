@@ -219,6 +219,10 @@ class Client:
 
         Otherwise each request registers the bytes that it moves. Do not resize or free the
         buffer's storage during the block.
+
+        The first large read into each part of the buffer registers that part once more, to get a
+        key that it can revoke by itself. Those keys count against `ulimit -l` with up to twice the
+        buffer's size for each port, and are given up at the limit.
         """
         memory = Memory.of(buffer, writable=True)
         with self._open() as transport, ExitStack() as stack:

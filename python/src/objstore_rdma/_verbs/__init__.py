@@ -8,6 +8,7 @@ at a time. A forked child opens its own rails, and closing an inherited object d
     region      memory registration and revocation
     connection  RC connections
     port        a port's addresses, and queue pair transitions
+    rate        a port's rate, also if it is a bond
     lossless    the host's lossless traffic class
     device      the lifetime of a device context
     fork        what makes os.fork safe

@@ -23,7 +23,7 @@ from .region import Region
 
 ARRIVAL_SECONDS = 2.0
 _POLL_SECONDS = 0.0002
-_MAX_READS = 16
+_MAX_READS = 255  # the offer and the queue pair have 8 bits for it
 _MTU_CODES = {128 << code: code for code in range(1, 6)}
 _ANSWER = re.compile(
     rb"objrc1:(X{8}):(X{32}):(X{32}):(X{4}):(X{6}):(X{6}):(X{4}):(X{2})".replace(

@@ -75,10 +75,6 @@ class Port:
         self._sysfs = device.sysfs / "ports" / str(number)
         self.is_roce: bool = self._query().link_layer == abi.IBV_LINK_LAYER_ETHERNET
 
-    def gbps(self) -> int:
-        """Return the nominal rate, or 0. Unlike ibv_query_port, sysfs knows the newest speeds."""
-        return int(float(library.read_attribute(self._sysfs / "rate").partition(" ")[0] or 0))
-
     def netdev(self, gid_index: int) -> str:
         """Return the network interface of a RoCE GID, or ""."""
         return library.read_attribute(self._sysfs / f"gid_attrs/ndevs/{gid_index}")

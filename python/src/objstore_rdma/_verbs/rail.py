@@ -15,6 +15,7 @@ from . import abi, fork, library, lossless
 from .connection import Connection
 from .device import Handles
 from .port import Port, Source, gid_text, to_init, to_ready_to_receive
+from .rate import port_mbps
 from .region import Region
 
 
@@ -34,7 +35,7 @@ class Rail:
     def __init__(self, port: Port, source: Source, options: Options) -> None:
         self.name = f"{port.device.name}:{port.number}"
         self.address = gid_text(source.gid) if port.is_roce else None
-        self.gbps = port.gbps()
+        self.mbps = port_mbps(port.device.sysfs, port.number)
         self.has_dc = False
         self._port = port
         self._device = port.device
@@ -54,6 +55,10 @@ class Rail:
                 if options.transport == "dc" or library.exceeded_memlock(error) is not None:
                     fix = "DC needs ConnectX-5 or later; other adapters need transport='rc'"
                     raise OSError(error.errno, f"{error.strerror} ({fix})") from None
+
+    @property
+    def gbps(self) -> int:
+        return self.mbps // 1000
 
     def _create_target(self) -> None:
         create, device, source = self._target.create, self._device, self._source
@@ -109,6 +114,7 @@ class Rail:
         """Ask the adapter whether the rail can carry data, and adopt the port's new settings."""
         try:
             with self._refreshed():
+                self.mbps = port_mbps(self._device.sysfs, self._port.number)
                 return True
         except OSError:
             return False

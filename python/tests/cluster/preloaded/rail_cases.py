@@ -147,6 +147,12 @@ def test_a_connection_refuses_more_than_it_offered(rail, closing):
             closing(rail.create_connection()).accept(ANSWER[:-7] + ending, {})
 
 
+@pytest.mark.parametrize(("limit", "offered"), [(0, 1), (16, 16), (128, 128), (256, 255)])
+def test_a_connection_offers_the_adapters_limit_for_reads(rail, closing, limit, offered):
+    rail._device.attributes.max_qp_rd_atom = limit
+    assert int(closing(rail.create_connection()).offer[-2:], 16) == offered
+
+
 def test_fuzzed_answers_are_refused_or_read_exactly():
     rng = random.Random(1)
     accepted = 0
