@@ -4,12 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/netip"
 	"net/url"
 	"slices"
-	"sync"
+	"sync/atomic"
 
 	"objstore/internal/fabric"
 	"objstore/internal/oerr"
+	"objstore/internal/rdmaport"
 	"objstore/internal/verbs"
 	"objstore/s3/rdma"
 )
@@ -17,49 +19,76 @@ import (
 // access is what the server may do with a buffer: read for PUT, write for GET, and read back what it wrote.
 const access = verbs.AccessLocalWrite | verbs.AccessRemoteWrite | verbs.AccessRemoteRead
 
-// adapter is an open adapter. With DC it has one target, which serves all buffers and any number of servers; without, a
+// adapter is an open port, or rail. With DC it has one target, which serves all buffers and any number of servers; without, a
 // server is connected to before bodies can be moved (connection.go).
 type adapter struct {
 	candidate
+	lib   *verbs.Library
 	dev   *verbs.Device
 	pd    *verbs.PD
 	cq    *verbs.CQ
 	dct   *verbs.DCT // nil: without DC
 	class class
 
-	ordering ordering
+	source   netip.Addr // of HTTP connections; zero on InfiniBand
+	ordering *ordering  // shared by the client's rails
 
-	mu struct {
-		sync.RWMutex // read-locked during a registration
-		revocations  uint64
-	}
+	windows   windows
+	noWindows atomic.Bool  // memory is registered at its virtual addresses
+	revoked   atomic.Bool  // a key has been revoked
+	bytes     atomic.Int64 // moved over RDMA
+
+	// The rest is guarded by nodeSet.mu.
+	health    health
+	running   int    // transfers
+	turn      uint64 // when it was last picked
+	failures  int64
+	lastError string
 }
 
-// openAdapter opens the port that fits the route to the endpoint best.
-func openAdapter(ctx context.Context, cfg Config, endpoints []*url.URL) (*adapter, error) {
+// openRails opens the selected ports. The first, the primary rail, fits the route to the endpoint best.
+func openRails(ctx context.Context, cfg Config, names []rdmaport.Name, endpoints []*url.URL) (rails []*adapter, err error) {
 	lib, err := verbs.Load()
 	if err != nil {
 		return nil, err
 	}
-	candidates, reasons, err := findCandidates(lib, cfg, routeTo(ctx, endpoints))
-	if err != nil {
-		return nil, err
+	var candidates []candidate
+	reasons, route := []error{verbs.ErrNoDevice}, routeTo(ctx, endpoints)
+	for _, name := range names {
+		found, unusable, err := findCandidates(lib, cfg, name, route)
+		if err != nil {
+			return nil, err
+		}
+		candidates, reasons = append(candidates, found...), append(reasons, unusable...)
 	}
-	reasons = append([]error{verbs.ErrNoDevice}, reasons...)
 	slices.SortStableFunc(candidates, compareCandidates)
+	shared := &ordering{off: cfg.StrictOrdering}
 	for _, c := range candidates {
-		a := &adapter{candidate: c, class: resolveClass(ctx, fabric.ResolveClass, cfg, c.gid)}
-		a.ordering.off = cfg.StrictOrdering
-		if err = a.open(lib, cfg); err == nil {
-			return a, nil
+		if len(rails) > 0 && !c.addsTo(rails, cfg) {
+			continue
+		}
+		a := &adapter{candidate: c, lib: lib, class: resolveClass(ctx, fabric.ResolveClass, cfg, c.gid), ordering: shared}
+		if c.port.LinkLayer == verbs.LinkEthernet {
+			a.source = c.gid.GID.Addr()
+		}
+		if err = a.open(cfg); err == nil {
+			rails = append(rails, a)
+			continue
 		}
 		reasons = append(reasons, fmt.Errorf("%s port %d: %w", c.device.Name, c.port.Number, err), a.close())
 	}
-	return nil, oerr.E("client.adapter", oerr.Unavailable, errors.Join(reasons...))
+	if len(rails) == 0 {
+		return nil, oerr.E("client.adapter", oerr.Unavailable, errors.Join(reasons...))
+	}
+	return rails, nil
 }
 
-func (a *adapter) open(lib *verbs.Library, cfg Config) (err error) {
-	if a.dev, err = lib.Open(a.device.Name); err != nil {
+func (a *adapter) String() string {
+	return fmt.Sprintf("%s port %d, %s, RDMA MTU %d", a.device.Name, a.port.Number, a.gid.GID.Addr(), a.port.ActiveMTU.Bytes())
+}
+
+func (a *adapter) open(cfg Config) (err error) {
+	if a.dev, err = a.lib.Open(a.device.Name); err != nil {
 		return err
 	}
 	pkeyIndex, _, err := a.dev.FindPKey(a.port.Number, cfg.PKey)
@@ -85,26 +114,6 @@ func (a *adapter) needsGRH() bool {
 func (a *adapter) token(mr *verbs.MR, offset, n int) string {
 	return rdma.Token{Kind: rdma.DC, Addr: mr.Addr(offset), Size: uint32(n), RKey: uint32(mr.RKey()), LID: a.port.LID, DCT: a.dct.Num(),
 		GRH: a.needsGRH(), GID: a.gid.GID}.String()
-}
-
-// addressBits is the width of the addresses that Linux gives a process which does not ask for more.
-const addressBits = 48
-
-// register registers n bytes of mem at I/O addresses that no revoked token names. A new registration alone does
-// not revoke a token: mlx5 hands out the memory key that was freed last, unchanged (Linux, drivers/infiniband/hw/mlx5/mr.c).
-// So the upper 16 address bits count revocations, and an address repeats only after 65,536 of them.
-func (a *adapter) register(mem *verbs.Memory, start, n int, rights verbs.Access) (*verbs.MR, error) {
-	a.mu.RLock()
-	defer a.mu.RUnlock()
-	return a.pd.RegisterShifted(mem, start, n, rights, a.mu.revocations<<addressBits)
-}
-
-// retireAddresses is called before a key is revoked. It waits for registrations in progress, which
-// could otherwise get that key together with the old addresses.
-func (a *adapter) retireAddresses() {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	a.mu.revocations++
 }
 
 func (a *adapter) close() error {

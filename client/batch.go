@@ -112,7 +112,7 @@ func (c *Client) batch(ctx context.Context, op, bucket string, request *batchget
 	}
 	var memory []byte
 	if b != nil {
-		memory = b.Bytes()
+		memory, q.transfers = b.Bytes(), true
 	}
 	var results []BatchResult
 	var transfer Result

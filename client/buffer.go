@@ -3,6 +3,8 @@ package client
 import (
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -30,13 +32,12 @@ type region struct {
 	size     int
 	readOnly bool
 	closed   atomic.Bool
-	exported atomic.Bool              // the caller has a token for mr, which must stay strict
-	mr       atomic.Pointer[verbs.MR] // nil: HTTP only
-	leased   chan struct{}            // holds a token while a request uses mr
+	exported atomic.Pointer[verbs.MR] // for the caller's tokens
+	keys     map[*adapter]*lastingKey // for each rail; never modified
 
 	mu struct {
 		sync.Mutex
-		stuck []*verbs.MR // could not be closed yet
+		stuck map[*verbs.MR]*adapter // could not be closed yet
 	}
 }
 
@@ -47,8 +48,8 @@ func (c *Client) Alloc(n int) (*Buffer, error) {
 		return nil, oerr.Errorf(op, oerr.InvalidArgument, "%d bytes, expected 1 to %d", n, MaxBuffer)
 	}
 	var near []verbs.DeviceInfo
-	if c.adapter != nil {
-		near = append(near, c.adapter.device)
+	for _, rail := range c.nodes.rails {
+		near = append(near, rail.device)
 	}
 	mem, err := verbs.NewMemory(verbs.MemoryNear(n, near...))
 	if err != nil {
@@ -81,18 +82,25 @@ func (c *Client) borrow(op string, memory []byte, readOnly bool) (*Buffer, error
 }
 
 func (c *Client) newBuffer(op string, mem *verbs.Memory, n int, readOnly bool) (*Buffer, error) {
-	r := &region{c: c, mem: mem, size: n, readOnly: readOnly, leased: make(chan struct{}, 1)}
+	r := &region{c: c, mem: mem, size: n, readOnly: readOnly, keys: map[*adapter]*lastingKey{}}
+	r.mu.stuck = map[*verbs.MR]*adapter{}
+	for _, rail := range c.nodes.rails {
+		r.keys[rail] = &lastingKey{leased: make(chan struct{}, 1)}
+	}
 	if c.adapter != nil {
-		mr, err := r.register(0, n, r.wantsRelaxed())
+		mr, err := r.registerAll(c.adapter, r.wantsRelaxed())
 		if err != nil {
 			return nil, oerr.Wrap(op, errors.Join(err, mem.Close()))
 		}
-		r.mr.Store(mr)
+		r.keys[c.adapter].mr.Store(mr)
 	}
 	return &Buffer{region: r, n: n}, nil
 }
 
-func (r *region) register(start, n int, relaxed bool) (*verbs.MR, error) {
+func (r *region) register(rail *adapter, start, n int, relaxed bool) (*verbs.MR, error) {
+	if err := r.closeStuck(rail); err != nil { // a further key could not be revoked either
+		return nil, err
+	}
 	rights := access
 	if r.readOnly {
 		rights = verbs.AccessRemoteRead
@@ -100,18 +108,34 @@ func (r *region) register(start, n int, relaxed bool) (*verbs.MR, error) {
 	if relaxed {
 		rights |= verbs.AccessRelaxedOrdering
 	}
-	return r.c.adapter.register(r.mem, start, n, rights)
+	return rail.register(r.mem, start, n, rights)
 }
 
 // deregister closes a registration, or saves it for Buffer.Close.
-func (r *region) deregister(mr *verbs.MR) error {
+func (r *region) deregister(rail *adapter, mr *verbs.MR) error {
 	err := mr.Close()
 	if err != nil {
 		r.mu.Lock()
 		defer r.mu.Unlock()
-		r.mu.stuck = append(r.mu.stuck, mr)
+		r.mu.stuck[mr] = rail
 	}
 	return err
+}
+
+// closeStuck tries again to close the saved registrations of a rail.
+func (r *region) closeStuck(rail *adapter) error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for mr, with := range r.mu.stuck {
+		if with != rail {
+			continue
+		}
+		if err := mr.Close(); err != nil {
+			return err
+		}
+		delete(r.mu.stuck, mr)
+	}
+	return nil
 }
 
 // Slice returns n bytes from offset as a Buffer that shares b's memory and needs no Close. Requests
@@ -158,10 +182,11 @@ func (b *Buffer) destination(op string) (*Buffer, error) {
 // connections, which have tokens of their own).
 //
 // The first token of a Buffer registers it again without relaxed ordering, and waits for a request that is using it.
+// Tokens name the primary rail. Put and Get use another registration from then on, so they never revoke a token.
 func (b *Buffer) Token(offset, n int) (string, error) {
 	const op = "client.Token"
 	c := b.region.c
-	if b.region.mr.Load() == nil {
+	if c.adapter == nil {
 		return "", oerr.E(op, oerr.Unavailable, c.noRDMA)
 	}
 	if err := b.checkTransfer(op, offset, n); err != nil {
@@ -183,9 +208,13 @@ func (b *Buffer) Close() error {
 		return nil
 	}
 	r := b.region
+	r.c.spares.remove(r)
 	r.mu.Lock()
-	open := append([]*verbs.MR{r.mr.Load()}, r.mu.stuck...)
+	open := append(slices.Collect(maps.Keys(r.mu.stuck)), r.exported.Load())
 	r.mu.Unlock()
+	for _, key := range r.keys {
+		open = append(open, key.mr.Load())
+	}
 	var errs []error
 	for _, mr := range open {
 		if mr != nil {

@@ -12,7 +12,6 @@ import (
 
 	"objstore/internal/oerr"
 	"objstore/internal/sigv4"
-	"objstore/internal/verbs"
 	"objstore/s3/rdma"
 )
 
@@ -41,10 +40,14 @@ type Config struct {
 	HTTPOnly    bool       // never ask for RDMA
 	SignPayload bool       // sign bodies that go over HTTP with their SHA-256, as SDKs do without TLS
 	Transport   Transport  // of RDMA; 0 is DC where both sides have it, connections otherwise
-	Device      string     // adapter, such as mlx5_0; "" picks by the route to Endpoint
+	Device      string     // adapter, such as mlx5_0; see Adapters
 	Port        int        // of the adapter; 0 picks by the route
 	Address     netip.Addr // picks the GID, and the source of HTTP connections; the zero Addr picks by the route
 	DCKey       uint64     // DC access key, which servers have to share; 0 is 0xffeeddcc
+
+	// Adapters lists the ports to spread transfers over, as DEVICE[:PORT][@ADDRESS] separated by commas. "" is all ports
+	// of the host. With Device, Port or Address instead, the client uses only one: the best match for the route to Endpoint.
+	Adapters string
 
 	TrafficClass *uint8 // DSCP×4, plus 2 for ECN; nil is the host's lossless class (see Client.ClassWarning)
 	ServiceLevel *uint8 // 0 to 15; nil is the priority of the traffic class
@@ -91,13 +94,14 @@ const (
 
 func (t Transport) String() string { return [...]string{"any", "DC", "RC"}[min(t, TransportRC)] }
 
-// Client speaks to the nodes of one cluster through one adapter.
+// Client speaks to the nodes of one cluster through the adapters of its host.
 type Client struct {
 	cfg         Config
 	credentials *sigv4.Source
 	nodes       *nodeSet
-	adapter     *adapter // nil: HTTP only
+	adapter     *adapter // the primary rail; nil: HTTP only
 	noRDMA      error    // why
+	spares      *spareKeys
 }
 
 // New makes a client. That RDMA cannot be used is no error: NoRDMA tells.
@@ -126,34 +130,35 @@ func New(cfg Config) (*Client, error) {
 	if err := cfg.Encryption.validate(endpoints); err != nil {
 		return nil, oerr.E(op, oerr.InvalidArgument, err)
 	}
-	c := &Client{cfg: cfg}
+	names, err := cfg.portNames()
+	if err != nil {
+		return nil, oerr.E(op, oerr.InvalidArgument, err)
+	}
+	c := &Client{cfg: cfg, spares: &spareKeys{regions: map[*region]struct{}{}}}
 	if c.credentials, err = c.newSource(); err != nil {
 		return nil, oerr.E(op, oerr.InvalidArgument, err)
 	}
+	var rails []*adapter
 	if cfg.HTTPOnly {
 		c.noRDMA = errSwitchedOff
-	} else if c.adapter, err = openAdapter(context.Background(), cfg, endpoints); err != nil {
-		c.noRDMA = err
-	}
-	var source netip.Addr
-	if c.adapter != nil && c.adapter.port.LinkLayer == verbs.LinkEthernet {
-		source = c.adapter.gid.GID.Addr()
+	} else if rails, c.noRDMA = openRails(context.Background(), cfg, names, endpoints); c.noRDMA == nil {
+		c.adapter = rails[0]
 	}
 	var lookup lookupFunc
 	if cfg.AllAddresses {
 		lookup = net.DefaultResolver.LookupNetIP
 	}
-	c.nodes = newNodeSet(endpoints, lookup, source)
+	c.nodes = newNodeSet(endpoints, lookup, rails)
 	return c, nil
 }
 
 // Transport is how servers reach this client's memory: TransportDC, TransportRC, or TransportAny when they do not.
-// It is TransportDC as long as any node may use DC.
+// It is TransportDC as long as any node may use DC on the primary rail.
 func (c *Client) Transport() Transport {
 	switch {
 	case c.adapter == nil:
 		return TransportAny
-	case !slices.ContainsFunc(c.nodes.all(), c.usesDC):
+	case !slices.ContainsFunc(c.nodes.all(), func(n *node) bool { return n.links[0].usesDC() }):
 		return TransportRC
 	}
 	return TransportDC
@@ -169,21 +174,20 @@ func (c *Client) OverHTTP() *Client {
 	return &h
 }
 
-// Adapter names the adapter in use, "" when there is none.
+// Adapter names the primary rail, "" when there is none. Rails lists all.
 func (c *Client) Adapter() string {
 	if c.adapter == nil {
 		return ""
 	}
-	a := c.adapter
-	return fmt.Sprintf("%s port %d, %s, RDMA MTU %d", a.device.Name, a.port.Number, a.gid.GID.Addr(), a.port.ActiveMTU.Bytes())
+	return c.adapter.String()
 }
 
-// Close closes the adapter. All buffers are closed before.
+// Close closes the adapters. All buffers are closed before.
 func (c *Client) Close() error {
 	c.credentials.Close()
 	err := c.nodes.close()
-	if c.adapter != nil {
-		err = errors.Join(err, c.adapter.close())
+	for _, rail := range c.nodes.rails {
+		err = errors.Join(err, rail.close())
 	}
 	if err != nil {
 		return fmt.Errorf("client.Close: %w", err)

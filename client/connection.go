@@ -34,6 +34,7 @@ var ErrDeclined = errors.New("the server declined to make a connection")
 // server ends one that is not used for a minute, and one over which a transfer has failed. One goroutine owns it.
 type Connection struct {
 	c       *Client
+	rail    *adapter
 	cq      *verbs.CQ
 	qp      *verbs.QP
 	node    ident.Node
@@ -45,7 +46,7 @@ type Connection struct {
 	accessKey string // that made it
 }
 
-// Connect makes a connection. Errors: Unavailable wrapping ErrDeclined; Unavailable when there is no adapter or the server
+// Connect makes a connection on the primary rail. Errors: Unavailable wrapping ErrDeclined; Unavailable when there is no adapter or the server
 // cannot be reached; an *Error otherwise.
 func (c *Client) Connect(ctx context.Context) (*Connection, error) {
 	const op = "client.Connect"
@@ -53,7 +54,7 @@ func (c *Client) Connect(ctx context.Context) (*Connection, error) {
 		return nil, oerr.E(op, oerr.Unavailable, c.noRDMA)
 	}
 	var k *Connection
-	err := c.withFailover(ctx, call{reads: true}, func(ctx context.Context, q call) (err error) {
+	err := c.withFailover(ctx, call{reads: true, primaryOnly: true}, func(ctx context.Context, q call) (err error) {
 		k, err = c.connect(ctx, q)
 		return err
 	})
@@ -62,7 +63,7 @@ func (c *Client) Connect(ctx context.Context) (*Connection, error) {
 
 // connect makes a connection with the node and the identity of q.
 func (c *Client) connect(ctx context.Context, q call) (*Connection, error) {
-	k := &Connection{c: c, used: time.Now(), endpoint: q.node.String(), accessKey: q.identity.AccessKey}
+	k := &Connection{c: c, rail: q.link.rail, used: time.Now(), endpoint: q.node.String(), accessKey: q.identity.AccessKey}
 	if err := k.make(ctx, q); err != nil {
 		return nil, oerr.Wrap("client.Connect", errors.Join(err, k.Close()))
 	}
@@ -73,7 +74,7 @@ func (c *Client) connect(ctx context.Context, q call) (*Connection, error) {
 func (k *Connection) Endpoint() string { return k.endpoint }
 
 func (k *Connection) make(ctx context.Context, q call) error {
-	a := k.c.adapter
+	a := k.rail
 	port, err := a.dev.Port(a.port.Number)
 	if err != nil {
 		return err
@@ -116,8 +117,8 @@ func (k *Connection) enter(port verbs.Port, gidIndex int, mine, peer rdma.Side, 
 	if peer.MTU > mine.MTU || peer.RdAtomic > mine.RdAtomic {
 		return fmt.Errorf("the server wants packets of %d bytes and %d READs, expected at most %d and %d", peer.MTU, peer.RdAtomic, mine.MTU, mine.RdAtomic)
 	}
-	path := verbs.Path{Port: port.Number, GIDIndex: gidIndex, DGID: peer.GID, Global: k.c.adapter.needsGRH() || server.GRH, DLID: peer.LID}
-	path = k.c.adapter.class.mark(path, server)
+	path := verbs.Path{Port: port.Number, GIDIndex: gidIndex, DGID: peer.GID, Global: k.rail.needsGRH() || server.GRH, DLID: peer.LID}
+	path = k.rail.class.mark(path, server)
 	if err := k.qp.RTR(verbs.RTRAttr{Path: path, MTU: verbs.MTUOf(peer.MTU), DestQPN: peer.QPN, RecvPSN: peer.PSN,
 		MaxDestRdAtomic: uint8(mine.RdAtomic), MinRNRTimer: minRNRTimer}); err != nil {
 		return err
@@ -131,7 +132,7 @@ func (c *Client) askConnection(ctx context.Context, q call, offer string, path r
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	sum := sha256.Sum256([]byte(offer))
-	q = call{node: q.node, identity: q.identity, method: http.MethodPost, path: rdma.ConnectPath, body: []byte(offer), hash: hex.EncodeToString(sum[:])}
+	q = call{node: q.node, link: q.link, identity: q.identity, method: http.MethodPost, path: rdma.ConnectPath, body: []byte(offer), hash: hex.EncodeToString(sum[:])}
 	for name, value := range path.Headers() {
 		q = q.with(name, value)
 	}
@@ -163,7 +164,7 @@ func (c *Client) askConnection(ctx context.Context, q call, offer string, path r
 // the Connection or the Buffer is closed. As with Buffer.Token, the Buffer loses relaxed ordering.
 func (k *Connection) Token(b *Buffer, offset, n int) (string, error) {
 	const op = "client.Connection.Token"
-	if b.region.mr.Load() == nil || b.region.c.adapter != k.c.adapter {
+	if b.region.c.adapter != k.rail {
 		return "", oerr.Errorf(op, oerr.InvalidArgument, "the buffer is not registered with the connection's adapter")
 	}
 	if err := b.checkTransfer(op, offset, n); err != nil {

@@ -19,8 +19,9 @@ const (
 // on a front-end network that this address does not reach, the kernel picks the source. The first source that works is kept,
 // because RC connections belong to one source address.
 type dialer struct {
-	rdmaSource net.Addr // nil without a RoCE port
-	chosen     atomic.Pointer[net.Dialer]
+	rdmaSource   net.Addr      // nil without a RoCE port
+	firstTimeout time.Duration // of the first try from rdmaSource; 0 is connectTimeout
+	chosen       atomic.Pointer[net.Dialer]
 }
 
 func dialerFrom(source net.Addr) *net.Dialer {
@@ -43,7 +44,11 @@ const recheckTimeout = 500 * time.Millisecond
 // choose makes the first connection and remembers its source.
 func (d *dialer) choose(ctx context.Context, connect func(context.Context, *net.Dialer) (net.Conn, error)) (net.Conn, error) {
 	bound, unbound := dialerFrom(d.rdmaSource), dialerFrom(nil)
-	conn, err := connect(ctx, bound)
+	first := *bound
+	if d.rdmaSource != nil && d.firstTimeout > 0 {
+		first.Timeout = d.firstTimeout
+	}
+	conn, err := connect(ctx, &first)
 	if err != nil && d.rdmaSource != nil && !errors.Is(err, syscall.ECONNREFUSED) { // a refusal shows that the route works
 		var fallback net.Conn
 		if fallback, err = connect(ctx, unbound); err != nil {

@@ -6,10 +6,10 @@
 //
 // A Client is safe for concurrent use; each byte of a Buffer belongs to one request at a time. A request that ended without an
 // answer may still be running at the server, so the Buffer's tokens are revoked, or the connection is closed, before the call
-// returns: what lands late lands nowhere.
+// returns: what lands late lands nowhere. The same holds for a read whose response does not confirm that all writes have ended.
 //
-// With several endpoints, requests are spread over the nodes and repeated on another one after a failure. A Client uses one
-// adapter; make one Client for each, and Register the same memory with all of them.
+// With several endpoints, requests are spread over the nodes and repeated on another one after a failure. Transfers are also
+// spread over the RDMA ports of the host, its rails. Download and Upload use all of them for one object.
 //
 //	config.go      Config and New
 //	credentials.go fixed and refreshed credentials
@@ -20,6 +20,8 @@
 //	route.go       the order of nodes for one operation
 //	health.go      avoiding dead and hung nodes
 //	failover.go    which requests are repeated on another node
+//	rails.go       which requests are repeated on another rail
+//	link.go        choosing a rail, and avoiding failed ones
 //	adapter.go     the adapter: DC target, address, tokens
 //	port.go        choosing the port and GID by route
 //	class.go       traffic class and service level
@@ -29,13 +31,16 @@
 //	connection.go  a reliable connection: making it, its tokens
 //	pool.go        those that a Client keeps, and requests over them
 //	buffer.go      registered memory
-//	lease.go       one memory key for each request, and its revocation
+//	lease.go       one memory key for each request
+//	revoke.go      when a key is revoked
+//	window.go      addresses that keep a revoked key invalid
 //	ordering.go    when memory has relaxed ordering
 //	request.go     signed requests, with and without a token
 //	object.go      Put, Get and Head
 //	batch.go       batched GET and existence checks
 //	manifest.go    reading and checking a batch's response
 //	upload.go      multipart uploads
+//	split.go       one object over all rails
 //	errors.go      classifying errors
 //	checksum.go    CRC64NVME
 package client

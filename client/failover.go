@@ -94,11 +94,7 @@ func (c *Client) withFailover(ctx context.Context, q call, try attempt) error {
 // tryNode runs one attempt on the node that was picked for it.
 func (c *Client) tryNode(ctx context.Context, q call, try attempt) (err error) {
 	defer func() { c.nodes.release(q.node, err == nil) }()
-	return c.withCredentials(ctx, q, func(ctx context.Context, q call) error {
-		ctx, stop := c.nodes.watch(ctx, q.node)
-		defer stop()
-		return try(ctx, q)
-	})
+	return c.tryRails(ctx, q, try)
 }
 
 // failedAtNode reports whether another node might succeed.

@@ -31,6 +31,9 @@ func clientOf(t *testing.T, cfg Config, handlers ...http.HandlerFunc) *Client {
 	if !cfg.HTTPOnly {
 		double.Need(t)
 	}
+	if cfg.Adapters == "" {
+		cfg.Device = "mlx5_3"
+	}
 	var down []*httptest.Server
 	for _, handler := range handlers {
 		server := httptest.NewServer(handler)

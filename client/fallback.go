@@ -12,13 +12,14 @@ import (
 
 const (
 	rememberFor      = time.Minute // after this, a feature that the server lacked is tried again
+	reasonAddress    = "address"
 	reasonSelfTest   = "self_test"
 	reasonConnection = "connection"
 )
 
 // serverLimits records what the server has recently shown that it lacks.
 type serverLimits struct {
-	noDC            expiringFlag // it serves RC only
+	noWrites        atomic.Bool  // its last answer to a read lacked rdma.HeaderWrites
 	noTimeoutHeader expiringFlag // it is an older version that declines rdma.HeaderTimeout
 	noBatches       expiringFlag // it gave ErrNoBatches
 }
@@ -36,31 +37,36 @@ func (f *expiringFlag) isSet() bool {
 // overRDMA transfers the first n bytes of b, and retries while the server is overloaded. The caller falls back to HTTP if
 // the outcome is a decline. It has no reason if the node was not asked.
 func (c *Client) overRDMA(ctx context.Context, q call, b *Buffer, n int) (out outcome, err error) {
-	if c.cfg.HTTPOnly || n == 0 || b.region.mr.Load() == nil {
+	if q.declined != nil {
+		return outcome{declined: true, reason: q.declined.reason}, nil
+	}
+	if c.cfg.HTTPOnly || n == 0 || b.region.c.adapter == nil {
 		return outcome{declined: true}, nil
 	}
 	if b.region.c.adapter != c.adapter {
 		return outcome{}, oerr.Errorf("client.request", oerr.InvalidArgument, "the buffer belongs to another client; Register its Bytes with this one")
 	}
-	l, err := b.lease(ctx, n)
+	l, err := b.lease(ctx, q.link.rail, n)
 	if err != nil {
 		return outcome{}, err
 	}
 	defer l.release()
-	if l.mr == nil {
-		return outcome{declined: true}, nil
-	}
 	stopped := c.retryOrLeave(ctx, q.route, func() *Error {
 		out, err = c.overBestTransport(ctx, q, l)
-		if l.mr == nil { // it could not be registered again
-			return nil
-		}
 		if slowDown := cmp.Or(out.slowDown, slowDownIn(err)); worthRetrying(slowDown) {
 			return slowDown
 		}
 		return nil
 	})
-	return out, cmp.Or(stopped, err)
+	switch err = cmp.Or(stopped, err); {
+	case err != nil:
+	case out.result.RDMA && out.result.Bytes > 0:
+		c.nodes.linkWorked(q.link, out.result.Bytes)
+	case q.otherRails && out.declinedForRail():
+		out.discardBody()
+		return outcome{}, &railDecline{out.reason, out.unregistered}
+	}
+	return out, err
 }
 
 // worthRetrying reports whether a SlowDown is likely to pass. Other clients keep their connections for minutes, and a body
@@ -69,11 +75,11 @@ func worthRetrying(slowDown *Error) bool {
 	return slowDown != nil && slowDown.Reason != "limit" && slowDown.Reason != "late"
 }
 
-func (c *Client) usesDC(n *node) bool { return c.adapter.dct != nil && !n.limits.noDC.isSet() }
+func (k *link) usesDC() bool { return k.rail.dct != nil && !k.noDC.isSet() }
 
 // overBestTransport uses DC if both sides have it, and RC otherwise.
 func (c *Client) overBestTransport(ctx context.Context, q call, l *lease) (outcome, error) {
-	if !c.usesDC(q.node) {
+	if !q.link.usesDC() {
 		return c.overConnection(ctx, q, l)
 	}
 	out, err := c.overDC(ctx, q, l)
@@ -86,23 +92,23 @@ func (c *Client) overBestTransport(ctx context.Context, q call, l *lease) (outco
 	}
 	out.discardBody()
 	if second.result.RDMA {
-		q.node.limits.noDC.set()
+		q.link.noDC.set()
 	}
 	return second, err
 }
 
-// withToken sends a request with a token for n bytes. known says that the server answered, which it does only when no work
-// request is posted any more. An older server declines the timeout header, and gets the request again without it.
+// withToken sends a request with a token for the lease. known says that the server answered, which it does only when none of its
+// work requests is posted any more. An older server declines the timeout header, and gets the request again without it.
 // With relaxed memory, the header for the closing READ is the likelier cause, and the caller drops that first.
-func (c *Client) withToken(ctx context.Context, q call, token string, n int) (out outcome, known bool, err error) {
-	q = q.with(tokenHeader, token).requireClosingRead()
+func (c *Client) withToken(ctx context.Context, q call, l *lease, token tokenFunc) (out outcome, known bool, err error) {
+	q = q.requireClosingRead()
 	if !q.node.limits.noTimeoutHeader.isSet() {
-		out, known, err = c.sendToken(ctx, q.with(timeoutHeader, wholeSeconds(c.cfg.Timeout)), n)
+		out, known, err = c.sendLeased(ctx, q.with(timeoutHeader, wholeSeconds(c.cfg.Timeout)), l, token)
 		if q.relaxed || !out.declinedHeaders() {
 			return out, known, err
 		}
 		out.discardBody()
 		q.node.limits.noTimeoutHeader.set()
 	}
-	return c.sendToken(ctx, q, n)
+	return c.sendLeased(ctx, q, l, token)
 }

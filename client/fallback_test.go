@@ -63,7 +63,7 @@ func TestRetriesComeBeforeFallback(t *testing.T) {
 		script := &scriptedServer{reasons: strings.Fields(c.reasons)}
 		server := httptest.NewServer(script)
 		t.Cleanup(server.Close)
-		client := newTestClient(t, Config{Endpoint: server.URL, Transport: c.transport, Retries: 1})
+		client := newTestClient(t, Config{Endpoint: server.URL, Device: "mlx5_3", Transport: c.transport, Retries: 1})
 		b, err := client.Alloc(1)
 		if err != nil {
 			t.Fatal(err)

@@ -45,7 +45,9 @@ func (s *nodeSet) recordFailure(n *node, err error) (suspect bool) {
 func (s *nodeSet) avoid(nodes ...*node) {
 	for _, n := range nodes {
 		if s.markAvoided(n) {
-			_ = n.conns.closeFree() // a restarted node would decline them; nothing is posted on them
+			for _, k := range n.links {
+				_ = k.conns.closeFree() // a restarted node would decline them; nothing is posted on them
+			}
 		}
 	}
 }
@@ -69,7 +71,7 @@ func (s *nodeSet) backOffLocked(n *node) {
 
 // recheck ends the avoidance of a node that is ready. Other S3 servers answer the check with 4xx.
 func (s *nodeSet) recheck(n *node) {
-	status, err := s.check(n, "/-/ready")
+	status, err := s.check(n, s.plainLink(n), "/-/ready")
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if err == nil && status < http.StatusInternalServerError {
@@ -79,32 +81,35 @@ func (s *nodeSet) recheck(n *node) {
 	}
 }
 
-func (s *nodeSet) check(n *node, path string) (status int, err error) {
+func (s *nodeSet) check(n *node, k *link, path string) (status int, err error) {
 	ctx, cancel := context.WithTimeout(s.ctx, s.timing.checkTimeout)
 	defer cancel()
 	request, err := http.NewRequestWithContext(ctx, http.MethodHead, n.base.Scheme+"://"+n.base.Host+path, nil)
 	if err != nil {
 		return 0, err
 	}
-	r, err := n.http.Do(request)
+	r, err := k.http.Do(request)
 	if err != nil {
+		s.linkSilent(k)
 		return 0, err
 	}
 	return r.StatusCode, r.Body.Close()
 }
 
-// watch returns a context that ends if the node hangs and there are others.
+// watch returns a context that ends if the node hangs and there are others, or if it hangs only
+// on this link.
 //
 // A healthy node may queue a request for minutes, and the kernel of a hung one still answers TCP
 // keepalives. So neither a timeout nor TCP tells them apart. The liveness check does, because a
 // node answers it without queueing.
-func (s *nodeSet) watch(ctx context.Context, n *node) (_ context.Context, stop func()) {
-	if len(s.all()) == 1 {
+func (s *nodeSet) watch(ctx context.Context, n *node, k *link) (_ context.Context, stop func()) {
+	alone := len(s.all()) == 1
+	if alone && len(n.links) == 1 {
 		return ctx, func() {}
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	timer := time.AfterFunc(s.timing.checkEvery, func() {
-		for !s.hangs(ctx, n) {
+		for !s.hangs(ctx, n, k) || alone && s.hangs(ctx, n, s.plainLink(n, k)) {
 			if !retry.Pause(ctx, s.timing.checkEvery) {
 				return
 			}
@@ -114,13 +119,13 @@ func (s *nodeSet) watch(ctx context.Context, n *node) (_ context.Context, stop f
 	return ctx, func() {
 		timer.Stop()
 		if errors.Is(ctx.Err(), context.DeadlineExceeded) {
-			s.startLivenessCheck(n) // the caller's deadlines may all be shorter than checkEvery
+			s.startLivenessCheck(n, k) // the caller's deadlines may all be shorter than checkEvery
 		}
 		cancel(nil)
 	}
 }
 
-// livenessCheck is shared by all requests that wait for one node.
+// livenessCheck is shared by all requests that wait on one link.
 type livenessCheck struct {
 	done  chan struct{}
 	hung  bool      // valid after done
@@ -128,22 +133,22 @@ type livenessCheck struct {
 }
 
 // startLivenessCheck returns a running or recent check, or else starts one.
-func (s *nodeSet) startLivenessCheck(n *node) *livenessCheck {
+func (s *nodeSet) startLivenessCheck(n *node, k *link) *livenessCheck {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	check := n.liveness
+	check := k.liveness
 	if check == nil || !check.ended.IsZero() && time.Since(check.ended) >= s.timing.checkEvery {
 		check = &livenessCheck{done: make(chan struct{})}
-		n.liveness = check
+		k.liveness = check
 		if s.ctx.Err() == nil {
-			s.background.Go(func() { s.checkLiveness(n, check) })
+			s.background.Go(func() { s.checkLiveness(n, k, check) })
 		}
 	}
 	return check
 }
 
-func (s *nodeSet) hangs(ctx context.Context, n *node) bool {
-	check := s.startLivenessCheck(n)
+func (s *nodeSet) hangs(ctx context.Context, n *node, k *link) bool {
+	check := s.startLivenessCheck(n, k)
 	select {
 	case <-check.done:
 		return check.hung
@@ -152,10 +157,14 @@ func (s *nodeSet) hangs(ctx context.Context, n *node) bool {
 	}
 }
 
-func (s *nodeSet) checkLiveness(n *node, check *livenessCheck) {
+func (s *nodeSet) checkLiveness(n *node, k *link, check *livenessCheck) {
 	defer close(check.done)
-	_, err := s.check(n, "/-/live")
+	began := time.Now()
+	_, err := s.check(n, k, "/-/live")
 	if err != nil {
+		if len(n.links) > 1 {
+			s.linkFailed(k, began, err)
+		}
 		s.avoid(n)
 	}
 	// A node that is shutting down refuses connections, but finishes its requests.

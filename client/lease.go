@@ -4,6 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
+	"sync/atomic"
+	"syscall"
 
 	"objstore/internal/oerr"
 	"objstore/internal/verbs"
@@ -13,38 +16,72 @@ import (
 // buffer. The request was not repeated. Do not reuse or unmap the memory until Buffer.Close succeeds.
 var ErrNotRevoked = errors.New("the memory key could not be revoked")
 
-// lease is one request's exclusive use of a memory key.
-//
-// A request without an answer must revoke its key. That would break any other transfer with the
-// same key, and its node would penalize the client for a bad token. So a key serves one request at
-// a time. The first request takes the buffer's registration, and concurrent ones register their own
-// slice for as long as they run.
-type lease struct {
-	region    *region
-	mr        *verbs.MR // nil: the registration is lost, so use HTTP
-	start, n  int       // the request's bytes within the region
-	temporary bool
+// lastingKey is a registration of a whole region with one rail, which requests use in turn.
+type lastingKey struct {
+	mr     atomic.Pointer[verbs.MR] // nil: the next request registers it
+	leased chan struct{}            // holds a token while a request uses mr
 }
 
-// lease returns a key for the first n bytes of a registered buffer. Call release.
-func (b *Buffer) lease(ctx context.Context, n int) (*lease, error) {
-	r := b.region
-	l := &lease{region: r, start: b.start, n: n}
+func (k *lastingKey) tryLease() bool {
 	select {
-	case r.leased <- struct{}{}:
+	case k.leased <- struct{}{}:
+		return true
 	default:
-		if mr, err := r.register(b.start, n, r.wantsRelaxed()); err == nil {
-			l.mr, l.temporary = mr, true
+		return false
+	}
+}
+
+// lease is one request's exclusive use of a memory key.
+//
+// A request may have to revoke its key (see sendLeased). That would break any other transfer with the
+// same key, and its node would penalize the client for a bad token. So a key serves one request at
+// a time. The first request takes the buffer's lasting key, and concurrent ones register their own
+// slice for as long as they run. The key of the caller's own tokens is never leased (see export).
+type lease struct {
+	region    *region
+	rail      *adapter
+	key       *lastingKey // nil if the request does not hold it
+	mr        *verbs.MR   // nil before register and after revoke
+	start, n  int         // the request's bytes within the region
+	temporary bool        // mr covers only those
+}
+
+// lease reserves a key for the first n bytes of b. Call register before each use, and release.
+func (b *Buffer) lease(ctx context.Context, rail *adapter, n int) (*lease, error) {
+	r, key := b.region, b.region.keys[rail]
+	l := &lease{region: r, rail: rail, start: b.start, n: n}
+	if rail != r.c.adapter && rail.bytes.Load() == 0 {
+		return l, nil // the rail may lead to no node, so nothing stays pinned for it
+	}
+	if !key.tryLease() {
+		if l.register(r.wantsRelaxed()) == nil {
 			return l, nil
 		}
 		select { // at the memlock limit, requests take turns
-		case r.leased <- struct{}{}:
+		case key.leased <- struct{}{}:
 		case <-ctx.Done():
 			return nil, unsentError{oerr.Wrap("client.request", context.Cause(ctx))}
 		}
 	}
-	l.mr = r.mr.Load()
+	l.key, l.mr = key, key.mr.Load()
 	return l, nil
+}
+
+// register makes a registration unless the lease has one.
+func (l *lease) register(relaxed bool) (err error) {
+	if l.mr != nil {
+		return nil
+	}
+	if l.key != nil {
+		if l.mr, err = l.region.registerAll(l.rail, relaxed); err == nil {
+			l.temporary = false
+			l.key.mr.Store(l.mr)
+			return nil
+		}
+	}
+	l.temporary = true
+	l.mr, err = l.region.register(l.rail, l.start, l.n, relaxed)
+	return err
 }
 
 // offset is where the request's bytes begin in l.mr.
@@ -55,30 +92,79 @@ func (l *lease) offset() int {
 	return l.start
 }
 
-// renew revokes all tokens of the key, and registers the memory again.
-func (l *lease) renew() error { return l.replace(l.mr.Relaxed()) }
-
-// replace is renew with a choice of ordering.
-func (l *lease) replace(relaxed bool) (err error) {
-	r, old := l.region, l.mr
-	start, n := l.start, l.n
-	if !l.temporary {
-		start, n = 0, r.size
-		defer func() { r.mr.Store(l.mr) }()
+// revoke makes all tokens of the key invalid. Only the next use registers the memory again, so a
+// failure to do that cannot fail a read that is complete.
+func (l *lease) revoke() error {
+	if l.mr == nil {
+		return nil
 	}
+	old := l.mr
 	l.mr = nil
-	r.c.adapter.retireAddresses()
-	if err := r.deregister(old); err != nil {
+	if !l.temporary {
+		l.key.mr.Store(nil)
+	}
+	l.rail.revoked.Store(true)
+	if err := l.region.deregister(l.rail, old); err != nil {
 		return fmt.Errorf("%w: %w", ErrNotRevoked, err)
 	}
-	l.mr, err = r.register(start, n, relaxed)
-	return err
+	return nil
 }
 
 func (l *lease) release() {
-	if !l.temporary {
-		<-l.region.leased
-	} else if l.mr != nil {
-		_ = l.region.deregister(l.mr) // no node uses the key, and Buffer.Close tries again
+	if l.temporary && l.mr != nil {
+		_ = l.region.deregister(l.rail, l.mr) // no node uses the key, and Buffer.Close tries again
 	}
+	if l.key != nil {
+		<-l.key.leased
+	}
+}
+
+// registerAll registers the whole region with a rail.
+func (r *region) registerAll(rail *adapter, relaxed bool) (*verbs.MR, error) {
+	mr, err := r.register(rail, 0, r.size, relaxed)
+	if rail != r.c.adapter {
+		r.c.spares.add(r)
+	} else if errors.Is(err, syscall.ENOMEM) && r.c.spares.unpin() {
+		return r.register(rail, 0, r.size, relaxed)
+	}
+	return mr, err
+}
+
+// spareKeys tracks the open regions that may have lasting keys on other rails than the primary one.
+//
+// Each registration counts against the memlock limit, even of the same memory. So that a second rail
+// does not halve what a program can allocate, those keys are given up when a buffer needs the room.
+type spareKeys struct {
+	mu      sync.Mutex // held while unpinning, so that Buffer.Close waits for that
+	regions map[*region]struct{}
+}
+
+func (s *spareKeys) add(r *region) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.regions[r] = struct{}{}
+}
+
+func (s *spareKeys) remove(r *region) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	delete(s.regions, r)
+}
+
+// unpin deregisters the spare keys that no request is using, and reports whether there were any.
+func (s *spareKeys) unpin() (freed bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for r := range s.regions {
+		for rail, key := range r.keys {
+			if rail == r.c.adapter || !key.tryLease() {
+				continue
+			}
+			if mr := key.mr.Swap(nil); mr != nil && r.deregister(rail, mr) == nil {
+				freed = true
+			}
+			<-key.leased
+		}
+	}
+	return freed
 }

@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"testing"
 
+	"objstore/internal/verbs"
 	"objstore/internal/verbs/double"
 )
 
@@ -21,23 +22,25 @@ func TestARetryElsewhereRevokesOnlyItsOwnKey(t *testing.T) {
 		c := clientOf(t, Config{}, record(refuse(http.StatusGatewayTimeout, "")), record(succeed))
 		b := bufferOf(t, c, 100)
 		if concurrent {
-			_, err := b.lease(t.Context(), 50)
+			_, err := b.lease(t.Context(), c.adapter, 50)
 			must(t, err)
 		}
-		shared := b.region.mr.Load()
+		shared := lastingMR(b)
 		tail, err := b.Slice(50, 50)
 		must(t, err)
 		_, err = c.Get(t.Context(), "bucket", "key", tail, 0, 0)
 		must(t, err)
-		// A token starts with its address, whose first four digits count revocations.
-		if first, second := <-tokens, <-tokens; first[:4] == second[:4] || first[4:16] != second[4:16] {
+		// A token starts with its address, whose first eight digits are the window.
+		if first, second := <-tokens, <-tokens; first[:8] == second[:8] || first[8:16] != second[8:16] {
 			t.Errorf("the tokens are %s and %s, expected the same bytes at new addresses", first, second)
 		}
-		if kept := b.region.mr.Load() == shared; kept != concurrent {
+		if kept := lastingMR(b) == shared; kept != concurrent {
 			t.Errorf("with a concurrent request: %t; the buffer's key was kept: %t", concurrent, kept)
 		}
 	}
 }
+
+func lastingMR(b *Buffer) *verbs.MR { return b.region.keys[b.region.c.adapter].mr.Load() }
 
 func injectFault(t *testing.T, fault string) {
 	fabric := double.Need(t)
@@ -62,15 +65,15 @@ func TestARequestMovesOnOnlyIfItsKeyWasRevoked(t *testing.T) {
 func TestAtTheMemlockLimitRequestsWaitForTheBuffersKey(t *testing.T) {
 	b := bufferOf(t, clientOf(t, Config{}, succeed), 100)
 	injectFault(t, "nopin any 12 -1")
-	first, err := b.lease(t.Context(), 1)
+	first, err := b.lease(t.Context(), b.region.c.adapter, 1)
 	must(t, err)
 	cancelled, cancel := context.WithCancel(t.Context())
 	cancel()
-	if _, err := b.lease(cancelled, 1); !errors.Is(err, context.Canceled) {
+	if _, err := b.lease(cancelled, b.region.c.adapter, 1); !errors.Is(err, context.Canceled) {
 		t.Errorf("a second request did not wait: %v", err)
 	}
 	go first.release()
-	if second, err := b.lease(t.Context(), 1); err != nil || second.mr != first.mr {
+	if second, err := b.lease(t.Context(), b.region.c.adapter, 1); err != nil || second.mr != first.mr {
 		t.Errorf("after the first request: %+v, %v", second, err)
 	}
 }

@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"math/rand/v2"
-	"net"
-	"net/http"
 	"net/netip"
 	"net/url"
 	"slices"
@@ -16,8 +14,7 @@ import (
 // node is one server, with its connections and what the client has learned about it.
 type node struct {
 	target
-	http   *http.Client
-	conns  *connections // for RC
+	links  []*link // one for each rail, in their order, and at least one
 	limits serverLimits
 
 	// The rest is guarded by nodeSet.mu.
@@ -26,7 +23,6 @@ type node struct {
 	removed   bool          // from DNS
 	backoff   time.Duration // 0 after a success
 	recheckAt time.Time     // of an avoided node; zero during the check
-	liveness  *livenessCheck
 }
 
 // NodeStatus is what a Client has seen of one node.
@@ -55,7 +51,8 @@ func (c *Client) Nodes() []NodeStatus {
 type nodeSet struct {
 	endpoints []*url.URL
 	lookup    lookupFunc // nil: an endpoint is one node
-	source    netip.Addr // of the RoCE port, if there is one
+	rails     []*adapter
+	source    netip.Addr // of the primary rail, if that is RoCE
 	timing    healthTiming
 
 	ctx        context.Context // of background work
@@ -66,12 +63,16 @@ type nodeSet struct {
 		sync.Mutex
 		nodes     []*node   // replaced, never modified
 		next      int       // breaks ties in turn
+		turns     uint64    // picks of a rail
 		resolveAt time.Time // zero during a lookup, and without lookups
 	}
 }
 
-func newNodeSet(endpoints []*url.URL, lookup lookupFunc, source netip.Addr) *nodeSet {
-	s := &nodeSet{endpoints: endpoints, lookup: lookup, source: source, timing: defaultHealthTiming()}
+func newNodeSet(endpoints []*url.URL, lookup lookupFunc, rails []*adapter) *nodeSet {
+	s := &nodeSet{endpoints: endpoints, lookup: lookup, rails: rails, timing: defaultHealthTiming()}
+	if len(rails) > 0 {
+		s.source = rails[0].source
+	}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	s.resolve()
 	s.mu.next = rand.N(len(s.mu.nodes)) // the ranks of a job must not all start on one node
@@ -79,16 +80,14 @@ func newNodeSet(endpoints []*url.URL, lookup lookupFunc, source netip.Addr) *nod
 }
 
 func (s *nodeSet) newNode(t target) *node {
-	d := &dialer{}
-	if s.source.IsValid() {
-		d.rdmaSource = &net.TCPAddr{IP: s.source.AsSlice()}
+	n := &node{target: t, status: NodeStatus{Endpoint: t.String()}}
+	for i, rail := range s.rails {
+		n.links = append(n.links, newLink(t, rail, i == 0))
 	}
-	dial := func(ctx context.Context, network, address string) (net.Conn, error) {
-		return d.dial(ctx, network, t.dialAddress(address))
+	if len(n.links) == 0 {
+		n.links = []*link{newLink(t, nil, true)}
 	}
-	transport := &http.Transport{DisableCompression: true, MaxIdleConnsPerHost: idleConns, DialContext: dial, TLSHandshakeTimeout: time.Minute}
-	return &node{target: t, http: &http.Client{Transport: transport, CheckRedirect: checkRedirect},
-		conns: newConnections(), status: NodeStatus{Endpoint: t.String()}}
+	return n
 }
 
 func (s *nodeSet) all() []*node {
@@ -138,14 +137,20 @@ func (s *nodeSet) release(n *node, succeeded bool) {
 	removed := n.removed
 	s.mu.Unlock()
 	if removed {
-		n.http.CloseIdleConnections()
+		for _, k := range n.links {
+			k.http.CloseIdleConnections()
+		}
 	}
 }
 
 // close closes idle connections. Requests in progress finish.
 func (n *node) close() error {
-	n.http.CloseIdleConnections()
-	return n.conns.close()
+	var errs []error
+	for _, k := range n.links {
+		k.http.CloseIdleConnections()
+		errs = append(errs, k.conns.close())
+	}
+	return errors.Join(errs...)
 }
 
 func (s *nodeSet) close() error {

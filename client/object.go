@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
@@ -26,6 +27,7 @@ type Result struct {
 	Declined string
 
 	VersionID string // "" in a bucket without versioning
+	Placed    int64  // of Bytes, those that storage nodes wrote to the buffer themselves (direct placement)
 }
 
 // Put stores the first n bytes of b. After an error, IsOutcomeUnknown says whether they may have been stored.
@@ -39,6 +41,7 @@ func (c *Client) put(ctx context.Context, op string, q call, b *Buffer, n int) (
 		return Result{}, err
 	}
 	q.headers = append(q.headers, sigv4.Header{Name: crcHeader, Value: crc64NVME(b.Bytes()[:n])})
+	q.transfers = n > 0
 	if c.cfg.FastETag {
 		q = q.with(etagHeader, "fast")
 	}
@@ -88,6 +91,20 @@ type Version struct {
 	ID   string // reads this version even if it is not current; needs s3:GetObjectVersion
 }
 
+// selectIn returns the call with the version's header and query.
+func (v Version) selectIn(op string, q call) (call, error) {
+	if strings.ContainsFunc(v.ETag, unicode.IsControl) {
+		return q, oerr.Errorf(op, oerr.InvalidArgument, "the ETag %q has a control character", v.ETag)
+	}
+	if v.ETag != "" {
+		q = q.with("if-match", `"`+strings.Trim(v.ETag, `"`)+`"`)
+	}
+	if v.ID != "" {
+		q.query = "versionId=" + sigv4.EscapeQuery(v.ID)
+	}
+	return q, nil
+}
+
 // GetVersion is Get for one version. Take its ETag or ID from the Result of Head, Get or Put.
 func (c *Client) GetVersion(ctx context.Context, bucket, key string, v Version, b *Buffer, offset, length int64) (res Result, err error) {
 	const op = "client.Get"
@@ -97,15 +114,9 @@ func (c *Client) GetVersion(ctx context.Context, bucket, key string, v Version, 
 	if offset < 0 || length < 0 || length > int64(b.n) || offset > math.MaxInt64-length {
 		return Result{}, oerr.Errorf(op, oerr.InvalidArgument, "%d bytes from %d into a buffer of %d", length, offset, b.n)
 	}
-	if strings.ContainsFunc(v.ETag, unicode.IsControl) {
-		return Result{}, oerr.Errorf(op, oerr.InvalidArgument, "the ETag %q has a control character", v.ETag)
-	}
-	q := call{method: http.MethodGet, bucket: bucket, key: key, reads: true}
-	if v.ETag != "" {
-		q = q.with("if-match", `"`+strings.Trim(v.ETag, `"`)+`"`)
-	}
-	if v.ID != "" {
-		q.query = "versionId=" + sigv4.EscapeQuery(v.ID)
+	q := call{method: http.MethodGet, bucket: bucket, key: key, reads: true, transfers: true, length: int(length)}
+	if q, err = v.selectIn(op, q); err != nil {
+		return Result{}, err
 	}
 	switch {
 	case length > 0:
@@ -125,11 +136,17 @@ func (c *Client) GetVersion(ctx context.Context, bucket, key string, v Version, 
 // Head returns an object's ETag, Size and VersionID. If the key or the bucket does not exist, the
 // error is an *Error with the Code NotFound.
 func (c *Client) Head(ctx context.Context, bucket, key string) (res Result, err error) {
-	const op = "client.Head"
+	return c.head(ctx, "client.Head", bucket, key, Version{})
+}
+
+func (c *Client) head(ctx context.Context, op, bucket, key string, v Version) (res Result, err error) {
 	if bucket == "" || key == "" { // that would be another operation
 		return Result{}, oerr.Errorf(op, oerr.InvalidArgument, "a bucket and a key are required")
 	}
-	q := call{method: http.MethodHead, bucket: bucket, key: key, reads: true}
+	q, err := v.selectIn(op, call{method: http.MethodHead, bucket: bucket, key: key, reads: true})
+	if err != nil {
+		return Result{}, err
+	}
 	err = c.download(ctx, op, q, nil, func(head Result, _ io.Reader) error {
 		res = Result{ETag: head.ETag, VersionID: head.VersionID, Size: head.Bytes}
 		return nil
@@ -152,7 +169,7 @@ func (c *Client) download(ctx context.Context, op string, q call, b *Buffer, rec
 func (c *Client) downloadAt(ctx context.Context, op string, q call, b *Buffer, receive receiver) error {
 	declined := ""
 	if b != nil {
-		out, err := c.overRDMA(ctx, q, b, b.n)
+		out, err := c.overRDMA(ctx, q, b, cmp.Or(q.length, b.n))
 		if err != nil {
 			return oerr.Wrap(op, err)
 		}

@@ -2,11 +2,9 @@ package client
 
 import (
 	"context"
-	"errors"
 	"sync/atomic"
 	"time"
 
-	"objstore/internal/oerr"
 	"objstore/internal/verbs"
 	"objstore/s3/rdma"
 )
@@ -42,14 +40,12 @@ func (o *ordering) observe(closingRead bool) {
 // safely, it repeats a read with a strict registration.
 func (c *Client) withDCToken(ctx context.Context, q call, l *lease) (out outcome, known bool, err error) {
 	for q.relaxed = q.reads && l.region.wantsRelaxed(); ; q.relaxed = false {
-		if q.reads && l.mr.Relaxed() != q.relaxed {
-			if err := l.replace(q.relaxed); errors.Is(err, ErrNotRevoked) {
+		if q.reads && l.mr != nil && l.mr.Relaxed() != q.relaxed {
+			if err := l.revoke(); err != nil {
 				return outcome{}, true, err
-			} else if err != nil { // the registration is lost
-				return outcome{declined: true}, true, nil
 			}
 		}
-		out, known, err = c.withToken(ctx, q, c.adapter.token(l.mr, l.offset(), l.n), l.n)
+		out, known, err = c.withToken(ctx, q, l, l.rail.token)
 		if !out.result.RDMA && (!q.relaxed || !out.declinedHeaders()) {
 			return out, known, err
 		}
@@ -69,25 +65,32 @@ func (q call) requireClosingRead() call {
 	return q.with(closingReadHeader, rdma.ClosingReadRequired)
 }
 
-func (r *region) wantsRelaxed() bool { return !r.exported.Load() && r.c.adapter.ordering.relaxed() }
+func (r *region) wantsRelaxed() bool {
+	return r.exported.Load() == nil && r.c.adapter.ordering.relaxed()
+}
 
-// export returns the region's registration for a token that leaves this package. The requests with
-// such a token may not require the closing READ, so the region becomes strict for good. The first call
-// waits for a request that is using the registration.
-func (r *region) export() (*verbs.MR, error) {
-	if !r.exported.Load() {
-		r.leased <- struct{}{}
-		l := &lease{region: r, mr: r.mr.Load()}
-		defer l.release()
-		if l.mr != nil && l.mr.Relaxed() {
-			if err := l.replace(false); err != nil {
-				return nil, err
-			}
-		}
-		r.exported.Store(true)
-	}
-	if mr := r.mr.Load(); mr != nil {
+// export returns the registration for tokens that leave this package. The requests with such a token
+// may not require the closing READ, so the region becomes strict for good. They may run at any time,
+// so the key is no longer leased. The first call waits for a request that is using it.
+func (r *region) export() (mr *verbs.MR, err error) {
+	if mr = r.exported.Load(); mr != nil {
 		return mr, nil
 	}
-	return nil, oerr.Errorf("client.export", oerr.Unavailable, "the buffer could not be registered again")
+	rail, key := r.c.adapter, r.keys[r.c.adapter]
+	key.leased <- struct{}{}
+	l := &lease{region: r, rail: rail, key: key, mr: key.mr.Load()}
+	defer l.release()
+	if mr = r.exported.Load(); mr != nil {
+		return mr, nil
+	}
+	if l.mr != nil && l.mr.Relaxed() {
+		if err := l.revoke(); err != nil {
+			return nil, err
+		}
+	}
+	if mr = key.mr.Swap(nil); mr == nil {
+		mr, err = r.registerAll(rail, false)
+	}
+	r.exported.Store(mr)
+	return mr, err
 }

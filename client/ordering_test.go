@@ -54,7 +54,7 @@ func (n *changingNode) expect(t *testing.T, b *Buffer, kind, requests string) {
 	if got := strings.Join(n.seen, " "); err != nil || !res.RDMA || got != requests {
 		t.Fatalf("a %s server got %q, expected %q: %+v, %v", kind, got, requests, res, err)
 	}
-	if relaxed := b.region.mr.Load().Relaxed(); relaxed != strings.HasSuffix(requests, "relaxed") {
+	if relaxed := lastingMR(b).Relaxed(); relaxed != strings.HasSuffix(requests, "relaxed") {
 		t.Fatalf("after %q, the buffer is relaxed: %t", requests, relaxed)
 	}
 }
@@ -64,9 +64,9 @@ func TestReadsUseRelaxedMemoryOnlyWithTheClosingRead(t *testing.T) {
 		n := &changingNode{}
 		c := clientOf(t, Config{}, n.serve)
 		b, other := bufferOf(t, c, 100), bufferOf(t, c, 100)
-		first := b.region.mr.Load()
+		first := lastingMR(b)
 		n.expect(t, b, "current", "relaxed")
-		if b.region.mr.Load() != first {
+		if lastingMR(b) != first {
 			t.Error("the buffer was registered again without need")
 		}
 		n.expect(t, b, lacking, "relaxed strict")

@@ -13,12 +13,12 @@ import (
 )
 
 const (
-	maxConnections = 32                                   // requests to one node at one time; more wait for each other
+	maxConnections = 32                                   // requests over one link at one time; more wait for each other
 	idleLimit      = rdma.ConnectionIdle - 15*time.Second // an older one may be gone at the server
 	declineWait    = 10 * time.Second                     // after a server declined to connect, requests go over HTTP for so long
 )
 
-// connections are the RC connections with one node: made when a request needs one, and kept for the next.
+// connections are the RC connections of one link: made when a request needs one, and kept for the next.
 type connections struct {
 	slots chan struct{} // one for each connection in a request
 
@@ -136,7 +136,7 @@ func (c *Client) overConnection(ctx context.Context, q call, l *lease) (outcome,
 }
 
 func (c *Client) overOneConnection(ctx context.Context, q call, l *lease, fresh bool) (outcome, error) {
-	k, err := q.node.conns.take(ctx, c, q, fresh)
+	k, err := q.link.conns.take(ctx, c, q, fresh)
 	if errors.Is(err, ErrDeclined) {
 		out := outcome{declined: true, unsent: true, reason: noReason, slowDown: slowDownIn(err)}
 		if e, ok := errors.AsType[*Error](err); ok {
@@ -148,9 +148,12 @@ func (c *Client) overOneConnection(ctx context.Context, q call, l *lease, fresh 
 		return outcome{unsent: true}, unsentError{err}
 	}
 	out, good, err := k.request(ctx, q, l)
-	if closeErr := q.node.conns.put(k, good); closeErr != nil { // the queue pair may still lead to the buffer
+	if closeErr := q.link.conns.put(k, good); closeErr != nil { // the queue pair may still lead to the buffer
 		out.discardBody()
-		return outcome{}, errors.Join(err, closeErr, l.renew())
+		if failed := l.revoke(); failed != nil {
+			return outcome{}, errors.Join(closeErr, failed)
+		}
+		return outcome{}, errors.Join(err, closeErr)
 	}
 	return out, err
 }
@@ -162,7 +165,7 @@ func (k *Connection) request(ctx context.Context, q call, l *lease) (out outcome
 			return outcome{}, false, err
 		}
 	}
-	out, known, err := k.c.withToken(ctx, q, k.token(l.mr, l.offset(), l.n), l.n)
+	out, known, err := k.c.withToken(ctx, q, l, k.token)
 	var refused *Error
 	switch {
 	case !known:
@@ -170,7 +173,7 @@ func (k *Connection) request(ctx context.Context, q call, l *lease) (out outcome
 	case err != nil: // the server keeps connections over which nothing has failed: all but those of a 5xx
 		return out, errors.As(err, &refused) && refused.Status < 500, err
 	case out.declined:
-		return out, keeps(out.reason), nil
+		return out, keeps(out.reason) || out.unregistered != nil, nil
 	case q.reads && out.result.Bytes > 0:
 		wrote, err := k.Arrived(ctx)
 		if err == nil && int64(wrote) != out.result.Bytes {

@@ -8,7 +8,9 @@ import (
 	"net"
 	"net/netip"
 	"net/url"
+	"slices"
 
+	"objstore/internal/config"
 	"objstore/internal/rdmaport"
 	"objstore/internal/verbs"
 	routing "objstore/shard/adapter"
@@ -44,9 +46,42 @@ func trueFirst(a, b bool) int {
 	return 1
 }
 
+// onePort returns the selection of Device, Port and Address, and whether any of them is set.
+func (cfg Config) onePort() (rdmaport.Name, bool) {
+	name := rdmaport.Name{Device: cfg.Device, Number: cfg.Port, Addr: cfg.Address}
+	return name, name != rdmaport.Name{}
+}
+
+// portNames returns the selections of ports that the client may open.
+func (cfg Config) portNames() (names []rdmaport.Name, err error) {
+	name, one := cfg.onePort()
+	if cfg.Adapters == "" {
+		return []rdmaport.Name{name}, nil
+	}
+	if one {
+		return nil, errors.New("set either Adapters or Device, Port and Address, not both")
+	}
+	ports, err := config.ParseRDMAPorts(cfg.Adapters)
+	if err != nil {
+		return nil, fmt.Errorf("adapters: %w", err)
+	}
+	for _, p := range ports {
+		names = append(names, rdmaport.Name{Device: p.Device, Number: p.Port, Addr: p.Addr})
+	}
+	return names, nil
+}
+
+// addsTo reports whether to open the port beside those that are open. A software device beside an
+// adapter would only slow transfers down, so it must be named.
+func (c candidate) addsTo(open []*adapter, cfg Config) bool {
+	if _, one := cfg.onePort(); one || cfg.Adapters == "" && c.device.Soft && !open[0].device.Soft {
+		return false
+	}
+	return !slices.ContainsFunc(open, func(a *adapter) bool { return a.gid.GID == c.gid.GID })
+}
+
 // findCandidates lists the usable ports, once for each transport, and why the others are unusable.
-func findCandidates(lib *verbs.Library, cfg Config, route routing.Route) (found []candidate, reasons []error, err error) {
-	want := rdmaport.Name{Device: cfg.Device, Number: cfg.Port, Addr: cfg.Address}
+func findCandidates(lib *verbs.Library, cfg Config, want rdmaport.Name, route routing.Route) (found []candidate, reasons []error, err error) {
 	ports, err := rdmaport.Scan(lib, want, func(dev *verbs.Device, p rdmaport.Port) error {
 		direct, noDC := lib.Direct()
 		if noDC == nil && !direct.Supported(dev) {

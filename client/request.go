@@ -29,6 +29,7 @@ const (
 
 	timeoutHeader     = "x-amz-rdma-timeout"      // rdma.HeaderTimeout, as it is signed
 	closingReadHeader = "x-amz-rdma-closing-read" // rdma.HeaderClosingRead
+	placedHeader      = "x-amz-rdma-bytes-placed"
 )
 
 // etagHeader selects the kind of ETag that an upload gets.
@@ -69,10 +70,18 @@ type call struct {
 	overwrites          bool   // a late duplicate of it could undo a later write
 	batch               bool   // older nodes cannot serve it
 	relaxed             bool   // it is a DC read into memory with relaxed ordering
+	dc                  bool   // its token is for DC
+	transfers           bool   // it moves object data, so it is spread over the rails
+	primaryOnly         bool   // it must use the primary rail
+	length              int    // of a GET's range, in bytes; 0 if it is open
 
 	route    *route          // of this operation
 	node     *node           // of this attempt
+	link     *link           // of this attempt
 	identity *sigv4.Identity // of this attempt
+
+	otherRails bool         // a decline that depends on the rail ends the attempt with a railDecline
+	declined   *railDecline // no rail is left, so the attempt uses HTTP
 }
 
 // with returns a copy of the call with one more signed header. name is in lower case.
@@ -124,7 +133,7 @@ func (c *Client) send(ctx context.Context, q call) (*http.Response, error) {
 	r.Header.Set("X-Amz-Date", date)
 	r.Header.Set("X-Amz-Content-Sha256", hash)
 	r.Header.Set("Authorization", auth)
-	response, err := q.node.http.Do(r)
+	response, err := q.link.http.Do(r)
 	if err != nil && !connected.Load() {
 		err = unsentError{err}
 	}
@@ -164,7 +173,9 @@ type outcome struct {
 	slowDown *Error        // the decline was for overload
 	unsent   bool          // no RC connection could be made, so the request was not sent
 
-	closingRead bool // the node served the transfer, and has the closing READ
+	closingRead  bool   // the node served the transfer, and has the closing READ
+	writes       string // the response's rdma.HeaderWrites
+	unregistered error  // the memory could not be registered, so the request was not sent
 }
 
 // declinedHeaders reports whether the node may have declined a header that it does not know. An older one gives no reason
@@ -181,14 +192,14 @@ func (o outcome) discardBody() {
 
 // overDC sends a request with a DC token.
 func (c *Client) overDC(ctx context.Context, q call, l *lease) (outcome, error) {
+	q.dc = true
 	for again := q.reads; ; again = false {
 		out, known, err := c.withDCToken(ctx, q, l)
 		if known {
 			return out, err
 		}
-		err = errors.Join(err, l.renew()) // nobody knows whether the server is still at it
-		var broken *url.Error             // a connection that had been idle for too long, as a rule
-		if !again || l.mr == nil || ctx.Err() != nil || !errors.As(err, &broken) || broken.Timeout() {
+		var broken *url.Error // a connection that had been idle for too long, as a rule
+		if !again || errors.Is(err, ErrNotRevoked) || ctx.Err() != nil || !errors.As(err, &broken) || broken.Timeout() {
 			return out, err
 		}
 	}
@@ -204,6 +215,10 @@ func (c *Client) sendToken(ctx context.Context, q call, n int) (out outcome, kno
 		return outcome{}, false, oerr.E("client.request", oerr.OutcomeUnknown, err)
 	}
 	out, err = judge(r, q.reads, n)
+	out.writes = strings.Join(r.Header.Values(rdma.HeaderWrites), ",")
+	if r.Request.Response != nil && out.writes == rdma.WritesEnded {
+		out.writes = "" // after a redirect, it covers only the last request with this token
+	}
 	if out.result.RDMA && q.method == http.MethodPost {
 		out.body = r.Body
 	}
@@ -254,6 +269,9 @@ func judge(r *http.Response, get bool, n int) (outcome, error) {
 	}
 	res := resultOf(r)
 	res.Bytes, res.RDMA = moved, true
+	if placed, err := strconv.ParseInt(r.Header.Get(placedHeader), 10, 64); err == nil {
+		res.Placed = min(max(placed, 0), moved)
+	}
 	return outcome{result: res, closingRead: r.Header.Get(closingReadHeader) == rdma.ClosingReadSupported}, nil
 }
 

@@ -15,6 +15,8 @@ type route struct {
 	retries   int     // after SlowDown; also the most nodes that are postponed
 	tried     []*node // never picked again
 	postponed []*node
+
+	failedRails []*adapter
 }
 
 // The ranks of a node for one operation, best first.

@@ -38,6 +38,17 @@ func (c *Client) PutPart(ctx context.Context, bucket, key, upload string, number
 
 // Complete makes the object of its parts, in ascending order, and returns its ETag.
 func (c *Client) Complete(ctx context.Context, bucket, key, upload string, parts []Part) (string, error) {
+	done, err := c.complete(ctx, bucket, key, upload, parts)
+	return done.ETag, err
+}
+
+// completion is the response to CompleteMultipartUpload.
+type completion struct {
+	ETag      string
+	versionID string // from a header
+}
+
+func (c *Client) complete(ctx context.Context, bucket, key, upload string, parts []Part) (x completion, err error) {
 	type part struct {
 		PartNumber int
 		ETag       string
@@ -51,15 +62,14 @@ func (c *Client) Complete(ctx context.Context, bucket, key, upload string, parts
 	}
 	body, err := xml.Marshal(doc)
 	if err != nil {
-		return "", err
+		return x, err
 	}
-	var x struct{ ETag string }
 	q := call{method: http.MethodPost, bucket: bucket, key: key, query: "uploadId=" + sigv4.EscapeQuery(upload), body: body}
 	err = c.plain(ctx, "client.Complete", c.cfg.Encryption.accessing(q), &x)
 	if err == nil && x.ETag == "" { // S3 may report a failure in the body of a 200
 		err = oerr.Errorf("client.Complete", oerr.OutcomeUnknown, "the answer has no ETag")
 	}
-	return x.ETag, err
+	return x, err
 }
 
 // Abort gives an upload up.
@@ -91,6 +101,9 @@ func (c *Client) plainAt(ctx context.Context, op string, q call, x any) error {
 	}
 	if x == nil {
 		return nil
+	}
+	if done, ok := x.(*completion); ok {
+		done.versionID = resultOf(r).VersionID
 	}
 	text, err := io.ReadAll(io.LimitReader(r.Body, maxAnswer))
 	if err == nil {

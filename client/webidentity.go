@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"net/netip"
 	"net/url"
 	"os"
 	"strings"
@@ -46,7 +45,7 @@ func (c *Client) webIdentitySource(w WebIdentity) (_ *sigv4.Source, err error) {
 	fetch := func(ctx context.Context) (sigv4.Credentials, error) {
 		nodes := c.nodes
 		if endpoints != nil {
-			nodes = newNodeSet(endpoints, nodes.lookup, netip.Addr{})
+			nodes = newNodeSet(endpoints, nodes.lookup, nil)
 			defer func() { _ = nodes.close() }() // only RC connections can fail to close
 		}
 		return w.fetch(ctx, nodes, c.cfg.Retries)
@@ -72,7 +71,7 @@ func (w WebIdentity) fetch(ctx context.Context, nodes *nodeSet, retries int) (c 
 				return busy
 			}
 			r.tried = append(r.tried, n)
-			c, err = w.exchange(ctx, n, token)
+			c, err = w.exchange(ctx, n, nodes.plainLink(n), token)
 			nodes.release(n, err == nil)
 			switch e, answered := errors.AsType[*Error](err); {
 			case err == nil || ctx.Err() != nil:
@@ -95,7 +94,7 @@ func (w WebIdentity) fetch(ctx context.Context, nodes *nodeSet, retries int) (c 
 }
 
 // exchange sends one AssumeRoleWithWebIdentity, which has no signature.
-func (w WebIdentity) exchange(ctx context.Context, n *node, token string) (c sigv4.Credentials, err error) {
+func (w WebIdentity) exchange(ctx context.Context, n *node, k *link, token string) (c sigv4.Credentials, err error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	form := url.Values{"Action": {"AssumeRoleWithWebIdentity"}, "Version": {"2011-06-15"},
@@ -107,7 +106,7 @@ func (w WebIdentity) exchange(ctx context.Context, n *node, token string) (c sig
 	}
 	request.Header.Set("Content-Type", "application/x-www-form-urlencoded")
 	request.Header["Idempotency-Key"] = nil       // not sent; lets net/http replace a stale connection
-	r, err := n.http.Transport.RoundTrip(request) // the token follows no redirect
+	r, err := k.http.Transport.RoundTrip(request) // the token follows no redirect
 	if err != nil {
 		return c, err
 	}
