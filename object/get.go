@@ -50,10 +50,7 @@ func (e *Engine) open(ctx context.Context, bucket string, q *metadata.Query) (*O
 			_, err := w.Write(ans.Body[off : off+n])
 			return err
 		}
-		if p, ok := w.(Placer); ok {
-			return e.reader.Place(ctx, p, e.extents(bucket, bodyRange{v: v, off: off, n: n}))
-		}
-		return sender{e: e, bucket: bucket}.send(ctx, w, bodyRange{v: v, off: off, n: n})
+		return sender{e: e, bucket: bucket}.deliver(ctx, w, bodyRange{v: v, off: off, n: n})
 	}
 	return o, nil
 }

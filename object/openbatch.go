@@ -35,7 +35,7 @@ type BatchRange struct {
 type Batch struct {
 	Results []BatchResult // in the order of the entries
 	// WriteRanges writes the ranges to w in order, with nothing between them. In other respects it is
-	// like Object.WriteRange, but it never uses direct placement.
+	// like Object.WriteRange, but only the RDMA mover's writer gets direct placement.
 	WriteRanges func(ctx context.Context, w io.Writer, ranges []BatchRange) error
 	Close       func()
 	// Unlock is Object.Unlock for all encrypted entries, without checksums. It changes the Results
@@ -99,5 +99,5 @@ func (b *batchLookup) writeRanges(ctx context.Context, w io.Writer, ranges []Bat
 			joined = append(joined, x)
 		}
 	}
-	return sender{e: b.e, bucket: b.bucket, batch: true}.send(ctx, w, joined...)
+	return sender{e: b.e, bucket: b.bucket, batch: true}.deliver(ctx, w, joined...)
 }

@@ -20,6 +20,7 @@ type partCursor struct {
 	off, end int64 // its rest
 	part     int   // index of the next part
 	at       int64 // where that part begins in the body
+	shift    int64 // from an offset in the body to its position in the response
 }
 
 // extents walks the blobs of several ranges.
@@ -36,7 +37,7 @@ func (c *partCursor) next(ctx context.Context) (x read.Extent, err error) {
 		}
 		r := &c.later[0]
 		c.v, c.off, c.end, c.part, c.at = r.v, r.off, r.off+r.n, 0, r.v.Omitted.BytesBefore
-		c.later = c.later[1:]
+		c.shift, c.later = r.at-r.off, c.later[1:]
 	}
 	for v := c.v; c.part < len(v.Parts); {
 		p := &v.Parts[c.part]
@@ -49,6 +50,7 @@ func (c *partCursor) next(ctx context.Context) (x read.Extent, err error) {
 			return x, oerr.Errorf(op, oerr.Corrupt, "object %q part %d: %d bytes without a blob of that size",
 				v.Key, p.Number, p.Size)
 		}
+		x.At = c.off + c.shift
 		c.off += x.N
 		owner := read.Owner{Bucket: c.bucket, Key: v.Key, Version: v.ID}
 		x.Source, err = c.e.reader.Open(ctx, p.Blob, owner)

@@ -19,6 +19,7 @@ type bodyRange struct {
 	inline []byte // the whole body, if v.Inline
 	key    *objectKey
 	off, n int64
+	at     int64 // the position in the response; set only for direct placement
 }
 
 func (x bodyRange) isSmall() bool { return x.n < minStreamed }

@@ -39,6 +39,15 @@ func (o *Order) WriteFrom(buf *shard.Buf, pieces [][]byte) error {
 // WriteSpans implements shard.GatherWriter.
 func (o *Order) WriteSpans(spans []shard.Span) error { return o.stream.WriteSpans(spans) }
 
+// WriteSpansAt is WriteSpans with the offset of each span in the body.
+func (o *Order) WriteSpansAt(spans []shard.Span, at []int64) error {
+	return o.stream.WriteSpansAt(spans, at)
+}
+
+// Locate returns the window offset of the body's byte at, and how many of the n bytes from there on
+// are adjacent. They must lie in the body. After Scatter has returned, any goroutine may call it.
+func (o *Order) Locate(at, n int64) (offset, adjacent int64) { return o.stream.Locate(at, n) }
+
 // Scatter implements shard.Scatterer.
 func (o *Order) Scatter(destinations []shard.Destination) error {
 	return o.stream.Scatter(destinations)

@@ -97,13 +97,24 @@ func (c *windowCache) joinLocked(ctx context.Context, slot blobOffset, off int64
 	return nil
 }
 
-// add lists w, which the caller is about to fetch. If another reader was quicker, it joins and
+// holdsMost reports whether most of x, which lies in one slot, is in memory or on its way there.
+func (c *windowCache) holdsMost(x Extent) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	var held int64
+	for _, w := range c.mu.slots[slotOf(x.Source, x.Off)] {
+		held += w.overlap(x)
+	}
+	return held > x.N/2
+}
+
+// add lists w, which the caller is about to fetch for x. If another reader was quicker, it joins and
 // returns that reader's window instead.
-func (c *windowCache) add(ctx context.Context, src *Source, w *loaded) *loaded {
+func (c *windowCache) add(ctx context.Context, x Extent, w *loaded) *loaded {
 	if c.limit == 0 {
 		return w
 	}
-	slot, ghost := slotOf(src, w.off), blobOffset{src.Blob.ID, w.off}
+	slot, ghost := slotOf(x.Source, w.off), blobOffset{x.Source.Blob.ID, w.off}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if other := c.joinLocked(ctx, slot, w.off); other != nil {
@@ -114,7 +125,7 @@ func (c *windowCache) add(ctx context.Context, src *Source, w *loaded) *loaded {
 	}
 	c.mu.slots[slot] = append(c.mu.slots[slot], w)
 	w.cache, w.cacheState = c, cacheState{slot: slot, users: 1, listed: true}
-	w.hot = c.mu.ghosts[0][ghost] || c.mu.ghosts[1][ghost]
+	w.hot = x.hot || c.mu.ghosts[0][ghost] || c.mu.ghosts[1][ghost]
 	if c.mu.ghosts[0][ghost] = true; len(c.mu.ghosts[0]) == maxGhosts {
 		c.ageGhostsLocked()
 	}

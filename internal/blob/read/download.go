@@ -46,6 +46,7 @@ type Download struct {
 	w        io.Writer
 	paced    PacedWriter // w, or nil
 	dma      shard.DMA   // w, or nil
+	placer   Placer      // w, if each extent goes to its own position
 	sent     int64
 	limit    int64         // of the next window
 	waited   time.Duration // for the client, since the last window
@@ -226,6 +227,11 @@ func (d *Download) awaitClient(ctx context.Context) error {
 // sendClaims sends a batch from gather, by DMA if possible.
 func (d *Download) sendClaims(ctx context.Context, batch []*claim) error {
 	c := batch[0]
+	if d.placer != nil {
+		if err := d.placer.At(c.At); err != nil {
+			return err
+		}
+	}
 	if !d.reaches(c.w) {
 		return d.offer(ctx, nil, c.w.bytes(c.Off, c.N), c.N)
 	}
@@ -233,11 +239,17 @@ func (d *Download) sendClaims(ctx context.Context, batch []*claim) error {
 		return d.offer(ctx, c.w.main, c.w.bytes(c.Off, c.N), c.N)
 	}
 	var spans []shard.Span
+	var positions []int64
 	for _, c := range batch {
 		d.sent += c.N
+		at := c.At
 		for _, p := range c.w.bytes(c.Off, c.N) {
 			spans = append(spans, shard.Span{Buf: c.w.main.Buf, Data: p})
+			positions, at = append(positions, at), at+int64(len(p))
 		}
+	}
+	if client, ok := d.placer.(ClientPlacer); ok {
+		return client.WriteSpansAt(spans, positions)
 	}
 	return d.w.(shard.GatherWriter).WriteSpans(spans)
 }

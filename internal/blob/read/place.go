@@ -2,7 +2,6 @@ package read
 
 import (
 	"context"
-	"errors"
 	"io"
 	"sync"
 	"sync/atomic"
@@ -12,13 +11,20 @@ import (
 
 	"objstore/internal/blob"
 	"objstore/internal/ident"
-	"objstore/internal/oerr"
+	"objstore/metadata"
 	"objstore/shard"
 )
 
 // placesPerRead bounds the concurrent placements of one read, unless a BatchPlacer asks for more.
 // Each has at most blob.SlabBytes of one shard, which is what shard.MaxPlacement allows.
 const placesPerRead = 16
+
+// A placement costs its node a message, an initiator and a closing READ. Below these sizes, in bytes,
+// the gateway's small reads are cheaper.
+const (
+	minPlacedRange    = 1 << 20
+	minPlacedPerShard = 256 << 10
+)
 
 // Placer is a writer to whose memory the nodes that hold the bytes can write directly.
 type Placer interface {
@@ -31,138 +37,214 @@ type Placer interface {
 	At(off int64) error
 }
 
-// placing is one read by direct placement.
+// ClientPlacer is a BatchPlacer for the memory of an RDMA client. Its placements have the offsets
+// that Locate returns, and At counts the bytes of the response.
+type ClientPlacer interface {
+	BatchPlacer
+	// Selective reports whether the gateway should send what it serves better: small ranges, hot
+	// bytes and those of a slow drive. Otherwise everything is placed that can be.
+	Selective() bool
+	// Places reports whether node is likely to reach the client.
+	Places(node ident.Node) bool
+	// StopPlacing tells the nodes to end this response's placements. It does not wait.
+	StopPlacing()
+	// Locate returns where byte at of the response belongs in the client's memory, and how many of
+	// the n bytes from there on are adjacent, at least one. It may be called during a write.
+	Locate(at, n int64) (offset, adjacent int64)
+	// WriteSpansAt is shard.GatherWriter's WriteSpans, with each span's position in the response.
+	WriteSpansAt(spans []shard.Span, at []int64) error
+}
+
+// WorthPlacing reports whether p wants a range of n bytes placed, whose blobs are like b.
+func WorthPlacing(p Placer, b *metadata.Blob, n int64) bool {
+	if c, ok := p.(ClientPlacer); !ok || !c.Selective() {
+		return true
+	}
+	return b != nil && n >= minPlacedRange &&
+		(b.CellSize >= minPlacedPerShard || n >= int64(b.K)*minPlacedPerShard)
+}
+
+// Placing is one read by direct placement.
 //
 // Bytes that pass through the gateway cross the network twice. So the holder of each healthy data
-// shard writes its cells to the client, and the gateway sends only what was not placed. One
-// goroutine runs the read, and each batch of placements has another.
-type placing struct {
-	r   *Reader
-	p   Placer
-	ctx context.Context
+// shard writes its cells to the client. One goroutine plans that, and each batch of placements has
+// another. Whatever is hot, degraded or refused goes into a queue, which the caller sends meanwhile
+// as an ordinary download.
+//
+// Invariant: every byte is placed by a node that has confirmed it, or is queued exactly once.
+type Placing struct {
+	r         *Reader
+	p         Placer
+	client    ClientPlacer // p, or nil
+	selective bool
+	left      *unplaced
 
+	ctx        context.Context
+	cancel     context.CancelFunc
+	orders     context.Context // ends early if the read is hedged
+	stopOrders context.CancelFunc
+	room       *semaphore.Weighted // placements under way
+	probing    *semaphore.Weighted // one late batch at a time asks its drives
+	running    sync.WaitGroup
+
+	// These belong to the planner until it closes left.added.
 	batchSize int                       // 1 unless p is a BatchPlacer
 	batches   map[ident.Node][]placeJob // not full yet
-	room      *semaphore.Weighted       // placements under way
-	running   sync.WaitGroup
-
-	mu struct {
-		sync.Mutex
-		left []unplaced     // in the order in which they were found
-		at   map[leftAt]int // where in left
-	}
+	held      []*recentRun
+	err       error
 }
 
-// unplaced is what has to be written instead: the body bytes of some data shards in a run of a blob.
-type unplaced struct {
-	src    *Source
-	off, n int64  // of the run in the blob's body
-	at     int64  // of the run in the range
-	shards uint32 // a bit for each
-}
-
-// leftAt tells runs apart; shards of one run are written together.
-type leftAt struct {
-	src *Source
-	off int64
-}
-
-const allShards = 1<<32 - 1
-
-// Place delivers the extents to p. Invariant: every byte is placed by a node that has confirmed it,
-// or is written here afterwards.
-func (r *Reader) Place(ctx context.Context, p Placer, extents Extents) error {
-	x := &placing{r: r, p: p, ctx: ctx, batchSize: 1, batches: map[ident.Node][]placeJob{}}
+// Place starts to deliver each extent to its position. The caller may write other bytes to p until
+// it calls Finish. It must call Close.
+func (r *Reader) Place(ctx context.Context, p Placer, extents Extents) *Placing {
+	x := &Placing{r: r, p: p, left: newUnplaced(), batchSize: 1, batches: map[ident.Node][]placeJob{}}
+	x.ctx, x.cancel = context.WithCancel(ctx)
+	x.orders, x.stopOrders = context.WithCancel(x.ctx)
+	x.client, _ = p.(ClientPlacer)
+	x.selective = x.client != nil && x.client.Selective()
 	inFlight := 0
 	if b, ok := p.(BatchPlacer); ok {
 		x.batchSize, inFlight = b.PlacementLimits()
 	}
 	x.room = semaphore.NewWeighted(int64(max(placesPerRead, inFlight, x.batchSize)))
-	x.mu.at = map[leftAt]int{}
-	next, err := extents(ctx)
-	for at := int64(0); err == nil && next.Source != nil && ctx.Err() == nil; next, err = extents(ctx) {
-		x.placeExtent(next.Source, next.Off, next.N, at)
-		at += next.N
-	}
-	if err == nil {
-		for _, jobs := range x.batches {
-			x.start(jobs)
-		}
-	}
-	x.running.Wait()
-	if err == nil {
-		err = ctx.Err()
-	}
-	for _, u := range x.mu.left {
-		if err != nil {
-			return oerr.Wrap("blob.place", err)
-		}
-		err = x.write(u)
-	}
-	return err
+	x.probing = semaphore.NewWeighted(1)
+	go func() {
+		defer close(x.left.added)
+		x.err = x.plan(extents)
+		x.running.Wait()
+	}()
+	return x
 }
 
-// placeExtent starts the placements of bytes [off, off+n) of a blob, which begin at at of the range.
-func (x *placing) placeExtent(src *Source, off, n, at int64) {
-	holders, ok := x.holders(src, off, n)
-	if !ok {
-		x.leave(unplaced{src, off, n, at, allShards})
-		return
-	}
-	failed := make([]atomic.Bool, len(holders))
-	slab := blob.SlabBytes / int64(src.g.CellSize) * src.g.StripeSize()
-	for win := (window{off, 0}); win.off < off+n; win.off += win.n {
-		win.n = min(off+n, (win.off/slab+1)*slab) - win.off
-		lo := win.off / slab * blob.SlabBytes
-		for i, h := range holders {
-			p := x.placement(src, i, h, win, lo, at-off)
-			if p == nil {
-				continue
-			}
-			u := unplaced{src, win.off, win.n, at + win.off - off, 1 << i}
-			x.add(placeJob{p: p, holder: h, fallback: u, failed: &failed[i]})
+// Finish sends what is not placed, and returns when every byte has been delivered.
+func (x *Placing) Finish() error {
+	d := x.r.NewDownload(x.p)
+	d.placer = x.p
+	for range x.left.added {
+		if err := d.Stream(x.ctx, x.left.pop); err != nil {
+			return err
 		}
 	}
+	return x.err
 }
 
-// place has t place p, or the next healthy holder of the slot if that fails. It reports success.
-// A Placer does not tell a missing shard from other refusals.
-func (x *placing) place(src *Source, t *blob.Target, p *shard.Placement) bool {
+// Close ends the read, and waits for its calls of the Placer.
+func (x *Placing) Close() {
+	x.cancel()
+	for open := true; open; {
+		_, open = <-x.left.added
+	}
+	x.r.recent.release(x.held)
+	x.held = nil
+}
+
+func (x *Placing) plan(extents Extents) error {
 	for {
-		err := x.p.Place(x.ctx, t.Node, p)
-		if oerr.Is(err, oerr.Unavailable) { // else it may have been the client that did not answer
-			t.Health.Failed(err, time.Now())
+		next, err := extents(x.ctx)
+		if err != nil {
+			return err
 		}
-		if err == nil || t.Next == nil || x.r.rank(src, t.Next, time.Now()) > rankGood {
-			return err == nil
+		if next.Source == nil {
+			break
 		}
-		t = t.Next
-		next := *p
-		next.Read.Ref = t.Ref
-		p = &next
+		if err := x.planExtent(next); err != nil {
+			return err
+		}
 	}
+	for _, jobs := range x.batches {
+		x.start(jobs)
+	}
+	return nil
 }
 
-// holders returns the healthy holder of each data shard. It reports false if a needed one has none.
-func (x *placing) holders(src *Source, off, n int64) ([]*blob.Target, bool) {
-	if blob.SlabBytes%int64(src.g.CellSize) != 0 {
-		return nil, false // a run of a slab's size would hold parts of cells
+// planExtent cuts an extent into runs, and places or queues each. A run lies in one destination and
+// in one slot of the cache, so that all readers of hot bytes fetch the same windows.
+func (x *Placing) planExtent(rest Extent) error {
+	failed := make([]atomic.Bool, rest.Source.g.K)
+	slot := wideWindow * slabBody(rest.Source.g)
+	for rest.N > 0 {
+		x.left.awaitRoom(x.ctx)
+		if err := blob.Ended(x.ctx, "blob.place"); err != nil {
+			return err
+		}
+		run, offset := rest, rest.At
+		if x.client != nil {
+			offset, run.N = x.client.Locate(rest.At, rest.N)
+		}
+		fragment := run.N < min(rest.N, minPlacedPerShard) // one of a batch's small, adjacent ranges
+		run.N = min(run.N, slot-run.Off%slot)
+		run.hot = !fragment && x.isHot(run)
+		if fragment || run.hot || !x.placeRun(run, offset, failed) {
+			x.left.push(run)
+		}
+		rest.skip(run.N)
+	}
+	return nil
+}
+
+// isHot reports whether a run should come from the cache.
+func (x *Placing) isHot(run Extent) (hot bool) {
+	if !x.selective || x.r.cache.limit == 0 {
+		return false
+	}
+	x.held, hot = x.r.recent.visit(run, x.held)
+	return hot || x.r.cache.holdsMost(run)
+}
+
+// placeRun places a run at offset in the client's memory, and queues the cells of nodes that cannot
+// do so. It reports false, having done neither, if the gateway should send the whole run.
+func (x *Placing) placeRun(run Extent, offset int64, failed []atomic.Bool) bool {
+	src := run.Source
+	holders, refused, ok := x.holders(run, failed)
+	if !ok {
+		return false
+	}
+	slab, end := slabBody(src.g), run.Off+run.N
+	for win := (window{run.Off, 0}); win.off < end; win.off += win.n {
+		win.n = min(end, (win.off/slab+1)*slab) - win.off
+		for i, h := range holders {
+			p := placement(src, i, h, win, win.off/slab*blob.SlabBytes, offset-run.Off)
+			switch job := (placeJob{p: p, holder: h, run: run, offset: offset, failed: &failed[i]}); {
+			case p == nil:
+			case refused>>i&1 == 1:
+				x.leave(job)
+			default:
+				x.add(job)
+			}
+		}
+	}
+	return true
+}
+
+// holders returns the holder of each data shard that the run needs, and a bit for each that will
+// not place it. It reports false if placing the others would gain nothing: to decode a shard, the
+// gateway has to read them anyway, and small cells are too costly to fetch one by one.
+func (x *Placing) holders(run Extent, failed []atomic.Bool) (_ []*blob.Target, refused uint32, ok bool) {
+	src := run.Source
+	if x.orders.Err() != nil || blob.SlabBytes%int64(src.g.CellSize) != 0 { // a slab holds whole cells
+		return nil, 0, false
 	}
 	ts, now := x.r.holders(src), time.Now()
 	holders := make([]*blob.Target, src.g.K)
 	for i := range holders {
-		holders[i] = x.r.healthyHolder(src, ts, i, now)
-		if lo, hi := src.g.ShardRange(i, off, n); lo < hi && holders[i] == nil {
-			return nil, false
+		if lo, hi := src.g.ShardRange(i, run.Off, run.N); lo == hi {
+			continue
+		}
+		switch holders[i] = x.r.healthyHolder(src, ts, i, now); {
+		case holders[i] == nil:
+			return nil, 0, false
+		case failed[i].Load() || x.client != nil && !x.client.Places(holders[i].Node):
+			refused |= 1 << i
+		default:
+			ok = true
 		}
 	}
-	return holders, true
+	return holders, refused, ok && (refused == 0 || src.g.CellSize >= minPlacedPerShard)
 }
 
 // placement returns what holder has to place of data shard i in a window, or nil. The window lies
-// in the slab whose shard bytes begin at lo. shift turns a body offset into one of the range.
-func (x *placing) placement(src *Source, i int, holder *blob.Target, win window,
-	lo, shift int64) *shard.Placement {
+// in the slab whose shard bytes begin at lo. shift turns a body offset into one of the client's memory.
+func placement(src *Source, i int, holder *blob.Target, win window, lo, shift int64) *shard.Placement {
 	var p shard.Placement
 	first, end := int64(-1), int64(0)
 	type run struct{ shardOff, off, n int64 }
@@ -193,72 +275,4 @@ func (x *placing) placement(src *Source, i int, holder *blob.Target, win window,
 		p.Pieces[j] = shard.Piece{At: uint32(r.shardOff - first), Len: uint32(r.n), Window: uint32(r.off + shift)}
 	}
 	return &p
-}
-
-func (x *placing) leave(u unplaced) {
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	key := leftAt{u.src, u.off}
-	if i, ok := x.mu.at[key]; ok {
-		x.mu.left[i].shards |= u.shards
-		return
-	}
-	x.mu.at[key] = len(x.mu.left)
-	x.mu.left = append(x.mu.left, u)
-}
-
-// write writes what was not placed, as any other read would.
-func (x *placing) write(u unplaced) error {
-	if u.shards == allShards {
-		if err := x.p.At(u.at); err != nil {
-			return err
-		}
-		rest := Extent{u.src, u.off, u.n}
-		return x.r.NewDownload(x.p).Stream(x.ctx, func(context.Context) (next Extent, _ error) {
-			next, rest = rest, Extent{}
-			return next, nil
-		})
-	}
-	// The window is narrowed to the bytes that are missing.
-	lo, hi, pos := int64(-1), int64(0), u.off
-	for piece := range u.src.g.Plan(u.off, u.n) {
-		if u.shards>>piece.Shard&1 == 1 {
-			if lo < 0 {
-				lo = pos
-			}
-			hi = pos + int64(piece.Len)
-		}
-		pos += int64(piece.Len)
-	}
-	if lo < 0 {
-		return errors.New("blob.place: a run without bytes of the shard that was to place them")
-	}
-	f, err := x.r.withNewestMap(x.ctx, func() (f *fetch, err error) {
-		f = x.r.newFetch(u.src, window{lo, hi - lo})
-		if f.main, err = x.r.Windows.Get(x.ctx, f.bufferSize(), x.r.AdmitTimeout); err != nil {
-			return nil, err
-		}
-		return f, f.fill(x.ctx)
-	})
-	if err != nil {
-		return err
-	}
-	defer f.release()
-	return f.writeSome(x.p, u.shards, u.at+lo-u.off)
-}
-
-// writeSome writes the window's bytes that lie in the given shards. at is its offset in the range.
-func (f *fetch) writeSome(p Placer, shards uint32, at int64) error {
-	for piece := range f.src.g.Plan(f.win.off, f.win.n) {
-		if shards>>piece.Shard&1 == 1 {
-			if err := p.At(at); err != nil {
-				return err
-			}
-			if _, err := p.Write(f.bytes(piece)); err != nil {
-				return err
-			}
-		}
-		at += int64(piece.Len)
-	}
-	return nil
 }

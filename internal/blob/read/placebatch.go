@@ -25,14 +25,32 @@ type BatchPlacer interface {
 
 // placeJob is a placement that has not been sent yet.
 type placeJob struct {
-	p        *shard.Placement
-	holder   *blob.Target
-	fallback unplaced
-	failed   *atomic.Bool // shared by the jobs of one shard: after a failure, its rest is written
+	p      *shard.Placement
+	holder *blob.Target
+	run    Extent       // that p is a part of
+	offset int64        // of run, in the client's memory
+	failed *atomic.Bool // shared by the jobs of one shard: after a failure, its rest is written
+}
+
+// extent returns the body bytes of one of the job's pieces.
+func (job placeJob) extent(piece shard.Piece) Extent {
+	x := job.run
+	x.skip(int64(piece.Window) - job.offset)
+	x.N = int64(piece.Len)
+	return x
+}
+
+// leave queues the jobs' bytes for the gateway. Its fetch reports a shard that is missing or corrupt.
+func (x *Placing) leave(jobs ...placeJob) {
+	for _, job := range jobs {
+		for _, piece := range job.p.Pieces {
+			x.left.push(job.extent(piece))
+		}
+	}
 }
 
 // add puts a job into its node's batch, and starts the batch if it is full.
-func (x *placing) add(job placeJob) {
+func (x *Placing) add(job placeJob) {
 	if job.holder.Next != nil { // the shard is being moved, so it may have to be asked for elsewhere
 		x.start([]placeJob{job})
 		return
@@ -44,10 +62,10 @@ func (x *placing) add(job placeJob) {
 	}
 }
 
-// start waits for room and runs a batch on its own goroutine. It drops the batch if the read has
-// been cancelled.
-func (x *placing) start(jobs []placeJob) {
-	if x.room.Acquire(x.ctx, int64(len(jobs))) != nil {
+// start waits for room and runs a batch on its own goroutine.
+func (x *Placing) start(jobs []placeJob) {
+	if x.room.Acquire(x.orders, int64(len(jobs))) != nil {
+		x.leave(jobs...)
 		return
 	}
 	x.running.Go(func() {
@@ -55,36 +73,67 @@ func (x *placing) start(jobs []placeJob) {
 		wanted := jobs[:0]
 		for _, job := range jobs {
 			if job.failed.Load() {
-				x.leave(job.fallback)
+				x.leave(job)
 			} else {
 				wanted = append(wanted, job)
 			}
 		}
-		if len(wanted) == 0 || x.placeBatch(wanted) {
-			return
-		}
-		for _, job := range wanted {
-			job.failed.Store(true)
-			x.leave(job.fallback)
+		if len(wanted) > 0 {
+			x.runBatch(wanted)
 		}
 	})
 }
 
+// runBatch places or queues the jobs. Its duration is no sample of the drives' latency, because it
+// includes the wait for the client's port.
+func (x *Placing) runBatch(jobs []placeJob) {
+	began := time.Now()
+	defer x.watch(jobs, began)()
+	placed := x.placeBatch(jobs)
+	for _, job := range jobs {
+		if !placed {
+			job.failed.Store(true)
+			x.leave(job)
+		} else if job.holder.Next == nil {
+			job.holder.Health.Served(began, time.Now())
+			job.holder.Health.Answered()
+		}
+	}
+}
+
 // placeBatch reports whether the jobs' node placed all of them.
-func (x *placing) placeBatch(jobs []placeJob) bool {
+func (x *Placing) placeBatch(jobs []placeJob) bool {
 	first := jobs[0]
 	if len(jobs) == 1 {
-		return x.place(first.fallback.src, first.holder, first.p)
+		return x.place(first.run.Source, first.holder, first.p)
 	}
 	ps := make([]shard.Placement, len(jobs))
 	for i, job := range jobs {
 		ps[i] = *job.p
 	}
-	err := x.p.(BatchPlacer).PlaceBatch(x.ctx, first.holder.Node, ps)
+	err := x.p.(BatchPlacer).PlaceBatch(x.orders, first.holder.Node, ps)
 	if oerr.Is(err, oerr.Unavailable) {
 		for _, job := range jobs {
 			job.holder.Health.Failed(err, time.Now())
 		}
 	}
 	return err == nil
+}
+
+// place has t place p, or the next healthy holder of the slot if that fails. It reports success.
+// A Placer does not tell a missing shard from other refusals.
+func (x *Placing) place(src *Source, t *blob.Target, p *shard.Placement) bool {
+	for {
+		err := x.p.Place(x.orders, t.Node, p)
+		if oerr.Is(err, oerr.Unavailable) { // else it may have been the client that did not answer
+			t.Health.Failed(err, time.Now())
+		}
+		if err == nil || t.Next == nil || x.r.rank(src, t.Next, time.Now()) > rankGood {
+			return err == nil
+		}
+		t = t.Next
+		next := *p
+		next.Read.Ref = t.Ref
+		p = &next
+	}
 }

@@ -59,10 +59,9 @@ func (c *claim) fill(ctx context.Context, f *fetch) {
 
 // peek makes todo[0] the first extent that has no claim, and reports whether there is one.
 func (d *Download) peek(ctx context.Context) bool {
-	if len(d.todo) == 0 && d.more != nil {
+	if len(d.todo) == 0 && d.err == nil {
 		var x Extent
 		if x, d.err = d.more(ctx); x.Source == nil || d.err != nil {
-			d.more = nil
 			return false
 		}
 		d.todo = append(d.todo, x)
@@ -75,7 +74,7 @@ func (d *Download) claim(w *loaded, joined bool) *claim {
 	x := &d.todo[0]
 	c := &claim{Extent: *x, w: w, joined: joined}
 	c.N = min(x.N, w.off+w.n-x.Off, d.limit)
-	if x.Off, x.N = x.Off+c.N, x.N-c.N; x.N == 0 {
+	if x.skip(c.N); x.N == 0 {
 		d.todo = slices.Delete(d.todo, 0, 1)
 	}
 	return c
@@ -92,7 +91,7 @@ func (d *Download) unclaim(c *claim) {
 func (d *Download) claimShared(ctx context.Context, f *fetch) *claim {
 	own := newLoaded(f.win)
 	if d.keepsUp() {
-		if w := d.r.cache.add(ctx, f.src, own); w != own {
+		if w := d.r.cache.add(ctx, d.todo[0], own); w != own {
 			f.release()
 			return d.claim(w, true)
 		}
@@ -166,6 +165,9 @@ func (d *Download) reaches(w *loaded) bool {
 // gather returns first, and the windows after it that have arrived and can go in the same transfer.
 func (d *Download) gather(first *claim) []*claim {
 	batch := []*claim{first}
+	if _, skips := d.placer.(ClientPlacer); d.placer != nil && !skips {
+		return batch
+	}
 	for room := d.depth() - first.N; room > 0 && len(d.ahead) > 0 && d.reaches(first.w); {
 		if w := d.ahead[0].w; !w.ready() || !d.reaches(w) {
 			break

@@ -14,6 +14,8 @@
 //	unmapped.go   shards that a recovery has found without the map
 //	slice.go      small ranges that share a buffer; slicefill.go: their reads, node by node
 //	place.go      bytes that storage nodes write to the client; placebatch.go: their messages
+//	unplaced.go   what the gateway sends instead; placehedge.go: late placements
+//	recent.go     which placed bytes are hot
 package read
 
 import (
@@ -46,11 +48,13 @@ type Reader struct {
 	Config
 	hedges hedgeBudget
 	cache  *windowCache
+	recent *recentRuns
 }
 
 // New returns a Reader, which takes over cfg.Windows.Reclaim.
 func New(cfg Config) *Reader {
 	r := &Reader{Config: cfg, cache: newWindowCache(max(cfg.CacheBytes, 0), cfg.Windows)}
+	r.recent = newRecentRuns(min(r.cache.limit, cfg.Windows.Bulk.Capacity()))
 	cfg.Windows.Pool.LimitPins(cfg.Windows.Bulk.Capacity() / 4 * 3) // drives read only into windows
 	return r
 }
@@ -77,9 +81,15 @@ type Source struct {
 type Extent struct {
 	Source *Source
 	Off, N int64
+	At     int64 // the position in the response, for Place
+
+	hot bool // the bytes were placed lately, which counts as the first use of their windows
 }
 
-// Extents returns the next extent of a read. After the last one it returns the zero Extent.
+// skip removes the first n bytes.
+func (x *Extent) skip(n int64) { x.Off, x.At, x.N = x.Off+n, x.At+n, x.N-n }
+
+// Extents returns the next extent of a read, or the zero Extent whenever it has none.
 type Extents func(ctx context.Context) (Extent, error)
 
 // Open prepares a blob for reading. It asks no drive.

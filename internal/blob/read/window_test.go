@@ -39,7 +39,7 @@ func checkWindows(t *testing.T, r *Reader, src *Source, size int64) {
 	t.Helper()
 	g := src.g
 	for off := g.BodyLen / 3; off < g.BodyLen; {
-		w := windowAt(Extent{src, off, g.BodyLen - off}, size)
+		w := windowAt(Extent{Source: src, Off: off, N: g.BodyLen - off}, size)
 		if w.off != off || w.n <= 0 || w.n > min(size, g.BodyLen-off) {
 			t.Fatalf("%+v, size %d: window %+v at %d", g, size, w, off)
 		}

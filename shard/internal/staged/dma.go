@@ -17,7 +17,15 @@ func (s *Stream) WriteSpans(spans []shard.Span) error {
 		return s.stageSpans(spans)
 	}
 	s.flush()
-	return s.transfer(verbs.OpWrite, spans)
+	return s.transfer(verbs.OpWrite, spans, nil)
+}
+
+// WriteSpansAt sends each span to its own offset, as At counts them, in as few batches as WriteSpans.
+func (s *Stream) WriteSpansAt(spans []shard.Span, at []int64) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.flush()
+	return s.transfer(verbs.OpWrite, spans, at)
 }
 
 // WriteFrom is WriteSpans for pieces of one buffer.
@@ -38,7 +46,7 @@ func spansOf(buf *shard.Buf, pieces [][]byte) []shard.Span {
 func (s *Stream) ReadInto(buf *shard.Buf, pieces [][]byte) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if err := s.transfer(verbs.OpRead, spansOf(buf, pieces)); err != nil || s.offset < s.cfg.Window {
+	if err := s.transfer(verbs.OpRead, spansOf(buf, pieces), nil); err != nil || s.offset < s.cfg.Window {
 		return err
 	}
 	if err := s.cfg.Guard.Confirm(s.ctx); err != nil {
@@ -48,23 +56,27 @@ func (s *Stream) ReadInto(buf *shard.Buf, pieces [][]byte) error {
 	return nil
 }
 
-// transfer executes requests for the spans on the caller's goroutine.
-func (s *Stream) transfer(op verbs.Opcode, spans []shard.Span) error {
+// transfer executes requests for the spans on the caller's goroutine. If at is nil, the spans follow
+// each other.
+func (s *Stream) transfer(op verbs.Opcode, spans []shard.Span, at []int64) error {
 	s.dropPieces() // the Link takes one batch at a time
 	if err := s.failure(); err != nil {
 		return err
 	}
 	requests := make([]Request, 0, len(spans))
 	end := s.offset
-	for _, span := range spans {
+	for i, span := range spans {
+		if at != nil {
+			end = uint64(at[i])
+		}
+		if !(Request{Offset: end, Length: len(span.Data)}).Within(s.cfg.Window) {
+			return s.fail(ErrWindow)
+		}
 		for p := span.Data; len(p) > 0; {
 			n := min(len(p), s.cfg.Chunk)
 			requests = append(requests, Request{Op: op, Buf: span.Buf, Data: p[:n], Length: n, Offset: end})
 			p, end = p[n:], end+uint64(n)
 		}
-	}
-	if end > s.cfg.Window {
-		return s.fail(ErrWindow)
 	}
 	if op == verbs.OpWrite && s.cfg.Immediate && len(requests) > 0 {
 		if last := &requests[len(requests)-1]; end == s.cfg.Window {

@@ -53,6 +53,21 @@ func (s *Stream) Scatter(destinations []shard.Destination) error {
 	return nil
 }
 
+// Locate returns the window offset of the body's byte at, and how many of the n bytes from there on
+// are adjacent. They must lie in the body. After Scatter has returned, any goroutine may call it.
+func (s *Stream) Locate(at, n int64) (offset, adjacent int64) {
+	if s.extents == nil {
+		return at, n
+	}
+	e := s.extents[s.extentOf(uint64(at))]
+	return int64(e.offset) + at - int64(e.start), min(n, int64(e.end)-at)
+}
+
+// extentOf returns the index of the extent that holds a byte of the body.
+func (s *Stream) extentOf(at uint64) int {
+	return sort.Search(len(s.extents), func(i int) bool { return s.extents[i].end > at })
+}
+
 // scatter turns requests for runs of the body into requests for the window. Only the last part of
 // a request keeps its immediate data.
 func (s *Stream) scatter(requests []Request) []Request {
@@ -61,7 +76,7 @@ func (s *Stream) scatter(requests []Request) []Request {
 	}
 	parts := make([]Request, 0, len(requests))
 	for _, r := range requests {
-		i := sort.Search(len(s.extents), func(i int) bool { return s.extents[i].end > r.Offset })
+		i := s.extentOf(r.Offset)
 		for done := 0; done < r.Length; i++ {
 			e, at, part := s.extents[i], r.Offset+uint64(done), r
 			part.Offset = e.offset + (at - e.start)

@@ -58,7 +58,8 @@ func (s *Stream) flush() {
 	}
 }
 
-// At sets the window offset of the next byte written. It is not for streams with Immediate or Scatter.
+// At sets the window offset of the next byte written. After Scatter, it counts the bytes of the
+// body instead. It is not for streams with Immediate.
 func (s *Stream) At(offset uint64) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()

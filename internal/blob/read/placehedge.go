@@ -1,0 +1,59 @@
+package read
+
+import (
+	"context"
+	"time"
+
+	"objstore/internal/blob"
+)
+
+// A late placement says little about its drive: it may be queued for the client's port, where
+// sending the bytes a second time would only do harm. So the gateway first reads one block of it
+// with an ordinary fetch, which keeps the drive's record and respects the budget of hedges. If that
+// read loses against its hedge, the drive is at fault. The gateway then stops all placements of the
+// request, which frees their share of the client's port, and sends the rest itself.
+
+// watch hedges a batch if a drive delays it. Call the result when the batch has ended.
+func (x *Placing) watch(jobs []placeJob, began time.Time) (stop func()) {
+	if !x.selective {
+		return func() {}
+	}
+	ctx, cancel := context.WithCancel(x.orders)
+	patience := jobs[0].holder.Health.Patience(blob.ClassRead, x.r.HedgeMin, x.r.HedgeMax, x.r.HedgeCold)
+	x.running.Add(1)
+	timer := time.AfterFunc(patience, func() {
+		defer x.running.Done()
+		if x.probing.Acquire(ctx, 1) != nil {
+			return
+		}
+		defer x.probing.Release(1)
+		for i := len(jobs) - 1; i >= 0 && ctx.Err() == nil; i-- {
+			if x.driveIsLate(ctx, jobs[i], began) && ctx.Err() == nil {
+				x.stopOrders()
+				x.client.StopPlacing()
+			}
+		}
+	})
+	return func() {
+		if cancel(); timer.Stop() {
+			x.running.Done()
+		}
+	}
+}
+
+// driveIsLate reports whether other shards would be quicker than a job's drive.
+func (x *Placing) driveIsLate(ctx context.Context, job placeJob, began time.Time) bool {
+	switch health := job.holder.Health; {
+	case health.Slow():
+		return true
+	case health.ServedAfter(began):
+		return false
+	}
+	last := job.extent(job.p.Pieces[len(job.p.Pieces)-1]) // the least likely to have been read
+	f := x.r.newFetch(last.Source, window{last.Off + last.N - 1, 1})
+	if f.main = x.r.Windows.TryGet(ctx, f.bufferSize()); f.main == nil || f.fill(ctx) != nil {
+		return false
+	}
+	defer f.release()
+	return f.reads[job.holder.Ref.Index].state != readGood
+}

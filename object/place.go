@@ -1,0 +1,58 @@
+package object
+
+import (
+	"context"
+	"io"
+	"slices"
+
+	"objstore/internal/blob/read"
+)
+
+// deliver brings the ranges to w. If w allows it, storage nodes place the large, unencrypted ones
+// while the gateway sends the others.
+func (s sender) deliver(ctx context.Context, w io.Writer, ranges ...bodyRange) error {
+	p, ok := w.(Placer)
+	if s.batch { // its ranges may be scattered
+		p, ok = w.(read.ClientPlacer)
+	}
+	placeable := func(x bodyRange) bool {
+		return x.key == nil && !x.v.Inline && len(x.v.Parts) > 0 && (!s.batch || !x.isSmall()) &&
+			read.WorthPlacing(p, x.v.Parts[0].Blob, x.n)
+	}
+	if !ok || !slices.ContainsFunc(ranges, placeable) {
+		return s.send(ctx, w, ranges...)
+	}
+	var placed, others []bodyRange
+	var at int64
+	for _, x := range ranges {
+		if x.at, at = at, at+x.n; placeable(x) {
+			placed = append(placed, x)
+		} else {
+			others = append(others, x)
+		}
+	}
+	placing := s.e.reader.Place(ctx, p, s.e.extents(s.bucket, placed...))
+	defer placing.Close()
+	if err := s.sendAt(ctx, p, others); err != nil {
+		return err
+	}
+	return placing.Finish()
+}
+
+// sendAt sends each range to its position, and adjacent ones together.
+func (s sender) sendAt(ctx context.Context, p Placer, ranges []bodyRange) error {
+	for len(ranges) > 0 {
+		n := 1
+		for n < len(ranges) && ranges[n].at == ranges[n-1].at+ranges[n-1].n {
+			n++
+		}
+		if err := p.At(ranges[0].at); err != nil {
+			return err
+		}
+		if err := s.send(ctx, p, ranges[:n]...); err != nil {
+			return err
+		}
+		ranges = ranges[n:]
+	}
+	return nil
+}
