@@ -2,6 +2,7 @@ package s3
 
 import (
 	"crypto/sha256"
+	"net/http"
 
 	"objstore/internal/clientwait"
 	"objstore/internal/fair"
@@ -39,6 +40,12 @@ func (q *request) askRDMA() error {
 		r.Direction = rdma.Put
 	case "HeadObject", "HeadBucket":
 		r.Ignore = true // moves no body either way
+	}
+	if values := r.Header[rdma.HeaderDirectPlacement]; values != nil && q.grant.Signed(rdma.HeaderDirectPlacement) {
+		r.Promise = rdma.ParsePromise(values)
+	}
+	if r.Ignore {
+		q.reportWrites()
 	}
 	ctx, err := q.guardRDMA()
 	if err != nil {
@@ -107,7 +114,24 @@ func (q *request) sentRDMA(status int, n int64) error {
 	setRDMAHeader(q.w.Header(), rdma.HeaderReply, itoa(int64(status)))
 	setRDMAHeader(q.w.Header(), rdma.HeaderBytes, itoa(n))
 	setRDMAHeader(q.w.Header(), rdma.HeaderClosingRead, rdma.ClosingReadSupported)
+	if m, ok := q.rdma.verdict.Mover.(rdma.PlacementCounter); ok && m.BytesPlaced() > 0 {
+		setRDMAHeader(q.w.Header(), rdma.HeaderBytesPlaced, itoa(m.BytesPlaced()))
+	}
+	q.reportWrites()
 	return nil
+}
+
+// reportWrites tells the sender of a read whether a write may still reach its memory. Call it after
+// closeRDMA.
+func (q *request) reportWrites() {
+	if q.r.Method == http.MethodPut || !q.hasRDMAToken() {
+		return
+	}
+	writes, m := rdma.WritesOpen, q.rdma.verdict.Mover
+	if tracker, ok := m.(rdma.WriteTracker); m == nil || ok && tracker.WritesEnded() {
+		writes = rdma.WritesEnded
+	}
+	setRDMAHeader(q.w.Header(), rdma.HeaderWrites, writes)
 }
 
 // attachRDMA makes the client's memory the body. The signature covers the token, and either nothing of the body or the

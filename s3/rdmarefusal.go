@@ -114,6 +114,7 @@ func (q *request) declineUnknownRDMA() error {
 // replyRDMA sets the headers of a failure or a decline and returns the HTTP status to send. The reply
 // header is 501 for overload too, because clients that do not retry fall back to HTTP on that value.
 func (q *request) replyRDMA(h http.Header, status int) int {
+	q.reportWrites()
 	if q.rdma.failure != "" {
 		setRDMAHeader(h, rdma.HeaderReply, "500")
 		setRDMAHeader(h, rdma.HeaderReason, q.rdma.failure)

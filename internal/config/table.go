@@ -242,8 +242,8 @@ func s3RDMATable(s *Settings) []entry {
 			"Acknowledgement timeout before each of the adapter's six retries. A value of n means 4.096 µs × 2^n."),
 		s.derivable(&s.auto.staging, bytesEntry("OBJ_S3_RDMA_BUFFER_BYTES", &s.S3RDMABufferBytes, baseStagingBytes, 16*mib, maxBufferBytes,
 			"Staging memory for client transfers. It is pinned at start if the node has an adapter.")),
-		switchEntry("OBJ_S3_RDMA_DIRECT", &s.S3RDMADirect, "off",
-			"For a GET, the nodes that store the data write it directly to the client's memory. Use the same value on every node."),
+		choiceEntry("OBJ_S3_RDMA_DIRECT", &s.S3RDMADirect, "auto",
+			"For a GET, the nodes that store the data write it directly to the client's memory. `auto` does so for clients that promise to revoke their memory keys, as objstore's own do. `on` does so for other clients too, whose reused buffers a frozen node can then overwrite. Use the same value on every node.", "auto", "on", "off"),
 	}
 }
 

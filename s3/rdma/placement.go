@@ -20,6 +20,8 @@ const (
 	WritesEnded = "ended"
 	// WritesOpen means that a write may still arrive.
 	WritesOpen = "open"
+	// HeaderBytesPlaced is the part of HeaderBytes that storage nodes wrote. It is absent if that is 0.
+	HeaderBytesPlaced = "X-Amz-Rdma-Bytes-Placed"
 )
 
 const promiseRevocable = "revocable"
@@ -68,4 +70,10 @@ type WriteTracker interface {
 	// WritesEnded reports, after Close, whether every adapter that was given a write has confirmed
 	// its end. A deadline that has passed is no confirmation.
 	WritesEnded() bool
+}
+
+// PlacementCounter is a Mover whose bytes storage nodes may write.
+type PlacementCounter interface {
+	// BytesPlaced returns, after Close, how many they have written.
+	BytesPlaced() int64
 }

@@ -36,6 +36,7 @@ func (o *Order) execute(ctx context.Context, postBy time.Time, batch []staged.Re
 		o.on.free <- in
 		return nil
 	}
+	o.aborted = o.aborted || !errors.Is(err, errUnprovable)
 	if !o.abort(in) {
 		return o.quarantine(in, batch, err)
 	}
@@ -133,6 +134,7 @@ func (o *Order) countBytes(batch []staged.Request) {
 			o.count.read.Add(int64(r.Length))
 		} else {
 			o.count.written.Add(int64(r.Length))
+			o.written += int64(r.Length)
 		}
 	}
 }

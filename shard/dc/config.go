@@ -114,7 +114,7 @@ func (c Config) Validate() error {
 		got, low, high int64
 	}{
 		{"Timeout", int64(c.Timeout), 8, 20}, {"Retry", int64(c.Retry), 1, 6}, {"Initiators", int64(c.Initiators), 1, 1024},
-		{"StagingBytes", c.StagingBytes, 4 << 20, 64 << 30},
+		{"StagingBytes", c.StagingBytes, 4 << 20, 128 << 30},
 	} {
 		if r.got < r.low || r.got > r.high {
 			errs = append(errs, fmt.Errorf("dc: %s is %d, expected %d to %d", r.name, r.got, r.low, r.high))

@@ -19,6 +19,9 @@ type Peer struct {
 	Global bool   // GID is meant
 	Target uint32 // number of its DC target
 
+	// Partition, if it is not zero, limits the ports to those in which LID names this peer.
+	Partition Partition
+
 	selfTest bool // the target is the port's own
 }
 
@@ -127,8 +130,11 @@ func (f *Fabric) open() error {
 	return f.ports.Open(ports, len(f.cfg.Ports) > 0)
 }
 
+// Address returns the peer's IP address, or its LID on InfiniBand.
+func (p Peer) Address() string { return p.dest().Client().String() }
+
 func (p Peer) dest() clientport.Dest {
-	return clientport.Dest{GID: p.GID, LID: p.LID, Global: p.Global}
+	return clientport.Dest{GID: p.GID, LID: p.LID, Global: p.Global, Partition: p.Partition}
 }
 
 // Close waits for open orders, which end by their deadlines, and gives everything back.

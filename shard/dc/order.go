@@ -26,13 +26,15 @@ type Order struct {
 	ctx    context.Context // ends when the client has gone, the device has failed, or the Budget is spent
 	cancel context.CancelFunc
 
-	posted bool // something of the order was handed to the adapter
-	closed bool
+	posted  bool  // something of the order was handed to the adapter
+	aborted bool  // a batch failed after it was posted
+	written int64 // bytes that the client has acknowledged
+	closed  bool
 }
 
 func newOrder(ctx context.Context, d *device, hold *rdmadev.Hold, h *handle, s Spec) *Order {
 	o := &Order{f: d.f, on: d, hold: hold, h: h, spec: s, count: d.f.countsFor(s.Peer)}
-	o.caller = s.Peer.dest().Client().String()
+	o.caller = s.Peer.Address()
 	o.slots = o.f.Staging().ShareOf(o.caller)
 	guard := s.guard(ctx)
 	unlimit := func() {}
@@ -96,3 +98,13 @@ func (o *Order) Close() error {
 	o.f.ports.Leave()
 	return err
 }
+
+// Written returns, after Close, how many written bytes the client's adapter has acknowledged.
+func (o *Order) Written() int64 { return o.written }
+
+// Settled reports, after Close, whether the client's adapter has acknowledged all that was posted.
+// Stopping an initiator does not recall the packets that it has already sent.
+func (o *Order) Settled() bool { return o.closed && !o.aborted }
+
+// Partition returns the InfiniBand partition of the order's port. It is zero on Ethernet.
+func (o *Order) Partition() Partition { return o.on.port.Status().State.Partition() }

@@ -49,6 +49,14 @@ func (d *device) probePath(ctx context.Context, s Spec) {
 	_ = o.Close()                                                                      // its stream was not used
 }
 
+// Probe tests whether the peer answers, with a WRITE of no bytes. It touches no memory.
+func (f *Fabric) Probe(ctx context.Context, s Spec) error {
+	_, err := f.place(ctx, s, func(ctx context.Context, o *Order, postBy time.Time) error {
+		return o.inTurn(ctx, postBy, func() error { return o.writeNothing(ctx, postBy) })
+	})
+	return err
+}
+
 func (o *Order) writeNothing(ctx context.Context, postBy time.Time) error {
 	in, err := o.borrowInitiator(ctx, postBy)
 	if err != nil {

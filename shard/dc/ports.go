@@ -22,6 +22,8 @@ type (
 	PathHealth = clientport.Health
 	// PathEvent reports that a path is broken, or works again.
 	PathEvent = clientport.PathEvent
+	// Partition is a partition of an InfiniBand subnet.
+	Partition = clientport.Partition
 	// PortError names the port on which a transfer failed.
 	PortError = clientport.PortError
 )
@@ -71,4 +73,10 @@ func (f *Fabric) withDC(found FoundPorts) ([]clientport.Name, error) {
 		return nil, oerr.Errorf("dc.open", oerr.Unavailable, "%w: %w", verbs.ErrNoDevice, ErrNoDC)
 	}
 	return ports, nil
+}
+
+// InFlightBytesAt returns how many bytes must be in flight to keep a port of that rate busy. The
+// result is bounded, whatever the rate.
+func InFlightBytesAt(mbps int) int64 {
+	return clientport.State{Port: verbs.Port{Mbps: mbps}}.InFlightBytes()
 }

@@ -2,8 +2,6 @@ package mover
 
 import (
 	"context"
-	"errors"
-	"io"
 	"net/netip"
 	"sync/atomic"
 
@@ -43,41 +41,45 @@ func (s *Server) DirectStats() (DirectStats, bool) {
 func (s *Server) Allow(peer dc.Peer, requester netip.Addr) error {
 	t := tokenOf(peer)
 	rule := s.rule
-	rule.InfiniBand = false // the gateway's LID may name another host in this node's subnet
+	// Without its partition, the gateway's LID may name another host in this node's subnet.
+	rule.InfiniBand = rule.InfiniBand && peer.Partition.PKey != 0
 	if no := rule.judge(&t, netip.AddrPortFrom(requester, 0).String(), s.deps.Fabric.InfiniBand(), s.deps.Node); no != nil {
 		return no
 	}
 	return nil
 }
 
-// tokenOf is what of an order is judged. This node sends no LID, but another version of it may.
+// tokenOf is what of an order is judged.
 func tokenOf(p dc.Peer) rdma.Token {
 	return rdma.Token{Kind: rdma.DC, GRH: p.Global, GID: p.GID, LID: p.LID}
 }
 
-// directGet is a GET whose body is placed by the nodes that hold it, as far as they do. Initiator and staging memory of this
-// node are taken only when something has to go through it: who waits for other nodes' must hold none of its own.
+// directGet is a GET whose body is placed by the nodes that hold it, as far as they do. The rest
+// goes through the embedded transfer, which borrows an initiator and staging memory only while it
+// writes: a node that waits for those of other nodes must hold none of its own.
 type directGet struct {
-	s      *Server
-	ctx    context.Context
-	t      rdma.Transfer
+	*transfer
 	orders *direct.Transfer
-
-	through *transfer // through this node; nil: nothing yet
-	at      uint64    // in the window, of the next Write
-	moved   int64
-	closed  bool
-	result  error
 }
 
-func (s *Server) direct(ctx context.Context, t *rdma.Transfer) *directGet {
-	d := &directGet{s: s, ctx: ctx, t: *t}
-	from, _ := netip.ParseAddrPort(t.Remote) // it has been judged, so it is one
+// withPlacement lets storage nodes take part in a DC transfer, if the request qualifies.
+func (s *Server) withPlacement(ctx context.Context, m *transfer) rdma.Mover {
+	t := &m.t
+	// A proxy may repeat a request at another gateway, whose response knows nothing of our orders.
+	revocable := t.Promise.Revocable && !t.Proxied
+	byDeadline := !s.deps.RevocableOnly && t.Token.LID == 0 && !t.Scattered
+	if s.deps.Direct == nil || t.Direction != rdma.Get || !revocable && !byDeadline {
+		return m
+	}
 	spec := specOf(t)
-	d.orders = s.deps.Direct.Begin(ctx, direct.Target{Peer: spec.Peer, Window: spec.Window, Began: t.Began, Requester: from.Addr().Unmap().WithZone(""),
-		AccessKey: t.AccessKey})
-	return d
+	spec.Peer.Partition = m.dc.Partition()
+	return &directGet{m, s.deps.Direct.Begin(ctx, direct.Target{
+		Peer: spec.Peer, Window: spec.Window, Began: t.Began, Requester: clientOf(t).Source,
+		AccessKey: t.AccessKey, Revocable: revocable, Mbps: t.Promise.Mbps})}
 }
+
+// Places reports whether node is expected to place for this client.
+func (d *directGet) Places(node ident.Node) bool { return d.orders.Places(node) }
 
 // Place implements object.Placer.
 func (d *directGet) Place(ctx context.Context, node ident.Node, p *shard.Placement) error {
@@ -93,63 +95,33 @@ func (d *directGet) PlaceBatch(ctx context.Context, node ident.Node, ps []shard.
 func (d *directGet) PlacementLimits() (batch, inFlight int) { return d.orders.PlacementLimits() }
 
 // At implements object.Placer.
-func (d *directGet) At(off int64) error {
-	d.at = uint64(off)
-	if d.through == nil {
-		return nil
-	}
-	return d.s.failed(d.through.dc.At(d.at))
-}
-
-// Read implements rdma.Mover.
-func (d *directGet) Read([]byte) (int, error) { return 0, io.EOF }
-
-// Write implements rdma.Mover. A *rdma.Refusal says that this node could not begin to write.
-func (d *directGet) Write(p []byte) (int, error) {
-	if d.closed {
-		return 0, d.s.failed(errors.New("the transfer is closed"))
-	}
-	if d.through == nil {
-		if err := d.begin(); err != nil {
-			return 0, err
-		}
-	}
-	n, err := d.through.Write(p)
-	d.at += uint64(n)
-	d.moved += int64(n)
-	return n, err
-}
-
-// begin starts the transfer through this node.
-func (d *directGet) begin() (err error) {
-	if d.through, err = d.s.lease(d.ctx, &d.t); err != nil {
-		return err
-	}
-	return d.s.failed(d.through.dc.At(d.at))
-}
+func (d *directGet) At(off int64) error { return d.s.failed(d.dc.At(uint64(off))) }
 
 // Close implements rdma.Mover.
 func (d *directGet) Close() error {
 	if d.closed {
-		return d.result
+		return d.transfer.Close()
 	}
-	d.closed = true
 	d.orders.Stop()
-	if d.through != nil {
-		d.result = d.through.Close()
-	}
+	d.placed = d.orders.Placed()
+	err := d.transfer.Close()
 	d.orders.Close()
-	d.count()
-	return d.result
+	if err == nil {
+		d.s.directed.add(d.placed, d.dc.Written())
+	}
+	return err
 }
 
-func (d *directGet) count() {
-	c, placed := &d.s.directed, d.orders.Placed()
-	if d.result != nil || placed+d.moved == 0 {
-		return
-	}
+// WritesEnded implements rdma.WriteTracker.
+func (d *directGet) WritesEnded() bool { return d.transfer.WritesEnded() && d.orders.WritesEnded() }
+
+// BytesPlaced implements rdma.PlacementCounter.
+func (d *directGet) BytesPlaced() int64 { return d.placed }
+
+func (c *directCounts) add(placed, moved int64) {
 	switch {
-	case d.moved == 0:
+	case placed+moved == 0:
+	case moved == 0:
 		c.all.Add(1)
 	case placed > 0:
 		c.partly.Add(1)
@@ -157,5 +129,5 @@ func (d *directGet) count() {
 		c.none.Add(1)
 	}
 	c.placed.Add(placed)
-	c.moved.Add(d.moved)
+	c.moved.Add(moved)
 }

@@ -55,14 +55,13 @@ func directServer(r *rig) *Server {
 func TestAGetThatNodesMayPlaceTakesNothingOfItsOwnBeforeItWrites(t *testing.T) {
 	r := need(t)
 	s := directServer(r)
-	before := r.fabric.Stats().Leases
 	d := r.get(t, s)
 	p := &shard.Placement{Read: shard.ReadRequest{Length: 4096}, Pieces: []shard.Piece{{Len: 100}}}
 	if err := d.Place(t.Context(), 2, p); direct.ReasonOf(err) != direct.ReasonOff {
 		t.Errorf("%v", err)
 	}
-	if got := r.fabric.Stats().Leases; got != before {
-		t.Errorf("%d initiators were leased", got-before)
+	if st := r.fabric.Stats(); st.StagedFree != st.StagingBytes {
+		t.Errorf("%d bytes of staging memory are held", st.StagingBytes-st.StagedFree)
 	}
 	clear(r.mem.Bytes())
 	for _, x := range []struct {
@@ -95,15 +94,12 @@ func TestAGetThatNodesMayPlaceTakesNothingOfItsOwnBeforeItWrites(t *testing.T) {
 
 func TestAGetThatCannotBeginToWriteIsRefused(t *testing.T) {
 	r := need(t)
-	d := r.get(t, directServer(r))
-	d.t.Began = time.Now().Add(-dc.PostWindow)
-	_, err := d.Write([]byte("x"))
+	token, _ := rdma.ParseToken(r.token)
+	_, err := directServer(r).Accept(t.Context(), &rdma.Transfer{Direction: rdma.Get, Token: token,
+		Remote: clientAddress + ":1", Began: time.Now().Add(-dc.PostWindow)})
 	var no *rdma.Refusal
 	if !errors.As(err, &no) || no.Reason != ReasonLate || !no.Overload {
 		t.Errorf("%v, expected a refusal", err)
-	}
-	if err := d.Close(); err != nil {
-		t.Error(err)
 	}
 }
 

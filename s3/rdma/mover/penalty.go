@@ -115,6 +115,16 @@ func (m *transfer) badToken(cause Cause) bool {
 	}
 }
 
+// revoked reports whether a GET failed because its client kept the promise to revoke the key. The
+// promise alone excuses nothing, because a client that guesses keys can make it too. The key must
+// have worked in this request, or the client must have closed its connection.
+func (m *transfer) revoked(err error) bool {
+	if !m.t.Promise.Revocable || m.dc == nil || causeOf(err) != CauseAccess {
+		return false
+	}
+	return m.placed+m.dc.Written() > 0 || m.confirm() != nil
+}
+
 // clientOf identifies the sender of a request. Senders without an IP address share the zero address.
 func clientOf(t *rdma.Transfer) rc.Owner {
 	client, _ := ownerOf(t.AccessKey, t.Remote)

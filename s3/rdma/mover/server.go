@@ -6,6 +6,7 @@ import (
 	"net/netip"
 	"time"
 
+	"objstore/internal/clientwait"
 	"objstore/internal/verbs"
 	"objstore/s3/rdma"
 	"objstore/s3/rdma/rc"
@@ -43,6 +44,9 @@ type Deps struct {
 	Node        func(netip.Addr) bool // addresses of the cluster's nodes; it does not block
 	Event       func(Event)           // must not block; may be nil
 	Now         func() time.Time      // may be nil
+
+	// RevocableOnly limits Direct to requests that promise to revoke their keys.
+	RevocableOnly bool
 }
 
 // Server accepts transfers.
@@ -98,11 +102,11 @@ func (s *Server) Accept(ctx context.Context, t *rdma.Transfer) (rdma.Mover, erro
 		routed.Token.LID = 0
 		t = &routed
 	}
-	// A LID is valid in one subnet only, and an order for direct placement names neither subnet nor partition.
-	if s.deps.Direct != nil && t.Direction == rdma.Get && t.Token.LID == 0 && !t.Scattered {
-		return s.direct(ctx, t), nil
+	m, err := s.lease(ctx, t)
+	if err != nil {
+		return nil, err
 	}
-	return s.lease(ctx, t)
+	return s.withPlacement(ctx, m), nil
 }
 
 // judge says whether the memory that a token names is the requester's.
@@ -122,14 +126,18 @@ func (s *Server) lease(ctx context.Context, t *rdma.Transfer) (*transfer, error)
 	if err != nil {
 		return nil, refusal(leaseReason(err), err)
 	}
-	return &transfer{s: s, o: o, dc: o, dma: o, t: *t, hungUp: ctx.Done()}, nil
+	confirm := func() error { return clientwait.FromContext(ctx, t.Began).Confirm(ctx) }
+	return &transfer{s: s, o: o, dc: o, dma: o, t: *t, hungUp: ctx.Done(), confirm: confirm}, nil
 }
 
 // specOf describes an accepted transfer. Only InfiniBand ports serve a peer with a LID.
 func specOf(t *rdma.Transfer) dc.Spec {
+	// A revocable key that refuses the closing READ has been revoked. That must not be remembered
+	// as a client that forbids READs.
+	mustRead := t.Relaxed || t.Promise.Revocable
 	return dc.Spec{Began: t.Began,
 		Peer:   dc.Peer{GID: verbs.GID(t.Token.GID), LID: t.Token.LID, Global: t.Token.GRH, Target: t.Token.DCT},
-		Window: dc.Window{Addr: t.Token.Addr, Size: uint64(t.Token.Size), Key: verbs.RKey(t.Token.RKey), Relaxed: t.Relaxed}}
+		Window: dc.Window{Addr: t.Token.Addr, Size: uint64(t.Token.Size), Key: verbs.RKey(t.Token.RKey), Relaxed: mustRead}}
 }
 
 // refusal classifies a transport's refusal by its reason.

@@ -26,6 +26,7 @@ const (
 	CauseReceive  Cause = "no_receive"    // over a connection: the client posted no receive for the last write of a GET
 	CauseStopped  Cause = "stopped"       // time was up, or the client closed its HTTP connection
 	CauseLate     Cause = "late"          // the body was not ready in time to post its last bytes
+	CauseBusy     Cause = "busy"          // no initiator or staging memory became free in time
 	CausePortDown Cause = "port_down"     // this node's port or adapter failed
 	CauseWindow   Cause = "window"        // more bytes than the token's window
 	CauseOther    Cause = "other"
@@ -49,6 +50,8 @@ func (c Cause) Hint(mtu int) string {
 		return "the node's RDMA port or adapter failed; objstore admin info shows why"
 	case CauseLate:
 		return rdma.Late(nil).Advice
+	case CauseBusy:
+		return "no DC initiator or staging memory became free in time; send fewer requests at once, or raise OBJ_S3_RDMA_BUFFER_BYTES"
 	case CauseStopped:
 		return "the client hung up or did not acknowledge a probe, or a work request did not complete in time"
 	}
@@ -71,6 +74,8 @@ func causeOf(err error) Cause {
 		return CauseReceive
 	case errors.Is(err, dc.ErrStopped):
 		return CauseStopped
+	case errors.Is(err, dc.ErrBusy), errors.Is(err, dc.ErrStaging):
+		return CauseBusy
 	case outOfTime(err):
 		return CauseLate
 	case errors.Is(err, dc.ErrWindow):
@@ -90,13 +95,16 @@ type order interface {
 
 // transfer is one body on its way.
 type transfer struct {
-	s      *Server
-	o      order
-	dc     *dc.Order          // the same, when it is one
-	dma    shard.GatherWriter // the same, unless it has no bytes
-	t      rdma.Transfer
-	hungUp <-chan struct{} // closed when the client has left
-	closed bool
+	s       *Server
+	o       order
+	dc      *dc.Order          // the same, when it is one
+	dma     shard.GatherWriter // the same, unless it has no bytes
+	t       rdma.Transfer
+	hungUp  <-chan struct{} // closed when the client has left
+	confirm func() error    // DC only: fails if the client has closed its connection
+	placed  int64           // bytes that storage nodes wrote
+	closed  bool
+	result  error // of closing o
 }
 
 // Read implements rdma.Mover.
@@ -118,14 +126,25 @@ func (m *transfer) Write(p []byte) (int, error) {
 func (m *transfer) Close() error {
 	err := m.o.Close()
 	if !m.closed {
-		m.closed = true
+		m.closed, m.result = true, err
 		m.ended(err)
 	}
 	return m.s.failed(err)
 }
 
+// WritesEnded implements rdma.WriteTracker.
+func (m *transfer) WritesEnded() bool {
+	if m.dc != nil {
+		return m.dc.Settled()
+	}
+	return m.closed && (m.result == nil || outOfTime(m.result))
+}
+
 func (m *transfer) ended(err error) {
 	if err == nil || causeOf(err) == CauseStopped && errors.Is(err, context.Canceled) { // a hang-up is no failure
+		return
+	}
+	if m.revoked(err) {
 		return
 	}
 	e := m.s.event(EventFailed, &m.t, err)
@@ -164,3 +183,4 @@ type empty struct{ s *Server }
 func (empty) Read([]byte) (int, error)    { return 0, io.EOF }
 func (e empty) Write([]byte) (int, error) { return 0, e.s.failed(dc.ErrWindow) }
 func (empty) Close() error                { return nil }
+func (empty) WritesEnded() bool           { return true }

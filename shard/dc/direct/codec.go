@@ -20,6 +20,7 @@ const (
 	orderFixed   = 160
 	readSize     = 56 // the last fields of orderFixed
 	pieceSize    = 12
+	subnetSize   = 8 // follows the access key if the order has a partition key
 	answerFixed  = 28
 	maxKeyLen    = 128 // of an access key; what is longer is cut
 	maxDetail    = 256 // of what a node says
@@ -27,10 +28,14 @@ const (
 	maxClock     = 1 << 53 // µs; 285 years
 )
 
-// The flags of an order. Releases without the closing READ refuse flagRelaxed as a reserved bit.
+// The flags of an order. Releases up to 0.3 know only flagGlobal, and refuse the others as reserved.
 const (
-	flagGlobal  = 1 << 0 // dc.Peer.Global
-	flagRelaxed = 1 << 1 // dc.Window.Relaxed
+	flagGlobal    = 1 << 0 // dc.Peer.Global
+	flagRelaxed   = 1 << 1 // dc.Window.Relaxed
+	flagRevocable = 1 << 2 // Target.Revocable
+	flagProbe     = 1 << 3 // test the path to the client, and ignore the placements
+
+	knownFlags = flagGlobal | flagRelaxed | flagRevocable | flagProbe
 )
 
 // order is what a gateway asks of a node.
@@ -44,7 +49,17 @@ type order struct {
 	peer       dc.Peer
 	window     dc.Window
 	placements []shard.Placement // 1 to maxBatch
+	revocable  bool
+	probe      bool
 }
+
+func (o *order) flags() byte {
+	return flag(o.peer.Global, flagGlobal) | flag(o.window.Relaxed, flagRelaxed) |
+		flag(o.revocable, flagRevocable) | flag(o.probe, flagProbe)
+}
+
+// extended reports whether the order uses a field that releases up to 0.3 refuse.
+func (o *order) extended() bool { return o.flags()&^flagGlobal != 0 || o.peer.Partition.PKey != 0 }
 
 func appendOrder(b []byte, o *order) []byte {
 	le, p, v := binary.LittleEndian, &o.placements[0], byte(version)
@@ -52,7 +67,7 @@ func appendOrder(b []byte, o *order) []byte {
 		v = batchVersion
 	}
 	key := o.accessKey[:min(len(o.accessKey), maxKeyLen)]
-	b = append(b, v, byte(len(p.Pieces)), byte(len(key)), flag(o.peer.Global, flagGlobal)|flag(o.window.Relaxed, flagRelaxed))
+	b = append(b, v, byte(len(p.Pieces)), byte(len(key)), o.flags())
 	b = le.AppendUint32(b, uint32(o.remaining/time.Millisecond))
 	b = append(append(b, o.transfer[:]...), o.start[:]...)
 	b = le.AppendUint64(b, uint64(o.clock/time.Microsecond))
@@ -62,8 +77,11 @@ func appendOrder(b []byte, o *order) []byte {
 	b = le.AppendUint32(b, uint32(o.window.Size))
 	b = le.AppendUint32(b, uint32(o.window.Key))
 	b = le.AppendUint32(b, o.peer.Target)
-	b = append(le.AppendUint16(b, o.peer.LID), 0, 0)
+	b = le.AppendUint16(le.AppendUint16(b, o.peer.LID), o.peer.Partition.PKey)
 	b = append(appendPlacement(b, p), key...)
+	if o.peer.Partition.PKey != 0 {
+		b = append(b, o.peer.Partition.Subnet[:]...)
+	}
 	for _, p := range o.placements[1:] {
 		b = appendPlacement(append(b, byte(len(p.Pieces))), &p)
 	}
@@ -94,11 +112,15 @@ func parseOrder(b []byte) (*order, error) {
 		return nil, oerr.Errorf(op, oerr.InvalidArgument, "read %d bytes, expected version %d or %d and at least %d", len(b), version, batchVersion, orderFixed)
 	}
 	pieces, key := int(b[1]), int(b[2])
-	end := orderFixed + pieces*pieceSize + key
+	keyAt, pkey := orderFixed+pieces*pieceSize, le.Uint16(b[102:])
+	end := keyAt + key
+	if pkey != 0 {
+		end += subnetSize
+	}
 	if key > maxKeyLen || len(b) < end || (len(b) > end) != (b[0] == batchVersion) {
 		return nil, oerr.Errorf(op, oerr.InvalidArgument, "read %d bytes with %d pieces and an access key of %d", len(b), pieces, key)
 	}
-	if b[3]&^(flagGlobal|flagRelaxed) != 0 || b[102]|b[103] != 0 {
+	if b[3]&^knownFlags != 0 {
 		return nil, oerr.Errorf(op, oerr.InvalidArgument, "reserved bytes are not zero")
 	}
 	ms, clock := le.Uint32(b[4:]), le.Uint64(b[40:])
@@ -106,9 +128,13 @@ func parseOrder(b []byte) (*order, error) {
 		return nil, oerr.Errorf(op, oerr.InvalidArgument, "read %d ms that remain and clock %d, expected 1 to %d ms", ms, clock, Budget/time.Millisecond)
 	}
 	o := &order{remaining: time.Duration(ms) * time.Millisecond, transfer: ident.ID(b[8:24]), start: ident.ID(b[24:40]),
-		clock: time.Duration(clock) * time.Microsecond, requester: netip.AddrFrom16([16]byte(b[48:64])).Unmap(), accessKey: string(b[end-key : end]),
+		clock: time.Duration(clock) * time.Microsecond, requester: netip.AddrFrom16([16]byte(b[48:64])).Unmap(), accessKey: string(b[keyAt:][:key]),
 		peer:   dc.Peer{GID: verbs.GID(b[64:80]), Target: le.Uint32(b[96:]), LID: le.Uint16(b[100:]), Global: b[3]&flagGlobal != 0},
 		window: dc.Window{Addr: le.Uint64(b[80:]), Size: uint64(le.Uint32(b[88:])), Key: verbs.RKey(le.Uint32(b[92:])), Relaxed: b[3]&flagRelaxed != 0}}
+	o.revocable, o.probe = b[3]&flagRevocable != 0, b[3]&flagProbe != 0
+	if pkey != 0 {
+		o.peer.Partition = dc.Partition{Subnet: [subnetSize]byte(b[end-subnetSize:]), PKey: pkey}
+	}
 	if o.window.Addr+o.window.Size < o.window.Addr || o.peer.Target > maxTarget {
 		return nil, oerr.Errorf(op, oerr.InvalidArgument, "read a window of %d bytes at %#x and DC target %#x", o.window.Size, o.window.Addr, o.peer.Target)
 	}

@@ -11,6 +11,9 @@
 // the node's own clock showed then, as the gateway knows it from earlier answers. A process that was stopped with an order
 // unread does not carry it out later.
 //
+// A node that freezes after its last look at the clock can still write late. A client with a revocable key closes that gap:
+// the gateway answers without waiting, and says whether every write is proven to have ended (Transfer.WritesEnded).
+//
 // Whatever keeps a node from placing something is an error of Place, with a Reason; the caller then moves the same bytes
 // another way. The same bytes may be written twice, in any order: they are the same bytes.
 //
@@ -20,7 +23,8 @@
 //	codec.go     orders and answers on the wire (docs/formats/internode.md)
 //	reason.go    why something was not placed
 //	gateway.go   Gateway: pacing, nodes, counts
-//	transfer.go  Transfer: the orders of one GET
+//	transfer.go  Transfer: the orders of one GET; exchange.go sends one of them
+//	avoid.go     nodes that have failed to place, and their probes
 //	pace.go      bytes in flight to one client; clock.go what is known of other nodes' clocks
 //	server.go    Server: carrying orders out; read.go their buffers and reads
 //	running.go   orders that can be cancelled

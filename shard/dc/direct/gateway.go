@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"objstore/internal/fair"
 	"objstore/internal/ident"
 	"objstore/internal/wire"
 )
@@ -22,7 +23,9 @@ const (
 	leastBudget = 100 * time.Millisecond // an order with less is not sent
 	patience    = time.Second            // without an answer for this long, the bytes are had another way meanwhile
 	paceWait    = time.Second            // for room among the bytes in flight, and among a node's orders
-	nodeOrders  = 32                     // that one node has of this gateway at one time: calls of other kinds need room too
+	queueWait   = 10 * time.Second       // the same for a revocable key, whose orders may be sent at any time
+	nodeOrders  = 96                     // that one node has of this gateway at one time: calls of other kinds need room too
+	maxSends    = 4                      // of one order that a node refuses for its clock, or after queueing it
 
 	leastOrders = 3           // that fit in flight to a client, so that reads and writes overlap
 	batchRetry  = time.Minute // a node that refused a batch gets single placements for this long
@@ -47,7 +50,8 @@ type Gateway struct {
 // remote is what a gateway knows of one node.
 type remote struct {
 	clock     clock
-	slots     chan struct{}
+	slots     *fair.Pool // nodeOrders, by user and client
+	avoid     avoidance
 	batchFrom atomic.Int64 // the Gateway.now from which batches are sent
 }
 
@@ -71,7 +75,7 @@ func (g *Gateway) node(id ident.Node) *remote {
 	defer g.mu.Unlock()
 	r := g.mu.nodes[id]
 	if r == nil {
-		r = &remote{slots: make(chan struct{}, nodeOrders)}
+		r = &remote{slots: fair.New(nodeOrders)}
 		g.mu.nodes[id] = r // bounded by the nodes that group 0 ever knew
 	}
 	return r

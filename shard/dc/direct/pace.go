@@ -14,8 +14,15 @@ import (
 type pace struct {
 	mu struct {
 		sync.Mutex
-		by map[verbs.GID]*paced
+		by map[paceKey]*paced
 	}
+}
+
+// paceKey is one user at a client's port. Clients state their own rates, so users share no limit.
+type paceKey struct {
+	gid  verbs.GID
+	lid  uint16
+	user string
 }
 
 type paced struct {
@@ -25,35 +32,35 @@ type paced struct {
 
 func newPace() *pace {
 	p := &pace{}
-	p.mu.by = map[verbs.GID]*paced{}
+	p.mu.by = map[paceKey]*paced{}
 	return p
 }
 
 // take waits for n bytes, at most InFlight. Call the function once when nothing of them is in flight any more.
 // The limit applies from when the client has nothing in flight.
-func (p *pace) take(ctx context.Context, gid verbs.GID, n, limit int64) (give func(), err error) {
+func (p *pace) take(ctx context.Context, key paceKey, n, limit int64) (give func(), err error) {
 	p.mu.Lock()
-	x := p.mu.by[gid]
+	x := p.mu.by[key]
 	if x == nil {
 		x = &paced{bytes: semaphore.NewWeighted(limit)}
-		p.mu.by[gid] = x // until its last user leaves
+		p.mu.by[key] = x // until its last user leaves
 	}
 	x.users++
 	p.mu.Unlock()
 	if err := x.bytes.Acquire(ctx, n); err != nil {
-		p.leave(gid, x)
+		p.leave(key, x)
 		return nil, err
 	}
 	return func() {
 		x.bytes.Release(n)
-		p.leave(gid, x)
+		p.leave(key, x)
 	}, nil
 }
 
-func (p *pace) leave(gid verbs.GID, x *paced) {
+func (p *pace) leave(key paceKey, x *paced) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if x.users--; x.users == 0 {
-		delete(p.mu.by, gid)
+		delete(p.mu.by, key)
 	}
 }

@@ -34,11 +34,12 @@ const (
 	ReasonUnsent     // the gateway: the node could not be reached
 	ReasonConnection // the gateway: the connection broke before the answer
 	ReasonSilent     // the gateway: no answer in time
+	ReasonAvoided    // the gateway: an earlier order has failed, and no probe has succeeded since
 	reasons
 )
 
 var reasonNames = [reasons]string{"none", "other", "off", "clock", "late", "denied", "busy", "unreachable", "port_down", "shard", "delivery",
-	"no_answer", "remote_access", "stopped", "pace", "unsent", "connection", "silent"}
+	"no_answer", "remote_access", "stopped", "pace", "unsent", "connection", "silent", "avoided"}
 
 // String returns the reason's name as it stands in metrics labels and logs.
 func (r Reason) String() string {

@@ -16,7 +16,7 @@ func TestRelaxedMemoryIsBitOneOfAnOrdersFlags(t *testing.T) {
 	if back, err := parseOrder(b); b[3] != 3 || err != nil || back.window != o.window || back.peer != o.peer {
 		t.Errorf("flags %#x are read as %+v, %v", b[3], back, err)
 	}
-	b[3] |= 4
+	b[3] |= 16
 	if _, err := parseOrder(b); !oerr.Is(err, oerr.InvalidArgument) {
 		t.Errorf("an unknown flag: %v, expected a refusal", err)
 	}
@@ -48,8 +48,10 @@ func TestANodeWithoutTheClosingReadPlacesNothingInRelaxedMemory(t *testing.T) {
 			t.Errorf("strict memory: %v", got)
 		}
 		upgraded = true
-		if got := place(relaxed); got != ReasonNone || len(s.orders) != 3 {
-			t.Errorf("after the upgrade: %v, and %d orders in all, expected one for each batch", got, len(s.orders))
+		place(relaxed) // starts a probe
+		synctest.Wait()
+		if got := place(relaxed); got != ReasonNone || len(s.orders) != 4 {
+			t.Errorf("after the upgrade: %v, and %d orders in all, expected one for each batch and a probe", got, len(s.orders))
 		}
 	})
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"net/netip"
-	"strconv"
 	"sync/atomic"
 	"time"
 
@@ -16,10 +15,10 @@ import (
 	"objstore/shard/dc"
 )
 
-// shareWait is how long an order waits for its gateway's share, at most.
+// shareWait is how long an order waits for its client's share, at most.
 const shareWait = 500 * time.Millisecond
 
-// shareFactor lets a lone gateway use 7/8 of the placement pool. The rest is for the next gateway,
+// shareFactor lets a lone client use 7/8 of the placement pool. The rest is for the next client,
 // because orders for an unreachable client hold their slots for the whole Budget.
 const shareFactor = 7
 
@@ -48,6 +47,8 @@ type ServerConfig struct {
 	// Judge asks this node's own rule whether memory at peer may be touched for a requester. It must not block.
 	Judge  func(peer dc.Peer, requester netip.Addr) error
 	Failed func(Failure) // must not block; may be nil
+	// RevocableOnly refuses orders for clients that have not promised to revoke their keys.
+	RevocableOnly bool
 }
 
 // Server carries out the orders of gateways.
@@ -55,7 +56,7 @@ type Server struct {
 	cfg     ServerConfig
 	epoch   time.Time // the clock shows the time since
 	pool    *dc.PlacementPool
-	shares  *fair.Pool // the slots of pool, by gateway
+	shares  *fair.Pool // the slots of pool, by client address
 	running *running
 	n       struct {
 		endings [dc.Unknown + 1]atomic.Int64
@@ -102,21 +103,34 @@ func (s *Server) place(ctx context.Context, from wire.Peer, req []byte) ([]byte,
 	if err != nil {
 		a.detail = oerr.Message(err)
 	}
-	if ending == dc.Completed {
-		s.n.bytes.Add(placedBytes(o.placements))
-	} else {
-		s.n.reasons[reason].Add(1)
+	if !o.probe {
+		s.report(from.Node, o, &a, err)
 	}
-	switch reason {
-	case ReasonDenied, ReasonDelivery, ReasonNoAnswer, ReasonAccess:
-		s.cfg.Failed(Failure{reason, from.Node, o.requester, o.accessKey, o.peer, err})
-	}
-	s.n.endings[ending].Add(1)
 	a.clock = s.clock()
 	return appendAnswer(make([]byte, 0, answerFixed+len(a.detail)), &a), nil
 }
 
+// report counts an order, and tells the operator of its failure.
+func (s *Server) report(from ident.Node, o *order, a *answer, err error) {
+	if a.ending == dc.Completed {
+		s.n.bytes.Add(placedBytes(o.placements))
+	} else {
+		s.n.reasons[a.reason].Add(1)
+	}
+	switch a.reason {
+	case ReasonDenied, ReasonDelivery, ReasonNoAnswer, ReasonAccess:
+		// A revoked key is no failure. If the key was wrong, the gateway's own write reports that.
+		if a.reason != ReasonAccess || !o.revocable {
+			s.cfg.Failed(Failure{a.reason, from, o.requester, o.accessKey, o.peer, err})
+		}
+	}
+	s.n.endings[a.ending].Add(1)
+}
+
 func (s *Server) carryOut(ctx context.Context, from ident.Node, o *order, began time.Time) (dc.Ending, Reason, error) {
+	if s.cfg.RevocableOnly && !o.revocable {
+		return dc.NonePosted, ReasonOff, nil
+	}
 	if o.start != s.cfg.Start {
 		return dc.NonePosted, ReasonClock, nil
 	}
@@ -128,17 +142,23 @@ func (s *Server) carryOut(ctx context.Context, from ident.Node, o *order, began 
 	if err := s.cfg.Judge(o.peer, o.requester); err != nil {
 		return dc.NonePosted, ReasonDenied, err
 	}
+	spec := dc.Spec{Peer: o.peer, Window: o.window, Began: began, Budget: budget}
+	if o.probe {
+		if err := s.cfg.Fabric.Probe(ctx, spec); err != nil {
+			return dc.NonePosted, reasonFor(err), err
+		}
+		return dc.Completed, ReasonNone, nil
+	}
 	ctx, leave := s.running.enter(ctx, transferKey{from, o.transfer})
 	defer leave()
-	slots, err := s.takeSlots(ctx, from, s.pool.SlotsFor(readBytes(o.placements)), min(shareWait, budget))
+	slots, err := s.takeSlots(ctx, o.peer.Address(), s.pool.SlotsFor(readBytes(o.placements)), min(shareWait, budget))
 	if err != nil {
 		if ctx.Err() != nil {
 			return dc.NonePosted, ReasonStopped, ctx.Err()
 		}
-		return dc.NonePosted, ReasonBusy, fmt.Errorf("the gateway's share of %d MiB of staging memory is in use", s.pool.Slots())
+		return dc.NonePosted, ReasonBusy, fmt.Errorf("the client's share of %d MiB of staging memory is in use", s.pool.Slots())
 	}
 	defer slots.Release()
-	spec := dc.Spec{Peer: o.peer, Window: o.window, Began: began, Budget: budget}
 	ending, err := s.cfg.Fabric.PlaceFrom(ctx, spec, func(ctx context.Context, send dc.SendFunc) error {
 		return s.placeAll(ctx, int(slots.Size()), o.placements, send)
 	})
@@ -148,20 +168,19 @@ func (s *Server) carryOut(ctx context.Context, from ident.Node, o *order, began 
 	return ending, reasonFor(err), err
 }
 
-// takeSlots waits for want slots of a gateway's share. A batch that exceeds the share, or that has
+// takeSlots waits for want slots of a client's share. A batch that exceeds the share, or that has
 // waited for half of the time, takes one slot instead.
-func (s *Server) takeSlots(ctx context.Context, from ident.Node, want int, wait time.Duration) (fair.Lease, error) {
-	gateway := strconv.Itoa(int(from))
+func (s *Server) takeSlots(ctx context.Context, client string, want int, wait time.Duration) (fair.Lease, error) {
 	ctx, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
 	if want > 1 {
 		half, cancel := context.WithTimeout(ctx, wait/2)
 		defer cancel()
-		if lease, err := s.shares.Acquire(half, gateway, int64(want)); err == nil || ctx.Err() != nil {
+		if lease, err := s.shares.Acquire(half, client, int64(want)); err == nil || ctx.Err() != nil {
 			return lease, err
 		}
 	}
-	return s.shares.Acquire(ctx, gateway, 1)
+	return s.shares.Acquire(ctx, client, 1)
 }
 
 // cancel is a one-way message: the transfer's id. It does not wait.

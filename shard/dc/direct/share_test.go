@@ -2,24 +2,24 @@ package direct
 
 import (
 	"context"
+	"strconv"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"objstore/internal/fair"
-	"objstore/internal/ident"
 )
 
-// withSlots returns a server that can only share slots. Of five, one gateway may hold four.
+// withSlots returns a server that can only share slots. Of five, one client may hold four.
 func withSlots(n int64) *Server { return &Server{shares: fair.NewWithFactor(n, shareFactor)} }
 
 // take returns a lease of no slots if the wait ends in vain.
-func (s *Server) take(t *testing.T, from ident.Node, want int) *fair.Lease {
-	lease, _ := s.takeSlots(t.Context(), from, want, shareWait)
+func (s *Server) take(t *testing.T, client, want int) *fair.Lease {
+	lease, _ := s.takeSlots(t.Context(), strconv.Itoa(client), want, shareWait)
 	return &lease
 }
 
-func TestALoneGatewayGetsNearlyAllSlotsAndLeavesRoom(t *testing.T) {
+func TestALoneClientGetsNearlyAllSlotsAndLeavesRoom(t *testing.T) {
 	for _, c := range []struct {
 		slots, lone int64
 		want        int
@@ -33,13 +33,13 @@ func TestALoneGatewayGetsNearlyAllSlotsAndLeavesRoom(t *testing.T) {
 			}
 			began := time.Now()
 			if held := s.shares.Used(); held != c.lone || s.take(t, 2, 1).Size() != 1 || time.Since(began) > 0 {
-				t.Errorf("%+v: one gateway holds %d slots, or the next had to wait", c, held)
+				t.Errorf("%+v: one client holds %d slots, or the next had to wait", c, held)
 			}
 		})
 	}
 }
 
-func TestAGatewayThatOrdersMuchLeavesOthersTheirShare(t *testing.T) {
+func TestAClientThatOrdersMuchLeavesOthersTheirShare(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, mine := withSlots(5), make(chan error, 1)
 		held, other := s.take(t, 1, 4), s.take(t, 2, 1)
@@ -47,7 +47,7 @@ func TestAGatewayThatOrdersMuchLeavesOthersTheirShare(t *testing.T) {
 			t.Fatal("more than there is")
 		}
 		ctx, stop := context.WithCancel(t.Context())
-		go func() { _, err := s.takeSlots(ctx, 1, 1, shareWait); mine <- err }()
+		go func() { _, err := s.takeSlots(ctx, "1", 1, shareWait); mine <- err }()
 		synctest.Wait()
 		held.Shrink(3)
 		if synctest.Wait(); len(mine) > 0 {
@@ -121,7 +121,7 @@ func TestWaitersThatGiveUpLeaveTheQueue(t *testing.T) {
 		for _, limit := range []time.Duration{2 * time.Millisecond, time.Millisecond} {
 			ctx, cancel := context.WithCancel(t.Context())
 			time.AfterFunc(limit, cancel)
-			go func() { _, _ = s.takeSlots(ctx, 1, 4, shareWait) }()
+			go func() { _, _ = s.takeSlots(ctx, "1", 4, shareWait) }()
 			synctest.Wait()
 		}
 		began := time.Now()

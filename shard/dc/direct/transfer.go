@@ -2,13 +2,14 @@ package direct
 
 import (
 	"context"
-	"errors"
 	"net/netip"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"objstore/internal/clientwait"
+	"objstore/internal/fair"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/internal/wire"
@@ -23,6 +24,11 @@ type Target struct {
 	Began     time.Time  // when the request's headers had been read
 	Requester netip.Addr // the HTTP connection's other end
 	AccessKey string
+
+	// Revocable says that the client revokes Window.Key unless it is told that all writes have ended.
+	// Close then waits for no node, and the caller must pass WritesEnded on to the client.
+	Revocable bool
+	Mbps      int // the rate of the client's port; 0 assumes that of this node's fastest port
 }
 
 // Transfer is the orders of one GET. Place may be called by several goroutines; Close after all of them have returned.
@@ -30,7 +36,9 @@ type Transfer struct {
 	g      *Gateway
 	t      Target
 	id     ident.ID
-	postBy time.Time // other nodes cannot probe the client, so later bytes go through this node
+	client clientKey
+	user   string    // for fair shares
+	postBy time.Time // the last write to a key that is not revocable: other nodes cannot probe the client
 	limit  int64     // bytes in flight to the client
 	unhook func() bool
 	wg     sync.WaitGroup // orders of which it is not known that nothing is posted any more
@@ -38,16 +46,22 @@ type Transfer struct {
 
 	mu struct {
 		sync.Mutex
-		open  map[ident.Node]int // those orders
-		any   bool               // something was ordered
-		ended bool               // nothing is ordered any more
+		open     map[ident.Node]int // those orders
+		unproven int                // orders whose writes are not proven to have ended
+		any      bool               // something was ordered
+		ended    bool               // nothing is ordered any more
 	}
 }
 
 // Begin starts the orders of a GET. When ctx ends, the nodes are told to stop. Close it.
 func (g *Gateway) Begin(ctx context.Context, t Target) *Transfer {
 	tr := &Transfer{g: g, t: t, id: ident.New(), postBy: clientwait.FromContext(ctx, t.Began).Deadline()}
-	tr.limit = max(g.inFlight(), InFlight)
+	tr.client, tr.user = clientKey{t.Peer, t.Requester, t.Window.Relaxed, t.Revocable}, fair.Caller(ctx)
+	if t.Mbps > 0 {
+		tr.limit = dc.InFlightBytesAt(t.Mbps)
+	} else {
+		tr.limit = max(g.inFlight(), InFlight)
+	}
 	tr.mu.open = map[ident.Node]int{}
 	tr.unhook = context.AfterFunc(ctx, tr.Stop)
 	return tr
@@ -68,7 +82,7 @@ func (tr *Transfer) PlacementLimits() (batch, inFlight int) {
 	return min(inFlight/leastOrders, maxBatch), inFlight
 }
 
-// PlaceBatch is Place for up to four placements in one order. It may use ps until Close.
+// PlaceBatch is Place for up to four placements in one order. Do not change their pieces afterwards.
 func (tr *Transfer) PlaceBatch(ctx context.Context, node ident.Node, ps []shard.Placement) error {
 	err := tr.place(ctx, node, ps)
 	if err == nil {
@@ -95,47 +109,71 @@ func (tr *Transfer) place(ctx context.Context, node ident.Node, ps []shard.Place
 	if err != nil {
 		return err
 	}
+	if tr.avoids(node, r) { // after the wait, in which earlier orders may have failed
+		release()
+		return notPlaced(ReasonAvoided, "")
+	}
 	if !tr.enter(node) {
 		release()
 		return notPlaced(ReasonStopped, "the request has ended")
 	}
-	known := make(chan error, 1)
-	go func() {
-		defer tr.leave(node)
-		defer release()
-		tr.order(node, r, ps, known)
-	}()
-	timer := time.NewTimer(patience)
-	defer timer.Stop()
+	known := make(chan error, 2) // from the watchdog and from the order
+	go tr.order(node, r, slices.Clone(ps), release, known)
 	select {
 	case err := <-known:
 		return err
-	case <-timer.C:
-		return notPlaced(ReasonSilent, "")
 	case <-ctx.Done():
 		return notPlaced(ReasonStopped, ctx.Err().Error())
 	}
 }
 
-// room waits for a place among the node's orders, then for bytes in flight to the client: a node that is slow must not
-// keep a client from the others.
-func (tr *Transfer) room(ctx context.Context, r *remote, n int64) (release func(), err error) {
-	wait, cancel := context.WithTimeout(ctx, paceWait)
-	defer cancel()
-	select {
-	case r.slots <- struct{}{}:
-	case <-wait.Done():
-		return nil, notPlaced(ReasonPace, "too many orders are with the node")
+// watch calls giveUp if an order's node is silent before stop is called. It outlasts the GET, so
+// that later ones avoid the node.
+func (tr *Transfer) watch(r *remote, giveUp func()) (stop func()) {
+	answered := make(chan struct{})
+	timer := time.AfterFunc(patience, func() {
+		for !r.avoid.markIfSilent() { // the node answers other orders, so this one is queued
+			if !tr.t.Revocable { // the gateway needs the rest of the client's time
+				giveUp()
+				return
+			}
+			select {
+			case <-answered:
+				return
+			case <-time.After(patience / 4):
+			}
+		}
+		r.avoid.record(tr.client, ReasonSilent) // the node may be waiting for the client
+		giveUp()
+	})
+	return func() {
+		timer.Stop()
+		close(answered)
 	}
-	give, err := tr.g.pace.take(wait, tr.t.Peer.GID, n, tr.limit)
+}
+
+// room waits for bytes in flight to the client, and then for a place among the node's orders. In
+// the other order, a slow client would hold places while it waits. release may be called twice.
+func (tr *Transfer) room(ctx context.Context, r *remote, n int64) (release func(), err error) {
+	limit, peer := paceWait, tr.t.Peer
+	if tr.t.Revocable {
+		limit = queueWait
+	}
+	wait, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	give, err := tr.g.pace.take(wait, paceKey{peer.GID, peer.LID, tr.user}, n, tr.limit)
 	if err != nil {
-		<-r.slots
 		return nil, notPlaced(ReasonPace, "too many bytes are in flight to the client")
 	}
-	return func() {
+	slot, err := r.slots.Acquire(wait, fair.Name(tr.user, peer.Address()), 1)
+	if err != nil {
 		give()
-		<-r.slots
-	}, nil
+		return nil, notPlaced(ReasonPace, "too many orders are with the node")
+	}
+	return sync.OnceFunc(func() {
+		slot.Release()
+		give()
+	}), nil
 }
 
 func (tr *Transfer) enter(node ident.Node) bool {
@@ -149,12 +187,16 @@ func (tr *Transfer) enter(node ident.Node) bool {
 		tr.g.n.transfers.Add(1)
 	}
 	tr.mu.open[node]++
+	tr.mu.unproven++
 	tr.wg.Add(1)
 	return true
 }
 
-func (tr *Transfer) leave(node ident.Node) {
+func (tr *Transfer) leave(node ident.Node, res result) {
 	tr.mu.Lock()
+	if !res.open {
+		tr.mu.unproven--
+	}
 	if tr.mu.open[node]--; tr.mu.open[node] == 0 {
 		delete(tr.mu.open, node)
 	}
@@ -162,110 +204,34 @@ func (tr *Transfer) leave(node ident.Node) {
 	tr.wg.Done()
 }
 
-// order sends the order, tells known what became of it as soon as that can be told, and returns when nothing of it is
-// posted any more.
-func (tr *Transfer) order(node ident.Node, r *remote, ps []shard.Placement, known chan<- error) {
-	over, err := tr.negotiate(node, r, ps)
-	known <- err
-	if wait := time.Until(over); wait > 0 {
-		timer := time.NewTimer(wait)
-		defer timer.Stop()
-		<-timer.C
+// order sends the order, and tells known what became of it.
+func (tr *Transfer) order(node ident.Node, r *remote, ps []shard.Placement, release func(), known chan<- error) {
+	stopWatching := tr.watch(r, func() {
+		release() // the other nodes need the room
+		known <- notPlaced(ReasonSilent, "")
+	})
+	res := tr.negotiate(node, r, ps)
+	stopWatching()
+	reason := ReasonOf(res.err)
+	if reason == ReasonNone || !tr.ended() { // a client that has left may have destroyed its target
+		r.avoid.record(tr.client, reason)
 	}
-}
-
-// errNoBatches means that a node refused an order's version, as releases without batches do.
-var errNoBatches = errors.New("the node takes one placement in an order")
-
-// negotiate sends the placements as one order, or one after another to a node that refuses that.
-func (tr *Transfer) negotiate(node ident.Node, r *remote, ps []shard.Placement) (over time.Time, err error) {
-	if int64(tr.g.now()) >= r.batchFrom.Load() {
-		if over, err = tr.exchange(node, r, ps); !errors.Is(err, errNoBatches) {
-			return over, err
-		}
-		r.batchFrom.Store(int64(tr.g.now() + batchRetry))
+	if reason == ReasonAccess {
+		tr.Stop() // each further order for this key would break an initiator
 	}
-	for i := range ps {
-		if tr.ended() {
-			return over, notPlaced(ReasonStopped, "the request has ended")
-		}
-		if over, err = tr.exchange(node, r, ps[i:i+1]); err != nil {
-			break
-		}
+	release()
+	if wait := time.Until(res.over); wait > 0 && !tr.t.Revocable {
+		time.AfterFunc(wait, func() { tr.leave(node, res) })
+	} else {
+		tr.leave(node, res)
 	}
-	return over, err
+	known <- res.err
 }
 
 func (tr *Transfer) ended() bool {
 	tr.mu.Lock()
 	defer tr.mu.Unlock()
 	return tr.mu.ended
-}
-
-// exchange sends one order, and fails unless the node completed it.
-func (tr *Transfer) exchange(node ident.Node, r *remote, ps []shard.Placement) (time.Time, error) {
-	a, over, err := tr.send(node, r, ps)
-	if err == nil && a.reason == ReasonClock { // nothing was posted; now the clock is known
-		a, over, err = tr.send(node, r, ps)
-	}
-	if err == nil && a.ending != dc.Completed {
-		err = notPlaced(a.reason, a.detail)
-	}
-	return over, err
-}
-
-// send makes one call. over is when nothing is posted any more: the zero time where the node has said so.
-func (tr *Transfer) send(node ident.Node, r *remote, ps []shard.Placement) (a answer, over time.Time, err error) {
-	g, sent := tr.g, time.Now()
-	budget := min(Budget, tr.postBy.Sub(sent)).Truncate(time.Millisecond)
-	if budget < leastBudget {
-		return a, over, notPlaced(ReasonLate, "")
-	}
-	o := order{transfer: tr.id, remaining: budget, requester: tr.t.Requester, accessKey: tr.t.AccessKey, peer: tr.t.Peer, window: tr.t.Window, placements: ps}
-	o.start, o.clock = r.clock.at(g.now())
-	// Not the request's context: what was ordered is waited for, whoever has gone.
-	ctx, cancel := context.WithDeadline(context.Background(), sent.Add(budget+AnswerGrace))
-	defer cancel()
-	raw, err := g.caller.Call(ctx, node, wire.MethodDirectPlace, appendOrder(make([]byte, 0, 512), &o))
-	if o.window.Relaxed && oerr.Is(err, oerr.InvalidArgument) { // a node that knows the flag also knows batches
-		return a, over, notPlaced(ReasonOff, "the node's release lacks the closing READ, which the client requires")
-	}
-	if len(ps) > 1 && oerr.Is(err, oerr.InvalidArgument) {
-		return a, over, errNoBatches
-	}
-	if err != nil {
-		reason, posted := failedCall(err)
-		if posted {
-			over = sent.Add(budget + AnswerGrace)
-		}
-		return a, over, notPlaced(reason, oerr.Message(err))
-	}
-	if a, err = parseAnswer(raw); err != nil || a.ending == dc.Unknown {
-		over = sent.Add(budget + AnswerGrace)
-	}
-	if err != nil {
-		return a, over, notPlaced(ReasonOther, oerr.Message(err))
-	}
-	r.clock.learn(a.start, a.clock, g.now())
-	return a, over, nil
-}
-
-// failedCall says what a call without an answer means, and whether the node may have something posted. A node's handler
-// returns errors only for what it has not begun.
-func failedCall(err error) (r Reason, posted bool) {
-	switch {
-	case wire.Unsent(err):
-		return ReasonUnsent, false
-	case oerr.Is(err, oerr.DeadlineExceeded):
-		return ReasonSilent, true
-	case oerr.Is(err, oerr.Unavailable), oerr.Is(err, oerr.Canceled), oerr.Is(err, oerr.Closed):
-		return ReasonConnection, true
-	case oerr.Is(err, oerr.NotImplemented):
-		return ReasonOff, false
-	case oerr.Is(err, oerr.Busy):
-		return ReasonBusy, false
-	}
-	return ReasonOther, false
 }
 
 // Stop tells the nodes with open orders to stop, and lets none be sent any more. It does not wait.
@@ -279,9 +245,20 @@ func (tr *Transfer) Stop() {
 }
 
 // Close ends the transfer. What is still open is stopped. It returns when every node that was ordered has said that
-// nothing is posted any more, or the time for that has passed. Call it before the client is answered.
+// nothing is posted any more, or the time for that has passed. Call it before the client is answered. For a
+// revocable key it returns at once.
 func (tr *Transfer) Close() {
 	tr.unhook()
 	tr.Stop()
-	tr.wg.Wait()
+	if !tr.t.Revocable {
+		tr.wg.Wait()
+	}
+}
+
+// WritesEnded reports, after Close, whether every order was either completed or refused before it
+// posted anything. The passing of time never makes it true: a frozen node ignores deadlines.
+func (tr *Transfer) WritesEnded() bool {
+	tr.mu.Lock()
+	defer tr.mu.Unlock()
+	return tr.mu.ended && tr.mu.unproven == 0
 }

@@ -87,7 +87,7 @@ func (h *Health) Attempt(ctx context.Context, path Path, number uint32, run func
 		case errors.Is(ctx.Err(), context.Canceled): // a client that hangs up may have destroyed its target
 		case errors.Is(err, ErrDown): // it may quote the status of a self-test
 		case errors.Is(err, verbs.StatusRetryExceeded),
-			errors.Is(err, clientwait.ErrStopped) && time.Since(began) >= stallTime:
+			errors.Is(err, clientwait.ErrStopped) && time.Since(began) >= stallTime && !suspended(ctx):
 			h.Failed(path, number)
 		}
 	}
@@ -95,6 +95,13 @@ func (h *Health) Attempt(ctx context.Context, path Path, number uint32, run func
 		return &PortError{path.Port, err}
 	}
 	return nil
+}
+
+// suspended reports whether a batch was stopped long after its deadline. This process was then
+// not running, so the delay says nothing about the path.
+func suspended(ctx context.Context) bool {
+	deadline, ok := ctx.Deadline()
+	return ok && time.Since(deadline) > stallTime
 }
 
 // isAnswer reports whether a result came from the client's adapter. A refusal proves the path too.

@@ -137,6 +137,10 @@ func (r *Router) Source(s State, to Dest) (verbs.GIDEntry, error) {
 }
 
 func (s State) source(to Dest, route route) (verbs.GIDEntry, adapter.Match, error) {
+	if want := to.Partition; want != (Partition{}) && want != s.Partition() {
+		return verbs.GIDEntry{}, adapter.MatchNone, fmt.Errorf(
+			"the port at %s is not in partition %#04x of subnet %x", s.Address(), want.PKey, want.Subnet)
+	}
 	if s.InfiniBand() && to.GID.IsZero() {
 		if s.Port.GRHRequired {
 			return verbs.GIDEntry{}, adapter.MatchNone, fmt.Errorf("the port at LID %d requires a GRH, and the client names no GID", s.Port.LID)

@@ -30,6 +30,14 @@ type Dest struct {
 	GID    verbs.GID // may be zero on InfiniBand
 	LID    uint16    // 0 means Ethernet
 	Global bool      // InfiniBand: the client asks for a GRH
+
+	Partition Partition // if it is not zero, only ports in it may serve the client
+}
+
+// Partition is a partition of an InfiniBand subnet. In another subnet, a LID names another host.
+type Partition struct {
+	Subnet [8]byte // the subnet prefix
+	PKey   uint16
 }
 
 // State is a snapshot of a port.
@@ -75,6 +83,14 @@ func Read(dev adapter.Device, name Name, pkey uint16, classes Classifier) (State
 
 // InfiniBand reports whether the port's link layer is InfiniBand.
 func (s State) InfiniBand() bool { return s.Port.LinkLayer == verbs.LinkInfiniBand }
+
+// Partition returns the partition of an active InfiniBand port, and zero for any other port.
+func (s State) Partition() Partition {
+	if !s.InfiniBand() || len(s.GIDs) == 0 {
+		return Partition{}
+	}
+	return Partition{Subnet: [8]byte(s.GIDs[0].GID[:8]), PKey: s.PKey}
+}
 
 // Equal reports whether the two snapshots give the same paths.
 func (s State) Equal(other State) bool {

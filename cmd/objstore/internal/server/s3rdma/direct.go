@@ -10,16 +10,16 @@ import (
 	"objstore/shard/dc/direct"
 )
 
-// Staging memory that is reserved for gateways' orders; the rest is for the requests that this node is asked.
-const (
-	stagingShare = 2       // one part in so many
-	orderBytes   = 1 << 20 // what one placement holds
-)
-
 // serveDirect lets other members order this node to place what it holds.
 func (s *Service) serveDirect(c *clientRDMA) error {
-	orders := int(c.fabric.Stats().StagingBytes / orderBytes / stagingShare)
-	d, err := direct.NewServer(direct.ServerConfig{Start: s.deps.StartID, Fabric: c.fabric, Shards: s.deps.Store, Orders: orders, Judge: c.server.Allow,
+	size, _ := s.deps.Settings.PlacementBytes()
+	if size == 0 {
+		s.deps.Log.Warn("RLIMIT_MEMLOCK leaves no memory for direct placement; gateways send this node's shards instead",
+			"hint", "set LimitMEMLOCK=infinity in the systemd unit or run `ulimit -l unlimited`")
+		return nil
+	}
+	d, err := direct.NewServer(direct.ServerConfig{Start: s.deps.StartID, Fabric: c.fabric, Shards: s.deps.Store,
+		Orders: int(size / dc.SlotSize), Judge: c.server.Allow, RevocableOnly: s.deps.Settings.S3RDMADirect != "on",
 		Failed: func(f direct.Failure) { s.directFailed(c, f) }})
 	if err != nil {
 		return err
@@ -57,10 +57,13 @@ func (s *Service) directFailed(c *clientRDMA, f direct.Failure) {
 // directInfo is what was counted of direct placement; nil when it is off.
 func (c *clientRDMA) directInfo() *admin.S3RDMADirect {
 	g, on := c.server.DirectStats()
-	if !on || c.direct == nil {
+	if !on {
 		return nil
 	}
-	s := c.direct.Stats()
+	var s direct.ServerStats
+	if c.direct != nil {
+		s = c.direct.Stats()
+	}
 	return &admin.S3RDMADirect{All: g.All, Partly: g.Partly, None: g.None, PlacedBytes: g.PlacedBytes, GatewayBytes: g.MovedBytes, Orders: g.Orders.Orders,
 		NotPlaced: g.Orders.Failures, ServedBytes: s.Bytes, Served: s.Endings, ServedRefused: s.Reasons}
 }

@@ -14,8 +14,11 @@ import (
 // openClientRDMA opens the adapters, for DC and for connections, over one staging memory, and returns the connections; nil
 // where none can be made. With neither, it has said why. A port that was named has to be fit for one of the two.
 func (s *Service) openClientRDMA(ctx context.Context, c *clientRDMA, cfg dc.Config, near []verbs.DeviceInfo) (*s3rc.Connections, error) {
+	withPlacement := cfg
+	_, additional := s.deps.Settings.PlacementBytes()
+	withPlacement.StagingBytes += additional
 	var dcErr error
-	if c.fabric, dcErr = dc.Open(ctx, cfg, s.fabricEvent); dcErr == nil {
+	if c.fabric, dcErr = dc.Open(ctx, withPlacement, s.fabricEvent); dcErr == nil {
 		s.closing(c.fabric.Close)
 	} else if len(cfg.Ports) > 0 && !lacksDC(dcErr) {
 		return nil, ConfigError{fmt.Errorf("OBJ_S3_RDMA_DEVICES: %w", dcErr)}

@@ -39,7 +39,7 @@ type clientRDMA struct {
 	conns  *rc.Fabric     // nil: no adapter can be connected to
 	paths  *dc.PathHealth // of both
 	server *mover.Server
-	direct *direct.Server                      // carries out other gateways' orders; nil: direct placement is off
+	direct *direct.Server                      // carries out other gateways' orders; nil: this node places nothing
 	nodes  atomic.Pointer[map[netip.Addr]bool] // addresses of the cluster's nodes
 	said   map[ident.Node][]string             // what the others answered last; lookUpAddresses has it to itself
 
@@ -144,10 +144,11 @@ func (s *Service) Start(ctx context.Context) (rdma.Server, error) {
 		return nil, nil
 	}
 	deps := mover.Deps{Fabric: c.fabric, Connections: connections, Node: c.isNode, Event: s.moverEvent}
-	placing := set.S3RDMADirect && c.fabric != nil
+	placing := set.S3RDMADirect != "off" && c.fabric != nil
 	if placing {
 		deps.Direct = direct.NewGatewayFor(s.deps.Caller, c.fabric.InFlightBytes)
-	} else if set.S3RDMADirect {
+		deps.RevocableOnly = set.S3RDMADirect != "on"
+	} else if set.S3RDMADirect == "on" {
 		s.deps.Log.Warn("OBJ_S3_RDMA_DIRECT has no effect: no adapter of this node has DC")
 	}
 	c.server = mover.New(rule, deps)

@@ -69,6 +69,7 @@ var explanations = map[eventKind]map[string]explanation{
 		"mtu":           {"The RDMA MTUs differ, or the client forbids the access that its token promises.", "Give the client the MTU that is listed under Ports, and check its buffer's access flags."},
 		"no_answer":     {"The client's adapter did not answer.", "Check that the client is running and reachable, and that its DC key (`OBJ_S3_RDMA_DC_KEY`) and traffic class match."},
 		"remote_access": {"The client's buffer was not registered as its token says.", "Make the client keep its buffer registered until the response."},
+		"busy":          {"No DC initiator or staging memory became free in time.", "Lower the clients' concurrency, or raise `OBJ_S3_RDMA_BUFFER_BYTES`."},
 		"no_receive":    {"The client posted no receive for the end of a GET.", "Make the client post a receive before each GET on an RC connection."},
 		"stopped":       {"The client disconnected, or the transfer stalled.", "Check the client's timeout, and look for packet loss with `objstore pfc-check watch`."},
 		"late":          {"The transfer ran out of time. A client that waits 10 seconds gets 7 for a GET.", "Use smaller parts and ranges, lower the load, or look for a slow drive."},

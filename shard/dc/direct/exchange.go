@@ -1,0 +1,133 @@
+package direct
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"objstore/internal/ident"
+	"objstore/internal/oerr"
+	"objstore/internal/wire"
+	"objstore/shard"
+	"objstore/shard/dc"
+)
+
+// result is what became of an order.
+type result struct {
+	err  error     // nil if it was completed
+	open bool      // a write may have been posted that the client has not acknowledged
+	over time.Time // when a node that is running has stopped writing; zero if it has said so
+}
+
+// errNoBatches means that a node refused an order's version, as releases without batches do.
+var errNoBatches = errors.New("the node takes one placement in an order")
+
+// negotiate sends the placements as one order, or one after another to a node that refuses that.
+func (tr *Transfer) negotiate(node ident.Node, r *remote, ps []shard.Placement) (res result) {
+	if int64(tr.g.now()) >= r.batchFrom.Load() {
+		if res = tr.exchange(node, r, ps); !errors.Is(res.err, errNoBatches) {
+			return res
+		}
+		r.batchFrom.Store(int64(tr.g.now() + batchRetry))
+	}
+	for i := range ps {
+		if res = tr.exchange(node, r, ps[i:i+1]); res.err != nil {
+			break
+		}
+	}
+	return res
+}
+
+func (tr *Transfer) newOrder(ps []shard.Placement) order {
+	return order{transfer: tr.id, requester: tr.t.Requester, accessKey: tr.t.AccessKey,
+		peer: tr.t.Peer, window: tr.t.Window, revocable: tr.t.Revocable, placements: ps}
+}
+
+// exchange sends one order. It repeats one that lacked the node's clock, or that timed out in the
+// node's queue: a read by the gateway would only add to that node's load.
+func (tr *Transfer) exchange(node ident.Node, r *remote, ps []shard.Placement) (res result) {
+	o := tr.newOrder(ps)
+	for range maxSends {
+		if tr.ended() {
+			return result{err: notPlaced(ReasonStopped, "the request has ended")}
+		}
+		sent := time.Now()
+		if o.remaining = Budget; !o.revocable {
+			o.remaining = min(Budget, tr.postBy.Sub(sent)).Truncate(time.Millisecond)
+		}
+		if o.remaining < leastBudget {
+			return result{err: notPlaced(ReasonLate, "")}
+		}
+		res = tr.g.send(node, r, o)
+		reason := ReasonOf(res.err)
+		queued := o.revocable && reason == ReasonBusy && time.Since(sent) >= shareWait
+		if res.open || reason != ReasonClock && !queued {
+			break
+		}
+	}
+	return res
+}
+
+// send makes one call.
+func (g *Gateway) send(node ident.Node, r *remote, o order) result {
+	over := time.Now().Add(o.remaining + AnswerGrace)
+	o.start, o.clock = r.clock.at(g.now())
+	// Not the request's context: what was ordered is waited for, whoever has gone.
+	ctx, cancel := context.WithDeadline(context.Background(), over)
+	defer cancel()
+	raw, err := g.caller.Call(ctx, node, wire.MethodDirectPlace, appendOrder(make([]byte, 0, 512), &o))
+	if wire.Unsent(err) {
+		return result{err: notPlaced(ReasonUnsent, oerr.Message(err))}
+	}
+	if refusal := refusalOf(&o, err); refusal != nil {
+		r.avoid.replied()
+		return result{err: refusal}
+	}
+	var a answer
+	if err == nil {
+		a, err = parseAnswer(raw)
+	}
+	if err != nil {
+		return result{err: notPlaced(lostReason(err), oerr.Message(err)), open: true, over: over}
+	}
+	r.avoid.replied()
+	r.clock.learn(a.start, a.clock, g.now())
+	if a.ending == dc.Completed {
+		return result{}
+	}
+	res := result{err: notPlaced(a.reason, a.detail), open: a.ending != dc.NonePosted}
+	if a.ending == dc.Unknown {
+		res.over = over
+	}
+	return res
+}
+
+// refusalOf recognises the errors of a call that prove that the node has not begun the order. It
+// returns nil for any other.
+func refusalOf(o *order, err error) error {
+	invalid := oerr.Is(err, oerr.InvalidArgument)
+	switch {
+	case invalid && o.extended():
+		return notPlaced(ReasonOff, "the node's release is too old for this client")
+	case invalid && len(o.placements) > 1:
+		return errNoBatches
+	case invalid:
+		return notPlaced(ReasonOther, oerr.Message(err))
+	case oerr.Is(err, oerr.NotImplemented):
+		return notPlaced(ReasonOff, oerr.Message(err))
+	case oerr.Is(err, oerr.Busy):
+		return notPlaced(ReasonBusy, oerr.Message(err))
+	}
+	return nil
+}
+
+// lostReason classifies a call that ended without a usable answer.
+func lostReason(err error) Reason {
+	switch {
+	case oerr.Is(err, oerr.DeadlineExceeded):
+		return ReasonSilent
+	case oerr.Is(err, oerr.Unavailable), oerr.Is(err, oerr.Canceled), oerr.Is(err, oerr.Closed):
+		return ReasonConnection
+	}
+	return ReasonOther
+}
