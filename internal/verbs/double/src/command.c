@@ -58,6 +58,21 @@ static int injected_error(const struct command *command, const char *kind)
 	return error;
 }
 
+static uint32_t last_deregistered;
+
+/* mlx5 keeps a cache of memory keys, so a new region can get the key of the last one. `samekey` makes that certain. */
+static struct object *create_region(const struct command *command, uint32_t pd)
+{
+	if (!last_deregistered || !fault_active("samekey", &self->ports[port_index(command->context->file.device, 1)], NULL))
+		return create_in_pd(command, MR, pd);
+	uint32_t serial = self->serial;
+	self->serial = last_deregistered;
+	struct object *region = create_in_pd(command, MR, pd);
+	self->serial = serial;
+	last_deregistered = 0;
+	return region;
+}
+
 static int reg_mr(const struct command *command)
 {
 	const struct ib_uverbs_reg_mr *in = command->in;
@@ -71,7 +86,7 @@ static int reg_mr(const struct command *command)
 	int error = injected_error(command, "nopin");
 	if (error)
 		return error;
-	struct object *region = create_in_pd(command, MR, in->pd_handle);
+	struct object *region = create_region(command, in->pd_handle);
 	if (!region)
 		return EINVAL;
 	region->mr = (struct mr){.start = in->start, .length = in->length, .iova = in->hca_va, .access = in->access_flags};
@@ -155,7 +170,9 @@ static int dereg_mr(const struct command *command)
 {
 	const struct ib_uverbs_dereg_mr *in = command->in;
 	int error = injected_error(command, "nounpin");
-	return error ? error : destroy(command, MR, in->mr_handle);
+	if (!error && !(error = destroy(command, MR, in->mr_handle)))
+		last_deregistered = in->mr_handle;
+	return error;
 }
 
 #define PLAIN(name) IB_USER_VERBS_CMD_##name

@@ -1,6 +1,7 @@
 /* Fault injection: lines "KIND OP VALUE COUNT [DEVICE[:PORT]]", which internal/verbs/double/README.md explains. They come from the file
  * that RDMA_DOUBLE_FAULTS names if it exists, otherwise from `faults`. Each process counts for itself. */
 #include "device.h"
+#include <signal.h>
 #include <sys/stat.h>
 
 static struct fault {
@@ -61,6 +62,9 @@ struct request_faults faults_for_request(const struct port *port, const struct r
 {
 	struct request_faults out = {0};
 	uint64_t status = IBV_WC_SUCCESS;
+	/* The engine holds the device's lock, so after SIGCONT this request runs before any command can stop it. */
+	if (count_down(find("freeze", port, request, NULL)))
+		raise(SIGSTOP);
 	count_down(find("delay", port, request, &out.delay_ms));
 	count_down(find("linger", port, request, &out.linger_ms));
 	count_down(find("error", port, request, &status));
@@ -103,7 +107,8 @@ static void update_port(struct port *port, const struct port *configured, bool f
 static bool known_kind(const char *kind)
 {
 	static const char *const kinds[] = {"delay", "linger", "error", "drop", "lose", "noroute", "fatal",     "nopin",
-					    "gone",  "held",   "pause", "down", "lid",  "prefix",  "blackhole", "nounpin", "late"};
+					    "gone",  "held",   "pause", "down", "lid",  "prefix",  "blackhole", "nounpin", "late",
+					    "freeze", "samekey"};
 	for (size_t i = 0; i < LENGTH(kinds); i++)
 		if (!strcmp(kind, kinds[i]))
 			return true;
