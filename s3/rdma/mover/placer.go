@@ -1,0 +1,26 @@
+package mover
+
+import (
+	"objstore/internal/blob/read"
+	"objstore/shard"
+)
+
+// The engine finds these by type assertion, and would silently take a slower path without them.
+var (
+	_ read.ClientPlacer  = (*directGet)(nil)
+	_ shard.GatherWriter = (*directGet)(nil)
+)
+
+// Selective implements read.ClientPlacer. It is true for OBJ_S3_RDMA_DIRECT=auto.
+func (d *directGet) Selective() bool { return d.s.deps.RevocableOnly }
+
+// StopPlacing implements read.ClientPlacer.
+func (d *directGet) StopPlacing() { d.orders.Stop() }
+
+// Locate implements read.ClientPlacer.
+func (d *directGet) Locate(at, n int64) (offset, adjacent int64) { return d.dc.Locate(at, n) }
+
+// WriteSpansAt implements read.ClientPlacer.
+func (d *directGet) WriteSpansAt(spans []shard.Span, at []int64) error {
+	return d.s.failed(d.dc.WriteSpansAt(spans, at))
+}
