@@ -116,9 +116,10 @@ func (d *device) PortChecked(old, now clientport.State, down error) {
 // Stop implements clientport.Device. Orders follow the device's context, and their deadlines.
 func (d *device) Stop(error) {}
 
-// readDepth is the number of READs that an initiator has outstanding. Firmware limits it separately for DC, possibly below
-// the RC limit that the device reports. Four is also the default of UCX.
-const readDepth = 4
+// readDepth caps the adapter's limit for the READs that an initiator has outstanding. DC does not
+// negotiate it, and READs may fail if it exceeds the target's limit. That is 64 with recent
+// ConnectX-7 firmware, and otherwise 16 (UCX pull request 9746). A token does not say which.
+const readDepth = 16
 
 // attributesFor uses the port's first GID. Each work request's address handle names the source GID and class for its client.
 func (d *device) attributesFor(state clientport.State) verbs.DCIAttr {

@@ -12,8 +12,8 @@ import (
 )
 
 const (
-	sendDepth    = 8 // work requests of a connection that only stages: more than a transfer's slots
-	maxRdAtomic  = 16
+	sendDepth    = 8               // work requests of a connection that only stages: more than a transfer's slots
+	maxRdAtomic  = 128             // the largest power of two that the attribute holds
 	minRNRTimer  = 12              // 0.64 ms; nothing is received here, the attribute has to have a value
 	builders     = 8               // connections being made at once: a silent address blocks the kernel for a second
 	connectLimit = 3 * time.Second // for making one; the kernel's own end may come later, off the request's path

@@ -30,7 +30,7 @@ const (
 	minRNRTimer  = 20        // 10.24 ms: only Soft-RoCE asks for it, when it could not send; by then what it did send is taken in
 	hopLimit     = 64
 	probeSize    = 4096                   // bytes: a packet of the largest MTU
-	maxRdAtomic  = 16                     // READs outstanding of one queue pair, where both devices allow it
+	maxRdAtomic  = queueDepth             // READs outstanding of one queue pair, where both devices allow it
 	helloTimeout = 8 * time.Second        // for one call of the handshake; RTR towards a silent address alone takes one
 	readyTimeout = 15 * time.Second       // from a hello's reply to its ready
 	crossedWait  = 500 * time.Millisecond // for the other side's hello, which goes on

@@ -139,8 +139,8 @@ func TestDCResourcesFitTheAdapter(t *testing.T) {
 	s := openServer(t, "dc", dc.Config{}, ethernet)
 	after, err := double.Connects(double.Need(t))
 	check(t, err)
-	if a, b := after[len(before)].Local, after[len(before)+1].Local; a.Vector == b.Vector || a.Reads != 4 {
-		t.Errorf("initiators %+v and %+v, expected different vectors and 4 READs", a, b)
+	if a, b := after[len(before)].Local, after[len(before)+1].Local; a.Vector == b.Vector || a.Reads != 16 {
+		t.Errorf("initiators %+v and %+v, expected different vectors and 16 READs", a, b)
 	}
 	reference, err := verbs.NewMemory(verbs.MemoryConfig{Size: 1, NUMANode: 0}) // a sandbox may forbid mbind
 	check(t, err)
