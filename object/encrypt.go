@@ -1,7 +1,6 @@
 package object
 
 import (
-	"io"
 	"slices"
 
 	"objstore/internal/sse"
@@ -11,59 +10,71 @@ import (
 //
 // Reading each segment to its final place would take a system call or work request for every 16 KiB.
 // A second buffer would double the memory. So the plaintext is read into the slab without gaps, but
-// shifted towards its end and one segment into the parity, which is not computed yet:
+// shifted towards its end. The cipher's input and output must not overlap in part, so the shift is a
+// segment longer than the tags need. The tail that no longer fits is read to the front, and moves to
+// scratch memory before the first segment is sealed:
 //
-//	read:    |    free    | plain 0 | plain 1 | plain 2 |
-//	sealed:  | 0 + tag | 1 + tag | 2 + tag |   parity   |
+//	read:    |  tail   | free | plain 0 | plain 1 |
+//	sealed:  |  0 + tag  |  1 + tag  | tail + tag |
 //
-// The invariant: a sealed segment overwrites only plaintext that has been hashed and sealed. A stripe
-// holds whole segments, so none lies in two slabs.
+// The invariant: a sealed segment overwrites only plaintext that has been hashed and sealed. A block
+// holds whole segments, so none lies in two plans.
 type encrypter struct {
-	cipher  *sse.Body
-	length  int64                   // of the plaintext
-	scratch [sse.StoredSegment]byte // for a segment that lies in several pieces
+	cipher *sse.Body
+	length int64 // of the plaintext
 }
 
 func (x *encrypter) StoredLength() int64 { return sse.StoredSize(x.length) }
 
-func (x *encrypter) Fill(off int64, pieces [][]byte, parity []byte, sum io.Writer, read func([][]byte, []byte) error) error {
+func (x *encrypter) Plan(off int64, pieces [][]byte, scratch []byte) ([][]byte, func(sum func([]byte))) {
 	size := 0
 	for _, p := range pieces {
 		size += len(p)
 	}
 	segments := (size + sse.StoredSegment - 1) / sse.StoredSegment
-	var spill []byte
-	if len(parity) >= sse.StoredSegment && segments > 2 {
-		spill = parity[:sse.StoredSegment]
+	var tail []byte
+	if min(len(scratch), len(pieces[0])) >= sse.StoredSegment && segments > 2 {
+		tail = pieces[0][:sse.StoredSegment]
 	}
-	stored, plain := pieceList(pieces), pieceList(slices.Clone(pieces))
-	plain.skip(segments*sse.TagSize + len(spill))
-	if err := read(plain, spill); err != nil {
-		return err
+	s := &sealer{cipher: x.cipher.Clone(), stored: pieces, plain: slices.Clone(pieces), overlap: tail == nil}
+	if s.plain.skip(segments*sse.TagSize + len(tail)); tail != nil {
+		s.plain = append(s.plain, tail)
 	}
-	plain = append(plain, spill)
-	for i := range int64(segments) {
-		x.seal(&stored, &plain, off/sse.StoredSegment+i, spill == nil, sum)
+	return s.plain, func(sum func([]byte)) {
+		if tail != nil {
+			s.plain[len(s.plain)-1] = append(scratch[:0], tail...)
+		}
+		s.scratch = slices.Grow(scratch[len(tail):][:0], sse.StoredSegment)
+		for i := range int64(segments) {
+			s.seal(off/sse.StoredSegment+i, sum)
+		}
 	}
-	return nil
+}
+
+// sealer encrypts the segments of one plan.
+type sealer struct {
+	cipher        *sse.Body
+	stored, plain pieceList
+	overlap       bool   // each segment's plaintext overlaps its ciphertext
+	scratch       []byte // for such a segment, or one that lies in several pieces
 }
 
 // seal moves one segment from the front of plain to the front of stored.
-func (x *encrypter) seal(stored, plain *pieceList, segment int64, overlap bool, sum io.Writer) {
-	n := x.cipher.PlainLen(segment)
-	src := x.scratch[:n]
-	if overlap || len((*plain)[0]) < n {
-		plain.read(src)
+func (s *sealer) seal(segment int64, sum func([]byte)) {
+	n := s.cipher.PlainLen(segment)
+	src := s.scratch[:n]
+	if s.overlap || len(s.plain[0]) < n {
+		s.plain.read(src)
 	} else {
-		src = plain.next(n)
+		src = s.plain.next(n)
 	}
-	whole := len((*stored)[0]) >= n+sse.TagSize
+	whole := len(s.stored[0]) >= n+sse.TagSize
 	if whole { // before the CRC, because the cipher is slow enough to hide the reads from memory
-		x.cipher.Seal(stored.next(n + sse.TagSize)[:0], src, segment)
+		s.cipher.Seal(s.stored.next(n + sse.TagSize)[:0], src, segment)
 	}
-	_, _ = sum.Write(src) // a hash cannot fail
+	sum(src)
 	if !whole {
-		stored.write(x.cipher.Seal(x.scratch[:0], src, segment))
+		s.stored.write(s.cipher.Seal(s.scratch[:0], src, segment))
 	}
 }
 

@@ -19,6 +19,11 @@ type crcHash struct {
 	size int // bytes
 	poly uint64
 	crc  uint64
+
+	// shift moves a CRC past shiftBytes bytes. It takes microseconds to compute, and most ranges of
+	// a body have the same length.
+	shift      uint64
+	shiftBytes int64
 }
 
 var _ object.CRC = (*crcHash)(nil)
@@ -40,7 +45,11 @@ func (h *crcHash) Update(crc uint64, p []byte) uint64 {
 
 // Combine implements object.CRC.
 func (h *crcHash) Combine(crc uint64, n int64) {
-	h.crc = combineCRC(h.crc, crc, n, uint(8*h.size), h.poly)
+	width := uint(8 * h.size)
+	if h.shift == 0 || n != h.shiftBytes {
+		h.shift, h.shiftBytes = powMod(uint64(n)*8, width, h.poly), n
+	}
+	h.crc = mulMod(h.shift, h.crc, width, h.poly) ^ crc
 }
 
 func (h *crcHash) Write(p []byte) (int, error) {

@@ -6,6 +6,7 @@ import (
 	"hash/crc32"
 	"hash/crc64"
 	"math/rand/v2"
+	"slices"
 	"testing"
 
 	"objstore/object"
@@ -24,7 +25,10 @@ func TestCRCsOfCombinedRangesEqualTheStandardLibrary(t *testing.T) {
 			h, middle := algorithmByName(name).create().(object.CRC), data[9:][:n]
 			h.Write(data[:9])
 			h.Combine(h.Update(h.Update(0, middle[:n/2]), middle[n/2:]), int64(n))
-			h.Write(data[9+n:])
+			for rest := range slices.Chunk(data[9+n:len(data)-1], 300_000) { // equal lengths, and another
+				h.Combine(h.Update(0, rest), int64(len(rest)))
+			}
+			h.Write(data[len(data)-1:])
 			if !bytes.Equal(h.Sum(nil), want.Sum(nil)) {
 				t.Errorf("%s with a range of %d bytes: %x, expected %x", name, n, h.Sum(nil), want.Sum(nil))
 			}

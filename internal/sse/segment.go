@@ -39,6 +39,9 @@ type Body struct {
 	nonce [12]byte
 }
 
+// Clone returns a Body for another goroutine. It may be called while b is in use.
+func (b *Body) Clone() *Body { return &Body{aead: b.aead, size: b.size} }
+
 // PlainLen returns the number of plaintext bytes in a segment.
 func (b *Body) PlainLen(segment int64) int {
 	return int(min(PlainSegment, b.size-segment*PlainSegment))

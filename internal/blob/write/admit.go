@@ -17,7 +17,7 @@ import (
 )
 
 const (
-	slabsPerUpload = 3 // at one time: one is filled while the others are hashed and sent
+	slabsPerUpload = 3 // at one time: one is filled while the others are encoded and sent
 	narrowCells    = 8 // a narrow slab has this many cells, or one stripe if that is more
 	maxSlabWidth   = 4 // ordinary slabs in a wide one: as much of a shard as a writer offers at once
 )
@@ -68,12 +68,12 @@ func (l layout) narrowed() layout {
 	return layout{g: l.g, stripes: int64(max(1, narrowCells/l.g.N())), narrow: true}
 }
 
-// slots returns how many slabs may exist at one time.
-func (l layout) slots() int {
-	if l.isWide() {
-		return int(min(l.slabCount(), slabsPerUpload-1))
+// slots returns how many slabs may exist at one time. Wide ones must leave half the memory free.
+func (u *upload) slots() int {
+	if u.isWide() && slabsPerUpload*u.slabMemory() >= u.Slabs.Bulk.Capacity()/2 {
+		return int(min(u.slabCount(), slabsPerUpload-1))
 	}
-	return int(min(l.slabCount(), slabsPerUpload))
+	return int(min(u.slabCount(), slabsPerUpload))
 }
 
 // reservation is the admitted memory of one slab. Whoever may still touch that memory has a

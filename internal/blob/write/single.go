@@ -18,6 +18,7 @@ func (a *attempt) writeSingle(ctx context.Context) (*attempt, error) {
 		return a, err
 	}
 	defer s.release()
+	a.transform(s)
 	sum, digests := a.storedDigests()
 	if err := s.encode(a.codec, a.blob.ID, sum); err != nil {
 		return a, err

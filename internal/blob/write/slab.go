@@ -2,9 +2,7 @@ package write
 
 import (
 	"context"
-	"io"
 	"iter"
-	"slices"
 	"sync/atomic"
 	"time"
 
@@ -24,6 +22,10 @@ type slab struct {
 	bodyOff int64      // of its first body byte in the blob
 	body    int64      // body bytes
 	crcs    [][]uint32 // by shard
+
+	hasLanes   bool
+	input      [][]byte                 // where a Transform wants the body's bytes
+	transforms []func(sum func([]byte)) // by lane
 
 	refs atomic.Int32 // of this node's goroutines. A writer that needs a buffer longer retains that.
 	done func()       // called after the last of refs, unless nil
@@ -66,6 +68,7 @@ func (l layout) slabMemory() int64 {
 func (u *upload) nextSlab(ctx context.Context, num int64, freed func()) (_ *slab, err error) {
 	s := &slab{g: u.g, first: num * u.stripes, per: u.shardBytes(num), bodyOff: num * u.slabBody()}
 	s.body = min(u.slabBody(), u.g.BodyLen-s.bodyOff)
+	s.hasLanes = u.hasLanes()
 	first, second := u.buffers(num)
 	if s.buf, err = u.Slabs.Allocate(ctx, first); err != nil {
 		freed()
@@ -96,36 +99,6 @@ func (u *upload) nextSlab(ctx context.Context, num int64, freed func()) (_ *slab
 	}
 	s.pad()
 	return s, nil
-}
-
-// fill reads the slab's body bytes. A Transform overwrites them, so they are hashed first.
-func (u *upload) fill(s *slab) error {
-	if u.req.Transform == nil {
-		return u.in.fill(s.buf, s.pieces())
-	}
-	var scratch []byte
-	if s.g.M > 0 {
-		scratch = s.region(int(s.g.K)) // the parity is not computed yet
-	}
-	sum := io.Discard
-	if u.sum != nil {
-		sum = u.sum
-	}
-	return u.req.Transform.Fill(s.bodyOff, slices.Collect(s.pieces()), scratch, sum, func(pieces [][]byte, spill []byte) (err error) {
-		all := pieces
-		if len(spill) > 0 {
-			all = append(all, spill)
-		}
-		if s.parity == nil || len(spill) == 0 {
-			err = u.in.fill(s.buf, slices.Values(all))
-		} else if err = u.in.fill(s.buf, slices.Values(pieces)); err == nil {
-			err = u.in.fill(s.parity, slices.Values(all[len(pieces):]))
-		}
-		if err == nil {
-			digest(u.digests, slices.Values(all), s.body)
-		}
-		return err
-	})
 }
 
 // pad fills the rest of the blob's last stripe with zeros, if the slab has that stripe.
@@ -173,10 +146,13 @@ func (s *slab) bufOf(i int) *shard.Buf {
 }
 
 // pieces yields the slab's body bytes in order.
-func (s *slab) pieces() iter.Seq[[]byte] {
+func (s *slab) pieces() iter.Seq[[]byte] { return s.piecesOf(s.bodyOff, s.body) }
+
+// piecesOf yields the n bytes at offset off of the body, which lie inside the slab.
+func (s *slab) piecesOf(off, n int64) iter.Seq[[]byte] {
 	return func(yield func([]byte) bool) {
 		base := s.first * int64(s.g.CellSize)
-		for p := range s.g.Plan(s.bodyOff, s.body) {
+		for p := range s.g.Plan(off, n) {
 			if !yield(s.region(p.Shard)[p.ShardOff-base:][:p.Len]) {
 				return
 			}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/cespare/xxhash/v2"
+	"golang.org/x/sync/errgroup"
 
 	"objstore/internal/blob"
 	"objstore/internal/fair"
@@ -28,6 +29,8 @@ type pipeline struct {
 	slabs   atomic.Int32  // that this node has not finished with
 	baseOut atomic.Bool   // a slab has the base's memory, which a drive may keep for longer
 	stalled bool          // the upload has waited GraceMin for a slab
+
+	encoding errgroup.Group // of at most one slab, while the adapter fills the next
 }
 
 // stream is one shard of a pipeline.
@@ -57,7 +60,7 @@ func (a *attempt) writeStream(ctx context.Context) error {
 	for num := int64(0); num < a.slabCount() && err == nil; num++ {
 		err = p.writeSlab(ctx, num, d, sum)
 	}
-	if err != nil {
+	if err = cmp.Or(err, p.encoding.Wait()); err != nil {
 		a.cancel()
 	}
 	a.sent = time.Now()
@@ -74,7 +77,8 @@ func (a *attempt) writeStream(ctx context.Context) error {
 	return a.await(ctx)
 }
 
-// writeSlab reads and encodes one slab, and gives it to all streams that still write.
+// writeSlab reads one slab and passes it to encodeSlab. A socket goes on receiving meanwhile, but an
+// adapter would be idle, so a slab that came by RDMA is encoded in the background.
 func (p *pipeline) writeSlab(ctx context.Context, num int64, d *digester, sum CRC) error {
 	freed, err := p.awaitRoom(ctx, num)
 	if err != nil {
@@ -84,7 +88,10 @@ func (p *pipeline) writeSlab(ctx context.Context, num int64, d *digester, sum CR
 	if err != nil {
 		return err
 	}
-	defer s.release()
+	if err := p.encoding.Wait(); err != nil {
+		s.release()
+		return err
+	}
 	p.slabs.Add(1)
 	s.done = func() { p.slabs.Add(-1); retry.Signal(p.wake) }
 	d.feed(s)
@@ -95,6 +102,24 @@ func (p *pipeline) writeSlab(ctx context.Context, num int64, d *digester, sum CR
 			go p.run(i, st)
 		}
 	}
+	var failed uint32
+	for i, err := range p.errs {
+		if err != nil {
+			failed |= 1 << i
+		}
+	}
+	if !s.hasLanes {
+		return p.encodeSlab(s, sum, failed)
+	}
+	p.encoding.Go(func() error { return p.encodeSlab(s, sum, failed) })
+	return nil
+}
+
+// encodeSlab makes a slab's stored bytes, gives it to the streams that have no bit in failed, and
+// releases it.
+func (p *pipeline) encodeSlab(s *slab, sum CRC, failed uint32) error {
+	defer s.release()
+	p.transform(s)
 	if err := s.encode(p.codec, p.blob.ID, sum); err != nil {
 		return err
 	}
@@ -104,7 +129,7 @@ func (p *pipeline) writeSlab(ctx context.Context, num int64, d *digester, sum CR
 			binary.LittleEndian.PutUint32(b[:], crc)
 			_, _ = st.table.Write(b[:]) // it cannot fail
 		}
-		if p.errs[i] == nil {
+		if failed>>i&1 == 0 {
 			s.refs.Add(1)
 			st.in <- s
 		}

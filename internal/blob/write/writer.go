@@ -5,6 +5,7 @@
 //
 //	admit.go    how much memory an upload holds, by its client's pace; intake.go: its body
 //	slab.go     slabs; encode.go: their parity and checksums; digest.go: the body's hashes
+//	lanes.go    one slab on several cores; transform.go: encryption in place
 //	attempt.go  one blob on one placement group, and its quorum
 //	single.go   bodies of one slab; stream.go: bodies of several
 //	settle.go   the commit, late shards and abandoned blobs; rebase.go: slots that moved before it
@@ -79,14 +80,6 @@ type Request struct {
 	Seal func() error
 	// Commit proposes the command that refers to b. After StaleEpoch it may be called again.
 	Commit func(ctx context.Context, b *metadata.Blob) error
-}
-
-// Transform turns a body into the longer bytes that are stored for it, in place in each slab.
-type Transform interface {
-	StoredLength() int64
-	// Fill makes the stored bytes from offset off. It calls read once, to fill some of stored and
-	// then some of scratch with the body's next bytes, and writes those bytes to sum in order.
-	Fill(off int64, stored [][]byte, scratch []byte, sum io.Writer, read func(pieces [][]byte, spill []byte) error) error
 }
 
 // maxCleanups is how many failed writes are cleaned up at a time. Orphan collection does the rest.
