@@ -1,54 +1,95 @@
 package object
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
 
 	"objstore/internal/blob"
 	"objstore/internal/blob/read"
+	"objstore/internal/ident"
 	"objstore/internal/sse"
 )
-
-// plainBuffer is the most plaintext that goes to the client together, in bytes. Less costs more
-// wake-ups, and more does not stay in a core's cache.
-const plainBuffer = 1 << 20
 
 // decrypter turns the stored bytes that a download fetches into the plaintext of its ranges.
 //
 // Other readers share the windows, and late reads and reconstruction use their buffers. So windows keep
 // their ciphertext, and each segment is opened into a second buffer. The invariant: the client gets no
 // byte of a segment whose tag was not verified.
+//
+// With an outbox, the decrypter only notes where each whole segment belongs in the buffer. The outbox
+// opens them on other cores, and sends the buffer if all are genuine.
 type decrypter struct {
 	download *read.Download
-	ranges   []bodyRange // the plaintext that is left
+	outbox   *read.Outbox // or nil
+	ranges   []bodyRange  // the plaintext that is left
 
 	// The position in ranges[0].v.
 	part   int
-	partAt int64     // where the part begins, counted from the first one that the version lists
-	cipher *sse.Body // of the part; nil until seek
+	partAt int64       // where the part begins, counted from the first one that the version lists
+	cipher *partCipher // of the part; nil until seek
 
-	partial []byte       // the beginning of a segment that lies in several pieces
-	out     []byte       // plaintext that is not sent yet
-	buf     *blob.Buffer // holds out, or is nil
-	spare   []byte       // stands in for a buffer of the pool
+	partial []byte          // the beginning of a segment that lies in several pieces
+	out     []byte          // plaintext that is not sent yet
+	buf     *blob.Buffer    // holds out, or is nil
+	spare   []byte          // stands in for a buffer of the pool
+	sealed  []sealedSegment // that have their places in out, but are not opened yet
+}
+
+// partCipher opens the segments of one part, and names the part in its errors.
+type partCipher struct {
+	*sse.Body
+	key  string
+	blob ident.ID
+}
+
+func (c *partCipher) open(dst, stored []byte, segment int64) ([]byte, error) {
+	plain, err := c.Open(dst, stored, segment)
+	if err != nil {
+		return nil, fmt.Errorf("object %q, blob %s: %w", c.key, c.blob, err)
+	}
+	return plain, nil
+}
+
+// sealedSegment is a call of partCipher.open that is left to the outbox.
+type sealedSegment struct {
+	cipher      *partCipher
+	dst, stored []byte
+	number      int64
+}
+
+// openAll may run on any goroutine.
+func openAll(segments []sealedSegment) error {
+	var own partCipher
+	for i, s := range segments {
+		if i == 0 || s.cipher != segments[i-1].cipher {
+			own = partCipher{s.cipher.Clone(), s.cipher.key, s.cipher.blob}
+		}
+		if _, err := own.open(s.dst, s.stored, s.number); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func (x bodyRange) inEncryptedBlobs() bool { return x.key != nil && !x.v.Inline }
 
 // decrypt prepares a download to deliver plaintext ranges, and returns the stored ranges to fetch.
-// Those may be the same slice.
+// Those may be the same slice. The caller must close the download's outbox.
 func decrypt(download *read.Download, ranges []bodyRange) []bodyRange {
 	if download.Filter = nil; !slices.ContainsFunc(ranges, bodyRange.inEncryptedBlobs) {
 		return ranges
 	}
-	download.Filter = (&decrypter{download: download, ranges: slices.Clone(ranges)}).send
-	stored := slices.Clone(ranges)
+	stored, total := slices.Clone(ranges), int64(0)
 	for i, x := range ranges {
+		total += x.n
 		if x.inEncryptedBlobs() {
 			stored[i].off, stored[i].n = x.stored()
 		}
 	}
+	d := &decrypter{download: download, outbox: download.OpenOutbox(total), ranges: slices.Clone(ranges)}
+	download.Filter = d.send
 	return stored
 }
 
@@ -71,15 +112,21 @@ func (x bodyRange) stored() (off, n int64) {
 
 // send decrypts and sends the next n stored bytes.
 func (d *decrypter) send(ctx context.Context, pieces [][]byte, n int64) (err error) {
-	if d.buf = d.download.Borrow(ctx, int(min(max(n, sse.StoredSegment), plainBuffer))); d.buf != nil {
-		defer d.buf.Release()
-		d.out = d.buf.B[:0:d.buf.Size]
-	} else {
-		d.spare = slices.Grow(d.spare, sse.StoredSegment)
-		d.out = d.spare
-	}
+	defer func() {
+		if d.outbox != nil {
+			err = cmp.Or(d.outbox.AwaitFills(), err)
+		}
+		if d.buf != nil {
+			d.buf.Release()
+		}
+		d.buf, d.out = nil, nil
+	}()
+	size := int(blob.SizeOf(int(min(max(n, sse.StoredSegment), read.OutputBytes))))
 	for _, p := range pieces {
 		for len(p) > 0 {
+			if err = d.makeRoom(ctx, size); err != nil {
+				return err
+			}
 			if p, err = d.consume(p); err != nil {
 				return err
 			}
@@ -88,13 +135,33 @@ func (d *decrypter) send(ctx context.Context, pieces [][]byte, n int64) (err err
 	return d.flush()
 }
 
+// makeRoom ensures that out has room for a segment. A new buffer has size bytes if there is memory.
+func (d *decrypter) makeRoom(ctx context.Context, size int) (err error) {
+	if cap(d.out)-len(d.out) >= sse.PlainSegment {
+		return nil
+	}
+	if err := d.flush(); err != nil || d.out != nil {
+		return err
+	}
+	if d.outbox == nil {
+		d.buf = d.download.Borrow(ctx, size)
+	} else if d.buf, err = d.outbox.Borrow(ctx, size); err != nil {
+		return err
+	}
+	if d.buf != nil {
+		d.out = d.buf.B[:0:size]
+	} else {
+		d.spare = slices.Grow(d.spare, sse.StoredSegment)
+		d.out = d.spare
+	}
+	return nil
+}
+
+// queues reports whether out will go to the outbox.
+func (d *decrypter) queues() bool { return d.outbox != nil && d.buf != nil }
+
 // consume takes at most one segment from p, and returns the rest.
 func (d *decrypter) consume(p []byte) ([]byte, error) {
-	if cap(d.out)-len(d.out) < sse.PlainSegment {
-		if err := d.flush(); err != nil {
-			return nil, err
-		}
-	}
 	x := d.ranges[0]
 	if !x.inEncryptedBlobs() { // in a batch
 		n := min(int64(len(p)), x.n, sse.PlainSegment)
@@ -104,16 +171,20 @@ func (d *decrypter) consume(p []byte) ([]byte, error) {
 	}
 	off := d.seek(x)
 	segment, skip := off/sse.PlainSegment, off%sse.PlainSegment
-	stored, rest := d.assemble(p, d.cipher.PlainLen(segment)+sse.TagSize)
+	size, inWindow := d.cipher.PlainLen(segment), len(d.partial) == 0
+	stored, rest := d.assemble(p, size+sse.TagSize)
 	if stored == nil {
 		return nil, nil
 	}
-	plain, err := d.cipher.Open(d.out[len(d.out):], stored, segment)
-	if err != nil {
-		return nil, fmt.Errorf("object %q, blob %s: %w", x.v.Key, x.v.Parts[d.part].Blob.ID, err)
-	}
-	n := min(int64(len(plain))-skip, x.n)
-	if skip > 0 {
+	dst, n := d.out[len(d.out):], min(int64(size)-skip, x.n)
+	if d.queues() && inWindow && n == int64(size) {
+		if d.sealed == nil {
+			d.sealed = make([]sealedSegment, 0, cap(dst)/sse.PlainSegment)
+		}
+		d.sealed = append(d.sealed, sealedSegment{d.cipher, dst, stored, segment})
+	} else if plain, err := d.cipher.open(dst, stored, segment); err != nil {
+		return nil, err
+	} else if skip > 0 {
 		copy(plain, plain[skip:][:n])
 	}
 	d.out = d.out[:len(d.out)+int(n)]
@@ -128,7 +199,7 @@ func (d *decrypter) seek(x bodyRange) int64 {
 		d.part, d.partAt, d.cipher = d.part+1, d.partAt+x.v.Parts[d.part].Size, nil
 	}
 	if p := &x.v.Parts[d.part]; d.cipher == nil {
-		d.cipher = x.key.Body(p.Salt, p.Size)
+		d.cipher = &partCipher{x.key.Body(p.Salt, p.Size), x.v.Key, p.Blob.ID}
 	}
 	return off - d.partAt
 }
@@ -152,9 +223,15 @@ func (d *decrypter) advance(n int64) {
 	d.ranges = skipBytes(d.ranges, n)
 }
 
+// flush sends or queues the plaintext. A queued buffer belongs to the outbox.
 func (d *decrypter) flush() error {
 	out := d.out
 	if d.out = d.out[:0]; len(out) == 0 {
+		return nil
+	}
+	if sealed := d.sealed; d.queues() {
+		d.outbox.Queue(d.buf, len(out), func() error { return openAll(sealed) })
+		d.buf, d.out, d.sealed = nil, nil, nil
 		return nil
 	}
 	return d.download.Send(d.buf, [][]byte{out})

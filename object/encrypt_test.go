@@ -116,6 +116,10 @@ func TestEncryptedRangesReadBackByEveryPathWhileDegraded(t *testing.T) {
 					entries, all = append(entries, BatchEntry{Key: key, Offset: off, Length: n}), append(all, data[off:][:n]...)
 				}
 				h.expectBatch(entries, all)
+				gathered := newBatchClient(all, 4<<20)
+				if err := h.writeBatch(gathered, entries); err != nil || len(gathered.want) > 0 {
+					t.Fatalf("gathered batch: %v, %d bytes missing", err, len(gathered.want))
+				}
 				h.mem(h.blob("6"), down).SetDown(true)
 			}
 		})
@@ -135,6 +139,10 @@ func (h *harness) expectByEveryPath(key string, off int64, want []byte, encrypte
 	dma := &fakeDMA{t: h.t.(*testing.T)}
 	if h.expectByDMA(key, int(off), want, dma); encrypted && !o.Inline && dma.total != len(want) {
 		h.t.Errorf("%q: %d of %d bytes went by DMA", key, dma.total, n)
+	}
+	gathered := newBatchClient(want, 4<<20)
+	if err := o.WriteRange(h.t.Context(), gathered, off, n); err != nil || len(gathered.want) > 0 {
+		h.t.Fatalf("%q, %d+%d, gathered: %v, %d bytes missing", key, off, n, err, len(gathered.want))
 	}
 	placer, err := h.readPlaced(key, off, n, nil)
 	h.must(err)

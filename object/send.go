@@ -1,6 +1,7 @@
 package object
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -51,7 +52,7 @@ func (s sender) send(ctx context.Context, w io.Writer, ranges ...bodyRange) erro
 	for len(ranges) > 0 {
 		before := s.Sent()
 		err := s.sendStored(ctx, decrypt(s.Download, ranges))
-		if !errors.Is(err, read.ErrStalled) {
+		if err = cmp.Or(s.CloseOutbox(), err); !errors.Is(err, read.ErrStalled) {
 			return err
 		}
 		ranges = skipBytes(ranges, s.Sent()-before)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"slices"
 	"time"
 
 	"objstore/internal/blob"
@@ -38,8 +39,8 @@ var ErrStalled = errors.New("the client is not reading")
 // due, and waits for its client or for memory only while it holds none. Another writer keeps its
 // window for as long as it blocks.
 type Download struct {
-	// Filter, if set, gets each window's bytes instead of the client, and calls Send itself. It must
-	// not change them.
+	// Filter, if set, gets each window's bytes instead of the client, and calls Send itself or uses an
+	// Outbox. It must not change them.
 	Filter func(ctx context.Context, pieces [][]byte, n int64) error
 
 	r        *Reader
@@ -47,6 +48,7 @@ type Download struct {
 	paced    PacedWriter // w, or nil
 	dma      shard.DMA   // w, or nil
 	placer   Placer      // w, if each extent goes to its own position
+	outbox   *Outbox     // of the Filter, or nil
 	sent     int64
 	limit    int64         // of the next window
 	waited   time.Duration // for the client, since the last window
@@ -233,7 +235,11 @@ func (d *Download) sendClaims(ctx context.Context, batch []*claim) error {
 		}
 	}
 	if !d.reaches(c.w) {
-		return d.offer(ctx, nil, c.w.bytes(c.Off, c.N), c.N)
+		pieces, n := slices.Clip(c.w.bytes(c.Off, c.N)), c.N
+		for _, c := range batch[1:] { // for an outbox
+			pieces, n = append(pieces, c.w.bytes(c.Off, c.N)...), n+c.N
+		}
+		return d.offer(ctx, nil, pieces, n)
 	}
 	if len(batch) == 1 {
 		return d.offer(ctx, c.w.main, c.w.bytes(c.Off, c.N), c.N)

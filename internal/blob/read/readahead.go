@@ -168,8 +168,12 @@ func (d *Download) gather(first *claim) []*claim {
 	if _, skips := d.placer.(ClientPlacer); d.placer != nil && !skips {
 		return batch
 	}
-	for room := d.depth() - first.N; room > 0 && len(d.ahead) > 0 && d.reaches(first.w); {
-		if w := d.ahead[0].w; !w.ready() || !d.reaches(w) {
+	room, joins := d.depth(), func(w *loaded) bool { return d.outbox != nil || d.reaches(w) }
+	if d.outbox != nil { // more windows would only wait for the client
+		room = min(room, d.outbox.room())
+	}
+	for room -= first.N; room > 0 && len(d.ahead) > 0 && joins(first.w); {
+		if w := d.ahead[0].w; !w.ready() || !joins(w) {
 			break
 		}
 		room -= d.ahead[0].N

@@ -6,6 +6,7 @@
 // use; what it returns belongs to one goroutine.
 //
 //	download.go   one client's windows, and its pace; readahead.go: which are fetched early
+//	outbox.go     a Filter's output, which is made on several cores while it is sent
 //	window.go     the sizes of windows; cache.go: windows that readers share
 //	fetch.go      which shards are read for one window or range; shardread.go: one read
 //	hedge.go      late reads; localparity.go: this node's parity in place of a remote shard
