@@ -5,6 +5,8 @@
 //
 //	double.go  Build, Env and fault injection
 //	report.go  what the device executed
+//	link.go    the byte counts of ports with a limited rate
+//	clock.go   the stepped clock of the rate model
 //	main.go    Main: runs a package's tests on the device, in a network namespace of their own
 //	src/       the device (start at device.h), build.sh and with-device
 package double

@@ -81,6 +81,10 @@ static void parse_option(struct port *port, char *value)
 		port->numa_node = parse_number(value, INT_MAX);
 	else if (value && !strcmp(name, "rate"))
 		parse_rate(port, value);
+	else if (value && !strcmp(name, "limit"))
+		port->limit_mbps = parse_number(value, 1600000);
+	else if (value && !strcmp(name, "delay"))
+		port->delay_ns = parse_number(value, 1000000) * 1000;
 	else if (value && !strcmp(name, "lid"))
 		port->lid = parse_number(value, UINT16_MAX);
 	else if (value && !strcmp(name, "prefix"))
@@ -88,7 +92,7 @@ static void parse_option(struct port *port, char *value)
 	else if (value && !strcmp(name, "pkeys"))
 		parse_pkeys(port, value);
 	else
-		reject(name, "an MTU, down, nodc, grh, numa=, rate=, lid=, prefix= or pkeys=");
+		reject(name, "an MTU, down, nodc, grh, numa=, rate=, limit=, delay=, lid=, prefix= or pkeys=");
 }
 
 /* Each address gets two GIDs: RoCE v1 at an even index, RoCE v2 at the next. */
@@ -152,6 +156,8 @@ static struct port parse_port(char *text)
 	char *addresses = strsep(&text, "/");
 	while (text)
 		parse_option(&port, strsep(&text, "/"));
+	if (port.delay_ns && !port.limit_mbps)
+		reject("delay=", "limit= with it");
 
 	if (!port.lid) {
 		parse_roce_addresses(&port, addresses);

@@ -1,10 +1,10 @@
 /* An emulated mlx5 adapter, preloaded below the genuine libibverbs and libmlx5. See internal/verbs/double/README.md.
  *
  * The kernel's part:   libc.c (intercepted calls), command.c, ioctl.c, query.c, qp.c, cm.c, event.c, config.c, sysfs.c
- * The hardware's part: engine.c (the thread), requester.c, responder.c, route.c, cq.c, dma.c, late.c
- * For both:            fabric.c (shared memory), fault.c, report.c
+ * The hardware's part: engine.c (the thread), requester.c, responder.c, route.c, cq.c, dma.c, late.c, link.c
+ * For both:            fabric.c (shared memory), clock.c, fault.c, report.c
  *
- * Each process owns one entry of a shared file, which its peers read. No lock is shared between processes.
+ * Each process owns one entry of a shared file, which its peers read. Only link.c shares a lock between processes.
  * Inside a process, every command and every step of the engine runs under device_lock(). */
 #ifndef DEVICE_H
 #define DEVICE_H
@@ -30,6 +30,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#define EXPORT __attribute__((visibility("default")))
 #define POINTER(address) ((void *)(uintptr_t)(address))
 #define LENGTH(array) (sizeof(array) / sizeof *(array))
 #define MILLISECOND UINT64_C(1000000)
@@ -64,6 +65,7 @@ struct port {
 	const char *rate;          /* as sysfs shows it */
 	uint8_t mtu, width, speed; /* encoded as in struct ibv_port_attr */
 	uint16_t lid;
+	uint32_t limit_mbps, delay_ns, link; /* see link.c; link 0 has no limit */
 	int gid_count, pkey_count;
 	union ibv_gid gids[MAX_GIDS];
 	char netdevs[MAX_GIDS][IF_NAMESIZE];
@@ -141,6 +143,8 @@ struct qp {
 	struct ib_uverbs_qp_dest path;
 	struct request *request;
 	struct inbox *inbox;
+	struct flow *flow; /* NULL unless WQEs are crossing limited ports */
+	uint16_t sq_ahead; /* the first WQE that is not in the flow */
 };
 
 struct cq {
@@ -244,6 +248,7 @@ extern struct object_list live_objects[KINDS];
 #define FOR_EACH(o, kind) for (struct object *o = LIST_FIRST(&live_objects[kind]); o; o = LIST_NEXT(o, link))
 extern struct process *processes, *self;
 extern int fabric_dir;
+void *fabric_map(const char *name, size_t bytes);
 void fabric_attach(void);
 void fabric_detach(void);
 int process_count(void);
@@ -343,6 +348,21 @@ void late_hold(uint32_t qp, const struct request *request, void *local, void *re
 int late_land(uint32_t qp, const struct process *peer, uint32_t target);
 void late_land_after_failure(uint32_t qp);
 void late_land_in_region(uint32_t region);
+
+/* link.c */
+void links_attach(void);
+bool links_limited(void);
+bool flow_full(const struct qp *qp);
+void flow_add(struct qp *qp, const struct port *requester, const struct port *responder, bool reads, uint64_t bytes);
+bool flow_arrived(const struct qp *qp);
+void flow_remove_first(struct qp *qp);
+void flow_close(struct qp *qp);
+
+/* clock.c */
+EXPORT void fabric_clock_attach(void);
+uint64_t fabric_now_ns(void);
+uint32_t clock_steps(void);
+bool clock_await_step(uint32_t steps);
 
 /* fault.c */
 void faults_refresh(void);

@@ -56,7 +56,7 @@ static void *run(void *unused)
 	self->engine_tid = gettid();
 	uint64_t last_progress = 0, last_refresh = 0;
 	for (;;) {
-		uint32_t wakeups = self->wakeups;
+		uint32_t wakeups = self->wakeups, steps = clock_steps();
 		pthread_mutex_lock(&mutex);
 		bool progress = poll_queues();
 		uint64_t now = clock_ns(CLOCK_MONOTONIC);
@@ -68,6 +68,8 @@ static void *run(void *unused)
 
 		if (progress)
 			last_progress = now;
+		else if (clock_await_step(steps))
+			continue;
 		/* The mutex is not fair: a busy engine has to pause, or it would starve commands. */
 		if (!progress || waiting_commands) {
 			struct timespec pause = {.tv_nsec = MIN(MIN_SLEEP_NS + (now - last_progress) / 4, MAX_SLEEP_NS)};

@@ -31,6 +31,25 @@ static struct process *claim_entry(void)
 	die("more than %d processes share RDMA_DOUBLE_DIR", MAX_PROCESSES - 1);
 }
 
+/* Maps a file of the fabric. A new one is filled with zeros. */
+void *fabric_map(const char *name, size_t bytes)
+{
+	char path[PATH_MAX];
+	const char *dir = getenv("RDMA_DOUBLE_DIR");
+	if (!dir)
+		die("RDMA_DOUBLE_DIR is not set");
+	snprintf(path, sizeof path, "%s/%s", dir, name);
+	int fd = openat(AT_FDCWD, path, O_RDWR | O_CREAT | O_CLOEXEC, 0666);
+	if (fd < 0 || ftruncate(fd, bytes))
+		die("creating %s: %m", path);
+	void *memory = mmap(NULL, bytes, PROT_READ | PROT_WRITE, MAP_SHARED, fd, 0);
+	if (memory == MAP_FAILED)
+		die("mapping %s: %m", path);
+	madvise(memory, bytes, MADV_RANDOM);
+	close(fd);
+	return memory;
+}
+
 void fabric_attach(void)
 {
 	const char *dir = getenv("RDMA_DOUBLE_DIR");
@@ -51,6 +70,8 @@ void fabric_attach(void)
 		self->objects[i].id = 0;
 	self->dma.window = 0;
 	self->has_late_writes = false;
+	fabric_clock_attach();
+	links_attach();
 	memcpy(self->ports, configured_ports, sizeof self->ports);
 	self->pid = getpid();
 	prctl(PR_SET_PTRACER, PR_SET_PTRACER_ANY, 0, 0, 0); /* with Yama, only ancestors could otherwise copy our memory */
@@ -149,6 +170,7 @@ void object_destroy(struct object *object)
 	if (object->kind == MR)
 		late_land_in_region(id);
 	if (object->kind == QP) {
+		flow_close(&object->qp);
 		free(object->qp.request);
 		free(object->qp.inbox);
 	}

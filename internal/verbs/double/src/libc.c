@@ -8,7 +8,6 @@
 #include <sys/mman.h>
 #include <sys/stat.h>
 
-#define EXPORT __attribute__((visibility("default")))
 #define NODE_PREFIX "/dev/infiniband/uverbs"
 #define CM_NODE "/dev/infiniband/rdma_cm"
 

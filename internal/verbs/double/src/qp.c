@@ -146,6 +146,7 @@ static void reset_queues(struct qp *qp)
 {
 	qp->sq_head = qp->rq_head = qp->peer_rq_head = 0;
 	qp->request->fetched = false;
+	flow_close(qp);
 	memset(qp->inbox, 0, inbox_size(qp));
 }
 

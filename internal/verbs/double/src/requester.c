@@ -13,9 +13,9 @@ static unsigned block_count(const struct request *request)
 	return MAX(1, howmany(request->segment_count, SEGMENTS_PER_BLOCK));
 }
 
-static const void *block_at(const struct qp *qp, unsigned offset)
+static const void *block_at(const struct qp *qp, unsigned position)
 {
-	return POINTER(qp->sq + (qp->sq_head + offset) % qp->sq_size * MLX5_SEND_WQE_BB);
+	return POINTER(qp->sq + position % qp->sq_size * MLX5_SEND_WQE_BB);
 }
 
 /* Reverses the encoding of libmlx5's mlx5_create_ah. */
@@ -58,14 +58,13 @@ static void decode_opcode(struct request *request)
 }
 
 /* A WQE holds a control segment, an address vector (DC), a remote address (READ and WRITE) and data segments. */
-static void fetch(struct object *object)
+static void fetch(const struct object *object, uint16_t position, struct request *request)
 {
-	struct qp *qp = &object->qp;
-	struct request *request = qp->request;
-	const struct mlx5_wqe_ctrl_seg *control = block_at(qp, 0);
+	const struct qp *qp = &object->qp;
+	const struct mlx5_wqe_ctrl_seg *control = block_at(qp, position);
 	*request = (struct request){.fetched = true, .path = qp->path, .target = qp->peer, .segment_count = be32toh(control->qpn_ds) % MAX_SEGMENTS};
 	for (unsigned i = 0; i < block_count(request); i++)
-		memcpy(&request->wqe.segments[i * SEGMENTS_PER_BLOCK], block_at(qp, i), MLX5_SEND_WQE_BB);
+		memcpy(&request->wqe.segments[i * SEGMENTS_PER_BLOCK], block_at(qp, position + i), MLX5_SEND_WQE_BB);
 	decode_opcode(request);
 
 	unsigned next = 1;
@@ -82,8 +81,36 @@ static void fetch(struct object *object)
 	}
 	request->first_data_segment = next;
 	uint16_t index = be32toh(control->opmod_idx_opcode) >> 8;
-	request->malformed |= next > request->segment_count || be32toh(control->qpn_ds) >> 8 != object->id || index != qp->sq_head;
+	request->malformed |= next > request->segment_count || be32toh(control->qpn_ds) >> 8 != object->id || index != position;
 	request->loopback = owner_of(request->target) == self && path_leads_to(&request->path, port_of(object));
+}
+
+static uint64_t payload_bytes(const struct request *request)
+{
+	uint64_t total = 0;
+	for (unsigned i = request->first_data_segment; i < request->segment_count; i++) {
+		uint32_t bytes = be32toh(request->wqe.segments[i].byte_count);
+		total += bytes & ~MLX5_INLINE_SEG;
+		if (bytes & MLX5_INLINE_SEG)
+			break;
+	}
+	return total;
+}
+
+/* Adds the posted WQEs to the QP's flow, so that they cross the ports without waiting for earlier completions. */
+static void fetch_ahead(struct object *object)
+{
+	struct qp *qp = &object->qp;
+	if (!qp->flow)
+		qp->sq_ahead = qp->sq_head;
+	while (qp->sq_ahead != (uint16_t)read_doorbell(qp->doorbell, MLX5_SND_DBR) && !flow_full(qp)) {
+		struct request request;
+		struct object responder;
+		fetch(object, qp->sq_ahead, &request);
+		const struct port *peer = object_snapshot(QP, request.target, &responder) ? port_of(&responder) : NULL;
+		flow_add(qp, port_of(object), peer, request.operation == OP_READ, payload_bytes(&request));
+		qp->sq_ahead += block_count(&request);
+	}
 }
 
 /* Moves the next part of the request. Keys are checked each time, because a region may be gone since the last part. */
@@ -181,6 +208,7 @@ static void finish(struct object *object, int status)
 		cq_complete(object, USES_SEND_CQ, completion);
 	qp->sq_head += block_count(request);
 	request->fetched = false;
+	flow_remove_first(qp);
 }
 
 /* Works on the WQE at the head of the queue and reports whether it made progress. */
@@ -194,9 +222,16 @@ bool send_queue_step(struct object *object)
 		faults_refresh();
 		if (!failed && fault_active("pause", port_of(object), NULL))
 			return false;
-		fetch(object);
+		fetch(object, qp->sq_head, qp->request);
 	}
-	uint64_t now = clock_ns(CLOCK_MONOTONIC);
+	if (failed) {
+		flow_close(qp);
+	} else if (links_limited()) {
+		fetch_ahead(object);
+		if (!flow_arrived(qp))
+			return false;
+	}
+	uint64_t now = fabric_now_ns();
 	int status = failed ? flush(object, now) : execute(object, now);
 	if (status != WAITING && status != IN_PROGRESS)
 		finish(object, status);
