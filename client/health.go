@@ -109,7 +109,7 @@ func (s *nodeSet) watch(ctx context.Context, n *node, k *link) (_ context.Contex
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	timer := time.AfterFunc(s.timing.checkEvery, func() {
-		for !s.hangs(ctx, n, k) || alone && s.hangs(ctx, n, s.plainLink(n, k)) {
+		for !s.hangs(ctx, n, k, alone) {
 			if !retry.Pause(ctx, s.timing.checkEvery) {
 				return
 			}
@@ -147,8 +147,17 @@ func (s *nodeSet) startLivenessCheck(n *node, k *link) *livenessCheck {
 	return check
 }
 
-func (s *nodeSet) hangs(ctx context.Context, n *node, k *link) bool {
+// hangs reports whether a link is hung. With onlyLink, the node must also answer on another. Both are
+// checked at once, because a node that resumes between two checks would look the same.
+func (s *nodeSet) hangs(ctx context.Context, n *node, k *link, onlyLink bool) bool {
 	check := s.startLivenessCheck(n, k)
+	if onlyLink && s.startLivenessCheck(n, s.plainLink(n, k)).wait(ctx) {
+		return false
+	}
+	return check.wait(ctx)
+}
+
+func (check *livenessCheck) wait(ctx context.Context) (hung bool) {
 	select {
 	case <-check.done:
 		return check.hung

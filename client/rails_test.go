@@ -123,6 +123,27 @@ func TestRequestsLeaveASilentPrimaryRail(t *testing.T) {
 	}
 }
 
+func TestTheOnlyNodeIsAwaitedIfItHangsOnAllRails(t *testing.T) {
+	var checks atomic.Int64
+	checked := make(chan struct{})
+	c := clientOf(t, Config{Adapters: twoRails}, func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/-/live" {
+			if checks.Add(1) == 6 {
+				close(checked)
+			}
+			hang(w, r)
+			return
+		}
+		select {
+		case <-checked:
+			succeed(w, r)
+		case <-r.Context().Done():
+		}
+	})
+	c.nodes.timing.checkEvery, c.nodes.timing.checkTimeout = time.Millisecond, 20*time.Millisecond
+	must(t, runOperation(t, c, "put"))
+}
+
 func TestAFurtherRailGivesWayAtTheMemlockLimit(t *testing.T) {
 	c := clientOf(t, Config{Adapters: twoRails}, succeed)
 	b := bufferOf(t, c, 100)

@@ -29,7 +29,6 @@ const (
 
 	timeoutHeader     = "x-amz-rdma-timeout"      // rdma.HeaderTimeout, as it is signed
 	closingReadHeader = "x-amz-rdma-closing-read" // rdma.HeaderClosingRead
-	placedHeader      = "x-amz-rdma-bytes-placed"
 )
 
 // etagHeader selects the kind of ETag that an upload gets.
@@ -269,7 +268,7 @@ func judge(r *http.Response, get bool, n int) (outcome, error) {
 	}
 	res := resultOf(r)
 	res.Bytes, res.RDMA = moved, true
-	if placed, err := strconv.ParseInt(r.Header.Get(placedHeader), 10, 64); err == nil {
+	if placed, err := strconv.ParseInt(r.Header.Get(rdma.HeaderBytesPlaced), 10, 64); err == nil {
 		res.Placed = min(max(placed, 0), moved)
 	}
 	return outcome{result: res, closingRead: r.Header.Get(closingReadHeader) == rdma.ClosingReadSupported}, nil

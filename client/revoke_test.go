@@ -108,6 +108,19 @@ func TestAnOlderNodeCostsOneRevocation(t *testing.T) {
 	}
 }
 
+func TestAConfirmationAfterARedirectDoesNotCount(t *testing.T) {
+	c := clientOf(t, Config{}, saying("ended", func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/bucket/key" {
+			http.Redirect(w, r, "/bucket/moved", http.StatusFound)
+		} else {
+			succeed(w, r)
+		}
+	}))
+	if _, err := c.Get(t.Context(), "bucket", "key", bufferOf(t, c, minPlaced), 0, 0); err != nil || registrations(c) > 0 {
+		t.Errorf("%v, with %d registrations", err, registrations(c))
+	}
+}
+
 func TestACancelledReadRevokesItsKeyButNotTheCallersTokens(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
