@@ -16,6 +16,9 @@ const (
 	Get  = "get"
 	HTTP = "http"
 	RDMA = "rdma"
+
+	// PutGet writes Count new objects and reads each once, so that no cache serves them. It needs one Via and one round.
+	PutGet = "put-get"
 )
 
 // Limits.
@@ -36,10 +39,10 @@ const (
 // Config is one run.
 type Config struct {
 	Client      client.Config // Endpoint is replaced by Endpoints
-	Endpoints   []string      // requests are spread over them, and fail over between those behind one adapter
+	Endpoints   []string      // requests are spread over them, and fail over between them
 	Bucket      string        // made when it is not there
 	Prefix      string        // of every key
-	Op          string        // Put or Get
+	Op          string        // Put, Get or PutGet
 	Sizes       []int64       // bytes
 	Via         []string      // RDMA, HTTP
 	Concurrency int
@@ -52,6 +55,9 @@ type Config struct {
 
 	// SharedBuffer gives the workers slices of one allocation in the Go heap, instead of a buffer each.
 	SharedBuffer bool
+
+	// Align makes each phase of PutGet start when the clock shows a multiple of it, so that several hosts measure together.
+	Align time.Duration
 
 	// Slice is called before and after each slice that is measured, from one goroutine; nil is none.
 	Slice func(s Slice, begins bool)
@@ -71,7 +77,10 @@ func (c *Config) Validate() error {
 	if len(c.Endpoints) == 0 {
 		bad("endpoint: none given")
 	}
-	if c.Op != Put && c.Op != Get {
+	if c.Op == PutGet && (c.Count < 1 || c.Rounds != 1 || len(c.Via) != 1) {
+		bad("count: %s needs a count of at least 1, one round and one transport", PutGet)
+	}
+	if c.Op != Put && c.Op != Get && c.Op != PutGet {
 		bad("op: invalid value %q; use put or get", c.Op)
 	}
 	if c.Bucket == "" || strings.ContainsAny(c.Bucket, "/?# ") {

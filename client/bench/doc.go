@@ -7,8 +7,9 @@
 //
 //	config.go   what to measure, and its limits
 //	pattern.go  bodies that show where they come from
-//	clients.go  clients, workers and their buffers
+//	clients.go  the client, workers and their buffers
 //	run.go      preparing, slices in turns, cleaning up
+//	check.go    new objects that are read once
 //	worker.go   one operation after another
 //	report.go   what was measured
 package bench

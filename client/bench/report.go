@@ -18,7 +18,10 @@ type Report struct {
 
 	ClassWarning string `json:"class_warning,omitempty"` // see client.Client.ClassWarning
 
-	Nodes []client.NodeStatus `json:"nodes"` // over the whole run, including preparation
+	Nodes []client.NodeStatus `json:"nodes"`           // over the whole run, including preparation
+	Rails []client.RailStatus `json:"rails,omitempty"` // likewise
+
+	Transport string `json:"transport,omitempty"` // DC or RC
 }
 
 // Row is one size and way. Rates are over the time of its slices.
@@ -38,6 +41,10 @@ type Row struct {
 	P99MS      float64          `json:"p99_ms"`
 	ClientCPUS float64          `json:"client_cpu_s_per_gib"` // of this process, making and checking bodies included
 	FirstError string           `json:"first_error,omitempty"`
+
+	Op          string    `json:"op"`           // put or get
+	Start       time.Time `json:"start"`        // of the first slice
+	PlacedBytes int64     `json:"placed_bytes"` // see client.Result.Placed
 }
 
 // AsAsked reports whether everything succeeded and went the way it was asked for.
@@ -54,6 +61,7 @@ func (c *cell) row() Row {
 	defer c.mu.Unlock()
 	m := &c.mu
 	r := Row{Size: c.size, Via: c.via, Ops: m.ops, Bytes: m.bytes, Errors: m.errors, RDMABytes: m.rdma, HTTPBytes: m.bytes - m.rdma, Declined: m.declined,
+		Op: c.op, Start: c.start.UTC(), PlacedBytes: m.placed,
 		DurationS: c.spent.Seconds(), P50MS: ms(m.hist.Quantile(0.5)), P99MS: ms(m.hist.Quantile(0.99))}
 	if s := c.spent.Seconds(); s > 0 {
 		r.OpsPerS = float64(m.ops) / s

@@ -1,11 +1,13 @@
 package bench
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -29,13 +31,14 @@ func Run(ctx context.Context, cfg Config) (rep Report, err error) {
 	if err := b.bucket(ctx); err != nil {
 		return rep, oerr.Wrap(op, err)
 	}
-	rep = Report{Adapter: b.clients[0].Adapter(), Endpoints: len(cfg.Endpoints), Op: cfg.Op, Concurrency: cfg.Concurrency, Rounds: cfg.Rounds, Verified: cfg.Verify}
-	if warning := b.clients[0].ClassWarning(); warning != nil {
+	rep = Report{Adapter: b.client.Adapter(), Endpoints: len(cfg.Endpoints), Op: cfg.Op, Concurrency: cfg.Concurrency, Rounds: cfg.Rounds, Verified: cfg.Verify}
+	if warning := b.client.ClassWarning(); warning != nil {
 		rep.ClassWarning = warning.Error()
 	}
 	defer func() {
-		for _, c := range b.clients {
-			rep.Nodes = append(rep.Nodes, c.Nodes()...)
+		rep.Nodes, rep.Rails = b.client.Nodes(), b.client.Rails()
+		if len(rep.Rails) > 0 {
+			rep.Transport = b.client.Transport().String()
 		}
 	}()
 	for _, size := range cfg.Sizes {
@@ -54,7 +57,7 @@ func Run(ctx context.Context, cfg Config) (rep Report, err error) {
 type bencher struct {
 	cfg     *Config
 	pattern *pattern
-	clients []*client.Client
+	client  *client.Client
 	workers []*worker
 	buffers []*client.Buffer
 }
@@ -64,8 +67,8 @@ func (b *bencher) close() error {
 	for _, buf := range b.buffers {
 		errs = append(errs, buf.Close())
 	}
-	for _, c := range b.clients {
-		errs = append(errs, c.Close())
+	if b.client != nil {
+		errs = append(errs, b.client.Close())
 	}
 	return errors.Join(errs...)
 }
@@ -73,7 +76,7 @@ func (b *bencher) close() error {
 func (b *bencher) bucket(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, opTimeout)
 	defer cancel()
-	err := b.clients[0].CreateBucket(ctx, b.cfg.Bucket)
+	err := b.client.CreateBucket(ctx, b.cfg.Bucket)
 	var e *client.Error
 	if errors.As(err, &e) && e.Code == "BucketAlreadyOwnedByYou" {
 		return nil
@@ -83,6 +86,9 @@ func (b *bencher) bucket(ctx context.Context) error {
 
 // size measures one size: slices of each way in turns, the order turned around from round to round.
 func (b *bencher) size(ctx context.Context, size int64) (cells []*cell, err error) {
+	if b.cfg.Op == PutGet {
+		return b.firstReads(ctx, size)
+	}
 	for _, via := range b.cfg.Via {
 		cells = append(cells, newCell(b.cfg.Op, size, via))
 	}
@@ -118,8 +124,11 @@ func (b *bencher) slice(ctx context.Context, c *cell, round int) {
 	if b.cfg.Slice != nil {
 		b.cfg.Slice(s, true)
 	}
-	left := newQuota(b.cfg.Count, b.cfg.Rounds, round)
+	left := newQuota(cmp.Or(c.count, b.cfg.Count), b.cfg.Rounds, round)
 	began, cpu := time.Now(), ownCPU()
+	if round == 0 {
+		c.start = began
+	}
 	deadline := began.Add(b.cfg.Duration / time.Duration(b.cfg.Rounds))
 	var wg sync.WaitGroup
 	for _, w := range b.workers {
@@ -177,7 +186,7 @@ func (b *bencher) clean(ctx context.Context, size int64) error {
 	defer cancel()
 	var errs []error
 	for _, k := range keys {
-		if err := b.clients[0].Delete(ctx, b.cfg.Bucket, k); err != nil {
+		if err := b.client.Delete(ctx, b.cfg.Bucket, k); err != nil {
 			errs = append(errs, fmt.Errorf("clean: %s: %w", k, err))
 			break // the others would fail alike
 		}
@@ -204,12 +213,18 @@ type cell struct {
 	size int64
 	via  string
 
+	// With PutGet:
+	next  *atomic.Int64 // the number of the next object
+	count int64         // of operations
+
+	start time.Time
 	spent time.Duration
 	cpu   time.Duration
 
 	mu struct {
 		sync.Mutex
 		ops, bytes, errors, rdma int64 // rdma: of bytes
+		placed                   int64
 		hist                     loadgen.Hist
 		declined                 map[string]int64
 		first                    error

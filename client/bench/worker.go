@@ -56,7 +56,7 @@ func (w *worker) loop(ctx context.Context, c *cell, deadline time.Time, q *quota
 		if q != nil && q.left.Add(-1) < 0 || q == nil && !first && !time.Now().Before(deadline) {
 			return
 		}
-		res, took, err := one(opCtx, cl, c.size)
+		res, took, err := one(opCtx, cl, c)
 		if ctx.Err() != nil {
 			return // what broke is our doing
 		}
@@ -76,9 +76,13 @@ func (w *worker) putKey(size int64, n int) string {
 // bodyID is different for each body that the run stores under one key.
 func (w *worker) bodyID() uint64 { return uint64(w.id)<<32 | uint64(uint32(w.n)) }
 
-func (w *worker) put(ctx context.Context, cl *client.Client, size int64) (client.Result, time.Duration, error) {
-	key := w.putKey(size, w.n)
-	stamp(w.buf.Bytes()[:size], w.bodyID())
+func (w *worker) put(ctx context.Context, cl *client.Client, c *cell) (client.Result, time.Duration, error) {
+	size, key, id := c.size, w.putKey(c.size, w.n), w.bodyID()
+	if c.next != nil {
+		id = uint64(c.next.Add(1) - 1)
+		key = w.b.getKey(size, int(id))
+	}
+	stamp(w.buf.Bytes()[:size], id)
 	began := time.Now()
 	res, err := cl.Put(ctx, w.b.cfg.Bucket, key, w.buf, int(size))
 	took := time.Since(began)
@@ -95,8 +99,12 @@ func (w *worker) put(ctx context.Context, cl *client.Client, size int64) (client
 	return res, took, err
 }
 
-func (w *worker) get(ctx context.Context, cl *client.Client, size int64) (client.Result, time.Duration, error) {
+func (w *worker) get(ctx context.Context, cl *client.Client, c *cell) (client.Result, time.Duration, error) {
+	size := c.size
 	i := (w.id + w.turn) % w.b.cfg.objects(size)
+	if c.next != nil {
+		i = int(c.next.Add(1) - 1)
+	}
 	key := w.b.getKey(size, i)
 	if w.b.cfg.Verify {
 		scrub(w.buf.Bytes()[:size])
@@ -130,6 +138,7 @@ func (c *cell) add(res client.Result, took time.Duration, err error) {
 	}
 	m.ops++
 	m.bytes += res.Bytes
+	m.placed += res.Placed
 	if res.RDMA {
 		m.rdma += res.Bytes
 	}

@@ -1,11 +1,11 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"maps"
-	"net/netip"
 	"slices"
 	"text/tabwriter"
 	"time"
@@ -15,6 +15,7 @@ import (
 	"objstore/client"
 	"objstore/client/bench"
 	"objstore/internal/config"
+	"objstore/internal/estimate"
 	"objstore/internal/loadgen"
 	"objstore/internal/parse"
 )
@@ -22,7 +23,8 @@ import (
 // rdmaBenchOptions are the flags of objstore rdma-bench.
 type rdmaBenchOptions struct {
 	access
-	adapter        []config.RDMAPort
+	adapter        string
+	hardware       estimate.Hardware
 	dcKey          uint64
 	json, unsigned bool
 	fastETag       bool
@@ -47,31 +49,45 @@ access key as the servers.
 
 CARRIED BY shows the transport actually used, according to the server's replies. If a server declines RDMA, the request is
 repeated over HTTP, as an application would do, and the reason is counted. 503 SlowDown is retried first.
-Each request goes to the least busy endpoint. If that fails, it is repeated on another one behind the same adapter.
+Each request goes to the least busy endpoint, over the least busy adapter. If that fails, it is repeated on another one.
+
+--expect checks a cluster against the estimate for its hardware. It writes new objects over RDMA, reads each once, and prints
+both rates beside their estimates. Give the number of nodes; the Gbit/s, drives and cores of one node; and the GB/s that one
+drive reads and writes. Add k and m for another erasure profile than the default. Add clients=N if N hosts run the command
+together; each phase then starts at a full minute. The defaults become --sizes 64MiB --count 1024 --concurrency 64, which
+stores 72 GiB, including a warm-up.
 
 HTTP bodies are signed with their SHA-256 unless --unsigned is given; RDMA requests have no body to sign. Every PUT carries
 a CRC64NVME. --verify checks every byte. It reads each PUT back over HTTP, which counts towards the measured time.
 
-Objects for GETs are created and read once beforehand. PUTs overwrite a few keys per connection. All objects are deleted
+With --op, GETs read a few objects repeatedly, so caches may serve them, and PUTs overwrite a few keys. All objects are deleted
 afterwards unless --keep is given. In another bucket than the default, a --prefix is refused if the run could overwrite or
 delete objects that no benchmark wrote.`,
 			"0  all operations succeeded over the requested transport", "1  nothing could be measured: the message says why", "2  invalid flags or missing credentials",
-			"3  results were printed, but some operations failed, were repeated on another node or used another transport"),
-		Example: `  objstore rdma-bench --endpoint http://10.0.0.1:9000 --op get --verify`,
-		Args:    noArguments,
-		RunE:    func(c *cobra.Command, _ []string) error { return runRDMABench(c.Context(), e, o) },
+			"3  results were printed, but some operations failed, were repeated on another node or used another transport",
+			"4  with --expect, a rate was below 80 % of its estimate"),
+		Example: `  objstore rdma-bench --endpoint http://10.0.0.1:9000 --op get --verify
+  objstore rdma-bench --endpoint http://s3.example.net:9000 --all-addresses --expect ` + estimate.Example,
+		Args: noArguments,
+		RunE: func(c *cobra.Command, _ []string) error {
+			if err := o.applyExpect(c.Flags()); err != nil {
+				return err
+			}
+			return runRDMABench(c.Context(), e, o)
+		},
 	}
 	o.flags(c, "S3")
 	o.path.flags(c)
 	f := c.Flags()
-	parse.Var(f, &o.cfg.Op, "op", "", parse.Choice("put", "get"), "put or get (required)")
+	parse.Var(f, &o.cfg.Op, "op", "", parse.Choice("put", "get"), "put or get (required without --expect)")
+	parse.Var(f, &o.hardware, "expect", "", estimate.Parse, "compare PUTs and first GETs with the estimate for this `hardware`, such as "+estimate.Example)
 	parse.Var(f, &o.cfg.Sizes, "sizes", rdmaBenchSizes, parse.List(parse.Size), "comma-separated object `sizes`")
 	parse.Var(f, &o.cfg.Via, "via", "http,rdma", rdmaBenchVia, "http, rdma or both")
 	parse.IntVar(f, &o.cfg.Concurrency, "concurrency", 4, "number of concurrent requests, each with its own buffer")
 	parse.DurationVar(f, &o.cfg.Duration, "duration", 0, "`time` to measure each size and transport (default 10s, unless --count is given)")
 	parse.IntVar(f, &o.cfg.Count, "count", 0, "number of operations per size and transport, instead of --duration")
 	parse.IntVar(f, &o.cfg.Rounds, "rounds", 4, "number of rounds per size and transport")
-	parse.Var(f, &o.adapter, "adapter", "", config.ParseRDMAPorts, "local `DEVICE[:PORT][@ADDRESS]`, such as mlx5_0:1@10.0.0.7; the address selects the GID (default: from the route to the endpoint)")
+	parse.Var(f, &o.adapter, "adapter", "", rdmaBenchAdapters, "local `DEVICE[:PORT][@ADDRESS]`, such as mlx5_0:1@10.0.0.7, or a comma-separated list; the address selects the GID (default: all ports that reach the nodes)")
 	parse.Var(f, &o.dcKey, "dc-key", "0xffeeddcc", config.ParseDCKey, "DC access `key`; must match the servers' OBJ_S3_RDMA_DC_KEY")
 	parse.Var(f, &o.cfg.Memory, "memory", "auto", parse.OrAuto(config.Auto, parse.Size), "maximum total `size` of buffers; auto is half of RAM, at least 1GiB; registered memory is pinned")
 	parse.Var(f, &o.cfg.Bucket, "bucket", benchBucket, parse.Name, "bucket to use; created if it does not exist")
@@ -83,6 +99,12 @@ delete objects that no benchmark wrote.`,
 	parse.BoolVar(f, &o.cfg.Keep, "keep", false, "do not delete the objects afterwards")
 	parse.BoolVar(f, &o.json, "json", false, "print JSON")
 	return c
+}
+
+// rdmaBenchAdapters checks --adapter.
+func rdmaBenchAdapters(text string) (string, error) {
+	_, err := config.ParseRDMAPorts(text)
+	return text, err
 }
 
 // config reads the flags.
@@ -102,12 +124,10 @@ func (o *rdmaBenchOptions) config(r reached) (bench.Config, error) {
 	if cfg.Memory, err = rdmaBenchMemory(cfg.Memory); err != nil {
 		return cfg, fmt.Errorf("--memory: %w", err)
 	}
-	if len(o.adapter) > 1 {
-		return cfg, fmt.Errorf("--adapter: %d adapters were given; use one DEVICE[:PORT][@ADDRESS]", len(o.adapter))
-	}
-	cfg.Client.Address = netip.Addr{}
-	for _, p := range o.adapter {
-		cfg.Client.Device, cfg.Client.Port, cfg.Client.Address = p.Device, p.Port, p.Addr
+	if p, err := config.ParseRDMAPorts(o.adapter); err == nil && len(p) == 1 {
+		cfg.Client.Device, cfg.Client.Port, cfg.Client.Address = p[0].Device, p[0].Port, p[0].Addr
+	} else if len(p) > 1 {
+		cfg.Client.Adapters = o.adapter
 	}
 	o.path.apply(&cfg.Client)
 	if cfg.Duration == 0 && cfg.Count == 0 {
@@ -139,7 +159,11 @@ func runRDMABench(ctx context.Context, e env, o *rdmaBenchOptions) error {
 		}
 		defer release()
 	}
-	rep, err := bench.Run(ctx, cfg)
+	var rep rdmaBenchReport
+	rep.Report, err = bench.Run(ctx, cfg)
+	if o.expects() {
+		rep.compare(o.hardware, o.fastETag)
+	}
 	if len(rep.Rows) > 0 {
 		if o.json {
 			err = errors.Join(err, writeJSON(e.out, rep))
@@ -150,7 +174,7 @@ func runRDMABench(ctx context.Context, e env, o *rdmaBenchOptions) error {
 	if err != nil {
 		return err
 	}
-	return judgeRDMABench(&rep)
+	return cmp.Or(judgeRDMABench(&rep.Report), rep.shortfall())
 }
 
 // judgeRDMABench says what was not as it was asked for.
@@ -190,11 +214,15 @@ func declines(r *bench.Row) string {
 	return text
 }
 
-func writeRDMABench(e env, r *bench.Report) error {
+func writeRDMABench(e env, r *rdmaBenchReport) error {
 	adapter := first(r.Adapter, "none")
 	fmt.Fprintf(e.out, "%s, concurrency %d, %d rounds, adapter: %s\n", r.Op, r.Concurrency, r.Rounds, adapter)
 	if r.ClassWarning != "" {
 		fmt.Fprintf(e.out, "warning: %s; configure PFC on this host or pass --traffic-class\n", r.ClassWarning)
+	}
+	writeRails(e.out, r.Rails)
+	if len(r.Estimates) > 0 {
+		return r.writeEstimates(e.out)
 	}
 	w := tabwriter.NewWriter(e.out, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(w, "SIZE\tASKED\tCARRIED BY\tOPS\tERRORS\tOPS/S\tMIB/S\tP50 MS\tP99 MS\tCLIENT CPU S/GIB")
