@@ -22,6 +22,7 @@
 # make bench-migrate   objstore migrate compared with mc mirror: time and peak memory
 # make bench-scale     CPU per request at 200,000 and at 2 million objects
 # make bench-s3rdma    CPU cost of S3 over emulated RDMA and over HTTP, into bench-s3rdma.md
+# make bench-model     share of 400 Gb/s ports that the design fills, in a model, into bin/model/results.md
 # make bench-python    the Python client's CPU time against boto3's, and the bytes and memory of a checkpoint load
 # make bench-softroce  shard transport compared with ib_read_bw, and the cost of incast control, on Soft-RoCE
 
@@ -46,7 +47,7 @@ DEMO_ARGS ?=
 # Per package. It only ends a run that hangs.
 export TEST_TIMEOUT ?= 40m
 
-.PHONY: build binary install uninstall dist dev presubmit generate test test-all test-slow test-rest test-nvidia soak tools vet lint unit race e2e demo-rdma test-softroce test-s3rdma test-python double check bench bench-peer bench-migrate bench-scale bench-s3rdma bench-python bench-softroce clean
+.PHONY: build binary install uninstall dist dev presubmit generate test test-all test-slow test-rest test-nvidia soak tools vet lint unit race e2e demo-rdma test-softroce test-s3rdma test-python double check bench bench-peer bench-migrate bench-scale bench-s3rdma bench-model bench-python bench-softroce clean
 
 build: binary
 	$(BUILD) -o bin/pfc-check ./scripts/pfc-check
@@ -168,6 +169,10 @@ bench-python:
 	scripts/test-tools demo
 	[ -n "$$E2E_PYTHON" ] || scripts/test-apps-tools python
 	CI=true $(GO) test -count=1 -timeout $(TEST_TIMEOUT) -v ./e2e/s3rdma -run TestWhatPythonClientsCost -args -python-bench client_cpu,checkpoint_load $(BENCH_ARGS)
+
+# Needs root, 12 GB of memory and 20 GB of disk.
+bench-model:
+	GO='$(GO)' scripts/bench-model $(BENCH_ARGS)
 
 # Needs a machine with nothing else to do.
 bench-softroce:

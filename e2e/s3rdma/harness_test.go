@@ -49,6 +49,9 @@ func isolate(m *testing.M) int {
 	if flag.Parse(); *isolationRounds > 0 {
 		devices += ",mlx5_2@" + burstAddr
 	}
+	if *modelOut != "" {
+		devices += modelClientDevices()
+	}
 	lib, err := os.MkdirTemp("", "rdma-double-")
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)

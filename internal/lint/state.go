@@ -8,6 +8,9 @@ import (
 	"strings"
 )
 
+// modelClockDir replaces the runtime's clock, which is global by nature. Only the build for the rate model links it.
+const modelClockDir = "internal/verbs/double/testdata/modeltime"
+
 // CheckState finds mutable state at package level and init functions. Outside cmd a package-level var must be a
 // sentinel, a compiled table, an embedded file, a sync.Pool (a cache without meaning) or a blank check of an interface,
 // and nothing may assign to it.
@@ -15,7 +18,7 @@ func CheckState(files []*File) []Problem {
 	var out []Problem
 	written := assigned(files)
 	for _, f := range files {
-		if f.AST == nil || f.Test() {
+		if f.AST == nil || f.Test() || f.Dir() == modelClockDir {
 			continue
 		}
 		for _, d := range f.AST.Decls {
