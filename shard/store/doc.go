@@ -26,6 +26,7 @@
 // (RWF_NOWAIT) and go to a bounded pool of goroutines when the device is needed. These pin the caller's buffer or use a
 // bounce buffer, so a stuck drive never holds a caller past its deadline and never writes into a buffer that was given
 // back. lookup.go does nearly the same for the index. Large uncached ranges bypass the page cache: directread.go.
+// checkedread.go verifies cached ones while it copies them.
 //
 // All exported methods of Store are safe for concurrent use. The package logs nothing: it returns errors and calls
 // Config.OnFence. It must not import anything above shard.

@@ -62,8 +62,8 @@ func inSlot[T any](ctx context.Context, d *drive, pool *ioPool, slot int, f func
 	return r.v, r.err
 }
 
-// read implements Store.ReadBuf for one drive.
-func (d *drive) read(ctx context.Context, req *shard.ReadRequest, buf *shard.Buf, dst []byte) ([]uint32, error) {
+// read implements Store.ReadBuf for one drive. check may be nil.
+func (d *drive) read(ctx context.Context, req *shard.ReadRequest, buf *shard.Buf, dst []byte, check *blockCheck) ([]uint32, error) {
 	const op = "store.read"
 	start := time.Now()
 	if uint64(len(dst)) != req.Length {
@@ -75,7 +75,7 @@ func (d *drive) read(ctx context.Context, req *shard.ReadRequest, buf *shard.Buf
 	if err != nil {
 		return nil, err
 	}
-	table, err := d.readAt(ctx, key, &r, headerSize+int64(req.Offset), buf, dst)
+	table, err := d.readAt(ctx, key, &r, headerSize+int64(req.Offset), buf, dst, check)
 	if err != nil {
 		return nil, oerr.Wrap(op, err)
 	}
@@ -134,7 +134,7 @@ func (s *readSource) path(d *drive) string {
 // readAt fills dst from off bytes after the beginning of the shard's header: from the page cache right here, from the
 // device on another goroutine. That takes a bounce buffer, unless dst lies in a buf that can be pinned. It returns a
 // file's checksum table.
-func (d *drive) readAt(ctx context.Context, key rowKey, r *row, off int64, buf *shard.Buf, dst []byte) (table []uint32, err error) {
+func (d *drive) readAt(ctx context.Context, key rowKey, r *row, off int64, buf *shard.Buf, dst []byte, check *blockCheck) (table []uint32, err error) {
 	src := readSource{file: fdKey{shard: key}, key: key, row: *r}
 	if r.Kind == rowRecord {
 		src.file = segmentFD(r.Segment)
@@ -149,7 +149,7 @@ func (d *drive) readAt(ctx context.Context, key rowKey, r *row, off int64, buf *
 	done := 0
 	if e != nil {
 		if src.mode = d.readModeOf(e.f, r, off, len(dst)); src.mode == readBuffered {
-			done = e.f.PreadCached(dst, off)
+			done = readCached(e, dst, off, check)
 		}
 		table = e.crcs
 		d.fds.release(e)

@@ -90,7 +90,7 @@ func (d *drive) infoOf(key rowKey, r *row) shard.Info {
 // readHeader reads and checks the header alone (and a file's footer when the file was not open).
 func (d *drive) readHeader(ctx context.Context, key rowKey, r *row) (shard.Spec, error) {
 	b := make([]byte, headerSize)
-	if _, err := d.readAt(ctx, key, r, 0, nil, b); err != nil {
+	if _, err := d.readAt(ctx, key, r, 0, nil, b, nil); err != nil {
 		return shard.Spec{}, err
 	}
 	return d.checkHeader(b, key, r)

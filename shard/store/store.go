@@ -252,7 +252,7 @@ func (s *Store) ReadBuf(ctx context.Context, req shard.ReadRequest, buf *shard.B
 		return nil, err
 	}
 	defer d.leave()
-	return d.read(ctx, &req, buf, dst)
+	return d.read(ctx, &req, buf, dst, nil)
 }
 
 // Stat implements shard.Endpoint. A shard that is not there is StateMissing, not an error.

@@ -1,0 +1,40 @@
+package store
+
+import (
+	"bytes"
+	"os"
+	"testing"
+
+	"objstore/internal/oerr"
+	"objstore/shard"
+)
+
+func TestACheckedReadFindsDamageInEveryBlock(t *testing.T) {
+	r, spec := directRig(t, nil, Limits{}), specOf(1, 3<<20+shard.Align)
+	r.mustPut(spec)
+	path := shardPath(r.all()[0].cfg.Path, keyOf(spec.Blob, spec.Index))
+	f, err := os.OpenFile(path, os.O_WRONLY, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer f.Close()
+	want := content(&spec)
+	write := func(at uint64, p ...byte) {
+		if _, err := f.WriteAt(p, headerSize+int64(at)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	write(0, want...) // into the page cache
+	req := shard.ReadRequest{Ref: spec.Ref, Offset: shard.BlockSize, Length: spec.Length - shard.BlockSize}
+	got := make([]byte, req.Length)
+	for at := uint64(7); at < spec.Length; at += shard.BlockSize {
+		write(at, ^want[at])
+		err := r.ReadBufChecked(testCtx(t), req, nil, got)
+		if at < req.Offset && (err != nil || !bytes.Equal(got, want[req.Offset:])) {
+			t.Fatalf("with damage outside the read: %v, or wrong bytes", err)
+		} else if at >= req.Offset && !oerr.IsCorrupt(err) {
+			t.Errorf("with damage at %d: %v", at, err)
+		}
+		write(at, want[at])
+	}
+}
