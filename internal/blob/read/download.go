@@ -58,7 +58,8 @@ type Download struct {
 	ahead []*claim
 	todo  []Extent
 	more  Extents
-	err   error // of more
+	added <-chan struct{} // signals that more has further extents; usually nil
+	err   error           // of more
 }
 
 // NewDownload returns a download to w. It holds nothing between calls, and needs no closing.
@@ -110,9 +111,7 @@ func (d *Download) next(ctx context.Context) (*claim, error) {
 		if err != nil {
 			return nil, err
 		}
-		select {
-		case <-c.w.done:
-		case <-ctx.Done():
+		if !d.await(ctx, c) {
 			c.release()
 			return nil, blob.Ended(ctx, "blob.read")
 		}
@@ -127,8 +126,28 @@ func (d *Download) next(ctx context.Context) (*claim, error) {
 	}
 }
 
+// await waits until a claim's fetch has ended, and reads ahead the extents that turn up meanwhile.
+// It reports false if ctx ends first.
+func (d *Download) await(ctx context.Context, c *claim) bool {
+	for {
+		select {
+		case <-c.w.done:
+			return true
+		case <-ctx.Done():
+			return false
+		case _, open := <-d.added:
+			if d.readAhead(ctx); !open {
+				d.added = nil
+			}
+		}
+	}
+}
+
 // begin claims the next window: one that was read ahead, another reader's, or a new one.
 func (d *Download) begin(ctx context.Context) (*claim, error) {
+	if d.added != nil && len(d.ahead) == 0 { // fetch in the background, so that await can listen
+		d.readAhead(ctx)
+	}
 	if len(d.ahead) > 0 {
 		return d.takeAhead(), nil
 	}

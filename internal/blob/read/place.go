@@ -119,7 +119,7 @@ func (r *Reader) Place(ctx context.Context, p Placer, extents Extents) *Placing 
 // Finish sends what is not placed, and returns when every byte has been delivered.
 func (x *Placing) Finish() error {
 	d := x.r.NewDownload(x.p)
-	d.placer = x.p
+	d.placer, d.added = x.p, x.left.added
 	for range x.left.added {
 		if err := d.Stream(x.ctx, x.left.pop); err != nil {
 			return err
