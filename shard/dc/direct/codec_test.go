@@ -47,6 +47,7 @@ func TestOrderAndAnswerBytesAreAsDocumented(t *testing.T) {
 func FuzzOrdersStayInTheirWindow(f *testing.F) {
 	f.Add(appendOrder(nil, sampleOrder()))
 	f.Add(appendOrder(nil, sampleBatch(maxBatch)))
+	f.Add(appendOrder(nil, sampleInPartition()))
 	small := sampleOrder()
 	small.accessKey, small.window.Size, small.placements[0].Pieces = "", 4196, small.placements[0].Pieces[:1]
 	f.Add(appendOrder(nil, small))
