@@ -11,6 +11,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"objstore/internal/compaction"
 	"objstore/internal/oerr"
 )
 
@@ -51,6 +52,7 @@ func pebbleOptions(cache *pebble.Cache, l Limits) *pebble.Options {
 func openPebble(dir string, opts *pebble.Options, fs *guardFS, onEvent func(Event)) (*pebble.DB, error) {
 	m := &pebbleMonitor{fs: fs, onEvent: onEvent, parked: make(chan struct{}, 1)}
 	opts.FS, opts.Logger = tableFS{fs}, m
+	opts.Experimental.CompactionScheduler = compaction.NewScheduler()
 	opts.EventListener.BackgroundError = m.backgroundError
 	flushEnd := opts.EventListener.FlushEnd
 	opts.EventListener.FlushEnd = func(i pebble.FlushInfo) {

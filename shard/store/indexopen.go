@@ -12,6 +12,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/bloom"
 
+	"objstore/internal/compaction"
 	"objstore/internal/oerr"
 )
 
@@ -112,6 +113,7 @@ func (x *index) open(o owner, cacheBytes int64) (fresh bool, err error) {
 		Logger:                      indexLogger{x},
 		EventListener:               &pebble.EventListener{BackgroundError: x.background, FlushEnd: x.flushEnded},
 	}
+	opts.Experimental.CompactionScheduler = compaction.NewScheduler()
 	opts.Experimental.FileCacheShards = 4 // the default, one per core, would leave few open files to each
 	// A shard is in one level at most, so filters save a block read in each of the others. The last level has none:
 	// Get would not use them, and they would take nine tenths of the cache that filters need.
