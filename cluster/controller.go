@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"objstore/internal/cadence"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/metadata"
@@ -124,6 +125,7 @@ type Controller struct {
 	watches     map[ident.Group]*groupWatch
 	nextBalance int // index of the last group that was searched for a balance move
 	search      balanceSearch
+	activity    activity
 }
 
 // sighting is a bucket seen half-done, and since when.
@@ -160,16 +162,18 @@ func (c *Controller) forget() {
 	c.next, c.nextSpan, c.lastRaise, c.spanAt = 0, 0, 0, time.Time{}
 	c.blindAt, c.lastBlind, c.refused = time.Time{}, 0, map[refusal]time.Time{}
 	c.vacated, c.watches = map[refusal]time.Time{}, map[ident.Group]*groupWatch{}
-	c.search = balanceSearch{}
+	c.search, c.activity = balanceSearch{}, activity{}
 }
 
 // Run makes a pass every Interval until ctx ends. A membership change that is under way continues without that pause.
-// It is called once.
+// A healthy cluster in which nothing changes gets at most one pass a second. Run is called once.
 func (c *Controller) Run(ctx context.Context) error {
 	t := time.NewTicker(c.cfg.Interval)
 	defer t.Stop()
 	for {
-		c.Pass(ctx)
+		if !c.resting(ctx) {
+			c.Pass(ctx)
+		}
 		for i := 1; i < maxBurst && c.hurry && ctx.Err() == nil; i++ {
 			c.Pass(ctx)
 		}
@@ -177,6 +181,7 @@ func (c *Controller) Run(ctx context.Context) error {
 		case <-ctx.Done():
 			return ctx.Err()
 		case <-t.C:
+			t.Reset(cadence.Next(c.cfg.Interval))
 		}
 	}
 }
@@ -194,6 +199,7 @@ func (c *Controller) Pass(ctx context.Context) {
 	if err != nil || v.ClusterID.IsZero() {
 		return // no quorum: whoever asks learns it there
 	}
+	c.activity.notePass(v, c.cfg.Now())
 	c.replicas(ctx, v)
 	c.form(ctx, v)
 	c.buckets(ctx, v)

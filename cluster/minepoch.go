@@ -64,7 +64,7 @@ func (c *Controller) minEpochs(ctx context.Context, v *View) {
 	results := make([]raiseResult, len(groups))
 	inParallel(len(groups), limits.parallelGroups, func(i int) { results[i] = c.raiseGroup(ctx, v, groups[i], limits) })
 	for i, g := range groups {
-		c.lastRaise = g
+		c.lastRaise, c.activity.busyAt = g, c.cfg.Now()
 		r := results[i]
 		if r.err != nil || r.tried > 0 {
 			c.report("epoch", r.err, "group %d: minimum map epoch of %d spans to %d", g, r.tried, v.Epoch)

@@ -6,6 +6,7 @@
 // The files: view.go and command.go are the contract; state.go and apply_*.go the model; rows.go and machine.go keep it
 // in group 0's rows; plan.go and planmeta.go lay out placement groups and metadata groups; arithmetic.go says what a
 // layout survives; buckets.go and controller.go drive the protocols that span two groups; admit.go lets a node in;
+// controllerrest.go spares an idle cluster most of the controller's passes;
 // format.go guards the format level; retire.go keeps replica IDs unique; replica.go plans membership changes
 // before formation and at format level 1, and meta*.go afterwards; tolerance.go counts what any layout survives;
 // iam*.go hold users, groups, access keys, policies and the access settings of buckets; masterkey.go lists master keys;

@@ -25,6 +25,7 @@ import (
 
 	"objstore/cluster"
 	"objstore/internal/blob"
+	"objstore/internal/cadence"
 	"objstore/internal/ident"
 	"objstore/internal/lifecycle"
 	"objstore/internal/retry"
@@ -228,7 +229,11 @@ func (w *Worker) Run(ctx context.Context) {
 // loop runs rounds; a round says how long to wait for the next, if nobody kicks.
 func (w *Worker) loop(ctx context.Context, kick <-chan struct{}, round func(context.Context) time.Duration) {
 	for ctx.Err() == nil {
-		retry.Wait(ctx, kick, round(ctx))
+		pause := round(ctx)
+		if pause == roundInterval || pause == idleInterval { // any other was computed to limit a rate
+			pause = cadence.Align(pause)
+		}
+		retry.Wait(ctx, kick, pause)
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 	"runtime/metrics"
 	"time"
 
+	"objstore/internal/cadence"
 	"objstore/internal/config"
 	"objstore/internal/retry"
 )
@@ -21,7 +22,7 @@ const minGCPercent = 50
 func limitGarbage(ctx context.Context, s *config.Settings) {
 	// The collector applies the percentage to the sum of these.
 	inUse := []metrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/gc/scan/stack:bytes"}}
-	for current := s.GCPercent; retry.Pause(ctx, time.Second); {
+	for current := s.GCPercent; retry.Pause(ctx, cadence.Align(time.Second)); {
 		metrics.Read(inUse)
 		live := int64(inUse[0].Value.Uint64() + inUse[1].Value.Uint64())
 		if percent := gcPercent(s, live); percent != current {

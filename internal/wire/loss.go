@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"objstore/internal/cadence"
 	"objstore/internal/ident"
 	"objstore/internal/retry"
 )
@@ -51,7 +52,7 @@ func (ps *Paths) Segments(node ident.Node) (sent, lost int) {
 // watchMTU keeps Path.LargeLost current while the direct path fails. The large probe must time out
 // between two small ones that pass, so that a peer that stops or starts is not taken for a wrong MTU.
 func (ps *Paths) watchMTU(ctx context.Context, p *path) {
-	for retry.Pause(ctx, ps.cfg.Interval) {
+	for retry.Pause(ctx, cadence.Align(ps.cfg.Interval)) {
 		if state := p.get().State; state != PathRelayed && state != PathUnreachable {
 			continue
 		}

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"objstore/internal/cadence"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 )
@@ -148,6 +149,7 @@ func (ps *Paths) Run(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-tick.C:
+			tick.Reset(cadence.Next(ps.cfg.Interval))
 		case <-ps.added:
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"objstore/internal/cadence"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/internal/retry"
@@ -36,7 +37,7 @@ func (ps *Paths) watch(ctx context.Context, p *path) {
 		if w.current.via == 0 {
 			interval = max(interval, interval*time.Duration(len(ps.all()))/probesPerInterval)
 		}
-		retry.Wait(ctx, p.recheck, interval-time.Since(began))
+		retry.Wait(ctx, p.recheck, min(interval-time.Since(began), cadence.Align(interval)))
 		if rest := ps.cfg.Interval/4 - time.Since(began); rest > 0 { // bounds the rate of rechecks
 			retry.Pause(ctx, rest)
 		}

@@ -74,6 +74,10 @@ type Config struct {
 	ElectionTicks int           // a follower campaigns after ElectionTicks+1 … ElectionTicks+5 ticks without a leader (15)
 	HeartbeatTick int           // 2
 
+	// AlignTicks lets the ticks share their wake-ups with the other periodic tasks of the process. Set it for only one
+	// host in a process: two replicas of a group that tick at the same moment would often split the vote.
+	AlignTicks bool
+
 	// HashTicks is how many ticks a leader lets pass between two comparisons of its replicas' hashes (6000 = 10 min);
 	// negative: none. Nothing is compared once all rows were compared and nothing was written since.
 	HashTicks int

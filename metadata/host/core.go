@@ -25,6 +25,7 @@ type core struct {
 	dirty     []*replica
 	nonce     uint64
 	nowMS     int64
+	ticks     int // since the start
 	clock     clockRule
 	hung      int    // ticks for which a write or an apply has not ended, past the limit; the driver counts
 	logBudget uint64 // bytes that all logs may keep for members that lag
@@ -281,6 +282,7 @@ func (c *core) step(r *replica, from ident.Node, m *pb.Message, hint uint64) {
 // tick advances the clock of all replicas by one tick.
 func (c *core) tick(nowMS int64) {
 	c.nowMS = nowMS
+	c.ticks++
 	c.clock.tick(c)
 	if c.hung%handOverTicks == 1 {
 		for _, r := range c.order {
@@ -295,6 +297,7 @@ func (c *core) tick(nowMS int64) {
 		c.guard(r, func() {
 			r.ticked = true
 			r.rn.Tick()
+			c.alignHeartbeat(r)
 			if r.lead != 0 {
 				r.campaigns = 0
 			}
@@ -312,6 +315,19 @@ func (c *core) tick(nowMS int64) {
 		c.tickLeader(r)
 		r.log.evict(min(r.applied.index, max(r.minMatch, 1)), -1)
 		r.publish()
+	}
+}
+
+// alignHeartbeat follows each tick of a replica. It makes all leaders of a host send their heartbeats in the same tick, so
+// that a peer gets one batch and answers with one. A new leader that is out of step gets extra ticks, once. Its first
+// heartbeat and its first check of the quorum thus come less than one heartbeat interval early, and nothing comes later.
+func (c *core) alignHeartbeat(r *replica) {
+	if !r.leader || r.alignedTerm == r.term {
+		return
+	}
+	r.alignedTerm = r.term
+	for range (c.ticks - 1) % c.cfg.HeartbeatTick {
+		r.rn.Tick()
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"sync"
 	"time"
 
+	"objstore/internal/cadence"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 )
@@ -159,6 +160,9 @@ func (h *Host) loop() {
 			return
 		case <-ticker.C:
 			tick = true
+			if h.cfg.AlignTicks {
+				ticker.Reset(cadence.Next(h.cfg.TickInterval))
+			}
 		case <-h.wake:
 		}
 		h.in.swap(&spare)

@@ -34,6 +34,8 @@ type replica struct {
 	members []Member
 	nodes   map[uint64]ident.Node // where replicas are: members, and senders of messages
 
+	alignedTerm uint64 // the last term in which alignHeartbeat has put this leader in step
+
 	sinceLeader int // ticks without a leader, for the election jitter
 	electAfter  int
 	campaigns   int    // since it last knew a leader

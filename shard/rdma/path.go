@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"objstore/internal/cadence"
 	"objstore/internal/ident"
 	"objstore/internal/retry"
 	"objstore/internal/verbs"
@@ -88,7 +89,7 @@ func (p *path) due() (time.Duration, bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.connectedLocked() || p.r.up() != nil {
-		return recheckEvery, false
+		return cadence.Align(recheckEvery), false
 	}
 	if wait := time.Until(p.mu.until); wait > 0 {
 		return wait, false

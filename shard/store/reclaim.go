@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"objstore/internal/cadence"
 	"objstore/internal/oerr"
 )
 
@@ -81,6 +82,7 @@ func (r *reclaimer) run() {
 		select {
 		case <-r.wake:
 		case <-look.C:
+			look.Reset(cadence.Next(lookEvery))
 			r.d.look()
 		case <-r.quit:
 			return
@@ -90,7 +92,7 @@ func (r *reclaimer) run() {
 		}
 		r.checkpoint()
 		select {
-		case <-time.After(reclaimEvery): // collects what comes meanwhile: one sync for many holes
+		case <-time.After(cadence.Align(reclaimEvery)): // collects what comes meanwhile: one sync for many holes
 		case <-r.quit:
 			return
 		}

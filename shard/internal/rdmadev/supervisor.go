@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"objstore/internal/cadence"
 	"objstore/internal/oerr"
 	"objstore/internal/retry"
 	"objstore/internal/verbs"
@@ -163,6 +164,7 @@ func (s *Supervisor[D]) watch(ctx context.Context, d D) error {
 		case why := <-failed:
 			return why
 		case <-poll.C:
+			poll.Reset(cadence.Next(s.cfg.Poll))
 		case <-s.recheck:
 		}
 		s.cfg.Check(d)

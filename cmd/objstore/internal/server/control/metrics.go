@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"objstore/admin"
+	"objstore/internal/cadence"
 	"objstore/internal/retry"
 	"objstore/metadata"
 )
@@ -14,7 +15,7 @@ const countInterval = 10 * time.Second
 
 // Run refreshes the metrics that need queries, until ctx ends.
 func (s *Service) Run(ctx context.Context) {
-	for retry.Pause(ctx, countInterval) {
+	for retry.Pause(ctx, cadence.Align(countInterval)) {
 		var pending, lost int64
 		for _, g := range s.deps.Replicas.Leads() {
 			query, cancel := context.WithTimeout(ctx, statusTimeout)

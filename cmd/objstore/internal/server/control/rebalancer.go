@@ -9,6 +9,7 @@ import (
 
 	"objstore/cluster"
 	"objstore/cmd/objstore/internal/server/condition"
+	"objstore/internal/cadence"
 	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
@@ -65,7 +66,7 @@ func (r *Rebalancer) delay(d time.Duration) time.Duration {
 func (r *Rebalancer) Run(ctx context.Context) {
 	var last time.Time
 	var index uint64
-	for retry.Pause(ctx, max(checkInterval, planShare*r.planned)) {
+	for retry.Pause(ctx, max(cadence.Align(checkInterval), planShare*r.planned)) {
 		v := r.node.deps.Source.View()
 		if !r.node.deps.Replicas.LeadsConfig() {
 			r.seen, r.holds, r.planned = nil, nil, 0

@@ -19,6 +19,7 @@ import (
 	"objstore/cluster"
 	"objstore/cmd/objstore/internal/server/folder"
 	"objstore/cmd/objstore/internal/server/replicas"
+	"objstore/internal/cadence"
 	"objstore/internal/config"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
@@ -220,7 +221,7 @@ func (m *Manager) watch() {
 			}
 			ballasts[s.Drive] = m.trackSpace(s, ballasts[s.Drive])
 		}
-		if !retry.Wait(m.ctx, m.cfg.Shards.fenced, watchInterval) {
+		if !retry.Wait(m.ctx, m.cfg.Shards.fenced, cadence.Align(watchInterval)) {
 			return
 		}
 	}

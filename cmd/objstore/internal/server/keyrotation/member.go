@@ -10,6 +10,7 @@ import (
 
 	"objstore/cluster"
 	"objstore/cluster/pki"
+	"objstore/internal/cadence"
 	"objstore/internal/oerr"
 	"objstore/internal/retry"
 	"objstore/internal/wire"
@@ -23,7 +24,7 @@ const (
 
 // Run follows group 0 until ctx ends, so that a node catches up without a coordinator.
 func (s *Service) Run(ctx context.Context) {
-	for pause := followInterval; retry.Pause(ctx, pause); {
+	for pause := followInterval; retry.Pause(ctx, cadence.Align(pause)); {
 		if _, err := s.settle(ctx, request{}); err != nil && ctx.Err() == nil {
 			s.deps.Log.Warn("could not update this node's cluster keys; retrying", "error", err)
 			pause = min(2*pause, maxFollowPause)

@@ -10,6 +10,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"objstore/cluster"
+	"objstore/internal/cadence"
 	"objstore/internal/format"
 	"objstore/internal/kms"
 	"objstore/internal/parallel"
@@ -80,7 +81,7 @@ type watched struct {
 // failed, and periodically.
 func (s *Service) Run(ctx context.Context) {
 	w := watch{s, map[string]*watched{sse.DefaultKeyName: {}}}
-	for retry.Pause(ctx, viewInterval) {
+	for retry.Pause(ctx, cadence.Align(viewInterval)) {
 		if v := s.deps.Source.View(); v.Format >= format.Encryption {
 			w.round(ctx, v)
 		}

@@ -11,6 +11,7 @@ import (
 	"objstore/cluster/pki"
 	"objstore/cmd/objstore/internal/server/firststart"
 	"objstore/cmd/objstore/internal/server/folder"
+	"objstore/internal/cadence"
 	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/retry"
@@ -66,7 +67,7 @@ func removedIn(v *cluster.View, id ident.Node) bool {
 // it therefore asks them on the join protocol, which is open to it.
 func (m *Member) StopIfRemoved(ctx context.Context, source cluster.Source, stop func(error)) {
 	for turn := 0; !m.removed(ctx, source, turn); turn += removalPeers {
-		if !retry.Pause(ctx, removalCheck) {
+		if !retry.Pause(ctx, cadence.Align(removalCheck)) {
 			return
 		}
 	}

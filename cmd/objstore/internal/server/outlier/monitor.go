@@ -12,6 +12,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"objstore/cluster"
+	"objstore/internal/cadence"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/internal/retry"
@@ -53,6 +54,8 @@ type Monitor struct {
 		drives map[ident.Drive]measure
 		links  map[ident.Node]link
 		judge  judge
+
+		nextSample time.Time
 	}
 }
 
@@ -88,7 +91,7 @@ func (m *Monitor) Run(ctx context.Context) {
 	for i := range watchedPeers {
 		wg.Go(func() { m.sampleLink(ctx, i) })
 	}
-	for answered := time.Now(); retry.Pause(ctx, reportInterval); {
+	for answered := time.Now(); retry.Pause(ctx, cadence.Align(reportInterval)); {
 		if list, err := m.exchange(ctx); err == nil {
 			answered = time.Now()
 			m.publish(list)

@@ -22,8 +22,15 @@ const (
 )
 
 // awaitSample waits a random time, so that the samples do not keep step with a periodic fault.
-func awaitSample(ctx context.Context) bool {
-	return retry.Pause(ctx, sampleInterval/2+rand.N(sampleInterval))
+// All samplers of a node wait for the same moment, so that one wake-up serves them all.
+func (m *Monitor) awaitSample(ctx context.Context) bool {
+	m.mu.Lock()
+	if now := time.Now(); !now.Before(m.mu.nextSample) {
+		m.mu.nextSample = now.Add(sampleInterval/2 + rand.N(sampleInterval))
+	}
+	next := m.mu.nextSample
+	m.mu.Unlock()
+	return retry.Pause(ctx, time.Until(next))
 }
 
 // localDrive is the state of sampleDrives for one drive.
@@ -39,7 +46,7 @@ func (m *Monitor) sampleDrives(ctx context.Context) {
 	var probes sync.WaitGroup
 	defer probes.Wait()
 	drives := map[ident.Drive]*localDrive{} // bounded by the drives that the node ever had
-	for awaitSample(ctx) {
+	for m.awaitSample(ctx) {
 		measured := map[ident.Drive]measure{}
 		for id, now := range m.cfg.Drives() {
 			if drives[id] == nil {
@@ -93,7 +100,7 @@ func (m *Monitor) probe(ctx context.Context, id ident.Drive) {
 func (m *Monitor) sampleLink(ctx context.Context, i int) {
 	var peer ident.Node
 	var delays, losses window
-	for awaitSample(ctx) {
+	for m.awaitSample(ctx) {
 		before := peer
 		peer = watched(m.cfg.View(), m.cfg.Self, i)
 		took, ok := m.ping(ctx, peer)

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"objstore/cluster"
+	"objstore/internal/cadence"
 	"objstore/internal/format"
 	"objstore/internal/ident"
 	"objstore/internal/retry"
@@ -53,7 +54,7 @@ func (h Hints) fit(node ident.Node, replica uint64) bool {
 func (h *Hosts) Balance(ctx context.Context, source cluster.Source, hints Hints) {
 	var last time.Time
 	gaveWay := map[ident.Group]time.Time{} // if all nodes are cut off, leadership must not spin
-	for retry.Pause(ctx, balanceCheck) {
+	for retry.Pause(ctx, cadence.Align(balanceCheck)) {
 		v, due := source.View(), time.Since(last) >= balanceInterval
 		cutOff := hints.cutOff(v)
 		for _, d := range h.drives() {

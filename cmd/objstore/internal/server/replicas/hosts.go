@@ -64,6 +64,7 @@ type Hosts struct {
 
 	rangeHashes atomic.Bool // the cluster has reached format.RangeHashes
 	copyMarks   atomic.Bool // the cluster has reached format.CopyMarks
+	aligned     atomic.Bool // a host was opened with AlignTicks
 }
 
 // table is an immutable list of the open hosts, by drive number, in the three forms that callers need.
@@ -159,6 +160,7 @@ func (h *Hosts) open(f folder.Folder, damaged bool, failed func(error)) (*driveH
 	var err error
 	d.Host, err = host.Open(host.Config{
 		Dir: filepath.Join(f.Dir, folder.MetaDir), Node: h.cfg.Self, TickInterval: tickInterval, HashTicks: hashTicks,
+		AlignTicks:    !h.aligned.Swap(true),
 		RangeHashes:   h.rangeHashes.Load,
 		CopyMarks:     h.copyMarks.Load,
 		LowSpace:      h.room(f.Drive).low.Load,

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"objstore/cluster"
+	"objstore/internal/cadence"
 	"objstore/internal/ident"
 	"objstore/internal/oerr"
 	"objstore/internal/retry"
@@ -57,7 +58,7 @@ func (m *Mirror) following() (*driveHost, host.GroupStatus) {
 
 // Run publishes the views of other nodes when they are needed, until ctx ends.
 func (m *Mirror) Run(ctx context.Context) {
-	for next, turn := mirrorCheck, 0; retry.Pause(ctx, next); {
+	for next, turn := mirrorCheck, 0; retry.Pause(ctx, cadence.Align(next)); {
 		next = mirrorCheck
 		if d, _ := m.following(); d != nil {
 			continue

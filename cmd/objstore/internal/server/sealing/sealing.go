@@ -17,6 +17,7 @@ import (
 	"objstore/cluster/pki"
 	"objstore/cmd/objstore/internal/server/condition"
 	"objstore/cmd/objstore/internal/server/folder"
+	"objstore/internal/cadence"
 	"objstore/internal/format"
 	"objstore/internal/retry"
 )
@@ -73,7 +74,7 @@ func (s *Sealer) State() condition.Sealing {
 
 // Run calls Check until ctx ends, and less often while that fails.
 func (s *Sealer) Run(ctx context.Context) {
-	for wait := time.Duration(0); retry.Pause(ctx, wait); {
+	for wait := time.Duration(0); retry.Pause(ctx, cadence.Align(wait)); {
 		if err := s.Check(ctx, time.Now()); err != nil && ctx.Err() == nil {
 			s.cfg.Log.Warn("could not update the sealed secrets; retrying", "error", err)
 			wait = min(max(2*wait, checkInterval), fileInterval)

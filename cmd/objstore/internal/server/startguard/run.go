@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"objstore/internal/cadence"
 	"objstore/internal/claim"
 	"objstore/internal/ident"
 	"objstore/internal/retry"
@@ -276,7 +277,7 @@ func (w *watcher) names(ids []ident.Node) []string {
 
 // watch asks one peer after the other, until one refuses this process or ctx ends. It also starts the inventories.
 func (w *watcher) watch(ctx context.Context) (successor claim.Start, refused bool) {
-	for w.startInventory(); retry.Pause(ctx, watchInterval); w.startInventory() {
+	for w.startInventory(); retry.Pause(ctx, cadence.Align(watchInterval)); w.startInventory() {
 		peers := w.deps.Peers()
 		if len(peers) == 0 {
 			continue

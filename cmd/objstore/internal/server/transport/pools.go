@@ -5,6 +5,7 @@ import (
 
 	"objstore/admin"
 	"objstore/cmd/objstore/internal/server/rdmasetup"
+	"objstore/internal/cadence"
 	"objstore/internal/config"
 	"objstore/internal/retry"
 	"objstore/shard"
@@ -43,7 +44,7 @@ func (t *Transport) PoolStats() []admin.PoolStats {
 
 // trimPools returns idle buffer memory to the system until Close.
 func (t *Transport) trimPools() {
-	for retry.Pause(t.open, trimEvery) {
+	for retry.Pause(t.open, cadence.Align(trimEvery)) {
 		for _, p := range t.pools {
 			p.Trim()
 		}
