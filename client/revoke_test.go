@@ -143,12 +143,20 @@ func TestAFailedRevocationEndsTheCall(t *testing.T) {
 	for name, answer := range map[string]http.HandlerFunc{"success": succeed, "overload": refuse(503, "SlowDown")} {
 		for _, temporary := range []bool{false, true} {
 			t.Run(name, func(t *testing.T) {
-				c := clientOf(t, Config{Retries: 1}, saying("open", answer), succeed)
+				other := make(chan *lease, 1) // holds the lasting key until the request has arrived
+				c := clientOf(t, Config{Retries: 1}, saying("open", func(w http.ResponseWriter, r *http.Request) {
+					for l := range other {
+						l.release()
+					}
+					answer(w, r)
+				}), succeed)
 				b := bufferOf(t, c, minPlaced)
 				if temporary {
-					_, err := b.lease(t.Context(), c.adapter, 1)
+					l, err := b.lease(t.Context(), c.adapter, 1)
 					must(t, err)
+					other <- l
 				}
+				close(other)
 				injectFault(t, "nounpin any 16 -1")
 				if _, err := c.Get(t.Context(), "bucket", "key", b, 0, 0); !errors.Is(err, ErrNotRevoked) || c.Nodes()[1].Requests > 0 {
 					t.Errorf("%v, %+v", err, c.Nodes())
