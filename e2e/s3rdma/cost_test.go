@@ -20,11 +20,11 @@ var (
 	costOut      = flag.String("cost", "", "measure what serving costs and write the table into this `file`")
 	costRounds   = flag.Int("cost-rounds", 3, "rounds, of which the median is reported")
 	costSizes    = flag.String("cost-sizes", "1MiB,8MiB,64MiB", "object sizes")
-	costOps      = flag.String("cost-ops", "get,put-fast,put-md5", "operations: get, get-cold, get-each, get-batch, and put-fast or put-md5, by kind of ETag")
+	costOps      = flag.String("cost-ops", "get,put-fast,put-md5", "operations: get, get-cold, get-each, get-batch, get-range, get-ranges, and put-fast or put-md5, by kind of ETag")
 	costVolume   = flag.String("cost-volume", "512MiB", "bytes of each slice of PUTs or cold GETs")
 	costProfile  = flag.String("cost-profile", "", "leave each node's CPU profiles of the first round in this `folder`")
 	costPerf     = flag.String("cost-perf", "", "run one more slice of each row under perf record, into this `folder`")
-	costPaths    = flag.String("cost-paths", "http-tcp,unsigned-tcp,rdma-tcp,rdma-rdma,direct-rdma", "transports, to the client and between nodes")
+	costPaths    = flag.String("cost-paths", "http-tcp,unsigned-tcp,rdma-tcp,rdma-rdma,default-rdma", "transports, to the client and between nodes")
 	costStreams  = flag.Int("cost-streams", 0, "requests at once through one gateway; 0 spreads two over several")
 	costRows     = flag.String("cost-rows", "", "rows as OP:SIZE:PATH[:STREAMS], instead of all combinations of operations, sizes and paths")
 	costNodes    = flag.Int("cost-nodes", 4, "nodes of each cluster: 4 (2+2) or 12 (8+4)")
@@ -46,7 +46,7 @@ const (
 // costGateways lists the nodes that serve each operation. Every object is read through four nodes, so at 2+2 the share of local
 // shards does not depend on its placement. The nodes differ only in their kind of ETag.
 var costGateways = map[string][]int{"get": {0, 1, 2, 3}, "get-cold": {0, 1, 2, 3}, "put-md5": {0, 2}, "put-fast": {1, 3},
-	"get-each": {0, 1, 2, 3}, "get-batch": {0, 1, 2, 3}}
+	"get-each": {0, 1, 2, 3}, "get-batch": {0, 1, 2, 3}, "get-range": {0, 1, 2, 3}, "get-ranges": {0, 1, 2, 3}}
 
 // costRow is one row of the report.
 type costRow struct {
@@ -81,7 +81,7 @@ func TestWhatServingCosts(t *testing.T) {
 	var cells []costCell
 	for _, r := range res.rows {
 		cells = append(cells, costCell{r, bed.path(r.via, "")})
-		if *costBaseline != "" && (r.op != "get-batch" || bed.path(r.via, *costBaseline).hasBatches()) {
+		if *costBaseline != "" && (r.op != "get-batch" && r.op != "get-ranges" || bed.path(r.via, *costBaseline).hasBatches()) {
 			cells = append(cells, costCell{r, bed.path(r.via, *costBaseline)})
 		}
 	}

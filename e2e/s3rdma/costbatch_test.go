@@ -27,8 +27,11 @@ func (r costRow) requestsPerPass() int {
 
 // requestBytes returns the body bytes of one request.
 func (r costRow) requestBytes() int64 {
-	if r.op == "get-batch" {
+	switch r.op {
+	case "get-batch":
 		return costSetObjects * r.size
+	case "get-ranges":
+		return costBatchRanges * r.size
 	}
 	return r.size
 }

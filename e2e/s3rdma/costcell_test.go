@@ -63,6 +63,9 @@ func (c costCell) prepare(body []byte, volume int64) {
 	switch c.op {
 	case "get-each", "get-batch":
 		c.storeSet(body)
+	case "get-range", "get-ranges":
+		c.storeRangeObject()
+		count = c.requests(volume)
 	case "get":
 		for i := range c.objects() {
 			p.check(c.request(i*len(c.gateways()), false))
@@ -107,6 +110,8 @@ func (c costCell) request(i int, get bool) (err error) {
 	switch {
 	case c.op == "get-batch":
 		res, err = c.getSet(cl, buf)
+	case c.readsRanges():
+		res, err = c.getRanges(i, cl, buf)
 	case get:
 		res, err = cl.Get(context.Background(), "bucket", c.key(i), buf, 0, 0)
 	default:
@@ -139,6 +144,9 @@ func (c costCell) prepareSlice(volume int64) (count int) {
 func (c costCell) requests(volume int64) int {
 	if c.readsSet() {
 		return c.setRequests(volume)
+	}
+	if c.readsRanges() {
+		return c.rangeRequests(volume)
 	}
 	if c.op == "get" {
 		volume *= costGetVolume
@@ -192,13 +200,14 @@ func (p *costPath) carried() (b carriedBytes) {
 
 // checkTransport fails unless the nodes' metrics show that the path's transport carried the slice.
 func (c costCell) checkTransport(before, after carriedBytes, bodies float64) {
-	if c.size <= metadata.MaxInline {
-		return // no shards
+	if c.size <= metadata.MaxInline || c.readsRanges() {
+		return // no shards, or reads of many sizes
 	}
 	rdmaFrom := int64(costDataShards[*costNodes]) << 20 // object bytes: the default OBJ_RDMA_MIN_SIZE for each data shard
 	got := carriedBytes{after.tcp - before.tcp, after.rdma - before.rdma, after.direct - before.direct, after.unstaged - before.unstaged}
 	expected := got.tcp
-	if c.path.edge == "direct" {
+	byDefault := c.path.edge == "default" && c.isGet() && c.size >= rdmaFrom && c.path.nodes[0].Binary == c.path.bin
+	if c.path.edge == "direct" || byDefault || c.path.edge == "default" && got.direct > 0 {
 		expected = got.direct
 	} else if c.path.shards == "rdma" && c.size >= rdmaFrom {
 		expected = got.rdma

@@ -19,12 +19,16 @@ import (
 )
 
 // costSettings has the node settings of each path. Paths with equal settings share a cluster.
+// "default" leaves direct placement to each binary's default, and "rdma" goes through the gateway.
 var costSettings = map[string]string{
-	"http-tcp":     "",
-	"unsigned-tcp": "",
-	"rdma-tcp":     "",
-	"rdma-rdma":    "OBJ_RDMA_INTERNODE=on",
+	"http-tcp":     "OBJ_S3_RDMA_DIRECT=off",
+	"unsigned-tcp": "OBJ_S3_RDMA_DIRECT=off",
+	"http-rdma":    "OBJ_RDMA_INTERNODE=on OBJ_S3_RDMA_DIRECT=off",
+	"rdma-tcp":     "OBJ_S3_RDMA_DIRECT=off",
+	"rdma-rdma":    "OBJ_RDMA_INTERNODE=on OBJ_S3_RDMA_DIRECT=off",
 	"direct-rdma":  "OBJ_RDMA_INTERNODE=on OBJ_S3_RDMA_DIRECT=on",
+	"default-tcp":  "",
+	"default-rdma": "OBJ_RDMA_INTERNODE=on",
 }
 
 // costDataShards is the number of data shards in a cluster of each supported size.
@@ -33,7 +37,7 @@ var costDataShards = map[int]int{4: 2, 12: 8}
 // costPath is one combination of transports on one binary.
 type costPath struct {
 	*cluster
-	edge   string // http, unsigned (HTTP with UNSIGNED-PAYLOAD), rdma, or direct (RDMA with direct placement)
+	edge   string // http, unsigned (HTTP with UNSIGNED-PAYLOAD), rdma, default, or direct (RDMA with direct placement)
 	shards string // tcp or rdma
 
 	clients [costGatewayNodes]*client.Client

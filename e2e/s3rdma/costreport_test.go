@@ -19,6 +19,8 @@ import (
 var median = benchprobe.Median
 
 const costLegend = `- server: without the device's threads, whose work a real adapter does without the CPU.
+- client: rdma goes through the gateway, direct is placed, and default is what each binary chooses.
+  The gateways' caches are off, so warm GETs come from the page cache.
 - ratio: server divided by that of signed HTTP with TCP in the same round.
 - spread: the range of server over the rounds. Above 25 %, other work disturbed the run.
 - idle: the part of server that Raft ticks, gossip and timers would have used anyway.
@@ -70,9 +72,11 @@ func formatMedian(format string, v []float64) string {
 
 func (r costRow) title() string {
 	op := map[string]string{"get": "GET %s, warm", "get-cold": "GET %s, cold", "get-each": "GET %s, many objects",
+		"get-range": "GET of a range of %s", "get-ranges": "batch of ranges of %s",
 		"put-fast": "PUT %s, no MD5", "put-md5": "PUT %s, MD5"}[r.op]
-	via := map[string]string{"http-tcp": "HTTP %s", "unsigned-tcp": "HTTP %s, unsigned",
-		"rdma-tcp": "RDMA %s, TCP between nodes", "rdma-rdma": "RDMA %s", "direct-rdma": "RDMA %s, direct placement"}[r.via]
+	via := map[string]string{"http-tcp": "HTTP %s", "unsigned-tcp": "HTTP %s, unsigned", "http-rdma": "HTTP %s, RDMA between nodes",
+		"rdma-tcp": "RDMA %s, TCP between nodes", "rdma-rdma": "RDMA %s", "direct-rdma": "RDMA %s, direct placement",
+		"default-tcp": "RDMA %s, default placement, TCP between nodes", "default-rdma": "RDMA %s, default placement"}[r.via]
 	size := config.FormatSize(r.size)
 	unit := strings.TrimLeft(size, "0123456789")
 	size = strings.TrimSpace(strings.TrimSuffix(size, unit) + " " + unit)
@@ -146,5 +150,5 @@ func (res *costResults) markdown() string {
 			formatMedian("%.2f", quotients(server, baseline)), formatMedian("%.2f", quotients(server, floors[r.op])),
 			benchprobe.Interval(quotients(server, baseline)))
 	}
-	return b.String() + res.batchTable()
+	return b.String() + res.batchTable() + res.rangeTable()
 }
