@@ -23,7 +23,10 @@ const (
 
 // propose runs a command at whichever local replica leads.
 func propose(ctx context.Context, replicas []host.API, g ident.Group, data []byte) (host.Applied, error) {
-	err := error(oerr.Errorf("router.propose", oerr.NotLeader, "no replica of group %d on this node", g))
+	if len(replicas) == 0 {
+		return host.Applied{}, oerr.Errorf("router.propose", oerr.NotLeader, "no replica of group %d on this node", g)
+	}
+	var err error
 	for _, h := range replicas {
 		var a host.Applied
 		if a, err = h.Propose(ctx, g, data); !oerr.Is(err, oerr.NotLeader) {
@@ -35,7 +38,9 @@ func propose(ctx context.Context, replicas []host.API, g ident.Group, data []byt
 
 // ask runs f over the state of whichever local replica leads, after one ReadIndex. index is what was applied by then.
 func ask(ctx context.Context, replicas []host.API, g ident.Group, f func(host.Reader) error) (index uint64, err error) {
-	err = error(oerr.Errorf("router.query", oerr.NotLeader, "no replica of group %d on this node", g))
+	if len(replicas) == 0 {
+		return 0, oerr.Errorf("router.query", oerr.NotLeader, "no replica of group %d on this node", g)
+	}
 	for _, h := range replicas {
 		if index, err = h.ReadIndex(ctx, g); err == nil {
 			return index, h.View(g, f)
@@ -49,7 +54,9 @@ func ask(ctx context.Context, replicas []host.API, g ident.Group, f func(host.Re
 
 // readIndex is ask without a question.
 func readIndex(ctx context.Context, replicas []host.API, g ident.Group) (index uint64, err error) {
-	err = error(oerr.Errorf("router.read_index", oerr.NotLeader, "no replica of group %d on this node", g))
+	if len(replicas) == 0 {
+		return 0, oerr.Errorf("router.read_index", oerr.NotLeader, "no replica of group %d on this node", g)
+	}
 	for _, h := range replicas {
 		if index, err = h.ReadIndex(ctx, g); !oerr.Is(err, oerr.NotLeader) {
 			return index, err
