@@ -18,7 +18,7 @@ import (
 )
 
 const (
-	maxResponder  = 16              // READs that are answered at once, where the adapter allows it
+	maxResponder  = 128             // READs that are answered at once, where the adapter allows it
 	minRNRTimer   = 12              // 0.64 ms: what a server waits when no receive is posted, before it tries again
 	arrivalLimit  = 2 * time.Second // from the answer to a GET until this side's adapter says that all of it is there
 	ackTimeout    = 14              // nothing is sent from here; the attribute has to have a value

@@ -18,8 +18,23 @@ var ErrNotRevoked = errors.New("the memory key could not be revoked")
 
 // lastingKey is a registration of a whole region with one rail, which requests use in turn.
 type lastingKey struct {
-	mr     atomic.Pointer[verbs.MR] // nil: the next request registers it
+	mr     atomic.Pointer[verbs.MR] // nil until it is worth registering
 	leased chan struct{}            // holds a token while a request uses mr
+	sliced int                      // bytes that its holders have registered instead of mr
+}
+
+// minSliceCost is the fixed cost of a registration, as the bytes that take as long to pin.
+const minSliceCost = 1 << 20
+
+// worthRegistering reports whether a request of n bytes should register the whole region. Pinning
+// 100 GB again after each revocation would stall reads of a few MiB, so requests register their
+// slices until those have cost as much. The caller holds the key.
+func (k *lastingKey) worthRegistering(n, regionBytes int) bool {
+	if k.sliced += max(n, minSliceCost); k.sliced < regionBytes {
+		return false
+	}
+	k.sliced = 0
+	return true
 }
 
 func (k *lastingKey) tryLease() bool {
@@ -72,7 +87,7 @@ func (l *lease) register(relaxed bool) (err error) {
 	if l.mr != nil {
 		return nil
 	}
-	if l.key != nil {
+	if l.key != nil && l.key.worthRegistering(l.n, l.region.size) {
 		if l.mr, err = l.region.registerAll(l.rail, relaxed); err == nil {
 			l.temporary = false
 			l.key.mr.Store(l.mr)

@@ -78,6 +78,17 @@ func TestAtTheMemlockLimitRequestsWaitForTheBuffersKey(t *testing.T) {
 	}
 }
 
+func TestALargeBufferIsPinnedAgainOnlyWhenItsSlicesHaveCostAsMuch(t *testing.T) {
+	c := clientOf(t, Config{}, succeed) // confirms nothing, so the first read revokes
+	b := bufferOf(t, c, 3*minPlaced)
+	for i, pinned := range []bool{false, false, false, true, true} {
+		res, err := c.Get(t.Context(), "bucket", "key", b, 0, minPlaced)
+		if err != nil || !res.RDMA || (lastingMR(b) != nil) != pinned {
+			t.Errorf("read %d: %+v, %v; expected the buffer to be pinned: %t", i, res, err, pinned)
+		}
+	}
+}
+
 func TestMisuseIsRefusedBeforeAnyRequest(t *testing.T) {
 	c := clientOf(t, Config{}, func(_ http.ResponseWriter, r *http.Request) { t.Errorf("%s was sent", r.URL) })
 	b, closed := bufferOf(t, c, 10), bufferOf(t, c, 10)
