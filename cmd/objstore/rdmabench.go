@@ -14,8 +14,8 @@ import (
 
 	"objstore/client"
 	"objstore/client/bench"
+	"objstore/cmd/objstore/internal/estimate"
 	"objstore/internal/config"
-	"objstore/internal/estimate"
 	"objstore/internal/loadgen"
 	"objstore/internal/parse"
 )

@@ -13,8 +13,8 @@ import (
 
 	"objstore/client"
 	"objstore/client/bench"
+	"objstore/cmd/objstore/internal/estimate"
 	"objstore/internal/config"
-	"objstore/internal/estimate"
 )
 
 const (

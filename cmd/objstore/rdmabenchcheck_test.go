@@ -6,7 +6,7 @@ import (
 
 	"objstore/client"
 	"objstore/client/bench"
-	"objstore/internal/estimate"
+	"objstore/cmd/objstore/internal/estimate"
 )
 
 func TestRDMABenchComparesARateWithItsLowestLimit(t *testing.T) {

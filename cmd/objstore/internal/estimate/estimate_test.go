@@ -10,7 +10,7 @@ import (
 )
 
 func TestTheManualsExampleFollowsTheFormulas(t *testing.T) {
-	manual, err := os.ReadFile("../../docs/operations/plan.md")
+	manual, err := os.ReadFile("../../../../docs/operations/plan.md")
 	if err != nil {
 		t.Fatal(err)
 	}
