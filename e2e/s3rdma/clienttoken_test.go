@@ -3,6 +3,7 @@ package s3rdma
 import (
 	"bytes"
 	"context"
+	"net/http/httptrace"
 	"strings"
 	"testing"
 
@@ -66,12 +67,21 @@ func TestACancelledRequestsTokenStaysDeadWhenItsKeyIsReused(t *testing.T) {
 	c.bucket(cl, "bucket")
 	b, body := c.buffer(cl, n), random(seed(t), n)
 	c.put("key", body)
-	old := c.token(b, 0, n)
+	c.nodeFaults(0, "pause any 0 -1") // no response overtakes the cancellation
 	ctx, cancel := context.WithCancel(t.Context())
-	cancel()
-	if _, err := cl.Get(ctx, "bucket", "key", b, 0, 0); err == nil {
-		t.Fatal("a cancelled GET succeeded")
+	defer cancel()
+	sent := make(chan string, 1)
+	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{WroteHeaderField: func(name string, values []string) {
+		if strings.EqualFold(name, rdma.HeaderToken) {
+			sent <- values[0]
+			cancel()
+		}
+	}})
+	if _, err := cl.Get(ctx, "bucket", "key", b, 0, 0); err == nil || len(sent) == 0 {
+		t.Fatalf("%v, expected a GET that is cancelled after sending its token", err)
 	}
+	c.nodeFaults(0)
+	old := <-sent
 	// This is the old token on an adapter that gives the new registration the old key, as mlx5 does.
 	stale := old[:16] + c.token(b, 0, n)[16:]
 	if a := c.do("GET", "/bucket/key", stale); a.status != 500 || !bytes.Equal(b.Bytes(), make([]byte, n)) {

@@ -250,9 +250,12 @@ func TestOnlyNodesWithTheClosingReadPlaceInRelaxedMemory(t *testing.T) {
 	})
 
 	// The control: without the requirement, the old node places its shard, and the bytes are late.
-	strict := r.client(gateway, func(cfg *client.Config) { cfg.StrictOrdering = true })
+	b := r.buffer(r.client(gateway, func(cfg *client.Config) { cfg.StrictOrdering = true }), len(r.body))
 	r.poll("wrong bytes from the old node", func() error {
-		if wrong := r.wrongInGo(strict); r.writes()[old].strict == 0 || !strings.Contains(wrong, "get") {
+		if a, err := r.getVia(t.Context(), gateway, r.key, b, int64(len(r.body)), 0, 0); err != nil || a.status != 200 {
+			return errorf("%v, %v", a, err)
+		}
+		if r.writes()[old].strict == 0 || bytes.Equal(b.Bytes(), r.body) {
 			return errors.New("the GET was right")
 		}
 		return nil

@@ -12,7 +12,7 @@ import (
 const unstagedBytes = "objstore_s3_rdma_unstaged_bytes_total"
 
 func TestWithRDMABetweenNodesBodiesAreNotStaged(t *testing.T) {
-	c := startRails(t, "mlx5_0@10.77.0.N", 1, "OBJ_S3_RDMA=on")
+	c := startRails(t, "mlx5_0@10.77.0.N", 1, "OBJ_S3_RDMA=on", "OBJ_S3_RDMA_DIRECT=off")
 	c.expectUnstaged(client.TransportDC)
 	c.expectUnstaged(client.TransportRC)
 }

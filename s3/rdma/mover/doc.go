@@ -10,4 +10,5 @@
 //	transfer.go  one transfer, and what its failure means
 //	dma.go       the same without staging
 //	direct.go    a GET whose body the nodes that hold it place themselves (shard/dc/direct)
+//	placer.go    what the engine asks of such a GET
 package mover

@@ -43,6 +43,7 @@ func TestOnlySilenceCountsAgainstAPath(t *testing.T) {
 	}{
 		{name: "no answer", result: noAnswer, fails: true},
 		{name: "no answer until the deadline", result: stopped, after: stallTime, fails: true},
+		{name: "this process was frozen", result: stopped, after: 3 * stallTime},
 		{name: "a short permit", result: stopped, after: stallTime / 2},
 		{name: "no answer from a client that has left", result: noAnswer, hangUp: true},
 		{name: "a hang-up after a long wait", result: stopped, after: time.Minute, hangUp: true},
@@ -58,6 +59,11 @@ func TestOnlySilenceCountsAgainstAPath(t *testing.T) {
 			h.Failed(failed, 7)
 			for _, path := range []Path{healthy, failed} {
 				ctx, hangUp := context.WithCancel(t.Context())
+				if !c.hangUp {
+					var cancel context.CancelFunc
+					ctx, cancel = context.WithTimeout(ctx, stallTime)
+					t.Cleanup(cancel)
+				}
 				err := h.Attempt(ctx, path, 7, func() error {
 					if <-time.After(c.after); c.hangUp {
 						hangUp()

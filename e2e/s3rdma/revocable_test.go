@@ -1,0 +1,127 @@
+package s3rdma
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"objstore/client"
+	"objstore/internal/verbs/double"
+	"objstore/s3/rdma"
+)
+
+func TestByDefaultNodesPlaceOnlyForClientsThatPromise(t *testing.T) {
+	needPlacementMemory(t)
+	old := releaseWithoutClosingRead(t)
+	r := newPlacementRig(start(t, 4, noHedge))
+	cl := r.goClient(r.gateway, client.TransportDC)
+	b := r.buffer(cl, len(r.body))
+	token := r.token(b, 0, len(r.body))
+
+	a := r.rawGet(token)
+	if a.status != 200 || a.header.Get(rdma.HeaderWrites) != rdma.WritesEnded {
+		t.Errorf("without a promise: %v, %v", a, a.header)
+	}
+	released := *r.cluster
+	released.bin = old
+	released.expectBodies("mlx5_0@"+clientAddr, "dc", nil, "--transport", "dc")
+	for i := range r.nodes {
+		if n := r.metric(i, "objstore_s3_rdma_direct_served_total"); n != 0 {
+			t.Errorf("node %d got %v orders for clients that promised nothing", i, n)
+		}
+	}
+	r.awaitPlacement(cl, b)
+
+	r.nodeFaults(r.holder, "error write 12 -1")
+	r.get(cl, b)
+	orders := func() float64 { return r.metric(r.gateway, "objstore_s3_rdma_direct_not_placed_total") }
+	first := orders()
+	for range 5 {
+		r.get(cl, b)
+	}
+	if now := orders(); first == 0 || now != first {
+		t.Errorf("a holder without a path failed %v orders of the first GET, and %v later", first, now-first)
+	}
+	r.nodeFaults(r.holder)
+	r.awaitPlacement(cl, b)
+
+	guess := token[:26] + "0badbeef" + token[34:]
+	r.poll("a penalty for guessed keys", func() error {
+		if a := r.rawGet(guess, promise()...); a.header.Get(rdma.HeaderReason) != "penalty" {
+			return errorf("%v", a)
+		}
+		return nil
+	})
+}
+
+func TestInfiniBandNodesPlaceThroughEveryPortInTheGatewaysPartition(t *testing.T) {
+	needPlacementMemory(t)
+	const otherSubnet, otherPartition = "/pkeys=0x8012/prefix=0xfec0000000000001", "/pkeys=0x8013"
+	c := startEach(t, 4, func(i int) []string {
+		ports := fmt.Sprintf("mlx5_0@/lid=%d/pkeys=0x8012,mlx5_1@/lid=%d/pkeys=0x8012", 10+i, 20+i)
+		if i > 0 {
+			ports += fmt.Sprintf(",mlx5_2@/lid=%d%s,mlx5_3@/lid=%d%s", 30+i, otherSubnet, 40+i, otherPartition)
+		}
+		return []string{noHedge, "OBJ_S3_RDMA_INFINIBAND=trusted", double.EnvDevices + "=" + ports}
+	})
+	var used []string
+	c.poll("storage nodes to use both ports", func() error {
+		c.expectBodies("mlx5_0@/lid=7/pkeys=0x8012", "dc", func(a double.Access) bool {
+			if a.By != c.nodes[0].Process.PID() && !slices.Contains(used, a.Requester.Device) {
+				used = append(used, a.Requester.Device)
+			}
+			return a.Requester.LID < 30
+		}, "--transport", "dc", "--count", "8")
+		if len(used) < 2 {
+			return errorf("they used %v", used)
+		}
+		return nil
+	})
+}
+
+func TestAMixedClusterWithDefaultSettingsServesNewClients(t *testing.T) {
+	needPlacementMemory(t)
+	binary := releaseWithoutClosingRead(t)
+	const old = 0 // it creates the cluster, at its own format level
+	r := newPlacementRig(startEach(t, 4, func(i int) []string {
+		if i == old {
+			return []string{envBinary + "=" + binary}
+		}
+		return []string{noHedge}
+	}))
+	r.body = random(seed(t), 9<<20) // only a blob with large cells is placed in part
+	r.put(r.key, r.body)
+	r.poll("an object with a data shard on the old node", func() error {
+		if data, _ := r.roles(r.key); slices.Contains(data, old) {
+			return nil
+		}
+		r.put(r.key, r.body)
+		return errorf("it has a parity shard")
+	})
+	for _, gateway := range []int{1, old} {
+		cl := r.goClient(gateway, client.TransportDC)
+		if wrong := r.wrongInGo(cl); wrong != "" {
+			t.Errorf("node %d: wrong bytes from %q", gateway, wrong)
+		}
+		b := r.buffer(cl, len(r.body))
+		r.poll("only new nodes to place, for a new gateway", func() error {
+			if placed := r.get(cl, b); placed == len(r.body) || (placed == 0) != (gateway == old) {
+				return errorf("%d bytes were placed for node %d", placed, gateway)
+			}
+			return nil
+		})
+	}
+}
+
+func TestANodeWithLittleMemlockServesWithoutPlacing(t *testing.T) {
+	r := &placementRig{orderingRig: newOrderingRig(start(t, 1))}
+	n := r.nodes[0]
+	n.Prefix = append(n.Prefix, "prlimit", "--memlock=65536", "setpriv", "--bounding-set", "-ipc_lock")
+	r.restartAs(r.bin)
+	cl := r.goClient(0, client.TransportDC)
+	placed := r.get(cl, r.buffer(cl, len(r.body)))
+	if placed != 0 || !strings.Contains(n.said(), "leaves no memory for direct placement") {
+		t.Errorf("it placed %d bytes, and logged:\n%s", placed, n.said())
+	}
+}
