@@ -104,7 +104,7 @@ func TestALatePlacementIsHedgedOnlyIfItsDriveIsAtFault(t *testing.T) {
 			h.put("key", body)
 			asked, c := h.delayReads(time.Millisecond), h.rdmaClient(body)
 			c.delay = 900 * time.Millisecond
-			if c.get("key", 0) != len(body) || c.stops.Load() > 0 || int(asked.Load()) > len(body)+2*shard.BlockSize {
+			if c.get("key", 0) != len(body) || c.stops.Load() > 0 || int(asked.Load()) > len(body)+16*shard.BlockSize {
 				t.Errorf("behind a slow port: %d bytes read, %d placed, %d stops", asked.Load(), c.placed.Load(), c.stops.Load())
 			}
 
@@ -122,4 +122,17 @@ func TestALatePlacementIsHedgedOnlyIfItsDriveIsAtFault(t *testing.T) {
 			h.expectPlaced(len(body), "key", 0, body)
 		})
 	}
+}
+
+func TestADriveThatHangsAfterServingAnotherReadIsHedged(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h, body := newHarness(t, twoPlusTwo, 0, defaultTimes), randomBody(1, 2<<20)
+		h.put("key", body)
+		b, c := h.blob("key"), h.rdmaClient(body)
+		h.mem(b, 1).SetFault(shardtest.Hang())
+		time.AfterFunc(time.Millisecond, func() { h.e.drives.Health(h.ref(b, 1).Drive).Served(time.Now(), time.Now()) })
+		if took := simulatedTime(func() { c.get("key", 0) }); c.stops.Load() != 1 {
+			t.Errorf("the read took %v, with %d stops", took, c.stops.Load())
+		}
+	})
 }

@@ -23,16 +23,16 @@ func (x *Placing) watch(jobs []placeJob, began time.Time) (stop func()) {
 	x.running.Add(1)
 	timer := time.AfterFunc(patience, func() {
 		defer x.running.Done()
-		if x.probing.Acquire(ctx, 1) != nil {
-			return
-		}
-		defer x.probing.Release(1)
-		for i := len(jobs) - 1; i >= 0 && ctx.Err() == nil; i-- {
-			if x.driveIsLate(ctx, jobs[i], began) && ctx.Err() == nil {
-				x.stopOrders()
-				x.client.StopPlacing()
+		for since := began; !x.anyDriveIsLate(ctx, jobs, since); patience *= 2 {
+			since = time.Now() // a drive may stall just after it has answered another read
+			select {
+			case <-time.After(patience):
+			case <-ctx.Done():
+				return
 			}
 		}
+		x.stopOrders()
+		x.client.StopPlacing()
 	})
 	return func() {
 		if cancel(); timer.Stop() {
@@ -41,12 +41,26 @@ func (x *Placing) watch(jobs []placeJob, began time.Time) (stop func()) {
 	}
 }
 
+// anyDriveIsLate tests the jobs' drives, except those that have answered a read begun after since.
+func (x *Placing) anyDriveIsLate(ctx context.Context, jobs []placeJob, since time.Time) bool {
+	if x.probing.Acquire(ctx, 1) != nil {
+		return false
+	}
+	defer x.probing.Release(1)
+	for i := len(jobs) - 1; i >= 0 && ctx.Err() == nil; i-- {
+		if x.driveIsLate(ctx, jobs[i], since) {
+			return ctx.Err() == nil
+		}
+	}
+	return false
+}
+
 // driveIsLate reports whether other shards would be quicker than a job's drive.
-func (x *Placing) driveIsLate(ctx context.Context, job placeJob, began time.Time) bool {
+func (x *Placing) driveIsLate(ctx context.Context, job placeJob, since time.Time) bool {
 	switch health := job.holder.Health; {
 	case health.Slow():
 		return true
-	case health.ServedAfter(began):
+	case health.ServedAfter(since):
 		return false
 	}
 	last := job.extent(job.p.Pieces[len(job.p.Pieces)-1]) // the least likely to have been read
