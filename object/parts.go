@@ -53,7 +53,9 @@ func (c *partCursor) next(ctx context.Context) (x read.Extent, err error) {
 		x.At = c.off + c.shift
 		c.off += x.N
 		owner := read.Owner{Bucket: c.bucket, Key: v.Key, Version: v.ID}
-		x.Source, err = c.e.reader.Open(ctx, p.Blob, owner)
+		if x.Source, err = c.e.reader.Open(ctx, p.Blob, owner); err == nil {
+			x.Source.Ranged = x.N < size
+		}
 		return x, err
 	}
 	return x, oerr.Errorf(op, oerr.Corrupt, "object %q: its parts hold %d bytes, its row says %d",

@@ -244,13 +244,14 @@ func (l *load) atLeast(n int) error {
 	return nil
 }
 
-// reasons checks that nothing went by TCP without a reason: all shards of the load are long enough for RDMA.
+// reasons checks that no put went by TCP without a reason: all shards of the load are long enough for RDMA.
+// A GET that resumes after a stall makes short reads, which need no reason.
 func (b *base) reasons(t *testing.T, f *fault, after samples) {
 	t.Helper()
 	if !rdma() {
 		return
 	}
-	byTCP, reasons := after.carried("tcp", "put")+after.carried("tcp", "get"), after.fallbacks()
+	byTCP, reasons := after.carried("tcp", "put"), after.fallbacks()
 	if byTCP > 0 && len(reasons) == 0 {
 		t.Errorf("%d bytes went by tcp and no reason was counted", byTCP)
 	}

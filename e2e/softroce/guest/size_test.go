@@ -196,7 +196,9 @@ func readBack(t *testing.T, c *cluster, cl *client, o object, n *node, before ma
 	tcp, byRDMA, local := got.carried("tcp", "get"), got.carried("rdma", "get"), got.carried("local", "get")
 	_, wantTCP, wantRDMA := o.share()
 	starved := starvation(t, got.fallbacks())
-	if !starved && wantTCP == 0 && tcp > 0 || wantRDMA == 0 && byRDMA > 0 {
+	// The two ranges are short reads, which use TCP. So are the first windows after a stall.
+	short := 512*kib + o.body.size/4
+	if !starved && wantTCP == 0 && tcp > short || wantRDMA == 0 && byRDMA > 0 {
 		t.Errorf("get %s: %d bytes by tcp and %d by rdma, where a put sends %d and %d", o.key, tcp, byRDMA, wantTCP, wantRDMA)
 	}
 	if sum := tcp + byRDMA + local; sum < o.body.size && shardLen(o.body.size) > 0 {

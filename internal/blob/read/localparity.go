@@ -54,7 +54,7 @@ func (f *fetch) remoteDataShard(parity int) int {
 	first := int(id[len(id)-1]) + parity // the first bytes have chosen the placement group
 	for n := range k {
 		i := (first + n) % k
-		_, transport := f.r.Drives.Dialer.Endpoint(f.reads[i].at.Node, uint64(f.src.g.ShardLen()))
+		_, transport := f.r.Drives.Dialer.Endpoint(f.reads[i].at.Node, uint64(f.src.dialLength(f.size())))
 		if transport == "tcp" {
 			return i
 		}

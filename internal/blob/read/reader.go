@@ -73,6 +73,7 @@ type Owner struct {
 type Source struct {
 	Owner
 	Blob    *metadata.Blob
+	Ranged  bool // only a part of the blob is wanted; set it before the first read
 	g       erasure.Geometry
 	codec   *erasure.Codec
 	targets []blob.Target // as of Open, without moves

@@ -8,6 +8,18 @@ import (
 	"objstore/shard"
 )
 
+// maxShortRead is about the most bytes that cost less to copy over TCP than to offer and pull.
+const maxShortRead = 768 << 10
+
+// dialLength returns the length by which the Dialer chooses the transport for n bytes of a shard. A
+// short read for a range, such as a Parquet footer, travels as a shard of its own length would.
+func (src *Source) dialLength(n int) int64 {
+	if src.Ranged && n <= maxShortRead {
+		return int64(n)
+	}
+	return src.g.ShardLen()
+}
+
 // pinnable returns r's buffer if its drive may read straight into it, or nil. A hung drive must not
 // pin the memory for decoding or for small windows, so a small window first has to leave its share.
 func (f *fetch) pinnable(r *shardRead) *shard.Buf {
@@ -63,7 +75,7 @@ func (f *fetch) readFrom(ctx context.Context, t *blob.Target, lo int64, buf *sha
 }
 
 func (f *fetch) readOnce(ctx context.Context, t *blob.Target, lo int64, buf *shard.Buf, dst []byte) error {
-	ep := f.r.Drives.Endpoint(t.Node, f.src.g.ShardLen(), "get")
+	ep := f.r.Drives.Endpoint(t.Node, f.src.dialLength(len(dst)), "get")
 	req := shard.ReadRequest{Ref: t.Ref, Offset: uint64(lo), Length: uint64(len(dst)),
 		Digest: f.src.Blob.Digests[t.Ref.Index]}
 	err := shard.ReadBufChecked(ctx, ep, req, buf, dst)

@@ -71,7 +71,7 @@ func (s *Slice) byNode(buf []byte) (nodes []*nodeReads) {
 			continue
 		}
 		r.Ref, r.Digest = t.Ref, r.src.Blob.Digests[t.Ref.Index]
-		length := r.src.g.ShardLen()
+		length := r.src.dialLength(len(r.Dst))
 		_, transport := s.r.Drives.Dialer.Endpoint(t.Node, uint64(length))
 		n := routes[route{t.Node, transport}]
 		if n == nil {
