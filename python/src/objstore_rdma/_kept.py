@@ -81,10 +81,12 @@ class KeptBuffer:
                 try:
                     if key := self._take(slot, relaxed=relaxed):
                         return key
-                except (MemlockError, RDMAUnavailableError):
+                except (MemlockError, RDMAUnavailableError) as error:
                     if slot is shared:
                         raise
-                    self._drop_private_keys()
+                    # A GPU limits the memory that adapters can map. Other errors concern one rail.
+                    if isinstance(error, MemlockError) or error.reason == "gpu":
+                        self._drop_private_keys()
             if not self._wait(lambda: self._closed or self._is_available(shared)):
                 break
         return None

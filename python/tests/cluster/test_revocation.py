@@ -281,6 +281,11 @@ def test_a_memlock_limit_that_fits_only_the_buffer_fails_no_read(rig, limit_meml
     assert not rig.client.stats().fallbacks
 
 
+def test_a_read_that_cannot_register_a_private_key_uses_the_shared_one(cluster, rig):
+    cluster.client_faults(f"nopin any {errno.EIO} 1")
+    assert key_of(rig.get()) == key_of(rig.get(10)) != key_of(rig.get())
+
+
 def test_private_keys_give_way_to_other_buffers(rig, limit_memlock):
     limit_memlock(len(rig.buffer) + len(DATA))
     rig.get()
