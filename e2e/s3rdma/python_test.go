@@ -58,7 +58,7 @@ func TestPythonWithPyTorch(t *testing.T) {
 func TestPythonSoak(t *testing.T) {
 	testcluster.Soak(t)
 	python := testcluster.Python(t, "pytest", "botocore", "torch", "safetensors")
-	start(t, 4).runPython(python, "-m pytest tests/cluster tests/pytorch")
+	start(t, 4).runPython(python, "-m pytest tests/cluster tests/pytorch tests/placement")
 }
 
 // TestWhatPythonClientsCost does not judge the figures. It fails if a transfer brings wrong bytes.
@@ -136,6 +136,8 @@ func (c *cluster) serveControl() string {
 		defer mu.Unlock()
 		if i, err := strconv.Atoi(r.PathValue("node")); err != nil || i < 0 || i >= len(c.nodes) {
 			http.Error(w, "no such node", http.StatusNotFound)
+		} else if r.PathValue("action") == "pid" {
+			fmt.Fprint(w, c.nodes[i].Process.PID())
 		} else if err := c.control(r.Context(), r.PathValue("action"), c.nodes[i]); err != nil {
 			http.Error(w, err.Error(), http.StatusInternalServerError)
 		}

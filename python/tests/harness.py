@@ -81,6 +81,15 @@ class Cluster:
         self._act("pause", node)
         self._paused.add(node)
 
+    def freeze_at_next_write(self, node):
+        """Makes the node pause itself just before its next RDMA write."""
+        self.faults("freeze write 0 1", node=node)
+        self._paused.add(node)
+
+    def is_frozen(self, node):
+        pid = _fetch(f"{self._control}/pid/{node}", data=b"")
+        return "(stopped)" in Path(f"/proc/{pid}/status").read_text()
+
     def resume(self, node):
         self._act("resume", node)
         self._paused.discard(node)

@@ -56,7 +56,10 @@ def round_trip(client, bucket, data):
     assert buffer == data
 
 
-def test_transfers_survive_a_node_that_dies_while_it_serves_them(cluster, bucket):
+def test_transfers_survive_a_node_that_dies_while_it_serves_them(cluster, bucket, monkeypatch):
+    # With direct placement, a read can finish although its gateway's adapter is paused.
+    monkeypatch.setattr("objstore_rdma._attempt._MIN_PLACED_BYTES", len(DATA))
+
     def requests():
         return cluster.metric("objstore_s3_requests_in_flight", node=3)
 

@@ -26,6 +26,13 @@ def run_cases(name, **environment):
     assert subprocess.run(command, env=os.environ | environment, check=False).returncode == 0
 
 
+def run_with_gpu(name, tmp_path, include=FOLDER / "include"):
+    library = tmp_path / "libcuda.so.1"
+    flags = ["-shared", "-fPIC", f"-Wl,-soname,{library.name}", "-I", include]
+    compile_c((FOLDER / "libcuda.c").read_text(), *flags, "-o", library, "-ldl")
+    run_cases(name, LD_PRELOAD=f"{library} {os.environ['LD_PRELOAD']}")
+
+
 def test_rails_on_every_kind_of_port(tmp_path):
     run_cases(
         "rail_cases.py",
@@ -38,7 +45,4 @@ def test_rails_on_every_kind_of_port(tmp_path):
 @pytest.mark.parametrize("header", ["own", pytest.param("genuine", marks=pytest.mark.nvidia)])
 def test_gpu_memory_with_an_emulated_driver(tmp_path, header):
     include = cuda_include() if header == "genuine" else FOLDER / "include"
-    library = tmp_path / "libcuda.so.1"
-    flags = ["-shared", "-fPIC", f"-Wl,-soname,{library.name}", "-I", include]
-    compile_c((FOLDER / "libcuda.c").read_text(), *flags, "-o", library, "-ldl")
-    run_cases("gpu_cases.py", LD_PRELOAD=f"{library} {os.environ['LD_PRELOAD']}")
+    run_with_gpu("gpu_cases.py", tmp_path, include)
