@@ -115,7 +115,12 @@ func (c *cluster) startPythonReader(python string, body []byte) func(key string)
 // The soak run has twelve nodes, so 8+4.
 func TestAFirstGetCrossesTheFabricOnce(t *testing.T) {
 	python := testcluster.Python(t, "pytest", "botocore", "numpy")
-	c := start(t, testcluster.SoakSize(4, 12), defaultCache, noHedges, "OBJ_PUT_GRACE=10s")
+	space := &cluster{t: t, fabric: double.Need(t), bin: testcluster.MustBinary(t)}
+	space.network(0)
+	const offset = 20 // without it, node 10 would have the client's address
+	c := space.startAnother(testcluster.SoakSize(4, 12), offset, func(int) []string {
+		return []string{defaultCache, noHedges, "OBJ_PUT_GRACE=10s"}
+	})
 	body := random(seed(t), testcluster.SoakSize(30, 60)<<20+12_345)
 	cl := c.client(1, nil) // Python reads through node 0
 	c.bucket(cl, "bucket")
