@@ -28,7 +28,7 @@ type placementRig struct {
 }
 
 // noHedge keeps a slow machine's gateway from taking placements over.
-const noHedge = "OBJ_HEDGE_AFTER=1m"
+const noHedge = "OBJ_HEDGE_AFTER=10s"
 
 // needPlacementMemory skips a test of the default setting if its nodes would place nothing.
 func needPlacementMemory(t *testing.T) {

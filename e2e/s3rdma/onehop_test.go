@@ -23,9 +23,6 @@ import (
 // defaultCache gives the gateways the cache of a small node, which the harness would turn off.
 const defaultCache = "OBJ_GET_CACHE_BYTES=64MiB"
 
-// noHedges keeps a busy machine from looking like a slow drive.
-const noHedges = "OBJ_HEDGE_AFTER=10s"
-
 // fabricBytes returns what the emulated adapters have moved, plus all IP traffic of the nodes: with
 // each other over their loopback interface, and with clients.
 func (c *cluster) fabricBytes() (total uint64) {
@@ -114,12 +111,13 @@ func (c *cluster) startPythonReader(python string, body []byte) func(key string)
 
 // The soak run has twelve nodes, so 8+4.
 func TestAFirstGetCrossesTheFabricOnce(t *testing.T) {
+	needPlacementMemory(t)
 	python := testcluster.Python(t, "pytest", "botocore", "numpy")
 	space := &cluster{t: t, fabric: double.Need(t), bin: testcluster.MustBinary(t)}
 	space.network(0)
 	const offset = 20 // without it, node 10 would have the client's address
 	c := space.startAnother(testcluster.SoakSize(4, 12), offset, func(int) []string {
-		return []string{defaultCache, noHedges, "OBJ_PUT_GRACE=10s"}
+		return []string{defaultCache, noHedge, "OBJ_PUT_GRACE=10s"}
 	})
 	body := random(seed(t), testcluster.SoakSize(30, 60)<<20+12_345)
 	cl := c.client(1, nil) // Python reads through node 0
@@ -145,7 +143,8 @@ func TestAFirstGetCrossesTheFabricOnce(t *testing.T) {
 }
 
 func TestHotObjectsAndBatchesWithDirectPlacement(t *testing.T) {
-	c := start(t, 4, defaultCache, noHedges, "OBJ_PUT_GRACE=10s", testcluster.MasterKey(t))
+	needPlacementMemory(t)
+	c := start(t, 4, defaultCache, noHedge, "OBJ_PUT_GRACE=10s", testcluster.MasterKey(t))
 	cl := c.client(0, nil)
 	c.bucket(cl, "bucket")
 	c.expectHotObjectShared(cl)

@@ -13,6 +13,7 @@ import (
 )
 
 func TestPythonWithDirectPlacement(t *testing.T) {
+	needPlacementMemory(t)
 	python := testcluster.Python(t, "pytest", "botocore")
 	r := newOrderingRig(start(t, 4))
 	const placed = `objstore_s3_rdma_direct_bytes_total{path="direct"}`

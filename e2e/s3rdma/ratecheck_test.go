@@ -13,7 +13,8 @@ import (
 )
 
 func TestTheDocumentedRateCheckUsesAllNodesAndAdapters(t *testing.T) {
-	c := start(t, 4, "OBJ_GET_CACHE_BYTES=auto")
+	needPlacementMemory(t)
+	c := start(t, 4, "OBJ_GET_CACHE_BYTES=auto", noHedge, "OBJ_PUT_GRACE=10s")
 	c.bucket(c.client(0, nil), "bucket")
 	var endpoints []string
 	for _, n := range c.nodes {
