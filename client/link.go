@@ -47,12 +47,13 @@ func (h *health) avoided(now time.Time) bool { return now.Before(h.retryAt) }
 
 // fail doubles the backoff. That is at least five times what the failure took, so that a caller with
 // one request at a time does not spend most of it on a dead rail.
-func (h *health) fail(began time.Time, t healthTiming, factor time.Duration) {
+func (h *health) fail(began time.Time, t healthTiming, factor int) {
 	if began.Before(h.failedAt) { // concurrent attempts count once
 		return
 	}
 	h.failedAt = time.Now()
-	h.backoff = min(max(2*h.backoff, factor*t.firstBackoff, 5*h.failedAt.Sub(began)), factor*t.maxBackoff)
+	least, most := time.Duration(factor)*t.firstBackoff, time.Duration(factor)*t.maxBackoff
+	h.backoff = min(max(2*h.backoff, least, 5*h.failedAt.Sub(began)), most)
 	h.retryAt = h.failedAt.Add(h.backoff)
 }
 
@@ -154,7 +155,7 @@ func (s *nodeSet) linkSilent(k *link) {
 
 // linkFailed records a failed transfer that the rail may have caused.
 func (s *nodeSet) linkFailed(k *link, began time.Time, cause error) {
-	rail, factor := k.rail, time.Duration(1)
+	rail, factor := k.rail, 1
 	if rail.bytes.Load() == 0 && rail != s.rails[0] {
 		factor = unprovenFactor
 	}

@@ -13,10 +13,10 @@ const (
 // OBJ_S3_RDMA_DIRECT=on takes half of the staging memory. The default must shrink no other buffer,
 // so it adds memory, and only what the memlock limit leaves after all others.
 func (s *Settings) PlacementBytes() (size, additional int64) {
-	switch {
-	case s.S3RDMADirect == "off":
+	switch s.S3RDMADirect {
+	case "off":
 		return 0, 0
-	case s.S3RDMADirect == "on":
+	case "on":
 		return s.S3RDMABufferBytes / 2, 0
 	}
 	size = s.S3RDMABufferBytes

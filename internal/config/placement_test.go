@@ -4,7 +4,7 @@ import "testing"
 
 func TestDefaultPlacementMemoryTakesOnlyWhatMemlockLeaves(t *testing.T) {
 	large := server(512*gib, 64, 12, 400, 400)
-	for limit := int64(64 * kib); limit < 64*gib; limit += limit / 7 {
+	for limit := 64 * kib; limit < 64*gib; limit += limit / 7 {
 		m := withMemlock(large, limit)
 		auto, off := derive(t, m), derive(t, m, "OBJ_S3_RDMA_DIRECT=off")
 		size, additional := auto.PlacementBytes()
