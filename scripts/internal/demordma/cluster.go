@@ -42,6 +42,8 @@ func (c *cluster) start(ctx context.Context, binary string, enter []string) erro
 				"OBJ_RDMA_TRAFFIC_CLASS=104",
 				// A repeated GET would fill the cache, whose buffers look like a transfer in flight.
 				testcluster.NoCache,
+				// Every GET must pass the gateway, whose silent port the demo is about.
+				"OBJ_S3_RDMA_DIRECT=off",
 				// The nodes share one machine and one disk. Each sizes its memory for one core and
 				// claims little space.
 				"GOMAXPROCS=1", "OBJ_DRIVE_BALLAST_BYTES=16MiB", "OBJ_DRIVE_RESERVE_BYTES=64MiB",
