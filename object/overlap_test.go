@@ -154,6 +154,18 @@ func (c *gatedCRC) Update(crc uint64, p []byte) uint64 {
 	return c.testCRC.Update(crc, p)
 }
 
+// watchedDMA lets a test see how much has been read while a PUT runs.
+type watchedDMA struct {
+	fakeDMA
+	read atomic.Int64
+}
+
+func (d *watchedDMA) ReadInto(buf *shard.Buf, pieces [][]byte) error {
+	err := d.fakeDMA.ReadInto(buf, pieces)
+	d.read.Store(int64(d.total))
+	return err
+}
+
 func TestAnRDMAPUTReadsTheNextSlabWhileSeveralCoresWork(t *testing.T) {
 	const cores, slab = 3, 8 << 20
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(cores))
@@ -161,14 +173,14 @@ func TestAnRDMAPUTReadsTheNextSlabWhileSeveralCoresWork(t *testing.T) {
 		inBubble(t, name, func(t *testing.T) {
 			h, _ := newEncrypting(t, twoPlusTwo)
 			body, sum := randomBody(1, 2*slab+70_001), &gatedCRC{open: make(chan struct{})}
-			req, dma := h.request("key", body), &fakeDMA{t: t, Buffer: *bytes.NewBuffer(body)}
+			req, dma := h.request("key", body), &watchedDMA{fakeDMA: fakeDMA{t: t, Buffer: *bytes.NewBuffer(body)}}
 			req.Body.Reader, req.Body.Pulled = dma, true
 			req.Encryption, req.Body.Digests = encryption, append(req.Body.Digests, sum)
 			done := make(chan error)
 			go func() { _, err := h.e.Put(t.Context(), req); done <- err }()
 			synctest.Wait()
-			if dma.total <= slab || dma.total > 2*slab || sum.calls.Load() != cores {
-				t.Errorf("%d bytes are read and %d lanes work, expected two slabs and %d", dma.total, sum.calls.Load(), cores)
+			if read := dma.read.Load(); read <= slab || read > 2*slab || sum.calls.Load() != cores {
+				t.Errorf("%d bytes are read and %d lanes work, expected two slabs and %d", read, sum.calls.Load(), cores)
 			}
 			close(sum.open)
 			h.must(<-done)
