@@ -383,3 +383,19 @@ func TestPendingWorkComesFromTheFoldersWithTheNewestStart(t *testing.T) {
 		slices.Reverse(dirs)
 	}
 }
+
+func TestAJoinTargetThatStartsLateLearnsTheNewAddresses(t *testing.T) {
+	t.Parallel()
+	sites := newSites(t, 2)
+	n1, n2 := sites[0].start(), sites[1].start()
+	n1.joined(n2)
+	n2.joined(n1)
+	n1.stop()
+	n2.stop()
+
+	target, early := sites[0].copied().readdressed(), sites[1].readdressed()
+	early.noLeader = true
+	n2 = early.start(func(c *Config) { c.Member = target.addr })
+	eventually(t, "the survey to miss the target", n2.watching.Load)
+	eventually(t, "the target's claim to be accepted", target.start().isReady)
+}

@@ -58,6 +58,7 @@ type site struct {
 	release   bool // it runs a release without starts
 	noMap     bool // it knows only its peers' addresses
 	slowDrive bool // its drive never records an inventory
+	noLeader  bool // its process cannot register in group 0
 }
 
 // newSites returns the sites of a cluster that has not run yet. Node i is at index i-1.
@@ -226,7 +227,7 @@ func (p *process) isReady() bool { return closed(p.guard.Ready()) }
 // registered is first called when the guard watches its peers.
 func (p *process) registered() bool {
 	p.watching.Store(true)
-	return p.isReady()
+	return p.isReady() && !p.noLeader
 }
 
 // ping calls another node as a member.

@@ -288,6 +288,7 @@ func (w *watcher) watch(ctx context.Context) (successor claim.Start, refused boo
 		r, ok := w.ask(ctx, id, self)
 		switch {
 		case !ok:
+			w.announce(ctx)
 		case !claim.Accepts(r.Known, self):
 			return r.Known, true
 		case !r.Returned.IsZero() && !slices.Contains(w.returned, r.Returned):
@@ -299,6 +300,14 @@ func (w *watcher) watch(ctx context.Context) (successor claim.Start, refused boo
 		}
 	}
 	return claim.Start{}, false
+}
+
+// announce tells the member that --join names where this process is. If all addresses have changed and that
+// member missed the survey, it has no other way to find this node, whose acceptance its own claim needs.
+func (w *watcher) announce(ctx context.Context) {
+	if !w.deps.Registered() {
+		w.callAll(ctx, opSurvey, []string{w.cfg.Member}, func(answer) bool { return false })
+	}
 }
 
 // ask uses the open connection to a peer, which saves a handshake. A peer that refuses this process closes that connection.
