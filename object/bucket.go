@@ -8,6 +8,7 @@ import (
 	"objstore/cluster"
 	"objstore/internal/bucketpin"
 	"objstore/internal/oerr"
+	"objstore/metadata"
 )
 
 // bucket returns an existing bucket. A hit in this node's view is served from it; a miss costs one group-0 ReadIndex
@@ -55,11 +56,16 @@ func (e *Engine) DeleteBucket(ctx context.Context, name string) error {
 	return oerr.Wrap("object.delete_bucket", e.d.Buckets.Delete(ctx, name))
 }
 
-// HeadBucket says that a bucket exists.
+// HeadBucket says that a bucket exists. This node's view may still have one that was just deleted, so
+// the bucket's own group must confirm it. Like a request for an object, that works without group 0.
 func (e *Engine) HeadBucket(ctx context.Context, name string) (BucketInfo, error) {
 	b, err := e.bucket(ctx, name)
 	if err != nil {
 		return BucketInfo{}, err
+	}
+	// Any query will do. Every format level has this one, and the prefix keeps it from scanning rows.
+	if _, err := e.query(ctx, name, &metadata.Query{Op: metadata.QueryUploads, Prefix: "\x01", Max: 1}); err != nil {
+		return BucketInfo{}, oerr.Wrap("object.head_bucket", err)
 	}
 	return BucketInfo{Name: b.Name, Created: b.Created, Owner: b.Owner}, nil
 }
