@@ -11,7 +11,7 @@ import (
 )
 
 const (
-	firstProbePause = 250 * time.Millisecond // after a failed probe; it doubles
+	firstProbePause = 250 * time.Millisecond // it doubles with each probe
 	maxProbePause   = 8 * time.Second
 	avoidLife       = time.Minute // of a failure that no probe has confirmed
 	maxAvoided      = 16384       // clients of one node
@@ -21,7 +21,9 @@ const (
 //
 // An order to a frozen node, or to one without a path to the client, takes up to a second to fail.
 // Only the first GET should wait for that. Later ones leave the node out, and start a probe in the
-// background. The first probe or order that succeeds puts the node back into use.
+// background. The first probe or order that succeeds puts the node back into use. A probe has no
+// payload, so it also passes a path that loses large packets. Only a completed order therefore
+// resets the pause between probes.
 //
 // This state affects only speed. What a response says about open writes never depends on it.
 type avoidance struct {
@@ -43,8 +45,9 @@ type clientKey struct {
 
 type outage struct {
 	failed time.Time     // the last failure
-	probed time.Time     // the end of the last probe
+	probed time.Time     // the end of the last probe, or when an order proved that probe wrong
 	pause  time.Duration // from then until the next
+	lifted bool          // a probe has succeeded since the last failure
 }
 
 // check reports whether the node is avoided. If it returns an outage, the caller must probe the
@@ -55,7 +58,7 @@ func (a *avoidance) check(client clientKey) (avoided bool, due *outage) {
 	o := a.mu.silent
 	if o == nil {
 		// Older releases refuse probes, so their failures have to expire.
-		if o = a.mu.clients[client]; o == nil || time.Since(o.failed) >= avoidLife {
+		if o = a.mu.clients[client]; o == nil || o.lifted || time.Since(o.failed) >= avoidLife {
 			return false, nil
 		}
 	}
@@ -90,8 +93,8 @@ func (a *avoidance) markIfSilent() bool {
 	return a.mu.silent != nil
 }
 
-// record takes in the result of an order or a probe. It ignores overload, a bad shard and a bad
-// memory key, which say nothing about the next order.
+// record takes in the result of an order or a failed probe. It ignores overload, a bad shard and a
+// bad memory key, which say nothing about the next order.
 func (a *avoidance) record(client clientKey, reason Reason) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -106,7 +109,19 @@ func (a *avoidance) record(client clientKey, reason Reason) {
 			}
 			a.mu.clients[client] = &outage{}
 		}
-		a.mu.clients[client].failed = time.Now()
+		o := a.mu.clients[client]
+		if o.failed = time.Now(); o.lifted {
+			o.lifted, o.probed = false, o.failed
+		}
+	}
+}
+
+// lift records a successful probe.
+func (a *avoidance) lift(client clientKey) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if o := a.mu.clients[client]; o != nil {
+		o.lifted = true
 	}
 }
 
@@ -138,7 +153,10 @@ func (tr *Transfer) probe(node ident.Node, r *remote) {
 	if ReasonOf(res.err) == ReasonClock {
 		res = tr.g.send(node, r, o)
 	}
-	if reason := ReasonOf(res.err); reason != ReasonOff || needsNewRelease {
+	switch reason := ReasonOf(res.err); {
+	case reason == ReasonNone:
+		r.avoid.lift(tr.client)
+	case reason != ReasonOff || needsNewRelease:
 		r.avoid.record(tr.client, reason)
 	}
 }

@@ -103,6 +103,35 @@ func TestAFailingNodeDelaysOneGetAndReturnsAfterAProbe(t *testing.T) {
 	}
 }
 
+func TestAPathThatPassesOnlyProbesDelaysFewRequests(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var failed atomic.Int64
+		var healed atomic.Bool
+		g := NewGateway(&scripted{reply: func(_ context.Context, o *order) (*answer, error) {
+			if o.probe || healed.Load() {
+				return done()
+			}
+			failed.Add(1)
+			return ending(dc.Reset, ReasonDelivery), nil
+		}})
+		getFor := func(d time.Duration) (last error) {
+			for end := time.Now().Add(d); time.Now().Before(end); time.Sleep(100 * time.Millisecond) {
+				tr := g.Begin(t.Context(), revocable())
+				last = tr.Place(t.Context(), 2, placementOf(1<<20))
+				tr.Close()
+			}
+			return last
+		}
+		if err := getFor(time.Minute); err == nil || failed.Load() > 15 {
+			t.Errorf("%d of 600 requests met the broken path, and the last got: %v", failed.Load(), err)
+		}
+		healed.Store(true)
+		if err := getFor(maxProbePause + time.Second); err != nil {
+			t.Errorf("after healing: %v", err)
+		}
+	})
+}
+
 func TestOrdersQueueAtASaturatedNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var calls atomic.Int64
