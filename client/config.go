@@ -45,7 +45,7 @@ type Config struct {
 	Address     netip.Addr // picks the GID, and the source of HTTP connections; the zero Addr picks by the route
 	DCKey       uint64     // DC access key, which servers have to share; 0 is 0xffeeddcc
 
-	// Adapters lists the ports to spread transfers over, as DEVICE[:PORT][@ADDRESS] separated by commas. "" is all ports
+	// Adapters lists the ports to spread transfers over, as DEVICE[:PORT][@ADDRESS] separated by commas. "" is all RoCE ports
 	// of the host. With Device, Port or Address instead, the client uses only one: the best match for the route to Endpoint.
 	Adapters string
 

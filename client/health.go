@@ -127,9 +127,9 @@ func (s *nodeSet) watch(ctx context.Context, n *node, k *link) (_ context.Contex
 
 // livenessCheck is shared by all requests that wait on one link.
 type livenessCheck struct {
-	done  chan struct{}
-	hung  bool      // valid after done
-	ended time.Time // guarded by nodeSet.mu
+	done           chan struct{}
+	hung, answered bool      // valid after done
+	ended          time.Time // guarded by nodeSet.mu
 }
 
 // startLivenessCheck returns a running or recent check, or else starts one.
@@ -151,16 +151,18 @@ func (s *nodeSet) startLivenessCheck(n *node, k *link) *livenessCheck {
 // checked at once, because a node that resumes between two checks would look the same.
 func (s *nodeSet) hangs(ctx context.Context, n *node, k *link, onlyLink bool) bool {
 	check := s.startLivenessCheck(n, k)
-	if onlyLink && s.startLivenessCheck(n, s.plainLink(n, k)).wait(ctx) {
-		return false
+	if onlyLink {
+		if other := s.startLivenessCheck(n, s.plainLink(n, k)); !other.wait(ctx) || !other.answered {
+			return false
+		}
 	}
-	return check.wait(ctx)
+	return check.wait(ctx) && check.hung
 }
 
-func (check *livenessCheck) wait(ctx context.Context) (hung bool) {
+func (check *livenessCheck) wait(ctx context.Context) (done bool) {
 	select {
 	case <-check.done:
-		return check.hung
+		return true
 	case <-ctx.Done():
 		return false
 	}
@@ -180,5 +182,5 @@ func (s *nodeSet) checkLiveness(n *node, k *link, check *livenessCheck) {
 	failure, failed := errors.AsType[*url.Error](err)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	check.hung, check.ended = failed && failure.Timeout(), time.Now()
+	check.hung, check.answered, check.ended = failed && failure.Timeout(), err == nil, time.Now()
 }

@@ -91,7 +91,7 @@ func classify(q call, err error) railFault {
 
 // tryRails runs an attempt on one node, over one rail after another while the rail may be at fault.
 //
-// The client opens every port of its host, and finds out by trying which of them reach a node. A port
+// The client opens the ports of its host, and finds out by trying which of them reach a node. A port
 // that does not must cost only time. So if no rail works, the outcome is that of the primary rail, as
 // for a client that has no other: its error, or after its decline the transfer over HTTP.
 //

@@ -31,7 +31,7 @@ func repeat(t *testing.T, c *Client, operation string, times int) []RailStatus {
 }
 
 func TestConfigSelectsTheRails(t *testing.T) {
-	for cfg, want := range map[Config]int{{}: 5, {Transport: TransportDC}: 4, {Device: "mlx5_1"}: 1, {Port: 1}: 1,
+	for cfg, want := range map[Config]int{{}: 4, {Transport: TransportDC}: 3, {Device: "mlx5_1"}: 1, {Port: 1}: 1,
 		{Adapters: "mlx5_1"}: 2, {Adapters: "mlx5_3,mlx5_3:1,mlx5_0"}: 2, {HTTPOnly: true}: 0} {
 		cfg.Endpoint = "http://127.0.0.1"
 		if got := newTestClient(t, cfg).Rails(); len(got) != want {
@@ -119,11 +119,17 @@ func TestRequestsLeaveASilentPrimaryRail(t *testing.T) {
 	for _, operation := range []string{"get", "head"} {
 		c := clientOf(t, Config{Adapters: twoRails}, byRail(hang, succeed))
 		c.nodes.timing.checkEvery, c.nodes.timing.checkTimeout = time.Millisecond, 20*time.Millisecond
+		c.nodes.linkWorked(c.nodes.all()[0].links[1], 0) // so it stays usable if a busy machine misses a check
 		must(t, runOperation(t, c, operation))
 	}
 }
 
-func TestTheOnlyNodeIsAwaitedIfItHangsOnAllRails(t *testing.T) {
+func TestTheOnlyNodeIsAwaitedUnlessAnotherRailAnswers(t *testing.T) {
+	t.Run("the other rail hangs", func(t *testing.T) { testOnlyNodeIsAwaited(t, hang) })
+	t.Run("the other rail fails", func(t *testing.T) { testOnlyNodeIsAwaited(t, hangUp) })
+}
+
+func testOnlyNodeIsAwaited(t *testing.T, otherRail http.HandlerFunc) {
 	var checks atomic.Int64
 	checked := make(chan struct{})
 	c := clientOf(t, Config{Adapters: twoRails}, func(w http.ResponseWriter, r *http.Request) {
@@ -131,7 +137,7 @@ func TestTheOnlyNodeIsAwaitedIfItHangsOnAllRails(t *testing.T) {
 			if checks.Add(1) == 6 {
 				close(checked)
 			}
-			hang(w, r)
+			byRail(hang, otherRail)(w, r)
 			return
 		}
 		select {

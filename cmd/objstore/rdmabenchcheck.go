@@ -99,7 +99,8 @@ func (r *rdmaBenchReport) compare(h estimate.Hardware, fastETag bool) {
 		r.Estimates = append(r.Estimates, c)
 		if path == estimate.DirectGet && h.Nodes > 1 && float64(row.PlacedBytes) < enoughPlaced*float64(row.Bytes) {
 			r.advise("GETs passed through the gateways, for which the estimate is %.3g GB/s. Direct placement needs large, unencrypted objects, "+
-				"OBJ_S3_RDMA_DIRECT=auto or on, and healthy nodes that all reach this host.", h.Limits(estimate.GatewayGet, gbps, 0)[0].GBPerS)
+				"OBJ_S3_RDMA_DIRECT=auto or on, no proxy, and healthy nodes that have enough memlock and all reach this host.",
+				h.Limits(estimate.GatewayGet, gbps, 0)[0].GBPerS)
 		}
 		if c.Short { // the estimate may be wrong about which limit is the lowest
 			for _, l := range limits {
