@@ -82,7 +82,10 @@ func lossyNodeFault() slowFault {
 
 func TestASlowDriveIsSetAsideAndReturns(t *testing.T) { testSetAside(t, slowDriveFault(), true) }
 
-func TestALossyNodeIsSetAsideAndReturns(t *testing.T) { testSetAside(t, lossyNodeFault(), false) }
+func TestALossyNodeIsSetAsideAndReturns(t *testing.T) {
+	testcluster.Soak(t)
+	testSetAside(t, lossyNodeFault(), false)
+}
 
 func TestANodeThatKeepsPausingIsSetAsideAndReturns(t *testing.T) {
 	testcluster.Soak(t)

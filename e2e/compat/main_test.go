@@ -54,10 +54,13 @@ func TestMain(m *testing.M) {
 	os.Exit(testcluster.RunIsolated(nil))
 }
 
-// eachRelease runs a test against releases 0.3 and 0.2, and in a soak run against 0.1 too.
+// eachRelease runs a test against release 0.3, and in a soak run against 0.2 and 0.1 too.
 func eachRelease(t *testing.T, test func(t *testing.T, old version)) {
 	t.Run("0.3", func(t *testing.T) { test(t, release03) })
-	t.Run("0.2", func(t *testing.T) { test(t, release02) })
+	t.Run("0.2", func(t *testing.T) {
+		testcluster.Soak(t) // CI has the rolling upgrade from it
+		test(t, release02)
+	})
 	t.Run("0.1", func(t *testing.T) {
 		testcluster.Soak(t)
 		test(t, release01)

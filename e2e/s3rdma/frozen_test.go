@@ -114,7 +114,7 @@ func (r *placementRig) thaw() (late double.Access) {
 
 func TestAFrozenStorageNodeCannotChangeAReusedBuffer(t *testing.T) {
 	needPlacementMemory(t)
-	r := newPlacementRig(start(t, 4))
+	r := newPlacementRig(start(t, 4, noHedge))
 	r.faults("samekey any 0 -1")
 	n, cl := len(r.body), r.goClient(r.gateway, client.TransportDC)
 	whole := r.buffer(cl, 2*n)
@@ -152,10 +152,16 @@ func TestAFrozenStorageNodeCannotChangeAReusedBuffer(t *testing.T) {
 	r.expectNoAlarm()
 
 	// The control: a client that breaks its promise.
-	var a answer
-	r.freezeAtDoorbell(func() { a = r.rawGet(token, promise()...) })
-	if writes := a.header.Get(rdma.HeaderWrites); a.status != 200 || writes != rdma.WritesOpen {
-		t.Fatalf("%v, with writes %q", a, writes)
+	var writes []string // a slow holder may freeze only after the read that it was asked for
+	r.freezeAtDoorbell(func() {
+		a := r.rawGet(token, promise()...)
+		if a.status != 200 {
+			t.Fatal(a)
+		}
+		writes = append(writes, a.header.Get(rdma.HeaderWrites))
+	})
+	if !slices.Contains(writes, rdma.WritesOpen) {
+		t.Fatalf("no response admitted an open write: %q", writes)
 	}
 	holds(t, "the control", b, r.body)
 	copy(b.Bytes(), reused)

@@ -10,7 +10,7 @@ import (
 
 func TestOnlyShortReadsOfLargeShardsUseTCP(t *testing.T) {
 	const shortRead, size = 768 << 10, 8<<20 + 1000
-	c := startRails(t, "mlx5_0@10.77.0.N", 1, testcluster.NoCache, "OBJ_HEDGE_AFTER=10s")
+	c := startRails(t, "mlx5_0@10.77.0.N", 1, testcluster.NoCache, noHedge, "OBJ_PUT_GRACE=10s")
 	body := random(seed(t), size)
 	var clients []*client.Client
 	var buffers []*client.Buffer
