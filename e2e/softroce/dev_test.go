@@ -67,7 +67,8 @@ func TestADevClusterCarriesLargeShardsByRDMA(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), sideLimit+extraLimit)
 	defer cancel()
 	script := fmt.Sprintf(devScript, binary, devObjects)
-	out, err := machines(ctx, t, dir, "-c", "2", "-d", fmt.Sprint(devDiskMiB), "-t", fmt.Sprint(int(sideLimit.Seconds())), "-o", filepath.Join(folder, "out"), "--", script)
+	out, err := machines(ctx, t, dir, "-c", "2", "-x", fmt.Sprint(clusterDilation), "-d", fmt.Sprint(devDiskMiB),
+		"-t", fmt.Sprint(int(sideLimit.Seconds())), "-o", filepath.Join(folder, "out"), "--", script)
 	if err != nil {
 		t.Fatalf("%v:\n%s", err, out)
 	}

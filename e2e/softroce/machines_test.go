@@ -31,7 +31,7 @@ const (
 	cannotRun    = 77 // the harness's status when no machine can run here
 )
 
-// clusterDilation slows the clocks of the machines that run two nodes each. At full rate, the nodes'
+// clusterDilation slows the clocks of the machines that run several nodes. At full rate, the nodes'
 // heartbeats and probes leave a slow host no processor time to form the cluster.
 const clusterDilation = 4
 
