@@ -58,7 +58,15 @@ func TestPythonWithPyTorch(t *testing.T) {
 func TestPythonSoak(t *testing.T) {
 	testcluster.Soak(t)
 	python := testcluster.Python(t, "pytest", "botocore", "torch", "safetensors")
-	start(t, 4).runPython(python, "-m pytest tests/cluster tests/pytorch tests/placement")
+	start(t, 4).runPython(python, "-m pytest tests/cluster tests/pytorch")
+}
+
+// The placement tests need a cluster on which no other test has provoked an access error.
+func TestPythonSoakWithDirectPlacement(t *testing.T) {
+	testcluster.Soak(t)
+	needPlacementMemory(t)
+	python := testcluster.Python(t, "pytest", "botocore", "torch", "safetensors")
+	start(t, 4).runPython(python, "-m pytest tests/placement")
 }
 
 // TestWhatPythonClientsCost does not judge the figures. It fails if a transfer brings wrong bytes.
