@@ -133,6 +133,7 @@ test-s3rdma:
 test-python:
 	scripts/test-tools quick
 	scripts/test-apps-tools python
+	scripts/test-apps-tools training
 	$(GO) test -count=1 -timeout $(TEST_TIMEOUT) -v ./e2e/s3rdma -run Python
 
 double:

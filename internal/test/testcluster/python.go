@@ -22,14 +22,16 @@ assert sys.version_info >= (3, 10) and all(map(importlib.util.find_spec, sys.arg
 	if chosen := os.Getenv(EnvPython); chosen != "" {
 		candidates = []string{chosen}
 	} else if cache, err := os.UserCacheDir(); err == nil {
-		candidates = append(candidates, filepath.Join(cache, "objstore-e2e/apps/python/bin/python"))
+		for _, environment := range []string{"python", "training"} {
+			candidates = append(candidates, filepath.Join(cache, "objstore-e2e/apps", environment, "bin/python"))
+		}
 	}
 	for _, python := range candidates {
 		if exec.Command(python, append([]string{"-c", probe}, modules...)...).Run() == nil {
 			return python
 		}
 	}
-	testenv.Missing(tb, "none of %v has %v: run scripts/test-apps-tools python, or set %s", candidates, modules, EnvPython)
+	testenv.Missing(tb, "none of %v has %v: run scripts/test-apps-tools, or set %s", candidates, modules, EnvPython)
 	return ""
 }
 
@@ -37,6 +39,23 @@ assert sys.version_info >= (3, 10) and all(map(importlib.util.find_spec, sys.arg
 // environments that have PyTorch. It returns their interpreters by source: "wheel", which is built
 // from the checkout's files, and "git", which is its last commit.
 func InstallPythonPackage(tb testing.TB, checkout string) map[string]string {
+	tb.Helper()
+	python := Python(tb, "torch", "safetensors", "botocore", "pip", "setuptools")
+	dir := installPythonPackage(tb, python, checkout, `install git "git+$url#subdirectory=python"`)
+	return map[string]string{"wheel": dir + "/wheel/bin/python", "git": dir + "/git/bin/python"}
+}
+
+// InstallPythonWheel is InstallPythonPackage for the wheel alone, in an environment that also has
+// the modules.
+func InstallPythonWheel(tb testing.TB, checkout string, modules ...string) string {
+	tb.Helper()
+	python := Python(tb, append([]string{"torch", "safetensors", "botocore", "pip", "setuptools"}, modules...)...)
+	return installPythonPackage(tb, python, checkout, "") + "/wheel/bin/python"
+}
+
+// installPythonPackage installs the wheel, runs more shell commands, and returns the folder that
+// holds the virtual environments.
+func installPythonPackage(tb testing.TB, python, checkout, more string) string {
 	tb.Helper()
 	// The .pth file lends the dependencies, even if PYTHON is in a virtual environment itself.
 	const script = `site='import sysconfig; print(sysconfig.get_path("purelib"))'
@@ -50,14 +69,14 @@ url=$("$PYTHON" -c 'import pathlib; print(pathlib.Path.cwd().as_uri())')
 scripts/build-wheel "$1"
 cd "$1"
 install wheel "$(echo ./*.whl)[torch,safetensors]"
-install git "git+$url#subdirectory=python"`
-	python, dir := Python(tb, "torch", "safetensors", "botocore", "pip", "setuptools"), tb.TempDir()
-	cmd := exec.CommandContext(tb.Context(), "sh", "-ec", script, "sh", dir)
+`
+	dir := tb.TempDir()
+	cmd := exec.CommandContext(tb.Context(), "sh", "-ec", script+more, "sh", dir)
 	cmd.Dir = checkout
 	cmd.Env = append(Environ(), "PYTHON="+python, "PYTHONPATH=", "HOME="+dir,
 		"GIT_CONFIG_GLOBAL="+filepath.Join(dir, ".gitconfig"))
 	if out, err := cmd.CombinedOutput(); err != nil {
 		tb.Fatalf("install the Python package: %v\n%s", err, out)
 	}
-	return map[string]string{"wheel": dir + "/wheel/bin/python", "git": dir + "/git/bin/python"}
+	return dir
 }

@@ -1,0 +1,42 @@
+package s3rdma
+
+import (
+	"cmp"
+	"os/exec"
+	"testing"
+
+	"objstore/e2e/internal/release"
+	"objstore/internal/test/testcluster"
+)
+
+func TestPythonTraining(t *testing.T) {
+	python := installForTraining(t)
+	// As a soak test it also runs the cases that are marked soak.
+	start(t, 4).runTraining(python, testcluster.SoakSize("tests/training -m 'not soak'", "tests/training"))
+}
+
+func TestPythonTrainingWithAReleasedCluster(t *testing.T) {
+	testcluster.Soak(t)
+	binary, err := release.Binary(release.V03)
+	if err != nil {
+		t.Fatal(err)
+	}
+	python := installForTraining(t)
+	start(t, 4, envBinary+"="+binary).runTraining(python,
+		"tests/training/test_libraries.py -k 'as_with_s3fs or ctrl_c'")
+}
+
+func installForTraining(t *testing.T) (python string) {
+	t.Helper()
+	return testcluster.InstallPythonWheel(t, "../..", "pytest", "s3fs", "lightning", "datasets", "transformers")
+}
+
+// runTraining runs pytest on the installed package. The sources are not on Python's path.
+func (c *cluster) runTraining(python, args string) {
+	c.t.Helper()
+	cmd := exec.Command("sh", "-c", `exec "$0" -m pytest -o pythonpath=tests `+cmp.Or(*pytestArgs, args), python)
+	cmd.Dir = pythonDir
+	cmd.Env = append(c.pythonEnv(), "PYTHONPATH=", "E2E_CLUSTER="+c.serveControl(),
+		"HF_HUB_OFFLINE=1", "HF_HOME="+c.t.TempDir())
+	runLogged(c.t, cmd)
+}
