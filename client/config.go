@@ -66,13 +66,17 @@ type Config struct {
 	// FastETag lets the server skip the MD5 in Put and PutPart. Bodies above 8 KiB then get a random ETag, and their
 	// CRC64NVME is still verified. An older objstore ignores this.
 	FastETag bool
+	// SmallPutsOverRDMA makes a Put of up to 8 KiB ask for RDMA too. By default it goes in the HTTP body
+	// if the cluster has write IDs, which saves a round trip.
+	SmallPutsOverRDMA bool
 
 	// AllAddresses treats each address of an endpoint's name as a node, and looks the name up again
 	// every 30 s. Certificates are still checked against the name.
 	AllAddresses bool
 	// RepeatWrites repeats a Put or Delete on another node even if the first attempt's outcome is
-	// unknown. That attempt may then take effect after the call has succeeded, and undo a later write
-	// of the key or add a version. Set it if each key is written only once.
+	// unknown and no write ID protects it, as on a cluster below format level 4. That attempt may then
+	// take effect after the call has succeeded, and undo a later write of the key or add a version.
+	// Set it if each key is written only once.
 	RepeatWrites bool
 
 	SessionToken string            // of a temporary AccessKey

@@ -20,6 +20,8 @@
 //	route.go       the order of nodes for one operation
 //	health.go      avoiding dead and hung nodes
 //	failover.go    which requests are repeated on another node
+//	writeid.go     making a Put or Delete safe to repeat
+//	features.go    what a node supports, and its clock
 //	rails.go       which requests are repeated on another rail
 //	link.go        choosing a rail, and avoiding failed ones
 //	adapter.go     the adapter: DC target, address, tokens

@@ -24,10 +24,8 @@ func (e unsentError) Unwrap() error { return e.error }
 
 // withFailover runs an operation on one node after another until one gives a final answer.
 //
-// A write without an answer may take effect at any later time. Suppose that a PUT of A hangs on one
-// node, is repeated on another, and the caller then stores B. The first node could still replace B
-// with A. So a request that overwrites moves on only if it certainly had no effect, unless
-// Config.RepeatWrites accepts that risk. The other writes are safe to repeat: Complete names the
+// A Put or Delete moves on only if it certainly had no effect or has a write ID (see write), unless
+// Config.RepeatWrites accepts the risk. The other writes are safe to repeat: Complete names the
 // ETag of each part, and a completed upload gives the same answer again.
 //
 // Once the outcome of an attempt is unknown, no later refusal makes the operation's outcome known.
@@ -80,10 +78,16 @@ func (c *Client) withFailover(ctx context.Context, q call, try attempt) error {
 		} else if !q.reads && unknown == nil {
 			unknown = err
 		}
-		if unknown != nil && q.overwrites && !c.cfg.RepeatWrites {
-			c.nodes.avoid(suspects...)
-			break
+		if unknown != nil && q.write != nil && !c.cfg.RepeatWrites {
+			if !q.write.protected {
+				c.nodes.avoid(suspects...)
+				break
+			}
+			q.write.pinned = true
 		}
+	}
+	if err == nil && q.write != nil {
+		return q.write.confirm()
 	}
 	if err != nil && unknown != nil && !IsOutcomeUnknown(err) {
 		return oerr.Errorf("client.request", oerr.OutcomeUnknown, "%w; an earlier attempt may have taken effect: %w", err, unknown)

@@ -25,7 +25,8 @@ func must(t *testing.T, err error) {
 }
 
 // clientOf returns a client that tries one server for each handler, in order. A nil handler is a
-// node that is down. Health checks start only if the test shortens their timing.
+// node that is down. Health checks start only if the test shortens their timing, and the nodes
+// are not asked for their features.
 func clientOf(t *testing.T, cfg Config, handlers ...http.HandlerFunc) *Client {
 	t.Helper()
 	if !cfg.HTTPOnly {
@@ -52,6 +53,9 @@ func clientOf(t *testing.T, cfg Config, handlers ...http.HandlerFunc) *Client {
 	must(t, err)
 	t.Cleanup(func() { must(t, c.Close()) })
 	c.nodes.mu.next, c.nodes.timing = 0, healthTiming{time.Hour, time.Hour, time.Hour, time.Hour}
+	for _, n := range c.nodes.all() {
+		n.features.Store(&features{})
+	}
 	return c
 }
 

@@ -22,6 +22,8 @@ type serverLimits struct {
 	noWrites        atomic.Bool  // its last answer to a read lacked rdma.HeaderWrites
 	noTimeoutHeader expiringFlag // it is an older version that declines rdma.HeaderTimeout
 	noBatches       expiringFlag // it gave ErrNoBatches
+	noWriteHeaders  expiringFlag // a write's signature was valid only without the ID's headers
+	noWriteEcho     atomic.Bool  // its last success for a write with an ID did not echo that
 }
 
 // expiringFlag is true for rememberFor after each set.
@@ -45,6 +47,9 @@ func (c *Client) overRDMA(ctx context.Context, q call, b *Buffer, n int) (out ou
 	}
 	if b.region.c.adapter != c.adapter {
 		return outcome{}, oerr.Errorf("client.request", oerr.InvalidArgument, "the buffer belongs to another client; Register its Bytes with this one")
+	}
+	if q.inBody() {
+		return outcome{declined: true}, nil
 	}
 	l, err := b.lease(ctx, q.link.rail, n)
 	if err != nil {

@@ -19,6 +19,9 @@ type scriptedServer struct {
 }
 
 func (s *scriptedServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	if r.URL.Path == livePath {
+		return
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	kind := "http"

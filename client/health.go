@@ -11,6 +11,8 @@ import (
 	"objstore/internal/retry"
 )
 
+const livePath = "/-/live"
+
 // healthTiming says how soon a hung node is found, and a failed one is checked again.
 type healthTiming struct {
 	checkEvery   time.Duration // while a request waits
@@ -26,6 +28,9 @@ func defaultHealthTiming() healthTiming {
 // recordFailure counts a failed attempt, and avoids a node that did not answer. A server error
 // makes the node only a suspect, because the cause may be the object or the whole cluster.
 func (s *nodeSet) recordFailure(n *node, err error) (suspect bool) {
+	if errors.Is(err, errNoWriteIDs) {
+		return false
+	}
 	if errors.Is(err, ErrNoBatches) {
 		n.limits.noBatches.set()
 		return false
@@ -171,7 +176,7 @@ func (check *livenessCheck) wait(ctx context.Context) (done bool) {
 func (s *nodeSet) checkLiveness(n *node, k *link, check *livenessCheck) {
 	defer close(check.done)
 	began := time.Now()
-	_, err := s.check(n, k, "/-/live")
+	_, err := s.check(n, k, livePath)
 	if err != nil {
 		if len(n.links) > 1 {
 			s.linkFailed(k, began, err)

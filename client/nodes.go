@@ -8,6 +8,7 @@ import (
 	"net/url"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -16,6 +17,8 @@ type node struct {
 	target
 	links  []*link // one for each rail, in their order, and at least one
 	limits serverLimits
+
+	features atomic.Pointer[features] // nil until it has answered
 
 	// The rest is guarded by nodeSet.mu.
 	status    NodeStatus

@@ -72,6 +72,8 @@ func classify(q call, err error) railFault {
 	switch {
 	case err == nil || errors.Is(err, ErrNotRevoked) || errors.Is(err, errNoCredentials) || IsInvalidArgument(err):
 		return faultNone
+	case errors.Is(err, errNoWriteIDs):
+		return faultNone
 	case !answered:
 		return faultSilent
 	}
@@ -149,9 +151,12 @@ func (c *Client) tryRails(ctx context.Context, q call, try attempt) error {
 	return c.tryLink(ctx, q, try)
 }
 
+// spreads reports whether an attempt asks for RDMA, and so takes its turn among the rails.
+func (c *Client) spreads(q call) bool { return q.transfers && !c.cfg.HTTPOnly && !q.inBody() }
+
 // tryNextLink runs an attempt on the best untried link, and returns that link or nil.
 func (c *Client) tryNextLink(ctx context.Context, q call, tried []*link, try attempt) (*link, error) {
-	if !q.transfers || c.cfg.HTTPOnly {
+	if !c.spreads(q) {
 		q.link = c.nodes.plainLink(q.node, tried...)
 	} else if q.link, q.otherRails = c.nodes.pickLink(q.node, q.route, tried); q.link != nil {
 		defer c.nodes.releaseLink(q.link)
@@ -177,7 +182,7 @@ func (c *Client) askPrimary(ctx context.Context, q call, try attempt, forbidden 
 }
 
 func (c *Client) blameLink(q call, began time.Time, err error) {
-	if !q.transfers || c.cfg.HTTPOnly {
+	if !c.spreads(q) {
 		return
 	}
 	q.route.failedRails = append(q.route.failedRails, q.link.rail)
@@ -194,6 +199,9 @@ func (c *Client) tryLink(ctx context.Context, q call, try attempt) error {
 	return c.withCredentials(ctx, q, func(ctx context.Context, q call) error {
 		ctx, stop := c.nodes.watch(ctx, q.node, q.link)
 		defer stop()
+		if q.write != nil {
+			return c.withWriteID(ctx, q, try)
+		}
 		return try(ctx, q)
 	})
 }

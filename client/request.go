@@ -66,7 +66,7 @@ type call struct {
 	path                string // "" is the bucket's and key's; escaped
 	once                bool   // it names memory: what the server may still do for one sending, another must not be answered for
 	reads               bool   // it changes nothing in the store
-	overwrites          bool   // a late duplicate of it could undo a later write
+	small               bool   // it is a Put for which RDMA costs more than it saves
 	batch               bool   // older nodes cannot serve it
 	relaxed             bool   // it is a DC read into memory with relaxed ordering
 	dc                  bool   // its token is for DC
@@ -75,6 +75,7 @@ type call struct {
 	length              int    // of a GET's range, in bytes; 0 if it is open
 
 	route    *route          // of this operation
+	write    *write          // of this operation, if a late duplicate could undo a later write
 	node     *node           // of this attempt
 	link     *link           // of this attempt
 	identity *sigv4.Identity // of this attempt
@@ -88,6 +89,9 @@ func (q call) with(name, value string) call {
 	q.headers = append(slices.Clip(q.headers), sigv4.Header{Name: name, Value: value})
 	return q
 }
+
+// inBody reports whether a Put skips RDMA. Older clusters and other stores get a token at any size.
+func (q call) inBody() bool { return q.small && q.node.takesWriteIDs() }
 
 func wholeSeconds(d time.Duration) string { return strconv.FormatInt(int64(d/time.Second), 10) }
 
@@ -135,6 +139,12 @@ func (c *Client) send(ctx context.Context, q call) (*http.Response, error) {
 	response, err := q.link.http.Do(r)
 	if err != nil && !connected.Load() {
 		err = unsentError{err}
+	}
+	if err == nil {
+		q.node.observe(response)
+		if q.write != nil {
+			q.write.echoed = response.Header.Get(writeIDHeader) == q.write.id
+		}
 	}
 	return response, err
 }

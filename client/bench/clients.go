@@ -12,6 +12,7 @@ import (
 func (b *bencher) open() (err error) {
 	cfg := b.cfg.Client
 	cfg.Endpoint, cfg.HTTPOnly = strings.Join(b.cfg.Endpoints, ","), !slices.Contains(b.cfg.Via, RDMA)
+	cfg.SmallPutsOverRDMA = true // each size is measured over both transports
 	if b.client, err = client.New(cfg); err != nil {
 		return err
 	}

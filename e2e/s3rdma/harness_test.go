@@ -266,6 +266,7 @@ func (c *cluster) faults(lines ...string) {
 func (c *cluster) client(i int, change func(*client.Config)) *client.Client {
 	c.t.Helper()
 	cfg := client.Config{Endpoint: c.nodes[i].url(), AccessKey: c.accessKey, SecretKey: c.secretKey, Device: "mlx5_0", Address: netip.MustParseAddr(clientAddr)}
+	cfg.SmallPutsOverRDMA = true
 	if change != nil {
 		change(&cfg)
 	}

@@ -23,7 +23,8 @@ import (
 )
 
 func (n *node) config() client.Config {
-	return client.Config{Endpoint: endpoint(), AccessKey: n.accessKey, SecretKey: n.secretKey, Address: netip.MustParseAddr(clientAddr())}
+	return client.Config{Endpoint: endpoint(), AccessKey: n.accessKey, SecretKey: n.secretKey, Address: netip.MustParseAddr(clientAddr()),
+		SmallPutsOverRDMA: true}
 }
 
 // client is one that moves bodies over connections, found without being told to; with plain, over HTTP.

@@ -78,7 +78,7 @@ func (c *cluster) silence(n *testcluster.Node, port string) error {
 
 // connect returns a Go client of a node, once the bucket's metadata group has a leader.
 func (c *cluster) connect(ctx context.Context, n *testcluster.Node) (*session, error) {
-	cl, err := client.New(client.Config{Endpoint: n.S3(), Transport: client.TransportDC,
+	cl, err := client.New(client.Config{Endpoint: n.S3(), Transport: client.TransportDC, SmallPutsOverRDMA: true,
 		AccessKey: c.credentials.AccessKey, SecretKey: c.credentials.SecretKey})
 	if err != nil {
 		return nil, err
