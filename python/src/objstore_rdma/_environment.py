@@ -1,0 +1,55 @@
+"""Reads the OBJSTORE_ variables. An empty variable counts as unset."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterable
+from typing import Literal
+
+Mode = Literal["off", "auto", "require"]
+
+_NO = ("", "0", "off", "false", "no", "n", "none", "disable", "disabled")
+_YES = ("1", "on", "true", "yes", "y", "enable", "enabled")
+
+
+def rdma_mode() -> Mode:
+    """Return OBJSTORE_RDMA. A typo raises ValueError, because it might have meant `require`."""
+    text = _read("OBJSTORE_RDMA")
+    if text.lower() in _NO:
+        return "off"
+    if text.lower() in ("auto", *_YES):
+        return "auto"
+    if text.lower() in ("require", "required"):
+        return "require"
+    raise ValueError(
+        f"OBJSTORE_RDMA is {text!r}; set it to auto (RDMA if possible), require (RDMA or an error) "
+        "or off"
+    )
+
+
+def endpoints() -> tuple[str, ...]:
+    """Return the URLs in OBJSTORE_ENDPOINTS."""
+    return split_list(_read("OBJSTORE_ENDPOINTS"))
+
+
+def devices() -> tuple[str, ...]:
+    """Return the ports in OBJSTORE_DEVICES."""
+    return split_list(_read("OBJSTORE_DEVICES"))
+
+
+def prints_stats() -> bool:
+    """Return OBJSTORE_STATS."""
+    text = _read("OBJSTORE_STATS")
+    if text.lower() not in (*_YES, *_NO):
+        raise ValueError(f"OBJSTORE_STATS is {text!r}; set it to 1 or 0")
+    return text.lower() in _YES
+
+
+def split_list(value: str | Iterable[str]) -> tuple[str, ...]:
+    """Return the distinct items of a list, or of a string with commas or spaces."""
+    text = value if isinstance(value, str) else ",".join(value)
+    return tuple(dict.fromkeys(text.replace(",", " ").split()))
+
+
+def _read(name: str) -> str:
+    return os.environ.get(name, "").strip(" \t\r\n\"'")  # Docker's --env-file keeps quotes
