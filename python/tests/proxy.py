@@ -49,8 +49,11 @@ class Call:
 
 
 @contextmanager
-def proxy(node, handle, tls=None):
-    """Yields a URL. `handle(call)` returns an Answer, or None to hang up."""
+def proxy(node, handle, tls=None, probe=Call.forward):
+    """Yields a URL. `handle(call)` returns an Answer, or None to hang up.
+
+    The requests with which a client identifies the node go to `probe` instead.
+    """
 
     class Handler(BaseHTTPRequestHandler):
         protocol_version = "HTTP/1.1"
@@ -59,7 +62,8 @@ def proxy(node, handle, tls=None):
         def serve(self):
             headers = {k.lower(): v for k, v in self.headers.items() if k.lower() != "host"}
             body = self.rfile.read(int(headers.get("content-length", 0)))
-            answer = handle(Call(node, self.command, self.path, headers, body))
+            handler = probe if self.command == "OPTIONS" else handle
+            answer = handler(Call(node, self.command, self.path, headers, body))
             if answer is None:
                 self.close_connection = True
                 return
@@ -72,7 +76,7 @@ def proxy(node, handle, tls=None):
                 self.wfile.write(answer.body)
             self.close_connection |= self.command != "HEAD" and len(answer.body) < length
 
-        do_GET = do_PUT = do_POST = do_HEAD = do_DELETE = serve  # noqa: N815
+        do_GET = do_PUT = do_POST = do_HEAD = do_DELETE = do_OPTIONS = serve  # noqa: N815
 
     with ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
         if tls:

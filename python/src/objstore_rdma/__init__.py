@@ -2,13 +2,14 @@
 
 Start with Client. The modules safetensors, checkpoint and dataset build on it and need PyTorch.
 
-Inside, _upload, _download and _batch_plan cut a call into requests, which _job runs on threads.
+Inside, _upload, _stream, _download and _batch_plan cut a call into requests, which _job runs.
 _transport retries each on the routes that _routes picks. _attempt sends it once, on a channel from
 _pool and with memory from _registry, whose PCIe ordering _ordering chooses. _kept has the keys of
 buffers that stay registered. Only _memory, _cuda and _verbs call C libraries.
 """
 
 from ._encryption import Encryption
+from ._stream import UploadStream
 from ._types import BatchEntry, BatchResult, ObjectInfo, Progress, Stats, TemporaryCredentials
 from .client import Client
 from .errors import (
@@ -45,4 +46,5 @@ __all__ = [
     "Stats",
     "TemporaryCredentials",
     "UnavailableError",
+    "UploadStream",
 ]

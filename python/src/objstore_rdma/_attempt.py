@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from http import HTTPStatus
 
-from ._http import Channel, Refusal, Request, Response, Signer
+from ._features import Features
+from ._http import Channel, ConnectError, Refusal, Request, Response, Signer
 from ._memory import Memory
 from ._ordering import Ordering
+from ._probe import identify
 from ._registry import Lease
 from ._routes import Node
 from ._verbs import Connection, Rail
+from ._write_id import NoWriteIDError
 from .errors import ProtocolError, RDMAUnavailableError
 
 _REPLY = "x-amz-rdma-reply"
@@ -56,6 +59,26 @@ class Attempt:
     request: Request
     timeout: int
     store_knows_tokens: bool
+
+    def check_node(self, *, must_be_objstore: bool) -> None:
+        """Check that this connection may carry the request, and add its write ID."""
+        write_id = self.request.write_id
+        if write_id is None and not must_be_objstore:
+            return
+        probed = self.channel.features is None
+        features = identify(self.channel)
+        hung_up = probed and not self.channel.is_reusable()  # as a proxy without keep-alive does
+        if write_id is None:
+            if not features.is_objstore:
+                raise DeclinedError(*_UNSUPPORTED)
+            if hung_up:
+                raise DeclinedError("the endpoint lacks HTTP keep-alive; enable it", "unsupported")
+        elif not hung_up and (headers := write_id.headers(features)):
+            self.request = replace(self.request, headers={**self.request.headers, **headers})
+        elif write_id.outcome_unknown:
+            raise ConnectError("the node does not support write IDs")
+        else:
+            raise NoWriteIDError
 
     def over_http(self) -> Response:
         memory = self.request.memory
@@ -171,7 +194,8 @@ class Attempt:
 
 def knows_tokens(response: Response) -> bool:
     """Report whether the response proves that the store serves or declines every token."""
-    return _REPLY in response.headers or response.headers.get("server") == "objstore"
+    features = Features.of(response.status, response.headers)
+    return _REPLY in response.headers or (features is not None and features.is_objstore)
 
 
 def _classify(response: Response, refusal: Refusal) -> Exception:

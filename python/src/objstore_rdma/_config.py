@@ -61,6 +61,7 @@ class Config:
     service_level: int | None
     pkey: int | None
     strict_ordering: bool = False  # absent from the pickles of older versions
+    verify_store: bool = False
 
 
 def split_list(value: str | Iterable[str]) -> tuple[str, ...]:

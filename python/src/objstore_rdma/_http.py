@@ -26,10 +26,12 @@ from botocore.credentials import ReadOnlyCredentials
 
 from ._config import Endpoint, check_bucket, check_key
 from ._encryption import CUSTOMER_KEY_HEADER
+from ._features import Features
 from ._job import shut_down
 from ._memory import Memory
 from ._types import printable
 from ._verbs import Connection
+from ._write_id import WriteID
 from .errors import ProtocolError
 
 MAX_DOCUMENT_BYTES = 16 << 20
@@ -47,7 +49,7 @@ class NoAnswerError(Exception):
 
 
 class ConnectError(NoAnswerError):
-    """No connection could be made, so nothing was sent."""
+    """No usable connection could be made, so the request was not sent."""
 
 
 @contextmanager
@@ -71,6 +73,7 @@ class Request:
     commits: bool = False  # it changes what readers see
     timeout: int | None = None  # seconds, instead of the client's
     longest_entry: int | None = None  # bytes, if this is a batch
+    write_id: WriteID | None = None
 
     def __str__(self) -> str:
         return f"{self.method} {self.path!r}"
@@ -257,6 +260,7 @@ class Channel:
         self._timeout = timeout
         self.socket = sock
         self.endpoint = endpoint
+        self.features: Features | None = None  # from the last response
         self.rc: Connection | None = None
         self.rc_access_key: str | None = None
         self._http = http.client.HTTPConnection(endpoint.host, endpoint.port)
@@ -295,7 +299,9 @@ class Channel:
                     self.socket.sendall(body[start : start + _SLICE_BYTES])
             self._response = self._http.getresponse()
         self._last_used = time.monotonic()
-        return Response(self._response, request.headers.get(CUSTOMER_KEY_HEADER))
+        response = Response(self._response, request.headers.get(CUSTOMER_KEY_HEADER))
+        self.features = Features.of(response.status, response.headers)
+        return response
 
     def is_reusable(self) -> bool:
         """Report whether the last response was read whole, and the node has not hung up since."""

@@ -41,6 +41,7 @@ class ChannelPool:
         try:
             yield channel
         finally:
+            route.node.features = channel.features or route.node.features
             if channel.is_reusable():
                 with self._lock:
                     self._idle.append((route, channel))

@@ -13,6 +13,7 @@ from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 
 from ._config import Endpoint
+from ._features import Features
 from ._verbs import Rail
 from .errors import RDMAUnavailableError, UnavailableError
 
@@ -57,6 +58,7 @@ class Node:
     backoff: Backoff = field(default_factory=Backoff)
     routes: dict[Rail | None, Route] = field(default_factory=dict)
     reports_writes: bool = True  # its responses say whether all writes have ended
+    features: Features | None = None  # from a recent response
 
     def route(self, rail: Rail | None) -> Route:
         return self.routes.get(rail) or self.routes.setdefault(rail, Route(self, rail))

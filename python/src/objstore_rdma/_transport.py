@@ -38,6 +38,7 @@ from ._routes import History, Node, Route, Router, resolve
 from ._types import Stats, error_for
 from ._verbs import Rail, open_rails
 from ._web_identity import BOTOCORE_METHOD, StoreSession, WebIdentity, sts_endpoints
+from ._write_id import ID_HEADER, REFUSAL_CODES, NoWriteIDError, WriteID
 from .errors import (
     CredentialsError,
     Error,
@@ -151,6 +152,13 @@ class Transport:
         )
         return self._send(job, request, receive, retries, rdma=rdma)
 
+    def new_write_id(self) -> WriteID:
+        """Raise NoWriteIDError if nodes have answered, and none of them supports write IDs."""
+        known = [node.features for node in self._router.nodes if node.features]
+        if known and not any(features.has_write_ids for features in known):
+            raise NoWriteIDError
+        return WriteID(self.config.timeout)
+
     def _send(
         self,
         job: Job,
@@ -169,10 +177,18 @@ class Transport:
                         raise
                     self.fall_back(error, "using HTTP instead of RDMA")
             return self._retry(job, request, receive, retries, rdma=False)
+        except NeedsStagingError:
+            raise  # the caller goes on, with the same write ID
         except Error as error:
-            final = isinstance(error, S3Error) and error.code in _FINAL_CODES
-            if request.commits and retries.outcome_unknown and not final:
+            code = error.code if isinstance(error, S3Error) else ""
+            if request.write_id is None:
+                unknown = request.commits and retries.outcome_unknown and code not in _FINAL_CODES
+            else:
+                unknown = request.write_id.outcome_unknown
+            if unknown:
                 raise UnavailableError(f"{error} (the write may still take effect)") from error
+            if request.write_id and code in REFUSAL_CODES:
+                raise NoWriteIDError from error
             raise
 
     def _retry(
@@ -224,7 +240,9 @@ class Transport:
         if not overloaded:
             retries.outcome_unknown |= not isinstance(error, ConnectError)
             self._router.node_failed(route, history, began)
-        if request.method == "DELETE" and request.commits and retries.outcome_unknown:
+        if request.write_id:
+            request.write_id.outcome_unknown |= retries.outcome_unknown
+        elif request.method == "DELETE" and request.commits and retries.outcome_unknown:
             # After a successful retry, this attempt could still delete the key's next object.
             raise UnavailableError(f"{request} failed at {route.node}: {error}") from error
 
@@ -309,12 +327,14 @@ class Transport:
             attempt = Attempt(
                 route.node, channel, signer, request, self.config.timeout, self._store_knows_tokens
             )
+            attempt.check_node(must_be_objstore=self.config.verify_store and route.rail is not None)
             if route.rail is None or memory is None:
                 carrier, response = "http", attempt.over_http()
             else:
                 carrier, response = self._over_rdma(attempt, route, route.rail, memory)
             if knows_tokens(response):
                 self._store_knows_tokens = True
+            _check_write_id(request, response)
             response.repeated = retries.outcome_unknown
             result = receive(response)
             if response.read_document():
@@ -369,6 +389,13 @@ class Transport:
         self.registry.close()
         for rail in self.rails:
             rail.close()
+
+
+def _check_write_id(request: Request, success: Response) -> None:
+    """A success settles earlier attempts only if the store has recorded the ID."""
+    write_id = request.write_id
+    if write_id and write_id.outcome_unknown and success.headers.get(ID_HEADER) != write_id.value:
+        raise ProtocolError(f"{request}: the response does not repeat {ID_HEADER}; check any proxy")
 
 
 def _negotiate(attempt: Callable[[], T]) -> T:

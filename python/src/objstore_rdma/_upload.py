@@ -4,21 +4,20 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from contextlib import suppress
-from dataclasses import dataclass, replace
 from functools import partial
-from xml.etree import ElementTree as ET
 
-from ._checksum import ALGORITHM, checksum
 from ._config import MIN_PART_BYTES
-from ._http import NoAnswerError, Request, Response, xml_field
+from ._http import Request, object_path
 from ._job import Job
 from ._memory import Memory
-from ._transport import NeedsStagingError, Transport
+from ._multipart import MAX_PARTS, Multipart
+from ._object_headers import ObjectHeaders
+from ._put import put
+from ._transport import Transport
 from ._types import ObjectInfo, Progress
-from .errors import Error, ProtocolError, S3Error
+from ._write_id import MAX_TIMEOUT_SECONDS, NoWriteIDError, WriteID
 
-_MAX_PARTS = 10_000
-_ABORT_SECONDS = 3  # the caller may have pressed Ctrl-C
+_MAX_BODY_BYTES = 8 << 10  # an HTTP body this short costs less than a registration and a READ
 
 
 def plan_parts(
@@ -30,7 +29,7 @@ def plan_parts(
     sources are cut evenly and sent in place. Smaller ones are gathered, and topped up from the
     next source: a part with several pieces is a copy, and never exceeds min_size.
     """
-    min_size = max(min_size, -(-sum(source.size for source in sources) // _MAX_PARTS))
+    min_size = max(min_size, -(-sum(source.size for source in sources) // MAX_PARTS))
     parts: list[list[Memory]] = []
     missing = 0  # from the last part
     for source in sources:
@@ -47,133 +46,71 @@ def plan_parts(
     return parts or [[]]
 
 
-@dataclass(frozen=True)
-class _Part:
-    etag: str
-    crc: str | None
-    repeated: bool
-
-
 class Upload:
     """One object on its way to the store. It appears whole, and at most once.
 
-    A node that did not answer may still commit a PutObject, even after its retry and a later write
-    have succeeded. And a store without RDMA takes a PutObject with a token for an empty object.
-    So every upload is multipart: parts are invisible, and a repeated completion changes nothing.
+    Up to part_size it is one PutObject, which a write ID makes safe to repeat. If it is larger, or
+    cannot have an ID, it is a multipart upload.
     """
 
     def __init__(
         self,
-        transport: Transport,
-        path: str,
+        bucket: str,
+        key: str,
         sources: Sequence[Memory],
-        progress: Progress | None,
+        headers: ObjectHeaders,
         *,
         rdma: bool,
     ) -> None:
-        self._transport = transport
-        self._path = path
+        self.key = key
+        self.size = sum(source.size for source in sources)
+        self._path = object_path(bucket, key)
+        self._sources = [source for source in sources if source.size]
+        self._headers = headers
         self._rdma = rdma
-        self._size = sum(source.size for source in sources)
-        self._parts = plan_parts(sources, transport.config.part_size)
-        self._job = Job(transport.config.threads, self._size, progress)
 
-    def run(self, key: str, *, overwrite: bool, if_match: str | None) -> ObjectInfo:
-        conditions = {} if overwrite else {"if-none-match": "*"}
-        if if_match is not None:
-            if not overwrite:
-                raise ValueError("if_match contradicts overwrite=False; drop one of them")
-            conditions["if-match"] = '"' + if_match.strip('"') + '"'
-        transport, path = self._transport, self._path
-        headers = {"x-amz-checksum-algorithm": ALGORITHM} if transport.config.checksum else {}
-        headers.update(transport.config.encryption.create_headers)
-        created = transport.request(
-            self._job, Request("POST", path, {"uploads": ""}, headers), Response.read_xml
-        )
-        upload = {"uploadId": xml_field(created, "UploadId")}
+    def run(self, transport: Transport, progress: Progress | None = None) -> ObjectInfo:
+        """Store the object, with threads of its own."""
+        job = Job(transport.config.threads, self.size, progress)
+        return self._store(transport, job, parallel=True)
+
+    def run_in(self, transport: Transport, job: Job) -> ObjectInfo:
+        """Store the object as one task of a job, with one request at a time."""
+        return self._store(transport, job, parallel=False)
+
+    def _store(self, transport: Transport, job: Job, *, parallel: bool) -> ObjectInfo:
+        config = transport.config
+        if self.size <= config.part_size and config.timeout <= MAX_TIMEOUT_SECONDS:
+            with suppress(NoWriteIDError):
+                return self._put_whole(transport, job, transport.new_write_id())
+        return self._put_parts(transport, job, parallel=parallel)
+
+    def _put_whole(self, transport: Transport, job: Job, write_id: WriteID) -> ObjectInfo:
+        headers = {**self._headers.create, **self._headers.commit}
+        request = Request("PUT", self._path, {}, headers, commits=True, write_id=write_id)
+        rdma, with_crc = self._rdma and self.size > _MAX_BODY_BYTES, self._headers.checksum
+        stored = put(transport, job, request, self._sources, rdma=rdma, with_crc=with_crc)
+        job.advance(self.size)
+        return ObjectInfo(self.key, self.size, stored.etag.strip('"'), stored.version_id)
+
+    def _put_parts(self, transport: Transport, job: Job, *, parallel: bool) -> ObjectInfo:
+        parts = dict(enumerate(plan_parts(self._sources, transport.config.part_size), 1))
+
+        def send(number: int) -> None:
+            upload.put_part(number, parts[number], rdma=self._rdma)
+
+        def send_and_report(number: int) -> None:
+            send(number)
+            job.advance(sum(piece.size for piece in parts[number]))
+
+        upload = Multipart(transport, job, self._path, self._headers)
         try:
-            etag, version_id = self._put_and_complete(upload, conditions)
+            if parallel:
+                job.run([partial(send_and_report, number) for number in parts])
+            else:
+                for number in parts:
+                    send_and_report(number)
+            return ObjectInfo(self.key, self.size, *upload.complete(refresh=send))
         except BaseException:
-            with suppress(Error):  # the first error is the one to report
-                abort = Request("DELETE", path, upload, timeout=_ABORT_SECONDS)
-                transport.request(Job(), abort, Response.read_document)
+            upload.abort()
             raise
-        return ObjectInfo(key, self._size, etag, version_id)
-
-    def _put_and_complete(
-        self, upload: dict[str, str], conditions: dict[str, str]
-    ) -> tuple[str, str | None]:
-        def put(index: int) -> _Part:
-            query = {"partNumber": str(index + 1), **upload}
-            return self._put(Request("PUT", self._path, query), self._parts[index])
-
-        def put_and_report(index: int) -> _Part:
-            part = put(index)
-            self._job.advance(sum(piece.size for piece in self._parts[index]))
-            return part
-
-        def complete() -> tuple[str, str | None]:
-            headers = {**conditions, **self._transport.config.encryption.access_headers}
-            request = Request("POST", self._path, upload, headers, _part_list(parts), commits=True)
-            return self._transport.request(self._job, request, _read_completion)
-
-        parts = self._job.run([partial(put_and_report, i) for i in range(len(self._parts))])
-        try:
-            return complete()
-        except S3Error as error:
-            if error.code != "InvalidPart":
-                raise
-        # An unanswered attempt arrived late, and gave its part another ETag.
-        parts = [put(index) if part.repeated else part for index, part in enumerate(parts)]
-        return complete()
-
-    def _put(self, request: Request, pieces: list[Memory]) -> _Part:
-        memory = pieces[0] if len(pieces) == 1 else _gather(pieces)
-        if not (memory.on_gpu and self._transport.config.checksum):  # the CPU computes checksums
-            with suppress(NeedsStagingError):
-                return self._send(request, memory)
-        with memory.staging() as host:
-            host.copy_from(memory)
-            return self._send(request, host)
-
-    def _send(self, request: Request, memory: Memory) -> _Part:
-        headers, crc = {"x-amz-objstore-etag": "fast"}, None
-        headers.update(self._transport.config.encryption.access_headers)
-        if self._transport.config.checksum:
-            crc = checksum(memory.view)
-            headers[f"x-amz-checksum-{ALGORITHM.lower()}"] = crc
-
-        def receive(response: Response) -> _Part:
-            if not response.headers.get("etag"):
-                raise ProtocolError(f"{request}: the response has no ETag")
-            return _Part(response.headers["etag"], crc, response.repeated)
-
-        send = self._transport.transfer if self._rdma else self._transport.request
-        return send(self._job, replace(request, headers=headers, memory=memory), receive)
-
-
-def _gather(pieces: list[Memory]) -> Memory:
-    whole, at = Memory.allocate(sum(piece.size for piece in pieces)), 0
-    for piece in pieces:
-        whole.slice(at, piece.size).copy_from(piece)
-        at += piece.size
-    return whole
-
-
-def _part_list(parts: list[_Part]) -> bytes:
-    document = ET.Element("CompleteMultipartUpload")
-    for number, stored in enumerate(parts, 1):
-        part = ET.SubElement(document, "Part")
-        ET.SubElement(part, "PartNumber").text = str(number)
-        ET.SubElement(part, "ETag").text = stored.etag
-        if stored.crc:
-            ET.SubElement(part, f"Checksum{ALGORITHM}").text = stored.crc
-    return ET.tostring(document, encoding="unicode").encode()
-
-
-def _read_completion(response: Response) -> tuple[str, str | None]:
-    """Return the object's ETag and version."""
-    document = response.read_xml()
-    if document.tag == "Error":  # S3 may report a failure after it has sent status 200
-        raise NoAnswerError(repr(document.findtext("Message")))
-    return xml_field(document, "ETag").strip('"'), response.headers.get("x-amz-version-id")

@@ -4,14 +4,15 @@ from __future__ import annotations
 
 import os
 import weakref
-from collections.abc import Iterable, Iterator
-from contextlib import AbstractContextManager, ExitStack, contextmanager
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
+from dataclasses import replace
 from http import HTTPStatus
 from urllib.parse import unquote_plus
 
 from botocore.credentials import Credentials, RefreshableCredentials
 
-from . import _batch_plan
+from . import _batch_plan, _put_many
 from ._config import (
     MAX_PART_BYTES,
     MIN_PART_BYTES,
@@ -29,10 +30,13 @@ from ._encryption import Encryption
 from ._http import Request, Response, bucket_path, object_path, parse_number, xml_field
 from ._job import Job
 from ._memory import Memory
+from ._object_headers import ObjectHeaders
 from ._process import ProcessLocal
+from ._stream import PartWriter, UploadStream
 from ._transport import Transport
 from ._types import BatchEntry, BatchResult, ObjectInfo, Progress, Stats
 from ._upload import Upload
+from ._write_id import NoWriteIDError
 from .errors import ProtocolError, RDMAUnavailableError, S3Error
 
 
@@ -67,6 +71,8 @@ class Client:
         pkey: The InfiniBand partition.
         strict_ordering: Register memory without relaxed PCIe ordering, which is much faster on
             some hosts. By default it is used if the nodes can prove that their writes arrived.
+        verify_store: Send RDMA tokens only on connections that have shown that they lead to
+            objstore, and fall back to HTTP otherwise. This costs one request for each connection.
     """
 
     def __init__(
@@ -90,6 +96,7 @@ class Client:
         service_level: int | None = None,
         pkey: int | None = None,
         strict_ordering: bool = False,
+        verify_store: bool = False,
     ) -> None:
         transport = parse_transport(transport)
         if require_rdma and transport == "http":
@@ -122,6 +129,7 @@ class Client:
                 service_level=service_level,
                 pkey=pkey,
                 strict_ordering=strict_ordering,
+                verify_store=verify_store,
             )
         )
 
@@ -133,20 +141,60 @@ class Client:
         *,
         overwrite: bool = True,
         if_match: str | None = None,
+        headers: Mapping[str, str] | None = None,
         progress: Progress | None = None,
     ) -> ObjectInfo:
         """Store a buffer, or a list of buffers one after another, as one object.
 
         Do not change the buffers during the call. PreconditionError means that an object exists
         although `overwrite` is false, or that its ETag is not `if_match`.
+
+        `headers` describe the object, as Content-Type, x-amz-meta-NAME and x-amz-tagging do.
+        Headers that choose an encryption replace the client's `encryption`.
         """
-        sources = _memories(
-            source if isinstance(source, (list, tuple)) else [source], writable=False
-        )
+        checked = ObjectHeaders.of(self._config, headers, overwrite=overwrite, if_match=if_match)
+        upload = Upload(bucket, key, _sources(source), checked, rdma=True)
         with self._open() as transport:
-            return Upload(transport, object_path(bucket, key), sources, progress, rdma=True).run(
-                key, overwrite=overwrite, if_match=if_match
-            )
+            return upload.run(transport, progress)
+
+    def put_many(
+        self,
+        bucket: str,
+        items: Mapping[str, object] | Iterable[tuple[str, object]],
+        *,
+        overwrite: bool = True,
+        headers: Mapping[str, str] | None = None,
+    ) -> list[BatchResult]:
+        """Store each (key, source) as put_from does, and return a result for each, in order.
+
+        Each item succeeds or fails on its own: test `result.ok`. Status 503 means that the write
+        may still take effect, unless the code is NotAttempted. Bad items and repeated keys raise
+        an error before anything is written.
+        """
+        checked = ObjectHeaders.of(self._config, headers, overwrite=overwrite)
+        uploads = [
+            Upload(bucket, key, _sources(source), checked, rdma=True)
+            for key, source in _put_many.check_items(items).items()
+        ]
+        with self._open() as transport:
+            return _put_many.put_many(transport, uploads)
+
+    def open_upload(
+        self,
+        bucket: str,
+        key: str,
+        *,
+        overwrite: bool = True,
+        if_match: str | None = None,
+        headers: Mapping[str, str] | None = None,
+    ) -> UploadStream:
+        """Start an object of unknown size. The conditions, as in put_from, apply at the commit.
+
+        The stream buffers at most 512 MiB, or two parts if that is more. Until it is closed, it
+        counts as a running call.
+        """
+        checked = ObjectHeaders.of(self._config, headers, overwrite=overwrite, if_match=if_match)
+        return UploadStream(PartWriter(self._open(), bucket, key, checked))
 
     def get_into(
         self,
@@ -262,13 +310,13 @@ class Client:
         *,
         overwrite: bool = True,
         if_match: str | None = None,
+        headers: Mapping[str, str] | None = None,
     ) -> ObjectInfo:
         """Do as put_from. This is for small data, and uses HTTP."""
-        sources = _memories([data], writable=False)
+        checked = ObjectHeaders.of(self._config, headers, overwrite=overwrite, if_match=if_match)
+        upload = Upload(bucket, key, _memories([data], writable=False), checked, rdma=False)
         with self._open() as transport:
-            return Upload(transport, object_path(bucket, key), sources, None, rdma=False).run(
-                key, overwrite=overwrite, if_match=if_match
-            )
+            return upload.run(transport)
 
     def list_objects(self, bucket: str, prefix: str = "") -> Iterator[ObjectInfo]:
         """Yield the objects whose keys start with the prefix, in the order of their keys."""
@@ -291,13 +339,17 @@ class Client:
             query["continuation-token"] = token
 
     def delete(self, bucket: str, key: str) -> None:
-        """Delete an object, if it exists. This is not retried once its outcome is unknown."""
+        """Delete an object, if it exists.
+
+        On a store without write IDs, this is not retried once its outcome is unknown.
+        """
+        request = Request("DELETE", object_path(bucket, key), commits=True)
         with self._open() as transport:
-            transport.request(
-                Job(),
-                Request("DELETE", object_path(bucket, key), commits=True),
-                Response.read_document,
-            )
+            with suppress(NoWriteIDError):
+                repeatable = replace(request, write_id=transport.new_write_id())
+                transport.request(Job(), repeatable, Response.read_document)
+                return
+            transport.request(Job(), request, Response.read_document)
 
     def create_bucket(self, bucket: str) -> None:
         """Create a bucket, unless it exists."""
@@ -344,6 +396,10 @@ class Client:
 
     def __repr__(self) -> str:
         return f"Client({[str(endpoint) for endpoint in self._config.endpoints]})"
+
+
+def _sources(source: object) -> list[Memory]:
+    return _memories(source if isinstance(source, (list, tuple)) else [source], writable=False)
 
 
 def _memories(buffers: Iterable[object], *, writable: bool) -> list[Memory]:

@@ -124,7 +124,7 @@ def test_a_read_never_mixes_versions(cluster, bucket, versioned):
 
 
 def test_conditional_writes(cluster, bucket, monkeypatch):
-    monkeypatch.setattr("objstore_rdma._upload._ABORT_SECONDS", PATIENCE_SECONDS)
+    monkeypatch.setattr("objstore_rdma._multipart._ABORT_SECONDS", PATIENCE_SECONDS)
     with Client() as client:
         first = client.put_from(bucket, "key", b"", overwrite=False)
         client.put_bytes(bucket, "key", b"second", if_match=first.etag)

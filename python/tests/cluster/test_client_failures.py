@@ -190,7 +190,7 @@ def test_an_unanswered_request_cannot_write_later(
 
 
 def test_a_buffer_that_changes_during_an_upload_is_refused(cluster, bucket, monkeypatch):
-    monkeypatch.setattr("objstore_rdma._upload._ABORT_SECONDS", PATIENCE_SECONDS)
+    monkeypatch.setattr("objstore_rdma._multipart._ABORT_SECONDS", PATIENCE_SECONDS)
     buffer = bytearray(SMALL)
 
     def change(call):
