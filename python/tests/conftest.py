@@ -1,11 +1,13 @@
 """Fixtures and rules for all test folders. docs/testing.md says how to run each folder."""
 
 import os
+import signal
+import threading
 import uuid
 
 import pytest
 
-from harness import Cluster
+from harness import PATIENCE_SECONDS, Cluster
 
 
 def pytest_collection_modifyitems(config, items):
@@ -47,3 +49,23 @@ def bucket(cluster):
     name = f"test-{uuid.uuid4().hex[:12]}"
     cluster.s3.create_bucket(Bucket=name)
     return name
+
+
+@pytest.fixture
+def interrupt():
+    """A function that presses Ctrl-C, and blocks until the test has ended."""
+    ended, handled = threading.Event(), threading.Event()
+
+    def handle(*_):
+        if not handled.is_set():
+            handled.set()
+            raise KeyboardInterrupt
+
+    def press():
+        while not handled.wait(0.05):  # a signal just before a system call does not end that call
+            signal.pthread_kill(threading.main_thread().ident, signal.SIGUSR1)
+        ended.wait(PATIENCE_SECONDS)
+
+    signal.signal(signal.SIGUSR1, handle)
+    yield press
+    ended.set()

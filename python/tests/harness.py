@@ -86,9 +86,11 @@ class Cluster:
         self.faults("freeze write 0 1", node=node)
         self._paused.add(node)
 
+    def pid(self, node):
+        return int(_fetch(f"{self._control}/pid/{node}", data=b""))
+
     def is_frozen(self, node):
-        pid = _fetch(f"{self._control}/pid/{node}", data=b"")
-        return "(stopped)" in Path(f"/proc/{pid}/status").read_text()
+        return "(stopped)" in Path(f"/proc/{self.pid(node)}/status").read_text()
 
     def resume(self, node):
         self._act("resume", node)

@@ -48,6 +48,17 @@ class Call:
         return Answer(response.status, headers, body)
 
 
+def as_other_store(call):
+    """Answers like a store that knows neither tokens nor objstore's extensions."""
+    call.headers = {
+        k: v for k, v in call.headers.items() if "rdma" not in k and "objstore" not in k
+    }
+    call.path = call.path.replace("objstore-batch", "unknown")
+    answer = call.forward()
+    answer.headers = {k: v for k, v in answer.headers.items() if "objstore" not in k + v}
+    return answer
+
+
 @contextmanager
 def proxy(node, handle, tls=None, probe=Call.forward):
     """Yields a URL. `handle(call)` returns an Answer, or None to hang up.

@@ -2,8 +2,6 @@
 
 import gc
 import random
-import signal
-import threading
 import time
 import warnings
 from concurrent.futures import ThreadPoolExecutor
@@ -22,31 +20,11 @@ from objstore_rdma import (
     Stats,
     UnavailableError,
 )
-from proxy import RAIL, Answer, proxy
+from proxy import RAIL, Answer, as_other_store, proxy
 
 MIB = 1 << 20
 DATA = random.Random(2).randbytes(20 * MIB)
 SMALL = DATA[:10_000]
-
-
-@pytest.fixture
-def interrupt():
-    """A function that presses Ctrl-C, and blocks until the test has ended."""
-    ended, handled = threading.Event(), threading.Event()
-
-    def handle(*_):
-        if not handled.is_set():
-            handled.set()
-            raise KeyboardInterrupt
-
-    def press():
-        while not handled.wait(0.05):  # a signal just before a system call does not end that call
-            signal.pthread_kill(threading.main_thread().ident, signal.SIGUSR1)
-        ended.wait(PATIENCE_SECONDS)
-
-    signal.signal(signal.SIGUSR1, handle)
-    yield press
-    ended.set()
 
 
 def round_trip(client, bucket, data):
@@ -206,15 +184,8 @@ def test_a_buffer_that_changes_during_an_upload_is_refused(cluster, bucket, monk
 
 @pytest.mark.parametrize("checksum", [True, False])
 def test_a_store_that_ignores_tokens_never_stores_an_empty_object(cluster, bucket, checksum):
-    def plain_s3(call):
-        call.headers = {k: v for k, v in call.headers.items() if "rdma" not in k}
-        call.path = call.path.replace("objstore-batch", "unknown")
-        answer = call.forward()
-        del answer.headers["server"]
-        return answer
-
     cluster.s3.put_object(Bucket=bucket, Key="key", Body=b"old")
-    with proxy(cluster.endpoints[0], plain_s3) as url:
+    with proxy(cluster.endpoints[0], as_other_store, probe=as_other_store) as url:
         with pytest.raises(RDMAUnavailableError, match="does not support RDMA"):
             Client(url, require_rdma=True, checksum=checksum).put_from(bucket, "key", SMALL)
         ranges = [(0, bytearray(1)), (2, bytearray(1))]
