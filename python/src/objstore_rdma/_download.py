@@ -56,7 +56,12 @@ class Download:
     """
 
     def __init__(
-        self, transport: Transport, bucket: str, key: str, version: ObjectInfo | None
+        self,
+        transport: Transport,
+        bucket: str,
+        key: str,
+        version: ObjectInfo | None,
+        job: Job | None = None,
     ) -> None:
         if not isinstance(version, (ObjectInfo, type(None))):
             raise TypeError("version must be an ObjectInfo, such as head() returns")
@@ -66,7 +71,7 @@ class Download:
         self._path = object_path(bucket, key)
         self._version = version
         self._headers = transport.config.encryption.access_headers
-        self._job = Job()
+        self._job = job or Job()
 
     def head(self) -> ObjectInfo:
         """Return the version that this download reads."""
@@ -123,8 +128,12 @@ class Download:
                 f"{self._key!r} has {size} bytes, but the offset plus the buffer's size is {end}; "
                 "pass a smaller buffer or offset"
             )
-        self._job.run([partial(self._pinned, partial(self._read, group)) for group in plan])
+        self._job.run([partial(self.read_group, group) for group in plan])
         return self.head()
+
+    def read_group(self, group: list[Range]) -> None:
+        """Fill the ranges of one request of `plan_reads`."""
+        self._pinned(partial(self._read, group))
 
     def _pinned(self, read: Callable[[str | None], T]) -> T:
         try:

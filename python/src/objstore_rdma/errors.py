@@ -24,6 +24,10 @@ class NotFoundError(S3Error):
     """The bucket, key or version does not exist."""
 
 
+class UnreadableCheckpointError(S3Error):
+    """A checkpoint or model is there, but lacks files, has another format, or is ambiguous."""
+
+
 class PreconditionError(S3Error):
     """The object changed during a read, or exists although `overwrite` is false."""
 
