@@ -29,20 +29,30 @@ func (r *Result) Append(b []byte) []byte {
 	if r.Bucket != (BucketState{}) {
 		b = appendBool(appendBool(r.Bucket.append(append(b, settingsBlock)), r.Versioned), r.DeleteMarker)
 	}
+	if r.Repeated {
+		b = r.appendRepeat(b)
+	}
 	return b
 }
 
 // DecodeResult reads what Append wrote.
 func DecodeResult(b []byte) (*Result, error) {
-	d := newDec("metadata.result", oerr.InvalidArgument, b)
+	return readResult(newDec("metadata.result", oerr.InvalidArgument, b))
+}
+
+// readResult reads a result, which must end the input.
+func readResult(d *dec) (*Result, error) {
 	d.version(resultVersion)
 	r := &Result{Code: d.u8(), Detail: d.str(), Version: d.id(), Seq: d.uv(), ModTime: d.int(), ETag: d.str(),
 		Live: list(d, 1, (*dec).bool), Index: d.uv()}
-	if d.left() > 0 {
+	if d.left() > 0 && d.b[d.pos] != repeatBlock {
 		d.version(settingsBlock)
 		if r.Bucket, r.Versioned, r.DeleteMarker = readBucketState(d), d.bool(), d.bool(); r.Bucket == (BucketState{}) {
 			d.failf("read an empty bucket state, expected none")
 		}
+	}
+	if d.left() > 0 {
+		r.readRepeat(d)
 	}
 	if err := d.end(); err != nil {
 		return nil, err

@@ -21,13 +21,13 @@ const secondVersion = 2
 const indexedVersion = 3
 
 // newestVersion declares the command versions of each op: this binary applies 1 up to the result. An op that is not
-// listed has none, so a replica stops at it. Some ops also have statedVersion.
+// listed has none, so a replica stops at it. Some ops also have statedVersion and writeIDVersion.
 func newestVersion(op Op) byte {
 	switch op {
 	case OpCreateSpan, OpSealSpan, OpDropSpan, OpSetMinEpoch, OpPut, OpDelete, OpCreateUpload, OpPutPart, OpAbortUpload,
 		OpReportBad, OpRepairDone, OpGarbageDone,
 		OpDeleteVersion, OpSetTags, OpSetRetention, OpSetLegalHold, OpConfigure, OpExpire, OpCountUsage, OpIndexBlobs,
-		OpSetDefaultEncryption, OpSetBucketKey, OpReplaceBlob:
+		OpSetDefaultEncryption, OpSetBucketKey, OpReplaceBlob, OpTrimWrites:
 		return commandVersion
 	case OpLanded, OpAbandon:
 		return secondVersion
@@ -40,6 +40,9 @@ func newestVersion(op Op) byte {
 func hasSecond(op Op) bool { return newestVersion(op) >= secondVersion }
 
 func (c *Command) version() byte {
+	if c.hasWriteID() {
+		return writeIDVersion
+	}
 	if c.statesTime() {
 		return statedVersion
 	}
@@ -76,7 +79,9 @@ func (c *Command) Append(b []byte) []byte {
 	b = binary.AppendUvarint(b, c.Generation)
 	b = binary.AppendUvarint(b, c.Epoch)
 	b = appendStr(b, c.Key)
-	if b = c.appendOp(b); c.statesTime() {
+	if b = c.appendOp(b); c.hasWriteID() {
+		b = c.appendWriteID(b)
+	} else if c.statesTime() {
 		b = appendInt(b, c.StatedTime)
 	}
 	return b
@@ -208,6 +213,8 @@ func DecodeCommand(b []byte) (*Command, error) {
 	c.Key = d.str()
 	if c.readOp(d); b[0] == statedVersion {
 		c.StatedTime = readStatedTime(d)
+	} else if b[0] == writeIDVersion {
+		c.readWriteID(d)
 	}
 	if err := d.end(); err != nil {
 		return nil, err
@@ -220,7 +227,7 @@ func (c *Command) readOp(d *dec) {
 	case OpCreateSpan:
 		s := readSpan(d)
 		c.Span = &s
-	case OpSealSpan, OpDropSpan, OpCountUsage:
+	case OpSealSpan, OpDropSpan, OpCountUsage, OpTrimWrites:
 	case OpSetMinEpoch:
 		c.MinEpoch = d.uv()
 	case OpPut:

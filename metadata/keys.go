@@ -17,22 +17,24 @@ const (
 )
 
 const (
-	tagAbandoned = 'a' // <blob>
-	tagBlob      = 'b' // <blob> → the row that references it
-	tagSetting   = 'c' // <setting 1> → lifecycle rules or bucket tags
-	tagBody      = 'd' // <version> → inline body
-	tagDoneAt    = 'e' // <completed at 8> <upload> → nothing: the order in which f rows are trimmed
-	tagDone      = 'f' // <upload> → a completed upload
-	tagGarbage   = 'g' // <blob>
-	tagPGIndex   = 'i' // <PG 4> <blob> → the b row and the blob
-	tagBucketKey = 'k' // <master key's name>
-	tagCurrent   = 'l' // <key as it is>
-	tagParts     = 'm' // <version> <chunk 2> → part list
-	tagNull      = 'n' // <key as it is> → sequence number of the null version
-	tagPart      = 'p' // <upload> <number 2>
-	tagRepair    = 'r' // <priority 1> <blob> <index 1>
-	tagUpload    = 'u' // <key>\0\1 <upload> → an open upload
-	tagVersion   = 'v' // <key>\0\1 <inverted seq 8>
+	tagAbandoned   = 'a' // <blob>
+	tagBlob        = 'b' // <blob> → the row that references it
+	tagSetting     = 'c' // <setting 1> → lifecycle rules or bucket tags
+	tagBody        = 'd' // <version> → inline body
+	tagDoneAt      = 'e' // <completed at 8> <upload> → nothing: the order in which f rows are trimmed
+	tagDone        = 'f' // <upload> → a completed upload
+	tagGarbage     = 'g' // <blob>
+	tagPGIndex     = 'i' // <PG 4> <blob> → the b row and the blob
+	tagBucketKey   = 'k' // <master key's name>
+	tagCurrent     = 'l' // <key as it is>
+	tagParts       = 'm' // <version> <chunk 2> → part list
+	tagNull        = 'n' // <key as it is> → sequence number of the null version
+	tagPart        = 'p' // <upload> <number 2>
+	tagRepair      = 'r' // <priority 1> <blob> <index 1>
+	tagUpload      = 'u' // <key>\0\1 <upload> → an open upload
+	tagVersion     = 'v' // <key>\0\1 <inverted seq 8>
+	tagWrite       = 'w' // <deadline 8> <hash of ID and key 16> → the outcome of a write ID
+	tagWriteWindow = 'y' // → which w rows exist, and which were trimmed
 )
 
 // Inside row keys a \0 of the user's key is written \0\xff and its end \0\1: order is kept and no key's encoding is a

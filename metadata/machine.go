@@ -101,6 +101,8 @@ type txn struct {
 	gone  bool   // sp's row is to be removed
 	buf   []byte // for values
 	kb    []byte // for keys that are not under the span
+
+	writeKey []byte // of the command's w/ row
 }
 
 func (t *txn) reset(rw host.ReadWriter, index uint64, c *Command) {
@@ -242,6 +244,14 @@ func (t *txn) dispatch() error {
 	if sp.Sealed {
 		return refuse(oerr.NoSuchBucket, "bucket %s is being deleted", t.c.Bucket)
 	}
+	if t.c.hasWriteID() {
+		return t.executeOnce()
+	}
+	return t.execute()
+}
+
+// execute applies a command to its span, which is open.
+func (t *txn) execute() error {
 	switch t.c.Op {
 	case OpPut:
 		return t.put()
@@ -274,12 +284,14 @@ func (t *txn) dispatch() error {
 	case OpIndexBlobs:
 		return t.indexBlobs()
 	case OpSetDefaultEncryption:
-		sp.Encryption.Default, t.dirty = t.c.DefaultEncryption, true
+		t.sp.Encryption.Default, t.dirty = t.c.DefaultEncryption, true
 		return nil
 	case OpSetBucketKey:
 		return t.setBucketKey()
 	case OpReplaceBlob:
 		return t.replaceBlob()
+	case OpTrimWrites:
+		return t.trimWrites()
 	}
 	return refuse(oerr.InvalidArgument, "op %d is none that apply knows", t.c.Op)
 }

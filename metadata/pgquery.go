@@ -54,14 +54,18 @@ func (q *Query) validatePGs() error {
 func appendPG(b []byte, pg *ident.PG) []byte { return binary.AppendUvarint(b, uint64(*pg)) }
 func readPG(d *dec) ident.PG                 { return ident.PG(d.num(maxQueryPGs - 1)) }
 
-func askUnindexed(r host.Reader, q *Query, a *Answer) error {
+// askOpenSpans returns one page of the wanted spans that are not sealed.
+func askOpenSpans(r host.Reader, q *Query, a *Answer, wanted func(*spanState) (bool, error)) error {
 	lower := []byte{groupSpan}
 	if q.After != "" {
 		lower = successor(append(lower, q.After...))
 	}
 	return scan(r, lower, []byte{groupSpan + 1}, func(_, value []byte) (bool, error) {
 		sp, err := decodeSpanState(value)
-		if err != nil || sp.Sealed || sp.Index.Complete {
+		if err != nil || sp.Sealed {
+			return true, err
+		}
+		if ok, err := wanted(sp); !ok || err != nil {
 			return true, err
 		}
 		if n := len(a.Spans); n >= q.pageSize() && sp.Bucket != a.Spans[n-1].Bucket {

@@ -49,7 +49,9 @@ func ask(r host.Reader, q *Query, a *Answer) error {
 	case QueryPGBlobs:
 		return askPGBlobs(r, q, a)
 	case QueryUnindexed:
-		return askUnindexed(r, q, a)
+		return askOpenSpans(r, q, a, func(sp *spanState) (bool, error) { return !sp.Index.Complete, nil })
+	case QueryUntrimmed:
+		return askUntrimmed(r, q, a)
 	case QueryBlobOrder:
 		return askBlobOrder(r, q, a)
 	case QuerySpans, QueryRepairCount:

@@ -131,6 +131,7 @@ const (
 	OpSetBucketKey         Op = 25 // BucketKey, OldWrapped
 
 	OpReplaceBlob Op = 26 // Key, OldBlob, NewBlob, Epoch. NoSuchKey if OldBlob is not referenced. It needs format.Reencoding
+	OpTrimWrites  Op = 27 // removes the outcomes of expired write IDs. It needs format.WriteIDs
 )
 
 // Command is one log entry of a metadata group. Only the fields that Op names are encoded.
@@ -169,6 +170,9 @@ type Command struct {
 	// StatedTime, unless zero, is the ModTime that OpPut, OpDelete or OpCompleteUpload asks for, in Unix
 	// milliseconds. Set it only in a cluster at format.StatedTimes or higher. It implies IndexParts.
 	StatedTime int64
+	// WriteID, unless zero, makes OpPut, OpDelete or OpDeleteVersion take effect at most once.
+	// Set it only in a cluster at format.WriteIDs or higher.
+	WriteID WriteID
 
 	Target           VersionID
 	Expect           ident.ID // unless zero, Target must resolve to the version with this Version.ID
@@ -285,6 +289,12 @@ type Result struct {
 	Versioned    bool // Version is not a null version
 	DeleteMarker bool // Version is a delete marker
 	Bucket       BucketState
+
+	// Repeated says that the command changed nothing, because its WriteID was used before. The result
+	// is then that of the first attempt, and this command's blob is not referenced.
+	Repeated   bool
+	Checksums  []Checksum // of a repeated OpPut, as the first attempt stored them
+	Encryption Encryption // likewise
 }
 
 // RepairRow is one shard to rebuild. Rows are made in the batch that makes them necessary.

@@ -35,6 +35,9 @@ func (c *Command) Validate() error {
 			return invalid("op %d: no bucket", c.Op)
 		}
 	}
+	if err := c.validateWriteID(); err != nil {
+		return err
+	}
 	if err := c.Precondition.validate(); err != nil {
 		return err
 	}
@@ -55,7 +58,7 @@ func (c *Command) validateOp() error {
 	switch c.Op {
 	case OpCreateSpan:
 		return c.validateSpan()
-	case OpSealSpan, OpDropSpan, OpSetMinEpoch, OpDelete, OpCountUsage, OpIndexBlobs:
+	case OpSealSpan, OpDropSpan, OpSetMinEpoch, OpDelete, OpCountUsage, OpIndexBlobs, OpTrimWrites:
 		return nil
 	case OpPut:
 		return c.validatePut()
@@ -90,7 +93,7 @@ func (c *Command) validateOp() error {
 	case OpReplaceBlob:
 		return c.validateReplacement()
 	}
-	return invalid("read op %d, expected 1 to %d", c.Op, OpReplaceBlob)
+	return invalid("read op %d, expected 1 to %d", c.Op, OpTrimWrites)
 }
 
 func validKey(key string) error {
@@ -349,8 +352,8 @@ func (c *Command) validateBatch() error {
 // Validate checks limits and that Op has what it names. The error is InvalidArgument.
 func (q *Query) Validate() error {
 	switch {
-	case q.Op < QueryGet || q.Op > QueryBucketKeys:
-		return invalid("read query %d, expected %d to %d", q.Op, QueryGet, QueryBucketKeys)
+	case q.Op < QueryGet || q.Op > QueryUntrimmed:
+		return invalid("read query %d, expected %d to %d", q.Op, QueryGet, QueryUntrimmed)
 	case q.Max < 0 || q.Max > MaxListKeys:
 		return invalid("query %d: at most %d rows asked for, expected 0 to %d", q.Op, q.Max, MaxListKeys)
 	case len(q.Key) > MaxKeyLen:

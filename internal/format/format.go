@@ -57,4 +57,5 @@ const (
 	ResizedDrives = 4 // a drive's capacity follows the size of its file system
 	PausedWrites  = 4 // a shard's writer may pause, and holds no connection or buffer meanwhile
 	Reencoding    = 4 // a profile can be retired, and its blobs replaced by blobs of another profile
+	WriteIDs      = 4 // a client may repeat a PUT or DELETE, and it takes effect only once
 )

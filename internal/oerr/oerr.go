@@ -62,6 +62,9 @@ const (
 	EncryptionMismatch             // a customer key is missing, or was sent for an object that has none
 	WrongCustomerKey               // the object was encrypted with another customer key
 	EncryptionChanged              // the bucket's default encryption or key changed during the write: try again (503)
+	WriteExpired                   // the deadline of a write ID has passed; an earlier attempt may have succeeded
+	WriteTooEarly                  // the deadline of a write ID is too far ahead
+	WriteMismatch                  // the write ID was used for a different write
 )
 
 var kindNames = [...]string{
@@ -73,6 +76,7 @@ var kindNames = [...]string{
 	"object_locked", "lock_not_enabled", "invalid_bucket_state", "is_delete_marker", "quota_exceeded", "no_such_entity", "conflict",
 	"too_many_buckets", "limit_exceeded",
 	"kms_unavailable", "kms_refused", "encryption_mismatch", "wrong_customer_key", "encryption_changed",
+	"write_expired", "write_too_early", "write_mismatch",
 }
 
 // String returns the kind's name as it stands in metrics labels and logs.

@@ -92,6 +92,9 @@ const (
 	ReplicationConfigurationNotFound
 	KMSDisabled
 	InvalidEncryptionAlgorithm
+	WriteDeadlineExceeded
+	InvalidWriteDeadline
+	WriteIDMismatch
 
 	numCodes
 )
@@ -185,6 +188,10 @@ var table = [numCodes]info{
 
 	KMSDisabled:                {"KMS.DisabledException", http.StatusBadRequest, "The master key cannot be used."},
 	InvalidEncryptionAlgorithm: {"InvalidEncryptionAlgorithmError", http.StatusBadRequest, "The encryption request that you specified is not valid. The valid value is AES256."},
+
+	WriteDeadlineExceeded: {"WriteDeadlineExceeded", http.StatusBadRequest, "The write's deadline has passed. This attempt changed nothing, but an earlier one may have. If the deadline is new, check the nodes' clocks, or write without an ID."},
+	InvalidWriteDeadline:  {"InvalidWriteDeadline", http.StatusBadRequest, "x-amz-objstore-write-deadline is more than 15 minutes ahead. Compute it in Unix seconds from the Date header of a response."},
+	WriteIDMismatch:       {"WriteIdMismatch", http.StatusConflict, "The write ID was already used for a different write of this key. Choose a new random ID for each write."},
 }
 
 // String is the code as it stands in the XML.

@@ -124,6 +124,9 @@ var kinds = [...]Code{
 	oerr.EncryptionMismatch: InvalidRequest,
 	oerr.WrongCustomerKey:   AccessDenied,
 	oerr.EncryptionChanged:  ServiceUnavailable,
+	oerr.WriteExpired:       WriteDeadlineExceeded,
+	oerr.WriteTooEarly:      InvalidWriteDeadline,
+	oerr.WriteMismatch:      WriteIDMismatch,
 }
 
 // From turns any error into what the client will see: an *Error anywhere in the chain as it is, everything else by

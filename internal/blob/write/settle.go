@@ -42,7 +42,8 @@ func isRefusal(err error) bool {
 	case oerr.InvalidArgument, oerr.NoSuchBucket, oerr.NoSuchKey, oerr.NoSuchVersion, oerr.NoSuchUpload,
 		oerr.PreconditionFailed, oerr.InvalidPart, oerr.InvalidPartOrder, oerr.EntityTooSmall, oerr.StaleEpoch,
 		oerr.Abandoned, oerr.PermissionDenied, oerr.DriveFull, oerr.ObjectLocked, oerr.LockNotEnabled,
-		oerr.QuotaExceeded, oerr.EncryptionChanged, oerr.EncryptionMismatch:
+		oerr.QuotaExceeded, oerr.EncryptionChanged, oerr.EncryptionMismatch,
+		oerr.WriteExpired, oerr.WriteTooEarly, oerr.WriteMismatch:
 		return err != nil
 	}
 	return false

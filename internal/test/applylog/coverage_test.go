@@ -46,16 +46,17 @@ func inspect(t *testing.T, patterns []string, visit func(ast.Node) bool) {
 
 // What the format level above format.Frozen adds, and no release can have logged. Freezing a release empties these lists.
 var (
-	unreleasedOps        = []metadata.Op{metadata.OpReplaceBlob}
-	unreleasedVersions   = map[metadata.Op]byte{metadata.OpPut: 4, metadata.OpDelete: 4, metadata.OpCompleteUpload: 4} // of released ops
-	unreleasedQueries    []metadata.QueryOp
+	unreleasedOps      = []metadata.Op{metadata.OpReplaceBlob, metadata.OpTrimWrites}
+	unreleasedVersions = map[metadata.Op][]byte{metadata.OpPut: {4, 5}, metadata.OpDelete: {4, 5},
+		metadata.OpCompleteUpload: {4}, metadata.OpDeleteVersion: {5}} // of released ops
+	unreleasedQueries    = []metadata.QueryOp{metadata.QueryUntrimmed}
 	unreleasedClusterOps = []cluster.Op{cluster.OpRotateKeys, cluster.OpResealKeys,
 		cluster.OpRetireProfile, cluster.OpReopenProfile, cluster.OpFinishRetirement}
 	unreleasedFields = []string{".key_generation", ".key_step", ".resealed", ".resealed.access_key", ".resealed.old", ".resealed.sealed",
 		".abandon_shards", ".drive.failed_mount", ".drives.failed_mount", ".pgs.State",
 		".iam.role.claims.pattern"} // JSON paths in a cluster.Command, such as ".iam.role.name"
 	unreleasedFiles = []string{"cluster/rotation.go", "cluster/reseal.go", "cluster/sealedinit.go", "cluster/failedmount.go",
-		"cluster/profileretire.go", "cluster/recoverypgs.go", "metadata/replaceblob.go"} // these refuse commands only at the new level, such as "cluster/owner.go"
+		"cluster/profileretire.go", "cluster/recoverypgs.go", "metadata/replaceblob.go", "metadata/writeid.go"} // these refuse commands only at the new level, such as "cluster/owner.go"
 )
 
 // lastReleasedQuery is the highest query that a leader at format.Frozen must answer.
@@ -145,8 +146,10 @@ func TestLogsHoldEveryCommand(t *testing.T) {
 	for _, op := range unreleasedOps {
 		accepted[fmt.Sprint(byte(op))], versions[[2]byte{1, byte(op)}] = true, true
 	}
-	for op, version := range unreleasedVersions {
-		versions[[2]byte{version, byte(op)}] = true
+	for op, added := range unreleasedVersions {
+		for _, version := range added {
+			versions[[2]byte{version, byte(op)}] = true
+		}
 	}
 	for _, op := range unreleasedClusterOps {
 		accepted[strconv.Quote(string(op))] = true
