@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 from collections import Counter
 from collections.abc import Sequence
+from contextlib import nullcontext
 from functools import partial
 from http import HTTPStatus
 from typing import TypeVar
@@ -12,7 +13,7 @@ from typing import TypeVar
 from ._config import MAX_TOKEN_BYTES
 from ._http import MAX_DOCUMENT_BYTES, Request, Response, bucket_path
 from ._job import Job
-from ._memory import Memory
+from ._memory import Memory, copy_all
 from ._routes import Node
 from ._transport import NeedsStagingError, Transport
 from ._types import BatchEntry, BatchResult
@@ -69,9 +70,13 @@ def _send_once(
             raise
     with memory.staging() as host:
         results = _send_in_place(transport, job, bucket, entries, host, answered=answered)
-        for result in results:
-            memory.slice(result.at, result.length).copy_from(host.slice(result.at, result.length))
+        _copy_bodies(results, memory, host)
         return results
+
+
+def _copy_bodies(results: Sequence[BatchResult], memory: Memory, host: Memory) -> None:
+    places = sorted((result.at, result.length) for result in results)
+    copy_all([(memory.slice(*place), host.slice(*place)) for place in places])
 
 
 def _send_in_place(
@@ -143,8 +148,11 @@ def _receive(
     if size > MAX_DOCUMENT_BYTES:
         raise ProtocolError(f"the manifest claims to have {size} bytes")
     results = parse_manifest(response.read_exactly(size), entries, memory.size)
-    for result in results:
-        response.read_into(memory.slice(result.at, result.length))
+    with memory.staging() if memory.on_gpu else nullcontext(memory) as host:
+        for result in results:
+            response.read_into(host.slice(result.at, result.length))
+        if memory.on_gpu:
+            _copy_bodies(results, memory, host)
     return results
 
 

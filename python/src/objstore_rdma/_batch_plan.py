@@ -10,7 +10,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from functools import partial
 from http import HTTPStatus
-from itertools import chain, pairwise
+from itertools import chain, groupby, pairwise
 from typing import NamedTuple
 
 from ._batch import MAX_ENTRIES, body_length, send_batch
@@ -92,9 +92,11 @@ def get_batch(
                     "the object grew during the batch; read it again",
                 )
 
-    # Each request registers the whole span of its destinations, unless the caller has done so.
-    span = MAX_TOKEN_BYTES if transport.registry.covers(memory) else part_size
-    job.run([partial(read, group) for group in split(destinations, part_size, span)])
+    if slices := transport.registry.slices(memory):
+        groups = split_at_slices(destinations, part_size, *slices)
+    else:  # each request registers the whole span of its destinations
+        groups = split(destinations, part_size, part_size)
+    job.run([partial(read, group) for group in groups])
     return results
 
 
@@ -126,6 +128,21 @@ def place(
             "pass a larger buffer or fewer entries"
         )
     return destinations
+
+
+def split_at_slices(
+    destinations: Sequence[Destination], max_bytes: int, slice_bytes: int, offset: int
+) -> list[list[Destination]]:
+    """Keep each request within one slice of a registered buffer, whose key it can then use.
+
+    The batch's memory starts at `offset` in that buffer. A body in several slices goes alone.
+    """
+
+    def touched(body: Destination) -> tuple[int, int]:
+        return (offset + body.start) // slice_bytes, (offset + body.end - 1) // slice_bytes
+
+    runs = [list(run) for _, run in groupby(destinations, touched)]
+    return [group for run in runs for group in split(run, max_bytes, slice_bytes)]
 
 
 def split(

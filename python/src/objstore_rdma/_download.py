@@ -9,12 +9,13 @@ from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from http import HTTPStatus
+from itertools import accumulate
 from typing import TypeVar
 
 from ._batch import MAX_ENTRIES, BatchesUnsupportedError, send_batch
 from ._http import Request, Response, object_path
 from ._job import Job
-from ._memory import Memory
+from ._memory import Memory, copy_all
 from ._transport import NeedsStagingError, Transport
 from ._types import BatchEntry, ObjectInfo, Progress
 from .errors import NotFoundError, PreconditionError, ProtocolError, S3Error
@@ -155,11 +156,12 @@ class Download:
         if len(group) == 1:
             self._get(*group[0], version_id)
         else:
-            scratch, at = Memory.allocate(size), 0
-            self._get_runs(_merge(group), scratch, version_id)
-            for _, memory in group:
-                memory.copy_from(scratch.slice(at, memory.size))
-                at += memory.size
+            targets = [memory for _, memory in group]
+            starts = accumulate((target.size for target in targets[:-1]), initial=0)
+            with targets[0].staging(size) as scratch:
+                self._get_runs(_merge(group), scratch, version_id)
+                places = zip(targets, starts, strict=True)
+                copy_all([(target, scratch.slice(at, target.size)) for target, at in places])
         self._job.advance(size)
 
     def _get_runs(

@@ -1,191 +1,183 @@
-"""The memory keys of a buffer that Client.register keeps registered.
+"""The memory keys of a buffer that stays registered between requests.
 
-A request may have to revoke its key, and revoking a key fails every transfer that uses it. So each
-rail has two kinds of key:
+A request may have to revoke its key, and that would fail every other transfer that uses it. So a
+key serves one request at a time, which can always revoke it at once. It also covers only a small
+part of a large buffer, because registration takes time in proportion to the size.
 
-- A *private* key covers a part of the buffer and serves one request at a time, which can revoke it
-  at once. Directly placed reads prefer one, because a single silent storage node makes many of them
-  revoke. The key is registered on first use, and saved for the next read into the same part.
-- The *shared* key covers the whole buffer and serves all other requests. A request that must revoke
-  it first retires it, so that it gets no new user, and waits for the present ones. Until it has
-  been replaced, new requests get private keys that are not saved.
-
-Saved keys are bounded and never evicted, so every access pattern ends up registering nothing.
-Private keys only avoid waits: all of them are given up when locked memory runs out.
+The buffer starts with one key for each *slice* and rail. A request borrows the smallest idle key
+that covers its bytes. There may be none: the slice's key is in use or revoked, or the bytes cross
+into the next slice. The request then registers an *extra* key, which is saved too. Its range is
+rounded outwards, so that even reads at ever new offsets soon stop registering.
 """
 
 from __future__ import annotations
 
 import os
 import threading
-from collections import Counter
-from collections.abc import Callable
-from contextlib import ExitStack
+import time
+from collections import Counter, OrderedDict, defaultdict
+from collections.abc import Iterable
+from contextlib import ExitStack, suppress
 from dataclasses import dataclass
-from typing import Literal, NamedTuple
 
 from ._memory import Memory
 from ._verbs import Rail, Region
-from .errors import MemlockError, RDMAUnavailableError
+from .errors import RevocationError
 
-_MAX_SAVED_SIZES = 2  # a rail's saved keys cover at most this multiple of the buffer's size
-_MAX_KEYS = 1 << 16  # beyond this, none is saved
-
-
-class _Slot(NamedTuple):
-    """What a key is for. A slot has at most one key."""
-
-    kind: Literal["shared", "saved", "single-use"]
-    rail: Rail
-    offset: int
-    size: int
-    thread: int = 0  # of a single-use key: two uploads may send the same bytes
+_SLICES = 128  # a batch needs a request for each slice that it touches
+_MIN_SLICE_BYTES = 64 << 20
+_MAX_SLICE_BYTES = 1 << 30
+_STEPS_PER_SLICE = 64  # extra keys are aligned at least to this fraction of a slice
+_SCARCE_SECONDS = 60
 
 
 @dataclass(eq=False)
 class Key:
-    """A region and its users. Once it is retired, its last user closes it."""
+    """A region for the buffer's bytes from `start` to `end`."""
 
-    slot: _Slot
+    rail: Rail
+    start: int
+    end: int
     region: Region
-    retired: bool
-    users: int = 1
+    extra: bool
+    retired: bool = False  # it is closed instead of saved
+    closed: bool = False
+
+    @property
+    def size(self) -> int:
+        return self.end - self.start
 
 
 class KeptBuffer:
-    """Lends keys to requests. `wait_seconds` must outlast any request."""
+    """Lends keys. Beyond `idle_bytes` of idle keys on a rail, it closes the least recently used."""
 
-    def __init__(self, memory: Memory, wait_seconds: float) -> None:
+    def __init__(self, memory: Memory, idle_bytes: int) -> None:
         self.memory = memory
-        self._wait_seconds = wait_seconds
+        even = _power_of_two(memory.size // _SLICES)
+        self.slice_bytes = min(max(even, _MIN_SLICE_BYTES), _MAX_SLICE_BYTES)
+        self._max_idle_bytes = idle_bytes
         self._pid = os.getpid()
-        self._changed = threading.Condition()  # guards the fields below, and those of the keys
-        self._keys: dict[_Slot, Key | None] = {}  # None while it is being registered
-        self._saved_bytes: Counter[Rail] = Counter()
-        self._shared_only = False
+        self._lock = threading.RLock()  # guards the fields below; a finalizer may call close
+        self._keys: set[Key] = set()
+        self._idle: defaultdict[Rail, OrderedDict[Key, None]] = defaultdict(OrderedDict)
+        self._idle_by_slice: defaultdict[tuple[Rail, int], set[Key]] = defaultdict(set)
+        self._idle_bytes: Counter[Rail] = Counter()
+        self._scarce_until = 0.0
         self._closed = False
 
-    def acquire(self, rail: Rail, part: Memory, *, relaxed: bool, private: bool) -> Key | None:
-        """Return a key that covers the part, or None if the buffer is no longer kept.
+    def add_slice(self, rail: Rail, start: int, *, relaxed: bool) -> None:
+        """Register the slice that begins at `start`."""
+        key = self._register(rail, start, start + self.slice_bytes, relaxed=relaxed, extra=False)
+        self.release(key, revoke=False)
 
-        `private` is a preference. Each key must be passed to `release` once.
-        """
-        offset, size = part.address - self.memory.address, self.memory.size
-        shared = _Slot("shared", rail, 0, size)
-        slots = [shared, _Slot("single-use", rail, offset, part.size, threading.get_ident())]
-        if private:
-            rounded = 1 << (part.size - 1).bit_length()  # objects of similar sizes get one key
-            slots.insert(0, _Slot("saved", rail, offset, min(rounded, size - offset)))
-        while not self._closed:
-            for slot in slots:
-                try:
-                    if key := self._take(slot, relaxed=relaxed):
-                        return key
-                except (MemlockError, RDMAUnavailableError) as error:
-                    if slot is shared:
-                        raise
-                    # A GPU limits the memory that adapters can map. Other errors concern one rail.
-                    if isinstance(error, MemlockError) or error.reason == "gpu":
-                        self._drop_private_keys()
-            if not self._wait(lambda: self._closed or self._is_available(shared)):
-                break
-        return None
+    def acquire(self, rail: Rail, part: Memory, *, relaxed: bool) -> Key:
+        """Return a key that covers the part. It must be passed to `release` once."""
+        start = part.address - self.memory.address
+        end = start + part.size
+        with self._lock:
+            covering = [k for k in self._idle_at(rail, start) if k.start <= start and end <= k.end]
+            if key := min(covering, key=lambda key: (key.size, key.extra), default=None):
+                self._take(key)
+        if key:
+            if key.region.relaxed == relaxed:
+                return key
+            self._close([key])
+            return self._register(rail, key.start, key.end, relaxed=relaxed, extra=key.extra)
+        if not self._is_scarce():
+            finest = self.slice_bytes // _STEPS_PER_SLICE
+            step = min(max(_power_of_two(part.size // 4), finest), self.slice_bytes)
+            start, end = start - start % step, end + -end % step
+        return self._register(rail, start, end, relaxed=relaxed, extra=True)
 
     def release(self, key: Key, *, revoke: bool) -> None:
-        """End one use. With `revoke`, the key is invalid afterwards, even after Ctrl-C."""
-        last = False
-        try:
-            with self._changed:
-                key.users -= 1
-                key.retired |= revoke
-                last = key.retired and not key.users
-                self._changed.notify_all()
-            if revoke:
-                self._wait(lambda: not key.users)
-        finally:
-            if revoke or last:
-                self._close(key)
+        """Give a key back. With `revoke`, it is invalid afterwards."""
+        if revoke:
+            self._close_one(key)
+            return
+        surplus = []
+        with self._lock:
+            if key.retired or self._closed or (key.extra and self._is_scarce()):
+                surplus.append(key)
+            else:
+                self._idle[key.rail][key] = None
+                self._idle_at(key.rail, key.start).add(key)
+                self._idle_bytes[key.rail] += key.size
+            while self._idle_bytes[key.rail] > self._max_idle_bytes:
+                surplus.append(next(iter(self._idle[key.rail])))
+                self._take(surplus[-1])
+        self._close(surplus)
 
-    def shrink(self) -> None:
-        """Give up private keys for good, and wait until their memory is unlocked."""
-        self._drop_private_keys()
-        self._wait(lambda: all(slot.kind == "shared" for slot in self._keys))
+    def shrink(self) -> list[Key]:
+        """Retire and return the extra keys. For a while, new ones are neither rounded nor saved."""
+        with self._lock:
+            self._scarce_until = time.monotonic() + _SCARCE_SECONDS
+            keys = [key for key in self._keys.copy() if key.extra]
+        with suppress(
+            RevocationError
+        ):  # no node uses an idle key, and the caller has no part in it
+            self._retire(keys)
+        return keys
+
+    def give_way(self) -> list[Key]:
+        """Retire and return one idle key, or else all that are in use."""
+        with self._lock:
+            idle = [next(iter(keys)) for keys in self._idle.values() if keys]
+            keys = idle[:1] or list(self._keys)
+        self._retire(keys)
+        return keys
 
     def close(self) -> None:
         """Close the idle keys now, and the others when their requests end."""
         if self._pid == os.getpid():  # a forked child may have inherited the lock in a locked state
             self._closed = True
-            self._retire_unwanted()
+            self._retire(self._keys.copy())
 
-    def _take(self, slot: _Slot, *, relaxed: bool) -> Key | None:
-        """Use the slot's key, or register one. Return None instead of waiting."""
-        with self._changed:
-            if not self._is_available(slot):
-                return None
-            key = self._keys.setdefault(slot, None)
-            if key:
-                key.users += 1
-                key.retired = key.region.relaxed != relaxed
-                if not key.retired:
-                    return key
-            elif slot.kind == "saved":
-                self._saved_bytes[slot.rail] += slot.size
-        if key is None:
-            return self._register(slot, relaxed=relaxed)
-        self.release(key, revoke=False)  # it has the other ordering
-        return self._take(slot, relaxed=relaxed)
+    def _is_scarce(self) -> bool:
+        return time.monotonic() < self._scarce_until
 
-    def _is_wanted(self, slot: _Slot) -> bool:
-        return not self._closed and (slot.kind == "shared" or not self._shared_only)
+    def _idle_at(self, rail: Rail, offset: int) -> set[Key]:
+        return self._idle_by_slice[rail, offset // self.slice_bytes]
 
-    def _is_available(self, slot: _Slot) -> bool:
-        if slot in self._keys:
-            key = self._keys[slot]
-            return key is not None and not key.retired and (slot.kind == "shared" or not key.users)
-        room = _MAX_SAVED_SIZES * self.memory.size - self._saved_bytes[slot.rail]
-        fits = slot.kind != "saved" or (slot.size <= room and len(self._keys) < _MAX_KEYS)
-        return fits and self._is_wanted(slot)
+    def _take(self, key: Key) -> bool:
+        """Remove a key from the idle ones, if it is among them. The caller holds the lock."""
+        if key not in self._idle[key.rail]:
+            return False
+        del self._idle[key.rail][key]
+        self._idle_at(key.rail, key.start).remove(key)
+        self._idle_bytes[key.rail] -= key.size
+        return True
 
-    def _register(self, slot: _Slot, *, relaxed: bool) -> Key:
-        try:
-            part = self.memory.slice(slot.offset, slot.size)
-            region = slot.rail.register(part, writable=True, relaxed=relaxed, lasting=True)
-        except BaseException:
-            self._vacate(slot, None)
-            raise
-        with self._changed:
-            retired = slot.kind == "single-use" or not self._is_wanted(slot)
-            key = self._keys[slot] = Key(slot, region, retired)
-            self._changed.notify_all()
+    def _register(self, rail: Rail, start: int, end: int, *, relaxed: bool, extra: bool) -> Key:
+        end = min(end, self.memory.size)
+        part = self.memory.slice(start, end - start)
+        region = rail.register(part, writable=True, relaxed=relaxed, lasting=True)
+        key = Key(rail, start, end, region, extra)
+        with self._lock:
+            self._keys.add(key)
         return key
 
-    def _close(self, key: Key) -> None:
+    def _retire(self, keys: Iterable[Key]) -> None:
+        idle = []
+        with self._lock:
+            for key in keys:
+                key.retired = True
+                if self._take(key):
+                    idle.append(key)
+        self._close(idle)
+
+    def _close(self, keys: Iterable[Key]) -> None:
+        with ExitStack() as despite_errors:
+            for key in keys:
+                despite_errors.callback(self._close_one, key)
+
+    def _close_one(self, key: Key) -> None:
         try:
-            key.region.close()  # a second caller waits there for the first
+            key.region.close()
         finally:
-            self._vacate(key.slot, key)
+            key.closed = True
+            with self._lock:
+                self._keys.discard(key)
 
-    def _vacate(self, slot: _Slot, key: Key | None) -> None:
-        with self._changed:
-            if slot in self._keys and self._keys[slot] is key:
-                del self._keys[slot]
-                if slot.kind == "saved":
-                    self._saved_bytes[slot.rail] -= slot.size
-                self._changed.notify_all()
 
-    def _drop_private_keys(self) -> None:
-        self._shared_only = True
-        self._retire_unwanted()
-
-    def _retire_unwanted(self) -> None:
-        with ExitStack() as after_unlocking, self._changed:
-            for slot, key in self._keys.items():
-                if key and not self._is_wanted(slot):
-                    key.retired = True
-                    if not key.users:
-                        after_unlocking.callback(self._close, key)
-            self._changed.notify_all()
-
-    def _wait(self, condition: Callable[[], bool]) -> bool:
-        with self._changed:
-            return self._changed.wait_for(condition, self._wait_seconds)
+def _power_of_two(at_least: int) -> int:
+    return 1 << max(0, at_least - 1).bit_length()

@@ -8,7 +8,7 @@ import math
 import mmap
 import re
 import sys
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from typing import TYPE_CHECKING, TypedDict, cast
 
 from . import _cuda
@@ -27,7 +27,7 @@ _quarantined: list[Memory] = []
 class Memory:
     """A contiguous range of host or GPU memory, which stays allocated while this object lives."""
 
-    __slots__ = ("_view", "address", "gpu", "readonly", "size")
+    __slots__ = ("_view", "address", "block", "gpu", "near", "readonly", "size")
 
     def __init__(
         self, address: int, size: int, backing: memoryview | _cuda.Allocation, *, readonly: bool
@@ -37,6 +37,8 @@ class Memory:
         self.readonly = readonly
         self._view = backing if isinstance(backing, memoryview) else None
         self.gpu = None if isinstance(backing, memoryview) else backing
+        self.near = self.gpu.device if self.gpu else None  # the GPU that has or will get the bytes
+        self.block: Memory | None = None  # the pinned staging block that this is a part of
 
     @classmethod
     def of(cls, obj: object, *, writable: bool) -> Memory:
@@ -60,6 +62,12 @@ class Memory:
             pages.madvise(mmap.MADV_HUGEPAGE)
         return _from_view(memoryview(pages))
 
+    @classmethod
+    def allocate_on(cls, gpu: _cuda.Gpu, size: int) -> Memory:
+        """Return GPU memory with undefined contents, which lasts until the process ends."""
+        address = gpu.allocate(size)
+        return cls(address, size, _cuda.Allocation(address, None, lambda: None), readonly=False)
+
     @property
     def on_gpu(self) -> bool:
         """Whether the bytes are in CUDA memory. Empty memory never is."""
@@ -79,45 +87,80 @@ class Memory:
         if size == 0:
             return Memory.allocate(0)
         backing = self.gpu or self.view[start : start + size]
-        return Memory(self.address + start, size, backing, readonly=self.readonly)
+        part = Memory(self.address + start, size, backing, readonly=self.readonly)
+        part.near, part.block = self.near, self.block
+        return part
 
     def copy_from(self, source: Memory) -> None:
         """Copy memory of the same size. The copy is complete on return."""
-        if source.size != self.size:
-            raise ValueError(f"cannot copy {source.size} bytes to a buffer of {self.size} bytes")
-        if self.readonly:
-            raise ValueError("cannot copy to a read-only buffer")
-        if gpu := self.gpu or source.gpu:
-            gpu.copy(self.address, source.address, self.size)
-        elif self.size < _HUGE_PAGE:
-            self.view[:] = source.view
-        else:
-            ctypes.memmove(self.address, source.address, self.size)  # releases the GIL
+        copy_all([(self, source)])
 
     @contextlib.contextmanager
-    def staging(self) -> Iterator[Memory]:
-        """Lend host memory of the same size, with undefined contents.
+    def staging(self, size: int | None = None) -> Iterator[Memory]:
+        """Lend host memory with undefined contents, by default of the same size.
 
         It is pinned for the GPU while the pool lasts, and pageable beyond, so nobody waits.
         """
-        block = self.gpu.borrow_pinned(self.size) if self.gpu else None
-        if block is None:
-            yield Memory.allocate(self.size)
-            return
+        size = self.size if size is None else size
+        block = self.gpu.borrow_pinned(size) if self.gpu else None
         try:
-            yield _from_address(block.address, self.size, block)
+            if block is None:
+                host = Memory.allocate(size)
+            else:
+                host = _from_address(block.address, size, block)
+                host.block = _from_address(block.address, block.size, block)
+            host.near = self.near
+            yield host
         finally:
-            if not any(0 <= kept.address - block.address < block.size for kept in _quarantined):
+            if block and not any(0 <= m.address - block.address < block.size for m in _quarantined):
                 _cuda.return_pinned(block)
 
     def synchronize(self) -> None:
         """Wait for GPU work on this memory. Streams are per thread: call it on the user's."""
-        if self.gpu:
-            self.gpu.synchronize()
+        synchronize_all([self])
 
     def quarantine(self) -> None:
         """Keep the memory allocated, and out of the staging pool, until the process ends."""
         _quarantined.append(self)
+
+
+def synchronize_all(memories: Iterable[Memory]) -> None:
+    """Do as Memory.synchronize, but wait only once for each stream."""
+    allocations = {memory.gpu for memory in memories if memory.gpu}
+    for gpu, stream in {(allocation.device, allocation.stream()) for allocation in allocations}:
+        gpu.synchronize(stream)
+
+
+def copy_all(pairs: Sequence[tuple[Memory, Memory]]) -> None:
+    """Copy to each destination from its source, and wait only once for each GPU.
+
+    A GPU copy that continues the previous one on both sides is merged with it. CUDA allows that
+    only within one allocation.
+    """
+    queues: dict[_cuda.Gpu, list[tuple[int, int, int]]] = {}
+    previous_end = None
+    for destination, source in pairs:
+        to, start, size = destination.address, source.address, source.size
+        if size != destination.size:
+            raise ValueError(f"cannot copy {size} bytes to a buffer of {destination.size} bytes")
+        if destination.readonly:
+            raise ValueError("cannot copy to a read-only buffer")
+        if gpu := destination.gpu or source.gpu:
+            queue = queues.setdefault(gpu.device, [])
+            owners = (gpu.device, _allocation_id(destination), _allocation_id(source))
+            before = queue.pop()[2] if (owners, to, start) == previous_end else 0
+            queue.append((to - before, start - before, before + size))
+            previous_end = (owners, to + size, start + size)
+        elif size < _HUGE_PAGE:
+            destination.view[:] = source.view
+        else:
+            ctypes.memmove(to, start, size)  # releases the GIL
+    for device, queue in queues.items():
+        device.copy(queue)
+
+
+def _allocation_id(memory: Memory) -> int:
+    return (memory.gpu.buffer_id or id(memory.gpu)) if memory.gpu else id(memory.view.obj)
 
 
 def _use_copy(expression: str, writable: bool) -> str:

@@ -5,11 +5,12 @@ from __future__ import annotations
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
+from itertools import accumulate
 
 from ._checksum import ALGORITHM, checksum
 from ._http import Request, Response
 from ._job import Job
-from ._memory import Memory
+from ._memory import Memory, copy_all
 from ._transport import NeedsStagingError, Transport
 from .errors import ProtocolError
 
@@ -48,18 +49,13 @@ def put(
         carry = transport.transfer if rdma else transport.request
         return carry(job, replace(request, headers=headers, memory=memory), receive)
 
-    memory = pieces[0] if len(pieces) == 1 else _gather(pieces)
-    if not (memory.on_gpu and with_crc):  # the CPU computes checksums
+    if not pieces:
+        return send(Memory.allocate(0))
+    if len(pieces) == 1 and not (pieces[0].on_gpu and with_crc):  # the CPU computes checksums
         with suppress(NeedsStagingError):
-            return send(memory)
-    with memory.staging() as host:
-        host.copy_from(memory)
+            return send(pieces[0])
+    *starts, size = accumulate((piece.size for piece in pieces), initial=0)
+    with max(pieces, key=lambda piece: piece.on_gpu).staging(size) as host:
+        places = zip(pieces, starts, strict=True)
+        copy_all([(host.slice(at, piece.size), piece) for piece, at in places])
         return send(host)
-
-
-def _gather(pieces: Sequence[Memory]) -> Memory:
-    whole, at = Memory.allocate(sum(piece.size for piece in pieces)), 0
-    for piece in pieces:
-        whole.slice(at, piece.size).copy_from(piece)
-        at += piece.size
-    return whole

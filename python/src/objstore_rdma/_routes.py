@@ -8,7 +8,7 @@ import socket
 import threading
 import time
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 
@@ -147,10 +147,18 @@ class Router:
         self._resolved_at = time.monotonic()
 
     @contextmanager
-    def pick(self, history: History, *, rdma: bool, insist: bool) -> Iterator[Route]:
+    def pick(
+        self,
+        history: History,
+        *,
+        rdma: bool,
+        insist: bool,
+        distances: Mapping[Rail, int] | None = None,
+    ) -> Iterator[Route]:
         """Lend the best route, or raise RDMAUnavailableError if no route for RDMA is left.
 
-        With insist, a route is ruled out only after it has failed for this very request.
+        With insist, a route is ruled out only after it has failed for this very request. With
+        distances, only those rails are used, and the nearest healthy one wins.
         """
         self._refresh()
         with self._lock:
@@ -161,10 +169,10 @@ class Router:
             if not insist:
                 nodes = [n for n in nodes if n.backoff.until <= now] or nodes
             if rdma:
-                routes = self._rdma_routes(nodes, history, math.inf if insist else now)
+                routes = self._rdma_routes(nodes, history, math.inf if insist else now, distances)
             else:
                 routes = [node.route(None) for node in nodes]
-            route = min(routes, key=lambda route: self._cost(route, history, now))
+            route = min(routes, key=lambda route: self._cost(route, history, now, distances))
             self._take_turn(route, now)
             self._load.update((route.node, route.rail))
         try:
@@ -173,12 +181,15 @@ class Router:
             with self._lock:
                 self._load.subtract((route.node, route.rail))
 
-    def _rdma_routes(self, nodes: list[Node], history: History, now: float) -> list[Route]:
+    def _rdma_routes(
+        self, nodes: list[Node], history: History, now: float, distances: Mapping[Rail, int] | None
+    ) -> list[Route]:
         rails = [
             rail
             for rail in self._rails
             if history.rail_failures[rail] < _TRIES_PER_RAIL
             and self._health[rail].backoff.until <= now
+            and (distances is None or rail in distances)
         ]
         usable = [
             route
@@ -190,7 +201,9 @@ class Router:
             raise RDMAUnavailableError(*(history.problem or self._last_problem))
         return usable
 
-    def _cost(self, route: Route, history: History, now: float) -> tuple[float, ...]:
+    def _cost(
+        self, route: Route, history: History, now: float, distances: Mapping[Rail, int] | None
+    ) -> tuple[float, ...]:
         node, rail, health = route.node, route.rail, self._health[route.rail]
         doubts = route.backoff.failures + len(health.failed_nodes) + math.isinf(health.worked_at)
         return (
@@ -199,6 +212,7 @@ class Router:
             history.answered[node],
             history.failures[node] + history.failures[rail],
             doubts if history.failures else 0,  # only first attempts explore
+            distances[rail] if distances and rail else 0,
             self._load[node],
             (self._load[rail] + 1) / max(rail.gbps, 1) if rail else 0,
         )

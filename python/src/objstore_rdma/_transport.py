@@ -8,8 +8,8 @@ import threading
 import time
 import warnings
 from collections import Counter
-from collections.abc import Callable
-from contextlib import closing, suppress
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, closing, contextmanager, suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
 from http import HTTPStatus
@@ -28,6 +28,7 @@ from ._attempt import (
 )
 from ._config import Config
 from ._credentials import CredentialCache, Renewer
+from ._gpu_paths import GpuPaths, UnprovenError
 from ._http import ConnectError, NoAnswerError, Request, Response, Signer
 from ._job import Job
 from ._memory import Memory
@@ -64,7 +65,7 @@ _NEGOTIATIONS = 2  # a node may lack the closing READ, and DC
 
 
 class NeedsStagingError(Error):
-    """The adapter cannot register this GPU memory or mapped file. Use ordinary host memory."""
+    """The adapter cannot reach this GPU memory or mapped file. Use ordinary host memory."""
 
 
 class _NoDCError(Exception):
@@ -125,6 +126,7 @@ class Transport:
                     raise
                 self._no_rails = (str(error), error.reason)
         self._router = Router(config.endpoints, nodes, self.rails)
+        self.gpu_paths = GpuPaths(self.rails, self._ordering, prefer_near=not config.devices)
 
     def request(self, job: Job, request: Request, receive: Callable[[Response], T]) -> T:
         """Send a request by HTTP, and return what receive makes of its successful response."""
@@ -204,9 +206,7 @@ class Transport:
             raise RDMAUnavailableError(*self._no_rails)
         again = False
         while True:
-            with self._router.pick(
-                retries.history, rdma=rdma, insist=self.config.require_rdma
-            ) as route:
+            with self._pick(request, retries.history, rdma=rdma) as route:
                 self._count("retries", again)
                 began, again = time.monotonic(), True
                 try:
@@ -221,6 +221,26 @@ class Transport:
                     retries.history.answered[route.node] += 1
                     return result
             job.pause(pause)
+
+    @contextmanager
+    def _pick(self, request: Request, history: History, *, rdma: bool) -> Iterator[Route]:
+        """Lend a route. If only rails that do not reach the GPU are left, ask for staging."""
+        memory, insist = request.memory if rdma else None, self.config.require_rdma
+        distances, problem = self.gpu_paths.candidates(memory, writes=request.method != "PUT")
+        with ExitStack() as stack:
+            try:
+                route = stack.enter_context(
+                    self._router.pick(history, rdma=rdma, insist=insist, distances=distances)
+                )
+            except RDMAUnavailableError:
+                if not problem:
+                    raise
+                raise self._needs_staging(RDMAUnavailableError(problem, "gpu")) from None
+            yield route
+
+    def _needs_staging(self, cause: RDMAUnavailableError) -> NeedsStagingError:
+        self.fall_back(cause, "copying data through a buffer in host memory")
+        return NeedsStagingError(str(cause))
 
     def _after_failure(
         self, request: Request, route: Route, retries: _Retries, began: float, error: Exception
@@ -276,13 +296,15 @@ class Transport:
         error: RDMAUnavailableError,
     ) -> None:
         memory = request.memory
-        # PCIe may not connect an adapter with a GPU whose memory it has registered.
+        if isinstance(error, UnprovenError):
+            self.fall_back(error, "avoiding an adapter for GPU memory")
+            return
         if memory and memory.on_gpu and error.reason in ("remote_access", "other"):
-            advice = "name the adapters next to this GPU in `devices`"
+            self.gpu_paths.doubt(error)
+            advice = "run `python -m objstore_rdma check`"
             error = RDMAUnavailableError(f"{error} ({advice})", "gpu")
         if error.reason in ("gpu", "memory"):
-            self.fall_back(error, "copying data through a buffer in host memory")
-            raise NeedsStagingError(str(error)) from error
+            raise self._needs_staging(error) from error
         denied, declined = isinstance(error, DeniedError), isinstance(error, DeclinedError)
         if denied:
             self._pool.bind_again(route)
@@ -331,7 +353,7 @@ class Transport:
             if route.rail is None or memory is None:
                 carrier, response = "http", attempt.over_http()
             else:
-                carrier, response = self._over_rdma(attempt, route, route.rail, memory)
+                carrier, response = self._over_rdma(job, attempt, route, route.rail, memory)
             if knows_tokens(response):
                 self._store_knows_tokens = True
             _check_write_id(request, response)
@@ -346,11 +368,12 @@ class Transport:
         return result
 
     def _over_rdma(
-        self, attempt: Attempt, route: Route, rail: Rail, memory: Memory
+        self, job: Job, attempt: Attempt, route: Route, rail: Rail, memory: Memory
     ) -> tuple[str, Response]:
         dc = rail.has_dc and route.no_dc_until <= time.monotonic()
         reads, promise = attempt.request.method != "PUT", dc and attempt.wants_placement(memory)
-        with self.registry.lease(rail, memory, writable=reads, private=promise) as lease:
+        with self.registry.lease(rail, memory, writable=reads, pause=job.pause) as lease:
+            self.gpu_paths.require(rail, memory, lease.region, job.pause, writes=reads)
             try:
                 if not dc:
                     return "rc", attempt.over_rc(rail, lease, memory)

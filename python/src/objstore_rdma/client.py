@@ -29,7 +29,7 @@ from ._download import Download
 from ._encryption import Encryption
 from ._http import Request, Response, bucket_path, object_path, parse_number, xml_field
 from ._job import Job
-from ._memory import Memory
+from ._memory import Memory, synchronize_all
 from ._object_headers import ObjectHeaders
 from ._process import ProcessLocal
 from ._stream import PartWriter, UploadStream
@@ -268,15 +268,15 @@ class Client:
         Otherwise each request registers the bytes that it moves. Do not resize or free the
         buffer's storage during the block.
 
-        The first large read into each part of the buffer registers that part once more, to get a
-        key that it can revoke by itself. Those keys count against `ulimit -l` with up to twice the
-        buffer's size for each port, and are given up at the limit.
+        The buffer is registered in slices, so that a failed request revokes only a small part.
+        Concurrent requests within one slice get extra keys, which are saved for reuse. Those count
+        against `ulimit -l` again, and are given up at the limit.
         """
         memory = Memory.of(buffer, writable=True)
         with self._open() as transport, ExitStack() as stack:
             try:
                 stack.enter_context(
-                    transport.registry.keep(memory, transport.rails if memory.size else ())
+                    transport.registry.keep(memory, transport.gpu_paths.rails_to_keep(memory))
                 )
             except RDMAUnavailableError as error:
                 transport.fall_back(error, "not keeping the buffer registered")
@@ -404,6 +404,5 @@ def _sources(source: object) -> list[Memory]:
 
 def _memories(buffers: Iterable[object], *, writable: bool) -> list[Memory]:
     memories = [Memory.of(buffer, writable=writable) for buffer in buffers]
-    for memory in memories:
-        memory.synchronize()
+    synchronize_all(memories)
     return memories

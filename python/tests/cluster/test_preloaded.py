@@ -46,3 +46,8 @@ def test_rails_on_every_kind_of_port(tmp_path):
 def test_gpu_memory_with_an_emulated_driver(tmp_path, header):
     include = cuda_include() if header == "genuine" else FOLDER / "include"
     run_with_gpu("gpu_cases.py", tmp_path, include)
+
+
+def test_paths_between_adapters_and_gpus(tmp_path, monkeypatch):
+    monkeypatch.setenv("SYSFS_PATH", str(tmp_path / "sys"))  # the cases change it
+    run_with_gpu("gpu_path_cases.py", tmp_path)

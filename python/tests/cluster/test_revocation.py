@@ -1,6 +1,7 @@
 """When a read promises to revoke its key, when it does so, and what that costs other requests."""
 
 import errno
+import mmap
 import random
 import threading
 from concurrent.futures import ThreadPoolExecutor
@@ -17,11 +18,14 @@ from objstore_rdma import (
     NotFoundError,
     RevocationError,
     _kept,
+    _registry,
 )
+from objstore_rdma._job import Job
 from objstore_rdma._verbs import library, region
 from proxy import RAIL, Answer, Call, proxy
 
-MIB = 1 << 20
+MIB, GIB = 1 << 20, 1 << 30
+MAP_NORESERVE = 0x4000
 DATA = random.Random(3).randbytes(2 * MIB)
 PROMISE, WRITES = "x-objstore-direct-placement", "x-amz-rdma-writes"
 DECLINED = b"<Error><Code>NotImplemented</Code><Reason>penalty</Reason></Error>"
@@ -36,10 +40,15 @@ class Rig:
         url = stack.enter_context(proxy(cluster.endpoints[0], self._serve))
         self.client = stack.enter_context(Client(url, devices=RAIL))
         self.version = self.client.put_bytes(bucket, "key", DATA)
-        self.buffer = memoryview(bytearray(4 * MIB))
         self.registration = stack.enter_context(ExitStack())
-        self.registration.enter_context(self.client.register(self.buffer))
+        self.register(4 * MIB)
         self.pool = stack.enter_context(ThreadPoolExecutor(4))
+
+    def register(self, size):
+        """Replaces the buffer. The emulated device pins nothing, so any size is cheap."""
+        self.registration.close()
+        self.buffer = memoryview(mmap.mmap(-1, size, flags=mmap.MAP_PRIVATE | MAP_NORESERVE))
+        self.registration.enter_context(self.client.register(self.buffer))
 
     def _serve(self, call):
         if not call.has_token:
@@ -58,6 +67,11 @@ class Rig:
         (result,) = self.client.get_batch(self.bucket, [BatchEntry("key", 0, size)], self.buffer)
         assert self.buffer[: result.length] == DATA[:size]
         return self.calls[-1]
+
+    def scatter(self, size, *places):
+        entries = [BatchEntry("key", 0, size, at) for at in places]
+        assert all(r.ok for r in self.client.get_batch(self.bucket, entries, self.buffer))
+        assert all(self.buffer[at : at + size] == DATA[:size] for at in places)
 
     @contextmanager
     def holding(self, size, at):
@@ -81,11 +95,7 @@ class Rig:
         assert self.client.stats().retries == 0
 
     def pinned(self):
-        return sum(r._size for r in region._registered - self.regions)
-
-    def await_waiters(self, count):
-        (kept,) = self.client._local.transport.registry._buffers
-        wait_until(lambda: len(kept._changed._waiters) == count, "waiting requests")
+        return sum(r._size for r in region._registered.copy() - self.regions)
 
 
 @pytest.fixture
@@ -111,6 +121,20 @@ def limit_memlock(rig, monkeypatch):
         monkeypatch.setattr(library, "_memlock_limit", lambda: size)
 
     return limit
+
+
+@pytest.fixture
+def waiting(monkeypatch):
+    """The threads that have waited for locked memory."""
+    threads, pause = set(), Job.pause
+
+    def record(job, seconds=0):
+        if seconds == _registry._POLL_SECONDS:
+            threads.add(threading.get_ident())
+        pause(job, seconds)
+
+    monkeypatch.setattr(Job, "pause", record)
+    return threads
 
 
 def key_of(call):
@@ -155,10 +179,9 @@ def test_a_key_outlives_only_a_confirmed_response(rig, writes):
 
     for read in (rig.get, rig.batch, absent):
         rig.handle = Call.forward
-        shared = rig.get(1)
+        rig.get(1)
         rig.handle = reporting(writes)
         assert is_valid(read()) == (writes == "ended")
-        assert is_valid(shared)
 
 
 @pytest.mark.parametrize(
@@ -208,57 +231,60 @@ def test_a_node_gets_no_promise_while_its_responses_lack_the_header(rig):
     assert [is_valid(call) for call in calls] == [False, True, True, True]
 
 
-def test_confirmed_reads_stop_registering_whatever_their_pattern(rig, monkeypatch):
-    places = [(2 * MIB - i, i) for i in range(6)]
-    calls = [rig.get(*place) for place in places]
-    assert len(set(map(key_of, calls))) == 5  # the last two use the shared key
-    assert rig.pinned() == 3 * len(rig.buffer)
-    with monkeypatch.context() as patch:
-        patch.setattr(library, "create", pytest.fail)
-        assert [key_of(rig.get(size - 9, at)) for size, at in places] == [*map(key_of, calls)]
-    assert all(PROMISE in call.headers for call in rig.calls)
-
-    rig.handle = reporting("open")
-    rig.get(*places[0])  # which makes room
-    rig.handle = Call.forward
-    assert key_of(rig.get(*places[-1])) != key_of(calls[-1])
+def test_reads_at_ever_new_offsets_register_nothing(rig, monkeypatch):
+    rig.register(40 * GIB)
+    monkeypatch.setattr(library, "create", pytest.fail)
+    for page in random.Random(1).sample(range(40 * 1024), 10):
+        assert PROMISE in rig.get(MIB, at=page * MIB).headers
 
 
-def test_a_large_read_revokes_without_waiting_for_others(rig):
+def test_reads_beside_a_busy_key_soon_stop_registering(rig):
+    with rig.holding(10, at=0):
+        calls = [rig.get(1000, at) for at in range(10, 2 * MIB, 100_000)]
+    assert len(set(map(key_of, calls))) == 2
+
+
+def test_the_least_recently_used_keys_are_closed(rig, monkeypatch):
+    monkeypatch.setattr(_registry, "_MIN_EXTRA_BYTES", 0)
+    rig.register(MIB)
+    with ExitStack() as stack:
+        calls = [stack.enter_context(rig.holding(10, at)) for at in (0, 10, 20, 30)]
+    assert [*map(is_valid, calls)] == [True, True, True, False]
+
+
+@pytest.mark.parametrize(("pool", "slice_size"), [(GIB, 64 * MIB), (200 * GIB, GIB)])
+@pytest.mark.parametrize("size", [10, MIB])
+@pytest.mark.parametrize("read", [Rig.get, Rig.scatter])
+def test_an_unanswered_read_revokes_one_slice(rig, pool, slice_size, size, read):
+    rig.register(pool)
+    before = set(region._registered)
+    rig.handle = lambda call: None if call is rig.calls[0] else call.forward()
+    read(rig, size, *([0, pool // 2] if read is Rig.scatter else []), pool - size)
+    assert not is_valid(rig.calls[0])
+    assert [r._size for r in before - region._registered] == [slice_size]
+    assert [r._size for r in region._registered - before] == [slice_size // 64]
+
+
+def test_transfers_may_cross_slices(rig):
+    rig.register(6 * GIB)
+    crossing = rig.get(MIB, at=4 * GIB - 1)
+    rig.client.put_from(rig.bucket, "copy", rig.buffer[4 * GIB - 1 :][:MIB])
+    assert key_of(rig.calls[-1]) == key_of(crossing)
+    assert rig.client.get_bytes(rig.bucket, "copy") == DATA[:MIB]
+
+    rig.calls.clear()
+    rig.buffer = rig.buffer[100:]  # a batch's positions are not those in the registered buffer
+    border = 5 * GIB - 100
+    rig.scatter(10, border - 60 * MIB, border - 20, border - 5, border + 5, border + 60 * MIB)
+    assert len(rig.calls) == 3
+    assert rig.pinned() == 6 * GIB + 4 * MIB
+
+
+@pytest.mark.parametrize("size", [10, MIB])
+def test_a_read_revokes_without_waiting_for_others(rig, size):
     with rig.holding(MIB, at=MIB) as large, rig.holding(10, at=2 * MIB) as small:
         rig.handle = reporting("open")
-        assert [*map(is_valid, (rig.get(), large, small))] == [False, True, True]
-
-
-def test_a_shared_key_is_revoked_when_its_other_users_have_finished(rig, monkeypatch):
-    monkeypatch.setattr(_kept, "_MAX_KEYS", 0)
-    with rig.holding(10, at=2 * MIB) as other:
-        rig.handle = reporting("open")
-        valid_on_return = rig.pool.submit(lambda: rig.get() and is_valid(other))
-        rig.await_waiters(1)
-        rig.handle = Call.forward
-        assert not is_valid(rig.get(10, at=3 * MIB))  # it neither waits nor prolongs the wait
-        assert is_valid(other)
-    assert not valid_on_return.result()
-    assert key_of(rig.get()) == key_of(rig.get(10, at=3 * MIB))
-
-
-def test_an_interrupted_wait_revokes_at_once(rig, monkeypatch):
-    def interrupt(*_):
-        raise KeyboardInterrupt
-
-    transport = rig.client._local.transport
-    (kept,) = transport.registry._buffers
-    other = kept.acquire(*transport.rails, kept.memory, relaxed=True, private=False)
-    monkeypatch.setattr(kept._changed, "wait", interrupt)
-    rig.handle = reporting("open")
-    with pytest.raises(KeyboardInterrupt):
-        rig.get(10)
-    assert not is_valid(*rig.calls)
-    rig.handle = Call.forward
-    replacement = rig.get(10)
-    kept.release(other, revoke=True)
-    assert key_of(rig.get(10)) == key_of(replacement)
+        assert [*map(is_valid, (rig.get(size), large, small))] == [False, True, True]
 
 
 def test_the_end_of_a_registration_fails_no_read(rig):
@@ -267,33 +293,47 @@ def test_the_end_of_a_registration_fails_no_read(rig):
     assert rig.pinned() == 0
 
 
-def test_a_memlock_limit_that_fits_only_the_buffer_fails_no_read(rig, limit_memlock):
+def test_a_memlock_limit_that_fits_only_the_buffer_fails_no_read(rig, limit_memlock, waiting):
     limit_memlock(len(rig.buffer))
     with rig.holding(MIB, at=MIB):
-        rig.handle = reporting("open")
-        reads = [rig.pool.submit(rig.get)]
-        rig.await_waiters(1)
-        reads.append(rig.pool.submit(rig.get, at=2 * MIB))
-        rig.await_waiters(2)
+        reads = [rig.pool.submit(rig.get, at=at) for at in (0, 2 * MIB)]
+        wait_until(lambda: len(waiting) == 2, "waiting requests")
     for read in reads:
         read.result()
-    assert [PROMISE in call.headers for call in rig.calls] == [True] * 3
+    with rig.holding(2 * MIB - 1, at=0):
+        rig.get(2 * MIB, at=2 * MIB - 1)  # it does not wait again
     assert not rig.client.stats().fallbacks
 
 
-def test_a_read_that_cannot_register_a_private_key_uses_the_shared_one(cluster, rig):
-    cluster.client_faults(f"nopin any {errno.EIO} 1")
-    assert key_of(rig.get()) == key_of(rig.get(10)) != key_of(rig.get())
+def test_at_the_memlock_limit_one_idle_slice_makes_room(rig, limit_memlock):
+    rig.register(GIB)
+    limit_memlock(GIB)
+    rig.get(at=128 * MIB - 1)
+    assert rig.pinned() == GIB - 64 * MIB
+    assert not rig.client.stats().fallbacks
 
 
-def test_private_keys_give_way_to_other_buffers(rig, limit_memlock):
+@pytest.mark.parametrize("still_scarce", [True, False])
+def test_extra_keys_are_saved_again_after_a_shortage(rig, limit_memlock, monkeypatch, still_scarce):
+    monkeypatch.setattr(_kept, "_SCARCE_SECONDS", 3600 * still_scarce)
+    limit_memlock(len(rig.buffer) + MIB)
+    with pytest.raises(MemlockError), rig.client.register(bytearray(2 * MIB)):
+        pass
+    with rig.holding(10, at=0):
+        assert is_valid(rig.get(10, at=10)) != still_scarce
+
+
+def test_only_extra_keys_give_way_to_other_buffers(rig, limit_memlock, waiting):
     limit_memlock(len(rig.buffer) + len(DATA))
-    rig.get()
     other = bytearray(len(DATA))
-    with rig.holding(MIB, at=MIB):
-        read = rig.pool.submit(rig.client.get_into, rig.bucket, "key", other)
-        rig.await_waiters(1)
-    read.result()
+    with rig.holding(10, at=3 * MIB) as in_slice:
+        rig.get()
+        with rig.holding(MIB, at=MIB):
+            read = rig.pool.submit(rig.client.get_into, rig.bucket, "key", other)
+            wait_until(lambda: waiting, "a waiting request")
+        read.result()
     assert other == DATA
+    assert not rig.client.stats().fallbacks
     with pytest.raises(MemlockError), rig.client.register(bytearray(len(DATA) + 1)):
         pass
+    assert is_valid(in_slice)

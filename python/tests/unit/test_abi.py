@@ -71,6 +71,7 @@ def test_verbs_declarations_match_the_headers(compiler):
     functions = {
         **abi.FUNCTIONS,
         "(*poll_cq)": (abi.PollCQ._restype_, abi.PollCQ._argtypes_),
+        "(*post_send)": (abi.PostSend._restype_, abi.PostSend._argtypes_),
         "(*post_recv)": (abi.PostRecv._restype_, abi.PostRecv._argtypes_),
     }
     headers = ["infiniband/mlx5dv.h", "linux/dcbnl.h", "linux/rtnetlink.h"]

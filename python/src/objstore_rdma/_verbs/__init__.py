@@ -7,6 +7,7 @@ at a time. A forked child opens its own rails, and closing an inherited object d
     rail        an open port and its DC target
     region      memory registration and revocation
     connection  RC connections
+    loopback    READs and WRITEs within one port, for self-tests
     port        a port's addresses, and queue pair transitions
     rate        a port's rate, also if it is a bond
     lossless    the host's lossless traffic class
@@ -17,7 +18,8 @@ at a time. A forked child opens its own rails, and closing an inherited object d
 
 from .connection import Connection
 from .discovery import open_rails
+from .loopback import AccessError, Loopback
 from .rail import Rail
-from .region import Region
+from .region import BarFullError, Region
 
-__all__ = ["Connection", "Rail", "Region", "open_rails"]
+__all__ = ["AccessError", "BarFullError", "Connection", "Loopback", "Rail", "Region", "open_rails"]

@@ -51,7 +51,11 @@ IBV_QP_MIN_RNR_TIMER = 1 << 15
 IBV_QP_SQ_PSN = 1 << 16
 IBV_QP_MAX_DEST_RD_ATOMIC = 1 << 17
 IBV_QP_DEST_QPN = 1 << 20
+IBV_WR_RDMA_WRITE = 0
+IBV_WR_RDMA_READ = 4
 IBV_WC_SUCCESS = 0
+IBV_WC_REM_ACCESS_ERR = 10
+IBV_WC_REM_OP_ERR = 11
 IBV_WC_WITH_IMM = 1 << 1
 MLX5DV_QP_INIT_ATTR_MASK_DC = 1 << 1
 MLX5DV_DCTYPE_DCT = 1
@@ -79,7 +83,8 @@ class ContextOps(Structure):
     _fields_ = (
         ("skipped_1", c_void_p * 11),
         ("poll_cq", c_void_p),
-        ("skipped_2", c_void_p * 14),
+        ("skipped_2", c_void_p * 13),
+        ("post_send", c_void_p),
         ("post_recv", c_void_p),
     )
 
@@ -269,6 +274,29 @@ class QPAttr(Structure):
     )
 
 
+class SGE(Structure):
+    """All of struct ibv_sge."""
+
+    _fields_ = (("addr", c_uint64), ("length", c_uint32), ("lkey", c_uint32))
+
+
+class SendWR(Structure):
+    """All of struct ibv_send_wr."""
+
+    _fields_ = (
+        ("wr_id", c_uint64),
+        ("next", c_void_p),
+        ("sg_list", c_void_p),
+        ("num_sge", c_int),
+        ("opcode", c_int),
+        ("send_flags", c_uint),
+        ("imm_data", c_uint32),
+        ("wr.rdma.remote_addr", c_uint64),
+        ("wr.rdma.rkey", c_uint32),
+        ("skipped", c_uint64 * 9),
+    )
+
+
 class RecvWR(Structure):
     """All of struct ibv_recv_wr."""
 
@@ -320,6 +348,7 @@ FUNCTIONS = {
     "mlx5dv_create_qp": (c_void_p, (c_void_p, c_void_p, c_void_p)),
 }
 
-# These two are inline functions, which call through ContextOps.
+# These are inline functions, which call through ContextOps.
 PollCQ = CFUNCTYPE(c_int, c_void_p, c_int, c_void_p)
+PostSend = CFUNCTYPE(c_int, c_void_p, c_void_p, c_void_p)
 PostRecv = CFUNCTYPE(c_int, c_void_p, c_void_p, c_void_p)

@@ -18,7 +18,7 @@ from ..errors import RDMAUnavailableError
 from . import abi, library
 from .device import Device, Handles
 from .lossless import Marking
-from .port import Source, to_init, to_ready_to_receive
+from .port import Source, to_init, to_ready_to_receive, to_ready_to_send
 from .region import Region
 
 ARRIVAL_SECONDS = 2.0
@@ -142,15 +142,9 @@ class Connection:
                 )
             mask = abi.IBV_QP_DEST_QPN | abi.IBV_QP_RQ_PSN | abi.IBV_QP_MAX_DEST_RD_ATOMIC
             to_ready_to_receive(self._qp, attributes, mask)
-            self._to_ready_to_send()
+            # This end sends nothing. But left in RTR, it would queue an event that nobody reads.
+            to_ready_to_send(self._qp, abi.QPAttr(sq_psn=self._psn, timeout=14))
         self._token_prefix = f"objrc1:{peer.node:08x}:{peer.connection:032x}"
-
-    def _to_ready_to_send(self) -> None:
-        # This end sends no requests. But left in RTR, it would queue an event that nobody reads.
-        attributes = abi.QPAttr(qp_state=abi.IBV_QPS_RTS, sq_psn=self._psn, timeout=14)
-        mask = abi.IBV_QP_STATE | abi.IBV_QP_SQ_PSN | abi.IBV_QP_MAX_QP_RD_ATOMIC
-        mask |= abi.IBV_QP_TIMEOUT | abi.IBV_QP_RETRY_CNT | abi.IBV_QP_RNR_RETRY
-        library.call("ibv_modify_qp", self._qp, byref(attributes), mask)
 
     def token(self, region: Region, memory: Memory | None = None) -> str:
         """Name a region of the same rail, or memory within it, for a request to this node."""

@@ -66,6 +66,14 @@ def to_ready_to_receive(qp: int, attributes: abi.QPAttr, mask: int = 0) -> None:
     library.call("ibv_modify_qp", qp, byref(attributes), mask)
 
 
+def to_ready_to_send(qp: int, attributes: abi.QPAttr) -> None:
+    """Let an RC queue pair send requests."""
+    attributes.qp_state = abi.IBV_QPS_RTS
+    mask = abi.IBV_QP_STATE | abi.IBV_QP_SQ_PSN | abi.IBV_QP_MAX_QP_RD_ATOMIC
+    mask |= abi.IBV_QP_TIMEOUT | abi.IBV_QP_RETRY_CNT | abi.IBV_QP_RNR_RETRY
+    library.call("ibv_modify_qp", qp, byref(attributes), mask)
+
+
 class Port:
     """Queries of one port, which raise OSError unless it is active."""
 

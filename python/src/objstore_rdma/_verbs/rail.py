@@ -14,6 +14,7 @@ from ..errors import RDMAUnavailableError
 from . import abi, fork, library, lossless
 from .connection import Connection
 from .device import Handles
+from .loopback import Loopback
 from .port import Port, Source, gid_text, to_init, to_ready_to_receive
 from .rate import port_mbps
 from .region import Region
@@ -36,6 +37,7 @@ class Rail:
         self.name = f"{port.device.name}:{port.number}"
         self.address = gid_text(source.gid) if port.is_roce else None
         self.mbps = port_mbps(port.device.sysfs, port.number)
+        self.sysfs = port.device.sysfs
         self.has_dc = False
         self._port = port
         self._device = port.device
@@ -120,11 +122,18 @@ class Rail:
             return False
 
     def register(
-        self, memory: Memory, *, writable: bool, relaxed: bool = False, lasting: bool = False
+        self,
+        memory: Memory,
+        *,
+        writable: bool,
+        relaxed: bool = False,
+        lasting: bool = False,
+        dmabuf: bool | None = None,
     ) -> Region:
         """Let servers read, and perhaps write, memory for one request or, if `lasting`, many.
 
         The reasons `gpu` and `memory` mean that the rail works, but cannot reach this buffer.
+        For GPU memory, `dmabuf` insists on dma-buf or on peermem. By default both are tried.
         """
         if lasting and self._delay_forks and not memory.on_gpu:
             raise RDMAUnavailableError(
@@ -133,7 +142,12 @@ class Rail:
                 "fork",
             )
         return Region(
-            self._device, memory, writable=writable, relaxed=relaxed, delay_forks=self._delay_forks
+            self._device,
+            memory,
+            writable=writable,
+            relaxed=relaxed,
+            delay_forks=self._delay_forks,
+            dmabuf=dmabuf,
         )
 
     def dc_token(self, region: Region, memory: Memory | None = None) -> str:
@@ -152,6 +166,15 @@ class Rail:
             reason = "port_down" if error.errno == errno.ENETDOWN else "adapter"
             action = f"create a connection on {self.name}"
             raise library.explain(error, action, reason, library.QUEUE_BYTES) from None
+
+    def create_loopback(self) -> Loopback:
+        """Connect the port to itself."""
+        try:
+            with self._refreshed() as source:
+                return Loopback(self._device, source, self._marking)
+        except OSError as error:
+            action = f"connect {self.name} to itself"
+            raise library.explain(error, action, "adapter", library.QUEUE_BYTES) from None
 
     def close(self) -> None:
         """Destroy the DC target. Regions and connections must still be closed by their owners."""

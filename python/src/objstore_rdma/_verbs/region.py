@@ -14,7 +14,7 @@ import os
 import secrets
 import threading
 
-from .._cuda import Allocation
+from .._cuda import Allocation, OutOfMemoryError
 from .._memory import Memory
 from ..errors import Error, RDMAUnavailableError, RevocationError
 from . import abi, fork, library
@@ -29,6 +29,23 @@ _WRITABLE = abi.IBV_ACCESS_LOCAL_WRITE | abi.IBV_ACCESS_REMOTE_WRITE | abi.IBV_A
 _UNPINNABLE = (errno.EFAULT, errno.EOPNOTSUPP)
 # How an older library, kernel or driver refuses relaxed ordering.
 _UNKNOWN_FLAG = (errno.ENOSYS, errno.EINVAL, errno.EOPNOTSUPP)
+
+_ALLOCATOR_ADVICE = (
+    "CUDA says that this allocation does not support GPUDirect RDMA. If the GPU does, remove "
+    "expandable_segments:True and backend:cudaMallocAsync from PYTORCH_CUDA_ALLOC_CONF, or "
+    "upgrade PyTorch for expandable segments"
+)
+_BAR_ADVICE = (
+    "The GPU's BAR1 is probably full (see `nvidia-smi -q -d MEMORY`); lower `threads` or "
+    "`part_size`, register a smaller buffer, or enable resizable BAR in the firmware"
+)
+_MODULE_ADVICE = (
+    "Use NVIDIA's open kernel modules with Linux 5.12 or later, or run `modprobe nvidia-peermem`"
+)
+
+
+class BarFullError(RDMAUnavailableError):
+    """The GPU seems to have no room left in BAR1, the window through which adapters reach it."""
 
 
 class _Windows:
@@ -61,14 +78,23 @@ class Region:
     """Memory that servers can reach until `close`.
 
     `relaxed` says that relaxed ordering was asked for. Verbs cannot tell whether it is in effect.
+    `dmabuf` says that GPU memory is registered by dma-buf, and not by peermem.
     """
 
     def __init__(
-        self, device: Device, memory: Memory, *, writable: bool, relaxed: bool, delay_forks: bool
+        self,
+        device: Device,
+        memory: Memory,
+        *,
+        writable: bool,
+        relaxed: bool,
+        delay_forks: bool,
+        dmabuf: bool | None = None,
     ) -> None:
         if memory.size == 0:
             raise ValueError("empty memory cannot be registered")
         self.relaxed = relaxed
+        self.dmabuf = False
         self._address, self._size = memory.address, memory.size
         self._device = device
         self._memory = Memory.of(memory, writable=writable)
@@ -82,7 +108,11 @@ class Region:
         try:
             device.acquire(self)
             fork.gate.enter(self)
-            self._mr = self._register_gpu(memory.gpu) if memory.gpu else self._register_host()
+            if memory.gpu:
+                self._mr = self._register_gpu(memory.gpu, dmabuf)
+                memory.gpu.device.registered_by.add(device.name)
+            else:
+                self._mr = self._register_host()
             if not delay_forks and not memory.on_gpu:
                 fork.keep_in_children(self._memory.address, memory.size)
         except OSError as error:
@@ -96,6 +126,14 @@ class Region:
                 device.release(self)
         _registered.add(self)
         self._key = abi.MR.from_address(self._mr).rkey
+
+    def as_local(self) -> abi.SGE:
+        """Describe the open region as the local side of a work request."""
+        return abi.SGE(self._io_address, self._size, abi.MR.from_address(self._mr).lkey)
+
+    def as_remote(self) -> tuple[int, int]:
+        """Return the address and key for the remote side of a work request."""
+        return self._io_address, self._key
 
     def token_fields(self, part: Memory | None) -> str:
         """Format the address, size and key of a part of the region, or of all of it."""
@@ -136,27 +174,35 @@ class Region:
         self._io_address = _windows.place(self._memory)
         return self._register_address()
 
-    def _register_gpu(self, gpu: Allocation) -> int:
+    def _register_gpu(self, gpu: Allocation, dmabuf: bool | None) -> int:
         if gpu.managed:
             raise RDMAUnavailableError(
                 "RDMA cannot reach CUDA managed memory; allocate ordinary device memory", "gpu"
             )
         gpu.prepare_for_rdma()
-        function, size = "ibv_reg_dmabuf_mr", self._memory.size
-        try:
-            with gpu.export(self._memory.address, size) as (fd, offset):
-                return self._create(function, function, offset, size, self._io_address, fd)
-        except (Error, OSError) as error:
-            dmabuf_failure = str(error)
-        try:
-            return self._register_address()
-        except OSError as error:
-            raise RDMAUnavailableError(
-                f"{self._device.name} reaches GPU memory neither by dma-buf ({dmabuf_failure}) "
-                f"nor by peermem ({error.strerror}); use NVIDIA's open kernel modules with "
-                "Linux 5.12 or later, or run `modprobe nvidia-peermem`",
-                "gpu",
-            ) from None
+        # If it has worked before, no kernel module is missing.
+        failures, full = [], self._device.name in gpu.device.registered_by
+        for by_dmabuf in (True, False) if dmabuf is None else (dmabuf,):
+            self.dmabuf = by_dmabuf
+            try:
+                return self._register_dmabuf(gpu) if by_dmabuf else self._register_address()
+            except (Error, OSError) as error:
+                failures.append(f"{'dma-buf' if by_dmabuf else 'peermem'}: {error}")
+                full |= _lacks_room(error, by_dmabuf=by_dmabuf)
+        problem = (
+            f"{self._device.name} cannot register {self._size} bytes of {gpu.device} "
+            f"({'; '.join(failures)})"
+        )
+        if gpu.forbids_rdma():
+            raise RDMAUnavailableError(f"{problem}. {_ALLOCATOR_ADVICE}", "gpu")
+        if full:
+            raise BarFullError(f"{problem}. {_BAR_ADVICE}", "gpu")
+        raise RDMAUnavailableError(f"{problem}. {_MODULE_ADVICE}", "gpu")
+
+    def _register_dmabuf(self, gpu: Allocation) -> int:
+        function = "ibv_reg_dmabuf_mr"
+        with gpu.export(self._address, self._size) as (fd, offset):
+            return self._create(function, function, offset, self._size, self._io_address, fd)
 
     def close(self) -> None:
         """Revoke the region's tokens. The adapter does not touch the memory after this returns.
@@ -199,3 +245,10 @@ class Region:
                 f"({error.strerror}); do not use that buffer again"
             )
             raise RevocationError(self._revocation_failure) from None
+
+
+def _lacks_room(error: Error | OSError, *, by_dmabuf: bool) -> bool:
+    if not isinstance(error, OSError):
+        return isinstance(error, OutOfMemoryError)
+    # Without peermem, the kernel takes the address for host memory, and checks that limit first.
+    return error.errno == errno.ENOMEM and (by_dmabuf or library.exceeded_memlock(error) is None)

@@ -8,13 +8,12 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, nullcontext
 
 import pytest
-from gpu_cases import CONTENTS, gpu_array, variable
+from gpu_driver import CONTENTS, gpu_array, variable
 
 from harness import PATIENCE_SECONDS, wait_until
 from objstore_rdma import Client, _registry
 from objstore_rdma._http import Channel, dial
 from objstore_rdma._memory import Memory
-from objstore_rdma._verbs import Region
 
 SIZE = 2 << 20
 DATA, REUSED = random.Random(4).randbytes(SIZE), b"\x5a" * SIZE
@@ -88,9 +87,7 @@ def test_only_the_revocation_stops_a_late_write(cluster, bucket, monkeypatch, ki
     target, neighbour = whole.slice(0, SIZE), whole.slice(SIZE, SIZE)
     contents = CONTENTS if on_gpu else whole.address
     ctypes.memset(contents, 0, 2 * SIZE)
-    if not revokes and kind == "staging":
-        monkeypatch.setattr(Region, "close", lambda _: None)
-    elif not revokes:
+    if not revokes:
         monkeypatch.setattr(_registry.Lease, "writes_open", property(lambda _: 0, lambda *_: None))
     client = Client(cluster.endpoints[gateway], devices="mlx5_0", require_rdma=True)
     version = client.head(bucket, "key")

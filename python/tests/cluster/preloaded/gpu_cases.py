@@ -7,35 +7,29 @@ import os
 from types import SimpleNamespace
 
 import pytest
+from gpu_driver import (
+    ADDRESS,
+    ALLOCATION_BYTES,
+    CONTENTS,
+    COUNTERS,
+    DRIVER,
+    GPU_BYTES,
+    OFFSET,
+    clean_driver,
+    clear,
+    enable,
+    gpu_array,
+    variable,
+)
 
-from harness import open_files
 from objstore_rdma import Client, _cuda
 from objstore_rdma._memory import Memory
+from objstore_rdma._verbs import fork, region
 from objstore_rdma.errors import Error, FallbackWarning, RevocationError
+from proxy import RAIL, proxy
 
-DRIVER = ctypes.CDLL("libcuda.so.1")
 PART = 5 << 20
-OFFSET = 4000  # not at a page boundary
-SETTINGS = ("has_dmabuf", "has_peermem", "is_managed", "is_pooled", "copies_fail")
-COUNTERS = ("dmabuf_regions", "peermem_regions", "copies", "flushes", "sync_memops")
-
-
-def variable(name):
-    return ctypes.c_long.in_dll(DRIVER, name)
-
-
-ADDRESS = variable("gpu_address").value + OFFSET
-CONTENTS = variable("gpu_contents").value + OFFSET
-
-
-def gpu_array(size, **fields):
-    interface = {"shape": (size,), "typestr": "|u1", "data": (ADDRESS, False), **fields}
-    return SimpleNamespace(__cuda_array_interface__=interface)
-
-
-def enable(*settings):
-    for name in settings:
-        variable(name).value = 1
+SMALL = 20_000
 
 
 def used():
@@ -44,11 +38,10 @@ def used():
 
 @pytest.fixture(autouse=True)
 def _clean_driver():
-    for name in SETTINGS + COUNTERS:
-        variable(name).value = 0
-    yield
-    assert variable("pushed_contexts").value == variable("live_streams").value == 0
-    assert not [name for name in open_files() if "memfd:dmabuf" in name]
+    for gpu in _cuda.gpus():
+        gpu.registered_by.clear()
+    with clean_driver():
+        yield
 
 
 def round_trip(cluster, bucket, size, **options):
@@ -72,27 +65,38 @@ def round_trip(cluster, bucket, size, **options):
 )
 def test_the_adapter_reaches_the_gpu_without_a_copy(cluster, bucket, transport, settings, path):
     enable(*settings)
-    stats = round_trip(cluster, bucket, PART + 300_001, transport=transport, checksum=False)
-    assert used() == {path, "flushes", "sync_memops"}
+    options = {"transport": transport, "checksum": False, "devices": RAIL}
+    stats = round_trip(cluster, bucket, PART + 300_001, **options)
+    assert used() == {path, "flushes", "sync_memops", "copies"}
+    assert variable("copies").value == 3  # those of the self-tests
+    assert {a["Relaxed"] for a in cluster.accesses() if a["Of"] == os.getpid() and a["Bytes"]} == {
+        True
+    }
     assert not stats.fallbacks
 
 
 @pytest.mark.parametrize(
-    ("settings", "advice"), [([], "nvidia-peermem"), (["has_dmabuf", "is_managed"], "managed")]
+    ("settings", "advice"),
+    [
+        ([], "nvidia-peermem"),
+        (["has_dmabuf", "forbids_rdma"], "expandable_segments"),
+        (["has_dmabuf", "bar_bytes"], "BAR1"),
+        (["has_dmabuf", "is_managed"], "managed"),
+    ],
 )
 def test_unreachable_memory_is_staged(cluster, bucket, settings, advice):
     enable(*settings)
     with pytest.warns(FallbackWarning, match=advice):
-        stats = round_trip(cluster, bucket, PART + 1, checksum=False)
+        stats = round_trip(cluster, bucket, PART + 2, checksum=False)
     assert used() - {"sync_memops"} == {"copies"}
-    assert (stats.dc_bytes, set(stats.fallbacks)) == (2 * (PART + 1), {"gpu"})
+    assert (stats.dc_bytes, set(stats.fallbacks)) == (2 * (PART + 2), {"gpu"})
 
 
 def test_memory_that_registers_but_faults_is_staged(cluster, bucket):
     enable("has_dmabuf")
     cluster.faults("error write 11 1", node=0)  # a remote operation error
     one_node = SimpleNamespace(endpoints=cluster.endpoints[:1])
-    with pytest.warns(FallbackWarning, match="devices"):
+    with pytest.warns(FallbackWarning, match="objstore_rdma check"):
         stats = round_trip(one_node, bucket, 300_000, require_rdma=True)
     assert stats.fallbacks == {"gpu": 1}
 
@@ -138,9 +142,104 @@ def test_a_staging_block_is_reused_unless_its_key_may_still_work(cluster, bucket
     block = next_block()
     assert next_block() == block
     cluster.client_faults(f"nounpin any {errno.EIO} 1")
-    with Client(cluster.endpoints) as client, pytest.raises(RevocationError):
-        client.put_from(bucket, "key", gpu_array(16))
+    with (
+        proxy(cluster.endpoints[0], lambda call: None if call.has_token else call.forward()) as url,
+        Client(url, devices=RAIL) as client,
+    ):
+        client.put_bytes(bucket, "key", bytes(16))
+        with pytest.raises(RevocationError):
+            client.get_into(bucket, "key", gpu_array(16))
     assert next_block() != block
+
+
+def test_a_staging_block_keeps_its_key_until_a_request_goes_unanswered(cluster, bucket):
+    keys, valid, others = [], [], set(region._registered)
+
+    def lose_third(call):
+        if not call.has_token:
+            return call.forward()
+        keys.append(int(call.headers["x-amz-rdma-token"].split(":")[2], 16))
+        valid.append({r._key for r in region._registered - others})
+        return None if len(keys) == 3 else call.forward()
+
+    with proxy(cluster.endpoints[0], lose_third) as url, Client(url, devices=RAIL) as client:
+        client.put_from(bucket, "key", gpu_array(SMALL))
+        for _ in range(3):
+            client.get_into(bucket, "key", gpu_array(SMALL))
+    assert keys[0] == keys[1] == keys[2] != keys[3] == keys[4]
+    assert valid == [{key} for key in keys]
+    assert region._registered == others
+
+
+def test_no_staging_key_is_kept_where_a_fork_would_corrupt_it(cluster, bucket, monkeypatch):
+    monkeypatch.setattr(fork, "endangers_regions", lambda: True)
+    others = set(region._registered)
+    with Client(cluster.endpoints, require_rdma=True) as client:
+        client.put_from(bucket, "key", gpu_array(SMALL))
+        assert region._registered == others
+
+
+def test_staging_keys_give_way_to_another_client(cluster, bucket, monkeypatch):
+    monkeypatch.setattr("objstore_rdma._verbs.library._memlock_limit", lambda: 1 << 20)
+    others = set(region._registered)
+    with Client() as first, Client(require_rdma=True) as second:
+        first.put_from(bucket, "key", gpu_array(SMALL))
+        second.head(bucket, "key")
+        assert region._registered > others
+        cluster.client_faults(f"nopin any {errno.ENOMEM} 1")
+        second.get_into(bucket, "key", bytearray(SMALL))
+        assert region._registered == others
+
+
+def test_a_full_bar_stages_only_what_does_not_fit(cluster, bucket):
+    enable("has_peermem")  # whose error does not tell a full BAR from a missing module
+    variable("bar_bytes").value = 100_000
+    with Client(devices=RAIL, checksum=False) as client:
+        client.put_from(bucket, "key", gpu_array(100_000))
+        with pytest.warns(FallbackWarning, match="BAR1"):
+            client.put_from(bucket, "key", gpu_array(100_001))
+        client.put_from(bucket, "key", gpu_array(100_000))
+        assert client.stats().fallbacks == {"gpu": 1}
+
+
+@pytest.mark.parametrize(
+    ("places", "copies", "gpus"),
+    [
+        (range(0, 16 * 1024, 16), 1, 1),
+        (range(0, 17 * 100, 17), 100, 1),
+        ([16, 0], 2, 1),
+        ([ALLOCATION_BYTES - OFFSET + 16 * i for i in range(-4, 4)], 2, 1),
+        ([0, 16, GPU_BYTES, GPU_BYTES + 16, 32], 3, 2),
+    ],
+    ids=["adjacent", "gaps", "reversed", "two allocations", "two GPUs"],
+)
+def test_short_rows_share_copies_and_waits(cluster, bucket, places, copies, gpus):
+    rows = [gpu_array(16, at) for at in places]
+    data = [os.urandom(16) for _ in rows]
+
+    def cost(call, *arguments):
+        counters = ("copies", "synchronizations", "created_streams")
+        clear(*counters)
+        call(bucket, "key", *arguments)
+        return tuple(variable(name).value for name in counters)
+
+    with Client(cluster.endpoints) as client:
+        client.put_bytes(bucket, "key", b"gap!".join(data))
+        ranges = [(20 * i, row) for i, row in enumerate(rows)]
+        assert cost(client.get_ranges, ranges)[:2] == (copies, 2 * gpus)
+        assert [ctypes.string_at(CONTENTS + at, 16) for at in places] == data
+        assert cost(client.put_from, rows) == (copies, 2 * gpus, 0)
+        assert client.get_bytes(bucket, "key") == b"".join(data)
+
+
+@pytest.mark.parametrize("transport", ["dc", "http"])
+def test_a_staged_batch_is_copied_at_once(cluster, bucket, transport):
+    data = os.urandom(64)
+    with Client(cluster.endpoints, transport=transport) as client:
+        client.put_bytes(bucket, "key", data)
+        client.get_batch(bucket, ["key", "absent"] * 50, gpu_array(50 * 64))
+    assert ctypes.string_at(CONTENTS, 50 * 64) == data * 50
+    assert variable("copies").value == 1
 
 
 def test_staging_is_pageable_beyond_the_pinned_limit(monkeypatch):

@@ -1,46 +1,82 @@
-/* An emulated CUDA driver with one allocation, preloaded in front of the emulated RDMA device.
+/* An emulated CUDA driver with eight GPUs, preloaded in front of the emulated RDMA device.
  * It also plays the kernel's part in dma-buf and peermem. It is compiled against include/cuda.h,
  * or by scripts/test-nvidia against NVIDIA's header.
  *
  * The CPU cannot touch `gpu_address`: the bytes are at `gpu_contents`. Work on a stream runs only
- * when the stream is synchronized, and a call without a current context aborts. */
+ * when the stream is synchronized, and a call without a current context aborts.
+ *
+ * Each GPU has 32 MiB. The first half is two allocations for tests, and cuMemAlloc has the second.
+ * EMULATED_GPU=healthy, misdirected or refused turns on dma-buf, with that fault on every path. */
 #define _GNU_SOURCE
 #include <assert.h>
 #include <cuda.h>
 #include <dlfcn.h>
 #include <errno.h>
 #include <rdma/ib_user_ioctl_cmds.h>
+#include <rdma/ib_user_ioctl_verbs.h>
 #include <rdma/ib_user_verbs.h>
 #include <rdma/rdma_user_ioctl_cmds.h>
+#include <stdio.h>
 #include <string.h>
 #include <sys/mman.h>
-#include <sys/syscall.h>
 #include <unistd.h>
 
-enum { GPU_BYTES = 16 << 20, ORDINAL = 1, DEVICE = 7 };
+enum { GPUS = 8, GPU_BYTES = 32 << 20, ALLOCATION_BYTES = 8 << 20, FIRST_DEVICE = 7 };
+enum { ADAPTERS = 8, MAX_FILES = 1 << 16 };
+
+/* What can be wrong between an adapter and a GPU. */
+enum { HEALTHY, MISDIRECTED, MISDIRECTED_WRITES, MISDIRECTED_PEERMEM, REFUSED, REFUSED_WRITES };
 
 /* Tests read and set these. */
-long gpu_address, gpu_contents;
-long has_dmabuf, has_peermem, is_managed, is_pooled, copies_fail;
+long gpu_address, gpu_contents, stray_contents, path_faults[GPUS][ADAPTERS];
+long has_dmabuf, has_peermem, is_managed, is_pooled, copies_fail, forbids_rdma, is_full;
+long bar_bytes; /* the largest region that fits, or 0 for any */
 _Atomic long dmabuf_regions, peermem_regions, copies, flushes, sync_memops;
-_Atomic long pushed_contexts, live_streams;
+_Atomic long pushed_contexts, created_streams, queued_copies, synchronizations;
 struct CUstream_st {
 	CUdeviceptr to, from;
 	size_t bytes;
+	struct CUstream_st *next;
 } user_stream;
 
-static struct CUctx_st { char unused; } primary;
+static struct CUctx_st { _Atomic size_t allocated; } primary[GPUS];
+static __thread CUcontext current;
 static __thread int depth;
+static int adapter_of[MAX_FILES];
 
-__attribute__((constructor)) static void allocate(void)
+static long map(int protection)
 {
-	gpu_address = (long)mmap(NULL, GPU_BYTES, PROT_NONE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
-	gpu_contents = (long)aligned_alloc(getpagesize(), GPU_BYTES);
+	return (long)mmap(NULL, GPUS * GPU_BYTES, protection, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+}
+
+__attribute__((constructor)) static void start(void)
+{
+	gpu_address = map(PROT_NONE);
+	gpu_contents = map(PROT_READ | PROT_WRITE);
+	stray_contents = map(PROT_READ | PROT_WRITE);
+	const char *mode = getenv("EMULATED_GPU");
+	if (!mode)
+		return;
+	has_dmabuf = 1;
+	int fault = !strcmp(mode, "misdirected") ? MISDIRECTED : !strcmp(mode, "refused") ? REFUSED : HEALTHY;
+	for (int i = 0; i < GPUS * ADAPTERS; i++)
+		path_faults[i / ADAPTERS][i % ADAPTERS] = fault;
 }
 
 static int on_gpu(CUdeviceptr address)
 {
-	return address - gpu_address < GPU_BYTES;
+	return address - gpu_address < GPUS * GPU_BYTES;
+}
+
+static int ordinal_of(CUdeviceptr address)
+{
+	return on_gpu(address) ? (int)((address - gpu_address) / GPU_BYTES) : CU_DEVICE_INVALID;
+}
+
+static unsigned long long buffer_id(CUdeviceptr address)
+{
+	size_t index = (address - gpu_address) % GPU_BYTES / ALLOCATION_BYTES;
+	return on_gpu(address) ? 1 + 3 * ordinal_of(address) + (index < 2 ? index : 2) : 0;
 }
 
 static CUdeviceptr translate(CUdeviceptr address)
@@ -59,11 +95,15 @@ CUresult cuPointerGetAttributes(unsigned count, CUpointer_attribute *names, void
 {
 	for (unsigned i = 0; i < count; i++) {
 		if (names[i] == CU_POINTER_ATTRIBUTE_CONTEXT)
-			*(CUcontext *)values[i] = on_gpu(address) && !is_pooled ? &primary : NULL;
+			*(CUcontext *)values[i] = on_gpu(address) && !is_pooled ? &primary[ordinal_of(address)] : NULL;
 		else if (names[i] == CU_POINTER_ATTRIBUTE_IS_MANAGED)
 			*(unsigned *)values[i] = is_managed;
 		else if (names[i] == CU_POINTER_ATTRIBUTE_DEVICE_ORDINAL)
-			*(int *)values[i] = on_gpu(address) ? ORDINAL : CU_DEVICE_INVALID;
+			*(int *)values[i] = ordinal_of(address);
+		else if (names[i] == CU_POINTER_ATTRIBUTE_BUFFER_ID)
+			*(unsigned long long *)values[i] = buffer_id(address);
+		else if (names[i] == CU_POINTER_ATTRIBUTE_IS_GPU_DIRECT_RDMA_CAPABLE)
+			*(unsigned *)values[i] = !forbids_rdma;
 		else
 			return CUDA_ERROR_INVALID_VALUE;
 	}
@@ -77,23 +117,57 @@ CUresult cuPointerSetAttribute(const void *value, CUpointer_attribute name, CUde
 	return is_pooled ? CUDA_ERROR_NOT_SUPPORTED : CUDA_SUCCESS;
 }
 
+CUresult cuInit(unsigned flags)
+{
+	return flags ? CUDA_ERROR_INVALID_VALUE : CUDA_SUCCESS;
+}
+
+CUresult cuDeviceGetCount(int *count)
+{
+	*count = GPUS;
+	return CUDA_SUCCESS;
+}
+
 CUresult cuDeviceGet(CUdevice *device, int ordinal)
 {
-	assert(ordinal == ORDINAL);
-	*device = DEVICE;
+	assert(ordinal >= 0 && ordinal < GPUS);
+	*device = FIRST_DEVICE + ordinal;
+	return CUDA_SUCCESS;
+}
+
+CUresult cuDeviceGetName(char *name, int size, CUdevice device)
+{
+	assert(device >= FIRST_DEVICE);
+	snprintf(name, size, "Emulated GPU");
+	return CUDA_SUCCESS;
+}
+
+CUresult cuDeviceGetPCIBusId(char *id, int size, CUdevice device)
+{
+	snprintf(id, size, "0000:A%d:00.0", device - FIRST_DEVICE);
 	return CUDA_SUCCESS;
 }
 
 CUresult cuDevicePrimaryCtxRetain(CUcontext *context, CUdevice device)
 {
-	assert(device == DEVICE);
-	*context = &primary;
+	assert(device >= FIRST_DEVICE);
+	*context = &primary[device - FIRST_DEVICE];
+	return CUDA_SUCCESS;
+}
+
+CUresult cuMemAlloc(CUdeviceptr *address, size_t bytes)
+{
+	assert(depth);
+	if (is_full || current->allocated + bytes > GPU_BYTES / 2)
+		return CUDA_ERROR_OUT_OF_MEMORY;
+	*address = gpu_address + (current - primary + 1) * GPU_BYTES - (current->allocated += bytes);
 	return CUDA_SUCCESS;
 }
 
 CUresult cuCtxPushCurrent(CUcontext context)
 {
-	assert(context == &primary);
+	assert(!depth && context >= primary && context < primary + GPUS);
+	current = context;
 	depth++;
 	pushed_contexts++;
 	return CUDA_SUCCESS;
@@ -104,7 +178,7 @@ CUresult cuCtxPopCurrent(CUcontext *context)
 	assert(depth);
 	depth--;
 	pushed_contexts--;
-	*context = &primary;
+	*context = current;
 	return CUDA_SUCCESS;
 }
 
@@ -112,32 +186,45 @@ CUresult cuStreamCreate(CUstream *stream, unsigned flags)
 {
 	assert(depth && flags == CU_STREAM_NON_BLOCKING);
 	*stream = calloc(1, sizeof **stream);
-	live_streams++;
+	created_streams++;
 	return CUDA_SUCCESS;
 }
 
 CUresult cuStreamDestroy(CUstream stream)
 {
 	free(stream);
-	live_streams--;
 	return CUDA_SUCCESS;
 }
 
 CUresult cuMemcpyAsync(CUdeviceptr to, CUdeviceptr from, size_t bytes, CUstream stream)
 {
-	assert(depth && !stream->bytes);
-	*stream = (struct CUstream_st){to, from, bytes};
+	assert(depth && current == &primary[ordinal_of(on_gpu(to) ? to : from)]);
+	if (buffer_id(to) != buffer_id(to + bytes - 1) || buffer_id(from) != buffer_id(from + bytes - 1))
+		return CUDA_ERROR_INVALID_VALUE;
+	while (stream->next)
+		stream = stream->next;
+	stream->next = malloc(sizeof *stream);
+	*stream->next = (struct CUstream_st){to, from, bytes, NULL};
 	copies++;
+	queued_copies++;
 	return copies_fail ? CUDA_ERROR_UNKNOWN : CUDA_SUCCESS;
 }
 
 CUresult cuStreamSynchronize(CUstream stream)
 {
 	assert(depth);
-	if (stream->bytes)
-		memcpy((void *)translate(stream->to), (void *)translate(stream->from), stream->bytes);
-	stream->bytes = 0;
-	return CUDA_SUCCESS;
+	synchronizations++;
+	for (;;) {
+		if (stream->bytes)
+			memcpy((void *)translate(stream->to), (void *)translate(stream->from), stream->bytes);
+		stream->bytes = 0;
+		CUstream next = stream->next;
+		if (!next)
+			return CUDA_SUCCESS;
+		*stream = *next;
+		free(next);
+		queued_copies--;
+	}
 }
 
 CUresult cuCtxSynchronize(void)
@@ -171,9 +258,9 @@ CUresult cuMemGetHandleForAddressRange(void *handle, CUdeviceptr address, size_t
 {
 	assert(depth && type == CU_MEM_RANGE_HANDLE_TYPE_DMA_BUF_FD && !flags);
 	assert((address | bytes) % getpagesize() == 0 && on_gpu(address) && on_gpu(address + bytes - 1));
-	if (!has_dmabuf)
+	if (!has_dmabuf || forbids_rdma)
 		return CUDA_ERROR_NOT_SUPPORTED;
-	struct range range = {translate(address), bytes};
+	struct range range = {address, bytes};
 	int fd = *(int *)handle = memfd_create("dmabuf", MFD_CLOEXEC);
 	return pwrite(fd, &range, sizeof range, 0) < 0 ? CUDA_ERROR_UNKNOWN : CUDA_SUCCESS;
 }
@@ -182,6 +269,39 @@ struct registration {
 	struct ib_uverbs_cmd_hdr header;
 	struct ib_uverbs_reg_mr body;
 };
+
+/* Notes which adapter a descriptor belongs to. */
+int open(const char *path, int flags, mode_t mode)
+{
+	int (*next)(const char *, int, ...) = dlsym(RTLD_NEXT, "open");
+	int fd = next(path, flags, mode);
+	if (fd >= 0 && fd < MAX_FILES)
+		sscanf(path, "/dev/infiniband/uverbs%d", &adapter_of[fd]);
+	return fd;
+}
+int open64(const char *, int, mode_t) __attribute__((alias("open")));
+
+/* Registers the memory that the adapter reaches at a GPU address. */
+static ssize_t register_gpu(int fd, struct registration *command, int peermem)
+{
+	struct ib_uverbs_reg_mr *region = &command->body;
+	if (bar_bytes && region->length > (size_t)bar_bytes) {
+		errno = peermem ? EFAULT : ENOMEM;
+		return -1;
+	}
+	long fault = path_faults[ordinal_of(region->start)][adapter_of[fd]];
+	uint64_t stray = region->start - gpu_address + stray_contents;
+	region->start = translate(region->start);
+	if (fault == MISDIRECTED_WRITES) /* reads find the right bytes */
+		memcpy((void *)stray, (void *)region->start, region->length);
+	if (fault == MISDIRECTED || fault == MISDIRECTED_WRITES || (fault == MISDIRECTED_PEERMEM && peermem))
+		region->start = stray;
+	if (fault == REFUSED || fault == REFUSED_WRITES)
+		region->access_flags &= ~IB_UVERBS_ACCESS_REMOTE_WRITE;
+	if (fault == REFUSED)
+		region->access_flags &= ~IB_UVERBS_ACCESS_REMOTE_READ;
+	return write(fd, command, sizeof *command);
+}
 
 /* peermem: an ordinary registration accepts a GPU address. */
 ssize_t write(int fd, const void *data, size_t bytes)
@@ -192,13 +312,12 @@ ssize_t write(int fd, const void *data, size_t bytes)
 		memcpy(&command, data, bytes);
 	if (command.header.command != IB_USER_VERBS_CMD_REG_MR || !on_gpu(command.body.start))
 		return next(fd, data, bytes);
-	if (!has_peermem) {
+	if (!has_peermem || forbids_rdma) {
 		errno = EFAULT;
 		return -1;
 	}
-	command.body.start = translate(command.body.start);
 	peermem_regions++;
-	return next(fd, &command, bytes);
+	return register_gpu(fd, &command, 1);
 }
 
 static __u64 *attribute(struct ib_uverbs_ioctl_hdr *call, int id)
@@ -213,9 +332,10 @@ static __u64 *attribute(struct ib_uverbs_ioctl_hdr *call, int id)
 /* Turns the ioctl of the genuine ibv_reg_dmabuf_mr into an ordinary registration. */
 int ioctl(int fd, unsigned long request, struct ib_uverbs_ioctl_hdr *call)
 {
+	int (*next)(int, unsigned long, ...) = dlsym(RTLD_NEXT, "ioctl");
 	if (request != RDMA_VERBS_IOCTL || call->object_id != UVERBS_OBJECT_MR ||
 	    call->method_id != UVERBS_METHOD_REG_DMABUF_MR)
-		return syscall(SYS_ioctl, fd, request, call);
+		return next(fd, request, call);
 	struct range range;
 	if (pread(ATTRIBUTE(FD), &range, sizeof range, 0) < 0)
 		return -1;
@@ -226,7 +346,7 @@ int ioctl(int fd, unsigned long request, struct ib_uverbs_ioctl_hdr *call)
 		{(uintptr_t)&response, range.start + ATTRIBUTE(OFFSET), ATTRIBUTE(LENGTH),
 		 ATTRIBUTE(IOVA), ATTRIBUTE(PD_HANDLE), ATTRIBUTE(ACCESS_FLAGS)},
 	};
-	if (write(fd, &command, sizeof command) < 0)
+	if (register_gpu(fd, &command, 0) < 0)
 		return -1;
 	ATTRIBUTE(HANDLE) = response.mr_handle;
 	*(uint32_t *)ATTRIBUTE(RESP_LKEY) = response.lkey;
