@@ -1,0 +1,10 @@
+"""The s3fs subclass that fsspec uses when OBJSTORE_RDMA is set. docs/training.md describes it.
+
+filesystem  The class, which gives object data to a Client.
+metadata    Its base class, for the calls that stay with s3fs: list, copy and delete.
+nodes       Identification of the store, and failover for those calls.
+clients     The Clients of a file system, with the settings that options has translated.
+reader      Open files, with readahead and writer.
+transfers   The other data calls. threads keeps them off the event loop.
+errors      s3fs's exception types.
+"""

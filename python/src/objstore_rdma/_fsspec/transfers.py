@@ -1,0 +1,205 @@
+"""The blocking calls that move a file system's data through a Client."""
+
+from __future__ import annotations
+
+import errno
+import os
+import secrets
+import shutil
+import stat
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass, field
+from functools import partial
+from typing import BinaryIO
+
+from s3fs.utils import FileExpired
+
+from .._batch import BatchesUnsupportedError
+from .._memory import Memory
+from .._types import BatchEntry, ObjectInfo
+from ..client import Client
+from ..errors import PreconditionError
+from .errors import as_os_errors
+from .readahead import new_bytes
+from .threads import Check
+
+_MIN_PIECE_BYTES = 4 << 20
+_PIECES_PER_RAIL = 2
+_MIN_PIECES = 4  # one node does not fill a port
+_CHUNK_BYTES = 64 << 20  # of a local file
+_READ_ATTEMPTS = 5
+
+Report = Callable[[int, int], None]  # gets the bytes just done, and the total
+
+
+@dataclass(frozen=True)
+class Source:
+    """One version of an object."""
+
+    client: Client
+    bucket: str
+    info: ObjectInfo
+
+    def fill(self, start: int, view: memoryview, check: Check = lambda: None) -> None:
+        """Read into the view. A file's reads come one at a time, so each must use all rails."""
+        with as_os_errors():
+            with self.client._open() as transport:
+                most = max(_MIN_PIECES, _PIECES_PER_RAIL * len(transport.rails))
+            count = max(1, min(most, len(view) // _MIN_PIECE_BYTES))
+            cuts = [len(view) * i // count for i in range(count + 1)]
+            ranges = [(start + cuts[i], view[cuts[i] : cuts[i + 1]]) for i in range(count)]
+            key = self.info.key
+            try:
+                self.client.get_ranges(
+                    self.bucket, key, ranges, version=self.info, progress=lambda *_: check()
+                )
+            except PreconditionError as error:
+                raise FileExpired(f"{self.bucket}/{key}", self.info.etag) from error
+
+
+@dataclass(frozen=True)
+class Location:
+    """A key, with the client and the headers that one call's options ask for."""
+
+    client: Client
+    bucket: str
+    key: str
+    headers: Mapping[str, str] = field(default_factory=dict)
+    version: ObjectInfo | None = None
+
+    def pin(self) -> Source:
+        """Look the object up. A cached listing could have the size of an older version."""
+        with as_os_errors():
+            info = self.version or self.client.head(self.bucket, self.key)
+        return Source(self.client, self.bucket, info)
+
+
+@contextmanager
+def as_write_errors(location: Location, *, exclusive: bool) -> Iterator[None]:
+    with as_os_errors():
+        try:
+            yield
+        except PreconditionError as error:
+            path = f"{location.bucket}/{location.key}"
+            if exclusive:
+                raise FileExistsError(errno.EEXIST, os.strerror(errno.EEXIST), path) from error
+            raise OSError(errno.EBUSY, "changed during the append; append again", path) from error
+
+
+def cat(location: Location, start: int | None, end: int | None, check: Check) -> bytes:
+    def attempt() -> bytes:
+        source = location.pin()
+        size = source.info.size
+        if start and start >= size and start != end:
+            raise OSError(errno.EINVAL, f"{location.key!r} has {size} bytes; start is {start}")
+        span = range(size)[start:end]
+        return new_bytes(partial(source.fill, check=check), span.start, len(span))
+
+    for _ in range(_READ_ATTEMPTS - 1):
+        with suppress(FileExpired):  # the caller has seen nothing of the old version
+            return attempt()
+    return attempt()
+
+
+def cat_batch(location: Location, entries: Sequence[BatchEntry], _: Check) -> list[bytes | None]:
+    """Read ranges from the location's bucket. None means: read that one alone, for its error."""
+    scratch = Memory.allocate(sum(entry.length or 0 for entry in entries))
+    with as_os_errors():
+        try:
+            results = location.client.get_batch(location.bucket, entries, scratch)
+        except BatchesUnsupportedError:
+            return [None] * len(entries)
+    view = scratch.view
+    return [bytes(view[r.at : r.at + r.length]) if r.ok and r.length else None for r in results]
+
+
+def pipe(location: Location, data: object, check: Check, *, exclusive: bool) -> ObjectInfo:
+    with as_write_errors(location, exclusive=exclusive):
+        return location.client.put_from(
+            location.bucket,
+            location.key,
+            data,
+            overwrite=not exclusive,
+            headers=location.headers,
+            progress=lambda *_: check(),
+        )
+
+
+def chunks(source: Source) -> Iterator[memoryview]:
+    """Yield the whole object. Each chunk overwrites the previous one."""
+    size = source.info.size
+    buffer = Memory.allocate(min(size, _CHUNK_BYTES)).view
+    for start in range(0, size, _CHUNK_BYTES):
+        source.fill(start, buffer[: size - start])
+        yield buffer[: size - start]
+
+
+def put(location: Location, path: str, report: Report, check: Check, *, exclusive: bool) -> None:
+    with (
+        open(path, "rb") as file,
+        as_write_errors(location, exclusive=exclusive),
+        location.client.open_upload(
+            location.bucket, location.key, overwrite=not exclusive, headers=location.headers
+        ) as upload,
+    ):
+        size = os.fstat(file.fileno()).st_size
+        report(0, size)
+        while chunk := file.read(_MIN_PIECE_BYTES):
+            upload.write(chunk)
+            report(len(chunk), size)
+            check()
+
+
+def get(location: Location, path: str, report: Report, check: Check) -> None:
+    source = location.pin()
+    report(0, source.info.size)
+    with _create(path) as file:
+        for chunk in chunks(source):
+            file.write(chunk)
+            report(len(chunk), source.info.size)
+            check()
+
+
+@contextmanager
+def _create(path: str) -> Iterator[BinaryIO]:
+    """Open a local file such that a failure leaves no partial data under its name."""
+    if _must_keep_inode(path):
+        with open(path, "wb") as file:
+            try:
+                yield file
+            except BaseException:
+                with suppress(OSError):  # a pipe or device
+                    file.truncate(0)
+                raise
+        return
+    path = os.path.realpath(path)
+    temporary = os.path.join(os.path.dirname(path), f".objstore-{secrets.token_hex(8)}.part")
+    try:
+        with open(temporary, "xb") as file:
+            with suppress(FileNotFoundError):
+                shutil.copymode(path, temporary)
+            yield file
+        os.replace(temporary, path)
+    except BaseException:
+        with suppress(OSError):
+            os.unlink(temporary)
+        raise
+
+
+def _must_keep_inode(path: str) -> bool:
+    """Report whether a rename would miss a reader, as of a NamedTemporaryFile, or cannot work."""
+    try:
+        status = os.stat(path)
+    except FileNotFoundError:
+        return False
+    folder = os.path.dirname(os.path.realpath(path))
+    ordinary = stat.S_ISREG(status.st_mode) and status.st_nlink == 1
+    ours = status.st_uid == os.geteuid() and os.access(path, os.W_OK) and os.access(folder, os.W_OK)
+    if not (ordinary and ours):
+        return True
+    for descriptor in os.listdir("/dev/fd"):
+        with suppress(OSError):  # closed meanwhile
+            if os.path.samestat(status, os.fstat(int(descriptor))):
+                return True
+    return False

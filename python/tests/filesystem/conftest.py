@@ -1,0 +1,52 @@
+"""File systems for the tests of the fsspec plug-in."""
+
+import os
+
+import fsspec
+import pytest
+import s3fs
+from aiobotocore.session import AioSession
+
+from objstore_rdma._fsspec.filesystem import ObjstoreFileSystem
+
+
+@pytest.fixture(scope="session")
+def boto_session():
+    """Saves each file system the time to load botocore's models."""
+    return AioSession()
+
+
+@pytest.fixture
+def connect(cluster, monkeypatch, boto_session):
+    def connect(mode="require", **options):
+        monkeypatch.setenv("OBJSTORE_RDMA", mode)
+        options.setdefault("session", boto_session)
+        return ObjstoreFileSystem(skip_instance_cache=True, **options)
+
+    return connect
+
+
+@pytest.fixture
+def fs(cluster, monkeypatch):
+    """The instance that s3:// URLs lead to during the test."""
+    monkeypatch.setenv("OBJSTORE_RDMA", "require")
+    fsspec.register_implementation("s3", ObjstoreFileSystem, clobber=True)
+    yield fsspec.filesystem("s3")
+    fsspec.register_implementation("s3", s3fs.S3FileSystem, clobber=True)
+
+
+@pytest.fixture(scope="session")
+def plain(session_cluster, boto_session):
+    return s3fs.S3FileSystem(session=boto_session, use_listings_cache=False)
+
+
+@pytest.fixture(scope="session")
+def shared_bucket(session_cluster):
+    session_cluster.s3.create_bucket(Bucket="filesystem")
+    return "filesystem"
+
+
+@pytest.fixture
+def path(shared_bucket):
+    """An unused key in its own folder."""
+    return f"{shared_bucket}/{os.urandom(6).hex()}/object"

@@ -1,0 +1,154 @@
+"""Versions, processes, and the cost of reading."""
+
+import io
+import multiprocessing
+import os
+import pickle
+import random
+import tracemalloc
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+import torch
+from s3fs.utils import FileExpired
+
+from objstore_rdma._fsspec.readahead import ReadAhead
+from objstore_rdma._transport import Transport
+
+MIB = 1 << 20
+
+
+@pytest.fixture
+def transfers(monkeypatch):
+    """The address and size of each request's memory."""
+    seen, original = [], Transport.transfer
+
+    def transfer(self, job, request, *args, **kwargs):
+        seen.append((request.memory.address, request.memory.size))
+        return original(self, job, request, *args, **kwargs)
+
+    monkeypatch.setattr(Transport, "transfer", transfer)
+    return seen
+
+
+def test_large_reads_are_split_and_not_copied(fs, plain, path, transfers):
+    data, tensor = os.urandom(8 * MIB), torch.empty(2 * MIB)
+    plain.pipe(path, data)
+    with fs.open(path) as file:
+        assert file.readinto(tensor.numpy()) == len(data)
+    assert tensor.numpy().tobytes() == data
+    assert sorted(transfers) == [(tensor.data_ptr() + at, 4 * MIB) for at in (0, 4 * MIB)]
+    tracemalloc.start()
+    try:
+        assert fs.cat_file(path) == data
+        assert tracemalloc.get_traced_memory()[1] < 1.5 * len(data)
+    finally:
+        tracemalloc.stop()
+
+
+def test_small_tensors_and_ranges_share_requests(fs, path, transfers):
+    tensors = [torch.rand(1000) for _ in range(500)]
+    with fs.open(path, "wb") as file:
+        torch.save(tensors, file)
+    transfers.clear()
+    with fs.open(path) as file:
+        assert all(map(torch.equal, torch.load(file), tensors))
+    assert len(transfers) < 10
+    data, starts = fs.cat(path), range(0, MIB, 20_000)
+    transfers.clear()
+    found = fs.cat_ranges([path] * len(starts), starts, [start + 99 for start in starts])
+    assert found == [data[start : start + 99] for start in starts]
+    assert len(transfers) == 1
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_read_ahead_is_correct_and_bounded_for_any_pattern(seed):
+    rng = random.Random(seed)
+    data, fetched = rng.randbytes(MIB + 1) * 40, []
+
+    def fill(start, view):
+        view[:] = memoryview(data)[start : start + len(view)]
+        fetched.append(len(view))
+
+    ahead, model, asked = ReadAhead(fill, len(data), 50 * MIB), io.BytesIO(data), 0
+    for _ in range(400):
+        at = rng.choice([model.tell(), model.tell() - 5000, rng.randrange(len(data))]) % len(data)
+        size = min(int(2 ** rng.uniform(0, 22)), len(data) - model.seek(at))
+        ours, theirs = rng.choice([(ahead.read, model.read), (ahead.read_line, model.readline)])
+        assert ours(at, size) == theirs(size)
+        asked += model.tell() - at
+        assert sum(fetched) <= 5 * asked + len(fetched) * MIB // 8
+        assert sum(len(block.data) for block in ahead._blocks) <= 32 * MIB
+
+
+def test_a_cached_listing_does_not_cut_a_read_short(fs, plain, path):
+    fs.pipe(path, b"old")
+    fs.ls(fs._parent(path))
+    plain.pipe(path, b"much longer")
+    with fs.open(path, size=3) as file:
+        assert (file.read(), file.info()["size"]) == (b"much longer", 11)
+    assert fs.cat_file(path, start=-6, end=-2) == b"long"
+
+
+def test_an_open_file_never_mixes_versions(fs, path):
+    fs.pipe(path, b"a" * MIB)
+    with fs.open(path) as file:
+        assert file.read(1) == b"a"
+        fs.pipe(path, b"b" * MIB)
+        for copy in (file, pickle.loads(pickle.dumps(file))):
+            assert copy.tell() == 1
+            with pytest.raises(FileExpired):
+                copy.read()
+
+
+def test_every_read_honours_the_version(connect, bucket, tmp_path):
+    fs, path = connect(version_aware=True), f"{bucket}/key"
+    fs.make_bucket_versioned(bucket)
+    with fs.open(path, "wb") as file:
+        file.write(b"first")
+    opened, old = fs.open(path), f"{path}?versionId={file.version_id}"
+    fs.pipe(path, b"the second")
+    fs.get_file(old, tmp_path / "copy")
+    assert {
+        opened.read(),
+        fs.open(old).read(),
+        fs.open(path, version_id=file.version_id).read(),
+        fs.cat_file(path, file.version_id),
+        *fs.cat_ranges([old], 0, 99),
+        (tmp_path / "copy").read_bytes(),
+    } == {b"first"}
+
+
+@pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")
+def test_a_forked_child_uses_what_it_inherits_but_not_its_parents_upload(fs, plain, path):
+    data = os.urandom(MIB)
+    fs.pipe(path, data)
+
+    def child():
+        assert reader.read() == data[1:]
+        assert fs.ls(fs._parent(path)) == [path]
+        fs.pipe(f"{path}.child", b"child")
+        with pytest.raises(OSError, match="fork"):
+            writer.write(b"child")
+        writer.close()
+
+    with fs.open(path) as reader, fs.open(f"{path}.parent", "wb") as writer:
+        writer.write(reader.read(1))
+        process = multiprocessing.get_context("fork").Process(target=child, daemon=True)
+        process.start()
+        process.join(60)
+        assert process.exitcode == 0
+        assert fs.ls(fs._parent(path)) == [path, f"{path}.child"]
+        writer.write(reader.read())
+    assert plain.cat(f"{path}.parent") == data
+
+
+def test_threads_share_a_new_file_system(connect, path):
+    fs = connect()
+
+    def round_trip(i):
+        fs.write_text(f"{path}{i}", str(i) * 10_000)
+        return fs.read_text(f"{path}{i}") == str(i) * 10_000
+
+    with ThreadPoolExecutor(8) as pool:
+        assert all(pool.map(round_trip, range(8)))

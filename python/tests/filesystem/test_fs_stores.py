@@ -1,0 +1,223 @@
+"""Which store a call reaches, as whom, and what happens if that fails."""
+
+import os
+import socket
+import subprocess
+import sys
+import threading
+from datetime import datetime, timedelta, timezone
+
+import pytest
+from aiobotocore.credentials import AioRefreshableCredentials
+from botocore.exceptions import EndpointConnectionError
+
+from objstore_rdma import FallbackWarning, RDMAUnavailableError
+from objstore_rdma._fsspec.nodes import Nodes
+from proxy import Answer, proxy
+
+ONCE = {"retries": {"total_max_attempts": 1}}
+UNAVAILABLE = Answer(503, {}, b"")
+
+
+@pytest.fixture
+def dead():
+    with socket.socket() as bound:
+        bound.bind(("127.0.0.1", 0))
+        yield f"http://127.0.0.1:{bound.getsockname()[1]}"
+
+
+@pytest.fixture
+def other_store(cluster):
+    """The URL of a node that does not identify itself, and the calls that it got."""
+    calls = []
+
+    def disguise(call):
+        calls.append(call)
+        answer = call.forward()
+        answer.headers.pop("x-objstore-features", None)
+        answer.headers["server"] = "other"
+        return answer
+
+    with proxy(cluster.endpoints[0], disguise) as url:
+        yield url, calls
+
+
+def test_the_entry_point_changes_nothing_until_the_variable_is_set():
+    script = """if True:
+        import os, sys, fsspec, _objstore_fsspec as entry
+        fsspec.register_implementation("s3", "_objstore_fsspec.S3FileSystem", clobber=True)
+        sys.modules["s3fs"] = None
+        try:
+            fsspec.get_filesystem_class("s3")
+        except ImportError as error:
+            print(error)
+        del sys.modules["s3fs"]
+        for os.environ["OBJSTORE_RDMA"] in ("", "off", "auto"):
+            print(entry.S3FileSystem.__name__, "objstore_rdma" in sys.modules)
+    """
+    assert subprocess.check_output([sys.executable, "-c", script], text=True).splitlines() == [
+        "Install s3fs to access S3",
+        "S3FileSystem False",
+        "S3FileSystem False",
+        "ObjstoreFileSystem True",
+    ]
+
+
+def test_aws_is_known_without_a_request(monkeypatch, dead):
+    monkeypatch.setenv("OBJSTORE_ENDPOINTS", dead)
+    nodes = Nodes("https://s3.eu-west-1.amazonaws.com", explicit=False, virtual=False)
+    assert (nodes.is_objstore, nodes.is_listed) == (False, False)
+
+
+@pytest.mark.parametrize("explicit", [True, False])
+def test_another_store_gets_all_its_calls_and_no_token(
+    connect, cluster, other_store, path, monkeypatch, explicit
+):
+    (url, calls), data = other_store, os.urandom(20_000)
+    monkeypatch.setenv("OBJSTORE_ENDPOINTS", ",".join(cluster.endpoints))
+    monkeypatch.setenv("AWS_ENDPOINT_URL", url)
+    fs = connect(endpoint_url=url if explicit else None)
+    with pytest.warns(FallbackWarning, match="not objstore"):
+        fs.pipe(path, data)
+    assert (fs.open(path).read(), fs.ls(fs._parent(path))) == (data, [path])
+    assert [call.method for call in calls if call.method != "HEAD"] == ["PUT", "GET", "GET"]
+    assert not any(call.has_token for call in calls)
+
+
+def test_another_store_in_the_list_is_refused(connect, other_store, dead, path, monkeypatch):
+    monkeypatch.setenv("OBJSTORE_ENDPOINTS", f"{dead},{other_store[0]}")
+    with pytest.raises(ValueError, match="remove it from OBJSTORE_ENDPOINTS"):
+        connect().exists(path)
+
+
+def test_only_the_default_endpoint_is_replaced(connect, cluster, dead, path, monkeypatch):
+    monkeypatch.setenv("OBJSTORE_ENDPOINTS", ",".join(cluster.endpoints))
+    monkeypatch.setenv("AWS_ENDPOINT_URL", dead)
+    with pytest.raises(EndpointConnectionError):
+        connect(endpoint_url=dead, config_kwargs=ONCE).pipe(path, b"data")
+    with pytest.warns(FallbackWarning, match="does not answer"):
+        assert not connect().exists(path)
+
+
+def test_unknown_is_neither_absent_nor_another_store(connect, cluster, plain, path):
+    plain.pipe(path, b"data")
+    bucket, folder, _ = path.split("/")
+    failing = "/"
+
+    def handle(call):
+        return UNAVAILABLE if failing and failing in call.path else call.forward()
+
+    with proxy(cluster.endpoints[0], handle) as url:
+        fs = connect(endpoint_url=url, config_kwargs=ONCE, use_listings_cache=False)
+        with pytest.raises(OSError, match="unavailable"):
+            fs.cat_file(path)
+        failing = None
+        assert fs.isfile(path)
+        assert fs._nodes.is_objstore
+        for pattern, call in [
+            ("/", lambda: fs.exists(bucket)),
+            ("/", lambda: fs.exists(path)),
+            ("/", lambda: fs.isfile(path)),
+            ("/", lambda: fs.isdir(path)),
+            (f"{folder}%2F&", lambda: fs.ls(path)),
+            (f"{folder}%2F&", lambda: list(fs.walk(f"{bucket}/{folder}"))),
+            (f"{folder}%2F&", lambda: fs.find(f"{bucket}/{folder}", maxdepth=1)),
+            (f"{folder}%2F&", lambda: fs.glob(f"{bucket}/{folder}/*")),
+        ]:
+            failing = pattern
+            with pytest.raises(OSError, match="Unavailable"):
+                call()
+        failing = None
+        assert not any([fs.exists("absent"), fs.isfile(path + "x"), fs.glob(path + "x/*")])
+
+
+def test_a_delete_that_leaves_keys_raises(connect, cluster, path):
+    left = b"<DeleteResult><Error><Key>k</Key><Code>InternalError</Code></Error></DeleteResult>"
+
+    def handle(call):
+        return Answer(200, {}, left) if call.method == "POST" else call.forward()
+
+    with proxy(cluster.endpoints[0], handle) as url, pytest.raises(OSError, match="not deleted"):
+        connect(endpoint_url=url).rm(path)
+
+
+def use_everything(fs, path, before_each):
+    data = os.urandom(20_000)
+    for call in (
+        lambda: fs.makedirs(fs._parent(path), exist_ok=True),
+        lambda: fs.pipe(path, data),
+        lambda: fs.copy(path, f"{path}.copy"),
+        lambda: fs.rm_file(path),
+    ):
+        before_each()
+        call()
+    before_each()
+    assert fs.ls(fs._parent(path)) == [f"{path}.copy"]
+    assert fs.cat(f"{path}.copy") == data
+
+
+@pytest.mark.parametrize("kill", [False, pytest.param(True, marks=pytest.mark.soak)])
+def test_all_calls_leave_a_dead_node(connect, cluster, dead, path, monkeypatch, kill):
+    urls = cluster.endpoints if kill else [dead, *cluster.endpoints]
+    monkeypatch.setenv("AWS_ENDPOINT_URL", urls[0])
+    monkeypatch.setenv("OBJSTORE_ENDPOINTS", ",".join(urls))
+    fs = connect()
+    assert not fs.exists(path)
+    if kill:
+        cluster.kill(0)
+    use_everything(fs, path, lambda: setattr(fs._nodes, "_current", 0))
+
+
+def test_a_delete_that_timed_out_is_not_repeated(connect, cluster, path, monkeypatch):
+    deletes, done = [], threading.Event()
+
+    def hang(call):
+        if call.method != "DELETE":
+            return call.forward()
+        deletes.append(call)
+        done.wait(60)
+        return None
+
+    with proxy(cluster.endpoints[0], hang) as first, proxy(cluster.endpoints[1], hang) as second:
+        monkeypatch.setenv("OBJSTORE_ENDPOINTS", f"{first},{second}")
+        fs = connect(endpoint_url=first, config_kwargs={"read_timeout": 1})
+        with pytest.raises(OSError, match="may still take effect"):
+            fs.rm_file(path)
+        done.set()
+    assert len(deletes) <= 1
+
+
+def test_an_unknown_option_goes_to_s3fs_unless_rdma_is_required(connect, fs, path):
+    with pytest.raises(RDMAUnavailableError, match="ContentMD5"):
+        fs.pipe(path, b"data", ContentMD5="A" * 22 + "==")
+    with pytest.warns(FallbackWarning, match="ContentMD5"), pytest.raises(OSError, match="MD5"):
+        connect("auto").pipe(path, b"data", ContentMD5="A" * 22 + "==")
+
+
+@pytest.mark.parametrize("options", [{"anon": True}, {"key": "nobody", "secret": "wrong"}])
+def test_the_environments_credentials_do_not_replace_the_instances(connect, plain, path, options):
+    plain.pipe(path, b"secret")
+    fs = connect("auto", **options)
+    with pytest.raises(PermissionError):
+        fs.open(path)
+    with pytest.raises(PermissionError):
+        fs.pipe(path, b"data")
+
+
+def test_renewed_credentials_reach_the_client(connect, boto_session, path, monkeypatch):
+    secret = "wrong"
+
+    async def renew():
+        expiry = datetime.now(timezone.utc) + timedelta(minutes=1)  # so each use renews them
+        keys = {"access_key": os.environ["AWS_ACCESS_KEY_ID"], "secret_key": secret, "token": None}
+        return {**keys, "expiry_time": expiry.isoformat()}
+
+    source = AioRefreshableCredentials("", "", None, datetime.now(timezone.utc), renew, "test")
+    monkeypatch.setattr(boto_session, "_credentials", source)
+    monkeypatch.setattr("objstore_rdma._credentials._PAUSE_SECONDS", 0)
+    fs = connect()
+    with pytest.raises(PermissionError):
+        fs.pipe(path, b"data")
+    secret = os.environ["AWS_SECRET_ACCESS_KEY"]
+    fs.pipe(path, b"data")
+    assert fs.cat(path) == b"data"

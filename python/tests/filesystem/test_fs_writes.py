@@ -1,0 +1,223 @@
+"""An interrupted write never replaces an object, and a complete one is never lost."""
+
+import asyncio
+import gzip
+import os
+import signal
+import threading
+from contextlib import closing, suppress
+
+import fsspec
+import pytest
+from fsspec.callbacks import Callback
+
+from harness import wait_until
+from objstore_rdma._fsspec import threads
+from objstore_rdma._stream import PartWriter
+
+pytestmark = pytest.mark.filterwarnings("ignore:s3fs uses HTTP")
+
+OPENERS = {
+    "binary": lambda fs, path: fs.open(path, "wb"),
+    "text": lambda fs, path: fs.open(path, "w"),
+    "finally": lambda fs, path: closing(fs.open(path, "wb")),
+    "gzip": lambda fs, path: fs.open(path, "wb", compression="gzip"),
+    "gzip text": lambda fs, path: fs.open(path, "w", compression="gzip"),
+    "url": lambda fs, path: fsspec.open(f"s3://{path}", "wb"),
+    "url gzip text": lambda fs, path: fsspec.open(f"s3://{path}", "w", compression="gzip"),
+    "through s3fs": lambda fs, path: closing(fs.open(path, "wb", RequestPayer="requester")),
+}
+
+
+@pytest.mark.parametrize("how", OPENERS)
+def test_an_interrupted_save_is_discarded_and_the_emergency_save_is_kept(
+    fs, connect, plain, path, caplog, how
+):
+    fs = connect("auto") if how == "through s3fs" else fs
+
+    def save(text, error=None):
+        with OPENERS[how](fs, path) as file:
+            file.write(text if "text" in how else text.encode())
+            if error:
+                raise error
+
+    def stored():
+        return (gzip.decompress if "gzip" in how else bytes)(plain.cat_file(path))
+
+    save("good")
+    try:
+        save("partial", KeyboardInterrupt)
+    except KeyboardInterrupt:
+        with pytest.raises(ZeroDivisionError):
+            save("partial", ZeroDivisionError)
+        assert stored() == b"good"
+        save("emergency")
+    assert stored() == b"emergency"
+    assert [path in line and "discards" in line for line in caplog.messages] == [True, True]
+
+
+def test_commit_keeps_a_file_that_is_older_than_the_exception(fs, path):
+    file = fs.open(path, "wb")
+    try:
+        raise EOFError
+    except EOFError:
+        file.write(b"complete")
+        file.commit()
+        file.close()
+    assert fs.cat(path) == b"complete"
+
+
+def test_a_file_whose_write_failed_cannot_be_stored(fs, path, monkeypatch):
+    fs.pipe(path, b"good")
+    file = fs.open(path, "wb")
+    file.write(b"start")
+    monkeypatch.setattr(PartWriter, "write", lambda *_: signal.raise_signal(signal.SIGINT))
+    with pytest.raises(KeyboardInterrupt):
+        file.write(b"middle")
+    with pytest.raises(OSError, match="interrupted"):
+        file.close()
+    assert fs.cat(path) == b"good"
+
+
+@pytest.mark.parametrize("how", ["binary", "text", "gzip", "gzip text"])
+def test_a_file_that_is_never_closed_replaces_nothing(fs, path, caplog, how):
+    for text in ("first", "second"):
+        OPENERS[how](fs, path).write(text if "text" in how else text.encode())
+        assert (gzip.decompress if "gzip" in how else bytes)(fs.cat(path)) == b"first"
+    assert ["discards" in line for line in caplog.messages] == [False, True]
+
+
+def test_a_transaction_stores_only_complete_files_at_its_end(fs, path):
+    fs.pipe(path, b"old")
+    with fs.transaction:
+        fs.write_text(path, "good")
+        assert fs.cat(path) == b"old"
+    with suppress(KeyError), fs.transaction:
+        fs.write_text(path, "rolled back")
+        raise KeyError
+    fs.start_transaction()
+    with suppress(KeyError), fs.open(path, "w") as file:
+        file.write("partial")
+        raise KeyError
+    with pytest.raises(OSError, match="interrupted"):
+        fs.end_transaction()
+    assert fs.cat(path) == b"good"
+
+
+def test_exclusive_writes_replace_nothing(fs, path):
+    with fs.open(path, "xb") as file:
+        file.write(b"good")
+    with pytest.raises(FileExistsError):
+        fs.open(path, "xb").close()
+    with pytest.raises(FileExistsError):
+        fs.pipe_file(path, b"other", mode="create")
+    with pytest.raises(FileExistsError):
+        fs.put_file(__file__, path, mode="create")
+    assert fs.cat(path) == b"good"
+
+
+def test_an_append_does_not_undo_a_concurrent_write(fs, plain, path):
+    for other in (b"created", b"replaced"):
+        file = fs.open(path, "ab")
+        file.write(b"mine")
+        plain.pipe(path, other)
+        with pytest.raises(OSError, match="changed during the append"):
+            file.close()
+        assert fs.cat(path) == other
+
+
+def test_every_write_keeps_the_objects_attributes(connect, fs, cluster, path):
+    options = {"ContentType": "text/x-test", "Metadata": {"step": "7"}}
+    custom = connect(s3_additional_kwargs={"CacheControl": "no-store", "ACL": "private"})
+    bucket, key, _ = fs.split_path(path)
+    for write in (
+        lambda: custom.pipe_file(path, b"data", **options),
+        lambda: custom.put_file(__file__, path, **options),
+        lambda: custom.open(path, "wb", **options).close(),
+        lambda: fs.open(path, "ab").close(),
+    ):
+        write()
+        head = cluster.s3.head_object(Bucket=bucket, Key=key)
+        assert {name: head[name] for name in options} == options
+        assert head["CacheControl"] == "no-store"
+
+
+@pytest.mark.parametrize("option", [{"ServerSideEncryption": "aws:kms"}, {"ACL": "public-read"}])
+def test_what_the_store_refuses_is_not_dropped(fs, plain, path, option):
+    for system in (plain, fs):
+        with pytest.raises(OSError, match=r"(?i)key|kms|acl"):
+            system.pipe_file(path, b"data", **option)
+    assert not plain.exists(path)
+
+
+class AfterData(Callback):
+    def __init__(self, action):
+        super().__init__()
+        self.relative_update = lambda _: action()
+
+
+def test_ctrl_c_stops_an_upload_before_the_call_ends(fs, path, monkeypatch):
+    fs.pipe(path, b"good")
+    call, resumed = threads._Call(), []
+
+    def interrupt():
+        signal.pthread_kill(threading.main_thread().ident, signal.SIGINT)
+        resumed.append(wait_until(lambda: call.stopped))
+
+    with monkeypatch.context() as patch:
+        patch.setattr(threads, "_Call", lambda: call)
+        with pytest.raises(KeyboardInterrupt):
+            fs.put_file(__file__, path, AfterData(interrupt))
+    assert resumed
+    assert fs.cat(path) == b"good"
+
+
+def test_an_asynchronous_upload_leaves_the_loop_free_and_can_be_cancelled(connect, path):
+    async def main():
+        fs, loop = connect(asynchronous=True), asyncio.get_running_loop()
+
+        async def cancel():
+            task.cancel()
+            await asyncio.sleep(0)
+
+        await fs._pipe_file(path, b"good")
+        callback = AfterData(lambda: asyncio.run_coroutine_threadsafe(cancel(), loop).result())
+        task = asyncio.create_task(fs._put_file(__file__, path, callback))
+        with pytest.raises(asyncio.CancelledError):
+            await task
+        async with await fs.open_async(path) as file:
+            assert [await file.read(1), await file.read()] == [b"g", b"ood"]
+        await fs.s3.close()
+
+    asyncio.run(main())
+
+
+def test_an_interrupted_download_leaves_no_partial_file(fs, path, tmp_path):
+    fs.pipe(path, b"remote")
+    for name in ("old", "open"):
+        (tmp_path / name).write_bytes(b"local")
+    with open(tmp_path / "open", "rb") as held:
+        for name in ("new", "old", "open"):
+            with pytest.raises(ZeroDivisionError):
+                fs.get_file(path, tmp_path / name, AfterData(lambda: 1 / 0))
+        assert {p.name: p.read_bytes() for p in tmp_path.iterdir()} == {
+            "old": b"local",
+            "open": b"",
+        }
+        fs.get_file(path, held.name, progress := Callback())
+        assert (held.read(), progress.value, progress.size) == (b"remote", 6, 6)
+
+
+@pytest.mark.soak
+def test_files_of_several_parts(fs, cluster, bucket, tmp_path):
+    path, data = f"{bucket}/large", os.urandom(70 << 20)
+    (tmp_path / "source").write_bytes(data)
+    fs.put_file(tmp_path / "source", path)
+    with suppress(KeyError), fs.open(path, "wb") as file:
+        file.write(bytes(len(data)))
+        raise KeyError
+    with fs.open(path, "ab") as file:
+        file.write(b"end")
+    fs.get_file(path, tmp_path / "copy")
+    assert (tmp_path / "copy").read_bytes() == data + b"end"
+    assert fs.list_multipart_uploads(bucket) == []
