@@ -8,12 +8,14 @@ _pool and with memory from _registry, whose PCIe ordering _ordering chooses. _ke
 buffers that stay registered. Only _memory, _cuda and _verbs call C libraries.
 """
 
+from ._deadline import deadline
 from ._encryption import Encryption
 from ._stream import UploadStream
 from ._types import BatchEntry, BatchResult, ObjectInfo, Progress, Stats, TemporaryCredentials
 from .client import Client
 from .errors import (
     CredentialsError,
+    DeadlineError,
     Error,
     FallbackWarning,
     MemlockError,
@@ -31,6 +33,7 @@ __all__ = [
     "BatchResult",
     "Client",
     "CredentialsError",
+    "DeadlineError",
     "Encryption",
     "Error",
     "FallbackWarning",
@@ -47,4 +50,5 @@ __all__ = [
     "TemporaryCredentials",
     "UnavailableError",
     "UploadStream",
+    "deadline",
 ]

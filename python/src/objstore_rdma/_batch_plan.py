@@ -1,12 +1,14 @@
 """Spreads a batch of any size over several requests.
 
 A node checks the destinations of one request only. So for a batch that needs several, the client
-looks up the sizes, and places and checks every body before it sends the first token.
+places and checks every body before it sends the first token. It looks up the sizes first, unless
+the entries themselves state destinations that fit.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from http import HTTPStatus
@@ -68,8 +70,13 @@ def get_batch(
     if 0 < len(entries) <= MAX_ENTRIES and memory.size <= part_size:
         return send_batch(transport, job, bucket, entries, memory)
 
-    results = head_batch(transport, bucket, entries)
-    destinations = place(entries, results, memory.size)
+    destinations = _stated_destinations(entries, memory.size)
+    if destinations is None:
+        lookups = head_batch(transport, bucket, entries)
+        results, destinations = dict(enumerate(lookups)), place(entries, lookups, memory.size)
+    else:  # an entry without bytes is nothing but a lookup
+        empty = {index: entry for index, entry in enumerate(entries) if not entry.length}
+        results = dict(zip(empty, head_batch(transport, bucket, list(empty.values())), strict=True))
 
     def read(group: list[Destination]) -> None:
         base = group[0].start
@@ -97,7 +104,20 @@ def get_batch(
     else:  # each request registers the whole span of its destinations
         groups = split(destinations, part_size, part_size)
     job.run([partial(read, group) for group in groups])
-    return results
+    return [results[index] for index in range(len(entries))]
+
+
+def _stated_destinations(entries: Sequence[BatchEntry], capacity: int) -> list[Destination] | None:
+    """Return the destinations if they are valid whatever the objects' sizes."""
+    destinations = []
+    for index, entry in enumerate(entries):
+        if entry.at is None or entry.length is None or entry.length > MAX_TOKEN_BYTES:
+            return None
+        if entry.length:
+            destinations.append(Destination(entry.at, entry.at + entry.length, index))
+    with suppress(ValueError):  # shorter or absent objects may still fit
+        return _sorted_and_checked(destinations, capacity)
+    return None
 
 
 def place(
@@ -115,6 +135,10 @@ def place(
             raise ValueError(f"{entry.key!r} is too large for a batch; read it with get_into")
         if end > start:
             destinations.append(Destination(start, end, index))
+    return _sorted_and_checked(destinations, capacity)
+
+
+def _sorted_and_checked(destinations: list[Destination], capacity: int) -> list[Destination]:
     destinations.sort()
     for first, second in pairwise(destinations):
         if second.start < first.end:

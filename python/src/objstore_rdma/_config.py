@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import operator
-import os
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 from typing import Literal, SupportsIndex, get_args
@@ -12,6 +11,7 @@ from urllib.parse import urlsplit
 from botocore.credentials import Credentials
 
 from ._encryption import BUCKET_DEFAULT, CUSTOMER_KEY_HEADER, Encryption
+from ._environment import split_list
 from ._types import TemporaryCredentials
 
 CredentialSource = Credentials | Callable[[], TemporaryCredentials]
@@ -62,17 +62,10 @@ class Config:
     pkey: int | None
     strict_ordering: bool = False  # absent from the pickles of older versions
     verify_store: bool = False
+    memlock_fallback: bool = False  # use HTTP instead of raising MemlockError
 
 
-def split_list(value: str | Iterable[str]) -> tuple[str, ...]:
-    """Return the distinct items of a list, or of a string with commas or spaces."""
-    text = value if isinstance(value, str) else ",".join(value)
-    return tuple(dict.fromkeys(text.replace(",", " ").split()))
-
-
-def parse_endpoints(value: str | Iterable[str] | None) -> tuple[Endpoint, ...]:
-    if value is None:
-        value = os.environ.get("AWS_ENDPOINT_URL_S3") or os.environ.get("AWS_ENDPOINT_URL", "")
+def parse_endpoints(value: str | Iterable[str]) -> tuple[Endpoint, ...]:
     endpoints = tuple(map(_parse_endpoint, split_list(value)))
     if not endpoints:
         raise ValueError(

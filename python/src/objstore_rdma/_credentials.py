@@ -9,8 +9,9 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field, replace
 
-from botocore.credentials import ReadOnlyCredentials
+from botocore.credentials import Credentials, ReadOnlyCredentials, RefreshableCredentials
 
+from ._deadline import Deadline, SharedStep
 from ._types import TemporaryCredentials
 from .errors import CredentialsError
 
@@ -48,6 +49,9 @@ class Renewer:
         self._cache = cache
         self._lock = threading.Lock()  # held during a fetch
         self._replaced_at = -math.inf
+
+    def has_expired(self) -> bool:
+        return time.time() >= self._cache.state.expires
 
     def get_frozen_credentials(self) -> ReadOnlyCredentials:
         """Return the keys to sign with now, as botocore's Credentials do."""
@@ -94,6 +98,32 @@ class Renewer:
         except Exception as error:  # noqa: BLE001 - raised once the old keys have expired
             retry_at = time.time() + _PAUSE_SECONDS
             self._cache.state = replace(self._cache.state, error=error, renew_at=retry_at)
+
+
+class SigningKeys:
+    """Gives requests their keys. A request waits for a fetch only until its deadline."""
+
+    def __init__(self, source: Credentials | Renewer) -> None:
+        self._source = source
+        self._fetching = SharedStep[ReadOnlyCredentials]()
+        self._replacing = SharedStep[bool]()
+
+    def get(self, deadline: Deadline) -> ReadOnlyCredentials:
+        if deadline.is_set and self._would_fetch():
+            return self._fetching.run(self._source.get_frozen_credentials, deadline)
+        return self._source.get_frozen_credentials()
+
+    def replace(self, refused: ReadOnlyCredentials, deadline: Deadline) -> bool:
+        """Do as Renewer.replace. Other sources cannot be asked for new keys."""
+        source = self._source
+        if not isinstance(source, Renewer):
+            return False
+        return self._replacing.run(lambda: source.replace(refused), deadline)
+
+    def _would_fetch(self) -> bool:
+        if isinstance(self._source, Renewer):
+            return self._source.has_expired()
+        return isinstance(self._source, RefreshableCredentials) and self._source.refresh_needed()
 
 
 def _state_of(new: object) -> _State:

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import functools
 import os
-from collections.abc import Iterable
-from typing import Literal
+from collections.abc import Callable, Iterable
+from typing import Literal, ParamSpec
 
+P = ParamSpec("P")
 Mode = Literal["off", "auto", "require"]
 
 _NO = ("", "0", "off", "false", "no", "n", "none", "disable", "disabled")
@@ -43,6 +45,26 @@ def prints_stats() -> bool:
     if text.lower() not in (*_YES, *_NO):
         raise ValueError(f"OBJSTORE_STATS is {text!r}; set it to 1 or 0")
     return text.lower() in _YES
+
+
+def forbids_rdma() -> bool:
+    """Report whether OBJSTORE_RDMA is set to off. If it is merely unset, a Client uses RDMA."""
+    return bool(_read("OBJSTORE_RDMA")) and rdma_mode() == "off"
+
+
+def supplies_defaults(init: Callable[P, None]) -> Callable[P, None]:
+    """Fill in the options that a caller of Client omits. Even `require_rdma=False` thus wins."""
+
+    @functools.wraps(init)
+    def with_defaults(*args: P.args, **options: P.kwargs) -> None:
+        options.setdefault("devices", devices())
+        if forbids_rdma() and not options.get("require_rdma"):
+            options.setdefault("transport", "http")
+        if rdma_mode() == "require" and str(options.get("transport")).strip().lower() != "http":
+            options.setdefault("require_rdma", True)
+        init(*args, **options)
+
+    return with_defaults
 
 
 def split_list(value: str | Iterable[str]) -> tuple[str, ...]:

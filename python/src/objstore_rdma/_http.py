@@ -25,10 +25,12 @@ from botocore.awsrequest import AWSRequest
 from botocore.credentials import ReadOnlyCredentials
 
 from ._config import Endpoint, check_bucket, check_key
+from ._deadline import NEVER, Deadline
 from ._encryption import CUSTOMER_KEY_HEADER
 from ._features import Features
 from ._job import shut_down
 from ._memory import Memory
+from ._timed_socket import TimedSocket
 from ._types import printable
 from ._verbs import Connection
 from ._write_id import WriteID
@@ -38,6 +40,7 @@ MAX_DOCUMENT_BYTES = 16 << 20
 _IDLE_SECONDS = 45  # a node ends an RC connection after 60
 _KEEPALIVE_SECONDS = 5
 _KEEPALIVE_PROBES = 2
+_TICK_SECONDS = 0.001  # a timeout of 0 would make a socket non-blocking
 _SLICE_BYTES = 8 << 20
 _CREDENTIAL_CODES = ("ExpiredToken", "InvalidToken", "InvalidAccessKeyId", "SignatureDoesNotMatch")
 # S3 repeats keys in its documents, even with characters that XML 1.0 forbids.
@@ -234,9 +237,14 @@ def xml_field(parent: ET.Element, name: str) -> str:
     return text
 
 
-def dial(address: str, port: int, source: str | None, seconds: float) -> socket.socket:
+def dial(
+    address: str, port: int, source: str | None, seconds: float, deadline: Deadline = NEVER
+) -> socket.socket:
     with _network(ConnectError):
-        return socket.create_connection((address, port), seconds, (source, 0) if source else None)
+        local = (source, 0) if source else None
+        sock = socket.create_connection((address, port), deadline.socket_timeout(seconds), local)
+        sock.settimeout(min(seconds, deadline.remaining() + _TICK_SECONDS))  # for a TLS handshake
+        return sock
 
 
 class Channel:
@@ -259,12 +267,13 @@ class Channel:
                 sock = tls.wrap_socket(sock, server_hostname=endpoint.host)
         self._timeout = timeout
         self.socket = sock
+        self.timed = TimedSocket(sock)
         self.endpoint = endpoint
         self.features: Features | None = None  # from the last response
         self.rc: Connection | None = None
         self.rc_access_key: str | None = None
         self._http = http.client.HTTPConnection(endpoint.host, endpoint.port)
-        self._http.sock, self._http.auto_open = sock, 0
+        self._http.sock, self._http.auto_open = self.timed, 0
         self._response: http.client.HTTPResponse | None = None
         self._last_used = time.monotonic()
 
@@ -291,12 +300,12 @@ class Channel:
         silence_ms = _KEEPALIVE_SECONDS * (_KEEPALIVE_PROBES + 1) * 1000 if data is None else 0
         self._response = None
         with _network():
-            self.socket.settimeout(request.timeout or self._timeout)
+            self.timed.settimeout(request.timeout or self._timeout)
             _set_tcp_option(self.socket, "TCP_USER_TIMEOUT", silence_ms)
             self._http.request(request.method, target, headers=headers)
             with suppress(ConnectionError, ssl.SSLEOFError):  # a refusal may have come first
                 for start in range(0, len(body), _SLICE_BYTES):  # the timeout is for each slice
-                    self.socket.sendall(body[start : start + _SLICE_BYTES])
+                    self.timed.sendall(body[start : start + _SLICE_BYTES])
             self._response = self._http.getresponse()
         self._last_used = time.monotonic()
         response = Response(self._response, request.headers.get(CUSTOMER_KEY_HEADER))

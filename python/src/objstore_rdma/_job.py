@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from typing import TypeVar
 
+from . import _deadline
 from ._types import Progress
 from .errors import RevocationError
 
@@ -20,7 +21,7 @@ class CancelledError(Exception):
 
 
 class Job:
-    """One call's threads, progress and cancellation.
+    """One call's threads, progress, deadline and cancellation.
 
     The caller may reuse its buffer as soon as the call ends, even after an error or Ctrl-C. So the
     first failure shuts down the sockets that other tasks wait on, and `run` ends only when every
@@ -31,6 +32,7 @@ class Job:
     """
 
     def __init__(self, threads: int = 1, total: int = 0, progress: Progress | None = None) -> None:
+        self.deadline = _deadline.current.get()
         self._threads = threads
         self._total = total
         self._progress = progress
@@ -103,8 +105,10 @@ class Job:
                 shut_down(sock)
 
     def pause(self, seconds: float = 0) -> None:
-        """Wait, and raise CancelledError as soon as the job is cancelled."""
-        if self._cancelled.wait(seconds):
+        """Wait, but raise DeadlineError at the deadline and CancelledError on cancellation."""
+        cancelled = self._cancelled.wait(min(seconds, self.deadline.remaining()))
+        self.deadline.check()
+        if cancelled:
             raise CancelledError
 
     @contextmanager

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from xml.etree import ElementTree as ET
 
+from . import _deadline
 from ._checksum import ALGORITHM
 from ._http import NoAnswerError, Request, Response, xml_field
 from ._job import Job
@@ -18,6 +20,10 @@ from .errors import Error, S3Error
 
 MAX_PARTS = 10_000
 _ABORT_SECONDS = 3  # the caller may have pressed Ctrl-C
+_MAX_DETACHED_ABORTS = 256
+
+_detached_aborts: set[Multipart] = set()
+os.register_at_fork(after_in_child=_detached_aborts.clear)
 
 
 class Multipart:
@@ -82,11 +88,22 @@ class Multipart:
         return self._transport.request(self._job, request, _read_completion)
 
     def abort(self) -> None:
-        """Try briefly to delete the parts. The error that led here is the one to report."""
+        """Try briefly to delete the parts. The error that led here is the one to report.
+
+        A caller with a deadline has no time left for that, so another thread does it.
+        """
+        if not min(self._job.deadline, _deadline.current.get()).is_set:
+            self._abort()
+        elif len(_detached_aborts) < _MAX_DETACHED_ABORTS:
+            _detached_aborts.add(self)
+            _deadline.detach(self._abort, daemon=False)
+
+    def _abort(self) -> None:
         headers = self._headers.common
         request = Request("DELETE", self._path, self._query, headers, timeout=_ABORT_SECONDS)
         with suppress(Error):
             self._transport.request(Job(), request, Response.read_document)
+        _detached_aborts.discard(self)
 
 
 def _read_completion(response: Response) -> tuple[str, str | None]:

@@ -8,7 +8,9 @@ import threading
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
+from functools import partial
 
+from ._deadline import Deadline
 from ._http import Channel, NoAnswerError, dial
 from ._routes import Route
 from ._verbs import Rail
@@ -16,6 +18,7 @@ from ._verbs import Rail
 _MAX_IDLE = 256  # a quarter of the usual limit on open files
 _CONNECT_SECONDS = 5
 _BOUND_CONNECT_SECONDS = 2  # long enough for one lost SYN
+_MIN_BOUND_CONNECT_SECONDS = 0.02
 _REBIND_SECONDS = 300
 
 
@@ -27,17 +30,18 @@ class ChannelPool:
         self._timeout = timeout
         self._lock = threading.Lock()
         self._idle: list[tuple[Route, Channel]] = []  # the oldest first
+        self._max_idle = _MAX_IDLE
+        self._bound: set[Rail] = set()  # their addresses have reached an endpoint
         self._unbound: set[Rail] = set()  # their addresses do not reach the endpoints
         self._next_rebind: dict[Rail, float] = {}
 
     @contextmanager
-    def lend(self, route: Route) -> Iterator[Channel]:
+    def lend(self, route: Route, deadline: Deadline) -> Iterator[Channel]:
         channel = self._take_idle(route)
         if channel is None:
-            endpoint = route.node.endpoint
-            channel = Channel(
-                self._dial(route), endpoint, self._tls if endpoint.tls else None, self._timeout
-            )
+            endpoint, sock = route.node.endpoint, self._dial(route, deadline)
+            channel = Channel(sock, endpoint, self._tls if endpoint.tls else None, self._timeout)
+        channel.timed.deadline = deadline
         try:
             yield channel
         finally:
@@ -45,7 +49,7 @@ class ChannelPool:
             if channel.is_reusable():
                 with self._lock:
                     self._idle.append((route, channel))
-                self.trim(_MAX_IDLE)
+                self._trim()
             else:
                 channel.close()
 
@@ -60,17 +64,24 @@ class ChannelPool:
                 return entry[1]
             entry[1].close()
 
-    def _dial(self, route: Route) -> socket.socket:
+    def _dial(self, route: Route, deadline: Deadline) -> socket.socket:
         """Connect from the rail's address if that works: by default, nodes demand it."""
         node, rail = route.node, route.rail
+        connect = partial(dial, node.address, node.endpoint.port, deadline=deadline)
         if rail is None or rail.address in (None, node.source) or rail in self._unbound:
-            return dial(node.address, node.endpoint.port, None, _CONNECT_SECONDS)
+            return connect(None, _CONNECT_SECONDS)
+        seconds: float = _BOUND_CONNECT_SECONDS
+        if rail not in self._bound:  # leave time to find out that only the other address works
+            seconds = min(seconds, max(deadline.remaining() / 2, _MIN_BOUND_CONNECT_SECONDS))
         try:
-            return dial(node.address, node.endpoint.port, rail.address, _BOUND_CONNECT_SECONDS)
+            sock = connect(rail.address, seconds)
         except NoAnswerError as error:
             if isinstance(error.__cause__, ConnectionRefusedError):  # so the route works
                 raise
-        sock = dial(node.address, node.endpoint.port, None, _CONNECT_SECONDS)
+        else:
+            self._bound.add(rail)
+            return sock
+        sock = connect(None, _CONNECT_SECONDS)
         self._unbound.add(rail)
         return sock
 
@@ -81,10 +92,15 @@ class ChannelPool:
             self._next_rebind[rail] = now + _REBIND_SECONDS
             self._unbound.discard(rail)
 
-    def trim(self, keep: int) -> None:
+    def close(self) -> None:
+        """Close the idle channels, and the others when they are returned."""
+        self._max_idle = 0
+        self._trim()
+
+    def _trim(self) -> None:
         """Close the oldest idle channels."""
         with self._lock:
-            surplus = self._idle[: max(0, len(self._idle) - keep)]
+            surplus = self._idle[: max(0, len(self._idle) - self._max_idle)]
             del self._idle[: len(surplus)]
         for _, channel in surplus:
             channel.close()

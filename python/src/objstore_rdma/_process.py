@@ -8,6 +8,7 @@ import weakref
 from collections.abc import Iterator
 from contextlib import contextmanager
 
+from . import _deadline
 from ._config import Config
 from ._credentials import CredentialCache
 from ._transport import Transport
@@ -30,9 +31,12 @@ class ProcessLocal:
         self.transport: Transport | None = None
         self._lock = threading.Lock()
         self._users = 0
+        self._opening = _deadline.SharedStep[None]()
 
     @contextmanager
     def use(self, config: Config) -> Iterator[Transport]:
+        if self.transport is None and (limit := _deadline.current.get()).is_set:
+            self._opening.run(lambda: self._open(config), limit)
         with self._lock:
             if self._closed:
                 raise ValueError("the client is closed; create a new one")
@@ -45,6 +49,10 @@ class ProcessLocal:
                 if transport is self.transport:  # otherwise the process forked during the block
                     self._users -= 1
                     self._release_if_unused()
+
+    def _open(self, config: Config) -> None:
+        with self.use(config):
+            pass
 
     def close(self) -> None:
         with self._lock:

@@ -13,7 +13,9 @@ from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 
 from ._config import Endpoint
+from ._deadline import NEVER, Deadline, detach
 from ._features import Features
+from ._lateness import Lateness
 from ._verbs import Rail
 from .errors import RDMAUnavailableError, UnavailableError
 
@@ -98,6 +100,7 @@ class History:
     rail_failures: Counter[Rail | None] = field(default_factory=Counter)  # it may be the cause
     answered: Counter[Node] = field(default_factory=Counter)  # but the caller has asked again
     problem: tuple[str, str] | None = None  # the message and reason of the last RDMA failure
+    deadline: Deadline = NEVER
 
 
 def resolve(endpoints: Sequence[Endpoint]) -> list[Node]:
@@ -143,6 +146,7 @@ class Router:
         self._lock = threading.Lock()
         self._load: Counter[Node | Rail | None] = Counter()
         self._health: dict[Rail | None, _RailHealth] = {r: _RailHealth() for r in (None, *rails)}
+        self._lateness = Lateness()
         self._last_problem = ("no route is usable", "unreachable")
         self._resolved_at = time.monotonic()
 
@@ -160,7 +164,7 @@ class Router:
         With insist, a route is ruled out only after it has failed for this very request. With
         distances, only those rails are used, and the nearest healthy one wins.
         """
-        self._refresh()
+        self._refresh(wait=not history.deadline.is_set)
         with self._lock:
             now = time.monotonic()
             nodes = [
@@ -174,6 +178,7 @@ class Router:
                 routes = [node.route(None) for node in nodes]
             route = min(routes, key=lambda route: self._cost(route, history, now, distances))
             self._take_turn(route, now)
+            self._lateness.take_turn(route.node, route.rail, history.deadline.at - now, now)
             self._load.update((route.node, route.rail))
         try:
             yield route
@@ -209,6 +214,7 @@ class Router:
         return (
             history.unavailable[node],
             max(node.backoff.until, route.backoff.until, health.backoff.until) > now,
+            self._lateness.cost(node, rail, history.deadline.at - now, now),
             history.answered[node],
             history.failures[node] + history.failures[rail],
             doubts if history.failures else 0,  # only first attempts explore
@@ -224,12 +230,18 @@ class Router:
             if backoff.failures and backoff.until <= now:  # one attempt finds out for all
                 backoff.until = now + backoff.delay
 
-    def _refresh(self) -> None:
+    def _refresh(self, *, wait: bool) -> None:
         """Follow changes in DNS. If that fails, the known addresses stay."""
         with self._lock:
             if time.monotonic() - self._resolved_at < _RESOLVE_SECONDS:
                 return
             self._resolved_at = time.monotonic()
+        if wait:
+            self._resolve()
+        else:
+            detach(self._resolve)
+
+    def _resolve(self) -> None:
         with suppress(UnavailableError):
             fresh = resolve(self._endpoints)
             resolved = {node.endpoint for node in fresh}
@@ -242,10 +254,16 @@ class Router:
         with self._lock:
             route.node.backoff, route.backoff, route.broken = Backoff(), Backoff(), False
             self._health[route.rail] = _RailHealth(time.monotonic())
+            self._lateness.answered(route.node, route.rail)
 
     def node_answered(self, route: Route) -> None:
         with self._lock:
             route.node.backoff = Backoff()
+            self._lateness.answered(route.node, None)
+
+    def missed_deadline(self, route: Route, waited: float) -> None:
+        with self._lock:
+            self._lateness.missed(route.node, route.rail, waited, time.monotonic())
 
     def node_failed(self, route: Route, history: History, began: float) -> None:
         history.failures.update((route.node, route.rail))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import random
 import ssl
 import threading
@@ -27,7 +28,7 @@ from ._attempt import (
     knows_tokens,
 )
 from ._config import Config
-from ._credentials import CredentialCache, Renewer
+from ._credentials import CredentialCache, Renewer, SigningKeys
 from ._gpu_paths import GpuPaths, UnprovenError
 from ._http import ConnectError, NoAnswerError, Request, Response, Signer
 from ._job import Job
@@ -36,14 +37,17 @@ from ._ordering import Ordering
 from ._pool import ChannelPool
 from ._registry import Registry
 from ._routes import History, Node, Route, Router, resolve
+from ._stats import Counters
 from ._types import Stats, error_for
 from ._verbs import Rail, open_rails
 from ._web_identity import BOTOCORE_METHOD, StoreSession, WebIdentity, sts_endpoints
 from ._write_id import ID_HEADER, REFUSAL_CODES, NoWriteIDError, WriteID
 from .errors import (
     CredentialsError,
+    DeadlineError,
     Error,
     FallbackWarning,
+    MemlockError,
     ProtocolError,
     RDMAUnavailableError,
     S3Error,
@@ -61,6 +65,7 @@ _FIRST_PAUSE_SECONDS = 0.05
 _MAX_PAUSE_SECONDS = 4
 _NO_DC_REASONS = ("no_device", "self_test")
 _NO_DC_SECONDS = 60
+_REOPEN_SECONDS = 10
 _NEGOTIATIONS = 2  # a node may lack the closing READ, and DC
 
 
@@ -95,21 +100,22 @@ class Transport:
         self._store_knows_tokens = False
         self.store_lacks_batches_until = 0.0
         self._ever_connected = False
-        self._lock = threading.Lock()  # guards the counters
-        self._counts: Counter[str] = Counter()
-        self._fallbacks: Counter[str] = Counter()
+        self._counters = Counters()
+        self._reopening = threading.Lock()
 
         session = StoreSession(config)
-        self._credentials = _find_credentials(config, session, cache)
+        self._keys = SigningKeys(_find_credentials(config, session, cache))
         self._region: str = config.region or session.get_config_variable("region") or "us-east-1"
         tls = None
         if any(endpoint.tls for endpoint in config.endpoints):
             tls = _tls_context(config.ca_bundle or session.get_config_variable("ca_bundle"))
         self._pool = ChannelPool(tls, config.timeout)
+        self._open_rails(resolve(config.endpoints))
 
-        nodes = resolve(config.endpoints)
+    def _open_rails(self, nodes: list[Node]) -> None:
+        config, problem = self.config, None
+        self._reopen_at = math.inf
         self.rails: list[Rail] = []
-        self._no_rails: tuple[str, str] | None = None  # message and reason
         if config.transport != "http":
             try:
                 self.rails = open_rails(
@@ -124,9 +130,24 @@ class Transport:
             except RDMAUnavailableError as error:
                 if config.require_rdma:
                     raise
-                self._no_rails = (str(error), error.reason)
+                problem = (str(error), error.reason)
+            except MemlockError as error:
+                if not config.memlock_fallback:
+                    raise
+                problem = (str(error), "memlock")
+                self._reopen_at = time.monotonic() + _REOPEN_SECONDS
         self._router = Router(config.endpoints, nodes, self.rails)
         self.gpu_paths = GpuPaths(self.rails, self._ordering, prefer_near=not config.devices)
+        self._no_rails = problem  # last, because other threads then use the rails
+
+    def _need_rails(self) -> None:
+        """Raise if no port is open. Try again if locked memory was lacking: others may free it."""
+        if self._no_rails:
+            with self._reopening:
+                if self._reopen_at <= time.monotonic():
+                    self._open_rails(self._router.nodes)
+        if problem := self._no_rails:
+            raise RDMAUnavailableError(*problem)
 
     def request(self, job: Job, request: Request, receive: Callable[[Response], T]) -> T:
         """Send a request by HTTP, and return what receive makes of its successful response."""
@@ -170,17 +191,21 @@ class Transport:
         *,
         rdma: bool,
     ) -> T:
+        retries.history.deadline = job.deadline
         try:
             if rdma:
                 try:
                     return self._retry(job, request, receive, retries, rdma=True)
-                except RDMAUnavailableError as error:
+                except (RDMAUnavailableError, MemlockError) as error:
                     if self.config.require_rdma:
                         raise
                     self.fall_back(error, "using HTTP instead of RDMA")
             return self._retry(job, request, receive, retries, rdma=False)
         except NeedsStagingError:
             raise  # the caller goes on, with the same write ID
+        except DeadlineError as error:
+            caveat = " (the write may still take effect)" if request.commits else ""
+            raise DeadlineError(f"{request}: {error}{caveat}") from error
         except Error as error:
             code = error.code if isinstance(error, S3Error) else ""
             if request.write_id is None:
@@ -202,19 +227,22 @@ class Transport:
         *,
         rdma: bool,
     ) -> T:
-        if rdma and self._no_rails:
-            raise RDMAUnavailableError(*self._no_rails)
+        job.deadline.check()
+        if rdma:
+            self._need_rails()
         again = False
         while True:
             with self._pick(request, retries.history, rdma=rdma) as route:
-                self._count("retries", again)
+                self._counters.add("retries", again)
                 began, again = time.monotonic(), True
                 try:
                     result = _negotiate(
                         partial(self._attempt, job, route, request, receive, retries)
                     )
                 except (NoAnswerError, RefusedError, RDMAUnavailableError) as error:
-                    job.pause()  # a cancellation is not the node's fault
+                    if isinstance(error, NoAnswerError) and not job.deadline.remaining():
+                        self._router.missed_deadline(route, job.deadline.at - began)
+                    job.pause()  # a cancellation or a deadline is not the node's fault
                     pause = self._after_failure(request, route, retries, began, error)
                 else:
                     self._router.succeeded(route)
@@ -322,16 +350,15 @@ class Transport:
         retries: _Retries,
     ) -> T:
         """Send the request, and once more if its credentials are refused and can be replaced."""
-        source = self._credentials
         send = partial(self._attempt_as, job, route, request, receive, retries)
-        keys = source.get_frozen_credentials()
+        keys = self._keys.get(job.deadline)
         try:
             return send(keys)
         except RefusedError as error:
             blamed = error.refusal.blames_credentials
-            if not (blamed and isinstance(source, Renewer) and source.replace(keys)):
+            if not (blamed and self._keys.replace(keys, job.deadline)):
                 raise
-        return send(source.get_frozen_credentials())
+        return send(self._keys.get(job.deadline))
 
     def _attempt_as(
         self,
@@ -344,7 +371,7 @@ class Transport:
     ) -> T:
         signer = Signer(keys, self._region)
         memory, writes = request.memory, request.method == "PUT"
-        with self._pool.lend(route) as channel, job.watching(channel.socket):
+        with self._pool.lend(route, job.deadline) as channel, job.watching(channel.socket):
             self._ever_connected = True
             attempt = Attempt(
                 route.node, channel, signer, request, self.config.timeout, self._store_knows_tokens
@@ -361,7 +388,7 @@ class Transport:
             result = receive(response)
             if response.read_document():
                 raise ProtocolError(f"{request}: the response has more data than expected")
-        self._count(
+        self._counters.add(
             carrier,
             memory.size if memory and writes else response.rdma_bytes or response.http_bytes,
         )
@@ -388,27 +415,19 @@ class Transport:
                 route.no_dc_until = time.monotonic() + _NO_DC_SECONDS
                 raise _NoDCError from error
 
-    def fall_back(self, cause: RDMAUnavailableError, action: str) -> None:
-        """Count a fallback, and warn of the first for each reason."""
-        with self._lock:
-            self._fallbacks[cause.reason] += 1
-            first = self._fallbacks[cause.reason] == 1
-        if first:
+    def fall_back(self, cause: RDMAUnavailableError | MemlockError, action: str) -> None:
+        """Count a fallback, and warn of the first for each reason. Raise if it is not allowed."""
+        if isinstance(cause, MemlockError) and not self.config.memlock_fallback:
+            raise cause
+        reason = "memlock" if isinstance(cause, MemlockError) else cause.reason
+        if self._counters.add_fallback(reason) == 1:
             warnings.warn(f"objstore is {action}: {cause}", FallbackWarning, stacklevel=1)
 
-    def _count(self, name: str, amount: int) -> None:
-        with self._lock:
-            self._counts[name] += amount
-
     def stats(self) -> Stats:
-        with self._lock:
-            counts = self._counts
-            return Stats(
-                counts["dc"], counts["rc"], counts["http"], counts["retries"], dict(self._fallbacks)
-            )
+        return self._counters.stats()
 
     def close(self) -> None:
-        self._pool.trim(0)
+        self._pool.close()
         self.registry.close()
         for rail in self.rails:
             rail.close()

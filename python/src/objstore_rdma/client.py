@@ -12,7 +12,7 @@ from urllib.parse import unquote_plus
 
 from botocore.credentials import Credentials, RefreshableCredentials
 
-from . import _batch_plan, _put_many
+from . import _batch_plan, _endpoints, _environment, _put_many
 from ._config import (
     MAX_PART_BYTES,
     MIN_PART_BYTES,
@@ -23,7 +23,6 @@ from ._config import (
     check_integer,
     parse_endpoints,
     parse_transport,
-    split_list,
 )
 from ._download import Download
 from ._encryption import Encryption
@@ -37,7 +36,7 @@ from ._transport import Transport
 from ._types import BatchEntry, BatchResult, ObjectInfo, Progress, Stats
 from ._upload import Upload
 from ._write_id import NoWriteIDError
-from .errors import ProtocolError, RDMAUnavailableError, S3Error
+from .errors import MemlockError, ProtocolError, RDMAUnavailableError, S3Error
 
 
 class Client:
@@ -49,13 +48,17 @@ class Client:
 
     Args:
         endpoints: Node URLs, as a list or separated by commas. Every address of a name is used.
-            The default is AWS_ENDPOINT_URL_S3, or else AWS_ENDPOINT_URL.
+            The default is OBJSTORE_ENDPOINTS, or else the S3 endpoint that botocore would use.
         require_rdma: Raise RDMAUnavailableError instead of falling back to HTTP.
+            OBJSTORE_RDMA=require makes this the default.
         transport: "auto" prefers DC to RC. "http" opens no adapter and gives no warning.
-        devices: The ports to use, each as "mlx5_0", "mlx5_0:2" or an IP address. Default: all.
+            OBJSTORE_RDMA=off makes that the default.
+        devices: The ports to use, each as "mlx5_0", "mlx5_0:2" or an IP address.
+            The default is OBJSTORE_DEVICES, or else all.
         threads: The most requests that one call has in flight.
         part_size: Bytes per request, from 5 MiB to 1 GiB.
         timeout: Seconds to wait for an answer, and to retry after a request's first failure.
+            To limit a whole call, use objstore_rdma.deadline.
         checksum: Send a CRC with uploads. This takes GPU data through host memory.
         encryption: An Encryption for all calls. The default is the bucket's.
         credentials: botocore credentials, (access key, secret key[, session token]), or a function
@@ -75,6 +78,7 @@ class Client:
             objstore, and fall back to HTTP otherwise. This costs one request for each connection.
     """
 
+    @_environment.supplies_defaults
     def __init__(
         self,
         endpoints: str | Iterable[str] | None = None,
@@ -108,13 +112,15 @@ class Client:
                 "credentials must be (access key, secret key), a session's get_credentials(), "
                 "or a function that returns TemporaryCredentials"
             )
-        nodes = parse_endpoints(endpoints)
+        nodes = (
+            _endpoints.find(profile).parse() if endpoints is None else parse_endpoints(endpoints)
+        )
         self.__setstate__(
             Config(
                 endpoints=nodes,
                 require_rdma=require_rdma,
                 transport=transport,
-                devices=split_list(devices),
+                devices=_environment.split_list(devices),
                 threads=check_integer("threads", threads, 1, 1024),
                 part_size=check_integer("part_size", part_size, MIN_PART_BYTES, MAX_PART_BYTES),
                 timeout=check_integer("timeout", timeout, 10, 86400),
@@ -130,6 +136,7 @@ class Client:
                 pkey=pkey,
                 strict_ordering=strict_ordering,
                 verify_store=verify_store,
+                memlock_fallback=_environment.rdma_mode() != "off" and not require_rdma,
             )
         )
 
@@ -278,7 +285,7 @@ class Client:
                 stack.enter_context(
                     transport.registry.keep(memory, transport.gpu_paths.rails_to_keep(memory))
                 )
-            except RDMAUnavailableError as error:
+            except (RDMAUnavailableError, MemlockError) as error:
                 transport.fall_back(error, "not keeping the buffer registered")
             yield
 

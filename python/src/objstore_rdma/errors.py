@@ -36,6 +36,10 @@ class UnavailableError(Error):
     """No node served the request. A write that raises this may still take effect."""
 
 
+class DeadlineError(UnavailableError):
+    """The call's deadline passed. This says nothing about whether an object exists."""
+
+
 class CredentialsError(Error):
     """There are no valid credentials, so the request was not sent."""
 
