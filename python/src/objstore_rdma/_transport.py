@@ -50,6 +50,7 @@ from .errors import (
     MemlockError,
     ProtocolError,
     RDMAUnavailableError,
+    RevocationError,
     S3Error,
     UnavailableError,
 )
@@ -58,7 +59,7 @@ T = TypeVar("T")
 
 _RETRIED_STATUSES = (408, 429, 500, 502, 503, 504)
 _RETRIED_CODES = ("RequestTimeout", "Throttling", "IDPCommunicationError")
-# A completion gets these only if no earlier attempt has taken effect.
+# A completion or a write with an ID gets these only if no earlier attempt has taken effect.
 _FINAL_CODES = ("InvalidPart", "PreconditionFailed")
 _MIN_NODES_TRIED = 4
 _FIRST_PAUSE_SECONDS = 0.05
@@ -201,18 +202,15 @@ class Transport:
                         raise
                     self.fall_back(error, "using HTTP instead of RDMA")
             return self._retry(job, request, receive, retries, rdma=False)
-        except NeedsStagingError:
-            raise  # the caller goes on, with the same write ID
+        except (NeedsStagingError, RevocationError):
+            raise  # the caller must act on these, whatever became of earlier attempts
         except DeadlineError as error:
             caveat = " (the write may still take effect)" if request.commits else ""
             raise DeadlineError(f"{request}: {error}{caveat}") from error
         except Error as error:
             code = error.code if isinstance(error, S3Error) else ""
-            if request.write_id is None:
-                unknown = request.commits and retries.outcome_unknown and code not in _FINAL_CODES
-            else:
-                unknown = request.write_id.outcome_unknown
-            if unknown:
+            unknown = (request.write_id or retries).outcome_unknown
+            if request.commits and unknown and code not in _FINAL_CODES:
                 raise UnavailableError(f"{error} (the write may still take effect)") from error
             if request.write_id and code in REFUSAL_CODES:
                 raise NoWriteIDError from error

@@ -27,8 +27,9 @@ class WriteID:
 
     A node that did not answer may still commit a write, even after its retry and a later write have
     succeeded. The cluster applies an ID at most once, and never after its deadline. So once an
-    attempt's outcome is unknown, the write goes on only with the same ID and deadline, and only a
-    success settles it. A refusal does not, because the earlier attempt may yet be accepted.
+    attempt's outcome is unknown, the write goes on only with the same ID and deadline. Only an
+    outcome that the cluster records under the ID settles it: a success, or a failed precondition.
+    After another refusal, the earlier attempt may yet be accepted.
     """
 
     def __init__(self, timeout: int) -> None:
