@@ -21,6 +21,7 @@ type Metrics struct {
 	inFlight    prometheus.Gauge
 	s3RDMA      *prometheus.CounterVec
 	s3Entries   *prometheus.CounterVec
+	s3Repeated  *prometheus.CounterVec
 	s3RDMAFail  *prometheus.CounterVec
 
 	shardBytes *prometheus.CounterVec
@@ -84,6 +85,7 @@ func NewMetrics(reg prometheus.Registerer, runtime bool) (*Metrics, error) {
 		s3Out:       counter("s3_sent_bytes_total", "Body bytes sent to S3 clients.", "op"),
 		inFlight:    prometheus.NewGauge(prometheus.GaugeOpts{Namespace: "objstore", Name: "s3_requests_in_flight", Help: "S3 requests being served."}),
 		s3Entries:   counter("s3_batch_entries_total", "Entries of answered batched GETs, by status.", "code"),
+		s3Repeated:  counter("s3_repeated_writes_total", "Writes that changed nothing and got the outcome of an earlier attempt with the same write ID.", "op"),
 		s3RDMAFail:  counter("s3_rdma_failures_total", "Failed RDMA transfers, by likely cause (docs/operations/s3-rdma.md#failed-transfers).", "cause"),
 		s3RDMA:      counter("s3_rdma_requests_total", "S3 requests that asked for RDMA, by outcome and reason.", "op", "outcome", "reason"),
 		shardBytes:  counter("shard_bytes_total", "Shard bytes moved, each counted once, at the gateway.", "transport", "op"),
@@ -94,7 +96,7 @@ func NewMetrics(reg prometheus.Registerer, runtime bool) (*Metrics, error) {
 		events:      counter("cluster_events_total", "Internal events of this node, by name, such as drive_fenced or ballast_released.", "event"),
 	}
 	all := []prometheus.Collector{m.s3Requests, m.s3Seconds, m.s3In, m.s3Out, m.inFlight, m.s3RDMA, m.s3RDMAFail, m.shardBytes, m.shardOps, m.shardTime, m.fallbacks,
-		m.wireRefused, m.events, m.s3Entries}
+		m.wireRefused, m.events, m.s3Entries, m.s3Repeated}
 	if runtime {
 		all = append(all, collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	}
@@ -110,6 +112,9 @@ func NewMetrics(reg prometheus.Registerer, runtime bool) (*Metrics, error) {
 	}
 	for _, code := range []int{200, 500, 503} {
 		m.S3BatchEntries(code, 0)
+	}
+	for _, op := range []string{"PutObject", "DeleteObject"} {
+		m.s3Repeated.WithLabelValues(op)
 	}
 	return m, nil
 }
@@ -141,6 +146,9 @@ func (m *Metrics) countS3(op string, code int, in, out int64, took time.Duration
 		c.out.Add(float64(out))
 	}
 }
+
+// S3RepeatedWrite counts a request that got the outcome of an earlier one with its write ID.
+func (m *Metrics) S3RepeatedWrite(op string) { m.s3Repeated.WithLabelValues(op).Inc() }
 
 // S3BatchEntries counts n entries of a batched GET that have this status.
 func (m *Metrics) S3BatchEntries(code, n int) {

@@ -57,11 +57,16 @@ type PutRequest struct {
 	// StatedTime, unless zero, is the version's ModTime in Unix milliseconds. It is lowered to the
 	// cluster's clock, and raised above the time of every version that the key keeps.
 	StatedTime int64
+	// WriteID, unless zero, makes all requests with this key and ID take effect at most once.
+	WriteID metadata.WriteID
 }
 
 // PutResult is the version that was committed.
 type PutResult struct {
 	Version metadata.Version
+	// Repeated says that an earlier request with the same WriteID decided the outcome. It is also set
+	// beside the error if that request was refused. A repeated Version has no Parts.
+	Repeated bool
 }
 
 // Object is an object opened for reading: its metadata, and its body through WriteTo. Close it.

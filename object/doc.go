@@ -8,7 +8,7 @@
 //	engine.go     Config, Deps, New, Close; blob.go: the blob layer and its memory
 //	bucket.go     buckets, through the node's view of group 0
 //	settings.go   a bucket's settings and usage; quota.go: the quota check before a large body is read
-//	put.go        Put, Delete, the commit of a blob
+//	put.go        Put, Delete, the commit of a blob; writeid.go: writes that a client repeats
 //	versions.go   opening, deleting, listing and updating versions
 //	get.go        Open; readlease.go: what keeps its blobs readable
 //	send.go       ranges on their way to a client; parts.go: their blobs

@@ -24,13 +24,17 @@ func (e *Engine) Put(ctx context.Context, req *PutRequest) (PutResult, error) {
 	if err := e.checkStatedTime(ctx, req.StatedTime); err != nil {
 		return PutResult{}, err
 	}
+	if err := e.checkWriteID(ctx, req.WriteID); err != nil {
+		return PutResult{}, err
+	}
 	enc, key, err := e.newObjectKey(ctx, req.Bucket, req.Encryption)
 	if err != nil {
 		return PutResult{}, err
 	}
 	v := metadata.Version{ID: e.d.NewID().WithTime(e.nowMS()), Key: req.Key, Size: req.Body.Length, Headers: req.Headers, Tags: req.Tags, Lock: req.Lock,
 		Encryption: enc}
-	cmd := &metadata.Command{Op: metadata.OpPut, Key: req.Key, Version: &v, Precondition: req.Precondition, StatedTime: req.StatedTime}
+	cmd := &metadata.Command{Op: metadata.OpPut, Key: req.Key, Version: &v, Precondition: req.Precondition, StatedTime: req.StatedTime,
+		WriteID: req.WriteID}
 	if req.Body.Length <= e.cfg.MaxInline {
 		return e.putInline(ctx, req, cmd, key)
 	}
@@ -48,9 +52,9 @@ func (e *Engine) Put(ctx context.Context, req *PutRequest) (PutResult, error) {
 		v.ETag, v.Checksums, sums = stored.ETag, stored.Checksums, sealed.Checksums
 	})
 	if err != nil {
-		return PutResult{}, err
+		return PutResult{Repeated: res.Repeated}, err
 	}
-	return PutResult{Version: settled(v, res, sums)}, nil
+	return e.putResult(ctx, req, settled(v, res, sums), &res)
 }
 
 // putInline stores a body that fits into the metadata row.
@@ -78,9 +82,9 @@ func (e *Engine) putInline(ctx context.Context, req *PutRequest, cmd *metadata.C
 	cmd.Epoch = e.d.Cluster.View().Epoch
 	res, err := e.command(ctx, req.Bucket, cmd)
 	if err != nil {
-		return PutResult{}, oerr.Wrap("object.put", err)
+		return PutResult{Repeated: res.Repeated}, oerr.Wrap("object.put", err)
 	}
-	return PutResult{Version: settled(*v, res, sealed.Checksums)}, nil
+	return e.putResult(ctx, req, settled(*v, res, sealed.Checksums), &res)
 }
 
 // settled fills in what apply decided, and the checksums in plaintext.
@@ -123,14 +127,21 @@ func (e *Engine) putBlob(ctx context.Context, bucket string, to write.Request, b
 		}
 		return err
 	}
+	duplicate := false
 	to.Commit = func(ctx context.Context, b *metadata.Blob) (err error) {
 		committed := *b // a pointer would keep the writer's state alive
 		part.Blob, cmd.Epoch = &committed, b.Epoch
 		// By id: the shards' headers name the bucket by id, and orphan collection believes them.
 		res, err = e.commandByID(ctx, to.Bucket, cmd)
+		if duplicate = err == nil && res.Repeated; duplicate {
+			return oerr.E(op, oerr.Abandoned, nil) // the writer removes the shards, as after a refusal
+		}
 		return err
 	}
-	if err = e.writer.Write(ctx, &to); err == nil || part.Blob == nil {
+	if err = e.writer.Write(ctx, &to); duplicate {
+		return res, nil
+	}
+	if err == nil || part.Blob == nil {
 		return res, err
 	}
 	switch oerr.KindOf(err) {

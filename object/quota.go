@@ -31,6 +31,9 @@ func (e *Engine) checkQuotaEarly(ctx context.Context, bucket string, size int64,
 
 // checkPutQuota is checkQuotaEarly for an object, which replaces its key's null version unless versioning is enabled.
 func (e *Engine) checkPutQuota(ctx context.Context, req *PutRequest) error {
+	if !req.WriteID.IsZero() {
+		return nil // its own first attempt may have filled the bucket
+	}
 	return e.checkQuotaEarly(ctx, req.Bucket, req.Body.Length, func(versioning uint8) (int64, error) {
 		if versioning == metadata.VersioningEnabled {
 			return 0, nil

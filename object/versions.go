@@ -88,7 +88,8 @@ type DeleteRequest struct {
 	Version          metadata.VersionID
 	Precondition     metadata.Precondition
 	BypassGovernance bool
-	StatedTime       int64 // of a new delete marker, as in PutRequest
+	StatedTime       int64            // of a new delete marker, as in PutRequest
+	WriteID          metadata.WriteID // as in PutRequest
 }
 
 // DeleteResult names the delete marker that was added, or the version that was removed.
@@ -96,6 +97,7 @@ type DeleteResult struct {
 	Version      metadata.VersionID // zero if nothing existed, and for a key in a bucket that never had versioning
 	DeleteMarker bool
 	ModTime      int64 // of a delete marker that was added, in Unix milliseconds
+	Repeated     bool  // as in PutResult
 }
 
 // DeleteVersion is Delete for any version. A version that does not exist is a success, and a locked one is ObjectLocked.
@@ -103,7 +105,11 @@ func (e *Engine) DeleteVersion(ctx context.Context, req *DeleteRequest) (DeleteR
 	if err := e.checkStatedTime(ctx, req.StatedTime); err != nil {
 		return DeleteResult{}, err
 	}
-	cmd := &metadata.Command{Op: metadata.OpDelete, Key: req.Key, Precondition: req.Precondition, StatedTime: req.StatedTime}
+	if err := e.checkWriteID(ctx, req.WriteID); err != nil {
+		return DeleteResult{}, err
+	}
+	cmd := &metadata.Command{Op: metadata.OpDelete, Key: req.Key, Precondition: req.Precondition, StatedTime: req.StatedTime,
+		WriteID: req.WriteID}
 	if !req.Version.IsZero() {
 		switch ok, err := e.hasVersioning(ctx); {
 		case err != nil:
@@ -117,9 +123,9 @@ func (e *Engine) DeleteVersion(ctx context.Context, req *DeleteRequest) (DeleteR
 	}
 	res, err := e.command(ctx, req.Bucket, cmd)
 	if err != nil || req.Version.IsZero() && !res.DeleteMarker {
-		return DeleteResult{}, oerr.Wrap("object.delete", err)
+		return DeleteResult{Repeated: res.Repeated}, oerr.Wrap("object.delete", err)
 	}
-	return DeleteResult{Version: res.VersionID(), DeleteMarker: res.DeleteMarker, ModTime: res.ModTime}, nil
+	return DeleteResult{Version: res.VersionID(), DeleteMarker: res.DeleteMarker, ModTime: res.ModTime, Repeated: res.Repeated}, nil
 }
 
 // ListVersionsRequest asks for one page of versions. After and AfterVersion are S3's key and version ID markers.

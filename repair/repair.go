@@ -8,6 +8,7 @@
 // from cursors (cursorfile.go). readers.go asks the gateways for their read leases, and peers.go for their status.
 // move*.go carry out the moves of placement group slots; move.go has their map. lifecycle*.go count the usage of
 // buckets and apply their lifecycle rules. pgindex.go indexes the blobs of older buckets by placement group.
+// writeid.go trims the write IDs of idle buckets.
 // retire.go empties the placement groups of an old profile, whose blobs reencode.go replaces.
 //
 // For each metadata group the node that leads it does the work, driven by rows in the group itself, so a change of
@@ -223,6 +224,7 @@ func (w *Worker) Run(ctx context.Context) {
 	}
 	wg.Go(func() { w.loop(ctx, nil, w.sweepRound) })
 	wg.Go(func() { w.loop(ctx, nil, w.indexRound) })
+	wg.Go(func() { w.loop(ctx, nil, w.trimWritesRound) })
 	wg.Go(func() { w.orphanLoop(ctx) })
 }
 

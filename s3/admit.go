@@ -58,6 +58,7 @@ var usedHeaders = []struct {
 	{only("PutObject", "CopyObject", "CreateMultipartUpload"), patterns{"x-amz-meta-*"}},
 	{only("PutObject", "CopyObject", "CompleteMultipartUpload"), patterns{"if-match", "if-none-match"}},
 	{only("DeleteObject"), patterns{"if-match"}},
+	{repeatableWrites, writeIDHeaders},
 	{datedWrites, patterns{"x-amz-objstore-last-modified"}},
 	{only("CreateBucket"), patterns{"x-amz-bucket-object-lock-enabled"}},
 	{only("PutObject", "CopyObject", "UploadPart", "UploadPartCopy"), patterns{"x-amz-copy-source", "x-amz-objstore-etag"}},

@@ -21,9 +21,14 @@ func deleteObject(q *request) error {
 	if err != nil {
 		return err
 	}
+	writeID, err := q.writeID()
+	if err != nil {
+		return err
+	}
 	res, err := q.deleteVersion(&object.DeleteRequest{Bucket: q.bucket, Key: q.key, Version: id,
 		Precondition: metadata.Precondition{IfMatch: pre.IfMatch}, BypassGovernance: q.bypassesGovernance(),
-		StatedTime: q.access.statedTime})
+		StatedTime: q.access.statedTime, WriteID: writeID})
+	q.reportWriteID(res.Repeated)
 	if err != nil {
 		return err
 	}

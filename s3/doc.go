@@ -33,6 +33,7 @@
 //	rdma.go, connect.go              bodies that travel over RDMA, judged by s3/rdma; connections for that
 //	rdmarefusal.go                   responses to RDMA requests that are denied, declined, meet overload or fail
 //	body.go checksum.go crc.go       bodies: modes, digests, verdicts; x-amz-checksum-*; combining CRCs
+//	writeid.go                       writes that are safe to repeat; x-objstore-features
 //	etag.go                          ETags: MD5, or opaque
 //	meta.go condition.go httprange.go  stored headers; If-*; Range and partNumber
 //	response.go fail.go              writing with deadlines; errors as XML

@@ -91,7 +91,7 @@ func (q *request) drainBody() {
 func clearEntityHeaders(h http.Header, code apierr.Code) {
 	for name := range h {
 		switch name {
-		case "X-Amz-Request-Id", "X-Amz-Id-2", "Server", "X-Amz-Bucket-Region":
+		case "X-Amz-Request-Id", "X-Amz-Id-2", "Server", "X-Amz-Bucket-Region", featuresHeader, writeRepeatedHeader:
 		case "Vary", "Access-Control-Allow-Origin", "Access-Control-Allow-Methods", "Access-Control-Allow-Headers",
 			"Access-Control-Allow-Credentials", "Access-Control-Expose-Headers", "Access-Control-Max-Age":
 		case "X-Amz-Delete-Marker", "X-Amz-Version-Id", "Last-Modified", "Allow": // they describe a delete marker too

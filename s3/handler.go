@@ -145,6 +145,7 @@ func (h *Handler) serve(w http.ResponseWriter, r *http.Request) {
 	if r.ContentLength == 0 && r.ProtoAtLeast(1, 1) && strings.EqualFold(r.Header.Get("Expect"), "100-continue") {
 		w.WriteHeader(http.StatusContinue)
 	}
+	h.advertiseFeatures(w.Header())
 	path, raw := wirePath(r)
 	own := strings.HasPrefix(path, "/-/") && virtualBucket(r.Host, h.cfg.Domain) == ""
 	if own && path != rdma.ConnectPath {

@@ -131,6 +131,9 @@ func (q *request) adoptForm(fields map[string]string) error {
 	if rdma.Requested(header) {
 		return noFormRDMA()
 	}
+	if hasWriteID(header) || hasWriteID(q.r.Header) {
+		return apierr.Errorf(apierr.NotImplemented, "A POST upload cannot have a write ID. Use PutObject.")
+	}
 	for _, name := range [...]string{"Referer", "User-Agent"} { // condition keys; they are never stored
 		if values := q.r.Header[name]; values != nil {
 			header[name] = values

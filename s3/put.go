@@ -19,6 +19,10 @@ func putObject(q *request) error {
 	if err != nil {
 		return err
 	}
+	writeID, err := q.writeID()
+	if err != nil {
+		return err
+	}
 	tags, lock, err := q.newObjectAttributes()
 	if err != nil {
 		return err
@@ -52,7 +56,8 @@ func putObject(q *request) error {
 		}
 	}
 	res, err := q.h.deps.Objects.Put(q.ctx(), &object.PutRequest{Bucket: q.bucket, Key: q.key, Body: body, Headers: headers, Precondition: pre,
-		Tags: tags, Lock: lock, Encryption: asked, StatedTime: q.access.statedTime})
+		Tags: tags, Lock: lock, Encryption: asked, StatedTime: q.access.statedTime, WriteID: writeID})
+	q.reportWriteID(res.Repeated)
 	if err != nil {
 		return err
 	}

@@ -96,6 +96,7 @@ var unsupportedHeaders = []unsupportedFeature{
 	{"other copy conditions", copyRequests, patterns{"x-amz-copy-source-if-*"}, nil},
 	{"ETag conditions", unconditionalWrites, patterns{"if-match", "if-none-match"}, nil},
 	{"deleting unless an ETag matches", only("DeleteObject"), patterns{"if-none-match"}, nil},
+	{"write IDs", unrepeatableWrites, writeIDHeaders, nil},
 	{"date conditions", writeRequests, patterns{"if-modified-since", "if-unmodified-since"}, nil},
 	{"conditions and ranges outside the entries", only(opBatchGet), patterns{"if-*", "range"}, nil},
 	{"other write conditions", writeRequests, patterns{"x-amz-if-*", "x-amz-object-if-*", "x-goog-if-*"}, nil},

@@ -201,3 +201,8 @@ var _ s3.BatchObserver = s3Metrics{}
 
 // ObserveBatchEntries implements s3.BatchObserver.
 func (s s3Metrics) ObserveBatchEntries(status, n int) { s.m.S3BatchEntries(status, n) }
+
+var _ s3.RepeatObserver = s3Metrics{}
+
+// ObserveRepeatedWrite implements s3.RepeatObserver.
+func (s s3Metrics) ObserveRepeatedWrite(op string) { s.m.S3RepeatedWrite(op) }
