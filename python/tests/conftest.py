@@ -69,3 +69,11 @@ def interrupt():
     signal.signal(signal.SIGUSR1, handle)
     yield press
     ended.set()
+
+
+@pytest.fixture(params=[True, False], ids=["write-ids", "multipart"])
+def write_ids(request, monkeypatch):
+    """Whether clients see that the nodes have write IDs. If not, every upload is multipart."""
+    if not request.param:
+        monkeypatch.setattr("objstore_rdma._features.Features.has_write_ids", False)
+    return request.param
