@@ -47,6 +47,12 @@ func (w *world) Settle(rounds int) error { w.settle(rounds); return w.err }
 // Quiet delivers and completes all that is under way, without moving the clock.
 func (w *world) Quiet() { w.quiet() }
 
+// NowMS is a node's wall clock.
+func (w *world) NowMS(n ident.Node) int64 { return w.nowMS(w.nodes[n-1]) }
+
+// StepClocks sets all wall clocks forward or back. Each node notices at its next tick.
+func (w *world) StepClocks(ms int64) { w.stepsMS += ms }
+
 // Stats is what happened.
 func (w *world) Stats() SimStats { return w.stats }
 

@@ -79,8 +79,11 @@ func (l *objects) command(gw *gateway, op *operation, cmd *metadata.Command, don
 	l.stateTime(cmd)
 	c := &call{l: l, gw: gw, g: metaGroup, request: cmd.RequestID, op: op, once: op != nil && l.chance(10)}
 	c.encode = func(first uint64) []byte {
-		cmd.FirstIndex = first
+		cmd.FirstIndex = l.writes.firstIndex(first)
 		return cmd.Append(nil)
+	}
+	if op != nil && op.attemptOf != nil {
+		l.identify(c, cmd)
 	}
 	c.done = func(data []byte, err error) {
 		if err != nil {

@@ -91,14 +91,17 @@ func (l *objects) Applied(g ident.Group, index uint64, data, result []byte) {
 		l.w.Failf("entry %d: %v, %v", index, err, rerr)
 		return
 	}
-	if res.Index != index {
+	if res.Index != l.writes.machineIndex(index) {
 		l.did[didDedup]++
 		return
+	}
+	if l.writes != nil {
+		l.followWrites(index, cmd, res)
 	}
 	if (cmd.Op == metadata.OpPut || cmd.Op == metadata.OpPutPart) && res.Code != 0 && kindOf(res.Code) == oerr.Abandoned {
 		l.did[didFenced]++
 	}
-	if res.Code != 0 || cmd.Op == metadata.OpRepairDone || cmd.Op == metadata.OpGarbageDone {
+	if res.Code != 0 || res.Repeated || cmd.Op == metadata.OpRepairDone || cmd.Op == metadata.OpGarbageDone {
 		return
 	}
 	if at, ok := l.seen.effects[cmd.RequestID]; ok {
@@ -184,6 +187,9 @@ func (l *objects) Idle() bool {
 	}
 	for _, j := range slices.Clone(l.jobs) {
 		l.runJob(j)
+	}
+	if l.writes != nil {
+		l.releaseUndecided()
 	}
 	moving := false
 	for _, f := range slices.Clone(l.buckets) {

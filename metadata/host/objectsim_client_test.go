@@ -97,7 +97,11 @@ func (l *objects) unknown(op *operation) { l.hist.end(op, 0, 0) }
 func (l *objects) beginDelete(gw *gateway, b *target, key string) {
 	kind, cond, pre := l.condition(b.key(key), opDelete)
 	op := l.hist.begin(&operation{kind: kind, key: b.key(key), cond: cond, node: gw.id, call: l.now()})
-	l.command(gw, op, &metadata.Command{Op: metadata.OpDelete, Bucket: b.id, Generation: b.gen, Epoch: gw.view.Epoch, Key: key, Precondition: pre},
+	l.sendDelete(gw, b, op, pre)
+}
+
+func (l *objects) sendDelete(gw *gateway, b *target, op *operation, pre metadata.Precondition) {
+	l.command(gw, op, &metadata.Command{Op: metadata.OpDelete, Bucket: b.id, Generation: b.gen, Epoch: gw.view.Epoch, Key: op.key.key, Precondition: pre},
 		func(res *metadata.Result, err error) {
 			l.did[didDelete]++
 			l.settle(op, res, err)
@@ -207,6 +211,11 @@ func (l *objects) beginPut(gw *gateway, b *target, key string) {
 	k := b.key(key)
 	kind, cond, pre := l.condition(k, opPut)
 	op := &operation{kind: kind, key: k, cond: cond, etag: l.etag(), node: gw.id, call: l.now()}
+	l.sendPut(gw, b, op, pre)
+}
+
+func (l *objects) sendPut(gw *gateway, b *target, op *operation, pre metadata.Precondition) {
+	key := op.key.key
 	v := &metadata.Version{ID: l.id(), ETag: op.etag, Headers: []metadata.Pair{{Name: "x-amz-meta-n", Value: op.etag}}}
 	v.Encryption = encryptionOf(v.ID)
 	m := &made{headers: v.Headers, encryption: v.Encryption}
@@ -223,7 +232,12 @@ func (l *objects) beginPut(gw *gateway, b *target, key string) {
 		})
 		return
 	}
-	p := l.newPut(gw, b, key, &v.Encryption)
+	var p *put
+	if op.attemptOf == nil {
+		p = l.newPut(gw, b, key, &v.Encryption)
+	} else if pg := l.choosePG(gw, v.ID); pg != nil { // all attempts have one size, whether inline or not
+		p = l.openStreams(gw, b, key, &v.Encryption, l.id(), pg, int64(len(op.etag)))
+	}
 	if p == nil {
 		return
 	}
@@ -372,7 +386,7 @@ func (p *put) propose(op *operation, cmd *metadata.Command, done func(*metadata.
 		delete(p.gw.inflight, p.blob.ID)
 		done(res, err)
 		switch {
-		case err == nil && res.Code == 0:
+		case err == nil && res.Code == 0 && !res.Repeated:
 			p.leave(true)
 		case oerr.Is(err, oerr.OutcomeUnknown) || err == nil && kindOf(res.Code) == oerr.OutcomeUnknown:
 			p.leave(false)

@@ -46,6 +46,10 @@ type operation struct {
 	ended     bool
 	refused   bool // a definite failure other than that of its condition: it never takes effect
 	doubtful  bool // one of its requests has an unknown outcome
+
+	// An attempt is not in the history, because its write is.
+	attemptOf *simWrite
+	made      *made // by this attempt, if it takes effect
 }
 
 // history is what clients did in this schedule, and what is known from those before.
@@ -67,6 +71,10 @@ func (h *history) begin(op *operation) *operation {
 }
 
 func (h *history) write(op *operation, m *made) {
+	if op.attemptOf != nil {
+		op.made = m
+		return
+	}
 	h.made[op.etag] = m
 	h.begin(op)
 }

@@ -113,6 +113,7 @@ type moveSim struct {
 	spoiled  map[shardAt]bool // a drive stored a copy wrongly
 	versions *versionSim      // nil without versioning
 	reencode bool             // profiles change and are retired
+	writeIDs bool             // clients repeat writes, and clocks step
 }
 
 // lacks reports whether this run leaves out a step.
@@ -128,6 +129,9 @@ func runMoves(seed uint64, m *moveSim) error {
 	l, closed := newObjects(seed, 4+int(seed%2))
 	defer closed()
 	l.moves, m.spoiled = m, map[shardAt]bool{}
+	if m.writeIDs {
+		l.startWrites(seed)
+	}
 	l.profile = []erasure.Profile{{K: 2, M: 1}, {K: 2, M: 2}, {K: 1, M: 2}, {K: 2, M: 1}}[seed%4]
 	if err := l.form(len(l.gateways)); err != nil {
 		return fmt.Errorf("forming: %w", err)
@@ -135,6 +139,8 @@ func runMoves(seed uint64, m *moveSim) error {
 	level := uint32(format.Moves)
 	if m.reencode {
 		level = format.Reencoding
+	} else if m.writeIDs {
+		level = format.WriteIDs
 	}
 	if err := l.execAll(&cluster.Command{Op: cluster.OpRaiseFormat, Format: level}); err != nil {
 		return err
@@ -143,6 +149,9 @@ func runMoves(seed uint64, m *moveSim) error {
 		l.heal = healing{passes: l.rng.IntN(6) == 0 || l.round == perWorld-1, held: l.rng.IntN(3) == 0}
 		if err := l.w.Schedule(); err != nil {
 			return fmt.Errorf("schedule %d: %w", l.round, err)
+		}
+		if m.writeIDs {
+			l.writes.skipRequestWindow()
 		}
 	}
 	return nil

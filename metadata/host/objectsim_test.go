@@ -27,7 +27,8 @@ import (
 // The files: objectsim_call_test.go carries commands to leaders; objectsim_client_test.go, objectsim_upload_test.go and
 // objectsim_bucket_test.go are what clients and gateways do; objectsim_drive_test.go is the drives, objectsim_repair_test.go
 // what works on them in the background; objectsim_check_test.go has the invariants; objectsim_move_test.go adds moves,
-// objectsim_version_test.go versions, and objectsim_reencode_test.go the retirement of profiles.
+// objectsim_version_test.go versions, objectsim_reencode_test.go the retirement of profiles, and objectsim_writeid_test.go
+// write IDs.
 
 const (
 	metaGroup = ident.Group(1)
@@ -151,6 +152,7 @@ type objects struct {
 	newest   *cluster.View
 	profile  erasure.Profile // the default if zero
 	moves    *moveSim        // nil at format level 1
+	writes   *writeSim       // nil without write IDs
 
 	calls   []*call
 	reads   int
@@ -291,6 +293,9 @@ func (l *objects) startServing() error {
 
 // Machine makes a node's state machine of a group.
 func (l *objects) Machine(n ident.Node, g ident.Group) host.StateMachine {
+	if g != 0 && l.writes != nil {
+		return &writeMachine{metadata.NewMachine(), l}
+	}
 	if g != 0 {
 		return metadata.NewMachine()
 	}
@@ -404,6 +409,9 @@ func (l *objects) Client(isolated ident.Node) {
 	if l.moves != nil {
 		l.stir()
 	}
+	if l.writes != nil {
+		l.stirWrites(gw)
+	}
 }
 
 // begin begins one operation of a client.
@@ -424,6 +432,8 @@ func (l *objects) begin(gw *gateway) {
 		l.beginVersionStep(gw, b, key)
 	}
 	switch n := l.rng.IntN(100); {
+	case n < 55 && l.writes != nil && l.chance(70):
+		l.beginWrite(gw, b, key)
 	case n < 45:
 		l.beginPut(gw, b, key)
 	case n < 55:

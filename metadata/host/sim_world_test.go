@@ -101,6 +101,7 @@ type world struct {
 	without      guard  // left out in this run
 
 	ticks   int64
+	stepsMS int64                     // the sum of the wall clocks' steps
 	applied map[groupIndex]uint64     // → hash of the command and its result
 	seen    map[ident.Group]uint64    // newest index that the load was told of
 	leaders map[groupIndex]ident.Node // by term
@@ -142,7 +143,9 @@ const (
 	clockSkew = 300
 )
 
-func (w *world) nowMS(x *simNode) int64 { return w.ticks*tickMS + int64(x.id%8)*clockSkew }
+func (w *world) nowMS(x *simNode) int64 {
+	return w.stepsMS + w.ticks*tickMS + int64(x.id%8)*clockSkew
+}
 
 func (w *world) tick(nodes ...*simNode) {
 	w.ticks++
