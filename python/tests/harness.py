@@ -6,11 +6,14 @@ internal/verbs/double/README.md describes the fault lines and the access records
 import contextlib
 import json
 import os
+import re
 import subprocess
 import time
 import urllib.error
 import urllib.request
+import uuid
 from pathlib import Path
+from unittest import mock
 
 import botocore.session
 
@@ -135,6 +138,13 @@ class Cluster:
         folder = self._nodes[self._running()[0]]["dir"]
         command = [*self._command, "admin", *args, "--dir", folder]
         return subprocess.run(command, check=True, stdout=subprocess.PIPE, text=True).stdout
+
+    def as_new_user(self, *flags):
+        """Returns a context in which the environment has the key of `admin user add FLAGS`."""
+        output = self.admin("user", "add", f"user-{uuid.uuid4().hex[:12]}", *flags)
+        keys = dict(re.findall(r"(AWS_ACCESS_KEY_ID|AWS_SECRET_ACCESS_KEY)='?([^\s']+)", output))
+        assert len(keys) == 2
+        return mock.patch.dict(os.environ, keys)
 
     def restore(self):
         if not self._disturbed:

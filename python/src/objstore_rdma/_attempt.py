@@ -154,7 +154,8 @@ class Attempt:
         if reads:
             rc.expect()
         response = self._send_token(rc.token(lease.region, memory), lease, memory, {})
-        if reads and response.rdma_bytes and (arrived := rc.arrived()) != response.rdma_bytes:
+        left = self.channel.timed.deadline.remaining()
+        if reads and response.rdma_bytes and (arrived := rc.arrived(left)) != response.rdma_bytes:
             raise ProtocolError(
                 f"the node reports {response.rdma_bytes} bytes, but {arrived} arrived"
             )

@@ -94,7 +94,11 @@ class _Retries:
 class Transport:
     """One process's credentials, adapters, connections and counters."""
 
-    def __init__(self, config: Config, cache: CredentialCache) -> None:
+    def __init__(
+        self, config: Config, cache: CredentialCache, nodes: list[Node] | None = None
+    ) -> None:
+        """`nodes` limits the transport to some of the endpoints' addresses."""
+        self._names = () if nodes else config.endpoints  # to look up again
         self.config = config
         self._ordering = Ordering(strict=config.strict_ordering)
         self.registry = Registry(self._ordering, config.timeout)
@@ -105,13 +109,10 @@ class Transport:
         self._reopening = threading.Lock()
 
         session = StoreSession(config)
-        self._keys = SigningKeys(_find_credentials(config, session, cache))
+        self._keys = SigningKeys(find_credentials(config, session, cache))
         self._region: str = config.region or session.get_config_variable("region") or "us-east-1"
-        tls = None
-        if any(endpoint.tls for endpoint in config.endpoints):
-            tls = _tls_context(config.ca_bundle or session.get_config_variable("ca_bundle"))
-        self._pool = ChannelPool(tls, config.timeout)
-        self._open_rails(resolve(config.endpoints))
+        self._pool = ChannelPool(tls_context(config, session), config.timeout)
+        self._open_rails(nodes or resolve(config.endpoints))
 
     def _open_rails(self, nodes: list[Node]) -> None:
         config, problem = self.config, None
@@ -137,7 +138,7 @@ class Transport:
                     raise
                 problem = (str(error), "memlock")
                 self._reopen_at = time.monotonic() + _REOPEN_SECONDS
-        self._router = Router(config.endpoints, nodes, self.rails)
+        self._router = Router(self._names, nodes, self.rails)
         self.gpu_paths = GpuPaths(self.rails, self._ordering, prefer_near=not config.devices)
         self._no_rails = problem  # last, because other threads then use the rails
 
@@ -446,7 +447,7 @@ def _negotiate(attempt: Callable[[], T]) -> T:
     return attempt()
 
 
-def _find_credentials(
+def find_credentials(
     config: Config, session: StoreSession, cache: CredentialCache
 ) -> Credentials | Renewer:
     if isinstance(config.credentials, Credentials):
@@ -472,7 +473,10 @@ def _find_credentials(
     return Renewer(partial(WebIdentity.find(config, session).fetch, send), cache)
 
 
-def _tls_context(ca_bundle: str | None) -> ssl.SSLContext:
+def tls_context(config: Config, session: StoreSession) -> ssl.SSLContext | None:
+    if not any(endpoint.tls for endpoint in config.endpoints):
+        return None
+    ca_bundle = config.ca_bundle or session.get_config_variable("ca_bundle")
     try:
         return ssl.create_default_context(cafile=ca_bundle)
     except OSError as error:

@@ -159,14 +159,14 @@ class Connection:
                 raise library.failure("ibv_post_recv", abs(result))
             self._receive_posted = True
 
-    def arrived(self) -> int:
+    def arrived(self, seconds: float = ARRIVAL_SECONDS) -> int:
         """Wait until a GET's data is in memory, and return the server's count of its bytes.
 
         Call it after a response that reports more than 0 bytes. The server responds after the
         last write, so the first poll nearly always succeeds.
         """
         completion = abi.Completion()
-        deadline = time.monotonic() + ARRIVAL_SECONDS
+        deadline = time.monotonic() + min(seconds, ARRIVAL_SECONDS)
         with self._using("complete a read"):
             while not (count := self._poll_cq(self._cq, 1, byref(completion))):
                 if time.monotonic() > deadline:

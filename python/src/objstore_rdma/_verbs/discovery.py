@@ -90,6 +90,12 @@ def open_rails(
     return sorted(search.rails.values(), key=search.rank)
 
 
+def port_names() -> list[str]:
+    """Return all RoCE and InfiniBand ports, usable or not."""
+    with _device_list() as present:
+        return [f"{name}:{number}" for name, number in _ports(present)]
+
+
 @contextlib.contextmanager
 def _device_list() -> Iterator[dict[str, int]]:
     """Lend the library's devices by name."""
@@ -132,11 +138,7 @@ class _Search:
         self.problems: list[str] = []
 
     def add(self, selector: _Selector, present: dict[str, int]) -> None:
-        ports = [
-            (name, number)
-            for name, pointer in present.items()
-            for number in _port_numbers(abi.Device.from_address(pointer))
-        ]
+        ports = _ports(present)
         chosen = [
             (name, number)
             for name, number in ports
@@ -202,6 +204,14 @@ class _Search:
     def close(self) -> None:
         for rail in self.rails.values():
             rail.close()
+
+
+def _ports(present: dict[str, int]) -> list[tuple[str, int]]:
+    return [
+        (name, number)
+        for name, pointer in present.items()
+        for number in _port_numbers(abi.Device.from_address(pointer))
+    ]
 
 
 def _port_numbers(device: abi.Device) -> list[int]:

@@ -21,6 +21,11 @@ _CAP_IPC_LOCK = 14
 
 # An upper estimate of what the queues of one DC target or connection pin.
 QUEUE_BYTES = 16 * mmap.PAGESIZE
+MEMLOCK_ADVICE = (
+    "Raise it with `ulimit -l unlimited` (shell), `--ulimit memlock=-1` (Docker), "
+    "LimitMEMLOCK=infinity (systemd, also for slurmd) or "
+    "PropagateResourceLimitsExcept=MEMLOCK (Slurm), or grant the IPC_LOCK capability"
+)
 
 
 @functools.cache
@@ -72,10 +77,7 @@ def explain(
     if pinning and (limit := exceeded_memlock(error)) is not None:
         return MemlockError(
             f"cannot {action}: it needs {-(-pinning // 1024)} KiB of locked memory in addition "
-            f"to other transfers, and the memlock limit is {limit // 1024} KiB. Raise it with "
-            "`ulimit -l unlimited` (shell), `--ulimit memlock=-1` (Docker), "
-            "LimitMEMLOCK=infinity (systemd, also for slurmd) or "
-            "PropagateResourceLimitsExcept=MEMLOCK (Slurm), or grant the IPC_LOCK capability"
+            f"to other transfers, and the memlock limit is {limit // 1024} KiB. {MEMLOCK_ADVICE}"
         )
     return RDMAUnavailableError(f"cannot {action}: {error.strerror}", reason)
 
