@@ -22,6 +22,7 @@ from .errors import ProtocolError, S3Error
 T = TypeVar("T", int, str)
 
 MAX_ENTRIES = 1024
+_MAX_STAGED_BYTES = 64 << 20
 _RETRY_PAUSES_SECONDS = (0, 0.5, 2)
 # Stores without batches answer in many ways, but not in these.
 _CALLER_ERRORS = (
@@ -148,10 +149,12 @@ def _receive(
     if size > MAX_DOCUMENT_BYTES:
         raise ProtocolError(f"the manifest claims to have {size} bytes")
     results = parse_manifest(response.read_exactly(size), entries, memory.size)
-    with memory.staging() if memory.on_gpu else nullcontext(memory) as host:
+    # Otherwise read_into stages each body by itself, in pieces of bounded size.
+    at_once = memory.on_gpu and memory.size <= _MAX_STAGED_BYTES
+    with memory.staging() if at_once else nullcontext(memory) as host:
         for result in results:
             response.read_into(host.slice(result.at, result.length))
-        if memory.on_gpu:
+        if at_once:
             _copy_bodies(results, memory, host)
     return results
 

@@ -20,11 +20,12 @@ from contextlib import ExitStack, closing
 from typing import Literal, NamedTuple
 
 from ._cuda import Gpu
+from ._job import Job
 from ._memory import Memory
 from ._ordering import Ordering
 from ._topology import distance
 from ._verbs import AccessError, Rail, Region
-from .errors import Error, RDMAUnavailableError, RevocationError, UnavailableError
+from .errors import DeadlineError, Error, RDMAUnavailableError, RevocationError
 
 _TEST_BYTES = 64 << 10
 _SCRATCH_BYTES = 2 << 20  # a whole GPU page, so that no tensor shares it
@@ -134,10 +135,10 @@ class GpuPaths:
         *,
         writes: bool,
         dmabuf: bool | None = None,
-        pause: Callable[[float], None] = time.sleep,
+        pause: Callable[[float], None] | None = None,
     ) -> Verdict:
         """Return whether the adapter reaches the GPU. Concurrent callers wait for one test."""
-        path = _Path(gpu, rail, writes, dmabuf)
+        path, pause = _Path(gpu, rail, writes, dmabuf), pause or Job().pause
         while (verdict := self._known(path)) is None:
             pause(0)
             if _testing.acquire(timeout=_LOCK_POLL_SECONDS):
@@ -169,7 +170,7 @@ class GpuPaths:
         access = f"{'write to' if path.writes else 'read from'} {path.gpu}"
         try:
             fault = _find_fault(path, pause, relaxed=self._ordering.relaxed)
-        except UnavailableError:  # the caller's deadline
+        except DeadlineError:
             raise
         except Error as error:
             if isinstance(error, RevocationError):

@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import TypeVar
 
+from ._job import Job
 from ._kept import KeptBuffer, Key
 from ._memory import Memory
 from ._ordering import Ordering
@@ -60,7 +61,7 @@ class Registry:
             for rail in rails:
                 for start in range(0, memory.size, kept.slice_bytes):
                     add = partial(kept.add_slice, rail, start, relaxed=self._ordering.relaxed)
-                    self._making_room(add, None, time.sleep)
+                    self._making_room(add, None, Job().pause)
             self._buffers.append(kept)
             _all_kept.add(kept)
             yield

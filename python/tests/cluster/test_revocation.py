@@ -13,14 +13,17 @@ from harness import PATIENCE_SECONDS, wait_until
 from objstore_rdma import (
     BatchEntry,
     Client,
+    DeadlineError,
     FallbackWarning,
     MemlockError,
     NotFoundError,
     RevocationError,
     _kept,
     _registry,
+    deadline,
 )
 from objstore_rdma._job import Job
+from objstore_rdma._memory import Memory
 from objstore_rdma._verbs import library, region
 from proxy import RAIL, Answer, Call, proxy
 
@@ -303,6 +306,40 @@ def test_a_memlock_limit_that_fits_only_the_buffer_fails_no_read(rig, limit_meml
     with rig.holding(2 * MIB - 1, at=0):
         rig.get(2 * MIB, at=2 * MIB - 1)  # it does not wait again
     assert not rig.client.stats().fallbacks
+
+
+def test_a_deadline_ends_the_wait_for_locked_memory(rig, limit_memlock):
+    limit_memlock(len(rig.buffer))
+    with rig.holding(MIB, at=MIB), pytest.raises(DeadlineError), deadline(0.1):
+        rig.get()
+    rig.get()
+
+
+@pytest.mark.parametrize("limited", [False, True])
+def test_concurrent_leases_never_share_a_key(rig, limit_memlock, limited):
+    rig.register(256 * MIB)
+    if limited:
+        limit_memlock(256 * MIB)
+    transport, whole = rig.client._local.transport, Memory.of(rig.buffer, writable=True)
+    users, all_leased = {}, threading.Barrier(4, timeout=PATIENCE_SECONDS)
+
+    def work(seed):
+        rng = random.Random(seed)
+        for _ in range(100):
+            size = rng.randint(1, 1 << rng.randrange(26))
+            part = whole.slice(rng.randrange(whole.size - size), size)
+            with transport.registry.lease(*transport.rails, part, writable=True) as lease:
+                user = users.setdefault(lease.region, seed)
+                if not limited:  # otherwise one may have to wait for another
+                    all_leased.wait()
+                assert user == seed
+                assert lease.region._mr
+                assert lease.region.token_fields(part)  # which checks the bounds
+                del users[lease.region]
+                lease.answered = rng.random() < 0.9
+            assert lease.answered or not lease.region._mr
+
+    list(rig.pool.map(work, range(4)))
 
 
 def test_at_the_memlock_limit_one_idle_slice_makes_room(rig, limit_memlock):

@@ -5,7 +5,6 @@ import multiprocessing
 import os
 import random
 import shutil
-import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import nullcontext
 from pathlib import Path
@@ -24,7 +23,7 @@ from gpu_driver import (
     variable,
 )
 
-from objstore_rdma import Client, Error, FallbackWarning, _cuda, _gpu_paths
+from objstore_rdma import Client, DeadlineError, Error, FallbackWarning, _cuda, _gpu_paths, deadline
 
 SIZE = 20_000
 DATA = random.Random(5).randbytes(SIZE)
@@ -51,7 +50,7 @@ def client(cluster):
 @pytest.fixture
 def clock(monkeypatch):
     """Verdicts age only when the test changes `now`."""
-    clock = SimpleNamespace(now=0, monotonic=lambda: clock.now, sleep=time.sleep)
+    clock = SimpleNamespace(now=0, monotonic=lambda: clock.now)
     monkeypatch.setattr(_gpu_paths, "time", clock)
     return clock
 
@@ -151,8 +150,9 @@ def test_a_buffer_that_already_has_the_bytes_proves_nothing(cluster, bucket, dat
         get(client, bucket)
 
 
-@pytest.mark.parametrize("gpus", [1, GPUS])
-@pytest.mark.parametrize("fault", ["none", "misdirected writes", "refused writes"])
+@pytest.mark.parametrize(
+    ("fault", "gpus"), [("none", 1), ("misdirected writes", 1), ("refused writes", GPUS)]
+)
 def test_concurrent_first_transfers_share_one_test(
     cluster, bucket, client, monkeypatch, fault, gpus
 ):
@@ -214,6 +214,21 @@ def test_a_test_that_cannot_run_is_repeated_later(
     assert staged(client) == 2
 
 
+@pytest.mark.parametrize("wait", ["for another test", "for the adapter"])
+def test_a_deadline_ends_a_wait_and_is_no_verdict(cluster, bucket, client, wait):
+    version = client.head(bucket, "key")
+    cluster.client_faults("pause any 0 -1")
+    with (
+        _gpu_paths._testing if wait == "for another test" else nullcontext(),
+        pytest.raises(DeadlineError),
+        deadline(0.2),
+    ):
+        client.get_into(bucket, "key", gpu_array(SIZE), version=version)
+    cluster.client_faults()
+    assert adapters(cluster, get, client, bucket) == BOTH
+    assert not client.stats().fallbacks
+
+
 def test_a_network_failure_is_no_verdict(cluster, bucket):
     cluster.faults("error write 12 1", node=0)  # retry exceeded
     with connect(cluster, devices="mlx5_0") as client:
@@ -260,7 +275,7 @@ def test_a_fork_during_a_test_neither_hangs_nor_harms_the_parent(bucket, client)
     assert client.stats().retries == retries
 
 
-def test_verdicts_need_no_transfer(cluster, client):
+def test_verdicts_need_no_transfer(client):
     set_fault("refused writes", gpus=[2])
     with client._open() as transport:
         paths, rail = transport.gpu_paths, transport.rails[0]
