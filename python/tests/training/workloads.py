@@ -2,8 +2,9 @@
 
     workloads.py NAME save URL SEED        saves the values that SEED stands for below URL
     workloads.py NAME load URL SEED...     fails unless it loads the values of one of the seeds
+    workloads.py NAME round URL SEED       saves and loads
     workloads.py NAME interrupt URL SEED   saves, and gets Ctrl-C between two writes to a file
-    workloads.py NAME repeat URL           saves and loads until the file "stop" exists
+    workloads.py NAME repeat URL           runs rounds until the file "stop" exists
 
 Each workload imports its own libraries, so that a light one starts quickly.
 """
@@ -246,10 +247,12 @@ def main(name, action, url, *seeds):
     if action == "load":
         values = workload.load(url)
         assert any(values == workload.expected(int(seed)) for seed in seeds), "wrong values"
+    elif action == "round":
+        main(name, "save", url, *seeds)
+        main(name, "load", url, *seeds)
     elif action == "repeat":
         for seed in itertools.takewhile(lambda _: not os.path.exists("stop"), itertools.count(1)):
-            main(name, "save", f"{url}/{seed}", seed)
-            main(name, "load", f"{url}/{seed}", seed)
+            main(name, "round", f"{url}/{seed}", seed)
             print("finished a round", flush=True)
     else:
         if action == "interrupt":
