@@ -9,6 +9,8 @@ buffers that stay registered, and _gpu_paths knows which adapters reach a GPU.
 Only _memory, _cuda and _verbs call C libraries.
 """
 
+from typing import TYPE_CHECKING
+
 from ._deadline import deadline
 from ._encryption import Encryption
 from ._stream import UploadStream
@@ -27,6 +29,7 @@ from .errors import (
     RevocationError,
     S3Error,
     UnavailableError,
+    UnreadableCheckpointError,
 )
 
 __all__ = [
@@ -50,6 +53,19 @@ __all__ = [
     "Stats",
     "TemporaryCredentials",
     "UnavailableError",
+    "UnreadableCheckpointError",
     "UploadStream",
     "deadline",
 ]
+
+# iter_weights needs PyTorch, so it is imported on first use and is not in __all__.
+if TYPE_CHECKING:
+    from .safetensors import iter_weights as iter_weights
+else:
+
+    def __getattr__(name: str) -> object:
+        if name != "iter_weights":
+            raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+        from .safetensors import iter_weights
+
+        return iter_weights

@@ -23,9 +23,9 @@ from .errors import NotFoundError, PreconditionError, ProtocolError, S3Error
 T = TypeVar("T")
 Range = tuple[int, Memory]  # an offset in the object, and the memory to fill from there
 
-_SMALL_BYTES = 256 << 10  # below this, a copy is much cheaper than a request
-_SCRATCH_BYTES = 2 << 20
-_NO_BATCHES_SECONDS = 60
+SMALL_BYTES = 256 << 10  # below this, a copy is much cheaper than a request
+SCRATCH_BYTES = 2 << 20
+NO_BATCHES_SECONDS = 60
 
 
 def plan_reads(ranges: Sequence[Range], part_size: int) -> list[list[Range]]:
@@ -34,7 +34,7 @@ def plan_reads(ranges: Sequence[Range], part_size: int) -> list[list[Range]]:
     small: list[list[Range]] = []
     room = 0
     for offset, memory in sorted(ranges, key=lambda item: item[0]):
-        if memory.size >= _SMALL_BYTES:
+        if memory.size >= SMALL_BYTES:
             large += [
                 [(offset + at, memory.slice(at, min(part_size, memory.size - at)))]
                 for at in range(0, memory.size, part_size)
@@ -42,7 +42,7 @@ def plan_reads(ranges: Sequence[Range], part_size: int) -> list[list[Range]]:
         elif memory.size:
             if memory.size > room or len(small[-1]) == MAX_ENTRIES:
                 small.append([])
-                room = _SCRATCH_BYTES
+                room = SCRATCH_BYTES
             small[-1].append((offset, memory))
             room -= memory.size
     return large + small
@@ -159,7 +159,7 @@ class Download:
             targets = [memory for _, memory in group]
             starts = accumulate((target.size for target in targets[:-1]), initial=0)
             with targets[0].staging(size) as scratch:
-                self._get_runs(_merge(group), scratch, version_id)
+                self._get_runs(merge_runs(group), scratch, version_id)
                 places = zip(targets, starts, strict=True)
                 copy_all([(target, scratch.slice(at, target.size)) for target, at in places])
         self._job.advance(size)
@@ -173,7 +173,7 @@ class Download:
             try:
                 results = send_batch(transport, self._job, self._bucket, entries, scratch)
             except BatchesUnsupportedError:
-                transport.store_lacks_batches_until = time.monotonic() + _NO_BATCHES_SECONDS
+                transport.store_lacks_batches_until = time.monotonic() + NO_BATCHES_SECONDS
             else:
                 for result in results:
                     result.check()
@@ -248,7 +248,7 @@ class Download:
             )
 
 
-def _merge(group: list[Range]) -> list[tuple[int, int, int]]:
+def merge_runs(group: list[Range]) -> list[tuple[int, int, int]]:
     """Join adjacent ranges. Return each run's offset, length and position in the scratch memory."""
     runs: list[tuple[int, int, int]] = []
     at = 0

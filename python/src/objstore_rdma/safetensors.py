@@ -1,28 +1,57 @@
 """Loads and saves safetensors files, transferring the tensors' own memory.
 
-Each call reads one version of a file, or raises PreconditionError if that version disappears. A
-malformed file raises ValueError. The safetensors library itself is not needed.
+Each call reads one version of each file, or raises PreconditionError if that version disappears.
+A malformed file raises ValueError. The safetensors library itself is not needed.
 """
 
 from __future__ import annotations
 
 import difflib
-from collections.abc import Callable, Iterable, Mapping
+import os
+from collections.abc import Callable, Collection, Generator, Iterable, Mapping
+from contextlib import nullcontext
+from dataclasses import astuple, dataclass
 
 import torch
 
 from . import Client, ObjectInfo
-from ._torch import safetensors_header
+from ._config import check_bucket, check_integer, check_key
+from ._torch import locate, quantization, safetensors_header
+from ._torch.folder import Folder
 from ._torch.loader import Loader
-from ._torch.safetensors_header import Entry, Header
-from ._torch.tensors import StoredTensor, is_plain, row_major_bytes
+from ._torch.model import find_model, find_model_at_key
+from ._torch.reads import Reads
+from ._torch.safetensors_header import Entry, Header, stored_tensor
+from ._torch.tensors import is_plain, row_major_bytes, tied_names
 
-__all__ = ["Entry", "Header", "load_file", "load_into", "read_header", "save_file"]
+__all__ = [
+    "Entry",
+    "Header",
+    "LoadResult",
+    "iter_weights",
+    "load_file",
+    "load_into",
+    "read_header",
+    "save_file",
+]
 
 # Neighbouring tensors share an allocation up to this size, so that one range fills them all.
 _SHARED_BYTES = 32 << 20
 # Kernels may rely on the alignment that PyTorch's allocators provide.
 _ALIGNMENT = 256
+
+
+@dataclass(frozen=True, eq=False)
+class LoadResult(ObjectInfo):
+    """The version of the file, or of a model's first, and the tensors that were not asked for."""
+
+    unread: tuple[str, ...] = ()
+
+    def __eq__(self, other: object) -> bool:
+        """Compares the versions, so that a result equals what `head` returns."""
+        return isinstance(other, ObjectInfo) and astuple(self)[:4] == astuple(other)[:4]
+
+    __hash__ = ObjectInfo.__hash__
 
 
 def save_file(
@@ -64,19 +93,27 @@ def load_file(
 ) -> dict[str, torch.Tensor]:
     """Returns all tensors, or only those in `names`. An unknown name raises KeyError.
 
-    Neighbouring tensors may share an allocation of up to 32 MiB, which is freed with the last.
-    Their storages cannot be resized; clone() a tensor first if that is needed.
+    In host memory, neighbouring tensors may share an allocation of up to 32 MiB, which is freed
+    with the last. Their storages cannot be resized; clone() a tensor first if that is needed.
     """
     device = torch.device(device)
-    direct = device.type == "cuda" and torch.version.hip is None
     version = client.head(bucket, key)
     header = safetensors_header.read(client, bucket, version)
-    sources = _select(header, header.tensors if names is None else names, key)
+    sources = {n: stored_tensor(n, header.tensors[n]) for n in _select(header.tensors, names, key)}
+    if device.type == "cuda" and torch.version.hip is None:
+        # CUDA's caching allocator ignores record_stream for a slice of a storage, and could reuse
+        # memory that another stream still reads. So each tensor is an allocation.
+        tensors = {
+            n: torch.empty(s.shape, dtype=s.dtype, device=device) for n, s in sources.items()
+        }
+        ranges = [(sources[name].offset, tensor) for name, tensor in tensors.items()]
+        client.get_ranges(bucket, key, ranges, version=version, progress=progress)
+        return tensors
 
     tensors, ranges = {}, []
     for group in _neighbours(header, sources):
         start, end = header.tensors[group[0]].start, header.tensors[group[-1]].end
-        block = torch.empty(end - start, dtype=torch.uint8, device=device if direct else "cpu")
+        block = torch.empty(end - start, dtype=torch.uint8, device="cpu")
         if end > start:
             ranges.append((start, block))
         for name in group:
@@ -95,27 +132,74 @@ def load_file(
 
 def load_into(
     client: Client, bucket: str, key: str, tensors: Mapping[str, torch.Tensor]
-) -> ObjectInfo:
-    """Fills existing tensors, such as `model.state_dict()`, and ignores the file's others.
+) -> LoadResult:
+    """Fills existing tensors, such as `model.state_dict()`. The result names those left unread.
 
-    Names and shapes are checked before any tensor changes. Types are converted as by `copy_`.
-    Tied tensors keep the value of their last name.
-    After a failed transfer the tensors' contents are undefined.
+    `key` is a file, or the folder or index of a Hugging Face model. Names, shapes and types are
+    checked before any tensor changes. Types are converted as by `copy_`, except that of a
+    quantized tensor whose scale stays unread. Tied tensors need only one stored name, and keep the
+    value of their last. After a failed transfer the tensors' contents are undefined.
     """
     targets = _detach(tensors)
-    version = client.head(bucket, key)
-    sources = _select(safetensors_header.read(client, bucket, version), targets, key)
-    for name, source in sources.items():
-        if source.shape != targets[name].shape:
-            raise ValueError(
-                f"tensor {name!r} has the shape {source.shape} in {key}, "
-                f"but its destination has {tuple(targets[name].shape)}"
-            )
-    loader = Loader(client, bucket, version, sum(target.nbytes for target in targets.values()))
-    for name, target in targets.items():
-        loader.add(sources[name], target)
-    loader.flush()
-    return version
+    with Reads(client, check_bucket(bucket)) as reads:
+        model = find_model_at_key(reads, key if key == "" else check_key(key))
+        stored = model.whole_tensors()
+        sources = {n: stored_tensor(n, stored[n].entry) for n in targets if n in stored}
+        converted = [
+            name
+            for name, source in sources.items()
+            if quantization.may_lose_scale(source.dtype, targets[name].dtype)
+        ]
+        with locate.files_must_exist():
+            if converted:
+                quantization.check_scales(converted, model.related_names(reads) - sources.keys())
+            _select(stored, targets.keys() - tied_names(targets, sources.keys()), key)
+            for name, source in sources.items():
+                if source.shape != targets[name].shape:
+                    raise ValueError(
+                        f"tensor {name!r} has the shape {source.shape} in {key}, "
+                        f"but its destination has {tuple(targets[name].shape)}"
+                    )
+            loader = Loader(reads, sum(targets[name].nbytes for name in sources))
+            for name, source in sources.items():
+                loader.add(stored[name].file, source, targets[name])
+            loader.flush()
+    return LoadResult(**vars(model.first_file), unread=tuple(sorted(stored.keys() - sources)))
+
+
+def iter_weights(
+    url: str | os.PathLike[str],
+    client: Client | None = None,
+    *,
+    names: Iterable[str] | None = None,
+    device: str | int | torch.device = "cpu",
+    read_ahead: int = 1 << 30,
+) -> Generator[tuple[str, torch.Tensor], None, None]:
+    """Yields (name, tensor) for all weights of a Hugging Face model, or for those in `names`.
+
+    `url` is "s3://bucket/path" of a folder, an index or one file. All headers are checked before
+    the first tensor. Tensors come in their stored order and type. Each is a separate allocation
+    that is never used again. Up to `read_ahead` bytes, or one larger tensor, are read ahead.
+
+    Closing or dropping the iterator ends its transfers. `client` defaults to `Client()`.
+    """
+    folder, target = Folder.parse(url), torch.device(device)
+    limit = check_integer("read_ahead", read_ahead)
+
+    def generate() -> Generator[tuple[str, torch.Tensor], None, None]:
+        with (
+            Client() if client is None else nullcontext(client) as opened,
+            Reads(opened, folder.bucket) as reads,
+        ):
+            stored = find_model(reads, folder).whole_tensors()
+            selected = _select(stored, names, os.fspath(url))
+            sources = [(stored[n].file, stored_tensor(n, stored[n].entry)) for n in selected]
+            tensors = Loader(reads, limit).stream(sources, limit, target)
+            with locate.files_must_exist():
+                for name in selected:
+                    yield name, next(tensors)
+
+    return generate()
 
 
 def _detach(tensors: Mapping[str, torch.Tensor]) -> dict[str, torch.Tensor]:
@@ -144,19 +228,19 @@ def _detach(tensors: Mapping[str, torch.Tensor]) -> dict[str, torch.Tensor]:
     return detached
 
 
-def _select(header: Header, names: Iterable[str], key: str) -> dict[str, StoredTensor]:
-    """Returns the named tensors in the file's order."""
+def _select(stored: Collection[str], names: Iterable[str] | None, path: str) -> list[str]:
+    """Returns the wanted names in their stored order, or raises KeyError."""
+    if names is None:
+        return list(stored)
     wanted = {names} if isinstance(names, str) else set(names)
-    if missing := wanted - header.tensors.keys():
+    if missing := wanted.difference(stored):
         name = min(map(str, missing))
-        similar = difflib.get_close_matches(name, header.tensors, n=1)
+        similar = difflib.get_close_matches(name, stored, n=1)
         hint = f"did you mean {similar[0]!r}?" if similar else "read_header() lists the names"
-        raise KeyError(f"{key} has no tensor {name!r}; {hint}")
-    return {
-        name: safetensors_header.stored_tensor(name, entry)
-        for name, entry in header.tensors.items()
-        if name in wanted
-    }
+        if scales := quantization.scale_names(name).intersection(stored):
+            hint = f"it has {min(scales)!r}, so the model is probably quantized and packed"
+        raise KeyError(f"{path} has no tensor {name!r}; {hint}")
+    return [name for name in stored if name in wanted]
 
 
 def _neighbours(header: Header, names: Iterable[str]) -> list[list[str]]:

@@ -1,14 +1,17 @@
 """Sample tensors, copies between folders and buckets, and forked ranks."""
 
 import datetime
+import json
 import math
 import multiprocessing
 import pickle
 import tempfile
 from pathlib import Path
 
+import safetensors.torch
 import torch
 import torch.distributed as dist
+import torch.distributed.checkpoint as dcp
 
 from harness import PATIENCE_SECONDS
 
@@ -73,6 +76,35 @@ def moved(client):
 def upload(cluster, folder, bucket, prefix=""):
     for file in folder.iterdir():
         cluster.s3.put_object(Bucket=bucket, Key=prefix + file.name, Body=file.read_bytes())
+
+
+def put_model(client, bucket, prefix, shards, index=True):
+    """Stores a file for each dict, as Hugging Face does, and returns their keys."""
+    files = [f"model-{i + 1:05}-of-{len(shards):05}.safetensors" for i in range(len(shards))]
+    weight_map = {}
+    for file, shard in zip(files, shards, strict=True):
+        client.put_bytes(bucket, prefix + file, safetensors.torch.save(shard))
+        weight_map = dict.fromkeys(shard, file) | weight_map
+    if index:
+        text = json.dumps({"weight_map": weight_map})
+        client.put_bytes(bucket, prefix + "model.safetensors.index.json", text.encode())
+    return [prefix + file for file in files]
+
+
+def load_checkpoint(state, reader, **options):
+    """Does as dcp.load, but returns the state, and raises the reader's own exception."""
+    try:
+        dcp.load(state, storage_reader=reader, **options)
+    except dcp.CheckpointException as error:
+        raise error.failures[0][0] from None
+    return state
+
+
+class CommittingPlanner(dcp.DefaultLoadPlanner):
+    """Makes the reader take one tensor at a time."""
+
+    def commit_tensor(self, item, tensor):
+        pass
 
 
 def download(cluster, bucket, prefix, folder):

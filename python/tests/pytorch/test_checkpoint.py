@@ -14,7 +14,7 @@ from torch.distributed.checkpoint.format_utils import dcp_to_torch_save
 from objstore_rdma import Client
 from objstore_rdma._torch import writer
 from objstore_rdma.checkpoint import StorageReader, StorageWriter
-from objstore_rdma.errors import NotFoundError, S3Error
+from objstore_rdma.errors import NotFoundError, S3Error, UnreadableCheckpointError
 
 pytestmark = pytest.mark.filterwarnings(SINGLE_PROCESS)
 
@@ -70,7 +70,7 @@ def test_we_load_a_checkpoint_of_pytorch(cluster, client, bucket, tensors, tmp_p
     with pytest.raises(dcp.CheckpointException, match="is truncated: it has 5"):
         load(blank(tensors), f"s3://{bucket}", client)
     client.delete(bucket, "__0_0.distcp")
-    with pytest.raises(dcp.CheckpointException, match="distcp is missing"):
+    with pytest.raises(dcp.CheckpointException, match=r"a file is missing.*distcp"):
         load(blank(tensors), f"s3://{bucket}", client)
 
 
@@ -138,7 +138,7 @@ def test_hugging_face_folders(client, bucket):
     client.put_bytes(bucket, f"hf/{index}", json.dumps({"weight_map": files}).encode())
     assert_same(load(blank(both), path, client), both)
     client.delete(bucket, "hf/2.safetensors")
-    with pytest.raises(NotFoundError, match=r"2\.safetensors"):
+    with pytest.raises(UnreadableCheckpointError, match=r"2\.safetensors"):
         StorageReader(f"{path}/{index}", client).read_metadata()
     client.put_bytes(bucket, f"hf/{index}", b"{")
     with pytest.raises(ValueError, match="no valid weight_map"):
@@ -164,15 +164,15 @@ def test_the_weight_map_decides_unless_a_single_file_competes(client, bucket):
         StorageReader(path, client).read_metadata()
 
 
-def test_partial_folders_are_no_checkpoint(client, bucket):
+def test_partial_folders_are_refused(client, bucket):
     reader = StorageReader(f"s3://{bucket}", client)
     client.put_bytes(bucket, "m-00001-of-00002.safetensors", safetensors_bytes(samples("int8")))
-    with pytest.raises(NotFoundError, match="1 of the 2 files"):
+    with pytest.raises(UnreadableCheckpointError, match="1 of the 2 files"):
         reader.read_metadata()
     client.put_bytes(bucket, "m-00002-of-00002.safetensors", safetensors_bytes(samples("bool")))
     reader.read_metadata()
     client.put_bytes(bucket, "__0_0.distcp", b"interrupted")
-    with pytest.raises(NotFoundError, match="distcp files"):
+    with pytest.raises(UnreadableCheckpointError, match="distcp files"):
         reader.read_metadata()
 
 

@@ -1,3 +1,4 @@
+import pickle
 import random
 from pathlib import Path
 from unittest import mock
@@ -95,3 +96,52 @@ def test_keys_may_be_paths_and_slices_are_refused(client, path):
     assert dataset[0] == OBJECTS["é 0/1"]
     with pytest.raises(TypeError, match="Subset"):
         dataset[:1]
+
+
+def test_only_empty_markers_are_skipped(client, bucket):
+    markers = ["_SUCCESS", "a/_SUCCESS", "a_$folder$", "a/.keep", ".gitkeep", "_started_12"]
+    kept = {".hidden": b"", "NO_SUCCESS": b"", "_SUCCESS/0": b"", "_a": b"", "b/.keep": b"data"}
+    for key, data in (dict.fromkeys(markers, b"") | kept).items():
+        client.put_bytes(bucket, key, data)
+    dataset = ObjectDataset(f"s3://{bucket}", client, transform=lambda k, data: (k, bytes(data)))
+    assert dict(list(dataset)) == kept
+    assert list(ObjectDataset(f"s3://{bucket}", client, keys=["_SUCCESS"])) == [b""]
+    with pytest.raises(ValueError, match="other than markers"):
+        ObjectDataset(f"s3://{bucket}/a", client)
+
+
+def test_several_folders_take_one_request_per_bucket(client, bucket, path):
+    client.create_bucket(f"{bucket}-2")
+    client.put_bytes(f"{bucket}-2", "train-old/0", b"second")
+    folders = [f"{path}-old", f"s3://{bucket}-2/train-old", Path(path)]
+    dataset = ObjectDataset(folders, client, transform=lambda key, data: (key, bytes(data)))
+    expected, order = [("0", b"other"), ("0", b"second"), *OBJECTS.items()], [9, 1, 0, 2, 1, -2]
+    with mock.patch.object(client, "get_batch", wraps=client.get_batch) as get_batch:
+        assert dataset.__getitems__(order) == [expected[i] for i in order]
+    assert (len(dataset), get_batch.call_count) == (10, 2)
+    for paths, keys, message in [
+        ([], None, "at least one"),
+        (folders, ["0"], "single folder"),
+        ([path, path + "ing"], None, "training/ has no objects"),
+    ]:
+        with pytest.raises(ValueError, match=message):
+            ObjectDataset(paths, client, keys=keys)
+
+
+@pytest.mark.parametrize("keys", [None, ["0"]])
+def test_either_spelling_of_a_folder_is_found(client, bucket, keys):
+    path = f"s3://{bucket}/a//b"
+    client.put_bytes(bucket, "a//b/0", b"literal")
+    assert list(ObjectDataset(path, client, keys=keys)) == [b"literal"]
+    client.put_bytes(bucket, "a/b/0", b"normalized")
+    with pytest.raises(ValueError, match="have samples"):
+        ObjectDataset(path, client, keys=keys)
+    client.delete(bucket, "a//b/0")
+    assert list(ObjectDataset(path, client, keys=keys)) == [b"normalized"]
+
+
+def test_a_pickle_with_the_released_attributes_loads(client, path):
+    dataset = ObjectDataset(path, client)
+    (dataset._folder,) = dataset._folders
+    del dataset._folders, dataset._starts
+    assert pickle.loads(pickle.dumps(dataset))[1] == OBJECTS["é 0/1"]

@@ -7,6 +7,7 @@ import torch
 from support import assert_same, blank, moved, noise, samples
 
 from objstore_rdma import Client
+from objstore_rdma._torch import safetensors_header
 from objstore_rdma.errors import PreconditionError
 from objstore_rdma.safetensors import load_file, load_into, read_header, save_file
 
@@ -95,6 +96,46 @@ def test_tensors_that_share_an_allocation_can_be_saved_again(client, bucket):
     assert_same(torch.load(io.BytesIO(file.getvalue())), tensors)
 
 
+def test_each_cuda_tensor_is_an_allocation(client, bucket):
+    allocated = []
+
+    class HostAsCuda(torch.overrides.TorchFunctionMode):
+        def __torch_function__(self, function, types, args=(), kwargs=None):
+            if function is torch.empty and kwargs["device"] == torch.device("cuda"):
+                allocated.append(function(*args, **kwargs | {"device": "cpu"}))
+                return allocated[-1]
+            return args[0] if function is torch.Tensor.to else function(*args, **kwargs or {})
+
+    tensors = {"a": torch.rand(64), "empty": torch.ones(0), "b": torch.rand(128).half()}
+    save_file(client, bucket, "m", tensors)
+    with HostAsCuda():
+        loaded = load_file(client, bucket, "m", device="cuda")
+    assert_same(loaded, tensors)
+    assert list(map(id, loaded.values())) == list(map(id, allocated))
+
+
+def test_a_missing_name_is_accepted_only_if_others_fill_its_memory(client, bucket):
+    a, b, fused = torch.rand(2, 4), torch.rand(2, 4), torch.zeros(5, 4)
+    save_file(client, bucket, "m", {"a": a, "b": b})
+    stored = {"a": fused[:2], "b": fused[2:4]}
+    load_into(
+        client, bucket, "m", {"same": fused[:2], "T": fused[:2].T, "both": fused[:4]} | stored
+    )
+    assert_same(fused[:4], torch.cat([a, b]))
+    wide = torch.zeros(2, 8)
+    load_into(client, bucket, "m", {"a": wide[:, :4], "same": wide[:, :4]})
+    assert_same(wide[:, :4], a)
+    for targets in [
+        stored | {"x": fused},
+        stored | {"x": fused[4]},
+        stored | {"x": fused[:2].clone()},
+        {"x": fused, "y": fused},
+        {"a": wide[:, :4], "x": wide[0, 4:]},
+    ]:
+        with pytest.raises(KeyError, match="no tensor 'x'"):
+            load_into(client, bucket, "m", targets)
+
+
 def test_loading_into_a_model(client, bucket):
     model = torch.nn.Linear(4, 3)
     tensors = {"weight": torch.rand(3, 4), "bias": torch.rand(3).half()}
@@ -116,13 +157,13 @@ def test_loading_into_a_model(client, bucket):
 @pytest.mark.parametrize("load", [load_file, load_into])
 def test_a_file_replaced_after_its_header_was_read_is_refused(client, bucket, monkeypatch, load):
     save_file(client, bucket, "m", {"a": torch.zeros(9)})
-    get_ranges = client.get_ranges
+    parse = safetensors_header.parse
 
-    def replace_first(*args, **kwargs):
+    def replace_first(*args):
         save_file(client, bucket, "m", {"b": torch.ones(9)})
-        return get_ranges(*args, **kwargs)
+        return parse(*args)
 
-    monkeypatch.setattr(client, "get_ranges", replace_first)
+    monkeypatch.setattr(safetensors_header, "parse", replace_first)
     with pytest.raises(PreconditionError):
         load(client, bucket, "m", {"a": torch.empty(9)})
 

@@ -4,7 +4,6 @@ import io
 import json
 import pickle
 import random
-import types
 import zipfile
 from pathlib import Path
 
@@ -14,15 +13,15 @@ import safetensors.torch
 import torch
 from support import assert_same, mutations, noise
 
-from objstore_rdma._torch import archive, loader, safetensors_header, values
+from objstore_rdma._torch import archive, loader, model, safetensors_header, values
 from objstore_rdma._torch.folder import Folder
-from objstore_rdma._torch.tensors import StoredTensor
+from objstore_rdma._torch.tensors import Spans, StoredTensor
 
 
 @pytest.mark.parametrize("path", ["s3://b/x/y", "s3://b/x/y/", "S3://b/x/y", Path("s3://b/x/y")])
 def test_spellings_of_a_path(path):
-    assert Folder.parse(f"{path}//./z") == ("b", "x/y/z/")
-    assert Folder.parse(path) == ("b", "x/y/")
+    assert Folder.parse(f"{path}//./z").prefix == "x/y/z/"
+    assert Folder.parse(path) == Folder("b", "x/y/")
 
 
 @pytest.mark.parametrize("path", ["", "b/x", "/tmp/x", "s3://", "s3:///x", "gs://b/x"])
@@ -83,6 +82,20 @@ def test_fuzzed_headers_parse_as_in_the_library():
     assert accepted > 100
 
 
+def test_fuzzed_weight_maps_stay_in_their_folder():
+    text = json.dumps({"metadata": {"size": 1}, "weight_map": {"a": "./1", "b": "2"}}).encode()
+    accepted = 0
+    for mutant in mutations(text, random.Random(4), 3000):
+        try:
+            keys = model.parse_weight_map(mutant, "m/index")
+        except ValueError:
+            continue
+        accepted += 1
+        assert keys.keys() == json.loads(mutant)["weight_map"].keys()
+        assert all(key.startswith("m/") for key in keys.values())
+    assert 100 < accepted < 3000
+
+
 def saved(value):
     file = io.BytesIO()
     torch.save(value, file)
@@ -122,26 +135,51 @@ def test_fuzzed_archives_never_point_outside_themselves():
 
 
 class OneObject:
-    """Stands in for a client, and records the ranges of each call."""
+    """Stands in for Reads. Transfers land as late as they may, and in reverse order."""
 
     def __init__(self, data):
-        self.data, self.calls = data, []
+        self.data, self.calls, self.pending, self.most_pending = data, [], [], 0
 
-    def get_ranges(self, bucket, key, ranges, version):
-        self.calls.append(ranges)
-        for offset, memory in ranges:
-            memory.view[:] = self.data[offset : offset + memory.size]
+    def submit(self, ranges):
+        self.calls.append(ranges["file"])
+        self.pending.append(ranges["file"])
+        self.most_pending = max(self.most_pending, len(self.pending))
+        return ranges["file"]
+
+    def finish(self, ticket):
+        while ticket in self.pending:
+            for offset, memory in reversed(self.pending.pop()):
+                memory.view[:] = self.data[offset : offset + memory.size]
 
     def load(self, *pairs):
-        reads = loader.Loader(self, "bucket", types.SimpleNamespace(key="key"), 0)
+        reads = loader.Loader(self, 0)
         for source, target in pairs:
-            reads.add(source, target)
+            reads.add("file", source, target)
         reads.flush()
+
+
+def test_the_last_of_overlapping_targets_wins(monkeypatch):
+    monkeypatch.setattr(loader, "_MIN_WINDOW_BYTES", 1500)
+    rng, stored = random.Random(5), torch.arange(1000, dtype=torch.int32)
+    for case in range(50):
+        actual, expected = torch.zeros(2, 60, dtype=torch.int32)
+        pairs, spans, filled = [], Spans(), set()
+        for _ in range(30):
+            start, count, source = rng.randrange(55), rng.randint(1, 5), rng.randrange(900)
+            target, places = actual[start : start + count], set(range(start, start + count))
+            expected[start : start + count] = stored[source : source + count]
+            pairs.append((StoredTensor.contiguous(4 * source, torch.int32, [count]), target))
+            assert spans.overlaps(target) == bool(places & filled)
+            assert spans.covers(target) == (places <= filled)
+            spans.add(target)
+            filled |= places
+        OneObject(stored.numpy().tobytes()).load(*pairs)
+        assert_same(actual, expected, f"case {case}")
 
 
 @pytest.mark.parametrize("scratch_bytes", [2000, 1 << 20])
 def test_random_slices_of_random_layouts(monkeypatch, scratch_bytes):
-    monkeypatch.setattr(loader, "_MIN_SCRATCH_BYTES", scratch_bytes)
+    monkeypatch.setattr(loader, "_MIN_WINDOW_BYTES", scratch_bytes)
     rng = random.Random(3)
 
     def strided(shape, dtype):
@@ -177,13 +215,15 @@ def test_columns_are_read_exactly_and_in_place():
         source.narrow((0, 201), target.shape)
 
 
-def test_conversion_reuses_bounded_scratch_memory():
+def test_conversion_reuses_bounded_scratch_memory(monkeypatch):
+    monkeypatch.setattr(loader, "_MIN_WINDOW_BYTES", 1 << 17)
     tensor, target = torch.rand(1 << 20), torch.empty(1 << 20, dtype=torch.bfloat16)
     client = OneObject(tensor.numpy().tobytes())
     client.load((StoredTensor.contiguous(0, tensor.dtype, tensor.shape), target))
     assert_same(target, tensor.bfloat16())
     used = [memory for ranges in client.calls for _, memory in ranges]
-    assert max(m.address + m.size for m in used) - min(m.address for m in used) <= 1 << 20
+    assert sum({m.address: m.size for m in used}.values()) <= 1 << 20
+    assert client.most_pending > 1
 
 
 def test_a_damaged_value_loads_as_plain_data_or_fails():

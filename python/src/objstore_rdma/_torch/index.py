@@ -6,9 +6,6 @@ import hashlib
 import io
 import json
 import pickle
-import re
-from collections.abc import Iterable, Mapping
-from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
@@ -23,20 +20,17 @@ from torch.distributed.checkpoint.metadata import (
 )
 
 from .. import Client, ObjectInfo
-from ..errors import NotFoundError, S3Error
-from . import safetensors_header
+from ..errors import NotFoundError, S3Error, UnreadableCheckpointError
+from . import locate, safetensors_header
 from .commit import METADATA_FILE
 from .folder import Folder
+from .model import Model, read_model
+from .reads import Reads
 from .tensors import StoredTensor
 from .values import PATH_CLASSES
 
 TRUST_HINT = "if you trust this checkpoint, pass weights_only=False to StorageReader"
 
-_SAFETENSORS = ".safetensors"
-_WEIGHT_MAP = ".safetensors.index.json"
-# HuggingFaceStorageWriter puts "shard-RANK-" before the name.
-_NUMBERED_FILE = re.compile(r"(?:shard-\d+-)?(.+)-(\d+)-of-(\d+)\.safetensors")
-_HEADER_THREADS = 8
 # An extra attribute of _StorageInfo, which PyTorch ignores. It saves reading the archive's head.
 _LAYOUT = "objstore_layout"
 
@@ -85,6 +79,7 @@ class Index:
     metadata: Metadata
     digest: bytes
     versions: dict[str, ObjectInfo] = field(default_factory=dict)
+    model: Model | None = None  # if the checkpoint consists of safetensors files
 
     def extent(self, index: MetadataIndex) -> Extent:
         info = self.metadata.storage_data[index]
@@ -104,15 +99,42 @@ class Index:
 
 def read_index(client: Client, folder: Folder, *, weights_only: bool) -> Index:
     try:
-        data = client.get_bytes(folder.bucket, folder.prefix + METADATA_FILE)
+        return locate.find(client, folder, lambda spelling: _read(client, spelling, weights_only))
     except NotFoundError as error:
-        if error.code == "NoSuchBucket":  # Callers take NotFoundError to mean "start from scratch".
-            raise S3Error(
-                f"the bucket of {folder} does not exist; check its name, or create it",
-                error.status,
-                error.code,
-            ) from error
-        return _index_safetensors(client, folder)
+        if error.code == "NoSuchKey":
+            raise
+        # Callers take NotFoundError to mean "start from scratch".
+        if error.code == "NoSuchBucket":
+            text = f"the bucket of {folder} does not exist; check its name, or create it"
+        else:
+            text = f"cannot tell whether {folder} exists; check the endpoint and any proxy: {error}"
+        raise S3Error(text, error.status, error.code) from error
+
+
+def _read(client: Client, folder: Folder, weights_only: bool) -> tuple[Index, str]:
+    key = folder.prefix + METADATA_FILE
+    if (data := _get_if_present(client, folder.bucket, key)) is None:
+        try:
+            with Reads(client, folder.bucket) as reads:
+                model = read_model(reads, folder, merge=True)
+            return _index_safetensors(folder, model), model.first_file.key
+        except UnreadableCheckpointError:
+            # A save may have committed before the folder was listed.
+            if (data := _get_if_present(client, folder.bucket, key)) is None:
+                raise
+    return _parse_metadata(folder, data, weights_only), key
+
+
+def _get_if_present(client: Client, bucket: str, key: str) -> bytes | None:
+    try:
+        return client.get_bytes(bucket, key)
+    except NotFoundError as error:
+        if error.code != "NoSuchKey":
+            raise
+    return None
+
+
+def _parse_metadata(folder: Folder, data: bytes, weights_only: bool) -> Index:
     try:
         metadata = (_MetadataUnpickler if weights_only else pickle.Unpickler)(
             io.BytesIO(data)
@@ -131,123 +153,23 @@ class _MetadataUnpickler(pickle.Unpickler):
         return super().find_class(module, name)
 
 
-def _index_safetensors(client: Client, folder: Folder) -> Index:
-    files, weight_map = _find_safetensors(client, folder)
-    with ThreadPoolExecutor(_HEADER_THREADS) as pool:
-        headers = list(pool.map(lambda f: safetensors_header.read(client, folder.bucket, f), files))
-
+def _index_safetensors(folder: Folder, model: Model) -> Index:
     extents: dict[MetadataIndex, Extent] = {}
     shards: dict[str, dict[torch.Size, StoredTensor]] = {}
-    for file, header in zip(files, headers, strict=True):
-        for name, offsets in _shard_offsets(header, file.key):
-            if weight_map and weight_map.get(name) != file.key:
-                continue
-            entry = header.tensors[name]
+    for name, pieces in model.pieces().items():
+        for file, entry, offsets in pieces:
             tensor = safetensors_header.stored_tensor(name, entry)
-            index = MetadataIndex(name, offsets)
-            if index in extents and entry.start == entry.end:
-                continue  # The empty shards of a short tensor have the same offsets.
-            if index in extents:
-                raise ValueError(
-                    f"tensor {name!r} is in both {extents[index].key} and {file.key}; "
-                    f"give the path of one file, or of a {_WEIGHT_MAP} file"
-                )
-            extents[index] = Extent(file.key, entry.start, entry.end - entry.start, tensor)
-            shards.setdefault(name, {})[offsets] = tensor
-    if missing := weight_map.keys() - shards.keys():
-        name = min(missing)
-        raise ValueError(f"{weight_map[name]} lacks {name!r}, which the weight_map places there")
+            extent = Extent(file.key, entry.start, entry.end - entry.start, tensor)
+            extents[MetadataIndex(name, offsets)] = extent
+            shards.setdefault(name, {})[torch.Size(offsets)] = tensor
     metadata = Metadata(
         {name: _join_shards(name, parts) for name, parts in shards.items()},
         planner_data={name: (name,) for name in shards},
         storage_data=extents,
     )
-    identity = json.dumps([weight_map, [(file.key, file.etag) for file in files]])
+    identity = json.dumps([model.weight_map, [(file.key, file.etag) for file in model.headers]])
     digest = hashlib.sha256(identity.encode()).digest()
-    return Index(folder, metadata, digest, {file.key: file for file in files})
-
-
-class _Model(NamedTuple):
-    """Safetensors files and, if they have an index, the object key for each tensor name."""
-
-    files: list[ObjectInfo]
-    weight_map: Mapping[str, str]
-
-
-def _find_safetensors(client: Client, folder: Folder) -> _Model:
-    """Returns the files meant by the path of a file, a Hugging Face weight map, or a folder."""
-    path = folder.prefix.removesuffix("/")
-    if path.endswith(_SAFETENSORS):
-        return _Model([client.head(folder.bucket, path)], {})
-    if path.endswith(_WEIGHT_MAP):
-        return _read_weight_map(client, folder.bucket, path)
-    children = [
-        info
-        for info in client.list_objects(folder.bucket, folder.prefix)
-        if "/" not in info.key.removeprefix(folder.prefix)
-    ]
-    if any(info.key.endswith(".distcp") for info in children):
-        raise _incomplete(folder, f"it has .distcp files, but no {METADATA_FILE}")
-    files = [info for info in children if info.key.endswith(_SAFETENSORS)]
-    maps = [info.key for info in children if info.key.endswith(_WEIGHT_MAP)]
-    if len(maps) > 1:
-        raise ValueError(f"{folder} holds several models; give the path of one of {maps}")
-    if not maps:
-        _check_complete(folder, files)
-        return _Model(files, {})
-    model = _read_weight_map(client, folder.bucket, maps[0])
-    single = maps[0].removesuffix(_WEIGHT_MAP) + _SAFETENSORS
-    if single in {file.key for file in files} - {file.key for file in model.files}:
-        raise ValueError(f"{folder} holds several models; give the path of {single} or {maps[0]}")
-    return model
-
-
-def _check_complete(folder: Folder, files: list[ObjectInfo]) -> None:
-    if not files:
-        raise _incomplete(folder, f"it has neither {METADATA_FILE} nor {_SAFETENSORS} files")
-    series: dict[tuple[str, int], set[int]] = {}
-    for file in files:
-        if match := _NUMBERED_FILE.fullmatch(file.key.removeprefix(folder.prefix)):
-            series.setdefault((match[1], int(match[3])), set()).add(int(match[2]))
-    for (name, count), numbers in series.items():
-        if len(numbers) < count:
-            raise _incomplete(folder, f"it has {len(numbers)} of the {count} files of {name!r}")
-
-
-def _incomplete(folder: Folder, reason: str) -> NotFoundError:
-    return NotFoundError(f"{folder} holds no complete checkpoint: {reason}", 404, "NoSuchKey")
-
-
-def _read_weight_map(client: Client, bucket: str, key: str) -> _Model:
-    match _parse_json(client.get_bytes(bucket, key)):
-        case {"weight_map": files} if safetensors_header.is_string_map(files) and files:
-            prefix = key[: key.rfind("/") + 1]
-            keys = {name: prefix + file for name, file in files.items()}
-            return _Model([client.head(bucket, file) for file in sorted(set(keys.values()))], keys)
-    raise ValueError(f"s3://{bucket}/{key} has no valid weight_map")
-
-
-def _shard_offsets(header: safetensors_header.Header, key: str) -> Iterable[tuple[str, torch.Size]]:
-    """Yields each tensor's position in the whole. HuggingFaceStorageWriter can store shards."""
-    text = header.metadata.get("DCP_SHARDING_INFO")
-    if text is None:
-        for name, entry in header.tensors.items():
-            yield name, torch.Size([0] * len(entry.shape))
-        return
-    sharding = _parse_json(text)
-    for name, entry in header.tensors.items():
-        shard = sharding.get(name) if isinstance(sharding, dict) else None
-        offsets = shard.get("saved_offsets") if isinstance(shard, dict) else None
-        if not safetensors_header.is_size_list(offsets) or len(offsets) != len(entry.shape):
-            raise ValueError(f"{key} has no valid DCP_SHARDING_INFO for {name!r}")
-        yield name, torch.Size(offsets)
-
-
-def _parse_json(text: str | bytes) -> object:
-    try:
-        return json.loads(text)
-    except (ValueError, RecursionError):
-        return None
+    return Index(folder, metadata, digest, {file.key: file for file in model.headers}, model)
 
 
 def _join_shards(name: str, shards: dict[torch.Size, StoredTensor]) -> TensorStorageMetadata:

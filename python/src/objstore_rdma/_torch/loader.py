@@ -4,18 +4,26 @@ A slice of a stored tensor is a grid of equally long *runs* of bytes: one run if
 whole rows, and one per row if it consists of columns. Only the runs are read. They go straight to
 the destination if it has their dtype and order. Otherwise they pass through scratch memory, in
 pieces, so that a load never holds a second copy of a large tensor.
+
+Reads are grouped into *windows*, each with its own scratch memory. Several windows are in flight,
+while the caller's thread converts the oldest. Windows finish in order, and only the caller's thread
+calls PyTorch, whose streams and modes belong to a thread.
 """
 
 from __future__ import annotations
 
-import bisect
 import math
+from collections import deque
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass, field
 
 import torch
 
-from .. import Client, ObjectInfo
+from .. import ObjectInfo
+from .._download import Range
 from .._memory import Memory
-from .tensors import StoredTensor, is_transferable, row_major_strides
+from .reads import Reads, Ticket
+from .tensors import Spans, StoredTensor, is_transferable, row_major_strides
 
 # Asking for one more range puts more bytes on the wire than reading across a gap of this size.
 _MAX_GAP_BYTES = 128
@@ -23,97 +31,173 @@ _MAX_GAP_BYTES = 128
 _RANGE_BYTES = 512
 # The client batches shorter ranges through scratch memory of its own.
 _SMALL_RUN_BYTES = 256 << 10
-_MIN_SCRATCH_BYTES = 1 << 20
-_MAX_SCRATCH_BYTES = 256 << 20
+_WINDOWS = 8
+_MIN_WINDOW_BYTES = 2 << 20
+_MAX_WINDOW_BYTES = 32 << 20
 _SCRATCH_ALIGNMENT = 64
 
 
+@dataclass
+class _Window:
+    ranges: dict[ObjectInfo, list[Range]] = field(default_factory=dict)
+    copies: list[tuple[torch.Tensor, torch.Tensor]] = field(default_factory=list)
+    scratch: torch.Tensor | None = None
+    used: int = 0
+
+
 class Loader:
-    """Fills tensors from one version of an object. They are complete after `flush`."""
+    """Fills tensors from objects. They are complete after `flush`."""
 
-    def __init__(self, client: Client, bucket: str, version: ObjectInfo, load_bytes: int) -> None:
+    def __init__(self, reads: Reads, load_bytes: int) -> None:
         """`load_bytes` is the size of the whole load, of which scratch memory takes 1/32."""
-        self._client = client
-        self._bucket = bucket
-        self._version = version
-        self._budget = min(max(load_bytes // 32, _MIN_SCRATCH_BYTES), _MAX_SCRATCH_BYTES)
-        self._scratch: torch.Tensor | None = None
-        self._used = 0
-        self._ranges: list[tuple[int, Memory]] = []
-        self._copies: list[tuple[torch.Tensor, torch.Tensor]] = []
-        # The address ranges of the queued targets, sorted and disjoint.
-        self._spans: list[tuple[int, int]] = []
+        self._reads = reads
+        share = load_bytes // 32 // _WINDOWS
+        self._budget = min(max(share, _MIN_WINDOW_BYTES), _MAX_WINDOW_BYTES) + _RANGE_BYTES
+        self._open = _Window()
+        self._started: deque[tuple[_Window, Ticket]] = deque()
+        self._finished = 0
+        self._spare: list[torch.Tensor] = []
+        self._targets = Spans()
 
-    def add(self, source: StoredTensor, target: torch.Tensor) -> None:
+    def add(self, file: ObjectInfo, source: StoredTensor, target: torch.Tensor) -> None:
         """Queues a read into a detached tensor of the same shape. The last tied target wins."""
-        if target.numel() == 0:
-            return
-        start, end = _address_range(target)
-        before = bisect.bisect_left(self._spans, (end, 0))
-        if before and self._spans[before - 1][1] > start:
-            self.flush()
-        order = sorted(range(target.dim()), key=lambda dim: -source.strides[dim])
-        source = source._replace(
-            shape=tuple(source.shape[dim] for dim in order),
-            strides=tuple(source.strides[dim] for dim in order),
-        )
-        self._add_in_storage_order(source, target.permute(order))
-        bisect.insort(self._spans, (start, end))
+        if target.numel():
+            # Transfers land in any order, but copies from scratch memory follow all earlier writes.
+            self._add(file, source, target, direct=not self._targets.overlaps(target))
+            self._targets.add(target)
 
     def flush(self) -> None:
-        if self._ranges:
-            self._ranges.sort(key=lambda pair: pair[0])
-            self._client.get_ranges(
-                self._bucket, self._version.key, self._ranges, version=self._version
-            )
-        for target, scratch in self._copies:
-            target.copy_(scratch)
-        self._ranges, self._copies, self._spans, self._used = [], [], [], 0
+        self._finish(self._start())
+        self._targets = Spans()
 
-    def _add_in_storage_order(self, source: StoredTensor, target: torch.Tensor) -> None:
+    def stream(
+        self, sources: Iterable[tuple[ObjectInfo, StoredTensor]], limit: int, device: torch.device
+    ) -> Iterator[torch.Tensor]:
+        """Yields a new tensor for each source, and reads `limit` bytes or one tensor ahead."""
+        groups = deque(_group(sources, limit // (_WINDOWS - 1)))
+        ahead: deque[tuple[torch.Tensor, int]] = deque()
+        ahead_bytes = 0
+
+        def read_ahead() -> None:
+            nonlocal ahead_bytes
+            while groups and (not ahead or ahead_bytes + groups[0][0] <= limit):
+                size, group = groups.popleft()
+                tensors = [torch.empty(s.shape, dtype=s.dtype, device=device) for _, s in group]
+                for (file, source), tensor in zip(group, tensors, strict=True):
+                    if tensor.numel():
+                        self._add(file, source, tensor, direct=True)
+                windows = self._start()
+                ahead.extend((tensor, windows) for tensor in tensors)
+                ahead_bytes += size
+
+        def take() -> torch.Tensor:
+            nonlocal ahead_bytes
+            self._reads.check_process()
+            tensor, windows = ahead.popleft()
+            self._finish(windows)
+            ahead_bytes -= tensor.nbytes
+            read_ahead()
+            return tensor
+
+        read_ahead()
+        while ahead:
+            yield take()  # No variable here may keep a tensor that the caller drops.
+
+    def _start(self) -> int:
+        """Starts the open window, and returns how many have been started."""
+        if self._open.ranges:
+            self._started.append((self._open, self._reads.submit(self._open.ranges)))
+            self._open = _Window()
+        count = self._finished + len(self._started)
+        self._finish(count + 1 - _WINDOWS)
+        return count
+
+    def _finish(self, count: int) -> None:
+        """Completes the first `count` windows."""
+        while self._finished < count:
+            window, ticket = self._started.popleft()
+            self._reads.finish(ticket)
+            for target, values in window.copies:
+                target.copy_(values)
+            if window.scratch is not None:
+                self._spare.append(window.scratch)
+            self._finished += 1
+
+    def _add(
+        self, file: ObjectInfo, source: StoredTensor, target: torch.Tensor, *, direct: bool
+    ) -> None:
+        order = sorted(range(target.dim()), key=lambda dim: -source.strides[dim])
+        if order != sorted(order):
+            target = target.permute(order)
+            source = source._replace(
+                shape=tuple(source.shape[dim] for dim in order),
+                strides=tuple(source.strides[dim] for dim in order),
+            )
         grid, run_length, dense = _find_runs(source)
         runs, run_bytes = math.prod(grid), run_length * source.dtype.itemsize
-        in_place = dense and target.dtype == source.dtype and is_transferable(target)
+        in_place = direct and dense and target.dtype == source.dtype and is_transferable(target)
         copies = (not in_place) + (run_bytes < _SMALL_RUN_BYTES)
         cost = runs * (_RANGE_BYTES + copies * run_bytes)
         if cost > self._budget:
-            self._add_halves(source, target)
+            for half in _halves(source, target):
+                self._add(file, *half, direct=direct)
             return
-        if self._used + cost > self._budget:
-            self.flush()
+        if self._open.used + cost > self._budget:
+            self._start()
 
+        window = self._open
         if in_place:
             memory = Memory.of(target, writable=True)
             # Autograd must notice this write as it notices copy_.
             torch.autograd.graph.increment_version(target)
         else:
-            if self._scratch is None:
-                self._scratch = torch.empty(self._budget, dtype=torch.uint8, device="cpu")
-            scratch = self._scratch[self._used : self._used + runs * run_bytes]
+            if window.scratch is None:
+                window.scratch = self._take_scratch()
+            scratch = window.scratch[window.used : window.used + runs * run_bytes]
             memory = Memory.of(scratch, writable=True)
             strides = row_major_strides((*grid, run_length))[:-1] + source.strides[len(grid) :]
             values = scratch.view(source.dtype).as_strided(source.shape, strides)
-            self._copies.append((target, values))
-        self._used += cost + -cost % _SCRATCH_ALIGNMENT
+            window.copies.append((target, values))
+        window.used += cost + -cost % _SCRATCH_ALIGNMENT
 
         offsets = [source.offset]
         for dim, size in enumerate(grid):
             step = source.strides[dim] * source.dtype.itemsize
             offsets = [offset + i * step for offset in offsets for i in range(size)]
-        for i, offset in enumerate(offsets):
-            self._ranges.append((offset, memory.slice(i * run_bytes, run_bytes)))
+        window.ranges.setdefault(file, []).extend(
+            (offset, memory.slice(i * run_bytes, run_bytes)) for i, offset in enumerate(offsets)
+        )
 
-    def _add_halves(self, source: StoredTensor, target: torch.Tensor) -> None:
-        dim = next(dim for dim, size in enumerate(source.shape) if size > 1)
-        starts = [0] * target.dim()
-        for half in target.chunk(2, dim):
-            self._add_in_storage_order(source.narrow(starts, half.shape), half)
-            starts[dim] += half.shape[dim]
+    def _take_scratch(self) -> torch.Tensor:
+        if self._spare:
+            return self._spare.pop()
+        return torch.empty(self._budget, dtype=torch.uint8, device="cpu")
 
 
-def _address_range(tensor: torch.Tensor) -> tuple[int, int]:
-    last = sum((n - 1) * stride for n, stride in zip(tensor.shape, tensor.stride(), strict=True))
-    return tensor.data_ptr(), tensor.data_ptr() + (last + 1) * tensor.itemsize
+def _group(
+    sources: Iterable[tuple[ObjectInfo, StoredTensor]], limit: int
+) -> Iterator[tuple[int, list[tuple[ObjectInfo, StoredTensor]]]]:
+    """Yields groups with their sizes. Only a single tensor may exceed `limit` bytes."""
+    group: list[tuple[ObjectInfo, StoredTensor]] = []
+    size = 0
+    for file, source in sources:
+        if group and size + source.nbytes > limit:
+            yield size, group
+            size, group = 0, []
+        group.append((file, source))
+        size += source.nbytes
+    if group:
+        yield size, group
+
+
+def _halves(
+    source: StoredTensor, target: torch.Tensor
+) -> Iterator[tuple[StoredTensor, torch.Tensor]]:
+    dim = next(dim for dim, size in enumerate(source.shape) if size > 1)
+    starts = [0] * target.dim()
+    for half in target.chunk(2, dim):
+        yield source.narrow(starts, half.shape), half
+        starts[dim] += half.shape[dim]
 
 
 def _find_runs(source: StoredTensor) -> tuple[tuple[int, ...], int, bool]:

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import dataclasses
 import io
-import math
 import os
 import pickle
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
+from functools import cached_property
+from typing import NamedTuple
 
 import torch
 from torch.distributed.checkpoint import storage
@@ -17,15 +18,29 @@ from torch.distributed.checkpoint.planner import LoadItemType, LoadPlan, LoadPla
 from torch.futures import Future
 
 from .. import Client, ObjectInfo
-from ..errors import NotFoundError, PreconditionError
-from . import archive, values
+from ..errors import PreconditionError
+from . import archive, locate, quantization, values
 from .folder import Folder
 from .index import TRUST_HINT, Extent, Index, read_index
 from .loader import Loader
+from .reads import Reads
 from .tensors import StoredTensor, check_dense, is_plain
 
-# Non-tensor values and the heads of archives are fetched in groups of about this size.
-_GROUP_BYTES = 1 << 20
+# For a planner that takes one tensor at a time, those up to the first size are read ahead.
+_MAX_COPIED_BYTES = 8 << 20
+_READ_AHEAD_BYTES = 64 << 20
+
+
+class _Read(NamedTuple):
+    item: ReadItem
+    file: ObjectInfo
+    extent: Extent
+
+
+class _TensorRead(NamedTuple):
+    item: ReadItem
+    file: ObjectInfo
+    source: StoredTensor
 
 
 class StorageReader(storage.StorageReader):
@@ -37,8 +52,12 @@ class StorageReader(storage.StorageReader):
 
     As with `torch.load`, `weights_only=False` permits arbitrary classes, and so lets the checkpoint
     run code. `client` defaults to `Client()`.
+
+    After a load, `unread` has the names of the saved values that no rank read. A load refuses to
+    convert a quantized tensor whose scale is among them.
     """
 
+    unread: tuple[str, ...] = ()
     _index: Index
 
     def __init__(
@@ -66,7 +85,7 @@ class StorageReader(storage.StorageReader):
 
     # Given a parameter named "kwargs", PyTorch would retry a failure without collectives.
     def read_metadata(self, *args: object, **options: object) -> Metadata:
-        """Describes the checkpoint. Raises NotFoundError if no save to this path has completed."""
+        """Describes the checkpoint. Raises NotFoundError only if no save there has completed."""
         if self._folder is None:
             raise ValueError("pass s3://bucket/prefix to StorageReader, or as checkpoint_id")
         self._index = read_index(self.client, self._folder, weights_only=self._weights_only)
@@ -86,96 +105,60 @@ class StorageReader(storage.StorageReader):
                 f"the ranks see different checkpoints: {self._index.folder} was just replaced, "
                 "or their paths differ; load again with one path"
             )
-        return plans
+        unread = self._unread_by(plans)
+        return [dataclasses.replace(plan, storage_data=unread) for plan in plans]
 
     def read_data(self, plan: LoadPlan, planner: LoadPlanner) -> Future[None]:
-        files: dict[str, list[tuple[ReadItem, Extent]]] = {}
-        load_bytes = 0
-        for item in plan.items:
-            extent = self._index.extent(item.storage_index)
-            files.setdefault(extent.key, []).append((item, extent))
-            saved = self._index.metadata.state_dict_metadata.get(item.storage_index.fqn)
-            if isinstance(saved, TensorStorageMetadata):
-                load_bytes += math.prod(item.lengths) * saved.properties.dtype.itemsize
-        for key, items in files.items():
-            try:
-                self._read_file(key, items, planner, load_bytes)
-            except NotFoundError as error:
-                raise NotFoundError(
-                    f"{key} is missing: {self._index.folder} was replaced during this load, "
-                    "or was copied or deleted in part",
-                    error.status,
-                    error.code,
-                ) from error
+        coordinated = isinstance(plan.storage_data, tuple)
+        self.unread = plan.storage_data if coordinated else self._unread_by([plan])
+        with locate.files_must_exist(), Reads(self.client, self._index.folder.bucket) as reads:
+            tensors, others = _find_elements(reads, self._find_files(reads, plan))
+            targets = _Targets(reads, planner, self._index, self.unread)
+            loader = Loader(reads, sum(read.source.nbytes for read in tensors))
+            # A planner with its own commit_tensor may hand out temporary tensors, and may expect
+            # each back before it resolves the next, as FileSystemReader does it.
+            if type(planner).commit_tensor is DefaultLoadPlanner.commit_tensor:
+                tensors = _load_together(loader, targets, tensors)
+            _load_in_turn(loader, targets, tensors)
+            bodies = reads.fetch((file, at.offset, at.length) for _, file, at in others)
+            for read, body in zip(others, bodies, strict=True):
+                self._deserialize(targets, read.item, io.BytesIO(body))
         future: Future[None] = Future()
         future.set_result(None)
         return future
 
-    def _read_file(
-        self, key: str, items: list[tuple[ReadItem, Extent]], planner: LoadPlanner, load_bytes: int
-    ) -> None:
-        bucket = self._index.folder.bucket
-        version = self._index.versions.get(key) or self.client.head(bucket, key)
-        needed = max(extent.offset + extent.length for _, extent in items)
-        if needed > version.size:
-            raise ValueError(f"{key} is truncated: it has {version.size} bytes, but needs {needed}")
+    def _unread_by(self, plans: list[LoadPlan]) -> tuple[str, ...]:
+        read = {item.storage_index.fqn for plan in plans for item in plan.items}
+        # A plan need not have an item for an empty tensor.
+        return tuple(
+            name
+            for name, saved in sorted(self._index.metadata.state_dict_metadata.items())
+            if name not in read
+            and not (isinstance(saved, TensorStorageMetadata) and 0 in saved.size)
+        )
 
-        loader = Loader(self.client, bucket, version, load_bytes)
-        # A planner with its own commit_tensor may hand out temporary tensors, and may expect each
-        # back before it resolves the next, as FileSystemReader does it.
-        serial = type(planner).commit_tensor is not DefaultLoadPlanner.commit_tensor
-        sources = self._locate(version, items)
-        for item, extent in items:
-            if extent in sources:
-                target = _resolve(planner, item)
-                # Tensor subclasses need not support the views that the loader takes.
-                plain = target
-                if not is_plain(target):
-                    plain = torch.empty(item.lengths, dtype=sources[extent].dtype, device="cpu")
-                loader.add(sources[extent].narrow(item.storage_offsets, item.lengths), plain)
-                if serial or plain is not target:
-                    loader.flush()
-                    planner.commit_tensor(item, target if plain is target else target.copy_(plain))
-        loader.flush()
+    def _find_files(self, reads: Reads, plan: LoadPlan) -> list[_Read]:
+        """Returns the plan's items by file, with one version of each file."""
+        files: dict[str, list[tuple[ReadItem, Extent]]] = {}
+        for item in plan.items:
+            extent = self._index.extent(item.storage_index)
+            files.setdefault(extent.key, []).append((item, extent))
+        unknown = [key for key in files if key not in self._index.versions]
+        versions = self._index.versions | {file.key: file for file in reads.versions(unknown)}
+        for key, items in files.items():
+            size, needed = versions[key].size, max(at.offset + at.length for _, at in items)
+            if needed > size:
+                raise ValueError(f"{key} is truncated: it has {size} bytes, but needs {needed}")
+        return [_Read(item, versions[key], at) for key in files for item, at in files[key]]
 
-        others = [(item, extent) for item, extent in items if extent not in sources]
-        bodies = self._fetch(version, [(extent.offset, extent.length) for _, extent in others])
-        for (item, _), body in zip(others, bodies, strict=True):
-            self._deserialize(planner, item, io.BytesIO(body))
-
-    def _locate(
-        self, version: ObjectInfo, items: list[tuple[ReadItem, Extent]]
-    ) -> dict[Extent, StoredTensor]:
-        """Finds the elements of the tensors that can be read without `torch.load`."""
-        extents = dict.fromkeys(e for item, e in items if item.type == LoadItemType.TENSOR)
-        sources = {extent: extent.tensor for extent in extents if extent.tensor is not None}
-        unknown = [extent for extent in extents if extent.tensor is None]
-        ranges = [(extent.offset, min(extent.length, archive.HEAD_BYTES)) for extent in unknown]
-        for extent, head in zip(unknown, self._fetch(version, ranges), strict=True):
-            if (tensor := archive.locate(bytes(head), extent.offset, extent.length)) is not None:
-                sources[extent] = tensor
-        return sources
-
-    def _fetch(self, version: ObjectInfo, ranges: Iterable[tuple[int, int]]) -> Iterator[bytearray]:
-        """Yields the bytes at each (offset, length)."""
-        pending = list(ranges)[::-1]
-        while pending:
-            group, size = [], 0
-            while pending and size < _GROUP_BYTES:
-                offset, length = pending.pop()
-                group.append((offset, bytearray(length)))
-                size += length
-            self.client.get_ranges(self._index.folder.bucket, version.key, group, version=version)
-            yield from (body for _, body in group)
-
-    def _deserialize(self, planner: LoadPlanner, item: ReadItem, body: io.BytesIO) -> None:
+    def _deserialize(self, targets: _Targets, item: ReadItem, body: io.BytesIO) -> None:
         if item.type == LoadItemType.BYTE_IO:
             if self._weights_only:
                 # The planner unpickles without restriction, so it gets only bytes written here.
                 value, body = self._load(item, body, device=None), io.BytesIO()
                 torch.save(value, body)
                 body.seek(0)
-            planner.load_bytes(item, body)
+            targets.planner.load_bytes(item, body)
             return
         tensor = self._load(item, body, device="cpu")
         if not isinstance(tensor, torch.Tensor):
@@ -183,7 +166,8 @@ class StorageReader(storage.StorageReader):
         for dim, length in enumerate(item.lengths):
             if length != tensor.shape[dim]:
                 tensor = tensor.narrow(dim, item.storage_offsets[dim], length)
-        planner.commit_tensor(item, _resolve(planner, item).copy_(tensor))
+        (target,) = targets.resolve([(item, tensor.dtype)])
+        targets.planner.commit_tensor(item, target.copy_(tensor))
 
     def _load(self, item: ReadItem, body: io.BytesIO, device: str | None) -> object:
         try:
@@ -193,6 +177,82 @@ class StorageReader(storage.StorageReader):
         except (pickle.UnpicklingError, RuntimeError, EOFError) as error:
             hint = f" ({TRUST_HINT})" if self._weights_only else ""
             raise ValueError(f"cannot load {item.storage_index.fqn!r}{hint}: {error}") from error
+
+
+@dataclasses.dataclass
+class _Targets:
+    """The destinations of one load."""
+
+    reads: Reads
+    planner: LoadPlanner
+    index: Index
+    unread: tuple[str, ...]
+
+    def resolve(self, items: Iterable[tuple[ReadItem, torch.dtype]]) -> list[torch.Tensor]:
+        """Returns each item's destination, having checked that it can take the saved type."""
+        targets, converted = [], set()
+        for item, dtype in items:
+            targets.append(_resolve(self.planner, item))
+            if quantization.may_lose_scale(dtype, targets[-1].dtype):
+                converted.add(item.storage_index.fqn)
+        if converted:
+            quantization.check_scales(converted, self._possible_scales)
+        return targets
+
+    @cached_property
+    def _possible_scales(self) -> set[str]:
+        related = self.index.model.related_names(self.reads) if self.index.model else set()
+        return set(self.unread) | (related - self.index.metadata.state_dict_metadata.keys())
+
+
+def _find_elements(reads: Reads, plan: list[_Read]) -> tuple[list[_TensorRead], list[_Read]]:
+    """Separates the tensors that can be read directly from the values that need `torch.load`."""
+    files = {at: file for item, file, at in plan if item.type == LoadItemType.TENSOR}
+    sources = {at: at.tensor for at in files}
+    unknown = [at for at in files if at.tensor is None]
+    heads = reads.fetch(
+        (files[at], at.offset, min(at.length, archive.HEAD_BYTES)) for at in unknown
+    )
+    for at, head in zip(unknown, heads, strict=True):
+        sources[at] = archive.locate(bytes(head), at.offset, at.length)
+    tensors, others = [], []
+    for read in plan:
+        if (source := sources.get(read.extent)) is None:
+            others.append(read)
+        else:
+            part = source.narrow(read.item.storage_offsets, read.item.lengths)
+            tensors.append(_TensorRead(read.item, read.file, part))
+    return tensors, others
+
+
+def _load_together(loader: Loader, targets: _Targets, plan: list[_TensorRead]) -> list[_TensorRead]:
+    """Fills the plain tensors. Returns the rest, which need not support the loader's views."""
+    resolved = targets.resolve((read.item, read.source.dtype) for read in plan)
+    rest = []
+    for read, target in zip(plan, resolved, strict=True):
+        if is_plain(target):
+            loader.add(read.file, read.source, target)
+        else:
+            rest.append(read)
+    loader.flush()
+    return rest
+
+
+def _load_in_turn(loader: Loader, targets: _Targets, plan: list[_TensorRead]) -> None:
+    """Commits each tensor before resolving the next."""
+    cpu = torch.device("cpu")
+    small = [(file, source) for _, file, source in plan if source.nbytes <= _MAX_COPIED_BYTES]
+    ahead = loader.stream(small, _READ_AHEAD_BYTES, cpu)
+    for item, file, source in plan:
+        (target,) = targets.resolve([(item, source.dtype)])
+        if source.nbytes <= _MAX_COPIED_BYTES:
+            target.copy_(next(ahead))
+        elif is_plain(target):
+            loader.add(file, source, target)
+            loader.flush()
+        else:
+            target.copy_(next(loader.stream([(file, source)], 0, cpu)))
+        targets.planner.commit_tensor(item, target)
 
 
 def _resolve(planner: LoadPlanner, item: ReadItem) -> torch.Tensor:

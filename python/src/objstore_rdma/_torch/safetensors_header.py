@@ -8,12 +8,14 @@ from __future__ import annotations
 
 import json
 import math
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from typing import NamedTuple, TypeGuard
 
 import torch
 
 from .. import Client, ObjectInfo
+from .reads import Reads
 from .tensors import StoredTensor
 
 METADATA_KEY = "__metadata__"
@@ -104,15 +106,43 @@ def encode(tensors: Mapping[str, torch.Tensor], metadata: Mapping[str, str] | No
 
 def read(client: Client, bucket: str, version: ObjectInfo) -> Header:
     """Reads and validates the header of one version of an object."""
-    try:
+    first = client.get_bytes(bucket, version.key, 0, _LENGTH_BYTES, version=version)
+    length = _parse_length(bucket, version, first)
+    text = client.get_bytes(bucket, version.key, _LENGTH_BYTES, length, version=version)
+    with _naming(bucket, version):
+        return parse(text, version.size)
+
+
+def read_all(reads: Reads, files: Sequence[ObjectInfo]) -> dict[ObjectInfo, Header]:
+    """Does as `read` for many files, usually with two requests in all."""
+    starts = reads.fetch((file, 0, min(file.size, _LENGTH_BYTES)) for file in files)
+    texts = reads.fetch(
+        (file, _LENGTH_BYTES, _parse_length(reads.bucket, file, bytes(first)))
+        for file, first in zip(files, starts, strict=True)
+    )
+    headers = {}
+    for file, text in zip(files, texts, strict=True):
+        with _naming(reads.bucket, file):
+            headers[file] = parse(bytes(text), file.size)
+    return headers
+
+
+def _parse_length(bucket: str, version: ObjectInfo, first: bytes) -> int:
+    with _naming(bucket, version):
         if version.size < _LENGTH_BYTES:
             raise ValueError(f"it has only {version.size} bytes")
-        first = client.get_bytes(bucket, version.key, 0, _LENGTH_BYTES, version=version)
+        if first.startswith(b"PK\x03\x04") and any(first[4:]):
+            raise ValueError("it is a ZIP archive; if torch.save wrote it, use torch.load")
         length = int.from_bytes(first, "little")
         if not 0 < length <= min(_MAX_HEADER_BYTES, version.size - _LENGTH_BYTES):
             raise ValueError(f"it starts with {first!r}, which is not a possible header length")
-        text = client.get_bytes(bucket, version.key, _LENGTH_BYTES, length, version=version)
-        return parse(text, version.size)
+        return length
+
+
+@contextmanager
+def _naming(bucket: str, version: ObjectInfo) -> Iterator[None]:
+    try:
+        yield
     except ValueError as error:
         raise ValueError(
             f"s3://{bucket}/{version.key} is not a valid safetensors file: {error}"

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import bisect
 import math
-from collections.abc import Sequence
+from collections import defaultdict
+from collections.abc import Mapping, Sequence, Set
 from typing import NamedTuple
 
 import torch
@@ -23,6 +25,10 @@ class StoredTensor(NamedTuple):
     def contiguous(cls, offset: int, dtype: torch.dtype, shape: Sequence[int]) -> StoredTensor:
         return cls(offset, dtype, tuple(shape), row_major_strides(shape))
 
+    @property
+    def nbytes(self) -> int:
+        return math.prod(self.shape) * self.dtype.itemsize
+
     def narrow(self, starts: Sequence[int], lengths: Sequence[int]) -> StoredTensor:
         offset = self.offset
         for start, length, size, stride in zip(
@@ -34,6 +40,59 @@ class StoredTensor(NamedTuple):
                 )
             offset += start * stride * self.dtype.itemsize
         return self._replace(offset=offset, shape=tuple(lengths))
+
+
+class Spans:
+    """The address ranges of some tensors, each from its first byte to its last."""
+
+    def __init__(self) -> None:
+        self._bounds: list[int] = []  # start, end, start, end, ... in ascending order
+
+    def add(self, tensor: torch.Tensor) -> None:
+        start, end = _address_range(tensor)
+        i, j = bisect.bisect_left(self._bounds, start), bisect.bisect_right(self._bounds, end)
+        self._bounds[i:j] = [bound for bound, at in ((start, i), (end, j)) if at % 2 == 0]
+
+    def overlaps(self, tensor: torch.Tensor) -> bool:
+        i, j = self._positions(tensor)
+        return i != j or i % 2 == 1
+
+    def covers(self, tensor: torch.Tensor) -> bool:
+        i, j = self._positions(tensor)
+        return i == j and i % 2 == 1
+
+    def _positions(self, tensor: torch.Tensor) -> tuple[int, int]:
+        start, end = _address_range(tensor)
+        return bisect.bisect_right(self._bounds, start), bisect.bisect_left(self._bounds, end)
+
+
+def _address_range(tensor: torch.Tensor) -> tuple[int, int]:
+    last = sum((n - 1) * stride for n, stride in zip(tensor.shape, tensor.stride(), strict=True))
+    return tensor.data_ptr(), tensor.data_ptr() + (last + 1) * tensor.itemsize
+
+
+def tied_names(tensors: Mapping[str, torch.Tensor], filled: Set[str]) -> set[str]:
+    """Returns the other names whose every element is written by filling those in `filled`."""
+
+    def view(tensor: torch.Tensor) -> object:
+        return tensor.device, tensor.data_ptr(), tensor.dtype, tensor.shape, tensor.stride()
+
+    if tensors.keys() <= filled:
+        return set()
+    tensors = {name: t for name, t in tensors.items() if t.numel() and t.data_ptr()}
+    views = set()
+    spans: defaultdict[torch.device, Spans] = defaultdict(Spans)
+    for name in tensors.keys() & filled:
+        tensor = tensors[name]
+        views.add(view(tensor))
+        order = sorted(range(tensor.dim()), key=tensor.stride().__getitem__, reverse=True)
+        if tensor.permute(order).is_contiguous():  # It leaves no gap in its span.
+            spans[tensor.device].add(tensor)
+    return {
+        name
+        for name, tensor in tensors.items()
+        if name not in filled and (view(tensor) in views or spans[tensor.device].covers(tensor))
+    }
 
 
 def row_major_strides(shape: Sequence[int]) -> tuple[int, ...]:

@@ -23,7 +23,7 @@ from torch.futures import Future
 from .. import Client
 from .._memory import Memory
 from ..errors import PreconditionError
-from . import archive, commit, staging, values
+from . import archive, commit, locate, staging, values
 from .folder import Folder
 from .index import storage_info
 from .tensors import StoredTensor, check_dense, is_plain, row_major_bytes
@@ -83,7 +83,7 @@ class StorageWriter(storage.StorageWriter, AsyncStager):
     def reset(self, checkpoint_id: str | os.PathLike[str] | None = None) -> None:
         if checkpoint_id is not None:
             self._save.requested = Folder.parse(checkpoint_id)
-            if self._save.requested != self._folder:
+            if self._folder and self._folder.spellings()[0] not in self._save.requested.spellings():
                 self._folder = None  # A save without checkpoint_id could now mean either path.
 
     def stage(self, state_dict: dict[str, object]) -> dict[str, object]:
@@ -100,7 +100,7 @@ class StorageWriter(storage.StorageWriter, AsyncStager):
         if not kwargs.get("use_collectives", True):
             raise ValueError("an atomic save needs all ranks' results; use use_collectives=True")
         rank = kwargs.get("rank")
-        self._save.folder = folder
+        self._save.folder = locate.save_folder(self.client, folder)
         self._save.rank = rank if isinstance(rank, int) else 0
 
     def prepare_local_plan(self, plan: SavePlan) -> SavePlan:

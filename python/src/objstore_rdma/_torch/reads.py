@@ -1,0 +1,213 @@
+"""Background reads from many objects.
+
+A checkpoint has a file for each rank, and a model one for each shard. Reading them in turn costs
+several round trips per file. Here all requests of a load share one queue and the client's number
+of threads, and short ranges of different files share a batched GET.
+
+Every range comes from the version that its caller names. Once the `with` block has ended, no node
+accesses any destination. Threads exist only while requests are queued.
+"""
+
+from __future__ import annotations
+
+import os
+import threading
+import time
+from collections import deque
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from functools import partial
+
+from .. import BatchEntry, BatchResult, Client, ObjectInfo
+from .._batch import MAX_ENTRIES, BatchesUnsupportedError, send_batch
+from .._download import (
+    NO_BATCHES_SECONDS,
+    SCRATCH_BYTES,
+    SMALL_BYTES,
+    Download,
+    Range,
+    merge_runs,
+    plan_reads,
+)
+from .._memory import Memory, copy_all, synchronize_all
+from .._pipeline import Pipeline
+from .._transport import Transport
+from ..errors import S3Error
+
+Ranges = Mapping[ObjectInfo, list[Range]]
+_Task = Callable[[Transport], None]
+
+# `fetch` reads groups of about this size.
+_FETCH_BYTES = 8 << 20
+
+
+@dataclass
+class Ticket:
+    """Counts the unfinished requests of one `submit`."""
+
+    unfinished: int = 0
+
+
+class Reads(Pipeline):
+    """The requests of one load from one bucket. The first failure ends them all."""
+
+    def __init__(self, client: Client, bucket: str) -> None:
+        super().__init__(client._config.threads)
+        self.client = client
+        self.bucket = bucket
+        self._pid = os.getpid()
+        self._this_thread = threading.local()
+        # _changed guards these, and the tickets. Callers bound the queue by waiting for tickets.
+        self._queue: deque[tuple[Ticket, _Task]] = deque()
+        self._consumers = 0
+
+    def __enter__(self) -> Reads:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        # The garbage collector can close an abandoned generator anywhere. A forked child must not
+        # shut down its parent's sockets, and a worker must not wait for itself.
+        if os.getpid() != self._pid:
+            return
+        try:
+            if not getattr(self._this_thread, "consumes", False):
+                self.cancel()
+        finally:
+            with self._changed:
+                self._queue.clear()
+
+    def submit(self, ranges: Ranges) -> Ticket:
+        """Starts to fill the ranges, which must lie within their objects."""
+        synchronize_all(memory for group in ranges.values() for _, memory in group)
+        with self.client._open() as transport:
+            plan = _plan(ranges, transport.config.part_size, batches=_has_batches(transport))
+        return self._enqueue([partial(self._read, request) for request in plan])
+
+    def finish(self, ticket: Ticket) -> None:
+        """Waits for a ticket's requests, or raises the load's first error."""
+        self.check_process()
+        self.wait(lambda: ticket.unfinished == 0)
+
+    def check_process(self) -> None:
+        if os.getpid() != self._pid:
+            raise RuntimeError("this load began before a fork; start a new one in this process")
+
+    def fetch(self, ranges: Iterable[tuple[ObjectInfo, int, int]]) -> Iterator[bytearray]:
+        """Yields the bytes at each (version, offset, length)."""
+        pending = deque(ranges)
+        while pending:
+            group: dict[ObjectInfo, list[Range]] = {}
+            bodies, size = [], 0
+            while pending and size < _FETCH_BYTES:
+                version, offset, length = pending.popleft()
+                bodies.append(bytearray(length))
+                group.setdefault(version, []).append((offset, Memory.of(bodies[-1], writable=True)))
+                size += length
+            self.finish(self.submit(group))
+            yield from bodies
+
+    def versions(self, keys: Sequence[str]) -> list[ObjectInfo]:
+        """Returns the current version of each key."""
+        found: dict[str, ObjectInfo] = {}
+
+        def head(key: str, transport: Transport) -> None:
+            found[key] = Download(transport, self.bucket, key, None, self).head()
+
+        with self.client._open() as transport:
+            for start in range(0, len(keys), MAX_ENTRIES):
+                entries = [BatchEntry(key) for key in keys[start : start + MAX_ENTRIES]]
+                for r in self._try_batch(transport, entries, None):
+                    if r.ok:
+                        found[r.key] = ObjectInfo(r.key, r.size, r.etag, r.version_id)
+        self.finish(self._enqueue([partial(head, key) for key in keys if key not in found]))
+        return [found[key] for key in keys]
+
+    def _enqueue(self, tasks: Sequence[_Task]) -> Ticket:
+        ticket = Ticket(len(tasks))
+        with self._changed:
+            self._queue.extend((ticket, task) for task in tasks)
+            count = min(len(tasks), self._threads - self._consumers)
+            self._consumers += count
+        for _ in range(count):
+            self.start(self._consume)
+        return ticket
+
+    def _consume(self) -> None:
+        self._this_thread.consumes = True
+        try:
+            while True:
+                with self._changed:
+                    if not self._queue:
+                        self._consumers -= 1
+                        return
+                    self.pause()
+                    ticket, task = self._queue.popleft()
+                with self.client._open() as transport:
+                    task(transport)
+                del task  # It holds the destinations, which the caller may now want to free.
+                with self._changed:
+                    ticket.unfinished -= 1
+                    if ticket.unfinished == 0:
+                        self._changed.notify_all()
+        finally:
+            self._this_thread.consumes = False
+
+    def _read(self, request: Ranges, transport: Transport) -> None:
+        if len(request) == 1 or not self._read_as_batch(request, transport):
+            # Download explains errors, and finds a replaced version if the bucket keeps it.
+            for version, group in request.items():
+                Download(transport, self.bucket, version.key, version, self).read_group(group)
+
+    def _read_as_batch(self, request: Ranges, transport: Transport) -> bool:
+        """Reports whether one batched GET has filled all ranges."""
+        entries, expected, places, used = [], [], [], 0
+        for file, group in request.items():
+            for offset, length, at in merge_runs(group):
+                entries.append(BatchEntry(file.key, offset, length, used + at, if_match=file.etag))
+                expected.append((file.etag, length))
+            for _, target in group:
+                places.append((target, used))
+                used += target.size
+        with places[0][0].staging(used) as scratch:
+            results = self._try_batch(transport, entries, scratch)
+            if [(result.etag, result.length) for result in results if result.ok] != expected:
+                return False
+            copy_all([(target, scratch.slice(at, target.size)) for target, at in places])
+        return True
+
+    def _try_batch(
+        self, transport: Transport, entries: list[BatchEntry], memory: Memory | None
+    ) -> list[BatchResult]:
+        """Returns no results if the caller should send ordinary requests instead."""
+        if len(entries) > 1 and _has_batches(transport):
+            try:
+                return send_batch(transport, self, self.bucket, entries, memory)
+            except BatchesUnsupportedError:
+                transport.store_lacks_batches_until = time.monotonic() + NO_BATCHES_SECONDS
+            except (S3Error, ValueError):
+                pass  # The batch was refused as a whole, perhaps for the size of its metadata.
+        return []
+
+
+def _has_batches(transport: Transport) -> bool:
+    return transport.store_lacks_batches_until <= time.monotonic()
+
+
+def _plan(ranges: Ranges, part_size: int, *, batches: bool) -> list[Ranges]:
+    """Returns the ranges of each request, joining the short ones of different objects."""
+    requests: list[Ranges] = []
+    shared: dict[ObjectInfo, list[Range]] = {}
+    free_bytes = free_entries = 0
+    for version, all_ranges in ranges.items():
+        for group in plan_reads(all_ranges, part_size):
+            if not batches or group[0][1].size >= SMALL_BYTES:
+                requests.append({version: group})
+                continue
+            size = sum(memory.size for _, memory in group)
+            if size > free_bytes or len(group) > free_entries:
+                requests.append(shared := {})
+                free_bytes, free_entries = SCRATCH_BYTES, MAX_ENTRIES
+            shared.setdefault(version, []).extend(group)
+            free_bytes -= size
+            free_entries -= len(group)
+    return requests
