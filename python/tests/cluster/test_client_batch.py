@@ -6,7 +6,7 @@ import random
 import pytest
 
 from objstore_rdma import BatchEntry, Client, S3Error, Stats
-from proxy import Answer, proxy
+from proxy import RAIL, Answer, proxy
 
 MIB = 1 << 20
 OBJECTS = {
@@ -97,3 +97,35 @@ def test_unknown_is_not_absent(cluster, bucket):
 
     with proxy(cluster.endpoints[0], refuse) as url, pytest.raises(S3Error, match="403"):
         Client(url).exists(bucket, ["key"])
+
+
+def test_entries_that_state_their_place_need_no_lookup(cluster, client, bucket):
+    heads = []
+
+    def record(call):
+        if "objstore-batch" in call.path and json.loads(call.body).get("head"):
+            heads.extend(entry["key"] for entry in json.loads(call.body)["entries"])
+        return call.forward()
+
+    def read(*more):
+        heads.clear()
+        buffer = bytearray(b"?" * 6 * MIB)
+        results = counted.get_batch(bucket, [*entries, *more], buffer)
+        assert buffer == expected
+        return [(result.status, result.length) for result in results]
+
+    places = {"sharded": 6 * MIB - 200, "absent": 0, "inline": 200, "empty": 400}
+    entries = [BatchEntry(key, length=200, at=at) for key, at in places.items()]
+    expected = bytearray(b"?" * 6 * MIB)
+    expected[200:300], expected[-200:] = OBJECTS["inline"], OBJECTS["sharded"][:200]
+    outcomes = [(200, 200), (404, 0), (200, 100), (200, 0)]
+    with (
+        proxy(cluster.endpoints[0], record) as url,
+        Client(url, transport=client._config.transport, devices=RAIL, part_size=5 * MIB) as counted,
+    ):
+        assert (read(), heads) == (outcomes, [])
+        assert (read(BatchEntry("no", length=0, at=0)), heads) == ([*outcomes, (404, 0)], ["no"])
+        # Only the sizes can tell whether these overlap.
+        assert read(BatchEntry("empty", length=9, at=250)) == [*outcomes, (200, 0)]
+        with pytest.raises(ValueError, match="overlap"):
+            read(BatchEntry("inline", length=5 * MIB, at=250))

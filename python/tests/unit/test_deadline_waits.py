@@ -1,0 +1,160 @@
+"""Every wait ends at the deadline. Without it, each would last until the test has ended."""
+
+import math
+import os
+import socket
+import threading
+import time
+from contextlib import ExitStack, suppress
+from datetime import timedelta
+from unittest.mock import Mock
+
+import pytest
+
+from objstore_rdma import Client, DeadlineError, TemporaryCredentials, _pool, _routes, deadline
+from objstore_rdma._config import parse_endpoints
+from objstore_rdma._deadline import current
+from objstore_rdma._lateness import Lateness
+
+DAY = 86400
+EMPTY = b'HTTP/1.1 200 OK\r\nETag: "e"\r\nContent-Length: 0\r\nConnection: close\r\n\r\n'
+SHORT = 0.05
+
+
+@pytest.fixture
+def serve(monkeypatch):
+    """Returns a client of a server that answers with `start`, and then repeats `drip` for ever."""
+    monkeypatch.setattr(_pool, "_CONNECT_SECONDS", DAY)
+    ended = threading.Event()
+
+    def answer(listener, start, drip):
+        with suppress(OSError):
+            while True:
+                with listener.accept()[0] as connection, suppress(OSError):
+                    connection.recv(1 << 16)
+                    connection.sendall(start)
+                    while drip is not None and not ended.wait(0.002):
+                        connection.sendall(drip)
+
+    def start_server(start, drip=None, scheme="http", credentials=("a", "b")):
+        listener = stack.enter_context(socket.create_server(("127.0.0.1", 0), backlog=0))
+        stack.callback(listener.shutdown, socket.SHUT_RDWR)
+        if start is None:  # the kernel drops the SYNs that follow
+            stack.enter_context(socket.create_connection(listener.getsockname()))
+        else:
+            threading.Thread(target=answer, args=(listener, start, drip), daemon=True).start()
+        url = f"{scheme}://127.0.0.1:{listener.getsockname()[1]}"
+        return stack.enter_context(
+            Client(url, transport="http", timeout=DAY, credentials=credentials)
+        )
+
+    with ExitStack() as stack:
+        yield start_server
+        ended.set()
+
+
+@pytest.mark.parametrize(
+    "server",
+    [
+        pytest.param((None,), id="connect"),
+        pytest.param((b"", b"", "https"), id="handshake"),
+        pytest.param((b"", b""), id="silence"),
+        pytest.param((b"",), id="retries"),
+        pytest.param((b"", b"HTTP/1.1 100 Continue\r\n\r\n"), id="endless headers"),
+        pytest.param((EMPTY.replace(b": 0", b": 9999999"), b"x"), id="trickle"),
+        pytest.param((b"HTTP/1.1 503 X\r\nRetry-After: 9999\r\n\r\n",), id="pause"),
+    ],
+)
+def test_a_server_cannot_hold_a_call(serve, server):
+    client = serve(*server)
+    with client._open(), pytest.raises(DeadlineError, match=r"GET.*0\.05 s"), deadline(SHORT):
+        client.get_bytes("bucket", "key")
+
+
+def test_calls_give_up_on_one_slow_fetch_of_credentials_which_goes_on(serve):
+    release, fetches = threading.Event(), []
+
+    def fetch():
+        fetches.append(release.wait())
+        return TemporaryCredentials("a", "b")
+
+    client, threads = serve(EMPTY, credentials=fetch), set(threading.enumerate())
+    for _ in range(3):
+        with client._open(), pytest.raises(DeadlineError), deadline(SHORT):
+            client.head("bucket", "key")
+    assert len(set(threading.enumerate()) - threads) <= 1
+    release.set()
+    with deadline(DAY):
+        assert client.head("bucket", "key").etag == "e"
+    assert len(fetches) == 1
+
+
+def test_dns_cannot_hold_a_call(serve, monkeypatch):
+    client, release, real = serve(EMPTY), threading.Event(), socket.getaddrinfo
+
+    def look_up(*arguments, **options):
+        if options.get("type") == socket.SOCK_DGRAM:
+            release.wait()
+        return real(*arguments, **options)
+
+    monkeypatch.setattr(socket, "getaddrinfo", look_up)
+    with pytest.raises(DeadlineError), deadline(SHORT):
+        client.head("bucket", "key")
+    release.set()
+    client.head("bucket", "key")
+    release.clear()
+    monkeypatch.setattr(_routes, "_RESOLVE_SECONDS", 0)
+    with deadline(DAY):
+        assert client.head("bucket", "key").etag == "e"
+    release.set()
+
+
+def test_a_silent_source_address_leaves_time_for_the_default_one(monkeypatch):
+    monkeypatch.setattr(
+        socket, "create_connection", connect := Mock(side_effect=[TimeoutError, Mock()])
+    )
+    monkeypatch.setattr(_pool, "_BOUND_CONNECT_SECONDS", DAY)
+    (node,) = _routes.resolve(parse_endpoints("http://127.0.0.1:1"))
+    with deadline(1000):
+        _pool.ChannelPool(None, DAY)._dial(node.route(Mock(address="127.0.0.2")), current.get())
+    bound, default = connect.call_args_list
+    assert bound.args[1] <= 500
+    assert default.args[2] is None
+
+
+def test_an_inner_block_only_shortens_and_a_forked_child_has_no_deadline(serve):
+    client = serve(EMPTY)
+    with deadline(timedelta(days=1)):
+        with deadline(-1), deadline(None):
+            with pytest.raises(DeadlineError):
+                client.head("bucket", "key")
+            if (pid := os.fork()) == 0:
+                os._exit(current.get().is_set)
+        assert os.waitpid(pid, 0)[1] == 0
+        assert client.head("bucket", "key").etag == "e"
+
+
+def test_a_bad_deadline_names_the_fix():
+    for seconds in ("2s", math.nan, time.time()):
+        with pytest.raises((TypeError, ValueError), match="seconds from now"), deadline(seconds):
+            pass
+
+
+def test_a_miss_steers_only_similar_deadlines_and_only_for_a_pause():
+    lateness = Lateness()
+    lateness.missed("n1", None, waited=1, now=0)
+    assert [lateness.cost("n1", None, left, now=1) for left in (1, 3, math.inf)] == [1, 0, 0]
+    assert not lateness.cost("n1", None, 1, now=5)
+    lateness.take_turn("n1", None, 1, now=5)
+    assert [lateness.cost("n1", None, 1, now) for now in (14, 15)] == [1, 0]
+    lateness.answered("n1", None)
+    assert not lateness.cost("n1", None, 1, now=6)
+
+
+def test_a_rail_is_avoided_once_it_is_late_at_two_nodes():
+    lateness, rail = Lateness(), object()
+    for node, cost in ("n1", 0), ("n1", 0), ("n2", 1):
+        lateness.missed(node, rail, waited=1, now=0)
+        assert lateness.cost("n3", rail, 1, now=1) == cost
+    lateness.answered("n3", rail)
+    assert not lateness.cost("n3", rail, 1, now=1)
