@@ -121,7 +121,7 @@ def limit_memlock(rig, monkeypatch):
             return create(name, *arguments)
 
         monkeypatch.setattr(library, "create", limited)
-        monkeypatch.setattr(library, "_memlock_limit", lambda: size)
+        monkeypatch.setattr(library, "memlock_limit", lambda: size)
 
     return limit
 

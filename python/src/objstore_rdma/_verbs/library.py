@@ -84,13 +84,13 @@ def explain(
 
 def exceeded_memlock(error: OSError) -> int | None:
     """Return the memlock limit in bytes, if it can have caused the error."""
-    limit = _memlock_limit()
+    limit = memlock_limit()
     if error.errno == errno.ENOMEM or (error.errno == errno.EPERM and limit == 0):
         return limit
     return None
 
 
-def _memlock_limit() -> int | None:
+def memlock_limit() -> int | None:
     """Return RLIMIT_MEMLOCK in bytes, or None if no limit applies to this process."""
     limit = re.search(r"Max locked memory +(\d+)", read_attribute(Path("/proc/self/limits")))
     effective = re.search(r"CapEff:\s+(\w+)", read_attribute(Path("/proc/self/status")))

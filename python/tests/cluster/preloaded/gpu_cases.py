@@ -180,7 +180,7 @@ def test_no_staging_key_is_kept_where_a_fork_would_corrupt_it(cluster, bucket, m
 
 
 def test_staging_keys_give_way_to_another_client(cluster, bucket, monkeypatch):
-    monkeypatch.setattr("objstore_rdma._verbs.library._memlock_limit", lambda: 1 << 20)
+    monkeypatch.setattr("objstore_rdma._verbs.library.memlock_limit", lambda: 1 << 20)
     others = set(region._registered)
     with Client() as first, Client(require_rdma=True) as second:
         first.put_from(bucket, "key", gpu_array(SMALL))

@@ -1,0 +1,155 @@
+"""The arguments of the check, and the order of its steps."""
+
+from __future__ import annotations
+
+import argparse
+import re
+from collections.abc import Sequence
+from contextlib import ExitStack, closing, suppress
+from dataclasses import replace
+
+from .. import _endpoints
+from .._config import Config
+from .._credentials import CredentialCache
+from .._routes import Node
+from .._transport import Transport
+from .._verbs import Rail
+from ..client import Client
+from ..errors import S3Error, UnavailableError
+from . import host
+from .nodes import find_nodes, with_credentials
+from .paths import check_paths
+from .report import Finding, Report
+from .sample import Sampler, Target
+
+_DESCRIPTION = """\
+Show whether this host reaches each node by DC, RC or HTTP, and how to fix a
+fallback. Run it in the environment of your job, whose settings it uses.
+
+With no URL or that of an object, it only reads. With a bucket or folder, it
+also tests uploads, under a random name that it removes again."""
+_EXIT_STATUS = """\
+exit status:
+  0    RDMA carried verified data on every path; there may be warnings
+  1    something falls back or fails
+  2    invalid arguments
+  3    no fault was found, but no object could prove the paths
+  130  interrupted"""
+_EXIT_INTERRUPTED = 130
+_MAX_TIMEOUT_SECONDS = 60
+_TIMEOUTS_PER_REQUEST = 5  # a request may have to wait for an election
+_KEYS_FIX = "check AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_SESSION_TOKEN, or AWS_PROFILE"
+_SIGNATURE_FIXES = {
+    "RequestTimeTooSkewed": "synchronize this host's clock",
+    "AuthorizationHeaderMalformed": "set AWS_REGION to the cluster's region",
+}
+
+
+def main(arguments: Sequence[str]) -> int:
+    options = _parser().parse_args(arguments)
+    report = Report(as_json=options.json)
+    try:
+        with report.catching("variable"):  # after a typo, no client can start
+            host.check_variables(report)
+            with report.catching("store"), ExitStack() as cleanup:
+                _run(report, options, cleanup)
+    except KeyboardInterrupt:
+        return _EXIT_INTERRUPTED
+    return report.finish()
+
+
+def _run(report: Report, options: argparse.Namespace, cleanup: ExitStack) -> None:
+    with report.catching("fsspec"):
+        host.check_plugin(report)
+    config, nodes = None, []
+    with report.catching("endpoints"):
+        client = Client(transport="http", verify_store=True, dc_key=options.dc_key)
+        config = client.__getstate__()
+        message = f"{len(config.endpoints)} from {_endpoints.find(None).source}"
+        report.add(Finding("ok", "endpoints", message))
+        nodes = find_nodes(report, config, options.timeout)
+    rails = host.open_ports(report, [node.source for node in nodes], options.dc_key)
+    for rail in rails:
+        cleanup.callback(rail.close)
+    if rails:
+        host.check_memlock(report)
+        with report.catching("gpu", "check the driver with `nvidia-smi`"):
+            host.check_gpus(report, rails)
+    if config and nodes:
+        config = replace(config, endpoints=tuple(dict.fromkeys(node.endpoint for node in nodes)))
+        _check_store(report, options, config, rails, nodes, cleanup)
+
+
+def _check_store(
+    report: Report,
+    options: argparse.Namespace,
+    config: Config,
+    rails: list[Rail],
+    nodes: list[Node],
+    cleanup: ExitStack,
+) -> None:
+    seconds = _TIMEOUTS_PER_REQUEST * options.timeout
+    with report.catching("credentials"):
+        config = with_credentials(config, seconds)
+    if config.credentials is None:
+        return
+    transport = cleanup.enter_context(closing(Transport(config, CredentialCache(), nodes)))
+    sampler = Sampler(report, transport, seconds, cleanup)
+    check, fix = "credentials", _KEYS_FIX
+    try:
+        buckets = sampler.list_buckets()
+        report.add(Finding("ok", check, "the cluster accepts them"))
+        check, fix = "sample", "pass another bucket, or the URL of an object"
+        sample, upload = sampler.prepare(options.url, buckets)
+    except S3Error as error:
+        report.add(Finding("failed", check, str(error), _SIGNATURE_FIXES.get(error.code, fix)))
+    except UnavailableError as error:
+        report.add(Finding("failed", "store", str(error), "see `objstore admin info`"))
+    else:
+        check_paths(report, config, rails, nodes, sample, upload, seconds)
+
+
+def _parser() -> argparse.ArgumentParser:
+    parser = argparse.ArgumentParser(prog="python -m objstore_rdma")
+    check = parser.add_subparsers(required=True).add_parser(
+        "check",
+        help="show which path this host's data takes",
+        description=_DESCRIPTION,
+        epilog=_EXIT_STATUS,
+        formatter_class=argparse.RawDescriptionHelpFormatter,
+    )
+    add = check.add_argument
+    add("url", nargs="?", type=parse_target, help="s3://BUCKET, with or without a folder or key")
+    add("--json", action="store_true", help="print one JSON object")
+    add(
+        "--timeout",
+        type=_parse_seconds,
+        default=3,
+        metavar="SECONDS",
+        help="for a node's first answer (default 3); other requests get five times as long",
+    )
+    add("--dc-key", type=_parse_key, default=0xFFEEDDCC, help="the nodes' OBJ_S3_RDMA_DC_KEY")
+    return parser
+
+
+def parse_target(text: str) -> Target:
+    match = re.fullmatch(r"(?:s3a?://)?([\w.-]{3,63})(?:/(.*))?", text.lstrip(), re.I | re.A | re.S)
+    if match is None:
+        raise argparse.ArgumentTypeError(
+            "expected s3://BUCKET or s3://BUCKET/PATH; a node's URL belongs in AWS_ENDPOINT_URL"
+        )
+    return Target(match[1], match[2] or "")
+
+
+def _parse_seconds(text: str) -> float:
+    with suppress(ValueError):
+        if 0 < (seconds := float(text.removesuffix("s"))) <= _MAX_TIMEOUT_SECONDS:
+            return seconds
+    raise argparse.ArgumentTypeError(f"expected more than 0 and at most {_MAX_TIMEOUT_SECONDS} s")
+
+
+def _parse_key(text: str) -> int:
+    with suppress(ValueError):
+        if 0 <= (key := int(text, 0)) < 1 << 64:
+            return key
+    raise argparse.ArgumentTypeError("expected a number of 64 bits, such as 0xffeeddcc")

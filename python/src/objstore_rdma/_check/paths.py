@@ -1,0 +1,123 @@
+"""Moves the sample between each port and each node, with the client's own code."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable, Sequence
+from contextlib import closing
+from dataclasses import replace
+from functools import partial
+from itertools import product
+
+from .._config import Config
+from .._credentials import CredentialCache
+from .._deadline import deadline
+from .._download import Download
+from .._http import Request
+from .._job import Job
+from .._memory import Memory
+from .._put import put
+from .._routes import Node
+from .._transport import Transport
+from .._verbs import Rail
+from ..errors import DeadlineError, Error, ProtocolError, RDMAUnavailableError
+from .report import Finding, Report
+from .sample import SAMPLE_BYTES, Sample
+
+_THREADS = 16
+_INVERT = bytes(range(255, -1, -1))
+_NETWORKS = "set OBJ_S3_RDMA_PEER=network and OBJ_S3_RDMA_NETWORKS on the nodes"
+_ASK_NODE = "see `objstore admin info` and the node's log"
+_FIXES = {
+    "off": "set OBJ_S3_RDMA=auto on the node, and restart it",
+    "no_device": f"give the node an adapter, rdma-core and enough locked memory; {_ASK_NODE}",
+    "port_down": "bring the port up; `rdma link` shows its state, here and on the node",
+    "self_test": f"check the driver and firmware of the node's adapter; {_ASK_NODE}",
+    "unreachable": "give the node a route to this port's address",
+    "address": f"connect from this port's address, or {_NETWORKS}",
+    "proxy": f"connect to the nodes directly, or {_NETWORKS}",
+    "node_address": "set OBJ_S3_RDMA_LOCAL=allow on the nodes",
+    "user_network": "add this port's address to the user's --rdma-networks",
+    "lid": "if you trust the whole partition, set OBJ_S3_RDMA_INFINIBAND=trusted on the nodes",
+    "penalty": "stop the program that sends bad tokens with this key, and wait up to 10 minutes",
+    "mtu": "give this port and the node's the same active_mtu; `ibv_devinfo` shows it",
+    "no_answer": "check the route and the traffic class, and that --dc-key is OBJ_S3_RDMA_DC_KEY",
+    "remote_access": "check this host's IOMMU settings and adapter driver",
+    "unsupported": "connect to the nodes directly, or let the proxy pass the x-amz-rdma- headers",
+}
+
+Transfer = Callable[[Transport], None]
+
+
+def check_paths(
+    report: Report,
+    config: Config,
+    rails: Sequence[Rail],
+    nodes: Sequence[Node],
+    sample: Sample | None,
+    upload: Request | None,
+    seconds: float,
+) -> None:
+    transfers: dict[str, Transfer] = {}
+    if sample:
+        transfers["download"] = partial(_download, sample)
+    if upload:
+        transfers["upload"] = partial(_upload, upload)
+
+    def check(rail: Rail | None, direction: str, node: Node) -> Finding:
+        finding = _try(config, rail, node, transfers[direction], seconds)
+        return replace(finding, node=str(node), port=rail.name if rail else "", direction=direction)
+
+    ports: Sequence[Rail | None] = rails or [None]
+    findings = Job(_THREADS).run([partial(check, *c) for c in product(ports, transfers, nodes)])
+    for finding in findings:
+        report.add(finding)
+    working = ",".join(sorted({finding.port for finding in findings if finding.status == "ok"}))
+    for rail in rails:
+        if working and rail.name not in working.split(","):
+            fix = f"if it is not on the storage network, export OBJSTORE_DEVICES={working}"
+            report.add(Finding("warning", "port", "it reaches no node", fix, port=rail.name))
+
+
+def _try(config: Config, rail: Rail | None, node: Node, move: Transfer, seconds: float) -> Finding:
+    if rail:
+        devices = (rail.address or rail.name,)
+        config = replace(config, transport="auto", require_rdma=True, devices=devices)
+    config = replace(config, endpoints=(node.endpoint,))
+    alone = [Node(node.endpoint, node.address, node.source)]  # without other paths' failures
+    try:
+        with closing(Transport(config, CredentialCache(), alone)) as transport, deadline(seconds):
+            move(transport)
+    except RDMAUnavailableError as error:
+        cause = str(error).split(f" to {node}: ", 1)[-1]
+        fix = _FIXES.get(error.reason, _ASK_NODE)
+        return Finding("failed", "path", f"HTTP ({cause})", fix, path="http", reason=error.reason)
+    except DeadlineError as error:
+        fix = f"raise --timeout, and look for packet loss with `objstore pfc-check`; {_ASK_NODE}"
+        return Finding("failed", "path", str(error), fix)
+    except Error as error:
+        return Finding("failed", "path", str(error))
+    stats = transport.stats()
+    path = "dc" if stats.dc_bytes else "rc" if stats.rc_bytes else "http"
+    finding = Finding("ok" if rail else "warning", "path", f"{path.upper()}, verified", path=path)
+    if rail and rail.has_dc and path == "rc":
+        return replace(finding, status="warning", fix=f"the node declined DC; {_ASK_NODE}")
+    return finding
+
+
+def _download(sample: Sample, transport: Transport) -> None:
+    buffer = bytearray(sample.data.translate(_INVERT))  # every byte must change
+    download = Download(transport, sample.bucket, sample.info.key, sample.info)
+    download.read_ranges([(0, Memory.of(buffer, writable=True))], None, whole=False)
+    if buffer != sample.data:
+        raise ProtocolError(
+            "the read succeeded with wrong bytes. Do not use this path; compare the MTUs, and "
+            "check this host's IOMMU settings"
+        )
+
+
+def _upload(upload: Request, transport: Transport) -> None:
+    """The node verifies the CRC. Every path replaces the same part."""
+    request = replace(upload, query={"partNumber": "1", **upload.query})
+    data = Memory.of(os.urandom(SAMPLE_BYTES), writable=False)
+    put(transport, Job(), request, [data], rdma=True, with_crc=True)
