@@ -42,8 +42,9 @@ def plain(session_cluster, boto_session):
 
 @pytest.fixture(scope="session")
 def shared_bucket(session_cluster):
-    session_cluster.s3.create_bucket(Bucket="filesystem")
-    return "filesystem"
+    name = f"filesystem-{os.urandom(6).hex()}"
+    session_cluster.s3.create_bucket(Bucket=name)
+    return name
 
 
 @pytest.fixture

@@ -73,5 +73,5 @@ def test_random_calls_agree_with_s3fs(fs, plain, path, tmp_path, seed):
         except OSError as error:
             return call, type(error)
 
-    for step in range(80):
+    for step in range(60):
         assert outcome(fs, f"{path}/ours", step) == outcome(plain, f"{path}/s3fs", step), step

@@ -5,6 +5,8 @@ import multiprocessing
 import os
 import pickle
 import random
+import subprocess
+import sys
 import tracemalloc
 from concurrent.futures import ThreadPoolExecutor
 
@@ -32,12 +34,12 @@ def transfers(monkeypatch):
 
 
 def test_large_reads_are_split_and_not_copied(fs, plain, path, transfers):
-    data, tensor = os.urandom(8 * MIB), torch.empty(2 * MIB)
+    data, tensor = os.urandom(12 * MIB), torch.empty(3 * MIB)
     plain.pipe(path, data)
     with fs.open(path) as file:
         assert file.readinto(tensor.numpy()) == len(data)
     assert tensor.numpy().tobytes() == data
-    assert sorted(transfers) == [(tensor.data_ptr() + at, 4 * MIB) for at in (0, 4 * MIB)]
+    assert sorted(transfers) == [(tensor.data_ptr() + at, 6 * MIB) for at in (0, 6 * MIB)]
     tracemalloc.start()
     try:
         assert fs.cat_file(path) == data
@@ -66,9 +68,11 @@ def test_read_ahead_is_correct_and_bounded_for_any_pattern(seed):
     rng = random.Random(seed)
     data, fetched = rng.randbytes(MIB + 1) * 40, []
 
-    def fill(start, view):
-        view[:] = memoryview(data)[start : start + len(view)]
-        fetched.append(len(view))
+    def fill(start, *views):
+        for view in views:
+            view[:] = memoryview(data)[start : start + len(view)]
+            fetched.append(len(view))
+            start += len(view)
 
     ahead, model, asked = ReadAhead(fill, len(data), 50 * MIB), io.BytesIO(data), 0
     for _ in range(400):
@@ -79,6 +83,15 @@ def test_read_ahead_is_correct_and_bounded_for_any_pattern(seed):
         asked += model.tell() - at
         assert sum(fetched) <= 5 * asked + len(fetched) * MIB // 8
         assert sum(len(block.data) for block in ahead._blocks) <= 32 * MIB
+
+
+def test_a_tensor_and_the_next_header_share_a_round_trip():
+    calls = []
+    ahead = ReadAhead(lambda start, *_: calls.append(start), 30 * MIB, 50 * MIB)
+    for at in range(0, 30 * MIB, 3 * MIB):
+        ahead.read_into(at, memoryview(bytearray(64)))
+        ahead.read_into(at + 64, memoryview(bytearray(3 * MIB - 64)))
+    assert len(calls) == 11
 
 
 def test_a_cached_listing_does_not_cut_a_read_short(fs, plain, path):
@@ -141,6 +154,21 @@ def test_a_forked_child_uses_what_it_inherits_but_not_its_parents_upload(fs, pla
         assert fs.ls(fs._parent(path)) == [path, f"{path}.child"]
         writer.write(reader.read())
     assert plain.cat(f"{path}.parent") == data
+
+
+def test_a_new_process_reads_a_pickled_file_and_saves_at_exit(fs, path):
+    script = """if True:
+        import atexit, pickle, sys
+        file = pickle.load(sys.stdin.buffer)
+        forgotten = file.fs.open(file.path, "wb")
+        atexit.register(file.fs.pipe, file.path + ".copy", file.read())
+    """
+    fs.pipe(path, b"good")
+    pickled = pickle.dumps(fs.open(path))
+    command = [sys.executable, "-c", script]
+    child = subprocess.run(command, input=pickled, capture_output=True, check=True)
+    assert b"still open at exit" in child.stderr
+    assert fs.cat(path) == fs.cat(f"{path}.copy") == b"good"
 
 
 def test_threads_share_a_new_file_system(connect, path):

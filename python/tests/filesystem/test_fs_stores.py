@@ -5,15 +5,17 @@ import socket
 import subprocess
 import sys
 import threading
+from dataclasses import replace
 from datetime import datetime, timedelta, timezone
 
 import pytest
 from aiobotocore.credentials import AioRefreshableCredentials
 from botocore.exceptions import EndpointConnectionError
+from fsspec.asyn import sync
 
 from objstore_rdma import FallbackWarning, RDMAUnavailableError
 from objstore_rdma._fsspec.nodes import Nodes
-from proxy import Answer, proxy
+from proxy import Answer, as_other_store, proxy
 
 ONCE = {"retries": {"total_max_attempts": 1}}
 UNAVAILABLE = Answer(503, {}, b"")
@@ -33,12 +35,9 @@ def other_store(cluster):
 
     def disguise(call):
         calls.append(call)
-        answer = call.forward()
-        answer.headers.pop("x-objstore-features", None)
-        answer.headers["server"] = "other"
-        return answer
+        return as_other_store(replace(call))
 
-    with proxy(cluster.endpoints[0], disguise) as url:
+    with proxy(cluster.endpoints[0], disguise, probe=as_other_store) as url:
         yield url, calls
 
 
@@ -65,7 +64,8 @@ def test_the_entry_point_changes_nothing_until_the_variable_is_set():
 
 def test_aws_is_known_without_a_request(monkeypatch, dead):
     monkeypatch.setenv("OBJSTORE_ENDPOINTS", dead)
-    nodes = Nodes("https://s3.eu-west-1.amazonaws.com", explicit=False, virtual=False)
+    with pytest.warns(FallbackWarning, match="set AWS_ENDPOINT_URL"):
+        nodes = Nodes("https://s3.eu-west-1.amazonaws.com", explicit=False, virtual=False)
     assert (nodes.is_objstore, nodes.is_listed) == (False, False)
 
 
@@ -168,30 +168,40 @@ def test_all_calls_leave_a_dead_node(connect, cluster, dead, path, monkeypatch, 
     use_everything(fs, path, lambda: setattr(fs._nodes, "_current", 0))
 
 
-def test_a_delete_that_timed_out_is_not_repeated(connect, cluster, path, monkeypatch):
+@pytest.mark.parametrize("hangs", [False, pytest.param(True, marks=pytest.mark.soak)])
+def test_a_delete_that_timed_out_is_not_repeated(connect, cluster, path, monkeypatch, hangs):
     deletes, done = [], threading.Event()
 
-    def hang(call):
+    def stall(call):
         if call.method != "DELETE":
             return call.forward()
         deletes.append(call)
-        done.wait(60)
-        return None
+        done.wait(60 if hangs else 0)
+        return Answer(504, {}, b"")
 
-    with proxy(cluster.endpoints[0], hang) as first, proxy(cluster.endpoints[1], hang) as second:
+    with proxy(cluster.endpoints[0], stall) as first, proxy(cluster.endpoints[1], stall) as second:
         monkeypatch.setenv("OBJSTORE_ENDPOINTS", f"{first},{second}")
-        fs = connect(endpoint_url=first, config_kwargs={"read_timeout": 1})
         with pytest.raises(OSError, match="may still take effect"):
-            fs.rm_file(path)
+            connect(endpoint_url=first).rm_file(path)
         done.set()
-    assert len(deletes) <= 1
+    assert len(deletes) == 1
+
+
+def test_a_delete_avoids_a_node_that_hung_while_idle(connect, cluster, plain, path, monkeypatch):
+    plain.pipe(path, b"data")
+    with proxy(cluster.endpoints[0], lambda _: Answer(504, {}, b"")) as hung:
+        monkeypatch.setenv("OBJSTORE_ENDPOINTS", f"{hung},{cluster.endpoints[0]}")
+        fs = connect()
+        sync(fs.loop, fs._find_nodes)._current = 0
+        fs.rm_file(path)
+    assert not plain.exists(path)
 
 
 def test_an_unknown_option_goes_to_s3fs_unless_rdma_is_required(connect, fs, path):
     with pytest.raises(RDMAUnavailableError, match="ContentMD5"):
         fs.pipe(path, b"data", ContentMD5="A" * 22 + "==")
     with pytest.warns(FallbackWarning, match="ContentMD5"), pytest.raises(OSError, match="MD5"):
-        connect("auto").pipe(path, b"data", ContentMD5="A" * 22 + "==")
+        connect("auto", config_kwargs=ONCE).pipe(path, b"data", ContentMD5="A" * 22 + "==")
 
 
 @pytest.mark.parametrize("options", [{"anon": True}, {"key": "nobody", "secret": "wrong"}])
@@ -204,7 +214,7 @@ def test_the_environments_credentials_do_not_replace_the_instances(connect, plai
         fs.pipe(path, b"data")
 
 
-def test_renewed_credentials_reach_the_client(connect, boto_session, path, monkeypatch):
+def test_renewed_credentials_reach_the_client(connect, boto_session, path, monkeypatch, caplog):
     secret = "wrong"
 
     async def renew():
@@ -218,6 +228,7 @@ def test_renewed_credentials_reach_the_client(connect, boto_session, path, monke
     fs = connect()
     with pytest.raises(PermissionError):
         fs.pipe(path, b"data")
+    assert "was not stored" in caplog.text
     secret = os.environ["AWS_SECRET_ACCESS_KEY"]
     fs.pipe(path, b"data")
     assert fs.cat(path) == b"data"

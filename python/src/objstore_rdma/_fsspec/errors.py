@@ -8,7 +8,7 @@ from contextlib import contextmanager
 
 from s3fs.errors import ERROR_CODE_TO_EXCEPTION
 
-from ..errors import CredentialsError, Error, RDMAUnavailableError, RevocationError, S3Error
+from ..errors import Error, RDMAUnavailableError, RevocationError, S3Error
 
 
 @contextmanager
@@ -17,8 +17,6 @@ def as_os_errors() -> Iterator[None]:
         yield
     except (RDMAUnavailableError, RevocationError):
         raise  # callers retry or ignore an OSError
-    except CredentialsError as error:
-        raise PermissionError(str(error)) from error
     except Error as error:
         code = (error.code or str(error.status)) if isinstance(error, S3Error) else ""
         if kind := ERROR_CODE_TO_EXCEPTION.get(code):

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import logging
 import mimetypes
 import os
 import warnings
@@ -282,6 +283,9 @@ class ObjstoreFileSystem(FailoverFileSystem):
         try:
             async with self._writes:
                 info = await in_thread(pipe)
+        except PermissionError as error:  # Lightning's save swallows this
+            logging.getLogger("objstore_rdma").warning("%r was not stored: %s", path, error)
+            raise
         finally:
             self.invalidate_cache(path)
         version = {"VersionId": info.version_id} if info.version_id else {}

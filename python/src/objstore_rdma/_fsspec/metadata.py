@@ -62,8 +62,9 @@ class FailoverFileSystem(S3FileSystem):  # type: ignore[misc]
         if self._nodes is None:
             explicit = bool(self.endpoint_url or self.client_kwargs.get("endpoint_url"))
             virtual = (s3.meta.config.s3 or {}).get("addressing_style") == "virtual"
-            self._nodes = Nodes(s3.meta.endpoint_url, explicit=explicit, virtual=virtual)
-            if self.anon or self._mode == "off":  # an instance can be unpickled anywhere
+            plain = self.anon or self._mode == "off"  # an instance can be unpickled anywhere
+            self._nodes = Nodes(s3.meta.endpoint_url, explicit=explicit or plain, virtual=virtual)
+            if plain:
                 self._nodes.is_objstore = False
         if self._nodes.is_listed:
             async with self._identifying:

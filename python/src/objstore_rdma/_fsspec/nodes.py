@@ -63,6 +63,11 @@ class Nodes:
         own = _parse(url)
         if own is None or own.host.endswith(_AWS_DOMAINS):
             self.is_objstore = False
+            if not explicit and _environment.endpoints():
+                message = (
+                    "s3:// paths ignore OBJSTORE_ENDPOINTS; set AWS_ENDPOINT_URL to a node too"
+                )
+                warnings.warn(message, FallbackWarning, stacklevel=1)
             return
         self.endpoints = (own,)
         if not virtual and (names := _environment.endpoints()):  # a virtual host names a bucket
@@ -146,7 +151,7 @@ class Nodes:
 async def _probe(s3: AioBaseClient, node: Endpoint) -> bool | None:
     """Send one request with the client's TLS and proxy settings, but without credentials."""
     try:
-        response = await s3._endpoint.http_session.send(AWSRequest("HEAD", f"{node}/").prepare())
+        response = await s3._endpoint.http_session.send(AWSRequest("OPTIONS", f"{node}/").prepare())
     except (exceptions.ConnectionError, exceptions.HTTPClientError):
         return None
     return identify(response.status_code, response.headers)

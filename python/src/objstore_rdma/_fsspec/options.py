@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 from collections.abc import Mapping
 from typing import TYPE_CHECKING
 
@@ -61,7 +60,7 @@ def check_connection(s3: AioBaseClient, given: Mapping[str, object], node: Endpo
         raise UnsupportedError("the option client_cert")
     if not http._verify:
         raise UnsupportedError("verify=False")
-    return str(os.fspath(get_cert_path(http._verify)))
+    return str(get_cert_path(http._verify))
 
 
 def translate(

@@ -4,9 +4,7 @@ from __future__ import annotations
 
 import io
 from collections.abc import Callable
-from typing import NamedTuple
-
-Fill = Callable[[int, memoryview], None]  # fills the view from an offset in the object
+from typing import NamedTuple, Protocol
 
 DIRECT_BYTES = 2 << 20  # from here on, a copy costs about as much as a request
 _MIN_BLOCK_BYTES = 128 << 10
@@ -17,7 +15,12 @@ _MAX_BLOCKS = 64
 _MAX_CACHED_BYTES = 32 << 20
 
 
-def new_bytes(fill: Fill, start: int, size: int) -> bytes:
+class Fill(Protocol):
+    def __call__(self, start: int, /, *views: memoryview) -> None:
+        """Fill the views with consecutive bytes of the object."""
+
+
+def new_bytes(fill: Callable[[int, memoryview], None], start: int, size: int) -> bytes:
     """Return bytes that were filled in place. BytesIO copies no buffer that it alone owns."""
     stream = io.BytesIO(bytes(size))
     fill(start, stream.getbuffer())
@@ -46,12 +49,14 @@ class ReadAhead:
         self._size = size
         self._max_block = min(block_size, _MAX_BLOCK_BYTES)
         self._credit = 0
+        self._was_small = False  # the last read_into
         self._blocks = [Block(0, 0, b"")]  # the most recently used first
 
     def read_into(self, start: int, view: memoryview) -> None:
         """Fill the view, which must end within the object."""
         size = len(view)
         first, end, data = self._blocks[0]
+        after_small, self._was_small = self._was_small, size < DIRECT_BYTES
         self._credit = self._credit + _GROWTH * size if size < DIRECT_BYTES else 0
         if first <= start and start + size <= end:
             view[:] = memoryview(data)[start - first : start - first + size]
@@ -59,12 +64,22 @@ class ReadAhead:
         while view:
             block = self._find(start)
             if block is None and size >= DIRECT_BYTES:
-                self._fill(start, view)
+                self._read_directly(start, view, prefetch=after_small)
                 return
             first, end, data = block or self._fetch(start, len(view))
             count = min(len(view), end - start)
             view[:count] = memoryview(data)[start - first : start - first + count]
             start, view = start + count, view[count:]
+
+    def _read_directly(self, start: int, view: memoryview, *, prefetch: bool) -> None:
+        """Where tensors and headers alternate, prefetching the next header saves a round trip."""
+        end = start + len(view)
+        length = min(_MIN_BLOCK_BYTES, self._max_block, self._size - end)
+        if prefetch and length and self._find(end) is None:
+            data = new_bytes(lambda _, tail: self._fill(start, view, tail), end, length)
+            self._keep(Block(end, end + length, data))
+        else:
+            self._fill(start, view)
 
     def read(self, start: int, size: int) -> bytes:
         first, end, data = self._blocks[0]
@@ -102,7 +117,9 @@ class ReadAhead:
             start = max(before, position - position % _ALIGNMENT)
             length = min(length, _MIN_BLOCK_BYTES)
         end = min(max(start + length, position + wanted), after)
-        block = Block(start, end, new_bytes(self._fill, start, end - start))
+        return self._keep(Block(start, end, new_bytes(self._fill, start, end - start)))
+
+    def _keep(self, block: Block) -> Block:
         self._blocks = [block, *self._blocks[: _MAX_BLOCKS - 1]]
         while sum(len(b.data) for b in self._blocks) > _MAX_CACHED_BYTES:
             self._blocks.pop()

@@ -11,24 +11,25 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from functools import partial
+from itertools import pairwise
 from typing import BinaryIO
 
 from s3fs.utils import FileExpired
 
-from .._batch import BatchesUnsupportedError
 from .._memory import Memory
-from .._types import BatchEntry, ObjectInfo
+from .._types import BatchEntry, BatchResult, ObjectInfo
 from ..client import Client
-from ..errors import PreconditionError
+from ..errors import PreconditionError, S3Error
 from .errors import as_os_errors
-from .readahead import new_bytes
+from .readahead import DIRECT_BYTES, new_bytes
 from .threads import Check
 
-_MIN_PIECE_BYTES = 4 << 20
+_PIECE_BYTES = 8 << 20  # a port moves less than this faster than Python sends a request
 _PIECES_PER_RAIL = 2
 _MIN_PIECES = 4  # one node does not fill a port
 _CHUNK_BYTES = 64 << 20  # of a local file
 _READ_ATTEMPTS = 5
+_SMALL_OBJECT_BYTES = 256 << 10
 
 Report = Callable[[int, int], None]  # gets the bytes just done, and the total
 
@@ -41,14 +42,17 @@ class Source:
     bucket: str
     info: ObjectInfo
 
-    def fill(self, start: int, view: memoryview, check: Check = lambda: None) -> None:
-        """Read into the view. A file's reads come one at a time, so each must use all rails."""
+    def fill(self, start: int, *views: memoryview, check: Check = lambda: None) -> None:
+        """Fill the views. A file's reads come one at a time, so each must use all rails."""
         with as_os_errors():
             with self.client._open() as transport:
                 most = max(_MIN_PIECES, _PIECES_PER_RAIL * len(transport.rails))
-            count = max(1, min(most, len(view) // _MIN_PIECE_BYTES))
-            cuts = [len(view) * i // count for i in range(count + 1)]
-            ranges = [(start + cuts[i], view[cuts[i] : cuts[i + 1]]) for i in range(count)]
+            ranges: list[tuple[int, memoryview]] = []
+            for view in views:
+                count = max(1, min(most, round(len(view) / _PIECE_BYTES)))
+                cuts = [len(view) * i // count for i in range(count + 1)]
+                ranges += [(start + first, view[first:end]) for first, end in pairwise(cuts)]
+                start += len(view)
             key = self.info.key
             try:
                 self.client.get_ranges(
@@ -88,30 +92,46 @@ def as_write_errors(location: Location, *, exclusive: bool) -> Iterator[None]:
 
 
 def cat(location: Location, start: int | None, end: int | None, check: Check) -> bytes:
-    def attempt() -> bytes:
-        source = location.pin()
+    def read(source: Source) -> bytes:
         size = source.info.size
         if start and start >= size and start != end:
             raise OSError(errno.EINVAL, f"{location.key!r} has {size} bytes; start is {start}")
         span = range(size)[start:end]
         return new_bytes(partial(source.fill, check=check), span.start, len(span))
 
+    # A batch needs no lookup first. So a short read is one request, which no writer can disturb.
+    offset = start or 0
+    length = _SMALL_OBJECT_BYTES if end is None else end - offset
+    if location.version is None and offset >= 0 and 0 < length < DIRECT_BYTES:
+        for result, data in _read_batch(location, [BatchEntry(location.key, offset, length)]):
+            if data and (end is not None or offset + len(data) == result.size):
+                return data
+            if result.ok:
+                info = ObjectInfo(result.key, result.size, result.etag, result.version_id)
+                with suppress(FileExpired):
+                    return read(Source(location.client, location.bucket, info))
     for _ in range(_READ_ATTEMPTS - 1):
         with suppress(FileExpired):  # the caller has seen nothing of the old version
-            return attempt()
-    return attempt()
+            return read(location.pin())
+    return read(location.pin())
 
 
 def cat_batch(location: Location, entries: Sequence[BatchEntry], _: Check) -> list[bytes | None]:
     """Read ranges from the location's bucket. None means: read that one alone, for its error."""
-    scratch = Memory.allocate(sum(entry.length or 0 for entry in entries))
+    return [data or None for _, data in _read_batch(location, entries)] or [None] * len(entries)
+
+
+def _read_batch(
+    location: Location, entries: Sequence[BatchEntry]
+) -> list[tuple[BatchResult, bytes]]:
+    """Return each entry's result and data, or nothing if the store refuses the whole batch."""
+    view = Memory.allocate(sum(entry.length or 0 for entry in entries)).view
     with as_os_errors():
         try:
-            results = location.client.get_batch(location.bucket, entries, scratch)
-        except BatchesUnsupportedError:
-            return [None] * len(entries)
-    view = scratch.view
-    return [bytes(view[r.at : r.at + r.length]) if r.ok and r.length else None for r in results]
+            results = location.client.get_batch(location.bucket, entries, view)
+        except S3Error:
+            return []
+    return [(r, bytes(view[r.at : r.at + r.length]) if r.ok else b"") for r in results]
 
 
 def pipe(location: Location, data: object, check: Check, *, exclusive: bool) -> ObjectInfo:
@@ -145,7 +165,7 @@ def put(location: Location, path: str, report: Report, check: Check, *, exclusiv
     ):
         size = os.fstat(file.fileno()).st_size
         report(0, size)
-        while chunk := file.read(_MIN_PIECE_BYTES):
+        while chunk := file.read(_PIECE_BYTES):
             upload.write(chunk)
             report(len(chunk), size)
             check()
