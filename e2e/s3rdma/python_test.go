@@ -50,15 +50,15 @@ func TestPythonPackage(t *testing.T) {
 }
 
 func TestPythonWithPyTorch(t *testing.T) {
-	python := testcluster.Python(t, "pytest", "botocore", "torch", "safetensors")
-	start(t, 4).runPython(python, "-m pytest "+cmp.Or(*pytestArgs, "tests/pytorch"))
+	python := testcluster.Python(t, "pytest", "botocore", "torch", "safetensors", "s3fs")
+	start(t, 4).runPython(python, "-m pytest "+cmp.Or(*pytestArgs, "tests/pytorch tests/filesystem"))
 }
 
 // TestPythonSoak adds the tests that are marked soak, and gives all the newer Python and botocore.
 func TestPythonSoak(t *testing.T) {
 	testcluster.Soak(t)
-	python := testcluster.Python(t, "pytest", "botocore", "torch", "safetensors")
-	start(t, 4).runPython(python, "-m pytest tests/cluster tests/pytorch")
+	python := testcluster.Python(t, "pytest", "botocore", "torch", "safetensors", "s3fs")
+	start(t, 4).runPython(python, "-m pytest tests/cluster tests/pytorch tests/filesystem")
 }
 
 // The placement tests need a cluster on which no other test has provoked an access error.
