@@ -4,7 +4,7 @@ import http.client
 import os
 import threading
 from contextlib import closing, contextmanager, suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from urllib.parse import urlsplit
 
@@ -50,6 +50,7 @@ class Call:
 
 def as_other_store(call):
     """Answers like a store that knows neither tokens nor objstore's extensions."""
+    call = replace(call)  # tests inspect the original
     call.headers = {
         k: v for k, v in call.headers.items() if "rdma" not in k and "objstore" not in k
     }

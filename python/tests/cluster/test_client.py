@@ -9,6 +9,7 @@ import random
 import socket
 import ssl
 import subprocess
+from collections import Counter
 from datetime import datetime, timedelta, timezone
 from urllib.parse import urlsplit
 
@@ -35,7 +36,8 @@ def test_objects_come_back_by_the_chosen_transport(cluster, bucket, transport):
             buffer = bytearray(size)
             assert client.get_into(bucket, "key", buffer) == stored
             assert buffer == DATA[:size]
-    assert client.stats() == Stats(**{f"{transport}_bytes": 2 * sum(sizes)})
+    in_body = Counter(http_bytes=1)  # the upload of one byte
+    assert client.stats() == Stats(**in_body + Counter({f"{transport}_bytes": 2 * sum(sizes) - 1}))
     assert {access["Transport"] for access in cluster.accesses()} == {transport} - {"http"}
 
 
@@ -61,7 +63,7 @@ def test_a_large_transfer_uses_every_address_of_a_name_and_every_rail(cluster, b
     assert buffer == DATA
 
 
-def test_uploads_carry_a_checksum_and_waive_md5(cluster, bucket):
+def test_uploads_carry_a_checksum_and_waive_md5(cluster, bucket, write_ids):
     with Client(require_rdma=True) as client:
         assert len({client.put_from(bucket, "key", DATA[:MIB]).etag for _ in range(2)}) == 2
     head = cluster.s3.head_object(Bucket=bucket, Key="key", ChecksumMode="ENABLED")
@@ -72,7 +74,7 @@ def test_uploads_carry_a_checksum_and_waive_md5(cluster, bucket):
 def test_many_buffers_are_joined_and_ranges_read_no_other_byte(cluster, bucket, transport):
     pieces = [DATA[:10], b"", DATA[10:MIB], DATA[MIB : 11 * MIB]]
     spans = [(i * 5000, 100) for i in range(1100)] + [(7, MIB), (7, 3), (10, 5), (11 * MIB, 0)]
-    with Client(cluster.endpoints, transport=transport) as client:
+    with Client(cluster.endpoints, transport=transport, part_size=10 * MIB) as client:
         client.put_from(bucket, "key", pieces)
         ranges = [(offset, bytearray(size)) for offset, size in spans]
         client.get_ranges(bucket, "key", ranges)
@@ -123,7 +125,7 @@ def test_a_read_never_mixes_versions(cluster, bucket, versioned):
                 client.get_ranges(bucket, "key", scattered, version=stored)
 
 
-def test_conditional_writes(cluster, bucket, monkeypatch):
+def test_conditional_writes(cluster, bucket, monkeypatch, write_ids):
     monkeypatch.setattr("objstore_rdma._multipart._ABORT_SECONDS", PATIENCE_SECONDS)
     with Client() as client:
         first = client.put_from(bucket, "key", b"", overwrite=False)
@@ -135,7 +137,7 @@ def test_conditional_writes(cluster, bucket, monkeypatch):
     assert "Uploads" not in cluster.s3.list_multipart_uploads(Bucket=bucket)
 
 
-def test_keys_stay_text_across_pages(cluster, bucket):
+def test_keys_stay_text_across_pages(cluster, bucket, write_ids):
     keys = sorted(
         ["a b+c", "a/../b", "/lead", "x//y/", "100%2F", "?q=1#f", "\x01\uffff\r\n<&>", "é漢😀~"]
     )
@@ -198,11 +200,11 @@ def test_rc_follows_refreshed_credentials(cluster, bucket):
     credentials = RefreshableCredentials.create_from_metadata(refresh(), refresh, "test")
     with Client(transport="rc", devices="mlx5_0", credentials=credentials) as client:
         for _ in range(3):
-            client.put_from(bucket, "key", b"data")
+            client.put_from(bucket, "key", DATA[:9000])
     with pytest.raises(TypeError, match="profile"):
         pickle.dumps(client)
     assert len(set(issued)) > 3
-    assert client.stats() == Stats(rc_bytes=12)
+    assert client.stats() == Stats(rc_bytes=27_000)
 
 
 def test_tls_checks_the_certificate(cluster, bucket, tmp_path):
@@ -252,7 +254,7 @@ def test_a_forked_child_and_a_copy_leave_the_parent_working(bucket, transport):
 
 def test_a_dropped_client_releases_its_descriptors_and_buffers(bucket):
     def descriptors_after_use():
-        buffer = bytearray(10)
+        buffer = bytearray(9000)
         Client(transport="rc").put_from(bucket, "key", buffer)
         buffer.clear()  # BufferError if a view of it still exists
         gc.collect()
@@ -265,12 +267,12 @@ def test_a_dropped_client_releases_its_descriptors_and_buffers(bucket):
 
 @pytest.mark.parametrize("transport", ["dc", "rc"])
 def test_a_registered_buffer_keeps_one_key(cluster, bucket, transport):
-    pool = memoryview(bytearray(b"data" + bytes(8)))
+    pool = memoryview(bytearray(DATA[:9000] + bytes(18_000)))
     with Client(transport=transport, devices="mlx5_0") as client:
         with client.register(pool):
-            client.put_from(bucket, "key", pool[:4])
-            client.get_into(bucket, "key", pool[4:8])
+            client.put_from(bucket, "key", pool[:9000])
+            client.get_into(bucket, "key", pool[9000:18_000])
         assert len({access["RKey"] for access in cluster.accesses()}) == 1
-        client.get_into(bucket, "key", pool[8:])
+        client.get_into(bucket, "key", pool[18_000:])
         assert len({access["RKey"] for access in cluster.accesses()}) == 2
-    assert pool == b"data" * 3
+    assert pool == DATA[:9000] * 3

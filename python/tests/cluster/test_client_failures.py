@@ -167,7 +167,7 @@ def test_an_unanswered_request_cannot_write_later(
         assert buffer == bytes(len(SMALL))
 
 
-def test_a_buffer_that_changes_during_an_upload_is_refused(cluster, bucket, monkeypatch):
+def test_a_buffer_that_changes_during_an_upload_is_refused(cluster, bucket, monkeypatch, write_ids):
     monkeypatch.setattr("objstore_rdma._multipart._ABORT_SECONDS", PATIENCE_SECONDS)
     buffer = bytearray(SMALL)
 
@@ -197,7 +197,7 @@ def test_a_store_that_ignores_tokens_never_stores_an_empty_object(cluster, bucke
 
 
 @pytest.mark.parametrize("failure", ["lost", "cut", "SlowDown"])
-def test_every_request_may_fail_once(cluster, bucket, failure):
+def test_every_request_may_fail_once(cluster, bucket, failure, write_ids):
     seen = set()
 
     def fail_first(call):
@@ -215,7 +215,7 @@ def test_every_request_may_fail_once(cluster, bucket, failure):
         buffer = bytearray(len(SMALL))
         client.get_into(bucket, "key", buffer)
     assert buffer == SMALL
-    assert client.stats().retries == len(seen) == 5
+    assert client.stats().retries == len(seen) == (3 if write_ids else 5)
 
 
 def test_one_hung_attempt_does_not_use_up_the_time_for_retries(cluster, bucket, monkeypatch):
@@ -243,7 +243,8 @@ def test_a_refusal_after_a_lost_answer_is_not_reported_as_final(cluster, bucket)
         Client(url).create_bucket(bucket)
 
 
-def test_unanswered_writes_that_arrive_late_do_no_harm(cluster, bucket):
+@pytest.mark.parametrize("write_ids", [False], indirect=True)
+def test_unanswered_writes_that_arrive_late_do_no_harm(cluster, bucket, write_ids):
     held = {}
 
     def hold_first(call):
@@ -261,7 +262,8 @@ def test_unanswered_writes_that_arrive_late_do_no_harm(cluster, bucket):
             client.delete(bucket, "key")
 
 
-def test_a_part_that_arrives_after_its_retry_does_not_fail_the_upload(cluster, bucket):
+@pytest.mark.parametrize("write_ids", [False], indirect=True)
+def test_a_part_that_arrives_after_its_retry_does_not_fail_the_upload(cluster, bucket, write_ids):
     parts, lost = [], []
 
     def overtake(call):

@@ -119,6 +119,20 @@ def test_a_read_with_another_customer_key_says_so(cluster, key, written, read):
         assert client.get_batch(BUCKET, [key], bytearray(6))[0].ok == (written is None)
 
 
+@pytest.mark.parametrize("mode", ["s3", "kms", "customer"])
+def test_headers_replace_the_encryption_of_the_client(cluster, mode, key):
+    encryption = MODES[mode][0]
+    with (
+        connect(cluster, Encryption.kms("unused")) as writer,
+        connect(cluster, encryption) as reader,
+    ):
+        for size in 9000, PART + 1:
+            with writer.open_upload(BUCKET, key, headers=encryption.create_headers) as stream:
+                stream.write(DATA[:size])
+            assert reader.get_bytes(BUCKET, key) == DATA[:size]
+            assert_encrypted(cluster, mode, key)
+
+
 def test_an_unknown_master_key_is_refused(cluster, key):
     with connect(cluster, Encryption.kms("mistyped")) as client:
         with pytest.raises(S3Error, match="mistyped"):
