@@ -66,10 +66,14 @@ func benchID(kind byte) (id ident.ID) {
 	return id
 }
 
-func BenchmarkApplyPutInline4KiB(b *testing.B) {
+func BenchmarkApplyPutInline4KiB(b *testing.B) { benchInline(b, WriteID{}) }
+
+func BenchmarkApplyPutInline4KiBWithWriteID(b *testing.B) { benchInline(b, WriteID{benchID(4), 60}) }
+
+func benchInline(b *testing.B, id WriteID) {
 	body := make([]byte, 4096)
 	benchApply(b, func(_ *group, key string) *Command {
-		return &Command{Op: OpPut, RequestID: benchID(1), Key: key, Body: body, Version: &Version{ID: benchID(2), Size: 4096,
+		return &Command{Op: OpPut, RequestID: benchID(1), Key: key, Body: body, WriteID: id, Version: &Version{ID: benchID(2), Size: 4096,
 			ETag: "0123456789abcdef0123456789abcdef", Headers: []Pair{{"Content-Type", "application/octet-stream"}},
 			Checksums: []Checksum{{Algorithm: 3, Value: make([]byte, 8)}}}}
 	})

@@ -134,6 +134,7 @@ func oneOfEach() []*Command {
 	out = append(out, versioningCommands()...)
 	out = append(out, statedCommands()...)
 	out = append(out, &Command{Op: OpReplaceBlob, Key: "k", OldBlob: sampleBlob().ID, NewBlob: successorOf(sampleBlob(), 300, 1)})
+	out = append(out, writeIDCommands()...)
 	for i, c := range out {
 		c.RequestID, c.Bucket, c.Generation, c.Epoch = testID('R', i), testID('b', 1), 7, 300
 		c.FirstIndex, c.Now = 1000, 1_700_000_000_000
@@ -225,6 +226,8 @@ func TestEncodingsAreAsTheGoldenFileSays(t *testing.T) {
 	fmt.Fprintf(&out, "key-r %x\nkey-m %x\n", bytes.Clone(k.repair(1, testID('B', 1), 2)), bytes.Clone(k.numbered(tagParts, testID('V', 1), 3)))
 	fmt.Fprintf(&out, "v-indexed %x\nquery-selected %x\nanswer-selected %x\n", indexedRow(), selectedQuery().Append(nil), selectedAnswer().Append(nil))
 	out.WriteString(versioningEncodings())
+	outcome, window := writeIDRows()
+	fmt.Fprintf(&out, "w %x\ny %x\nkey-w %x\n", outcome, window, k.write(nil, testWriteID(1, 60), "k"))
 	path := filepath.Join("testdata", "encodings.golden")
 	if *update {
 		if err := os.MkdirAll("testdata", 0o755); err != nil {

@@ -32,6 +32,7 @@ func FuzzDecodeCommand(f *testing.F) {
 func FuzzDecodeResult(f *testing.F) {
 	f.Add(bigResult().Append(nil))
 	f.Add(versionedResult().Append(nil))
+	f.Add(repeatedResult().Append(nil))
 	f.Add((&Result{}).Append(nil))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if r, err := DecodeResult(b); err == nil && !bytes.Equal(r.Append(nil), b) {
@@ -108,6 +109,9 @@ func FuzzDecodeRows(f *testing.F) {
 	for _, row := range indexRows() {
 		f.Add(row)
 	}
+	outcome, window := writeIDRows()
+	f.Add(outcome)
+	f.Add(window)
 	f.Add(appendKeyPart(nil, "a\x00b"))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		same := func(name string, err error, again func() []byte) {
@@ -146,6 +150,10 @@ func FuzzDecodeRows(f *testing.F) {
 			ref := readRef(rowDec(b))
 			same("i", nil, func() []byte { return appendBlob(ref.append(nil), &indexed.Blob) })
 		}
+		shape, res, err := decodeWriteRow(b)
+		same("w", err, func() []byte { return appendWriteRow(nil, shape, res) })
+		window, err := decodeWriteWindow(b)
+		same("y", err, func() []byte { return window.append(nil) })
 		st, err := decodeRepairState(b)
 		same("r", err, func() []byte { return st.append(nil) })
 		if sp, err := decodeSpanState(b); err == nil {

@@ -291,7 +291,7 @@ type Result struct {
 	Bucket       BucketState
 
 	// Repeated says that the command changed nothing, because its WriteID was used before. The result
-	// is then that of the first attempt, and this command's blob is not referenced.
+	// is then that of the first attempt, so this command's blob should go to OpAbandon.
 	Repeated   bool
 	Checksums  []Checksum // of a repeated OpPut, as the first attempt stored them
 	Encryption Encryption // likewise

@@ -17,7 +17,7 @@ const MaxWriteLifetimeSeconds = 15 * 60
 // Suppose that a node hangs with a PUT of A. The client repeats it on another node, and then stores
 // B. When the first node resumes, it must not replace B with A. Command.RequestID cannot prevent
 // that: each gateway chooses its own, and its window counts log entries, which a hang can outlast.
-// So the span keeps the outcome of each ID in a w/ row, and refuses the ID after its deadline.
+// So the span keeps the outcome of each ID in a w/ row, and executes no ID after its deadline.
 //
 // Invariant: among a span's commands with the same key and WriteID, at most one takes effect, and
 // none after a final refusal. This holds whatever the clocks do; see writeWindow.
@@ -130,16 +130,13 @@ func isFinal(kind oerr.Kind) bool {
 	return false
 }
 
-// executeOnce is execute for a command with a WriteID. The lookup comes before the op's own checks,
-// which the first attempt's effect may have made false.
+// executeOnce is execute for a command with a WriteID. The lookup comes before every check, because
+// the first attempt's own effect, or the time since, may fail it.
 func (t *txn) executeOnce() error {
 	id, now := t.c.WriteID, t.c.Now/1000
 	window, err := t.writeWindow()
 	if err != nil {
 		return err
-	}
-	if now > id.Deadline || window.wasTrimmed(id.Deadline) {
-		return refuse(oerr.WriteExpired, "the write's deadline %d has passed", id.Deadline)
 	}
 	shape := writeShape{op: t.c.Op, target: t.c.Target}
 	if t.c.Op == OpPut {
@@ -151,6 +148,8 @@ func (t *txn) executeOnce() error {
 		return err
 	case found:
 		return t.repeat(row, shape)
+	case now > id.Deadline || window.wasTrimmed(id.Deadline):
+		return refuse(oerr.WriteExpired, "the write's deadline %d has passed", id.Deadline)
 	case id.Deadline > now+MaxWriteLifetimeSeconds:
 		return refuse(oerr.WriteTooEarly, "the write's deadline is %d s ahead, expected at most %d", id.Deadline-now, MaxWriteLifetimeSeconds)
 	case !window.add(id.Deadline):

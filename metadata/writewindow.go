@@ -2,6 +2,7 @@ package metadata
 
 import (
 	"cmp"
+	"math"
 	"slices"
 
 	"objstore/metadata/host"
@@ -64,22 +65,31 @@ func (w *writeWindow) add(deadline int64) bool {
 	return true
 }
 
-// markTrimmed adds a range. Joining ranges only refuses more, so it is always safe. Close ones are
-// joined, and above the limit the two oldest, to which the clock is least likely to return.
-func (w *writeWindow) markTrimmed(added deadlineRange) {
+// markTrimmed adds a range. Joining ranges only refuses more, so it is always safe. Close ones in the
+// past are joined. Above the limit, the narrowest gap in the older half is closed, because a wide or
+// recent one may be a step that the clock will take back.
+func (w *writeWindow) markTrimmed(added deadlineRange, now int64) {
 	w.trimmed = append(w.trimmed, added)
 	slices.SortFunc(w.trimmed, func(a, b deadlineRange) int { return cmp.Compare(a.first, b.first) })
 	joined := w.trimmed[:1]
 	for _, r := range w.trimmed[1:] {
-		if prev := &joined[len(joined)-1]; r.first-prev.last <= MaxWriteLifetimeSeconds {
+		prev := &joined[len(joined)-1]
+		if r.first <= prev.last || r.first <= now && r.first-prev.last <= MaxWriteLifetimeSeconds {
 			prev.last = max(prev.last, r.last)
 		} else {
 			joined = append(joined, r)
 		}
 	}
 	if len(joined) > maxTrimmedRanges {
-		joined[1].first = joined[0].first
-		joined = joined[1:]
+		at, narrowest := 0, int64(math.MaxInt64)
+		for i := range maxTrimmedRanges / 2 {
+			from, to := joined[i].last, joined[i+1].first
+			if inUse := from < now && now < to; !inUse && to-from < narrowest {
+				at, narrowest = i, to-from
+			}
+		}
+		joined[at+1].first = joined[at].first
+		joined = slices.Delete(joined, at, at+1)
 	}
 	w.trimmed = joined
 }
@@ -87,13 +97,13 @@ func (w *writeWindow) markTrimmed(added deadlineRange) {
 // trimAndStore removes the rows of the periods that have ended, and writes the y/ row. A clock that
 // keeps stepping back leaves periods in the future. Above the limit, the furthest is removed too.
 func (t *txn) trimAndStore(w *writeWindow) error {
-	live := w.periods[:0]
+	live, now := w.periods[:0], t.c.Now/1000
 	for _, p := range w.periods {
-		if periodNumber(p.first) >= periodNumber(t.c.Now/1000) && len(live) < maxWritePeriods {
+		if periodNumber(p.first) >= periodNumber(now) && len(live) < maxWritePeriods {
 			live = append(live, p)
 			continue
 		}
-		w.markTrimmed(p.deadlineRange)
+		w.markTrimmed(p.deadlineRange, now)
 		if err := t.rw.DeleteRange(t.k.writesFrom(nil, p.first), t.k.writesFrom(nil, p.last+1)); err != nil {
 			return err
 		}
