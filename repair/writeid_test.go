@@ -1,0 +1,37 @@
+package repair
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"objstore/cluster"
+	"objstore/internal/format"
+	"objstore/internal/ident"
+	"objstore/metadata"
+)
+
+func TestIdleBucketsLoseTheirWriteIDsAndThenGetNoCommands(t *testing.T) {
+	withLifecycleRig(t, func(t *testing.T, r *lifecycleRig) {
+		commandsIn := func(d time.Duration) int64 {
+			before := r.router.Commands.Load()
+			ctx, cancel := context.WithTimeout(t.Context(), d)
+			defer cancel()
+			r.w.loop(ctx, nil, r.w.trimWritesRound)
+			return r.router.Commands.Load() - before
+		}
+		if commandsIn(time.Hour); r.router.Queries.Load() != 0 {
+			t.Error("a leader below the format level got the query")
+		}
+		r.source.Edit(func(v *cluster.View) { v.Format = format.WriteIDs })
+		r.createBuckets("one", "two")
+		for _, bucket := range []string{"one", "two"} {
+			c := putCommand("k", 1)
+			c.WriteID = metadata.WriteID{ID: ident.New(), Deadline: time.Now().Unix() + metadata.MaxWriteLifetimeSeconds}
+			r.do(bucket, c)
+		}
+		if trimming, idle := commandsIn(26*time.Minute), commandsIn(time.Hour); trimming == 0 || idle != 0 {
+			t.Errorf("%d commands to trim, and %d afterwards", trimming, idle)
+		}
+	})
+}
