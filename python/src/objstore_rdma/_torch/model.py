@@ -134,10 +134,18 @@ def _read_object(reads: Reads, key: str, *, guess: bool) -> Model | None:
     try:
         file = reads.client.head(reads.bucket, key)
     except S3Error as error:
-        if error.code == "NoSuchKey" or (guess and error.status == HTTPStatus.FORBIDDEN):
+        hidden = guess and error.status == HTTPStatus.FORBIDDEN and not _is_listed(reads, key)
+        if hidden or error.code == "NoSuchKey":
             return None
         raise
     return None if guess and file.size == 0 else _read_version(reads, file)
+
+
+def _is_listed(reads: Reads, key: str) -> bool:
+    with suppress(S3Error):
+        first = next(reads.client.list_objects(reads.bucket, key), None)
+        return first is not None and first.key == key and first.size > 0
+    return False
 
 
 def _read_version(reads: Reads, file: ObjectInfo) -> Model:
