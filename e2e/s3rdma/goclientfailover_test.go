@@ -29,7 +29,6 @@ func (c *cluster) checkGoClientFailover(fail, restore func(*node)) {
 	const victim, slices, size = 3, 8, 20_001
 	t, ctx := c.t, c.t.Context()
 	clients := c.goClients(func(cfg *client.Config) {
-		cfg.RepeatWrites = true
 		for _, n := range c.nodes {
 			cfg.Endpoint += "," + n.url()
 		}
