@@ -5,7 +5,7 @@ import random
 import subprocess
 import sys
 import threading
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import ThreadPoolExecutor, wait
 from contextlib import suppress
 
 import pytest
@@ -134,7 +134,7 @@ def test_a_large_write_is_sent_in_place_with_all_parts_in_flight(bucket, client,
     with client.open_upload(bucket, "key") as stream, ThreadPoolExecutor() as pool:
         write = pool.submit(stream.write, source.view)
         wait_until(lambda: len(parts.addresses) == 5, "five parts in flight")
-        returned_early = write.done()
+        returned_early = wait([write], timeout=0.2).done
         parts.gate.set()
     assert not returned_early
     assert parts.addresses == {i + 1: source.address + 10 * i for i in range(5)}
