@@ -29,6 +29,14 @@ OPENERS = {
 }
 
 
+@pytest.fixture(autouse=True)
+def ctrl_c_raises():
+    """A shell starts background jobs with SIGINT ignored."""
+    previous = signal.signal(signal.SIGINT, signal.default_int_handler)
+    yield
+    signal.signal(signal.SIGINT, previous)
+
+
 @pytest.mark.parametrize("how", OPENERS)
 def test_an_interrupted_save_is_discarded_and_the_emergency_save_is_kept(
     fs, connect, plain, path, caplog, how

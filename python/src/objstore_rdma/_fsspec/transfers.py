@@ -94,7 +94,7 @@ def as_write_errors(location: Location, *, exclusive: bool) -> Iterator[None]:
 def cat(location: Location, start: int | None, end: int | None, check: Check) -> bytes:
     def read(source: Source) -> bytes:
         size = source.info.size
-        if start and start >= size and start != end:
+        if (start or end) and (start or 0) >= size and start != end:  # as S3 answers s3fs
             raise OSError(errno.EINVAL, f"{location.key!r} has {size} bytes; start is {start}")
         span = range(size)[start:end]
         return new_bytes(partial(source.fill, check=check), span.start, len(span))
