@@ -43,6 +43,30 @@ def through(cluster, handle, **options):
         yield client
 
 
+@contextmanager
+def ctrl_c_while_running(generator):
+    """Signals repeatedly, because Python misses a signal that arrives just before it blocks."""
+    done = threading.Event()
+
+    def handle(*_):
+        if generator.gi_running and not done.is_set():
+            done.set()
+            raise KeyboardInterrupt
+
+    def send():
+        while not done.wait(0.02):
+            signal.pthread_kill(threading.main_thread().ident, signal.SIGINT)
+
+    previous, sender = signal.signal(signal.SIGINT, handle), threading.Thread(target=send)
+    sender.start()
+    try:
+        yield
+    finally:
+        done.set()
+        sender.join()
+        signal.signal(signal.SIGINT, previous)
+
+
 def workers():
     return [thread for thread in threading.enumerate() if thread.name == "objstore"]
 
@@ -139,12 +163,7 @@ def test_ending_an_iterator_with_unanswered_requests(cluster, client, bucket, en
         with pytest.raises(RuntimeError, match="before a fork"):
             next(weights)
 
-    def interrupt_when_waiting(iterator):
-        wait_until(lambda: iterator.gi_running)
-        signal.pthread_kill(threading.main_thread().ident, signal.SIGINT)
-
     with through(cluster, hold, threads=2, timeout=1000) as stalled:
-        handler = signal.signal(signal.SIGINT, signal.default_int_handler)
         try:
             weights = iter_weights(f"s3://{bucket}", stalled, read_ahead=16 * LARGE)
             first = next(weights)
@@ -154,8 +173,7 @@ def test_ending_an_iterator_with_unanswered_requests(cluster, client, bucket, en
             elif end == "drop":
                 weights = None
             elif end == "interrupt":
-                threading.Thread(target=interrupt_when_waiting, args=(weights,)).start()
-                with pytest.raises(KeyboardInterrupt):
+                with ctrl_c_while_running(weights), pytest.raises(KeyboardInterrupt):
                     next(weights)
             else:
                 run_ranks(1, use_in_child)
@@ -165,4 +183,3 @@ def test_ending_an_iterator_with_unanswered_requests(cluster, client, bucket, en
             assert (len(held), stalled.stats().retries) == (3 if end == "fork" else 2, 0)
         finally:
             release.set()
-            signal.signal(signal.SIGINT, handler)
