@@ -24,7 +24,7 @@ from ._memory import Memory
 from ._verbs import Rail, Region
 from .errors import RevocationError
 
-_SLICES = 128  # a batch needs a request for each slice that it touches
+_SLICES = 16  # a batch needs a request for each slice that it touches, and has 16 threads
 _MIN_SLICE_BYTES = 64 << 20
 _MAX_SLICE_BYTES = 1 << 30
 _STEPS_PER_SLICE = 64  # extra keys are aligned at least to this fraction of a slice

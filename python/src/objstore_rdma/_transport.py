@@ -399,7 +399,9 @@ class Transport:
         dc = rail.has_dc and route.no_dc_until <= time.monotonic()
         reads, promise = attempt.request.method != "PUT", dc and attempt.wants_placement(memory)
         with self.registry.lease(rail, memory, writable=reads, pause=job.pause) as lease:
+            lease.answered = True  # no token is out
             self.gpu_paths.require(rail, memory, lease.region, job.pause, writes=reads)
+            job.pause()  # if these steps took too long, save the key and blame no node
             try:
                 if not dc:
                     return "rc", attempt.over_rc(rail, lease, memory)

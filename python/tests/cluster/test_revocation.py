@@ -280,7 +280,7 @@ def test_transfers_may_cross_slices(rig):
     border = 5 * GIB - 100
     rig.scatter(10, border - 60 * MIB, border - 20, border - 5, border + 5, border + 60 * MIB)
     assert len(rig.calls) == 3
-    assert rig.pinned() == 6 * GIB + 4 * MIB
+    assert rig.pinned() == 6 * GIB + 32 * MIB
 
 
 @pytest.mark.parametrize("size", [10, MIB])

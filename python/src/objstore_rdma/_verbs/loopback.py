@@ -17,6 +17,9 @@ _ACK_TIMEOUT = 14  # 67 ms
 _RETRIES = 2
 _HUNG_SECONDS = 10  # a working adapter reports a timeout long before
 _POLL_SECONDS = 0.0005
+# Connecting takes far longer than a transfer. If a deadline could end a healthy transfer, callers
+# with short deadlines would connect again and again, and never get a result.
+_UNINTERRUPTED_SECONDS = 0.005
 
 
 class AccessError(RDMAUnavailableError):
@@ -67,11 +70,13 @@ class Loopback:
         if result := post_send(self._qp, byref(request), byref(c_void_p())):
             error = library.failure("ibv_post_send", abs(result))
             raise library.explain(error, f"post {name}", "adapter")
-        deadline = time.monotonic() + _HUNG_SECONDS
+        began = time.monotonic()
         while (count := poll_cq(self._cq, 1, byref(completion))) != 1:
-            if count < 0 or time.monotonic() > deadline:
+            waited = time.monotonic() - began
+            if count < 0 or waited > _HUNG_SECONDS:
                 raise RDMAUnavailableError(f"{name} did not complete", "adapter")
-            pause(_POLL_SECONDS)
+            wait = time.sleep if waited < _UNINTERRUPTED_SECONDS else pause
+            wait(_POLL_SECONDS)
         if completion.status in (abi.IBV_WC_REM_ACCESS_ERR, abi.IBV_WC_REM_OP_ERR):
             raise AccessError(f"{name} was refused with status {completion.status}", "adapter")
         if completion.status != abi.IBV_WC_SUCCESS:
