@@ -65,14 +65,19 @@ def test_without_the_variable_fsspec_returns_plain_s3fs(run, tmp_path):
     assert run(script) == ""
 
 
-@each_workload("lightning")
 @pytest.mark.parametrize(
-    ("node", "transfer"), [(0, "read"), pytest.param(2, "write", marks=pytest.mark.soak)]
+    ("name", "node", "transfer"),
+    [
+        ("lightning", 0, "read"),
+        *(pytest.param(n, 0, "read", marks=pytest.mark.soak) for n in ALL if n != "lightning"),
+        pytest.param("datasets_stream", 0, "write", marks=pytest.mark.soak),
+        pytest.param("dcp", 2, "write", marks=pytest.mark.soak),
+    ],
 )
 def test_a_script_survives_a_killed_node(
     cluster, start, run, carried_by, url, name, node, transfer
 ):
-    """The node dies in the middle of an RDMA transfer. Node 0 is the one in AWS_ENDPOINT_URL."""
+    """The node dies at an RDMA read (a save) or write (a load). AWS_ENDPOINT_URL names node 0."""
     variables = AUTO | {"OBJSTORE_ENDPOINTS": ",".join(cluster.endpoints)}
     script = start(SCRIPT, name, "repeat", url, **variables)
 
