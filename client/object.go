@@ -36,7 +36,7 @@ type Result struct {
 // Put stores the first n bytes of b. After an error, IsOutcomeUnknown says whether they may have been stored.
 // Up to 8 KiB go over HTTP; see Config.SmallPutsOverRDMA.
 func (c *Client) Put(ctx context.Context, bucket, key string, b *Buffer, n int) (Result, error) {
-	q := call{method: http.MethodPut, bucket: bucket, key: key, write: c.newWrite(n)}
+	q := call{method: http.MethodPut, bucket: bucket, key: key, write: c.newWrite(key, n)}
 	q.small = n <= maxSmallPut && !c.cfg.SmallPutsOverRDMA
 	return c.put(ctx, "client.Put", c.cfg.Encryption.creating(q), b, n)
 }
@@ -199,7 +199,7 @@ func (c *Client) downloadAt(ctx context.Context, op string, q call, b *Buffer, r
 
 // Delete removes an object. That there is none is no error.
 func (c *Client) Delete(ctx context.Context, bucket, key string) error {
-	return c.plain(ctx, "client.Delete", call{method: http.MethodDelete, bucket: bucket, key: key, write: c.newWrite(0)}, nil)
+	return c.plain(ctx, "client.Delete", call{method: http.MethodDelete, bucket: bucket, key: key, write: c.newWrite(key, 0)}, nil)
 }
 
 // readInto takes a body that came over HTTP.

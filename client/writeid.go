@@ -46,8 +46,9 @@ type write struct {
 
 // newWrite begins a write of n bytes. A large one gets no ID if the caller expects it to outlast
 // the deadline, because it would then always be sent twice.
-func (c *Client) newWrite(n int) *write {
+func (c *Client) newWrite(key string, n int) *write {
 	switch {
+	case key == "": // the request addresses the bucket, and an ID would be refused
 	case n <= minPiece:
 		return &write{lifetime: shortWriteLifetime}
 	case c.cfg.Timeout <= longWriteLifetime:

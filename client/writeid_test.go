@@ -219,3 +219,15 @@ func FuzzParseFeatures(f *testing.F) {
 		}
 	})
 }
+
+func TestAWriteToTheBucketItselfHasNoID(t *testing.T) {
+	c, log := freshClient(t, Config{HTTPOnly: true}, "ok")
+	for _, key := range []string{"", "key"} {
+		if err := c.Delete(t.Context(), "bucket", key); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if log.String() != "-A" {
+		t.Errorf("sent %s, expected -A", log)
+	}
+}
