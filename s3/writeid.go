@@ -21,8 +21,10 @@ const (
 )
 
 var (
-	writeIDHeaders     = patterns{"x-amz-objstore-write-id", "x-amz-objstore-write-deadline"}
-	repeatableWrites   = only("PutObject", "DeleteObject")
+	writeIDHeaders   = patterns{"x-amz-objstore-write-id", "x-amz-objstore-write-deadline"}
+	repeatableWrites = scope{"PutObject, DeleteObject", func(op *operation) bool {
+		return op.name == "PutObject" || op.name == "DeleteObject"
+	}}
 	unrepeatableWrites = scope{"writes other than PutObject and DeleteObject", func(op *operation) bool {
 		return op.writes() && !repeatableWrites.includes(op)
 	}}

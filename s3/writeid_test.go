@@ -8,6 +8,7 @@ import (
 	"net/url"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -110,6 +111,24 @@ func TestARetryMayHaveAnyCredentialsThatAllowTheWrite(t *testing.T) {
 	unsigned.Header.Set(id[0], id[1])
 	unsigned.Header.Set(id[2], id[3])
 	s.expectOf(accessDenied, unsigned)
+}
+
+type repeatMetrics struct {
+	fakeMetrics
+	repeats atomic.Int64
+}
+
+func (m *repeatMetrics) ObserveRepeatedWrite(string) { m.repeats.Add(1) }
+
+func TestRepeatedWritesAreCounted(t *testing.T) {
+	s, id, m := startTeam(t), withWriteID(), new(repeatMetrics)
+	s.serve(Config{}, func(d *Deps) { d.Metrics = m })
+	for want := range int64(3) {
+		s.expect(s.root, "(204)", "DELETE /bucket/absent", "", id...)
+		if got := m.repeats.Load(); got != want {
+			t.Errorf("counted %d repeats, want %d", got, want)
+		}
+	}
 }
 
 func TestAWriteIDIsHonoredOrRefused(t *testing.T) {
