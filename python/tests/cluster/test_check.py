@@ -132,6 +132,18 @@ def test_it_creates_nothing_that_it_cannot_remove(cluster, bucket, check, obstac
     assert result.says("unknown", "sample", "s3://BUCKET/KEY")
 
 
+def test_an_unsuitable_object_is_reported_and_not_replaced_by_a_new_one(
+    cluster, bucket, url, check
+):
+    cluster.s3.put_object(Bucket=bucket, Key="small/empty")
+    for path, paths in ("small/empty", []), ("small", [("upload", "dc")]):
+        result = check(f"{bucket}/{path}")
+        assert (result.status, result.paths()) == (3, paths)
+    with cluster.as_new_user():
+        assert check(url).says("failed", "sample", "AccessDenied")
+
+
+@pytest.mark.soak
 def test_it_cleans_up_when_it_is_terminated(cluster, bucket):
     once = threading.Lock()
 
@@ -248,6 +260,7 @@ def test_other_stores_and_dead_nodes_get_no_request(cluster, url, check):
         assert check("--timeout=0.1", OBJSTORE_ENDPOINTS=dead).says("failed", "node", dead)
 
 
+@pytest.mark.soak
 def test_a_missing_library_and_a_missing_adapter_differ(url, tmp_path):
     bare = {"LD_PRELOAD": "", "SYSFS_PATH": str(tmp_path)}
     assert check_in_new_process(url, **bare).says("failed", "port", "has no RDMA adapter")
@@ -257,7 +270,10 @@ def test_a_missing_library_and_a_missing_adapter_differ(url, tmp_path):
     assert result.paths() == [("download", "http")]
 
 
-@pytest.mark.parametrize(("gpu", "path"), [("healthy", "direct"), ("misdirected", "staged")])
+@pytest.mark.parametrize(
+    ("gpu", "path"),
+    [pytest.param("healthy", "direct", marks=pytest.mark.soak), ("misdirected", "staged")],
+)
 def test_gpus_and_an_adapter_without_dc(url, tmp_path, gpu, path):
     folder, driver = Path(__file__).parent / "preloaded", tmp_path / "libcuda.so.1"
     flags = ["-shared", "-fPIC", f"-Wl,-soname,{driver.name}", "-I", folder / "include"]

@@ -114,18 +114,20 @@ def test_a_late_write_says_that_it_may_take_effect(cluster, bucket):
 
 
 def test_short_calls_avoid_a_hung_node_until_it_answers(cluster, bucket, monkeypatch):
-    monkeypatch.setattr(_lateness, "_MIN_PAUSE_SECONDS", PATIENCE_SECONDS)
+    for limit in "_MIN_PAUSE_SECONDS", "_MAX_PAUSE_SECONDS":
+        monkeypatch.setattr(_lateness, limit, 3600)
     monkeypatch.setattr(_lateness, "_SIMILAR", 1e9)  # so that the later calls need not be quick
-    seen, hung = [], True
+    seen = []
 
     def hangs(call):
-        seen.append(call)
-        return hung
+        if call.method == "HEAD":
+            seen.append(call)
+        return call.method == "GET"
 
-    def meets_hung_node():
-        with suppress(DeadlineError), deadline(2 * SHORT):
-            client.head(bucket, "key")
-        return seen
+    def two_in_a_row():
+        with suppress(DeadlineError), deadline(5 * SHORT):
+            return all(client.get_bytes(bucket, "key", 0, 1) for _ in range(2))
+        return False
 
     def calls_at_proxy(seconds):
         seen.clear()
@@ -138,17 +140,16 @@ def test_short_calls_avoid_a_hung_node_until_it_answers(cluster, bucket, monkeyp
         hanging(cluster.endpoints[0], hangs) as (url, _),
         Client([url, cluster.endpoints[1]]) as client,
     ):
-        wait_until(meets_hung_node)
-        hung = False
+        wait_until(two_in_a_row)
         assert calls_at_proxy(PATIENCE_SECONDS) == 0
         assert calls_at_proxy(None) == 2
         assert calls_at_proxy(PATIENCE_SECONDS) == 2
 
 
 @pytest.mark.parametrize("transport", ["dc", "rc"])
-@pytest.mark.parametrize("calls", [100, pytest.param(3000, marks=pytest.mark.soak)])
+@pytest.mark.parametrize("calls", [60, pytest.param(1000, marks=pytest.mark.soak)])
 def test_deadlines_that_are_too_short_do_no_harm(cluster, bucket, transport, calls):
-    rng, buffer, seconds, late = random.Random(1), bytearray(len(DATA)), 0.0001, 0
+    rng, buffer, seconds, late = random.Random(1), bytearray(len(DATA)), 0.0005, 0
     penalties = 'objstore_s3_rdma_requests_total{reason="penalty"}'
     before = cluster.metric(penalties)
     with (

@@ -16,7 +16,7 @@ from objstore_rdma._verbs import library
 DATA = random.Random(4).randbytes(100_000)
 NO_LOCKED_MEMORY = f"nopin any {errno.ENOMEM} -1"
 READER = """
-import multiprocessing, sys
+import multiprocessing, signal, sys
 from objstore_rdma import Client
 
 client = Client()
@@ -33,9 +33,9 @@ for target in read, str:
     worker = forking.Process(target=target, args=(10,))
     worker.start()
     worker.join()
-pool = forking.Pool(1)
-pool.apply(read, (100,))
-pool.apply_async(__import__("signal").pause)  # so the pool must kill its worker at exit
+done = forking.Semaphore(0)
+forking.Process(target=lambda: (read(100), done.release(), signal.pause()), daemon=True).start()
+assert done.acquire(timeout=120)  # this worker is killed at exit
 """
 LOADERS = """
 from torch.utils.data import DataLoader
@@ -101,7 +101,7 @@ def test_only_auto_uses_http_while_locked_memory_is_short(
 @pytest.mark.parametrize(
     ("setting", "script", "expected"),
     [
-        pytest.param("", "", [], id="unset"),
+        pytest.param("", "", [], id="unset", marks=pytest.mark.soak),
         pytest.param("1", WORKERS, [3, 10, 100], id="workers"),
         pytest.param("1", LOADERS, [3, 10, 100], id="loaders", marks=pytest.mark.soak),
     ],

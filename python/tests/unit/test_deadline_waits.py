@@ -13,8 +13,9 @@ import pytest
 
 from objstore_rdma import Client, DeadlineError, TemporaryCredentials, _pool, _routes, deadline
 from objstore_rdma._config import parse_endpoints
-from objstore_rdma._deadline import current
+from objstore_rdma._deadline import Deadline, current
 from objstore_rdma._lateness import Lateness
+from objstore_rdma._timed_socket import TimedSocket
 
 DAY = 86400
 EMPTY = b'HTTP/1.1 200 OK\r\nETag: "e"\r\nContent-Length: 0\r\nConnection: close\r\n\r\n'
@@ -69,6 +70,19 @@ def test_a_server_cannot_hold_a_call(serve, server):
     client = serve(*server)
     with client._open(), pytest.raises(DeadlineError, match=r"GET.*0\.05 s"), deadline(SHORT):
         client.get_bytes("bucket", "key")
+
+
+def test_a_socket_that_makes_progress_still_stops_at_the_deadline():
+    near, far = socket.socketpair()
+    timed = TimedSocket(near)
+    timed.settimeout(DAY)
+    timed.deadline = Deadline(time.monotonic(), 0)
+    with near, far, timed.makefile("rb") as reader:
+        far.sendall(b"x")
+        with pytest.raises(TimeoutError):
+            reader.read(1)
+        with pytest.raises(TimeoutError):
+            timed.sendall(b"x")
 
 
 def test_calls_give_up_on_one_slow_fetch_of_credentials_which_goes_on(serve):

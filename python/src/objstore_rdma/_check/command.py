@@ -61,7 +61,8 @@ def main(arguments: Sequence[str]) -> int:
 def _run(report: Report, options: argparse.Namespace, cleanup: ExitStack) -> None:
     with report.catching("fsspec"):
         host.check_plugin(report)
-    config, nodes = None, []
+    config: Config | None = None
+    nodes: list[Node] = []
     with report.catching("endpoints"):
         client = Client(transport="http", verify_store=True, dc_key=options.dc_key)
         config = client.__getstate__()
@@ -75,7 +76,7 @@ def _run(report: Report, options: argparse.Namespace, cleanup: ExitStack) -> Non
         host.check_memlock(report)
         with report.catching("gpu", "check the driver with `nvidia-smi`"):
             host.check_gpus(report, rails)
-    if config and nodes:
+    if nodes and config is not None:
         config = replace(config, endpoints=tuple(dict.fromkeys(node.endpoint for node in nodes)))
         _check_store(report, options, config, rails, nodes, cleanup)
 
@@ -99,7 +100,7 @@ def _check_store(
     try:
         buckets = sampler.list_buckets()
         report.add(Finding("ok", check, "the cluster accepts them"))
-        check, fix = "sample", "pass another bucket, or the URL of an object"
+        check, fix = "sample", "pass an object that you may read, or a folder that ends with /"
         sample, upload = sampler.prepare(options.url, buckets)
     except S3Error as error:
         report.add(Finding("failed", check, str(error), _SIGNATURE_FIXES.get(error.code, fix)))

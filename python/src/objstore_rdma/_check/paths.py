@@ -46,7 +46,7 @@ _FIXES = {
     "unsupported": "connect to the nodes directly, or let the proxy pass the x-amz-rdma- headers",
 }
 
-Transfer = Callable[[Transport], None]
+Transfer = Callable[[Job, Transport], None]
 
 
 def check_paths(
@@ -64,14 +64,19 @@ def check_paths(
     if upload:
         transfers["upload"] = partial(_upload, upload)
 
-    def check(rail: Rail | None, direction: str, node: Node) -> Finding:
-        finding = _try(config, rail, node, transfers[direction], seconds)
+    def check(job: Job, rail: Rail | None, direction: str, node: Node) -> Finding:
+        finding = _try(config, rail, node, partial(transfers[direction], job))
         return replace(finding, node=str(node), port=rail.name if rail else "", direction=direction)
 
     ports: Sequence[Rail | None] = rails or [None]
-    findings = Job(_THREADS).run([partial(check, *c) for c in product(ports, transfers, nodes)])
-    for finding in findings:
-        report.add(finding)
+    cases = list(product(ports, transfers, nodes))
+    findings: list[Finding] = []
+    for start in range(0, len(cases), _THREADS):
+        with deadline(seconds):
+            job = Job(_THREADS)  # the transfers share it, so that Ctrl-C ends them all
+        for finding in job.run([partial(check, job, *c) for c in cases[start : start + _THREADS]]):
+            findings.append(finding)
+            report.add(finding)
     working = ",".join(sorted({finding.port for finding in findings if finding.status == "ok"}))
     for rail in rails:
         if working and rail.name not in working.split(","):
@@ -79,14 +84,16 @@ def check_paths(
             report.add(Finding("warning", "port", "it reaches no node", fix, port=rail.name))
 
 
-def _try(config: Config, rail: Rail | None, node: Node, move: Transfer, seconds: float) -> Finding:
+def _try(
+    config: Config, rail: Rail | None, node: Node, move: Callable[[Transport], None]
+) -> Finding:
     if rail:
         devices = (rail.address or rail.name,)
         config = replace(config, transport="auto", require_rdma=True, devices=devices)
     config = replace(config, endpoints=(node.endpoint,))
     alone = [Node(node.endpoint, node.address, node.source)]  # without other paths' failures
     try:
-        with closing(Transport(config, CredentialCache(), alone)) as transport, deadline(seconds):
+        with closing(Transport(config, CredentialCache(), alone)) as transport:
             move(transport)
     except RDMAUnavailableError as error:
         cause = str(error).split(f" to {node}: ", 1)[-1]
@@ -105,10 +112,10 @@ def _try(config: Config, rail: Rail | None, node: Node, move: Transfer, seconds:
     return finding
 
 
-def _download(sample: Sample, transport: Transport) -> None:
+def _download(sample: Sample, job: Job, transport: Transport) -> None:
     buffer = bytearray(sample.data.translate(_INVERT))  # every byte must change
-    download = Download(transport, sample.bucket, sample.info.key, sample.info)
-    download.read_ranges([(0, Memory.of(buffer, writable=True))], None, whole=False)
+    download = Download(transport, sample.bucket, sample.info.key, sample.info, job)
+    download.read_group([(0, Memory.of(buffer, writable=True))])
     if buffer != sample.data:
         raise ProtocolError(
             "the read succeeded with wrong bytes. Do not use this path; compare the MTUs, and "
@@ -116,8 +123,8 @@ def _download(sample: Sample, transport: Transport) -> None:
         )
 
 
-def _upload(upload: Request, transport: Transport) -> None:
+def _upload(upload: Request, job: Job, transport: Transport) -> None:
     """The node verifies the CRC. Every path replaces the same part."""
     request = replace(upload, query={"partNumber": "1", **upload.query})
     data = Memory.of(os.urandom(SAMPLE_BYTES), writable=False)
-    put(transport, Job(), request, [data], rdma=True, with_crc=True)
+    put(transport, job, request, [data], rdma=True, with_crc=True)

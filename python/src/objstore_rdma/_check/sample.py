@@ -1,8 +1,9 @@
 """Chooses what to transfer, without changing or leaving anything.
 
 Downloads read the start of an existing object. Uploads send parts of a multipart upload that is
-never completed, so versioning and Object Lock do not apply. Only if the user names a folder without
-a suitable object does the check store one. It first makes sure that it can remove what it creates.
+never completed, so versioning and Object Lock do not apply. Only if the user names an empty folder
+does the check store an object: among others, a running job could take it for one of its samples.
+It first makes sure that it can remove what it creates.
 """
 
 from __future__ import annotations
@@ -74,12 +75,15 @@ class Sampler:
         upload = None
         if target is None:
             sample = self._search_buckets(buckets)
-        elif (sample := self._read(*target)) is None:
+        elif self._is_object(target):
+            sample = self._read(*target)
+        else:
             folder = target.path.removesuffix("/") + "/" if target.path else ""
             key = f"{folder}.objstore-check-{secrets.token_hex(16)}"
-            sample = self._search(target.bucket, folder)
+            sizes = self._list(target.bucket, folder)
+            sample = self._choose(target.bucket, sizes)
             upload = self._start_upload(target.bucket, key)
-            if upload and sample is None:
+            if upload and sizes == {}:
                 sample = self._store(target.bucket, key)
         if sample:
             message = f"reading {len(sample.data)} bytes of s3://{sample.bucket}/{sample.info.key}"
@@ -95,31 +99,42 @@ class Sampler:
     def _search_buckets(self, buckets: list[str]) -> Sample | None:
         for bucket in buckets[:_MAX_BUCKETS]:
             with suppress(NotFoundError):
-                if sample := self._search(bucket, ""):
+                if sample := self._choose(bucket, self._list(bucket, "")):
                     return sample
         return None
 
-    def _search(self, bucket: str, folder: str) -> Sample | None:
+    def _is_object(self, target: Target) -> bool:
+        if target.path and not target.path.endswith("/"):
+            with suppress(NotFoundError), deadline(self._seconds):
+                Download(self._transport, target.bucket, target.path, None).head()
+                return True
+        return False
+
+    def _list(self, bucket: str, folder: str) -> dict[str, int] | None:
+        """Return the sizes of the first objects, or None if listing is forbidden."""
         query = {"list-type": "2", "encoding-type": "url", "prefix": folder}
-        keys = []
         with _unless_denied():
             page = parse_xml(self._send(Request("GET", bucket_path(bucket), query)))
-            keys = [
-                unquote_plus(xml_field(item, "Key"))
+            return {
+                key: int(xml_field(item, "Size"))
                 for item in page.iterfind("{*}Contents")
-                if int(xml_field(item, "Size")) > _PACKET_BYTES
-            ]
-        # The check of another host is about to delete its own object.
-        keys = [key for key in keys if ".objstore-check-" not in key][:_MAX_OBJECTS]
-        return next(filter(None, (self._read(bucket, key) for key in keys)), None)
+                # The check of another host is about to delete its own object.
+                if ".objstore-check-" not in (key := unquote_plus(xml_field(item, "Key")))
+            }
+        return None
+
+    def _choose(self, bucket: str, sizes: dict[str, int] | None) -> Sample | None:
+        keys = [key for key, size in (sizes or {}).items() if size > _PACKET_BYTES]
+        for key in keys[:_MAX_OBJECTS]:
+            with suppress(S3Error):  # it may be forbidden, or need a customer key
+                return self._read(bucket, key)
+        return None
 
     def _read(self, bucket: str, key: str) -> Sample | None:
-        if key:
-            with suppress(S3Error), deadline(self._seconds):
-                download = Download(self._transport, bucket, key, None)
-                if (info := download.head()).size:
-                    return Sample(bucket, info, download.read_bytes(0, SAMPLE_BYTES))
-        return None
+        with deadline(self._seconds):
+            download = Download(self._transport, bucket, key, None)
+            info = download.head()
+            return Sample(bucket, info, download.read_bytes(0, SAMPLE_BYTES)) if info.size else None
 
     def _start_upload(self, bucket: str, key: str) -> Request | None:
         path, headers = object_path(bucket, key), {"x-amz-checksum-algorithm": ALGORITHM}
