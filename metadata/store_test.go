@@ -20,6 +20,7 @@ type pebbleStore struct {
 
 func newPebbleStore(tb testing.TB) *pebbleStore {
 	opts := &pebble.Options{FS: vfs.NewMem(), DisableWAL: true, Logger: quiet{}, FormatMajorVersion: pebble.FormatValueSeparation, MemTableSize: 16 << 20}
+	opts.CacheSize = 128 << 20 // memtables are charged to it, and would fill the default one
 	for i := range opts.Levels {
 		opts.Levels[i].FilterPolicy = bloom.FilterPolicy(10) // apply looks for many rows that are not there
 	}
