@@ -160,7 +160,9 @@ class Client:
         Headers that choose an encryption replace the client's `encryption`.
         """
         checked = ObjectHeaders.of(self._config, headers, overwrite=overwrite, if_match=if_match)
-        upload = Upload(bucket, key, _sources(source), checked, rdma=True)
+        sources = _sources(source)
+        synchronize_all(sources)
+        upload = Upload(bucket, key, sources, checked, rdma=True)
         with self._open() as transport:
             return upload.run(transport, progress)
 
@@ -179,10 +181,9 @@ class Client:
         an error before anything is written.
         """
         checked = ObjectHeaders.of(self._config, headers, overwrite=overwrite)
-        uploads = [
-            Upload(bucket, key, _sources(source), checked, rdma=True)
-            for key, source in _put_many.check_items(items).items()
-        ]
+        sources = {key: _sources(source) for key, source in _put_many.check_items(items).items()}
+        synchronize_all([memory for pieces in sources.values() for memory in pieces])
+        uploads = [Upload(bucket, key, sources[key], checked, rdma=True) for key in sources]
         with self._open() as transport:
             return _put_many.put_many(transport, uploads)
 
@@ -406,7 +407,9 @@ class Client:
 
 
 def _sources(source: object) -> list[Memory]:
-    return _memories(source if isinstance(source, (list, tuple)) else [source], writable=False)
+    """Return the pieces of one object. The caller must synchronize them."""
+    buffers = source if isinstance(source, (list, tuple)) else [source]
+    return [Memory.of(buffer, writable=False) for buffer in buffers]
 
 
 def _memories(buffers: Iterable[object], *, writable: bool) -> list[Memory]:
