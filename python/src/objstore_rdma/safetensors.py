@@ -9,7 +9,6 @@ from __future__ import annotations
 import difflib
 import os
 from collections.abc import Callable, Collection, Generator, Iterable, Mapping
-from contextlib import nullcontext
 from dataclasses import astuple, dataclass
 
 import torch
@@ -164,7 +163,8 @@ def load_into(
             for name, source in sources.items():
                 loader.add(stored[name].file, source, targets[name])
             loader.flush()
-    return LoadResult(**vars(model.first_file), unread=tuple(sorted(stored.keys() - sources)))
+    unread = tuple(sorted(model.stored_names() - sources.keys()))
+    return LoadResult(**vars(model.first_file), unread=unread)
 
 
 def iter_weights(
@@ -187,10 +187,8 @@ def iter_weights(
     limit = check_integer("read_ahead", read_ahead)
 
     def generate() -> Generator[tuple[str, torch.Tensor], None, None]:
-        with (
-            Client() if client is None else nullcontext(client) as opened,
-            Reads(opened, folder.bucket) as reads,
-        ):
+        # A client of our own closes itself when the last request has dropped it.
+        with Reads(Client() if client is None else client, folder.bucket) as reads:
             stored = find_model(reads, folder).whole_tensors()
             selected = _select(stored, names, os.fspath(url))
             sources = [(stored[n].file, stored_tensor(n, stored[n].entry)) for n in selected]

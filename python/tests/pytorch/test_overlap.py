@@ -21,7 +21,7 @@ from support import (
 
 from harness import PATIENCE_SECONDS, wait_until
 from objstore_rdma import Client
-from objstore_rdma._torch import loader, reader
+from objstore_rdma._torch import loader, reader, reads
 from objstore_rdma.checkpoint import StorageReader
 from objstore_rdma.safetensors import iter_weights, load_into, save_file
 from proxy import RAIL, as_other_store, proxy
@@ -147,8 +147,8 @@ def test_read_ahead_crosses_files_up_to_its_limit(client, bucket):
         assert read == expected
 
 
-@pytest.mark.parametrize("end", ["close", "drop", "interrupt", "fork"])
-def test_ending_an_iterator_with_unanswered_requests(cluster, client, bucket, end):
+@pytest.mark.parametrize("end", ["close", "drop", "under a lock", "interrupt", "fork"])
+def test_ending_an_iterator_with_unanswered_requests(cluster, client, bucket, monkeypatch, end):
     tensors, held, release = put_shards(client, bucket, 4, LARGE), [], threading.Event()
 
     def hold(call):
@@ -172,6 +172,10 @@ def test_ending_an_iterator_with_unanswered_requests(cluster, client, bucket, en
                 weights.close()
             elif end == "drop":
                 weights = None
+            elif end == "under a lock":  # as the garbage collector may
+                monkeypatch.setattr(reads, "_ABANDON_SECONDS", 0.01)
+                with stalled._local._lock:
+                    weights.close()
             elif end == "interrupt":
                 with ctrl_c_while_running(weights), pytest.raises(KeyboardInterrupt):
                     next(weights)

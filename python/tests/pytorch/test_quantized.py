@@ -102,6 +102,12 @@ def test_a_scale_in_another_shard(client, bucket, load, index):
         assert load(key, state) == ()
 
 
+def test_a_tensor_that_the_weight_map_omits_is_unread(client, bucket, load):
+    (file,) = put_model(client, bucket, "m/", [WEIGHT])
+    save_file(client, bucket, file, WEIGHT | SCALE)
+    assert load("m", blank(WEIGHT)) == tuple(SCALE)
+
+
 def test_packed_weights_are_explained(client, bucket):
     packed, scale = torch.ones(2, dtype=torch.uint8), torch.ones(1)
     stored = {"a.weight": packed, "a.weight.absmax": scale, "b.qweight": packed, "b.scales": scale}

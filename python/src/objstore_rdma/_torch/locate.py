@@ -93,6 +93,17 @@ def save_folder(client: Client, folder: Folder) -> Folder:
         return folder.spellings()[0]
 
 
+def list_folder(client: Client, folder: Folder) -> Iterator[ObjectInfo]:
+    """Yields the folder's own objects and, from subfolders, those that `explain_absence` needs."""
+    unmatched = {re.compile(pattern, re.I | re.S) for pattern, _ in _COMMITTED + _OTHER}
+    for info in client.list_objects(folder.bucket, folder.prefix):
+        name = info.key.removeprefix(folder.prefix)
+        matched = {pattern for pattern in unmatched if info.size and pattern.fullmatch(name)}
+        unmatched -= matched
+        if matched or "/" not in name:
+            yield info
+
+
 def explain_absence(folder: Folder, listing: Sequence[ObjectInfo]) -> S3Error:
     """Returns the error for a folder that has nothing to load."""
     names = [info.key.removeprefix(folder.prefix) for info in listing if info.size]

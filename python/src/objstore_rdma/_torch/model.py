@@ -112,7 +112,7 @@ def read_model(reads: Reads, folder: Folder, *, merge: bool) -> Model:
     names_file = path.endswith(_SAFETENSORS) or _INDEX_OR_VARIANT.search(path) is not None
     if names_file and (model := _read_object(reads, path, guess=False)):
         return model
-    listing = list(reads.client.list_objects(folder.bucket, folder.prefix))
+    listing = list(locate.list_folder(reads.client, folder))
     names = [info.key.removeprefix(folder.prefix) for info in listing]
     names = [name for name in names if "/" not in name]
     interrupted = merge and any(name.endswith(".distcp") for name in names)

@@ -129,13 +129,12 @@ class StorageReader(storage.StorageReader):
 
     def _unread_by(self, plans: list[LoadPlan]) -> tuple[str, ...]:
         read = {item.storage_index.fqn for plan in plans for item in plan.items}
+        saved, model = self._index.metadata.state_dict_metadata, self._index.model
         # A plan need not have an item for an empty tensor.
-        return tuple(
-            name
-            for name, saved in sorted(self._index.metadata.state_dict_metadata.items())
-            if name not in read
-            and not (isinstance(saved, TensorStorageMetadata) and 0 in saved.size)
-        )
+        empty = {
+            n for n, v in saved.items() if isinstance(v, TensorStorageMetadata) and 0 in v.size
+        }
+        return tuple(sorted((model.stored_names() if model else set(saved)) - read - empty))
 
     def _find_files(self, reads: Reads, plan: LoadPlan) -> list[_Read]:
         """Returns the plan's items by file, with one version of each file."""

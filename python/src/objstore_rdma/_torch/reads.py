@@ -5,13 +5,12 @@ several round trips per file. Here all requests of a load share one queue and th
 of threads, and short ranges of different files share a batched GET.
 
 Every range comes from the version that its caller names. Once the `with` block has ended, no node
-accesses any destination. Threads exist only while requests are queued.
+accesses the user's tensors. Threads exist only while requests are queued.
 """
 
 from __future__ import annotations
 
 import os
-import threading
 import time
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
@@ -29,6 +28,7 @@ from .._download import (
     merge_runs,
     plan_reads,
 )
+from .._job import CancelledError
 from .._memory import Memory, copy_all, synchronize_all
 from .._pipeline import Pipeline
 from .._transport import Transport
@@ -39,6 +39,7 @@ _Task = Callable[[Transport], None]
 
 # `fetch` reads groups of about this size.
 _FETCH_BYTES = 8 << 20
+_ABANDON_SECONDS = 2
 
 
 @dataclass
@@ -56,7 +57,6 @@ class Reads(Pipeline):
         self.client = client
         self.bucket = bucket
         self._pid = os.getpid()
-        self._this_thread = threading.local()
         # _changed guards these, and the tickets. Callers bound the queue by waiting for tickets.
         self._queue: deque[tuple[Ticket, _Task]] = deque()
         self._consumers = 0
@@ -64,17 +64,27 @@ class Reads(Pipeline):
     def __enter__(self) -> Reads:
         return self
 
-    def __exit__(self, *_: object) -> None:
-        # The garbage collector can close an abandoned generator anywhere. A forked child must not
-        # shut down its parent's sockets, and a worker must not wait for itself.
-        if os.getpid() != self._pid:
+    def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
+        if os.getpid() != self._pid:  # A forked child must not shut down its parent's sockets.
             return
         try:
-            if not getattr(self._this_thread, "consumes", False):
+            if kind is GeneratorExit:
+                self._abandon()
+            else:
                 self.cancel()
         finally:
             with self._changed:
                 self._queue.clear()
+
+    def _abandon(self) -> None:
+        """Ends a generator's requests, but waits for them only briefly.
+
+        The garbage collector can close it on a worker, or under a lock that workers need. Leaving
+        early is safe, because the requests alone hold the tensors that were not yet yielded.
+        """
+        self._fail(CancelledError())
+        with self._changed:
+            self._changed.wait_for(lambda: self._workers == 0, _ABANDON_SECONDS)
 
     def submit(self, ranges: Ranges) -> Ticket:
         """Starts to fill the ranges, which must lie within their objects."""
@@ -133,24 +143,20 @@ class Reads(Pipeline):
         return ticket
 
     def _consume(self) -> None:
-        self._this_thread.consumes = True
-        try:
-            while True:
-                with self._changed:
-                    if not self._queue:
-                        self._consumers -= 1
-                        return
-                    self.pause()
-                    ticket, task = self._queue.popleft()
-                with self.client._open() as transport:
-                    task(transport)
-                del task  # It holds the destinations, which the caller may now want to free.
-                with self._changed:
-                    ticket.unfinished -= 1
-                    if ticket.unfinished == 0:
-                        self._changed.notify_all()
-        finally:
-            self._this_thread.consumes = False
+        while True:
+            with self._changed:
+                if not self._queue:
+                    self._consumers -= 1
+                    return
+                self.pause()
+                ticket, task = self._queue.popleft()
+            with self.client._open() as transport:
+                task(transport)
+            del task  # It holds the destinations, which the caller may now want to free.
+            with self._changed:
+                ticket.unfinished -= 1
+                if ticket.unfinished == 0:
+                    self._changed.notify_all()
 
     def _read(self, request: Ranges, transport: Transport) -> None:
         if len(request) == 1 or not self._read_as_batch(request, transport):
