@@ -6,19 +6,12 @@ node, without reading metadata. It needs no permission, and carries nothing of t
 
 from __future__ import annotations
 
-import ssl
-from contextlib import closing, suppress
-
 from botocore.credentials import ReadOnlyCredentials
 
-from ._config import parse_endpoints
 from ._features import Features
-from ._http import Channel, ConnectError, NoAnswerError, Request, Signer, dial
-from ._routes import resolve
-from .errors import Error
+from ._http import Channel, ConnectError, NoAnswerError, Request, Signer
 
 _ANONYMOUS = Signer(ReadOnlyCredentials("", "", None), "")
-_MAX_ADDRESSES = 4
 
 
 def identify(channel: Channel) -> Features:
@@ -35,20 +28,3 @@ def identify(channel: Channel) -> Features:
     if channel.features is None:
         raise ConnectError(str(refusal))
     return channel.features
-
-
-def is_objstore(url: str, ca_bundle: str | None = None, timeout: int = 5) -> bool | None:
-    """Report whether the first address that answers is objstore, or None if none answers.
-
-    This needs neither credentials nor an adapter. It tries at most four addresses.
-    """
-    with suppress(Error, OSError):  # the name does not resolve, or the bundle does not load
-        for node in resolve(parse_endpoints(url))[:_MAX_ADDRESSES]:
-            tls = ssl.create_default_context(cafile=ca_bundle) if node.endpoint.tls else None
-            with (
-                suppress(NoAnswerError),
-                dial(node.address, node.endpoint.port, None, timeout) as sock,
-                closing(Channel(sock, node.endpoint, tls, timeout)) as channel,
-            ):
-                return identify(channel).is_objstore
-    return None

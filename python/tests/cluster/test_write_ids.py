@@ -18,7 +18,6 @@ from objstore_rdma import (
     RevocationError,
     UnavailableError,
 )
-from objstore_rdma._probe import is_objstore
 from objstore_rdma._verbs import Rail, Region
 from proxy import RAIL, Answer, Call, as_other_store, proxy
 
@@ -311,7 +310,6 @@ def test_in_a_mixed_list_only_objstore_gets_tokens(cluster, bucket, transport):
     cluster.s3.put_object(Bucket=bucket, Key="key", Body=SMALL)
     node = cluster.endpoints[0]
     with proxy(node, lambda c: seen.append(c) or as_other_store(c), probe=as_other_store) as url:
-        assert (is_objstore(node), is_objstore(url)) == (True, False)
         with Client([node, url], transport=transport, verify_store=True) as client:
             for _ in range(3):
                 client.get_into(bucket, "key", bytearray(SMALL))
@@ -322,8 +320,6 @@ def test_in_a_mixed_list_only_objstore_gets_tokens(cluster, bucket, transport):
 
 @pytest.mark.parametrize("failure", [None, Answer(502, {}, b"<html></html>")])
 def test_a_failed_probe_decides_nothing(cluster, bucket, failure):
-    with proxy(cluster.endpoints[0], Call.forward, probe=lambda _: failure) as url:
-        assert is_objstore(url) is None
     with scripted(cluster, probe=in_turn(lambda _: failure)) as (client, calls):
         client.put_from(bucket, "key", SMALL)
     assert methods(calls) == ["PUT"]

@@ -3,13 +3,11 @@
 import pytest
 
 from objstore_rdma import FallbackWarning
-from objstore_rdma._probe import is_objstore
 from older_store import check_writes
 
 
 @pytest.mark.parametrize("verify_store", [False, True])
 def test_minio_gets_multipart_uploads(minio, verify_store):
-    assert is_objstore(minio) is False
     with pytest.warns(FallbackWarning, match="does not support RDMA"):
         calls = check_writes(minio, "bucket", verify_store=verify_store)
     assert any(call.has_token for call in calls) != verify_store
