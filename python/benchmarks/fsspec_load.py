@@ -29,9 +29,15 @@ SYSTEMS = {"s3fs": s3fs.S3FileSystem, "RDMA": ObjstoreFileSystem}
 def make_state():
     """Returns bf16 tensors of 4 KiB, 1 MiB, 8 MiB, 22 MiB and 125 MiB."""
     layer = {
-        "q": (HIDDEN, HIDDEN), "k": (KV, HIDDEN), "v": (KV, HIDDEN), "o": (HIDDEN, HIDDEN),
-        "gate": (INNER, HIDDEN), "up": (INNER, HIDDEN), "down": (HIDDEN, INNER),
-        "input_norm": (HIDDEN,), "post_norm": (HIDDEN,),
+        "q": (HIDDEN, HIDDEN),
+        "k": (KV, HIDDEN),
+        "v": (KV, HIDDEN),
+        "o": (HIDDEN, HIDDEN),
+        "gate": (INNER, HIDDEN),
+        "up": (INNER, HIDDEN),
+        "down": (HIDDEN, INNER),
+        "input_norm": (HIDDEN,),
+        "post_norm": (HIDDEN,),
     }
     shapes = {"embedding": (VOCABULARY, HIDDEN)}
     shapes.update({f"layers.{i}.{name}": layer[name] for i in range(LAYERS) for name in layer})

@@ -309,11 +309,13 @@ def test_in_a_mixed_list_only_objstore_gets_tokens(cluster, bucket, transport):
     seen = []
     cluster.s3.put_object(Bucket=bucket, Key="key", Body=SMALL)
     node = cluster.endpoints[0]
-    with proxy(node, lambda c: seen.append(c) or as_other_store(c), probe=as_other_store) as url:
-        with Client([node, url], transport=transport, verify_store=True) as client:
-            for _ in range(3):
-                client.get_into(bucket, "key", bytearray(SMALL))
-                client.put_from(bucket, "key", SMALL)
+    with (
+        proxy(node, lambda c: seen.append(c) or as_other_store(c), probe=as_other_store) as url,
+        Client([node, url], transport=transport, verify_store=True) as client,
+    ):
+        for _ in range(3):
+            client.get_into(bucket, "key", bytearray(SMALL))
+            client.put_from(bucket, "key", SMALL)
     assert client.stats().http_bytes == 0
     assert not any(call.has_token or "rdma" in call.path or ID in call.headers for call in seen)
 
