@@ -104,7 +104,8 @@ def minio(tmp_path_factory):
             return False
 
     command = [program, "server", "--quiet", "--address", address, home / "data"]
-    with subprocess.Popen(command, env=variables) as server:
+    # MinIO must end even if pytest is killed.
+    with subprocess.Popen(["setpriv", "--pdeathsig", "KILL", *command], env=variables) as server:
         try:
             wait_until(is_ready, "MinIO")
             s3 = botocore.session.Session().create_client("s3", endpoint_url=endpoint)
