@@ -45,7 +45,7 @@ func beginExchange(n *node, r *http.Request) (x *exchange, err error) {
 			conn.Close()
 		}
 	}()
-	conn.SetDeadline(time.Now().Add(hangs))
+	_ = conn.SetDeadline(time.Now().Add(hangs))
 	x = &exchange{request: r, conn: conn, reader: bufio.NewReader(conn), unsent: []byte("\r\n")}
 	fmt.Fprintf(conn, "%s %s HTTP/1.1\r\nHost: %s\r\n", r.Method, r.RequestURI, r.Host)
 	if err = r.Header.Write(conn); err != nil || len(body) == 0 {
@@ -57,7 +57,7 @@ func beginExchange(n *node, r *http.Request) (x *exchange, err error) {
 		x.unsent = nil // the final response has come
 		return x, err
 	}
-	x.reader.Discard(len(proceed))
+	_, _ = x.reader.Discard(len(proceed))
 	x.unsent = body[len(body)-1:]
 	_, err = conn.Write(body[:len(body)-1])
 	return x, err
@@ -141,6 +141,6 @@ func (p *writeRelay) serve(to *node, w http.ResponseWriter, r *http.Request) err
 	a.header.Del(p.strip)
 	maps.Copy(w.Header(), a.header)
 	w.WriteHeader(a.status)
-	w.Write(a.body)
+	_, _ = w.Write(a.body)
 	return nil
 }
