@@ -19,6 +19,7 @@ from botocore.credentials import RefreshableCredentials
 
 from harness import PATIENCE_SECONDS, open_files
 from objstore_rdma import Client, NotFoundError, PreconditionError, S3Error, Stats, UnavailableError
+from objstore_rdma._http import Channel
 from proxy import Call, proxy
 
 MIB = 1 << 20
@@ -48,14 +49,23 @@ def test_a_large_transfer_uses_every_address_of_a_name_and_every_rail(cluster, b
         hosts = [urlsplit(url).hostname for url in cluster.endpoints] if host == "store" else [host]
         return [record for host in hosts for record in real(host, *args, **options)]
 
+    # With direct placement, the nodes that access the memory need not be the ones that were asked.
+    def send_and_record(channel, signer, request, headers, *body):
+        if "x-amz-rdma-token" in headers:
+            gateways.add(channel.socket.getpeername())
+        return send(channel, signer, request, headers, *body)
+
+    gateways, send = set(), Channel.send
+    monkeypatch.setattr(Channel, "send", send_and_record)
     monkeypatch.setattr(socket, "getaddrinfo", one_record_per_node)
     buffer = bytearray(len(DATA))
     with Client("http://store:9000", require_rdma=True, part_size=5 * MIB) as client:
         for call, memory in (client.put_from, DATA), (client.get_into, buffer):
             cluster.forget_accesses()
+            gateways.clear()
             progress = []
             call(bucket, "key", memory, progress=lambda *report, to=progress: to.append(report))
-            assert len({access["By"] for access in cluster.accesses()}) == 4
+            assert len(gateways) == 4
             assert len({access["Responder"]["Device"] for access in cluster.accesses()}) == 2
             assert len(progress) >= 4
             assert progress == sorted(set(progress))
