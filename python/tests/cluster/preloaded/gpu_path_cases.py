@@ -94,6 +94,13 @@ def staged(client):
     return client.stats().fallbacks.get("gpu", 0)
 
 
+def take_down(cluster, client, adapter):
+    """Returns once the link is down. An idle device may take 10 ms, but a query updates it."""
+    cluster.client_faults(f"down any 0 -1 {adapter}")
+    with client._open() as transport:
+        assert [rail.name for rail in transport.rails if not rail.is_active()] == [f"{adapter}:1"]
+
+
 def adapters(cluster, move, client, bucket, at=0):
     """Returns the adapters that carry four transfers."""
     cluster.forget_accesses()
@@ -180,7 +187,7 @@ def test_a_verdict_holds_for_one_gpu_and_one_adapter(cluster, bucket, client, cl
         clock.now += 86400
     assert client.stats().fallbacks == {"gpu_adapter": 1}
 
-    cluster.client_faults("down any 0 -1 mlx5_1")
+    take_down(cluster, client, "mlx5_1")
     assert adapters(cluster, get, client, bucket, GPU_BYTES) == {"mlx5_0"}
     assert staged(client) == 4
 
@@ -304,6 +311,6 @@ def test_a_far_adapter_takes_over(cluster, bucket, client, trouble):
         assert [key.rail.name for key in kept._keys] == [f"mlx5_{trouble == 'path':d}:1"]
         get(client, bucket)
         if trouble == "port":
-            cluster.client_faults("down any 0 -1 mlx5_0")
+            take_down(cluster, client, "mlx5_0")
         assert adapters(cluster, get, client, bucket) == {"mlx5_1"}
     assert not staged(client)
