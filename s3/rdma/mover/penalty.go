@@ -111,7 +111,8 @@ func (m *transfer) badToken(cause Cause) bool {
 	case <-m.hungUp:
 		return false
 	default:
-		return cause == CauseAccess && m.s.deps.Now().Sub(m.t.Began) < mayHaveLeft
+		return cause == CauseAccess && m.s.deps.Now().Sub(m.t.Began) < mayHaveLeft &&
+			(m.confirm == nil || m.confirm() == nil)
 	}
 }
 

@@ -78,3 +78,14 @@ func TestWaitingInVainIsCountedAsBusy(t *testing.T) {
 		}
 	}
 }
+
+func TestAClosedConnectionExcusesAnAccessErrorBeforeTheHTTPServerNotices(t *testing.T) {
+	now := time.Now()
+	for _, closed := range []error{nil, dc.ErrStopped} {
+		m := transfer{s: &Server{}, t: rdma.Transfer{Began: now}, confirm: func() error { return closed }}
+		m.s.deps.Now = func() time.Time { return now }
+		if counted := m.badToken(CauseAccess); counted != (closed == nil) {
+			t.Errorf("the connection reports %v; counted: %t", closed, counted)
+		}
+	}
+}
