@@ -59,6 +59,19 @@ func precondition(h http.Header) (metadata.Precondition, error) {
 	return p, nil
 }
 
+// writeCondition names the header that a write's 412 is about, or returns "" if it could be either.
+// Clients such as s3fs need the name to tell that the object already exists.
+func writeCondition(h http.Header) string {
+	switch match, noneMatch := h["If-Match"] != nil, h["If-None-Match"] != nil; {
+	case match == noneMatch:
+		return ""
+	case match:
+		return "If-Match"
+	default:
+		return "If-None-Match"
+	}
+}
+
 // conditions are the four headers of a conditional read.
 type conditions struct {
 	match, noneMatch          []string

@@ -56,6 +56,9 @@ func (q *request) fail(err error) {
 			q.w.set("X-Amz-Bucket-Region", f.Value)
 		}
 	}
+	if name := writeCondition(q.r.Header); e.Code == apierr.PreconditionFailed && e.Fields == nil && name != "" {
+		x.elem("Condition", name)
+	}
 	path, _ := wirePath(q.r)
 	x.elem("Resource", path)
 	x.elem("RequestId", q.id)

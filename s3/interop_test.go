@@ -239,3 +239,25 @@ func TestDatesInEverySpelling(t *testing.T) {
 	}
 	ts.expectCode(t, "InvalidArgument", "PUT", "/bucket/copy", "", "x-amz-copy-source", "bucket/key", "x-amz-copy-source-if-unmodified-since", "yesterday")
 }
+
+func TestARefusedWriteNamesItsCondition(t *testing.T) {
+	ts := start(t, Config{})
+	ts.expectOK(t, "PUT", "/bucket/key", "data")
+	const source = "x-amz-copy-source"
+	for _, c := range []struct {
+		want, method string
+		headers      []string
+	}{
+		{"If-None-Match", "PUT", []string{"If-None-Match", "*"}},
+		{"If-Match", "PUT", []string{"If-Match", "other"}},
+		{"If-Match", "DELETE", []string{"If-Match", "other"}},
+		{"", "PUT", []string{"If-Match", "other", "If-None-Match", "another"}},
+		{"If-Match", "PUT", []string{"If-None-Match", "other", source, "bucket/key",
+			source + "-if-match", "other", "x-amz-metadata-directive", "REPLACE"}},
+	} {
+		a := ts.expectCode(t, "PreconditionFailed", c.method, "/bucket/key", "", c.headers...)
+		if a.element("Condition") != c.want || strings.Count(string(a.body), "<Condition>") > 1 {
+			t.Errorf("%s with %q: %s, expected the condition %q", c.method, c.headers, a.body, c.want)
+		}
+	}
+}

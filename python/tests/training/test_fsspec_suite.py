@@ -8,15 +8,12 @@ from fsspec.tests import abstract
 pytestmark = pytest.mark.filterwarnings(
     "error::objstore_rdma.FallbackWarning", "ignore:Class-scoped fixture defined as instance method"
 )
-FAILS_WITH_S3FS = {"test_pipe_exclusive": "s3fs needs a Condition element in the 412 response"}
 
 
 class Fixtures(abstract.AbstractFixtures):
     @pytest.fixture(params=["plugin", pytest.param("s3fs", marks=pytest.mark.soak)])
     def fs(self, request, monkeypatch):
         if request.param == "s3fs":
-            if reason := FAILS_WITH_S3FS.get(request.function.__name__):
-                request.applymarker(pytest.mark.xfail(reason=reason))
             return s3fs.S3FileSystem()
         monkeypatch.setenv("OBJSTORE_RDMA", "auto")
         fs = fsspec.filesystem("s3")
